@@ -167,6 +167,15 @@ static int replace(struct live *l, const char *path, const char *text, size_t le
 	return r ? r : s->ops->sync(s, dir, err);
 }
 
+/* @path has the name of this volume.  Does a .vmx in @dir, which is elsewhere, mean another one of the same label by it? */
+static bool means_namesake(struct live *l, const char *dir, const char *path)
+{
+	MEM_AUTO char *vmx = str_fmt("%s/.vmx", dir);
+	MEM_AUTO char *meant = vmx && l->names.mountpoint ? snap_resolve(l->vmx_store, vmx, path) : NULL;
+
+	return meant && strcmp(meant, path) != 0 && !path_below(meant, l->names.mountpoint);
+}
+
 /* Is it what a .vmx in @dir calls @value?  What lies on the volume has several names: there, and on this machine by
  * its mount and as on ESX. */
 static bool names_disk(struct live *l, const char *dir, const char *value, const struct live_name *n)
@@ -177,7 +186,7 @@ static bool names_disk(struct live *l, const char *dir, const char *value, const
 	if (at && !inside && (*value == '/' || l->names.vmx_elsewhere))
 		inside = l->store->ops->local(l->store, at);
 	if (l->names.vmx_elsewhere && !n->old_away)
-		return inside && inside != at && strcmp(inside, n->old) == 0;
+		return inside && inside != at && strcmp(inside, n->old) == 0 && !means_namesake(l, dir, at);
 	return at && strcmp(inside && !n->old_away ? inside : at, n->old) == 0;
 }
 

@@ -126,6 +126,16 @@ for v in left right; do
 	"$HV" snapshot create "$T/mnt-$v/app/app.vmx" >/dev/null
 	lists "$T/mnt-$v" "web-000001-delta.vmdk web-000001.vmdk web-flat.vmdk web.vmdk"
 done
+echo "  also while a machine runs that has a disk of one name on each"
+VMX=$T/mnt-left/app/app.vmx
+printf '%s\n' 'scsi0:1.present = "TRUE"' "scsi0:1.fileName = \"/vmfs/volumes/${uuids##* }/web/data.vmdk\"" \
+	'scsi0:2.present = "TRUE"' 'scsi0:2.fileName = "/vmfs/volumes/datastore1/web/data.vmdk"' >>"$VMX"
+for v in left right; do "$VDISK" create "$T/mnt-$v/web/data.vmdk" 1M; done
+"$VMFS" export "$T/mnt-right" /web/data.vmdk --vhost-user "$T/1.sock" --vmx-elsewhere "$VMX" >/dev/null
+"$VMFS" disk "$T/mnt-right" snapshot /web/data.vmdk >/dev/null
+equal "$(named 1)" "/vmfs/volumes/${uuids##* }/web/data-000001.vmdk"
+equal "$(named 2)" /vmfs/volumes/datastore1/web/data.vmdk
+"$VMFS" unexport "$T/mnt-right" "$T/1.sock" >/dev/null
 for name in "datastore1 (1)" datastore1; do
 	sed -i "s,/vmfs/volumes/[^/]*/,/vmfs/volumes/$name/," "$T/mnt-third/app/"{app.vmx,clone.vmdk}
 	for ask in "$HV snapshot create $T/mnt-third/app/app.vmx" "$VDISK convert $T/mnt-third/app/clone.vmdk $T/clone.raw"; do
