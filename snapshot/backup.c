@@ -240,6 +240,8 @@ int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *r
 	if (!r)
 		r = start_manifest(&j, err);
 	if (!r)
+		r = repo_void(&j.repo, j.id, err);
+	if (!r)
 		snap_vm_info(j.vm, j.at, &info);
 	for (size_t k = 0; !r && k < info.ndisks; k++)
 		r = backup_disk(&j, k, err);
@@ -251,6 +253,8 @@ int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *r
 		json_object_set_new(j.manifest, "parent", json_integer((json_int_t)j.parent));
 	if (!r)
 		r = manifest_save(&j.repo, j.id, j.manifest, err);
+	if (!r)                         /* it means nothing any more, and goes with the next change at the latest */
+		(void)repo_unlink(&j.repo, j.id, BACKUP_VOID, NULL);
 	json_array_foreach(json_object_get(j.manifest, "left_out"), i, d)
 		if (!r && p->left_out)
 			p->left_out(p->ctx, js_text(d, "node"), js_text(d, "file"));

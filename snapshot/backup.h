@@ -11,6 +11,7 @@
 
 #define BACKUP_MAX_LINKS 30u            /* then a full one: a chain has up to 32 */
 #define SHA256_TEXT 65
+#define BACKUP_VOID ".void"             /* "B0005.void": files of 5 are no backup, unless it has a manifest */
 #define BACKUP_SCHEMA 2                 /* of manifests; 1 had no checksum */
 
 /*
@@ -23,7 +24,7 @@ struct repo {
 	struct snap_store *s;
 	const char *dir;
 	struct snap_file *lock, *read_lock;     /* held; NULL: not */
-	uint32_t *id;                   /* of whole backups, in order */
+	uint32_t *id;                   /* of whole backups, in order; also of those whose manifest is lost */
 	size_t n;
 	struct repo_merge *merge;       /* what isn't done yet; of who changes the directory */
 	size_t nmerges;
@@ -41,6 +42,10 @@ int repo_open(struct snap_store *s, const char *dir, enum repo_use use, struct r
 void repo_close(struct repo *r);
 bool repo_has(const struct repo *r, uint32_t id);
 void repo_forget(struct repo *r, uint32_t id);          /* it isn't one any more */
+/* The same on disk, and durable: before the first file of backup @id is made, or goes. */
+int repo_void(struct repo *r, uint32_t id, struct err *err);
+/* Backup @id has no manifest: is there a disk of it, though it's neither being made nor removed? */
+bool repo_is_lost(const struct repo *r, uint32_t id);
 bool repo_is_merged(const struct repo *r, uint32_t id);         /* and others still have to get what they need of it */
 /* ---- backup_left.c ---- */
 /* "B0012-scsi0-0.vmdk": 12, and what follows that; 0: not a name that a file of a backup gets. */
@@ -67,7 +72,8 @@ int merge_forget(struct repo *r, uint32_t into, struct err *err);
 char *repo_path(const struct repo *r, uint32_t id, const char *suffix);
 
 /* ---- backup_manifest.c ---- */
-/* Checked as far as what says what it has goes; json_decref(). */
+/* Checked as far as what says what it has goes; json_decref().  -EUCLEAN: it's damaged or lost; -ENOENT: there is no such
+ * backup. */
 int manifest_load(const struct repo *r, uint32_t id, json_t **m, struct err *err);
 int manifest_save(const struct repo *r, uint32_t id, const json_t *m, struct err *err);
 /* A disk that a backup has; @d is what it shows, or showed where it comes from. */
@@ -97,6 +103,9 @@ int nvram_note(struct repo *repo, uint32_t id, json_t *manifest, struct err *err
  * machine are now that was there before. */
 int config_restore(struct repo *repo, uint32_t id, const json_t *m, struct snap_store *to, const char *vmx,
 		   snap_found *found, void *ctx, struct err *err);
+/* There is no disk at @path.  Descriptors of snapshots of one that was there get other names, which is told: they aren't children
+ * of the one that is restored there. */
+int orphans_set_aside(const struct snap_backup_restore_params *p, const char *path, struct err *err);
 
 /* What guests and other programs know a disk by (geometry, UUID, ...), and whether changes are tracked: into what a manifest
  * says of it; and to the disk restored at @path.  Durable. */

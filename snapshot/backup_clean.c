@@ -34,8 +34,10 @@ static int needs_more(struct repo *repo, bool *yes, struct err *err)
 	return r;
 }
 
-static int remake_one(struct clean *c, uint32_t id, const char *why, struct err *err)
+static int remake_one(struct clean *c, uint32_t id, struct err *err)
 {
+	MEM_AUTO char *path = repo_path(&c->repo, id, ".json");
+	const char *why = path && ss_exists(c->repo.s, path) ? "damaged" : "lost";
 	char text[ERR_MSG_MAX + 200];
 	struct err e;
 	int r;
@@ -76,7 +78,7 @@ static int remake_all(struct clean *c, struct err *err)
 		qsort(lost.id, lost.n, sizeof(*lost.id), by_id);
 	for (size_t i = 0; i < lost.n && !r; i++)
 		if (!repo_is_merged(&c->repo, lost.id[i]))
-			r = remake_one(c, lost.id[i], "lost", err);
+			r = remake_one(c, lost.id[i], err);
 	mem_free(lost.id);
 	for (size_t i = 0; i < c->repo.n && !r; i++) {
 		json_t *m;
@@ -84,7 +86,7 @@ static int remake_all(struct clean *c, struct err *err)
 		if (!manifest_load(&c->repo, c->repo.id[i], &m, NULL))
 			json_decref(m);
 		else
-			r = remake_one(c, c->repo.id[i], "damaged", err);
+			r = remake_one(c, c->repo.id[i], err);
 	}
 	return r;
 }

@@ -160,6 +160,35 @@ static int set_aside(const struct back *b, const char *path, const char *why, st
 	return r;
 }
 
+struct orphan { struct snap_store *s; const char *parent; char *path; };
+
+static bool see_orphan(void *ctx, const char *child)
+{
+	struct orphan *o = ctx;
+
+	if (is_numbered(child, o->parent) && ss_same_dir(o->s, child, o->parent))
+		o->path = mem_strdup(child);
+	return !o->path;
+}
+
+int orphans_set_aside(const struct snap_backup_restore_params *p, const char *path, struct err *err)
+{
+	const struct back b = { .to = p->to, .found = p->found, .ctx = p->ctx };
+	bool any = true;
+	int r = 0;
+
+	while (any && !r) {
+		struct orphan o = { p->to, path, NULL };
+
+		r = snap_children(p->to, path, see_orphan, &o, err);
+		any = o.path != NULL;
+		if (!r && any)
+			r = set_aside(&b, o.path, "it lay on a disk that is lost", err);
+		mem_free(o.path);
+	}
+	return r;
+}
+
 /* A name that was left as it is may lead to a disk of the machine that was backed up. */
 static int do_without(const struct back *b, const json_t *disks, struct err *err)
 {

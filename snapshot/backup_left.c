@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * Files in a directory of backups: which are ours, and which of these no backup needs any more.  A backup whose manifest is
- * lost looks as one that was never finished; its disks stay as long as another disk there reads from them.
+ * Files in a directory of backups: which are ours, and which of these no backup needs any more.  Disks go only if a mark
+ * says that their backup is void, which goes after them, and not while another disk there reads from them.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -72,7 +72,7 @@ static bool is_of_disk(const char *rest)
 
 static bool is_ours(const char *rest)
 {
-	static const char *const file[] = { ".json", ".vmx", ".nvram", ".merge" };
+	static const char *const file[] = { ".json", ".vmx", ".nvram", ".merge", BACKUP_VOID };
 
 	for (size_t i = 0; i < ARRAY_LEN(file); i++) {
 		size_t n = strlen(file[i]);
@@ -166,18 +166,18 @@ struct collect {
 	bool failed;
 };
 
-/* Those that were going to replace others go, too. */
+/* Those that were going to replace others go, too, and the mark of a backup that has become whole. */
 static bool see_file(void *ctx, const char *name)
 {
 	struct collect *c = ctx;
 	const char *rest;
 	const uint32_t id = repo_id_of(name, &rest);
-	const bool new = str_ends_nocase(name, ".new~");
+	const bool stale = str_ends_nocase(name, ".new~") || (strcmp(rest, BACKUP_VOID) == 0 && repo_has(c->r, id));
 	char **p;
 
-	if (!id || (c->only ? id != c->only : !new && (repo_has(c->r, id) || repo_is_merged(c->r, id))))
+	if (!id || (c->only ? id != c->only : !stale && (repo_has(c->r, id) || repo_is_merged(c->r, id))))
 		return true;
-	c->unknown = c->unknown || (!new && !c->only);
+	c->unknown = c->unknown || (!stale && !c->only);
 	p = mem_realloc(c->file, (c->n + 1) * sizeof(char *));
 	if (p)
 		c->file = p;
@@ -187,6 +187,21 @@ static bool see_file(void *ctx, const char *name)
 	}
 	c->n++;
 	return true;
+}
+
+/* @marks: those that say that a backup is void; else all others. */
+static int remove_unneeded(const struct collect *c, const struct repo_needs *needs, bool marks, struct err *err)
+{
+	int e = 0;
+
+	for (size_t i = 0; i < c->n && !e; i++) {
+		const char *rest;
+		const uint32_t id = repo_id_of(snap_basename(c->file[i]), &rest);
+
+		if (marks == (strcmp(rest, BACKUP_VOID) == 0) && !needs_has(needs, id))
+			e = c->r->s->ops->unlink(c->r->s, c->file[i], err);
+	}
+	return e;
 }
 
 static int remove_collected(struct repo *r, uint32_t only, struct err *err)
@@ -199,13 +214,14 @@ static int remove_collected(struct repo *r, uint32_t only, struct err *err)
 		e = err_set(err, ERR_NOMEM, "%s", r->dir);
 	if (!e && c.unknown)
 		e = needs_find(r, &needs, err);
-	for (size_t i = 0; i < c.n; i++) {
-		const char *rest;
-
-		if (!e && (only || !needs_has(&needs, repo_id_of(snap_basename(c.file[i]), &rest))))
-			e = r->s->ops->unlink(r->s, c.file[i], err);
+	if (!e)
+		e = remove_unneeded(&c, &needs, false, err);
+	if (!e && c.n)
+		e = r->s->ops->sync(r->s, r->dir, err);
+	if (!e)
+		e = remove_unneeded(&c, &needs, true, err);
+	for (size_t i = 0; i < c.n; i++)
 		mem_free(c.file[i]);
-	}
 	mem_free(c.file);
 	mem_free(needs.id);
 	return e;

@@ -90,6 +90,8 @@ int manifest_load(const struct repo *r, uint32_t id, json_t **m, struct err *err
 		       err_set(err, ERR_NOMEM, "backup %u", id);
 
 	*m = NULL;
+	if (e == -ENOENT && repo_is_lost(r, id))
+		return err_set(err, ERR_CORRUPT, "%s isn't there: 'vmfs backup clean' makes it anew from the backup's disks", path);
 	if (!e)
 		e = check_sum(path, text, len, &schema, err);
 	if (e)

@@ -6,7 +6,7 @@
  *	0. what S will have is found out, with its checksums; is there room, and does nobody read?  Until here nothing changes
  *	1. a mark names what goes ("B0005.merge")
  *	2. S gets a new manifest, which needs none of them: that decides it
- *	3. their manifests go, the newest first
+ *	3. they become void, the newest first
  *	4. each disk of S, by itself:
  *	   down, where the lowest of theirs is a full one or has more than that of S: what S and those between have is copied
  *	   into the lowest, which S hides meanwhile; it takes the place of S's disk (rename_files())
@@ -27,11 +27,8 @@ int merge_end(struct repo *repo, const struct repo_merge *merge, const struct pr
 	size_t i;
 	int r = 0;
 
-	for (size_t k = 0; k < m.n && !r; k++) {
-		r = repo_unlink(repo, m.from[k], ".json", err);
-		if (!r)
-			repo_forget(repo, m.from[k]);
-	}
+	for (size_t k = 0; k < m.n && !r; k++)
+		r = repo_void(repo, m.from[k], err);
 	if (!r)
 		r = manifest_load(repo, m.into, &manifest, err);
 	json_array_foreach(json_object_get(manifest, "disks"), i, disk) {
@@ -73,11 +70,8 @@ int merges_settle(struct repo *repo, struct err *err)
 		if (merge_has(&m, (uint32_t)js_num(manifest, "parent")))
 			r = merge_forget(repo, m.into, err);
 		else
-			for (size_t k = 0; k < m.n && !r; k++) {
-				r = repo_unlink(repo, m.from[k], ".json", err);
-				if (!r)
-					repo_forget(repo, m.from[k]);
-			}
+			for (size_t k = 0; k < m.n && !r; k++)
+				r = repo_void(repo, m.from[k], err);
 		json_decref(manifest);
 	}
 	return r;

@@ -160,11 +160,9 @@ static int drop(struct repo *repo, const struct item *b, struct err *err)
 		if (repo->merge[i].into == id)
 			m = repo->merge[i];
 	if (!r)                         /* first it isn't one any more */
-		r = repo_unlink(repo, id, ".json", err);
-	if (!r) {
-		repo_forget(repo, id);
+		r = repo_void(repo, id, err);
+	if (!r)
 		r = repo_remove_files(repo, id, err);
-	}
 	for (size_t i = 0; i < m.n && !r; i++)
 		r = repo_remove_files(repo, m.from[i], err);
 	return r || !m.n ? r : merge_forget(repo, id, err);

@@ -35,7 +35,33 @@ static int by_id(const void *a, const void *b)
 	return x < y ? -1 : x > y;
 }
 
-static bool see_manifest(void *ctx, const char *name)
+struct disk_search { uint32_t id; bool found; };
+
+static bool see_disk(void *ctx, const char *name)
+{
+	struct disk_search *d = ctx;
+	const char *rest;
+
+	d->found = repo_id_of(name, &rest) == d->id && repo_is_disk(rest);
+	return !d->found;
+}
+
+static bool has_file(const struct repo *r, uint32_t id, const char *suffix)
+{
+	MEM_AUTO char *path = repo_path(r, id, suffix);
+
+	return path && ss_exists(r->s, path);
+}
+
+/* The mark is looked for first: who removes a backup meanwhile removes that last. */
+bool repo_is_lost(const struct repo *r, uint32_t id)
+{
+	struct disk_search d = { .id = id };
+
+	return !has_file(r, id, BACKUP_VOID) && !r->s->ops->list(r->s, r->dir, see_disk, &d, NULL) && d.found;
+}
+
+static bool see_backup(void *ctx, const char *name)
 {
 	struct seen *c = ctx;
 	const char *rest;
@@ -43,7 +69,9 @@ static bool see_manifest(void *ctx, const char *name)
 
 	if (id && strcmp(rest, ".merge") == 0)
 		c->nmerges++;
-	if (!id || strcmp(rest, ".json") != 0)
+	if (!id || repo_has(c->r, id))
+		return true;
+	if (strcmp(rest, ".json") != 0 && (!repo_is_disk(rest) || has_file(c->r, id, BACKUP_VOID)))
 		return true;
 	p = mem_realloc(c->r->id, (c->r->n + 1) * sizeof(*p));
 	if (!p) {
@@ -85,7 +113,7 @@ static int check_any(struct repo *r, struct err *err)
 {
 	MEM_AUTO char *lock = snap_strf("%s/" BACKUP_LOCK, r->dir);
 	struct seen c = { .r = r };
-	int e = r->s->ops->list(r->s, r->dir, see_manifest, &c, err);
+	int e = r->s->ops->list(r->s, r->dir, see_backup, &c, err);
 
 	if (!e && (c.failed || !lock))
 		e = err_set(err, ERR_NOMEM, "%s", r->dir);
@@ -184,12 +212,12 @@ int repo_open(struct snap_store *s, const char *dir, enum repo_use use, struct r
 	*r = (struct repo){ .s = s, .dir = dir };
 	e = write ? take_to_write(r, use, err) : 0;
 	if (!e)
-		e = s->ops->list(s, dir, see_manifest, &c, err);
+		e = s->ops->list(s, dir, see_backup, &c, err);
 	if (!e && use == REPO_READ && r->n) {   /* where there is nothing, nothing is made */
 		e = take_to_read(r, err);
 		r->n = 0;                       /* as it is now that nothing goes */
 		if (!e)
-			e = s->ops->list(s, dir, see_manifest, &c, err);
+			e = s->ops->list(s, dir, see_backup, &c, err);
 	}
 	if (!e && c.failed)
 		e = err_set(err, ERR_NOMEM, "%s", dir);
@@ -212,6 +240,21 @@ void repo_forget(struct repo *r, uint32_t id)
 		if (r->id[i] != id)
 			r->id[n++] = r->id[i];
 	r->n = n;
+}
+
+/* A manifest becomes the mark, which takes no room. */
+int repo_void(struct repo *r, uint32_t id, struct err *err)
+{
+	MEM_AUTO char *manifest = repo_path(r, id, ".json"), *mark = repo_path(r, id, BACKUP_VOID);
+	int e = manifest && mark ? r->s->ops->rename(r->s, manifest, mark, err) : err_set(err, ERR_NOMEM, "%s", r->dir);
+
+	if (e == -ENOENT)
+		e = ss_replace_file(r->s, mark, "", 0, err);
+	else if (!e)
+		e = ss_sync_dir_of(r->s, mark, err);
+	if (!e)
+		repo_forget(r, id);
+	return e;
 }
 
 void repo_close(struct repo *r)

@@ -268,6 +268,8 @@ static int keep_disk(struct snap_disk *d, struct snap_store *to, const char *pat
 	if (vmx)
 		return err_set(err, ERR_EXISTS, "%s exists, and is the disk of %s", path, vmx);
 	r = left_sweep(to, path, err);
+	if (!r)                         /* the restored machine is going to write to it */
+		r = no_readers(to, path, NULL, err);
 	if (!r)
 		r = snap_disk_open(to, path, 0, &there, err);
 	if (r)
@@ -292,7 +294,9 @@ static int restore_disk(struct repo *repo, const json_t *disk, const struct snap
 	if (r)
 		return r;
 	*made = !ss_exists(p->to, path);
-	r = *made ? snap_disk_clone(d, p->to, path, &cp, NULL, err) : keep_disk(d, p->to, path, p->progress, err);
+	r = *made ? orphans_set_aside(p, path, err) : keep_disk(d, p->to, path, p->progress, err);
+	if (!r && *made)
+		r = snap_disk_clone(d, p->to, path, &cp, NULL, err);
 	(void)snap_disk_close(d, NULL);
 	if (!r)
 		r = traits_give(p, path, disk, err);

@@ -103,6 +103,7 @@ sed -i '/sharing/d' vm/vm.vmx
 "$TOOLS/hv" snapshot create --name _VCB-BACKUP_ --description "for 'vmfs backup run'" vm/vm.vmx >/dev/null
 guest_write 4096 8192
 cp now.img b4.img
+touch bk/B0004.void
 "$TOOLS/vdisk" create bk/B0004-scsi0-0.vmdk 24M
 is "after a crash" "$(vb run vm/vm.vmx bk)" 4
 is "snapshots left" "$("$TOOLS/hv" snapshot list --json vm/vm.vmx | jq '.snapshots | length')" 0

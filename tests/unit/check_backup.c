@@ -365,7 +365,7 @@ START_TEST(a_lost_manifest_takes_no_disk_with_it)
 	said[0] = '\0';
 	ok(snap_backup_list(s, "b", on_listed, on_found, &listed, &err));
 	ck_assert_uint_eq(listed, 2);
-	ck_assert_ptr_nonnull(strstr(said, "b/B0001.json isn't there, which backup 2 needs"));
+	ck_assert_ptr_nonnull(strstr(said, "b/B0001.json isn't there: 'vmfs backup clean' makes it anew"));
 	ck_assert_uint_eq(problems_of(0), 1);
 	run_on(4);
 	ck_assert(was_full);                    /* what 3 needs isn't whole */
@@ -379,6 +379,35 @@ START_TEST(a_lost_manifest_takes_no_disk_with_it)
 	restores(1, "r1", false, 0, "");
 	restores(3, "r3", false, 0, "");
 	ck_assert_uint_eq(byte_of("r3/m.vmdk", 3 * MB), 4);
+	snap_store_close(s);
+}
+END_TEST
+
+/* No other disk rests on it, and it's a backup all the same.  _i: how many there are. */
+START_TEST(the_newest_backup_outlives_its_manifest)
+{
+	const uint32_t last = (uint32_t)_i;
+	uint64_t damaged;
+	char path[20];
+
+	begin();
+	ok(snap_track(s, "d/m.vmdk", true, &err));
+	for (uint32_t i = 1; i <= last; i++)
+		run_on(i);
+	snprintf(path, sizeof(path), "b/B%04u.json", last);
+	ok(s->ops->unlink(s, path, &err));
+	ck_assert_uint_eq(problems_of(0), 1);
+	run_on(last + 1);
+	ck_assert(was_full);
+	ok(clean());
+	ck_assert_uint_eq(problems_of(0), 0);
+	restores(last, "r", false, 0, "");
+	ck_assert_uint_eq(byte_of("r/m.vmdk", last * MB), last + 1);
+	ck_assert_uint_eq(byte_of("r/m.vmdk", (last + 1) * MB), 1);
+
+	ok(s->ops->unlink(s, path, &err));
+	ok(remove_one(last, &damaged));
+	ck_assert_uint_eq(problems_of(0), 0);
 	snap_store_close(s);
 }
 END_TEST
@@ -530,6 +559,7 @@ int main(void)
 	tcase_add_test(suite_case(suite, "in use"), what_is_read_stays);
 	tcase_add_test(suite_case(suite, "stopped"), half_merged_is_not_read);
 	tcase_add_test(suite_case(suite, "lost"), a_lost_manifest_takes_no_disk_with_it);
+	tcase_add_loop_test(suite_case(suite, "newest"), the_newest_backup_outlives_its_manifest, 1, 3);
 	tcase_add_test(suite_case(suite, "flipped"), a_damaged_manifest_is_not_believed);
 	tcase_add_test(suite_case(suite, "twins"), machines_of_one_name_are_told_apart);
 	tcase_add_test(suite_case(suite, "names"), only_our_own_files_go);

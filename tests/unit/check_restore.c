@@ -97,6 +97,8 @@ static size_t snapshots_of(const char *vmx)
 /* Its configuration and disks were lost, what says which snapshots it had is still there. */
 START_TEST(what_was_there_had_other_snapshots)
 {
+	struct snap_vm *vm;
+
 	begin("");
 	back_up();
 	ok(s->ops->unlink(s, "d/m.vmx", &err));
@@ -104,15 +106,38 @@ START_TEST(what_was_there_had_other_snapshots)
 	ok(s->ops->unlink(s, "d/m-flat.vmdk", &err));
 	put_file("d/m.vmsd.old", "of another time");
 	restore("d");
-	ck_assert_str_eq(said, "the machine that was here had snapshots, the restored one has none: d/m.vmsd is d/m.vmsd.old2 now\n");
+	ck_assert_str_eq(said, "it lay on a disk that is lost: d/m-000001.vmdk is d/m-000001.vmdk.old now\n"
+			 "the machine that was here had snapshots, the restored one has none: d/m.vmsd is d/m.vmsd.old2 now\n");
 	ck_assert_uint_eq(snapshots_of("d/m.vmx"), 0);
 	ck_assert(has("d/m.vmsd.old", "of another time"));
 	ck_assert(has("d/m.vmsd.old2", "m-Snapshot1.vmsn"));
 	ck_assert_uint_eq(take_snapshot(), 2);          /* the first one's state is still there */
+	ok(snap_vm_open(s, "d/m.vmx", SNAP_OPEN_WRITE, &vm, &err));
+	ok(snap_vm_delete(vm, 2, &(struct snap_vm_params){ 0 }, &err));
+	snap_vm_close(vm);
+	ck_assert(has("d/m.vmx", "\"m.vmdk\""));        /* no link of the lost disk keeps it from being folded */
+	ck_assert(ss_exists(s, "d/m-000001-delta.vmdk"));
 
 	restore("e");
 	ck_assert_str_eq(said, "");
 	ck_assert(!ss_exists(s, "e/m.vmsd"));
+	snap_store_close(s);
+}
+END_TEST
+
+/* Only the configuration was lost: what was written after the backup rests on the very disk that would be the machine's. */
+START_TEST(newer_data_keeps_its_parent)
+{
+	struct snap_backup_restore_params p = { .to_dir = "d", .format = SNAP_F_THIN };
+	uint64_t problems;
+
+	begin("");
+	back_up();
+	p.to = s;
+	ok(s->ops->unlink(s, "d/m.vmx", &err));
+	ck_assert_int_eq(snap_backup_restore(s, "b", 1, &p, NULL, &problems, &err), -EPERM);
+	ck_assert_ptr_nonnull(strstr(err.msg, "d/m.vmdk is the parent of d/m-000001.vmdk"));
+	ck_assert(!ss_exists(s, "d/m.vmx"));
 	snap_store_close(s);
 }
 END_TEST
@@ -236,6 +261,7 @@ int main(void)
 	Suite *suite = suite_create("restore");
 
 	tcase_add_test(suite_case(suite, "snapshots"), what_was_there_had_other_snapshots);
+	tcase_add_test(suite_case(suite, "newer"), newer_data_keeps_its_parent);
 	tcase_add_test(suite_case(suite, "suspended"), a_suspended_machine_starts_as_after_a_power_cut);
 	tcase_add_test(suite_case(suite, "nvram"), firmware_remembers);
 	tcase_add_test(suite_case(suite, "traits"), guests_know_the_disk_again);
