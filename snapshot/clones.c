@@ -23,18 +23,28 @@ int clones_read(struct snap_store *s, const char *path, char **text, struct err 
 	return ss_exists(s, name) ? ss_read_file(s, name, LIST_MAX, text, &len, err) : 0;
 }
 
-int clones_note(struct snap_store *s, const char *path, const char *clone, struct err *err)
+static bool has_line(const char *text, const char *line)
+{
+	const size_t n = strlen(line);
+
+	for (const char *at = text; at && (at = strstr(at, line)) != NULL; at++)
+		if ((at == text || at[-1] == '\n') && at[n] == '\n')
+			return true;
+	return false;
+}
+
+static int add_line(struct snap_store *s, const char *path, const char *clone, struct err *err)
 {
 	MEM_AUTO char *name = snap_strf("%s.clones", path), *old = NULL, *all = NULL;
 	int r = name ? clones_read(s, path, &old, err) : err_set(err, ERR_NOMEM, "%s", path);
 
-	if (r)
+	if (r || has_line(old, clone))
 		return r;
 	all = snap_strf("%s%s\n", old ? old : "", clone);
 	return all ? ss_replace_file(s, name, all, strlen(all), err) : err_set(err, ERR_NOMEM, "%s", path);
 }
 
-int clones_forget(struct snap_store *s, const char *path, const char *clone, struct err *err)
+static int remove_lines(struct snap_store *s, const char *path, const char *clone, struct err *err)
 {
 	MEM_AUTO char *name = snap_strf("%s.clones", path), *old = NULL, *rest = mem_strdup("");
 	int r = name && rest ? clones_read(s, path, &old, err) : err_set(err, ERR_NOMEM, "%s", path);
@@ -47,13 +57,44 @@ int clones_forget(struct snap_store *s, const char *path, const char *clone, str
 		const bool gone = !at || ss_is_link(s, at, clone) || (!ss_exists(s, at) && ss_dir_is_there(s, at));
 		char *more = gone ? NULL : snap_strf("%s%s\n", rest, line);
 
+		if (*line && (!at || (!gone && !more)))
+			return err_set(err, ERR_NOMEM, "%s", name);
 		if (more) {
 			mem_free(rest);
 			rest = more;
 		}
 	}
-	r = *rest ? ss_replace_file(s, name, rest, strlen(rest), err) : s->ops->unlink(s, name, err);
+	return *rest ? ss_replace_file(s, name, rest, strlen(rest), err) : s->ops->unlink(s, name, err);
+}
+
+typedef int list_change(struct snap_store *s, const char *path, const char *clone, struct err *err);
+
+/* Many clones of one disk come and go at the same time, on several hosts: they take turns, as changes of a machine do. */
+static int change_list(struct snap_store *s, const char *path, list_change *change, const char *clone, struct err *err)
+{
+	static const struct progress wait;
+	MEM_AUTO char *name = snap_strf("%s.clones", path);
+	struct snap_vm_lock *lock = NULL;
+	int r = name ? snap_vm_lock(s, name, "a linked clone", &wait, &lock, err) : err_set(err, ERR_NOMEM, "%s", path);
+
+	if (!r)
+		r = change(s, path, clone, err);
+	snap_vm_unlock(lock);
 	return r;
+}
+
+int clones_note(struct snap_store *s, const char *path, const char *clone, struct err *err)
+{
+	return change_list(s, path, add_line, clone, err);
+}
+
+int clones_forget(struct snap_store *s, const char *path, const char *clone, struct err *err)
+{
+	MEM_AUTO char *list = snap_strf("%s.clones", path), *lock = snap_strf("%s" CLONES_LOCK, path);
+
+	if (ss_same_dir(s, path, clone) || (list && lock && !ss_exists(s, list) && !ss_exists(s, lock)))
+		return 0;
+	return change_list(s, path, remove_lines, clone, err);
 }
 
 /* ---- those that nobody has noted ---- */

@@ -451,7 +451,7 @@ int fold_known(struct snap_store *s, const char *path, const char *above, bool o
 		r = tell_moved(s, path, parent, moved, err);
 	if (!r)
 		r = remove_link(s, path, &gone, embedded, err);
-	if (!r && own && !ss_same_dir(s, parent, path))
+	if (!r && own)
 		r = clones_forget(s, parent, path, err);
 	vmdk_desc_fini(&gone);
 	return r;

@@ -260,7 +260,7 @@ int fold_live_end(struct snap_job *j, const struct snap_fold_moved *moved, uint6
 		(void)link_close(gone, NULL);
 		if (!e) {
 			e = remove_link(d->store, path, &was, embedded, err);
-			if (!e && !d->broken && !ss_same_dir(d->store, path, d->link[j->link - 1]->path))
+			if (!e && !d->broken)
 				e = clones_forget(d->store, d->link[j->link - 1]->path, path, err);
 			vmdk_desc_fini(&was);
 		}

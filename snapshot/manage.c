@@ -35,21 +35,17 @@ static bool look(void *ctx, const char *name)
 {
 	struct lister *l = ctx;
 	MEM_AUTO char *child = NULL, *parent = NULL;
-	struct vmdk_desc d;
-	bool embedded, go_on = true;
+	bool is;
 
-	if (!is_desc_name(name))
+	child = is_desc_name(name) ? snap_resolve(l->s, l->path, name) : NULL;
+	if (!child)
 		return true;
-	child = snap_resolve(l->s, l->path, name);
-	if (!child || desc_load(l->s, child, &d, &embedded, NULL))
-		return true;
-	if (d.parent_cid != VMDK_NO_PARENT)
-		parent = snap_resolve(l->s, child, vmdk_desc_get(&d, "parentFileNameHint"));
-	if (parent && ss_same(l->s, parent, l->path))
-		go_on = l->found(l->ctx, child);
-	l->ended = !go_on;
-	vmdk_desc_fini(&d);
-	return go_on;
+	if (link_parent(l->s, child, &parent, NULL))
+		is = ss_is_unmounted(l->s, child);
+	else
+		is = parent && ss_same(l->s, parent, l->path);
+	l->ended = is && !l->found(l->ctx, child);
+	return !l->ended;
 }
 
 int link_parent(struct snap_store *s, const char *path, char **parent, struct err *err)
@@ -150,7 +146,10 @@ int no_children(struct snap_store *s, const char *path, const char *but, struct 
 	if (r)
 		return r;
 	r = snap_children(s, path, is_other, &o, err);
-	if (!r && o.found)
+	if (!r && o.found && ss_is_unmounted(s, o.found))
+		r = err_set(err, ERR_REFUSED, "%s is the parent of %s, whose volume isn't mounted; if that clone is gone for good, "
+			    "remove its line from %s.clones", path, o.found, snap_basename(path));
+	else if (!r && o.found)
 		r = err_set(err, ERR_REFUSED, "%s is the parent of %s", path, o.found);
 	mem_free(o.found);
 	return r;

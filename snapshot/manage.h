@@ -103,9 +103,10 @@ bool is_zero(const uint8_t *p, uint64_t n);
 /* May a file of that name be a descriptor?  Else it's a disk's content. */
 bool is_desc_name(const char *name);
 /* ---- clones.c ---- */
+#define CLONES_LOCK ".clones.snapshot.lck"      /* behind a link's name: snap_vm_lock() of its list */
 /* @clone, as it's found from the directory of @path, is a child of it from now on: snap_children() finds it. */
 int clones_note(struct snap_store *s, const char *path, const char *clone, struct err *err);
-/* @clone has gone: it isn't noted any more, nor are others that have. */
+/* @clone has gone: it isn't noted any more, nor are others that have.  One beside @path never was. */
 int clones_forget(struct snap_store *s, const char *path, const char *clone, struct err *err);
 /* What has been noted, a line each; mem_free().  NULL: nothing. */
 int clones_read(struct snap_store *s, const char *path, char **text, struct err *err);

@@ -42,7 +42,7 @@ static int remove_one(struct snap_store *s, const char *base, const char *name, 
 static int remove_marks(struct snap_store *s, const char *path, struct err *err)
 {
 	static const char *const marks[] = { ".fold", ".snap", ".clones", ".new~", ".fold.new~", ".snap.new~",
-					     ".clones.new~", ".renamed~.new~" };
+					     ".clones.new~", CLONES_LOCK, ".renamed~.new~" };
 	int r = 0;
 
 	for (size_t i = 0; i < ARRAY_LEN(marks) && !r; i++) {
@@ -170,15 +170,14 @@ int delete_one(struct snap_store *s, const char *path, struct err *err)
 	return r;
 }
 
-/* Some of it is in its parent, which is nothing without it. */
-static int check_parent(struct snap_store *s, const char *path, struct err *err)
+/* Some of a link may be in its @parent, which is nothing without it. */
+static int check_parent(struct snap_store *s, const char *parent, struct err *err)
 {
-	MEM_AUTO char *parent = NULL;
 	struct vmdk_desc d;
 	bool embedded;
 	int r;
 
-	if (link_parent(s, path, &parent, NULL) || !parent || desc_load(s, parent, &d, &embedded, NULL))
+	if (desc_load(s, parent, &d, &embedded, NULL))
 		return 0;
 	r = fold_check_whole(parent, &d, err);
 	vmdk_desc_fini(&d);
@@ -187,11 +186,16 @@ static int check_parent(struct snap_store *s, const char *path, struct err *err)
 
 int snap_disk_delete(struct snap_store *s, const char *path, struct err *err)
 {
-	int r = check_parent(s, path, err);
+	MEM_AUTO char *parent = NULL;
+	int r = link_parent(s, path, &parent, NULL) || !parent ? 0 : check_parent(s, parent, err);
 
 	if (!r)
 		r = clones_find(s, path, err);
-	return r ? r : delete_any(s, path, err);
+	if (!r)
+		r = delete_any(s, path, err);
+	if (!r && parent)               /* a line that stays only keeps the parent as it is */
+		(void)clones_forget(s, parent, path, NULL);
+	return r;
 }
 
 int delete_any(struct snap_store *s, const char *path, struct err *err)

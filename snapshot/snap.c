@@ -168,6 +168,16 @@ static int open_parent(struct snap_store *s, const char *path, struct snap_disk 
 	return r ? r : snap_disk_open(s, path, 0, d, err);
 }
 
+static int note_clone(struct snap_store *s, const char *path, const struct snap_snapshot_params *p, struct err *err)
+{
+	int r = p->clone_as ? clones_note(s, path, p->clone_as, err) : 0;
+
+	if (r != -EROFS && r != -EACCES)
+		return r;
+	err_clear(err);                 /* then its parent can't be changed so easily, either */
+	return 0;
+}
+
 int snap_snapshot(struct snap_store *s, const char *path, const struct snap_snapshot_params *p,
 		  char **child, struct err *err)
 {
@@ -196,14 +206,12 @@ int snap_snapshot(struct snap_store *s, const char *path, const struct snap_snap
 			    (unsigned long long)p->bytes, (unsigned long long)snap_disk_bytes(d));
 	else if (l->desc.type == VMDK_T_STREAM)
 		r = err_set(err, ERR_UNSUPPORTED, "%s is packed", path);
-	else if (p->clone_as)
-		r = clones_note(s, path, p->clone_as, err);
-	if (r == -EROFS || r == -EACCES) {      /* then its parent can't be changed so easily, either */
-		err_clear(err);
-		r = 0;
-	}
+	else
+		r = note_clone(s, path, p, err);
 	if (!r)
 		r = snap_make_child(s, path, l, name, p->bytes ? p->bytes / VMDK_SECTOR : l->desc.sectors, p, err);
+	if (!r)                         /* until now others could take it for one that is gone */
+		r = note_clone(s, path, p, err);
 	(void)snap_disk_close(d, NULL);
 	if (!r && child) {
 		*child = name;

@@ -399,7 +399,8 @@ int snap_fold(struct snap_store *s, const char *path, const char *above,
  * mem_free(). */
 int snap_consolidate(struct snap_store *s, const char *path, char **base,
 		     const struct progress *progress, struct err *err);
-/* Paths of those in @path's directory that have it as their parent. */
+/* Paths of those that have @path as their parent: in its directory, and linked clones elsewhere that are noted, also on volumes
+ * that aren't mounted. */
 int snap_children(struct snap_store *s, const char *path,
 		  bool (*found)(void *ctx, const char *child), void *ctx, struct err *err);
 
@@ -452,6 +453,8 @@ void snap_vm_info(const struct snap_vm *vm, size_t i, struct snap_vm_info *info)
 int snap_vm_info_disk(const struct snap_vm *vm, size_t i, size_t k, const char **node, char **path,
 		      struct err *err);
 bool snap_vm_needs_consolidation(const struct snap_vm *vm);
+/* Is the parent of @link that machine's own, or can't that be told?  Else @link is a linked clone of somebody else's disk. */
+bool snap_vm_lies_on_own(struct snap_store *s, const char *vmx, const char *link);
 /* Do its disks' links lie in several directories each, or will they (workingDir)? */
 bool snap_vm_is_spread(const struct snap_vm *vm);
 

@@ -106,6 +106,14 @@ bool ss_dir_is_there(struct snap_store *s, const char *path)
 	return dir && !s->ops->list(s, dir, enough, NULL, NULL);
 }
 
+bool ss_is_unmounted(struct snap_store *s, const char *path)
+{
+	const char *rest = strncmp(path, VOLUMES, sizeof(VOLUMES) - 1) == 0 ? strchr(path + sizeof(VOLUMES) - 1, '/') : NULL;
+	MEM_AUTO char *root = rest ? snap_strf("%.*s", (int)(rest - path), path) : NULL;
+
+	return rest && (!root || s->ops->list(s, root, enough, NULL, NULL));
+}
+
 int ss_read_file(struct snap_store *s, const char *path, size_t max, char **data, size_t *len,
 		 struct err *err)
 {

@@ -22,6 +22,8 @@ int sf_truncate(struct snap_file *f, uint64_t bytes, struct err *err);
 bool ss_exists(struct snap_store *s, const char *path);
 /* Can the directory of @path be looked into?  Else what isn't there may be so: its volume isn't mounted. */
 bool ss_dir_is_there(struct snap_store *s, const char *path);
+/* Does @path, as snap_resolve() gives it, lie on a volume that can't be looked at now? */
+bool ss_is_unmounted(struct snap_store *s, const char *path);
 
 /* A whole file of at most @max bytes, a NUL behind it; mem_free(*data). */
 int ss_read_file(struct snap_store *s, const char *path, size_t max, char **data, size_t *len,

@@ -55,7 +55,7 @@ static int fold_one(struct snap_vm *vm, const char *node, const char *link, cons
 	if (!r && there)
 		r = vm_count_kids(vm, link, &k, err);
 	if (!r && (!there || (!k.n && !moved && !frozen)))
-		r = vm_remove_remains(vm->store, link, err);
+		r = vm_remove_remains(vm->store, link, err) ?: clones_forget(vm->store, parent, link, err);
 	else if (!r && moved && k.n)
 		r = err_set(err, ERR_REFUSED, "%s is the parent of %s", link, k.first);
 	else if (!r)

@@ -61,6 +61,19 @@ int vm_is_clone(const struct snap_vm *vm, const char *link, bool *clone, struct 
 	return 0;
 }
 
+bool snap_vm_lies_on_own(struct snap_store *s, const char *vmx, const char *link)
+{
+	struct snap_vm *vm;
+	bool clone = false;
+
+	if (snap_vm_open(s, vmx, 0, &vm, NULL))
+		return true;
+	if (vm_is_clone(vm, link, &clone, NULL))
+		clone = false;
+	snap_vm_close(vm);
+	return !clone;
+}
+
 /* Is one of the chain from @top on apart from its parent, and no clone? */
 static int is_apart(const struct snap_vm *vm, const char *top, bool *apart, struct err *err)
 {

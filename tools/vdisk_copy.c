@@ -7,6 +7,7 @@
 
 #include "common/mem.h"
 #include "common/str.h"
+#include "common/uuid.h"
 #include "tools/vdisk.h"
 
 static const struct cli_opt clone_opts[] = {
@@ -36,6 +37,17 @@ static char *real_dir(struct cli *c, const char *of)
 	return s;
 }
 
+/* parent_name() among volumes that aren't mounted, each of which has several names. */
+static char *name_on_volumes(struct snap_store *s, const char *dir, const char *path)
+{
+	const size_t root = strlen("/vmfs/volumes/") + VUUID_TEXT_LEN;
+	MEM_AUTO char *from = snap_full_name(s, dir), *to = snap_full_name(s, path);
+
+	if (!from || !to)
+		return NULL;
+	return strlen(to) > root && strncmp(from, to, root + 1) == 0 ? path_relative(from + root, to + root) : mem_strdup(to);
+}
+
 /*
  * How the clone names its parent, or the parent the clone: from its own directory, so that it finds it wherever the
  * volume is mounted, and also where it isn't; if it's on another filesystem, by the whole path, or as ESX calls volumes.
@@ -50,7 +62,9 @@ static char *parent_name(struct cli *c, struct snap_store *s, const char *parent
 	whole = str_fmt("%s%s%s", at, strcmp(at, "/") ? "/" : "", path_basename(parent));
 	if (!whole)
 		return NULL;
-	if (!cli_has(c, VD_VOLUME) && (stat(from, &a) || stat(at, &b) || a.st_dev != b.st_dev))
+	if (cli_has(c, VD_VOLUME))
+		return name_on_volumes(s, from, whole);
+	if (stat(from, &a) || stat(at, &b) || a.st_dev != b.st_dev)
 		return snap_full_name(s, whole);
 	return path_relative(from, whole);
 }

@@ -62,7 +62,7 @@ int vd_check_delete(struct cli *c, struct vd *v, const char *disk)
 	int r = EXIT_OK;
 
 	if (vmx && !snap_disk_open(v->s, disk, 0, &d, NULL)) {
-		if (snap_disk_nlinks(d) > 1) {
+		if (snap_disk_nlinks(d) > 1 && snap_vm_lies_on_own(v->s, vmx, disk)) {
 			cli_error(c, "%s: is what %s has written since a snapshot: 'hv snapshot revert' gives that up, 'hv snapshot "
 				  "delete' keeps it", disk, vmx);
 			r = EXIT_REFUSED;

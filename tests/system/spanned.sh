@@ -198,6 +198,8 @@ anew
 killed two
 "$VMFS" rm "$T/two.img" /web/web-000001.vmdk
 status 3 "$VDISK" fill zero --volume "$T/two.img" /web/web.vmdk   # it sees the clone on the mounted volume
+status 3 "$VDISK" fill zero --control-dir "$T/nowhere" --volume "$T/two.img" /web/web.vmdk        # and has noted it
+"$VMFS" rm "$T/two.img" /web/web.vmdk.clones
 "$VDISK" fill zero --control-dir "$T/nowhere" --volume "$T/two.img" /web/web.vmdk
 mount_one two
 if "$LOAD" --rw read --seq --block 65536 --requests $((8 * MIB / 65536)) "$T/0.sock" >"$T/load" 2>&1; then
