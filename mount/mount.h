@@ -224,7 +224,8 @@ void mnt_disk_detach(struct mnt_disk *d);
 
 /* ---- a disk that is served over vhost-user, for a program that has no guest ---- */
 
-/* What a guest's driver does.  One request after the other; calls wait as long as the server does. */
+/* What a guest's driver does.  Calls wait as long as the server does, and may come from many threads at once. */
+#define VHOST_DRIVER_DEPTH 16u          /* requests at the server at a time: as many as QEMU sends over NBD */
 struct vhost_driver;
 /* @sock: connected to the server, and taken over, also on failure. */
 int vhost_driver_open(int sock, struct vhost_driver **d, struct err *err);

@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/*
+ * A driver of virtio-blk over vhost-user, for threads of a program.  Each call has a slot for as long as it takes: three
+ * descriptors and a buffer.  Of those who wait, one listens to the server, and wakes the others when their answers come.
+ */
 #include <errno.h>
 #include <poll.h>
+#include <pthread.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/mman.h>
@@ -16,21 +21,33 @@
 		  VHOST_F_PROTOCOL_FEATURES)
 #define SECTOR 512u
 #define GPA 0x100000u                   /* of the memory: any address does */
-#define RING 4u                         /* descriptors: a request takes three */
+#define SLOTS VHOST_DRIVER_DEPTH
+#define SLOT_DESCS 4u                   /* a request takes three */
+#define RING (SLOTS * SLOT_DESCS)
 #define RANGE_MAX ((uint64_t)1 << 30)   /* of one discard or write-zeroes */
 
-/* Where things lie in the memory. */
-enum { AT_DESC = 0, AT_AVAIL = 64, AT_USED = 128, AT_HEAD = 256, AT_STATUS = 272, AT_DATA = 4096,
-       DATA_BYTES = 1 << 20, MEM_BYTES = AT_DATA + DATA_BYTES };
+/* Where things lie in the memory: the rings, then for each slot its header with the status behind it, and its data. */
+enum { AT_DESC = 0, AT_AVAIL = 1024, AT_USED = 2048, AT_HEADS = 3072, AT_DATA = 4096, HEAD_BYTES = 16, HEAD_STEP = 32,
+       DATA_BYTES = 1 << 20, MEM_BYTES = AT_DATA + SLOTS * DATA_BYTES };
+_Static_assert(16 * RING <= AT_AVAIL && AT_HEADS + SLOTS * HEAD_STEP <= AT_DATA, "the rings fit");
 enum { DESC_NEXT = 1, DESC_WRITE = 2 };
+
+struct slot {
+	enum { SLOT_FREE, SLOT_TAKEN, SLOT_SENT } state;
+	bool sleeps;                    /* its thread waits for `woken` */
+	pthread_cond_t woken;
+};
 
 struct vhost_driver {
 	int sock, memfd, kick, call;
 	uint8_t *mem;
 	uint64_t bytes, features;
 	uint32_t block;
-	uint16_t made;                  /* requests */
-	bool broken;
+	pthread_mutex_t mtx;            /* protects what follows */
+	pthread_cond_t freed;
+	struct slot slot[SLOTS];
+	uint16_t made, answered;        /* requests */
+	bool listening, broken;
 };
 
 uint64_t vhost_driver_bytes(const struct vhost_driver *d) { return d->bytes; }
@@ -178,48 +195,132 @@ static uint16_t *index_at(struct vhost_driver *d, size_t ring)
 	return (uint16_t *)(void *)(d->mem + ring + 2);
 }
 
-/* Until the server has answered all that was made. */
-static int wait_answer(struct vhost_driver *d)
+/* The first that is free, so that memory of the others isn't touched.  SLOTS: none any more, since a server that hasn't
+ * answered may still read them. */
+static unsigned take_slot(struct vhost_driver *d)
+{
+	unsigned i = 0;
+
+	pthread_mutex_lock(&d->mtx);
+	while (d->slot[i].state != SLOT_FREE) {
+		i = (i + 1) % SLOTS;
+		if (!i)
+			pthread_cond_wait(&d->freed, &d->mtx);
+	}
+	if (d->broken) {
+		i = SLOTS;
+		pthread_cond_broadcast(&d->freed);
+	} else {
+		d->slot[i].state = SLOT_TAKEN;
+	}
+	pthread_mutex_unlock(&d->mtx);
+	return i;
+}
+
+static void give_slot(struct vhost_driver *d, unsigned i)
+{
+	pthread_mutex_lock(&d->mtx);
+	d->slot[i].state = SLOT_FREE;
+	pthread_mutex_unlock(&d->mtx);
+	pthread_cond_signal(&d->freed);
+}
+
+/* mtx is held. */
+static void take_answers(struct vhost_driver *d)
+{
+	while (!d->broken && le16toh(__atomic_load_n(index_at(d, AT_USED), __ATOMIC_ACQUIRE)) != d->answered) {
+		const uint32_t head = le32_at(d->mem + AT_USED + 4 + 8 * (d->answered++ % RING)), i = head / SLOT_DESCS;
+
+		d->broken = head % SLOT_DESCS || i >= SLOTS || d->slot[i].state != SLOT_SENT;
+		if (d->broken)
+			break;
+		d->slot[i].state = SLOT_TAKEN;
+		pthread_cond_signal(&d->slot[i].woken);
+	}
+}
+
+/* Until the server calls.  mtx is held, but not meanwhile. */
+static void listen_once(struct vhost_driver *d)
 {
 	struct pollfd p[2] = { { .fd = d->call, .events = POLLIN }, { .fd = d->sock, .events = POLLIN } };
 	uint64_t n;
+	bool gone;
 
-	while (le16toh(__atomic_load_n(index_at(d, AT_USED), __ATOMIC_ACQUIRE)) != d->made) {
-		if (poll(p, 2, -1) < 0)
-			continue;
-		if (p[1].revents)       /* it says nothing by itself: it's gone for good */
-			return -EPIPE;
-		if (read(d->call, &n, sizeof(n)) < 0 && errno != EAGAIN)
-			return -EPIPE;
-	}
-	return 0;
+	d->listening = true;
+	pthread_mutex_unlock(&d->mtx);
+	/* at the socket it says nothing by itself: it's gone for good */
+	gone = poll(p, 2, -1) > 0 && (p[1].revents || (read(d->call, &n, sizeof(n)) < 0 && errno != EAGAIN));
+	pthread_mutex_lock(&d->mtx);
+	d->listening = false;
+	take_answers(d);
+	d->broken = d->broken || gone;
 }
 
-/* @len bytes of data, which the server reads or writes. */
-static int request(struct vhost_driver *d, uint32_t type, uint64_t sector, uint32_t len)
+/* Who stops waiting sees to it that somebody listens, or learns that there is nothing to wait for.  mtx is held. */
+static void wake_successor(struct vhost_driver *d)
 {
-	const uint16_t data_flags = type == VBLK_T_IN ? DESC_NEXT | DESC_WRITE : DESC_NEXT;
-	const uint64_t one = 1;
+	for (unsigned i = 0; i < SLOTS && !d->listening; i++)
+		if (d->slot[i].sleeps && d->slot[i].state == SLOT_SENT) {
+			pthread_cond_signal(&d->slot[i].woken);
+			break;
+		}
+}
 
-	if (d->broken)
-		return -EPIPE;
-	le32_put(d->mem + AT_HEAD, type);
-	le32_put(d->mem + AT_HEAD + 4, 0);
-	le64_put(d->mem + AT_HEAD + 8, sector);
-	d->mem[AT_STATUS] = 0xFF;
-	put_desc(d, 0, AT_HEAD, 16, DESC_NEXT, len ? 1 : 2);
-	put_desc(d, 1, AT_DATA, len, data_flags, 2);
-	put_desc(d, 2, AT_STATUS, 1, DESC_WRITE, 0);
-	le16_put(d->mem + AT_AVAIL + 4 + 2 * (d->made % RING), 0);
-	__atomic_store_n(index_at(d, AT_AVAIL), htole16(++d->made), __ATOMIC_SEQ_CST);
-	d->broken = write(d->kick, &one, sizeof(one)) < 0 || wait_answer(d);
-	if (d->broken)
-		return -EPIPE;
-	switch (d->mem[AT_STATUS]) {
-	case VBLK_S_OK: return 0;
-	case VBLK_S_UNSUPP: return -EOPNOTSUPP;
+/* false: there will be none. */
+static bool wait_answer(struct vhost_driver *d, struct slot *s)
+{
+	bool answered;
+
+	pthread_mutex_lock(&d->mtx);
+	while (s->state == SLOT_SENT && !d->broken) {
+		s->sleeps = d->listening;
+		if (s->sleeps)
+			pthread_cond_wait(&s->woken, &d->mtx);
+		else
+			listen_once(d);
 	}
-	return -EIO;
+	s->sleeps = false;
+	answered = s->state != SLOT_SENT;
+	wake_successor(d);
+	pthread_mutex_unlock(&d->mtx);
+	return answered;
+}
+
+static void offer(struct vhost_driver *d, unsigned i)
+{
+	pthread_mutex_lock(&d->mtx);
+	d->slot[i].state = SLOT_SENT;
+	le16_put(d->mem + AT_AVAIL + 4 + 2 * (d->made % RING), (uint16_t)(i * SLOT_DESCS));
+	__atomic_store_n(index_at(d, AT_AVAIL), htole16(++d->made), __ATOMIC_SEQ_CST);
+	pthread_mutex_unlock(&d->mtx);
+	(void)eventfd_write(d->kick, 1);        /* fails only if it's full, and then it's readable */
+}
+
+/* @len bytes, at most DATA_BYTES, which the server gets from @out, or gives to @in; the other one is NULL. */
+static int request(struct vhost_driver *d, uint32_t type, uint64_t sector, const void *out, void *in, uint32_t len)
+{
+	const unsigned i = take_slot(d);
+	const uint16_t first = (uint16_t)(i * SLOT_DESCS);
+	const size_t head = AT_HEADS + i * HEAD_STEP, status = head + HEAD_BYTES, data = AT_DATA + (size_t)i * DATA_BYTES;
+	int r = -EPIPE;
+
+	if (i == SLOTS)
+		return r;
+	le32_put(d->mem + head, type);
+	le64_put(d->mem + head + 8, sector);
+	d->mem[status] = 0xFF;
+	if (out)
+		memcpy(d->mem + data, out, len);
+	put_desc(d, first, head, HEAD_BYTES, DESC_NEXT, (uint16_t)(first + (len ? 1 : 2)));
+	put_desc(d, first + 1u, data, len, in ? DESC_NEXT | DESC_WRITE : DESC_NEXT, (uint16_t)(first + 2));
+	put_desc(d, first + 2u, status, 1, DESC_WRITE, 0);
+	offer(d, i);
+	if (wait_answer(d, &d->slot[i]))
+		r = d->mem[status] == VBLK_S_OK ? 0 : d->mem[status] == VBLK_S_UNSUPP ? -EOPNOTSUPP : -EIO;
+	if (!r && in)
+		memcpy(in, d->mem + data, len);
+	give_slot(d, i);
+	return r;
 }
 
 int vhost_driver_read(struct vhost_driver *d, void *buf, uint64_t len, uint64_t off)
@@ -229,8 +330,7 @@ int vhost_driver_read(struct vhost_driver *d, void *buf, uint64_t len, uint64_t 
 
 	for (uint64_t n; len && !r; p += n, off += n, len -= n) {
 		n = min_u64(len, DATA_BYTES);
-		r = request(d, VBLK_T_IN, off / SECTOR, (uint32_t)n);
-		memcpy(p, d->mem + AT_DATA, n);
+		r = request(d, VBLK_T_IN, off / SECTOR, NULL, p, (uint32_t)n);
 	}
 	return r;
 }
@@ -242,27 +342,27 @@ int vhost_driver_write(struct vhost_driver *d, const void *buf, uint64_t len, ui
 
 	for (uint64_t n; len && !r; p += n, off += n, len -= n) {
 		n = min_u64(len, DATA_BYTES);
-		memcpy(d->mem + AT_DATA, p, n);
-		r = request(d, VBLK_T_OUT, off / SECTOR, (uint32_t)n);
+		r = request(d, VBLK_T_OUT, off / SECTOR, p, NULL, (uint32_t)n);
 	}
 	return r;
 }
 
 int vhost_driver_flush(struct vhost_driver *d)
 {
-	return d->features & VBLK_F_FLUSH ? request(d, VBLK_T_FLUSH, 0, 0) : 0;
+	return d->features & VBLK_F_FLUSH ? request(d, VBLK_T_FLUSH, 0, NULL, NULL, 0) : 0;
 }
 
 static int range(struct vhost_driver *d, uint32_t type, uint64_t len, uint64_t off, uint32_t flags)
 {
+	uint8_t segment[16];
 	int r = 0;
 
 	for (uint64_t n; len && !r; off += n, len -= n) {
 		n = min_u64(len, RANGE_MAX);
-		le64_put(d->mem + AT_DATA, off / SECTOR);
-		le32_put(d->mem + AT_DATA + 8, (uint32_t)(n / SECTOR));
-		le32_put(d->mem + AT_DATA + 12, flags);
-		r = request(d, type, 0, 16);
+		le64_put(segment, off / SECTOR);
+		le32_put(segment + 8, (uint32_t)(n / SECTOR));
+		le32_put(segment + 12, flags);
+		r = request(d, type, 0, segment, NULL, sizeof(segment));
 	}
 	return r;
 }
@@ -288,6 +388,10 @@ void vhost_driver_close(struct vhost_driver *d)
 	for (size_t i = 0; i < ARRAY_LEN(fds); i++)
 		if (fds[i] >= 0)
 			close(fds[i]);
+	for (unsigned i = 0; i < SLOTS; i++)
+		pthread_cond_destroy(&d->slot[i].woken);
+	pthread_cond_destroy(&d->freed);
+	pthread_mutex_destroy(&d->mtx);
 	mem_free(d);
 }
 
@@ -313,6 +417,10 @@ int vhost_driver_open(int sock, struct vhost_driver **out, struct err *err)
 		close(sock);
 		return err_set(err, ERR_NOMEM, "disk");
 	}
+	pthread_mutex_init(&d->mtx, NULL);
+	pthread_cond_init(&d->freed, NULL);
+	for (unsigned i = 0; i < SLOTS; i++)
+		pthread_cond_init(&d->slot[i].woken, NULL);
 	d->sock = sock;
 	d->memfd = memfd_create("disk", MFD_CLOEXEC);
 	d->kick = eventfd(0, EFD_CLOEXEC);

@@ -10,7 +10,7 @@
 
 #include "mount/mount.h"
 
-#define THREAD_MODEL NBDKIT_THREAD_MODEL_SERIALIZE_ALL_REQUESTS
+#define THREAD_MODEL NBDKIT_THREAD_MODEL_PARALLEL
 
 static int sock = -1;
 static struct vhost_driver *disk;

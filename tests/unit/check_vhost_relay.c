@@ -292,6 +292,95 @@ START_TEST(greetings_that_are_cut_off)
 }
 END_TEST
 
+/* ---- many threads of a program ---- */
+
+#define USERS (2 * VHOST_DRIVER_DEPTH)
+
+static struct vhost_driver *driver;
+static struct user { pthread_t thread; unsigned rounds; int r; } users[USERS];
+
+static void *use_own_block(void *arg)
+{
+	struct user *u = arg;
+	const uint64_t at = (uint64_t)(u - users) * 65536;
+	uint8_t out[4096], in[4096];
+
+	for (unsigned i = 0; i < u->rounds && !u->r; i++) {
+		rnd_fill(at + i + 1, out, sizeof(out));
+		u->r = vhost_driver_write(driver, out, sizeof(out), at) ?: vhost_driver_read(driver, in, sizeof(in), at) ?:
+		       memcmp(in, out, sizeof(in)) != 0;
+	}
+	return NULL;
+}
+
+static void start_users(unsigned n, unsigned rounds)
+{
+	ck_assert_msg(vhost_driver_open(dup(vhost_relay_fd(relay)), &driver, &err) == 0, "%s", err.msg);
+	for (unsigned i = 0; i < n; i++) {
+		users[i] = (struct user){ .rounds = rounds };
+		ck_assert_int_eq(pthread_create(&users[i].thread, NULL, use_own_block, &users[i]), 0);
+	}
+}
+
+static void end_users(unsigned n, int expected)
+{
+	for (unsigned i = 0; i < n; i++) {
+		pthread_join(users[i].thread, NULL);
+		ck_assert_int_eq(users[i].r, expected);
+	}
+	vhost_driver_close(driver);
+}
+
+static const struct vdisk_ops *plain;
+
+/* Nothing is done until all are there, and then the last one first. */
+static void submit_together(struct vdisk_queue *q, struct vdisk_req *r)
+{
+	static struct vdisk_req *held[VHOST_DRIVER_DEPTH];
+	static unsigned n;
+
+	held[n++] = r;
+	if (n == VHOST_DRIVER_DEPTH)
+		while (n)
+			plain->submit(q, held[--n]);
+}
+
+START_TEST(requests_are_under_way_together)
+{
+	static struct vdisk_ops ops;
+
+	plain = disk->ops;
+	ops = *plain;
+	ops.submit = submit_together;
+	disk->ops = &ops;
+	start_users(VHOST_DRIVER_DEPTH, 20);
+	end_users(VHOST_DRIVER_DEPTH, 0);
+}
+END_TEST
+
+START_TEST(more_threads_than_slots_outlast_servers)
+{
+	pthread_t t;
+
+	atomic_store(&enough, false);
+	ck_assert_int_eq(pthread_create(&t, NULL, come_and_go, NULL), 0);
+	start_users(USERS, 100);
+	end_users(USERS, 0);
+	atomic_store(&enough, true);
+	pthread_join(t, NULL);
+}
+END_TEST
+
+START_TEST(all_threads_learn_that_nobody_answers)
+{
+	start_users(USERS, UINT32_MAX);
+	stop();
+	vhost_relay_stop(relay);
+	relay = NULL;
+	end_users(USERS, -EPIPE);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("relay");
@@ -308,5 +397,8 @@ int main(void)
 	tcase_add_test(t, a_program_uses_a_disk);
 	tcase_add_test(t, what_serves_no_disk);
 	tcase_add_test(t, greetings_that_are_cut_off);
+	tcase_add_test(t, requests_are_under_way_together);
+	tcase_add_test(t, more_threads_than_slots_outlast_servers);
+	tcase_add_test(t, all_threads_learn_that_nobody_answers);
 	return suite_run(s);
 }
