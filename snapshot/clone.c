@@ -265,6 +265,17 @@ static void piece_done(struct job *j, unsigned me, uint64_t len, const struct sn
 	pthread_mutex_unlock(&j->mtx);
 }
 
+/* The device writes a piece while the next one is copied. */
+static void write_back(struct job *j, uint64_t off, uint64_t len)
+{
+	struct snap_file *f = j->to.raw;
+
+	if (!f && disk_top(j->to.disk)->n == 1 && link_is_flat(disk_top(j->to.disk)))
+		f = disk_top(j->to.disk)->ext[0]->file;
+	if (f && f->ops->write_back)
+		f->ops->write_back(f, off, len);
+}
+
 static void *work(void *arg)
 {
 	struct job *j = arg;
@@ -284,6 +295,8 @@ static void *work(void *arg)
 		err_clear(&err);
 		r = buf ? do_piece(j, off, len, buf, &res, &err) :
 			  err_set(&err, ERR_NOMEM, "clone");
+		if (!r && !j->verify && res.copied_bytes)
+			write_back(j, off, len);
 		piece_done(j, me, len, &res, r, &err);
 	}
 	return NULL;

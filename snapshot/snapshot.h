@@ -50,6 +50,8 @@ struct snap_file_ops {
 	/* Several that don't overlap, in any order.  NULL: one by one. */
 	int (*write_many)(struct snap_file *f, const struct snap_piece *p, unsigned n, struct err *err);
 	int (*flush)(struct snap_file *f, struct err *err);
+	/* What was written there begins to go to the device, so that flush() has less to wait for.  NULL: it does anyway. */
+	void (*write_back)(struct snap_file *f, uint64_t off, uint64_t len);
 	/* What was written survives this process.  NULL: it does anyway. */
 	int (*commit)(struct snap_file *f, struct err *err);
 	int (*size)(struct snap_file *f, uint64_t *bytes, struct err *err);

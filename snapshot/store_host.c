@@ -85,6 +85,12 @@ static int host_flush(struct snap_file *f, struct err *err)
 	return fsync(host(f)->fd) ? err_sys(err, errno, "flush %s", host(f)->path) : 0;
 }
 
+/* It doesn't wait, and so takes no error away from fsync(). */
+static void host_write_back(struct snap_file *f, uint64_t off, uint64_t len)
+{
+	(void)sync_file_range(host(f)->fd, (off_t)off, (off_t)len, SYNC_FILE_RANGE_WRITE);
+}
+
 static int host_size(struct snap_file *f, uint64_t *bytes, struct err *err)
 {
 	off_t end = lseek(host(f)->fd, 0, SEEK_END);
@@ -229,6 +235,7 @@ static void host_close(struct snap_file *f)
 static const struct snap_file_ops file_ops = {
 	.read = host_read, .write = host_write, .flush = host_flush, .size = host_size,
 	.truncate = host_truncate, .allocate = host_allocate, .map = host_map, .share = host_share, .copy = host_copy,
+	.write_back = host_write_back,
 	.room = host_room, .close = host_close,
 };
 
