@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Virtual disks as files: copies beside qemu-img and cp, reads of chains over NBD beside qemu-nbd, snapshots."""
+"""Virtual disks as files: copies beside qemu-img and cp, chains to raw bytes, snapshots."""
 import os
 import random
 import shutil
@@ -48,7 +48,7 @@ class Vdisks:
         }
 
     def chain(self, links):
-        """The top of a chain with so many deltas, each with some data."""
+        """The top of a chain with so many deltas, which are empty."""
         top = self.path("base.vmdk")
         for _ in range(links):
             top = run(self.vdisk, "snapshot", "create", top).strip()

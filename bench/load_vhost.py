@@ -90,7 +90,7 @@ class Vhost:
         deadline = time.monotonic() + 10
         while not os.path.exists(sock):
             if server.poll() is not None or time.monotonic() > deadline:
-                raise Failed("qemu-storage-daemon doesn't serve")
+                raise Failed("%s doesn't serve" % server.args[0])
             time.sleep(0.02)
 
     def _vhost(self, case, name, pid):
@@ -118,11 +118,11 @@ class Vhost:
         r = json.loads(out)
         return r["iops"], r["requests"] / max(r["server_cpu_s"], 0.01)
 
-    def _fio(self, case, path, engine):
+    def _fio(self, case, path, engine, *more):
         _, block, rw, depth, seq = case
         r = fio("--filename=" + path, "--ioengine=" + engine, "--direct=1", "--bs=%d" % block,
                 "--iodepth=%d" % depth, "--rw=%s%s" % ("" if seq else "rand", rw), "--size=%d" % self.size,
-                "--time_based", "--runtime=%dms" % (1000 * self.seconds))
+                "--time_based", "--runtime=%dms" % (1000 * self.seconds), *more)
         return r["iops"], r["iops"] / max(r["cpu"], 0.001)
 
     def peers(self, case):
