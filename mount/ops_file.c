@@ -343,26 +343,34 @@ static void op_lseek(fuse_req_t req, fuse_ino_t ino, off_t off, int whence,
 		fuse_reply_lseek(req, (off_t)found);
 }
 
+/* No other host writes to the file until @h is closed. */
+static int keep(struct handle *h)
+{
+	int r;
+
+	if (atomic_load(&h->kept))
+		return 0;
+	r = mnt_said(vmfs_hold_shared(h->node->inode, mnt_err()));
+	if (!r && atomic_exchange(&h->kept, true))
+		vmfs_unhold_shared(h->node->inode);
+	return r;
+}
+
 static void op_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg, struct fuse_file_info *fi, unsigned flags,
 		     const void *in, size_t in_size, size_t out_size)
 {
-	const bool others = req_mnt(req)->shared || req_mnt(req)->info.read_only;
 	struct handle *h = flags & FUSE_IOCTL_DIR ? NULL : handle_of(fi);
-	int r = 0;
+	int r = -ENOTTY;
 
 	(void)ino;
 	(void)arg;
 	(void)in;
 	(void)in_size;
 	(void)out_size;
-	if (cmd != SNAP_IOC_KEEP || !h) {
-		fuse_reply_err(req, ENOTTY);
-		return;
-	}
-	if (others && !atomic_load(&h->kept))
-		r = mnt_said(vmfs_hold_shared(h->node->inode, mnt_err()));
-	if (!r && others && atomic_exchange(&h->kept, true))
-		vmfs_unhold_shared(h->node->inode);
+	if (h && cmd == SNAP_IOC_KEEP)
+		r = req_mnt(req)->shared || req_mnt(req)->info.read_only ? keep(h) : 0;
+	else if (h && cmd == SNAP_IOC_COMMIT && !req_mnt(req)->p.writeback_cache)
+		r = mnt_said(vmfs_commit(h->node->inode, mnt_err()));
 	if (r)
 		fuse_reply_err(req, -r);
 	else

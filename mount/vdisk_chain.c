@@ -19,6 +19,7 @@ struct chain_disk {
 	struct snap_store *store;
 	struct snap_watch watch;
 	_Atomic uint64_t last;          /* where workers last read or wrote */
+	pthread_mutex_t *changing;
 	pthread_mutex_t again_mtx;
 	uint64_t again_ns;              /* when links were last opened anew; protected by it */
 };
@@ -151,9 +152,34 @@ static int work_once(struct chain_disk *c, struct work *w, uint8_t *buf, struct 
 	return rc;
 }
 
+static int work_in_one_epoch(struct chain_disk *c, struct work *w, uint8_t *buf, struct err *err)
+{
+	unsigned epoch;
+	int rc;
+
+	do {
+		epoch = snap_disk_epoch(c->disk);
+		rc = work_once(c, w, buf, err);
+	} while (epoch != snap_disk_epoch(c->disk));
+	return rc;
+}
+
+/* What its open files say, and its names. */
 static bool is_gone(int rc)
 {
-	return rc == -ENOTCONN || rc == -ECONNABORTED;
+	return rc == -ENOTCONN || rc == -ECONNABORTED || rc == -ENOENT;
+}
+
+static int open_again(struct chain_disk *c, struct err *err)
+{
+	int r;
+
+	if (c->changing && pthread_mutex_trylock(c->changing))
+		return -EBUSY;
+	r = snap_disk_again(c->disk, err);
+	if (c->changing)
+		pthread_mutex_unlock(c->changing);
+	return r;
 }
 
 /* The process of another volume has ended, on which links lie: until there's one again that serves them, requests wait as they do
@@ -162,19 +188,19 @@ static int work(struct file_disk *f, struct work *w, uint8_t *buf, struct err *e
 {
 	struct chain_disk *c = chain_of(f);
 	const uint64_t since = clock_boot_ns();
-	int rc = work_once(c, w, buf, err), r = 0;
+	int rc = work_in_one_epoch(c, w, buf, err), r = 0;
 
 	if (!is_gone(rc))
 		return rc;
 	pthread_mutex_lock(&c->again_mtx);
 	if (c->again_ns <= since)
-		r = snap_disk_again(c->disk, err);
+		r = open_again(c, err);
 	if (!r && c->again_ns <= since)
 		c->again_ns = clock_boot_ns();
 	pthread_mutex_unlock(&c->again_mtx);
 	if (r)
 		return r == -EUCLEAN ? r : -ENOTCONN;
-	rc = work_once(c, w, buf, err);
+	rc = work_in_one_epoch(c, w, buf, err);
 	return is_gone(rc) ? -EIO : rc;
 }
 
@@ -183,6 +209,7 @@ static unsigned work_many(struct file_disk *f, struct work **w, unsigned n, uint
 {
 	struct snap_disk *disk = chain_of(f)->disk;
 	struct snap_write sw[GATHER_MAX];
+	const unsigned epoch = snap_disk_epoch(disk);
 	unsigned done = 0;
 
 	for (unsigned i = 0; i < n; i++)
@@ -199,7 +226,7 @@ static unsigned work_many(struct file_disk *f, struct work **w, unsigned n, uint
 		w[i] = w[done];
 		w[done++] = one;
 	}
-	return done && !snap_disk_commit(disk, NULL) ? done : 0;
+	return done && !snap_disk_commit(disk, NULL) && epoch == snap_disk_epoch(disk) ? done : 0;
 }
 
 /* ---- open and close ---- */
@@ -237,6 +264,7 @@ int vdisk_chain_open(struct snap_disk *disk, struct snap_store *store, const str
 	c->f.p = (struct vdisk_file_params){ params->read_only, params->on_enospc, params->on_error };
 	c->disk = disk;
 	c->store = store;
+	c->changing = params->changing;
 	c->watch = (struct snap_watch){ on_stop, on_go, on_changed, &c->f };
 	vdisk_init(&c->f.d, &file_ops, snap_disk_bytes(disk), BLOCK, params->read_only);
 	r = file_workers_start(&c->f, err);

@@ -11,6 +11,7 @@ struct vdisk_chain_params {
 	bool read_only;
 	struct vmfs_fs *fs;             /* the volume that it lies on; NULL: none, so there is no lease */
 	enum vdisk_policy on_enospc, on_error;
+	pthread_mutex_t *changing;      /* held by who changes its links; NULL: nobody does */
 };
 
 /*

@@ -320,7 +320,7 @@ static int open_file(struct live *l, const char *path, struct vdisk **inner, str
 
 static int open_chain(struct live *l, struct snap_disk *disk, struct vdisk **inner, struct err *err)
 {
-	const struct vdisk_chain_params p = { l->p.read_only, l->fs, l->p.on_enospc, l->p.on_error };
+	const struct vdisk_chain_params p = { l->p.read_only, l->fs, l->p.on_enospc, l->p.on_error, &l->op };
 
 	return vdisk_chain_open(disk, NULL, &p, inner, err);
 }
@@ -338,8 +338,10 @@ int live_to_chain(struct live *l, uint64_t *paused_ns, struct err *err)
 {
 	struct snap_disk *disk;
 	struct vdisk *inner;
-	int r;
+	int r = l->disk && snap_disk_is_cut_off(l->disk) ? snap_disk_again(l->disk, err) : 0;
 
+	if (r)
+		return r;
 	if (l->disk && l->unnoted)
 		return live_note_files(l, l->disk, err);
 	if (l->disk)

@@ -158,14 +158,15 @@ static int put_around(struct snap_disk *d, struct ext *e, uint64_t start, uint64
 }
 
 /* Is a block of a flat file going to be there that isn't?  Of no interest where nobody finds blocks by itself: the
- * kernel's files have them once they are written, and being asked for them would wait for other writers. */
+ * kernel's files have them once they are written, and being asked for them would wait for other writers.  Another
+ * volume's process knows it when it's to commit. */
 static bool flat_allocates(struct ext *e, const struct ext_run *run)
 {
 	enum snap_range kind;
 	uint64_t len;
 
 	if (!e->file->ops->place)
-		return false;
+		return e->file->served;
 	return e->file->ops->map(e->file, run->place, run->n * VMDK_SECTOR, &kind, &len, NULL) ||
 	       kind != SNAP_DATA || len < run->n * VMDK_SECTOR;
 }

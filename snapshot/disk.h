@@ -37,6 +37,8 @@ enum link_flags {
 int link_open(struct snap_store *s, const char *path, unsigned flags, struct link **l,
 	      struct err *err);
 int link_close(struct link *l, struct err *err);
+/* Only its files, also on failure: it has no extents any more. */
+int link_shut(struct link *l, struct err *err);
 int link_flush(struct link *l, struct err *err);
 /* As snap_disk_commit(). */
 int link_commit(struct link *l, struct err *err);
@@ -93,7 +95,8 @@ struct snap_disk {
 	pthread_rwlock_t swap;
 	pthread_mutex_t *mtx, mtx_own;
 	struct snap_job *job;           /* protected by swap */
-	int broken;                     /* protected by swap: why nothing works any more */
+	int broken;                     /* protected by swap: why nothing works any more; -ENOTCONN: a link is shut */
+	_Atomic unsigned epoch;         /* changed with swap: snap_disk_epoch() */
 	_Atomic uint64_t changes;       /* of what says where data is */
 	_Atomic uint64_t committed;     /* so many of them are on disk */
 	_Atomic unsigned allocating;    /* writes that may change where a flat file's data is */

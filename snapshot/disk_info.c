@@ -128,6 +128,8 @@ int snap_disk_files(struct snap_disk *d, bool (*found)(void *ctx, unsigned link,
 		const char *ctk = l->ctk ? vmdk_desc_get(&l->desc, "changeTrackPath") : NULL;
 		MEM_AUTO char *path = ctk ? snap_resolve(l->store, l->path, ctk) : NULL;
 
+		if (!l->n)
+			return err_sys(err, ENOTCONN, "%s has to be opened anew", l->path);
 		if (ctk && !path)
 			return err_set(err, ERR_NOMEM, "%s", l->path);
 		go_on = found(ctx, i, l->path, l->embedded);

@@ -38,6 +38,11 @@ static int flat_flush(struct ext *e, struct err *err)
 	return sf_flush(e->file, err);
 }
 
+static int flat_commit(struct ext *e, struct err *err)
+{
+	return e->file->served ? sf_commit(e->file, err) : sf_flush(e->file, err);
+}
+
 static int flat_close(struct ext *e, struct err *err)
 {
 	int r = e->write ? sf_flush(e->file, err) : 0;
@@ -50,7 +55,7 @@ static int flat_close(struct ext *e, struct err *err)
 
 static const struct ext_ops flat_ops = {
 	.find = flat_find, .put = flat_put, .zero = flat_zero, .flush = flat_flush,
-	.close = flat_close,
+	.commit = flat_commit, .close = flat_close,
 };
 
 int ext_flat_open(struct snap_file *file, const struct vmdk_extent *x, bool write, struct ext **e,

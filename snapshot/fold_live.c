@@ -28,9 +28,6 @@ static int open_parent(struct snap_job *j, struct err *err)
 	/* Should the fold not be ended, and its link go, the parent has some of its content all the same. */
 	if (!r && d->link[p]->ctk && d->link[j->link]->ctk)
 		r = ctk_merge(d->link[p]->ctk, d->link[j->link]->ctk, err);
-	/* places are the same, but units may differ */
-	if (!d->broken)
-		map_init(d);
 	if (!r)
 		r = disk_view(d, j->link, 1, false, &j->from, err);
 	if (!r)
@@ -127,7 +124,7 @@ static int begin(struct snap_disk *d, unsigned i, bool own, struct snap_job **ou
 		j->sectors = j->from->sectors;
 		j->mirror = i == d->n - 1;
 	}
-	if (r && j->spoiled)            /* nothing has been copied */
+	if (r && j->spoiled && !d->broken)      /* nothing has been copied */
 		(void)fold_unspoil(d->link[i - 1], NULL);
 	live_go(d, 0, NULL);
 	if (r) {
@@ -181,17 +178,24 @@ static int commit(struct snap_job *j, const struct snap_fold_moved *moved, struc
 		(void)ctk_close(p->ctk, true, NULL);
 		p->ctk = NULL;
 	}
-	if (!r && j->link + 1 < d->n)
-		return repoint(d->link[j->link + 1], p, err);
-	if (!r)
-		r = live_tell(moved, p->path, err);
-	if (!r)
+	if (!r && j->link + 1 < d->n) {
+		r = repoint(d->link[j->link + 1], p, err);
+		if (r)
+			(void)repoint(d->link[j->link + 1], c, NULL);
+		return r;
+	}
+	if (r)                          /* which content id the parent has is seen when it's opened anew */
+		return r;
+	r = live_tell(moved, p->path, err);
+	if (r)
+		live_part_top(d);
+	else
 		(void)fold_write_marker(d->store, c->path, before, c->desc.cid, FOLD_MOVED, NULL);
 	return r;
 }
 
 /* The link goes from the chain; swap is held.  *gone: what it was. */
-static int take_out(struct snap_job *j, struct link **gone, struct err *err)
+static void take_out(struct snap_job *j, struct link **gone)
 {
 	struct snap_disk *d = j->d;
 	bool top = j->link == d->n - 1;
@@ -204,30 +208,10 @@ static int take_out(struct snap_job *j, struct link **gone, struct err *err)
 	if (top)                        /* what is the top now has been flushed */
 		atomic_store(&d->committed, atomic_load(&d->changes));
 	close_views(j);
-	if (!top) {
-		int r = live_reopen(d, j->link - 1, false, err);
-
-		if (r)
-			return r;
-	}
-	map_init(d);
-	return 0;
-}
-
-/* Its content id is in its parent now, but it is still what counts: so it gets another one. */
-static void part_again(struct snap_job *j)
-{
-	struct snap_disk *d = j->d;
-	struct link *c = d->link[j->link], *p = d->link[j->link - 1];
-	uint8_t random[16];
-
-	if (c->desc.parent_cid == p->desc.cid || j->link != d->n - 1)
-		return;
-	if (snap_random(random, sizeof(random), NULL) ||
-	    vmdk_desc_set_content_id(&c->desc, random, NULL) ||
-	    vmdk_desc_set_hex(&c->desc, "parentCID", p->desc.cid, NULL) || link_write_desc(c, NULL))
-		return;                 /* the marker still explains it */
-	(void)fold_drop_marker(d->store, c->path, NULL);
+	if (top)
+		map_init(d);
+	else
+		(void)live_reopen(d, j->link - 1, false, NULL);
 }
 
 int fold_live_end(struct snap_job *j, const struct snap_fold_moved *moved, uint64_t *paused_ns,
@@ -245,11 +229,11 @@ int fold_live_end(struct snap_job *j, const struct snap_fold_moved *moved, uint6
 	t = live_now_ns();
 	live_stop(d);
 	if (!r)
+		r = job_failure(j, err);        /* of requests since it was asked last */
+	if (!r)
 		r = commit(j, moved, err);
 	if (!r)
-		r = take_out(j, &gone, err);
-	else
-		part_again(j);
+		take_out(j, &gone);
 	live_go(d, t, paused_ns);
 	if (gone) {
 		struct vmdk_desc was;
@@ -260,7 +244,7 @@ int fold_live_end(struct snap_job *j, const struct snap_fold_moved *moved, uint6
 		(void)link_close(gone, NULL);
 		if (!e) {
 			e = remove_link(d->store, path, &was, embedded, err);
-			if (!e && !d->broken)
+			if (!e)
 				e = clones_forget(d->store, d->link[j->link - 1]->path, path, err);
 			vmdk_desc_fini(&was);
 		}
@@ -272,13 +256,12 @@ int fold_live_end(struct snap_job *j, const struct snap_fold_moved *moved, uint6
 void fold_live_abort(struct snap_job *j)
 {
 	struct snap_disk *d = j->d;
-	bool opened = j->from || j->to;
 
 	live_stop(d);
 	close_views(j);
 	if (j->marked && !d->broken)
 		(void)fold_drop_marker(d->store, d->link[j->link]->path, NULL);
-	if (opened && !d->broken && !live_reopen(d, j->link - 1, false, NULL))
-		map_init(d);
+	if (d->link[j->link - 1]->write && !d->broken && !live_reopen(d, j->link - 1, false, NULL))
+		live_part_top(d);
 	live_go(d, 0, NULL);
 }

@@ -208,7 +208,7 @@ int link_open(struct snap_store *s, const char *path, unsigned flags, struct lin
 	return 0;
 }
 
-int link_close(struct link *l, struct err *err)
+int link_shut(struct link *l, struct err *err)
 {
 	int r = 0, one;
 
@@ -217,7 +217,15 @@ int link_close(struct link *l, struct err *err)
 		r = r ? r : one;
 	}
 	one = ctk_close(l->ctk, r == 0, r ? NULL : err);
-	r = r ? r : one;
+	l->n = 0;
+	l->ctk = NULL;
+	return r ? r : one;
+}
+
+int link_close(struct link *l, struct err *err)
+{
+	int r = link_shut(l, err);
+
 	mem_free(l->ext);
 	mem_free(l->start);
 	vmdk_desc_fini(&l->desc);

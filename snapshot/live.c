@@ -51,32 +51,6 @@ bool live_one_dir(const struct snap_disk *d, unsigned first, unsigned n)
 	return true;
 }
 
-int live_reopen(struct snap_disk *d, unsigned i, bool write, struct err *err)
-{
-	MEM_AUTO char *path = mem_strdup(d->link[i]->path);
-	bool renewed = d->link[i]->renewed;
-	struct link *l;
-	int r;
-
-	if (!path)
-		return err_set(err, ERR_NOMEM, "link");
-	r = link_close(d->link[i], err);
-	if (!r)
-		r = link_open(d->store, path, write ? LINK_WRITE : 0, &l, err);
-	if (!r || (r == -EBUSY && write && !link_open(d->store, path, 0, &l, NULL))) {
-		d->link[i] = l;
-		l->renewed = renewed && write;
-		return r;
-	}
-	/* There is no link any more; what is left of the disk must not be taken for it. */
-	d->broken = r;
-	memmove(&d->link[i], &d->link[i + 1], (d->n - i - 1) * sizeof(d->link[0]));
-	d->n--;
-	map_fini(d);
-	err_wrap(err, "%s", path);
-	return r;
-}
-
 int snap_disk_renew(struct snap_disk *d, struct err *err)
 {
 	int r;
@@ -122,38 +96,6 @@ static int may_change(struct snap_disk *d, struct err *err)
 	return r;
 }
 
-/* *l: in place of @old, which shows the same. */
-static int open_again(struct snap_disk *d, const struct link *old, struct link **l, struct err *err)
-{
-	int r = link_open(d->store, old->path, 0, l, err);
-
-	if (r || ((*l)->desc.cid == old->desc.cid && (*l)->desc.sectors == old->desc.sectors))
-		return r;
-	(void)link_close(*l, NULL);
-	return err_set(err, ERR_CORRUPT, "%s: has been written to since the process that served it ended", old->path);
-}
-
-int snap_disk_again(struct snap_disk *d, struct err *err)
-{
-	struct link *l;
-	int r = 0;
-
-	live_stop(d);
-	if (d->job || d->broken)
-		r = err_set(err, ERR_BUSY, "%s: is being changed", disk_top(d)->path);
-	for (unsigned i = 0; i + 1 < d->n && !r; i++) {
-		r = open_again(d, d->link[i], &l, err);
-		if (r)
-			break;
-		(void)link_close(d->link[i], NULL);
-		d->link[i] = l;
-	}
-	if (!d->broken)
-		map_init(d);
-	live_go(d, 0, NULL);
-	return r;
-}
-
 /* ---- snapshot ---- */
 
 /* The child at @path becomes the top; swap is held. */
@@ -182,10 +124,8 @@ static int push(struct snap_disk *d, const char *path, const struct snap_fold_mo
 	d->link[d->n++] = l;
 	d->sectors = l->desc.sectors;
 	atomic_store(&d->committed, atomic_load(&d->changes));
-	r = live_reopen(d, old, false, err);
-	if (!r)
-		map_init(d);
-	return r;
+	(void)live_reopen(d, old, false, NULL);
+	return 0;
 }
 
 /* *child: its path.  Little is left to flush then while requests wait. */
@@ -283,18 +223,19 @@ int live_grow_flat(struct snap_disk *d, unsigned i, uint64_t sectors, struct err
 	struct link *l = d->link[i];
 	struct ext *e = l->ext[l->n - 1];
 	uint64_t was = l->desc.sectors;
-	int r;
+	int r, again;
 
 	if (!e->flat || !e->file || l->embedded)
 		return err_set(err, ERR_UNSUPPORTED, "%s: only flat links can be made longer", l->path);
 	r = manage_grow_flat(l, sectors * VMDK_SECTOR, false, NULL, err);
+	if (l->desc.sectors == was)
+		return r;
 	if (!r && l->ctk)
 		r = ctk_grow(l->ctk, was, sectors, err);
 	if (!r)
 		r = link_write_desc(l, err);
-	if (!r)
-		r = live_reopen(d, i, l->write, err);
-	return r;
+	again = live_reopen(d, i, l->write, r ? NULL : err);    /* after a failure, too: only the file knows how long it is */
+	return r ? r : again;
 }
 
 int snap_live_extend(struct snap_disk *d, uint64_t bytes, const struct snap_fold_moved *moved,
@@ -317,8 +258,8 @@ int snap_live_extend(struct snap_disk *d, uint64_t bytes, const struct snap_fold
 	t = live_now_ns();
 	live_stop(d);
 	r = live_grow_flat(d, d->n - 1, sectors, err);
-	if (!r) {
-		d->sectors = sectors;
+	if (!d->broken) {
+		d->sectors = disk_top(d)->desc.sectors;
 		map_init(d);
 	}
 	live_go(d, t, paused_ns);

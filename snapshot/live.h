@@ -16,9 +16,6 @@ bool take_was_written(struct snap_store *s, const char *child);
 void live_stop(struct snap_disk *d);
 void live_go(struct snap_disk *d, uint64_t since_ns, uint64_t *paused_ns);
 uint64_t live_now_ns(void);
-/* Close link @i and open it again.  -EBUSY when it was to be written to: others read it, and it can be read on.  Any other
- * failure breaks the disk. */
-int live_reopen(struct snap_disk *d, unsigned i, bool write, struct err *err);
 /* Make sure that the top has a content id and a number of changes of its own, which stay.  Without swap. */
 int live_settle(struct snap_disk *d, struct err *err);
 /* Change link @i's extents to have @sectors; it is flat, and its descriptor is written. */
@@ -26,6 +23,14 @@ int live_grow_flat(struct snap_disk *d, unsigned i, uint64_t sectors, struct err
 /* Do links [first, first+n) lie in one directory? */
 bool live_one_dir(const struct snap_disk *d, unsigned first, unsigned n);
 int live_tell(const struct snap_fold_moved *moved, const char *path, struct err *err);
+
+/* ---- reopen.c; swap is held for writing ---- */
+/* Close link @i, of which all that counts is durable, and open it again.  On failure one below the top is open to be read if
+ * that can be; else the disk is cut off. */
+int live_reopen(struct snap_disk *d, unsigned i, bool write, struct err *err);
+/* If a fold that wasn't ended has given the top's content id to its parent, on disk, the top gets another one: it's still what
+ * counts. */
+void live_part_top(struct snap_disk *d);
 
 /* ---- snap.c ---- */
 /* A child of @pl at @path, of @sectors. */

@@ -47,6 +47,8 @@ void map_init(struct snap_disk *d)
 	uint64_t unit = MAP_REGION;
 
 	map_fini(d);
+	if (d->broken)
+		return;
 	for (unsigned i = 0; i < d->n; i++) {
 		uint64_t end = d->link[i]->start[d->link[i]->n];
 

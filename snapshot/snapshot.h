@@ -82,6 +82,7 @@ struct snap_file_ops {
 struct snap_file {
 	const struct snap_file_ops *ops;
 	struct snap_store *store;
+	bool served;                    /* by a volume's process, whose end what is committed survives, too */
 };
 
 struct snap_store_ops {
@@ -138,6 +139,8 @@ struct snap_mounts {
 };
 /* ioctl(2) of a file on such a volume: until it's closed no host of the volume has it open for writing.  EBUSY: one has. */
 #define SNAP_IOC_KEEP _IO('L', 0xD1)
+/* Likewise: what was written to it survives the volume's process.  ENOTTY: the kernel keeps writes back from that. */
+#define SNAP_IOC_COMMIT _IO('L', 0xD2)
 /* Have @s, which is of snap_store_host(), ask it.  Without one a mapping reads as the mount has it read. */
 void snap_store_host_mounts(struct snap_store *s, const struct snap_mounts *m);
 /* Files of an open volume, which stays the caller's; paths begin with its root.  @root: where LUNs are looked for,
@@ -589,9 +592,14 @@ int snap_job_end(struct snap_job *j, const struct snap_fold_moved *moved, uint64
 		 struct err *err);
 /* The disk stays as it was.  A move leaves nothing. */
 void snap_job_abort(struct snap_job *j);
-/* The files of links below the top are opened anew: the process that served some of them, of another volume, has ended.  -EUCLEAN
- * (CORRUPT): a link isn't what it was; else they can't be opened yet, and all is as before. */
+/* The files of links are opened anew, after -ENOTCONN: the process that served some of them, of another volume, has ended, or a
+ * change of the disk couldn't open one again.  The top's only if that has happened to them, and what was committed has survived
+ * it.  Not during a change of the disk.  -EUCLEAN (CORRUPT): a link isn't what it was; else they can't be opened yet. */
 int snap_disk_again(struct snap_disk *d, struct err *err);
+/* Can nothing be written before that?  Not during a change either. */
+bool snap_disk_is_cut_off(const struct snap_disk *d);
+/* Another one whenever the top is opened anew: what was written before, and committed only after that, is lost. */
+unsigned snap_disk_epoch(const struct snap_disk *d);
 /* How often tables of links were looked into. */
 uint64_t snap_disk_lookups(const struct snap_disk *d);
 

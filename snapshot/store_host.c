@@ -85,6 +85,11 @@ static int host_flush(struct snap_file *f, struct err *err)
 	return fsync(host(f)->fd) ? err_sys(err, errno, "flush %s", host(f)->path) : 0;
 }
 
+static int host_commit(struct snap_file *f, struct err *err)
+{
+	return f->served && ioctl(host(f)->fd, SNAP_IOC_COMMIT) ? err_sys(err, errno, "commit %s", host(f)->path) : 0;
+}
+
 /* It doesn't wait, and so takes no error away from fsync(). */
 static void host_write_back(struct snap_file *f, uint64_t off, uint64_t len)
 {
@@ -235,7 +240,7 @@ static void host_close(struct snap_file *f)
 static const struct snap_file_ops file_ops = {
 	.read = host_read, .write = host_write, .flush = host_flush, .size = host_size,
 	.truncate = host_truncate, .allocate = host_allocate, .map = host_map, .share = host_share, .copy = host_copy,
-	.write_back = host_write_back,
+	.write_back = host_write_back, .commit = host_commit,
 	.room = host_room, .close = host_close,
 };
 
@@ -253,12 +258,17 @@ static int lock(int fd, bool write, const char *path, struct err *err)
 	       err_sys(err, errno, "lock %s", path);
 }
 
-/* Locks are this machine's.  Who writes to it on another one is known to the volume's process. */
-static int keep_hosts_off(int fd, const char *path, struct err *err)
+static bool is_on_fuse(int fd)
 {
 	struct statfs fs;
 
-	if (fstatfs(fd, &fs) || fs.f_type != FUSE_SUPER_MAGIC || !ioctl(fd, SNAP_IOC_KEEP))
+	return !fstatfs(fd, &fs) && fs.f_type == FUSE_SUPER_MAGIC;
+}
+
+/* Locks are this machine's.  Who writes to it on another one is known to the volume's process. */
+static int keep_hosts_off(int fd, const char *path, struct err *err)
+{
+	if (!is_on_fuse(fd) || !ioctl(fd, SNAP_IOC_KEEP))
 		return 0;
 	if (errno == EBUSY)
 		return err_set(err, ERR_BUSY, "%s is in use by another host", path);
@@ -288,6 +298,7 @@ static int open_file(const char *path, unsigned flags, struct snap_file **f, str
 		r = lock(h->fd, flags & SNAP_WRITE, path, err);
 		if (!r && (flags & (SNAP_CONTENT | SNAP_WRITE | SNAP_LUN)) == SNAP_CONTENT)
 			r = keep_hosts_off(h->fd, path, err);
+		h->f.served = !r && flags & SNAP_CONTENT && flags & SNAP_WRITE && is_on_fuse(h->fd) && !ioctl(h->fd, SNAP_IOC_COMMIT);
 	}
 	if (r) {
 		if (h->fd >= 0)

@@ -126,7 +126,7 @@ int lun_open(const char *device, struct snap_file *map, bool write, struct snap_
 		mem_free(l);
 		return r;
 	}
-	l->f = (struct snap_file){ &lun_ops, map->store };
+	l->f = (struct snap_file){ .ops = &lun_ops, .store = map->store };
 	l->map = map;
 	l->bytes = min_u64(bytes, bio_info(l->dev)->size_bytes);
 	*f = &l->f;

@@ -366,7 +366,7 @@ static int mem_open(struct snap_store *s, const char *path, unsigned flags, stru
 	}
 	if (!r) {
 		h = calloc(1, sizeof(*h));
-		*h = (struct mem_file){ { &file_ops, s }, m, n->inode, flags & SNAP_WRITE };
+		*h = (struct mem_file){ { .ops = &file_ops, .store = s }, m, n->inode, flags & SNAP_WRITE };
 		if (h->write)
 			n->inode->writers++;
 		else
@@ -514,6 +514,12 @@ void snap_mem_cut_after(struct snap_store *s, uint64_t n)
 void snap_mem_fail(struct snap_store *s, uint64_t nth)
 {
 	store_of(s)->fail_at = nth;
+}
+
+void snap_mem_mend(struct snap_store *s)
+{
+	store_of(s)->cut_at = store_of(s)->fail_at = 0;
+	store_of(s)->off = false;
 }
 
 void snap_mem_cut(struct snap_store *s, uint64_t seed)

@@ -20,6 +20,8 @@ void snap_mem_cut(struct snap_store *s, uint64_t seed);
 void snap_mem_kill(struct snap_store *s, bool killed);
 /* The @nth change from now on fails, once; 0: none. */
 void snap_mem_fail(struct snap_store *s, uint64_t nth);
+/* Nothing fails any more, and nothing is lost; open files go on. */
+void snap_mem_mend(struct snap_store *s);
 /* Copy a file to the host (for programs that look at it). */
 int snap_mem_export(struct snap_store *s, const char *name, const char *path);
 size_t snap_mem_files(struct snap_store *s);

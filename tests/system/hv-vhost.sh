@@ -112,6 +112,36 @@ for bus in vmx virtio; do
 done
 [ -n "$(said '\(former data ok .*\)')" ] || machine_failed "the second run found no data of the first one"
 "$HV" snapshot delete-all "$VMX" 2>/dev/null
+
+echo "a guest checks its data all the time: backups, an extension, and a move to another volume, whose process is killed"
+more_rounds()
+{
+	wait_for "\\(round $(($(said '\(round .* ok\)' | wc -l) + 1)) ok\\)"
+}
+printf 'LUNETTE-ROUNDS 100000' | dd of="$MNT/whole/whole_1-flat.vmdk" conv=notrunc,sync status=none
+"$MKFS" --size 1G "$T/other.img" >/dev/null 2>&1
+mkdir "$T/mnt-other"
+mount_one other
+run --disk-bus vmx
+wait_for '\(round 0 ok\)'
+for disk in whole whole_1; do "$VMFS" disk "$IMG" track /whole/$disk.vmdk on >/dev/null; done
+for id in 1 2; do
+	equal "$("$VMFS" backup run "$VMX" "$T/backups" 2>"$T/err")" $id "the backup"
+	more_rounds
+done
+equal "$("$VMFS" backup list --json "$T/backups" | jq -c '[.backups[].parent]')" '[null,1]' "what backups need"
+"$VMFS" backup verify "$T/backups" >/dev/null
+"$VMFS" disk "$IMG" extend /whole/whole_1.vmdk 96M >/dev/null
+"$VMFS" disk "$IMG" move /whole/whole_1.vmdk "$T/mnt-other" --host >/dev/null
+more_rounds
+killed other
+mount_one other
+more_rounds
+more_rounds
+while kill -TERM "$PID" 2>/dev/null; do read -rt 0.5 -u 9 || true; done
+wait "$PID" || true
+[ -z "$(said '\(FAILED.*\)')" ] || machine_failed "the guest has failed"
+"$FUSE" -u "$T/mnt-other"
 VMX=$FILES
 
 echo "one whose volume's process is gone can be ended"
