@@ -441,6 +441,8 @@ void move_abort(struct snap_job *j)
 
 	(void)snap_disk_close(j->from, NULL);
 	(void)snap_disk_close(j->to, NULL);
+	if (j->marker)                  /* also a link that is there, though making it has failed */
+		r = remove_left(j->to_store, j->made[0], j->marker, NULL);
 	/* what was there before isn't ours */
 	for (unsigned i = j->nours; i-- > 0 && !r;)
 		r = remove_begun(j->to_store, j->made[i], NULL);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * Verbs that are killed at every step, or whose host loses its power there: the next verb on the disk leaves no file
+ * Verbs that are killed at every step, lose power or see a write fail there: the next verb on the disk leaves no file
  * but those of the disk, all links show what they showed, and numbers are used again.
  */
 #include <stdarg.h>
@@ -20,14 +20,15 @@ static struct snap_store *s;
 static struct err err;
 static const char *doing;
 static uint64_t cut;
-static bool power;
+static enum trouble { KILLED, POWER_CUT, FAILED_WRITE, TROUBLES } trouble;
+static const char *const trouble_name[TROUBLES] = { "killed", "power cut", "a failure" };
 
 __attribute__((format(printf, 1, 2), noreturn))
 static void fail(const char *fmt, ...)
 {
 	va_list ap;
 
-	printf("%s, %s at change %llu: ", doing, power ? "power cut" : "killed", (unsigned long long)cut);
+	printf("%s, %s at change %llu: ", doing, trouble_name[trouble], (unsigned long long)cut);
 	va_start(ap, fmt);
 	vprintf(fmt, ap);
 	va_end(ap);
@@ -39,6 +40,11 @@ static void must(int r)
 {
 	if (r)
 		fail("%d: %s", r, err.msg);
+}
+
+static void plan_trouble(void)
+{
+	(trouble == FAILED_WRITE ? snap_mem_fail : snap_mem_cut_after)(s, cut);
 }
 
 /* ---- what there is ---- */
@@ -160,7 +166,7 @@ static void start(unsigned links, char *top)
 			must(add(top, top));
 		write_at(top, (uint8_t)(i + 1), i * 4096);
 	}
-	snap_mem_cut_after(s, cut);
+	plan_trouble();
 }
 
 /* Is there more to cut? */
@@ -168,12 +174,12 @@ static bool stop(int r)
 {
 	if (r && r != -EIO)
 		must(r);
-	if (r && power)
+	if (r && trouble == POWER_CUT)
 		snap_mem_cut(s, cut * 7 + 1);
 	else if (r)
 		snap_mem_kill(s, false);
 	else
-		snap_mem_cut_after(s, 0);
+		snap_mem_mend(s);
 	return r != 0;
 }
 
@@ -330,7 +336,7 @@ static bool adopt(void)
 	must(f->ops->flush(f, &err));
 	f->ops->close(f);
 	must(s->ops->sync(s, "d", &err));
-	snap_mem_cut_after(s, cut);
+	plan_trouble();
 	more = stop(snap_disk_adopt(s, DISK, NULL, &err));
 	if (!s->ops->open(s, DISK, 0, &f, NULL)) {
 		must(f->ops->size(f, &size, &err));
@@ -433,8 +439,7 @@ int main(void)
 
 	for (size_t i = 0; i < ARRAY_LEN(verbs); i++) {
 		doing = verbs[i].name;
-		for (int k = 0; k < 2; k++) {
-			power = k;
+		for (trouble = 0; trouble < TROUBLES; trouble++) {
 			for (cut = 1; verbs[i].run(); cut++)
 				;
 			if (cut < 4)

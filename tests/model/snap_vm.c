@@ -300,6 +300,7 @@ static void one_step(bool crash)
 	struct state st = m.snap[at].st;
 	uint32_t uid = m.n ? m.snap[at].uid : 0, deleted = 0;
 	unsigned what = (unsigned)below(10);
+	const bool power = below(3);            /* else one write fails */
 	bool reverted = false;
 	int r;
 
@@ -310,7 +311,7 @@ static void one_step(bool crash)
 		return;
 	}
 	if (crash)
-		snap_mem_cut_after(m.s, 1 + below(below(2) ? 15 : 90));
+		(power ? snap_mem_cut_after : snap_mem_fail)(m.s, 1 + below(below(2) ? 15 : 90));
 	if (what < 6 && m.n < 8) {
 		r = do_snapshot(vm);
 	} else if (m.n && what < 8) {
@@ -332,13 +333,13 @@ static void one_step(bool crash)
 		printf("%s %u: %d %s\n", m.doing, uid, r, r ? m.err.msg : "");
 	snap_vm_close(vm);
 	if (!r && crash)
-		snap_mem_cut_after(m.s, 0);
+		snap_mem_mend(m.s);
 	if (r && (!crash || r != -EIO))
 		must(r);
-	if (r) {
+	if (r && power)
 		snap_mem_cut(m.s, rnd(&m.rng));
+	if (r)
 		settle(reverted ? &st : NULL, deleted);
-	}
 	check();
 }
 
