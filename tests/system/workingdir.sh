@@ -275,7 +275,10 @@ for ((k = 0; k < KILLS; k++)); do
 	3) killed one; wait $changer || true; mount_one one; stop 2>/dev/null || true; start_again ;;
 	esac
 	some_more
-	"$HV" snapshot delete-all "$VMX" >"$T/out" 2>&1 || { cat "$T/out"; fail "delete-all, again"; }
+	until "$HV" snapshot delete-all "$VMX" >"$T/out" 2>&1; do       # a fold outlives who has asked for it
+		grep -q 'vmdk: is being changed already' "$T/out" || { cat "$T/out"; fail "delete-all, again"; }
+		some_more
+	done
 	some_more
 	equal "$(named 0)" web.vmdk "disk"
 	stop
