@@ -101,10 +101,11 @@ static bool given_lately(struct md *md, uint64_t voff)
 }
 
 /* A lock that is to be given takes nobody in any more but a transaction of who is in; and of a cluster, who
- * has something reserved there.  mtx held. */
-static bool is_closed(const struct md_lock *l, const struct md_txn *t)
+ * has something reserved there.  A host that is alone keeps nobody waiting, and doesn't run operations again.
+ * mtx held. */
+static bool is_closed(const struct md *md, const struct md_lock *l, const struct md_txn *t)
 {
-	return l->gone || (l->give && !l->keep && !(t && l->txn_id == t->id) &&
+	return l->gone || (md->guarded && l->give && !l->keep && !(t && l->txn_id == t->id) &&
 			   !(l->pins && (t || l->type != LOCK_TYPE_FD)));
 }
 
@@ -176,7 +177,7 @@ static int hold(struct md *md, struct lkm *host, const struct md_txn *t, uint64_
 	fresh = !l;
 	if (l && l->type != type) {
 		r = other_type(l, type, err);
-	} else if (l && is_closed(l, t)) {
+	} else if (l && is_closed(md, l, t)) {
 		r = busy(err, voff);
 	} else if (l && !l->read_only) {
 		md->stats.lock_hits++;
@@ -456,7 +457,7 @@ bool md_lock_pin_held(struct md *md, uint64_t voff, bool exclusively)
 
 	pthread_mutex_lock(&md->mtx);
 	l = find_held(md, NULL, voff);
-	if (l && (is_closed(l, NULL) || (exclusively && l->read_only)))
+	if (l && (is_closed(md, l, NULL) || (exclusively && l->read_only)))
 		l = NULL;
 	if (l) {
 		l->pins++;

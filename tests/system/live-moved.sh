@@ -5,7 +5,7 @@
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/fuse-lib.sh"
 need_fuse
-command -v jq >/dev/null || skip "no jq"
+for p in jq python3; do command -v "$p" >/dev/null || skip "no $p"; done
 ONE=$T/mnt-one
 TWO=$T/mnt-two
 VMX=$ONE/web/web.vmx
@@ -51,6 +51,16 @@ kill -TERM $load
 wait $load || { cat "$T/load"; fail "the client has seen something else than it wrote"; }
 "$VMFS" unexport "$ONE" "$T/0.sock" >/dev/null
 "$PWD/tools/vdisk" check "$(named 0)" >/dev/null
+echo "a link goes right after it's closed, which the kernel tells the volume's process at the same time"
+python3 - "$TWO/link" <<'END'
+import fcntl, os, sys
+SNAP_IOC_KEEP = 0x4CD1
+for _ in range(1000):
+    open(sys.argv[1], "w").close()
+    with open(sys.argv[1]) as f:
+        fcntl.ioctl(f, SNAP_IOC_KEEP)
+    os.unlink(sys.argv[1])
+END
 for v in one two; do
 	"$FUSE" -u "$T/mnt-$v"
 	"$FSCK" -n "$T/$v.img" >"$T/fsck.log" || { cat "$T/fsck.log"; fail "vmfs-fsck"; }
