@@ -174,6 +174,8 @@ print("%o" % (os.fstat(known).st_mode & 0o777))' "$A/made/f$i" "$B/made/f$i")" 6
 	equal "$(cat "$C/of-b/n20")" 20 "after a death"
 	wait "$writer" || true
 	"$FUSE" -u -z "$A" || umount -l "$A"
+	# if it had nothing that they needed, its lease isn't over yet
+	until [ "$("$VMFS" heartbeats --json "$IMG" | jq '.heartbeats | length')" = 2 ]; do sleep 0.1; done
 
 	for h in b c; do
 		pid=$(cat "$T/pid-$h")
