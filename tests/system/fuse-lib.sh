@@ -50,6 +50,15 @@ mount_one()
 	"$FUSE" --pidfile "$T/pid-$1" "$T/$1.img" "$T/mnt-$1"
 }
 
+# new_volume NAME [SIZE]: such a one, mounted, with a directory for a machine.
+new_volume()
+{
+	"$MKFS" --size "${2:-1G}" -L "$1" "$T/$1.img" >/dev/null 2>&1
+	mkdir "$T/mnt-$1"
+	mount_one "$1"
+	mkdir "$T/mnt-$1/web"
+}
+
 killed()
 {
 	local pid

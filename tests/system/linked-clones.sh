@@ -18,10 +18,7 @@ clone_is_whole()
 }
 
 for v in gold clones; do
-	"$MKFS" --size 1G -L $v "$T/$v.img" >/dev/null 2>&1
-	mkdir "$T/mnt-$v"
-	mount_one $v
-	mkdir "$T/mnt-$v/web"
+	new_volume $v
 	printf '%s\n' 'config.version = "8"' 'scsi0.present = "TRUE"' 'scsi0:0.present = "TRUE"' 'scsi0:0.fileName = "web.vmdk"' \
 		>"$T/mnt-$v/web/web.vmx"
 done

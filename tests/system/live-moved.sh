@@ -24,10 +24,7 @@ until_above()
 }
 
 for v in one two; do
-	"$MKFS" --size 2G -L $v "$T/$v.img" >/dev/null 2>&1
-	mkdir "$T/mnt-$v"
-	mount_one $v
-	mkdir "$T/mnt-$v/web"
+	new_volume $v 2G
 done
 "$PWD/tools/vdisk" create "$ONE/web/web.vmdk" 256M
 printf '%s\n' 'config.version = "8"' 'scsi0.present = "TRUE"' 'scsi0:0.present = "TRUE"' 'scsi0:0.fileName = "web.vmdk"' >"$VMX"

@@ -67,10 +67,7 @@ parent_stays()
 }
 
 for v in one two; do
-	"$MKFS" --size 1G -L $v "$T/$v.img" >/dev/null 2>&1
-	mkdir "$T/mnt-$v"
-	mount_one $v
-	mkdir "$T/mnt-$v/web"
+	new_volume $v
 done
 "$VDISK" create "$TWO/web/web.vmdk" 8M --format thin >/dev/null
 head -c $((6 * MIB)) /dev/urandom >"$T/now"

@@ -97,10 +97,7 @@ guest_sees()
 }
 
 for v in one two; do
-	"$MKFS" --size 1G -L $v "$T/$v.img" >/dev/null 2>&1
-	mkdir "$T/mnt-$v"
-	mount_one $v
-	mkdir "$T/mnt-$v/web"
+	new_volume $v
 done
 UUID=$("$VMFS" info --json "$T/two.img" | jq -r .uuid)
 "$VDISK" create "$ONE/web/web.vmdk" 8M --format thin >/dev/null
