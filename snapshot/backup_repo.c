@@ -248,9 +248,9 @@ int repo_void(struct repo *r, uint32_t id, struct err *err)
 	MEM_AUTO char *manifest = repo_path(r, id, ".json"), *mark = repo_path(r, id, BACKUP_VOID);
 	int e = manifest && mark ? r->s->ops->rename(r->s, manifest, mark, err) : err_set(err, ERR_NOMEM, "%s", r->dir);
 
-	if (e == -ENOENT)
+	if (e == -ENOENT && !ss_exists(r->s, mark))
 		e = ss_replace_file(r->s, mark, "", 0, err);
-	else if (!e)
+	else if (!e || e == -ENOENT)
 		e = ss_sync_dir_of(r->s, mark, err);
 	if (!e)
 		repo_forget(r, id);

@@ -111,10 +111,15 @@ int disk_check_range(const struct snap_disk *d, uint64_t off, uint64_t len, stru
 	return 0;
 }
 
+int disk_check_broken(const struct snap_disk *d, struct err *err)
+{
+	return d->broken ? err_sys(err, -d->broken, "the disk has to be opened anew") : 0;
+}
+
 int disk_enter(struct snap_disk *d, struct err *err)
 {
 	pthread_rwlock_rdlock(&d->swap);
-	return d->broken ? err_sys(err, -d->broken, "the disk has to be opened anew") : 0;
+	return disk_check_broken(d, err);
 }
 
 int snap_disk_read(struct snap_disk *d, void *buf, size_t len, uint64_t off, struct err *err)

@@ -140,6 +140,8 @@ int map_walk(struct snap_disk *d, uint64_t sector, uint64_t max, struct hit *hit
 /* The top link has changed there, or may have. */
 void map_update(struct snap_disk *d, uint64_t sector, uint64_t n);
 
+/* -errno: nothing works any more; swap is held. */
+int disk_check_broken(const struct snap_disk *d, struct err *err);
 /* Take swap for reading, in any case: links stay until it is given back.  -errno: the disk is broken. */
 int disk_enter(struct snap_disk *d, struct err *err);
 int disk_check_range(const struct snap_disk *d, uint64_t off, uint64_t len, struct err *err);

@@ -51,9 +51,9 @@ int job_attach(struct snap_job *j, struct err *err)
 	live_stop(d);
 	if (d->job || !d->write || d->view)
 		r = err_set(err, ERR_BUSY, "%s: is being changed already, or read only", disk_top(d)->path);
-	else if (d->broken)
-		r = err_sys(err, -d->broken, "the disk has to be opened anew");
 	else
+		r = disk_check_broken(d, err);
+	if (!r)
 		d->job = j;
 	live_go(d, 0, NULL);
 	return r;

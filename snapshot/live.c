@@ -90,8 +90,8 @@ static int may_change(struct snap_disk *d, struct err *err)
 		r = err_set(err, ERR_READ_ONLY, "%s is open for reading", disk_top(d)->path);
 	else if (d->job)
 		r = err_set(err, ERR_BUSY, "%s: is being changed already", disk_top(d)->path);
-	else if (d->broken)
-		r = err_sys(err, -d->broken, "the disk has to be opened anew");
+	else
+		r = disk_check_broken(d, err);
 	pthread_rwlock_unlock(&d->swap);
 	return r;
 }

@@ -59,6 +59,17 @@ new_volume()
 	mkdir "$T/mnt-$1/web"
 }
 
+# unmount_and_check NAME...
+unmount_and_check()
+{
+	local v
+
+	for v in "$@"; do
+		"$FUSE" -u "$T/mnt-$v"
+		"$FSCK" -n "$T/$v.img" >"$T/fsck.log" || { cat "$T/fsck.log"; fail "vmfs-fsck"; }
+	done
+}
+
 killed()
 {
 	local pid

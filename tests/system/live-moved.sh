@@ -58,8 +58,5 @@ for _ in range(1000):
         fcntl.ioctl(f, SNAP_IOC_KEEP)
     os.unlink(sys.argv[1])
 END
-for v in one two; do
-	"$FUSE" -u "$T/mnt-$v"
-	"$FSCK" -n "$T/$v.img" >"$T/fsck.log" || { cat "$T/fsck.log"; fail "vmfs-fsck"; }
-done
+unmount_and_check one two
 echo "PASSED"

@@ -204,8 +204,5 @@ if "$LOAD" --rw read --seq --block 65536 --requests $((8 * MIB / 65536)) "$T/0.s
 fi
 grep -q "status 1" "$T/load" || { cat "$T/load"; fail "no error of the disk"; }
 stop
-for v in one two; do
-	"$FUSE" -u "$T/mnt-$v"
-	"$FSCK" -n "$T/$v.img" >"$T/fsck.log" || { cat "$T/fsck.log"; fail "vmfs-fsck"; }
-done
+unmount_and_check one two
 echo "PASSED"

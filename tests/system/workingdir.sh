@@ -286,8 +286,5 @@ done
 kill -TERM $load
 wait $load || { cat "$T/load"; fail "the client has seen something else than it wrote"; }
 stop
-for v in one two; do
-	"$FUSE" -u "$T/mnt-$v"
-	"$FSCK" -n "$T/$v.img" >"$T/fsck.log" || { cat "$T/fsck.log"; fail "vmfs-fsck"; }
-done
+unmount_and_check one two
 echo "PASSED"
