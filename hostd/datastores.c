@@ -3,6 +3,7 @@
  * Datastores.  Those in the host's settings are mounted and kept mounted.  A datastore that ESXi has used is mounted
  * read-only until it is adopted, because an idle ESXi host cannot be detected.
  */
+#include <mntent.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -113,7 +114,8 @@ static void release(struct hostd *h, const char *name, const char *problem)
 		hostd_event(h, "datastore.failed", name, "%s", problem);
 }
 
-static int run_daemon(struct hostd *h, const json_t *entry, bool read_only, struct err *err)
+/* @mode is appended to the entry's mount options. */
+static int run_daemon(struct hostd *h, const json_t *entry, const char *mode, struct err *err)
 {
 	MEM_AUTO char *program = proc_find_helper("vmfs-fuse", LUNETTE_BINDIR);
 	const char *mountpoint = js_string(entry, "mountpoint") ?: "", *extra = js_string(entry, "options") ?: "nodev";
@@ -122,7 +124,7 @@ static int run_daemon(struct hostd *h, const json_t *entry, bool read_only, stru
 				     "--control-dir",
 				     h->env.control_dirs[0],
 				     "-o",
-				     path_format(options, "%s%s", extra, read_only ? ",ro" : ""),
+				     path_format(options, "%s%s", extra, mode),
 				     "--",
 				     js_string(entry, "device") ?: "",
 				     mountpoint,
@@ -149,7 +151,7 @@ static int unmount(struct hostd *h, const json_t *entry, struct err *err)
 static int probe(struct hostd *h, json_t *entry, struct err *err)
 {
 	json_auto_t *daemon = NULL;
-	int r = run_daemon(h, entry, true, err);
+	int r = run_daemon(h, entry, ",ro", err);
 
 	if (r)
 		return r;
@@ -159,12 +161,31 @@ static int probe(struct hostd *h, json_t *entry, struct err *err)
 	return unmount(h, entry, err);
 }
 
+static bool has_ro_option(const json_t *entry)
+{
+	char options[PATH_MAX];
+
+	path_format(options, "%s", js_string(entry, "options") ?: "");
+	return hasmntopt(&(struct mntent){ .mnt_opts = options }, "ro");
+}
+
+/* Without "rw", vmfs-fuse leaves the LUN untouched until the first write, but may fall back to read-only.  With it,
+ * vmfs-fuse fails and gives the cause. */
+static int remount_writable(struct hostd *h, const json_t *entry, struct err *err)
+{
+	const int r = unmount(h, entry, err) ?: run_daemon(h, entry, ",rw", err);
+
+	if (r)
+		err_wrap(err, "cannot mount the datastore for writing (to read it, add it with -o ro)");
+	return r;
+}
+
 /* Device names can change, so the volume must be the one that was added. */
 static int mount_datastore(struct hostd *h, const char *name, const json_t *entry, struct err *err)
 {
 	const bool read_only = needs_adoption(h, entry);
 	json_auto_t *daemon = NULL;
-	int r = run_daemon(h, entry, read_only, err);
+	int r = run_daemon(h, entry, read_only ? ",ro" : "", err);
 
 	if (r)
 		return r;
@@ -176,6 +197,10 @@ static int mount_datastore(struct hostd *h, const char *name, const json_t *entr
 			"the device of datastore %s now holds another volume; remove the datastore and add it again",
 			name);
 	}
+	if (js_flag(daemon, "read_only") && !read_only && !has_ro_option(entry))
+		r = remount_writable(h, entry, err);
+	if (r)
+		return r;
 	hostd_event(h, "datastore.mounted", name, "mounted on %s%s", js_string(entry, "mountpoint"),
 		    read_only ? ", read-only until it is adopted" : "");
 	return 0;
@@ -336,8 +361,6 @@ static int add_datastore(struct vm_call *c, const char *name)
 	if (js_flag(c->result, "needs_adoption"))
 		vm_warn(c,
 			"ESXi has used this datastore, so it is read-only; to write to it, unmount it on all ESXi hosts and run 'hv datastore adopt'");
-	else if (js_flag(c->result, "read_only"))
-		vm_warn(c, "the datastore is read-only; to see why, remove it and add it again with -o rw");
 	return 0;
 }
 

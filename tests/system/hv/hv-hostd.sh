@@ -10,6 +10,10 @@ refused 1 'needs the host daemon' hv task list
 start_hostd
 refused 3 'another lunette-hostd' lunette-hostd --foreground
 refused 1 'vmfs-fuse failed' hv datastore add bad "$T/counter.img" --mountpoint "$T/mnt-bad"
+# An image file has no persistent reservations.
+refused 1 'for writing.*persistent reservations' hv datastore add ds "$IMG" --mountpoint "$MNT" -o shared,fence=pr
+equal "$(hv datastore add --json ds "$IMG" --mountpoint "$MNT" -o ro | jq .read_only)" true
+hv datastore remove ds
 hv datastore add ds "$IMG" --mountpoint "$MNT"
 for vm in first manual second; do
 	hv create $vm --dir ds -i "$T/counter.img" -m 16 --register
