@@ -101,8 +101,10 @@ step "the image has no identity or password"
 cp --sparse=always "$LUNETTE_APPLIANCE/lunette-appliance.img" "$DISK"
 [ "$(stat -c %s "$LUNETTE_APPLIANCE/lunette-appliance.raucb")" -lt 350000000 ] || fail "the root image is too large"
 unsquashfs -q -n -o "$(slot_offset 1)" -d "$T/root" "$DISK"
-equal "$(cd "$T/root/etc" && cat machine-id hostname ssh/ssh_host* iscsi/initiator* apt/sources.list.d/* 2>/dev/null)" ''
-equal "$(grep -v '^[^:]*:[!*]\+:' "$T/root/etc/shadow")" ''
+for file in "$T"/root/etc/{machine-id,hostname,ssh/ssh_host*,iscsi/initiator*,apt/sources.list.d/*}; do
+	[ ! -s "$file" ] || fail "the image contains $file"
+done
+equal "$(sed '/^[^:]*:[!*]\+:/d' "$T/root/etc/shadow")" ''
 
 step "a LUN with bundles and the small guest"
 new_volume ds 4G
@@ -131,7 +133,8 @@ start_istgt "$T/ds.img"
 
 step "first boot, by BIOS from a USB device, with a configuration file"
 ssh-keygen -q -t ed25519 -N '' -f "$T/key"
-printf '%s\r\n' '# test' 'hostname = first' "ssh_key=$(<"$T/key.pub")" | mcopy -i "$DISK@@1M" - ::lunette.conf
+printf '%s\r\n' '# test' 'Hostname = "first"' "ssh_key=$(<"$T/key.pub")" | iconv -t UTF-16 |
+	mcopy -i "$DISK@@1M" - ::lunette.conf
 mcopy -i "$DISK@@1M" ::grub/grubenv "$T"
 grub-editenv "$T/grubenv" set \
 	KERNEL_OPTIONS="$(echo console=ttyS0 mitigations=off cryptomgr.notests no_timer_check \
@@ -173,7 +176,7 @@ box "iscsiadm -m node -T $IQN:disk -p 10.0.2.2:$PORT -o new; iscsiadm -m node -o
 	systemctl restart open-iscsi"
 await box_succeeds test -b "$LUN"
 equal "$(box hv datastore list --json | jq -c .datastores)" '[]'
-box hv datastore add ds "$LUN" -o rw,shared,allow_volatile_pr
+box hv datastore add ds "$LUN" -o shared,allow_volatile_pr
 
 step "a guest on a VLAN, with cgroup v2 limits"
 box lunette-appliance set trunk=10
@@ -245,5 +248,6 @@ runs 2
 step "power off"
 box systemctl poweroff || true
 wait "$QEMU"
+! grep -a 'Failed unmounting' "$T/serial" || fail "a shutdown was not clean"
 "$FSCK" -n "$T/ds.img"
 cmp -n $((8 << 20)) "$T/spare.img" /dev/zero
