@@ -35,19 +35,29 @@ box()
 # Polls slowly, because each attempt takes CPU time from the appliance.
 box_succeeds()
 {
-	kill -0 "$QEMU" || fail "QEMU has ended: $(tail "$T/serial")"
+	if ! kill -0 "$QEMU" 2>/dev/null; then
+		wait "$QEMU" || fail "QEMU has failed: $(tail "$T/serial")"
+		start_qemu
+	fi
 	box "$@" &>/dev/null || ! sleep 3
 }
 
-# power_on [QEMU-OPTION...]
-power_on()
+# Each boot gets a new QEMU.  After a reset, stale translated code can stall the firmware for minutes under TCG.
+start_qemu()
 {
 	qemu-system-x86_64 -M q35 -m 2048 -nodefaults -vga std -display none -serial stdio -device virtio-rng \
 		-drive file="$DISK",format=raw,if=none,id=medium,cache=unsafe -drive file="$T/spare.img",format=raw,if=virtio \
 		-netdev user,id=net,hostfwd=tcp:127.0.0.1:2222-:22,hostfwd=tcp:127.0.0.1:8443-:443 \
 		-device virtio-net,netdev=net,addr=9,romfile= -object filter-dump,id=dump,netdev=net,maxlen=18,file="$T/frames" \
-		"$@" <&3 >>"$T/serial" &
+		-no-reboot "${HARDWARE[@]}" <&3 >>"$T/serial" &
 	QEMU=$!
+}
+
+# power_on [QEMU-OPTION...]
+power_on()
+{
+	HARDWARE=("$@")
+	start_qemu
 	await box_succeeds hv host status
 }
 
