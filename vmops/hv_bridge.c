@@ -11,6 +11,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "common/log.h"
+#include "common/thread.h"
 #include "config.h"
 #include "vmops/private.h"
 
@@ -27,10 +29,14 @@ static void *serve(void *arg)
 {
 	const struct hv_bridge *b = arg;
 	struct vhost_driver *d;
+	struct err err;
+	const int r = vhost_driver_open(fcntl(b->vhost_fd, F_DUPFD_CLOEXEC, 0), &d, &err);
 
-	if (!vhost_driver_open(fcntl(b->vhost_fd, F_DUPFD_CLOEXEC, 0), &d, NULL)) {
+	if (!r) {
 		vhost_driver_serve_nbd(d, b->server_fd);
 		vhost_driver_close(d);
+	} else if (r != -EPIPE) { /* hv_bridge_stop() causes EPIPE */
+		log_error("hv", "cannot attach a disk: %s; see the log of the datastore's daemon", err.msg);
 	}
 	shutdown(b->server_fd, SHUT_RDWR);
 	return NULL;
@@ -47,7 +53,6 @@ static void enlarge_buffer(int sock)
 
 int hv_bridge_start(int vhost_fd, struct hv_bridge *b, struct err *err)
 {
-	sigset_t all, old;
 	int r = fd_socketpair(&b->fd, &b->server_fd, err);
 
 	if (r)
@@ -55,10 +60,7 @@ int hv_bridge_start(int vhost_fd, struct hv_bridge *b, struct err *err)
 	enlarge_buffer(b->fd);
 	enlarge_buffer(b->server_fd);
 	b->vhost_fd = vhost_fd;
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &old);
-	r = pthread_create(&b->thread, NULL, serve, b);
-	pthread_sigmask(SIG_SETMASK, &old, NULL);
+	r = thread_create_masked(&b->thread, serve, b);
 	b->has_thread = !r;
 	return r ? err_sys(err, r, "cannot start the thread of a disk") : 0;
 }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The beginning and the end of a session. */
 #include <netdb.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -10,6 +9,7 @@
 
 #include "blockio/iscsi/iscsi_sess.h"
 #include "common/mem.h"
+#include "common/thread.h"
 
 #define MS 1000000ull
 
@@ -38,18 +38,6 @@ static int resolve(struct iscsi_target *t, struct err *err)
 	t->portals = found;
 	return found ? 0 : err_set(err, ERR_NOT_FOUND, "%s: no address of its hosts: %s", t->name,
 				   r ? gai_strerror(r) : "none");
-}
-
-static int start_thread(struct isess *s)
-{
-	sigset_t all, old;
-	int r;
-
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &old);
-	r = pthread_create(&s->thread, NULL, sess_loop, s);
-	pthread_sigmask(SIG_SETMASK, &old, NULL);
-	return r;
 }
 
 static void sess_free(struct isess *s)
@@ -120,7 +108,7 @@ int isess_open(const struct iscsi_target *t, unsigned lifetime_ms, struct isess 
 		r = resolve(&s->t, err);
 	s->isid_rnd &= 0xffffff;
 	s->isid_qual &= 0xffff;
-	if (!r && (r = start_thread(s)))
+	if (!r && (r = thread_create_masked(&s->thread, sess_loop, s)))
 		r = err_sys(err, r, "%s: a thread for the session", t->name);
 	if (r) {
 		sess_free(s);

@@ -6,12 +6,12 @@
 #include "lockmgr/driver/private.h"
 
 #include <sched.h>
-#include <signal.h>
 #include <stdio.h>
 #include <time.h>
 
 #include "common/clock.h"
 #include "common/log.h"
+#include "common/thread.h"
 
 /* mtx held */
 static void publish(struct lkm *lkm)
@@ -180,14 +180,10 @@ static void *beat_main(void *arg)
 
 int lkm_thread_start(struct lkm *lkm, struct err *err)
 {
-	sigset_t all, old;
 	int r;
 
 	publish(lkm);
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &old);
-	r = pthread_create(&lkm->thread, NULL, beat_main, lkm);
-	pthread_sigmask(SIG_SETMASK, &old, NULL);
+	r = thread_create_masked(&lkm->thread, beat_main, lkm);
 	if (r)
 		return err_sys(err, r, "heartbeat thread");
 	lkm->running = true;

@@ -5,13 +5,13 @@
  */
 #include "lockmgr/driver/private.h"
 
-#include <signal.h>
 #include <sys/mman.h>
 
 #include "common/checked.h"
 #include "common/clock.h"
 #include "common/log.h"
 #include "common/mem.h"
+#include "common/thread.h"
 
 #define READ_BYTES (1u << 20)
 #define STUCK_NS 1000000000ull
@@ -387,13 +387,8 @@ void lkm_watch_free(struct lkm *lkm)
 static int start(pthread_t *thread, void *(*main)(void *), struct lkm *lkm, const char *what,
 		 struct err *err)
 {
-	sigset_t all, old;
-	int r;
+	int r = thread_create_masked(thread, main, lkm);
 
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &old);
-	r = pthread_create(thread, NULL, main, lkm);
-	pthread_sigmask(SIG_SETMASK, &old, NULL);
 	return r ? err_sys(err, r, "%s thread", what) : 0;
 }
 

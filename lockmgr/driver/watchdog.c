@@ -17,6 +17,7 @@
 #include "common/clock.h"
 #include "common/log.h"
 #include "common/mem.h"
+#include "common/thread.h"
 #include "lockmgr/driver/watchdog_group.h"
 
 static int set_timeout(struct lkm *lkm, const char *path, struct err *err)
@@ -110,16 +111,12 @@ static void *watchdog_main(void *arg)
 
 int lkm_watchdog_start(struct lkm *lkm, struct err *err)
 {
-	sigset_t all, old;
 	int r;
 
 	if (lkm->watchdog_fd < 0)
 		return 0;
 	atomic_store(&lkm->quiesced, true);
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &old);
-	r = pthread_create(&lkm->watchdog_thread, NULL, watchdog_main, lkm);
-	pthread_sigmask(SIG_SETMASK, &old, NULL);
+	r = thread_create_masked(&lkm->watchdog_thread, watchdog_main, lkm);
 	lkm->guarding = !r;
 	return r ? err_sys(err, r, "watchdog thread") : 0;
 }

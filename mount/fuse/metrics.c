@@ -7,7 +7,6 @@
 
 #include <fcntl.h>
 #include <poll.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -18,6 +17,7 @@
 #include "common/clock.h"
 #include "common/log.h"
 #include "common/mem.h"
+#include "common/thread.h"
 
 #define FILE_MS 5000                    /* a file is replaced that often */
 #define CLIENT_MS 5000u                 /* for a client's request, and for taking the answer */
@@ -277,13 +277,8 @@ static int find_path(struct metrics *x, const char *where, struct err *err)
 
 static int start(struct metrics *x, struct err *err)
 {
-	sigset_t all, old;
-	int r;
+	int r = thread_create_masked(&x->thread, x->is_file ? file_main : socket_main, x);
 
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &old);
-	r = pthread_create(&x->thread, NULL, x->is_file ? file_main : socket_main, x);
-	pthread_sigmask(SIG_SETMASK, &old, NULL);
 	return r ? err_sys(err, r, "metrics: thread") : 0;
 }
 

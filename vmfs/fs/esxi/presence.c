@@ -2,8 +2,9 @@
 #include "vmfs/fs/esxi/presence.h"
 
 #include <semaphore.h>
-#include <signal.h>
 #include <time.h>
+
+#include "common/thread.h"
 
 #define SCAN_BYTES (1u << 20)
 #define VIEW_SECONDS 1
@@ -102,17 +103,13 @@ static void free_watch(struct vmfs_fs *fs)
 
 int esxi_watch_start(struct vmfs_fs *fs, struct err *err)
 {
-	sigset_t all, old;
 	int rc;
 
 	fs->esxi_watch = mem_zalloc(sizeof(*fs->esxi_watch));
 	if (!fs->esxi_watch)
 		return err_set(err, ERR_NOMEM, "heartbeat monitor");
 	sem_init(&fs->esxi_watch->stop, 0, 0);
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &old);
-	rc = pthread_create(&fs->esxi_watch->thread, NULL, watch_main, fs);
-	pthread_sigmask(SIG_SETMASK, &old, NULL);
+	rc = thread_create_masked(&fs->esxi_watch->thread, watch_main, fs);
 	if (rc)
 		free_watch(fs);
 	return rc ? err_sys(err, rc, "starting the heartbeat monitor") : 0;
