@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* One thread watches the descriptors of all idle exports, and gives an export its thread back when it has work. */
-#include <signal.h>
 #include <sys/epoll.h>
 #include <unistd.h>
 
 #include "common/process.h"
+#include "common/thread.h"
 #include "mount/vhost/vhost_priv.h"
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -13,10 +13,7 @@ static int all_idle = -1; /* an epoll set of the exports' own sets */
 static void *watch(void *unused)
 {
 	struct epoll_event event;
-	sigset_t set;
 
-	sigfillset(&set);
-	pthread_sigmask(SIG_SETMASK, &set, NULL);
 	for (;;) {
 		struct vhost *v;
 
@@ -39,7 +36,7 @@ static bool start_watching(void)
 	if (all_idle >= 0)
 		return true;
 	all_idle = epoll_create1(EPOLL_CLOEXEC);
-	if (all_idle >= 0 && !pthread_create(&thread, NULL, watch, NULL))
+	if (all_idle >= 0 && !thread_create_masked(&thread, watch, NULL))
 		return !pthread_detach(thread);
 	fd_close(&all_idle);
 	return false;

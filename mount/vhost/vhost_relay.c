@@ -2,7 +2,6 @@
 #include "mount/vhost/vhost_relay.h"
 
 #include <poll.h>
-#include <signal.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/socket.h>
@@ -12,6 +11,7 @@
 #include "common/le.h"
 #include "common/log.h"
 #include "common/mem.h"
+#include "common/thread.h"
 #include "mount/vhost/vhost_priv.h"
 
 #define RETRY_MIN_MS 10
@@ -320,11 +320,8 @@ static void *relay_main(void *arg)
 {
 	struct vhost_relay *r = arg;
 	struct vhost_msg msg;
-	sigset_t set;
 	bool go_on = true;
 
-	sigfillset(&set);
-	pthread_sigmask(SIG_SETMASK, &set, NULL);
 	while (go_on && wait_for(r, r->client)) {
 		go_on = vhost_recv(r->client, &msg) > 0 && handle(r, &msg);
 		vhost_msg_close(&msg);
@@ -368,7 +365,7 @@ int vhost_relay_start(const char *path, struct vhost_relay **out, struct err *er
 	r->retry = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	if (!rc && (r->end < 0 || r->retry < 0))
 		rc = err_sys(err, errno, "eventfd");
-	if (!rc && pthread_create(&r->thread, NULL, relay_main, r))
+	if (!rc && thread_create_masked(&r->thread, relay_main, r))
 		rc = err_set(err, ERR_NOMEM, "relay: thread");
 	if (rc) {
 		relay_free(r);
