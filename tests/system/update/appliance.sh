@@ -37,6 +37,7 @@ box_succeeds()
 {
 	if ! kill -0 "$QEMU" 2>/dev/null; then
 		wait "$QEMU" || fail "QEMU has failed: $(tail "$T/serial")"
+		! grep -aq 'reboot: Power down' "$T/serial" || fail "the appliance has powered off: $(tail "$T/serial")"
 		start_qemu
 	fi
 	box "$@" &>/dev/null || ! sleep 3
