@@ -24,6 +24,7 @@ static void exec_child(const struct proc_params *p, pid_t parent)
 
 	sigemptyset(&none);
 	sigprocmask(SIG_SETMASK, &none, NULL);
+	unsetenv("NOTIFY_SOCKET"); /* systemd accepts notifications only from the main process of a service */
 	if (p->own_group && setpgid(0, 0))
 		return;
 	for (int fd = 0; fd < 3; fd++)
