@@ -3,9 +3,14 @@
 # The web console in Chromium.  With LUNETTE_SCREENSHOTS=DIRECTORY, it saves a picture of every page.
 # shellcheck source=tests/system/api/lib.sh
 . "$(dirname "$0")/lib.sh"
+# shellcheck source=tests/system/update/repository.sh
+. "$SRC/tests/system/update/repository.sh"
 
 [ -f tools/console/main.js ] || skip "built without the web console"
 CHROMIUM=$(command -v chromium) || skip "no chromium"
+publish "$T/repository" 1
+create_root "$T/root" "$T/repository"
+use_root "$T/root" "$T" "$T/reboot"
 start_api
 hv create '<img src=x>' --dir ds -m 16
 # A CD that prints ">" and then copies keys to the screen and to COM1.

@@ -123,9 +123,17 @@ async function singleHost() {
 
   await open("Updates");
   await button("Edit").click();
-  await dialog.getByLabel("Packages").fill("openssl libc6");
+  await dialog.getByLabel("Packages").fill("demo=1");
   await submit("Save");
-  await see("openssl libc6", "updates");
+  await see("demo=1");
+  await button("Scan hosts").click();
+  await see("non-compliant");
+  await page.locator("td summary").first().click();
+  await see("demo: none → 1");
+  await button("Remediate").click();
+  await submit("Remediate");
+  await button("Resume").waitFor(); // the running VM has no other host
+  await see("enter maintenance", "updates");
 
   await open("demo");
   await button("Power off").click();

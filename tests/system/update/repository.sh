@@ -1,5 +1,28 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # shellcheck shell=bash
+# A package repository and a root directory for testing updates with the real apt and dpkg.
+
+# create_root DIRECTORY REPOSITORY
+create_root()
+{
+	mkdir -p "$1"/{etc/apt/{apt.conf,preferences}.d,var/{lib/{dpkg,apt},cache/apt,log/apt}}
+	touch "$1/var/lib/dpkg/status"
+	echo "deb [trusted=yes] copy:$2 ./" >"$1/etc/apt/sources.list"
+}
+
+# use_root ROOT SCRATCH-DIRECTORY FILE: from now on, apt and dpkg work on ROOT, and "systemctl reboot" only creates FILE.
+use_root()
+{
+	mkdir "$2/bin"
+	printf '#!/bin/sh\n[ "$*" = reboot ] && touch "%s"\n' "$3" | install /dev/stdin "$2/bin/systemctl"
+	cat >"$2/apt.conf" <<-END
+		Dir "$1";
+		APT::Sandbox::User "root";
+		DPkg::Options { "--root=$1"; "--log=/dev/null"; };
+	END
+	export PATH=$2/bin:$PATH APT_CONFIG=$2/apt.conf DPKG_ROOT=$1 DPKG_FORCE=script-chrootless,unsafe-io
+}
+
 # publish DIRECTORY VERSION [POSTINST]: an apt repository with the package "demo", which has its version in /opt/demo.
 publish()
 {

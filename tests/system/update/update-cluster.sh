@@ -3,7 +3,6 @@
 # A rolling update of three hosts, while a guest checks its disk and memory.
 # shellcheck source=tests/system/update/hosts.sh
 . "$(dirname "$0")/hosts.sh"
-use_test_packages
 lab_cluster 3
 APT_CONFIG=/dev/null DPKG_ROOT='' guest_create virtio
 on 2 hv start web --host host2

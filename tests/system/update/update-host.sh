@@ -3,7 +3,6 @@
 # Update Manager on a single apt host: baseline, scan, failures, and resuming.
 # shellcheck source=tests/system/update/hosts.sh
 . "$(dirname "$0")/hosts.sh"
-use_test_packages
 lab_switch
 power_on 1
 
