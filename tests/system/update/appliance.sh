@@ -1,63 +1,17 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # The appliance in QEMU: first boot, iSCSI, a nested guest, and updates that succeed and fail.
-# LUNETTE_APPLIANCE=DIR reuses the result of "appliance/build --version 1 --keys DIR/keys DIR".
 # shellcheck disable=SC2016
-if [ -z "${LUNETTE_APPLIANCE:-}" ]; then
-	[ "$(id -u)" = 0 ] && PATH=$PATH:/usr/sbin hash rauc mksquashfs mmdebstrap dh ssh curl istgt || exit 77
-	top=$(dirname "$0")/../../.. dir=$(mktemp -d "$PWD/appliance.XXXXXX")
-	trap 'rm -rf "$dir"' EXIT
-	"$top/scripts/build-deb" "$dir" && "$top/appliance/build" --version 1 --keys "$dir/keys" "$dir" &&
-		LUNETTE_APPLIANCE=$dir "$0"
-	exit
-fi
 GUESTS=small
-# shellcheck source=tests/system/vm-lib.sh
-. "$(dirname "$0")/../vm-lib.sh"
-# shellcheck source=tests/system/san-lib.sh
-. "$SRC/tests/system/san-lib.sh"
-PATIENCE=1200
-DISK=$T/disk.img DS=/vmfs/volumes/ds PASSWORD=$(openssl rand -hex 8)
+# shellcheck source=tests/system/update/appliance-lib.sh
+. "$(dirname "$0")/appliance-lib.sh"
+DISK=$T/disk1.img SERIAL=$T/serial1 PASSWORD=$(openssl rand -hex 8)
 
-step()
-{
-	echo "[$SECONDS s] $*"
-}
-
-# box COMMAND: runs it in the appliance.  The host key must never change.
-box()
-{
-	ssh -F none -i "$T/key" -p 2222 -o{BatchMode=yes,LogLevel=error,ConnectTimeout=30,ServerAliveInterval=20} \
-		-o{StrictHostKeyChecking=accept-new,UserKnownHostsFile="$T/known",KexAlgorithms=curve25519-sha256} \
-		-o{ControlMaster=auto,ControlPersist=10,ControlPath="$RUN/ssh"} root@127.0.0.1 "set -e; $*"
-}
-
-# Polls slowly, because each attempt takes CPU time from the appliance.
-box_succeeds()
-{
-	if ! kill -0 "$QEMU" 2>/dev/null; then
-		wait "$QEMU" || fail "QEMU has failed: $(tail "$T/serial")"
-		! grep -aq 'reboot: Power down' "$T/serial" || fail "the appliance has powered off: $(tail "$T/serial")"
-		start_qemu
-	fi
-	box "$@" &>/dev/null || ! sleep 3
-}
-
-# Each boot gets a new QEMU.  After a reset, stale translated code can stall the firmware for minutes under TCG.
-start_qemu()
-{
-	qemu-system-x86_64 -M q35 -m 2048 -nodefaults -vga std -display none -serial stdio -device virtio-rng \
-		-drive file="$DISK",format=raw,if=none,id=medium,cache=unsafe -drive file="$T/spare.img",format=raw,if=virtio \
-		-netdev user,id=net,hostfwd=tcp:127.0.0.1:2222-:22,hostfwd=tcp:127.0.0.1:8443-:443 \
-		-device virtio-net,netdev=net,addr=9,romfile= -object filter-dump,id=dump,netdev=net,maxlen=18,file="$T/frames" \
-		-no-reboot "${HARDWARE[@]}" <&3 >>"$T/serial" &
-	QEMU=$!
-}
-
-# power_on [QEMU-OPTION...]
+# power_on QEMU-OPTION...
 power_on()
 {
-	HARDWARE=("$@")
+	HARDWARE=(-drive "file=$T/spare.img,format=raw,if=virtio"
+		-object "filter-dump,id=dump,netdev=net,maxlen=18,file=$T/frames" "$@")
 	start_qemu
 	await box_succeeds hv host status
 }
@@ -65,9 +19,9 @@ power_on()
 # answer PROMPT TEXT: on the serial console.
 answer()
 {
-	await grep -aq "$1" "$T/serial"
-	: >"$T/serial"
-	echo "$2" >&3
+	await grep -aq "$1" "$SERIAL"
+	: >"$SERIAL"
+	echo "$2" >"$T/keyboard1"
 }
 
 settings()
@@ -93,25 +47,10 @@ remediate()
 	grep -qE "$2" "$T/out"
 }
 
-# bundle VERSION KEYS DIRECTORY
-bundle()
-{
-	mkdir -p "$3/usr/lib"
-	echo "$1" >"$3/usr/lib/lunette-version"
-	mksquashfs "$3" "$T/root.img" -noappend -quiet -no-progress -comp gzip -Xcompression-level 1
-	"$SRC/appliance/bundle" "$2" "$T/root.img" "$T/bundle"
-	cp "$T/bundle" "$T/mnt-ds/$1.raucb"
-}
-
-slot_offset()
-{
-	sfdisk --json "$DISK" | jq ".partitiontable.partitions[$1].start * 512"
-}
-
 step "the image has no identity or password"
-cp --sparse=always "$LUNETTE_APPLIANCE/lunette-appliance.img" "$DISK"
+new_medium
 [ "$(stat -c %s "$LUNETTE_APPLIANCE/lunette-appliance.raucb")" -lt 350000000 ] || fail "the root image is too large"
-unsquashfs -q -n -o "$(slot_offset 1)" -d "$T/root" "$DISK"
+unpack_root
 for file in "$T"/root/etc/{machine-id,hostname,ssh/ssh_host*,iscsi/initiator*,apt/sources.list.d/*}; do
 	[ ! -s "$file" ] || fail "the image contains $file"
 done
@@ -143,23 +82,15 @@ unmount_and_check ds
 start_istgt "$T/ds.img"
 
 step "first boot, by BIOS from a USB device, with a configuration file"
-ssh-keygen -q -t ed25519 -N '' -f "$T/key"
-printf '%s\r\n' '# test' 'Hostname = "first"' "ssh_key=$(<"$T/key.pub")" | iconv -t UTF-16 |
+printf '%s\r\n' '# test' 'Hostname = "first"' 'ntp=10.0.2.2 # no DNS' "ssh_key=$(<"$T/key.pub")" | iconv -t UTF-16 |
 	mcopy -i "$DISK@@1M" - ::lunette.conf
-mcopy -i "$DISK@@1M" ::grub/grubenv "$T"
-grub-editenv "$T/grubenv" set \
-	KERNEL_OPTIONS="$(echo console=ttyS0 mitigations=off cryptomgr.notests no_timer_check \
-		systemd.default_{timeout_start,device_timeout}_sec=600)"
-mcopy -oi "$DISK@@1M" "$T/grubenv" ::grub/
-mkfifo "$T/keyboard"
-exec 3<>"$T/keyboard"
 power_on -device qemu-xhci -device usb-storage,drive=medium,bootindex=0
 equal "$(box 'hostname; findmnt -no FSTYPE /; systemctl is-system-running --wait' | xargs)" 'first squashfs running'
 
 step "the console"
-fingerprint=$(openssl s_client -connect 127.0.0.1:8443 </dev/null 2>/dev/null | openssl x509 -noout -fingerprint -sha256)
-await grep -aq "${fingerprint: -47}" "$T/serial"
-await grep -aq https://10.0.2.15/ "$T/serial"
+fingerprint=$(openssl s_client -connect 127.0.0.1:8441 </dev/null 2>/dev/null | openssl x509 -noout -fingerprint -sha256)
+await grep -aq "${fingerprint: -47}" "$SERIAL"
+await grep -aq https://10.0.2.15/ "$SERIAL"
 answer 'set the root password' ''
 answer 'New password' "$PASSWORD"
 answer Retype "$PASSWORD"
@@ -178,16 +109,16 @@ answer root@first-host exit
 refused 1 'invalid address' box lunette-appliance set hostname=wrong address=10.0.2.300/24
 equal "$(box hostname)" first-host
 equal "$(curl -sk --noproxy '*' --json "{\"user\": \"root\", \"password\": \"$PASSWORD\"}" \
-	https://127.0.0.1:8443/api/session | jq -r .role)" admin
-curl -fsk --noproxy '*' -o /dev/null https://127.0.0.1:8443/ui/main.js
+	https://127.0.0.1:8441/api/session | jq -r .role)" admin
+curl -fsk --noproxy '*' -o /dev/null https://127.0.0.1:8441/ui/main.js
 
 step "iSCSI"
 LUN=/dev/disk/by-path/ip-10.0.2.2:$PORT-iscsi-$IQN:disk-lun-0
-box "iscsiadm -m node -T $IQN:disk -p 10.0.2.2:$PORT -o new; iscsiadm -m node -o update -n node.startup -v automatic
-	systemctl restart open-iscsi"
+log_in "$PORT"
 await box_succeeds test -b "$LUN"
 equal "$(box hv datastore list --json | jq -c .datastores)" '[]'
 box hv datastore add ds "$LUN" -o shared,allow_volatile_pr
+equal "$(box 'journalctl -qb -u lunette-hostd' | sed -n '/Got notification/p')" ''
 
 step "a guest on a VLAN, with cgroup v2 limits"
 box lunette-appliance set trunk=10
@@ -225,8 +156,8 @@ refused 1 'signature verification failed' box /usr/libexec/lunette/lunette-updat
 step "a power cut during installation; then UEFI"
 box "sync; sysctl -q vm.dirty_bytes=$((4 << 20)); systemd-run -q rauc install $DS/2.raucb"
 await cmp -s -n 4 -i "$(slot_offset 1):$(slot_offset 2)" "$DISK" "$DISK"
-kill -KILL "$QEMU"
-wait "$QEMU" || true
+kill -KILL "${QEMU[1]}"
+wait "${QEMU[1]}" || true
 cp /usr/share/OVMF/OVMF_VARS_4M.fd "$T/vars"
 power_on -drive if=pflash,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE_4M.fd \
 	-drive if=pflash,format=raw,file="$T/vars" -device virtio-blk,drive=medium,bootindex=0
@@ -257,8 +188,6 @@ await box_succeeds 'grep 2 /usr/lib/lunette-version; hv update status | grep "re
 runs 2
 
 step "power off"
-box systemctl poweroff || true
-wait "$QEMU"
-! grep -a 'Failed unmounting' "$T/serial" || fail "a shutdown was not clean"
+power_off
 "$FSCK" -n "$T/ds.img"
 cmp -n $((8 << 20)) "$T/spare.img" /dev/zero
