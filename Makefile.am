@@ -16,6 +16,8 @@ dist_man_MANS =
 # Those that take longest, and mostly wait: first, so that others have the time meanwhile.
 LONG_TESTS =
 SLOW_TESTS =
+# Slow tests that need all CPUs.  They run last, one at a time.
+EXCLUSIVE_TESTS =
 TESTS = $(LONG_TESTS) scripts/check-deps scripts/check-headers
 LOG_COMPILER = tests/lib/run-test
 AM_LOG_FLAGS = $(top_srcdir)/tests/lib/end-hung
@@ -53,8 +55,9 @@ include bench/module.am
 include tools/install.am
 
 # The runner reports a slow test as skipped unless LUNETTE_SLOW is set.
-TESTS += $(SLOW_TESTS)
-AM_TESTS_ENVIRONMENT += LUNETTE_SLOW_TESTS=' $(SLOW_TESTS) '; export LUNETTE_SLOW_TESTS;
+TESTS += $(SLOW_TESTS) $(EXCLUSIVE_TESTS)
+AM_TESTS_ENVIRONMENT += LUNETTE_SLOW_TESTS=' $(SLOW_TESTS) $(EXCLUSIVE_TESTS) '; \
+	LUNETTE_EXCLUSIVE_TESTS=' $(EXCLUSIVE_TESTS) '; export LUNETTE_SLOW_TESTS LUNETTE_EXCLUSIVE_TESTS;
 
 all-local:
 	@$(MKDIR_P) tools

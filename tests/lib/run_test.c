@@ -7,11 +7,13 @@
  * processes are doing, and kills them.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
@@ -88,13 +90,22 @@ static void note(const char *test, const struct timespec *begun)
 	fclose(out);
 }
 
-static bool is_slow(const char *test)
+static bool is_listed(const char *variable, const char *test)
 {
-	const char *list = getenv("LUNETTE_SLOW_TESTS"), *name = strrchr(test, '/');
+	const char *list = getenv(variable), *name = strrchr(test, '/');
 	char word[256];
 
 	snprintf(word, sizeof(word), "%s ", name ? name : test);
 	return list && strstr(list, word);
+}
+
+/* An exclusive test runs only while no other test does.  The lock on the build directory lasts until exit. */
+static void lock_directory(const char *test)
+{
+	const int fd = open(".", O_RDONLY | O_CLOEXEC);
+
+	if (fd < 0 || flock(fd, is_listed("LUNETTE_EXCLUSIVE_TESTS", test) ? LOCK_EX : LOCK_SH))
+		perror("run-test: cannot lock the build directory");
 }
 
 int main(int argc, char **argv)
@@ -108,10 +119,11 @@ int main(int argc, char **argv)
 		fprintf(stderr, "usage: run-test END-HUNG TEST\n");
 		return 99;
 	}
-	if (is_slow(argv[2]) && !getenv("LUNETTE_SLOW")) {
+	if (is_listed("LUNETTE_SLOW_TESTS", argv[2]) && !getenv("LUNETTE_SLOW")) {
 		puts("SKIP: slow tier; run ./quickstart check --full, or set LUNETTE_SLOW=1");
 		return 77;
 	}
+	lock_directory(argv[2]);
 	clock_gettime(CLOCK_MONOTONIC, &begun);
 	prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0);
 	if (strstr(argv[2], "tests/unit/"))
