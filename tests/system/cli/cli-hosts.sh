@@ -181,7 +181,7 @@ for v in ${LUNETTE_VERSION:-5 6}; do
 	"$VMFS" hosts --quick --json --watch 0.1 --control-dir "$T/ctl-a" "$IMG" >"$T/fifo" &
 	watcher=$!
 	equal "$(head -3 "$T/fifo" | jq -c '[.schema, (.hosts | length)]' | sort -u)" "[1,3]" "lines of a watch"
-	kill "$watcher"
+	kill "$watcher" 2>/dev/null || true # the closed pipe may have ended it
 	wait "$watcher" || true
 	rm "$T/fifo"
 
