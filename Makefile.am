@@ -16,7 +16,7 @@ dist_man_MANS =
 # Those that take longest, and mostly wait: first, so that others have the time meanwhile.
 LONG_TESTS =
 SLOW_TESTS =
-# Slow tests that need all CPUs.  They run last, one at a time.
+# Slow tests that must not share a CPU.  They run last, one at a time.
 EXCLUSIVE_TESTS =
 TESTS = $(LONG_TESTS) scripts/check-deps scripts/check-headers
 LOG_COMPILER = tests/lib/run-test
