@@ -367,7 +367,7 @@ static bool without_sub_block(struct vmfs_inode *inode, int rc, struct err *err)
 
 /* wmtx held */
 static ssize_t write_slow(struct vmfs_inode *inode, struct content c, size_t len, uint64_t off,
-			  struct err *err)
+			  bool append, struct err *err)
 {
 	uint64_t end = off + len, at = off;
 	bool tried = false;
@@ -402,7 +402,8 @@ static ssize_t write_slow(struct vmfs_inode *inode, struct content c, size_t len
 		tried = false;
 		at += (uint64_t)n;
 	}
-	if (at == off)
+	/* Waiting for a lock can let another host append, so an append starts over instead of keeping a part. */
+	if (at == off || (append && n < 0 && coh_has_conflict(inode->fs)))
 		return n;
 	/* what was written counts, also when space ran out behind it */
 	rc = update_fd(inode, at, NULL, 0, 0, err);
@@ -476,7 +477,7 @@ static ssize_t write_run(struct vmfs_inode *inode, struct content c, size_t len,
 		return rc ? rc : (ssize_t)len;
 	}
 	pthread_mutex_lock(&inode->wmtx);
-	n = write_slow(inode, c, len, off, err);
+	n = write_slow(inode, c, len, off, false, err);
 	pthread_mutex_unlock(&inode->wmtx);
 	if (n < 0)
 		err_wrap(err, "writing object %#x at %llu", inode->id, (unsigned long long)off);
@@ -536,7 +537,7 @@ static ssize_t append_run(struct vmfs_inode *inode, const void *buf, size_t len,
 	inode_fd(inode, &fd);
 	*off = fd.length;
 	rc = check_write(inode, len, *off, err);
-	n = rc || !len ? rc : write_slow(inode, (struct content){ .p = buf }, len, *off, err);
+	n = rc || !len ? rc : write_slow(inode, (struct content){ .p = buf }, len, *off, true, err);
 	pthread_mutex_unlock(&inode->wmtx);
 	return n;
 }
@@ -544,17 +545,7 @@ static ssize_t append_run(struct vmfs_inode *inode, const void *buf, size_t len,
 ssize_t vmfs_append(struct vmfs_inode *inode, const void *buf, size_t len, uint64_t *off,
 		    struct err *err)
 {
-	ssize_t n = COH_RUN(inode->fs, err, append_run(inode, buf, len, off, err)), more;
-
-	/* the rest of it, if nobody was faster */
-	while (n > 0 && (size_t)n < len && atomic_load(&inode->fs->crowd)) {
-		more = vmfs_write(inode, (const uint8_t *)buf + n, len - (size_t)n,
-				  *off + (uint64_t)n, NULL);
-		if (more <= 0)
-			break;
-		n += more;
-	}
-	return n;
+	return COH_RUN(inode->fs, err, append_run(inode, buf, len, off, err));
 }
 
 int vmfs_fsync(struct vmfs_inode *inode, bool data_only, struct err *err)

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "tests/lib/hosts.h"
+#include "vmfs/mkfs/format.h"
 
 #define FILES 64
 
@@ -266,6 +267,43 @@ START_TEST(who_holds_a_file_lets_others_read_it)
 }
 END_TEST
 
+/* While an append waits for a resource cluster, other hosts may append, so no part of it may be in the file yet.
+ * Cancelling the wait shows the state at that point. */
+START_TEST(an_append_that_waits_for_a_lock_is_atomic)
+{
+	const struct vmfs_format_params fp = { .version = 6, .label = "hosts" };
+	static const char data[MIB - 100], record[200];
+	_Atomic bool cancelled = true;
+	struct vmfs_inode *file[2];
+	struct vmfs_attr attr;
+	uint64_t off;
+	ssize_t n;
+
+	ok(bio_mem_open(273 * MIB, 512, &hosts_mem, &err));     /* a single cluster of file blocks */
+	ok(vmfs_format(hosts_mem, &fp, NULL, &err));
+	hosts_join(0, 1);
+	hosts_join(1, 1);
+	for (unsigned i = 0; i < 2; i++) {
+		hosts_dir[i] = hosts_in_root(i, i ? "b" : "a", true);
+		ok(vmfs_create(hosts_dir[i], "log", 0644, &nobody, &file[i], &err));
+		ck_assert_int_eq(vmfs_append(file[i], data, sizeof(data), &off, &err), sizeof(data));
+	}
+	vmfs_cancel_flag(&cancelled);
+	n = vmfs_append(file[0], record, sizeof(record), &off, &err);
+	vmfs_cancel_flag(NULL);
+	if (n == -EINTR)                /* unless host 1 has already released the idle cluster */
+		n = vmfs_append(file[0], record, sizeof(record), &off, &err);
+	ck_assert_int_eq(n, sizeof(record));
+	ok(vmfs_getattr(file[0], &attr, &err));
+	ck_assert_uint_eq(attr.size, sizeof(data) + sizeof(record));
+	for (unsigned i = 0; i < 2; i++) {
+		vmfs_iput(file[i], 1);
+		hosts_leave(i);
+	}
+	hosts_finish();
+}
+END_TEST
+
 /* An object that another host removed: whoever still knows it takes its lock, finds it gone, and must not have
  * anything of what is made in its place. */
 /* Host 0 comes, does something with the file, and leaves. */
@@ -397,6 +435,7 @@ int main(void)
 	tcase_add_loop_test(t, a_dead_host_stops_only_who_needs_its_locks, 0, 2);
 	t = suite_case(s, "files");
 	tcase_add_loop_test(t, who_holds_a_file_lets_others_read_it, 0, 2);
+	tcase_add_test(t, an_append_that_waits_for_a_lock_is_atomic);
 	tcase_add_loop_test(t, a_file_is_held_for_reading_by_several, 0, 2);
 	tcase_add_loop_test(t, a_read_only_host_notices_who_writes, 0, 2);
 	return suite_run_together(s);

@@ -97,6 +97,13 @@ void coh_conflict(struct vmfs_fs *fs, uint64_t voff, uint32_t type)
 	c->type = type;
 }
 
+bool coh_has_conflict(const struct vmfs_fs *fs)
+{
+	const struct coh *c = scope(fs);
+
+	return c && c->conflict;
+}
+
 bool coh_may_spare(struct vmfs_fs *fs, uint64_t voff)
 {
 	struct coh *c = scope(fs);

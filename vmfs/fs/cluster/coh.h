@@ -97,6 +97,8 @@ bool coh_once(struct vmfs_fs *fs);
 bool coh_may_spare(struct vmfs_fs *fs, uint64_t voff);
 /* It met a lock that it needs. */
 void coh_conflict(struct vmfs_fs *fs, uint64_t voff, uint32_t type);
+/* True if this run met such a lock, and is repeated if it fails. */
+bool coh_has_conflict(const struct vmfs_fs *fs);
 /* @inode is to be destroyed when the scope is over; false: there is none. */
 bool coh_defer(struct vmfs_inode *inode);
 void inode_finish(struct vmfs_inode *inode);
