@@ -24,7 +24,7 @@ static bool add_file(void *ctx, unsigned link, const char *path, bool fixed)
 	if (f->r)
 		return false;
 	p[f->n++] = (struct live_file){ vmfs_inode_id(inode), vdisk_live_place(f->l->fs, path), fixed ? inode : NULL,
-					fixed, link };
+					fixed, fixed, link };
 	if (fixed)
 		vmfs_pin(inode);
 	else
@@ -36,10 +36,10 @@ void live_free_files(struct live_file *file, size_t n)
 {
 	for (size_t i = 0; i < n; i++) {
 		mem_free(file[i].place);
-		if (!file[i].pinned)
-			continue;
-		vmfs_unpin(file[i].pinned);
-		vmfs_iput(file[i].pinned, 1);
+		if (file[i].pinned)
+			vmfs_unpin(file[i].inode);
+		if (file[i].inode)
+			vmfs_iput(file[i].inode, 1);
 	}
 	mem_free(file);
 }
@@ -96,17 +96,11 @@ int live_note_raw(struct live *l, struct err *err)
 void live_unpin(struct live *l, int link)
 {
 	for (size_t i = 0; i < l->nfiles; i++) {
-		struct vmfs_inode *inode = NULL;
+		struct live_file *f = &l->file[i];
 
-		pthread_mutex_lock(&l->mtx);
-		if (link < 0 || l->file[i].link == (unsigned)link) {
-			inode = l->file[i].pinned;
-			l->file[i].pinned = NULL;
-		}
-		pthread_mutex_unlock(&l->mtx);
-		if (inode) {
-			vmfs_unpin(inode);
-			vmfs_iput(inode, 1);
+		if (f->pinned && (link < 0 || f->link == (unsigned)link)) {
+			f->pinned = false;
+			vmfs_unpin(f->inode);
 		}
 	}
 }

@@ -13,7 +13,8 @@ struct live_paths { char **path; size_t n; };
 struct live_file {
 	uint32_t id;
 	char *place;                    /* vdisk_live_place() */
-	struct vmfs_inode *pinned;      /* NULL: it isn't */
+	struct vmfs_inode *inode;       /* of a fixed file; the reference keeps its id from being reused after removal */
+	bool pinned;                    /* protected by the op lock */
 	bool fixed;                     /* contents, no text that is replaced */
 	unsigned link;
 };

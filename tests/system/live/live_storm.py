@@ -135,7 +135,7 @@ def looker(dirs, machines, stop, failed):
             for m in machines:
                 m.disk()
     except BaseException as e:          # pylint: disable=broad-except
-        failed.append(f"looking: {e!r}")
+        failed.append(f"looking: {e}")
 
 
 def chain(disk):
