@@ -136,7 +136,7 @@ try()
 		"$FUSE" "$IMG" "$MNT"
 		change "$TREE"
 		change "$MNT"
-		umount "$MNT"
+		"$FUSE" -u "$MNT"
 	else
 		rm -r "$TREE/deep"
 		"$VMFS" rm -r "$IMG" /deep

@@ -95,7 +95,7 @@ if can_mount; then
 	mv "$MNT/dir/raw-rdm.vmdk" "$MNT/renamed-rdm.vmdk"
 	cp "$TREE/cow" "$MNT/new"
 	[ "$(dd if="$MNT/large" bs=1 skip=100000000 count=16 status=none)" = "in a large block" ] || fail "large"
-	umount "$MNT"
+	"$FUSE" -u "$MNT"
 	check "changed"
 	# the same by the other reader: only those bytes have changed
 	python3 - "$DIR" "$HERE" <<-'END' || fail "contents after the changes"

@@ -8,12 +8,14 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
@@ -108,6 +110,14 @@ static void lock_directory(const char *test)
 		perror("run-test: cannot lock the build directory");
 }
 
+/* A test that creates a mount namespace would otherwise copy the FUSE mounts of concurrent tests, and keep their
+ * daemons running after the unmount.  Without root there are no such tests. */
+static void isolate_mounts(void)
+{
+	if (unshare(CLONE_NEWNS) == 0 && mount("none", "/", NULL, MS_REC | MS_SLAVE, NULL))
+		perror("run-test: cannot stop mount propagation");
+}
+
 int main(int argc, char **argv)
 {
 	const struct sigaction act = { .sa_handler = on_alarm };
@@ -124,6 +134,7 @@ int main(int argc, char **argv)
 		return 77;
 	}
 	lock_directory(argv[2]);
+	isolate_mounts();
 	clock_gettime(CLOCK_MONOTONIC, &begun);
 	prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0);
 	if (strstr(argv[2], "tests/unit/"))
