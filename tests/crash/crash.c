@@ -360,8 +360,8 @@ int main(int argc, char **argv)
 		{ "slow", 0, NULL, 'S' }, { "two-hosts", 0, NULL, '2' }, { "version", 1, NULL, 'V' }, { "verbose", 0, NULL, 'v' }, { NULL, 0, NULL, 0 },
 	};
 	struct options o = {
-		.seeds = env_number("LUNETTE_CRASH_SEEDS", 2), .cut = NEVER,
-		.random = env_number("LUNETTE_CRASH_RANDOM", 60),
+		.seeds = env_number("LUNETTE_CRASH_SEEDS", by_tier(1, 2)), .cut = NEVER,
+		.random = env_number("LUNETTE_CRASH_RANDOM", by_tier(24, 60)),
 	};
 	int c;
 

@@ -16,6 +16,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
+#include "tests/lib/env.h"
 #include "tests/lib/keep.h"
 #include "tests/lib/shadow_cmp.h"
 #include "vmfs/mkfs/format.h"
@@ -25,7 +26,7 @@
 #define MAX_DISKS 3
 #define FILE_BYTES (2 * MIB)
 #define NEVER UINT64_MAX
-#define SEEDS 6u
+#define SEEDS by_tier(2, 6)
 
 enum what { GROW, RESOURCES, RESIGNATURE };
 

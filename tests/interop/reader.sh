@@ -157,9 +157,10 @@ fi
 # The smallest, one that Debian's tools read whole, directories of several blocks, the largest.
 try 5 33M 2 1 0 0 0
 try 5 8G 600 60 1 1 0
-try 5 64T 1000 60 1 1 5000
 try 6 128M 20 10 0 0 0
 try 6 3G 600 60 1 1 0
+[ -n "${LUNETTE_SLOW:-}${LUNETTE_SIZES:-}" ] || exit 0
+try 5 64T 1000 60 1 1 5000
 try 6 1T 100 60 1 1 6000
 try 6 64T 1000 60 1 1 0
 [ "${LUNETTE_SIZES:-}" = all ] || exit 0

@@ -116,8 +116,9 @@ try()
 }
 
 try "3.31, 1 MiB" 1 --bs 1
+try "3.58, 2 MiB, three extents" 3 --bs 2 --minor 58 --pes 2
+try "VMFS-L, 1 MiB" 1 --bs 1 --local
+[ -n "${LUNETTE_SLOW:-}" ] || exit 0
 try "3.21, 2 MiB" 1 --bs 2 --minor 21
 try "3.54, 4 MiB" 1 --bs 4 --minor 54
 try "3.61, 8 MiB" 1 --bs 8 --minor 61
-try "3.58, 2 MiB, three extents" 3 --bs 2 --minor 58 --pes 2
-try "VMFS-L, 1 MiB" 1 --bs 1 --local

@@ -14,4 +14,10 @@ static inline uint64_t env_number(const char *name, uint64_t otherwise)
 	return v && *v ? strtoull(v, NULL, 0) : otherwise;
 }
 
+/* The amount of work for the tier that is running. */
+static inline uint64_t by_tier(uint64_t standard, uint64_t full)
+{
+	return getenv("LUNETTE_SLOW") ? full : standard;
+}
+
 #endif

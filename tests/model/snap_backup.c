@@ -530,7 +530,7 @@ int main(void)
 	static const struct { unsigned which; uint32_t most; } some[] = {
 		{ 1, 1 }, { 2, 2 }, { 2, 3 }, { 3, 2 }, { 5, 4 }, { 6, 3 }, { 6, 4 }, { 7, 1 }, { 8, 1 }, { 13, 3 },
 	};
-	uint64_t seed = env_number("LUNETTE_SEED", 1), n = env_number("LUNETTE_SEEDS", 16), cuts = 0;
+	uint64_t seed = env_number("LUNETTE_SEED", 1), n = env_number("LUNETTE_SEEDS", by_tier(4, 16)), cuts = 0;
 
 	for (uint64_t i = 0; i < n; i++)
 		run(seed + i, n == 1);
@@ -538,7 +538,7 @@ int main(void)
 		fail("%llu of %llu were merged", (unsigned long long)m.merged, (unsigned long long)m.removed);
 	printf("%llu seeds, %llu removed, %llu of them merged\n", (unsigned long long)n, (unsigned long long)m.removed,
 	       (unsigned long long)m.merged);
-	for (size_t i = 0; i < ARRAY_LEN(some) && n > 1; i++) {
+	for (size_t i = 0; i < ARRAY_LEN(some) && n > 1; i += by_tier(4, 1)) {
 		uint64_t c = 1;
 
 		while (remove_cut(some[i].which, some[i].most, c))
