@@ -29,6 +29,7 @@ refused 2 'unexpected certificate' cluster join "$(base64 -d <<<"$token" | sed '
 refused 2 'same name' cluster join "$token" --address 192.0.2.2 --host-name host1
 on 2 hv cluster join "$token" --address 192.0.2.2
 lab_settle
+[ "$(on 2 ps -o ni= -C corosync)" -eq "$(nice -n -40 nice)" ] || fail "Corosync does not have the highest priority"
 
 step "any host lists and controls every VM"
 tiny_vm b idle --network --disk-bus nvme
