@@ -24,7 +24,7 @@ static bool add_file(void *ctx, unsigned link, const char *path, bool fixed)
 	if (f->r)
 		return false;
 	p[f->n++] = (struct live_file){ vmfs_inode_id(inode), vdisk_live_place(f->l->fs, path), fixed ? inode : NULL,
-					fixed, fixed, link };
+					fixed, link };
 	if (fixed)
 		vmfs_pin(inode);
 	else
@@ -72,10 +72,10 @@ int live_check_same(struct live *l, struct snap_disk *disk, struct err *err)
 	int r = l->host ? 0 : snap_disk_files(disk, add_file, &f, err) ?: f.r;
 
 	for (size_t i = 0; i < f.n && !r; i++) {
-		bool known = !f.file[i].fixed;
+		bool known = !f.file[i].inode;
 
 		for (size_t k = 0; k < l->nfiles && !known; k++)
-			known = l->file[k].fixed && l->file[k].id == f.file[i].id;
+			known = l->file[k].inode && l->file[k].id == f.file[i].id;
 		if (!known)
 			r = err_set(err, ERR_BUSY, "%s: the disk in use was renamed, and this is a different disk", l->path);
 	}
@@ -113,7 +113,7 @@ bool vdisk_live_has(struct vdisk *d, uint32_t id, bool *written)
 	pthread_mutex_lock(&l->mtx);
 	*written = false;
 	for (size_t i = 0; i < l->nfiles; i++) {
-		if (!l->file[i].fixed || l->file[i].id != id)
+		if (!l->file[i].inode || l->file[i].id != id)
 			continue;
 		has = true;
 		/* the top's come last */
@@ -132,7 +132,7 @@ void vdisk_live_each(struct vdisk *d, void (*fn)(void *ctx, uint32_t id), void *
 	pthread_mutex_lock(&l->mtx);
 	id = mem_calloc(l->nfiles + 1, sizeof(*id));
 	for (size_t i = 0; id && i < l->nfiles; i++)
-		if (l->file[i].fixed)
+		if (l->file[i].inode)
 			id[n++] = l->file[i].id;
 	pthread_mutex_unlock(&l->mtx);
 	for (size_t i = 0; i < n; i++)

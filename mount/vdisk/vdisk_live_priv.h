@@ -13,9 +13,9 @@ struct live_paths { char **path; size_t n; };
 struct live_file {
 	uint32_t id;
 	char *place;                    /* vdisk_live_place() */
-	struct vmfs_inode *inode;       /* of a fixed file; the reference keeps its id from being reused after removal */
+	/* NULL for a text file, which is replaced on changes.  The reference keeps the id from being reused. */
+	struct vmfs_inode *inode;
 	bool pinned;                    /* protected by the op lock */
-	bool fixed;                     /* contents, no text that is replaced */
 	unsigned link;
 };
 
