@@ -231,6 +231,15 @@ static void misbehave(uint64_t *rng)
 	}
 }
 
+/* The first export to become idle creates an epoll set that the process keeps. */
+static void wait_until_idle(void)
+{
+	vuc_fini(&c);
+	while (__atomic_load_n(&v->idle_fds, __ATOMIC_RELAXED) <= 0)     /* 0 until first used */
+		usleep(1000);
+	ck_assert_int_eq(vuc_init(&c, 4), 0);
+}
+
 START_TEST(thousands_of_connections)
 {
 	const char *count = getenv("LUNETTE_FUZZ_RUNS");
@@ -239,6 +248,7 @@ START_TEST(thousands_of_connections)
 
 	for (unsigned i = 0; i < n; i++) {
 		if (i == n / 10) {      /* what is allocated once is there */
+			wait_until_idle();
 			expect_served();
 			fds = count_fds();
 			maps = count_maps();
