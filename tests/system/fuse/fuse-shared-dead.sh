@@ -52,7 +52,7 @@ umount -l "$A"
 waiting=()
 begin stat stat -c %a-%s "$B/d/f1"
 begin cat cat "$B/d/f2"
-begin ls ls -l "$B/d"
+begin ls ls -l --ignore='n*' "$B/d"     # it may read an entry that the loop then removes
 for i in $(seq 20); do
 	echo "$i" >"$B/d/n$i"
 	rm "$B/d/n$i"
@@ -62,7 +62,7 @@ for pid in "${waiting[@]}"; do
 	kill -0 "$pid" || fail "it didn't wait for the takeover"
 done
 for pid in "${waiting[@]}"; do
-	wait "$pid" || fail "after the takeover"
+	wait "$pid" || fail "a command failed after the takeover: $(tail "$T/stat" "$T/cat" "$T/ls")"
 done
 equal "$(cat "$T/stat")" 640-7 "attributes"
 equal "$(cat "$T/cat")" "2
