@@ -159,6 +159,11 @@ void mnt_share_start(struct mnt *m);
  * volume's turn where what is answered is kept by the kernel.  True: mnt_share_end() afterwards. */
 bool mnt_share_begin(struct mnt *m, const void *request, size_t size);
 void mnt_share_end(struct mnt *m);
+/* close(2) returns before the daemon releases the file, so a request that finds it busy is retried for this long. */
+#define MNT_CLOSE_DELAY_NS 200000000ull
+#define MNT_RETRY_US 10000u
+/* Returns true, after a pause, if the current request failed with @r and should be retried for that reason. */
+bool mnt_share_retry(struct mnt *m, int r);
 /* Called periodically: ends long waits whose caller has received a signal. */
 void mnt_share_tick(struct mnt *m);
 /* How long the kernel may keep an answer.  Within those. */

@@ -11,10 +11,7 @@
 #include "common/mem.h"
 #include "mount/private.h"
 
-#define RETRY_US 10000u
 #define REPORT_NS 3000000000ull
-/* close(2) returns before the daemon hears of it, so even LOCK_NB retries for this long. */
-#define CLOSE_DELAY_NS 200000000ull
 
 struct waiter {
 	fuse_req_t req;
@@ -101,7 +98,7 @@ static int wait_for_flock(struct mnt *m, struct waiter *w)
 		if (r != -EBUSY)
 			return r;
 		if (w->op & LOCK_NB) {
-			if (waited >= CLOSE_DELAY_NS)
+			if (waited >= MNT_CLOSE_DELAY_NS)
 				return -EWOULDBLOCK;
 		} else if (atomic_load(&w->interrupted)) {
 			return -EINTR;
@@ -111,7 +108,7 @@ static int wait_for_flock(struct mnt *m, struct waiter *w)
 			reported = true;
 		}
 		/* The jitter keeps hosts from retrying in step. */
-		usleep(RETRY_US / 2 + (unsigned)(waited / 1000 % RETRY_US));
+		usleep(MNT_RETRY_US / 2 + (unsigned)(waited / 1000 % MNT_RETRY_US));
 	}
 	return -ENOTCONN;
 }
@@ -182,5 +179,5 @@ void mnt_flock_release(struct mnt *m, struct handle *h)
 void mnt_flock_stop(struct mnt *m)
 {
 	while (atomic_load(&m->flock_waiters))
-		usleep(RETRY_US);
+		usleep(MNT_RETRY_US);
 }

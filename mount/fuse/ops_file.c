@@ -66,15 +66,18 @@ static int open_handle(struct mnt *m, struct node *n, enum mnt_made made, struct
 
 int mnt_file_open(struct mnt *m, struct node *n, struct fuse_file_info *fi)
 {
-	int r = 0;
+	int r;
 
 	if ((m->info.read_only || vmfs_writing_deferred(m->fs)) && (fi->flags & O_ACCMODE) != O_RDONLY)
 		return -EROFS;
-	if (mnt_is_exported(m, n))
-		return -EBUSY;
-	if (fi->flags & O_TRUNC)
-		r = truncate_opened(n);
-	return r ? r : open_handle(m, n, MNT_FOUND, fi);
+	do {
+		if (mnt_is_exported(m, n))
+			return -EBUSY;
+		r = fi->flags & O_TRUNC ? truncate_opened(n) : 0;
+		if (!r)
+			r = open_handle(m, n, MNT_FOUND, fi);
+	} while (mnt_share_retry(m, r));
+	return r;
 }
 
 int mnt_new_file_open(struct mnt *m, struct node *n, bool held, struct fuse_file_info *fi)

@@ -195,36 +195,38 @@ static unsigned setattr_mask(const struct stat *st, int to_set, struct vmfs_attr
 	return mask;
 }
 
-static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_set,
-		       struct fuse_file_info *fi)
+static int set_attributes(struct mnt *m, struct node *n, const struct stat *st, int to_set, struct vmfs_attr *a)
 {
-	struct node *n = node_find(req_mnt(req), ino);
-	struct vmfs_attr a;
 	unsigned mask;
 	int r;
 
+	if ((to_set & FUSE_SET_ATTR_SIZE) && mnt_is_exported(m, n))
+		return -EBUSY;
+	if ((to_set & FUSE_SET_ATTR_SIZE) && st->st_size < 0)
+		return -EINVAL;
+	mask = setattr_mask(st, to_set, a);
+	atomic_fetch_add(&n->wseq, 1);
+	r = mnt_said(mask ? vmfs_setattr(n->inode, mask, a, mnt_err()) : vmfs_getattr(n->inode, a, mnt_err()));
+	atomic_fetch_add(&n->wseq, 1);
+	return r;
+}
+
+static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_set,
+		       struct fuse_file_info *fi)
+{
+	struct mnt *m = req_mnt(req);
+	struct node *n = node_find(m, ino);
+	struct vmfs_attr a;
+	int r;
+
 	(void)fi;
-	if (!n) {
-		fuse_reply_err(req, ESTALE);
-		return;
-	}
-	if ((to_set & FUSE_SET_ATTR_SIZE) && mnt_is_exported(req_mnt(req), n)) {
-		fuse_reply_err(req, EBUSY);
-		return;
-	}
-	if ((to_set & FUSE_SET_ATTR_SIZE) && st->st_size < 0) {
-		fuse_reply_err(req, EINVAL);
-		return;
-	}
-	mask = setattr_mask(st, to_set, &a);
-	atomic_fetch_add(&n->wseq, 1);
-	r = mnt_said(mask ? vmfs_setattr(n->inode, mask, &a, mnt_err())
-			  : vmfs_getattr(n->inode, &a, mnt_err()));
-	atomic_fetch_add(&n->wseq, 1);
+	do
+		r = n ? set_attributes(m, n, st, to_set, &a) : -ESTALE;
+	while (mnt_share_retry(m, r));
 	if (r)
 		fuse_reply_err(req, -r);
 	else
-		reply_attr(req, &a, mnt_timeout(req_mnt(req)));
+		reply_attr(req, &a, mnt_timeout(m));
 }
 
 static void op_readlink(fuse_req_t req, fuse_ino_t ino)
@@ -362,8 +364,12 @@ static void op_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, co
 static void op_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	struct node *dir = node_find(req_mnt(req), parent);
+	int r;
 
-	fuse_reply_err(req, dir ? -mnt_said(vmfs_unlink(dir->inode, name, mnt_err())) : ESTALE);
+	do
+		r = dir ? mnt_said(vmfs_unlink(dir->inode, name, mnt_err())) : -ESTALE;
+	while (mnt_share_retry(req_mnt(req), r));
+	fuse_reply_err(req, -r);
 }
 
 static void op_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -395,7 +401,9 @@ static void op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_
 		place_of(m, from, name, &a);
 		place_of(m, to, newname, &b);
 		place_move(m, &a, &b, PLACE_BEGIN);
-		r = mnt_said(vmfs_rename(from->inode, name, to->inode, newname, fl, mnt_err()));
+		do
+			r = mnt_said(vmfs_rename(from->inode, name, to->inode, newname, fl, mnt_err()));
+		while (mnt_share_retry(m, r));
 		place_move(m, &a, &b, r ? PLACE_FAILED : fl & VMFS_RENAME_EXCHANGE ? PLACE_EXCHANGED : PLACE_MOVED);
 	}
 	fuse_reply_err(req, -r);

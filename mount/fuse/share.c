@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "common/checked.h"
 #include "common/clock.h"
@@ -44,6 +45,7 @@ struct serving {
 	uint64_t signalled_ns;          /* 0: no signal; protected by mnt->serving_mtx */
 	_Atomic bool interrupted;
 	bool turn;
+	uint64_t retry_until_ns;        /* 0: no retry */
 };
 static __thread struct serving serving;
 
@@ -167,6 +169,15 @@ bool mnt_share_begin(struct mnt *m, const void *request, size_t size)
 	serving_add(m, h.unique, h.pid);
 	/* Failing is repeated, and said, by what it does. */
 	serving.turn = m->shared && needs_turn(h.opcode) && vmfs_turn_begin(m->fs, NULL) == 0;
+	serving.retry_until_ns = serving.turn ? clock_boot_ns() + MNT_CLOSE_DELAY_NS : 0;
+	return true;
+}
+
+bool mnt_share_retry(struct mnt *m, int r)
+{
+	if (r != -EBUSY || clock_boot_ns() >= serving.retry_until_ns || vmfs_turn_is_quiet(m->fs))
+		return false;
+	usleep(MNT_RETRY_US);
 	return true;
 }
 

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """usage: shared_locks.py DIRECTORY (part of fuse-shared-locks.sh)"""
 import ctypes
+import errno
 import json
 import mmap
 import os
@@ -52,6 +53,24 @@ class TwoHosts(unittest.TestCase):
                 flock(first, LOCK_UN)
                 flock(second, LOCK_EX)
                 self.conflicts(first, LOCK_SH)
+
+    def test_change_waits_for_a_close_on_another_host(self):
+        changes = {
+            "open": lambda: self.b.open("r+").close(),
+            "truncate": lambda: self.b.open("w").close(),
+            "chmod": lambda: self.b.chmod(0o600),
+            "rename": lambda: self.b.rename(f"{self.b}.new"),
+            "unlink": self.b.unlink,
+        }
+        for name, change in changes.items():
+            with self.subTest(name):
+                with self.a.open("w"):
+                    start = time.monotonic()
+                    with self.assertRaises(OSError) as refusal:
+                        change()
+                    self.assertEqual(refusal.exception.errno, errno.EBUSY)
+                    self.assertGreaterEqual(time.monotonic() - start, 0.2)
+                change()
 
     def test_more_waiters_than_workers(self):
         with self.b.open() as owner:
