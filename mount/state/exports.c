@@ -6,7 +6,9 @@
 #include "mount/state/exports_priv.h"
 
 #include <string.h>
+#include <unistd.h>
 
+#include "common/clock.h"
 #include "common/mem.h"
 
 int exports_new(struct mnt *m, struct exports **e, struct err *err)
@@ -226,20 +228,38 @@ void export_end(struct exports *e, struct export *x)
 	export_free(e, x);
 }
 
-/* Into the list, its disk opened if it is the first of it.  e->mtx held. */
-static int begin(struct exports *e, struct export *x, struct err *err)
+/* Opens the disk and adds @x to the list.  Each retry reopens the disk, because a program that still had one of its
+ * files open may have written to it.  e->mtx held. */
+static int open_and_add(struct exports *e, struct export *x, struct err *err)
 {
+	const uint64_t deadline = clock_boot_ns() + MNT_CLOSE_DELAY_NS;
 	const struct vdisk_live_names names = {
 		.changed = changed, .ctx = e, .root = e->m->p.sysroot, .mountpoint = e->m->p.mountpoint,
 		.control_dirs = e->control_dirs, .vmx_elsewhere = x->vmx.elsewhere, .idle = !x->socket,
 		.handed_over = x->handed_over,
 	};
+
+	for (;;) {
+		int r = vdisk_live_open(e->m->fs, x->path, &x->file, x->vmx.path, &names, &x->disk, err);
+
+		if (!r)
+			r = put_in(e, x, err);
+		if (r != -EBUSY || clock_boot_ns() >= deadline)
+			return r;
+		vdisk_close(x->disk);
+		x->disk = NULL;
+		err_clear(err);
+		usleep(MNT_RETRY_US);
+	}
+}
+
+/* Into the list, its disk opened if it is the first of it.  e->mtx held. */
+static int begin(struct exports *e, struct export *x, struct err *err)
+{
 	int r = find_same(e, x, err);
 
-	if (!r && !x->disk)
-		r = vdisk_live_open(e->m->fs, x->path, &x->file, x->vmx.path, &names, &x->disk, err);
 	if (!r)
-		r = put_in(e, x, err);
+		r = x->disk ? put_in(e, x, err) : open_and_add(e, x, err);
 	if (r)
 		err_wrap(err, "%s", x->path);
 	return r;

@@ -72,6 +72,20 @@ class TwoHosts(unittest.TestCase):
                     self.assertGreaterEqual(time.monotonic() - start, 0.2)
                 change()
 
+    def test_export_waits_for_a_close(self):
+        os.truncate(self.a, 1 << 20)
+        env = {**os.environ, "LUNETTE_CONTROL_DIR": str(T / "ctl-a")}
+        disk = [T / "volume.img", f"/{self.a.name}"]
+        export = ["tools/vmfs", "export", *disk, "--vhost-user", T / "vhost"]
+        for path in self.a, self.b:
+            with self.subTest(path):
+                with path.open("r+"):
+                    start = time.monotonic()
+                    self.assertEqual(subprocess.call(export, env=env), 3)
+                    self.assertGreaterEqual(time.monotonic() - start, 0.2)
+                subprocess.check_call(export, env=env)
+                subprocess.check_call(["tools/vmfs", "unexport", *disk], env=env)
+
     def test_more_waiters_than_workers(self):
         with self.b.open() as owner:
             flock(owner, LOCK_EX)
