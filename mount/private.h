@@ -28,7 +28,8 @@ struct node {
 	unsigned pins;                  /* open handles; likewise */
 	_Atomic bool paged;             /* the kernel may have pages of it */
 	unsigned nheld;                 /* handles that hold it; protected by mnt->share_mtx */
-	bool telling;                   /* the first of them is being opened; likewise */
+	bool telling;                   /* the first of them is being opened, or the last closed; likewise */
+	_Atomic bool bypassed;          /* an uncached write may have left the kernel's pages out of date */
 	int flock_mode;                 /* 0, LOCK_SH or LOCK_EX; protected by flock_busy */
 	unsigned flock_owners;          /* likewise */
 	bool flock_busy;                /* protected by mnt->share_mtx */

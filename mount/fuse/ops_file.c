@@ -255,6 +255,8 @@ static void op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t siz
 	else
 		r = mnt_said_n(vmfs_write(n->inode, buf, size, (uint64_t)off, mnt_err()));
 	atomic_fetch_add(&n->wseq, 1);
+	if (h->direct)
+		atomic_store(&n->bypassed, true);
 	if (r < 0)
 		fuse_reply_err(req, (int)-r);
 	else

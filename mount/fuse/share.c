@@ -240,18 +240,30 @@ static int tell_length(struct mnt *m, struct node *n)
 	return r == -ENOENT ? 0 : r;            /* it doesn't know the file at all */
 }
 
-/* One more handle that holds it.  The first one tells the kernel its length, if it isn't @known. */
+static void drop_pages(struct mnt *m, fuse_ino_t ino)
+{
+	fuse_lowlevel_notify_inval_inode(m->se, ino, 0, 0);
+}
+
+/*
+ * Counts a handle that holds the file.  The first one updates the kernel's length and drops its pages, unless they are
+ * @known to be current.  Only the first open and the last close may drop pages: the kernel unlocks a page before it
+ * sends the write, so a page dropped in between can be read back with the old data and stay in the cache.
+ */
 static int node_held(struct mnt *m, struct node *n, bool known)
 {
 	int r = 0;
 
 	pthread_mutex_lock(&m->share_mtx);
-	while (n->telling)
+	while (n->telling && !known)
 		pthread_cond_wait(&m->told, &m->share_mtx);
 	if (!n->nheld && !known) {
 		n->telling = true;
 		pthread_mutex_unlock(&m->share_mtx);
+		atomic_store(&n->bypassed, false);
 		r = tell_length(m, n);
+		if (m->se)
+			drop_pages(m, node_ino(n));
 		pthread_mutex_lock(&m->share_mtx);
 		n->telling = false;
 		pthread_cond_broadcast(&m->told);
@@ -261,9 +273,22 @@ static int node_held(struct mnt *m, struct node *n, bool known)
 	return r;
 }
 
+/* After the last handle, another host may change the file. */
 static void node_unheld(struct mnt *m, struct node *n)
 {
+	const bool others = m->se && !vmfs_turn_is_quiet(m->fs);
+
 	pthread_mutex_lock(&m->share_mtx);
+	while (n->telling)
+		pthread_cond_wait(&m->told, &m->share_mtx);
+	if (n->nheld == 1 && others) {
+		n->telling = true;
+		pthread_mutex_unlock(&m->share_mtx);
+		drop_pages(m, node_ino(n));
+		pthread_mutex_lock(&m->share_mtx);
+		n->telling = false;
+		pthread_cond_broadcast(&m->told);
+	}
 	n->nheld--;
 	pthread_mutex_unlock(&m->share_mtx);
 }
@@ -307,10 +332,10 @@ int mnt_share_open(struct mnt *m, struct handle *h, enum mnt_made made, struct f
 			node_held(m, h->node, true);
 		} else if (!vmfs_turn_is_quiet(m->fs)) {
 			h->direct = made == MNT_MADE || !mnt_share_holds(m, fi);
-			fi->keep_cache = false;
 			r = h->direct ? 0 : hold(m, h);
 			if (r)
 				return r;
+			fi->keep_cache = !h->direct && !atomic_exchange(&h->node->bypassed, false);
 		}
 		if (!h->direct)
 			atomic_store(&h->node->paged, true);
@@ -330,9 +355,6 @@ void mnt_share_release(struct mnt *m, struct handle *h)
 	pthread_mutex_unlock(&m->mtx);
 	if (!held)
 		return;
-	/* what the kernel has of it may be another host's soon */
-	if (m->se && !vmfs_turn_is_quiet(m->fs))
-		fuse_lowlevel_notify_inval_inode(m->se, node_ino(h->node), 0, 0);
 	node_unheld(m, h->node);
 	vmfs_unhold(h->node->inode);
 }
@@ -363,11 +385,6 @@ static int prepare(void *ctx, struct err *err)
 	}
 	pthread_mutex_unlock(&m->mtx);
 	return r;
-}
-
-static void drop_pages(struct mnt *m, fuse_ino_t ino)
-{
-	fuse_lowlevel_notify_inval_inode(m->se, ino, 0, 0);
 }
 
 static void released(void *ctx)
