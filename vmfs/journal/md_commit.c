@@ -14,6 +14,7 @@
 #include "common/crc.h"
 #include "common/log.h"
 #include "common/mutation.h"
+#include "common/thread.h"
 #include "vmfs/journal/md_private.h"
 
 #define INPLACE_IOV 128
@@ -341,7 +342,7 @@ int md_thread_start(struct md *md, struct err *err)
 	int r;
 
 	md->stop = false;
-	r = pthread_create(&md->thread, NULL, commit_main, md);
+	r = thread_create_masked(&md->thread, commit_main, md);
 	if (r)
 		return err_sys(err, r, "commit thread");
 	md->thread_running = true;

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """usage: shared_locks.py DIRECTORY (part of fuse-shared-locks.sh)"""
+import contextlib
 import ctypes
 import errno
 import json
@@ -9,6 +10,7 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 import unittest
 from fcntl import LOCK_EX, LOCK_NB, LOCK_SH, LOCK_UN, flock
@@ -85,6 +87,38 @@ class TwoHosts(unittest.TestCase):
                     self.assertGreaterEqual(time.monotonic() - start, 0.2)
                 subprocess.check_call(export, env=env)
                 subprocess.check_call(["tools/vmfs", "unexport", *disk], env=env)
+
+    def test_open_and_close_beside_a_write(self):
+        """A page that is dropped from the cache during its write can be read back with the old data."""
+        size, position, stop = mmap.PAGESIZE, 0, threading.Event()
+        os.truncate(self.a, 300 * size)
+
+        def reopen():
+            while not stop.is_set():
+                with self.a.open("r+b", buffering=0) as f:
+                    os.pread(f.fileno(), size, position)
+
+        with self.a.open("r+b", buffering=0) as f:
+            threads = [threading.Thread(target=reopen) for _ in range(3)]
+            for thread in threads:
+                thread.start()
+                self.addCleanup(thread.join)
+                self.addCleanup(stop.set)
+            for n in range(3000):
+                position, data = n % 300 * size, b"%08d" % n * (size // 8)
+                os.pwrite(f.fileno(), data, position)
+                self.assertEqual(os.pread(f.fileno(), 8, position), data[:8])
+
+    def test_only_the_main_thread_takes_sigterm(self):
+        """Another thread would take the default action and end the daemon without unmounting."""
+        pid = (T / "pid-a").read_text().strip()
+        blocked = []
+        for task in Path("/proc", pid, "task").iterdir():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                status = dict(line.split(":", 1) for line in (task / "status").read_text().splitlines())
+                if task.name != pid and status["Threads"].strip() != "0":  # 0: it is exiting
+                    blocked.append(int(status["SigBlk"], 16) >> (signal.SIGTERM - 1) & 1)
+        self.assertEqual(set(blocked), {1})
 
     def test_more_waiters_than_workers(self):
         with self.b.open() as owner:

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "common/thread.h"
 #include "vmfs/fs/cluster/coh.h"
 #include "vmfs/fs/fs_priv.h"
 
@@ -87,7 +88,7 @@ int coh_watch_start(struct vmfs_fs *fs, struct err *err)
 	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
 	pthread_cond_init(&w->cond, &attr);
 	pthread_condattr_destroy(&attr);
-	rc = pthread_create(&w->thread, NULL, watch_main, fs);
+	rc = thread_create_masked(&w->thread, watch_main, fs);
 	w->running = !rc;
 	return rc ? err_sys(err, rc, "thread that watches locks") : 0;
 }

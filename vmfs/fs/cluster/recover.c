@@ -8,6 +8,7 @@
  * its slot.
  * After a crash in between everything is done again by whoever recovers then.
  */
+#include "common/thread.h"
 #include "vmfs/fs/esxi/presence.h"
 #include "vmfs/fs/grow/follow.h"
 #include "vmfs/fs/cluster/recover.h"
@@ -403,7 +404,7 @@ int recover_start(struct vmfs_fs *fs, struct err *err)
 	if (!rc && some)
 		rc = md_sync(fs->md, UINT64_MAX, err);
 	if (!rc && fs->turn.shared) {
-		rc = pthread_create(&fs->finisher, NULL, finish_main, fs);
+		rc = thread_create_masked(&fs->finisher, finish_main, fs);
 		fs->finishing = !rc;
 		if (rc)
 			rc = err_sys(err, rc, "thread of recovery");

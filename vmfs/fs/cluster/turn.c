@@ -4,6 +4,7 @@
 
 #include <time.h>
 
+#include "common/thread.h"
 #include "common/tls.h"
 #include "vmfs/fs/dir/dir.h"
 #include "vmfs/fs/esxi/defer.h"
@@ -569,7 +570,7 @@ int turn_start(struct vmfs_fs *fs, struct err *err)
 	rc = coh_watch_start(fs, err);
 	if (rc)
 		return rc;
-	rc = pthread_create(&t->thread, NULL, turn_main, fs);
+	rc = thread_create_masked(&t->thread, turn_main, fs);
 	if (rc)
 		return err_sys(err, rc, "thread of the turn");
 	t->running = true;
