@@ -11,7 +11,7 @@ hosts="a b c"
 host_mount()
 {
 	mkdir -p "$T/mnt-$1" "$T/ctl-$1"
-	"$FUSE" -o "shared,beat_ms=200,lease_ms=1500,pidfile=$T/pid-$1,control_dir=$T/ctl-$1" \
+	"$FUSE" -o "shared,beat_ms=200,lease_ms=4000,pidfile=$T/pid-$1,control_dir=$T/ctl-$1" \
 		"$IMG" "$T/mnt-$1"
 }
 A=$T/mnt-a B=$T/mnt-b C=$T/mnt-c

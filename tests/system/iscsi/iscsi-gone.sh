@@ -58,7 +58,10 @@ wait "$WRITER"
 written 1
 equal "$(state 1)" ok "state"
 # the unit is gone; the other one isn't
-tgt --op delete --mode logicalunit --tid 1 --lun 1 || tgt --op delete --mode logicalunit --tid 1 --lun 1 --force
+until tgt --op delete --mode logicalunit --tid 1 --lun 1 2>"$T/err"; do
+	grep -q "still active" "$T/err" || fail "cannot delete the LUN: $(cat "$T/err")"
+	sleep 0.05
+done
 writes 1 &
 ends 1 $!
 writes 2
