@@ -131,8 +131,8 @@ static int end_removal(struct snap_store *s, const char *path, struct err *err)
 		r = sf_open(s, mark, SNAP_WRITE, &f, err);
 	if (r == -EBUSY)
 		r = err_set(err, ERR_BUSY, "%s is being deleted by another process", path);
-	else if (r != -ENOENT)
-		r = 0;
+	else if (r != -ENOENT)          /* another process may have finished it before the lock was taken */
+		r = ss_exists(s, mark) ? 0 : -ENOENT;
 	if (!r && readable && !ss_exists(s, path))
 		r = remove_files(s, path, &d, embedded, err);
 	if (!r)

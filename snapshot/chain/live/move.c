@@ -357,8 +357,9 @@ static struct old *remember(const struct snap_disk *d, struct err *err)
 	return old;
 }
 
-/* From here on the new disk is what counts; swap is held. */
-static int commit(struct snap_job *j, const char *top, const struct snap_fold_moved *moved, struct err *err)
+/* From here on the new disk is what counts; swap is held.  @top_gone: the removal of the old top has begun. */
+static int commit(struct snap_job *j, const char *top, const struct snap_fold_moved *moved, bool *top_gone,
+		  struct err *err)
 {
 	struct snap_disk *d = j->d;
 	int r = snap_disk_flush(j->to, err);
@@ -370,6 +371,7 @@ static int commit(struct snap_job *j, const char *top, const struct snap_fold_mo
 	if (r)
 		return r;
 	r = remove_begin(d->store, top, err);
+	*top_gone = !r;
 	if (r && !live_tell(moved, top, NULL))
 		return r;
 	/* there is no way back; should the old one stay or come again, nobody names it */
@@ -402,6 +404,7 @@ int move_end(struct snap_job *j, const struct snap_fold_moved *moved, uint64_t *
 	struct snap_store *from = d->store;
 	unsigned n = d->n;
 	struct old *old = remember(d, err);
+	bool top_gone = false;
 	uint64_t t;
 	int r = old ? snap_disk_flush(j->to, err) : -ENOMEM;
 
@@ -410,15 +413,18 @@ int move_end(struct snap_job *j, const struct snap_fold_moved *moved, uint64_t *
 	if (!r)
 		r = job_failure(j, err);        /* of requests since it was asked last */
 	if (!r)
-		r = commit(j, old[n - 1].path, moved, err);
+		r = commit(j, old[n - 1].path, moved, &top_gone, err);
 	if (!r)
 		take_over(j);
 	live_go(d, t, paused_ns);
 	if (!r)
 		r = names_recover(from, old[n - 1].path, err);
 	if (!r)
+		r = ss_sync_dir_of(from, old[n - 1].path, err);
+	if (!r)
 		r = clones_find(from, old[0].path, err);
-	for (unsigned i = n; i-- > 0 && !r;) {
+	/* Another disk may already have taken the name of a top that is gone. */
+	for (unsigned i = top_gone ? n - 1 : n; i-- > 0 && !r;) {
 		r = no_children(from, old[i].path, NULL, err);
 		if (r == -EPERM) {              /* others live on it: it stays, and so does what is below */
 			r = 0;
