@@ -70,47 +70,63 @@ static int known_entry(struct mnt *m, struct vmfs_inode *inode, const struct pla
 	return entry(m, inode, &a, at, e);
 }
 
-/* NAMED: another host has it.  The kernel has the directory locked until we answer, so that nobody here makes or removes
- * names in it; then it asks for the attributes, without that. */
-enum reply_of { FOUND, NAMED, MADE };
-
-static void reply_entry(fuse_req_t req, struct vmfs_inode *inode, const struct place *at, enum reply_of what)
+static void send_entry(fuse_req_t req, int r, const struct fuse_entry_param *e)
 {
-	struct mnt *m = req_mnt(req);
-	struct fuse_entry_param e;
-	int r = what == FOUND ? mnt_entry(m, inode, at, &e) : known_entry(m, inode, at, &e);
-
-	if (what == NAMED)
-		e.attr_timeout = e.entry_timeout = 0;
 	if (r)
 		fuse_reply_err(req, -r);
-	else if (fuse_reply_entry(req, &e) < 0)
-		node_forget(m, e.ino, 1);       /* interrupted: the kernel never learned it */
+	else if (fuse_reply_entry(req, e) < 0)
+		node_forget(req_mnt(req), e->ino, 1);   /* interrupted: the kernel never learned it */
+}
+
+static void reply_created(fuse_req_t req, struct vmfs_inode *inode, const struct place *at)
+{
+	struct fuse_entry_param e;
+
+	send_entry(req, known_entry(req_mnt(req), inode, at, &e), &e);
+}
+
+#define LOOKUP_TRIES 20
+
+/* Starts over if another host removes the object between the lookup of its name and the read of its attributes. */
+static int lookup_entry(struct mnt *m, struct node *dir, const char *name, struct fuse_entry_param *e)
+{
+	int r = -ESTALE;
+
+	for (int i = 0; i < LOOKUP_TRIES && r == -ESTALE; i++) {
+		struct vmfs_inode *inode;
+		bool known = true;      /* if it isn't to say */
+		struct place at;
+
+		place_of(m, dir, name, &at);
+		/* a kernel that writes back would go on believing the length */
+		r = mnt_said(vmfs_lookup_name(dir->inode, name, &inode, m->p.writeback_cache ? NULL : &known,
+					      mnt_err()));
+		if (r)
+			return r;
+		if (known) {
+			r = mnt_entry(m, inode, &at, e);
+		} else {
+			/* Another host has it locked.  The kernel keeps the directory locked until the reply, so it
+			 * is told to ask for the attributes afterwards. */
+			r = known_entry(m, inode, &at, e);
+			e->attr_timeout = e->entry_timeout = 0;
+		}
+	}
+	return r;
 }
 
 static void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	struct mnt *m = req_mnt(req);
 	struct node *dir = node_find(m, parent);
-	struct vmfs_inode *inode;
-	bool known = true;              /* if it isn't to say */
-	struct place at;
-	int r = -ESTALE;
+	struct fuse_entry_param e;
+	const int r = dir ? lookup_entry(m, dir, name, &e) : -ESTALE;
 
-	if (dir) {
-		place_of(m, dir, name, &at);
-		/* a kernel that writes back would go on believing the length */
-		r = mnt_said(vmfs_lookup_name(dir->inode, name, &inode, m->p.writeback_cache ? NULL : &known,
-					      mnt_err()));
-	}
 	if (r == -ENOENT && mnt_timeout(m) > 0) {
-		struct fuse_entry_param e = { .entry_timeout = mnt_timeout(m) };
-
+		e = (struct fuse_entry_param){ .entry_timeout = mnt_timeout(m) };
 		fuse_reply_entry(req, &e);      /* the kernel may remember that there is none */
-	} else if (r) {
-		fuse_reply_err(req, -r);
 	} else {
-		reply_entry(req, inode, &at, known ? FOUND : NAMED);
+		send_entry(req, r, &e);
 	}
 }
 
@@ -279,7 +295,7 @@ static void op_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 	if (r)
 		fuse_reply_err(req, -r);
 	else
-		reply_entry(req, inode, &at, MADE);
+		reply_created(req, inode, &at);
 }
 
 /* Only regular files: the format has no place for devices, sockets and pipes. */
@@ -301,7 +317,7 @@ static void op_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
 	if (r)
 		fuse_reply_err(req, -r);
 	else
-		reply_entry(req, inode, NULL, MADE);
+		reply_created(req, inode, NULL);
 }
 
 static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
@@ -358,7 +374,7 @@ static void op_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, co
 	if (r)
 		fuse_reply_err(req, -r);
 	else
-		reply_entry(req, inode, NULL, MADE);
+		reply_created(req, inode, NULL);
 }
 
 static void op_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
