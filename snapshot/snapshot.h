@@ -44,6 +44,8 @@ enum snap_file_flags {
 };
 
 struct snap_piece { const void *buf; size_t len; uint64_t off; };
+/* A range of a file, in bytes, that may not read as it was written. */
+typedef void snap_damaged(void *ctx, uint64_t off, uint64_t len);
 struct snap_file_ops {
 	/* All of [off, off+len), or an error; -EUCLEAN (TRUNCATED): the file ends before. */
 	int (*read)(struct snap_file *f, void *buf, size_t len, uint64_t off, struct err *err);
@@ -79,6 +81,8 @@ struct snap_file_ops {
 	/* What is free where the file lies, and in which units it gets that: bytes.  NULL: nobody knows. */
 	int (*room)(struct snap_file *f, uint64_t *free, uint64_t *unit, struct err *err);
 	void (*close)(struct snap_file *f);
+	/* As sf_verify().  NULL: the store has nothing to compare. */
+	int (*verify)(struct snap_file *f, snap_damaged *found, void *ctx, struct err *err);
 };
 struct snap_file {
 	const struct snap_file_ops *ops;
@@ -150,6 +154,13 @@ struct snap_mounts {
 #define SNAP_IOC_KEEP _IO('L', 0xD1)
 /* Likewise: what was written to it survives the volume's process.  ENOTTY: the kernel keeps writes back from that. */
 #define SNAP_IOC_COMMIT _IO('L', 0xD2)
+/* Likewise: vmfs_verify().  The last range also covers those that do not fit. */
+struct snap_ioc_verify {
+	char message[768];
+	uint64_t count;                 /* 0: the file is intact */
+	struct { uint64_t off, end; } range[960];
+};
+#define SNAP_IOC_VERIFY _IOR('L', 0xD8, struct snap_ioc_verify)
 /* Have @s, which is of snap_store_host(), ask it.  Without one a mapping reads as the mount has it read. */
 void snap_store_host_mounts(struct snap_store *s, const struct snap_mounts *m);
 /* Files of an open volume, which stays the caller's; paths begin with its root.  @root: where LUNs are looked for,

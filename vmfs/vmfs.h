@@ -361,6 +361,8 @@ int vmfs_readdir(struct vmfs_inode *dir, struct vmfs_dirlist **list, struct err 
 size_t vmfs_dirlist_count(const struct vmfs_dirlist *list);
 void vmfs_dirlist_get(const struct vmfs_dirlist *list, size_t i, struct vmfs_dirlist_entry *e);
 void vmfs_dirlist_free(struct vmfs_dirlist *list);
+/* -EUCLEAN: @dir, of which @list is a listing, has lost entries. */
+int vmfs_dirlist_verify(struct vmfs_inode *dir, const struct vmfs_dirlist *list, struct err *err);
 
 /* ---- contents ---- */
 
@@ -415,6 +417,19 @@ struct vmfs_extent {
 /* Map [off, off+len) to at most @max extents, contiguous ones merged.  Returns how many. */
 int vmfs_map(struct vmfs_inode *inode, uint64_t off, uint64_t len, struct vmfs_extent *ext, int max,
 	     struct err *err);
+
+/* A range of a file, in bytes, that may not read as it was written. */
+struct vmfs_damage {
+	uint64_t off, len;
+	const char *reason;             /* static */
+};
+/* Compare a file's block map with its counters and the allocation bitmaps; no data is read.  Call this before copying a
+ * whole file.  -EUCLEAN: it is damaged, and @err lists the first ranges.  *damage (@damage may be NULL; mem_free() in
+ * any case) gets all *count of them, sorted and disjoint. */
+int vmfs_verify(struct vmfs_inode *inode, struct vmfs_damage **damage, size_t *count, struct err *err);
+/* For readers that cannot call vmfs_verify(): count the file's blocks when a read or seek first needs a hole.  If some
+ * are missing, seeks find no holes, and reading one fails with -EUCLEAN.  Lasts while the inode is referenced. */
+void vmfs_verify_holes(struct vmfs_inode *inode);
 
 /* ---- raw device mappings ---- */
 

@@ -28,6 +28,10 @@ static int walk_entries(struct conv *c, const struct conv_at *dir, struct vmfs_i
 	struct vmfs_dirlist *list;
 	int r = vmfs_readdir(dir->src, &list, err);
 
+	if (!r)
+		r = vmfs_dirlist_verify(dir->src, list, err);
+	if (r)
+		err_wrap(err, "%s", dir->path);
 	for (size_t i = 2; !r && i < vmfs_dirlist_count(list); i++) {
 		char path[CONV_PATH_MAX];
 		struct vmfs_dirlist_entry e;
@@ -91,7 +95,9 @@ static int walk_object(struct conv *c, struct conv_at *at, unsigned depth, struc
 		case VMFS_T_DIR:
 			return walk_dir(c, at, depth, err);
 		case VMFS_T_FILE:
-			r = c->ops->file(c, at, err);
+			r = vmfs_verify(at->src, NULL, NULL, err);
+			if (!r)
+				r = c->ops->file(c, at, err);
 			c->res->files++;
 			break;
 		case VMFS_T_SYMLINK:

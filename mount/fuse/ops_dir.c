@@ -159,6 +159,9 @@ static void readdir_common(fuse_req_t req, size_t size, off_t off, struct fuse_f
 	}
 	if (!r)
 		used = fill(req, m, d, (size_t)off, buf, size, plus, fresh);
+	/* A directory that has lost entries lists the others, and then ends with an error. */
+	if (!r && (size_t)off >= vmfs_dirlist_count(d->list))
+		r = mnt_said(vmfs_dirlist_verify(d->node->inode, d->list, mnt_err()));
 	pthread_mutex_unlock(&d->mtx);
 	if (r)
 		fuse_reply_err(req, -r);

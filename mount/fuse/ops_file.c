@@ -6,6 +6,7 @@
 
 #include <fcntl.h>
 #include <linux/falloc.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -59,6 +60,7 @@ static int open_handle(struct mnt *m, struct node *n, enum mnt_made made, struct
 		mnt_file_release(m, h);
 		return r;
 	}
+	vmfs_verify_holes(n->inode);
 	fi->fh = (uint64_t)(uintptr_t)h;
 	fi->noflush = !m->p.writeback_cache;    /* nothing waits for close */
 	return 0;
@@ -366,6 +368,28 @@ static int keep(struct handle *h)
 	return r;
 }
 
+static void reply_verify(fuse_req_t req, struct handle *h)
+{
+	MEM_AUTO struct snap_ioc_verify *out = mem_zalloc(sizeof(*out));
+	MEM_AUTO struct vmfs_damage *damage = NULL;
+	struct err *err = mnt_err();
+	size_t count = 0;
+	int r = out ? mnt_said(vmfs_verify(h->node->inode, &damage, &count, err)) : -ENOMEM;
+
+	if (!out || (r && !count)) {
+		fuse_reply_err(req, -r);
+		return;
+	}
+	if (r)
+		snprintf(out->message, sizeof(out->message), "%s", err->msg);
+	for (size_t i = 0; i < count; i++) {
+		if (out->count < ARRAY_LEN(out->range))
+			out->range[out->count++].off = damage[i].off;
+		out->range[out->count - 1].end = damage[i].off + damage[i].len;
+	}
+	fuse_reply_ioctl(req, 0, out, sizeof(*out));
+}
+
 static void op_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg, struct fuse_file_info *fi, unsigned flags,
 		     const void *in, size_t in_size, size_t out_size)
 {
@@ -377,6 +401,10 @@ static void op_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg, st
 	(void)in;
 	(void)in_size;
 	(void)out_size;
+	if (h && cmd == SNAP_IOC_VERIFY) {
+		reply_verify(req, h);
+		return;
+	}
 	if (h && cmd == SNAP_IOC_KEEP)
 		r = req_mnt(req)->shared || req_mnt(req)->info.read_only ? keep(h) : 0;
 	else if (h && cmd == SNAP_IOC_COMMIT && !req_mnt(req)->p.writeback_cache)

@@ -38,6 +38,25 @@ bool link_is_orphan(const struct link *l)
 	return base && is_numbered(l->path, base) && ss_exists(l->store, base);
 }
 
+static int check_block_map(struct ext *e, snap_found *found, void *ctx, uint64_t *problems, struct err *err)
+{
+	struct err why = { 0 };
+	int r = e->file ? sf_verify(e->file, NULL, NULL, &why) : 0;
+
+	if (!r)
+		return 0;
+	err_wrap(&why, "%s", e->path);
+	if (r != -EUCLEAN) {
+		if (err)
+			*err = why;
+		return r;
+	}
+	if (found)
+		found(ctx, why.msg);
+	++*problems;
+	return 0;
+}
+
 static int check_extents(struct snap_disk *d, const struct progress *progress, snap_found *found,
 			 void *ctx, struct snap_check_result *res, struct err *err)
 {
@@ -47,7 +66,8 @@ static int check_extents(struct snap_disk *d, const struct progress *progress, s
 		for (size_t k = 0; k < d->link[i]->n && !r; k++) {
 			struct ext *e = d->link[i]->ext[k];
 
-			if (e->ops->check)
+			r = check_block_map(e, found, ctx, &res->problems, err);
+			if (!r && e->ops->check)
 				r = e->ops->check(e, progress, found, ctx, &res->problems, err);
 		}
 	}

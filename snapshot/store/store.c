@@ -34,6 +34,11 @@ int sf_read(struct snap_file *f, void *buf, size_t len, uint64_t off, struct err
 	return len ? f->ops->read(f, buf, len, off, err) : 0;
 }
 
+int sf_verify(struct snap_file *f, snap_damaged *found, void *ctx, struct err *err)
+{
+	return f->ops->verify ? f->ops->verify(f, found, ctx, err) : 0;
+}
+
 int sf_read_padded(struct snap_file *f, void *buf, size_t len, uint64_t off, struct err *err)
 {
 	uint64_t size, n;

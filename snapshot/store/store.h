@@ -22,6 +22,9 @@ int sf_flush(struct snap_file *f, struct err *err);
 int sf_commit(struct snap_file *f, struct err *err);
 int sf_size(struct snap_file *f, uint64_t *bytes, struct err *err);
 int sf_truncate(struct snap_file *f, uint64_t bytes, struct err *err);
+/* Check the file's block map on its VMFS volume, mounted or not; no data is read.  -EUCLEAN: it is damaged, and @found
+ * (may be NULL) gets the ranges in ascending order.  The caller adds the file's name to @err. */
+int sf_verify(struct snap_file *f, snap_damaged *found, void *ctx, struct err *err);
 bool ss_exists(struct snap_store *s, const char *path);
 /* Can the directory of @path be looked into?  Else what isn't there may be so: its volume isn't mounted. */
 bool ss_dir_is_there(struct snap_store *s, const char *path);

@@ -228,6 +228,27 @@ static int host_room(struct snap_file *f, uint64_t *free, uint64_t *unit, struct
 	return 0;
 }
 
+static bool is_on_fuse(int fd)
+{
+	struct statfs fs;
+
+	return !fstatfs(fd, &fs) && fs.f_type == FUSE_SUPER_MAGIC;
+}
+
+static int host_verify(struct snap_file *f, snap_damaged *found, void *ctx, struct err *err)
+{
+	struct snap_ioc_verify v = { 0 };
+
+	if (!is_on_fuse(host(f)->fd))
+		return 0;
+	if (ioctl(host(f)->fd, SNAP_IOC_VERIFY, &v))    /* other FUSE file systems do not know the request */
+		return errno == ENOTTY || errno == ENOSYS || errno == EINVAL || errno == EOPNOTSUPP ? 0 :
+		       err_sys(err, errno, "cannot verify the block map");
+	for (size_t i = 0; found && i < min_u64(v.count, ARRAY_LEN(v.range)); i++)
+		found(ctx, v.range[i].off, v.range[i].end - v.range[i].off);
+	return v.count ? err_set(err, ERR_CORRUPT, "%.*s", (int)sizeof(v.message), v.message) : 0;
+}
+
 static void host_close(struct snap_file *f)
 {
 	if (atomic_load(&host(f)->copy_fd) >= 0)
@@ -241,7 +262,7 @@ static const struct snap_file_ops file_ops = {
 	.read = host_read, .write = host_write, .flush = host_flush, .size = host_size,
 	.truncate = host_truncate, .allocate = host_allocate, .map = host_map, .share = host_share, .copy = host_copy,
 	.write_back = host_write_back, .commit = host_commit,
-	.room = host_room, .close = host_close,
+	.room = host_room, .close = host_close, .verify = host_verify,
 };
 
 /* ---- names ---- */
@@ -256,13 +277,6 @@ static int lock(int fd, bool write, const char *path, struct err *err)
 		return err_set(err, ERR_BUSY, "%s is in use", path);
 	return errno == ENOLCK || errno == EINVAL || errno == ENOTSUP ? 0 :
 	       err_sys(err, errno, "lock %s", path);
-}
-
-static bool is_on_fuse(int fd)
-{
-	struct statfs fs;
-
-	return !fstatfs(fd, &fs) && fs.f_type == FUSE_SUPER_MAGIC;
 }
 
 /* Locks are this machine's.  Who writes to it on another one is known to the volume's process. */

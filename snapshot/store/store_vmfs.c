@@ -220,6 +220,17 @@ static int vol_room(struct snap_file *f, uint64_t *free, uint64_t *unit, struct 
 	return r;
 }
 
+static int vol_verify(struct snap_file *f, snap_damaged *found, void *ctx, struct err *err)
+{
+	MEM_AUTO struct vmfs_damage *damage = NULL;
+	size_t count;
+	int r = vmfs_verify(inode_of(f), &damage, &count, err);
+
+	for (size_t i = 0; found && i < count; i++)
+		found(ctx, damage[i].off, damage[i].len);
+	return r;
+}
+
 static void vol_close(struct snap_file *f)
 {
 	struct vol_file *v = (struct vol_file *)f;
@@ -241,7 +252,7 @@ static const struct snap_file_ops file_ops = {
 	.read = vol_read, .write = vol_write, .write_many = vol_write_many, .flush = vol_flush,
 	.commit = vol_commit, .size = vol_size, .truncate = vol_truncate, .allocate = vol_allocate,
 	.map = vol_map, .keep = vol_keep, .place = vol_place,
-	.copy = vol_copy, .room = vol_room, .close = vol_close,
+	.copy = vol_copy, .room = vol_room, .close = vol_close, .verify = vol_verify,
 };
 
 /* ---- names ---- */

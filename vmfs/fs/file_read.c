@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Reading contents: resident, sub-block, file blocks; holes and to-be-zeroed blocks are zeroes. */
 #include "vmfs/fs/esxi/replay.h"
-#include "vmfs/fs/fs_priv.h"
+#include "vmfs/fs/verify.h"
 
 #define BOUNCE_BYTES 4096u
 
@@ -40,6 +40,13 @@ static int check_readable(struct vmfs_inode *inode, const struct vmfs_fd *fd, st
 	return esxi_replay_check_file(inode, err);
 }
 
+static bool trusts_holes(const struct vmfs_inode *inode)
+{
+	const enum inode_holes holes = atomic_load_explicit(&inode->holes, memory_order_relaxed);
+
+	return holes == HOLES_UNCHECKED || holes == HOLES_VERIFIED;
+}
+
 /* io held shared */
 static int read_mapped(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint8_t *p, size_t len,
 		       uint64_t off, struct err *err)
@@ -66,7 +73,10 @@ static int read_mapped(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint8
 			voff -= skew;
 			part = (size_t)min_u64(part, piece);
 		}
-		if (!raw || a.tbz)
+		if (!raw && !trusts_holes(inode))
+			rc = err_set(err, ERR_CORRUPT, "blocks are missing from the block map, so the hole at byte %llu may "
+				     "have held data; %s", (unsigned long long)off, verify_remedy(inode->fs));
+		else if (!raw || a.tbz)
 			memset(p, 0, part);
 		else if (fd->type == VMFS_FD_FILE)
 			rc = data_read(inode->fs, p, part, voff + skew, err);
@@ -134,7 +144,12 @@ static ssize_t read_run(struct vmfs_inode *inode, void *buf, size_t len, uint64_
 
 ssize_t vmfs_read(struct vmfs_inode *inode, void *buf, size_t len, uint64_t off, struct err *err)
 {
-	return COH_RUN(inode->fs, err, read_run(inode, buf, len, off, err));
+	ssize_t n = COH_RUN(inode->fs, err, read_run(inode, buf, len, off, err));
+
+	if (n != -EUCLEAN || atomic_load(&inode->holes) == HOLES_UNCHECKED)
+		return n;
+	n = verify_doubted_holes(inode, err);
+	return n ? n : COH_RUN(inode->fs, err, read_run(inode, buf, len, off, err));
 }
 
 /* ---- by the caller's own queue ---- */
@@ -153,7 +168,7 @@ static int map_cached(struct vmfs_inode *inode, bool write, size_t len, uint64_t
 	    bmap_get(inode, MD_CACHED_ONLY, &fd, off >> fd.block_shift, &raw, NULL))
 		return -EAGAIN;
 	if (!raw)
-		return write ? -EAGAIN : 1;
+		return write || !trusts_holes(inode) ? -EAGAIN : 1;
 	if (bmap_resolve(inode, &fd, off >> fd.block_shift, raw, &a, voff, NULL))
 		return -EAGAIN;
 	if (a.tbz)
@@ -221,7 +236,7 @@ static int seek_run(struct vmfs_inode *inode, uint64_t off, bool hole, uint64_t 
 			err->errnum = ENXIO;
 		}
 		rc = -ENXIO;
-	} else if (fd.zla == VMFS_ZLA_RESIDENT) {
+	} else if (fd.zla == VMFS_ZLA_RESIDENT || !trusts_holes(inode)) {
 		*found = hole ? fd.length : off;
 	} else {
 		end = div_up(fd.length, fd.block_size);
@@ -241,7 +256,9 @@ static int seek_run(struct vmfs_inode *inode, uint64_t off, bool hole, uint64_t 
 
 static int seek(struct vmfs_inode *inode, uint64_t off, bool hole, uint64_t *found, struct err *err)
 {
-	return (int)COH_RUN(inode->fs, err, seek_run(inode, off, hole, found, err));
+	int rc = verify_doubted_holes(inode, err);
+
+	return rc ? rc : (int)COH_RUN(inode->fs, err, seek_run(inode, off, hole, found, err));
 }
 
 int vmfs_seek_data(struct vmfs_inode *inode, uint64_t off, uint64_t *found, struct err *err)

@@ -230,6 +230,13 @@ void op_lost_room(void);
 
 /* ---- objects ---- */
 
+enum inode_holes {
+	HOLES_UNCHECKED,
+	HOLES_DOUBTED,                  /* vmfs_verify_holes() was called */
+	HOLES_VERIFIED,
+	HOLES_LOST,                     /* blocks are missing from the map, so any hole may have been data */
+};
+
 struct vmfs_inode {
 	struct vmfs_fs *fs;
 	uint32_t id;
@@ -256,6 +263,7 @@ struct vmfs_inode {
 	atomic_uint pinned;             /* vmfs_pin() */
 	atomic_int users;               /* vmfs_share(): readers; -1: a writer */
 	atomic_bool touched;            /* written without the turn: its mtime is not yet noted */
+	_Atomic enum inode_holes holes;
 	bool gone;                      /* out of the table: another host removed it; icache_mtx */
 	struct inode_seen {             /* of a volume that is read-only: when it was held for reading; protected by mtx */
 		uint64_t token, length;
@@ -308,6 +316,7 @@ struct vmfs_fs {
 		size_t n;
 	} onlook;
 	atomic_bool esxi_used;
+	atomic_bool all_named;          /* every file was found to have a directory entry */
 	struct esxi_watch *esxi_watch;
 	struct {                        /* see esxi/defer.h */
 		atomic_bool pending, joining;

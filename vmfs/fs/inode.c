@@ -100,6 +100,7 @@ int inode_new(struct vmfs_fs *fs, uint32_t id, const struct vmfs_fd *fd, uint64_
 	*inode = alloc_inode(fs, id, fd, fd_voff, md_guard_epoch(fs->md, fd_voff));
 	if (!*inode)
 		return err_set(err, ERR_NOMEM, "object %#x", id);
+	atomic_init(&(*inode)->holes, HOLES_VERIFIED);
 	pthread_mutex_lock(&fs->icache_mtx);
 	cache_insert(*inode);
 	pthread_mutex_unlock(&fs->icache_mtx);

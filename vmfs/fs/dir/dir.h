@@ -28,6 +28,8 @@ struct dir_ops {
 	/* Every entry in use, "." and ".." first; @fn returns nonzero to stop, which is returned. */
 	int (*for_each)(struct vmfs_inode *dir, const struct vmfs_fd *fd, dir_entry_fn *fn, void *ctx,
 			struct err *err);
+	/* How many entries for_each() should find, according to the directory's own count. */
+	int (*expected)(struct vmfs_inode *dir, const struct vmfs_fd *fd, uint64_t *count, struct err *err);
 	/* Nothing but "." and ".."? */
 	int (*is_empty)(struct vmfs_inode *dir, const struct vmfs_fd *fd, bool *empty,
 			struct err *err);
@@ -72,6 +74,8 @@ static inline bool dir_retry(struct vmfs_inode *dir, int rc)
 
 	return rc == -ENOSPC && ops->make_room && ops->make_room(dir);
 }
+/* What expected() said when @list was read. */
+uint64_t dirlist_expected(const struct vmfs_dirlist *list);
 void dir_forget(struct vmfs_inode *dir);
 /* Forget an index that is out of date.  Before the descriptor is looked at. */
 void dir_check_index(struct vmfs_inode *dir);

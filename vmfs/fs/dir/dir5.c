@@ -158,6 +158,14 @@ static int dir5_for_each(struct vmfs_inode *dir, const struct vmfs_fd *fd, dir_e
 	return each_slot(dir, fd, name_of_slot, &e, err);
 }
 
+static int dir5_expected(struct vmfs_inode *dir, const struct vmfs_fd *fd, uint64_t *count, struct err *err)
+{
+	(void)dir;
+	(void)err;
+	*count = dir_count(fd);
+	return 0;
+}
+
 static int index_entry(void *ctx, uint64_t slot, const struct vmfs_dirent *de, struct err *err)
 {
 	(void)err;
@@ -506,6 +514,7 @@ const struct dir_ops dir5_ops = {
 	.parent = dir5_parent,
 	.set_parent = dir5_set_parent,
 	.for_each = dir5_for_each,
+	.expected = dir5_expected,
 	.is_empty = dir5_is_empty,
 	.add = dir5_add,
 	.replace = dir5_replace,

@@ -178,6 +178,15 @@ static int dir6_for_each(struct vmfs_inode *dir, const struct vmfs_fd *fd, dir_e
 	return rc ? rc : each_entry(&x, fn, ctx, err);
 }
 
+static int dir6_expected(struct vmfs_inode *dir, const struct vmfs_fd *fd, uint64_t *count, struct err *err)
+{
+	struct d6 x;
+	int rc = d6_open(&x, dir, NULL, fd, err);
+
+	*count = x.h.num_entries;
+	return rc;
+}
+
 static int uncounted(void *ctx, const struct vmfs_dirent *de, struct err *err)
 {
 	(void)ctx;
@@ -353,6 +362,7 @@ const struct dir_ops dir6_ops = {
 	.parent = dir6_parent,
 	.set_parent = dir6_set_parent,
 	.for_each = dir6_for_each,
+	.expected = dir6_expected,
 	.is_empty = dir6_is_empty,
 	.add = dir6_add,
 	.replace = dir6_replace,

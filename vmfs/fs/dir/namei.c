@@ -387,6 +387,8 @@ static int readlink_run(struct vmfs_inode *inode, char **target, struct err *err
 	if (!*target)
 		return err_set(err, ERR_NOMEM, "symbolic link");
 	rc = dir_read(inode, NULL, &fd, 0, *target, fd.length, err);
+	if (!rc && strlen(*target) != fd.length)
+		rc = err_set(err, ERR_CORRUPT, "the target of symbolic link %#x is damaged", inode->id);
 	if (rc) {
 		mem_free(*target);
 		*target = NULL;

@@ -13,6 +13,7 @@ struct vmfs_dirlist {
 	size_t n, room;
 	char *names;
 	size_t len, name_room;
+	uint64_t expected;
 };
 
 static int add_item(void *ctx, const struct vmfs_dirent *de, struct err *err)
@@ -65,6 +66,8 @@ static int readdir_run(struct vmfs_inode *dir, struct vmfs_dirlist **list, struc
 	pthread_mutex_lock(&dir->names);
 	inode_fd(dir, &fd);
 	rc = dir->fs->dir_ops->for_each(dir, &fd, add_item, l, err);
+	if (!rc)
+		rc = dir->fs->dir_ops->expected(dir, &fd, &l->expected, err);
 	pthread_mutex_unlock(&dir->names);
 	if (rc)
 		vmfs_dirlist_free(l);
@@ -87,6 +90,8 @@ int vmfs_readdir(struct vmfs_inode *dir, struct vmfs_dirlist **list, struct err 
 }
 
 size_t vmfs_dirlist_count(const struct vmfs_dirlist *list) { return list->n; }
+
+uint64_t dirlist_expected(const struct vmfs_dirlist *list) { return list->expected; }
 
 void vmfs_dirlist_get(const struct vmfs_dirlist *list, size_t i, struct vmfs_dirlist_entry *e)
 {
