@@ -292,6 +292,11 @@ int verb_df(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_ls(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_stat(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_cat(struct verb_env *, const json_t *, int, json_t *, struct err *);
+int verb_salvage(struct verb_env *, const json_t *, int, json_t *, struct err *);
+/* Look up the file that a copy into @fd reads; @path gets its name. */
+int verb_open_file(struct verb_env *env, const json_t *args, int fd, char *path, size_t size,
+		   struct vmfs_inode **inode, struct vmfs_attr *a, struct err *err);
+int verb_write_all(struct verb_env *env, const char *path, int fd, const char *buf, size_t len, struct err *err);
 int verb_get(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_put(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_mkdir(struct verb_env *, const json_t *, int, json_t *, struct err *);

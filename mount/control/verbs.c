@@ -18,6 +18,7 @@ static const struct verb verbs[] = {
 	{ "stat", false, verb_stat },
 	{ "cat", false, verb_cat },
 	{ "get", false, verb_get },
+	{ "salvage", false, verb_salvage },
 	{ "dump", false, verb_dump },
 	{ "heartbeats", false, verb_heartbeats },
 	{ "hosts", false, verb_hosts },
@@ -204,9 +205,14 @@ int verb_sync(struct verb_env *env, const json_t *args, int fd, json_t *res, str
 static void put_link(json_t *o, struct vmfs_inode *inode, const struct vmfs_attr *a)
 {
 	char *target = NULL;
+	struct err err;
 
-	if (a->type == VMFS_T_SYMLINK && vmfs_readlink(inode, &target, NULL) >= 0)
+	if (a->type != VMFS_T_SYMLINK)
+		return;
+	if (vmfs_readlink(inode, &target, &err) >= 0)
 		js_str(o, "target", target);
+	else
+		js_str(o, "error", err.msg);
 	mem_free(target);
 }
 
@@ -245,6 +251,7 @@ int verb_ls(struct verb_env *env, const json_t *args, int fd, json_t *res, struc
 	struct vmfs_dirlist *list = NULL;
 	struct vmfs_inode *inode;
 	struct vmfs_attr a;
+	struct err damage;
 	json_t *entries;
 	int r = arg_path(env, args, "path", !self, &inode, err);
 
@@ -266,8 +273,12 @@ int verb_ls(struct verb_env *env, const json_t *args, int fd, json_t *res, struc
 	}
 	js_bool(res, "is_directory", true);
 	r = vmfs_readdir(inode, &list, err);
-	if (r)
+	if (r) {
+		err_wrap(err, "%s", json_string_value(json_object_get(args, "path")) ?: "directory");
 		goto out;
+	}
+	if (vmfs_dirlist_verify(inode, list, &damage))
+		js_str(res, "error", damage.msg);
 	for (size_t i = all ? 0 : 2; i < vmfs_dirlist_count(list); i++) {
 		struct vmfs_dirlist_entry e;
 

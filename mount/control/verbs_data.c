@@ -29,8 +29,7 @@ static int stopped(const char *path, struct err *err)
 }
 
 /* May wait for a reader for ever: a signal makes it look whether it is to stop. */
-static int write_all(struct verb_env *env, const char *path, int fd, const char *buf, size_t len,
-		     struct err *err)
+int verb_write_all(struct verb_env *env, const char *path, int fd, const char *buf, size_t len, struct err *err)
 {
 	while (len) {
 		ssize_t n = write(fd, buf, len);
@@ -65,8 +64,8 @@ static int pwrite_all(int fd, const char *buf, size_t len, uint64_t off, struct 
 	return 0;
 }
 
-static int open_file(struct verb_env *env, const json_t *args, int fd, char *path, size_t size,
-		     struct vmfs_inode **inode, struct vmfs_attr *a, struct err *err)
+int verb_open_file(struct verb_env *env, const json_t *args, int fd, char *path, size_t size,
+		   struct vmfs_inode **inode, struct vmfs_attr *a, struct err *err)
 {
 	int r = arg_str(args, "path", true, path, size, err);
 
@@ -83,6 +82,22 @@ static int open_file(struct verb_env *env, const json_t *args, int fd, char *pat
 	if (r)
 		vmfs_iput(*inode, 1);
 	return r;
+}
+
+static int name_error(int r, const char *path, struct err *err)
+{
+	if (r)
+		err_wrap(err, "%s", path);
+	return r;
+}
+
+static int verify(struct vmfs_inode *inode, const char *path, struct err *err)
+{
+	int r = vmfs_verify(inode, NULL, NULL, err);
+
+	if (r == -EUCLEAN)
+		err_wrap(err, "cannot copy %s without vmfs get --salvage", path);
+	return r == -EUCLEAN ? r : name_error(r, path, err);
 }
 
 /* The content of an RDM: its LUN's, if that is wanted. */
@@ -105,7 +120,7 @@ static int copy_lun(struct verb_env *env, const json_t *args, const char *path,
 	while (!r && *done < lun.size) {
 		ssize_t n = rdm_read(&lun, buf, COPY_BYTES, *done, err);
 
-		r = n < 0 ? (int)n : write_all(env, path, fd, buf, (size_t)n, err);
+		r = n < 0 ? (int)n : verb_write_all(env, path, fd, buf, (size_t)n, err);
 		*done += n > 0 ? (uint64_t)n : 0;
 		if (!r && !progress_report(env->progress, path, *done, lun.size, "bytes"))
 			r = stopped(path, err);
@@ -125,19 +140,21 @@ int verb_cat(struct verb_env *env, const json_t *args, int fd, json_t *res, stru
 	int r = buf ? 0 : err_set(err, ERR_NOMEM, "cat");
 
 	if (!r)
-		r = open_file(env, args, fd, path, sizeof(path), &inode, &a, err);
+		r = verb_open_file(env, args, fd, path, sizeof(path), &inode, &a, err);
 	if (r)
 		return r;
 	if (a.type == VMFS_T_RDM)
 		r = copy_lun(env, args, path, inode, fd, buf, &off, err);
-	while (a.type != VMFS_T_RDM) {
+	else
+		r = verify(inode, path, err);
+	while (!r && a.type != VMFS_T_RDM) {
 		ssize_t n = vmfs_read(inode, buf, COPY_BYTES, off, err);
 
 		if (n <= 0) {
-			r = (int)n;
+			r = name_error((int)n, path, err);
 			break;
 		}
-		r = write_all(env, path, fd, buf, (size_t)n, err);
+		r = verb_write_all(env, path, fd, buf, (size_t)n, err);
 		if (r)
 			break;
 		off += (uint64_t)n;
@@ -160,11 +177,9 @@ static int get_range(struct verb_env *env, struct vmfs_inode *inode, int fd, cha
 		ssize_t n = vmfs_read(inode, buf, want, from, err);
 		int r;
 
-		if (n <= 0)
-			return (int)n;
-		r = pwrite_all(fd, buf, (size_t)n, from, err);
-		if (r)
-			return r;
+		r = n <= 0 ? (int)n : pwrite_all(fd, buf, (size_t)n, from, err);
+		if (r || !n)
+			return name_error(r, path, err);
 		/* The destination writes while the source reads. */
 		(void)sync_file_range(fd, (off_t)from, n, SYNC_FILE_RANGE_WRITE);
 		from += (uint64_t)n;
@@ -185,7 +200,7 @@ int verb_get(struct verb_env *env, const json_t *args, int fd, json_t *res, stru
 	int r = buf ? 0 : err_set(err, ERR_NOMEM, "get");
 
 	if (!r)
-		r = open_file(env, args, fd, path, sizeof(path), &inode, &a, err);
+		r = verb_open_file(env, args, fd, path, sizeof(path), &inode, &a, err);
 	if (r)
 		return r;
 	if (a.type == VMFS_T_RDM) {
@@ -197,7 +212,8 @@ int verb_get(struct verb_env *env, const json_t *args, int fd, json_t *res, stru
 		js_attr(res, &a);
 		return r;
 	}
-	if (ftruncate(fd, 0) || ftruncate(fd, (off_t)a.size))
+	r = verify(inode, path, err);
+	if (!r && (ftruncate(fd, 0) || ftruncate(fd, (off_t)a.size)))
 		r = err_sys(err, errno, "%s: size %llu of the copy", path,
 			    (unsigned long long)a.size);
 	while (!r && off < a.size) {
@@ -208,8 +224,7 @@ int verb_get(struct verb_env *env, const json_t *args, int fd, json_t *res, stru
 		}
 		if (!r)
 			r = vmfs_seek_hole(inode, data, &hole, err);
-		if (!r)
-			r = get_range(env, inode, fd, buf, path, data, hole, a.size, err);
+		r = r ? name_error(r, path, err) : get_range(env, inode, fd, buf, path, data, hole, a.size, err);
 		off = hole;
 	}
 	vmfs_iput(inode, 1);

@@ -11,7 +11,7 @@
 #include "common/progress.h"
 #include "mount/mount.h"
 
-enum { EXIT_OK = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_REFUSED = 3 };
+enum { EXIT_OK = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_REFUSED = 3, EXIT_INCOMPLETE = 4 };
 
 struct cli_opt {
 	int key;                        /* letter, or a number from 256 on: no short form */

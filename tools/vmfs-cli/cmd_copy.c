@@ -9,18 +9,20 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/partial_file.h"
 #include "tools/lib/cli.h"
 
 #define PATH_BYTES 4096
 #define MAX_DEPTH 256u
 
-enum { KEY_RDM = 260 };
+enum { KEY_RDM = 260, KEY_SALVAGE };
 #define RDM_OPT { KEY_RDM, "rdm", NULL, "read the LUN behind a raw device mapping" }
 
 static const struct cli_opt cat_opts[] = { RDM_OPT, { 0, NULL, NULL, NULL } };
 static const struct cli_opt get_opts[] = {
 	{ 'r', "recursive", NULL, "copy directories recursively" },
 	RDM_OPT,
+	{ KEY_SALVAGE, "salvage", NULL, "copy what is readable from damaged files, and list the lost ranges" },
 	{ 0, NULL, NULL, NULL },
 };
 static const struct cli_opt tree_opts[] = {
@@ -113,18 +115,62 @@ static void set_attrs(int dirfd, const char *name, const json_t *a, bool link)
 	utimensat(dirfd, name, ts, AT_SYMLINK_NOFOLLOW);
 }
 
-static int get_file(struct cli *c, const char *path, int dirfd, const char *name)
+/* An error outranks a salvaged file. */
+static int worse(int a, int b)
 {
-	json_t *a = NULL;
-	int fd = openat(dirfd, name, O_RDWR | O_CREAT | O_CLOEXEC, 0600), r;
+	return !a || (a == EXIT_INCOMPLETE && b) ? b : a;
+}
 
-	if (fd < 0)
-		return sys_error(c, name);
+/* What --salvage has lost so far, for --json. */
+static json_t *all_losses;
+
+static int report_losses(struct cli *c, const char *path, const json_t *losses)
+{
+	json_t *loss;
+	size_t i;
+
 	cli_progress_end(c);
-	r = cli_call(c, "get", content_arg(c, path), fd, &a);
-	if (close(fd) && !r)
-		r = sys_error(c, name);
-	if (!r)
+	json_array_foreach(losses, i, loss) {
+		js_str(loss, "path", path);
+		if (c->json)
+			json_array_append(all_losses, loss);
+		else
+			cli_error(c, "possible data loss: %s: bytes %llu-%llu: %s", path,
+				  (unsigned long long)num(loss, "offset"),
+				  (unsigned long long)(num(loss, "offset") + num(loss, "length") - 1),
+				  cli_str(loss, "reason"));
+	}
+	return json_array_size(losses) ? EXIT_INCOMPLETE : EXIT_OK;
+}
+
+/* @stream: @fd need not be a regular file.  *attrs is set unless the copy fails. */
+static int get_content(struct cli *c, const char *path, int fd, bool stream, json_t **attrs)
+{
+	json_t *args = content_arg(c, path);
+	int r;
+
+	cli_progress_end(c);
+	json_object_set_new(args, "stream", json_boolean(stream));
+	r = cli_call(c, cli_has(c, KEY_SALVAGE) ? "salvage" : stream ? "cat" : "get", args, fd, attrs);
+	return r ? r : report_losses(c, path, json_object_get(*attrs, "losses"));
+}
+
+/* The copy gets its name only when it is complete.  @follow: replace the target of a symbolic link. */
+static int get_file(struct cli *c, const char *path, int dirfd, const char *name, bool follow)
+{
+	struct partial_file out;
+	struct err err = { 0 };
+	json_t *a = NULL;
+	int r;
+
+	if (partial_file_open(&out, dirfd, name, follow, &err))
+		return cli_fail(c, &err);
+	r = get_content(c, path, out.fd, false, &a);
+	if (!a)
+		partial_file_discard(&out);
+	else if (partial_file_commit(&out, &err))
+		r = cli_fail(c, &err);
+	else
 		set_attrs(dirfd, name, a, false);
 	json_decref(a);
 	return r;
@@ -155,13 +201,22 @@ static int get_tree(struct cli *c, const char *path, const json_t *a, int dirfd,
 		close(fd);
 		return r;
 	}
+	if (json_object_get(res, "error")) {
+		cli_error(c, "%s: %s", path, cli_str(res, "error"));
+		r = EXIT_FAILED;
+	}
 	json_array_foreach(json_object_get(res, "entries"), i, e) {
+		int one;
+
 		js_get(e, "name", leaf, sizeof(leaf));
-		if (!leaf[0] || strchr(leaf, '/') || !strcmp(leaf, ".") || !strcmp(leaf, ".."))
-			continue;
-		join(sub, path, leaf);
-		if (get_any(c, sub, e, fd, leaf, depth + 1))
+		if (!leaf[0] || strchr(leaf, '/') || !strcmp(leaf, ".") || !strcmp(leaf, "..")) {
+			cli_error(c, "%s: cannot copy an entry with an invalid name; use vmfs recover", path);
 			r = EXIT_FAILED;
+			continue;
+		}
+		join(sub, path, leaf);
+		one = get_any(c, sub, e, fd, leaf, depth + 1);
+		r = worse(r, !one || one == EXIT_INCOMPLETE ? one : EXIT_FAILED);
 	}
 	json_decref(res);
 	close(fd);
@@ -194,15 +249,13 @@ static int get_any(struct cli *c, const char *path, const json_t *a, int dirfd, 
 		return EXIT_OK;
 	}
 	/* inside a tree a symlink that waits where a file goes is not followed */
-	if (depth)
-		unlinkat(dirfd, name, 0);
-	return get_file(c, path, dirfd, name);
+	return get_file(c, path, dirfd, name, !depth);
 }
 
 static int get_one(struct cli *c, const char *path, const char *dest, bool dest_is_dir)
 {
 	char local[PATH_BYTES], name[512];
-	json_t *args = path_arg(path), *a;
+	json_t *args = path_arg(path), *a = NULL;
 	int r;
 
 	if (strcmp(dest, "-") == 0) {
@@ -211,7 +264,9 @@ static int get_one(struct cli *c, const char *path, const char *dest, bool dest_
 			cli_error(c, "--json cannot be used when copying to the standard output");
 			return EXIT_USAGE;
 		}
-		return cli_call(c, "cat", content_arg(c, path), STDOUT_FILENO, NULL);
+		r = get_content(c, path, STDOUT_FILENO, true, &a);
+		json_decref(a);
+		return r;
 	}
 	json_object_set_new(args, "follow", json_boolean(!cli_has(c, 'r')));
 	r = cli_call(c, "stat", args, -1, &a);
@@ -226,8 +281,8 @@ static int get_one(struct cli *c, const char *path, const char *dest, bool dest_
 		cli_error(c, "%s: is a directory (-r copies it)", path);
 		r = EXIT_FAILED;
 	} else {
-		if (!S_ISDIR((mode_t)num(a, "mode")) && !json_object_get(a, "target"))
-			r = get_file(c, path, AT_FDCWD, local);
+		if (!S_ISDIR((mode_t)num(a, "mode")) && !S_ISLNK((mode_t)num(a, "mode")))
+			r = get_file(c, path, AT_FDCWD, local, true);
 		else
 			r = get_any(c, path, a, AT_FDCWD, local, 0);
 	}
@@ -246,15 +301,18 @@ static int run_get(struct cli *c)
 		cli_error(c, "%s: not a directory", dest);
 		return EXIT_USAGE;
 	}
+	if (cli_has(c, KEY_SALVAGE) && cli_has(c, KEY_RDM)) {
+		cli_error(c, "--salvage cannot be combined with --rdm; copy a damaged LUN with ddrescue");
+		return EXIT_USAGE;
+	}
 	r = cli_open(c, false);
 	if (r)
 		return r;
-	for (int i = 0; i < c->nargs - 1; i++) {
-		int one = get_one(c, c->args[i], dest, dir);
-
-		r = one ? one : r;
-	}
-	return r;
+	if (c->json && cli_has(c, KEY_SALVAGE))
+		all_losses = json_array();
+	for (int i = 0; i < c->nargs - 1; i++)
+		r = worse(r, get_one(c, c->args[i], dest, dir));
+	return all_losses ? worse(r, cli_print_json(json_pack("{so}", "losses", all_losses))) : r;
 }
 
 const struct cli_verb cmd_get = {

@@ -130,6 +130,10 @@ static int list_dir(struct cli *c, const char *path, json_t *all, bool header, u
 	r = cli_call(c, "ls", args, -1, &res);
 	if (r)
 		return r;
+	if (json_object_get(res, "error")) {
+		cli_error(c, "%s: %s", path, cli_str(res, "error"));
+		r = EXIT_FAILED;
+	}
 	is_dir = json_is_true(json_object_get(res, "is_directory"));
 	sorted = calloc(json_array_size(json_object_get(res, "entries")) + 1, sizeof(*sorted));
 	json_array_foreach(json_object_get(res, "entries"), i, e) {

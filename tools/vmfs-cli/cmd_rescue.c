@@ -6,8 +6,6 @@
 #include "tools/lib/cli.h"
 #include "tools/lib/repair_out.h"
 
-#define EXIT_INCOMPLETE 4
-
 static const struct cli_opt recover_opts[] = {
 	{ 's', "scan", NULL, "search the whole volume for file descriptors (default: only if .fdc.sf is damaged)" },
 	{ 0, NULL, NULL, NULL },
