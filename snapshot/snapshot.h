@@ -41,6 +41,7 @@ enum snap_file_flags {
 	SNAP_LUN = 1u << 2,             /* it is a raw device mapping: the content of its LUN */
 	SNAP_LOOK = 1u << 3,            /* nothing is read: so nobody is kept from writing */
 	SNAP_CONTENT = 1u << 4,         /* of a disk: hosts that share the volume count, too, as to who has it open */
+	SNAP_NOFOLLOW = 1u << 5,        /* -ELOOP if the last component is a symbolic link */
 };
 
 struct snap_piece { const void *buf; size_t len; uint64_t off; };
@@ -480,6 +481,26 @@ bool snap_vmx_parse_key(const char *key, const char *field, struct snap_vmx_driv
 bool snap_vmx_next_drive(const struct dict *vmx, size_t *pos, struct snap_vmx_drive *drive);
 /* Fail if the iteration could miss disks: the file is encrypted or malformed.  @path is for messages. */
 int snap_vmx_check(const struct dict *vmx, const char *path, struct err *err);
+
+/* ---- firmware and TPM state ---- */
+
+enum snap_firmware {
+	SNAP_FIRMWARE_NVRAM,            /* VMware's; only ESXi uses it */
+	SNAP_FIRMWARE_EFI_VARS, SNAP_FIRMWARE_SECURE_VARS, SNAP_FIRMWARE_TPM,
+	SNAP_FIRMWARE_KINDS
+};
+const char *snap_firmware_suffix(enum snap_firmware kind);      /* ".tpm" */
+struct snap_firmware_file {
+	enum snap_firmware kind;
+	const char *name, *path;        /* relative to the .vmx, or as its "nvram" key has it; the same for the store */
+	bool foreign;                   /* outside the VM's directory, behind a symbolic link, or a disk or .vmx:
+					 * do not copy, move or delete it */
+};
+typedef int snap_firmware_found(void *ctx, const struct snap_firmware_file *f, struct err *err);
+/* Calls @found for each existing state file of the VM at @vmx (@uid 0) or of its snapshot @uid, and returns the first
+ * result that is not 0.  @config: the contents of @vmx; NULL: default names only. */
+int snap_firmware_files(struct snap_store *s, const char *vmx, const struct dict *config, uint32_t uid,
+			snap_firmware_found *found, void *ctx, struct err *err);
 
 /* ---- machines: their snapshots (.vmx, .vmsd, .vmsn) ---- */
 

@@ -98,14 +98,22 @@ int last_load(const struct repo *repo, struct snap_store *from, const json_t *m,
 int config_save(struct repo *repo, uint32_t id, const struct snap_vm *vm, size_t at, json_t *manifest, struct err *err);
 /* The same of what is there already: @text, which is @d. */
 int config_note(const struct dict *d, const char *text, size_t len, json_t *manifest, struct err *err);
-int nvram_note(struct repo *repo, uint32_t id, json_t *manifest, struct err *err);
 /* Write it to @vmx, so that it names what was restored, and nothing else: that is told to @found.  So is where files of a
  * machine are now that was there before. */
-int config_restore(struct repo *repo, uint32_t id, const json_t *m, struct snap_store *to, const char *vmx,
-		   snap_found *found, void *ctx, struct err *err);
+int config_restore(struct repo *repo, uint32_t id, const json_t *m, const struct snap_backup_restore_params *p,
+		   const char *vmx, struct err *err);
 /* There is no disk at @path.  Descriptors of snapshots of one that was there get other names, which is told: they aren't children
  * of the one that is restored there. */
 int orphans_set_aside(const struct snap_backup_restore_params *p, const char *path, struct err *err);
+
+/* ---- backup_firmware.c ---- */
+/* For each kind of state file: its name in "left_out", the manifest key of its checksum, and its name in messages. */
+extern const struct backup_firmware { const char *node, *key, *what; } backup_firmware[SNAP_FIRMWARE_KINDS];
+/* Copy the state files of snapshot @uid, whose configuration is @config, to backup @id. */
+int backup_firmware_save(struct repo *repo, uint32_t id, const struct snap_vm *vm, const struct dict *config,
+			 uint32_t uid, json_t *manifest, struct err *err);
+/* Add the checksums of the state files that backup @id already has. */
+int backup_firmware_note(struct repo *repo, uint32_t id, json_t *manifest, struct err *err);
 
 /* What guests and other programs know a disk by (geometry, UUID, ...), and whether changes are tracked: into what a manifest
  * says of it; and to the disk restored at @path.  Durable. */

@@ -44,50 +44,6 @@ int config_note(const struct dict *d, const char *text, size_t len, json_t *mani
 	return r;
 }
 
-int nvram_note(struct repo *repo, uint32_t id, json_t *manifest, struct err *err)
-{
-	MEM_AUTO char *path = repo_path(repo, id, ".nvram"), *data = NULL;
-	char sum[SHA256_TEXT];
-	size_t len;
-	int r = path ? ss_read_file(repo->s, path, NVRAM_MAX, &data, &len, err) : err_set(err, ERR_NOMEM, "backup");
-
-	if (r)
-		return r == -ENOENT ? 0 : r;
-	r = sha256_of(data, len, sum, err);
-	if (!r)
-		json_object_set_new(manifest, "nvram_sha256", json_string(sum));
-	return r;
-}
-
-/* What the firmware remembers: boot entries, keys. */
-static int nvram_save(struct repo *repo, uint32_t id, const struct snap_vm *vm, const struct dict *vmx, json_t *manifest,
-		      struct err *err)
-{
-	const char *name = dict_get(vmx, "nvram");
-	MEM_AUTO char *usual = str_fmt("%s.nvram", vm->stem), *to = repo_path(repo, id, ".nvram"), *data = NULL, *from;
-	size_t len;
-	int r;
-
-	name = name && *name ? name : usual;
-	from = name ? snap_resolve(vm->store, vm->path, name) : NULL;
-	if (!from || !to)
-		return err_set(err, ERR_NOMEM, "backup");
-	r = ss_read_file(vm->store, from, NVRAM_MAX, &data, &len, NULL);
-	if (r == -ENOENT)               /* it has never run */
-		return 0;
-	if (r) {
-		if (!json_object_get(manifest, "left_out"))
-			json_object_set_new(manifest, "left_out", json_array());
-		return json_array_append_new(json_object_get(manifest, "left_out"),
-					     json_pack("{s:s, s:s}", "node", "nvram", "file", name)) ?
-		       err_set(err, ERR_INVALID, "%s: its name isn't UTF-8", from) : 0;
-	}
-	r = ss_replace_file(repo->s, to, data, len, err);
-	if (!r)
-		r = nvram_note(repo, id, manifest, err);
-	return r;
-}
-
 int config_save(struct repo *repo, uint32_t id, const struct snap_vm *vm, size_t at, json_t *manifest, struct err *err)
 {
 	MEM_AUTO char *state = vm_state_path(vm, vm->snap[at]);
@@ -105,7 +61,7 @@ int config_save(struct repo *repo, uint32_t id, const struct snap_vm *vm, size_t
 	if (!r)
 		r = config_note(d, text, len, manifest, err);
 	if (!r)
-		r = nvram_save(repo, id, vm, d, manifest, err);
+		r = backup_firmware_save(repo, id, vm, d, dict_u32(vm->snap[at], "uid"), manifest, err);
 	if (!r)
 		r = ss_replace_file(repo->s, path, text, len, err);
 	dict_free(d);
@@ -119,6 +75,7 @@ struct back {
 	const char *vmx;                /* where it gets */
 	struct dict *d;                 /* what it will say */
 	const json_t *m;
+	bool salvage;
 	snap_found *found;
 	void *ctx;
 };
@@ -270,22 +227,30 @@ static int forget_snapshots(const struct back *b, struct err *err)
 	return r ? r : ss_replace_file(b->to, path, text, strlen(text), err);
 }
 
-/* Beside the .vmx, whatever it was called.  *made: it's there now, mem_free(). */
-static int nvram_restore(const struct back *b, const char *from, struct snap_store *s, char **made, struct err *err)
+/* Restores one state file under its default name.  *made: its path if this call created it, mem_free(). */
+static int firmware_restore(const struct back *b, struct repo *repo, uint32_t id, enum snap_firmware kind, char **made,
+			    struct err *err)
 {
-	MEM_AUTO char *path = beside(b, ".nvram"), *data = NULL, *old = NULL;
-	bool has = *js_text(b->m, "nvram_sha256"), same;
+	const struct backup_firmware *f = &backup_firmware[kind];
+	MEM_AUTO char *path = beside(b, snap_firmware_suffix(kind)), *from = repo_path(repo, id, snap_firmware_suffix(kind));
+	MEM_AUTO char *why = str_fmt("the restored VM has %s from the backup", f->what), *data = NULL, *old = NULL;
+	const bool has = *js_text(b->m, f->key);
 	size_t len, old_len;
-	int r = path ? 0 : err_set(err, ERR_NOMEM, "restore");
+	int r = path && from && why ? 0 : err_set(err, ERR_NOMEM, "restore");
 
-	if (!r && (has || dict_get(b->d, "nvram")))
+	if (!r && kind == SNAP_FIRMWARE_NVRAM && (has || dict_get(b->d, "nvram")))
 		r = dict_set(b->d, "nvram", path_basename(path), err);
+	if (!r && !has && kind == SNAP_FIRMWARE_TPM && dict_is_true(dict_get(b->d, "vtpm.present")) && !ss_exists(b->to, path))
+		tell(b, "the backup has no TPM state: the restored VM starts with an empty TPM");
 	if (r || !has)
 		return r;
-	r = ss_read_file(s, from, NVRAM_MAX, &data, &len, err);
-	if (!r && ss_exists(b->to, path)) {
-		same = !ss_read_file(b->to, path, NVRAM_MAX, &old, &old_len, NULL) && old_len == len && !memcmp(old, data, len);
-		r = same ? 0 : set_aside(b, path, "the restored VM has the NVRAM from the backup", err);
+	r = ss_read_file(repo->s, from, NVRAM_MAX, &data, &len, err);
+	if (r)                          /* verification has reported it */
+		return b->salvage && r != -ENOMEM ? 0 : r;
+	if (ss_exists(b->to, path)) {
+		if (!ss_read_file(b->to, path, NVRAM_MAX, &old, &old_len, NULL) && old_len == len && !memcmp(old, data, len))
+			return 0;
+		r = set_aside(b, path, why, err);
 	}
 	if (!r)
 		r = ss_replace_file(b->to, path, data, len, err);
@@ -296,17 +261,16 @@ static int nvram_restore(const struct back *b, const char *from, struct snap_sto
 	return r;
 }
 
-int config_restore(struct repo *repo, uint32_t id, const json_t *m, struct snap_store *to, const char *vmx,
-		   snap_found *found, void *ctx, struct err *err)
+int config_restore(struct repo *repo, uint32_t id, const json_t *m, const struct snap_backup_restore_params *p,
+		   const char *vmx, struct err *err)
 {
-	MEM_AUTO char *path = repo_path(repo, id, ".vmx"), *nvram = repo_path(repo, id, ".nvram"), *text = NULL, *out = NULL;
-	MEM_AUTO char *made = NULL;
-	struct back b = { .to = to, .vmx = vmx, .m = m, .found = found, .ctx = ctx };
+	MEM_AUTO char *path = repo_path(repo, id, ".vmx"), *text = NULL, *out = NULL;
+	struct back b = { .to = p->to, .vmx = vmx, .m = m, .salvage = p->damaged, .found = p->found, .ctx = p->ctx };
+	char *made[SNAP_FIRMWARE_KINDS] = { NULL };
 	char key[64];
 	json_t *disk;
 	size_t len, i;
-	int r = path && nvram ? ss_read_file(repo->s, path, DICT_MAX_BYTES, &text, &len, err) :
-				err_set(err, ERR_NOMEM, "restore");
+	int r = path ? ss_read_file(repo->s, path, DICT_MAX_BYTES, &text, &len, err) : err_set(err, ERR_NOMEM, "restore");
 
 	if (!r)
 		r = dict_parse(text, len, &b.d, err);
@@ -321,14 +285,17 @@ int config_restore(struct repo *repo, uint32_t id, const json_t *m, struct snap_
 		r = wake(&b, err);
 	if (!r)
 		r = forget_snapshots(&b, err);
-	if (!r)
-		r = nvram_restore(&b, nvram, repo->s, &made, err);
+	for (enum snap_firmware kind = 0; kind < SNAP_FIRMWARE_KINDS && !r; kind++)
+		r = firmware_restore(&b, repo, id, kind, &made[kind], err);
 	if (!r)
 		r = dict_text(b.d, &out, &len, err);
 	if (!r)
-		r = ss_replace_file(to, vmx, out, len, err);
-	if (r && made)
-		(void)to->ops->unlink(to, made, NULL);
+		r = ss_replace_file(b.to, vmx, out, len, err);
+	for (i = 0; i < ARRAY_LEN(made); i++) {
+		if (r && made[i])
+			(void)b.to->ops->unlink(b.to, made[i], NULL);
+		mem_free(made[i]);
+	}
 	dict_free(b.d);
 	return r;
 }

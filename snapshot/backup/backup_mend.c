@@ -250,7 +250,7 @@ static int remake(struct remake *k, struct err *err)
 	if (!r && k->vmx)
 		r = config_note(k->vmx, k->text, k->len, k->manifest, err);
 	if (!r)
-		r = nvram_note(k->repo, k->id, k->manifest, err);
+		r = backup_firmware_note(k->repo, k->id, k->manifest, err);
 	return r ? r : manifest_save(k->repo, k->id, k->manifest, err);
 }
 

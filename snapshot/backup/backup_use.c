@@ -180,22 +180,27 @@ static int verify_file(struct verify *v, const char *suffix, const char *what, c
 	int r = path ? 0 : err_set(err, ERR_NOMEM, "verify");
 
 	if (!r && ss_read_file(v->repo->s, path, NVRAM_MAX, &data, &len, NULL)) {
-		tell(v, "%s can't be read", what);
+		tell(v, "%s can't be read (%s)", what, path);
 		return 0;
 	}
 	if (!r)
 		r = sha256_of(data, len, sum, err);
 	if (!r && strcasecmp(sum, expected) != 0)
-		tell(v, "%s has a checksum mismatch", what);
+		tell(v, "%s has a checksum mismatch (%s)", what, path);
 	return r;
 }
 
 static int verify_config(struct verify *v, const json_t *m, struct err *err)
 {
-	const char *nvram = js_text(m, "nvram_sha256");
 	int r = verify_file(v, ".vmx", "the configuration", js_text(m, "vmx_sha256"), err);
 
-	return r || !*nvram ? r : verify_file(v, ".nvram", "the firmware's memory", nvram, err);
+	for (enum snap_firmware kind = 0; kind < SNAP_FIRMWARE_KINDS && !r; kind++) {
+		const char *sum = js_text(m, backup_firmware[kind].key);
+
+		if (*sum)
+			r = verify_file(v, snap_firmware_suffix(kind), backup_firmware[kind].what, sum, err);
+	}
+	return r;
 }
 
 /* One, without what it needs; *parent: that. */
@@ -357,7 +362,7 @@ static int restore(struct repo *repo, uint32_t id, const json_t *m, const struct
 			r = restore_disk(repo, disk, p, path, &made[i], err);
 	}
 	if (!r)
-		r = config_restore(repo, id, m, to, config, p->found, p->ctx, err);
+		r = config_restore(repo, id, m, p, config, err);
 	json_array_foreach(disks, i, disk) {
 		MEM_AUTO char *path = r && made && made[i] ? str_fmt("%s/%s", dir, js_text(disk, "name")) : NULL;
 

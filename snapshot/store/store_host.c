@@ -301,7 +301,7 @@ static int open_file(const char *path, unsigned flags, struct snap_file **f, str
 	atomic_init(&h->copy_fd, NOT_ASKED);
 	h->path = mem_strdup(path);
 	h->fd = open(path, (flags & SNAP_WRITE ? O_RDWR : O_RDONLY) | O_CLOEXEC | O_NONBLOCK |
-		     (flags & SNAP_CREATE ? O_CREAT | O_EXCL : 0), 0600);
+		     (flags & SNAP_CREATE ? O_CREAT | O_EXCL : 0) | (flags & SNAP_NOFOLLOW ? O_NOFOLLOW : 0), 0600);
 	if (h->fd < 0) {
 		r = err_sys(err, errno, "open %s", path);
 	} else if (!h->path) {

@@ -266,7 +266,7 @@ static int find(struct vol_store *v, const char *path, unsigned flags, struct vm
 	int r;
 
 	if (!(flags & SNAP_CREATE))
-		return vmfs_path_lookup(v->fs, path, true, inode, err);
+		return vmfs_path_lookup(v->fs, path, !(flags & SNAP_NOFOLLOW), inode, err);
 	r = vmfs_path_parent(v->fs, path, &dir, name, err);
 	if (r)
 		return r;
@@ -303,6 +303,8 @@ static int vol_open(struct snap_store *s, const char *path, unsigned flags, stru
 		r = vmfs_getattr(v->inode, &attr, err);
 	if (!r && !attr.nlink)          /* whoever had it has removed it */
 		r = err_set(err, ERR_NOT_FOUND, "%s has just been removed", path);
+	if (!r && attr.type == VMFS_T_SYMLINK)
+		r = err_sys(err, ELOOP, "%s", path);
 	if (!r && attr.type != VMFS_T_FILE && attr.type != VMFS_T_RDM)
 		r = err_set(err, ERR_INVALID, "%s is not a regular file", path);
 	if (!r && flags & SNAP_WRITE) {

@@ -39,7 +39,7 @@ static void on_left_out(void *ctx, const char *node, const char *file)
 	json_t *o = json_object();
 
 	cli_error(l->c, "warning: %s (%s) isn't in the backup: %s", node, file,
-		  strcmp(node, "nvram") ? "snapshots exclude it" : "it can't be read");
+		  strchr(node, ':') ? "snapshots exclude it" : "it is not a readable state file in the VM's directory");
 	vd_json_str(o, "node", node);
 	vd_json_str(o, "file", file);
 	json_array_append_new(l->list, o);

@@ -173,7 +173,43 @@ START_TEST(firmware_remembers)
 	said[0] = '\0';
 	ok(snap_backup_verify(s, "b", 0, NULL, on_found, NULL, &problems, &err));
 	ck_assert_uint_eq(problems, 1);
-	ck_assert_str_eq(said, "backup 1: the firmware's memory has a checksum mismatch\n");
+	ck_assert_str_eq(said, "backup 1: the NVRAM has a checksum mismatch (b/B0001.nvram)\n");
+	snap_store_close(s);
+}
+END_TEST
+
+START_TEST(tpm_and_uefi_state_are_restored)
+{
+	uint64_t problems;
+
+	begin("vtpm.present = \"TRUE\"\n");
+	put_file("d/m.tpm", "later keys");
+	put_file("d/m-Snapshot1.tpm", "keys");
+	put_file("d/m.efivars", "entries");
+	put_file("d/m.secure.efivars", "certificates");
+	back_up();
+	restore("r");
+	ck_assert_str_eq(said, "");
+	ck_assert(has("r/m.tpm", "keys") && !has("r/m.tpm", "later"));
+	ck_assert(has("r/m.efivars", "entries"));
+	ck_assert(has("r/m.secure.efivars", "certificates"));
+
+	put_file("b/B0001.tpm", "kegs");
+	ok(snap_backup_verify(s, "b", 0, NULL, on_found, NULL, &problems, &err));
+	ck_assert_str_eq(said, "backup 1: the TPM state has a checksum mismatch (b/B0001.tpm)\n");
+	snap_store_close(s);
+}
+END_TEST
+
+START_TEST(nvram_outside_the_directory_is_left_out)
+{
+	begin("nvram = \"/host/secret\"\n");
+	put_file("/host/secret", "secret");
+	back_up();
+	ck_assert_int_eq(s->ops->unlink(s, "b/B0001.nvram", &err), -ENOENT);
+	restore("r");
+	ck_assert(has("r/m.vmx", "nvram = \"m.nvram\""));
+	ck_assert_int_eq(s->ops->unlink(s, "r/m.nvram", &err), -ENOENT);
 	snap_store_close(s);
 }
 END_TEST
@@ -264,6 +300,8 @@ int main(void)
 	tcase_add_test(suite_case(suite, "newer"), newer_data_keeps_its_parent);
 	tcase_add_test(suite_case(suite, "suspended"), a_suspended_machine_starts_as_after_a_power_cut);
 	tcase_add_test(suite_case(suite, "nvram"), firmware_remembers);
+	tcase_add_test(suite_case(suite, "tpm"), tpm_and_uefi_state_are_restored);
+	tcase_add_test(suite_case(suite, "outside"), nvram_outside_the_directory_is_left_out);
 	tcase_add_test(suite_case(suite, "traits"), guests_know_the_disk_again);
 	tcase_add_test(suite_case(suite, "rdm"), a_physical_lun_is_left_out);
 	return suite_run(suite);
