@@ -66,7 +66,8 @@ void sysgrow_publish(struct sysgrow *g)
 			g->free[c] = (uint16_t)(g->free[c] + vmfs_res_cluster_total(&g->h, c) -
 						vmfs_res_cluster_total(&g->old, c));
 		}
-		r->free_total += g->h.num_resources - g->old.num_resources;
+		g->free[g->old.num_clusters] = (uint16_t)(g->free[g->old.num_clusters] - g->self);
+		r->free_total += g->h.num_resources - g->old.num_resources - g->self;
 		r->free = g->free;
 	}
 	sysfile_extend(g->sf, g->nblocks, g->length);
@@ -95,7 +96,7 @@ void sysgrow_settle(struct sysgrow *g, bool committed)
 	if (!committed) {               /* the journal died: nobody will write again */
 		r->h = g->old;
 		if (r->summary_loaded) {
-			r->free_total -= g->h.num_resources - g->old.num_resources;
+			r->free_total -= g->h.num_resources - g->old.num_resources - g->self;
 			r->free = g->old_free;
 		}
 	} else if (r->summary_loaded) {

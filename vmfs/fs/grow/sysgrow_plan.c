@@ -173,9 +173,16 @@ int sysgrow_plan(struct sysgrow *g, uint64_t limit, struct err *err)
 			if (fit(g, have + blocks, want) > n)
 				break;
 		got = reserve_blocks(g, min_u64(blocks, need));
+		/* A full volume stores the new cluster headers in the space that they describe. */
+		if (fit(g, have + got, want) == before && g->r->kind == VMFS_RES_FB &&
+		    before % g->h.r_per_c == 0 && min_u64(blocks, need) < min_u64(want - before, g->h.r_per_c)) {
+			sysgrow_drop_runs(g);
+			got = g->self = (uint32_t)min_u64(blocks, need);
+		}
 		n = fit(g, have + got, want);
 		if (n == before)
 			return no_more(g, err);
+		g->self = (uint32_t)min_u64(g->self, max_u64(div_up(length_of(g, n), g->fs->g.bs), have) - have);
 		trim_runs(g, max_u64(div_up(length_of(g, n), g->fs->g.bs), have) - have);
 	}
 	set_count(&g->h, n);
@@ -184,7 +191,7 @@ int sysgrow_plan(struct sysgrow *g, uint64_t limit, struct err *err)
 		g->h.converted_clusters += (uint32_t)(g->h.num_clusters - g->old.num_clusters);
 	}
 	g->length = max_u64(vmfs_res_file_length(&g->fs->g, &g->h), g->sf->length);
-	g->nblocks = have;
+	g->nblocks = have + g->self;
 	for (unsigned i = 0; i < g->nruns; i++)
 		g->nblocks += g->runs[i].n;
 	return 0;
@@ -194,6 +201,8 @@ void sysgrow_append_blocks(struct sysgrow *g)
 {
 	uint64_t n = g->sf->nblocks;
 
+	for (uint32_t k = 0; k < g->self; k++)
+		g->sf->block_voff[n++] = (g->old.num_resources + k) << g->fs->g.bs_shift;
 	for (unsigned i = 0; i < g->nruns; i++)
 		for (uint32_t k = 0; k < g->runs[i].n; k++)
 			g->sf->block_voff[n++] = (g->runs[i].cluster *

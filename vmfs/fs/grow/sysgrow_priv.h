@@ -28,6 +28,7 @@ struct sysgrow {
 	uint64_t nblocks, length;       /* of the file, after */
 	struct sysgrow_run runs[SYSGROW_RUNS];     /* new file blocks */
 	unsigned nruns;
+	uint32_t self;                  /* more new blocks: the first of those that this step adds to the volume */
 	uint16_t *free;                 /* for all clusters after it; owned */
 	uint16_t *old_free;
 };

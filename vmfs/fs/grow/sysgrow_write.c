@@ -51,12 +51,15 @@ static int make_cluster(struct sysgrow *g, struct op *op, const struct counts *n
 {
 	const struct vmfs_geom *geom = &g->fs->g;
 	struct vmfs_cluster cl = { .num = c, .total = vmfs_res_cluster_total(n->h, c) };
+	const uint32_t used = n->kind == VMFS_RES_FB && c == n->old->num_clusters ? g->self : 0;
 	uint8_t raw[SYSGROW_META_MAX] = { 0 };
 	uint64_t voff;
 	int rc;
 
-	add_resources(n, &cl, 0, cl.total);
+	add_resources(n, &cl, used, cl.total);
 	vmfs_cluster_encode(geom, n->kind, &cl, raw);
+	if (used)                       /* the list of keys is empty, so it has room */
+		(void)vmfs_cluster_note(geom, n->kind, n->h, raw, 0, used, true, g->inode->id, NULL);
 	rc = new_file_voff(g, vmfs_res_cluster_off(geom, n->h, c), &voff, err);
 	if (!rc)
 		rc = md_txn_lock_new(op->t, voff, vmfs_res_lock_type(n->kind), 1, MD_UNGUARDED, err);
