@@ -57,8 +57,7 @@ static int check_target(const struct replay *rp, const char *what, uint64_t voff
 
 	if (voff % md->unit == 0 && len % md->unit == 0 && voff >= rp->low &&
 	    range_ok(voff, len, md->volume_bytes) &&
-	    !overlap(voff, len, rp->hdr.voff, rp->hdr.bytes) &&
-	    !(md->journal_on && overlap(voff, len, md->hdr.voff, md->hdr.bytes)))
+	    !overlap(voff, len, rp->hdr.voff, rp->hdr.bytes))
 		return 0;
 	return err_set(err, ERR_CORRUPT, "journal at %#llx: %s at %#llx+%#llx can't be metadata "
 		       "(expected %#llx to %#llx, outside of journals)",
@@ -305,11 +304,31 @@ static int apply_batch(struct replay *rp, const struct jnl_batch *b, const struc
 	return r;
 }
 
+/* Our own journal may be in a block that the dead host freed.  Only what will be written must not be there. */
+static int check_own_journal(const struct replay *rp, unsigned first, unsigned end, struct err *err)
+{
+	const struct jnl_hdr *own = &rp->md->hdr;
+	struct jnl_entry e;
+
+	for (unsigned i = first; i < end && rp->md->journal_on; i++)
+		for (uint32_t k = 0; k < rp->batch[i].nentries; k++) {
+			jnl_batch_entry(&rp->batch[i], k, &e);
+			if (overlap(e.voff, rp->md->unit, own->voff, own->bytes) &&
+			    !(i + 1 < end && revoked_by(&rp->batch[i + 1], e.voff)))
+				return err_set(err, ERR_CORRUPT, "journal at %#llx: entry at %#llx can't be "
+					       "metadata: it is in this host's journal",
+					       (unsigned long long)rp->hdr.voff, (unsigned long long)e.voff);
+		}
+	return 0;
+}
+
 static int apply(struct replay *rp, struct md_recovery *rec, struct err *err)
 {
 	unsigned first, end;
 	int r = choose(rp, &first, &end, rec, err);
 
+	if (!r)
+		r = check_own_journal(rp, first, end, err);
 	/* What was read may be nowhere but in the device's cache; a sector in place must not outlive it. */
 	if (!r && first < end && !MUTATED(NO_REPLAY_FLUSH))
 		r = vmfs_volume_flush(rp->md->vol, err);

@@ -196,6 +196,23 @@ START_TEST(a_revoke_holds_back_the_older_batch_only)
 }
 END_TEST
 
+START_TEST(our_journal_may_be_where_the_dead_host_freed_metadata)
+{
+	OK(md_start_journal(md, &host, DATA, JOURNAL_BYTES, &err));
+	batch(4);
+	entry(DATA, guard(LOCK_A, 5), 'a');
+	put();
+	ck_assert_int_eq(replay(), -EUCLEAN);
+	batch(5);
+	entry(DATA + JOURNAL_BYTES, guard(LOCK_A, 5), 'b');
+	b.revokes[b.nr++] = (struct jnl_range){ DATA, JOURNAL_BYTES };
+	put();
+	OK(replay());
+	ck_assert_uint_eq(at(DATA + JOURNAL_BYTES), 'b');
+	ck_assert_uint_ne(at(DATA), 'a');
+}
+END_TEST
+
 START_TEST(a_released_guard_means_that_all_before_is_in_place)
 {
 	batch(4);
@@ -688,6 +705,7 @@ int main(void)
 	tcase_add_checked_fixture(t, set_up, tear_down);
 	tcase_add_test(t, two_batches_are_applied_in_order);
 	tcase_add_test(t, a_revoke_holds_back_the_older_batch_only);
+	tcase_add_test(t, our_journal_may_be_where_the_dead_host_freed_metadata);
 	tcase_add_test(t, a_released_guard_means_that_all_before_is_in_place);
 	tcase_add_test(t, a_guard_of_another_host_with_the_same_token_is_not_the_dead_ones);
 	tcase_add_test(t, a_guard_older_than_its_record_drops_the_batch_and_what_follows);
