@@ -397,6 +397,8 @@ int recover_start(struct vmfs_fs *fs, struct err *err)
 	fs->can_settle = true;
 	pthread_mutex_unlock(&fs->recover_mtx);
 	if (!rc)
+		rc = turn_yield(fs, err);
+	if (!rc)
 		rc = recover_claim_journal(fs, err);
 	pthread_mutex_lock(&fs->recover_mtx);
 	for (; !rc && fs->ndead; some = true)

@@ -392,8 +392,13 @@ static void end_turns(struct turn *t, const struct err *why)
 	pthread_cond_broadcast(&t->opened);
 }
 
-/* Is nobody else there?  The volume's lock is ours, so nobody comes. */
-static bool is_alone(struct vmfs_fs *fs)
+static bool is_recovered_here(struct vmfs_fs *fs, const struct lkm_host *h)
+{
+	return h->hb.replay_hb == lkm_slot_voff(fs->host) && h->hb.replay_gen == lkm_gen(fs->host);
+}
+
+/* Is nobody else there (@soon: but the dead hosts that we recover)?  The volume's lock is ours, so nobody comes. */
+static bool is_alone(struct vmfs_fs *fs, bool soon)
 {
 	struct lkm_host *hosts = NULL;
 	struct lkm_region rg;
@@ -405,7 +410,8 @@ static bool is_alone(struct vmfs_fs *fs)
 	vmfs_volume_lkm_io(fs->vol, &io);
 	n = lkm_scan(&io, &rg, &hosts, NULL);
 	for (int i = 0; i < n; i++)
-		alone = alone && hosts[i].slot == lkm_slot_index(fs->host);
+		alone = alone && (hosts[i].slot == lkm_slot_index(fs->host) ||
+				  (soon && is_recovered_here(fs, &hosts[i])));
 	mem_free(hosts);
 	return alone && n >= 0;
 }
@@ -435,7 +441,7 @@ static void be_alone(struct vmfs_fs *fs)
 
 	pthread_mutex_unlock(&t->mtx);
 	alone = try_take(fs, &token, &err) == 0;
-	if (alone && !is_alone(fs)) {
+	if (alone && !is_alone(fs, false)) {
 		alone = false;
 		t->token = token;
 		unlock(fs, &err);
@@ -552,6 +558,14 @@ int turn_take(struct vmfs_fs *fs, struct err *err)
 	return 0;
 }
 
+int turn_yield(struct vmfs_fs *fs, struct err *err)
+{
+	if (!fs->turn.held || is_alone(fs, true))
+		return 0;
+	fs->turn.held = false;
+	return unlock(fs, err);
+}
+
 int turn_start(struct vmfs_fs *fs, struct err *err)
 {
 	struct turn *t = &fs->turn;
@@ -559,9 +573,9 @@ int turn_start(struct vmfs_fs *fs, struct err *err)
 
 	if (!t->shared)
 		return 0;
-	if (is_alone(fs)) {
+	if (t->held && is_alone(fs, false)) {
 		forget_all(fs, false);
-	} else {
+	} else if (t->held) {
 		t->held = false;
 		rc = unlock(fs, err);
 		if (rc)

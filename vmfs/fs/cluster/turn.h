@@ -55,6 +55,9 @@ void turn_init(struct vmfs_fs *fs);
 void turn_fini(struct vmfs_fs *fs);
 /* Take it, waiting for whoever has it; no thread yet: it stays. */
 int turn_take(struct vmfs_fs *fs, struct err *err);
+/* Before turn_start(): release it if this host will not be alone.  Another joining host may be recovering a dead host
+ * whose locks this one needs, and cannot finish without the volume lock. */
+int turn_yield(struct vmfs_fs *fs, struct err *err);
 /* From now on it is handed over to whoever wants it. */
 int turn_start(struct vmfs_fs *fs, struct err *err);
 /* Have it and keep it: nobody gets it any more before turn_give(). */
