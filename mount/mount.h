@@ -48,6 +48,8 @@ struct mnt_params {
 	unsigned readahead_kb;          /* the kernel's, per file; 0: 256 */
 	/* Called once, from the calling thread, when the mount is usable. */
 	void (*ready)(void *ctx);
+	/* Called from the same thread when the mount begins to end, which may wait for the device.  May be NULL. */
+	void (*ending)(struct vmfs_fs *fs);
 	void *ctx;
 };
 /* Mount and serve until it is unmounted or SIGTERM, SIGINT or SIGHUP arrives (they are blocked in

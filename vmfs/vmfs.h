@@ -41,6 +41,8 @@ enum vmfs_open_flags {
 	VMFS_OPEN_DEFER = 1u << 5,      /* with RDWR: if ESXi has used the volume and no host is on it, write and
 					   reserve nothing before vmfs_start_writing(); the strings in
 					   vmfs_open_params must live until then */
+	VMFS_OPEN_WAIT_FULL = 1u << 6,  /* with RDWR: once the volume is open, metadata writes wait for a full LUN
+	                                   without a time limit; otherwise they fail after 30 seconds */
 	VMFS_OPEN_NO_COMMIT_THREAD = 1u << 2,   /* tests: commits happen only when asked or full */
 };
 struct vmfs_open_params {
@@ -220,6 +222,10 @@ struct vmfs_fs_info {
 	unsigned beat_ms, submit_ms, watchdog_ms, io_ms, lease_ms;
 	int ndevs;
 	bool esxi_used;                 /* an ESXi host has had a heartbeat on the volume */
+	bool spare_journal;             /* no block was available for this host's journal */
+	bool lun_full;                  /* a device is refusing writes for lack of space... */
+	uint64_t lun_full_ms;           /* ...and has been for so long */
+	bool waits_for_space;           /* a metadata write is waiting for it, so other changes wait too */
 };
 void vmfs_get_info(const struct vmfs_fs *fs, struct vmfs_fs_info *info);
 struct vmfs_volume *vmfs_get_volume(struct vmfs_fs *fs);        /* see vmfs/lvm/volume.h */

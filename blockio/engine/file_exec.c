@@ -200,6 +200,9 @@ int file_result(struct file_dev *f, enum bio_op op, int result)
 {
 	int why = result;
 
+	/* The page cache has dropped what it could not write back, so a repeated flush would succeed without it. */
+	if (result == -ENOSPC && op == BIO_FLUSH && !(fcntl(f->fd, F_GETFL) & O_DIRECT))
+		return -EIO;
 	if (!result || !f->dev.info.is_block_device)
 		return result;
 	switch (result) {

@@ -6,10 +6,11 @@
 #include <string.h>
 
 #include "fsck/ctx.h"
+#include "vmfs/ondisk/fmt_journal.h"
 
 static void note_journal(struct fsck_ctx *c, unsigned slot, const struct hb *hb)
 {
-	if (hb->journal_addr)
+	if (hb->journal_addr || jnl_is_spare(hb->journal_voff, vmfs_volume_sector(c->vol)))
 		c->journals[c->njournals++] = (struct fsck_journal){
 			.slot = slot, .addr = hb->journal_addr, .voff = hb->journal_voff,
 		};

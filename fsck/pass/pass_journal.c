@@ -72,6 +72,9 @@ static bool find(struct fsck_ctx *c, struct fsck_journal *j)
 	const struct fsck_res *r = fsck_journals(c);
 	struct vmfs_addr a;
 
+	j->index = UINT64_MAX;
+	if (!j->addr)                   /* a spare journal is no resource */
+		return true;
 	if (vmfs_addr_decode(&c->g, j->addr, &a, NULL) || (unsigned)a.type != (unsigned)r->kind ||
 	    !r->usable)
 		return false;

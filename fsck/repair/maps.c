@@ -200,7 +200,8 @@ void repair_cross_links(struct repair *rp)
 		if (bitmap_init(&o.claimed[k], c->res[k].used.n))
 			REPAIR_FAIL(rp, ERR_NOMEM, "cannot resolve cross-links: out of memory");
 	for (size_t i = 0; !rp->rc && i < c->njournals; i++)
-		bitmap_set(&o.claimed[c->g.journal_type], c->journals[i].index);
+		if (c->journals[i].addr)
+			bitmap_set(&o.claimed[c->g.journal_type], c->journals[i].index);
 	/* The root comes last, so that system files keep their blocks. */
 	for (uint64_t i = 1; !rp->rc && i <= count; i++) {
 		if (!repair_fd_has(rp, i % count, FSCK_FD_SHAPE))

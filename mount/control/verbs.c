@@ -96,13 +96,11 @@ static void put_fencing(json_t *o, const struct vmfs_fs_info *i)
 	js_u64(o, "lease_ms", i->lease_ms);
 }
 
-static void put_state(json_t *res, struct lkm *host)
+static void put_state(json_t *res, struct vmfs_fs *fs)
 {
 	struct lkm_status st;
 
-	if (!host)
-		return;
-	lkm_status(host, &st);
+	vmfs_host_status(fs, &st);
 	js_str(res, "host_state", lkm_state_to_str(st.state));
 	if (st.state == LKM_SUSPENDED)
 		js_u64(res, "suspended_ms", st.suspended_ms);
@@ -140,7 +138,9 @@ int verb_info(struct verb_env *env, const json_t *args, int fd, json_t *res, str
 	if (i.fence) {
 		js_u64(res, "slot", i.slot);
 		js_uuid(res, "owner", &i.owner);
-		put_state(res, vmfs_get_host(env->fs));
+		put_state(res, env->fs);
+		js_bool(res, "lun_full", i.lun_full);
+		js_bool(res, "spare_journal", i.spare_journal);
 	}
 	if (i.fence)
 		put_fencing(js_obj(res, "fencing"), &i);

@@ -283,6 +283,7 @@ int verb_health(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 	js_u64(res, "block_bytes", info.block_bytes);
 	js_u64(res, "max_file_bytes", info.max_file_bytes);
 	js_str(res, "lease", leases[vmfs_lease(env->fs)]);
+	js_bool(res, "lun_full", info.lun_full);
 	js_get(args, "vmx", vmx, sizeof(vmx));
 	if (pthread_mutex_timedlock(&e->mtx, &limit))
 		return 0;
@@ -295,7 +296,7 @@ int verb_health(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 		vhost_get_status(x->v, &st);
 		vdisk_live_get_status(x->disk, &fst);
 		requests += st.answered;
-		if (fst.no_space)
+		if (fst.no_space || (info.waits_for_space && st.taken > st.answered))
 			js_bool(res, "no_space", true);
 	}
 	pthread_mutex_unlock(&e->mtx);

@@ -244,6 +244,8 @@ static void wait_end(struct mnt *m, const sigset_t *set)
 	for (;;) {
 		int sig = sigtimedwait(set, NULL, &period);
 
+		if (sig > 0 && m->p.ending)
+			m->p.ending(m->fs);
 		if (sig == SIGUSR2) {
 			log_info("mount", "%s: unmounted", m->p.mountpoint);
 			return;

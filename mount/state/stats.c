@@ -259,7 +259,7 @@ static void of_host(struct out *x, const struct vmfs_stats *st)
 	const struct lkm_stats *l = &st->lkm;
 
 	out_family(x, OUT_GAUGE, "host_state",
-		   "1: this host is in that state: ok, suspended (no heartbeat lands), fenced or gone (over).");
+		   "1: this host is in that state: ok, suspended (no heartbeat lands, or the LUN is full), fenced or gone (over).");
 	for (int i = LKM_OK; i <= LKM_GONE; i++)
 		out_u64(x, LABELS({ "state", lkm_state_to_str((enum lkm_state)i) }), s->state == (enum lkm_state)i);
 	gauge_ms(x, "lease_age_seconds", "Since the last heartbeat known to be on disk was sent.",
@@ -323,6 +323,8 @@ static void of_volume(struct mnt *m, struct out *x)
 	out_u64(x, LABELS({ "label", i.label }, { "mountpoint", m->p.mountpoint },
 			  { "vmfs", version }, { "mode", i.read_only ? "ro" : i.shared ? "shared" : "exclusive" },
 			  { "program", PACKAGE_VERSION }), 1);
+	out_family(x, OUT_GAUGE, "lun_full", "1: a device is refusing writes for lack of space.");
+	out_u64(x, NULL, i.lun_full);
 	out_family(x, OUT_GAUGE, "start_time_seconds", "When it was mounted, in seconds since 1970.");
 	out_u64(x, NULL, m->stats->began_s);
 }

@@ -100,7 +100,7 @@ static int open_volume(struct fuse_cli *c, struct vmfs_fs **fs, struct err *err)
 {
 	int r;
 
-	c->op.flags = c->ro ? 0 : VMFS_OPEN_RDWR | c->sharing;
+	c->op.flags = c->ro ? 0 : VMFS_OPEN_RDWR | VMFS_OPEN_WAIT_FULL | c->sharing;
 	/* mount(8) passes rw unless it was given ro */
 	if (!c->ro && (!c->rw || c->as_mount) && (c->sharing & VMFS_OPEN_OR_ALONE))
 		c->op.flags |= VMFS_OPEN_DEFER;
@@ -109,8 +109,6 @@ static int open_volume(struct fuse_cli *c, struct vmfs_fs **fs, struct err *err)
 		fuse_complain(c, "%s", err->msg);
 		if (err->cause == ERR_FOREIGN_HOST)
 			fuse_complain(c, "if that host is permanently off, run: vmfs-fsck --release-hosts %s", c->devices[0]);
-		if (err->errnum == ENOSPC)
-			fuse_complain(c, "to write, free some space from another host and mount again");
 		fuse_complain(c, "mounting read-only");
 		c->ro = true;
 		c->op.flags = 0;
@@ -128,7 +126,7 @@ static void on_quit(int sig)
 	atomic_store(&quit, true);
 }
 
-/* While the end waits for a device that can't be reached, a signal gives that up. */
+/* While the end waits for a device that can't be reached or is full, a signal gives that up. */
 static void let_quit(struct vmfs_fs *fs)
 {
 	struct sigaction sa = { .sa_handler = on_quit };
@@ -290,6 +288,7 @@ int fuse_absolute_names(struct fuse_cli *c)
 	c->mp.sysroot = c->source.root;
 	c->mp.debug = c->debug;
 	c->mp.ready = on_ready;
+	c->mp.ending = let_quit;
 	c->mp.ctx = c;
 	return EXIT_OK;
 }

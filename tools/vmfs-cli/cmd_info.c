@@ -82,6 +82,10 @@ static int run_info(struct cli *c)
 		       (unsigned long long)cli_num(o, "slot"), cli_str(o, "host_state"),
 		       json_object_get(o, "host_trouble") ? ": " : "",
 		       json_object_get(o, "host_trouble") ? cli_str(o, "host_trouble") : "");
+	if (json_is_true(json_object_get(o, "lun_full")))
+		printf("%-18s yes: it refuses writes for lack of space\n", "LUN full");
+	if (json_is_true(json_object_get(o, "spare_journal")))
+		printf("%-18s spare: no block was free when the volume was mounted\n", "journal");
 	if (json_object_get(o, "fencing"))
 		print_fencing(json_object_get(o, "fencing"));
 	json_array_foreach(json_object_get(o, "devices"), i, v) {

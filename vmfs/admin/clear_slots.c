@@ -150,44 +150,46 @@ static bool is_in_file(struct vmfs_fs *fs, uint64_t voff)
 	return found;
 }
 
-static int note_journal(const struct search *s, const struct vmfs_addr *a, uint8_t *buf, struct err *err)
+/* @addr: as in a slot; 0 for a spare. */
+static int note_journal(const struct search *s, uint32_t addr, uint64_t voff, uint8_t *buf, struct err *err)
 {
 	struct vmfs_fs *fs = s->fs;
-	struct res_place p;
 	struct jnl_hdr h;
 	struct trace *t;
-	int rc;
+	int rc = vmfs_volume_read(fs->vol, buf, vmfs_volume_sector(fs->vol), voff, err);
 
-	if (res_find(fs, a, &p, NULL))
-		return 0;               /* not in one piece: no journal */
-	rc = vmfs_volume_read(fs->vol, buf, vmfs_volume_sector(fs->vol), p.voff, err);
-	if (rc || jnl_classify(buf) != JNL_OURS || jnl_hdr_decode(buf, NULL, p.voff, fs->g.journal_bytes, &h, NULL))
+	if (rc || jnl_classify(buf) != JNL_OURS || jnl_hdr_decode(buf, NULL, voff, fs->g.journal_bytes, &h, NULL))
 		return rc;
 	t = trace_of(s, h.id.slot_voff);
 	if (!t || !vuuid_equal(&h.id.volume, &fs->desc.volume_uuid) || !(h.id.gen & 1) || h.id.gen > GEN_MAX ||
-	    vuuid_is_zero(&h.owner) || h.id.gen < t->gen || is_in_file(fs, p.voff))
+	    vuuid_is_zero(&h.owner) || h.id.gen < t->gen || (addr && is_in_file(fs, voff)))
 		return 0;
 	t->journals++;
 	t->journal = h;
-	t->journal_addr = (uint32_t)vmfs_addr_encode(&fs->g, a);
+	t->journal_addr = addr;
 	return 0;
 }
 
 static int find_journals(const struct search *s, struct err *err)
 {
 	const struct res *r = recover_journal_res(s->fs);
+	const uint32_t unit = vmfs_volume_sector(s->fs->vol);
 	MEM_AUTO uint8_t *buf = mem_aligned(4096, 4096);
 	int rc = buf ? 0 : err_set(err, ERR_NOMEM, "journal");
 
 	for (uint64_t c = 0; !rc && c < r->h.num_clusters; c++) {
 		rc = report(s, "looking for journals", c, r->h.num_clusters, err);
 		for (uint32_t i = 0; !rc && i < vmfs_res_cluster_total(&r->h, c); i++) {
+			struct res_place p;
 			struct vmfs_addr a;
 
 			res_address(r, c, i, &a);
-			rc = note_journal(s, &a, buf, err);
+			if (!res_find(s->fs, &a, &p, NULL))     /* else not in one piece: no journal */
+				rc = note_journal(s, (uint32_t)vmfs_addr_encode(&s->fs->g, &a), p.voff, buf, err);
 		}
 	}
+	for (unsigned i = 0; !rc && jnl_spare_voff(i, unit); i++)
+		rc = note_journal(s, 0, jnl_spare_voff(i, unit), buf, err);
 	return rc;
 }
 

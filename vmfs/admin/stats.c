@@ -1,17 +1,34 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 #include "vmfs/admin/stats.h"
 
+#include <stdio.h>
+
 #include "vmfs/fs/grow/follow.h"
 #include "vmfs/fs/fs_priv.h"
 
 #define LOOK_BYTES ((uint64_t)1 << 20)
+
+void vmfs_host_status(struct vmfs_fs *fs, struct lkm_status *st)
+{
+	struct vmfs_fs_info info;
+
+	lkm_status(fs->host, st);
+	vmfs_get_info(fs, &info);
+	if (st->state == LKM_OK && info.waits_for_space) {
+		st->state = LKM_SUSPENDED;
+		st->suspended_ms = info.lun_full_ms;
+	}
+	if (st->state == LKM_SUSPENDED && info.lun_full)
+		snprintf(st->trouble, sizeof(st->trouble),
+			 "the LUN is full; changes are paused until its storage pool has free space");
+}
 
 void vmfs_get_stats(struct vmfs_fs *fs, struct vmfs_stats *st)
 {
 	memset(st, 0, sizeof(*st));
 	st->is_host = fs->host;
 	if (fs->host) {
-		lkm_status(fs->host, &st->status);
+		vmfs_host_status(fs, &st->status);
 		lkm_get_stats(fs->host, &st->lkm);
 	}
 	md_get_stats(fs->md, &st->md);

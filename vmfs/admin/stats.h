@@ -18,6 +18,9 @@ struct vmfs_stats {
 	struct hist_sum wait_ns;        /* of operations, for what another host had */
 };
 void vmfs_get_stats(struct vmfs_fs *fs, struct vmfs_stats *st);
+/* lkm_status() of a volume that is open for writing.  The host also counts as suspended while a metadata write waits
+ * for a full LUN. */
+void vmfs_host_status(struct vmfs_fs *fs, struct lkm_status *st);
 /* Our presence on the volume, until it is closed; NULL: it is open read-only. */
 struct lkm *vmfs_get_host(struct vmfs_fs *fs);
 /* Where byte @off of the system file that has the resources of @kind is, and how many bytes from there on

@@ -88,6 +88,16 @@ int data_zero(struct vmfs_fs *fs, uint64_t voff, uint64_t len, struct err *err)
 	return put(fs, NULL, len, voff, err);
 }
 
+int fs_write_metadata(struct vmfs_fs *fs, const void *buf, uint64_t len, uint64_t voff, struct err *err)
+{
+	int rc;
+
+	do
+		rc = put(fs, buf, len, voff, err);
+	while (rc == -ENOSPC && !(rc = fs_wait_space(fs, false, err)));
+	return rc;
+}
+
 /* ---- what is written ---- */
 
 /* Bytes in memory, or those of another file at @at, which the device copies. */

@@ -144,6 +144,7 @@ int fs_start_host(struct vmfs_fs *fs, const struct vmfs_open_params *params, str
 {
 	int rc = recover_start(fs, err);
 
+	atomic_store(&fs->waits.outlast_full, !rc && (params->flags & VMFS_OPEN_WAIT_FULL));
 	if (!rc && !(params->flags & VMFS_OPEN_NO_COMMIT_THREAD))
 		rc = esxi_watch_start(fs, err);
 	return rc ? rc : turn_start(fs, err);
@@ -183,6 +184,7 @@ int vmfs_open_volume(struct vmfs_volume *vol, const struct vmfs_open_params *par
 			.no_commit_thread = params->flags & VMFS_OPEN_NO_COMMIT_THREAD,
 			.wait_lease = fs_commit_lease,
 			.wait_path = fs_commit_path,
+			.wait_space = fs_wait_space,
 			.died = recover_died,
 			.wait_ctx = fs,
 			.busy = met_busy,
@@ -198,13 +200,13 @@ int vmfs_open_volume(struct vmfs_volume *vol, const struct vmfs_open_params *par
 	if (!rc)
 		rc = load_resources(fs, err);
 	/* Only now: as long as others may write, counts and states need not agree. */
-	if (!rc && (params->flags & VMFS_OPEN_RDWR)) {
+	if (!rc && (params->flags & VMFS_OPEN_RDWR))
 		rc = res_check_writable(fs, err);
-		if (rc && fs->host)
-			recover_stop(fs, NULL);
-	}
 	if (!rc && fs->host)
 		rc = fs_start_host(fs, params, err);
+	/* Without a journal there is nothing to recover, so the slot is freed, unless a write may still be in flight. */
+	if (rc && fs->host && !fs->journal_named && rc != -ETIMEDOUT && rc != -ENOLINK && lkm_lease_ok(fs->host))
+		recover_stop(fs, NULL);
 	if (rc) {
 		vmfs_give_up(fs);
 		coh_watch_stop(fs);
@@ -319,6 +321,16 @@ static void info_fencing(const struct vmfs_fs *fs, struct vmfs_fs_info *info)
 	info->lease_ms = f.lease_ms;
 }
 
+static void info_space(const struct vmfs_fs *fs, struct vmfs_fs_info *info)
+{
+	const uint64_t since = vmfs_volume_full_since(fs->vol);
+
+	info->spare_journal = fs->journaling && !fs->journal.r;
+	info->lun_full = since;
+	info->lun_full_ms = since ? (clock_boot_ns() - since) / 1000000 : 0;
+	info->waits_for_space = fs_waits_for_space(fs);
+}
+
 void vmfs_get_info(const struct vmfs_fs *fs, struct vmfs_fs_info *info)
 {
 	const bool deferred = vmfs_writing_deferred(fs);
@@ -349,6 +361,7 @@ void vmfs_get_info(const struct vmfs_fs *fs, struct vmfs_fs_info *info)
 		info->slot = lkm_slot_index(fs->host);
 		lkm_owner(fs->host, &info->owner);
 		info_fencing(fs, info);
+		info_space(fs, info);
 	}
 }
 

@@ -280,6 +280,9 @@ struct waits {
 	struct err why;
 	const _Atomic bool *quit;       /* vmfs_quit_flag(); likewise */
 	atomic_bool refused;            /* vmfs_refuse_waits() */
+	atomic_bool outlast_full;       /* VMFS_OPEN_WAIT_FULL is in effect */
+	_Atomic uint64_t space_ns;      /* when a metadata write last waited for a full LUN */
+	_Atomic uint64_t space_log_ns;  /* when that was last logged */
 };
 void waits_init(struct waits *w);
 void waits_fini(struct waits *w);
@@ -324,7 +327,8 @@ struct vmfs_fs {
 		struct vmfs_open_params params;
 	} defer;
 	struct esxi_replay *replay;     /* read-only, with ESXi hosts on the volume; else NULL */
-	struct res_place journal;       /* ours */
+	struct res_place journal;       /* ours; r is NULL for a spare */
+	bool journal_named;             /* our slot may name it */
 	uint8_t mac[6];                 /* of this host, for change stamps */
 	_Atomic uint64_t lfb_split, lfb_free, lfb_used; /* large file blocks; known with FB's summary */
 	pthread_mutex_t recover_mtx;    /* one dead host is replayed at a time.  Protects: */
@@ -354,6 +358,13 @@ int fs_wait_lease(struct vmfs_fs *fs, struct err *err);
 int fs_commit_lease(void *fs, struct err *err);
 /* Likewise, until a heartbeat sent after now has landed. */
 int fs_commit_path(void *fs, bool commit, struct err *err);
+/* A full LUN refused a metadata write, as @err says: wait before the next attempt.  -errno: give up.  A @commit
+ * cannot be cancelled. */
+int fs_wait_space(void *fs, bool commit, struct err *err);
+/* Is a metadata write waiting so? */
+bool fs_waits_for_space(const struct vmfs_fs *fs);
+/* Write new metadata past the journal (@buf NULL: zeroes), as data_write() does, but wait for a full LUN. */
+int fs_write_metadata(struct vmfs_fs *fs, const void *buf, uint64_t len, uint64_t voff, struct err *err);
 /* I/O on contents failed with *rc: is it worth another try?  Waits for a device that could not be reached; if that's in
  * vain, *rc says why. */
 bool fs_again(struct vmfs_fs *fs, int *rc, struct err *err);

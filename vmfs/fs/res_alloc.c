@@ -486,7 +486,7 @@ int res_alloc_block(struct op *op, enum vmfs_addr_type type, struct vmfs_inode *
 	if (bytes <= ZEROED_BY_JOURNAL) {
 		rc = md_write(op->t, inode->fd_voff, p.voff, zeroes, bytes, err);
 	} else {
-		rc = data_zero(fs, p.voff, bytes, err);
+		rc = fs_write_metadata(fs, NULL, bytes, p.voff, err);
 		md_forget(fs->md, p.voff, bytes);
 		md_txn_needs_data_flush(op->t);
 	}

@@ -49,12 +49,19 @@ static bool device_fails(const struct md *md)
 	return !buf || (vmfs_volume_read(md->vol, buf, md->unit, md->hdr.voff, &e) && !md_path_lost(&e));
 }
 
+bool md_space_again(const struct md *md, bool commit, struct err *err)
+{
+	return err->cause == ERR_NO_SPACE && md->wait_space && md->wait_space(md->wait_ctx, commit, err) == 0;
+}
+
 bool md_again(const struct md *md, const struct lkm *host, struct err *err)
 {
 	if (md->dead || (err->cause == ERR_UNKNOWN_OUTCOME && device_fails(md)))
 		return false;
 	if (md_path_lost(err))
 		return md->wait_path && md->wait_path(md->wait_ctx, true, err) == 0;
+	if (err->cause == ERR_NO_SPACE)
+		return md_space_again(md, true, err);
 	return err->cause == ERR_FENCED && md->wait_lease && md_gate(md, host, NULL) == 0;
 }
 
@@ -169,6 +176,7 @@ int md_open(const struct md_params *params, struct md **out, struct err *err)
 	md->use_thread = !params->no_commit_thread;
 	md->wait_lease = params->wait_lease;
 	md->wait_path = params->wait_path;
+	md->wait_space = params->wait_space;
 	md->died = params->died;
 	md->wait_ctx = params->wait_ctx;
 	md->busy = params->busy;

@@ -60,6 +60,9 @@ struct md_params {
 	 * sent after now has landed, so that all that this host had is still its own; -errno: likewise.
 	 * @commit: nobody who asks for something can give that up.  NULL: it's an error. */
 	int (*wait_path)(void *ctx, bool commit, struct err *err);
+	/* The device refused a write for lack of space: wait before the next attempt; -errno: give up.  @commit: as
+	 * for wait_path.  NULL: it is an error. */
+	int (*wait_space)(void *ctx, bool commit, struct err *err);
 	/* The journal is dead, for another reason than that this host is out.  No lock is held. */
 	void (*died)(void *ctx, const struct err *why);
 	void *wait_ctx;
@@ -78,10 +81,17 @@ void md_close(struct md *md);
 /* The volume became longer. */
 void md_set_volume_bytes(struct md *md, uint64_t bytes);
 
+/* All functions that take the size of a journal block use a spare's own size for a spare (jnl_bytes_at()). */
+
 /* Start writing: @host has a slot; the journal block [journal_voff, +journal_bytes) is ours, is
  * formatted here (durable on return) and then entered into the slot by the caller. */
 int md_start_journal(struct md *md, struct lkm *host, uint64_t journal_voff, uint64_t journal_bytes,
 		     struct err *err);
+/* Erase the batches and orphans of a dead host's journal after its replay, and keep the header.  Durable on return. */
+int md_journal_retire(struct md *md, struct lkm *host, uint64_t voff, uint64_t bytes, struct err *err);
+/* md_start_journal() in a retired journal that our slot names already.  One sector write changes its owner. */
+int md_take_over_journal(struct md *md, struct lkm *host, uint64_t journal_voff, uint64_t journal_bytes,
+			 struct err *err);
 /* This lock was taken by lkm_lock() before the journal was there: from now on it is one of ours. */
 int md_lock_adopt(struct md *md, uint64_t voff, uint32_t type, uint64_t token, struct err *err);
 /* Commit everything, release all locks, wipe what a journal begins with. */

@@ -3,8 +3,9 @@
  * md: committing batches.  Seal the running batch (no transaction is open then), write it to its
  * half of the journal, flush: durable.  Then the same images in place, which the next batch's flush
  * makes durable (invariant 3).  What fails since the device can't be reached waits until it can, and is
- * written again: nobody has taken this host over if a heartbeat lands then.  Whatever else fails ends the
- * journal for good: what is on disk then is what a replay makes consistent.
+ * written again: nobody has taken this host over if a heartbeat lands then.  A write that a full LUN refuses is
+ * repeated, too.  Whatever else fails ends the journal for good: what is on disk then is what a replay makes
+ * consistent.
  */
 #include <assert.h>
 #include <stdlib.h>

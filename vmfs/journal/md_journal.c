@@ -56,8 +56,8 @@ static int journal_alloc(struct md *md, struct err *err)
 	return 0;
 }
 
-/* No header yet, an empty table of orphans, no batch in the halves; durable. */
-static int put_blank(struct vmfs_volume *vol, uint32_t unit, const struct jnl_hdr *h, struct err *err)
+/* No header yet, an empty table of orphans, no batch in the halves; durable.  The first @keep bytes stay. */
+static int put_blank(struct vmfs_volume *vol, uint32_t unit, const struct jnl_hdr *h, uint32_t keep, struct err *err)
 {
 	const struct jnl_layout *l = &h->l;
 	const struct jnl_orphan_rec none = { 0 };
@@ -68,7 +68,7 @@ static int put_blank(struct vmfs_volume *vol, uint32_t unit, const struct jnl_hd
 		return err_set(err, ERR_NOMEM, "journal");
 	for (uint32_t o = 0; o < l->orphan_bytes; o += JNL_ORPHAN_REC_BYTES)
 		jnl_orphan_encode(&h->id, &none, buf + l->orphan_off + o);
-	r = vmfs_volume_write(vol, buf, l->half_off[0] + unit, h->voff, 0, err);
+	r = vmfs_volume_write(vol, buf + keep, l->half_off[0] + unit - keep, h->voff + keep, 0, err);
 	if (!r)         /* zeroes */
 		r = vmfs_volume_write(vol, buf, unit, h->voff + l->half_off[1], 0, err);
 	return r ? r : vmfs_volume_flush(vol, err);
@@ -91,10 +91,22 @@ static int write_empty(struct md *md, struct err *err)
 	int r = md_gate(md, md->host, err);
 
 	if (!r)
-		r = put_blank(md->vol, md->unit, &md->hdr, err);
+		r = put_blank(md->vol, md->unit, &md->hdr, 0, err);
 	if (!r)
 		r = md_gate(md, md->host, err);
 	return r ? r : put_header(md->vol, md->unit, &md->hdr, err);
+}
+
+/* The header comes first, so that the block always has an owner.  A table of zeroes is valid for both. */
+static int write_over_retired(struct md *md, struct err *err)
+{
+	int r = md_gate(md, md->host, err);
+
+	if (!r)
+		r = put_header(md->vol, md->unit, &md->hdr, err);
+	if (!r)
+		r = md_gate(md, md->host, err);
+	return r ? r : put_blank(md->vol, md->unit, &md->hdr, md->unit, err);
 }
 
 int md_journal_make_empty(struct vmfs_volume *vol, const struct vuuid *volume_uuid, const struct hb *of,
@@ -106,15 +118,16 @@ int md_journal_make_empty(struct vmfs_volume *vol, const struct vuuid *volume_uu
 	int r = jnl_layout_init(&h.l, bytes, unit, err);
 
 	if (!r)
-		r = put_blank(vol, unit, &h, err);
+		r = put_blank(vol, unit, &h, 0, err);
 	return r ? r : put_header(vol, unit, &h, err);
 }
 
-int md_start_journal(struct md *md, struct lkm *host, uint64_t journal_voff, uint64_t journal_bytes,
-		     struct err *err)
+static int start(struct md *md, struct lkm *host, uint64_t journal_voff, uint64_t journal_bytes,
+		 int (*format)(struct md *md, struct err *err), struct err *err)
 {
 	int r;
 
+	journal_bytes = jnl_bytes_at(journal_voff, md->unit, journal_bytes);
 	assert(!md->journal_on && !md->txn_active);
 	if (!journal_voff || journal_voff % md->unit ||
 	    !range_ok(journal_voff, journal_bytes, md->volume_bytes))
@@ -132,7 +145,7 @@ int md_start_journal(struct md *md, struct lkm *host, uint64_t journal_voff, uin
 	md->hdr.start_seq = FIRST_SEQ;
 	r = journal_alloc(md, err);
 	if (!r)
-		r = write_empty(md, err);
+		r = format(md, err);
 	if (r)
 		goto fail;
 	md_forget(md, journal_voff, journal_bytes);
@@ -148,6 +161,18 @@ fail:
 	md_journal_free(md);
 	err_wrap(err, "starting the journal");
 	return r;
+}
+
+int md_start_journal(struct md *md, struct lkm *host, uint64_t journal_voff, uint64_t journal_bytes,
+		     struct err *err)
+{
+	return start(md, host, journal_voff, journal_bytes, write_empty, err);
+}
+
+int md_take_over_journal(struct md *md, struct lkm *host, uint64_t journal_voff, uint64_t journal_bytes,
+			 struct err *err)
+{
+	return start(md, host, journal_voff, journal_bytes, write_over_retired, err);
 }
 
 int md_no_orphans(struct md *md, struct err *err)
@@ -243,14 +268,47 @@ int md_stop_journal_holding(struct md *md, uint64_t keep, uint64_t *token, bool 
 static int zero(struct md *md, struct lkm *host, const uint8_t *zeroes, uint64_t voff, size_t len,
 		struct err *err)
 {
-	int r = md_gate(md, host, err);
+	struct err e = { 0 };
+	int r;
 
-	return r ? r : vmfs_volume_write(md->vol, zeroes, len, voff, 0, err);
+	do {
+		r = md_gate(md, host, &e);
+		if (!r)
+			r = vmfs_volume_write(md->vol, zeroes, len, voff, 0, &e);
+	} while (r && md_space_again(md, false, &e));
+	if (r && err)
+		*err = e;
+	return r ? -e.errnum : 0;
 }
 
-int md_journal_wipe(struct md *md, struct lkm *host, uint64_t voff, uint64_t bytes, bool whole,
-		    struct err *err)
+/* A dead host still holds the locks of its batches.  If only the older batch survived an interrupted wipe, the next
+ * replay would undo the newer one. */
+static int drop_older_batch(struct md *md, struct lkm *host, const uint8_t *zeroes, uint64_t voff,
+			    const struct jnl_layout *l, struct err *err)
 {
+	_Alignas(MD_PAGE) uint8_t buf[MD_PAGE];
+	struct jnl_desc_disk desc;
+	uint64_t seq[2];
+	int r;
+
+	for (unsigned i = 0; i < 2; i++) {
+		r = vmfs_volume_read(md->vol, buf, md->unit, voff + l->half_off[i], err);
+		if (r)
+			return r;
+		memcpy(&desc, buf, sizeof(desc));
+		if (le32_get(desc.magic) != JNL_BATCH_MAGIC)
+			return 0;
+		seq[i] = le64_get(desc.seq);
+	}
+	r = zero(md, host, zeroes, voff + l->half_off[seq[1] < seq[0]], md->unit, err);
+	return r ? r : vmfs_volume_flush(md->vol, err);
+}
+
+/* Everything but the header; durable. */
+static int wipe_body(struct md *md, struct lkm *host, uint64_t voff, uint64_t bytes, bool whole,
+		     struct err *err)
+{
+	const bool own = md->journal_on && voff == md->hdr.voff;
 	MEM_AUTO uint8_t *buf = NULL;
 	struct jnl_layout l;
 	size_t len;
@@ -262,14 +320,31 @@ int md_journal_wipe(struct md *md, struct lkm *host, uint64_t voff, uint64_t byt
 	buf = mem_aligned(4096, len);
 	if (!buf)
 		return err_set(err, ERR_NOMEM, "journal");
-	r = zero(md, host, buf, voff + md->unit, len - md->unit, err);
+	if (!own)
+		r = drop_older_batch(md, host, buf, voff, &l, err);
+	if (!r)
+		r = zero(md, host, buf, voff + md->unit, len - md->unit, err);
 	if (!r && !whole)
 		r = zero(md, host, buf, voff + l.half_off[1], md->unit, err);
+	return r ? r : vmfs_volume_flush(md->vol, err);
+}
+
+int md_journal_retire(struct md *md, struct lkm *host, uint64_t voff, uint64_t bytes, struct err *err)
+{
+	return wipe_body(md, host, voff, jnl_bytes_at(voff, md->unit, bytes), false, err);
+}
+
+int md_journal_wipe(struct md *md, struct lkm *host, uint64_t voff, uint64_t bytes, bool whole,
+		    struct err *err)
+{
+	static _Alignas(MD_PAGE) const uint8_t zeroes[MD_PAGE];
+	int r;
+
+	bytes = jnl_bytes_at(voff, md->unit, bytes);
+	r = wipe_body(md, host, voff, bytes, whole || jnl_is_spare(voff, md->unit), err);
 	/* the header says whose it is, and comes last */
 	if (!r)
-		r = vmfs_volume_flush(md->vol, err);
-	if (!r)
-		r = zero(md, host, buf, voff, md->unit, err);
+		r = zero(md, host, zeroes, voff, md->unit, err);
 	if (!r)
 		r = vmfs_volume_flush(md->vol, err);
 	md_forget(md, voff, bytes);

@@ -206,6 +206,7 @@ struct md {
 	bool use_thread;
 	int (*wait_lease)(void *ctx, struct err *err);
 	int (*wait_path)(void *ctx, bool commit, struct err *err);
+	int (*wait_space)(void *ctx, bool commit, struct err *err);
 	void (*died)(void *ctx, const struct err *why);
 	void *wait_ctx;
 	void (*busy)(void *ctx, uint64_t voff, uint32_t type);
@@ -276,9 +277,11 @@ uint64_t md_now_ns(void);
 /* 0, or -ESTALE: the lease is not proved, and waiting for it was in vain. */
 int md_gate(const struct md *md, const struct lkm *host, struct err *err);
 /* Something failed with @err: is it to be tried again, since only the lease had lapsed, or the device could not be
- * reached?  Waits; if that's in vain @err may say why. */
+ * reached or is full?  Waits; if that's in vain @err may say why. */
 bool md_again(const struct md *md, const struct lkm *host, struct err *err);
 bool md_path_lost(const struct err *err);
+/* The same for a full device only. */
+bool md_space_again(const struct md *md, bool commit, struct err *err);
 /* The same for what somebody reads, who may give it up. */
 bool md_read_again(const struct md *md, struct err *err);
 /* The end of this journal: @err says why.  Returns what callers get. */

@@ -405,7 +405,9 @@ static int load_header(struct replay *rp, uint64_t bytes, struct md_recovery *re
 	int r;
 
 	rp->hdr.voff = voff;
-	if (voff % rp->md->unit || voff < rp->low || !range_ok(voff, bytes, rp->md->volume_bytes))
+	bytes = jnl_bytes_at(voff, rp->md->unit, bytes);
+	if (voff % rp->md->unit || (voff < rp->low && !jnl_is_spare(voff, rp->md->unit)) ||
+	    !range_ok(voff, bytes, rp->md->volume_bytes))
 		return err_set(err, ERR_CORRUPT, "heartbeat slot at %#llx: journal at %#llx+%#llx is "
 			       "not in the volume", (unsigned long long)rp->dead->addr,
 			       (unsigned long long)voff, (unsigned long long)bytes);
@@ -500,6 +502,7 @@ int md_journal_probe(struct vmfs_volume *vol, uint64_t voff, uint64_t bytes, boo
 	int r;
 
 	*has_content = true;
+	bytes = jnl_bytes_at(voff, sector, bytes);
 	r = jnl_layout_init(&l, bytes, 512, err);
 	if (r)
 		return r;

@@ -306,7 +306,7 @@ int vmfs_volume_writev(struct vmfs_volume *vol, const struct iovec *iov, int iov
 		return rc;
 	rc = do_io(vol, bio_pwritev, iov, iovcnt, voff, bio_flags, err);
 	leave(vol);
-	return rc;
+	return volume_note_write(vol, voff, rc);
 }
 
 int vmfs_volume_read(struct vmfs_volume *vol, void *buf, size_t len, uint64_t voff,
@@ -355,7 +355,7 @@ static int zero_run(struct bio_dev *dev, uint64_t off, uint64_t run, struct err 
 
 int vmfs_volume_zero(struct vmfs_volume *vol, uint64_t voff, uint64_t len, struct err *err)
 {
-	return each_run(vol, voff, len, zero_run, err);
+	return volume_note_write(vol, voff, each_run(vol, voff, len, zero_run, err));
 }
 
 int vmfs_volume_discard(struct vmfs_volume *vol, uint64_t voff, uint64_t len, struct err *err)
@@ -396,7 +396,7 @@ int vmfs_volume_flush(struct vmfs_volume *vol, struct err *err)
 		if (rc < 0 && first == 0)
 			first = rc;
 	}
-	return first;
+	return volume_note_write(vol, 0, first);        /* offset 0 is never written */
 }
 
 int vmfs_volume_compare_write(struct vmfs_volume *vol, uint64_t voff, const void *expect,
@@ -410,7 +410,8 @@ int vmfs_volume_compare_write(struct vmfs_volume *vol, uint64_t voff, const void
 		rc = vmfs_volume_map(vol, voff, vol->sector, &dev, &off, &run, err);
 	if (rc < 0)
 		return rc;
-	return bio_compare_write(dev, off, expect, image, found, bio_flags, err);
+	rc = bio_compare_write(dev, off, expect, image, found, bio_flags, err);
+	return volume_note_write(vol, voff, rc);
 }
 
 int vmfs_volume_read_desc(struct vmfs_volume *vol, struct vmfs_desc *desc, struct vmfs_geom *g, struct err *err)

@@ -114,6 +114,9 @@ int vmfs_volume_copy(struct vmfs_volume *vol, uint64_t voff, const struct vmfs_v
 		     uint64_t len, struct err *err);
 int vmfs_volume_discard(struct vmfs_volume *vol, uint64_t voff, uint64_t len, struct err *err);
 int vmfs_volume_flush(struct vmfs_volume *vol, struct err *err);        /* all devices */
+/* Is a device refusing writes for lack of space, as a full thin LUN does?  Returns the clock_boot_ns() of the first
+ * refusal, or 0.  The condition ends when the last refused write succeeds, or a few seconds after it. */
+uint64_t vmfs_volume_full_since(const struct vmfs_volume *vol);
 /* From now on whoever writes (compare-writes excepted) asks first, and fails with ERR_FENCED if he may not.  NULL:
  * no longer.  While no other thread uses the volume. */
 void vmfs_volume_set_gate(struct vmfs_volume *vol, bool (*may_write)(void *ctx), void *ctx);

@@ -48,7 +48,12 @@ struct vmfs_volume {
 	vmfs_overlay_fn *overlay;       /* NULL: none */
 	void *overlay_ctx;
 	unsigned writing;               /* atomic */
+	/* volume_full.c: when a device began to refuse writes for lack of space (0: none does); its last refusal */
+	_Atomic uint64_t full_since_ns, refused_ns, refused_voff;
 };
+
+/* volume_full.c: record the result @rc of a write at @voff, and return it. */
+int volume_note_write(struct vmfs_volume *vol, uint64_t voff, int rc);
 
 /* volume_find.c: read [off, off+len) of the extent's part of the disk, whatever its alignment.
  * *data points into *buf, which the caller frees. */

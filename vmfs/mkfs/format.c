@@ -9,6 +9,7 @@
 #include "common/mem.h"
 #include "lockmgr/lockmgr.h"
 #include "vmfs/mkfs/format_priv.h"
+#include "vmfs/ondisk/fmt_journal.h"
 
 #define GUID_VMFS "AA31E02A-400F-11DB-9590-000C2911D1B8"
 #define DIR_UNIT 4096u
@@ -98,6 +99,7 @@ static uint64_t bytes_to_write(const struct format_ctx *c)
 
 	return format_lvm_bytes(c->recipe, plan) + format_files_bytes(plan) +
 	       (uint64_t)g->hb_slots * g->hb_stride + g->md_align +
+	       jnl_spare_bytes(bio_info(c->dev[0])->sector_size) +
 	       round_up(plan->file[FMT_ROOT].length, DIR_UNIT) +
 	       round_up(plan->file[FMT_SDD].length, DIR_UNIT);
 }
@@ -127,6 +129,16 @@ static int make_mountable(struct format_ctx *c, struct err *err)
 	return rc < 0 ? rc : format_flush(c, err);
 }
 
+/* Written, not only zeroed, so that a thin LUN provisions it: a host can then mount the volume when the LUN is full. */
+static int write_spare_journal(struct format_ctx *c, struct err *err)
+{
+	const uint32_t unit = bio_info(c->dev[0])->sector_size;
+	const size_t bytes = (size_t)jnl_spare_bytes(unit);
+
+	memset(c->buf, 0, bytes);
+	return format_write_voff(c, c->buf, bytes, jnl_spare_voff(0, unit), err);
+}
+
 static int write_all(struct format_ctx *c, struct err *err)
 {
 	int rc = format_invalidate(c, err);
@@ -139,6 +151,8 @@ static int write_all(struct format_ctx *c, struct err *err)
 		rc = format_lvm_tables(c, err);
 	if (rc == 0)
 		rc = write_heartbeats(c, err);
+	if (rc == 0)
+		rc = write_spare_journal(c, err);
 	if (rc == 0)
 		rc = format_files(c, err);
 	if (rc == 0)

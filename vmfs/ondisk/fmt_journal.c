@@ -29,6 +29,36 @@ int jnl_layout_init(struct jnl_layout *l, uint64_t journal_bytes, uint32_t unit,
 	return 0;
 }
 
+/* With 512-byte sectors, the smallest journal that holds the largest transaction. */
+#define SPARE_BYTES (336u << 10)
+#define SPARE_STRIDE (1u << 20)
+
+uint64_t jnl_spare_bytes(uint32_t unit)
+{
+	return unit == 512 ? SPARE_BYTES : 3 * SPARE_BYTES;
+}
+
+/* Each of the first three MiB holds the same number, after 4096 bytes.  The MiB of the FS descriptor comes first. */
+uint64_t jnl_spare_voff(unsigned i, uint32_t unit)
+{
+	const uint64_t bytes = jnl_spare_bytes(unit), per_mib = SPARE_STRIDE / bytes;
+
+	return i < 3 * per_mib ? (2 - i / per_mib) * SPARE_STRIDE + 4096 + i % per_mib * bytes : 0;
+}
+
+bool jnl_is_spare(uint64_t voff, uint32_t unit)
+{
+	for (unsigned i = 0; jnl_spare_voff(i, unit); i++)
+		if (jnl_spare_voff(i, unit) == voff)
+			return true;
+	return false;
+}
+
+uint64_t jnl_bytes_at(uint64_t voff, uint32_t unit, uint64_t block_bytes)
+{
+	return jnl_is_spare(voff, unit) ? jnl_spare_bytes(unit) : block_bytes;
+}
+
 enum jnl_kind jnl_classify(const void *buf)
 {
 	const uint8_t *p = buf;
@@ -111,6 +141,7 @@ int jnl_hdr_decode(const void *buf, const struct jnl_id *id, uint64_t voff, uint
 	if (le16_get(d.version) != JNL_VERSION || le16_get(d.bytes) != JNL_HDR_BYTES)
 		return err_set(err, ERR_UNSUPPORTED, "journal at %#llx: version %u, expected %u",
 			       (unsigned long long)voff, le16_get(d.version), JNL_VERSION);
+	bytes = jnl_bytes_at(voff, le32_get(d.unit), bytes);
 	h->id.volume = d.volume;
 	h->id.slot_voff = le64_get(d.slot_voff);
 	h->id.gen = le64_get(d.gen);

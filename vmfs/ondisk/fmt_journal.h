@@ -109,6 +109,14 @@ struct jnl_layout {
 /* @unit: 512 or 4096.  -EINVAL: the block is too small or too big for a journal. */
 int jnl_layout_init(struct jnl_layout *l, uint64_t journal_bytes, uint32_t unit, struct err *err);
 
+/* Spare journals: fixed areas around the FS descriptor, for hosts that find no free block (journal.md 1.5).
+ * Returns the volume offset of spare @i on a device with sectors of @unit bytes, or 0 after the last one. */
+uint64_t jnl_spare_voff(unsigned i, uint32_t unit);
+uint64_t jnl_spare_bytes(uint32_t unit);
+bool jnl_is_spare(uint64_t voff, uint32_t unit);
+/* Size of the journal at @voff: that of a spare, or else @block_bytes. */
+uint64_t jnl_bytes_at(uint64_t voff, uint32_t unit, uint64_t block_bytes);
+
 struct jnl_hdr {
 	struct jnl_id id;
 	struct vuuid owner;
@@ -120,7 +128,7 @@ enum jnl_kind { JNL_IDLE, JNL_OURS, JNL_FOREIGN };
 /* What the first sector (JNL_HDR_BYTES) says: all zero, our magic, anything else. */
 enum jnl_kind jnl_classify(const void *buf);
 void jnl_hdr_encode(const struct jnl_hdr *h, void *buf);
-/* @id, @voff, @bytes: what the header must say; @id NULL: any. */
+/* @id, @voff, @bytes: what the header must say, but a spare has its own size; @id NULL: any. */
 int jnl_hdr_decode(const void *buf, const struct jnl_id *id, uint64_t voff, uint64_t bytes,
 		   struct jnl_hdr *h, struct err *err);
 

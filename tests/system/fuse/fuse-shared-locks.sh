@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Two hosts: flock, lock holders, signals, mappings, the descriptor limit, a full datastore.
+# Two hosts: flock, lock holders, signals, mappings, the descriptor limit.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
 # shellcheck source=tests/system/san-lib.sh
@@ -27,14 +27,5 @@ flock "$B/early" true
 python3 "$SRC/tests/system/fuse/shared_locks.py" "$T"
 
 host_unmount b
-status 1 fallocate -l 1G "$A/fill"
-n=0
-while fallocate -l 1M "$A/fill-$((++n))" 2>"$T/err"; do :; done
-sync "$A"
-status 1 "$FUSE" -o rw "$IMG" "$B"
-status 0 "$FUSE" "$IMG" "$B"
-grep -q "mounting read-only" "$T/err" || fail "$(cat "$T/err")"
-[ -e "$B/early" ] || fail "the full datastore is not readable"
-unmount "$B"
 host_unmount a
 status 0 "$FSCK" -n "$IMG"

@@ -13,11 +13,6 @@
 #include "vmfs/fs/grow/follow.h"
 #include "vmfs/fs/cluster/recover.h"
 
-struct dead_host {
-	struct lkm_host host;
-	struct md_recovery rec;
-};
-
 int recover_look(struct vmfs_fs *fs, struct err *err)
 {
 	int rc = onlook_hosts(fs, err);
@@ -229,8 +224,8 @@ int recover_join(struct vmfs_fs *fs, const struct vmfs_open_params *params, stru
 			continue;
 		}
 		pthread_mutex_lock(&fs->recover_mtx);
-		if (!rc)
-			rc = replay_one(fs, &d, err);
+		while (!rc && (rc = replay_one(fs, &d, err)) == -ENOSPC)
+			rc = fs_wait_space(fs, false, err);
 		if (!rc)
 			rc = note_dead(fs, &d, err);
 		pthread_mutex_unlock(&fs->recover_mtx);

@@ -5,6 +5,11 @@
 
 #include "vmfs/fs/fs_priv.h"
 
+struct dead_host {
+	struct lkm_host host;
+	struct md_recovery rec;
+};
+
 /* Read-only: is there a dead host's journal?  Sets fs->needs_recovery. */
 int recover_look(struct vmfs_fs *fs, struct err *err);
 /* Take a slot; replay the journals of dead hosts of this machine.  Before the resource files are
@@ -18,8 +23,11 @@ int recover_stop(struct vmfs_fs *fs, struct err *err);
 
 /* What journals are made of: file blocks, or journal blocks. */
 struct res *recover_journal_res(struct vmfs_fs *fs);
-/* Claim and start our own journal. */
+/* Claim and start our own journal: in a free block, a dead host's journal, or a spare (journal.md 1.5). */
 int recover_claim_journal(struct vmfs_fs *fs, struct err *err);
+/* Start our journal at @p, which nobody uses, and enter it in our slot.  With @provision all of it is written first,
+ * so that commits need no more space on a thin LUN. */
+int recover_begin_journal(struct vmfs_fs *fs, const struct res_place *p, bool provision, struct err *err);
 /* End it and give its block back.  On failure with fs->journaling left set it's left to a recovery. */
 int recover_give_journal(struct vmfs_fs *fs, struct err *err);
 /* @hb was replayed, and nobody can have a lock of it yet: blocks of journals that are free, but don't look so,
@@ -27,6 +35,9 @@ int recover_give_journal(struct vmfs_fs *fs, struct err *err);
 int recover_settle(struct vmfs_fs *fs, const struct hb *hb, struct md_recovery *rec, struct err *err);
 /* Free the journal of a dead host that was replayed, before its slot is freed.  May be repeated. */
 int recover_free_journal(struct vmfs_fs *fs, const struct hb *hb, struct err *err);
+
+/* recover_spare.c: recover_begin_journal() in a spare.  -ENOSPC: all are in use, or the LUN is full. */
+int recover_claim_spare(struct vmfs_fs *fs, bool provision, struct err *err);
 
 /* ---- */
 

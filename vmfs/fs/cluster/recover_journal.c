@@ -14,6 +14,7 @@
  * free, whatever its header says, and is wiped before the lock can go to others (recover_settle()).
  */
 #include "vmfs/fs/cluster/recover.h"
+#include "vmfs/ondisk/fmt_journal.h"
 
 /* More than one flag and the counts of a cluster; the note in the table. */
 #define FREE_SECTORS 16u
@@ -34,6 +35,8 @@ static uint32_t address_of(const struct vmfs_fs *fs, const struct res_place *p)
 {
 	struct vmfs_addr a;
 
+	if (!p->r)
+		return 0;
 	res_address(p->r, p->cluster, p->resource, &a);
 	return (uint32_t)vmfs_addr_encode(&fs->g, &a);
 }
@@ -123,31 +126,148 @@ static int mark_used(struct vmfs_fs *fs, const struct res_place *p, struct err *
 	return rc ? rc : md_release_locks(fs->md, 0, err);
 }
 
-static int claim(struct vmfs_fs *fs, struct err *err)
+static int name_journal(struct vmfs_fs *fs, const struct res_place *p, struct err *err)
 {
-	struct res_place *p = &fs->journal;
+	fs->journal = *p;
+	fs->journal_named = true;
+	return lkm_set_journal(fs->host, address_of(fs, p), p->voff, err);
+}
+
+static int write_zeroes(struct vmfs_fs *fs, uint64_t voff, struct err *err)
+{
+	const size_t bytes = jnl_bytes_at(voff, vmfs_volume_sector(fs->vol), fs->g.journal_bytes);
+	MEM_AUTO uint8_t *buf = mem_aligned(4096, bytes);
+
+	return buf ? data_write(fs, buf, bytes, voff, err) : err_set(err, ERR_NOMEM, "journal");
+}
+
+int recover_begin_journal(struct vmfs_fs *fs, const struct res_place *p, bool provision, struct err *err)
+{
+	int rc = provision ? write_zeroes(fs, p->voff, err) : 0;
+
+	if (!rc)
+		rc = md_start_journal(fs->md, fs->host, p->voff, fs->g.journal_bytes, err);
+	if (!rc)
+		rc = name_journal(fs, p, err);
+	fs->journaling = !rc;
+	return rc;
+}
+
+static int claim_free(struct vmfs_fs *fs, bool provision, struct err *err)
+{
+	const uint32_t type = vmfs_res_lock_type(recover_journal_res(fs)->kind);
+	struct res_place p;
 	uint64_t lock, token;
-	int rc = find_free(fs, p, &lock, &token, err);
+	int rc = find_free(fs, &p, &lock, &token, err);
 
 	if (rc)
 		return rc;
-	rc = md_start_journal(fs->md, fs->host, p->voff, fs->g.journal_bytes, err);
+	rc = recover_begin_journal(fs, &p, provision, err);
 	if (!rc)
-		rc = lkm_set_journal(fs->host, address_of(fs, p), p->voff, err);
+		rc = md_lock_adopt(fs->md, lock, type, token, err);
 	if (!rc)
-		rc = md_lock_adopt(fs->md, lock, vmfs_res_lock_type(p->r->kind), token, err);
-	if (rc) {
-		res_unreserve(p->r, p->cluster, p->resource, 1);
+		return mark_used(fs, &p, err);
+	res_unreserve(p.r, p.cluster, p.resource, 1);
+	if (rc == -ENOSPC && !fs->journal_named)
+		rc = lkm_unlock(fs->host, lock, type, token, NULL) ?: rc;
+	return rc;
+}
+
+static int find_journal_of(struct vmfs_fs *fs, const struct hb *hb, struct res_place *p,
+			   struct err *err);
+
+/* Does the journal at @p still belong to the dead host @hb?  1, 0, -errno.  The lock of a block's cluster is taken
+ * for that: an earlier recovery may have begun to free it. */
+static int is_still_of(struct vmfs_fs *fs, const struct hb *hb, const struct res_place *p, struct err *err)
+{
+	uint64_t lock, token;
+	uint32_t type;
+	int rc = md_journal_is_of(fs->md, hb, fs->g.journal_bytes, err), taken;
+
+	if (rc <= 0 || !p->r)
+		return rc;
+	rc = lock_of(fs, p, &lock, &type, err);
+	if (!rc)
+		rc = coh_wait_lock_direct(fs, lock, type, true, &token, err);
+	if (rc)
+		return rc;
+	md_guard_seen(fs->md, lock, token);
+	taken = res_is_taken(fs, p->r, p->cluster, p->resource, err);
+	if (taken > 0)
+		taken = md_journal_is_of(fs->md, hb, fs->g.journal_bytes, err);
+	rc = lkm_unlock(fs->host, lock, type, token, taken < 0 ? NULL : err);
+	return taken < 0 || !rc ? taken : rc;
+}
+
+/* The @i-th host that was replayed here; false: there are fewer. */
+static bool get_dead(struct vmfs_fs *fs, int i, struct hb *hb, bool *orphans)
+{
+	bool found;
+
+	pthread_mutex_lock(&fs->recover_mtx);
+	found = i < fs->ndead;
+	if (found) {
+		*hb = fs->dead[i].host.hb;
+		*orphans = fs->dead[i].rec.norphans;
+	}
+	pthread_mutex_unlock(&fs->recover_mtx);
+	return found;
+}
+
+/* Take over the journal of a dead host that was replayed here.  Its block stays allocated.  -ENOSPC, with @err
+ * unchanged: there is none.  @with_orphans: also one whose orphans are then only in memory until they are adopted. */
+static int claim_dead(struct vmfs_fs *fs, bool with_orphans, struct err *err)
+{
+	struct res_place p;
+	struct hb hb;
+	bool orphans;
+
+	for (int i = 0; get_dead(fs, i, &hb, &orphans); i++) {
+		int rc;
+
+		if (!hb.journal_voff || (orphans && !with_orphans))
+			continue;
+		rc = find_journal_of(fs, &hb, &p, err) ?: is_still_of(fs, &hb, &p, err);
+		if (!rc)
+			continue;
+		if (rc > 0)
+			rc = md_journal_retire(fs->md, fs->host, p.voff, fs->g.journal_bytes, err);
+		if (!rc)
+			rc = name_journal(fs, &p, err);
+		if (!rc)
+			rc = md_take_over_journal(fs->md, fs->host, p.voff, fs->g.journal_bytes, err);
+		fs->journaling = !rc;
 		return rc;
 	}
-	fs->journaling = true;
-	return mark_used(fs, p, err);
+	return -ENOSPC;
+}
+
+static bool found_no_place(const struct vmfs_fs *fs, int rc)
+{
+	return rc == -ENOSPC && !fs->journal_named;
+}
+
+static int claim(struct vmfs_fs *fs, bool provision, struct err *err)
+{
+	int rc = claim_free(fs, provision, err);
+
+	if (found_no_place(fs, rc))
+		rc = claim_dead(fs, false, err);
+	if (found_no_place(fs, rc))
+		rc = recover_claim_spare(fs, provision, err);
+	return found_no_place(fs, rc) ? claim_dead(fs, true, err) : rc;
 }
 
 int recover_claim_journal(struct vmfs_fs *fs, struct err *err)
 {
-	int rc = claim(fs, err);
+	int rc = claim(fs, true, err);
 
+	/* On a full LUN, the few sectors that an empty journal needs may have space already. */
+	while (found_no_place(fs, rc) && vmfs_volume_full_since(fs->vol)) {
+		rc = claim(fs, false, err);
+		if (found_no_place(fs, rc) && fs_wait_space(fs, false, err))
+			break;
+	}
 	if (rc)
 		err_wrap(err, "claiming a journal");
 	return rc;
@@ -172,12 +292,24 @@ static int mark_free(struct vmfs_fs *fs, const struct res_place *p, struct err *
 	return rc ? rc : md_lock_pin(fs->md, lock, type, err);
 }
 
+static int give_spare(struct vmfs_fs *fs, struct err *err)
+{
+	int rc = md_stop_journal(fs->md, err);
+
+	if (rc)
+		return rc;
+	fs->journaling = false;
+	return lkm_set_journal(fs->host, 0, 0, err);
+}
+
 int recover_give_journal(struct vmfs_fs *fs, struct err *err)
 {
 	uint64_t lock, token;
 	uint32_t type;
 	int rc = md_no_orphans(fs->md, err);
 
+	if (!rc && !fs->journal.r)
+		return give_spare(fs, err);
 	/* while we wait for that one lock, we have no other */
 	if (!rc)
 		rc = md_release_locks(fs->md, 0, err);
@@ -213,8 +345,12 @@ static int find_journal(struct vmfs_fs *fs, uint32_t addr, struct res_place *p, 
 static int find_journal_of(struct vmfs_fs *fs, const struct hb *hb, struct res_place *p,
 			   struct err *err)
 {
-	int rc = find_journal(fs, hb->journal_addr, p, err);
+	int rc;
 
+	*p = (struct res_place){ .voff = hb->journal_voff };
+	if (!hb->journal_addr && jnl_is_spare(p->voff, vmfs_volume_sector(fs->vol)))
+		return 0;
+	rc = find_journal(fs, hb->journal_addr, p, err);
 	if (!rc && p->voff != hb->journal_voff)
 		rc = err_set(err, ERR_CORRUPT, "journal address %#x is not at volume offset %#llx",
 			     hb->journal_addr, (unsigned long long)hb->journal_voff);
@@ -261,7 +397,7 @@ static int settle_own(struct vmfs_fs *fs, const struct hb *hb, struct err *err)
 	struct res_place p;
 	int rc = find_journal_of(fs, hb, &p, err);
 
-	if (!rc)
+	if (!rc && p.r)
 		rc = md_journal_is_of(fs->md, hb, fs->g.journal_bytes, err);
 	if (rc > 0)
 		rc = free_under(fs, hb, &p, err);
@@ -371,5 +507,8 @@ int recover_free_journal(struct vmfs_fs *fs, const struct hb *hb, struct err *er
 	if (!hb->journal_voff)
 		return 0;
 	rc = find_journal_of(fs, hb, &p, err);
-	return rc ? rc : (int)COH_RUN(fs, err, free_one(fs, &p, hb, err));
+	if (rc || p.r)
+		return rc ? rc : (int)COH_RUN(fs, err, free_one(fs, &p, hb, err));
+	rc = is_still_of(fs, hb, &p, err);
+	return rc > 0 ? wipe(fs, &p, err) : rc;
 }

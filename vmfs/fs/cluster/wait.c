@@ -138,6 +138,39 @@ int fs_commit_path(void *fs, bool commit, struct err *err)
 	return wait_path(fs, !commit, err);
 }
 
+#define SPACE_RETRY_NS 250000000ull
+#define SPACE_LIMIT_NS 30000000000ull
+
+int fs_wait_space(void *ctx, bool commit, struct err *err)
+{
+	struct vmfs_fs *fs = ctx;
+	struct waits *w = &fs->waits;
+	const uint64_t now = clock_boot_ns(), since = vmfs_volume_full_since(fs->vol);
+	const uint64_t logged = atomic_load(&w->space_log_ns);
+	int rc = 0;
+
+	if (since && now > since + SPACE_LIMIT_NS && !atomic_load(&w->outlast_full)) {
+		err_wrap(err, "the LUN is full; add space to its storage pool");
+		return -ENOSPC;
+	}
+	if (logged < since || now > logged + SPACE_LIMIT_NS) {
+		atomic_store(&w->space_log_ns, now);
+		log_warn("vmfs", "the LUN is full, and changes wait until its storage pool has free space: %s",
+			 err ? err->msg : "a write was refused");
+	}
+	atomic_store(&w->space_ns, now);
+	while (!rc && clock_boot_ns() - now < SPACE_RETRY_NS)
+		rc = commit ? waits_until_out(fs, LOOK_MS, err) : waits_for(fs, LOOK_MS, err);
+	return rc;
+}
+
+bool fs_waits_for_space(const struct vmfs_fs *fs)
+{
+	const uint64_t since = vmfs_volume_full_since(fs->vol), waited = atomic_load(&fs->waits.space_ns);
+
+	return since && waited >= since && clock_boot_ns() - waited < 20 * SPACE_RETRY_NS;
+}
+
 void vmfs_note_writes(struct vmfs_fs *fs, int n)
 {
 	if (fs->count_writes)

@@ -345,7 +345,7 @@ static int move_up(struct op *op, struct vmfs_inode *dir, struct vmfs_fd *fd, st
 			rc = bmap_resolve(dir, fd, o >> fd->block_shift, raw, &a, &voff, err);
 		if (!rc)
 			rc = to_sb ? md_write(op->t, dir->fd_voff, voff, content + o, n, err)
-				   : data_write(op->fs, content + o, n, voff, err);
+				   : fs_write_metadata(op->fs, content + o, n, voff, err);
 	}
 	return rc;
 }

@@ -51,7 +51,7 @@ static int copy_block(struct op *op, struct vmfs_inode *dir, struct vmfs_fd *fd,
 		rc = bmap_get(dir, op->t, fd, n, &raw, err);
 	if (!rc)
 		rc = bmap_resolve(dir, fd, n, raw, &a, &voff, err);
-	return rc ? rc : data_write(op->fs, buf, len, voff, err);
+	return rc ? rc : fs_write_metadata(op->fs, buf, len, voff, err);
 }
 
 static bool is_full(const struct vmfs_geom *g, const struct vmfs_fd *fd)

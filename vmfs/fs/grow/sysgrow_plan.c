@@ -235,7 +235,7 @@ int sysgrow_clear_blocks(struct sysgrow *g, struct err *err)
 	for (uint64_t b = g->sf->nblocks; !rc && b < g->nblocks; b++) {
 		if (g->r->kind != VMFS_RES_FD && g->r->kind != VMFS_RES_FB && !has_headers(g, b))
 			continue;
-		rc = vmfs_volume_zero(g->fs->vol, g->sf->block_voff[b], geom->bs, err);
+		rc = fs_write_metadata(g->fs, NULL, geom->bs, g->sf->block_voff[b], err);
 		md_forget(g->fs->md, g->sf->block_voff[b], geom->bs);
 	}
 	return rc;

@@ -191,7 +191,7 @@ static int new_pointer_block(struct sysgrow *g, struct op *op, uint64_t k, uint6
 	if (rc)
 		return rc;
 	put_addrs(g, buf, k * geom->pb_len, min_u64((k + 1) * geom->pb_len, g->nblocks));
-	rc = vmfs_volume_write(g->fs->vol, buf, geom->pb_bytes, voff, 0, err);
+	rc = fs_write_metadata(g->fs, buf, geom->pb_bytes, voff, err);
 	md_forget(g->fs->md, voff, geom->pb_bytes);
 	md_txn_needs_data_flush(op->t);
 	res_address(pool, a.cluster, a.resource, &a);
