@@ -224,6 +224,7 @@ enum snap_open_flags {
 	SNAP_OPEN_WRITE = 1u << 0,      /* contents of the top link may change */
 	SNAP_OPEN_ALONE = 1u << 1,      /* this link only, without its parents: reads as zeroes there */
 	SNAP_OPEN_UNCLEAN = 1u << 2,    /* read seSparse files with a pending journal; their newest writes may be missing */
+	SNAP_OPEN_SALVAGE = 1u << 3,    /* read around damage; snap_disk_losses() lists what is affected */
 };
 int snap_disk_open(struct snap_store *s, const char *path, unsigned flags, struct snap_disk **d,
 		   struct err *err);
@@ -347,6 +348,24 @@ struct snap_check_result {
 /* Go through all tables of all links.  0, even with problems. */
 int snap_disk_check(struct snap_disk *d, const struct progress *progress, snap_found *found,
 		    void *ctx, struct snap_check_result *res, struct err *err);
+/* The same comparison, without decompressing data, for whoever reads or merges a whole disk.  The disk may be in use.
+ * -EUCLEAN: it is damaged; the message names the file and the first range. */
+int snap_disk_verify(struct snap_disk *d, const struct progress *progress, struct err *err);
+
+enum snap_loss {
+	SNAP_LOSS_ZEROED,               /* the data is lost and reads as zeroes */
+	SNAP_LOSS_STALE,                /* newer data may be lost; reads as the parent, or as zeroes without one */
+	SNAP_LOSS_UNVERIFIED,           /* reads as the tables say, although other metadata contradicts them */
+};
+const char *snap_loss_to_str(enum snap_loss loss);
+struct snap_lost_range {
+	const char *file, *text;        /* the damaged file; a message that names it, the range and the cause */
+	uint64_t off, len;              /* of the disk; len 0: the disk should be longer */
+	enum snap_loss loss;
+};
+typedef void snap_loss_found(void *ctx, const struct snap_lost_range *range);
+/* For a disk opened with SNAP_OPEN_SALVAGE, after it has been read: the ranges that may be wrong, in order. */
+int snap_disk_losses(struct snap_disk *d, snap_loss_found *found, void *ctx, struct err *err);
 
 /*
  * Have the links of a chain, given its top, fit by their ids: a parent that was opened for writing has another one, and
@@ -392,6 +411,7 @@ struct snap_clone_params {
 	bool verify;                    /* compare when it's done */
 	bool resume;                    /* keep what there is of it on failure; go on with that if it's
 					 * there.  -EPERM (REFUSED): it's of something else */
+	bool unchecked;                 /* the caller has verified the source by other means */
 	bool by_hand;                   /* read and write all of it */
 	bool raw;                       /* the target has no descriptor: the disk's bytes only */
 	const struct snap_rdm_params *rdm;      /* not NULL: the target is this LUN, which is at least as long and whose
@@ -403,7 +423,8 @@ struct snap_clone_result {
 	uint64_t offloaded_bytes;       /* copied by the device: they haven't come by here */
 };
 /* All that @d shows, as a new disk at @path of store @to.  Holes and zeroes aren't copied, and nothing is where a
- * thin or raw copy can share blocks.  What the device can copy, it does. */
+ * thin or raw copy can share blocks.  What the device can copy, it does.  Fails if snap_disk_verify() does, unless
+ * @d was opened with SNAP_OPEN_SALVAGE. */
 int snap_disk_clone(struct snap_disk *d, struct snap_store *to, const char *path,
 		    const struct snap_clone_params *p, struct snap_clone_result *res,
 		    struct err *err);
@@ -746,13 +767,15 @@ struct snap_backup_info {
 	const char *const *left_out;    /* nodes of disks that aren't in it */
 	size_t nleft_out;
 	const char *machine;
+	bool damaged;                   /* it has failed verification */
 };
 /* In the order of their ids; @found returning false ends it.  Those that nothing is known of, since what says it is
  * damaged, are told to @damaged. */
 int snap_backup_list(struct snap_store *s, const char *dir,
 		     bool (*found)(void *ctx, const struct snap_backup_info *info),
 		     snap_found *damaged, void *ctx, struct err *err);
-/* Read a backup and what it needs (@id 0: all), and compare.  0, even with problems. */
+/* Read a backup and what it needs (@id 0: all), and compare.  0, even with problems.  The result is recorded, and
+ * no new backup builds on a damaged one. */
 int snap_backup_verify(struct snap_store *s, const char *dir, uint32_t id,
 		       const struct progress *progress, snap_found *found, void *ctx,
 		       uint64_t *problems, struct err *err);
@@ -761,7 +784,7 @@ struct snap_backup_restore_params {
 	const char *to_dir;             /* is made */
 	enum snap_format format;        /* of its disks */
 	const struct progress *progress;
-	bool damaged;                   /* even if it isn't what was copied */
+	bool damaged;                   /* salvage: restore what is readable, even if it isn't what was copied */
 	snap_found *found;              /* what isn't as it was; may be NULL */
 	void *ctx;
 };
@@ -794,12 +817,13 @@ struct snap_backup_remove_params {
 	const struct progress *progress;
 	void (*gone)(void *ctx, const struct snap_backup_gone *g);      /* each one, when it has gone; may be NULL */
 	void *ctx;
+	snap_found *problem;            /* damage in the backups that stay; may be NULL */
 };
 /* Remove backups.  What others need of them is merged into these, which show what they did at any time; that takes room only
  * for what the older ones' disks don't have yet (-ENOSPC: there isn't enough; nothing of it has been begun).  Stopped or cut
  * off in the middle it is gone on with by the next removal or snap_backup_clean(), and all that remain can be read until
- * then.  *damaged: ranges that aren't what was copied; they still count as damaged afterwards.  -EBUSY: somebody reads
- * backups there. */
+ * then.  Damaged backups are never merged (-EUCLEAN), and do not count for @keep; *damaged: how many of them @keep has
+ * left.  -EBUSY: somebody reads backups there. */
 int snap_backup_remove(struct snap_store *s, const char *dir, const struct snap_backup_remove_params *how,
 		       uint64_t *damaged, struct err *err);
 

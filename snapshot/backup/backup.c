@@ -106,10 +106,10 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 {
 	const json_t *old = disk_at(json_object_get(m->j->last, "disks"), node);
 	const char *id = old ? js_text(old, "change_id") : "";
-	struct snap_disk *d;
+	struct snap_disk *d = NULL;
 	uint64_t len = VMDK_SECTOR;
+	struct err why;
 	bool changed;
-	unsigned links;
 	int r;
 
 	*since = NULL;
@@ -122,12 +122,12 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 	*parent = str_fmt("%s/%s", m->j->repo.dir, js_text(old, "file"));
 	if (!*parent)
 		return err_set(err, ERR_NOMEM, "backup");
-	if (snap_disk_open(m->j->repo.s, *parent, 0, &d, NULL))
-		return 0;
-	links = snap_disk_nlinks(d);
-	(void)snap_disk_close(d, NULL);
-	if (links < BACKUP_MAX_LINKS)
+	r = snap_disk_open(m->j->repo.s, *parent, 0, &d, &why) ?: snap_disk_verify(d, NULL, &why);
+	if (r && m->j->p->anew)
+		m->j->p->anew(m->j->p->ctx, why.msg);
+	if (!r && snap_disk_nlinks(d) < BACKUP_MAX_LINKS)
 		*since = id;
+	(void)snap_disk_close(d, NULL);
 	return 0;
 }
 
@@ -166,7 +166,7 @@ static int backup_disk(struct job *j, size_t k, struct err *err)
 	if (!r && (!path || !m.areas))
 		r = err_set(err, ERR_NOMEM, "backup");
 	if (!r)
-		r = snap_disk_open(j->p->from, from, 0, &m.from, err);
+		r = snap_disk_open(j->p->from, from, 0, &m.from, err) ?: snap_disk_verify(m.from, j->p->progress, err);
 	if (!r) {
 		m.bytes = snap_disk_bytes(m.from);
 		j->res->total_bytes += m.bytes;

@@ -12,6 +12,7 @@
 #define BACKUP_MAX_LINKS 30u            /* then a full one: older releases read up to 32 */
 #define SHA256_TEXT 65
 #define BACKUP_VOID ".void"             /* "B0005.void": files of 5 are no backup, unless it has a manifest */
+#define BACKUP_DAMAGED ".damaged"
 #define BACKUP_SCHEMA 2                 /* of manifests; 1 had no checksum */
 
 /*
@@ -106,6 +107,17 @@ int config_restore(struct repo *repo, uint32_t id, const json_t *m, const struct
  * of the one that is restored there. */
 int orphans_set_aside(const struct snap_backup_restore_params *p, const char *path, struct err *err);
 
+/* ---- backup_damage.c ---- */
+/* Record or forget that backup @id has failed verification.  A failure is logged. */
+void backup_note_damage(const struct repo *repo, uint32_t id, const char *what);
+void backup_forget_damage(struct repo *repo, uint32_t id);
+bool backup_is_damaged(const struct repo *repo, uint32_t id);
+/* -EUCLEAN if it is. */
+int backup_refuse_damaged(const struct repo *repo, uint32_t id, struct err *err);
+/* Verify backup @id without those that it needs, and record the result.  0, even with problems. */
+int backup_verify_one(struct repo *repo, uint32_t id, const struct progress *progress, snap_found *found, void *ctx,
+		      struct err *err);
+
 /* ---- backup_firmware.c ---- */
 /* For each kind of state file: its name in "left_out", the manifest key of its checksum, and its name in messages. */
 extern const struct backup_firmware { const char *node, *key, *what; } backup_firmware[SNAP_FIRMWARE_KINDS];
@@ -124,6 +136,12 @@ int traits_give(const struct snap_backup_restore_params *p, const char *path, co
  * same is told to @p->found; *damaged grows by the number of such ranges. */
 int backup_look(struct repo *repo, uint32_t id, const json_t *m, const struct snap_backup_restore_params *p,
 		uint64_t *damaged, struct err *err);
+
+/* The file with the data of a backup's own disk, for messages. */
+static inline const char *backup_data_file(const struct snap_disk *d)
+{
+	return disk_top(d)->ext[0]->path ?: disk_top(d)->path;
+}
 
 /* SHA-256 of a text, as hex digits. */
 int sha256_of(const void *data, size_t len, char hex[SHA256_TEXT], struct err *err);
@@ -158,18 +176,18 @@ struct area area_of(const json_t *o);
 int areas_load(struct areas *a, const json_t *disk, struct err *err);
 int areas_save(const struct areas *a, json_t *disk, struct err *err);
 /* What @a leaves of areas that an older backup of the disk has, which @older shows, gets among them.  Where only a part is
- * left, the whole is compared first: what isn't what was copied gets a checksum that nothing has, and counts in *damaged. */
+ * left, the whole is compared first: a mismatch counts in *damaged, and @a must then not be saved. */
 int areas_add_older(struct areas *a, const json_t *disk, struct snap_disk *older, uint64_t *damaged, struct err *err);
 /* One area for each unit of @now, which shows all of them, where all that it's made of is what was copied; @full: with
- * the zeroes between them. */
-int areas_join(struct areas *a, struct snap_disk *now, bool full, const struct progress *progress, struct err *err);
+ * the zeroes between them.  A mismatch counts in *damaged. */
+int areas_join(struct areas *a, struct snap_disk *now, bool full, const struct progress *progress, uint64_t *damaged,
+	       struct err *err);
 
 /* ---- backup_merge.c ---- */
 /* Backups @m->from, each the parent of the one before, aren't any more once this has returned 0, and backup @m->into needs
  * none of them to be what it was; merge_end() does the rest.  On failure, -ENOSPC and -EBUSY included, nothing has changed.
- * @m->n may get less: of the last ones nothing is needed. */
-int merge_begin(struct repo *repo, struct repo_merge *m, const struct progress *progress, uint64_t *damaged,
-		struct err *err);
+ * -EUCLEAN: one of them is damaged, which is recorded.  @m->n may get less: of the last ones nothing is needed. */
+int merge_begin(struct repo *repo, struct repo_merge *m, const struct progress *progress, struct err *err);
 int merge_end(struct repo *repo, const struct repo_merge *m, const struct progress *progress, struct err *err);
 /* All that have begun. */
 int merges_end(struct repo *repo, const struct progress *progress, struct err *err);

@@ -11,9 +11,6 @@
 #include "common/checked.h"
 #include "snapshot/backup/backup.h"
 
-/* Of what was damaged already when a part of it went: no data has it. */
-static const char no_sum[SHA256_TEXT] = "0000000000000000000000000000000000000000000000000000000000000000";
-
 static int add(struct areas *a, const struct area *x, struct err *err)
 {
 	if (a->n == a->cap) {
@@ -159,11 +156,8 @@ int areas_add_older(struct areas *a, const json_t *disk, struct snap_disk *older
 			left.v[0] = x;
 		else if (!r && left.n)
 			r = sha256_parts(older, x.off, x.len, left.v, left.n, &zero, sum, err);
-		if (!r && left.n && (left.n > 1 || left.v[0].len < x.len) && strcasecmp(sum, x.sum) != 0) {
+		if (!r && left.n && (left.n > 1 || left.v[0].len < x.len) && strcasecmp(sum, x.sum) != 0)
 			++*damaged;
-			for (size_t k = 0; k < left.n; k++)
-				memcpy(left.v[k].sum, no_sum, sizeof(no_sum));
-		}
 		for (size_t k = 0; k < left.n && !r; k++)
 			r = add(&more, &left.v[k], err);
 		if (r)
@@ -207,7 +201,8 @@ static int join(const struct area *a, size_t n, struct snap_disk *now, struct ar
 	return r;
 }
 
-int areas_join(struct areas *a, struct snap_disk *now, bool full, const struct progress *progress, struct err *err)
+int areas_join(struct areas *a, struct snap_disk *now, bool full, const struct progress *progress, uint64_t *damaged,
+	       struct err *err)
 {
 	uint64_t bytes = snap_disk_bytes(now), unit = backup_unit(bytes);
 	size_t to = 0;
@@ -220,6 +215,7 @@ int areas_join(struct areas *a, struct snap_disk *now, bool full, const struct p
 		n = together(a, i, unit, full);
 		if (n > 1)
 			r = join(a->v + i, n, now, &one, &good, err);
+		*damaged += !r && n > 1 && !good;
 		if (!r && !progress_report(progress, "check", a->v[i].off, bytes, "bytes"))
 			r = err_set(err, ERR_INTERRUPTED, "stopped");
 		if (good)

@@ -274,6 +274,8 @@ int config_restore(struct repo *repo, uint32_t id, const json_t *m, const struct
 
 	if (!r)
 		r = dict_parse(text, len, &b.d, err);
+	if (r && path)
+		err_wrap(err, "cannot restore the configuration %s ('vdisk convert' can still copy the backup's disks)", path);
 	if (!r)
 		r = do_without(&b, json_object_get(m, "disks"), err);
 	json_array_foreach(json_object_get(m, "disks"), i, disk) {

@@ -234,6 +234,8 @@ int merge_disk(struct repo *repo, const char *top, const struct repo_merge *m, c
 	if (r)
 		return r;
 	if (b.n)
+		r = chain_verify(s, top, NULL, err);
+	if (b.n && !r)
 		r = b.down ? merge_down(s, top, &b, progress, err) : merge_up(s, top, &b, progress, err);
 	for (unsigned i = 0; i < b.n && !r; i++)        /* there may be no room for the next disk otherwise */
 		r = remove_begun(s, b.path[i], err);

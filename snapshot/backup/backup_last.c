@@ -75,7 +75,7 @@ static int check_chain(const struct repo *repo, uint32_t id, struct err *err)
 {
 	while (id) {
 		json_t *m;
-		int r = manifest_load(repo, id, &m, err);
+		int r = backup_refuse_damaged(repo, id, err) ?: manifest_load(repo, id, &m, err);
 
 		if (r)
 			return r;
@@ -105,7 +105,8 @@ int last_load(const struct repo *repo, struct snap_store *from, const json_t *m,
 	if (!old)
 		return 0;
 	r = check_machine(repo, from, m, old, err);
-	if (!r && i + 1 == repo->n && !check_chain(repo, (uint32_t)js_num(old, "parent"), why))
+	if (!r && i + 1 == repo->n && !backup_refuse_damaged(repo, repo->id[i], why) &&
+	    !check_chain(repo, (uint32_t)js_num(old, "parent"), why))
 		*last = json_incref(old);
 	json_decref(old);
 	return r;

@@ -73,7 +73,7 @@ static bool is_of_disk(const char *rest)
 static bool is_ours(const char *rest)
 {
 	static const char *const file[] = { ".json", ".vmx", ".nvram", ".efivars", ".secure.efivars", ".tpm", ".merge",
-					    BACKUP_VOID };
+					    BACKUP_VOID, BACKUP_DAMAGED };
 
 	for (size_t i = 0; i < ARRAY_LEN(file); i++) {
 		size_t n = strlen(file[i]);

@@ -185,7 +185,7 @@ static int remake_disk(struct remake *k, const char *name, struct err *err)
 	if (r)
 		return r;
 	k->areas = json_array();
-	r = find_lowest(k, path, err);
+	r = link_verify(disk_top(k->d), NULL, NULL, err) ?: find_lowest(k, path, err);
 	if (!r)
 		r = areas_walk(snap_disk_bytes(k->d), has_itself, note_area, k, err);
 	if (!r)
@@ -263,7 +263,8 @@ int manifest_remake(struct repo *repo, uint32_t id, const struct progress *progr
 	if (path && !ss_read_file(repo->s, path, DICT_MAX_BYTES, &text, &k.len, NULL) && dict_parse(text, k.len, &k.vmx, NULL))
 		k.vmx = NULL;
 	k.text = text;
-	r = remake(&k, err);
+	/* New checksums would hide the damage. */
+	r = backup_refuse_damaged(repo, id, err) ?: remake(&k, err);
 	dict_free(k.vmx);
 	json_decref(k.nodes);
 	json_decref(k.manifest);

@@ -148,7 +148,7 @@ static int add_backup(struct repo *repo, uint32_t id, struct merged *d, size_t n
 		    err_set(err, ERR_CORRUPT, "backup %u has no disk %s of that size", id, node);
 		if (r)
 			break;
-		r = areas_add_older(&d[i].areas, disk, older, damaged, err);
+		r = link_verify(disk_top(older), NULL, NULL, err) ?: areas_add_older(&d[i].areas, disk, older, damaged, err);
 		(void)snap_disk_close(older, NULL);
 		d[i].full = json_is_true(json_object_get(disk, "full"));
 		*more = *more || !d[i].full;
@@ -157,14 +157,15 @@ static int add_backup(struct repo *repo, uint32_t id, struct merged *d, size_t n
 	return r;
 }
 
-static int save_disk(struct repo *repo, struct merged *d, const struct progress *progress, struct err *err)
+static int save_disk(struct repo *repo, struct merged *d, const struct progress *progress, uint64_t *damaged,
+		     struct err *err)
 {
 	struct snap_disk *now;
 	int r = open_of(repo, d->disk, &now, err);
 
 	if (r)
 		return r;
-	r = areas_join(&d->areas, now, d->full, progress, err);
+	r = areas_join(&d->areas, now, d->full, progress, damaged, err);
 	(void)snap_disk_close(now, NULL);
 	if (!r)
 		r = areas_save(&d->areas, d->disk, err);
@@ -195,7 +196,7 @@ static int make_manifest(struct repo *repo, json_t *m, struct repo_merge *g, con
 	g->n = r ? g->n : k;
 	for (i = 0; i < n; i++) {
 		if (!r)
-			r = save_disk(repo, &d[i], progress, err);
+			r = save_disk(repo, &d[i], progress, damaged, err);
 		mem_free(d[i].areas.v);
 	}
 	if (more)
@@ -223,15 +224,38 @@ static int look_at_disks(struct repo *repo, const json_t *m, const struct repo_m
 	return r;
 }
 
-int merge_begin(struct repo *repo, struct repo_merge *g, const struct progress *progress, uint64_t *damaged,
-		struct err *err)
+static void keep_first(void *ctx, const char *what)
 {
+	struct err *first = ctx;
+
+	if (!first->errnum)
+		(void)err_set(first, ERR_CORRUPT, "%s", what);
+}
+
+/* Something did not match: find and record which backup it was. */
+static int refuse(struct repo *repo, const struct repo_merge *g, const struct progress *progress, struct err *err)
+{
+	struct err first = { .errnum = 0 };
+	int r = 0;
+
+	for (size_t k = 0; k < g->n && !r; k++)
+		r = backup_verify_one(repo, g->from[k], progress, keep_first, &first, err);
+	return r ?: err_set(err, ERR_CORRUPT, "%s: cannot merge into backup %u: %s; take a new backup, then remove the "
+			    "damaged one together with those that need it", repo->dir, g->into,
+			    first.errnum ? first.msg : "its disks do not match their manifests");
+}
+
+int merge_begin(struct repo *repo, struct repo_merge *g, const struct progress *progress, struct err *err)
+{
+	uint64_t damaged = 0;
 	json_t *m;
 	int r = manifest_load(repo, g->into, &m, err);
 
 	if (r)
 		return r;
-	r = make_manifest(repo, m, g, progress, damaged, err);
+	r = make_manifest(repo, m, g, progress, &damaged, err);
+	if (r == -EUCLEAN || (!r && damaged))
+		r = refuse(repo, g, progress, err);
 	if (!r)
 		r = look_at_disks(repo, m, g, err);
 	if (!r)

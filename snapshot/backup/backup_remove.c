@@ -11,6 +11,8 @@ struct item {
 	uint32_t into;                  /* of one that goes: the next that stays and needs it; 0: none */
 	uint64_t created_us;
 	bool goes, unknown;             /* unknown: its manifest is damaged */
+	bool verified;                  /* by this call */
+	bool broken;                    /* it, or one that it needs, has failed verification */
 };
 struct plan { struct item *v; size_t n; };      /* in the order of their ids */
 
@@ -57,24 +59,45 @@ static uint64_t period(const struct item *b, int rule)
 	}
 }
 
-static void choose(struct plan *p, const struct snap_backup_keep *keep)
+static void keep_by_rules(struct plan *p, const struct snap_backup_keep *keep, bool only_good)
 {
 	const uint32_t many[RULES] = { keep->last, keep->daily, keep->weekly, keep->monthly };
 
-	for (size_t i = 0; i < p->n; i++)
-		p->v[i].goes = !p->v[i].unknown;
 	for (int rule = 0; rule < RULES; rule++) {
 		uint64_t last = UINT64_MAX, now;
 		uint32_t n = 0;
 
 		for (size_t i = p->n; i-- > 0 && n < many[rule];) {
 			now = period(&p->v[i], rule);
-			if (p->v[i].unknown || now == last)
+			if (p->v[i].unknown || (only_good && p->v[i].broken) || now == last)
 				continue;
 			p->v[i].goes = false;
 			last = now;
 			n++;
 		}
+	}
+}
+
+/* A broken backup does not take the place of a good one, and nothing is merged into it. */
+static void choose(struct plan *p, const struct snap_backup_keep *keep)
+{
+	for (size_t i = 0; i < p->n; i++)
+		p->v[i].goes = !p->v[i].unknown;
+	keep_by_rules(p, keep, false);
+	keep_by_rules(p, keep, true);
+	for (size_t i = 0; i < p->n; i++)
+		if (p->v[i].broken && !p->v[i].goes)
+			for (struct item *x = find(p, p->v[i].parent); x; x = find(p, x->parent))
+				x->goes = false;
+}
+
+static void find_broken(const struct repo *repo, struct plan *p)
+{
+	for (size_t i = 0; i < p->n; i++) {
+		const struct item *parent = find(p, p->v[i].parent);
+
+		p->v[i].broken = (parent && parent->broken) || backup_is_damaged(repo, p->v[i].id);
+		p->v[i].into = 0;
 	}
 }
 
@@ -102,13 +125,36 @@ static int find_needed(const struct repo *repo, struct plan *p, struct err *err)
 			if (x->into)
 				return err_set(err, ERR_CORRUPT, "%s: backups %u and %u both need %u", repo->dir, x->into, b->id,
 					       x->id);
+			if (b->broken)
+				return err_set(err, ERR_CORRUPT, "%s: cannot merge backup %u into %u, which is damaged or needs a "
+					       "damaged one; take a new backup, then remove these together", repo->dir, x->id, b->id);
 			x->into = b->id;
 		}
 	}
 	return 0;
 }
 
-static int make_plan(const struct repo *repo, const struct snap_backup_remove_params *how, struct plan *p, struct err *err)
+/* Verify the backups that take the place of older ones.  *again: one has turned out to be damaged. */
+static int verify_successors(struct repo *repo, struct plan *p, const struct snap_backup_remove_params *how, bool *again,
+			     struct err *err)
+{
+	int r = 0;
+
+	*again = false;
+	for (size_t i = 1; i < p->n && !r; i++) {
+		const struct item *parent = find(p, p->v[i].parent);
+		struct item *b = &p->v[i];
+
+		if (b->goes || b->broken || b->unknown || b->verified || !((parent && parent->goes) || (!how->n && b[-1].goes)))
+			continue;
+		r = backup_verify_one(repo, b->id, how->progress, how->problem, how->ctx, err);
+		b->verified = true;
+		*again = *again || backup_is_damaged(repo, b->id);
+	}
+	return r;
+}
+
+static int make_plan(struct repo *repo, const struct snap_backup_remove_params *how, struct plan *p, struct err *err)
 {
 	const struct snap_backup_keep *k = &how->keep;
 	int r = load(repo, p, err);
@@ -123,9 +169,31 @@ static int make_plan(const struct repo *repo, const struct snap_backup_remove_pa
 	}
 	if (!r && !how->n && !k->last && !k->daily && !k->weekly && !k->monthly)
 		r = err_set(err, ERR_INVALID, "%s: no backup would be left", repo->dir);
-	if (!r && !how->n)
-		choose(p, k);
-	return r ? r : find_needed(repo, p, err);
+	for (bool again = true; again && !r;) {
+		again = false;
+		find_broken(repo, p);
+		if (!how->n)
+			choose(p, k);
+		r = find_needed(repo, p, err);
+		if (!r && !how->dry_run)
+			r = verify_successors(repo, p, how, &again, err);
+	}
+	return r;
+}
+
+static uint64_t report_damaged(const struct repo *repo, const struct snap_backup_remove_params *how, const struct plan *p)
+{
+	uint64_t n = 0;
+	struct err why;
+
+	for (size_t i = 0; i < p->n; i++) {
+		if (p->v[i].goes || !backup_refuse_damaged(repo, p->v[i].id, &why))
+			continue;
+		n++;
+		if (how->problem)
+			how->problem(how->ctx, why.msg);
+	}
+	return n;
 }
 
 /* ---- how ---- */
@@ -179,7 +247,7 @@ static void tell(const struct snap_backup_remove_params *how, const struct item 
 
 /* @b, and those below it that go, too, into the one that needs them. */
 static int merge(struct repo *repo, const struct plan *p, const struct item *b,
-		 const struct snap_backup_remove_params *how, uint64_t *damaged, struct err *err)
+		 const struct snap_backup_remove_params *how, struct err *err)
 {
 	struct repo_merge m = { .into = b->into };
 	struct item *top = find(p, b->into);
@@ -188,7 +256,7 @@ static int merge(struct repo *repo, const struct plan *p, const struct item *b,
 
 	for (const struct item *x = b; x && x->goes && m.n < SNAP_MAX_LINKS; x = find(p, x->parent))
 		m.from[m.n++] = x->id;
-	r = merge_begin(repo, &m, how->progress, damaged, err);
+	r = merge_begin(repo, &m, how->progress, err);
 	if (!r)
 		r = merge_end(repo, &m, how->progress, err);
 	if (!r)
@@ -203,8 +271,7 @@ static int merge(struct repo *repo, const struct plan *p, const struct item *b,
 }
 
 /* Those that nobody needs go first: that makes room. */
-static int carry_out(struct repo *repo, const struct plan *p, const struct snap_backup_remove_params *how,
-		     uint64_t *damaged, struct err *err)
+static int carry_out(struct repo *repo, const struct plan *p, const struct snap_backup_remove_params *how, struct err *err)
 {
 	int r = 0;
 
@@ -215,7 +282,7 @@ static int carry_out(struct repo *repo, const struct plan *p, const struct snap_
 			if (!b->goes || !b->into != !needed || !repo_has(repo, b->id))
 				continue;
 			if (needed && find(p, b->into)->parent == b->id) {
-				r = merge(repo, p, b, how, damaged, err);
+				r = merge(repo, p, b, how, err);
 				continue;
 			}
 			r = drop(repo, b, err);
@@ -250,7 +317,9 @@ int snap_backup_remove(struct snap_store *s, const char *dir, const struct snap_
 		if (p.v[i].goes)
 			tell(how, &p.v[i]);
 	if (!r && !how->dry_run)
-		r = carry_out(&repo, &p, how, damaged, err);
+		r = carry_out(&repo, &p, how, err);
+	if (!r && !how->n)
+		*damaged = report_damaged(&repo, how, &p);
 	mem_free(p.v);
 	repo_close(&repo);
 	return r;

@@ -74,7 +74,7 @@ static int hide(struct look *l, const json_t *areas, struct err *err)
 __attribute__((format(printf, 2, 3)))
 static void tell(struct look *l, const char *fmt, ...)
 {
-	char what[400], text[480];
+	char what[ERR_MSG_MAX], text[ERR_MSG_MAX + 48];
 	va_list ap;
 
 	va_start(ap, fmt);
@@ -94,9 +94,10 @@ static int tell_damaged(struct look *l, uint64_t off, uint64_t end, int r, const
 			*err = *e;
 		return r;
 	}
+	backup_note_damage(l->repo, l->id, "a restore has found a checksum mismatch");
 	for (uint64_t len; next_seen(l, &off, end, &len); off += len)
-		tell(l, "%llu bytes at %llu do not match the checksums of backup %u%s%s", (unsigned long long)len,
-		     (unsigned long long)off, l->id, r ? ": " : "", r ? e->msg : "");
+		tell(l, "%llu bytes at %llu do not match the checksums of backup %u (%s)%s%s", (unsigned long long)len,
+		     (unsigned long long)off, l->id, backup_data_file(l->at), r ? ": " : "", r ? e->msg : "");
 	return 0;
 }
 
@@ -185,7 +186,8 @@ static int look_at_disk(struct look *l, const json_t *disk, struct err *err)
 static int open_disk(const struct look *l, const json_t *disk, struct snap_disk **d, struct err *err)
 {
 	MEM_AUTO char *path = str_fmt("%s/%s", l->repo->dir, js_text(disk, "file"));
-	int r = path ? snap_disk_open(l->repo->s, path, 0, d, err) : err_set(err, ERR_NOMEM, "verify");
+	int r = path ? snap_disk_open(l->repo->s, path, l->p->damaged ? SNAP_OPEN_SALVAGE : 0, d, err) :
+		       err_set(err, ERR_NOMEM, "verify");
 
 	if (r)
 		return r;

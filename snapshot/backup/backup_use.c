@@ -47,7 +47,7 @@ int snap_backup_list(struct snap_store *s, const char *dir,
 			.id = repo.id[i], .parent = (uint32_t)js_num(m, "parent"),
 			.created_us = js_num(m, "created_us"), .machine = js_text(m, "machine"),
 			.ndisks = json_array_size(json_object_get(m, "disks")),
-			.left_out = without, .nleft_out = n,
+			.left_out = without, .nleft_out = n, .damaged = backup_is_damaged(&repo, repo.id[i]),
 		};
 		json_array_foreach(json_object_get(m, "disks"), k, d)
 			json_array_foreach(json_object_get(d, "areas"), n, a)
@@ -74,12 +74,13 @@ struct verify {
 	snap_found *found;
 	void *ctx;
 	uint64_t problems;
+	bool record;                    /* what is found is damage to backup @id, not to its manifest */
 };
 
 __attribute__((format(printf, 2, 3)))
 static void tell(struct verify *v, const char *fmt, ...)
 {
-	char what[400], text[480];
+	char what[ERR_MSG_MAX], text[ERR_MSG_MAX + 32];
 	va_list ap;
 
 	va_start(ap, fmt);
@@ -87,6 +88,8 @@ static void tell(struct verify *v, const char *fmt, ...)
 	va_end(ap);
 	snprintf(text, sizeof(text), "backup %u: %s", v->id, what);
 	v->problems++;
+	if (v->record)
+		backup_note_damage(v->repo, v->id, text);
 	if (v->found)
 		v->found(v->ctx, text);
 }
@@ -105,8 +108,8 @@ static int verify_gap(struct verify *v, struct snap_disk *d, const char *node, u
 			r = sha256_range(d, off, run.len, told_zeroes, &zero, sum, err);
 	}
 	if (!zero)
-		tell(v, "%s has data before byte %llu that was never copied", node,
-		     (unsigned long long)off);
+		tell(v, "%s has data before byte %llu that was never copied (%s)", node,
+		     (unsigned long long)off, backup_data_file(d));
 	return r;
 }
 
@@ -131,8 +134,8 @@ static int verify_areas(struct verify *v, struct snap_disk *d, const json_t *dis
 		if (r)
 			break;
 		if (strcasecmp(sum, x.sum) != 0)
-			tell(v, "%s has a checksum mismatch in %llu bytes at %llu", node,
-			     (unsigned long long)len, (unsigned long long)off);
+			tell(v, "%s has a checksum mismatch in %llu bytes at %llu (%s)", node,
+			     (unsigned long long)len, (unsigned long long)off, backup_data_file(d));
 		end = off + len;
 		if (!progress_report(v->progress, "verify", end, bytes, "bytes"))
 			return err_set(err, ERR_INTERRUPTED, "stopped");
@@ -152,14 +155,18 @@ static int verify_disk(struct verify *v, const json_t *disk, struct err *err)
 	err_clear(&e);
 	r = snap_disk_open(v->repo->s, path, 0, &d, &e);
 	if (r) {
+		v->record = damage_is_cause_of(r) || r == -ENOENT || r == -EINVAL || r == -EOPNOTSUPP;
 		tell(v, "%s", e.msg);
+		v->record = true;
 		return 0;
 	}
 	if (snap_disk_bytes(d) != js_num(disk, "bytes"))
 		tell(v, "%s has %llu bytes, expected %llu", path, (unsigned long long)snap_disk_bytes(d),
 		     (unsigned long long)js_num(disk, "bytes"));
 	else
-		r = verify_areas(v, d, disk, &e);
+		r = verify_areas(v, d, disk, &e) ?: link_verify(disk_top(d), NULL, v->progress, &e);
+	if (r && !strstr(e.msg, backup_data_file(d)))
+		err_wrap(&e, "%s", backup_data_file(d));
 	(void)snap_disk_close(d, NULL);
 	if (r == -EINTR || r == -ENOMEM) {
 		if (err)
@@ -206,6 +213,7 @@ static int verify_config(struct verify *v, const json_t *m, struct err *err)
 /* One, without what it needs; *parent: that. */
 static int verify_one(struct verify *v, uint32_t id, uint32_t *parent, struct err *err)
 {
+	const uint64_t before = v->problems;
 	struct err e;
 	json_t *m, *d;
 	size_t i;
@@ -219,12 +227,25 @@ static int verify_one(struct verify *v, uint32_t id, uint32_t *parent, struct er
 		return 0;
 	}
 	*parent = (uint32_t)js_num(m, "parent");
+	v->record = true;
 	r = verify_config(v, m, err);
 	json_array_foreach(json_object_get(m, "disks"), i, d)
 		if (!r)
 			r = verify_disk(v, d, err);
+	v->record = false;
+	if (!r && v->problems == before)
+		backup_forget_damage(v->repo, id);
 	json_decref(m);
 	return r;
+}
+
+int backup_verify_one(struct repo *repo, uint32_t id, const struct progress *progress, snap_found *found, void *ctx,
+		      struct err *err)
+{
+	struct verify v = { .repo = repo, .progress = progress, .found = found, .ctx = ctx };
+	uint32_t parent;
+
+	return verify_one(&v, id, &parent, err);
 }
 
 static int verify(struct verify *v, uint32_t id, struct err *err)
@@ -292,9 +313,10 @@ static int restore_disk(struct repo *repo, const json_t *disk, const struct snap
 	MEM_AUTO char *from = str_fmt("%s/%s", repo->dir, js_text(disk, "file"));
 	const char *adapter = js_text(disk, "adapter");
 	struct snap_clone_params cp = { .format = p->format, .adapter = *adapter ? adapter : NULL,
-					.progress = p->progress };
+					.progress = p->progress, .unchecked = true /* its checksums have been compared */ };
 	struct snap_disk *d;
-	int r = from ? snap_disk_open(repo->s, from, 0, &d, err) : err_set(err, ERR_NOMEM, "restore");
+	int r = from ? snap_disk_open(repo->s, from, p->damaged ? SNAP_OPEN_SALVAGE : 0, &d, err) :
+		       err_set(err, ERR_NOMEM, "restore");
 
 	if (r)
 		return r;
@@ -380,7 +402,7 @@ int snap_backup_restore(struct snap_store *s, const char *dir, uint32_t id,
 			const struct snap_backup_restore_params *p, char **vmx, uint64_t *problems, struct err *err)
 {
 	struct repo repo;
-	struct verify v = { .repo = &repo, .id = id, .found = p->found, .ctx = p->ctx };
+	struct verify v = { .repo = &repo, .id = id, .found = p->found, .ctx = p->ctx, .record = true };
 	json_t *m = NULL;
 	int r = repo_open(s, dir, REPO_READ, &repo, err);
 
@@ -395,7 +417,7 @@ int snap_backup_restore(struct snap_store *s, const char *dir, uint32_t id,
 	if (!r)
 		r = backup_look(&repo, id, m, p, &v.problems, err);
 	if (!r && v.problems && !p->damaged)
-		r = err_set(err, ERR_CORRUPT, "%s: backup %u is damaged, or one that it needs; --damaged restores it as it is",
+		r = err_set(err, ERR_CORRUPT, "%s: backup %u is damaged, or one that it needs; --salvage restores what is readable",
 			    dir, id);
 	if (!r)
 		r = restore(&repo, id, m, p, vmx, err);

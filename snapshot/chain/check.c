@@ -38,38 +38,45 @@ bool link_is_orphan(const struct link *l)
 	return base && is_numbered(l->path, base) && ss_exists(l->store, base);
 }
 
-static int check_block_map(struct ext *e, snap_found *found, void *ctx, uint64_t *problems, struct err *err)
+int chain_verify_link(struct snap_store *s, const char *path, struct err *err)
 {
-	struct err why = { 0 };
-	int r = e->file ? sf_verify(e->file, NULL, NULL, &why) : 0;
+	struct link *l;
+	int r = link_open(s, path, 0, &l, err);
 
-	if (!r)
-		return 0;
-	err_wrap(&why, "%s", e->path);
-	if (r != -EUCLEAN) {
-		if (err)
-			*err = why;
+	if (r)
 		return r;
-	}
-	if (found)
-		found(ctx, why.msg);
-	++*problems;
-	return 0;
+	r = link_verify(l, NULL, NULL, err);
+	(void)link_close(l, NULL);
+	return r;
+}
+
+int chain_verify(struct snap_store *s, const char *path, const struct progress *progress, struct err *err)
+{
+	struct snap_disk *d;
+	int r = snap_disk_open(s, path, 0, &d, err);
+
+	if (r)
+		return r;
+	r = snap_disk_verify(d, progress, err);
+	(void)snap_disk_close(d, NULL);
+	return r;
 }
 
 static int check_extents(struct snap_disk *d, const struct progress *progress, snap_found *found,
 			 void *ctx, struct snap_check_result *res, struct err *err)
 {
+	char text[ERR_MSG_MAX];
 	int r = 0;
 
-	for (unsigned i = 0; i < d->n; i++) {
-		for (size_t k = 0; k < d->link[i]->n && !r; k++) {
-			struct ext *e = d->link[i]->ext[k];
+	for (unsigned i = 0; i < d->n && !r; i++) {
+		struct damage_list list = { 0 };
 
-			r = check_block_map(e, found, ctx, &res->problems, err);
-			if (!r && e->ops->check)
-				r = e->ops->check(e, progress, found, ctx, &res->problems, err);
-		}
+		r = link_find_damage(d->link[i], (struct ext_check){ .list = &list, .mtx = d->mtx, .unpack = true,
+								     .progress = progress }, err);
+		res->problems += list.n;
+		for (size_t k = 0; k < list.n && found; k++)
+			found(ctx, damage_text(&list.v[k], text));
+		mem_free(list.v);
 	}
 	return r;
 }

@@ -348,10 +348,10 @@ static int copy_and_verify(struct snap_disk *d, const struct target *to, const s
 	struct job j = { .from = d, .to = *to, .bytes = snap_disk_bytes(to->disk ? to->disk : d),
 			 .step = f->ops->place ? BUF : CACHED,
 			 .most_threads = f->ops->place ? THREADS : CACHED_THREADS, .progress = p->progress, .keep = keep,
-			 .by_hand = p->by_hand };
+			 .by_hand = p->by_hand || disk_top(d)->salvage };
 	int r;
 
-	if (!p->by_hand)
+	if (!j.by_hand)
 		offload_begin(d);
 	r = run_job(&j, err);
 
@@ -476,6 +476,8 @@ int snap_disk_clone(struct snap_disk *d, struct snap_store *to, const char *path
 	*res = (struct snap_clone_result){ 0 };
 	if (!r && p->resume && stream)
 		r = err_set(err, ERR_UNSUPPORTED, "a streamOptimized copy cannot be resumed; omit --resume");
+	if (!r && !p->unchecked && !disk_top(d)->salvage)
+		r = snap_disk_verify(d, p->progress, err);
 	if (!r)
 		r = begun_take(to, path, &b, err);
 	if (r)
@@ -521,7 +523,8 @@ int snap_disk_import_raw(struct snap_store *from, const char *raw, struct snap_s
 	r = disk_of_file(from, f, &x, &d, err);
 	if (r)
 		return r;
-	r = snap_disk_clone(d, to, path, p, &res, err);
+	disk_top(d)->ext[0]->path = mem_strdup(raw);
+	r = disk_top(d)->ext[0]->path ? snap_disk_clone(d, to, path, p, &res, err) : err_set(err, ERR_NOMEM, "%s", raw);
 	(void)snap_disk_close(d, NULL);
 	return r;
 }

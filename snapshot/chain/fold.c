@@ -317,6 +317,10 @@ static int open_both(struct snap_store *s, const char *path, bool own, char **pa
 	l = disk_top(*c);
 	r = no_children(s, *parent, path, err);
 	if (!r)
+		r = link_verify(l, NULL, NULL, err);
+	if (!r)
+		r = chain_verify_link(s, *parent, err);
+	if (!r)
 		r = room_in(*parent, *c, NULL, err);
 	if (!r)
 		r = grow_parent(s, *parent, l->desc.sectors, err);
@@ -485,6 +489,8 @@ int fold_all(struct snap_store *s, const char *path, fold_guard *guard, char **b
 		r = left_sweep(s, path, err);
 	if (!r)                         /* before anything below it is folded */
 		r = no_readers(s, path, NULL, err);
+	if (!r)
+		r = chain_verify(s, path, progress, err);
 	while (!r) {
 		MEM_AUTO char *b = NULL, *low = NULL, *above = NULL;
 

@@ -109,13 +109,13 @@ static int make_longer(struct snap_file *f, const struct vmdk_extent *x, const c
 	switch (x->type) {
 	case VMDK_X_VMFS_SPARSE:
 		r = ext_cowd_make(f, x->sectors, err);
-		return r ? r : ext_cowd_open(f, x, true, e, err);
+		return r ? r : ext_cowd_open(f, x, EXT_WRITE, e, err);
 	case VMDK_X_SESPARSE:
 		r = ext_se_make(f, x->sectors, err);
-		return r ? r : ext_se_open(f, x, true, false, e, err);
+		return r ? r : ext_se_open(f, x, EXT_WRITE, e, err);
 	default:
 		r = ext_kdmv_make(f, x->sectors, desc, err);
-		return r ? r : ext_kdmv_open(f, x, true, e, err);
+		return r ? r : ext_kdmv_open(f, x, EXT_WRITE, e, err);
 	}
 }
 
@@ -204,8 +204,10 @@ static int extend_open(struct link *l, uint64_t sectors, bool eager, const struc
 		       struct err *err)
 {
 	uint64_t more = sectors - l->desc.sectors;
-	int r = l->ctk ? ctk_grow(l->ctk, l->desc.sectors, sectors, err) : 0;
+	int r = link_verify(l, NULL, progress, err);
 
+	if (!r && l->ctk)
+		r = ctk_grow(l->ctk, l->desc.sectors, sectors, err);
 	if (r)
 		return r;
 	if (l->ext[l->n - 1]->flat && !l->embedded) {

@@ -264,7 +264,9 @@ int snap_disk_fill(struct snap_store *s, const char *path, enum snap_fill how,
 		r = link_open(s, path, LINK_WRITE, &l, err);
 	if (r)
 		return r;
-	r = fill_link(l, how, progress, err);
+	r = how == SNAP_WRITE_ZEROES ? 0 : link_verify(l, NULL, progress, err);
+	if (!r)
+		r = fill_link(l, how, progress, err);
 	c = link_close(l, r ? NULL : err);
 	return r ? r : c;
 }

@@ -25,6 +25,7 @@ struct snap_vm {
 	bool moved;                     /* the .vmsd on disk says where disks were before */
 	struct vm_disk *disk;           /* of the .vmx */
 	size_t ndisks;
+	struct err unmerged;            /* errnum not 0: a deletion has ended, but left a damaged link */
 };
 
 /* Load both; forget what was loaded before. */
@@ -93,9 +94,11 @@ int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const st
 /* ---- vm_room.c: links that are pending to be folded, @n of them ---- */
 /* -ENOSPC: one of them won't fit.  Of disks in use that may be seen only when they are folded. */
 int vm_look_for_room(struct snap_vm *vm, size_t n, struct err *err);
-/* There is no room for one.  -ENOSPC: none of it is pending any more, and the snapshot stays; 0: it's too late for that,
- * what it froze is gone. */
-int vm_take_back(struct snap_vm *vm, const struct vm_pending *pend, struct err *err);
+/* -EUCLEAN: one of them, or its parent, is damaged.  The top of a disk in use is only checked when it is folded. */
+int vm_look_for_damage(struct snap_vm *vm, size_t n, struct err *err);
+/* One can't be folded because of the error @why.  @why: none of it is pending any more, and the snapshot stays; 0: it's too
+ * late for that, what it froze is gone. */
+int vm_take_back(struct snap_vm *vm, const struct vm_pending *pend, int why, struct err *err);
 /* It didn't work: as much as can be is taken back, from what is on disk.  Returns @r. */
 int vm_give_up(struct snap_vm *vm, int r);
 

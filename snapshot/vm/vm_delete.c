@@ -70,6 +70,14 @@ static const char *or_unknown(const char *clone)
 	return clone ? clone : "unknown ones";
 }
 
+static int report_unmerged(struct snap_vm *vm, struct err *err)
+{
+	if (!vm->unmerged.errnum)
+		return 0;
+	vm->unmerged.errnum = 0;
+	return err_set(err, ERR_CORRUPT, "the snapshot is deleted, but one disk was not consolidated: %s", vm->unmerged.msg);
+}
+
 int snap_vm_delete(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params *p,
 		   struct err *err)
 {
@@ -106,7 +114,7 @@ int snap_vm_delete(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params
 		return r;
 	r = snap_vm_is_read(vm, at, err);
 	if (!r)
-		return vm_settle(vm, p, err);
+		return vm_settle(vm, p, err) ?: report_unmerged(vm, err);
 	vm_pending_clear(vm);
 	(void)vm_save_vmsd(vm, NULL);
 	return r;

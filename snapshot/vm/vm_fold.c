@@ -102,9 +102,11 @@ int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const st
 	char *from, *to;
 	int r = stays ? vm_look_for_room(vm, pend->n, &why) : err_set(err, ERR_NOMEM, "%s", vm->path);
 
-	if (r == -ENOSPC)
-		r = vm_take_back(vm, pend, err);
-	if (r == -ENOSPC && err)
+	if (!r && pend->n > 1)          /* before the first one is folded */
+		r = vm_look_for_damage(vm, pend->n, &why);
+	if (r == -ENOSPC || r == -EUCLEAN)
+		r = vm_take_back(vm, pend, r, err);
+	if ((r == -ENOSPC || r == -EUCLEAN) && err)
 		*err = why;
 	for (size_t i = 0; i < pend->n && !r; i++) {
 		r = pending_now(vm, i, &node, &from, &to, err);
@@ -115,10 +117,12 @@ int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const st
 			r = fold_one(vm, node, from, to, p, &why);
 			/* somebody else lives on it since that was planned */
 			stays[i] = r && why.cause == ERR_REFUSED && ss_exists(vm->store, from);
-			if (r == -ENOSPC) {
-				r = vm_take_back(vm, pend, err);
+			if (r == -ENOSPC || (r == -EUCLEAN && ss_exists(vm->store, from))) {
+				r = vm_take_back(vm, pend, r, err);
 				stays[i] = !r;
 			}
+			if (stays[i] && why.errnum == EUCLEAN)
+				vm->unmerged = why;
 			if (stays[i])
 				r = dict_set(vm->vmsd, "snapshot.needConsolidate", "TRUE", err);
 			else if (r && err)

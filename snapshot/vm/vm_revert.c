@@ -99,7 +99,7 @@ int snap_vm_revert(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params
 		r = check_unused(vm, err);
 	if (!r)
 		r = vm_settle(vm, p, err);
-	if (r == -ENOSPC)               /* a deletion that was interrupted, and isn't pending any more */
+	if (r == -ENOSPC || r == -EUCLEAN)      /* a deletion that was interrupted, and isn't pending any more */
 		r = vm_settle(vm, p, err);
 	if (!r && !vm_find(vm, uid, &at))
 		r = err_set(err, ERR_NOT_FOUND, "%s: no snapshot %u", vm->vmsd_path, uid);

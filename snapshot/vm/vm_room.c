@@ -50,7 +50,20 @@ int vm_look_for_room(struct snap_vm *vm, size_t n, struct err *err)
 	return r;
 }
 
-int vm_take_back(struct snap_vm *vm, const struct vm_pending *pend, struct err *err)
+int vm_look_for_damage(struct snap_vm *vm, size_t n, struct err *err)
+{
+	for (size_t i = 0; i < n; i++) {
+		MEM_AUTO char *from = NULL, *to = NULL;
+		const char *node;
+
+		if (!vm_pending_get(vm, i, &node, &from, &to, NULL) && from && to &&
+		    (chain_verify_link(vm->store, from, err) == -EUCLEAN || chain_verify_link(vm->store, to, err) == -EUCLEAN))
+			return -EUCLEAN;
+	}
+	return 0;
+}
+
+int vm_take_back(struct snap_vm *vm, const struct vm_pending *pend, int why, struct err *err)
 {
 	bool is = true;
 	int r = pend->uid ? is_untouched(vm, pend->n, &is, err) : 0;
@@ -59,5 +72,5 @@ int vm_take_back(struct snap_vm *vm, const struct vm_pending *pend, struct err *
 		return r;
 	vm_pending_clear(vm);
 	r = vm_save_vmsd(vm, err);
-	return r ? r : -ENOSPC;
+	return r ? r : why;
 }

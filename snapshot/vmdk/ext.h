@@ -8,6 +8,7 @@
 #ifndef LUNETTE_SNAPSHOT_EXT_H
 #define LUNETTE_SNAPSHOT_EXT_H
 
+#include "snapshot/vmdk/damage.h"
 #include "snapshot/vmdk/desc.h"
 #include "snapshot/store/store.h"
 
@@ -27,7 +28,6 @@ struct ext_run {
 struct ext_piece { uint64_t sector, n; };
 
 struct ext;
-typedef bool ext_told(void *ctx, const char *what);     /* of a problem; what for: checks */
 struct ext_ops {
 	/* What is at @sector, and how far, at most @max. */
 	int (*find)(struct ext *e, uint64_t sector, uint64_t max, struct ext_run *run,
@@ -49,9 +49,8 @@ struct ext_ops {
 	/* Everything so far survives this process; a power cut may lose some, but leaves no pointer to what it has lost.
 	 * NULL: flush(). */
 	int (*commit)(struct ext *e, struct err *err);
-	/* Longer by itself: header and tables of a file for @sectors. NULL: can't. */
-	int (*check)(struct ext *e, const struct progress *progress, snap_found *found, void *ctx,
-		     uint64_t *problems, struct err *err);
+	/* Compare all metadata, and add what is damaged to c->list.  NULL: there is none. */
+	int (*check)(struct ext *e, const struct ext_check *c, struct err *err);
 	/* Flushes when written to.  Frees @e and closes the file in any case. */
 	int (*close)(struct ext *e, struct err *err);
 };
@@ -66,17 +65,21 @@ struct ext {
 	char *path;
 };
 
+enum ext_flags {
+	EXT_WRITE = 1u << 0,
+	EXT_UNCLEAN = 1u << 1,          /* read seSparse although its journal is pending */
+	EXT_SALVAGE = 1u << 2,          /* open what is damaged; check() then reports it */
+};
 /* Open the file of an extent.  @file is taken over on success only. */
-int ext_flat_open(struct snap_file *file, const struct vmdk_extent *x, bool write, struct ext **e,
+int ext_flat_open(struct snap_file *file, const struct vmdk_extent *x, unsigned flags, struct ext **e,
 		  struct err *err);
 int ext_zero_open(const struct vmdk_extent *x, struct ext **e, struct err *err);
-int ext_cowd_open(struct snap_file *file, const struct vmdk_extent *x, bool write, struct ext **e,
+int ext_cowd_open(struct snap_file *file, const struct vmdk_extent *x, unsigned flags, struct ext **e,
 		  struct err *err);
-/* @unclean: allow reading although the journal is pending. */
-int ext_se_open(struct snap_file *file, const struct vmdk_extent *x, bool write, bool unclean, struct ext **e,
+int ext_se_open(struct snap_file *file, const struct vmdk_extent *x, unsigned flags, struct ext **e,
 		struct err *err);
 /* Also streamOptimized ones, to read. */
-int ext_kdmv_open(struct snap_file *file, const struct vmdk_extent *x, bool write, struct ext **e,
+int ext_kdmv_open(struct snap_file *file, const struct vmdk_extent *x, unsigned flags, struct ext **e,
 		  struct err *err);
 
 /* The disk capacity recorded in the header of a delta file. */

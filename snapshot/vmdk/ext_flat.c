@@ -53,12 +53,25 @@ static int flat_close(struct ext *e, struct err *err)
 	return r;
 }
 
+static int flat_check(struct ext *e, const struct ext_check *c, struct err *err)
+{
+	const uint64_t off = ((struct flat *)e)->off;
+	uint64_t size, have;
+	int r = sf_size(e->file, &size, err);
+
+	have = !r && size > off ? (size - off) / VMDK_SECTOR : 0;
+	if (r || have >= e->sectors)
+		return r;
+	return damage_report(c, (struct damage){ .sector = have, .n = e->sectors - have, .loss = SNAP_LOSS_ZEROED,
+						 .unreadable = true, .why = "the data is beyond the end of the file" }, err);
+}
+
 static const struct ext_ops flat_ops = {
 	.find = flat_find, .put = flat_put, .zero = flat_zero, .flush = flat_flush,
-	.commit = flat_commit, .close = flat_close,
+	.commit = flat_commit, .check = flat_check, .close = flat_close,
 };
 
-int ext_flat_open(struct snap_file *file, const struct vmdk_extent *x, bool write, struct ext **e,
+int ext_flat_open(struct snap_file *file, const struct vmdk_extent *x, unsigned flags, struct ext **e,
 		  struct err *err)
 {
 	struct flat *f;
@@ -70,14 +83,14 @@ int ext_flat_open(struct snap_file *file, const struct vmdk_extent *x, bool writ
 	if (x->sectors > VMDK_MAX_SECTORS || x->offset > VMDK_MAX_SECTORS * 2)
 		return err_set(err, ERR_RANGE, "flat extent: beyond 62 TiB");
 	need = (x->offset + x->sectors) * VMDK_SECTOR;
-	if (size < need)
+	if (size < need && !(flags & EXT_SALVAGE))
 		return err_set(err, ERR_TRUNCATED, "flat extent: %llu bytes, expected %llu",
 			       (unsigned long long)size, (unsigned long long)need);
 	f = mem_zalloc(sizeof(*f));
 	if (!f)
 		return err_set(err, ERR_NOMEM, "extent");
 	f->e = (struct ext){ .ops = &flat_ops, .file = file, .sectors = x->sectors, .grain = 1,
-			     .flat = true, .write = write };
+			     .flat = true, .write = flags & EXT_WRITE };
 	f->off = x->offset * VMDK_SECTOR;
 	*e = &f->e;
 	return 0;

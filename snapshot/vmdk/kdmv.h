@@ -36,6 +36,15 @@ enum kdmv_marker_type { KDMV_EOS, KDMV_GT, KDMV_GD, KDMV_FOOTER, KDMV_PROGRESS }
 
 void kdmv_hdr_init(struct kdmv_hdr *h, uint64_t sectors);
 
+/* sparse.priv: the header's flags; the first byte after the metadata; the sector after the last grain of a cut stream. */
+enum { KDMV_FLAGS, KDMV_OVERHEAD, KDMV_CUT_AT };
+struct sparse;
+struct sparse_scan;
+int kdmv_compare(struct sparse_scan *k, struct err *err);
+int kdmv_sweep(struct sparse *s, struct err *err);
+/* For a stream without a footer: build the tables in memory from the markers of its grains. */
+int kdmv_rebuild_tables(struct sparse *s, struct err *err);
+
 /* zlib streams.  *len: room, then used.  -ENOSPC: it doesn't get that small. */
 int kdmv_pack(const void *grain, size_t bytes, void *out, size_t *len, struct err *err);
 /* Fills @grain, with zeroes behind what was packed. */

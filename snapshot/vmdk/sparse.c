@@ -9,7 +9,6 @@
 
 #define TABLE_ALIGN 512u                /* in memory: parts of them are written as they are */
 #define PIECES 64u
-#define ALIGN 8u                        /* sectors: what devices write as a whole */
 #define GAP_TABLES 1024u                /* that are looked for behind each other, each time */
 
 static struct sparse *sp(struct ext *e)
@@ -17,9 +16,11 @@ static struct sparse *sp(struct ext *e)
 	return (struct sparse *)e;
 }
 
-static size_t table_bytes(const struct sparse *s)
+bool sparse_is_zero(const void *p, size_t n)
 {
-	return (size_t)s->per_table * s->fmt->entry_bytes;
+	const uint8_t *b = p;
+
+	return !n || (!b[0] && memcmp(b, b + 1, n - 1) == 0);
 }
 
 static uint64_t table_of(const struct sparse *s, uint64_t grain)
@@ -52,13 +53,13 @@ static void make_room(struct sparse *s)
 		}
 		mem_free(t->raw);
 		t->raw = NULL;
-		s->table_bytes -= table_bytes(s);
+		s->table_bytes -= sparse_table_bytes(s);
 	}
 }
 
 static void now_in_memory(struct sparse *s, struct sparse_table *t)
 {
-	s->table_bytes += table_bytes(s);
+	s->table_bytes += sparse_table_bytes(s);
 	if (t->listed)
 		return;
 	t->listed = true;
@@ -79,10 +80,10 @@ static int load(struct sparse *s, uint64_t i, struct sparse_table **out, struct 
 	if (t->raw)
 		return 0;
 	make_room(s);
-	t->raw = mem_buffer(TABLE_ALIGN, table_bytes(s));
+	t->raw = mem_buffer(TABLE_ALIGN, sparse_table_bytes(s));
 	if (!t->raw)
 		return err_set(err, ERR_NOMEM, "grain table");
-	r = sf_read(s->e.file, t->raw, table_bytes(s), s->table_off[i], err);
+	r = sf_read(s->e.file, t->raw, sparse_table_bytes(s), s->table_off[i], err);
 	if (r) {
 		mem_free(t->raw);
 		t->raw = NULL;
@@ -91,6 +92,33 @@ static int load(struct sparse *s, uint64_t i, struct sparse_table **out, struct 
 		return r;
 	}
 	now_in_memory(s, t);
+	return 0;
+}
+
+int sparse_table(struct sparse *s, uint64_t i, const uint8_t **raw, struct err *err)
+{
+	struct sparse_table *t;
+	int r = load(s, i, &t, err);
+
+	*raw = !r && t ? t->raw : NULL;
+	return r;
+}
+
+int sparse_set_in_memory(struct sparse *s, uint64_t grain, uint64_t place, struct err *err)
+{
+	const uint64_t i = table_of(s, grain);
+	struct sparse_table *t = &s->table[i];
+
+	if (!t->raw) {
+		t->raw = mem_aligned(TABLE_ALIGN, sparse_table_bytes(s));
+		if (!t->raw)
+			return err_set(err, ERR_NOMEM, "grain table");
+		now_in_memory(s, t);
+		t->is_new = true;       /* so it stays in memory */
+		s->table_off[i] = 1;
+		s->tables_end = max_u64(s->tables_end, i + 1);
+	}
+	s->fmt->set(s, entry_of(s, grain), place);
 	return 0;
 }
 
@@ -182,7 +210,7 @@ static int mark_changed(struct sparse *s, uint64_t i, struct err *err)
 		s->changed_cap = cap;
 	}
 	s->changed[s->nchanged++] = i;
-	s->dirty_bytes += table_bytes(s);
+	s->dirty_bytes += sparse_table_bytes(s);
 	return 0;
 }
 
@@ -202,7 +230,7 @@ static int table_for_write(struct sparse *s, uint64_t grain, struct err *err)
 	if (r || t)
 		return r;
 	t = &s->table[i];
-	t->raw = mem_aligned(TABLE_ALIGN, table_bytes(s));
+	t->raw = mem_aligned(TABLE_ALIGN, sparse_table_bytes(s));
 	if (!t->raw)
 		return err_set(err, ERR_NOMEM, "grain table");
 	r = mark_changed(s, i, err);
@@ -291,8 +319,8 @@ static int tables_for_write(struct sparse *s, const struct ext_piece *p, unsigne
 /* What a machine writes as whole blocks of 4 KiB lies so in the file, too, where grains are smaller. */
 static void align(struct sparse *s, const struct ext_piece *p)
 {
-	if (s->e.grain < ALIGN && p->n >= ALIGN)
-		s->free += (p->sector * VMDK_SECTOR - s->free) % (ALIGN * VMDK_SECTOR);
+	if (s->e.grain < SPARSE_ALIGN && p->n >= SPARSE_ALIGN)
+		s->free += (p->sector * VMDK_SECTOR - s->free) % (SPARSE_ALIGN * VMDK_SECTOR);
 }
 
 /* Places first, then the data in few writes, then the entries.  Tables stay in memory meanwhile: they have changed. */
@@ -371,6 +399,7 @@ static int sparse_put(struct ext *e, uint64_t sector, uint64_t n, const void *bu
 		if (!r && s->dirty_bytes > SPARSE_DIRTY_MAX)
 			r = sparse_flush(e, err);
 	}
+	s->leaky = s->leaky || (r && s->writing);
 	return r;
 }
 
@@ -381,6 +410,7 @@ static int sparse_put_many(struct ext *e, const struct ext_piece *p, unsigned n,
 
 	if (!r)
 		r = put_grains(s, p, n, buf, err);
+	s->leaky = s->leaky || (r && s->writing);
 	return !r && s->dirty_bytes > SPARSE_DIRTY_MAX ? sparse_flush(e, err) : r;
 }
 
@@ -438,7 +468,7 @@ static struct snap_piece changed_part(const struct sparse *s, uint64_t i, uint64
 {
 	const struct sparse_table *t = &s->table[i];
 	uint64_t lo = round_down((uint64_t)t->lo * s->fmt->entry_bytes, VMDK_SECTOR);
-	uint64_t hi = min_u64(round_up((uint64_t)t->hi * s->fmt->entry_bytes, VMDK_SECTOR), table_bytes(s));
+	uint64_t hi = min_u64(round_up((uint64_t)t->hi * s->fmt->entry_bytes, VMDK_SECTOR), sparse_table_bytes(s));
 
 	return (struct snap_piece){ t->raw + lo, (size_t)(hi - lo), off + lo };
 }
@@ -530,6 +560,18 @@ static int sparse_commit(struct ext *e, struct err *err)
 	return 0;
 }
 
+/* All entries are durable.  A failure here loses nothing: the record stays behind, as after a crash. */
+static void advance_sure(struct sparse *s)
+{
+	if (s->leaky)
+		s->leaky = s->fmt->sweep(s, NULL) || sf_flush(s->e.file, NULL);
+	if (s->leaky || s->sure == s->free || s->reusing)
+		return;
+	s->sure = s->free;
+	if (s->fmt->write_sure)
+		(void)s->fmt->write_sure(s, NULL);
+}
+
 static int sparse_flush(struct ext *e, struct err *err)
 {
 	struct sparse *s = sp(e);
@@ -539,6 +581,8 @@ static int sparse_flush(struct ext *e, struct err *err)
 		r = s->fmt->write_header(s, err);
 	if (!r)
 		r = sf_flush(e->file, err);
+	if (!r && s->dirty)
+		advance_sure(s);
 	s->dirty = s->dirty && r;
 	return r;
 }
@@ -548,7 +592,7 @@ static int sparse_close(struct ext *e, struct err *err)
 	struct sparse *s = sp(e);
 	int r = e->write ? sparse_flush(e, err) : 0;    /* also what was written in place */
 
-	if (!r && s->writing && s->fmt->end_write) {
+	if (!r && s->writing && !s->leaky && s->fmt->end_write) {
 		r = s->fmt->end_write(s, err);
 		if (!r)
 			r = sf_flush(e->file, err);

@@ -8,7 +8,8 @@
  *
  *	grains (at once)  |  flush  |  tables  |  flush, directory entries, if tables are new  |  header  |  flush
  *
- * commit() ends in front of the header, which may lag behind in a file that is open.
+ * After that the file records how far all places have their entries (`sure`), so that a check can tell a lost entry from
+ * a place that a crash has leaked.  commit() ends in front of the header, which may lag behind in a file that is open.
  *
  * A grain is never given to another place while the file is open, so that who located data can read it
  * without a lock.
@@ -21,10 +22,14 @@
 #define SPARSE_DIRTY_MAX ((uint64_t)32 << 20)   /* bytes of changed tables; then they are written */
 #define SPARSE_TABLES_MAX ((uint64_t)64 << 20)  /* bytes of tables kept in memory */
 
+#define SPARSE_ALIGN 8u                         /* sectors: what devices write as a whole */
+
 struct sparse;
+struct sparse_scan;
 struct sparse_fmt {
 	const char *name;
 	unsigned entry_bytes;           /* of tables and directory */
+	bool slots;                     /* grains lie at multiples of their size from data_lo, and tables in front of it */
 	/* Entry @e of a table: kind, and place of its data.  What it says is checked by the caller. */
 	int (*get)(const struct sparse *s, const uint8_t *e, enum ext_kind *kind, uint64_t *place,
 		   struct err *err);
@@ -45,6 +50,12 @@ struct sparse_fmt {
 	int (*write_maps)(struct sparse *s, struct err *err);
 	int (*write_header)(struct sparse *s, struct err *err);
 	int (*end_write)(struct sparse *s, struct err *err);
+	/* Record s->sure, after a flush.  May be NULL. */
+	int (*write_sure)(struct sparse *s, struct err *err);
+	/* All tables are written: clean up the places from s->sure on that no entry names. */
+	int (*sweep)(struct sparse *s, struct err *err);
+	/* Compare the tables with the format's redundant metadata. */
+	int (*compare)(struct sparse_scan *k, struct err *err);
 	int (*unpack)(struct ext *e, uint64_t sector, uint64_t place, void *grain, struct err *err);
 	void (*fini)(struct sparse *s);
 };
@@ -74,20 +85,30 @@ struct sparse {
 	uint64_t free;                  /* bytes of the file: next to hand out */
 	uint64_t settled;               /* what was handed out in front of it has its entry */
 	uint64_t file_limit;            /* no grain or table may end beyond */
+	uint64_t place_limit;           /* an entry beyond it is invalid, and not a sign of a truncated file */
+	uint64_t sure;                  /* every place handed out in front of it has a durable entry, or was swept */
+	uint64_t strict_from;           /* in front of it, a writer that does not sweep may have leaked places */
+	uint8_t *lost_tables;           /* salvage: a bit for each invalid directory entry; NULL */
 	uint64_t dirty_bytes, table_bytes, hand;
 	uint64_t *changed;              /* tables that are to be written */
 	size_t nchanged, changed_cap;
 	bool writing;                   /* begin_write() has been done */
 	bool dirty;                     /* something since the last flush */
-	bool unclean;                   /* of a file that wasn't closed: `free` is to be found out */
+	bool leaky;                     /* after a crash or a failed write, until sweep() */
+	bool reusing;                   /* leaked places are handed out again, so `sure` stays at data_lo */
+	bool salvage;
 	uint64_t priv[8];               /* the format's */
 	void *priv_ptr;
 };
 
 extern const struct ext_ops sparse_ops;
 
-int sparse_check(struct ext *e, const struct progress *progress, snap_found *found, void *ctx,
-		 uint64_t *problems, struct err *err);
+int sparse_check(struct ext *e, const struct ext_check *c, struct err *err);
+/* The entries of table @i, valid until another table is loaded; *raw NULL: there is none. */
+int sparse_table(struct sparse *s, uint64_t i, const uint8_t **raw, struct err *err);
+/* For a file without a directory (dir_off 0), which is only read. */
+int sparse_set_in_memory(struct sparse *s, uint64_t grain, uint64_t place, struct err *err);
+bool sparse_is_zero(const void *p, size_t n);
 /* Fills what follows from e.sectors, e.grain, per_table, dir_off and fmt; reads the directory. */
 int sparse_init(struct sparse *s, struct err *err);
 void sparse_fini(struct sparse *s);             /* frees @s, too */
@@ -99,6 +120,10 @@ int sparse_take_at_end(struct sparse *s, uint64_t bytes, uint64_t limit, uint64_
 static inline uint64_t sparse_grain_bytes(const struct sparse *s)
 {
 	return (uint64_t)s->e.grain * VMDK_SECTOR;
+}
+static inline size_t sparse_table_bytes(const struct sparse *s)
+{
+	return (size_t)s->per_table * s->fmt->entry_bytes;
 }
 
 #endif

@@ -1,17 +1,22 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* COWD, the delta of ESX up to 2 TB.  Source: format/vmdk.md 4, read by qemu. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/checked.h"
 #include "common/le.h"
+#include "common/log.h"
 #include "common/mem.h"
-#include "snapshot/vmdk/sparse.h"
+#include "snapshot/vmdk/sparse_cowd.h"
 
 #define COWD_HDR_BYTES 2048u
 #define COWD_PER_TABLE 4096u
 #define COWD_LIMIT ((uint64_t)VMDK_SECTOR << 32)        /* sector numbers have 32 bits */
 #define COWD_GROW ((uint64_t)16 << 20)  /* files grow in steps, counted from header and directory */
 #define COWD_MAX_GRAIN 2048u            /* sectors */
+#define COWD_STRICT "Lunette 1: swept from sector "
 
 struct cowd_hdr {
 	uint8_t magic[4];               /* "COWD" */
@@ -22,7 +27,8 @@ struct cowd_hdr {
 	le32 dir_sector;
 	le32 dir_entries;
 	le32 free_sector;               /* next to hand out */
-	uint8_t legacy[1604];           /* parent, names, generations */
+	uint8_t legacy[1092];           /* parent, name, generations */
+	char description[512];          /* unused by ESXi; COWD_STRICT and a sector */
 	le32 saved_generation;
 	uint8_t reserved[8];
 	le32 unclean;                   /* open for writing */
@@ -95,7 +101,11 @@ static int put_header(struct sparse *s, bool unclean, struct err *err)
 
 	if (r)
 		return r;
-	h.free_sector = le32_of((uint32_t)(s->free / VMDK_SECTOR));
+	h.free_sector = le32_of((uint32_t)(s->sure / VMDK_SECTOR));
+	if (s->strict_from == UINT64_MAX && !h.description[0]) {
+		s->strict_from = s->free;
+		snprintf(h.description, sizeof(h.description), COWD_STRICT "%" PRIu64, s->free / VMDK_SECTOR);
+	}
 	h.unclean = le32_of(unclean);
 	return sf_write(s->e.file, &h, sizeof(h), 0, err);
 }
@@ -107,7 +117,7 @@ static int begin_write(struct sparse *s, struct err *err)
 	return r ? r : sf_flush(s->e.file, err);
 }
 
-static int write_header(struct sparse *s, struct err *err)
+static int write_sure(struct sparse *s, struct err *err)
 {
 	return put_header(s, true, err);
 }
@@ -120,7 +130,7 @@ static int end_write(struct sparse *s, struct err *err)
 static const struct sparse_fmt cowd = {
 	.name = "COWD", .entry_bytes = 4, .get = get, .set = set, .take = take,
 	.take_table = take_table, .dir_set = set, .dir_get = dir_get, .begin_write = begin_write,
-	.write_header = write_header, .end_write = end_write,
+	.write_sure = write_sure, .end_write = end_write, .sweep = cowd_sweep, .compare = cowd_compare,
 };
 
 static int check_header(const struct cowd_hdr *h, const struct vmdk_extent *x, struct err *err)
@@ -152,15 +162,54 @@ static uint64_t data_begins(const struct cowd_hdr *h)
 		div_up((uint64_t)le32_get(h->dir_entries) * 4, VMDK_SECTOR)) * VMDK_SECTOR;
 }
 
-int ext_cowd_open(struct snap_file *file, const struct vmdk_extent *x, bool write, struct ext **e,
+static void header_init(struct cowd_hdr *h, uint64_t sectors)
+{
+	*h = (struct cowd_hdr){ .magic = { 'C', 'O', 'W', 'D' } };
+	h->version = le32_of(1);
+	h->flags = le32_of(3);
+	h->sectors = le32_of((uint32_t)sectors);
+	h->grain = le32_of(1);
+	h->dir_sector = le32_of(COWD_HDR_BYTES / VMDK_SECTOR);
+	h->dir_entries = le32_of((uint32_t)div_up(sectors, COWD_PER_TABLE));
+	h->free_sector = le32_of((uint32_t)(data_begins(h) / VMDK_SECTOR));
+}
+
+static uint64_t strict_from(struct cowd_hdr *h)
+{
+	h->description[sizeof(h->description) - 1] = '\0';
+	if (strncmp(h->description, COWD_STRICT, strlen(COWD_STRICT)) != 0)
+		return UINT64_MAX;
+	return strtoull(h->description + strlen(COWD_STRICT), NULL, 10) * VMDK_SECTOR;
+}
+
+/* The header may lag behind, or have been left behind. */
+static int find_free(struct sparse *s, struct err *err)
+{
+	const bool beyond = s->sure > round_up(s->priv[FILE_BYTES], VMDK_SECTOR);
+	int r = s->leaky || beyond ? sparse_find_end(s, &s->free, err) : 0;
+
+	s->sure = beyond ? s->free : s->sure;
+	s->free = max_u64(s->free, s->sure);
+	s->leaky = s->leaky || beyond;
+	return r;
+}
+
+int ext_cowd_open(struct snap_file *file, const struct vmdk_extent *x, unsigned flags, struct ext **e,
 		  struct err *err)
 {
+	const bool write = flags & EXT_WRITE;
 	struct cowd_hdr h;
 	struct sparse *s;
 	int r = sf_read(file, &h, sizeof(h), 0, err);
 
 	if (!r)
 		r = check_header(&h, x, err);
+	if (flags & EXT_SALVAGE && damage_is_cause_of(r) && x->sectors <= UINT32_MAX) {
+		log_warn("vmdk", "%s: the header is damaged; assuming the usual layout", x->file);
+		header_init(&h, x->sectors);
+		h.free_sector = le32_of(0);
+		r = 0;
+	}
 	if (r)
 		return r;
 	s = mem_zalloc(sizeof(*s));
@@ -173,14 +222,17 @@ int ext_cowd_open(struct snap_file *file, const struct vmdk_extent *x, bool writ
 	s->dir_off = (uint64_t)le32_get(h.dir_sector) * VMDK_SECTOR;
 	s->data_lo = data_begins(&h);
 	s->priv[FIRST_BYTES] = round_up(s->data_lo, 4096);
+	s->salvage = flags & EXT_SALVAGE;
+	s->free = (uint64_t)le32_get(h.free_sector) * VMDK_SECTOR;
+	s->leaky = le32_get(h.unclean) || s->free < s->data_lo;
+	s->sure = max_u64(s->free, s->data_lo);
+	s->place_limit = s->sure + (s->leaky ? COWD_GROW : 0);
+	s->strict_from = strict_from(&h);
 	r = sf_size(file, &s->priv[FILE_BYTES], err);
 	if (!r)
 		r = sparse_init(s, err);
-	s->free = (uint64_t)le32_get(h.free_sector) * VMDK_SECTOR;
-	/* The header may lag behind, or have been left behind. */
-	if (!r && write && (le32_get(h.unclean) || s->free < s->data_lo ||
-			    s->free > round_up(s->priv[FILE_BYTES], VMDK_SECTOR)))
-		r = sparse_find_end(s, &s->free, err);
+	if (!r && write)
+		r = find_free(s, err);
 	if (r) {
 		sparse_fini(s);
 		return r;
@@ -191,20 +243,13 @@ int ext_cowd_open(struct snap_file *file, const struct vmdk_extent *x, bool writ
 
 int ext_cowd_make(struct snap_file *file, uint64_t sectors, struct err *err)
 {
-	uint64_t entries = div_up(sectors, COWD_PER_TABLE);
-	struct cowd_hdr h = { .magic = { 'C', 'O', 'W', 'D' } };
+	struct cowd_hdr h;
 	int r;
 
 	if (sectors > COWD_LIMIT / VMDK_SECTOR - sectors / 128 - 65536 || !sectors)
 		return err_set(err, ERR_TOO_BIG, "a COWD extent can't hold %llu sectors",
 			       (unsigned long long)sectors);
-	h.version = le32_of(1);
-	h.flags = le32_of(3);
-	h.sectors = le32_of((uint32_t)sectors);
-	h.grain = le32_of(1);
-	h.dir_sector = le32_of(COWD_HDR_BYTES / VMDK_SECTOR);
-	h.dir_entries = le32_of((uint32_t)entries);
-	h.free_sector = le32_of((uint32_t)(data_begins(&h) / VMDK_SECTOR));
+	header_init(&h, sectors);
 	r = sf_truncate(file, round_up(data_begins(&h), 4096), err);
 	return r ? r : sf_write(file, &h, sizeof(h), 0, err);
 }

@@ -3,14 +3,13 @@
 #include <string.h>
 
 #include "common/checked.h"
+#include "common/log.h"
 #include "common/mem.h"
 #include "snapshot/vmdk/kdmv.h"
 #include "snapshot/vmdk/sparse.h"
 
 #define KDMV_LIMIT ((uint64_t)VMDK_SECTOR << 32)
 #define MAX_GRAIN 2048u
-
-enum { FLAGS };                         /* priv */
 
 static int get(const struct sparse *s, const uint8_t *e, enum ext_kind *kind, uint64_t *place,
 	       struct err *err)
@@ -19,8 +18,8 @@ static int get(const struct sparse *s, const uint8_t *e, enum ext_kind *kind, ui
 
 	(void)err;
 	*place = (uint64_t)v * VMDK_SECTOR;
-	*kind = !v ? EXT_ABSENT : v == 1 && s->priv[FLAGS] & KDMV_ZEROES ? EXT_ZERO :
-		s->priv[FLAGS] & KDMV_PACKED ? EXT_PACKED : EXT_DATA;
+	*kind = !v ? EXT_ABSENT : v == 1 && s->priv[KDMV_FLAGS] & KDMV_ZEROES ? EXT_ZERO :
+		s->priv[KDMV_FLAGS] & KDMV_PACKED ? EXT_PACKED : EXT_DATA;
 	return 0;
 }
 
@@ -32,7 +31,7 @@ static void set(const struct sparse *s, uint8_t *e, uint64_t place)
 
 static bool set_zero(const struct sparse *s, uint8_t *e)
 {
-	if (!(s->priv[FLAGS] & KDMV_ZEROES))
+	if (!(s->priv[KDMV_FLAGS] & KDMV_ZEROES))
 		return false;
 	le32_put(e, 1);
 	return true;
@@ -107,7 +106,7 @@ static int unpack(struct ext *e, uint64_t sector, uint64_t place, void *grain, s
 static const struct sparse_fmt kdmv = {
 	.name = "KDMV", .entry_bytes = 4, .get = get, .set = set, .set_zero = set_zero, .take = take,
 	.take_table = take_table, .dir_set = set, .dir_get = dir_get, .begin_write = begin_write,
-	.end_write = end_write, .unpack = unpack,
+	.end_write = end_write, .unpack = unpack, .sweep = kdmv_sweep, .compare = kdmv_compare,
 };
 
 /* ---- headers ---- */
@@ -138,17 +137,11 @@ static int check_header(const struct kdmv_hdr *h, struct err *err)
 	return 0;
 }
 
-/* The header, or the footer where that is what counts. */
-static int read_header(struct snap_file *file, struct kdmv_hdr *h, struct err *err)
+static int read_footer(struct snap_file *file, struct kdmv_hdr *h, struct err *err)
 {
 	uint64_t size;
-	int r = sf_read(file, h, sizeof(*h), 0, err);
+	int r = sf_size(file, &size, err);
 
-	if (!r)
-		r = check_header(h, err);
-	if (r || le64_get(h->dir_off) != KDMV_AT_END)
-		return r;
-	r = sf_size(file, &size, err);
 	if (!r && (size % VMDK_SECTOR || size < 4 * VMDK_SECTOR))
 		r = err_set(err, ERR_TRUNCATED, "KDMV footer: the file has %llu bytes",
 			    (unsigned long long)size);
@@ -161,6 +154,31 @@ static int read_header(struct snap_file *file, struct kdmv_hdr *h, struct err *e
 	if (r)
 		err_wrap(err, "footer");
 	return r;
+}
+
+/* The header, or the footer where that is what counts.  With @salvage, h->dir_off is 0 if the footer is lost. */
+static int read_header(struct snap_file *file, const char *name, bool salvage, struct kdmv_hdr *h, struct err *err)
+{
+	struct kdmv_hdr footer;
+	int r = sf_read(file, h, sizeof(*h), 0, err);
+
+	if (!r)
+		r = check_header(h, err);
+	if (!r && !le64_get(h->dir_off))
+		r = err_set(err, ERR_CORRUPT, "KDMV header: without a grain directory");
+	if (r || le64_get(h->dir_off) != KDMV_AT_END)
+		return r;
+	r = read_footer(file, &footer, err);
+	if (!r && (!le64_get(footer.dir_off) || le64_get(footer.sectors) != le64_get(h->sectors) ||
+		   le64_get(footer.grain) != le64_get(h->grain)))
+		r = err_set(err, ERR_CORRUPT, "KDMV footer: it contradicts the header");
+	if (!r)
+		*h = footer;
+	if (!salvage || !damage_is_cause_of(r) || !(le32_get(h->flags) & KDMV_PACKED))
+		return r;
+	log_warn("vmdk", "%s: the footer is lost; reading the grains in sequence", name);
+	h->dir_off = h->dir2_off = le64_of(0);
+	return 0;
 }
 
 static int fill(struct sparse *s, const struct kdmv_hdr *h, struct err *err)
@@ -176,20 +194,25 @@ static int fill(struct sparse *s, const struct kdmv_hdr *h, struct err *err)
 	s->per_table = le32_get(h->per_table);
 	s->dir_off = dir * VMDK_SECTOR;
 	s->dir2_off = le32_get(h->flags) & KDMV_DIR2 ? dir2 * VMDK_SECTOR : 0;
-	s->priv[FLAGS] = le32_get(h->flags);
+	s->priv[KDMV_FLAGS] = le32_get(h->flags);
 	s->data_lo = VMDK_SECTOR;
+	s->priv[KDMV_OVERHEAD] = min_u64(le64_get(h->overhead), KDMV_LIMIT / VMDK_SECTOR) * VMDK_SECTOR;
+	s->place_limit = s->priv[KDMV_OVERHEAD] + round_up(s->e.sectors, s->e.grain) * VMDK_SECTOR * 2;
+	s->leaky = h->unclean;
 	r = sparse_init(s, err);
-	s->free = round_up(max_u64(size, min_u64(le64_get(h->overhead), KDMV_LIMIT / VMDK_SECTOR) *
-				   VMDK_SECTOR), sparse_grain_bytes(s));
+	if (!r && !s->dir_off)
+		r = kdmv_rebuild_tables(s, err);
+	s->free = round_up(max_u64(size, s->priv[KDMV_OVERHEAD]), sparse_grain_bytes(s));
 	return r;
 }
 
-int ext_kdmv_open(struct snap_file *file, const struct vmdk_extent *x, bool write, struct ext **e,
+int ext_kdmv_open(struct snap_file *file, const struct vmdk_extent *x, unsigned flags, struct ext **e,
 		  struct err *err)
 {
 	struct kdmv_hdr h;
 	struct sparse *s;
-	int r = read_header(file, &h, err);
+	const bool write = flags & EXT_WRITE;
+	int r = read_header(file, x->file, flags & EXT_SALVAGE, &h, err);
 
 	if (r)
 		return r;
@@ -204,6 +227,7 @@ int ext_kdmv_open(struct snap_file *file, const struct vmdk_extent *x, bool writ
 	s->e = (struct ext){ .ops = &sparse_ops, .file = file, .sectors = x->sectors,
 			     .grain = (uint32_t)le64_get(h.grain), .write = write };
 	s->fmt = &kdmv;
+	s->salvage = flags & EXT_SALVAGE;
 	r = fill(s, &h, err);
 	if (r) {
 		sparse_fini(s);

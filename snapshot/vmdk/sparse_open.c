@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* What all sparse extents do when they are opened and checked. */
-#include <stdio.h>
+/* What all sparse extents do when they are opened. */
 #include <string.h>
 
 #include "common/checked.h"
@@ -17,6 +16,19 @@ static uint64_t dir_hole(struct sparse *s, uint64_t at, uint64_t len)
 
 	return s->e.file->ops->map(s->e.file, at, len, &kind, &run, NULL) || kind != SNAP_HOLE ? 0 :
 	       run == len ? len : round_down(run, DIR_STEP);
+}
+
+/* Salvage: give up table @i, or with @all every table in its sector of the directory.  Returns the last one. */
+static uint64_t lose_tables(struct sparse *s, uint64_t i, bool all)
+{
+	const uint64_t per = all ? VMDK_SECTOR / s->fmt->entry_bytes : 1, end = min_u64(round_down(i, per) + per, s->ntables);
+
+	for (i = round_down(i, per); i < end; i++) {
+		s->lost_tables[i / 8] |= (uint8_t)(1u << i % 8);
+		s->table_off[i] = 0;
+	}
+	s->tables_end = max_u64(s->tables_end, end);
+	return end - 1;
 }
 
 static int read_dir(struct sparse *s, uint64_t dir_off, uint64_t *offs, struct err *err)
@@ -38,10 +50,15 @@ static int read_dir(struct sparse *s, uint64_t dir_off, uint64_t *offs, struct e
 			continue;
 		}
 		if (at % DIR_STEP == 0)
-			r = sf_read(s->e.file, buf, (size_t)min_u64(DIR_STEP, s->ntables * eb - at),
-				    dir_off + at, err);
+			r = sf_read_padded(s->e.file, buf, (size_t)min_u64(DIR_STEP, s->ntables * eb - at),
+					   dir_off + at, err);
 		if (!r)
 			r = s->fmt->dir_get(s, buf + at % DIR_STEP, &off, err);
+		if (s->salvage && (r == -EUCLEAN || (!r && off && !range_ok(off, tb, size)))) {
+			i = lose_tables(s, i, r || off >= s->place_limit);
+			r = 0;
+			continue;
+		}
 		if (!r && off && !range_ok(off, tb, size))
 			r = err_set(err, ERR_CORRUPT, "table at %llu, the file has %llu bytes",
 				    (unsigned long long)off, (unsigned long long)size);
@@ -65,15 +82,17 @@ int sparse_init(struct sparse *s, struct err *err)
 		return r;
 	s->ntables = div_up(s->e.sectors, span);
 	dir_bytes = s->ntables * s->fmt->entry_bytes;
-	if (!range_ok(s->dir_off, dir_bytes, size))
+	if (s->dir_off && !range_ok(s->dir_off, dir_bytes, size))
 		return err_set(err, ERR_TRUNCATED, "%s: grain directory at %llu of %llu bytes, the "
 			       "file has %llu", s->fmt->name, (unsigned long long)s->dir_off,
 			       (unsigned long long)dir_bytes, (unsigned long long)size);
 	s->table_off = mem_calloc((size_t)s->ntables, sizeof(*s->table_off));
 	s->table = mem_calloc((size_t)s->ntables, sizeof(*s->table));
-	if (!s->table_off || !s->table)
+	s->lost_tables = s->salvage ? mem_calloc((size_t)s->ntables / 8 + 1, 1) : NULL;
+	if (!s->table_off || !s->table || (s->salvage && !s->lost_tables))
 		return err_set(err, ERR_NOMEM, "grain directory");
-	r = read_dir(s, s->dir_off, s->table_off, err);
+	if (s->dir_off)
+		r = read_dir(s, s->dir_off, s->table_off, err);
 	if (!r && s->dir2_off && s->e.write) {
 		s->table2_off = mem_calloc((size_t)s->ntables, sizeof(*s->table2_off));
 		r = s->table2_off ? read_dir(s, s->dir2_off, s->table2_off, err) :
@@ -92,6 +111,7 @@ void sparse_fini(struct sparse *s)
 	mem_free(s->table);
 	mem_free(s->table_off);
 	mem_free(s->table2_off);
+	mem_free(s->lost_tables);
 	mem_free(s->changed);
 	mem_free(s->e.path);
 	mem_free(s);
@@ -125,90 +145,5 @@ int sparse_find_end(struct sparse *s, uint64_t *end, struct err *err)
 			*end = max_u64(*end, run.place +
 				       round_up(run.n, s->e.grain) * VMDK_SECTOR);
 	}
-	return r;
-}
-
-/* ---- check ---- */
-
-struct checker {
-	struct sparse *s;
-	snap_found *found;
-	void *ctx;
-	uint64_t *problems;
-	uint8_t *seen;                  /* a bit for each grain's room in the file */
-	uint64_t rooms;
-};
-
-static void tell(struct checker *c, const char *what, uint64_t a, uint64_t b)
-{
-	char text[256];
-
-	++*c->problems;
-	snprintf(text, sizeof(text), "%s: %s %llu (byte %llu of the file)", c->s->e.path, what,
-		 (unsigned long long)a, (unsigned long long)b);
-	if (c->found)
-		c->found(c->ctx, text);
-}
-
-/* Units of the smallest thing that is handed out: is each in one place only? */
-static void claim(struct checker *c, uint64_t off, uint64_t bytes, const char *what, uint64_t nr)
-{
-	for (uint64_t at = off / VMDK_SECTOR; at < div_up(off + bytes, VMDK_SECTOR); at++) {
-		if (at >= c->rooms) {
-			tell(c, what, nr, off);
-			return;
-		}
-		if (c->seen[at / 8] & 1u << at % 8) {
-			tell(c, what, nr, off);
-			return;
-		}
-		c->seen[at / 8] |= (uint8_t)(1u << at % 8);
-	}
-}
-
-int sparse_check(struct ext *e, const struct progress *progress, snap_found *found, void *ctx,
-		 uint64_t *problems, struct err *err)
-{
-	struct sparse *s = (struct sparse *)e;
-	uint64_t tb = (uint64_t)s->per_table * s->fmt->entry_bytes, size, at = 0;
-	MEM_AUTO uint8_t *grain = mem_alloc(sparse_grain_bytes(s));
-	struct checker c = { s, found, ctx, problems, NULL, 0 };
-	struct ext_run run;
-	struct err why;
-	int r = sf_size(e->file, &size, err);
-
-	if (r)
-		return r;
-	c.rooms = div_up(size, VMDK_SECTOR);
-	c.seen = mem_calloc((size_t)c.rooms / 8 + 1, 1);
-	if (!c.seen || !grain) {
-		mem_free(c.seen);
-		return err_set(err, ERR_NOMEM, "check");
-	}
-	for (uint64_t i = 0; i < s->tables_end; i++)
-		if (s->table_off[i])
-			claim(&c, s->table_off[i], tb, "a place is used twice, or lies beyond the "
-			      "end: grain table", i);
-	for (; at < e->sectors; at += run.n) {
-		err_clear(&why);
-		if (e->ops->find(e, at, e->grain - at % e->grain, &run, &why) ||
-		    (run.kind == EXT_PACKED && e->ops->unpack(e, at, run.place, grain, &why))) {
-			++*problems;
-			if (found)
-				found(ctx, why.msg);
-			run.n = e->grain;
-			continue;
-		}
-		if (run.kind == EXT_ABSENT && !s->table_off[at / e->grain / s->per_table])
-			run.n = (uint64_t)e->grain * s->per_table - at % ((uint64_t)e->grain * s->per_table);
-		if (run.kind == EXT_DATA)
-			claim(&c, run.place, min_u64(sparse_grain_bytes(s), size - min_u64(size, run.place)),
-			      "a place is used twice, or lies beyond the end: grain", at / e->grain);
-		if (!progress_report(progress, "check", at, e->sectors, "sectors")) {
-			r = err_set(err, ERR_INTERRUPTED, "stopped");
-			break;
-		}
-	}
-	mem_free(c.seen);
 	return r;
 }

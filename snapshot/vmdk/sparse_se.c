@@ -6,19 +6,15 @@
 #include <string.h>
 
 #include "common/checked.h"
+#include "common/crc.h"
 #include "common/le.h"
 #include "common/log.h"
 #include "common/mem.h"
-#include "snapshot/vmdk/sparse.h"
-#include "snapshot/vmdk/sparse_se_maps.h"
+#include "snapshot/vmdk/sparse_se.h"
 
 #define SE_MAGIC 0x00000000CAFEBABEull
 #define SE_VOLATILE_MAGIC 0x00000000CAFECAFEull
 #define SE_VERSION 0x0000000200000001ull
-#define SE_GRAIN 8u                     /* sectors */
-#define SE_GRAIN_BYTES (SE_GRAIN * VMDK_SECTOR)
-#define SE_TABLE_SECTORS 64u
-#define SE_PER_TABLE 4096u
 #define SE_ALIGN 2048u                  /* sectors: regions */
 #define SE_DIR_TAG 0x10000000u
 #define SE_SLOT_MAX ((uint64_t)1 << 60)
@@ -39,32 +35,22 @@ struct se_volatile_hdr {
 };
 _Static_assert(sizeof(struct se_volatile_hdr) == VMDK_SECTOR, "se_volatile_hdr");
 
-enum { TABLES_OFF, FREE_TABLE, GRAINS_OFF, SLOTS, HOLE_HAND };  /* priv; bytes of the file, numbers */
-
-struct se {
-	struct se_maps maps;
-	uint8_t *owned;                 /* slots that entries named when the last one had been handed out; NULL */
-	uint8_t *tables;                /* numbers of tables that the directory had at open() */
+/* Lunette's allocation record, in the unused sector after the journal header.  See format/disks.md. */
+#define SE_RECORD_SECTOR 4u
+struct se_record {
+	uint8_t magic[8];
+	le32 version;                   /* 1 */
+	le32 open;                      /* slots from `sure` on may have leaked */
+	le64 sure, strict_from;         /* bytes of the file */
+	uint8_t pad[476];
+	le32 crc;
 };
-
-static struct se *se_of(const struct sparse *s)
-{
-	return s->priv_ptr;
-}
-
-static uint64_t slot_of(uint64_t e)
-{
-	return (e >> 48 & 0xFFF) | (e & 0xFFFFFFFFFFFFull) << 12;
-}
+_Static_assert(sizeof(struct se_record) == VMDK_SECTOR, "se_record");
+static const uint8_t record_magic[8] = { 'L', 'n', 't', 'S', 'E', 'R', '\n', 0x1a };
 
 static uint64_t slot_bits(uint64_t slot)
 {
 	return (slot & 0xFFF) << 48 | slot >> 12;
-}
-
-static uint64_t slot_place(const struct sparse *s, uint64_t slot)
-{
-	return s->priv[GRAINS_OFF] + slot * SE_GRAIN_BYTES;
 }
 
 static int get(const struct sparse *s, const uint8_t *e, enum ext_kind *kind, uint64_t *place,
@@ -79,16 +65,16 @@ static int get(const struct sparse *s, const uint8_t *e, enum ext_kind *kind, ui
 	*place = 0;
 	if (*kind != EXT_DATA)
 		return 0;
-	if (slot_of(v) > s->file_limit / SE_GRAIN_BYTES)
+	if (se_slot_of(v) > max_u64(s->place_limit, s->file_limit) / SE_GRAIN_BYTES)
 		return err_set(err, ERR_CORRUPT, "slot %llu lies beyond the end",
-			       (unsigned long long)slot_of(v));
-	*place = slot_place(s, slot_of(v));
+			       (unsigned long long)se_slot_of(v));
+	*place = se_slot_place(s, se_slot_of(v));
 	return 0;
 }
 
 static void set(const struct sparse *s, uint8_t *e, uint64_t place)
 {
-	le64_put(e, 3ull << 60 | slot_bits((place - s->priv[GRAINS_OFF]) / SE_GRAIN_BYTES));
+	le64_put(e, 3ull << 60 | slot_bits((place - s->priv[SE_GRAINS_OFF]) / SE_GRAIN_BYTES));
 }
 
 /* What had data stays the owner of its slot, so that there are slots enough for all grains. */
@@ -116,13 +102,41 @@ static int find_owners(struct sparse *s, uint8_t *bits, struct err *err)
 		if (r)
 			return r;
 		for (unsigned k = 0; k < SE_PER_TABLE; k++) {
-			uint64_t v = le64_at(s->table[i].raw + k * 8), slot = slot_of(v);
+			uint64_t v = le64_at(s->table[i].raw + k * 8), slot = se_slot_of(v);
 
-			if ((v >> 60 == 1 || v >> 60 == 3) && slot < s->priv[SLOTS])
+			if ((v >> 60 == 1 || v >> 60 == 3) && slot < s->priv[SE_SLOTS])
 				bits[slot / 8] |= (uint8_t)(1u << slot % 8);
 		}
 	}
 	return 0;
+}
+
+static int put_record(struct sparse *s, bool open, struct err *err)
+{
+	struct se_record rec = { .version = le32_of(1), .open = le32_of(open), .sure = le64_of(s->sure) };
+
+	if (!se_of(s)->has_room)
+		return 0;
+	s->strict_from = min_u64(s->strict_from, s->free);
+	rec.strict_from = le64_of(s->strict_from);
+	memcpy(rec.magic, record_magic, sizeof(rec.magic));
+	rec.crc = le32_of(crc32c(0, &rec, offsetof(struct se_record, crc)));
+	return sf_write(s->e.file, &rec, sizeof(rec), (uint64_t)SE_RECORD_SECTOR * VMDK_SECTOR, err);
+}
+
+static int write_sure(struct sparse *s, struct err *err)
+{
+	return put_record(s, true, err);
+}
+
+static int begin_write(struct sparse *s, struct err *err)
+{
+	return put_record(s, true, err) ?: sf_flush(s->e.file, err);
+}
+
+static int end_write(struct sparse *s, struct err *err)
+{
+	return put_record(s, false, err);
 }
 
 /* All slots have been handed out; some may have been lost by power cuts. */
@@ -131,8 +145,15 @@ static int take_lost(struct sparse *s, uint64_t *place, struct err *err)
 	uint8_t *bits = se_of(s)->owned;
 	int r;
 
+	if (!s->reusing) {
+		s->sure = s->data_lo;
+		r = begin_write(s, err);
+		if (r)
+			return r;
+		s->reusing = true;
+	}
 	if (!bits) {
-		bits = mem_calloc((size_t)s->priv[SLOTS] / 8 + 1, 1);
+		bits = mem_calloc((size_t)s->priv[SE_SLOTS] / 8 + 1, 1);
 		if (!bits)
 			return err_set(err, ERR_NOMEM, "seSparse: free slots");
 		se_of(s)->owned = bits;
@@ -140,39 +161,37 @@ static int take_lost(struct sparse *s, uint64_t *place, struct err *err)
 		if (r)
 			return r;
 	}
-	for (; s->priv[HOLE_HAND] < s->priv[SLOTS]; s->priv[HOLE_HAND]++) {
-		uint64_t slot = s->priv[HOLE_HAND];
+	for (; s->priv[SE_HOLE_HAND] < s->priv[SE_SLOTS]; s->priv[SE_HOLE_HAND]++) {
+		uint64_t slot = s->priv[SE_HOLE_HAND];
 
 		if (!(bits[slot / 8] & 1u << slot % 8)) {
-			s->priv[HOLE_HAND]++;
-			*place = slot_place(s, slot);
+			s->priv[SE_HOLE_HAND]++;
+			*place = se_slot_place(s, slot);
 			return 0;
 		}
 	}
 	return err_set(err, ERR_NO_SPACE, "seSparse: no slot is free");
 }
 
-#define TABLE_BYTES ((uint64_t)SE_TABLE_SECTORS * VMDK_SECTOR)
-
 static uint64_t table_number(const struct sparse *s, uint64_t grain)
 {
-	return (s->table_off[grain / SE_PER_TABLE] - s->priv[TABLES_OFF]) / TABLE_BYTES;
+	return (s->table_off[grain / SE_PER_TABLE] - s->priv[SE_TABLES_OFF]) / SE_TABLE_BYTES;
 }
 
 /* An entry without data names a slot.  Is that still its own?  ESX may have given it to another grain, of another
  * table or of this one. */
 static int still_owns(struct sparse *s, uint64_t grain, const uint8_t *e, bool *yes, struct err *err)
 {
-	uint64_t slot = slot_of(le64_at(e));
+	uint64_t slot = se_slot_of(le64_at(e));
 	const uint8_t *raw = s->table[grain / SE_PER_TABLE].raw;
 
 	*yes = false;
-	if (slot >= s->priv[SLOTS] || slot_place(s, slot) + SE_GRAIN_BYTES > s->settled)
+	if (slot >= s->priv[SE_SLOTS] || se_slot_place(s, slot) + SE_GRAIN_BYTES > s->settled)
 		return 0;
 	for (unsigned k = 0; k < SE_PER_TABLE; k++) {
 		uint64_t v = le64_at(raw + k * 8);
 
-		if ((v >> 60 == 1 || v >> 60 == 3) && slot_of(v) == slot && raw + k * 8 != e)
+		if ((v >> 60 == 1 || v >> 60 == 3) && se_slot_of(v) == slot && raw + k * 8 != e)
 			return 0;
 	}
 	return se_maps_agree(&se_of(s)->maps, s->e.file, slot, table_number(s, grain), grain % SE_PER_TABLE, yes, err);
@@ -180,17 +199,17 @@ static int still_owns(struct sparse *s, uint64_t grain, const uint8_t *e, bool *
 
 static int take(struct sparse *s, uint64_t grain, const uint8_t *e, uint64_t *place, struct err *err)
 {
-	uint64_t limit = slot_place(s, s->priv[SLOTS]);
+	uint64_t limit = se_slot_place(s, s->priv[SE_SLOTS]);
 	bool own = false;
 	int r = le64_at(e) >> 60 == 1 ? still_owns(s, grain, e, &own, err) : 0;
 
 	if (own)
-		*place = slot_place(s, slot_of(le64_at(e)));
+		*place = se_slot_place(s, se_slot_of(le64_at(e)));
 	if (r || own)
 		return r;
 	r = s->free + SE_GRAIN_BYTES <= limit ?
 	    sparse_take_at_end(s, SE_GRAIN_BYTES, limit, place, err) : take_lost(s, place, err);
-	return r ? r : se_maps_note(&se_of(s)->maps, (*place - s->priv[GRAINS_OFF]) / SE_GRAIN_BYTES,
+	return r ? r : se_maps_note(&se_of(s)->maps, (*place - s->priv[SE_GRAINS_OFF]) / SE_GRAIN_BYTES,
 				    table_number(s, grain), grain % SE_PER_TABLE, err);
 }
 
@@ -207,7 +226,7 @@ static int find_tables(struct sparse *s, struct err *err)
 	if (!bits)
 		return err_set(err, ERR_NOMEM, "seSparse: tables");
 	for (uint64_t i = 0; i < s->tables_end; i++) {
-		uint64_t t = s->table_off[i] ? (s->table_off[i] - s->priv[TABLES_OFF]) / TABLE_BYTES : 0;
+		uint64_t t = s->table_off[i] ? (s->table_off[i] - s->priv[SE_TABLES_OFF]) / SE_TABLE_BYTES : 0;
 
 		if (s->table_off[i])
 			bits[t / 8] |= (uint8_t)(1u << t % 8);
@@ -220,22 +239,22 @@ static int find_tables(struct sparse *s, struct err *err)
 static int take_table(struct sparse *s, uint64_t *off, struct err *err)
 {
 	const uint8_t *bits = se_of(s)->tables;
-	uint64_t t = s->priv[FREE_TABLE];
+	uint64_t t = s->priv[SE_FREE_TABLE];
 
 	while (t < s->ntables && bits[t / 8] & 1u << t % 8)
 		t++;
 	if (t >= s->ntables)
 		return err_set(err, ERR_CORRUPT, "seSparse: no grain table is left of %llu",
 			       (unsigned long long)s->ntables);
-	s->priv[FREE_TABLE] = t + 1;
-	*off = s->priv[TABLES_OFF] + t * TABLE_BYTES;
+	s->priv[SE_FREE_TABLE] = t + 1;
+	*off = s->priv[SE_TABLES_OFF] + t * SE_TABLE_BYTES;
 	return 0;
 }
 
 static void dir_set(const struct sparse *s, uint8_t *e, uint64_t off)
 {
 	le64_put(e, (uint64_t)SE_DIR_TAG << 32 |
-		 (off - s->priv[TABLES_OFF]) / (SE_TABLE_SECTORS * VMDK_SECTOR));
+		 (off - s->priv[SE_TABLES_OFF]) / (SE_TABLE_SECTORS * VMDK_SECTOR));
 }
 
 static int dir_get(const struct sparse *s, const uint8_t *e, uint64_t *off, struct err *err)
@@ -248,7 +267,7 @@ static int dir_get(const struct sparse *s, const uint8_t *e, uint64_t *off, stru
 	if (v >> 32 != SE_DIR_TAG || (uint32_t)v >= s->ntables)
 		return err_set(err, ERR_CORRUPT, "%016llx, with %llu tables", (unsigned long long)v,
 			       (unsigned long long)s->ntables);
-	*off = s->priv[TABLES_OFF] + (uint32_t)v * (uint64_t)SE_TABLE_SECTORS * VMDK_SECTOR;
+	*off = s->priv[SE_TABLES_OFF] + (uint32_t)v * (uint64_t)SE_TABLE_SECTORS * VMDK_SECTOR;
 	return 0;
 }
 
@@ -257,9 +276,9 @@ static int write_header(struct sparse *s, struct err *err)
 	struct se_volatile_hdr h;
 	int r = sf_read(s->e.file, &h, sizeof(h), VMDK_SECTOR, err);
 
-	if (r || le64_get(h.free_table) >= s->priv[FREE_TABLE])
+	if (r || le64_get(h.free_table) >= s->priv[SE_FREE_TABLE])
 		return r;
-	h.free_table = le64_of(s->priv[FREE_TABLE]);
+	h.free_table = le64_of(s->priv[SE_FREE_TABLE]);
 	return sf_write(s->e.file, &h, sizeof(h), VMDK_SECTOR, err);
 }
 
@@ -278,20 +297,11 @@ static void fini(struct sparse *s)
 static const struct sparse_fmt se = {
 	.name = "seSparse", .entry_bytes = 8, .get = get, .set = set, .set_zero = set_zero,
 	.take = take, .take_table = take_table, .dir_set = dir_set, .dir_get = dir_get,
-	.write_maps = write_maps, .write_header = write_header, .fini = fini,
+	.write_maps = write_maps, .write_header = write_header, .fini = fini, .slots = true,
+	.begin_write = begin_write, .write_sure = write_sure, .end_write = end_write, .sweep = se_sweep, .compare = se_compare,
 };
 
 /* ---- headers ---- */
-
-static bool all_zero(const void *p, size_t n)
-{
-	const uint8_t *b = p;
-
-	while (n--)
-		if (*b++)
-			return false;
-	return true;
-}
 
 static int check_region(const struct se_region *r, const char *name, uint64_t least, struct err *err)
 {
@@ -317,7 +327,7 @@ static int check_header(const struct se_const_hdr *h, const struct se_volatile_h
 	if (le64_get(h->version) != SE_VERSION || le64_get(h->grain) != SE_GRAIN ||
 	    le64_get(h->table_sectors) != SE_TABLE_SECTORS || le64_get(h->flags) ||
 	    (le64_get(h->unknown) && le64_get(h->unknown) != SE_UNKNOWN) ||
-	    !all_zero(h->reserved, sizeof(h->reserved)) || le64_get(h->volatile_hdr.off) != 1)
+	    !sparse_is_zero(h->reserved, sizeof(h->reserved)) || le64_get(h->volatile_hdr.off) != 1)
 		return err_set(err, ERR_UNSUPPORTED, "seSparse header: version %016llx, grain %llu, "
 			       "table %llu, flags %llx, then %llx",
 			       (unsigned long long)le64_get(h->version),
@@ -353,31 +363,93 @@ static int check_maps(const struct se_const_hdr *h, uint64_t grains, struct err 
 	return r;
 }
 
-static int open_write(struct sparse *s, const struct se_const_hdr *h, struct err *err)
+/* Finds out how far the maps can be compared with the tables. */
+static int read_record(struct sparse *s, const struct se_const_hdr *h, const struct se_volatile_hdr *v, struct err *err)
 {
-	uint64_t size, grains;
-	int r = sf_size(s->e.file, &size, err);
+	struct se *p = se_of(s);
+	struct se_record rec;
+	int r = sf_read_padded(s->e.file, &rec, sizeof(rec), (uint64_t)SE_RECORD_SECTOR * VMDK_SECTOR, err);
 
-	if (!r)
-		r = check_maps(h, s->priv[SLOTS], err);
-	if (!r && size < s->priv[GRAINS_OFF])
-		r = err_set(err, ERR_TRUNCATED, "seSparse: grains begin at %llu, the file has %llu bytes",
-			    (unsigned long long)s->priv[GRAINS_OFF], (unsigned long long)size);
-	se_of(s)->maps.bitmap_off = le64_get(h->bitmap.off) * VMDK_SECTOR;
-	se_of(s)->maps.back_off = le64_get(h->back_map.off) * VMDK_SECTOR;
-	if (!r)
-		r = find_tables(s, err);
-	if (r)
-		return r;
-	grains = size - s->priv[GRAINS_OFF];
-	s->free = s->priv[GRAINS_OFF] + round_up(grains, SE_GRAIN_BYTES);
-	s->file_limit = max_u64(s->file_limit, s->free);
-	return 0;
+	p->by_esxi = le64_get(v->next_txn) != 0;
+	p->tables_used = le64_get(v->free_table);
+	p->has_room = le64_get(h->journal_hdr.off) + le64_get(h->journal_hdr.size) <= SE_RECORD_SECTOR &&
+		      le64_get(h->journal.off) > SE_RECORD_SECTOR && le64_get(h->dir.off) > SE_RECORD_SECTOR;
+	s->free = s->data_lo + (s->file_limit > s->data_lo ? round_up(s->file_limit - s->data_lo, SE_GRAIN_BYTES) : 0);
+	s->sure = s->free;
+	s->strict_from = p->by_esxi ? s->data_lo : UINT64_MAX;
+	if (!r && memcmp(rec.magic, record_magic, sizeof(rec.magic)) == 0 && le32_get(rec.version) == 1 &&
+	    le32_get(rec.crc) == crc32c(0, &rec, offsetof(struct se_record, crc))) {
+		s->leaky = le32_get(rec.open);
+		s->sure = s->leaky ? max_u64(min_u64(le64_get(rec.sure), s->free), s->data_lo) : s->free;
+		s->strict_from = le64_get(rec.strict_from);
+	}
+	if (!le64_get(v->replay) && !check_maps(h, s->priv[SE_SLOTS], NULL)) {
+		p->maps.bitmap_off = le64_get(h->bitmap.off) * VMDK_SECTOR;
+		p->maps.back_off = le64_get(h->back_map.off) * VMDK_SECTOR;
+	}
+	return s->salvage && damage_is_cause_of(r) ? 0 : r;
 }
 
-int ext_se_open(struct snap_file *file, const struct vmdk_extent *x, bool write, bool unclean, struct ext **e,
+/* If the next slot is in use, the file may be truncated: new grains would then take the places of the lost ones. */
+static int check_next_slot(struct sparse *s, struct err *err)
+{
+	const uint64_t slot = (s->file_limit - s->data_lo) / SE_GRAIN_BYTES;
+	uint8_t bits = 0;
+	uint64_t end;
+	int r = slot < s->priv[SE_SLOTS] ? sf_read(s->e.file, &bits, 1, se_of(s)->maps.bitmap_off + slot / 8, err) : 0;
+
+	return r || !(bits >> slot % 8) ? r : sparse_find_end(s, &end, err);
+}
+
+static int open_write(struct sparse *s, const struct se_const_hdr *h, struct err *err)
+{
+	int r = check_maps(h, s->priv[SE_SLOTS], err);
+
+	if (!r && s->file_limit < s->data_lo)
+		r = err_set(err, ERR_TRUNCATED, "seSparse: grains begin at %llu, the file has %llu bytes",
+			    (unsigned long long)s->data_lo, (unsigned long long)s->file_limit);
+	if (!r)
+		r = check_next_slot(s, err);
+	if (!r)
+		r = find_tables(s, err);
+	s->file_limit = max_u64(s->file_limit, s->free);
+	return r;
+}
+
+static struct se_region region(uint64_t *at, uint64_t sectors)
+{
+	struct se_region r = { le64_of(*at), le64_of(round_up(sectors, SE_ALIGN)) };
+
+	*at += round_up(sectors, SE_ALIGN);
+	return r;
+}
+
+static void header_init(struct se_const_hdr *h, struct se_volatile_hdr *v, uint64_t sectors)
+{
+	uint64_t tables = div_up(sectors, SE_PER_TABLE * SE_GRAIN), at = SE_ALIGN;
+	uint64_t grains = div_up(sectors, SE_GRAIN);
+
+	memset(h, 0, sizeof(*h));
+	h->magic = le64_of(SE_MAGIC);
+	h->version = le64_of(SE_VERSION);
+	h->capacity = le64_of(sectors);
+	h->grain = le64_of(SE_GRAIN);
+	h->table_sectors = le64_of(SE_TABLE_SECTORS);
+	h->volatile_hdr = (struct se_region){ le64_of(1), le64_of(1) };
+	h->journal_hdr = (struct se_region){ le64_of(2), le64_of(2) };
+	h->journal = region(&at, SE_ALIGN);
+	h->dir = region(&at, div_up(tables * 8, VMDK_SECTOR));
+	h->tables = region(&at, tables * SE_TABLE_SECTORS);
+	h->bitmap = region(&at, div_up(div_up(grains, 8), VMDK_SECTOR));
+	h->back_map = region(&at, div_up(grains * 8, VMDK_SECTOR));
+	h->grains = (struct se_region){ le64_of(at), le64_of(grains * SE_GRAIN) };
+	*v = (struct se_volatile_hdr){ .magic = le64_of(SE_VOLATILE_MAGIC) };
+}
+
+int ext_se_open(struct snap_file *file, const struct vmdk_extent *x, unsigned flags, struct ext **e,
 		struct err *err)
 {
+	const bool write = flags & EXT_WRITE, unclean = flags & EXT_UNCLEAN;
 	struct se_const_hdr h;
 	struct se_volatile_hdr v;
 	struct sparse *s;
@@ -387,6 +459,11 @@ int ext_se_open(struct snap_file *file, const struct vmdk_extent *x, bool write,
 		r = sf_read(file, &v, sizeof(v), VMDK_SECTOR, err);
 	if (!r)
 		r = check_header(&h, &v, x, err);
+	if (flags & EXT_SALVAGE && damage_is_cause_of(r)) {
+		log_warn("vmdk", "%s: the header is damaged; assuming the usual layout", x->file);
+		header_init(&h, &v, x->sectors);
+		r = 0;
+	}
 	if (r)
 		return r;
 	if (le64_get(v.replay) && (write || !unclean))
@@ -404,11 +481,15 @@ int ext_se_open(struct snap_file *file, const struct vmdk_extent *x, bool write,
 	s->per_table = SE_PER_TABLE;
 	s->ntables = div_up(x->sectors, SE_PER_TABLE * SE_GRAIN);
 	s->dir_off = le64_get(h.dir.off) * VMDK_SECTOR;
-	s->priv[TABLES_OFF] = le64_get(h.tables.off) * VMDK_SECTOR;
-	s->priv[GRAINS_OFF] = s->data_lo = le64_get(h.grains.off) * VMDK_SECTOR;
-	s->priv[SLOTS] = div_up(x->sectors, SE_GRAIN);
+	s->priv[SE_TABLES_OFF] = le64_get(h.tables.off) * VMDK_SECTOR;
+	s->priv[SE_GRAINS_OFF] = s->data_lo = le64_get(h.grains.off) * VMDK_SECTOR;
+	s->priv[SE_SLOTS] = div_up(x->sectors, SE_GRAIN);
+	s->place_limit = se_slot_place(s, s->priv[SE_SLOTS]);
+	s->salvage = flags & EXT_SALVAGE;
 	s->priv_ptr = mem_zalloc(sizeof(struct se));
 	r = s->priv_ptr ? sparse_init(s, err) : err_set(err, ERR_NOMEM, "extent");
+	if (!r)
+		r = read_record(s, &h, &v, err);
 	if (!r && write)
 		r = open_write(s, &h, err);
 	if (r) {
@@ -419,18 +500,8 @@ int ext_se_open(struct snap_file *file, const struct vmdk_extent *x, bool write,
 	return 0;
 }
 
-static struct se_region region(uint64_t *at, uint64_t sectors)
-{
-	struct se_region r = { le64_of(*at), le64_of(round_up(sectors, SE_ALIGN)) };
-
-	*at += round_up(sectors, SE_ALIGN);
-	return r;
-}
-
 int ext_se_make(struct snap_file *file, uint64_t sectors, struct err *err)
 {
-	uint64_t tables = div_up(sectors, SE_PER_TABLE * SE_GRAIN), at = SE_ALIGN;
-	uint64_t grains = div_up(sectors, SE_GRAIN);
 	struct { struct se_const_hdr c; struct se_volatile_hdr v; le64 journal[64]; } h;
 	int r;
 
@@ -438,22 +509,9 @@ int ext_se_make(struct snap_file *file, uint64_t sectors, struct err *err)
 		return err_set(err, ERR_TOO_BIG, "a seSparse extent can't hold %llu sectors",
 			       (unsigned long long)sectors);
 	memset(&h, 0, sizeof(h));
-	h.c.magic = le64_of(SE_MAGIC);
-	h.c.version = le64_of(SE_VERSION);
-	h.c.capacity = le64_of(sectors);
-	h.c.grain = le64_of(SE_GRAIN);
-	h.c.table_sectors = le64_of(SE_TABLE_SECTORS);
-	h.c.volatile_hdr = (struct se_region){ le64_of(1), le64_of(1) };
-	h.c.journal_hdr = (struct se_region){ le64_of(2), le64_of(2) };
-	h.c.journal = region(&at, SE_ALIGN);
-	h.c.dir = region(&at, div_up(tables * 8, VMDK_SECTOR));
-	h.c.tables = region(&at, tables * SE_TABLE_SECTORS);
-	h.c.bitmap = region(&at, div_up(div_up(grains, 8), VMDK_SECTOR));
-	h.c.back_map = region(&at, div_up(grains * 8, VMDK_SECTOR));
-	h.c.grains = (struct se_region){ le64_of(at), le64_of(grains * SE_GRAIN) };
-	h.v.magic = le64_of(SE_VOLATILE_MAGIC);
+	header_init(&h.c, &h.v, sectors);
 	h.journal[0] = le64_of(SE_JOURNAL_MAGIC);
-	r = sf_truncate(file, at * VMDK_SECTOR, err);
+	r = sf_truncate(file, le64_get(h.c.grains.off) * VMDK_SECTOR, err);
 	return r ? r : sf_write(file, &h, sizeof(h), 0, err);
 }
 

@@ -7,7 +7,8 @@
 #include "tools/lib/cli.h"
 
 enum { VD_VOLUME = 260, VD_FORMAT, VD_ADAPTER, VD_TOP, VD_LINKED, VD_VERIFY, VD_EAGER, VD_AS, VD_FROM, VD_RESUME, VD_LUN, VD_PHYSICAL, VD_REPAIR, VD_FROM_VOLUME, VD_TO_VOLUME, VD_NAME,
-       VD_PARENT, VD_UNCLEAN, VD_SYSTEM };
+       VD_PARENT, VD_UNCLEAN, VD_SYSTEM, VD_SALVAGE };
+#define VD_SALVAGE_OPT { VD_SALVAGE, "salvage", NULL, "copy what is readable from a damaged disk, and list the lost ranges" }
 #define VD_UNCLEAN_OPT { VD_UNCLEAN, "allow-unclean", NULL, "ignore a pending seSparse journal; the newest writes may be missing" }
 #define VD_VOLUME_OPT { VD_VOLUME, "volume", "DEVICE", "paths are on this unmounted VMFS volume" }
 #define VD_PAIR_OPTS VD_VOLUME_OPT, \
@@ -44,8 +45,10 @@ int vd_lun(struct cli *c, struct snap_rdm_params *lun);
 /* Flags for snap_disk_open() to read a disk. */
 static inline unsigned vd_read_flags(const struct cli *c)
 {
-	return cli_has(c, VD_UNCLEAN) ? SNAP_OPEN_UNCLEAN : 0u;
+	return (cli_has(c, VD_UNCLEAN) ? SNAP_OPEN_UNCLEAN : 0u) | (cli_has(c, VD_SALVAGE) ? SNAP_OPEN_SALVAGE : 0u);
 }
+/* After a copy with --salvage: print the lost ranges of @d, or add them to @result for --json.  An exit status. */
+int vd_report_losses(struct cli *c, struct snap_disk *d, json_t *result);
 void vd_json_str(json_t *o, const char *key, const char *value);        /* NULL: left out */
 void vd_json_u64(json_t *o, const char *key, uint64_t v);
 

@@ -18,6 +18,7 @@ static const struct cli_opt clone_opts[] = {
 	{ VD_LINKED, "linked", NULL, "create a linked clone; the source must not change afterwards" },
 	{ VD_VERIFY, "verify", NULL, "compare the clone with the source" },
 	{ VD_RESUME, "resume", NULL, "keep an interrupted copy and continue it" },
+	VD_SALVAGE_OPT,
 	VD_OPTS_END
 };
 
@@ -89,8 +90,8 @@ static int full_clone(struct cli *c, struct snap_store *from, struct snap_store 
 				       .resume = cli_has(c, VD_RESUME) };
 	struct snap_clone_result res = { 0 };
 	struct snap_rdm_params lun;
-	struct snap_disk *d;
-	json_t *o;
+	struct snap_disk *d = NULL;
+	json_auto_t *o = json_object();
 	int r = vd_format(c, SNAP_F_THIN, &p.format);
 
 	if (!r)
@@ -99,22 +100,15 @@ static int full_clone(struct cli *c, struct snap_store *from, struct snap_store 
 		return r;
 	if (lun.device)
 		p.rdm = &lun;
-	r = snap_disk_open(from, c->args[0], 0, &d, err);
-	if (!r) {
-		r = snap_disk_clone(d, to, c->args[1], &p, &res, err);
-		(void)snap_disk_close(d, NULL);
-	}
+	r = snap_disk_open(from, c->args[0], vd_read_flags(c), &d, err) ?: snap_disk_clone(d, to, c->args[1], &p, &res, err);
 	cli_progress_end(c);
-	if (r)
-		return cli_fail(c, err);
-	if (!c->json)
-		return EXIT_OK;
-	o = json_object();
 	vd_json_u64(o, "data_bytes", res.copied_bytes);
 	vd_json_u64(o, "shared_bytes", res.shared_bytes);
 	vd_json_u64(o, "offloaded_bytes", res.offloaded_bytes);
 	vd_json_u64(o, "zero_bytes", res.zero_bytes);
-	return cli_print_json(o);
+	r = r ? cli_fail(c, err) : cli_has(c, VD_SALVAGE) ? vd_report_losses(c, d, o) : EXIT_OK;
+	(void)snap_disk_close(d, NULL);
+	return c->json && (!r || r == EXIT_INCOMPLETE) ? cli_print_json(json_incref(o)) ?: r : r;
 }
 
 static int run_clone(struct cli *c)
@@ -125,6 +119,10 @@ static int run_clone(struct cli *c)
 
 	if (cli_has(c, VD_LINKED) && (cli_has(c, VD_FROM_VOLUME) || cli_has(c, VD_TO_VOLUME))) {
 		cli_error(c, "--linked: the clone and its parent must be on one volume");
+		return EXIT_USAGE;
+	}
+	if (cli_has(c, VD_SALVAGE) && (cli_has(c, VD_LINKED) || cli_has(c, VD_RESUME))) {
+		cli_error(c, "--salvage cannot be combined with --linked or --resume");
 		return EXIT_USAGE;
 	}
 	r = vd_open_pair(c, true, &v);

@@ -43,7 +43,8 @@ static int get_ready(void)
 
 	if (!r && writable)
 		r = snap_disk_take(store, path, &err);
-	return done(r ?: snap_disk_open(store, path, writable ? SNAP_OPEN_WRITE : 0, &disk, &err), &err);
+	r = r ?: snap_disk_open(store, path, writable ? SNAP_OPEN_WRITE : 0, &disk, &err);
+	return done(r || writable ? r : snap_disk_verify(disk, NULL, &err), &err);
 }
 
 static void unload(void)

@@ -230,7 +230,7 @@ static void *open_disk(int readonly)
 	r = h && (!since || h->since) ? snap_disk_open(store, path, 0, &h->d, &err) :
 					err_set(&err, ERR_NOMEM, "%s", path);
 	if (!r)
-		r = check_since(h, &err);
+		r = snap_disk_verify(h->d, NULL, &err) ?: check_since(h, &err);
 	if (!r)
 		return h;
 	fail(&err);

@@ -20,6 +20,7 @@ static const struct cli_opt convert_opts[] = {
 	{ VD_AS, "as", "FORMAT", "output: raw, qcow2 or a VMDK format (default: by file extension, else thin)" },
 	{ VD_ADAPTER, "adapter", "NAME", "adapter type (default: same as the source)" },
 	{ VD_VERIFY, "verify", NULL, "compare the result with the source" },
+	VD_SALVAGE_OPT,
 	VD_UNCLEAN_OPT,
 	VD_OPTS_END
 };
@@ -191,6 +192,14 @@ static int export_qcow2(struct cli *c, struct snap_disk *d, struct snap_clone_pa
 	return r;
 }
 
+static int report_losses(struct cli *c, struct snap_disk *d)
+{
+	json_auto_t *o = json_object();
+	const int r = vd_report_losses(c, d, o);
+
+	return c->json && (!r || r == EXIT_INCOMPLETE) ? cli_print_json(json_incref(o)) ?: r : r;
+}
+
 static int run_convert(struct cli *c)
 {
 	struct snap_clone_params p = { .adapter = c->value[VD_ADAPTER], .progress = &c->progress,
@@ -216,6 +225,10 @@ static int run_convert(struct cli *c)
 		cli_error(c, "%s must be a local file", c->args[from == FROM_DISK]);
 		return EXIT_USAGE;
 	}
+	if (from != FROM_DISK && cli_has(c, VD_SALVAGE)) {
+		cli_error(c, "--salvage needs a VMDK source; copy other damaged images with ddrescue");
+		return EXIT_USAGE;
+	}
 	r = vd_open_pair(c, to == TO_DISK, &v);
 	if (!r && from == FROM_RAW)
 		r = import_raw(c, c->args[0], v.to.s, c->args[1], &p, &err);
@@ -229,6 +242,8 @@ static int run_convert(struct cli *c)
 		r = export_raw(c, d, c->args[1], &p, &err);
 	else if (!r && d && to == TO_QCOW2)
 		r = export_qcow2(c, d, &p, &err);
+	if (!r && cli_has(c, VD_SALVAGE))
+		r = report_losses(c, d);
 	(void)snap_disk_close(d, NULL);
 	return vd_close_pair(c, &v, r);
 }

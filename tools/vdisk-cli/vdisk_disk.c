@@ -248,7 +248,7 @@ static int run_map(struct cli *c)
 	if (!r)
 		e = snap_disk_open(v.s, c->args[0], vd_read_flags(c), &d, &err);
 	if (!r && !e)
-		e = map_runs(d, list, &err);
+		e = snap_disk_verify(d, NULL, &err) ?: map_runs(d, list, &err);
 	if (e)
 		r = cli_fail(c, &err);
 	(void)snap_disk_close(d, NULL);
@@ -425,7 +425,7 @@ static int run_changes(struct cli *c)
 	if (!r)
 		e = snap_disk_open(v.s, c->args[0], vd_read_flags(c), &d, &err);
 	if (!r && !e)
-		e = list_changes(d, c->args[1], list, &err);
+		e = snap_disk_verify(d, NULL, &err) ?: list_changes(d, c->args[1], list, &err);
 	if (!r && !e)
 		(void)snap_change_id(d, id, NULL);
 	if (e)

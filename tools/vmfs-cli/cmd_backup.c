@@ -19,7 +19,8 @@ static const struct cli_opt opts[] = {
 	{ OPT_SNAPSHOT, "snapshot", "ID", "run, serve: use this existing snapshot; end: delete it" },
 	{ OPT_FULL, "full", NULL, "run: take a full backup even if CBT is enabled" },
 	{ OPT_QUIESCE, "quiesce", "PROGRAM", "run, begin: 'PROGRAM freeze VMX' before the snapshot, 'PROGRAM thaw VMX' after" },
-	{ OPT_DAMAGED, "damaged", NULL, "restore: continue despite checksum mismatches" },
+	{ OPT_SALVAGE, "salvage", NULL, "restore: copy what is readable from a damaged backup, and list the lost ranges" },
+	{ OPT_DAMAGED, "damaged", NULL, "restore: the same, but exit with status 1 instead of 4" },
 	{ OPT_KEEP, "keep", "N", "prune: keep the newest N backups" },
 	{ OPT_KEEP_DAILY, "keep-daily", "N", "prune: keep the newest of each of the last N days that have backups" },
 	{ OPT_KEEP_WEEKLY, "keep-weekly", "N", "prune: likewise for N weeks" },
@@ -316,6 +317,10 @@ static int run(struct cli *c)
 			continue;
 		if (c->nargs - 1 < a->min || (a->max >= 0 && c->nargs - 1 > a->max)) {
 			cli_error(c, "usage: vmfs backup %s %s", a->name, a->args);
+			return EXIT_USAGE;
+		}
+		if (cli_has(c, OPT_SALVAGE) && a->repo != backup_restore) {
+			cli_error(c, "--salvage applies only to restore; 'vdisk convert --salvage' copies a damaged disk");
 			return EXIT_USAGE;
 		}
 		return a->machine ? a->machine(c) : on_repo(c, a);

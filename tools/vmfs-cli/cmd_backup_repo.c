@@ -47,7 +47,7 @@ static bool show(void *ctx, const struct snap_backup_info *i)
 		       (unsigned long long)i->bytes, i->machine);
 		for (size_t k = 0; k < i->nleft_out; k++)
 			printf("%s%s", k ? ", " : ", without ", i->left_out[k]);
-		putchar('\n');
+		puts(i->damaged ? ", damaged" : "");
 		return true;
 	}
 	without = json_array();
@@ -62,6 +62,7 @@ static bool show(void *ctx, const struct snap_backup_info *i)
 	vd_json_u64(o, "disks", i->ndisks);
 	vd_json_str(o, "machine", i->machine);
 	json_object_set_new(o, "left_out", without);
+	json_object_set_new(o, "damaged", json_boolean(i->damaged));
 	json_array_append_new(l->list, o);
 	return true;
 }
@@ -142,7 +143,7 @@ int backup_verify(struct cli *c, struct snap_store *s, struct err *err)
 int backup_restore(struct cli *c, struct snap_store *s, struct err *err)
 {
 	struct snap_backup_restore_params p = { .to_dir = c->args[3], .progress = &c->progress, .found = problem,
-						.ctx = c, .damaged = cli_has(c, OPT_DAMAGED) };
+						.ctx = c, .damaged = cli_has(c, OPT_DAMAGED) || cli_has(c, OPT_SALVAGE) };
 	uint64_t problems = 0;
 	char *vmx = NULL;
 	uint32_t id;
@@ -164,7 +165,7 @@ int backup_restore(struct cli *c, struct snap_store *s, struct err *err)
 	if (!r)
 		r = cli_say(c, "vmx", vmx);
 	mem_free(vmx);
-	return r ? r : problems ? EXIT_FAILED : EXIT_OK;
+	return r || !problems ? r : cli_has(c, OPT_SALVAGE) ? EXIT_INCOMPLETE : EXIT_FAILED;
 }
 
 /* ---- remove, prune, clean ---- */
@@ -195,6 +196,14 @@ static void on_gone(void *ctx, const struct snap_backup_gone *g)
 	json_array_append_new(l->list, o);
 }
 
+static void on_kept_problem(void *ctx, const char *what)
+{
+	struct remover *l = ctx;
+
+	cli_progress_end(l->c);
+	cli_error(l->c, "%s", what);
+}
+
 static int remove_some(struct cli *c, struct snap_store *s, struct snap_backup_remove_params *p, struct err *err)
 {
 	struct remover l = { c, json_array() };
@@ -205,13 +214,14 @@ static int remove_some(struct cli *c, struct snap_store *s, struct snap_backup_r
 	p->dry_run = cli_has(c, OPT_DRY_RUN);
 	p->progress = &c->progress;
 	p->gone = on_gone;
+	p->problem = on_kept_problem;
 	p->ctx = &l;
 	r = snap_backup_remove(s, c->args[1], p, &damaged, err);
 	cli_progress_end(c);
 	r = r ? cli_fail(c, err) : EXIT_OK;
 	if (damaged)
-		cli_error(c, "%s: %llu merged ranges have checksum mismatches; 'vmfs backup verify' lists them",
-			  c->args[1], (unsigned long long)damaged);
+		cli_error(c, "%s: damaged backups were kept but not counted; take a new backup, then remove them together "
+			  "with those that need them", c->args[1]);
 	if (c->json && (!r || json_array_size(l.list))) {       /* also what went before it failed */
 		o = json_object();
 		json_object_set(o, "removed", l.list);

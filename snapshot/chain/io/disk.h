@@ -24,17 +24,21 @@ struct link {
 	bool write;
 	bool look;                      /* LINK_LOOK */
 	bool unclean;                   /* LINK_UNCLEAN */
+	bool salvage;                   /* LINK_SALVAGE */
 	bool renewed;                   /* it has a new content id since it was opened */
 	struct ext **ext;
 	uint64_t *start;                /* first sector of each, and the end */
 	size_t n;
 	struct ctk *ctk;                /* NULL: changes aren't tracked */
+	struct damage_list damage;      /* salvage: all that was found; protected by the disk's turn_mtx */
+	struct damage_list skipped;     /* salvage: the ranges that link_find() must not look up */
 };
 
 enum link_flags {
 	LINK_WRITE = 1u << 0, LINK_NO_EXTENTS = 1u << 1,
 	LINK_LOOK = 1u << 2,            /* only to see what is where, also while others write to it */
 	LINK_UNCLEAN = 1u << 3,         /* SNAP_OPEN_UNCLEAN */
+	LINK_SALVAGE = 1u << 4,         /* SNAP_OPEN_SALVAGE */
 };
 int link_open(struct snap_store *s, const char *path, unsigned flags, struct link **l,
 	      struct err *err);
@@ -181,6 +185,19 @@ int fold_recover(struct snap_store *s, const char *path, struct err *err);
 int fold_recover_free(struct snap_store *s, const char *path, struct err *err);
 /* The disk at @path is being renamed: where its extent @file may be already.  NULL: it isn't. */
 char *renamed_extent(struct snap_store *s, const char *path, const char *file);
+
+/* ---- salvage.c ---- */
+#define SALVAGE_ADVICE "'vdisk convert --salvage' copies what is readable and lists the rest"
+/* Adds the damage in all extents to c.list, sorted. */
+int link_find_damage(struct link *l, struct ext_check c, struct err *err);
+/* snap_disk_verify() of one link.  @mtx: that of its disk; NULL: no other thread uses it. */
+int link_verify(struct link *l, pthread_mutex_t *mtx, const struct progress *progress, struct err *err);
+int link_prepare_salvage(struct link *l, struct err *err);
+/* True if @sector is in a skipped range, which *run then describes.  Otherwise *max ends before the next one. */
+bool link_skips(const struct link *l, uint64_t sector, uint64_t *max, struct ext_run *run);
+/* Reading @hit has failed: read it in small parts, and note and zero those that fail again. */
+int disk_salvage_read(struct snap_disk *d, const struct hit *hit, uint64_t sector, uint64_t n, void *buf,
+		      struct err *err);
 
 /* ---- fold.c: its steps, for a disk in use ---- */
 #define FOLD_MOVED "."                  /* above: who named the link names its parent now */

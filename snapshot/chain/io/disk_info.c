@@ -37,6 +37,11 @@ int snap_disk_map(struct snap_disk *d, uint64_t off, uint64_t len, struct snap_r
 		e = link_ext(l, min_u64(off / VMDK_SECTOR, l->start[l->n] - 1), &start);
 		if (hit.kind == EXT_DATA && e->flat) {
 			r = e->file->ops->map(e->file, hit.place, run->len, &kind, &fit, err);
+			if (l->salvage && damage_is_cause_of(r)) {      /* reading finds out what is lost */
+				kind = SNAP_DATA;
+				fit = min_u64(run->len, FOLD_COPY_BYTES);
+				r = 0;
+			}
 			if (!r && kind != SNAP_DATA)
 				run->kind = kind == SNAP_TBZ ? SNAP_K_ZERO : SNAP_K_HOLE;
 			/* Blocks of files may be odd. */

@@ -53,6 +53,7 @@ static int open_links(struct snap_disk *d, const char *path, unsigned flags, uns
 				       SNAP_MAX_LINKS);
 		r = link_open(d->store, at, (d->n == 0 && d->write ? LINK_WRITE : 0u) |
 			      (flags & SNAP_OPEN_LOOK ? LINK_LOOK : 0u) |
+			      (flags & SNAP_OPEN_SALVAGE && !d->write ? LINK_SALVAGE : 0u) |
 			      (flags & SNAP_OPEN_UNCLEAN ? LINK_UNCLEAN : 0u), &l, err);
 		if (r == -ENOENT && d->n)
 			err_wrap(err, "missing ('vdisk check --repair' finds moved parents and recreates lost descriptors)");
@@ -115,7 +116,7 @@ int disk_of_file(struct snap_store *s, struct snap_file *f, const struct vmdk_ex
 		l->path = mem_strdup("");
 		d->link[d->n++] = l;
 	}
-	r = l && l->ext && l->start && l->path ? ext_flat_open(f, x, false, &l->ext[0], err) :
+	r = l && l->ext && l->start && l->path ? ext_flat_open(f, x, 0, &l->ext[0], err) :
 						 err_set(err, ERR_NOMEM, "disk");
 	if (r) {
 		sf_close(f);

@@ -113,16 +113,34 @@ int link_renew(struct link *l, struct err *err)
 static int open_by_type(struct link *l, struct snap_file *f, const struct vmdk_extent *x, bool write,
 			struct ext **e, struct err *err)
 {
+	const unsigned flags = (write ? EXT_WRITE : 0u) | (l->unclean ? EXT_UNCLEAN : 0u) | (l->salvage ? EXT_SALVAGE : 0u);
+
 	switch (x->type) {
-	case VMDK_X_FLAT: case VMDK_X_VMFS: case VMDK_X_RDM: return ext_flat_open(f, x, write, e, err);
-	case VMDK_X_VMFS_SPARSE: return ext_cowd_open(f, x, write, e, err);
-	case VMDK_X_SESPARSE: return ext_se_open(f, x, write, l->unclean, e, err);
-	case VMDK_X_SPARSE: return ext_kdmv_open(f, x, write, e, err);
+	case VMDK_X_FLAT: case VMDK_X_VMFS: case VMDK_X_RDM: return ext_flat_open(f, x, flags, e, err);
+	case VMDK_X_VMFS_SPARSE: return ext_cowd_open(f, x, flags, e, err);
+	case VMDK_X_SESPARSE: return ext_se_open(f, x, flags, e, err);
+	case VMDK_X_SPARSE: return ext_kdmv_open(f, x, flags, e, err);
 	case VMDK_X_ZERO: return ext_zero_open(x, e, err);
 	case VMDK_X_RAW: break;
 	}
 	return err_set(err, ERR_UNSUPPORTED, "an extent of type %s is a device, which is not supported",
 		       vmdk_ext_type_to_str(x->type));
+}
+
+/* Salvage: an extent that cannot be opened is skipped as a whole.  Takes *path over. */
+static int skip_extent(struct link *l, const struct vmdk_extent *x, bool missing, char **path, struct ext **e,
+		       struct err *err)
+{
+	const struct damage d = { .file = *path, .sector = l->start[l->n], .n = x->sectors, .unreadable = true,
+				  .loss = l->desc.has_parent ? SNAP_LOSS_STALE : SNAP_LOSS_ZEROED,
+				  .why = missing ? "the file is missing" : "the file's header or directory is unusable" };
+	int r = damage_add(&l->damage, &d, err) ?: ext_zero_open(x, e, err);
+
+	if (!r) {
+		(*e)->path = *path;
+		*path = NULL;
+	}
+	return r;
 }
 
 static int open_extent(struct link *l, const struct vmdk_extent *x, struct ext **e, struct err *err)
@@ -154,12 +172,16 @@ static int open_extent(struct link *l, const struct vmdk_extent *x, struct ext *
 		r = open_by_type(l, f, x, write, e, err);
 		if (r) {
 			err_wrap(err, "%s", path ? path : l->path);
+			if (r == -EUCLEAN)
+				err_wrap(err, "damaged disk (" SALVAGE_ADVICE ")");
 			sf_close(f);
 		} else {
 			(*e)->path = path;
 			path = NULL;
 		}
 	}
+	if (l->salvage && path && (r == -ENOENT || damage_is_cause_of(r)))
+		r = skip_extent(l, x, r == -ENOENT, &path, e, err);
 	mem_free(path);
 	return r;
 }
@@ -203,6 +225,7 @@ int link_open(struct snap_store *s, const char *path, unsigned flags, struct lin
 	l->write = flags & LINK_WRITE;
 	l->look = flags & LINK_LOOK;
 	l->unclean = flags & LINK_UNCLEAN;
+	l->salvage = flags & LINK_SALVAGE;
 	l->path = mem_strdup(path);
 	r = l->path ? desc_load(s, path, &l->desc, &l->embedded, err) :
 		      err_set(err, ERR_NOMEM, "%s", path);
@@ -210,7 +233,9 @@ int link_open(struct snap_store *s, const char *path, unsigned flags, struct lin
 		r = link_check_writable(l, err);
 	if (!r && !(flags & LINK_NO_EXTENTS))
 		r = open_extents(l, err);
-	if (!r && !(flags & (LINK_NO_EXTENTS | LINK_LOOK)))
+	if (!r && l->salvage)
+		r = link_prepare_salvage(l, err);
+	if (!r && !(flags & (LINK_NO_EXTENTS | LINK_LOOK | LINK_SALVAGE)))
 		r = ctk_open(l, err);
 	if (r) {
 		(void)link_close(l, NULL);
@@ -240,6 +265,8 @@ int link_close(struct link *l, struct err *err)
 
 	mem_free(l->ext);
 	mem_free(l->start);
+	mem_free(l->damage.v);
+	mem_free(l->skipped.v);
 	vmdk_desc_fini(&l->desc);
 	mem_free(l->path);
 	mem_free(l);
@@ -296,6 +323,8 @@ int link_find(struct link *l, uint64_t sector, uint64_t max, struct ext_run *run
 		*run = (struct ext_run){ .kind = EXT_ABSENT, .n = max };
 		return 0;
 	}
+	if (l->skipped.n && link_skips(l, sector, &max, run))
+		return 0;
 	e = link_ext(l, sector, &start);
 	r = e->ops->find(e, sector - start, min_u64(max, e->sectors - (sector - start)), run, err);
 	if (r)
@@ -313,7 +342,7 @@ bool link_is_flat(const struct link *l)
 
 uint32_t link_unit(const struct link *l)
 {
-	uint64_t bits = MAP_REGION;
+	uint64_t bits = l->skipped.n ? 1 : MAP_REGION;
 
 	for (size_t i = 0; i < l->n; i++) {
 		if (!l->ext[i]->flat && l->ext[i]->grain > 1)

@@ -90,6 +90,8 @@ static int prepare(struct snap_job *j, bool own, fold_guard *guard, struct err *
 	if (!r)
 		r = no_children(d->store, p->path, c->path, err);
 	if (!r)
+		r = link_verify(c, d->mtx, NULL, err) ?: link_verify(p, d->mtx, NULL, err);
+	if (!r)
 		r = look_for_room(j, err);
 	if (!r)
 		r = live_settle(d, err);

@@ -285,6 +285,8 @@ static int prepare(struct snap_job *j, const struct progress *progress, struct e
 	int r = live_settle(d, err);    /* requests don't change the descriptors any more that are read here */
 
 	if (!r)
+		r = snap_disk_verify(d, progress, err);
+	if (!r)
 		r = choose_uuid(j, err);
 	if (!r)
 		r = make_room(j, err);

@@ -164,9 +164,9 @@ START_TEST(damage_below_newer_data_does_no_harm)
 	ok(s->ops->open(s, "b/B0001-scsi0-0-flat.vmdk", SNAP_WRITE, &f, &err));
 	ok(f->ops->write(f, "x", 1, 5 * MB + 100000, &err));
 	f->ops->close(f);
-	restores(1, "r1", false, -EUCLEAN, "scsi0:0: 1048576 bytes at 5242880 do not match the checksums of backup 1\n");
-	restores(2, "r2", false, -EUCLEAN, "scsi0:0: 983040 bytes at 5308416 do not match the checksums of backup 1\n");
-	restores(2, "r2", true, 0, "scsi0:0: 983040 bytes at 5308416 do not match the checksums of backup 1\n");
+	restores(1, "r1", false, -EUCLEAN, "scsi0:0: 1048576 bytes at 5242880 do not match the checksums of backup 1 (b/B0001-scsi0-0-flat.vmdk)\n");
+	restores(2, "r2", false, -EUCLEAN, "scsi0:0: 983040 bytes at 5308416 do not match the checksums of backup 1 (b/B0001-scsi0-0-flat.vmdk)\n");
+	restores(2, "r2", true, 0, "scsi0:0: 983040 bytes at 5308416 do not match the checksums of backup 1 (b/B0001-scsi0-0-flat.vmdk)\n");
 	ck_assert_uint_eq(byte_of("r2/m.vmdk", 5 * MB), 2);
 	ck_assert_uint_eq(byte_of("r2/m.vmdk", 5 * MB + 100000), 'x');
 	restores(3, "r3", false, 0, "");
@@ -203,9 +203,9 @@ static uint64_t problems_of(uint32_t id)
 	return n;
 }
 
-/* What was damaged before it's merged still is afterwards, and nothing else. */
-START_TEST(merged_damage_stays_damage)
+START_TEST(a_damaged_backup_is_neither_merged_nor_built_on)
 {
+	const struct snap_backup_remove_params prune = { .keep.last = 1, .gone = on_gone };
 	uint64_t damaged;
 	struct snap_file *f;
 
@@ -220,17 +220,21 @@ START_TEST(merged_damage_stays_damage)
 	ok(s->ops->open(s, "b/B0001-scsi0-0-flat.vmdk", SNAP_WRITE, &f, &err));
 	ok(f->ops->write(f, "x", 1, 5 * MB + 100000, &err));
 	f->ops->close(f);
-	ok(remove_one(1, &damaged));
-	ck_assert_str_eq(gone, "1>2 ");
+	ck_assert_int_eq(remove_one(1, &damaged), -EUCLEAN);
+	ck_assert_ptr_nonnull(strstr(err.msg, "1048576 bytes at 5242880 (b/B0001-scsi0-0-flat.vmdk)"));
+	ok(snap_backup_remove(s, "b", &prune, &damaged, &err));
+	ck_assert_str_eq(gone, "");
 	ck_assert_uint_eq(damaged, 1);
-	ck_assert_uint_eq(problems_of(2), 1);
-	ck_assert_str_eq(said, "backup 2: scsi0:0 has a checksum mismatch in 983040 bytes at 5308416\n");
-	restores(2, "r2", false, -EUCLEAN, "scsi0:0: 983040 bytes at 5308416 do not match the checksums of backup 2\n");
-	restores(3, "r3", false, 0, "");
-	ok(remove_one(2, &damaged));            /* newer data hides it: now it's gone */
+	restores(3, "r3", false, 0, "");        /* newer data hides it */
+	ck_assert_uint_eq(back_up(), 4);
+	ck_assert(was_full);
+	ok(snap_backup_remove(s, "b", &prune, &damaged, &err));
+	ck_assert_str_eq(gone, "3>0 2>0 1>0 ");
 	ck_assert_uint_eq(damaged, 0);
-	ck_assert_uint_eq(problems_of(3), 0);
-	restores(3, "r4", false, 0, "");
+	ck_assert_uint_eq(problems_of(0), 0);
+	ck_assert_uint_eq(back_up(), 5);
+	ck_assert(!was_full);
+	restores(5, "r4", false, 0, "");
 	ck_assert_uint_eq(byte_of("r4/m.vmdk", 5 * MB + 100000), 3);
 	ck_assert_uint_eq(byte_of("r4/m.vmdk", 7 * MB), 2);
 	ck_assert_uint_eq(byte_of("r4/m.vmdk", 8 * MB), 1);
@@ -453,6 +457,29 @@ START_TEST(a_damaged_manifest_is_not_believed)
 }
 END_TEST
 
+START_TEST(a_damaged_backup_does_not_replace_a_good_one)
+{
+	const struct snap_backup_remove_params prune = { .keep.last = 1, .gone = on_gone };
+	uint64_t damaged;
+
+	begin();
+	back_up();
+	back_up();
+	back_up();
+	flip("b/B0003-scsi0-0-flat.vmdk", 77);
+	gone[0] = '\0';
+	ok(snap_backup_remove(s, "b", &prune, &damaged, &err));
+	ck_assert_str_eq(gone, "1>0 ");
+	ck_assert_uint_eq(damaged, 1);
+	flip("b/B0003-scsi0-0-flat.vmdk", 77);
+	ck_assert_uint_eq(problems_of(3), 0);   /* and that is recorded, too */
+	ok(snap_backup_remove(s, "b", &prune, &damaged, &err));
+	ck_assert_str_eq(gone, "1>0 2>0 ");
+	ck_assert_uint_eq(damaged, 0);
+	snap_store_close(s);
+}
+END_TEST
+
 static void other_machine(const char *vmx, int expected)
 {
 	struct snap_backup_params p = { .from = s, .to = s, .vmx = "d/m.vmx", .dir = "b", .uid = take_snapshot(), .place = vmx };
@@ -555,12 +582,13 @@ int main(void)
 
 	tcase_add_test(suite_case(suite, "progress"), one_run_of_data_is_stopped_in_the_middle);
 	tcase_add_test(suite_case(suite, "damage"), damage_below_newer_data_does_no_harm);
-	tcase_add_test(suite_case(suite, "merged"), merged_damage_stays_damage);
+	tcase_add_test(suite_case(suite, "merged"), a_damaged_backup_is_neither_merged_nor_built_on);
 	tcase_add_test(suite_case(suite, "in use"), what_is_read_stays);
 	tcase_add_test(suite_case(suite, "stopped"), half_merged_is_not_read);
 	tcase_add_test(suite_case(suite, "lost"), a_lost_manifest_takes_no_disk_with_it);
 	tcase_add_loop_test(suite_case(suite, "newest"), the_newest_backup_outlives_its_manifest, 1, 3);
 	tcase_add_test(suite_case(suite, "flipped"), a_damaged_manifest_is_not_believed);
+	tcase_add_test(suite_case(suite, "retention"), a_damaged_backup_does_not_replace_a_good_one);
 	tcase_add_test(suite_case(suite, "twins"), machines_of_one_name_are_told_apart);
 	tcase_add_test(suite_case(suite, "names"), only_our_own_files_go);
 	tcase_add_test(suite_case(suite, "prune"), the_newest_of_each_period_stays);
