@@ -443,6 +443,8 @@ int bio_partitions(struct bio_dev *dev, struct bio_partition *parts, int max, st
  * image): ranges are checked against each other only, and reach beyond the device as the table
  * says.  A GPT's backup isn't looked for. */
 int bio_partitions_cut(struct bio_dev *dev, struct bio_partition *parts, int max, struct err *err);
+/* The same from either copy of a GPT, whatever the first sector holds.  0: no valid copy. */
+int bio_gpt_salvage(struct bio_dev *dev, struct bio_partition *parts, int max);
 /* Write a GPT as ESX does (format/lvm.md 1): one entry of type @type_guid from LBA 2048 to
  * disk sectors - 2048.  @disk_guid, @part_guid: 16 raw bytes each, NULL: random. */
 int bio_gpt_create(struct bio_dev *dev, const char *type_guid, const uint8_t *disk_guid,
@@ -456,6 +458,27 @@ int bio_gpt_restore(struct bio_dev *dev, const char *type_guid, uint64_t off, ui
  * lies behind the partition must be free (-EBUSY).  A cut in between leaves a table with a valid
  * copy at one of its places; called again it goes on. */
 int bio_gpt_grow(struct bio_dev *dev, uint64_t off, struct err *err);
+/* Make the GPT or primary MBR partition at byte @off at least @len bytes long.  -EBUSY: another one is in the way. */
+int bio_partition_extend(struct bio_dev *dev, uint64_t off, uint64_t len, struct err *err);
+
+/* ---- other contents; what cannot be read matches nothing ---- */
+
+/* qemu-img's name of the image format whose first @len bytes are @head.  NULL: raw or unknown. */
+const char *bio_image_format(const void *head, size_t len);
+/* -EOPNOTSUPP, with the remedy: @dev starts like an image format, an archive or an encrypted volume.
+ * @at_offset: the user has located the disk inside it, which is enough for an archive. */
+int bio_check_raw(struct bio_dev *dev, bool at_offset, struct err *err);
+/* The same for formats that only append a footer, where a GPT would go. */
+int bio_check_no_footer(struct bio_dev *dev, struct err *err);
+struct bio_superblock {
+	const char *what;               /* static: "an XFS file system" */
+	uint64_t magic_off;             /* on the device */
+	uint32_t magic_len;
+	bool dated;                     /* its time is known */
+	bool holds_devices;             /* a volume manager or RAID member */
+};
+/* Does a file system other than VMFS start at byte @off?  One that is dated before Unix time @since_s is ignored. */
+bool bio_find_superblock(struct bio_dev *dev, uint64_t off, uint64_t since_s, struct bio_superblock *found);
 
 /* ---- who a device is ---- */
 

@@ -95,32 +95,16 @@ static void guess_lba(struct table *t)
 		t->lbas = size / t->lba_bytes;
 }
 
-static int gpt_partitions(struct table *t, struct bio_partition *parts, int max, struct err *err)
+static int list_gpt(const struct table *t, const struct gpt *g, const uint8_t *array, struct bio_partition *parts,
+		    int max)
 {
-	const struct bio_info *in = bio_info(t->dev);
-	MEM_AUTO void *buf = NULL;
-	const uint8_t *array = NULL;
-	int n = 0, r;
-	struct gpt g;
+	int n = 0;
 
-	guess_lba(t);
-	if (t->lbas < 3)
-		return err_set(err, ERR_TRUNCATED, "%s: protective MBR, but only %" PRIu64
-			       " sectors", in->name, t->lbas);
-	r = read_gpt(t, 1, &g, &buf, &array, err);
-	if (r && r != -ENOMEM && t->lbas != CUT_LBAS) { /* the first copy is bad: the second? */
-		if (read_gpt(t, t->lbas - 1, &g, &buf, &array, NULL))
-			return r;
-		log_warn("blockio", "%s: primary GPT is bad, the backup is used", in->name);
-		r = 0;
-	}
-	if (r)
-		return r;
-	for (uint32_t i = 0; i < g.entries; i++) {
+	for (uint32_t i = 0; i < g->entries; i++) {
 		static const uint8_t unused[16];
 		struct gpt_entry_disk d;
 
-		memcpy(&d, array + (size_t)i * g.entry_bytes, sizeof(d));
+		memcpy(&d, array + (size_t)i * g->entry_bytes, sizeof(d));
 		if (!memcmp(d.type, unused, sizeof(unused)))
 			continue;
 		if (n < max) {
@@ -135,6 +119,30 @@ static int gpt_partitions(struct table *t, struct bio_partition *parts, int max,
 		n++;
 	}
 	return n;
+}
+
+static int gpt_partitions(struct table *t, struct bio_partition *parts, int max, struct err *err)
+{
+	const struct bio_info *in = bio_info(t->dev);
+	MEM_AUTO void *buf = NULL;
+	const uint8_t *array = NULL;
+	struct gpt g;
+	int r;
+
+	guess_lba(t);
+	if (t->lbas < 3)
+		return err_set(err, ERR_TRUNCATED, "%s: protective MBR, but only %" PRIu64
+			       " sectors", in->name, t->lbas);
+	r = read_gpt(t, 1, &g, &buf, &array, err);
+	if (r && r != -ENOMEM && t->lbas != CUT_LBAS) { /* the first copy is bad: the second? */
+		if (read_gpt(t, t->lbas - 1, &g, &buf, &array, NULL))
+			return r;
+		log_warn("blockio", "%s: primary GPT is bad, the backup is used", in->name);
+		r = 0;
+	}
+	if (r)
+		return r;
+	return list_gpt(t, &g, array, parts, max);
 }
 
 static int check_mbr_entry(const struct table *t, int i, const struct mbr_entry_disk *e,
@@ -223,6 +231,21 @@ int bio_partitions(struct bio_dev *dev, struct bio_partition *parts, int max, st
 int bio_partitions_cut(struct bio_dev *dev, struct bio_partition *parts, int max, struct err *err)
 {
 	return partitions(dev, true, parts, max, err);
+}
+
+int bio_gpt_salvage(struct bio_dev *dev, struct bio_partition *parts, int max)
+{
+	for (uint32_t lba_bytes = 512; lba_bytes <= 4096; lba_bytes *= 8) {
+		const struct table t = { dev, lba_bytes, bio_info(dev)->size_bytes / lba_bytes };
+		MEM_AUTO void *buf = NULL;
+		const uint8_t *array;
+		struct gpt g;
+
+		if (t.lbas >= 3 &&
+		    (!read_gpt(&t, 1, &g, &buf, &array, NULL) || !read_gpt(&t, t.lbas - 1, &g, &buf, &array, NULL)))
+			return list_gpt(&t, &g, array, parts, max);
+	}
+	return 0;
 }
 
 /* ---- writing ---- */
@@ -429,7 +452,7 @@ static int stretch_entry(struct bio_dev *dev, const struct gpt *g, uint8_t *arra
 	return 0;
 }
 
-int bio_gpt_grow(struct bio_dev *dev, uint64_t off, struct err *err)
+static int stretch_gpt(struct bio_dev *dev, uint64_t off, uint64_t last, struct err *err)
 {
 	const struct bio_info *in = bio_info(dev);
 	uint64_t ss = in->sector_size, sectors = in->size_bytes / ss, array_sectors;
@@ -456,8 +479,9 @@ int bio_gpt_grow(struct bio_dev *dev, uint64_t off, struct err *err)
 	if (!buf)
 		return err_set(err, ERR_NOMEM, "%s: no memory for a GPT", in->name);
 	memcpy(buf + ss, array, GPT_ENTRIES * GPT_ENTRY_BYTES);
-	/* as bio_gpt_create() does */
-	r = stretch_entry(dev, &g, buf + ss, off / ss, sectors - 2048, &changed, err);
+	if (last > sectors - 2 - array_sectors)
+		return err_set(err, ERR_RANGE, "%s: the partition leaves no space for a GPT", in->name);
+	r = stretch_entry(dev, &g, buf + ss, off / ss, last, &changed, err);
 	if (r || (!changed && g.my_lba == 1 && g.alternate_lba == sectors - 1))
 		return r;
 	g.last_usable_lba = sectors - 2 - array_sectors;
@@ -480,4 +504,41 @@ int bio_gpt_grow(struct bio_dev *dev, uint64_t off, struct err *err)
 	protective_mbr(buf, sectors);
 	r = bio_pwrite(dev, buf, ss, 0, 0, err);
 	return r ? r : bio_flush(dev, err);
+}
+
+int bio_gpt_grow(struct bio_dev *dev, uint64_t off, struct err *err)
+{
+	/* as bio_gpt_create() does */
+	return stretch_gpt(dev, off, bio_info(dev)->size_bytes / bio_info(dev)->sector_size - 2048, err);
+}
+
+int bio_partition_extend(struct bio_dev *dev, uint64_t off, uint64_t len, struct err *err)
+{
+	const struct bio_info *in = bio_info(dev);
+	const uint64_t first = off / in->sector_size, count = div_up(len, in->sector_size);
+	struct mbr_entry_disk e[MBR_ENTRIES], *mine = NULL;
+	_Alignas(4096) uint8_t sector[4096];
+	int r = bio_pread(dev, sector, in->sector_size, 0, err);
+
+	if (r)
+		return r;
+	memcpy(e, sector + MBR_TABLE_OFF, sizeof(e));
+	for (int i = 0; i < MBR_ENTRIES; i++)
+		if (e[i].type == MBR_TYPE_GPT)
+			return stretch_gpt(dev, off, first + count - 1, err);
+	for (int i = 0; i < MBR_ENTRIES; i++) {
+		const uint64_t start = le32_get(e[i].first_lba);
+
+		if (e[i].type && start == first)
+			mine = &e[i];
+		else if (e[i].type && start > first && start < first + count)
+			return err_set(err, ERR_BUSY, "%s: partition %d is in the way", in->name, i + 1);
+	}
+	if (!mine)
+		return err_set(err, ERR_NOT_FOUND, "%s: no partition at LBA %" PRIu64, in->name, first);
+	if (count > UINT32_MAX || !range_ok(off, len, in->size_bytes))
+		return err_set(err, ERR_RANGE, "%s: the partition does not fit the disk or an MBR", in->name);
+	mine->sectors = le32_of((uint32_t)max_u64(count, le32_get(mine->sectors)));
+	memcpy(sector + MBR_TABLE_OFF, e, sizeof(e));
+	return bio_pwrite(dev, sector, in->sector_size, 0, BIO_FUA, err);
 }

@@ -133,6 +133,7 @@ struct fsck_result {
 	bool planned;                   /* there are changes to write */
 	bool safe;                      /* none of them needs confirmation */
 	bool written;
+	bool overwritten;               /* another file system or partition was created over the volume */
 	char *undo_file;                /* set once the undo file is complete */
 	uint64_t files, bytes;          /* copied by fsck_recover() or fsck_image() */
 	uint64_t deleted;               /* descriptors of deleted files seen by fsck_recover() */
@@ -152,6 +153,7 @@ struct fsck_repair_params {
 struct fsck_devices {
 	struct bio_dev *dev[LVM_MAX_DEVS];
 	struct vmfs_place place[LVM_MAX_DEVS];
+	bool table_lost[LVM_MAX_DEVS];  /* a plain check does not find this place */
 	int count;
 	bool partial;                   /* extents may be missing */
 };

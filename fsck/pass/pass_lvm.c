@@ -204,7 +204,11 @@ int fsck_pass_lvm(struct fsck_ctx *c, struct err *err)
 	for (int i = 0; i < c->ndevs; i++) {
 		const struct vmfs_member *m = vmfs_volume_member(c->vol, i);
 		struct fsck_dev *d = &c->devs[i];
+		struct vmfs_foreign foreign;
 
+		if (vmfs_member_find_foreign(m, false, m->lvm.init_time_us / 1000000, &foreign))
+			PROBLEM(c, LVM_FOREIGN, FSCK_NO_FD, FSCK_NO_VOFF, bio_info(m->dev)->name, foreign.sb.what,
+				ULL(foreign.off));
 		*d = (struct fsck_dev){
 			.dev = m->dev, .base = m->off, .size = m->len, .lvm = m->lvm, .vol = m->vol,
 		};

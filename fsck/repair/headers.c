@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Opening a damaged volume: rebuild the partition table, LVM header and volume descriptor. */
+/* Opening a damaged volume: rebuild the LVM header and the volume descriptor. */
 #include "fsck/repair/repair.h"
 #include "vmfs/ondisk/fmt_journal.h"
 
-#define GUID_VMFS "AA31E02A-400F-11DB-9590-000C2911D1B8"
 #define SEARCH_BYTES (512 * MIB)
 #define MAX_USUAL_START (8 * MIB) /* LBA 2048 with 4096-byte sectors */
 #define WITNESSES 8u
@@ -69,19 +68,47 @@ static bool search(struct repair *rp, uint64_t low, uint64_t high, struct locati
 	return false;
 }
 
+/* An odd start, or a partition table in front of it, means that the disk is stored inside something else. */
+static bool is_embedded(struct repair *rp, const struct bio_partition *parts, int nparts, uint64_t start)
+{
+	char magic[8] = "";
+
+	for (int i = 0; i < nparts; i++)
+		if (parts[i].off == start)
+			return false;
+	if (start > VMFS_FORMAT_PART_OFF)
+		repair_dev_read(rp, rp->overlay[0], start - VMFS_FORMAT_PART_OFF + 512, magic, sizeof(magic));
+	return (start % MIB && start != 63ull * 512 && start != 128ull * 512) || memcmp(magic, "EFI PART", 8) == 0;
+}
+
 /* Only plausible starts count: a virtual disk on the volume may itself contain a VMFS volume. */
 static bool locate(struct repair *rp, const struct bio_partition *parts, int nparts, struct location *loc)
 {
 	const struct vmfs_place *place = &rp->devs->place[0];
+	const char *name = bio_info(rp->overlay[0])->name;
+	int typed = 0;
 
 	if (place->at_offset)
 		return search(rp, place->offset, place->offset, loc);
-	if (!place->partition && search(rp, 0, MAX_USUAL_START, loc))
-		return true;
 	for (int i = 0; i < nparts; i++)
-		if ((!place->partition || place->partition == parts[i].number) &&
-		    search(rp, parts[i].off, parts[i].off, loc))
-			return true;
+		typed += vmfs_partition_is_vmfs(&parts[i], false);
+	if (typed > 1 && !place->partition)
+		REPAIR_FAIL(rp, ERR_INVALID, "%s has %d VMFS partitions; name one with --partition", name, typed);
+	if (!place->partition && search(rp, 0, MAX_USUAL_START, loc)) {
+		if (is_embedded(rp, parts, nparts, loc->start))
+			REPAIR_FAIL(
+				rp, ERR_REFUSED,
+				"%s has a volume at the unusual offset %llu, so it may be an unknown image format; if it is a raw disk, use --offset %llu",
+				name, ULL(loc->start), ULL(loc->start));
+		return true;
+	}
+	/* The VMFS-L partition of an ESXi boot disk comes before the datastore. */
+	for (int any_type = 0; any_type < 2; any_type++)
+		for (int i = 0; i < nparts; i++)
+			if ((!place->partition || place->partition == parts[i].number) &&
+			    vmfs_partition_is_vmfs(&parts[i], false) != any_type &&
+			    search(rp, parts[i].off, parts[i].off, loc))
+				return true;
 	return false;
 }
 
@@ -124,24 +151,63 @@ static bool uuid_from_journal(struct repair *rp, uint64_t data, const struct vmf
 	return false;
 }
 
-/* The volume size according to the bitmap or else a surviving volume entry; 0 if both are lost. */
-static uint64_t surviving_size(struct repair *rp, const struct location *loc)
+static bool read_volume_entry(struct repair *rp, int device, uint64_t start, unsigned version, struct lvm_vol *v)
 {
-	uint64_t bytes = size_from_bitmap(rp, loc);
 	struct lvm_layout layout;
 	uint8_t raw[512];
-	struct lvm_vol v;
 
-	lvm_layout_init(&layout, loc->version, 4096);
-	repair_dev_read(rp, rp->overlay[0], loc->start + layout.vol_table_off, raw, sizeof(raw));
-	if (lvm_vol_decode(raw, sizeof(raw), &v, NULL) || !v.state)
-		return bytes;
-	if (!rp->rescue && v.num_devs > 1 && v.num_pes * LVM_PE_BYTES < v.logical_size)
+	lvm_layout_init(&layout, version, 4096);
+	repair_dev_read(rp, rp->overlay[device], start + layout.vol_table_off, raw, sizeof(raw));
+	return !lvm_vol_decode(raw, sizeof(raw), v, NULL) && v->state;
+}
+
+static void write_volume_entry(struct repair *rp, int device, uint64_t start, unsigned version, const struct lvm_vol *v)
+{
+	struct lvm_layout layout;
+	uint8_t raw[512];
+
+	lvm_layout_init(&layout, version, 4096);
+	repair_dev_read(rp, rp->overlay[device], start + layout.vol_table_off, raw, sizeof(raw));
+	lvm_vol_encode(v, raw);
+	repair_dev_write(rp, rp->overlay[device], start + layout.vol_table_off, raw, sizeof(raw));
+}
+
+/*
+ * The bytes of the volume that belong to the first device, or 0 if that is recorded nowhere. For a volume with
+ * several extents, @span becomes the volume entry of the first one; otherwise span->state is 0.
+ */
+static uint64_t surviving_size(struct repair *rp, const struct location *loc, struct lvm_vol *span)
+{
+	const uint64_t bytes = size_from_bitmap(rp, loc);
+	uint64_t units = UINT64_MAX;
+	struct lvm_vol v;
+	const bool has_entry = read_volume_entry(rp, 0, loc->start, loc->version, &v);
+
+	*span = (struct lvm_vol){ 0 };
+	if (has_entry && v.num_devs > 1 && v.num_pes * LVM_PE_BYTES < v.logical_size) {
+		*span = v;
+		units = v.num_pes;
+	}
+	for (int i = 1; i < rp->devs->count; i++) {
+		struct lvm_vol other;
+
+		if (!read_volume_entry(rp, i, rp->devs->place[i].offset, loc->version, &other))
+			continue;
+		*span = other;
+		units = min_u64(units, other.first_pe);
+	}
+	if (!span->state)
+		return bytes || !has_entry ? bytes : v.logical_size;
+	if (!rp->rescue)
 		REPAIR_FAIL(
 			rp, ERR_REFUSED,
 			"cannot repair: the volume has %u extents, and one is missing or has a damaged LVM header; attach all of them, or use vmfs recover",
-			v.num_devs);
-	return bytes ? bytes : v.logical_size;
+			span->num_devs);
+	span->volume_id = 0;
+	span->first_pe = 0;
+	span->last_pe = units - 1;
+	span->num_pes = (uint32_t)units;
+	return units * LVM_PE_BYTES;
 }
 
 static void rebuild_lvm(struct repair *rp, const struct location *loc, uint64_t part_bytes)
@@ -150,7 +216,8 @@ static void rebuild_lvm(struct repair *rp, const struct location *loc, uint64_t 
 	struct vmfs_desc desc;
 	struct lvm_scsi_id identity = { 0 };
 	struct vmfs_format_params params = { .version = loc->version, .small = true, .volume_uuid = &desc.volume_uuid };
-	uint64_t bytes = surviving_size(rp, loc);
+	struct lvm_vol span;
+	uint64_t bytes = surviving_size(rp, loc, &span);
 	struct vmfs_format_plan plan;
 	uint8_t raw[VMFS_DESC_BYTES];
 
@@ -177,28 +244,28 @@ static void rebuild_lvm(struct repair *rp, const struct location *loc, uint64_t 
 	plan.ext[0].part_off = loc->start;
 	plan.ext[0].part_bytes = max_u64(part_bytes, LVM_DATA_OFF + bytes);
 	REPAIR_TRY(rp, vmfs_format_lvm(dev, &plan, &params, &rp->err));
+	if (span.state)
+		write_volume_entry(rp, 0, loc->start, loc->version, &span);
+	else if (part_bytes > LVM_DATA_OFF && LVM_DATA_OFF + bytes > part_bytes)
+		/* Either a truncated image or the first of several extents, which would end with a whole unit. */
+		rp->unproven = round_down(part_bytes - LVM_DATA_OFF, LVM_PE_BYTES);
+	rp->lvm_rebuilt = true;
 	repair_action(rp, "rebuild the LVM header (VMFS-%u, %llu MiB, at device offset %llu)", loc->version,
 		      ULL(bytes / MIB), ULL(loc->start));
 	rp->changes++;
 }
 
-static void rebuild_partition(struct repair *rp, const struct bio_partition *parts, int nparts, uint64_t start)
+/* An extent that was expanded after others were added has a second piece, whose position is lost. */
+static void declare_missing_extent(struct repair *rp, const struct vmfs_place *places, unsigned version)
 {
-	uint64_t bytes = vmfs_volume_lvm_dev(rp->vol, 0)->total_bytes;
-	struct vmfs_member m;
+	for (int i = 0; i < rp->devs->count; i++) {
+		struct lvm_vol v;
 
-	if (rp->rescue || (vmfs_member_find(rp->overlay[0], &rp->devs->place[0], &m, 1, NULL) > 0 && m.off == start))
-		return;
-	for (int i = 0; i < nparts; i++)
-		if (parts[i].off >= start + bytes || parts[i].off + parts[i].len <= start)
-			REPAIR_FAIL(
-				rp, ERR_REFUSED,
-				"cannot replace the partition table: partition %u is outside the volume; repair with --offset %llu and edit the table yourself",
-				parts[i].number, ULL(start));
-	REPAIR_TRY(rp, bio_gpt_restore(rp->overlay[0], GUID_VMFS, start, bytes, &rp->err));
-	repair_action(rp, "%s the partition table (VMFS partition at device offset %llu)",
-		      nparts > 0 ? "replace" : "rebuild", ULL(start));
-	rp->changes++;
+		if (!read_volume_entry(rp, i, places[i].offset, version, &v))
+			continue;
+		v.num_devs++;
+		write_volume_entry(rp, i, places[i].offset, version, &v);
+	}
 }
 
 static bool maps_to(struct repair *rp, uint64_t start)
@@ -214,33 +281,63 @@ static unsigned rebuild_device(struct repair *rp)
 {
 	const struct bio_info *info = bio_info(rp->overlay[0]);
 	struct bio_partition parts[VMFS_MAX_PARTITIONS];
-	int nparts = bio_partitions(rp->overlay[0], parts, VMFS_MAX_PARTITIONS, NULL);
-	struct vmfs_place place = { .at_offset = true };
+	struct vmfs_place places[LVM_MAX_DEVS];
 	struct err why = { 0 };
 	struct location loc;
+	bool from_backup;
+	const int nparts = repair_read_partitions(rp->overlay[0], parts, &from_backup);
 	uint64_t bytes;
 	int rc;
 
-	nparts = nparts > VMFS_MAX_PARTITIONS ? VMFS_MAX_PARTITIONS : nparts;
 	if (!locate(rp, parts, nparts, &loc))
 		return 0;
-	place.offset = loc.start;
+	memcpy(places, rp->devs->place, sizeof(places));
+	places[0] = (struct vmfs_place){ .at_offset = true, .offset = loc.start };
 	rp->overwritten = loc.first_voff;
 	bytes = info->size_bytes - loc.start -
 		(loc.start ? (uint64_t)(VMFS_FORMAT_PART_LBA - 1) * info->sector_size : 0);
 	for (int i = 0; i < nparts; i++)
-		if (parts[i].off == loc.start && strcmp(parts[i].type, parts[i].gpt ? GUID_VMFS : "0xfb") == 0)
+		if (parts[i].off == loc.start && vmfs_partition_is_vmfs(&parts[i], false) &&
+		    (rp->rescue || range_ok(parts[i].off, parts[i].len, info->size_bytes)))
 			bytes = parts[i].len;
-	rc = open_volume(rp, &place, &why);
+	rc = open_volume(rp, places, &why);
 	if ((rc == -EOPNOTSUPP || rc == -EIO) && !rp->rescue)
 		REPAIR_FAIL(rp, why.cause, "cannot repair: %s; use vmfs recover", why.msg);
 	if (rc || !maps_to(rp, loc.start) || (!rp->rescue && !vmfs_volume_complete(rp->vol))) {
 		rebuild_lvm(rp, &loc, bytes);
-		REPAIR_TRY(rp, open_volume(rp, &place, &rp->err));
+		if (rp->devs->count > 1 && open_volume(rp, places, NULL))
+			declare_missing_extent(rp, places, loc.version);
+		REPAIR_TRY(rp, open_volume(rp, places, &rp->err));
 	}
-	if (!rp->rc)
-		rebuild_partition(rp, parts, nparts, loc.start);
 	return loc.version;
+}
+
+/* A partition may be shorter than its extent. */
+static int open_without_partition_ends(struct repair *rp, struct err *err)
+{
+	struct vmfs_place places[LVM_MAX_DEVS] = { 0 };
+
+	for (int i = 0; i < rp->devs->count; i++)
+		places[i] = (struct vmfs_place){ .at_offset = true, .offset = repair_member(rp, i)->off };
+	return open_volume(rp, places, err);
+}
+
+/* The repair must be checked through the same partition tables as a plain check after it. */
+static void open_as_plain_check(struct repair *rp)
+{
+	struct vmfs_place places[LVM_MAX_DEVS] = { 0 };
+
+	for (int i = 0; i < rp->devs->count; i++)
+		places[i] = repair_plain_place(rp, i);
+	REPAIR_TRY(rp, open_volume(rp, places, &rp->err));
+}
+
+static void require_complete(struct repair *rp)
+{
+	if (!rp->rc && !rp->rescue && !vmfs_volume_complete(rp->vol))
+		REPAIR_FAIL(
+			rp, ERR_REFUSED,
+			"cannot repair: a device is shorter than its LVM header states; restore its size, or use vmfs recover");
 }
 
 static void rebuild_descriptor(struct repair *rp)
@@ -292,19 +389,32 @@ void repair_open_volume(struct repair *rp)
 	struct vmfs_geom g;
 	unsigned version = 0;
 	bool standard;
-	int rc = open_volume(rp, rp->devs->place, &why);
+	int rc;
 
-	if (rp->devs->count == 1 &&
-	    (rc || vmfs_volume_read_desc(rp->vol, &desc, &g, NULL) || !vmfs_volume_complete(rp->vol)))
+	for (int i = 0; i < rp->devs->count; i++)
+		REPAIR_TRY(rp, bio_check_raw(rp->overlay[i], rp->devs->place[i].at_offset, &rp->err));
+	if (rp->rc)
+		return;
+	rc = open_volume(rp, rp->devs->place, &why);
+	if (!rc && !vmfs_volume_complete(rp->vol))
+		rc = open_without_partition_ends(rp, &why);
+	if (rp->devs->count > 1 && rc && !rp->rescue)
+		REPAIR_FAIL(rp, why.cause,
+			    "cannot rebuild the LVM of a volume with several extents (%s); use vmfs recover", why.msg);
+	else if (rc || (rp->devs->count == 1 &&
+			(vmfs_volume_read_desc(rp->vol, &desc, &g, NULL) || !vmfs_volume_complete(rp->vol))))
 		version = rebuild_device(rp);
 	if (rc && !version)
-		REPAIR_FAIL(rp, why.cause,
-			    "%s; no surviving VMFS metadata was found (if the volume starts elsewhere, use --offset)",
-			    why.msg);
-	if (!rp->rc && !rp->rescue && !vmfs_volume_complete(rp->vol))
 		REPAIR_FAIL(
-			rp, ERR_REFUSED,
-			"cannot repair: a device is shorter than its LVM header states; restore its size, or use vmfs recover");
+			rp, why.cause,
+			"%s; no surviving VMFS metadata was found (if the volume starts elsewhere, find it with 'vmfs volumes --scan' and use --offset)",
+			why.msg);
+	require_complete(rp);
+	if (!rp->rc)
+		repair_partitions(rp);
+	if (!rp->rescue)
+		open_as_plain_check(rp);
+	require_complete(rp);
 	if (rp->rc)
 		return;
 	rc = vmfs_volume_read_desc(rp->vol, &desc, &g, &why);

@@ -206,6 +206,14 @@ int fsck_repair(const struct fsck_devices *devs, const struct fsck_repair_params
 		fsck_result_fini(result);
 		repair_action(&rp, "complete the interrupted repair recorded in %s", rp.interrupted);
 	}
+	for (uint64_t i = 0; result->overwritten && !rp.rc && i < rp.c.res[VMFS_RES_FD].count; i++) {
+		struct repair_file f;
+
+		if (!repair_fd_has(&rp, i, FSCK_FD_SHAPE))
+			continue;
+		repair_load(&rp, i, &f);
+		repair_report_foreign(&rp, &f);
+	}
 	repair_name_losses(&rp);
 	if (!rp.rc && (rp.changes || resumed))
 		commit(&rp);
@@ -220,37 +228,4 @@ int fsck_undo(const struct fsck_devices *devs, const char *undo_file, struct err
 
 	repair_apply(&rp, undo_file, false);
 	return repair_finish(&rp, err);
-}
-
-int fsck_devices_open(const struct vmfs_source *source, struct fsck_devices *devs, struct err *err)
-{
-	const struct bio_open_params params = { .flags = vmfs_source_bio_flags(source->flags) };
-	struct vmfs_volume *vol;
-	int rc = vmfs_source_open(source, &vol, err);
-
-	*devs = (struct fsck_devices){ .partial = source->flags & VMFS_SOURCE_PARTIAL };
-	if (!rc) {
-		devs->count = vmfs_volume_ndevs(vol);
-		for (int i = 0; i < devs->count; i++) {
-			const struct vmfs_member *m = vmfs_volume_member(vol, i);
-
-			devs->dev[i] = m->dev;
-			devs->place[i] = (struct vmfs_place){ !m->partition, m->off, m->partition };
-		}
-		vmfs_volume_disown(vol);
-		vmfs_volume_close(vol);
-		return 0;
-	}
-	if (source->npaths != 1 || rc == -EINVAL || rc == -EPERM)
-		return rc;
-	devs->place[0] = source->place;
-	rc = bio_open(source->paths[0], &params, &devs->dev[0], err);
-	devs->count = !rc;
-	return rc;
-}
-
-void fsck_devices_close(struct fsck_devices *devs)
-{
-	while (devs->count)
-		bio_close(devs->dev[--devs->count]);
 }

@@ -26,6 +26,8 @@ REMEDY(HEADER, CONFIRM,
        "The header is rebuilt from the surviving metadata. The LVM of a volume with several extents cannot be rebuilt, because their order is recorded nowhere else.");
 REMEDY(EXTENT, CONFIRM,
        "If only unused space is missing from a single device, the LVM header is rebuilt for its new size. Otherwise there is no repair: attach the missing extent, or use vmfs recover.");
+REMEDY(FOREIGN, CONFIRM,
+       "The other file system's signature is erased, every file that it overlaps is reported, and the exit status includes 4. If the volume is found through --offset or starts at offset 0, other partitions and file systems that start elsewhere are left alone.");
 REMEDY(IDENTITY, CONFIRM,
        "The field is made consistent with the LVM of the first extent. A missing or duplicate UUID is replaced.");
 REMEDY(SLOT, CONFIRM,

@@ -50,7 +50,9 @@ struct repair {
 	bool layout_confirmed;
 	bool descriptors_lost; /* .fdc.sf may have had more blocks */
 	uint64_t overwritten;  /* no structure survives below this volume offset */
-	bool audited, replayed;
+	uint64_t unproven;     /* from this volume offset on, the data may be on another extent; 0: none is */
+	struct vmfs_foreign foreign[LVM_MAX_DEVS];
+	bool lvm_rebuilt, audited, replayed;
 
 	struct heartbeat_region heartbeats;
 	uint32_t heartbeat_crc;
@@ -133,6 +135,17 @@ int repair_plan_for_size(unsigned version, uint64_t volume_bytes, struct vmfs_fo
 bool repair_find_layout(struct repair *rp, unsigned version);
 bool repair_has_system_descriptor(struct repair *rp, const struct vmfs_geom *g, unsigned slot);
 bool repair_layout_matches(struct repair *rp, const struct vmfs_format_plan *plan, unsigned slot);
+
+/* partitions.c: @device is an index of rp->devs. */
+/* The partition table, or else a surviving GPT copy. @parts has VMFS_MAX_PARTITIONS elements. */
+int repair_read_partitions(struct bio_dev *dev, struct bio_partition *parts, bool *from_backup);
+const struct vmfs_member *repair_member(struct repair *rp, int device);
+/* Where a plain check looks for the extent. */
+struct vmfs_place repair_plain_place(const struct repair *rp, int device);
+/* Make the open volume's extents reachable for a plain check, and fill rp->foreign. */
+void repair_partitions(struct repair *rp);
+/* Record a loss if another file system may have overwritten @f. */
+void repair_report_foreign(struct repair *rp, struct repair_file *f);
 
 /* hosts.c */
 void repair_inspect_hosts(struct repair *rp);

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/partial_file.h"
 #include "fsck/repair/repair.h"
 
 #define MAX_DEPTH 128
@@ -117,6 +118,14 @@ static void put(struct recovery *r, const uint8_t *data, size_t len, uint64_t of
 		output_failed(r, r->path);
 }
 
+static bool is_present(struct repair *rp, uint64_t voff)
+{
+	struct bio_dev *dev;
+	uint64_t off, run;
+
+	return !vmfs_volume_map(rp->vol, voff, 512, &dev, &off, &run, NULL);
+}
+
 static bool copy_block(struct repair *rp, struct repair_file *f, struct repair_block *b, void *user)
 {
 	struct recovery *r = user;
@@ -127,6 +136,8 @@ static bool copy_block(struct repair *rp, struct repair_file *f, struct repair_b
 		repair_loss(rp, f, b->off, len, "invalid block address; filled with zeroes");
 	else if (b->voff < rp->overwritten && !repair_fd_has(rp, fsck_fd_index(&rp->c, f->addr), FSCK_FD_SHAPE))
 		repair_loss(rp, f, b->off, len, "stored in the overwritten start of the device");
+	else if (rp->unproven && b->voff >= rp->unproven && !b->addr.tbz && is_present(rp, b->voff))
+		repair_loss(rp, f, b->off, len, "may be on another extent; filled from the end of this device");
 	if (!b->res || b->level || b->addr.tbz)
 		return len;
 	for (uint64_t at = 0, run; at < len && !rp->rc; at += run) {
@@ -158,6 +169,7 @@ static void copy_contents(struct recovery *r, struct repair_file *f)
 		copy_block(&r->rp, f, &inside, r);
 	}
 	repair_report_counts(&r->rp, f, &n);
+	repair_report_foreign(&r->rp, f);
 	if (ftruncate(r->out, (off_t)f->fd.length))
 		repair_loss(&r->rp, f, n.end, UINT64_MAX,
 			    "the output file system does not support a file of this length");
@@ -166,18 +178,21 @@ static void copy_contents(struct recovery *r, struct repair_file *f)
 static void copy_file(struct recovery *r, struct repair_file *f, int dir, const char *name)
 {
 	char target[4096] = "";
+	struct partial_file out;
 
-	r->out = openat(dir, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, (f->fd.mode & 0777) | 0600);
-	if (r->out < 0) {
-		output_failed(r, r->path);
+	REPAIR_TRY(&r->rp, partial_file_open(&out, dir, name, false, &r->rp.err));
+	if (r->rp.rc)
 		return;
-	}
+	r->out = out.fd;
+	(void)fchmod(out.fd, (f->fd.mode & 0777) | 0600);
 	copy_contents(r, f);
-	if (f->fd.type == VMFS_FD_SYMLINK && pread(r->out, target, sizeof(target) - 1, 0) > 0 && target[0] &&
-	    (unlinkat(dir, name, 0) || symlinkat(target, dir, name)))
+	if (f->fd.type == VMFS_FD_SYMLINK && pread(out.fd, target, sizeof(target) - 1, 0) > 0 && target[0] &&
+	    symlinkat(target, dir, name))
 		output_failed(r, r->path);
-	if (close(r->out))
-		output_failed(r, r->path);
+	if (r->rp.rc || target[0])
+		partial_file_discard(&out);
+	else
+		r->rp.rc = partial_file_commit(&out, &r->rp.err);
 	r->rp.result->files++;
 }
 
@@ -299,6 +314,7 @@ static void copy_all(struct recovery *r, int out)
 		if (orphans < 0)
 			orphans = make_dir(r, out, "lost+found");
 		copy_object(r, x, orphans, "/lost+found", "", 0);
+		repair_lost_file(&r->rp, x->addr, NULL, "its name and directory are lost");
 	}
 	if (orphans >= 0) {
 		repair_action(&r->rp, "files without a directory entry are in lost+found");
@@ -346,6 +362,10 @@ int fsck_recover(const struct fsck_devices *devs, const char *dir, bool scan, co
 		if (!rp->c.fds || !vmfs_volume_complete(rp->vol))
 			repair_lost_file(rp, VMFS_FD_ROOT, NULL,
 					 "part of the volume or a system file is lost; files may be missing");
+		if (result->overwritten)
+			repair_lost_file(
+				rp, VMFS_FD_ROOT, NULL,
+				"another file system or partition was created over the volume; files may be missing");
 		copy_all(&r, dirfd(out));
 	}
 	for (size_t i = 0; i < result->num_losses; i++) {

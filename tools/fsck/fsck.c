@@ -489,7 +489,7 @@ static int report_repair(const struct options *o, const struct fsck_result *res,
 	int status = exit_status(r, now);
 
 	if (res->written)
-		status |= EXIT_REPAIRED;
+		status |= EXIT_REPAIRED | (res->overwritten ? EXIT_ERRORS_LEFT : 0);
 	else if (stopped)
 		status = EXIT_CANCELLED;
 	else if (res->num_actions || !fsck_report_clean(now))
@@ -499,7 +499,10 @@ static int report_repair(const struct options *o, const struct fsck_result *res,
 	if (!o->json && res->undo_file)
 		printf("%s: %s; undo file: %s\n", o->devs[0],
 		       res->written ? "REPAIRED" : "repair not finished", res->undo_file);
-	if (!o->json && !r && (res->written || !res->planned))
+	if (!o->json && !r && res->written && res->overwritten && fsck_report_clean(now))
+		printf("%s: the metadata is consistent, but file data may have been overwritten; "
+		       "check the files listed above\n", o->devs[0]);
+	else if (!o->json && !r && (res->written || !res->planned))
 		fsck_out_text(now, o->devs[0], o->verbose);
 	else if (!o->json && !res->undo_file)
 		printf("%s: nothing was written\n", o->devs[0]);
@@ -532,6 +535,10 @@ static int repair(const struct options *o)
 		r = fsck_repair(&devs, &params, &res, &err);
 	fsck_devices_close(&devs);
 	end_progress(&d.bar);
+	if (!r && res.written) {        /* report what the next check will find */
+		fsck_report_fini(&res.after);
+		r = check(o, &res.after, &err);
+	}
 	r = report_repair(o, &res, r, &err);
 	fsck_result_fini(&res);
 	return r;

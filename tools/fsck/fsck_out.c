@@ -218,7 +218,7 @@ int fsck_out_json(const struct fsck_report *rep, const struct fsck_result *repai
 	put(o, "schema", json_integer(1));
 	put(o, "volume", volume_json(rep, device));
 	put(o, "clean", json_boolean(!failure && rep->complete && fsck_report_clean(rep) &&
-				     !(repair && repair->num_actions && !repair->written)));
+				     !(repair && (repair->overwritten || (repair->num_actions && !repair->written)))));
 	put(o, "complete", json_boolean(!failure && rep->complete));
 	put(o, "exit_status", json_integer(exit_status));
 	if (failure)

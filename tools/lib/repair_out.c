@@ -58,5 +58,5 @@ json_t *repair_out_json(const struct fsck_result *result)
 		}
 		json_array_append_new(losses, o);
 	}
-	return json_pack("{so so}", "actions", actions, "losses", losses);
+	return json_pack("{so so sb}", "actions", actions, "losses", losses, "overwritten", result->overwritten);
 }

@@ -160,6 +160,20 @@ int vols_find(struct vols *v, char *const *paths, int n, const char *root,
 	return rc ? rc : first;
 }
 
+int vols_scan(struct vols *v, char *const *paths, int n, const char *root, const struct progress *progress,
+	      struct err *err)
+{
+	int rc = 0, grouped;
+
+	memset(v, 0, sizeof(*v));
+	for (int i = 0; i < n && !rc; i++) {
+		(void)vmfs_scan_path(&v->s, paths[i], NULL, root, NULL);
+		rc = vmfs_scan_headers(&v->s, paths[i], root, progress, err);
+	}
+	grouped = group(v, err);
+	return grouped ? grouped : rc;
+}
+
 void vols_fini(struct vols *v)
 {
 	vmfs_sightings_fini(&v->s);

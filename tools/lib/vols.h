@@ -33,6 +33,9 @@ struct vols {
  * told to @complain; returns 0, -ENOMEM, or the first error of a path. */
 int vols_find(struct vols *v, char *const *paths, int n, const char *root,
 	      void (*complain)(void *ctx, const char *msg), void *ctx, struct err *err);
+/* The same, but @paths are read from end to end, whatever their partition tables say. */
+int vols_scan(struct vols *v, char *const *paths, int n, const char *root, const struct progress *progress,
+	      struct err *err);
 void vols_fini(struct vols *v);
 /* A source that opens @vol, without looking any further. */
 struct vmfs_source vol_source(const struct vol *vol, unsigned flags, const char *root);

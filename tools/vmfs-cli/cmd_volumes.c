@@ -9,7 +9,10 @@
 #include "tools/lib/cli.h"
 #include "tools/lib/vols.h"
 
-static const struct cli_opt volumes_opts[] = { { 0, NULL, NULL, NULL } };
+static const struct cli_opt volumes_opts[] = {
+	{ 's', "scan", NULL, "read each DEVICE from end to end to find volumes without a partition table" },
+	{ 0, NULL, NULL, NULL },
+};
 
 static void put_u64(json_t *o, const char *key, uint64_t v)
 {
@@ -215,6 +218,19 @@ static void say(void *ctx, const char *msg)
 	cli_error(ctx, "%s", msg);
 }
 
+/* What was found before an error or an interrupt is still listed. */
+static int scan(struct cli *c, struct vols *v, struct err *err)
+{
+	int r = vols_scan(v, c->args, c->nargs, c->source.root, &c->progress, err);
+
+	cli_progress_end(c);
+	if (!r && !v->s.n)
+		r = err_set(err, ERR_NOT_FOUND, "no VMFS volume was found");
+	if (r && v->v)
+		say(c, err->msg);
+	return r;
+}
+
 static int run_volumes(struct cli *c)
 {
 	const char *root = c->source.root;
@@ -225,7 +241,12 @@ static int run_volumes(struct cli *c)
 	int r;
 
 	err_clear(&err);
-	r = vols_find(&v, c->args, c->nargs, root, say, c, &err);
+	if (cli_has(c, 's') && !c->nargs) {
+		cli_error(c, "--scan needs a device or image");
+		json_decref(out);
+		return EXIT_USAGE;
+	}
+	r = cli_has(c, 's') ? scan(c, &v, &err) : vols_find(&v, c->args, c->nargs, root, say, c, &err);
 	if (r && (!v.v || !c->nargs)) {
 		vols_fini(&v);
 		json_decref(out);

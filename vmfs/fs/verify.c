@@ -142,6 +142,19 @@ static void compare_counters(struct survey *s)
 		add_damage(s, 0, UINT64_MAX, "the block map disagrees with its counters");
 }
 
+/* Formatting with Lunette erases old signatures. On a volume of ESXi, one without a date may be older. */
+static bool is_overwritten(const struct vmfs_fs *fs, const struct bio_dev *dev, uint64_t off, uint64_t len)
+{
+	for (int i = 0; i < vmfs_volume_ndevs(fs->vol); i++) {
+		const struct vmfs_member *m = vmfs_volume_member(fs->vol, i);
+
+		if (m->dev == dev && m->foreign.sb.magic_len && (m->foreign.sb.dated || !atomic_load(&fs->esxi_used)) &&
+		    vmfs_foreign_overlaps(&m->foreign, off, len))
+			return true;
+	}
+	return false;
+}
+
 static void check_devices(struct survey *s, const struct run *r)
 {
 	const struct vmfs_fs *fs = s->inode->fs;
@@ -153,6 +166,8 @@ static void check_devices(struct survey *s, const struct run *r)
 		if (vmfs_volume_map(fs->vol, r->voff + at, r->len - at, &dev, &off, &len, NULL)) {
 			len = min_u64(r->len - at, s->fd.block_size - at % s->fd.block_size);
 			add_damage(s, r->off + at, len, "stored on a missing part of the volume");
+		} else if (is_overwritten(fs, dev, off, len)) {
+			add_damage(s, r->off + at, len, "may be overwritten by another file system");
 		}
 	}
 }

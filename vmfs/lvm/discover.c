@@ -263,7 +263,13 @@ static int open_member(const struct search *f, const struct vmfs_sighting *x,
 
 	*m = x->m;
 	rc = bio_open(x->path, &p, &m->dev, err);
-	return rc ? rc : vmfs_member_read(m, err);
+	if (!rc)
+		rc = vmfs_member_read(m, err);
+	if (!rc && !(f->src->flags & (VMFS_SOURCE_PEEK | VMFS_SOURCE_LOST_TABLES)) &&
+	    vmfs_member_find_foreign(m, false, m->lvm.init_time_us / 1000000, &m->foreign))
+		log_warn("volume", "%s: %s overlaps the VMFS volume and may have overwritten file data; see vmfs-fsck",
+			 x->path, m->foreign.sb.what);
+	return rc;
 }
 
 static int open_members(const struct search *f, struct vmfs_volume **vol, struct err *err)
@@ -316,7 +322,8 @@ static void check_copies(const struct search *f, struct vmfs_volume *vol)
 
 int vmfs_source_open(const struct vmfs_source *src, struct vmfs_volume **vol, struct err *err)
 {
-	struct search f = { .src = src, .root = src->root ? src->root : "" };
+	struct search f = { .src = src, .root = src->root ? src->root : "",
+			    .s.lost_tables = src->flags & VMFS_SOURCE_LOST_TABLES };
 	int rc;
 
 	if (src->npaths < 1 || src->npaths > (int)LVM_MAX_DEVS)

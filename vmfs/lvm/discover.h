@@ -11,6 +11,7 @@
 
 #include "blockio/blockio.h"
 #include "common/err.h"
+#include "common/progress.h"
 #include "vmfs/ondisk/fmt_fs.h"
 #include "vmfs/lvm/volume.h"
 
@@ -31,11 +32,16 @@ struct vmfs_sighting {
 struct vmfs_sightings {
 	struct vmfs_sighting *v;
 	size_t n, cap;
+	bool lost_tables;               /* also add what vmfs_member_find_lost() finds */
 };
-/* Add what lies on @path, an image file or a block device; -EUCLEAN (BAD_MAGIC): nothing.  The same
- * place seen before is not added again.  @root: of dev/, proc/ and sys/, "" or that of a test. */
+/* Add what lies on @path, an image file or a block device; -EUCLEAN (BAD_MAGIC): nothing;
+ * -EOPNOTSUPP: it is no raw disk.  The same place seen before is not added again.
+ * @root: of dev/, proc/ and sys/, "" or that of a test. */
 int vmfs_scan_path(struct vmfs_sightings *s, const char *path, const struct vmfs_place *place,
 		   const char *root, struct err *err);
+/* Read all of @path, except the extents that are found, and add every LVM header. */
+int vmfs_scan_headers(struct vmfs_sightings *s, const char *path, const char *root, const struct progress *progress,
+		      struct err *err);
 /* Add what lies on the files in @dir that are big enough. */
 int vmfs_scan_dir(struct vmfs_sightings *s, const char *dir, const struct vmfs_place *place,
 		  const char *root, struct err *err);
@@ -66,6 +72,7 @@ enum vmfs_source_flags {
 	VMFS_SOURCE_PEEK = 1u << 3,     /* only to see which volume it is: don't look for copies */
 	VMFS_SOURCE_VOLATILE_PR = 1u << 4,      /* BIO_OPEN_VOLATILE_PR */
 	VMFS_SOURCE_NO_CAW = 1u << 5,   /* BIO_OPEN_NO_CAW */
+	VMFS_SOURCE_LOST_TABLES = 1u << 6,      /* extents may have lost their partition tables */
 };
 /* Of them, how devices are opened: enum bio_open_flags. */
 unsigned vmfs_source_bio_flags(unsigned flags);

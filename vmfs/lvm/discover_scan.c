@@ -105,12 +105,71 @@ int vmfs_scan_path(struct vmfs_sightings *s, const char *path, const struct vmfs
 
 	if (rc)
 		return rc;
-	rc = bio_identity(path, root ? root : "", &id, err);
+	rc = bio_check_raw(dev, place && place->at_offset, err);
+	if (!rc)
+		rc = bio_identity(path, root ? root : "", &id, err);
 	n = rc ? rc : vmfs_member_find(dev, place, found, (int)ARRAY_LEN(found), err);
+	if (n == -EUCLEAN && s->lost_tables && vmfs_member_find_lost(dev, false, found, NULL) > 0)
+		n = 1;
 	for (int i = 0; i < n && i < (int)ARRAY_LEN(found) && rc == 0; i++)
 		rc = add_member(s, path, &id, &found[i], err);
 	bio_close(dev);
 	return n < 0 ? n : rc;
+}
+
+#define SCAN_BYTES ((size_t)4 << 20)
+
+/* @buf has the @len bytes at @off.  Returns in *@next where to go on. */
+static int scan_chunk(struct vmfs_sightings *s, const char *path, const struct bio_identity *id, struct bio_dev *dev,
+		      const uint8_t *buf, uint64_t off, size_t len, uint64_t *next, struct err *err)
+{
+	for (size_t at = 0; at < len; at += 512) {
+		const struct vmfs_place place = { .at_offset = true, .offset = off + at - LVM_DEV_OFF };
+		struct vmfs_member m;
+
+		if (le32_at(buf + at) != LVM_MAGIC || vmfs_member_find(dev, &place, &m, 1, NULL) <= 0 ||
+		    vmfs_member_read(&m, NULL))
+			continue;
+		*next = max_u64(*next, round_down(m.off + min_u64(m.lvm.total_bytes, m.len), 4096));
+		return add_member(s, path, id, &m, err);
+	}
+	return 0;
+}
+
+int vmfs_scan_headers(struct vmfs_sightings *s, const char *path, const char *root, const struct progress *progress,
+		      struct err *err)
+{
+	const struct bio_open_params p = { .engine = BIO_ENGINE_SYNC };
+	MEM_AUTO uint8_t *buf = mem_aligned(4096, SCAN_BYTES);
+	struct bio_identity id;
+	struct bio_dev *dev;
+	uint64_t size;
+	int rc;
+
+	if (!buf)
+		return err_set(err, ERR_NOMEM, "cannot scan %s", path);
+	rc = bio_open(path, &p, &dev, err);
+	if (rc)
+		return rc;
+	size = round_down(bio_info(dev)->size_bytes, 4096);
+	rc = bio_check_raw(dev, true, err);
+	if (!rc)
+		rc = bio_identity(path, root ? root : "", &id, err);
+	for (uint64_t off = LVM_DEV_OFF, next; !rc && off < size; off = next) {
+		const size_t len = (size_t)min_u64(SCAN_BYTES, size - off);
+
+		next = off + len;
+		rc = bio_pread(dev, buf, len, off, err);
+		if (rc == -EIO)
+			log_warn("volume", "%s: cannot read %zu bytes at %llu; they were not scanned", path, len,
+				 (unsigned long long)off);
+		rc = rc == -EIO ? 0 : rc ? rc : scan_chunk(s, path, &id, dev, buf, off, len, &next, err);
+		if (!rc && !progress_report(progress, path, min_u64(next, size), size, "bytes"))
+			rc = err_set(err, ERR_INTERRUPTED, "%s: the scan was stopped at byte %llu", path,
+				     (unsigned long long)next);
+	}
+	bio_close(dev);
+	return rc;
 }
 
 int vmfs_scan_dir(struct vmfs_sightings *s, const char *dir, const struct vmfs_place *place,

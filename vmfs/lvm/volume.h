@@ -27,6 +27,12 @@ struct vmfs_place {
 	unsigned partition;             /* this partition, whatever its type; 0: any */
 };
 
+/* Another file system or partition over an extent. */
+struct vmfs_foreign {
+	struct bio_superblock sb;       /* `what` is NULL if there is none; a mere partition has no magic */
+	uint64_t off, end;              /* the bytes of the device that it may have overwritten */
+};
+
 /* An extent of a volume. */
 struct vmfs_member {
 	struct bio_dev *dev;            /* the whole disk */
@@ -35,19 +41,26 @@ struct vmfs_member {
 	bool direct;                    /* without an LVM: the file system begins at @off */
 	struct lvm_dev lvm;             /* zero with @direct */
 	struct lvm_vol vol;             /* with @direct: as if of a volume of one extent */
+	struct vmfs_foreign foreign;    /* set by vmfs_source_open() */
 };
 
 #define VMFS_MAX_PARTITIONS 128
+#define VMFS_PARTITION_GUID "AA31E02A-400F-11DB-9590-000C2911D1B8"
+bool vmfs_partition_is_vmfs(const struct bio_partition *p, bool vmfs_l);
 /* Find where volumes begin on @dev: dev, off, len, partition and direct of up to @max members are
  * set.  Returns how many there are (never 0: -EUCLEAN, BAD_MAGIC), or -errno. */
 int vmfs_member_find(struct bio_dev *dev, const struct vmfs_place *place, struct vmfs_member *list,
 		     int max, struct err *err);
-/* Look at the usual partition offsets for a volume that the partition table does not lead to.
+/* Look in a surviving GPT and at the usual offsets for a volume that the partition table does not lead to.
  * @remains: a filesystem descriptor without an LVM header counts too.  1: *m is filled as by
  * vmfs_member_find(); 0: there is none; or -errno. */
 int vmfs_member_find_lost(struct bio_dev *dev, bool remains, struct vmfs_member *m, struct err *err);
 /* Fill the rest of what vmfs_member_find() found; also after an error it says what was there. */
 int vmfs_member_read(struct vmfs_member *m, struct err *err);
+/* Look for file systems written since Unix time @since_s, and for partitions, over @m.  @searched: neither the
+ * partition table nor the user has said where @m is. */
+bool vmfs_member_find_foreign(const struct vmfs_member *m, bool searched, uint64_t since_s, struct vmfs_foreign *f);
+bool vmfs_foreign_overlaps(const struct vmfs_foreign *f, uint64_t off, uint64_t len);
 /* Bytes that the LVM counts on but the device does not have (a LUN or partition that was made
  * smaller, an image that is not complete). */
 uint64_t vmfs_member_missing(const struct vmfs_member *m);

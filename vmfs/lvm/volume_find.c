@@ -11,7 +11,6 @@
 #include "vmfs/ondisk/fmt_fs.h"
 #include "vmfs/lvm/volume_priv.h"
 
-#define GUID_VMFS "AA31E02A-400F-11DB-9590-000C2911D1B8"
 #define GUID_VMFS_L "4EB2EA39-7855-4790-A79E-FAE495E21F8D"
 #define IO_ALIGN 4096u                  /* a multiple of every sector size */
 
@@ -80,11 +79,11 @@ static int probe(struct vmfs_member *m, struct bio_dev *dev, uint64_t off, uint6
 	return rc < 0 ? rc : magic == VMFS_DESC_MAGIC || magic == VMFS_DESC_MAGIC_L;
 }
 
-static bool is_vmfs_type(const struct bio_partition *p, bool vmfs_l)
+bool vmfs_partition_is_vmfs(const struct bio_partition *p, bool vmfs_l)
 {
 	if (vmfs_l)
 		return p->gpt && strcmp(p->type, GUID_VMFS_L) == 0;
-	return strcmp(p->type, p->gpt ? GUID_VMFS : "0xfb") == 0;
+	return strcmp(p->type, p->gpt ? VMFS_PARTITION_GUID : "0xfb") == 0;
 }
 
 struct finder {
@@ -133,7 +132,7 @@ static int find_in_table(struct finder *f, unsigned wanted, int *nparts, struct 
 	*nparts = n;
 	for (int pass = 0; pass < 2 && rc == 0 && f->n == 0; pass++) {
 		for (int i = 0; i < n && rc == 0; i++) {
-			if (wanted ? parts[i].number != wanted : !is_vmfs_type(&parts[i], pass))
+			if (wanted ? parts[i].number != wanted : !vmfs_partition_is_vmfs(&parts[i], pass))
 				continue;
 			seen = true;
 			f->typed++;
@@ -165,23 +164,30 @@ static int none_found(const struct finder *f, const struct vmfs_place *place, in
 		       f->typed ? " or of its VMFS partition" : nparts ? ", and no VMFS partition" : "");
 }
 
+static int probe_lost(struct bio_dev *dev, uint64_t off, bool remains, struct vmfs_member *m, struct err *err)
+{
+	uint32_t magic;
+	int rc = probe(m, dev, off, UINT64_MAX, err);
+
+	if (rc || !remains)
+		return rc;
+	m->direct = false;
+	rc = magic_at(m, LVM_DATA_OFF + VMFS_DESC_VOFF, &magic, err);
+	return rc ? rc : magic == VMFS_DESC_MAGIC || magic == VMFS_DESC_MAGIC_L;
+}
+
 int vmfs_member_find_lost(struct bio_dev *dev, bool remains, struct vmfs_member *m, struct err *err)
 {
-	/* First sectors: ESXi 5 and later, ESX 3 and 4, fdisk in DOS mode, no partition table. */
-	static const uint64_t starts[] = { 2048, 128, 63, 0 };
-	int rc = 0;
+	/* First sectors: ESXi 5 and later, ESX 3 and 4, fdisk in DOS mode, no partition table, a 4Kn disk. */
+	static const uint64_t starts[] = { 2048, 128, 63, 0, 16384 };
+	struct bio_partition parts[VMFS_MAX_PARTITIONS];
+	int rc = 0, n = bio_gpt_salvage(dev, parts, VMFS_MAX_PARTITIONS);
 
-	for (size_t i = 0; i < ARRAY_LEN(starts) && !rc; i++) {
-		uint32_t magic;
-
-		rc = probe(m, dev, starts[i] * 512, UINT64_MAX, err);
-		if (rc || !remains)
-			continue;
-		m->direct = false;
-		rc = magic_at(m, LVM_DATA_OFF + VMFS_DESC_VOFF, &magic, err);
-		if (!rc)
-			rc = magic == VMFS_DESC_MAGIC || magic == VMFS_DESC_MAGIC_L;
-	}
+	for (int i = 0; i < n && i < VMFS_MAX_PARTITIONS && !rc; i++)
+		if (vmfs_partition_is_vmfs(&parts[i], false))
+			rc = probe_lost(dev, parts[i].off, remains, m, err);
+	for (size_t i = 0; i < ARRAY_LEN(starts) && !rc; i++)
+		rc = probe_lost(dev, starts[i] * 512, remains, m, err);
 	return rc;
 }
 

@@ -1,0 +1,193 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Finding the devices of a volume whose partition tables or LVM headers may be lost. */
+#include "fsck/repair/repair.h"
+
+/* @plain: the place as the user gave it. */
+static void set_place(struct fsck_devices *devs, int i, const struct vmfs_member *m, const struct vmfs_place *plain)
+{
+	struct vmfs_member found;
+
+	devs->place[i] = (struct vmfs_place){ !m->partition, m->off, m->partition };
+	devs->table_lost[i] = vmfs_member_find(devs->dev[i], plain, &found, 1, NULL) < 0 &&
+			      vmfs_member_find(devs->dev[i], NULL, &found, 1, NULL) < 0;
+}
+
+static void take_volume(struct fsck_devices *devs, struct vmfs_volume *vol, const struct vmfs_source *source)
+{
+	devs->count = vmfs_volume_ndevs(vol);
+	for (int i = 0; i < devs->count; i++) {
+		devs->dev[i] = vmfs_volume_member(vol, i)->dev;
+		set_place(devs, i, vmfs_volume_member(vol, i), &source->place);
+	}
+	vmfs_volume_disown(vol);
+	vmfs_volume_close(vol);
+}
+
+static int add_device(struct fsck_devices *devs, const struct vmfs_source *source, const char *path,
+		      const struct vmfs_sighting *seen, struct err *err)
+{
+	const struct bio_open_params params = { .flags = vmfs_source_bio_flags(source->flags) };
+	int rc = bio_open(path, &params, &devs->dev[devs->count], err);
+
+	if (rc)
+		return rc;
+	devs->place[devs->count] = source->place;
+	if (seen)
+		set_place(devs, devs->count, &seen->m, &source->place);
+	devs->count++;
+	return 0;
+}
+
+/* The volume that the first extent belongs to, if its LVM entry or its descriptor survives. */
+static bool identify_volume(const struct fsck_devices *devs, struct vuuid *uuid)
+{
+	struct bio_dev *dev = devs->dev[0];
+	_Alignas(4096) uint8_t raw[4096];
+	struct vmfs_member m = { .off = devs->place[0].offset };
+	struct vmfs_desc desc;
+	bool found = vmfs_member_find(dev, &devs->place[0], &m, 1, NULL) > 0;
+
+	if (!found && !devs->place[0].at_offset && vmfs_member_find_lost(dev, true, &m, NULL) <= 0)
+		return false;
+	if (m.dev && !vmfs_member_read(&m, NULL)) {
+		*uuid = m.vol.uuid;
+		return true;
+	}
+	if (bio_pread(dev, raw, sizeof(raw), m.off + LVM_DATA_OFF + VMFS_DESC_VOFF, NULL) ||
+	    vmfs_desc_decode(raw, sizeof(raw), &desc, NULL))
+		return false;
+	*uuid = desc.volume_uuid;
+	return true;
+}
+
+static bool is_further_extent(const struct vmfs_sighting *x)
+{
+	return !x->error && x->m.vol.first_pe;
+}
+
+/* Look where vmfs_source_open() looks for extents. */
+static int look_around(const struct vmfs_source *source, const char *head, struct vmfs_sightings *s, struct err *err)
+{
+	MEM_AUTO char *dir = path_dirname(head);
+	struct bio_identity id;
+
+	if (!dir)
+		return err_set(err, ERR_NOMEM, "cannot look for further extents");
+	if (bio_identity(head, source->root ? source->root : "", &id, NULL))
+		return 0;
+	if (id.is_lun)
+		(void)vmfs_scan_devices(s, source->root, NULL);
+	else if (!bio_is_url(head))
+		(void)vmfs_scan_dir(s, dir, NULL, source->root, NULL);
+	return 0;
+}
+
+/* Add the further extents in @s: those of volume @uuid, or any if that is unknown. The first @named were named. */
+static int add_extents(struct fsck_devices *devs, const struct vmfs_source *source, const struct vmfs_sightings *s,
+		       size_t named, const struct vuuid *uuid, struct err *err)
+{
+	const struct vmfs_sighting *taken[LVM_MAX_DEVS];
+	int n = 0, rc = 0;
+
+	for (size_t i = 0; !rc && i < s->n && devs->count < (int)LVM_MAX_DEVS; i++) {
+		const struct vmfs_sighting *x = &s->v[i], *twin = NULL;
+
+		if (!is_further_extent(x))
+			continue;
+		if (uuid && !vuuid_equal(uuid, &x->m.vol.uuid)) {
+			if (i < named)
+				rc = err_set(err, ERR_INVALID, "%s is an extent of another volume", x->path);
+			continue;
+		}
+		for (int k = 0; k < n; k++)
+			if (lvm_vol_conflict(&taken[k]->m.vol, &x->m.vol))
+				twin = taken[k];
+		if (!twin) {
+			taken[n++] = x;
+			rc = add_device(devs, source, x->path, x, err);
+		} else if (twin >= s->v + named && !bio_same_lun(&twin->id, &x->id)) {
+			rc = err_set(err, ERR_REFUSED, "%s and %s are copies of one extent; name the right one",
+				     twin->path, x->path);
+		}
+	}
+	return rc;
+}
+
+/*
+ * The first extent is the named device that says so, or else the first one that does not say otherwise.
+ * Other damaged extents have no metadata that would identify them, and are left out.
+ */
+static int open_damaged(const struct vmfs_source *source, struct fsck_devices *devs, struct err *err)
+{
+	struct vmfs_sightings s = { .lost_tables = true };
+	const char *head = NULL;
+	int unknown = 0, rc = 0;
+	struct vuuid uuid;
+	size_t named;
+	bool known;
+
+	for (int p = 0; p < source->npaths; p++) {
+		const size_t before = s.n;
+		const bool intact = !vmfs_scan_path(&s, source->paths[p], &source->place, source->root, NULL) &&
+				    s.n > before && !s.v[before].error;
+
+		if (intact ? !is_further_extent(&s.v[before]) : !head)
+			head = source->paths[p];
+		unknown += !intact || !is_further_extent(&s.v[before]);
+	}
+	named = s.n;
+	if (source->npaths == 1)
+		head = source->paths[0];
+	if (!head || (unknown > 1 && !devs->partial))
+		rc = err ? -err->errnum : -EUCLEAN;
+	if (!rc)
+		rc = add_device(devs, source, head, NULL, err);
+	known = !rc && identify_volume(devs, &uuid);
+	if (known && !(named && is_further_extent(&s.v[0]) && source->npaths == 1))
+		rc = look_around(source, head, &s, err);
+	if (!rc && (source->npaths > 1 || s.n > named))
+		rc = add_extents(devs, source, &s, named, known ? &uuid : NULL, err);
+	vmfs_sightings_fini(&s);
+	if (rc)
+		fsck_devices_close(devs);
+	return rc;
+}
+
+int fsck_devices_open(const struct vmfs_source *source, struct fsck_devices *devs, struct err *err)
+{
+	struct vmfs_source lenient = *source;
+	struct vmfs_volume *vol = NULL, *more = NULL;
+	struct err why = { 0 };
+	int rc = vmfs_source_open(source, &vol, &why);
+
+	*devs = (struct fsck_devices){ .partial = source->flags & VMFS_SOURCE_PARTIAL };
+	lenient.flags |= VMFS_SOURCE_LOST_TABLES;
+	if (rc)
+		vol = NULL;
+	if (rc != -EINVAL && rc != -EPERM && (rc || !vmfs_volume_complete(vol)) &&
+	    !vmfs_source_open(&lenient, &more, NULL)) {
+		if (vmfs_volume_ndevs(more) > (vol ? vmfs_volume_ndevs(vol) : 1)) {
+			struct vmfs_volume *fewer = vol;
+
+			vol = more;
+			more = fewer;
+		}
+		if (more)
+			vmfs_volume_close(more);
+	}
+	if (vol) {
+		take_volume(devs, vol, source);
+		return 0;
+	}
+	if (rc != -EINVAL && rc != -EPERM)
+		rc = open_damaged(source, devs, &why);
+	if (rc && err)
+		*err = why;
+	return rc;
+}
+
+void fsck_devices_close(struct fsck_devices *devs)
+{
+	while (devs->count)
+		bio_close(devs->dev[--devs->count]);
+}
