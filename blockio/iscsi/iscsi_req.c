@@ -218,7 +218,8 @@ static void command_done(struct icmd *c)
 		finish(ir, sc_errno(v));
 		return;
 	}
-	if (c->sc.moved != c->sc.len) {
+	/* tgt reports the parameter list of a successful UNMAP as not transferred. */
+	if (c->sc.moved != c->sc.len && ir->req->op != BIO_DISCARD) {
 		finish(ir, -BIO_ESHORT);
 		return;
 	}
