@@ -37,6 +37,8 @@ enum mutation {
 	MUT_SOFT_LOCKS,                 /* a record is written whose locks aren't durable */
 	MUT_SOFT_JOURNAL,               /* sectors are put in place before their record is durable */
 	MUT_EARLY_RELEASE,              /* a lock goes before what it guarded is durable in its place */
+	MUT_UNMAP_UNLOCKED,             /* a free block is unmapped after its lock was released */
+	MUT_UNMAP_EARLY,                /* or before the transaction that freed it is durable */
 	/* of lockmgr/driver/mutex.c */
 	MUT_NO_MUTEX,                   /* an array's compare-and-write is taken for atomic */
 	MUT_COUNT

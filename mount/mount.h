@@ -132,7 +132,7 @@ int mnt_target_close(struct mnt_target *t, struct err *err);
 int mnt_devs_open(const struct vmfs_source *src, bool write, struct bio_dev **devs,
 		  struct err *err);
 /* For a tool that changes something and ends: beside the hosts that use the volume, if they share it. */
-#define MNT_OPEN_BRIEFLY (VMFS_OPEN_RDWR | VMFS_OPEN_SHARED | VMFS_OPEN_OR_ALONE)
+#define MNT_OPEN_BRIEFLY (VMFS_OPEN_RDWR | VMFS_OPEN_SHARED | VMFS_OPEN_OR_ALONE | VMFS_OPEN_UNMAP)
 /* Open a volume; while its last process on this host is still ending, wait for that. */
 int mnt_volume_open(const struct vmfs_source *source, const struct vmfs_open_params *params,
 		    const char *const *control_dirs, struct vmfs_fs **fs, struct err *err);

@@ -43,6 +43,7 @@ enum vmfs_open_flags {
 					   vmfs_open_params must live until then */
 	VMFS_OPEN_WAIT_FULL = 1u << 6,  /* with RDWR: once the volume is open, metadata writes wait for a full LUN
 	                                   without a time limit; otherwise they fail after 30 seconds */
+	VMFS_OPEN_UNMAP = 1u << 7,      /* with RDWR: unmap freed blocks in the background, and at close */
 	VMFS_OPEN_NO_COMMIT_THREAD = 1u << 2,   /* tests: commits happen only when asked or full */
 };
 struct vmfs_open_params {
@@ -57,6 +58,7 @@ struct vmfs_open_params {
 	const char *fence, *watchdog;
 	unsigned watchdog_ms;
 	bool force_time;
+	unsigned unmap_rate;            /* UNMAP: MiB/s, whatever the volume's setting is; 0: follow that */
 	unsigned poll_ms;               /* SHARED: how often to look who waits; 0: default */
 	unsigned lock_timeout_ms;       /* SHARED: an operation that has waited so long for locks of other
 					   hosts ends (ERR_LOCK_HELD); 0: it waits until they come */
@@ -199,6 +201,14 @@ enum vmfs_lease vmfs_lease(const struct vmfs_fs *fs);
 
 /* ---- what volume this is ---- */
 
+enum vmfs_unmap_priority { VMFS_UNMAP_NONE, VMFS_UNMAP_LOW, VMFS_UNMAP_MEDIUM, VMFS_UNMAP_HIGH };
+struct vmfs_unmap_info {
+	bool supported;                 /* by a device; known only if it is open for writing */
+	enum vmfs_unmap_priority priority;      /* the volume's setting, as last read */
+	unsigned volume_rate, rate;     /* MiB/s by that setting, and in effect on this host; 0: off */
+	uint64_t queued_bytes, unmapped_bytes;
+};
+
 struct vmfs_fs_info {
 	unsigned version;               /* 3, 5, 6 */
 	uint32_t major;                 /* raw: 14 */
@@ -222,6 +232,7 @@ struct vmfs_fs_info {
 	unsigned beat_ms, submit_ms, watchdog_ms, io_ms, lease_ms;
 	int ndevs;
 	bool esxi_used;                 /* an ESXi host has had a heartbeat on the volume */
+	struct vmfs_unmap_info unmap;
 	bool spare_journal;             /* no block was available for this host's journal */
 	bool lun_full;                  /* a device is refusing writes for lack of space... */
 	uint64_t lun_full_ms;           /* ...and has been for so long */
@@ -268,6 +279,10 @@ int vmfs_grow(struct vmfs_fs *fs, const struct vmfs_grow_params *params,
  * blocks at a time (0: 200), which nobody gets meanwhile.  *bytes: of how many.  -EOPNOTSUPP: no device wants to know. */
 int vmfs_reclaim(struct vmfs_fs *fs, unsigned unit, const struct progress *progress, uint64_t *bytes,
 		 struct err *err);
+/* Change the volume's setting for VMFS_OPEN_UNMAP, for all hosts.  Durable on return.  -EOPNOTSUPP: it has none. */
+int vmfs_set_unmap(struct vmfs_fs *fs, enum vmfs_unmap_priority priority, struct err *err);
+/* Read that setting again, for vmfs_get_info(). */
+int vmfs_reload_unmap(struct vmfs_fs *fs, struct err *err);
 /* The LVM's metadata is locked while a volume grows.  Free what a host that is gone has left so, which the next growth
  * would do, too, but ESX doesn't.  -EBUSY: that host is there.  *broken: of how many extents. */
 int vmfs_break_lvm_lock(struct vmfs_fs *fs, unsigned *broken, struct err *err);

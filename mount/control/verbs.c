@@ -42,6 +42,8 @@ static const struct verb verbs[] = {
 	{ "grow", true, verb_grow },
 	{ "unlock", true, verb_unlock },
 	{ "reclaim", true, verb_reclaim },
+	{ "unmap", false, verb_unmap },
+	{ "set-unmap", true, verb_set_unmap },
 	{ "relabel", true, verb_relabel },
 };
 
@@ -144,6 +146,7 @@ int verb_info(struct verb_env *env, const json_t *args, int fd, json_t *res, str
 	}
 	if (i.fence)
 		put_fencing(js_obj(res, "fencing"), &i);
+	verb_put_unmap(env, &i, js_obj(res, "unmap"));
 	devs = js_arr(res, "devices");
 	for (int k = 0; k < vmfs_volume_ndevs(vol); k++) {
 		const struct bio_info *bi = bio_info(vmfs_volume_dev(vol, k));

@@ -2,6 +2,9 @@
 /* Verbs that change the volume itself. */
 #include "mount/private.h"
 
+#include <strings.h>
+
+#include "common/checked.h"
 #include "common/mem.h"
 #include "vmfs/ondisk/fmt_lvm.h"
 #include "vmfs/lvm/volume.h"
@@ -95,6 +98,47 @@ int verb_reclaim(struct verb_env *env, const json_t *args, int fd, json_t *res, 
 		r = vmfs_reclaim(env->fs, (unsigned)unit, env->progress, &bytes, err);
 	js_u64(res, "bytes", bytes);
 	return r;
+}
+
+static const char *const unmap_priorities[] = { "none", "low", "medium", "high" };
+
+void verb_put_unmap(const struct verb_env *env, const struct vmfs_fs_info *info, json_t *o)
+{
+	const struct vmfs_unmap_info *u = &info->unmap;
+
+	js_str(o, "priority", unmap_priorities[u->priority]);
+	js_u64(o, "volume_rate_mib_s", u->volume_rate);
+	if (!env->mnt || !info->fence)
+		return;
+	js_bool(o, "supported", u->supported);
+	js_u64(o, "rate_mib_s", u->rate);
+	js_u64(o, "queued_bytes", u->queued_bytes);
+	js_u64(o, "unmapped_bytes", u->unmapped_bytes);
+}
+
+int verb_unmap(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
+{
+	struct vmfs_fs_info info;
+	int r = vmfs_reload_unmap(env->fs, err);
+
+	(void)args;
+	(void)fd;
+	vmfs_get_info(env->fs, &info);
+	verb_put_unmap(env, &info, res);
+	return r;
+}
+
+int verb_set_unmap(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
+{
+	char name[64] = "";
+	int r = arg_str(args, "priority", true, name, sizeof(name), err);
+
+	if (r)
+		return r;
+	for (unsigned i = 0; i < ARRAY_LEN(unmap_priorities); i++)
+		if (!strcasecmp(name, unmap_priorities[i]) || (i == VMFS_UNMAP_NONE && !strcasecmp(name, "off")))
+			return vmfs_set_unmap(env->fs, i, err) ?: verb_unmap(env, args, fd, res, err);
+	return err_set(err, ERR_INVALID, "unknown unmap priority \"%s\"; use none, low, medium or high", name);
 }
 
 int verb_relabel(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)

@@ -325,6 +325,10 @@ static void of_volume(struct mnt *m, struct out *x)
 			  { "program", PACKAGE_VERSION }), 1);
 	out_family(x, OUT_GAUGE, "lun_full", "1: a device is refusing writes for lack of space.");
 	out_u64(x, NULL, i.lun_full);
+	out_family(x, OUT_GAUGE, "unmap_queued_bytes", "Freed space that waits to be returned to the LUN.");
+	out_u64(x, NULL, i.unmap.queued_bytes);
+	counter(x, "unmapped_bytes_total", "Freed space that was returned to the LUN automatically.",
+		i.unmap.unmapped_bytes);
 	out_family(x, OUT_GAUGE, "start_time_seconds", "When it was mounted, in seconds since 1970.");
 	out_u64(x, NULL, m->stats->began_s);
 }

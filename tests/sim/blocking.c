@@ -256,6 +256,14 @@ int vmfs_volume_writev(struct vmfs_volume *vol, const struct iovec *iov, int n, 
 	return vmfs_volume_write(vol, buf, len, voff, flags, err);
 }
 
+/* What was discarded reads as zeroes. */
+int vmfs_volume_discard(struct vmfs_volume *vol, uint64_t voff, uint64_t len, struct err *err)
+{
+	static const uint8_t zeroes[SECTOR];
+
+	return vmfs_volume_write(vol, zeroes, (size_t)len, voff, 0, err);
+}
+
 int vmfs_volume_flush(struct vmfs_volume *vol, struct err *err)
 {
 	const struct core_out out = { .act = CORE_FLUSH };

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
  * What a host does, and the recovery of a dead one, by the filesystem's own code: transactions of vmfs/journal/md.h over
- * two sectors A and B under one or two locks, in batches; now and then B is freed and becomes file data.  In
+ * two sectors A and B under one or two locks, in batches; now and then B is freed, and becomes file data or is unmapped.  In
  * A and B, `token` is the number of the last transaction that changed both sets.
  */
 #include "tests/sim/blocking.h"
@@ -20,6 +20,7 @@ static struct life {
 	struct md *md;
 	uint64_t done[N_SETS];          /* counter of the last transaction committed in memory; 0 none */
 	uint64_t batch;                 /* that it is part of */
+	uint64_t freed[N_SETS];         /* batch that freed B, which is to be unmapped; 0 none */
 	bool met;                       /* the others know of it */
 } lives[MAX_HOSTS];
 static const struct vuuid volume_uuid = { { 1, 2, 3 } };
@@ -44,7 +45,8 @@ static void choose(struct worker *w)
 	w->n = chance(300) ? 2 : 1;
 	w->sets[0] = w->n == 2 ? 0 : (int)rnd(N_SETS);
 	w->sets[1] = 1;
-	w->freeing = w->n == 1 && chance(350);
+	w->freeing = w->n == 1 && chance(450);
+	w->unmapping = w->freeing && chance(400);
 }
 
 /* File data are not read through the cache of metadata. */
@@ -85,7 +87,7 @@ static int write_set(struct host *h, struct md_txn *t, int set, uint64_t both, s
 
 	a->counter++;
 	a->token = both ? both : a->token;
-	a->b_kind = w->freeing ? KIND_DATA : KIND_META;
+	a->b_kind = w->unmapping ? KIND_NONE : w->freeing ? KIND_DATA : KIND_META;
 	*b = (struct content){ .kind = a->b_kind, .b_kind = a->b_kind, .token = a->token,
 			       .counter = a->counter };
 	memcpy(buf, a, sizeof(*a));
@@ -185,6 +187,32 @@ static int reuse(struct host *h, struct err *err)
 	return r;
 }
 
+/* As vmfs/fs/unmap.c does it, some time after B was freed: any host may have used it again since. */
+static int unmap(struct host *h, int set, struct err *err)
+{
+	struct life *l = &lives[h->id];
+	struct content a;
+	int r;
+
+	if (!l->freed[set] || (md_durable_seq(l->md) < l->freed[set] && !MUTATED(UNMAP_EARLY)))
+		return 0;
+	r = md_lock_pin(l->md, lock_off(set), LOCK_TYPE_FD, err);
+	if (r)
+		return r;
+	r = md_read(l->md, NULL, lock_off(set), meta_off(set), &a, sizeof(a), err);
+	if (MUTATED(UNMAP_UNLOCKED)) {
+		md_lock_unpin(l->md, lock_off(set));
+		r = r ? r : md_release_locks(l->md, 0, err);
+	}
+	if (!r && a.b_kind == KIND_NONE)
+		r = md_discard(l->md, lock_off(set), meta_off(set) + SECTOR, SECTOR, err);
+	if (!MUTATED(UNMAP_UNLOCKED))
+		md_lock_unpin(l->md, lock_off(set));
+	if (!r)
+		l->freed[set] = 0;
+	return r;
+}
+
 /* Locks that others want go; or all that can. */
 static int give(struct host *h, struct err *err)
 {
@@ -229,10 +257,14 @@ static void work(struct host *h)
 	while (!host_over(h)) {
 		choose(w);
 		r = change(h, &err);
-		if (!r && w->freeing)
+		if (!r && w->unmapping)
+			lives[h->id].freed[w->sets[0]] = lives[h->id].batch;
+		if (!r && w->freeing && !w->unmapping)
 			r = reuse(h, &err);
 		else if (!r && chance(400))
 			r = acknowledge(h, &err);
+		if (!r && chance(600))
+			r = unmap(h, (int)rnd(N_SETS), &err);
 		if (!r || r == -EBUSY)
 			r = give(h, &err);
 		if (md_is_dead(md_of(h)))

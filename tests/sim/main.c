@@ -62,6 +62,8 @@ static const char *const mutation_names[] = {
 	[MUT_SOFT_LOCKS] = "soft-locks",
 	[MUT_SOFT_JOURNAL] = "soft-journal",
 	[MUT_EARLY_RELEASE] = "early-release",
+	[MUT_UNMAP_UNLOCKED] = "unmap-unlocked",
+	[MUT_UNMAP_EARLY] = "unmap-early",
 	[MUT_NO_MUTEX] = "no-mutex",
 };
 

@@ -158,6 +158,7 @@ struct worker {
 	int sets[N_SETS], n, i;
 	enum lock_mode mode;            /* asked for, or held */
 	bool freeing, common;           /* common: written under the multi-writer lock */
+	bool unmapping;                 /* with freeing: B stays free */
 	bool offered;                   /* the last release was an offer to another host */
 	int history;                    /* number of the operation on a lock */
 	int more;                       /* transactions left in this hold */

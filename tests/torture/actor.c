@@ -442,6 +442,8 @@ void actor_live(struct actor *a)
 			atomic_store(&a->rec->paused, false);
 		}
 		actor_step(a);
+		if (!a->dead && !actor_rnd(a, 25))
+			actor_churn(a);
 	}
 	atomic_store(&a->rec->paused, true);
 	actor_fini(a);
@@ -462,6 +464,7 @@ void actor_look_at_all(struct actor *a)
 				look_inside(a, d, k);
 	}
 	actor_look_at_blocks(a);
+	actor_look_at_churn(a);
 	a->w->seen = a->w->seen || !a->dead;
 }
 

@@ -38,6 +38,10 @@ void actor_append(struct actor *a);
 void actor_read_appended(struct actor *a);
 void actor_look_at_blocks(struct actor *a);
 
+/* actor_churn.c */
+void actor_churn(struct actor *a);
+void actor_look_at_churn(struct actor *a);
+
 /* ---- the record ---- */
 
 uint64_t actor_now(void);

@@ -188,9 +188,15 @@ static int px_sync(void *fs, int fd)
 	return result(fsync(fd));
 }
 
+static void px_uncache(void *fs, int fd)
+{
+	(void)fs;
+	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+}
+
 const struct fsops fs_posix = {
 	.make = px_make, .remove = px_remove, .look = px_look, .move = px_move, .list = px_list,
 	.sync_dir = px_sync_dir, .open = px_open, .close = px_close, .stat = px_stat, .read = px_read,
 	.write = px_write, .append = px_append, .truncate = px_truncate, .punch = px_punch,
-	.sync = px_sync,
+	.sync = px_sync, .uncache = px_uncache,
 };

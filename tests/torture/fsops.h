@@ -24,6 +24,7 @@ struct fsops {
 	int (*truncate)(void *fs, int fd, uint64_t size);
 	int (*punch)(void *fs, int fd, uint64_t off, uint64_t len);
 	int (*sync)(void *fs, int fd);
+	void (*uncache)(void *fs, int fd);      /* NULL: file data are not cached */
 };
 
 /* Below a directory; @fs: its path. */

@@ -22,7 +22,7 @@ static void exec_fuse(const struct host *h, const struct h_config *c)
 	char opts[300];
 	int fd = open(h->log, O_WRONLY | O_CREAT | O_APPEND, 0600);
 
-	snprintf(opts, sizeof(opts), "shared,rw,%s", c->options);
+	snprintf(opts, sizeof(opts), "shared,rw,unmap=1000,%s", c->options);
 	if (fd >= 0) {
 		dup2(fd, STDOUT_FILENO);
 		dup2(fd, STDERR_FILENO);

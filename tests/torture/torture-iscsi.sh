@@ -42,6 +42,7 @@ one_round()
 		;;
 	tgt)
 		start_tgt "$IMG"
+		tgt --op update --mode logicalunit --tid 1 --lun 1 --params thin_provisioning=1
 		torture "$URL/1" "$2" force_time 32000 --faults "${LUNETTE_TORTURE_KINDS:-kill}"
 		kill -KILL "$TGT"
 		gone "$TGT"

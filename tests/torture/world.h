@@ -110,6 +110,7 @@ struct w_actor {
 	atomic_uint n, nholds;
 	atomic_uint next_id;
 	atomic_uint done;               /* operations, for pacing */
+	atomic_uint churned;            /* id of the synced contents of /data/c<n>; 0: unknown */
 	atomic_bool paused;
 	struct w_event ev[W_EVENTS];
 	struct w_hold hold[W_HOLDS];

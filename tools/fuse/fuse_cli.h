@@ -23,6 +23,7 @@ struct fuse_cli {
 	enum log_level level;
 	struct mnt_params mp;
 	struct vmfs_open_params op;
+	bool no_unmap;
 	unsigned sharing;               /* with other hosts that write: enum vmfs_open_flags */
 	const char *control_dirs[4];
 	int ready_fd;                   /* to the waiting parent; -1 in the foreground */

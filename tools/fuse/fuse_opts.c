@@ -57,6 +57,7 @@ static const char mount_options_help[] =
 	"  fence=pr|time|file             fencing mode (default: chosen for the device)\n"
 	"  watchdog=DEV|none, watchdog_ms=N  fence=time: watchdog device and its timeout\n"
 	"  force_time                     use fence=time even if it is unsafe\n"
+	"  unmap=auto|off|MIB_PER_SECOND  return freed space to a thin LUN (default: auto, as the volume says)\n"
 	"  allow_other                    allow access by other users\n"
 	"  uid=N, gid=N                   show everything as owned by N\n"
 	"  umask=M                        permission bits to clear, in octal\n"
@@ -163,6 +164,18 @@ static bool ignored(const char *o)
 	       strncmp(o, "subtype=", 8) == 0;
 }
 
+static int unmap_mode(struct fuse_cli *c, const char *opt, const char *value)
+{
+	c->op.unmap_rate = 0;
+	c->no_unmap = !strcmp(value, "off") || !strcmp(value, "none") || !strcmp(value, "0");
+	if (c->no_unmap || !strcmp(value, "auto"))
+		return EXIT_OK;
+	if (*value >= '1' && *value <= '9' && !value[strspn(value, "0123456789")])
+		return number(c, opt, value, 10, &c->op.unmap_rate);
+	fuse_complain(c, "%s: expected auto, off or a rate in MiB per second", opt);
+	return EXIT_USAGE;
+}
+
 static int fence_mode(struct fuse_cli *c, const char *v)
 {
 	if (strcmp(v, "auto") && strcmp(v, "pr") && strcmp(v, "time") && strcmp(v, "file")) {
@@ -204,6 +217,8 @@ static int mount_option(struct fuse_cli *c, char *o)
 		return r;
 	} else if (IS("fence") && v) {
 		return fence_mode(c, v);
+	} else if (IS("unmap") && v) {
+		return unmap_mode(c, o, v);
 	} else if (IS("watchdog") && v) {
 		c->op.watchdog = strcmp(v, "none") ? v : NULL;
 	} else if (IS("watchdog_ms") && v) {

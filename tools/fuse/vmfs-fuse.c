@@ -100,7 +100,7 @@ static int open_volume(struct fuse_cli *c, struct vmfs_fs **fs, struct err *err)
 {
 	int r;
 
-	c->op.flags = c->ro ? 0 : VMFS_OPEN_RDWR | VMFS_OPEN_WAIT_FULL | c->sharing;
+	c->op.flags = c->ro ? 0 : VMFS_OPEN_RDWR | VMFS_OPEN_WAIT_FULL | c->sharing | (c->no_unmap ? 0 : VMFS_OPEN_UNMAP);
 	/* mount(8) passes rw unless it was given ro */
 	if (!c->ro && (!c->rw || c->as_mount) && (c->sharing & VMFS_OPEN_OR_ALONE))
 		c->op.flags |= VMFS_OPEN_DEFER;

@@ -125,11 +125,13 @@ int cli_parse_size(const char *text, uint64_t *bytes);
 int cli_parse_u64(const char *text, uint64_t *v);
 /* An escaped name when the standard output is a terminal. */
 void cli_print_name(const char *name);
+/* The line about automatic unmapping, from the result of the verb "unmap". */
+void cmd_print_unmap(const json_t *o);
 
 extern const struct cli_verb cmd_recover, cmd_image;
 extern const struct cli_verb cmd_format, cmd_info, cmd_ls, cmd_stat, cmd_cat, cmd_get, cmd_put,
 	cmd_convert, cmd_mkdir, cmd_rm, cmd_df, cmd_dump, cmd_heartbeats, cmd_hosts, cmd_locks, cmd_stats, cmd_sync,
-	cmd_grow, cmd_relabel, cmd_disk, cmd_export, cmd_unexport,
+	cmd_grow, cmd_relabel, cmd_unmap, cmd_disk, cmd_export, cmd_unexport,
 	cmd_exports, cmd_resignature, cmd_volumes, cmd_san, cmd_backup;
 
 #endif

@@ -88,6 +88,8 @@ static int run_info(struct cli *c)
 		printf("%-18s spare: no block was free when the volume was mounted\n", "journal");
 	if (json_object_get(o, "fencing"))
 		print_fencing(json_object_get(o, "fencing"));
+	if (json_object_get(o, "unmap"))
+		cmd_print_unmap(json_object_get(o, "unmap"));
 	json_array_foreach(json_object_get(o, "devices"), i, v) {
 		char text[16];
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The volume's label. */
+/* The settings in the FS descriptor: the label, and the unmap priority. */
 #include <string.h>
 
 #include "vmfs/fs/fs_priv.h"
@@ -40,15 +40,14 @@ int vmfs_label_check(const char *label, struct err *err)
 }
 
 /* One sector, by compare-and-write: no lock is known to guard the descriptor. */
-int vmfs_set_label(struct vmfs_fs *fs, const char *label, struct err *err)
+static int edit_desc(struct vmfs_fs *fs, void (*edit)(struct vmfs_desc *desc, const void *value), const void *value,
+		     struct err *err)
 {
 	const uint32_t ss = vmfs_volume_sector(fs->vol);
 	MEM_AUTO uint8_t *was = mem_aligned(4096, ss), *is = mem_aligned(4096, ss);
 	struct vmfs_desc desc;
-	int rc = vmfs_label_check(label, err);
+	int rc = was && is ? 0 : err_set(err, ERR_NOMEM, "FS descriptor");
 
-	if (!rc && (!was || !is))
-		rc = err_set(err, ERR_NOMEM, "FS descriptor");
 	if (!rc && !fs->journaling)
 		rc = err_set(err, ERR_READ_ONLY, "the volume is open read-only");
 	if (!rc && !lkm_lease_ok(fs->host))
@@ -59,8 +58,7 @@ int vmfs_set_label(struct vmfs_fs *fs, const char *label, struct err *err)
 		rc = vmfs_desc_decode(was, ss, &desc, err);
 	if (rc)
 		return rc;
-	memset(desc.label, 0, sizeof(desc.label));
-	memcpy(desc.label, label, strlen(label));
+	edit(&desc, value);
 	memcpy(is, was, ss);
 	vmfs_desc_encode(&desc, is);
 	rc = vmfs_volume_compare_write(fs->vol, VMFS_DESC_VOFF, was, is, NULL, BIO_FUA, err);
@@ -68,8 +66,34 @@ int vmfs_set_label(struct vmfs_fs *fs, const char *label, struct err *err)
 		return err_set(err, ERR_LOCK_HELD, "FS descriptor: another host changed it meanwhile");
 	if (!rc) {
 		pthread_mutex_lock(&fs->icache_mtx);
-		memcpy(fs->desc.label, desc.label, sizeof(desc.label));
+		edit(&fs->desc, value);
 		pthread_mutex_unlock(&fs->icache_mtx);
 	}
 	return rc;
+}
+
+static void put_label(struct vmfs_desc *desc, const void *label)
+{
+	memset(desc->label, 0, sizeof(desc->label));
+	memcpy(desc->label, label, strlen(label));
+}
+
+int vmfs_set_label(struct vmfs_fs *fs, const char *label, struct err *err)
+{
+	return vmfs_label_check(label, err) ?: edit_desc(fs, put_label, label, err);
+}
+
+static void put_unmap(struct vmfs_desc *desc, const void *priority)
+{
+	desc->unmap_priority = (uint16_t)*(const enum vmfs_unmap_priority *)priority;
+	desc->unmap_method = 0;
+	desc->unmap_bandwidth = 0;
+}
+
+int vmfs_set_unmap(struct vmfs_fs *fs, enum vmfs_unmap_priority priority, struct err *err)
+{
+	if (!fs->g.unmap_setting)
+		return err_set(err, ERR_UNSUPPORTED, "cannot set the unmap priority: VMFS-%u has no such setting; use "
+			       "the mount option unmap=RATE", fs->g.version);
+	return edit_desc(fs, put_unmap, &priority, err);
 }

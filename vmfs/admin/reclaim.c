@@ -4,71 +4,63 @@
  * them back.  While they are told of, they are reserved here, and the lock of their cluster keeps other hosts from
  * taking them.
  */
-#include "vmfs/fs/fs_priv.h"
+#include <string.h>
+
+#include "vmfs/fs/unmap.h"
 
 #define UNIT_BLOCKS 200u                /* as ESX */
 
-struct reclaim {
-	uint64_t cluster;
-	uint32_t from;                  /* resource of it */
-	uint32_t unit;
-	uint64_t blocks;
-};
-
-/* The next run of free blocks, at most a unit; or the next cluster. */
-static int reclaim_run(struct vmfs_fs *fs, struct reclaim *at, struct err *err)
+/* By the counts in memory.  A large file block that is not split has no cluster to look at. */
+static int has_free_blocks(struct vmfs_fs *fs, uint64_t cluster, struct err *err)
 {
 	struct res *r = &fs->res[VMFS_RES_FB];
 	TURN_AUTO use = { 0 };
-	uint32_t first, got;
 	int rc = turn_enter(&use, fs, err);
 
-	if (!rc)
-		rc = res_reserve_next(fs, r, at->cluster, at->from, at->unit, &first, &got, err);
 	if (rc)
 		return rc;
-	if (!got) {
-		at->cluster++;
-		at->from = 0;
-		return 0;
-	}
-	rc = fs_wait_lease(fs, err);
-	if (!rc)
-		rc = vmfs_volume_discard(fs->vol, (at->cluster * r->h.r_per_c + first) << fs->g.bs_shift,
-					 (uint64_t)got << fs->g.bs_shift, err);
-	res_unreserve(r, at->cluster, first, got);
-	at->from = first + got;
-	at->blocks += rc ? 0 : got;
+	pthread_mutex_lock(&r->mtx);
+	rc = res_summary(fs, r, err) ?: r->free[cluster] != 0;
+	pthread_mutex_unlock(&r->mtx);
 	return rc;
 }
 
-static bool can_discard(const struct vmfs_volume *vol)
+static int reclaim_cluster(struct vmfs_fs *fs, uint64_t cluster, uint32_t unit, uint64_t *bytes, struct err *err)
 {
-	for (int i = 0; i < vmfs_volume_ndevs(vol); i++)
-		if (bio_info(vmfs_volume_dev(vol, i))->can_discard)
-			return true;
-	return false;
+	struct unmap_set set = { .cluster = cluster };
+	int rc = has_free_blocks(fs, cluster, err);
+	uint32_t done;
+
+	if (rc <= 0)
+		return rc;
+	memset(set.bits, 0xFF, sizeof(set.bits));
+	do {
+		rc = unmap_next(fs, &set, unit, &done, err);
+		*bytes += (uint64_t)done << fs->g.bs_shift;
+	} while (done);
+	return rc;
 }
 
 int vmfs_reclaim(struct vmfs_fs *fs, unsigned unit, const struct progress *progress, uint64_t *bytes,
 		 struct err *err)
 {
-	struct reclaim at = { .unit = unit ? unit : UNIT_BLOCKS };
 	struct res *r = &fs->res[VMFS_RES_FB];
+	struct vmfs_statfs counted;
 	int rc;
 
 	*bytes = 0;
 	if (!fs->journaling)
 		return err_set(err, ERR_READ_ONLY, "the volume is open read-only");
-	if (!can_discard(fs->vol))
+	if (!unmap_supported(fs->vol))
 		return err_set(err, ERR_UNSUPPORTED, "cannot reclaim free blocks on %s (no UNMAP)",
 			       bio_info(vmfs_volume_dev(fs->vol, 0))->name);
 	rc = vmfs_sync(fs, err);                /* what was removed is free then */
-	while (!rc && at.cluster < r->h.num_clusters) {
-		rc = (int)COH_RUN(fs, err, reclaim_run(fs, &at, err));
-		if (!rc && !progress_report(progress, "reclaim", at.cluster, r->h.num_clusters, "clusters"))
+	if (!rc)                                /* also by other hosts */
+		rc = vmfs_statfs(fs, &counted, err);
+	for (uint64_t c = 0; !rc && c < r->h.num_clusters; c++) {
+		rc = reclaim_cluster(fs, c, unit ? unit : UNIT_BLOCKS, bytes, err);
+		if (!rc && !progress_report(progress, "reclaim", c + 1, r->h.num_clusters, "clusters"))
 			rc = err_set(err, ERR_INTERRUPTED, "stopped");
 	}
-	*bytes = at.blocks << fs->g.bs_shift;
 	return rc;
 }

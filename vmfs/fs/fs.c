@@ -7,6 +7,7 @@
 #include "vmfs/fs/grow/follow.h"
 #include "vmfs/fs/fs_priv.h"
 #include "vmfs/fs/cluster/recover.h"
+#include "vmfs/fs/unmap.h"
 
 /* A system file and the resources in it. */
 struct sysres {
@@ -82,6 +83,7 @@ static int load_resources(struct vmfs_fs *fs, struct err *err)
 
 static void free_fs(struct vmfs_fs *fs)
 {
+	unmap_free(fs);
 	for (int k = 0; k < VMFS_RES_KINDS; k++)
 		res_close(&fs->res[k]);
 	sysfile_free(&fs->fbb);
@@ -142,12 +144,14 @@ static int open_writable(struct vmfs_fs *fs, const struct vmfs_open_params *para
 
 int fs_start_host(struct vmfs_fs *fs, const struct vmfs_open_params *params, struct err *err)
 {
-	int rc = recover_start(fs, err);
+	int rc = unmap_init(fs, params, err) ?: recover_start(fs, err);
 
 	atomic_store(&fs->waits.outlast_full, !rc && (params->flags & VMFS_OPEN_WAIT_FULL));
 	if (!rc && !(params->flags & VMFS_OPEN_NO_COMMIT_THREAD))
 		rc = esxi_watch_start(fs, err);
-	return rc ? rc : turn_start(fs, err);
+	if (!rc)
+		rc = turn_start(fs, err);
+	return rc ? rc : unmap_start(fs, err);
 }
 
 int vmfs_open_volume(struct vmfs_volume *vol, const struct vmfs_open_params *params,
@@ -254,8 +258,10 @@ static void drop_inodes(struct vmfs_fs *fs)
 
 int fs_close_keep(struct vmfs_fs *fs, struct err *err)
 {
-	int rc = turn_keep(fs, err), rc2;
+	int rc, rc2;
 
+	unmap_stop(fs, true);
+	rc = turn_keep(fs, err);
 	drop_inodes(fs);
 	coh_watch_stop(fs);
 	if (fs->host) {
@@ -281,6 +287,7 @@ void vmfs_abandon(struct vmfs_fs *fs)
 
 	fs->journaling = false;
 	vmfs_give_up(fs);
+	unmap_stop(fs, false);
 	coh_watch_stop(fs);
 	drop_inodes(fs);
 	recover_give_up(fs);
@@ -357,6 +364,7 @@ void vmfs_get_info(const struct vmfs_fs *fs, struct vmfs_fs_info *info)
 	pthread_mutex_lock((pthread_mutex_t *)(uintptr_t)&fs->icache_mtx);
 	memcpy(info->label, fs->desc.label, sizeof(info->label));
 	pthread_mutex_unlock((pthread_mutex_t *)(uintptr_t)&fs->icache_mtx);
+	unmap_get_info(fs, &info->unmap);
 	if (!deferred && fs->host) {
 		info->slot = lkm_slot_index(fs->host);
 		lkm_owner(fs->host, &info->owner);

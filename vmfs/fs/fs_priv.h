@@ -98,6 +98,9 @@ struct res {
 	uint64_t counted_ns;            /* when they were read */
 	struct res_mask *masks[RES_MASK_BUCKETS];
 	unsigned npending;              /* masks that wait for a batch */
+	unsigned unmapping;             /* reservations of res_unmap_begin() */
+	unsigned unmap_waiters;         /* reservations that have found no other free resources */
+	pthread_cond_t unmapped;        /* one of those two has dropped */
 };
 
 struct op;
@@ -147,9 +150,11 @@ int res_reserve(struct vmfs_fs *fs, struct res *r, const struct vmfs_fd *owner,
 		uint32_t *first, uint32_t *got, struct err *err);
 /* One that is about to be freed isn't given to anybody until res_unreserve(), which ends that. */
 int res_set_aside(struct res *r, uint64_t cluster, uint32_t resource);
-/* Set aside the next run of free resources of @cluster at or after @from, at most @want.  *got 0: there is none. */
-int res_reserve_next(struct vmfs_fs *fs, struct res *r, uint64_t cluster, uint32_t from, uint32_t want,
-		     uint32_t *first, uint32_t *got, struct err *err);
+/* Set aside the first run of at most @want resources among @bits of @cluster that could be allocated now, and pin the
+ * cluster's lock.  Clears the bits of resources in use.  *got 0: there is none; otherwise res_unmap_end() follows. */
+int res_unmap_begin(struct res *r, uint64_t cluster, uint8_t *bits, uint32_t want, uint32_t *first, uint32_t *got,
+		    struct err *err);
+void res_unmap_end(struct res *r, uint64_t cluster, uint32_t first, uint32_t n);
 void res_unreserve(struct res *r, uint64_t cluster, uint32_t first, uint32_t n);
 /* In an operation: allocate reserved resources; the reservation ends with the operation. */
 int res_take(struct op *op, struct res *r, const struct vmfs_fd *owner, uint64_t cluster,
@@ -321,6 +326,7 @@ struct vmfs_fs {
 	atomic_bool esxi_used;
 	atomic_bool all_named;          /* every file was found to have a directory entry */
 	struct esxi_watch *esxi_watch;
+	struct unmap *_Atomic unmap;    /* NULL: freed blocks are not unmapped */
 	struct {                        /* see esxi/defer.h */
 		atomic_bool pending, joining;
 		pthread_mutex_t mtx;    /* held while joining; before the turn */

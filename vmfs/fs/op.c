@@ -6,6 +6,7 @@
 #include "vmfs/fs/esxi/lfb.h"
 #include "vmfs/fs/dir/dir.h"
 #include "vmfs/fs/grow/sysgrow.h"
+#include "vmfs/fs/unmap.h"
 
 /* Before the commit: what was freed must not be reusable when the commit shows it as free. */
 static int mask_freed(struct op *op, uint64_t seq)
@@ -29,6 +30,8 @@ static void settle(struct op *op, bool committed)
 			res_settle(o->r, o->cluster, o->n, o->taken);
 		if (o->taken)
 			res_unreserve(o->r, o->cluster, o->first, o->n);
+		else if (committed && o->r->kind == VMFS_RES_FB)
+			unmap_note(op->fs, o->cluster, o->first, o->n);
 	}
 }
 

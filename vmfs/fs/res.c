@@ -117,6 +117,7 @@ int res_open(struct vmfs_fs *fs, enum vmfs_res_kind kind, struct sysfile *file, 
 	r->file = file;
 	r->hdr_off = hdr_off;
 	pthread_mutex_init(&r->mtx, NULL);
+	pthread_cond_init(&r->unmapped, NULL);
 	r->present = true;
 	rc = sysfile_voff(fs, file, hdr_off, sizeof(buf), &voff, err);
 	if (rc)
@@ -137,6 +138,7 @@ void res_close(struct res *r)
 	res_drop_masks(r);
 	mem_free(r->free);
 	mem_free(r->split);
+	pthread_cond_destroy(&r->unmapped);
 	pthread_mutex_destroy(&r->mtx);
 	memset(r, 0, sizeof(*r));
 }

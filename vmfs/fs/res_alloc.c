@@ -258,6 +258,16 @@ int res_set_aside(struct res *r, uint64_t cluster, uint32_t resource)
 	return rc;
 }
 
+/* The last free resources may be those that are being unmapped.  mtx held, but not meanwhile. */
+static void wait_for_unmap(struct res *r)
+{
+	r->unmap_waiters++;
+	while (r->unmapping)
+		pthread_cond_wait(&r->unmapped, &r->mtx);
+	r->unmap_waiters--;
+	pthread_cond_broadcast(&r->unmapped);
+}
+
 int res_reserve(struct vmfs_fs *fs, struct res *r, const struct vmfs_fd *owner,
 		uint64_t goal_cluster, uint32_t goal_resource, uint32_t want, uint64_t *cluster,
 		uint32_t *first, uint32_t *got, struct err *err)
@@ -270,6 +280,7 @@ int res_reserve(struct vmfs_fs *fs, struct res *r, const struct vmfs_fd *owner,
 		return err_set(err, ERR_NO_SPACE, "the volume has no %ss",
 			       vmfs_res_kind_to_str(r->kind));
 	pthread_mutex_lock(&r->mtx);
+unmapped:
 	rc = res_summary(fs, r, err);
 	clusters = r->h.num_clusters;
 	if (goal_cluster >= clusters) {
@@ -286,6 +297,10 @@ again:
 			rc = err_set(err, ERR_NOMEM, "reservation");
 		*cluster = r->cursor = c;
 		break;
+	}
+	if (!rc && n == clusters && r->unmapping) {
+		wait_for_unmap(r);
+		goto unmapped;
 	}
 	if (!rc && n == clusters && !busy && r->split && r->free_total) {
 		if (!atomic_exchange(&r->ignore_keys, true))
@@ -306,34 +321,60 @@ again:
 	return rc;
 }
 
-int res_reserve_next(struct vmfs_fs *fs, struct res *r, uint64_t cluster, uint32_t from, uint32_t want,
-		     uint32_t *first, uint32_t *got, struct err *err)
+/* mtx held, and beside other hosts the cluster's lock. */
+static int find_unmap_run(struct res *r, uint64_t cluster, uint8_t *bits, uint32_t want, uint32_t *first,
+			  uint32_t *got, struct err *err)
 {
-	uint64_t busy = 0;
-	bool pinned, found;
-	int rc;
+	struct vmfs_cluster cl;
+	uint8_t raw[META_MAX];
+	uint64_t voff;
+	int rc = cluster_read(r->fs, r, NULL, cluster, raw, &cl, &voff, err);
+
+	if (rc)
+		return rc;
+	for (size_t i = 0; i < sizeof(cl.bitmap); i++)
+		bits[i] = cl.bitmap[i] &= bits[i];
+	mask_apply(r, cluster, md_durable_seq(r->fs->md), cl.bitmap);
+	(void)find_run(&cl, 0, want, first, got);
+	return 0;
+}
+
+int res_unmap_begin(struct res *r, uint64_t cluster, uint8_t *bits, uint32_t want, uint32_t *first, uint32_t *got,
+		    struct err *err)
+{
+	struct vmfs_fs *fs = r->fs;
+	const bool pin = atomic_load(&fs->crowd);
+	uint64_t voff;
+	int rc = res_cluster_voff(fs, r, cluster, &voff, err);
 
 	*got = 0;
+	if (!rc && pin)
+		rc = md_lock_pin(fs->md, voff, vmfs_res_lock_type(r->kind), err);
+	if (rc == -EBUSY)
+		coh_conflict(fs, voff, vmfs_res_lock_type(r->kind));
+	if (rc)
+		return rc;
 	pthread_mutex_lock(&r->mtx);
-	rc = res_summary(fs, r, err);
-	found = !rc && r->free[cluster] &&
-		find_in_cluster(fs, r, NULL, cluster, from, want, first, got, &busy, &pinned, &rc, err);
-	if (found && *first < from) {           /* it has begun again from 0 */
-		if (pinned)
-			unpin_cluster(r, cluster);
-		found = false;
-	}
-	if (!found)
-		*got = 0;
-	else if (reserve(r, cluster, *first, *got, pinned))
+	while (r->unmap_waiters)
+		pthread_cond_wait(&r->unmapped, &r->mtx);
+	rc = find_unmap_run(r, cluster, bits, want, first, got, err);
+	if (!rc && *got && reserve(r, cluster, *first, *got, pin))
 		rc = err_set(err, ERR_NOMEM, "reservation");
-	if (!rc && busy) {
-		coh_conflict(fs, busy, vmfs_res_lock_type(r->kind));
-		rc = err_set(err, ERR_LOCK_HELD, "%s cluster %llu: another host has it",
-			     vmfs_res_kind_to_str(r->kind), (unsigned long long)cluster);
-	}
+	else if (!rc && *got)
+		r->unmapping++;
+	else if (pin)
+		unpin_cluster(r, cluster);
 	pthread_mutex_unlock(&r->mtx);
 	return rc;
+}
+
+void res_unmap_end(struct res *r, uint64_t cluster, uint32_t first, uint32_t n)
+{
+	res_unreserve(r, cluster, first, n);
+	pthread_mutex_lock(&r->mtx);
+	r->unmapping--;
+	pthread_cond_broadcast(&r->unmapped);
+	pthread_mutex_unlock(&r->mtx);
 }
 
 /* ---- in an operation ---- */

@@ -213,6 +213,9 @@ void md_lock_wanted(struct md *md, uint64_t voff);
 void md_lock_moved(struct md *md, uint64_t voff, uint64_t token);
 /* Give what is to be given and can be; commits first where that takes it.  *again: something is left. */
 int md_give_locks(struct md *md, bool *again, struct err *err);
+/* Discard [voff, voff+len), which is free and was freed durably.  Beside other hosts @guard, the lock that its
+ * allocation needs, must be pinned.  On return the command has ended, or the lock will never be released. */
+int md_discard(struct md *md, uint64_t guard, uint64_t voff, uint64_t len, struct err *err);
 /* Change bytes.  @guard: volume offset of a lock held by @t.  Sectors that are not written whole
  * are read first. */
 int md_write(struct md_txn *t, uint64_t guard, uint64_t voff, const void *buf, size_t len,

@@ -33,6 +33,8 @@ static void desc_load(const struct vmfs_desc_disk *s, struct vmfs_desc *d)
 	d->sdd_fd_addr = le32_get(s->sdd_fd_addr);
 	d->checksum_type = s->checksum_type;
 	d->unmap_priority = le16_get(s->unmap_priority);
+	d->unmap_method = s->unmap_method;
+	d->unmap_bandwidth = le32_get(s->unmap_bandwidth);
 	d->phys_disk_block_size = le32_get(s->phys_disk_block_size);
 	d->md_alignment = le32_get(s->md_alignment);
 	d->sfb_to_lfb_shift = le16_get(s->sfb_to_lfb_shift);
@@ -136,6 +138,8 @@ void vmfs_desc_encode(const struct vmfs_desc *d, void *buf)
 	s.sdd_fd_addr = le32_of(d->sdd_fd_addr);
 	s.checksum_type = d->checksum_type;
 	s.unmap_priority = le16_of(d->unmap_priority);
+	s.unmap_method = d->unmap_method;
+	s.unmap_bandwidth = le32_of(d->unmap_bandwidth);
 	s.phys_disk_block_size = le32_of(d->phys_disk_block_size);
 	s.md_alignment = le32_of(d->md_alignment);
 	s.sfb_to_lfb_shift = le16_of(d->sfb_to_lfb_shift);

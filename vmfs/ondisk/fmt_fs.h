@@ -15,6 +15,7 @@
 #define VMFS_DESC_MAGIC_L 0x2FABF15Fu           /* VMFS-L */
 #define VMFS_CONFIG_DENSE_SBPC 0x4u
 #define VMFS_CONFIG_MAINTENANCE 0x8u
+#define VMFS_UNMAP_FIXED 1u                     /* unmap_method; 0: by priority */
 #define VMFS_DESC_BYTES 512u
 #define VMFS_LABEL_MAX 127u
 
@@ -94,6 +95,8 @@ struct vmfs_desc {
 	uint32_t sdd_fd_addr;
 	uint8_t checksum_type;
 	uint16_t unmap_priority;
+	uint8_t unmap_method;
+	uint32_t unmap_bandwidth;       /* MB/s, with VMFS_UNMAP_FIXED */
 	uint32_t phys_disk_block_size, md_alignment;
 	uint16_t sfb_to_lfb_shift, ptr_block_shift, sfb_addr_bits;
 	uint32_t tbz_granularity, journal_block_size, lease_interval_ms, reclaim_window_ms;

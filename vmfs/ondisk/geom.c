@@ -101,6 +101,7 @@ static void derive_v6(struct vmfs_geom *g, const struct vmfs_desc *desc)
 	g->journal_type = VMFS_ADDR_JB;
 	g->journal_bytes = desc->journal_block_size;
 	g->journal_wipe = true;
+	g->unmap_setting = true;
 	g->lfb = true;
 	g->lfb_shift = g->bs_shift + desc->sfb_to_lfb_shift;
 	g->fb_per_cluster = (uint32_t)(512 * MIB / g->bs);

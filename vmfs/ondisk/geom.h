@@ -80,6 +80,7 @@ struct vmfs_geom {
 	bool fd_signature;
 	bool fd_block_shift;            /* blockOffsetShift is filled */
 	bool parent_fd;                 /* parentFD names the directory of the object */
+	bool unmap_setting;             /* the FS descriptor says how freed blocks are unmapped */
 	bool affinity_parent;           /* affinityFD of a regular file that was written: its directory */
 	uint32_t fd_flag_blocks;        /* set in flags of a regular file that has blocks */
 	unsigned dir_tbz_shift;         /* tbzGranularityShift of a directory */

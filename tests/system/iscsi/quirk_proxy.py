@@ -4,6 +4,7 @@
 An iSCSI proxy on the loopback. Files in DIRECTORY switch its quirks on:
   reject-XX  the SCSI operation with hex code XX is unsupported
   slow-XX    its next response comes after 6 s; the file is then removed
+  full       WRITE(16) fails with SPACE ALLOCATION FAILED WRITE PROTECT
   cut        connections are closed
 """
 import contextlib
@@ -13,6 +14,8 @@ import sys
 import threading
 
 COMMAND, TASK_MANAGEMENT, RESPONSE = 0x01, 0x02, 0x21
+WRITE_16 = 0x8A
+SENSE = 50  # offset of fixed-format sense data in a response
 quirks = pathlib.Path(sys.argv[3])
 
 
@@ -23,7 +26,7 @@ def pdus(sock):
         yield bytearray(head + stream.read(4 * head[4] + length + -length % 4))
 
 
-def relay(source, sink, slow_tags):
+def relay(source, sink, slow_tags, full_tags):
     with contextlib.suppress(OSError):
         for pdu in pdus(source):
             kind, tag = pdu[0] & 0x3F, bytes(pdu[16:20])
@@ -34,8 +37,13 @@ def relay(source, sink, slow_tags):
                 with contextlib.suppress(FileNotFoundError):
                     (quirks / f"slow-{pdu[32]:02x}").unlink()
                     slow_tags.add(tag)
-                if (quirks / f"reject-{pdu[32]:02x}").exists():
+                if pdu[32] == WRITE_16 and (quirks / "full").exists():
+                    full_tags.add(tag)
+                if tag in full_tags or (quirks / f"reject-{pdu[32]:02x}").exists():
                     pdu[32] = 0x99  # a reserved code
+            elif kind == RESPONSE and tag in full_tags:
+                full_tags.remove(tag)
+                pdu[SENSE + 2], pdu[SENSE + 12], pdu[SENSE + 13] = 0x07, 0x27, 0x07
             elif kind == RESPONSE and tag in slow_tags:
                 threading.Timer(6, sink.sendall, [pdu]).start()
                 continue
@@ -53,10 +61,10 @@ def main():
             initiator.close()
             continue
         target = socket.create_connection(("127.0.0.1", int(sys.argv[2])))
-        slow_tags = set()
+        slow_tags, full_tags = set(), set()
         for a, b in (initiator, target), (target, initiator):
             a.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            threading.Thread(target=relay, args=(a, b, slow_tags)).start()
+            threading.Thread(target=relay, args=(a, b, slow_tags, full_tags)).start()
 
 
 main()
