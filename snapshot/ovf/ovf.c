@@ -128,7 +128,7 @@ static uint64_t get_num(const xmlNode *n, const char *name, uint64_t otherwise)
 	return to_num(get_text(n, name), otherwise);
 }
 
-/* "byte", "byte * 2^20", "byte * 1024", "MegaBytes": how many bytes; 0: none that is known. */
+/* "byte", "byte * 2^20", "byte*1024*1024", "MegaBytes": how many bytes; 0: none that is known. */
 static uint64_t unit_of(const char *text)
 {
 	static const struct { const char *name; uint64_t bytes; } old[] = {
@@ -144,15 +144,18 @@ static uint64_t unit_of(const char *text)
 	if (!text || strncasecmp(text, "byte", 4) != 0)
 		return !text;
 	text += 4 + (text[4] == 's' || text[4] == 'S');
-	if (!text[strspn(text, " ")])
-		return 1;
-	if (sscanf(text, " * %u %n", &base, &n) == 1 && !text[n])
-		return base;
-	if (sscanf(text, " * %u ^ %u %n", &base, &power, &n) != 2 || text[n] || (base != 2 && base != 10) || power > 40)
-		return 0;
-	while (power-- > 0)
-		if (mul_overflow(unit, base, &unit))
+	for (; text[strspn(text, " ")]; text += n) {
+		if (sscanf(text, " * %u ^ %u%n", &base, &power, &n) != 2) {
+			power = 1;
+			if (sscanf(text, " * %u%n", &base, &n) != 1)
+				return 0;
+		}
+		if (power > 40)
 			return 0;
+		while (power-- > 0)
+			if (mul_overflow(unit, base, &unit))
+				return 0;
+	}
 	return unit;
 }
 
@@ -442,6 +445,23 @@ static int assign_slot(const struct reader *rd, const struct item *it, struct er
 	return err_set(err, ERR_CORRUPT, "OVF: too many drives on the %s bus", it->bus->name);
 }
 
+/* Without a HostResource, an item asks for a blank disk of its VirtualQuantity. */
+static int read_blank_disk(const struct item *it, struct err *err)
+{
+	MEM_AUTO char *units = field(it, "AllocationUnits"), *other = field(it, "VirtualQuantityUnits");
+	MEM_AUTO char *name = field(it, "ElementName");
+	const char *unit = units && *units ? units : other;
+	uint64_t bytes;
+
+	if (mul_overflow(to_num(field(it, "VirtualQuantity"), 0), unit ? unit_of(unit) : 0, &bytes) || !bytes ||
+	    bytes > VMDK_MAX_SECTORS * VMDK_SECTOR)
+		return err_set(err, ERR_CORRUPT, "OVF: the disk item '%.200s' (InstanceID %.40s) has no HostResource and no valid "
+			       "size; give it a VirtualQuantity and AllocationUnits of up to 62 TiB, or remove it",
+			       name ? name : "", it->id ? it->id : "none");
+	it->drive->bytes = round_up(bytes, VMDK_SECTOR);
+	return 0;
+}
+
 static int read_disk(struct reader *rd, struct item *it, struct err *err)
 {
 	MEM_AUTO char *host = field(it, "HostResource");
@@ -449,7 +469,7 @@ static int read_disk(struct reader *rd, struct item *it, struct err *err)
 	if (rd->vm->ndisks == OVA_MAX_DISKS)
 		return err_set(err, ERR_UNSUPPORTED, "OVF: more than %u disks", OVA_MAX_DISKS);
 	attach(rd, it, &rd->vm->disk[rd->vm->ndisks++], BUS_SCSI);
-	return find_file(rd->root, rd->vs, host, it->drive, err);
+	return host && *host ? find_file(rd->root, rd->vs, host, it->drive, err) : read_blank_disk(it, err);
 }
 
 static void read_cd(struct reader *rd, struct item *it)

@@ -379,6 +379,20 @@ ovf 'ovf:href="box.vmdk"' "$FILE" | sed 's/VirtualSystem /VirtualSystemCollectio
 refused p "0 virtual systems, expected one"
 ovf 'ovf:href="box.vmdk"' "$FILE" | sed 's,</Envelope>,<VirtualSystem ovf:id="b"/>&,' >p/box.ovf
 refused p "2 virtual systems, expected one"
+# blank ELEMENTS: a disk item without a HostResource.
+blank() {
+	echo "<Item><rasd:ElementName>Scratch</rasd:ElementName><rasd:InstanceID>8</rasd:InstanceID>$1"
+	echo "<rasd:ResourceType>17</rasd:ResourceType></Item>"
+}
+ovf 'ovf:href="box.vmdk"' "$FILE" "$(blank "")" >p/box.ovf
+refused p "'Scratch' (InstanceID 8) has no HostResource"
+for units in 'byte*1024*1024' 'byte * 2^20' 'byte * 2^10 * 1024' MegaBytes; do
+	ovf "" "" "$(blank "<rasd:AllocationUnits>$units</rasd:AllocationUnits><rasd:VirtualQuantity>3</rasd:VirtualQuantity>")" |
+		sed /References/d >blank.ovf
+	vd ova import blank.ovf blank >/dev/null
+	[ "$(stat -c %s blank/box-flat.vmdk)" = 3145728 ] || die "a blank disk in $units"
+	rm -r blank blank.ovf
+done
 ovf 'ovf:href="box.vmdk"' "$FILE" | head -c 900 >p/box.ovf
 refused p "not well-formed"
 cp p/box.ovf p/other.ovf
