@@ -42,6 +42,25 @@ void hv_disks_clean(void *ctx, const char *vmx)
 	free(real);
 }
 
+/* QEMU writes to a plain flat file itself, so do here what the daemon and nbdkit do before a VM gets a disk. */
+static int take_plain(const struct hv_disks *all, const char *path, struct err *err)
+{
+	struct snap_disk *disk = NULL;
+	struct snap_store *s;
+	int r = mnt_store_host(all->control_dirs, &s, err), c;
+
+	if (r)
+		return r;
+	r = snap_disk_take(s, path, err) ?: snap_disk_open(s, path, SNAP_OPEN_WRITE, &disk, err);
+	if (!r)
+		r = snap_disk_renew(disk, err);
+	if (disk && r == -EACCES)       /* the user may write only to the flat file */
+		r = 0;
+	c = snap_disk_close(disk, r ? NULL : err);
+	snap_store_close(s);
+	return r ?: c;
+}
+
 int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_drive *d, enum hv_accel accel,
 		 struct err *err)
 {
@@ -71,8 +90,10 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 	r = n->vmx ? mnt_disk_attach(&p, &n->disk, err) : err_set(err, ERR_NOMEM, "drive");
 	if (r == 1 && all->needed)
 		return err_set(err, ERR_NOT_FOUND, "%s: is on no volume that is mounted on this host by vmfs-fuse", d->path);
-	if (r == 1)
-		r = d->extent_path || !all->any_filesystem ? 0 :
+	if (r == 1 && d->extent_path)
+		r = d->read_only || incoming ? 0 : take_plain(all, d->path, err);
+	else if (r == 1)
+		r = !all->any_filesystem ? 0 :
 		    hv_bridge_start_chain(d->path, d->read_only, all->control_dirs[0], &n->bridge, err);
 	else if (!r && direct)
 		d->vhost_fd = mnt_disk_fd(n->disk);

@@ -69,6 +69,12 @@ refused 1 pciPassthru1 hv run vm.vmx
 echo 'encryption.data = "x"' >vm.vmx
 refused 1 encrypted hv run vm.vmx
 
+echo "the base disk of a snapshot is refused outside a datastore, too"
+vdisk create base.vmdk 1M
+vdisk snapshot create base.vmdk
+vmx scsi0:0=base.vmdk
+refused 3 'is the parent of' hv run vm.vmx
+
 echo "an ISO, and images in other formats"
 mkdir iso
 cp /usr/lib/ISOLINUX/isolinux.bin /usr/lib/syslinux/modules/bios/ldlinux.c32 iso
