@@ -23,6 +23,7 @@
 struct bio_dev;
 struct dict;
 struct vmfs_fs;
+struct vmfs_inode;
 
 /* ---- stores: where the files of disks are ---- */
 
@@ -47,6 +48,9 @@ enum snap_file_flags {
 struct snap_piece { const void *buf; size_t len; uint64_t off; };
 /* A range of a file, in bytes, that may not read as it was written. */
 typedef void snap_damaged(void *ctx, uint64_t off, uint64_t len);
+/* What changes when a file is written or replaced. */
+struct snap_stamp { uint64_t id, size, mtime_ns, ctime_ns; };
+#define SNAP_SEAL_S 2u
 struct snap_file_ops {
 	/* All of [off, off+len), or an error; -EUCLEAN (TRUNCATED): the file ends before. */
 	int (*read)(struct snap_file *f, void *buf, size_t len, uint64_t off, struct err *err);
@@ -84,6 +88,9 @@ struct snap_file_ops {
 	void (*close)(struct snap_file *f);
 	/* As sf_verify().  NULL: the store has nothing to compare. */
 	int (*verify)(struct snap_file *f, snap_damaged *found, void *ctx, struct err *err);
+	/* @seal: first move times that are less than SNAP_SEAL_S old back by that much, if permitted, so that any later write
+	 * changes them.  NULL: files have no times. */
+	int (*stamp)(struct snap_file *f, bool seal, struct snap_stamp *st, struct err *err);
 };
 struct snap_file {
 	const struct snap_file_ops *ops;
@@ -162,6 +169,10 @@ struct snap_ioc_verify {
 	struct { uint64_t off, end; } range[960];
 };
 #define SNAP_IOC_VERIFY _IOR('L', 0xD8, struct snap_ioc_verify)
+/* Likewise: stamp() without and with sealing, past the kernel's cache. */
+#define SNAP_IOC_STAMP _IOR('L', 0xD9, struct snap_stamp)
+#define SNAP_IOC_SEAL _IOR('L', 0xDA, struct snap_stamp)
+int snap_vmfs_stamp(struct vmfs_inode *inode, bool seal, struct snap_stamp *st, struct err *err);
 /* Have @s, which is of snap_store_host(), ask it.  Without one a mapping reads as the mount has it read. */
 void snap_store_host_mounts(struct snap_store *s, const struct snap_mounts *m);
 /* Files of an open volume, which stays the caller's; paths begin with its root.  @root: where LUNs are looked for,
@@ -217,7 +228,8 @@ int snap_disk_create_rdm(struct snap_store *s, const char *path, const struct sn
 int snap_disk_is_rdm(struct snap_store *s, const char *path, char **map, bool *physical, struct err *err);
 
 struct snap_disk;                       /* an open disk: a link with all that is below it */
-#define SNAP_MAX_LINKS 256              /* a base disk and 255 delta disks, as on ESXi */
+#define SNAP_MAX_LINKS 256              /* a base disk and 255 delta disks */
+#define SNAP_ESXI_MAX_LINKS 32          /* ESXi 7 and 8 refuse the 32nd snapshot */
 #define SNAP_MAX_BYTES ((uint64_t)62 << 40)
 
 enum snap_open_flags {
@@ -375,7 +387,7 @@ int snap_disk_losses(struct snap_disk *d, snap_loss_found *found, void *ctx, str
 int snap_disk_repair(struct snap_store *s, const char *path, snap_found *found, void *ctx, uint64_t *mended,
 		     struct err *err);
 /* The same.  Both also find moved parents and recreate lost descriptors; @parent (may be NULL) is the parent of @path, for when
- * the files do not identify it. */
+ * the files do not identify it.  REFUSED: the VM's .vmsd contradicts the parent. */
 int snap_disk_repair_with_parent(struct snap_store *s, const char *path, const char *parent, snap_found *found, void *ctx,
 				 uint64_t *mended, struct err *err);
 
@@ -468,6 +480,8 @@ int snap_fold(struct snap_store *s, const char *path, const char *above,
  * mem_free(). */
 int snap_consolidate(struct snap_store *s, const char *path, char **base,
 		     const struct progress *progress, struct err *err);
+/* A warning if the chain of @path is longer than ESXi accepts; mem_free().  NULL otherwise.  Reads only descriptors. */
+char *snap_chain_warning(struct snap_store *s, const char *path);
 /* Paths of those that have @path as their parent: in its directory, and linked clones elsewhere that are noted, also on volumes
  * that aren't mounted. */
 int snap_children(struct snap_store *s, const char *path,
@@ -725,7 +739,7 @@ int snap_track(struct snap_store *s, const char *path, bool on, struct err *err)
 /* "52 ab f5 21 86 ad f2 ff-5b ef c0 f2 3b 53 eb 3b/78": what @d holds now. */
 int snap_change_id(struct snap_disk *d, char id[SNAP_CHANGE_ID], struct err *err);
 /* Has [off, ...) changed since @id, and how far holds that: *len, at most as given?  "*": does a link
- * have data there?  -ESTALE: the id is of another epoch. */
+ * have data there?  -ESTALE: the id is of another epoch, or a file of the chain was modified outside tracking. */
 int snap_changed(struct snap_disk *d, const char *id, uint64_t off, uint64_t *len, bool *changed,
 		 struct err *err);
 

@@ -390,6 +390,22 @@ static void reply_verify(fuse_req_t req, struct handle *h)
 	fuse_reply_ioctl(req, 0, out, sizeof(*out));
 }
 
+/* As for utimes(2), only root and the owner can change the times. */
+static void reply_stamp(fuse_req_t req, struct handle *h, bool seal)
+{
+	const uid_t uid = fuse_req_ctx(req)->uid;
+	struct snap_stamp st;
+	struct vmfs_attr a;
+	int r = mnt_said(vmfs_getattr(h->node->inode, &a, mnt_err()));
+
+	if (!r)
+		r = mnt_said(snap_vmfs_stamp(h->node->inode, seal && (!uid || uid == a.uid), &st, mnt_err()));
+	if (r)
+		fuse_reply_err(req, -r);
+	else
+		fuse_reply_ioctl(req, 0, &st, sizeof(st));
+}
+
 static void op_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg, struct fuse_file_info *fi, unsigned flags,
 		     const void *in, size_t in_size, size_t out_size)
 {
@@ -403,6 +419,10 @@ static void op_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg, st
 	(void)out_size;
 	if (h && cmd == SNAP_IOC_VERIFY) {
 		reply_verify(req, h);
+		return;
+	}
+	if (h && (cmd == SNAP_IOC_STAMP || cmd == SNAP_IOC_SEAL)) {
+		reply_stamp(req, h, cmd == SNAP_IOC_SEAL);
 		return;
 	}
 	if (h && cmd == SNAP_IOC_KEEP)

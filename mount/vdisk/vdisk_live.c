@@ -319,6 +319,10 @@ static int open_file(struct live *l, const char *path, struct vdisk **inner, str
 	if (r)
 		return r;
 	r = vdisk_file_open(l->fs, inode, &l->p, inner, err);
+	/* Writes to the extent of a disk bypass CBT.  Its time must show that, also if this process is killed. */
+	if (!r && l->raw && !l->p.read_only && str_ends_nocase(path, "-flat.vmdk") &&
+	    vmfs_setattr(inode, VMFS_SET_MTIME, &(struct vmfs_attr){ .mtime = clock_wall_s() }, NULL))
+		log_warn("vdisk", "%s: cannot update the modification time; if the disk has CBT, take a full backup", path);
 	vmfs_iput(inode, 1);
 	return r;
 }

@@ -8,6 +8,7 @@
 
 #include "common/checked.h"
 #include "common/clock.h"
+#include "common/log.h"
 #include "snapshot/vm/vm.h"
 
 #define ZERO_UNIT 65536u
@@ -107,7 +108,7 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 	const json_t *old = disk_at(json_object_get(m->j->last, "disks"), node);
 	const char *id = old ? js_text(old, "change_id") : "";
 	struct snap_disk *d = NULL;
-	uint64_t len = VMDK_SECTOR;
+	uint64_t len = m->bytes;
 	struct err why;
 	bool changed;
 	int r;
@@ -117,6 +118,10 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 	if (m->j->p->full || !*id || js_num(old, "bytes") != m->bytes)
 		return 0;
 	r = snap_changed(m->from, id, 0, &len, &changed, err);
+	if (r == -ESTALE)
+		log_warn("vmdk", "%s: taking a full backup: the disk was reverted, replaced or modified outside CBT", node);
+	if (!r && changed && len == m->bytes)   /* a full one skips the holes */
+		return 0;
 	if (r)
 		return r == -ESTALE || r == -ENOENT || r == -EINVAL ? 0 : r;
 	*parent = str_fmt("%s/%s", m->j->repo.dir, js_text(old, "file"));
@@ -153,6 +158,31 @@ static char *target_name(const struct job *j, const char *node)
 	return repo_path(&j->repo, j->id, suffix);
 }
 
+/*
+ * Whoever can write to a datastore can write descriptors.  A disk that is stored on one must not bring other files of
+ * the host into its backup, and from there onto a datastore.
+ */
+static int check_files(struct snap_disk *d, const char *vmx, struct err *err)
+{
+	struct snap_store *s = d->store;
+
+	if (!s->ops->on_volume || !s->ops->on_volume(s, vmx))
+		return 0;
+	for (unsigned i = 0; i < d->n; i++) {
+		const struct link *l = d->link[i];
+
+		if (!s->ops->on_volume(s, l->path)) {
+			log_warn("vmdk", "the backup includes %s, which is not on a datastore", l->path);
+			continue;
+		}
+		for (size_t k = 0; k < l->n; k++)
+			if (l->ext[k]->path && !s->ops->on_volume(s, l->ext[k]->path))
+				return err_set(err, ERR_REFUSED, "cannot back up %s: its extent %s is not on a datastore; "
+					       "replace the disk with a copy made by 'vdisk clone'", l->path, l->ext[k]->path);
+	}
+	return 0;
+}
+
 static int backup_disk(struct job *j, size_t k, struct err *err)
 {
 	struct moving m = { .j = j, .areas = json_array() };
@@ -166,7 +196,9 @@ static int backup_disk(struct job *j, size_t k, struct err *err)
 	if (!r && (!path || !m.areas))
 		r = err_set(err, ERR_NOMEM, "backup");
 	if (!r)
-		r = snap_disk_open(j->p->from, from, 0, &m.from, err) ?: snap_disk_verify(m.from, j->p->progress, err);
+		r = snap_disk_open(j->p->from, from, 0, &m.from, err);
+	if (!r)
+		r = check_files(m.from, j->p->vmx, err) ?: snap_disk_verify(m.from, j->p->progress, err);
 	if (!r) {
 		m.bytes = snap_disk_bytes(m.from);
 		j->res->total_bytes += m.bytes;

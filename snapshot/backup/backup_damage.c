@@ -15,7 +15,7 @@ void backup_note_damage(const struct repo *repo, uint32_t id, const char *what)
 	if (path && text && (ss_exists(repo->s, path) || !ss_replace_file(repo->s, path, text, strlen(text), &err)))
 		return;
 	if (!backup_is_damaged(repo, id))
-		log_warn("backup", "cannot record that backup %u is damaged, so take the next one with --full: %s", id,
+		log_warn("vmdk", "cannot record that backup %u is damaged, so take the next one with --full: %s", id,
 			 err.msg);
 }
 
@@ -24,7 +24,7 @@ void backup_forget_damage(struct repo *repo, uint32_t id)
 	struct err err;
 
 	if (backup_is_damaged(repo, id) && repo_unlink(repo, id, BACKUP_DAMAGED, &err))
-		log_warn("backup", "backup %u is intact again, but still counts as damaged: %s", id, err.msg);
+		log_warn("vmdk", "backup %u is intact again, but still counts as damaged: %s", id, err.msg);
 }
 
 bool backup_is_damaged(const struct repo *repo, uint32_t id)

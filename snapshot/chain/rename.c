@@ -14,6 +14,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
+#include "snapshot/chain/io/ctk.h"
 #include "snapshot/chain/manage.h"
 
 #define MARK_MAX 4096u
@@ -263,10 +264,22 @@ static int rename_one(struct snap_store *s, const char *from, const char *to, st
 	return r ? r : move(s, from, ctk, to, false, err);
 }
 
+/* Renaming changes the stamp of a tracked disk, so earlier changes to it have to be recorded first. */
+static bool settle_tracking(struct snap_store *s, const char *path, const struct vmdk_desc *d)
+{
+	struct link *l;
+	bool tracked;
+
+	if (!vmdk_desc_get(d, "changeTrackPath") || link_open(s, path, LINK_WRITE, &l, NULL))
+		return false;
+	tracked = l->ctk != NULL;
+	return !link_close(l, NULL) && tracked;
+}
+
 int snap_disk_rename(struct snap_store *s, const char *from, const char *to, struct err *err)
 {
 	struct vmdk_desc d;
-	bool embedded;
+	bool embedded, tracked;
 	int r = names_recover(s, from, err);
 
 	if (!r)
@@ -279,10 +292,13 @@ int snap_disk_rename(struct snap_store *s, const char *from, const char *to, str
 		r = desc_load(s, from, &d, &embedded, err);
 	if (r)
 		return r;
+	tracked = !d.has_parent && settle_tracking(s, from, &d);
 	if (d.has_parent)
 		r = err_set(err, ERR_REFUSED, "%s has a parent", from);
 	else
 		r = embedded ? rename_one(s, from, to, &d, err) : rename_files(s, from, to, &d, err);
+	if (!r && tracked)
+		(void)ctk_restamp(s, to, &d, embedded, NULL);
 	if (!r)
 		r = ss_sync_dir_of(s, to, err);
 	if (!r)

@@ -105,7 +105,9 @@ static int make_tracking(struct snap_store *s, const char *path, uint32_t seq, s
 
 	if (!r)
 		r = vmdk_desc_set(d, "version", "3", err);
-	return r ? r : vmdk_desc_set(d, "changeTrackPath", path_basename(ctk), err);
+	if (!r)
+		r = vmdk_desc_set(d, "changeTrackPath", path_basename(ctk), err);
+	return r ? r : ctk_restamp(s, path, d, false, err);
 }
 
 /* ESXi does not mix delta formats in a chain, and creates only seSparse on VMFS-6. */
@@ -178,6 +180,22 @@ static int open_parent(struct snap_store *s, const char *path, struct snap_disk 
 	if (!r)
 		r = link_close(l, err);
 	return r ? r : snap_disk_open(s, path, 0, d, err);
+}
+
+char *snap_chain_warning(struct snap_store *s, const char *path)
+{
+	char *at = mem_strdup(path), *parent;
+	unsigned deltas = 0;
+
+	while (at && deltas < SNAP_MAX_LINKS && !link_parent(s, at, &parent, NULL) && parent) {
+		mem_free(at);
+		at = parent;
+		deltas++;
+	}
+	mem_free(at);
+	return deltas < SNAP_ESXI_MAX_LINKS ? NULL :
+	       str_fmt("%s: the chain has %u delta disks, but ESXi accepts only %u; delete snapshots before using it there",
+		       path_basename(path), deltas, SNAP_ESXI_MAX_LINKS - 1);
 }
 
 static int note_clone(struct snap_store *s, const char *path, const struct snap_snapshot_params *p, struct err *err)

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/checked.h"
+#include "common/le.h"
 #include "common/mem.h"
 #include "snapshot/chain/io/ctk.h"
 #include "snapshot/chain/live/live.h"
@@ -25,6 +26,8 @@ static int switch_on(struct snap_store *s, struct link *l, struct err *err)
 		r = vmdk_desc_set(&l->desc, "changeTrackPath", path_basename(path), err);
 	if (!r)
 		r = link_write_desc(l, err);
+	if (!r)
+		r = ctk_restamp(s, l->path, &l->desc, l->embedded, err);
 	/* What a child has changed before is told by nobody: all of it counts. */
 	if (!r && l->desc.has_parent) {
 		r = ctk_open(l, err);
@@ -79,6 +82,16 @@ int snap_track(struct snap_store *s, const char *path, bool on, struct err *err)
 	return r ? r : c;
 }
 
+/* Turns a link's id into that of the chain, and back.  Under mtx. */
+static void apply_salts(struct snap_disk *d, struct ctk_id *id)
+{
+	uint32_t sum = 0;
+
+	for (unsigned i = 0; i < d->n; i++)
+		sum += ctk_salt(d->link[i]);
+	le32_put(id->uuid, le32_at(id->uuid) ^ sum);
+}
+
 int snap_change_id(struct snap_disk *d, char text[SNAP_CHANGE_ID], struct err *err)
 {
 	struct link *top = disk_top(d);
@@ -97,6 +110,7 @@ int snap_change_id(struct snap_disk *d, char text[SNAP_CHANGE_ID], struct err *e
 	if (!r && d->write)
 		r = ctk_next(top->ctk, err);
 	named = ctk_id(top->ctk, &id);
+	apply_salts(d, &id);
 	pthread_mutex_unlock(d->mtx);
 	if (d->write)
 		live_go(d, 0, NULL);
@@ -147,7 +161,8 @@ static int find_since(struct snap_disk *d, const struct ctk_id *id, unsigned *fr
 				       d->link[i]->path, now.seq);
 		}
 	}
-	return err_set(err, ERR_STALE, "the change id does not belong to %s; take a full backup", disk_top(d)->path);
+	return err_set(err, ERR_STALE, "the change id does not belong to %s, or the disk was modified outside CBT; "
+		       "take a full backup", disk_top(d)->path);
 }
 
 static int in_use(struct snap_disk *d, uint64_t off, uint64_t *len, bool *changed, struct err *err)
@@ -180,6 +195,7 @@ int snap_changed(struct snap_disk *d, const char *text, uint64_t off, uint64_t *
 	*changed = false;
 	pthread_rwlock_rdlock(&d->swap);
 	pthread_mutex_lock(d->mtx);
+	apply_salts(d, &id);
 	r = find_since(d, &id, &from, err);
 	for (unsigned i = d->n; i-- > from && !r && !*changed;) {
 		uint64_t m = n;

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "common/checked.h"
+#include "common/clock.h"
 #include "common/mem.h"
 #include "common/uuid.h"
 #include "snapshot/store/store_lun.h"
@@ -249,6 +250,30 @@ static int host_verify(struct snap_file *f, snap_damaged *found, void *ctx, stru
 	return v.count ? err_set(err, ERR_CORRUPT, "%.*s", (int)sizeof(v.message), v.message) : 0;
 }
 
+static uint64_t ns_of(struct timespec t)
+{
+	return (uint64_t)t.tv_sec * 1000000000 + (uint64_t)t.tv_nsec;
+}
+
+static int host_stamp(struct snap_file *f, bool seal, struct snap_stamp *out, struct err *err)
+{
+	const int fd = host(f)->fd;
+	const time_t old = (time_t)(clock_wall_s() - SNAP_SEAL_S);
+	struct stat st;
+	int r;
+
+	if (is_on_fuse(fd) && !ioctl(fd, seal ? SNAP_IOC_SEAL : SNAP_IOC_STAMP, out))
+		return 0;
+	r = fstat(fd, &st);
+	if (!r && seal && S_ISREG(st.st_mode) && st.st_mtim.tv_sec > old &&
+	    !futimens(fd, (struct timespec[]){ { .tv_nsec = UTIME_OMIT }, { old, st.st_mtim.tv_nsec } }))
+		r = fstat(fd, &st);
+	if (r)
+		return err_sys(err, errno, "%s", host(f)->path);
+	*out = (struct snap_stamp){ st.st_ino, (uint64_t)st.st_size, ns_of(st.st_mtim), ns_of(st.st_ctim) };
+	return 0;
+}
+
 static void host_close(struct snap_file *f)
 {
 	if (atomic_load(&host(f)->copy_fd) >= 0)
@@ -262,7 +287,7 @@ static const struct snap_file_ops file_ops = {
 	.read = host_read, .write = host_write, .flush = host_flush, .size = host_size,
 	.truncate = host_truncate, .allocate = host_allocate, .map = host_map, .share = host_share, .copy = host_copy,
 	.write_back = host_write_back, .commit = host_commit,
-	.room = host_room, .close = host_close, .verify = host_verify,
+	.room = host_room, .close = host_close, .verify = host_verify, .stamp = host_stamp,
 };
 
 /* ---- names ---- */

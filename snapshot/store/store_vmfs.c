@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "common/checked.h"
+#include "common/clock.h"
 #include "common/mem.h"
 #include "snapshot/store/store_lun.h"
 #include "snapshot/store/vol_ring.h"
@@ -231,6 +232,27 @@ static int vol_verify(struct snap_file *f, snap_damaged *found, void *ctx, struc
 	return r;
 }
 
+int snap_vmfs_stamp(struct vmfs_inode *inode, bool seal, struct snap_stamp *st, struct err *err)
+{
+	const uint32_t old = clock_wall_s() - SNAP_SEAL_S;
+	struct vmfs_attr aged = { .mtime = old, .ctime = old };
+	struct vmfs_attr a;
+	int r = vmfs_getattr(inode, &a, err);
+
+	if (!r && seal && max_u64(a.mtime, a.ctime) > old &&
+	    !vmfs_setattr(inode, (a.mtime > old ? VMFS_SET_MTIME : 0u) | VMFS_SET_CTIME, &aged, NULL))
+		r = vmfs_getattr(inode, &a, err);
+	if (!r)
+		*st = (struct snap_stamp){ (uint64_t)a.generation << 32 | a.id, a.size, a.mtime * UINT64_C(1000000000),
+					   a.ctime * UINT64_C(1000000000) };
+	return r;
+}
+
+static int vol_stamp(struct snap_file *f, bool seal, struct snap_stamp *st, struct err *err)
+{
+	return snap_vmfs_stamp(inode_of(f), seal, st, err);
+}
+
 static void vol_close(struct snap_file *f)
 {
 	struct vol_file *v = (struct vol_file *)f;
@@ -252,7 +274,7 @@ static const struct snap_file_ops file_ops = {
 	.read = vol_read, .write = vol_write, .write_many = vol_write_many, .flush = vol_flush,
 	.commit = vol_commit, .size = vol_size, .truncate = vol_truncate, .allocate = vol_allocate,
 	.map = vol_map, .keep = vol_keep, .place = vol_place,
-	.copy = vol_copy, .room = vol_room, .close = vol_close, .verify = vol_verify,
+	.copy = vol_copy, .room = vol_room, .close = vol_close, .verify = vol_verify, .stamp = vol_stamp,
 };
 
 /* ---- names ---- */

@@ -476,8 +476,10 @@ static int set_meta(struct vmfs_inode *inode, unsigned mask, const struct vmfs_a
 			fd->gid = attr->gid;
 		if (mask & VMFS_SET_ATIME)
 			fd->atime = attr->atime;
-		if (mask & VMFS_SET_MTIME)
+		if (mask & VMFS_SET_MTIME) {
 			fd->mtime = attr->mtime;
+			atomic_store(&inode->touched, false);
+		}
 		fd->ctime = mask & VMFS_SET_CTIME ? attr->ctime : op.now;
 		rc = op_put_fd(&op, inode, err);
 	}

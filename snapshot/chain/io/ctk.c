@@ -24,7 +24,11 @@ struct ctk_hdr {
 	le32 nids;
 	le32 cid[2];                    /* content ids that the disk may have: as it is, as it was */
 	le32 named;                     /* 0: what it holds now has no id */
-	uint8_t pad[20];
+	struct ctk_hdr_stamp {
+		le32 version;           /* 1; 0: none */
+		le32 content, identity, home;
+	} stamp;
+	le32 salt;
 	uint8_t id[CTK_IDS][16];        /* the last first; a torn write loses some, and makes none up */
 };
 _Static_assert(sizeof(struct ctk_hdr) == CTK_PAGE, "ctk_hdr");
@@ -34,13 +38,14 @@ struct ctk {
 	struct snap_file *f;
 	uint8_t id[CTK_IDS][16];
 	unsigned nids;
-	uint32_t seq, cid[2];
+	uint32_t seq, cid[2], salt;
+	struct ctk_hdr_stamp stamp;
 	uint32_t block;
 	uint64_t sectors, nblocks, area;        /* area: blocks of an intent */
 	uint8_t intent[CTK_PAGE];
 	uint8_t *mark;                  /* le32 each; NULL: not loaded */
 	uint8_t *dirty;                 /* a bit for each page of marks */
-	bool write, advanced, changed, named;
+	bool write, advanced, changed, named, restamped;
 };
 
 char *ctk_file(struct snap_store *s, const struct link *l)
@@ -83,6 +88,9 @@ static int write_header(struct ctk *c, struct err *err)
 	h.cid[1] = le32_of(c->cid[1]);
 	h.sectors = le64_of(c->sectors);
 	h.seq = le32_of(c->seq);
+	h.stamp = c->stamp;
+	h.salt = le32_of(c->salt);
+	c->restamped = false;
 	return sf_write(c->f, &h, sizeof(h), 0, err);
 }
 
@@ -340,6 +348,7 @@ int ctk_fold(struct ctk *parent, struct ctk *child, struct err *err)
 		return r;
 	for (unsigned i = child->nids; i-- > 0;)
 		add_id(parent, child->id[i]);
+	parent->salt += child->salt;
 	parent->changed = true;
 	parent->named = false;
 	return write_marks(parent, err);
@@ -398,6 +407,109 @@ static int start_anew(struct ctk *c, const char *path, struct err *err)
 	return r ? r : sf_flush(c->f, err);
 }
 
+static struct ctk_hdr_stamp stamp_of(struct snap_file *f, const struct ctk_stamp *now)
+{
+	uint64_t mtime_s;
+
+	return (struct ctk_hdr_stamp){ le32_of(1), le32_of(now->content), le32_of(now->identity),
+				       le32_of(ctk_stamp_home(f, &mtime_s)) };
+}
+
+static bool stamp_matches(const struct ctk *c, const struct ctk_stamp *now)
+{
+	uint64_t mtime_s;
+	const bool is_copy = ctk_stamp_home(c->f, &mtime_s) != le32_get(c->stamp.home);
+
+	/* Earlier releases wrote no stamp, but wrote this file after the extents. */
+	if (le32_get(c->stamp.version) != 1)
+		return now->mtime_s <= mtime_s + 1;
+	return now->content == le32_get(c->stamp.content) && (is_copy || now->identity == le32_get(c->stamp.identity));
+}
+
+static int check_stamp(struct link *l, struct ctk *c, struct err *err)
+{
+	struct ctk_stamp now;
+
+	if (!c->f->ops->stamp || (!ctk_stamp_take(l->store, l->path, &l->desc, l->embedded, false, &now) && stamp_matches(c, &now)))
+		return 0;
+	if (!c->named) {
+		/* After a crash its writer's changes look like anybody's.  Ids stay valid, and all has changed. */
+		memset(c->intent, 0xff, sizeof(c->intent));
+		return 0;
+	}
+	if (now.racy && !c->write) {
+		ctk_stamp_wait();
+		(void)ctk_stamp_take(l->store, l->path, &l->desc, l->embedded, false, &now);
+	}
+	c->salt += (now.content ^ now.identity) | 1;
+	if (!c->write)
+		return 0;
+	log_warn("snapshot", "%s was modified outside changed block tracking, so earlier change IDs are invalid", l->path);
+	c->stamp = stamp_of(c->f, &now);
+	return write_header(c, err) ?: sf_flush(c->f, err);
+}
+
+void ctk_seal(struct link *l)
+{
+	struct ctk *c = l->ctk;
+	struct ctk_hdr_stamp stamp;
+	struct ctk_stamp now;
+
+	if (!c || !c->write || ctk_stamp_take(l->store, l->path, &l->desc, l->embedded, true, &now))
+		return;
+	stamp = stamp_of(c->f, &now);
+	c->restamped = memcmp(&stamp, &c->stamp, sizeof(stamp)) != 0;
+	c->stamp = stamp;
+}
+
+int ctk_restamp(struct snap_store *s, const char *path, const struct vmdk_desc *d, bool embedded, struct err *err)
+{
+	const char *name = vmdk_desc_get(d, "changeTrackPath");
+	MEM_AUTO char *file = name && vmdk_path_stays_inside(name) ? snap_resolve(s, path, name) : NULL;
+	struct ctk_stamp now;
+	struct snap_file *f;
+	struct ctk_hdr h;
+	int r;
+
+	if (!file || ctk_stamp_take(s, path, d, embedded, true, &now))
+		return 0;
+	r = sf_open(s, file, SNAP_WRITE, &f, err);
+	if (r)
+		return r;
+	r = sf_read(f, &h, sizeof(h), 0, err);
+	h.stamp = stamp_of(f, &now);
+	if (!r)                         /* if a crash loses it, the next backup is a full one at worst */
+		r = sf_write(f, &h, sizeof(h), 0, err);
+	sf_close(f);
+	return r;
+}
+
+uint32_t ctk_salt(struct link *l)
+{
+	struct ctk_stamp now;
+
+	if (l->ctk)
+		return l->ctk->salt;
+	if (!l->has_salt && !ctk_stamp_take(l->store, l->path, &l->desc, l->embedded, false, &now))
+		l->salt = now.content;
+	l->has_salt = true;
+	return l->salt;
+}
+
+uint64_t ctk_capacity(struct snap_store *s, const char *path)
+{
+	struct snap_file *f;
+	struct ctk_hdr h;
+	int r = sf_open(s, path, 0, &f, NULL);
+
+	if (r)
+		return 0;
+	r = sf_read(f, &h, sizeof(h), 0, NULL);
+	sf_close(f);
+	return r || memcmp(h.magic, ctk_magic, sizeof(h.magic)) != 0 || le64_get(h.sectors) > VMDK_MAX_SECTORS ? 0 :
+	       le64_get(h.sectors);
+}
+
 static int open_file(struct link *l, const char *path, struct ctk *c, struct err *err)
 {
 	uint32_t cid = l->desc.cid;
@@ -426,7 +538,10 @@ static int open_file(struct link *l, const char *path, struct ctk *c, struct err
 	c->named = le32_get(h.named);
 	c->write = l->write;
 	c->cid[0] = c->cid[1] = cid;
-	return cid == le32_get(h.cid[0]) || cid == le32_get(h.cid[1]) ? 0 : start_anew(c, path, err);
+	c->stamp = h.stamp;
+	c->salt = le32_get(h.salt);
+	r = cid == le32_get(h.cid[0]) || cid == le32_get(h.cid[1]) ? 0 : start_anew(c, path, err);
+	return r ? r : check_stamp(l, c, err);
 }
 
 /* Tracking ends with the next change of the descriptor. */
@@ -472,6 +587,8 @@ int ctk_close(struct ctk *c, bool flushed, struct err *err)
 		return 0;
 	if (c->write && flushed)
 		r = write_marks(c, err);
+	if (!r && c->restamped && flushed)
+		r = write_header(c, err) ?: sf_flush(c->f, err);
 	sf_close(c->f);
 	mem_free(c->mark);
 	mem_free(c->dirty);

@@ -47,6 +47,32 @@ int ctk_changed(struct ctk *c, uint64_t sector, uint32_t since, uint64_t *n, boo
 int ctk_merge(struct ctk *parent, struct ctk *child, struct err *err);
 /* And @parent knows the ids of @child: it has its contents. */
 int ctk_fold(struct ctk *parent, struct ctk *child, struct err *err);
+/* The capacity in the tracking file @path; 0: there is none of ours. */
+uint64_t ctk_capacity(struct snap_store *s, const char *path);
+
+/*
+ * Writes that bypass tracking.  The file records a stamp of the extents when their writer closes them.  Each stamp that
+ * does not match changes the link's salt, and the salts of a whole chain are part of its change ids.
+ */
+struct ctk_stamp {
+	uint32_t content;               /* sizes and modification times: the same in a copy that preserves them */
+	uint32_t identity;              /* also inodes and change times */
+	uint64_t mtime_s;               /* the latest */
+	bool racy;                      /* another write within this second would not change it */
+};
+/* Of the disk at @path.  @seal: as for stamp() of files.  -EOPNOTSUPP: the store has no times. */
+int ctk_stamp_take(struct snap_store *s, const char *path, const struct vmdk_desc *d, bool embedded, bool seal,
+		   struct ctk_stamp *out);
+void ctk_stamp_wait(void);              /* until the next second */
+/* Identifies the tracking file @f; a copy has another value. */
+uint32_t ctk_stamp_home(struct snap_file *f, uint64_t *mtime_s);
+/* @l's extents have just been closed: ctk_close() is to record their stamp. */
+void ctk_seal(struct link *l);
+/* Record the stamp of a disk whose tracking file nobody has open, and whose contents the caller vouches for. */
+int ctk_restamp(struct snap_store *s, const char *path, const struct vmdk_desc *d, bool embedded, struct err *err);
+/* Also of a link without tracking, which must not change at all.  Under mtx. */
+uint32_t ctk_salt(struct link *l);
+
 /* The file that the link names for it; NULL: none, or none that may be its own. */
 char *ctk_file(struct snap_store *s, const struct link *l);
 /* "web.vmdk" to "web-ctk.vmdk"; NULL: out of memory. */

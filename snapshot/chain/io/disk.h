@@ -30,6 +30,9 @@ struct link {
 	uint64_t *start;                /* first sector of each, and the end */
 	size_t n;
 	struct ctk *ctk;                /* NULL: changes aren't tracked */
+	uint32_t salt;                  /* without ctk, if has_salt: ctk_salt() */
+	bool has_salt;
+	uint64_t visible;               /* sectors, if a delta disk above is smaller; else 0 */
 	struct damage_list damage;      /* salvage: all that was found; protected by the disk's turn_mtx */
 	struct damage_list skipped;     /* salvage: the ranges that link_find() must not look up */
 };

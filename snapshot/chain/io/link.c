@@ -253,6 +253,8 @@ int link_shut(struct link *l, struct err *err)
 		one = l->ext[i]->ops->close(l->ext[i], r ? NULL : err);
 		r = r ? r : one;
 	}
+	if (!r && l->n)
+		ctk_seal(l);
 	one = ctk_close(l->ctk, r == 0, r ? NULL : err);
 	l->n = 0;
 	l->ctk = NULL;
@@ -314,7 +316,7 @@ struct ext *link_ext(const struct link *l, uint64_t sector, uint64_t *start)
 
 int link_find(struct link *l, uint64_t sector, uint64_t max, struct ext_run *run, struct err *err)
 {
-	uint64_t start, end = l->start[l->n];
+	uint64_t start, end = l->visible ? l->visible : l->start[l->n];
 	struct ext *e;
 	int r;
 
@@ -323,6 +325,7 @@ int link_find(struct link *l, uint64_t sector, uint64_t max, struct ext_run *run
 		*run = (struct ext_run){ .kind = EXT_ABSENT, .n = max };
 		return 0;
 	}
+	max = min_u64(max, end - sector);
 	if (l->skipped.n && link_skips(l, sector, &max, run))
 		return 0;
 	e = link_ext(l, sector, &start);
