@@ -47,6 +47,8 @@ static inline unsigned vd_read_flags(const struct cli *c)
 {
 	return (cli_has(c, VD_UNCLEAN) ? SNAP_OPEN_UNCLEAN : 0u) | (cli_has(c, VD_SALVAGE) ? SNAP_OPEN_SALVAGE : 0u);
 }
+/* Warn if the chain of @top is too long for ESXi. */
+void vd_warn_of_length(struct cli *c, struct snap_store *s, const char *top);
 /* After a copy with --salvage: print the lost ranges of @d, or add them to @result for --json.  An exit status. */
 int vd_report_losses(struct cli *c, struct snap_disk *d, json_t *result);
 void vd_json_str(json_t *o, const char *key, const char *value);        /* NULL: left out */

@@ -70,6 +70,14 @@ static char *parent_name(struct cli *c, struct snap_store *s, const char *parent
 	return path_relative(from, whole);
 }
 
+void vd_warn_of_length(struct cli *c, struct snap_store *s, const char *top)
+{
+	MEM_AUTO char *warning = snap_chain_warning(s, top);
+
+	if (warning)
+		cli_error(c, "warning: %s", warning);
+}
+
 static int linked_clone(struct cli *c, struct snap_store *s, struct err *err)
 {
 	MEM_AUTO char *name = parent_name(c, s, c->args[0], c->args[1]);
@@ -80,7 +88,10 @@ static int linked_clone(struct cli *c, struct snap_store *s, struct err *err)
 
 	if (r)
 		return r;
-	return snap_snapshot(s, c->args[0], &p, NULL, err) ? cli_fail(c, err) : EXIT_OK;
+	if (snap_snapshot(s, c->args[0], &p, NULL, err))
+		return cli_fail(c, err);
+	vd_warn_of_length(c, s, c->args[1]);
+	return EXIT_OK;
 }
 
 static int full_clone(struct cli *c, struct snap_store *from, struct snap_store *to, struct err *err)

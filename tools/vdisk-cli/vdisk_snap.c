@@ -30,6 +30,7 @@ static int do_create(struct cli *c, struct snap_store *s, struct err *err)
 		return r;
 	if (snap_snapshot(s, c->args[1], &p, &child, err))
 		return cli_fail(c, err);
+	vd_warn_of_length(c, s, child);
 	r = say_top(c, child);
 	mem_free(child);
 	return r;

@@ -114,6 +114,9 @@ static int print_result(struct cli *c, const char *action, json_t *o)
 	json_t *x;
 	size_t i;
 
+	if (cli_num(o, "links") > SNAP_ESXI_MAX_LINKS)
+		cli_error(c, "warning: the chain has %llu delta disks, but ESXi accepts only %u; consolidate it before using it there",
+			  (unsigned long long)cli_num(o, "links") - 1, SNAP_ESXI_MAX_LINKS - 1);
 	if (c->json)
 		return cli_print_json(o);
 	if (strcmp(action, "changes") == 0) {

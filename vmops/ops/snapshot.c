@@ -175,6 +175,12 @@ int op_snapshot_create(struct vm_call *c)
 		(void)supervisor_call(c, s.guard.sv, "release", NULL);
 	if (r)
 		(void)unlink(state);
+	for (size_t i = 0; !r && i < snap_vm_ndisks(s.vm); i++) {
+		MEM_AUTO char *warning = snap_chain_warning(c->store, snap_vm_disk(s.vm, i)->path);
+
+		if (warning)
+			vm_warn(c, "%s", warning);
+	}
 	js_u64(c->result, "id", id);
 	return finish(&s, r);
 }
