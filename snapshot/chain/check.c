@@ -38,6 +38,13 @@ bool link_is_orphan(const struct link *l)
 	return base && is_numbered(l->path, base) && ss_exists(l->store, base);
 }
 
+void chain_say_larger(const struct link *child, const struct link *parent, const struct link *top, struct err *err)
+{
+	(void)err_set(err, ERR_CORRUPT, "%s has %llu sectors, its parent %s %llu; run 'vdisk check --repair %s'", child->path,
+		      (unsigned long long)child->desc.sectors, parent->path, (unsigned long long)parent->desc.sectors,
+		      top->path);
+}
+
 int chain_verify_link(struct snap_store *s, const char *path, struct err *err)
 {
 	struct link *l;
@@ -77,6 +84,14 @@ static int check_extents(struct snap_disk *d, const struct progress *progress, s
 		for (size_t k = 0; k < list.n && found; k++)
 			found(ctx, damage_text(&list.v[k], text));
 		mem_free(list.v);
+		if (i && d->link[i - 1]->desc.sectors > d->link[i]->desc.sectors) {
+			struct err why;
+
+			chain_say_larger(d->link[i], d->link[i - 1], disk_top(d), &why);
+			res->problems++;
+			if (found)
+				found(ctx, why.msg);
+		}
 	}
 	return r;
 }

@@ -109,6 +109,8 @@ bool is_desc_name(const char *name);
 /* ---- check.c ---- */
 /* -EUCLEAN if following the parents of @path never ends; 0 otherwise, also if one cannot be read. */
 int chain_check_cycle(struct snap_store *s, const char *path, struct err *err);
+/* Describes that @parent was extended below @child, in the chain of @top. */
+void chain_say_larger(const struct link *child, const struct link *parent, const struct link *top, struct err *err);
 /* snap_disk_verify() of the chain at @path, or of that link alone. */
 int chain_verify(struct snap_store *s, const char *path, const struct progress *progress, struct err *err);
 int chain_verify_link(struct snap_store *s, const char *path, struct err *err);

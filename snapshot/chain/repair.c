@@ -24,16 +24,16 @@ void repair_report(struct repair *m, const char *fmt, ...)
 		m->found(m->ctx, text);
 }
 
-static int mend(struct repair *m, struct link *c, const struct link *p, struct err *err)
+static int mend(struct repair *m, struct link *c, struct link *p, struct err *err)
 {
 	uint32_t was = c->desc.parent_cid;
-	int r;
+	const bool fits = p->desc.cid == was || fold_explains(m->s, c->path, &c->desc, &p->desc);
+	int r = fits ? 0 : repair_check_parent(m, c->path, p->path, err);
 
-	if (p->desc.sectors > c->desc.sectors)
-		return err_set(err, ERR_CORRUPT, "%s has %llu sectors, its parent %s %llu", c->path,
-			       (unsigned long long)c->desc.sectors, p->path, (unsigned long long)p->desc.sectors);
-	if (p->desc.cid == was || fold_explains(m->s, c->path, &c->desc, &p->desc))
-		return 0;
+	if (!r)
+		r = repair_parent_size(m, c, p, err);
+	if (r || fits)
+		return r;
 	r = vmdk_desc_set_hex(&c->desc, "parentCID", p->desc.cid, err);
 	if (!r)
 		r = link_write_desc(c, err);
@@ -102,7 +102,7 @@ static int locate_parent(struct repair *m, struct link *c, const char *given, st
 		return set_parent(m, c, given, err);
 	if (!given && !cid_matches(c, named) && !ss_same(m->s, local, c->path) && cid_matches(c, local))
 		return set_parent(m, c, local, err);
-	r = repair_lost_descriptor(m, named, NULL, err);
+	r = repair_lost_descriptor(m, named, NULL, c->desc.sectors, err);
 	if (r || ss_exists(m->s, named))
 		return r;
 	return err_set(err, ERR_NOT_FOUND, "cannot repair %s: its parent %s is missing, and there is no %s with CID %08x; "
@@ -139,24 +139,16 @@ static int mend_chain(struct repair *m, struct link *top, const char *parent, st
 	return r;
 }
 
-int snap_disk_repair(struct snap_store *s, const char *path, snap_found *found, void *ctx, uint64_t *mended,
-		     struct err *err)
+int repair_chain(struct repair *m, const char *path, const char *parent, struct err *err)
 {
-	return snap_disk_repair_with_parent(s, path, NULL, found, ctx, mended, err);
-}
-
-int snap_disk_repair_with_parent(struct snap_store *s, const char *path, const char *parent, snap_found *found, void *ctx,
-				 uint64_t *mended, struct err *err)
-{
-	struct repair m = { s, found, ctx, 0 };
+	struct snap_store *s = m->s;
 	bool tracked = false;
 	struct link *top;
 	int r = names_recover(s, path, err), c;
 
 	if (!r)
-		r = repair_lost_descriptor(&m, path, parent, err);
-	*mended = m.mended;
-	if (r || (m.mended && no_children(s, path, NULL, NULL)))        /* the other repairs start at the top */
+		r = repair_lost_descriptor(m, path, parent, 0, err);
+	if (r || (m->mended && no_children(s, path, NULL, NULL))) /* the other repairs start at the top */
 		return r;
 	r = chain_check_cycle(s, path, err);
 	if (!r)
@@ -167,18 +159,17 @@ int snap_disk_repair_with_parent(struct snap_store *s, const char *path, const c
 		r = link_open(s, path, LINK_WRITE, &top, err);
 	if (!r) {
 		tracked = top->ctk;
-		r = mend_chain(&m, top, parent, err);
+		r = mend_chain(m, top, parent, err);
 		c = link_close(top, r ? NULL : err);
 		r = r ? r : c;
 	}
-	*mended = m.mended;
 	/* Nobody knows what has changed in the parent. */
-	return r || !m.mended || !tracked ? r : restart_tracking(s, path, err);
+	return r || !m->mended || !tracked ? r : restart_tracking(s, path, err);
 }
 
 int snap_disk_follow_parent(struct snap_store *s, const char *path, struct err *err)
 {
-	struct repair m = { s, NULL, NULL, 0 };
+	struct repair m = { .s = s };
 	MEM_AUTO char *parent = NULL;
 	struct link *c, *p;
 	int r = link_open(s, path, LINK_NO_EXTENTS, &c, err);

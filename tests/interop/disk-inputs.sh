@@ -84,7 +84,76 @@ done
 truncate -s 1000 cut-flat.vmdk
 fails truncated vdisk check --repair cut.vmdk
 
+echo "overwritten descriptors"
+chain 1
+for source in zero urandom; do
+	head -c 465 /dev/$source | tee junk >d.vmdk
+	head -c 300 /dev/$source >"$top"
+	vdisk check --repair "$top"
+	reads_back "$top"
+done
+cmp junk d.vmdk.damaged2
+sed -i 's/^RW [0-9]*/RW many/' d.vmdk
+fails "move it away" vdisk check --repair "$top"
+
+echo "a base disk of the wrong size"
+for format in vmfssparse sesparse; do
+	chain 1 --format $format
+	for more in 512 777; do
+		head -c $more /dev/urandom >>d-flat.vmdk
+		rm d.vmdk
+		vdisk check --repair "$top"
+		reads_back "$top"
+	done
+	truncate -s 2M d-flat.vmdk
+	sed -i 's/^RW 2048 /RW 4096 /' d.vmdk
+	reads_back "$top"
+	fails "check --repair" vdisk check "$top"
+	vdisk check --repair "$top"
+	snapwrite want.raw "$top" 0 512
+	reads_back "$top"
+	truncate -s 600K d-flat.vmdk
+	rm d.vmdk
+	fails "truncated: it has 614400 of 1048576" vdisk check --repair d.vmdk
+	rm out.raw
+	fails salvage vdisk convert "$top" out.raw
+	[ -z "$(compgen -G 'out.raw*')" ] || die "a failed copy has left files"
+	rc=0
+	vdisk convert --salvage --verify --json "$top" out.raw >losses || rc=$?
+	[ "$rc $(jq -c '.losses[] | [.path, .offset, .length, .kind]' losses)" = '4 ["d-flat.vmdk",614400,434176,"zeroed"]' ] ||
+		die "salvage: $rc $(cat losses)"
+	cmp -n 614400 out.raw want.raw
+done
+
+echo "a descriptor that lacks its last extent"
+vdisk create --format 2gbflat split.vmdk 3G
+sed -i /f002/d split.vmdk
+fails "does not list the next extent" vdisk check split.vmdk
+
+echo "the .vmsd contradicts the parent"
+cd "$(mktemp -d "$DIR/XXXXXX")"
+hv create web --dir . --disk 1M:thin
+for i in 1 2 3; do hv snapshot create web/web.vmx; done
+rm web/web-000001*.vmdk web/web-000002.vmdk
+fails "parent is web/web-000001.vmdk, which is missing" vdisk check --repair web/web-000003.vmdk
+rm web/web-000002*.vmdk web/web-000003.vmdk
+fails "parent is web/web-000002.vmdk" vdisk check --repair --parent web/web.vmdk web/web-000003.vmdk
+rm web/web.vmx
+fails "web.vmsd suggests" vdisk check --repair web/web-000003.vmdk
+[ ! -e web/web-000003.vmdk ] || die "a descriptor was written"
+
+echo "a damaged delta disk keeps its snapshot"
+hv create two --dir . --disk 1M:thin --disk 1M:thin
+id=$(hv snapshot create two/two.vmx)
+snapwrite /dev/urandom two/two_1-000001.vmdk 0 4096
+dd if=/dev/zero of=two/two_1-000001-delta.vmdk seek=5 count=1 conv=notrunc status=none
+fails two_1-000001-delta.vmdk hv snapshot delete two/two.vmx "$id"
+[ -e two/two-000001.vmdk ] || die "the other disk was merged"
+hv snapshot revert two/two.vmx "$id"
+hv snapshot delete two/two.vmx "$id"
+
 echo "default delta format"
+chain 1 --format sesparse
 grep -q SESPARSE "$(vdisk snapshot create "$top")"
 for pair in 5:vmfsSparse 6:seSparse; do
 	mkfs.vmfs --version "${pair%:*}" --size 2G v.img >/dev/null
@@ -94,7 +163,8 @@ for pair in 5:vmfsSparse 6:seSparse; do
 done
 
 echo "a long chain"
-chain 70
+chain 70 2>"$DIR/warnings"
+[ "$(grep -c "ESXi accepts only 31" "$DIR/warnings")" = 39 ] || die "warnings: $(cat "$DIR/warnings")"
 reads_back "$top"
 vdisk snapshot consolidate "$top"
 reads_back d.vmdk

@@ -18,13 +18,21 @@ static void reverse(struct snap_disk *d)
 	}
 }
 
-static int check_parent(struct snap_disk *d, const struct link *child, const struct link *parent,
+static int check_parent(struct snap_disk *d, const struct link *child, struct link *parent,
 			struct err *err)
 {
-	if (parent->desc.sectors > child->desc.sectors)
-		return err_set(err, ERR_CORRUPT, "%s has %llu sectors, its parent %s %llu", child->path,
-			       (unsigned long long)child->desc.sectors, parent->path,
-			       (unsigned long long)parent->desc.sectors);
+	const uint64_t shown = child->visible ? child->visible : child->desc.sectors;
+
+	if (parent->desc.sectors > child->desc.sectors) {
+		struct err why;
+
+		chain_say_larger(child, parent, d->link[0], &why);
+		if (d->write)
+			return err_set(err, ERR_CORRUPT, "%s", why.msg);
+		if (!parent->look)
+			log_warn("vmdk", "%s is larger than its child; reading it at the child's size", parent->path);
+	}
+	parent->visible = parent->desc.sectors > shown ? shown : 0;
 	if (parent->desc.cid == child->desc.parent_cid ||
 	    fold_explains(d->store, child->path, &child->desc, &parent->desc))
 		return 0;
