@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/checked.h"
+#include "common/crc.h"
 #include "common/le.h"
 #include "common/log.h"
 #include "common/mem.h"
@@ -33,6 +34,14 @@ struct ctk_hdr {
 };
 _Static_assert(sizeof(struct ctk_hdr) == CTK_PAGE, "ctk_hdr");
 static const uint8_t ctk_magic[8] = { 'L', 'n', 't', 'C', 'T', 'K', '\n', 0x1a };
+
+/* Follows the marks.  Without it, a zeroed sector of them would look like unchanged blocks. */
+struct ctk_sum {
+	uint8_t magic[8];
+	le32 version;                   /* 1 */
+	le32 crc;                       /* of the marks */
+	uint8_t pad[496];
+};
 
 struct ctk {
 	struct snap_file *f;
@@ -108,6 +117,40 @@ static void set_mark(struct ctk *c, uint64_t block, uint32_t seq)
 	c->changed = true;
 }
 
+static struct ctk_sum sum_of(const struct ctk *c)
+{
+	return (struct ctk_sum){ .magic = { 'L', 'n', 't', 'S', 'U', 'M', '\n', 0x1a }, .version = le32_of(1),
+				 .crc = le32_of(crc32c(0, c->mark, (size_t)marks_bytes(c))) };
+}
+
+static int write_sum(struct ctk *c, struct err *err)
+{
+	const struct ctk_sum sum = sum_of(c);
+	const uint64_t off = CTK_TABLE_OFF + marks_bytes(c);
+	int r = sf_write(c->f, &sum, sizeof(sum), off, err);
+
+	/* On a full datastore the file does without one.  An old one that stays only causes a larger backup. */
+	return r == -ENOSPC ? 0 : r;
+}
+
+/* If the marks are damaged, all blocks count as changed.  While an intent is set they may be half written. */
+static int check_sum(struct ctk *c, struct err *err)
+{
+	const struct ctk_sum want = sum_of(c);
+	struct ctk_sum found;
+	int r;
+
+	if (c->intent[0] || memcmp(c->intent, c->intent + 1, sizeof(c->intent) - 1) != 0)
+		return 0;
+	r = sf_read_padded(c->f, &found, sizeof(found), CTK_TABLE_OFF + marks_bytes(c), err);
+	if (r || memcmp(&found, &want, offsetof(struct ctk_sum, crc)) != 0 || le32_get(found.crc) == le32_get(want.crc))
+		return r;
+	log_warn("snapshot", "a change tracking file fails its checksum, so the whole disk counts as changed");
+	for (uint64_t b = 0; b < c->nblocks; b++)
+		set_mark(c, b, c->seq);
+	return 0;
+}
+
 /* Marks in memory; areas with an intent count as changed. */
 static int load(struct ctk *c, struct err *err)
 {
@@ -119,6 +162,8 @@ static int load(struct ctk *c, struct err *err)
 	c->dirty = mem_calloc((size_t)(marks_bytes(c) / CTK_PAGE / 8 + 1), 1);
 	r = c->mark && c->dirty ? sf_read(c->f, c->mark, (size_t)marks_bytes(c), CTK_TABLE_OFF, err) :
 				  err_set(err, ERR_NOMEM, "change tracking");
+	if (!r)
+		r = check_sum(c, err);
 	if (r) {
 		mem_free(c->mark);
 		mem_free(c->dirty);
@@ -168,6 +213,8 @@ static int write_marks(struct ctk *c, struct err *err)
 		if (c->dirty[p / 8] & 1u << p % 8)
 			r = sf_write(c->f, c->mark + p * CTK_PAGE, CTK_PAGE,
 				     CTK_TABLE_OFF + p * CTK_PAGE, err);
+	if (!r)
+		r = write_sum(c, err);
 	if (!r)
 		r = write_header(c, err);
 	if (!r)
