@@ -172,6 +172,8 @@ int mnt_volume_open(const struct vmfs_source *src, const struct vmfs_open_params
 		r = vmfs_open_volume(vol, params, fs, &e);
 		if (!r)
 			return 0;
+		if (!strstr(e.msg, bio_info(vmfs_volume_dev(vol, 0))->name))
+			err_wrap(&e, "%s", bio_info(vmfs_volume_dev(vol, 0))->name);
 		vmfs_volume_close(vol);
 		if (e.cause != ERR_BUSY || waited >= ENDING_WAIT_MS || !is_ending(src, control_dirs))
 			break;

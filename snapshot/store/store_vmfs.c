@@ -47,6 +47,8 @@ static int vol_read(struct snap_file *f, void *buf, size_t len, uint64_t off, st
 	for (size_t at = 0; at < len;) {
 		ssize_t n = vmfs_read(inode_of(f), (uint8_t *)buf + at, len - at, off + at, err);
 
+		if (n < 0 && ((struct vol_file *)f)->path)
+			err_wrap(err, "%s", ((struct vol_file *)f)->path);
 		if (n < 0)
 			return (int)n;
 		if (n == 0)
@@ -317,7 +319,7 @@ static int vol_open(struct snap_store *s, const char *path, unsigned flags, stru
 		return r;
 	}
 	v->write = flags & SNAP_WRITE;
-	v->path = v->write ? mem_strdup(path) : NULL;
+	v->path = v->write || !(flags & SNAP_CONTENT) ? mem_strdup(path) : NULL;
 	if (!(flags & SNAP_LOOK))
 		r = vmfs_share(v->inode, v->write, err);
 	v->shared = !r && !(flags & SNAP_LOOK);
@@ -342,6 +344,9 @@ static int vol_open(struct snap_store *s, const char *path, unsigned flags, stru
 		vol_close(&v->f);
 		return r;
 	}
+	/* The extents of a disk are verified by the operations that need it. */
+	if (!(flags & (SNAP_CONTENT | SNAP_LOOK)))
+		vmfs_verify_holes(v->inode);
 	*f = &v->f;
 	if (attr.type != VMFS_T_RDM)
 		return 0;

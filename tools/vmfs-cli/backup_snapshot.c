@@ -123,6 +123,8 @@ int backup_drop_ours(struct cli *c, uint32_t uid)
 
 	if (!r)
 		r = backup_drop_left(c);
+	if (r && r != EXIT_REFUSED)
+		cli_error(c, "the backup is complete, but its snapshot of %s could not be deleted", c->args[1]);
 	if (r != EXIT_REFUSED)
 		return r;
 	cli_error(c, "warning: %s still has a backup snapshot; the next 'vmfs backup run' deletes it", c->args[1]);
