@@ -241,13 +241,15 @@ int snap_vmfs_stamp(struct vmfs_inode *inode, bool seal, struct snap_stamp *st, 
 	struct vmfs_attr a;
 	int r = vmfs_getattr(inode, &a, err);
 
-	if (!r && seal && max_u64(a.mtime, a.ctime) > old &&
-	    !vmfs_setattr(inode, (a.mtime > old ? VMFS_SET_MTIME : 0u) | VMFS_SET_CTIME, &aged, NULL))
-		r = vmfs_getattr(inode, &a, err);
-	if (!r)
-		*st = (struct snap_stamp){ (uint64_t)a.generation << 32 | a.id, a.size, a.mtime * UINT64_C(1000000000),
-					   a.ctime * UINT64_C(1000000000) };
-	return r;
+	if (r)
+		return r;
+	if (seal && max_u64(a.mtime, a.ctime) > old)
+		(void)vmfs_setattr(inode, (a.mtime > old ? VMFS_SET_MTIME : 0u) | VMFS_SET_CTIME, &aged, NULL);
+	/* The stored times: a file that has just been handed over by another host shows the current one. */
+	vmfs_attr_known(inode, &a);
+	*st = (struct snap_stamp){ (uint64_t)a.generation << 32 | a.id, a.size, a.mtime * UINT64_C(1000000000),
+				   a.ctime * UINT64_C(1000000000) };
+	return 0;
 }
 
 static int vol_stamp(struct snap_file *f, bool seal, struct snap_stamp *st, struct err *err)
