@@ -97,6 +97,7 @@ struct sparse {
 	bool leaky;                     /* after a crash or a failed write, until sweep() */
 	bool reusing;                   /* leaked places are handed out again, so `sure` stays at data_lo */
 	bool salvage;
+	bool assumed;                   /* salvage: the header is lost, and the usual layout is assumed */
 	uint64_t priv[8];               /* the format's */
 	void *priv_ptr;
 };

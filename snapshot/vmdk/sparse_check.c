@@ -281,8 +281,11 @@ int sparse_check(struct ext *e, const struct ext_check *c, struct err *err)
 {
 	struct sparse *s = (struct sparse *)e;
 	struct sparse_scan k;
-	const int r = sparse_scan_tables(&k, s, c, err) ?: s->fmt->compare(&k, err) ?: report_orphans(&k, err);
+	int r = sparse_scan_tables(&k, s, c, err) ?: s->fmt->compare(&k, err) ?: report_orphans(&k, err);
 
+	if (!r && s->assumed)
+		r = sparse_scan_report(&k, 0, div_up(e->sectors, e->grain), SNAP_LOSS_UNVERIFIED,
+				       "the header is lost, so the usual layout was assumed", err);
 	sparse_scan_fini(&k);
 	return r;
 }

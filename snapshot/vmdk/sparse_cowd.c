@@ -7,7 +7,6 @@
 
 #include "common/checked.h"
 #include "common/le.h"
-#include "common/log.h"
 #include "common/mem.h"
 #include "snapshot/vmdk/sparse_cowd.h"
 
@@ -198,14 +197,15 @@ int ext_cowd_open(struct snap_file *file, const struct vmdk_extent *x, unsigned 
 		  struct err *err)
 {
 	const bool write = flags & EXT_WRITE;
-	struct cowd_hdr h;
+	struct cowd_hdr h = { .magic = { 0 } };
 	struct sparse *s;
+	bool assumed;
 	int r = sf_read(file, &h, sizeof(h), 0, err);
 
 	if (!r)
 		r = check_header(&h, x, err);
-	if (flags & EXT_SALVAGE && damage_is_cause_of(r) && x->sectors <= UINT32_MAX) {
-		log_warn("vmdk", "%s: the header is damaged; assuming the usual layout", x->file);
+	assumed = flags & EXT_SALVAGE && damage_is_cause_of(r) && memcmp(h.magic, "COWD", 4) != 0 && x->sectors <= UINT32_MAX;
+	if (assumed) {
 		header_init(&h, x->sectors);
 		h.free_sector = le32_of(0);
 		r = 0;
@@ -223,6 +223,7 @@ int ext_cowd_open(struct snap_file *file, const struct vmdk_extent *x, unsigned 
 	s->data_lo = data_begins(&h);
 	s->priv[FIRST_BYTES] = round_up(s->data_lo, 4096);
 	s->salvage = flags & EXT_SALVAGE;
+	s->assumed = assumed;
 	s->free = (uint64_t)le32_get(h.free_sector) * VMDK_SECTOR;
 	s->leaky = le32_get(h.unclean) || s->free < s->data_lo;
 	s->sure = max_u64(s->free, s->data_lo);

@@ -450,17 +450,19 @@ int ext_se_open(struct snap_file *file, const struct vmdk_extent *x, unsigned fl
 		struct err *err)
 {
 	const bool write = flags & EXT_WRITE, unclean = flags & EXT_UNCLEAN;
-	struct se_const_hdr h;
-	struct se_volatile_hdr v;
+	struct se_const_hdr h = { .pad = { 0 } };
+	struct se_volatile_hdr v = { .pad = { 0 } };
 	struct sparse *s;
+	bool assumed;
 	int r = sf_read(file, &h, sizeof(h), 0, err);
 
 	if (!r)
 		r = sf_read(file, &v, sizeof(v), VMDK_SECTOR, err);
 	if (!r)
 		r = check_header(&h, &v, x, err);
-	if (flags & EXT_SALVAGE && damage_is_cause_of(r)) {
-		log_warn("vmdk", "%s: the header is damaged; assuming the usual layout", x->file);
+	assumed = flags & EXT_SALVAGE && damage_is_cause_of(r) &&
+		  (le64_get(h.magic) != SE_MAGIC || le64_get(v.magic) != SE_VOLATILE_MAGIC);
+	if (assumed) {
 		header_init(&h, &v, x->sectors);
 		r = 0;
 	}
@@ -486,6 +488,7 @@ int ext_se_open(struct snap_file *file, const struct vmdk_extent *x, unsigned fl
 	s->priv[SE_SLOTS] = div_up(x->sectors, SE_GRAIN);
 	s->place_limit = se_slot_place(s, s->priv[SE_SLOTS]);
 	s->salvage = flags & EXT_SALVAGE;
+	s->assumed = assumed;
 	s->priv_ptr = mem_zalloc(sizeof(struct se));
 	r = s->priv_ptr ? sparse_init(s, err) : err_set(err, ERR_NOMEM, "extent");
 	if (!r)

@@ -188,6 +188,18 @@ static int note_table(void *ctx, uint64_t off, uint8_t *raw, struct err *err)
 	return 0;
 }
 
+static int check_table_count(struct sparse_scan *k, const struct maps *m, struct err *err)
+{
+	const struct sparse *s = k->s;
+
+	if (s->leaky)
+		return 0;
+	/* The tables and the maps can be lost together with the directory. */
+	if (se_of(s)->tables_used && !s->tables_end && k->units)
+		sparse_scan_orphan(k, k->base, k->units * SE_GRAIN_BYTES);
+	return each_orphan_table(k->s, m, k, note_table, err);
+}
+
 int se_compare(struct sparse_scan *k, struct err *err)
 {
 	MEM_AUTO struct maps *m = NULL;
@@ -197,9 +209,7 @@ int se_compare(struct sparse_scan *k, struct err *err)
 		return 0;
 	sparse_scan_lock(k);
 	m = maps_new(k->s);
-	r = !m		  ? err_set(err, ERR_NOMEM, "%s: check", k->c->file)
-	    : k->s->leaky ? 0
-			  : each_orphan_table(k->s, m, k, note_table, err);
+	r = m ? check_table_count(k, m, err) : err_set(err, ERR_NOMEM, "%s: check", k->c->file);
 	sparse_scan_unlock(k);
 	return r || !m ? r : check_slots(k, m, err);
 }

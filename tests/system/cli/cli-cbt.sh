@@ -4,6 +4,7 @@
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
 need_fuse
+for program in nbdkit qemu-io; do command -v $program >/dev/null || skip "no $program"; done
 PATH=$PWD/tools:$PWD/tests/interop:$PATH
 export LUNETTE_CONTROL_DIR=$T/ctl LUNETTE_STATE_DIR=$T/state
 cd "$T"
@@ -64,6 +65,15 @@ for dir in plain mnt; do
 	hv snapshot delete $VMX "$id"
 	backs_up true "after the snapshot was merged into the modified file"
 done
+
+# The writer is killed, so its own changes to the file's times cannot be told from later ones.
+nbdkit -f -U sock "$(dirname "$(command -v vdisk)")/nbdkit-lunette-chain-plugin.so" disk=mnt/web/web.vmdk write=true &
+until [ -S sock ]; do sleep 0.02; done
+qemu-io -f raw 'nbd+unix:///?socket=sock' -c 'write -z 4096 512' >/dev/null
+kill -KILL $!
+wait $! || true
+bypass 1400
+backs_up true "after a crash and a write to the flat file"
 
 vmfs-fuse -u mnt
 VMX=/web/web.vmx

@@ -189,6 +189,28 @@ START_TEST(every_metadata_sector)
 }
 END_TEST
 
+/* The first 4 KiB, as after a read error; then everything between the header and the first grain. */
+START_TEST(several_sectors_at_once)
+{
+	const struct kind *k = &kinds[_i / 2];
+	const bool se = k->format == SNAP_F_SESPARSE;
+	uint64_t size, from = 0, end = 4096;
+	MEM_AUTO uint8_t *file = NULL;
+
+	seed = 4;
+	begin(k, 30);
+	file = load(k->file, &size);
+	if (_i % 2) {
+		from = 4 * SECTOR;
+		end = se ? le64_at(file + 192) * SECTOR : 37 * SECTOR;
+	}
+	memset(file, 0, (size_t)end);
+	put(k->file, file, (size_t)(end - from), from, size);
+	ck_assert(is_detected(k, "erased", from));
+	snap_store_close(s);
+}
+END_TEST
+
 static void erase_first_table_sector(const struct kind *k)
 {
 	static const uint8_t zero[SECTOR];
@@ -263,6 +285,7 @@ int main(void)
 	Suite *suite = suite_create("damage");
 
 	tcase_add_loop_test(suite_case(suite, "sectors"), every_metadata_sector, 0, 4);
+	tcase_add_loop_test(suite_case(suite, "ranges"), several_sectors_at_once, 0, 4);
 	tcase_add_loop_test(suite_case(suite, "refused"), a_damaged_disk_is_not_copied_or_merged, 0, 2);
 	tcase_add_loop_test(suite_case(suite, "crash"), a_crash_or_failed_write_is_not_damage, 0, 9);
 	return suite_run(suite);
