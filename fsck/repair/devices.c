@@ -114,38 +114,50 @@ static int add_extents(struct fsck_devices *devs, const struct vmfs_source *sour
 }
 
 /*
- * The first extent is the named device that says so, or else the first one that does not say otherwise.
- * Other damaged extents have no metadata that would identify them, and are left out.
+ * The first extent is the named device that says so, or else the first one that does not say otherwise. Other
+ * damaged extents have no metadata that would identify them, and are left out. NULL: the devices make no volume.
  */
-static int open_damaged(const struct vmfs_source *source, struct fsck_devices *devs, struct err *err)
+static const char *choose_head(const struct vmfs_source *source, struct vmfs_sightings *s)
 {
-	struct vmfs_sightings s = { .lost_tables = true };
-	const char *head = NULL;
-	int unknown = 0, rc = 0;
-	struct vuuid uuid;
-	size_t named;
-	bool known;
+	const char *intact = NULL, *damaged = NULL;
+	int candidates = 0;
 
 	for (int p = 0; p < source->npaths; p++) {
-		const size_t before = s.n;
-		const bool intact = !vmfs_scan_path(&s, source->paths[p], &source->place, source->root, NULL) &&
-				    s.n > before && !s.v[before].error;
+		const size_t before = s->n;
+		const int rc = vmfs_scan_path(s, source->paths[p], &source->place, source->root, NULL);
 
-		if (intact ? !is_further_extent(&s.v[before]) : !head)
-			head = source->paths[p];
-		unknown += !intact || !is_further_extent(&s.v[before]);
+		if (rc && rc != -EUCLEAN && rc != -EIO)
+			return NULL;
+		if (!rc && (s->n == before || is_further_extent(&s->v[before])))
+			continue;
+		candidates++;
+		if (rc || s->v[before].error)
+			damaged = damaged ? damaged : source->paths[p];
+		else if (intact)
+			return NULL;
+		else
+			intact = source->paths[p];
 	}
-	named = s.n;
-	if (source->npaths == 1)
-		head = source->paths[0];
-	if (!head || (unknown > 1 && !devs->partial))
-		rc = err ? -err->errnum : -EUCLEAN;
-	if (!rc)
-		rc = add_device(devs, source, head, NULL, err);
-	known = !rc && identify_volume(devs, &uuid);
-	if (known && !(named && is_further_extent(&s.v[0]) && source->npaths == 1))
+	if (candidates > 1 && !(source->flags & VMFS_SOURCE_PARTIAL))
+		return NULL;
+	return intact ? intact : damaged;
+}
+
+/* @rc and @err say why the volume did not open. */
+static int open_damaged(const struct vmfs_source *source, struct fsck_devices *devs, int rc, struct err *err)
+{
+	struct vmfs_sightings s = { .lost_tables = true };
+	const char *head = choose_head(source, &s);
+	const size_t named = s.n;
+	struct vuuid uuid;
+	bool known;
+
+	if (head || source->npaths == 1)
+		rc = add_device(devs, source, head ? head : source->paths[0], NULL, err);
+	known = !rc && head && identify_volume(devs, &uuid);
+	if (known)
 		rc = look_around(source, head, &s, err);
-	if (!rc && (source->npaths > 1 || s.n > named))
+	if (!rc && head)
 		rc = add_extents(devs, source, &s, named, known ? &uuid : NULL, err);
 	vmfs_sightings_fini(&s);
 	if (rc)
@@ -180,7 +192,7 @@ int fsck_devices_open(const struct vmfs_source *source, struct fsck_devices *dev
 		return 0;
 	}
 	if (rc != -EINVAL && rc != -EPERM)
-		rc = open_damaged(source, devs, &why);
+		rc = open_damaged(source, devs, rc, &why);
 	if (rc && err)
 		*err = why;
 	return rc;

@@ -176,7 +176,7 @@ static void write_volume_entry(struct repair *rp, int device, uint64_t start, un
  * The bytes of the volume that belong to the first device, or 0 if that is recorded nowhere. For a volume with
  * several extents, @span becomes the volume entry of the first one; otherwise span->state is 0.
  */
-static uint64_t surviving_size(struct repair *rp, const struct location *loc, struct lvm_vol *span)
+static uint64_t surviving_size(struct repair *rp, const struct location *loc, uint64_t part_bytes, struct lvm_vol *span)
 {
 	const uint64_t bytes = size_from_bitmap(rp, loc);
 	uint64_t units = UINT64_MAX;
@@ -203,6 +203,9 @@ static uint64_t surviving_size(struct repair *rp, const struct location *loc, st
 			rp, ERR_REFUSED,
 			"cannot repair: the volume has %u extents, and one is missing or has a damaged LVM header; attach all of them, or use vmfs recover",
 			span->num_devs);
+	/* The extent that follows the first may be among the missing ones. */
+	if (!has_entry && (uint32_t)rp->devs->count < span->num_devs && part_bytes >= VMFS_FORMAT_MIN_BYTES)
+		units = min_u64(units, (part_bytes - LVM_DATA_OFF) / LVM_PE_BYTES);
 	span->volume_id = 0;
 	span->first_pe = 0;
 	span->last_pe = units - 1;
@@ -217,7 +220,7 @@ static void rebuild_lvm(struct repair *rp, const struct location *loc, uint64_t 
 	struct lvm_scsi_id identity = { 0 };
 	struct vmfs_format_params params = { .version = loc->version, .small = true, .volume_uuid = &desc.volume_uuid };
 	struct lvm_vol span;
-	uint64_t bytes = surviving_size(rp, loc, &span);
+	uint64_t bytes = surviving_size(rp, loc, part_bytes, &span);
 	struct vmfs_format_plan plan;
 	uint8_t raw[VMFS_DESC_BYTES];
 

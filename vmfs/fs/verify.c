@@ -130,11 +130,14 @@ static void compare_counters(struct survey *s)
 	static const char hole[] = "blocks are missing from the block map";
 	uint64_t end = 0;
 
-	for (const struct run *r = s->runs; r < s->runs + s->nruns; end = r->off + r->len, r++) {
+	for (size_t i = 0; i < s->nruns; i++) {
+		const struct run *r = &s->runs[i];
+
 		if (lacks_blocks(s))
 			add_damage(s, end, r->off - end, hole);
 		if (r->type == VMFS_ADDR_NONE)
 			add_damage(s, r->off, r->len, "invalid block address");
+		end = r->off + r->len;
 	}
 	if (lacks_blocks(s))
 		add_damage(s, end, UINT64_MAX, hole);

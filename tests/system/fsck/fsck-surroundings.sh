@@ -202,7 +202,11 @@ for version in 5 ${LUNETTE_SLOW:+6}; do
 	zero span/a.img 0 $((21 * 2048))
 	recover 0 --extent span/a.img --extent span/c.img span/b.img
 	same data saved/data
-	rm span/b.img span/c.img
+	recover 1 --extent span/b.img --extent span/typo.img span/a.img
+	rm span/b.img
+	recover 4 --extent span/c.img span/a.img
+	says "data loss: /data: bytes 0-2499999: on a missing part"
+	rm span/c.img
 	recover 4 span/a.img
 	says "data loss: /data: bytes 0-2499999: may be on another extent"
 
