@@ -177,7 +177,7 @@ static bool probe_ntfs(struct bio_dev *dev, uint64_t off, const uint8_t *sb, uin
 	uint64_t since_1601;
 	size_t attribute;
 
-	peek(dev, off + (uint64_t)le32_at(sb + 48) * sb[13] * (sb[11] | sb[12] << 8), record, sizeof(record));
+	peek(dev, off + (uint64_t)le32_at(sb + 48) * sb[13] * (sb[11] + sb[12] * 256u), record, sizeof(record));
 	attribute = record[20];
 	if (memcmp(record, "FILE", 4) != 0 || le32_at(record + attribute) != 0x10)
 		return true;

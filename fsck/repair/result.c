@@ -61,6 +61,8 @@ void repair_set_loss_path(struct repair *rp, struct fsck_loss *loss, const char 
 {
 	MEM_AUTO char *name = loss->path;
 
+	if (!path && loss->fd_addr == VMFS_FD_ROOT)
+		path = "";
 	if (!path)
 		loss->path = str_fmt("(file descriptor %#x)", loss->fd_addr);
 	else

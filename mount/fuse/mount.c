@@ -310,8 +310,10 @@ static int mnt_init(struct mnt *m, struct err *err)
 			 vmfs_writing_deferred(m->fs) ? " (nothing is written until the first write request)" : "");
 	if (vmfs_writing_deferred(m->fs) || (m->info.read_only && others_present(m)))
 		atomic_store(&m->uncached, true);
-	if (vmfs_iget(m->fs, VMFS_ROOT_ID, 0, &root, err))
+	if (vmfs_iget(m->fs, VMFS_ROOT_ID, 0, &root, err)) {
+		err_wrap(err, "%s: root directory", bio_info(vmfs_volume_dev(vmfs_get_volume(m->fs), 0))->name);
 		return -EIO;
+	}
 	if (!node_learn(m, root, VMFS_ROOT_ID, ROOT_GENERATION, NULL))
 		return err_set(err, ERR_NOMEM, "root directory");
 	return ra_open(&m->ra, err);

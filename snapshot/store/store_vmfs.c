@@ -283,6 +283,14 @@ static const struct snap_file_ops file_ops = {
 
 /* ---- names ---- */
 
+/* The library names damage by its address on the volume only. */
+static int name_damage(int r, const char *path, struct err *err)
+{
+	if (r == -EUCLEAN && err && !strstr(err->msg, path))
+		err_wrap(err, "%s", path);
+	return r;
+}
+
 static int find(struct vol_store *v, const char *path, unsigned flags, struct vmfs_inode **inode,
 		struct err *err)
 {
@@ -344,7 +352,7 @@ static int vol_open(struct snap_store *s, const char *path, unsigned flags, stru
 	}
 	if (r) {
 		vol_close(&v->f);
-		return r;
+		return name_damage(r, path, err);
 	}
 	/* The extents of a disk are verified by the operations that need it. */
 	if (!(flags & (SNAP_CONTENT | SNAP_LOOK)))
@@ -370,7 +378,7 @@ static int vol_unlink(struct snap_store *s, const char *path, struct err *err)
 
 	if (r)
 		return r;
-	r = vmfs_unlink(dir, name, err);
+	r = name_damage(vmfs_unlink(dir, name, err), path, err);
 	vmfs_iput(dir, 1);
 	return r;
 }
@@ -386,7 +394,7 @@ static int vol_rename(struct snap_store *s, const char *from, const char *to, st
 		return r;
 	r = vmfs_path_parent(fs, to, &b, new, err);
 	if (!r) {
-		r = vmfs_rename(a, old, b, new, 0, err);
+		r = name_damage(vmfs_rename(a, old, b, new, 0, err), to, err);
 		vmfs_iput(b, 1);
 	}
 	vmfs_iput(a, 1);
@@ -402,7 +410,7 @@ static int vol_mkdir(struct snap_store *s, const char *path, struct err *err)
 
 	if (r)
 		return r;
-	r = vmfs_mkdir(dir, name, 0755, &cred, &made, err);
+	r = name_damage(vmfs_mkdir(dir, name, 0755, &cred, &made, err), path, err);
 	if (!r)
 		vmfs_iput(made, 1);
 	vmfs_iput(dir, 1);
@@ -418,7 +426,7 @@ static int vol_list(struct snap_store *s, const char *path,
 
 	if (r)
 		return r;
-	r = vmfs_readdir(dir, &list, err);
+	r = name_damage(vmfs_readdir(dir, &list, err), path, err);
 	vmfs_iput(dir, 1);
 	if (r)
 		return r;
@@ -522,7 +530,7 @@ static int vol_copy_owner(struct snap_store *s, const char *from, const char *to
 	if (r)
 		return r;
 	attr.mode &= 07777;
-	r = vmfs_setattr(inode, VMFS_SET_MODE | VMFS_SET_UID | VMFS_SET_GID, &attr, err);
+	r = name_damage(vmfs_setattr(inode, VMFS_SET_MODE | VMFS_SET_UID | VMFS_SET_GID, &attr, err), to, err);
 	vmfs_iput(inode, 1);
 	return r;
 }
