@@ -146,6 +146,8 @@ static int host_allocate(struct snap_file *f, enum snap_alloc how, uint64_t off,
 		if (!r && !progress_report(progress, "allocate", at + n, len, "bytes"))
 			r = err_set(err, ERR_INTERRUPTED, "stopped");
 	}
+	if (!r && len && how == SNAP_ALLOC_ZERO)        /* a mounted VMFS-6 then flags the file as thick */
+		(void)fallocate(h->fd, 0, (off_t)off, (off_t)len);
 	return r;
 }
 

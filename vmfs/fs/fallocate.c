@@ -271,6 +271,36 @@ static int preallocate(struct vmfs_inode *inode, uint64_t off, uint64_t end, boo
 	return rc;
 }
 
+/* After preallocation: a file without holes gets the flags of a thick disk. */
+static int mark_thick(struct vmfs_inode *inode, struct err *err)
+{
+	const struct vmfs_geom *g = &inode->fs->g;
+	struct vmfs_fd now, *fd;
+	struct op op;
+	uint32_t kind;
+	int rc;
+
+	inode_fd(inode, &now);
+	if (!g->fd_flag_blocks || now.length < g->bs || now.num_blocks < div_up(now.length, now.block_size))
+		return 0;
+	kind = now.num_tbz ? VMFS_FD_LAZY : VMFS_FD_EAGER;
+	if (now.flags & kind)
+		return 0;
+	rc = op_begin(inode->fs, 8, &op, err);
+	if (rc)
+		return rc;
+	rc = op_get_fd(&op, inode, &fd, err);
+	if (!rc) {
+		if (!(fd->flags & VMFS_FD_THICK)) {
+			fd->flags |= VMFS_FD_SMALL_BLOCKS;
+			fd->affinity_fd = fd->parent_fd ?: fd->affinity_fd;
+		}
+		fd->flags = (fd->flags & ~(VMFS_FD_THIN | VMFS_FD_THICK)) | kind;
+		rc = op_put_fd(&op, inode, err);
+	}
+	return op_end(&op, rc, err);
+}
+
 static int fallocate_run(struct vmfs_inode *inode, unsigned flags, uint64_t off, uint64_t len,
 			 const struct progress *progress, struct err *err)
 {
@@ -302,6 +332,8 @@ static int fallocate_run(struct vmfs_inode *inode, unsigned flags, uint64_t off,
 	inode_fd(inode, &fd);
 	if (!rc && !keep && end > fd.length)
 		rc = file_truncate(inode, end, err);
+	if (!rc && !(flags & (VMFS_FALLOC_PUNCH_HOLE | VMFS_FALLOC_ZERO_RANGE)))
+		rc = mark_thick(inode, err);
 out:
 	pthread_mutex_unlock(&inode->wmtx);
 	if (rc)

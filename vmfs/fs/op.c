@@ -185,7 +185,11 @@ int op_write_changed(struct op *op, uint64_t guard, uint64_t under, uint64_t vof
 /* What follows from the rest of the descriptor, as ESX has it (vmfs.md 7.1). */
 static void derive_fields(const struct vmfs_geom *g, struct vmfs_fd *fd)
 {
-	if (fd->type != VMFS_FD_FILE || !fd->links || (fd->flags & VMFS_FD_ESXI_DISK))
+	if (fd->type != VMFS_FD_FILE || !fd->links)
+		return;
+	if (g->fd_flag_blocks && !fd->length && !fd->num_blocks)
+		fd->flags &= ~VMFS_FD_ESXI_DISK;
+	if (fd->flags & VMFS_FD_ESXI_DISK)
 		return;
 	fd->flags = fd->num_blocks ? fd->flags | g->fd_flag_blocks : fd->flags & ~g->fd_flag_blocks;
 	if (fd->num_blocks || fd->length)

@@ -144,6 +144,10 @@ static int grow(struct vmfs_inode *inode, uint64_t size, struct err *err)
 		rc = md_write(op.t, inode->fd_voff, fd_data_voff(inode, fd->length), zeroes,
 			      size - fd->length, err);
 	}
+	if (!rc && op.fs->g.fd_flag_blocks && !fd->length && !fd->num_blocks && size >= op.fs->g.bs) {
+		fd->flags |= VMFS_FD_THIN | VMFS_FD_SMALL_BLOCKS;
+		fd->affinity_fd = fd->addr;
+	}
 	if (!rc) {
 		fd->length = size;
 		fd->mtime = fd->ctime = op.now;

@@ -76,8 +76,14 @@ _Static_assert(offsetof(struct vmfs_fd_disk, block_offset_shift) == 0x89, "fd sh
 _Static_assert(offsetof(struct vmfs_fd_disk, last_free_sfbc) == 0x168, "fd sfbc");
 _Static_assert(sizeof(struct vmfs_fd_disk) == 512, "fd meta size");
 
-/* Flags that only ESXi sets, on virtual disks: thin 0x9, thick 0x2 or 0xA. */
-#define VMFS_FD_ESXI_DISK 0xAu
+/* Flags of a file on VMFS-6. */
+#define VMFS_FD_THIN 0x1u
+#define VMFS_FD_LAZY 0x2u
+#define VMFS_FD_EAGER 0x4u
+#define VMFS_FD_SMALL_BLOCKS 0x8u
+#define VMFS_FD_THICK (VMFS_FD_LAZY | VMFS_FD_EAGER)
+/* A file with one of these was provisioned as a disk. Its flags and affinityFD do not follow from its state. */
+#define VMFS_FD_ESXI_DISK (VMFS_FD_THICK | VMFS_FD_SMALL_BLOCKS)
 
 struct vmfs_fd {
 	uint32_t addr, generation, links;

@@ -86,7 +86,7 @@ class Checker:
     def check_meta6(self, i, who, system):
         same, m = self.report.equal, i.meta
         grown = i.type == T_SYS and i.flags == 8
-        if i.flags not in (0, 1) and not grown:
+        if i.flags not in (0, 1, 0x9, 0xA, 0xC) and not grown:
             self.report("%s: flags %#x", who, i.flags)
         same(who, "signature", u32(m, 0x64), FD_SIG)
         same(who, "blockOffsetShift", m[0x89], self.lay.shift(i.block_size))

@@ -246,6 +246,43 @@ END_TEST
 
 /* ---- fields that ESX has in descriptors (real-volumes.md 7.2) ---- */
 
+static void check_provisioning(struct vmfs_inode *f, bool v6, uint32_t flags, uint32_t affinity)
+{
+	struct vmfs_fd fd;
+
+	inode_fd(f, &fd);
+	ck_assert_uint_eq(fd.flags, v6 ? flags : 0);
+	ck_assert_uint_eq(fd.affinity_fd, v6 ? affinity : f->id);
+}
+
+START_TEST(flags_of_disks)
+{
+	const bool v6 = versions[_i] == 6;
+	struct vmfs_attr attr = { .size = 8 * MIB };
+	struct vmfs_inode *f;
+
+	format(versions[_i], GIB);
+	open_fs(VMFS_OPEN_RDWR);
+	ok(vmfs_create(root, "f", 0644, &nobody, &f, &err));
+	ok(vmfs_setattr(f, VMFS_SET_SIZE, &attr, &err));
+	check_provisioning(f, v6, 0x9, f->id);
+	fill(f, 0, 8193);
+	ok(vmfs_fallocate(f, 0, 0, 4 * MIB, NULL, &err));
+	check_provisioning(f, v6, 0x9, f->id);
+	ok(vmfs_fallocate(f, 0, 0, 8 * MIB, NULL, &err));
+	check_provisioning(f, v6, 0xA, VMFS_ROOT_ID);
+	ok(vmfs_fallocate(f, VMFS_FALLOC_EAGER_ZERO, 0, 8 * MIB, NULL, &err));
+	check_provisioning(f, v6, 0xC, VMFS_ROOT_ID);
+	attr.size = 0;
+	ok(vmfs_setattr(f, VMFS_SET_SIZE, &attr, &err));
+	fill(f, 0, 8193);
+	check_provisioning(f, v6, 0x1, VMFS_ROOT_ID);
+	vmfs_iput(f, 1);
+	close_fs();
+	finish(true);
+}
+END_TEST
+
 START_TEST(fields_of_descriptors)
 {
 	const bool v6 = versions[_i] == 6;
@@ -609,6 +646,7 @@ int main(void)
 	tcase_add_loop_test(t, sparse_files, 0, ARRAY_LEN(versions));
 	tcase_add_loop_test(t, the_largest_files, 0, ARRAY_LEN(versions));
 	tcase_add_loop_test(t, fields_of_descriptors, 0, ARRAY_LEN(versions));
+	tcase_add_loop_test(t, flags_of_disks, 0, ARRAY_LEN(versions));
 	tcase_add_loop_test(t, thick_files, 0, ARRAY_LEN(versions));
 	tcase_add_loop_test(t, copied_files, 0, ARRAY_LEN(versions));
 	tcase_add_loop_test(t, free_blocks_are_given_back, 0, ARRAY_LEN(versions));
