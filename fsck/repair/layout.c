@@ -5,14 +5,57 @@
  */
 #include "fsck/repair/repair.h"
 
-int repair_plan_for_size(unsigned version, uint64_t volume_bytes, struct vmfs_format_plan *plan)
+static int plan_for_size(unsigned version, uint64_t volume_bytes, bool extended, struct vmfs_format_plan *plan)
 {
-	const struct vmfs_format_params params = { .version = version, .small = true };
+	const struct vmfs_format_params params = { .version = version, .small = true, .unextended = !extended };
 	/* Above 16 TiB the LVM needs extra space, but always less than one physical extent. */
 	uint64_t slack = volume_bytes >= LVM_PE_BYTES ? LVM_PE_BYTES / 2 : 0;
 	int rc = vmfs_format_plan(LVM_DATA_OFF + volume_bytes + slack, &params, plan, NULL);
 
 	return !rc && plan->volume_bytes != volume_bytes ? -EINVAL : rc;
+}
+
+int repair_plan_for_size(unsigned version, uint64_t volume_bytes, struct vmfs_format_plan *plan)
+{
+	return plan_for_size(version, volume_bytes, false, plan);
+}
+
+/* Is cluster @number of @f where @plan puts it, with all its resources? */
+static bool has_whole_cluster(struct repair *rp, const struct vmfs_format_plan *plan, const struct vmfs_format_file *f,
+			      uint64_t number)
+{
+	const struct vmfs_geom *g = &plan->geom;
+	const uint64_t off = vmfs_res_cluster_off(g, &f->hdr, number), first = f->count[0] * MIB;
+	const uint64_t voff = off < first ? f->block[0] * MIB + off : f->block[1] * MIB + off - first;
+	struct vmfs_cluster cluster;
+	uint8_t meta[4096];
+
+	repair_read(rp, voff + g->cluster_meta_off, meta, g->cluster_meta_bytes);
+	return repair_lock_at(rp, voff, vmfs_res_lock_type(f->kind)) &&
+	       !vmfs_cluster_decode(g, f->kind, meta, sizeof(meta), number, f->hdr.r_per_c, &cluster, NULL);
+}
+
+/* Has .sbc.sf been extended to its full size, directly behind the other system files? */
+static void find_extended_layout(struct repair *rp)
+{
+	struct vmfs_format_plan plan;
+	const struct vmfs_format_file *f = &plan.file[FMT_SBC];
+	struct vmfs_res_hdr stored;
+	uint8_t raw[512];
+
+	if (plan_for_size(rp->layout.version, rp->layout.volume_bytes, true, &plan) || !f->count[1])
+		return;
+	/* Headers in the second run may be left from an earlier volume. Those in the first run cannot be. */
+	repair_read(rp, f->block[0] * MIB, raw, sizeof(raw));
+	if (vmfs_res_hdr_decode(&plan.geom, f->kind, raw, sizeof(raw), &stored, NULL)
+		    ? !has_whole_cluster(rp, &plan, f, rp->layout.file[FMT_SBC].hdr.num_clusters - 1)
+		    : stored.num_resources < f->hdr.num_resources)
+		return;
+	for (uint64_t i = f->hdr.c_per_g - 1; i < f->hdr.num_clusters; i += f->hdr.c_per_g)
+		if (vmfs_res_cluster_off(&plan.geom, &f->hdr, i) >= f->count[0] * MIB &&
+		    !has_whole_cluster(rp, &plan, f, i))
+			return;
+	rp->layout = plan;
 }
 
 /* Does system file @slot start where @plan puts it? */
@@ -63,6 +106,8 @@ bool repair_find_layout(struct repair *rp, unsigned version)
 		if (version == 5 || repair_layout_matches(rp, &plan, FMT_JBC))
 			break;
 	}
+	if (rp->layout_confirmed)
+		find_extended_layout(rp);
 	/* VMFS-3 and volumes upgraded from it have user files in these slots. */
 	return rp->layout_confirmed || repair_has_system_descriptor(rp, &rp->layout.geom, FMT_PB2) ||
 	       repair_has_system_descriptor(rp, &rp->layout.geom, FMT_SDD);

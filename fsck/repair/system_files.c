@@ -65,6 +65,82 @@ static void restore_planned_blocks(struct repair *rp, struct system_file *s, uin
 	}
 }
 
+static bool is_file_block(const struct vmfs_geom *g, uint64_t raw)
+{
+	struct vmfs_addr a;
+
+	return raw && !vmfs_addr_decode(g, raw, &a, NULL) && a.type == VMFS_ADDR_FB && a.block < g->blocks;
+}
+
+/* Read PB2 @a into @entries, if it is in the first cluster. Returns its volume offset, or 0. */
+static uint64_t read_pb2(struct repair *rp, const struct vmfs_addr *a, uint8_t *entries)
+{
+	const struct vmfs_format_file *pb2 = &rp->layout.file[FMT_PB2];
+	uint64_t voff;
+
+	if (a->type != VMFS_ADDR_PB2 || a->cluster || a->resource >= pb2->hdr.r_per_c)
+		return 0;
+	voff = pb2->block[0] * MIB + vmfs_res_resource_off(&rp->c.g, &pb2->hdr, 0, a->resource);
+	repair_read(rp, voff, entries, rp->c.g.pb_bytes);
+	return voff;
+}
+
+/* Two adjacent valid addresses that differ from the plan are not the result of damage. */
+static bool points_elsewhere(struct repair *rp, const struct vmfs_format_file *p, const uint8_t *entries)
+{
+	const struct vmfs_geom *g = &rp->c.g;
+	unsigned moved = 0;
+
+	for (uint64_t i = p->count[0]; i < p->blocks && moved < 2; i++) {
+		const uint64_t raw = vmfs_addr_load(g, entries + i * g->addr_bytes);
+		const bool planned = raw == repair_address(rp, VMFS_RES_FB, planned_block(p, i), false);
+
+		moved = !planned && is_file_block(g, raw) ? moved + 1 : 0;
+	}
+	return moved == 2;
+}
+
+/* The pointer block of an extended .sbc.sf. Its cluster headers confirm the blocks up to the last of them. */
+static void restore_planned_pointers(struct repair *rp, struct system_file *s)
+{
+	const struct vmfs_format_file *p = s->planned;
+	const struct vmfs_geom *g = &rp->c.g;
+	const uint64_t confirmed = vmfs_res_cluster_off(g, &p->hdr, p->hdr.num_clusters - 1) / g->bs;
+	MEM_AUTO uint8_t *entries = repair_alloc(rp, g->pb_bytes);
+	uint8_t *array = s->f.raw + g->fd_array_off;
+	struct vmfs_addr a;
+	uint64_t voff = 0;
+	bool changed = false;
+
+	if (!entries)
+		return;
+	if (!vmfs_addr_decode(g, vmfs_addr_load(g, array), &a, NULL))
+		voff = read_pb2(rp, &a, entries);
+	if (!voff || vmfs_addr_load(g, entries) != repair_address(rp, VMFS_RES_FB, p->block[0], false)) {
+		a = (struct vmfs_addr){ .type = VMFS_ADDR_PB2, .resource = rp->layout.file[FMT_FBB].pointer_blocks };
+		voff = read_pb2(rp, &a, entries);
+		vmfs_addr_store(g, array, vmfs_addr_encode(g, &a));
+	}
+	if (points_elsewhere(rp, p, entries))
+		return;
+	s->f.fd.zla = VMFS_ZLA_PB2;
+	s->f.fd.num_pointer_blocks = s->f.fd.num_pointer_blocks ?: 1;
+	for (uint64_t i = 0; i < g->pb_len; i++) {
+		const uint64_t raw = vmfs_addr_load(g, entries + i * g->addr_bytes);
+		const uint64_t planned =
+			i < p->blocks ? repair_address(rp, VMFS_RES_FB, planned_block(p, i), false) : 0;
+
+		if (raw != planned && (i <= confirmed || !is_file_block(g, raw))) {
+			vmfs_addr_store(g, entries + i * g->addr_bytes, planned);
+			changed = true;
+		}
+	}
+	if (changed) {
+		repair_write(rp, voff, entries, g->pb_bytes);
+		repair_action(rp, "rebuild the pointer block of %s", p->name);
+	}
+}
+
 static void repair_map(struct repair *rp, struct system_file *s)
 {
 	const struct vmfs_geom *g = &rp->c.g;
@@ -74,6 +150,8 @@ static void repair_map(struct repair *rp, struct system_file *s)
 	struct repair_counts n;
 
 	fd->block_size = g->bs;
+	if (s->placed && s->planned->slot == FMT_SBC && s->planned->pointer_blocks)
+		restore_planned_pointers(rp, s);
 	if (fd->zla != VMFS_ZLA_PB && fd->zla != VMFS_ZLA_PB2)
 		fd->zla = !indirect ? VMFS_ZLA_FB : (array[0] & 7) == VMFS_ADDR_PB2 ? VMFS_ZLA_PB2 : VMFS_ZLA_PB;
 	else if (!fd->num_pointer_blocks && (array[0] & 7) == VMFS_ADDR_FB)

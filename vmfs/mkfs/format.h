@@ -55,6 +55,7 @@ struct vmfs_format_params {
 	                                           the first device only */
 	bool small;                     /* allow a device below 273 MiB (one short extent), which ESX
 	                                   is not expected to mount */
+	bool unextended;                /* VMFS-6: leave .sbc.sf as it is before ESXi's first mount */
 	bool discard;                   /* discard the whole device first */
 	bool sparing;                   /* zero no more than what readers look at, as is done anyway
 	                                   where zeroing writes data blocks */

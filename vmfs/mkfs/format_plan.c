@@ -286,6 +286,8 @@ static int make_plan(const struct vmfs_format_params *p, struct vmfs_format_plan
 		return rc;
 	r->plan_files(plan);
 	place_files(plan);
+	if (r->extend && !p->unextended)
+		r->extend(plan);
 	count_used(plan);
 	if (plan->metadata_blocks >= plan->blocks)
 		return err_set(err, ERR_INVALID, "volume of %llu blocks, its metadata take %llu",

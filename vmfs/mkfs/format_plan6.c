@@ -11,6 +11,7 @@
 #define FULL_COUNTS_BLOCKS 768u         /* of the smallest volume on which ESX's counts were seen */
 #define SBC_BLOCKS 320u                 /* as many as an FD has direct addresses */
 #define MAX_SBS 16384u
+#define MAX_SBS_BLOCKS 3840u            /* of the smallest volume on which MAX_SBS were seen */
 #define SFB_PER_LFB 512u
 #define LFB_PER_CLUSTER 16u
 #define KEYS_OFF 0x2E0u                 /* of LFBs, in the metadata block of a cluster header */
@@ -129,6 +130,20 @@ static void plan_files(struct vmfs_format_plan *plan)
 		 full ? 128 : max_u64(4, 8 * (b / 256)), 8, 4, 2 * MIB, false);
 }
 
+/* .sbc.sf gets its full size, in a second run behind the other files. */
+static void extend_sbc(struct vmfs_format_plan *plan)
+{
+	const struct vmfs_geom *g = &plan->geom;
+	struct vmfs_format_file *f = &plan->file[FMT_SBC];
+
+	if (plan->blocks < MAX_SBS_BLOCKS)
+		return;
+	resource(g, f, ".sbc.sf", FMT_SBC, VMFS_RES_SB, MAX_SBS, 256, 8, g->sb_bytes, true);
+	f->block[1] = plan->metadata_blocks;
+	f->count[1] = f->blocks - f->count[0];
+	plan->metadata_blocks += f->count[1];
+}
+
 static const char *const assumptions[] = {
 	"a free file block is marked 01b by analogy: no volume of ESX with a free one is known",
 	"numbers of resources are ESX's at 768 blocks; fewer blocks, and the pointer blocks of larger"
@@ -149,6 +164,7 @@ const struct format_recipe format_recipe6 = {
 	.min_small_bytes = VMFS_FORMAT_MIN_SMALL6_BYTES,
 	.fill_desc = fill_desc,
 	.plan_files = plan_files,
+	.extend = extend_sbc,
 	.fill_root = format_root6,
 	.fill_sdd = format_sdd6,
 	.assumptions = assumptions,

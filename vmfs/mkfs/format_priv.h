@@ -20,6 +20,8 @@ struct format_recipe {
 	void (*fill_desc)(struct vmfs_desc *d, uint32_t sector);
 	/* Names, kinds, counts, lengths of plan->file (vmfs.md 11.2); blocks is known. */
 	void (*plan_files)(struct vmfs_format_plan *plan);
+	/* After the files are placed: what ESXi's first mount adds.  NULL: nothing. */
+	void (*extend)(struct vmfs_format_plan *plan);
 	/* The directory's first round_up(length, 4096) bytes, zero before. */
 	void (*fill_root)(const struct vmfs_format_plan *plan, uint8_t *buf);
 	void (*fill_sdd)(const struct vmfs_format_plan *plan, uint8_t *buf);

@@ -238,6 +238,7 @@ static void fill_fd(struct format_ctx *c, const struct vmfs_format_file *f, uint
 		.generation = 1,
 		.links = f->slot == FMT_ROOT ? 3 : f->slot == FMT_SDD ? 2 : 1,
 		.type = f->slot == FMT_ROOT ? VMFS_FD_DIR : VMFS_FD_SYSTEM,
+		.flags = f->slot == FMT_SBC && f->pointer_blocks ? VMFS_FD_SMALL_BLOCKS : 0,
 		.length = f->length,
 		.block_size = g->bs,
 		.block_shift = g->bs_shift,

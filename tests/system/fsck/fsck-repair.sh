@@ -65,6 +65,28 @@ for version in 5 6; do
 	grep -q 'has changed' err || fail "undo after a change: $(cat err)"
 done
 
+# From 4 GiB on, .sbc.sf is mapped by a pointer block, which is the first one of .pb2.sf in block 459.
+rm good.img
+status 0 "$vmfs" format --version 6 --size 4G good.img
+status 0 "$vmfs" put -r good.img tree /tree
+wipe good.img 0
+dd if=/dev/zero of=bad.img bs=1M seek=$((17 + 459)) count=1 conv=notrunc status=none
+repaired tree
+wipe good.img 0
+dd if=/dev/zero of=bad.img bs=8k seek=$((24 * 128 + 16 + 4)) count=1 conv=notrunc status=none # its descriptor
+repaired tree
+# An expanded volume whose free blocks hold the cluster headers of that one.
+cp --sparse=always good.img old.img
+rm good.img
+status 0 "$vmfs" format --version 6 --size 2G good.img
+status 0 "$vmfs" put -r good.img tree /tree
+truncate -s 4G good.img
+status 0 "$vmfs" grow good.img
+dd if=old.img of=good.img bs=1M skip=790 seek=790 count=560 conv=notrunc,sparse status=none
+wipe good.img 3
+repaired tree
+! grep 'pointer block' out || fail "stale headers were believed"
+
 # Enough files for hash collisions in the root and for .fdc.sf to be extended.
 mkdir many
 for i in $(seq 1200); do echo "$i" >"many/file$i"; done

@@ -40,8 +40,8 @@ START_TEST(metadata_blocks_of_a_fresh_volume)
 	/* the table of format/vmfs.md 11.2 */
 	static const struct { uint64_t blocks, v5, v6; } table[] = {
 		{ 111, 11, 32 }, { 256, 13, 54 }, { 512, 15, 94 }, { 768, 17, 718 },
-		{ 1280, 23, 734 }, { 4096, 50, 734 }, { 16384, 164, 734 }, { 262144, 646, 738 },
-		{ 1048320, 776, 751 },
+		{ 1280, 23, 734 }, { 4096, 50, 1439 }, { 16384, 164, 1439 }, { 262144, 646, 1443 },
+		{ 1048320, 776, 1456 },
 	};
 	struct vmfs_format_params p = { .version = VERSION, .small = true };
 	bool v6 = VERSION == 6;
@@ -53,10 +53,10 @@ START_TEST(metadata_blocks_of_a_fresh_volume)
 		ck_assert_uint_eq(plan.metadata_blocks, v6 ? table[i].v6 : table[i].v5);
 	}
 	ok(vmfs_format_plan(device_for(1 << 24), &p, &plan, &err));
-	ck_assert_uint_eq(plan.metadata_blocks, v6 ? 1006 : 852);
+	ck_assert_uint_eq(plan.metadata_blocks, v6 ? 1711 : 852);
 	ok(vmfs_format_plan(64 * TIB, &p, &plan, &err));
 	ck_assert_uint_eq(plan.pes, 0x3FFFF);
-	ck_assert_uint_eq(plan.metadata_blocks, v6 ? 1822 : 899);
+	ck_assert_uint_eq(plan.metadata_blocks, v6 ? 2527 : 899);
 	ck_assert_uint_eq(plan.ext[0].ext_regions, v6 ? 0 : 3);
 	ck_assert_uint_eq(plan.entries, v6 ? 4 : 0x3FFFF);
 }
@@ -95,15 +95,16 @@ START_TEST(every_size_keeps_to_its_addresses_and_to_the_device)
 			const struct vmfs_format_file *f = &plan.file[i];
 
 			ck_assert_uint_eq(f->pointer_blocks, f->blocks > plan.geom.fd_array_len);
-			/* VMFS-6: from about 19 TiB on */
+			/* VMFS-6: from about 19 TiB on, and from 4 GiB on */
 			ck_assert_uint_eq(f->pointer_blocks,
-					  i == FMT_FBB && VERSION == 6 && n > 77072);
+					  VERSION == 6 && ((i == FMT_FBB && n > 77072) || (i == FMT_SBC && n >= 15)));
 			ck_assert_uint_eq(f->count[0] + f->count[1], f->blocks);
 			ck_assert_uint_ge(f->blocks * MIB, f->length);
 			used += f->blocks;
 		}
 		ck_assert_uint_eq(used, plan.metadata_blocks);
-		ck_assert_uint_eq(plan.file[FMT_PB2].used, plan.file[FMT_FBB].pointer_blocks);
+		ck_assert_uint_eq(plan.file[FMT_PB2].used,
+				  plan.file[FMT_FBB].pointer_blocks + plan.file[FMT_SBC].pointer_blocks);
 		ck_assert_uint_lt(used, plan.blocks);
 		if (n > 1) {
 			ok(vmfs_format_plan(size - 512, &p, &plan, &err));
@@ -266,7 +267,7 @@ static void check_resource(struct vmfs_volume *vol, const struct vmfs_format_pla
 	ck_assert_uint_eq(total, h.num_resources);
 	ck_assert_uint_eq(total - nfree, f->slot == FMT_FBB ? plan->metadata_blocks :
 			  f->slot == FMT_FDC ? plan->files : f->slot == FMT_PB2 ?
-			  plan->file[FMT_FBB].pointer_blocks : 0);
+			  plan->file[FMT_FBB].pointer_blocks + plan->file[FMT_SBC].pointer_blocks : 0);
 }
 
 /* Closes the devices. */

@@ -244,6 +244,8 @@ static int write_indirect(struct sysgrow *g, struct op *op, struct vmfs_fd *fd, 
 	}
 	if (!had)
 		fd->zla = VMFS_ZLA_PB2;
+	if (g->fs->g.fd_flag_blocks && fd->addr == VMFS_FD_SBC)
+		fd->flags |= VMFS_FD_SMALL_BLOCKS;
 	return rc ? rc : md_write(op->t, g->inode->fd_voff, voff, array, len, err);
 }
 
