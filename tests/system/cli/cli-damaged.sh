@@ -108,14 +108,13 @@ if can_mount; then
 	echo "== a file that is being allocated is not damaged"
 	truncate -s 100G "$MNT/busy"
 	python3 -c '
-import os, random, sys, time
+import ctypes, os, random, sys, time
 f = os.open(sys.argv[1], os.O_RDWR)
 while not os.path.exists("stop"):
     for i in range(20):
         os.posix_fallocate(f, random.randrange(100 << 10) << 20, 1 << 20)
     time.sleep(0.002)
-    os.ftruncate(f, 1 << 20)
-    os.ftruncate(f, 100 << 30)' "$MNT/busy" &
+    assert ctypes.CDLL(None).fallocate64(f, 3, ctypes.c_int64(0), ctypes.c_int64(100 << 30)) == 0  # punch a hole' "$MNT/busy" &
 	for _ in $(seq 10); do
 		status 0 "$VMFS" get "$IMG" /busy copy
 	done
