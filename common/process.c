@@ -92,6 +92,15 @@ static void read_output(int fd, char *out, size_t size)
 	out[n > 0 ? n : 0] = '\0';
 }
 
+bool proc_is_stopped(pid_t pid)
+{
+	MEM_AUTO char *path = str_fmt("/proc/%d/stat", (int)pid);
+	FD_AUTO int fd = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+	char text[128] = "";
+
+	return fd >= 0 && read(fd, text, sizeof(text) - 1) > 0 && strncmp(strrchr(text, ')') ?: "", ") T", 3) == 0;
+}
+
 int proc_run(const char *const *argv, char *out, size_t size, struct err *err)
 {
 	FD_AUTO int out_fd = memfd_create("stdout", MFD_CLOEXEC), err_fd = memfd_create("stderr", MFD_CLOEXEC);

@@ -27,6 +27,8 @@ int proc_spawn(const struct proc_params *p, pid_t *pid, struct err *err);
 int proc_wait(pid_t pid);
 /* Kills and reaps a child.  Does nothing if @pid is not positive. */
 void proc_kill(pid_t pid);
+/* Has a signal such as SIGSTOP stopped the process? */
+bool proc_is_stopped(pid_t pid);
 /* Runs a program to its end.  @out (may be NULL) receives the start of its standard output.  A nonzero exit status
  * is an error that quotes its standard error. */
 int proc_run(const char *const *argv, char *out, size_t size, struct err *err);

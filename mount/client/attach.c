@@ -19,6 +19,7 @@
 
 #include "common/log.h"
 #include "common/mem.h"
+#include "common/mounts.h"
 #include "common/process.h"
 #include "common/str.h"
 #include "mount/client/placeholder.h"
@@ -61,13 +62,25 @@ static bool is_on(void *ctx, const char *mountpoint)
 	       a.st_dev == b.st_dev;
 }
 
+static bool serves(void *path, const json_t *greeting)
+{
+	char mountpoint[PATH_MAX];
+
+	return is_on(path, js_get(greeting, "mountpoint", mountpoint, sizeof(mountpoint)));
+}
+
+static bool contains(const char *source, const char *target, const void *path)
+{
+	(void)source;
+	return path_below(path, target) != NULL;
+}
+
+/* Only the daemon of @path's own volume is worth waiting for. */
 int mnt_find(const char *path, const char *const *control_dirs, struct ctl_client **c)
 {
-	int r = -ENOENT;
+	const int r = ctl_search_all(control_dirs, false, serves, (void *)(uintptr_t)path, c);
 
-	for (unsigned i = 0; control_dirs[i] && r; i++)
-		r = ctl_find(control_dirs[i], is_on, (void *)(uintptr_t)path, c);
-	return r;
+	return r && mounts_any(contains, path) ? ctl_search_all(control_dirs, true, serves, (void *)(uintptr_t)path, c) : r;
 }
 
 const char *mnt_below(const struct ctl_client *c, const char *path)

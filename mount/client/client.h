@@ -13,6 +13,7 @@
 
 #define CTL_MAX_REQUEST (64u << 10)
 #define CTL_MAX_REPLY (512u << 20)
+#define CTL_GREETING_MS 10000 /* a process that greets later is stopped or hangs */
 
 struct ctl_conn {
 	int sock;
@@ -39,6 +40,25 @@ struct ctl_client;
 int ctl_connect_within(const char *path, unsigned timeout_ms, struct ctl_client **c, struct err *err);
 /* The same on a connected Unix socket, which it takes over, also on failure.  @path is for messages. */
 int ctl_connect_fd(int sock, const char *path, unsigned timeout_ms, struct ctl_client **c, struct err *err);
+
+/* While ctl_call() waits, calls @is_alive after each second of silence, and fails with -EAGAIN if it says no. */
+void ctl_watch(struct ctl_client *c, bool (*is_alive)(void *ctx, struct ctl_client *c), void *ctx);
+
+struct ctl_survey {
+	const char *command; /* NULL: only the greeting is wanted */
+	unsigned timeout_ms;
+	bool patient;					    /* also wait for a process that a signal has stopped */
+	bool (*is_enough)(void *ctx, const json_t *answer); /* may be NULL */
+	void *ctx;
+};
+/* Asks the sockets at @paths concurrently.  Returns an object for each one at which a process listens, with "path",
+ * "pid" (0: not known), and either "greeting" and "reply", or "silent". */
+json_t *ctl_survey(const struct ctl_survey *s, const json_t *paths);
+/* The same for the vmfs-fuse daemons in @control_dirs. */
+json_t *ctl_survey_volumes(const struct ctl_survey *s, const char *const *control_dirs);
+/* Connects to the first of those daemons whose greeting @is_it accepts.  -ENOENT. */
+int ctl_search_all(const char *const *control_dirs, bool patient, bool (*is_it)(void *ctx, const json_t *greeting),
+		   void *ctx, struct ctl_client **c);
 
 /* Set a member of a JSON object. */
 void js_u64(json_t *o, const char *key, uint64_t value);

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 #include "mount/mount.h"
 
-#include <dirent.h>
 #include <limits.h>
 #include <poll.h>
 #include <stdio.h>
@@ -19,38 +18,39 @@
 #include "common/mem.h"
 #include "common/process.h"
 
-#define GREETING_MS 10000               /* who is greeted later than that is stopped or hangs */
+#define WATCH_MS 1000
 
 struct ctl_client {
 	struct ctl_conn c;
 	json_t *greeting;
 	uint64_t next_id;
 	pid_t pid;
+	bool (*is_alive)(void *ctx, struct ctl_client *c);
+	void *ctx;
 	char path[sizeof(((struct sockaddr_un *)0)->sun_path)];
 };
 
-/* For what is received; 0: for ever. */
-static void set_patience(int sock, unsigned ms)
+/* @option: SO_RCVTIMEO or SO_SNDTIMEO; @ms 0: for ever. */
+static void set_patience(int sock, int option, unsigned ms)
 {
 	struct timeval tv = { .tv_sec = ms / 1000, .tv_usec = ms % 1000 * 1000 };
 
-	setsockopt(sock, SOL_SOCKET, SO_RCVTIMEO, &tv, sizeof(tv));
+	setsockopt(sock, SOL_SOCKET, option, &tv, sizeof(tv));
 }
 
 static int greet(struct ctl_client *c, const char *path, unsigned timeout_ms, struct err *err)
 {
 	int fd, r;
 
-	set_patience(c->c.sock, timeout_ms ? timeout_ms : GREETING_MS);
+	set_patience(c->c.sock, SO_RCVTIMEO, timeout_ms ? timeout_ms : CTL_GREETING_MS);
 	r = ctl_recv(&c->c, NULL, &c->greeting, &fd);
 	if (r == -EAGAIN)
-		return err_set(err, ERR_BUSY, "%s: process %d, which has the volume mounted, does not answer: "
-			       "it is stopped or hangs", path, (int)c->pid);
+		return err_set(err, ERR_BUSY, "%s: process %d does not answer: it is stopped or hangs", path, (int)c->pid);
 	if (r)                  /* it is just ending */
 		return err_set(err, ERR_NOT_FOUND, "%s: no greeting", path);
 	if (fd >= 0)
 		close(fd);
-	set_patience(c->c.sock, timeout_ms);
+	set_patience(c->c.sock, SO_RCVTIMEO, timeout_ms);
 	return 0;
 }
 
@@ -70,14 +70,19 @@ int ctl_connect_within(const char *path, unsigned timeout_ms, struct ctl_client 
 	sock = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	if (sock < 0)
 		return err_sys(err, errno, "control socket");
+	/* connect() waits while the backlog of a stopped process is full. */
+	set_patience(sock, SO_SNDTIMEO, timeout_ms ? timeout_ms : CTL_GREETING_MS);
 	if (connect(sock, (struct sockaddr *)&sa, sizeof(sa))) {
 		int e = errno;
 
 		close(sock);
 		if (e == ENOENT || e == ECONNREFUSED || e == ENOTDIR)
-			return err_set(err, ERR_NOT_FOUND, "%s: nobody listens", path);
+			return err_set(err, ERR_NOT_FOUND, "%s: no process is listening", path);
+		if (e == EAGAIN)
+			return err_set(err, ERR_BUSY, "%s: the process does not answer: it is stopped or hangs", path);
 		return err_sys(err, e, "control socket %s", path);
 	}
+	set_patience(sock, SO_SNDTIMEO, 0);
 	return ctl_connect_fd(sock, path, timeout_ms, out, err);
 }
 
@@ -126,6 +131,13 @@ void ctl_close(struct ctl_client *c)
 	ctl_conn_fini(&c->c);
 	json_decref(c->greeting);
 	mem_free(c);
+}
+
+void ctl_watch(struct ctl_client *c, bool (*is_alive)(void *ctx, struct ctl_client *c), void *ctx)
+{
+	c->is_alive = is_alive;
+	c->ctx = ctx;
+	set_patience(c->c.sock, SO_RCVTIMEO, WATCH_MS);
 }
 
 /* The error that the other side had. */
@@ -184,8 +196,14 @@ int ctl_call(struct ctl_client *c, const char *verb, const json_t *args, int fd,
 		js_bool(req, "progress", true);
 	r = ctl_send(&c->c, req, fd);
 	json_decref(req);
+	if (r == -EILSEQ)
+		return err_set(err, ERR_INVALID, "%s: a name or value is not valid UTF-8; convert it to UTF-8", verb);
 	while (!r) {
 		r = ctl_recv(&c->c, NULL, &msg, &got);
+		if (r == -EAGAIN && c->is_alive && c->is_alive(c->ctx, c)) {
+			r = 0;
+			continue;
+		}
 		if (r)
 			break;
 		if (got >= 0)
@@ -216,28 +234,7 @@ int ctl_call(struct ctl_client *c, const char *verb, const json_t *args, int fd,
 
 int ctl_search(const char *dir, bool (*is_it)(void *ctx, const json_t *greeting), void *ctx, struct ctl_client **out)
 {
-	DIR *d = opendir(dir);
-	struct ctl_client *c = NULL;
-	struct dirent *e;
-
-	while (d && !c && (e = readdir(d))) {
-		char path[512];
-		size_t len = strlen(e->d_name);
-
-		if (len < 6 || strcmp(e->d_name + len - 5, ".sock") != 0)
-			continue;
-		snprintf(path, sizeof(path), "%s/%s", dir, e->d_name);
-		if (ctl_connect_path(path, &c, NULL)) {
-			c = NULL;
-		} else if (!is_it(ctx, ctl_greeting(c))) {
-			ctl_close(c);
-			c = NULL;
-		}
-	}
-	if (d)
-		closedir(d);
-	*out = c;
-	return c ? 0 : -ENOENT;
+	return ctl_search_all((const char *[]){ dir, NULL }, true, is_it, ctx, out);
 }
 
 struct mountpoint { bool (*is_it)(void *ctx, const char *mountpoint); void *ctx; };

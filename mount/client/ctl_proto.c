@@ -157,12 +157,14 @@ static int send_all(int sock, const char *p, size_t len, int fd)
 
 int ctl_send(struct ctl_conn *c, const json_t *msg, int fd)
 {
-	char *text = json_dumps(msg, JSON_COMPACT);
+	char *text;
 	size_t len;
 	int r;
 
+	errno = 0;
+	text = json_dumps(msg, JSON_COMPACT);
 	if (!text)
-		return -ENOMEM;
+		return errno == ENOMEM ? -ENOMEM : -EILSEQ;
 	len = strlen(text);
 	text[len] = '\n';               /* jansson's own buffer; its NUL is no longer needed */
 	r = send_all(c->sock, text, len + 1, fd);

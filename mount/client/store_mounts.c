@@ -158,12 +158,8 @@ static void look_for(const char *const *dirs, struct named *v)
 {
 	struct ctl_client *c;
 
-	for (unsigned i = 0; dirs[i]; i++) {
-		if (!ctl_search(dirs[i], has_name, v, &c)) {
-			ctl_close(c);
-			break;
-		}
-	}
+	if (!ctl_search_all(dirs, false, has_name, v, &c))
+		ctl_close(c);
 }
 
 /* Where the volume that @base lies on is mounted, if @label is its own. */
@@ -210,25 +206,21 @@ static char *find_volume(void *ctx, const char *base, const char *name)
 	return root;
 }
 
-struct lister { bool (*found)(void *ctx, const char *root); void *ctx; bool ended; };
-
-/* None is the one that's looked for. */
-static bool tell_root(void *ctx, const char *mountpoint)
-{
-	struct lister *l = ctx;
-
-	l->ended = l->ended || (*mountpoint && !l->found(l->ctx, mountpoint));
-	return false;
-}
-
+/* A volume whose lease has lapsed is left out, because reading it would block. */
 static void list_volumes(void *ctx, bool (*found)(void *found_ctx, const char *root), void *found_ctx)
 {
-	const char *const *dirs = ctx;
-	struct lister l = { found, found_ctx, false };
-	struct ctl_client *c;
+	json_auto_t *answers = ctl_survey_volumes(&(struct ctl_survey){ .command = "health", .timeout_ms = CTL_GREETING_MS }, ctx);
+	char root[PATH_MAX];
+	json_t *answer;
+	size_t i;
 
-	for (unsigned i = 0; dirs[i] && !l.ended; i++)
-		(void)ctl_find(dirs[i], tell_root, &l, &c);
+	json_array_foreach(answers, i, answer) {
+		const json_t *health = json_object_get(answer, "reply");
+
+		js_get(json_object_get(answer, "greeting"), "mountpoint", root, sizeof(root));
+		if (*root && !js_flag(answer, "silent") && (!health || js_is(health, "lease", "ok")) && !found(found_ctx, root))
+			break;
+	}
 }
 
 int mnt_store_host(const char *const *control_dirs, struct snap_store **s, struct err *err)

@@ -1,0 +1,157 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Asks many control sockets at once, so that a process that does not answer delays none of the others. */
+#include <dirent.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+
+#include "common/clock.h"
+#include "common/mem.h"
+#include "common/process.h"
+#include "common/str.h"
+#include "mount/mount.h"
+
+#define STOP_CHECK_MS 50
+
+struct question {
+	struct ctl_conn conn;
+	json_t *answer;
+};
+
+/* Returns the answer to fill, or NULL if no process listens.  A full backlog leaves the connection closed. */
+static json_t *ask(struct ctl_conn *conn, const char *path, const char *command)
+{
+	json_auto_t *request = json_pack("{s:s}", "execute", command);
+	struct sockaddr_un address = { .sun_family = AF_UNIX };
+	pid_t pid = 0;
+
+	ctl_conn_init(conn, socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0), CTL_MAX_REPLY);
+	snprintf(address.sun_path, sizeof(address.sun_path), "%s", path);
+	if (connect(conn->sock, (struct sockaddr *)&address, sizeof(address))) {
+		const bool absent = errno == ENOENT || errno == ECONNREFUSED || errno == ENOTDIR || errno == EACCES;
+
+		ctl_conn_fini(conn);
+		if (absent)
+			return NULL;
+	} else if (!ctl_peer_ok(conn->sock, &pid) || (request && ctl_send(conn, request, -1))) {
+		ctl_conn_fini(conn);
+		return NULL;
+	}
+	return json_pack("{s:o, s:i, s:b}", "path", json_string_nocheck(path), "pid", (int)pid, "silent", true);
+}
+
+/* Returns 0 once the answer is complete, -EAGAIN before, or another error if the process has ended. */
+static int receive(struct question *q, bool wants_reply)
+{
+	for (;;) {
+		json_auto_t *message = NULL;
+		FD_AUTO int fd = -1;
+		const int r = ctl_recv(&q->conn, NULL, &message, &fd);
+
+		if (r)
+			return r;
+		if (json_object_set(q->answer, "greeting", json_object_get(message, "lunette")) || !wants_reply) {
+			json_object_set(q->answer, "reply", json_object_get(message, "return"));
+			json_object_del(q->answer, "silent");
+			return 0;
+		}
+	}
+}
+
+static void drop(json_t *answers, const json_t *answer)
+{
+	for (size_t i = json_array_size(answers); i-- > 0;)
+		if (json_array_get(answers, i) == answer)
+			json_array_remove(answers, i);
+}
+
+/* Returns false when there is nothing more to wait for. */
+static bool collect(const struct ctl_survey *s, struct question *q, struct pollfd *fds, size_t n, json_t *answers)
+{
+	const bool quiet = poll(fds, n, STOP_CHECK_MS) == 0;
+	bool waiting = false;
+
+	for (size_t i = 0; i < n; i++) {
+		const int r = fds[i].revents ? receive(&q[i], s->command) : -EAGAIN;
+
+		if (r && r != -EAGAIN)
+			drop(answers, q[i].answer);
+		if (!r && s->is_enough && s->is_enough(s->ctx, q[i].answer))
+			return false;
+		if (r != -EAGAIN ||
+		    (fds[i].fd >= 0 && quiet && !s->patient && proc_is_stopped((pid_t)js_number(q[i].answer, "pid"))))
+			fds[i].fd = -1;
+		waiting |= fds[i].fd >= 0;
+	}
+	return waiting;
+}
+
+json_t *ctl_survey(const struct ctl_survey *s, const json_t *paths)
+{
+	const uint64_t deadline = clock_boot_ns() + s->timeout_ms * 1000000ull;
+	MEM_AUTO struct question *q = mem_calloc(json_array_size(paths) + 1, sizeof(*q));
+	MEM_AUTO struct pollfd *fds = mem_calloc(json_array_size(paths) + 1, sizeof(*fds));
+	json_t *answers = json_array();
+	size_t n = 0;
+
+	for (size_t i = 0; q && fds && i < json_array_size(paths); i++) {
+		q[n].answer = ask(&q[n].conn, json_string_value(json_array_get(paths, i)), s->command);
+		fds[n] = (struct pollfd){ .fd = q[n].conn.sock, .events = POLLIN };
+		n += !json_array_append_new(answers, q[n].answer);
+	}
+	while (n && collect(s, q, fds, n, answers) && clock_boot_ns() < deadline)
+		;
+	while (n)
+		ctl_conn_fini(&q[--n].conn);
+	return answers;
+}
+
+json_t *ctl_survey_volumes(const struct ctl_survey *s, const char *const *control_dirs)
+{
+	json_auto_t *paths = json_array();
+
+	for (; *control_dirs; control_dirs++) {
+		DIR *dir = opendir(*control_dirs);
+		const struct dirent *entry;
+
+		while (dir && (entry = readdir(dir)) != NULL) {
+			MEM_AUTO char *path = str_fmt("%s/%s", *control_dirs, entry->d_name);
+
+			if (path && str_ends_nocase(path, ".sock"))
+				json_array_append_new(paths, json_string_nocheck(path));
+		}
+		if (dir)
+			closedir(dir);
+	}
+	return ctl_survey(s, paths);
+}
+
+struct search {
+	bool (*is_it)(void *ctx, const json_t *greeting);
+	void *ctx;
+	struct ctl_client **found;
+};
+
+static bool connect_if_wanted(void *ctx, const json_t *answer)
+{
+	const struct search *s = ctx;
+
+	return s->is_it(s->ctx, json_object_get(answer, "greeting")) &&
+	       !ctl_connect_path(js_string(answer, "path"), s->found, NULL);
+}
+
+int ctl_search_all(const char *const *control_dirs, bool patient, bool (*is_it)(void *ctx, const json_t *greeting),
+		   void *ctx, struct ctl_client **c)
+{
+	struct search search = { is_it, ctx, c };
+	const struct ctl_survey survey = {
+		.timeout_ms = CTL_GREETING_MS, .patient = patient, .is_enough = connect_if_wanted, .ctx = &search
+	};
+
+	*c = NULL;
+	json_decref(ctl_survey_volumes(&survey, control_dirs));
+	return *c ? 0 : -ENOENT;
+}
