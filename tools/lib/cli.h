@@ -120,7 +120,7 @@ void cli_age(uint64_t ms, char text[16]);
 /* --wait SECONDS, "2.5": into @args as "wait_ms"; 0 or an exit status. */
 int cli_wait_arg(const struct cli *c, int key, json_t *args);
 void cli_human_size(uint64_t bytes, char text[16]);
-/* "10G", "512M", "1T", "4096": 0 or -EINVAL. */
+/* As units_parse_size(), in bytes. */
 int cli_parse_size(const char *text, uint64_t *bytes);
 int cli_parse_u64(const char *text, uint64_t *v);
 /* An escaped name when the standard output is a terminal. */

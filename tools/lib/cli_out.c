@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "common/checked.h"
+#include "common/units.h"
 
 /* ---- output ---- */
 
@@ -184,26 +185,5 @@ int cli_parse_u64(const char *text, uint64_t *v)
 
 int cli_parse_size(const char *text, uint64_t *bytes)
 {
-	static const char units[] = "KMGTP";
-	char *end;
-	const char *u;
-
-	if (!isdigit((unsigned char)text[0]))
-		return -EINVAL;
-	errno = 0;
-	*bytes = strtoull(text, &end, 10);
-	if (errno)
-		return -EINVAL;
-	if (*end) {
-		u = strchr(units, toupper((unsigned char)*end));
-		if (!u)
-			return -EINVAL;
-		for (; u >= units; u--)
-			if (mul_overflow(*bytes, (uint64_t)1024, bytes))
-				return -EINVAL;
-		end++;
-		if (strcmp(end, "iB") == 0)
-			end += 2;
-	}
-	return *end ? -EINVAL : 0;
+	return units_parse_size(text, 1, bytes);
 }
