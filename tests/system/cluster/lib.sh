@@ -61,9 +61,51 @@ set_memory()
 	on "$1" mount --bind "$LAB/meminfo$1" /proc/meminfo
 }
 
+# stop_hostd N [SIGNAL]
 stop_hostd()
 {
 	# shellcheck disable=SC2016
-	on "$1" sh -c 'kill $(cat /run/hostd.pid)'
+	on "$1" sh -c 'kill -"$1" $(cat /run/hostd.pid)' - "${2:-TERM}"
 	await flock -n "$LAB/host$1/hostd.lock" true
+}
+
+# shut_down N: runs the stop commands of the systemd units in their order, and cuts the power.
+shut_down()
+{
+	local script=(env PATH="$LAB/stopping:$PATH" SHUTDOWN_TIMEOUT="${SHUTDOWN_TIMEOUT:-10}"
+		bash "$PWD/tools/systemd/lunette-shutdown")
+
+	mkdir -p "$LAB/stopping"
+	printf '#!/bin/sh\necho stopping\n' >"$LAB/stopping/systemctl"
+	chmod +x "$LAB/stopping/systemctl"
+	on "$1" "${script[@]}" --evacuate >>"$LAB/host$1.log" 2>&1 || true
+	stop_hostd "$1"
+	on "$1" "${script[@]}" >>"$LAB/host$1.log" 2>&1 || true
+	power_off "$1"
+}
+
+# For prepare_host: gives the host an iSCSI name of its own.
+name_initiator()
+{
+	[ -d /etc/iscsi ] || return 0
+	on "$1" mount -t tmpfs iscsi /etc/iscsi
+	on "$1" sh -c "echo InitiatorName=iqn.2026-01.org.lunette.test:host$1 >/etc/iscsi/initiatorname.iscsi"
+}
+
+# Adds "ds2" to the hosts that are on.  "unplug N san" cuts a host off it.  tgt has no persistent reservations.
+iscsi_datastore()
+{
+	local n iqn=iqn.2026-01.org.lunette.test:ds2
+
+	lab_require tgtd
+	vmfs format --size 2G -L ds2 "$LAB/lun2.img" >>"$LAB/format.log" 2>&1
+	on 0 ip address add 198.51.100.254/24 dev san
+	on 0 setsid -f tgtd -f --iscsi portal=198.51.100.254:3260 </dev/null >"$LAB/tgt.log" 2>&1
+	await on 0 tgtadm --op new --mode target --tid 1 -T $iqn
+	on 0 tgtadm --op new --mode logicalunit --tid 1 --lun 1 -b "$LAB/lun2.img"
+	on 0 tgtadm --op bind --mode target --tid 1 -I ALL
+	for n in "${!LAB_INIT[@]}"; do
+		[ "$n" = 0 ] || on "$n" hv datastore add ds2 "iscsi://198.51.100.254/$iqn/1" --mountpoint /run/ds2 \
+			-o rw,shared,fence=time,force_time,lease_ms=16000 >/dev/null
+	done
 }

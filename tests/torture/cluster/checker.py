@@ -1,0 +1,129 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The invariants M1 to M7 of doc/design.md, checked through the guests' output and hv."""
+import glob
+import os
+import re
+import threading
+import time
+
+from lab import Violation
+
+QUERY_DEADLINE = 45
+HOST_MEMORY = 1024 << 20
+APART = ("a", "b")
+
+
+class VM:
+    """What the commands that succeeded have promised.  None stands for a fact that a failed command left open."""
+
+    def __init__(self, letter, datastore, protected):
+        self.letter, self.name, self.datastore, self.protected = letter, f"vm-{letter}", datastore, protected
+        self.wanted = False
+        self.settings, self.snapshots = {}, {}
+        self.busy = threading.Lock()
+        self.steps = {}
+        self.last_step_at = 0
+
+    def find(self, machines):
+        return next((m for m in machines if m["vmx"].endswith(f"/vm-{self.letter}.vmx")), None)
+
+
+class Checker:
+    def __init__(self, lab, vms):
+        self.lab, self.vms = lab, {vm.letter: vm for vm in vms}
+        self.logs = {}
+        self.mutex = threading.Lock()
+
+    def read_guests(self):
+        """M1 and M5.  A step is printed after its flush, so no other boot or copy may print it again."""
+        with self.mutex:
+            for host, init in list(self.lab.init.items()):
+                for path in glob.glob(f"/proc/{init}/root/run/lunette/vm/*/serial.log*"):
+                    for line in self.new_lines(init, path):
+                        self.check_step(host, line)
+
+    def new_lines(self, init, path):
+        try:
+            log = open(path, "rb")
+        except OSError:
+            return []
+        key = (init, os.fstat(log.fileno()).st_ino)
+        with log:
+            log.seek(self.logs.get(key, 0))
+            data = log.read()
+        self.logs[key] = self.logs.get(key, 0) + data.rfind(b"\n") + 1
+        return re.findall(r"^([a-z]) ([0-9A-F]{4}) ([0-9A-F]{4})\n", data.decode("latin-1"), re.M)
+
+    def check_step(self, host, line):
+        vm, boot, step = self.vms[line[0]], int(line[1], 16), int(line[2], 16)
+        if boot == 0xffff:
+            raise Violation("M1", f"the guest read wrong data, or got an I/O error, at step {step}", vm.letter)
+        if step in vm.steps:
+            raise Violation("M1", f"step {step} was written by boot {boot} on host{host}, and before by "
+                            f"boot {vm.steps[step][0]} on host{vm.steps[step][1]}", vm.letter)
+        if vm.wanted is False:
+            raise Violation("M5", f"the VM runs on host{host} after it was stopped", vm.letter)
+        if vm.steps.get(step - 1) != (boot, host):
+            self.lab.note(f"guest: boot {boot}, step {step} on host{host}", vm.letter)
+        vm.steps[step], vm.last_step_at = (boot, host), time.monotonic()
+
+    def query(self, rnd):
+        """M3 and M6."""
+        host = rnd.choice(self.lab.healthy() or self.lab.hosts)
+        args = rnd.choice([("list",), ("status", rnd.choice(list(self.vms.values())).name), ("ha", "status"),
+                           ("cluster", "status"), ("datastore", "list"), ("task", "list"), ("metrics",)])
+        for args in args, ("top",):
+            try:
+                outcome = self.lab.hv(host, *args, limit=QUERY_DEADLINE)
+            except Violation:
+                if host in self.lab.impaired:
+                    return
+                raise
+        running = [m for m in outcome.json["machines"] if m["state"] == "on"] if outcome.ok else []
+        if sum(m["memory_bytes"] for m in running) > HOST_MEMORY:
+            raise Violation("M6", f"host{host} runs more VMs than fit: {[m['vmx'] for m in running]}")
+        if all(self.vms[letter].find(running) for letter in APART):
+            raise Violation("M6", f"host{host} runs both VMs of a hard anti-affinity rule", APART[0])
+
+    def check_promises(self, vm):
+        """M2 and M7, once the faults have stopped."""
+        lab = self.lab
+        listed = vm.find(lab.must(1, "list")["machines"])
+        if not listed or vm.name not in (None, listed["registered"]):
+            raise Violation("M2", f"it should be registered as {vm.name}: {listed}", vm.letter)
+        if vm.datastore and not listed["vmx"].startswith(f"/run/{vm.datastore}/"):
+            raise Violation("M2", f"it should be on {vm.datastore}: {listed['vmx']}", vm.letter)
+        if bool(listed.get("ha")) != vm.protected:
+            raise Violation("M2", "its protection has changed", vm.letter)
+        config = lab.run(1, "cat", listed["vmx"]).output
+        snapshots = [s["name"] for s in lab.must(1, "snapshot", "list", listed["vmx"])["snapshots"]]
+        for promised, present in (vm.settings, lambda key: f"{key} = " in config), \
+                                 (vm.snapshots, lambda name: name in snapshots):
+            for name, expected in promised.items():
+                if expected not in (None, present(name)):
+                    raise Violation("M2", f"{name} should be {'present' if expected else 'absent'}", vm.letter)
+        if set(snapshots) - set(vm.snapshots):
+            raise Violation("M7", f"temporary snapshots are left: {snapshots}", vm.letter)
+        self.check_protection(vm, listed)
+
+    def check_protection(self, vm, listed):
+        if not vm.protected or not vm.wanted or time.monotonic() - vm.last_step_at < 10:
+            return
+        problem = vm.find(self.lab.must(1, "ha", "status")["vms"]).get("problem", "")
+        if "restart limit" not in problem and "waiting for a host" not in problem:
+            raise Violation("M5", f"the VM does not run; it is {listed['state']}, and HA says: {problem}", vm.letter)
+
+    def check_leftovers(self):
+        """M7."""
+        lab = self.lab
+        for host in lab.hosts:
+            tasks = [t for t in lab.must(host, "task", "list")["tasks"] if t["state"] == "running"]
+            machines = lab.must(host, "top")["machines"]
+            processes = lab.run(host, "ps", "-e", "-o", "stat=,comm=").output
+            counts = [len(re.findall(rf"^[^Z]\S* +{name}", processes, re.M)) for name in ("qemu", "lunette-superv")]
+            if tasks or counts != [len(machines)] * 2 or any(m["state"] != "on" for m in machines):
+                raise Violation("M7", f"host{host} has the tasks {tasks}, {counts} QEMUs and supervisors, and the VMs "
+                                f"{[(m['vmx'], m['state'], m.get('reason')) for m in machines]}")
+        for host in lab.must(1, "cluster", "status")["hosts"]:
+            if host.get("reservations") or host["entering_maintenance"]:
+                raise Violation("M7", f"{host['name']} still has a reservation or an evacuation: {host}")

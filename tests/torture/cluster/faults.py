@@ -1,0 +1,110 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The faults.  Each is a generator that causes its fault, yields whether the VMs on "ds" are spared, and heals it."""
+from lab import Violation
+
+FAULTS = {}
+FILL = "cd /run/ds2; i=0; for s in 256M 16M 1M; do while fallocate -l $s filler$((++i)); do :; done; done"
+
+
+def fault(function):
+    FAULTS[function.__name__] = function
+    return function
+
+
+def some_vm(lab, rnd, host):
+    outcome = lab.hv(host, "top")
+    machines = [m for m in outcome.json["machines"] if m.get("pid")] if outcome.ok else []
+    return rnd.choice(machines) if machines else {}
+
+
+def signal(lab, host, name, pid):
+    if pid:
+        lab.run(host, "kill", f"-{name}", str(pid))
+
+
+def daemon_pid(lab, host):
+    return lab.run(host, "cat", "/run/hostd.pid").output.strip()
+
+
+@fault
+def power_loss(lab, rnd, host):
+    lab.impaired = {host}
+    lab.do(f"power_off {host}")
+    yield False
+    lab.do(f"power_on {host}")
+
+
+@fault
+def shutdown(lab, rnd, host):
+    lab.impaired = {host}
+    lab.do(f"shut_down {host}")
+    yield False
+    lab.do(f"power_on {host}")
+
+
+@fault
+def cold_start(lab, rnd, host):
+    lab.impaired = set(lab.hosts)
+    lab.do(f"power_off {' '.join(map(str, lab.hosts))}; power_on {host}")
+    yield False
+    lab.do("; ".join(f"power_on {n}" for n in lab.hosts if n != host))
+
+
+@fault
+def partition(lab, rnd, host):
+    lab.do(f"unplug {host} mgmt")
+    yield False
+    lab.do(f"plug {host} mgmt")
+
+
+@fault
+def datastore_lost_on_one(lab, rnd, host):
+    lab.do(f"unplug {host} san")
+    yield True
+    lab.do(f"plug {host} san")
+
+
+@fault
+def datastore_lost_on_all(lab, rnd, host):
+    lab.do("; ".join(f"unplug {n} san" for n in lab.hosts))
+    yield True
+    lab.do("; ".join(f"plug {n} san" for n in lab.hosts))
+
+
+@fault
+def datastore_full(lab, rnd, host):
+    lab.run(host, "bash", "-c", FILL)
+    yield True
+    outcome = lab.run(host, "sh", "-c", "rm -f /run/ds2/filler*")
+    if not outcome.ok:
+        raise Violation("M7", f"cannot free the datastore: {outcome.error}")
+
+
+@fault
+def daemon_killed(lab, rnd, host):
+    lab.impaired = {host}
+    lab.do(f"stop_hostd {host} {rnd.choice(['KILL', 'TERM'])}")
+    yield True
+    lab.do(f"start_hostd {host}")
+
+
+@fault
+def daemon_stopped(lab, rnd, host):
+    lab.impaired = {host}
+    signal(lab, host, "STOP", daemon_pid(lab, host))
+    yield True
+    signal(lab, host, "CONT", daemon_pid(lab, host))
+
+
+@fault
+def vm_killed(lab, rnd, host):
+    signal(lab, host, "KILL", some_vm(lab, rnd, host).get(rnd.choice(["pid", "supervisor_pid"])))
+    yield True
+
+
+@fault
+def vm_stopped(lab, rnd, host):
+    pid = some_vm(lab, rnd, host).get(rnd.choice(["pid", "supervisor_pid"]))
+    signal(lab, host, "STOP", pid)
+    yield True
+    signal(lab, host, "CONT", pid)

@@ -1,0 +1,60 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# usage: lab.sh HOSTS   (as root, in the build directory)
+# A cluster with the image datastore "ds" and the iSCSI datastore "ds2".  Runs each line of the standard input as a shell
+# command, and answers with the lab's directory and each host's number and init process.
+# shellcheck source=tests/system/cluster/lib.sh
+. "$(dirname "$0")/../../system/cluster/lib.sh"
+exec {answers}>&1 1>&2
+
+lab_require tgtd openssl curl
+echo "admin:admin:$(openssl passwd -6 secret)" >"$LAB/users"
+LAB_OPTIONS=(--users "$LAB/users")
+prepare_host()
+{
+	set_memory "$1" 1024 1024
+	name_initiator "$1"
+}
+
+HOSTS=$1
+lab_cluster "$HOSTS"
+iscsi_datastore
+${CC:-cc} -c -o "$LAB/guest.o" "$SRC/tests/torture/cluster/guest.S"
+objcopy -O binary -j .text "$LAB/guest.o" "$LAB/guest.img"
+
+settle_datastores()
+{
+	local n
+
+	for n in $(seq "$HOSTS"); do
+		await shows "$n" 'all(.datastores[]; .state == "online")' datastore list
+	done
+	lab_settle
+}
+
+# save_logs DIRECTORY
+save_logs()
+{
+	local n
+
+	mkdir -p "$1"
+	cp "$LAB"/host?.log "$1"
+	for n in "${!LAB_INIT[@]}"; do
+		on "$n" sh -c 'ps -eLo pid,stat,wchan:20,args; tail -v -n 50 /run/lunette/vm/*/supervisor.log*' \
+			>"$1/vms$n.log" 2>&1 || true
+	done
+}
+
+check_datastores()
+{
+	lab_check
+	await on 1 vmfs-fuse -o exclusive "$LAB/lun2.img" /run/ds
+	on 1 vmfs-fuse -u /run/ds
+	vmfs-fsck -n "$LAB/lun2.img"
+}
+
+while read -r command; do
+	eval "$command" </dev/null
+	hosts=$(for n in "${!LAB_INIT[@]}"; do echo "$n=${LAB_INIT[n]}"; done)
+	echo "$LAB ${hosts//$'\n'/ }" >&"$answers"
+done

@@ -1,0 +1,160 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The random operations.  Each has one VM to itself, and records what its commands have promised about it."""
+import itertools
+from concurrent.futures import ThreadPoolExecutor
+
+from lab import Violation
+
+serial = itertools.count(1)
+OPERATIONS = []
+
+
+def operation(weight):
+    def register(function):
+        OPERATIONS.extend([function] * weight)
+        return function
+    return register
+
+
+class Client:
+    def __init__(self, lab, checker, rnd, vm):
+        self.lab, self.checker, self.rnd, self.vm = lab, checker, rnd, vm
+
+    def host(self):
+        return self.rnd.choice(self.lab.healthy() or self.lab.hosts)
+
+    def log(self, what, run):
+        host = self.host()
+        self.lab.note(f"host{host}: {what}", self.vm.letter)
+        outcome = run(host)
+        self.lab.note(f"host{host}: {what}: status {outcome.status} after {outcome.seconds:.1f} s {outcome.error}",
+                      self.vm.letter)
+        return outcome
+
+    def hv(self, *args):
+        return self.log(f"hv {' '.join(args)}", lambda host: self.lab.hv(host, *args))
+
+    def either(self, args, name, /, **arguments):
+        """Runs a command through hv or the API."""
+        if self.rnd.random() < 0.7:
+            return self.hv(*args)
+        return self.log(f"API {name} {arguments}", lambda host: self.lab.api(host, name, **arguments))
+
+    def listed(self):
+        outcome = self.lab.hv(self.host(), "list")
+        return self.vm.find(outcome.json["machines"]) if outcome.output else None
+
+    @property
+    def name(self):
+        return self.vm.name or (self.listed() or {}).get("registered", "unknown")
+
+
+def effect(outcome):
+    return True if outcome.ok else False if outcome.refused else None
+
+
+@operation(6)
+def start(c):
+    before, c.vm.wanted = c.vm.wanted, c.vm.wanted or None
+    outcome = c.either(("start", c.name), "start", vm=c.name)
+    if outcome.ok:
+        c.vm.wanted = True
+    elif outcome.refused and before is False:
+        c.vm.wanted = False
+
+
+@operation(2)
+def stop(c):
+    before, c.vm.wanted = c.vm.wanted, None
+    hard = c.rnd.random() < 0.5
+    outcome = c.either(("stop", c.name, "--timeout", "20") + ("--hard",) * hard, "stop", vm=c.name, hard=hard, timeout=20)
+    c.checker.read_guests()
+    if outcome.ok and not outcome.json.get("warnings") or before is False:
+        c.vm.wanted = False
+
+
+@operation(3)
+def migrate(c):
+    host = f"host{c.rnd.choice(c.lab.hosts)}"
+    c.either(("migrate", c.name, host), "migrate", vm=c.name, host=host)
+
+
+@operation(2)
+def set_value(c):
+    key = f"guestinfo.key{next(serial)}"
+    c.vm.settings[key] = effect(c.either(("set", c.name, f"{key}=1"), "set", vm=c.name, settings={key: "1"}))
+
+
+@operation(2)
+def snapshot(c):
+    name = f"snapshot{next(serial)}"
+    c.vm.snapshots[name] = effect(c.either(("snapshot", "create", c.name, "--name", name), "snapshot.create",
+                                           vm=c.name, name=name))
+
+
+@operation(2)
+def delete_snapshot(c):
+    name = next((name for name, exists in c.vm.snapshots.items() if exists), None)
+    listed = c.hv("snapshot", "list", c.name)
+    for found in listed.json["snapshots"] if listed.ok else []:
+        if found["name"] == name:
+            outcome = c.hv("snapshot", "delete", c.name, str(found["id"]))
+            c.vm.snapshots[name] = False if outcome.ok else True if outcome.refused else None
+
+
+@operation(1)
+def backup(c):
+    vmx = (c.listed() or {}).get("vmx", "unknown.vmx")
+    c.log("vmfs backup run", lambda host: c.lab.run(host, "vmfs", "backup", "run", vmx,
+                                                    f"{c.lab.dir}/backup-{c.vm.letter}"))
+
+
+@operation(1)
+def move(c):
+    target = "ds" if c.vm.datastore == "ds2" else "ds2"
+    outcome = c.hv("move", c.name, target)
+    c.vm.datastore = target if outcome.ok else None
+
+
+@operation(1)
+def rename(c):
+    name = f"vm-{c.vm.letter}{next(serial)}"
+    outcome = c.either(("set", c.name, f"displayName={name}"), "set", vm=c.name, settings={"displayName": name})
+    c.vm.name = name if outcome.ok else c.vm.name if outcome.refused else None
+
+
+@operation(1)
+def clone_and_delete(c):
+    name = f"clone{next(serial)}"
+    outcome = c.hv("clone", c.name, name, "--dir", "ds")
+    if not outcome.ok:
+        return
+    vmx = outcome.json["vmx"]
+    if "No such file" in c.hv("status", vmx).error:
+        raise Violation("M2", f"{vmx} was cloned, but does not exist", c.vm.letter)
+    if c.hv("delete", "--yes", vmx).ok and c.hv("status", vmx).ok and not c.lab.fault:
+        raise Violation("M2", f"{vmx} was deleted, but still exists", c.vm.letter)
+
+
+@operation(1)
+def soft_rule(c):
+    name = f"rule{next(serial)}"
+    if c.hv("drs", "rule", "add", name, "avoid", c.name, "--hosts", f"host{c.host()}", "--soft").ok:
+        c.hv("drs", "apply")
+    c.hv("drs", "rule", "remove", name)
+
+
+@operation(1)
+def maintenance(c):
+    host = f"host{c.rnd.choice(c.lab.hosts)}"
+    c.either(("host", "maintenance", "enter", host), "host.maintenance.enter", host=host)
+    c.hv("host", "maintenance", "exit", host)
+
+
+@operation(3)
+def burst(c):
+    """Several commands on one VM at once."""
+    steps = [set_value, set_value, snapshot, migrate, c.rnd.choice([migrate, stop, backup, move])]
+    with ThreadPoolExecutor(len(steps)) as pool:
+        for done in [pool.submit(step, c) for step in steps]:
+            done.result()
