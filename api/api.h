@@ -20,8 +20,11 @@ struct api_params {
 	unsigned session_timeout_s;
 };
 
-/* Starts lunette-api, and restarts it if it ends.  It exits with the calling process. */
+/* Starts lunette-api, and restarts it if it ends.  It exits with the calling process.  The strings must stay valid. */
 int api_start(struct hostd *h, const struct api_params *p, struct err *err);
+
+/* Reads the certificate and the accounts again, and restarts lunette-api.  Sessions stay valid. */
+void api_reload(void);
 
 struct api_server_params {
 	int listener, broker;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * cluster: VMotion, HA, DRS and maintenance mode, as operations of the host daemon.  The table is in cluster.c.  In a
+ * cluster: VMotion, HA, DRS and maintenance mode, as operations of the host daemon.  In a
  * cluster, an operation on a VM runs on the host that has the VM, and vm_connect() reaches the consoles there.
  */
 #ifndef LUNETTE_CLUSTER_H
@@ -11,16 +11,15 @@
 /* Call this before hostd_start(), in the process that stays.  It starts threads. */
 int cluster_start(struct hostd *h, struct err *err);
 
+/* The main function of lunette-peer.  Returns 0 when the daemon at the other end of @sock has ended. */
+int cluster_gate_main(int sock, const char *identity, const char *empty_dir, struct err *err);
+
 /* ---- for higher layers; these also work outside a cluster ---- */
 
 bool is_local_host(const char *name);
 /* Runs an operation on @host, which may be this one.  Steals @args.  @result may be NULL. */
 int peer_call(const char *host, const char *operation, json_t *args, const struct progress *progress, json_t **result,
 	      struct err *err);
-/* Runs an operation on the host that has its VM, without a task on this host. */
-hostd_dispatch route_operation;
-/* Calls @run for each element of @items, in several threads, and waits for them. */
-void for_each_parallel(json_t *items, size_t threads, void (*run)(json_t *item));
 /* The position of the string @text in @array, or -1. */
 int string_index(const json_t *array, const char *text);
 /* Returns a JSON string of any bytes, or NULL. */

@@ -1,55 +1,22 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The cluster's configuration.  It is on the datastore; each host keeps a copy for when that does not answer. */
-#include <stdlib.h>
+#include <stdio.h>
 
 #include "cluster/private.h"
 
-#define MAX_FILE_BYTES (64u << 20)
 #define LOCK_TIMEOUT_S 120u
 
-/* Orders changes of cluster.member and its file. */
+/* Orders changes of cluster_state.member and its file. */
 static pthread_mutex_t member_mutex = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
 
 char *local_path(char path[PATH_MAX], const char *name)
 {
-	return path_format(path, "%s/cluster/%s", cluster.env->state_dir, name);
+	return path_format(path, "%s/cluster/%s", cluster_state.env->state_dir, name);
 }
 
 char *shared_path(char path[PATH_MAX], const json_t *member, const char *name)
 {
 	return path_format(path, "%s/%s", js_string(member, "dir"), name);
-}
-
-int json_file_read(const char *path, json_t **out, struct err *err)
-{
-	json_auto_t *content = NULL;
-	MEM_AUTO char *text = NULL;
-	json_error_t problem;
-	size_t len;
-	const int r = hv_read_file(path, MAX_FILE_BYTES, &text, &len, err);
-
-	if (r)
-		return r;
-	content = json_loadb(text, len, 0, &problem);
-	if (!content)
-		return err_set(err, ERR_CORRUPT, "cannot read %s: line %d: %s; correct or restore the file", path,
-			       problem.line, problem.text);
-	if (js_number(content, "version") != CLUSTER_VERSION)
-		return err_set(err, ERR_UNSUPPORTED,
-			       "cannot read %s: this release supports only version %d; upgrade Lunette", path,
-			       CLUSTER_VERSION);
-	*out = json_incref(content);
-	return 0;
-}
-
-int json_file_write(const char *path, const json_t *content, struct err *err)
-{
-	char *text = json_dumps(content, JSON_INDENT(1));
-	const int r = text ? hv_replace_file(path, text, strlen(text), 0600, path, err)
-			   : err_set(err, ERR_INVALID, "cannot save %s: a name is not valid UTF-8", path);
-
-	free(text);
-	return r;
 }
 
 json_t *config_part(const json_t *member, const char *name)
@@ -59,11 +26,11 @@ json_t *config_part(const json_t *member, const char *name)
 
 int member_require(bool quorum, json_t **member, struct err *err)
 {
-	*member = shared_get(&cluster.member);
+	*member = shared_get(&cluster_state.member);
 	if (!*member)
 		return err_set(err, ERR_REFUSED,
 			       "this host is not in a cluster; see 'hv cluster create' and 'hv cluster join'");
-	if (quorum && !cluster.quorate && json_object_size(config_part(*member, "hosts")) > 1)
+	if (quorum && !cluster_state.quorate && json_object_size(config_part(*member, "hosts")) > 1)
 		return err_set(
 			err, ERR_REFUSED,
 			"this host has no quorum; use a host of the majority, or remove failed hosts with 'hv cluster remove'");
@@ -76,9 +43,9 @@ int member_set(json_t *member, struct err *err)
 	int r;
 
 	pthread_mutex_lock(&member_mutex);
-	r = json_file_write(local_path(path, "member.json"), member, err);
+	r = vm_json_write(local_path(path, "member.json"), member, err);
 	if (!r) {
-		shared_set(&cluster.member, json_incref(member));
+		shared_set(&cluster_state.member, json_incref(member));
 		r = inventory_apply(err);
 	}
 	pthread_mutex_unlock(&member_mutex);
@@ -90,19 +57,19 @@ void member_clear(bool keep_vms)
 	char path[PATH_MAX];
 
 	pthread_mutex_lock(&member_mutex);
-	shared_set(&cluster.member, NULL);
-	shared_set(&cluster.reports, NULL);
+	shared_set(&cluster_state.member, NULL);
+	shared_set(&cluster_state.reports, NULL);
 	inventory_leave(keep_vms);
 	(void)unlink(local_path(path, "member.json"));
 	(void)unlink(local_path(path, "authkey"));
 	(void)peer_listen(NULL, false, NULL);
 	pthread_mutex_unlock(&member_mutex);
-	hostd_event(cluster.hostd, "cluster.left", NULL, "this host is no longer in a cluster");
+	hostd_event(cluster_state.hostd, "cluster.left", NULL, "this host is no longer in a cluster");
 }
 
 bool is_local_host(const char *name)
 {
-	json_auto_t *member = shared_get(&cluster.member), *host = member ? NULL : vm_host_capacity();
+	json_auto_t *member = shared_get(&cluster_state.member), *host = member ? NULL : vm_host_capacity();
 
 	return js_is(member, "host", name) || js_is(host, "name", name);
 }
@@ -116,12 +83,13 @@ int check_host(const json_t *member, const char *name, struct err *err)
 
 int check_datastore(const json_t *member, struct err *err)
 {
-	json_auto_t *datastores = usable_datastores();
+	const char *dir = js_string(member, "dir");
+	json_auto_t *survey = vm_datastore_survey(cluster_state.env, dir);
+	const json_t *daemon = json_object_get(survey, vm_datastore_of(survey, dir));
 
-	if (is_on_datastore(datastores, js_string(member, "dir")))
-		return 0;
-	return err_set(err, ERR_GONE, "the datastore of %s is unavailable on this host; see 'hv datastore list'",
-		       js_string(member, "dir"));
+	if (js_is(daemon, "lease", "ok") && !js_flag(daemon, "read_only"))
+		return vm_datastore_enter(survey, dir, err);
+	return err_set(err, ERR_GONE, "the datastore of %s is unavailable on this host; see 'hv datastore list'", dir);
 }
 
 int cluster_lock(const json_t *member, const char *name, const struct progress *progress, struct hv_lock **lock,
@@ -147,19 +115,21 @@ int cluster_lock(const json_t *member, const char *name, const struct progress *
 static int adopt(json_t *config, struct err *err)
 {
 	json_auto_t *current = NULL, *member = NULL;
-	const json_t *hosts = json_object_get(config, "hosts"), *self, *old;
+	const json_t *hosts = json_object_get(config, "hosts"), *self, *now, *old;
 	int r = 0;
 
 	pthread_mutex_lock(&member_mutex);
-	current = shared_get(&cluster.member);
+	current = shared_get(&cluster_state.member);
 	old = json_object_get(current, "config");
 	self = json_object_get(config_part(current, "hosts"), js_string(current, "host"));
 	if (js_is(config, "id", js_string(old, "id") ?: "") &&
 	    js_number(config, "generation") > js_number(old, "generation")) {
 		member = json_copy(current);
 		json_object_set(member, "config", config);
-		if (js_number(json_object_get(hosts, js_string(member, "host")), "id") == js_number(self, "id"))
-			r = member_set(member, err);
+		json_object_set(member, "dir", json_object_get(config, "directory"));
+		now = json_object_get(hosts, js_string(member, "host"));
+		if (js_number(now, "id") == js_number(self, "id"))
+			r = member_set(member, err) ?: json_equal(now, self) ? 0 : peer_listen(now, true, err);
 		else
 			member_clear(json_object_size(hosts) == 0);
 	}
@@ -167,50 +137,146 @@ static int adopt(json_t *config, struct err *err)
 	return r;
 }
 
+void config_catch_up(void)
+{
+	json_auto_t *reports = reports_live();
+	const char *name;
+	json_t *report;
+
+	json_object_foreach(reports, name, report) {
+		json_auto_t *member = shared_get(&cluster_state.member), *config = NULL;
+
+		if (member &&
+		    js_number(report, "generation") > js_number(json_object_get(member, "config"), "generation") &&
+		    !peer_ask(name, "peer.config-copy", NULL, &config, NULL))
+			(void)adopt(config, NULL);
+	}
+}
+
+/* A host without quorum may have been removed, so its copy is not used. */
+static int restore(const char *path, json_t **config, struct err *err)
+{
+	json_auto_t *member = NULL;
+	char damaged[PATH_MAX];
+	int r;
+
+	reports_refresh(NULL);
+	config_catch_up();
+	if (member_require(true, &member, NULL)) {
+		err_wrap(err, "the configuration is restored from the hosts' copies once they have a quorum");
+		return -err->errnum;
+	}
+	*config = json_deep_copy(json_object_get(member, "config"));
+	js_bool(*config, "restored", true);
+	(void)rename(path, path_format(damaged, "%s.damaged", path));
+	r = vm_json_write(path, *config, err);
+	if (!r)
+		hostd_event(cluster_state.hostd, "cluster.restored", NULL,
+			    "%s was lost, and is restored from the hosts' copies", path);
+	return r;
+}
+
+static int lock_config(const json_t *member, const struct progress *progress, struct hv_lock **lock, struct err *err)
+{
+	const int r = cluster_lock(member, "config", progress, lock, err);
+
+	return r == -ENOENT ? vm_make_private_dir(js_string(member, "dir"), err)
+				      ?: cluster_lock(member, "config", progress, lock, err)
+			    : r;
+}
+
+int config_open(const json_t *member, const struct progress *progress, struct hv_lock **lock, json_t **config,
+		struct err *err)
+{
+	const uint64_t known = js_number(json_object_get(member, "config"), "generation");
+	char path[PATH_MAX];
+	int r = lock_config(member, progress, lock, err);
+
+	if (r)
+		return r;
+	r = vm_json_read(shared_path(path, member, "config.json"), CLUSTER_VERSION, config, err);
+	if (r == -ENOENT || (r && err->cause == ERR_CORRUPT))
+		r = restore(path, config, err);
+	if (!r && !json_equal(json_object_get(*config, "id"), config_part(member, "id")))
+		r = err_set(err, ERR_STALE, "%s belongs to another cluster; use 'hv cluster leave --force'", path);
+	if (r)
+		return r;
+	/* The host that restored the file may not have had the latest copy. */
+	if (js_flag(*config, "restored") && js_number(*config, "generation") < known) {
+		json_decref(*config);
+		*config = json_deep_copy(json_object_get(member, "config"));
+	}
+	if (js_string(*config, "directory") && !js_is(*config, "directory", js_string(member, "dir")))
+		return adopt(*config, err)
+			       ?: err_set(err, ERR_BUSY, "the cluster's directory has just moved; try again");
+	json_object_del(*config, "restored");
+	/* The file may have been restored from a backup. */
+	js_u64(*config, "generation", max_u64(js_number(*config, "generation"), known) + 1);
+	return 0;
+}
+
+/* A host that misses this catches up within seconds. */
+int config_distribute(const json_t *member, json_t *config, struct err *err)
+{
+	json_decref(peer_ask_all("peer.config",
+				 json_pack("{s:O, s:s}", "config", config, "from", js_string(member, "host"))));
+	return adopt(config, err);
+}
+
 static int edit_locked(struct vm_call *c, const json_t *member, int (*edit)(struct vm_call *c, json_t *config),
 		       json_t **config)
 {
 	LOCK_AUTO struct hv_lock *lock = NULL;
 	char path[PATH_MAX];
-	int r = cluster_lock(member, "config", c->progress, &lock, c->err)
-			?: json_file_read(shared_path(path, member, "config.json"), config, c->err);
 
-	if (!r && !json_equal(json_object_get(*config, "id"), config_part(member, "id")))
-		r = err_set(c->err, ERR_STALE, "%s belongs to another cluster; use 'hv cluster leave --force'", path);
-	if (r)
-		return r;
-	/* The file may have been restored from a backup. */
-	js_u64(*config, "generation",
-	       max_u64(js_number(*config, "generation"),
-		       (uint64_t)json_integer_value(config_part(member, "generation"))) +
-		       1);
-	return edit(c, *config) ?: json_file_write(path, *config, c->err);
+	return config_open(member, c->progress, &lock, config, c->err) ?: edit(c, *config) ?: vm_json_write(shared_path(path, member, "config.json"), *config, c->err);
 }
 
 int config_edit(struct vm_call *c, bool quorum, int (*edit)(struct vm_call *c, json_t *config))
 {
 	json_auto_t *member = NULL, *config = NULL;
-	const int r = member_require(quorum, &member, c->err) ?: edit_locked(c, member, edit, &config);
 
-	if (r)
-		return r;
-	/* A host that misses this reads the file within seconds. */
-	json_decref(peer_call_all("peer.config",
-				  json_pack("{s:O, s:s}", "config", config, "from", js_string(member, "host"))));
-	return adopt(config, c->err);
+	return member_require(quorum, &member, c->err) ?: edit_locked(c, member, edit, &config) ?: config_distribute(member, config, c->err);
 }
 
 int config_reload(struct err *err)
 {
-	json_auto_t *member = NULL, *config = NULL;
+	json_auto_t *member = NULL, *config = NULL, *unused = NULL;
+	LOCK_AUTO struct hv_lock *lock = NULL;
 	char path[PATH_MAX];
-	const int r = member_require(false, &member, err) ?: check_datastore(member, err);
+	int r = member_require(false, &member, err) ?: check_datastore(member, err);
 
-	return r ?: json_file_read(shared_path(path, member, "config.json"), &config, err) ?: adopt(config, err);
+	if (r)
+		return r;
+	r = vm_json_read(shared_path(path, member, "config.json"), CLUSTER_VERSION, &config, err);
+	if (r == -ENOENT || (r && err->cause == ERR_CORRUPT))
+		return config_open(member, NULL, &lock, &unused, err);
+	r = r ?: adopt(config, err);
+	cluster_state.is_current |= !r;
+	return r;
 }
 
 /* The sender adopts it last: once it has left the cluster, it cannot reach the others. */
-int op_config_push(struct vm_call *c)
+static int op_push(struct vm_call *c)
 {
 	return is_local_host(js_string(c->args, "from")) ? 0 : adopt(json_object_get(c->args, "config"), c->err);
 }
+
+static int op_copy(struct vm_call *c)
+{
+	json_auto_t *member = NULL;
+	const int r = member_require(false, &member, c->err);
+
+	json_object_update(c->result, json_object_get(member, "config"));
+	return r;
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "peer.config",
+	  .args = VM_ARGS(VM_ARG("config", VM_ARG_OBJECT, VM_ARG_REQUIRED),
+			  VM_ARG("from", VM_ARG_TEXT, VM_ARG_REQUIRED)),
+	  .flags = PEER_CHANGE,
+	  .run = op_push },
+	{ .name = "peer.config-copy", .run = op_copy },
+};
+VM_REGISTER(operations)

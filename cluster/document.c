@@ -4,17 +4,17 @@
 
 static char *document_path(char path[PATH_MAX], const json_t *member, const char *name)
 {
-	return path_format(path, "%s/%s.json", js_string(member, "dir") ?: cluster.env->state_dir, name);
+	return path_format(path, "%s/%s.json", js_string(member, "dir") ?: cluster_state.env->state_dir, name);
 }
 
 int cluster_document_read(const char *name, json_t **document, struct err *err)
 {
-	json_auto_t *member = shared_get(&cluster.member);
+	json_auto_t *member = shared_get(&cluster_state.member);
 	char path[PATH_MAX];
 	int r = member ? check_datastore(member, err) : 0;
 
 	if (!r)
-		r = json_file_read(document_path(path, member, name), document, err);
+		r = vm_json_read(document_path(path, member, name), CLUSTER_VERSION, document, err);
 	if (r != -ENOENT)
 		return r;
 	*document = json_pack("{s:i}", "version", CLUSTER_VERSION);
@@ -25,7 +25,7 @@ int cluster_document_edit(const char *name, int (*edit)(json_t *document, void *
 			  struct err *err)
 {
 	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-	json_auto_t *member = shared_get(&cluster.member), *document = NULL;
+	json_auto_t *member = shared_get(&cluster_state.member), *document = NULL;
 	LOCK_AUTO struct hv_lock *lock = NULL;
 	char path[PATH_MAX];
 	int r = member ? cluster_lock(member, name, NULL, &lock, err) : 0;
@@ -35,7 +35,7 @@ int cluster_document_edit(const char *name, int (*edit)(json_t *document, void *
 	pthread_mutex_lock(&mutex);
 	r = cluster_document_read(name, &document, err) ?: edit(document, ctx, err);
 	if (!r)
-		r = json_file_write(document_path(path, member, name), document, err);
+		r = vm_json_write(document_path(path, member, name), document, err);
 	pthread_mutex_unlock(&mutex);
 	return r;
 }

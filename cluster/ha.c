@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * High Availability.  The coordinator restarts a protected VM that was not powered off and whose lock is free.  The
- * reports only spare it from reading the locks of VMs that are known to run.
+ * High Availability.  The coordinator restarts a protected VM that is wanted on and whose lock is free.  The reports
+ * only spare it from reading the locks of VMs that are known to run.  The HA thread itself never waits: each check and
+ * each restart has a thread of its own, and their number is limited for each datastore.
  */
+#include <stdio.h>
+
 #include "cluster/private.h"
 
 #define TICK_US 250000
@@ -10,244 +13,363 @@
 #define IDLE_CHECK_S 3u /* for VMs that are off or have no host */
 #define FIRST_BACKOFF_S 5u
 #define MAX_BACKOFF_S 300u
-#define STABLE_S 600u /* a VM that has run this long starts with a new count */
-#define DEFAULT_RESTARTS 5u
-#define PARALLEL_STARTS 16u
+#define STABLE_S 600u	     /* a VM that has run this long starts with a new count */
+#define PRIORITY_CHECK_S 2u  /* how long a VM waits for the check of one with a higher priority, */
+#define PRIORITY_START_S 10u /* and for its restart */
+#define COLD_START_S 30u
+#define THREADS_PER_DATASTORE 32u
 
-/* By .vmx: "restarts", "restarted_at", "check_at", "failed_hosts" and "problem".  Only the HA thread uses it. */
-static json_t *history;
-/* A copy, for "hv ha status". */
-static json_t *published;
+enum ha_phase { HA_WATCHED, HA_CHECKING, HA_FAILED, HA_RESTARTING };
 
-static void set_problem(json_t *record, const char *vmx, const char *problem)
+struct ha_vm {
+	struct ha_vm *next;
+	int priority; /* 0: no longer protected */
+	uint64_t max_restarts, restarts;
+	enum ha_phase phase;
+	bool suspect; /* not known to run, nor to be off */
+	uint64_t check_at_ns, checked_ns, failed_ns, restarted_ns;
+	json_t *reader, *datastore; /* strings, for the thread that works on it */
+	json_t *requirements, *failed_hosts;
+	char problem[ERR_MSG_MAX];
+	char vmx[];
+};
+
+/* Protects all of these and the members of each VM.  Never held while waiting. */
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static struct ha_vm *vms;
+static json_t *threads; /* their number, by datastore */
+static json_t *news;	/* problems that are not events yet */
+
+static uint64_t seconds_since(uint64_t ns)
 {
-	if (!js_is(record, "problem", problem))
-		hostd_event(cluster.hostd, "ha.failed", vmx, "%s", problem);
-	js_str(record, "problem", problem);
+	return (clock_boot_ns() - ns) / NS_PER_S;
 }
 
-static void postpone(json_t *record, uint64_t seconds)
+static void set_problem(struct ha_vm *vm, const char *problem)
 {
-	js_u64(record, "check_at", clock_boot_ns() + seconds * NS_PER_S);
+	if (strcmp(vm->problem, problem) != 0)
+		json_array_append_new(news, json_pack("[s, o]", vm->vmx, js_utf8(problem)));
+	snprintf(vm->problem, sizeof(vm->problem), "%s", problem);
 }
 
-static bool is_known_to_run(json_t *reports, const char *vmx)
+static void postpone(struct ha_vm *vm, uint64_t seconds)
 {
-	const json_t *report = json_object_get(reports, report_owner(reports, vmx));
-
-	return vm_is_active(json_object_get(json_object_get(report, "vms"), vmx)) &&
-	       clock_boot_ns() - js_number(report, "received") < FRESH_REPORT_S * NS_PER_S;
+	vm->check_at_ns = clock_boot_ns() + seconds * NS_PER_S;
 }
 
-/* Returns the VM's requirements if it is to be restarted now. */
-static json_t *examine(json_t *reports, const char *vmx, const json_t *ha, json_t *record)
+static void forget_history(struct ha_vm *vm)
 {
-	json_auto_t *vm = NULL;
-	const char *reader;
+	vm->restarts = 0;
+	*vm->problem = '\0';
+	json_object_clear(vm->failed_hosts);
+}
+
+static void count_thread(const struct ha_vm *vm, int change)
+{
+	const char *datastore = json_string_value(vm->datastore);
+
+	js_u64(threads, datastore, js_number(threads, datastore) + (uint64_t)change);
+}
+
+/* ---- checks ---- */
+
+/* Has a host stopped this run of the VM without being able to record that? */
+static bool has_deferred_stop(const char *vmx, const json_t *requirements)
+{
+	json_auto_t *reports = shared_get(&cluster_state.reports);
+	const char *name, *run;
+	json_t *report;
+
+	json_object_foreach(reports, name, report)
+		if ((run = js_string(json_object_get(report, "stops"), vmx)) != NULL &&
+		    (!js_string(requirements, "run") || js_is(requirements, "run", run)))
+			return true;
+	return false;
+}
+
+static void *check(void *arg)
+{
+	const uint64_t begun = clock_boot_ns();
+	struct ha_vm *vm = arg;
+	const char *reader = json_string_value(vm->reader);
+	json_auto_t *found = NULL;
 	struct err err;
+	const int r = peer_call(reader, "peer.requirements", json_pack("{s:s}", "vm", vm->vmx), NULL, &found, &err);
+	const bool moved = js_string(found, "vmx") && !js_is(found, "vmx", vm->vmx);
+	const bool stopped = js_flag(found, "failed") && !moved && has_deferred_stop(vm->vmx, found);
 
-	if (is_known_to_run(reports, vmx)) {
-		json_object_del(record, "problem");
-		if (clock_boot_ns() - js_number(record, "restarted_at") > STABLE_S * NS_PER_S)
-			json_object_clear(record);
-		return NULL;
+	if (stopped)
+		(void)peer_call(reader, "stop.record",
+				json_pack("{s:s, s:s}", "vm", vm->vmx, "run", js_string(found, "run") ?: ""), NULL,
+				NULL, NULL);
+	pthread_mutex_lock(&mutex);
+	vm->phase = HA_WATCHED;
+	vm->checked_ns = begun;
+	vm->suspect = !r && !moved && js_flag(found, "powered") && !js_flag(found, "failed");
+	if (r) {
+		set_problem(vm, err.msg);
+	} else if (stopped || moved || !js_flag(found, "powered")) {
+		forget_history(vm);
+	} else if (vm->suspect) {
+		if (!vm->restarts)
+			*vm->problem = '\0';
+	} else if (vm->restarts >= vm->max_restarts) {
+		set_problem(vm, "the restart limit is reached; see 'hv events', then use 'hv start'");
+	} else {
+		vm->phase = HA_FAILED;
+		vm->failed_ns = clock_boot_ns();
+		shared_set(&vm->requirements, json_incref(found));
 	}
-	if (clock_boot_ns() < js_number(record, "check_at") || !(reader = report_reader(reports, vmx)))
-		return NULL;
-	if (peer_call(reader, "peer.requirements", json_pack("{s:s}", "vm", vmx), NULL, &vm, &err))
-		set_problem(record, vmx, err.msg);
-	else if (!js_flag(vm, "powered"))
-		json_object_clear(record);
-	else if (!js_flag(vm, "failed"))
-		return NULL;
-	else if (js_number(record, "restarts") < js_number(ha, "max_restarts"))
-		return json_incref(vm);
-	else
-		set_problem(record, vmx, "the restart limit is reached; see 'hv events', then use 'hv start'");
-	postpone(record, IDLE_CHECK_S);
+	postpone(vm, vm->suspect ? 0 : IDLE_CHECK_S);
+	count_thread(vm, -1);
+	pthread_mutex_unlock(&mutex);
 	return NULL;
 }
 
-/* Checks again, because an administrator may have powered the VM off since. */
-int op_ha_restart(struct vm_call *c)
-{
-	const int r = vm_requirements(c);
-
-	if (r || !js_flag(c->result, "failed"))
-		return r;
-	return vm_run(c->env, "start", json_pack("{s:s, s:s}", "vm", c->vmx, "net", js_string(c->result, "net")), NULL,
-		      NULL, c->err);
-}
-
-/* Runs in several threads, each with the record of another VM. */
-static void restart(json_t *move)
-{
-	const char *vmx = js_string(move, "vmx"), *host = js_string(move, "to");
-	json_t *record = json_object_get(history, vmx);
-	const uint64_t earlier = js_number(record, "restarts");
-	json_auto_t *reply = NULL;
-	struct err err;
-
-	hostd_event(cluster.hostd, "ha.restart", vmx, "restarting on %s (attempt %llu)", host,
-		    (unsigned long long)earlier + 1);
-	if (peer_call(host, "peer.restart", json_pack("{s:s}", "vm", vmx), NULL, &reply, &err)) {
-		err_wrap(&err, "host %s", host);
-		set_problem(record, vmx, err.msg);
-		js_bool(json_object_get(record, "failed_hosts") ?: js_obj(record, "failed_hosts"), host, true);
-	} else if (!js_flag(reply, "failed")) {
-		return;
-	}
-	js_u64(record, "restarts", earlier + 1);
-	js_u64(record, "restarted_at", clock_boot_ns());
-	postpone(record, min_u64(FIRST_BACKOFF_S << min_u64(earlier, 16), MAX_BACKOFF_S));
-}
+/* ---- restarts ---- */
 
 /* If the VM has failed to start on all hosts, they are tried again. */
-static void wait_for_host(const json_t *move)
+static void wait_for_host(struct ha_vm *vm, struct err *why)
 {
-	json_t *record = json_object_get(history, js_string(move, "vmx"));
-	char text[PATH_MAX];
-
-	if (!json_object_del(record, "failed_hosts"))
-		return;
-	set_problem(record, js_string(move, "vmx"),
-		    path_format(text, "waiting for a host: %s", js_string(move, "reason")));
-	postpone(record, IDLE_CHECK_S);
+	err_wrap(why, "waiting for a host");
+	if (json_object_size(vm->failed_hosts))
+		json_object_clear(vm->failed_hosts);
+	else
+		set_problem(vm, why->msg);
+	postpone(vm, strcmp(vm->problem, why->msg) == 0 ? IDLE_CHECK_S : 0);
 }
 
-static void restart_all(json_t *failed, const json_t *excluded)
+static void count_restart(struct ha_vm *vm)
 {
-	MODEL_AUTO struct model m = { 0 };
+	vm->restarted_ns = clock_boot_ns();
+	postpone(vm, min_u64(FIRST_BACKOFF_S << min_u64(vm->restarts++, 16), MAX_BACKOFF_S));
+}
 
-	if (model_load(&m, failed, excluded, NULL) || model_plan(&m, NULL))
-		return;
-	for (int rank = priority_rank("high"); rank > 0; rank--) {
-		json_auto_t *batch = json_array();
+static void *restart(void *arg)
+{
+	struct ha_vm *vm = arg;
+	json_auto_t *reply = NULL, *host = NULL;
+	struct ledger_request request = { LEDGER_RESTART, vm->vmx, vm->requirements, NULL, NULL };
+	json_t *reservation = NULL;
+	uint64_t attempt;
+	struct err err;
+	int r;
 
-		for (const struct plan_move *p = m.moves; p < m.moves + m.n_moves; p++) {
-			json_auto_t *move = m.in.vms[p->vm].priority == rank ? model_describe(&m, p) : NULL;
-
-			if (move && p->to == PLAN_NONE)
-				wait_for_host(move);
-			else
-				json_array_append(batch, move);
-		}
-		for_each_parallel(batch, PARALLEL_STARTS, restart);
+	pthread_mutex_lock(&mutex);
+	request.excluded = json_copy(vm->failed_hosts);
+	attempt = vm->restarts + 1;
+	pthread_mutex_unlock(&mutex);
+	r = ledger_reserve(&request, &reservation, &err);
+	json_decref(request.excluded);
+	if (!r) {
+		host = json_incref(json_object_get(reservation, "host"));
+		hostd_event(cluster_state.hostd, "ha.restart", vm->vmx, "restarting on %s (attempt %llu)",
+			    json_string_value(host), (unsigned long long)attempt);
+		r = peer_call(json_string_value(host), "peer.restart", json_pack("{s:s}", "vm", vm->vmx), NULL, &reply,
+			      &err);
+		ledger_release(&reservation);
 	}
+	pthread_mutex_lock(&mutex);
+	if (!host) {
+		wait_for_host(vm, &err);
+	} else if (r) {
+		err_wrap(&err, "host %s", json_string_value(host));
+		set_problem(vm, err.msg);
+		js_bool(vm->failed_hosts, json_string_value(host), true);
+	}
+	if (host && (r || js_flag(reply, "failed")))
+		count_restart(vm);
+	vm->phase = HA_WATCHED;
+	count_thread(vm, -1);
+	pthread_mutex_unlock(&mutex);
+	return NULL;
 }
 
-/* Returns the number of VMs that it has added to @failed. */
-static size_t find_failed(const json_t *member, json_t *failed, json_t *excluded)
+/* ---- the HA thread ---- */
+
+static void launch(struct ha_vm *vm, enum ha_phase phase, void *(*run)(void *vm))
 {
-	json_auto_t *reports = shared_get(&cluster.reports), *before = history;
+	if (js_number(threads, json_string_value(vm->datastore)) >= THREADS_PER_DATASTORE ||
+	    thread_start(run, vm, NULL))
+		return;
+	vm->phase = phase;
+	count_thread(vm, 1);
+}
+
+/* A VM that is only starting may still fail to. */
+static bool is_known_to_run(json_t *reports, const char *vmx)
+{
+	const json_t *report = json_object_get(reports, report_owner(reports, vmx));
+	const json_t *vm = json_object_get(json_object_get(report, "vms"), vmx);
+
+	return vm_is_active(vm) && js_number(vm, "pid") &&
+	       seconds_since(js_number(report, "received")) < FRESH_REPORT_S;
+}
+
+static void watch(struct ha_vm *vm, json_t *reports)
+{
+	const char *reader;
+
+	if (is_known_to_run(reports, vm->vmx)) {
+		*vm->problem = '\0';
+		vm->suspect = false;
+		vm->checked_ns = 0;
+		if (seconds_since(vm->restarted_ns) > STABLE_S)
+			forget_history(vm);
+		if (!vm->restarts)
+			postpone(vm, 0);
+		return;
+	}
+	if (clock_boot_ns() < vm->check_at_ns)
+		return;
+	reader = report_reader(reports, vm->vmx);
+	if (!reader) {
+		set_problem(vm, "no host can reach its datastore");
+		return;
+	}
+	vm->suspect |= !vm->checked_ns;
+	shared_set(&vm->reader, json_string(reader));
+	shared_set(&vm->datastore, json_string(datastore_above(
+					   json_object_get(json_object_get(reports, reader), "datastores"), vm->vmx)));
+	launch(vm, HA_CHECKING, check);
+}
+
+/* The locks of a dead host become free one by one, and a VM with a higher priority must get its place first. */
+static bool must_yield(const struct ha_vm *vm)
+{
+	const uint64_t waited = seconds_since(vm->failed_ns);
+
+	for (const struct ha_vm *other = vms; other && waited < PRIORITY_START_S; other = other->next)
+		if (other->priority > vm->priority &&
+		    (other->phase >= HA_FAILED ||
+		     (other->suspect && other->checked_ns < vm->failed_ns && waited < PRIORITY_CHECK_S)))
+			return true;
+	return false;
+}
+
+/* After a power failure, the first host to boot waits for the others, unless VMs show that the cluster is up. */
+static bool is_cold_start(const json_t *member, json_t *reports, bool leads)
+{
+	static uint64_t since_ns;
+	static bool over;
+	bool complete = true;
 	const char *name;
-	size_t n = 0;
-	json_t *vm;
+	json_t *host;
 
-	history = json_object();
-	json_object_foreach(config_part(member, "vms"), name, vm) {
-		const char *vmx = js_string(vm, "vmx");
-		json_t *ha = json_object_get(vm, "ha"), *record;
+	json_object_foreach(over ? NULL : config_part(member, "hosts"), name, host) {
+		const json_t *report = json_object_get(reports, name);
 
-		if (!ha || !vmx)
-			continue;
-		record = json_incref(json_object_get(before, vmx)) ?: json_object();
-		json_object_set_new(history, vmx, record);
-		if (!json_object_get(failed, vmx))
-			n += !json_object_set_new(failed, vmx, examine(reports, vmx, ha, record));
-		json_object_set(excluded, vmx, json_object_get(record, "failed_hosts"));
+		complete &= json_array_size(json_object_get(report, "datastores")) > 0;
+		over |= json_object_size(json_object_get(report, "vms")) > 0;
 	}
-	return n;
+	if (leads && !since_ns)
+		since_ns = clock_boot_ns();
+	over |= complete || (since_ns && seconds_since(since_ns) >= COLD_START_S);
+	return !over;
+}
+
+static struct ha_vm *find_or_add(const char *vmx)
+{
+	struct ha_vm *vm = vms;
+
+	while (vm && strcmp(vm->vmx, vmx) != 0)
+		vm = vm->next;
+	if (vm || !(vm = mem_zalloc(sizeof(*vm) + strlen(vmx) + 1)))
+		return vm;
+	strcpy(vm->vmx, vmx);
+	vm->failed_hosts = json_object();
+	vm->next = vms;
+	return vms = vm;
+}
+
+static void load_protection(const json_t *member)
+{
+	const char *name;
+	json_t *entry;
+
+	for (struct ha_vm *vm = vms; vm; vm = vm->next)
+		vm->priority = 0;
+	json_object_foreach(config_part(member, "vms"), name, entry) {
+		const json_t *ha = json_object_get(entry, "ha");
+		struct ha_vm *vm = ha && js_string(entry, "vmx") ? find_or_add(js_string(entry, "vmx")) : NULL;
+
+		if (!vm)
+			continue;
+		vm->priority = priority_rank(js_string(ha, "priority")) ?: 1;
+		vm->max_restarts = js_number(ha, "max_restarts");
+	}
+}
+
+static void drop_unprotected(void)
+{
+	for (struct ha_vm **link = &vms, *vm; (vm = *link) != NULL;) {
+		if (vm->priority || vm->phase == HA_CHECKING || vm->phase == HA_RESTARTING) {
+			link = &vm->next;
+			continue;
+		}
+		*link = vm->next;
+		json_decref(vm->reader);
+		json_decref(vm->datastore);
+		json_decref(vm->requirements);
+		json_decref(vm->failed_hosts);
+		mem_free(vm);
+	}
+}
+
+static void tick(json_t *reports, bool cold)
+{
+	drop_unprotected();
+	for (struct ha_vm *vm = vms; vm; vm = vm->next)
+		if (vm->priority && vm->phase == HA_WATCHED)
+			watch(vm, reports);
+	for (struct ha_vm *vm = vms; vm; vm = vm->next) {
+		if (!vm->priority || vm->phase != HA_FAILED)
+			continue;
+		if (cold) {
+			set_problem(vm, "waiting for the other hosts to start");
+			vm->failed_ns = clock_boot_ns();
+		} else if (!must_yield(vm)) {
+			launch(vm, HA_RESTARTING, restart);
+		}
+	}
 }
 
 void *ha_thread(void *unused)
 {
-	for (;; usleep(TICK_US)) {
-		json_auto_t *member = cluster.coordinator ? shared_get(&cluster.member) : NULL;
-		json_auto_t *failed = json_object(), *excluded = json_object();
+	json_t *loaded = NULL, *item;
 
-		/* A host's locks can become free during a pass; priorities need all of its VMs in one plan. */
-		while (find_failed(member, failed, excluded))
-			;
-		if (json_object_size(failed))
-			restart_all(failed, excluded);
-		shared_set(&published, json_deep_copy(history));
+	threads = json_object();
+	news = json_array();
+	for (;; usleep(TICK_US)) {
+		json_auto_t *member = shared_get(&cluster_state.member), *reports = reports_live(), *problems = NULL;
+		const bool leads = coordinator_is_local(), cold = is_cold_start(member, reports, leads);
+		size_t i;
+
+		pthread_mutex_lock(&mutex);
+		if (loaded != (leads ? member : NULL)) {
+			shared_set(&loaded, leads ? json_incref(member) : NULL);
+			load_protection(loaded);
+		}
+		tick(reports, cold);
+		problems = news;
+		news = json_array();
+		pthread_mutex_unlock(&mutex);
+		json_array_foreach(problems, i, item)
+			hostd_event(cluster_state.hostd, "ha.failed", json_string_value(json_array_get(item, 0)), "%s",
+				    json_string_value(json_array_get(item, 1)));
 	}
 	return unused;
 }
 
-/* ---- operations ---- */
-
-static int store_protection(struct vm_call *c, json_t *config)
+json_t *ha_history(void)
 {
-	json_t *vms = json_object_get(config, "vms"), *vm = json_object_get(vms, name_of_vmx(vms, c->vmx));
+	json_t *history = json_object();
 
-	if (!vm)
-		return err_set(c->err, ERR_NOT_FOUND,
-			       "%s is not in the cluster's inventory; put it on a datastore and use 'hv register'",
-			       c->vmx);
-	json_object_del(vm, "ha");
-	json_object_set_new(vm, "ha", json_deep_copy(json_object_get(c->result, "ha")));
-	js_str(c->result, "vmx", c->vmx);
-	return 0;
-}
-
-int op_ha_enable(struct vm_call *c)
-{
-	MODEL_AUTO struct model m = { 0 };
-	int r = model_load(&m, NULL, NULL, c->err);
-	json_t *vms = config_part(m.member, "vms"), *ha = js_obj(c->result, "ha");
-	const int running = string_index(m.vmx, c->vmx);
-
-	js_str(ha, "priority", "medium");
-	js_u64(ha, "max_restarts", DEFAULT_RESTARTS);
-	json_object_update_existing(ha, json_object_get(json_object_get(vms, name_of_vmx(vms, c->vmx)), "ha"));
-	json_object_update_existing(ha, (json_t *)c->args);
-	if (!priority_rank(js_string(ha, "priority")))
-		return err_set(c->err, ERR_INVALID, "the restart priority must be low, medium or high");
-	if (!js_number(ha, "max_restarts"))
-		return err_set(c->err, ERR_RANGE, "the restart limit must be at least 1; use 'hv ha disable' for none");
-	if (!r && running >= 0 && !m.in.vms[running].is_protected) {
-		m.in.vms[running].is_protected = true;
-		r = model_check_failover(&m, c->err);
-	}
-	return r ?: config_edit(c, true, store_protection);
-}
-
-int op_ha_disable(struct vm_call *c)
-{
-	return config_edit(c, true, store_protection);
-}
-
-int op_ha_state(struct vm_call *c)
-{
-	json_object_update_new(c->result, shared_get(&published));
-	return 0;
-}
-
-int op_ha_status(struct vm_call *c)
-{
-	json_auto_t *calls = peer_call_all("peer.ha-state", NULL), *records = json_object();
-	MODEL_AUTO struct model m = { 0 };
-	const int r = model_load(&m, NULL, NULL, c->err);
-	json_auto_t *reports = shared_get(&cluster.reports);
-	json_t *list = js_arr(c->result, "vms"), *entry;
-	const char *name;
-	size_t i;
-
-	json_array_foreach(calls, i, entry)
-		json_object_update(records, json_object_get(entry, "result"));
-	json_object_foreach(config_part(m.member, "vms"), name, entry) {
-		const char *vmx = js_string(entry, "vmx");
-		const json_t *record = json_object_get(records, vmx);
-		json_auto_t *vm = json_pack(
-			"{s:s, s:s, s:s*, s:I, s:s*}", "vm", name, "vmx", vmx, "host", report_owner(reports, vmx),
-			"restarts", (json_int_t)js_number(record, "restarts"), "problem", js_string(record, "problem"));
-
-		if (!json_object_update(vm, json_object_get(entry, "ha")))
-			json_array_append(list, vm);
-	}
-	if (!r && model_check_failover(&m, c->err))
-		vm_warn(c, "%s", c->err->msg);
-	return r;
+	pthread_mutex_lock(&mutex);
+	for (const struct ha_vm *vm = vms; vm; vm = vm->next)
+		json_object_set_new(history, vm->vmx,
+				    json_pack("{s:I, s:o*}", "restarts", (json_int_t)vm->restarts, "problem",
+					      *vm->problem ? js_utf8(vm->problem) : NULL));
+	pthread_mutex_unlock(&mutex);
+	return history;
 }

@@ -43,7 +43,7 @@ static void merge_entry(const json_t *member, json_t *local, json_t *base, const
 		/* Two VMs have one name. */
 		if (!json_object_set(local, path_format(other, "%s@%s", name, js_string(member, "host")),
 				     json_object_get(local, name)))
-			hostd_event(cluster.hostd, "vm.renamed", name,
+			hostd_event(cluster_state.hostd, "vm.renamed", name,
 				    "the cluster has another VM of this name; registered as %s", other);
 		json_object_del(local, name);
 	}
@@ -57,9 +57,35 @@ static void merge_entry(const json_t *member, json_t *local, json_t *base, const
 	}
 }
 
+/* A VM that the cluster has renamed keeps this host's settings for it, such as autostart. */
+static void follow_renames(const json_t *member, json_t *local, json_t *base)
+{
+	json_auto_t *renamed = json_object(), *by_path = json_object();
+	const char *name, *now;
+	json_t *entry;
+	void *next;
+
+	json_object_foreach(config_part(member, "vms"), name, entry)
+		json_object_set_new(by_path, js_string(entry, "vmx"), json_string(name));
+	json_object_foreach_safe(base, next, name, entry) {
+		now = js_string(by_path, vmx_of(base, name));
+		if (!now || strcmp(now, name) == 0 || !agree(local, base, name) ||
+		    (json_object_get(local, now) && !json_object_get(base, now)))
+			continue;
+		json_object_set(renamed, now, json_object_get(local, name));
+		json_object_del(local, name);
+		json_object_del(base, name);
+	}
+	json_object_foreach(renamed, name, entry) {
+		json_object_set(local, name, entry);
+		js_str(js_obj(base, name), "vmx", vmx_of(renamed, name));
+	}
+}
+
 static int merge(struct vm_call *c, json_t *state)
 {
-	json_auto_t *member = shared_get(&cluster.member), *before = json_deep_copy(state), *names = json_object();
+	json_auto_t *member = shared_get(&cluster_state.member), *before = json_deep_copy(state),
+		    *names = json_object();
 	json_t *local = json_object_get(state, "vms"), *entry;
 	json_t *base = json_object_get(state, "cluster_vms") ?: js_obj(state, "cluster_vms");
 	const char *name;
@@ -67,6 +93,7 @@ static int merge(struct vm_call *c, json_t *state)
 	(void)c;
 	if (!member)
 		return UNCHANGED;
+	follow_renames(member, local, base);
 	json_object_update(names, local);
 	json_object_update(names, base);
 	json_object_update(names, config_part(member, "vms"));
@@ -78,7 +105,7 @@ static int merge(struct vm_call *c, json_t *state)
 
 int inventory_apply(struct err *err)
 {
-	const int r = host_state_edit(&(struct vm_call){ .env = cluster.env, .err = err }, merge);
+	const int r = host_state_edit(&(struct vm_call){ .env = cluster_state.env, .err = err }, merge);
 
 	return r < 0 ? r : 0;
 }
@@ -97,7 +124,7 @@ static void remove_vm(json_t *config, const char *name)
 static int enter_changes(struct vm_call *c, json_t *config)
 {
 	json_auto_t *state = NULL, *datastores = usable_datastores(), *names = json_object();
-	int r = host_state_read(cluster.env, &state, c->err) ?: UNCHANGED;
+	int r = host_state_read(cluster_state.env, &state, c->err) ?: UNCHANGED;
 	json_t *local = json_object_get(state, "vms"), *base = json_object_get(state, "cluster_vms");
 	json_t *shared = json_object_get(config, "vms"), *entry;
 	const char *name;
@@ -109,7 +136,7 @@ static int enter_changes(struct vm_call *c, json_t *config)
 
 		if (agree(local, base, name) || !agree(base, shared, name) || name_of_vmx(shared, vmx))
 			continue;
-		if (is_on_datastore(datastores, vmx)) {
+		if (datastore_above(datastores, vmx)) {
 			if (!json_object_get(shared, name)) {
 				js_u64(config, "last_vm_id", js_number(config, "last_vm_id") + 1);
 				js_u64(js_obj(shared, name), "id", js_number(config, "last_vm_id"));
@@ -126,11 +153,56 @@ static int enter_changes(struct vm_call *c, json_t *config)
 
 int inventory_publish(struct err *err)
 {
-	json_auto_t *member = shared_get(&cluster.member), *trial = json_deep_copy(json_object_get(member, "config"));
-	struct vm_call c = { .env = cluster.env, .err = err };
+	json_auto_t *member = shared_get(&cluster_state.member),
+		    *trial = json_deep_copy(json_object_get(member, "config"));
+	struct vm_call c = { .env = cluster_state.env, .err = err };
 	const int r = member ? enter_changes(&c, trial) ?: config_edit(&c, false, enter_changes) : 0;
 
 	return r < 0 ? r : 0;
+}
+
+int inventory_publish_result(struct vm_call *c)
+{
+	json_auto_t *member = NULL;
+	const json_t *entry;
+	struct err err;
+	const int r = inventory_publish(&err);
+
+	if (r)
+		vm_warn(c, "the other hosts do not have this change yet: %s", err.msg);
+	member = shared_get(&cluster_state.member);
+	entry = json_object_get(config_part(member, "vms"), js_string(c->result, "name"));
+	if (js_number(c->result, "id") && js_is(entry, "vmx", js_string(c->result, "vmx") ?: ""))
+		js_u64(c->result, "id", js_number(entry, "id"));
+	return r;
+}
+
+static int rename_vm(struct vm_call *c, json_t *config)
+{
+	json_t *vms = json_object_get(config, "vms"), *rule;
+	const char *name = js_string(c->args, "name"), *old = name_of_vmx(vms, c->vmx), *key;
+
+	if (!old)
+		return err_set(c->err, ERR_NOT_FOUND, "%s is no longer registered; see 'hv list'", c->vmx);
+	if (json_object_get(vms, name))
+		return strcmp(old, name) == 0
+			       ? 0
+			       : err_set(c->err, ERR_EXISTS, "another VM is registered as \"%s\"; choose another name",
+					 name);
+	json_object_foreach(json_object_get(config, "rules"), key, rule)
+		json_array_set_new(json_object_get(rule, "vms"),
+				   (size_t)string_index(json_object_get(rule, "vms"), old), json_string(name));
+	json_object_set(vms, name, json_object_get(vms, old));
+	json_object_del(vms, old);
+	return 0;
+}
+
+int inventory_rename_shared(struct vm_call *c, const char *name)
+{
+	json_auto_t *member = shared_get(&cluster_state.member), *args = json_pack("{s:s}", "name", name);
+	struct vm_call edit = { .env = c->env, .vmx = c->vmx, .args = args, .progress = c->progress, .err = c->err };
+
+	return name_of_vmx(config_part(member, "vms"), c->vmx) ? config_edit(&edit, false, rename_vm) : 1;
 }
 
 static int forget(struct vm_call *c, json_t *state)
@@ -144,6 +216,8 @@ static int forget(struct vm_call *c, json_t *state)
 			json_object_del(local, name);
 	}
 	json_object_del(state, "cluster_vms");
+	json_object_del(state, "cluster_datastores");
+	json_object_del(state, "cluster_networks");
 	json_object_del(state, "cpu_model");
 	return 0;
 }
@@ -152,5 +226,5 @@ void inventory_leave(bool keep_vms)
 {
 	json_auto_t *args = json_pack("{s:b}", "keep", keep_vms);
 
-	(void)host_state_edit(&(struct vm_call){ .env = cluster.env, .args = args }, forget);
+	(void)host_state_edit(&(struct vm_call){ .env = cluster_state.env, .args = args }, forget);
 }

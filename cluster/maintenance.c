@@ -4,6 +4,18 @@
 
 #include "cluster/private.h"
 
+#define SHUTDOWN_MIGRATIONS 4u
+#define SHUTDOWN_TIMEOUT_S 300u
+
+struct evacuation {
+	struct vm_call *c;
+	bool for_shutdown;    /* only the protected VMs move, several at a time */
+	uint64_t deadline_ns; /* 0: none */
+	json_t *tried;	      /* by .vmx: the hosts, each of which is tried once */
+	json_t *reasons;      /* by .vmx: why it stays */
+	_Atomic bool cancelled;
+};
+
 static pthread_mutex_t change_mutex = PTHREAD_MUTEX_INITIALIZER;
 
 static int store_mode(struct vm_call *c, json_t *state)
@@ -17,39 +29,81 @@ static int set_mode(const char *mode, struct err *err)
 {
 	json_auto_t *args = json_pack("{s:s*}", "maintenance", mode);
 
-	return host_state_edit(&(struct vm_call){ .env = cluster.env, .args = args, .err = err }, store_mode);
+	return host_state_edit(&(struct vm_call){ .env = cluster_state.env, .args = args, .err = err }, store_mode);
 }
 
-/* Returns 1 if a migration was tried.  Each VM tries a host once: @tried collects them.  @reasons is keyed by .vmx. */
-static int evacuation_round(struct vm_call *c, json_t *tried, json_t *reasons)
+void maintenance_recover(void)
 {
+	json_auto_t *state = NULL;
+
+	if (!host_state_read(cluster_state.env, &state, NULL) && js_is(state, "maintenance", "entering") &&
+	    !set_mode(NULL, NULL))
+		hostd_event(cluster_state.hostd, "maintenance.interrupted", NULL,
+			    "the daemon ended during an evacuation, so the host is back in service");
+}
+
+static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, const char *unit)
+{
+	struct evacuation *e = ctx;
+
+	e->cancelled |= !progress_report(e->c->progress, what, done, total, unit) ||
+			(e->deadline_ns && clock_boot_ns() > e->deadline_ns);
+	return !e->cancelled;
+}
+
+static void migrate(json_t *move, void *e)
+{
+	struct err err;
+
+	if (placement_move(move, &(struct progress){ report, e }, &err))
+		json_object_set_new(move, "error", js_utf8(err.msg));
+}
+
+/* Returns 1 if a migration was tried. */
+static int evacuation_round(struct evacuation *e)
+{
+	json_auto_t *moves = json_array();
 	MODEL_AUTO struct model m = { 0 };
-	int r = model_load(&m, NULL, tried, c->err);
-	bool any = false;
+	int r = model_load_fresh(&m, e->tried, e->c->err);
+	json_t *move;
+	size_t i;
 
 	if (r)
 		return r;
 	m.in.hosts[string_index(m.hosts, js_string(m.member, "host"))].evacuate = true;
-	r = model_plan(&m, c->err);
-	for (size_t i = 0; i < m.n_moves && !r; i++) {
-		json_auto_t *move = model_describe(&m, &m.moves[i]);
-		const char *vmx = js_string(move, "vmx"), *to = js_string(move, "to");
+	r = model_plan(&m, e->c->err);
+	for (i = 0; i < m.n_moves; i++) {
+		json_auto_t *planned = model_describe(&m, &m.moves[i]);
+		const char *vmx = js_string(planned, "vmx"), *to = js_string(planned, "to");
 
-		if (!to && !json_object_get(reasons, vmx))
-			json_object_set_new(
-				reasons, vmx,
-				json_sprintf("%s cannot move: %s", js_string(move, "vm"), js_string(move, "reason")));
-		if (!to)
+		if (!to && !json_object_get(e->reasons, vmx))
+			json_object_set_new(e->reasons, vmx,
+					    json_sprintf("%s cannot move: %s", js_string(planned, "vm"),
+							 js_string(planned, "reason")));
+		if (!to || (e->for_shutdown && !m.in.vms[m.moves[i].vm].is_protected))
 			continue;
-		any = true;
-		js_bool(json_object_get(tried, vmx) ?: js_obj(tried, vmx), to, true);
-		r = run_move(move, c->progress, c->err);
-		if (r)
-			js_str(reasons, vmx, c->err->msg);
-		else
-			json_array_append(json_object_get(c->result, "moves"), move);
+		js_bool(json_object_get(e->tried, vmx) ?: js_obj(e->tried, vmx), to, true);
+		json_array_append(moves, planned);
 	}
-	return r == -EINTR || !any ? r : 1;
+	vm_for_each_parallel(moves, e->for_shutdown ? SHUTDOWN_MIGRATIONS : 1, migrate, e);
+	json_array_foreach(moves, i, move)
+		if (json_object_set(e->reasons, js_string(move, "vmx"), json_object_get(move, "error")))
+			json_array_append(json_object_get(e->c->result, "moves"), move);
+	if (e->cancelled)
+		return err_set(e->c->err, ERR_INTERRUPTED, "cancelled after %zu migrations",
+			       json_array_size(json_object_get(e->c->result, "moves")));
+	return r ?: json_array_size(moves) > 0;
+}
+
+static int evacuate(struct evacuation *e)
+{
+	json_auto_t *member = shared_get(&cluster_state.member);
+	int r = member != NULL;
+
+	js_arr(e->c->result, "moves");
+	while (r > 0)
+		r = evacuation_round(e);
+	return r;
 }
 
 static int check_empty(struct vm_call *c, const json_t *reasons)
@@ -64,7 +118,7 @@ static int check_empty(struct vm_call *c, const json_t *reasons)
 					     ?: path_format(fallback, "%s cannot move to another host",
 							    js_string(status, "name") ?: vmx);
 
-		hostd_event(cluster.hostd, "maintenance.blocked", vmx, "%s", reason);
+		hostd_event(cluster_state.hostd, "maintenance.blocked", vmx, "%s", reason);
 		snprintf(text + strlen(text), sizeof(text) - strlen(text), "%s%.500s", *text ? ". " : "", reason);
 	}
 	if (*text)
@@ -77,41 +131,76 @@ static int check_empty(struct vm_call *c, const json_t *reasons)
 
 static int enter(struct vm_call *c)
 {
-	json_auto_t *member = shared_get(&cluster.member), *tried = json_object(), *reasons = json_object();
-	int r = set_mode("entering", c->err) ?: member != NULL;
+	json_auto_t *tried = json_object(), *reasons = json_object();
+	struct evacuation e = { .c = c, .tried = tried, .reasons = reasons };
+	const int r = set_mode("entering", c->err) ?: evacuate(&e) ?: check_empty(c, reasons) ?: set_mode("on", c->err);
 
-	js_arr(c->result, "moves");
-	while (r > 0)
-		r = evacuation_round(c, tried, reasons);
-	if (!r)
-		r = check_empty(c, reasons) ?: set_mode("on", c->err);
 	if (r)
 		(void)set_mode(NULL, NULL);
 	return r;
 }
 
-static int change_mode(struct vm_call *c, const char *operation, bool on)
+static int change_mode(struct vm_call *c, bool on)
 {
-	const char *host = js_string(c->args, "host");
 	int r;
 
-	if (host && !is_local_host(host))
-		return peer_step(c, host, operation, NULL);
 	if (pthread_mutex_trylock(&change_mutex))
 		return err_set(c->err, ERR_BUSY,
 			       "the host is entering maintenance mode; wait, or cancel that with 'hv task cancel'");
-	r = on ? enter(c) : set_mode(NULL, c->err);
+	r = on ? enter(c) : set_mode(NULL, c->err) ?: vm_host_set_shutdown(c->env, false, c->err);
 	pthread_mutex_unlock(&change_mutex);
 	js_bool(c->result, "maintenance", on);
 	return r;
 }
 
-int op_maintenance_enter(struct vm_call *c)
+static int op_enter(struct vm_call *c)
 {
-	return change_mode(c, "host.maintenance.enter", true);
+	return change_mode(c, true);
 }
 
-int op_maintenance_exit(struct vm_call *c)
+static int op_exit(struct vm_call *c)
 {
-	return change_mode(c, "host.maintenance.exit", false);
+	return change_mode(c, false);
 }
+
+static int op_prepare_shutdown(struct vm_call *c)
+{
+	const uint64_t timeout =
+		json_object_get(c->args, "timeout") ? js_number(c->args, "timeout") : SHUTDOWN_TIMEOUT_S;
+	json_auto_t *tried = json_object(), *reasons = json_object(), *running = NULL,
+		    *member = shared_get(&cluster_state.member);
+	struct evacuation e = { c, true, clock_boot_ns() + timeout * NS_PER_S, tried, reasons, false };
+	json_t *vms = config_part(member, "vms"), *status;
+	const int r = vm_host_set_shutdown(c->env, true, c->err) ?: evacuate(&e);
+	const char *vmx;
+
+	running = vm_running(c->env);
+	json_object_foreach(running, vmx, status)
+		if (json_object_get(json_object_get(vms, name_of_vmx(vms, vmx)), "ha"))
+			vm_warn(c, "%s stays on this host: %s", name_of_vmx(vms, vmx),
+				js_string(reasons, vmx) ?: "the time is up");
+	return r == -EINTR && clock_boot_ns() > e.deadline_ns ? 0 : r;
+}
+
+#define HOST VM_ARGS({ "host", VM_ARG_TEXT, VM_ARG_OPERAND, "HOST", NULL })
+
+static const struct vm_op operations[] = {
+	{ .name = "host.maintenance.enter",
+	  .summary = "migrate all VMs away from a host and keep it empty",
+	  .args = HOST,
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .host = VM_HOST_NAMED,
+	  .run = op_enter },
+	{ .name = "host.maintenance.exit",
+	  .summary = "let a host run VMs again",
+	  .args = HOST,
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .host = VM_HOST_NAMED,
+	  .run = op_exit },
+	{ .name = "host.prepare-shutdown",
+	  .summary = "migrate the protected VMs away, and start no VM until the next boot",
+	  .args = VM_ARGS({ "timeout", VM_ARG_NUMBER, 0, "SECONDS", "time for the migrations (default: 300)" }),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_prepare_shutdown },
+};
+VM_REGISTER(operations)

@@ -8,9 +8,10 @@
 struct loader {
 	struct model *m;
 	const json_t *report[PLAN_MAX_HOSTS];
+	json_t *ports[PLAN_MAX_HOSTS]; /* in use: an object with the .vmx of each */
 	const json_t *excluded;
 	json_t *registered; /* .vmx: name */
-	json_t *index;	    /* registered name: the planner's index */
+	json_t *index;	    /* registered name: an array of the planner's indexes */
 };
 
 static const char *text_at(const json_t *array, int i)
@@ -37,43 +38,109 @@ static bool provides(const json_t *report, const json_t *needs)
 	json_array_foreach(json_object_get(needs, "networks"), i, item)
 		all &= string_index(json_object_get(report, "networks"), json_string_value(item)) >= 0;
 	json_array_foreach(json_object_get(needs, "paths"), i, item)
-		all &= is_on_datastore(json_object_get(report, "datastores"), json_string_value(item));
+		all &= datastore_above(json_object_get(report, "datastores"), json_string_value(item)) != NULL;
 	return all;
 }
 
-static void add_vm(struct loader *l, const char *vmx, const json_t *vm, int host)
+/* A CD image that is on no datastore is known to exist only on @home. */
+static bool has_extras(const struct loader *l, int host, int home, const char *vmx, const json_t *needs)
+{
+	bool all = true;
+	json_t *item;
+	size_t i;
+
+	json_array_foreach(json_object_get(needs, "media"), i, item)
+		all &= host == home ||
+		       datastore_above(json_object_get(l->report[host], "datastores"), json_string_value(item)) != NULL;
+	json_array_foreach(json_object_get(needs, "ports"), i, item)
+		all &= !js_string(l->ports[host], json_string_value(item)) ||
+		       js_is(l->ports[host], json_string_value(item), vmx);
+	return all;
+}
+
+static void add_vm(struct loader *l, const char *vmx, const json_t *vm, int host, bool arriving)
 {
 	struct model *m = l->m;
 	const char *name = js_string(l->registered, vmx);
 	const json_t *ha = json_object_get(json_object_get(config_part(m->member, "vms"), name), "ha");
+	const json_t *needs = json_object_get(vm, "needs");
 	const uint64_t mhz =
 		js_number(vm, "pid") ? js_number(vm, "cpu_demand_mhz") : js_number(vm, "cpus") * STARTING_CPU_MHZ;
-	const uint64_t bytes = js_number(vm, "memory_demand_bytes") ?: js_number(vm, "memory_bytes");
+	const uint64_t used = js_number(vm, "memory_demand_bytes"), size = js_number(vm, "memory_bytes");
+	const int home = host == PLAN_NONE ? string_index(m->hosts, js_string(vm, "home")) : host;
 	struct plan_vm *p = &m->in.vms[m->in.n_vms];
+	struct model_vm *v = &m->vms[m->in.n_vms];
 
+	*v = (struct model_vm){ vmx, name ?: vmx, js_string(needs, "pinned"), 0, arriving };
 	p->host = host;
 	p->reserved_mhz = (int64_t)js_number(vm, "cpu_reservation_mhz");
-	p->size_mb = (int64_t)(js_number(vm, "memory_bytes") / MIB);
+	p->size_mb = (int64_t)(size / MIB);
 	p->demand[PLAN_CPU] = (int64_t)mhz;
-	p->demand[PLAN_MEMORY] = (int64_t)max_u64(bytes / MIB, js_number(vm, "memory_reservation_mb"));
+	p->demand[PLAN_MEMORY] = (int64_t)max_u64((!used || js_flag(vm, "young") ? max_u64(used, size) : used) / MIB,
+						  js_number(vm, "memory_reservation_mb"));
 	p->priority = priority_rank(js_string(ha, "priority"));
 	p->is_protected = ha != NULL;
-	for (int h = 0; h < (int)m->in.n_hosts; h++)
-		if (provides(l->report[h], json_object_get(vm, "needs")) &&
-		    !json_object_get(json_object_get(l->excluded, vmx), text_at(m->hosts, h)))
-			p->compatible |= 1ull << h;
+	for (int h = 0; h < (int)m->in.n_hosts; h++) {
+		if (!provides(l->report[h], needs) ||
+		    json_object_get(json_object_get(l->excluded, vmx), text_at(m->hosts, h)))
+			continue;
+		p->compatible |= 1ull << h;
+		v->preferred |= (uint64_t)has_extras(l, h, home, vmx, needs) << h;
+	}
 	if (name)
-		js_u64(l->index, name, m->in.n_vms);
-	json_array_append_new(m->vmx, js_utf8(vmx));
-	json_array_append_new(m->names, js_utf8(name ?: vmx));
+		json_array_append_new(json_object_get(l->index, name) ?: js_arr(l->index, name),
+				      json_integer((json_int_t)m->in.n_vms));
 	m->in.n_vms++;
+}
+
+/* A VM that waits for its datastore keeps its memory and its place in the rules, because it may resume. */
+static void add_running(struct loader *l, const char *vmx, const json_t *vm, int host)
+{
+	struct model *m = l->m;
+
+	add_vm(l, vmx, vm, host, false);
+	if (vm_is_active(vm))
+		return;
+	m->vms[m->in.n_vms - 1].pinned = "its datastore is unavailable";
+	m->in.vms[m->in.n_vms - 1].is_protected = false;
+}
+
+int model_find(const struct model *m, const char *vmx)
+{
+	for (size_t i = 0; i < m->in.n_vms; i++)
+		if (!m->vms[i].arriving && m->in.vms[i].host != PLAN_NONE && strcmp(m->vms[i].vmx, vmx) == 0)
+			return (int)i;
+	return -1;
+}
+
+/* A migrating VM takes space on both hosts, and stays out of new plans.  It is protected only once. */
+static void add_reservation(struct loader *l, const json_t *reservation, const json_t *to_place)
+{
+	const int host = string_index(l->m->hosts, js_string(reservation, "host"));
+	const char *vmx = js_string(reservation, "vmx") ?: "";
+	struct model *m = l->m;
+	bool elsewhere = false;
+
+	if (host < 0 || json_object_get(to_place, vmx))
+		return;
+	for (size_t i = 0; i < m->in.n_vms; i++) {
+		if (strcmp(m->vms[i].vmx, vmx) != 0)
+			continue;
+		if (m->in.vms[i].host == host)
+			return;
+		elsewhere = true;
+		m->vms[i].pinned = "it is migrating";
+	}
+	add_vm(l, vmx, json_object_get(reservation, "requirements"), host, true);
+	m->vms[m->in.n_vms - 1].pinned = "it is starting or migrating";
+	m->in.vms[m->in.n_vms - 1].is_protected &= !elsewhere;
 }
 
 static int add_rule(struct loader *l, const char *name, const json_t *rule, struct err *err)
 {
 	struct plan_rule *p = &l->m->in.rules[l->m->in.n_rules++];
 	json_t *vms = json_object_get(rule, "vms"), *item;
-	size_t i;
+	size_t i, n = 0;
 
 	json_array_append_new(l->m->rules, json_string(name));
 	p->type = js_is(rule, "type", "affinity")	 ? PLAN_TOGETHER
@@ -84,22 +151,39 @@ static int add_rule(struct loader *l, const char *name, const json_t *rule, stru
 		if ((string_index(json_object_get(rule, "hosts"), json_string_value(item)) < 0) ==
 		    js_is(rule, "type", "avoid"))
 			p->hosts |= 1ull << i;
-	p->vms = mem_calloc(json_array_size(vms) + 1, sizeof(int));
+	json_array_foreach(vms, i, item)
+		n += json_array_size(json_object_get(l->index, json_string_value(item)));
+	p->vms = mem_calloc(n + 1, sizeof(int));
 	if (!p->vms)
 		return err_set(err, ERR_NOMEM, "plan");
-	json_array_foreach(vms, i, item)
-		if (json_object_get(l->index, json_string_value(item)))
-			p->vms[p->n_vms++] = (int)js_number(l->index, json_string_value(item));
+	/* A VM that is on two hosts must be apart from others on both, and together with them where it will be. */
+	json_array_foreach(vms, i, item) {
+		const json_t *places = json_object_get(l->index, json_string_value(item));
+
+		for (size_t k = p->type == PLAN_APART ? 0 : json_array_size(places) - 1; k < json_array_size(places);
+		     k++)
+			p->vms[p->n_vms++] = (int)json_integer_value(json_array_get(places, k));
+	}
 	return 0;
+}
+
+static void note_ports(struct loader *l, int host, const char *vmx, const json_t *vm)
+{
+	json_t *port;
+	size_t i;
+
+	json_array_foreach(host < 0 ? NULL : json_object_get(json_object_get(vm, "needs"), "ports"), i, port)
+		json_object_set_new(l->ports[host] = l->ports[host] ?: json_object(), json_string_value(port),
+				    json_string(vmx));
 }
 
 /* Returns the number of running VMs. */
 static size_t add_hosts(struct loader *l, const json_t *reports)
 {
 	struct plan_input *in = &l->m->in;
-	const char *name;
+	const char *name, *vmx;
 	size_t n_vms = 0;
-	json_t *entry;
+	json_t *entry, *vm;
 
 	json_object_foreach(config_part(l->m->member, "hosts"), name, entry) {
 		const json_t *report = json_object_get(reports, name);
@@ -111,8 +195,11 @@ static size_t add_hosts(struct loader *l, const json_t *reports)
 		host->capacity[PLAN_MEMORY] =
 			(int64_t)(max_u64(js_number(report, "memory_bytes") / MIB, HOST_MEMORY_MB + 1) -
 				  HOST_MEMORY_MB);
-		host->available =
-			json_array_size(json_object_get(report, "datastores")) && !js_string(report, "maintenance");
+		host->available = report_is_live(report) && json_array_size(json_object_get(report, "datastores")) &&
+				  !js_string(report, "maintenance");
+		json_object_foreach(json_object_get(report, "vms"), vmx, vm)
+			note_ports(l, (int)in->n_hosts, vmx, vm);
+		json_object_update(l->m->reservations, json_object_get(report, "reservations"));
 		l->report[in->n_hosts++] = report;
 		json_array_append_new(l->m->hosts, json_string(name));
 		n_vms += json_object_size(json_object_get(report, "vms"));
@@ -120,45 +207,79 @@ static size_t add_hosts(struct loader *l, const json_t *reports)
 	return n_vms;
 }
 
-int model_load(struct model *m, json_t *to_place, const json_t *excluded, struct err *err)
+static int load(struct loader *l, const struct model_request *request, struct err *err)
 {
-	json_auto_t *reports = NULL, *registered = json_object(), *index = json_object();
-	struct loader l = { .m = m, .excluded = excluded, .registered = registered, .index = index };
+	struct model *m = l->m;
+	size_t n = add_hosts(l, m->reports);
 	const char *key;
 	json_t *entry;
-	size_t n;
-	int r;
+	int r = 0;
 
-	*m = (struct model){ .hosts = json_array(), .vmx = json_array(), .names = json_array(), .rules = json_array() };
-	r = member_require(false, &m->member, err);
-	if (r)
-		return r;
-	reports_refresh(NULL);
-	reports = shared_get(&cluster.reports);
-	n = add_hosts(&l, reports) + json_object_size(to_place) + 1;
+	json_object_update(m->reservations, request->granted);
+	n += json_object_size(m->reservations) + json_object_size(request->to_place) + 1;
 	m->in.threshold = (double)js_number(config_part(m->member, "settings"), "drs_threshold") / 100;
 	m->in.vms = mem_calloc(n, sizeof(*m->in.vms));
+	m->vms = mem_calloc(n, sizeof(*m->vms));
 	m->moves = mem_calloc(n, sizeof(*m->moves));
 	m->in.rules = mem_calloc(json_object_size(config_part(m->member, "rules")) + 1, sizeof(*m->in.rules));
-	if (!m->in.vms || !m->moves || !m->in.rules)
+	if (!m->in.vms || !m->vms || !m->moves || !m->in.rules)
 		return err_set(err, ERR_NOMEM, "plan");
 	json_object_foreach(config_part(m->member, "vms"), key, entry)
-		json_object_set_new(registered, js_string(entry, "vmx"), json_string(key));
-	json_object_foreach(to_place, key, entry)
-		add_vm(&l, key, entry, PLAN_NONE);
+		json_object_set_new(l->registered, js_string(entry, "vmx"), json_string(key));
+	json_object_foreach(m->reservations, key, entry)
+		note_ports(l, string_index(m->hosts, js_string(entry, "host")), js_string(entry, "vmx"),
+			   json_object_get(entry, "requirements"));
+	json_object_foreach(request->to_place, key, entry)
+		add_vm(l, key, entry, PLAN_NONE, false);
 	for (int h = 0; h < (int)m->in.n_hosts; h++)
-		json_object_foreach(json_object_get(l.report[h], "vms"), key, entry)
-			if (vm_is_active(entry) && !json_object_get(to_place, key))
-				add_vm(&l, key, entry, h);
+		json_object_foreach(json_object_get(l->report[h], "vms"), key, entry)
+			if (!json_object_get(request->to_place, key))
+				add_running(l, key, entry, h);
+	json_object_foreach(m->reservations, key, entry)
+		add_reservation(l, entry, request->to_place);
 	json_object_foreach(config_part(m->member, "rules"), key, entry)
-		r = r ?: add_rule(&l, key, entry, err);
+		r = r ?: add_rule(l, key, entry, err);
 	return r;
 }
 
+int model_load(struct model *m, const struct model_request *request, struct err *err)
+{
+	json_auto_t *index = json_object();
+	struct loader l = { .m = m, .excluded = request->excluded, .index = index };
+	int r;
+
+	*m = (struct model){ .hosts = json_array(),
+			     .rules = json_array(),
+			     .reports = shared_get(&cluster_state.reports),
+			     .reservations = json_object(),
+			     .registered = json_object() };
+	l.registered = m->registered;
+	r = member_require(false, &m->member, err) ?: load(&l, request, err);
+	for (size_t h = 0; h < PLAN_MAX_HOSTS; h++)
+		json_decref(l.ports[h]);
+	return r;
+}
+
+int model_load_fresh(struct model *m, const json_t *excluded, struct err *err)
+{
+	reports_refresh(NULL);
+	return model_load(m, &(struct model_request){ .excluded = excluded }, err);
+}
+
+/* A pinned VM can still restart elsewhere, so it is pinned only for this plan. */
 int model_plan(struct model *m, struct err *err)
 {
-	const int n = plan_compute(&m->in, m->moves);
+	MEM_AUTO struct plan_vm *vms = mem_calloc(m->in.n_vms + 1, sizeof(*vms));
+	struct plan_input in = m->in;
+	int n;
 
+	for (size_t i = 0; vms && i < in.n_vms; i++) {
+		vms[i] = in.vms[i];
+		if (vms[i].host != PLAN_NONE && m->vms[i].pinned)
+			vms[i].compatible = 0;
+	}
+	in.vms = vms;
+	n = vms ? plan_compute(&in, m->moves) : -ENOMEM;
 	m->n_moves = n < 0 ? 0 : (size_t)n;
 	return n < 0 ? err_set(err, ERR_NOMEM, "plan") : 0;
 }
@@ -182,7 +303,8 @@ static json_t *explain(const struct model *m, const struct plan_move *move)
 	case PLAN_NO_HOST:
 		return json_string("no host is available");
 	case PLAN_INCOMPATIBLE:
-		return json_string("no available host has its datastores and networks");
+		return json_string((from ? m->vms[move->vm].pinned : NULL)
+					   ?: "no available host has its datastores and networks");
 	case PLAN_FORBIDDEN:
 		return json_sprintf("rule \"%s\" forbids it", text_at(m->rules, move->rule));
 	default:
@@ -192,30 +314,9 @@ static json_t *explain(const struct model *m, const struct plan_move *move)
 
 json_t *model_describe(const struct model *m, const struct plan_move *move)
 {
-	return json_pack("{s:s, s:s, s:s*, s:s*, s:o}", "vm", text_at(m->names, move->vm), "vmx",
-			 text_at(m->vmx, move->vm), "from", text_at(m->hosts, move->from), "to",
-			 text_at(m->hosts, move->to), "reason", explain(m, move));
-}
-
-/* Hosts that are already unavailable count as failures. */
-int model_check_failover(const struct model *m, struct err *err)
-{
-	unsigned failures =
-		(unsigned)min_u64(js_number(config_part(m->member, "settings"), "host_failures"), m->in.n_hosts - 1);
-	json_auto_t *reason = NULL;
-	struct plan_move stuck;
-	int r;
-
-	for (size_t h = 0; h < m->in.n_hosts && failures; h++)
-		failures -= !m->in.hosts[h].available;
-	r = plan_check_failover(&m->in, failures, &stuck);
-	if (r <= 0)
-		return r ? err_set(err, ERR_NOMEM, "plan") : 0;
-	reason = explain(m, &stuck);
-	return err_set(err, ERR_REFUSED,
-		       "admission control: %s could not restart after %u host failure%s: %s; add a host, or "
-		       "lower 'hv cluster set --host-failures'",
-		       text_at(m->names, stuck.vm), failures, failures == 1 ? "" : "s", json_string_value(reason));
+	return json_pack("{s:s, s:s, s:s*, s:s*, s:o}", "vm", m->vms[move->vm].name, "vmx", m->vms[move->vm].vmx,
+			 "from", text_at(m->hosts, move->from), "to", text_at(m->hosts, move->to), "reason",
+			 explain(m, move));
 }
 
 void model_free(struct model *m)
@@ -224,10 +325,12 @@ void model_free(struct model *m)
 		mem_free(m->in.rules[i].vms);
 	mem_free(m->in.rules);
 	mem_free(m->in.vms);
+	mem_free(m->vms);
 	mem_free(m->moves);
 	json_decref(m->member);
 	json_decref(m->hosts);
-	json_decref(m->vmx);
-	json_decref(m->names);
+	json_decref(m->reports);
+	json_decref(m->reservations);
+	json_decref(m->registered);
 	json_decref(m->rules);
 }

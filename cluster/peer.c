@@ -13,11 +13,15 @@
 
 #define CONNECT_TIMEOUT_MS 2500
 #define SILENCE_TIMEOUT_MS 15000
-#define QUERY_TIMEOUT_MS 15000
+#define ASK_TIMEOUT_MS 6000u
+#define OPEN_TIMEOUT_MS 10000u
+#define FRESH_S 3u
 #define MAX_HANDSHAKES 256u
 #define UNSENT_BYTES (128 << 10) /* queued memory pages add to a migration's downtime */
 
-static _Atomic int listener = -1;
+static const char *const address_keys[] = { "address", "second_address" };
+static _Atomic int listeners[] = { -1, -1 };
+static _Atomic size_t preferred_link;
 static _Atomic unsigned handshakes;
 
 static void set_option(int sock, int level, int name, int value)
@@ -59,14 +63,14 @@ static int open_socket(const char *address, bool server, bool absent, struct err
 
 static char *cluster_socket(char path[PATH_MAX])
 {
-	return path_format(path, "%s/" VM_CLUSTER_SOCKET, cluster.env->control_dirs[0]);
+	return path_format(path, "%s/" VM_CLUSTER_SOCKET, cluster_state.env->control_dirs[0]);
 }
 
 /* ---- incoming ---- */
 
 static bool is_member(const char *fingerprint)
 {
-	json_auto_t *member = shared_get(&cluster.member);
+	json_auto_t *member = shared_get(&cluster_state.member);
 	const char *name;
 	json_t *host;
 
@@ -76,7 +80,6 @@ static bool is_member(const char *fingerprint)
 	return false;
 }
 
-/* Returns the socket to relay to, 0 if there is none, or a negative errno. */
 static int answer(json_t *request, const char *fingerprint, json_t *reply, struct err *err)
 {
 	const char *vmx = js_string(request, "vmx"), *name = js_string(request, "socket") ?: "";
@@ -93,28 +96,12 @@ static int answer(json_t *request, const char *fingerprint, json_t *reply, struc
 		return unix_connect(cluster_socket(path), err);
 	if (fnmatch("@(control|migration|serial|vnc)", name, FNM_EXTMATCH))
 		return err_set(err, ERR_INVALID, "a VM has no socket \"%s\"", name);
-	return vm_connect(cluster.env, NULL, vmx, name, err);
+	return vm_connect(cluster_state.env, NULL, vmx, name, err);
 }
 
 static void *serve(void *sock)
 {
-	json_auto_t *request = NULL, *reply = json_object();
-	char fingerprint[DIGEST_TEXT];
-	struct err err;
-	struct tls *t;
-	int fd;
-
-	if (!tls_open((int)(intptr_t)sock, true, &t, fingerprint, NULL)) {
-		request = tls_receive(t);
-		fd = answer(request, fingerprint, reply, &err);
-		if (fd < 0)
-			js_str(reply, "error", err.msg);
-		tls_send(t, reply);
-		if (fd > 0)
-			(void)tls_relay(t, fd, NULL);
-		else
-			tls_close(t);
-	}
+	gate_serve((int)(intptr_t)sock, answer);
 	handshakes--;
 	return NULL;
 }
@@ -135,23 +122,42 @@ static void *accept_hosts(void *arg)
 	return NULL;
 }
 
-int peer_listen(const char *address, bool absent, struct err *err)
+int peer_listen(const json_t *host, bool absent, struct err *err)
 {
-	const int old = atomic_exchange(&listener, -1);
+	int r = host ? gate_start(err) : 0;
 
-	if (old >= 0)
-		shutdown(old, SHUT_RDWR);
-	if (!address)
-		return 0;
-	listener = open_socket(address, true, absent, err);
-	return listener < 0 ? listener : thread_start(accept_hosts, (void *)(intptr_t)listener, err);
+	for (size_t i = 0; i < ARRAY_LEN(listeners); i++) {
+		const int old = atomic_exchange(&listeners[i], -1);
+
+		if (old >= 0)
+			shutdown(old, SHUT_RDWR);
+	}
+	for (size_t i = 0; i < ARRAY_LEN(listeners) && !r && js_string(host, address_keys[i]); i++) {
+		const int sock = listeners[i] = open_socket(js_string(host, address_keys[i]), true, absent, err);
+
+		r = sock < 0 ? sock : thread_start(accept_hosts, (void *)(intptr_t)sock, err);
+	}
+	return r;
 }
 
 /* ---- outgoing ---- */
 
-int peer_open(const json_t *host, json_t *request, json_t **reply, struct tls **out, struct err *err)
+/* Tries first the link that last had to stand in for the other. */
+static int connect_host(const json_t *host, struct err *err)
 {
-	const int sock = open_socket(js_string(host, "address") ?: "", false, false, err);
+	const size_t first = js_string(host, "second_address") ? preferred_link : 0;
+	int sock = open_socket(js_string(host, address_keys[first]) ?: "", false, false, err);
+
+	if (sock < 0 && js_string(host, "second_address") &&
+	    (sock = open_socket(js_string(host, address_keys[!first]) ?: "", false, false, err)) >= 0)
+		preferred_link = !first;
+	return sock;
+}
+
+int peer_open(const json_t *host, json_t *request, unsigned timeout_ms, json_t **reply, struct tls **out,
+	      struct err *err)
+{
+	const int sock = connect_host(host, err);
 	char fingerprint[DIGEST_TEXT];
 	struct tls *t = NULL;
 	int r;
@@ -159,7 +165,7 @@ int peer_open(const json_t *host, json_t *request, json_t **reply, struct tls **
 	if (sock < 0)
 		return sock;
 	tune(sock);
-	r = tls_open(sock, false, &t, fingerprint, err);
+	r = tls_open(sock, false, timeout_ms, &t, fingerprint, err);
 	if (!r && !js_is(host, "fingerprint", fingerprint))
 		r = err_set(
 			err, ERR_ACCESS,
@@ -179,8 +185,8 @@ int peer_open(const json_t *host, json_t *request, json_t **reply, struct tls **
 	return r;
 }
 
-/* Relays a copy of @fd to the socket that @target names on @host. */
-static int tunnel(const char *host, const json_t *target, int fd, struct err *err)
+/* Relays a copy of @fd to the socket that @target names on @host.  With @fd -1, only checks that the host answers. */
+static int tunnel(const char *host, const json_t *target, int fd, unsigned timeout_ms, struct err *err)
 {
 	json_auto_t *member = NULL, *reply = NULL, *request = json_deep_copy(target) ?: json_object();
 	struct tls *t = NULL;
@@ -188,103 +194,126 @@ static int tunnel(const char *host, const json_t *target, int fd, struct err *er
 
 	if (r)
 		return r;
-	r = peer_open(json_object_get(config_part(member, "hosts"), host), request, &reply, &t, err);
-	if (r)
+	r = peer_open(json_object_get(config_part(member, "hosts"), host), request, timeout_ms, &reply,
+		      fd < 0 ? NULL : &t, err);
+	if (r) {
 		err_wrap(err, "cannot reach host %s", host);
-	return r ?: tls_relay(t, fcntl(fd, F_DUPFD_CLOEXEC, 3), err);
+		report_doubt(host);
+	}
+	return r || fd < 0 ? r : tls_relay(t, fcntl(fd, F_DUPFD_CLOEXEC, 3), err);
 }
 
 /* ---- operations ---- */
 
 static int run_here(const json_t *call, const struct progress *progress, json_t **result, struct err *err)
 {
-	const char *name = js_string(call, "operation") ?: "";
-	const struct vm_op *op = vm_op_find(peer_ops, name);
-	const json_t *args = json_object_get(call, "arguments");
-	int r;
-
-	if (op)
-		return vm_op_run(cluster.env, op, args, progress, result, err);
-	already_routed = js_flag(call, "routed");
-	r = hostd_call(cluster.hostd, "cluster", name, args, progress, result, err);
-	already_routed = false;
-	return r;
+	return (js_flag(call, "routed") ? hostd_call_here : hostd_call)(
+		cluster_state.hostd, "cluster", js_string(call, "operation") ?: "", json_object_get(call, "arguments"),
+		progress, result, err);
 }
 
-static int run_on(const char *host, const json_t *call, const struct progress *progress, json_t **result,
-		  struct err *err)
+/* TCP notices a host that is dead, but not a daemon that is stopped. */
+static bool is_alive(void *host, struct ctl_client *peer)
 {
-	const struct vm_op *op = vm_op_find(peer_ops, js_string(call, "operation"));
+	json_auto_t *reports = shared_get(&cluster_state.reports);
+
+	(void)peer;
+	return clock_boot_ns() - js_number(json_object_get(reports, host), "received") < FRESH_S * NS_PER_S ||
+	       !tunnel(host, NULL, -1, OPEN_TIMEOUT_MS, NULL);
+}
+
+/* @timeout_ms 0: waits as long as the host is alive. */
+static int run_on(const char *host, const json_t *call, unsigned timeout_ms, const struct progress *progress,
+		  json_t **result, struct err *err)
+{
 	CTL_AUTO struct ctl_client *peer = NULL;
 	int ours = -1, theirs = -1, r;
+	struct err unused;
 
+	err = err ?: &unused;
 	if (is_local_host(host))
 		return run_here(call, progress, result, err);
-	r = fd_socketpair(&ours, &theirs, err) ?: tunnel(host, NULL, theirs, err);
+	r = fd_socketpair(&ours, &theirs, err) ?: tunnel(host, NULL, theirs, timeout_ms ?: OPEN_TIMEOUT_MS, err);
 	fd_close(&theirs);
 	if (r)
 		fd_close(&ours);
 	else
-		r = ctl_connect_fd(ours, host, op && !(op->flags & VM_OP_CHANGES) ? QUERY_TIMEOUT_MS : 0, &peer, err);
+		r = ctl_connect_fd(ours, host, timeout_ms, &peer, err);
+	if (!r && !timeout_ms)
+		ctl_watch(peer, is_alive, (void *)host);
 	if (!r)
 		r = ctl_call(peer, "call", call, -1, progress, result, err);
-	if (err && (r == -ENOTCONN || r == -ECONNRESET || r == -EAGAIN) && strncmp(err->msg, "call:", 5) == 0)
+	if ((r == -ENOTCONN || r == -ECONNRESET || r == -EAGAIN) && strncmp(err->msg, "call:", 5) == 0) {
+		report_doubt(host);
 		return err_set(
 			err, ERR_UNKNOWN_OUTCOME,
 			"host %s stopped answering, so the outcome is unknown; see 'hv cluster status' and 'hv list'",
 			host);
+	}
 	return r;
+}
+
+static int call_within(const char *host, const char *operation, json_t *args, unsigned timeout_ms,
+		       const struct progress *progress, json_t **result, struct err *err)
+{
+	json_auto_t *call = json_pack("{s:s, s:o*, s:b}", "operation", operation, "arguments", args, "routed", true);
+	json_auto_t *unused = NULL;
+
+	return call ? run_on(host, call, timeout_ms, progress, result ?: &unused, err)
+		    : err_set(err, ERR_NOMEM, "%s", operation);
 }
 
 int peer_call(const char *host, const char *operation, json_t *args, const struct progress *progress, json_t **result,
 	      struct err *err)
 {
-	json_auto_t *call = json_pack("{s:s, s:o*, s:b}", "operation", operation, "arguments", args, "routed", true);
-	json_auto_t *unused = NULL;
-
-	return call ? run_on(host, call, progress, result ?: &unused, err) : err_set(err, ERR_NOMEM, "%s", operation);
+	return call_within(host, operation, args, 0, progress, result, err);
 }
 
-int peer_step(struct vm_call *c, const char *host, const char *operation, json_t *args)
+int peer_ask(const char *host, const char *operation, json_t *args, json_t **result, struct err *err)
 {
-	json_t *result = NULL;
-	const int r = peer_call(host, operation, args, c->progress, &result, c->err);
-
-	json_object_update_new(c->result, result);
-	return r;
+	return call_within(host, operation, args, ASK_TIMEOUT_MS, NULL, result, err);
 }
 
-static void call_one(json_t *call)
+static void ask_one(json_t *call, void *question)
 {
 	json_t *result = NULL;
 
-	if (!run_on(js_string(call, "host"), call, NULL, &result, NULL))
+	if (!peer_ask(js_string(call, "host"), js_string(question, "operation"),
+		      json_deep_copy(json_object_get(question, "arguments")), &result, NULL))
 		json_object_set_new(call, "result", result);
 }
 
-json_t *peer_call_all(const char *operation, json_t *args)
+json_t *peer_ask_all(const char *operation, json_t *args)
 {
-	json_auto_t *member = shared_get(&cluster.member), *reports = shared_get(&cluster.reports);
+	json_auto_t *member = shared_get(&cluster_state.member), *reports = reports_live();
+	json_auto_t *question = json_pack("{s:s, s:o*}", "operation", operation, "arguments", args);
 	json_t *calls = json_array(), *host;
 	const char *name;
 
 	json_object_foreach(config_part(member, "hosts"), name, host)
 		if (json_object_get(reports, name) || js_is(member, "host", name))
-			json_array_append_new(calls, json_pack("{s:s, s:s, s:O*}", "host", name, "operation", operation,
-							       "arguments", args));
-	json_decref(args);
-	for_each_parallel(calls, PLAN_MAX_HOSTS, call_one);
+			json_array_append_new(calls, json_pack("{s:s}", "host", name));
+	vm_for_each_parallel(calls, PLAN_MAX_HOSTS, ask_one, question);
 	return calls;
 }
 
-int op_host_call(struct vm_call *c)
+static int op_host_call(struct vm_call *c)
 {
 	json_t *result = NULL;
-	const int r = run_on(js_string(c->args, "host"), c->args, c->progress, &result, c->err);
+	const int r = run_on(js_string(c->args, "host"), c->args, 0, c->progress, &result, c->err);
 
 	json_object_update_new(c->result, result);
 	return r;
 }
+
+static const struct vm_op operations[] = {
+	{ .name = "host.call",
+	  .args = VM_ARGS(VM_ARG("host", VM_ARG_TEXT, VM_ARG_REQUIRED),
+			  VM_ARG("operation", VM_ARG_TEXT, VM_ARG_REQUIRED), VM_ARG("arguments", VM_ARG_OBJECT, 0)),
+	  .flags = VM_OP_CHANGES | VM_OP_PRIVATE,
+	  .run = op_host_call },
+};
+VM_REGISTER(operations)
 
 static int handle(void *ctx, struct rpc_request *req)
 {
@@ -293,17 +322,22 @@ static int handle(void *ctx, struct rpc_request *req)
 
 	(void)ctx;
 	if (strcmp(req->command, "connect") == 0)
-		return tunnel(js_string(req->args, "host") ?: "", req->args, req->fd, req->err);
+		return req->fd < 0 ? err_set(req->err, ERR_INVALID, "connect needs a socket")
+				   : tunnel(js_string(req->args, "host") ?: "", req->args, req->fd, OPEN_TIMEOUT_MS,
+					    req->err);
 	r = run_here(req->args, req->progress, &result, req->err);
 	json_object_update_new(req->result, result);
 	return r;
 }
 
+/* The end of the calling host's daemon does not cancel an operation. */
 int peer_start(struct err *err)
 {
 	static struct rpc_server *server;
 	char path[PATH_MAX];
+	const struct rpc_params params = {
+		.path = cluster_socket(path), .role = "hostd", .handle = handle, .outlives_client = true
+	};
 
-	return rpc_start(&(struct rpc_params){ .path = cluster_socket(path), .role = "hostd", .handle = handle },
-			 &server, err);
+	return rpc_start(&params, &server, err);
 }

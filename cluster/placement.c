@@ -2,111 +2,69 @@
 /* Starting a VM on the right host, and migrating it to another. */
 #include "cluster/private.h"
 
-/* Loads the cluster with c->vmx as VM 0, which needs a host. */
-static int load_with_vm(struct vm_call *c, const char *net, struct model *m)
+static int op_start_here(struct vm_call *c)
 {
-	json_auto_t *args = json_pack("{s:s, s:s*}", "vm", c->vmx, "net", net), *vm = NULL, *to_place = json_object();
-	const int r = vm_op_run(c->env, vm_op_find(peer_ops, "peer.requirements"), args, NULL, &vm, c->err);
-
-	if (!r && json_object_set(to_place, c->vmx, vm))
-		return err_set(c->err, ERR_INVALID, "%s is not valid UTF-8; rename it", c->vmx);
-	return r ?: model_load(m, to_place, NULL, c->err);
+	return vm_run_step(c, "start", json_deep_copy(json_object_get(c->args, "arguments")));
 }
 
-/* Finds a host for VM 0.  A given @host checks its datastores and networks by itself, with better messages. */
-static int choose_host(struct model *m, const char *host, struct err *err)
+static int start_placed(json_t *args, const char *host, json_t *requirements, const struct progress *progress,
+			json_t **result, struct err *err)
 {
-	const uint64_t compatible = m->in.vms[0].compatible;
-	const int wanted = string_index(m->hosts, host);
-	json_auto_t *move = NULL;
-	int r;
+	const struct ledger_request request = { LEDGER_START, js_string(requirements, "vmx"), requirements, host,
+						NULL };
+	RESERVATION_AUTO json_t *reservation = NULL;
+	int r = ledger_reserve(&request, &reservation, err);
 
-	if (host && (wanted < 0 || !m->in.hosts[wanted].available))
-		return check_host(m->member, host, err)
-			       ?: err_set(err, ERR_REFUSED,
-					  "host %s is offline, in maintenance mode or without a datastore; see 'hv cluster status'",
-					  host);
-	m->in.vms[0].compatible = host ? 1ull << wanted : compatible;
-	r = model_plan(m, err);
-	m->in.vms[0].compatible = compatible;
-	if (r || m->moves[0].to != PLAN_NONE)
+	if (r) {
+		err_wrap(err, "cannot start %s", js_string(args, "vm"));
 		return r;
-	move = model_describe(m, &m->moves[0]);
-	return err_set(err, ERR_REFUSED, "%s; see 'hv %s'", js_string(move, "reason"),
-		       m->moves[0].reason == PLAN_FORBIDDEN ? "drs rule list" : "cluster status");
-}
-
-static int run_plain(struct vm_call *c, const char *operation, const json_t *args)
-{
-	json_t *result = NULL, *copy = json_deep_copy(args);
-	int r;
-
-	json_object_del(copy, "host");
-	r = vm_run(c->env, operation, copy, c->progress, &result, c->err);
-	json_object_update_new(c->result, result);
+	}
+	js_str(args, "vm", request.vmx);
+	r = peer_call(js_string(reservation, "host"), "peer.start", json_pack("{s:O}", "arguments", args), progress,
+		      result, err);
+	if (!r)
+		json_object_set(*result, "host", json_object_get(reservation, "host"));
 	return r;
 }
 
-int op_start_here(struct vm_call *c)
+/* A VM that is not on a shared datastore, or that runs, needs no place. */
+int placement_start(const struct vm_env *env, const struct vm_op *op, const json_t *given,
+		    const struct progress *progress, json_t **result, struct err *err)
 {
-	return run_plain(c, "start", json_object_get(c->args, "arguments"));
-}
+	json_auto_t *member = shared_get(&cluster_state.member), *datastores = member ? usable_datastores() : NULL;
+	json_auto_t *args = json_deep_copy(given) ?: json_object(), *requirements = NULL;
+	const char *host = js_string(given, "host"), *vm = js_string(given, "vm");
+	const bool only_resumes = !vm_arg_named(op, "host");
+	MEM_AUTO char *vmx = NULL;
+	int r = vm_args_check(op, args, err) ?: vm_resolve(env, vm, &vmx, err);
 
-/* In manual mode a VM starts on this host if it can.  So does one that fits no host's datastores and networks. */
-static int place(struct vm_call *c, struct model *m)
-{
-	const char *host = js_string(c->args, "host"), *self = js_string(m->member, "host");
-	const bool manual = js_is(config_part(m->member, "settings"), "drs", "manual");
-	const uint64_t compatible = m->in.vms[0].compatible;
-	int r;
-
-	if (!host &&
-	    (!compatible || (manual && compatible >> string_index(m->hosts, self) & 1 && !choose_host(m, self, NULL))))
-		host = self;
-	r = choose_host(m, host, c->err);
-	m->in.vms[0].host = m->moves[0].to;
-	return r ?: model_check_failover(m, c->err);
-}
-
-int op_placed_start(struct vm_call *c)
-{
-	json_auto_t *member = shared_get(&cluster.member), *datastores = member ? usable_datastores() : NULL,
-		    *args = json_deep_copy(c->args);
-	const char *host = js_string(c->args, "host");
-	LOCK_AUTO struct hv_lock *lock = NULL;
-	MODEL_AUTO struct model m = { 0 };
-	int r = 0;
-
-	if (vm_is_supervised(c->env, c->vmx))
-		return run_plain(c, "start", c->args);
-	if (!is_on_datastore(datastores, c->vmx) || js_string(c->args, "overlay")) {
+	if (r)
+		return r;
+	json_object_del(args, "host");
+	if (vm_is_supervised(env, vmx))
+		return vm_op_run(env, op, args, progress, result, err);
+	if (!datastore_above(datastores, vmx) || js_string(args, "overlay")) {
 		if (host && !is_local_host(host))
-			return err_set(c->err, ERR_REFUSED,
-				       "cannot start the VM on host %s: it is not on a datastore of a cluster", host);
-		return run_plain(c, "start", c->args);
+			return vm_datastore_check(env, vmx, err)
+				       ?: err_set(err, ERR_REFUSED,
+						  "cannot start the VM on host %s: it is not on a datastore of a cluster",
+						  host);
+		return vm_op_run(env, op, args, progress, result, err);
 	}
-	/* Concurrent starts must see each other.  VMs on other datastores still start without the cluster's own. */
-	if (is_on_datastore(datastores, js_string(member, "dir")))
-		r = cluster_lock(member, "placement", c->progress, &lock, c->err);
-	if (!r)
-		r = load_with_vm(c, js_string(c->args, "net") ?: "vmx", &m) ?: place(c, &m);
+	r = vm_run(env, "peer.requirements",
+		   json_pack("{s:O, s:s*}", "vm", json_object_get(args, "vm"), "net",
+			     js_string(args, "net")
+				     ?: only_resumes ? NULL
+						     : "vmx"),
+		   NULL, &requirements, err);
 	if (r) {
-		err_wrap(c->err, "cannot start %s", js_string(c->args, "vm"));
+		err_wrap(err, "cannot start %s", vm);
 		return r;
 	}
-	host = json_string_value(json_array_get(m.hosts, (size_t)m.moves[0].to));
-	js_str(args, "vm", c->vmx);
-	js_str(c->result, "host", host);
-	return peer_step(c, host, "peer.start", json_pack("{s:O}", "arguments", args));
-}
-
-int op_placed_resume(struct vm_call *c)
-{
-	MACHINE_AUTO struct hv_machine *m = NULL;
-
-	if (!vm_is_supervised(c->env, c->vmx) && !hv_machine_load(c->vmx, c->store, &m, NULL) && m->suspended)
-		return op_placed_start(c);
-	return run_plain(c, "resume", c->args);
+	if (js_flag(requirements, "running") || (only_resumes && !js_flag(requirements, "suspended")))
+		return vm_op_run(env, op, args, progress, result, err);
+	js_str(requirements, "home", js_string(member, "host"));
+	return start_placed(args, host, requirements, progress, result, err);
 }
 
 static int prepare_destination(struct vm_call *c, json_t *args)
@@ -119,7 +77,7 @@ static int prepare_destination(struct vm_call *c, json_t *args)
 
 	json_array_foreach(json_object_get(json_object_get(json_object_get(args, "description"), "needs"), "paths"), i,
 			   path)
-		if (!r && !is_on_datastore(json_object_get(report, "datastores"), json_string_value(path)))
+		if (!r && !datastore_above(json_object_get(report, "datastores"), json_string_value(path)))
 			return err_set(
 				c->err, ERR_NOT_FOUND,
 				"the destination does not have the datastore of %s; add it there with the same mount point",
@@ -127,24 +85,38 @@ static int prepare_destination(struct vm_call *c, json_t *args)
 	return r ?: peer_call(host, "peer.prepare", json_incref(args), NULL, NULL, c->err);
 }
 
-static int check_migration(struct vm_call *c, const json_t *member, const char *host)
+/* The VM's entry in its host's report has the memory that it really uses. */
+static int reserve_destination(enum ledger_purpose purpose, const char *vmx, const char *from, const char *to,
+			       json_t **reservation, struct err *err)
 {
-	MODEL_AUTO struct model m = { 0 };
+	json_auto_t *reports = NULL, *vm = NULL;
 
+	reports_refresh(from);
+	reports = shared_get(&cluster_state.reports);
+	vm = json_deep_copy(json_object_get(json_object_get(json_object_get(reports, from), "vms"), vmx));
+	if (!vm)
+		return err_set(err, ERR_BUSY, "the VM no longer runs on host %s; try again", from);
+	return ledger_reserve(&(struct ledger_request){ purpose, vmx, vm, to, NULL }, reservation, err);
+}
+
+static int check_migration(struct vm_call *c, const json_t *member, const char *host, json_t **reservation)
+{
 	if (!vm_is_supervised(c->env, c->vmx))
 		return 0; /* vm_migrate() says why */
 	if (is_local_host(host))
 		return err_set(c->err, ERR_INVALID, "the VM already runs there");
 	if (json_object_get(c->args, "max_downtime") && js_number(c->args, "max_downtime") - 1 >= 10000)
 		return err_set(c->err, ERR_RANGE, "the downtime limit must be 1 to 10000 ms");
-	return js_flag(c->args, "force") ? check_host(member, host, c->err) : load_with_vm(c, NULL, &m) ?: choose_host(&m, host, c->err);
+	return reserve_destination(js_flag(c->args, "force") ? LEDGER_FORCED : LEDGER_MIGRATE, c->vmx,
+				   js_string(member, "host"), host, reservation, c->err);
 }
 
-int op_migrate(struct vm_call *c)
+static int op_migrate(struct vm_call *c)
 {
 	const char *host = js_string(c->args, "host");
+	RESERVATION_AUTO json_t *reservation = NULL;
 	json_auto_t *member = NULL;
-	const int r = member_require(false, &member, c->err) ?: check_migration(c, member, host) ?: vm_migrate(c, prepare_destination);
+	const int r = member_require(false, &member, c->err) ?: check_migration(c, member, host, &reservation) ?: vm_migrate(c, prepare_destination);
 
 	if (r) {
 		err_wrap(c->err, "cannot migrate %s to %s", name_of_vmx(config_part(member, "vms"), c->vmx) ?: c->vmx,
@@ -155,18 +127,53 @@ int op_migrate(struct vm_call *c)
 	js_str(c->result, "from", js_string(member, "host"));
 	js_str(c->result, "host", host);
 	if (!js_flag(c->args, "check"))
-		hostd_event(cluster.hostd, "vm.migrated", c->vmx, "migrated to %s with %llu ms of downtime", host,
+		hostd_event(cluster_state.hostd, "vm.migrated", c->vmx, "migrated to %s with %llu ms of downtime", host,
 			    (unsigned long long)js_number(c->result, "downtime_ms"));
 	return 0;
 }
 
-/* The planner has checked the rules, and the members of an affinity group have to move one by one. */
-int run_move(const json_t *move, const struct progress *progress, struct err *err)
+/* The ledger checks the rules here, so the source must not check them again. */
+int placement_move(const json_t *move, const struct progress *progress, struct err *err)
 {
+	const char *vmx = js_string(move, "vmx"), *from = js_string(move, "from"), *to = js_string(move, "to");
+	RESERVATION_AUTO json_t *reservation = NULL;
+	int r;
+
 	if (!progress_report(progress, "migrate", 0, 0, ""))
 		return err_set(err, ERR_INTERRUPTED, "cancelled");
-	return peer_call(js_string(move, "from"), "migrate",
-			 json_pack("{s:s, s:s, s:b}", "vm", js_string(move, "vmx"), "host", js_string(move, "to"),
-				   "force", true),
-			 progress, NULL, err);
+	r = reserve_destination(LEDGER_PLANNED, vmx, from, to, &reservation, err);
+	if (r)
+		err_wrap(err, "cannot migrate %s to %s", js_string(move, "vm"), to);
+	return r
+		       ?: peer_call(from, "migrate", json_pack("{s:s, s:s, s:b}", "vm", vmx, "host", to, "force", true),
+				    progress, NULL, err);
 }
+
+static const struct vm_op operations[] = {
+	{ .name = "migrate",
+	  .summary = "move a running VM to another host (VMotion)",
+	  .args = VM_ARGS(VM_TARGET, { "host", VM_ARG_TEXT, VM_ARG_MAIN, "HOST", NULL },
+			  { "check", VM_ARG_FLAG, 0, NULL, "only check that the VM can migrate" },
+			  { "max_downtime", VM_ARG_NUMBER, VM_ARG_LOCAL, "N",
+			    "pause the guest when its remaining memory takes N ms to send (default: 100)" },
+			  { "bandwidth", VM_ARG_BYTES, VM_ARG_LOCAL, "SIZE", "bytes per second (default: unlimited)" },
+			  { "force", VM_ARG_FLAG, VM_ARG_LOCAL, NULL, "migrate even if that breaks a DRS rule" }),
+	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_CONFINED,
+	  .lock = VM_LOCK_VM,
+	  .run = op_migrate },
+	{ .name = "peer.requirements",
+	  .args = VM_ARGS(VM_TARGET, VM_ARG("net", VM_ARG_TEXT, 0)),
+	  .host = VM_HOST_CALLER,
+	  .run = vm_requirements },
+	{ .name = "peer.start",
+	  .args = VM_ARGS(VM_ARG("arguments", VM_ARG_OBJECT, VM_ARG_REQUIRED)),
+	  .flags = PEER_CHANGE,
+	  .run = op_start_here },
+	{ .name = "peer.prepare",
+	  .args = VM_ARGS(VM_TARGET, VM_ARG("description", VM_ARG_OBJECT, VM_ARG_REQUIRED),
+			  VM_ARG("check", VM_ARG_FLAG, 0)),
+	  .flags = PEER_CHANGE | VM_OP_WRITES,
+	  .host = VM_HOST_CALLER,
+	  .run = vm_migrate_prepare },
+};
+VM_REGISTER(operations)

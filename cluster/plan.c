@@ -441,13 +441,14 @@ static void apply_failures(const struct plan_input *in, struct plan_input *after
 	}
 }
 
-int plan_check_failover(const struct plan_input *in, unsigned failures, struct plan_move *stuck)
+int plan_find_risks(const struct plan_input *in, unsigned failures, struct plan_move *risks)
 {
 	MEM_AUTO struct plan_vm *vms = mem_calloc(in->n_vms + 1, sizeof(*vms));
 	MEM_AUTO struct plan_move *moves = mem_calloc(in->n_vms + 1, sizeof(*moves));
 	MEM_AUTO struct plan_rule *rules = mem_calloc(in->n_rules + 1, sizeof(*rules));
 	MEM_AUTO int *members = mem_calloc(count_links(in) + 1, sizeof(int));
-	int n = vms && moves && rules && members ? 0 : -ENOMEM;
+	MEM_AUTO bool *listed = mem_calloc(in->n_vms + 1, sizeof(bool));
+	int n = vms && moves && rules && members && listed ? 0 : -ENOMEM, n_risks = 0;
 
 	for (size_t h = 0; h < in->n_hosts && failures && n >= 0; h++) {
 		struct plan_input after = *in;
@@ -461,11 +462,11 @@ int plan_check_failover(const struct plan_input *in, unsigned failures, struct p
 		apply_failures(in, &after, members);
 		n = plan_compute(&after, moves);
 		for (int i = 0; i < n; i++) {
-			if (moves[i].to == PLAN_NONE && vms[moves[i].vm].is_protected) {
-				*stuck = moves[i];
-				return 1;
+			if (moves[i].to == PLAN_NONE && vms[moves[i].vm].is_protected && !listed[moves[i].vm]) {
+				listed[moves[i].vm] = true;
+				risks[n_risks++] = moves[i];
 			}
 		}
 	}
-	return n < 0 ? n : 0;
+	return n < 0 ? n : n_risks;
 }

@@ -69,8 +69,8 @@ struct plan_move {
 
 /* Fills @moves, which has room for one per VM, in the order of execution.  Returns their number, or -ENOMEM. */
 int plan_compute(const struct plan_input *in, struct plan_move *moves);
-/* Can the protected VMs restart with all their memory after @failures hosts fail?  Each host is tried together with the
- * largest others.  Returns 0, -ENOMEM, or 1 and a VM that cannot in *@stuck. */
-int plan_check_failover(const struct plan_input *in, unsigned failures, struct plan_move *stuck);
+/* Finds the protected VMs that could not restart with all their memory after @failures hosts fail.  Each host is tried
+ * together with the largest others.  Fills @risks, which has room for one per VM.  Returns their number, or -ENOMEM. */
+int plan_find_risks(const struct plan_input *in, unsigned failures, struct plan_move *risks);
 
 #endif

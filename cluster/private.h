@@ -15,19 +15,27 @@
 #include "common/clock.h"
 
 #define CLUSTER_VERSION 1 /* of its files and messages */
+/* In a report: what the host can do within that version.  Release a07fbe8 reports none. */
+#define CLUSTER_LEVEL 2u
 #define CLUSTER_PORT "8182"
+#define CLUSTER_DIRECTORY ".lunette-cluster"
 #define DIGEST_TEXT 65 /* SHA-256 in hex */
 
 /* The JSON members are replaced, never changed: use shared_get() and shared_set(). */
-struct cluster {
+struct cluster_state {
 	struct hostd *hostd;
 	const struct vm_env *env;
 	json_t *member;	 /* "host", "dir" and a copy of the "config"; NULL: not in a cluster */
-	json_t *reports; /* of the hosts that are online, by name */
+	json_t *reports; /* the last one of each host, by name; see reports_live() */
 	json_t *beating; /* the hosts that are alive on the datastore: the address in their heartbeat */
-	_Atomic bool quorate, coordinator;
+	_Atomic bool quorate;
+	_Atomic bool has_lock;	 /* "coordinator" */
+	_Atomic bool is_current; /* the configuration has been read since the daemon started */
 };
-extern struct cluster cluster;
+extern struct cluster_state cluster_state;
+
+/* The flags of an operation that only hosts call. */
+#define PEER_CHANGE (VM_OP_CHANGES | VM_OP_UNRECORDED)
 
 /* ---- cluster.c ---- */
 
@@ -35,22 +43,12 @@ extern struct cluster cluster;
 json_t *shared_get(json_t *const *slot);
 /* Steals @value. */
 void shared_set(json_t **slot, json_t *value);
-/* Operations that only hosts call. */
-extern const struct vm_op peer_ops[];
-
-static inline void lock_release_p(struct hv_lock **lock)
-{
-	hv_lock_release(*lock);
-}
-#define LOCK_AUTO __attribute__((cleanup(lock_release_p)))
 
 /* ---- config.c ---- */
 
 /* A file in this host's state directory, and one in the cluster's directory on the datastore. */
 char *local_path(char path[PATH_MAX], const char *name);
 char *shared_path(char path[PATH_MAX], const json_t *member, const char *name);
-int json_file_read(const char *path, json_t **out, struct err *err);
-int json_file_write(const char *path, const json_t *content, struct err *err);
 /* The member @name of the configuration. */
 json_t *config_part(const json_t *member, const char *name);
 /* Fails if this host is not in a cluster, or with @quorum, if it has no quorum. */
@@ -60,14 +58,26 @@ int member_set(json_t *member, struct err *err);
 /* Forgets the cluster. */
 void member_clear(bool keep_vms);
 int check_host(const json_t *member, const char *name, struct err *err);
+/* Call this before an access to the cluster's directory. */
 int check_datastore(const json_t *member, struct err *err);
 /* Waits for a cluster-wide lock. */
 int cluster_lock(const json_t *member, const char *name, const struct progress *progress, struct hv_lock **lock,
 		 struct err *err);
-/* Changes the configuration on the datastore, and sends it to the hosts that are online. */
+/* Takes the lock "config" and reads the configuration, which it restores if it is lost. */
+int config_open(const json_t *member, const struct progress *progress, struct hv_lock **lock, json_t **config,
+		struct err *err);
+/* Sends a saved configuration to the hosts that are online, and adopts it. */
+int config_distribute(const json_t *member, json_t *config, struct err *err);
+/* Changes the configuration on the datastore, and distributes it. */
 int config_edit(struct vm_call *c, bool quorum, int (*edit)(struct vm_call *c, json_t *config));
 int config_reload(struct err *err);
-int op_config_push(struct vm_call *c);
+/* Adopts the configuration of a host that has a later one. */
+void config_catch_up(void);
+
+/* ---- resources.c ---- */
+
+/* Keeps this host's datastores and networks in step with those of the cluster. */
+void *resources_thread(void *unused);
 
 /* ---- inventory.c ---- */
 
@@ -78,14 +88,28 @@ int inventory_publish(struct err *err);
 void inventory_leave(bool keep_vms);
 /* The key under which @vms has an entry for @vmx, or NULL. */
 const char *name_of_vmx(json_t *vms, const char *vmx);
+/* For struct vm_cluster. */
+int inventory_publish_result(struct vm_call *c);
+int inventory_rename_shared(struct vm_call *c, const char *name);
+
+/* ---- gate.c ---- */
+
+#define GATE_TIMEOUT_MS 10000
+/* Returns the socket to relay to, 0 if there is none, or a negative errno. */
+typedef int gate_answer(json_t *request, const char *fingerprint, json_t *reply, struct err *err);
+int gate_start(struct err *err);
+/* Lets lunette-peer take over the accepted @sock, and answers the request that arrives on it. */
+void gate_serve(int sock, gate_answer *answer);
 
 /* ---- tls.c ---- */
 
 struct tls;
 /* Loads this host's key and certificate, which it creates if need be. */
 int tls_identity(char fingerprint[DIGEST_TEXT], struct err *err);
-/* Takes over @sock.  The caller must check the peer's @fingerprint. */
-int tls_open(int sock, bool server, struct tls **t, char fingerprint[DIGEST_TEXT], struct err *err);
+int tls_load(const char *path, char fingerprint[DIGEST_TEXT], struct err *err);
+/* Takes over @sock.  @timeout_ms limits the handshake and each message.  The caller must check the @fingerprint. */
+int tls_open(int sock, bool server, unsigned timeout_ms, struct tls **t, char fingerprint[DIGEST_TEXT],
+	     struct err *err);
 /* Small messages, before tls_relay().  tls_receive() returns NULL on failure. */
 void tls_send(struct tls *t, const json_t *message);
 json_t *tls_receive(struct tls *t);
@@ -99,31 +123,38 @@ json_t *base64_encode(const void *data, size_t len);
 /* ---- peer.c ---- */
 
 int peer_start(struct err *err);
-/* Listens for other hosts at @address; NULL: stops listening.  With @absent, the address need not be configured yet. */
-int peer_listen(const char *address, bool absent, struct err *err);
+/* Listens for other hosts at the addresses of @host, an entry of the configuration; NULL: stops listening.  With
+ * @absent, the addresses need not be configured yet. */
+int peer_listen(const json_t *host, bool absent, struct err *err);
 /* Connects to @host, an entry of the configuration, and exchanges the first messages.  @t may be NULL. */
-int peer_open(const json_t *host, json_t *request, json_t **reply, struct tls **t, struct err *err);
-/* peer_call() with the progress, result and error of @c. */
-int peer_step(struct vm_call *c, const char *host, const char *operation, json_t *args);
-/* Runs it on all hosts that are online.  Returns [{"host", "result"}], without a result if the call failed. */
-json_t *peer_call_all(const char *operation, json_t *args);
-int op_host_call(struct vm_call *c);
+int peer_open(const json_t *host, json_t *request, unsigned timeout_ms, json_t **reply, struct tls **t,
+	      struct err *err);
+/* As peer_call(), for a question that a healthy host answers at once.  A host that does not is no longer live. */
+int peer_ask(const char *host, const char *operation, json_t *args, json_t **result, struct err *err);
+/* Asks all live hosts.  Returns [{"host", "result"}], without a result if the call failed. */
+json_t *peer_ask_all(const char *operation, json_t *args);
 
 /* ---- corosync.c ---- */
 
 int corosync_check(struct err *err);
+/* How long Corosync can take to notice a failure and to form a new membership. */
+unsigned corosync_recovery_ms(size_t hosts);
 void *corosync_thread(void *unused);
 
 /* ---- report.c ---- */
 
 /* The mount points of this host's datastores that can be written now. */
 json_t *usable_datastores(void);
-bool is_on_datastore(const json_t *mountpoints, const char *path);
-/* Describes this host and its running VMs.  Never waits for a datastore. */
-json_t *report_create(void);
-/* @report NULL: the host is not online. */
+/* The entry of @mountpoints that is above @path, or NULL. */
+const char *datastore_above(const json_t *mountpoints, const char *path);
+/* @report NULL: the host has left the membership. */
 void report_store(const char *host, json_t *report);
-/* Fetches the report of @host, or of all hosts that are online if that is NULL. */
+/* Notes that @host has not answered.  Its next report makes it live again. */
+void report_doubt(const char *host);
+bool report_is_live(const json_t *report);
+/* Returns the reports of the hosts that are live, by name. */
+json_t *reports_live(void);
+/* Fetches the report of @host, or of all live hosts if that is NULL. */
 void reports_refresh(const char *host);
 /* Does this entry of a report stand for a VM that can run there? */
 bool vm_is_active(const json_t *vm);
@@ -132,85 +163,119 @@ const char *report_owner(json_t *reports, const char *vmx);
 /* A host that can read the VM's files, if possible this one; or NULL. */
 const char *report_reader(json_t *reports, const char *vmx);
 void *report_thread(void *unused);
-int op_report(struct vm_call *c);
-int op_cluster_status(struct vm_call *c);
 
 /* ---- setup.c ---- */
 
 /* Answers a request to join from the host with @fingerprint. */
 int setup_admit(json_t *request, const char *fingerprint, json_t *reply, struct err *err);
-int op_cluster_create(struct vm_call *c);
-int op_cluster_token(struct vm_call *c);
-int op_cluster_join(struct vm_call *c);
-int op_cluster_leave(struct vm_call *c);
-int op_cluster_remove(struct vm_call *c);
-int op_cluster_set(struct vm_call *c);
 
-/* ---- route.c ---- */
+/* ---- route.c, list.c: for struct vm_cluster ---- */
 
-/* Set for the next operation of this thread, if another host has already chosen this one for it. */
-extern _Thread_local bool already_routed;
-int op_cluster_list(struct vm_call *c);
-int op_own_vms(struct vm_call *c);
-int op_fetch_screenshot(struct vm_call *c);
+vm_op_runner route_operation, route_receive;
+void list_complete(struct vm_call *c);
+/* Replaces the address in the "host" of @vm with a name.  Without one, uses @fallback. */
+void list_name_host(const json_t *member, json_t *vm, const char *fallback);
 
 /* ---- model.c: the cluster as input for the planner ---- */
 
+struct model_vm {
+	const char *vmx, *name;
+	const char *pinned; /* why it cannot migrate; NULL: it can */
+	uint64_t preferred; /* the hosts that also have its CD images and free console ports */
+	bool arriving;	    /* stands for a reservation */
+};
+
 struct model {
 	struct plan_input in;
+	struct model_vm *vms; /* by the planner's index */
 	struct plan_move *moves;
 	size_t n_moves;
-	json_t *member;
-	json_t *hosts, *vmx, *names, *rules; /* strings, by the planner's indexes */
+	json_t *hosts, *rules;				      /* names, by the planner's indexes */
+	json_t *member, *reports, *reservations, *registered; /* own the strings */
 };
-/* Uses fresh reports.  @to_place (may be NULL) maps the .vmx of the VMs that need a host to their requirements; they
- * come first.  @excluded (may be NULL) maps a .vmx to an object whose keys are hosts that it must not go to. */
-int model_load(struct model *m, json_t *to_place, const json_t *excluded, struct err *err);
+
+struct model_request {
+	json_t *to_place;	/* maps the .vmx of the VMs that need a host to their requirements; they come first */
+	const json_t *excluded; /* maps a .vmx to an object whose keys are hosts that it must not go to */
+	json_t *granted;	/* reservations that no report may show yet */
+};
+/* Uses the reports as they are, and the reservations in them.  Members of @request may be NULL. */
+int model_load(struct model *m, const struct model_request *request, struct err *err);
+/* The same with fresh reports. */
+int model_load_fresh(struct model *m, const json_t *excluded, struct err *err);
+/* Returns the index of the running VM, or -1. */
+int model_find(const struct model *m, const char *vmx);
 int model_plan(struct model *m, struct err *err);
 /* Returns "vm", "vmx", "from", "to" and "reason". */
 json_t *model_describe(const struct model *m, const struct plan_move *move);
-/* Admission control: fails if the cluster as in m->in would not survive the configured host failures. */
-int model_check_failover(const struct model *m, struct err *err);
 void model_free(struct model *m);
 #define MODEL_AUTO __attribute__((cleanup(model_free)))
 /* 1 to 3, or 0 if @name is not a restart priority. */
 int priority_rank(const char *name);
 
+/* ---- admission.c ---- */
+
+/* Returns, by .vmx, why each protected VM of @m could not restart after the configured host failures. */
+json_t *admission_risks(const struct model *m);
+/* Fails if @m puts more VMs at risk than @known, an earlier result of admission_risks(). */
+int admission_check(const struct model *m, const json_t *known, struct err *err);
+/* Warns about the VMs that are at risk now. */
+void admission_warn(struct vm_call *c);
+
+/* ---- ledger.c ---- */
+
+enum ledger_purpose {
+	LEDGER_START,	/* with admission control */
+	LEDGER_RESTART, /* by HA */
+	LEDGER_MIGRATE,
+	LEDGER_PLANNED, /* a migration of a plan: the VMs of an affinity group move one by one */
+	LEDGER_FORCED,	/* is only recorded */
+};
+
+struct ledger_request {
+	enum ledger_purpose purpose;
+	const char *vmx;
+	json_t *requirements; /* from "peer.requirements", or the VM's entry in a report */
+	const char *host;     /* NULL: the ledger chooses */
+	json_t *excluded;     /* an object whose keys are hosts; may be NULL */
+};
+/* Reserves a place.  *@reservation has the "host", and lasts until it is released or this daemon ends. */
+int ledger_reserve(const struct ledger_request *request, json_t **reservation, struct err *err);
+void ledger_release(json_t **reservation);
+#define RESERVATION_AUTO __attribute__((cleanup(ledger_release)))
+/* The reservations that this host holds, by ID. */
+json_t *ledger_held(void);
+
 /* ---- placement.c ---- */
 
+/* Runs @op, which starts its VM, on a host that is reserved for it. */
+vm_op_runner placement_start;
 /* Carries out an entry from model_describe(). */
-int run_move(const json_t *move, const struct progress *progress, struct err *err);
-int op_placed_start(struct vm_call *c);
-int op_placed_resume(struct vm_call *c);
-int op_start_here(struct vm_call *c);
-int op_migrate(struct vm_call *c);
+int placement_move(const json_t *move, const struct progress *progress, struct err *err);
 
 /* ---- maintenance.c ---- */
 
-int op_maintenance_enter(struct vm_call *c);
-int op_maintenance_exit(struct vm_call *c);
+/* Returns to service if the daemon ended during an evacuation. */
+void maintenance_recover(void);
 
 /* ---- coordinator.c ---- */
 
-void *election_thread(void *unused);
-void *datastore_thread(void *unused);
+/* Does this host run HA and DRS now? */
+bool coordinator_is_local(void);
+/* Does a live host hold the lock? */
+bool coordinator_is_seen(void);
+/* The host that keeps the ledger, as a new string. */
+json_t *coordinator_of_ledger(void);
+void *coordinator_thread(void *unused);
 
 /* ---- ha.c ---- */
 
 void *ha_thread(void *unused);
-int op_ha_enable(struct vm_call *c);
-int op_ha_disable(struct vm_call *c);
-int op_ha_status(struct vm_call *c);
-int op_ha_state(struct vm_call *c);
-int op_ha_restart(struct vm_call *c);
+/* Returns "restarts" and "problem" by .vmx. */
+json_t *ha_history(void);
 
 /* ---- drs.c ---- */
 
 void *drs_thread(void *unused);
-int op_drs_plan(struct vm_call *c);
-int op_drs_apply(struct vm_call *c);
-int op_rule_add(struct vm_call *c);
-int op_rule_remove(struct vm_call *c);
-int op_rule_list(struct vm_call *c);
 
 #endif

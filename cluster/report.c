@@ -5,42 +5,35 @@
 #include "cluster/private.h"
 #include "config.h"
 
-#define DAEMON_TIMEOUT_MS 3000
-#define EXPIRY_S 20u
-#define SMOOTHING 4u /* CPU demand is averaged over the DRS interval divided by this */
+#define LIVE_S 4u /* in addition to the time that Corosync may need to recover */
+#define EXPIRY_S 15u
+#define MEASURED_S 600u /* until then, a VM counts with all its memory */
+#define SMOOTHING 4u	/* CPU demand is averaged over the DRS interval divided by this */
 
 static pthread_mutex_t store_mutex = PTHREAD_MUTEX_INITIALIZER;
 static json_t *demand; /* by .vmx: the last sample, and the average in "cores" */
 
 json_t *usable_datastores(void)
 {
-	json_t *mountpoints = json_array(), *name;
-	char path[PATH_MAX];
-	size_t i;
+	json_auto_t *survey = vm_datastore_survey(cluster_state.env, NULL);
+	json_t *mountpoints = json_array(), *daemon;
+	const char *mountpoint;
 
-	for (const char *const *dir = cluster.env->control_dirs; *dir; dir++) {
-		json_auto_t *names = list_directory(*dir);
-
-		json_array_foreach(names, i, name) {
-			CTL_AUTO struct ctl_client *daemon = NULL;
-			json_auto_t *health = NULL;
-
-			if (str_ends_nocase(path_format(path, "%s/%s", *dir, json_string_value(name)), ".sock") &&
-			    !ctl_connect_within(path, DAEMON_TIMEOUT_MS, &daemon, NULL))
-				(void)ctl_call(daemon, "health", NULL, -1, NULL, &health, NULL);
-			if (js_is(health, "lease", "ok") && !js_flag(ctl_greeting(daemon), "read_only"))
-				json_array_append(mountpoints, json_object_get(ctl_greeting(daemon), "mountpoint"));
-		}
-	}
+	json_object_foreach(survey, mountpoint, daemon)
+		if (js_is(daemon, "lease", "ok") && !js_flag(daemon, "read_only"))
+			json_array_append_new(mountpoints, json_string(mountpoint));
 	return mountpoints;
 }
 
-bool is_on_datastore(const json_t *mountpoints, const char *path)
+const char *datastore_above(const json_t *mountpoints, const char *path)
 {
-	for (size_t i = 0; path && i < json_array_size(mountpoints); i++)
-		if (path_below(path, json_string_value(json_array_get(mountpoints, i)) ?: "?"))
-			return true;
-	return false;
+	for (size_t i = 0; path && i < json_array_size(mountpoints); i++) {
+		const char *mountpoint = json_string_value(json_array_get(mountpoints, i));
+
+		if (mountpoint && path_below(path, mountpoint))
+			return mountpoint;
+	}
+	return NULL;
 }
 
 /* Includes the time that the threads waited for a CPU: on a full host, a VM uses less than it demands. */
@@ -88,7 +81,7 @@ static void add_vms(json_t *report)
 	static const char *const copied[] = {
 		"name", "pid", "reason", "cpus", "memory_bytes", "cpu_reservation_mhz", "memory_reservation_mb", "needs"
 	};
-	json_auto_t *running = vm_running(cluster.env), *samples = shared_get(&demand);
+	json_auto_t *running = vm_running(cluster_state.env), *samples = shared_get(&demand);
 	json_t *vms = js_obj(report, "vms"), *status;
 	const char *vmx;
 
@@ -96,41 +89,52 @@ static void add_vms(json_t *report)
 		const double cores = json_real_value(json_object_get(json_object_get(samples, vmx), "cores"));
 		json_t *vm;
 
-		if (js_flag(status, "incoming") || !js_number(status, "cpus"))
+		if (js_flag(status, "incoming") || (!js_number(status, "cpus") && !js_is(status, "state", "unknown")))
 			continue;
 		vm = js_obj(vms, vmx);
 		for (size_t i = 0; i < ARRAY_LEN(copied); i++)
 			json_object_set(vm, copied[i], json_object_get(status, copied[i]));
+		js_bool(vm, "young", clock_wall_s() - js_number(status, "started") < MEASURED_S);
 		js_u64(vm, "cpu_ns", js_number(json_object_get(status, "usage"), "cpu_ns"));
 		js_u64(vm, "cpu_demand_mhz", (uint64_t)(cores * (double)js_number(report, "cpu_mhz")));
 		js_u64(vm, "memory_demand_bytes", js_number(json_object_get(status, "usage"), "memory_bytes"));
 	}
 }
 
-json_t *report_create(void)
+/* Never waits for a datastore. */
+static json_t *report_create(void)
 {
 	json_t *report = vm_host_capacity(), *networks = js_arr(report, "networks"), *own = js_arr(report, "own_vms"),
 	       *entry;
-	json_auto_t *state = NULL;
+	json_auto_t *member = shared_get(&cluster_state.member), *state = NULL;
 	const char *name;
 
 	js_u64(report, "protocol", CLUSTER_VERSION);
+	js_u64(report, "level", CLUSTER_LEVEL);
+	json_object_set(report, "generation", config_part(member, "generation"));
 	js_str(report, "version", PACKAGE_VERSION);
 	js_u64(report, "sequence", clock_boot_ns());
-	js_bool(report, "coordinator", cluster.coordinator);
-	(void)host_state_read(cluster.env, &state, NULL);
+	/* Before the VMs: a start whose reservation has ended is then among them. */
+	json_object_set_new(report, "reservations", ledger_held());
+	(void)host_state_read(cluster_state.env, &state, NULL);
 	json_object_set(report, "maintenance", json_object_get(state, "maintenance"));
+	if (vm_host_is_shutting_down(cluster_state.env) && !js_string(report, "maintenance"))
+		js_str(report, "maintenance", "shutdown");
 	json_object_foreach(json_object_get(state, "networks"), name, entry)
 		json_array_append_new(networks, json_string(name));
 	json_object_foreach(json_object_get(state, "vms"), name, entry)
 		if (!json_object_get(json_object_get(state, "cluster_vms"), name))
 			json_array_append_new(own, json_string(name));
 	json_object_set_new(report, "datastores", usable_datastores());
+	js_bool(report, "coordinator",
+		cluster_state.has_lock &&
+			datastore_above(json_object_get(report, "datastores"), js_string(member, "dir")));
 	add_vms(report);
+	json_object_set_new(report, "stops", vm_deferred_stops(cluster_state.env));
 	return report;
 }
 
-int op_report(struct vm_call *c)
+static int op_report(struct vm_call *c)
 {
 	json_object_update_new(c->result, report_create());
 	return 0;
@@ -144,7 +148,7 @@ void report_store(const char *host, json_t *report)
 	json_t *after;
 
 	pthread_mutex_lock(&store_mutex);
-	before = shared_get(&cluster.reports);
+	before = shared_get(&cluster_state.reports);
 	old = json_object_get(before, host);
 	after = json_copy(before) ?: json_object();
 	if (!report) {
@@ -153,30 +157,69 @@ void report_store(const char *host, json_t *report)
 		js_u64(report, "received", clock_boot_ns());
 		json_object_set(after, host, report);
 	}
-	shared_set(&cluster.reports, after);
+	shared_set(&cluster_state.reports, after);
 	pthread_mutex_unlock(&store_mutex);
 	if (!old != !report && !is_local_host(host))
-		hostd_event(cluster.hostd, report ? "host.connected" : "host.disconnected", host, "%s",
+		hostd_event(cluster_state.hostd, report ? "host.connected" : "host.disconnected", host, "%s",
 			    report ? "online" : "not reachable over the network");
+}
+
+void report_doubt(const char *host)
+{
+	json_auto_t *before = NULL;
+	json_t *after, *report;
+
+	pthread_mutex_lock(&store_mutex);
+	before = shared_get(&cluster_state.reports);
+	after = json_copy(before);
+	report = json_copy(json_object_get(before, host));
+	js_bool(report, "doubted", true);
+	json_object_set_new(after, host, report);
+	shared_set(&cluster_state.reports, after);
+	pthread_mutex_unlock(&store_mutex);
+}
+
+static bool is_older(const json_t *report, unsigned seconds)
+{
+	json_auto_t *member = shared_get(&cluster_state.member);
+
+	return clock_boot_ns() - js_number(report, "received") >
+	       seconds * NS_PER_S + corosync_recovery_ms(json_object_size(config_part(member, "hosts"))) * 1000000ull;
+}
+
+bool report_is_live(const json_t *report)
+{
+	return report && !js_flag(report, "doubted") && !is_older(report, LIVE_S);
+}
+
+json_t *reports_live(void)
+{
+	json_auto_t *reports = shared_get(&cluster_state.reports);
+	json_t *live = json_object(), *report;
+	const char *name;
+
+	json_object_foreach(reports, name, report)
+		if (report_is_live(report))
+			json_object_set(live, name, report);
+	return live;
 }
 
 void reports_refresh(const char *host)
 {
-	json_auto_t *calls = host ? NULL : peer_call_all("peer.report", NULL), *report = NULL;
+	json_auto_t *calls = host ? NULL : peer_ask_all("peer.report", NULL), *report = NULL;
 	json_t *call;
 	size_t i;
 
 	json_array_foreach(calls, i, call)
-		report_store(js_string(call, "host"), json_object_get(call, "result"));
-	if (host) {
-		(void)peer_call(host, "peer.report", NULL, NULL, &report, NULL);
+		if (json_object_get(call, "result"))
+			report_store(js_string(call, "host"), json_object_get(call, "result"));
+	if (host && !peer_ask(host, "peer.report", NULL, &report, NULL))
 		report_store(host, report);
-	}
 }
 
 bool vm_is_active(const json_t *vm)
 {
-	return vm && !js_is(vm, "reason", "datastore unavailable");
+	return vm && !vm_is_stalled(vm);
 }
 
 /* A host that lost its storage keeps a paused copy until it learns that it was fenced. */
@@ -188,7 +231,7 @@ const char *report_owner(json_t *reports, const char *vmx)
 	json_object_foreach(reports, name, report) {
 		const json_t *vm = json_object_get(json_object_get(report, "vms"), vmx);
 
-		if (vm_is_active(vm) && !js_is(vm, "reason", "migration"))
+		if (vm_is_active(vm) && !js_is(vm, "reason", VM_REASON_MIGRATION))
 			return name;
 		if (vm)
 			owner = name;
@@ -202,7 +245,7 @@ const char *report_reader(json_t *reports, const char *vmx)
 	json_t *report;
 
 	json_object_foreach(reports, name, report)
-		if (is_on_datastore(json_object_get(report, "datastores"), vmx) && (!reader || is_local_host(name)))
+		if (datastore_above(json_object_get(report, "datastores"), vmx) && (!reader || is_local_host(name)))
 			reader = name;
 	return reader;
 }
@@ -210,14 +253,13 @@ const char *report_reader(json_t *reports, const char *vmx)
 void *report_thread(void *unused)
 {
 	for (;; sleep(1)) {
-		json_auto_t *member = shared_get(&cluster.member), *own = member ? report_create() : NULL;
-		json_auto_t *reports = shared_get(&cluster.reports);
+		json_auto_t *member = shared_get(&cluster_state.member), *own = member ? report_create() : NULL;
+		json_auto_t *reports = shared_get(&cluster_state.reports);
 		const char *name;
 		json_t *report;
 
 		json_object_foreach(reports, name, report)
-			if (check_host(member, name, NULL) ||
-			    clock_boot_ns() - js_number(report, "received") > EXPIRY_S * NS_PER_S)
+			if (check_host(member, name, NULL) || is_older(report, EXPIRY_S))
 				report_store(name, NULL);
 		if (member) {
 			report_store(js_string(member, "host"), own);
@@ -233,7 +275,7 @@ static void describe_host(json_t *out, const char *name, const json_t *entry, co
 	static const char *const copied[] = {
 		"version", "cpus", "cpu_mhz", "memory_bytes", "memory_available_bytes", "datastores", "networks"
 	};
-	json_auto_t *beating = shared_get(&cluster.beating);
+	json_auto_t *beating = shared_get(&cluster_state.beating);
 	uint64_t mhz = 0, bytes = 0;
 	const char *vmx;
 	json_t *vm;
@@ -246,6 +288,8 @@ static void describe_host(json_t *out, const char *name, const json_t *entry, co
 	js_bool(out, "coordinator", js_flag(report, "coordinator"));
 	js_bool(out, "maintenance", js_is(report, "maintenance", "on"));
 	js_bool(out, "entering_maintenance", js_is(report, "maintenance", "entering"));
+	js_str(out, "mode", js_is(report, "maintenance", "on") ? "yes" : js_string(report, "maintenance") ?: "no");
+	json_object_set(out, "second_address", json_object_get(entry, "second_address"));
 	for (size_t i = 0; i < ARRAY_LEN(copied); i++)
 		json_object_set(out, copied[i], json_object_get(report ?: entry, copied[i]));
 	if (!report)
@@ -255,13 +299,24 @@ static void describe_host(json_t *out, const char *name, const json_t *entry, co
 		bytes += js_number(vm, "memory_demand_bytes");
 	}
 	js_u64(out, "vms", json_object_size(json_object_get(report, "vms")));
+	js_u64(out, "reservations", json_object_size(json_object_get(report, "reservations")));
 	js_u64(out, "cpu_demand_mhz", mhz);
 	js_u64(out, "memory_demand_bytes", bytes);
 }
 
-int op_cluster_status(struct vm_call *c)
+static void put_names(json_t *out, const json_t *member, const char *section)
 {
-	json_auto_t *member = shared_get(&cluster.member), *reports = NULL, *own = member ? NULL : report_create();
+	json_t *names = js_arr(out, section), *entry;
+	const char *name;
+
+	json_object_foreach(config_part(member, section), name, entry)
+		json_array_append_new(names, json_string(name));
+}
+
+static int op_status(struct vm_call *c)
+{
+	json_auto_t *member = shared_get(&cluster_state.member), *reports = NULL,
+		    *own = member ? NULL : report_create();
 	json_t *hosts = js_arr(c->result, "hosts"), *entry;
 	const char *name;
 
@@ -271,12 +326,23 @@ int op_cluster_status(struct vm_call *c)
 		return 0;
 	}
 	reports_refresh(NULL);
-	reports = shared_get(&cluster.reports);
+	reports = reports_live();
+	put_names(c->result, member, "datastores");
+	put_names(c->result, member, "networks");
 	json_object_update(c->result, config_part(member, "settings"));
 	json_object_set(c->result, "name", config_part(member, "name"));
 	js_str(c->result, "directory", js_string(member, "dir"));
 	json_object_foreach(config_part(member, "hosts"), name, entry)
 		describe_host(js_add(hosts), name, entry, json_object_get(reports, name));
-	js_bool(c->result, "quorum", cluster.quorate || json_array_size(hosts) == 1);
+	js_bool(c->result, "quorum", cluster_state.quorate || json_array_size(hosts) == 1);
 	return 0;
 }
+
+static const struct vm_op operations[] = {
+	{ .name = "cluster.status",
+	  .summary = "show the cluster's settings and hosts",
+	  .flags = VM_OP_API,
+	  .run = op_status },
+	{ .name = "peer.report", .run = op_report },
+};
+VM_REGISTER(operations)

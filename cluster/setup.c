@@ -8,11 +8,11 @@
 
 #include "cluster/private.h"
 
-#define DIRECTORY ".lunette-cluster"
 #define DEFAULT_CPU_MODEL "Westmere"
 #define TOKEN_LIFETIME_S 900u
 #define MAX_TOKEN_LIFETIME_S 86400u
 #define JOIN_WAIT_S 60u
+#define JOIN_TIMEOUT_MS 60000u
 #define FIRST_VM_ID 1000000 /* above the IDs that a host gives to its own VMs */
 #define AUTHKEY_BYTES (4 * (DIGEST_TEXT - 1))
 
@@ -76,11 +76,34 @@ static int check_cpu_model(const char *model, struct err *err)
 	return err_set(err, ERR_INVALID, "QEMU has no CPU model \"%s\"; see 'qemu-system-x86_64 -cpu help'", model);
 }
 
+static int check_address(json_t *hosts, const char *name, const char *key, const char *address, struct err *err)
+{
+	const char *other;
+	json_t *entry;
+
+	if (!address_family(address))
+		return err_set(err, ERR_INVALID, "\"%s\" is not an IP address", address);
+	json_object_foreach(hosts, other, entry) {
+		const bool same = strcmp(other, name) == 0;
+
+		if ((js_is(entry, "address", address) || js_is(entry, "second_address", address)) &&
+		    !(same && js_is(entry, key, address)))
+			return err_set(err, ERR_EXISTS, "host %s has the address %s; choose another", other, address);
+		if (!same && js_string(entry, key) && address_family(address) != address_family(js_string(entry, key)))
+			return err_set(err, ERR_INVALID,
+				       "all hosts must use the same IP version; choose another address");
+	}
+	return 0;
+}
+
 static int add_host(json_t *config, const json_t *host, struct err *err)
 {
-	static const char *const copied[] = { "address", "fingerprint", "cpus", "cpu_mhz", "memory_bytes" };
+	static const char *const copied[] = { "address", "second_address", "fingerprint",
+					      "cpus",	 "cpu_mhz",	   "memory_bytes" };
 	const char *name = js_string(host, "name") ?: "", *address = js_string(host, "address") ?: "", *key;
+	const char *second = js_string(host, "second_address");
 	json_t *hosts = json_object_get(config, "hosts"), *entry;
+	int r;
 
 	json_object_foreach(hosts, key, entry) {
 		if (strcmp(key, name) == 0 || js_is(entry, "address", address) ||
@@ -89,10 +112,12 @@ static int add_host(json_t *config, const json_t *host, struct err *err)
 				err, ERR_EXISTS,
 				"host %s has the same name, address or certificate; change it, or use 'hv cluster remove %s'",
 				key, key);
-		if (address_family(address) != address_family(js_string(entry, "address")))
-			return err_set(err, ERR_INVALID,
-				       "all hosts must use the same IP version; choose another --address");
 	}
+	r = check_address(hosts, name, "address", address, err)
+		    ?: second ? check_address(hosts, name, "second_address", second, err)
+			      : 0;
+	if (r)
+		return r;
 	if (json_object_size(hosts) == PLAN_MAX_HOSTS)
 		return err_set(err, ERR_RANGE, "a cluster has at most %d hosts", PLAN_MAX_HOSTS);
 	js_u64(config, "last_host_id", js_number(config, "last_host_id") + 1);
@@ -120,15 +145,16 @@ static int become_member(struct vm_call *c, int (*enter)(struct vm_call *c, json
 	int r;
 
 	json_object_set(host, "name", json_object_get(c->args, "host_name"));
+	json_object_set(host, "second_address", json_object_get(c->args, "second_address"));
 	js_str(member, "host", js_string(host, "name"));
 	pthread_mutex_lock(&setup_mutex);
-	current = shared_get(&cluster.member);
+	current = shared_get(&cluster_state.member);
 	r = current ? err_set(c->err, ERR_EXISTS, "this host is already in a cluster; see 'hv cluster leave'") : 0;
 	if (!r)
 		r = check_name(js_string(host, "name"), c->err) ?: choose_address(c, host) ?: tls_identity(fingerprint, c->err);
 	js_str(host, "fingerprint", fingerprint);
 	if (!r)
-		r = peer_listen(js_string(host, "address"), false, c->err) ?: enter(c, host, member) ?: member_set(member, c->err);
+		r = peer_listen(host, false, c->err) ?: enter(c, host, member) ?: member_set(member, c->err);
 	if (r && !current)
 		(void)peer_listen(NULL, false, NULL);
 	pthread_mutex_unlock(&setup_mutex);
@@ -139,7 +165,7 @@ static int check_mounted(const char *dir, struct err *err)
 {
 	json_auto_t *datastores = usable_datastores();
 
-	if (is_on_datastore(datastores, dir))
+	if (datastore_above(datastores, dir))
 		return 0;
 	return err_set(
 		err, ERR_NOT_FOUND,
@@ -157,12 +183,12 @@ static int write_first_config(struct vm_call *c, const json_t *member)
 
 	if (r)
 		return r;
-	r = json_file_read(shared_path(path, member, "config.json"), &old, c->err);
+	r = vm_json_read(shared_path(path, member, "config.json"), CLUSTER_VERSION, &old, c->err);
 	if (json_object_size(json_object_get(old, "hosts")))
 		return err_set(c->err, ERR_EXISTS,
 			       "this datastore already has a cluster; join it, or remove %s if its hosts are gone",
 			       js_string(member, "dir"));
-	return r && r != -ENOENT ? r : json_file_write(path, json_object_get(member, "config"), c->err);
+	return r && r != -ENOENT ? r : vm_json_write(path, json_object_get(member, "config"), c->err);
 }
 
 static int create(struct vm_call *c, json_t *host, json_t *member)
@@ -174,7 +200,7 @@ static int create(struct vm_call *c, json_t *host, json_t *member)
 	int r = check_name(name, c->err) ?: check_cpu_model(model, c->err) ?: vm_resolve_dir(c, js_string(c->args, "dir"), root);
 
 	if (!r)
-		r = check_mounted(path_format(dir, "%s/" DIRECTORY, root), c->err) ?: random_text(id, c->err);
+		r = check_mounted(path_format(dir, "%s/" CLUSTER_DIRECTORY, root), c->err) ?: random_text(id, c->err);
 	for (size_t at = 0; at < AUTHKEY_BYTES && !r; at += DIGEST_TEXT - 1)
 		r = random_text(key + at, c->err);
 	if (r)
@@ -189,16 +215,16 @@ static int create(struct vm_call *c, json_t *host, json_t *member)
 	return add_host(config, host, c->err) ?: save_authkey(key, c->err) ?: write_first_config(c, member);
 }
 
-int op_cluster_create(struct vm_call *c)
+static int op_create(struct vm_call *c)
 {
-	return become_member(c, create) ?: op_cluster_status(c);
+	return become_member(c, create) ?: vm_run_step(c, "cluster.status", NULL);
 }
 
 /* ---- tokens: "ADDRESS FINGERPRINT SECRET DIRECTORY" in Base64.  The configuration has the secret's hash. ---- */
 
 static int add_token(struct vm_call *c, json_t *config)
 {
-	json_auto_t *member = shared_get(&cluster.member);
+	json_auto_t *member = shared_get(&cluster_state.member);
 	const json_t *self = json_object_get(json_object_get(config, "hosts"), js_string(member, "host"));
 	json_t *tokens = json_object_get(config, "tokens"), *expiry;
 	char secret[DIGEST_TEXT], hash[DIGEST_TEXT], text[PATH_MAX];
@@ -219,7 +245,7 @@ static int add_token(struct vm_call *c, json_t *config)
 	return 0;
 }
 
-int op_cluster_token(struct vm_call *c)
+static int op_token(struct vm_call *c)
 {
 	const uint64_t lifetime =
 		json_object_get(c->args, "expires") ? js_number(c->args, "expires") : TOKEN_LIFETIME_S;
@@ -250,8 +276,8 @@ static int redeem_token(struct vm_call *c, json_t *config)
 
 int setup_admit(json_t *request, const char *fingerprint, json_t *reply, struct err *err)
 {
-	struct vm_call c = { .env = cluster.env, .args = request, .err = err };
-	json_auto_t *member = shared_get(&cluster.member);
+	struct vm_call c = { .env = cluster_state.env, .args = request, .err = err };
+	json_auto_t *member = shared_get(&cluster_state.member);
 	char path[PATH_MAX], hash[DIGEST_TEXT];
 	MEM_AUTO char *key = NULL;
 	size_t len;
@@ -264,7 +290,7 @@ int setup_admit(json_t *request, const char *fingerprint, json_t *reply, struct 
 			    ?: config_edit(&c, true, redeem_token);
 	if (!r) {
 		js_str(reply, "authkey", key);
-		hostd_event(cluster.hostd, "host.joined", js_string(request, "name"), "joined the cluster");
+		hostd_event(cluster_state.hostd, "host.joined", js_string(request, "name"), "joined the cluster");
 	}
 	return r;
 }
@@ -278,15 +304,16 @@ static int join(struct vm_call *c, json_t *host, json_t *member)
 
 	if (sscanf(json_string_value(token) ?: "", "%45s %64s %64s %4095[^\n]", address, fingerprint, secret, path) !=
 		    4 ||
-	    !str_ends_nocase(path, DIRECTORY))
+	    !str_ends_nocase(path, CLUSTER_DIRECTORY))
 		return err_set(c->err, ERR_INVALID,
 			       "this is not a complete token; copy the output of 'hv cluster token'");
 	js_str(member, "dir", path);
 	js_str(host, "secret", secret);
 	issuer = json_pack("{s:s, s:s}", "address", address, "fingerprint", fingerprint);
-	r = corosync_check(c->err) ?: check_mounted(path, c->err) ?: json_file_read(shared_path(path, member, "config.json"), &before, c->err);
+	r = corosync_check(c->err) ?: check_mounted(path, c->err) ?: vm_json_read(shared_path(path, member, "config.json"), CLUSTER_VERSION, &before, c->err);
 	if (!r)
-		r = peer_open(issuer, host, &reply, NULL, c->err) ?: json_file_read(path, &config, c->err);
+		r = peer_open(issuer, host, JOIN_TIMEOUT_MS, &reply, NULL, c->err)
+			    ?: vm_json_read(path, CLUSTER_VERSION, &config, c->err);
 	json_object_set(member, "config", config);
 	if (!r && check_host(member, js_string(host, "name"), NULL))
 		r = err_set(c->err, ERR_REFUSED,
@@ -296,15 +323,15 @@ static int join(struct vm_call *c, json_t *host, json_t *member)
 	return r ?: save_authkey(js_string(reply, "authkey") ?: "", c->err);
 }
 
-int op_cluster_join(struct vm_call *c)
+static int op_join(struct vm_call *c)
 {
 	const int r = become_member(c, join);
 
 	for (unsigned waited = 0; !r; waited++) {
-		json_auto_t *reports = shared_get(&cluster.reports);
+		json_auto_t *reports = shared_get(&cluster_state.reports);
 
 		sleep(1); /* also after the first report: the others are on their way */
-		if (json_object_size(reports) > 1 && cluster.quorate)
+		if (json_object_size(reports) > 1 && cluster_state.quorate)
 			break;
 		if (waited == JOIN_WAIT_S ||
 		    !progress_report(c->progress, "wait for the other hosts", waited, 0, "s")) {
@@ -313,7 +340,7 @@ int op_cluster_join(struct vm_call *c)
 			break;
 		}
 	}
-	return r ?: op_cluster_status(c);
+	return r ?: vm_run_step(c, "cluster.status", NULL);
 }
 
 /* ---- leaving ---- */
@@ -324,7 +351,7 @@ static int remove_host(struct vm_call *c, json_t *config)
 	return 0;
 }
 
-int op_cluster_leave(struct vm_call *c)
+static int op_leave(struct vm_call *c)
 {
 	json_auto_t *member = NULL, *running = vm_running(c->env);
 	const int r = member_require(false, &member, c->err);
@@ -350,13 +377,13 @@ int op_cluster_leave(struct vm_call *c)
 }
 
 /* Needs no quorum, because this is how the survivors regain it. */
-int op_cluster_remove(struct vm_call *c)
+static int op_remove(struct vm_call *c)
 {
 	const char *name = js_string(c->args, "host");
-	json_auto_t *member = NULL, *beating = shared_get(&cluster.beating);
+	json_auto_t *member = NULL, *beating = shared_get(&cluster_state.beating);
 	const int r = member_require(false, &member, c->err) ?: check_host(member, name, c->err);
 
-	if (!r && (json_object_get(beating, name) || !peer_call(name, "peer.report", NULL, NULL, NULL, NULL)))
+	if (!r && (json_object_get(beating, name) || !peer_ask(name, "peer.report", NULL, NULL, NULL)))
 		return err_set(c->err, ERR_BUSY,
 			       "host %s is still running; use 'hv cluster leave' there, or power it off", name);
 	js_str(c->result, "host", name);
@@ -371,8 +398,6 @@ static int change_settings(struct vm_call *c, json_t *config)
 
 	json_object_update(s, (json_t *)c->args);
 	json_object_update(c->result, s);
-	if (!js_is(s, "drs", "manual") && !js_is(s, "drs", "automatic"))
-		return err_set(c->err, ERR_INVALID, "the DRS mode must be manual or automatic");
 	if (js_number(s, "drs_interval") < 5 || js_number(s, "drs_interval") > 86400)
 		return err_set(c->err, ERR_RANGE, "the DRS interval must be 5 to 86400 seconds");
 	if (js_number(s, "drs_threshold") < 1 || js_number(s, "drs_threshold") > 100)
@@ -382,10 +407,9 @@ static int change_settings(struct vm_call *c, json_t *config)
 	return 0;
 }
 
-int op_cluster_set(struct vm_call *c)
+static int op_set(struct vm_call *c)
 {
 	const char *model = js_string(c->args, "cpu_model");
-	MODEL_AUTO struct model m = { 0 };
 	int r;
 
 	if (!json_object_size(c->args))
@@ -393,8 +417,105 @@ int op_cluster_set(struct vm_call *c)
 	r = (model ? check_cpu_model(model, c->err) : 0) ?: config_edit(c, true, change_settings);
 	if (model)
 		vm_warn(c, "running VMs keep their CPU model until they are powered off");
-	if (!r && js_number(c->args, "host_failures") &&
-	    (model_load(&m, NULL, NULL, c->err) || model_check_failover(&m, c->err)))
-		vm_warn(c, "%s", c->err->msg);
+	if (!r && js_number(c->args, "host_failures"))
+		admission_warn(c);
 	return r;
 }
+
+static int change_address(struct vm_call *c, json_t *config)
+{
+	const char *name = js_string(c->args, "host"), *address = js_string(c->args, "address");
+	const char *key = js_flag(c->args, "second") ? "second_address" : "address";
+	json_t *hosts = json_object_get(config, "hosts"), *host = json_object_get(hosts, name), *other;
+	int r;
+
+	if (!host)
+		return err_set(c->err, ERR_NOT_FOUND, "the cluster has no host \"%s\"; see 'hv cluster status'", name);
+	if (js_flag(c->args, "second") && strcmp(address, "none") == 0) {
+		json_object_del(host, key);
+		return 0;
+	}
+	r = check_address(hosts, name, key, address, c->err);
+	js_str(host, key, address);
+	json_object_foreach(js_flag(c->args, "second") ? hosts : NULL, name, other)
+		if (!js_string(other, key))
+			vm_warn(c, "Corosync uses the second link once host %s has a second address, too", name);
+	return r;
+}
+
+/* Needs no quorum, because a host whose address has changed may be what is missing for one. */
+static int op_address(struct vm_call *c)
+{
+	json_auto_t *reports = reports_live();
+	const char *name;
+	json_t *report;
+
+	json_object_foreach(reports, name, report)
+		if (js_number(report, "level") < CLUSTER_LEVEL)
+			return err_set(c->err, ERR_REFUSED, "host %s runs an earlier release; update it first", name);
+	return config_edit(c, false, change_address);
+}
+
+#define HOST_OPTIONS                                                                                           \
+	{ "address", VM_ARG_TEXT, 0, "IP",                                                                     \
+	  "this host's address for cluster traffic (default: its only IPv4 address)" },                        \
+		{ "second_address", VM_ARG_TEXT, 0, "IP",                                                      \
+		  "its address on a second network, which is used if the first fails" },                       \
+	{                                                                                                      \
+		"host_name", VM_ARG_TEXT, 0, "NAME", "this host's name in the cluster (default: its hostname)" \
+	}
+
+static const struct vm_op operations[] = {
+	{ .name = "cluster.create",
+	  .summary = "create a cluster whose state is on DATASTORE",
+	  .args = VM_ARGS({ "dir", VM_ARG_DIRECTORY, VM_ARG_MAIN | VM_ARG_WRITTEN, "DATASTORE", NULL }, HOST_OPTIONS,
+			  { "name", VM_ARG_TEXT, 0, "NAME", "the cluster's name (default: cluster)" },
+			  { "cpu_model", VM_ARG_TEXT, 0, "MODEL",
+			    "QEMU CPU model that all hosts support (default: Westmere)" }),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_create },
+	{ .name = "cluster.token",
+	  .summary = "print a token with which one host can join",
+	  .args = VM_ARGS({ "expires", VM_ARG_NUMBER, 0, "SECONDS", "lifetime (default: 900)" }),
+	  .flags = VM_OP_CHANGES,
+	  .secret = "token",
+	  .output = "=token",
+	  .run = op_token },
+	{ .name = "cluster.join",
+	  .summary = "join a cluster; - reads the token from the standard input",
+	  .args = VM_ARGS({ "token", VM_ARG_TEXT, VM_ARG_MAIN, "TOKEN", NULL }, HOST_OPTIONS),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_join },
+	{ .name = "cluster.leave",
+	  .summary = "take this host out of its cluster",
+	  .args = VM_ARGS({ "force", VM_ARG_FLAG, 0, NULL,
+			    "only forget the cluster on this host, for example if its datastore is lost" }),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_leave },
+	{ .name = "cluster.remove",
+	  .summary = "remove a failed host from the cluster",
+	  .args = VM_ARGS({ "host", VM_ARG_TEXT, VM_ARG_MAIN, "HOST", NULL }),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_remove },
+	{ .name = "cluster.set",
+	  .summary = "change the cluster's settings",
+	  .args = VM_ARGS({ "cpu_model", VM_ARG_TEXT, 0, "MODEL", "QEMU CPU model for VMs that start from now on" },
+			  { "host_failures", VM_ARG_NUMBER, 0, "N",
+			    "keep capacity for this many failed hosts; 0: no admission control (default: 1)" },
+			  { "drs", VM_ARG_CHOICE, 0, "manual|automatic",
+			    "whether DRS places and migrates VMs by itself (default: manual)" },
+			  { "drs_interval", VM_ARG_NUMBER, 0, "SECONDS", "time between automatic runs (default: 300)" },
+			  { "drs_threshold", VM_ARG_NUMBER, 0, "N",
+			    "balance loads that differ by more than N percent of a host (default: 20)" }),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_set },
+	{ .name = "cluster.address",
+	  .summary = "change the address at which the other hosts reach a host",
+	  .args = VM_ARGS(
+		  { "host", VM_ARG_TEXT, VM_ARG_MAIN, "HOST", NULL },
+		  { "address", VM_ARG_TEXT, VM_ARG_MAIN, "IP", NULL },
+		  { "second", VM_ARG_FLAG, 0, NULL, "set its address on the second network; none removes that" }),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_address },
+};
+VM_REGISTER(operations)

@@ -9,8 +9,6 @@
 #include "cluster/private.h"
 
 #define RECORD_BYTES 16384
-#define HANDSHAKE_TIMEOUT_MS 10000
-#define MESSAGE_TIMEOUT_MS 60000
 
 struct direction {
 	char data[4 * RECORD_BYTES];
@@ -99,14 +97,18 @@ static int create_identity(const char *path, struct err *err)
 int tls_identity(char fingerprint[DIGEST_TEXT], struct err *err)
 {
 	char path[PATH_MAX];
-	gnutls_datum_t cert;
 	int r = vm_make_private_dir(local_path(path, ""), err);
 
 	if (!r && access(local_path(path, "host.pem"), F_OK))
 		r = create_identity(path, err);
-	if (r)
-		return r;
-	r = credentials ? 0 : gnutls_certificate_allocate_credentials(&credentials);
+	return r ?: tls_load(path, fingerprint, err);
+}
+
+int tls_load(const char *path, char fingerprint[DIGEST_TEXT], struct err *err)
+{
+	gnutls_datum_t cert;
+	int r = credentials ? 0 : gnutls_certificate_allocate_credentials(&credentials);
+
 	if (!r && gnutls_certificate_get_crt_raw(credentials, 0, 0, &cert))
 		r = gnutls_certificate_set_x509_key_file(credentials, path, path, GNUTLS_X509_FMT_PEM)
 			    ?: gnutls_certificate_get_crt_raw(credentials, 0, 0, &cert);
@@ -125,7 +127,7 @@ void tls_close(struct tls *t)
 	mem_free(t);
 }
 
-static int handshake(struct tls *t, bool server, char fingerprint[DIGEST_TEXT])
+static int handshake(struct tls *t, bool server, unsigned timeout_ms, char fingerprint[DIGEST_TEXT])
 {
 	const gnutls_datum_t *peer;
 	int r = gnutls_init(&t->session, (server ? GNUTLS_SERVER : GNUTLS_CLIENT | GNUTLS_FORCE_CLIENT_CERT) |
@@ -138,18 +140,19 @@ static int handshake(struct tls *t, bool server, char fingerprint[DIGEST_TEXT])
 	if (server)
 		gnutls_certificate_server_set_request(t->session, GNUTLS_CERT_REQUIRE);
 	gnutls_transport_set_int(t->session, t->sock);
-	gnutls_handshake_set_timeout(t->session, HANDSHAKE_TIMEOUT_MS);
+	gnutls_handshake_set_timeout(t->session, timeout_ms);
 	while ((r = gnutls_handshake(t->session)) == GNUTLS_E_INTERRUPTED)
 		;
 	peer = r ? NULL : gnutls_certificate_get_peers(t->session, &(unsigned){ 0 });
 	if (!peer)
 		return r ?: GNUTLS_E_NO_CERTIFICATE_FOUND;
 	digest_text(peer->data, peer->size, fingerprint);
-	gnutls_record_set_timeout(t->session, MESSAGE_TIMEOUT_MS);
+	gnutls_record_set_timeout(t->session, timeout_ms);
 	return 0;
 }
 
-int tls_open(int sock, bool server, struct tls **out, char fingerprint[DIGEST_TEXT], struct err *err)
+int tls_open(int sock, bool server, unsigned timeout_ms, struct tls **out, char fingerprint[DIGEST_TEXT],
+	     struct err *err)
 {
 	struct tls *t = mem_zalloc(sizeof(*t));
 	int r;
@@ -159,7 +162,7 @@ int tls_open(int sock, bool server, struct tls **out, char fingerprint[DIGEST_TE
 		return err_set(err, ERR_NOMEM, "TLS connection");
 	}
 	t->sock = sock;
-	r = tls_error(handshake(t, server, fingerprint), "TLS handshake", err);
+	r = tls_error(handshake(t, server, timeout_ms, fingerprint), "TLS handshake", err);
 	if (r)
 		tls_close(t);
 	else

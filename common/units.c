@@ -41,5 +41,6 @@ int units_parse_size(const char *text, uint64_t unit, uint64_t *bytes)
 	if (!unit || mul_overflow(*bytes, unit, bytes) || (numerator && (unit == 1 || !*end)))
 		return -EINVAL;
 	step = max_u64(min_u64(unit >> 10, 1u << 20), 1);
-	return add_overflow(*bytes, (numerator * (unit / step) + denominator - 1) / denominator * step, bytes) ? -EINVAL : 0;
+	return add_overflow(*bytes, (numerator * (unit / step) + denominator - 1) / denominator * step, bytes) ? -EINVAL
+													       : 0;
 }

@@ -5,6 +5,7 @@
  */
 #include <mntent.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -17,29 +18,33 @@
 #include "hostd/private.h"
 
 #define RETRY_S 5u
+#define CLAIM_TIMEOUT_S 120
 #define ANSWER_TIMEOUT_MS 3000
 
-static bool is_at(void *wanted, const char *mountpoint)
+/* What the daemon knows about a managed datastore.  These are never freed. */
+struct datastore {
+	struct hostd *h;
+	struct datastore *next;
+	bool busy; /* a thread works on it, and owns the following members */
+	bool unavailable;
+	uint64_t retry_ns;
+	char problem[ERR_MSG_MAX]; /* changes only under the mutex */
+	char name[];
+};
+
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static pthread_cond_t released = PTHREAD_COND_INITIALIZER;
+static struct datastore *known;
+
+json_t *datastores_ask(struct hostd *h, const char *mountpoint)
 {
-	return strcmp(wanted, mountpoint) == 0;
+	json_auto_t *survey = vm_datastore_survey(&h->env, mountpoint);
+	json_t *daemon = json_object_get(survey, mountpoint);
+
+	return js_string(daemon, "lease") ? json_incref(daemon) : NULL;
 }
 
-/* Returns the daemon's greeting together with its health, or NULL.  *@pidfd may be NULL. */
-static json_t *ask_daemon(struct hostd *h, const char *mountpoint, int *pidfd)
-{
-	CTL_AUTO struct ctl_client *daemon = NULL;
-	json_t *health = NULL;
-
-	for (const char *const *dir = h->env.control_dirs; *dir && !daemon; dir++)
-		(void)ctl_find(*dir, is_at, (void *)mountpoint, &daemon);
-	if (daemon && !ctl_call(daemon, "health", NULL, -1, NULL, &health, NULL))
-		json_object_update(health, (json_t *)ctl_greeting(daemon));
-	if (daemon && pidfd)
-		*pidfd = ctl_pidfd(daemon);
-	return health;
-}
-
-static bool needs_adoption(struct hostd *h, const json_t *daemon)
+bool datastores_need_adoption(struct hostd *h, const json_t *daemon)
 {
 	json_auto_t *state = NULL;
 
@@ -49,25 +54,28 @@ static bool needs_adoption(struct hostd *h, const json_t *daemon)
 
 int hostd_check_writable(struct hostd *h, const char *path, struct err *err)
 {
-	char existing[PATH_MAX], real[PATH_MAX], mountpoint[PATH_MAX];
-	json_auto_t *daemon = NULL;
+	json_auto_t *survey = vm_datastore_survey(&h->env, path);
+	int r = vm_datastore_enter(survey, path, err);
+	const char *mountpoint;
+	const json_t *daemon;
+	char real[PATH_MAX];
 
-	path_format(existing, "%s", path);
-	while (!realpath(existing, real)) {
-		if (!strrchr(existing, '/'))
-			return 0;
-		*strrchr(existing, '/') = '\0';
+	if (r || !path_resolve_existing(path, real))
+		return r;
+	if (strcmp(real, path) != 0) {
+		json_decref(survey);
+		survey = vm_datastore_survey(&h->env, real);
 	}
-	while (*real && !mnt_point_name(real, mountpoint))
-		*strrchr(real, '/') = '\0';
-	if (!*real)
-		return 0;
-	daemon = ask_daemon(h, mountpoint, NULL);
-	if (!daemon)
+	mountpoint = vm_datastore_of(survey, real);
+	daemon = json_object_get(survey, mountpoint);
+	r = vm_datastore_enter(survey, real, err);
+	if (r || !mountpoint)
+		return r;
+	if (!js_string(daemon, "lease"))
 		return err_set(err, ERR_GONE,
 			       "the vmfs-fuse daemon of %s does not answer in %s; mount the datastore again",
 			       mountpoint, h->env.control_dirs[0]);
-	if (needs_adoption(h, daemon))
+	if (datastores_need_adoption(h, daemon))
 		return err_set(err, ERR_REFUSED,
 			       "ESXi has used the datastore at %s; unmount it on all ESXi hosts, then allow "
 			       "writing with 'hv datastore adopt %s'",
@@ -77,41 +85,66 @@ int hostd_check_writable(struct hostd *h, const char *path, struct err *err)
 
 /* ---- mounting ---- */
 
-/* One thread at a time works on a datastore. */
-static bool claim(struct hostd *h, const char *name, bool wait)
+static struct datastore *find(const char *name)
 {
-	json_t *mount;
-	bool ours;
+	struct datastore *d = known;
 
-	pthread_mutex_lock(&h->mutex);
-	mount = json_object_get(h->mounts, name) ?: js_obj(h->mounts, name);
-	while (wait && js_flag(mount, "busy"))
-		pthread_cond_wait(&h->changed, &h->mutex);
-	ours = wait || (!js_flag(mount, "busy") && js_number(mount, "retry_at") <= clock_boot_ns());
-	if (ours)
-		js_bool(mount, "busy", true);
-	pthread_mutex_unlock(&h->mutex);
-	return ours;
+	while (d && strcmp(d->name, name) != 0)
+		d = d->next;
+	return d;
+}
+
+json_t *datastores_problem(const char *name)
+{
+	const struct datastore *d;
+	json_t *problem;
+
+	pthread_mutex_lock(&mutex);
+	d = find(name);
+	problem = d && *d->problem ? js_utf8(d->problem) : NULL;
+	pthread_mutex_unlock(&mutex);
+	return problem;
+}
+
+/* One thread at a time works on a datastore.  With @err, waits a while for the other one.  Returns NULL on failure. */
+static struct datastore *claim(struct hostd *h, const char *name, struct err *err)
+{
+	struct timespec deadline;
+	struct datastore *d;
+
+	clock_gettime(CLOCK_MONOTONIC, &deadline);
+	deadline.tv_sec += CLAIM_TIMEOUT_S;
+	pthread_mutex_lock(&mutex);
+	d = find(name);
+	if (!d && (d = mem_zalloc(sizeof(*d) + strlen(name) + 1)) != NULL) {
+		strcpy(d->name, name);
+		d->h = h;
+		d->next = known;
+		known = d;
+	}
+	while (d && d->busy && err && !pthread_cond_clockwait(&released, &mutex, CLOCK_MONOTONIC, &deadline))
+		;
+	if (d && (d->busy || (!err && d->retry_ns > clock_boot_ns())))
+		d = NULL;
+	if (d)
+		d->busy = true;
+	pthread_mutex_unlock(&mutex);
+	if (!d)
+		err_set(err, ERR_BUSY, "datastore %s is being mounted or unmounted; try again", name);
+	return d;
 }
 
 /* @problem (may be NULL) is why mounting failed.  It is reported once. */
-static void release(struct hostd *h, const char *name, const char *problem)
+static void release(struct datastore *d, const char *problem)
 {
-	json_t *mount;
-	bool is_new;
-
-	pthread_mutex_lock(&h->mutex);
-	mount = json_object_get(h->mounts, name);
-	is_new = problem && !js_string(mount, "error");
-	json_object_clear(mount);
-	if (problem) {
-		json_object_set_new(mount, "error", js_utf8(problem));
-		js_u64(mount, "retry_at", clock_boot_ns() + RETRY_S * NS_PER_S);
-	}
-	pthread_cond_broadcast(&h->changed);
-	pthread_mutex_unlock(&h->mutex);
-	if (is_new)
-		hostd_event(h, "datastore.failed", name, "%s", problem);
+	if (problem && !*d->problem)
+		hostd_event(d->h, "datastore.failed", d->name, "%s", problem);
+	pthread_mutex_lock(&mutex);
+	snprintf(d->problem, sizeof(d->problem), "%s", problem ?: "");
+	d->retry_ns = problem ? clock_boot_ns() + RETRY_S * NS_PER_S : 0;
+	d->busy = false;
+	pthread_cond_broadcast(&released);
+	pthread_mutex_unlock(&mutex);
 }
 
 /* @mode is appended to the entry's mount options. */
@@ -140,10 +173,15 @@ static int unmount(struct hostd *h, const json_t *entry, struct err *err)
 
 	if (!mnt_point_name(js_string(entry, "mountpoint") ?: "", mountpoint))
 		return 0;
-	daemon = ask_daemon(h, mountpoint, NULL);
+	daemon = datastores_ask(h, mountpoint);
 	if (js_number(daemon, "exports"))
 		return err_set(err, ERR_BUSY, "cannot unmount %s: its disks are in use; stop the VMs first",
 			       mountpoint);
+	if (js_is(daemon, "lease", "lapsed") || js_is(daemon, "lease", "unknown"))
+		return err_set(
+			err, ERR_BUSY,
+			"cannot unmount %s while it is unavailable; restore the storage, or end its vmfs-fuse daemon",
+			mountpoint);
 	return mnt_unmount(mountpoint, false, h->env.control_dirs, err);
 }
 
@@ -155,7 +193,7 @@ static int probe(struct hostd *h, json_t *entry, struct err *err)
 
 	if (r)
 		return r;
-	daemon = ask_daemon(h, js_string(entry, "mountpoint"), NULL);
+	daemon = datastores_ask(h, js_string(entry, "mountpoint"));
 	json_object_set(entry, "uuid", json_object_get(daemon, "uuid"));
 	js_bool(entry, "esxi_used", !daemon || js_flag(daemon, "esxi_used"));
 	return unmount(h, entry, err);
@@ -183,13 +221,13 @@ static int remount_writable(struct hostd *h, const json_t *entry, struct err *er
 /* Device names can change, so the volume must be the one that was added. */
 static int mount_datastore(struct hostd *h, const char *name, const json_t *entry, struct err *err)
 {
-	const bool read_only = needs_adoption(h, entry);
+	const bool read_only = datastores_need_adoption(h, entry);
 	json_auto_t *daemon = NULL;
 	int r = run_daemon(h, entry, read_only ? ",ro" : "", err);
 
 	if (r)
 		return r;
-	daemon = ask_daemon(h, js_string(entry, "mountpoint"), NULL);
+	daemon = datastores_ask(h, js_string(entry, "mountpoint"));
 	if (daemon && !js_is(entry, "uuid", js_string(daemon, "uuid") ?: "")) {
 		(void)unmount(h, entry, err);
 		return err_set(
@@ -206,28 +244,45 @@ static int mount_datastore(struct hostd *h, const char *name, const json_t *entr
 	return 0;
 }
 
+static void note_availability(struct datastore *d, const json_t *daemon)
+{
+	const bool unavailable = !js_is(daemon, "lease", "ok");
+
+	if (unavailable && !d->unavailable)
+		hostd_event(d->h, "datastore.unavailable", d->name, "%s; its VMs are paused",
+			    js_is(daemon, "lease", "unknown") ? "its vmfs-fuse daemon does not answer"
+							      : "the storage does not answer");
+	else if (!unavailable && d->unavailable)
+		hostd_event(d->h, "datastore.available", d->name, "available again");
+	d->unavailable = unavailable;
+}
+
 /* A daemon that is only slow is left alone. */
-static int keep_mounted(struct hostd *h, const char *name, const json_t *entry, struct err *err)
+static int keep_mounted(struct datastore *d, const json_t *entry, struct err *err)
 {
 	json_auto_t *daemon = NULL;
+	struct hostd *h = d->h;
 	char mountpoint[PATH_MAX];
-	FD_AUTO int pidfd = -1;
 	struct statvfs st;
 
 	if (!mnt_point_name(js_string(entry, "mountpoint") ?: "", mountpoint))
-		return mount_datastore(h, name, entry, err);
-	daemon = ask_daemon(h, mountpoint, &pidfd);
+		return mount_datastore(h, d->name, entry, err);
+	daemon = datastores_ask(h, mountpoint);
+	if (daemon)
+		note_availability(d, daemon);
 	if (js_is(daemon, "lease", "lost")) {
-		hostd_event(h, "datastore.fenced", name, "this host was fenced; mounting the datastore again");
+		FD_AUTO int pidfd = pidfd_open((pid_t)js_number(daemon, "pid"), 0);
+
+		hostd_event(h, "datastore.fenced", d->name, "this host was fenced; mounting the datastore again");
 		sleep(2); /* the supervisors see it and end their VMs */
 		(void)pidfd_send_signal(pidfd, SIGKILL, NULL, 0);
 		(void)fd_wait(pidfd, ANSWER_TIMEOUT_MS);
 	} else if (daemon || !statvfs(mountpoint, &st) || errno != ENOTCONN) {
 		return 0;
 	} else {
-		hostd_event(h, "datastore.lost", name, "the vmfs-fuse daemon has ended; restarting it");
+		hostd_event(h, "datastore.lost", d->name, "the vmfs-fuse daemon has ended; restarting it");
 	}
-	return mnt_unmount(mountpoint, true, h->env.control_dirs, err) ?: mount_datastore(h, name, entry, err);
+	return mnt_unmount(mountpoint, true, h->env.control_dirs, err) ?: mount_datastore(h, d->name, entry, err);
 }
 
 /* Returns a new reference, or NULL. */
@@ -239,18 +294,13 @@ static json_t *find_entry(struct hostd *h, const char *name)
 	return json_incref(json_object_get(json_object_get(state, "datastores"), name));
 }
 
-struct check {
-	struct hostd *h;
-	char name[];
-};
-
 static void *check_one(void *arg)
 {
-	MEM_AUTO struct check *k = arg;
-	json_auto_t *entry = find_entry(k->h, k->name);
+	struct datastore *d = arg;
+	json_auto_t *entry = find_entry(d->h, d->name);
 	struct err err;
 
-	release(k->h, k->name, entry && keep_mounted(k->h, k->name, entry, &err) ? err.msg : NULL);
+	release(d, entry && keep_mounted(d, entry, &err) ? err.msg : NULL);
 	return NULL;
 }
 
@@ -262,67 +312,14 @@ void datastores_check(struct hostd *h)
 
 	(void)host_state_read(&h->env, &state, NULL);
 	json_object_foreach(json_object_get(state, "datastores"), name, entry) {
-		struct check *k = mem_alloc(sizeof(*k) + strlen(name) + 1);
+		struct datastore *d = claim(h, name, NULL);
 
-		if (k && claim(h, name, false)) {
-			k->h = h;
-			strcpy(k->name, name);
-			if (!thread_start(check_one, k, NULL))
-				continue;
-			release(h, name, NULL);
-		}
-		mem_free(k);
+		if (d && thread_start(check_one, d, NULL))
+			release(d, NULL);
 	}
 }
 
 /* ---- operations ---- */
-
-static void describe(struct hostd *h, const char *name, const char *mountpoint, json_t *out)
-{
-	static const char *const copied[] = { "uuid", "label",	      "read_only",   "esxi_used",
-					      "pid",  "vmfs_version", "block_bytes", "max_file_bytes" };
-	json_auto_t *daemon = ask_daemon(h, mountpoint, NULL);
-	const bool online = js_is(daemon, "lease", "ok");
-	struct statvfs st;
-
-	js_str(out, "name",
-	       name
-		       ?: *(js_string(daemon, "label") ?: "") ? js_string(daemon, "label")
-							      : path_basename(mountpoint));
-	js_str(out, "mountpoint", mountpoint);
-	js_str(out, "state",
-	       online				? "online"
-	       : js_is(daemon, "lease", "lost") ? "fenced"
-	       : daemon				? "unavailable"
-						: "offline");
-	js_bool(out, "managed", name != NULL);
-	js_bool(out, "needs_adoption", needs_adoption(h, daemon));
-	for (size_t i = 0; i < ARRAY_LEN(copied); i++)
-		json_object_set(out, copied[i], json_object_get(daemon, copied[i]));
-	if (online && !statvfs(mountpoint, &st)) {
-		js_u64(out, "capacity_bytes", st.f_blocks * st.f_frsize);
-		js_u64(out, "free_bytes", st.f_bavail * st.f_frsize);
-	}
-	pthread_mutex_lock(&h->mutex);
-	json_object_set_new(out, "error", json_copy(json_object_get(json_object_get(h->mounts, name), "error")));
-	pthread_mutex_unlock(&h->mutex);
-}
-
-int op_datastore_list(struct vm_call *c)
-{
-	json_t *list = js_arr(c->result, "datastores"), *entry;
-	struct hostd *h = hostd_of(c);
-	json_auto_t *state = NULL;
-	int r = host_state_read(c->env, &state, c->err);
-	const char *name;
-	size_t i;
-
-	json_object_foreach(json_object_get(state, "datastores"), name, entry)
-		describe(h, name, js_string(entry, "mountpoint") ?: "", js_add(list));
-	json_array_foreach(h->mountpoints, i, entry)
-		describe(h, NULL, json_string_value(entry), js_add(list));
-	return r;
-}
 
 /* The entry is in the result; without one, the datastore is removed. */
 static int save_entry(struct vm_call *c, json_t *state)
@@ -357,25 +354,28 @@ static int add_datastore(struct vm_call *c, const char *name)
 		return r;
 	}
 	json_object_clear(c->result); /* the device may contain a secret */
-	describe(h, name, mountpoint, c->result);
+	datastore_describe(h, name, mountpoint, c->result);
 	if (js_flag(c->result, "needs_adoption"))
 		vm_warn(c,
 			"ESXi has used this datastore, so it is read-only; to write to it, unmount it on all ESXi hosts and run 'hv datastore adopt'");
 	return 0;
 }
 
-int op_datastore_add(struct vm_call *c)
+static int op_add(struct vm_call *c)
 {
 	const char *name = js_string(c->args, "name");
+	struct datastore *d;
 	int r;
 
 	if (!*name || *name == '.' || strchr(name, '/'))
 		return err_set(c->err, ERR_INVALID,
 			       "\"%s\" is not a valid datastore name: it must not start with a dot or contain a slash",
 			       name);
-	claim(hostd_of(c), name, true);
+	d = claim(hostd_of(c), name, c->err);
+	if (!d)
+		return -EBUSY;
 	r = add_datastore(c, name);
-	release(hostd_of(c), name, NULL);
+	release(d, NULL);
 	return r;
 }
 
@@ -385,18 +385,21 @@ static int no_such_datastore(struct vm_call *c)
 		       js_string(c->args, "name"));
 }
 
-int op_datastore_remove(struct vm_call *c)
+static int op_remove(struct vm_call *c)
 {
 	const char *name = js_string(c->args, "name");
 	struct hostd *h = hostd_of(c);
 	json_auto_t *entry = find_entry(h, name);
+	struct datastore *d;
 	int r;
 
 	if (!entry)
 		return no_such_datastore(c);
-	claim(h, name, true);
+	d = claim(h, name, c->err);
+	if (!d)
+		return -EBUSY;
 	r = unmount(h, entry, c->err) ?: host_state_edit(c, save_entry);
-	release(h, name, NULL);
+	release(d, NULL);
 	return r;
 }
 
@@ -412,20 +415,23 @@ static int adopt(struct vm_call *c, const json_t *datastore)
 	struct hostd *h = hostd_of(c);
 	json_auto_t *entry =
 		js_flag(datastore, "managed") && js_flag(datastore, "read_only") ? find_entry(h, name) : NULL;
+	struct datastore *d;
 	int r;
 
 	if (json_object_set(c->result, "uuid", json_object_get(datastore, "uuid")))
 		return err_set(c->err, ERR_GONE, "cannot adopt %s: it is not mounted; see 'hv datastore list'", name);
 	if (!entry)
 		return host_state_edit(c, save_adoption);
-	claim(h, name, true);
+	d = claim(h, name, c->err);
+	if (!d)
+		return -EBUSY;
 	r = unmount(h, entry, c->err) ?: host_state_edit(c, save_adoption) ?: mount_datastore(h, name, entry, c->err);
-	release(h, name, NULL);
+	release(d, NULL);
 	return r;
 }
 
 /* Takes a name, or the mount point, label or UUID of any mounted datastore. */
-int op_datastore_adopt(struct vm_call *c)
+static int op_adopt(struct vm_call *c)
 {
 	json_auto_t *datastore = json_object(), *state = NULL;
 	const char *name, *managed = NULL;
@@ -438,6 +444,33 @@ int op_datastore_adopt(struct vm_call *c)
 	json_object_foreach(json_object_get(state, "datastores"), name, entry)
 		if (js_is(entry, "mountpoint", mountpoint))
 			managed = name;
-	describe(hostd_of(c), managed, mountpoint, datastore);
+	datastore_describe(hostd_of(c), managed, mountpoint, datastore);
 	return adopt(c, datastore);
 }
+
+const struct vm_arg hostd_datastore_args[] = {
+	{ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL },
+	{ "device", VM_ARG_DEVICE, VM_ARG_MAIN, "DEVICE", NULL },
+	{ "mountpoint", VM_ARG_PATH, 0, "DIR", "mount point (default: /vmfs/volumes/NAME)" },
+	{ "options", VM_ARG_TEXT, VM_ARG_SHORT, "OPTIONS", "mount options of vmfs-fuse(8)" },
+	{ 0 },
+};
+
+static const struct vm_op operations[] = {
+	{ .name = "datastore.add",
+	  .summary = "mount a VMFS volume now and at every boot",
+	  .args = hostd_datastore_args,
+	  .flags = VM_OP_CHANGES,
+	  .run = op_add },
+	{ .name = "datastore.adopt",
+	  .summary = "allow writing to a datastore that ESXi has used",
+	  .args = VM_ARGS({ "name", VM_ARG_DATASTORE, VM_ARG_MAIN, "DATASTORE", NULL }),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .run = op_adopt },
+	{ .name = "datastore.remove",
+	  .summary = "unmount a datastore and forget it; its data stays",
+	  .args = VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL }),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_remove },
+};
+VM_REGISTER(operations)

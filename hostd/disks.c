@@ -12,9 +12,22 @@ static const char *disk_path(const struct vm_call *c)
 	return js_string(c->args, "path");
 }
 
-static int check_writable(struct vm_call *c, const char *argument)
+/* The disk's own files: its descriptor and extents. */
+static void add_extent(void *paths, const struct snap_extent_info *x)
 {
-	return hostd_check_writable(hostd_of(c), js_string(c->args, argument), c->err);
+	char real[PATH_MAX];
+
+	if (x->path && realpath(x->path, real))
+		json_object_set_nocheck(paths, real, json_null());
+}
+
+static int check_unused(struct vm_call *c)
+{
+	json_auto_t *paths = json_object();
+
+	add_extent(paths, &(struct snap_extent_info){ .path = disk_path(c) });
+	(void)snap_disk_read_extents(c->store, disk_path(c), add_extent, paths, NULL);
+	return vm_files_check_unused(c, paths, VM_FILES_REMOVE);
 }
 
 static void put_extent(void *ctx, const struct snap_extent_info *x)
@@ -55,19 +68,19 @@ static int op_create_disk(struct vm_call *c)
 					.adapter = js_string(c->args, "adapter"),
 					.progress = c->progress };
 
-	return check_writable(c, "path") ?: read_format(c, &p.format) ?: snap_disk_create(c->store, disk_path(c), &p, c->err);
+	return read_format(c, &p.format) ?: snap_disk_create(c->store, disk_path(c), &p, c->err);
 }
 
 static int op_delete_disk(struct vm_call *c)
 {
-	return check_writable(c, "path") ?: snap_disk_delete(c->store, disk_path(c), c->err);
+	return check_unused(c) ?: snap_disk_delete(c->store, disk_path(c), c->err);
 }
 
 static int op_copy_disk(struct vm_call *c)
 {
 	struct snap_clone_params p = { .adapter = js_string(c->args, "adapter"), .progress = c->progress };
 	struct snap_disk *d = NULL;
-	int r = check_writable(c, "to") ?: read_format(c, &p.format) ?: snap_disk_open(c->store, disk_path(c), 0, &d, c->err);
+	int r = read_format(c, &p.format) ?: snap_disk_open(c->store, disk_path(c), 0, &d, c->err);
 
 	r = r ?: snap_disk_clone(d, c->store, js_string(c->args, "to"), &p, NULL, c->err);
 	(void)snap_disk_close(d, NULL);
@@ -76,7 +89,7 @@ static int op_copy_disk(struct vm_call *c)
 
 static int op_move_disk(struct vm_call *c)
 {
-	return check_writable(c, "path") ?: check_writable(c, "to") ?: snap_disk_rename(c->store, disk_path(c), js_string(c->args, "to"), c->err);
+	return check_unused(c) ?: snap_disk_rename(c->store, disk_path(c), js_string(c->args, "to"), c->err);
 }
 
 /* The datastore's daemon can also change a disk that a VM uses.  Steals @given. */
@@ -89,7 +102,7 @@ static int change_in_daemon(struct vm_call *c, json_t *given)
 	if (!realpath(disk_path(c), real) || mnt_find(real, c->env->control_dirs, &daemon))
 		return err_set(c->err, ERR_NOT_FOUND, "%s is not a disk on a mounted datastore", disk_path(c));
 	js_str(args, "path", mnt_below(daemon, real));
-	return check_writable(c, "path") ?: ctl_call(daemon, "disk", args, -1, c->progress, &result, c->err);
+	return ctl_call(daemon, "disk", args, -1, c->progress, &result, c->err);
 }
 
 static int op_extend(struct vm_call *c)
@@ -140,14 +153,48 @@ static int op_changes(struct vm_call *c)
 	return r;
 }
 
-const struct vm_op hostd_disk_ops[] = {
-	{ "disk.info", "path:S", 0, op_info },
-	{ "disk.create", "path:S bytes:I format:s adapter:s", VM_OP_CHANGES, op_create_disk },
-	{ "disk.delete", "path:S", VM_OP_CHANGES, op_delete_disk },
-	{ "disk.copy", "path:S to:S format:s adapter:s", VM_OP_CHANGES, op_copy_disk },
-	{ "disk.move", "path:S to:S", VM_OP_CHANGES, op_move_disk },
-	{ "disk.extend", "path:S bytes:I", VM_OP_CHANGES, op_extend },
-	{ "disk.track", "path:S on:B", VM_OP_CHANGES, op_track },
-	{ "disk.changes", "path:S since:s offset:i", 0, op_changes },
-	{ NULL, NULL, 0, NULL },
+#define CHANGE (VM_OP_CHANGES | VM_OP_API)
+#define OLD_DISK(flags) VM_ARG("path", VM_ARG_DISK, VM_ARG_REQUIRED | (flags))
+#define NEW_DISK(name) VM_ARG(name, VM_ARG_PATH, VM_ARG_REQUIRED | VM_ARG_WRITTEN)
+#define FORMAT VM_ARG("format", VM_ARG_TEXT, 0), VM_ARG("adapter", VM_ARG_TEXT, 0)
+#define SIZE VM_ARG("bytes", VM_ARG_BYTES, VM_ARG_REQUIRED)
+
+static const struct vm_op operations[] = {
+	{ .name = "disk.info",
+	  .args = VM_ARGS(VM_ARG("path", VM_ARG_PATH, VM_ARG_REQUIRED)),
+	  .flags = VM_OP_API,
+	  .run = op_info },
+	{ .name = "disk.create",
+	  .args = VM_ARGS(NEW_DISK("path"), SIZE, FORMAT),
+	  .flags = CHANGE,
+	  .run = op_create_disk },
+	{ .name = "disk.delete",
+	  .args = VM_ARGS(OLD_DISK(VM_ARG_WRITTEN)),
+	  .flags = CHANGE,
+	  .lock = VM_LOCK_DISK,
+	  .run = op_delete_disk },
+	{ .name = "disk.copy",
+	  .args = VM_ARGS(OLD_DISK(0), NEW_DISK("to"), FORMAT),
+	  .flags = CHANGE,
+	  .run = op_copy_disk },
+	{ .name = "disk.move",
+	  .args = VM_ARGS(OLD_DISK(VM_ARG_WRITTEN), NEW_DISK("to")),
+	  .flags = CHANGE,
+	  .lock = VM_LOCK_DISK,
+	  .run = op_move_disk },
+	{ .name = "disk.extend",
+	  .args = VM_ARGS(OLD_DISK(VM_ARG_WRITTEN), SIZE),
+	  .flags = CHANGE,
+	  .lock = VM_LOCK_DISK,
+	  .run = op_extend },
+	{ .name = "disk.track",
+	  .args = VM_ARGS(OLD_DISK(VM_ARG_WRITTEN), VM_ARG("on", VM_ARG_BOOLEAN, VM_ARG_REQUIRED)),
+	  .flags = CHANGE,
+	  .lock = VM_LOCK_DISK,
+	  .run = op_track },
+	{ .name = "disk.changes",
+	  .args = VM_ARGS(OLD_DISK(0), VM_ARG("since", VM_ARG_TEXT, 0), VM_ARG("offset", VM_ARG_NUMBER, 0)),
+	  .flags = VM_OP_API | VM_OP_UNHURRIED,
+	  .run = op_changes },
 };
+VM_REGISTER(operations)

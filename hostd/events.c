@@ -1,63 +1,41 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The event history.  It is kept in memory and in events.log, one JSON object on each line. */
+/* The event history.  It is kept in memory and in events.log. */
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "common/clock.h"
 #include "common/log.h"
 #include "hostd/private.h"
 
 #define KEPT_EVENTS 1000u
-#define MAX_LOG_BYTES (1 << 20)
+#define MAX_LOG_BYTES (1u << 20)
 #define MAX_WAIT_S 60u
 
-/* Steals @event. */
-static void remember(struct hostd *h, json_t *event)
-{
-	h->last_event = max_u64(h->last_event, js_number(event, "id"));
-	json_array_append_new(h->events, event);
-	if (json_array_size(h->events) > KEPT_EVENTS)
-		json_array_remove(h->events, 0);
-}
+static pthread_mutex_t writer_mutex = PTHREAD_MUTEX_INITIALIZER; /* keeps the log in the order of the IDs */
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;	 /* never held during I/O */
+static pthread_cond_t added = PTHREAD_COND_INITIALIZER;
+static json_t *events; /* oldest first */
+static uint64_t last_id;
 
-static char *log_path(const struct hostd *h, bool older, char path[PATH_MAX])
+static char *log_path(char path[PATH_MAX], const struct hostd *h)
 {
-	return path_format(path, "%s/events.log%s", h->env.state_dir, older ? ".1" : "");
+	return path_format(path, "%s/events.log", h->env.state_dir);
 }
 
 void events_load(struct hostd *h)
 {
-	char path[PATH_MAX], *line = NULL;
-	size_t size = 0;
+	char path[PATH_MAX];
+	json_t *event;
+	size_t i;
 
-	for (int older = 1; older >= 0; older--) {
-		FILE *f = fopen(log_path(h, older, path), "re");
-
-		while (f && getline(&line, &size, f) > 0)
-			remember(h, json_loads(line, 0, NULL));
-		if (f)
-			fclose(f);
-	}
-	free(line);
-}
-
-static void append_to_log(struct hostd *h, const json_t *event)
-{
-	char path[PATH_MAX], older[PATH_MAX];
-	FILE *f = fopen(log_path(h, false, path), "ae");
-
-	if (!f)
-		return;
-	json_dumpf(event, f, JSON_COMPACT);
-	fputc('\n', f);
-	if (ftell(f) > MAX_LOG_BYTES)
-		(void)rename(path, log_path(h, true, older));
-	fclose(f);
+	events = vm_log_read(log_path(path, h), KEPT_EVENTS);
+	json_array_foreach(events, i, event)
+		last_id = max_u64(last_id, js_number(event, "id"));
 }
 
 void hostd_event(struct hostd *h, const char *type, const char *subject, const char *fmt, ...)
 {
-	char message[1024];
+	char message[1024], path[PATH_MAX];
+	struct err err;
 	json_t *event;
 	va_list ap;
 
@@ -65,33 +43,47 @@ void hostd_event(struct hostd *h, const char *type, const char *subject, const c
 	vsnprintf(message, sizeof(message), fmt, ap);
 	va_end(ap);
 	log_info("hostd", "%s %s: %s", type, subject ?: "", message);
-	pthread_mutex_lock(&h->mutex);
-	event = json_pack("{s:I, s:I, s:s, s:s*, s:o}", "id", (json_int_t)h->last_event + 1, "time",
-			  (json_int_t)clock_wall_s(), "type", type, "subject", subject, "message", js_utf8(message));
-	append_to_log(h, event);
-	remember(h, event);
-	pthread_cond_broadcast(&h->changed);
-	pthread_mutex_unlock(&h->mutex);
+	pthread_mutex_lock(&writer_mutex);
+	event = json_pack("{s:I, s:I, s:s, s:o*, s:o}", "id", (json_int_t)last_id + 1, "time",
+			  (json_int_t)clock_wall_s(), "type", type, "subject", subject ? js_utf8(subject) : NULL,
+			  "message", js_utf8(message));
+	if (vm_log_append(log_path(path, h), event, MAX_LOG_BYTES, &err))
+		log_warn("hostd", "%s", err.msg);
+	pthread_mutex_lock(&mutex);
+	last_id++;
+	json_array_append_new(events, event);
+	if (json_array_size(events) > KEPT_EVENTS)
+		json_array_remove(events, 0);
+	pthread_cond_broadcast(&added);
+	pthread_mutex_unlock(&mutex);
+	pthread_mutex_unlock(&writer_mutex);
 }
 
 /* Returns the events after "since", and waits up to "wait" seconds for the first one. */
-int op_events(struct vm_call *c)
+static int op_events(struct vm_call *c)
 {
 	const uint64_t since = js_number(c->args, "since");
 	json_t *list = js_arr(c->result, "events"), *event;
-	struct hostd *h = hostd_of(c);
 	struct timespec deadline;
 	size_t i;
 
-	clock_gettime(CLOCK_REALTIME, &deadline);
+	clock_gettime(CLOCK_MONOTONIC, &deadline);
 	deadline.tv_sec += (time_t)min_u64(js_number(c->args, "wait"), MAX_WAIT_S);
-	pthread_mutex_lock(&h->mutex);
-	while (h->last_event <= since && !pthread_cond_timedwait(&h->changed, &h->mutex, &deadline))
+	pthread_mutex_lock(&mutex);
+	while (last_id <= since && !pthread_cond_clockwait(&added, &mutex, CLOCK_MONOTONIC, &deadline))
 		;
-	json_array_foreach(h->events, i, event)
+	json_array_foreach(events, i, event)
 		if (js_number(event, "id") > since)
 			json_array_append_new(list, json_deep_copy(event));
-	js_u64(c->result, "last", h->last_event);
-	pthread_mutex_unlock(&h->mutex);
+	js_u64(c->result, "last", last_id);
+	pthread_mutex_unlock(&mutex);
 	return 0;
 }
+
+static const struct vm_op operations[] = {
+	{ .name = "events",
+	  .args = VM_ARGS({ "since", VM_ARG_NUMBER, 0, NULL, NULL }, { "wait", VM_ARG_NUMBER, 0, NULL, NULL }),
+	  .flags = VM_OP_API | VM_OP_UNHURRIED,
+	  .run = op_events },
+};
+VM_REGISTER(operations)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Files on datastores: list, create directories, delete, move and copy.  Also heartbeats and locks. */
+/* Files on datastores: list, create directories, delete, move and copy. */
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,14 +10,8 @@
 
 #define MAX_DEPTH 64u
 
-struct walk {
-	struct hostd *h;
-	struct err *err;
-	int (*visit)(const struct walk *w, const char *path);
-};
-
-/* Visits the contents of a directory before the directory.  Does not follow symbolic links. */
-static int walk(const struct walk *w, const char *path, unsigned depth)
+/* Adds @path and all below it to @paths, the contents of a directory first.  Does not follow symbolic links. */
+static int collect(json_t *paths, const char *path, unsigned depth, struct err *err)
 {
 	json_auto_t *names = NULL;
 	char child[PATH_MAX];
@@ -27,49 +21,50 @@ static int walk(const struct walk *w, const char *path, unsigned depth)
 	size_t i;
 
 	if (depth > MAX_DEPTH)
-		return err_set(w->err, ERR_RANGE, "%s: directories are nested more than %u deep", path, MAX_DEPTH);
+		return err_set(err, ERR_RANGE, "%s: directories are nested more than %u deep", path, MAX_DEPTH);
 	if (lstat(path, &st) || (S_ISDIR(st.st_mode) && !(names = list_directory(path))))
-		return err_sys(w->err, errno, "%s", path);
+		return err_sys(err, errno, "%s", path);
 	json_array_foreach(names, i, name)
-		r = r ?: walk(w, path_format(child, "%s/%s", path, json_string_value(name)), depth + 1);
-	return r ?: w->visit(w, path);
+		r = r ?: collect(paths, path_format(child, "%s/%s", path, json_string_value(name)), depth + 1, err);
+	json_object_set_nocheck(paths, path, json_null());
+	return r;
 }
 
-static bool is_held_elsewhere(struct hostd *h, const char *path)
+/* Refuses a datastore's root, and files that are in use.  Fills @paths with what is at and below @path. */
+static int check_change(struct vm_call *c, const char *path, enum vm_file_change change, json_t *paths)
 {
-	struct vmfs_holder holder;
+	char real[PATH_MAX], dir[PATH_MAX];
+	MEM_AUTO char *parent = path_dirname(path);
 
-	return !mnt_file_holder(path, h->env.control_dirs, &holder, NULL) && holder.alive && !holder.local;
+	if (mnt_point_name(path, real))
+		return err_set(c->err, ERR_REFUSED, "%s is the root of a datastore; name a file or directory on it",
+			       path);
+	if (!parent || !realpath(parent, dir))
+		return err_sys(c->err, errno, "%s", path);
+	return collect(paths, path_format(real, "%s/%s", dir, path_basename(path)), 0, c->err)
+		       ?: vm_files_check_unused(c, paths, change);
 }
 
-/* A running VM does not keep its descriptors and configuration open, so they are recognized by name. */
-static int check_unused(const struct walk *w, const char *path)
+static int check_replaceable(struct vm_call *c, const char *path)
 {
-	char vmx[PATH_MAX], lock[PATH_MAX], dir[PATH_MAX];
-	json_auto_t *names = realpath(path_beside(vmx, path, "."), dir) ? list_directory(dir) : NULL;
-	json_t *name;
-	size_t i;
+	json_auto_t *paths = json_object();
 
-	json_array_foreach(names, i, name) {
-		if (!vm_is_config(path_format(vmx, "%s/%s", dir, json_string_value(name))))
-			continue;
-		if ((vm_is_config(path) || str_ends_nocase(path, ".vmdk") || str_ends_nocase(path, ".lck") ||
-		     is_vm_file(vmx, path_basename(path))) &&
-		    (vm_is_supervised(&w->h->env, vmx) || is_held_elsewhere(w->h, path_format(lock, "%s.lck", vmx))))
-			return err_set(w->err, ERR_BUSY, "%s belongs to a running VM; power the VM off first", path);
-	}
+	return access(path, F_OK) ? 0 : check_change(c, path, VM_FILES_REPLACE, paths);
+}
+
+static int op_check_replaceable(struct vm_call *c)
+{
+	return check_replaceable(c, js_string(c->args, "path"));
+}
+
+/* Returns in "path" where it leads. */
+static int op_resolve(struct vm_call *c)
+{
+	char real[PATH_MAX];
+
+	if (path_resolve_existing(js_string(c->args, "path"), real))
+		json_object_set_new(c->result, "path", js_utf8(real));
 	return 0;
-}
-
-int hostd_check_replaceable(struct hostd *h, const char *path, struct err *err)
-{
-	char mountpoint[PATH_MAX];
-
-	if (mnt_point_name(path, mountpoint))
-		return err_set(err, ERR_REFUSED, "%s is the root of a datastore; name a file or directory on it", path);
-	return hostd_check_writable(h, path, err)
-		       ?: access(path, F_OK) ? 0
-					     : walk(&(struct walk){ h, err, check_unused }, path, 0);
 }
 
 static int op_list_files(struct vm_call *c)
@@ -99,33 +94,90 @@ static int op_list_files(struct vm_call *c)
 static int op_mkdir(struct vm_call *c)
 {
 	const char *path = js_string(c->args, "path");
-	int r = hostd_check_writable(hostd_of(c), path, c->err);
 	char parent[PATH_MAX];
 
-	for (const char *p = path; !r && js_flag(c->args, "parents") && *p; p++)
+	for (const char *p = path; js_flag(c->args, "parents") && *p; p++)
 		if (*p == '/')
 			(void)mkdir(path_format(parent, "%.*s", (int)(p - path), path), 0755);
-	return r ?: mkdir(path, 0755) ? err_sys(c->err, errno, "cannot create %s", path) : hv_sync_parent(path, c->err);
+	return mkdir(path, 0755) ? err_sys(c->err, errno, "cannot create %s", path) : hv_sync_parent(path, c->err);
 }
 
-static int remove_one(const struct walk *w, const char *path)
+/* Keeps the VMs among some files from starting and from being changed. */
+struct held_vms {
+	struct {
+		struct snap_vm_lock *changes;
+		struct hv_lock *power;
+	} * vm;
+	size_t n;
+};
+
+static void release_vms(struct held_vms *held)
 {
-	return remove(path) ? err_sys(w->err, errno, "cannot delete %s", path) : 0;
+	while (held->n--) {
+		hv_lock_release(held->vm[held->n].power);
+		snap_vm_unlock(held->vm[held->n].changes);
+	}
+	mem_free(held->vm);
+	*held = (struct held_vms){ 0 };
 }
 
+static int hold_vms(struct vm_call *c, json_t *paths, struct held_vms *held)
+{
+	const char *path;
+	json_t *unused;
+	struct stat st;
+	int r = 0;
+
+	held->vm = mem_calloc(json_object_size(paths) + 1, sizeof(*held->vm));
+	if (!held->vm)
+		return err_set(c->err, ERR_NOMEM, "locks");
+	json_object_foreach(paths, path, unused) {
+		if (r || !vm_is_config(path) || lstat(path, &st) || !S_ISREG(st.st_mode))
+			continue;
+		held->n++;
+		r = snap_vm_lock(c->store, path, c->op->name, NULL, &held->vm[held->n - 1].changes, c->err)
+			    ?: hv_lock_take(path, &held->vm[held->n - 1].power, c->err);
+		/* The lock directory of VMware Workstation goes with the rest, and a full datastore needs deletions. */
+		r = r == -EBUSY ? r : 0;
+	}
+	return r;
+}
+
+static int remove_paths(struct vm_call *c, json_t *paths, bool configs, size_t *removed)
+{
+	const char *path;
+	json_t *unused;
+
+	json_object_foreach(paths, path, unused) {
+		if (configs && !vm_is_config(path))
+			continue;
+		if (!(configs ? unlink : remove)(path))
+			++*removed;
+		else if (errno != ENOENT && errno != EISDIR)
+			return *removed ? err_sys(c->err, errno, "%zu files were deleted, but not %s", *removed, path)
+					: err_sys(c->err, errno, "cannot delete %s", path);
+	}
+	return 0;
+}
+
+/* Without its .vmx, no VM can start on what remains. */
 static int op_delete_file(struct vm_call *c)
 {
-	const struct walk w = { hostd_of(c), c->err, remove_one };
 	const char *path = js_string(c->args, "path");
+	json_auto_t *paths = json_object();
+	struct held_vms held = { 0 };
+	size_t removed = 0;
+	int r = check_change(c, path, VM_FILES_REMOVE, paths) ?: hold_vms(c, paths, &held) ?: remove_paths(c, paths, true, &removed);
 
-	return hostd_check_replaceable(w.h, path, c->err) ?: walk(&w, path, 0) ?: hv_sync_parent(path, c->err);
+	release_vms(&held);
+	return r ?: remove_paths(c, paths, false, &removed) ?: hv_sync_parent(path, c->err);
 }
 
 static int check_destination(struct vm_call *c, const char *to)
 {
 	if (!js_flag(c->args, "replace") && !access(to, F_OK))
 		return err_set(c->err, ERR_EXISTS, "%s exists; choose another name", to);
-	return hostd_check_replaceable(hostd_of(c), to, c->err);
+	return check_replaceable(c, to);
 }
 
 static int op_copy_file(struct vm_call *c)
@@ -142,7 +194,8 @@ static int op_copy_file(struct vm_call *c)
 static int op_move_file(struct vm_call *c)
 {
 	const char *path = js_string(c->args, "path"), *to = js_string(c->args, "to");
-	int r = hostd_check_replaceable(hostd_of(c), path, c->err) ?: check_destination(c, to);
+	json_auto_t *paths = json_object();
+	int r = check_change(c, path, VM_FILES_REMOVE, paths) ?: check_destination(c, to);
 
 	if (r || !renameat2(AT_FDCWD, path, AT_FDCWD, to, js_flag(c->args, "replace") ? 0 : RENAME_NOREPLACE))
 		return r ?: hv_sync_parent(to, c->err);
@@ -151,38 +204,28 @@ static int op_move_file(struct vm_call *c)
 	return op_copy_file(c) ?: op_delete_file(c);
 }
 
-static int inspect(struct vm_call *c, const char *command, const char *option)
-{
-	json_auto_t *args = json_pack("{s:b}", option, true), *result = NULL;
-	CTL_AUTO struct ctl_client *daemon = NULL;
-	char dir[PATH_MAX], inside[PATH_MAX];
-	int r = vm_resolve_dir(c, js_string(c->args, "name"), dir);
+#define CHANGE (VM_OP_CHANGES | VM_OP_API)
+#define READ(name) VM_ARG(name, VM_ARG_PATH, VM_ARG_REQUIRED)
+#define WRITTEN(name) VM_ARG(name, VM_ARG_PATH, VM_ARG_REQUIRED | VM_ARG_WRITTEN)
+#define REPLACE VM_ARG("replace", VM_ARG_FLAG, 0)
 
-	if (!r && mnt_find(path_format(inside, "%s/.", dir), c->env->control_dirs, &daemon))
-		r = err_set(c->err, ERR_GONE, "the vmfs-fuse daemon of %s does not answer; see 'hv datastore list'",
-			    dir);
-	r = r ?: ctl_call(daemon, command, args, -1, NULL, &result, c->err);
-	json_object_update(c->result, result);
-	return r;
-}
-
-static int op_heartbeats(struct vm_call *c)
-{
-	return inspect(c, "heartbeats", "quick");
-}
-
-static int op_locks(struct vm_call *c)
-{
-	return inspect(c, "locks", "names");
-}
-
-const struct vm_op hostd_file_ops[] = {
-	{ "file.list", "path:S", 0, op_list_files },
-	{ "file.mkdir", "path:S parents:b", VM_OP_CHANGES, op_mkdir },
-	{ "file.delete", "path:S", VM_OP_CHANGES, op_delete_file },
-	{ "file.move", "path:S to:S replace:b", VM_OP_CHANGES, op_move_file },
-	{ "file.copy", "path:S to:S replace:b", VM_OP_CHANGES, op_copy_file },
-	{ "datastore.heartbeats", "name:S", 0, op_heartbeats },
-	{ "datastore.locks", "name:S", 0, op_locks },
-	{ NULL, NULL, 0, NULL },
+static const struct vm_op operations[] = {
+	{ .name = "file.list", .args = VM_ARGS(READ("path")), .flags = VM_OP_API, .run = op_list_files },
+	{ .name = "file.mkdir",
+	  .args = VM_ARGS(WRITTEN("path"), VM_ARG("parents", VM_ARG_FLAG, 0)),
+	  .flags = CHANGE,
+	  .run = op_mkdir },
+	{ .name = "file.delete", .args = VM_ARGS(WRITTEN("path")), .flags = CHANGE, .run = op_delete_file },
+	{ .name = "file.move",
+	  .args = VM_ARGS(WRITTEN("path"), WRITTEN("to"), REPLACE),
+	  .flags = CHANGE,
+	  .run = op_move_file },
+	{ .name = "file.copy",
+	  .args = VM_ARGS(READ("path"), WRITTEN("to"), REPLACE),
+	  .flags = CHANGE,
+	  .run = op_copy_file },
+	/* For the broker. */
+	{ .name = "file.replaceable", .args = VM_ARGS(WRITTEN("path")), .run = op_check_replaceable },
+	{ .name = "file.resolve", .args = VM_ARGS(READ("path")), .run = op_resolve },
 };
+VM_REGISTER(operations)

@@ -6,10 +6,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/clock.h"
 #include "config.h"
 #include "hostd/private.h"
 
-#define STOP_WAIT_S 60
+#define STOP_WAIT_S 10u
 
 static int op_host(struct vm_call *c)
 {
@@ -18,39 +19,19 @@ static int op_host(struct vm_call *c)
 	return 0;
 }
 
-static const struct vm_op own_ops[] = {
-	{ "host.status", "", 0, op_host },
-	{ "datastore.list", "", 0, op_datastore_list },
-	{ "datastore.add", "name:S device:S mountpoint:s options:s", VM_OP_CHANGES, op_datastore_add },
-	{ "datastore.remove", "name:S", VM_OP_CHANGES, op_datastore_remove },
-	{ "datastore.adopt", "name:S", VM_OP_CHANGES, op_datastore_adopt },
-	{ "task.list", "id:i", 0, op_task_list },
-	{ "task.start", "operation:S arguments:o user:s", VM_OP_CHANGES, op_task_start },
-	{ "task.cancel", "id:I", VM_OP_CHANGES, op_task_cancel },
-	{ "events", "since:i wait:i", 0, op_events },
-	{ "metrics", "", 0, op_metrics },
-	{ NULL, NULL, 0, NULL },
+static const struct vm_op operations[] = {
+	{ .name = "host.status",
+	  .summary = "show the capacity and version of this host",
+	  .flags = VM_OP_API,
+	  .output = "Name=name Version=version CPUs=cpus MHz per CPU=cpu_mhz Memory=memory_bytes "
+		    "Available=memory_available_bytes Swap=swap_bytes",
+	  .run = op_host },
 };
+VM_REGISTER(operations)
 
-void hostd_add_ops(struct hostd *h, const struct vm_op *table)
+void hostd_set_cluster(struct hostd *h, const struct vm_cluster *cluster)
 {
-	if (h->n_ops == MAX_OP_TABLES)
-		abort();
-	h->ops[h->n_ops++] = table;
-}
-
-void hostd_set_dispatch(struct hostd *h, hostd_dispatch *dispatch)
-{
-	h->dispatch = dispatch;
-}
-
-const struct vm_op *hostd_find_op(const struct hostd *h, const char *name)
-{
-	const struct vm_op *op = NULL;
-
-	for (size_t i = h->n_ops; i-- > 0 && !op;)
-		op = vm_op_find(h->ops[i], name);
-	return op;
+	h->env.cluster = cluster;
 }
 
 const struct vm_env *hostd_env(const struct hostd *h)
@@ -63,30 +44,39 @@ struct hostd *hostd_of(const struct vm_call *c)
 	return (struct hostd *)c->env;
 }
 
-/* Checks the target directory, the VM's own, and those of its disks. */
-static int check_operation(struct vm_call *c, const struct vm_op *op)
+static int check_arguments(struct vm_call *c)
 {
-	const char *overlay = js_string(c->args, "overlay"), *dir = js_string(c->args, "dir"),
-		   *disk = js_string(c->args, "attach_disk");
-	MACHINE_AUTO struct hv_machine *m = NULL;
-	struct hostd *h = hostd_of(c);
-	char path[PATH_MAX];
+	const struct vm_arg *arg;
+	char dir[PATH_MAX];
 	int r = 0;
 
+	for (size_t i = 0; !r && (arg = vm_arg_at(c->op, i)) != NULL; i++) {
+		const char *path = arg->flags & VM_ARG_WRITTEN ? js_string(c->args, arg->name) : NULL;
+
+		if (path && arg->type == VM_ARG_DIRECTORY)
+			r = vm_resolve_dir(c, path, dir) ?: hostd_check_writable(hostd_of(c), dir, c->err);
+		else if (path)
+			r = hostd_check_writable(hostd_of(c), path, c->err);
+	}
+	return r;
+}
+
+/* Checks the paths that the operation writes, the VM's own directory, and those of its disks. */
+static int check_operation(struct vm_call *c, const struct vm_op *op)
+{
+	MACHINE_AUTO struct hv_machine *m = NULL;
+	struct hostd *h = hostd_of(c);
+	int r = check_arguments(c);
+
 	/* Stopping a VM must work while its datastore does not answer. */
-	if (!(op->flags & VM_OP_WRITES) || (op->flags & VM_OP_RUNTIME && vm_is_supervised(c->env, c->vmx)))
-		return 0;
-	if (dir)
-		r = vm_resolve_dir(c, dir, path) ?: hostd_check_writable(h, path, c->err);
-	if (!r && (overlay || disk))
-		r = hostd_check_writable(h, overlay ?: disk, c->err);
-	if (r || overlay || !c->vmx)
+	if (r || !c->vmx || !(op->flags & VM_OP_WRITES) || js_string(c->args, "overlay") ||
+	    (op->flags & VM_OP_RUNTIME && vm_is_supervised(c->env, c->vmx)))
 		return r;
 	r = hostd_check_writable(h, c->vmx, c->err);
-	if (r || hv_machine_load(c->vmx, c->store, &m, NULL))
+	if (r || op->flags & VM_OP_OFFLINE || hv_machine_load(c->vmx, c->store, &m, NULL))
 		return r;
 	for (size_t i = 0; i < m->n_drives && !r; i++)
-		if (m->drives[i].kind == HV_DRIVE_DISK && !same_directory(m->drives[i].path, c->vmx))
+		if (m->drives[i].kind == HV_DRIVE_DISK && !path_below(m->drives[i].path, m->dir))
 			r = hostd_check_writable(h, m->drives[i].path, c->err);
 	return r;
 }
@@ -115,7 +105,7 @@ static int lock_state(const struct vm_env *env, struct err *err)
 
 int hostd_create(const struct hostd_params *p, struct hostd **out, struct err *err)
 {
-	static struct hostd h = { .mutex = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER };
+	static struct hostd h;
 	static char state_dir[PATH_MAX];
 	json_auto_t *state = NULL;
 	char path[PATH_MAX];
@@ -123,32 +113,28 @@ int hostd_create(const struct hostd_params *p, struct hostd **out, struct err *e
 
 	if (r || !realpath(p->env.state_dir, state_dir))
 		return r ?: err_sys(err, errno, "%s", p->env.state_dir);
-	h.env = (struct vm_env){ p->env.control_dirs, state_dir, check_operation };
-	h.dispatch = vm_op_run;
-	h.tasks = json_array();
-	h.events = json_array();
+	h.env = (struct vm_env){ .control_dirs = p->env.control_dirs,
+				 .state_dir = state_dir,
+				 .check = check_operation };
 	h.mountpoints = json_array();
-	h.mounts = json_object();
 	for (const char *const *m = p->mountpoints; *m; m++)
 		if (!mnt_point_name(*m, path) || json_array_append_new(h.mountpoints, json_string(path)))
 			return err_set(err, ERR_NOT_FOUND,
 				       "%s is not the mount point of a datastore; mount it with vmfs-fuse first", *m);
-	hostd_add_ops(&h, vm_ops);
-	hostd_add_ops(&h, own_ops);
-	hostd_add_ops(&h, hostd_file_ops);
-	hostd_add_ops(&h, hostd_disk_ops);
 	events_load(&h);
+	task_log_load(&h);
 	*out = &h;
 	return 0;
 }
 
 int hostd_start(struct hostd *h, struct err *err)
 {
-	void *(*const threads[])(void *) = { watch_datastores, watch_vms, autostart_vms, export_metrics };
+	void *(*const threads[])(void *) = { watch_datastores, watch_vms,	 autostart_vms,
+					     upkeep_stops,     upkeep_snapshots, export_metrics };
 	const char *dir = h->env.control_dirs[0];
 	char path[PATH_MAX];
 	const struct rpc_params params = {
-		.path = path_format(path, "%s/" HOSTD_SOCKET, dir), .role = "hostd", .handle = handle, .ctx = h
+		.path = path_format(path, "%s/" VM_DAEMON_SOCKET, dir), .role = "hostd", .handle = handle, .ctx = h
 	};
 	int r;
 
@@ -156,10 +142,11 @@ int hostd_start(struct hostd *h, struct err *err)
 	r = rpc_start(&params, &h->server, err);
 	if (r)
 		return r;
-	(void)unlink(path_format(path, "%s/" HOSTD_STATE_LINK, dir));
+	(void)unlink(path_format(path, "%s/" VM_STATE_LINK, dir));
 	if (symlink(h->env.state_dir, path))
 		return err_sys(err, errno, "cannot create %s", path);
 	hostd_event(h, "host.started", NULL, "lunette-hostd %s started", PACKAGE_VERSION);
+	task_log_recover(tasks_recover);
 	for (size_t i = 0; i < ARRAY_LEN(threads) && !r; i++)
 		r = thread_start(threads[i], h, err);
 	return r;
@@ -167,15 +154,13 @@ int hostd_start(struct hostd *h, struct err *err)
 
 void hostd_stop(struct hostd *h)
 {
-	const struct timespec deadline = { .tv_sec = time(NULL) + STOP_WAIT_S };
+	const uint64_t deadline = clock_boot_ns() + STOP_WAIT_S * NS_PER_S;
 	char path[PATH_MAX];
 
 	h->stopping = true;
-	(void)unlink(path_format(path, "%s/" HOSTD_SOCKET, h->env.control_dirs[0]));
-	pthread_mutex_lock(&h->mutex);
-	while (h->running_tasks && !pthread_cond_timedwait(&h->changed, &h->mutex, &deadline))
-		;
-	pthread_mutex_unlock(&h->mutex);
+	(void)unlink(path_format(path, "%s/" VM_DAEMON_SOCKET, h->env.control_dirs[0]));
+	while (task_log_running() && clock_boot_ns() < deadline)
+		usleep(20000);
 	hostd_event(h, "host.stopped", NULL, "lunette-hostd stopped; VMs and datastores stay up");
 	rpc_drain(h->server);
 }

@@ -8,10 +8,6 @@
 
 #include "vmops/vmops.h"
 
-/* In the control directory: the daemon's socket, and a link to its state directory. */
-#define HOSTD_SOCKET "hostd"
-#define HOSTD_STATE_LINK "state"
-
 struct hostd;
 struct hostd_params {
 	struct vm_env env;
@@ -21,29 +17,39 @@ struct hostd_params {
 /* The daemon lives until the process exits.  Higher layers extend it between these two calls. */
 int hostd_create(const struct hostd_params *p, struct hostd **h, struct err *err);
 int hostd_start(struct hostd *h, struct err *err);
-/* Cancels the running tasks, waits for them, and removes the socket. */
+/* Removes the socket, and gives the running tasks a moment to end.  The others are recovered at the next start. */
 void hostd_stop(struct hostd *h);
 
-/* Adds operations.  They replace earlier ones of the same name. */
-void hostd_add_ops(struct hostd *h, const struct vm_op *table);
-/* Has @dispatch called in place of vm_op_run(), so that it can run an operation on another host. */
-typedef int hostd_dispatch(const struct vm_env *env, const struct vm_op *op, const json_t *args,
-			   const struct progress *progress, json_t **result, struct err *err);
-void hostd_set_dispatch(struct hostd *h, hostd_dispatch *dispatch);
-const struct vm_op *hostd_find_op(const struct hostd *h, const char *name);
+/* Lets @cluster route operations.  Call this before hostd_start(). */
+void hostd_set_cluster(struct hostd *h, const struct vm_cluster *cluster);
 const struct vm_env *hostd_env(const struct hostd *h);
 /* The daemon that runs an operation. */
 struct hostd *hostd_of(const struct vm_call *c);
 
-/* Runs an operation.  One that changes something is recorded as a task of @user. */
+/* Runs an operation as a job, and follows it.  One that changes something is recorded as a task of @user. */
 int hostd_call(struct hostd *h, const char *user, const char *name, const json_t *args, const struct progress *progress,
 	       json_t **result, struct err *err);
+/* The same for an operation that another host has routed to this one. */
+int hostd_call_here(struct hostd *h, const char *user, const char *name, const json_t *args,
+		    const struct progress *progress, json_t **result, struct err *err);
+
+/* A task that a higher layer carries out in several operations.  The record keeps its "details" for that layer. */
+struct hostd_task;
+int hostd_task_open(struct hostd *h, const char *user, const char *operation, const char *target, json_t *details,
+		    struct hostd_task **task, struct err *err);
+uint64_t hostd_task_id(const struct hostd_task *task);
+/* Returns false once the task is to be cancelled. */
+bool hostd_task_report(void *task, const char *what, uint64_t done, uint64_t total, const char *unit);
+/* @err NULL: it succeeded.  @details may be NULL. */
+void hostd_task_close(struct hostd_task *task, const struct err *err, json_t *details);
+
+/* The arguments of "datastore.add". */
+extern const struct vm_arg hostd_datastore_args[];
+
 /* Records an event.  @subject, the VM, datastore or host that it concerns, may be NULL. */
 void hostd_event(struct hostd *h, const char *type, const char *subject, const char *fmt, ...)
 	__attribute__((format(printf, 4, 5)));
 /* Refuses @path if it is on a datastore that ESXi has used and that is not adopted. */
 int hostd_check_writable(struct hostd *h, const char *path, struct err *err);
-/* Also refuses a datastore's root, and a file of a running VM or a directory that contains one. */
-int hostd_check_replaceable(struct hostd *h, const char *path, struct err *err);
 
 #endif

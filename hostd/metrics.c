@@ -62,7 +62,7 @@ static void print_metric(FILE *out, const struct metric *m, const json_t *object
 	}
 }
 
-int op_metrics(struct vm_call *c)
+static int op_metrics(struct vm_call *c)
 {
 	json_auto_t *top = NULL, *datastores = NULL, *hosts = json_array();
 	struct hostd *h = hostd_of(c);
@@ -79,9 +79,7 @@ int op_metrics(struct vm_call *c)
 	vms = json_object_get(top, "machines");
 	json_array_append(hosts, host);
 	js_u64(host, "vms", json_array_size(vms));
-	pthread_mutex_lock(&h->mutex);
-	js_u64(host, "tasks", h->running_tasks);
-	pthread_mutex_unlock(&h->mutex);
+	js_u64(host, "tasks", task_log_running());
 	for (const struct metric *m = metrics; m < metrics + ARRAY_LEN(metrics); m++)
 		print_metric(out, m,
 			     m->source == HOST	      ? hosts
@@ -109,3 +107,11 @@ void *export_metrics(void *arg)
 	}
 	return NULL;
 }
+
+static const struct vm_op operations[] = {
+	{ .name = "metrics",
+	  .summary = "print metrics in the Prometheus text format",
+	  .flags = VM_OP_API,
+	  .run = op_metrics },
+};
+VM_REGISTER(operations)

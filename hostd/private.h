@@ -6,52 +6,70 @@
 
 #include "hostd/hostd.h"
 
-#define MAX_OP_TABLES 16u
-
 struct hostd {
 	struct vm_env env; /* first, for hostd_of() */
-	const struct vm_op *ops[MAX_OP_TABLES];
-	size_t n_ops;
-	hostd_dispatch *dispatch;
 	json_t *mountpoints;
 	struct rpc_server *server;
 	_Atomic bool stopping;
-
-	pthread_mutex_t mutex; /* protects the following members */
-	pthread_cond_t changed;
-	json_t *tasks, *events; /* arrays, oldest first */
-	uint64_t last_task, last_event;
-	unsigned running_tasks;
-	json_t *mounts; /* by datastore name: "busy" while a thread works on it, "error", "retry_at" */
 };
 
-/* tasks.c */
-int op_task_cancel(struct vm_call *c);
-int op_task_list(struct vm_call *c);
-int op_task_start(struct vm_call *c);
+/* ---- task_log.c: the records of tasks ---- */
 
-/* files.c, disks.c */
-extern const struct vm_op hostd_file_ops[], hostd_disk_ops[];
+struct hostd_task {
+	struct hostd *h;
+	const struct vm_op *op; /* NULL: opened by a higher layer */
+	json_t *args, *result;
+	bool routed;
 
-/* events.c */
+	/* Protected by the mutex of task_log.c. */
+	json_t *record; /* as "task.list" shows it; NULL: not recorded */
+	char phase[128], unit[16];
+	uint64_t done, total;
+	bool cancelled;
+	struct hostd_task *next;
+};
+
+void task_log_load(struct hostd *h);
+/* Calls @recover for each task that was running when the daemon last ended.  It must end the task. */
+void task_log_recover(void (*recover)(struct hostd_task *t));
+int task_log_begin(struct hostd_task *t, const char *user, const char *operation, const char *target, json_t *details,
+		   struct err *err);
+void task_log_end(struct hostd_task *t, int r, const struct err *err, json_t *details);
+/* Passes the task's progress on to @client, and the client's cancellation back. */
+void task_log_forward(struct hostd_task *t, const struct progress *client);
+void task_log_cancel(struct hostd_task *t);
+unsigned task_log_running(void);
+
+/* ---- tasks.c ---- */
+
+void tasks_recover(struct hostd_task *t);
+
+/* ---- events.c ---- */
+
 void events_load(struct hostd *h);
-int op_events(struct vm_call *c);
 
-/* datastores.c */
+/* ---- datastores.c ---- */
+
 /* Starts to mount the datastores whose daemon is missing, dead or fenced. */
 void datastores_check(struct hostd *h);
-int op_datastore_add(struct vm_call *c);
-int op_datastore_adopt(struct vm_call *c);
-int op_datastore_list(struct vm_call *c);
-int op_datastore_remove(struct vm_call *c);
+/* Returns the greeting and health of the daemon at @mountpoint, or NULL. */
+json_t *datastores_ask(struct hostd *h, const char *mountpoint);
+bool datastores_need_adoption(struct hostd *h, const json_t *daemon);
+/* Why the datastore could not be mounted, or NULL. */
+json_t *datastores_problem(const char *name);
 
-/* watch.c: thread functions; the argument is the daemon. */
+/* ---- datastore_list.c ---- */
+
+/* @name is NULL for a datastore that the daemon does not manage. */
+void datastore_describe(struct hostd *h, const char *name, const char *mountpoint, json_t *out);
+
+/* ---- thread functions; the argument is the daemon ---- */
+
 void *watch_vms(void *arg);
 void *watch_datastores(void *arg);
 void *autostart_vms(void *arg);
-
-/* metrics.c */
-int op_metrics(struct vm_call *c);
+void *upkeep_stops(void *arg);
+void *upkeep_snapshots(void *arg);
 /* Keeps hostd.prom in the control directory up to date. */
 void *export_metrics(void *arg);
 

@@ -1,179 +1,213 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Tasks: operations that can be listed, followed and cancelled. */
-#include <string.h>
+/* Runs each operation as a job, and recovers the tasks that the end of the daemon or the host has interrupted. */
+#include <unistd.h>
 
 #include "common/clock.h"
 #include "hostd/private.h"
 
-#define KEPT_TASKS 500u
-#define MAX_RUNNING 256u
+#define RECOVERY_TIMEOUT_S 600u
+#define RECOVERY_PAUSE_S 2u
 
-struct task {
+struct request {
 	struct hostd *h;
-	const struct vm_op *op;
-	json_t *args;
-	json_t *record; /* in h->tasks; protected by h->mutex */
+	const char *user, *operation;
+	const json_t *args;
+	bool routed;
+};
+
+struct follower {
+	struct hostd_task *task;
 	const struct progress *client;
 };
+
+static void free_task(void *task)
+{
+	struct hostd_task *t = task;
+
+	json_decref(t->args);
+	json_decref(t->result);
+	json_decref(t->record);
+	mem_free(t);
+}
+
+static int run_task(void *task, struct err *err)
+{
+	struct hostd_task *t = task;
+	const struct vm_env *env = &t->h->env;
+	const int r = (!env->cluster ? vm_op_run
+		       : t->routed   ? env->cluster->receive
+				     : env->cluster->route)(env, t->op, t->args,
+							  &(struct progress){ hostd_task_report, t }, &t->result, err);
+
+	if (t->record)
+		task_log_end(t, r, err, NULL);
+	return r;
+}
 
 static const char *target_of(const json_t *args)
 {
 	return js_string(args, "vm") ?: js_string(args, "name") ?: js_string(args, "path");
 }
 
-static int begin(struct task *t, const char *user, uint64_t *id, struct err *err)
+/* A record that is still running belongs to a task whose thread could not start. */
+static void release_task(void *task)
 {
-	struct hostd *h = t->h;
-	size_t oldest = 0;
+	struct hostd_task *t = task;
+	struct err err;
 
-	pthread_mutex_lock(&h->mutex);
-	if (!h->stopping && h->running_tasks < MAX_RUNNING) {
-		while (js_is(json_array_get(h->tasks, oldest), "state", "running"))
-			oldest++;
-		if (json_array_size(h->tasks) >= KEPT_TASKS)
-			json_array_remove(h->tasks, oldest);
-		*id = ++h->last_task;
-		t->record = json_pack("{s:I, s:s, s:s*, s:s, s:s, s:I}", "id", (json_int_t)*id, "operation",
-				      t->op->name, "target", target_of(t->args), "user", user, "state", "running",
-				      "started", (json_int_t)clock_wall_s());
-		h->running_tasks += !json_array_append_new(h->tasks, t->record);
-	}
-	pthread_mutex_unlock(&h->mutex);
-	return t->record ? 0
-			 : err_set(err, ERR_BUSY, "the host daemon is stopping or already runs %u tasks; try again",
-				   MAX_RUNNING);
+	if (js_is(t->record, "state", "running"))
+		task_log_end(t, err_set(&err, ERR_BUSY, "cannot start a thread; try again"), &err, NULL);
+	free_task(t);
 }
 
-static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, const char *unit)
+static int create_task(const struct request *q, bool recorded, struct hostd_task **out, struct err *err)
 {
-	struct task *t = ctx;
-	bool go_on = progress_report(t->client, what, done, total, unit) && !t->h->stopping;
+	const struct vm_op *op = vm_op_named(q->operation);
+	struct hostd_task *t = op ? mem_alloc(sizeof(*t)) : NULL;
+	int r = 0;
 
-	pthread_mutex_lock(&t->h->mutex);
-	js_str(t->record, "phase", what);
-	js_u64(t->record, "percent", total ? min_u64(done, total) * 100 / total : 0);
-	go_on &= !js_flag(t->record, "cancel_requested");
-	pthread_mutex_unlock(&t->h->mutex);
-	return go_on;
-}
-
-static void end(struct task *t, int r, const json_t *result, const struct err *err)
-{
-	const char *state = !r ? "done" : r == -EINTR ? "cancelled" : "failed";
-	json_auto_t *reply =
-		r ? ctl_error_reply(err) : json_pack("{s:o, s:i}", "result", json_deep_copy(result), "percent", 100);
-	char type[PATH_MAX];
-
-	/* Read-only users can list tasks. */
-	json_object_del(json_object_get(reply, "result"), "token");
-	hostd_event(t->h, path_format(type, "task.%s", state), target_of(t->args), "%s%s%s", t->op->name, r ? ": " : "",
-		    r ? err->msg : "");
-	pthread_mutex_lock(&t->h->mutex);
-	js_str(t->record, "state", state);
-	js_u64(t->record, "ended", clock_wall_s());
-	json_object_update(t->record, reply);
-	t->h->running_tasks--;
-	pthread_cond_broadcast(&t->h->changed);
-	pthread_mutex_unlock(&t->h->mutex);
-}
-
-static int run(struct task *t, json_t **result, struct err *err)
-{
-	const struct progress progress = { report, t };
-	json_auto_t *out = NULL;
-	int r = t->h->dispatch(&t->h->env, t->op, t->args, &progress, &out, err);
-
-	end(t, r, out, err);
-	if (result)
-		*result = json_incref(out);
+	if (!t)
+		return op ? err_set(err, ERR_NOMEM, "task")
+			  : err_set(err, ERR_UNSUPPORTED, "the host daemon has no operation \"%s\"", q->operation);
+	*t = (struct hostd_task){ .h = q->h, .op = op, .args = json_deep_copy(q->args), .routed = q->routed };
+	if (recorded || (op->flags & (VM_OP_CHANGES | VM_OP_UNRECORDED)) == VM_OP_CHANGES)
+		r = task_log_begin(t, q->user, op->name, target_of(t->args), NULL, err);
+	if (r)
+		free_task(t);
+	else
+		*out = t;
 	return r;
 }
 
-static int find_op(struct task *t, const char *name, struct err *err)
+static void tick(void *ctx)
 {
-	t->op = hostd_find_op(t->h, name);
-	return t->op ? 0 : err_set(err, ERR_UNSUPPORTED, "the host daemon has no operation \"%s\"", name);
+	const struct follower *f = ctx;
+
+	task_log_forward(f->task, f->client);
+}
+
+static int call(const struct request *q, const struct progress *progress, json_t **result, struct err *err)
+{
+	struct follower f = { .client = progress };
+	struct vm_job *job = NULL;
+	int r = create_task(q, false, &f.task, err)
+			?: vm_job_start(&q->h->env, run_task, release_task, f.task, &job, err);
+
+	if (r)
+		return r;
+	r = vm_job_follow(job, f.task->op, tick, &f, err);
+	if (!r && result)
+		*result = json_incref(f.task->result);
+	if (r && !vm_job_wait(job, 0)) {
+		task_log_cancel(f.task);
+		if (f.task->record)
+			err_wrap(err, "task %llu is waiting", (unsigned long long)hostd_task_id(f.task));
+	}
+	vm_job_put(job);
+	return r;
 }
 
 int hostd_call(struct hostd *h, const char *user, const char *name, const json_t *args, const struct progress *progress,
 	       json_t **result, struct err *err)
 {
-	struct task t = { .h = h, .args = (json_t *)args, .client = progress };
-	struct err unused;
-	uint64_t id;
-	int r = find_op(&t, name, err);
+	return call(&(struct request){ h, user, name, args, false }, progress, result, err);
+}
+
+int hostd_call_here(struct hostd *h, const char *user, const char *name, const json_t *args,
+		    const struct progress *progress, json_t **result, struct err *err)
+{
+	return call(&(struct request){ h, user, name, args, true }, progress, result, err);
+}
+
+static int op_start(struct vm_call *c)
+{
+	const struct request q = { hostd_of(c), js_string(c->args, "user") ?: "local", js_string(c->args, "operation"),
+				   json_object_get(c->args, "arguments"), false };
+	struct hostd_task *t = NULL;
+	const int r = create_task(&q, true, &t, c->err);
 
 	if (r)
 		return r;
-	if (!(t.op->flags & VM_OP_CHANGES) || strncmp(name, "task.", 5) == 0)
-		return h->dispatch(&h->env, t.op, args, progress, result, err);
-	return begin(&t, user, &id, err) ?: run(&t, result, err ?: &unused);
+	js_u64(c->result, "id", hostd_task_id(t));
+	return vm_job_start(c->env, run_task, release_task, t, NULL, c->err);
 }
 
-static void free_task(struct task *t)
-{
-	json_decref(t->args);
-	mem_free(t);
-}
+/* ---- tasks of higher layers ---- */
 
-static void *run_in_background(void *task)
+int hostd_task_open(struct hostd *h, const char *user, const char *operation, const char *target, json_t *details,
+		    struct hostd_task **task, struct err *err)
 {
-	struct err err;
-
-	(void)run(task, NULL, &err);
-	free_task(task);
-	return NULL;
-}
-
-int op_task_start(struct vm_call *c)
-{
-	struct task *t = mem_zalloc(sizeof(*t));
-	uint64_t id = 0;
+	struct hostd_task *t = mem_zalloc(sizeof(*t));
 	int r;
 
 	if (!t)
-		return err_set(c->err, ERR_NOMEM, "task");
-	t->h = hostd_of(c);
-	t->args = json_deep_copy(json_object_get(c->args, "arguments"));
-	r = find_op(t, js_string(c->args, "operation"), c->err)
-		    ?: begin(t, js_string(c->args, "user") ?: "local", &id, c->err);
-	if (!r && (r = thread_start(run_in_background, t, c->err)) != 0)
-		end(t, r, NULL, c->err);
+		return err_set(err, ERR_NOMEM, "task");
+	t->h = h;
+	r = task_log_begin(t, user, operation, target, details, err);
 	if (r)
 		free_task(t);
-	js_u64(c->result, "id", id);
+	else
+		*task = t;
 	return r;
 }
 
-int op_task_list(struct vm_call *c)
+void hostd_task_close(struct hostd_task *t, const struct err *err, json_t *details)
 {
-	const uint64_t id = js_number(c->args, "id");
-	json_t *list = js_arr(c->result, "tasks"), *task;
-	struct hostd *h = hostd_of(c);
-	size_t i;
-
-	pthread_mutex_lock(&h->mutex);
-	json_array_foreach(h->tasks, i, task)
-		if (!id || js_number(task, "id") == id)
-			json_array_append_new(list, json_deep_copy(task));
-	pthread_mutex_unlock(&h->mutex);
-	return 0;
+	task_log_end(t, err ? -err->errnum : 0, err, details);
+	free_task(t);
 }
 
-int op_task_cancel(struct vm_call *c)
-{
-	struct hostd *h = hostd_of(c);
-	bool found = false;
-	json_t *task;
-	size_t i;
+/* ---- recovery ---- */
 
-	pthread_mutex_lock(&h->mutex);
-	json_array_foreach(h->tasks, i, task) {
-		if (js_number(task, "id") == js_number(c->args, "id") && js_is(task, "state", "running")) {
-			js_bool(task, "cancel_requested", true);
-			found = true;
-		}
-	}
-	pthread_mutex_unlock(&h->mutex);
-	return found ? 0 : err_set(c->err, ERR_NOT_FOUND, "no such task is running; see 'hv task list'");
+/* After a boot, the datastores and the other hosts take a while to appear. */
+static bool is_temporary(int r)
+{
+	return r == -ENODEV || r == -ENOLINK || r == -EBUSY || r == -ETIMEDOUT;
 }
+
+static int try_recovery(struct hostd_task *t, struct err *err)
+{
+	const uint64_t deadline = clock_boot_ns() + RECOVERY_TIMEOUT_S * NS_PER_S;
+	const struct progress progress = { hostd_task_report, t };
+	const struct vm_env *env = &t->h->env;
+	struct vm_call c = {
+		.env = env, .op = t->op, .args = t->args, .result = t->result, .progress = &progress, .err = err
+	};
+	int r = err_set(err, ERR_GONE, "this host cannot read the cluster's configuration");
+
+	for (; clock_boot_ns() < deadline && progress_report(&progress, "recover", 0, 0, ""); sleep(RECOVERY_PAUSE_S))
+		if ((!env->cluster || env->cluster->is_current()) && !is_temporary(r = t->op->recover(&c)))
+			break;
+	return r;
+}
+
+static int recover_task(void *task, struct err *err)
+{
+	struct hostd_task *t = task;
+	struct err cause = { 0 };
+	int r = -EINTR;
+
+	t->result = json_object();
+	if (t->op && t->op->recover && t->args)
+		r = try_recovery(t, &cause);
+	if (r)
+		r = err_set(err, ERR_UNKNOWN_OUTCOME, "interrupted by a restart of the host or its daemon; %s%s",
+			    r == -EINTR ? "check the result, and repeat the command if necessary" : "",
+			    r == -EINTR ? "" : cause.msg);
+	task_log_end(t, r, err, NULL);
+	return r;
+}
+
+void tasks_recover(struct hostd_task *t)
+{
+	(void)vm_job_start(&t->h->env, recover_task, release_task, t, NULL, NULL);
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "task.start",
+	  .args = VM_ARGS({ "operation", VM_ARG_TEXT, VM_ARG_REQUIRED, NULL, NULL },
+			  { "arguments", VM_ARG_OBJECT, 0, NULL, NULL }, { "user", VM_ARG_TEXT, 0, NULL, NULL }),
+	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED,
+	  .run = op_start },
+};
+VM_REGISTER(operations)

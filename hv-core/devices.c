@@ -316,6 +316,14 @@ static const char *in_own_directory(const struct hv_machine *m, const char *file
 	return dir && realpath(dir, a) && realpath(m->dir, b) && strcmp(a, b) == 0 ? path_basename(file) : file;
 }
 
+static bool leads_outside(const char *dir, const char *file)
+{
+	MEM_AUTO char *path = hv_resolve(dir, file), *parent = path ? path_dirname(path) : NULL;
+	char home[PATH_MAX], real[PATH_MAX];
+
+	return parent && realpath(dir, home) && realpath(parent, real) && strcmp(real, home) != 0 && !path_below(real, home);
+}
+
 /* A port that writes a file may do so only below the machine's directory. */
 static int serial_file(const struct model *x, unsigned n, const char *file, struct hv_serial *s)
 {
@@ -325,6 +333,9 @@ static int serial_file(const struct model *x, unsigned n, const char *file, stru
 	    str_ends_nocase(file, ".vmdk"))
 		return err_set(x->err, ERR_NOT_PERMITTED,
 			       "serial%u.fileName = \"%.200s\": expected a file of its own in the "
+			       "VM's directory", n, file);
+	if (leads_outside(x->m->dir, file))
+		return err_set(x->err, ERR_NOT_PERMITTED, "serial%u.fileName = \"%.200s\": a symbolic link leads out of the "
 			       "VM's directory", n, file);
 	s->kind = HV_SERIAL_FILE;
 	s->target = hv_resolve(x->m->dir, file);

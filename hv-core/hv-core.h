@@ -83,6 +83,7 @@ struct hv_nic {
 	bool connected;
 	char *network;          /* networkName; may be empty */
 	int tap_fd, vhost_fd;   /* set and owned by the caller; 0: QEMU's user network, no vhost-net */
+	int nat_fd[2];          /* likewise: a datagram socket pair from the NIC to the user network; 0: none */
 };
 
 struct hv_serial {

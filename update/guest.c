@@ -34,7 +34,8 @@ static int vm_step(struct guest *g, const char *operation, json_t *args, json_t 
 	json_auto_t *all = args ?: json_object();
 
 	json_object_set_new(all, "vm", json_string_nocheck(g->c->vmx));
-	return route_operation(g->c->env, hostd_find_op(hostd_of(g->c), operation), all, NULL, result, g->c->err);
+	/* Without progress, so that cancelling the update does not cancel its rollback. */
+	return g->c->env->cluster->route(g->c->env, vm_op_named(operation), all, NULL, result, g->c->err);
 }
 
 static int agent(struct guest *g, const char *command, json_t *args, json_t **reply)
@@ -198,6 +199,8 @@ static int save_result(json_t *document, void *result, struct err *err)
 	(void)err;
 	json_object_del(summary, "updates");
 	json_object_del(summary, "installed");
+	if (js_string(summary, "error"))
+		js_bool(summary, "private", true);
 	store_scan(document, "guests", js_string(result, "vmx"), summary);
 	return 0;
 }
@@ -213,7 +216,7 @@ static int record(struct vm_call *c, int r)
 	return r;
 }
 
-int op_guest_scan(struct vm_call *c)
+static int op_scan(struct vm_call *c)
 {
 	GUEST_AUTO struct guest g = { .c = c };
 
@@ -301,19 +304,35 @@ static int check_no_snapshot(struct guest *g)
 	return r;
 }
 
+/* Between updates of one VM, the snapshot is the lock.  This covers the time until it exists. */
+static bool claim_vm(const char *vmx, bool claim)
+{
+	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+	static json_t *claimed;
+	bool was_free;
+
+	pthread_mutex_lock(&mutex);
+	claimed = claimed ?: json_object();
+	was_free = json_object_del(claimed, vmx) != 0;
+	if (claim)
+		json_object_set_nocheck(claimed, vmx, json_true());
+	pthread_mutex_unlock(&mutex);
+	return was_free;
+}
+
 static int take_snapshot(struct guest *g, json_int_t *id)
 {
-	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER; /* makes the snapshot a lock on the VM's update */
 	json_auto_t *snapshot = NULL;
 	int r;
 
 	begin_phase(g, "create snapshot");
-	pthread_mutex_lock(&mutex);
+	if (!claim_vm(g->c->vmx, true))
+		return err_set(g->c->err, ERR_BUSY, "another update of this VM is running; wait for it");
 	r = check_no_snapshot(g)
 		    ?: vm_step(g, "snapshot.create",
 			       json_pack("{s:s, s:b}", "name", SNAPSHOT_NAME, "memory", js_flag(g->c->args, "memory")),
 			       &snapshot);
-	pthread_mutex_unlock(&mutex);
+	claim_vm(g->c->vmx, false);
 	json_object_set(g->c->result, "warnings", json_object_get(snapshot, "warnings"));
 	*id = (json_int_t)js_number(snapshot, "id");
 	return r;
@@ -353,7 +372,7 @@ static int roll_back(struct guest *g, json_int_t id)
 static int remediate(struct guest *g)
 {
 	struct vm_call *c = g->c;
-	json_int_t id;
+	json_int_t id = 0;
 	int r = scan(g);
 
 	js_bool(c->result, "updated", false);
@@ -376,13 +395,11 @@ static int remediate(struct guest *g)
 	return r;
 }
 
-int op_guest_remediate(struct vm_call *c)
+static int op_remediate(struct vm_call *c)
 {
 	GUEST_AUTO struct guest g = { .c = c };
 	int r;
 
-	if (fnmatch("@(auto|always|never)", js_string(c->args, "reboot") ?: "auto", FNM_EXTMATCH))
-		return err_set(c->err, ERR_INVALID, "--reboot must be auto, always or never");
 	if (!uses_apt(&g) && !js_string(c->args, "command"))
 		return err_set(c->err, ERR_INVALID, "--scan-command needs --command, which installs the updates");
 	r = open_guest(&g) ?: check_no_snapshot(&g);
@@ -396,3 +413,49 @@ int op_guest_remediate(struct vm_call *c)
 	}
 	return r ?: record(c, remediate(&g));
 }
+
+/* The installation goes on in the guest, and only an administrator can judge whether its newer data may be lost. */
+static int report_interruption(struct vm_call *c)
+{
+	return err_set(
+		c->err, ERR_CHILD,
+		"the guest was not reverted and may be partly updated; check it, then delete the snapshot \"" SNAPSHOT_NAME
+		"\" or revert to it");
+}
+
+#define PACKAGES                                                             \
+	{                                                                    \
+		"packages", VM_ARG_NAMES, VM_ARG_OPERAND, "PACKAGE...", NULL \
+	}
+#define GUEST_CHANGE (VM_OP_CHANGES | VM_OP_API | VM_OP_PRIVATE | VM_OP_UNHURRIED)
+
+static const struct vm_op operations[] = {
+	{ .name = "update.guest.scan",
+	  .summary = "list the updates that a guest lacks",
+	  .args = VM_ARGS(VM_TARGET, PACKAGES,
+			  { "scan_command", VM_ARG_TEXT, 0, "COMMAND",
+			    "guest command that prints one line per missing update (default: use apt)" },
+			  { "timeout", VM_ARG_NUMBER, 0, "SECONDS", "time for the scan (default: 3600)" }),
+	  .flags = GUEST_CHANGE,
+	  .run = op_scan },
+	{ .name = "update.guest.remediate",
+	  .summary = "patch a guest, and revert to a snapshot if that fails",
+	  .args = VM_ARGS(
+		  VM_TARGET, PACKAGES,
+		  { "command", VM_ARG_TEXT, 0, "COMMAND",
+		    "guest command that installs the updates (default: use apt)" },
+		  { "scan_command", VM_ARG_TEXT, 0, "COMMAND", "with --command: prints one line per missing update" },
+		  { "health_check", VM_ARG_TEXT, 0, "COMMAND",
+		    "guest command that must succeed before and after the update" },
+		  { "health_timeout", VM_ARG_NUMBER, 0, "SECONDS",
+		    "time for the guest to become healthy (default: 300)" },
+		  { "timeout", VM_ARG_NUMBER, 0, "SECONDS", "time for each step (default: 3600)" },
+		  { "reboot", VM_ARG_CHOICE, 0, "auto|always|never",
+		    "default: auto, if a package needs it or --command is used" },
+		  { "memory", VM_ARG_FLAG, 0, NULL,
+		    "include memory in the snapshot, so that a rollback needs no boot" }),
+	  .flags = GUEST_CHANGE | VM_OP_WRITES | VM_OP_CONFINED,
+	  .run = op_remediate,
+	  .recover = report_interruption },
+};
+VM_REGISTER(operations)

@@ -144,8 +144,11 @@ static int check_health(struct step *s)
 
 	while ((r = probe_health(s)) != 0 && now_s() < deadline)
 		sleep(1);
-	if (scan_this_host(s->baseline, s->scan, &err))
-		return r ?: err_set(&s->err, err.cause, "%s", err.msg);
+	while (scan_this_host(s->baseline, s->scan, &err)) {
+		if (now_s() >= deadline)
+			return r ?: err_set(&s->err, err.cause, "%s", err.msg);
+		sleep(1);
+	}
 	missing = json_array_get(json_object_get(s->scan, "updates"), 0);
 	if (missing)
 		return err_set(&s->err, ERR_CHILD, "%s %s version %s instead of %s", js_string(missing, "name"),

@@ -57,11 +57,7 @@ void store_scan(json_t *document, const char *section, const char *key, json_t *
 /* ---- host.c ---- */
 
 void *remediation_thread(void *hostd);
+/* Makes this host follow the run. */
 int op_host_watch(struct vm_call *c);
-
-/* ---- guest.c ---- */
-
-int op_guest_scan(struct vm_call *c);
-int op_guest_remediate(struct vm_call *c);
 
 #endif

@@ -85,11 +85,12 @@ static int op_host_scan(struct vm_call *c)
 	return scan_this_host(json_object_get(c->args, "baseline"), c->result, c->err);
 }
 
-static void scan_host(json_t *host)
+static void scan_host(json_t *host, void *unused)
 {
 	json_t *args = json_pack("{s:O}", "baseline", json_object_get(host, "baseline")), *result = NULL;
 	struct err err;
 
+	(void)unused;
 	if (peer_call(js_string(host, "name"), "update.host.scan", args, NULL, &result, &err))
 		result = json_pack("{s:s, s:o}", "compliance", "unknown", "error", js_utf8(err.msg));
 	json_object_update_new(host, result);
@@ -133,7 +134,7 @@ static int scan_hosts(struct scan *s)
 			return err_set(s->c->err, ERR_NOT_FOUND, "there is no host \"%s\"; see 'hv cluster status'",
 				       json_string_value(host) ?: "");
 	(void)progress_report(s->c->progress, "scan", 0, json_array_size(s->hosts), "hosts");
-	for_each_parallel(s->hosts, SCAN_THREADS, scan_host);
+	vm_for_each_parallel(s->hosts, SCAN_THREADS, scan_host, NULL);
 	if (!progress_report(s->c->progress, "scan", json_array_size(s->hosts), json_array_size(s->hosts), "hosts"))
 		return err_set(s->c->err, ERR_INTERRUPTED, "cancelled");
 	return cluster_document_edit(DOCUMENT, save_scan, s, s->c->err);
@@ -262,6 +263,14 @@ static int op_remediate(struct vm_call *c)
 	return r ?: follow_run(c);
 }
 
+/* A run that is not going on may never have begun. */
+static int follow_again(struct vm_call *c)
+{
+	const int r = op_status(c);
+
+	return r ?: js_is(c->result, "state", "running") ? follow_run(c) : -EINTR;
+}
+
 static int cancel_waiting(json_t *document, void *unused, struct err *err)
 {
 	json_t *host;
@@ -281,25 +290,56 @@ static int op_cancel(struct vm_call *c)
 	return cluster_document_edit(DOCUMENT, cancel_waiting, NULL, c->err) ?: op_status(c);
 }
 
-static const struct vm_op ops[] = {
-	{ "update.baseline", "bundle:s packages:a health_check:s health_timeout:i timeout:i reset:b", VM_OP_CHANGES,
-	  op_baseline },
-	{ "update.scan", "hosts:a", VM_OP_CHANGES, op_scan },
-	{ "update.remediate", "hosts:a no_wait:b", VM_OP_CHANGES, op_remediate },
-	{ "update.cancel", "", VM_OP_CHANGES, op_cancel },
-	{ "update.status", "", 0, op_status },
-	{ "update.guest.scan", "vm:S packages:a scan_command:s timeout:i", VM_OP_CHANGES, op_guest_scan },
-	{ "update.guest.remediate",
-	  "vm:S packages:a scan_command:s command:s health_check:s health_timeout:i timeout:i reboot:s memory:b",
-	  VM_OP_CHANGES | VM_OP_WRITES, op_guest_remediate },
+#define HOSTS                                                          \
+	{                                                              \
+		"hosts", VM_ARG_NAMES, VM_ARG_OPERAND, "HOST...", NULL \
+	}
+#define LONG_CHANGE (VM_OP_CHANGES | VM_OP_UNHURRIED)
+
+static const struct vm_op operations[] = {
+	{ .name = "update.baseline",
+	  .summary = "show or change what hosts must have installed",
+	  .args = VM_ARGS(
+		  { "packages", VM_ARG_NAMES, VM_ARG_OPERAND, "PACKAGE...", NULL },
+		  { "bundle", VM_ARG_PATH, 0, "FILE",
+		    "update bundle for appliances, at a path that all of them can read" },
+		  { "health_check", VM_ARG_TEXT, VM_ARG_LOCAL, "COMMAND",
+		    "shell command that must succeed on each host after its reboot" },
+		  { "health_timeout", VM_ARG_NUMBER, 0, "SECONDS", "time for a host to become healthy (default: 300)" },
+		  { "timeout", VM_ARG_NUMBER, 0, "SECONDS", "time for each step (default: 3600)" },
+		  { "reset", VM_ARG_FLAG, VM_ARG_LOCAL, NULL,
+		    "start from the default baseline: all available upgrades" }),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .run = op_baseline },
+	{ .name = "update.scan",
+	  .summary = "compare hosts with the baseline",
+	  .args = VM_ARGS(HOSTS),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .run = op_scan },
+	{ .name = "update.remediate",
+	  .summary = "update and reboot hosts one at a time, or resume after a failure",
+	  .args = VM_ARGS(HOSTS, { "no_wait", VM_ARG_FLAG, 0, NULL, "return once the remediation has started" }),
+	  .flags = LONG_CHANGE | VM_OP_API,
+	  .run = op_remediate,
+	  .recover = follow_again },
+	{ .name = "update.cancel",
+	  .summary = "stop remediation after the current host",
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .run = op_cancel },
+	{ .name = "update.status",
+	  .summary = "show the progress of remediation and the last scans",
+	  .flags = VM_OP_API,
+	  .run = op_status },
 	/* Hosts call these on each other. */
-	{ "update.host.scan", "baseline:O", VM_OP_CHANGES, op_host_scan },
-	{ "update.host.watch", "", VM_OP_CHANGES, op_host_watch },
-	{ NULL, NULL, 0, NULL },
+	{ .name = "update.host.scan",
+	  .args = VM_ARGS(VM_ARG("baseline", VM_ARG_OBJECT, VM_ARG_REQUIRED)),
+	  .flags = LONG_CHANGE,
+	  .run = op_host_scan },
+	{ .name = "update.host.watch", .flags = VM_OP_CHANGES, .run = op_host_watch },
 };
+VM_REGISTER(operations)
 
 int update_start(struct hostd *h, struct err *err)
 {
-	hostd_add_ops(h, ops);
 	return thread_start(remediation_thread, h, err);
 }

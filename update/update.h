@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* update: Update Manager, as operations of the host daemon.  The table is in update.c. */
+/* update: Update Manager, as operations of the host daemon. */
 #ifndef LUNETTE_UPDATE_H
 #define LUNETTE_UPDATE_H
 

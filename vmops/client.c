@@ -8,15 +8,52 @@
 #include "vmops/hv_live.h"
 #include "vmops/private.h"
 
-#define STATUS_TIMEOUT_MS 10000
+#define STATUS_TIMEOUT_MS 3000u
+#define SILENCE_TIMEOUT_MS 10000u
 
-char *run_path(char path[PATH_MAX], const struct vm_env *env, const char *vmx, const char *name)
+unsigned long long vm_path_hash(const char *vmx)
 {
 	unsigned long long hash = 0xcbf29ce484222325ull; /* FNV-1a */
 
 	for (; *vmx; vmx++)
 		hash = (hash ^ (uint8_t)*vmx) * 0x100000001b3ull;
-	return path_format(path, "%s/vm/%016llx/%s", env->control_dirs[0], hash, name);
+	return hash;
+}
+
+char *run_path(char path[PATH_MAX], const struct vm_env *env, const char *vmx, const char *name)
+{
+	return path_format(path, "%s/vm/%016llx/%s", env->control_dirs[0], vm_path_hash(vmx), name);
+}
+
+static json_t *ask_one(const struct vm_env *env, const char *vmx, const char *command, unsigned timeout_ms)
+{
+	char path[PATH_MAX];
+	json_auto_t *paths = json_pack("[o]", json_string_nocheck(run_path(path, env, vmx, "control")));
+	json_auto_t *answers = ctl_survey(&(struct ctl_survey){ .command = command, .timeout_ms = timeout_ms }, paths);
+
+	return json_incref(json_array_get(answers, 0));
+}
+
+bool vm_is_supervised(const struct vm_env *env, const char *vmx)
+{
+	json_auto_t *answer = ask_one(env, vmx, NULL, STATUS_TIMEOUT_MS);
+
+	return answer != NULL;
+}
+
+int vm_supervisor_check(const struct vm_env *env, const char *vmx, struct err *err)
+{
+	json_auto_t *answer = ask_one(env, vmx, NULL, SILENCE_TIMEOUT_MS);
+
+	if (!js_flag(answer, "silent"))
+		return 0;
+	return err_set(err, ERR_BUSY, "%s: the VM's supervisor does not answer; wait, or use 'hv stop --hard'", vmx);
+}
+
+int vm_supervisor_require(const struct vm_env *env, const char *vmx, struct err *err)
+{
+	vm_job_needs_supervisor(vmx);
+	return vm_supervisor_check(env, vmx, err);
 }
 
 struct ctl_client *supervisor_find(const struct vm_env *env, const char *vmx)
@@ -27,7 +64,7 @@ struct ctl_client *supervisor_find(const struct vm_env *env, const char *vmx)
 	return ctl_connect_path(run_path(path, env, vmx, "control"), &sv, NULL) ? NULL : sv;
 }
 
-static int refuse_running(struct vm_call *c)
+int vm_refuse_running(struct vm_call *c)
 {
 	char host[256];
 
@@ -49,8 +86,10 @@ int supervisor_connect(struct vm_call *c, struct ctl_client **sv)
 	if (*sv)
 		return 0;
 	r = vm_run(c->env, "status", json_pack("{s:s}", "vm", c->vmx), NULL, &status, c->err);
-	if (r || js_is(status, "state", "on"))
-		return r ?: refuse_running(c);
+	if (!r && js_is(status, "state", "inaccessible"))
+		return err_set(c->err, ERR_PATH_LOST, "%s", js_string(status, "error"));
+	if (r || js_is(status, "state", "on") || js_number(status, "supervisor_pid"))
+		return r ?: vm_refuse_running(c);
 	return err_set(c->err, ERR_GONE, "%s: the VM is not running; start it with 'hv start'", c->vmx);
 }
 
@@ -98,23 +137,58 @@ int supervisor_end(struct vm_call *c, struct ctl_client *sv, const char *command
 	return r;
 }
 
+/* A silent supervisor is described by the status that it saved, or else by its command line. */
+static json_t *status_of(const json_t *answer)
+{
+	json_t *status = json_incref(json_object_get(answer, "reply"));
+	char path[PATH_MAX], text[2 * PATH_MAX] = "";
+
+	if (status || !js_flag(answer, "silent"))
+		return status;
+	status = json_load_file(path_beside(path, js_string(answer, "path"), VM_STATUS_FILE), 0, NULL) ?: json_object();
+	if (js_number(answer, "pid") && js_number(answer, "pid") != js_number(status, "supervisor_pid")) {
+		read_text(path_format(path, "/proc/%d/cmdline", (int)js_number(answer, "pid")), text, sizeof(text) - 1);
+		json_object_clear(status);
+		js_str(status, "vmx", text + strlen(text) + 1);
+		js_u64(status, "supervisor_pid", js_number(answer, "pid"));
+	}
+	js_str(status, "state", "unknown");
+	js_str(status, "reason", VM_REASON_SILENT);
+	return status;
+}
+
+json_t *vm_supervisor_status(const struct vm_env *env, const char *vmx)
+{
+	json_auto_t *answer = ask_one(env, vmx, "status", SILENCE_TIMEOUT_MS);
+
+	return status_of(answer);
+}
+
 json_t *vm_running(const struct vm_env *env)
 {
 	char path[PATH_MAX];
-	json_auto_t *names = list_directory(path_format(path, "%s/vm", env->control_dirs[0]));
-	json_t *running = json_object(), *name;
+	json_auto_t *names = list_directory(path_format(path, "%s/vm", env->control_dirs[0])), *paths = json_array(),
+		    *answers = NULL;
+	json_t *running = json_object(), *item;
 	size_t i;
 
-	json_array_foreach(names, i, name) {
-		CTL_AUTO struct ctl_client *sv = NULL;
-		json_t *status;
+	json_array_foreach(names, i, item)
+		json_array_append_new(paths,
+				      json_string_nocheck(path_format(path, "%s/vm/%s/control", env->control_dirs[0],
+								      json_string_value(item))));
+	answers = ctl_survey(
+		&(struct ctl_survey){ .command = "status", .timeout_ms = STATUS_TIMEOUT_MS, .routine = true }, paths);
+	json_array_foreach(answers, i, item) {
+		json_t *status = status_of(item);
 
-		path_format(path, "%s/vm/%s/control", env->control_dirs[0], json_string_value(name));
-		if (!ctl_connect_within(path, STATUS_TIMEOUT_MS, &sv, NULL) &&
-		    !ctl_call(sv, "status", NULL, -1, NULL, &status, NULL))
-			json_object_set_new(running, js_string(status, "vmx"), status);
+		json_object_set_new(running, js_string(status, "vmx") ?: js_string(item, "path"), status);
 	}
 	return running;
+}
+
+bool vm_is_stalled(const json_t *status)
+{
+	return js_is(status, "reason", VM_REASON_DATASTORE);
 }
 
 json_t *vm_last_exit(const struct vm_env *env, const char *vmx)
@@ -126,36 +200,24 @@ json_t *vm_last_exit(const struct vm_env *env, const char *vmx)
 
 void vm_clean_up(const struct vm_env *env, const char *vmx)
 {
-	CTL_AUTO struct ctl_client *sv = supervisor_find(env, vmx);
-
-	if (!sv)
+	if (!vm_is_supervised(env, vmx))
 		hv_live_forget(env->control_dirs, vmx);
 }
 
-int vm_guard_take(struct vm_call *c, const char *operation, struct vm_guard *g)
+int vm_guard_take(struct vm_call *c, struct vm_guard *g)
 {
-	int r = snap_vm_lock(c->store, c->vmx, operation, NULL, &g->changes, c->err);
+	int r;
 
-	if (r)
-		return r;
 	g->sv = supervisor_find(c->env, c->vmx);
 	r = g->sv ? 0 : hv_lock_take(c->vmx, &g->off, c->err);
 	if (g->off)
 		hv_live_forget(c->env->control_dirs, c->vmx);
-	return r == -EBUSY ? refuse_running(c) : r;
+	return r == -EBUSY ? vm_refuse_running(c) : r;
 }
 
 void vm_guard_release(struct vm_guard *g)
 {
 	ctl_close(g->sv);
 	hv_lock_release(g->off);
-	snap_vm_unlock(g->changes);
 	*g = (struct vm_guard){ 0 };
-}
-
-bool vm_is_supervised(const struct vm_env *env, const char *vmx)
-{
-	CTL_AUTO struct ctl_client *sv = supervisor_find(env, vmx);
-
-	return sv != NULL;
 }

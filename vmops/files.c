@@ -45,6 +45,19 @@ bool same_directory(const char *a, const char *b)
 	       x.st_ino == y.st_ino;
 }
 
+char *path_resolve_existing(const char *path, char real[PATH_MAX])
+{
+	char existing[PATH_MAX], resolved[PATH_MAX];
+	struct stat st;
+
+	for (path_format(existing, "%s", path); *existing && lstat(existing, &st); *strrchr(existing, '/') = '\0')
+		if (!strchr(existing, '/'))
+			return NULL;
+	if (!*existing)
+		return path_format(real, "%s", path);
+	return realpath(existing, resolved) ? path_format(real, "%s%s", resolved, path + strlen(existing)) : NULL;
+}
+
 json_t *list_directory(const char *dir)
 {
 	struct dirent **entries;

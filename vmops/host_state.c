@@ -10,7 +10,6 @@
 #include "vmops/private.h"
 
 #define STATE_VERSION 1
-#define MAX_STATE_BYTES (64u << 20)
 
 int vm_make_private_dir(const char *path, struct err *err)
 {
@@ -25,24 +24,15 @@ int host_state_read(const struct vm_env *env, json_t **out, struct err *err)
 {
 	static const char *const sections[] = { "vms", "networks", "datastores" };
 	json_auto_t *state = NULL;
-	MEM_AUTO char *text = NULL;
-	json_error_t problem = { 0 };
 	char path[PATH_MAX];
-	size_t len;
-	int r = env->state_dir ? hv_read_file(path_format(path, "%s/host.json", env->state_dir), MAX_STATE_BYTES, &text,
-					      &len, err)
-			       : -ENOENT;
+	const int r = env->state_dir ? vm_json_read(path_format(path, "%s/host.json", env->state_dir), STATE_VERSION,
+						    &state, err)
+				     : -ENOENT;
 
 	if (r && r != -ENOENT)
 		return r;
-	state = r ? json_pack("{s:i}", "version", STATE_VERSION) : json_loadb(text, len, 0, &problem);
-	if (!state)
-		return err_set(err, ERR_CORRUPT, "cannot read %s: line %d: %s; correct or restore the file", path,
-			       problem.line, problem.text);
-	if (js_number(state, "version") != STATE_VERSION)
-		return err_set(err, ERR_UNSUPPORTED,
-			       "cannot read %s: this release supports only version %d; upgrade Lunette", path,
-			       STATE_VERSION);
+	if (r)
+		state = json_pack("{s:i}", "version", STATE_VERSION);
 	for (size_t i = 0; i < ARRAY_LEN(sections); i++)
 		if (!json_is_object(json_object_get(state, sections[i]) ?: js_obj(state, sections[i])))
 			return err_set(err, ERR_CORRUPT,
@@ -73,4 +63,47 @@ int host_state_edit(struct vm_call *c, int (*edit)(struct vm_call *c, json_t *st
 		 : err_set(c->err, ERR_INVALID, "cannot save %s: a name is not valid UTF-8", path);
 	free(text);
 	return r;
+}
+
+bool vm_is_clustered(const struct vm_env *env)
+{
+	char path[PATH_MAX];
+
+	return !access(path_format(path, "%s/" VM_CLUSTER_FILE, env->state_dir), F_OK);
+}
+
+static char *shutdown_marker(char path[PATH_MAX], const struct vm_env *env)
+{
+	return path_format(path, "%s/shutdown", env->control_dirs[0]);
+}
+
+int vm_host_set_shutdown(const struct vm_env *env, bool on, struct err *err)
+{
+	char path[PATH_MAX];
+
+	if (on)
+		return vm_make_private_dir(env->control_dirs[0], err)
+			       ?: hv_replace_file(shutdown_marker(path, env), "", 0, 0644, path, err);
+	return unlink(shutdown_marker(path, env)) && errno != ENOENT ? err_sys(err, errno, "cannot remove %s", path)
+								     : 0;
+}
+
+bool vm_host_is_shutting_down(const struct vm_env *env)
+{
+	char path[PATH_MAX];
+
+	return !access(shutdown_marker(path, env), F_OK);
+}
+
+int vm_host_check_service(const struct vm_env *env, struct err *err)
+{
+	json_auto_t *state = NULL;
+
+	if (vm_host_is_shutting_down(env))
+		return err_set(err, ERR_REFUSED,
+			       "the host is shutting down; if it is not, use 'hv host maintenance exit'");
+	if (!host_state_read(env, &state, NULL) && js_string(state, "maintenance"))
+		return err_set(err, ERR_REFUSED,
+			       "the host is in maintenance mode; end it with 'hv host maintenance exit'");
+	return 0;
 }

@@ -7,20 +7,83 @@
 
 /* "on" from a start until the guest or an administrator powers the VM off.  It stays "on" after a crash. */
 #define KEY_POWER "lunette.powerState"
+/* Identifies the last start.  A migration keeps it. */
+#define KEY_RUN "lunette.runId"
 /* The "net" option of the last start, which a restart by HA repeats. */
 #define KEY_START_NET "lunette.startNet"
 #define KEY_CHECKPOINT "checkpoint.vmState"
 #define KEY_BALLOON "lunette.balloon"
 #define VMSTATE_SUFFIX ".vmstate"
+/* In a VM's runtime directory: the supervisor's status when it last changed. */
+#define VM_STATUS_FILE "status.json"
+/* The description of the snapshot from which a running VM is cloned. */
+#define CLONE_SNAPSHOT "temporary, for 'hv clone'"
+/* In the destination of a move until it is complete; holds the name of the source .vmx. */
+#define MOVE_MARKER ".lunette-move"
+/* In the directory of a clone until it is complete. */
+#define CLONE_MARKER ".lunette-clone"
+
+/* ---- op_run.c ---- */
+
+/* Queues for the change lock of c->vmx, unless this thread has it.  The runner releases it. */
+int vm_lock_changes(struct vm_call *c);
+void vm_unlock_changes(struct vm_call *c);
+
+/* ---- host_state.c ---- */
+
+/* Refuses a new VM in maintenance mode and during a shutdown. */
+int vm_host_check_service(const struct vm_env *env, struct err *err);
+
+/* ---- job.c: note what this thread's job needs ---- */
+
+int vm_job_needs_datastore(const char *mountpoint, struct err *err);
+void vm_job_needs_supervisor(const char *vmx);
+
+/* ---- power_state.c ---- */
+
+bool vm_is_wanted_on(const struct dict *config);
+int vm_stop_defer(const struct vm_env *env, const char *vmx, const char *run, struct err *err);
+
+/* ---- vm_files.c, file_users.c ---- */
+
+/* As vm_files_read(), with the result of vm_datastore_survey(). */
+int vm_files_collect(struct vm_call *c, json_t *datastores, const char *vmx, const json_t *settings,
+		     struct vm_files *files);
+/* Adds to @users, for each key of @paths that a VM uses, an object with that VM's "vmx", "running" and "borrowed".
+ * Leaves out a VM that is off and whose .vmx is itself in @paths. */
+int vm_file_users(struct vm_call *c, json_t *paths, json_t *users);
+/* Fails if a program on any host has @path open in a way that keeps it from being deleted. */
+int vm_file_check_closed(const char *path, struct err *err);
+
+/* ---- describe.c ---- */
+
+/* Adds to each object of @machines what the files of the VM at the same position of @paths say, and its status from
+ * @running.  Never blocks on a datastore.  The flags are those below. */
+void vm_describe(const struct vm_env *env, json_t *machines, const json_t *paths, const json_t *running,
+		 unsigned flags);
+enum {
+	DESCRIBE_VERIFY = 1u << 0, /* open the disks */
+	DESCRIBE_CONFIG = 1u << 1, /* add the settings of the .vmx */
+	DESCRIBE_CACHED = 1u << 2, /* the last description will do for a datastore that is slow */
+};
+void vm_cache_forget(const char *vmx);
 
 /* ---- client.c: the way to a supervisor ---- */
 
+unsigned long long vm_path_hash(const char *vmx);
 /* The path of @name in the VM's runtime directory. */
 char *run_path(char path[PATH_MAX], const struct vm_env *env, const char *vmx, const char *name);
 /* Returns NULL if no supervisor of this host has the VM. */
 struct ctl_client *supervisor_find(const struct vm_env *env, const char *vmx);
 /* The same, with an error that says where the VM runs, or that it is off. */
 int supervisor_connect(struct vm_call *c, struct ctl_client **sv);
+/* The error for a VM whose lock is held although it has no supervisor here. */
+int vm_refuse_running(struct vm_call *c);
+/* As in vm_running(); NULL if there is no supervisor. */
+json_t *vm_supervisor_status(const struct vm_env *env, const char *vmx);
+/* Fails if the VM has a supervisor that does not answer.  The second also notes that this thread's job needs it. */
+int vm_supervisor_check(const struct vm_env *env, const char *vmx, struct err *err);
+int vm_supervisor_require(const struct vm_env *env, const char *vmx, struct err *err);
 /* Starts a supervisor, which waits for its "start" command. */
 int supervisor_spawn(struct vm_call *c, struct ctl_client **sv);
 /* Steals @args.  Adds the reply to the result of @c. */
@@ -30,25 +93,18 @@ int supervisor_end(struct vm_call *c, struct ctl_client *sv, const char *command
 
 /* ---- ops/ ---- */
 
-/* Adds @reply to the result of @c, and appends its warnings. */
-void vm_merge_result(struct vm_call *c, json_t *reply);
-/* Runs another operation as a step of @c, and merges its result.  Steals @args. */
-int vm_run_step(struct vm_call *c, const char *name, json_t *args);
-
-/* Keeps other changes away from a VM.  One that is off stays off. */
+/* Under the change lock: keeps a VM that is off from starting. */
 struct vm_guard {
-	struct snap_vm_lock *changes;
 	struct hv_lock *off;
 	struct ctl_client *sv; /* if it runs */
 };
 /* Fails if the VM runs without a supervisor on this host.  Release the guard in any case. */
-int vm_guard_take(struct vm_call *c, const char *operation, struct vm_guard *g);
+int vm_guard_take(struct vm_call *c, struct vm_guard *g);
 void vm_guard_release(struct vm_guard *g);
 #define GUARD_AUTO __attribute__((cleanup(vm_guard_release)))
 
-/* Finds the other host that holds the VM's lock. */
-bool vm_remote_owner(const struct vm_env *env, const char *vmx, char *host, size_t size);
-/* Returns the "networks" and the "paths" that @m uses when it is started with the option @net (may be NULL). */
+/* Returns what @m needs when it is started with the option @net (may be NULL): "networks", "paths", "media", "ports",
+ * and "pinned", the reason why it cannot migrate. */
 json_t *vm_needs(const struct hv_machine *m, const char *net);
 /* Refuses a VM that does not fit this host.  Keep *@lock_fd open until the VM has its reservations. */
 int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *lock_fd, struct err *err);
@@ -60,48 +116,43 @@ int vm_snapshot_disks(struct vm_call *c, uint64_t id, json_t *disks);
 void vm_add_parents(struct vm_call *c, json_t *disks);
 /* Deletes the descriptors in @disks, children first.  Warns about those that must stay. */
 void vm_delete_disks(struct vm_call *c, json_t *disks);
+/* Empties the directory of a VM whose creation was interrupted, except for its lock and CLONE_MARKER. */
+void vm_delete_unfinished(struct vm_call *c, const char *dir);
 /* Deletes the VM's other files, and its directory if that is then empty. */
 void vm_delete_files(struct vm_call *c);
-/* Follows a VM whose .vmx is now the result's "vmx", or unregisters it if the result has none. */
-int inventory_update(struct vm_call *c);
+/* Warns if the argument "memory" looks like a number of GB. */
+void vm_warn_about_memory(struct vm_call *c);
+/* Returns a disk that has a delta disk although the VM has no snapshot, or NULL. */
+const char *vm_spare_delta(struct vm_call *c, const struct snap_vm *vm);
+/* Finds the ID of the only snapshot of c->vmx that is called @name. */
+int vm_snapshot_named(struct vm_call *c, const char *name, uint32_t *id);
+/* Gives the registered VM c->vmx the path @vmx, or unregisters it if that is NULL. */
+int inventory_update(struct vm_call *c, const char *vmx);
 const char *inventory_name(const json_t *state, const char *vmx);
-
-int op_autostart(struct vm_call *c);
-int op_clone(struct vm_call *c);
-int op_create(struct vm_call *c);
-int op_delete(struct vm_call *c);
-int op_guest(struct vm_call *c);
-int op_list(struct vm_call *c);
-int op_move(struct vm_call *c);
-int op_network_add(struct vm_call *c);
-int op_network_list(struct vm_call *c);
-int op_network_remove(struct vm_call *c);
-int op_pause(struct vm_call *c);
-int op_reboot(struct vm_call *c);
-int op_register(struct vm_call *c);
-int op_reset(struct vm_call *c);
-int op_resume(struct vm_call *c);
-int op_screenshot(struct vm_call *c);
-int op_set(struct vm_call *c);
-int op_snapshot_consolidate(struct vm_call *c);
-int op_snapshot_create(struct vm_call *c);
-int op_snapshot_delete(struct vm_call *c);
-int op_snapshot_delete_all(struct vm_call *c);
-int op_snapshot_list(struct vm_call *c);
-int op_snapshot_revert(struct vm_call *c);
-int op_start(struct vm_call *c);
-int op_status(struct vm_call *c);
-int op_stop(struct vm_call *c);
-int op_stop_all(struct vm_call *c);
-int op_suspend(struct vm_call *c);
-int op_top(struct vm_call *c);
-int op_unregister(struct vm_call *c);
+/* Checks that @name can stand for a VM in commands. */
+int inventory_check_name(const char *name, struct err *err);
+/* Renames c->vmx if it is registered.  @old receives its former name, or "". */
+int inventory_rename(struct vm_call *c, const char *name, char old[PATH_MAX]);
+/* Sends this host's inventory to the cluster.  A failure is also a warning of @c. */
+int vm_publish(struct vm_call *c);
+/* Reads where an interrupted move has taken @vmx.  Returns NULL if it has not moved. */
+char *vm_moved_to(struct snap_store *store, const char *vmx, char target[PATH_MAX]);
+/* Notes that c->vmx is about to be replaced by @target.  NULL takes that back. */
+int vm_announce_move(struct vm_call *c, const char *target);
+/* c->vmx has been replaced by @target: updates the inventory, and removes what is left at the old place. */
+int vm_complete_move(struct vm_call *c, const char *target);
+/* If the VM has moved, completes that move and updates @vmx, the buffer of c->vmx. */
+int vm_follow_move(struct vm_call *c, char vmx[PATH_MAX]);
 
 /* ---- tap.c ---- */
 
 /* Checks that the bridge of a network exists and can carry its VLAN. */
 int network_check(const json_t *network, struct err *err);
-/* Connects @nic to its network: sets tap_fd.  The tap disappears with its last descriptor. */
+/* Connects @nic to its network: sets tap_fd or nat_fd.  The tap disappears with its last descriptor. */
 int network_connect(const struct vm_env *env, struct hv_nic *nic, struct err *err);
+/* Closes this process's descriptors of @nic. */
+void network_disconnect(struct hv_nic *nic);
+/* Sets nat_fd: QEMU's user network, without access to the host's loopback. */
+int nat_isolate(struct hv_nic *nic, struct err *err);
 
 #endif

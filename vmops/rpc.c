@@ -26,7 +26,7 @@ struct rpc_server {
 
 struct connection {
 	struct ctl_conn conn;
-	bool wants_progress;
+	bool wants_progress, outlives_client;
 	uint64_t reported_ns;
 };
 
@@ -77,7 +77,7 @@ static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, c
 		c->reported_ns = clock_boot_ns();
 		(void)ctl_send(&c->conn, event, -1);
 	}
-	return poll(&p, 1, 0) <= 0;
+	return poll(&p, 1, 0) <= 0 || (c->outlives_client && p.revents & POLLHUP);
 }
 
 static int serve_request(struct rpc_server *s, struct connection *c, json_t *session)
@@ -107,7 +107,7 @@ static void serve_connection(struct rpc_server *s, int sock)
 	json_auto_t *session = json_object();
 	json_auto_t *greeting = json_pack("{s:{s:s, s:s, s:i}}", "lunette", "version", PACKAGE_VERSION, "role",
 					  s->p.role, "pid", (int)getpid());
-	struct connection c = { .wants_progress = false };
+	struct connection c = { .outlives_client = s->p.outlives_client };
 
 	ctl_conn_init(&c.conn, sock, MAX_REQUEST);
 	if (ctl_peer_ok(sock, NULL) && !ctl_send(&c.conn, greeting, -1))

@@ -20,6 +20,7 @@ struct rpc_params {
 	int (*handle)(void *ctx, struct rpc_request *req);
 	void (*closed)(void *ctx, const json_t *session); /* may be NULL */
 	void *ctx;
+	bool outlives_client; /* only a client that shuts down its side cancels, not one that is gone */
 };
 
 /* The server runs until the process exits.  Its threads never end, so a handler may start a child process with a

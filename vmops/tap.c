@@ -98,7 +98,7 @@ int network_connect(const struct vm_env *env, struct hv_nic *nic, struct err *er
 			       "add', or start the VM with --net user or --net none",
 			       nic->index, nic->network);
 	if (!js_string(network, "bridge"))
-		return 0;
+		return js_flag(network, "host_access") ? 0 : nat_isolate(nic, err);
 	fd = open("/dev/net/tun", O_RDWR | O_CLOEXEC | O_NONBLOCK);
 	if (fd < 0 || ioctl(fd, TUNSETIFF, &request))
 		r = err_sys(err, errno, "cannot create a tap device, which needs root");
@@ -111,4 +111,14 @@ int network_connect(const struct vm_env *env, struct hv_nic *nic, struct err *er
 	}
 	nic->tap_fd = fd;
 	return 0;
+}
+
+void network_disconnect(struct hv_nic *nic)
+{
+	int *const all[] = { &nic->tap_fd, &nic->vhost_fd, &nic->nat_fd[0], &nic->nat_fd[1] };
+
+	for (size_t i = 0; i < ARRAY_LEN(all); i++) {
+		fd_close(all[i]);
+		*all[i] = 0;
+	}
 }

@@ -29,6 +29,12 @@ static inline void ctl_close_p(struct ctl_client **c)
 	ctl_close(*c);
 }
 
+static inline void lock_release_p(struct hv_lock **lock)
+{
+	hv_lock_release(*lock);
+}
+
+#define LOCK_AUTO __attribute__((cleanup(lock_release_p)))
 #define MACHINE_AUTO __attribute__((cleanup(machine_free_p)))
 #define DICT_AUTO __attribute__((cleanup(dict_free_p)))
 #define CTL_AUTO __attribute__((cleanup(ctl_close_p)))
@@ -70,5 +76,28 @@ bool is_vm_file(const char *vmx, const char *name);
 void remove_suspend_file(const char *vmx, const char *name);
 /* Reads the start of a small file such as those in /proc; empty on failure. */
 char *read_text(const char *path, char *text, size_t size);
+/* Resolves the symbolic links in the part of @path that exists.  Returns NULL for a link that leads nowhere. */
+char *path_resolve_existing(const char *path, char real[PATH_MAX]);
+
+/* ---- json_file.c ---- */
+
+/* Reads an object whose member "version" must be @version. */
+int vm_json_read(const char *path, unsigned version, json_t **content, struct err *err);
+/* Replaces the file atomically and durably. */
+int vm_json_write(const char *path, const json_t *content, struct err *err);
+/* Appends a line durably.  A log of more than @max_bytes becomes PATH.1.  The caller serializes calls. */
+int vm_log_append(const char *path, const json_t *record, uint64_t max_bytes, struct err *err);
+/* Returns the last @keep records of both files, without damaged lines. */
+json_t *vm_log_read(const char *path, size_t keep);
+
+/* ---- privileges.c ---- */
+
+/* Makes the process unprivileged, with @empty_dir as its root directory. */
+int vm_drop_privileges(const char *empty_dir, struct err *err);
+
+/* ---- parallel.c ---- */
+
+/* Calls @run for each element of @items, in up to @threads threads, and waits for them. */
+void vm_for_each_parallel(json_t *items, size_t threads, void (*run)(json_t *item, void *ctx), void *ctx);
 
 #endif

@@ -12,11 +12,29 @@
 #include "mount/mount.h"
 #include "snapshot/snapshot.h"
 #include "vmops/hv_disks.h"
+#include "vmops/op.h"
 #include "vmops/rpc.h"
 #include "vmops/util.h"
 
-struct vm_call;
-struct vm_op;
+/* In the control directory: the host daemon's socket, and a link to its state directory. */
+#define VM_DAEMON_SOCKET "hostd"
+#define VM_STATE_LINK "state"
+
+struct vm_env;
+typedef int vm_op_runner(const struct vm_env *env, const struct vm_op *op, const json_t *args,
+			 const struct progress *progress, json_t **result, struct err *err);
+
+/* What the cluster layer adds to operations.  Each also works on a host that is in no cluster. */
+struct vm_cluster {
+	vm_op_runner *route;		   /* runs it on the host that its descriptor names */
+	vm_op_runner *receive;		   /* runs it on this host, to which it was routed */
+	int (*publish)(struct vm_call *c); /* sends the changes of this host's inventory */
+	/* Returns 1 if the VM is not in the cluster's inventory. */
+	int (*rename)(struct vm_call *c, const char *name);
+	void (*complete_list)(struct vm_call *c); /* adds the other hosts to the result of "list" */
+	bool (*leads)(void);			  /* does this host do the work that the cluster needs only once? */
+	bool (*is_current)(void);		  /* has this host seen the current configuration? */
+};
 
 /* Where this host keeps its sockets and its settings. */
 struct vm_env {
@@ -24,52 +42,99 @@ struct vm_env {
 	const char *state_dir;
 	/* May refuse an operation once its VM is known.  May be NULL. */
 	int (*check)(struct vm_call *c, const struct vm_op *op);
+	const struct vm_cluster *cluster; /* NULL outside the host daemon */
 };
 
 /* ---- operations ---- */
 
 struct vm_call {
 	const struct vm_env *env;
+	const struct vm_op *op;
 	const json_t *args;
 	json_t *result;
 	const struct progress *progress;
 	struct err *err;
 	struct snap_store *store;
 	const char *vmx; /* the argument "vm" as an absolute path; NULL if the operation has none */
+	struct snap_vm_lock *lock;
+	struct vm_call *outer; /* the operation of which this one is a step */
 };
 
-enum vm_op_flags {
-	VM_OP_CHANGES = 1u << 0, /* not a query: needs the administrator role, and is a task in the host daemon */
-	VM_OP_WRITES = 1u << 1,	 /* writes to the VM's datastore */
-	VM_OP_RUNTIME = 1u << 2, /* also applies to a VM that runs from an overlay of the given one */
-};
-
-struct vm_op {
-	const char *name;
-	/* "NAME:TYPE ...".  Types: b boolean, i integer >= 0, s string, a array, o object; upper case if required. */
-	const char *args;
-	unsigned flags;
-	int (*run)(struct vm_call *c);
-};
-
-/* Ends with an entry whose name is NULL. */
-extern const struct vm_op vm_ops[];
-const struct vm_op *vm_op_find(const struct vm_op *table, const char *name);
-/* Checks the arguments and runs @op.  @result may be NULL. */
-int vm_op_run(const struct vm_env *env, const struct vm_op *op, const json_t *args, const struct progress *progress,
-	      json_t **result, struct err *err);
+/* Checks the arguments, takes the lock and runs @op in this thread.  @result may be NULL. */
+vm_op_runner vm_op_run;
 /* The same by name; steals @args. */
 int vm_run(const struct vm_env *env, const char *name, json_t *args, const struct progress *progress, json_t **result,
 	   struct err *err);
+/* Runs another operation as a step of @c, and merges its result.  Steals @args. */
+int vm_run_step(struct vm_call *c, const char *name, json_t *args);
+/* Runs it on the host that has its VM.  Steals @args.  @result may be NULL. */
+int vm_run_anywhere(struct vm_call *c, const char *name, json_t *args, json_t **result);
+/* For programs: runs it in the host daemon, or in this process if that is possible.  Steals @args. */
+int vm_client_call(const struct vm_env *env, const char *name, json_t *args, const struct progress *progress,
+		   json_t **result, struct err *err);
 void vm_warn(struct vm_call *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Adds @reply to the result of @c, and appends its warnings. */
+void vm_merge_result(struct vm_call *c, json_t *reply);
+
+/* ---- jobs: work that may block, in a thread that its caller can abandon ---- */
+
+struct vm_job;
+/* @release frees @ctx once the job has ended and was put, or if it cannot start.  With @job NULL, nothing waits. */
+int vm_job_start(const struct vm_env *env, int (*run)(void *ctx, struct err *err), void (*release)(void *ctx),
+		 void *ctx, struct vm_job **job, struct err *err);
+/* Returns whether it has ended. */
+bool vm_job_wait(struct vm_job *job, unsigned timeout_ms);
+/* Returns the job's result.  Fails earlier if a datastore or supervisor that it needs is unavailable, or at the
+ * deadline of a query.  Calls @tick (may be NULL) ten times a second. */
+int vm_job_follow(struct vm_job *job, const struct vm_op *op, void (*tick)(void *ctx), void *ctx, struct err *err);
+/* Counts the job as stuck.  A datastore with too many of those gets no more. */
+void vm_job_give_up(struct vm_job *job);
+void vm_job_put(struct vm_job *job);
+
+/* ---- datastores.  None of these accesses a file on one. ---- */
+
+/* Returns an object, by mount point, of the mounted and the configured datastores.  Each has "mounted", and the
+ * greeting and health of its daemon; "lease" is "unknown" without an answer.  With @path, only its own is asked. */
+json_t *vm_datastore_survey(const struct vm_env *env, const char *path);
+/* The mount point above @path, or NULL. */
+const char *vm_datastore_of(const json_t *survey, const char *path);
+/* Fail with ERR_GONE if @path is on a datastore that is unavailable. */
+int vm_datastore_error(const json_t *survey, const char *path, struct err *err);
+int vm_datastore_check(const struct vm_env *env, const char *path, struct err *err);
+/* The same before an access: they also note that this thread's job needs the datastore. */
+int vm_datastore_enter(const json_t *survey, const char *path, struct err *err);
+int vm_datastore_require(const struct vm_env *env, const char *path, struct err *err);
+
+/* ---- VMs ---- */
+
+/* The name and description of the snapshot of a backup.  The host daemon deletes one that a backup has left. */
+#define VM_BACKUP_SNAPSHOT "_VCB-BACKUP_" /* as VMware's consolidated backup calls it */
+#define VM_BACKUP_TEMPORARY "for 'vmfs backup run'"
+
+/* Values of a status's "reason" that other hosts interpret. */
+#define VM_REASON_DATASTORE "datastore unavailable"
+#define VM_REASON_MIGRATION "migration"
+#define VM_REASON_SILENT "the supervisor does not answer"
+#define VM_REASON_QEMU_STOPPED "QEMU was stopped by a signal"
+#define VM_REASON_FULL "datastore full"
 
 /* Resolves a registered name or a path to the absolute path of a .vmx; mem_free() it. */
 int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err *err);
 /* Resolves a datastore's name, label or UUID, or a directory, to an absolute path. */
 int vm_resolve_dir(struct vm_call *c, const char *where, char dir[PATH_MAX]);
-/* Returns the status of every supervisor of this host, keyed by .vmx path.  Never waits for a datastore. */
+/* Returns the status of every supervisor of this host, keyed by .vmx path.  One that does not answer within seconds
+ * has the state "unknown". */
 json_t *vm_running(const struct vm_env *env);
 bool vm_is_supervised(const struct vm_env *env, const char *vmx);
+/* Is the VM of this status paused for lack of a datastore? */
+bool vm_is_stalled(const json_t *status);
+/* Finds the other host that holds the VM's lock. */
+bool vm_remote_owner(const struct vm_env *env, const char *vmx, char *host, size_t size);
+/* Records that c->vmx is wanted off.  -EBUSY: it runs.  With @run, does nothing if the VM was started again since. */
+int vm_want_off(struct vm_call *c, const char *run);
+/* Returns the stops that this host could not record yet: the run that each ended, by .vmx path. */
+json_t *vm_deferred_stops(const struct vm_env *env);
+void vm_stop_forget(const struct vm_env *env, const char *vmx);
 /* Returns how the VM last ended on this host, {"reason", "detail"}; NULL if no supervisor recorded that. */
 json_t *vm_last_exit(const struct vm_env *env, const char *vmx);
 /* Releases the disks of a VM whose supervisor was killed.  Does nothing if the VM runs. */
@@ -77,8 +142,46 @@ void vm_clean_up(const struct vm_env *env, const char *vmx);
 /* Returns "name", "cpus", "cpu_mhz" (of one CPU), "memory_bytes", "memory_available_bytes" and "swap_bytes". */
 json_t *vm_host_capacity(void);
 
+/* ---- the files of VMs ---- */
+
+enum vm_file_kind {
+	VM_FILE_CONFIG,
+	VM_FILE_STATE,	   /* snapshot metadata, firmware and TPM state, saved memory, logs */
+	VM_FILE_DISK,	   /* a descriptor */
+	VM_FILE_DATA,	   /* an extent */
+	VM_FILE_MEDIA,	   /* the image of a connected CD drive */
+	VM_FILE_OUTPUT,	   /* of a serial port */
+	VM_FILE_DIRECTORY, /* workingDir */
+};
+
+struct vm_files {
+	struct vm_file_entry {
+		char *path; /* without symbolic links as far as it exists */
+		enum vm_file_kind kind;
+		bool borrowed; /* part of a linked clone's parent */
+	} * entry;
+	size_t n;
+};
+/* Lists the files of @vmx as they are, or would be with @settings (may be NULL).  Reads only descriptors, so it also
+ * works while the VM runs.  Free @files in any case. */
+int vm_files_read(struct vm_call *c, const char *vmx, const json_t *settings, struct vm_files *files);
+/* Adds the disk @path with its extents and parents. */
+int vm_files_add_disk(struct vm_call *c, const char *path, struct vm_files *files);
+const struct vm_file_entry *vm_files_find(const struct vm_files *files, const char *path);
+void vm_files_free(struct vm_files *files);
+#define VM_FILES_AUTO __attribute__((cleanup(vm_files_free)))
+
+enum vm_file_change {
+	VM_FILES_REPLACE, /* allowed for the files that a VM which is off owns */
+	VM_FILES_REMOVE,  /* allowed for a VM's files only together with its .vmx */
+};
+/* Refuses a change to @paths, an object whose keys are real paths, if a VM or another program uses one of them. */
+int vm_files_check_unused(struct vm_call *c, json_t *paths, enum vm_file_change change);
+
 /* ---- building blocks for clusters ---- */
 
+/* The arguments of "network.add". */
+extern const struct vm_arg vm_network_args[];
 /* In the control directory: the host daemon's socket for connections to other hosts. */
 #define VM_CLUSTER_SOCKET "cluster"
 /* In the state directory: exists while the host is in a cluster. */
@@ -86,8 +189,8 @@ json_t *vm_host_capacity(void);
 /* Connects to the socket @name ("control", "migration", "serial", "vnc") of a VM on @host; NULL: on this host.
  * Returns a descriptor or a negative errno. */
 int vm_connect(const struct vm_env *env, const char *host, const char *vmx, const char *name, struct err *err);
-/* Migrates c->vmx to the argument "host".  @prepare runs vm_migrate_prepare() there.  Also takes the arguments "check",
- * "max_downtime" (ms) and "bandwidth" (bytes per second). */
+/* Migrates c->vmx, whose change lock is held, to the argument "host".  @prepare runs vm_migrate_prepare() there.  Also
+ * takes the arguments "check", "max_downtime" (ms) and "bandwidth" (bytes per second). */
 int vm_migrate(struct vm_call *c, int (*prepare)(struct vm_call *c, json_t *args));
 /* Starts the destination's QEMU for the argument "description".  With "check", ends it again. */
 int vm_migrate_prepare(struct vm_call *c);
@@ -100,6 +203,10 @@ int vm_requirements(struct vm_call *c);
 int host_state_read(const struct vm_env *env, json_t **state, struct err *err);
 /* Calls @edit under a lock, and saves the state if it returns 0. */
 int host_state_edit(struct vm_call *c, int (*edit)(struct vm_call *c, json_t *state));
+bool vm_is_clustered(const struct vm_env *env);
+/* No VM starts on a host that is shutting down.  A reboot clears this. */
+int vm_host_set_shutdown(const struct vm_env *env, bool on, struct err *err);
+bool vm_host_is_shutting_down(const struct vm_env *env);
 /* Creates a directory that only its owner can enter, and its missing parents. */
 int vm_make_private_dir(const char *path, struct err *err);
 

@@ -13,47 +13,57 @@
 #include "common/clock.h"
 
 #define THROTTLE_S 60u
+#define QUEUE_S 30
 #define FAILURES_PER_USER 5u
 #define FAILURES_PER_ADDRESS 20u
 #define MAX_CREDENTIAL 256u
 
-/* Logins are serialized, because PAM modules need not be thread-safe and parallel guesses must be counted. */
+/* Never held while a password is checked: a PAM module can wait for the network. */
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static pthread_cond_t check_ended = PTHREAD_COND_INITIALIZER;
 static json_t *accounts; /* by name: "role", "hash"; NULL: use PAM */
 static json_t *failures; /* oldest first: "address", "user", "at" */
+static json_t *checks;	 /* the same for those in progress, so that parallel guesses are counted */
 
 int accounts_init(const char *users_file, struct err *err)
 {
 	char line[1024], name[256], role[32], hash[CRYPT_OUTPUT_SIZE];
 	FILE *f = users_file ? fopen(users_file, "re") : NULL;
+	json_auto_t *read = json_object();
 	int r = 0;
 
-	failures = json_array();
+	failures = failures ?: json_array();
+	checks = checks ?: json_array();
 	if (!f)
 		return users_file ? err_sys(err, errno, "cannot read %s", users_file) : 0;
-	accounts = json_object();
 	for (unsigned n = 1; !r && fgets(line, sizeof(line), f); n++) {
 		if (*line == '#' || *line == '\n')
 			continue;
 		if (sscanf(line, "%255[^:]:%31[^:]:%383s", name, role, hash) != 3 || *hash != '$' ||
 		    (strcmp(role, "admin") != 0 && strcmp(role, "read-only") != 0) ||
-		    json_object_set_new(accounts, name, json_pack("{s:s, s:s}", "role", role, "hash", hash)))
+		    json_object_set_new(read, name, json_pack("{s:s, s:s}", "role", role, "hash", hash)))
 			r = err_set(
 				err, ERR_INVALID,
 				"%s:%u: expected NAME:admin:HASH or NAME:read-only:HASH; create a hash with 'openssl passwd -6'",
 				users_file, n);
 	}
 	fclose(f);
-	return r;
+	if (r)
+		return r;
+	pthread_mutex_lock(&mutex);
+	json_decref(accounts);
+	accounts = json_incref(read);
+	pthread_mutex_unlock(&mutex);
+	return 0;
 }
 
 /* An unknown name takes as long as a known one. */
-static const char *role_from_file(const char *user, const char *password)
+static const char *role_from_file(json_t *known, const char *user, const char *password)
 {
-	static struct crypt_data data;
-	const json_t *account = json_object_get(accounts, user);
-	const char *hash = js_string(account ?: json_object_iter_value(json_object_iter(accounts)), "hash");
-	const char *given = hash ? crypt_rn(password, hash, &data, sizeof(data)) : NULL;
+	MEM_AUTO struct crypt_data *data = mem_zalloc(sizeof(*data));
+	const json_t *account = json_object_get(known, user);
+	const char *hash = js_string(account ?: json_object_iter_value(json_object_iter(known)), "hash");
+	const char *given = hash && data ? crypt_rn(password, hash, data, sizeof(*data)) : NULL;
 
 	return given && !gnutls_memcmp(given, hash, strlen(hash) + 1) ? js_string(account, "role") : NULL;
 }
@@ -67,7 +77,7 @@ static int converse(int n, const struct pam_message **messages, struct pam_respo
 	return *out ? PAM_SUCCESS : PAM_BUF_ERR;
 }
 
-/* PAM's own delay would hold up the logins of other clients. */
+/* Failed logins are throttled here instead. */
 static void skip_delay(int status, unsigned us, void *ctx)
 {
 	(void)status, (void)us, (void)ctx;
@@ -75,7 +85,7 @@ static void skip_delay(int status, unsigned us, void *ctx)
 
 static bool is_member(const struct passwd *user, const char *name)
 {
-	static char buffer[1 << 16];
+	char buffer[1 << 16];
 	struct group entry, *group = NULL;
 	gid_t groups[1024];
 	int n = ARRAY_LEN(groups);
@@ -111,53 +121,74 @@ static const char *role_from_pam(const char *user, const char *password, const c
 	return is_member(account, "lunette-readonly") ? "read-only" : NULL;
 }
 
-static bool is_throttled(const char *address, const char *user)
+/* With @in_progress: could the limit be reached by the checks that have not ended? */
+static bool is_throttled(const char *address, const char *user, bool in_progress)
 {
+	const json_t *const lists[] = { failures, in_progress ? checks : NULL };
 	unsigned of_address = 0, of_user = 0;
-	json_t *failure;
+	json_t *attempt;
 	size_t i;
 
-	while ((failure = json_array_get(failures, 0)) &&
-	       clock_boot_ns() - js_number(failure, "at") > THROTTLE_S * NS_PER_S)
+	while ((attempt = json_array_get(failures, 0)) &&
+	       clock_boot_ns() - js_number(attempt, "at") > THROTTLE_S * NS_PER_S)
 		json_array_remove(failures, 0);
-	json_array_foreach(failures, i, failure) {
-		of_address += js_is(failure, "address", address);
-		of_user += js_is(failure, "address", address) && js_is(failure, "user", user);
+	for (size_t k = 0; k < ARRAY_LEN(lists); k++) {
+		json_array_foreach(lists[k], i, attempt) {
+			of_address += js_is(attempt, "address", address);
+			of_user += js_is(attempt, "address", address) && js_is(attempt, "user", user);
+		}
 	}
 	return of_address >= FAILURES_PER_ADDRESS || of_user >= FAILURES_PER_USER;
 }
 
-static int check_password(struct channel *c, const char *user, const char *password)
+/* Returns false if logins are throttled.  *@known receives the accounts. */
+static bool begin_check(json_t *attempt, json_t **known)
 {
-	json_auto_t *failure = NULL;
-	const char *role;
+	const char *address = js_string(attempt, "address") ?: "", *user = js_string(attempt, "user") ?: "";
+	const struct timespec deadline = { .tv_sec = time(NULL) + QUEUE_S };
+	bool allowed;
 
-	if (is_throttled(c->address, user)) {
-		err_set(&c->err, ERR_BUSY, "too many failed logins; try again in %u seconds", THROTTLE_S);
-		c->err.errnum = EAGAIN;
-		return -EAGAIN;
-	}
-	role = accounts ? role_from_file(user, password) : role_from_pam(user, password, c->address);
-	if (role) {
-		c->identity = json_pack("{s:s, s:s}", "user", user, "role", role);
-		return 0;
-	}
-	failure = json_pack("{s:s, s:s}", "address", c->address, "user", user);
-	audit(c, "login", failure, "denied");
-	js_u64(failure, "at", clock_boot_ns());
-	json_array_append(failures, failure);
-	return err_set(&c->err, ERR_ACCESS, "incorrect user name or password, or the account has no role");
+	pthread_mutex_lock(&mutex);
+	while (!(allowed = !is_throttled(address, user, true)) && !is_throttled(address, user, false) &&
+	       !pthread_cond_timedwait(&check_ended, &mutex, &deadline))
+		;
+	allowed = allowed && !json_array_append(checks, attempt);
+	*known = json_incref(accounts);
+	pthread_mutex_unlock(&mutex);
+	return allowed;
+}
+
+static void end_check(json_t *attempt, bool failed)
+{
+	pthread_mutex_lock(&mutex);
+	for (size_t i = json_array_size(checks); i-- > 0;)
+		if (json_array_get(checks, i) == attempt)
+			json_array_remove(checks, i);
+	js_u64(attempt, "at", clock_boot_ns());
+	if (failed)
+		json_array_append(failures, attempt);
+	pthread_cond_broadcast(&check_ended);
+	pthread_mutex_unlock(&mutex);
 }
 
 int accounts_login(struct channel *c, const char *user, const char *password)
 {
-	int r;
+	json_auto_t *attempt = json_pack("{s:s, s:s}", "address", c->address, "user", user), *known = NULL;
+	const char *role;
 
 	if (!*user || strlen(user) > MAX_CREDENTIAL || strlen(password) > MAX_CREDENTIAL)
 		return err_set(&c->err, ERR_ACCESS, "give a user name and a password of at most %u bytes each",
 			       MAX_CREDENTIAL);
-	pthread_mutex_lock(&mutex);
-	r = check_password(c, user, password);
-	pthread_mutex_unlock(&mutex);
-	return r;
+	if (!begin_check(attempt, &known)) {
+		err_set(&c->err, ERR_BUSY, "too many failed logins; try again in %u seconds", THROTTLE_S);
+		c->err.errnum = EAGAIN;
+		return -EAGAIN;
+	}
+	role = known ? role_from_file(known, user, password) : role_from_pam(user, password, c->address);
+	if (role)
+		c->identity = json_pack("{s:s, s:s}", "user", user, "role", role);
+	else
+		audit(c, "login", attempt, "denied");
+	end_check(attempt, !role);
+	return role ? 0 : err_set(&c->err, ERR_ACCESS, "incorrect user name or password, or the account has no role");
 }

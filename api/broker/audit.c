@@ -29,8 +29,8 @@ void audit(struct channel *c, const char *action, const json_t *args, const char
 	json_auto_t *record = json_pack("{s:i, s:I, s:s*, s:s, s:s, s:o}", "version", 1, "time",
 					(json_int_t)clock_wall_s(), "user", js_string(c->identity, "user"), "address",
 					c->address, "action", action, "outcome", js_utf8(outcome));
-	char path[PATH_MAX], older[PATH_MAX];
-	FILE *f;
+	char path[PATH_MAX];
+	struct err err;
 
 	redact(shown);
 	if (json_dumpb(shown, NULL, 0, JSON_COMPACT) <= MAX_ARGUMENT_BYTES)
@@ -38,14 +38,7 @@ void audit(struct channel *c, const char *action, const json_t *args, const char
 	else
 		json_object_set_new(record, "target", js_utf8(path_format(path, "%.256s", js_string(args, "vm") ?: js_string(args, "path") ?: "")));
 	pthread_mutex_lock(&mutex);
-	f = fopen(path_format(path, "%s/audit.log", hostd_env(c->h)->state_dir), "ae");
-	if (f) {
-		json_dumpf(record, f, JSON_COMPACT);
-		fputc('\n', f);
-		if (ftell(f) > MAX_LOG_BYTES)
-			(void)rename(path, path_format(older, "%s.1", path));
-	}
-	if (!f || fclose(f))
-		log_warn("api", "cannot record %s in %s: %s", action, path, strerror(errno));
+	if (vm_log_append(path_format(path, "%s/audit.log", hostd_env(c->h)->state_dir), record, MAX_LOG_BYTES, &err))
+		log_warn("api", "cannot record %s: %s", action, err.msg);
 	pthread_mutex_unlock(&mutex);
 }

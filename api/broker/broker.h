@@ -14,6 +14,7 @@ struct channel {
 	json_t *datastores;
 	uint64_t reported_ns;
 	bool cancelled;
+	struct hostd_task *task; /* of a vSphere method */
 	struct {
 		int dir, file;
 		char temporary[48];
@@ -27,6 +28,7 @@ struct channel {
 };
 
 /* accounts.c */
+/* Can be repeated.  On failure, the accounts stay as they were. */
 int accounts_init(const char *users_file, struct err *err);
 /* Sets the channel's identity.  -EACCES; -EAGAIN while logins are throttled. */
 int accounts_login(struct channel *c, const char *user, const char *password);
@@ -34,8 +36,10 @@ int accounts_login(struct channel *c, const char *user, const char *password);
 /* audit.c */
 void audit(struct channel *c, const char *action, const json_t *args, const char *outcome);
 
-/* certificate.c: creates a key with a self-signed certificate, unless @path exists. */
+/* certificate.c: creates a key with a self-signed certificate, or renews one that no longer fits the host. */
 int certificate_create(const char *path, const char *address, struct err *err);
+/* Can the server use these files? */
+int certificate_check(const char *certificate, const char *key, struct err *err);
 
 /* channel.c: serves and closes @sock in a new thread. */
 void channel_start(struct hostd *h, int sock);
@@ -47,9 +51,9 @@ int path_to_host(struct channel *c, const char *name, char path[PATH_MAX], const
 /* Rewrites the host paths in a result. */
 void paths_to_client(struct channel *c, json_t *value);
 int check_on_datastore(struct channel *c, const char *path);
-/* Refuse a disk or a VM that refers to a file outside the datastores. */
+/* Refuse a disk or a VM that refers to a file outside the datastores; with @settings, to an additional one. */
 int check_disk_files(struct channel *c, const char *path);
-int check_vm_files(struct channel *c, const char *vm);
+int check_vm_files(struct channel *c, const char *vm, json_t *settings);
 
 /* policy.c */
 /* Checks role and arguments, and rewrites @args for hostd_call(). */

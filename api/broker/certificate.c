@@ -3,6 +3,8 @@
 #include <arpa/inet.h>
 #include <gnutls/crypto.h>
 #include <gnutls/x509.h>
+#include <ifaddrs.h>
+#include <netdb.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -10,6 +12,8 @@
 
 #define DAY_S 86400
 #define VALID_DAYS 3650
+#define RENEW_DAYS 400
+#define SERIAL_BYTES 16u
 
 static int add_name(gnutls_x509_crt_t crt, const char *name)
 {
@@ -23,14 +27,36 @@ static int add_name(gnutls_x509_crt_t crt, const char *name)
 						    GNUTLS_FSAN_APPEND);
 }
 
+/* The host's name comes first.  IPv6 addresses can be temporary, so they are no reason for a renewal. */
+static json_t *host_names(const char *address, bool with_ipv6)
+{
+	const bool any = strcmp(address, "0.0.0.0") == 0 || strcmp(address, "::") == 0;
+	char text[NI_MAXHOST] = "localhost";
+	struct ifaddrs *all = NULL;
+	json_t *names;
+
+	(void)gethostname(text, sizeof(text));
+	names = json_pack("[o, s, s, s, s*]", js_utf8(text), "localhost", "127.0.0.1", "::1", any ? NULL : address);
+	if (!any || getifaddrs(&all))
+		return names;
+	for (const struct ifaddrs *a = all; a; a = a->ifa_next)
+		if (a->ifa_addr &&
+		    (a->ifa_addr->sa_family == AF_INET || (with_ipv6 && a->ifa_addr->sa_family == AF_INET6)) &&
+		    !getnameinfo(a->ifa_addr, sizeof(struct sockaddr_in6), text, sizeof(text), NULL, 0,
+				 NI_NUMERICHOST) &&
+		    !strchr(text, '%'))
+			json_array_append_new(names, json_string(text));
+	freeifaddrs(all);
+	return names;
+}
+
 static int generate(gnutls_x509_crt_t crt, gnutls_x509_privkey_t key, const char *address)
 {
-	char host[HOST_NAME_MAX + 1] = "localhost";
-	const char *const names[] = { host, "localhost", "127.0.0.1", "::1", address };
-	unsigned char serial[16] = { 1 };
+	json_auto_t *names = host_names(address, true);
+	const char *host = json_string_value(json_array_get(names, 0)) ?: "localhost";
+	unsigned char serial[SERIAL_BYTES] = { 1 };
 	int r = gnutls_x509_privkey_generate(key, GNUTLS_PK_ECDSA, GNUTLS_CURVE_TO_BITS(GNUTLS_ECC_CURVE_SECP256R1), 0);
 
-	(void)gethostname(host, sizeof(host));
 	r = r ?: gnutls_rnd(GNUTLS_RND_NONCE, serial + 1, sizeof(serial) - 1);
 	r = r ?: gnutls_x509_crt_set_version(crt, 3);
 	r = r ?: gnutls_x509_crt_set_serial(crt, serial, sizeof(serial));
@@ -39,20 +65,60 @@ static int generate(gnutls_x509_crt_t crt, gnutls_x509_privkey_t key, const char
 	r = r ?: gnutls_x509_crt_set_expiration_time(crt, time(NULL) + VALID_DAYS * DAY_S);
 	r = r ?: gnutls_x509_crt_set_dn_by_oid(crt, GNUTLS_OID_X520_COMMON_NAME, 0, host, (unsigned)strlen(host));
 	r = r ?: gnutls_x509_crt_set_key_purpose_oid(crt, GNUTLS_KP_TLS_WWW_SERVER, 0);
-	for (size_t i = 0; i < ARRAY_LEN(names) && !r; i++)
-		r = add_name(crt, names[i]);
+	for (size_t i = 0; i < json_array_size(names) && !r; i++)
+		r = add_name(crt, json_string_value(json_array_get(names, i)));
 	return r ?: gnutls_x509_crt_sign2(crt, crt, key, GNUTLS_DIG_SHA256, 0);
+}
+
+/* An administrator may have replaced the file with a certificate of their own. */
+static bool is_generated(gnutls_x509_crt_t crt)
+{
+	unsigned char serial[SERIAL_BYTES];
+	size_t size = sizeof(serial);
+
+	return gnutls_x509_crt_check_issuer(crt, crt) && !gnutls_x509_crt_get_serial(crt, serial, &size) &&
+	       size == sizeof(serial) && serial[0] == 1 && gnutls_x509_crt_check_hostname(crt, "localhost");
+}
+
+static bool is_outdated(const char *path, const char *address)
+{
+	json_auto_t *names = host_names(address, false);
+	gnutls_x509_crt_t crt = NULL;
+	gnutls_datum_t pem = { 0 };
+	bool outdated = false;
+
+	if (!gnutls_load_file(path, &pem) && !gnutls_x509_crt_init(&crt) &&
+	    !gnutls_x509_crt_import(crt, &pem, GNUTLS_X509_FMT_PEM) && is_generated(crt)) {
+		outdated = gnutls_x509_crt_get_expiration_time(crt) < time(NULL) + RENEW_DAYS * DAY_S;
+		for (size_t i = 0; i < json_array_size(names); i++)
+			outdated |= !gnutls_x509_crt_check_hostname(crt, json_string_value(json_array_get(names, i)));
+	}
+	gnutls_x509_crt_deinit(crt);
+	gnutls_free(pem.data);
+	return outdated;
+}
+
+int certificate_check(const char *certificate, const char *key, struct err *err)
+{
+	gnutls_certificate_credentials_t credentials;
+	int r = gnutls_certificate_allocate_credentials(&credentials);
+
+	if (!r) {
+		r = gnutls_certificate_set_x509_key_file(credentials, certificate, key, GNUTLS_X509_FMT_PEM);
+		gnutls_certificate_free_credentials(credentials);
+	}
+	return r < 0 ? err_set(err, ERR_INVALID, "cannot use %s with its key: %s", certificate, gnutls_strerror(r)) : 0;
 }
 
 int certificate_create(const char *path, const char *address, struct err *err)
 {
 	gnutls_x509_privkey_t key = NULL;
 	gnutls_x509_crt_t crt = NULL;
-	char pem[8192] = "";
+	char pem[32768] = "";
 	size_t crt_size = sizeof(pem) / 2, key_size = sizeof(pem) / 2;
 	int r;
 
-	if (!access(path, F_OK))
+	if (!access(path, F_OK) && !is_outdated(path, address))
 		return 0;
 	r = gnutls_x509_privkey_init(&key) ?: gnutls_x509_crt_init(&crt) ?: generate(crt, key, address);
 	r = r ?: gnutls_x509_crt_export(crt, GNUTLS_X509_FMT_PEM, pem, &crt_size);

@@ -8,6 +8,7 @@
 
 #define MAX_CHANNELS 384u
 #define MAX_COMMAND_BYTES (2u << 20)
+#define MAX_DETAIL_BYTES 8192u
 #define PROGRESS_INTERVAL_NS 200000000u
 
 static _Atomic unsigned channels;
@@ -33,7 +34,7 @@ static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, c
 		if (!ctl_send(&c->conn, event, -1) && !ctl_recv(&c->conn, NULL, &answer, &fd))
 			c->cancelled |= js_flag(answer, "cancel");
 	}
-	return !c->cancelled;
+	return !c->cancelled && (!c->task || hostd_task_report(c->task, what, done, total, unit));
 }
 
 static int cmd_call(struct channel *c)
@@ -41,7 +42,7 @@ static int cmd_call(struct channel *c)
 	const char *name = js_string(c->args, "operation") ?: "", *user = js_string(c->identity, "user");
 	const json_t *given = json_object_get(c->args, "arguments");
 	json_auto_t *args = json_is_object(given) ? json_deep_copy(given) : json_object(), *result = NULL;
-	const struct vm_op *op = hostd_find_op(c->h, name);
+	const struct vm_op *op = vm_op_named(name);
 	const bool changes = op && op->flags & VM_OP_CHANGES, background = js_flag(c->args, "background");
 	const struct progress progress = { report, c };
 	int r = policy_apply(c, name, args);
@@ -71,6 +72,39 @@ static int cmd_authorize(struct channel *c)
 	return 0;
 }
 
+static json_t *details_of(const struct channel *c)
+{
+	json_t *details = json_object_get(c->args, "details");
+
+	return json_dumpb(details, NULL, 0, JSON_COMPACT) <= MAX_DETAIL_BYTES ? details : NULL;
+}
+
+/* The record of a vSphere task, which outlasts a restart.  The operations of the channel are its steps. */
+static int cmd_task_open(struct channel *c)
+{
+	int r = require_admin(c);
+
+	if (!r && c->task)
+		r = err_set(&c->err, ERR_BUSY, "the request already has a task");
+	r = r
+		    ?: hostd_task_open(c->h, js_string(c->identity, "user"), js_string(c->args, "method") ?: "",
+				       js_string(c->args, "target"), details_of(c), &c->task, &c->err);
+	if (!r)
+		js_u64(c->result, "id", hostd_task_id(c->task));
+	return r;
+}
+
+static int cmd_task_close(struct channel *c)
+{
+	const json_t *error = json_object_get(c->args, "error");
+	struct err err;
+
+	if (c->task)
+		hostd_task_close(c->task, error && ctl_take_error(error, &err) ? &err : NULL, details_of(c));
+	c->task = NULL;
+	return 0;
+}
+
 static int run_command(struct channel *c, const char *name)
 {
 	static const struct {
@@ -84,6 +118,8 @@ static int run_command(struct channel *c, const char *name)
 		{ "session-exists", USER, cmd_session_exists },
 		{ "operations", USER, cmd_operations },
 		{ "call", USER, cmd_call },
+		{ "task-open", USER, cmd_task_open },
+		{ "task-close", USER, cmd_task_close },
 		{ "authorize", ADMIN, cmd_authorize },
 		{ "console", ADMIN, cmd_console },
 		{ "download", ADMIN, cmd_download },
@@ -128,6 +164,11 @@ static int serve_command(struct channel *c)
 
 static void close_channel(struct channel *c)
 {
+	struct err err;
+
+	err_set(&err, ERR_UNKNOWN_OUTCOME, "interrupted by a restart of the HTTPS server; check the result");
+	if (c->task)
+		hostd_task_close(c->task, &err, NULL);
 	upload_discard(c);
 	ctl_conn_fini(&c->conn);
 	json_decref(c->identity);

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Translates datastore paths, and keeps them inside their datastore. */
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "api/broker/broker.h"
 
@@ -21,21 +19,28 @@ static const char *below(const char *path, const char *root)
 	return n && strncmp(path, root, n) == 0 && (!path[n] || path[n] == '/') ? path + n + !!path[n] : NULL;
 }
 
-/* Resolves the longest part of @path that exists.  Fails for a dangling symbolic link. */
-static bool resolve_existing(const char *path, char real[PATH_MAX])
+/* Steals @args. */
+static int query(struct channel *c, const char *operation, json_t *args, json_t **result)
 {
-	char existing[PATH_MAX];
-	struct stat st;
+	json_auto_t *owned = args;
 
-	for (path_format(existing, "%s", path); lstat(existing, &st); *strrchr(existing, '/') = '\0')
-		if (!strchr(existing, '/'))
-			return false;
-	return realpath(existing, real);
+	return hostd_call(c->h, "api", operation, args, NULL, result, &c->err);
+}
+
+/* Resolves the symbolic links in @path.  @real is empty if one leads nowhere. */
+static int resolve(struct channel *c, const char *path, char real[PATH_MAX])
+{
+	json_auto_t *result = NULL;
+	const int r = query(c, "file.resolve", json_pack("{s:s}", "path", path), &result);
+
+	path_format(real, "%s", js_string(result, "path") ?: "");
+	return r;
 }
 
 static int join(struct channel *c, const char *root, const char *relative, char path[PATH_MAX])
 {
 	char parts[PATH_MAX], real[PATH_MAX], *state;
+	int r;
 
 	if (strlen(root) + strlen(relative) + 2 > PATH_MAX)
 		return err_set(&c->err, ERR_NAME_TOO_LONG, "the datastore path is too long");
@@ -46,9 +51,10 @@ static int join(struct channel *c, const char *root, const char *relative, char 
 		if (strcmp(part, ".") != 0)
 			strcat(strcat(path, "/"), part);
 	}
-	if (!resolve_existing(path, real) || !below(real, root))
+	r = resolve(c, path, real);
+	if (!r && !below(real, root))
 		return err_set(&c->err, ERR_REFUSED, "%s: a symbolic link is broken or leaves the datastore", relative);
-	return 0;
+	return r;
 }
 
 int path_to_host(struct channel *c, const char *name, char path[PATH_MAX], const char **root)
@@ -115,68 +121,42 @@ void paths_to_client(struct channel *c, json_t *value)
 	}
 }
 
-int check_on_datastore(struct channel *c, const char *path)
+static int check_real_path(struct channel *c, const char *real, const char *shown)
 {
 	const char *relative;
-	char real[PATH_MAX];
 
-	if (resolve_existing(path, real) && datastore_of(c, real, &relative))
-		return 0;
-	return err_set(&c->err, ERR_REFUSED,
-		       "%s is not on a datastore of this host; move it to one, or use hv on the host", path);
+	return datastore_of(c, real, &relative)
+		       ? 0
+		       : err_set(&c->err, ERR_REFUSED,
+				 "%s is not on a datastore of this host; move it to one, or use hv on the host", shown);
 }
 
-/* Steals @args.  Returns NULL on failure; the operation that is being checked then reports the cause. */
-static json_t *query(struct channel *c, const char *operation, json_t *args)
+int check_on_datastore(struct channel *c, const char *path)
 {
-	json_t *result = NULL;
+	char real[PATH_MAX];
 
-	(void)hostd_call(c->h, "api", operation, args, NULL, &result, NULL);
-	json_decref(args);
-	return result;
+	return resolve(c, path, real) ?: check_real_path(c, real, path);
+}
+
+/* Steals @args. */
+static int check_files(struct channel *c, json_t *args)
+{
+	json_auto_t *result = NULL;
+	int r = query(c, "files", args, &result);
+	json_t *file;
+	size_t i;
+
+	json_array_foreach(json_object_get(result, "files"), i, file)
+		r = r ?: check_real_path(c, json_string_value(file), json_string_value(file));
+	return r;
 }
 
 int check_disk_files(struct channel *c, const char *path)
 {
-	json_auto_t *info = NULL;
-	json_t *extent, *next;
-	int r = 0;
-	size_t i;
-
-	for (unsigned depth = 0; path && depth <= SNAP_MAX_LINKS && !r; depth++) {
-		r = check_on_datastore(c, path);
-		next = r ? NULL : query(c, "disk.info", json_pack("{s:s}", "path", path));
-		json_decref(info);
-		info = next;
-		json_array_foreach(json_object_get(info, "extents"), i, extent)
-			r = r ?: check_on_datastore(c, js_string(extent, "path") ?: "");
-		path = js_string(info, "parent");
-	}
-	return r;
+	return check_files(c, json_pack("{s:s}", "path", path));
 }
 
-int check_vm_files(struct channel *c, const char *vm)
+int check_vm_files(struct channel *c, const char *vm, json_t *settings)
 {
-	json_auto_t *status = query(c, "status", json_pack("{s:s, s:b}", "vm", vm, "config", true));
-	json_auto_t *snapshots = query(c, "snapshot.list", json_pack("{s:s, s:b}", "vm", vm, "partial", true));
-	char path[PATH_MAX];
-	json_t *item, *disk;
-	const char *key;
-	size_t i, k;
-	int r = 0;
-
-	json_array_foreach(json_object_get(status, "drives"), i, item)
-		if (!r && js_string(item, "path"))
-			r = (js_is(item, "kind", "disk") ? check_disk_files
-							 : check_on_datastore)(c, js_string(item, "path"));
-	json_array_foreach(json_object_get(snapshots, "snapshots"), i, item)
-		json_array_foreach(json_object_get(item, "disks"), k, disk)
-			r = r ?: check_disk_files(c, js_string(disk, "file"));
-	json_object_foreach(json_object_get(status, "config"), key, item) {
-		const char *dir = json_string_value(item);
-
-		if (!r && strcasecmp(key, "workingDir") == 0)
-			r = check_on_datastore(c, *dir == '/' ? dir : path_beside(path, js_string(status, "vmx"), dir));
-	}
-	return r;
+	return check_files(c, json_pack("{s:s, s:O*}", "vm", vm, "settings", settings));
 }

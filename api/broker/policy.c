@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The operations and arguments that network clients may use.  Everything else is refused. */
+/* Applies what the descriptors of operations say about network clients.  Everything else is refused. */
+#include <ctype.h>
 #include <fnmatch.h>
 #include <string.h>
 
@@ -8,101 +9,6 @@
 /* .vmx keys that name host files or sockets, or that hold the supervisor's state. */
 #define LOCAL_KEYS \
 	"@(*.fileName|workingDir|nvram|extendedConfigFile|checkpoint.*|lunette.*|sched.swap.*|serial*|RemoteDisplay.*)"
-
-/*
- * An argument is passed on unchanged unless it has a kind:
- *   v  a VM: a registered name or a datastore path       V  the same, and all its files must be on datastores
- *   p  a datastore path, or an array of them             d  the same for a disk, with its extents and parents
- *   c  a datastore path or "none"                        n  the name of a datastore
- *   s  arguments of "set"
- * The role follows from VM_OP_CHANGES.
- */
-static const struct rule {
-	const char *operation, *args;
-} rules[] = {
-	{ "host.status", "" },
-	{ "metrics", "" },
-	{ "events", "since wait" },
-	{ "task.list", "id" },
-	{ "task.cancel", "id" },
-	{ "list", "dirs:p" },
-	{ "top", "" },
-	{ "status", "vm:v guest config" },
-	{ "start", "vm:V paused host" },
-	{ "stop", "vm:v hard timeout" },
-	{ "reboot", "vm:v" },
-	{ "reset", "vm:v" },
-	{ "pause", "vm:v" },
-	{ "resume", "vm:V" },
-	{ "suspend", "vm:v" },
-	{ "create", "name dir:p disks memory cpus adapter guest_os network set:s register" },
-	{ "set", "vm:v settings memory cpus cores firmware secure_boot tpm balloon cdrom:c device add_disk thick "
-		 "attach_disk:d bus disk_bus add_nic nic_model remove" },
-	{ "clone", "vm:V name dir:p linked snapshot register" },
-	{ "move", "vm:V dir:p" },
-	{ "delete", "vm:V" },
-	{ "register", "vm:v name" },
-	{ "unregister", "vm:v" },
-	{ "autostart", "vm:v order delay disable" },
-	{ "snapshot.list", "vm:v partial" },
-	{ "snapshot.create", "vm:V name description memory no_quiesce wait" },
-	{ "snapshot.revert", "vm:V id wait" },
-	{ "snapshot.delete", "vm:V id if_there wait" },
-	{ "snapshot.delete-all", "vm:V wait" },
-	{ "snapshot.consolidate", "vm:V wait" },
-	{ "network.list", "" },
-	{ "network.add", "name bridge vlan user" },
-	{ "network.remove", "name" },
-	{ "datastore.list", "" },
-	{ "datastore.adopt", "name:n" },
-	{ "datastore.heartbeats", "name:n" },
-	{ "datastore.locks", "name:n" },
-	{ "file.list", "path:p" },
-	{ "file.mkdir", "path:p parents" },
-	{ "file.delete", "path:p" },
-	{ "file.move", "path:p to:p replace" },
-	{ "file.copy", "path:p to:p replace" },
-	{ "disk.info", "path:p" },
-	{ "disk.create", "path:p bytes format adapter" },
-	{ "disk.delete", "path:d" },
-	{ "disk.copy", "path:d to:p format adapter" },
-	{ "disk.move", "path:d to:p" },
-	{ "disk.extend", "path:d bytes" },
-	{ "disk.track", "path:d on" },
-	{ "disk.changes", "path:d since offset" },
-	{ "cluster.status", "" },
-	{ "migrate", "vm:V host check" },
-	{ "host.maintenance.enter", "host" },
-	{ "host.maintenance.exit", "host" },
-	{ "ha.status", "" },
-	{ "ha.enable", "vm:V priority max_restarts" },
-	{ "ha.disable", "vm:v" },
-	{ "drs.plan", "" },
-	{ "drs.apply", "" },
-	{ "update.status", "" },
-	{ "update.baseline", "bundle:p packages health_timeout timeout" }, /* health_check would run on the host */
-	{ "update.scan", "hosts" },
-	{ "update.remediate", "hosts no_wait" },
-	{ "update.cancel", "" },
-	{ "update.guest.scan", "vm:v packages scan_command timeout" },
-	{ "update.guest.remediate",
-	  "vm:V packages scan_command command health_check health_timeout timeout reboot memory" },
-};
-
-/* Returns the kind, ' ' for a plain argument, or 0 if it is not permitted. */
-static int kind_of(const struct rule *rule, const char *name)
-{
-	char word[32];
-	int used;
-
-	for (const char *p = rule->args; sscanf(p, " %31s%n", word, &used) == 1; p += used) {
-		char *kind = word;
-
-		if (strcmp(strsep(&kind, ":"), name) == 0)
-			return kind ? *kind : ' ';
-	}
-	return 0;
-}
 
 static int translate(struct channel *c, json_t *value, const char *name)
 {
@@ -153,7 +59,7 @@ static int check_settings(struct channel *c, const char *vm, json_t *settings)
 	return r;
 }
 
-static int check_argument(struct channel *c, int kind, json_t *value)
+static int check_argument(struct channel *c, const struct vm_arg *arg, json_t *value)
 {
 	const char *text = json_string_value(value) ?: "";
 	char name[PATH_MAX];
@@ -161,23 +67,25 @@ static int check_argument(struct channel *c, int kind, json_t *value)
 	size_t i;
 	int r = 0;
 
-	switch (kind) {
-	case 'v':
+	switch (arg->type) {
+	case VM_ARG_VM:
 		return strchr(text, '/') || vm_is_config(text) ? translate(c, value, text) : 0;
-	case 'V':
-		return check_argument(c, 'v', value) ?: check_vm_files(c, json_string_value(value));
-	case 'p':
+	case VM_ARG_PATHS:
 		json_array_foreach(value, i, item)
 			r = r ?: translate(c, item, json_string_value(item));
-		return json_is_array(value) ? r : translate(c, value, text);
-	case 'd':
+		return r;
+	case VM_ARG_DIRECTORY:
+	case VM_ARG_PATH:
+	case VM_ARG_DEVICE:
+	case VM_ARG_PROGRAM:
+		return translate(c, value, text);
+	case VM_ARG_DISK:
 		return translate(c, value, text) ?: check_disk_files(c, json_string_value(value));
-	case 'c':
+	case VM_ARG_MEDIA:
 		return strcmp(text, "none") == 0 ? 0 : translate(c, value, text);
-	case 'n':
+	case VM_ARG_DATASTORE:
 		return translate(c, value, path_format(name, "[%s]", text));
-
-	case 's':
+	case VM_ARG_SET:
 		return policy_apply(c, "set", value);
 	default:
 		return 0;
@@ -186,26 +94,48 @@ static int check_argument(struct channel *c, int kind, json_t *value)
 
 int policy_apply(struct channel *c, const char *operation, json_t *args)
 {
-	const struct vm_op *op = hostd_find_op(c->h, operation);
-	const struct rule *rule = NULL;
-	const char *name;
+	const struct vm_op *op = vm_op_named(operation);
+	const char *name, *vm;
 	json_t *value;
 	int r;
 
-	for (size_t i = 0; i < ARRAY_LEN(rules); i++)
-		if (strcmp(rules[i].operation, operation) == 0)
-			rule = &rules[i];
-	if (!op || !rule)
+	if (!op || !(op->flags & VM_OP_API))
 		return err_set(&c->err, ERR_UNSUPPORTED, "the API has no operation \"%s\"; see /api/operations",
 			       operation);
 	r = op->flags & VM_OP_CHANGES ? require_admin(c) : 0;
 	json_object_foreach(args, name, value) {
-		if (!r && !kind_of(rule, name))
-			r = err_set(&c->err, ERR_INVALID, "%s has no argument \"%s\" in the API; see /api/operations",
-				    operation, name);
-		r = r ?: check_argument(c, kind_of(rule, name), value);
+		const struct vm_arg *arg = vm_arg_named(op, name);
+
+		if (r)
+			return r;
+		if (!arg || arg->flags & VM_ARG_LOCAL)
+			return err_set(&c->err, ERR_INVALID,
+				       "%s has no argument \"%s\" in the API; see /api/operations", operation, name);
+		r = check_argument(c, arg, value);
 	}
-	return r ?: check_settings(c, js_string(args, "vm"), json_object_get(args, "settings"));
+	vm = js_string(args, "vm");
+	value = json_object_get(args, "settings");
+	r = r ?: check_settings(c, vm, value);
+	return r || !vm || !(value || op->flags & VM_OP_CONFINED) ? r : check_vm_files(c, vm, value);
+}
+
+/* An object with the member "private" can quote a guest. */
+static void hide_private(json_t *value)
+{
+	static const char hidden[] = "the details need the administrator role";
+	const char *key;
+	json_t *member;
+	size_t i;
+
+	if (js_flag(value, "private")) {
+		member = json_object_get(value, "error");
+		json_string_set(json_object_get(member, "desc") ?: member, hidden);
+		json_object_clear(json_object_get(value, "result"));
+	}
+	json_array_foreach(value, i, member)
+		hide_private(member);
+	json_object_foreach(value, key, member)
+		hide_private(member);
 }
 
 void policy_filter_result(struct channel *c, const json_t *args)
@@ -216,27 +146,33 @@ void policy_filter_result(struct channel *c, const json_t *args)
 	for (size_t i = json_array_size(found); i-- > 0;)
 		if (check_on_datastore(c, js_string(json_array_get(found, i), "vmx") ?: ""))
 			json_array_remove(found, i);
+	if (!js_is(c->identity, "role", "admin"))
+		hide_private(c->result);
 	paths_to_client(c, c->result);
 }
 
+/* The type of a required argument is in upper case. */
 int cmd_operations(struct channel *c)
 {
 	json_t *list = js_obj(c->result, "operations");
-	char name[32], type[2];
-	int used;
+	const struct vm_op *op;
 
-	for (const struct rule *rule = rules; rule < rules + ARRAY_LEN(rules); rule++) {
-		const struct vm_op *op = hostd_find_op(c->h, rule->operation);
+	for (size_t i = 0; (op = vm_op_at(i)) != NULL; i++) {
 		json_t *entry, *args;
 
-		if (!op)
+		if (!(op->flags & VM_OP_API))
 			continue;
 		entry = js_obj(list, op->name);
 		js_bool(entry, "changes", op->flags & VM_OP_CHANGES);
 		args = js_obj(entry, "arguments");
-		for (const char *p = op->args; sscanf(p, " %31[^:]:%1s%n", name, type, &used) == 2; p += used)
-			if (kind_of(rule, name))
-				js_str(args, name, type);
+		for (const struct vm_arg *arg = op->args; arg && arg->name; arg++) {
+			const int letter = vm_arg_letter(arg);
+
+			if (!(arg->flags & VM_ARG_LOCAL))
+				js_str(args, arg->name,
+				       (char[]){ (char)(arg->flags & VM_ARG_REQUIRED ? toupper(letter) : letter),
+						 '\0' });
+		}
 	}
 	return 0;
 }

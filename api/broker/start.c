@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Opens the HTTPS port and keeps lunette-api running. */
 #include <netdb.h>
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -14,10 +15,16 @@ struct server {
 	struct hostd *h;
 	char certificate[PATH_MAX], key[PATH_MAX], empty_dir[PATH_MAX];
 	char address[PATH_MAX], url[PATH_MAX];
+	struct api_params params;
 	int listener;
 	pid_t pid;
 	struct ctl_conn conn;
+
+	pthread_mutex_t mutex; /* held while the process is replaced */
+	bool reloading;
 };
+
+static struct server server = { .mutex = PTHREAD_MUTEX_INITIALIZER };
 
 static int open_port(struct server *s, const char *where, struct err *err)
 {
@@ -107,32 +114,57 @@ static void *supervise(void *arg)
 				channel_start(s->h, ours);
 			(void)ctl_send(&s->conn, empty, theirs);
 		} while (TEMP_FAILURE_RETRY(read(s->conn.sock, &byte, 1)) == 1);
+		pthread_mutex_lock(&s->mutex);
 		end_server(s);
-		hostd_event(s->h, "api.failed", NULL, "the HTTPS server has ended; restarting it");
-		for (sleep(1); spawn_server(s, &err); sleep(10))
+		if (!s->reloading) {
+			hostd_event(s->h, "api.failed", NULL, "the HTTPS server has ended; restarting it");
+			sleep(1);
+		}
+		for (s->reloading = false; spawn_server(s, &err); sleep(10))
 			log_warn("api", "%s", err.msg);
+		pthread_mutex_unlock(&s->mutex);
 	}
 	return NULL;
 }
 
 int api_start(struct hostd *h, const struct api_params *p, struct err *err)
 {
-	static struct server s;
+	struct server *s = &server;
 	int r;
 
 	if (p->listen && strcmp(p->listen, "off") == 0)
 		return 0;
-	s.h = h;
-	r = open_port(&s, p->listen ?: API_DEFAULT_LISTEN, err);
+	s->h = h;
+	s->params = *p;
+	r = open_port(s, p->listen ?: API_DEFAULT_LISTEN, err);
 	if (r && !p->listen) {
 		log_warn("api", "%s; the web console and the APIs are off; choose a port with --listen", err->msg);
 		return 0;
 	}
 	sessions_init(p->session_timeout_s);
-	r = r ?: accounts_init(p->users, err) ?: find_certificate(&s, p, err);
-	r = r ?: vm_make_private_dir(path_format(s.empty_dir, "%s/empty", hostd_env(h)->state_dir), err);
-	r = r ?: spawn_server(&s, err) ?: thread_start(supervise, &s, err);
+	r = r ?: accounts_init(p->users, err) ?: find_certificate(s, p, err);
+	r = r ?: vm_make_private_dir(path_format(s->empty_dir, "%s/empty", hostd_env(h)->state_dir), err);
+	r = r ?: spawn_server(s, err) ?: thread_start(supervise, s, err);
 	if (!r)
-		log_info("api", "listening on %s", s.url);
+		log_info("api", "listening on %s", s->url);
 	return r;
+}
+
+void api_reload(void)
+{
+	struct server *s = &server;
+	struct err err;
+
+	/* A server that is just being replaced reads the files anyway. */
+	if (!*s->certificate || pthread_mutex_trylock(&s->mutex))
+		return;
+	if (accounts_init(s->params.users, &err) || find_certificate(s, &s->params, &err) ||
+	    certificate_check(s->certificate, s->key, &err)) {
+		hostd_event(s->h, "api.failed", NULL, "cannot reload: %s", err.msg);
+	} else {
+		s->reloading = true;
+		shutdown(s->conn.sock, SHUT_RDWR);
+		hostd_event(s->h, "api.reloaded", NULL, "read the certificate and the accounts again");
+	}
+	pthread_mutex_unlock(&s->mutex);
 }

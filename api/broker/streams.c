@@ -12,8 +12,7 @@
 int cmd_console(struct channel *c)
 {
 	json_auto_t *args = json_pack("{s:s}", "vm", js_string(c->args, "vm") ?: ""), *status = NULL;
-	int r = policy_apply(c, "status", args)
-			?: vm_run(hostd_env(c->h), "status", json_incref(args), NULL, &status, &c->err);
+	int r = policy_apply(c, "status", args) ?: hostd_call_here(c->h, "api", "status", args, NULL, &status, &c->err);
 	const char *socket = js_string(status, js_flag(c->args, "serial") ? "serial_socket" : "vnc_socket");
 
 	if (r || !socket)
@@ -64,11 +63,12 @@ static int check_target(struct channel *c, char path[PATH_MAX], const char **roo
 {
 	const char *name = js_string(c->upload.args, "path");
 	int r = path_to_host(c, name, path, root);
+	json_auto_t *args = r ? NULL : json_pack("{s:s}", "path", path);
 	struct stat st;
 
 	if (!r && !stat(path, &st) && !S_ISREG(st.st_mode))
 		return err_set(&c->err, ERR_IS_DIR, "cannot upload to %s: it is a directory; add a file name", name);
-	return r ?: hostd_check_replaceable(c->h, path, &c->err);
+	return r ?: hostd_call(c->h, "api", "file.replaceable", args, NULL, NULL, &c->err);
 }
 
 /* The data goes to a temporary file, so an interrupted upload replaces nothing. */

@@ -48,18 +48,6 @@ void client_close(struct client *c)
 	mem_free(c);
 }
 
-static int take_error(struct client *c, const json_t *error)
-{
-	err_set(&c->err, ERR_SYSTEM, "%s", js_string(error, "desc") ?: "");
-#define X(name, number, text)             \
-	if (js_is(error, "class", #name)) \
-		c->err.cause = ERR_##name;
-	ERR_CAUSES(X)
-#undef X
-	c->err.errnum = (int)js_number(error, "errno") ?: EIO;
-	return -c->err.errnum;
-}
-
 int client_command(struct client *c, const char *command, json_t *args, json_t **result, int *fd)
 {
 	json_auto_t *message =
@@ -74,7 +62,7 @@ int client_command(struct client *c, const char *command, json_t *args, json_t *
 		    ctl_recv(&c->conn, NULL, &answer, fd ?: &unwanted))
 			return err_set(&c->err, ERR_PATH_LOST, "the host daemon is busy or stopping; try again");
 		if (json_object_get(answer, "error"))
-			return take_error(c, json_object_get(answer, "error"));
+			return ctl_take_error(json_object_get(answer, "error"), &c->err);
 		data = json_object_get(answer, "data");
 		if (!data && result)
 			*result = json_incref(json_object_get(answer, "return"));

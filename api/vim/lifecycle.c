@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Methods that power, create, clone and move VMs. */
+#include <pthread.h>
+
 #include "api/vim/vim.h"
 
 static int wrong_power_state(struct vim_call *v, const json_t *vm)
@@ -139,9 +141,37 @@ int do_register(struct vim_call *v)
 	return r || !name || js_is(v->self.data, "name", name) ? r : set_name(v, name);
 }
 
+/* Waits for the turn of the VM @id, or ends it. */
+static void take_turn(const char *id, bool take)
+{
+	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+	static pthread_cond_t ended = PTHREAD_COND_INITIALIZER;
+	static json_t *busy;
+
+	pthread_mutex_lock(&mutex);
+	busy = busy ?: json_object();
+	while (take && json_object_get(busy, id))
+		pthread_cond_wait(&ended, &mutex);
+	if (take)
+		json_object_set(busy, id, json_true());
+	else if (!json_object_del(busy, id))
+		pthread_cond_broadcast(&ended);
+	pthread_mutex_unlock(&mutex);
+}
+
+/* Each is planned from the result of the one before.  "set" refuses a plan that another host has overtaken. */
 int do_reconfigure(struct vim_call *v)
 {
-	return reconfigure(v, arg(v->args, "spec"), false);
+	json_t *before = v->cache;
+	int r;
+
+	take_turn(arg_text(v->args, "_this"), true);
+	v->cache = json_object();
+	keep(v, before);
+	r = object_need(v, arg(v->args, "_this"), "VirtualMachine", &v->self)
+		    ?: reconfigure(v, arg(v->args, "spec"), false);
+	take_turn(arg_text(v->args, "_this"), false);
+	return r;
 }
 
 int do_rename(struct vim_call *v)

@@ -80,9 +80,11 @@ static GETTER(get_child_type)
 
 GETTER(get_status)
 {
-	return vim_scalar(
-		"ManagedEntityStatus",
-		has_word("invalid offline isolated fenced unavailable", js_string(o->data, "state")) ? "red" : "green");
+	return vim_scalar("ManagedEntityStatus",
+			  has_word("invalid inaccessible unknown offline isolated fenced unavailable",
+				   js_string(o->data, "state"))
+				  ? "red"
+				  : "green");
 }
 
 static json_t *find_host(struct vim_call *v, const char *id)

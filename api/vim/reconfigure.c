@@ -340,6 +340,18 @@ static int set_tracking(struct plan *p, bool on)
 	return r;
 }
 
+/* The plan holds only for the values from which it was made. */
+static json_t *expected_settings(struct plan *p)
+{
+	json_t *expected = json_object(), *value;
+	const char *key;
+
+	json_object_foreach(p->settings, key, value)
+		if (str_ends_nocase(key, ".present") || str_ends_nocase(key, ".fileName"))
+			settings_set(expected, "", key, vm_setting(p->v, p->vm, "", key));
+	return expected;
+}
+
 static int execute(struct plan *p)
 {
 	json_auto_t *created = json_array();
@@ -353,7 +365,10 @@ static int execute(struct plan *p)
 		if (!r && !(r = client_call(c, "disk.create", json_incref(item), NULL)))
 			json_array_append_new(created, DATA(NULL, STR("path", path)));
 	if (!r && json_object_size(p->settings))
-		r = vm_operation(p->v, "set", DATA(NULL, VAL("settings", json_incref(p->settings))), NULL);
+		r = vm_operation(
+			p->v, "set",
+			DATA(NULL, VAL("settings", json_incref(p->settings)), VAL("expect", expected_settings(p))),
+			NULL);
 	cause = c->err;
 	EACH(item, r ? created : NULL)
 		(void)client_call(c, "disk.delete", json_incref(item), NULL);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Task objects.  One can consist of several tasks of the host daemon. */
+/* Task objects.  One that changes something is also a task of the host daemon, which keeps its record across restarts.
+ */
 #include <pthread.h>
 
 #include "api/vim/vim.h"
@@ -8,6 +9,7 @@
 #define MAX_RUNNING 100u
 #define KEPT_TASKS 500u
 #define RECENT_S 600u
+#define KEPT_PREFIX "haTask-host-" /* followed by the ID of the host daemon's task */
 
 struct task {
 	struct vim_call call;
@@ -34,12 +36,21 @@ static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, c
 
 static void *finish(struct task *t, int r)
 {
+	const struct err *err = t->call.failed.errnum ? &t->call.failed : &t->call.client->err;
 	json_t *error = vim_error(&t->call, r);
+	json_auto_t *ended = NULL, *args = error ? ctl_error_reply(err) : json_object();
 
 	pthread_mutex_lock(&mutex);
-	js_u64(t->record, "ended", clock_wall_s());
-	js_bool(t->record, "cancelled", r == -EINTR);
-	json_object_set_new(t->record, error ? "error" : "result", error ?: json_incref(t->call.result));
+	ended = json_copy(t->record);
+	pthread_mutex_unlock(&mutex);
+	js_u64(ended, "ended", clock_wall_s());
+	js_bool(ended, "cancelled", r == -EINTR);
+	json_object_set_new(ended, error ? "error" : "result", error ?: json_incref(t->call.result));
+	json_object_set(args, "details", ended);
+	if (t->call.method->flags & CHANGE)
+		(void)client_command(t->call.client, "task-close", json_incref(args), NULL, NULL);
+	pthread_mutex_lock(&mutex);
+	json_object_update(t->record, ended);
 	running--;
 	pthread_mutex_unlock(&mutex);
 	updates_notify();
@@ -60,7 +71,7 @@ static void *run(void *task)
 }
 
 /* Returns the task's reference, or NULL if too many run. */
-static json_t *add_record(json_t *record)
+static json_t *add_record(json_t *record, uint64_t host_id)
 {
 	static unsigned last;
 	json_t *old, *ref = NULL;
@@ -76,10 +87,12 @@ static json_t *add_record(json_t *record)
 	if (running < MAX_RUNNING) {
 		running++;
 		js_u64(record, "number", ++last);
-		js_u64(record, "started", clock_wall_s());
 		/* The time keeps IDs unique across restarts. */
-		json_object_set(records, path_format(id, "haTask-%llu-%u", (unsigned long long)clock_wall_s(), last),
-				record);
+		if (host_id)
+			path_format(id, KEPT_PREFIX "%llu", (unsigned long long)host_id);
+		else
+			path_format(id, "haTask-%llu-%u", (unsigned long long)clock_wall_s(), last);
+		json_object_set(records, id, record);
 		ref = vim_ref("Task", id);
 	}
 	pthread_mutex_unlock(&mutex);
@@ -95,13 +108,26 @@ int task_start(struct vim_call *v)
 		     STR("user", js_string(v->client->identity, "user")),
 		     VAL("entity", ref_to(entity == v->self.data ? v->self.type->name : "VirtualMachine", entity)),
 		     STR("name", js_string(entity, "name")));
-	struct task *t = mem_zalloc(sizeof(*t));
-	json_t *ref = t ? add_record(record) : NULL;
-	int r;
+	json_auto_t *opened = NULL;
+	struct task *t;
+	json_t *ref;
+	int r = 0;
 
+	js_u64(record, "started", clock_wall_s());
+	if (v->method->flags & CHANGE)
+		r = client_command(v->client, "task-open",
+				   json_pack("{s:s, s:s*, s:O}", "method", v->method->name, "target",
+					     js_string(entity, "name"), "details", record),
+				   &opened, NULL);
+	if (r)
+		return r;
+	t = mem_zalloc(sizeof(*t));
+	ref = t ? add_record(record, js_number(opened, "id")) : NULL;
 	if (!ref) {
 		mem_free(t);
-		return err_set(&v->client->err, ERR_BUSY, "%u tasks are running; try again later", MAX_RUNNING);
+		r = err_set(&v->client->err, ERR_BUSY, "%u tasks are running; try again later", MAX_RUNNING);
+		(void)client_command(v->client, "task-close", ctl_error_reply(&v->client->err), NULL, NULL);
+		return r;
 	}
 	*t = (struct task){ *v, json_incref(record), timeout > 0 ? clock_boot_ns() + (uint64_t)timeout * NS_PER_S : 0 };
 	t->call.request = NULL;
@@ -112,6 +138,35 @@ int task_start(struct vim_call *v)
 	return 0;
 }
 
+/* A task from before the last restart.  If that interrupted it, the host daemon has the error. */
+static json_t *find_earlier(struct vim_call *v, const char *id)
+{
+	const json_t *kept = NULL;
+	json_t *record;
+	uint64_t number;
+
+	if (strncmp(id, KEPT_PREFIX, strlen(KEPT_PREFIX)) == 0 &&
+	    hv_parse_u64(id + strlen(KEPT_PREFIX), 1, UINT32_MAX, &number))
+		kept = json_array_get(
+			json_object_get(query(v, "task.list", json_pack("{s:I}", "id", (json_int_t)number)), "tasks"),
+			0);
+	record = json_copy(json_object_get(kept, "details"));
+	if (!js_string(record, "method") || !js_string(record, "type")) {
+		json_decref(record);
+		return NULL;
+	}
+	if (!js_number(record, "ended") && js_number(kept, "ended")) {
+		const char *reason = js_string(json_object_get(kept, "error"), "desc");
+
+		js_u64(record, "ended", js_number(kept, "ended"));
+		if (reason)
+			json_object_set_new(record, "error",
+					    DATA(NULL, VAL("fault", DATA("SystemError", STR("reason", reason))),
+						 STR("localizedMessage", reason)));
+	}
+	return record;
+}
+
 json_t *find_task(struct vim_call *v, const char *id)
 {
 	json_t *copy;
@@ -119,7 +174,7 @@ json_t *find_task(struct vim_call *v, const char *id)
 	pthread_mutex_lock(&mutex);
 	copy = json_copy(json_object_get(records, id));
 	pthread_mutex_unlock(&mutex);
-	return keep(v, copy);
+	return keep(v, copy ?: find_earlier(v, id));
 }
 
 GETTER(get_task_info)

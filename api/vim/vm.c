@@ -12,9 +12,9 @@
 
 const char *power_state(const json_t *vm)
 {
-	return has_word("on paused", js_string(vm, "state")) ? "poweredOn"
-	       : js_is(vm, "state", "suspended")	     ? "suspended"
-							     : "poweredOff";
+	return has_word("on paused unknown", js_string(vm, "state")) ? "poweredOn"
+	       : js_is(vm, "state", "suspended")		     ? "suspended"
+								     : "poweredOff";
 }
 
 json_t *vm_settings(struct vim_call *v, const json_t *vm)
@@ -138,7 +138,9 @@ static GETTER(get_runtime)
 {
 	return DATA("VirtualMachineRuntimeInfo", VAL("host", host_of(v, o->data)),
 		    ENUM("connectionState", "VirtualMachineConnectionState",
-			 js_is(o->data, "state", "invalid") ? "invalid" : "connected"),
+			 has_word("invalid inaccessible", js_string(o->data, "state")) ? js_string(o->data, "state")
+			 : js_is(o->data, "state", "unknown")			       ? "disconnected"
+										       : "connected"),
 		    ENUM("powerState", "VirtualMachinePowerState", power_state(o->data)),
 		    ENUM("faultToleranceState", "VirtualMachineFaultToleranceState", "notConfigured"),
 		    BOOL("toolsInstallerMounted", false), TIME("bootTime", js_number(o->data, "started")),

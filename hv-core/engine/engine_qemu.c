@@ -120,6 +120,8 @@ static int spawn(struct hv_instance *i, const struct hv_machine *m, char *const 
 	for (size_t k = 0; k < m->n_nics; k++) {
 		keep_open(&keep, m->nics[k].tap_fd);
 		keep_open(&keep, m->nics[k].vhost_fd);
+		keep_open(&keep, m->nics[k].nat_fd[0]);
+		keep_open(&keep, m->nics[k].nat_fd[1]);
 	}
 	for (size_t k = 0; k < HV_MAX_SERIALS; k++)
 		keep_open(&keep, m->serials[k].fd);

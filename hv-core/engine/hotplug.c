@@ -86,10 +86,42 @@ int hv_instance_add_disk(struct hv_instance *i, const struct hv_machine *m, cons
 	return r;
 }
 
+static int add_socket_netdev(struct hv_instance *i, const char *id, int fd, struct err *err)
+{
+	return hv_instance_pass_fd(i, id, fd, err)
+		       ?: hv_instance_call(i, "netdev_add",
+					   json_pack("{s:s, s:s, s:s}", "id", id, "type", "socket", "fd", id), NULL,
+					   err);
+}
+
+static int add_hub_port(struct hv_instance *i, const char *netdev, unsigned hub, struct err *err)
+{
+	return hv_instance_call(i, "netdev_add",
+				json_pack("{s:s+, s:s, s:i, s:s}", "id", "hub-", netdev, "type", "hubport", "hubid",
+					  (int)hub, "netdev", netdev),
+				NULL, err);
+}
+
+/* As on the command line.  Each attempt has its own hub, because a failed one leaves its parts behind. */
+static int add_nat(struct hv_instance *i, const struct hv_nic *n, const char *id, struct err *err)
+{
+	static _Atomic unsigned last_hub = HV_MAX_NICS;
+	const unsigned hub = ++last_hub;
+	char nat[32], far[32];
+
+	snprintf(nat, sizeof(nat), "nat%u", hub);
+	snprintf(far, sizeof(far), "far%u", hub);
+	return hv_instance_call(i, "netdev_add", json_pack("{s:s, s:s}", "id", nat, "type", "user"), NULL, err)
+		?: add_socket_netdev(i, far, n->nat_fd[1], err) ?: add_hub_port(i, nat, hub, err) ?: add_hub_port(i, far, hub, err)
+		?: add_socket_netdev(i, id, n->nat_fd[0], err);
+}
+
 static int add_netdev(struct hv_instance *i, const struct hv_nic *n, json_t *id, struct err *err)
 {
 	int r = n->tap_fd ? hv_instance_pass_fd(i, "tap", n->tap_fd, err) : 0;
 
+	if (n->nat_fd[0])
+		return add_nat(i, n, json_string_value(id), err);
 	if (!r && n->vhost_fd)
 		r = hv_instance_pass_fd(i, "vhost", n->vhost_fd, err);
 	if (r)

@@ -389,13 +389,32 @@ int qemu_add_drives(struct builder *b)
 
 /* ---- NICs ---- */
 
+/* A hub joins the far end of the socket pair to the user network. */
+static void add_nat(struct builder *b, const struct hv_nic *n)
+{
+	argv_add(b->a, "-netdev");
+	argv_addf(b->a, "user,id=nat%u", n->index);
+	argv_add(b->a, "-netdev");
+	argv_addf(b->a, "socket,id=far%u,fd=%d", n->index, n->nat_fd[1]);
+	for (int k = 0; k < 2; k++) {
+		const char *port = k ? "far" : "nat";
+
+		argv_add(b->a, "-netdev");
+		argv_addf(b->a, "hubport,id=hub-%s%u,hubid=%u,netdev=%s%u", port, n->index, n->index, port, n->index);
+	}
+}
+
 static void add_netdev(struct builder *b, const struct hv_nic *n)
 {
+	if (n->nat_fd[0])
+		add_nat(b, n);
 	argv_add(b->a, "-netdev");
 	if (n->vhost_fd)
 		argv_addf(b->a, "tap,id=net%u,fd=%d,vhost=on,vhostfd=%d", n->index, n->tap_fd, n->vhost_fd);
 	else if (n->tap_fd)
 		argv_addf(b->a, "tap,id=net%u,fd=%d", n->index, n->tap_fd);
+	else if (n->nat_fd[0])
+		argv_addf(b->a, "socket,id=net%u,fd=%d", n->index, n->nat_fd[0]);
 	else
 		argv_addf(b->a, "user,id=net%u", n->index);
 }

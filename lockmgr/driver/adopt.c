@@ -25,7 +25,7 @@ int lkm_adopt(const struct lkm_io *io, const struct lkm_region *rg, const struct
 	if (r)
 		return r;
 	if (memcmp(was, h->image, HB_BYTES))
-		return err_set(err, ERR_MISCOMPARE, "heartbeat slot %u beats", h->slot);
+		return err_set(err, ERR_MISCOMPARE, "heartbeat slot %u is in use", h->slot);
 	if (!hb.has_ext)
 		hb.ext = (struct hb_ext){
 			.beat_ms = BEAT_MS, .submit_ms = LEASE_MS * 2 / 3, .lease_ms = LEASE_MS,

@@ -19,7 +19,8 @@ struct ctl_conn {
 	int sock;
 	char *buf;
 	size_t len, cap, max;
-	int fd; /* received with the line that is being read; -1: none */
+	size_t max_values; /* in a message; 0: no limit */
+	int fd;		   /* received with the line that is being read; -1: none */
 };
 void ctl_conn_init(struct ctl_conn *c, int sock, size_t max);
 /* Also closes the socket. */
@@ -33,6 +34,8 @@ int ctl_socket_path(const char *dir, const struct vuuid *uuid, unsigned nth, cha
 /* Is the peer root or this process's user?  @pid may be NULL. */
 bool ctl_peer_ok(int sock, pid_t *pid);
 json_t *ctl_error_reply(const struct err *err);
+/* The reverse, from the member "error" of such a reply.  Returns the negative errno. */
+int ctl_take_error(const json_t *error, struct err *err);
 json_t *ctl_progress_event(const char *what, uint64_t done, uint64_t total, const char *unit);
 
 struct ctl_client;
@@ -47,7 +50,8 @@ void ctl_watch(struct ctl_client *c, bool (*is_alive)(void *ctx, struct ctl_clie
 struct ctl_survey {
 	const char *command; /* NULL: only the greeting is wanted */
 	unsigned timeout_ms;
-	bool patient;					    /* also wait for a process that a signal has stopped */
+	bool routine; /* wait only briefly for a process that let the last routine survey time out */
+	bool patient; /* also wait for a process that a signal has stopped */
 	bool (*is_enough)(void *ctx, const json_t *answer); /* may be NULL */
 	void *ctx;
 };

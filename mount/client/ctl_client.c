@@ -141,7 +141,7 @@ void ctl_watch(struct ctl_client *c, bool (*is_alive)(void *ctx, struct ctl_clie
 }
 
 /* The error that the other side had. */
-static int take_error(const json_t *e, struct err *err)
+int ctl_take_error(const json_t *e, struct err *err)
 {
 	const char *class = json_string_value(json_object_get(e, "class"));
 	const char *desc = json_string_value(json_object_get(e, "desc"));
@@ -225,7 +225,7 @@ int ctl_call(struct ctl_client *c, const char *verb, const json_t *args, int fd,
 	if (v && json_is_object(v))
 		*result = json_incref(v);
 	else
-		r = take_error(json_object_get(msg, "error"), err);
+		r = ctl_take_error(json_object_get(msg, "error"), err);
 	json_decref(msg);
 	return r;
 }

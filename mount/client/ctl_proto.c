@@ -91,6 +91,16 @@ static int more(struct ctl_conn *c, const _Atomic bool *stop)
 	return 0;
 }
 
+/* An upper bound: each value but the first follows one of these characters. */
+static size_t count_values(const char *text, size_t len)
+{
+	size_t n = 1;
+
+	for (size_t i = 0; i < len; i++)
+		n += text[i] == ',' || text[i] == '[' || text[i] == '{';
+	return n;
+}
+
 int ctl_recv(struct ctl_conn *c, const _Atomic bool *stop, json_t **msg, int *fd)
 {
 	size_t seen = 0;
@@ -106,7 +116,7 @@ int ctl_recv(struct ctl_conn *c, const _Atomic bool *stop, json_t **msg, int *fd
 			return r;
 	}
 	line = (size_t)(nl - c->buf);
-	*msg = json_loadb(c->buf, line, JSON_REJECT_DUPLICATES, NULL);
+	*msg = c->max_values && count_values(c->buf, line) > c->max_values ? NULL : json_loadb(c->buf, line, JSON_REJECT_DUPLICATES, NULL);
 	memmove(c->buf, nl + 1, c->len - line - 1);
 	c->len -= line + 1;
 	*fd = c->fd;

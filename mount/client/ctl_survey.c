@@ -2,6 +2,7 @@
 /* Asks many control sockets at once, so that a process that does not answer delays none of the others. */
 #include <dirent.h>
 #include <poll.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,11 +16,45 @@
 #include "mount/mount.h"
 
 #define STOP_CHECK_MS 50
+#define SUSPECT_MS 300u
 
 struct question {
 	struct ctl_conn conn;
 	json_t *answer;
 };
+
+/* The sockets at which the last routine survey found silence. */
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static json_t *suspects;
+
+static bool is_suspect(const json_t *answer)
+{
+	bool known;
+
+	pthread_mutex_lock(&mutex);
+	known = json_equal(json_object_get(suspects, js_string(answer, "path")), json_object_get(answer, "pid"));
+	pthread_mutex_unlock(&mutex);
+	return known;
+}
+
+static void note_suspect(const json_t *answer, bool silent)
+{
+	pthread_mutex_lock(&mutex);
+	if (silent)
+		json_object_set_new(suspects = suspects ?: json_object(), js_string(answer, "path"),
+				    json_copy(json_object_get(answer, "pid")));
+	else
+		json_object_del(suspects, js_string(answer, "path"));
+	pthread_mutex_unlock(&mutex);
+}
+
+static bool is_hopeless(const struct ctl_survey *s, const json_t *answer, uint64_t waited_ms)
+{
+	if (waited_ms >= s->timeout_ms && s->routine)
+		note_suspect(answer, true);
+	return waited_ms >= s->timeout_ms || (s->routine && waited_ms >= SUSPECT_MS && is_suspect(answer)) ||
+	       (!s->patient && waited_ms >= STOP_CHECK_MS && proc_is_stopped((pid_t)js_number(answer, "pid")));
+}
 
 /* Returns the answer to fill, or NULL if no process listens.  A full backlog leaves the connection closed. */
 static json_t *ask(struct ctl_conn *conn, const char *path, const char *command)
@@ -69,20 +104,24 @@ static void drop(json_t *answers, const json_t *answer)
 }
 
 /* Returns false when there is nothing more to wait for. */
-static bool collect(const struct ctl_survey *s, struct question *q, struct pollfd *fds, size_t n, json_t *answers)
+static bool collect(const struct ctl_survey *s, struct question *q, struct pollfd *fds, size_t n, json_t *answers,
+		    uint64_t begun_ns)
 {
-	const bool quiet = poll(fds, n, STOP_CHECK_MS) == 0;
+	uint64_t waited_ms = (clock_boot_ns() - begun_ns) / 1000000;
 	bool waiting = false;
 
+	if (poll(fds, n, STOP_CHECK_MS) == 0)
+		waited_ms += STOP_CHECK_MS;
 	for (size_t i = 0; i < n; i++) {
 		const int r = fds[i].revents ? receive(&q[i], s->command) : -EAGAIN;
 
+		if (r != -EAGAIN)
+			note_suspect(q[i].answer, false);
 		if (r && r != -EAGAIN)
 			drop(answers, q[i].answer);
 		if (!r && s->is_enough && s->is_enough(s->ctx, q[i].answer))
 			return false;
-		if (r != -EAGAIN ||
-		    (fds[i].fd >= 0 && quiet && !s->patient && proc_is_stopped((pid_t)js_number(q[i].answer, "pid"))))
+		if (r != -EAGAIN || (fds[i].fd >= 0 && is_hopeless(s, q[i].answer, waited_ms)))
 			fds[i].fd = -1;
 		waiting |= fds[i].fd >= 0;
 	}
@@ -91,7 +130,7 @@ static bool collect(const struct ctl_survey *s, struct question *q, struct pollf
 
 json_t *ctl_survey(const struct ctl_survey *s, const json_t *paths)
 {
-	const uint64_t deadline = clock_boot_ns() + s->timeout_ms * 1000000ull;
+	const uint64_t begun_ns = clock_boot_ns();
 	MEM_AUTO struct question *q = mem_calloc(json_array_size(paths) + 1, sizeof(*q));
 	MEM_AUTO struct pollfd *fds = mem_calloc(json_array_size(paths) + 1, sizeof(*fds));
 	json_t *answers = json_array();
@@ -102,7 +141,7 @@ json_t *ctl_survey(const struct ctl_survey *s, const json_t *paths)
 		fds[n] = (struct pollfd){ .fd = q[n].conn.sock, .events = POLLIN };
 		n += !json_array_append_new(answers, q[n].answer);
 	}
-	while (n && collect(s, q, fds, n, answers) && clock_boot_ns() < deadline)
+	while (n && collect(s, q, fds, n, answers, begun_ns))
 		;
 	while (n)
 		ctl_conn_fini(&q[--n].conn);

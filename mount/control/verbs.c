@@ -64,7 +64,7 @@ int verb_run(struct verb_env *env, const char *name, const json_t *args, int fd,
 	int r;
 
 	if (!v)
-		return err_set(err, ERR_UNSUPPORTED, "no verb \"%s\"", name);
+		return err_set(err, ERR_UNSUPPORTED, "there is no command \"%s\"", name);
 	if (args && !json_is_object(args))
 		return err_set(err, ERR_INVALID, "%s: arguments are not an object", name);
 	vmfs_get_info(env->fs, &info);

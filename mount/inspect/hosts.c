@@ -120,13 +120,13 @@ static bool judge_local(struct host_row *h, bool late)
 	if (h->kind != LKM_HOST_LOCAL_LIVE)
 		return false;
 	if (late)
-		say(h, HOST_SUSPECT, "process %u of this machine is there, but no heartbeat for %.1f s; it "
+		say(h, HOST_SUSPECT, "process %u of this host is running, but has written no heartbeat for %.1f s; it "
 		    "is fenced after %.1f s", pid, seconds(h->age_ms), seconds(h->hb.ext.lease_ms));
 	else if (h->changed)
-		say(h, HOST_LIVE, "process %u of this machine, last heartbeat %.1f s ago", pid,
+		say(h, HOST_LIVE, "process %u of this host, last heartbeat %.1f s ago", pid,
 		    seconds(h->age_ms));
 	else
-		say(h, HOST_LIVE, "process %u of this machine is there", pid);
+		say(h, HOST_LIVE, "process %u of this host is running", pid);
 	return true;
 }
 

@@ -16,6 +16,7 @@
 #include "common/clock.h"
 #include "common/log.h"
 #include "common/mounts.h"
+#include "common/units.h"
 #include "fsck/fsck.h"
 #include "tools/fsck/fsck_out.h"
 #include "vmfs/admin/clear_hosts.h"
@@ -170,31 +171,12 @@ static int parse_progress(const char *arg, enum progress_mode *mode)
 	return -1;
 }
 
-/* Bytes, with a suffix K, M, G or T. */
-static bool parse_bytes(const char *arg, uint64_t *bytes)
-{
-	static const char units[] = "KMGT";
-	const char *u;
-	char *end;
-
-	errno = 0;
-	*bytes = strtoull(arg, &end, 10);
-	if (errno || end == arg || arg[0] == '-')
-		return false;
-	u = *end ? strchr(units, toupper((unsigned char)*end)) : NULL;
-	for (; u && u >= units; u--)
-		if (mul_overflow(*bytes, (uint64_t)1024, bytes))
-			return false;
-	return (!*end || (strchr(units, toupper((unsigned char)*end)) && !end[1])) &&
-	       *bytes % 512 == 0;
-}
-
 static int parse_place(struct options *o)
 {
 	struct vmfs_place *p = &o->source.place;
 	char *end = NULL;
 
-	if (o->offset && !parse_bytes(o->offset, &p->offset)) {
+	if (o->offset && (units_parse_size(o->offset, 1, &p->offset) || p->offset % 512)) {
 		fprintf(stderr, "vmfs-fsck: --offset %s: not a number of bytes, in sectors of 512\n",
 			o->offset);
 		return EXIT_USAGE;

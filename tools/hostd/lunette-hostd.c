@@ -104,7 +104,8 @@ static int run(struct cli *c)
 	    cluster_start(h, &err) || update_start(h, &err) || start_api(c, h, &err) || hostd_start(h, &err))
 		_exit(cli_fail(c, &err));
 	report_ready(ready_fd);
-	sigwait(&stop, &sig);
+	while (!sigwait(&stop, &sig) && sig == SIGHUP)
+		api_reload();
 	hostd_stop(h);
 	_exit(EXIT_OK); /* other threads still run */
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* hv console, screenshot and guest. */
+/* hv console and guest. */
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
@@ -75,8 +75,7 @@ static int print_log(struct cli *c, const char *path)
 static int run_console(struct cli *c)
 {
 	json_auto_t *args = json_object(), *vm = NULL;
-	int r = hv_arguments(c, args)
-			?: hv_call(c, "status", json_pack("{s:O}", "vm", json_object_get(args, "vm")), &vm);
+	int r = hv_put_operands(c, vm_op_named("status"), args) ?: hv_call(c, "status", json_incref(args), &vm);
 	const char *path = js_string(vm, cli_has(c, LOG)   ? "serial_log"
 					 : cli_has(c, VNC) ? "vnc_socket"
 							   : "serial_socket");
@@ -105,15 +104,6 @@ static int run_console(struct cli *c)
 	return cli_has(c, VNC) ? cli_say(c, "vnc_socket", path) : attach(c, host, js_string(vm, "vmx"));
 }
 
-static int parse_agent_arguments(struct cli *c, json_t *args)
-{
-	json_error_t problem;
-
-	if (c->nargs > 2 && json_object_set_new(args, "arguments", json_loads(c->args[2], 0, &problem)))
-		return hv_usage_error("ARGUMENTS must be a JSON object: %s", problem.text);
-	return EXIT_OK;
-}
-
 static void print_reply(const json_t *result)
 {
 	json_dumpf(json_object_get(result, "reply"), stdout, JSON_INDENT(2) | JSON_ENCODE_ANY);
@@ -126,14 +116,9 @@ static const struct cli_opt console_opts[] = {
 	{ 0 },
 };
 
-static const struct cli_opt guest_opts[] = { { 260, "timeout", "SECONDS", "time to wait (default: 60)" }, { 0 } };
-
 const struct hv_command hv_console_commands[] = {
 	{ .verb = { "console", "VM", "connect to the serial console; Ctrl-] leaves it", console_opts, 1, 1,
 		    run_console } },
-	{ .verb = { "screenshot", "VM FILE", "save the screen as a PNG image", NULL, 2, 2, NULL } },
-	{ { "guest", "VM COMMAND [ARGUMENTS]", "send a command to qemu-guest-agent", guest_opts, 2, 3, NULL },
-	  parse_agent_arguments,
-	  print_reply },
+	{ .verb.name = "guest", .print = print_reply },
 	{ .verb.name = NULL },
 };

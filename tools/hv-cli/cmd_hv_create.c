@@ -12,7 +12,7 @@ static const struct cli_opt opts[] = {
 	{ 'd', "dir", "DATASTORE", "datastore or directory in which the VM's directory is created (required)" },
 	{ 'i', "system-image", "FILE", "create the first disk from a raw, qcow2, VMDK, VDI or VHD image" },
 	{ 'D', "disk", "SIZE[:thin]", "add an empty disk, such as 20G:thin; may be repeated" },
-	{ 'm', "memory", "MB", "memory, a multiple of 4 (default: 256)" },
+	{ 'm', "memory", "MB", "memory, in MB or as a size such as 4G (default: 256)" },
 	{ 'c', "cpus", "N", "virtual CPUs (default: 1)" },
 	{ 'a', "adapter", "MODEL", "SCSI adapter: pvscsi (default), lsisas1068, lsilogic or buslogic" },
 	{ DISK_BUS, "disk-bus", "BUS", "scsi (default), virtio, sata, ide or nvme" },
@@ -36,7 +36,6 @@ static int put_disks(struct cli *c, json_t *args)
 	char size[PATH_MAX];
 	uint64_t bytes;
 
-	json_object_del(args, "disk");
 	if (n > MAX_DISKS)
 		return hv_usage_error("more than %u disks", MAX_DISKS);
 	for (size_t i = 0; i < n; i++) {
@@ -45,7 +44,7 @@ static int put_disks(struct cli *c, json_t *args)
 		if (*colon && strcmp(colon, ":thin") != 0)
 			return hv_usage_error("--disk %s: only thin can follow the size", given[i]);
 		if (cli_parse_size(path_format(size, "%.*s", (int)(colon - given[i]), given[i]), &bytes) || !bytes || bytes % MIB)
-			return hv_usage_error("--disk %s: expected a multiple of 1 MiB", size);
+			return hv_usage_error("--disk %s: expected a size such as 20G that is a multiple of 1 MiB", size);
 		json_array_append_new(disks, json_pack("{s:I, s:b}", "bytes", (json_int_t)bytes, "thin", *colon));
 	}
 	return EXIT_OK;
@@ -59,7 +58,7 @@ static int check_values(struct cli *c, const json_t *args)
 	if (!cli_has(c, 'd'))
 		return hv_usage_error("create needs --dir DATASTORE");
 	if (cli_has(c, 'm') && (!memory || memory > 6u << 20 || memory % 4))
-		return hv_usage_error("--memory %s: expected MB, a multiple of 4", c->value['m']);
+		return hv_usage_error("--memory %s: expected a multiple of 4 MB", c->value['m']);
 	if (cli_has(c, 'c') && (!cpus || cpus > HV_MAX_CPUS))
 		return hv_usage_error("--cpus %s: expected 1 to %u", c->value['c'], HV_MAX_CPUS);
 	if (cli_has(c, 'a') && hv_adapter_parse(c->value['a'], &adapter))
@@ -67,29 +66,30 @@ static int check_values(struct cli *c, const json_t *args)
 	return EXIT_OK;
 }
 
-/* These options are those of hv set. */
-static void put_hardware(struct cli *c, json_t *args)
+/* The options that "create" lacks are those of hv set. */
+static int put_hardware(struct cli *c, json_t *args)
 {
-	static const char *const keys[] = { "cdrom", "firmware", "secure_boot", "tpm", "disk_bus", "add_nic", "nic_model" };
 	json_t *set = js_obj(args, "set");
+	int r;
 
 	if (cli_has(c, SECURE_BOOT))
 		js_str(set, "firmware", "efi");
 	if (cli_has(c, CDROM))          /* the USB tablet, for graphical installers */
 		js_str(js_obj(set, "settings"), "usb_xhci.present", "TRUE");
-	for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
-		json_object_set(set, keys[i], json_object_get(args, keys[i]));
-		json_object_del(args, keys[i]);
-	}
+	r = hv_put_options(c, vm_op_named("set"), set);
+	json_object_del(set, "memory");
+	json_object_del(set, "cpus");
+	return r;
 }
 
 static int run(struct cli *c)
 {
 	json_auto_t *args = json_object(), *result = NULL;
-	int r = hv_arguments(c, args) ?: check_values(c, args) ?: put_disks(c, args);
+	const struct vm_op *op = vm_op_named("create");
+	int r = hv_put_options(c, op, args) ?: hv_put_operands(c, op, args);
 	char vmx[PATH_MAX];
 
-	put_hardware(c, args);
+	r = r ?: check_values(c, args) ?: put_disks(c, args) ?: put_hardware(c, args);
 	if (!r)
 		r = hv_call(c, "create", json_incref(args), &result);
 	if (r)

@@ -38,7 +38,7 @@ static int add_host_vms(struct cli *c, json_t *machines)
 	size_t i;
 
 	json_array_foreach(machines, i, m)
-		json_object_set(found, realpath(js_string(m, "vmx"), real), m);
+		json_object_set_nocheck(found, realpath(js_string(m, "vmx"), real), m);
 	json_array_foreach(json_object_get(host, "machines"), i, m) {
 		json_t *same = json_object_get(found, js_string(m, "vmx"));
 
@@ -128,8 +128,7 @@ const struct hv_command hv_list_commands[] = {
 	{ .verb = { "list", "[DIR...]", "list VMs\n\n"
 		    "Lists the VMs in each DIR and its subdirectories.  Without a DIR, lists those in the current\n"
 		    "directory and all that are registered or running on this host.", NULL, 0, -1, run_list } },
-	{ .verb = { "status", "VM", "show the state, devices and addresses of a VM", NULL, 1, 1, NULL },
-	  .prepare = ask_guest, .print = print_status },
+	{ .verb.name = "status", .prepare = ask_guest, .print = print_status },
 	{ .verb = { "top", "", "show the CPU, memory and disk use of running VMs",
 		    HV_OPTS({ 'w', "watch", "SECONDS", "repeat at this interval (default: 2 on a terminal)" }), 0, 0, run_top } },
 	{ .verb.name = NULL },

@@ -4,31 +4,15 @@
 
 #include "tools/hv-cli/hv.h"
 
-static const struct cli_opt opts[] = {
-	{ 260, "name", "NAME", "create: name of the snapshot" },
-	{ 261, "description", "TEXT", "create: its description" },
-	{ 262, "memory", NULL, "create: include the memory of the running VM" },
-	{ 263, "no-quiesce", NULL, "create: do not freeze the guest's filesystems through the agent" },
-	{ 264, "if-there", NULL, "delete: succeed if the snapshot does not exist" },
-	{ 265, "wait", NULL, "wait for another change of the VM to end instead of failing" },
-	{ 0 },
-};
-
 /* Every snapshot subcommand accepts all options, so that scripts can pass the same ones to each. */
 static int prepare(struct cli *c, json_t *args)
 {
+	const struct vm_op *op = hv_operation(c->verb->name);
 	char name[PATH_MAX];
-	const struct vm_op *op = vm_op_find(vm_ops, path_format(name, "snapshot.%s", strchr(c->verb->name, ' ') + 1));
-	const char *key;
-	json_t *value;
-	void *next;
 
-	json_object_foreach_safe(args, next, key, value) {
-		if (strstr(op->args, key))
-			continue;
-		cli_error(c, "warning: the option \"%s\" does not apply to %s", key, c->verb->name);
-		json_object_del(args, key);
-	}
+	for (const struct cli_opt *o = c->verb->opts; o->key; o++)
+		if (cli_has(c, o->key) && !vm_arg_named(op, hv_respell(name, o->name, '-', '_')))
+			cli_error(c, "warning: the option \"%s\" does not apply to %s", name, c->verb->name);
 	if (!(op->flags & VM_OP_CHANGES))
 		js_bool(args, "partial", !c->json);
 	return EXIT_OK;
@@ -57,11 +41,11 @@ static void print_list(const json_t *result)
 }
 
 const struct hv_command hv_snapshot_commands[] = {
-	{ { "snapshot create", "VM", "take a snapshot and print its ID", opts, 1, 1, NULL }, prepare, print_change },
-	{ { "snapshot list", "VM", "list the snapshots of a VM", opts, 1, 1, NULL }, prepare, print_list },
-	{ { "snapshot revert", "VM ID", "return to a snapshot, discarding later changes", opts, 2, 2, NULL }, prepare, print_change },
-	{ { "snapshot delete", "VM ID", "delete a snapshot and merge its delta disks", opts, 2, 2, NULL }, prepare, print_change },
-	{ { "snapshot delete-all", "VM", "delete all snapshots", opts, 1, 1, NULL }, prepare, print_change },
-	{ { "snapshot consolidate", "VM", "merge delta disks that no snapshot needs", opts, 1, 1, NULL }, prepare, print_change },
+	{ .verb.name = "snapshot create", .prepare = prepare, .print = print_change, .group_options = true },
+	{ .verb.name = "snapshot list", .prepare = prepare, .print = print_list, .group_options = true },
+	{ .verb.name = "snapshot revert", .prepare = prepare, .print = print_change, .group_options = true },
+	{ .verb.name = "snapshot delete", .prepare = prepare, .print = print_change, .group_options = true },
+	{ .verb.name = "snapshot delete-all", .prepare = prepare, .print = print_change, .group_options = true },
+	{ .verb.name = "snapshot consolidate", .prepare = prepare, .print = print_change, .group_options = true },
 	{ .verb.name = NULL },
 };

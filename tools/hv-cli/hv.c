@@ -1,23 +1,53 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* hv: create, run and manage VMs. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "config.h"
 #include "tools/hv-cli/hv.h"
 
-static const struct hv_command *const tables[] = {
-	hv_list_commands,
-	hv_create_commands,
-	hv_config_commands,
-	hv_power_commands,
-	hv_run_commands,
-	hv_console_commands,
-	hv_snapshot_commands,
-	hv_host_commands,
-	hv_cluster_commands,
-	hv_update_commands,
-};
+#define MAX_COMMANDS 256u
+
+static struct hv_command commands[MAX_COMMANDS];
+static size_t n_commands;
+
+static struct hv_command *find(const char *name)
+{
+	for (size_t i = 0; i < n_commands; i++)
+		if (strcmp(commands[i].verb.name, name) == 0)
+			return &commands[i];
+	return NULL;
+}
+
+static int compare_names(const void *a, const void *b)
+{
+	return strcmp(((const struct hv_command *)a)->verb.name, ((const struct hv_command *)b)->verb.name);
+}
+
+static void collect_commands(void)
+{
+	static const struct hv_command *const tables[] = { hv_list_commands, hv_create_commands, hv_vm_commands,
+		hv_run_commands, hv_console_commands, hv_snapshot_commands, hv_host_commands, hv_cluster_commands, hv_update_commands };
+	static char names[MAX_COMMANDS][64];
+	const struct vm_op *op;
+	char name[PATH_MAX];
+
+	for (size_t i = 0; i < ARRAY_LEN(tables); i++)
+		for (const struct hv_command *c = tables[i]; c->verb.name; c++)
+			commands[n_commands++] = *c;
+	for (size_t i = 0; (op = vm_op_at(i)) != NULL && n_commands < MAX_COMMANDS; i++) {
+		if (!op->summary)
+			continue;
+		if (!find(hv_respell(name, op->name, '.', ' '))) {
+			snprintf(names[n_commands], sizeof(*names), "%.63s", name);
+			commands[n_commands].verb.name = names[n_commands];
+			n_commands++;
+		}
+		find(name)->verb.summary = op->summary;
+	}
+	qsort(commands, n_commands, sizeof(*commands), compare_names);
+}
 
 static bool is_in_group(const char *name, const char *group)
 {
@@ -31,27 +61,16 @@ static unsigned usage(FILE *f, const char *group)
 
 	if (f)
 		fputs("usage: hv SUBCOMMAND [OPTION...] [ARGUMENT...]\n\nsubcommands:\n", f);
-	for (size_t i = 0; i < ARRAY_LEN(tables); i++) {
-		for (const struct hv_command *c = tables[i]; c->verb.name; c++) {
-			if (group && !is_in_group(c->verb.name, group))
-				continue;
-			n++;
-			if (f)
-				fprintf(f, "  %-24s  %.*s\n", c->verb.name, (int)strcspn(c->verb.summary, "\n"), c->verb.summary);
-		}
+	for (const struct hv_command *c = commands; c < commands + n_commands; c++) {
+		if (group && !is_in_group(c->verb.name, group))
+			continue;
+		n++;
+		if (f)
+			fprintf(f, "  %-24s  %.*s\n", c->verb.name, (int)strcspn(c->verb.summary, "\n"), c->verb.summary);
 	}
 	if (f)
 		fputs("\nA VM is the path of a .vmx file or a registered name.  See 'hv SUBCOMMAND --help' and hv(1).\n", f);
 	return n;
-}
-
-static const struct hv_command *find(const char *name)
-{
-	for (size_t i = 0; i < ARRAY_LEN(tables); i++)
-		for (const struct hv_command *c = tables[i]; c->verb.name; c++)
-			if (strcmp(c->verb.name, name) == 0)
-				return c;
-	return NULL;
 }
 
 /* Moves the next word of a subcommand from argv to @name.  Options may come before it: "snapshot --json list". */
@@ -80,6 +99,7 @@ int main(int argc, char **argv)
 		puts("hv (lunette) " PACKAGE_VERSION);
 		return EXIT_OK;
 	}
+	collect_commands();
 	path_format(name, "%s", --argc ? *++argv : "");
 	do {
 		if (find(name))
@@ -94,7 +114,7 @@ int main(int argc, char **argv)
 		return EXIT_OK;
 	}
 	if (argc)
-		hv_usage_error("no such subcommand: %s", name);
+		return hv_usage_error("no such subcommand: %s; see 'hv --help'", name);
 	usage(stderr, NULL);
 	return EXIT_USAGE;
 }

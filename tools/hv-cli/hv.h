@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The subcommands of hv.  Most are rows of a table: their options and operands become the arguments of an operation. */
+/* The subcommands of hv.  Each operation with a summary is one, with the options and operands of its descriptor. */
 #ifndef LUNETTE_TOOLS_HV_H
 #define LUNETTE_TOOLS_HV_H
 
@@ -9,27 +9,40 @@
 #define HV_FIRST_OPTION 260
 #define HV_OPTS(...) ((const struct cli_opt[]){ __VA_ARGS__, { 0 } })
 
-/*
- * The subcommand "snapshot create" runs the operation "snapshot.create".  The option --a-b becomes the argument "a_b",
- * and the operand NAME the argument "name".  The placeholder gives the type: N, ID, MB and SECONDS are numbers, SIZE is
- * bytes, on|off a boolean, FILE and DIR are paths, and VM, DATASTORE, DEVICE, ISO and PROGRAM are paths or names.
- */
+/* What differs from the descriptor of the operation verb.name; or, with verb.run, a subcommand of its own. */
 struct hv_command {
-	struct cli_verb verb;           /* verb.run NULL: run the operation and print its result */
+	struct cli_verb verb; /* without verb.run, verb.opts are additional options */
 	/* Completes the arguments; returns an exit status.  May be NULL. */
 	int (*prepare)(struct cli *c, json_t *args);
 	/* Prints the result without --json.  May be NULL. */
 	void (*print)(const json_t *result);
+	bool group_options; /* also accepts the options of the other subcommands of its group */
 };
 
 /* Each ends with an entry without a name. */
 extern const struct hv_command hv_create_commands[], hv_list_commands[], hv_run_commands[], hv_snapshot_commands[],
-	hv_power_commands[], hv_config_commands[], hv_console_commands[], hv_host_commands[], hv_cluster_commands[],
-	hv_update_commands[];
+	hv_vm_commands[], hv_console_commands[], hv_host_commands[], hv_cluster_commands[], hv_update_commands[];
+
+/* arguments.c */
+#define HV_MAX_OPTIONS 40u
+struct hv_syntax {
+	struct cli_opt opts[HV_MAX_OPTIONS + 1];
+	char names[HV_MAX_OPTIONS][32], synopsis[128];
+};
+/* Copies @from, and turns the character @old into @new: "snapshot.create" is "snapshot create". */
+char *hv_respell(char to[PATH_MAX], const char *from, char old, char new);
+/* Daemons have another working directory. */
+char *hv_absolute(char path[PATH_MAX], const char *given);
+/* Completes command->verb, which then points into @syntax. */
+void hv_derive_syntax(const struct vm_op *op, struct hv_command *command, struct hv_syntax *syntax);
+/* Convert those options, or the operands, that @op has.  Return an exit status. */
+int hv_put_options(struct cli *c, const struct vm_op *op, json_t *args);
+int hv_put_operands(struct cli *c, const struct vm_op *op, json_t *args);
 
 /* command.c: these return an exit status. */
 int hv_main(const struct hv_command *command, int argc, char **argv);
-int hv_arguments(struct cli *c, json_t *args);
+/* The operation of the subcommand, or NULL. */
+const struct vm_op *hv_operation(const char *subcommand);
 /* Runs an operation in the host daemon or in this process, and prints its error or warnings.  Steals @args. */
 int hv_call(struct cli *c, const char *operation, json_t *args, json_t **result);
 int hv_usage_error(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
@@ -38,6 +51,8 @@ int hv_usage_error(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
  * sizes, and "time" and "started" as dates. */
 void hv_print_table(const json_t *rows, const char *columns);
 void hv_print_fields(const json_t *o, const char *columns);
+/* Prints a result as the member "output" of a descriptor says. */
+void hv_print_result(const json_t *result, const char *output);
 void hv_format_time(uint64_t seconds, char text[32]);
 
 #endif

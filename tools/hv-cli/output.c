@@ -105,3 +105,16 @@ void hv_print_fields(const json_t *o, const char *columns)
 		putchar('\n');
 	}
 }
+
+void hv_print_result(const json_t *result, const char *output)
+{
+	const size_t n = strcspn(output, ":=");
+	char key[PATH_MAX];
+
+	if (output[n] == ':')
+		hv_print_table(json_object_get(result, path_format(key, "%.*s", (int)n, output)), output + n + 1);
+	else if (n)
+		hv_print_fields(result, output);
+	else
+		puts(cli_str(result, output + 1));
+}

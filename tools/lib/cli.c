@@ -16,7 +16,7 @@
 #include "common/checked.h"
 #include "common/clock.h"
 #include "common/log.h"
-#include "hostd/hostd.h"
+#include "vmops/vmops.h"
 
 enum { KEY_PROGRESS = 256, KEY_CONTROL_DIR, KEY_STATE_DIR };
 #define FIRST_OWN_KEY 260       /* verbs number their long-only options from here */
@@ -157,7 +157,7 @@ static const char *state_dir(const struct cli *c)
 
 	if (given && *given)
 		return given;
-	snprintf(path, sizeof(path), "%s/" HOSTD_STATE_LINK, c->control_dirs[0]);
+	snprintf(path, sizeof(path), "%s/" VM_STATE_LINK, c->control_dirs[0]);
 	if (realpath(path, real))
 		return real;
 	snprintf(path, sizeof(path), "%s/.local/state/lunette", getenv("HOME") ?: "");
@@ -500,6 +500,8 @@ int cli_call(struct cli *c, const char *verb, json_t *args, int fd, json_t **res
 	return cli_try(c, verb, args, fd, result, &err) ? cli_fail(c, &err) : EXIT_OK;
 }
 
+void (*cli_before_run)(struct cli *c);
+
 int cli_main(const struct cli_verb *verb, unsigned flags, const char *prog, int argc, char **argv)
 {
 	struct cli c = { .prog = prog, .verb = verb, .flags = flags };
@@ -519,9 +521,11 @@ int cli_main(const struct cli_verb *verb, unsigned flags, const char *prog, int 
 	sigaction(SIGPIPE, &sa, NULL);
 	cli_log_init(prog);
 	cli_control_dirs(c.value[KEY_CONTROL_DIR], c.control_dirs);
-	c.state_dir = flags & CLI_HOST ? state_dir(&c) : NULL;
+	c.state_dir = state_dir(&c);
 	c.progress = (struct progress){ on_progress, &c };
 	c.started_ns = c.shown_ns = clock_boot_ns();
+	if (cli_before_run)
+		cli_before_run(&c);
 	r = verb->run(&c);
 	err_clear(&err);
 	if (mnt_target_close(c.target, &err) && !r)

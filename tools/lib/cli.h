@@ -48,7 +48,7 @@ struct cli {
 	bool json;
 	const char *progress_mode;      /* "bar", "json", "none" */
 	const char *control_dirs[4];
-	const char *state_dir;          /* with CLI_HOST */
+	const char *state_dir;
 	struct mnt_target *target;
 	/* progress bar */
 	struct progress progress;
@@ -76,6 +76,12 @@ enum cli_flags {
 	CLI_HOST = 1u << 3,             /* works on the VMs of this host: --state-dir instead of --device */
 };
 int cli_main(const struct cli_verb *verb, unsigned flags, const char *prog, int argc, char **argv);
+/* If set, cli_main() calls this before the subcommand. */
+extern void (*cli_before_run)(struct cli *c);
+/* names.c: replace a name of this host's settings in DEVICE, or in the operand @i. */
+void cli_name_datastore(struct cli *c);
+void cli_name_directory(struct cli *c, int i);
+int cli_name_vm(struct cli *c, int i);
 /* By SIGINT, SIGTERM or SIGHUP: what is under way ends. */
 bool cli_is_interrupted(void);
 

@@ -17,7 +17,7 @@ static void help(FILE *f)
 {
 	fputs("usage: vdisk COMMAND [OPTION...] [ARGUMENT...]\n\n"
 	      "Specify a disk by its descriptor, NAME.vmdk: a file on this host, or a path on the\n"
-	      "unmounted volume given with --volume.\n\nverbs:\n", f);
+	      "unmounted volume given with --volume.\n\ncommands:\n", f);
 	for (size_t i = 0; i < ARRAY_LEN(verbs); i++)
 		fprintf(f, "  %-11s %s\n", verbs[i]->name, verbs[i]->summary);
 	fputs("\n'vdisk COMMAND --help' lists a command's options; 'vdisk --version' prints the version.\n", f);

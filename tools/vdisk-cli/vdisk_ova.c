@@ -79,6 +79,10 @@ static int run(struct cli *c)
 	}
 	if (!in && (cli_has(c, VD_FORMAT) || cli_has(c, VD_NAME) || cli_has(c, VD_SYSTEM)))
 		log_warn("ovf", "--format, --name and --system apply only to import");
+	if (in && !cli_has(c, VD_VOLUME))
+		cli_name_directory(c, 2);
+	if (!in && !cli_has(c, VD_VOLUME) && cli_name_vm(c, 1))
+		return EXIT_FAILED;
 	r = vd_open(c, in, &v);
 	err_clear(&err);
 	if (!r)

@@ -12,8 +12,9 @@ enum {
 };
 
 /* ---- backup_snapshot.c: snapshots of the machine c->args[1]; exit statuses ---- */
-#define BACKUP_OURS "for 'vmfs backup run'"     /* their descriptions: goes with it, */
-#define BACKUP_BEGUN "by 'vmfs backup begin'"   /* goes with 'end' */
+/* Descriptions besides VM_BACKUP_TEMPORARY.  A host daemon cannot see who reads these snapshots, so it keeps them. */
+#define BACKUP_OFFLINE "for 'vmfs backup run --volume'"
+#define BACKUP_BEGUN "by 'vmfs backup begin'"
 int backup_take_snapshot(struct cli *c, const char *why, uint32_t *uid);
 int backup_drop_snapshot(struct cli *c, uint32_t uid);
 int backup_drop_left(struct cli *c);

@@ -10,19 +10,18 @@
 #include "tools/lib/vdisk.h"
 #include "vmops/vmops.h"
 
-#define SNAPSHOT_NAME "_VCB-BACKUP_"    /* as VMware's consolidated backup calls it */
-
 /* For a VM on a mounted datastore, which may be running.  Steals @args.  Returns an exit status. */
 static int run_operation(struct cli *c, const char *name, json_t *args, uint32_t *uid)
 {
-	const struct vm_env env = { .control_dirs = c->control_dirs };
+	const struct vm_env env = { .control_dirs = c->control_dirs, .state_dir = c->state_dir };
 	json_auto_t *result = NULL;
+	char real[PATH_MAX];
 	struct err err;
 
-	json_object_set_new(args, "vm", json_string_nocheck(c->args[1]));
+	json_object_set_new(args, "vm", json_string_nocheck(realpath(c->args[1], real) ?: c->args[1]));
 	js_bool(args, "wait", true);
 	/* The snapshot of an interrupted backup is still deleted. */
-	if (vm_run(&env, name, args, cli_is_interrupted() ? NULL : &c->progress, &result, &err))
+	if (vm_client_call(&env, name, args, cli_is_interrupted() ? NULL : &c->progress, &result, &err))
 		return cli_fail(c, &err);
 	cli_print_warnings(c, result);
 	if (uid)
@@ -32,14 +31,14 @@ static int run_operation(struct cli *c, const char *name, json_t *args, uint32_t
 
 static int take_snapshot(struct cli *c, const char *why, uint32_t *uid)
 {
-	struct snap_vm_params p = { .name = SNAPSHOT_NAME, .description = why };
+	struct snap_vm_params p = { .name = VM_BACKUP_SNAPSHOT, .description = why };
 	struct snap_vm *vm = NULL;
 	struct err err;
 	struct vd v;
 	int r;
 
 	if (!cli_has(c, VD_VOLUME))
-		return run_operation(c, "snapshot.create", json_pack("{s:s, s:s, s:b}", "name", SNAPSHOT_NAME, "description",
+		return run_operation(c, "snapshot.create", json_pack("{s:s, s:s, s:b}", "name", VM_BACKUP_SNAPSHOT, "description",
 								     why, "no_quiesce", cli_has(c, OPT_QUIESCE)), uid);
 	r = vd_open(c, true, &v);
 	err_clear(&err);
@@ -87,7 +86,7 @@ int backup_find_snapshots(struct cli *c, const char *why, bool idle, uint32_t *u
 		r = cli_fail(c, &err);
 	for (size_t i = 0; vm && i < snap_vm_count(vm); i++) {
 		snap_vm_info(vm, i, &info);
-		if (strcmp(info.name, SNAPSHOT_NAME) != 0 || strcmp(info.description, why) != 0 ||
+		if (strcmp(info.name, VM_BACKUP_SNAPSHOT) != 0 || strcmp(info.description, why) != 0 ||
 		    (idle && snap_vm_is_read(vm, i, NULL)))
 			continue;
 		if (*n < max)
@@ -106,7 +105,9 @@ int backup_drop_left(struct cli *c)
 	int r;
 
 	for (unsigned refused = 0;;) {
-		r = backup_find_snapshots(c, BACKUP_OURS, true, &uid, 1, &n);
+		r = backup_find_snapshots(c, VM_BACKUP_TEMPORARY, true, &uid, 1, &n);
+		if (!r && !n)
+			r = backup_find_snapshots(c, BACKUP_OFFLINE, true, &uid, 1, &n);
 		if (r || !n)
 			return r;
 		r = backup_drop_snapshot(c, uid);

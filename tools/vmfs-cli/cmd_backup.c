@@ -134,7 +134,7 @@ static int do_run(struct cli *c)
 		return r ? r : copy(c, uid);
 	r = backup_drop_left(c);
 	if (!r)
-		r = backup_take_snapshot(c, BACKUP_OURS, &uid);
+		r = backup_take_snapshot(c, cli_has(c, VD_VOLUME) ? BACKUP_OFFLINE : VM_BACKUP_TEMPORARY, &uid);
 	if (r)
 		return r;
 	r = copy(c, uid);
@@ -323,6 +323,8 @@ static int run(struct cli *c)
 			cli_error(c, "--salvage applies only to restore; 'vdisk convert --salvage' copies a damaged disk");
 			return EXIT_USAGE;
 		}
+		if (a->machine && !cli_has(c, VD_VOLUME) && cli_name_vm(c, 1))
+			return EXIT_FAILED;
 		return a->machine ? a->machine(c) : on_repo(c, a);
 	}
 	cli_error(c, "%s: not run, begin, end, serve, list, verify, restore, remove, prune or clean", c->args[0]);

@@ -24,7 +24,7 @@ static void help(FILE *f)
 		   "DEVICE is a block device or an image file, with or without a partition table, or\n"
 		   "iscsi://[USER@]HOST[:PORT]/TARGET/LUN.  If the volume is mounted on this host, its\n"
 		   "vmfs-fuse daemon runs the command, and DEVICE may be the mount point.\n\n"
-		   "verbs:\n");
+		   "commands:\n");
 	for (size_t i = 0; i < ARRAY_LEN(verbs); i++)
 		fprintf(f, "  %-11s %s\n", verbs[i]->name, verbs[i]->summary);
 	fprintf(f, "\n'vmfs COMMAND --help' lists a command's options; 'vmfs --version' prints the version.\n");
@@ -54,6 +54,7 @@ int main(int argc, char **argv)
 	bio_hide_secrets(argc, argv);
 	if (strcmp(name, "mkfs.vmfs") == 0)
 		return cli_main(&cmd_format, CLI_NO_VOLUME, "mkfs.vmfs", argc, argv);
+	cli_before_run = cli_name_datastore;
 	if (argc < 2) {
 		help(stderr);
 		return EXIT_USAGE;

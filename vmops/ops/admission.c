@@ -53,15 +53,12 @@ static int check_reservation(json_t *running, const char *member, uint64_t wante
 
 int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *lock_fd, struct err *err)
 {
-	json_auto_t *host = vm_host_capacity(), *running = NULL, *state = NULL;
+	json_auto_t *host = vm_host_capacity(), *running = NULL;
 	const uint64_t memory_mb = js_number(host, "memory_bytes") / MIB,
 		       most_mb = memory_mb + js_number(host, "swap_bytes") / MIB;
 	char dir[PATH_MAX];
 	int r;
 
-	if (!host_state_read(env, &state, NULL) && js_string(state, "maintenance"))
-		return err_set(err, ERR_REFUSED,
-			       "the host is in maintenance mode; end it with 'hv host maintenance exit'");
 	if (m->memory_mb > most_mb)
 		return err_set(err, ERR_REFUSED,
 			       "the VM has %llu MB of memory, but this host has only %llu MB with swap; lower it "

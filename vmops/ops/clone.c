@@ -9,6 +9,7 @@
 #include "vmops/private.h"
 
 #define KEY_OVERLAY "lunette.overlayOf"
+#define MARKER_VERSION 1
 
 enum copy_kind { FULL, LINKED, OVERLAY };
 
@@ -109,7 +110,7 @@ static int new_identity(struct copy *k, const struct hv_machine *m, const struct
 static int copy_vm(struct copy *k)
 {
 	static const char *const dropped[] = { "checkpoint.",	     "workingDir", "sched.swap.", "migrate.",
-					       "extendedConfigFile", "nvram",	   KEY_POWER };
+					       "extendedConfigFile", "nvram",	   KEY_POWER,	  KEY_RUN };
 	json_auto_t *frozen = json_object(), *created = json_object();
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	DICT_AUTO struct dict *config = NULL;
@@ -141,64 +142,172 @@ static int copy_vm(struct copy *k)
 	return r;
 }
 
-/* A linked clone, and a clone of a running VM, need a snapshot.  That of a linked clone stays. */
-static int copy_from_snapshot(struct copy *k)
+/* The marker names the "source", and the "snapshot" that was taken for this clone. */
+static int write_marker(struct copy *k, uint32_t taken)
 {
-	CTL_AUTO struct ctl_client *sv = supervisor_find(k->c->env, k->c->vmx);
-	struct vm_guard guard = { 0 };
-	json_auto_t *taken = NULL;
-	struct vm_call *c = k->c;
-	struct err err;
-	int r = 0;
+	MEM_AUTO char *source = snap_full_name(k->c->store, k->c->vmx);
+	json_auto_t *marker = json_pack("{s:i, s:o, s:I}", "version", MARKER_VERSION, "source", js_utf8(source ?: ""),
+					"snapshot", (json_int_t)taken);
+	char path[PATH_MAX];
 
-	if (!k->snapshot && (sv || k->kind == LINKED)) {
-		r = vm_run(c->env, "snapshot.create",
-			   json_pack("{s:s, s:s+}", "vm", c->vmx, "name", "Base of clone ", js_string(c->args, "name")),
-			   c->progress, &taken, c->err);
-		k->snapshot = (uint32_t)js_number(taken, "id");
-	}
-	if (r)
-		return r;
-	r = k->snapshot ? snap_vm_lock(c->store, c->vmx, "hv clone", c->progress, &guard.changes, c->err)
-			: vm_guard_take(c, "hv clone", &guard);
-	if (!r || r == -EROFS) /* nothing changes on a read-only datastore */
-		r = copy_vm(k);
-	vm_guard_release(&guard);
-	if (taken && (r || k->kind == FULL) &&
-	    vm_run(c->env, "snapshot.delete",
-		   json_pack("{s:s, s:I, s:b}", "vm", c->vmx, "id", (json_int_t)k->snapshot, "wait", true), NULL, NULL,
-		   &err))
-		vm_warn(c, "the temporary snapshot %u remains: %s", k->snapshot, err.msg);
+	return vm_json_write(path_beside(path, k->vmx, CLONE_MARKER), marker, k->c->err);
+}
+
+static void delete_snapshot(struct vm_call *c, uint64_t id)
+{
+	struct err err;
+
+	if (vm_run(c->env, "snapshot.delete",
+		   json_pack("{s:o, s:I, s:b}", "vm", json_string_nocheck(c->vmx), "id", (json_int_t)id, "if_there",
+			     true),
+		   NULL, NULL, &err))
+		vm_warn(c, "the temporary snapshot %u remains: %s", (unsigned)id, err.msg);
+}
+
+/* Holding the snapshot open shows the host daemon that it is not a leftover. */
+static int copy_snapshot(struct copy *k)
+{
+	struct snap_file *keep = NULL;
+	struct snap_vm *vm = NULL;
+	int r;
+
+	if (!snap_vm_open(k->c->store, k->c->vmx, 0, &vm, NULL))
+		(void)snap_vm_keep(vm, k->snapshot, &keep, NULL);
+	snap_vm_close(vm);
+	r = copy_vm(k);
+	if (keep)
+		keep->ops->close(keep);
 	return r;
 }
 
-int op_clone(struct vm_call *c)
+/* A linked clone, and a clone of a running VM, need a snapshot.  That of a linked clone stays. */
+static int copy_from_snapshot(struct copy *k)
 {
+	GUARD_AUTO struct vm_guard guard = { 0 };
+	json_auto_t *taken = NULL;
+	struct vm_call *c = k->c;
+	int r;
+
+	if (!k->snapshot && k->kind == FULL && !vm_is_supervised(c->env, c->vmx)) {
+		r = vm_guard_take(c, &guard);
+		if (!guard.sv)
+			return r && r != -EROFS ? r : copy_vm(k); /* nothing changes on a read-only datastore */
+	}
+	if (k->snapshot)
+		return copy_snapshot(k);
+	r = vm_run(c->env, "snapshot.create",
+		   json_pack("{s:s, s:s+, s:s*}", "vm", c->vmx, "name", "Base of clone ", js_string(c->args, "name"),
+			     "description", k->kind == FULL ? CLONE_SNAPSHOT : NULL),
+		   c->progress, &taken, c->err);
+	if (r)
+		return r;
+	k->snapshot = (uint32_t)js_number(taken, "id");
+	r = write_marker(k, k->snapshot) ?: copy_snapshot(k);
+	if (r || k->kind == FULL)
+		delete_snapshot(c, k->snapshot);
+	return r;
+}
+
+/* Returns whether @dir holds nothing but an interrupted clone of this VM, and the snapshot that was taken for it. */
+static bool is_unfinished(struct copy *k, const char *dir, uint64_t *snapshot)
+{
+	MEM_AUTO char *source = snap_full_name(k->c->store, k->c->vmx);
+	json_auto_t *marker = NULL, *names = list_directory(dir);
+	char path[PATH_MAX];
+
+	(void)vm_json_read(path_beside(path, k->vmx, CLONE_MARKER), MARKER_VERSION, &marker, NULL);
+	*snapshot = js_number(marker, "snapshot");
+	return names && access(k->vmx, F_OK) && (!json_array_size(names) || js_is(marker, "source", source ?: ""));
+}
+
+static void remove_marker(struct copy *k)
+{
+	char path[PATH_MAX];
+
+	(void)unlink(path_beside(path, k->vmx, CLONE_MARKER));
+}
+
+/* Empties the clone's directory.  With @create, creates it if need be.  *@lock keeps another clone out of it. */
+static int take_directory(struct copy *k, bool create, char dir[PATH_MAX], struct hv_lock **lock)
+{
+	struct vm_call *c = k->c;
 	const char *name = js_string(c->args, "name");
-	json_auto_t *settings = json_object();
-	struct copy k = { .c = c,
-			  .kind = js_flag(c->args, "linked") ? LINKED : FULL,
-			  .settings = settings,
-			  .snapshot = (uint32_t)min_u64(js_number(c->args, "snapshot"), UINT32_MAX) };
-	char parent[PATH_MAX], dir[PATH_MAX];
+	char parent[PATH_MAX];
+	uint64_t snapshot;
 	int r = hv_check_name(name, c->err)
 			?: vm_resolve_dir(c, js_string(c->args, "dir") ?: path_beside(dir, c->vmx, ".."), parent);
 
 	if (r)
 		return r;
-	if (mkdir(path_format(dir, "%s/%s", parent, name), 0755))
+	path_format(k->vmx, "%s/%s.vmx", path_format(dir, "%s/%s", parent, name), name);
+	if (create && mkdir(dir, 0755) && errno != EEXIST)
 		return err_sys(c->err, errno, "cannot create %s", dir);
-	path_format(k.vmx, "%s/%s.vmx", dir, name);
-	r = hv_sync_parent(dir, c->err) ?: copy_from_snapshot(&k);
+	if (!is_unfinished(k, dir, &snapshot) ||
+	    (r = write_marker(k, (uint32_t)snapshot) ?: hv_lock_take(k->vmx, lock, c->err)) == -EBUSY)
+		return err_sys(c->err, EEXIST, "cannot create %s", dir);
+	if (r)
+		return r;
+	vm_delete_unfinished(c, dir);
+	if (snapshot)
+		delete_snapshot(c, snapshot);
+	return hv_sync_parent(dir, c->err);
+}
+
+static void remove_directory(struct copy *k, const char *dir, struct hv_lock *lock)
+{
+	if (!lock)
+		return;
+	vm_delete_unfinished(k->c, dir);
+	hv_lock_release(lock);
+	remove_marker(k);
+	(void)rmdir(dir);
+}
+
+static int op_clone(struct vm_call *c)
+{
+	json_auto_t *settings = json_object();
+	struct copy k = { .c = c,
+			  .kind = js_flag(c->args, "linked") ? LINKED : FULL,
+			  .settings = settings,
+			  .snapshot = (uint32_t)min_u64(js_number(c->args, "snapshot"), UINT32_MAX) };
+	struct hv_lock *lock = NULL;
+	char dir[PATH_MAX];
+	int r = take_directory(&k, true, dir, &lock) ?: copy_from_snapshot(&k);
+
 	if (r) {
-		vm_delete_files(&(struct vm_call){ .vmx = k.vmx, .result = c->result });
+		remove_directory(&k, dir, lock);
 		return r;
 	}
-	js_str(c->result, "name", name);
+	remove_marker(&k);
+	hv_lock_release(lock);
+	js_str(c->result, "name", js_string(c->args, "name"));
 	js_str(c->result, "vmx", k.vmx);
 	if (k.kind == LINKED)
 		js_u64(c->result, "snapshot", k.snapshot);
-	return js_flag(c->args, "register") ? vm_run_step(c, "register", json_pack("{s:s}", "vm", k.vmx)) : 0;
+	r = js_flag(c->args, "register") ? vm_run_step(c, "register", json_pack("{s:s}", "vm", k.vmx)) : 0;
+	if (r)
+		err_wrap(c->err, "%s was created, but not registered", k.vmx);
+	return r;
+}
+
+static int op_discard(struct vm_call *c)
+{
+	struct hv_lock *lock = NULL;
+	struct copy k = { .c = c };
+	char dir[PATH_MAX];
+	const int r = take_directory(&k, false, dir, &lock);
+
+	remove_directory(&k, dir, lock);
+	return r == -EEXIST ? 0 : r;
+}
+
+static int recover(struct vm_call *c)
+{
+	return vm_run_anywhere(c, "clone.discard",
+			       json_pack("{s:s, s:s, s:s*}", "vm", js_string(c->args, "vm"), "name",
+					 js_string(c->args, "name"), "dir", js_string(c->args, "dir")),
+			       NULL)
+		       ?: -EINTR;
 }
 
 /* Creating @dir there would already write to the datastore. */
@@ -238,3 +347,27 @@ int vm_overlay(struct vm_call *c, const char *dir, char vmx[PATH_MAX])
 		return err_set(c->err, ERR_EXISTS, "%s is not an overlay of this VM; choose another directory", vmx);
 	return r == -ENOENT ? copy_vm(&k) : r;
 }
+
+static const struct vm_op operations[] = {
+	{ .name = "clone",
+	  .summary = "copy a VM, with a new UUID and new MAC addresses",
+	  .args = VM_ARGS(VM_TARGET, { "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL },
+			  { "dir", VM_ARG_DIRECTORY, VM_ARG_SHORT | VM_ARG_WRITTEN, "DATASTORE",
+			    "datastore or directory for the clone (default: that of the source)" },
+			  { "linked", VM_ARG_FLAG, 0, NULL, "share the disks of a snapshot instead of copying them" },
+			  { "snapshot", VM_ARG_SNAPSHOT, 0, "SNAPSHOT",
+			    "clone this snapshot, by ID or name (default: the current state)" },
+			  { "register", VM_ARG_FLAG, 0, NULL, "register the clone under its name" }),
+	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_INVENTORY,
+	  .lock = VM_LOCK_VM,
+	  .output = "=vmx",
+	  .run = op_clone,
+	  .recover = recover },
+	{ .name = "clone.discard",
+	  .args = VM_ARGS(VM_TARGET, { "name", VM_ARG_TEXT, VM_ARG_REQUIRED, NULL, NULL },
+			  { "dir", VM_ARG_DIRECTORY, VM_ARG_WRITTEN, NULL, NULL }),
+	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED,
+	  .lock = VM_LOCK_VM,
+	  .run = op_discard },
+};
+VM_REGISTER(operations)

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Creates a VM. */
+/* Creates a VM.  Its directory is built in a hidden one, so that an interruption does not block the name. */
+#include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "vmops/private.h"
@@ -38,14 +41,14 @@ static int prepare_image(struct vm_call *c, const char *dir, const char **image,
 			       *image, by_content);
 	if (!by_name)
 		return 0;
-	*image = path_format(raw, "%s/.import-%d.raw", dir, (int)gettid());
+	*image = path_format(raw, "%s/.import.raw", dir);
 	return convert_to_raw(c, source, by_name, raw);
 }
 
-static int create_files(struct vm_call *c, char **vmx)
+static int create_files(struct vm_call *c, const char *dir)
 {
 	struct hv_new_disk disks[MAX_DISKS + 1] = { { .thin = true, .image = js_string(c->args, "system_image") } };
-	char dir[PATH_MAX], raw[PATH_MAX] = "";
+	char raw[PATH_MAX] = "";
 	struct hv_create req = { .name = js_string(c->args, "name"),
 				 .parent_dir = dir,
 				 .guest_os = js_string(c->args, "guest_os"),
@@ -57,10 +60,8 @@ static int create_files(struct vm_call *c, char **vmx)
 				 .progress = c->progress };
 	json_t *disk;
 	size_t i;
-	int r = vm_resolve_dir(c, js_string(c->args, "dir"), dir);
+	int r;
 
-	if (r)
-		return r;
 	if (hv_adapter_parse(js_string(c->args, "adapter") ?: "pvscsi", &req.adapter))
 		return err_set(c->err, ERR_INVALID, "the adapter must be pvscsi, lsisas1068, lsilogic or buslogic");
 	if (json_array_size(json_object_get(c->args, "disks")) > MAX_DISKS)
@@ -69,24 +70,55 @@ static int create_files(struct vm_call *c, char **vmx)
 	json_array_foreach(json_object_get(c->args, "disks"), i, disk)
 		disks[req.n_disks++] =
 			(struct hv_new_disk){ .bytes = js_number(disk, "bytes"), .thin = js_flag(disk, "thin") };
-	r = (disks[0].image ? prepare_image(c, dir, &disks[0].image, raw) : 0) ?: hv_create(&req, vmx, c->err);
+	r = (disks[0].image ? prepare_image(c, dir, &disks[0].image, raw) : 0) ?: hv_create(&req, NULL, c->err);
 	if (*raw)
 		(void)unlink(raw);
 	js_u64(c->result, "disks", req.n_disks);
 	return r;
 }
 
+static int create_directory(struct vm_call *c, const char *parent, char vmx[PATH_MAX])
+{
+	const char *name = js_string(c->args, "name");
+	char hidden[PATH_MAX], staged[PATH_MAX], dir[PATH_MAX];
+	struct hv_lock *lock = NULL;
+	int r;
+
+	if (!access(path_format(dir, "%s/%s", parent, name), F_OK))
+		return err_sys(c->err, EEXIST, "cannot create %s", dir);
+	if (mkdir(path_format(hidden, "%s/.new-%s", parent, name), 0700) && errno != EEXIST)
+		return err_sys(c->err, errno, "cannot create %s", dir);
+	r = hv_lock_take(path_format(staged, "%s/%s", hidden, name), &lock, c->err);
+	if (r == -EBUSY)
+		return err_set(c->err, ERR_EXISTS, "%s is being created by another command; choose another name", dir);
+	if (!r) {
+		vm_delete_unfinished(c, staged);
+		(void)rmdir(staged);
+		r = create_files(c, hidden);
+	}
+	if (!r && rename(staged, dir)) {
+		r = err_sys(c->err, errno, "cannot create %s", dir);
+		vm_delete_unfinished(c, staged);
+		(void)rmdir(staged);
+	}
+	hv_lock_release(lock);
+	(void)rmdir(hidden);
+	path_format(vmx, "%s/%s.vmx", dir, name);
+	return r ?: hv_sync_parent(dir, c->err);
+}
+
 /* "set" holds arguments of the operation "set", which is applied to the new VM. */
-int op_create(struct vm_call *c)
+static int op_create(struct vm_call *c)
 {
 	json_auto_t *set = json_deep_copy(json_object_get(c->args, "set"));
-	MEM_AUTO char *vmx = NULL;
-	int r = create_files(c, &vmx);
+	char parent[PATH_MAX], vmx[PATH_MAX];
+	int r = hv_check_name(js_string(c->args, "name"), c->err) ?: vm_resolve_dir(c, js_string(c->args, "dir"), parent) ?: create_directory(c, parent, vmx);
 
 	if (r)
 		return r;
+	vm_warn_about_memory(c);
 	if (json_object_size(set)) {
-		js_str(set, "vm", vmx);
+		json_object_set_new(set, "vm", json_string_nocheck(vmx));
 		r = vm_run_step(c, "set", json_incref(set));
 	}
 	if (!r && js_flag(c->args, "register"))
@@ -97,3 +129,17 @@ int op_create(struct vm_call *c)
 	json_object_set_new(c->result, "vmx", js_utf8(vmx));
 	return r;
 }
+
+static const struct vm_op operations[] = {
+	{ .name = "create",
+	  .args = VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL },
+			  { "dir", VM_ARG_DIRECTORY, VM_ARG_REQUIRED | VM_ARG_WRITTEN, NULL, NULL },
+			  { "system_image", VM_ARG_PATH, VM_ARG_LOCAL, NULL, NULL },
+			  { "disks", VM_ARG_ARRAY, 0, NULL, NULL }, { "memory", VM_ARG_MIB, 0, NULL, NULL },
+			  { "cpus", VM_ARG_NUMBER, 0, NULL, NULL }, { "adapter", VM_ARG_TEXT, 0, NULL, NULL },
+			  { "guest_os", VM_ARG_TEXT, 0, NULL, NULL }, { "network", VM_ARG_FLAG, 0, NULL, NULL },
+			  { "set", VM_ARG_SET, 0, NULL, NULL }, { "register", VM_ARG_FLAG, 0, NULL, NULL }),
+	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_INVENTORY,
+	  .run = op_create },
+};
+VM_REGISTER(operations)

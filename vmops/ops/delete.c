@@ -34,25 +34,27 @@ void vm_add_parents(struct vm_call *c, json_t *disks)
 	}
 }
 
-static int delete_disk(struct vm_call *c, const char *path, struct err *err)
-{
-	MEM_AUTO char *user = snap_vm_of_disk(c->store, path);
-
-	return user ? err_set(err, ERR_REFUSED, "%s uses it", user) : snap_disk_delete(c->store, path, err);
-}
-
 void vm_delete_disks(struct vm_call *c, json_t *disks)
 {
+	json_auto_t *users = json_object();
 	const char *path;
 	struct err err;
 	json_t *why;
 	size_t before;
 	void *next;
 
+	if (json_object_size(disks) && vm_file_users(c, disks, users)) {
+		vm_warn(c, "the disks are kept: %s", c->err->msg);
+		return;
+	}
+	json_object_foreach(users, path, why) {
+		vm_warn(c, "%s is kept: %s uses it", path, js_string(why, "vmx"));
+		json_object_del(disks, path);
+	}
 	do {
 		before = json_object_size(disks);
 		json_object_foreach_safe(disks, next, path, why) {
-			if (delete_disk(c, path, &err))
+			if (snap_disk_delete(c->store, path, &err))
 				json_object_set_new_nocheck(disks, path, js_utf8(err.msg));
 			else
 				json_object_del(disks, path);
@@ -60,6 +62,23 @@ void vm_delete_disks(struct vm_call *c, json_t *disks)
 	} while (json_object_size(disks) < before);
 	json_object_foreach(disks, path, why)
 		vm_warn(c, "%s is kept: %s", path, json_string_value(why));
+}
+
+void vm_delete_unfinished(struct vm_call *c, const char *dir)
+{
+	json_auto_t *names = list_directory(dir);
+	char path[PATH_MAX];
+	json_t *name;
+	size_t i;
+
+	/* A linked disk is also removed from its parent's list. */
+	json_array_foreach(names, i, name)
+		if (str_ends_nocase(path_format(path, "%s/%s", dir, json_string_value(name)), ".vmdk"))
+			(void)snap_disk_delete(c->store, path, NULL);
+	json_array_foreach(names, i, name)
+		if (!str_ends_nocase(path_format(path, "%s/%s", dir, json_string_value(name)), ".vmx.lck") &&
+		    strcmp(json_string_value(name), CLONE_MARKER) != 0)
+			(void)unlink(path);
 }
 
 void vm_delete_files(struct vm_call *c)
@@ -77,67 +96,79 @@ void vm_delete_files(struct vm_call *c)
 		vm_warn(c, "%s is kept: %m", dir);
 }
 
-struct dependents {
-	const json_t *own;
-	char found[PATH_MAX];
-};
-
-static bool note_child(void *ctx, const char *child)
-{
-	struct dependents *d = ctx;
-	char real[PATH_MAX];
-
-	if (!json_object_get(d->own, realpath(child, real)))
-		path_format(d->found, "%s", child);
-	return !*d->found;
-}
-
 /* A disk in another directory may be shared or attached on purpose, so it stays. */
-static int find_disks(struct vm_call *c, json_t *disks)
+static int find_own_files(struct vm_call *c, json_t *own, json_t *disks)
 {
-	struct dependents dependents = { .own = disks };
 	MACHINE_AUTO struct hv_machine *m = NULL;
-	int r = hv_machine_load(c->vmx, c->store, &m, c->err) ?: vm_snapshot_disks(c, 0, disks);
-	const char *path;
-	json_t *unused;
-	void *next;
+	VM_FILES_AUTO struct vm_files files = { 0 };
+	json_auto_t *recorded = json_object();
+	/* Without a valid configuration and snapshot list, the list of files could be incomplete. */
+	const int r = hv_machine_load(c->vmx, c->store, &m, c->err) ?: vm_snapshot_disks(c, 0, recorded) ?: vm_files_read(c, c->vmx, NULL, &files);
 
-	for (size_t i = 0; !r && i < m->n_drives; i++)
-		if (m->drives[i].kind == HV_DRIVE_DISK)
-			add_disk(disks, m->drives[i].path);
-	vm_add_parents(c, disks);
-	json_object_foreach(disks, path, unused)
-		if (!r && same_directory(path, c->vmx) &&
-		    !snap_children(c->store, path, note_child, &dependents, NULL) && *dependents.found)
-			r = err_set(c->err, ERR_REFUSED,
-				    "cannot delete the VM: %s depends on its disk %s; delete that linked clone first",
-				    dependents.found, path_basename(path));
-	json_object_foreach_safe(disks, next, path, unused) {
-		if (same_directory(path, c->vmx))
+	for (size_t i = 0; i < files.n; i++) {
+		const struct vm_file_entry *f = &files.entry[i];
+
+		if (f->borrowed || f->kind > VM_FILE_DATA)
 			continue;
-		vm_warn(c, "%s is kept: it is outside the VM's directory", path);
-		json_object_del(disks, path);
+		if (vm_datastore_check(c->env, f->path, NULL) || !same_directory(f->path, c->vmx)) {
+			if (f->kind == VM_FILE_DISK)
+				vm_warn(c, "%s is kept: it is outside the VM's directory", f->path);
+		} else if (!access(f->path, F_OK)) {
+			json_object_set_nocheck(own, f->path, json_null());
+			if (f->kind == VM_FILE_DISK)
+				json_object_set_nocheck(disks, f->path, json_null());
+		}
 	}
 	return r;
 }
 
-int op_delete(struct vm_call *c)
+/* A disk that another VM has attached is no obstacle, because it stays. */
+static int check_dependents(struct vm_call *c, json_t *own)
 {
+	json_auto_t *users = json_object();
+	int r = vm_file_users(c, own, users);
+	const char *path;
+	json_t *user;
+
+	json_object_foreach(users, path, user)
+		if (!r && js_flag(user, "borrowed") && !js_is(user, "vmx", c->vmx))
+			r = err_set(c->err, ERR_REFUSED,
+				    "cannot delete the VM: %s depends on its disk %s; delete that linked clone first",
+				    js_string(user, "vmx"), path_basename(path));
+	json_object_foreach(own, path, user)
+		if (!r && !json_object_get(users, path))
+			r = vm_file_check_closed(path, c->err);
+	return r;
+}
+
+static int op_delete(struct vm_call *c)
+{
+	json_auto_t *own = json_object(), *disks = json_object();
 	GUARD_AUTO struct vm_guard guard = { 0 };
-	json_auto_t *disks = json_object();
-	int r = vm_guard_take(c, "hv delete", &guard);
+	int r = vm_guard_take(c, &guard);
 
 	if (!r && guard.sv)
 		r = err_set(c->err, ERR_BUSY, "cannot delete %s: the VM is running; stop it first", c->vmx);
 	if (!r)
-		r = find_disks(c, disks);
+		r = find_own_files(c, own, disks) ?: check_dependents(c, own);
 	if (!r && unlink(c->vmx))
 		r = err_sys(c->err, errno, "cannot delete %s", c->vmx);
 	if (r)
 		return r;
 	vm_delete_disks(c, disks);
 	vm_guard_release(&guard);
+	vm_unlock_changes(c);
 	vm_delete_files(c);
 	js_str(c->result, "deleted", c->vmx);
-	return inventory_update(c);
+	return inventory_update(c, NULL);
 }
+
+static const struct vm_op operations[] = {
+	{ .name = "delete",
+	  .summary = "delete a VM with its disks and snapshots",
+	  .args = VM_ARGS(VM_TARGET),
+	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_INVENTORY,
+	  .lock = VM_LOCK_VM,
+	  .run = op_delete },
+};
+VM_REGISTER(operations)

@@ -14,16 +14,18 @@ int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err 
 {
 	const bool is_path = strchr(vm, '/') || vm_is_config(vm);
 	json_auto_t *state = NULL;
+	int r = host_state_read(env, &state, err);
 	char real[PATH_MAX];
 	const char *path;
-	int r = is_path ? 0 : host_state_read(env, &state, err);
 
-	if (r)
+	if (r && !is_path)
 		return r;
 	if (!is_path)
 		path = js_string(json_object_get(json_object_get(state, "vms"), vm), "vmx");
-	else if (*vm == '/' && !access(run_path(real, env, vm, "control"), F_OK))
+	else if (*vm == '/' && (inventory_name(state, vm) || !access(run_path(real, env, vm, "control"), F_OK)))
 		path = vm;
+	else if ((r = vm_datastore_require(env, vm, err)) != 0)
+		return r;
 	else
 		path = realpath(vm, real);
 	if (!path && is_path)
@@ -41,6 +43,7 @@ int vm_resolve_dir(struct vm_call *c, const char *where, char dir[PATH_MAX])
 	MEM_AUTO char *root = NULL;
 	const char *mountpoint;
 	struct stat st;
+	int r;
 
 	if (!strchr(where, '/')) {
 		(void)host_state_read(c->env, &state, NULL);
@@ -48,6 +51,9 @@ int vm_resolve_dir(struct vm_call *c, const char *where, char dir[PATH_MAX])
 		root = mountpoint && mnt_point_name(mountpoint, dir) ? mem_strdup(dir)
 								     : c->store->ops->volume(c->store, NULL, where);
 	}
+	r = vm_datastore_require(c->env, root ?: where, c->err);
+	if (r)
+		return r;
 	if ((root || strchr(where, '/')) && realpath(root ?: where, dir) && !stat(dir, &st) && S_ISDIR(st.st_mode))
 		return 0;
 	return err_set(c->err, ERR_NOT_FOUND, "%s is neither a directory nor a datastore that is mounted on this host",
@@ -84,7 +90,19 @@ static int add_vm(struct vm_call *c, json_t *state)
 	return 0;
 }
 
-int op_register(struct vm_call *c)
+int inventory_check_name(const char *name, struct err *err)
+{
+	json_auto_t *text = json_string(name);
+
+	if (!text)
+		return err_set(err, ERR_INVALID, "a VM's name must be valid UTF-8");
+	if (!*name || strchr(name, '/') || vm_is_config(name))
+		return err_set(err, ERR_INVALID,
+			       "\"%s\" cannot be the name of a registered VM: it is empty or looks like a path", name);
+	return 0;
+}
+
+static int op_register(struct vm_call *c)
 {
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	int r = hv_machine_load(c->vmx, c->store, &m, c->err);
@@ -92,12 +110,12 @@ int op_register(struct vm_call *c)
 
 	if (r)
 		return r;
-	if (!*name || strchr(name, '/') || vm_is_config(name))
+	json_object_set_new(c->result, "name", js_utf8(name));
+	js_str(c->result, "vmx", c->vmx);
+	if (inventory_check_name(js_string(c->result, "name"), c->err))
 		return err_set(c->err, ERR_INVALID,
 			       "cannot register the VM as \"%s\", which looks like a path; choose a name with --name",
 			       name);
-	json_object_set_new(c->result, "name", js_utf8(name));
-	js_str(c->result, "vmx", c->vmx);
 	return host_state_edit(c, add_vm);
 }
 
@@ -106,10 +124,11 @@ static int not_registered(struct vm_call *c)
 	return err_set(c->err, ERR_NOT_FOUND, "%s is not registered; see 'hv register'", c->vmx);
 }
 
+/* The new path is the argument "vmx". */
 static int update_vm(struct vm_call *c, json_t *state)
 {
 	const char *name = inventory_name(state, c->vmx);
-	json_t *vms = json_object_get(state, "vms"), *moved = json_object_get(c->result, "vmx");
+	json_t *vms = json_object_get(state, "vms"), *moved = json_object_get(c->args, "vmx");
 
 	if (!name)
 		return not_registered(c);
@@ -120,20 +139,64 @@ static int update_vm(struct vm_call *c, json_t *state)
 	return 0;
 }
 
-int inventory_update(struct vm_call *c)
+int inventory_update(struct vm_call *c, const char *vmx)
 {
-	json_auto_t *state = NULL;
-	int r = host_state_read(c->env, &state, c->err);
+	json_auto_t *state = NULL, *args = json_object();
+	struct vm_call edit = { .env = c->env, .vmx = c->vmx, .args = args, .err = c->err };
+	const int r = host_state_read(c->env, &state, c->err);
 
-	return r || !inventory_name(state, c->vmx) ? r : host_state_edit(c, update_vm);
+	if (vmx)
+		js_str(args, "vmx", vmx);
+	return r || !inventory_name(state, c->vmx) ? r : host_state_edit(&edit, update_vm);
 }
 
-int op_unregister(struct vm_call *c)
+int vm_publish(struct vm_call *c)
 {
-	CTL_AUTO struct ctl_client *sv = supervisor_find(c->env, c->vmx);
+	return c->env->cluster ? c->env->cluster->publish(c) : 0;
+}
 
-	if (sv)
+static int rename_entry(struct vm_call *c, json_t *state)
+{
+	const char *name = js_string(c->args, "name"), *old = inventory_name(state, c->vmx);
+	json_t *vms = json_object_get(state, "vms");
+
+	if (!old)
+		return not_registered(c);
+	if (json_object_get(vms, name))
+		return err_set(c->err, ERR_EXISTS, "another VM is registered as \"%s\"; choose another name", name);
+	if (json_object_get(json_object_get(state, "cluster_vms"), old))
+		return err_set(c->err, ERR_GONE, "renaming a VM of the cluster needs the host daemon; start it");
+	json_object_set(vms, name, json_object_get(vms, old));
+	json_object_del(vms, old);
+	return 0;
+}
+
+int inventory_rename(struct vm_call *c, const char *name, char old[PATH_MAX])
+{
+	json_auto_t *state = NULL, *args = json_pack("{s:s}", "name", name);
+	struct vm_call edit = { .env = c->env, .vmx = c->vmx, .args = args, .err = c->err };
+	int r = host_state_read(c->env, &state, c->err);
+
+	path_format(old, "%s", inventory_name(state, c->vmx) ?: "");
+	if (r || !*old || strcmp(old, name) == 0)
+		return r;
+	r = c->env->cluster && !json_object_get(json_object_get(state, "vms"), name) ? c->env->cluster->rename(c, name)
+										     : 1;
+	return r == 1 ? host_state_edit(&edit, rename_entry) : r;
+}
+
+/* The VMs of a datastore that is lost can be unregistered. */
+static int op_unregister(struct vm_call *c)
+{
+	char host[256];
+
+	if (vm_is_supervised(c->env, c->vmx))
 		return err_set(c->err, ERR_BUSY, "cannot unregister %s: the VM is running; stop it first", c->vmx);
+	if (vm_datastore_require(c->env, c->vmx, c->err))
+		vm_warn(c, "cannot check that no other host runs the VM: %s", c->err->msg);
+	else if (vm_remote_owner(c->env, c->vmx, host, sizeof(host)))
+		return err_set(c->err, ERR_BUSY, "cannot unregister %s: the VM is running on host %s; stop it first",
+			       c->vmx, host);
 	return host_state_edit(c, update_vm);
 }
 
@@ -153,9 +216,35 @@ static int set_autostart(struct vm_call *c, json_t *state)
 	return 0;
 }
 
-int op_autostart(struct vm_call *c)
+static int op_autostart(struct vm_call *c)
 {
 	if (js_number(c->args, "delay") > MAX_DELAY_S)
 		return err_set(c->err, ERR_RANGE, "the autostart delay is at most %u seconds", MAX_DELAY_S);
 	return host_state_edit(c, set_autostart);
 }
+
+static const struct vm_op operations[] = {
+	{ .name = "register",
+	  .summary = "add a VM to this host's inventory",
+	  .args = VM_ARGS({ "vm", VM_ARG_VM, VM_ARG_MAIN, "VMX", NULL },
+			  { "name", VM_ARG_TEXT, 0, "NAME", "name (default: displayName)" }),
+	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_INVENTORY,
+	  .host = VM_HOST_CALLER,
+	  .output = "=name",
+	  .run = op_register },
+	{ .name = "unregister",
+	  .summary = "remove a VM from the inventory and keep its files",
+	  .args = VM_ARGS(VM_TARGET),
+	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_INVENTORY | VM_OP_OFFLINE,
+	  .run = op_unregister },
+	{ .name = "autostart",
+	  .summary = "start a registered VM when the host boots",
+	  .args = VM_ARGS(
+		  VM_TARGET, { "order", VM_ARG_NUMBER, 0, "N", "lower numbers start first (default: 100)" },
+		  { "delay", VM_ARG_NUMBER, 0, "SECONDS", "wait this long before starting the next VM (default: 0)" },
+		  { "disable", VM_ARG_FLAG, 0, NULL, "do not start the VM at boot" }),
+	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_OFFLINE,
+	  .host = VM_HOST_CALLER,
+	  .run = op_autostart },
+};
+VM_REGISTER(operations)

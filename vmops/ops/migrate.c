@@ -28,14 +28,27 @@ int vm_connect(const struct vm_env *env, const char *host, const char *vmx, cons
 
 json_t *vm_needs(const struct hv_machine *m, const char *net)
 {
-	json_t *needs = json_object(), *networks = js_arr(needs, "networks"), *paths = js_arr(needs, "paths");
+	json_t *needs = json_object(), *networks = js_arr(needs, "networks"), *paths = js_arr(needs, "paths"),
+	       *media = js_arr(needs, "media"), *ports = js_arr(needs, "ports");
 
 	for (size_t i = 0; i < m->n_nics && (!net || strcmp(net, "vmx") == 0); i++)
 		json_array_append_new(networks, js_utf8(m->nics[i].network));
 	json_array_append_new(paths, js_utf8(m->vmx_path));
-	for (const struct hv_drive *d = m->drives; d < m->drives + m->n_drives; d++)
-		if (d->kind == HV_DRIVE_DISK && !path_below(d->path, m->dir))
+	for (size_t i = 0; i < m->n_drives; i++) {
+		const struct hv_drive *d = &m->drives[i];
+
+		if (d->kind == HV_DRIVE_CDROM && d->path)
+			json_array_append_new(media, js_utf8(d->path));
+		else if (d->path && !path_below(d->path, m->dir))
 			json_array_append_new(paths, js_utf8(d->path));
+		if (d->bus == HV_BUS_NVME)
+			json_object_set_new(needs, "pinned", json_sprintf("QEMU cannot migrate %s", d->node));
+	}
+	if (m->vnc.port)
+		json_array_append_new(ports, json_sprintf("%u", m->vnc.port));
+	for (const struct hv_serial *s = m->serials; s < m->serials + HV_MAX_SERIALS; s++)
+		if (s->kind == HV_SERIAL_TCP_SERVER)
+			json_array_append_new(ports, js_utf8((strrchr(s->target, ':') ?: ":") + 1));
 	return needs;
 }
 
@@ -53,7 +66,11 @@ int vm_requirements(struct vm_call *c)
 	if (r)
 		return r;
 	js_bool(c->result, "locked", held == 0);
-	js_bool(c->result, "powered", strcmp(dict_get(config, KEY_POWER) ?: "", "on") == 0);
+	js_bool(c->result, "running", held == 0 && holder.alive && !holder.local && vm_is_wanted_on(config));
+	js_bool(c->result, "powered", vm_is_wanted_on(config));
+	js_bool(c->result, "suspended", m->suspended);
+	js_str(c->result, "vmx", c->vmx);
+	js_str(c->result, "run", dict_get(config, KEY_RUN) ?: "");
 	js_bool(c->result, "failed", held == -ENODATA && js_flag(c->result, "powered"));
 	js_str(c->result, "net", dict_get(config, KEY_START_NET) ?: "vmx");
 	json_object_set_new(c->result, "name", js_utf8(m->name));
@@ -128,14 +145,13 @@ static void warn_about_nat(struct vm_call *c, const json_t *description)
 int vm_migrate(struct vm_call *c, int (*prepare)(struct vm_call *c, json_t *args))
 {
 	json_auto_t *description = NULL, *args = NULL;
-	GUARD_AUTO struct vm_guard guard = { 0 };
+	CTL_AUTO struct ctl_client *sv = NULL;
 	const bool check = js_flag(c->args, "check");
 	FD_AUTO int pidfd = -1;
-	int r = supervisor_connect(c, &guard.sv)
-			?: snap_vm_lock(c->store, c->vmx, "hv migrate", NULL, &guard.changes, c->err);
+	int r = supervisor_connect(c, &sv);
 
 	if (!r)
-		r = ctl_call(guard.sv, "migrate.describe", NULL, -1, NULL, &description, c->err);
+		r = ctl_call(sv, "migrate.describe", NULL, -1, NULL, &description, c->err);
 	if (r)
 		return r;
 	warn_about_nat(c, description);
@@ -143,8 +159,8 @@ int vm_migrate(struct vm_call *c, int (*prepare)(struct vm_call *c, json_t *args
 	r = prepare(c, args);
 	if (r || check)
 		return r;
-	pidfd = ctl_pidfd(guard.sv);
-	r = supervisor_call(c, guard.sv, "migrate", json_deep_copy(c->args));
+	pidfd = ctl_pidfd(sv);
+	r = supervisor_call(c, sv, "migrate", json_deep_copy(c->args));
 	if (!r)
 		(void)fd_wait(pidfd, EXIT_TIMEOUT_MS);
 	return r;

@@ -3,7 +3,8 @@
  * Storage VMotion: moves a VM's disks, snapshots and configuration to another datastore.
  *
  * The disks move first, one by one, and the old .vmx follows each of them.  The VM is therefore complete after an
- * interruption, and the same command continues the move.  The .vmx moves last.
+ * interruption, and the same command continues the move.  The .vmx moves last, and NAME.vmx.moved stands for it
+ * until the inventory has the new path.
  */
 #include <fcntl.h>
 #include <stdio.h>
@@ -13,8 +14,6 @@
 
 #include "vmops/hv_live.h"
 #include "vmops/private.h"
-
-#define MARKER ".lunette-move" /* in the destination; holds the name of the source .vmx */
 
 struct move {
 	struct vm_call *c;
@@ -52,7 +51,7 @@ static int prepare_destination(struct move *v)
 {
 	struct vm_call *c = v->c;
 	MEM_AUTO char *home = path_dirname(c->vmx), *source = snap_full_name(c->store, c->vmx);
-	char path[PATH_MAX], text[PATH_MAX];
+	char path[PATH_MAX], marker[PATH_MAX], text[PATH_MAX];
 	json_auto_t *names = NULL;
 	int r = home && source ? vm_resolve_dir(c, js_string(c->args, "dir"), path)
 			       : err_set(c->err, ERR_NOMEM, "move");
@@ -62,12 +61,15 @@ static int prepare_destination(struct move *v)
 	path_format(v->vmx, "%s/%s", path_format(v->dir, "%s/%s", path, path_basename(home)), path_basename(c->vmx));
 	if (same_directory(v->vmx, c->vmx))
 		return err_set(c->err, ERR_EXISTS, "the VM is already in %s", v->dir);
+	if (js_flag(c->args, "resume") &&
+	    strcmp(read_text(destination(v, MOVE_MARKER, marker), text, sizeof(text)), source) != 0)
+		return err_set(c->err, ERR_INTERRUPTED, "no disk had moved yet");
 	if (v->guard.sv && !c->store->ops->on_volume(c->store, v->dir))
 		return err_set(c->err, ERR_REFUSED, "%s is not a VMFS datastore; power the VM off to move it there",
 			       path);
 	if ((mkdir(v->dir, 0755) && errno != EEXIST) || !(names = list_directory(v->dir)))
 		return err_sys(c->err, errno, "cannot create %s", v->dir);
-	if (strcmp(read_text(destination(v, MARKER, path), text, sizeof(text)), source) == 0)
+	if (strcmp(read_text(destination(v, MOVE_MARKER, path), text, sizeof(text)), source) == 0)
 		return 0;
 	if (json_array_size(names))
 		return err_set(c->err, ERR_EXISTS, "%s exists and is not empty; rename it, or choose another directory",
@@ -236,13 +238,15 @@ static int move_configuration(struct move *v)
 	if (!r && !access(vm_file(vmsd, c->vmx, 0, ".vmsd"), F_OK))
 		r = copy_dictionary(v, vmsd);
 	if (!r)
-		r = copy_dictionary(v, c->vmx);
+		r = copy_dictionary(v, c->vmx) ?: vm_announce_move(c, v->vmx);
 	if (!r && v->guard.sv)
 		r = supervisor_call(c, v->guard.sv, "relocate", json_pack("{s:s}", "vmx", v->vmx));
 	else if (!r && unlink(c->vmx))
 		r = err_sys(c->err, errno, "cannot remove %s", c->vmx);
-	if (r && !access(c->vmx, F_OK))
+	if (r && !access(c->vmx, F_OK)) {
+		(void)vm_announce_move(c, NULL);
 		(void)unlink(v->vmx);
+	}
 	return r;
 }
 
@@ -252,7 +256,7 @@ static void give_up(struct move *v)
 	CTL_AUTO struct ctl_client *sv = supervisor_find(v->c->env, v->c->vmx);
 	char path[PATH_MAX];
 
-	if (json_array_size(names) == 1 && !unlink(destination(v, MARKER, path)) && !rmdir(v->dir)) {
+	if (json_array_size(names) == 1 && !unlink(destination(v, MOVE_MARKER, path)) && !rmdir(v->dir)) {
 		err_wrap(v->c->err, "cannot move the VM");
 		return;
 	}
@@ -264,7 +268,6 @@ static void give_up(struct move *v)
 
 static int move_vm(struct move *v)
 {
-	char path[PATH_MAX];
 	int r = 0;
 
 	for (size_t i = 0; i < v->m->n_drives && !r; i++)
@@ -277,19 +280,17 @@ static int move_vm(struct move *v)
 		return r;
 	}
 	js_str(v->c->result, "vmx", v->vmx);
-	r = inventory_update(v->c);
-	(void)unlink(destination(v, MARKER, path));
 	vm_delete_disks(v->c, v->branches);
 	vm_guard_release(&v->guard);
-	vm_delete_files(v->c);
-	return r;
+	vm_unlock_changes(v->c);
+	return vm_complete_move(v->c, v->vmx);
 }
 
-int op_move(struct vm_call *c)
+static int op_move(struct vm_call *c)
 {
 	json_auto_t *branches = json_object();
 	struct move v = { .c = c, .branches = branches };
-	int r = vm_guard_take(c, "hv move", &v.guard) ?: hv_machine_load(c->vmx, c->store, &v.m, c->err);
+	int r = vm_guard_take(c, &v.guard) ?: hv_machine_load(c->vmx, c->store, &v.m, c->err);
 
 	if (!r)
 		r = check_names(&v) ?: prepare_destination(&v) ?: move_vm(&v);
@@ -297,3 +298,29 @@ int op_move(struct vm_call *c)
 	vm_guard_release(&v.guard);
 	return r;
 }
+
+static int recover(struct vm_call *c)
+{
+	json_auto_t *result = NULL;
+	json_t *args = json_deep_copy(c->args);
+	int r;
+
+	js_bool(args, "resume", true);
+	r = vm_run_anywhere(c, "move", args, &result);
+	json_object_update(c->result, result);
+	return r == -EEXIST ? -EINTR : r;
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "move",
+	  .summary = "move a VM to another datastore (Storage VMotion)",
+	  .args = VM_ARGS(VM_TARGET, { "dir", VM_ARG_DIRECTORY, VM_ARG_MAIN | VM_ARG_WRITTEN, "DATASTORE", NULL },
+			  /* Only continues a move that has begun. */
+			  { "resume", VM_ARG_FLAG, VM_ARG_LOCAL, NULL, NULL }),
+	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED,
+	  .lock = VM_LOCK_VM,
+	  .output = "=vmx",
+	  .run = op_move,
+	  .recover = recover },
+};
+VM_REGISTER(operations)

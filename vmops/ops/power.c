@@ -1,24 +1,12 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Power operations, and the others that a supervisor carries out. */
+/* Starting a VM, and the operations that its supervisor carries out. */
 #include <fcntl.h>
-#include <fnmatch.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "common/clock.h"
 #include "vmops/private.h"
 
-#define STOP_TIMEOUT_S 180u
-
-static int check_choice(struct vm_call *c, const char *name, const char *choices)
-{
-	const char *value = js_string(c->args, name);
-	char pattern[PATH_MAX];
-
-	if (value && fnmatch(path_format(pattern, "@(%s)", choices), value, FNM_EXTMATCH))
-		return err_set(c->err, ERR_INVALID, "%s \"%s\" is not valid: expected %s", name, value, choices);
-	return 0;
-}
+#define SUSPEND_TIMEOUT_S 180u
 
 /* The copy is off the network unless asked for, because it has the addresses of the original. */
 static int start_overlay(struct vm_call *c, json_t *options)
@@ -40,22 +28,53 @@ static int start_overlay(struct vm_call *c, json_t *options)
 	return vm_run_step(c, "start", json_incref(options));
 }
 
-int op_start(struct vm_call *c)
+/* A change to a VM that is off holds its lock, too. */
+static int await_change(struct vm_call *c, const struct hv_machine *m)
 {
-	CTL_AUTO struct ctl_client *sv = supervisor_find(c->env, c->vmx);
-	json_auto_t *options = json_deep_copy(c->args);
-	MACHINE_AUTO struct hv_machine *m = NULL;
-	FD_AUTO int admission = -1, pidfd = -1;
-	int r = check_choice(c, "accel", "auto|kvm|tcg") ?: check_choice(c, "net", "vmx|user|none");
-	char host[256];
+	enum hv_power power;
+	char path[PATH_MAX];
+	int r = 0;
 
-	if (!r && sv)
-		r = err_set(c->err, ERR_BUSY, "%s: the VM is already running", c->vmx);
-	if (r || js_string(options, "overlay"))
-		return r ?: start_overlay(c, options);
-	r = hv_machine_load(c->vmx, c->store, &m, c->err);
-	if (!r && m->is_template)
-		r = err_set(c->err, ERR_REFUSED, "%s is a template; create a VM from it with 'hv clone'", c->vmx);
+	if (!access(path_format(path, "%s.snapshot.lck", c->vmx), F_OK) && !hv_power_state(m, &power, NULL) &&
+	    power == HV_POWER_ON)
+		r = vm_lock_changes(c);
+	vm_unlock_changes(c);
+	return r;
+}
+
+static int check_start(struct vm_call *c, const struct hv_machine *m)
+{
+	int r = 0;
+
+	if (m->is_template)
+		return err_set(c->err, ERR_REFUSED, "%s is a template; create a VM from it with 'hv clone'", c->vmx);
+	for (size_t i = 0; i < m->n_drives && !r; i++)
+		if (m->drives[i].kind == HV_DRIVE_DISK && !same_directory(m->drives[i].path, c->vmx))
+			r = vm_datastore_require(c->env, m->drives[i].path, c->err);
+	if (!r && !progress_report(c->progress, "start", 0, 0, ""))
+		r = err_set(c->err, ERR_INTERRUPTED, "cancelled");
+	return r ?: await_change(c, m);
+}
+
+static int op_start(struct vm_call *c)
+{
+	json_auto_t *options = json_deep_copy(c->args), *utf8 = json_string(c->vmx);
+	MACHINE_AUTO struct hv_machine *m = NULL;
+	CTL_AUTO struct ctl_client *sv = NULL;
+	FD_AUTO int admission = -1, pidfd = -1;
+	char host[256];
+	int r;
+
+	if (vm_is_supervised(c->env, c->vmx))
+		return err_set(c->err, ERR_BUSY, "%s: the VM is already running", c->vmx);
+	if (js_string(options, "host"))
+		return err_set(c->err, ERR_GONE,
+			       "--host needs the host daemon; start it with 'systemctl start lunette-hostd'");
+	if (!utf8)
+		return err_set(c->err, ERR_INVALID, "cannot start %s: the path is not valid UTF-8; rename it", c->vmx);
+	if (js_string(options, "overlay"))
+		return start_overlay(c, options);
+	r = hv_machine_load(c->vmx, c->store, &m, c->err) ?: check_start(c, m);
 	if (!r)
 		r = vm_admit(c->env, m, &admission, c->err) ?: supervisor_spawn(c, &sv);
 	if (r)
@@ -72,128 +91,32 @@ int op_start(struct vm_call *c)
 	return r;
 }
 
-/* For a VM that is suspended or has crashed.  VMware's .vmss files and those of snapshots stay. */
-static int mark_off(struct vm_call *c)
-{
-	json_auto_t *settings = json_pack("{s:s, s:n}", KEY_POWER, "off", KEY_CHECKPOINT);
-	GUARD_AUTO struct vm_guard guard = { 0 };
-	DICT_AUTO struct dict *config = NULL;
-	int r = hv_dict_read(c->vmx, &config, c->err);
-	const char *state = r ? "" : dict_get(config, KEY_CHECKPOINT) ?: "";
-
-	if (r)
-		return r;
-	if (!*state && strcmp(dict_get(config, KEY_POWER) ?: "", "on") != 0) {
-		vm_warn(c, "the VM is already off");
-		return 0;
-	}
-	if (*state && !js_flag(c->args, "hard"))
-		return err_set(
-			c->err, ERR_REFUSED,
-			"the VM is suspended; resume it with 'hv start', or discard its memory with 'hv stop --hard'");
-	r = vm_guard_take(c, "hv stop", &guard);
-	if (!r && guard.sv)
-		r = err_set(c->err, ERR_BUSY, "the VM has just been started; try again");
-	if (!r)
-		r = settings_save(settings, c->store, c->vmx, c->err);
-	if (!r)
-		remove_suspend_file(c->vmx, state);
-	return r;
-}
-
-static uint64_t stop_timeout(const struct vm_call *c)
-{
-	return json_object_get(c->args, "timeout") ? js_number(c->args, "timeout") : STOP_TIMEOUT_S;
-}
-
-int op_stop(struct vm_call *c)
-{
-	const char *command = js_flag(c->args, "hard") ? "kill" : "shutdown";
-	CTL_AUTO struct ctl_client *sv = NULL;
-	int r = supervisor_connect(c, &sv);
-
-	js_str(c->result, "vmx", c->vmx);
-	js_str(c->result, "state", r || stop_timeout(c) ? "off" : "on");
-	if (r)
-		return r == -ENODEV ? mark_off(c) : r;
-	return stop_timeout(c) ? supervisor_end(c, sv, command, NULL, stop_timeout(c))
-			       : supervisor_call(c, sv, command, NULL);
-}
-
-int op_stop_all(struct vm_call *c)
-{
-	const uint64_t begun = clock_boot_ns();
-	json_auto_t *running = vm_running(c->env);
-	const size_t total = json_object_size(running);
-	const char *vmx;
-	json_t *status;
-
-	json_object_foreach(running, vmx, status)
-		if (vm_run(c->env, "stop",
-			   json_pack("{s:s, s:b, s:i}", "vm", vmx, "hard", js_flag(c->args, "hard"), "timeout", 0),
-			   NULL, NULL, c->err))
-			vm_warn(c, "%s: %s", vmx, c->err->msg);
-	while (json_object_size(running) && stop_timeout(c)) {
-		if ((clock_boot_ns() - begun) / NS_PER_S >= stop_timeout(c) ||
-		    !progress_report(c->progress, "shut down", total - min_u64(total, json_object_size(running)), total,
-				     "VMs"))
-			return err_set(c->err, ERR_UNKNOWN_OUTCOME, "%zu VMs are still running; wait, or use --hard",
-				       json_object_size(running));
-		usleep(100000);
-		json_decref(running);
-		running = vm_running(c->env);
-	}
-	js_u64(c->result, "stopped", total);
-	return 0;
-}
-
-static int forward(struct vm_call *c, const char *command)
+/* The supervisor has a command of the operation's name. */
+static int forward(struct vm_call *c)
 {
 	CTL_AUTO struct ctl_client *sv = NULL;
 
-	return supervisor_connect(c, &sv) ?: supervisor_call(c, sv, command, json_deep_copy(c->args));
+	return supervisor_connect(c, &sv) ?: supervisor_call(c, sv, c->op->name, json_deep_copy(c->args));
 }
 
-int op_reboot(struct vm_call *c)
-{
-	return forward(c, "reboot");
-}
-
-int op_reset(struct vm_call *c)
-{
-	return forward(c, "reset");
-}
-
-int op_pause(struct vm_call *c)
-{
-	return forward(c, "pause");
-}
-
-int op_guest(struct vm_call *c)
-{
-	return forward(c, "guest");
-}
-
-int op_resume(struct vm_call *c)
+static int op_resume(struct vm_call *c)
 {
 	MACHINE_AUTO struct hv_machine *m = NULL;
-	int r = forward(c, "resume");
+	int r = forward(c);
 
 	return r == -ENODEV && !hv_machine_load(c->vmx, c->store, &m, NULL) && m->suspended ? op_start(c) : r;
 }
 
-int op_suspend(struct vm_call *c)
+static int op_suspend(struct vm_call *c)
 {
-	GUARD_AUTO struct vm_guard guard = { 0 };
-	int r = supervisor_connect(c, &guard.sv)
-			?: snap_vm_lock(c->store, c->vmx, "hv suspend", NULL, &guard.changes, c->err);
+	CTL_AUTO struct ctl_client *sv = NULL;
 
 	js_str(c->result, "vmx", c->vmx);
 	js_str(c->result, "state", "suspended");
-	return r ?: supervisor_end(c, guard.sv, "suspend", NULL, STOP_TIMEOUT_S);
+	return supervisor_connect(c, &sv) ?: supervisor_end(c, sv, "suspend", NULL, SUSPEND_TIMEOUT_S);
 }
 
-int op_screenshot(struct vm_call *c)
+static int op_screenshot(struct vm_call *c)
 {
 	const char *path = js_string(c->args, "file");
 	CTL_AUTO struct ctl_client *sv = NULL;
@@ -210,3 +133,67 @@ int op_screenshot(struct vm_call *c)
 	return fd < 0 ? err_sys(c->err, errno, "cannot create %s", path)
 		      : ctl_call(sv, "screenshot", NULL, fd, NULL, &reply, c->err);
 }
+
+#define CONTROL (VM_OP_CHANGES | VM_OP_RUNTIME | VM_OP_STANDALONE)
+
+static const struct vm_op operations[] = {
+	{ .name = "start",
+	  .summary = "start a VM in the background, or resume a suspended one",
+	  .args = VM_ARGS(
+		  VM_TARGET,
+		  { "overlay", VM_ARG_PATH, VM_ARG_LOCAL | VM_ARG_WRITTEN, "DIR",
+		    "keep all changes in DIR and write nothing to the VM's datastore" },
+		  { "net", VM_ARG_CHOICE, VM_ARG_LOCAL, "vmx|user|none",
+		    "the configured networks (default), QEMU's user network, or disconnected" },
+		  { "paused", VM_ARG_FLAG, 0, NULL, "do not run the guest until 'hv resume'" },
+		  { "accel", VM_ARG_CHOICE, VM_ARG_LOCAL, "auto|kvm|tcg",
+		    "accelerator (default: KVM if it works, else TCG)" },
+		  { "host", VM_ARG_TEXT, 0, "HOST", "the host of the cluster to start on; see hv-cluster(1)" },
+		  { "qemu", VM_ARG_PROGRAM, VM_ARG_LOCAL, "PROGRAM", "QEMU executable (default: qemu-system-x86_64)" },
+		  /* Starts without a CD image that is missing, or a VNC port that is taken. */
+		  { "lenient", VM_ARG_FLAG, VM_ARG_LOCAL, NULL, NULL }),
+	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED,
+	  .host = VM_HOST_PLACED,
+	  .run = op_start },
+	{ .name = "reboot",
+	  .summary = "ask the guest to reboot",
+	  .args = VM_ARGS(VM_TARGET),
+	  .flags = CONTROL | VM_OP_API,
+	  .run = forward },
+	{ .name = "reset",
+	  .summary = "reset a VM without a guest shutdown",
+	  .args = VM_ARGS(VM_TARGET),
+	  .flags = CONTROL | VM_OP_API,
+	  .run = forward },
+	{ .name = "pause",
+	  .summary = "stop the virtual CPUs",
+	  .args = VM_ARGS(VM_TARGET),
+	  .flags = CONTROL | VM_OP_API,
+	  .run = forward },
+	{ .name = "resume",
+	  .summary = "continue a paused or suspended VM",
+	  .args = VM_ARGS(VM_TARGET),
+	  .flags = CONTROL | VM_OP_WRITES | VM_OP_API | VM_OP_CONFINED,
+	  .host = VM_HOST_PLACED,
+	  .run = op_resume },
+	{ .name = "suspend",
+	  .summary = "save a VM's memory to its datastore and end it",
+	  .args = VM_ARGS(VM_TARGET),
+	  .flags = CONTROL | VM_OP_WRITES | VM_OP_API,
+	  .lock = VM_LOCK_VM,
+	  .run = op_suspend },
+	{ .name = "screenshot",
+	  .summary = "save the screen as a PNG image",
+	  .args = VM_ARGS(VM_TARGET, { "file", VM_ARG_PATH, VM_ARG_MAIN, "FILE", NULL }),
+	  .flags = CONTROL,
+	  .run = op_screenshot },
+	{ .name = "guest",
+	  .summary = "send a command to qemu-guest-agent",
+	  .args = VM_ARGS(VM_TARGET, { "command", VM_ARG_TEXT, VM_ARG_MAIN, "COMMAND", NULL },
+			  { "arguments", VM_ARG_OBJECT, VM_ARG_OPERAND, "ARGUMENTS", NULL },
+			  { "timeout", VM_ARG_NUMBER, 0, "SECONDS", "time to wait (default: 60)" }),
+	  .flags = CONTROL | VM_OP_PRIVATE,
+	  .secret = "reply",
+	  .run = forward },
+};
+VM_REGISTER(operations)

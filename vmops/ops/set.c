@@ -9,9 +9,12 @@
 
 #include "vmops/private.h"
 
+#define SMALL_MEMORY_MB 16u
+
 struct change {
 	struct vm_call *c;
 	struct vm_guard guard;
+	bool saved; /* by an earlier step */
 	struct dict *config;
 	struct hv_machine *m;	 /* before this step */
 	json_t *settings;	 /* of this step */
@@ -176,9 +179,22 @@ static void set_plain_values(struct change *x)
 					     ?: json_is_true(value) ? "TRUE"
 								    : "FALSE");
 	}
+	if (js_is(x->c->args, "firmware", "uefi"))
+		settings_set(x->settings, "", "firmware", "efi");
 	for (size_t i = 0; model && i < x->m->n_nics; i++)
 		settings_set(x->settings, path_format(nic, "ethernet%u", x->m->nics[i].index), ".virtualDev", model);
 	json_object_update(x->settings, json_object_get(x->c->args, "settings"));
+}
+
+static int check_expected(struct change *x)
+{
+	const char *key;
+	json_t *value;
+
+	json_object_foreach(json_object_get(x->c->args, "expect"), key, value)
+		if (strcasecmp(dict_get(x->config, key) ?: "", json_string_value(value) ?: "") != 0)
+			return err_set(x->c->err, ERR_STALE, "another operation has changed %s; try again", key);
+	return 0;
 }
 
 static int step_settings(struct change *x)
@@ -190,7 +206,7 @@ static int step_settings(struct change *x)
 			 { "disk_bus", move_disks_to_bus },
 			 { "cdrom", set_cdrom },
 			 { "vnc", set_vnc } };
-	int r = 0;
+	int r = check_expected(x);
 
 	set_plain_values(x);
 	for (size_t i = 0; i < ARRAY_LEN(handlers) && !r; i++)
@@ -325,10 +341,10 @@ static int run_step(struct change *x, int (*step)(struct change *x))
 	json_auto_t *settings = json_object();
 	int r;
 
-	*x = (struct change){ .c = x->c, .guard = x->guard, .settings = settings };
+	*x = (struct change){ .c = x->c, .guard = x->guard, .saved = x->saved, .settings = settings };
 	r = load(x) ?: step(x);
 	if (!r && json_object_size(settings))
-		r = commit(x);
+		x->saved |= (r = commit(x)) == 0;
 	if (r && *x->new_disk)
 		(void)snap_disk_delete(x->c->store, x->new_disk, NULL);
 	hv_machine_free(x->m);
@@ -354,15 +370,114 @@ static int check_combination(struct vm_call *c)
 	return 0;
 }
 
-/* Three steps, because a supervisor adds one device at a time. */
-int op_set(struct vm_call *c)
+void vm_warn_about_memory(struct vm_call *c)
 {
-	struct change x = { .c = c };
-	int r = check_combination(c) ?: vm_guard_take(c, "hv set", &x.guard);
+	const unsigned long long mb = js_number(c->args, "memory");
 
-	if (!r)
-		r = run_step(&x, step_settings) ?: run_step(&x, step_disk) ?: run_step(&x, step_nic);
+	if (mb && mb < SMALL_MEMORY_MB)
+		vm_warn(c, "the VM has only %llu MB of memory; for %llu GB, write %lluG", mb, mb, mb);
+}
+
+static const char *new_name(const struct vm_call *c)
+{
+	const char *key;
+	json_t *value;
+
+	json_object_foreach(json_object_get(c->args, "settings"), key, value)
+		if (strcasecmp(key, "displayName") == 0)
+			return json_string_value(value);
+	return NULL;
+}
+
+/* The inventory comes first, because it decides whether the name is free. */
+static int change_name(struct vm_call *c, char old[PATH_MAX])
+{
+	const char *name = new_name(c);
+	json_auto_t *state = NULL;
+
+	if (!name)
+		return 0;
+	if (!inventory_check_name(name, c->err))
+		return inventory_rename(c, name, old);
+	if (!host_state_read(c->env, &state, NULL) && inventory_name(state, c->vmx))
+		vm_warn(c, "the VM stays registered as \"%s\": %s", inventory_name(state, c->vmx), c->err->msg);
+	return 0;
+}
+
+/* Three steps, because a supervisor adds one device at a time. */
+static int op_set(struct vm_call *c)
+{
+	char old[PATH_MAX] = "", unused[PATH_MAX];
+	struct change x = { .c = c };
+	int r = check_combination(c) ?: vm_guard_take(c, &x.guard) ?: change_name(c, old);
+	struct err cause;
+
+	if (!r && (r = run_step(&x, step_settings)) != 0 && *old) {
+		cause = *c->err;
+		if (inventory_rename(c, old, unused))
+			err_wrap(&cause, "only the registered name was changed");
+		*c->err = cause;
+	}
+	r = r ?: run_step(&x, step_disk) ?: run_step(&x, step_nic);
+	if (r && x.saved)
+		err_wrap(c->err, "the other changes were made, but a device was not added");
+	vm_warn_about_memory(c);
 	js_str(c->result, "vmx", c->vmx);
 	vm_guard_release(&x.guard);
 	return r;
 }
+
+static int op_rename(struct vm_call *c)
+{
+	const char *name = js_string(c->args, "name");
+
+	js_str(c->result, "name", name);
+	return inventory_check_name(name, c->err)
+		       ?: vm_run_step(c, "set",
+				      json_pack("{s:o, s:{s:s}}", "vm", json_string_nocheck(c->vmx), "settings",
+						"displayName", name));
+}
+
+#define EDIT (VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API)
+
+static const struct vm_op operations[] = {
+	{ .name = "set",
+	  .summary = "change the hardware or settings of a VM\n\n"
+		     "KEY=VALUE sets a .vmx key, and KEY= removes it.  Options marked * and the sched.* keys also\n"
+		     "work while the VM runs.",
+	  .args = VM_ARGS(
+		  VM_TARGET, { "settings", VM_ARG_SETTINGS, VM_ARG_OPERAND, "KEY=VALUE...", NULL },
+		  { "memory", VM_ARG_MIB, VM_ARG_SHORT, "MB", "memory, in MB or as a size such as 4G" },
+		  { "cpus", VM_ARG_NUMBER, VM_ARG_SHORT, "N", "virtual CPUs" },
+		  { "cores", VM_ARG_NUMBER, 0, "N", "cores per socket" },
+		  { "firmware", VM_ARG_CHOICE, 0, "bios|efi|uefi", "firmware" },
+		  { "secure_boot", VM_ARG_BOOLEAN, 0, "on|off", "UEFI Secure Boot" },
+		  { "tpm", VM_ARG_BOOLEAN, 0, "on|off", "TPM 2.0" },
+		  { "vnc", VM_ARG_TEXT, VM_ARG_LOCAL, "[ADDRESS:]PORT",
+		    "also serve VNC on TCP (default address: 127.0.0.1), or off" },
+		  { "disk_bus", VM_ARG_TEXT, 0, "BUS", "move all disks to scsi, virtio, sata, ide or nvme" },
+		  { "remove", VM_ARG_TEXT, 0, "NODE", "remove a device, such as scsi0:1 or ethernet1; its files stay" },
+		  { "balloon", VM_ARG_MIB, 0, "MB", "* memory that the balloon leaves to the guest; 0: all" },
+		  { "cdrom", VM_ARG_MEDIA, 0, "ISO", "* insert a CD image, or eject it with none" },
+		  { "device", VM_ARG_TEXT, 0, "NODE", "  the drive for --cdrom (default: the first)" },
+		  { "add_disk", VM_ARG_BYTES, 0, "SIZE", "* create and attach a thin disk" },
+		  { "thick", VM_ARG_FLAG, 0, NULL, "  allocate the new disk in full" },
+		  { "attach_disk", VM_ARG_DISK, VM_ARG_WRITTEN, "FILE", "* attach an existing VMDK" },
+		  { "bus", VM_ARG_TEXT, 0, "BUS", "  bus of the added disk (default: that of the first disk)" },
+		  { "add_nic", VM_ARG_TEXT, 0, "NETWORK", "* add a NIC" },
+		  { "nic_model", VM_ARG_TEXT, 0, "MODEL",
+		    "  of the added NIC, else of all: vmxnet3, virtio, e1000, e1000e, vlance" },
+		  /* Keys with the values that they must still have; null: absent. */
+		  { "expect", VM_ARG_OBJECT, 0, NULL, NULL }),
+	  .flags = EDIT,
+	  .lock = VM_LOCK_VM,
+	  .output = "Added disk=disk Added NIC=nic",
+	  .run = op_set },
+	{ .name = "rename",
+	  .summary = "give a VM another name; its files keep theirs",
+	  .args = VM_ARGS(VM_TARGET, { "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL }),
+	  .flags = EDIT,
+	  .lock = VM_LOCK_VM,
+	  .run = op_rename },
+};
+VM_REGISTER(operations)

@@ -37,14 +37,9 @@ static bool find_snapshot(const struct snap_vm *vm, uint32_t id)
 	return false;
 }
 
-static int lock_changes(struct session *s, const char *operation)
+static struct session open_session(struct vm_call *c)
 {
-	struct vm_call *c = s->c;
-	int r = snap_vm_lock(c->store, c->vmx, operation, js_flag(c->args, "wait") ? c->progress : NULL,
-			     &s->guard.changes, c->err);
-
-	s->guard.sv = r ? NULL : supervisor_find(c->env, c->vmx);
-	return r;
+	return (struct session){ .c = c, .guard.sv = supervisor_find(c->env, c->vmx) };
 }
 
 /* The datastore's daemon changes the disks of a running VM.  It also does so for one that is off, where it can. */
@@ -156,17 +151,17 @@ static int save_state_files(struct vm_call *c, const char *state, uint32_t id)
 	return r;
 }
 
-int op_snapshot_create(struct vm_call *c)
+static int op_create(struct vm_call *c)
 {
-	struct session s = {
-		.c = c, .p = { .name = js_string(c->args, "name"), .description = js_string(c->args, "description") }
-	};
-	int r = lock_changes(&s, "hv snapshot create") ?: open_vm(&s, false);
+	struct session s = open_session(c);
+	int r = open_vm(&s, false);
 	char state[PATH_MAX];
 	uint32_t id = 0;
 
 	if (r)
 		return finish(&s, r);
+	s.p.name = js_string(c->args, "name");
+	s.p.description = js_string(c->args, "description");
 	r = prepare_guest(&s, vm_file(state, c->vmx, 0, "-Snapshot0" VMSTATE_SUFFIX))
 		    ?: snap_vm_snapshot(s.vm, &s.p, &id, c->err);
 	if (!r)
@@ -249,14 +244,12 @@ static int revert(struct session *s)
 	return r;
 }
 
-int op_snapshot_revert(struct vm_call *c)
+static int op_revert(struct vm_call *c)
 {
-	struct session s = { .c = c };
+	struct session s = open_session(c);
 	json_auto_t *restart = NULL;
-	int r = lock_changes(&s, "hv snapshot revert");
+	int r = s.guard.sv ? power_off_for_revert(&s, &restart) : 0;
 
-	if (!r && s.guard.sv)
-		r = power_off_for_revert(&s, &restart);
 	r = finish(&s, r ?: revert(&s));
 	if (r || !restart)
 		return r;
@@ -268,11 +261,12 @@ int op_snapshot_revert(struct vm_call *c)
 
 /* ---- delete ---- */
 
-int op_snapshot_delete(struct vm_call *c)
+static int op_delete(struct vm_call *c)
 {
-	struct session s = { .c = c, .p.may_be_gone = js_flag(c->args, "if_there") };
-	int r = lock_changes(&s, "hv snapshot delete") ?: open_vm(&s, false);
+	struct session s = open_session(c);
+	int r = open_vm(&s, false);
 
+	s.p.may_be_gone = js_flag(c->args, "if_there");
 	return finish(&s, r ?: snap_vm_delete(s.vm, wanted_id(c), &s.p, c->err));
 }
 
@@ -288,34 +282,28 @@ static int consolidate(struct session *s, bool forgotten)
 	return r;
 }
 
-int op_snapshot_consolidate(struct vm_call *c)
+static int op_consolidate(struct vm_call *c)
 {
-	struct session s = { .c = c };
-	int r = lock_changes(&s, "hv snapshot consolidate") ?: open_vm(&s, false);
+	struct session s = open_session(c);
+	int r = open_vm(&s, false);
 
-	return finish(&s, r ?: consolidate(&s, true));
+	return finish(&s, r ?: consolidate(&s, !js_flag(c->args, "pending")));
 }
 
-static void warn_about_unknown_deltas(struct session *s)
+/* Deleting again could remove a snapshot that was taken since, so only what had begun is finished. */
+static int recover(struct vm_call *c)
 {
-	struct snap_disk *d;
-
-	for (size_t i = 0; i < snap_vm_ndisks(s->vm) && !snap_vm_needs_consolidation(s->vm); i++) {
-		const char *path = snap_vm_disk(s->vm, i)->path;
-
-		if (snap_disk_open(s->c->store, path, 0, &d, NULL))
-			continue;
-		if (snap_disk_nlinks(d) > snap_disk_own_base(d) + 1)
-			vm_warn(s->c, "%s needs consolidation: run 'hv snapshot consolidate'", path);
-		(void)snap_disk_close(d, NULL);
-	}
+	return vm_run_anywhere(c, "snapshot.consolidate",
+			       json_pack("{s:s, s:b}", "vm", js_string(c->args, "vm"), "pending", true), NULL)
+		       ?: -EINTR;
 }
 
-int op_snapshot_delete_all(struct vm_call *c)
+static int op_delete_all(struct vm_call *c)
 {
-	struct session s = { .c = c };
-	int r = lock_changes(&s, "hv snapshot delete-all") ?: open_vm(&s, false);
+	struct session s = open_session(c);
+	int r = open_vm(&s, false);
 	struct snap_vm_info info;
+	const char *spare;
 
 	/* The oldest first, so that only the base disk grows. */
 	while (!r && snap_vm_count(s.vm)) {
@@ -324,68 +312,61 @@ int op_snapshot_delete_all(struct vm_call *c)
 	}
 	if (!r)
 		r = consolidate(&s, false);
-	if (!r)
-		warn_about_unknown_deltas(&s);
+	if (!r && !snap_vm_needs_consolidation(s.vm) && (spare = vm_spare_delta(c, s.vm)) != NULL)
+		vm_warn(c, "%s needs consolidation: run 'hv snapshot consolidate'", spare);
 	return finish(&s, r);
 }
 
-/* ---- list ---- */
-
-static int describe_snapshot(struct vm_call *c, struct snap_vm *vm, size_t i, json_t *out)
-{
-	struct snap_vm_info info;
-	char state[PATH_MAX];
-	json_t *disks;
-
-	snap_vm_info(vm, i, &info);
-	js_u64(out, "id", info.uid);
-	json_object_set_new(out, "name", js_utf8(info.name));
-	json_object_set_new(out, "description", js_utf8(info.description));
-	js_u64(out, "created_us", info.created_us);
-	js_bool(out, "current", info.current);
-	js_bool(out, "memory", !access(vm_file(state, c->vmx, info.uid, VMSTATE_SUFFIX), F_OK));
-	if (info.parent)
-		js_u64(out, "parent", info.parent);
-	disks = js_arr(out, "disks");
-	for (size_t k = 0; k < info.ndisks; k++) {
-		const char *node;
-		char *path;
-		int r = snap_vm_info_disk(vm, i, k, &node, &path, c->err);
-
-		if (r)
-			return js_flag(c->args, "partial") ? 0 : r;
-		json_array_append_new(disks, json_pack("{s:o, s:o}", "node", js_utf8(node), "file", js_utf8(path)));
-		mem_free(path);
+#define CHANGE (VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED)
+#define SNAPSHOT                                                     \
+	{                                                            \
+		"id", VM_ARG_SNAPSHOT, VM_ARG_MAIN, "SNAPSHOT", NULL \
 	}
-	return 0;
-}
+#define WAIT                                                                                           \
+	{                                                                                              \
+		"wait", VM_ARG_FLAG, 0, NULL, "wait for another change of the VM without a time limit" \
+	}
 
-/* With "partial", a snapshot whose disks are not recorded is no error. */
-int op_snapshot_list(struct vm_call *c)
-{
-	json_t *list = js_arr(c->result, "snapshots");
-	struct snap_vm *vm;
-	int r = snap_vm_open(c->store, c->vmx, 0, &vm, c->err);
-
-	if (r)
-		return r;
-	for (size_t i = 0; i < snap_vm_count(vm) && !r; i++)
-		r = describe_snapshot(c, vm, i, js_add(list));
-	js_bool(c->result, "needs_consolidation", snap_vm_needs_consolidation(vm));
-	snap_vm_close(vm);
-	return r;
-}
-
-int vm_snapshot_disks(struct vm_call *c, uint64_t id, json_t *disks)
-{
-	json_auto_t *list = NULL;
-	int r = vm_run(c->env, "snapshot.list", json_pack("{s:s}", "vm", c->vmx), NULL, &list, c->err);
-	json_t *snapshot, *disk;
-	size_t i, k;
-
-	json_array_foreach(json_object_get(list, "snapshots"), i, snapshot)
-		json_array_foreach(json_object_get(snapshot, "disks"), k, disk)
-			if (!id || js_number(snapshot, "id") == id)
-				json_object_set(disks, js_string(disk, "file"), json_object_get(disk, "node"));
-	return r;
-}
+static const struct vm_op operations[] = {
+	{ .name = "snapshot.create",
+	  .summary = "take a snapshot and print its ID",
+	  .args = VM_ARGS(VM_TARGET, { "name", VM_ARG_TEXT, 0, "NAME", "create: name of the snapshot" },
+			  { "description", VM_ARG_TEXT, 0, "TEXT", "create: its description" },
+			  { "memory", VM_ARG_FLAG, 0, NULL, "create: include the memory of the running VM" },
+			  { "no_quiesce", VM_ARG_FLAG, 0, NULL,
+			    "create: do not freeze the guest's filesystems through the agent" },
+			  WAIT),
+	  .flags = CHANGE,
+	  .lock = VM_LOCK_VM,
+	  .run = op_create,
+	  .recover = recover },
+	{ .name = "snapshot.revert",
+	  .summary = "return to a snapshot, discarding later changes",
+	  .args = VM_ARGS(VM_TARGET, SNAPSHOT, WAIT),
+	  .flags = CHANGE,
+	  .lock = VM_LOCK_VM,
+	  .run = op_revert },
+	{ .name = "snapshot.delete",
+	  .summary = "delete a snapshot and merge its delta disks",
+	  .args = VM_ARGS(VM_TARGET, SNAPSHOT,
+			  { "if_there", VM_ARG_FLAG, 0, NULL, "delete: succeed if the snapshot does not exist" }, WAIT),
+	  .flags = CHANGE,
+	  .lock = VM_LOCK_VM,
+	  .run = op_delete,
+	  .recover = recover },
+	{ .name = "snapshot.delete-all",
+	  .summary = "delete all snapshots",
+	  .args = VM_ARGS(VM_TARGET, WAIT),
+	  .flags = CHANGE,
+	  .lock = VM_LOCK_VM,
+	  .run = op_delete_all,
+	  .recover = recover },
+	{ .name = "snapshot.consolidate",
+	  .summary = "merge delta disks that no snapshot needs",
+	  .args = VM_ARGS(VM_TARGET, WAIT, { "pending", VM_ARG_FLAG, VM_ARG_LOCAL, NULL, NULL }),
+	  .flags = CHANGE,
+	  .lock = VM_LOCK_VM,
+	  .run = op_consolidate,
+	  .recover = recover },
+};
+VM_REGISTER(operations)

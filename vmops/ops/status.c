@@ -1,123 +1,13 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Describes VMs: list, status and top. */
-#include <linux/magic.h>
-#include <pthread.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "vmops/private.h"
 
-#define LIST_THREADS 4u
-
-bool vm_remote_owner(const struct vm_env *env, const char *vmx, char *host, size_t size)
-{
-	struct vmfs_holder holder;
-	char path[PATH_MAX];
-
-	if (access(path_format(path, "%s.lck", vmx), F_OK) || mnt_file_holder(path, env->control_dirs, &holder, NULL) ||
-	    holder.local || !holder.alive)
-		return false;
-	snprintf(host, size, "%s", holder.host);
-	return true;
-}
-
-/* Only the datastore's daemon knows whether another host runs a VM that was not shut down. */
-static bool is_owner_unknown(const struct vm_env *env, const struct hv_machine *m)
-{
-	struct vmfs_holder holder;
-	char path[PATH_MAX];
-	struct statfs fs;
-
-	return !m->clean_shutdown && !statfs(path_format(path, "%s.lck", m->vmx_path), &fs) &&
-	       fs.f_type == FUSE_SUPER_MAGIC && mnt_file_holder(path, env->control_dirs, &holder, NULL) == 1;
-}
-
-static void put_devices(json_t *out, const struct hv_machine *m)
-{
-	json_t *drives = js_arr(out, "drives"), *nics = js_arr(out, "nics");
-
-	for (size_t i = 0; i < m->n_drives; i++) {
-		const struct hv_drive *d = &m->drives[i];
-
-		json_array_append_new(drives,
-				      json_pack("{s:s, s:s, s:o, s:s, s:I}", "node", d->node, "kind",
-						d->kind == HV_DRIVE_DISK ? "disk" : "cdrom", "file",
-						d->file ? js_utf8(d->file) : json_null(), "mode",
-						hv_disk_mode_to_str(d->mode), "bytes", (json_int_t)d->capacity_bytes));
-		if (d->path)
-			js_str(json_array_get(drives, i), "path", d->path);
-	}
-	for (const struct hv_nic *n = m->nics; n < m->nics + m->n_nics; n++) {
-		json_t *mac = json_sprintf("%02x:%02x:%02x:%02x:%02x:%02x", n->mac[0], n->mac[1], n->mac[2], n->mac[3],
-					   n->mac[4], n->mac[5]);
-
-		json_array_append_new(nics, json_pack("{s:o, s:s, s:o, s:o, s:b}", "node",
-						      json_sprintf("ethernet%u", n->index), "model",
-						      hv_nic_model_to_str(n->model), "network", js_utf8(n->network),
-						      "mac", mac, "connected", n->connected));
-	}
-}
-
-static void put_machine(json_t *out, const struct hv_machine *m)
-{
-	char uuid[48];
-
-	json_object_set_new(out, "name", js_utf8(m->name));
-	js_u64(out, "cpus", m->cpus);
-	js_u64(out, "memory_bytes", m->memory_mb * MIB);
-	js_bool(out, "clean_shutdown", m->clean_shutdown);
-	js_bool(out, "template", m->is_template);
-	json_object_set_new(out, "guest_os", js_utf8(m->guest_os));
-	js_str(out, "firmware", m->firmware == HV_FIRMWARE_EFI ? "efi" : "bios");
-	hv_format_bios_uuid(m->uuid, uuid);
-	if (m->has_uuid)
-		js_str(out, "uuid", uuid);
-	put_devices(out, m);
-}
-
-static bool is_stalled(const json_t *running)
-{
-	return js_is(running, "reason", "datastore unavailable");
-}
-
-/* @running: the supervisor's status, or NULL.  With @verify, a VM whose disks cannot be opened is an error. */
-static int describe(struct vm_call *c, const char *vmx, json_t *running, bool verify, json_t *out, struct err *err)
-{
-	MACHINE_AUTO struct hv_machine *m = NULL;
-	DICT_AUTO struct dict *config = NULL;
-	enum hv_power power = HV_POWER_ON;
-	char host[256];
-	int r;
-
-	json_object_update_missing(out, running);
-	if (is_stalled(running))
-		return 0;
-	r = hv_dict_read(vmx, &config, err) ?: hv_machine_from_dict(config, vmx, c->store, &m, err);
-	if (r)
-		return running ? 0 : r;
-	if (!running && vm_remote_owner(c->env, vmx, host, sizeof(host)))
-		json_object_set_new(out, "host", js_utf8(host));
-	else if (!running && (r = hv_power_state(m, &power, err)) != 0)
-		return r;
-	r = verify && power != HV_POWER_ON ? hv_machine_open_disks(m, err) : -EBUSY;
-	if (r == -EBUSY) /* in use by the VM or a backup */
-		r = hv_machine_measure_disks(m, err);
-	if (r && verify && !running)
-		return r;
-	if (r)
-		json_object_set_new(out, "error", js_utf8(err->msg));
-	if (!running)
-		js_str(out, "state",
-		       power == HV_POWER_OFF && is_owner_unknown(c->env, m) ? "unknown" : hv_power_to_str(power));
-	put_machine(out, m);
-	json_object_set_new(out, "annotation", json_string(dict_get(config, "annotation")));
-	json_object_set_new(out, "instance_uuid", json_string(dict_get(config, "vc.uuid")));
-	return 0;
-}
+#define AGENT_TIMEOUT_MS 10000
 
 static void put_registration(json_t *out, const json_t *state, const char *name)
 {
@@ -127,30 +17,33 @@ static void put_registration(json_t *out, const json_t *state, const char *name)
 	json_object_update_missing(out, json_object_get(json_object_get(state, "vms"), name));
 }
 
-static int put_config(struct vm_call *c)
+static json_t *ask_supervisor(struct vm_call *c)
 {
-	DICT_AUTO struct dict *config = NULL;
-	json_t *out = js_obj(c->result, "config");
-	int r = hv_dict_read(c->vmx, &config, c->err);
-	const char *key;
+	json_t *status = vm_supervisor_status(c->env, c->vmx), *fresh;
+	json_auto_t *args = json_pack("{s:b}", "guest", true);
+	CTL_AUTO struct ctl_client *sv = NULL;
+	char path[PATH_MAX];
 
-	for (size_t i = 0; !r && (key = dict_name(config, i)) != NULL; i++)
-		if (*key && !strcasestr(key, "password") && !str_ends_nocase(key, ".key"))
-			json_object_set_new(out, key, js_utf8(dict_get(config, key) ?: ""));
-	return r;
+	if (!js_flag(c->args, "guest") || !js_is(status, "state", "on") ||
+	    ctl_connect_within(run_path(path, c->env, c->vmx, "control"), AGENT_TIMEOUT_MS, &sv, NULL) ||
+	    ctl_call(sv, "status", args, -1, NULL, &fresh, NULL))
+		return status;
+	json_decref(status);
+	return fresh;
 }
 
-int op_status(struct vm_call *c)
+static int op_status(struct vm_call *c)
 {
-	CTL_AUTO struct ctl_client *sv = supervisor_find(c->env, c->vmx);
-	json_auto_t *args = json_pack("{s:b}", "guest", js_flag(c->args, "guest")), *running = NULL, *state = NULL;
+	json_auto_t *machines = json_pack("[O]", c->result), *paths = json_pack("[o]", json_string_nocheck(c->vmx));
+	json_auto_t *running = json_object(), *state = NULL;
 	char path[PATH_MAX];
-	int r;
 
-	if (sv)
-		(void)ctl_call(sv, "status", args, -1, NULL, &running, NULL);
+	json_object_set_new_nocheck(running, c->vmx, ask_supervisor(c));
 	json_object_set_new(c->result, "vmx", js_utf8(c->vmx));
-	r = describe(c, c->vmx, running, false, c->result, c->err);
+	vm_describe(c->env, machines, paths, running, js_flag(c->args, "config") ? DESCRIBE_CONFIG : 0);
+	if (js_is(c->result, "state", "invalid"))
+		return ctl_take_error(json_object_get(json_object_get(c->result, "failure"), "error"), c->err);
+	json_object_del(c->result, "failure");
 	if (!host_state_read(c->env, &state, NULL))
 		put_registration(c->result, state, inventory_name(state, c->vmx));
 	if (js_is(c->result, "state", "off"))
@@ -159,10 +52,10 @@ int op_status(struct vm_call *c)
 		js_str(c->result, "serial_log", path);
 	if (!access(run_path(path, c->env, c->vmx, "supervisor.log"), F_OK))
 		js_str(c->result, "log", path);
-	return r || !js_flag(c->args, "config") || is_stalled(running) ? r : put_config(c);
+	return 0;
 }
 
-int op_top(struct vm_call *c)
+static int op_top(struct vm_call *c)
 {
 	json_t *list = js_arr(c->result, "machines"), *status;
 	json_auto_t *running = vm_running(c->env);
@@ -186,8 +79,7 @@ struct listing {
 	struct vm_call *c;
 	json_t *machines, *running;
 	json_t *paths; /* the absolute path of each machine */
-	bool verify;
-	_Atomic size_t next;
+	json_t *datastores;
 };
 
 static json_t *add_machine(struct listing *l, const char *shown, const char *path)
@@ -202,12 +94,22 @@ static json_t *add_machine(struct listing *l, const char *shown, const char *pat
 /* Looks in @dir, and with @descend also in its subdirectories. */
 static void scan(struct listing *l, const char *dir, bool descend)
 {
-	json_auto_t *names = list_directory(dir);
 	char path[PATH_MAX], real[PATH_MAX];
+	json_auto_t *names = NULL;
 	struct stat st;
 	json_t *entry;
 	size_t i;
 
+	if (*dir != '/' && getcwd(real, sizeof(real)))
+		path_format(path, "%s/%s", real, dir + (strncmp(dir, "./", 2) == 0 ? 2 : 0));
+	else
+		path_format(path, "%s", dir);
+	if (vm_datastore_enter(l->datastores, path, l->c->err)) {
+		vm_warn(l->c, "%s", l->c->err->msg);
+		js_bool(l->c->result, "incomplete", true);
+		return;
+	}
+	names = list_directory(dir);
 	if (!names && (descend || (errno != ENOTDIR && errno != ENOENT && errno != ELOOP))) {
 		vm_warn(l->c, "%s: %m", dir);
 		js_bool(l->c->result, "incomplete", true);
@@ -242,42 +144,67 @@ static int add_known(struct listing *l)
 	return r;
 }
 
-static void *describe_next(void *arg)
-{
-	struct listing *l = arg;
-	struct err err;
-
-	for (size_t i; (i = l->next++) < json_array_size(l->machines);) {
-		const char *vmx = json_string_value(json_array_get(l->paths, i));
-		json_t *m = json_array_get(l->machines, i);
-
-		if (describe(l->c, vmx, json_object_get(l->running, vmx), l->verify, m, &err)) {
-			js_str(m, "state", "invalid");
-			json_object_set_new(m, "error", js_utf8(err.msg));
-		}
-	}
-	return NULL;
-}
-
 /* Lists the VMs in "dirs".  Without those, it lists the registered and the running ones. */
-int op_list(struct vm_call *c)
+static int op_list(struct vm_call *c)
 {
+	json_t *dirs = json_object_get(c->args, "dirs"), *item;
 	json_auto_t *running = vm_running(c->env), *paths = json_array();
-	struct listing l = { .c = c, .machines = js_arr(c->result, "machines"), .running = running, .paths = paths };
-	json_t *dirs = json_object_get(c->args, "dirs"), *dir;
-	pthread_t threads[LIST_THREADS];
-	size_t i, n = 0;
-	int r;
+	json_auto_t *datastores = dirs ? vm_datastore_survey(c->env, NULL) : NULL;
+	struct listing l = { c, js_arr(c->result, "machines"), running, paths, datastores };
+	const int r = dirs ? 0 : add_known(&l);
+	size_t i;
 
-	json_array_foreach(dirs, i, dir)
-		scan(&l, json_string_value(dir) ?: "", true);
-	l.verify = dirs != NULL;
-	r = dirs ? 0 : add_known(&l);
-	while (n < LIST_THREADS && n < json_array_size(l.machines) / 16 &&
-	       !pthread_create(&threads[n], NULL, describe_next, &l))
-		n++;
-	describe_next(&l);
-	while (n)
-		pthread_join(threads[--n], NULL);
+	json_array_foreach(dirs, i, item)
+		scan(&l, json_string_value(item), true);
+	vm_describe(c->env, l.machines, paths, running, dirs ? DESCRIBE_VERIFY : DESCRIBE_CACHED);
+	json_array_foreach(l.machines, i, item) {
+		json_object_del(item, "failure");
+		if (js_flag(item, "stale") && !js_string(item, "name"))
+			json_object_set(item, "name", json_object_get(item, "registered"));
+	}
+	if (!r && c->env->cluster)
+		c->env->cluster->complete_list(c);
 	return r;
 }
+
+static bool is_given_to_guest(const struct vm_file_entry *file)
+{
+	return file->kind != VM_FILE_CONFIG && file->kind != VM_FILE_STATE && file->kind != VM_FILE_OUTPUT;
+}
+
+/* Lists the disks, images and directories of a VM or a disk; with "settings", those that these would add. */
+static int op_files(struct vm_call *c)
+{
+	const json_t *settings = json_object_get(c->args, "settings");
+	VM_FILES_AUTO struct vm_files files = { 0 }, before = { 0 };
+	json_t *list = js_arr(c->result, "files");
+	const int r = c->vmx ? vm_files_read(c, c->vmx, settings, &files)
+			     : vm_files_add_disk(c, js_string(c->args, "path") ?: "", &files);
+
+	if (!r && settings && c->vmx)
+		(void)vm_files_read(c, c->vmx, NULL, &before);
+	for (size_t i = 0; i < files.n; i++)
+		if (is_given_to_guest(&files.entry[i]) && !vm_files_find(&before, files.entry[i].path))
+			json_array_append_new(list, json_string_nocheck(files.entry[i].path));
+	/* A .vmx that is missing or damaged names no files, and its VM can still be deleted. */
+	return r && !files.n && (r == -ENOENT || c->err->cause == ERR_CORRUPT || (r == -EINVAL && !settings)) ? 0 : r;
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "list",
+	  .args = VM_ARGS({ "dirs", VM_ARG_PATHS, 0, NULL, NULL }),
+	  .flags = VM_OP_STANDALONE | VM_OP_API | VM_OP_UNHURRIED,
+	  .run = op_list },
+	{ .name = "status",
+	  .summary = "show the state, devices and addresses of a VM",
+	  .args = VM_ARGS(VM_TARGET, { "guest", VM_ARG_FLAG, 0, NULL, NULL }, { "config", VM_ARG_FLAG, 0, NULL, NULL }),
+	  .flags = VM_OP_STANDALONE | VM_OP_API | VM_OP_RUNTIME | VM_OP_OFFLINE,
+	  .run = op_status },
+	{ .name = "top", .flags = VM_OP_STANDALONE | VM_OP_API, .run = op_top },
+	{ .name = "files",
+	  .args = VM_ARGS({ "vm", VM_ARG_VM, 0, NULL, NULL }, { "settings", VM_ARG_SETTINGS, 0, NULL, NULL },
+			  { "path", VM_ARG_DISK, 0, NULL, NULL }),
+	  .host = VM_HOST_CALLER,
+	  .run = op_files },
+};
+VM_REGISTER(operations)

@@ -10,6 +10,27 @@
 #define SYNC_TIMEOUT_S 20u
 #define QUERY_TIMEOUT_S 5u
 #define MAX_ADDRESSES 64u
+#define MAX_REPLY_BYTES (1u << 20)
+#define MAX_DATA_BYTES (32u << 20) /* of the output and the files that an administrator asks for */
+#define MAX_VALUES 50000u	   /* a parsed value takes up to 300 bytes */
+
+void agent_open(struct guest_agent *a, int sock)
+{
+	ctl_conn_init(&a->conn, sock, MAX_REPLY_BYTES);
+	a->conn.max_values = MAX_VALUES;
+}
+
+static void limit_reply(struct guest_agent *a, const char *command)
+{
+	const bool data = strcmp(command, "guest-exec-status") == 0 || strcmp(command, "guest-file-read") == 0;
+
+	a->conn.max = data ? MAX_DATA_BYTES : MAX_REPLY_BYTES;
+	if (a->conn.cap > a->conn.max) {
+		mem_free(a->conn.buf);
+		a->conn.buf = NULL;
+		a->conn.len = a->conn.cap = 0;
+	}
+}
 
 /* Returns the next JSON object, or NULL at the deadline. */
 static json_t *receive(struct guest_agent *a, uint64_t deadline_ns)
@@ -68,12 +89,13 @@ static bool synchronize(struct guest_agent *a, uint64_t deadline_ns)
 int agent_call(struct guest_agent *a, const char *command, json_t *args, unsigned timeout_s, json_t **result,
 	       struct err *err)
 {
-	const uint64_t deadline_ns = clock_boot_ns() + (timeout_s ?: SYNC_TIMEOUT_S) * NS_PER_S;
-	const struct timespec limit = { .tv_sec = time(NULL) + (timeout_s ?: SYNC_TIMEOUT_S) };
+	const uint64_t deadline_ns = clock_boot_ns() + (timeout_s ?: QUERY_TIMEOUT_S) * NS_PER_S;
+	const struct timespec limit = { .tv_sec = time(NULL) + (timeout_s ?: QUERY_TIMEOUT_S) };
 	json_auto_t *reply = NULL;
 	bool sent = false;
 
 	if (a->connected && !pthread_mutex_timedlock(&a->mutex, &limit)) {
+		limit_reply(a, command);
 		sent = synchronize(a, deadline_ns) && send_command(a, command, json_incref(args));
 		/* A command that has no reply still reports a refusal. */
 		reply = sent ? receive(a, timeout_s ? deadline_ns : clock_boot_ns() + NS_PER_S / 2) : NULL;

@@ -21,15 +21,25 @@ static int do_status(struct supervisor *s, struct rpc_request *req)
 
 static int do_kill(struct supervisor *s, struct rpc_request *req)
 {
-	(void)req;
+	s->keep_wanted = js_flag(req->args, "keep_wanted");
 	sv_kill(s, "stopped");
 	return 0;
 }
 
+static int wake_up(struct supervisor *s, struct err *err)
+{
+	const int r = s->asleep ? hv_instance_call(s->qemu, "system_wakeup", NULL, NULL, err) : 0;
+
+	s->asleep &= r != 0;
+	return r;
+}
+
 static int do_pause(struct supervisor *s, struct rpc_request *req)
 {
-	sv_pause(s, PAUSE_USER, strcmp(req->command, "pause") == 0);
-	return sv_sync(s, req->err) ?: do_status(s, req);
+	const bool pause = strcmp(req->command, "pause") == 0;
+
+	sv_pause(s, PAUSE_USER, pause);
+	return (pause ? 0 : wake_up(s, req->err)) ?: sv_sync(s, req->err) ?: do_status(s, req);
 }
 
 /* Without an agent, a shutdown is the ACPI power button and a reboot is Ctrl-Alt-Del. */
@@ -38,7 +48,9 @@ static int do_shutdown(struct supervisor *s, struct rpc_request *req)
 	const bool reboot = strcmp(req->command, "reboot") == 0;
 	bool by_agent;
 
+	s->keep_wanted = js_flag(req->args, "keep_wanted");
 	sv_pause(s, PAUSE_USER, false);
+	(void)wake_up(s, NULL);
 	by_agent = !agent_call(&s->agent, "guest-shutdown", json_pack("{s:s}", "mode", reboot ? "reboot" : "powerdown"),
 			       0, NULL, NULL);
 	js_str(req->result, "method", by_agent ? "agent" : reboot ? "keyboard" : "acpi");

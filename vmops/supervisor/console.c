@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The serial ports and the VNC socket.  The supervisor owns their files, because QEMU cannot reach the filesystem. */
 #include <fcntl.h>
+#include <linux/openat2.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "common/clock.h"
@@ -28,10 +30,12 @@ struct port {
 
 static _Atomic unsigned open_ports;
 
-/* Returns the new size.  The file is not kept open, so that it survives a remount or a move. */
+/* Returns the new size.  The file is not kept open, so that it survives a remount or a move.  No symbolic link
+ * leads it out of @dir. */
 static off_t append(int dir, const char *name, const struct port *p)
 {
-	FD_AUTO int fd = openat(dir, name, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
+	const struct open_how how = { O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600, RESOLVE_BENEATH };
+	FD_AUTO int fd = (int)syscall(SYS_openat2, dir, name, &how, sizeof(how));
 
 	return fd < 0 || hv_write_all(fd, p->pending, p->n_pending) ? 0 : lseek(fd, 0, SEEK_CUR);
 }
@@ -50,8 +54,11 @@ static void flush(struct port *p)
 		(void)append(p->s->run_dir, "serial.log", &(struct port){ 0 });
 	}
 	if (p->file) {
+		FD_AUTO int dir = -1;
+
 		pthread_mutex_lock(&p->s->home_mutex);
-		(void)append(AT_FDCWD, path_beside(path, p->s->vmx, p->file), p);
+		dir = open(path_beside(path, p->s->vmx, "."), O_PATH | O_CLOEXEC);
+		(void)append(dir, p->file, p);
 		pthread_mutex_unlock(&p->s->home_mutex);
 	}
 	/* A client that does not keep up loses output; it must not stall the guest. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Starts the VM, and releases what it held when it has ended. */
 #include <fcntl.h>
+#include <netdb.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -12,7 +13,6 @@
 
 /* QEMU runs as this user ID plus the supervisor's pid.  Neither Debian nor systemd allocates from the range. */
 #define FIRST_UID 0x70000000u
-#define MAX_AGENT_REPLY (32u << 20)
 
 int sv_connect_nic(struct supervisor *s, struct hv_nic *nic, struct err *err)
 {
@@ -21,7 +21,7 @@ int sv_connect_nic(struct supervisor *s, struct hv_nic *nic, struct err *err)
 	if (js_is(s->options, "net", "none"))
 		nic->connected = false;
 	if (js_is(s->options, "net", "none") || js_is(s->options, "net", "user"))
-		return 0;
+		return nat_isolate(nic, err);
 	r = network_connect(s->env, nic, err);
 	if (!r && nic->tap_fd && nic->model == HV_NIC_VIRTIO && s->run.accel == HV_ACCEL_KVM) {
 		fd = open("/dev/vhost-net", O_RDWR | O_CLOEXEC);
@@ -30,18 +30,95 @@ int sv_connect_nic(struct supervisor *s, struct hv_nic *nic, struct err *err)
 	return r;
 }
 
-static int check_media(const struct hv_machine *m, struct err *err)
+static int check_medium(const struct supervisor *s, const struct hv_drive *d, struct err *err)
 {
-	for (size_t i = 0; i < m->n_drives; i++) {
-		const struct hv_drive *d = &m->drives[i];
+	int r;
 
-		if (d->kind == HV_DRIVE_CDROM && d->path && access(d->path, R_OK))
-			return err_set(err, ERR_NOT_FOUND,
-				       "%s: cannot read the CD image %s: %m; restore it, or eject it with "
-				       "'hv set VM --device %s --cdrom none'",
-				       d->node, d->path, d->node);
+	if (d->kind != HV_DRIVE_CDROM || !d->path)
+		return 0;
+	r = vm_datastore_check(s->env, d->path, err);
+	if (r)
+		err_wrap(err, "%s: cannot read the CD image", d->node);
+	else if (access(d->path, R_OK))
+		r = err_set(err, ERR_NOT_FOUND,
+			    "%s: cannot read the CD image %s: %m; restore it, or eject it with "
+			    "'hv set VM --device %s --cdrom none'",
+			    d->node, d->path, d->node);
+	return r;
+}
+
+static int check_media(const struct supervisor *s, struct err *err)
+{
+	int r = 0;
+
+	for (size_t i = 0; i < s->m->n_drives && !r; i++)
+		r = check_medium(s, &s->m->drives[i], err);
+	return r;
+}
+
+bool sv_drop_missing_media(struct supervisor *s, struct hv_machine *m)
+{
+	bool any = false;
+
+	for (size_t i = 0; i < m->n_drives && js_flag(s->options, "lenient"); i++) {
+		struct hv_drive *d = &m->drives[i];
+
+		if (!check_medium(s, d, NULL))
+			continue;
+		log_warn("hv", "%s is empty, because this host cannot read %s", d->node, d->path);
+		mem_free(d->path);
+		d->path = NULL;
+		any = true;
 	}
-	return 0;
+	return any;
+}
+
+/* @address is "HOST:PORT"; the host may be empty or in brackets. */
+static bool is_port_taken(const char *address)
+{
+	const struct addrinfo hints = { .ai_flags = AI_PASSIVE | AI_NUMERICHOST, .ai_socktype = SOCK_STREAM };
+	const char *port = strrchr(address, ':');
+	const int bracket = *address == '[';
+	char host[PATH_MAX];
+	struct addrinfo *a;
+	FD_AUTO int sock = -1;
+	bool taken;
+
+	if (!port)
+		return false;
+	path_format(host, "%.*s", (int)(port - address) - 2 * bracket, address + bracket);
+	if (getaddrinfo(*host ? host : NULL, port + 1, &hints, &a))
+		return false;
+	sock = socket(a->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	(void)setsockopt(sock, SOL_SOCKET, SO_REUSEADDR, &(int){ 1 }, sizeof(int));
+	taken = sock >= 0 && bind(sock, a->ai_addr, a->ai_addrlen);
+	freeaddrinfo(a);
+	if (taken)
+		log_warn("hv", "the console at %s is not available on this host: %m", address);
+	return taken;
+}
+
+/* The option stays only if it was needed, so that a later migration drops nothing that the guest has. */
+static void drop_missing(struct supervisor *s)
+{
+	bool any = sv_drop_missing_media(s, s->m);
+	char address[PATH_MAX];
+
+	if (!js_flag(s->options, "lenient"))
+		return;
+	if (s->m->vnc.port && is_port_taken(path_format(address, "%s:%u", s->m->vnc.address, s->m->vnc.port))) {
+		s->m->vnc = (struct hv_vnc){ 0 };
+		any = true;
+	}
+	for (struct hv_serial *serial = s->m->serials; serial < s->m->serials + HV_MAX_SERIALS; serial++) {
+		if (serial->kind != HV_SERIAL_TCP_SERVER || !is_port_taken(serial->target))
+			continue;
+		/* The guest keeps its port, on a TCP port that the kernel chooses. */
+		strcpy(strrchr(serial->target, ':'), ":0");
+		any = true;
+	}
+	if (!any)
+		json_object_del(s->options, "lenient");
 }
 
 /* The CPU model is that of the saved state, the VM, or the host, in that order. */
@@ -70,7 +147,7 @@ static int attach_disks(struct supervisor *s, struct err *err)
 	int r;
 
 	hv_live_forget(s->env->control_dirs, s->vmx);
-	r = check_media(s->m, err) ?: (s->incoming ? hv_machine_measure_disks : hv_machine_open_disks)(s->m, err);
+	r = check_media(s, err) ?: (s->incoming ? hv_machine_measure_disks : hv_machine_open_disks)(s->m, err);
 	if (r)
 		return r;
 	if (!s->managed.incoming)
@@ -94,17 +171,15 @@ static int prepare_host(struct supervisor *s, struct err *err)
 		r = fd_socketpair(&agent_fd, &s->managed.agent_fd, err);
 	if (r)
 		return r;
-	ctl_conn_init(&s->agent.conn, agent_fd, MAX_AGENT_REPLY);
+	agent_open(&s->agent, agent_fd);
 	return 0;
 }
 
 /* QEMU has its own copies, so taps disappear and channels close when it ends. */
 static void close_passed_fds(struct supervisor *s)
 {
-	for (size_t i = 0; i < s->m->n_nics; i++) {
-		fd_close(&s->m->nics[i].tap_fd);
-		fd_close(&s->m->nics[i].vhost_fd);
-	}
+	for (size_t i = 0; i < s->m->n_nics; i++)
+		network_disconnect(&s->m->nics[i]);
 	for (size_t i = 0; i < HV_MAX_SERIALS; i++)
 		fd_close(&s->m->serials[i].fd);
 	fd_close(&s->managed.agent_fd);
@@ -113,6 +188,10 @@ static void close_passed_fds(struct supervisor *s)
 /* Must be durable before the guest runs: from then on a saved state no longer matches the disks. */
 static int record_start(struct supervisor *s, json_t *settings, struct err *err)
 {
+	json_auto_t *run = json_sprintf("%llx", (unsigned long long)clock_wall_us());
+
+	sv_publish(s, "run", json_copy(run));
+	json_object_set(settings, KEY_RUN, run);
 	s->m->layout = *hv_instance_layout(s->qemu);
 	hv_layout_save(&s->m->layout, settings);
 	settings_set(settings, "", "cleanShutdown", "FALSE");
@@ -148,7 +227,11 @@ static int load_config(struct supervisor *s, char state_path[PATH_MAX], int *sta
 	if (r)
 		return r;
 	hv_machine_log_warnings(s->m);
+	drop_missing(s);
 	sv_publish_config(s);
+	if (s->incoming)
+		sv_publish(s, "run", json_string(dict_get(config, KEY_RUN) ?: ""));
+	sv_save_status(s);
 	s->managed.incoming = s->m->suspended || s->incoming;
 	if (s->m->suspended)
 		r = vmstate_open(s, path_beside(state_path, s->vmx, path_basename(dict_get(config, KEY_CHECKPOINT))),
@@ -200,7 +283,8 @@ int sv_start(struct supervisor *s, struct rpc_request *req)
 				       .program = js_string(s->options, "qemu"),
 				       .stop_fd = s->signal_fd,
 				       .managed = &s->managed };
-	r = launch(s, req->progress, req->err);
+	/* This process is visible by now, so a host that enters maintenance mode later finds it. */
+	r = vm_host_check_service(s->env, req->err) ?: launch(s, req->progress, req->err);
 	if (!r && s->incoming)
 		r = sv_await_migration(s, req);
 	if (r) {
@@ -216,6 +300,7 @@ int sv_start(struct supervisor *s, struct rpc_request *req)
 	sv_pause(s, PAUSE_USER, js_flag(s->options, "paused"));
 	sv_pause(s, PAUSE_STARTING, false);
 	sv_set_phase(s, SV_STARTED);
+	sv_save_status(s);
 	sv_status(s, req->result);
 	return 0;
 }
@@ -229,18 +314,28 @@ static void record_end(struct supervisor *s, const struct hv_exit *end)
 							      : "crashed";
 	json_auto_t *record =
 		json_pack("{s:s, s:o}", "reason", reason, "detail", js_utf8(s->end_reason ? "" : end->detail));
-	json_auto_t *settings = json_pack("{s:s, s:s}", KEY_POWER, "off", "cleanShutdown", clean ? "TRUE" : "FALSE");
+	const bool deliberate = clean || strcmp(reason, "stopped") == 0;
+	json_auto_t *settings = json_pack("{s:s, s:s}", KEY_POWER, s->keep_wanted ? "on" : "off", "cleanShutdown",
+					  clean ? "TRUE" : "FALSE");
+	json_auto_t *status = json_object();
 	char path[PATH_MAX];
 	struct err err;
 
 	log_info("hv", "the VM ended: %s %s", reason, js_string(record, "detail"));
 	(void)json_dump_file(record, run_path(path, s->env, s->vmx, "exit.json"), 0);
+	/* What follows can block until this host has lost its lock, and HA must not take that for a crash. */
+	sv_status(s, status);
+	if (deliberate && !s->keep_wanted && s->lock && vm_is_clustered(s->env) &&
+	    vm_stop_defer(s->env, s->vmx, js_string(status, "run"), &err))
+		log_error("hv", "%s", err.msg);
 	if (strcmp(reason, "fenced") == 0 || !sv_check_lock(s))
 		return;
 	if (sv_save_firmware(s, &err))
 		log_error("hv", "%s", err.msg);
-	if ((clean || strcmp(reason, "stopped") == 0) && settings_save(settings, s->store, s->vmx, &err))
+	if (deliberate && settings_save(settings, s->store, s->vmx, &err))
 		log_error("hv", "%s", err.msg);
+	else if (deliberate)
+		vm_stop_forget(s->env, s->vmx);
 }
 
 void sv_finish(struct supervisor *s, const struct hv_exit *end)

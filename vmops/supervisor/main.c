@@ -122,8 +122,9 @@ int vm_supervise(const struct vm_env *env, const char *vmx, struct err *err)
 				       .agent.mutex = PTHREAD_MUTEX_INITIALIZER,
 				       .paused = PAUSE_STARTING };
 	char path[PATH_MAX];
-	const struct rpc_params params = { run_path(path, env, vmx, "control"), "supervisor", handle,
-					   sv_connection_closed, &s };
+	const struct rpc_params params = {
+		run_path(path, env, vmx, "control"), "supervisor", handle, sv_connection_closed, &s, false
+	};
 	struct rpc_server *server = NULL;
 	struct hv_exit end;
 	int ready = -1, r;

@@ -166,6 +166,7 @@ static void *housekeeper(void *arg)
 		sv_status(s, status);
 		if (sv_phase(s) != SV_STARTED || !js_is(status, "state", "on"))
 			continue;
+		sv_check_run_state(s);
 		if (!sv_save_firmware(s, &err)) {
 			save_failed = false;
 		} else if (!save_failed) {

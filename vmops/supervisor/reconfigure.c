@@ -96,8 +96,7 @@ static int add_nic(struct supervisor *s, struct hv_machine *m, struct hv_nic *ni
 {
 	int r = sv_connect_nic(s, nic, err) ?: hv_instance_add_nic(s->qemu, m, nic, err);
 
-	fd_close(&nic->tap_fd);
-	fd_close(&nic->vhost_fd);
+	network_disconnect(nic);
 	return r;
 }
 
@@ -141,6 +140,7 @@ static void swap_model(struct supervisor *s, struct hv_machine **m)
 	s->m = *m;
 	*m = old;
 	sv_publish_config(s);
+	sv_save_status(s);
 	sv_find_datastores(s);
 }
 
@@ -161,6 +161,7 @@ int sv_reconfigure(struct supervisor *s, struct rpc_request *req)
 		r = settings_save(settings, s->store, s->vmx, err);
 	if (r)
 		return r;
+	sv_drop_missing_media(s, new);
 	r = apply_changes(s, s->m, new, err) ?: add_new_device(s, new, err);
 	if (r) {
 		(void)apply_changes(s, new, s->m, &ignored);
@@ -222,6 +223,7 @@ int sv_relocate(struct supervisor *s, struct rpc_request *req)
 	if (hv_disks_reattach(&s->disks, s->vmx, req->err))
 		log_warn("hv", "the VM waits for a disk: %s", req->err->msg);
 	sv_pause(s, PAUSE_OPERATION, false);
+	sv_drop_missing_media(s, new);
 	if (apply_changes(s, s->m, new, req->err))
 		log_warn("hv", "%s", req->err->msg);
 	swap_model(s, &new);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The run state of the VM, which all threads of the supervisor share. */
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -11,9 +12,8 @@
 /* Names the lowest bit of enum pause_reason. */
 static const char *pause_text(unsigned paused)
 {
-	static const char *const names[] = { "starting",       "datastore unavailable",
-					     "datastore full", "operation in progress",
-					     "by request",     "migration" };
+	static const char *const names[] = { "starting",   VM_REASON_DATASTORE, VM_REASON_FULL, "operation in progress",
+					     "by request", VM_REASON_MIGRATION };
 
 	return names[__builtin_ctz(paused)];
 }
@@ -61,7 +61,21 @@ int sv_sync(struct supervisor *s, struct err *err)
 		return err_set(err, ERR_BUSY,
 			       "the VM is paused: %s; it resumes when that is resolved, or use 'hv stop --hard'",
 			       pause_text(stalled));
+	if (proc_is_stopped(hv_instance_pid(s->qemu)))
+		return err_set(err, ERR_BUSY, VM_REASON_QEMU_STOPPED "; continue it, or use 'hv stop --hard'");
 	return hv_instance_call(s->qemu, "query-status", NULL, NULL, err);
+}
+
+void sv_check_run_state(struct supervisor *s)
+{
+	json_auto_t *state = NULL;
+
+	if (!atomic_exchange(&s->check_state, false) || hv_instance_call(s->qemu, "query-status", NULL, &state, NULL))
+		return;
+	if (js_is(state, "status", "internal-error") || js_is(state, "status", "guest-panicked")) {
+		log_error("hv", "QEMU has stopped the guest: %s", js_string(state, "status"));
+		sv_kill(s, js_is(state, "status", "guest-panicked") ? "guest panic" : "crashed");
+	}
 }
 
 void sv_kill(struct supervisor *s, const char *reason)
@@ -94,13 +108,17 @@ void sv_publish_config(struct supervisor *s)
 void sv_status(struct supervisor *s, json_t *out)
 {
 	char path[PATH_MAX];
+	const char *reason;
 
 	pthread_mutex_lock(&s->mutex);
 	json_object_update_new(out, json_deep_copy(s->status));
 	js_str(out, "vmx", s->vmx);
-	js_str(out, "state", s->paused ? "paused" : "on");
-	if (s->paused)
-		js_str(out, "reason", pause_text(s->paused));
+	reason = s->paused ? pause_text(s->paused) : s->asleep ? "asleep" : NULL;
+	if (!reason && proc_is_stopped((pid_t)js_number(out, "pid")))
+		reason = VM_REASON_QEMU_STOPPED;
+	js_str(out, "state", reason ? "paused" : "on");
+	if (reason)
+		js_str(out, "reason", reason);
 	js_u64(out, "supervisor_pid", (uint64_t)getpid());
 	js_bool(out, "agent", s->agent.connected);
 	js_str(out, "vnc_socket", run_path(path, s->env, s->vmx, "vnc"));
@@ -109,10 +127,22 @@ void sv_status(struct supervisor *s, json_t *out)
 	pthread_mutex_unlock(&s->mutex);
 }
 
+void sv_save_status(struct supervisor *s)
+{
+	json_auto_t *status = json_object();
+	char path[PATH_MAX];
+
+	sv_status(s, status);
+	json_object_del(status, "usage");
+	(void)json_dump_file(status, run_path(path, s->env, s->vmx, VM_STATUS_FILE), 0);
+}
+
 void sv_on_event(void *ctx, const char *name, const json_t *data)
 {
 	struct supervisor *s = ctx;
 
+	if (strcmp(name, "SUSPEND") == 0 || strcmp(name, "WAKEUP") == 0 || strcmp(name, "RESET") == 0)
+		s->asleep = strcmp(name, "SUSPEND") == 0;
 	if (strcmp(name, "VSERPORT_CHANGE") == 0 || strcmp(name, "RESET") == 0) {
 		s->agent.connected = js_flag(data, "open");
 	} else if (strcmp(name, "BALLOON_CHANGE") == 0) {
@@ -124,6 +154,7 @@ void sv_on_event(void *ctx, const char *name, const json_t *data)
 		pthread_mutex_unlock(&s->mutex);
 	} else if (strcmp(name, "STOP") == 0) {
 		s->stopped_ns = clock_boot_ns();
+		s->check_state = true;
 	} else if (js_flag(data, "nospace")) {
 		s->file_full = true;
 	}

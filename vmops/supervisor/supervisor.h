@@ -77,6 +77,9 @@ struct supervisor {
 	json_t *datastores;	     /* control socket of each datastore in use: pid of its daemon */
 	_Atomic uint64_t stopped_ns; /* when QEMU last stopped the virtual CPUs */
 	_Atomic unsigned remounts;   /* daemon restarts that the housekeeper has not handled yet */
+	_Atomic bool asleep;	     /* the guest has suspended itself (ACPI S3) */
+	_Atomic bool check_state;    /* QEMU has stopped the guest, perhaps by itself */
+	_Atomic bool keep_wanted;    /* the host is shutting down, so the VM stays wanted on */
 	_Atomic bool file_full;	     /* QEMU paused the guest after ENOSPC */
 };
 
@@ -91,6 +94,10 @@ void sv_kill(struct supervisor *s, const char *reason);
 /* Steals @value. */
 void sv_publish(struct supervisor *s, const char *key, json_t *value);
 void sv_publish_config(struct supervisor *s);
+/* Saves the status in the runtime directory, for when this process does not answer. */
+void sv_save_status(struct supervisor *s);
+/* Ends a VM that QEMU has stopped and cannot continue. */
+void sv_check_run_state(struct supervisor *s);
 void sv_status(struct supervisor *s, json_t *out);
 void sv_on_event(void *ctx, const char *name, const json_t *data);
 /* Is the lock still held?  Takes it again after a remount, and ends the VM if it was lost. */
@@ -99,6 +106,8 @@ int sv_save_firmware(struct supervisor *s, struct err *err);
 
 /* launch.c */
 int sv_start(struct supervisor *s, struct rpc_request *req);
+/* With the option "lenient", takes from @m the CD images that cannot be read.  Returns whether there was one. */
+bool sv_drop_missing_media(struct supervisor *s, struct hv_machine *m);
 int sv_connect_nic(struct supervisor *s, struct hv_nic *nic, struct err *err);
 /* Releases all that sv_start() took.  @end is NULL if the VM never ran. */
 void sv_finish(struct supervisor *s, const struct hv_exit *end);
@@ -161,6 +170,7 @@ void sv_migrate_abandon(struct supervisor *s);
 int agent_call(struct guest_agent *a, const char *command, json_t *args, unsigned timeout_s, json_t **result,
 	       struct err *err);
 /* Thaws the filesystems if that is pending. */
+void agent_open(struct guest_agent *a, int sock);
 int agent_thaw(struct guest_agent *a, struct err *err);
 void sv_refresh_guest(struct supervisor *s);
 

@@ -43,3 +43,15 @@ esx 'destroy web; snapshot-delete web first'
 has web .state off || fail "the VM still runs"
 
 /usr/bin/python3 "$HERE/vsphere.py" -v
+
+echo "a task outlasts the HTTPS server"
+pkill -KILL -P "$HOSTD" -x lunette-api
+PYTHONPATH=$HERE /usr/bin/python3 -B - "$(<"$MNT/task")" <<'END'
+import sys
+from client import ADDRESS, TLS
+from pyVim.connect import SmartConnect
+from pyVmomi import vim
+service = SmartConnect(host=ADDRESS[0], port=ADDRESS[1], user="admin", pwd="secret", sslContext=TLS)
+info = vim.Task(sys.argv[1], service._stub).info
+assert (info.state, info.entityName) == ("success", "busy"), info
+END

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Run by api-clients.sh.  pyvmomi checks the name and type of everything that it receives."""
+import fcntl
 import json
 import os
-import signal
 import subprocess
 import unittest
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -117,17 +117,27 @@ class Operations(unittest.TestCase):
         self.assertFalse((MNT / "copy").exists() or (MNT / "a <&> b").exists())
 
     def test_cancel(self) -> None:
-        spec = vim.VirtualDiskManager.FileBackedVirtualDiskSpec(diskType="eagerZeroedThick", adapterType="lsiLogic",
-                                                                capacityKb=1 << 20)
-        daemon = json.loads(subprocess.check_output(["hv", "datastore", "list", "--json"]))["datastores"][0]["pid"]
-        os.kill(daemon, signal.SIGSTOP)  # so that the task cannot finish first
-        try:
-            task = content.virtualDiskManager.CreateVirtualDisk("[ds] big.vmdk", None, spec)
+        with open(MNT / "web/web.vmx.snapshot.lck", "w") as lock:  # so that the task cannot finish first
+            fcntl.lockf(lock, fcntl.LOCK_EX)
+            task = web.CreateSnapshot("never", "", False, False)
             task.Cancel()
-        finally:
-            os.kill(daemon, signal.SIGCONT)
-        self.assertRaises(vmodl.fault.RequestCanceled, done, task)
-        self.assertFalse(list(MNT.glob("big*")))
+            self.assertRaises(vmodl.fault.RequestCanceled, done, task)
+        self.assertIsNone(web.snapshot)
+
+    def test_concurrent_reconfigurations(self) -> None:
+        vm = create("busy")
+        backing = Device.VirtualDisk.FlatVer2BackingInfo(diskMode="persistent", thinProvisioned=True)
+        disk = Device.VirtualDisk(key=-1, controllerKey=disk_of(vm).controllerKey, capacityInKB=1024, backing=backing)
+        spec = vim.vm.ConfigSpec(deviceChange=[Device.VirtualDeviceSpec(operation="add", fileOperation="create",
+                                                                        device=disk)])
+        for task in [vm.Reconfigure(spec) for _ in range(4)]:
+            done(task)
+        self.assertEqual(sum(isinstance(d, Device.VirtualDisk) for d in vm.config.hardware.device), 5)
+        task = vm.Destroy()
+        done(task)
+        records = json.loads(subprocess.check_output(["hv", "task", "list", "--json"]))["tasks"]
+        self.assertIn(("Destroy_Task", "busy", "done"), [(t["operation"], t.get("target"), t["state"]) for t in records])
+        (MNT / "task").write_text(task.info.key)
 
     def test_changed_areas(self) -> None:
         vm = create("tracked", changeTrackingEnabled=True)

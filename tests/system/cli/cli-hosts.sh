@@ -168,7 +168,7 @@ for v in ${LUNETTE_VERSION:-5 6}; do
 	done
 	"$VMFS" heartbeats --control-dir "$T/ctl-a" "$IMG" >"$T/out"
 	grep -q "dead .* its process $(cat "$T/pid-c"), of this machine, is gone" "$T/out" || fail "why it is dead"
-	grep -q "suspect .* process $(cat "$T/pid-b") of this machine is there, but no heartbeat" "$T/out" ||
+	grep -q "suspect .* process $(cat "$T/pid-b") of this host is running, but has written no heartbeat" "$T/out" ||
 		fail "why it is suspect"
 	equal "$("$VMFS" locks --json --control-dir "$T/ctl-a" "$IMG" |
 		jq -c --argjson s "$c" '[.locks[].holders[] | select(.slot == $s) | .holder] | unique')" '["dead"]' \

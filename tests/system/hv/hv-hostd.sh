@@ -23,7 +23,7 @@ hv autostart first --order 2
 
 tasks_are()
 {
-	[ "$(hv task list --json | jq -r '[.tasks[] | "\(.target):\(.state)"] | join(" ")')" = "$1" ]
+	[ "$(hv task list --json | jq -r '[.tasks[] | select(.operation | IN("start", "stop")) | "\(.target):\(.state)"] | join(" ")')" = "$1" ]
 }
 
 echo "after a boot the datastore is mounted and VMs start in order"
@@ -38,7 +38,7 @@ equal "$(cd "$RUN" && env -u LUNETTE_STATE_DIR hv list --json | jq -c '[.machine
 echo "a task can be cancelled"
 hv stop first &
 await tasks_are "second:done first:done first:running"
-hv task cancel 3
+hv task cancel "$(hv task list --json | jq '.tasks[-1].id')"
 status 1 wait $!
 await tasks_are "second:done first:done first:cancelled"
 hv stop-all --hard

@@ -108,8 +108,6 @@ static void settle(void)
 
 START_TEST(large_cluster)
 {
-	struct plan_move stuck;
-
 	srandom((unsigned)_i + 1);
 	add_hosts(64, 128000, 512 << 10);
 	for (int h = 0; h < 64; h += 4)
@@ -130,8 +128,8 @@ START_TEST(large_cluster)
 		r->soft = i % 7 == 0;
 	}
 	settle();
-	ck_assert_int_eq(plan_check_failover(&in, 2, &stuck), 0);
-	ck_assert_int_eq(plan_check_failover(&in, 45, &stuck), 1);
+	ck_assert_int_eq(plan_find_risks(&in, 2, moves), 0);
+	ck_assert_int_gt(plan_find_risks(&in, 45, moves), 0);
 
 	in.hosts[3].available = in.hosts[40].available = in.hosts[9].available = false;
 	in.hosts[9].evacuate = true;
@@ -197,17 +195,15 @@ END_TEST
 
 START_TEST(admission_sees_fragmentation)
 {
-	struct plan_move stuck;
-
 	add_hosts(3, 4000, 4096);
 	for (int h = 0; h < 3; h++)
 		add_vm(h, 100, 100)->size_mb = 2500;
-	ck_assert_int_eq(plan_check_failover(&in, 1, &stuck), 0);
+	ck_assert_int_eq(plan_find_risks(&in, 1, moves), 0);
 	vms[2].is_protected = true;
-	ck_assert(plan_check_failover(&in, 1, &stuck) == 1 && stuck.vm == 2);
+	ck_assert(plan_find_risks(&in, 1, moves) == 1 && moves[0].vm == 2);
 	vms[0].size_mb = 1000;
-	ck_assert_int_eq(plan_check_failover(&in, 1, &stuck), 0);
-	ck_assert_int_eq(plan_check_failover(&in, 2, &stuck), 1);
+	ck_assert_int_eq(plan_find_risks(&in, 1, moves), 0);
+	ck_assert_int_eq(plan_find_risks(&in, 2, moves), 1);
 }
 END_TEST
 

@@ -28,7 +28,7 @@ const commands: {
   { label: "Reset", states: ["on"], operation: "reset", warning: UNSAVED, kind: "danger" },
   {
     label: "Power off",
-    states: ["on", "paused", "suspended"],
+    states: ["on", "paused", "suspended", "unknown"],
     operation: "stop",
     args: { hard: true },
     warning: UNSAVED,
@@ -36,7 +36,7 @@ const commands: {
   },
   {
     label: "Unregister",
-    states: ["off", "invalid"],
+    states: ["off", "invalid", "inaccessible"],
     operation: "unregister",
     warning: "The VM leaves the inventory. Its files stay.",
   },

@@ -1,0 +1,161 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The commands of High Availability, and the restart of a VM on the host that was chosen for it. */
+#include "cluster/private.h"
+
+#define DEFAULT_RESTARTS 5u
+
+/* Checks again, because an administrator may have powered the VM off since. */
+static int op_restart(struct vm_call *c)
+{
+	const int r = vm_requirements(c);
+
+	if (r || !js_flag(c->result, "failed"))
+		return r;
+	return vm_run(c->env, "start",
+		      json_pack("{s:s, s:s, s:b}", "vm", c->vmx, "net", js_string(c->result, "net"), "lenient", true),
+		      c->progress, NULL, c->err);
+}
+
+static int not_in_inventory(struct vm_call *c)
+{
+	return err_set(c->err, ERR_NOT_FOUND,
+		       "%s is not in the cluster's inventory; put it on a datastore and use 'hv register'", c->vmx);
+}
+
+static int store_protection(struct vm_call *c, json_t *config)
+{
+	json_t *vms = json_object_get(config, "vms"), *vm = json_object_get(vms, name_of_vmx(vms, c->vmx));
+
+	if (!vm)
+		return not_in_inventory(c);
+	json_object_del(vm, "ha");
+	json_object_set_new(vm, "ha", json_deep_copy(json_object_get(c->result, "ha")));
+	js_str(c->result, "vmx", c->vmx);
+	return 0;
+}
+
+static int admit(struct model *m, int running, struct err *err)
+{
+	json_auto_t *before = admission_risks(m);
+
+	m->in.vms[running].is_protected = true;
+	return admission_check(m, before, err);
+}
+
+/* A copy of a running VM, or one that crashed long ago, is still marked as on.  Protecting it must not start it. */
+static int keep_off(struct vm_call *c)
+{
+	json_auto_t *reports = reports_live();
+	const char *reader = report_reader(reports, c->vmx);
+	int r;
+
+	if (!reader)
+		return err_set(c->err, ERR_GONE, "no host can reach the datastore of %s; see 'hv datastore list'",
+			       c->vmx);
+	r = peer_call(reader, "stop.record", json_pack("{s:s}", "vm", c->vmx), NULL, NULL, c->err);
+	return r == -EBUSY ? 0 : r; /* it is being started */
+}
+
+static int op_enable(struct vm_call *c)
+{
+	MODEL_AUTO struct model m = { 0 };
+	int r = model_load_fresh(&m, NULL, c->err);
+	json_t *vms = config_part(m.member, "vms"), *ha = js_obj(c->result, "ha");
+	json_t *entry = json_object_get(vms, name_of_vmx(vms, c->vmx));
+	const int running = model_find(&m, c->vmx);
+
+	if (r || !entry)
+		return r ?: not_in_inventory(c);
+	js_str(ha, "priority", "medium");
+	js_u64(ha, "max_restarts", DEFAULT_RESTARTS);
+	json_object_update_existing(ha, json_object_get(entry, "ha"));
+	json_object_update_existing(ha, (json_t *)c->args);
+	if (!js_number(ha, "max_restarts"))
+		return err_set(c->err, ERR_RANGE, "the restart limit must be at least 1; use 'hv ha disable' for none");
+	if (!json_object_get(entry, "ha"))
+		r = running < 0 ? keep_off(c) : admit(&m, running, c->err);
+	return r ?: config_edit(c, true, store_protection);
+}
+
+static int op_disable(struct vm_call *c)
+{
+	return config_edit(c, true, store_protection);
+}
+
+static int op_history(struct vm_call *c)
+{
+	json_object_update_new(c->result, ha_history());
+	return 0;
+}
+
+/* HA leaves a VM alone that a host still has, so it says here why that one does not run. */
+static json_t *problem_of(const json_t *record, const json_t *running, bool has_history)
+{
+	static const char *const troubles[] = { VM_REASON_DATASTORE, VM_REASON_FULL, VM_REASON_SILENT,
+						VM_REASON_QEMU_STOPPED };
+
+	for (size_t i = 0; i < ARRAY_LEN(troubles); i++)
+		if (js_is(running, "reason", troubles[i]))
+			return json_string(troubles[i]);
+	return json_string(has_history ? js_string(record, "problem") : "no coordinator is watching it");
+}
+
+static int op_status(struct vm_call *c)
+{
+	json_auto_t *calls = peer_ask_all("peer.ha-state", NULL), *records = json_object(), *member = NULL,
+		    *reports = NULL;
+	json_t *list = js_arr(c->result, "vms"), *entry;
+	const int r = member_require(false, &member, c->err);
+	const char *name;
+	size_t i;
+
+	if (r)
+		return r;
+	admission_warn(c);
+	reports = reports_live();
+	json_array_foreach(calls, i, entry)
+		json_object_update(records, json_object_get(entry, "result"));
+	json_object_foreach(config_part(member, "vms"), name, entry) {
+		const char *vmx = js_string(entry, "vmx"), *host = report_owner(reports, vmx);
+		const json_t *record = json_object_get(records, vmx);
+		const json_t *running = json_object_get(json_object_get(json_object_get(reports, host), "vms"), vmx);
+		json_auto_t *vm =
+			json_pack("{s:s, s:s, s:s*, s:I, s:o*}", "vm", name, "vmx", vmx, "host", host, "restarts",
+				  (json_int_t)js_number(record, "restarts"), "problem",
+				  problem_of(record, running, json_object_size(records) || coordinator_is_seen()));
+
+		if (!json_object_update(vm, json_object_get(entry, "ha")))
+			json_array_append(list, vm);
+	}
+	return 0;
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "ha.enable",
+	  .summary = "restart a VM when it or its host fails",
+	  .args = VM_ARGS(VM_TARGET,
+			  { "priority", VM_ARG_CHOICE, 0, "low|medium|high", "order of restarts (default: medium)" },
+			  { "max_restarts", VM_ARG_NUMBER, 0, "N",
+			    "give up after N restarts that did not last 10 minutes (default: 5)" }),
+	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_CONFINED | VM_OP_OFFLINE,
+	  .host = VM_HOST_CALLER,
+	  .run = op_enable },
+	{ .name = "ha.disable",
+	  .summary = "do not restart a VM",
+	  .args = VM_ARGS(VM_TARGET),
+	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_OFFLINE,
+	  .host = VM_HOST_CALLER,
+	  .run = op_disable },
+	{ .name = "ha.status",
+	  .summary = "list the protected VMs",
+	  .flags = VM_OP_API,
+	  .output = "vms: VM=vm HOST=host PRIORITY=priority RESTARTS=restarts LIMIT=max_restarts PROBLEM=problem",
+	  .run = op_status },
+	{ .name = "peer.ha-state", .run = op_history },
+	{ .name = "peer.restart",
+	  .args = VM_ARGS(VM_TARGET),
+	  .flags = PEER_CHANGE,
+	  .host = VM_HOST_CALLER,
+	  .run = op_restart },
+};
+VM_REGISTER(operations)

@@ -1,0 +1,117 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The rules that HA, DRS and maintenance mode follow. */
+#include "cluster/private.h"
+
+static int check_members(struct vm_call *c, const json_t *config, const char *key, const char *kind)
+{
+	json_t *names = json_object_get(c->args, key), *item;
+	size_t i;
+
+	json_array_foreach(names, i, item) {
+		const char *name = json_string_value(item) ?: "";
+
+		if (!json_object_get(json_object_get(config, key), name))
+			return err_set(c->err, ERR_NOT_FOUND,
+				       "the cluster has no %s \"%s\"; see 'hv list' and 'hv cluster status'", kind,
+				       name);
+		if (string_index(names, name) != (int)i)
+			return err_set(c->err, ERR_INVALID, "the rule names %s twice", name);
+	}
+	return 0;
+}
+
+static bool contradict(const json_t *together, const json_t *apart)
+{
+	size_t i, common = 0;
+	json_t *name;
+
+	json_array_foreach(json_object_get(together, "vms"), i, name)
+		common += string_index(json_object_get(apart, "vms"), json_string_value(name)) >= 0;
+	return common > 1 && js_is(together, "type", "affinity") && js_is(apart, "type", "anti-affinity");
+}
+
+static int add_rule(struct vm_call *c, json_t *config)
+{
+	json_t *rules = json_object_get(config, "rules"), *rule;
+	const char *name;
+
+	json_object_foreach(rules, name, rule) {
+		if (js_is(c->args, "name", name))
+			return err_set(c->err, ERR_EXISTS, "rule \"%s\" exists; remove it first", name);
+		if (contradict(rule, c->args) || contradict(c->args, rule))
+			return err_set(c->err, ERR_INVALID, "the rule contradicts rule \"%s\"; remove that first",
+				       name);
+	}
+	rule = js_obj(rules, js_string(c->args, "name"));
+	js_bool(rule, "soft", false);
+	js_arr(rule, "hosts");
+	json_object_update_new(rule, json_deep_copy(c->args));
+	return check_members(c, config, "vms", "VM") ?: check_members(c, config, "hosts", "host");
+}
+
+static int op_add(struct vm_call *c)
+{
+	const bool on_hosts = js_is(c->args, "type", "run-on") || js_is(c->args, "type", "avoid");
+	const size_t vms = json_array_size(json_object_get(c->args, "vms")),
+		     hosts = json_array_size(json_object_get(c->args, "hosts"));
+	int r;
+
+	if (js_is(c->args, "name", ""))
+		return err_set(c->err, ERR_INVALID, "a rule needs a name");
+	if (!on_hosts && !js_is(c->args, "type", "affinity") && !js_is(c->args, "type", "anti-affinity"))
+		return err_set(c->err, ERR_INVALID, "a rule's type must be affinity, anti-affinity, run-on or avoid");
+	if (on_hosts ? !vms || !hosts : vms < 2 || hosts)
+		return err_set(c->err, ERR_INVALID, "a rule of this type needs %s",
+			       on_hosts ? "a VM and --hosts" : "at least two VMs, and no hosts");
+	r = config_edit(c, true, add_rule);
+	if (!r && !js_flag(c->args, "soft"))
+		admission_warn(c);
+	return r;
+}
+
+static int remove_rule(struct vm_call *c, json_t *config)
+{
+	if (json_object_del(json_object_get(config, "rules"), js_string(c->args, "name")))
+		return err_set(c->err, ERR_NOT_FOUND, "there is no rule \"%s\"; see 'hv drs rule list'",
+			       js_string(c->args, "name"));
+	return 0;
+}
+
+static int op_remove(struct vm_call *c)
+{
+	return config_edit(c, true, remove_rule);
+}
+
+static int op_list(struct vm_call *c)
+{
+	json_t *list = js_arr(c->result, "rules"), *rule;
+	json_auto_t *member = NULL;
+	const int r = member_require(false, &member, c->err);
+	const char *name;
+
+	json_object_foreach(config_part(member, "rules"), name, rule)
+		json_array_append_new(list, json_deep_copy(rule));
+	return r;
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "drs.rule.add",
+	  .summary = "add an affinity, anti-affinity, run-on or avoid rule",
+	  .args = VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL },
+			  { "type", VM_ARG_TEXT, VM_ARG_MAIN, "TYPE", NULL },
+			  { "vms", VM_ARG_NAMES, VM_ARG_MAIN, "VM...", NULL },
+			  { "hosts", VM_ARG_NAMES, 0, "HOST,...", "the hosts of a run-on or avoid rule" },
+			  { "soft", VM_ARG_FLAG, 0, NULL, "break the rule if a VM has no other host" }),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_add },
+	{ .name = "drs.rule.remove",
+	  .summary = "remove a rule",
+	  .args = VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL }),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_remove },
+	{ .name = "drs.rule.list",
+	  .summary = "list the rules",
+	  .output = "rules: NAME=name TYPE=type SOFT=soft VMS=vms HOSTS=hosts",
+	  .run = op_list },
+};
+VM_REGISTER(operations)

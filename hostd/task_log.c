@@ -1,0 +1,290 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/*
+ * The records of tasks.  A running task has the file tasks/ID.json in the state directory, and one that has ended a
+ * line in tasks.log.  A state directory that cannot be written does not keep a task from running.
+ */
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/clock.h"
+#include "common/log.h"
+#include "hostd/private.h"
+
+#define RECORD_VERSION 1
+#define KEPT_TASKS 500u
+#define MAX_RUNNING 256u
+#define MAX_LOG_BYTES (2u << 20)
+
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER; /* never held during I/O */
+static pthread_mutex_t log_mutex = PTHREAD_MUTEX_INITIALIZER;
+static struct hostd_task *running, *interrupted;
+static unsigned n_running;
+static json_t *records; /* in the order of their IDs */
+static uint64_t last_id;
+
+static char *log_path(char path[PATH_MAX], const struct hostd *h)
+{
+	return path_format(path, "%s/tasks.log", h->env.state_dir);
+}
+
+static char *running_path(char path[PATH_MAX], const struct hostd *h, uint64_t id)
+{
+	return path_format(path, "%s/tasks/%llu.json", h->env.state_dir, (unsigned long long)id);
+}
+
+/* Steals @record.  Returns false if its ID is known. */
+static bool remember(json_t *record)
+{
+	size_t at = json_array_size(records), oldest = 0;
+
+	while (at && js_number(json_array_get(records, at - 1), "id") > js_number(record, "id"))
+		at--;
+	if (at && js_number(json_array_get(records, at - 1), "id") == js_number(record, "id")) {
+		json_decref(record);
+		return false;
+	}
+	last_id = max_u64(last_id, js_number(record, "id"));
+	json_array_insert_new(records, at, record);
+	while (js_is(json_array_get(records, oldest), "state", "running"))
+		oldest++;
+	if (json_array_size(records) > KEPT_TASKS)
+		json_array_remove(records, oldest);
+	return true;
+}
+
+static void add_running(struct hostd_task *t)
+{
+	t->next = running;
+	running = t;
+	n_running++;
+}
+
+static struct hostd_task *load_running(struct hostd *h, const char *path)
+{
+	json_auto_t *saved = NULL;
+	struct hostd_task *t;
+	json_t *record;
+
+	if (!str_ends_nocase(path, ".json") || vm_json_read(path, RECORD_VERSION, &saved, NULL))
+		return NULL;
+	record = json_object_get(saved, "task");
+	t = js_string(record, "operation") && remember(json_incref(record)) ? mem_alloc(sizeof(*t)) : NULL;
+	if (!t)
+		return NULL;
+	*t = (struct hostd_task){ .h = h,
+				  .op = vm_op_named(js_string(record, "operation")),
+				  .args = json_incref(json_object_get(saved, "arguments")),
+				  .record = json_incref(record) };
+	add_running(t);
+	return t;
+}
+
+void task_log_load(struct hostd *h)
+{
+	char path[PATH_MAX];
+	json_auto_t *ended = vm_log_read(log_path(path, h), KEPT_TASKS), *names = NULL;
+	json_t *item;
+	size_t i;
+
+	records = json_array();
+	json_array_foreach(ended, i, item)
+		if (js_number(item, "version") == RECORD_VERSION)
+			remember(json_incref(json_object_get(item, "task")));
+	(void)vm_make_private_dir(path_format(path, "%s/tasks", h->env.state_dir), NULL);
+	names = list_directory(path);
+	json_array_foreach(names, i, item)
+		if (!load_running(h, path_format(path, "%s/tasks/%s", h->env.state_dir, json_string_value(item))))
+			(void)unlink(path);
+	interrupted = running;
+}
+
+/* New tasks are added in front of the interrupted ones. */
+void task_log_recover(void (*recover)(struct hostd_task *t))
+{
+	for (struct hostd_task *t = interrupted, *next; t; t = next) {
+		pthread_mutex_lock(&mutex);
+		next = t->next;
+		pthread_mutex_unlock(&mutex);
+		recover(t);
+	}
+}
+
+int task_log_begin(struct hostd_task *t, const char *user, const char *operation, const char *target, json_t *details,
+		   struct err *err)
+{
+	json_auto_t *saved = NULL;
+	char path[PATH_MAX];
+	struct err problem;
+
+	pthread_mutex_lock(&mutex);
+	if (!t->h->stopping && n_running < MAX_RUNNING)
+		t->record =
+			json_pack("{s:I, s:s, s:o*, s:s, s:s, s:I, s:o*}", "id", (json_int_t)last_id + 1, "operation",
+				  operation, "target", target ? js_utf8(target) : NULL, "user", user, "state",
+				  "running", "started", (json_int_t)clock_wall_s(), "details", json_deep_copy(details));
+	if (t->record) {
+		if (t->op && t->op->flags & VM_OP_PRIVATE)
+			js_bool(t->record, "private", true);
+		remember(json_incref(t->record));
+		add_running(t);
+		/* Other arguments are not kept, because they can hold secrets. */
+		saved = json_pack("{s:i, s:o, s:O*}", "version", RECORD_VERSION, "task", json_deep_copy(t->record),
+				  "arguments", t->op && t->op->recover ? t->args : NULL);
+	}
+	pthread_mutex_unlock(&mutex);
+	if (!saved)
+		return err_set(err, ERR_BUSY, "the host daemon is stopping or already runs %u tasks; try again",
+			       MAX_RUNNING);
+	if (vm_json_write(running_path(path, t->h, hostd_task_id(t)), saved, &problem))
+		log_warn("hostd", "%s", problem.msg);
+	return 0;
+}
+
+uint64_t hostd_task_id(const struct hostd_task *t)
+{
+	uint64_t id;
+
+	pthread_mutex_lock(&mutex);
+	id = js_number(t->record, "id");
+	pthread_mutex_unlock(&mutex);
+	return id;
+}
+
+static json_t *outcome_of(const struct hostd_task *t, int r, const struct err *err, json_t *details)
+{
+	json_t *outcome =
+		r ? ctl_error_reply(err)
+		  : json_pack("{s:o, s:i}", "result", json_deep_copy(t->result) ?: json_object(), "percent", 100);
+
+	if (t->op && t->op->secret)
+		json_object_del(json_object_get(outcome, "result"), t->op->secret);
+	js_str(outcome, "state", !r ? "done" : r == -EINTR ? "cancelled" : "failed");
+	js_u64(outcome, "ended", clock_wall_s());
+	json_object_set_new(outcome, "details", json_deep_copy(details));
+	return outcome;
+}
+
+/* The record is durable before a client can see that the task has ended. */
+void task_log_end(struct hostd_task *t, int r, const struct err *err, json_t *details)
+{
+	json_auto_t *outcome = outcome_of(t, r, err, details), *line = json_pack("{s:i}", "version", RECORD_VERSION);
+	char path[PATH_MAX], type[PATH_MAX];
+	struct err problem;
+	json_t *record;
+
+	pthread_mutex_lock(&mutex);
+	json_object_set_new(line, "task", record = json_deep_copy(t->record));
+	pthread_mutex_unlock(&mutex);
+	json_object_update(record, outcome);
+	pthread_mutex_lock(&log_mutex);
+	if (vm_log_append(log_path(path, t->h), line, MAX_LOG_BYTES, &problem))
+		log_warn("hostd", "%s", problem.msg);
+	pthread_mutex_unlock(&log_mutex);
+	(void)unlink(running_path(path, t->h, js_number(record, "id")));
+	r = js_flag(record, "private") ? 0 : r;
+	hostd_event(t->h, path_format(type, "task.%s", js_string(record, "state")), js_string(record, "target"),
+		    "%s%s%s", js_string(record, "operation"), r ? ": " : "", r ? err->msg : "");
+	pthread_mutex_lock(&mutex);
+	json_object_update(t->record, outcome);
+	for (struct hostd_task **link = &running; *link; link = &(*link)->next) {
+		if (*link == t) {
+			*link = t->next;
+			break;
+		}
+	}
+	n_running--;
+	pthread_mutex_unlock(&mutex);
+}
+
+bool hostd_task_report(void *task, const char *what, uint64_t done, uint64_t total, const char *unit)
+{
+	struct hostd_task *t = task;
+	bool go_on;
+
+	pthread_mutex_lock(&mutex);
+	snprintf(t->phase, sizeof(t->phase), "%s", what);
+	snprintf(t->unit, sizeof(t->unit), "%s", unit);
+	t->done = done;
+	t->total = total;
+	if (t->record) {
+		js_str(t->record, "phase", what);
+		js_u64(t->record, "percent", total ? min_u64(done, total) * 100 / total : 0);
+	}
+	go_on = !t->cancelled;
+	pthread_mutex_unlock(&mutex);
+	return go_on;
+}
+
+void task_log_cancel(struct hostd_task *t)
+{
+	pthread_mutex_lock(&mutex);
+	t->cancelled = true;
+	pthread_mutex_unlock(&mutex);
+}
+
+void task_log_forward(struct hostd_task *t, const struct progress *client)
+{
+	struct hostd_task now;
+
+	pthread_mutex_lock(&mutex);
+	now = *t;
+	pthread_mutex_unlock(&mutex);
+	if (*now.phase && !progress_report(client, now.phase, now.done, now.total, now.unit))
+		task_log_cancel(t);
+}
+
+unsigned task_log_running(void)
+{
+	unsigned n;
+
+	pthread_mutex_lock(&mutex);
+	n = n_running;
+	pthread_mutex_unlock(&mutex);
+	return n;
+}
+
+static int op_list(struct vm_call *c)
+{
+	const uint64_t id = js_number(c->args, "id");
+	json_t *list = js_arr(c->result, "tasks"), *record;
+	size_t i;
+
+	pthread_mutex_lock(&mutex);
+	json_array_foreach(records, i, record)
+		if (!id || js_number(record, "id") == id)
+			json_array_append_new(list, json_deep_copy(record));
+	pthread_mutex_unlock(&mutex);
+	return 0;
+}
+
+static int op_cancel(struct vm_call *c)
+{
+	struct hostd_task *t;
+
+	pthread_mutex_lock(&mutex);
+	for (t = running; t && js_number(t->record, "id") != js_number(c->args, "id");)
+		t = t->next;
+	if (t) {
+		t->cancelled = true;
+		js_bool(t->record, "cancel_requested", true);
+	}
+	pthread_mutex_unlock(&mutex);
+	return t ? 0 : err_set(c->err, ERR_NOT_FOUND, "no such task is running; see 'hv task list'");
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "task.list",
+	  .summary = "list running and recent tasks",
+	  .args = VM_ARGS({ "id", VM_ARG_NUMBER, VM_ARG_OPERAND, "ID", NULL }),
+	  .flags = VM_OP_API,
+	  .output = "tasks: ID=id STARTED (UTC)=started USER=user OPERATION=operation TARGET=target STATE=state "
+		    "%=percent ERROR=error.desc",
+	  .run = op_list },
+	{ .name = "task.cancel",
+	  .summary = "cancel a task",
+	  .args = VM_ARGS({ "id", VM_ARG_NUMBER, VM_ARG_MAIN, "ID", NULL }),
+	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED | VM_OP_API,
+	  .run = op_cancel },
+};
+VM_REGISTER(operations)

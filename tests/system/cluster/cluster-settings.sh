@@ -1,0 +1,78 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# Settings for all hosts, the second link, and moving and restoring the cluster's directory.
+# shellcheck source=tests/system/cluster/lib.sh
+. "$(dirname "$0")/lib.sh"
+
+has_network() { shows "$1" "any(.networks[]; .name == \"$2\")" network list; }
+has_datastore() { shows "$1" "any(.datastores[]; .name == \"$2\" and .state == \"online\")" datastore list; }
+has_rule() { shows "$1" "any(.rules[]; .name == \"$2\")" drs rule list; }
+
+lab_hosts 3
+on 1 hv cluster create ds --address 192.0.2.1 --second-address 198.51.100.1
+join() { on 1 hv cluster token | on "$1" hv cluster join - --address "192.0.2.$1" --second-address "198.51.100.$1"; }
+join 2
+
+step "strangers talk to an unprivileged process, which is started again"
+[ "$(on 1 ps -o uid= -C lunette-peer)" -ne 0 ]
+on 1 pkill -KILL -x lunette-peer
+await on 2 hv host maintenance exit host1
+
+step "datastores and networks for all hosts"
+vmfs format --size 2G -L two "$LAB/two.img" >/dev/null
+refused 1 'vmfs-fuse' cluster datastore add none "$LAB/none.img" --mountpoint /run/none
+on 1 hv cluster datastore add two "$LAB/two.img" --mountpoint /run/two -o rw,shared
+has_datastore 2 two
+on 1 hv cluster network add nat --user & first=$!
+on 2 hv cluster network add nat --user && second=0 || second=1
+if wait $first; then [ $second = 1 ]; else [ $second = 0 ]; fi
+has_network 2 nat
+join 3
+await has_datastore 3 two
+await has_network 3 nat
+lab_settle
+power_off 3
+await shows 1 '.hosts[2].state != "online"' cluster status
+on 2 hv cluster network remove nat
+power_on 3
+lab_settle
+await shows 3 'all(.networks[]; .name != "nat")' network list
+
+step "a rename reaches all hosts"
+tiny_vm a idle
+on 1 hv start a --host host2
+on 3 hv rename a b
+expect 1 '.name == "b" and .state == "on"' status b
+
+step "the second link"
+unplug 2 mgmt
+await on 1 hv migrate b host3
+await on 1 hv migrate b host2
+await shows 2 '.quorum and all(.hosts[]; .state == "online")' cluster status
+plug 2 mgmt
+
+step "a lost directory is restored from the hosts' copies"
+on 1 rm /run/ds/.lunette-cluster/config.json
+await on 2 hv drs rule add first run-on b --hosts host1,host2,host3
+expect 3 '.hosts | length == 3' cluster status
+on 1 grep -q first /run/ds/.lunette-cluster/config.json
+
+step "the directory moves, also for a host that is off"
+power_off 3
+await shows 1 '.hosts[2].state != "online"' cluster status
+await on 1 hv cluster move two
+power_on 3
+await shows 3 '.directory == "/run/two/.lunette-cluster"' cluster status
+lab_settle
+on 3 hv drs rule add second run-on b --hosts host1,host2,host3
+on 1 grep -q second /run/two/.lunette-cluster/config.json
+
+step "and it moves back while its datastore is stalled; HA goes on"
+on 1 hv ha enable b
+for n in 1 2 3; do on $n pkill -STOP -f 'vmfs-fuse.*/run/two'; done
+power_off 2
+await shows 1 '.state == "on" and .host != "host2"' status b
+await on 1 hv cluster move ds
+on 3 hv drs rule add third run-on b --hosts host1,host3
+has_rule 1 second
+has_rule 1 third

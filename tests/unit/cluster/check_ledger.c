@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The placement ledger, on given reports: two hosts with room for 1,000 MB each. */
+#include "cluster/private.h"
+#include "tests/unit/vmops/fixture.h"
+
+static void enter_cluster(const char *rules)
+{
+	static const char *const none[] = { NULL };
+	char text[PATH_MAX];
+	json_t *report;
+	const char *name;
+
+	assert_ok(hostd_create(&(struct hostd_params){ env, none }, &cluster_state.hostd, &err));
+	cluster_state.env = hostd_env(cluster_state.hostd);
+	/* The hosts have no address, so nothing replaces their reports. */
+	cluster_state.member = parse(path_format(
+		text,
+		"{'host': 'tester', 'config': {'hosts': {'h1': {}, 'h2': {}}, 'settings': {'drs': 'manual'}, "
+		"'vms': {'a': {'vmx': '/ds/a'}, 'b': {'vmx': '/ds/b'}}, 'rules': {%s}}}",
+		rules));
+	cluster_state.reports = parse("{'h1': {'networks': []}, 'h2': {'networks': ['lan']}}");
+	json_object_foreach(cluster_state.reports, name, report) {
+		json_object_update_new(report, parse("{'cpus': 8, 'cpu_mhz': 2000, 'datastores': ['/ds']}"));
+		js_u64(report, "memory_bytes", 1256 * MIB);
+		js_u64(report, "level", CLUSTER_LEVEL);
+		js_u64(report, "received", clock_boot_ns());
+	}
+}
+
+/* Returns the number of the host, or a negative errno.  The VM was asked to start on h1. */
+static int reserve(const char *vm, unsigned mb, const char *needs)
+{
+	json_auto_t *result = NULL;
+	char args[PATH_MAX];
+	const int r = run(
+		"peer.reserve",
+		path_format(
+			args,
+			"{'id': '%s', 'purpose': 'start', 'vmx': '/ds/%s', 'requirements': {'home': 'h1', 'cpus': 1, "
+			"'memory_bytes': %llu, 'needs': {'paths': ['/ds/%s']%s}}}",
+			vm, vm, (unsigned long long)mb << 20, vm, needs),
+		&result);
+
+	return r ?: js_string(result, "host")[1] - '0';
+}
+
+START_TEST(reservations_use_memory)
+{
+	enter_cluster("");
+	ck_assert_int_eq(reserve("a", 600, ""), 1);
+	ck_assert_int_eq(reserve("b", 600, ""), 2);
+	ck_assert_int_eq(reserve("c", 300, ""), 1);
+	ck_assert_int_eq(reserve("d", 600, ""), -EPERM);
+}
+END_TEST
+
+START_TEST(reservations_count_in_rules)
+{
+	enter_cluster("'apart': {'type': 'anti-affinity', 'vms': ['a', 'b']}");
+	ck_assert_int_eq(reserve("a", 16, ""), 1);
+	ck_assert_int_eq(reserve("b", 16, ""), 2);
+}
+END_TEST
+
+START_TEST(a_new_coordinator_learns_reservations_from_reports)
+{
+	enter_cluster("");
+	json_object_set_new(
+		json_object_get(cluster_state.reports, "h2"), "reservations",
+		parse("{'x': {'vmx': '/ds/a', 'host': 'h1', 'requirements': {'memory_bytes': 943718400}}}"));
+	ck_assert_int_eq(reserve("b", 600, ""), 2);
+}
+END_TEST
+
+START_TEST(networks_are_required_and_ports_preferred)
+{
+	enter_cluster("");
+	ck_assert_int_eq(reserve("a", 16, ", 'networks': ['lan']"), 2);
+	ck_assert_int_eq(reserve("b", 16, ", 'ports': ['5901']"), 1);
+	ck_assert_int_eq(reserve("c", 16, ", 'ports': ['5901']"), 2);
+	ck_assert_int_gt(reserve("d", 16, ", 'ports': ['5901']"), 0);
+}
+END_TEST
+
+int main(void)
+{
+	Suite *s = suite_create("ledger");
+	TCase *t = host_case(s, "ledger");
+
+	tcase_add_test(t, reservations_use_memory);
+	tcase_add_test(t, reservations_count_in_rules);
+	tcase_add_test(t, a_new_coordinator_learns_reservations_from_reports);
+	tcase_add_test(t, networks_are_required_and_ports_preferred);
+	return suite_run(s);
+}

@@ -1,0 +1,200 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Derives the syntax of a subcommand from a descriptor, and turns a command line into the operation's arguments. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/hv-cli/hv.h"
+
+char *hv_respell(char to[PATH_MAX], const char *from, char old, char new)
+{
+	for (char *p = path_format(to, "%s", from); (p = strchr(p, old)) != NULL;)
+		*p = new;
+	return to;
+}
+
+char *hv_absolute(char path[PATH_MAX], const char *given)
+{
+	char cwd[PATH_MAX];
+
+	return *given == '/' || !getcwd(cwd, sizeof(cwd)) ? path_format(path, "%s", given)
+							  : path_format(path, "%s/%s", cwd, given);
+}
+
+static bool takes_all_words(const struct vm_arg *arg)
+{
+	return arg->type == VM_ARG_NAMES || arg->type == VM_ARG_SETTINGS;
+}
+
+/* ---- syntax ---- */
+
+static void add_option(struct hv_syntax *s, struct cli_opt option)
+{
+	size_t n = 0;
+
+	for (; s->opts[n].key; n++)
+		if (strcmp(s->names[n], option.name) == 0)
+			return;
+	if (n == HV_MAX_OPTIONS)
+		abort();
+	snprintf(s->names[n], sizeof(s->names[n]), "%s", option.name);
+	s->opts[n] = (struct cli_opt){ option.key ?: HV_FIRST_OPTION + (int)n, s->names[n], option.arg, option.help };
+}
+
+static void add_options(struct hv_syntax *s, const struct vm_op *op)
+{
+	char name[PATH_MAX];
+
+	for (const struct vm_arg *arg = op->args; arg && arg->name; arg++)
+		if (arg->help)
+			add_option(s, (struct cli_opt){ arg->flags & VM_ARG_SHORT ? *arg->name : 0,
+							hv_respell(name, arg->name, '_', '-'), arg->placeholder,
+							arg->help });
+}
+
+void hv_derive_syntax(const struct vm_op *op, struct hv_command *command, struct hv_syntax *s)
+{
+	struct cli_verb *verb = &command->verb;
+	const struct vm_op *other;
+
+	for (size_t i = 0; (other = vm_op_at(i)) != NULL; i++)
+		if (other == op ||
+		    (command->group_options && strncmp(other->name, op->name, strcspn(op->name, ".") + 1) == 0))
+			add_options(s, other);
+	for (const struct cli_opt *o = verb->opts; o && o->key; o++)
+		add_option(s, *o);
+	for (const struct vm_arg *arg = op->args; arg && arg->name; arg++) {
+		const size_t n = strlen(s->synopsis);
+
+		if (!(arg->flags & VM_ARG_OPERAND))
+			continue;
+		snprintf(s->synopsis + n, sizeof(s->synopsis) - n, arg->flags & VM_ARG_REQUIRED ? "%s%s" : "%s[%s]",
+			 n ? " " : "", arg->placeholder);
+		verb->min_args += !!(arg->flags & VM_ARG_REQUIRED);
+		verb->max_args = takes_all_words(arg) ? -1 : verb->max_args + 1;
+	}
+	verb->opts = s->opts;
+	verb->args = s->synopsis;
+	verb->summary = op->summary;
+}
+
+/* ---- values ---- */
+
+static bool is_path(const struct vm_arg *arg, const char *text)
+{
+	switch (arg->type) {
+	case VM_ARG_VM:
+	case VM_ARG_PROGRAM:
+		return strchr(text, '/') || vm_is_config(text);
+	case VM_ARG_DIRECTORY:
+	case VM_ARG_DATASTORE:
+	case VM_ARG_DEVICE:
+		return !strstr(text, "://") && (strchr(text, '/') || !access(text, F_OK));
+	case VM_ARG_MEDIA:
+		return strcmp(text, "none") != 0;
+	default:
+		return arg->type == VM_ARG_PATH || arg->type == VM_ARG_DISK;
+	}
+}
+
+static int put_setting(json_t *settings, const char *text)
+{
+	const char *equals = strchr(text, '=');
+	char key[PATH_MAX];
+
+	if (!equals)
+		return hv_usage_error("%s: expected KEY=VALUE", text);
+	settings_set(settings, "", path_format(key, "%.*s", (int)(equals - text), text), equals[1] ? equals + 1 : NULL);
+	return EXIT_OK;
+}
+
+/* An option separates its names by commas. */
+static int put_names(json_t *list, const char *text, bool is_operand)
+{
+	do {
+		const size_t n = strcspn(text, is_operand ? "" : ",");
+
+		json_array_append_new(list, json_stringn_nocheck(text, n));
+		text += n + !!text[n];
+	} while (*text);
+	return EXIT_OK;
+}
+
+static int put_number(json_t *args, const struct vm_arg *arg, const char *label, const char *text)
+{
+	json_int_t size;
+	struct err err;
+	uint64_t n;
+
+	if (arg->type == VM_ARG_MIB || arg->type == VM_ARG_BYTES) {
+		if (vm_arg_parse_size(arg, text, &size, &err))
+			return hv_usage_error("%s%s", label, err.msg + strlen(arg->name));
+		js_u64(args, arg->name, (uint64_t)size);
+	} else if (hv_parse_u64(text, strcmp(arg->name, "id") == 0 || arg->type == VM_ARG_SNAPSHOT, UINT32_MAX, &n)) {
+		js_u64(args, arg->name, n);
+	} else if (arg->type == VM_ARG_SNAPSHOT && text[strspn(text, "0123456789")]) {
+		json_object_set_new(args, arg->name, json_string_nocheck(text));
+	} else {
+		return hv_usage_error("%s %s: not a valid number", label, text);
+	}
+	return EXIT_OK;
+}
+
+static int put_value(json_t *args, const struct vm_arg *arg, const char *label, const char *text)
+{
+	json_auto_t *utf8 = json_string(text);
+	json_t *earlier = json_object_get(args, arg->name);
+	char path[PATH_MAX];
+	json_error_t problem;
+
+	if (is_path(arg, text))
+		json_object_set_new(args, arg->name, json_string_nocheck(hv_absolute(path, text)));
+	else if (!utf8 && arg->type != VM_ARG_SETTINGS)
+		return hv_usage_error("%s: the text is not valid UTF-8; check the locale", label);
+	else if (vm_arg_letter(arg) == 'i')
+		return put_number(args, arg, label, text);
+	else if (arg->type == VM_ARG_SETTINGS)
+		return put_setting(earlier ?: js_obj(args, arg->name), text);
+	else if (arg->type == VM_ARG_NAMES)
+		return put_names(earlier ?: js_arr(args, arg->name), text, arg->flags & VM_ARG_OPERAND);
+	else if (arg->type == VM_ARG_BOOLEAN && dict_bool(text) < 0)
+		return hv_usage_error("%s %s: expected on or off", label, text);
+	else if (arg->type == VM_ARG_BOOLEAN)
+		js_bool(args, arg->name, dict_bool(text));
+	else if (arg->type != VM_ARG_OBJECT)
+		json_object_set(args, arg->name, utf8);
+	else if (json_object_set_new(args, arg->name, json_loads(text, 0, &problem)))
+		return hv_usage_error("%s must be a JSON object: %s", label, problem.text);
+	return EXIT_OK;
+}
+
+int hv_put_options(struct cli *c, const struct vm_op *op, json_t *args)
+{
+	char name[PATH_MAX];
+	int r = EXIT_OK;
+
+	for (const struct cli_opt *o = c->verb->opts; o && o->key && !r; o++) {
+		const struct vm_arg *arg = vm_arg_named(op, hv_respell(name, o->name, '-', '_'));
+
+		if (arg && cli_has(c, o->key) && o->arg)
+			r = put_value(args, arg, path_format(name, "--%s", o->name), c->value[o->key]);
+		else if (arg && cli_has(c, o->key))
+			js_bool(args, arg->name, true);
+	}
+	return r;
+}
+
+int hv_put_operands(struct cli *c, const struct vm_op *op, json_t *args)
+{
+	int r = EXIT_OK, i = 0;
+
+	for (const struct vm_arg *arg = op->args; arg && arg->name; arg++) {
+		while (arg->flags & VM_ARG_OPERAND && i < c->nargs && !r) {
+			r = put_value(args, arg, arg->placeholder, c->args[i++]);
+			if (!takes_all_words(arg))
+				break;
+		}
+	}
+	return r;
+}

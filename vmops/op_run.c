@@ -1,0 +1,218 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The runner: does for each operation what its descriptor asks for. */
+#include <string.h>
+#include <unistd.h>
+
+#include "common/clock.h"
+#include "vmops/private.h"
+
+#define QUEUE_TIMEOUT_S 15u
+
+/* The innermost operation of this thread.  A step shares the locks of the operations around it. */
+static _Thread_local struct vm_call *innermost;
+
+void vm_warn(struct vm_call *c, const char *fmt, ...)
+{
+	MEM_AUTO char *text = NULL;
+	va_list ap;
+
+	va_start(ap, fmt);
+	text = str_vfmt(fmt, ap);
+	va_end(ap);
+	json_array_append_new(json_object_get(c->result, "warnings") ?: js_arr(c->result, "warnings"),
+			      js_utf8(text ?: fmt));
+}
+
+void vm_merge_result(struct vm_call *c, json_t *reply)
+{
+	if (!json_array_extend(json_object_get(c->result, "warnings"), json_object_get(reply, "warnings")))
+		json_object_del(reply, "warnings");
+	json_object_update(c->result, reply);
+}
+
+/* ---- the change lock ---- */
+
+struct queue {
+	const struct progress *progress;
+	uint64_t deadline_ns; /* 0: none */
+	bool expired;
+};
+
+static bool keep_queueing(void *ctx, const char *what, uint64_t done, uint64_t total, const char *unit)
+{
+	struct queue *q = ctx;
+
+	q->expired = q->deadline_ns && clock_boot_ns() > q->deadline_ns;
+	return !q->expired && progress_report(q->progress, what, done, total, unit);
+}
+
+static int take_lock(struct vm_call *c, const char *disk)
+{
+	struct queue q = { c->progress, js_flag(c->args, "wait") ? 0 : clock_boot_ns() + QUEUE_TIMEOUT_S * NS_PER_S,
+			   false };
+	const struct progress waiting = { keep_queueing, &q };
+	char who[PATH_MAX];
+	int r;
+
+	for (char *p = path_format(who, "hv %s", c->op->name); (p = strchr(p, '.')) != NULL;)
+		*p = ' ';
+	/* The last attempt names the holder. */
+	for (const struct progress *wait = &waiting;; wait = NULL) {
+		r = (disk ? snap_vm_lock_of_disk : snap_vm_lock)(c->store, disk ?: c->vmx, who, wait, &c->lock, c->err);
+		if (!wait || !q.expired)
+			return r;
+	}
+}
+
+int vm_lock_changes(struct vm_call *c)
+{
+	for (const struct vm_call *holder = c; holder; holder = holder->outer)
+		if (holder->lock && holder->vmx && strcmp(holder->vmx, c->vmx) == 0)
+			return 0;
+	return take_lock(c, NULL);
+}
+
+void vm_unlock_changes(struct vm_call *c)
+{
+	snap_vm_unlock(c->lock);
+	c->lock = NULL;
+}
+
+/* ---- the VM ---- */
+
+static void follow_overlay(const struct vm_env *env, char vmx[PATH_MAX])
+{
+	char link[PATH_MAX], target[PATH_MAX] = "";
+
+	if (readlink(run_path(link, env, vmx, "overlay"), target, sizeof(target) - 1) > 0 &&
+	    vm_is_supervised(env, target) && !vm_is_supervised(env, vmx))
+		strcpy(vmx, target);
+}
+
+/* Sets c->vmx, which points to @vmx. */
+static int find_vm(struct vm_call *c, char vmx[PATH_MAX])
+{
+	MEM_AUTO char *found = NULL;
+	int r = vm_resolve(c->env, js_string(c->args, "vm"), &found, c->err);
+
+	if (r)
+		return r;
+	c->vmx = path_format(vmx, "%s", found);
+	if (c->op->flags & VM_OP_RUNTIME)
+		follow_overlay(c->env, vmx);
+	if (c->op->flags & VM_OP_OFFLINE)
+		return c->op->flags & VM_OP_CHANGES && !vm_is_supervised(c->env, vmx) &&
+				       !vm_datastore_require(c->env, vmx, NULL)
+			       ? vm_follow_move(c, vmx)
+			       : 0;
+	r = c->op->flags & VM_OP_CHANGES ? vm_supervisor_require(c->env, vmx, c->err) : 0;
+	if (r || (c->op->flags & VM_OP_RUNTIME && !c->op->lock && vm_is_supervised(c->env, vmx)))
+		return r;
+	return vm_datastore_require(c->env, vmx, c->err) ?: vm_follow_move(c, vmx);
+}
+
+static int check_paths(struct vm_call *c)
+{
+	const struct vm_arg *arg;
+	int r = 0;
+
+	for (size_t i = 0; !r && (arg = vm_arg_at(c->op, i)) != NULL; i++)
+		if (js_string(c->args, arg->name) &&
+		    (arg->type == VM_ARG_PATH || arg->type == VM_ARG_DISK || arg->type == VM_ARG_MEDIA))
+			r = vm_datastore_require(c->env, js_string(c->args, arg->name), c->err);
+	return r ?: c->env->check ? c->env->check(c, c->op) : 0;
+}
+
+/* The change that held the lock may have moved the VM. */
+static int prepare(struct vm_call *c, char vmx[PATH_MAX])
+{
+	for (bool again = false;; again = true) {
+		int r = (js_string(c->args, "vm") ? find_vm(c, vmx) : 0) ?: check_paths(c);
+
+		if (r || !c->op->lock)
+			return r;
+		if (c->op->lock == VM_LOCK_DISK)
+			return take_lock(c, js_string(c->args, "path"));
+		r = vm_lock_changes(c);
+		if (r == -EROFS && !(c->op->flags & VM_OP_RUNTIME))
+			return 0; /* nothing can change there */
+		if (again || !access(vmx, F_OK))
+			return r;
+		vm_unlock_changes(c);
+	}
+}
+
+static int name_snapshots(struct vm_call *c, json_t *args)
+{
+	const struct vm_arg *arg;
+	uint32_t id = 0;
+	int r = 0;
+
+	for (size_t i = 0; !r && (arg = vm_arg_at(c->op, i)) != NULL; i++) {
+		if (arg->type != VM_ARG_SNAPSHOT || !js_string(args, arg->name))
+			continue;
+		r = vm_snapshot_named(c, js_string(args, arg->name), &id);
+		js_u64(args, arg->name, id);
+	}
+	return r;
+}
+
+int vm_op_run(const struct vm_env *env, const struct vm_op *op, const json_t *args, const struct progress *progress,
+	      json_t **result, struct err *err)
+{
+	static const struct progress quiet;
+	json_auto_t *out = json_object(), *checked = json_is_object(args) ? json_deep_copy(args) : json_object();
+	struct err unused;
+	struct vm_call c = { .env = env,
+			     .op = op,
+			     .args = checked,
+			     .result = out,
+			     .progress = progress ?: &quiet,
+			     .err = err ?: &unused,
+			     .outer = innermost };
+	char vmx[PATH_MAX];
+	int r = vm_args_check(op, checked, c.err) ?: mnt_store_host(env->control_dirs, &c.store, c.err);
+
+	innermost = &c;
+	r = r ?: prepare(&c, vmx) ?: name_snapshots(&c, checked) ?: op->run(&c);
+	innermost = c.outer;
+	if (c.vmx && op->flags & VM_OP_CHANGES)
+		vm_cache_forget(c.vmx);
+	vm_unlock_changes(&c);
+	if (!r && op->flags & VM_OP_INVENTORY && !c.outer)
+		(void)vm_publish(&c);
+	snap_store_close(c.store);
+	if (!r && result)
+		*result = json_incref(out);
+	return r;
+}
+
+int vm_run(const struct vm_env *env, const char *name, json_t *args, const struct progress *progress, json_t **result,
+	   struct err *err)
+{
+	const struct vm_op *op = vm_op_named(name);
+	const int r = op ? vm_op_run(env, op, args, progress, result, err)
+			 : err_set(err, ERR_UNSUPPORTED, "there is no operation \"%s\"", name);
+
+	json_decref(args);
+	return r;
+}
+
+int vm_run_step(struct vm_call *c, const char *name, json_t *args)
+{
+	json_auto_t *result = NULL;
+	int r = vm_run(c->env, name, args, c->progress, &result, c->err);
+
+	if (!r)
+		vm_merge_result(c, result);
+	return r;
+}
+
+int vm_run_anywhere(struct vm_call *c, const char *name, json_t *args, json_t **result)
+{
+	json_auto_t *owned = args;
+
+	if (!c->env->cluster)
+		return vm_run(c->env, name, json_incref(args), c->progress, result, c->err);
+	return c->env->cluster->route(c->env, vm_op_named(name), args, c->progress, result, c->err);
+}
