@@ -313,7 +313,7 @@ static int survey_map(struct survey *s, struct err *err)
 
 	s->data = s->tbz = s->pointers = s->invalid = s->nruns = s->ndamage = 0;
 	inode_fd(inode, &s->fd);
-	if (s->fd.zla == VMFS_ZLA_RESIDENT)
+	if (s->fd.zla == VMFS_ZLA_RESIDENT || esxi_replay_ignored(inode->fs))
 		return 0;
 	rc = visit_table(s, inode->fd_voff + g->fd_array_off, g->fd_array_len, bmap_levels(s->fd.zla), 0, err);
 	if (rc)

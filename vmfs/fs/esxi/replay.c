@@ -307,6 +307,11 @@ static int check_writer(struct vmfs_fs *fs, uint64_t hb_addr, uint64_t hb_gen, s
 	return refuse(&hb, err);
 }
 
+bool esxi_replay_ignored(const struct vmfs_fs *fs)
+{
+	return fs->replay && overridden();
+}
+
 int esxi_replay_check_file(struct vmfs_inode *inode, struct err *err)
 {
 	struct vmfs_fs *fs = inode->fs;

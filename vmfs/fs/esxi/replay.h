@@ -12,5 +12,7 @@ void esxi_replay_close(struct vmfs_fs *fs);
 int esxi_replay_revalidate(struct vmfs_fs *fs, struct err *err);
 /* -EPERM: the file's block map may lack changes that are only in an ESXi journal. */
 int esxi_replay_check_file(struct vmfs_inode *inode, struct err *err);
+/* Has the user accepted files without the pending changes of ESXi hosts? */
+bool esxi_replay_ignored(const struct vmfs_fs *fs);
 
 #endif
