@@ -245,7 +245,8 @@ int conn_send(struct isess *s, struct icmd *c)
 
 	if (!t)
 		return -ENOMEM;
-	memcpy(c->iov, c->sc.iov, (size_t)c->sc.iovcnt * sizeof(*c->iov));
+	if (c->sc.iovcnt)
+		memcpy(c->iov, c->sc.iov, (size_t)c->sc.iovcnt * sizeof(*c->iov));
 	if (c->sc.dir == SC_IN)
 		scsi_task_set_iov_in(t, (struct scsi_iovec *)(void *)c->iov, c->sc.iovcnt);
 	else if (c->sc.dir == SC_OUT)
