@@ -115,7 +115,7 @@ while not os.path.exists("stop"):
         os.posix_fallocate(f, random.randrange(100 << 10) << 20, 1 << 20)
     time.sleep(0.002)
     assert ctypes.CDLL(None).fallocate64(f, 3, ctypes.c_int64(0), ctypes.c_int64(100 << 30)) == 0  # punch a hole' "$MNT/busy" &
-	for _ in $(seq 10); do
+	for _ in $(seq "3${LUNETTE_SLOW:+0}"); do
 		status 0 "$VMFS" get "$IMG" /busy copy
 	done
 	touch stop

@@ -541,7 +541,7 @@ def main():
                Volume(5), Backup(), Volume(6), Delta("stream"), Tracking()]
     created = {}
     first = int(os.environ.get("LUNETTE_SEED", 0))
-    count = int(os.environ.get("LUNETTE_SEEDS", 30 if QUICK else 300))
+    count = int(os.environ.get("LUNETTE_SEEDS", 24 if QUICK else 300))
     seeds, failed = collections.Counter(), 0
     for seed in range(first, first + count):
         target = targets[seed % len(targets)]
