@@ -121,15 +121,32 @@ int copy_file(const char *from, const char *to, const struct progress *progress,
 	return err_sys(err, -r, "cannot copy %s to %s", from, to);
 }
 
+struct firmware_target {
+	const char *vmx;
+	uint32_t id;
+};
+
+static int copy_firmware_file(void *target, const struct snap_firmware_file *f, struct err *err)
+{
+	const struct firmware_target *to = target;
+	char path[PATH_MAX];
+
+	if (f->kind == SNAP_FIRMWARE_NVRAM)
+		return 0;
+	if (f->foreign)
+		return err_set(err, ERR_REFUSED,
+			       "cannot copy %s: it is not the VM's own file; replace the link with the file", f->path);
+	return copy_file(f->path, vm_file(path, to->vmx, to->id, snap_firmware_suffix(f->kind)), NULL, err);
+}
+
 int copy_firmware_state(const char *from, uint32_t from_id, const char *to, uint32_t to_id, struct err *err)
 {
-	static const char *const suffixes[] = { HV_EFI_VARS_SUFFIX, HV_SECURE_VARS_SUFFIX, HV_TPM_SUFFIX };
-	char a[PATH_MAX], b[PATH_MAX];
-	int r = 0;
+	struct snap_store *store = NULL;
+	const int r = snap_store_host(&store, err)
+			      ?: snap_firmware_files(store, from, NULL, from_id, copy_firmware_file,
+						     &(struct firmware_target){ to, to_id }, err);
 
-	for (size_t i = 0; i < ARRAY_LEN(suffixes) && !r; i++)
-		if (!access(vm_file(a, from, from_id, suffixes[i]), F_OK))
-			r = copy_file(a, vm_file(b, to, to_id, suffixes[i]), NULL, err);
+	snap_store_close(store);
 	return r;
 }
 

@@ -131,7 +131,15 @@ static void add_devices(struct walk *w, const struct dict *config)
 	add_named(w, dict_get(config, "workingDir"), VM_FILE_DIRECTORY);
 }
 
-static void add_state(struct walk *w)
+static int add_firmware(void *walk, const struct snap_firmware_file *f, struct err *err)
+{
+	(void)err;
+	if (!f->foreign)
+		add(walk, f->path, VM_FILE_STATE);
+	return 0;
+}
+
+static void add_state(struct walk *w, const struct dict *config)
 {
 	char path[PATH_MAX];
 	json_auto_t *names = list_directory(path_beside(path, w->vmx, "."));
@@ -141,6 +149,7 @@ static void add_state(struct walk *w)
 	json_array_foreach(names, i, name)
 		if (is_vm_file(w->vmx, json_string_value(name)))
 			add(w, path_beside(path, w->vmx, json_string_value(name)), VM_FILE_STATE);
+	(void)snap_firmware_files(w->c->store, w->vmx, config, 0, add_firmware, w, NULL);
 }
 
 int vm_files_collect(struct vm_call *c, json_t *datastores, const char *vmx, const json_t *settings,
@@ -155,7 +164,7 @@ int vm_files_collect(struct vm_call *c, json_t *datastores, const char *vmx, con
 	add(&w, vmx, VM_FILE_CONFIG);
 	add_devices(&w, config);
 	add_snapshots(&w);
-	add_state(&w);
+	add_state(&w, config);
 	return w.error;
 }
 
