@@ -63,7 +63,7 @@ static void put_space(struct hostd *h, const char *mountpoint, json_t *out)
 void datastore_describe(struct hostd *h, const char *name, const char *mountpoint, json_t *out)
 {
 	static const char *const copied[] = { "uuid", "label",	      "read_only",   "esxi_used",
-					      "pid",  "vmfs_version", "block_bytes", "max_file_bytes" };
+					      "pid",  "vmfs_version", "block_bytes", "max_file_bytes", "lun_full" };
 	json_auto_t *daemon = datastores_ask(h, mountpoint);
 	const bool online = js_is(daemon, "lease", "ok");
 	const char *label = js_string(daemon, "label") ?: "";
@@ -81,6 +81,8 @@ void datastore_describe(struct hostd *h, const char *name, const char *mountpoin
 		json_object_set(out, copied[i], json_object_get(daemon, copied[i]));
 	if (online)
 		put_space(h, mountpoint, out);
+	if (js_flag(daemon, "lun_full"))
+		js_str(out, "error", "the array has no space left for this thin LUN; extend its pool");
 	json_object_set_new(out, "error", name ? datastores_problem(name) : NULL);
 }
 

@@ -6,8 +6,10 @@
 #include <unistd.h>
 
 #include "common/mem.h"
+#include "common/process.h"
 #include "common/str.h"
 #include "hv-core/util.h"
+#include "snapshot/snapshot.h"
 
 bool hv_parse_u64(const char *text, uint64_t min, uint64_t max, uint64_t *out)
 {
@@ -82,12 +84,13 @@ static int read_fd(int fd, const char *path, size_t max, char **data, size_t *le
 
 int hv_read_file(const char *path, size_t max, char **data, size_t *len, struct err *err)
 {
-	int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY), rc;
+	int rc = -ESTALE;
 
-	if (fd < 0)
-		return err_sys(err, errno, "%s", path);
-	rc = read_fd(fd, path, max, data, len, err);
-	close(fd);
+	for (unsigned i = 0; i < SNAP_STALE_TRIES && rc == -ESTALE; i++) {
+		FD_AUTO int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
+
+		rc = fd < 0 ? err_sys(err, errno, "%s", path) : read_fd(fd, path, max, data, len, err);
+	}
 	return rc;
 }
 

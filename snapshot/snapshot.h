@@ -228,6 +228,8 @@ int snap_disk_create_rdm(struct snap_store *s, const char *path, const struct sn
 int snap_disk_is_rdm(struct snap_store *s, const char *path, char **map, bool *physical, struct err *err);
 
 struct snap_disk;                       /* an open disk: a link with all that is below it */
+/* Reading a file fails with ESTALE if another host replaces it meanwhile.  Whole files are then read again. */
+#define SNAP_STALE_TRIES 10u
 #define SNAP_MAX_LINKS 256              /* a base disk and 255 delta disks */
 #define SNAP_ESXI_MAX_LINKS 32          /* ESXi 7 and 8 refuse the 32nd snapshot */
 #define SNAP_MAX_BYTES ((uint64_t)62 << 40)

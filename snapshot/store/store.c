@@ -119,8 +119,7 @@ bool ss_is_unmounted(struct snap_store *s, const char *path)
 	return rest && (!root || s->ops->list(s, root, enough, NULL, NULL));
 }
 
-int ss_read_file(struct snap_store *s, const char *path, size_t max, char **data, size_t *len,
-		 struct err *err)
+static int read_once(struct snap_store *s, const char *path, size_t max, char **data, size_t *len, struct err *err)
 {
 	struct snap_file *f;
 	uint64_t size;
@@ -146,6 +145,16 @@ int ss_read_file(struct snap_store *s, const char *path, size_t max, char **data
 	*data = buf;
 	*len = (size_t)size;
 	return 0;
+}
+
+int ss_read_file(struct snap_store *s, const char *path, size_t max, char **data, size_t *len,
+		 struct err *err)
+{
+	int r = -ESTALE;
+
+	for (unsigned i = 0; i < SNAP_STALE_TRIES && r == -ESTALE; i++)
+		r = read_once(s, path, max, data, len, err);
+	return r;
 }
 
 bool ss_same(struct snap_store *s, const char *a, const char *b)

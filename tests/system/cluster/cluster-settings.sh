@@ -23,7 +23,8 @@ vmfs format --size 2G -L two "$LAB/two.img" >/dev/null
 refused 1 'vmfs-fuse' cluster datastore add none "$LAB/none.img" --mountpoint /run/none
 on 1 hv cluster datastore add two "$LAB/two.img" --mountpoint /run/two -o rw,shared
 has_datastore 2 two
-on 1 hv cluster network add nat --user & first=$!
+{ on 1 hv cluster network add nat --user || exit; } &
+first=$!
 on 2 hv cluster network add nat --user && second=0 || second=1
 if wait $first; then [ $second = 1 ]; else [ $second = 0 ]; fi
 has_network 2 nat
