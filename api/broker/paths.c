@@ -158,5 +158,8 @@ int check_disk_files(struct channel *c, const char *path)
 
 int check_vm_files(struct channel *c, const char *vm, json_t *settings)
 {
-	return check_files(c, json_pack("{s:s, s:O*}", "vm", vm, "settings", settings));
+	const int r = check_files(c, json_pack("{s:s, s:O*}", "vm", vm, "settings", settings));
+
+	/* A VM that only another host knows is on no datastore, so no client can have uploaded its .vmx. */
+	return r == -ENOENT && settings ? 0 : r;
 }

@@ -135,8 +135,8 @@ class Operations(unittest.TestCase):
         self.assertEqual(sum(isinstance(d, Device.VirtualDisk) for d in vm.config.hardware.device), 5)
         task = vm.Destroy()
         done(task)
-        records = json.loads(subprocess.check_output(["hv", "task", "list", "--json"]))["tasks"]
-        self.assertIn(("Destroy_Task", "busy", "done"), [(t["operation"], t.get("target"), t["state"]) for t in records])
+        tasks = json.loads(subprocess.check_output(["hv", "task", "list", "--json"]))["tasks"]
+        self.assertIn(("Destroy_Task", "busy", "done"), [(t["operation"], t.get("target"), t["state"]) for t in tasks])
         (MNT / "task").write_text(task.info.key)
 
     def test_changed_areas(self) -> None:

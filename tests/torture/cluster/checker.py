@@ -31,7 +31,7 @@ class VM:
 class Checker:
     def __init__(self, lab, vms):
         self.lab, self.vms = lab, {vm.letter: vm for vm in vms}
-        self.logs = {}
+        self.logs, self.networks = {}, {}
         self.mutex = threading.Lock()
 
     def read_guests(self):
@@ -70,7 +70,8 @@ class Checker:
     def query(self, rnd):
         """M3 and M6."""
         host = rnd.choice(self.lab.healthy() or self.lab.hosts)
-        args = rnd.choice([("list",), ("status", rnd.choice(list(self.vms.values())).name), ("ha", "status"),
+        name = rnd.choice(list(self.vms.values())).name or "unknown"
+        args = rnd.choice([("list",), ("status", name), ("ha", "status"),
                            ("cluster", "status"), ("datastore", "list"), ("task", "list"), ("metrics",)])
         for args in args, ("top",):
             try:
@@ -112,6 +113,18 @@ class Checker:
         problem = vm.find(self.lab.must(1, "ha", "status")["vms"]).get("problem", "")
         if "restart limit" not in problem and "waiting for a host" not in problem:
             raise Violation("M5", f"the VM does not run; it is {listed['state']}, and HA says: {problem}", vm.letter)
+
+    def check_settings(self):
+        """M2: all hosts have the cluster's settings."""
+        lab = self.lab
+        directories = {lab.must(host, "cluster", "status")["directory"] for host in lab.hosts}
+        if len(directories) > 1:
+            raise Violation("M2", f"the hosts keep the cluster's state in {directories}")
+        for host in lab.hosts:
+            present = [network["name"] for network in lab.must(host, "network", "list")["networks"]]
+            for name, expected in self.networks.items():
+                if expected not in (None, name in present):
+                    raise Violation("M2", f"network {name} should be {'on' if expected else 'off'} host{host}")
 
     def check_leftovers(self):
         """M7."""

@@ -103,6 +103,7 @@ class Round:
         for host in self.lab.hosts:
             self.lab.hv(host, "host", "maintenance", "exit")
         self.checker.check_leftovers()
+        self.checker.check_settings()
         for vm in self.vms:
             self.checker.check_promises(vm)
 

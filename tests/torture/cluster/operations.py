@@ -67,7 +67,8 @@ def start(c):
 def stop(c):
     before, c.vm.wanted = c.vm.wanted, None
     hard = c.rnd.random() < 0.5
-    outcome = c.either(("stop", c.name, "--timeout", "20") + ("--hard",) * hard, "stop", vm=c.name, hard=hard, timeout=20)
+    outcome = c.either(("stop", c.name, "--timeout", "20") + ("--hard",) * hard,
+                       "stop", vm=c.name, hard=hard, timeout=20)
     c.checker.read_guests()
     if outcome.ok and not outcome.json.get("warnings") or before is False:
         c.vm.wanted = False
@@ -119,7 +120,7 @@ def move(c):
 @operation(1)
 def rename(c):
     name = f"vm-{c.vm.letter}{next(serial)}"
-    outcome = c.either(("set", c.name, f"displayName={name}"), "set", vm=c.name, settings={"displayName": name})
+    outcome = c.either(("rename", c.name, name), "set", vm=c.name, settings={"displayName": name})
     c.vm.name = name if outcome.ok else c.vm.name if outcome.refused else None
 
 
@@ -149,6 +150,20 @@ def maintenance(c):
     host = f"host{c.rnd.choice(c.lab.hosts)}"
     c.either(("host", "maintenance", "enter", host), "host.maintenance.enter", host=host)
     c.hv("host", "maintenance", "exit", host)
+
+
+@operation(1)
+def cluster_network(c):
+    name = f"net-{c.vm.letter}"
+    adds = not c.checker.networks.get(name)
+    c.checker.networks[name] = None
+    if c.hv("cluster", "network", *(("add", name, "--user") if adds else ("remove", name))).ok:
+        c.checker.networks[name] = adds
+
+
+@operation(1)
+def move_cluster_state(c):
+    c.hv("cluster", "move", c.rnd.choice(["ds", "ds2"]))
 
 
 @operation(3)
