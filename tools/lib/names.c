@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Lets the storage programs take the names of VMs and datastores that hv uses.  A file of the same name comes first. */
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "tools/lib/cli.h"
@@ -12,26 +13,31 @@ static char *look_up(const struct cli *c, const char *section, const char *name,
 	const struct vm_env env = { .control_dirs = c->control_dirs, .state_dir = c->state_dir };
 	static json_t *state;
 
-	if (strchr(name, '/') || !access(name, F_OK) || (!state && host_state_read(&env, &state, NULL)))
+	if (strchr(name, '/') || (!state && host_state_read(&env, &state, NULL)))
 		return NULL;
 	return (char *)js_string(json_object_get(json_object_get(state, section), name), key);
 }
 
 void cli_name_datastore(struct cli *c)
 {
-	if (c->ndevs == 1 && !(c->flags & CLI_NO_VOLUME))
+	if (c->ndevs == 1 && !(c->flags & CLI_NO_VOLUME) && access(c->devices[0], F_OK))
 		c->devices[0] = look_up(c, "datastores", c->devices[0], "device") ?: c->devices[0];
 }
 
 void cli_name_directory(struct cli *c, int i)
 {
-	c->args[i] = look_up(c, "datastores", c->args[i], "mountpoint") ?: c->args[i];
+	if (access(c->args[i], F_OK))
+		c->args[i] = look_up(c, "datastores", c->args[i], "mountpoint") ?: c->args[i];
 }
 
 int cli_name_vm(struct cli *c, int i)
 {
+	struct stat st;
+
+	if (!stat(c->args[i], &st) && S_ISREG(st.st_mode))
+		return EXIT_OK;
 	c->args[i] = look_up(c, "vms", c->args[i], "vmx") ?: c->args[i];
-	if (strchr(c->args[i], '/') || vm_is_config(c->args[i]) || !access(c->args[i], F_OK))
+	if (strchr(c->args[i], '/') || vm_is_config(c->args[i]))
 		return EXIT_OK;
 	cli_error(c, "no VM is registered as \"%s\"; see 'hv list', or give the path of its .vmx", c->args[i]);
 	return EXIT_FAILED;
