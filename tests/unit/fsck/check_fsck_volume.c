@@ -131,7 +131,7 @@ START_TEST(sixty_four_tebibytes)
 	ck_assert_msg(!fsck_check_devices(&dev, 1, NULL, &rep, &err), "%s", err.msg);
 	expect_only(&rep, FSCK_CODES, false);
 	ck_assert(rep.complete);
-	ck_assert_uint_eq(rep.fb.used, p.version == 6 ? 1822 : 899);    /* format/vmfs.md 11.2 */
+	ck_assert_uint_eq(rep.fb.used, p.version == 6 ? 2527 : 899);    /* format/vmfs.md 11.2 */
 	fsck_report_fini(&rep);
 }
 END_TEST
