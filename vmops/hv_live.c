@@ -50,21 +50,22 @@ static void end_part(struct part *p)
 
 /* ---- which process ---- */
 
-static bool is_nth(void *ctx, const char *mountpoint)
+static bool is_new(void *seen, const json_t *greeting)
 {
-	unsigned *n = ctx;
-
-	(void)mountpoint;
-	return (*n)-- == 0;
+	for (size_t i = 0; i < json_array_size(seen); i++)
+		if (json_equal(json_array_get(seen, i), greeting))
+			return false;
+	json_array_append(seen, (json_t *)(uintptr_t)greeting);
+	return true;
 }
 
-/* Those of all mounted volumes, one after the other: @n from 0 on; false: there are no more. */
-static bool nth_process(const char *const *dirs, unsigned n, struct ctl_client **c)
+/* Connects to a daemon whose greeting is not in @seen yet, and adds it.  Returns false if there are no more. */
+static bool next_process(const char *const *dirs, json_t *seen, struct ctl_client **c)
 {
 	bool found = false;
 
 	for (unsigned i = 0; dirs[i] && !found; i++)
-		found = !ctl_find(dirs[i], is_nth, &n, c);
+		found = !ctl_search(dirs[i], is_new, seen, c);
 	return found;
 }
 
@@ -108,11 +109,12 @@ static bool serves(const struct hv_live *l, struct ctl_client *c, const char *re
 /* A disk that has moved while the machine runs is still served by the process of the volume where it was. */
 static void find_server(const struct hv_live *l, const char *real, struct part *p)
 {
+	json_auto_t *seen = json_array();
 	struct ctl_client *c;
 
 	if (serves(l, p->c, real, &p->away))
 		return;
-	for (unsigned n = 0; nth_process(l->control_dirs, n, &c); n++) {
+	while (next_process(l->control_dirs, seen, &c)) {
 		if (!serves(l, c, real, &p->away)) {
 			ctl_close(c);
 			continue;
@@ -403,10 +405,11 @@ bool hv_live_has_all(const struct hv_live *l)
 
 bool hv_live_runs(const struct hv_live *l)
 {
+	json_auto_t *seen = json_array();
 	struct ctl_client *c;
 	bool runs = serves(l, l->c, NULL, NULL);
 
-	for (unsigned n = 0; !runs && nth_process(l->control_dirs, n, &c); n++) {
+	while (!runs && next_process(l->control_dirs, seen, &c)) {
 		runs = serves(l, c, NULL, NULL);
 		ctl_close(c);
 	}
@@ -440,9 +443,10 @@ static void forget_at(struct ctl_client *c, const char *vmx)
 
 void hv_live_forget(const char *const *dirs, const char *vmx)
 {
+	json_auto_t *seen = json_array();
 	struct ctl_client *c;
 
-	for (unsigned n = 0; nth_process(dirs, n, &c); n++) {
+	while (next_process(dirs, seen, &c)) {
 		forget_at(c, vmx);
 		ctl_close(c);
 	}
