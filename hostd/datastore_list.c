@@ -62,8 +62,8 @@ static void put_space(struct hostd *h, const char *mountpoint, json_t *out)
 
 void datastore_describe(struct hostd *h, const char *name, const char *mountpoint, json_t *out)
 {
-	static const char *const copied[] = { "uuid", "label",	      "read_only",   "esxi_used",
-					      "pid",  "vmfs_version", "block_bytes", "max_file_bytes", "lun_full" };
+	static const char *const copied[] = { "uuid",	      "label",	     "read_only",      "esxi_used", "pid",
+					      "vmfs_version", "block_bytes", "max_file_bytes", "lun_full" };
 	json_auto_t *daemon = datastores_ask(h, mountpoint);
 	const bool online = js_is(daemon, "lease", "ok");
 	const char *label = js_string(daemon, "label") ?: "";

@@ -129,8 +129,8 @@ int hostd_create(const struct hostd_params *p, struct hostd **out, struct err *e
 
 int hostd_start(struct hostd *h, struct err *err)
 {
-	void *(*const threads[])(void *) = { watch_datastores, watch_vms,	 autostart_vms,
-					     upkeep_stops,     upkeep_snapshots, export_metrics };
+	void *(*const threads[])(void *) = { watch_datastores, watch_vms,	    autostart_vms, upkeep_stops,
+					     upkeep_snapshots, upkeep_descriptions, export_metrics };
 	const char *dir = h->env.control_dirs[0];
 	char path[PATH_MAX];
 	const struct rpc_params params = {

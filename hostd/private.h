@@ -70,6 +70,7 @@ void *watch_datastores(void *arg);
 void *autostart_vms(void *arg);
 void *upkeep_stops(void *arg);
 void *upkeep_snapshots(void *arg);
+void *upkeep_descriptions(void *arg);
 /* Keeps hostd.prom in the control directory up to date. */
 void *export_metrics(void *arg);
 

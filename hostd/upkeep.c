@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Finishes what a failure has left: stops that are not recorded, and the snapshots of backups and clones. */
+/* Background work: stops that are not recorded, the snapshots that backups and clones have left, and the VM cache. */
 #include <unistd.h>
 
 #include "common/clock.h"
@@ -8,7 +8,8 @@
 #define THREADS 16u
 #define SWEEP_INTERVAL_S 20u
 #define GRACE_S 55u /* for a backup to begin reading its snapshot */
-#define SWEEPS_PER_LIST 15u
+#define DESCRIBE_INTERVAL_S 3u
+#define DESCRIBE_ALL_ROUNDS 100u
 
 static void record_stop(json_t *args, void *ctx)
 {
@@ -90,7 +91,7 @@ void *upkeep_snapshots(void *arg)
 	json_auto_t *vms = NULL;
 	struct hostd *h = arg;
 
-	for (unsigned round = 0; !h->stopping; round++) {
+	while (!h->stopping) {
 		json_auto_t *before = vms, *list = json_array();
 		const char *vmx;
 		json_t *vm;
@@ -100,9 +101,17 @@ void *upkeep_snapshots(void *arg)
 		json_object_foreach(vms, vmx, vm)
 			json_array_append(list, vm);
 		vm_for_each_parallel(list, 2, sweep, h);
-		/* Keeps the descriptions fresh that stand in for VMs whose datastore fails. */
-		if (round % SWEEPS_PER_LIST == 0)
-			(void)hostd_call(h, "upkeep", "list", NULL, NULL, NULL, NULL);
+	}
+	return NULL;
+}
+
+void *upkeep_descriptions(void *arg)
+{
+	struct hostd *h = arg;
+
+	for (unsigned round = 0; !h->stopping; round++) {
+		sleep(DESCRIBE_INTERVAL_S);
+		vm_cache_refresh(&h->env, round % DESCRIBE_ALL_ROUNDS == 0);
 	}
 	return NULL;
 }

@@ -344,3 +344,20 @@ void vm_describe(const struct vm_env *env, json_t *machines, const json_t *paths
 	while (n_batches)
 		batch_put(batches[--n_batches]);
 }
+
+void vm_cache_refresh(const struct vm_env *env, bool all)
+{
+	json_auto_t *state = NULL, *machines = json_array(), *paths = json_array(), *running = NULL;
+	const char *name;
+	json_t *entry;
+
+	(void)host_state_read(env, &state, NULL);
+	pthread_mutex_lock(&mutex);
+	json_object_foreach(json_object_get(state, "vms"), name, entry)
+		if ((all || !json_object_get(cache, js_string(entry, "vmx"))) &&
+		    !json_array_append(paths, json_object_get(entry, "vmx")))
+			json_array_append_new(machines, json_object());
+	pthread_mutex_unlock(&mutex);
+	if (json_array_size(paths))
+		vm_describe(env, machines, paths, running = vm_running(env), DESCRIBE_CACHED);
+}

@@ -125,6 +125,8 @@ int vm_resolve_dir(struct vm_call *c, const char *where, char dir[PATH_MAX]);
 /* Returns the status of every supervisor of this host, keyed by .vmx path.  One that does not answer within seconds
  * has the state "unknown". */
 json_t *vm_running(const struct vm_env *env);
+/* Reads the descriptions that stand in for VMs whose datastore stalls: all, or those that are missing. */
+void vm_cache_refresh(const struct vm_env *env, bool all);
 bool vm_is_supervised(const struct vm_env *env, const char *vmx);
 /* Is the VM of this status paused for lack of a datastore? */
 bool vm_is_stalled(const json_t *status);
