@@ -133,8 +133,9 @@ int peer_listen(const json_t *host, bool absent, struct err *err)
 			shutdown(old, SHUT_RDWR);
 	}
 	for (size_t i = 0; i < ARRAY_LEN(listeners) && !r && js_string(host, address_keys[i]); i++) {
-		const int sock = listeners[i] = open_socket(js_string(host, address_keys[i]), true, absent, err);
+		const int sock = open_socket(js_string(host, address_keys[i]), true, absent, err);
 
+		listeners[i] = sock;
 		r = sock < 0 ? sock : thread_start(accept_hosts, (void *)(intptr_t)sock, err);
 	}
 	return r;

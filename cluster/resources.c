@@ -27,7 +27,7 @@ static int call(const char *operation, json_t *args, json_t **result, struct err
 {
 	json_auto_t *owned = args;
 
-	return hostd_call_here(cluster_state.hostd, "cluster", operation, args, NULL, result, err);
+	return hostd_call_here(cluster_state.hostd, "cluster", operation, owned, NULL, result, err);
 }
 
 /* ---- on each host ---- */

@@ -87,7 +87,7 @@ int vm_client_call(const struct vm_env *env, const char *name, json_t *args, con
 
 	if (daemon) {
 		ctl_watch(daemon, daemon_is_alive, NULL);
-		return ctl_call(daemon, name, args, -1, progress, result, err);
+		return ctl_call(daemon, name, owned, -1, progress, result, err);
 	}
 	if (standalone)
 		return call_here(&(struct local_call){ *env, op, args, NULL, progress }, result, err);

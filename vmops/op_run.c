@@ -214,5 +214,5 @@ int vm_run_anywhere(struct vm_call *c, const char *name, json_t *args, json_t **
 
 	if (!c->env->cluster)
 		return vm_run(c->env, name, json_incref(args), c->progress, result, c->err);
-	return c->env->cluster->route(c->env, vm_op_named(name), args, c->progress, result, c->err);
+	return c->env->cluster->route(c->env, vm_op_named(name), owned, c->progress, result, c->err);
 }

@@ -24,7 +24,7 @@ static int query(struct channel *c, const char *operation, json_t *args, json_t 
 {
 	json_auto_t *owned = args;
 
-	return hostd_call(c->h, "api", operation, args, NULL, result, &c->err);
+	return hostd_call(c->h, "api", operation, owned, NULL, result, &c->err);
 }
 
 /* Resolves the symbolic links in @path.  @real is empty if one leads nowhere. */

@@ -166,7 +166,7 @@ int cmd_operations(struct channel *c)
 		js_bool(entry, "changes", op->flags & VM_OP_CHANGES);
 		args = js_obj(entry, "arguments");
 		for (const struct vm_arg *arg = op->args; arg && arg->name; arg++) {
-			const int letter = vm_arg_letter(arg);
+			const int letter = (unsigned char)vm_arg_letter(arg);
 
 			if (!(arg->flags & VM_ARG_LOCAL))
 				js_str(args, arg->name,
