@@ -23,8 +23,9 @@ static int measure(void *mountpoint, struct err *err)
 		json_object_del(figures, mountpoint);
 	else
 		json_object_set_new(figures, mountpoint,
-				    json_pack("{s:I, s:I}", "capacity_bytes", (json_int_t)(st.f_blocks * st.f_frsize),
-					      "free_bytes", (json_int_t)(st.f_bavail * st.f_frsize)));
+				    json_pack("{s:I, s:I}", "capacity_bytes",
+					      (json_int_t)st.f_blocks * (json_int_t)st.f_frsize, "free_bytes",
+					      (json_int_t)st.f_bavail * (json_int_t)st.f_frsize));
 	pthread_mutex_unlock(&mutex);
 	return r;
 }
