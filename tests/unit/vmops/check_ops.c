@@ -118,6 +118,7 @@ START_TEST(stuck_jobs_exclude_only_their_datastore)
 {
 	struct vm_job *job;
 	unsigned n = 0;
+	char alive[] = "/alive";
 	sem_t ready;
 
 	ck_assert(!sem_init(&proceed, 0, 0) && !sem_init(&released, 0, 0) && !sem_init(&ready, 0, 0));
@@ -130,7 +131,7 @@ START_TEST(stuck_jobs_exclude_only_their_datastore)
 		vm_job_put(job);
 	}
 	ck_assert(strstr(err.msg, "/dead does not respond") && sem_trywait(&released));
-	assert_ok(vm_job_start(&env, block, release, (char[]){ "/alive" }, &job, &err));
+	assert_ok(vm_job_start(&env, block, release, alive, &job, &err));
 	for (unsigned i = 0; i <= n; i++)
 		sem_post(&proceed);
 	assert_ok(vm_job_follow(job, vm_op_named("test.change"), NULL, NULL, &err));
