@@ -18,6 +18,9 @@ static const struct kind kinds[] = {
 	{ "networks", "cluster_networks", "network", "network.add", "network.remove" },
 };
 
+/* Keeps apply() from adopting what add_first() may still remove again. */
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+
 static const struct kind *kind_of(const struct vm_call *c)
 {
 	return strstr(c->op->name, kinds[0].noun) ? &kinds[0] : &kinds[1];
@@ -103,8 +106,6 @@ static void apply(const struct kind *k, json_t *problems)
 
 static void apply_all(json_t *problems)
 {
-	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-
 	pthread_mutex_lock(&mutex);
 	for (size_t i = ARRAY_LEN(kinds); i-- > 0;)
 		apply(&kinds[i], problems);
@@ -200,7 +201,7 @@ static int store_new(struct vm_call *c, json_t *config)
 }
 
 /* This host adds it first, which checks the arguments. */
-static int op_add(struct vm_call *c)
+static int add_first(struct vm_call *c)
 {
 	json_auto_t *member = NULL, *state = NULL;
 	const struct kind *k = kind_of(c);
@@ -221,6 +222,16 @@ static int op_add(struct vm_call *c)
 	if (!r && (r = config_edit(c, true, store_new)) != 0 && !own)
 		(void)vm_run(c->env, k->remove, json_pack("{s:s}", "name", js_string(c->args, "name")), NULL, NULL,
 			     NULL);
+	return r;
+}
+
+static int op_add(struct vm_call *c)
+{
+	int r;
+
+	pthread_mutex_lock(&mutex);
+	r = add_first(c);
+	pthread_mutex_unlock(&mutex);
 	return r ?: apply_everywhere(c);
 }
 

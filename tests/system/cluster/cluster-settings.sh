@@ -39,6 +39,35 @@ power_on 3
 lab_settle
 await shows 3 'all(.networks[]; .name != "nat")' network list
 
+step "a datastore for all hosts: twice at once, with the daemon killed, and without a host"
+vmfs format --size 2G -L three "$LAB/three.img" >/dev/null
+add_three() { on "$1" hv cluster datastore add three "$LAB/three.img" --mountpoint /run/three -o rw,shared; }
+lacks_three() { shows "$1" 'all(.datastores[]; .name != "three")' datastore list; }
+{ add_three 1 || exit; } &
+first=$!
+add_three 2 && second=0 || second=1
+wait $first || [ $second = 0 ] || fail "both additions failed"
+for n in 1 2 3; do await has_datastore $n three; done
+stop_hostd 3 KILL
+{ on 1 hv cluster datastore remove three || exit; } &
+first=$!
+await on 2 jq -e '.datastores.three == null' /run/ds/.lunette-cluster/config.json
+stop_hostd 1 KILL
+wait $first || true
+start_hostd 1
+start_hostd 3
+for n in 1 2 3; do await lacks_three $n; done
+lab_settle
+
+step "two hosts cannot get one address"
+for n in 2 3; do on $n ip address add 198.51.100.9/32 dev lo; done
+{ on 2 hv cluster address host2 198.51.100.9 --second || exit; } &
+first=$!
+on 3 hv cluster address host3 198.51.100.9 --second && second=0 || second=1
+if wait $first; then [ $second = 1 ]; else [ $second = 0 ]; fi
+for n in 2 3; do await on 1 hv cluster address "host$n" "198.51.100.$n" --second; done
+lab_settle
+
 step "a rename reaches all hosts"
 tiny_vm a idle
 on 1 hv start a --host host2
