@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * lunette-peer, the unprivileged process that speaks TLS with whoever connects to the cluster's port.
+ * lunette-peer, the unprivileged process that handles the TLS connections that arrive at the cluster's port.
  *
  * For each connection the daemon passes it the socket and a channel.  On the channel it sends the peer's fingerprint
  * and request.  It receives the reply, perhaps with a socket, and then relays between that and the peer.
@@ -22,14 +22,6 @@ static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static struct ctl_conn supply;
 static pid_t gate_pid;
 
-static void end_gate(void)
-{
-	ctl_conn_fini(&supply);
-	if (gate_pid > 0)
-		proc_kill(gate_pid);
-	gate_pid = 0;
-}
-
 static int spawn_gate(struct err *err)
 {
 	MEM_AUTO char *program = proc_find_helper("lunette-peer", LUNETTE_LIBEXECDIR);
@@ -37,28 +29,17 @@ static int spawn_gate(struct err *err)
 	const char *const argv[] = { program ?: "lunette-peer", local_path(identity, "host.pem"),
 				     path_format(empty, "%s/empty", cluster_state.env->state_dir), NULL };
 	struct proc_params p = { .argv = argv, .own_group = true };
-	json_auto_t *ready = NULL;
-	FD_AUTO int fd = -1;
-	int sock = -1, r = vm_make_private_dir(empty, err) ?: fd_socketpair(&sock, &p.stdio[0], err);
 
-	if (r)
-		return r;
-	ctl_conn_init(&supply, sock, MAX_MESSAGE_BYTES);
-	r = proc_spawn(&p, &gate_pid, err);
-	close(p.stdio[0]);
-	if (!r && (ctl_recv(&supply, NULL, &ready, &fd) || json_object_get(ready, "error")))
-		r = err_set(err, ERR_CHILD, "cannot accept other hosts: %s",
-			    js_string(json_object_get(ready, "error"), "desc") ?: "lunette-peer has ended");
-	if (r)
-		end_gate();
-	return r;
+	return vm_make_private_dir(empty, err)
+		       ?: vm_spawn_unprivileged(&p, STDIN_FILENO, "cannot accept other hosts", &supply,
+						MAX_MESSAGE_BYTES, &gate_pid, err);
 }
 
 /* The process sends nothing on this socket, so it is readable only at its end. */
 static int keep_gate(struct err *err)
 {
 	if (gate_pid && fd_wait(supply.sock, 0))
-		end_gate();
+		vm_end_unprivileged(&supply, &gate_pid);
 	return gate_pid ? 0 : spawn_gate(err);
 }
 
@@ -84,7 +65,7 @@ void gate_serve(int sock, gate_answer *answer)
 	pthread_mutex_lock(&mutex);
 	r = keep_gate(&err) ?: fd_socketpair(&ours, &theirs, &err);
 	if (!r && (ctl_send(&supply, reply, sock) || ctl_send(&supply, reply, theirs)))
-		end_gate();
+		vm_end_unprivileged(&supply, &gate_pid);
 	pthread_mutex_unlock(&mutex);
 	fd_close(&theirs);
 	close(sock);

@@ -50,7 +50,7 @@ static int check_arguments(struct vm_call *c)
 	char dir[PATH_MAX];
 	int r = 0;
 
-	for (size_t i = 0; !r && (arg = vm_arg_at(c->op, i)) != NULL; i++) {
+	for (arg = c->op->args; !r && arg && arg->name; arg++) {
 		const char *path = arg->flags & VM_ARG_WRITTEN ? js_string(c->args, arg->name) : NULL;
 
 		if (path && arg->type == VM_ARG_DIRECTORY)

@@ -122,8 +122,7 @@ void vm_op_register(const struct vm_op *table, size_t n);
 const struct vm_op *vm_op_at(size_t i);
 const struct vm_op *vm_op_named(const char *name);
 
-/* Return NULL if there is no such argument. */
-const struct vm_arg *vm_arg_at(const struct vm_op *op, size_t i);
+/* Returns NULL if there is no such argument. */
 const struct vm_arg *vm_arg_named(const struct vm_op *op, const char *name);
 /* The JSON type: b, i, s, a or o. */
 char vm_arg_letter(const struct vm_arg *arg);

@@ -116,7 +116,7 @@ static int check_paths(struct vm_call *c)
 	const struct vm_arg *arg;
 	int r = 0;
 
-	for (size_t i = 0; !r && (arg = vm_arg_at(c->op, i)) != NULL; i++)
+	for (arg = c->op->args; !r && arg && arg->name; arg++)
 		if (js_string(c->args, arg->name) &&
 		    (arg->type == VM_ARG_PATH || arg->type == VM_ARG_DISK || arg->type == VM_ARG_MEDIA))
 			r = vm_datastore_require(c->env, js_string(c->args, arg->name), c->err);
@@ -148,7 +148,7 @@ static int name_snapshots(struct vm_call *c, json_t *args)
 	uint32_t id = 0;
 	int r = 0;
 
-	for (size_t i = 0; !r && (arg = vm_arg_at(c->op, i)) != NULL; i++) {
+	for (arg = c->op->args; !r && arg && arg->name; arg++) {
 		if (arg->type != VM_ARG_SNAPSHOT || !js_string(args, arg->name))
 			continue;
 		r = vm_snapshot_named(c, js_string(args, arg->name), &id);

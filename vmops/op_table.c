@@ -38,16 +38,6 @@ const struct vm_op *vm_op_named(const char *name)
 	return NULL;
 }
 
-const struct vm_arg *vm_arg_at(const struct vm_op *op, size_t i)
-{
-	const struct vm_arg *arg = op->args;
-
-	for (; arg && arg->name; arg++)
-		if (!i--)
-			return arg;
-	return NULL;
-}
-
 const struct vm_arg *vm_arg_named(const struct vm_op *op, const char *name)
 {
 	const struct vm_arg *arg = op->args;
@@ -155,7 +145,7 @@ int vm_args_check(const struct vm_op *op, json_t *args, struct err *err)
 	json_t *value;
 	int r = 0;
 
-	for (size_t i = 0; !r && (arg = vm_arg_at(op, i)) != NULL; i++)
+	for (arg = op->args; !r && arg && arg->name; arg++)
 		r = check_value(op, arg, args, err);
 	json_object_foreach(args, name, value)
 		if (!r && !vm_arg_named(op, name))

@@ -23,3 +23,35 @@ int vm_drop_privileges(const char *empty_dir, struct err *err)
 		return err_sys(err, errno, "cannot drop privileges");
 	return 0;
 }
+
+int vm_spawn_unprivileged(struct proc_params *p, int stdio, const char *failure, struct ctl_conn *conn,
+			  size_t max_bytes, pid_t *pid, struct err *err)
+{
+	json_auto_t *ready = NULL;
+	FD_AUTO int unwanted = -1;
+	int sock = -1, r = fd_socketpair(&sock, &p->stdio[stdio], err);
+
+	*pid = 0;
+	if (r)
+		return r;
+	ctl_conn_init(conn, sock, max_bytes);
+	r = proc_spawn(p, pid, err);
+	close(p->stdio[stdio]);
+	if (!r && (ctl_recv(conn, NULL, &ready, &unwanted) || json_object_get(ready, "error"))) {
+		const char *cause = js_string(json_object_get(ready, "error"), "desc");
+
+		r = err_set(err, ERR_CHILD, "%s: %s%s", failure, cause ?: path_basename(p->argv[0]),
+			    cause ? "" : " has ended");
+	}
+	if (r)
+		vm_end_unprivileged(conn, pid);
+	return r;
+}
+
+void vm_end_unprivileged(struct ctl_conn *conn, pid_t *pid)
+{
+	ctl_conn_fini(conn);
+	if (*pid > 0)
+		proc_kill(*pid);
+	*pid = 0;
+}

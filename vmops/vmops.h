@@ -212,6 +212,13 @@ bool vm_host_is_shutting_down(const struct vm_env *env);
 /* Creates a directory that only its owner can enter, and its missing parents. */
 int vm_make_private_dir(const char *path, struct err *err);
 
+/* ---- helper programs that call vm_drop_privileges() ---- */
+
+/* Starts one with a socket as its descriptor @stdio, and waits for its first message.  @failure begins the error. */
+int vm_spawn_unprivileged(struct proc_params *p, int stdio, const char *failure, struct ctl_conn *conn,
+			  size_t max_bytes, pid_t *pid, struct err *err);
+void vm_end_unprivileged(struct ctl_conn *conn, pid_t *pid);
+
 /* ---- the supervisor process ---- */
 
 /* Serves one VM until it ends.  Detaches from the caller once its control socket accepts connections. */

@@ -68,33 +68,15 @@ static int find_certificate(struct server *s, const struct api_params *p, struct
 	return realpath(key, s->key) ? 0 : err_sys(err, errno, "cannot read %s", key);
 }
 
-static void end_server(struct server *s)
-{
-	ctl_conn_fini(&s->conn);
-	proc_kill(s->pid);
-}
-
 /* Waits until the process has dropped its privileges. */
 static int spawn_server(struct server *s, struct err *err)
 {
 	MEM_AUTO char *program = proc_find_helper("lunette-api", LUNETTE_LIBEXECDIR);
 	const char *const argv[] = { program ?: "lunette-api", s->certificate, s->key, s->empty_dir, NULL };
 	struct proc_params p = { .argv = argv, .stdio = { s->listener }, .own_group = true };
-	json_auto_t *ready = NULL;
-	FD_AUTO int fd = -1;
-	int sock, r = fd_socketpair(&sock, &p.stdio[1], err);
 
-	if (r)
-		return r;
-	ctl_conn_init(&s->conn, sock, CTL_MAX_REQUEST);
-	r = proc_spawn(&p, &s->pid, err);
-	close(p.stdio[1]);
-	if (!r && (ctl_recv(&s->conn, NULL, &ready, &fd) || json_object_get(ready, "error")))
-		r = err_set(err, ERR_CHILD, "cannot start the HTTPS server: %s",
-			    js_string(json_object_get(ready, "error"), "desc") ?: "lunette-api has ended");
-	if (r)
-		end_server(s);
-	return r;
+	return vm_spawn_unprivileged(&p, STDOUT_FILENO, "cannot start the HTTPS server", &s->conn, CTL_MAX_REQUEST,
+				     &s->pid, err);
 }
 
 /* Keeps one channel ready for the server, which sends a byte when it has taken it. */
@@ -115,7 +97,7 @@ static void *supervise(void *arg)
 			(void)ctl_send(&s->conn, empty, theirs);
 		} while (TEMP_FAILURE_RETRY(read(s->conn.sock, &byte, 1)) == 1);
 		pthread_mutex_lock(&s->mutex);
-		end_server(s);
+		vm_end_unprivileged(&s->conn, &s->pid);
 		if (!s->reloading) {
 			hostd_event(s->h, "api.failed", NULL, "the HTTPS server has ended; restarting it");
 			sleep(1);
