@@ -271,7 +271,10 @@ void mnt_list_devices(const struct vmfs_volume *vol, json_t *list);
 bool mnt_serves(const struct ctl_client *c, const json_t *devices);
 
 /* ---- ctl_server.c ---- */
-int ctl_server_start(struct mnt *m, struct ctl_server **s, struct err *err);
+/* Creates the socket; clients wait for their greeting until ctl_server_start().  *@s stays NULL for a read-only mount
+ * of a volume that has a socket. */
+int ctl_server_listen(struct mnt *m, struct ctl_server **s, struct err *err);
+int ctl_server_start(struct ctl_server *s, struct err *err);
 void ctl_server_stop(struct ctl_server *s);
 
 /* ---- verbs_*.c ---- */

@@ -29,6 +29,7 @@
 #include "config.h"
 #endif
 
+#define ACCEPT_RETRY_MS 100
 #define MAX_CONNS 256u
 #define PROGRESS_NS 200000000u
 #define HELD_MS 50                      /* how often who waits for the caller looks at other things */
@@ -39,6 +40,7 @@ struct ctl_server {
 	char path[sizeof(((struct sockaddr_un *)0)->sun_path)];
 	struct stat st;                 /* of our socket: nobody else's is removed */
 	pthread_t thread;
+	bool started;
 	_Atomic bool stop;
 	pthread_mutex_t mtx;            /* protects what follows */
 	pthread_cond_t cond;
@@ -297,8 +299,8 @@ static void *accept_main(void *arg)
 
 		if (sock >= 0)
 			session_start(s, sock);
-		else if (errno != EINTR && errno != ECONNABORTED && errno != EMFILE)
-			break;
+		else if (errno != EINTR && errno != ECONNABORTED && !atomic_load(&s->stop))
+			(void)poll(NULL, 0, ACCEPT_RETRY_MS);   /* out of descriptors or memory */
 	}
 	return NULL;
 }
@@ -323,7 +325,7 @@ static int bind_socket(struct ctl_server *s, const struct sockaddr_un *sa, struc
 	if (r)
 		r = err_sys(err, errno, "control socket %s", s->path);
 	umask(old);
-	if (!r && (listen(s->sock, 16) || lstat(s->path, &s->st)))
+	if (!r && (listen(s->sock, SOMAXCONN) || lstat(s->path, &s->st)))
 		r = err_sys(err, errno, "control socket %s", s->path);
 	return r;
 }
@@ -357,7 +359,7 @@ static int find_path(struct ctl_server *s, struct err *err)
 					 " are mounted");
 }
 
-int ctl_server_start(struct mnt *m, struct ctl_server **out, struct err *err)
+int ctl_server_listen(struct mnt *m, struct ctl_server **out, struct err *err)
 {
 	struct sockaddr_un sa = { .sun_family = AF_UNIX };
 	struct ctl_server *s = mem_zalloc(sizeof(*s));
@@ -379,8 +381,6 @@ int ctl_server_start(struct mnt *m, struct ctl_server **out, struct err *err)
 		memcpy(sa.sun_path, s->path, sizeof(sa.sun_path));
 		r = bind_socket(s, &sa, err);
 	}
-	if (!r && pthread_create(&s->thread, NULL, accept_main, s))
-		r = err_set(err, ERR_NOMEM, "control socket: thread");
 	if (r) {
 		if (s->sock >= 0)
 			close(s->sock);
@@ -398,6 +398,12 @@ int ctl_server_start(struct mnt *m, struct ctl_server **out, struct err *err)
 	return 0;
 }
 
+int ctl_server_start(struct ctl_server *s, struct err *err)
+{
+	s->started = !pthread_create(&s->thread, NULL, accept_main, s);
+	return s->started ? 0 : err_set(err, ERR_NOMEM, "control socket: thread");
+}
+
 void ctl_server_stop(struct ctl_server *s)
 {
 	struct stat st;
@@ -408,7 +414,8 @@ void ctl_server_stop(struct ctl_server *s)
 	if (lstat(s->path, &st) == 0 && st.st_ino == s->st.st_ino && st.st_dev == s->st.st_dev)
 		unlink(s->path);
 	shutdown(s->sock, SHUT_RDWR);
-	pthread_join(s->thread, NULL);
+	if (s->started)
+		pthread_join(s->thread, NULL);
 	pthread_mutex_lock(&s->mtx);
 	while (s->nsessions) {
 		struct timespec ts;

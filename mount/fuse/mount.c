@@ -119,6 +119,10 @@ static int session_new(struct mnt *m, struct err *err)
 	if (!m->se)
 		return err_set(err, ERR_INVALID, "FUSE session: unknown mount option in \"%s\"",
 			       m->p.kernel_options ? m->p.kernel_options : "");
+	/* A client that sees the mount point must find the socket. */
+	r = m->p.control_dir ? ctl_server_listen(m, &m->ctl, err) : 0;
+	if (r)
+		return r;
 	if (fuse_session_mount(m->se, m->p.mountpoint)) {
 		int e = errno;
 
@@ -345,8 +349,8 @@ int mnt_run(struct vmfs_fs *fs, const struct mnt_params *params, struct err *err
 		r = first_request(m, err);
 	if (!r)
 		r = exports_new(m, &m->exports, err);
-	if (!r && m->p.control_dir)
-		r = ctl_server_start(m, &m->ctl, err);
+	if (!r && m->ctl)
+		r = ctl_server_start(m->ctl, err);
 	if (!r && m->p.metrics)
 		r = metrics_start(m, m->p.metrics, &m->metrics, err);
 	if (!r) {
