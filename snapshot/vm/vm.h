@@ -26,6 +26,7 @@ struct snap_vm {
 	struct vm_disk *disk;           /* of the .vmx */
 	size_t ndisks;
 	struct err unmerged;            /* errnum not 0: a deletion has ended, but left a damaged link */
+	struct err refused;             /* why the last merge was refused */
 };
 
 /* Load both; forget what was loaded before. */

@@ -196,7 +196,10 @@ int snap_vm_consolidate(struct snap_vm *vm, const struct snap_vm_params *p, bool
 			r = vm_settle(vm, p, err);
 	}
 	vm_pending_clear(vm);
-	if (r || pend.n || *held || !snap_vm_needs_consolidation(vm))
+	if (!r && pend.n)
+		r = err_set(err, ERR_REFUSED, "cannot consolidate %s: %s", vm->path,
+			    (vm->unmerged.errnum ? vm->unmerged : vm->refused).msg);
+	if (r || *held || !snap_vm_needs_consolidation(vm))
 		return r;
 	dict_unset(vm->vmsd, "snapshot.needConsolidate");
 	return vm_save_vmsd(vm, err);

@@ -93,6 +93,23 @@ static int pending_now(struct snap_vm *vm, size_t i, const char **node, char **f
 	return r ? r : vm_pending_get(vm, i, node, from, to, err);
 }
 
+/* A link that seems to be gone may be on a datastore that has gone. */
+static int check_merged(struct snap_vm *vm, size_t i, struct err *err)
+{
+	const char *node;
+	char *from, *to;
+	int r = vm_pending_get(vm, i, &node, &from, &to, err);
+
+	if (r)
+		return r;
+	if (from && to && (ss_is_unmounted(vm->store, from) || ss_exists(vm->store, from)))
+		r = err_set(err, ERR_NOT_FOUND, "cannot merge %s: its datastore was not available; mount it and repeat "
+			    "the command", from);
+	mem_free(from);
+	mem_free(to);
+	return r;
+}
+
 int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const struct snap_vm_params *p, struct err *err)
 {
 	const struct dict *d;
@@ -123,9 +140,13 @@ int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const st
 			}
 			if (stays[i] && why.errnum == EUCLEAN)
 				vm->unmerged = why;
+			else if (stays[i])
+				vm->refused = why;
 			if (stays[i])
 				r = dict_set(vm->vmsd, "snapshot.needConsolidate", "TRUE", err);
-			else if (r && err)
+			else if (!r)
+				r = check_merged(vm, i, err);
+			else if (err)
 				*err = why;
 		} else if (from)
 			r = vm_remove_remains(vm->store, from, err);

@@ -167,8 +167,21 @@ shows now
 shows now
 lists "$NONE"
 
-echo "nothing says that there was a snapshot, but where the link lies"
+echo "a deletion was interrupted, and the delta disk's datastore is gone"
 echo 'snapshot.redoNotWithParent = "TRUE"' >>"$VMX"
+id=$("$HV" snapshot create "$VMX")
+guest_write 650
+printf 'lunette.pending%s\n' ' = "delete"' ".uid = \"$id\"" '.numDisks = "1"' '.disk0.node = "scsi0:0"' \
+	".disk0.from = \"$(named 0)\"" '.disk0.to = "web.vmdk"' >>"$ONE/web/web.vmsd"
+unmount "$TWO"
+status 1 "$HV" snapshot delete "$VMX" "$id"
+mount_one two
+equal "$("$HV" snapshot list --json "$VMX" | jq '.snapshots[].id')" "$id" "snapshots"
+"$HV" snapshot delete-all "$VMX"
+shows now
+lists "$NONE"
+
+echo "nothing says that there was a snapshot, but where the link lies"
 "$HV" snapshot create "$VMX" >/dev/null
 guest_write 700
 rm "$ONE/web/web.vmsd" "$ONE/web/"*.vmsn
