@@ -18,16 +18,23 @@ static char *look_up(const struct cli *c, const char *section, const char *name,
 	return (char *)js_string(json_object_get(json_object_get(state, section), name), key);
 }
 
+/* Does not touch a mount point, which blocks while its datastore is suspended. */
+static char *datastore_member(const struct cli *c, const char *name, const char *key)
+{
+	char *found = look_up(c, "datastores", name, key), mountpoint[PATH_MAX];
+
+	return found && !mnt_point_name(name, mountpoint) && access(name, F_OK) ? found : NULL;
+}
+
 void cli_name_datastore(struct cli *c)
 {
-	if (c->ndevs == 1 && !(c->flags & CLI_NO_VOLUME) && access(c->devices[0], F_OK))
-		c->devices[0] = look_up(c, "datastores", c->devices[0], "device") ?: c->devices[0];
+	if (c->ndevs == 1 && !(c->flags & CLI_NO_VOLUME))
+		c->devices[0] = datastore_member(c, c->devices[0], "device") ?: c->devices[0];
 }
 
 void cli_name_directory(struct cli *c, int i)
 {
-	if (access(c->args[i], F_OK))
-		c->args[i] = look_up(c, "datastores", c->args[i], "mountpoint") ?: c->args[i];
+	c->args[i] = datastore_member(c, c->args[i], "mountpoint") ?: c->args[i];
 }
 
 int cli_name_vm(struct cli *c, int i)

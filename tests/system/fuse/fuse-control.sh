@@ -108,3 +108,22 @@ END
 fi
 "$FUSE" -u "$MNT"
 "$PWD/tools/vmfs-fsck" -n "$IMG" || fail "fsck"
+
+echo "the socket exists as soon as the mount is visible"
+for _ in 1 2 3 4 5; do
+	"$FUSE" -f "$IMG" "$MNT" &
+	until [[ $(</proc/self/mounts) == *" $MNT "* ]]; do kill -0 $!; done
+	compgen -G "$LUNETTE_CONTROL_DIR/*.sock" >/dev/null || fail "no control socket"
+	status 0 "$VMFS" info "$MNT"
+	"$FUSE" -u "$MNT"
+	wait $!
+done
+
+echo "a command does not wait in a mount that does not answer"
+mount_volume -o shared
+chmod 755 "$MNT"
+kill -STOP "$(server_pid)"
+sleep 1.1       # until the kernel's attributes expire
+status 3 timeout 60 "$VMFS" info "$MNT"
+kill -CONT "$(server_pid)"
+"$FUSE" -u "$MNT"
