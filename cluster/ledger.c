@@ -128,20 +128,28 @@ static int grant(struct vm_call *c)
 	return r;
 }
 
-/* A refusal may rest on a report from before the last stop or setting.  So may a choice in a cluster with hosts that
- * start VMs without the ledger. */
-static int op_reserve(struct vm_call *c)
+/* False if a host starts VMs without the ledger, if the caller has a later configuration, or if the VM may just have
+ * moved to another datastore. */
+static bool is_informed(struct vm_call *c)
 {
-	json_auto_t *reports = reports_live();
-	bool all_reserve = true;
+	json_auto_t *member = shared_get(&cluster_state.member), *reports = reports_live();
 	const char *name;
 	json_t *report;
 
 	json_object_foreach(reports, name, report)
-		all_reserve &= js_number(report, "level") >= CLUSTER_LEVEL;
-	if (all_reserve && !grant(c))
+		if (js_number(report, "level") < CLUSTER_LEVEL)
+			return false;
+	return js_number(c->args, "generation") <= js_number(json_object_get(member, "config"), "generation") &&
+	       name_of_vmx(config_part(member, "vms"), js_string(c->args, "vmx"));
+}
+
+/* A refusal may rest on a report from before the last stop or setting. */
+static int op_reserve(struct vm_call *c)
+{
+	if (is_informed(c) && !grant(c))
 		return 0;
 	reports_refresh(NULL);
+	config_catch_up();
 	return grant(c);
 }
 
@@ -160,7 +168,7 @@ static const struct vm_op operations[] = {
 	  .args = VM_ARGS(VM_ARG("id", VM_ARG_TEXT, VM_ARG_REQUIRED), VM_ARG("purpose", VM_ARG_TEXT, VM_ARG_REQUIRED),
 			  VM_ARG("vmx", VM_ARG_TEXT, VM_ARG_REQUIRED),
 			  VM_ARG("requirements", VM_ARG_OBJECT, VM_ARG_REQUIRED), VM_ARG("host", VM_ARG_TEXT, 0),
-			  VM_ARG("excluded", VM_ARG_OBJECT, 0)),
+			  VM_ARG("excluded", VM_ARG_OBJECT, 0), VM_ARG("generation", VM_ARG_NUMBER, 0)),
 	  .flags = PEER_CHANGE,
 	  .run = op_reserve },
 	{ .name = "peer.release",
@@ -202,15 +210,15 @@ static int ask_coordinator(json_t *args, json_t **coordinator, json_t **reply, s
 
 int ledger_reserve(const struct ledger_request *q, json_t **reservation, struct err *err)
 {
-	json_auto_t *args = NULL, *reply = NULL, *coordinator = NULL;
+	json_auto_t *member = shared_get(&cluster_state.member), *args = NULL, *reply = NULL, *coordinator = NULL;
 	char id[DIGEST_TEXT];
 	int r = random_text(id, err);
 
 	if (r)
 		return r;
 	id[16] = '\0';
-	args = json_pack("{s:s, s:s, s:s, s:O, s:s*, s:O*}", "id", id, "purpose", purposes[q->purpose], "vmx", q->vmx,
-			 "requirements", q->requirements, "host", q->host, "excluded", q->excluded);
+	args = json_pack("{s:s, s:s, s:s, s:O, s:s*, s:O*, s:O*}", "id", id, "purpose", purposes[q->purpose], "vmx", q->vmx,
+			 "requirements", q->requirements, "host", q->host, "excluded", q->excluded, "generation", config_part(member, "generation"));
 	r = args ? ask_coordinator(args, &coordinator, &reply, err)
 		 : err_set(err, ERR_INVALID, "%s is not valid UTF-8; rename it", q->vmx);
 	if (r)

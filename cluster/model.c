@@ -58,10 +58,32 @@ static bool has_extras(const struct loader *l, int host, int home, const char *v
 	return all;
 }
 
+/* "/web/web.vmx" */
+static const char *folder_and_file(const char *vmx)
+{
+	const char *file = strrchr(vmx, '/');
+
+	return (file ? memrchr(vmx, '/', (size_t)(file - vmx)) : NULL) ?: vmx;
+}
+
+/* During a move to another datastore, the reports and the inventory get the new path at different times. */
+static const char *registered_name(const struct loader *l, const char *vmx)
+{
+	const char *path;
+	json_t *name;
+
+	if (js_string(l->registered, vmx))
+		return js_string(l->registered, vmx);
+	json_object_foreach(l->registered, path, name)
+		if (strcmp(folder_and_file(path), folder_and_file(vmx)) == 0 && !report_owner(l->m->reports, path))
+			return json_string_value(name);
+	return NULL;
+}
+
 static void add_vm(struct loader *l, const char *vmx, const json_t *vm, int host, bool arriving)
 {
 	struct model *m = l->m;
-	const char *name = js_string(l->registered, vmx);
+	const char *name = registered_name(l, vmx);
 	const json_t *ha = json_object_get(json_object_get(config_part(m->member, "vms"), name), "ha");
 	const json_t *needs = json_object_get(vm, "needs");
 	const uint64_t mhz =

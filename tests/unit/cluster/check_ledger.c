@@ -16,7 +16,8 @@ static void enter_cluster(const char *rules)
 	cluster_state.member = parse(path_format(
 		text,
 		"{'host': 'tester', 'config': {'hosts': {'h1': {}, 'h2': {}}, 'settings': {'drs': 'manual'}, "
-		"'vms': {'a': {'vmx': '/ds/a'}, 'b': {'vmx': '/ds/b'}}, 'rules': {%s}}}",
+		"'vms': {'a': {'vmx': '/ds/a'}, 'b': {'vmx': '/ds/b'}, 'c': {'vmx': '/ds/c'}, 'd': {'vmx': '/ds/d'}, "
+		"'m': {'vmx': '/old/m/m.vmx'}}, 'rules': {%s}}}",
 		rules));
 	cluster_state.reports = parse("{'h1': {'networks': []}, 'h2': {'networks': ['lan']}}");
 	json_object_foreach(cluster_state.reports, name, report) {
@@ -62,6 +63,45 @@ START_TEST(reservations_count_in_rules)
 }
 END_TEST
 
+static void runs_on_h1(const char *vmx)
+{
+	json_object_set_new(js_obj(json_object_get(cluster_state.reports, "h1"), "vms"), vmx, parse("{'pid': 1}"));
+}
+
+START_TEST(a_moved_vm_keeps_its_rules)
+{
+	enter_cluster("'apart': {'type': 'anti-affinity', 'vms': ['a', 'm']}");
+	runs_on_h1("/ds/m/m.vmx");
+	ck_assert_int_eq(reserve("a", 16, ""), 2);
+}
+END_TEST
+
+START_TEST(a_new_path_is_a_copy_while_the_old_one_runs)
+{
+	json_auto_t *to_place = parse("{'/ds/m/m.vmx': {}}");
+	MODEL_AUTO struct model m = { 0 };
+
+	enter_cluster("");
+	runs_on_h1(_i ? "/old/m/m.vmx" : "/ds/a");
+	assert_ok(model_load(&m, &(struct model_request){ .to_place = to_place }, &err));
+	ck_assert_str_eq(m.vms[0].name, _i ? "/ds/m/m.vmx" : "m");
+}
+END_TEST
+
+START_TEST(reports_outlast_the_recovery_of_a_large_cluster)
+{
+	json_auto_t *report = json_object();
+	char name[PATH_MAX];
+
+	enter_cluster("");
+	js_u64(report, "received", clock_boot_ns() - 21 * NS_PER_S);
+	ck_assert(!report_is_live(report));
+	for (unsigned n = 3; n <= PLAN_MAX_HOSTS; n++)
+		js_obj(config_part(cluster_state.member, "hosts"), path_format(name, "h%u", n));
+	ck_assert(report_is_live(report));
+}
+END_TEST
+
 START_TEST(a_new_coordinator_learns_reservations_from_reports)
 {
 	enter_cluster("");
@@ -89,6 +129,9 @@ int main(void)
 
 	tcase_add_test(t, reservations_use_memory);
 	tcase_add_test(t, reservations_count_in_rules);
+	tcase_add_test(t, a_moved_vm_keeps_its_rules);
+	tcase_add_loop_test(t, a_new_path_is_a_copy_while_the_old_one_runs, 0, 2);
+	tcase_add_test(t, reports_outlast_the_recovery_of_a_large_cluster);
 	tcase_add_test(t, a_new_coordinator_learns_reservations_from_reports);
 	tcase_add_test(t, networks_are_required_and_ports_preferred);
 	return suite_run(s);
