@@ -4,16 +4,22 @@
 
 #define DEFAULT_RESTARTS 5u
 
-/* Checks again, because an administrator may have powered the VM off since. */
+/* An administrator may have powered the VM off since.  The supervisor checks that last, under the VM's lock. */
 static int op_restart(struct vm_call *c)
 {
-	const int r = vm_requirements(c);
+	struct err why;
+	int r = vm_requirements(c);
 
 	if (r || !js_flag(c->result, "failed"))
 		return r;
-	return vm_run(c->env, "start",
-		      json_pack("{s:s, s:s, s:b}", "vm", c->vmx, "net", js_string(c->result, "net"), "lenient", true),
-		      c->progress, NULL, c->err);
+	r = vm_run(c->env, "start",
+		   json_pack("{s:s, s:s, s:b, s:b}", "vm", c->vmx, "net", js_string(c->result, "net"), "lenient", true,
+			     "restart", true),
+		   c->progress, NULL, &why);
+	if (!r || (r == -EPERM && !vm_requirements(c) && !js_flag(c->result, "powered")))
+		return 0;
+	*c->err = why;
+	return r;
 }
 
 static int not_in_inventory(struct vm_call *c)

@@ -151,7 +151,9 @@ static const struct vm_op operations[] = {
 		  { "host", VM_ARG_TEXT, 0, "HOST", "the host of the cluster to start on; see hv-cluster(1)" },
 		  { "qemu", VM_ARG_PROGRAM, VM_ARG_LOCAL, "PROGRAM", "QEMU executable (default: qemu-system-x86_64)" },
 		  /* Starts without a CD image that is missing, or a VNC port that is taken. */
-		  { "lenient", VM_ARG_FLAG, VM_ARG_LOCAL, NULL, NULL }),
+		  { "lenient", VM_ARG_FLAG, VM_ARG_LOCAL, NULL, NULL },
+		  /* Starts the VM only if it is still wanted on. */
+		  { "restart", VM_ARG_FLAG, VM_ARG_LOCAL, NULL, NULL }),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED,
 	  .host = VM_HOST_PLACED,
 	  .run = op_start },

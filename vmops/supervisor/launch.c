@@ -226,6 +226,9 @@ static int load_config(struct supervisor *s, char state_path[PATH_MAX], int *sta
 
 	if (r)
 		return r;
+	if (js_flag(s->options, "restart") && !vm_is_wanted_on(config))
+		return err_set(err, ERR_REFUSED, "the VM has just been powered off");
+	json_object_del(s->options, "restart");
 	hv_machine_log_warnings(s->m);
 	drop_missing(s);
 	sv_publish_config(s);
