@@ -106,8 +106,8 @@ void vm_guard_release(struct vm_guard *g);
 /* Returns what @m needs when it is started with the option @net (may be NULL): "networks", "paths", "media", "ports",
  * and "pinned", the reason why it cannot migrate. */
 json_t *vm_needs(const struct hv_machine *m, const char *net);
-/* Refuses a VM that does not fit this host.  Keep *@lock_fd open until the VM has its reservations. */
-int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *lock_fd, struct err *err);
+/* Refuses a VM that does not fit this host.  Keep *@claim_fd open until the VM has its reservations. */
+int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *claim_fd, struct err *err);
 /* Creates, or finds again, a VM in @dir whose disks are deltas on those of c->vmx. */
 int vm_overlay(struct vm_call *c, const char *dir, char vmx[PATH_MAX]);
 /* Adds the descriptors of snapshot @id (0: of all) to the object @disks, as keys whose values are the nodes. */

@@ -51,13 +51,72 @@ static int check_reservation(json_t *running, const char *member, uint64_t wante
 	return 0;
 }
 
-int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *lock_fd, struct err *err)
+/* By .vmx: the reservations of VMs that are being started or changed.  A claim lasts while its file is locked. */
+static json_t *read_claims(const char *dir)
 {
-	json_auto_t *host = vm_host_capacity(), *running = NULL;
-	const uint64_t memory_mb = js_number(host, "memory_bytes") / MIB,
-		       most_mb = memory_mb + js_number(host, "swap_bytes") / MIB;
+	json_auto_t *names = list_directory(dir);
+	json_t *claims = json_object(), *name;
+	char path[PATH_MAX];
+	size_t i;
+
+	json_array_foreach(names, i, name) {
+		FD_AUTO int fd = open(path_format(path, "%s/%s", dir, json_string_value(name)), O_RDONLY | O_CLOEXEC);
+		json_t *claim;
+
+		if (fd < 0 || !flock(fd, LOCK_SH | LOCK_NB))
+			(void)unlink(path);
+		else if ((claim = json_loadfd(fd, 0, NULL)) != NULL)
+			json_object_set_new(claims, js_string(claim, "vmx"), claim);
+	}
+	return claims;
+}
+
+static int write_claim(const char *dir, const struct hv_machine *m, int *fd, struct err *err)
+{
+	json_auto_t *claim = json_object();
+	char path[PATH_MAX];
+
+	js_str(claim, "vmx", m->vmx_path);
+	js_u64(claim, "memory_reservation_mb", m->memory.reservation);
+	js_u64(claim, "cpu_reservation_mhz", m->cpu.reservation);
+	*fd = mkostemp(path_format(path, "%s/XXXXXX", dir), O_CLOEXEC);
+	if (*fd < 0 || flock(*fd, LOCK_EX) || json_dumpfd(claim, *fd, 0))
+		return err_sys(err, errno, "cannot write %s", path);
+	return 0;
+}
+
+/* The claims are read first: a VM whose claim has ended is then among those that run. */
+static int claim_reservations(const struct vm_env *env, const struct hv_machine *m, const json_t *host, int *fd,
+			      struct err *err)
+{
+	const uint64_t memory_mb = js_number(host, "memory_bytes") / MIB;
+	json_auto_t *claims = NULL, *others = NULL;
+	FD_AUTO int lock = -1;
 	char dir[PATH_MAX];
-	int r;
+	int r = vm_make_private_dir(path_format(dir, "%s/claims", env->control_dirs[0]), err);
+
+	if (r)
+		return r;
+	lock = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (lock < 0 || flock(lock, LOCK_EX))
+		return err_sys(err, errno, "cannot lock %s", dir);
+	claims = read_claims(dir);
+	others = vm_running(env);
+	json_object_update(others, claims);
+	json_object_del(others, m->vmx_path);
+	r = check_reservation(others, "memory_reservation_mb", m->memory.reservation,
+			      memory_mb - min_u64(memory_mb, HOST_MEMORY_MB), "MB of memory", "sched.mem.min", err);
+	if (!r)
+		r = check_reservation(others, "cpu_reservation_mhz", m->cpu.reservation,
+				      js_number(host, "cpus") * js_number(host, "cpu_mhz"), "MHz of CPU",
+				      "sched.cpu.min", err);
+	return r ?: write_claim(dir, m, fd, err);
+}
+
+int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *claim_fd, struct err *err)
+{
+	json_auto_t *host = vm_host_capacity();
+	const uint64_t most_mb = js_number(host, "memory_bytes") / MIB + js_number(host, "swap_bytes") / MIB;
 
 	if (m->memory_mb > most_mb)
 		return err_set(err, ERR_REFUSED,
@@ -71,18 +130,5 @@ int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *lock_fd,
 		return err_set(
 			err, ERR_INVALID,
 			"a reservation of the VM exceeds its limit; correct the sched.*.min and sched.*.max settings");
-	r = vm_make_private_dir(path_format(dir, "%s/vm", env->control_dirs[0]), err);
-	if (r)
-		return r;
-	*lock_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (*lock_fd < 0 || flock(*lock_fd, LOCK_EX))
-		return err_sys(err, errno, "cannot lock %s", dir);
-	running = vm_running(env);
-	json_object_del(running, m->vmx_path);
-	r = check_reservation(running, "memory_reservation_mb", m->memory.reservation,
-			      memory_mb - min_u64(memory_mb, HOST_MEMORY_MB), "MB of memory", "sched.mem.min", err);
-	return r
-		       ?: check_reservation(running, "cpu_reservation_mhz", m->cpu.reservation,
-					    js_number(host, "cpus") * js_number(host, "cpu_mhz"), "MHz of CPU",
-					    "sched.cpu.min", err);
+	return claim_reservations(env, m, host, claim_fd, err);
 }

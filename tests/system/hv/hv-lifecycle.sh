@@ -34,6 +34,26 @@ hv set vm --cdrom none --memory 6000000
 refused 3 'this host has only' hv start vm
 hv set vm --memory 32 sched.cpu.min=99999999
 refused 3 'cannot reserve' hv start vm
+# A start that is stuck keeps its reservation, but does not make other starts wait.
+most=$(($(grep -oP "has \K[0-9]+" "$T/err") * 3 / 4))
+hv set vm sched.cpu.min=$most
+hv create other --dir b -m 32 --register
+chmod 755 "$RUN"
+printf '#!/bin/sh\nexec sleep 600\n' >"$RUN/qemu"
+chmod 755 "$RUN/qemu"
+hv start vm --qemu "$RUN/qemu" 2>/dev/null &
+stuck=$!
+stuck_qemu() { pgrep -x sleep -P "$(hv top --json | jq '.machines[0].supervisor_pid')" 2>/dev/null; }
+await stuck_qemu
+qemu=$(stuck_qemu)
+hv set other sched.cpu.min=$most
+refused 3 'cannot reserve' hv start other
+hv set other sched.cpu.min=1
+hv start other
+kill "$qemu"
+! wait $stuck || fail "the VM started without QEMU"
+hv stop --hard other
+hv delete --yes other
 hv set vm sched.cpu.min=
 refused 1 'multiple of 4' hv set vm --memory 33
 refused 1 "QEMU didn't start" hv start vm --qemu /bin/false
