@@ -12,6 +12,9 @@ LAB_MOUNT=rw,shared
 LAB_PRELOAD=''
 declare -a LAB_INIT=() LAB_JOB=() LAB_OPTIONS=()
 
+# Runs when all hosts are off.  Callers may replace it.
+lab_ended() { :; }
+
 lab_cleanup()
 {
 	local rc=$? n
@@ -22,6 +25,7 @@ lab_cleanup()
 		[ "$rc" = 0 ] || on "$n" sh -c "tail -n 12 '$LAB/host$n.log' /run/lunette/vm/*/*.log" 2>/dev/null
 		power_off "$n"
 	done
+	lab_ended
 	rm -rf "$LAB"
 	exit "$rc"
 }
@@ -69,6 +73,7 @@ shows()
 	on "$1" hv "${@:3}" --json | jq -e "$2" >/dev/null
 }
 
+# SIGUSR1 replaces the first process with the script /run/init.
 lab_spawn()
 {
 	rm -f "$LAB/init"
@@ -83,8 +88,9 @@ lab_spawn()
 		mkdir /run/empty
 		hostname "host$1"
 		ip link set lo up
+		trap "exec bash -e /run/init" USR1
 		echo "$pid" >"$2"
-		while :; do sleep 3600; done' - "$1" "$LAB/init" </dev/null >>"$LAB/host$1.log" 2>&1 &
+		while :; do sleep 3600 & wait || true; done' - "$1" "$LAB/init" </dev/null >>"$LAB/host$1.log" 2>&1 &
 	LAB_JOB[$1]=$!
 	await test -s "$LAB/init"
 	LAB_INIT[$1]=$(<"$LAB/init")
