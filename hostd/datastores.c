@@ -244,6 +244,33 @@ static int mount_datastore(struct hostd *h, const char *name, const json_t *entr
 	return 0;
 }
 
+static int store_entry(struct vm_call *c, json_t *state)
+{
+	json_t *datastores = json_object_get(state, "datastores");
+
+	json_object_del(datastores, js_string(c->args, "name"));
+	json_object_set_new(datastores, js_string(c->args, "name"), json_copy(json_object_get(c->args, "entry")));
+	return 0;
+}
+
+/* Without an @entry, removes the datastore from the host's settings. */
+static int save_entry(struct hostd *h, const char *name, json_t *entry, struct err *err)
+{
+	json_auto_t *args = json_pack("{s:s, s:O*}", "name", name, "entry", entry);
+
+	return host_state_edit(&(struct vm_call){ .env = &h->env, .args = args, .err = err }, store_entry);
+}
+
+/* The entry is saved first, with the flag "adding", so that a new daemon completes what the last one began. */
+static int complete_addition(struct hostd *h, const char *name, const json_t *saved, struct err *err)
+{
+	json_auto_t *entry = json_deep_copy(saved);
+	const int r = unmount(h, entry, err) ?: probe(h, entry, err) ?: mount_datastore(h, name, entry, err);
+
+	json_object_del(entry, "adding");
+	return r ?: save_entry(h, name, entry, err);
+}
+
 static void note_availability(struct datastore *d, const json_t *daemon)
 {
 	const bool unavailable = !js_is(daemon, "lease", "ok");
@@ -265,6 +292,8 @@ static int keep_mounted(struct datastore *d, const json_t *entry, struct err *er
 	char mountpoint[PATH_MAX];
 	struct statvfs st;
 
+	if (js_flag(entry, "adding"))
+		return complete_addition(h, d->name, entry, err);
 	if (!mnt_point_name(js_string(entry, "mountpoint") ?: "", mountpoint))
 		return mount_datastore(h, d->name, entry, err);
 	daemon = datastores_ask(h, mountpoint);
@@ -321,23 +350,12 @@ void datastores_check(struct hostd *h)
 
 /* ---- operations ---- */
 
-/* The entry is in the result; without one, the datastore is removed. */
-static int save_entry(struct vm_call *c, json_t *state)
-{
-	json_t *datastores = json_object_get(state, "datastores");
-
-	json_object_del(datastores, js_string(c->args, "name"));
-	if (json_object_size(c->result))
-		json_object_set_new(datastores, js_string(c->args, "name"), json_copy(c->result));
-	return 0;
-}
-
 static int add_datastore(struct vm_call *c, const char *name)
 {
 	struct hostd *h = hostd_of(c);
 	char standard[PATH_MAX], mountpoint[PATH_MAX];
 	const char *wanted = js_string(c->args, "mountpoint") ?: path_format(standard, "/vmfs/volumes/%s", name);
-	json_auto_t *existing = find_entry(h, name);
+	json_auto_t *existing = find_entry(h, name), *entry = json_deep_copy(c->args);
 	int r;
 
 	if (existing || mnt_point_name(wanted, mountpoint))
@@ -346,14 +364,16 @@ static int add_datastore(struct vm_call *c, const char *name)
 	r = vm_make_private_dir(wanted, c->err) ?: vm_resolve_dir(c, wanted, mountpoint);
 	if (r)
 		return r;
-	json_object_update(c->result, (json_t *)c->args);
-	js_str(c->result, "mountpoint", mountpoint);
-	r = probe(h, c->result, c->err) ?: mount_datastore(h, name, c->result, c->err) ?: host_state_edit(c, save_entry);
+	js_str(entry, "mountpoint", mountpoint);
+	js_bool(entry, "adding", true);
+	r = save_entry(h, name, entry, c->err) ?: complete_addition(h, name, entry, c->err);
 	if (r) {
-		(void)unmount(h, c->result, NULL);
+		struct err ignored;
+
+		(void)unmount(h, entry, &ignored);
+		(void)save_entry(h, name, NULL, &ignored);
 		return r;
 	}
-	json_object_clear(c->result); /* the device may contain a secret */
 	datastore_describe(h, name, mountpoint, c->result);
 	if (js_flag(c->result, "needs_adoption"))
 		vm_warn(c,
@@ -398,7 +418,7 @@ static int op_remove(struct vm_call *c)
 	d = claim(h, name, c->err);
 	if (!d)
 		return -EBUSY;
-	r = unmount(h, entry, c->err) ?: host_state_edit(c, save_entry);
+	r = unmount(h, entry, c->err) ?: save_entry(h, name, NULL, c->err);
 	release(d, NULL);
 	return r;
 }

@@ -59,6 +59,21 @@ start_hostd 3
 for n in 1 2 3; do await lacks_three $n; done
 lab_settle
 
+step "the daemon is killed while it adds a datastore"
+{ add_three 1 || exit; } &
+first=$!
+until grep -q three.img "$LAB/host1/host.json"; do kill -0 $first; done
+stop_hostd 1 KILL
+wait $first || true
+start_hostd 1
+await has_datastore 1 three
+await on 1 jq -e '.datastores.three.adding == null' "$LAB/host1/host.json"
+lab_settle
+shows 1 'any(.datastores[]; . == "three")' cluster status || add_three 1
+for n in 2 3; do await has_datastore $n three; done
+on 2 hv cluster datastore remove three
+lacks_three 1
+
 step "two hosts cannot get one address"
 for n in 2 3; do on $n ip address add 198.51.100.9/32 dev lo; done
 { on 2 hv cluster address host2 198.51.100.9 --second || exit; } &
@@ -66,6 +81,20 @@ first=$!
 on 3 hv cluster address host3 198.51.100.9 --second && second=0 || second=1
 if wait $first; then [ $second = 1 ]; else [ $second = 0 ]; fi
 for n in 2 3; do await on 1 hv cluster address "host$n" "198.51.100.$n" --second; done
+lab_settle
+
+step "a host gets another first address"
+on 3 ip address add 192.0.2.33/24 dev mgmt
+on 1 hv cluster address host3 192.0.2.33
+on 3 sysctl -qw net.ipv4.conf.mgmt.promote_secondaries=1
+on 3 ip address del 192.0.2.3/24 dev mgmt
+await on 3 grep -q 'ring0_addr: 192.0.2.33' "$LAB/host3/cluster/corosync.conf"
+await on 1 hv host maintenance exit host3
+lab_settle
+on 3 ip address add 192.0.2.3/24 dev mgmt
+await on 3 hv cluster address host3 192.0.2.3
+await on 3 grep -q 'ring0_addr: 192.0.2.3$' "$LAB/host3/cluster/corosync.conf"
+await on 1 hv host maintenance exit host3
 lab_settle
 
 step "a rename reaches all hosts"
