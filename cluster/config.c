@@ -101,7 +101,7 @@ int cluster_lock(const json_t *member, const char *name, const struct progress *
 
 	if (r)
 		return r;
-	while ((r = hv_lock_take(shared_path(path, member, name), lock, err)) == -EBUSY || r == -ESTALE) {
+	while ((r = hv_lock_take(shared_path(path, member, name), lock, err)) == -EBUSY) {
 		if (!progress_report(progress, "wait for another operation", 0, 0, ""))
 			return err_set(err, ERR_INTERRUPTED, "cancelled");
 		if (clock_boot_ns() > deadline)

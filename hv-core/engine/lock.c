@@ -16,6 +16,7 @@
 #include "common/str.h"
 #include "hv-core/engine/engine.h"
 #include "hv-core/util.h"
+#include "snapshot/snapshot.h"
 
 struct hv_lock {
 	int fd;
@@ -80,6 +81,7 @@ static int write_token(struct hv_lock *lock)
 int hv_lock_take(const char *vmx_path, struct hv_lock **out, struct err *err)
 {
 	struct hv_lock *lock = mem_zalloc(sizeof(*lock));
+	unsigned races = 0;
 	int rc;
 
 	*out = NULL;
@@ -97,7 +99,7 @@ int hv_lock_take(const char *vmx_path, struct hv_lock **out, struct err *err)
 			rc = lock_file(lock->fd, lock->path, err);
 		if (rc && lock->fd >= 0)
 			close(lock->fd);
-	} while (rc > 0);
+	} while (rc > 0 || ((rc == -ESTALE || rc == -ENOENT) && ++races < SNAP_STALE_TRIES));
 	if (rc) {
 		mem_free(lock->path);
 		mem_free(lock);
@@ -215,9 +217,11 @@ static int is_locked(const char *vmx_path, bool *locked, struct err *err)
 
 int hv_power_state(const struct hv_machine *m, enum hv_power *out, struct err *err)
 {
-	bool locked;
-	int rc = is_locked(m->vmx_path, &locked, err);
+	bool locked = false;
+	int rc = -ESTALE;
 
+	for (unsigned i = 0; i < SNAP_STALE_TRIES && rc == -ESTALE; i++)
+		rc = is_locked(m->vmx_path, &locked, err);
 	*out = locked ? HV_POWER_ON : m->suspended ? HV_POWER_SUSPENDED : HV_POWER_OFF;
 	return rc;
 }

@@ -56,7 +56,7 @@ static bool is_it(struct snap_vm_lock *l, const char *who)
 
 static int take(struct snap_vm_lock *l, const char *who, struct err *err)
 {
-	for (unsigned i = 0; i < TRIES; i++) {
+	for (unsigned i = 0, stale = 0; i < TRIES; i++) {
 		int r = sf_open(l->store, l->path, SNAP_WRITE | SNAP_CREATE, &l->file, err);
 
 		if (r == -EEXIST) {
@@ -64,6 +64,8 @@ static int take(struct snap_vm_lock *l, const char *who, struct err *err)
 			if (r == -ENOENT) /* it's just being removed */
 				continue;
 		}
+		if (r == -ESTALE && ++stale < SNAP_STALE_TRIES) /* another host has just removed it */
+			continue;
 		if (r || is_it(l, who))
 			return r;
 		sf_close(l->file);

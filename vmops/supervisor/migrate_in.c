@@ -40,7 +40,9 @@ static int check_same_datastore(struct supervisor *s, struct err *err)
 	    js_is(s->incoming, "lock", read_text(path_format(path, "%s.lck", s->vmx), token, sizeof(token))))
 		return 0;
 	return err_set(err, ERR_REFUSED,
-		       "%s is not the file that the source uses; mount the same datastore on both hosts", s->vmx);
+		       "%s is not the file that the source uses, or the VM has just been stopped; "
+		       "check that both hosts mount the same datastore",
+		       s->vmx);
 }
 
 static void *await_source(void *s)

@@ -51,6 +51,15 @@ lines.readline()
 assert json.loads(lines.readline())["return"]["name"] == "host2"
 END
 
+step "changes from two hosts queue for a VM that is off"
+setters=()
+for n in 1 2 1 2; do
+	{ for i in $(seq 6); do on $n hv set b "guestinfo.k${#setters[@]}$i=1" 2>>"$LAB/host$n.log" || exit; done; } &
+	setters+=($!)
+done
+for pid in "${setters[@]}"; do wait "$pid"; done
+[ "$(on 1 grep -c '^guestinfo.k' /run/ds/b/b.vmx)" = 24 ] || fail "a change is lost"
+
 step "migration: a paused VM stays paused; checks; cancel"
 on 2 hv migrate a host2
 expect 1 '.host == "host2" and .state == "paused"' status a
@@ -98,6 +107,21 @@ on 1 hv migrate b host2 --force
 expect 1 '.moves | length == 1 and (.[0].reason | test("apart"))' drs apply
 expect 2 '.moves == []' drs plan
 on 2 hv drs rule remove apart
+
+step "a VM that cannot migrate does not hold up DRS"
+tiny_vm fixed idle --disk-bus nvme
+tiny_vm free idle
+for vm in fixed free; do
+	on 1 hv start $vm --host host1
+	on 1 hv drs rule add "move-$vm" run-on $vm --hosts host2
+done
+expect 1 'any(.moves[]; .vm == "free") and any(.warnings[]; test("^fixed: "))' drs apply
+runs_on 2 free
+for vm in fixed free; do
+	on 1 hv drs rule remove "move-$vm"
+	on 1 hv stop --hard $vm
+	on 1 hv delete $vm
+done
 
 step "a crash, and admission control"
 on 1 hv ha enable a
