@@ -31,8 +31,8 @@ class VM:
 class Checker:
     def __init__(self, lab, vms):
         self.lab, self.vms = lab, {vm.letter: vm for vm in vms}
-        self.logs, self.networks = {}, {}
-        self.mutex = threading.Lock()
+        self.logs, self.networks, self.addresses, self.spare_datastore = {}, {}, {}, False
+        self.mutex, self.changing_hosts = threading.Lock(), threading.Lock()
 
     def read_guests(self):
         """M1 and M5.  A step is printed after its flush, so no other boot or copy may print it again."""
@@ -69,7 +69,7 @@ class Checker:
 
     def query(self, rnd):
         """M3 and M6."""
-        host = rnd.choice(self.lab.healthy() or self.lab.hosts)
+        host = rnd.choice(self.lab.healthy() or self.lab.powered())
         name = rnd.choice(list(self.vms.values())).name or "unknown"
         args = rnd.choice([("list",), ("status", name), ("ha", "status"),
                            ("cluster", "status"), ("datastore", "list"), ("task", "list"), ("metrics",)])
@@ -117,9 +117,19 @@ class Checker:
     def check_settings(self):
         """M2: all hosts have the cluster's settings."""
         lab = self.lab
-        directories = {lab.must(host, "cluster", "status")["directory"] for host in lab.hosts}
+        views = [lab.must(host, "cluster", "status") for host in lab.hosts]
+        directories = {view["directory"] for view in views}
         if len(directories) > 1:
             raise Violation("M2", f"the hosts keep the cluster's state in {directories}")
+        for host, expected in self.addresses.items():
+            seen = {view["hosts"][host - 1].get("second_address", "none") for view in views}
+            if len(seen) > 1 or expected not in (None, *seen):
+                raise Violation("M2", f"the second address of host{host} should be {expected}: {seen}")
+        shared = "spare" in views[0]["datastores"]
+        for host in lab.hosts:
+            present = any(found["name"] == "spare" for found in lab.must(host, "datastore", "list")["datastores"])
+            if self.spare_datastore not in (None, present) or shared and not present:
+                raise Violation("M2", f"host{host} should {'not ' * present}have the spare datastore")
         for host in lab.hosts:
             present = [network["name"] for network in lab.must(host, "network", "list")["networks"]]
             for name, expected in self.networks.items():

@@ -68,6 +68,9 @@ class Lab:
     def healthy(self):
         return [n for n in self.hosts if n not in self.impaired]
 
+    def powered(self):
+        return [n for n in self.hosts if n in self.init] or self.hosts
+
     def run(self, host, *argv, limit=COMMAND_LIMIT):
         begun = time.monotonic()
         env = dict(os.environ, LUNETTE_CONTROL_DIR="/run/lunette", LUNETTE_STATE_DIR=f"{self.dir}/host{host}",

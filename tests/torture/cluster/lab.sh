@@ -19,6 +19,7 @@ prepare_host()
 HOSTS=$1
 lab_cluster "$HOSTS"
 iscsi_datastore
+vmfs format --size 2G -L spare "$LAB/spare.img" >/dev/null
 ${CC:-cc} -c -o "$LAB/guest.o" "$SRC/tests/torture/cluster/guest.S"
 objcopy -O binary -j .text "$LAB/guest.o" "$LAB/guest.img"
 

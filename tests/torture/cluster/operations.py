@@ -21,7 +21,7 @@ class Client:
         self.lab, self.checker, self.rnd, self.vm = lab, checker, rnd, vm
 
     def host(self):
-        return self.rnd.choice(self.lab.healthy() or self.lab.hosts)
+        return self.rnd.choice(self.lab.healthy() or self.lab.powered())
 
     def log(self, what, run):
         host = self.host()
@@ -159,6 +159,28 @@ def cluster_network(c):
     c.checker.networks[name] = None
     if c.hv("cluster", "network", *(("add", name, "--user") if adds else ("remove", name))).ok:
         c.checker.networks[name] = adds
+
+
+@operation(1)
+def cluster_datastore(c):
+    with c.checker.changing_hosts:
+        adds, c.checker.spare_datastore = not c.checker.spare_datastore, None
+        args = ("add", "spare", f"{c.lab.dir}/spare.img", "--mountpoint", "/run/spare", "-o", "rw,shared")
+        if c.hv("cluster", "datastore", *(args if adds else ("remove", "spare"))).ok:
+            c.checker.spare_datastore = adds
+        elif adds and c.hv("cluster", "datastore", "remove", "spare").ok:
+            c.checker.spare_datastore = False
+
+
+@operation(1)
+def second_address(c):
+    """The first host never gets one, because a second link would heal the partitions."""
+    host = c.rnd.choice(c.lab.hosts[1:])
+    with c.checker.changing_hosts:
+        address = "none" if c.checker.addresses.get(host, "none") != "none" else f"198.51.100.{host}"
+        c.checker.addresses[host] = None
+        if c.hv("cluster", "address", f"host{host}", address, "--second").ok:
+            c.checker.addresses[host] = address
 
 
 @operation(1)
