@@ -31,8 +31,16 @@ for user in root alice bob carol nobody; do
 	uid=$((uid + 10000))
 done
 printf 'lunette-admin:x:901:alice\nlunette-readonly:x:902:bob\n' >"$T/etc/group"
+mkdir "$T/etc/pam.d"
+printf '%s\n' "auth optional pam_exec.so quiet $T/network-module" 'auth required pam_unix.so' \
+	'account required pam_unix.so' >"$T/etc/pam.d/lunette"
+cat >"$T/network-module" <<END
+#!/bin/sh
+[ "\$PAM_USER" != remote ] || { : >"$T/pam-waits"; exec flock "$T/pam-server" true; }
+END
+chmod +x "$T/network-module"
 # shellcheck disable=SC2016
-unshare --mount sh -ec 'for f in passwd shadow group; do mount --bind "$T/etc/$f" /etc/$f; done
+unshare --mount sh -ec 'for f in passwd shadow group pam.d; do mount --bind "$T/etc/$f" /etc/$f; done
 	exec lunette-hostd -f --session-timeout 1' 2>>"$T/hostd.log" &
 HOSTD=$!
 await hv host status >/dev/null 2>&1

@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Run by api-security.sh.  Routes and methods are read from the server's own tables, so new ones are covered."""
 import base64
+import fcntl
 import json
 import os
 import re
 import socket
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Callable
 
@@ -203,6 +205,15 @@ class Pam(unittest.TestCase):
     def test_roles(self) -> None:
         self.assertEqual([try_login(user).json.get("role") for user in ("root", "alice", "bob", "carol", "dave")],
                          ["admin", "admin", "read-only", None, None])
+
+    def test_a_waiting_module_delays_no_other_login(self) -> None:
+        with ThreadPoolExecutor(1) as pool, open(T / "pam-server", "w") as server:
+            fcntl.flock(server, fcntl.LOCK_EX)
+            slow = pool.submit(try_login, "remote")
+            while not slow.done() and not (T / "pam-waits").exists():
+                time.sleep(0.05)
+            self.assertEqual((try_login("root").status, slow.done()), (200, False))
+        self.assertEqual(slow.result().status, 401)
 
     def test_sessions_expire(self) -> None:
         session = login("alice")

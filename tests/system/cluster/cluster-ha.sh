@@ -49,6 +49,18 @@ crash plain
 await shows 3 'any(.vms[]; .vm == "plain" and (.problem // "" | test("limit")))' ha status
 expect 1 '[.events[] | select(.type == "ha.restart" and (.subject | test("plain"))).time] | length == 2 and .[1] - .[0] >= 5' events
 expect 1 '.state == "off"' status low
+
+step "a VM that keeps failing to start has a problem until it runs"
+on 1 hv start plain
+on 1 hv ha enable plain --max-restarts 20
+on 1 mv /run/ds/plain/plain.vmdk /run/ds/plain/hidden
+crash plain
+has_problem='any(.vms[]; .vm == "plain" and (.problem // "" | test("plain.vmdk")))'
+await shows 3 "$has_problem" ha status
+for ((end = SECONDS + 20; SECONDS < end; )); do expect 3 "$has_problem" ha status; done
+on 1 mv /run/ds/plain/hidden /run/ds/plain/plain.vmdk
+await shows 3 'any(.vms[]; .vm == "plain" and .host and .problem == null)' ha status
+on 1 hv stop --hard plain
 on 1 hv ha disable plain
 
 step "the coordinator loses the management network: its VM runs on, and the majority takes over"

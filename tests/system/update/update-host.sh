@@ -18,9 +18,17 @@ on 1 hv update baseline demo --health-check 'cat /run/root/healthy' --health-tim
 refused 1 'cannot scan host1, so no host was changed' update remediate
 expect 1 '.state == "idle" and .hosts[0].compliance == "unknown"' update status
 
-step "a failed installation leaves the host in maintenance mode"
+step "a scan waits for another apt"
 publish "$LAB/repository" 1 'exit 1'
+on 1 setsid -f python3 -c 'import fcntl, time
+lock = open("/run/root/var/lib/apt/lists/lock", "w")
+fcntl.lockf(lock, fcntl.LOCK_EX)
+open("/run/apt-daily", "w")
+time.sleep(3)'
+await on 1 test -e /run/apt-daily
 expect 1 '.hosts[0].updates == [{name: "demo", installed: "none", available: "1"}]' update scan
+
+step "a failed installation leaves the host in maintenance mode"
 refused 1 'stopped at host1 \(install\)' update remediate
 expect 1 '.hosts[0].maintenance' cluster status
 on 1 test ! -e /run/reboot
