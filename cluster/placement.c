@@ -157,6 +157,8 @@ static const struct vm_op operations[] = {
 			  { "max_downtime", VM_ARG_NUMBER, VM_ARG_LOCAL, "N",
 			    "pause the guest when its remaining memory takes N ms to send (default: 100)" },
 			  { "bandwidth", VM_ARG_BYTES, VM_ARG_LOCAL, "SIZE", "bytes per second (default: unlimited)" },
+			  { "timeout", VM_ARG_NUMBER, 0, "SECONDS",
+			    "give up after this time (default: 300, and 60 for each GiB of memory)" },
 			  { "force", VM_ARG_FLAG, VM_ARG_LOCAL, NULL, "migrate even if that breaks a DRS rule" }),
 	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_CONFINED,
 	  .lock = VM_LOCK_VM,

@@ -7,6 +7,7 @@
 #include <signal.h>
 #include <stdint.h>
 #include <stdlib.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
@@ -90,6 +91,14 @@ static void read_output(int fd, char *out, size_t size)
 	while (n > 0 && out[n - 1] == '\n')
 		n--;
 	out[n > 0 ? n : 0] = '\0';
+}
+
+int proc_set_oom_score(pid_t pid, int adjustment)
+{
+	MEM_AUTO char *path = str_fmt("/proc/%d/oom_score_adj", (int)pid);
+	FD_AUTO int fd = path ? open(path, O_WRONLY | O_CLOEXEC) : -1;
+
+	return fd < 0 || dprintf(fd, "%d", adjustment) < 0 ? -errno : 0;
 }
 
 bool proc_is_stopped(pid_t pid)

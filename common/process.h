@@ -29,6 +29,8 @@ int proc_wait(pid_t pid);
 void proc_kill(pid_t pid);
 /* Has a signal such as SIGSTOP stopped the process? */
 bool proc_is_stopped(pid_t pid);
+/* Sets oom_score_adj, which children inherit.  Lowering it needs CAP_SYS_RESOURCE.  Returns 0 or -errno. */
+int proc_set_oom_score(pid_t pid, int adjustment);
 /* Runs a program to its end.  @out (may be NULL) receives the start of its standard output.  A nonzero exit status
  * is an error that quotes its standard error. */
 int proc_run(const char *const *argv, char *out, size_t size, struct err *err);

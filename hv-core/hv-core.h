@@ -132,6 +132,7 @@ struct hv_machine {
 	bool is_template, secure_boot, tpm, usb, has_genid;
 	uint64_t genid[2];
 	int64_t rtc_offset_s;
+	bool keeps_clock;                       /* the guest's clock is not set after a pause */
 	char *boot_order, *hdd_order;           /* comma-separated; may be empty */
 	struct hv_vnc vnc;
 	struct hv_allocation cpu, memory;
@@ -313,6 +314,10 @@ const struct hv_layout *hv_instance_layout(const struct hv_instance *i);
 int hv_instance_add_disk(struct hv_instance *i, const struct hv_machine *m, const struct hv_drive *d, struct err *err);
 int hv_instance_add_nic(struct hv_instance *i, const struct hv_machine *m, const struct hv_nic *n, struct err *err);
 int hv_instance_set_link(struct hv_instance *i, const struct hv_nic *n, struct err *err);
+/* For the drives on an adapter that aborts QEMU if its state is saved during a request: the number of requests that
+ * they have completed, and the time since the last one.  *@node receives the name of the drive that had it. */
+int hv_instance_fragile_io(struct hv_instance *i, const struct hv_machine *m, uint64_t *requests, uint64_t *idle_ns,
+			   const char **node, struct err *err);
 /* Inserts d->path, or ejects the medium if that is NULL. */
 int hv_instance_change_cd(struct hv_instance *i, const struct hv_drive *d, struct err *err);
 

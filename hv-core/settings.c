@@ -197,6 +197,9 @@ int model_settings(const struct model *x)
 	m->hw_version = (unsigned)read_number(x, "virtualHW.version", 1, 999);
 	m->usb = read_flag(x, "usb.present") || read_flag(x, "ehci.present") || read_flag(x, "usb_xhci.present");
 	read_firmware_features(x);
+	m->keeps_clock = dict_bool(dict_get(x->d, "time.synchronize.continue")) == 0 ||
+			 dict_bool(dict_get(x->d, "time.synchronize.restore")) == 0 ||
+			 dict_bool(dict_get(x->d, "time.synchronize.resume.disk")) == 0;
 	read_vnc(x);
 	read_resources(x);
 	read_layout(x);

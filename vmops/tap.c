@@ -82,21 +82,51 @@ static int add_port(const char *tap, const json_t *network, struct err *err)
 	return r ?: proc_run(up, NULL, 0, err);
 }
 
-int network_connect(const struct vm_env *env, struct hv_nic *nic, struct err *err)
+static int find_network(const struct vm_env *env, const struct hv_nic *nic, json_t **network, struct err *err)
 {
-	struct ifreq request = { .ifr_name = "vmtap%d", .ifr_flags = IFF_TAP | IFF_NO_PI | IFF_VNET_HDR };
 	json_auto_t *state = NULL;
-	const json_t *network;
-	int fd, r = host_state_read(env, &state, err);
+	const int r = host_state_read(env, &state, err);
 
-	if (r)
-		return r;
-	network = json_object_get(json_object_get(state, "networks"), nic->network);
-	if (!network)
+	*network = json_incref(json_object_get(json_object_get(state, "networks"), nic->network));
+	if (!r && !*network)
 		return err_set(err, ERR_NOT_FOUND,
 			       "ethernet%u: this host has no network \"%s\"; define it with 'hv network "
 			       "add', or start the VM with --net user or --net none",
 			       nic->index, nic->network);
+	return r;
+}
+
+static const char *nat_kind(const json_t *network)
+{
+	return js_flag(network, "host_access") ? "/open" : "/isolated";
+}
+
+/* Leaving its bridge also takes a port out of its VLANs. */
+int network_reconnect(const struct vm_env *env, const struct hv_nic *nic, const char *tap, struct err *err)
+{
+	const char *const leave[] = { "ip", "link", "set", "dev", tap, "down", "nomaster", NULL };
+	json_auto_t *network = NULL;
+	const int r = find_network(env, nic, &network, err) ?: network_check(network, err);
+
+	if (r)
+		return r;
+	if (js_string(network, "bridge") ? *tap == '/' : strcmp(tap, nat_kind(network)) != 0)
+		return err_set(err, ERR_BUSY,
+			       "cannot move ethernet%u to \"%s\" while the VM runs: a NIC moves only between bridges, or "
+			       "between NAT networks with the same host access; power the VM off first",
+			       nic->index, nic->network);
+	return *tap == '/' ? 0 : proc_run(leave, NULL, 0, err) ?: add_port(tap, network, err);
+}
+
+int network_connect(const struct vm_env *env, struct hv_nic *nic, char tap[VM_TAP_NAME], struct err *err)
+{
+	struct ifreq request = { .ifr_name = "vmtap%d", .ifr_flags = IFF_TAP | IFF_NO_PI | IFF_VNET_HDR };
+	json_auto_t *network = NULL;
+	int fd, r = find_network(env, nic, &network, err);
+
+	if (r)
+		return r;
+	snprintf(tap, VM_TAP_NAME, "%s", nat_kind(network));
 	if (!js_string(network, "bridge"))
 		return js_flag(network, "host_access") ? 0 : nat_isolate(nic, err);
 	fd = open("/dev/net/tun", O_RDWR | O_CLOEXEC | O_NONBLOCK);
@@ -109,6 +139,7 @@ int network_connect(const struct vm_env *env, struct hv_nic *nic, struct err *er
 		err_wrap(err, "ethernet%u: network \"%s\"", nic->index, nic->network);
 		return r;
 	}
+	snprintf(tap, VM_TAP_NAME, "%s", request.ifr_name);
 	nic->tap_fd = fd;
 	return 0;
 }

@@ -52,6 +52,8 @@ int qemu_add_pci(struct builder *b, const char *id, const char *fmt, ...) __attr
 int qemu_add_drives(struct builder *b);
 int qemu_add_drive(struct builder *b, const struct hv_drive *d);
 int qemu_add_nic(struct builder *b, const struct hv_nic *n);
+/* Is it on the lsi53c895a, whose state cannot be saved during a request? */
+bool qemu_drive_is_fragile(const struct hv_machine *m, const struct hv_drive *d);
 /* The name of a drive's block node: "scsi0-0". */
 void qemu_node_name(const struct hv_drive *d, char name[HV_NODE_MAX]);
 /* The number of the fdset that holds a drive's file. */
@@ -69,6 +71,17 @@ int qemu_argv(const struct hv_machine *m, const struct hv_run_opts *opts,
 
 /* KiB of RAM for @memory_mb under @accel. */
 uint64_t qemu_ram_kib(uint64_t memory_mb, enum hv_accel accel);
+
+/* qemu_log.c */
+struct qemu_log {
+	char line[400], features[800];
+	size_t len;
+	unsigned lines;
+};
+/* Logs the complete lines, except those about missing CPU features. */
+void qemu_log_add(struct qemu_log *l, const char *text, size_t len);
+/* Logs those in one line. */
+void qemu_log_features(struct qemu_log *l);
 
 /* confine.c: starts QEMU or swtpm with the user and file access that @managed (may be NULL) asks for. */
 struct proc_params;

@@ -7,9 +7,11 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/pidfd.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/checked.h"
 #include "common/clock.h"
 #include "common/log.h"
 #include "common/mem.h"
@@ -39,6 +41,8 @@ struct hv_instance {
 	char reason[64];
 	char tail[sizeof(((struct hv_exit *)0)->detail)];       /* of stderr */
 	size_t tail_len;
+	bool started;                   /* from then on, stderr also goes to the log */
+	struct qemu_log log;
 };
 
 /* ---- probe ---------------------------------------------------------------------------------- */
@@ -156,12 +160,14 @@ static void on_event(void *ctx, const char *name, const json_t *data)
 static int read_stderr(struct hv_instance *i)
 {
 	char buf[512];
-	ssize_t n = read(i->errfd, buf, sizeof(buf));
+	ssize_t n = recv(i->errfd, buf, sizeof(buf), MSG_DONTWAIT);
 	size_t len, over, cap = sizeof(i->tail) - 1;
 
 	if (n <= 0)
 		return n == 0 ? 0 : errno == EINTR ? 1 : -1;
 	len = (size_t)n;
+	if (i->started)
+		qemu_log_add(&i->log, buf, len);
 	over = i->tail_len + len > cap ? i->tail_len + len - cap : 0;
 	memmove(i->tail, i->tail + over, i->tail_len - over);
 	memcpy(i->tail + i->tail_len - over, buf, len);
@@ -172,12 +178,9 @@ static int read_stderr(struct hv_instance *i)
 
 static void reap(struct hv_instance *i)
 {
-	int flags = fcntl(i->errfd, F_GETFL);
-
 	i->status = proc_wait(i->pid);
 	i->reaped = true;
 	qmp_finish(i->qmp);             /* the last events */
-	(void)fcntl(i->errfd, F_SETFL, flags | O_NONBLOCK);
 	while (read_stderr(i) > 0)
 		;
 }
@@ -382,6 +385,11 @@ static int start(const struct hv_machine *m, const struct hv_run_opts *opts,
 		instance_free(i);
 		return rc;
 	}
+	i->started = true;
+	while (read_stderr(i) > 0)
+		;
+	qemu_log_features(&i->log);
+	i->tail_len = 0;                /* these warnings do not explain a later end */
 	*out = i;
 	return 0;
 }
@@ -432,6 +440,46 @@ pid_t hv_instance_pid(const struct hv_instance *i)
 int hv_instance_save_firmware(struct hv_instance *i, const char *vmx_path, struct err *err)
 {
 	return firmware_save(&i->firmware, vmx_path, err);
+}
+
+static const json_t *drive_statistics(const json_t *all, const struct hv_drive *d)
+{
+	char node[HV_NODE_MAX];
+	json_t *entry;
+	size_t k;
+
+	qemu_node_name(d, node);
+	json_array_foreach(all, k, entry)
+		if (strcmp(json_string_value(json_object_get(entry, "node-name")) ?: "", node) == 0)
+			return json_object_get(entry, "stats");
+	return NULL;
+}
+
+int hv_instance_fragile_io(struct hv_instance *i, const struct hv_machine *m, uint64_t *requests, uint64_t *idle_ns,
+			   const char **node, struct err *err)
+{
+	static const char *const counters[] = { "rd_operations", "wr_operations", "flush_operations", "unmap_operations" };
+	json_auto_t *all = NULL;
+	int rc = 0;
+
+	*requests = 0;
+	*idle_ns = UINT64_MAX;
+	for (const struct hv_drive *d = m->drives; d < m->drives + m->n_drives && !rc; d++) {
+		const json_t *stats, *idle;
+
+		if (!qemu_drive_is_fragile(m, d))
+			continue;
+		rc = all ? 0 : hv_instance_call(i, "query-blockstats", NULL, &all, err);
+		stats = drive_statistics(all, d);
+		for (size_t k = 0; k < ARRAY_LEN(counters); k++)
+			*requests += (uint64_t)json_integer_value(json_object_get(stats, counters[k]));
+		idle = json_object_get(stats, "idle_time_ns");
+		if (idle && (uint64_t)json_integer_value(idle) < *idle_ns) {
+			*idle_ns = (uint64_t)json_integer_value(idle);
+			*node = d->node;
+		}
+	}
+	return rc;
 }
 
 const struct hv_layout *hv_instance_layout(const struct hv_instance *i)

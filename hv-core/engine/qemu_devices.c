@@ -311,6 +311,11 @@ static const char *relocation_reason(const struct hv_machine *m, const struct hv
 	return NULL;
 }
 
+bool qemu_drive_is_fragile(const struct hv_machine *m, const struct hv_drive *d)
+{
+	return d->bus == HV_BUS_SCSI && m->adapter[d->ctrl] == HV_ADAPTER_LSILOGIC && !relocation_reason(m, d);
+}
+
 /* BIOS guests may be too old for SATA, so they get the free IDE ports first. */
 static int add_relocated(struct builder *b, const struct hv_drive *d, const char *reason, const char *options)
 {

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #ifdef HAVE_CONFIG_H
+#include "common/process.h"
 #include "config.h"
 #endif
 #ifdef HAVE_SYSTEMD
@@ -197,6 +198,8 @@ static void go_first(void)
 {
 	if (setpriority(PRIO_PROCESS, 0, DAEMON_NICE))
 		log_debug("mount", "priority: %s", strerror(errno));
+	/* The guests' memory that it maps counts as its own, but killing it frees none of that. */
+	(void)proc_set_oom_score(getpid(), -1000);
 }
 
 /* The parent waits until the mount is usable, or isn't going to be. */

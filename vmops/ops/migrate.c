@@ -3,9 +3,12 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/clock.h"
 #include "vmops/private.h"
 
 #define EXIT_TIMEOUT_MS 30000
+#define COPY_BASE_S 300u
+#define COPY_S_PER_GIB 60u
 
 int vm_connect(const struct vm_env *env, const char *host, const char *vmx, const char *name, struct err *err)
 {
@@ -142,6 +145,38 @@ static void warn_about_nat(struct vm_call *c, const json_t *description)
 		vm_warn(c, "connections through QEMU's user network do not survive a migration; use a bridge");
 }
 
+struct time_limit {
+	const struct progress *progress;
+	uint64_t deadline_ns;
+};
+
+static bool report_in_time(void *ctx, const char *what, uint64_t done, uint64_t total, const char *unit)
+{
+	const struct time_limit *limit = ctx;
+
+	return progress_report(limit->progress, what, done, total, unit) && clock_boot_ns() < limit->deadline_ns;
+}
+
+/* Slowing the guest down does not always make a migration converge. */
+static int copy_within_limit(struct vm_call *c, struct ctl_client *sv, uint64_t bytes)
+{
+	const uint64_t bandwidth = js_number(c->args, "bandwidth");
+	const uint64_t usual = COPY_BASE_S + bytes / MIB * COPY_S_PER_GIB / 1024 + (bandwidth ? 2 * bytes / bandwidth : 0);
+	const uint64_t seconds = min_u64(js_number(c->args, "timeout") ?: usual, UINT32_MAX);
+	struct time_limit limit = { c->progress, clock_boot_ns() + seconds * NS_PER_S };
+	struct vm_call limited = *c;
+	int r;
+
+	limited.progress = &(struct progress){ report_in_time, &limit };
+	r = supervisor_call(&limited, sv, "migrate", json_deep_copy(c->args));
+	if (r == -EINTR && clock_boot_ns() >= limit.deadline_ns)
+		return err_set(c->err, ERR_REFUSED,
+			       "the VM stays on its host: its memory was not copied in %llu seconds; raise --timeout or "
+			       "--max-downtime, or try again when the guest is less busy",
+			       (unsigned long long)seconds);
+	return r;
+}
+
 int vm_migrate(struct vm_call *c, int (*prepare)(struct vm_call *c, json_t *args))
 {
 	json_auto_t *description = NULL, *args = NULL;
@@ -160,7 +195,7 @@ int vm_migrate(struct vm_call *c, int (*prepare)(struct vm_call *c, json_t *args
 	if (r || check)
 		return r;
 	pidfd = ctl_pidfd(sv);
-	r = supervisor_call(c, sv, "migrate", json_deep_copy(c->args));
+	r = copy_within_limit(c, sv, js_number(description, "memory_bytes"));
 	if (!r)
 		(void)fd_wait(pidfd, EXIT_TIMEOUT_MS);
 	return r;

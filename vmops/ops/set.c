@@ -443,8 +443,8 @@ static int op_rename(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "set",
 	  .summary = "change the hardware or settings of a VM\n\n"
-		     "KEY=VALUE sets a .vmx key, and KEY= removes it.  Options marked * and the sched.* keys also\n"
-		     "work while the VM runs.",
+		     "KEY=VALUE sets a .vmx key, and KEY= removes it.  Options marked *, the sched.* keys and\n"
+		     "ethernetN.networkName also work while the VM runs.",
 	  .args = VM_ARGS(
 		  VM_TARGET, { "settings", VM_ARG_SETTINGS, VM_ARG_OPERAND, "KEY=VALUE...", NULL },
 		  { "memory", VM_ARG_MIB, VM_ARG_SHORT, "MB", "memory, in MB or as a size such as 4G" },

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The client of qemu-guest-agent.  The guest is not trusted: replies are limited in size and time. */
 #include <arpa/inet.h>
+#include <stdatomic.h>
 #include <string.h>
 #include <sys/socket.h>
 
 #include "common/clock.h"
+#include "common/log.h"
 #include "vmops/supervisor/supervisor.h"
 
 #define SYNC_TIMEOUT_S 20u
@@ -120,9 +122,27 @@ int agent_thaw(struct guest_agent *a, struct err *err)
 {
 	const int r = a->thaw_pending ? agent_call(a, "guest-fsfreeze-thaw", NULL, SYNC_TIMEOUT_S, NULL, err) : 0;
 
-	if (r != -ETIMEDOUT)
+	if (!r)
 		a->thaw_pending = false;
 	return r;
+}
+
+void sv_set_guest_clock(struct supervisor *s)
+{
+	struct err err;
+	int r;
+
+	if (s->keeps_clock || !s->agent.connected || s->agent.thaw_pending || !atomic_exchange(&s->clock_behind, false))
+		return;
+	/* The time is read only once the agent answers. */
+	r = agent_call(&s->agent, "guest-ping", NULL, QUERY_TIMEOUT_S, NULL, &err);
+	if (r != -ETIMEDOUT)
+		r = agent_call(&s->agent, "guest-set-time",
+			       json_pack("{s:I}", "time", (json_int_t)clock_wall_us() * 1000), QUERY_TIMEOUT_S, NULL, &err);
+	if (r == -ETIMEDOUT)
+		s->clock_behind = true;
+	else if (r)
+		log_warn("hv", "the guest's clock may be behind: %s", err.msg);
 }
 
 /* Loopback and link-local addresses are of no use outside the guest. */

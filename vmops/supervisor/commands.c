@@ -132,6 +132,8 @@ static int do_freeze(struct supervisor *s, struct rpc_request *req)
 	js_bool(req->session, "frozen", frozen);
 	if (frozen && agent_call(&s->agent, "guest-fsfreeze-freeze", NULL, FREEZE_TIMEOUT_S, NULL, req->err)) {
 		log_warn("hv", "the snapshot is only crash-consistent: %s", req->err->msg);
+		/* An agent that reports an error has frozen nothing. */
+		js_bool(req->session, "frozen", req->err->cause != ERR_CHILD);
 		frozen = false;
 	}
 	js_bool(req->result, "quiesced", frozen);
@@ -141,10 +143,12 @@ static int do_freeze(struct supervisor *s, struct rpc_request *req)
 /* Pauses the guest and writes its state to @path. */
 static int save(struct supervisor *s, struct rpc_request *req, const char *path)
 {
-	int r;
+	int r = sv_pause_for_save(s, req->err);
 
-	sv_pause(s, PAUSE_OPERATION, true);
-	r = sv_sync(s, req->err) ?: sv_save_firmware(s, req->err) ?: vmstate_save(s, path, req->progress, req->err);
+	if (r)
+		return r;
+	s->saved = true;
+	r = sv_save_firmware(s, req->err) ?: vmstate_save(s, path, req->progress, req->err);
 	js_bool(req->session, "paused", !r);
 	sv_pause(s, PAUSE_OPERATION, !r);
 	return r;

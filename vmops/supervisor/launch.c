@@ -22,7 +22,7 @@ int sv_connect_nic(struct supervisor *s, struct hv_nic *nic, struct err *err)
 		nic->connected = false;
 	if (js_is(s->options, "net", "none") || js_is(s->options, "net", "user"))
 		return nat_isolate(nic, err);
-	r = network_connect(s->env, nic, err);
+	r = network_connect(s->env, nic, s->tap[nic->index], err);
 	if (!r && nic->tap_fd && nic->model == HV_NIC_VIRTIO && s->run.accel == HV_ACCEL_KVM) {
 		fd = open("/dev/vhost-net", O_RDWR | O_CLOEXEC);
 		nic->vhost_fd = fd < 0 ? 0 : fd;
@@ -125,6 +125,7 @@ static void drop_missing(struct supervisor *s)
 static int choose_cpu(struct supervisor *s, const struct dict *config, struct err *err)
 {
 	json_auto_t *state = NULL;
+	char why[ERR_MSG_MAX] = "";
 	const char *model;
 	int r = host_state_read(s->env, &state, err);
 
@@ -132,9 +133,11 @@ static int choose_cpu(struct supervisor *s, const struct dict *config, struct er
 		       : js_is(s->options, "accel", "tcg") ? HV_ACCEL_TCG
 							   : HV_ACCEL_AUTO;
 	if (!r)
-		r = hv_engine_qemu()->probe(&s->run, &s->run.accel, NULL, 0, err);
+		r = hv_engine_qemu()->probe(&s->run, &s->run.accel, why, sizeof(why), err);
 	if (r)
 		return r;
+	if (*why)
+		log_warn("hv", "the VM is emulated, which is slow, because KVM cannot be used: %s", why);
 	model = js_string(s->options, "cpu_model") ?: dict_get(config, "lunette.cpuModel") ?: js_string(state, "cpu_model");
 	js_str(s->options, "cpu_model", model ?: s->run.accel == HV_ACCEL_KVM ? "host" : "max");
 	js_str(s->options, "accel", hv_accel_to_str(s->run.accel));
@@ -242,6 +245,12 @@ static int load_config(struct supervisor *s, char state_path[PATH_MAX], int *sta
 	return r ?: choose_cpu(s, config, err);
 }
 
+/* The OOM killer must take a VM before its supervisor or a datastore's daemon, also if those cannot protect themselves. */
+static void rank_for_oom_killer(struct supervisor *s)
+{
+	(void)proc_set_oom_score(hv_instance_pid(s->qemu), proc_set_oom_score(getpid(), -900) ? 500 : 0);
+}
+
 static int launch(struct supervisor *s, const struct progress *progress, struct err *err)
 {
 	json_auto_t *settings = json_object();
@@ -256,14 +265,17 @@ static int launch(struct supervisor *s, const struct progress *progress, struct 
 	if (!r)
 		r = hv_engine_qemu()->start(s->m, &s->run, s->lock, &s->qemu, err);
 	close_passed_fds(s);
-	if (!r)
-		r = cgroups_add(&s->cgroups, hv_instance_pid(s->qemu), err);
+	if (r)
+		return r;
+	rank_for_oom_killer(s);
+	r = cgroups_add(&s->cgroups, hv_instance_pid(s->qemu), err);
 	if (!r && s->m->suspended)
 		r = vmstate_load(s, state_fd, progress, err);
 	if (!r)
 		r = sv_set_balloon(s, s->m, err) ?: sv_start_vnc(s, err) ?: sv_start_monitor(s, err);
 	if (!r && !s->incoming)
 		r = record_start(s, settings, err);
+	s->clock_behind = s->m->suspended;
 	if (!r && s->m->suspended)
 		remove_suspend_file(s->vmx, state_path);
 	return r;

@@ -18,7 +18,7 @@
 
 int sv_migrate_describe(struct supervisor *s, struct rpc_request *req)
 {
-	json_auto_t *features = NULL, *state = NULL;
+	json_auto_t *features = NULL;
 	int r;
 
 	if (!s->on_datastore)
@@ -26,12 +26,9 @@ int sv_migrate_describe(struct supervisor *s, struct rpc_request *req)
 	if (!*hv_lock_token(s->lock))
 		return err_set(req->err, ERR_REFUSED,
 			       "the VM's lock file could not be written at its start; restart the VM");
-	if (!hv_instance_call(s->qemu, "query-status", NULL, &state, NULL) && js_is(state, "status", "postmigrate"))
-		return err_set(req->err, ERR_REFUSED,
-			       "the VM has been paused since its memory was last copied; resume it first");
 	sv_status(s, req->result);
 	js_str(req->result, "lock", hv_lock_token(s->lock));
-	r = migration_check_devices(s, req->err) ?: migration_cpu_features(s, &features, req->err);
+	r = migration_check_devices(s, req->err) ?: sv_prepare_migration(s, req->err) ?: migration_cpu_features(s, &features, req->err);
 	json_object_set(req->result, "cpu_features", features);
 	return r ?: hv_disks_describe(&s->disks, s->m, js_obj(req->result, "disks"), req->err) ?: sv_save_firmware(s, req->err);
 }
@@ -66,6 +63,7 @@ static int copy_memory(struct supervisor *s, struct rpc_request *req, int *strea
 		r = migration_capability(s, "pause-before-switchover", true, req->err)
 			    ?: migration_start(s, "migrate", *stream, req->err);
 	fd_close(stream);
+	s->saved = true;
 	if (!r)
 		r = migration_wait(s, req->progress, &info, req->err) ?: keep_stopped(s, req->err);
 	js_u64(req->result, "transferred_bytes", js_number(json_object_get(info, "ram"), "transferred"));

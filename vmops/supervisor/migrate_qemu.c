@@ -85,6 +85,8 @@ static void wait_for_event(struct supervisor *s)
 
 int migration_wait(struct supervisor *s, const struct progress *progress, json_t **out, struct err *err)
 {
+	int refused = 0;
+
 	for (bool continued = false;;) {
 		json_auto_t *info = NULL;
 		const json_t *ram;
@@ -98,15 +100,17 @@ int migration_wait(struct supervisor *s, const struct progress *progress, json_t
 			return r;
 		}
 		if (js_is(info, "status", "cancelled"))
-			return err_set(err, ERR_INTERRUPTED, "cancelled");
+			return refused ?: err_set(err, ERR_INTERRUPTED, "cancelled");
 		if (js_is(info, "status", "failed"))
 			return err_set(err, ERR_CHILD, "the memory transfer failed: %s",
 				       js_string(info, "error-desc") ?: "the connection was closed");
-		if (js_is(info, "status", "pre-switchover") && !continued)
+		if (js_is(info, "status", "pre-switchover") && !continued && !refused)
+			refused = sv_check_quiet(s, err);
+		if (js_is(info, "status", "pre-switchover") && !continued && !refused)
 			continued = !hv_instance_call(s->qemu, "migrate-continue",
 						      json_pack("{s:s}", "state", "pre-switchover"), NULL, NULL);
 		ram = json_object_get(info, "ram");
-		if (!progress_report(progress, "copy memory", js_number(ram, "total") - js_number(ram, "remaining"),
+		if (refused || !progress_report(progress, "copy memory", js_number(ram, "total") - js_number(ram, "remaining"),
 				     js_number(ram, "total"), "bytes"))
 			hv_instance_send(s->qemu, "migrate_cancel");
 	}

@@ -178,6 +178,7 @@ static void *housekeeper(void *arg)
 			pthread_mutex_unlock(&s->command_mutex);
 			stale_media = false;
 		}
+		sv_set_guest_clock(s);
 		if (tick % GUEST_TICKS == 0 && !agent_thaw(&s->agent, NULL))
 			sv_refresh_guest(s);
 	}

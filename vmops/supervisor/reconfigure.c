@@ -10,7 +10,7 @@
 #include "common/log.h"
 #include "vmops/supervisor/supervisor.h"
 
-#define LIVE_KEYS "@(displayName|annotation|sched.*|snapshot.*|guestinfo.*|" KEY_BALLOON "|ethernet?.startConnected)"
+#define LIVE_KEYS "@(displayName|annotation|sched.*|snapshot.*|guestinfo.*|" KEY_BALLOON "|time.synchronize.*|ethernet?.@(startConnected|networkName))"
 
 int sv_set_balloon(struct supervisor *s, const struct hv_machine *m, struct err *err)
 {
@@ -115,7 +115,11 @@ static int apply_changes(struct supervisor *s, struct hv_machine *from, struct h
 		const struct hv_nic *was = find_nic(from, n->index);
 
 		n->connected &= !js_is(s->options, "net", "none");
-		if (was && was->connected != n->connected)
+		if (was && *s->tap[n->index] && strcmp(was->network, n->network) != 0) {
+			r = network_reconnect(s->env, n, s->tap[n->index], err);
+			migration_announce(s);
+		}
+		if (!r && was && was->connected != n->connected)
 			r = hv_instance_set_link(s->qemu, n, err);
 	}
 	return r ?: sv_set_balloon(s, to, err);

@@ -9,6 +9,8 @@
 #include "common/log.h"
 #include "vmops/supervisor/supervisor.h"
 
+#define CLOCK_TOLERANCE_S 2u
+
 /* Names the lowest bit of enum pause_reason. */
 static const char *pause_text(unsigned paused)
 {
@@ -97,6 +99,7 @@ void sv_publish(struct supervisor *s, const char *key, json_t *value)
 
 void sv_publish_config(struct supervisor *s)
 {
+	s->keeps_clock = s->m->keeps_clock;
 	sv_publish(s, "name", js_utf8(s->m->name));
 	sv_publish(s, "needs", vm_needs(s->m, js_string(s->options, "net")));
 	sv_publish(s, "cpus", json_integer(s->m->cpus));
@@ -121,6 +124,8 @@ void sv_status(struct supervisor *s, json_t *out)
 		js_str(out, "reason", reason);
 	js_u64(out, "supervisor_pid", (uint64_t)getpid());
 	js_bool(out, "agent", s->agent.connected);
+	if (s->agent.thaw_pending)
+		js_bool(out, "frozen", true);
 	js_str(out, "vnc_socket", run_path(path, s->env, s->vmx, "vnc"));
 	if (!faccessat(s->run_dir, "serial", F_OK, 0))
 		js_str(out, "serial_socket", run_path(path, s->env, s->vmx, "serial"));
@@ -143,6 +148,8 @@ void sv_on_event(void *ctx, const char *name, const json_t *data)
 
 	if (strcmp(name, "SUSPEND") == 0 || strcmp(name, "WAKEUP") == 0 || strcmp(name, "RESET") == 0)
 		s->asleep = strcmp(name, "SUSPEND") == 0;
+	if (strcmp(name, "RESET") == 0)
+		s->agent.thaw_pending = s->clock_behind = false;
 	if (strcmp(name, "VSERPORT_CHANGE") == 0 || strcmp(name, "RESET") == 0) {
 		s->agent.connected = js_flag(data, "open");
 	} else if (strcmp(name, "BALLOON_CHANGE") == 0) {
@@ -155,6 +162,11 @@ void sv_on_event(void *ctx, const char *name, const json_t *data)
 	} else if (strcmp(name, "STOP") == 0) {
 		s->stopped_ns = clock_boot_ns();
 		s->check_state = true;
+	} else if (strcmp(name, "RESUME") == 0) {
+		s->resumed_ns = clock_boot_ns();
+		s->saved = false;
+		if (s->stopped_ns && s->resumed_ns - s->stopped_ns > CLOCK_TOLERANCE_S * NS_PER_S)
+			s->clock_behind = true;
 	} else if (js_flag(data, "nospace")) {
 		s->file_full = true;
 	}

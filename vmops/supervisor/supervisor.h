@@ -58,6 +58,8 @@ struct supervisor {
 	struct hv_instance *qemu;
 	struct guest_agent agent;
 	struct handover handover;
+	uint64_t quiet_requests; /* the count of hv_instance_fragile_io() when no request was pending */
+	char tap[HV_MAX_NICS][VM_TAP_NAME]; /* by the NIC's index; see network_connect() */
 	json_t *incoming; /* the source's description, until a migration to this host is committed */
 
 	/* Held while the lock is checked or replaced, and while other threads write to the VM's directory. */
@@ -76,6 +78,10 @@ struct supervisor {
 	json_t *status;		     /* members of the status reply */
 	json_t *datastores;	     /* control socket of each datastore in use: pid of its daemon */
 	_Atomic uint64_t stopped_ns; /* when QEMU last stopped the virtual CPUs */
+	_Atomic uint64_t resumed_ns; /* and when it last resumed them */
+	_Atomic bool saved;	     /* QEMU has saved the state, and not resumed the guest since */
+	_Atomic bool clock_behind;   /* the guest's clock has stood still */
+	_Atomic bool keeps_clock;    /* and must not be set */
 	_Atomic unsigned remounts;   /* daemon restarts that the housekeeper has not handled yet */
 	_Atomic bool asleep;	     /* the guest has suspended itself (ACPI S3) */
 	_Atomic bool check_state;    /* QEMU has stopped the guest, perhaps by itself */
@@ -135,6 +141,13 @@ int vmstate_open(struct supervisor *s, const char *path, int *fd, struct err *er
 int vmstate_load(struct supervisor *s, int fd, const struct progress *progress, struct err *err);
 int sv_find_agent(struct supervisor *s, struct err *err);
 
+/* quiesce.c: each fails with -EPERM while a disk on an lsilogic adapter is too busy for a save. */
+/* Sets PAUSE_OPERATION, unless it fails. */
+int sv_pause_for_save(struct supervisor *s, struct err *err);
+int sv_prepare_migration(struct supervisor *s, struct err *err);
+/* For a guest that is stopped. */
+int sv_check_quiet(struct supervisor *s, struct err *err);
+
 /* handover.c.  The results of a step, and the arguments of the next, are keyed by datastore UUID. */
 int handover_connect(struct supervisor *s, struct err *err);
 /* The steps "address" and "begin". */
@@ -169,9 +182,11 @@ void sv_migrate_abandon(struct supervisor *s);
 /* agent.c.  Steals @args.  With @timeout_s 0, no reply is expected. */
 int agent_call(struct guest_agent *a, const char *command, json_t *args, unsigned timeout_s, json_t **result,
 	       struct err *err);
-/* Thaws the filesystems if that is pending. */
 void agent_open(struct guest_agent *a, int sock);
+/* Thaws the filesystems if that is pending. */
 int agent_thaw(struct guest_agent *a, struct err *err);
+/* Sets the guest's clock if it is behind. */
+void sv_set_guest_clock(struct supervisor *s);
 void sv_refresh_guest(struct supervisor *s);
 
 /* console.c */

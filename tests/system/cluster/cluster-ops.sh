@@ -64,7 +64,9 @@ step "migration: a paused VM stays paused; checks; cancel"
 on 2 hv migrate a host2
 expect 1 '.host == "host2" and .state == "paused"' status a
 on 1 hv snapshot create a --memory
-refused 1 'resume it first' migrate a host1
+on 1 hv migrate a host1
+on 1 hv migrate a host2
+expect 1 '.state == "paused"' status a
 on 1 hv resume a
 refused 1 'already runs there' migrate a host2
 refused 1 'no host "host9"' migrate a host9
@@ -86,6 +88,7 @@ on 2 hv migrate b host2 --bandwidth 1K 2>"$LAB/cancelled" &
 await shows 2 '.tasks[-1] | .state == "running" and .phase == "copy memory"' task list
 on 2 hv task cancel "$(on 2 hv task list --json | jq '.tasks[-1].id')"
 ! wait $! && grep 'stays on its host: cancelled' "$LAB/cancelled" || fail "cancel: $(cat "$LAB/cancelled")"
+refused 2 'stays on its host: .* not copied in 1 seconds' migrate b host2 --bandwidth 1K --timeout 1
 runs_on 1 b
 on 2 hv suspend b
 on 1 hv resume b
