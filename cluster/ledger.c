@@ -217,8 +217,9 @@ int ledger_reserve(const struct ledger_request *q, json_t **reservation, struct 
 	if (r)
 		return r;
 	id[16] = '\0';
-	args = json_pack("{s:s, s:s, s:s, s:O, s:s*, s:O*, s:O*}", "id", id, "purpose", purposes[q->purpose], "vmx", q->vmx,
-			 "requirements", q->requirements, "host", q->host, "excluded", q->excluded, "generation", config_part(member, "generation"));
+	args = json_pack("{s:s, s:s, s:s, s:O, s:s*, s:O*, s:O*}", "id", id, "purpose", purposes[q->purpose], "vmx",
+			 q->vmx, "requirements", q->requirements, "host", q->host, "excluded", q->excluded,
+			 "generation", config_part(member, "generation"));
 	r = args ? ask_coordinator(args, &coordinator, &reply, err)
 		 : err_set(err, ERR_INVALID, "%s is not valid UTF-8; rename it", q->vmx);
 	if (r)

@@ -33,6 +33,12 @@ static int call(const char *operation, json_t *args, json_t **result, struct err
 	return hostd_call_here(cluster_state.hostd, "cluster", operation, owned, NULL, result, err);
 }
 
+/* Whether VMs use a network is checked once, for the whole cluster. */
+static json_t *removal(const struct kind *k, const char *name)
+{
+	return json_pack("{s:s, s:o*}", "name", name, "force", k == &kinds[1] ? json_true() : NULL);
+}
+
 /* ---- on each host ---- */
 
 static int store_applied(struct vm_call *c, json_t *state)
@@ -55,7 +61,7 @@ static int note_applied(const struct kind *k, const char *name, json_t *id, stru
 static int remove_here(const struct kind *k, const json_t *state, const char *name, struct err *err)
 {
 	const int r = json_object_get(json_object_get(state, k->section), name)
-			      ? call(k->remove, json_pack("{s:s}", "name", name), NULL, err)
+			      ? call(k->remove, removal(k, name), NULL, err)
 			      : 0;
 
 	return r ?: note_applied(k, name, NULL, err);
@@ -70,7 +76,7 @@ static int add_here(const struct kind *k, const json_t *state, const char *name,
 
 	if (!r && js_string(wanted, "uuid") && !js_is(own ?: added, "uuid", js_string(wanted, "uuid"))) {
 		if (added)
-			(void)call(k->remove, json_pack("{s:s}", "name", name), NULL, NULL);
+			(void)call(k->remove, removal(k, name), NULL, NULL);
 		return err_set(err, ERR_REFUSED,
 			       "it would be another volume on this host; add it here with the right device");
 	}
@@ -220,8 +226,7 @@ static int add_first(struct vm_call *c)
 	json_object_set(c->result, "uuid", json_object_get(own, "uuid"));
 	r = own ? 0 : vm_run_step(c, k->add, json_deep_copy(c->args));
 	if (!r && (r = config_edit(c, true, store_new)) != 0 && !own)
-		(void)vm_run(c->env, k->remove, json_pack("{s:s}", "name", js_string(c->args, "name")), NULL, NULL,
-			     NULL);
+		(void)vm_run(c->env, k->remove, removal(k, js_string(c->args, "name")), NULL, NULL, NULL);
 	return r;
 }
 
@@ -257,7 +262,10 @@ static int op_remove(struct vm_call *c)
 	return config_edit(c, true, delete_entry) ?: apply_everywhere(c);
 }
 
-#define NAME VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL })
+static int op_remove_network(struct vm_call *c)
+{
+	return vm_network_check_unused(c) ?: op_remove(c);
+}
 
 static const struct vm_op operations[] = {
 	{ .name = "cluster.datastore.add",
@@ -267,7 +275,7 @@ static const struct vm_op operations[] = {
 	  .run = op_add },
 	{ .name = "cluster.datastore.remove",
 	  .summary = "remove such a datastore from all hosts",
-	  .args = NAME,
+	  .args = VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL }),
 	  .flags = VM_OP_CHANGES,
 	  .run = op_remove },
 	{ .name = "cluster.network.add",
@@ -277,9 +285,9 @@ static const struct vm_op operations[] = {
 	  .run = op_add },
 	{ .name = "cluster.network.remove",
 	  .summary = "remove such a network from all hosts",
-	  .args = NAME,
+	  .args = vm_network_removal_args,
 	  .flags = VM_OP_CHANGES | VM_OP_API,
-	  .run = op_remove },
+	  .run = op_remove_network },
 	{ .name = "peer.apply", .flags = PEER_CHANGE, .run = op_apply },
 };
 VM_REGISTER(operations)

@@ -313,6 +313,9 @@ int hv_instance_save_firmware(struct hv_instance *i, const char *vmx_path, struc
 const struct hv_layout *hv_instance_layout(const struct hv_instance *i);
 int hv_instance_add_disk(struct hv_instance *i, const struct hv_machine *m, const struct hv_drive *d, struct err *err);
 int hv_instance_add_nic(struct hv_instance *i, const struct hv_machine *m, const struct hv_nic *n, struct err *err);
+/* These also succeed for a device that has gone already.  @err must not be NULL. */
+int hv_instance_remove_disk(struct hv_instance *i, const struct hv_machine *m, const struct hv_drive *d, struct err *err);
+int hv_instance_remove_nic(struct hv_instance *i, const struct hv_machine *m, const struct hv_nic *n, struct err *err);
 int hv_instance_set_link(struct hv_instance *i, const struct hv_nic *n, struct err *err);
 /* For the drives on an adapter that aborts QEMU if its state is saved during a request: the number of requests that
  * they have completed, and the time since the last one.  *@node receives the name of the drive that had it. */

@@ -61,13 +61,23 @@ static int take_plain(const struct hv_disks *all, const char *path, struct err *
 	return r ?: c;
 }
 
+/* An entry cannot move, because its threads point to it.  The @node "" finds a free one. */
+static struct hv_disk *find_disk(struct hv_disks *all, const char *node)
+{
+	struct hv_disk *n = all->disk;
+
+	while (n < all->disk + all->n && strcmp(n->node, node) != 0)
+		n++;
+	return n;
+}
+
 int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_drive *d, enum hv_accel accel,
 		 struct err *err)
 {
 	const bool boots = strcmp(d->node, m->layout.boot_disk) == 0;
 	const bool direct = (all->virtio || d->bus == HV_BUS_VIRTIO) && !(boots && accel == HV_ACCEL_TCG);
 	const json_t *incoming = json_object_get(all->incoming, d->node);
-	struct hv_disk *n = &all->disk[all->n];
+	struct hv_disk *n = find_disk(all, "");
 	const struct mnt_disk_params p = { .path = d->path, .vmx = m->vmx_path, .path_now = path_now,
 					   .may_reconnect = may_reconnect, .ctx = n, .incoming = incoming,
 					   .read_only = d->read_only || js_flag(incoming, "read_only"),
@@ -86,7 +96,7 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 	*n = (struct hv_disk){ .all = all, .vmx = mem_strdup(m->vmx_path) };
 	strcpy(n->node, d->node);
 	strcpy(n->uuid, d->uuid);
-	all->n++;
+	all->n += n == all->disk + all->n;
 	r = n->vmx ? mnt_disk_attach(&p, &n->disk, err) : err_set(err, ERR_NOMEM, "drive");
 	if (r == 1 && all->needed)
 		return err_set(err, ERR_NOT_FOUND, "%s: is on no volume that is mounted on this host by vmfs-fuse", d->path);
@@ -166,18 +176,26 @@ int hv_disks_resume(struct hv_disks *all, struct err *err)
 	return r;
 }
 
-void hv_disks_truncate(struct hv_disks *all, size_t keep)
+static void detach(struct hv_disk *n)
 {
-	while (all->n > keep) {
-		struct hv_disk *n = &all->disk[--all->n];
+	hv_bridge_stop(&n->bridge);
+	mnt_disk_detach(n->disk);
+	mem_free(n->vmx);
+	*n = (struct hv_disk){ 0 };
+}
 
-		hv_bridge_stop(&n->bridge);
-		mnt_disk_detach(n->disk);
-		mem_free(n->vmx);
-	}
+void hv_disks_remove(struct hv_disks *all, const char *node)
+{
+	struct hv_disk *n = find_disk(all, node);
+
+	if (n < all->disk + all->n)
+		detach(n);
 }
 
 void hv_disks_detach(void *ctx)
 {
-	hv_disks_truncate(ctx, 0);
+	struct hv_disks *all = ctx;
+
+	while (all->n)
+		detach(&all->disk[--all->n]);
 }

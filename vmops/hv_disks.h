@@ -32,8 +32,8 @@ void hv_disks_detach(void *ctx);
 /* Attaches one more disk. */
 int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_drive *d, enum hv_accel accel,
 		 struct err *err);
-/* Detaches all but the first @n disks. */
-void hv_disks_truncate(struct hv_disks *all, size_t n);
+/* Detaches the disk at @node, if there is one. */
+void hv_disks_remove(struct hv_disks *all, const char *node);
 /* Has each disk served by the daemon of the datastore where @vmx now names it.  The guest must be paused. */
 int hv_disks_reattach(struct hv_disks *all, const char *vmx, struct err *err);
 /* Describes each disk of @m in @out, by node, for the destination of a migration. */

@@ -111,10 +111,11 @@ int network_reconnect(const struct vm_env *env, const struct hv_nic *nic, const 
 	if (r)
 		return r;
 	if (js_string(network, "bridge") ? *tap == '/' : strcmp(tap, nat_kind(network)) != 0)
-		return err_set(err, ERR_BUSY,
-			       "cannot move ethernet%u to \"%s\" while the VM runs: a NIC moves only between bridges, or "
-			       "between NAT networks with the same host access; power the VM off first",
-			       nic->index, nic->network);
+		return err_set(
+			err, ERR_BUSY,
+			"cannot move ethernet%u to \"%s\" while the VM runs: a NIC moves only between bridges, or "
+			"between NAT networks with the same host access; power the VM off first",
+			nic->index, nic->network);
 	return *tap == '/' ? 0 : proc_run(leave, NULL, 0, err) ?: add_port(tap, network, err);
 }
 

@@ -183,7 +183,9 @@ int vm_files_check_unused(struct vm_call *c, json_t *paths, enum vm_file_change 
 /* ---- building blocks for clusters ---- */
 
 /* The arguments of "network.add". */
-extern const struct vm_arg vm_network_args[];
+extern const struct vm_arg vm_network_args[], vm_network_removal_args[];
+/* Refuses the removal of the network "name" while a VM uses it, unless "force" is set. */
+int vm_network_check_unused(struct vm_call *c);
 /* In the control directory: the host daemon's socket for connections to other hosts. */
 #define VM_CLUSTER_SOCKET "cluster"
 /* In the state directory: exists while the host is in a cluster. */

@@ -49,9 +49,11 @@ struct builder {
 
 /* qemu_devices.c */
 int qemu_add_pci(struct builder *b, const char *id, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+void qemu_release_slot(struct hv_layout *l, const char *id);
 int qemu_add_drives(struct builder *b);
 int qemu_add_drive(struct builder *b, const struct hv_drive *d);
 int qemu_add_nic(struct builder *b, const struct hv_nic *n);
+bool qemu_drive_is_removable(const struct hv_machine *m, const struct hv_drive *d);
 /* Is it on the lsi53c895a, whose state cannot be saved during a request? */
 bool qemu_drive_is_fragile(const struct hv_machine *m, const struct hv_drive *d);
 /* The name of a drive's block node: "scsi0-0". */

@@ -4,9 +4,16 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
+#include "common/checked.h"
+#include "common/clock.h"
 #include "common/process.h"
 #include "hv-core/engine/engine.h"
+
+#define UNPLUG_TIMEOUT_S 30u
+#define POLL_US 100000
+#define RELEASE_TRIES 50u
 
 /* The human monitor takes the same syntax as the command line.  It answers only on errors. */
 static int add_devices(struct hv_instance *i, const struct argv *a, struct err *err)
@@ -59,13 +66,87 @@ static int add_disk_backend(struct hv_instance *i, const struct hv_drive *d, con
 				NULL, err);
 }
 
-static void remove_backend(struct hv_instance *i, const struct hv_drive *d, const char *node)
+static bool remove_backend(struct hv_instance *i, const struct hv_drive *d, const char *node)
 {
-	if (d->vhost_fd)
-		(void)hv_instance_call(i, "chardev-remove", json_pack("{s:s+}", "id", "vhost-", node), NULL, NULL);
-	else
-		(void)hv_instance_call(i, "blockdev-del", json_pack("{s:s}", "node-name", node), NULL, NULL);
+	const bool removed =
+		!hv_instance_call(i, "chardev-remove", json_pack("{s:s+}", "id", "vhost-", node), NULL, NULL) ||
+		!hv_instance_call(i, "blockdev-del", json_pack("{s:s}", "node-name", node), NULL, NULL);
+
 	(void)hv_instance_pass_file(i, qemu_fdset(d), -1, NULL);
+	return removed;
+}
+
+static bool has_device(struct hv_instance *i, const char *id)
+{
+	return !hv_instance_call(i, "qom-list", json_pack("{s:s+}", "path", "/machine/peripheral/", id), NULL, NULL);
+}
+
+/* The guest releases a PCI device by itself, and may do so after an earlier attempt has timed out. */
+static int remove_device(struct hv_instance *i, const char *id, const char *name, struct err *err)
+{
+	const uint64_t deadline = clock_boot_ns() + UNPLUG_TIMEOUT_S * 1000000000ull;
+	const int r =
+		has_device(i, id) ? hv_instance_call(i, "device_del", json_pack("{s:s}", "id", id), NULL, err) : 0;
+
+	if (r && !strstr(err->msg, "already in the process"))
+		return r;
+	while (has_device(i, id)) {
+		if (clock_boot_ns() > deadline)
+			return err_set(err, ERR_UNKNOWN_OUTCOME,
+				       "the guest has not released %s in %u seconds, but may still do so; repeat the "
+				       "command, or power the VM off",
+				       name, UNPLUG_TIMEOUT_S);
+		usleep(POLL_US);
+	}
+	return hv_instance_call(i, "query-status", NULL, NULL, err); /* has_device() also fails if QEMU does */
+}
+
+int hv_instance_remove_disk(struct hv_instance *i, const struct hv_machine *m, const struct hv_drive *d,
+			    struct err *err)
+{
+	char node[HV_NODE_MAX];
+	int r;
+
+	if (!qemu_drive_is_removable(m, d))
+		return err_set(err, ERR_BUSY,
+			       "cannot remove %s while the VM runs: its controller has no hot plug; "
+			       "power the VM off first",
+			       d->node);
+	qemu_node_name(d, node);
+	r = remove_device(i, node, d->node, err);
+	if (r)
+		return r;
+	/* QEMU frees a device a moment after it has gone. */
+	for (unsigned tries = 0; !remove_backend(i, d, node) && tries < RELEASE_TRIES; tries++)
+		usleep(POLL_US);
+	qemu_release_slot(qemu_hotplug_builder(i, m, NULL, err).used, node);
+	return 0;
+}
+
+/* A user network that stayed would be part of a saved state. */
+static void remove_netdevs(struct hv_instance *i, const struct hv_nic *n)
+{
+	static const char *const parts[] = { "net", "hub-nat", "hub-far", "nat", "far" };
+
+	for (size_t k = 0; k < ARRAY_LEN(parts); k++)
+		(void)hv_instance_call(i, "netdev_del",
+				       json_pack("{s:o}", "id", json_sprintf("%s%u", parts[k], n->index)), NULL, NULL);
+}
+
+int hv_instance_remove_nic(struct hv_instance *i, const struct hv_machine *m, const struct hv_nic *n, struct err *err)
+{
+	char id[HV_NODE_MAX], name[HV_NODE_MAX];
+	int r;
+
+	snprintf(id, sizeof(id), "nic%u", n->index);
+	snprintf(name, sizeof(name), "ethernet%u", n->index);
+	r = remove_device(i, id, name, err);
+	if (r)
+		return r;
+	remove_netdevs(i, n);
+	snprintf(id, sizeof(id), "net%u", n->index);
+	qemu_release_slot(qemu_hotplug_builder(i, m, NULL, err).used, id);
+	return 0;
 }
 
 int hv_instance_add_disk(struct hv_instance *i, const struct hv_machine *m, const struct hv_drive *d, struct err *err)
@@ -79,7 +160,7 @@ int hv_instance_add_disk(struct hv_instance *i, const struct hv_machine *m, cons
 	qemu_node_name(d, node);
 	r = qemu_add_drive(&b, d) ?: add_disk_backend(i, d, node, err) ?: add_devices(i, &a, err);
 	if (r) {
-		remove_backend(i, d, node);
+		(void)remove_backend(i, d, node);
 		*b.used = before;
 	}
 	argv_free(&a);
@@ -102,17 +183,15 @@ static int add_hub_port(struct hv_instance *i, const char *netdev, unsigned hub,
 				NULL, err);
 }
 
-/* As on the command line.  Each attempt has its own hub, because a failed one leaves its parts behind. */
+/* As on the command line. */
 static int add_nat(struct hv_instance *i, const struct hv_nic *n, const char *id, struct err *err)
 {
-	static _Atomic unsigned last_hub = HV_MAX_NICS;
-	const unsigned hub = ++last_hub;
 	char nat[32], far[32];
 
-	snprintf(nat, sizeof(nat), "nat%u", hub);
-	snprintf(far, sizeof(far), "far%u", hub);
+	snprintf(nat, sizeof(nat), "nat%u", n->index);
+	snprintf(far, sizeof(far), "far%u", n->index);
 	return hv_instance_call(i, "netdev_add", json_pack("{s:s, s:s}", "id", nat, "type", "user"), NULL, err)
-		?: add_socket_netdev(i, far, n->nat_fd[1], err) ?: add_hub_port(i, nat, hub, err) ?: add_hub_port(i, far, hub, err)
+		?: add_socket_netdev(i, far, n->nat_fd[1], err) ?: add_hub_port(i, nat, n->index, err) ?: add_hub_port(i, far, n->index, err)
 		?: add_socket_netdev(i, id, n->nat_fd[0], err);
 }
 
@@ -141,7 +220,7 @@ int hv_instance_add_nic(struct hv_instance *i, const struct hv_machine *m, const
 	int r = qemu_add_nic(&b, n) ?: add_netdev(i, n, id, err) ?: add_devices(i, &a, err);
 
 	if (r) {
-		(void)hv_instance_call(i, "netdev_del", json_pack("{s:O}", "id", id), NULL, NULL);
+		remove_netdevs(i, n);
 		*b.used = before;
 	}
 	argv_free(&a);
@@ -164,7 +243,7 @@ int hv_instance_change_cd(struct hv_instance *i, const struct hv_drive *d, struc
 	r = hv_instance_call(i, "eject", json_pack("{s:s, s:b}", "id", node, "force", true), NULL, err);
 	if (r)
 		return r;
-	remove_backend(i, d, node);
+	(void)remove_backend(i, d, node);
 	if (d->path)
 		r = add_file_node(i, d, d->path, err);
 	if (!r && d->path)

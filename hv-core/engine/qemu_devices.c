@@ -55,6 +55,11 @@ static unsigned take_slot(struct builder *b, const char *id)
 	return slot;
 }
 
+void qemu_release_slot(struct hv_layout *l, const char *id)
+{
+	*l->slot[find_slot(l, id)] = '\0';
+}
+
 int qemu_add_pci(struct builder *b, const char *id, const char *fmt, ...)
 {
 	const unsigned slot = take_slot(b, id);
@@ -311,6 +316,14 @@ static const char *relocation_reason(const struct hv_machine *m, const struct hv
 	return NULL;
 }
 
+/* An additional controller would stay, and the VM's next QEMU would lack it. */
+bool qemu_drive_is_removable(const struct hv_machine *m, const struct hv_drive *d)
+{
+	if (relocation_reason(m, d) || d->bus == HV_BUS_SATA || d->bus == HV_BUS_IDE)
+		return false;
+	return d->bus != HV_BUS_SCSI || d->unit < adapters[m->adapter[d->ctrl]].units;
+}
+
 bool qemu_drive_is_fragile(const struct hv_machine *m, const struct hv_drive *d)
 {
 	return d->bus == HV_BUS_SCSI && m->adapter[d->ctrl] == HV_ADAPTER_LSILOGIC && !relocation_reason(m, d);
@@ -372,7 +385,7 @@ int qemu_add_drive(struct builder *b, const struct hv_drive *d)
 	r = d->path && !b->hotplug ? add_backend(b, d, node) : 0;
 	if (d->path && !d->vhost_fd)
 		end += sprintf(end, ",drive=%s", node);
-	if (d->kind == HV_DRIVE_CDROM && b->opts->managed)
+	if (b->opts->managed && (d->bus != HV_BUS_NVME || d->kind == HV_DRIVE_CDROM || d->vhost_fd))
 		end += sprintf(end, ",id=%s", node);
 	sprintf(end, ",bootindex=%d", boot_index(b, drive_rank(b->m, d)));
 	return r ?: add_frontend(b, d, node, options);
@@ -430,7 +443,7 @@ int qemu_add_nic(struct builder *b, const struct hv_nic *n)
 			    : n->model == HV_NIC_VIRTIO ? "virtio-net-pci"
 							: hv_nic_model_to_str(n->model);
 	const unsigned rank = nic_rank(b->m, n);
-	char id[HV_NODE_MAX], mac[24] = "", boot[24] = "romfile=";
+	char id[HV_NODE_MAX], mac[24] = "", boot[24] = "romfile=", name[24] = "";
 	const uint8_t *a = n->mac;
 
 	snprintf(id, sizeof(id), "net%u", n->index);
@@ -438,7 +451,9 @@ int qemu_add_nic(struct builder *b, const struct hv_nic *n)
 		snprintf(mac, sizeof(mac), ",mac=%02x:%02x:%02x:%02x:%02x:%02x", a[0], a[1], a[2], a[3], a[4], a[5]);
 	if (rank != UINT32_MAX)
 		snprintf(boot, sizeof(boot), "bootindex=%d", boot_index(b, rank));
+	if (b->opts->managed)
+		snprintf(name, sizeof(name), ",id=nic%u", n->index);
 	if (!b->hotplug)
 		add_netdev(b, n);
-	return qemu_add_pci(b, id, "%s,netdev=%s,%s%s", model, id, boot, mac);
+	return qemu_add_pci(b, id, "%s,netdev=%s,%s%s%s", model, id, boot, mac, name);
 }

@@ -161,7 +161,8 @@ static bool report_in_time(void *ctx, const char *what, uint64_t done, uint64_t 
 static int copy_within_limit(struct vm_call *c, struct ctl_client *sv, uint64_t bytes)
 {
 	const uint64_t bandwidth = js_number(c->args, "bandwidth");
-	const uint64_t usual = COPY_BASE_S + bytes / MIB * COPY_S_PER_GIB / 1024 + (bandwidth ? 2 * bytes / bandwidth : 0);
+	const uint64_t usual =
+		COPY_BASE_S + bytes / MIB * COPY_S_PER_GIB / 1024 + (bandwidth ? 2 * bytes / bandwidth : 0);
 	const uint64_t seconds = min_u64(js_number(c->args, "timeout") ?: usual, UINT32_MAX);
 	struct time_limit limit = { c->progress, clock_boot_ns() + seconds * NS_PER_S };
 	struct vm_call limited = *c;
@@ -170,10 +171,11 @@ static int copy_within_limit(struct vm_call *c, struct ctl_client *sv, uint64_t 
 	limited.progress = &(struct progress){ report_in_time, &limit };
 	r = supervisor_call(&limited, sv, "migrate", json_deep_copy(c->args));
 	if (r == -EINTR && clock_boot_ns() >= limit.deadline_ns)
-		return err_set(c->err, ERR_REFUSED,
-			       "the VM stays on its host: its memory was not copied in %llu seconds; raise --timeout or "
-			       "--max-downtime, or try again when the guest is less busy",
-			       (unsigned long long)seconds);
+		return err_set(
+			c->err, ERR_REFUSED,
+			"the VM stays on its host: its memory was not copied in %llu seconds; raise --timeout or "
+			"--max-downtime, or try again when the guest is less busy",
+			(unsigned long long)seconds);
 	return r;
 }
 

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The networks of this host: what the networkName of a NIC is connected to. */
+#include <stdio.h>
+#include <string.h>
+
 #include "vmops/private.h"
 
 static int add_network(struct vm_call *c, json_t *state)
@@ -40,9 +43,36 @@ static int remove_network(struct vm_call *c, json_t *state)
 	return 0;
 }
 
+int vm_network_check_unused(struct vm_call *c)
+{
+	const char *name = js_string(c->args, "name");
+	json_auto_t *list = NULL, *users = json_object();
+	char names[ERR_MSG_MAX / 2] = "";
+	const int r = js_flag(c->args, "force") ? 0 : vm_run(c->env, "list", NULL, NULL, &list, c->err);
+	json_t *vm, *nic;
+	const char *user;
+	size_t i, k;
+
+	json_array_foreach(json_object_get(list, "machines"), i, vm)
+		json_array_foreach(json_object_get(vm, "nics"), k, nic)
+			if (js_is(nic, "network", name))
+				js_bool(users, js_string(vm, "registered") ?: js_string(vm, "vmx"), true);
+	json_object_foreach(users, user, vm)
+		snprintf(names + strlen(names), sizeof(names) - strlen(names), "%s%s", *names ? ", " : "", user);
+	if (*names)
+		return err_set(c->err, ERR_REFUSED,
+			       "cannot remove the network \"%s\": these VMs would no longer start; move their NICs to "
+			       "another network, or use --force: %s",
+			       name, names);
+	return r;
+}
+
 static int op_network_remove(struct vm_call *c)
 {
-	return host_state_edit(c, remove_network);
+	json_auto_t *state = NULL;
+	int r = host_state_read(c->env, &state, c->err) ?: remove_network(c, state);
+
+	return r ?: vm_network_check_unused(c) ?: host_state_edit(c, remove_network);
 }
 
 static int op_network_list(struct vm_call *c)
@@ -70,6 +100,12 @@ const struct vm_arg vm_network_args[] = {
 	{ 0 },
 };
 
+const struct vm_arg vm_network_removal_args[] = {
+	{ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL },
+	{ "force", VM_ARG_FLAG, 0, NULL, "remove it even if VMs use it" },
+	{ 0 },
+};
+
 static const struct vm_op operations[] = {
 	{ .name = "network.add",
 	  .summary = "map a networkName of .vmx files to a bridge",
@@ -83,7 +119,7 @@ static const struct vm_op operations[] = {
 	  .run = op_network_list },
 	{ .name = "network.remove",
 	  .summary = "remove a network; running VMs stay connected",
-	  .args = VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL }),
+	  .args = vm_network_removal_args,
 	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API,
 	  .run = op_network_remove },
 };

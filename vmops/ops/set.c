@@ -304,6 +304,20 @@ static void report_new_warnings(struct change *x, const struct hv_machine *chang
 	}
 }
 
+static void report_unknown_networks(struct change *x, const struct hv_machine *changed)
+{
+	json_auto_t *state = NULL;
+	char key[PATH_MAX];
+
+	for (const struct hv_nic *n = changed->nics; n < changed->nics + changed->n_nics; n++)
+		if (js_string(x->settings, path_format(key, "ethernet%u.networkName", n->index)) &&
+		    (state || !host_state_read(x->c->env, &state, NULL)) &&
+		    !json_object_get(json_object_get(state, "networks"), n->network))
+			vm_warn(x->c,
+				"this host has no network \"%s\", so the VM cannot start here; see 'hv network list'",
+				n->network);
+}
+
 static int commit(struct change *x)
 {
 	MACHINE_AUTO struct hv_machine *changed = NULL;
@@ -315,8 +329,10 @@ static int commit(struct change *x)
 	if (r)
 		return r;
 	report_new_warnings(x, changed);
-	if (!x->guard.sv)
+	if (!x->guard.sv) {
+		report_unknown_networks(x, changed);
 		return settings_save(x->settings, c->store, c->vmx, c->err);
+	}
 	return vm_admit(c->env, changed, &admission, c->err)
 		       ?: supervisor_call(c, x->guard.sv, "reconfigure", json_pack("{s:O}", "settings", x->settings));
 }
@@ -445,30 +461,30 @@ static const struct vm_op operations[] = {
 	  .summary = "change the hardware or settings of a VM\n\n"
 		     "KEY=VALUE sets a .vmx key, and KEY= removes it.  Options marked *, the sched.* keys and\n"
 		     "ethernetN.networkName also work while the VM runs.",
-	  .args = VM_ARGS(
-		  VM_TARGET, { "settings", VM_ARG_SETTINGS, VM_ARG_OPERAND, "KEY=VALUE...", NULL },
-		  { "memory", VM_ARG_MIB, VM_ARG_SHORT, "MB", "memory, in MB or as a size such as 4G" },
-		  { "cpus", VM_ARG_NUMBER, VM_ARG_SHORT, "N", "virtual CPUs" },
-		  { "cores", VM_ARG_NUMBER, 0, "N", "cores per socket" },
-		  { "firmware", VM_ARG_CHOICE, 0, "bios|efi|uefi", "firmware" },
-		  { "secure_boot", VM_ARG_BOOLEAN, 0, "on|off", "UEFI Secure Boot" },
-		  { "tpm", VM_ARG_BOOLEAN, 0, "on|off", "TPM 2.0" },
-		  { "vnc", VM_ARG_TEXT, VM_ARG_LOCAL, "[ADDRESS:]PORT",
-		    "also serve VNC on TCP (default address: 127.0.0.1), or off" },
-		  { "disk_bus", VM_ARG_TEXT, 0, "BUS", "move all disks to scsi, virtio, sata, ide or nvme" },
-		  { "remove", VM_ARG_TEXT, 0, "NODE", "remove a device, such as scsi0:1 or ethernet1; its files stay" },
-		  { "balloon", VM_ARG_MIB, 0, "MB", "* memory that the balloon leaves to the guest; 0: all" },
-		  { "cdrom", VM_ARG_MEDIA, 0, "ISO", "* insert a CD image, or eject it with none" },
-		  { "device", VM_ARG_TEXT, 0, "NODE", "  the drive for --cdrom (default: the first)" },
-		  { "add_disk", VM_ARG_BYTES, 0, "SIZE", "* create and attach a thin disk" },
-		  { "thick", VM_ARG_FLAG, 0, NULL, "  allocate the new disk in full" },
-		  { "attach_disk", VM_ARG_DISK, VM_ARG_WRITTEN, "FILE", "* attach an existing VMDK" },
-		  { "bus", VM_ARG_TEXT, 0, "BUS", "  bus of the added disk (default: that of the first disk)" },
-		  { "add_nic", VM_ARG_TEXT, 0, "NETWORK", "* add a NIC" },
-		  { "nic_model", VM_ARG_TEXT, 0, "MODEL",
-		    "  of the added NIC, else of all: vmxnet3, virtio, e1000, e1000e, vlance" },
-		  /* Keys with the values that they must still have; null: absent. */
-		  { "expect", VM_ARG_OBJECT, 0, NULL, NULL }),
+	  .args = VM_ARGS(VM_TARGET, { "settings", VM_ARG_SETTINGS, VM_ARG_OPERAND, "KEY=VALUE...", NULL },
+			  { "memory", VM_ARG_MIB, VM_ARG_SHORT, "MB", "memory, in MB or as a size such as 4G" },
+			  { "cpus", VM_ARG_NUMBER, VM_ARG_SHORT, "N", "virtual CPUs" },
+			  { "cores", VM_ARG_NUMBER, 0, "N", "cores per socket" },
+			  { "firmware", VM_ARG_CHOICE, 0, "bios|efi|uefi", "firmware" },
+			  { "secure_boot", VM_ARG_BOOLEAN, 0, "on|off", "UEFI Secure Boot" },
+			  { "tpm", VM_ARG_BOOLEAN, 0, "on|off", "TPM 2.0" },
+			  { "vnc", VM_ARG_TEXT, VM_ARG_LOCAL, "[ADDRESS:]PORT",
+			    "also serve VNC on TCP (default address: 127.0.0.1), or off" },
+			  { "disk_bus", VM_ARG_TEXT, 0, "BUS", "move all disks to scsi, virtio, sata, ide or nvme" },
+			  { "remove", VM_ARG_TEXT, 0, "NODE",
+			    "* remove a device, such as scsi0:1 or ethernet1; its files stay" },
+			  { "balloon", VM_ARG_MIB, 0, "MB", "* memory that the balloon leaves to the guest; 0: all" },
+			  { "cdrom", VM_ARG_MEDIA, 0, "ISO", "* insert a CD image, or eject it with none" },
+			  { "device", VM_ARG_TEXT, 0, "NODE", "  the drive for --cdrom (default: the first)" },
+			  { "add_disk", VM_ARG_BYTES, 0, "SIZE", "* create and attach a thin disk" },
+			  { "thick", VM_ARG_FLAG, 0, NULL, "  allocate the new disk in full" },
+			  { "attach_disk", VM_ARG_DISK, VM_ARG_WRITTEN, "FILE", "* attach an existing VMDK" },
+			  { "bus", VM_ARG_TEXT, 0, "BUS", "  bus of the added disk (default: that of the first disk)" },
+			  { "add_nic", VM_ARG_TEXT, 0, "NETWORK", "* add a NIC" },
+			  { "nic_model", VM_ARG_TEXT, 0, "MODEL",
+			    "  of the added NIC, else of all: vmxnet3, virtio, e1000, e1000e, vlance" },
+			  /* Keys with the values that they must still have; null: absent. */
+			  { "expect", VM_ARG_OBJECT, 0, NULL, NULL }),
 	  .flags = EDIT,
 	  .lock = VM_LOCK_VM,
 	  .output = "Added disk=disk Added NIC=nic",

@@ -138,7 +138,14 @@ void sv_set_guest_clock(struct supervisor *s)
 	r = agent_call(&s->agent, "guest-ping", NULL, QUERY_TIMEOUT_S, NULL, &err);
 	if (r != -ETIMEDOUT)
 		r = agent_call(&s->agent, "guest-set-time",
-			       json_pack("{s:I}", "time", (json_int_t)clock_wall_us() * 1000), QUERY_TIMEOUT_S, NULL, &err);
+			       json_pack("{s:I}", "time", (json_int_t)clock_wall_us() * 1000), QUERY_TIMEOUT_S, NULL,
+			       &err);
+	/* The agent refuses that in a guest without hwclock. */
+	if (r && err.cause == ERR_CHILD)
+		r = agent_call(&s->agent, "guest-exec",
+			       json_pack("{s:s, s:[s, s, o]}", "path", "/bin/date", "arg", "-u", "-s",
+					 json_sprintf("@%llu", (unsigned long long)clock_wall_s())),
+			       QUERY_TIMEOUT_S, NULL, &err);
 	if (r == -ETIMEDOUT)
 		s->clock_behind = true;
 	else if (r)

@@ -245,7 +245,8 @@ static int load_config(struct supervisor *s, char state_path[PATH_MAX], int *sta
 	return r ?: choose_cpu(s, config, err);
 }
 
-/* The OOM killer must take a VM before its supervisor or a datastore's daemon, also if those cannot protect themselves. */
+/* The OOM killer must take a VM before its supervisor or a datastore's daemon, also if those cannot protect themselves.
+ */
 static void rank_for_oom_killer(struct supervisor *s)
 {
 	(void)proc_set_oom_score(hv_instance_pid(s->qemu), proc_set_oom_score(getpid(), -900) ? 500 : 0);

@@ -110,7 +110,8 @@ int migration_wait(struct supervisor *s, const struct progress *progress, json_t
 			continued = !hv_instance_call(s->qemu, "migrate-continue",
 						      json_pack("{s:s}", "state", "pre-switchover"), NULL, NULL);
 		ram = json_object_get(info, "ram");
-		if (refused || !progress_report(progress, "copy memory", js_number(ram, "total") - js_number(ram, "remaining"),
+		if (refused ||
+		    !progress_report(progress, "copy memory", js_number(ram, "total") - js_number(ram, "remaining"),
 				     js_number(ram, "total"), "bytes"))
 			hv_instance_send(s->qemu, "migrate_cancel");
 	}

@@ -10,7 +10,9 @@
 #include "common/log.h"
 #include "vmops/supervisor/supervisor.h"
 
-#define LIVE_KEYS "@(displayName|annotation|sched.*|snapshot.*|guestinfo.*|" KEY_BALLOON "|time.synchronize.*|ethernet?.@(startConnected|networkName))"
+#define LIVE_KEYS                                                              \
+	"@(displayName|annotation|sched.*|snapshot.*|guestinfo.*|" KEY_BALLOON \
+	"|time.synchronize.*|ethernet?.@(startConnected|networkName))"
 
 int sv_set_balloon(struct supervisor *s, const struct hv_machine *m, struct err *err)
 {
@@ -47,13 +49,26 @@ static bool is_live_key(struct hv_machine *old, struct hv_machine *new, const ch
 	if (!fnmatch(LIVE_KEYS, key, FNM_EXTMATCH | FNM_CASEFOLD))
 		return true;
 	if (sscanf(key, "ethernet%u.", &index) == 1)
-		return !find_nic(old, index);
+		return !find_nic(old, index) || !find_nic(new, index);
 	snprintf(device, sizeof(device), "%.*s", (int)strcspn(key, "."), key);
 	before = hv_machine_drive(old, device);
 	after = hv_machine_drive(new, device);
 	if (before)
-		return after && before->kind == HV_DRIVE_CDROM && after->kind == HV_DRIVE_CDROM;
+		return after ? before->kind == HV_DRIVE_CDROM && after->kind == HV_DRIVE_CDROM
+			     : before->kind == HV_DRIVE_DISK;
 	return after && after->kind == HV_DRIVE_DISK;
+}
+
+/* The number of devices that only @a has. */
+static unsigned count_own_devices(const struct hv_machine *a, struct hv_machine *b)
+{
+	unsigned n = 0;
+
+	for (size_t i = 0; i < a->n_drives; i++)
+		n += !hv_machine_drive(b, a->drives[i].node);
+	for (size_t i = 0; i < a->n_nics; i++)
+		n += !find_nic(b, a->nics[i].index);
+	return n;
 }
 
 /* Fills @undo with the old values of the keys that change. */
@@ -73,22 +88,21 @@ static int check_live(struct supervisor *s, struct hv_machine *new, json_t *sett
 			return err_set(err, ERR_BUSY, "cannot change %s while the VM runs; power it off first", key);
 		settings_set(undo, "", key, before);
 	}
-	if (new->n_drives + new->n_nics > s->m->n_drives + s->m->n_nics + 1)
+	if (count_own_devices(new, s->m) + count_own_devices(s->m, new) > 1)
 		return err_set(err, ERR_INVALID,
-			       "cannot add several devices to a running VM at once; add them one by one");
+			       "cannot add or remove several devices of a running VM at once; change them one by one");
 	return 0;
 }
 
 static int add_disk(struct supervisor *s, struct hv_machine *m, struct hv_drive *d, struct err *err)
 {
 	struct hv_machine only = { .store = s->store, .drives = d, .n_drives = 1 };
-	const size_t attached = s->disks.n;
 	int r = hv_machine_open_disks(&only, err) ?: hv_disks_add(&s->disks, m, d, s->run.accel, err);
 
 	if (!r)
 		r = hv_instance_add_disk(s->qemu, m, d, err);
 	if (r)
-		hv_disks_truncate(&s->disks, attached);
+		hv_disks_remove(&s->disks, d->node);
 	return r;
 }
 
@@ -136,6 +150,19 @@ static int add_new_device(struct supervisor *s, struct hv_machine *new, struct e
 	return 0;
 }
 
+static int remove_old_device(struct supervisor *s, struct hv_machine *new, struct err *err)
+{
+	int r = 0;
+
+	for (const struct hv_drive *d = s->m->drives; d < s->m->drives + s->m->n_drives && !r; d++)
+		if (!hv_machine_drive(new, d->node) && (r = hv_instance_remove_disk(s->qemu, s->m, d, err)) == 0)
+			hv_disks_remove(&s->disks, d->node);
+	for (const struct hv_nic *n = s->m->nics; n < s->m->nics + s->m->n_nics && !r; n++)
+		if (!find_nic(new, n->index) && (r = hv_instance_remove_nic(s->qemu, s->m, n, err)) == 0)
+			*s->tap[n->index] = '\0';
+	return r;
+}
+
 /* *@m receives the old model. */
 static void swap_model(struct supervisor *s, struct hv_machine **m)
 {
@@ -148,7 +175,7 @@ static void swap_model(struct supervisor *s, struct hv_machine **m)
 	sv_find_datastores(s);
 }
 
-/* The .vmx changes first, so that the guest never writes to a disk that it does not name. */
+/* The .vmx changes after a removal and before an addition, so that it names every disk that the guest can write to. */
 int sv_reconfigure(struct supervisor *s, struct rpc_request *req)
 {
 	json_t *settings = json_object_get(req->args, "settings");
@@ -162,7 +189,7 @@ int sv_reconfigure(struct supervisor *s, struct rpc_request *req)
 		r = hv_machine_from_dict(config, s->vmx, s->store, &new, err)
 			    ?: check_live(s, new, settings, undo, err);
 	if (!r)
-		r = settings_save(settings, s->store, s->vmx, err);
+		r = remove_old_device(s, new, err) ?: settings_save(settings, s->store, s->vmx, err);
 	if (r)
 		return r;
 	sv_drop_missing_media(s, new);

@@ -58,9 +58,9 @@ struct supervisor {
 	struct hv_instance *qemu;
 	struct guest_agent agent;
 	struct handover handover;
-	uint64_t quiet_requests; /* the count of hv_instance_fragile_io() when no request was pending */
+	uint64_t quiet_requests;	    /* the count of hv_instance_fragile_io() when no request was pending */
 	char tap[HV_MAX_NICS][VM_TAP_NAME]; /* by the NIC's index; see network_connect() */
-	json_t *incoming; /* the source's description, until a migration to this host is committed */
+	json_t *incoming;		    /* the source's description, until a migration to this host is committed */
 
 	/* Held while the lock is checked or replaced, and while other threads write to the VM's directory. */
 	pthread_mutex_t home_mutex;

@@ -78,7 +78,8 @@ runs_on 1 b
 on 2 hv stop --hard b
 on 2 hv set b --disk-bus sata
 on 1 hv start b
-on 2 hv network remove 'VM Network'
+refused 2 'no longer start.*: b$' network remove 'VM Network'
+on 2 hv network remove --force 'VM Network'
 refused 1 'no network "VM Network"' migrate b host2
 on 2 hv network add 'VM Network' --bridge br0
 set_memory 2 1000 8

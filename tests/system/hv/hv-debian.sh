@@ -98,14 +98,24 @@ check_guest before
 echo "suspend, resume and move"
 write_disks later
 hv suspend debian
+sleep 20
 hv resume debian
 check_guest later
+on_time() { [ $((EPOCHSECONDS - $(hv guest debian guest-get-time) / 1000000000)) -lt 10 ]; }
+await on_time
 hv move debian b
 unmount_and_check a
 check_guest later
 write_disks moved
 hv snapshot delete-all debian
 check_guest moved
+
+echo "it loses disks and a NIC, and can still be suspended"
+for device in scsi0:1 virtio0:0 ethernet1; do hv set debian --remove $device; done
+await guest_sh debian 'test ! -b /dev/sdb -a ! -b /dev/vda -a ! -e /sys/class/net/eth1'
+hv suspend debian
+hv resume debian
+await ping -qc 1 -W 2 192.0.2.2
 
 equal "$(hv stop --json --timeout 600 debian | jq -r .method)" agent
 equal "$(field debian '"\(.state) \(.clean_shutdown)"')" "off true"

@@ -32,6 +32,10 @@ for pid in "$(<"$T/pid-a")" "$(field vm .supervisor_pid)"; do
 		fail "process $pid does not rank below QEMU"
 done
 
+echo "the package can be upgraded, but not removed"
+refused 1 'VMs are running' sh "$SRC/debian/lunette-hypervisor.prerm" remove
+status 0 sh "$SRC/debian/lunette-hypervisor.prerm" upgrade
+
 echo "NICs change their networks"
 ports() { echo "$(ip -o link show up master br0 | wc -l) $(ip -o link show up master br1 | wc -l)"; }
 hv set vm ethernet0.networkName=lan1 ethernet1.networkName=other-nat
@@ -40,6 +44,21 @@ refused 1 'no network "typo"' hv set vm ethernet0.networkName=typo
 refused 3 'only between bridges' hv set vm ethernet0.networkName=nat
 refused 3 'only between bridges' hv set vm ethernet1.networkName=lan0
 equal "$(field vm '[.nics[].network] | join(" ")') $(ports)" "lan1 other-nat 0 1" "networks and ports"
+
+echo "a network that a VM uses stays"
+refused 3 'no longer start.*: vm$' hv network remove lan1
+hv network remove lan0
+hv create spare --dir a -m 16 --register
+status 0 hv set spare --add-nic lan0
+grep -q 'no network "lan0"' "$T/err" || fail "no warning about the unknown network"
+
+echo "a SCSI disk is removed, and its place is used again"
+for _ in 1 2; do
+	hv set vm --add-disk 1M
+	hv set vm --remove scsi0:1
+done
+equal "$(vmfs exports --json "$T/mnt-a" | jq '.exports | length')" 1 "exports"
+vdisk delete "$T/mnt-a/vm/vm_1.vmdk"
 
 echo "a paused VM is saved again and again, also after a reset"
 counts vm B
@@ -66,4 +85,5 @@ qemu=$(field reader .pid)
 hv snapshot create --memory reader 2>"$T/err" || grep 'scsi0:0 is busy' "$T/err" || fail "$(<"$T/err")"
 equal "$(field reader '"\(.state) \(.pid)"')" "on $qemu"
 hv stop --hard reader
+status 0 sh "$SRC/debian/lunette-hypervisor.prerm" remove
 unmount_and_check a

@@ -22,7 +22,7 @@ function add(): void {
 export function NetworksPage() {
   const query = useQuery<{ networks: { name: string; bridge?: string; vlan?: number }[] }>("network.list", {}, 10_000);
   const remove = (name: string) =>
-    confirmRun("Remove", name, "VMs on this network lose it at their next start.", "network.remove", { name });
+    confirmRun("Remove", name, "Only a network that no VM uses can be removed.", "network.remove", { name });
   return (
     <>
       <Heading title="Networks">
