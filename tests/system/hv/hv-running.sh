@@ -32,9 +32,12 @@ for pid in "$(<"$T/pid-a")" "$(field vm .supervisor_pid)"; do
 		fail "process $pid does not rank below QEMU"
 done
 
-echo "the package can be upgraded, but not removed"
-refused 1 'VMs are running' sh "$SRC/debian/lunette-hypervisor.prerm" remove
-status 0 sh "$SRC/debian/lunette-hypervisor.prerm" upgrade
+PRERM=$SRC/debian/lunette-hypervisor.prerm
+if [ -f "$PRERM" ]; then # not in the release archive
+	echo "the package can be upgraded, but not removed"
+	refused 1 'VMs are running' sh "$PRERM" remove
+	status 0 sh "$PRERM" upgrade
+fi
 
 echo "NICs change their networks"
 ports() { echo "$(ip -o link show up master br0 | wc -l) $(ip -o link show up master br1 | wc -l)"; }
@@ -85,5 +88,5 @@ qemu=$(field reader .pid)
 hv snapshot create --memory reader 2>"$T/err" || grep 'scsi0:0 is busy' "$T/err" || fail "$(<"$T/err")"
 equal "$(field reader '"\(.state) \(.pid)"')" "on $qemu"
 hv stop --hard reader
-status 0 sh "$SRC/debian/lunette-hypervisor.prerm" remove
+[ ! -f "$PRERM" ] || status 0 sh "$PRERM" remove
 unmount_and_check a
