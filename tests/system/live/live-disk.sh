@@ -192,6 +192,8 @@ for ((k = 0; k < 40 && kept == 0; k++)); do
 	[ "$(named)" = /vm/big.vmdk ] && to=/other || to=/vm
 	"$VMFS" disk "$IMG" move "$(named)" "$to" >/dev/null 2>&1 &
 	mover=$!
+	# An export that races with the start of the move nearly always wins.
+	until ((k == 0)) || compgen -G "$MNT$to/big*" >/dev/null || ! kill -0 "$mover" 2>/dev/null; do :; done
 	while kill -0 "$mover" 2>/dev/null; do
 		if export_disk >/dev/null 2>"$T/err"; then
 			"$VMFS" unexport "$IMG" "$SOCK" >/dev/null
