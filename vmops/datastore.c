@@ -56,11 +56,10 @@ static void ask_daemons(const struct vm_env *env, json_t *survey, const char *on
 json_t *vm_datastore_survey(const struct vm_env *env, const char *path)
 {
 	json_t *survey = json_object(), *entry;
-	json_auto_t *state = NULL;
+	json_auto_t *managed = host_state_datastores(env);
 	const char *name;
 
-	(void)host_state_read(env, &state, NULL);
-	json_object_foreach(json_object_get(state, "datastores"), name, entry)
+	json_object_foreach(managed, name, entry)
 		json_object_set_new(survey, js_string(entry, "mountpoint"), json_object());
 	(void)mounts_any(add_mount, survey);
 	if (!path || js_flag(json_object_get(survey, vm_datastore_of(survey, path)), "mounted"))

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The settings of this host: inventory, networks and datastores.  They work without the host daemon. */
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
@@ -40,6 +41,43 @@ int host_state_read(const struct vm_env *env, json_t **out, struct err *err)
 				       sections[i]);
 	*out = json_incref(state);
 	return 0;
+}
+
+static bool is_same_version(const struct stat *a, const struct stat *b)
+{
+	return a->st_dev == b->st_dev && a->st_ino == b->st_ino && a->st_size == b->st_size &&
+	       a->st_ctim.tv_sec == b->st_ctim.tv_sec && a->st_ctim.tv_nsec == b->st_ctim.tv_nsec;
+}
+
+/* The file that was parsed stays open, so that its replacement cannot get its inode number. */
+json_t *host_state_datastores(const struct vm_env *env)
+{
+	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+	static json_t *datastores;
+	static struct stat parsed;
+	static int kept = -1;
+	json_auto_t *state = NULL;
+	char path[PATH_MAX];
+	FD_AUTO int fd =
+		env->state_dir ? open(path_format(path, "%s/host.json", env->state_dir), O_RDONLY | O_CLOEXEC) : -1;
+	struct stat now;
+	json_t *copy;
+
+	if (fd < 0 || fstat(fd, &now))
+		return NULL;
+	pthread_mutex_lock(&mutex);
+	if (!datastores || !is_same_version(&now, &parsed)) {
+		(void)host_state_read(env, &state, NULL);
+		json_decref(datastores);
+		datastores = json_incref(json_object_get(state, "datastores"));
+		parsed = now;
+		fd_close(&kept);
+		kept = fd;
+		fd = -1;
+	}
+	copy = json_deep_copy(datastores);
+	pthread_mutex_unlock(&mutex);
+	return copy;
 }
 
 int host_state_edit(struct vm_call *c, int (*edit)(struct vm_call *c, json_t *state))

@@ -205,6 +205,8 @@ int vm_requirements(struct vm_call *c);
 
 /* The result always has the objects "vms", "networks" and "datastores", keyed by name. */
 int host_state_read(const struct vm_env *env, json_t **state, struct err *err);
+/* Only "datastores", which is parsed again only when the file has changed.  NULL: there are none, or an error. */
+json_t *host_state_datastores(const struct vm_env *env);
 /* Calls @edit under a lock, and saves the state if it returns 0. */
 int host_state_edit(struct vm_call *c, int (*edit)(struct vm_call *c, json_t *state));
 bool vm_is_clustered(const struct vm_env *env);
