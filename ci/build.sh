@@ -52,6 +52,10 @@ step_lint()
 
 step_shell()
 {
+	if git grep -nE '(^|[^|])\| *grep -[a-zA-Z]*q' -- 'tests/*.sh'; then
+		echo "grep -q can end the writer with SIGPIPE, which fails under pipefail; use grep >/dev/null"
+		return 1
+	fi
 	git ls-files -z 2>/dev/null | xargs -0 grep -lIE '^#!/bin/(ba)?sh' | sort |
 		xargs shellcheck -x -S warning
 }

@@ -8,7 +8,7 @@ for p in qemu-system-x86_64 python3 mkfs.ext4 jq; do
 	command -v $p >/dev/null || skip "no $p"
 done
 for lib in asan tsan; do
-	if ldd "$VMFS" | grep -q "lib$lib"; then
+	if ldd "$VMFS" | grep >/dev/null "lib$lib"; then
 		skip "sanitizers' programs don't fit into the guests"
 	fi
 done

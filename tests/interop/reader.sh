@@ -96,8 +96,8 @@ debian()
 	if [ "$2" = 6 ]; then
 		fuse=$DEBFUSE6
 	elif [ -x "$DEBUG" ]; then
-		"$DEBUG" "$IMG" check_vol_bitmaps | grep -q '^Total errors: 0$' || fail "$1: debugvmfs check_vol_bitmaps"
-		"$DEBUG" "$IMG" df | grep -q "^Total blocks     : $3$" || fail "$1: debugvmfs df"
+		"$DEBUG" "$IMG" check_vol_bitmaps | grep >/dev/null '^Total errors: 0$' || fail "$1: debugvmfs check_vol_bitmaps"
+		"$DEBUG" "$IMG" df | grep >/dev/null "^Total blocks     : $3$" || fail "$1: debugvmfs df"
 	fi
 	can_mount && [ -x "$fuse" ] || return 0
 	timeout 60 "$fuse" "$IMG" "$MNT" || fail "$1: Debian's $fuse"

@@ -226,8 +226,8 @@ printf '%s\n' '.encoding = "windows-1252"' 'config.version = "8"' 'virtualHW.ver
 cp vm/vm.vmx before.vmx
 printf '.encoding = "windows-1252"\n' >vm/vm.vmsd
 "$HV" snapshot create --name Größe vm/vm.vmx >/dev/null || die "snapshot of Müller"
-iconv -f windows-1252 vm/vm.vmx | grep -qx 'scsi0:0.fileName = "Müller-000001.vmdk"' || die "$(cat vm/vm.vmx)"
-iconv -f windows-1252 vm/vm.vmsd | grep -qx 'snapshot0.displayName = "Größe"' || die "$(cat vm/vm.vmsd)"
+iconv -f windows-1252 vm/vm.vmx | grep >/dev/null -x 'scsi0:0.fileName = "Müller-000001.vmdk"' || die "$(cat vm/vm.vmx)"
+iconv -f windows-1252 vm/vm.vmsd | grep >/dev/null -x 'snapshot0.displayName = "Größe"' || die "$(cat vm/vm.vmsd)"
 [ "$("$HV" snapshot list --json vm/vm.vmx | jq -r '.snapshots[0].name')" = Größe ] || die "the name of the snapshot"
 "$HV" snapshot create --name ソース vm/vm.vmx 2>err && die "Japanese in windows-1252"
 grep -q "'ソース' can't be written in windows-1252" err || die "$(cat err)"
@@ -235,7 +235,7 @@ grep -q "'ソース' can't be written in windows-1252" err || die "$(cat err)"
 cmp vm/vm.vmx before.vmx || die "the .vmx isn't what it was"
 same -f raw -F vmdk raw.img vm/Müller.vmdk
 vd ova export vm/vm.vmx vm.ova
-tar xOf vm.ova vm.ovf | grep -q "<Name>Müller</Name>" || die "OVF: $(tar xOf vm.ova vm.ovf)"
+tar xOf vm.ova vm.ovf | grep >/dev/null "<Name>Müller</Name>" || die "OVF: $(tar xOf vm.ova vm.ovf)"
 rm -r vm vm.ova before.vmx err
 
 # Linked clones are other disks, wherever they lie: nothing that is done to one changes or removes the other.

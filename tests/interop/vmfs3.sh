@@ -82,7 +82,7 @@ debian()
 		grep -q "^$what : 0$" "$DIR/fsck" || fail "$1: fsck.vmfs: $(tail -5 "$DIR/fsck")"
 	done
 	rm "$DIR/plain"
-	"$DEBUG" "$IMG" check_vol_bitmaps | grep -q '^Total errors: 0$' || fail "$1: debugvmfs check_vol_bitmaps"
+	"$DEBUG" "$IMG" check_vol_bitmaps | grep >/dev/null '^Total errors: 0$' || fail "$1: debugvmfs check_vol_bitmaps"
 	can_mount && [ -x "$DEBFUSE" ] || return 0
 	"$DEBFUSE" "$IMG" "$MNT"
 	$READER local "$MNT" | grep -v ' /\.[a-z0-9]*\.sf$' >"$DIR/found"

@@ -146,7 +146,7 @@ mv as_it_was vm
 cp b4.img now.img
 vb restore some 2>err && die "restored nothing"
 is "usage" "$(cat err)" "vmfs backup: usage: vmfs backup restore DIR ID TARGET"
-vb --help | grep -q '^  restore DIR ID TARGET$' || die "$(vb --help)"
+vb --help | grep >/dev/null '^  restore DIR ID TARGET$' || die "$(vb --help)"
 vb prune some 2>/dev/null && die "pruned without a word of how many stay"
 vb prune --keep 0 some 2>/dev/null && die "pruned all"
 
@@ -307,7 +307,7 @@ id=$(vb begin --volume vol.img /vm/vm.vmx)
 
 # NBD: the same from the volume, what is allocated in it, and what changed.
 if [ -e "$TOOLS/nbdkit-lunette-plugin.so" ] && command -v nbdkit nbdinfo nbdcopy >/dev/null &&
-	! ldd "$TOOLS/nbdkit-lunette-plugin.so" | grep -q 'lib[a-z]*san'; then
+	! ldd "$TOOLS/nbdkit-lunette-plugin.so" | grep >/dev/null 'lib[a-z]*san'; then
 	"$TOOLS/vmfs" backup serve --volume vol.img --snapshot "$id" /vm/vm.vmx sock & PID=$!
 	trap 'kill $PID 2>/dev/null || :; rm -rf "$DIR"' EXIT
 	for _ in {1..500}; do [ ! -S sock ] || break; sleep 0.02; done
@@ -370,7 +370,7 @@ vb run --volume vol.img --volume vol.img /vm/both.vmx both 2>err && die "one vol
 grep -q "is given twice" err || die "$(cat err)"
 on=(--volume vol.img --volume more.img)
 id=$(vb begin "${on[@]}" /vm/both.vmx)
-"$TOOLS/vmfs" ls more.img /vm | grep -q '^data-000001.vmdk$' || die "the other volume's disk isn't frozen"
+"$TOOLS/vmfs" ls more.img /vm | grep >/dev/null '^data-000001.vmdk$' || die "the other volume's disk isn't frozen"
 is "on two volumes" "$(vb run "${on[@]}" --snapshot "$id" /vm/both.vmx both)" 1
 vb end "${on[@]}" /vm/both.vmx
 same -f raw -F vmdk b4.img both/B0001-scsi0-0.vmdk

@@ -9,7 +9,7 @@ done
 VDISK=$PWD/tools/vdisk
 cd "$T"
 
-says() { cat out err | grep -q -- "$1" || { cat out err; fail "no \"$1\" in the output"; }; }
+says() { grep -q -- "$1" out err || { cat out err; fail "no \"$1\" in the output"; }; }
 fresh() { cp --sparse=always good.img "$IMG"; }
 ranges() { jq -r '[.losses[] | "\(.offset / 1048576)+\(.length / 1048576)"] | join(" ")' out; }
 block_of() { "$VMFS" stat -e good.img "$1" | sed -n 's/^extent.*volume offset //p' | head -n 1; }

@@ -19,7 +19,7 @@ equal "$("$VMFS" info --json "$IMG" | jq -r '.label + " " + .uuid')" \
 equal "$("$VMFS" heartbeats --wait 0 --json "$IMG" | jq -c '[.heartbeats[] | [.slot, .kind]]')" \
 	'[[984,"foreign"]]' "the host that has it mounted"
 equal "$("$VMFS" locks --json "$IMG" | jq '.locks | length')" 0 "held locks"
-"$VMFS" locks --all "$IMG" | grep -q '^file 0x3000004: free, ' || fail "the lock of file4"
+"$VMFS" locks --all "$IMG" | grep >/dev/null '^file 0x3000004: free, ' || fail "the lock of file4"
 
 # a live host that isn't ours: nothing is written
 status 3 "$VMFS" mkdir "$IMG" /x

@@ -72,7 +72,7 @@ done
 status 1 "$MKFS" --version 7 --size 1G "$T/e4.img"
 equal "$("$MKFS" --version 6 -n --json --size 1G "$T/e4.img" | jq '.assumptions | length > 0')" true \
 	"assumptions"
-"$MKFS" --version 6 -n --size 1G "$T/e4.img" | grep -q 'assumed: .*free file block' ||
+"$MKFS" --version 6 -n --size 1G "$T/e4.img" | grep >/dev/null 'assumed: .*free file block' ||
 	fail "it doesn't say what is assumed"
 
 # the same again

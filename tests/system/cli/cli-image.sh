@@ -50,8 +50,8 @@ equal "$(readlink "$T/back/link")" ../f "symlink"
 equal "$(stat -c %Y "$T/back/deep")" 1262304000 "time of a directory"
 "$VMFS" put -r "$IMG" "$T/tree" / || fail "put -r again"
 equal "$("$VMFS" ls "$IMG" /tree)" "$(printf 'deep\nlink')" "ls"
-"$VMFS" ls -R --json "$IMG" /tree | jq -r '.entries[].path' | grep -qx /tree/deep/er/seq || fail "ls -R"
-"$VMFS" ls -l "$IMG" /tree | grep -q 'link -> ../f' || fail "ls -l"
+"$VMFS" ls -R --json "$IMG" /tree | jq -r '.entries[].path' | grep >/dev/null -x /tree/deep/er/seq || fail "ls -R"
+"$VMFS" ls -l "$IMG" /tree | grep >/dev/null 'link -> ../f' || fail "ls -l"
 equal "$("$VMFS" ls -a "$IMG" / | grep -c '\.sf$')" 7 "system files"
 
 # a symlink that is named: copied with -r, else followed

@@ -65,7 +65,7 @@ equal "$("$VMFS" san list --json | jq -c .sessions)" '[]' "no sessions"
 equal "$(jq -c '[.sessions[] | .target, .portal, (.devices[] | .lun, .wwid, .device)]' "$T/login")" \
 	"[\"iqn.a:one\",\"10.0.0.1:3260\",0,\"naa.6001405000000000000000000000000a\",\"$T/root/dev/disk/by-id/wwn-0x6001405000000000000000000000000a\",12,\"naa.6001405000000000000000000000000b\",\"$T/root/dev/disk/by-id/dm-uuid-mpath-36001405000000000000000000000000b\"]" \
 	"login"
-"$VMFS" san list | grep -q '^iqn.a:one  10.0.0.1:3260$' || fail "list"
+"$VMFS" san list | grep >/dev/null '^iqn.a:one  10.0.0.1:3260$' || fail "list"
 status 1 "$VMFS" san login iqn.a:none
 says "status 6"
 says "No records found"
@@ -92,5 +92,5 @@ truncate -s 8M "$T/a.img" "$T/b.img"
 start_istgt "$T/a.img" "$T/b.img"
 equal "$("$VMFS" san discover --own --json "127.0.0.1:$PORT" | jq -cS .targets)" \
 	"[{\"luns\":[0,1],\"portals\":[\"127.0.0.1:$PORT\"],\"target\":\"$IQN:disk\"}]" "discover --own"
-"$VMFS" san discover --own "127.0.0.1:$PORT" | grep -qx "    device   $URL/1" || fail "URL"
+"$VMFS" san discover --own "127.0.0.1:$PORT" | grep >/dev/null -x "    device   $URL/1" || fail "URL"
 status 1 "$VMFS" san discover --own 127.0.0.1:1

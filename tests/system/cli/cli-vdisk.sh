@@ -164,15 +164,15 @@ for version in 5 6; do
 	[ "$new" != "$uuid" ] || die "the UUID is the same"
 	vd track on /m/d.vmdk
 	is "capacity" "$(vd info --json /m/d.vmdk | jq .capacity_bytes)" $((40 << 20))
-	vk -D /m/d-flat.vmdk | grep -q 'len 41943040, nb 20' || die "dump: $(vk -D /m/d-flat.vmdk)"
+	vk -D /m/d-flat.vmdk | grep >/dev/null 'len 41943040, nb 20' || die "dump: $(vk -D /m/d-flat.vmdk)"
 	used=$(stat -c %b vol.img)
 	vk -U /m/b.vmdk
-	"$TOOLS/vmkfstools" -y vol.img --reclaimBlocksUnit 100 | grep -q "^Reclaimed free blocks of vol.img: .* MB.$" || die "reclaim"
+	"$TOOLS/vmkfstools" -y vol.img --reclaimBlocksUnit 100 | grep >/dev/null "^Reclaimed free blocks of vol.img: .* MB.$" || die "reclaim"
 	[ "$(stat -c %b vol.img)" -lt $((used - 40000)) ] || die "reclaimed: $used blocks before, $(stat -c %b vol.img) now"
 	is "break lock" "$("$TOOLS/vmkfstools" -B vol.img)" "It was not locked."
 	"$TOOLS/vmkfstools" -L reserve vol.img 2>err && die "reserved a file"
 	grep -q "no block device that speaks SCSI" err || die "$(cat err)"
-	"$TOOLS/vmkfstools" -P vol.img | grep -q "^VMFS-$version\." || die "queryfs"
+	"$TOOLS/vmkfstools" -P vol.img | grep >/dev/null "^VMFS-$version\." || die "queryfs"
 	is "resources" "$("$TOOLS/vmkfstools" -P -h -v 10 vol.img | sed -n 's|^Files (max/free): [0-9]*/||p')" \
 		"$("$TOOLS/vmfs" df --json vol.img | jq .files_free)"
 	for d in a d; do vk -U /m/$d.vmdk || die "delete $d"; done

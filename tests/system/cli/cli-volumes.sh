@@ -44,7 +44,7 @@ mv "$T/away/"*.img "$S/"
 equal "$("$VMFS" volumes --json "$S" | jq -c '.volumes[] | [.label, .version, .complete, .state,
 	[.extents[] | [.first_unit, .last_unit]]]')" \
 	'["wide","VMFS-5.81",true,"clean",[[0,1],[2,3],[4,4]]]' "volumes"
-"$VMFS" volumes "$S" | grep -q '^[0-9a-f-]\{35\}  VMFS-5.81 .* clean  *wide$' || fail "volumes as a table"
+"$VMFS" volumes "$S" | grep >/dev/null '^[0-9a-f-]\{35\}  VMFS-5.81 .* clean  *wide$' || fail "volumes as a table"
 
 # a copied extent is no extent
 cp --sparse=always "$S/b.img" "$S/b-copy.img"
@@ -135,11 +135,11 @@ echo naa.60014050000000000000000000000020 >"$R/sys/class/block/sda/device/wwid"
 make_rdm "$T/rdm.img" /here 3000320 2 600140500000000000000000000000206469736b2020
 make_rdm "$T/rdm.img" /away 3000320 2 600140500000000000000000000000776469736b2020
 make_rdm "$T/rdm.img" /path 3000320 0 766d686261303a303a30
-"$VMFS" ls -l "$T/rdm.img" | grep -q ' 3000320 .* here => naa.60014050000000000000000000000020 LIO-ORG disk$' ||
+"$VMFS" ls -l "$T/rdm.img" | grep >/dev/null ' 3000320 .* here => naa.60014050000000000000000000000020 LIO-ORG disk$' ||
 	fail "$("$VMFS" ls -l "$T/rdm.img")"
 equal "$("$VMFS" stat --json "$T/rdm.img" /here | jq -r '.type, .rdm.vendor, .rdm.device' | xargs)" \
 	"rdm LIO-ORG $R/dev/sda" "stat of an RDM"
-"$VMFS" stat "$T/rdm.img" /path | grep -q 'LUN path vmhba0:0:0 LIO-ORG disk: cannot find a LUN by this identifier' ||
+"$VMFS" stat "$T/rdm.img" /path | grep >/dev/null 'LUN path vmhba0:0:0 LIO-ORG disk: cannot find a LUN by this identifier' ||
 	fail "stat of an RDM without identity"
 status 1 "$VMFS" cat "$T/rdm.img" /here
 says "its content is that of the LUN naa.60014050000000000000000000000020 LIO-ORG disk"
@@ -158,7 +158,7 @@ vk -r "$R/dev/sda" /lun.vmdk
 vd create --lun "$R/dev/sda" --physical /raw.vmdk
 equal "$(vk -q /raw.vmdk)" "Disk /raw.vmdk is a Passthrough Raw Device Mapping
 Maps to: vml.020000000060014050000000000000000000000020202020202020" "vmkfstools -q"
-"$VMFS" cat "$T/rdm.img" /lun.vmdk | grep -qx 'RW 10240 VMFSRDM "lun-rdm.vmdk"' || fail "the descriptor of an RDM"
+"$VMFS" cat "$T/rdm.img" /lun.vmdk | grep >/dev/null -x 'RW 10240 VMFSRDM "lun-rdm.vmdk"' || fail "the descriptor of an RDM"
 vd convert /lun.vmdk "$T/lun.raw"
 same "$T/lun.raw" "$R/dev/sda"
 status 3 vd snapshot create /raw.vmdk
@@ -179,7 +179,7 @@ dd if=/dev/zero of="$T/disk.raw" bs=1M seek=1 count=1 conv=notrunc status=none
 vd convert "$T/disk.raw" /small.vmdk
 for how in rdm rdmp; do
 	head -c 5M /dev/urandom >"$R/dev/sda"
-	vk -i /small.vmdk -d "$how:$R/dev/sda" /copy.vmdk | grep -q 'Clone: 100% done' || fail "a copy to a LUN"
+	vk -i /small.vmdk -d "$how:$R/dev/sda" /copy.vmdk | grep >/dev/null 'Clone: 100% done' || fail "a copy to a LUN"
 	truncate -s 5M "$T/disk.raw"
 	same "$T/disk.raw" "$R/dev/sda"
 	"$VMFS" stat "$T/rdm.img" "/copy-$how.vmdk" >/dev/null

@@ -12,7 +12,7 @@ VDISK=$PWD/tools/vdisk
 GUID=AA31E02A-400F-11DB-9590-000C2911D1B8
 cd "$T"
 
-says() { cat out err | grep -q -- "$1" || { cat out err; fail "no \"$1\" in the output"; }; }
+says() { grep -q -- "$1" out err || { cat out err; fail "no \"$1\" in the output"; }; }
 zero() { dd if=/dev/zero of="$1" bs=512 seek="$2" count="$3" conv=notrunc status=none; }
 copy() { cp --sparse=always "$1" "$2"; }
 table() { printf 'label: %s\n%b\n' "$2" "$3" | sfdisk -q --no-reread --no-tell-kernel -w never -W never "$1" 2>/dev/null; }

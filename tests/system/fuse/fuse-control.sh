@@ -49,7 +49,7 @@ equal "$("$VMFS" ls "$IMG" /x)" "$(ls "$MNT/x")" "ls"
 "$VMFS" dump "$IMG" fd /a >/dev/null
 equal "$("$VMFS" dump --json "$IMG" journal "$("$VMFS" info --json "$IMG" | jq .slot)" | jq -r .state)" \
 	ours "journal"
-"$VMFS" locks "$IMG" | grep -q 'held by .*, self, heartbeat' || fail "locks of a mounted volume"
+"$VMFS" locks "$IMG" | grep >/dev/null 'held by .*, self, heartbeat' || fail "locks of a mounted volume"
 status 1 "$VMFS" cat "$IMG" /nothing
 status 1 "$VMFS" rm "$IMG" /.fbb.sf
 status 1 "$VMFS" mkdir "$IMG" /a

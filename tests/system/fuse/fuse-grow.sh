@@ -81,7 +81,7 @@ rm -f "$IMG"
 truncate -s 2G "$IMG"
 size=$("$VMFS" info --json "$IMG" | jq .size)
 equal "$("$VMFS" grow --json "$IMG" | jq .size)" "$size" "size without the partition"
-"$VMFS" grow "$IMG" | grep -q -e --partition || fail "nothing said of the partition"
+"$VMFS" grow "$IMG" | grep >/dev/null -e --partition || fail "nothing said of the partition"
 [ "$("$VMFS" grow --partition --json "$IMG" | jq .size)" -gt "$size" ] || fail "with the partition"
 if command -v sfdisk >/dev/null; then
 	sfdisk --verify "$IMG" >"$T/out" 2>&1 || { cat "$T/out"; fail "partition table"; }

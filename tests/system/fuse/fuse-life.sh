@@ -95,7 +95,7 @@ kill -0 "$(server_pid)" || fail "the new process has no pid file"
 
 # as mount(8) calls it
 "$PWD/tools/mount.vmfs" "$IMG" "$MNT" -s -v -o rw,noatime,nosuid,nofail,x-systemd.automount
-findmnt -no OPTIONS "$MNT" | grep -q noatime || fail "noatime"
+findmnt -no OPTIONS "$MNT" | grep >/dev/null noatime || fail "noatime"
 status 32 "$PWD/tools/mount.fuse.vmfs" "$IMG" "$MNT" -o rw,remount,noatime
 grep -q "can't be changed" "$T/err" || fail "remount: $(cat "$T/err")"
 "$PWD/tools/umount.vmfs" "$MNT"
@@ -129,7 +129,7 @@ END
 	server=$!
 	wait "$listener"
 	mountpoint -q "$T/mnt3" || fail "not mounted when ready"
-	grep -q "^READY=1" "$T/notified" || ! ldd "$FUSE" | grep -q libsystemd ||
+	grep -q "^READY=1" "$T/notified" || ! ldd "$FUSE" | grep >/dev/null libsystemd ||
 		fail "notified: $(cat "$T/notified")"
 	"$FUSE" -u "$T/mnt3"
 	wait "$server" || fail "the foreground's status"

@@ -55,7 +55,7 @@ $prom --get "$T/m.sock" | tail -n +2 >"$T/text2"
 $prom "$T/text1" "$T/text2" || fail "counters"
 "$VMFS" stats --prometheus "$IMG" >"$T/text3"
 $prom "$T/text2" "$T/text3" || fail "text of the verb"
-"$VMFS" stats "$IMG" | grep -q '^fuse_request_duration_seconds{op=create}  ' || fail "for people"
+"$VMFS" stats "$IMG" | grep >/dev/null '^fuse_request_duration_seconds{op=create}  ' || fail "for people"
 "$VMFS" stats --watch 0.1 "$IMG" >"$T/fifo" &
 watcher=$!
 until grep -q '/s$' "$T/fifo"; do :; done
@@ -130,7 +130,7 @@ exec 6>"$T/hold"
 until [ "$(metric host_state state=suspended)" = 1 ]; do :; done
 "$VMFS" hosts --quick "$IMG" >"$T/out"
 grep -q '^this host (slot .*) is suspended for .*, no heartbeat has landed for' "$T/out" || fail "hosts: $(cat "$T/out")"
-"$VMFS" heartbeats "$IMG" | grep -q 'this process, suspended for' || fail "heartbeats"
+"$VMFS" heartbeats "$IMG" | grep >/dev/null 'this process, suspended for' || fail "heartbeats"
 equal "$(metric host_state state=ok)" 0 "suspended"
 [ "$(metric suspends_total)" -gt "$suspends" ] || fail "suspensions are not counted"
 until [ "$(metric suspended_seconds_total)" != 0.0 ]; do :; done

@@ -5,7 +5,7 @@
 . "$(dirname "$0")/../fuse-lib.sh"
 need_fuse
 command -v valgrind >/dev/null || skip "no valgrind"
-! nm "$FUSE" 2>/dev/null | grep -q __asan_init || skip "a build with AddressSanitizer"
+! nm "$FUSE" 2>/dev/null | grep >/dev/null __asan_init || skip "a build with AddressSanitizer"
 
 "$MKFS" --size 8G "$IMG" >/dev/null
 valgrind --error-exitcode=99 --leak-check=full --errors-for-leak-kinds=definite \

@@ -100,11 +100,11 @@ vk --activehosts "$MNT" >"$T/out"
 equal "$(sed "s|$MNT|M|; s/ [0-9a-f][0-9a-f:]*\$/ A/" "$T/out")" "Found 1 actively heartbeating hosts on volume 'M'
 (1): MAC address A" "vmkfstools --activehosts"
 vk -r "$R/dev/sda" "$MNT/m/lun.vmdk"
-(cd "$MNT/m" && vk -z "$R/dev/sda" raw.vmdk && vk -q raw.vmdk | grep -q 'raw.vmdk is a Passthrough') || fail "vmkfstools -z"
+(cd "$MNT/m" && vk -z "$R/dev/sda" raw.vmdk && vk -q raw.vmdk | grep >/dev/null 'raw.vmdk is a Passthrough') || fail "vmkfstools -z"
 vd convert "$MNT/m/raw.vmdk" "$T/lun.raw"
 cmp "$T/lun.raw" "$R/dev/sda"
 vd snapshot create "$MNT/m/lun.vmdk" >/dev/null
-vd check --json "$MNT/m/lun-000001.vmdk" | grep -q '"problems": *0' || fail "a snapshot of an RDM"
+vd check --json "$MNT/m/lun-000001.vmdk" | grep >/dev/null '"problems": *0' || fail "a snapshot of an RDM"
 vd snapshot consolidate "$MNT/m/lun-000001.vmdk" >/dev/null
 cmp "$T/lun.raw" "$R/dev/sda"
 vd fill zero "$MNT/m/lun.vmdk"

@@ -15,7 +15,7 @@ for clients in 1 6; do
 	dbench -t "${LUNETTE_STOCK_SECONDS:-3}" -c "$LOAD" -D "$MNT" --stat-check "$clients" >"$T/log" 2>&1 ||
 		{ tail -n 30 "$T/log"; fail "dbench with $clients clients"; }
 	# its semaphore's number is 0, which it takes for an error, if it's the first since the machine started
-	! grep -v '^failed to create barrier semaphore' "$T/log" | grep -qiE 'fail|error|unexpected' || { cat "$T/log"; fail "dbench complains"; }
+	! grep -v '^failed to create barrier semaphore' "$T/log" | grep >/dev/null -iE 'fail|error|unexpected' || { cat "$T/log"; fail "dbench complains"; }
 	tail -n 1 "$T/log"
 done
 "$FUSE" -u "$MNT"

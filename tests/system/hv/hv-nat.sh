@@ -12,7 +12,7 @@ reaches()
 	guest_sh vm "for n in /sys/class/net/e*; do ip address flush \${n##*/}; done
 		n=\$(grep -l $1 /sys/class/net/*/address | cut -d / -f 5) && ip link set \$n up &&
 		ip address add 10.0.2.15/24 dev \$n && ip route replace default via 10.0.2.2" >/dev/null || fail "no NIC $1"
-	guest_sh vm "timeout 10 bash -c 'head -c 5 </dev/tcp/$2/5000'" | grep -qx hello
+	guest_sh vm "timeout 10 bash -c 'head -c 5 </dev/tcp/$2/5000'" | grep >/dev/null -x hello
 }
 
 ip address add 192.0.2.1/32 dev lo

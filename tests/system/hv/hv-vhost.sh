@@ -42,7 +42,7 @@ ended()
 
 wait_for()
 {
-	until said "$1" 2>/dev/null | grep -q .; do
+	until said "$1" 2>/dev/null | grep >/dev/null .; do
 		kill -0 "$PID" 2>/dev/null || machine_failed "hv run has ended before: $1"
 		read -rt 0.1 -u 9 || true
 	done

@@ -32,8 +32,8 @@ until [ "$(state)" = suspended ]; do :; done
 grep -q '^this host (slot .*) is suspended for .*: the device does not answer$' "$T/out" || fail "hosts: $(cat "$T/out" "$T/err")"
 equal "$("$VMFS" hosts --json "$MNT" | jq -c '[.cut_off, .self.state, .hosts[0].journal]')" \
 	'[true,"suspended","not read"]' "hosts"
-"$VMFS" info "$MNT" | grep -q '^heartbeat slot .*, this host is suspended: the device does not answer' || fail "info"
-"$VMFS" heartbeats "$MNT" | grep -q 'this process, suspended for' || fail "heartbeats"
+"$VMFS" info "$MNT" | grep >/dev/null '^heartbeat slot .*, this host is suspended: the device does not answer' || fail "info"
+"$VMFS" heartbeats "$MNT" | grep >/dev/null 'this process, suspended for' || fail "heartbeats"
 grep -q 'suspended: no heartbeat has landed for [0-9]* ms.*the device does not answer' "$T/log" || fail "log: $(cat "$T/log")"
 kill -CONT "$ISTGT"
 until [ "$(state)" = ok ]; do :; done

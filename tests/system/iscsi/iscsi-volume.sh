@@ -37,7 +37,7 @@ status 3 "$VMFS" format "$CHAP/0"       # there is something on it
 status 1 "$VMFS" format "$CHAP/1"       # too small
 status 0 "$FSCK" "$CHAP/0"
 equal "$("$VMFS" volumes --json "$CHAP/0" | jq -r '.volumes[0].label')" san "label"
-"$VMFS" info "$CHAP/0" | grep -q secret && fail "the password is shown"
+"$VMFS" info "$CHAP/0" | grep >/dev/null secret && fail "the password is shown"
 # what was written there is what lies on the image
 status 0 "$FSCK" "$T/a.img"
 "$VMFS" get "$T/a.img" /f "$T/h"

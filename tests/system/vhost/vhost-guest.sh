@@ -44,7 +44,7 @@ until_checked()
 
 	for ((i = 0; i < 1800; i++)); do
 		[ "$(checked "$1")" -lt "$2" ] || return 0
-		! said "$1" '\(FAILED.*\)' | grep -q . || broken "guest $1 has failed"
+		! said "$1" '\(FAILED.*\)' | grep >/dev/null . || broken "guest $1 has failed"
 		kill -0 "${QEMU[$1]}" 2>/dev/null || broken "QEMU of guest $1 has ended"
 		read -rt 0.1 -u 9 || true
 	done

@@ -68,7 +68,7 @@ for ((i = 0; i < 900; i++)); do
 	as_user virsh -q -c qemu:///session domstate web01 >/dev/null 2>&1 || break
 	read -rt 0.1 -u 9 || true
 done
-tr -d '\r' <"$U/console" | grep -q '^LUNETTE-GUEST: data ok' || broken "no checksum on the console"
+tr -d '\r' <"$U/console" | grep >/dev/null '^LUNETTE-GUEST: data ok' || broken "no checksum on the console"
 "$VMFS" unexport "$IMG" /disk
 "$FUSE" -u "$MNT"
 echo "all as expected"

@@ -76,7 +76,7 @@ load_ended
 
 echo "no space left: who needs it waits; what is refused meanwhile"
 "$VMFS" export "$IMG" /disk --vhost-user "$SOCK" --queues 2
-"$VMFS" locks "$IMG" | grep -q "file $("$VMFS" stat --json "$IMG" /disk | jq -r .id): exclusive" ||
+"$VMFS" locks "$IMG" | grep >/dev/null "file $("$VMFS" stat --json "$IMG" /disk | jq -r .id): exclusive" ||
 	{ "$VMFS" locks "$IMG"; fail "its lock isn't shown"; }
 load --requests 3000
 until_true waits
@@ -86,7 +86,7 @@ for try in "rm $MNT/disk" "mv $MNT/all $MNT/disk" "truncate -s 1M $MNT/disk"; do
 done
 status 3 "$VMFS" rm "$IMG" /disk
 status 3 "$VMFS" put "$IMG" /dev/null /disk
-"$VMFS" exports "$IMG" | grep -q 'requests wait: .*all .* are in use' || { "$VMFS" exports "$IMG"; fail "it doesn't say why"; }
+"$VMFS" exports "$IMG" | grep >/dev/null 'requests wait: .*all .* are in use' || { "$VMFS" exports "$IMG"; fail "it doesn't say why"; }
 rm "$MNT/all"
 load_ended
 equal "$(jq .failed "$T/load")" 0 "requests that failed"
