@@ -18,7 +18,7 @@ AC_ARG_ENABLE([werror], [AS_HELP_STRING([--enable-werror], [treat warnings as er
 AC_ARG_ENABLE([sanitizers],
 	[AS_HELP_STRING([--enable-sanitizers=LIST], [build with -fsanitize=LIST, e.g. address,undefined])])
 AC_ARG_WITH([systemd],
-	[AS_HELP_STRING([--without-systemd], [no readiness notification])], [], [with_systemd=check])
+	[AS_HELP_STRING([--without-systemd], [no readiness notification and no scopes])], [], [with_systemd=check])
 
 PKG_CHECK_MODULES([URING], [liburing >= 2.2])
 PKG_CHECK_MODULES([FUSE], [fuse3 >= 3.13])
@@ -29,6 +29,7 @@ PKG_CHECK_MODULES([ISCSI], [libiscsi >= 1.19])
 PKG_CHECK_MODULES([GNUTLS], [gnutls >= 3.7])
 PKG_CHECK_MODULES([COROSYNC], [libcpg >= 3.1 libquorum >= 3.1])
 PKG_CHECK_MODULES([ARCHIVE], [libarchive >= 3.6])
+PKG_CHECK_MODULES([YAML], [yaml-0.1 >= 0.2])
 PKG_CHECK_MODULES([XML], [libxml-2.0 >= 2.9])
 PKG_CHECK_MODULES([LWS], [libwebsockets >= 4.1])
 PKG_CHECK_MODULES([LOGIN], [pam libcrypt])
