@@ -157,7 +157,7 @@ static int run_daemon(struct hostd *h, const json_t *entry, const char *mode, st
 				     "--control-dir",
 				     h->env.control_dirs[0],
 				     "-o",
-				     path_format(options, "%s%s", extra, mode),
+				     path_format(options, "%s,scope%s", extra, mode),
 				     "--",
 				     js_string(entry, "device") ?: "",
 				     mountpoint,

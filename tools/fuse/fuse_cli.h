@@ -19,6 +19,7 @@ struct fuse_cli {
 	struct vmfs_source source;
 	char *mountpoint;
 	char kernel_opts[1024];
+	bool scope;
 	const char *pidfile, *control_dir, *metrics;
 	enum log_level level;
 	struct mnt_params mp;

@@ -70,7 +70,7 @@ static const char mount_options_help[] =
 	"  device=DEVICE                  add an extent of the volume\n"
 	"  offset=BYTES, partition=N, partial, force_mount, allow_volatile_pr, no_caw\n"
 	"  metrics=PATH                   Prometheus metrics: a socket, a .prom file or a directory\n"
-	"  pidfile=FILE, control_dir=DIR, log_level=LEVEL\n"
+	"  pidfile=FILE, control_dir=DIR, log_level=LEVEL, scope\n"
 	"  nosuid, nodev, noexec, noatime, ...   passed to the kernel\n";
 
 static void help(const struct fuse_cli *c)
@@ -261,6 +261,8 @@ static int mount_option(struct fuse_cli *c, char *o)
 		c->source_flags |= VMFS_SOURCE_VOLATILE_PR;
 	} else if (IS("no_caw") || IS("no-caw")) {
 		c->source_flags |= VMFS_SOURCE_NO_CAW;
+	} else if (IS("scope") && !v) {
+		c->scope = true;
 	} else if (IS("pidfile") && v) {
 		c->pidfile = v;
 	} else if (IS("metrics") && v) {

@@ -14,12 +14,14 @@
 #include <unistd.h>
 
 #ifdef HAVE_CONFIG_H
-#include "common/process.h"
 #include "config.h"
 #endif
 #ifdef HAVE_SYSTEMD
 #include <systemd/sd-daemon.h>
 #endif
+#include "common/process.h"
+#include "common/scope.h"
+#include "common/str.h"
 #include "tools/fuse/fuse_cli.h"
 
 #define DAEMON_NICE (-10)
@@ -156,6 +158,7 @@ static void raise_descriptor_limit(void)
 
 static int serve(struct fuse_cli *c)
 {
+	char unit[SCOPE_NAME_MAX];
 	struct vmfs_fs *fs = NULL;
 	struct err err;
 	int r, status = EXIT_OK;
@@ -163,6 +166,9 @@ static int serve(struct fuse_cli *c)
 	err_clear(&err);
 	log_init(sink, c, c->level);
 	raise_descriptor_limit();
+	if (c->scope && scope_is_available() &&
+	    scope_enter("datastore", path_basename(c->mountpoint), "system.slice", unit, &err))
+		log_warn("mount", "%s", err.msg);
 	r = open_volume(c, &fs, &err);
 	if (!r) {
 		struct err close_err;
