@@ -61,6 +61,11 @@ static bool leads(void)
 	return !member || coordinator_is_local();
 }
 
+static bool is_mixed(void)
+{
+	return report_of_earlier_release(NULL);
+}
+
 int cluster_start(struct hostd *h, struct err *err)
 {
 	static const struct vm_cluster hooks = { .route = route_operation,
@@ -69,6 +74,7 @@ int cluster_start(struct hostd *h, struct err *err)
 						 .rename = inventory_rename_shared,
 						 .complete_list = list_complete,
 						 .leads = leads,
+						 .is_mixed = is_mixed,
 						 .is_current = is_current };
 	void *(*const threads[])(void *) = { corosync_thread,  report_thread, coordinator_thread,
 					     resources_thread, ha_thread,     drs_thread };

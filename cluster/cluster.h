@@ -22,8 +22,6 @@ int peer_call(const char *host, const char *operation, json_t *args, const struc
 	      struct err *err);
 /* The position of the string @text in @array, or -1. */
 int string_index(const json_t *array, const char *text);
-/* Returns a JSON string of any bytes, or NULL. */
-json_t *base64_decode(const char *text);
 
 /* A document is a JSON object on the cluster's datastore, or in the state directory of a single host. */
 int cluster_document_read(const char *name, json_t **document, struct err *err);

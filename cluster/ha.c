@@ -30,6 +30,7 @@ struct ha_vm {
 	uint64_t check_at_ns, checked_ns, failed_ns, restarted_ns;
 	json_t *reader, *datastore; /* strings, for the thread that works on it */
 	json_t *requirements, *failed_hosts;
+	json_t *protection; /* its entry in the configuration */
 	char problem[ERR_MSG_MAX];
 	char vmx[];
 };
@@ -185,6 +186,30 @@ static void *restart(void *arg)
 	return NULL;
 }
 
+/* The restart follows as after a crash. */
+static void *end_failed_guest(void *arg)
+{
+	struct ha_vm *vm = arg;
+	struct err err;
+	json_t *args;
+	int r;
+
+	pthread_mutex_lock(&mutex);
+	args = json_pack("{s:s, s:b, s:I}", "vm", vm->vmx, "restart_on_panic",
+			 js_flag(vm->protection, "restart_on_panic"), "agent_timeout",
+			 (json_int_t)js_number(vm->protection, "agent_timeout"));
+	pthread_mutex_unlock(&mutex);
+	r = peer_call(json_string_value(vm->reader), "peer.end-failed", args, NULL, NULL, &err);
+	pthread_mutex_lock(&mutex);
+	if (r)
+		set_problem(vm, err.msg);
+	postpone(vm, IDLE_CHECK_S);
+	vm->phase = HA_WATCHED;
+	count_thread(vm, -1);
+	pthread_mutex_unlock(&mutex);
+	return NULL;
+}
+
 /* ---- the HA thread ---- */
 
 static void launch(struct ha_vm *vm, enum ha_phase phase, void *(*run)(void *vm))
@@ -206,11 +231,38 @@ static bool is_known_to_run(json_t *reports, const char *vmx)
 	       seconds_since(js_number(report, "received")) < FRESH_REPORT_S;
 }
 
+static void choose_reader(struct ha_vm *vm, json_t *reports, const char *host)
+{
+	shared_set(&vm->reader, json_string(host));
+	shared_set(&vm->datastore, json_string(datastore_above(
+					   json_object_get(json_object_get(reports, host), "datastores"), vm->vmx)));
+}
+
+/* Returns whether the guest has failed.  At the restart limit it is left as it is, for inspection. */
+static bool watch_guest(struct ha_vm *vm, json_t *reports)
+{
+	const char *host = report_owner(reports, vm->vmx);
+
+	if (!vm_guest_failure(json_object_get(json_object_get(json_object_get(reports, host), "vms"), vm->vmx),
+			      vm->protection))
+		return false;
+	if (seconds_since(vm->restarted_ns) > STABLE_S)
+		forget_history(vm);
+	choose_reader(vm, reports, host);
+	if (vm->restarts >= vm->max_restarts)
+		set_problem(vm, "the guest has failed, and the restart limit is reached; use 'hv reset'");
+	else if (clock_boot_ns() >= vm->check_at_ns && vm->datastore)
+		launch(vm, HA_CHECKING, end_failed_guest);
+	return true;
+}
+
 static void watch(struct ha_vm *vm, json_t *reports)
 {
 	const char *reader;
 
 	if (is_known_to_run(reports, vm->vmx)) {
+		if (watch_guest(vm, reports))
+			return;
 		*vm->problem = '\0';
 		vm->suspect = false;
 		vm->checked_ns = 0;
@@ -228,9 +280,7 @@ static void watch(struct ha_vm *vm, json_t *reports)
 		return;
 	}
 	vm->suspect |= !vm->checked_ns;
-	shared_set(&vm->reader, json_string(reader));
-	shared_set(&vm->datastore, json_string(datastore_above(
-					   json_object_get(json_object_get(reports, reader), "datastores"), vm->vmx)));
+	choose_reader(vm, reports, reader);
 	launch(vm, HA_CHECKING, check);
 }
 
@@ -290,13 +340,14 @@ static void load_protection(const json_t *member)
 	for (struct ha_vm *vm = vms; vm; vm = vm->next)
 		vm->priority = 0;
 	json_object_foreach(config_part(member, "vms"), name, entry) {
-		const json_t *ha = json_object_get(entry, "ha");
+		json_t *ha = json_object_get(entry, "ha");
 		struct ha_vm *vm = ha && js_string(entry, "vmx") ? find_or_add(js_string(entry, "vmx")) : NULL;
 
 		if (!vm)
 			continue;
 		vm->priority = priority_rank(js_string(ha, "priority")) ?: 1;
 		vm->max_restarts = js_number(ha, "max_restarts");
+		shared_set(&vm->protection, json_incref(ha));
 	}
 }
 
@@ -312,6 +363,7 @@ static void drop_unprotected(void)
 		json_decref(vm->datastore);
 		json_decref(vm->requirements);
 		json_decref(vm->failed_hosts);
+		json_decref(vm->protection);
 		mem_free(vm);
 	}
 }

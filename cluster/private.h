@@ -118,7 +118,6 @@ int tls_relay(struct tls *t, int fd, struct err *err);
 void tls_close(struct tls *t);
 void digest_text(const void *data, size_t len, char text[DIGEST_TEXT]);
 int random_text(char text[DIGEST_TEXT], struct err *err);
-json_t *base64_encode(const void *data, size_t len);
 
 /* ---- peer.c ---- */
 
@@ -154,6 +153,8 @@ void report_doubt(const char *host);
 bool report_is_live(const json_t *report);
 /* Returns the reports of the hosts that are live, by name. */
 json_t *reports_live(void);
+/* Is there one from a host below CLUSTER_LEVEL?  Then @err (may be NULL) says so. */
+bool report_of_earlier_release(struct err *err);
 /* Fetches the report of @host, or of all live hosts if that is NULL. */
 void reports_refresh(const char *host);
 /* Does this entry of a report stand for a VM that can run there? */

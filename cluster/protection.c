@@ -3,6 +3,7 @@
 #include "cluster/private.h"
 
 #define DEFAULT_RESTARTS 5u
+#define MIN_AGENT_TIMEOUT_S 30u /* the agent is asked every 15 seconds */
 
 /* An administrator may have powered the VM off since.  The supervisor checks that last, under the VM's lock. */
 static int op_restart(struct vm_call *c)
@@ -74,10 +75,18 @@ static int op_enable(struct vm_call *c)
 		return r ?: not_in_inventory(c);
 	js_str(ha, "priority", "medium");
 	js_u64(ha, "max_restarts", DEFAULT_RESTARTS);
+	js_bool(ha, "restart_on_panic", false);
+	js_u64(ha, "agent_timeout", 0);
 	json_object_update_existing(ha, json_object_get(entry, "ha"));
 	json_object_update_existing(ha, (json_t *)c->args);
 	if (!js_number(ha, "max_restarts"))
 		return err_set(c->err, ERR_RANGE, "the restart limit must be at least 1; use 'hv ha disable' for none");
+	if (js_number(ha, "agent_timeout") && js_number(ha, "agent_timeout") < MIN_AGENT_TIMEOUT_S)
+		return err_set(c->err, ERR_RANGE, "the agent timeout must be 0, or at least %u seconds",
+			       MIN_AGENT_TIMEOUT_S);
+	if ((js_flag(c->args, "restart_on_panic") || js_number(c->args, "agent_timeout")) &&
+	    report_of_earlier_release(c->err))
+		return -c->err->errnum;
 	if (!json_object_get(entry, "ha"))
 		r = running < 0 ? keep_off(c) : admit(&m, running, c->err);
 	return r ?: config_edit(c, true, store_protection);
@@ -136,13 +145,21 @@ static int op_status(struct vm_call *c)
 	return 0;
 }
 
+#define MONITORING                                                                                              \
+	{ "restart_on_panic", VM_ARG_BOOLEAN, 0, "on|off", "also restart a guest that panics (default: off)" }, \
+	{                                                                                                       \
+		"agent_timeout", VM_ARG_NUMBER, 0, "SECONDS",                                                   \
+			"also restart a guest whose agent is silent this long (default: 0, never)"              \
+	}
+
 static const struct vm_op operations[] = {
 	{ .name = "ha.enable",
 	  .summary = "restart a VM when it or its host fails",
 	  .args = VM_ARGS(VM_TARGET,
 			  { "priority", VM_ARG_CHOICE, 0, "low|medium|high", "order of restarts (default: medium)" },
 			  { "max_restarts", VM_ARG_NUMBER, 0, "N",
-			    "give up after N restarts that did not last 10 minutes (default: 5)" }),
+			    "give up after N restarts that did not last 10 minutes (default: 5)" },
+			  MONITORING),
 	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_CONFINED | VM_OP_OFFLINE,
 	  .host = VM_HOST_CALLER,
 	  .run = op_enable },
@@ -155,9 +172,15 @@ static const struct vm_op operations[] = {
 	{ .name = "ha.status",
 	  .summary = "list the protected VMs",
 	  .flags = VM_OP_API,
-	  .output = "vms: VM=vm HOST=host PRIORITY=priority RESTARTS=restarts LIMIT=max_restarts PROBLEM=problem",
+	  .output =
+		  "vms: VM=vm HOST=host PRIORITY=priority RESTARTS=restarts LIMIT=max_restarts ON-PANIC=restart_on_panic AGENT-TIMEOUT=agent_timeout PROBLEM=problem",
 	  .run = op_status },
 	{ .name = "peer.ha-state", .run = op_history },
+	{ .name = "peer.end-failed",
+	  .args = VM_ARGS(VM_TARGET, MONITORING),
+	  .flags = PEER_CHANGE | VM_OP_RUNTIME,
+	  .host = VM_HOST_CALLER,
+	  .run = vm_end_failed_guest },
 	{ .name = "peer.restart",
 	  .args = VM_ARGS(VM_TARGET),
 	  .flags = PEER_CHANGE,

@@ -78,9 +78,16 @@ static void sample_demand(json_t *vms, uint64_t window)
 
 static void add_vms(json_t *report)
 {
-	static const char *const copied[] = {
-		"name", "pid", "reason", "cpus", "memory_bytes", "cpu_reservation_mhz", "memory_reservation_mb", "needs"
-	};
+	static const char *const copied[] = { "name",
+					      "pid",
+					      "reason",
+					      "cpus",
+					      "memory_bytes",
+					      "cpu_reservation_mhz",
+					      "memory_reservation_mb",
+					      "needs",
+					      "panicked",
+					      "agent_silent_s" };
 	json_auto_t *running = vm_running(cluster_state.env), *samples = shared_get(&demand);
 	json_t *vms = js_obj(report, "vms"), *status;
 	const char *vmx;
@@ -346,3 +353,15 @@ static const struct vm_op operations[] = {
 	{ .name = "peer.report", .run = op_report },
 };
 VM_REGISTER(operations)
+
+bool report_of_earlier_release(struct err *err)
+{
+	json_auto_t *reports = reports_live();
+	const char *name;
+	json_t *report;
+
+	json_object_foreach(reports, name, report)
+		if (js_number(report, "level") < CLUSTER_LEVEL)
+			return err_set(err, ERR_REFUSED, "host %s runs an earlier release; update it first", name);
+	return false;
+}

@@ -8,7 +8,6 @@
 
 #include "cluster/private.h"
 
-#define DEFAULT_CPU_MODEL "Westmere"
 #define TOKEN_LIFETIME_S 900u
 #define MAX_TOKEN_LIFETIME_S 86400u
 #define JOIN_WAIT_S 60u
@@ -60,20 +59,51 @@ static int choose_address(struct vm_call *c, json_t *host)
 		       : err_set(c->err, ERR_INVALID, "\"%s\" is not an IP address of this host", given ?: text);
 }
 
-static int check_cpu_model(const char *model, struct err *err)
+static int check_cpu_model(struct vm_call *c, const char *model)
 {
-	MEM_AUTO char *models = mem_alloc(MIB);
-	char line[PATH_MAX];
-	int r = models ? check_name(model, err) : err_set(err, ERR_NOMEM, "CPU models");
+	struct hv_cpu_support cpu;
+	const int r = check_name(model, c->err) ?: hv_cpu_examine(HV_ACCEL_AUTO, NULL, model, &cpu, c->err);
 
-	if (r || (r = proc_run((const char *[]){ "qemu-system-x86_64", "-cpu", "help", NULL }, models, MIB, err)) != 0)
+	if (!r && !cpu.level)
+		return err_set(c->err, ERR_INVALID, "QEMU has no CPU model \"%s\"; see 'qemu-system-x86_64 -cpu help'",
+			       model);
+	if (!r && *cpu.missing)
+		vm_warn(c, "this host lacks features of the CPU model %s: %s", model, cpu.missing);
+	return r;
+}
+
+static int choose_cpu_model(struct vm_call *c, char model[64])
+{
+	const char *given = js_string(c->args, "cpu_model");
+	int r;
+
+	if (given) {
+		snprintf(model, 64, "%s", given);
+		return check_cpu_model(c, given);
+	}
+	r = hv_cpu_newest(HV_ACCEL_AUTO, NULL, model, c->err);
+	if (!r)
+		vm_warn(c,
+			"VMs get the CPU model %s, the newest that this host supports; an older host can join after 'hv cluster set --cpu-model'",
+			model);
+	return r;
+}
+
+static int check_baseline(const json_t *config, struct err *err)
+{
+	const char *model = js_string(json_object_get(config, "settings"), "cpu_model") ?: "";
+	struct hv_cpu_support cpu;
+	char lower[64];
+	const int r = hv_cpu_examine(HV_ACCEL_AUTO, NULL, model, &cpu, err);
+
+	if (r || (cpu.level && !*cpu.missing))
 		return r;
-	if (strstr(models, "\n\n"))
-		*strstr(models, "\n\n") = '\0';
-	if (strstr(models, path_format(line, "\nx86 %s ", model)) ||
-	    strstr(models, path_format(line, "\n  %s ", model)))
-		return 0;
-	return err_set(err, ERR_INVALID, "QEMU has no CPU model \"%s\"; see 'qemu-system-x86_64 -cpu help'", model);
+	return hv_cpu_newest(HV_ACCEL_AUTO, cpu.level ? model : NULL, lower, err)
+		       ?: err_set(err, ERR_REFUSED,
+				  "this host cannot run the cluster's CPU model %s; run 'hv cluster set --cpu-model %s' "
+				  "on a member, and join again (%s: %.200s)",
+				  model, lower, cpu.level ? "missing features" : "QEMU",
+				  cpu.level ? cpu.missing : "no such model");
 }
 
 static int check_address(json_t *hosts, const char *name, const char *key, const char *address, struct err *err)
@@ -193,11 +223,10 @@ static int write_first_config(struct vm_call *c, const json_t *member)
 
 static int create(struct vm_call *c, json_t *host, json_t *member)
 {
-	const char *name = js_string(c->args, "name") ?: "cluster",
-		   *model = js_string(c->args, "cpu_model") ?: DEFAULT_CPU_MODEL;
-	char root[PATH_MAX], dir[PATH_MAX], id[DIGEST_TEXT], key[AUTHKEY_BYTES + 1];
+	const char *name = js_string(c->args, "name") ?: "cluster";
+	char model[64], root[PATH_MAX], dir[PATH_MAX], id[DIGEST_TEXT], key[AUTHKEY_BYTES + 1];
 	json_t *config;
-	int r = check_name(name, c->err) ?: check_cpu_model(model, c->err) ?: vm_resolve_dir(c, js_string(c->args, "dir"), root);
+	int r = check_name(name, c->err) ?: choose_cpu_model(c, model) ?: vm_resolve_dir(c, js_string(c->args, "dir"), root);
 
 	if (!r)
 		r = check_mounted(path_format(dir, "%s/" CLUSTER_DIRECTORY, root), c->err) ?: random_text(id, c->err);
@@ -311,6 +340,7 @@ static int join(struct vm_call *c, json_t *host, json_t *member)
 	js_str(host, "secret", secret);
 	issuer = json_pack("{s:s, s:s}", "address", address, "fingerprint", fingerprint);
 	r = corosync_check(c->err) ?: check_mounted(path, c->err) ?: vm_json_read(shared_path(path, member, "config.json"), CLUSTER_VERSION, &before, c->err);
+	r = r ?: check_baseline(before, c->err);
 	if (!r)
 		r = peer_open(issuer, host, JOIN_TIMEOUT_MS, &reply, NULL, c->err)
 			    ?: vm_json_read(path, CLUSTER_VERSION, &config, c->err);
@@ -414,7 +444,7 @@ static int op_set(struct vm_call *c)
 
 	if (!json_object_size(c->args))
 		return err_set(c->err, ERR_INVALID, "no setting was given; see 'hv cluster set --help'");
-	r = (model ? check_cpu_model(model, c->err) : 0) ?: config_edit(c, true, change_settings);
+	r = (model ? check_cpu_model(c, model) : 0) ?: config_edit(c, true, change_settings);
 	if (model)
 		vm_warn(c, "running VMs keep their CPU model until they are powered off");
 	if (!r && js_number(c->args, "host_failures"))
@@ -446,14 +476,7 @@ static int change_address(struct vm_call *c, json_t *config)
 /* Needs no quorum, because a host whose address has changed may be what is missing for one. */
 static int op_address(struct vm_call *c)
 {
-	json_auto_t *reports = reports_live();
-	const char *name;
-	json_t *report;
-
-	json_object_foreach(reports, name, report)
-		if (js_number(report, "level") < CLUSTER_LEVEL)
-			return err_set(c->err, ERR_REFUSED, "host %s runs an earlier release; update it first", name);
-	return config_edit(c, false, change_address);
+	return report_of_earlier_release(c->err) ? -c->err->errnum : config_edit(c, false, change_address);
 }
 
 #define HOST_OPTIONS                                                                                           \
@@ -471,7 +494,7 @@ static const struct vm_op operations[] = {
 	  .args = VM_ARGS({ "dir", VM_ARG_DIRECTORY, VM_ARG_MAIN | VM_ARG_WRITTEN, "DATASTORE", NULL }, HOST_OPTIONS,
 			  { "name", VM_ARG_TEXT, 0, "NAME", "the cluster's name (default: cluster)" },
 			  { "cpu_model", VM_ARG_TEXT, 0, "MODEL",
-			    "QEMU CPU model that all hosts support (default: Westmere)" }),
+			    "QEMU CPU model that all hosts support (default: the newest that this host supports)" }),
 	  .flags = VM_OP_CHANGES,
 	  .run = op_create },
 	{ .name = "cluster.token",

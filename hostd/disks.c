@@ -107,8 +107,7 @@ static int change_in_daemon(struct vm_call *c, json_t *given)
 
 static int op_extend(struct vm_call *c)
 {
-	return change_in_daemon(c,
-				json_pack("{s:s, s:O}", "action", "extend", "size", json_object_get(c->args, "bytes")));
+	return vm_extend_disk(c, disk_path(c), js_number(c->args, "bytes"));
 }
 
 static int op_track(struct vm_call *c)

@@ -73,7 +73,7 @@ static void report_changes(struct hostd *h, json_t *before, json_t *now)
 		if (js_number(status, "pid") && !find_supervisor(now, status))
 			report_end(h, vmx);
 	json_object_foreach(now, vmx, status) {
-		const json_t *was = find_supervisor(before, status);
+		const json_t *was = find_supervisor(before, status), *alert = json_object_get(status, "alert");
 		const char *reason = js_string(status, "reason");
 
 		if (js_number(status, "pid") && (!was || strcmp(js_string(was, "reason") ?: "", reason ?: "") != 0))
@@ -82,7 +82,22 @@ static void report_changes(struct hostd *h, json_t *before, json_t *now)
 				    : reason			      ? "vm.paused"
 								      : "vm.on",
 				    vmx, "%s", reason ?: "running");
+		if (js_string(alert, "message") && !json_equal(alert, json_object_get(was, "alert")))
+			hostd_event(h, "vm.alert", vmx, "%s", js_string(alert, "message"));
 	}
+}
+
+static void report_power_cut(struct hostd *h)
+{
+	json_auto_t *record = NULL;
+	char path[PATH_MAX];
+	json_t *vmx;
+	size_t i;
+
+	(void)vm_json_read(path_format(path, "%s/" VM_POWER_CUT_FILE, h->env.state_dir), 1, &record, NULL);
+	json_array_foreach(json_object_get(record, "vms"), i, vmx)
+		hostd_event(h, "vm.off", json_string_value(vmx), "the power was cut at the last shutdown of the host");
+	(void)unlink(path);
 }
 
 void *watch_vms(void *arg)
@@ -90,6 +105,7 @@ void *watch_vms(void *arg)
 	struct hostd *h = arg;
 	json_auto_t *before = vm_running(&h->env);
 
+	report_power_cut(h);
 	for (; !h->stopping; usleep(500000)) {
 		json_t *now = vm_running(&h->env);
 

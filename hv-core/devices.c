@@ -251,6 +251,7 @@ static int read_nic(const struct model *x, unsigned n)
 {
 	struct hv_nic nic = { .index = n, .model = HV_NIC_E1000 };
 	const char *v, *type;
+	uint64_t slot;
 	bool present;
 	int rc;
 
@@ -273,8 +274,9 @@ static int read_nic(const struct model *x, unsigned n)
 	rc = model_bool(x, true, &nic.connected, "ethernet%u.startConnected", n);
 	if (rc)
 		return rc;
-	if (model_get(x, "ethernet%u.pciSlotNumber", n) && !model_get(x, "lunette.machineType"))
-		model_warn(x, "ethernet%u.pciSlotNumber is not applied, so the guest may give the NIC another name", n);
+	/* The top three of 13 bits are the function of the port, which adds to its number. */
+	if (hv_parse_u64(model_get(x, "ethernet%u.pciSlotNumber", n) ?: "", 1, 8191, &slot))
+		nic.slot_name = (unsigned)((slot & 1023) + (slot >> 10));
 	/* A port of a distributed switch has no network name. */
 	v = model_get(x, "ethernet%u.networkName", n);
 	nic.network = mem_strdup(v && *v ? v : model_get(x, "ethernet%u.dvs.portgroupId", n) ?: "VM Network");

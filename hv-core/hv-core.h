@@ -37,6 +37,11 @@ int hv_dict_set(const char *path, const char *key, const char *value, struct err
 #define HV_MAX_SERIALS 4u
 #define HV_MAX_CPUS 255u
 #define HV_PCI_SLOTS 32u
+#define HV_FIRST_PORT 16u       /* with HV_LAYOUT_PORTS, the slots from here on are PCI Express ports */
+#define HV_NET_QUEUES_MAX 8u
+#define HV_MAX_DIMMS 16u
+/* NBD cannot announce a new size, so a datastore's disk is exported with this one, and QEMU is told the real one. */
+#define HV_NBD_EXPORT_BYTES (1ull << 60)
 #define HV_NODE_MAX 24          /* "scsi0:0" and similar names, with the NUL */
 
 enum hv_bus { HV_BUS_SCSI, HV_BUS_SATA, HV_BUS_IDE, HV_BUS_NVME, HV_BUS_VIRTIO };
@@ -74,6 +79,7 @@ struct hv_drive {
 	int vhost_fd;           /* a connected socket at which it is served (vhost-user), not the machine's; 0: there is none */
 	int nbd_fd;             /* likewise, over NBD; 0 as well: it's opened as a file */
 	char node[HV_NODE_MAX]; /* "scsi0:0" */
+	uint64_t iops_limit, bps_limit; /* 0: none */
 };
 
 struct hv_nic {
@@ -82,7 +88,9 @@ struct hv_nic {
 	uint8_t mac[6];         /* all zero: not given */
 	bool connected;
 	char *network;          /* networkName; may be empty */
-	int tap_fd, vhost_fd;   /* set and owned by the caller; 0: QEMU's user network, no vhost-net */
+	unsigned slot_name;     /* on ESXi: 192 for ens192; 0: unknown */
+	/* One for each queue.  Set and owned by the caller; 0: QEMU's user network, no vhost-net. */
+	int tap_fd[HV_NET_QUEUES_MAX], vhost_fd[HV_NET_QUEUES_MAX];
 	int nat_fd[2];          /* likewise: a datagram socket pair from the NIC to the user network; 0: none */
 };
 
@@ -104,11 +112,50 @@ struct hv_vnc {
 	char address[48], password[9], keymap[8];
 };
 
+/* What a guest operating system needs. */
+struct hv_profile {
+	const char *pattern;    /* of guestOS */
+	unsigned flags;
+	unsigned cpu_level;     /* 2 for x86-64-v2 */
+};
+enum {
+	HV_PROFILE_WINDOWS = 1u << 0,           /* the clock is in local time, and catches up on lost ticks */
+	HV_PROFILE_HYPERV = 1u << 1,            /* Hyper-V enlightenments, and no HPET */
+	HV_PROFILE_EFI = 1u << 2,
+	HV_PROFILE_SECURE_BOOT = 1u << 3,
+	HV_PROFILE_TPM = 1u << 4,
+};
+/* Never NULL. */
+const struct hv_profile *hv_profile_find(const char *guest_os);
+
+/* Chosen at a VM's first start, and kept from then on. */
+enum {
+	HV_LAYOUT_PORTS = 1u << 0,              /* q35 with PCI Express ports, whose numbers name the NICs */
+	HV_LAYOUT_DISK_IDS = 1u << 1,           /* SCSI disks have VMware's vendor and product */
+	HV_LAYOUT_PVSCSI_BOOT = 1u << 2,        /* pvscsi adapters have a UEFI driver */
+};
+
 /* Choices that must stay the same for a VM to resume or migrate.  Empty members are chosen at the start. */
 struct hv_layout {
 	char machine_type[48];                  /* "pc-i440fx-7.2" */
 	char boot_disk[HV_NODE_MAX];
 	char slot[HV_PCI_SLOTS][HV_NODE_MAX];   /* the device in each PCI slot */
+	unsigned features;
+	unsigned port_name[HV_PCI_SLOTS];       /* the physical slot number of a port; 0: its index */
+};
+
+enum { HV_NESTED_AS_MODEL, HV_NESTED_OFF, HV_NESTED_VMX, HV_NESTED_SVM };
+enum { HV_SEED_NONE, HV_SEED_ATA, HV_SEED_VIRTIO, HV_SEED_PVSCSI /* plus the controller's number */ };
+
+/* The virtual hardware of one run, which is chosen at power-on and travels with the VM's memory.  All members are 0
+ * for a VM that a release without this record has started.  doc/format/vm-state.md describes them. */
+struct hv_hardware {
+	uint64_t version;
+	uint64_t windows_clock, hyperv, nested;
+	uint64_t cpus, max_cpus;
+	uint64_t base_mb, max_mb, dimm_mb[HV_MAX_DIMMS];
+	uint64_t disk_queues, net_queues;
+	uint64_t page_reporting, seed;
 };
 
 struct hv_machine {
@@ -132,12 +179,18 @@ struct hv_machine {
 	bool is_template, secure_boot, tpm, usb, has_genid;
 	uint64_t genid[2];
 	int64_t rtc_offset_s;
+	bool has_rtc_offset;
+	const struct hv_profile *profile;
+	bool from_esxi;                         /* VMware has assigned PCI slots */
+	bool cpu_hot_add, memory_hot_add, nested, has_cloud_init;
+	unsigned max_cpus;                      /* for hot add; 0: automatic */
 	bool keeps_clock;                       /* the guest's clock is not set after a pause */
 	char *boot_order, *hdd_order;           /* comma-separated; may be empty */
 	struct hv_vnc vnc;
 	struct hv_allocation cpu, memory;
 	uint64_t balloon_mb;                    /* memory that the balloon leaves to the guest; 0: all */
 	struct hv_layout layout;
+	struct hv_hardware hardware;
 	json_t *warnings;                       /* strings: settings that are not applied as written */
 	json_t *efi_loaders;                    /* strings, by hv_machine_find_boot_disk() */
 };
@@ -163,6 +216,12 @@ void hv_machine_log_warnings(const struct hv_machine *m);
 struct hv_drive *hv_machine_drive(const struct hv_machine *m, const char *node);
 /* Adds the .vmx keys that store @layout to the object @settings. */
 void hv_layout_save(const struct hv_layout *layout, json_t *settings);
+/* Completes the layout for a power-on.  A VM that has none yet gets the one that is closest to ESXi's. */
+void hv_layout_choose(struct hv_machine *m);
+/* Says why NIC @n does not get the name that it had on ESXi.  NULL: it does, or that name is unknown. */
+const char *hv_layout_rename_reason(const struct hv_machine *m, const struct hv_nic *n);
+/* The option ROM for HV_LAYOUT_PVSCSI_BOOT, or NULL if it is not installed; mem_free() it. */
+char *hv_pvscsi_rom(void);
 /* Returns @vmx_path with its extension replaced by @suffix; mem_free() it. */
 char *hv_sibling_path(const char *vmx_path, const char *suffix);
 /* Suffixes of the files that hold UEFI variables and TPM state. */
@@ -232,11 +291,39 @@ const char *hv_accel_to_str(enum hv_accel accel);
 /* Virtqueues of a disk of @m that is served over vhost-user. */
 unsigned hv_vhost_queues(const struct hv_machine *m);
 
+enum {
+	HV_HARDWARE_MANAGED = 1u << 0,          /* the VM has a supervisor */
+	HV_HARDWARE_COMPATIBLE = 1u << 1,       /* unless its settings need more, hosts without the record can run it */
+};
+/* Sets m->hardware for a power-on.  The layout has been chosen. */
+void hv_hardware_choose(struct hv_machine *m, enum hv_accel accel, unsigned flags);
+/* NULL if there is no record. */
+json_t *hv_hardware_to_json(const struct hv_hardware *h);
+/* Sets m->hardware for a VM that resumes or migrates.  @record may be NULL. */
+int hv_hardware_restore(struct hv_machine *m, const json_t *record, struct err *err);
+unsigned hv_hardware_dimms(const struct hv_hardware *h);
+uint64_t hv_hardware_memory_mb(const struct hv_hardware *h);
+/* Does @d have an I/O limit in this run?  Its requests must then pass through QEMU. */
+bool hv_drive_is_limited(const struct hv_machine *m, const struct hv_drive *d);
+
+/* QEMU's CPU models on this host. */
+struct hv_cpu_support {
+	unsigned level;                 /* of x86-64; 0: QEMU does not know the model */
+	char missing[400];              /* the features that the host lacks */
+};
+int hv_cpu_examine(enum hv_accel accel, const char *program, const char *model, struct hv_cpu_support *out,
+		   struct err *err);
+/* Finds the model with the most features that this host supports in full, and that can migrate.  With @within, it has
+ * no feature that this model lacks. */
+int hv_cpu_newest(enum hv_accel accel, const char *within, char model[64], struct err *err);
+
 /* Options for a VM that has a supervisor.  It starts paused, and has fixed PCI addresses, a balloon, a guest agent
  * channel and a VNC server that accepts connections by add_client. */
 struct hv_managed {
 	uid_t uid;                      /* QEMU and swtpm are confined and run as this user; 0: not confined */
 	int agent_fd;                   /* QEMU's end of the guest agent channel */
+	int seed_fd;                    /* the cloud-init image, if the hardware has one */
+	int cgroup_fd[2];               /* cgroup.procs of the cgroups that QEMU and swtpm enter; 0: none */
 	bool incoming;                  /* wait for migrate-incoming */
 	const char *cpu_model;          /* NULL: host under KVM, max under TCG */
 	/* Receives each QMP event, on the QMP thread.  Must not call hv_instance_call(). */
@@ -293,6 +380,15 @@ struct hv_engine_ops {
 
 const struct hv_engine_ops *hv_engine_qemu(void);
 
+/* The VM's UUID as its guest shows it. */
+void hv_format_smbios_uuid(const struct hv_machine *m, char text[37]);
+/* The event that the engine adds to QEMU's. */
+#define HV_EVENT_TPM_ENDED "TPM_ENDED"
+/* Says why @d cannot stay on its bus.  NULL: it can. */
+const char *hv_drive_relocation_reason(const struct hv_machine *m, const struct hv_drive *d);
+/* Checks that the programs and files for the VM's firmware and TPM are installed. */
+int hv_firmware_check(const struct hv_machine *m, struct err *err);
+
 /* ---- A running instance of the QEMU engine; callable from any thread ---- */
 
 /* Runs a QMP command.  Steals @args (may be NULL).  @result may be NULL. */
@@ -321,6 +417,14 @@ int hv_instance_set_link(struct hv_instance *i, const struct hv_nic *n, struct e
  * they have completed, and the time since the last one.  *@node receives the name of the drive that had it. */
 int hv_instance_fragile_io(struct hv_instance *i, const struct hv_machine *m, uint64_t *requests, uint64_t *idle_ns,
 			   const char **node, struct err *err);
+/* Applies the I/O limits of @d. */
+int hv_instance_limit_disk(struct hv_instance *i, const struct hv_drive *d, struct err *err);
+/* Shows the guest, which must be paused, the new size of a disk that is served over NBD. */
+int hv_instance_resize_disk(struct hv_instance *i, const struct hv_drive *d, uint64_t bytes, struct err *err);
+/* Refuses a change to the CPUs or memory of @m that its running hardware cannot follow. */
+int hv_hardware_check_growth(const struct hv_machine *m, struct err *err);
+/* Adds the CPUs and memory that m->hardware lacks, and records each addition there. */
+int hv_instance_grow(struct hv_instance *i, struct hv_machine *m, struct err *err);
 /* Inserts d->path, or ejects the medium if that is NULL. */
 int hv_instance_change_cd(struct hv_instance *i, const struct hv_drive *d, struct err *err);
 

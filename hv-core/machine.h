@@ -23,8 +23,12 @@ int model_u64(const struct model *x, const char *key, uint64_t def, uint64_t min
 	      uint64_t *out);
 /* Everything on buses, nics, serial ports. */
 int model_devices(const struct model *x);
-/* Boot order, firmware features, display, clock, resources and the saved layout. */
+/* Boot order, firmware features, display, clock and resources. */
 int model_settings(const struct model *x);
+/* The layout that an earlier start has recorded. */
+void model_layout(const struct model *x);
+/* Reads a value that is safe in a QEMU option list; warns about another. */
+void model_name(const struct model *x, const char *key, char *out, size_t size);
 /* Warns about keys that nothing applies. */
 void model_check_keys(const struct model *x);
 void model_warn(const struct model *x, const char *fmt, ...) __attribute__((format(printf, 2, 3)));

@@ -13,6 +13,7 @@
 #include "hv-core/machine.h"
 
 #define VNC_FIRST_PORT 5900
+#define MAX_CAP (1ull << 48)
 #define NAME_CHARS "abcdefghijklmnopqrstuvwxyz0123456789.:-"
 
 void model_warn(const struct model *x, const char *fmt, ...)
@@ -72,8 +73,7 @@ static int64_t read_number(const struct model *x, const char *key, int64_t min, 
 	return 0;
 }
 
-/* The result is safe in a QEMU option list. */
-static void read_name(const struct model *x, const char *key, char *out, size_t size)
+void model_name(const struct model *x, const char *key, char *out, size_t size)
 {
 	const char *v = dict_get(x->d, key) ?: "";
 
@@ -91,7 +91,7 @@ static void read_vnc(const struct model *x)
 	struct in6_addr parsed;
 	const bool v6 = inet_pton(AF_INET6, address, &parsed) == 1;
 
-	read_name(x, "RemoteDisplay.vnc.keymap", vnc->keymap, sizeof(vnc->keymap));
+	model_name(x, "RemoteDisplay.vnc.keymap", vnc->keymap, sizeof(vnc->keymap));
 	if (list_position("us,uk,jp", vnc->keymap) >= 0)
 		strcpy(vnc->keymap, vnc->keymap[1] == 's' ? "en-us" : vnc->keymap[1] == 'k' ? "en-gb" : "ja");
 	if (!read_flag(x, "RemoteDisplay.vnc.enabled"))
@@ -149,31 +149,6 @@ static void read_resources(const struct model *x)
 	m->balloon_mb = read_amount(x, "lunette.balloon");
 }
 
-static void read_layout(const struct model *x)
-{
-	struct hv_layout *l = &x->m->layout;
-	char key[KEY_MAX];
-
-	read_name(x, "lunette.machineType", l->machine_type, sizeof(l->machine_type));
-	read_name(x, "lunette.bootDisk", l->boot_disk, sizeof(l->boot_disk));
-	for (unsigned i = 0; *l->machine_type && i < HV_PCI_SLOTS; i++) {
-		snprintf(key, sizeof(key), "lunette.pciSlot%u", i);
-		read_name(x, key, l->slot[i], sizeof(l->slot[i]));
-	}
-}
-
-void hv_layout_save(const struct hv_layout *l, json_t *settings)
-{
-	char key[KEY_MAX];
-
-	json_object_set_new(settings, "lunette.machineType", json_string(l->machine_type));
-	json_object_set_new(settings, "lunette.bootDisk", json_string(l->boot_disk));
-	for (unsigned i = 0; i < HV_PCI_SLOTS; i++) {
-		snprintf(key, sizeof(key), "lunette.pciSlot%u", i);
-		json_object_set_new(settings, key, *l->slot[i] ? json_string(l->slot[i]) : json_null());
-	}
-}
-
 static void read_firmware_features(const struct model *x)
 {
 	struct hv_machine *m = x->m;
@@ -188,6 +163,48 @@ static void read_firmware_features(const struct model *x)
 	m->genid[1] = (uint64_t)read_number(x, "vm.genidX", INT64_MIN, INT64_MAX);
 	m->has_genid = m->genid[0] || m->genid[1];
 	m->rtc_offset_s = read_number(x, "rtc.diffFromUTC", INT32_MIN, INT32_MAX);
+	m->has_rtc_offset = *(dict_get(x->d, "rtc.diffFromUTC") ?: "");
+}
+
+static void read_hardware_options(const struct model *x)
+{
+	struct hv_machine *m = x->m;
+
+	m->profile = hv_profile_find(m->guest_os);
+	m->is_template |= read_flag(x, "lunette.template");
+	m->cpu_hot_add = read_flag(x, "vcpu.hotadd");
+	m->memory_hot_add = read_flag(x, "mem.hotadd");
+	m->max_cpus = (unsigned)read_number(x, "maxvcpus", 1, HV_MAX_CPUS);
+	m->nested = read_flag(x, "vhv.enable");
+	m->has_cloud_init =
+		*(dict_get(x->d, "guestinfo.metadata") ?: "") || *(dict_get(x->d, "guestinfo.userdata") ?: "");
+}
+
+/* "off", or a number that may have a unit such as IOps or MBps. */
+static uint64_t read_cap(const struct model *x, const struct hv_drive *d, const char *name, const char *units)
+{
+	const char *v = model_get(x, "sched.%s.%s", d->node, name) ?: "";
+	char *end;
+	const unsigned long long n = strtoull(v, &end, 10);
+	const int unit = *(end += strspn(end, " ")) ? list_position(units, end) : 0;
+
+	if (!*v || list_position("off,unlimited,-1", v) >= 0)
+		return 0;
+	if (*v >= '0' && *v <= '9' && unit >= 0 && n <= MAX_CAP >> (10 * unit))
+		return n << (10 * unit);
+	model_warn(x, "sched.%s.%s = \"%s\" is not applied: expected off, or a number with an optional unit (%s)",
+		   d->node, name, v, units);
+	return 0;
+}
+
+static void read_io_limits(const struct model *x)
+{
+	for (struct hv_drive *d = x->m->drives; d < x->m->drives + x->m->n_drives; d++) {
+		if (d->kind != HV_DRIVE_DISK)
+			continue;
+		d->iops_limit = read_cap(x, d, "throughputCap", "IOps");
+		d->bps_limit = read_cap(x, d, "bandwidthCap", "Bps,KBps,MBps,GBps");
+	}
 }
 
 int model_settings(const struct model *x)
@@ -202,7 +219,9 @@ int model_settings(const struct model *x)
 			 dict_bool(dict_get(x->d, "time.synchronize.resume.disk")) == 0;
 	read_vnc(x);
 	read_resources(x);
-	read_layout(x);
+	model_layout(x);
+	read_hardware_options(x);
+	read_io_limits(x);
 	m->boot_order = mem_strdup(dict_get(x->d, "bios.bootOrder") ?: "");
 	m->hdd_order = mem_strdup(dict_get(x->d, "bios.hddOrder") ?: "");
 	return m->boot_order && m->hdd_order ? 0 : err_set(x->err, ERR_NOMEM, "VM settings");

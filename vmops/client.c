@@ -221,3 +221,21 @@ void vm_guard_release(struct vm_guard *g)
 	hv_lock_release(g->off);
 	*g = (struct vm_guard){ 0 };
 }
+
+const char *vm_guest_failure(const json_t *status, const json_t *monitoring)
+{
+	const uint64_t timeout = js_number(monitoring, "agent_timeout");
+
+	if (js_string(status, "reason"))
+		return NULL;
+	if (js_flag(monitoring, "restart_on_panic") && js_flag(status, "panicked"))
+		return "guest panic";
+	return timeout && js_number(status, "agent_silent_s") >= timeout ? "the guest agent was silent" : NULL;
+}
+
+int vm_end_failed_guest(struct vm_call *c)
+{
+	CTL_AUTO struct ctl_client *sv = supervisor_find(c->env, c->vmx);
+
+	return sv ? supervisor_call(c, sv, "fail", json_deep_copy(c->args)) : 0;
+}

@@ -75,7 +75,8 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 		 struct err *err)
 {
 	const bool boots = strcmp(d->node, m->layout.boot_disk) == 0;
-	const bool direct = (all->virtio || d->bus == HV_BUS_VIRTIO) && !(boots && accel == HV_ACCEL_TCG);
+	const bool direct = (all->virtio || d->bus == HV_BUS_VIRTIO) && !(boots && accel == HV_ACCEL_TCG) &&
+			    !hv_drive_is_limited(m, d);
 	const json_t *incoming = json_object_get(all->incoming, d->node);
 	struct hv_disk *n = find_disk(all, "");
 	const struct mnt_disk_params p = { .path = d->path, .vmx = m->vmx_path, .path_now = path_now,
@@ -93,7 +94,7 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 	}
 	if (d->mode == HV_MODE_INDEP_NONPERSISTENT)
 		return 0;
-	*n = (struct hv_disk){ .all = all, .vmx = mem_strdup(m->vmx_path) };
+	*n = (struct hv_disk){ .all = all, .vmx = mem_strdup(m->vmx_path), .bytes = d->capacity_bytes };
 	strcpy(n->node, d->node);
 	strcpy(n->uuid, d->uuid);
 	all->n += n == all->disk + all->n;

@@ -20,6 +20,7 @@ struct hv_disks {
 		char *vmx;
 		char node[HV_NODE_MAX];
 		char uuid[33];
+		uint64_t bytes;         /* as the guest knows it */
 		struct mnt_disk *disk;  /* NULL: not on a datastore */
 		struct hv_bridge bridge;
 	} disk[HV_MAX_DRIVES];

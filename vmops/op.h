@@ -22,8 +22,9 @@ enum vm_arg_type {
 	VM_ARG_BYTES,	 /* a size in bytes, or such text */
 	VM_ARG_SNAPSHOT, /* an ID, or a name that the runner replaces with the ID */
 	VM_ARG_TEXT,
-	VM_ARG_CHOICE, /* one of the words of the placeholder, "a|b", in any case */
-	VM_ARG_NAMES,  /* an array of strings */
+	VM_ARG_CONTENT, /* text, which hv reads from a file */
+	VM_ARG_CHOICE,	/* one of the words of the placeholder, "a|b", in any case */
+	VM_ARG_NAMES,	/* an array of strings */
 	VM_ARG_ARRAY,
 	VM_ARG_OBJECT,
 	VM_ARG_SETTINGS, /* an object that maps .vmx keys to strings or null */
@@ -56,6 +57,7 @@ struct vm_arg {
 	const char *placeholder;
 	const char *help; /* NULL: not an option of hv */
 };
+#define VM_CONTENT_MAX (128u << 10)
 #define VM_ARGS(...) ((const struct vm_arg[]){ __VA_ARGS__, { 0 } })
 /* An argument that hv does not offer. */
 #define VM_ARG(name, type, flags)             \

@@ -13,6 +13,7 @@
 #define KEY_START_NET "lunette.startNet"
 #define KEY_CHECKPOINT "checkpoint.vmState"
 #define KEY_BALLOON "lunette.balloon"
+#define KEY_TEMPLATE "lunette.template"
 #define VMSTATE_SUFFIX ".vmstate"
 /* In a VM's runtime directory: the supervisor's status when it last changed. */
 #define VM_STATUS_FILE "status.json"
@@ -106,6 +107,8 @@ void vm_guard_release(struct vm_guard *g);
 /* Returns what @m needs when it is started with the option @net (may be NULL): "networks", "paths", "media", "ports",
  * and "pinned", the reason why it cannot migrate. */
 json_t *vm_needs(const struct hv_machine *m, const char *net);
+/* Refuses if a running VM cannot have @mb more on this host now. */
+int vm_check_memory(uint64_t mb, struct err *err);
 /* Refuses a VM that does not fit this host.  Keep *@claim_fd open until the VM has its reservations. */
 int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *claim_fd, struct err *err);
 /* Creates, or finds again, a VM in @dir whose disks are deltas on those of c->vmx. */
@@ -144,6 +147,45 @@ int vm_complete_move(struct vm_call *c, const char *target);
 /* If the VM has moved, completes that move and updates @vmx, the buffer of c->vmx. */
 int vm_follow_move(struct vm_call *c, char vmx[PATH_MAX]);
 
+/* ---- ops/findings.c: the result of a check ---- */
+
+enum vm_verdict { VM_VERDICT_OK, VM_VERDICT_WARNING, VM_VERDICT_ERROR };
+/* Adds to the array "checks", and counts in "errors".  @remedy may be NULL. */
+void vm_finding(struct vm_call *c, enum vm_verdict verdict, const char *topic, const char *remedy, const char *fmt, ...)
+	__attribute__((format(printf, 5, 6)));
+/* ops/lun_check.c: the mounted datastores, and the arguments "device" and "spare". */
+void vm_check_luns(struct vm_call *c);
+
+/* ---- cloud_init.c ---- */
+
+/* Decodes the document of guestinfo.@name.  *@text is NULL if there is none. */
+int cloud_init_document(const struct dict *config, const char *name, json_t **text, struct err *err);
+/* Parses guestinfo.metadata.  Without that, the object is empty. */
+int cloud_init_metadata(const struct dict *config, json_t **metadata, struct err *err);
+/* Builds a NoCloud image in memory.  @config may be NULL. */
+int cloud_init_image(const struct dict *config, const struct hv_machine *m, int *fd, struct err *err);
+
+/* ---- ops/customize.c ---- */
+
+#define VM_CLOUD_INIT_ARGS                                                                                       \
+	{ "hostname", VM_ARG_TEXT, 0, "NAME", "cloud-init: the guest's host name" },                             \
+		{ "ssh_key", VM_ARG_CONTENT, 0, "FILE", "cloud-init: public SSH keys for the default user" },    \
+		{ "ip", VM_ARG_TEXT, 0, "ADDRESS/PREFIX", "cloud-init: the address of the first NIC, or dhcp" }, \
+		{ "gateway", VM_ARG_TEXT, 0, "IP", "cloud-init: the default gateway" },                          \
+		{ "dns", VM_ARG_NAMES, 0, "IP,...", "cloud-init: name servers" },                                \
+	{                                                                                                        \
+		"user_data", VM_ARG_CONTENT, 0, "FILE", "cloud-init: user data, such as a #cloud-config file"    \
+	}
+bool vm_wants_cloud_init(const json_t *args);
+/* Adds the guestinfo keys for those arguments to @settings.  @clone, the name of a new copy, also replaces what
+ * identified its source.  @mac is that of the first NIC, or NULL. */
+int vm_customize(struct vm_call *c, const struct dict *config, const char *clone, const char *mac, json_t *settings);
+
+/* ---- yaml.c ---- */
+
+/* Parses the first document of YAML or JSON text. */
+int vm_yaml_parse(const char *text, size_t len, json_t **value, struct err *err);
+
 /* ---- tap.c ---- */
 
 /* Checks that the bridge of a network exists and can carry its VLAN. */
@@ -151,7 +193,8 @@ int network_check(const json_t *network, struct err *err);
 #define VM_TAP_NAME 16
 /* Connects @nic to its network: sets tap_fd or nat_fd.  The tap disappears with its last descriptor.  @tap receives its
  * name, or a word with a slash for a kind of NAT network. */
-int network_connect(const struct vm_env *env, struct hv_nic *nic, char tap[VM_TAP_NAME], struct err *err);
+int network_connect(const struct vm_env *env, struct hv_nic *nic, unsigned queues, char tap[VM_TAP_NAME],
+		    struct err *err);
 /* Moves a NIC that was connected as @tap to the network that @nic names now. */
 int network_reconnect(const struct vm_env *env, const struct hv_nic *nic, const char *tap, struct err *err);
 /* Closes this process's descriptors of @nic. */

@@ -51,7 +51,6 @@ int vm_spawn_unprivileged(struct proc_params *p, int stdio, const char *failure,
 void vm_end_unprivileged(struct ctl_conn *conn, pid_t *pid)
 {
 	ctl_conn_fini(conn);
-	if (*pid > 0)
-		proc_kill(*pid);
+	proc_kill(*pid);
 	*pid = 0;
 }

@@ -119,38 +119,51 @@ int network_reconnect(const struct vm_env *env, const struct hv_nic *nic, const 
 	return *tap == '/' ? 0 : proc_run(leave, NULL, 0, err) ?: add_port(tap, network, err);
 }
 
-int network_connect(const struct vm_env *env, struct hv_nic *nic, char tap[VM_TAP_NAME], struct err *err)
+/* The first call names the device in @request, and each further one adds a queue. */
+static int open_queue(struct ifreq *request, int *fd, struct err *err)
 {
-	struct ifreq request = { .ifr_name = "vmtap%d", .ifr_flags = IFF_TAP | IFF_NO_PI | IFF_VNET_HDR };
+	*fd = open("/dev/net/tun", O_RDWR | O_CLOEXEC | O_NONBLOCK);
+	return *fd < 0 || ioctl(*fd, TUNSETIFF, request)
+		       ? err_sys(err, errno, "cannot create a tap device, which needs root")
+		       : 0;
+}
+
+int network_connect(const struct vm_env *env, struct hv_nic *nic, unsigned queues, char tap[VM_TAP_NAME],
+		    struct err *err)
+{
+	struct ifreq request = { .ifr_name = "vmtap%d",
+				 .ifr_flags = IFF_TAP | IFF_NO_PI | IFF_VNET_HDR | (queues > 1 ? IFF_MULTI_QUEUE : 0) };
 	json_auto_t *network = NULL;
-	int fd, r = find_network(env, nic, &network, err);
+	int r = find_network(env, nic, &network, err);
 
 	if (r)
 		return r;
 	snprintf(tap, VM_TAP_NAME, "%s", nat_kind(network));
 	if (!js_string(network, "bridge"))
 		return js_flag(network, "host_access") ? 0 : nat_isolate(nic, err);
-	fd = open("/dev/net/tun", O_RDWR | O_CLOEXEC | O_NONBLOCK);
-	if (fd < 0 || ioctl(fd, TUNSETIFF, &request))
-		r = err_sys(err, errno, "cannot create a tap device, which needs root");
-	else
-		r = add_port(request.ifr_name, network, err);
+	for (unsigned q = 0; q < (queues ?: 1) && !r; q++)
+		r = open_queue(&request, &nic->tap_fd[q], err);
+	r = r ?: add_port(request.ifr_name, network, err);
 	if (r) {
-		fd_close(&fd);
+		network_disconnect(nic);
 		err_wrap(err, "ethernet%u: network \"%s\"", nic->index, nic->network);
 		return r;
 	}
 	snprintf(tap, VM_TAP_NAME, "%s", request.ifr_name);
-	nic->tap_fd = fd;
 	return 0;
+}
+
+static void close_all(int *fd, size_t n)
+{
+	for (size_t i = 0; i < n; i++) {
+		fd_close(&fd[i]);
+		fd[i] = 0;
+	}
 }
 
 void network_disconnect(struct hv_nic *nic)
 {
-	int *const all[] = { &nic->tap_fd, &nic->vhost_fd, &nic->nat_fd[0], &nic->nat_fd[1] };
-
-	for (size_t i = 0; i < ARRAY_LEN(all); i++) {
-		fd_close(all[i]);
-		*all[i] = 0;
-	}
+	close_all(nic->tap_fd, ARRAY_LEN(nic->tap_fd));
+	close_all(nic->vhost_fd, ARRAY_LEN(nic->vhost_fd));
+	close_all(nic->nat_fd, ARRAY_LEN(nic->nat_fd));
 }

@@ -90,6 +90,12 @@ int vm_log_append(const char *path, const json_t *record, uint64_t max_bytes, st
 /* Returns the last @keep records of both files, without damaged lines. */
 json_t *vm_log_read(const char *path, size_t keep);
 
+/* ---- base64.c: both return a string, or NULL. ---- */
+
+json_t *base64_encode(const void *data, size_t len);
+/* The result may hold any bytes. */
+json_t *base64_decode(const char *text);
+
 /* ---- privileges.c ---- */
 
 /* Makes the process unprivileged, with @empty_dir as its root directory. */

@@ -19,6 +19,8 @@
 /* In the control directory: the host daemon's socket, and a link to its state directory. */
 #define VM_DAEMON_SOCKET "hostd"
 #define VM_STATE_LINK "state"
+/* In the state directory: the VMs whose power the last shutdown has cut. */
+#define VM_POWER_CUT_FILE "power-cut.json"
 
 struct vm_env;
 typedef int vm_op_runner(const struct vm_env *env, const struct vm_op *op, const json_t *args,
@@ -33,6 +35,7 @@ struct vm_cluster {
 	int (*rename)(struct vm_call *c, const char *name);
 	void (*complete_list)(struct vm_call *c); /* adds the other hosts to the result of "list" */
 	bool (*leads)(void);			  /* does this host do the work that the cluster needs only once? */
+	bool (*is_mixed)(void);			  /* does a host run a release without hardware records? */
 	bool (*is_current)(void);		  /* has this host seen the current configuration? */
 };
 
@@ -130,6 +133,13 @@ void vm_cache_refresh(const struct vm_env *env, bool all);
 bool vm_is_supervised(const struct vm_env *env, const char *vmx);
 /* Is the VM of this status paused for lack of a datastore? */
 bool vm_is_stalled(const json_t *status);
+/* Says why a guest with this status has failed, by the members "restart_on_panic" and "agent_timeout" of @monitoring.
+ * NULL: it has not. */
+const char *vm_guest_failure(const json_t *status, const json_t *monitoring);
+/* Ends c->vmx as a crash does, if its guest has failed by those arguments. */
+int vm_end_failed_guest(struct vm_call *c);
+/* Extends the disk @path of a mounted datastore, and shows the new size to a guest on this host that has it. */
+int vm_extend_disk(struct vm_call *c, const char *path, uint64_t bytes);
 /* Finds the other host that holds the VM's lock. */
 bool vm_remote_owner(const struct vm_env *env, const char *vmx, char *host, size_t size);
 /* Records that c->vmx is wanted off.  -EBUSY: it runs.  With @run, does nothing if the VM was started again since. */

@@ -154,7 +154,7 @@ static int plan_disk(struct plan *p, const char *node, const json_t *change, con
 	if (old && (bytes < had || !js_is(arg(old, "backing"), "fileName", path)))
 		return vim_unsupported(p->v, "shrinking a disk or changing its file");
 	if (old && bytes > had)
-		add_step(p, "disk.extend", DATA(NULL, STR("path", path), VAL("bytes", json_integer(bytes))));
+		add_step(p, "extend", vm_args(p->vm, DATA(NULL, STR("disk", node), VAL("size", json_integer(bytes)))));
 	if (!old && arg_is(change, "fileOperation", "create")) {
 		if (!(path = new_disk_path(p, path, text)))
 			return vim_invalid(p->v, "backing.fileName");
@@ -293,6 +293,8 @@ static int plan_options(struct plan *p, const json_t *spec)
 		{ "numCPUs", "numvcpus" },
 		{ "numCoresPerSocket", "cpuid.coresPerSocket" },
 		{ "memoryMB", "memSize" },
+		{ "cpuHotAddEnabled", "vcpu.hotadd" },
+		{ "memoryHotAddEnabled", "mem.hotadd" },
 		{ "firmware", "firmware" },
 		{ "memoryReservationLockedToMax", "sched.mem.pin" },
 		{ "flags.diskUuidEnabled", "disk.EnableUUID" },
@@ -387,7 +389,7 @@ int reconfigure(struct vim_call *v, const json_t *spec, bool is_new)
 	int r = vim_only(v, spec,
 			 "name version guestId annotation flags numCPUs numCoresPerSocket memoryMB deviceChange "
 			 "cpuAllocation memoryAllocation extraConfig bootOptions changeTrackingEnabled firmware "
-			 "memoryReservationLockedToMax");
+			 "memoryReservationLockedToMax cpuHotAddEnabled memoryHotAddEnabled");
 
 	r = r ?: vim_only(v, arg(spec, "flags"), "diskUuidEnabled") ?: vim_only(v, arg(spec, "bootOptions"), "efiSecureBootEnabled bootOrder");
 	/* The operation "create" adds a controller that the spec did not ask for. */

@@ -70,6 +70,11 @@ static int enter(const void *ctx)
 	const struct confinement *c = ctx;
 	const uid_t id = c->managed->uid;
 
+	for (size_t i = 0; i < ARRAY_LEN(c->managed->cgroup_fd); i++)
+		if (c->managed->cgroup_fd[i] > 0 && write(c->managed->cgroup_fd[i], "0", 1) < 0)
+			return -1;
+	if (!id)
+		return 0;
 	if (syscall(SYS_setgroups, c->kvm_group != 0, &c->kvm_group) || syscall(SYS_setresgid, id, id, id) ||
 	    syscall(SYS_setresuid, id, id, id) || prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
 		return -1;
@@ -85,7 +90,7 @@ int confined_spawn(const struct proc_params *params, const struct hv_managed *ma
 
 	if (!stat("/dev/kvm", &kvm))
 		c.kvm_group = kvm.st_gid;
-	p.setup = managed && managed->uid ? enter : NULL;
+	p.setup = managed ? enter : NULL;
 	p.ctx = &c;
 	/* A VM must not outlive the process that controls it. */
 	p.death_signal = managed ? SIGKILL : SIGTERM;

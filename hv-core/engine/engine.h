@@ -31,7 +31,7 @@ struct qemu_host {
 	int (*open_file)(void *ctx, const char *path, int flags, struct err *err);
 	unsigned version;               /* 902 for QEMU 9.2; 0: not needed */
 	const char *efi_code;
-	int efi_vars_fd, tpm_fd;
+	int efi_vars_fd, tpm_fd, rom_fd;
 	struct hv_layout *layout;       /* receives the PCI slots in use; may be NULL */
 };
 
@@ -44,16 +44,32 @@ struct builder {
 	struct err *err;
 	struct hv_layout *used;         /* PCI slots taken so far */
 	bool hotplug;
+	int rom_fd;                     /* in QEMU: the option ROM of pvscsi adapters; 0: none */
 	unsigned next_ide, next_sata;   /* ports for drives that cannot stay on their own bus */
 };
 
-/* qemu_devices.c */
+/* qemu_cpu.c: -cpu, -smp, -m and the memory backends. */
+void qemu_add_cpus(struct builder *b);
+void qemu_add_memory(struct builder *b, bool shared);
+
+/* qemu_pci.c */
+bool qemu_is_q35(const struct hv_machine *m);
+/* Adds the bridge or the ports that the devices are attached to. */
+void qemu_add_buses(struct builder *b);
+bool qemu_has_pci(const struct builder *b, const char *id);
+/* The second is for a device that may be removed while the VM runs. */
 int qemu_add_pci(struct builder *b, const char *id, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+int qemu_add_removable_pci(struct builder *b, const char *id, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 void qemu_release_slot(struct hv_layout *l, const char *id);
+
+/* qemu_devices.c */
+int qemu_add_seed(struct builder *b);
 int qemu_add_drives(struct builder *b);
 int qemu_add_drive(struct builder *b, const struct hv_drive *d);
 int qemu_add_nic(struct builder *b, const struct hv_nic *n);
 bool qemu_drive_is_removable(const struct hv_machine *m, const struct hv_drive *d);
+/* Writes the ID of the pvscsi adapter that @d is on.  False: it is on none. */
+bool qemu_drive_pvscsi(const struct hv_machine *m, const struct hv_drive *d, char id[HV_NODE_MAX]);
 /* Is it on the lsi53c895a, whose state cannot be saved during a request? */
 bool qemu_drive_is_fragile(const struct hv_machine *m, const struct hv_drive *d);
 /* The name of a drive's block node: "scsi0-0". */
@@ -102,15 +118,20 @@ struct firmware {
 	pthread_mutex_t mutex;
 	struct state_file vars, tpm;
 	pid_t swtpm;
+	int rom_fd;
 };
 /* Sets the firmware members of @host.  The caller closes host->tpm_fd, and calls firmware_stop() in any case. */
 int firmware_start(struct firmware *f, const struct hv_machine *m, const struct hv_managed *managed,
 		   struct qemu_host *host, struct err *err);
 int firmware_save(struct firmware *f, const char *vmx_path, struct err *err);
+/* True once, when swtpm has ended. */
+bool firmware_lost_tpm(struct firmware *f);
 void firmware_stop(struct firmware *f);
 
 /* engine_qemu.c: a builder for a device that is added to the running @i. */
 struct builder qemu_hotplug_builder(struct hv_instance *i, const struct hv_machine *m, struct argv *a, struct err *err);
+/* Has the guest run since before this QEMU, without a reset? */
+bool qemu_is_restored(const struct hv_instance *i);
 bool qemu_takes_direct_io(void *ctx, const char *path);
 
 #endif

@@ -20,7 +20,7 @@
 
 #define GRACE_S 90u
 #define TICK_MS 1000
-#define MAX_FDS (HV_MAX_DRIVES + 2 * HV_MAX_NICS + HV_MAX_SERIALS + 8)
+#define MAX_FDS (HV_MAX_DRIVES + 2 * HV_NET_QUEUES_MAX * HV_MAX_NICS + HV_MAX_SERIALS + 10)
 
 struct hv_instance {
 	pid_t pid;
@@ -35,6 +35,8 @@ struct hv_instance {
 	struct hv_layout layout;
 	struct firmware firmware;
 	bool quit_sent, save_failed, full_reported;
+	_Atomic bool restored;
+	bool tpm_lost;                  /* not reported yet: swtpm also ends a moment before QEMU does */
 	_Atomic bool disk_full;         /* QEMU paused the VM after ENOSPC */
 	/* Set by QMP events; read after the QMP thread has ended. */
 	bool by_guest, panicked;
@@ -118,12 +120,16 @@ static int spawn(struct hv_instance *i, const struct hv_machine *m, char *const 
 	if (rc)
 		return rc;
 	keep_open(&keep, i->opts.managed ? i->opts.managed->agent_fd : hv_lock_fd(lock));
+	keep_open(&keep, i->opts.managed ? i->opts.managed->seed_fd : 0);
 	keep_open(&keep, i->firmware.vars.fd);
+	keep_open(&keep, i->firmware.rom_fd);
 	for (size_t k = 0; k < m->n_drives; k++)
 		keep_open(&keep, m->drives[k].vhost_fd ?: m->drives[k].nbd_fd);
 	for (size_t k = 0; k < m->n_nics; k++) {
-		keep_open(&keep, m->nics[k].tap_fd);
-		keep_open(&keep, m->nics[k].vhost_fd);
+		for (unsigned q = 0; q < HV_NET_QUEUES_MAX; q++) {
+			keep_open(&keep, m->nics[k].tap_fd[q]);
+			keep_open(&keep, m->nics[k].vhost_fd[q]);
+		}
 		keep_open(&keep, m->nics[k].nat_fd[0]);
 		keep_open(&keep, m->nics[k].nat_fd[1]);
 	}
@@ -147,7 +153,9 @@ static void on_event(void *ctx, const char *name, const json_t *data)
 		i->by_guest = json_is_true(json_object_get(data, "guest"));
 		(void)snprintf(i->reason, sizeof(i->reason), "%s", reason);
 	}
-	i->panicked |= strcmp(name, "GUEST_PANICKED") == 0 || strcmp(reason, "guest-panic") == 0;
+	i->panicked |= strcmp(reason, "guest-panic") == 0;
+	if (strcmp(name, "RESET") == 0)
+		i->restored = false;
 	if (json_is_true(json_object_get(data, "nospace")))
 		i->disk_full = true;
 	if (i->opts.managed)
@@ -224,6 +232,15 @@ static void tick(struct hv_instance *i)
 		hv_instance_send(i, "cont");
 }
 
+static void watch_tpm(struct hv_instance *i)
+{
+	if (i->tpm_lost) {
+		log_error("hv", "swtpm has ended, so the guest has lost its TPM; power the VM off and on");
+		on_event(i, HV_EVENT_TPM_ENDED, NULL);
+	}
+	i->tpm_lost = firmware_lost_tpm(&i->firmware);
+}
+
 /* One turn: wait for something, deal with it. */
 static int turn(struct hv_instance *i, struct err *err)
 {
@@ -238,6 +255,8 @@ static int turn(struct hv_instance *i, struct err *err)
 		return errno == EINTR ? 0 : err_sys(err, errno, "poll");
 	if (!i->opts.managed && (n == 0 || p[0].revents))
 		tick(i);
+	if (n == 0)
+		watch_tpm(i);
 	if (p[1].revents && read_stderr(i) == 0)
 		fd_close(&i->errfd);
 	if (p[0].revents)
@@ -325,6 +344,9 @@ static int configure(struct hv_instance *i, const struct hv_machine *m, struct e
 	for (size_t k = 0; k < m->n_nics && i->opts.net == HV_NET_USER && !rc; k++)
 		if (!m->nics[k].connected)
 			rc = hv_instance_set_link(i, &m->nics[k], err);
+	for (size_t k = 0; k < m->n_drives && !rc; k++)
+		if (hv_drive_is_limited(m, &m->drives[k]))
+			rc = hv_instance_limit_disk(i, &m->drives[k], err);
 	if (!rc && *m->vnc.password)
 		rc = hv_instance_call(i, "change-vnc-password", json_pack("{s:s}", "password", m->vnc.password), NULL, err);
 	if (!rc && !i->opts.managed)
@@ -362,6 +384,7 @@ static int start(const struct hv_machine *m, const struct hv_run_opts *opts,
 	i->pidfd = i->errfd = -1;
 	i->opts = *opts;
 	i->vmx_path = m->vmx_path;
+	i->restored = opts->managed && opts->managed->incoming;
 	i->stop_fd = opts->stop_fd;
 	i->grace_s = opts->stop_grace_s ? opts->stop_grace_s : GRACE_S;
 	host.layout = &i->layout;
@@ -489,5 +512,11 @@ const struct hv_layout *hv_instance_layout(const struct hv_instance *i)
 
 struct builder qemu_hotplug_builder(struct hv_instance *i, const struct hv_machine *m, struct argv *a, struct err *err)
 {
-	return (struct builder){ .m = m, .opts = &i->opts, .a = a, .err = err, .used = &i->layout, .hotplug = true };
+	return (struct builder){ .m = m, .opts = &i->opts, .a = a, .err = err, .used = &i->layout, .hotplug = true,
+				 .rom_fd = i->firmware.rom_fd };
+}
+
+bool qemu_is_restored(const struct hv_instance *i)
+{
+	return i->restored;
 }

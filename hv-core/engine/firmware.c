@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* UEFI firmware and the TPM of a VM, and the files that keep their state. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "common/crc.h"
@@ -52,6 +54,43 @@ static int new_variable_store(const struct hv_machine *m, char **data, size_t *l
 	return 0;
 }
 
+static const char *efi_code(const struct hv_machine *m)
+{
+	return m->secure_boot ? OVMF_DIR "OVMF_CODE_4M.secboot.fd" : OVMF_DIR "OVMF_CODE_4M.fd";
+}
+
+static bool needs_rom(const struct hv_machine *m)
+{
+	return m->firmware == HV_FIRMWARE_EFI && m->layout.features & HV_LAYOUT_PVSCSI_BOOT;
+}
+
+int hv_firmware_check(const struct hv_machine *m, struct err *err)
+{
+	MEM_AUTO char *rom = needs_rom(m) ? hv_pvscsi_rom() : NULL, *swtpm = m->tpm ? proc_which("swtpm") : NULL;
+
+	if (m->firmware == HV_FIRMWARE_EFI && access(efi_code(m), R_OK))
+		return err_sys(err, errno, "firmware = \"efi\" needs the package ovmf: %s", efi_code(m));
+	if (needs_rom(m) && !rom)
+		return err_set(
+			err, ERR_NOT_FOUND,
+			"the VM boots from pvscsi by UEFI, but this host lacks pvscsi.rom; install it, or remove "
+			"pvscsi-boot from lunette.layout to boot from SATA");
+	return m->tpm && !swtpm ? err_set(err, ERR_NOT_FOUND, "vtpm.present needs the package swtpm") : 0;
+}
+
+/* A confined QEMU cannot open the file itself. */
+static int load_rom(struct firmware *f, struct qemu_host *host, struct err *err)
+{
+	MEM_AUTO char *path = hv_pvscsi_rom(), *data = NULL;
+	struct state_file copy = { 0 };
+	size_t len = 0;
+	const int r = hv_read_file(path ?: "", MAX_STATE_BYTES, &data, &len, err)
+			      ?: create_copy(&copy, ".rom", data, len, NULL, err);
+
+	host->rom_fd = f->rom_fd = copy.fd;
+	return r;
+}
+
 static int start_efi(struct firmware *f, const struct hv_machine *m, const struct hv_managed *managed,
 		     struct qemu_host *host, struct err *err)
 {
@@ -60,15 +99,34 @@ static int start_efi(struct firmware *f, const struct hv_machine *m, const struc
 	size_t len = 0;
 	int r;
 
-	host->efi_code = m->secure_boot ? OVMF_DIR "OVMF_CODE_4M.secboot.fd" : OVMF_DIR "OVMF_CODE_4M.fd";
-	if (access(host->efi_code, R_OK))
-		return err_sys(err, errno, "firmware = \"efi\" needs the package ovmf: %s", host->efi_code);
+	host->efi_code = efi_code(m);
 	r = read_state(m, suffix, &data, &len, err);
 	if (r == -ENOENT)
 		r = new_variable_store(m, &data, &len, err);
 	if (!r)
 		r = create_copy(&f->vars, suffix, data, len, managed, err);
 	host->efi_vars_fd = f->vars.fd;
+	return r;
+}
+
+/* Gives a new TPM its endorsement keys, with certificates from this host's local CA. */
+static int manufacture_tpm(char **data, size_t *len, struct err *err)
+{
+	char dir[] = "/tmp/lunette-tpm.XXXXXX", uri[64];
+	const char *const argv[] = {
+		"swtpm_setup",	"--tpm2",      "--tpm-state", uri, "--create-ek-cert", "--create-platform-cert",
+		"--lock-nvram", "--overwrite", NULL
+	};
+	const char *file = uri + strlen("file://");
+	char ignored[8];
+	int r;
+
+	if (!mkdtemp(dir))
+		return err_sys(err, errno, "cannot create %s", dir);
+	snprintf(uri, sizeof(uri), "file://%s/state", dir);
+	r = proc_run(argv, ignored, sizeof(ignored), err) ?: hv_read_file(file, MAX_STATE_BYTES, data, len, err);
+	(void)unlink(file);
+	(void)rmdir(dir);
 	return r;
 }
 
@@ -82,13 +140,19 @@ static int start_tpm(struct firmware *f, const struct hv_machine *m, const struc
 	MEM_AUTO char *data = NULL;
 	size_t len = 0;
 	int r = read_state(m, HV_TPM_SUFFIX, &data, &len, err);
+	const bool is_new = r == -ENOENT;
 
-	if (r == -ENOENT)
-		log_warn("hv", "vtpm.present: created a new TPM; keys in a VMware vTPM are not carried over");
-	else if (r)
+	if (r && !is_new)
 		return r;
+	if (is_new)
+		log_warn("hv", "vtpm.present: created a new TPM; keys in a VMware vTPM are not carried over");
+	if (is_new && manufacture_tpm(&data, &len, err))
+		log_warn("hv", "the TPM has no endorsement certificate, which needs the package swtpm-tools: %s",
+			 err->msg);
 	r = create_copy(&f->tpm, HV_TPM_SUFFIX, data ?: "", len, managed, err)
 		    ?: fd_socketpair(&host->tpm_fd, &fds[0], err);
+	if (is_new) /* not saved yet */
+		f->tpm.saved_crc = crc32c(0, "", 0);
 	if (r)
 		return r;
 	fds[1] = f->tpm.fd;
@@ -96,8 +160,6 @@ static int start_tpm(struct firmware *f, const struct hv_machine *m, const struc
 	snprintf(state, sizeof(state), "backend-uri=file:///proc/self/fd/%d", fds[1]);
 	r = confined_spawn(&p, managed, &f->swtpm, err);
 	close(fds[0]);
-	if (r)
-		err_wrap(err, "vtpm.present needs the package swtpm");
 	return r;
 }
 
@@ -107,7 +169,9 @@ int firmware_start(struct firmware *f, const struct hv_machine *m, const struct 
 	int r;
 
 	pthread_mutex_init(&f->mutex, NULL);
-	r = m->firmware == HV_FIRMWARE_EFI ? start_efi(f, m, managed, host, err) : 0;
+	r = hv_firmware_check(m, err) ?: needs_rom(m) ? load_rom(f, host, err) : 0;
+	if (!r && m->firmware == HV_FIRMWARE_EFI)
+		r = start_efi(f, m, managed, host, err);
 	return r || !m->tpm ? r : start_tpm(f, m, managed, host, err);
 }
 
@@ -156,8 +220,18 @@ int firmware_save(struct firmware *f, const char *vmx_path, struct err *err)
 	return r;
 }
 
+bool firmware_lost_tpm(struct firmware *f)
+{
+	const bool lost = f->swtpm > 0 && waitpid(f->swtpm, NULL, WNOHANG) == f->swtpm;
+
+	if (lost)
+		f->swtpm = 0;
+	return lost;
+}
+
 void firmware_stop(struct firmware *f)
 {
+	fd_close(&f->rom_fd);
 	proc_kill(f->swtpm);
 	fd_close(&f->vars.fd);
 	fd_close(&f->tpm.fd);

@@ -8,6 +8,7 @@
 
 #include "common/checked.h"
 #include "common/clock.h"
+#include "common/log.h"
 #include "common/process.h"
 #include "hv-core/engine/engine.h"
 
@@ -25,7 +26,8 @@ static int add_devices(struct hv_instance *i, const struct argv *a, struct err *
 		const char *text;
 
 		r = hv_instance_call(i, "human-monitor-command",
-				     json_pack("{s:s+}", "command-line", "device_add ", a->v[k]), &answer, err);
+				     json_pack("{s:s++}", "command-line", "device_add \"", a->v[k], "\""), &answer,
+				     err);
 		text = json_string_value(answer);
 		if (text && *text)
 			r = err_set(err, ERR_CHILD, "QEMU cannot add the device: %.*s", (int)strcspn(text, "\r\n"),
@@ -101,6 +103,28 @@ static int remove_device(struct hv_instance *i, const char *id, const char *name
 	return hv_instance_call(i, "query-status", NULL, NULL, err); /* has_device() also fails if QEMU does */
 }
 
+/*
+ * QEMU does not save the position of pvscsi's message ring.  After a migration or resume, a message would go to guest
+ * address 0 and make the guest replay old ones, so the bus itself handles the change until the guest resets the
+ * adapter.
+ */
+static int prepare_adapter(struct hv_instance *i, const struct hv_machine *m, const struct hv_drive *d, struct err *err)
+{
+	char id[HV_NODE_MAX], adapter[64], bus[96];
+	const bool pvscsi = qemu_drive_pvscsi(m, d, id), restored = qemu_is_restored(i);
+
+	if (d->bus == HV_BUS_SCSI && (!pvscsi || restored))
+		log_warn("hv", "the guest is not told of the change to %s; rescan its SCSI bus", d->node);
+	if (!pvscsi || !has_device(i, id))
+		return 0;
+	snprintf(adapter, sizeof(adapter), "/machine/peripheral/%s", id);
+	snprintf(bus, sizeof(bus), "%s/%s.0", adapter, id);
+	return hv_instance_call(i, "qom-set",
+				json_pack("{s:s, s:s, s:s}", "path", bus, "property", "hotplug-handler", "value",
+					  restored ? bus : adapter),
+				NULL, err);
+}
+
 int hv_instance_remove_disk(struct hv_instance *i, const struct hv_machine *m, const struct hv_drive *d,
 			    struct err *err)
 {
@@ -113,7 +137,7 @@ int hv_instance_remove_disk(struct hv_instance *i, const struct hv_machine *m, c
 			       "power the VM off first",
 			       d->node);
 	qemu_node_name(d, node);
-	r = remove_device(i, node, d->node, err);
+	r = prepare_adapter(i, m, d, err) ?: remove_device(i, node, d->node, err);
 	if (r)
 		return r;
 	/* QEMU frees a device a moment after it has gone. */
@@ -158,7 +182,10 @@ int hv_instance_add_disk(struct hv_instance *i, const struct hv_machine *m, cons
 	int r;
 
 	qemu_node_name(d, node);
-	r = qemu_add_drive(&b, d) ?: add_disk_backend(i, d, node, err) ?: add_devices(i, &a, err);
+	r = qemu_add_drive(&b, d) ?: prepare_adapter(i, m, d, err);
+	r = r ?: add_disk_backend(i, d, node, err) ?: add_devices(i, &a, err);
+	if (!r && hv_drive_is_limited(m, d) && hv_instance_limit_disk(i, d, err))
+		log_warn("hv", "%s has no I/O limit yet: %s", d->node, err->msg);
 	if (r) {
 		(void)remove_backend(i, d, node);
 		*b.used = before;
@@ -195,20 +222,32 @@ static int add_nat(struct hv_instance *i, const struct hv_nic *n, const char *id
 		?: add_socket_netdev(i, id, n->nat_fd[0], err);
 }
 
+/* Passes the descriptors, and lists their names in @member of @netdev; for several, in its plural. */
+static int pass_queues(struct hv_instance *i, const int *fd, const char *member, json_t *netdev, struct err *err)
+{
+	char name[16], names[HV_NET_QUEUES_MAX * sizeof(name)] = "";
+	int r = 0;
+
+	for (unsigned q = 0; q < HV_NET_QUEUES_MAX && fd[q] && !r; q++) {
+		snprintf(name, sizeof(name), "%s%u", member, q);
+		strcat(strcat(names, q ? ":" : ""), name);
+		r = hv_instance_pass_fd(i, name, fd[q], err);
+	}
+	snprintf(name, sizeof(name), "%s%s", member, fd[1] ? "s" : "");
+	if (*names)
+		json_object_set_new(netdev, name, json_string(names));
+	return r;
+}
+
 static int add_netdev(struct hv_instance *i, const struct hv_nic *n, json_t *id, struct err *err)
 {
-	int r = n->tap_fd ? hv_instance_pass_fd(i, "tap", n->tap_fd, err) : 0;
+	json_auto_t *netdev = json_pack("{s:O, s:s}", "id", id, "type", n->tap_fd[0] ? "tap" : "user");
 
 	if (n->nat_fd[0])
 		return add_nat(i, n, json_string_value(id), err);
-	if (!r && n->vhost_fd)
-		r = hv_instance_pass_fd(i, "vhost", n->vhost_fd, err);
-	if (r)
-		return r;
-	return hv_instance_call(i, "netdev_add",
-				json_pack("{s:O, s:s, s:s*, s:s*}", "id", id, "type", n->tap_fd ? "tap" : "user", "fd",
-					  n->tap_fd ? "tap" : NULL, "vhostfd", n->vhost_fd ? "vhost" : NULL),
-				NULL, err);
+	if (n->vhost_fd[0])
+		json_object_set_new(netdev, "vhost", json_true());
+	return pass_queues(i, n->tap_fd, "fd", netdev, err) ?: pass_queues(i, n->vhost_fd, "vhostfd", netdev, err) ?: hv_instance_call(i, "netdev_add", json_incref(netdev), NULL, err);
 }
 
 int hv_instance_add_nic(struct hv_instance *i, const struct hv_machine *m, const struct hv_nic *n, struct err *err)
@@ -250,4 +289,47 @@ int hv_instance_change_cd(struct hv_instance *i, const struct hv_drive *d, struc
 		r = hv_instance_call(i, "blockdev-insert-medium",
 				     json_pack("{s:s, s:s}", "id", node, "node-name", node), NULL, err);
 	return r ?: hv_instance_call(i, "blockdev-close-tray", json_pack("{s:s}", "id", node), NULL, err);
+}
+
+int hv_instance_limit_disk(struct hv_instance *i, const struct hv_drive *d, struct err *err)
+{
+	char node[HV_NODE_MAX];
+
+	qemu_node_name(d, node);
+	return hv_instance_call(i, "block_set_io_throttle",
+				json_pack("{s:s+, s:s, s:I, s:i, s:i, s:I, s:i, s:i}", "id", node,
+					  d->bus == HV_BUS_VIRTIO ? "/virtio-backend" : "", "group", node, "iops",
+					  (json_int_t)d->iops_limit, "iops_rd", 0, "iops_wr", 0, "bps",
+					  (json_int_t)d->bps_limit, "bps_rd", 0, "bps_wr", 0),
+				NULL, err);
+}
+
+/* With @by_offset, the node gets the size by starting that far before the end of the export. */
+static int set_size(struct hv_instance *i, const struct hv_drive *d, uint64_t bytes, bool by_offset, struct err *err)
+{
+	json_t *node = qemu_nbd_node(d, "");
+
+	json_object_set(node, "file", json_object_get(json_object_get(node, "file"), "node-name"));
+	json_object_del(node, "size");
+	json_object_set_new(node, by_offset ? "offset" : "size",
+			    json_integer((json_int_t)(by_offset ? HV_NBD_EXPORT_BYTES - bytes : bytes)));
+	return hv_instance_call(i, "blockdev-reopen", json_pack("{s:[o]}", "options", node), NULL, err);
+}
+
+/* Only block_resize notifies the device, and it refuses a node that has the option "size". */
+int hv_instance_resize_disk(struct hv_instance *i, const struct hv_drive *d, uint64_t bytes, struct err *err)
+{
+	char node[HV_NODE_MAX];
+	int r;
+
+	if (d->bus == HV_BUS_NVME) {
+		log_warn("hv", "the guest sees the new size of %s after the VM is powered off and on", d->node);
+		return 0;
+	}
+	qemu_node_name(d, node);
+	r = set_size(i, d, bytes, true, err)
+		    ?: hv_instance_call(i, "block_resize",
+					json_pack("{s:s, s:I}", "node-name", node, "size", (json_int_t)bytes), NULL,
+					err);
+	return set_size(i, d, bytes, false, err) ?: r;
 }

@@ -86,11 +86,6 @@ uint64_t qemu_ram_kib(uint64_t memory_mb, enum hv_accel accel)
 	return memory_mb * 1024 + (accel == HV_ACCEL_TCG ? 8 : 0);
 }
 
-unsigned hv_vhost_queues(const struct hv_machine *m)
-{
-	return m->cpus < HV_VHOST_QUEUES_MAX ? m->cpus : HV_VHOST_QUEUES_MAX;
-}
-
 /* Does another process see the machine's memory? */
 static bool shares_memory(const struct hv_machine *m)
 {
@@ -110,6 +105,11 @@ static void format_uuid(const uint8_t uuid[16], bool swap, char *text)
 				uuid[swap && i < 8 ? swapped[i] : i]);
 }
 
+void hv_format_smbios_uuid(const struct hv_machine *m, char text[37])
+{
+	format_uuid(m->uuid, m->hw_version >= 13, text);
+}
+
 /* The guest sees the same UUID, serial number and generation ID as on ESXi: licences depend on them. */
 static void add_identity(struct builder *b)
 {
@@ -118,7 +118,7 @@ static void add_identity(struct builder *b)
 	char text[48];
 
 	if (m->has_uuid) {
-		format_uuid(m->uuid, m->hw_version >= 13, text);
+		hv_format_smbios_uuid(m, text);
 		argv_add(b->a, "-uuid");
 		argv_add(b->a, text);
 		hv_format_bios_uuid(m->uuid, text);
@@ -137,23 +137,31 @@ static void add_identity(struct builder *b)
 static void add_clock(struct builder *b)
 {
 	const time_t start = time(NULL) + b->m->rtc_offset_s;
-	char text[48];
+	const bool windows = b->m->hardware.windows_clock;
+	char base[48] = "utc";
 	struct tm tm;
 
-	if (b->m->rtc_offset_s && gmtime_r(&start, &tm) && strftime(text, sizeof(text), "base=%FT%T", &tm)) {
+	if (b->m->rtc_offset_s && gmtime_r(&start, &tm))
+		strftime(base, sizeof(base), "%FT%T", &tm);
+	else if (windows && !b->m->has_rtc_offset)
+		strcpy(base, "localtime");
+	if (b->m->rtc_offset_s || windows) {
 		argv_add(b->a, "-rtc");
-		argv_add(b->a, text);
+		argv_addf(b->a, "base=%s%s", base, windows ? ",driftfix=slew" : "");
+	}
+	if (b->m->hardware.hyperv) {
+		argv_add(b->a, "-global");
+		argv_add(b->a, "kvm-pit.lost_tick_policy=discard");
 	}
 }
 
-/* Secure Boot needs the SMM of the q35 chipset. */
 static const char *machine_type(const struct hv_machine *m)
 {
 	const char *saved = m->layout.machine_type;
 
-	if (*saved && (strstr(saved, "q35") != NULL) == m->secure_boot)
+	if (*saved && (strstr(saved, "q35") != NULL) == qemu_is_q35(m))
 		return saved;
-	return m->secure_boot ? "q35" : "pc";
+	return qemu_is_q35(m) ? "q35" : "pc";
 }
 
 static void add_vnc(struct builder *b)
@@ -178,7 +186,6 @@ static void add_system(struct builder *b)
 	const struct hv_machine *m = b->m;
 	const struct hv_managed *managed = b->opts->managed;
 	bool kvm = b->host->accel == HV_ACCEL_KVM, shared = managed || shares_memory(m);
-	unsigned long long ram_kib = qemu_ram_kib(m->memory_mb, b->host->accel);
 	MEM_AUTO char *name = comma_escape(m->name);
 
 	argv_add(b->a, "-name");
@@ -189,21 +196,12 @@ static void add_system(struct builder *b)
 	argv_add(b->a, "-sandbox");
 	argv_add(b->a, "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny");
 	argv_add(b->a, "-machine");
-	argv_addf(b->a, "%s,usb=off%s%s", machine_type(m), m->secure_boot ? ",smm=on" : "",
-		  shared ? ",memory-backend=ram" : "");
+	argv_addf(b->a, "%s,usb=off%s%s%s", machine_type(m), m->secure_boot ? ",smm=on" : "",
+		  m->hardware.hyperv ? ",hpet=off" : "", shared ? ",memory-backend=ram" : "");
 	argv_add(b->a, "-accel");
 	argv_add(b->a, kvm ? "kvm" : "tcg,thread=multi");
-	argv_add(b->a, "-cpu");
-	argv_add(b->a, managed && managed->cpu_model ? managed->cpu_model : kvm ? "host" : "max");
-	argv_add(b->a, "-m");
-	argv_addf(b->a, "%lluk", ram_kib);
-	if (shared) {
-		argv_add(b->a, "-object");
-		argv_addf(b->a, "memory-backend-memfd,id=ram,size=%lluk,share=on", ram_kib);
-	}
-	argv_add(b->a, "-smp");
-	argv_addf(b->a, "%u,sockets=%u,cores=%u,threads=1", m->cpus,
-		  m->cpus / m->cores_per_socket, m->cores_per_socket);
+	qemu_add_cpus(b);
+	qemu_add_memory(b, shared);
 	add_identity(b);
 	add_clock(b);
 	add_vnc(b);
@@ -228,9 +226,6 @@ static void add_firmware(struct builder *b)
 	if (b->m->secure_boot) {
 		argv_add(b->a, "-global");
 		argv_add(b->a, "driver=cfi.pflash01,property=secure,value=on");
-		/* The root bus of q35 has no hot plug, so devices go behind a bridge. */
-		argv_add(b->a, "-device");
-		argv_add(b->a, "pci-bridge,id=bridge,chassis_nr=1,shpc=off,addr=0x2");
 	}
 	if (b->host->tpm_fd > 0) {
 		argv_add(b->a, "-chardev");
@@ -251,9 +246,22 @@ static int add_usb(struct builder *b)
 	return rc;
 }
 
+/* A guest that panics keeps running, so that it can write a dump or reboot.  The watchdog is a function of the ISA
+ * bridge, and so takes no slot. */
+static void add_health_devices(struct builder *b)
+{
+	argv_add(b->a, "-action");
+	argv_add(b->a, "panic=none");
+	argv_add(b->a, "-device");
+	argv_add(b->a, "pvpanic");
+	argv_add(b->a, "-device");
+	argv_addf(b->a, "i6300esb,addr=%s.7", qemu_is_q35(b->m) ? "0x1f" : "0x1");
+}
+
 static int add_managed_devices(struct builder *b)
 {
-	int rc = qemu_add_pci(b, "balloon", "virtio-balloon-pci,id=balloon,deflate-on-oom=on");
+	int rc = qemu_add_pci(b, "balloon", "virtio-balloon-pci,id=balloon,deflate-on-oom=on%s",
+			      b->m->hardware.page_reporting ? ",free-page-reporting=on" : "");
 
 	if (!rc)
 		rc = qemu_add_pci(b, "agent", "virtio-serial-pci,max_ports=2");
@@ -265,7 +273,9 @@ static int add_managed_devices(struct builder *b)
 		argv_add(b->a, "-incoming");
 		argv_add(b->a, "defer");
 	}
-	return rc;
+	if (b->m->hardware.version)
+		add_health_devices(b);
+	return rc ?: qemu_add_seed(b);
 }
 
 static int add_serial(struct builder *b, unsigned port, const struct hv_serial *s)
@@ -334,14 +344,18 @@ int qemu_argv(const struct hv_machine *m, const struct hv_run_opts *opts,
 	      const struct qemu_host *host, struct argv *out, struct err *err)
 {
 	struct hv_layout used = { 0 };
-	struct builder b = { .m = m, .opts = opts, .host = host, .a = out, .err = err, .used = host->layout ?: &used };
+	struct builder b = { .m = m, .opts = opts, .host = host, .a = out, .err = err, .used = host->layout ?: &used,
+			     .rom_fd = host->rom_fd };
 	size_t i;
 	int rc;
 
 	argv_add(out, opts->program ? opts->program : "qemu-system-x86_64");
 	add_system(&b);
 	strcpy(b.used->boot_disk, m->layout.boot_disk);
+	b.used->features = m->layout.features;
+	memcpy(b.used->port_name, m->layout.port_name, sizeof(m->layout.port_name));
 	add_firmware(&b);
+	qemu_add_buses(&b);
 	rc = qemu_add_drives(&b);
 	for (i = 0; i < m->n_nics && opts->net == HV_NET_USER && !rc; i++)
 		rc = qemu_add_nic(&b, &m->nics[i]);

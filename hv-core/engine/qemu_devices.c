@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Maps drives and NICs to QEMU devices: controllers, PCI slots and the boot order. */
+/* Maps drives and NICs to QEMU devices: controllers, block nodes and the boot order. */
 #include <fcntl.h>
 #include <linux/magic.h>
 #include <signal.h>
@@ -15,11 +15,11 @@
 #include "hv-core/engine/engine.h"
 #include "hv-core/machine.h"
 
-#define FIRST_SLOT 3u
 #define AHCI_PORTS 6u
 #define IDE_PORTS 4u
 #define FIRST_DRIVE_FDSET 16u
 #define UNLISTED 255u
+#define SEED_UNIT 7u /* in a .vmx, the adapter itself has it */
 
 /* QEMU has no 53C1030 for lsilogic; the 53C895A is an earlier chip of the same family. */
 static const struct {
@@ -31,62 +31,16 @@ static const struct {
 	[HV_ADAPTER_PVSCSI] = { "pvscsi", 64 },
 };
 
-/* ---- PCI slots ---- */
-
-/* Returns 0 if @id has no slot. */
-static unsigned find_slot(const struct hv_layout *l, const char *id)
-{
-	for (unsigned i = FIRST_SLOT; i < HV_PCI_SLOTS; i++)
-		if (strcmp(l->slot[i], id) == 0)
-			return i;
-	return 0;
-}
-
-/* A device keeps its slot from the last run, so that the guest keeps its interface names. */
-static unsigned take_slot(struct builder *b, const char *id)
-{
-	unsigned slot = find_slot(&b->m->layout, id);
-
-	for (unsigned i = FIRST_SLOT; i < HV_PCI_SLOTS && !slot; i++)
-		if (!*b->m->layout.slot[i] && !*b->used->slot[i])
-			slot = i;
-	if (slot)
-		snprintf(b->used->slot[slot], HV_NODE_MAX, "%s", id);
-	return slot;
-}
-
-void qemu_release_slot(struct hv_layout *l, const char *id)
-{
-	*l->slot[find_slot(l, id)] = '\0';
-}
-
-int qemu_add_pci(struct builder *b, const char *id, const char *fmt, ...)
-{
-	const unsigned slot = take_slot(b, id);
-	char device[256], address[20] = "";
-	va_list ap;
-
-	if (!slot)
-		return err_set(b->err, ERR_RANGE,
-			       "cannot add %s: a VM has at most %u PCI devices; put disks on a SCSI "
-			       "adapter",
-			       id, HV_PCI_SLOTS - FIRST_SLOT);
-	va_start(ap, fmt);
-	vsnprintf(device, sizeof(device), fmt, ap);
-	va_end(ap);
-	if (b->opts->managed || *b->m->layout.machine_type || b->m->secure_boot)
-		snprintf(address, sizeof(address), ",addr=0x%x", slot);
-	argv_add(b->a, "-device");
-	argv_addf(b->a, "%s%s%s", device, b->m->secure_boot ? ",bus=bridge" : "", address);
-	return 0;
-}
-
 /* Adds the controller unless it exists.  @extra counts the controllers that are added for high unit numbers. */
 static int add_controller(struct builder *b, const char *device, const char *bus, unsigned number, unsigned extra,
 			  char id[HV_NODE_MAX])
 {
+	char rom[40] = "";
+
+	if (b->rom_fd && device == adapters[HV_ADAPTER_PVSCSI].device)
+		snprintf(rom, sizeof(rom), ",romfile=/proc/self/fd/%d", b->rom_fd);
 	snprintf(id, HV_NODE_MAX, extra ? "%s%u-x%u" : "%s%u", bus, number, extra);
-	return find_slot(b->used, id) ? 0 : qemu_add_pci(b, id, "%s,id=%s", device, id);
+	return qemu_has_pci(b, id) ? 0 : qemu_add_pci(b, id, "%s,id=%s%s", device, id, rom);
 }
 
 /* ---- boot order ---- */
@@ -191,14 +145,17 @@ json_t *qemu_file_node(const struct hv_drive *d, const char *path, bool direct)
 			 "threads", "read-only", is_read_only(d), "cache", "direct", direct);
 }
 
+/* The export may be larger than the disk, so that the disk can grow. */
 json_t *qemu_nbd_node(const struct hv_drive *d, const char *fd_name)
 {
 	char node[HV_NODE_MAX];
 
 	qemu_node_name(d, node);
-	return json_pack("{s:s, s:s, s:b, s:s, s:{s:s, s:b, s:s, s:{s:s, s:s}}}", "driver", "raw", "node-name", node,
-			 "read-only", is_read_only(d), "discard", "unmap", "file", "driver", "nbd", "read-only",
-			 is_read_only(d), "discard", "unmap", "server", "type", "fd", "str", fd_name);
+	return json_pack("{s:s, s:s, s:b, s:s, s:o*, s:{s:s, s:s+, s:b, s:s, s:{s:s, s:s}}}", "driver", "raw",
+			 "node-name", node, "read-only", is_read_only(d), "discard", "unmap", "size",
+			 d->capacity_bytes ? json_integer((json_int_t)d->capacity_bytes) : NULL, "file", "driver",
+			 "nbd", "node-name", node, "-nbd", "read-only", is_read_only(d), "discard", "unmap", "server",
+			 "type", "fd", "str", fd_name);
 }
 
 /* Steals @node. */
@@ -268,13 +225,16 @@ static int add_scsi(struct builder *b, const struct hv_drive *d, const char *opt
 {
 	const char *device = adapters[b->m->adapter[d->ctrl]].device;
 	const unsigned units = adapters[b->m->adapter[d->ctrl]].units;
-	char id[HV_NODE_MAX], serial[80] = "", wwn[40] = "";
+	char id[HV_NODE_MAX], serial[128] = "", wwn[40] = "";
+	const bool as_vmware = b->m->layout.features & HV_LAYOUT_DISK_IDS && d->kind == HV_DRIVE_DISK;
 	int r = add_controller(b, device, "scsi", d->ctrl, d->unit / units, id);
 
 	warn_extra_controller(d, device, units);
 	/* QEMU 9.1 and later need device_id with a serial number this long; older versions derive the same value. */
 	if (b->m->disk_uuids && *d->uuid)
-		snprintf(serial, sizeof(serial), ",serial=%s,device_id=%.20s", d->uuid, d->uuid);
+		snprintf(serial, sizeof(serial), ",serial=%s,device_id=%.*s", d->uuid, as_vmware ? 32 : 20, d->uuid);
+	if (as_vmware)
+		strcat(serial, ",vendor=VMware,product=Virtual disk");
 	/* Linux ignores a SAS device without an address.  NAA 3 is for locally assigned names. */
 	if (b->m->adapter[d->ctrl] == HV_ADAPTER_LSISAS1068)
 		snprintf(wwn, sizeof(wwn), ",wwn=0x300000000001%02x%02x", d->ctrl, d->unit);
@@ -301,16 +261,17 @@ static int add_ide(struct builder *b, const struct hv_drive *d, unsigned port, c
 	return 0;
 }
 
-/* Returns why @d cannot stay on its bus, or NULL. */
-static const char *relocation_reason(const struct hv_machine *m, const struct hv_drive *d)
+const char *hv_drive_relocation_reason(const struct hv_machine *m, const struct hv_drive *d)
 {
 	if (d->bus == HV_BUS_SCSI && m->adapter[d->ctrl] == HV_ADAPTER_BUSLOGIC)
 		return "QEMU has no BusLogic adapter";
 	if (d->bus == HV_BUS_SCSI && m->firmware == HV_FIRMWARE_EFI &&
-	    (d->kind == HV_DRIVE_CDROM || is_boot_disk(m, d)))
+	    (d->kind == HV_DRIVE_CDROM || is_boot_disk(m, d)) &&
+	    !(m->adapter[d->ctrl] == HV_ADAPTER_PVSCSI && m->layout.features & HV_LAYOUT_PVSCSI_BOOT))
 		return "the UEFI firmware cannot boot from this SCSI adapter";
-	if (d->bus == HV_BUS_IDE && m->secure_boot)
-		return "the chipset for Secure Boot has no IDE controller";
+	if (d->bus == HV_BUS_IDE && qemu_is_q35(m))
+		return m->secure_boot ? "the chipset for Secure Boot has no IDE controller"
+				      : "the chipset for PCI Express has no IDE controller";
 	if (d->kind == HV_DRIVE_CDROM && (d->bus == HV_BUS_NVME || d->bus == HV_BUS_VIRTIO))
 		return "this bus has no CD drives";
 	return NULL;
@@ -319,14 +280,22 @@ static const char *relocation_reason(const struct hv_machine *m, const struct hv
 /* An additional controller would stay, and the VM's next QEMU would lack it. */
 bool qemu_drive_is_removable(const struct hv_machine *m, const struct hv_drive *d)
 {
-	if (relocation_reason(m, d) || d->bus == HV_BUS_SATA || d->bus == HV_BUS_IDE)
+	if (hv_drive_relocation_reason(m, d) || d->bus == HV_BUS_SATA || d->bus == HV_BUS_IDE)
 		return false;
 	return d->bus != HV_BUS_SCSI || d->unit < adapters[m->adapter[d->ctrl]].units;
 }
 
+bool qemu_drive_pvscsi(const struct hv_machine *m, const struct hv_drive *d, char id[HV_NODE_MAX])
+{
+	const unsigned extra = d->unit / adapters[HV_ADAPTER_PVSCSI].units;
+
+	snprintf(id, HV_NODE_MAX, extra ? "scsi%u-x%u" : "scsi%u", d->ctrl, extra);
+	return d->bus == HV_BUS_SCSI && m->adapter[d->ctrl] == HV_ADAPTER_PVSCSI && !hv_drive_relocation_reason(m, d);
+}
+
 bool qemu_drive_is_fragile(const struct hv_machine *m, const struct hv_drive *d)
 {
-	return d->bus == HV_BUS_SCSI && m->adapter[d->ctrl] == HV_ADAPTER_LSILOGIC && !relocation_reason(m, d);
+	return d->bus == HV_BUS_SCSI && m->adapter[d->ctrl] == HV_ADAPTER_LSILOGIC && !hv_drive_relocation_reason(m, d);
 }
 
 /* BIOS guests may be too old for SATA, so they get the free IDE ports first. */
@@ -334,26 +303,28 @@ static int add_relocated(struct builder *b, const struct hv_drive *d, const char
 {
 	char node[HV_NODE_MAX];
 
-	for (; b->m->firmware == HV_FIRMWARE_BIOS && b->next_ide < IDE_PORTS; b->next_ide++) {
+	for (; b->m->firmware == HV_FIRMWARE_BIOS && !qemu_is_q35(b->m) && b->next_ide < IDE_PORTS; b->next_ide++) {
 		snprintf(node, sizeof(node), "ide%u:%u", b->next_ide / 2, b->next_ide % 2);
 		if (!hv_machine_drive(b->m, node)) {
-			log_warn("hv", "%s is attached to IDE: %s", d->node, reason);
+			if (reason)
+				log_warn("hv", "%s is attached to IDE: %s", d->node, reason);
 			return add_ide(b, d, b->next_ide++, options);
 		}
 	}
-	log_warn("hv", "%s is attached to SATA: %s", d->node, reason);
+	if (reason)
+		log_warn("hv", "%s is attached to SATA: %s", d->node, reason);
 	return add_sata(b, d, HV_MAX_CONTROLLERS, b->next_sata++, options);
 }
 
 static int add_frontend(struct builder *b, const struct hv_drive *d, const char *node, const char *options)
 {
-	const char *reason = relocation_reason(b->m, d);
+	const char *reason = hv_drive_relocation_reason(b->m, d);
 
 	if (d->vhost_fd)
-		return qemu_add_pci(b, node, "vhost-user-blk-pci,chardev=vhost-%s,num-queues=%u%s", node,
-				    hv_vhost_queues(b->m), options);
+		return qemu_add_removable_pci(b, node, "vhost-user-blk-pci,chardev=vhost-%s,num-queues=%u%s", node,
+					      hv_vhost_queues(b->m), options);
 	if (d->kind == HV_DRIVE_DISK && (d->bus == HV_BUS_VIRTIO || b->opts->disk_bus == HV_DISK_BUS_VIRTIO))
-		return qemu_add_pci(b, node, "virtio-blk-pci%s", options);
+		return qemu_add_removable_pci(b, node, "virtio-blk-pci%s", options);
 	if (b->hotplug && (reason || d->bus == HV_BUS_SATA || d->bus == HV_BUS_IDE))
 		return err_set(b->err, ERR_REFUSED,
 			       "cannot add %s while the VM runs: its bus has no hot plug; use virtio "
@@ -364,7 +335,7 @@ static int add_frontend(struct builder *b, const struct hv_drive *d, const char 
 	if (d->bus == HV_BUS_SCSI)
 		return add_scsi(b, d, options);
 	if (d->bus == HV_BUS_NVME)
-		return qemu_add_pci(b, node, "nvme,id=%s,serial=lunette-%s%s", node, node, options);
+		return qemu_add_removable_pci(b, node, "nvme,id=%s,serial=lunette-%s%s", node, node, options);
 	if (d->bus == HV_BUS_IDE)
 		return add_ide(b, d, 2 * d->ctrl + d->unit, options);
 	warn_extra_controller(d, "ich9-ahci", AHCI_PORTS);
@@ -405,6 +376,25 @@ int qemu_add_drives(struct builder *b)
 	return r;
 }
 
+int qemu_add_seed(struct builder *b)
+{
+	const uint64_t place = b->m->hardware.seed;
+
+	if (place == HV_SEED_NONE)
+		return 0;
+	argv_add(b->a, "-blockdev");
+	argv_addf(b->a, "driver=file,node-name=seed,read-only=on,locking=off,filename=/proc/self/fd/%d",
+		  b->opts->managed->seed_fd);
+	if (place == HV_SEED_VIRTIO)
+		return qemu_add_pci(b, "seed", "virtio-blk-pci,drive=seed");
+	if (place == HV_SEED_ATA)
+		return add_relocated(b, &(struct hv_drive){ .kind = HV_DRIVE_CDROM }, NULL, ",drive=seed");
+	argv_add(b->a, "-device");
+	argv_addf(b->a, "scsi-cd,bus=scsi%u.0,scsi-id=%u,lun=0,drive=seed", (unsigned)place - HV_SEED_PVSCSI,
+		  SEED_UNIT);
+	return 0;
+}
+
 /* ---- NICs ---- */
 
 /* A hub joins the far end of the socket pair to the user network. */
@@ -422,15 +412,27 @@ static void add_nat(struct builder *b, const struct hv_nic *n)
 	}
 }
 
+/* "7:8:9" */
+static const char *list_fds(const int fd[HV_NET_QUEUES_MAX], char text[128])
+{
+	for (unsigned i = 0, at = 0; i < HV_NET_QUEUES_MAX && fd[i]; i++)
+		at += (unsigned)sprintf(text + at, "%s%d", i ? ":" : "", fd[i]);
+	return text;
+}
+
 static void add_netdev(struct builder *b, const struct hv_nic *n)
 {
+	const char *plural = n->tap_fd[1] ? "s" : "";
+	char taps[128], vhosts[128];
+
 	if (n->nat_fd[0])
 		add_nat(b, n);
 	argv_add(b->a, "-netdev");
-	if (n->vhost_fd)
-		argv_addf(b->a, "tap,id=net%u,fd=%d,vhost=on,vhostfd=%d", n->index, n->tap_fd, n->vhost_fd);
-	else if (n->tap_fd)
-		argv_addf(b->a, "tap,id=net%u,fd=%d", n->index, n->tap_fd);
+	if (n->vhost_fd[0])
+		argv_addf(b->a, "tap,id=net%u,fd%s=%s,vhost=on,vhostfd%s=%s", n->index, plural,
+			  list_fds(n->tap_fd, taps), plural, list_fds(n->vhost_fd, vhosts));
+	else if (n->tap_fd[0])
+		argv_addf(b->a, "tap,id=net%u,fd%s=%s", n->index, plural, list_fds(n->tap_fd, taps));
 	else if (n->nat_fd[0])
 		argv_addf(b->a, "socket,id=net%u,fd=%d", n->index, n->nat_fd[0]);
 	else
@@ -443,7 +445,7 @@ int qemu_add_nic(struct builder *b, const struct hv_nic *n)
 			    : n->model == HV_NIC_VIRTIO ? "virtio-net-pci"
 							: hv_nic_model_to_str(n->model);
 	const unsigned rank = nic_rank(b->m, n);
-	char id[HV_NODE_MAX], mac[24] = "", boot[24] = "romfile=", name[24] = "";
+	char id[HV_NODE_MAX], mac[24] = "", boot[24] = "romfile=", name[24] = "", queues[32] = "";
 	const uint8_t *a = n->mac;
 
 	snprintf(id, sizeof(id), "net%u", n->index);
@@ -453,7 +455,9 @@ int qemu_add_nic(struct builder *b, const struct hv_nic *n)
 		snprintf(boot, sizeof(boot), "bootindex=%d", boot_index(b, rank));
 	if (b->opts->managed)
 		snprintf(name, sizeof(name), ",id=nic%u", n->index);
+	if (n->tap_fd[1]) /* a vector for each direction of a queue, the control queue and the configuration */
+		snprintf(queues, sizeof(queues), ",mq=on,vectors=%u", 2 * (unsigned)b->m->hardware.net_queues + 2);
 	if (!b->hotplug)
 		add_netdev(b, n);
-	return qemu_add_pci(b, id, "%s,netdev=%s,%s%s%s", model, id, boot, mac, name);
+	return qemu_add_removable_pci(b, id, "%s,netdev=%s,%s%s%s%s", model, id, boot, mac, name, queues);
 }

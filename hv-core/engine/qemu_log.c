@@ -10,6 +10,7 @@
 #define MAX_LINES 200u /* a guest can make QEMU write without end */
 #define MISSING_FEATURE "support requested feature: "
 #define NAT_HUB " with no nics" /* the hub of a NAT network has none by design */
+#define SPARE_CPUS "Number of hotpluggable cpus requested"
 
 /* "CPUID.07H:EBX.avx512f [bit 16]", once for each virtual CPU. */
 static void note_feature(struct qemu_log *l, char *text)
@@ -32,7 +33,7 @@ static void end_line(struct qemu_log *l)
 	feature = strstr(l->line, MISSING_FEATURE);
 	if (feature)
 		note_feature(l, feature + strlen(MISSING_FEATURE));
-	else if (*l->line && !strstr(l->line, NAT_HUB) && l->lines < MAX_LINES)
+	else if (*l->line && !strstr(l->line, NAT_HUB) && !strstr(l->line, SPARE_CPUS) && l->lines < MAX_LINES)
 		log_warn("hv", "%s%s", l->line, ++l->lines == MAX_LINES ? " (further messages are not logged)" : "");
 }
 

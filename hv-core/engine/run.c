@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "common/log.h"
+#include "common/str.h"
 #include "hv-core/hv-core.h"
 
 const char *hv_accel_to_str(enum hv_accel accel)
@@ -20,9 +21,15 @@ static int note_shutdown(const char *vmx_path, bool clean, struct err *err)
 
 static void warn_about_managed_settings(const struct hv_machine *m)
 {
+	bool limited = false;
+
+	for (size_t i = 0; i < m->n_drives; i++)
+		limited |= m->drives[i].iops_limit || m->drives[i].bps_limit;
 	if (m->cpu.shares || m->cpu.reservation || m->cpu.limit || m->memory.shares || m->memory.reservation ||
 	    m->memory.limit)
 		log_warn("hv", "sched.cpu and sched.mem settings are not applied by 'hv run'; use 'hv start'");
+	if (limited || m->has_cloud_init || m->cpu_hot_add || m->memory_hot_add)
+		log_warn("hv", "I/O limits, cloud-init and hot add are not applied by 'hv run'; use 'hv start'");
 }
 
 static int run_started(const struct hv_machine *m, const struct hv_engine_ops *eng,
@@ -64,6 +71,7 @@ static int run_locked(struct hv_machine *m, const struct hv_engine_ops *eng,
 	rc = eng->probe(opts, &o.accel, why, sizeof(why), err);
 	if (rc)
 		return rc;
+	hv_hardware_choose(m, o.accel, 0);
 	if (opts->attach)
 		rc = opts->attach(opts->disks_ctx, m, o.accel, err);
 	if (!rc)
@@ -92,6 +100,8 @@ int hv_run(const char *vmx_path, const struct hv_engine_ops *eng, const struct h
 	if (!rc && m->suspended)
 		rc = err_set(err, ERR_UNSUPPORTED, "%s: the VM is suspended; resume it with 'hv start', or discard the "
 			     "saved state with 'hv stop --hard'", vmx_path);
+	if (!rc && m->is_template && !str_ends_nocase(vmx_path, ".vmtx"))
+		rc = err_set(err, ERR_REFUSED, "%s is a template; create a VM from it with 'hv clone'", vmx_path);
 	if (!rc && !m->clean_shutdown)
 		log_info("hv", "%s: the VM was not shut down cleanly", vmx_path);
 	if (!rc)
@@ -101,6 +111,7 @@ int hv_run(const char *vmx_path, const struct hv_engine_ops *eng, const struct h
 		warn_about_managed_settings(m);
 		hv_machine_check_media(m);
 		hv_machine_find_boot_disk(m);
+		hv_layout_choose(m);
 	}
 	if (!rc)
 		rc = run_locked(m, eng, opts, lock, on_start, ctx, out, err);

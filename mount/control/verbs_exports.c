@@ -270,7 +270,7 @@ int verb_health(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 					      [VMFS_LEASE_LOST] = "lost" };
 	const struct timespec limit = { .tv_sec = time(NULL) + 1 };
 	struct exports *e = of(env, err);
-	uint64_t requests = 0, exports = 0;
+	uint64_t requests = 0, exports = 0, bytes = 0;
 	struct vmfs_fs_info info;
 	char vmx[ARG_PATH_MAX];
 
@@ -296,11 +296,13 @@ int verb_health(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 		vhost_get_status(x->v, &st);
 		vdisk_live_get_status(x->disk, &fst);
 		requests += st.answered;
+		bytes += x->disk->bytes;
 		if (fst.no_space || (info.waits_for_space && st.taken > st.answered))
 			js_bool(res, "no_space", true);
 	}
 	pthread_mutex_unlock(&e->mtx);
 	js_u64(res, "requests", requests);
+	js_u64(res, "bytes", bytes);
 	js_u64(res, "exports", exports);
 	return 0;
 }

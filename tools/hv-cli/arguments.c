@@ -141,6 +141,27 @@ static int put_number(json_t *args, const struct vm_arg *arg, const char *label,
 	return EXIT_OK;
 }
 
+/* A public SSH key may also be given itself. */
+static int put_content(json_t *args, const struct vm_arg *arg, const char *label, const char *path)
+{
+	MEM_AUTO char *text = mem_alloc(VM_CONTENT_MAX + 1);
+	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
+	size_t len;
+
+	if (!file && strcmp(arg->name, "ssh_key") == 0 && strstr(path, " AAAA"))
+		return json_object_set_new(args, arg->name, json_string(path));
+	if (!file || !text)
+		return hv_usage_error("%s %s: %m", label, path);
+	len = fread(text, 1, VM_CONTENT_MAX + 1, file);
+	if (ferror(file) | (file != stdin && fclose(file)))
+		return hv_usage_error("%s %s: %m", label, path);
+	if (len > VM_CONTENT_MAX || memchr(text, 0, len) ||
+	    json_object_set_new(args, arg->name, json_stringn(text, len)))
+		return hv_usage_error("%s %s: expected UTF-8 text of at most %u KiB", label, path,
+				      VM_CONTENT_MAX >> 10);
+	return EXIT_OK;
+}
+
 static int put_value(json_t *args, const struct vm_arg *arg, const char *label, const char *text)
 {
 	json_auto_t *utf8 = json_string(text);
@@ -152,6 +173,8 @@ static int put_value(json_t *args, const struct vm_arg *arg, const char *label, 
 		json_object_set_new(args, arg->name, json_string_nocheck(hv_absolute(path, text)));
 	else if (!utf8 && arg->type != VM_ARG_SETTINGS)
 		return hv_usage_error("%s: the text is not valid UTF-8; check the locale", label);
+	else if (arg->type == VM_ARG_CONTENT)
+		return put_content(args, arg, label, text);
 	else if (vm_arg_letter(arg) == 'i')
 		return put_number(args, arg, label, text);
 	else if (arg->type == VM_ARG_SETTINGS)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* hv events and metrics. */
+/* hv events, metrics and the checks. */
 #include <stdio.h>
 
 #include "tools/hv-cli/hv.h"
@@ -7,6 +7,21 @@
 static void print_text(const json_t *result)
 {
 	fputs(cli_str(result, "text"), stdout);
+}
+
+static void print_checks(const json_t *result)
+{
+	char line[PATH_MAX];
+	json_t *check;
+	size_t i;
+
+	json_array_foreach(json_object_get(result, "checks"), i, check) {
+		cli_print_name(path_format(line, "%-8s %s: %s", cli_str(check, "status"), cli_str(check, "topic"),
+					   cli_str(check, "detail")));
+		putchar('\n');
+		if (js_string(check, "remedy"))
+			printf("%-8s remedy: %s\n", "", js_string(check, "remedy"));
+	}
 }
 
 static void print_event(const struct cli *c, const json_t *event)
@@ -46,6 +61,8 @@ static const struct cli_opt events_opts[] = { { 'f', "follow", NULL, "wait for n
 
 const struct hv_command hv_host_commands[] = {
 	{ .verb = { "events", "", "show the event history", events_opts, 0, 0, run_events } },
+	{ .verb.name = "check", .print = print_checks, .failures = "errors" },
+	{ .verb.name = "host check", .print = print_checks, .failures = "errors" },
 	{ .verb.name = "metrics", .print = print_text },
 	{ .verb.name = NULL },
 };

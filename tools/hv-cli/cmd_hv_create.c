@@ -6,7 +6,8 @@
 
 #define MAX_DISKS 15u
 
-enum { CDROM = HV_FIRST_OPTION, FIRMWARE, SECURE_BOOT, TPM, DISK_BUS, NIC, NIC_MODEL, REGISTER };
+enum { CDROM = HV_FIRST_OPTION, FIRMWARE, SECURE_BOOT, TPM, DISK_BUS, NIC, NIC_MODEL, REGISTER, HOSTNAME, SSH_KEY,
+       IP, GATEWAY, DNS, USER_DATA };
 
 static const struct cli_opt opts[] = {
 	{ 'd', "dir", "DATASTORE", "datastore or directory in which the VM's directory is created (required)" },
@@ -21,9 +22,15 @@ static const struct cli_opt opts[] = {
 	{ NIC, "add-nic", "NETWORK", "add a NIC on this network" },
 	{ NIC_MODEL, "nic-model", "MODEL", "vmxnet3 (default), virtio, e1000, e1000e or vlance" },
 	{ CDROM, "cdrom", "ISO", "add a CD drive with this image, or none for an empty drive" },
-	{ FIRMWARE, "firmware", "bios|efi", "firmware (default: bios)" },
+	{ FIRMWARE, "firmware", "bios|efi", "firmware (default: bios, unless the guest OS needs efi)" },
 	{ SECURE_BOOT, "secure-boot", NULL, "UEFI with Secure Boot" },
 	{ TPM, "tpm", NULL, "add a TPM 2.0" },
+	{ HOSTNAME, "hostname", "NAME", "cloud-init: the guest's host name" },
+	{ SSH_KEY, "ssh-key", "FILE", "cloud-init: public SSH keys for the default user" },
+	{ IP, "ip", "ADDRESS/PREFIX", "cloud-init: the address of the first NIC, or dhcp" },
+	{ GATEWAY, "gateway", "IP", "cloud-init: the default gateway" },
+	{ DNS, "dns", "IP,...", "cloud-init: name servers" },
+	{ USER_DATA, "user-data", "FILE", "cloud-init: user data, such as a #cloud-config file" },
 	{ REGISTER, "register", NULL, "register the VM under its name" },
 	{ 0 },
 };

@@ -57,12 +57,12 @@ static int run_operation(struct cli *c)
 	if (r || (r = hv_call(c, op->name, json_incref(args), &result)) != 0)
 		return r;
 	if (c->json)
-		return cli_print_json(json_incref(result));
-	if (current->print)
+		r = cli_print_json(json_incref(result));
+	else if (current->print)
 		current->print(result);
 	else if (op->output)
 		hv_print_result(result, op->output);
-	return EXIT_OK;
+	return current->failures && js_number(result, current->failures) ? EXIT_FAILED : r;
 }
 
 static int run(struct cli *c)

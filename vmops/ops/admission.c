@@ -113,6 +113,18 @@ static int claim_reservations(const struct vm_env *env, const struct hv_machine 
 	return r ?: write_claim(dir, m, fd, err);
 }
 
+int vm_check_memory(uint64_t mb, struct err *err)
+{
+	json_auto_t *host = vm_host_capacity();
+	const unsigned long long available = js_number(host, "memory_available_bytes") / MIB;
+
+	if (mb > available)
+		return err_set(err, ERR_REFUSED,
+			       "the VM needs %llu MB of memory, but only %llu MB are available; choose another host",
+			       (unsigned long long)mb, available);
+	return 0;
+}
+
 int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *claim_fd, struct err *err)
 {
 	json_auto_t *host = vm_host_capacity();

@@ -84,9 +84,17 @@ static void keep_cdrom(struct copy *k, const struct hv_drive *d)
 	settings_set(k->settings, d->node, ".startConnected", "FALSE");
 }
 
+/* Without metadata, the new UUID is enough to make the clone a new instance for cloud-init. */
+static bool has_instance(const struct dict *config)
+{
+	json_auto_t *metadata = NULL;
+
+	return !cloud_init_metadata(config, &metadata, NULL) && json_object_size(metadata);
+}
+
 static int new_identity(struct copy *k, const struct hv_machine *m, const struct dict *config)
 {
-	char uuid[48], mac[18], prefix[PATH_MAX];
+	char uuid[48], mac[18], first_mac[18] = "", prefix[PATH_MAX];
 	int r = hv_new_identity(uuid, mac, k->c->err);
 
 	if (r)
@@ -103,14 +111,20 @@ static int new_identity(struct copy *k, const struct hv_machine *m, const struct
 		settings_set(k->settings, prefix, "address", NULL);
 		settings_set(k->settings, prefix, "addressType", "generated");
 		settings_set(k->settings, prefix, "generatedAddress", mac);
+		if (!i)
+			strcpy(first_mac, mac);
 	}
+	if (!r && (vm_wants_cloud_init(k->c->args) || has_instance(config)))
+		r = vm_customize(k->c, config, js_string(k->c->args, "name"), *first_mac ? first_mac : NULL,
+				 k->settings);
 	return r;
 }
 
 static int copy_vm(struct copy *k)
 {
 	static const char *const dropped[] = { "checkpoint.",	     "workingDir", "sched.swap.", "migrate.",
-					       "extendedConfigFile", "nvram",	   KEY_POWER,	  KEY_RUN };
+					       "extendedConfigFile", "nvram",	   KEY_POWER,	  KEY_RUN,
+					       KEY_TEMPLATE };
 	json_auto_t *frozen = json_object(), *created = json_object();
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	DICT_AUTO struct dict *config = NULL;
@@ -118,6 +132,8 @@ static int copy_vm(struct copy *k)
 	int r = hv_dict_read(c->vmx, &config, c->err) ?: hv_machine_from_dict(config, c->vmx, c->store, &m, c->err);
 
 	k->created = created;
+	if (!r && k->kind != OVERLAY)
+		r = new_identity(k, m, config);
 	if (!r && k->snapshot)
 		r = vm_snapshot_disks(c, k->snapshot, frozen);
 	for (size_t i = 0; !r && i < m->n_drives; i++) {
@@ -130,8 +146,6 @@ static int copy_vm(struct copy *k)
 		vm_warn(c, "disks that were removed after the snapshot are not in the clone");
 	for (size_t i = 0; !r && i < ARRAY_LEN(dropped); i++)
 		settings_remove(k->settings, config, dropped[i]);
-	if (!r && k->kind != OVERLAY)
-		r = new_identity(k, m, config);
 	if (!r)
 		r = copy_firmware_state(c->vmx, k->snapshot, k->vmx, 0, c->err)
 			    ?: settings_apply(k->settings, config, c->err);
@@ -357,7 +371,8 @@ static const struct vm_op operations[] = {
 			  { "linked", VM_ARG_FLAG, 0, NULL, "share the disks of a snapshot instead of copying them" },
 			  { "snapshot", VM_ARG_SNAPSHOT, 0, "SNAPSHOT",
 			    "clone this snapshot, by ID or name (default: the current state)" },
-			  { "register", VM_ARG_FLAG, 0, NULL, "register the clone under its name" }),
+			  { "register", VM_ARG_FLAG, 0, NULL, "register the clone under its name" },
+			  VM_CLOUD_INIT_ARGS),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_INVENTORY,
 	  .lock = VM_LOCK_VM,
 	  .output = "=vmx",

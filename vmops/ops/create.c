@@ -107,16 +107,31 @@ static int create_directory(struct vm_call *c, const char *parent, char vmx[PATH
 	return r ?: hv_sync_parent(dir, c->err);
 }
 
+/* The user's own choices come first. */
+static void apply_profile(struct vm_call *c, json_t *set)
+{
+	const unsigned flags = hv_profile_find(js_string(c->args, "guest_os") ?: "")->flags;
+
+	if (!(flags & HV_PROFILE_EFI) || js_is(set, "firmware", "bios"))
+		return;
+	js_str(set, "firmware", "efi");
+	if (flags & HV_PROFILE_SECURE_BOOT && !json_object_get(set, "secure_boot"))
+		js_bool(set, "secure_boot", true);
+	if (flags & HV_PROFILE_TPM && !json_object_get(set, "tpm"))
+		js_bool(set, "tpm", true);
+}
+
 /* "set" holds arguments of the operation "set", which is applied to the new VM. */
 static int op_create(struct vm_call *c)
 {
-	json_auto_t *set = json_deep_copy(json_object_get(c->args, "set"));
+	json_auto_t *set = json_deep_copy(json_object_get(c->args, "set")) ?: json_object();
 	char parent[PATH_MAX], vmx[PATH_MAX];
 	int r = hv_check_name(js_string(c->args, "name"), c->err) ?: vm_resolve_dir(c, js_string(c->args, "dir"), parent) ?: create_directory(c, parent, vmx);
 
 	if (r)
 		return r;
 	vm_warn_about_memory(c);
+	apply_profile(c, set);
 	if (json_object_size(set)) {
 		json_object_set_new(set, "vm", json_string_nocheck(vmx));
 		r = vm_run_step(c, "set", json_incref(set));

@@ -85,19 +85,6 @@ int vm_requirements(struct vm_call *c)
 	return 0;
 }
 
-static int check_memory(const json_t *description, struct err *err)
-{
-	json_auto_t *host = vm_host_capacity();
-	const unsigned long long needed = js_number(description, "memory_bytes") / MIB;
-	const unsigned long long available = js_number(host, "memory_available_bytes") / MIB;
-
-	if (needed > available)
-		return err_set(err, ERR_REFUSED,
-			       "the VM needs %llu MB of memory, but only %llu MB are available; choose another host",
-			       needed, available);
-	return 0;
-}
-
 /* The source holds the VM's change lock, so another supervisor here is left from an earlier migration. */
 static int end_earlier_supervisor(struct vm_call *c)
 {
@@ -124,7 +111,8 @@ int vm_migrate_prepare(struct vm_call *c)
 	if (!r && json_object_set(options, "incoming", description))
 		r = err_set(c->err, ERR_INVALID, "the VM's description has no options");
 	if (!r)
-		r = check_memory(description, c->err) ?: vm_admit(c->env, m, &admission, c->err);
+		r = vm_check_memory(js_number(description, "memory_bytes") / MIB, c->err)
+			    ?: vm_admit(c->env, m, &admission, c->err);
 	if (!r)
 		r = supervisor_spawn(c, &sv) ?: supervisor_call(c, sv, "start", json_incref(options));
 	return r || !js_flag(c->args, "check") ? r : end_earlier_supervisor(c);

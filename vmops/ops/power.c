@@ -80,6 +80,8 @@ static int op_start(struct vm_call *c)
 	if (r)
 		return r;
 	json_object_del(options, "vm");
+	if (c->env->cluster && c->env->cluster->is_mixed())
+		js_bool(options, "compatible", true);
 	pidfd = ctl_pidfd(sv);
 	r = supervisor_call(c, sv, "start", json_incref(options));
 	if (!r)

@@ -289,6 +289,20 @@ static int step_nic(struct change *x)
 	return 0;
 }
 
+static int step_cloud_init(struct change *x)
+{
+	static const uint8_t none[6];
+	const uint8_t *a = x->m->nics[0].mac;
+	char mac[18];
+
+	if (!vm_wants_cloud_init(x->c->args))
+		return 0;
+	snprintf(mac, sizeof(mac), "%02x:%02x:%02x:%02x:%02x:%02x", a[0], a[1], a[2], a[3], a[4], a[5]);
+	if (x->guard.sv)
+		vm_warn(x->c, "the guest gets the cloud-init settings after the VM is powered off and on");
+	return vm_customize(x->c, x->config, NULL, memcmp(a, none, sizeof(none)) != 0 ? mac : NULL, x->settings);
+}
+
 static void report_new_warnings(struct change *x, const struct hv_machine *changed)
 {
 	json_t *warning, *old;
@@ -333,7 +347,9 @@ static int commit(struct change *x)
 		report_unknown_networks(x, changed);
 		return settings_save(x->settings, c->store, c->vmx, c->err);
 	}
-	return vm_admit(c->env, changed, &admission, c->err)
+	if (changed->memory_hot_add && changed->memory_mb > x->m->memory_mb)
+		r = vm_check_memory(changed->memory_mb - x->m->memory_mb, c->err);
+	return r ?: vm_admit(c->env, changed, &admission, c->err)
 		       ?: supervisor_call(c, x->guard.sv, "reconfigure", json_pack("{s:O}", "settings", x->settings));
 }
 
@@ -420,7 +436,7 @@ static int change_name(struct vm_call *c, char old[PATH_MAX])
 	return 0;
 }
 
-/* Three steps, because a supervisor adds one device at a time. */
+/* Several steps, because a supervisor adds one device at a time. */
 static int op_set(struct vm_call *c)
 {
 	char old[PATH_MAX] = "", unused[PATH_MAX];
@@ -437,6 +453,8 @@ static int op_set(struct vm_call *c)
 	r = r ?: run_step(&x, step_disk) ?: run_step(&x, step_nic);
 	if (r && x.saved)
 		err_wrap(c->err, "the other changes were made, but a device was not added");
+	if (!r && (r = run_step(&x, step_cloud_init)) != 0 && x.saved)
+		err_wrap(c->err, "the other changes were made, but not the cloud-init settings");
 	vm_warn_about_memory(c);
 	js_str(c->result, "vmx", c->vmx);
 	vm_guard_release(&x.guard);
@@ -454,6 +472,24 @@ static int op_rename(struct vm_call *c)
 						"displayName", name));
 }
 
+static int op_template(struct vm_call *c)
+{
+	GUARD_AUTO struct vm_guard guard = { 0 };
+	DICT_AUTO struct dict *config = NULL;
+	const bool undo = js_flag(c->args, "undo");
+	const int r = vm_guard_take(c, &guard) ?: hv_dict_read(c->vmx, &config, c->err);
+
+	if (r)
+		return r;
+	if (guard.sv || *(dict_get(config, KEY_CHECKPOINT) ?: "") || vm_is_wanted_on(config))
+		return err_set(c->err, ERR_BUSY, "a template must be powered off; use 'hv stop'");
+	if (undo && str_ends_nocase(c->vmx, ".vmtx"))
+		return err_set(c->err, ERR_REFUSED,
+			       "a .vmtx file is always a template; unregister it, and rename it to .vmx");
+	js_str(c->result, "vmx", c->vmx);
+	return config_set(c->store, c->vmx, KEY_TEMPLATE, undo ? NULL : "TRUE", c->err);
+}
+
 #define EDIT (VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API)
 
 static const struct vm_op operations[] = {
@@ -462,8 +498,9 @@ static const struct vm_op operations[] = {
 		     "KEY=VALUE sets a .vmx key, and KEY= removes it.  Options marked *, the sched.* keys and\n"
 		     "ethernetN.networkName also work while the VM runs.",
 	  .args = VM_ARGS(VM_TARGET, { "settings", VM_ARG_SETTINGS, VM_ARG_OPERAND, "KEY=VALUE...", NULL },
-			  { "memory", VM_ARG_MIB, VM_ARG_SHORT, "MB", "memory, in MB or as a size such as 4G" },
-			  { "cpus", VM_ARG_NUMBER, VM_ARG_SHORT, "N", "virtual CPUs" },
+			  { "memory", VM_ARG_MIB, VM_ARG_SHORT, "MB",
+			    "memory, in MB or as a size such as 4G (* with mem.hotadd)" },
+			  { "cpus", VM_ARG_NUMBER, VM_ARG_SHORT, "N", "virtual CPUs (* with vcpu.hotadd)" },
 			  { "cores", VM_ARG_NUMBER, 0, "N", "cores per socket" },
 			  { "firmware", VM_ARG_CHOICE, 0, "bios|efi|uefi", "firmware" },
 			  { "secure_boot", VM_ARG_BOOLEAN, 0, "on|off", "UEFI Secure Boot" },
@@ -483,12 +520,19 @@ static const struct vm_op operations[] = {
 			  { "add_nic", VM_ARG_TEXT, 0, "NETWORK", "* add a NIC" },
 			  { "nic_model", VM_ARG_TEXT, 0, "MODEL",
 			    "  of the added NIC, else of all: vmxnet3, virtio, e1000, e1000e, vlance" },
+			  VM_CLOUD_INIT_ARGS,
 			  /* Keys with the values that they must still have; null: absent. */
 			  { "expect", VM_ARG_OBJECT, 0, NULL, NULL }),
 	  .flags = EDIT,
 	  .lock = VM_LOCK_VM,
 	  .output = "Added disk=disk Added NIC=nic",
 	  .run = op_set },
+	{ .name = "template",
+	  .summary = "make a VM a template, which can be cloned but not started",
+	  .args = VM_ARGS(VM_TARGET, { "undo", VM_ARG_FLAG, 0, NULL, "make it a VM again" }),
+	  .flags = EDIT,
+	  .lock = VM_LOCK_VM,
+	  .run = op_template },
 	{ .name = "rename",
 	  .summary = "give a VM another name; its files keep theirs",
 	  .args = VM_ARGS(VM_TARGET, { "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL }),

@@ -261,6 +261,23 @@ static void stop_one(json_t *status, void *ctx)
 	all->ended++;
 }
 
+/* The host daemon has stopped by now, so it makes events of this at its next start. */
+static void note_power_cut(struct vm_call *c, json_t *running)
+{
+	json_auto_t *record = json_pack("{s:i, s:[]}", "version", 1, "vms");
+	char path[PATH_MAX];
+	const char *vmx;
+	json_t *status;
+
+	json_object_foreach(running, vmx, status) {
+		vm_warn(c, "%s: the power is cut, because the guest has not shut down", vmx);
+		json_array_append_new(json_object_get(record, "vms"), js_utf8(vmx));
+	}
+	if (json_object_size(running) &&
+	    vm_json_write(path_format(path, "%s/" VM_POWER_CUT_FILE, c->env->state_dir), record, c->err))
+		vm_warn(c, "%s", c->err->msg);
+}
+
 static int op_stop_all(struct vm_call *c)
 {
 	const int r = keeps_wanted_state(c) ? vm_host_set_shutdown(c->env, true, c->err) : 0;
@@ -271,6 +288,8 @@ static int op_stop_all(struct vm_call *c)
 
 	if (r)
 		vm_warn(c, "%s", c->err->msg);
+	if (keeps_wanted_state(c) && js_flag(c->args, "hard"))
+		note_power_cut(c, running);
 	json_object_foreach(running, vmx, status)
 		json_array_append(list, status);
 	vm_for_each_parallel(list, all.total, stop_one, &all);
@@ -281,7 +300,8 @@ static int op_stop_all(struct vm_call *c)
 		problem = problem ?: json_object_get(left, vmx) ? js_string(status, "problem") : NULL;
 	}
 	if (json_object_size(left))
-		return err_set(c->err, ERR_UNKNOWN_OUTCOME, "%zu VMs are still running: %s", json_object_size(left),
+		return err_set(c->err, ERR_UNKNOWN_OUTCOME, "%zu VMs are still running, such as %s: %s",
+			       json_object_size(left), json_object_iter_key(json_object_iter(left)),
 			       problem ?: "wait, or use --hard");
 	js_u64(c->result, "stopped", all.total);
 	return 0;

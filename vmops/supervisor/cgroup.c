@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * Applies shares, limits and reservations through cgroups.  On v2 each VM gets a cgroup under /lunette.  On v1 it
- * gets one under the supervisor's own, so that outer limits still hold, and only if it has such settings.
+ * Applies shares, limits and reservations through cgroups.
+ *
+ * Under systemd each supervisor has a scope in lunette.slice.  On v2 the scope has the VM's weight and protection, and
+ * its subgroup "vm" has the limits, which must not slow the supervisor down.  Without systemd the VM's cgroup is under
+ * /lunette.  On v1 it is under the supervisor's own, so that outer limits still hold, and only if there are settings.
  */
 #include <fcntl.h>
 #include <stdio.h>
@@ -10,10 +13,12 @@
 #include <unistd.h>
 
 #include "common/clock.h"
+#include "common/log.h"
 #include "vmops/supervisor/supervisor.h"
 
 #define ROOT "/sys/fs/cgroup"
 #define PREFIX "lunette-vm-"
+#define SLICE "lunette.slice"
 #define PERIOD_US 100000u
 #define QEMU_OVERHEAD_MB 256u
 #define STALE_AFTER_S 600
@@ -66,6 +71,37 @@ static void remove_stale(const char *parent)
 			(void)rmdir(path_format(path, "%s/%s", parent, json_string_value(name)));
 }
 
+void cgroups_enter_scope(struct cgroups *g, const char *vmx)
+{
+	char name[PATH_MAX];
+	struct err err;
+
+	if (scope_is_available() &&
+	    scope_enter("vm", vm_file(name, path_basename(vmx), 0, ""), SLICE, g->scope, &err)) {
+		log_warn("hv", "%s", err.msg);
+		*g->scope = '\0';
+	}
+}
+
+/* A cgroup that passes controllers on cannot have processes, so the supervisor moves down as well. */
+static int create_in_scope(struct cgroups *g, struct err *err)
+{
+	char text[8192], scope[PATH_MAX], path[PATH_MAX];
+	const char *own = strstr(read_text("/proc/self/cgroup", text, sizeof(text)), "0::/");
+	const char *unit = own ? strstr(own, g->scope) : NULL;
+	int r;
+
+	if (!*g->scope || !unit)
+		return err_set(err, ERR_GONE, "the VM has no systemd scope");
+	path_format(scope, ROOT "%.*s%s", (int)(unit - own) - 3, own + 3, g->scope);
+	(void)mkdir(path_format(path, "%s/supervisor", scope), 0755);
+	r = put_text(path, "cgroup.procs", "0", err) ?: put_text(scope, "cgroup.subtree_control", "+cpu +memory", err);
+	if (!r && mkdir(path_format(path, "%s/vm", scope), 0755) && errno != EEXIST)
+		r = err_sys(err, errno, "cannot create the cgroup %s", path);
+	g->dir[CPU] = r ? NULL : mem_strdup(path);
+	return r || g->dir[CPU] ? r : err_set(err, ERR_NOMEM, "cgroup");
+}
+
 static int create(struct cgroups *g, unsigned which, struct err *err)
 {
 	char parent[PATH_MAX] = ROOT "/lunette", path[PATH_MAX];
@@ -73,6 +109,8 @@ static int create(struct cgroups *g, unsigned which, struct err *err)
 
 	if (g->dir[which])
 		return 0;
+	if (g->v2 && scope_is_available())
+		return create_in_scope(g, err);
 	if (g->v2) {
 		(void)mkdir(parent, 0755);
 		r = put_text(ROOT, "cgroup.subtree_control", "+cpu +memory", err)
@@ -96,29 +134,31 @@ static int apply_cpu(const struct cgroups *g, const struct hv_machine *m, struct
 	json_auto_t *host = m->cpu.limit ? vm_host_capacity() : NULL;
 	const uint64_t shares = max_u64(m->cpu.shares ?: 1000ull * m->cpus, m->cpu.reservation);
 	const uint64_t quota = host ? max_u64(m->cpu.limit * PERIOD_US / js_number(host, "cpu_mhz"), 1000) : 0;
+	const uint64_t weight = min_u64(shares / 10, 10000) ?: 1;
 	const char *dir = g->dir[CPU];
 
 	if (g->v2)
-		return put(dir, "cpu.weight", min_u64(shares / 10, 10000), "1", err)
+		return (*g->scope ? scope_set(g->scope, "CPUWeight", weight, err)
+				  : put(dir, "cpu.weight", weight, "", err))
 			       ?: put(dir, "cpu.max", quota, "max", err);
 	return put(dir, "cpu.shares", shares, "2", err) ?: put(dir, "cpu.cfs_quota_us", quota, "-1", err);
 }
 
 /* A protection counts only up to that of the parent, which therefore gets the sum of all VMs. */
-static int protect(const char *dir, const char *file, uint64_t bytes, struct err *err)
+static int protect(const struct cgroups *g, const char *file, const char *property, uint64_t bytes, struct err *err)
 {
-	int r = put(dir, file, bytes, "0", err);
-	json_auto_t *names = list_directory(ROOT "/lunette");
-	char path[PATH_MAX], text[32];
+	int r = put(g->dir[CPU], file, bytes, "0", err) ?: *g->scope ? scope_set(g->scope, property, bytes, err) : 0;
+	char all[PATH_MAX], path[PATH_MAX], text[32];
+	json_auto_t *names = list_directory(path_format(all, "%s/..%s", g->dir[CPU], *g->scope ? "/.." : ""));
 	uint64_t sum = 0;
 	json_t *name;
 	size_t i;
 
 	json_array_foreach(names, i, name)
-		sum += strtoull(read_text(path_format(path, ROOT "/lunette/%s/%s", json_string_value(name), file), text,
+		sum += strtoull(read_text(path_format(path, "%s/%s/%s", all, json_string_value(name), file), text,
 					  sizeof(text)),
 				NULL, 10);
-	return r ?: put(ROOT "/lunette", file, sum, "0", err);
+	return r ?: *g->scope ? scope_set(SLICE, property, sum, err) : put(all, file, sum, "0", err);
 }
 
 /* Shares decide how much is protected from reclaim: a quarter for low, half for normal, all for high. */
@@ -132,7 +172,7 @@ static int apply_memory(const struct cgroups *g, const struct hv_machine *m, str
 	if (!g->v2) /* at the limit the VM waits for memory; it is not killed */
 		return put_text(dir, "memory.oom_control", "1", err) ?: put(dir, "memory.limit_in_bytes", limit, "-1", err)
 		       ?: put(dir, "memory.soft_limit_in_bytes", max_u64(share, reserved), "0", err);
-	return put(dir, "memory.high", limit, "max", err) ?: protect(dir, "memory.min", reserved, err) ?: protect(dir, "memory.low", share, err);
+	return put(dir, "memory.high", limit, "max", err) ?: protect(g, "memory.min", "MemoryMin", reserved, err) ?: protect(g, "memory.low", "MemoryLow", share, err);
 }
 
 static bool is_set(const struct hv_allocation *a)
@@ -153,6 +193,17 @@ int cgroups_apply(struct cgroups *g, const struct hv_machine *m, struct err *err
 		return 0;
 	err_wrap(err, "cannot apply the sched.* settings; start the VM as root, or remove them");
 	return r;
+}
+
+int cgroups_open(const struct cgroups *g, int fd[2], struct err *err)
+{
+	char path[PATH_MAX];
+
+	for (size_t i = 0; i < ARRAY_LEN(g->dir); i++)
+		if (g->dir[i] &&
+		    (fd[i] = open(path_format(path, "%s/cgroup.procs", g->dir[i]), O_WRONLY | O_CLOEXEC)) < 0)
+			return err_sys(err, errno, "cannot open %s", path);
+	return 0;
 }
 
 int cgroups_add(const struct cgroups *g, pid_t pid, struct err *err)

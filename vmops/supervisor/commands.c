@@ -26,6 +26,24 @@ static int do_kill(struct supervisor *s, struct rpc_request *req)
 	return 0;
 }
 
+/* Ends a guest that is still in the state that the arguments name.  It stays wanted on, so HA restarts it. */
+static int do_fail(struct supervisor *s, struct rpc_request *req)
+{
+	json_auto_t *status = json_object();
+	const char *reason;
+
+	sv_status(s, status);
+	reason = vm_guest_failure(status, req->args);
+	if (reason)
+		sv_kill(s, reason);
+	return 0;
+}
+
+static int do_resize(struct supervisor *s, struct rpc_request *req)
+{
+	return sv_resize_disks(s, req->err);
+}
+
 static int wake_up(struct supervisor *s, struct err *err)
 {
 	const int r = s->asleep ? hv_instance_call(s->qemu, "system_wakeup", NULL, NULL, err) : 0;
@@ -189,6 +207,8 @@ static const struct command {
 	{ "guest", 0, do_guest },
 	{ "freeze", 0, do_freeze },
 	{ "release", 0, do_release },
+	{ "fail", EXCLUSIVE, do_fail },
+	{ "resize", EXCLUSIVE, do_resize },
 	{ "pause", EXCLUSIVE, do_pause },
 	{ "resume", EXCLUSIVE, do_pause },
 	{ "shutdown", EXCLUSIVE, do_shutdown },

@@ -16,16 +16,22 @@
 
 int sv_connect_nic(struct supervisor *s, struct hv_nic *nic, struct err *err)
 {
+	const bool virtio = nic->model == HV_NIC_VIRTIO;
 	int r, fd;
 
 	if (js_is(s->options, "net", "none"))
 		nic->connected = false;
 	if (js_is(s->options, "net", "none") || js_is(s->options, "net", "user"))
 		return nat_isolate(nic, err);
-	r = network_connect(s->env, nic, s->tap[nic->index], err);
-	if (!r && nic->tap_fd && nic->model == HV_NIC_VIRTIO && s->run.accel == HV_ACCEL_KVM) {
+	r = network_connect(s->env, nic, virtio ? (unsigned)s->m->hardware.net_queues : 1, s->tap[nic->index], err);
+	for (unsigned q = 0; !r && virtio && s->run.accel == HV_ACCEL_KVM && q < HV_NET_QUEUES_MAX && nic->tap_fd[q];
+	     q++) {
 		fd = open("/dev/vhost-net", O_RDWR | O_CLOEXEC);
-		nic->vhost_fd = fd < 0 ? 0 : fd;
+		if (fd < 0 && q)
+			r = err_sys(err, errno, "cannot open /dev/vhost-net");
+		if (fd < 0)
+			break;
+		nic->vhost_fd[q] = fd;
 	}
 	return r;
 }
@@ -145,16 +151,53 @@ static int choose_cpu(struct supervisor *s, const struct dict *config, struct er
 	return 0;
 }
 
+static void warn_about_cpu_level(struct supervisor *s)
+{
+	struct hv_cpu_support cpu;
+
+	if (s->m->profile->cpu_level > 1 &&
+	    !hv_cpu_examine(s->run.accel, s->run.program, s->managed.cpu_model, &cpu, NULL) && cpu.level &&
+	    cpu.level < s->m->profile->cpu_level)
+		log_warn("hv", "%s needs x86-64-v%u, but the CPU model %s has only v%u here; see 'hv check'",
+			 s->m->guest_os, s->m->profile->cpu_level, s->managed.cpu_model, cpu.level);
+}
+
+/* A guest that continues has read its cloud-init image already, so it may get an empty one. */
+static int create_seed(struct supervisor *s, const struct dict *config, struct err *err)
+{
+	struct err why;
+
+	if (!s->m->hardware.seed || !cloud_init_image(config, s->m, &s->managed.seed_fd, &why))
+		return 0;
+	log_warn("hv", "the guest gets no cloud-init data: %s", why.msg);
+	if (s->managed.incoming)
+		return cloud_init_image(NULL, s->m, &s->managed.seed_fd, err);
+	s->m->hardware.seed = HV_SEED_NONE;
+	return 0;
+}
+
+static int choose_hardware(struct supervisor *s, struct err *err)
+{
+	const unsigned flags = HV_HARDWARE_MANAGED | (js_flag(s->options, "compatible") ? HV_HARDWARE_COMPATIBLE : 0);
+
+	json_object_del(s->options, "compatible");
+	if (s->managed.incoming)
+		return hv_hardware_restore(s->m, json_object_get(s->options, "hardware"), err);
+	hv_machine_find_boot_disk(s->m);
+	hv_layout_choose(s->m);
+	hv_hardware_choose(s->m, s->run.accel, flags);
+	warn_about_cpu_level(s);
+	return 0;
+}
+
+static int open_disks(struct supervisor *s, struct err *err)
+{
+	hv_live_forget(s->env->control_dirs, s->vmx);
+	return check_media(s, err) ?: (s->incoming ? hv_machine_measure_disks : hv_machine_open_disks)(s->m, err);
+}
+
 static int attach_disks(struct supervisor *s, struct err *err)
 {
-	int r;
-
-	hv_live_forget(s->env->control_dirs, s->vmx);
-	r = check_media(s, err) ?: (s->incoming ? hv_machine_measure_disks : hv_machine_open_disks)(s->m, err);
-	if (r)
-		return r;
-	if (!s->managed.incoming)
-		hv_machine_find_boot_disk(s->m);
 	s->disks = (struct hv_disks){
 		.control_dirs = s->env->control_dirs, .any_filesystem = true, .may_reconnect = sv_check_lock, .ctx = s
 	};
@@ -169,7 +212,7 @@ static int prepare_host(struct supervisor *s, struct err *err)
 	for (size_t i = 0; i < s->m->n_nics && !r; i++)
 		r = sv_connect_nic(s, &s->m->nics[i], err);
 	if (!r)
-		r = cgroups_apply(&s->cgroups, s->m, err) ?: sv_start_serial(s, err);
+		r = cgroups_apply(&s->cgroups, s->m, err) ?: cgroups_open(&s->cgroups, s->managed.cgroup_fd, err) ?: sv_start_serial(s, err);
 	if (!r)
 		r = fd_socketpair(&agent_fd, &s->managed.agent_fd, err);
 	if (r)
@@ -186,6 +229,9 @@ static void close_passed_fds(struct supervisor *s)
 	for (size_t i = 0; i < HV_MAX_SERIALS; i++)
 		fd_close(&s->m->serials[i].fd);
 	fd_close(&s->managed.agent_fd);
+	fd_close(&s->managed.seed_fd);
+	for (size_t i = 0; i < ARRAY_LEN(s->managed.cgroup_fd); i++)
+		fd_close(&s->managed.cgroup_fd[i]);
 }
 
 /* Must be durable before the guest runs: from then on a saved state no longer matches the disks. */
@@ -242,7 +288,8 @@ static int load_config(struct supervisor *s, char state_path[PATH_MAX], int *sta
 	if (s->m->suspended)
 		r = vmstate_open(s, path_beside(state_path, s->vmx, path_basename(dict_get(config, KEY_CHECKPOINT))),
 				 state_fd, err);
-	return r ?: choose_cpu(s, config, err);
+	r = r ?: choose_cpu(s, config, err) ?: open_disks(s, err);
+	return r ?: choose_hardware(s, err) ?: create_seed(s, config, err);
 }
 
 /* The OOM killer must take a VM before its supervisor or a datastore's daemon, also if those cannot protect themselves.
@@ -269,8 +316,7 @@ static int launch(struct supervisor *s, const struct progress *progress, struct 
 	if (r)
 		return r;
 	rank_for_oom_killer(s);
-	r = cgroups_add(&s->cgroups, hv_instance_pid(s->qemu), err);
-	if (!r && s->m->suspended)
+	if (s->m->suspended)
 		r = vmstate_load(s, state_fd, progress, err);
 	if (!r)
 		r = sv_set_balloon(s, s->m, err) ?: sv_start_vnc(s, err) ?: sv_start_monitor(s, err);
@@ -299,6 +345,7 @@ int sv_start(struct supervisor *s, struct rpc_request *req)
 				       .program = js_string(s->options, "qemu"),
 				       .stop_fd = s->signal_fd,
 				       .managed = &s->managed };
+	cgroups_enter_scope(&s->cgroups, s->vmx);
 	/* This process is visible by now, so a host that enters maintenance mode later finds it. */
 	r = vm_host_check_service(s->env, req->err) ?: launch(s, req->progress, req->err);
 	if (!r && s->incoming)
@@ -312,7 +359,8 @@ int sv_start(struct supervisor *s, struct rpc_request *req)
 	(void)unlinkat(s->run_dir, "exit.json", 0);
 	sv_publish(s, "pid", json_integer(hv_instance_pid(s->qemu)));
 	sv_publish(s, "started", json_copy(json_object_get(s->incoming, "started")) ?: json_integer(clock_wall_s()));
-	sv_publish(s, "options", json_deep_copy(s->options));
+	s->panicked = js_flag(s->incoming, "panicked");
+	sv_publish_options(s);
 	sv_pause(s, PAUSE_USER, js_flag(s->options, "paused"));
 	sv_pause(s, PAUSE_STARTING, false);
 	sv_set_phase(s, SV_STARTED);

@@ -58,6 +58,13 @@ static int copy_memory(struct supervisor *s, struct rpc_request *req, int *strea
 	js_u64(limits, "max-bandwidth", js_number(req->args, "bandwidth") ?: UNLIMITED_BANDWIDTH);
 	r = hv_instance_call(s->qemu, "migrate-set-parameters", limits, NULL, req->err)
 		    ?: migration_capability(s, "auto-converge", true, req->err);
+	/* The workaround of qemu_ram_kib() does not cover DIMMs, whose size the guest must accept. */
+	if (!r && s->run.accel == HV_ACCEL_TCG && hv_hardware_dimms(&s->m->hardware)) {
+		log_warn("hv",
+			 "the guest was paused for the whole migration: under TCG, QEMU loses writes to added memory");
+		sv_pause(s, PAUSE_MIGRATION, true);
+		r = sv_sync(s, req->err);
+	}
 	/* Without this pause, QEMU aborts if a pvscsi request completes while it stops the guest. */
 	if (!r)
 		r = migration_capability(s, "pause-before-switchover", true, req->err)

@@ -19,7 +19,7 @@
 
 struct health {
 	bool unavailable, full, fenced;
-	uint64_t requests;
+	uint64_t requests, bytes;
 };
 
 struct sample {
@@ -67,6 +67,7 @@ static void check_datastore(struct supervisor *s, const char *socket, const char
 	h->fenced |= js_is(reply, "lease", "lost");
 	h->full |= js_flag(reply, "no_space");
 	h->requests += js_number(reply, "requests");
+	h->bytes += js_number(reply, "bytes");
 	if (!reply)
 		return;
 	pid = json_object_get(ctl_greeting(daemon), "pid");
@@ -129,10 +130,14 @@ static void *monitor(void *arg)
 {
 	struct supervisor *s = arg;
 	struct sample last = { 0 };
+	uint64_t bytes = 0;
 
 	for (unsigned tick = 0; sv_phase(s) != SV_ENDING; tick++) {
 		const struct health h = check_datastores(s);
 
+		if (h.bytes != bytes)
+			s->check_sizes = true;
+		bytes = h.bytes;
 		if (h.fenced)
 			sv_kill(s, "fenced");
 		sv_pause(s, PAUSE_DATASTORE, h.unavailable || s->remounts);
@@ -150,7 +155,7 @@ static void *monitor(void *arg)
 static void *housekeeper(void *arg)
 {
 	struct supervisor *s = arg;
-	bool save_failed = false, stale_media = false;
+	bool save_failed = false, resize_failed = false, stale_media = false;
 	struct err err;
 
 	for (unsigned tick = 1;; tick++) {
@@ -177,6 +182,13 @@ static void *housekeeper(void *arg)
 			sv_reopen_media(s);
 			pthread_mutex_unlock(&s->command_mutex);
 			stale_media = false;
+		}
+		if (s->check_sizes && (!resize_failed || tick % GUEST_TICKS == 0) &&
+		    !pthread_mutex_trylock(&s->command_mutex)) {
+			if (sv_resize_disks(s, &err) && !resize_failed)
+				log_warn("hv", "the guest may not know the size of a disk: %s", err.msg);
+			resize_failed = s->check_sizes;
+			pthread_mutex_unlock(&s->command_mutex);
 		}
 		sv_set_guest_clock(s);
 		if (tick % GUEST_TICKS == 0 && !agent_thaw(&s->agent, NULL))

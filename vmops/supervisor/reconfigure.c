@@ -32,6 +32,39 @@ void sv_reopen_media(struct supervisor *s)
 			log_warn("hv", "%s: %s", s->m->drives[i].node, err.msg);
 }
 
+static int resize_disk(struct supervisor *s, struct hv_disk *disk, struct err *err)
+{
+	const struct hv_drive *d = hv_machine_drive(s->m, disk->node);
+	json_auto_t *now = json_object();
+	int r = mnt_disk_describe(disk->disk, now, err);
+	struct hv_drive served;
+
+	if (r || !d || js_number(now, "size") <= disk->bytes)
+		return r;
+	served = *d;
+	served.read_only = js_flag(now, "read_only");
+	sv_pause(s, PAUSE_RESIZE, true);
+	r = sv_sync(s, err) ?: hv_instance_resize_disk(s->qemu, &served, js_number(now, "size"), err);
+	sv_pause(s, PAUSE_RESIZE, false);
+	if (!r)
+		disk->bytes = js_number(now, "size");
+	return r;
+}
+
+/* The daemon itself notifies a vhost-user disk. */
+int sv_resize_disks(struct supervisor *s, struct err *err)
+{
+	int r = 0;
+
+	s->check_sizes = false;
+	for (struct hv_disk *disk = s->disks.disk; disk < s->disks.disk + s->disks.n && !r; disk++)
+		if (disk->disk && disk->bridge.has_thread)
+			r = resize_disk(s, disk, err);
+	if (r)
+		s->check_sizes = true;
+	return r;
+}
+
 static struct hv_nic *find_nic(struct hv_machine *m, unsigned index)
 {
 	for (size_t i = 0; i < m->n_nics; i++)
@@ -48,6 +81,8 @@ static bool is_live_key(struct hv_machine *old, struct hv_machine *new, const ch
 
 	if (!fnmatch(LIVE_KEYS, key, FNM_EXTMATCH | FNM_CASEFOLD))
 		return true;
+	if (strcasecmp(key, "numvcpus") == 0 || strcasecmp(key, "memSize") == 0)
+		return strcasecmp(key, "numvcpus") == 0 ? old->hardware.max_cpus : old->hardware.max_mb;
 	if (sscanf(key, "ethernet%u.", &index) == 1)
 		return !find_nic(old, index) || !find_nic(new, index);
 	snprintf(device, sizeof(device), "%.*s", (int)strcspn(key, "."), key);
@@ -71,6 +106,37 @@ static unsigned count_own_devices(const struct hv_machine *a, struct hv_machine 
 	return n;
 }
 
+static int refuse_key(const char *key, struct err *err)
+{
+	const char *option = strcasecmp(key, "numvcpus") == 0  ? "vcpu.hotadd"
+			     : strcasecmp(key, "memSize") == 0 ? "mem.hotadd"
+							       : NULL;
+
+	return err_set(err, ERR_BUSY, "cannot change %s while the VM runs; power it off first%s%s%s", key,
+		       option ? ", and set " : "", option ?: "", option ? "=TRUE to allow this" : "");
+}
+
+/* A limit decides which device a virtio disk is. */
+static int check_limits(const struct hv_machine *old, const struct hv_machine *new, struct err *err)
+{
+	for (const struct hv_drive *d = new->drives; d < new->drives + new->n_drives; d++) {
+		const struct hv_drive *was = hv_machine_drive(old, d->node);
+		const bool changed = was && (d->iops_limit != was->iops_limit || d->bps_limit != was->bps_limit);
+
+		if (changed && (d->iops_limit || d->bps_limit) && !hv_drive_is_limited(new, d))
+			return err_set(
+				err, ERR_BUSY,
+				"cannot limit %s: the VM was started without support for I/O limits; power it off first",
+				d->node);
+		if (changed && d->bus == HV_BUS_VIRTIO && hv_drive_is_limited(new, d) != hv_drive_is_limited(old, was))
+			return err_set(
+				err, ERR_BUSY,
+				"cannot add or remove the I/O limit of the virtio disk %s while the VM runs; power it off first",
+				d->node);
+	}
+	return 0;
+}
+
 /* Fills @undo with the old values of the keys that change. */
 static int check_live(struct supervisor *s, struct hv_machine *new, json_t *settings, json_t *undo, struct err *err)
 {
@@ -85,13 +151,13 @@ static int check_live(struct supervisor *s, struct hv_machine *new, json_t *sett
 		const char *before = dict_get(config, key);
 
 		if (strcmp(before ?: "", json_string_value(value) ?: "") != 0 && !is_live_key(s->m, new, key))
-			return err_set(err, ERR_BUSY, "cannot change %s while the VM runs; power it off first", key);
+			return refuse_key(key, err);
 		settings_set(undo, "", key, before);
 	}
 	if (count_own_devices(new, s->m) + count_own_devices(s->m, new) > 1)
 		return err_set(err, ERR_INVALID,
 			       "cannot add or remove several devices of a running VM at once; change them one by one");
-	return 0;
+	return check_limits(s->m, new, err) ?: hv_hardware_check_growth(new, err);
 }
 
 static int add_disk(struct supervisor *s, struct hv_machine *m, struct hv_drive *d, struct err *err)
@@ -124,6 +190,8 @@ static int apply_changes(struct supervisor *s, struct hv_machine *from, struct h
 
 		if (was && d->kind == HV_DRIVE_CDROM && strcmp(was->path ?: "", d->path ?: "") != 0)
 			r = hv_instance_change_cd(s->qemu, d, err);
+		else if (was && (d->iops_limit != was->iops_limit || d->bps_limit != was->bps_limit))
+			r = hv_instance_limit_disk(s->qemu, d, err);
 	}
 	for (struct hv_nic *n = to->nics; n < to->nics + to->n_nics && !r; n++) {
 		const struct hv_nic *was = find_nic(from, n->index);
@@ -163,6 +231,28 @@ static int remove_old_device(struct supervisor *s, struct hv_machine *new, struc
 	return r;
 }
 
+static int load_model(struct supervisor *s, const struct dict *config, const char *vmx, struct hv_machine **new,
+		      struct err *err)
+{
+	const int r = hv_machine_from_dict(config, vmx, s->store, new, err);
+
+	if (!r) {
+		(*new)->hardware = s->m->hardware;
+		(*new)->layout.features = s->m->layout.features;
+	}
+	return r;
+}
+
+/* An addition cannot be undone, so it comes last, and the hardware record has it even if a later one fails. */
+static int grow(struct supervisor *s, struct hv_machine *new, struct err *err)
+{
+	const int r = hv_instance_grow(s->qemu, new, err);
+
+	s->m->hardware = new->hardware;
+	sv_publish_options(s);
+	return r ?: sv_set_balloon(s, new, err);
+}
+
 /* *@m receives the old model. */
 static void swap_model(struct supervisor *s, struct hv_machine **m)
 {
@@ -186,8 +276,7 @@ int sv_reconfigure(struct supervisor *s, struct rpc_request *req)
 	int r = hv_dict_read(s->vmx, &config, err) ?: settings_apply(settings, config, err);
 
 	if (!r)
-		r = hv_machine_from_dict(config, s->vmx, s->store, &new, err)
-			    ?: check_live(s, new, settings, undo, err);
+		r = load_model(s, config, s->vmx, &new, err) ?: check_live(s, new, settings, undo, err);
 	if (!r)
 		r = remove_old_device(s, new, err) ?: settings_save(settings, s->store, s->vmx, err);
 	if (r)
@@ -199,11 +288,14 @@ int sv_reconfigure(struct supervisor *s, struct rpc_request *req)
 		(void)settings_save(undo, s->store, s->vmx, &ignored);
 		return r;
 	}
+	r = grow(s, new, err);
+	if (r)
+		err_wrap(err, "the settings were saved, but not all CPUs and memory were added; repeat the command");
 	swap_model(s, &new);
 	hv_layout_save(hv_instance_layout(s->qemu), layout);
-	if (settings_save(layout, s->store, s->vmx, err))
-		log_warn("hv", "do not suspend or migrate the VM before its next start: %s", err->msg);
-	return 0;
+	if (settings_save(layout, s->store, s->vmx, &ignored))
+		log_warn("hv", "do not suspend or migrate the VM before its next start: %s", ignored.msg);
+	return r;
 }
 
 /* The sockets and logs follow the VM to the runtime directory of its new path. */
@@ -243,7 +335,8 @@ int sv_relocate(struct supervisor *s, struct rpc_request *req)
 {
 	const char *vmx = js_string(req->args, "vmx") ?: "";
 	MACHINE_AUTO struct hv_machine *new = NULL;
-	int r = hv_machine_load(vmx, s->store, &new, req->err);
+	DICT_AUTO struct dict *config = NULL;
+	int r = hv_dict_read(vmx, &config, req->err) ?: load_model(s, config, vmx, &new, req->err);
 
 	if (!r && strcmp(vmx, s->vmx) != 0)
 		r = change_home(s, vmx, req->err);

@@ -14,8 +14,10 @@
 /* Names the lowest bit of enum pause_reason. */
 static const char *pause_text(unsigned paused)
 {
-	static const char *const names[] = { "starting",   VM_REASON_DATASTORE, VM_REASON_FULL, "operation in progress",
-					     "by request", VM_REASON_MIGRATION };
+	static const char *const names[] = {
+		"starting",   VM_REASON_DATASTORE, VM_REASON_FULL,	   "operation in progress",
+		"by request", VM_REASON_MIGRATION, "operation in progress"
+	};
 
 	return names[__builtin_ctz(paused)];
 }
@@ -108,8 +110,16 @@ void sv_publish_config(struct supervisor *s)
 	sv_publish(s, "memory_reservation_mb", json_integer((json_int_t)s->m->memory.reservation));
 }
 
+void sv_publish_options(struct supervisor *s)
+{
+	json_object_del(s->options, "hardware");
+	json_object_set_new(s->options, "hardware", hv_hardware_to_json(&s->m->hardware));
+	sv_publish(s, "options", json_deep_copy(s->options));
+}
+
 void sv_status(struct supervisor *s, json_t *out)
 {
+	const uint64_t silent_ns = s->agent.silent_ns;
 	char path[PATH_MAX];
 	const char *reason;
 
@@ -126,6 +136,10 @@ void sv_status(struct supervisor *s, json_t *out)
 	js_bool(out, "agent", s->agent.connected);
 	if (s->agent.thaw_pending)
 		js_bool(out, "frozen", true);
+	if (s->panicked)
+		js_bool(out, "panicked", true);
+	if (silent_ns && !reason)
+		js_u64(out, "agent_silent_s", (clock_boot_ns() - silent_ns) / NS_PER_S);
 	js_str(out, "vnc_socket", run_path(path, s->env, s->vmx, "vnc"));
 	if (!faccessat(s->run_dir, "serial", F_OK, 0))
 		js_str(out, "serial_socket", run_path(path, s->env, s->vmx, "serial"));
@@ -142,10 +156,35 @@ void sv_save_status(struct supervisor *s)
 	(void)json_dump_file(status, run_path(path, s->env, s->vmx, VM_STATUS_FILE), 0);
 }
 
+/* The host daemon turns each alert into an event. */
+static void note_health(struct supervisor *s, const char *name)
+{
+	static const char *const alerts[][2] = {
+		{ "GUEST_PANICKED", "the guest has panicked" },
+		{ "GUEST_CRASHLOADED", "the guest has panicked, and is writing a dump" },
+		{ "WATCHDOG", "the guest's watchdog has reset it" },
+		{ HV_EVENT_TPM_ENDED, "swtpm has ended, so the guest has lost its TPM; power the VM off and on" },
+	};
+
+	for (size_t i = 0; i < ARRAY_LEN(alerts); i++) {
+		if (strcmp(name, alerts[i][0]) != 0)
+			continue;
+		if (strcmp(name, HV_EVENT_TPM_ENDED) != 0)
+			log_error("hv", "%s", alerts[i][1]);
+		sv_publish(s, "alert",
+			   json_pack("{s:s, s:I}", "message", alerts[i][1], "time", (json_int_t)clock_wall_s()));
+	}
+	if (strcmp(name, "GUEST_PANICKED") == 0 || strcmp(name, "RESET") == 0)
+		s->panicked = strcmp(name, "RESET") != 0;
+	if (strcmp(name, "RESET") == 0 || strcmp(name, "RESUME") == 0 || strcmp(name, "VSERPORT_CHANGE") == 0)
+		s->agent.silent_ns = 0;
+}
+
 void sv_on_event(void *ctx, const char *name, const json_t *data)
 {
 	struct supervisor *s = ctx;
 
+	note_health(s, name);
 	if (strcmp(name, "SUSPEND") == 0 || strcmp(name, "WAKEUP") == 0 || strcmp(name, "RESET") == 0)
 		s->asleep = strcmp(name, "SUSPEND") == 0;
 	if (strcmp(name, "RESET") == 0)

@@ -11,6 +11,7 @@
 
 #include <pthread.h>
 
+#include "common/scope.h"
 #include "vmops/private.h"
 
 /* The guest runs when none of these is set. */
@@ -21,6 +22,7 @@ enum pause_reason {
 	PAUSE_OPERATION = 1u << 3, /* a memory snapshot, suspend or move */
 	PAUSE_USER = 1u << 4,
 	PAUSE_MIGRATION = 1u << 5,
+	PAUSE_RESIZE = 1u << 6,
 };
 
 enum supervisor_phase { SV_WAITING, SV_STARTING, SV_STARTED, SV_ENDING };
@@ -29,11 +31,13 @@ struct guest_agent {
 	pthread_mutex_t mutex;
 	struct ctl_conn conn;
 	_Atomic bool connected, thaw_pending;
+	_Atomic uint64_t silent_ns; /* when it first failed to answer; 0: it answers */
 };
 
 struct cgroups {
 	bool v2;
-	char *dir[2]; /* for CPU and memory; on v2 only the first is set */
+	char scope[SCOPE_NAME_MAX]; /* the supervisor's systemd unit; empty: it has none */
+	char *dir[2];		    /* for CPU and memory; on v2 only the first is set */
 };
 
 /* Connections to the daemons of the VM's datastores, which hold its locks during a migration. */
@@ -86,6 +90,8 @@ struct supervisor {
 	_Atomic bool asleep;	     /* the guest has suspended itself (ACPI S3) */
 	_Atomic bool check_state;    /* QEMU has stopped the guest, perhaps by itself */
 	_Atomic bool keep_wanted;    /* the host is shutting down, so the VM stays wanted on */
+	_Atomic bool panicked;	     /* since the last reset */
+	_Atomic bool check_sizes;    /* a disk may have grown */
 	_Atomic bool file_full;	     /* QEMU paused the guest after ENOSPC */
 };
 
@@ -100,6 +106,8 @@ void sv_kill(struct supervisor *s, const char *reason);
 /* Steals @value. */
 void sv_publish(struct supervisor *s, const char *key, json_t *value);
 void sv_publish_config(struct supervisor *s);
+/* Records the hardware in the start options, and publishes those. */
+void sv_publish_options(struct supervisor *s);
 /* Saves the status in the runtime directory, for when this process does not answer. */
 void sv_save_status(struct supervisor *s);
 /* Ends a VM that QEMU has stopped and cannot continue. */
@@ -126,6 +134,8 @@ void sv_connection_closed(void *ctx, const json_t *session);
 int sv_reconfigure(struct supervisor *s, struct rpc_request *req);
 int sv_relocate(struct supervisor *s, struct rpc_request *req);
 int sv_set_balloon(struct supervisor *s, const struct hv_machine *m, struct err *err);
+/* Shows the guest the new sizes of the disks that have grown. */
+int sv_resize_disks(struct supervisor *s, struct err *err);
 /* Opens the CD images again, after a remount. */
 void sv_reopen_media(struct supervisor *s);
 
@@ -195,8 +205,13 @@ int sv_start_vnc(struct supervisor *s, struct err *err);
 /* Waits until the output of an ended VM is in its logs. */
 void sv_flush_serial(void);
 
-/* cgroup.c: creates the cgroups if need be, and applies the sched.* settings. */
+/* cgroup.c */
+/* Under systemd, moves the supervisor into a scope of its own. */
+void cgroups_enter_scope(struct cgroups *g, const char *vmx);
+/* Creates the cgroups if need be, and applies the sched.* settings. */
 int cgroups_apply(struct cgroups *g, const struct hv_machine *m, struct err *err);
+/* Opens the files to which a process writes to enter them. */
+int cgroups_open(const struct cgroups *g, int fd[2], struct err *err);
 int cgroups_add(const struct cgroups *g, pid_t pid, struct err *err);
 void cgroups_remove(struct cgroups *g);
 

@@ -113,7 +113,7 @@ static json_t *read_header(int fd)
 
 int vmstate_open(struct supervisor *s, const char *path, int *fd, struct err *err)
 {
-	static const char *const inherited[] = { "accel", "cpu_model", "net" };
+	static const char *const inherited[] = { "accel", "cpu_model", "net", "hardware" };
 	json_auto_t *header = NULL;
 
 	*fd = open(path, O_RDONLY | O_CLOEXEC);

@@ -19,7 +19,7 @@ UPGRADE = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Versi
            "Sec-WebSocket-Key": "AAAAAAAAAAAAAAAAAAAAAA=="}
 PUBLIC = {("GET", "/"), ("GET", "/ui*"), ("POST", "/api/session"), ("GET", "/sdk/vimServiceVersions.xml"),
           ("POST", "/sdk*")}
-QUERIES = r".*(status|list)|metrics|events|top|datastore\.(heartbeats|locks)|disk\.(info|changes)|drs\.plan"
+QUERIES = r"check|.*(status|list)|metrics|events|top|datastore\.(heartbeats|locks)|disk\.(info|changes)|drs\.plan"
 SOAP_QUERIES = ".*(Retrieve|Property|Filter|Updates|View)|Log|Session|Current|Fetch|Find|Search|Query|Refresh|Reload"
 
 

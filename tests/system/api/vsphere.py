@@ -93,7 +93,7 @@ class Operations(unittest.TestCase):
                           [select(vim.VirtualMachine, "colour")])
         self.assertRaises(vim.fault.InvalidPowerState, done, web.PowerOff())
         self.assertRaises(vim.fault.InvalidLogin, content.sessionManager.Login, "admin", "wrong")
-        self.assertRaises(vmodl.fault.NotSupported, create, "refused", cpuHotAddEnabled=True)
+        self.assertRaises(vmodl.fault.NotSupported, create, "refused", cpuHotRemoveEnabled=True)
         self.assertRaises(vmodl.MethodFault, create, "refused", firmware="other")
         self.assertFalse((MNT / "refused").exists())
 

@@ -9,21 +9,9 @@ PATIENCE=900
 image=$("$SRC/scripts/build-debian-guest")
 VARIABLE=/sys/firmware/efi/efivars/Test-12345678-1234-1234-1234-123456789abc
 
-in_guest()
-{
-	local pid
-
-	pid=$(on 1 hv guest debian guest-exec "$(jq -nc --arg c "$1" '{path: "/bin/bash", arg: ["-ec", $c], "capture-output": true}')")
-	until on 1 hv guest debian guest-exec-status "$pid" >"$LAB/reply" || exit; jq -e .exited "$LAB/reply" >/dev/null; do
-		sleep 0.5
-	done
-	jq -j '."out-data", ."err-data" | . // "" | @base64d' "$LAB/reply"
-	[ "$(jq .exitcode "$LAB/reply")" = 0 ]
-}
-
 state()
 {
-	in_guest "sync; echo 3 >/proc/sys/vm/drop_caches; md5sum /root/file /dev/vda $VARIABLE
+	in_guest debian "sync; echo 3 >/proc/sys/vm/drop_caches; md5sum /root/file /dev/vda $VARIABLE
 		cat /proc/sys/kernel/random/boot_id; grep '[1-9]' /sys/class/tpm/tpm0/pcr-sha256/0"
 }
 
@@ -35,8 +23,8 @@ on 1 hv start debian
 await shows 1 .agent status debian
 on 1 vmkfstools -c 4M -d thin /run/ds2/more.vmdk
 on 1 hv set debian --attach-disk /run/ds2/more.vmdk --bus virtio
-await in_guest 'test -b /dev/vda'
-in_guest "head -c 4M /dev/urandom | tee /root/file >/dev/vda; printf '\\7\\0\\0\\0before-migration' >$VARIABLE
+await in_guest debian 'test -b /dev/vda'
+in_guest debian "head -c 4M /dev/urandom | tee /root/file >/dev/vda; printf '\\7\\0\\0\\0before-migration' >$VARIABLE
 	cd /sys/class/net; ip link set e* up; ip address add 203.0.113.1/24 dev e*"
 before=$(state)
 refused 1 'does not have the datastore' migrate debian host2
@@ -46,7 +34,7 @@ for n in 2 1 2; do
 	[ "$(state)" = "$before" ] || fail "the guest's state was $before, and is $(state)"
 	await on 0 ping -c 1 -W 2 203.0.113.1
 done
-in_guest "printf '\\7\\0\\0\\0after-migration' >${VARIABLE/Test/Later}"
+in_guest debian "printf '\\7\\0\\0\\0after-migration' >${VARIABLE/Test/Later}"
 on 1 hv stop --hard debian
 on 1 grep -q before-migration /run/ds/debian/debian.efivars
 on 1 grep -q after-migration /run/ds/debian/debian.efivars

@@ -23,6 +23,10 @@ old=$(on 1 hv cluster token --expires 1)
 token=$(on 1 hv cluster token)
 expect 1 '.tasks[-1].result | keys == ["expires"]' task list
 sleep 1
+model=$(on 1 hv cluster status --json | jq -r .cpu_model)
+on 1 hv cluster set --cpu-model KnightsMill
+refused 2 'cannot run.*KnightsMill.*hv cluster set --cpu-model [A-Z]' cluster join "$token" --address 192.0.2.2
+on 1 hv cluster set --cpu-model "$model"
 refused 2 'expired' cluster join "$old" --address 192.0.2.2
 refused 2 'not a complete token' cluster join "${token:0:80}" --address 192.0.2.2
 refused 2 'unexpected certificate' cluster join "$(base64 -d <<<"$token" | sed 's/ ./ x/' | base64 -w 0)" --address 192.0.2.2
@@ -33,7 +37,7 @@ lab_settle
 
 step "any host lists and controls every VM"
 tiny_vm b idle --network --disk-bus nvme
-expect 2 '.host == "host1" and .options.cpu_model == "Westmere"' start a --host host1
+expect 2 '.host == "host1" and .options.cpu_model == "'"$model"'"' start a --host host1
 expect 1 '.host == "host2"' status a@host2
 expect 1 '[.machines[].registered] | sort == ["a", "a@host2", "b"]' list
 on 2 hv pause /run/ds/a/a.vmx

@@ -55,6 +55,10 @@ done
 on 1 hv ha enable protected
 pids="$(field 2 protected .pid) $(field 2 plain .pid)"
 
+step "each VM and the datastore have a scope"
+[ "$(on 2 systemctl list-units --plain --no-legend 'lunette-*.scope' | sed 's/-[0-9]*\.scope.*//' | xargs)" = \
+	"lunette-datastore-ds lunette-vm-plain lunette-vm-protected" ] || fail "scopes: $(on 2 systemctl list-units '*.scope')"
+
 step "reload"
 daemon=$(main_pid)
 on 2 systemctl reload lunette-hostd

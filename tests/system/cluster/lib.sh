@@ -30,6 +30,19 @@ field()
 	on "$1" hv status --json "$2" | jq -r "$3"
 }
 
+# in_guest VM COMMAND: runs it through the guest agent.
+in_guest()
+{
+	local pid
+
+	pid=$(on 1 hv guest "$1" guest-exec "$(jq -nc --arg c "$2" '{path: "/bin/bash", arg: ["-ec", $c], "capture-output": true}')")
+	until on 1 hv guest "$1" guest-exec-status "$pid" >"$LAB/reply" || exit; jq -e .exited "$LAB/reply" >/dev/null; do
+		sleep 0.5
+	done
+	jq -j '."out-data", ."err-data" | . // "" | @base64d' "$LAB/reply"
+	[ "$(jq .exitcode "$LAB/reply")" = 0 ]
+}
+
 # host_of N VM, coordinator N: a host's number, as host N sees it.
 host_of() { field "$1" "$2" '.host[4:]'; }
 coordinator() { on "$1" hv cluster status --json | jq -r '.hosts[] | select(.coordinator).name[4:]'; }

@@ -112,6 +112,7 @@ check_guest moved
 
 echo "it loses disks and a NIC, and can still be suspended"
 for device in scsi0:1 virtio0:0 ethernet1; do hv set debian --remove $device; done
+guest_sh debian 'echo 1 >/sys/block/sdb/device/delete' # a restored pvscsi adapter does not notify the guest
 await guest_sh debian 'test ! -b /dev/sdb -a ! -b /dev/vda -a ! -e /sys/class/net/eth1'
 hv suspend debian
 hv resume debian

@@ -10,11 +10,11 @@ import { findImages } from "./files";
 
 const change = (vm: Vm, args: object) => run("set", { vm: idOf(vm), ...args });
 
-function Remove({ vm, node }: { vm: Vm; node: string }) {
+function Remove({ vm, node, disabled }: { vm: Vm; node: string; disabled?: boolean }) {
   const remove = () =>
     confirmRun("Remove", node, "The VM loses this device. No file is deleted.", "set", { vm: idOf(vm), remove: node });
   return (
-    <Action kind="danger" disabled={isRunning(vm)} run={remove}>
+    <Action kind="danger" disabled={disabled} run={remove}>
       Remove
     </Action>
   );
@@ -88,7 +88,7 @@ function Drives({ vm, inventory }: VmProps) {
       ),
       submit: (v) => change(vm, { add_disk: Number(v.size) * GIB, thick: "thick" in v }),
     });
-  function extend({ node, path, bytes }: Drive): void {
+  function extend({ node, bytes }: Drive): void {
     const min = Math.floor(bytes / GIB) + 1;
     ask({
       title: `Extend ${node}`,
@@ -96,10 +96,10 @@ function Drives({ vm, inventory }: VmProps) {
       body: (
         <>
           <Count label="New size (GiB)" name="size" value={min} min={min} />
-          <p>A disk cannot be shrunk again.</p>
+          <p>A disk cannot be shrunk again. A running guest sees the new size of a SCSI disk after a rescan.</p>
         </>
       ),
-      submit: (v) => run("disk.extend", { path, bytes: Number(v.size) * GIB }),
+      submit: (v) => run("extend", { vm: idOf(vm), disk: node, size: Number(v.size) * GIB }),
     });
   }
   async function insert(device?: string): Promise<void> {
@@ -140,7 +140,7 @@ function Drives({ vm, inventory }: VmProps) {
             ) : (
               <Action run={() => insert(d.node)}>Change</Action>
             )}
-            <Remove vm={vm} node={d.node} />
+            <Remove vm={vm} node={d.node} disabled={d.kind !== "disk" && isRunning(vm)} />
           </>
         )}
       />
@@ -165,6 +165,15 @@ function Nics({ vm }: VmProps) {
       submit: (values) => change(vm, values),
     });
   }
+  async function move({ node, network }: Nic): Promise<void> {
+    const others = (await networkNames()).filter((name) => name !== network);
+    ask({
+      title: `Change the network of ${node}`,
+      button: "Save",
+      body: <Choice label="Network" name="network" options={others} />,
+      submit: (v) => change(vm, { settings: { [`${node}.networkName`]: v.network } }),
+    });
+  }
   return (
     <Card title="Network adapters" actions={<Action run={add}>Add adapter</Action>}>
       <Table
@@ -179,6 +188,7 @@ function Nics({ vm }: VmProps) {
         actions={(n) => (
           <>
             <Action run={() => toggle(n)}>{n.connected ? "Disconnect" : "Connect"}</Action>
+            <Action run={() => move(n)}>Change network</Action>
             <Remove vm={vm} node={n.node} />
           </>
         )}

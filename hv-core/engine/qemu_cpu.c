@@ -1,0 +1,161 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The CPUs and the memory of a VM: on the command line, and added while it runs. */
+#include <stdio.h>
+
+#include "common/checked.h"
+#include "hv-core/engine/engine.h"
+
+/* Those that Proxmox VE or virt-install give to Windows, and crash reports.  None depends on the host's CPU. */
+#define HYPERV                                                                                               \
+	",hv-relaxed=on,hv-vapic=on,hv-spinlocks=0x1fff,hv-time=on,hv-vpindex=on,hv-runtime=on,hv-synic=on," \
+	"hv-stimer=on,hv-reset=on,hv-frequencies=on,hv-tlbflush=on,hv-ipi=on,hv-crash=on"
+#define LARGE_MB (896u << 10) /* more does not fit the 40 address bits of a named model */
+#define DIMM_STEP_MB 128u     /* the size of Linux's memory blocks */
+#define VHOST_MAX_DIMMS 4u    /* a vhost-user disk maps 8 regions, and the base memory has up to 4 */
+
+void qemu_add_cpus(struct builder *b)
+{
+	static const char *const nesting[] = { [HV_NESTED_AS_MODEL] = "",
+					       [HV_NESTED_OFF] = ",vmx=off,svm=off",
+					       [HV_NESTED_VMX] = ",vmx=on",
+					       [HV_NESTED_SVM] = ",svm=on" };
+	const struct hv_hardware *h = &b->m->hardware;
+	const char *model = b->opts->managed ? b->opts->managed->cpu_model : NULL;
+	const unsigned cpus = (unsigned)h->cpus ?: b->m->cpus, cores = b->m->cores_per_socket;
+	const bool kvm = b->host->accel == HV_ACCEL_KVM;
+	char most[24] = "";
+
+	if (h->max_cpus)
+		snprintf(most, sizeof(most), ",maxcpus=%u", (unsigned)h->max_cpus);
+	argv_add(b->a, "-cpu");
+	argv_addf(b->a, "%s%s%s%s",
+		  model
+			  ?: kvm ? "host"
+				 : "max",
+		  nesting[h->nested], h->hyperv ? HYPERV : "",
+		  kvm && max_u64(h->base_mb, h->max_mb) > LARGE_MB ? ",host-phys-bits=on" : "");
+	argv_add(b->a, "-smp");
+	argv_addf(b->a, "%u%s,sockets=%u,cores=%u,threads=1", cpus, most, ((unsigned)h->max_cpus ?: cpus) / cores,
+		  cores);
+}
+
+void qemu_add_memory(struct builder *b, bool shared)
+{
+	const struct hv_hardware *h = &b->m->hardware;
+	const unsigned long long kib = qemu_ram_kib(h->base_mb ?: b->m->memory_mb, b->host->accel);
+
+	argv_add(b->a, "-m");
+	if (h->max_mb)
+		argv_addf(b->a, "%lluk,slots=%u,maxmem=%lluk", kib, HV_MAX_DIMMS,
+			  (unsigned long long)qemu_ram_kib(h->max_mb, b->host->accel));
+	else
+		argv_addf(b->a, "%lluk", kib);
+	if (shared) {
+		argv_add(b->a, "-object");
+		argv_addf(b->a, "memory-backend-memfd,id=ram,size=%lluk,share=on", kib);
+	}
+	for (unsigned i = 0; i < hv_hardware_dimms(h); i++) {
+		argv_add(b->a, "-object");
+		argv_addf(b->a, "memory-backend-memfd,id=ram%u,size=%lluM,share=on", i,
+			  (unsigned long long)h->dimm_mb[i]);
+		argv_add(b->a, "-device");
+		argv_addf(b->a, "pc-dimm,id=dimm%u,memdev=ram%u", i, i);
+	}
+}
+
+/* ---- hot add ---- */
+
+static int check_cpus(const struct hv_machine *m, struct err *err)
+{
+	const struct hv_hardware *h = &m->hardware;
+
+	if (m->cpus < h->cpus)
+		return err_set(err, ERR_BUSY, "cannot remove CPUs while the VM runs; power it off first");
+	if (m->cpus > h->cpus && m->cpus > h->max_cpus)
+		return err_set(
+			err, ERR_BUSY,
+			"the VM can have at most %u CPUs until it is powered off; to allow more, set maxvcpus then",
+			(unsigned)h->max_cpus);
+	return 0;
+}
+
+static int check_memory(const struct hv_machine *m, struct err *err)
+{
+	const struct hv_hardware *h = &m->hardware;
+	const uint64_t present = hv_hardware_memory_mb(h);
+	const unsigned dimms = hv_hardware_dimms(h) + (m->memory_mb > present);
+	unsigned most = HV_MAX_DIMMS;
+
+	for (size_t i = 0; i < m->n_drives; i++)
+		if (m->drives[i].bus == HV_BUS_VIRTIO)
+			most = VHOST_MAX_DIMMS;
+	if (m->memory_mb < present)
+		return err_set(err, ERR_BUSY, "cannot remove memory while the VM runs; use --balloon, or power it off");
+	if (m->memory_mb > h->max_mb)
+		return err_set(err, ERR_BUSY, "the VM can have at most %llu MB until it is powered off",
+			       (unsigned long long)h->max_mb);
+	if ((m->memory_mb - present) % DIMM_STEP_MB)
+		return err_set(err, ERR_INVALID, "memory is added in steps of %u MB; the VM has %llu MB", DIMM_STEP_MB,
+			       (unsigned long long)present);
+	if (dimms > most)
+		return err_set(
+			err, ERR_BUSY,
+			"memory can be added %u times in a run, or %u times with virtio disks; power the VM off first",
+			HV_MAX_DIMMS, VHOST_MAX_DIMMS);
+	return 0;
+}
+
+int hv_hardware_check_growth(const struct hv_machine *m, struct err *err)
+{
+	return (m->hardware.max_cpus ? check_cpus(m, err) : 0) ?: m->hardware.max_mb ? check_memory(m, err) : 0;
+}
+
+/* The next QEMU creates the CPUs in this order. */
+static int add_cpu(struct hv_instance *i, const struct hv_machine *m, struct err *err)
+{
+	const unsigned index = (unsigned)m->hardware.cpus;
+	json_auto_t *slots = NULL;
+	const int r = hv_instance_call(i, "query-hotpluggable-cpus", NULL, &slots, err);
+
+	return r
+		       ?: hv_instance_call(i, "device_add",
+					   json_pack("{s:O?, s:o, s:i, s:i, s:i}", "driver",
+						     json_object_get(json_array_get(slots, 0), "type"), "id",
+						     json_sprintf("cpu%u", index), "socket-id",
+						     (int)(index / m->cores_per_socket), "core-id",
+						     (int)(index % m->cores_per_socket), "thread-id", 0),
+					   NULL, err);
+}
+
+static int add_dimm(struct hv_instance *i, unsigned index, uint64_t mb, struct err *err)
+{
+	json_auto_t *id = json_sprintf("ram%u", index);
+	int r = hv_instance_call(i, "object-add",
+				 json_pack("{s:s, s:O, s:I, s:b}", "qom-type", "memory-backend-memfd", "id", id, "size",
+					   (json_int_t)mb << 20, "share", true),
+				 NULL, err);
+
+	if (r)
+		return r;
+	r = hv_instance_call(
+		i, "device_add",
+		json_pack("{s:s, s:o, s:O}", "driver", "pc-dimm", "id", json_sprintf("dimm%u", index), "memdev", id),
+		NULL, err);
+	if (r)
+		(void)hv_instance_call(i, "object-del", json_pack("{s:O}", "id", id), NULL, NULL);
+	return r;
+}
+
+int hv_instance_grow(struct hv_instance *i, struct hv_machine *m, struct err *err)
+{
+	struct hv_hardware *h = &m->hardware;
+	const uint64_t present = hv_hardware_memory_mb(h);
+	const unsigned dimms = hv_hardware_dimms(h);
+	int r = 0;
+
+	if (h->max_mb && m->memory_mb > present && (r = add_dimm(i, dimms, m->memory_mb - present, err)) == 0)
+		h->dimm_mb[dimms] = m->memory_mb - present;
+	while (!r && h->max_cpus && h->cpus < m->cpus && (r = add_cpu(i, m, err)) == 0)
+		h->cpus++;
+	return r;
+}

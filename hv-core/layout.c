@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The chipset and the PCI slots of a VM.  They are recorded in the .vmx, because the guest names devices by them. */
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/checked.h"
+#include "common/log.h"
+#include "common/mem.h"
+#include "common/process.h"
+#include "common/str.h"
+#include "config.h"
+#include "hv-core/machine.h"
+
+#define KEY_FEATURES "lunette.layout"
+#define MAX_PORT_NAME 8191u /* the physical slot number has 13 bits */
+
+/* By bit. */
+static const char *const features[] = { "ports", "disk-ids", "pvscsi-boot" };
+
+void model_layout(const struct model *x)
+{
+	struct hv_layout *l = &x->m->layout;
+	char key[KEY_MAX];
+	const char *name;
+	uint64_t number;
+
+	for (size_t i = 0; (name = dict_name(x->d, i)) != NULL; i++)
+		x->m->from_esxi |= str_ends_nocase(name, ".pciSlotNumber");
+	model_name(x, "lunette.machineType", l->machine_type, sizeof(l->machine_type));
+	model_name(x, "lunette.bootDisk", l->boot_disk, sizeof(l->boot_disk));
+	if (!*l->machine_type)
+		return;
+	for (unsigned i = 0; i < ARRAY_LEN(features); i++)
+		if (list_position(dict_get(x->d, KEY_FEATURES), features[i]) >= 0)
+			l->features |= 1u << i;
+	if (!strstr(l->machine_type, "q35"))
+		l->features &= ~(unsigned)HV_LAYOUT_PORTS;
+	for (unsigned i = 0; i < HV_PCI_SLOTS; i++) {
+		snprintf(key, sizeof(key), "lunette.pciSlot%u", i);
+		model_name(x, key, l->slot[i], sizeof(l->slot[i]));
+		if (hv_parse_u64(model_get(x, "lunette.pciPort%u", i) ?: "", 1, MAX_PORT_NAME, &number))
+			l->port_name[i] = (unsigned)number;
+	}
+}
+
+void hv_layout_save(const struct hv_layout *l, json_t *settings)
+{
+	char key[KEY_MAX], list[64] = "";
+
+	for (unsigned i = 0; i < ARRAY_LEN(features); i++)
+		if (l->features >> i & 1)
+			strcat(strcat(list, *list ? "," : ""), features[i]);
+	json_object_set_new(settings, KEY_FEATURES, *list ? json_string(list) : json_null());
+	json_object_set_new(settings, "lunette.machineType", json_string(l->machine_type));
+	json_object_set_new(settings, "lunette.bootDisk", json_string(l->boot_disk));
+	for (unsigned i = 0; i < HV_PCI_SLOTS; i++) {
+		snprintf(key, sizeof(key), "lunette.pciSlot%u", i);
+		json_object_set_new(settings, key, *l->slot[i] ? json_string(l->slot[i]) : json_null());
+		snprintf(key, sizeof(key), "lunette.pciPort%u", i);
+		json_object_set_new(settings, key, l->port_name[i] ? json_sprintf("%u", l->port_name[i]) : json_null());
+	}
+}
+
+char *hv_pvscsi_rom(void)
+{
+	char *path = proc_find_helper("pvscsi.rom", LUNETTE_DATADIR);
+
+	if (path && !access(path, R_OK))
+		return path;
+	mem_free(path);
+	return NULL;
+}
+
+/* The q35 chipset has no IDE controller, and an old guest may lack a driver for any other. */
+static bool needs_ide(const struct hv_machine *m)
+{
+	for (const struct hv_drive *d = m->drives; d < m->drives + m->n_drives; d++)
+		if (d->kind == HV_DRIVE_DISK && !m->secure_boot &&
+		    (d->bus == HV_BUS_IDE || (d->bus == HV_BUS_SCSI && m->adapter[d->ctrl] == HV_ADAPTER_BUSLOGIC)))
+			return true;
+	return false;
+}
+
+static unsigned first_features(const struct hv_machine *m)
+{
+	MEM_AUTO char *rom = m->firmware == HV_FIRMWARE_EFI ? hv_pvscsi_rom() : NULL;
+	unsigned chosen = m->from_esxi ? HV_LAYOUT_DISK_IDS : 0;
+
+	for (size_t i = 0; i < m->n_nics; i++)
+		if (m->nics[i].slot_name && !needs_ide(m) && !(m->profile->flags & HV_PROFILE_WINDOWS))
+			chosen |= HV_LAYOUT_PORTS;
+	for (unsigned c = 0; c < HV_MAX_CONTROLLERS; c++)
+		if (rom && m->adapter_present[c] && m->adapter[c] == HV_ADAPTER_PVSCSI)
+			chosen |= HV_LAYOUT_PVSCSI_BOOT;
+	return chosen;
+}
+
+/* Returns 0 if the NIC is on no port. */
+static unsigned port_of(const struct hv_layout *l, const struct hv_nic *n)
+{
+	char id[HV_NODE_MAX];
+
+	snprintf(id, sizeof(id), "net%u", n->index);
+	for (unsigned i = HV_FIRST_PORT; i < HV_PCI_SLOTS; i++)
+		if (strcmp(l->slot[i], id) == 0)
+			return i;
+	return 0;
+}
+
+/* A name that is also the index of a port belongs to that port. */
+static unsigned take_port(struct hv_layout *l, const struct hv_nic *n)
+{
+	unsigned port = n->slot_name >= HV_FIRST_PORT && n->slot_name < HV_PCI_SLOTS && !*l->slot[n->slot_name]
+				? n->slot_name
+				: HV_FIRST_PORT;
+
+	while (port < HV_PCI_SLOTS && *l->slot[port])
+		port++;
+	if (port == HV_PCI_SLOTS)
+		return 0;
+	snprintf(l->slot[port], HV_NODE_MAX, "net%u", n->index);
+	return port;
+}
+
+static bool is_name_wanted(const struct hv_machine *m, unsigned name)
+{
+	for (size_t i = 0; i < m->n_nics; i++)
+		if (m->nics[i].slot_name == name)
+			return true;
+	return false;
+}
+
+/* A NIC that was added while the VM ran keeps the name of the port that it got. */
+static void name_ports(struct hv_machine *m)
+{
+	struct hv_layout *l = &m->layout;
+	unsigned names[HV_PCI_SLOTS] = { 0 };
+
+	for (const struct hv_nic *n = m->nics; n < m->nics + m->n_nics; n++) {
+		const unsigned port = port_of(l, n) ?: n->slot_name ? take_port(l, n) : 0;
+
+		if (port)
+			names[port] = n->slot_name ?: is_name_wanted(m, l->port_name[port]) ? 0 : l->port_name[port];
+	}
+	memcpy(l->port_name, names, sizeof(names));
+}
+
+void hv_layout_choose(struct hv_machine *m)
+{
+	if (!*m->layout.machine_type)
+		m->layout.features = first_features(m);
+	if (m->layout.features & HV_LAYOUT_PORTS)
+		name_ports(m);
+	for (size_t i = 0; i < m->n_nics && !*m->layout.machine_type; i++)
+		if (hv_layout_rename_reason(m, &m->nics[i]))
+			log_warn(
+				"hv",
+				"ethernet%u.pciSlotNumber is not applied, so the guest may give the NIC another name; see 'hv check'",
+				m->nics[i].index);
+}
+
+const char *hv_layout_rename_reason(const struct hv_machine *m, const struct hv_nic *n)
+{
+	if (!n->slot_name || m->profile->flags & HV_PROFILE_WINDOWS)
+		return NULL;
+	if (m->layout.features & HV_LAYOUT_PORTS)
+		return port_of(&m->layout, n) ? NULL : "all PCI Express ports are in use";
+	return needs_ide(m) ? "a VM with IDE or BusLogic disks gets a chipset without PCI Express"
+			    : "the VM keeps the device layout of its first start";
+}

@@ -1,0 +1,205 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* hv check: what keeps a VM from starting on this host, and what its guest finds different from ESXi. */
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "vmops/private.h"
+
+struct check {
+	struct vm_call *c;
+	struct hv_machine *m;
+	const struct dict *config;
+	const json_t *host;
+	bool arriving; /* it comes from ESXi, and has not run here */
+};
+
+static void check_settings(const struct check *k)
+{
+	FD_AUTO int seed = -1;
+	struct err err;
+	json_t *warning;
+	size_t i;
+
+	json_array_foreach(k->m->warnings, i, warning)
+		vm_finding(k->c, VM_VERDICT_WARNING, "settings",
+			   "if the guest depends on this, change the setting with 'hv set'", "%s",
+			   json_string_value(warning));
+	if (k->m->has_cloud_init && cloud_init_image(k->config, k->m, &seed, &err))
+		vm_finding(k->c, VM_VERDICT_WARNING, "cloud-init",
+			   "correct the key; until then the guest gets no cloud-init data", "%s", err.msg);
+	if (k->m->is_template)
+		vm_finding(k->c, VM_VERDICT_OK, "state", NULL, "a template; create VMs from it with 'hv clone'");
+	if (k->m->suspended && !str_ends_nocase(dict_get(k->config, KEY_CHECKPOINT), VMSTATE_SUFFIX))
+		vm_finding(k->c, VM_VERDICT_ERROR, "state",
+			   "resume and shut down the VM on ESXi, or discard its memory with 'hv stop --hard'",
+			   "VMware has suspended the VM");
+}
+
+static void check_cpu(const struct check *k)
+{
+	const unsigned needed = k->m->profile->cpu_level;
+	enum hv_accel accel = HV_ACCEL_AUTO;
+	char why[ERR_MSG_MAX] = "";
+	struct hv_cpu_support cpu;
+	const char *model;
+	struct err err;
+
+	(void)hv_engine_qemu()->probe(NULL, &accel, why, sizeof(why), NULL);
+	if (*why)
+		vm_finding(k->c, VM_VERDICT_WARNING, "CPU", "see 'hv host check'",
+			   "the VM is emulated, which is slow: %s", why);
+	model = dict_get(k->config, "lunette.cpuModel") ?: js_string(k->host, "cpu_model") ?: accel == HV_ACCEL_KVM ? "host" : "max";
+	if (hv_cpu_examine(accel, NULL, model, &cpu, &err))
+		vm_finding(k->c, VM_VERDICT_ERROR, "CPU", "install the package qemu-system-x86", "%s", err.msg);
+	else if (!cpu.level)
+		vm_finding(k->c, strchr(model, ',') ? VM_VERDICT_WARNING : VM_VERDICT_ERROR, "CPU",
+			   "set lunette.cpuModel to a name from 'qemu-system-x86_64 -cpu help'",
+			   "QEMU has no CPU model \"%s\"", model);
+	else if (cpu.level < needed)
+		vm_finding(
+			k->c, VM_VERDICT_ERROR, "CPU",
+			"choose a newer model with lunette.cpuModel or 'hv cluster set --cpu-model', on a host that has it",
+			"%s needs x86-64-v%u, but the model %s has only v%u here", k->m->guest_os, needed, model,
+			cpu.level);
+	else if (*cpu.missing)
+		vm_finding(k->c, VM_VERDICT_WARNING, "CPU", "choose an older model with lunette.cpuModel",
+			   "this host lacks features of the model %s: %s", model, cpu.missing);
+	else
+		vm_finding(k->c, VM_VERDICT_OK, "CPU", NULL, "model %s, x86-64-v%u", model, cpu.level);
+}
+
+static void check_firmware(const struct check *k)
+{
+	const unsigned needs = k->m->profile->flags;
+	const struct hv_machine *m = k->m;
+	char path[PATH_MAX];
+	struct err err;
+
+	if (hv_firmware_check(m, &err))
+		vm_finding(k->c, VM_VERDICT_ERROR, "firmware", "install what is missing", "%s", err.msg);
+	if ((needs & HV_PROFILE_SECURE_BOOT && !m->secure_boot) || (needs & HV_PROFILE_TPM && !m->tpm))
+		vm_finding(k->c, VM_VERDICT_WARNING, "firmware",
+			   "before you install the guest, use 'hv set --firmware efi --secure-boot on --tpm on'",
+			   "%s expects UEFI with Secure Boot and a TPM", m->guest_os);
+	if (m->tpm && m->from_esxi && access(vm_file(path, m->vmx_path, 0, HV_TPM_SUFFIX), F_OK))
+		vm_finding(k->c, VM_VERDICT_WARNING, "TPM",
+			   "suspend BitLocker or other TPM-bound encryption on ESXi, and keep the recovery key at hand",
+			   "the guest gets a new TPM, without the keys in VMware's");
+}
+
+static void check_drive(const struct check *k, const struct hv_drive *d)
+{
+	const char *reason = hv_drive_relocation_reason(k->m, d);
+	const bool disk = d->kind == HV_DRIVE_DISK;
+
+	if (!disk && d->path && (vm_datastore_require(k->c->env, d->path, NULL) || access(d->path, R_OK)))
+		vm_finding(k->c, VM_VERDICT_ERROR, d->node,
+			   "restore it, or eject it with 'hv set --device NODE --cdrom none'",
+			   "cannot read the CD image %s", d->path);
+	if (d->mode == HV_MODE_INDEP_NONPERSISTENT)
+		vm_finding(k->c, VM_VERDICT_ERROR, d->node, "use a snapshot, or 'hv start --overlay'",
+			   "the mode independent-nonpersistent is not supported");
+	if (reason)
+		vm_finding(
+			k->c, disk ? VM_VERDICT_WARNING : VM_VERDICT_OK, d->node,
+			"before the move, add the drivers ahci and ata_piix to the guest's initramfs; in Windows, enable storahci",
+			"is attached to SATA or IDE: %s", reason);
+	if (disk && k->arriving && k->m->disk_uuids && d->bus == HV_BUS_SCSI && !reason)
+		vm_finding(
+			k->c, VM_VERDICT_WARNING, d->node,
+			"before the move, use UUID= in /etc/fstab, and delete /etc/lvm/devices/system.devices; run 'vgimportdevices -a' afterwards",
+			"keeps its vendor, model and serial number, but QEMU cannot present its WWID 3%s", d->uuid);
+	if (disk && k->arriving && d->bus == HV_BUS_NVME)
+		vm_finding(
+			k->c, VM_VERDICT_WARNING, d->node,
+			"use UUID= in /etc/fstab; to migrate or suspend the VM, move the disk with 'hv set --disk-bus scsi'",
+			"gets a controller of its own and new IDs, and QEMU cannot save its state");
+}
+
+/* Opening them all finds damage, but fails while the VM runs. */
+static void check_drives(const struct check *k)
+{
+	struct hv_machine *m = k->m;
+	struct err err;
+	int r = 0;
+
+	for (size_t i = 0; i < m->n_drives && !r; i++)
+		r = m->drives[i].kind == HV_DRIVE_DISK ? vm_datastore_require(k->c->env, m->drives[i].path, &err) : 0;
+	r = r ?: hv_machine_open_disks(m, &err);
+	if (r && r != -EBUSY)
+		vm_finding(k->c, VM_VERDICT_ERROR, "disks",
+			   "mount the datastore, or examine the disk with 'vdisk check'", "%s", err.msg);
+	if (!r && !m->suspended)
+		hv_machine_find_boot_disk(m);
+	hv_layout_choose(m);
+	for (size_t i = 0; i < m->n_drives; i++)
+		check_drive(k, &m->drives[i]);
+}
+
+static void check_nic(const struct check *k, const struct hv_nic *n)
+{
+	const json_t *network = json_object_get(json_object_get(k->host, "networks"), n->network);
+	const char *reason = hv_layout_rename_reason(k->m, n);
+	char topic[HV_NODE_MAX];
+	struct err err;
+
+	snprintf(topic, sizeof(topic), "ethernet%u", n->index);
+	if (!network)
+		vm_finding(k->c, VM_VERDICT_ERROR, topic,
+			   "define it with 'hv network add', or start the VM with --net user",
+			   "this host has no network \"%s\"", n->network);
+	else if (network_check(network, &err))
+		vm_finding(k->c, VM_VERDICT_ERROR, topic, "correct the bridge", "%s", err.msg);
+	if (k->arriving && k->m->profile->flags & HV_PROFILE_WINDOWS)
+		vm_finding(k->c, VM_VERDICT_WARNING, topic,
+			   "note its static address before the move, and enter it again afterwards",
+			   "Windows finds a new adapter with the same MAC address");
+	else if (reason)
+		vm_finding(
+			k->c, VM_VERDICT_WARNING, topic,
+			*k->m->layout.machine_type
+				? "if the guest still needs that name, remove lunette.machineType with 'hv set'"
+				: "match the NIC by its MAC address in the guest, or move the disks with 'hv set --disk-bus'",
+			"is not called ens%u in Linux: %s", n->slot_name, reason);
+	else if (n->slot_name && k->m->layout.features & HV_LAYOUT_PORTS)
+		vm_finding(k->c, VM_VERDICT_OK, topic, NULL, "keeps its MAC address and the name ens%u", n->slot_name);
+}
+
+static int op_check(struct vm_call *c)
+{
+	MACHINE_AUTO struct hv_machine *m = NULL;
+	DICT_AUTO struct dict *config = NULL;
+	json_auto_t *host = NULL;
+	struct check k;
+	const int r = host_state_read(c->env, &host, c->err) ?: hv_dict_read(c->vmx, &config, c->err);
+
+	js_str(c->result, "vmx", c->vmx);
+	if (r)
+		return r;
+	if (hv_machine_from_dict(config, c->vmx, c->store, &m, c->err)) {
+		vm_finding(c, VM_VERDICT_ERROR, "settings", "correct the setting with 'hv set', or on ESXi", "%s",
+			   c->err->msg);
+		return 0;
+	}
+	k = (struct check){ c, m, config, host, m->from_esxi && !*m->layout.machine_type };
+	check_settings(&k);
+	check_cpu(&k);
+	check_drives(&k);
+	check_firmware(&k);
+	for (size_t i = 0; i < m->n_nics; i++)
+		check_nic(&k, &m->nics[i]);
+	if (k.arriving)
+		vm_finding(c, VM_VERDICT_WARNING, "guest agent", "install qemu-guest-agent in the guest",
+			   "VMware Tools cannot shut the guest down, freeze it or report its addresses here");
+	return 0;
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "check",
+	  .summary = "report what keeps a VM from starting, and what differs from ESXi",
+	  .args = VM_ARGS(VM_TARGET),
+	  .flags = VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_UNHURRIED,
+	  .run = op_check },
+};
+VM_REGISTER(operations)

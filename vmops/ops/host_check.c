@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* hv host check: whether this host is set up to run VMs well. */
+#include <string.h>
+#include <sys/timex.h>
+#include <unistd.h>
+
+#include "common/scope.h"
+#include "vmops/private.h"
+
+static enum vm_verdict warn_unless(bool good)
+{
+	return good ? VM_VERDICT_OK : VM_VERDICT_WARNING;
+}
+
+static char *read_line(const char *path, char text[256])
+{
+	read_text(path, text, 256);
+	text[strcspn(text, "\n")] = '\0';
+	return text;
+}
+
+static void check_kvm(struct vm_call *c)
+{
+	char model[64];
+	struct err err;
+
+	if (hv_kvm_probe(&err))
+		vm_finding(
+			c, VM_VERDICT_ERROR, "KVM",
+			"enable VT-x or AMD-V in the firmware and load kvm_intel or kvm_amd; in a VM, enable nested virtualization",
+			"guests are emulated, which is slow: %s", err.msg);
+	else
+		vm_finding(c, VM_VERDICT_OK, "KVM", NULL, "runs guest code");
+	if (hv_cpu_newest(HV_ACCEL_AUTO, NULL, model, &err))
+		vm_finding(c, VM_VERDICT_ERROR, "QEMU", "install the package qemu-system-x86", "%s", err.msg);
+	else
+		vm_finding(c, VM_VERDICT_OK, "QEMU", NULL, "the newest CPU model that this host supports is %s", model);
+	if (access("/dev/vhost-net", F_OK))
+		vm_finding(c, VM_VERDICT_WARNING, "vhost-net", "run 'modprobe vhost_net'",
+			   "is missing, so virtio NICs are slower");
+}
+
+/* Guest memory is shared memory, which has a setting of its own. */
+static void check_huge_pages(struct vm_call *c)
+{
+	char text[256];
+	const char *chosen =
+		strchr(read_line("/sys/kernel/mm/transparent_hugepage/shmem_enabled", text), '[') ?: "[none]";
+	const bool good = strncmp(chosen, "[never]", 7) != 0 && strncmp(chosen, "[deny]", 6) != 0 && *text;
+
+	vm_finding(c, warn_unless(good), "huge pages",
+		   "write advise to /sys/kernel/mm/transparent_hugepage/shmem_enabled at boot",
+		   "guest memory %s transparent huge pages (shmem_enabled: %.*s)", good ? "can use" : "gets no",
+		   (int)strcspn(chosen + 1, "]"), chosen + 1);
+}
+
+static void check_cgroups(struct vm_call *c)
+{
+	char text[256];
+	const bool v2 = *read_line("/sys/fs/cgroup/cgroup.controllers", text);
+	const char *cpu = strstr(text, "cpu ");
+
+	if (!v2)
+		vm_finding(c, VM_VERDICT_WARNING, "cgroups", "boot with systemd.unified_cgroup_hierarchy=1",
+			   "without cgroup v2, memory reservations are only soft limits");
+	else
+		vm_finding(
+			c, warn_unless(cpu && strstr(text, "memory")), "cgroups",
+			"enable the controllers cpu and memory; remove cgroup_disable from the kernel's command line",
+			"version 2 with the controllers %s", text);
+	vm_finding(c, warn_unless(scope_is_available()), "systemd",
+		   "run the host under systemd, and this command as root", "VMs and datastores get %s",
+		   scope_is_available() ? "scopes of their own" : "no scopes, and are not shut down with the host");
+}
+
+static void check_clocks(struct vm_call *c)
+{
+	struct timex state = { 0 };
+	const bool synchronized = adjtimex(&state) >= 0 && !(state.status & STA_UNSYNC);
+	char source[256];
+
+	read_line("/sys/devices/system/clocksource/clocksource0/current_clocksource", source);
+	vm_finding(c, warn_unless(synchronized), "time",
+		   "install chrony or systemd-timesyncd; guests, logs and certificates depend on the time",
+		   "the clock is %ssynchronized", synchronized ? "" : "not ");
+	vm_finding(
+		c, warn_unless(strcmp(source, "tsc") == 0 || strcmp(source, "kvm-clock") == 0), "clock source",
+		"update the firmware, and see 'dmesg | grep -i tsc'; without a stable TSC, guests read the time slowly",
+		"%s", *source ? source : "unknown");
+}
+
+static int op_check(struct vm_call *c)
+{
+	check_kvm(c);
+	check_huge_pages(c);
+	check_cgroups(c);
+	check_clocks(c);
+	vm_check_luns(c);
+	return 0;
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "host.check",
+	  .summary = "report on KVM, memory, cgroups, clocks and LUNs\n\n"
+		     "Examines the LUNs of the mounted datastores, and DEVICE.  Writes only to the LUN of --spare.",
+	  .args = VM_ARGS({ "device", VM_ARG_DEVICE, VM_ARG_OPERAND, "DEVICE", NULL },
+			  { "spare", VM_ARG_DEVICE, 0, "DEVICE", "try ATS, reservations and UNMAP on this blank LUN" }),
+	  .flags = VM_OP_STANDALONE | VM_OP_UNHURRIED,
+	  .host = VM_HOST_CALLER,
+	  .run = op_check },
+};
+VM_REGISTER(operations)
