@@ -20,6 +20,7 @@ class VM:
         self.letter, self.name, self.datastore, self.protected = letter, f"vm-{letter}", datastore, protected
         self.wanted = False
         self.settings, self.snapshots = {}, {}
+        self.least = {"cpus": 1, "memory_bytes": 0, "disk_bytes": 1 << 20}
         self.busy = threading.Lock()
         self.steps = {}
         self.last_step_at = 0
@@ -81,7 +82,7 @@ class Checker:
                     return
                 raise
         running = [m for m in outcome.json["machines"] if m["state"] == "on"] if outcome.ok else []
-        if sum(m["memory_bytes"] for m in running) > HOST_MEMORY:
+        if sum(m["options"]["hardware"]["base_mb"] << 20 for m in running) > HOST_MEMORY:
             raise Violation("M6", f"host{host} runs more VMs than fit: {[m['vmx'] for m in running]}")
         if all(self.vms[letter].find(running) for letter in APART):
             raise Violation("M6", f"host{host} runs both VMs of a hard anti-affinity rule", APART[0])
@@ -96,6 +97,7 @@ class Checker:
             raise Violation("M2", f"it should be on {vm.datastore}: {listed['vmx']}", vm.letter)
         if bool(listed.get("ha")) != vm.protected:
             raise Violation("M2", "its protection has changed", vm.letter)
+        self.check_sizes(vm, listed)
         config = lab.run(1, "cat", listed["vmx"]).output
         snapshots = [s["name"] for s in lab.must(1, "snapshot", "list", listed["vmx"])["snapshots"]]
         for promised, present in (vm.settings, lambda key: f"{key} = " in config), \
@@ -106,6 +108,16 @@ class Checker:
         if set(snapshots) - set(vm.snapshots):
             raise Violation("M7", f"temporary snapshots are left: {snapshots}", vm.letter)
         self.check_protection(vm, listed)
+
+    def check_sizes(self, vm, listed):
+        status = self.lab.must(1, "status", listed["vmx"])
+        sizes = [dict(status, disk_bytes=next(d["bytes"] for d in status["drives"] if d["node"] == "ide0:0"))]
+        if hardware := status.get("options", {}).get("hardware"):
+            memory = hardware["base_mb"] + sum(hardware["dimm_mb"])
+            sizes.append(dict(sizes[0], cpus=hardware["cpus"], memory_bytes=memory << 20))
+        for name, least in vm.least.items():
+            if any(found[name] < least for found in sizes):
+                raise Violation("M2", f"{name} should be at least {least}: {status}", vm.letter)
 
     def check_protection(self, vm, listed):
         if not vm.protected or not vm.wanted or time.monotonic() - vm.last_step_at < 10:

@@ -39,6 +39,7 @@ class Round:
             image.write(vm.letter.encode())
         lab.must(1, "create", vm.name, "-d", vm.datastore, "-m", "16" if vm is self.bystander else "128",
                  "-i", f"{lab.dir}/guest.img", "--disk-bus", "ide", "--register")
+        lab.must(1, "set", vm.name, "vcpu.hotadd=TRUE", "mem.hotadd=TRUE")
 
     def set_up(self):
         for vm in self.checker.vms.values():

@@ -104,6 +104,38 @@ def delete_snapshot(c):
 
 
 @operation(1)
+def grow(c):
+    """Only one VM gains memory, so that all still fit the hosts."""
+    memory = 256 if c.vm.letter == "l" else 128
+    if c.either(("set", c.name, "--cpus", "2", "--memory", str(memory)), "set", vm=c.name, cpus=2, memory=memory).ok:
+        c.vm.least.update(cpus=2, memory_bytes=memory << 20)
+
+
+@operation(1)
+def extend(c):
+    size = (1 + next(serial)) << 20
+    if c.either(("extend", c.name, "ide0:0", str(size)), "extend", vm=c.name, disk="ide0:0", size=size).ok:
+        c.vm.least["disk_bytes"] = max(size, c.vm.least["disk_bytes"])
+
+
+@operation(1)
+def limit_io(c):
+    c.hv("set", c.name, f"sched.ide0:0.throughputCap={c.rnd.choice(['off', '200'])}")
+
+
+@operation(1)
+def add_and_remove_disk(c):
+    added = c.hv("set", c.name, "--add-disk", "1M", "--bus", "scsi")
+    if added.ok:
+        c.hv("set", c.name, "--remove", added.json["disk"])
+
+
+@operation(1)
+def check(c):
+    c.hv(*c.rnd.choice([("check", c.name), ("host", "check")]))
+
+
+@operation(1)
 def backup(c):
     vmx = (c.listed() or {}).get("vmx", "unknown.vmx")
     c.log("vmfs backup run", lambda host: c.lab.run(host, "vmfs", "backup", "run", vmx,
@@ -127,12 +159,13 @@ def rename(c):
 @operation(1)
 def clone_and_delete(c):
     name = f"clone{next(serial)}"
-    outcome = c.hv("clone", c.name, name, "--dir", "ds")
+    outcome = c.hv("clone", c.name, name, "--dir", "ds", "--hostname", name)
     if not outcome.ok:
         return
     vmx = outcome.json["vmx"]
     if "No such file" in c.hv("status", vmx).error:
         raise Violation("M2", f"{vmx} was cloned, but does not exist", c.vm.letter)
+    c.hv("template", vmx)
     if c.hv("delete", "--yes", vmx).ok and c.hv("status", vmx).ok and not c.lab.fault:
         raise Violation("M2", f"{vmx} was deleted, but still exists", c.vm.letter)
 
@@ -191,7 +224,8 @@ def move_cluster_state(c):
 @operation(3)
 def burst(c):
     """Several commands on one VM at once."""
-    steps = [set_value, set_value, snapshot, migrate, c.rnd.choice([migrate, stop, backup, move])]
+    steps = [set_value, set_value, snapshot, migrate, c.rnd.choice([migrate, stop, backup, move]),
+             c.rnd.choice([grow, extend])]
     with ThreadPoolExecutor(len(steps)) as pool:
         for done in [pool.submit(step, c) for step in steps]:
             done.result()
