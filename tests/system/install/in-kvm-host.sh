@@ -80,7 +80,8 @@ first_boot()
 	# The emulator aborts when OVMF writes CR8 while an interrupt is pending, unless KVM intercepts that write.
 	install /dev/stdin /usr/local/bin/qemu-system-x86_64 <<-'END'
 		#!/bin/sh
-		exec /usr/bin/qemu-system-x86_64 "$@" -machine kernel-irqchip=off
+		exec /usr/bin/qemu-system-x86_64 "$@" -machine kernel-irqchip=off -global x86_64-cpu.kvm-asyncpf=off \
+			-global x86_64-cpu.kvm-asyncpf-int=off
 	END
 	hv start uefi 2>&1 | tee /tmp/start
 	rm /usr/local/bin/qemu-system-x86_64
