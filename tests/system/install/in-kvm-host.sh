@@ -43,6 +43,11 @@ first_boot()
 	grep -q '^ok *KVM' /tmp/check
 	grep -q '^ok *cgroups' /tmp/check
 
+	step "a guest migrates"
+	# At their usual priority and on a disk, the lock polling of two datastore daemons uses up the emulated CPU.
+	mount -t tmpfs lab /media
+	(cd /media && setpriv --bounding-set -sys_nice /job/kvm-migration.sh)
+
 	step "a guest with the Windows profile boots from pvscsi"
 	create win virtio --guest-os windows2019srv-64 --memory 192 --cpus 2 --network --nic-model virtio
 	hv set win sched.cpu.shares=high sched.mem.min=64 vcpu.hotadd=TRUE mem.hotadd=TRUE
@@ -89,10 +94,13 @@ first_boot()
 	shows uefi 'hypervisor KVMKVMKVM, UEFI firmware'
 	hv stop --hard uefi
 
-	step "a guest migrates"
-	(cd /srv && /job/kvm-migration.sh)
-
-	step "the host reboots"
+	step "the host reboots, with the fstab line of the libvirt guide"
+	mkfs.vmfs --version 6 --size 2G /srv/fstab.img >/dev/null
+	mkdir /mnt/shared
+	cat /job/fstab >>/etc/fstab
+	systemctl daemon-reload
+	mount /mnt/shared
+	echo kept >/mnt/shared/file
 	hv set win --cpus 1
 	hv autostart win
 	hv start win
@@ -112,6 +120,9 @@ second_boot()
 	done
 	shows win 'hypervisor.*from'
 	[ "$(log win | sed -n 's/.*firmware, from \([0-9]*\).*/\1/p')" -ge "$(</srv/count)" ]
+	[ "$(</mnt/shared/file)" = kept ]
+	systemctl stop mnt-shared.mount
+	vmfs-fsck /srv/fstab.img
 	hv stop --hard win
 	hv datastore remove ds1
 	vmfs-fsck /srv/lun.img

@@ -46,6 +46,8 @@ install_host()
 			chroot "$1" mkinitramfs -o /boot/initrd "$(ls "$1/lib/modules")"' \
 		"$(. /etc/os-release && echo "$VERSION_CODENAME")" "$ROOT" "${sources[@]}"
 	echo '/dev/vda / ext4 defaults 0 0' >"$ROOT/etc/fstab"
+	sed -n 's,^ */dev/disk.* \(/mnt/shared vmfs .*\)fence=pr\(.*\),/srv/fstab.img \1fence=file\2,p' "$SRC/doc/libvirt.md" \
+		>"$ROOT/job/fstab"
 	echo SHUTDOWN_TIMEOUT=5 >"$ROOT/etc/default/lunette-hostd"
 	mkdir -p "$ROOT/etc/systemd/network"
 	printf '[NetDev]\nName=br0\nKind=bridge\n' >"$ROOT/etc/systemd/network/br0.netdev"
