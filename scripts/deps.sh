@@ -20,7 +20,7 @@ DEPS_CHECK=("${DEPS_CLUSTER[@]}" clang libclang-rt-dev valgrind fio shellcheck v
 	clang-format clang-tidy flake8 mypy mmdebstrap xorriso isolinux gvncviewer iputils-ping grub-efi-amd64-bin)
 
 # shellcheck disable=SC2034
-DEPS_DEB=(build-essential debhelper lintian)
+DEPS_DEB=(build-essential debhelper libaudit-dev lintian)
 # shellcheck disable=SC2034
 DEPS_APPLIANCE=(mmdebstrap squashfs-tools rauc grub-pc-bin grub-efi-amd64-bin mtools fdisk e2fsprogs openssl)
 DEPS_RUN+=(openssl)
