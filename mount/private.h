@@ -29,10 +29,12 @@ struct node {
 	_Atomic bool paged;             /* the kernel may have pages of it */
 	unsigned nheld;                 /* handles that hold it; protected by mnt->share_mtx */
 	bool telling;                   /* the first of them is being opened, or the last closed; likewise */
+	bool stale;                     /* the kernel has pages from a hold that has ended; likewise */
 	_Atomic bool bypassed;          /* an uncached write may have left the kernel's pages out of date */
-	int flock_mode;                 /* 0, LOCK_SH or LOCK_EX; protected by flock_busy */
+	int flock_mode;                 /* 0, LOCK_SH or LOCK_EX; protected by locks_busy */
 	unsigned flock_owners;          /* likewise */
-	bool flock_busy;                /* protected by mnt->share_mtx */
+	struct mnt_range *ranges;       /* fcntl locks, with qemu_locks; likewise */
+	bool locks_busy;                /* protected by mnt->share_mtx */
 	_Atomic uint64_t wseq;          /* +1 before and after each change of the contents */
 };
 
@@ -54,8 +56,12 @@ struct handle {
 	bool direct;                    /* nothing of it is kept */
 	bool writable;
 	atomic_bool flocked;            /* one of node->flock_owners */
-	bool by_device;                 /* opened with O_DIRECT: what is copied to it doesn't pass through memory */
-	bool held;                      /* vmfs_hold(); protected by mnt->mtx */
+	atomic_bool by_device;          /* SNAP_IOC_OFFLOAD: what is copied to it doesn't pass through memory */
+	atomic_bool held;               /* vmfs_hold(); changed under mnt->mtx, or node->locks_busy if direct */
+	bool forbids_writes;            /* vmfs_hold_shared() for QEMU; protected by node->locks_busy, as are: */
+	uint64_t wait_until_ns;         /* writes wait for another host until then; 0: none has met one */
+	bool refusal_logged;
+	uint64_t seen_wseq;             /* by yield.c at its last look; protected by mnt->mtx */
 	atomic_bool kept;               /* vmfs_hold_shared(): SNAP_IOC_KEEP */
 	_Atomic uint64_t next_off;      /* where a sequential reader goes on */
 	_Atomic unsigned streak;        /* reads in sequence so far */
@@ -96,7 +102,9 @@ struct mnt {
 	pthread_cond_t told;            /* a node is not telling any more */
 	_Atomic uint64_t cached_until;  /* boot clock, ns: what the kernel was told lasts until then */
 	_Atomic bool uncached;          /* others may change the volume: cache nothing */
-	atomic_uint flock_waiters;
+	atomic_uint lock_waiters;
+	pthread_t yielder;
+	bool yielding;                  /* that thread exists */
 	uint32_t name_max;
 
 	pthread_mutex_t mtx;            /* protects what follows */
@@ -107,11 +115,12 @@ struct mnt {
 	pthread_t main;
 	struct worker *workers, *parked;
 	_Atomic unsigned nworkers;      /* changed under mtx */
-	unsigned max_workers, nparked;
+	_Atomic unsigned max_workers;
+	unsigned nparked;
 	uint64_t served_before;         /* at the last tick; only the main thread's */
 	bool trimmed;                   /* nothing much was asked since then; likewise */
 	_Atomic unsigned idle;          /* wait for requests: workers, and the reader at work */
-	_Atomic unsigned reads;         /* small ones that workers are at */
+	_Atomic unsigned transfers;     /* reads and writes that workers are at */
 	_Atomic bool stop;
 	_Atomic bool gone;              /* the kernel has no more requests */
 	struct reader *reader;
@@ -176,14 +185,16 @@ bool mnt_share_holds(struct mnt *m, const struct fuse_file_info *fi);
 /* How @h is opened. */
 enum mnt_made { MNT_FOUND, MNT_MADE, MNT_MADE_HELD };
 int mnt_share_open(struct mnt *m, struct handle *h, enum mnt_made made, struct fuse_file_info *fi);
+/* Holds the file for @h, until mnt_share_release().  mnt_err() has the cause of a failure. */
+int mnt_share_hold(struct mnt *m, struct handle *h);
 void mnt_share_release(struct mnt *m, struct handle *h);
+/* Has the caller of the current request given up? */
+bool mnt_share_interrupted(void);
 #define ROOT_GENERATION 1u
 
-/* ---- flock.c ---- */
-void mnt_op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int op);
-void mnt_flock_release(struct mnt *m, struct handle *h);
+/* ---- lock_wait.c ---- */
 /* m->stop is set: returns when all waiting requests are answered. */
-void mnt_flock_stop(struct mnt *m);
+void mnt_lock_waiters_stop(struct mnt *m);
 
 /* ---- exports.c ---- */
 /* Is it a machine's disk, with caches of its own, which nobody else may open? */
@@ -207,6 +218,10 @@ int mnt_file_open(struct mnt *m, struct node *n, struct fuse_file_info *fi);
 int mnt_new_file_open(struct mnt *m, struct node *n, bool held, struct fuse_file_info *fi);
 void mnt_file_release(struct mnt *m, struct handle *h);
 void mnt_dir_release(struct mnt *m, struct dirhandle *d);
+static inline struct handle *handle_of(const struct fuse_file_info *fi)
+{
+	return (struct handle *)(uintptr_t)fi->fh;
+}
 static inline struct mnt *req_mnt(fuse_req_t req)
 {
 	return fuse_req_userdata(req);
@@ -220,9 +235,11 @@ void mnt_loop_tick(struct mnt *m);
 void mnt_loop_stop(struct mnt *m);      /* returns when no worker is left */
 void *mnt_worker_buf(size_t *size);     /* this worker's buffer, more than MNT_MAX_IO */
 
-/* To answer the current request from another thread: its channel, and the answer. */
+/* To answer the current request from another thread: its channel, which that thread then uses. */
 int mnt_loop_channel(void);
-void mnt_loop_reply_err(fuse_req_t req, int channel, int errnum);
+void mnt_loop_use_channel(int channel);
+/* Around a long wait of this worker: it does not count against the limit of threads. */
+void mnt_loop_lend_worker(struct mnt *m, bool waits);
 
 /* A request as read(2) gave it: at @map + MNT_REQ_AT, @size bytes, to be answered on @fd. */
 struct mnt_req {

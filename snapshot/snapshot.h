@@ -162,6 +162,8 @@ struct snap_mounts {
 #define SNAP_IOC_KEEP _IO('L', 0xD1)
 /* Likewise: what was written to it survives the volume's process.  ENOTTY: the kernel keeps writes back from that. */
 #define SNAP_IOC_COMMIT _IO('L', 0xD2)
+/* Likewise: copy_file_range(2) to this descriptor fails with EINVAL unless the device makes the copy. */
+#define SNAP_IOC_OFFLOAD _IO('L', 0xD3)
 /* Likewise: vmfs_verify().  The last range also covers those that do not fit. */
 struct snap_ioc_verify {
 	char message[768];

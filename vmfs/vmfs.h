@@ -161,6 +161,10 @@ struct vmfs_holder {
  * single-host mode.  1: *holder is filled; 0: no host; or -errno. */
 int vmfs_file_holder(struct vmfs_fs *fs, const char *path, bool (*open_here)(void *ctx, uint32_t id),
 		     void *ctx, struct vmfs_holder *holder, struct err *err);
+/* Likewise, to explain an -EBUSY: another host that has the lock of @inode, in any mode. */
+int vmfs_other_holder(struct vmfs_inode *inode, struct vmfs_holder *holder, struct err *err);
+/* Has another host tried to change this held file?  Reads the lock; false if that fails. */
+bool vmfs_is_wanted(struct vmfs_inode *inode);
 
 /* Passes the locks of files to another host, so that no third host can take them (doc/format/sharing.md).  Start with a
  * zeroed struct and @fs, and call vmfs_handover_end() in any case. */
@@ -401,6 +405,8 @@ void vmfs_read_end(struct vmfs_inode *inode);
  * which also says what is wrong.  The modification time stays as it is. */
 int vmfs_write_begin(struct vmfs_inode *inode, size_t len, uint64_t off, struct bio_dev **dev,
 		     uint64_t *dev_off);
+/* After vmfs_write_begin(): update the modification time.  False: that takes a transaction, so use vmfs_write(). */
+bool vmfs_write_touch(struct vmfs_inode *inode);
 /* Writes all of @len, or as much as there is space for (-ENOSPC: none); grows the file. */
 ssize_t vmfs_write(struct vmfs_inode *inode, const void *buf, size_t len, uint64_t off,
 		   struct err *err);

@@ -59,11 +59,9 @@ int mnt_loop_channel(void)
 	return reply_fd;
 }
 
-void mnt_loop_reply_err(fuse_req_t req, int channel, int errnum)
+void mnt_loop_use_channel(int channel)
 {
 	reply_fd = channel;
-	fuse_reply_err(req, errnum);
-	reply_fd = -1;
 }
 
 static void *map_pages(size_t size)
@@ -231,6 +229,17 @@ void mnt_loop_attach(struct mnt *m)
 		worker_add(m, NULL);
 }
 
+void mnt_loop_lend_worker(struct mnt *m, bool waits)
+{
+	if (!waits) {
+		atomic_fetch_sub(&m->max_workers, 1);
+		return;
+	}
+	atomic_fetch_add(&m->max_workers, 1);
+	if (!atomic_load(&m->idle))
+		worker_add(m, NULL);
+}
+
 /* ---- serving ---- */
 
 static void worker_trim(struct worker *w)
@@ -290,6 +299,10 @@ static bool take_one(struct worker *w)
 #define ALLOW_MMAP_FLAG2 (1u << 4)
 static __thread bool reply_allows_mmap;
 
+/* Likewise FOPEN_PARALLEL_DIRECT_WRITES before 3.15.  Without it the kernel serializes a file's synchronous writes. */
+#define PARALLEL_WRITES_FLAG (1u << 6)
+static __thread bool reply_allows_parallel_writes;
+
 static bool kernel_allows_mmap(const struct fuse_buf *init)
 {
 	const struct fuse_in_header *h = init->mem;
@@ -310,6 +323,7 @@ void mnt_loop_serve(struct mnt *m, struct mnt_req *rq)
 
 	reply_error = 0;
 	reply_allows_mmap = opcode == FUSE_INIT && m->p.stale_mmap && kernel_allows_mmap(&fb);
+	reply_allows_parallel_writes = (opcode == FUSE_OPEN || opcode == FUSE_CREATE) && m->p.qemu_locks;
 	turn = mnt_share_begin(m, fb.mem, fb.size);
 	reply_fd = rq->fd;
 	fuse_session_process_buf(m->se, &fb);
@@ -324,15 +338,15 @@ static void serve_one(struct worker *w)
 {
 	struct mnt *m = w->m;
 	const struct fuse_in_header *h = (const void *)(w->rq.map + MNT_REQ_AT);
-	bool reads = h->opcode == FUSE_READ;
+	bool transfers = h->opcode == FUSE_READ || h->opcode == FUSE_WRITE;
 
 	atomic_store(&w->busy, true);
-	if (reads)
-		atomic_fetch_add(&m->reads, 1);
-	if (!reads || !reader_wants(m, &w->rq))
+	if (transfers)
+		atomic_fetch_add(&m->transfers, 1);
+	if (!transfers || !reader_wants(m, &w->rq))
 		mnt_loop_serve(m, &w->rq);
-	if (reads)
-		atomic_fetch_sub(&m->reads, 1);
+	if (transfers)
+		atomic_fetch_sub(&m->transfers, 1);
 	atomic_store(&w->busy, false);
 	atomic_store_explicit(&w->served,
 			      atomic_load_explicit(&w->served, memory_order_relaxed) + 1,
@@ -352,6 +366,11 @@ static ssize_t send_iov(int fd, struct iovec *iov, int count, void *userdata)
 
 		init->flags |= FUSE_INIT_EXT;
 		init->flags2 |= ALLOW_MMAP_FLAG2;
+	}
+	if (reply_allows_parallel_writes && count == 2 && out->unique && iov[1].iov_len >= sizeof(struct fuse_open_out)) {
+		struct fuse_open_out *end = (void *)((char *)iov[1].iov_base + iov[1].iov_len);
+
+		end[-1].open_flags |= PARALLEL_WRITES_FLAG;
 	}
 	return writev(reply_fd >= 0 ? reply_fd : fd, iov, count);
 }
@@ -468,5 +487,5 @@ void mnt_loop_stop(struct mnt *m)
 		pthread_cond_timedwait(&m->cond, &m->mtx, &ts);
 	}
 	pthread_mutex_unlock(&m->mtx);
-	mnt_flock_stop(m);
+	mnt_lock_waiters_stop(m);
 }

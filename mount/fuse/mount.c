@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* A mount from beginning to end. */
+#include "mount/fuse/locks.h"
 #include "mount/state/exports.h"
 #include "mount/state/stats.h"
 
@@ -38,13 +39,15 @@ static void op_init(void *userdata, struct fuse_conn_info *conn)
 		want |= FUSE_CAP_AUTO_INVAL_DATA;
 	if (m->shared && !m->info.read_only)
 		want |= FUSE_CAP_FLOCK_LOCKS;
+	if (m->p.qemu_locks)
+		want |= FUSE_CAP_POSIX_LOCKS;
 	conn->want = conn->capable & want;
 	if (!(conn->want & FUSE_CAP_WRITEBACK_CACHE))
 		m->p.writeback_cache = false;
 	conn->max_write = MNT_MAX_IO;
 	conn->max_read = MNT_MAX_IO;
 	conn->max_readahead = MNT_MAX_IO;
-	conn->max_background = 64;
+	conn->max_background = m->p.qemu_locks ? 512 : 64;      /* writes that wait for another host count too */
 	conn->congestion_threshold = 48;
 	conn->time_gran = 1000000000;           /* the format keeps seconds */
 }
@@ -274,6 +277,7 @@ static void mnt_fini(struct mnt *m)
 	if (m->se) {
 		vmfs_refuse_waits(m->fs, true);
 		mnt_loop_stop(m);
+		mnt_yield_stop(m);
 		vmfs_refuse_waits(m->fs, false);
 		reader_stop(m);         /* its channel would keep the connection */
 		fuse_session_unmount(m->se);
@@ -345,6 +349,8 @@ int mnt_run(struct vmfs_fs *fs, const struct mnt_params *params, struct err *err
 		r = mnt_loop_start(m, err);
 	if (!r && !m->info.read_only)
 		mnt_share_start(m);
+	if (!r && m->p.yield_locks)
+		r = mnt_yield_start(m, err);
 	if (!r)
 		r = first_request(m, err);
 	if (!r)

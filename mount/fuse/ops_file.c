@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* FUSE: contents of files. */
+#include "mount/fuse/locks.h"
 #include "mount/state/exports.h"
 #include "mount/state/rdm.h"
 #include "snapshot/snapshot.h"
@@ -14,11 +15,6 @@
 #include "common/mem.h"
 
 #define RA_MIN_STREAK 2u                /* reads in sequence before reading ahead */
-
-static struct handle *handle_of(struct fuse_file_info *fi)
-{
-	return (struct handle *)(uintptr_t)fi->fh;
-}
 
 static int truncate_opened(struct node *n)
 {
@@ -42,7 +38,6 @@ static int open_handle(struct mnt *m, struct node *n, enum mnt_made made, struct
 	h->eof = UINT64_MAX;
 	h->held = made == MNT_MADE_HELD;
 	h->writable = (fi->flags & O_ACCMODE) != O_RDONLY;
-	h->by_device = fi->flags & O_DIRECT;
 	r = mnt_share_open(m, h, made, fi);
 	if (r) {
 		mem_free(h);
@@ -62,7 +57,7 @@ static int open_handle(struct mnt *m, struct node *n, enum mnt_made made, struct
 	}
 	vmfs_verify_holes(n->inode);
 	fi->fh = (uint64_t)(uintptr_t)h;
-	fi->noflush = !m->p.writeback_cache;    /* nothing waits for close */
+	fi->noflush = !m->p.writeback_cache && !m->p.qemu_locks;        /* nothing waits for close */
 	return 0;
 }
 
@@ -98,10 +93,11 @@ void mnt_file_release(struct mnt *m, struct handle *h)
 		h->next->prev = h->prev;
 	pthread_mutex_unlock(&m->mtx);
 	ra_drop(m->ra, h);
-	mnt_share_release(m, h);
+	mnt_qemu_locks_release(m, h);
 	mnt_flock_release(m, h);
 	if (atomic_load(&h->kept))
 		vmfs_unhold_shared(h->node->inode);
+	mnt_share_release(m, h);
 	if (atomic_load(&h->rdm))
 		bio_close(atomic_load(&h->rdm)->dev);
 	mem_free(atomic_load(&h->rdm));
@@ -132,8 +128,7 @@ static void op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 static void op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	(void)ino;
-	(void)fi;
-	fuse_reply_err(req, 0);
+	fuse_reply_err(req, -mnt_qemu_locks_flush(req_mnt(req), handle_of(fi), fi->lock_owner));
 }
 
 /* The LUN that the file stands for, opened by the first who reads. */
@@ -185,11 +180,16 @@ static void read_direct(fuse_req_t req, struct handle *h, size_t size, uint64_t 
 		fuse_reply_buf(req, buf, (size_t)n);
 }
 
+/* No other host changes the file. */
+static bool may_read_ahead(struct mnt *m, struct handle *h)
+{
+	return !atomic_load(&m->uncached) && (!h->direct || atomic_load(&h->held));
+}
+
 bool mnt_read_is_streaming(struct mnt *m, struct handle *h, uint64_t off)
 {
 	return atomic_load(&h->inflight) == 0 && atomic_load(&h->next_off) == off &&
-	       atomic_load(&h->streak) + 1 >= RA_MIN_STREAK && !atomic_load(&m->uncached) &&
-	       !h->direct;
+	       atomic_load(&h->streak) + 1 >= RA_MIN_STREAK && may_read_ahead(m, h);
 }
 
 unsigned mnt_read_note(struct handle *h, uint64_t off, size_t size, bool *alone)
@@ -219,7 +219,7 @@ static void op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 	(void)ino;
 	/* One request at a time and in sequence: the reader waits for each.  Then the device works
 	 * ahead; several requests at once keep it busy themselves. */
-	if (alone && streak >= RA_MIN_STREAK && !atomic_load(&m->uncached) && !h->direct)
+	if (alone && streak >= RA_MIN_STREAK && may_read_ahead(m, h))
 		n = ra_read(m->ra, h, off, size, piece, &np);
 	/* The reply may be followed by a release at once: nothing of the handle after it. */
 	if (n == -EAGAIN || (n == -EOPNOTSUPP && m->p.rdm)) {
@@ -244,15 +244,20 @@ static void op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t siz
 {
 	struct handle *h = handle_of(fi);
 	struct node *n = h->node;
+	const bool appends = h->direct && req_mnt(req)->shared && (fi->flags & O_APPEND);
 	uint64_t end;
-	ssize_t r;
+	ssize_t r = appends || fi->writepage ? 0 : mnt_qemu_locks_write(req, h);
 
 	(void)ino;
+	if (r) {
+		fuse_reply_err(req, (int)-r);
+		return;
+	}
 	atomic_fetch_add(&n->wseq, 1);
 	/* A stale mapped page must not overwrite what another host has appended. */
 	if (fi->writepage && h->direct && !vmfs_is_held(n->inode))
 		r = -EIO;
-	else if (h->direct && req_mnt(req)->shared && (fi->flags & O_APPEND))
+	else if (appends)
 		r = mnt_said_n(vmfs_append(n->inode, buf, size, &end, mnt_err()));
 	else
 		r = mnt_said_n(vmfs_write(n->inode, buf, size, (uint64_t)off, mnt_err()));
@@ -279,8 +284,12 @@ static void op_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, of
 	int r;
 
 	(void)ino;
-	if (mode & ~(FALLOC_FL_KEEP_SIZE | FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) {
-		fuse_reply_err(req, EOPNOTSUPP);
+	if (mode & ~(FALLOC_FL_KEEP_SIZE | FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE))
+		r = -EOPNOTSUPP;
+	else
+		r = mnt_qemu_locks_write(req, handle_of(fi));
+	if (r) {
+		fuse_reply_err(req, -r);
 		return;
 	}
 	if (mode & FALLOC_FL_KEEP_SIZE)
@@ -297,8 +306,8 @@ static void op_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, of
 
 #define COPY_MAX ((uint64_t)32 << 20)   /* at once: this worker has other things to do */
 
-/* By the device.  Where that can't be, EOPNOTSUPP has the kernel make a copy by itself, of zeroes, too; who has opened
- * the target with O_DIRECT gets EINVAL instead.  It has written back what it had of both files. */
+/* By the device.  Where that can't be, EOPNOTSUPP has the kernel make a copy by itself, of zeroes, too; after
+ * SNAP_IOC_OFFLOAD the caller gets EINVAL instead.  It has written back what it had of both files. */
 static void op_copy_file_range(fuse_req_t req, fuse_ino_t ino, off_t off_in, struct fuse_file_info *fi_in,
 			       fuse_ino_t ino_out, off_t off, struct fuse_file_info *fi, size_t len, int flags)
 {
@@ -307,10 +316,15 @@ static void op_copy_file_range(fuse_req_t req, fuse_ino_t ino, off_t off_in, str
 	/* among several hosts nobody else changes the source meanwhile; alone that costs nothing */
 	const bool hold = m->shared && !vmfs_turn_is_quiet(m->fs);
 	size_t done = 0;
-	ssize_t r = -EOPNOTSUPP;
+	ssize_t r = mnt_qemu_locks_write(req, handle_of(fi));
 
 	(void)ino;
 	(void)ino_out;
+	if (r) {
+		fuse_reply_err(req, (int)-r);
+		return;
+	}
+	r = -EOPNOTSUPP;
 	len = (size_t)round_down(min_u64(len, COPY_MAX), MNT_PAGE);
 	if (!flags && len && (!hold || !vmfs_hold_shared(from->inode, NULL))) {
 		atomic_fetch_add(&n->wseq, 1);
@@ -425,6 +439,10 @@ static void op_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg, st
 		reply_stamp(req, h, cmd == SNAP_IOC_SEAL);
 		return;
 	}
+	if (h && cmd == SNAP_IOC_OFFLOAD) {
+		atomic_store(&h->by_device, true);
+		r = 0;
+	}
 	if (h && cmd == SNAP_IOC_KEEP)
 		r = req_mnt(req)->shared || req_mnt(req)->info.read_only ? keep(h) : 0;
 	else if (h && cmd == SNAP_IOC_COMMIT && !req_mnt(req)->p.writeback_cache)
@@ -439,6 +457,8 @@ void mnt_ops_file(struct fuse_lowlevel_ops *ops)
 {
 	ops->ioctl = op_ioctl;
 	ops->flock = mnt_op_flock;
+	ops->getlk = mnt_op_getlk;
+	ops->setlk = mnt_op_setlk;
 	ops->open = op_open;
 	ops->release = op_release;
 	ops->flush = op_flush;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* FUSE: names and attributes. */
-#include "mount/private.h"
+#include "mount/fuse/locks.h"
 
 #include <fcntl.h>
 #include <limits.h>
@@ -227,6 +227,18 @@ static int set_attributes(struct mnt *m, struct node *n, const struct stat *st, 
 	return r;
 }
 
+/* Is there nothing to change?  Each host that starts a VM sets the owner of a base image that others have locked. */
+static bool has_owner_and_mode(struct node *n, const struct stat *st, int to_set, struct vmfs_attr *a)
+{
+	struct vmfs_attr want;
+	const unsigned mask = setattr_mask(st, to_set, &want) & ~(unsigned)VMFS_SET_CTIME;
+
+	if ((mask & ~(unsigned)(VMFS_SET_UID | VMFS_SET_GID | VMFS_SET_MODE)) || vmfs_getattr(n->inode, a, NULL))
+		return false;
+	return (!(mask & VMFS_SET_UID) || want.uid == a->uid) && (!(mask & VMFS_SET_GID) || want.gid == a->gid) &&
+	       (!(mask & VMFS_SET_MODE) || want.mode == (a->mode & 07777u));
+}
+
 static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_set,
 		       struct fuse_file_info *fi)
 {
@@ -235,10 +247,16 @@ static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_s
 	struct vmfs_attr a;
 	int r;
 
-	(void)fi;
+	r = fi && (to_set & FUSE_SET_ATTR_SIZE) ? mnt_qemu_locks_write(req, handle_of(fi)) : 0;
+	if (r) {
+		fuse_reply_err(req, -r);
+		return;
+	}
 	do
 		r = n ? set_attributes(m, n, st, to_set, &a) : -ESTALE;
 	while (mnt_share_retry(m, r));
+	if (r == -EBUSY && m->p.qemu_locks && has_owner_and_mode(n, st, to_set, &a))
+		r = 0;
 	if (r)
 		fuse_reply_err(req, -r);
 	else
@@ -356,7 +374,7 @@ static void op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
 		node_forget(m, e.ino, 1);
 		fuse_reply_err(req, -r);
 	} else if (fuse_reply_create(req, &e, fi) < 0) {
-		mnt_file_release(m, (struct handle *)(uintptr_t)fi->fh);
+		mnt_file_release(m, handle_of(fi));
 		node_forget(m, e.ino, 1);
 	}
 }

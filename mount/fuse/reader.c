@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * Small reads, many at a time: one thread takes the requests from a channel of its own that it need
- * not wait at, has the device read, and answers what has been read.  It sleeps only when there has been
- * neither a request nor an answer for a moment, where a worker sleeps twice for each.  What it can't
- * serve without a wait it gives to a worker.
+ * Small reads and overwrites, many at a time: one thread takes the requests from a channel of its own
+ * that it need not wait at, sends them to the device, and answers those that are done.  It sleeps only
+ * when there has been neither a request nor an answer for a moment, where a worker sleeps twice for
+ * each.  What it can't serve without a wait, or what has failed, it gives to a worker.
  *
- * It comes to work when a worker gets a small read while others are being served, and then takes all
+ * It comes to work when a worker gets such a request while others are being served, and then takes all
  * requests; the workers are parked meanwhile (loop.c).  It goes when it has nothing under way and
  * another kind of request comes, or nothing at all for a while.
  */
@@ -26,18 +26,25 @@
 #include "vmfs/lvm/volume.h"
 
 #define DEPTH 64u
-#define SLOT_BYTES (32u << 10)          /* largest read that it serves */
+#define SLOT_BYTES (32u << 10)          /* largest request that it serves */
 #define BATCH 8                         /* requests or answers at a time */
 #define LOOK_NS 50000u
 #define BUF_BYTES ((size_t)DEPTH * SLOT_BYTES)
+
+/* The start of a request.  Reads and writes have these members in the same places; a write's data follows. */
+struct head {
+	struct fuse_in_header h;
+	struct fuse_write_in in;
+};
+_Static_assert(sizeof(struct fuse_read_in) == sizeof(struct fuse_write_in) &&
+	       offsetof(struct fuse_read_in, size) == offsetof(struct fuse_write_in, size), "reads look like writes");
 
 struct slot {
 	struct bio_req req;
 	struct iovec iov;
 	struct reader *rd;
-	struct slot *next;              /* in free or done */
-	struct handle *h;
-	uint64_t unique, off;
+	struct slot *next;              /* in free, done or failed */
+	struct head head;
 	int fd;                         /* the channel of the answer */
 	int result;
 };
@@ -52,61 +59,88 @@ struct reader {
 	uint64_t look_ns;               /* how long to look for something to do before a wait */
 	struct mnt_req rq;              /* the request that it works at */
 	char *buf;
-	struct slot slot[DEPTH], *free, *done, **done_tail;
+	struct slot slot[DEPTH], *free, *done, **done_tail, *failed;
 	struct bio_req *batch[DEPTH];
 	int nbatch;
-	unsigned inflight;              /* begun and not answered */
+	unsigned inflight;              /* begun, and neither answered nor failed */
 };
 
-static const struct fuse_in_header *header(const struct mnt_req *rq)
+static struct head *head_of(const struct mnt_req *rq)
 {
-	return (const void *)(rq->map + MNT_REQ_AT);
+	return (void *)(rq->map + MNT_REQ_AT);
 }
 
-static const struct fuse_read_in *read_in(const struct mnt_req *rq)
+static struct handle *handle_in(const struct head *head)
 {
-	return (const void *)(rq->map + MNT_REQ_AT + sizeof(struct fuse_in_header));
+	return (struct handle *)(uintptr_t)head->in.fh;
 }
 
-/* A small read of a handle that isn't read in sequence. */
-static bool is_small_read(struct mnt *m, const struct mnt_req *rq)
+/* A small read of a handle that isn't read in sequence, or a small write that needs no lock and no new end. */
+static bool is_small(struct mnt *m, const struct head *head)
 {
-	const struct fuse_read_in *in = read_in(rq);
+	struct handle *h = handle_in(head);
 
-	return header(rq)->opcode == FUSE_READ && in->size <= SLOT_BYTES &&
-	       !mnt_read_is_streaming(m, (struct handle *)(uintptr_t)in->fh, in->offset);
+	if ((head->h.opcode != FUSE_READ && head->h.opcode != FUSE_WRITE) || head->in.size > SLOT_BYTES)
+		return false;
+	if (head->h.opcode == FUSE_READ)
+		return !mnt_read_is_streaming(m, h, head->in.offset);
+	return !(head->in.flags & O_APPEND) && (!h->direct || atomic_load(&h->held));
+}
+
+/* True: the request can go to the reader's device at *@off, and vmfs_read_end() has to follow. */
+static bool place(struct reader *rd, const struct head *head, uint64_t *off)
+{
+	const bool write = head->h.opcode == FUSE_WRITE;
+	struct vmfs_inode *inode;
+	struct bio_dev *dev;
+
+	if (!is_small(rd->m, head))
+		return false;
+	inode = handle_in(head)->node->inode;
+	if ((write ? vmfs_write_begin : vmfs_read_begin)(inode, head->in.size, head->in.offset, &dev, off))
+		return false;
+	if (dev == rd->dev && (!write || vmfs_write_touch(inode)))
+		return true;
+	vmfs_read_end(inode);
+	return false;
 }
 
 /* ---- answers ---- */
 
-static void answer(struct slot *s, uint64_t now)
+/* False: it has failed, or was read without a lease.  A worker can wait for the device, and say what is wrong. */
+static bool answer(struct slot *s, uint64_t now)
 {
-	struct fuse_out_header out = { .unique = s->unique };
-	struct iovec iov[2] = { { &out, sizeof(out) }, { s->iov.iov_base, s->iov.iov_len } };
-	struct vmfs_inode *inode = s->h->node->inode;
-	ssize_t n = (ssize_t)s->iov.iov_len;
+	struct mnt *m = s->rd->m;
+	struct handle *h = handle_in(&s->head);
+	struct fuse_write_out written = { .size = s->head.in.size };
+	struct fuse_out_header out = { .unique = s->head.h.unique };
+	struct iovec iov[2] = { { &out, sizeof(out) }, s->iov };
 
-	vmfs_read_end(inode);
-	if (!s->result && vmfs_lease_check(s->rd->m->fs, NULL))
-		n = -EIO;               /* what a host reads that is out isn't used */
-	else if (s->result && s->rd->m->shared)      /* no wait for the turn beside other reads */
-		n = -EIO;
-	else if (s->result)             /* once more, and for the words */
-		n = mnt_said_n(vmfs_read(inode, s->iov.iov_base, s->iov.iov_len, s->off, mnt_err()));
-	out.error = n < 0 ? (int)n : 0;
-	iov[1].iov_len = n < 0 ? 0 : (size_t)n;
-	out.len = (uint32_t)(sizeof(out) + iov[1].iov_len);
-	stats_request(s->rd->m->stats, FUSE_READ, now - s->req.start_ns, out.error);
+	vmfs_read_end(h->node->inode);
 	/* the reply may be followed by a release at once */
-	atomic_fetch_sub(&s->h->inflight, 1);
-	if (writev(s->fd, iov, n > 0 ? 2 : 1) < 0 && errno != ENOENT && errno != ENODEV)
-		log_error("mount", "answering a read: %s", strerror(errno));
+	if (s->req.op == BIO_WRITE) {
+		iov[1] = (struct iovec){ &written, sizeof(written) };
+		atomic_fetch_add(&h->node->wseq, 1);
+		if (h->direct)
+			atomic_store(&h->node->bypassed, true);
+	} else {
+		atomic_fetch_sub(&h->inflight, 1);
+	}
+	if (s->result || (s->req.op == BIO_READ && vmfs_lease(m->fs) != VMFS_LEASE_OK))
+		return false;
+	out.len = (uint32_t)(sizeof(out) + iov[1].iov_len);
+	stats_request(m->stats, s->head.h.opcode, now - s->req.start_ns, 0);
+	if (writev(s->fd, iov, 2) < 0 && errno != ENOENT && errno != ENODEV)
+		log_error("mount", "answering a request: %s", strerror(errno));
+	return true;
 }
 
 static void on_done(struct bio_req *req, int result)
 {
 	struct slot *s = req->user;
 
+	if (req->op == BIO_WRITE)
+		vmfs_note_writes(s->rd->m->fs, -1);
 	s->result = result;
 	s->next = NULL;
 	*s->rd->done_tail = s;
@@ -120,14 +154,14 @@ static int answer_some(struct reader *rd)
 	int n = 0;
 
 	for (; rd->done && n < BATCH; n++) {
-		struct slot *s = rd->done;
+		struct slot *s = rd->done, **list;
 
 		rd->done = s->next;
 		if (!s->next)
 			rd->done_tail = &rd->done;
-		answer(s, now);
-		s->next = rd->free;
-		rd->free = s;
+		list = answer(s, now) ? &rd->free : &rd->failed;
+		s->next = *list;
+		*list = s;
 		rd->inflight--;
 	}
 	return n;
@@ -135,46 +169,38 @@ static int answer_some(struct reader *rd)
 
 /* ---- requests ---- */
 
+/* Nothing is sent without a lease. */
 static void submit(struct reader *rd)
 {
-	int n = rd->nbatch ? bio_queue_submit(rd->q, rd->batch, rd->nbatch) : 0;
+	int n = rd->nbatch && vmfs_lease(rd->m->fs) == VMFS_LEASE_OK ? bio_queue_submit(rd->q, rd->batch, rd->nbatch) : 0;
 
-	for (int i = n > 0 ? n : 0; i < rd->nbatch; i++) {
-		rd->batch[i]->start_ns = clock_boot_ns();
-		on_done(rd->batch[i], -EIO);    /* rejected: answer() asks for the reason */
-	}
+	for (int i = n > 0 ? n : 0; i < rd->nbatch; i++)
+		on_done(rd->batch[i], -EIO);
 	rd->nbatch = 0;
 }
 
 /* The request at hand becomes one of the batch.  False: it takes a worker. */
 static bool begin(struct reader *rd)
 {
-	const struct fuse_read_in *in = read_in(&rd->rq);
+	const struct head *head = head_of(&rd->rq);
 	struct slot *s = rd->free;
-	struct handle *h;
-	struct bio_dev *dev;
-	uint64_t off;
 	bool alone;
 
-	if (!s || !is_small_read(rd->m, &rd->rq))
+	if (!s || !place(rd, head, &s->req.off))
 		return false;
-	h = (struct handle *)(uintptr_t)in->fh;
-	if (vmfs_read_begin(h->node->inode, in->size, in->offset, &dev, &off))
-		return false;
-	if (dev != rd->dev) {
-		vmfs_read_end(h->node->inode);
-		return false;
-	}
-	mnt_read_note(h, in->offset, in->size, &alone);
 	rd->free = s->next;
 	rd->inflight++;
-	s->h = h;
-	s->unique = header(&rd->rq)->unique;
-	s->off = in->offset;
+	s->head = *head;
 	s->fd = rd->rq.fd;
-	s->iov.iov_len = in->size;
-	s->req.off = off;
-	s->req.len = in->size;
+	s->iov.iov_len = s->req.len = head->in.size;
+	s->req.op = head->h.opcode == FUSE_WRITE ? BIO_WRITE : BIO_READ;
+	if (s->req.op == BIO_WRITE) {
+		memcpy(s->iov.iov_base, head + 1, head->in.size);
+		atomic_fetch_add(&handle_in(head)->node->wseq, 1);
+		vmfs_note_writes(rd->m->fs, 1);
+	} else {
+		mnt_read_note(handle_in(head), head->in.offset, head->in.size, &alone);
+	}
 	rd->batch[rd->nbatch++] = &s->req;
 	return true;
 }
@@ -193,7 +219,7 @@ static void leave(struct reader *rd)
 /* The request at hand is not for us.  False: the reader has gone. */
 static bool give_away(struct reader *rd)
 {
-	bool stay = rd->inflight != 0;
+	bool stay = rd->inflight || rd->failed;
 
 	submit(rd);
 	if (mnt_loop_give(rd->m, &rd->rq)) {
@@ -207,6 +233,27 @@ static bool give_away(struct reader *rd)
 	if (!stay)
 		leave(rd);
 	return stay;
+}
+
+/* False: the reader has gone. */
+static bool give_away_failed(struct reader *rd)
+{
+	while (rd->failed) {
+		struct slot *s = rd->failed;
+		struct head *head = head_of(&rd->rq);
+
+		*head = s->head;
+		if (s->req.op == BIO_WRITE)
+			memcpy(head + 1, s->iov.iov_base, head->in.size);
+		rd->rq.size = head->h.len;
+		rd->rq.fd = s->fd;
+		rd->failed = s->next;
+		s->next = rd->free;
+		rd->free = s;
+		if (!give_away(rd))
+			return false;
+	}
+	return true;
 }
 
 /* Take some requests, if there are any.  Returns how many, -1: the reader has gone. */
@@ -262,9 +309,11 @@ static void work(struct reader *rd)
 
 	if (!begin(rd) && !give_away(rd))
 		return;
-	while ((taken = take_some(rd)) >= 0) {
+	while (give_away_failed(rd) && (taken = take_some(rd)) >= 0) {
 		bool end = r < 0 || atomic_load(&m->stop) || atomic_load(&m->gone);
 
+		if (rd->failed)
+			continue;
 		if (end && !rd->inflight) {
 			trim(rd);
 			leave(rd);
@@ -299,21 +348,13 @@ static void *reader_main(void *arg)
 
 bool reader_wants(struct mnt *m, struct mnt_req *rq)
 {
-	const struct fuse_read_in *in = read_in(rq);
 	struct reader *rd = m->reader;
-	struct vmfs_inode *inode;
-	struct bio_dev *dev;
 	struct mnt_req mine;
 	uint64_t off;
 
-	if (!rd || atomic_load(&m->reads) < 2 || atomic_load(&m->reading) || !is_small_read(m, rq))
+	if (!rd || atomic_load(&m->transfers) < 2 || atomic_load(&m->reading) || !place(rd, head_of(rq), &off))
 		return false;
-	inode = ((struct handle *)(uintptr_t)in->fh)->node->inode;
-	if (vmfs_read_begin(inode, in->size, in->offset, &dev, &off))
-		return false;
-	vmfs_read_end(inode);
-	if (dev != rd->dev)
-		return false;
+	vmfs_read_end(handle_in(head_of(rq))->node->inode);
 	pthread_mutex_lock(&m->mtx);
 	if (atomic_load(&m->reading) || atomic_load(&m->stop)) {
 		pthread_mutex_unlock(&m->mtx);
@@ -376,8 +417,7 @@ static void slots_init(struct reader *rd)
 
 		s->rd = rd;
 		s->iov.iov_base = rd->buf + i * SLOT_BYTES;
-		s->req = (struct bio_req){ .op = BIO_READ, .iov = &s->iov, .iovcnt = 1,
-					   .done = on_done, .user = s };
+		s->req = (struct bio_req){ .iov = &s->iov, .iovcnt = 1, .done = on_done, .user = s };
 		s->next = rd->free;
 		rd->free = s;
 	}

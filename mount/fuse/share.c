@@ -181,6 +181,11 @@ bool mnt_share_retry(struct mnt *m, int r)
 	return true;
 }
 
+bool mnt_share_interrupted(void)
+{
+	return atomic_load(&serving.interrupted);
+}
+
 void mnt_share_end(struct mnt *m)
 {
 	if (serving.turn)
@@ -265,7 +270,7 @@ static int node_held(struct mnt *m, struct node *n, bool known)
 		if (m->se)
 			drop_pages(m, node_ino(n));
 		pthread_mutex_lock(&m->share_mtx);
-		n->telling = false;
+		n->telling = n->stale = false;
 		pthread_cond_broadcast(&m->told);
 	}
 	n->nheld += !r;
@@ -273,27 +278,41 @@ static int node_held(struct mnt *m, struct node *n, bool known)
 	return r;
 }
 
-/* After the last handle, another host may change the file. */
-static void node_unheld(struct mnt *m, struct node *n)
+/* After the last handle, another host may change the file.  True: the kernel's pages are to be dropped. */
+static bool node_unheld(struct mnt *m, struct node *n)
 {
 	const bool others = m->se && !vmfs_turn_is_quiet(m->fs);
+	bool stale;
 
 	pthread_mutex_lock(&m->share_mtx);
 	while (n->telling)
 		pthread_cond_wait(&m->told, &m->share_mtx);
-	if (n->nheld == 1 && others) {
+	stale = --n->nheld == 0 && others;
+	n->stale |= stale;
+	pthread_mutex_unlock(&m->share_mtx);
+	if (stale)
+		fuse_lowlevel_notify_inval_inode(m->se, node_ino(n), -1, 0);
+	return stale;
+}
+
+/* This takes seconds for a large file, so it follows the release of the lock.  No handle uses the pages meanwhile. */
+static void drop_stale_pages(struct mnt *m, struct node *n)
+{
+	pthread_mutex_lock(&m->share_mtx);
+	while (n->telling)
+		pthread_cond_wait(&m->told, &m->share_mtx);
+	if (n->stale) {
 		n->telling = true;
 		pthread_mutex_unlock(&m->share_mtx);
 		drop_pages(m, node_ino(n));
 		pthread_mutex_lock(&m->share_mtx);
-		n->telling = false;
+		n->telling = n->stale = false;
 		pthread_cond_broadcast(&m->told);
 	}
-	n->nheld--;
 	pthread_mutex_unlock(&m->share_mtx);
 }
 
-static int hold(struct mnt *m, struct handle *h)
+int mnt_share_hold(struct mnt *m, struct handle *h)
 {
 	int r = mnt_said(vmfs_hold(h->node->inode, mnt_err()));
 
@@ -302,6 +321,7 @@ static int hold(struct mnt *m, struct handle *h)
 	r = node_held(m, h->node, false);
 	if (r)
 		vmfs_unhold(h->node->inode);
+	atomic_fetch_add(&h->node->wseq, 2);    /* what was read ahead is from before */
 	h->held = !r;
 	return r;
 }
@@ -310,7 +330,7 @@ bool mnt_share_holds(struct mnt *m, const struct fuse_file_info *fi)
 {
 	/* who only appends does so at the end, wherever that is by then */
 	return m->shared && !vmfs_turn_is_quiet(m->fs) && (fi->flags & O_ACCMODE) != O_RDONLY &&
-	       !(fi->flags & O_APPEND);
+	       !(fi->flags & O_APPEND) && !m->p.qemu_locks;
 }
 
 int mnt_share_open(struct mnt *m, struct handle *h, enum mnt_made made, struct fuse_file_info *fi)
@@ -325,17 +345,19 @@ int mnt_share_open(struct mnt *m, struct handle *h, enum mnt_made made, struct f
 			r = mnt_said(vmfs_getattr(h->node->inode, &a, mnt_err()));
 		if (r)
 			return r;
-		if (a.type != VMFS_T_FILE) {
+		if (a.type != VMFS_T_FILE || m->p.qemu_locks) {
 			h->direct = true;
 		} else if (h->held) {
 			fi->keep_cache = false;
 			node_held(m, h->node, true);
 		} else if (!vmfs_turn_is_quiet(m->fs)) {
 			h->direct = made == MNT_MADE || !mnt_share_holds(m, fi);
-			r = h->direct ? 0 : hold(m, h);
+			r = h->direct ? 0 : mnt_share_hold(m, h);
 			if (r)
 				return r;
 			fi->keep_cache = !h->direct && !atomic_exchange(&h->node->bypassed, false);
+		} else {
+			drop_stale_pages(m, h->node);
 		}
 		if (!h->direct)
 			atomic_store(&h->node->paged, true);
@@ -347,7 +369,7 @@ int mnt_share_open(struct mnt *m, struct handle *h, enum mnt_made made, struct f
 
 void mnt_share_release(struct mnt *m, struct handle *h)
 {
-	bool held;
+	bool held, stale;
 
 	pthread_mutex_lock(&m->mtx);
 	held = h->held;
@@ -355,8 +377,10 @@ void mnt_share_release(struct mnt *m, struct handle *h)
 	pthread_mutex_unlock(&m->mtx);
 	if (!held)
 		return;
-	node_unheld(m, h->node);
+	stale = node_unheld(m, h->node);
 	vmfs_unhold(h->node->inode);
+	if (stale)
+		drop_stale_pages(m, h->node);
 }
 
 /* ---- the turn goes ---- */

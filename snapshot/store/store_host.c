@@ -196,6 +196,8 @@ static int copy_fd(struct host_file *h)
 	snprintf(path, sizeof(path), "/proc/self/fd/%d", h->fd);
 	if (h->mounts && h->mounts->is_ours && h->mounts->is_ours(h->mounts->ctx, h->path))
 		fd = open(path, O_RDWR | O_DIRECT | O_CLOEXEC);
+	if (fd >= 0)            /* an older daemon lacks this, and takes O_DIRECT to mean the same */
+		ioctl(fd, SNAP_IOC_OFFLOAD);
 	fd = fd < 0 ? NOT_ON_VOLUME : fd;
 	if (atomic_compare_exchange_strong(&h->copy_fd, &was, fd))
 		return fd;

@@ -45,6 +45,8 @@ static const struct {
 };
 
 #define VOLUMES_DIR "/vmfs/volumes"
+#define HANDOVER_WAIT_S 5
+#define HANDOVER_WAIT_MAX_S 600
 
 static const char mount_options_help[] =
 	"mount options:\n"
@@ -52,6 +54,9 @@ static const char mount_options_help[] =
 	"                                 (on a datastore that ESXi has used: from the first write on)\n"
 	"  shared, exclusive              allow or exclude other writing hosts\n"
 	"                                 (default: shared if fencing is available)\n"
+	"  qemu_locks[=SECONDS]           for libvirt and Proxmox VE: any host may open a disk, and one writes;\n"
+	"                                 the next writer waits so long for it (default: 5)\n"
+	"  yield_locks                    with qemu_locks, for Proxmox VE: give up an idle disk when asked\n"
 	"  lock_timeout=SECONDS           how long to wait for another host's lock (default: 0, no limit)\n"
 	"  beat_ms=N, lease_ms=N          heartbeat interval and lease (defaults: 2000, 12000)\n"
 	"  fence=pr|time|file             fencing mode (default: chosen for the device)\n"
@@ -229,6 +234,12 @@ static int mount_option(struct fuse_cli *c, char *o)
 		c->mp.allow_other = true;
 	} else if (IS("stale_mmap")) {
 		c->mp.stale_mmap = true;
+	} else if (IS("qemu_locks")) {
+		c->mp.qemu_locks = true;
+		c->mp.handover_wait_s = HANDOVER_WAIT_S;
+		return v ? number(c, o, v, 10, &c->mp.handover_wait_s) : EXIT_OK;
+	} else if (IS("yield_locks") && !v) {
+		c->mp.yield_locks = true;
 	} else if (IS("rdm")) {
 		c->mp.rdm = true;
 	} else if (IS("no_default_permissions")) {
@@ -365,6 +376,28 @@ static int one_option(struct fuse_cli *c, int key)
 	}
 }
 
+/* qemu_locks implies shared and rw, so that such a mount never falls back to something else. */
+static int settle_qemu_locks(struct fuse_cli *c)
+{
+	const char *other = c->ro ? "ro" : !c->sharing ? "exclusive" : c->mp.writeback_cache ? "writeback_cache" : NULL;
+
+	if (!c->mp.qemu_locks) {
+		fuse_complain(c, "yield_locks needs the option qemu_locks; add it");
+		return EXIT_USAGE;
+	}
+	if (other) {
+		fuse_complain(c, "qemu_locks cannot be used with %s; remove one of them", other);
+		return EXIT_USAGE;
+	}
+	if (c->mp.handover_wait_s > HANDOVER_WAIT_MAX_S) {
+		fuse_complain(c, "qemu_locks=%u: the longest wait is %d seconds", c->mp.handover_wait_s, HANDOVER_WAIT_MAX_S);
+		return EXIT_USAGE;
+	}
+	c->sharing = VMFS_OPEN_SHARED;
+	c->rw = true;
+	return EXIT_OK;
+}
+
 int fuse_parse(struct fuse_cli *c, int argc, char **argv)
 {
 	static char volumes_dir[] = VOLUMES_DIR;
@@ -379,6 +412,8 @@ int fuse_parse(struct fuse_cli *c, int argc, char **argv)
 	c->sharing = VMFS_OPEN_SHARED | VMFS_OPEN_OR_ALONE;
 	while (!r && (key = getopt_long(argc, argv, letters, lo, NULL)) != -1)
 		r = one_option(c, key);
+	if (!r && (c->mp.qemu_locks || c->mp.yield_locks))
+		r = settle_qemu_locks(c);
 	n = argc - optind;
 	if (!r && c->volumes && (n > 1 || c->pidfile)) {
 		fuse_complain(c, c->pidfile ? "--pidfile cannot be used with --volumes, which starts several daemons" :

@@ -208,6 +208,18 @@ int vmfs_write_begin(struct vmfs_inode *inode, size_t len, uint64_t off, struct 
 	return begin(inode, true, len, off, dev, dev_off);
 }
 
+bool vmfs_write_touch(struct vmfs_inode *inode)
+{
+	struct vmfs_fd fd;
+
+	if (atomic_load(&inode->held)) {
+		atomic_store(&inode->touched, true);
+		return true;
+	}
+	inode_fd(inode, &fd);
+	return fd.mtime == clock_wall_s();
+}
+
 void vmfs_read_end(struct vmfs_inode *inode)
 {
 	pthread_rwlock_unlock(&inode->io);

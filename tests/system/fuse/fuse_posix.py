@@ -264,28 +264,23 @@ def test_fallocate(d):
     os.close(fd)
 
 
-def copy_range(d, data, flags):
-    put(d + "/a", data)
-    put(d + "/b", b"\0" * MIB + b"x" * 100)
-    a, b = os.open(d + "/a", os.O_RDONLY), os.open(d + "/b", os.O_RDWR | flags)
-    try:
-        n = os.copy_file_range(a, b, 2 * MIB, MIB, MIB + 4096)
-    except OSError as e:
-        assert e.errno == errno.EINVAL, e
-        n = 0
-    os.close(a)
-    os.close(b)
-    want = b"\0" * MIB + (b"x" * 100 if n == 0 else b"x" * 100 + b"\0" * 3996 + data[MIB:MIB + n])
-    assert get(d + "/b")[:len(want)] == want
-    return n
-
-
 def test_copy_file_range(d):
-    """By the kernel where the device can't; but not for who has opened the target with O_DIRECT."""
+    """By the kernel where the device can't, unless the caller has asked for the device only."""
     data = os.urandom(3 * MIB)
-    assert copy_range(d, data, 0) > 0
-    n = copy_range(d, data, os.O_DIRECT)
-    assert n % 4096 == 0 and n <= 2 * MIB
+    put(d + "/a", data)
+    for flags, offload in (0, False), (os.O_DIRECT, False), (os.O_DIRECT, True):
+        put(d + "/b", b"\0" * MIB + b"x" * 100)
+        a, b = os.open(d + "/a", os.O_RDONLY), os.open(d + "/b", os.O_RDWR | flags)
+        if offload:
+            fcntl.ioctl(b, 0x4CD3)
+            raises(errno.EINVAL, os.copy_file_range, b, b, 4096, 0, 4096)
+        else:
+            n = os.copy_file_range(a, b, 2 * MIB, MIB, MIB + 4096)
+            assert n > 0 and get(d + "/b") == b"\0" * MIB + b"x" * 100 + b"\0" * 3996 + data[MIB:MIB + n]
+            assert os.copy_file_range(b, b, 4096, MIB + 4096, 0) == 4096
+            assert get(d + "/b")[:4096] == data[MIB:MIB + 4096]
+        os.close(a)
+        os.close(b)
 
 
 def test_sparse_giant(d):

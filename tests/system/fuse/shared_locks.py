@@ -56,6 +56,16 @@ class TwoHosts(unittest.TestCase):
                 flock(second, LOCK_EX)
                 self.conflicts(first, LOCK_SH)
 
+    def test_close_does_not_wait_for_the_page_cache(self):
+        with self.a.open("r+b", buffering=0) as f:
+            f.truncate(1 << 30)
+            while f.read(1 << 20):
+                pass
+        with self.b.open("r+b") as f:
+            f.write(b"news")
+        with self.a.open("r+b") as f:
+            self.assertEqual(f.read(4), b"news")
+
     def test_change_waits_for_a_close_on_another_host(self):
         changes = {
             "open": lambda: self.b.open("r+").close(),

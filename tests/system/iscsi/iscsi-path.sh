@@ -6,6 +6,7 @@
 # shellcheck source=tests/system/san-lib.sh
 . "$(dirname "$0")/../san-lib.sh"
 [ "$(id -u)" = 0 ] && [ -w /dev/fuse ] || skip "needs root and /dev/fuse"
+need fio
 
 truncate -s 1500M "$T/a.img"
 start_istgt "$T/a.img"
@@ -20,6 +21,12 @@ done
 head -c 3000000 /dev/urandom >"$T/f"
 cp "$T/f" "$MNT/before"
 sync "$MNT/before"
+# Many small requests at once take another path through the daemon.
+head -c 8M /dev/zero >"$MNT/queued"
+fio --name=queued --filename="$MNT/queued" --size=8M --rw=randwrite --bs=4k --direct=1 --ioengine=libaio --iodepth=32 \
+	--verify=crc32c --verify_backlog=64 --verify_state_save=0 --time_based --runtime=20 >"$T/fio.log" &
+QUEUED=$!
+sleep 2
 kill -STOP "$ISTGT"
 (cp "$T/f" "$MNT/data" && sync "$MNT/data") &
 DATA=$!
@@ -29,8 +36,8 @@ NAMES=$!
 READ=$!
 sleep 14
 kill -CONT "$ISTGT"
-for job in "$DATA" "$NAMES" "$READ"; do
-	wait "$job" || fail "something failed while the target stood still: $(cat "$T/log")"
+for job in "$DATA" "$NAMES" "$READ" "$QUEUED"; do
+	wait "$job" || fail "something failed while the target stood still: $(cat "$T/log" "$T/fio.log")"
 done
 same "$T/f" "$MNT/data"
 equal "$(cat "$MNT/x20")" 20 "contents"

@@ -67,7 +67,7 @@ static int describe(struct vmfs_fs *fs, uint64_t slot_voff, uint64_t gen, struct
 	return n < 0 ? n : 1;
 }
 
-static int remote_holder(struct vmfs_fs *fs, uint64_t voff, struct vmfs_holder *holder, struct err *err)
+static int remote_holder(struct vmfs_fs *fs, uint64_t voff, bool readers, struct vmfs_holder *holder, struct err *err)
 {
 	_Alignas(4096) uint8_t sector[4096];
 	struct lock_rec lock;
@@ -80,8 +80,9 @@ static int remote_holder(struct vmfs_fs *fs, uint64_t voff, struct vmfs_holder *
 		return rc;
 	if (lock.mode == LOCK_EXCLUSIVE)
 		rc = describe(fs, lock.hb_addr, lock.hb_gen, holder, err);
-	for (uint32_t i = 0; lock.mode == LOCK_MULTI_WRITER && i < lock.num_holders && !rc; i++)
-		rc = describe(fs, lock.holders[i].hb_addr, lock.holders[i].hb_gen, holder, err);
+	if (lock.mode == LOCK_MULTI_WRITER || (readers && lock.mode == LOCK_READ_ONLY))
+		for (uint32_t i = 0; i < lock.num_holders && (!rc || (rc > 0 && holder->local)); i++)
+			rc = describe(fs, lock.holders[i].hb_addr, lock.holders[i].hb_gen, holder, err);
 	if (rc <= 0 || holder->local)
 		return rc < 0 ? rc : 0;
 	/* The owner may only be caching the lock.  The hint makes it release an unused one. */
@@ -108,8 +109,26 @@ int vmfs_file_holder(struct vmfs_fs *fs, const char *path, bool (*open_here)(voi
 	if (fs->host && md_lock_pin_held(fs->md, at.lock_voff, false))
 		md_lock_unpin(fs->md, at.lock_voff);
 	else if (!fs->host || atomic_load(&fs->crowd))
-		rc = remote_holder(fs, at.lock_voff, holder, err);
+		rc = remote_holder(fs, at.lock_voff, false, holder, err);
 	if (!rc && fs->host && ((open_here && open_here(ctx, at.id)) || is_held_here(fs, at.id)))
 		rc = describe(fs, lkm_slot_voff(fs->host), lkm_gen(fs->host), holder, err);
 	return turn_check(fs, rc, err);
+}
+
+int vmfs_other_holder(struct vmfs_inode *inode, struct vmfs_holder *holder, struct err *err)
+{
+	return remote_holder(inode->fs, inode->fd_voff, true, holder, err);
+}
+
+bool vmfs_is_wanted(struct vmfs_inode *inode)
+{
+	_Alignas(4096) uint8_t sector[4096];
+	struct vmfs_fs *fs = inode->fs;
+	struct lock_rec lock;
+
+	/* Readers ask for an exclusive lock too, but not for one that has become multi-writer for them. */
+	return atomic_load(&fs->crowd) &&
+	       !vmfs_volume_read(fs->vol, sector, vmfs_volume_sector(fs->vol), inode->fd_voff, NULL) &&
+	       !lock_decode(sector, LOCK_BYTES, LOCK_TYPE_FD, inode->fd_voff, &lock, NULL) &&
+	       lock.mode == LOCK_MULTI_WRITER && lock_is_wanted(sector, lock.token);
 }
