@@ -16,11 +16,28 @@ struct session {
 	uint32_t tag, file;
 	char path[64];
 	int fd;
+	bool locked, awaits_write;      /* with qemu_locks: how it comes to hold the file */
 };
+
+static void session_holds(struct session *s)
+{
+	struct actor *a = s->a;
+	const unsigned n = atomic_load(&a->rec->nholds);
+
+	s->awaits_write = false;
+	if (n >= W_HOLDS)
+		return;
+	s->hold = &a->rec->hold[n];
+	s->hold->t0 = actor_now();
+	s->hold->file = s->file;
+	s->hold->life = (uint16_t)a->life;
+	atomic_store(&s->hold->t1, s->hold->t0);
+	atomic_store(&a->rec->nholds, n + 1);
+}
 
 static bool session_open(struct session *s, struct actor *a, uint32_t file, bool append)
 {
-	const unsigned n = atomic_load(&a->rec->nholds);
+	int r;
 
 	memset(s, 0, sizeof(*s));
 	s->a = a;
@@ -35,14 +52,16 @@ static bool session_open(struct session *s, struct actor *a, uint32_t file, bool
 		actor_error(a, s->fd, s->path);
 		return false;
 	}
-	if (!append && n < W_HOLDS) {
-		s->hold = &a->rec->hold[n];
-		s->hold->t0 = actor_now();
-		s->hold->file = file;
-		s->hold->life = (uint16_t)a->life;
-		atomic_store(&s->hold->t1, s->hold->t0);
-		atomic_store(&a->rec->nholds, n + 1);
+	s->locked = !append && a->ops->lock_image && actor_rnd(a, 3);
+	s->awaits_write = !append && a->ops->lock_image && !s->locked;
+	r = s->locked ? a->ops->lock_image(a->fs, s->fd, true) : 0;
+	if (r) {
+		actor_error(a, r, s->path);
+		a->ops->close(a->fs, s->fd);
+		return false;
 	}
+	if (!append && !s->awaits_write)
+		session_holds(s);
 	return true;
 }
 
@@ -65,18 +84,38 @@ static void session_end(struct session *s, struct w_event *e, int r)
 	}
 	if (s->hold && e->result == LIN_OK && e->kind != LIN_READ)
 		atomic_store(&s->hold->t1, e->t0);
+	if (s->awaits_write && !s->a->ops->yields && e->result == LIN_OK && e->kind != LIN_READ)
+		session_holds(s);
 }
 
-static void session_sync(struct session *s)
+static void session_flushed(struct session *s, int r)
 {
-	const int r = s->a->ops->sync(s->a->fs, s->fd);
-
 	if (r) {
 		actor_error(s->a, r, s->path);
 		return;
 	}
 	for (unsigned i = 0; i < s->n; i++)
 		s->ev[i]->durable = s->ev[i]->result == LIN_OK;
+}
+
+static void session_sync(struct session *s)
+{
+	session_flushed(s, s->a->ops->sync(s->a->fs, s->fd));
+}
+
+/* After an unlock the writes are durable, and the descriptor stays open for later reads. */
+static void session_close(struct session *s)
+{
+	struct actor *a = s->a;
+
+	if (s->locked && actor_rnd(a, 3)) {
+		session_flushed(s, a->ops->lock_image(a->fs, s->fd, false));
+		if (a->reader[s->file] < 0) {
+			a->reader[s->file] = s->fd;
+			return;
+		}
+	}
+	a->ops->close(a->fs, s->fd);
 }
 
 /* A read of block @k gave @n bytes. */
@@ -205,7 +244,7 @@ void actor_write_blocks(struct actor *a)
 			break;
 		}
 	}
-	a->ops->close(a->fs, s.fd);
+	session_close(&s);
 }
 
 void actor_read_blocks(struct actor *a)

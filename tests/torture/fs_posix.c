@@ -194,6 +194,18 @@ static void px_uncache(void *fs, int fd)
 	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
 }
 
+int fs_posix_lock_image(void *fs, int fd, bool lock)
+{
+	struct flock range = { .l_type = lock ? F_RDLCK : F_UNLCK, .l_start = 101, .l_len = 1 };
+	int r = result(fcntl(fd, F_OFD_SETLK, &range));
+
+	(void)fs;
+	range.l_start = 201;
+	if (!r)
+		r = result(fcntl(fd, F_OFD_SETLK, &range));
+	return r == -EAGAIN ? -EBUSY : r;
+}
+
 const struct fsops fs_posix = {
 	.make = px_make, .remove = px_remove, .look = px_look, .move = px_move, .list = px_list,
 	.sync_dir = px_sync_dir, .open = px_open, .close = px_close, .stat = px_stat, .read = px_read,

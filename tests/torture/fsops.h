@@ -25,9 +25,13 @@ struct fsops {
 	int (*punch)(void *fs, int fd, uint64_t off, uint64_t len);
 	int (*sync)(void *fs, int fd);
 	void (*uncache)(void *fs, int fd);      /* NULL: file data are not cached */
+	int (*lock_image)(void *fs, int fd, bool lock);         /* as QEMU does; NULL: opening for writing holds a file */
+	bool yields;                            /* writing without lock_image() may lose it at any time */
 };
 
 /* Below a directory; @fs: its path. */
 extern const struct fsops fs_posix;
+/* Its lock_image() on a mount with qemu_locks. */
+int fs_posix_lock_image(void *fs, int fd, bool lock);
 
 #endif

@@ -98,11 +98,15 @@ int host_start(struct host *h, const struct h_config *c, struct world *w, struct
 static void act(const struct host *h, const struct h_config *c, struct world *w, unsigned index)
 {
 	uint64_t seed = c->seed + h->life * 1000 + index;
+	struct fsops ops = fs_posix;
 	struct actor a;
 
+	if (strstr(c->options, "qemu_locks"))
+		ops.lock_image = fs_posix_lock_image;
+	ops.yields = strstr(c->options, "yield_locks");
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
 	umask(0);
-	actor_init(&a, w, index, h->life, &fs_posix, (void *)(uintptr_t)h->mnt, rnd(&seed));
+	actor_init(&a, w, index, h->life, &ops, (void *)(uintptr_t)h->mnt, rnd(&seed));
 	actor_live(&a);
 	_exit(0);
 }
