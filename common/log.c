@@ -5,9 +5,20 @@
 #include <stddef.h>
 #include <stdio.h>
 
+#include "common/tls.h"
+
 static log_sink *the_sink;
 static void *the_ctx;
 static enum log_level the_max = LOG_LVL_INFO;
+
+static THREAD_LOCAL log_sink *warning_sink;
+static THREAD_LOCAL void *warning_ctx;
+
+void log_divert_warnings(log_sink *sink, void *ctx)
+{
+	warning_sink = sink;
+	warning_ctx = ctx;
+}
 
 void log_init(log_sink *sink, void *ctx, enum log_level max)
 {
@@ -20,13 +31,14 @@ void log_msg(enum log_level level, const char *module, const char *fmt, ...)
 {
 	char line[1024];
 	va_list ap;
+	log_sink *diverted = level == LOG_LVL_WARN ? warning_sink : NULL;
 
-	if (!the_sink || level > the_max)
+	if (!diverted && (!the_sink || level > the_max))
 		return;
 	va_start(ap, fmt);
 	vsnprintf(line, sizeof(line), fmt, ap);
 	va_end(ap);
-	the_sink(the_ctx, level, module, line);
+	(diverted ?: the_sink)(diverted ? warning_ctx : the_ctx, level, module, line);
 }
 
 const char *log_level_to_str(enum log_level level)

@@ -12,6 +12,8 @@ typedef void log_sink(void *ctx, enum log_level level, const char *module, const
 /* Install the sink (NULL: drop everything) and the highest level that is passed on.
  * Call before any thread is started.  The default is: drop everything. */
 void log_init(log_sink *sink, void *ctx, enum log_level max);
+/* Sends this thread's warnings to @sink instead, until it is called with NULL. */
+void log_divert_warnings(log_sink *sink, void *ctx);
 void log_msg(enum log_level level, const char *module, const char *fmt, ...)
 	__attribute__((format(printf, 3, 4)));
 const char *log_level_to_str(enum log_level level);

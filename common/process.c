@@ -15,6 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/clock.h"
 #include "common/mem.h"
 #include "common/str.h"
 
@@ -125,6 +126,50 @@ int proc_run(const char *const *argv, char *out, size_t size, struct err *err)
 		read_output(out_fd, out, size);
 	read_output(err_fd, message, sizeof(message));
 	return r ? err_set(err, ERR_CHILD, "%s failed%s%s", path_basename(argv[0]), *message ? ": " : "", message) : 0;
+}
+
+static bool wait_within(pid_t pid, unsigned timeout_s, int *status)
+{
+	const uint64_t deadline = clock_boot_ns() + timeout_s * 1000000000ull;
+
+	for (unsigned pause_us = 500; !waitpid(pid, status, timeout_s ? WNOHANG : 0);
+	     pause_us *= pause_us < 32000 ? 2 : 1) {
+		if (clock_boot_ns() > deadline) {
+			kill(-pid, SIGKILL);
+			proc_kill(pid);
+			return false;
+		}
+		usleep(pause_us);
+	}
+	return true;
+}
+
+int proc_capture(const char *const *argv, const struct proc_limits *limits, char **output, struct err *err)
+{
+	FD_AUTO int in_fd = memfd_create("stdin", MFD_CLOEXEC), out_fd = memfd_create("stdout", MFD_CLOEXEC),
+		    err_fd = memfd_create("stderr", MFD_CLOEXEC);
+	const struct proc_params p = { .argv = argv, .stdio = { in_fd, out_fd, err_fd }, .own_group = true };
+	const char *input = limits->input ?: "", *name = path_basename(argv[0]);
+	char message[ERR_MSG_MAX];
+	int status = -1, r;
+	size_t size;
+	pid_t pid;
+
+	if (pwrite(in_fd, input, strlen(input), 0) != (ssize_t)strlen(input))
+		return err_sys(err, errno, "cannot run %s", name);
+	r = proc_spawn(&p, &pid, err);
+	if (r)
+		return r;
+	if (!wait_within(pid, limits->timeout_s, &status))
+		return err_set(err, ERR_UNKNOWN_OUTCOME, "%s did not finish within %u seconds", name,
+			       limits->timeout_s);
+	size = (size_t)lseek(out_fd, 0, SEEK_END);
+	if (output && (size > limits->max_output || !(*output = mem_alloc(size + 1))))
+		return err_set(err, ERR_TOO_BIG, "%s has printed more than %zu bytes", name, limits->max_output);
+	if (output)
+		read_output(out_fd, *output, size + 1);
+	read_output(err_fd, message, sizeof(message));
+	return status ? err_set(err, ERR_CHILD, "%s failed%s%s", name, *message ? ": " : "", message) : 0;
 }
 
 int proc_detach(int *ready_fd, struct err *err)

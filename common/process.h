@@ -34,6 +34,13 @@ int proc_set_oom_score(pid_t pid, int adjustment);
 /* Runs a program to its end.  @out (may be NULL) receives the start of its standard output.  A nonzero exit status
  * is an error that quotes its standard error. */
 int proc_run(const char *const *argv, char *out, size_t size, struct err *err);
+struct proc_limits {
+	const char *input;  /* its standard input; NULL: empty */
+	unsigned timeout_s; /* then its process group is killed; 0: none */
+	size_t max_output;  /* more is an error */
+};
+/* The same within limits.  *@output (may be NULL) receives the standard output; mem_free() it in any case. */
+int proc_capture(const char *const *argv, const struct proc_limits *limits, char **output, struct err *err);
 /* Continues in a child in a new session.  The parent exits with status 0 when the child calls proc_detached(), and
  * with 1 if the child ends before. */
 int proc_detach(int *ready_fd, struct err *err);
