@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/checked.h"
+#include "common/clock.h"
 #include "common/le.h"
 #include "common/mem.h"
 
@@ -43,6 +44,7 @@ struct vblk_req {
 	struct vblk_req *next;          /* free */
 	uint16_t head;
 	uint32_t type;
+	uint64_t taken_ns, bytes;
 	uint8_t *status;
 	uint32_t written;               /* said to the driver if all goes well */
 	struct iovec *in;               /* where data goes to the guest; without the status */
@@ -140,6 +142,9 @@ static void answer(struct vblk_req *r, uint8_t status)
 	q->free = r;
 	q->inflight--;
 	q->answered++;
+	q->traffic[VBLK_WAIT_NS] += clock_boot_ns() - r->taken_ns;
+	if (status == VBLK_S_OK && r->type <= VBLK_T_OUT)
+		q->traffic[r->type == VBLK_T_IN ? VBLK_READ_BYTES : VBLK_WRITTEN_BYTES] += r->bytes;
 	q->failed += status != VBLK_S_OK;
 }
 
@@ -348,6 +353,8 @@ static int begin(struct vblk_req *r, struct virtq_chain *c)
 	q->taken++;
 	r->head = c->head;
 	r->type = le32_get(h.type);
+	r->taken_ns = clock_boot_ns();
+	r->bytes = c->read_bytes - sizeof(h) + c->write_bytes - 1;
 	start(r, le64_get(h.sector), out, nout, c->read_bytes - sizeof(h), c->write_bytes - 1);
 	return 0;
 }

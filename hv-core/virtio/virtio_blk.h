@@ -44,6 +44,9 @@ struct vblk {
 	uint64_t features;              /* negotiated */
 };
 
+/* Totals of the answered requests. */
+enum { VBLK_READ_BYTES, VBLK_WRITTEN_BYTES, VBLK_WAIT_NS, VBLK_TRAFFIC };
+
 struct vblk_req;
 struct vblk_queue {
 	struct vblk *b;
@@ -54,6 +57,7 @@ struct vblk_queue {
 	unsigned inflight;              /* taken, and not given back or left */
 	bool answer_all;                /* nobody will take again what is left: it fails instead */
 	uint64_t taken, answered, failed;       /* since it was opened */
+	uint64_t traffic[VBLK_TRAFFIC];         /* since its owner last reset them */
 };
 
 /* What is offered. */

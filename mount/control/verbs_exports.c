@@ -263,6 +263,32 @@ int verb_exports(struct verb_env *env, const json_t *args, int fd, json_t *res, 
 	return 0;
 }
 
+static void add_counter(json_t *o, const char *key, uint64_t value)
+{
+	js_u64(o, key, js_number(o, key) + value);
+}
+
+/* The counters have the names of those of a VM. */
+static void put_devices(struct vmfs_fs *fs, json_t *res)
+{
+	struct vmfs_volume *vol = vmfs_get_volume(fs);
+	json_t *devices = js_arr(res, "device_states"), *io = js_obj(res, "device_io");
+	struct bio_stats st;
+
+	for (int i = 0; i < vmfs_volume_ndevs(vol); i++) {
+		json_t *device = js_add(devices);
+
+		bio_stats(vmfs_volume_dev(vol, i), &st);
+		js_str(device, "name", bio_info(vmfs_volume_dev(vol, i))->name);
+		js_bool(device, "session_lost", st.path.has_path && !st.path.up);
+		js_u64(device, "session_losses", st.path.losses);
+		add_counter(io, "disk_requests", st.op[BIO_READ].ops + st.op[BIO_WRITE].ops);
+		add_counter(io, "disk_read_bytes", st.op[BIO_READ].bytes);
+		add_counter(io, "disk_written_bytes", st.op[BIO_WRITE].bytes);
+		add_counter(io, "disk_wait_ns", st.op[BIO_READ].latency.sum_ns + st.op[BIO_WRITE].latency.sum_ns);
+	}
+}
+
 /* The state of the lease, and of the disks of the VM "vmx".  It does no I/O and waits only briefly. */
 int verb_health(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
 {
@@ -284,7 +310,8 @@ int verb_health(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 	js_u64(res, "max_file_bytes", info.max_file_bytes);
 	js_str(res, "lease", leases[vmfs_lease(env->fs)]);
 	js_bool(res, "lun_full", info.lun_full);
-	js_get(args, "vmx", vmx, sizeof(vmx));
+	if (!*js_get(args, "vmx", vmx, sizeof(vmx)))
+		put_devices(env->fs, res);
 	if (pthread_mutex_timedlock(&e->mtx, &limit))
 		return 0;
 	for (struct export *x = e->list; x; x = x->next, exports++) {
@@ -296,6 +323,9 @@ int verb_health(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 		vhost_get_status(x->v, &st);
 		vdisk_live_get_status(x->disk, &fst);
 		requests += st.answered;
+		add_counter(res, "disk_read_bytes", st.read_bytes);
+		add_counter(res, "disk_written_bytes", st.written_bytes);
+		add_counter(res, "disk_wait_ns", st.wait_ns);
 		bytes += x->disk->bytes;
 		if (fst.no_space || (info.waits_for_space && st.taken > st.answered))
 			js_bool(res, "no_space", true);

@@ -110,6 +110,7 @@ struct vring_state {
 	bool running;
 	_Atomic bool stop, last;        /* to end; nobody starts it again with the same in-flight region */
 	_Atomic uint64_t taken, answered, failed;       /* written by the thread only */
+	_Atomic uint64_t traffic[VBLK_TRAFFIC];
 	_Atomic bool park, parked;      /* to end if it is idle; it has, and a kick starts it again */
 	uint64_t taken_seen;            /* at the last vhost_park_idle() */
 	uint64_t before[3];             /* the same, when it began */

@@ -91,6 +91,10 @@ static void note(struct vring_state *r)
 	atomic_store_explicit(&r->taken, r->before[0] + r->q.taken, memory_order_relaxed);
 	atomic_store_explicit(&r->answered, r->before[1] + r->q.answered, memory_order_relaxed);
 	atomic_store_explicit(&r->failed, r->before[2] + r->q.failed, memory_order_relaxed);
+	for (unsigned i = 0; i < VBLK_TRAFFIC; i++) {
+		atomic_store_explicit(&r->traffic[i], r->traffic[i] + r->q.traffic[i], memory_order_relaxed);
+		r->q.traffic[i] = 0;
+	}
 }
 
 /* How long to look for requests, by how long there were none, on average. */

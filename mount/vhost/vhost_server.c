@@ -282,5 +282,8 @@ void vhost_get_status(struct vhost *v, struct vhost_status *st)
 		st->taken += atomic_load(&v->ring[i].taken);
 		st->answered += atomic_load(&v->ring[i].answered);
 		st->failed += atomic_load(&v->ring[i].failed);
+		st->read_bytes += v->ring[i].traffic[VBLK_READ_BYTES];
+		st->written_bytes += v->ring[i].traffic[VBLK_WRITTEN_BYTES];
+		st->wait_ns += v->ring[i].traffic[VBLK_WAIT_NS];
 	}
 }
