@@ -812,6 +812,13 @@ struct snap_backup_restore_params {
 int snap_backup_restore(struct snap_store *s, const char *dir, uint32_t id,
 			const struct snap_backup_restore_params *p, char **vmx, uint64_t *problems,
 			struct err *err);
+/* Reads the disk @path of a backup, and returns only data that matches its checksums.  No backup there is removed
+ * while it is open.  One thread at a time. */
+struct snap_backup_reader;
+int snap_backup_reader_open(struct snap_store *s, const char *path, struct snap_backup_reader **b, uint64_t *bytes,
+			    struct err *err);
+int snap_backup_reader_read(struct snap_backup_reader *b, void *buf, size_t size, uint64_t off, struct err *err);
+void snap_backup_reader_close(struct snap_backup_reader *b);
 /* Is the disk part of a backup?  Whoever changes it spoils that one, and those that need it. */
 bool snap_is_backup(struct snap_store *s, const char *disk);
 /* Remove what an interrupted backup has left, end a removal that was interrupted, and make anew, from the disks as they are,

@@ -60,6 +60,7 @@ static int put(void *ctx, const uint8_t *data, size_t len, uint64_t off, struct 
 		else if (m->since)
 			r = snap_disk_zero(m->to, off + at, n, err);
 	}
+	m->j->res->read_bytes += len;
 	return r ? r : tell_progress(m, off + len, err);
 }
 
@@ -68,7 +69,6 @@ static int copy_area(void *ctx, uint64_t off, uint64_t len, struct err *err)
 {
 	struct moving *m = ctx;
 
-	m->j->res->read_bytes += len;
 	return areas_note(m->areas, m->from, off, len, put, m, err);
 }
 

@@ -2,6 +2,7 @@
 /* An nbdkit plugin that reads and writes a virtual disk of any format on any filesystem. */
 #define NBDKIT_API_VERSION 2
 #include <nbdkit-plugin.h>
+#include <pthread.h>
 #include <string.h>
 
 #include "mount/mount.h"
@@ -13,6 +14,12 @@ static const char *path, *control_dirs[2];
 static int writable;
 static struct snap_store *store;
 static struct snap_disk *disk;
+static uint64_t bytes;
+
+/* In place of the disk, if that is of a backup. */
+static bool is_backup;
+static struct snap_backup_reader *backup;
+static pthread_mutex_t backup_mutex = PTHREAD_MUTEX_INITIALIZER;
 
 static int done(int r, const struct err *err)
 {
@@ -25,12 +32,13 @@ static int done(int r, const struct err *err)
 
 static int config(const char *key, const char *value)
 {
-	if (strcmp(key, "disk") == 0) {
+	if (strcmp(key, "disk") == 0 || strcmp(key, "backup") == 0) {
 		path = value;
+		is_backup = *key == 'b';
 	} else if (strcmp(key, "control-dir") == 0) {
 		control_dirs[0] = value;
 	} else if (strcmp(key, "write") != 0 || (writable = nbdkit_parse_bool(value)) < 0) {
-		nbdkit_error("%s=%s: expected disk=VMDK, control-dir=DIR or write=BOOL", key, value);
+		nbdkit_error("%s=%s: expected disk=VMDK, backup=VMDK, control-dir=DIR or write=BOOL", key, value);
 		return -1;
 	}
 	return 0;
@@ -41,6 +49,8 @@ static int get_ready(void)
 	struct err err;
 	int r = path ? mnt_store_host(control_dirs, &store, &err) : err_set(&err, ERR_INVALID, "disk=VMDK is required");
 
+	if (!r && is_backup)
+		return done(snap_backup_reader_open(store, path, &backup, &bytes, &err), &err);
 	if (!r && writable)
 		r = snap_disk_take(store, path, &err);
 	r = r ?: snap_disk_open(store, path, writable ? SNAP_OPEN_WRITE : 0, &disk, &err);
@@ -53,18 +63,19 @@ static void unload(void)
 
 	if (snap_disk_close(disk, &err))
 		nbdkit_error("%s", err.msg);
+	snap_backup_reader_close(backup);
 	snap_store_close(store);
 }
 
 static void *open_disk(int read_only)
 {
 	(void)read_only;
-	return disk;
+	return is_backup ? (void *)backup : disk;
 }
 
 static int64_t get_size(void *handle)
 {
-	return (int64_t)snap_disk_bytes(handle);
+	return (int64_t)(is_backup ? bytes : snap_disk_bytes(handle));
 }
 
 static int block_size(void *handle, uint32_t *min, uint32_t *preferred, uint32_t *max)
@@ -79,15 +90,21 @@ static int block_size(void *handle, uint32_t *min, uint32_t *preferred, uint32_t
 static int can_write(void *handle)
 {
 	(void)handle;
-	return writable;
+	return writable && !is_backup;
 }
 
 static int read_disk(void *handle, void *buf, uint32_t count, uint64_t off, uint32_t flags)
 {
 	struct err err;
+	int r;
 
 	(void)flags;
-	return done(snap_disk_read(handle, buf, count, off, &err), &err);
+	if (!is_backup)
+		return done(snap_disk_read(handle, buf, count, off, &err), &err);
+	pthread_mutex_lock(&backup_mutex);
+	r = snap_backup_reader_read(handle, buf, count, off, &err);
+	pthread_mutex_unlock(&backup_mutex);
+	return done(r, &err);
 }
 
 static int write_disk(void *handle, const void *buf, uint32_t count, uint64_t off, uint32_t flags)
@@ -111,14 +128,14 @@ static int flush(void *handle, uint32_t flags)
 	struct err err;
 
 	(void)flags;
-	return done(snap_disk_flush(handle, &err), &err);
+	return is_backup ? 0 : done(snap_disk_flush(handle, &err), &err);
 }
 
 static struct nbdkit_plugin plugin = {
 	.name = "lunette-chain",
 	.longname = "a VMDK disk with its delta disks",
 	.config = config,
-	.config_help = "disk=VMDK [write=BOOL] [control-dir=DIR]",
+	.config_help = "disk=VMDK [write=BOOL] | backup=VMDK [control-dir=DIR]",
 	.get_ready = get_ready,
 	.unload = unload,
 	.open = open_disk,

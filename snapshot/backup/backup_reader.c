@@ -1,0 +1,148 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Reads parts of a backup's disk.  Each area is compared with its checksum when it is first read. */
+#include <string.h>
+#include <strings.h>
+
+#include "common/checked.h"
+#include "common/str.h"
+#include "snapshot/backup/backup.h"
+
+struct level {
+	uint32_t id;
+	struct snap_disk *disk;
+	struct areas areas; /* the checksum of a verified one is empty */
+};
+
+struct snap_backup_reader {
+	char *dir;
+	struct repo repo;
+	struct level level[SNAP_MAX_LINKS]; /* from the backup down to the full one that it needs */
+	size_t n;
+};
+
+static const json_t *find_disk(const json_t *manifest, const char *key, const char *value)
+{
+	json_t *disk;
+	size_t i;
+
+	json_array_foreach(json_object_get(manifest, "disks"), i, disk)
+		if (strcmp(js_text(disk, key), value) == 0)
+			return disk;
+	return NULL;
+}
+
+static int add_levels(struct snap_backup_reader *b, uint32_t id, const char *key, const char *value, struct err *err)
+{
+	json_auto_t *manifest = NULL;
+	MEM_AUTO char *path = NULL;
+	int r = manifest_load(&b->repo, id, &manifest, err);
+	const json_t *disk = r ? NULL : find_disk(manifest, key, value);
+	struct level *l = &b->level[b->n];
+
+	if (!disk || b->n == ARRAY_LEN(b->level))
+		return r ?: err_set(err, ERR_CORRUPT, "%s: backup %u has no disk %s", b->dir, id, value);
+	b->n++;
+	l->id = id;
+	path = str_fmt("%s/%s", b->dir, js_text(disk, "file"));
+	r = path ? snap_disk_open(b->repo.s, path, 0, &l->disk, err) : err_set(err, ERR_NOMEM, "%s", b->dir);
+	r = r ?: areas_load(&l->areas, disk, err);
+	if (r || json_is_true(json_object_get(disk, "full")))
+		return r;
+	return add_levels(b, (uint32_t)js_num(manifest, "parent"), "node", js_text(disk, "node"), err);
+}
+
+int snap_backup_reader_open(struct snap_store *s, const char *path, struct snap_backup_reader **out, uint64_t *bytes,
+			    struct err *err)
+{
+	struct snap_backup_reader *b = mem_zalloc(sizeof(*b));
+	const char *rest;
+	int r;
+
+	if (!b || !(b->dir = path_dirname(path))) {
+		mem_free(b);
+		return err_set(err, ERR_NOMEM, "%s", path);
+	}
+	r = repo_open(s, b->dir, REPO_READ, &b->repo, err);
+	if (r)
+		b->repo.s = NULL;
+	r = r ?: add_levels(b, repo_id_of(path_basename(path), &rest), "file", path_basename(path), err);
+	if (r) {
+		snap_backup_reader_close(b);
+		return r;
+	}
+	*bytes = snap_disk_bytes(b->level[0].disk);
+	*out = b;
+	return 0;
+}
+
+void snap_backup_reader_close(struct snap_backup_reader *b)
+{
+	if (!b)
+		return;
+	while (b->n--) {
+		(void)snap_disk_close(b->level[b->n].disk, NULL);
+		mem_free(b->level[b->n].areas.v);
+	}
+	if (b->repo.s)
+		repo_close(&b->repo);
+	mem_free(b->dir);
+	mem_free(b);
+}
+
+/* The first area that ends after @off, or NULL. */
+static struct area *next_area(const struct areas *a, uint64_t off)
+{
+	size_t low = 0, high = a->n;
+
+	while (low < high) {
+		const size_t middle = low + (high - low) / 2;
+
+		if (a->v[middle].off + a->v[middle].len <= off)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low < a->n ? &a->v[low] : NULL;
+}
+
+static int verify(struct snap_backup_reader *b, const struct level *l, struct area *area, struct err *err)
+{
+	char sum[SHA256_TEXT];
+	const int r = sha256_range(l->disk, area->off, area->len, NULL, NULL, sum, err);
+
+	if (!r && strcasecmp(sum, area->sum) != 0) {
+		backup_note_damage(&b->repo, l->id, "a read has found a checksum mismatch");
+		return err_set(err, ERR_IO, "%s: backup %u is damaged at byte %llu; use an earlier one", b->dir, l->id,
+			       (unsigned long long)area->off);
+	}
+	if (!r)
+		*area->sum = '\0';
+	return r;
+}
+
+/* Shortens *@len to the part that one backup has. */
+static int read_part(struct snap_backup_reader *b, uint8_t *buf, uint64_t *len, uint64_t off, struct err *err)
+{
+	for (const struct level *l = b->level; l < b->level + b->n; l++) {
+		struct area *area = next_area(&l->areas, off);
+
+		if (area)
+			*len = min_u64(*len, (area->off > off ? area->off : area->off + area->len) - off);
+		if (area && area->off <= off)
+			return (*area->sum ? verify(b, l, area, err) : 0)
+				       ?: snap_disk_read(l->disk, buf, (size_t)*len, off, err);
+	}
+	memset(buf, 0, (size_t)*len);
+	return 0;
+}
+
+int snap_backup_reader_read(struct snap_backup_reader *b, void *buf, size_t size, uint64_t off, struct err *err)
+{
+	int r = 0;
+
+	for (uint64_t done = 0, len; !r && done < size; done += len) {
+		len = size - done;
+		r = read_part(b, (uint8_t *)buf + done, &len, off + done, err);
+	}
+	return r;
+}
