@@ -17,6 +17,7 @@
 #define MAX_CONNECTIONS 256u
 #define MAX_PER_ADDRESS 64u
 #define MAX_HEADER_BYTES 8192u
+#define HEADER_BUFFER (48u << 10) /* beyond this, the library closes the connection without a reply */
 #define HEADER_TIMEOUT_S 20u
 #define LINGER_S 2u
 
@@ -28,7 +29,8 @@ static struct connection {
 	char address[64];
 	int fd;			 /* to the thread; 0 before it starts */
 	struct request *upgrade; /* until the WebSocket is established */
-	bool websocket, body_complete;
+	bool websocket, body_complete, body_relayed, chunked;
+	uint64_t received;
 	char *input; /* what the thread has not accepted yet */
 	size_t input_size;
 	uint64_t deadline_ns; /* 0 while waiting for the thread */
@@ -63,7 +65,7 @@ static void copy_headers(struct lws *wsi, struct request *q)
 		{ "range", WSI_TOKEN_HTTP_RANGE },
 		{ "transfer-encoding", WSI_TOKEN_HTTP_TRANSFER_ENCODING },
 	};
-	char text[2 * MAX_HEADER_BYTES];
+	char text[HEADER_BUFFER];
 
 	for (size_t i = 0; i < ARRAY_LEN(headers); i++)
 		if (lws_hdr_copy(wsi, text, sizeof(text), headers[i].token) > 0)
@@ -142,7 +144,7 @@ static int start_thread(struct connection *c, struct request *q, void *(*run)(vo
 	const struct timeval idle = { .tv_sec = HTTP_IDLE_S };
 
 	c->deadline_ns = 0;
-	if (++threads <= MAX_CONNECTIONS && q && !c->fd && !fd_socketpair(&c->fd, &q->fd, NULL)) {
+	if (++threads <= MAX_CONNECTIONS && !c->fd && !fd_socketpair(&c->fd, &q->fd, NULL)) {
 		setsockopt(q->fd, SOL_SOCKET, SO_RCVTIMEO, &idle, sizeof(idle));
 		setsockopt(q->fd, SOL_SOCKET, SO_SNDTIMEO, &idle, sizeof(idle));
 		q->in = fdopen(q->fd, "r");
@@ -175,8 +177,9 @@ static void flush_input(struct connection *c)
 		memmove(c->input, c->input + taken, c->input_size);
 		set_receiving(c, !c->input_size);
 	}
-	if (!c->input_size && c->body_complete)
-		shutdown(c->fd, SHUT_WR);
+	/* Only once, because it causes another event. */
+	if (!c->input_size && c->body_complete && !c->body_relayed)
+		c->body_relayed = !shutdown(c->fd, SHUT_WR);
 }
 
 static int receive(struct connection *c, const void *data, size_t size)
@@ -220,6 +223,18 @@ static int send_output(struct connection *c)
 
 /* ---- connections ---- */
 
+/* The library does not report the size of the headers, so the TLS records are counted. */
+static void count_record(int sent, int version, int type, const void *data, size_t size, SSL *ssl, void *connection)
+{
+	const unsigned char *header = data;
+	const unsigned overhead = 24; /* at most, with the ciphers in use */
+	struct connection *c = connection;
+
+	(void)version;
+	if (!sent && type == SSL3_RT_HEADER && size == SSL3_RT_HEADER_LENGTH && SSL_is_init_finished(ssl))
+		c->received += max_u64(header[3] << 8 | header[4], overhead) - overhead;
+}
+
 static void accept_connection(void)
 {
 	struct sockaddr_storage peer;
@@ -243,8 +258,11 @@ static void accept_connection(void)
 	setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
 	new.wsi = lws_adopt_socket_vhost(vhost, fd);
 	*slot = new;
-	if (new.wsi)
-		lws_set_opaque_user_data(new.wsi, slot);
+	if (!new.wsi)
+		return;
+	lws_set_opaque_user_data(new.wsi, slot);
+	SSL_set_msg_callback(lws_get_ssl(new.wsi), count_record);
+	SSL_set_msg_callback_arg(lws_get_ssl(new.wsi), slot);
 }
 
 static void disconnect(struct connection *c)
@@ -274,31 +292,55 @@ static void handle_events(void)
 	}
 }
 
+/* Answers without a thread, and returns the value that closes the connection. */
+static int refuse(struct connection *c, unsigned status, const char *reason)
+{
+	unsigned char text[LWS_PRE + 256];
+	const int n = snprintf((char *)text + LWS_PRE, sizeof(text) - LWS_PRE,
+			       "HTTP/1.1 %u %s\r\nContent-Length: 0\r\nConnection: close\r\n\r\n", status, reason);
+
+	(void)lws_write(c->wsi, text + LWS_PRE, (size_t)n, LWS_WRITE_HTTP);
+	return -1;
+}
+
+/* Closing at once would reset the connection before the client has read the reply. */
+static int refuse_body(struct connection *c)
+{
+	fd_close(&c->fd);
+	(void)refuse(c, 411, "Length Required");
+	set_receiving(c, false);
+	c->deadline_ns = clock_boot_ns() + LINGER_S * NS_PER_S;
+	return 0;
+}
+
 static int begin_http(struct connection *c)
 {
 	struct request *q = new_request(c);
+	uint64_t body;
 
+	if (!q)
+		return -1;
+	c->chunked = js_string(q->headers, "transfer-encoding");
+	body = c->chunked ? UINT64_MAX : strtoull(js_string(q->headers, "content-length") ?: "0", NULL, 10);
+	/* The last record can also hold the start of the body. */
+	if (c->received > MAX_HEADER_BYTES + min_u64(body, SSL3_RT_MAX_PLAIN_LENGTH)) {
+		request_free(q);
+		return refuse(c, 431, "Request Header Fields Too Large");
+	}
 	/* After a request without a body, the library neither reads further input nor notices a disconnect. */
-	if (q && atoll(js_string(q->headers, "content-length") ?: *q->method == 'P' ? "1" : "0") == 0)
+	if (!body && (js_string(q->headers, "content-length") || *q->method != 'P'))
 		(void)watch(lws_get_socket_fd(c->wsi), EPOLLIN | EPOLLONESHOT, CLIENT + (uint32_t)(c - connections));
 	return start_thread(c, q, run_request);
 }
 
 static int confirm_upgrade(struct connection *c, const char *protocol)
 {
-	unsigned char text[LWS_PRE + 128];
 	unsigned status;
-	int n;
 
 	if (c->upgrade || !(c->upgrade = new_request(c)))
 		return -1;
 	status = strcasecmp(protocol, "websocket") == 0 ? route_check_upgrade(c->upgrade) : 400;
-	if (!status)
-		return 0;
-	n = sprintf((char *)text + LWS_PRE, "HTTP/1.1 %u Refused\r\nContent-Length: 0\r\nConnection: close\r\n\r\n",
-		    status);
-	(void)lws_write(c->wsi, text + LWS_PRE, (size_t)n, LWS_WRITE_HTTP);
-	return -1;
+	return status ? refuse(c, status, "Refused") : 0;
 }
 
 static int begin_websocket(struct connection *c)
@@ -332,6 +374,8 @@ static int callback(struct lws *wsi, enum lws_callback_reasons reason, void *use
 	case LWS_CALLBACK_HTTP_BODY_COMPLETION:
 		if (c->body_complete) /* input beyond the body */
 			return -1;
+		if (c->chunked && c->received > HTTP_MAX_BODY) /* the library ends such a body after 100 MiB */
+			return refuse_body(c);
 		c->body_complete = true;
 		flush_input(c);
 		return 0;
@@ -377,7 +421,7 @@ int loop_create(const struct api_server_params *p, struct err *err)
 		.ssl_private_key_filepath = p->key,
 		.ssl_cipher_list = "ECDHE+AESGCM:ECDHE+CHACHA20", /* these need TLS 1.2 */
 		.alpn = "http/1.1",
-		.max_http_header_data = MAX_HEADER_BYTES,
+		.max_http_header_data = HEADER_BUFFER,
 		.max_http_header_pool = MAX_CONNECTIONS,
 		.pt_serv_buf_size = HTTP_BUFFER,
 		.timeout_secs = HTTP_IDLE_S,
