@@ -42,6 +42,8 @@ include hv-core/module.am
 include vmops/module.am
 include hostd/module.am
 include cluster/module.am
+include backup/module.am
+include monitor/module.am
 include api/module.am
 include web/module.am
 include update/module.am
@@ -49,6 +51,7 @@ include appliance/module.am
 include tools/module.am
 include tests/module.am
 include tests/fuzz/module.am
+include tests/system/admin/module.am
 include tests/system/api/module.am
 include tests/torture/module.am
 include bench/module.am

@@ -55,6 +55,8 @@ void admission_warn(struct vm_call *c)
 	const char *vmx;
 	json_t *why;
 
+	if (json_object_size(risks))
+		js_u64(c->result, "at_risk", json_object_size(risks));
 	json_object_foreach(risks, vmx, why)
 		vm_warn(c, "admission control: %s", json_string_value(why));
 }

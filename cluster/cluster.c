@@ -24,14 +24,6 @@ void shared_set(json_t **slot, json_t *value)
 	pthread_mutex_unlock(&shared_mutex);
 }
 
-int string_index(const json_t *array, const char *text)
-{
-	for (size_t i = 0; text && i < json_array_size(array); i++)
-		if (strcmp(json_string_value(json_array_get(array, i)) ?: "", text) == 0)
-			return (int)i;
-	return -1;
-}
-
 static int rejoin(struct err *err)
 {
 	char path[PATH_MAX], fingerprint[DIGEST_TEXT];
@@ -73,6 +65,8 @@ int cluster_start(struct hostd *h, struct err *err)
 						 .publish = inventory_publish_result,
 						 .rename = inventory_rename_shared,
 						 .complete_list = list_complete,
+						 .shared_read = document_shared_read,
+						 .shared_edit = document_shared_edit,
 						 .leads = leads,
 						 .is_mixed = is_mixed,
 						 .is_current = is_current };

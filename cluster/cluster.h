@@ -8,6 +8,8 @@
 
 #include "hostd/hostd.h"
 
+#define CLUSTER_FIRST_VM_ID 1000000 /* above the IDs that a host gives to its own VMs */
+
 /* Call this before hostd_start(), in the process that stays.  It starts threads. */
 int cluster_start(struct hostd *h, struct err *err);
 
@@ -20,9 +22,15 @@ bool is_local_host(const char *name);
 /* Runs an operation on @host, which may be this one.  Steals @args.  @result may be NULL. */
 int peer_call(const char *host, const char *operation, json_t *args, const struct progress *progress, json_t **result,
 	      struct err *err);
-/* The position of the string @text in @array, or -1. */
-int string_index(const json_t *array, const char *text);
+/* Asks all live hosts of the cluster a question that a healthy one answers at once.  Steals @args.  Returns
+ * [{"host", "result"}], without a result if the call failed.  Outside a cluster, asks this host. */
+json_t *peer_ask_all(const char *operation, json_t *args);
+/* The last reports of the live hosts, which must not be changed.  Uses neither the network nor a datastore. */
+json_t *cluster_reports(void);
+/* The name of the first live host.  Unlike the coordinator, it is known while no datastore answers. */
+json_t *cluster_first_host(void);
 
+#define CLUSTER_BACKUP_DOCUMENT "backup" /* goes into a new cluster, like the jobs that it describes */
 /* A document is a JSON object on the cluster's datastore, or in the state directory of a single host. */
 int cluster_document_read(const char *name, json_t **document, struct err *err);
 /* Calls @edit under a cluster-wide lock, and saves the document if it returns 0. */

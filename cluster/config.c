@@ -54,12 +54,14 @@ int member_set(json_t *member, struct err *err)
 
 void member_clear(bool keep_vms)
 {
+	json_auto_t *member = NULL;
 	char path[PATH_MAX];
 
 	pthread_mutex_lock(&member_mutex);
+	member = shared_get(&cluster_state.member);
 	shared_set(&cluster_state.member, NULL);
 	shared_set(&cluster_state.reports, NULL);
-	inventory_leave(keep_vms);
+	inventory_leave(member, keep_vms);
 	(void)unlink(local_path(path, "member.json"));
 	(void)unlink(local_path(path, "authkey"));
 	(void)peer_listen(NULL, false, NULL);

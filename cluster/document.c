@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* JSON files that higher layers share between hosts. */
+/* What higher layers share between hosts: JSON files on the datastore, and settings in the configuration. */
 #include "cluster/private.h"
 
 static char *document_path(char path[PATH_MAX], const json_t *member, const char *name)
@@ -38,4 +38,43 @@ int cluster_document_edit(const char *name, int (*edit)(json_t *document, void *
 		r = vm_json_write(document_path(path, member, name), document, err);
 	pthread_mutex_unlock(&mutex);
 	return r;
+}
+
+int document_bring_along(const json_t *member, const char *name, struct err *err)
+{
+	json_auto_t *document = NULL;
+	char path[PATH_MAX];
+
+	if (vm_json_read(document_path(path, NULL, name), CLUSTER_VERSION, &document, NULL))
+		return 0;
+	return vm_json_write(document_path(path, member, name), document, err);
+}
+
+json_t *document_shared_read(void)
+{
+	json_auto_t *member = shared_get(&cluster_state.member);
+
+	return member ? json_incref(config_part(member, "shared")) ?: json_object() : NULL;
+}
+
+struct shared_edit {
+	struct vm_call call; /* first */
+	struct vm_call *c;
+	const char *section;
+	vm_section_editor *edit;
+};
+
+static int edit_section(struct vm_call *call, json_t *config)
+{
+	const struct shared_edit *e = (struct shared_edit *)call;
+
+	return e->edit(e->c, vm_shared_section(config, e->section));
+}
+
+int document_shared_edit(struct vm_call *c, const char *section, vm_section_editor *edit)
+{
+	json_auto_t *member = shared_get(&cluster_state.member);
+	struct shared_edit e = { *c, c, section, edit };
+
+	return member ? config_edit(&e.call, true, edit_section) : 1;
 }

@@ -115,6 +115,7 @@ static void remove_vm(json_t *config, const char *name)
 	const char *key;
 	json_t *rule;
 
+	vm_shared_follow_vm(config, name, NULL);
 	json_object_del(json_object_get(config, "vms"), name);
 	json_object_foreach(json_object_get(config, "rules"), key, rule)
 		json_array_remove(json_object_get(rule, "vms"),
@@ -192,6 +193,7 @@ static int rename_vm(struct vm_call *c, json_t *config)
 	json_object_foreach(json_object_get(config, "rules"), key, rule)
 		json_array_set_new(json_object_get(rule, "vms"),
 				   (size_t)string_index(json_object_get(rule, "vms"), old), json_string(name));
+	vm_shared_follow_vm(config, old, name);
 	json_object_set(vms, name, json_object_get(vms, old));
 	json_object_del(vms, old);
 	return 0;
@@ -215,6 +217,7 @@ static int forget(struct vm_call *c, json_t *state)
 		if (!js_flag(c->args, "keep"))
 			json_object_del(local, name);
 	}
+	json_object_set(state, "shared", json_object_get(c->args, "shared"));
 	json_object_del(state, "cluster_vms");
 	json_object_del(state, "cluster_datastores");
 	json_object_del(state, "cluster_networks");
@@ -222,9 +225,10 @@ static int forget(struct vm_call *c, json_t *state)
 	return 0;
 }
 
-void inventory_leave(bool keep_vms)
+void inventory_leave(const json_t *member, bool keep_vms)
 {
-	json_auto_t *args = json_pack("{s:b}", "keep", keep_vms);
+	json_auto_t *args =
+		json_pack("{s:b, s:O*}", "keep", keep_vms, "shared", keep_vms ? config_part(member, "shared") : NULL);
 
 	(void)host_state_edit(&(struct vm_call){ .env = cluster_state.env, .args = args }, forget);
 }

@@ -76,7 +76,7 @@ static void merge_host(json_t *machines, const char *host, const json_t *reply, 
 void list_complete(struct vm_call *c)
 {
 	json_auto_t *member = shared_get(&cluster_state.member), *self = vm_host_capacity();
-	json_auto_t *calls = peer_ask_all("peer.vms", NULL);
+	json_auto_t *calls = member ? peer_ask_all("peer.vms", NULL) : NULL;
 	json_t *machines = json_object_get(c->result, "machines"), *entry;
 	size_t i;
 

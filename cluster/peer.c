@@ -294,6 +294,8 @@ json_t *peer_ask_all(const char *operation, json_t *args)
 	json_object_foreach(config_part(member, "hosts"), name, host)
 		if (json_object_get(reports, name) || js_is(member, "host", name))
 			json_array_append_new(calls, json_pack("{s:s}", "host", name));
+	if (!member)
+		json_array_append_new(calls, json_pack("{s:o}", "host", cluster_first_host()));
 	vm_for_each_parallel(calls, PLAN_MAX_HOSTS, ask_one, question);
 	return calls;
 }

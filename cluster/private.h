@@ -85,12 +85,20 @@ void *resources_thread(void *unused);
 int inventory_apply(struct err *err);
 /* Enters this host's changes to its inventory in the configuration. */
 int inventory_publish(struct err *err);
-void inventory_leave(bool keep_vms);
+/* With @keep_vms, the host also keeps the shared settings. */
+void inventory_leave(const json_t *member, bool keep_vms);
 /* The key under which @vms has an entry for @vmx, or NULL. */
 const char *name_of_vmx(json_t *vms, const char *vmx);
 /* For struct vm_cluster. */
 int inventory_publish_result(struct vm_call *c);
 int inventory_rename_shared(struct vm_call *c, const char *name);
+
+/* ---- document.c: for struct vm_cluster ---- */
+
+/* Copies a document of this single host to the cluster that it is creating. */
+int document_bring_along(const json_t *member, const char *name, struct err *err);
+json_t *document_shared_read(void);
+int document_shared_edit(struct vm_call *c, const char *section, vm_section_editor *edit);
 
 /* ---- gate.c ---- */
 
@@ -130,8 +138,6 @@ int peer_open(const json_t *host, json_t *request, unsigned timeout_ms, json_t *
 	      struct err *err);
 /* As peer_call(), for a question that a healthy host answers at once.  A host that does not is no longer live. */
 int peer_ask(const char *host, const char *operation, json_t *args, json_t **result, struct err *err);
-/* Asks all live hosts.  Returns [{"host", "result"}], without a result if the call failed. */
-json_t *peer_ask_all(const char *operation, json_t *args);
 
 /* ---- corosync.c ---- */
 

@@ -101,6 +101,7 @@ static void add_vms(json_t *report)
 		vm = js_obj(vms, vmx);
 		for (size_t i = 0; i < ARRAY_LEN(copied); i++)
 			json_object_set(vm, copied[i], json_object_get(status, copied[i]));
+		js_u64(vm, "cpu_percent", js_number(json_object_get(status, "usage"), "cpu_percent"));
 		js_bool(vm, "young", clock_wall_s() - js_number(status, "started") < MEASURED_S);
 		js_u64(vm, "cpu_ns", js_number(json_object_get(status, "usage"), "cpu_ns"));
 		js_u64(vm, "cpu_demand_mhz", (uint64_t)(cores * (double)js_number(report, "cpu_mhz")));
@@ -137,6 +138,7 @@ static json_t *report_create(void)
 		cluster_state.has_lock &&
 			datastore_above(json_object_get(report, "datastores"), js_string(member, "dir")));
 	add_vms(report);
+	json_object_set_new(report, "changes", vm_recent_changes(cluster_state.env));
 	json_object_set_new(report, "stops", vm_deferred_stops(cluster_state.env));
 	return report;
 }
@@ -161,6 +163,8 @@ void report_store(const char *host, json_t *report)
 	if (!report) {
 		json_object_del(after, host);
 	} else if (js_number(report, "sequence") > js_number(old, "sequence")) {
+		if (!is_local_host(host))
+			vm_follow_changes(json_object_get(old, "changes"), json_object_get(report, "changes"));
 		js_u64(report, "received", clock_boot_ns());
 		json_object_set(after, host, report);
 	}
@@ -332,7 +336,8 @@ static int op_status(struct vm_call *c)
 		describe_host(js_add(hosts), js_string(own, "name"), NULL, own);
 		return 0;
 	}
-	reports_refresh(NULL);
+	if (!js_flag(c->args, "cached"))
+		reports_refresh(NULL);
 	reports = reports_live();
 	put_names(c->result, member, "datastores");
 	put_names(c->result, member, "networks");
@@ -348,11 +353,19 @@ static int op_status(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "cluster.status",
 	  .summary = "show the cluster's settings and hosts",
+	  .args = VM_ARGS(VM_ARG("cached", VM_ARG_FLAG, 0)),
 	  .flags = VM_OP_API,
 	  .run = op_status },
 	{ .name = "peer.report", .run = op_report },
 };
 VM_REGISTER(operations)
+
+json_t *cluster_reports(void)
+{
+	json_auto_t *member = shared_get(&cluster_state.member);
+
+	return member ? reports_live() : json_pack("{s:o}", "", report_create());
+}
 
 bool report_of_earlier_release(struct err *err)
 {

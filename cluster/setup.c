@@ -12,7 +12,6 @@
 #define MAX_TOKEN_LIFETIME_S 86400u
 #define JOIN_WAIT_S 60u
 #define JOIN_TIMEOUT_MS 60000u
-#define FIRST_VM_ID 1000000 /* above the IDs that a host gives to its own VMs */
 #define AUTHKEY_BYTES (4 * (DIGEST_TEXT - 1))
 
 static pthread_mutex_t setup_mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -218,7 +217,10 @@ static int write_first_config(struct vm_call *c, const json_t *member)
 		return err_set(c->err, ERR_EXISTS,
 			       "this datastore already has a cluster; join it, or remove %s if its hosts are gone",
 			       js_string(member, "dir"));
-	return r && r != -ENOENT ? r : vm_json_write(path, json_object_get(member, "config"), c->err);
+	if (r && r != -ENOENT)
+		return r;
+	return document_bring_along(member, CLUSTER_BACKUP_DOCUMENT, c->err)
+		       ?: vm_json_write(path, json_object_get(member, "config"), c->err);
 }
 
 static int create(struct vm_call *c, json_t *host, json_t *member)
@@ -235,10 +237,12 @@ static int create(struct vm_call *c, json_t *host, json_t *member)
 	if (r)
 		return r;
 	config = json_pack("{s:i, s:s, s:s, s:i, s:i, s:{}, s:{}, s:{}, s:{}}", "version", CLUSTER_VERSION, "id", id,
-			   "name", name, "generation", 1, "last_vm_id", FIRST_VM_ID, "hosts", "vms", "rules", "tokens");
+			   "name", name, "generation", 1, "last_vm_id", CLUSTER_FIRST_VM_ID, "hosts", "vms", "rules",
+			   "tokens");
 	json_object_set_new(config, "settings",
 			    json_pack("{s:s, s:i, s:s, s:i, s:i}", "cpu_model", model, "host_failures", 1, "drs",
 				      "manual", "drs_interval", 300, "drs_threshold", 20));
+	json_object_set_new(config, "shared", host_state_member(c->env, "shared"));
 	js_str(member, "dir", dir);
 	json_object_set_new(member, "config", config);
 	return add_host(config, host, c->err) ?: save_authkey(key, c->err) ?: write_first_config(c, member);
@@ -353,10 +357,24 @@ static int join(struct vm_call *c, json_t *host, json_t *member)
 	return r ?: save_authkey(js_string(reply, "authkey") ?: "", c->err);
 }
 
+static void warn_about_own_settings(struct vm_call *c)
+{
+	json_auto_t *own = host_state_member(c->env, "shared");
+	const char *section;
+	json_t *entries;
+
+	json_object_foreach(own, section, entries)
+		if (json_object_size(entries))
+			vm_warn(c, "this host's own %s are not used in the cluster; add those that you need again",
+				section);
+}
+
 static int op_join(struct vm_call *c)
 {
 	const int r = become_member(c, join);
 
+	if (!r)
+		warn_about_own_settings(c);
 	for (unsigned waited = 0; !r; waited++) {
 		json_auto_t *reports = shared_get(&cluster_state.reports);
 
@@ -495,30 +513,30 @@ static const struct vm_op operations[] = {
 			  { "name", VM_ARG_TEXT, 0, "NAME", "the cluster's name (default: cluster)" },
 			  { "cpu_model", VM_ARG_TEXT, 0, "MODEL",
 			    "QEMU CPU model that all hosts support (default: the newest that this host supports)" }),
-	  .flags = VM_OP_CHANGES,
+	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_create },
 	{ .name = "cluster.token",
 	  .summary = "print a token with which one host can join",
 	  .args = VM_ARGS({ "expires", VM_ARG_NUMBER, 0, "SECONDS", "lifetime (default: 900)" }),
-	  .flags = VM_OP_CHANGES,
+	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .secret = "token",
 	  .output = "=token",
 	  .run = op_token },
 	{ .name = "cluster.join",
 	  .summary = "join a cluster; - reads the token from the standard input",
-	  .args = VM_ARGS({ "token", VM_ARG_TEXT, VM_ARG_MAIN, "TOKEN", NULL }, HOST_OPTIONS),
-	  .flags = VM_OP_CHANGES,
+	  .args = VM_ARGS({ "token", VM_ARG_TEXT, VM_ARG_MAIN | VM_ARG_SECRET, "TOKEN", NULL }, HOST_OPTIONS),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_join },
 	{ .name = "cluster.leave",
 	  .summary = "take this host out of its cluster",
 	  .args = VM_ARGS({ "force", VM_ARG_FLAG, 0, NULL,
 			    "only forget the cluster on this host, for example if its datastore is lost" }),
-	  .flags = VM_OP_CHANGES,
+	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_leave },
 	{ .name = "cluster.remove",
 	  .summary = "remove a failed host from the cluster",
 	  .args = VM_ARGS({ "host", VM_ARG_TEXT, VM_ARG_MAIN, "HOST", NULL }),
-	  .flags = VM_OP_CHANGES,
+	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_remove },
 	{ .name = "cluster.set",
 	  .summary = "change the cluster's settings",
@@ -530,7 +548,7 @@ static const struct vm_op operations[] = {
 			  { "drs_interval", VM_ARG_NUMBER, 0, "SECONDS", "time between automatic runs (default: 300)" },
 			  { "drs_threshold", VM_ARG_NUMBER, 0, "N",
 			    "balance loads that differ by more than N percent of a host (default: 20)" }),
-	  .flags = VM_OP_CHANGES,
+	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_set },
 	{ .name = "cluster.address",
 	  .summary = "change the address at which the other hosts reach a host",
@@ -538,7 +556,7 @@ static const struct vm_op operations[] = {
 		  { "host", VM_ARG_TEXT, VM_ARG_MAIN, "HOST", NULL },
 		  { "address", VM_ARG_TEXT, VM_ARG_MAIN, "IP", NULL },
 		  { "second", VM_ARG_FLAG, 0, NULL, "set its address on the second network; none removes that" }),
-	  .flags = VM_OP_CHANGES,
+	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_address },
 };
 VM_REGISTER(operations)

@@ -152,14 +152,14 @@ static int run_daemon(struct hostd *h, const json_t *entry, const char *mode, st
 {
 	MEM_AUTO char *program = proc_find_helper("vmfs-fuse", LUNETTE_BINDIR);
 	const char *mountpoint = js_string(entry, "mountpoint") ?: "", *extra = js_string(entry, "options") ?: "nodev";
-	char options[PATH_MAX];
+	char options[PATH_MAX], device[PATH_MAX];
 	const char *const argv[] = { program ?: "vmfs-fuse",
 				     "--control-dir",
 				     h->env.control_dirs[0],
 				     "-o",
 				     path_format(options, "%s,scope%s", extra, mode),
 				     "--",
-				     js_string(entry, "device") ?: "",
+				     vm_device_with_secret(&h->env, js_string(entry, "device") ?: "", device),
 				     mountpoint,
 				     NULL };
 
@@ -471,8 +471,8 @@ static int op_adopt(struct vm_call *c)
 const struct vm_arg hostd_datastore_args[] = {
 	{ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL },
 	{ "device", VM_ARG_DEVICE, VM_ARG_MAIN, "DEVICE", NULL },
-	{ "mountpoint", VM_ARG_PATH, 0, "DIR", "mount point (default: /vmfs/volumes/NAME)" },
-	{ "options", VM_ARG_TEXT, VM_ARG_SHORT, "OPTIONS", "mount options of vmfs-fuse(8)" },
+	{ "mountpoint", VM_ARG_PATH, VM_ARG_LOCAL, "DIR", "mount point (default: /vmfs/volumes/NAME)" },
+	{ "options", VM_ARG_MOUNT_OPTIONS, VM_ARG_SHORT, "OPTIONS", "mount options of vmfs-fuse(8)" },
 	{ 0 },
 };
 
@@ -480,7 +480,7 @@ static const struct vm_op operations[] = {
 	{ .name = "datastore.add",
 	  .summary = "mount a VMFS volume now and at every boot",
 	  .args = hostd_datastore_args,
-	  .flags = VM_OP_CHANGES,
+	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_add },
 	{ .name = "datastore.adopt",
 	  .summary = "allow writing to a datastore that ESXi has used",
@@ -490,7 +490,7 @@ static const struct vm_op operations[] = {
 	{ .name = "datastore.remove",
 	  .summary = "unmount a datastore and forget it; its data stays",
 	  .args = VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL }),
-	  .flags = VM_OP_CHANGES,
+	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_remove },
 };
 VM_REGISTER(operations)

@@ -32,21 +32,40 @@ void events_load(struct hostd *h)
 		last_id = max_u64(last_id, js_number(event, "id"));
 }
 
+uint64_t hostd_activity(void)
+{
+	uint64_t n;
+
+	pthread_mutex_lock(&mutex);
+	n = last_id;
+	pthread_mutex_unlock(&mutex);
+	return n + task_log_last_id();
+}
+
 void hostd_event(struct hostd *h, const char *type, const char *subject, const char *fmt, ...)
 {
-	char message[1024], path[PATH_MAX];
-	struct err err;
-	json_t *event;
+	char message[1024];
 	va_list ap;
 
 	va_start(ap, fmt);
 	vsnprintf(message, sizeof(message), fmt, ap);
 	va_end(ap);
+	events_add(h, type, subject, NULL, message);
+}
+
+void events_add(struct hostd *h, const char *type, const char *subject, const json_t *task, const char *message)
+{
+	char path[PATH_MAX];
+	struct err err;
+	json_t *event;
+
 	log_info("hostd", "%s %s: %s", type, subject ?: "", message);
 	pthread_mutex_lock(&writer_mutex);
 	event = json_pack("{s:I, s:I, s:s, s:o*, s:o}", "id", (json_int_t)last_id + 1, "time",
 			  (json_int_t)clock_wall_s(), "type", type, "subject", subject ? js_utf8(subject) : NULL,
 			  "message", js_utf8(message));
+	json_object_set(event, "user", json_object_get(task, "user"));
+	json_object_set(event, "summary", json_object_get(task, "summary"));
 	if (vm_log_append(log_path(path, h), event, MAX_LOG_BYTES, &err))
 		log_warn("hostd", "%s", err.msg);
 	pthread_mutex_lock(&mutex);
@@ -82,7 +101,9 @@ static int op_events(struct vm_call *c)
 
 static const struct vm_op operations[] = {
 	{ .name = "events",
-	  .args = VM_ARGS({ "since", VM_ARG_NUMBER, 0, NULL, NULL }, { "wait", VM_ARG_NUMBER, 0, NULL, NULL }),
+	  .args = VM_ARGS({ "since", VM_ARG_NUMBER, 0, NULL, NULL }, { "wait", VM_ARG_NUMBER, 0, NULL, NULL },
+			  VM_ARG("host", VM_ARG_TEXT, 0)),
+	  .host = VM_HOST_NAMED,
 	  .flags = VM_OP_API | VM_OP_UNHURRIED,
 	  .run = op_events },
 };

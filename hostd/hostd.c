@@ -16,6 +16,7 @@ static int op_host(struct vm_call *c)
 {
 	json_object_update_new(c->result, vm_host_capacity());
 	js_str(c->result, "version", PACKAGE_VERSION);
+	js_u64(c->result, "uptime_s", clock_boot_ns() / NS_PER_S);
 	return 0;
 }
 
@@ -53,7 +54,7 @@ static int check_arguments(struct vm_call *c)
 	for (arg = c->op->args; !r && arg && arg->name; arg++) {
 		const char *path = arg->flags & VM_ARG_WRITTEN ? js_string(c->args, arg->name) : NULL;
 
-		if (path && arg->type == VM_ARG_DIRECTORY)
+		if (path && (arg->type == VM_ARG_DIRECTORY || arg->type == VM_ARG_DATASTORE))
 			r = vm_resolve_dir(c, path, dir) ?: hostd_check_writable(hostd_of(c), dir, c->err);
 		else if (path)
 			r = hostd_check_writable(hostd_of(c), path, c->err);
@@ -129,8 +130,8 @@ int hostd_create(const struct hostd_params *p, struct hostd **out, struct err *e
 
 int hostd_start(struct hostd *h, struct err *err)
 {
-	void *(*const threads[])(void *) = { watch_datastores, watch_vms,	    autostart_vms, upkeep_stops,
-					     upkeep_snapshots, upkeep_descriptions, export_metrics };
+	void *(*const threads[])(void *) = { watch_datastores, watch_vms,	    autostart_vms,  upkeep_stops,
+					     upkeep_snapshots, upkeep_descriptions, export_metrics, watch_interfaces };
 	const char *dir = h->env.control_dirs[0];
 	char path[PATH_MAX];
 	const struct rpc_params params = {

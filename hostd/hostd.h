@@ -25,6 +25,8 @@ void hostd_set_cluster(struct hostd *h, const struct vm_cluster *cluster);
 const struct vm_env *hostd_env(const struct hostd *h);
 /* The daemon that runs an operation. */
 struct hostd *hostd_of(const struct vm_call *c);
+/* The user for whom this thread runs an operation. */
+const char *hostd_user(void);
 
 /* Runs an operation as a job, and follows it.  One that changes something is recorded as a task of @user. */
 int hostd_call(struct hostd *h, const char *user, const char *name, const json_t *args, const struct progress *progress,
@@ -49,6 +51,19 @@ extern const struct vm_arg hostd_datastore_args[];
 /* Records an event.  @subject, the VM, datastore or host that it concerns, may be NULL. */
 void hostd_event(struct hostd *h, const char *type, const char *subject, const char *fmt, ...)
 	__attribute__((format(printf, 4, 5)));
+/* Keeps a line of the daemon's log for "host.logs". */
+void hostd_keep_log_line(const char *level, const char *line);
+/* Where a VM_OP_DOWNLOAD writes its file.  Without this argument, it returns a "source". */
+#define HOSTD_FILE_ARG                                                           \
+	{                                                                        \
+		"file", VM_ARG_PATH, VM_ARG_OPERAND | VM_ARG_LOCAL, "FILE", NULL \
+	}
+/* Returns the result of the query @name, or NULL.  Steals @args. */
+json_t *hostd_query(struct hostd *h, const char *name, json_t *args);
+/* The last result of vm_running(), which must not be changed.  It is at most a few seconds old. */
+json_t *hostd_running(void);
+/* Counts the events, and the beginnings of tasks. */
+uint64_t hostd_activity(void);
 /* Refuses @path if it is on a datastore that ESXi has used and that is not adopted. */
 int hostd_check_writable(struct hostd *h, const char *path, struct err *err);
 

@@ -20,6 +20,7 @@ struct hostd_task {
 	const struct vm_op *op; /* NULL: opened by a higher layer */
 	json_t *args, *result;
 	bool routed;
+	char user[260];
 
 	/* Protected by the mutex of task_log.c. */
 	json_t *record; /* as "task.list" shows it; NULL: not recorded */
@@ -39,6 +40,7 @@ void task_log_end(struct hostd_task *t, int r, const struct err *err, json_t *de
 void task_log_forward(struct hostd_task *t, const struct progress *client);
 void task_log_cancel(struct hostd_task *t);
 unsigned task_log_running(void);
+uint64_t task_log_last_id(void);
 
 /* ---- tasks.c ---- */
 
@@ -47,6 +49,8 @@ void tasks_recover(struct hostd_task *t);
 /* ---- events.c ---- */
 
 void events_load(struct hostd *h);
+/* @task, the record of the task that the event is about, may be NULL. */
+void events_add(struct hostd *h, const char *type, const char *subject, const json_t *task, const char *message);
 
 /* ---- datastores.c ---- */
 
@@ -63,6 +67,19 @@ json_t *datastores_problem(const char *name);
 /* @name is NULL for a datastore that the daemon does not manage. */
 void datastore_describe(struct hostd *h, const char *name, const char *mountpoint, json_t *out);
 
+/* ---- logs.c ---- */
+
+/* Returns the end of the log @source as a string: "daemon", "system" or "audit". */
+int logs_read(const struct vm_env *env, const char *source, unsigned lines, json_t **text, struct err *err);
+
+/* ---- networkd.c.  @interfaces describes those that the daemon manages, by name. ---- */
+
+/* Changes systemd-networkd's files and the kernel's links from @before to @interfaces. */
+int networkd_apply(const json_t *before, const json_t *interfaces, struct err *err);
+/* The name of the .network file that configures the link with @index, or "". */
+char *networkd_file_of(uint64_t index, char name[PATH_MAX]);
+#define NETWORKD_PREFIX "40-lunette-"
+
 /* ---- thread functions; the argument is the daemon ---- */
 
 void *watch_vms(void *arg);
@@ -71,6 +88,8 @@ void *autostart_vms(void *arg);
 void *upkeep_stops(void *arg);
 void *upkeep_snapshots(void *arg);
 void *upkeep_descriptions(void *arg);
+/* Reverts a change of the interfaces that is not confirmed in time. */
+void *watch_interfaces(void *arg);
 /* Keeps hostd.prom in the control directory up to date. */
 void *export_metrics(void *arg);
 

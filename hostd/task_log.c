@@ -13,6 +13,7 @@
 
 #define RECORD_VERSION 1
 #define KEPT_TASKS 500u
+#define MAX_SUMMARY 256u
 #define MAX_RUNNING 256u
 #define MAX_LOG_BYTES (2u << 20)
 
@@ -110,6 +111,56 @@ void task_log_recover(void (*recover)(struct hostd_task *t))
 	}
 }
 
+/* Values that can be secrets are left out. */
+static void summarize(FILE *out, const struct vm_op *op, json_t *args, const char *target)
+{
+	const char *name, *key;
+	json_t *value, *item;
+	size_t i;
+
+	json_object_foreach(args, name, value) {
+		const struct vm_arg *arg = vm_arg_named(op, name);
+
+		if (!arg || json_is_false(value) || js_is(args, name, target ?: "") || arg->type == VM_ARG_OBJECT ||
+		    (json_is_array(value) && !json_is_string(json_array_get(value, 0))) ||
+		    (json_is_object(value) && !json_object_size(value)))
+			continue;
+		fprintf(out, "%s%s", ftell(out) ? ", " : "", name);
+		if (arg->flags & VM_ARG_SECRET || arg->type == VM_ARG_CONTENT || arg->type == VM_ARG_DEVICE)
+			continue;
+		if (json_is_integer(value))
+			fprintf(out, " %lld", json_integer_value(value));
+		else if (json_is_string(value))
+			fprintf(out, " %s", json_string_value(value));
+		json_array_foreach(value, i, item)
+			fprintf(out, " %s", json_string_value(item) ?: "");
+		json_object_foreach(value, key, item)
+			fprintf(out, " %s", key);
+	}
+}
+
+static json_t *summary_of(const struct hostd_task *t, const char *target)
+{
+	char text[MAX_SUMMARY] = "";
+	FILE *out = t->op && !(t->op->flags & VM_OP_PRIVATE) ? fmemopen(text, sizeof(text) - 1, "w") : NULL;
+
+	if (!out)
+		return NULL;
+	summarize(out, t->op, t->args, target);
+	fclose(out);
+	return *text ? js_utf8(text) : NULL;
+}
+
+uint64_t task_log_last_id(void)
+{
+	uint64_t id;
+
+	pthread_mutex_lock(&mutex);
+	id = last_id;
+	pthread_mutex_unlock(&mutex);
+	return id;
+}
+
 int task_log_begin(struct hostd_task *t, const char *user, const char *operation, const char *target, json_t *details,
 		   struct err *err)
 {
@@ -126,6 +177,7 @@ int task_log_begin(struct hostd_task *t, const char *user, const char *operation
 	if (t->record) {
 		if (t->op && t->op->flags & VM_OP_PRIVATE)
 			js_bool(t->record, "private", true);
+		json_object_set_new(t->record, "summary", summary_of(t, target));
 		remember(json_incref(t->record));
 		add_running(t);
 		/* Other arguments are not kept, because they can hold secrets. */
@@ -183,8 +235,8 @@ void task_log_end(struct hostd_task *t, int r, const struct err *err, json_t *de
 	pthread_mutex_unlock(&log_mutex);
 	(void)unlink(running_path(path, t->h, js_number(record, "id")));
 	r = js_flag(record, "private") ? 0 : r;
-	hostd_event(t->h, path_format(type, "task.%s", js_string(record, "state")), js_string(record, "target"),
-		    "%s%s%s", js_string(record, "operation"), r ? ": " : "", r ? err->msg : "");
+	events_add(t->h, path_format(type, "task.%s", js_string(record, "state")), js_string(record, "target"), record,
+		   path_format(path, "%s%s%s", js_string(record, "operation"), r ? ": " : "", r ? err->msg : ""));
 	pthread_mutex_lock(&mutex);
 	json_object_update(t->record, outcome);
 	for (struct hostd_task **link = &running; *link; link = &(*link)->next) {
@@ -252,7 +304,8 @@ static int op_list(struct vm_call *c)
 
 	pthread_mutex_lock(&mutex);
 	json_array_foreach(records, i, record)
-		if (!id || js_number(record, "id") == id)
+		if ((!id || js_number(record, "id") == id) &&
+		    (!js_flag(c->args, "running") || js_is(record, "state", "running")))
 			json_array_append_new(list, json_deep_copy(record));
 	pthread_mutex_unlock(&mutex);
 	return 0;
@@ -276,14 +329,17 @@ static int op_cancel(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "task.list",
 	  .summary = "list running and recent tasks",
-	  .args = VM_ARGS({ "id", VM_ARG_NUMBER, VM_ARG_OPERAND, "ID", NULL }),
-	  .flags = VM_OP_API,
+	  .args = VM_ARGS({ "id", VM_ARG_NUMBER, VM_ARG_OPERAND, "ID", NULL },
+			  { "running", VM_ARG_FLAG, 0, NULL, "only the running ones" }, VM_HOST_OPTION),
+	  .host = VM_HOST_NAMED,
+	  .flags = VM_OP_API | VM_OP_OPERATOR,
 	  .output = "tasks: ID=id STARTED (UTC)=started USER=user OPERATION=operation TARGET=target STATE=state "
 		    "%=percent ERROR=error.desc",
 	  .run = op_list },
 	{ .name = "task.cancel",
 	  .summary = "cancel a task",
-	  .args = VM_ARGS({ "id", VM_ARG_NUMBER, VM_ARG_MAIN, "ID", NULL }),
+	  .args = VM_ARGS({ "id", VM_ARG_NUMBER, VM_ARG_MAIN, "ID", NULL }, VM_HOST_OPTION),
+	  .host = VM_HOST_NAMED,
 	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED | VM_OP_API,
 	  .run = op_cancel },
 };

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Runs each operation as a job, and recovers the tasks that the end of the daemon or the host has interrupted. */
+#include <stdio.h>
 #include <unistd.h>
 
 #include "common/clock.h"
@@ -20,6 +21,13 @@ struct follower {
 	const struct progress *client;
 };
 
+static _Thread_local const struct hostd_task *current;
+
+const char *hostd_user(void)
+{
+	return current ? current->user : "local";
+}
+
 static void free_task(void *task)
 {
 	struct hostd_task *t = task;
@@ -34,11 +42,13 @@ static int run_task(void *task, struct err *err)
 {
 	struct hostd_task *t = task;
 	const struct vm_env *env = &t->h->env;
-	const int r = (!env->cluster ? vm_op_run
-		       : t->routed   ? env->cluster->receive
-				     : env->cluster->route)(env, t->op, t->args,
-							  &(struct progress){ hostd_task_report, t }, &t->result, err);
+	int r;
 
+	current = t;
+	r = (!env->cluster ? vm_op_run
+	     : t->routed   ? env->cluster->receive
+			   : env->cluster->route)(env, t->op, t->args, &(struct progress){ hostd_task_report, t },
+						&t->result, err);
 	if (t->record)
 		task_log_end(t, r, err, NULL);
 	return r;
@@ -46,7 +56,7 @@ static int run_task(void *task, struct err *err)
 
 static const char *target_of(const json_t *args)
 {
-	return js_string(args, "vm") ?: js_string(args, "name") ?: js_string(args, "path");
+	return js_string(args, "vm") ?: js_string(args, "name") ?: js_string(args, "path") ?: js_string(args, "host");
 }
 
 /* A record that is still running belongs to a task whose thread could not start. */
@@ -70,6 +80,7 @@ static int create_task(const struct request *q, bool recorded, struct hostd_task
 		return op ? err_set(err, ERR_NOMEM, "task")
 			  : err_set(err, ERR_UNSUPPORTED, "the host daemon has no operation \"%s\"", q->operation);
 	*t = (struct hostd_task){ .h = q->h, .op = op, .args = json_deep_copy(q->args), .routed = q->routed };
+	snprintf(t->user, sizeof(t->user), "%s", q->user);
 	if (recorded || (op->flags & (VM_OP_CHANGES | VM_OP_UNRECORDED)) == VM_OP_CHANGES)
 		r = task_log_begin(t, q->user, op->name, target_of(t->args), NULL, err);
 	if (r)
@@ -117,6 +128,15 @@ int hostd_call_here(struct hostd *h, const char *user, const char *name, const j
 		    const struct progress *progress, json_t **result, struct err *err)
 {
 	return call(&(struct request){ h, user, name, args, true }, progress, result, err);
+}
+
+json_t *hostd_query(struct hostd *h, const char *name, json_t *args)
+{
+	json_auto_t *owned = args;
+	json_t *result = NULL;
+
+	(void)hostd_call(h, "host", name, owned, NULL, &result, NULL);
+	return result;
 }
 
 static int op_start(struct vm_call *c)

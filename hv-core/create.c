@@ -39,7 +39,9 @@ int hv_check_name(const char *name, struct err *err)
 
 	if (!*name || *name == '.' || *name == ' ' || strlen(name) > 80 ||
 	    name[strlen(name) - 1] == ' ')
-		return err_set(err, ERR_INVALID, "'%.100s' is not a valid VM name", name);
+		return err_set(err, ERR_INVALID,
+			       "'%.100s' is not a valid VM name: use 1 to 80 bytes, with no dot at the "
+			       "start and no space at either end", name);
 	for (p = name; *p; p++)
 		if ((unsigned char)*p < 0x20 || *p == 0x7f || strchr("/\\\"|%#", *p))
 			return err_set(err, ERR_INVALID,

@@ -6,7 +6,7 @@
 DEPS_BUILD=(gcc make libc6-dev autoconf automake pkg-config xz-utils
 	libfuse3-dev liburing-dev libaio-dev libjansson-dev libblkid-dev libisal-dev
 	libcpg-dev libquorum-dev libiscsi-dev libsystemd-dev libgnutls28-dev libarchive-dev libxml2-dev nbdkit-plugin-dev check
-	libmount-dev libyaml-dev libwebsockets-dev libpam0g-dev libcrypt-dev
+	libmount-dev libyaml-dev libwebsockets-dev libssl-dev libpam0g-dev libcrypt-dev librrd-dev libcurl4-gnutls-dev
 	dpkg-dev nasm python3 python3-distutils uuid-dev)
 # shellcheck disable=SC2034
 DEPS_RUN=(fuse3 nbdkit qemu-system-x86 qemu-utils busybox-static cpio kmod mtools syslinux syslinux-common

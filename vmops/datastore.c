@@ -56,7 +56,7 @@ static void ask_daemons(const struct vm_env *env, json_t *survey, const char *on
 json_t *vm_datastore_survey(const struct vm_env *env, const char *path)
 {
 	json_t *survey = json_object(), *entry;
-	json_auto_t *managed = host_state_datastores(env);
+	json_auto_t *managed = host_state_member(env, "datastores");
 	const char *name;
 
 	json_object_foreach(managed, name, entry)

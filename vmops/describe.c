@@ -32,7 +32,9 @@ struct batch {
 };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static json_t *cache; /* by path */
+static json_t *cache;	/* by path */
+static json_t *current; /* the paths whose cached description no known change has outdated */
+static uint64_t expiries;
 
 bool vm_remote_owner(const struct vm_env *env, const char *vmx, char *host, size_t size)
 {
@@ -177,6 +179,33 @@ void vm_cache_forget(const char *vmx)
 	pthread_mutex_lock(&mutex);
 	json_object_del(cache, vmx);
 	pthread_mutex_unlock(&mutex);
+	vm_cache_expire(vmx);
+}
+
+void vm_cache_expire(const char *vmx)
+{
+	pthread_mutex_lock(&mutex);
+	expiries++;
+	if (vmx)
+		json_object_del(current, vmx);
+	else
+		json_object_clear(current);
+	pthread_mutex_unlock(&mutex);
+}
+
+/* With DESCRIBE_CURRENT, takes the result from the cache if that is possible. */
+static bool use_cache(struct batch *b, const char *vmx, uint64_t *version)
+{
+	json_t *known;
+
+	pthread_mutex_lock(&mutex);
+	*version = expiries;
+	known = b->flags & DESCRIBE_CURRENT && json_object_get(current, vmx) ? json_object_get(cache, vmx) : NULL;
+	if (known && !js_string(known, "state") == !json_object_get(b->running, vmx))
+		known = NULL;
+	json_object_set_nocheck(b->results, vmx, known);
+	pthread_mutex_unlock(&mutex);
+	return known;
 }
 
 static int read_batch(void *ctx, struct err *err)
@@ -186,17 +215,27 @@ static int read_batch(void *ctx, struct err *err)
 	const int failed = mnt_store_host(b->env.control_dirs, &store, err);
 
 	for (const char *vmx; (vmx = json_string_value(json_array_get(b->paths, b->next++))) != NULL;) {
-		json_t *out = json_object();
-		const int r = failed ?: vm_datastore_enter(b->datastores, vmx, err) ?: read_vm(b, store, vmx, out, err);
+		uint64_t version;
+		json_t *out;
+		int r;
 
+		if (use_cache(b, vmx, &version))
+			continue;
+		out = json_object();
+		r = failed ?: vm_datastore_enter(b->datastores, vmx, err) ?: read_vm(b, store, vmx, out, err);
 		if (r) {
 			json_decref(out);
 			out = json_pack("{s:s, s:o, s:o}", "state", r == -ENODEV ? "inaccessible" : "invalid", "error",
 					js_utf8(err->msg), "failure", ctl_error_reply(err));
 		}
 		pthread_mutex_lock(&mutex);
-		if (!r && b->flags & DESCRIBE_CACHED)
+		if (!r && b->flags & DESCRIBE_CACHED) {
 			json_object_set_new(cache = cache ?: json_object(), vmx, json_deep_copy(out));
+			if (version == expiries && !js_string(out, "error"))
+				json_object_set(current = current ?: json_object(), vmx, json_true());
+			else
+				json_object_del(current, vmx);
+		}
 		json_object_set_new_nocheck(b->results, vmx, out);
 		pthread_mutex_unlock(&mutex);
 		b->progress_ns = clock_boot_ns();
@@ -347,11 +386,10 @@ void vm_describe(const struct vm_env *env, json_t *machines, const json_t *paths
 
 void vm_cache_refresh(const struct vm_env *env, bool all)
 {
-	json_auto_t *state = NULL, *machines = json_array(), *paths = json_array(), *running = NULL;
+	json_auto_t *state = host_state_current(env), *machines = json_array(), *paths = json_array(), *running = NULL;
 	const char *name;
 	json_t *entry;
 
-	(void)host_state_read(env, &state, NULL);
 	pthread_mutex_lock(&mutex);
 	json_object_foreach(json_object_get(state, "vms"), name, entry)
 		if ((all || !json_object_get(cache, js_string(entry, "vmx"))) &&

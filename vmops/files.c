@@ -178,3 +178,19 @@ void remove_suspend_file(const char *vmx, const char *name)
 	if (str_ends_nocase(name, VMSTATE_SUFFIX) && fnmatch("*-Snapshot+([0-9])" VMSTATE_SUFFIX, name, FNM_EXTMATCH))
 		(void)unlink(path_beside(path, vmx, path_basename(name)));
 }
+
+json_t *read_tail(const char *path, size_t max_bytes)
+{
+	FD_AUTO int fd = open(path, O_RDONLY | O_CLOEXEC);
+	MEM_AUTO char *text = mem_zalloc(max_bytes + 1);
+	const off_t size = fd < 0 ? 0 : lseek(fd, 0, SEEK_END);
+	const ssize_t n =
+		text && size > 0 ? pread(fd, text, max_bytes, size - (off_t)min_u64((uint64_t)size, max_bytes)) : 0;
+	const char *start = text ?: "";
+
+	for (ssize_t i = 0; i < n; i++)
+		text[i] = text[i] ?: '?';
+	while ((*start & 0xc0) == 0x80) /* the rest of a character that was cut */
+		start++;
+	return js_utf8(start);
+}

@@ -50,34 +50,40 @@ static bool is_same_version(const struct stat *a, const struct stat *b)
 }
 
 /* The file that was parsed stays open, so that its replacement cannot get its inode number. */
-json_t *host_state_datastores(const struct vm_env *env)
+json_t *host_state_current(const struct vm_env *env)
 {
 	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-	static json_t *datastores;
+	static json_t *state;
 	static struct stat parsed;
 	static int kept = -1;
-	json_auto_t *state = NULL;
 	char path[PATH_MAX];
 	FD_AUTO int fd =
 		env->state_dir ? open(path_format(path, "%s/host.json", env->state_dir), O_RDONLY | O_CLOEXEC) : -1;
 	struct stat now;
-	json_t *copy;
+	json_t *current;
 
 	if (fd < 0 || fstat(fd, &now))
 		return NULL;
 	pthread_mutex_lock(&mutex);
-	if (!datastores || !is_same_version(&now, &parsed)) {
+	if (!state || !is_same_version(&now, &parsed)) {
+		json_decref(state);
+		state = NULL;
 		(void)host_state_read(env, &state, NULL);
-		json_decref(datastores);
-		datastores = json_incref(json_object_get(state, "datastores"));
 		parsed = now;
 		fd_close(&kept);
 		kept = fd;
 		fd = -1;
 	}
-	copy = json_deep_copy(datastores);
+	current = json_incref(state);
 	pthread_mutex_unlock(&mutex);
-	return copy;
+	return current;
+}
+
+json_t *host_state_member(const struct vm_env *env, const char *key)
+{
+	json_auto_t *state = host_state_current(env);
+
+	return json_copy(json_object_get(state, key));
 }
 
 int host_state_edit(struct vm_call *c, int (*edit)(struct vm_call *c, json_t *state))

@@ -46,7 +46,8 @@ int vm_complete_move(struct vm_call *c, const char *target)
 	(void)unlink(path_beside(path, target, MOVE_MARKER));
 	if (!r && !vm_publish(c) && (c->env->cluster || !vm_is_clustered(c->env)))
 		(void)vm_announce_move(c, NULL);
-	vm_delete_files(c);
+	if (access(path_format(path, "%s" REPLACED_SUFFIX, c->vmx), F_OK))
+		vm_delete_files(c);
 	return r;
 }
 

@@ -22,9 +22,10 @@ enum vm_arg_type {
 	VM_ARG_BYTES,	 /* a size in bytes, or such text */
 	VM_ARG_SNAPSHOT, /* an ID, or a name that the runner replaces with the ID */
 	VM_ARG_TEXT,
-	VM_ARG_CONTENT, /* text, which hv reads from a file */
-	VM_ARG_CHOICE,	/* one of the words of the placeholder, "a|b", in any case */
-	VM_ARG_NAMES,	/* an array of strings */
+	VM_ARG_CONTENT,	      /* text, which hv reads from a file */
+	VM_ARG_MOUNT_OPTIONS, /* text; network clients may give only those that name no file */
+	VM_ARG_CHOICE,	      /* one of the words of the placeholder, "a|b", in any case */
+	VM_ARG_NAMES,	      /* an array of strings */
 	VM_ARG_ARRAY,
 	VM_ARG_OBJECT,
 	VM_ARG_SETTINGS, /* an object that maps .vmx keys to strings or null */
@@ -37,7 +38,7 @@ enum vm_arg_type {
 	VM_ARG_PATHS,
 	VM_ARG_DISK,	/* a descriptor; the API also checks its extents and parents */
 	VM_ARG_MEDIA,	/* a CD image, or "none" */
-	VM_ARG_DEVICE,	/* a path or a URL */
+	VM_ARG_DEVICE,	/* a path or a URL; for network clients, a block device or an iSCSI URL */
 	VM_ARG_PROGRAM, /* a path, or a name in PATH */
 };
 
@@ -47,6 +48,8 @@ enum vm_arg_flags {
 	VM_ARG_SHORT = 1u << 2,	  /* its first letter is a short option */
 	VM_ARG_LOCAL = 1u << 3,	  /* refused from the network */
 	VM_ARG_WRITTEN = 1u << 4, /* a path whose datastore must be writable */
+	VM_ARG_SECRET = 1u << 5,  /* left out of logs and task records */
+	VM_ARG_MOUNTED = 1u << 6, /* a directory that network clients may also name below /mnt, /media or /srv */
 	VM_ARG_MAIN = VM_ARG_REQUIRED | VM_ARG_OPERAND,
 };
 
@@ -68,6 +71,11 @@ struct vm_arg {
 	{                                                \
 		"vm", VM_ARG_VM, VM_ARG_MAIN, "VM", NULL \
 	}
+/* For VM_HOST_NAMED. */
+#define VM_HOST_OPTION                                                                      \
+	{                                                                                   \
+		"host", VM_ARG_TEXT, 0, "HOST", "a host of the cluster (default: this one)" \
+	}
 
 enum vm_op_flags {
 	VM_OP_CHANGES = 1u << 0,    /* not a query: needs the administrator role, and is a task */
@@ -81,6 +89,9 @@ enum vm_op_flags {
 	VM_OP_UNRECORDED = 1u << 8, /* a change that is not a task */
 	VM_OP_UNHURRIED = 1u << 9,  /* a query without the usual deadline, or a change that outlasts any outage */
 	VM_OP_PRIVATE = 1u << 10,   /* its errors can quote a guest, so only administrators see them */
+	VM_OP_ADMIN = 1u << 11,	    /* a query that needs the administrator role */
+	VM_OP_OPERATOR = 1u << 12,  /* allowed to operators, for the VMs that they were given */
+	VM_OP_DOWNLOAD = 1u << 13,  /* returns a "source" file, which the API sends to the client */
 };
 
 /* The host of a cluster that runs an operation. */

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "common/clock.h"
+#include "common/log.h"
 #include "vmops/private.h"
 
 #define QUEUE_TIMEOUT_S 15u
@@ -21,6 +22,17 @@ void vm_warn(struct vm_call *c, const char *fmt, ...)
 	va_end(ap);
 	json_array_append_new(json_object_get(c->result, "warnings") ?: js_arr(c->result, "warnings"),
 			      js_utf8(text ?: fmt));
+}
+
+static void warn_about_line(void *c, enum log_level level, const char *module, const char *line)
+{
+	(void)level, (void)module;
+	vm_warn(c, "%s", line);
+}
+
+void vm_collect_warnings(struct vm_call *c)
+{
+	log_divert_warnings(c ? warn_about_line : NULL, c);
 }
 
 void vm_merge_result(struct vm_call *c, json_t *reply)
@@ -177,7 +189,7 @@ int vm_op_run(const struct vm_env *env, const struct vm_op *op, const json_t *ar
 	r = r ?: prepare(&c, vmx) ?: name_snapshots(&c, checked) ?: op->run(&c);
 	innermost = c.outer;
 	if (c.vmx && op->flags & VM_OP_CHANGES)
-		vm_cache_forget(c.vmx);
+		vm_note_change(env, c.vmx);
 	vm_unlock_changes(&c);
 	if (!r && op->flags & VM_OP_INVENTORY && !c.outer)
 		(void)vm_publish(&c);

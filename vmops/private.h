@@ -21,6 +21,8 @@
 #define CLONE_SNAPSHOT "temporary, for 'hv clone'"
 /* In the destination of a move until it is complete; holds the name of the source .vmx. */
 #define MOVE_MARKER ".lunette-move"
+/* Added to the name of a .vmx whose VM a restore has replaced. */
+#define REPLACED_SUFFIX ".replaced"
 /* In the directory of a clone until it is complete. */
 #define CLONE_MARKER ".lunette-clone"
 
@@ -37,7 +39,6 @@ int vm_host_check_service(const struct vm_env *env, struct err *err);
 
 /* ---- job.c: note what this thread's job needs ---- */
 
-int vm_job_needs_datastore(const char *mountpoint, struct err *err);
 void vm_job_needs_supervisor(const char *vmx);
 
 /* ---- power_state.c ---- */
@@ -63,15 +64,15 @@ int vm_file_check_closed(const char *path, struct err *err);
 void vm_describe(const struct vm_env *env, json_t *machines, const json_t *paths, const json_t *running,
 		 unsigned flags);
 enum {
-	DESCRIBE_VERIFY = 1u << 0, /* open the disks */
-	DESCRIBE_CONFIG = 1u << 1, /* add the settings of the .vmx */
-	DESCRIBE_CACHED = 1u << 2, /* the last description will do for a datastore that is slow */
+	DESCRIBE_VERIFY = 1u << 0,  /* open the disks */
+	DESCRIBE_CONFIG = 1u << 1,  /* add the settings of the .vmx */
+	DESCRIBE_CACHED = 1u << 2,  /* the last description will do for a datastore that is slow */
+	DESCRIBE_CURRENT = 1u << 3, /* and also for a VM that is not known to have changed */
 };
 void vm_cache_forget(const char *vmx);
 
 /* ---- client.c: the way to a supervisor ---- */
 
-unsigned long long vm_path_hash(const char *vmx);
 /* The path of @name in the VM's runtime directory. */
 char *run_path(char path[PATH_MAX], const struct vm_env *env, const char *vmx, const char *name);
 /* Returns NULL if no supervisor of this host has the VM. */
@@ -121,6 +122,17 @@ void vm_add_parents(struct vm_call *c, json_t *disks);
 void vm_delete_disks(struct vm_call *c, json_t *disks);
 /* Empties the directory of a VM whose creation was interrupted, except for its lock and CLONE_MARKER. */
 void vm_delete_unfinished(struct vm_call *c, const char *dir);
+/* Creates the directory @staged with the files of a VM. */
+typedef int vm_directory_filler(struct vm_call *c, const char *staged, void *ctx);
+/* Creates @parent/@name, complete or not at all. */
+int vm_create_directory(struct vm_call *c, const char *parent, const char *name, vm_directory_filler *fill, void *ctx);
+/* Can a new VM be created and registered as @name? */
+int vm_check_new_name(struct vm_call *c, const char *name);
+int vm_register_new(struct vm_call *c, const char *vmx, const char *name);
+/* Adds the @settings that give a copy of @m the @name, and a UUID and MAC addresses of its own.  @first_mac receives
+ * that of the first NIC, or "". */
+int vm_new_identity(struct vm_call *c, const struct hv_machine *m, const struct dict *config, const char *name,
+		    json_t *settings, char first_mac[18]);
 /* Deletes the VM's other files, and its directory if that is then empty. */
 void vm_delete_files(struct vm_call *c);
 /* Warns if the argument "memory" looks like a number of GB. */
@@ -155,6 +167,13 @@ void vm_finding(struct vm_call *c, enum vm_verdict verdict, const char *topic, c
 	__attribute__((format(printf, 5, 6)));
 /* ops/lun_check.c: the mounted datastores, and the arguments "device" and "spare". */
 void vm_check_luns(struct vm_call *c);
+
+/* ops/iscsi.c: returns the LUNs of the known portals, each with "name", "device", "target" and "portal". */
+json_t *vm_iscsi_luns(struct vm_call *c);
+/* ops/storage.c: adds what is on each LUN, and drops those that are not disks. */
+void vm_probe_luns(struct vm_call *c, json_t *luns);
+/* Runs the program vmfs with --json.  @words ends with NULL.  @result may be NULL. */
+int vm_run_vmfs(struct vm_call *c, const char *const *words, const struct proc_limits *limits, json_t **result);
 
 /* ---- cloud_init.c ---- */
 

@@ -76,6 +76,8 @@ bool is_vm_file(const char *vmx, const char *name);
 void remove_suspend_file(const char *vmx, const char *name);
 /* Reads the start of a small file such as those in /proc; empty on failure. */
 char *read_text(const char *path, char *text, size_t size);
+/* Returns the last @max_bytes of a text file as a string, with question marks for bytes that are not valid. */
+json_t *read_tail(const char *path, size_t max_bytes);
 /* Resolves the symbolic links in the part of @path that exists.  Returns NULL for a link that leads nowhere. */
 char *path_resolve_existing(const char *path, char real[PATH_MAX]);
 

@@ -26,6 +26,8 @@ struct vm_env;
 typedef int vm_op_runner(const struct vm_env *env, const struct vm_op *op, const json_t *args,
 			 const struct progress *progress, json_t **result, struct err *err);
 
+typedef int vm_section_editor(struct vm_call *c, json_t *section);
+
 /* What the cluster layer adds to operations.  Each also works on a host that is in no cluster. */
 struct vm_cluster {
 	vm_op_runner *route;		   /* runs it on the host that its descriptor names */
@@ -34,9 +36,12 @@ struct vm_cluster {
 	/* Returns 1 if the VM is not in the cluster's inventory. */
 	int (*rename)(struct vm_call *c, const char *name);
 	void (*complete_list)(struct vm_call *c); /* adds the other hosts to the result of "list" */
-	bool (*leads)(void);			  /* does this host do the work that the cluster needs only once? */
-	bool (*is_mixed)(void);			  /* does a host run a release without hardware records? */
-	bool (*is_current)(void);		  /* has this host seen the current configuration? */
+	json_t *(*shared_read)(void);		  /* the cluster's shared settings; NULL outside a cluster */
+	/* As vm_shared_edit(); returns 1 outside a cluster. */
+	int (*shared_edit)(struct vm_call *c, const char *section, vm_section_editor *edit);
+	bool (*leads)(void);	  /* does this host do the work that the cluster needs only once? */
+	bool (*is_mixed)(void);	  /* does a host run a release without hardware records? */
+	bool (*is_current)(void); /* has this host seen the current configuration? */
 };
 
 /* Where this host keeps its sockets and its settings. */
@@ -76,6 +81,8 @@ int vm_run_anywhere(struct vm_call *c, const char *name, json_t *args, json_t **
 int vm_client_call(const struct vm_env *env, const char *name, json_t *args, const struct progress *progress,
 		   json_t **result, struct err *err);
 void vm_warn(struct vm_call *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Turns the warnings that libraries log in this thread into warnings of @c; NULL ends that. */
+void vm_collect_warnings(struct vm_call *c);
 /* Adds @reply to the result of @c, and appends its warnings. */
 void vm_merge_result(struct vm_call *c, json_t *reply);
 
@@ -90,6 +97,8 @@ bool vm_job_wait(struct vm_job *job, unsigned timeout_ms);
 /* Returns the job's result.  Fails earlier if a datastore or supervisor that it needs is unavailable, or at the
  * deadline of a query.  Calls @tick (may be NULL) ten times a second. */
 int vm_job_follow(struct vm_job *job, const struct vm_op *op, void (*tick)(void *ctx), void *ctx, struct err *err);
+/* Notes that this thread's job uses the filesystem at @mountpoint.  Fails if too many jobs are stuck on that. */
+int vm_job_needs_datastore(const char *mountpoint, struct err *err);
 /* Counts the job as stuck.  A datastore with too many of those gets no more. */
 void vm_job_give_up(struct vm_job *job);
 void vm_job_put(struct vm_job *job);
@@ -108,6 +117,9 @@ int vm_datastore_check(const struct vm_env *env, const char *path, struct err *e
 int vm_datastore_enter(const json_t *survey, const char *path, struct err *err);
 int vm_datastore_require(const struct vm_env *env, const char *path, struct err *err);
 
+/* Adds the CHAP secret of a known portal to an iSCSI URL. */
+char *vm_device_with_secret(const struct vm_env *env, const char *device, char out[PATH_MAX]);
+
 /* ---- VMs ---- */
 
 /* The name and description of the snapshot of a backup.  The host daemon deletes one that a backup has left. */
@@ -121,6 +133,8 @@ int vm_datastore_require(const struct vm_env *env, const char *path, struct err 
 #define VM_REASON_QEMU_STOPPED "QEMU was stopped by a signal"
 #define VM_REASON_FULL "datastore full"
 
+/* A hash that never changes, because it names files. */
+unsigned long long vm_path_hash(const char *vmx);
 /* Resolves a registered name or a path to the absolute path of a .vmx; mem_free() it. */
 int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err *err);
 /* Resolves a datastore's name, label or UUID, or a directory, to an absolute path. */
@@ -130,6 +144,17 @@ int vm_resolve_dir(struct vm_call *c, const char *where, char dir[PATH_MAX]);
 json_t *vm_running(const struct vm_env *env);
 /* Reads the descriptions that stand in for VMs whose datastore stalls: all, or those that are missing. */
 void vm_cache_refresh(const struct vm_env *env, bool all);
+/* Notes that the files or the state of @vmx have changed. */
+void vm_note_change(const struct vm_env *env, const char *vmx);
+/* A supervisor notes the end of its VM, which the daemon would miss while it is stopped, or if the run is short. */
+void vm_note_end(const struct vm_env *env, const char *vmx, bool unreported);
+json_t *vm_unreported_ends(const struct vm_env *env);
+/* Returns the "count" of changes, and in "vms" that of the last ones by .vmx path. */
+json_t *vm_recent_changes(const struct vm_env *env);
+/* Forgets the descriptions of the VMs that another host has changed between two such results. */
+void vm_follow_changes(const json_t *before, const json_t *now);
+/* The next list reads the files of @vmx again; NULL: those of all VMs. */
+void vm_cache_expire(const char *vmx);
 bool vm_is_supervised(const struct vm_env *env, const char *vmx);
 /* Is the VM of this status paused for lack of a datastore? */
 bool vm_is_stalled(const json_t *status);
@@ -151,6 +176,8 @@ void vm_stop_forget(const struct vm_env *env, const char *vmx);
 json_t *vm_last_exit(const struct vm_env *env, const char *vmx);
 /* Releases the disks of a VM whose supervisor was killed.  Does nothing if the VM runs. */
 void vm_clean_up(const struct vm_env *env, const char *vmx);
+/* The "recover" function of operations that create a VM: deletes the unfinished ones on all datastores. */
+int vm_recover_creation(struct vm_call *c);
 /* Returns "name", "cpus", "cpu_mhz" (of one CPU), "memory_bytes", "memory_available_bytes" and "swap_bytes". */
 json_t *vm_host_capacity(void);
 
@@ -215,8 +242,11 @@ int vm_requirements(struct vm_call *c);
 
 /* The result always has the objects "vms", "networks" and "datastores", keyed by name. */
 int host_state_read(const struct vm_env *env, json_t **state, struct err *err);
-/* Only "datastores", which is parsed again only when the file has changed.  NULL: there are none, or an error. */
-json_t *host_state_datastores(const struct vm_env *env);
+/* A shallow copy of one member.  The file is parsed again only when it has changed.  NULL: there is none, or an error.
+ */
+json_t *host_state_member(const struct vm_env *env, const char *key);
+/* The whole state from the same cache, which must not be changed.  It is another object after each change. */
+json_t *host_state_current(const struct vm_env *env);
 /* Calls @edit under a lock, and saves the state if it returns 0. */
 int host_state_edit(struct vm_call *c, int (*edit)(struct vm_call *c, json_t *state));
 bool vm_is_clustered(const struct vm_env *env);
@@ -225,6 +255,23 @@ int vm_host_set_shutdown(const struct vm_env *env, bool on, struct err *err);
 bool vm_host_is_shutting_down(const struct vm_env *env);
 /* Creates a directory that only its owner can enter, and its missing parents. */
 int vm_make_private_dir(const char *path, struct err *err);
+
+/* ---- shared settings: users, backup jobs and the like.  In a cluster, all hosts have the same. ---- */
+
+/* Returns the entries of @section by name, which must not be changed.  Never waits for a datastore. */
+json_t *vm_shared_read(const struct vm_env *env, const char *section);
+/* Calls @edit under a lock, and saves the section if it returns 0. */
+int vm_shared_edit(struct vm_call *c, const char *section, vm_section_editor *edit);
+/* The member "shared" of @owner, which is host.json or the cluster's configuration, has the sections. */
+json_t *vm_shared_section(json_t *owner, const char *section);
+/* Keeps the entries that name the VM @old in step with the inventory.  @name NULL: it was unregistered. */
+void vm_shared_follow_vm(json_t *owner, const char *old, const char *name);
+/* Checks the argument "name" of a new entry of the kind @noun. */
+int vm_shared_check_name(struct vm_call *c, const char *noun);
+/* An editor that removes the entry "name". */
+vm_section_editor vm_shared_remove;
+/* The position of the string @text in @array, or -1. */
+int string_index(const json_t *array, const char *text);
 
 /* ---- helper programs that call vm_drop_privileges() ---- */
 

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Checks passwords, with PAM or a file of accounts, and throttles failed logins. */
-#include <crypt.h>
-#include <gnutls/gnutls.h>
+/* Checks passwords, against Lunette's own accounts and then PAM or a file of accounts, and throttles failed logins. */
 #include <grp.h>
 #include <pthread.h>
 #include <pwd.h>
@@ -25,47 +23,57 @@ static json_t *accounts; /* by name: "role", "hash"; NULL: use PAM */
 static json_t *failures; /* oldest first: "address", "user", "at" */
 static json_t *checks;	 /* the same for those in progress, so that parallel guesses are counted */
 
+static char *trim(char *text)
+{
+	text += strspn(text, " \t");
+	for (size_t n = strlen(text); n && strchr(" \t\r\n", text[n - 1]);)
+		text[--n] = '\0';
+	return text;
+}
+
+/* Returns what is wrong with the line, or NULL. */
+static const char *add_account(json_t *read, char *line)
+{
+	char *rest = line;
+	const char *name = trim(strsep(&rest, ":")), *role = rest ? trim(strsep(&rest, ":")) : "";
+	char *hash = rest ? trim(rest) : NULL;
+
+	if (*name == '#' || (!*name && !*role && !hash))
+		return NULL;
+	if (json_object_get(read, name))
+		return "the name is also on an earlier line; remove one";
+	if (hash)
+		hash[strcspn(hash, " \t")] = '\0';
+	if (!*name || !hash || *hash != '$' || (strcmp(role, "admin") != 0 && strcmp(role, "read-only") != 0) ||
+	    json_object_set_new(read, name, json_pack("{s:s, s:s}", "role", role, "hash", hash)))
+		return "expected NAME:admin:HASH or NAME:read-only:HASH; create a hash with 'openssl passwd -6'";
+	return NULL;
+}
+
 int accounts_init(const char *users_file, struct err *err)
 {
-	char line[1024], name[256], role[32], hash[CRYPT_OUTPUT_SIZE];
 	FILE *f = users_file ? fopen(users_file, "re") : NULL;
 	json_auto_t *read = json_object();
-	int r = 0;
+	const char *problem = NULL;
+	unsigned n = 0;
+	char line[1024];
 
 	failures = failures ?: json_array();
 	checks = checks ?: json_array();
 	if (!f)
 		return users_file ? err_sys(err, errno, "cannot read %s", users_file) : 0;
-	for (unsigned n = 1; !r && fgets(line, sizeof(line), f); n++) {
-		if (*line == '#' || *line == '\n')
-			continue;
-		if (sscanf(line, "%255[^:]:%31[^:]:%383s", name, role, hash) != 3 || *hash != '$' ||
-		    (strcmp(role, "admin") != 0 && strcmp(role, "read-only") != 0) ||
-		    json_object_set_new(read, name, json_pack("{s:s, s:s}", "role", role, "hash", hash)))
-			r = err_set(
-				err, ERR_INVALID,
-				"%s:%u: expected NAME:admin:HASH or NAME:read-only:HASH; create a hash with 'openssl passwd -6'",
-				users_file, n);
-	}
+	while (!problem && fgets(line, sizeof(line), f))
+		problem = add_account(read, line + (!n++ && strncmp(line, "\xef\xbb\xbf", 3) == 0 ? 3 : 0));
 	fclose(f);
-	if (r)
-		return r;
+	if (problem)
+		return err_set(err, ERR_INVALID, "%s:%u: %s", users_file, n, problem);
+	if (!json_object_size(read))
+		return err_set(err, ERR_INVALID, "%s has no account; add a line NAME:admin:HASH", users_file);
 	pthread_mutex_lock(&mutex);
 	json_decref(accounts);
 	accounts = json_incref(read);
 	pthread_mutex_unlock(&mutex);
 	return 0;
-}
-
-/* An unknown name takes as long as a known one. */
-static const char *role_from_file(json_t *known, const char *user, const char *password)
-{
-	MEM_AUTO struct crypt_data *data = mem_zalloc(sizeof(*data));
-	const json_t *account = json_object_get(known, user);
-	const char *hash = js_string(account ?: json_object_iter_value(json_object_iter(known)), "hash");
-	const char *given = hash && data ? crypt_rn(password, hash, data, sizeof(*data)) : NULL;
-
-	return given && !gnutls_memcmp(given, hash, strlen(hash) + 1) ? js_string(account, "role") : NULL;
 }
 
 static int converse(int n, const struct pam_message **messages, struct pam_response **out, void *password)
@@ -174,7 +182,7 @@ static void end_check(json_t *attempt, bool failed)
 int accounts_login(struct channel *c, const char *user, const char *password)
 {
 	json_auto_t *attempt = json_pack("{s:s, s:s}", "address", c->address, "user", user), *known = NULL;
-	const char *role;
+	const char *role = NULL;
 
 	if (!*user || strlen(user) > MAX_CREDENTIAL || strlen(password) > MAX_CREDENTIAL)
 		return err_set(&c->err, ERR_ACCESS, "give a user name and a password of at most %u bytes each",
@@ -184,11 +192,18 @@ int accounts_login(struct channel *c, const char *user, const char *password)
 		c->err.errnum = EAGAIN;
 		return -EAGAIN;
 	}
-	role = known ? role_from_file(known, user, password) : role_from_pam(user, password, c->address);
+	c->identity = users_log_in(hostd_env(c->h), user, password);
+	if (!c->identity && known)
+		role = users_check_password(known, user, password) ? js_string(json_object_get(known, user), "role")
+								   : NULL;
+	else if (!c->identity)
+		role = role_from_pam(user, password, c->address);
 	if (role)
 		c->identity = json_pack("{s:s, s:s}", "user", user, "role", role);
-	else
+	if (!c->identity)
 		audit(c, "login", attempt, "denied");
-	end_check(attempt, !role);
-	return role ? 0 : err_set(&c->err, ERR_ACCESS, "incorrect user name or password, or the account has no role");
+	end_check(attempt, !c->identity);
+	return c->identity
+		       ? 0
+		       : err_set(&c->err, ERR_ACCESS, "incorrect user name or password, or the account has no role");
 }

@@ -11,15 +11,22 @@
 #define MAX_ARGUMENT_BYTES 4096u
 
 /* Values of .vmx settings can be secrets, so only their keys are recorded. */
-static void redact(json_t *args)
+static void redact(json_t *args, const struct vm_op *op)
 {
 	const char *key;
 	json_t *value;
 
 	json_object_foreach(json_object_get(args, "settings"), key, value)
 		json_string_set(value, "*");
+	json_object_foreach(op ? args : NULL, key, value) {
+		const struct vm_arg *arg = vm_arg_named(op, key);
+
+		if (!arg || arg->flags & VM_ARG_SECRET || arg->type == VM_ARG_CONTENT ||
+		    (arg->type == VM_ARG_DEVICE && strchr(json_string_value(value) ?: "", '@')))
+			json_object_set_new(args, key, json_string("*"));
+	}
 	if (json_object_get(args, "set"))
-		redact(json_object_get(args, "set"));
+		redact(json_object_get(args, "set"), vm_op_named("set"));
 }
 
 void audit(struct channel *c, const char *action, const json_t *args, const char *outcome)
@@ -32,7 +39,7 @@ void audit(struct channel *c, const char *action, const json_t *args, const char
 	char path[PATH_MAX];
 	struct err err;
 
-	redact(shown);
+	redact(shown, vm_op_named(action));
 	if (json_dumpb(shown, NULL, 0, JSON_COMPACT) <= MAX_ARGUMENT_BYTES)
 		json_object_set(record, "arguments", shown);
 	else

@@ -3,7 +3,7 @@
 #ifndef LUNETTE_API_BROKER_H
 #define LUNETTE_API_BROKER_H
 
-#include "api/api.h"
+#include "api/users/users.h"
 
 /* One request of a client.  It keeps its identity if the session ends meanwhile. */
 struct channel {
@@ -12,6 +12,7 @@ struct channel {
 	char address[64];
 	json_t *identity; /* "user" and "role"; NULL: anonymous */
 	json_t *datastores;
+	json_t *console; /* the arguments of the "log" that needs the same rights as the open console */
 	uint64_t reported_ns;
 	bool cancelled;
 	struct hostd_task *task; /* of a vSphere method */
@@ -38,12 +39,13 @@ void audit(struct channel *c, const char *action, const json_t *args, const char
 
 /* certificate.c: creates a key with a self-signed certificate, or renews one that no longer fits the host. */
 int certificate_create(const char *path, const char *address, struct err *err);
+/* Notes when the certificate that the server has loaded expires. */
+void certificate_note_expiry(const char *certificate);
 /* Can the server use these files? */
 int certificate_check(const char *certificate, const char *key, struct err *err);
 
 /* channel.c: serves and closes @sock in a new thread. */
 void channel_start(struct hostd *h, int sock);
-int require_admin(struct channel *c);
 
 /* paths.c.  Clients name files as "[DATASTORE] PATH". */
 /* The file need not exist.  *@root, if wanted, is the mount point, and a prefix of @path. */
@@ -58,8 +60,15 @@ int check_vm_files(struct channel *c, const char *vm, json_t *settings);
 /* policy.c */
 /* Checks role and arguments, and rewrites @args for hostd_call(). */
 int policy_apply(struct channel *c, const char *operation, json_t *args);
-void policy_filter_result(struct channel *c, const json_t *args);
+void policy_filter_result(struct channel *c, const struct vm_op *op, const json_t *args);
 int cmd_operations(struct channel *c);
+
+/* roles.c */
+int require_admin(struct channel *c);
+/* May the user run @op?  @args are the client's, before policy_apply() has rewritten them. */
+int roles_check(struct channel *c, const struct vm_op *op, json_t *args);
+/* Takes from the result of @op what the user may not see. */
+void roles_filter(struct channel *c, const struct vm_op *op);
 
 /* sessions.c */
 void sessions_init(unsigned timeout_s);
@@ -73,6 +82,8 @@ char *random_token(char text[33]);
 /* streams.c */
 int cmd_console(struct channel *c);
 int cmd_download(struct channel *c);
+/* Runs a VM_OP_DOWNLOAD, and opens its file. */
+int cmd_download_result(struct channel *c);
 int cmd_upload(struct channel *c);
 int cmd_upload_commit(struct channel *c);
 void upload_discard(struct channel *c);

@@ -98,6 +98,31 @@ static bool is_outdated(const char *path, const char *address)
 	return outdated;
 }
 
+static _Atomic uint64_t expires;
+
+void certificate_note_expiry(const char *certificate)
+{
+	gnutls_x509_crt_t crt = NULL;
+	gnutls_datum_t pem = { 0 };
+
+	if (!gnutls_load_file(certificate, &pem) && !gnutls_x509_crt_init(&crt) &&
+	    !gnutls_x509_crt_import(crt, &pem, GNUTLS_X509_FMT_PEM))
+		expires = (uint64_t)gnutls_x509_crt_get_expiration_time(crt);
+	gnutls_x509_crt_deinit(crt);
+	gnutls_free(pem.data);
+}
+
+static int op_certificate(struct vm_call *c)
+{
+	js_u64(c->result, "expires", expires);
+	return 0;
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "host.certificate", .run = op_certificate },
+};
+VM_REGISTER(operations)
+
 int certificate_check(const char *certificate, const char *key, struct err *err)
 {
 	gnutls_certificate_credentials_t credentials;

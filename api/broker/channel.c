@@ -13,14 +13,6 @@
 
 static _Atomic unsigned channels;
 
-int require_admin(struct channel *c)
-{
-	return js_is(c->identity, "role", "admin")
-		       ? 0
-		       : err_set(&c->err, ERR_NOT_PERMITTED,
-				 "this needs the administrator role; your role is read-only");
-}
-
 /* The server answers each report.  An operation continues if the server has ended. */
 static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, const char *unit)
 {
@@ -47,6 +39,11 @@ static int cmd_call(struct channel *c)
 	const struct progress progress = { report, c };
 	int r = policy_apply(c, name, args);
 
+	if (!r && op->flags & VM_OP_DOWNLOAD)
+		r = err_set(&c->err, ERR_INVALID, "%s returns a file; use GET /api/download/%s", name, name);
+	if (!r && background && op->secret)
+		r = err_set(&c->err, ERR_INVALID,
+			    "the result of %s is a secret, which a task does not keep; use /api/call", name);
 	if (!r && background && !changes)
 		r = err_set(&c->err, ERR_INVALID, "%s is a query and cannot be a task; use /api/call", name);
 	if (changes)
@@ -61,7 +58,8 @@ static int cmd_call(struct channel *c)
 	if (changes && (r || !background))
 		audit(c, name, given, r ? c->err.msg : "ok");
 	json_object_update_new(c->result, json_incref(result));
-	policy_filter_result(c, args);
+	if (!r)
+		policy_filter_result(c, op, args);
 	return r;
 }
 
@@ -109,7 +107,7 @@ static int run_command(struct channel *c, const char *name)
 {
 	static const struct {
 		const char *name;
-		enum { ANYONE, USER, ADMIN } access;
+		enum { ANYONE, USER, AUDITED_USER, ADMIN } access;
 		int (*run)(struct channel *c);
 	} commands[] = {
 		{ "login", ANYONE, cmd_login },
@@ -121,7 +119,8 @@ static int run_command(struct channel *c, const char *name)
 		{ "task-open", USER, cmd_task_open },
 		{ "task-close", USER, cmd_task_close },
 		{ "authorize", ADMIN, cmd_authorize },
-		{ "console", ADMIN, cmd_console },
+		{ "console", AUDITED_USER, cmd_console },
+		{ "download-result", ADMIN, cmd_download_result },
 		{ "download", ADMIN, cmd_download },
 		{ "upload", ADMIN, cmd_upload },
 		{ "upload-commit", ADMIN, cmd_upload_commit },
@@ -134,9 +133,9 @@ static int run_command(struct channel *c, const char *name)
 			return err_set(&c->err, ERR_UNSUPPORTED, "unknown command");
 	if (commands[i].access != ANYONE && !c->identity)
 		return err_set(&c->err, ERR_ACCESS, "log in first");
-	if (commands[i].access != ADMIN)
+	if (commands[i].access < AUDITED_USER)
 		return commands[i].run(c);
-	r = require_admin(c) ?: commands[i].run(c);
+	r = (commands[i].access == ADMIN ? require_admin(c) : 0) ?: commands[i].run(c);
 	audit(c, name, c->args, r ? c->err.msg : "ok");
 	return r;
 }
@@ -173,6 +172,7 @@ static void close_channel(struct channel *c)
 	ctl_conn_fini(&c->conn);
 	json_decref(c->identity);
 	json_decref(c->datastores);
+	json_decref(c->console);
 	mem_free(c);
 	channels--;
 }

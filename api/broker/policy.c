@@ -59,6 +59,45 @@ static int check_settings(struct channel *c, const char *vm, json_t *settings)
 	return r;
 }
 
+static bool is_plain_path(const char *path, const char *pattern)
+{
+	return !fnmatch(pattern, path, FNM_EXTMATCH) && !strstr(path, "/.");
+}
+
+static int check_device(struct channel *c, const char *device)
+{
+	if (is_plain_path(device, "@(iscsi://*|/dev/@(disk/by-*/*|mapper/*|@(sd|vd|xvd|nvme|loop|dm-|md)+([a-z0-9])))"))
+		return 0;
+	return err_set(&c->err, ERR_REFUSED, "the device must be a LUN of this host, or an image on a datastore");
+}
+
+static int check_mounted(struct channel *c, const char *dir)
+{
+	if (is_plain_path(dir, "/@(mnt|media|srv)?(/*)"))
+		return 0;
+	return err_set(
+		&c->err, ERR_REFUSED,
+		"%s cannot be used over the network; choose a datastore, or a directory below /mnt, /media or /srv",
+		dir);
+}
+
+static int check_mount_options(struct channel *c, const char *options)
+{
+	char option[PATH_MAX];
+
+	for (size_t n; *options; options += n + !!options[n]) {
+		n = strcspn(options, ",");
+		if (fnmatch("@(ro|rw|shared|exclusive|nodev|nosuid|noexec|force_time|force_mount|allow_volatile_pr|no_caw|watchdog=none|"
+			    "@(fence|unmap|beat_ms|lease_ms|lock_timeout|partition)=+([a-z0-9]))",
+			    path_format(option, "%.*s", (int)min_u64(n, 64), options), FNM_EXTMATCH))
+			return err_set(
+				&c->err, ERR_REFUSED,
+				"the mount option \"%s\" cannot be set over the network; use 'hv datastore add' on the host",
+				option);
+	}
+	return 0;
+}
+
 static int check_argument(struct channel *c, const struct vm_arg *arg, json_t *value)
 {
 	const char *text = json_string_value(value) ?: "";
@@ -74,9 +113,13 @@ static int check_argument(struct channel *c, const struct vm_arg *arg, json_t *v
 		json_array_foreach(value, i, item)
 			r = r ?: translate(c, item, json_string_value(item));
 		return r;
-	case VM_ARG_DIRECTORY:
-	case VM_ARG_PATH:
 	case VM_ARG_DEVICE:
+		return *text == '[' ? translate(c, value, text) : check_device(c, text);
+	case VM_ARG_MOUNT_OPTIONS:
+		return check_mount_options(c, text);
+	case VM_ARG_DIRECTORY:
+		return arg->flags & VM_ARG_MOUNTED && *text == '/' ? check_mounted(c, text) : translate(c, value, text);
+	case VM_ARG_PATH:
 	case VM_ARG_PROGRAM:
 		return translate(c, value, text);
 	case VM_ARG_DISK:
@@ -102,7 +145,7 @@ int policy_apply(struct channel *c, const char *operation, json_t *args)
 	if (!op || !(op->flags & VM_OP_API))
 		return err_set(&c->err, ERR_UNSUPPORTED, "the API has no operation \"%s\"; see /api/operations",
 			       operation);
-	r = op->flags & VM_OP_CHANGES ? require_admin(c) : 0;
+	r = roles_check(c, op, args);
 	json_object_foreach(args, name, value) {
 		const struct vm_arg *arg = vm_arg_named(op, name);
 
@@ -119,26 +162,7 @@ int policy_apply(struct channel *c, const char *operation, json_t *args)
 	return r || !vm || !(value || op->flags & VM_OP_CONFINED) ? r : check_vm_files(c, vm, value);
 }
 
-/* An object with the member "private" can quote a guest. */
-static void hide_private(json_t *value)
-{
-	static const char hidden[] = "the details need the administrator role";
-	const char *key;
-	json_t *member;
-	size_t i;
-
-	if (js_flag(value, "private")) {
-		member = json_object_get(value, "error");
-		json_string_set(json_object_get(member, "desc") ?: member, hidden);
-		json_object_clear(json_object_get(value, "result"));
-	}
-	json_array_foreach(value, i, member)
-		hide_private(member);
-	json_object_foreach(value, key, member)
-		hide_private(member);
-}
-
-void policy_filter_result(struct channel *c, const json_t *args)
+void policy_filter_result(struct channel *c, const struct vm_op *op, const json_t *args)
 {
 	json_t *found = json_object_get(args, "dirs") ? json_object_get(c->result, "machines") : NULL;
 
@@ -146,8 +170,7 @@ void policy_filter_result(struct channel *c, const json_t *args)
 	for (size_t i = json_array_size(found); i-- > 0;)
 		if (check_on_datastore(c, js_string(json_array_get(found, i), "vmx") ?: ""))
 			json_array_remove(found, i);
-	if (!js_is(c->identity, "role", "admin"))
-		hide_private(c->result);
+	roles_filter(c, op);
 	paths_to_client(c, c->result);
 }
 
@@ -164,6 +187,8 @@ int cmd_operations(struct channel *c)
 			continue;
 		entry = js_obj(list, op->name);
 		js_bool(entry, "changes", op->flags & VM_OP_CHANGES);
+		js_str(entry, "role", op->flags & (VM_OP_CHANGES | VM_OP_ADMIN) ? "admin" : "read-only");
+		js_bool(entry, "operator", op->flags & VM_OP_OPERATOR);
 		args = js_obj(entry, "arguments");
 		for (const struct vm_arg *arg = op->args; arg && arg->name; arg++) {
 			const int letter = (unsigned char)vm_arg_letter(arg);

@@ -102,6 +102,7 @@ int cmd_login(struct channel *c)
 int cmd_resume(struct channel *c)
 {
 	const char *token = js_string(c->args, "token") ?: "", *key;
+	const bool is_api_token = strncmp(token, USERS_TOKEN_START, strlen(USERS_TOKEN_START)) == 0;
 	json_t *s;
 
 	forget_identity(c);
@@ -113,25 +114,40 @@ int cmd_resume(struct channel *c)
 		}
 	}
 	pthread_mutex_unlock(&mutex);
+	if (is_api_token)
+		c->identity = users_find_token(hostd_env(c->h), token);
+	if (!users_refresh(hostd_env(c->h), c->identity))
+		forget_identity(c);
 	json_object_update(c->result, c->identity);
-	return c->identity ? 0 : err_set(&c->err, ERR_ACCESS, "there is no session, or it has expired; log in");
+	if (c->identity)
+		return 0;
+	return err_set(&c->err, ERR_ACCESS,
+		       is_api_token ? "the API token is unknown, revoked or expired; create another"
+				    : "there is no session, or it has expired; log in");
 }
 
 int cmd_logout(struct channel *c)
 {
 	lock_and_expire();
-	json_object_del(sessions, js_string(c->identity, "key"));
+	json_object_del(sessions, js_string(c->identity, "key") ?: "");
 	pthread_mutex_unlock(&mutex);
 	audit(c, "logout", NULL, "ok");
 	forget_identity(c);
 	return 0;
 }
 
-/* Does not count as use of the session. */
+/* Does not count as use of the session.  Without a "key", asks whether this channel's console may stay open. */
 int cmd_session_exists(struct channel *c)
 {
+	const char *key = js_string(c->args, "key") ?: js_string(c->identity, "key");
+	bool exists;
+
 	lock_and_expire();
-	js_bool(c->result, "exists", json_object_get(sessions, js_string(c->args, "key")));
+	exists = key ? json_object_get(sessions, key) != NULL : json_object_get(c->identity, "account") != NULL;
 	pthread_mutex_unlock(&mutex);
+	if (c->console)
+		exists = exists && users_refresh(hostd_env(c->h), c->identity) &&
+			 !roles_check(c, vm_op_named("log"), c->console);
+	js_bool(c->result, "exists", exists);
 	return 0;
 }

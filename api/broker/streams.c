@@ -4,6 +4,7 @@
 #include <linux/openat2.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -11,13 +12,17 @@
 
 int cmd_console(struct channel *c)
 {
+	const char *name = js_flag(c->args, "serial") ? "serial" : "vnc";
 	json_auto_t *args = json_pack("{s:s}", "vm", js_string(c->args, "vm") ?: ""), *status = NULL;
-	int r = policy_apply(c, "status", args) ?: hostd_call_here(c->h, "api", "status", args, NULL, &status, &c->err);
-	const char *socket = js_string(status, js_flag(c->args, "serial") ? "serial_socket" : "vnc_socket");
+	int r;
 
-	if (r || !socket)
-		return r ?: err_set(&c->err, ERR_GONE, "the VM has no such console on this host");
-	c->reply_fd = unix_connect(socket, &c->err);
+	json_decref(c->console);
+	c->console = json_pack("{s:O, s:b}", "vm", json_object_get(args, "vm"), "serial", true);
+	r = roles_check(c, vm_op_named("log"), c->console) ?: policy_apply(c, "status", args) ?: hostd_call(c->h, "api", "status", args, NULL, &status, &c->err);
+	if (r || !js_string(status, js_flag(c->args, "serial") ? "serial_socket" : "vnc_socket"))
+		return r ?: err_set(&c->err, ERR_GONE, "the VM is not running, or has no such console");
+	c->reply_fd = vm_connect(hostd_env(c->h), js_flag(status, "remote") ? js_string(status, "host") : NULL,
+				 js_string(status, "vmx"), name, &c->err);
 	return c->reply_fd < 0 ? c->reply_fd : 0;
 }
 
@@ -48,6 +53,31 @@ int cmd_download(struct channel *c)
 	return S_ISREG(st.st_mode) ? 0 : err_set(&c->err, ERR_IS_DIR, "cannot download %s: it is not a file", name);
 }
 
+int cmd_download_result(struct channel *c)
+{
+	const struct open_how how = { .flags = O_RDONLY | O_CLOEXEC | O_NONBLOCK, .resolve = RESOLVE_NO_SYMLINKS };
+	const char *name = js_string(c->args, "operation") ?: "";
+	json_auto_t *args = json_deep_copy(json_object_get(c->args, "arguments")), *result = NULL;
+	int r = policy_apply(c, name, args);
+	char path[PATH_MAX];
+	struct stat st;
+
+	if (!r && !(vm_op_named(name)->flags & VM_OP_DOWNLOAD))
+		r = err_set(&c->err, ERR_INVALID, "%s returns no file; use /api/call", name);
+	r = r ?: hostd_call(c->h, js_string(c->identity, "user"), name, args, NULL, &result, &c->err);
+	if (r)
+		return r;
+	c->reply_fd =
+		(int)syscall(SYS_openat2, AT_FDCWD, js_get(result, "source", path, sizeof(path)), &how, sizeof(how));
+	if (c->reply_fd < 0 || fstat(c->reply_fd, &st))
+		return err_sys(&c->err, errno, "cannot open the result of %s", name);
+	if (js_flag(result, "temporary"))
+		(void)unlink(path);
+	js_u64(c->result, "bytes", S_ISREG(st.st_mode) ? (uint64_t)st.st_size : 0);
+	js_str(c->result, "name", path_basename(js_string(args, "path") ?: path));
+	return 0;
+}
+
 void upload_discard(struct channel *c)
 {
 	fd_close(&c->upload.file);
@@ -75,6 +105,7 @@ static int check_target(struct channel *c, char path[PATH_MAX], const char **roo
 int cmd_upload(struct channel *c)
 {
 	char path[PATH_MAX], parent[PATH_MAX], token[33];
+	struct statvfs fs;
 	const char *root;
 	int r;
 
@@ -83,6 +114,12 @@ int cmd_upload(struct channel *c)
 	r = check_target(c, path, &root);
 	if (r)
 		return r;
+	if (!statvfs(root, &fs) && js_number(c->args, "bytes") > fs.f_bavail * fs.f_frsize)
+		return err_set(
+			&c->err, ERR_NO_SPACE,
+			"cannot upload %s: it has %llu MiB, and the datastore has %llu MiB free; delete files, or grow it",
+			js_string(c->args, "path"), (unsigned long long)div_up(js_number(c->args, "bytes"), MIB),
+			(unsigned long long)(fs.f_bavail * fs.f_frsize / MIB));
 	snprintf(c->upload.temporary, sizeof(c->upload.temporary), ".upload-%s", random_token(token));
 	c->upload.dir = open_beneath(root, path_beside(parent, path, "."), O_RDONLY | O_DIRECTORY);
 	if (c->upload.dir >= 0)

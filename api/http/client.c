@@ -103,6 +103,6 @@ bool client_session_exists(struct client *c, const char *key)
 {
 	json_auto_t *result = NULL;
 
-	return !client_command(c, "session-exists", json_pack("{s:s}", "key", key), &result, NULL) &&
+	return !client_command(c, "session-exists", json_pack("{s:s*}", "key", key), &result, NULL) &&
 	       js_flag(result, "exists");
 }

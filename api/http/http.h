@@ -44,7 +44,7 @@ struct request {
 	FILE *in;
 	uint64_t left; /* of the body, or of the current chunk */
 	bool chunked, reading;
-	char reply_headers[512];
+	char reply_headers[2048];
 };
 
 void request_free(struct request *q);

@@ -66,11 +66,9 @@ static bool next_chunk(struct request *q)
 
 static int broken_body(struct request *q)
 {
-	const char *hint = q->chunked ? "; a body of 100 MiB or more needs Content-Length" : "";
-
 	q->left = 0;
 	q->chunked = false;
-	return err_set(&q->client->err, ERR_INVALID, "the request body is incomplete or malformed%s", hint);
+	return err_set(&q->client->err, ERR_INVALID, "the request body is incomplete or malformed");
 }
 
 ssize_t request_read(struct request *q, void *buffer, size_t size)
@@ -126,9 +124,13 @@ int request_json(struct request *q, json_t **object)
 	if (r)
 		return r;
 	*object = size ? json_loadb(body, size, JSON_REJECT_DUPLICATES, &error) : json_object();
-	if (!json_is_object(*object) || is_deeper(*object, HTTP_MAX_DEPTH))
-		return err_set(&q->client->err, ERR_INVALID, "the body must be a JSON object of at most %u levels%s%s",
-			       HTTP_MAX_DEPTH, *error.text ? ": " : "", error.text);
+	if (!*object)
+		return err_set(&q->client->err, ERR_INVALID, "the body is not valid JSON: line %d: %s", error.line,
+			       error.text);
+	if (!json_is_object(*object))
+		return err_set(&q->client->err, ERR_INVALID, "the body must be a JSON object");
+	if (is_deeper(*object, HTTP_MAX_DEPTH))
+		return err_set(&q->client->err, ERR_INVALID, "the body must have at most %u levels", HTTP_MAX_DEPTH);
 	return 0;
 }
 

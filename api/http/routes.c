@@ -33,7 +33,8 @@ static int resume_session(struct request *q)
 	r = client_resume(q->client, token);
 	if (r || strcmp(q->method, "GET") == 0 || strcmp(q->method, "HEAD") == 0)
 		return r;
-	if (strlen(csrf) != 32 || gnutls_memcmp(csrf, js_string(q->client->identity, "csrf"), 32))
+	if (strlen(csrf) != 32 || !js_string(q->client->identity, "csrf") ||
+	    gnutls_memcmp(csrf, js_string(q->client->identity, "csrf"), 32))
 		return err_set(&q->client->err, ERR_REFUSED,
 			       "the X-CSRF-Token header is missing or wrong; reload the page");
 	return 0;
@@ -121,6 +122,7 @@ static const struct route {
 	{ "GET", "/api/operations", PRIVATE, list_operations },
 	{ "POST", "/api/call/*", PRIVATE, run_operation },
 	{ "POST", "/api/task/*", PRIVATE, run_operation },
+	{ "GET", "/api/download/*", PRIVATE, serve_download },
 	{ "GET", "/metrics", PRIVATE, serve_metrics },
 	{ "GET", "/folder/*", PRIVATE, serve_download },
 	{ "PUT", "/folder/*", PRIVATE, serve_upload },
@@ -166,5 +168,8 @@ unsigned route_check_upgrade(struct request *q)
 		return 403;
 	if (resume_session(q))
 		return 401;
-	return js_is(q->client->identity, "role", "admin") ? 0 : 403;
+	return js_is(q->client->identity, "role", "admin") ||
+			       string_index(json_object_get(q->client->identity, "vms"), js_string(q->query, "vm")) >= 0
+		       ? 0
+		       : 403;
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Streams datastore files and VM consoles. */
+#include <ctype.h>
 #include <inttypes.h>
 #include <poll.h>
 #include <string.h>
@@ -16,10 +17,31 @@ static int file_command(struct request *q, const char *command, json_t **result,
 
 	if (!datastore)
 		return err_set(&q->client->err, ERR_INVALID, "name the datastore: /folder/PATH?dsName=DATASTORE");
-	return client_command(
-		q->client, command,
-		json_pack("{s:o}", "path", json_sprintf("[%s] %s", datastore, q->path + strlen("/folder/"))), result,
-		fd);
+	return client_command(q->client, command,
+			      json_pack("{s:o, s:I}", "path",
+					json_sprintf("[%s] %s", datastore, q->path + strlen("/folder/")), "bytes",
+					(json_int_t)(q->chunked ? 0 : q->left)),
+			      result, fd);
+}
+
+static int open_download(struct request *q, json_t **file, int *fd)
+{
+	if (path_below(q->path, "/folder"))
+		return file_command(q, "download", file, fd);
+	return client_command(q->client, "download-result",
+			      json_pack("{s:s, s:O}", "operation", path_basename(q->path), "arguments", q->query), file,
+			      fd);
+}
+
+/* The name is a user's or a guest's text, so all of it but letters and digits is percent-encoded. */
+static void offer_name(struct request *q, const char *name)
+{
+	char encoded[3 * NAME_MAX + 1] = "", *p = encoded;
+
+	for (size_t i = 0; name[i] && i < NAME_MAX; i++)
+		p += sprintf(p, isalnum((unsigned char)name[i]) || strchr("-._", name[i]) ? "%c" : "%%%02X",
+			     (unsigned char)name[i]);
+	reply_header(q, "Content-Disposition: attachment; filename*=UTF-8''%s", encoded);
 }
 
 /* After a read error the reply is shorter than its Content-Length, which clients report. */
@@ -28,7 +50,7 @@ int serve_download(struct request *q)
 	MEM_AUTO char *buffer = mem_alloc(FILE_BUFFER);
 	json_auto_t *file = NULL;
 	FD_AUTO int fd = -1;
-	int r = buffer ? file_command(q, "download", &file, &fd) : err_set(&q->client->err, ERR_NOMEM, "download");
+	int r = buffer ? open_download(q, &file, &fd) : err_set(&q->client->err, ERR_NOMEM, "download");
 	uint64_t size = js_number(file, "bytes"), offset, length;
 	const int status = request_range(q, size, &offset, &length);
 
@@ -42,7 +64,7 @@ int serve_download(struct request *q)
 		reply_header(q, "Content-Range: bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, offset, offset + length - 1,
 			     size);
 	reply_header(q, "Accept-Ranges: bytes");
-	reply_header(q, "Content-Disposition: attachment");
+	offer_name(q, js_string(file, "name") ?: path_basename(q->path));
 	reply(q, status, "application/octet-stream", NULL, length);
 	while (length && strcmp(q->method, "HEAD") != 0) {
 		const ssize_t n = pread(fd, buffer, min_u64(length, FILE_BUFFER), (off_t)offset);

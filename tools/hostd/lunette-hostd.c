@@ -9,10 +9,12 @@
 #include <unistd.h>
 
 #include "api/api.h"
+#include "backup/backup.h"
 #include "cluster/cluster.h"
 #include "common/log.h"
 #include "config.h"
 #include "hostd/hostd.h"
+#include "monitor/monitor.h"
 #include "tools/lib/cli.h"
 #include "update/update.h"
 
@@ -40,6 +42,7 @@ static void write_log(void *ctx, enum log_level level, const char *module, const
 	static const int priorities[] = { LOG_ERR, LOG_WARNING, LOG_INFO, LOG_DEBUG };
 	const struct cli *c = ctx;
 
+	hostd_keep_log_line(log_level_to_str(level), line);
 	if (!cli_has(c, 'f')) {
 		syslog(LOG_DAEMON | priorities[level], "%s", line);
 	} else if (c->json) {
@@ -101,7 +104,8 @@ static int run(struct cli *c)
 	sigprocmask(SIG_BLOCK, &stop, NULL);
 	log_init(write_log, c, LOG_LVL_INFO);
 	if (hostd_create(&params, &h, &err) || (!cli_has(c, 'f') && proc_detach(&ready_fd, &err)) ||
-	    cluster_start(h, &err) || update_start(h, &err) || start_api(c, h, &err) || hostd_start(h, &err))
+	    cluster_start(h, &err) || update_start(h, &err) || backup_start(h, &err) || monitor_start(h, &err) ||
+	    start_api(c, h, &err) || hostd_start(h, &err))
 		_exit(cli_fail(c, &err));
 	report_ready(ready_fd);
 	while (!sigwait(&stop, &sig) && sig == SIGHUP)

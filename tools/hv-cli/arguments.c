@@ -112,12 +112,11 @@ static int put_setting(json_t *settings, const char *text)
 /* An option separates its names by commas. */
 static int put_names(json_t *list, const char *text, bool is_operand)
 {
-	do {
-		const size_t n = strcspn(text, is_operand ? "" : ",");
-
+	for (size_t n; *text || (is_operand && !json_array_size(list)); text += n + !!text[n]) {
+		text += is_operand ? 0 : strspn(text, " ");
+		n = strcspn(text, is_operand ? "" : ",");
 		json_array_append_new(list, json_stringn_nocheck(text, n));
-		text += n + !!text[n];
-	} while (*text);
+	}
 	return EXIT_OK;
 }
 
@@ -199,10 +198,14 @@ int hv_put_options(struct cli *c, const struct vm_op *op, json_t *args)
 
 	for (const struct cli_opt *o = c->verb->opts; o && o->key && !r; o++) {
 		const struct vm_arg *arg = vm_arg_named(op, hv_respell(name, o->name, '-', '_'));
+		const char *values[CLI_MAX_GIVEN] = { c->value[o->key] };
+		size_t n = arg && cli_has(c, o->key);
 
-		if (arg && cli_has(c, o->key) && o->arg)
-			r = put_value(args, arg, path_format(name, "--%s", o->name), c->value[o->key]);
-		else if (arg && cli_has(c, o->key))
+		if (n && arg->type == VM_ARG_NAMES)
+			n = cli_values(c, o->key, values, ARRAY_LEN(values));
+		for (size_t i = 0; o->arg && i < n && !r; i++)
+			r = put_value(args, arg, path_format(name, "--%s", o->name), values[i]);
+		if (n && !o->arg)
 			js_bool(args, arg->name, true);
 	}
 	return r;

@@ -63,6 +63,8 @@ const struct hv_command hv_host_commands[] = {
 	{ .verb = { "events", "", "show the event history", events_opts, 0, 0, run_events } },
 	{ .verb.name = "check", .print = print_checks, .failures = "errors" },
 	{ .verb.name = "host check", .print = print_checks, .failures = "errors" },
+	{ .verb.name = "host logs", .print = print_text },
+	{ .verb.name = "log", .print = print_text },
 	{ .verb.name = "metrics", .print = print_text },
 	{ .verb.name = NULL },
 };

@@ -22,7 +22,8 @@ struct hv_command {
 
 /* Each ends with an entry without a name. */
 extern const struct hv_command hv_create_commands[], hv_list_commands[], hv_run_commands[], hv_snapshot_commands[],
-	hv_vm_commands[], hv_console_commands[], hv_host_commands[], hv_cluster_commands[], hv_update_commands[];
+	hv_vm_commands[], hv_console_commands[], hv_host_commands[], hv_cluster_commands[], hv_update_commands[],
+	hv_admin_commands[];
 
 /* arguments.c */
 #define HV_MAX_OPTIONS 40u
@@ -49,7 +50,7 @@ int hv_call(struct cli *c, const char *operation, json_t *args, json_t **result)
 int hv_usage_error(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
 /* output.c.  @columns: "TITLE=member ...", where a member may be "outer.inner".  Members that end in "bytes" are shown as
- * sizes, and "time" and "started" as dates. */
+ * sizes, and "started" and those that end in "time" as dates. */
 void hv_print_table(const json_t *rows, const char *columns);
 void hv_print_fields(const json_t *o, const char *columns);
 /* Prints a result as the member "output" of a descriptor says. */

@@ -48,11 +48,13 @@ static const char *format_value(const json_t *o, const char *member, char text[P
 	for (size_t i = 0; i < json_array_size(v); i++)
 		snprintf(text + strlen(text), PATH_MAX - strlen(text), "%s%s", i ? " " : "",
 			 json_string_value(json_array_get(v, i)) ?: "");
+	if (json_is_real(v))
+		path_format(text, "%.2f", json_real_value(v));
 	if (!json_is_integer(v))
 		return text;
 	if (str_ends_nocase(member, "bytes"))
 		cli_human_size(n, text);
-	else if (strcmp(member, "time") == 0 || strcmp(member, "started") == 0)
+	else if (str_ends_nocase(member, "time") || strcmp(member, "started") == 0)
 		hv_format_time(n, text);
 	else
 		path_format(text, "%llu", (unsigned long long)n);

@@ -92,28 +92,38 @@ static bool has_instance(const struct dict *config)
 	return !cloud_init_metadata(config, &metadata, NULL) && json_object_size(metadata);
 }
 
-static int new_identity(struct copy *k, const struct hv_machine *m, const struct dict *config)
+int vm_new_identity(struct vm_call *c, const struct hv_machine *m, const struct dict *config, const char *name,
+		    json_t *settings, char first_mac[18])
 {
-	char uuid[48], mac[18], first_mac[18] = "", prefix[PATH_MAX];
-	int r = hv_new_identity(uuid, mac, k->c->err);
+	char uuid[48], mac[18], prefix[PATH_MAX];
+	int r = hv_new_identity(uuid, mac, c->err);
 
+	*first_mac = '\0';
 	if (r)
 		return r;
-	settings_remove(k->settings, config, "uuid.location");
-	settings_remove(k->settings, config, "vc.uuid");
-	settings_remove(k->settings, config, "RemoteDisplay.vnc.enabled");
-	settings_set(k->settings, "", "uuid.bios", uuid);
-	settings_set(k->settings, "", "displayName", js_string(k->c->args, "name"));
-	settings_set(k->settings, "", KEY_OVERLAY, NULL);
-	settings_new_genid(k->settings, config);
-	for (size_t i = 0; i < m->n_nics && !(r = hv_new_identity(uuid, mac, k->c->err)); i++) {
+	settings_remove(settings, config, "uuid.location");
+	settings_remove(settings, config, "vc.uuid");
+	settings_remove(settings, config, "RemoteDisplay.vnc.enabled");
+	settings_set(settings, "", "uuid.bios", uuid);
+	settings_set(settings, "", "displayName", name);
+	settings_set(settings, "", KEY_OVERLAY, NULL);
+	settings_new_genid(settings, config);
+	for (size_t i = 0; i < m->n_nics && !(r = hv_new_identity(uuid, mac, c->err)); i++) {
 		path_format(prefix, "ethernet%u.", m->nics[i].index);
-		settings_set(k->settings, prefix, "address", NULL);
-		settings_set(k->settings, prefix, "addressType", "generated");
-		settings_set(k->settings, prefix, "generatedAddress", mac);
+		settings_set(settings, prefix, "address", NULL);
+		settings_set(settings, prefix, "addressType", "generated");
+		settings_set(settings, prefix, "generatedAddress", mac);
 		if (!i)
 			strcpy(first_mac, mac);
 	}
+	return r;
+}
+
+static int new_identity(struct copy *k, const struct hv_machine *m, const struct dict *config)
+{
+	char first_mac[18];
+	int r = vm_new_identity(k->c, m, config, js_string(k->c->args, "name"), k->settings, first_mac);
+
 	if (!r && (vm_wants_cloud_init(k->c->args) || has_instance(config)))
 		r = vm_customize(k->c, config, js_string(k->c->args, "name"), *first_mac ? first_mac : NULL,
 				 k->settings);

@@ -45,8 +45,9 @@ static int prepare_image(struct vm_call *c, const char *dir, const char **image,
 	return convert_to_raw(c, source, by_name, raw);
 }
 
-static int create_files(struct vm_call *c, const char *dir)
+static int create_files(struct vm_call *c, const char *staged, void *unused)
 {
+	MEM_AUTO char *dir = path_dirname(staged);
 	struct hv_new_disk disks[MAX_DISKS + 1] = { { .thin = true, .image = js_string(c->args, "system_image") } };
 	char raw[PATH_MAX] = "";
 	struct hv_create req = { .name = js_string(c->args, "name"),
@@ -62,6 +63,7 @@ static int create_files(struct vm_call *c, const char *dir)
 	size_t i;
 	int r;
 
+	(void)unused;
 	if (hv_adapter_parse(js_string(c->args, "adapter") ?: "pvscsi", &req.adapter))
 		return err_set(c->err, ERR_INVALID, "the adapter must be pvscsi, lsisas1068, lsilogic or buslogic");
 	if (json_array_size(json_object_get(c->args, "disks")) > MAX_DISKS)
@@ -75,36 +77,6 @@ static int create_files(struct vm_call *c, const char *dir)
 		(void)unlink(raw);
 	js_u64(c->result, "disks", req.n_disks);
 	return r;
-}
-
-static int create_directory(struct vm_call *c, const char *parent, char vmx[PATH_MAX])
-{
-	const char *name = js_string(c->args, "name");
-	char hidden[PATH_MAX], staged[PATH_MAX], dir[PATH_MAX];
-	struct hv_lock *lock = NULL;
-	int r;
-
-	if (!access(path_format(dir, "%s/%s", parent, name), F_OK))
-		return err_sys(c->err, EEXIST, "cannot create %s", dir);
-	if (mkdir(path_format(hidden, "%s/.new-%s", parent, name), 0700) && errno != EEXIST)
-		return err_sys(c->err, errno, "cannot create %s", dir);
-	r = hv_lock_take(path_format(staged, "%s/%s", hidden, name), &lock, c->err);
-	if (r == -EBUSY)
-		return err_set(c->err, ERR_EXISTS, "%s is being created by another command; choose another name", dir);
-	if (!r) {
-		vm_delete_unfinished(c, staged);
-		(void)rmdir(staged);
-		r = create_files(c, hidden);
-	}
-	if (!r && rename(staged, dir)) {
-		r = err_sys(c->err, errno, "cannot create %s", dir);
-		vm_delete_unfinished(c, staged);
-		(void)rmdir(staged);
-	}
-	hv_lock_release(lock);
-	(void)rmdir(hidden);
-	path_format(vmx, "%s/%s.vmx", dir, name);
-	return r ?: hv_sync_parent(dir, c->err);
 }
 
 /* The user's own choices come first. */
@@ -125,11 +97,13 @@ static void apply_profile(struct vm_call *c, json_t *set)
 static int op_create(struct vm_call *c)
 {
 	json_auto_t *set = json_deep_copy(json_object_get(c->args, "set")) ?: json_object();
+	const char *name = js_string(c->args, "name");
 	char parent[PATH_MAX], vmx[PATH_MAX];
-	int r = hv_check_name(js_string(c->args, "name"), c->err) ?: vm_resolve_dir(c, js_string(c->args, "dir"), parent) ?: create_directory(c, parent, vmx);
+	int r = hv_check_name(name, c->err) ?: vm_resolve_dir(c, js_string(c->args, "dir"), parent) ?: vm_create_directory(c, parent, name, create_files, NULL);
 
 	if (r)
 		return r;
+	path_format(vmx, "%s/%s/%s.vmx", parent, name, name);
 	vm_warn_about_memory(c);
 	apply_profile(c, set);
 	if (json_object_size(set)) {

@@ -133,9 +133,9 @@ static int update_vm(struct vm_call *c, json_t *state)
 	if (!name)
 		return not_registered(c);
 	if (moved)
-		json_object_set(json_object_get(vms, name), "vmx", moved);
-	else
-		json_object_del(vms, name);
+		return json_object_set(json_object_get(vms, name), "vmx", moved);
+	vm_shared_follow_vm(state, name, NULL);
+	json_object_del(vms, name);
 	return 0;
 }
 
@@ -166,6 +166,7 @@ static int rename_entry(struct vm_call *c, json_t *state)
 		return err_set(c->err, ERR_EXISTS, "another VM is registered as \"%s\"; choose another name", name);
 	if (json_object_get(json_object_get(state, "cluster_vms"), old))
 		return err_set(c->err, ERR_GONE, "renaming a VM of the cluster needs the host daemon; start it");
+	vm_shared_follow_vm(state, old, name);
 	json_object_set(vms, name, json_object_get(vms, old));
 	json_object_del(vms, old);
 	return 0;

@@ -8,6 +8,7 @@
 #include "vmops/private.h"
 
 #define AGENT_TIMEOUT_MS 10000
+#define LOG_BYTES (64u << 10)
 
 static void put_registration(json_t *out, const json_t *state, const char *name)
 {
@@ -156,7 +157,8 @@ static int op_list(struct vm_call *c)
 
 	json_array_foreach(dirs, i, item)
 		scan(&l, json_string_value(item), true);
-	vm_describe(c->env, l.machines, paths, running, dirs ? DESCRIBE_VERIFY : DESCRIBE_CACHED);
+	vm_describe(c->env, l.machines, paths, running,
+		    dirs ? DESCRIBE_VERIFY : DESCRIBE_CACHED | (js_flag(c->args, "cached") ? DESCRIBE_CURRENT : 0));
 	json_array_foreach(l.machines, i, item) {
 		json_object_del(item, "failure");
 		if (js_flag(item, "stale") && !js_string(item, "name"))
@@ -165,6 +167,18 @@ static int op_list(struct vm_call *c)
 	if (!r && c->env->cluster)
 		c->env->cluster->complete_list(c);
 	return r;
+}
+
+/* The end of the supervisor's log, or of the guest's serial output. */
+static int op_log(struct vm_call *c)
+{
+	char path[PATH_MAX];
+
+	json_object_set_new(
+		c->result, "text",
+		read_tail(run_path(path, c->env, c->vmx, js_flag(c->args, "serial") ? "serial.log" : "supervisor.log"),
+			  LOG_BYTES));
+	return 0;
 }
 
 static bool is_given_to_guest(const struct vm_file_entry *file)
@@ -192,14 +206,19 @@ static int op_files(struct vm_call *c)
 
 static const struct vm_op operations[] = {
 	{ .name = "list",
-	  .args = VM_ARGS({ "dirs", VM_ARG_PATHS, 0, NULL, NULL }),
-	  .flags = VM_OP_STANDALONE | VM_OP_API | VM_OP_UNHURRIED,
+	  .args = VM_ARGS({ "dirs", VM_ARG_PATHS, 0, NULL, NULL }, { "cached", VM_ARG_FLAG, 0, NULL, NULL }),
+	  .flags = VM_OP_STANDALONE | VM_OP_API | VM_OP_OPERATOR | VM_OP_UNHURRIED,
 	  .run = op_list },
 	{ .name = "status",
 	  .summary = "show the state, devices and addresses of a VM",
 	  .args = VM_ARGS(VM_TARGET, { "guest", VM_ARG_FLAG, 0, NULL, NULL }, { "config", VM_ARG_FLAG, 0, NULL, NULL }),
-	  .flags = VM_OP_STANDALONE | VM_OP_API | VM_OP_RUNTIME | VM_OP_OFFLINE,
+	  .flags = VM_OP_STANDALONE | VM_OP_API | VM_OP_OPERATOR | VM_OP_RUNTIME | VM_OP_OFFLINE,
 	  .run = op_status },
+	{ .name = "log",
+	  .summary = "print the end of a VM's log",
+	  .args = VM_ARGS(VM_TARGET, { "serial", VM_ARG_FLAG, 0, NULL, "print its serial output instead" }),
+	  .flags = VM_OP_STANDALONE | VM_OP_API | VM_OP_RUNTIME | VM_OP_OFFLINE | VM_OP_ADMIN | VM_OP_OPERATOR,
+	  .run = op_log },
 	{ .name = "top", .flags = VM_OP_STANDALONE | VM_OP_API, .run = op_top },
 	{ .name = "files",
 	  .args = VM_ARGS({ "vm", VM_ARG_VM, 0, NULL, NULL }, { "settings", VM_ARG_SETTINGS, 0, NULL, NULL },

@@ -361,6 +361,7 @@ int sv_start(struct supervisor *s, struct rpc_request *req)
 	sv_publish(s, "started", json_copy(json_object_get(s->incoming, "started")) ?: json_integer(clock_wall_s()));
 	s->panicked = js_flag(s->incoming, "panicked");
 	sv_publish_options(s);
+	sv_publish_config(s);
 	sv_pause(s, PAUSE_USER, js_flag(s->options, "paused"));
 	sv_pause(s, PAUSE_STARTING, false);
 	sv_set_phase(s, SV_STARTED);
@@ -386,6 +387,7 @@ static void record_end(struct supervisor *s, const struct hv_exit *end)
 	struct err err;
 
 	log_info("hv", "the VM ended: %s %s", reason, js_string(record, "detail"));
+	vm_note_end(s->env, s->vmx, true);
 	(void)json_dump_file(record, run_path(path, s->env, s->vmx, "exit.json"), 0);
 	/* What follows can block until this host has lost its lock, and HA must not take that for a crash. */
 	sv_status(s, status);

@@ -17,9 +17,11 @@
 #define SAMPLE_TICKS 4u
 #define GUEST_TICKS 60u
 
+static const char *const traffic_keys[] = { "disk_read_bytes", "disk_written_bytes", "disk_wait_ns" };
+
 struct health {
 	bool unavailable, full, fenced;
-	uint64_t requests, bytes;
+	uint64_t requests, bytes, traffic[ARRAY_LEN(traffic_keys)];
 };
 
 struct sample {
@@ -68,6 +70,8 @@ static void check_datastore(struct supervisor *s, const char *socket, const char
 	h->full |= js_flag(reply, "no_space");
 	h->requests += js_number(reply, "requests");
 	h->bytes += js_number(reply, "bytes");
+	for (size_t i = 0; i < ARRAY_LEN(traffic_keys); i++)
+		h->traffic[i] += js_number(reply, traffic_keys[i]);
 	if (!reply)
 		return;
 	pid = json_object_get(ctl_greeting(daemon), "pid");
@@ -100,9 +104,9 @@ static struct health check_datastores(struct supervisor *s)
 	return h;
 }
 
-static void publish_usage(struct supervisor *s, uint64_t requests, struct sample *last)
+static void publish_usage(struct supervisor *s, const struct health *h, struct sample *last)
 {
-	struct sample now = { .at_ns = clock_boot_ns(), .requests = requests ?: last->requests };
+	struct sample now = { .at_ns = clock_boot_ns(), .requests = h->requests ?: last->requests };
 	const pid_t pid = hv_instance_pid(s->qemu);
 	const uint64_t elapsed = now.at_ns - last->at_ns + 1;
 	char path[PATH_MAX], text[128];
@@ -117,11 +121,14 @@ static void publish_usage(struct supervisor *s, uint64_t requests, struct sample
 		return;
 	now.cpu_ns = (uint64_t)cpu.tv_sec * NS_PER_S + (uint64_t)cpu.tv_nsec;
 	usage = json_object();
+	js_u64(usage, "at_ns", now.at_ns);
 	js_u64(usage, "cpu_ns", now.cpu_ns);
 	js_u64(usage, "cpu_percent", (now.cpu_ns - last->cpu_ns) * 100 / elapsed);
 	js_u64(usage, "memory_bytes", pages * (uint64_t)getpagesize());
 	js_u64(usage, "disk_requests", now.requests);
 	js_u64(usage, "disk_iops", (now.requests - min_u64(last->requests, now.requests)) * NS_PER_S / elapsed);
+	for (size_t i = 0; h->requests && !h->unavailable && i < ARRAY_LEN(traffic_keys); i++)
+		js_u64(usage, traffic_keys[i], h->traffic[i]);
 	sv_publish(s, "usage", usage);
 	*last = now;
 }
@@ -146,7 +153,7 @@ static void *monitor(void *arg)
 			sv_pause(s, PAUSE_NO_SPACE, true);
 		sv_pause(s, PAUSE_NO_SPACE, h.full || s->file_full);
 		if (tick % SAMPLE_TICKS == 0)
-			publish_usage(s, h.requests, &last);
+			publish_usage(s, &h, &last);
 		usleep(INTERVAL_US);
 	}
 	return NULL;

@@ -101,6 +101,12 @@ void sv_publish(struct supervisor *s, const char *key, json_t *value)
 
 void sv_publish_config(struct supervisor *s)
 {
+	json_t *taps = json_array();
+
+	for (size_t i = 0; i < HV_MAX_NICS; i++)
+		if (*s->tap[i] && *s->tap[i] != '/')
+			json_array_append_new(taps, json_string(s->tap[i]));
+	sv_publish(s, "taps", taps);
 	s->keeps_clock = s->m->keeps_clock;
 	sv_publish(s, "name", js_utf8(s->m->name));
 	sv_publish(s, "needs", vm_needs(s->m, js_string(s->options, "net")));

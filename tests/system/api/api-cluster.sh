@@ -1,11 +1,11 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# A cluster through the vSphere API and the web console: its hosts, VMotion and maintenance mode.
+# A cluster through the vSphere API: its hosts, VMotion and maintenance mode.
 GOVC=$("$(dirname "$0")/../../../scripts/build-govc") || exit 77
 # shellcheck source=scripts/cluster-lab.sh
 . "$(dirname "$0")/../../../scripts/cluster-lab.sh"
 
-lab_require chromium
+lab_require
 echo "admin:admin:$(openssl passwd -6 secret)" >"$LAB/users"
 LAB_OPTIONS=(--users "$LAB/users")
 lab_cluster 2
@@ -34,7 +34,3 @@ govc host.maintenance.enter host2
 runs_on host1
 govc host.info -host host2 | grep 'Maintenance Mode'
 govc host.maintenance.exit host2
-if [ -f tools/console/main.js ]; then
-	on 1 env -C "$PWD" node "$SRC/tests/system/api/browser.mjs" "$(command -v chromium)" cluster
-	runs_on host2
-fi

@@ -6,6 +6,7 @@ import json
 import os
 import re
 import socket
+import subprocess
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -20,6 +21,9 @@ UPGRADE = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Versi
 PUBLIC = {("GET", "/"), ("GET", "/ui*"), ("POST", "/api/session"), ("GET", "/sdk/vimServiceVersions.xml"),
           ("POST", "/sdk*")}
 QUERIES = r"check|.*(status|list)|metrics|events|top|datastore\.(heartbeats|locks)|disk\.(info|changes)|drs\.plan"
+QUERIES = rf"(?!(user|token|storage)\.list)({QUERIES}|history|watch)"
+OPERATORS = {"start", "stop", "reset", "reboot", "pause", "resume", "suspend", "status", "history", "log", "list",
+             "watch", "task.list"}
 SOAP_QUERIES = ".*(Retrieve|Property|Filter|Updates|View)|Log|Session|Current|Fetch|Find|Search|Query|Refresh|Reload"
 
 
@@ -37,6 +41,102 @@ class Case(unittest.TestCase):
     def expect(self, status: int, reply: Reply, text: str = "") -> None:
         self.assertEqual(reply.status, status, reply.body[:1000])
         self.assertIn(text.encode(), reply.body)
+
+
+class Accounts(Case):
+    def token(self, name: str, **arguments: object) -> dict[str, str]:
+        reply = call(self.admin, "token.create", name=name, **arguments)
+        self.expect(200, reply)
+        self.addCleanup(call, self.admin, "token.revoke", name=name)
+        return {"Authorization": "Bearer " + json.loads(reply.body)["token"]}
+
+    def test_operator(self) -> None:
+        self.expect(200, call(self.admin, "create", name="private", dir="[ds]", memory=16, register=True))
+        operator = self.token("operator", vms=["web"])
+        for name in json.loads(request("GET", "/api/operations", operator).body)["operations"]:
+            for route in ("call", "task"):
+                with self.subTest(name):
+                    for vm in ("private", "[ds] private/private.vmx"):
+                        status = request("POST", f"/api/{route}/{name}", operator, json.dumps({"vm": vm})).status
+                        self.assertEqual(status, 400 if name in ("list", "watch", "task.list") else 403)
+                    if name not in OPERATORS:
+                        self.expect(403, request("POST", f"/api/{route}/{name}", operator, '{"vm": "web"}'))
+        for name in ("list", "watch", "task.list"):
+            reply = call(operator, name)
+            self.expect(200, reply, "" if name == "task.list" else '"web"')
+            self.assertNotIn(b"private", reply.body)
+        for name, arguments in (("history", {}), ("list", {"dirs": ["[ds]"]}), ("log", {"vm": "web"}),
+                                ("status", {"vm": "web", "config": True})):
+            self.expect(403, call(operator, name, **arguments))
+        for name in ("pause", "resume"):
+            self.expect(200, call(operator, name, vm="web"))
+        for status, url in ((101, "/api/screen?vm=web"), (403, "/api/screen?vm=private")):
+            self.expect(status, request("GET", url, UPGRADE | operator))
+        for url in ("/folder/web/web.vmx?dsName=ds", "/api/download/host.bundle", "/metrics"):
+            self.expect(403, request("GET", url, operator))
+
+        granted = self.token("follower", vms=["private"])
+        self.expect(200, call(self.admin, "rename", vm="private", name="renamed"))
+        self.expect(200, call(granted, "status", vm="renamed"))
+        self.expect(200, call(self.admin, "delete", vm="renamed"))
+        self.expect(200, call(self.admin, "create", name="renamed", dir="[ds]", memory=16, register=True))
+        self.expect(403, call(granted, "status", vm="renamed"))
+        self.expect(200, call(self.admin, "delete", vm="renamed"))
+
+    def test_token(self) -> None:
+        reader, writer = self.token("reader"), self.token("writer", role="admin")
+        self.expect(200, call(reader, "list"))
+        self.expect(403, call(reader, "token.create", name="more", role="admin"))
+        self.expect(400, request("POST", "/api/task/token.create", writer, '{"name": "more"}'), "secret")
+        for path in Path(os.environ["LUNETTE_STATE_DIR"]).glob("*.[jl][so]*"):
+            self.assertNotIn(writer["Authorization"][-64:].encode(), path.read_bytes(), path)
+        headers = "".join(f"{name}: {value}\r\n" for name, value in (UPGRADE | writer).items())
+        with connect() as s, s.makefile("rb") as stream:
+            s.sendall(f"GET /api/screen?vm=web HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n".encode())
+            self.assertTrue(any(b"RFB 003" in line for line in stream))
+            self.expect(200, call(self.admin, "token.revoke", name="writer"))
+            self.assertLess(len(stream.read()), 8)
+        self.expect(401, call(writer, "list"), "revoked")
+
+    def test_user(self) -> None:
+        def log_in(password: str) -> Reply:
+            return request("POST", "/api/session", {}, json.dumps({"user": "carol", "password": password}))
+
+        self.expect(400, call(self.admin, "user.add", name="carol", password="short"))
+        self.expect(200, call(self.admin, "user.add", name="carol", password="planted one", role="admin"))
+        self.expect(401, log_in("planted two"))
+        carol = {"Authorization": "Bearer " + json.loads(log_in("planted one").body)["token"]}
+        self.assertNotIn(b"$", call(carol, "user.list").body)
+        self.expect(200, call(self.admin, "user.set", name="carol", role="read-only"))
+        self.expect(403, call(carol, "user.list"))
+        self.expect(200, call(self.admin, "user.set", name="carol", password="planted two"))
+        self.expect(401, call(carol, "list"))
+        self.expect(200, log_in("planted two"))
+        self.expect(200, call(self.admin, "user.remove", name="carol"))
+        self.expect(401, log_in("planted two"))
+        for path in Path(os.environ["LUNETTE_STATE_DIR"]).glob("*.[jl][so]*"):
+            self.assertNotIn(b"planted", path.read_bytes(), path)
+
+    def test_host_paths(self) -> None:
+        scratch = os.environ["T"]
+        for target in (scratch, "/mnt/.." + scratch):
+            self.expect(403, call(self.admin, "backup.job.add", name="job", target=target, all=True))
+        for device in (scratch + "/counter.img", "/dev/disk/by-id/../../.." + scratch):
+            self.expect(403, call(self.admin, "datastore.add", name="other", device=device))
+        self.expect(403, call(self.admin, "datastore.add", name="other", device="[ds] a.img",
+                              options=f"rw,pidfile={scratch}/pid"))
+        self.expect(400, request("GET", f"/api/download/host.bundle?file={scratch}/bundle", self.admin))
+        self.expect(400, request("GET", "/api/download/list", self.admin))
+        self.expect(403, request("GET", "/api/download/host.bundle", self.viewer))
+        self.assertEqual(request("GET", "/api/download/host.bundle", self.admin).body[:2], b"\x1f\x8b")
+
+    def test_download_name(self) -> None:
+        url = "/folder/a%22%3Cb%3E%20%C3%BC.html?dsName=ds"
+        self.expect(201, request("PUT", url, self.admin, "<script>"))
+        reply = request("GET", url, self.admin)
+        self.assertEqual(reply.headers["Content-Disposition"],
+                         "attachment; filename*=UTF-8''a%22%3Cb%3E%20%C3%BC.html")
+        self.assertEqual(reply.headers["Content-Type"], "application/octet-stream")
 
 
 class Access(Case):
@@ -60,7 +160,7 @@ class Access(Case):
                     if not re.fullmatch(QUERIES, name):
                         self.expect(403, request("POST", url, self.viewer), "administrator role")
         self.expect(200, call(self.viewer, "list"), '"[ds] web/web.vmx"')
-        for name in ("task.start", "host.call", "datastore.add", "screenshot", "guest", "cluster.token"):
+        for name in ("task.start", "host.call", "backup.vm", "restore.new", "screenshot", "guest", "peer.alarms"):
             self.expect(400, call(self.admin, name), "no operation")
 
     def test_soap_methods(self) -> None:
@@ -192,6 +292,15 @@ class Limits(Case):
                 s.sendall(text)
                 self.assertRegex(s.recv(100), rb"^$|^HTTP/1.. 4")
         self.expect(200, call(self.admin, "list"))
+
+    def test_limits_are_answered(self) -> None:
+        self.expect(200, request("GET", "/api/operations", self.admin | {"X-Padding": "x" * 7000}))
+        self.expect(431, request("GET", "/api/operations", self.admin | {"X-Padding": "x" * 9000}))
+        upload = ("head -c 110M /dev/zero | curl -sk -u admin:secret -o /dev/null -w '%{http_code}' -T - "
+                  f"'https://{ADDRESS[0]}:{ADDRESS[1]}/folder/pipe.iso?dsName=ds'")
+        self.assertEqual(subprocess.run(upload, shell=True, capture_output=True, check=False).stdout, b"411")
+        wait_for(lambda: not list(MNT.glob(".upload-*")))
+        self.assertFalse((MNT / "pipe.iso").exists())
 
     def test_connections(self) -> None:
         idle = [socket.create_connection(ADDRESS, 15, ("127.0.0.2", 0)) for _ in range(65)]

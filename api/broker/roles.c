@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* What each role may do and see.  An operator has only the VMs that the identity's "vms" name. */
+#include <string.h>
+
+#include "api/broker/broker.h"
+
+int require_admin(struct channel *c)
+{
+	if (js_is(c->identity, "role", "admin"))
+		return 0;
+	return err_set(&c->err, ERR_NOT_PERMITTED, "this needs the administrator role; your role is %s",
+		       js_string(c->identity, "role"));
+}
+
+static bool is_granted(const struct channel *c, const char *name)
+{
+	return string_index(json_object_get(c->identity, "vms"), name) >= 0;
+}
+
+/* An operator names a VM only by its registered name, and chooses no host. */
+static int check_operator(struct channel *c, const struct vm_op *op, json_t *args)
+{
+	static const char *const refused[] = { "host", "datastore", "dirs" };
+
+	if (!(op->flags & VM_OP_OPERATOR) || js_flag(args, "config") ||
+	    (op == vm_op_named("log") && !js_flag(args, "serial")))
+		return require_admin(c);
+	for (size_t i = 0; i < ARRAY_LEN(refused); i++)
+		if (json_object_get(args, refused[i]))
+			return require_admin(c);
+	if (vm_arg_named(op, "vm") && !is_granted(c, js_string(args, "vm")))
+		return err_set(&c->err, ERR_NOT_PERMITTED,
+			       "your account has no access to this VM; ask an administrator");
+	/* The VMs of the account can change between two calls. */
+	if (vm_arg_named(op, "complete"))
+		js_bool(args, "complete", true);
+	return 0;
+}
+
+int roles_check(struct channel *c, const struct vm_op *op, json_t *args)
+{
+	if (js_is(c->identity, "role", "operator"))
+		return check_operator(c, op, args);
+	return op->flags & (VM_OP_CHANGES | VM_OP_ADMIN) ? require_admin(c) : 0;
+}
+
+/* An object with the member "private" can quote a guest. */
+static void hide_private(json_t *value)
+{
+	static const char hidden[] = "the details need the administrator role";
+	const char *key;
+	json_t *member;
+	size_t i;
+
+	if (js_flag(value, "private")) {
+		member = json_object_get(value, "error");
+		json_string_set(json_object_get(member, "desc") ?: member, hidden);
+		json_object_clear(json_object_get(value, "result"));
+	}
+	json_array_foreach(value, i, member)
+		hide_private(member);
+	json_object_foreach(value, key, member)
+		hide_private(member);
+}
+
+static void keep_rows(json_t *rows, const char *key, const json_t *wanted)
+{
+	for (size_t i = json_array_size(rows); i-- > 0;)
+		if (string_index(wanted, js_string(json_array_get(rows, i), key)) < 0)
+			json_array_remove(rows, i);
+}
+
+static void keep_own(struct channel *c, const struct vm_op *op)
+{
+	static const char *const hidden[] = { "datastores", "cluster", "alarms", "backups", "host", "removed" };
+	json_auto_t *user = json_pack("[O]", json_object_get(c->identity, "user")), *paths = json_array();
+	const json_t *granted = json_object_get(c->identity, "vms");
+	json_t *vm;
+	size_t i;
+
+	json_object_del(c->result, "annotation");
+	if (vm_arg_named(op, "vm"))
+		return;
+	keep_rows(json_object_get(c->result, "machines"), "registered", granted);
+	keep_rows(json_object_get(c->result, "vms"), "registered", granted);
+	keep_rows(json_object_get(c->result, "tasks"), "user", user);
+	json_array_foreach(json_object_get(c->result, "machines"), i, vm)
+		json_object_del(vm, "annotation");
+	json_array_foreach(json_object_get(c->result, "vms"), i, vm)
+		json_array_append(paths, json_object_get(vm, "vmx"));
+	keep_rows(json_object_get(c->result, "usage"), "vmx", paths);
+	for (i = 0; i < ARRAY_LEN(hidden); i++)
+		json_object_del(c->result, hidden[i]);
+}
+
+void roles_filter(struct channel *c, const struct vm_op *op)
+{
+	if (js_is(c->identity, "role", "operator"))
+		keep_own(c, op);
+	if (!js_is(c->identity, "role", "admin"))
+		hide_private(c->result);
+}

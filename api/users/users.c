@@ -1,0 +1,268 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+#include "api/users/users.h"
+
+#include <crypt.h>
+#include <gnutls/crypto.h>
+#include <gnutls/gnutls.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/clock.h"
+
+#define USERS_SECTION "users"
+#define TOKENS_SECTION "API tokens"
+#define TOKEN_BYTES 32u
+#define HEX_TEXT (2 * TOKEN_BYTES + 1)
+#define MIN_PASSWORD 8u
+#define MAX_PASSWORD 256u
+#define MAX_ENTRIES 1000u
+#define MAX_DAYS 3650u
+
+bool users_check_password(json_t *accounts, const char *name, const char *password)
+{
+	MEM_AUTO struct crypt_data *data = mem_zalloc(sizeof(*data));
+	const json_t *account = json_object_get(accounts, name);
+	const char *hash = js_string(account ?: json_object_iter_value(json_object_iter(accounts)), "hash");
+	const char *given = hash && data ? crypt_rn(password, hash, data, sizeof(*data)) : NULL;
+
+	return given && !gnutls_memcmp(given, hash, strlen(hash) + 1) && account;
+}
+
+static char *hex_of(const uint8_t *bytes, char text[HEX_TEXT])
+{
+	for (size_t i = 0; i < TOKEN_BYTES; i++)
+		sprintf(text + 2 * i, "%02x", bytes[i]);
+	return text;
+}
+
+/* A token is random, so a fast hash is enough. */
+static char *digest_of(const char *secret, char text[HEX_TEXT])
+{
+	uint8_t digest[TOKEN_BYTES] = { 0 };
+
+	(void)gnutls_hash_fast(GNUTLS_DIG_SHA256, secret, strlen(secret), digest);
+	return hex_of(digest, text);
+}
+
+static bool has_expired(const json_t *entry)
+{
+	return js_number(entry, "expiry_time") && js_number(entry, "expiry_time") <= clock_wall_s();
+}
+
+/* Clients see their identity, so it has a stamp in place of the hash. */
+static json_t *identity_of(const char *section, const json_t *entry)
+{
+	return json_pack("{s:s+, s:s, s:o*, s:{s:s, s:s, s:I}}", "user",
+			 strcmp(section, TOKENS_SECTION) == 0 ? "token:" : "", js_string(entry, "name"), "role",
+			 js_string(entry, "role"), "vms", json_deep_copy(json_object_get(entry, "vms")), "account",
+			 "section", section, "name", js_string(entry, "name"), "stamp",
+			 (json_int_t)js_number(entry, "stamp"));
+}
+
+json_t *users_log_in(const struct vm_env *env, const char *name, const char *password)
+{
+	json_auto_t *users = vm_shared_read(env, USERS_SECTION);
+
+	return users_check_password(users, name, password) ? identity_of(USERS_SECTION, json_object_get(users, name))
+							   : NULL;
+}
+
+json_t *users_find_token(const struct vm_env *env, const char *token)
+{
+	json_auto_t *tokens = vm_shared_read(env, TOKENS_SECTION);
+	char digest[HEX_TEXT];
+	const char *name;
+	json_t *entry;
+
+	digest_of(token, digest);
+	json_object_foreach(tokens, name, entry)
+		if (js_is(entry, "hash", digest) && !has_expired(entry))
+			return identity_of(TOKENS_SECTION, entry);
+	return NULL;
+}
+
+bool users_refresh(const struct vm_env *env, json_t *identity)
+{
+	const json_t *account = json_object_get(identity, "account"), *entry;
+	json_auto_t *entries = account ? vm_shared_read(env, js_string(account, "section")) : NULL;
+
+	entry = json_object_get(entries, js_string(account, "name"));
+	if (!account || !entry || has_expired(entry) || js_number(entry, "stamp") != js_number(account, "stamp"))
+		return !account;
+	json_object_del(identity, "vms");
+	json_object_update_new(identity, identity_of(js_string(account, "section"), entry));
+	return true;
+}
+
+/* ---- operations ---- */
+
+static const char *section_of(const struct vm_call *c)
+{
+	return strncmp(c->op->name, "user.", 5) == 0 ? USERS_SECTION : TOKENS_SECTION;
+}
+
+static int set_role(struct vm_call *c, json_t *entry)
+{
+	json_auto_t *registered = host_state_member(c->env, "vms");
+	json_t *vms = json_object_get(c->args, "vms"), *name;
+	size_t i;
+
+	js_str(entry, "role", js_string(c->args, "role") ?: js_string(entry, "role") ?: vms ? "operator" : "read-only");
+	if (vms && !js_is(entry, "role", "operator"))
+		return err_set(c->err, ERR_INVALID, "only the operator role is limited to some VMs");
+	json_array_foreach(vms, i, name)
+		if (!json_object_get(registered, json_string_value(name)))
+			return err_set(c->err, ERR_NOT_FOUND, "no VM is registered as \"%s\"; see 'hv list'",
+				       json_string_value(name));
+	json_object_set_new(entry, "vms", json_deep_copy(vms));
+	if (!js_is(entry, "role", "operator"))
+		json_object_del(entry, "vms");
+	else if (!json_array_size(json_object_get(entry, "vms")))
+		vm_warn(c, "the operator has no VM yet");
+	return 0;
+}
+
+/* c->result has the new "hash", if there is one. */
+static int store_entry(struct vm_call *c, json_t *entries)
+{
+	const char *name = js_string(c->args, "name");
+	const bool adding = c->op != vm_op_named("user.set");
+	json_t *entry = json_object_get(entries, name);
+
+	if (adding && entry)
+		return err_set(c->err, ERR_EXISTS, "\"%s\" exists; choose another name", name);
+	if (!adding && !entry)
+		return err_set(c->err, ERR_NOT_FOUND, "there is no user \"%s\"; see 'hv user list'", name);
+	if (adding && json_object_size(entries) == MAX_ENTRIES)
+		return err_set(c->err, ERR_RANGE, "there can be %u %s; remove one", MAX_ENTRIES, section_of(c));
+	if (adding)
+		json_object_set_new(
+			entries, name,
+			entry = json_pack("{s:s, s:I}", "name", name, "created_time", (json_int_t)clock_wall_s()));
+	if (!json_object_set(entry, "hash", json_object_get(c->result, "hash")))
+		js_u64(entry, "stamp", clock_wall_us());
+	if (js_number(c->args, "days"))
+		js_u64(entry, "expiry_time", clock_wall_s() + js_number(c->args, "days") * 86400);
+	return set_role(c, entry);
+}
+
+static int store(struct vm_call *c, const char *noun)
+{
+	const int r = vm_shared_check_name(c, noun) ?: vm_shared_edit(c, section_of(c), store_entry);
+
+	json_object_del(c->result, "hash");
+	return r;
+}
+
+static int op_store_user(struct vm_call *c)
+{
+	MEM_AUTO struct crypt_data *data = mem_zalloc(sizeof(*data));
+	const char *password = js_string(c->args, "password"), *hash;
+	char salt[CRYPT_GENSALT_OUTPUT_SIZE];
+
+	if (json_object_size(c->args) == 1)
+		return err_set(c->err, ERR_INVALID, "no setting was given; see 'hv user set --help'");
+	if (!password)
+		return store(c, "user");
+	if (strlen(password) < MIN_PASSWORD || strlen(password) > MAX_PASSWORD)
+		return err_set(c->err, ERR_RANGE, "a password must have %u to %u bytes", MIN_PASSWORD, MAX_PASSWORD);
+	hash = data && crypt_gensalt_rn(NULL, 0, NULL, 0, salt, sizeof(salt))
+		       ? crypt_rn(password, salt, data, sizeof(*data))
+		       : NULL;
+	if (!hash)
+		return err_sys(c->err, errno, "cannot hash the password");
+	js_str(c->result, "hash", hash);
+	return store(c, "user");
+}
+
+static int op_create_token(struct vm_call *c)
+{
+	uint8_t bytes[TOKEN_BYTES];
+	char text[HEX_TEXT];
+
+	if (js_number(c->args, "days") > MAX_DAYS)
+		return err_set(c->err, ERR_RANGE, "a token can expire after at most %u days", MAX_DAYS);
+	if (gnutls_rnd(GNUTLS_RND_KEY, bytes, sizeof(bytes)))
+		return err_set(c->err, ERR_SYSTEM, "cannot get random bytes for the token");
+	json_object_set_new(c->result, "token", json_sprintf(USERS_TOKEN_START "%s", hex_of(bytes, text)));
+	js_str(c->result, "hash", digest_of(js_string(c->result, "token") ?: "", text));
+	return store(c, "token");
+}
+
+static int op_remove(struct vm_call *c)
+{
+	return vm_shared_edit(c, section_of(c), vm_shared_remove);
+}
+
+static int op_list(struct vm_call *c)
+{
+	json_auto_t *entries = vm_shared_read(c->env, section_of(c));
+	json_t *list = js_arr(c->result, c->op == vm_op_named("user.list") ? "users" : "tokens"), *entry;
+	const char *name;
+
+	json_object_foreach(entries, name, entry) {
+		json_t *shown = json_deep_copy(entry);
+
+		json_object_del(shown, "hash");
+		json_object_del(shown, "stamp");
+		json_array_append_new(list, shown);
+	}
+	return 0;
+}
+
+#define NAME                                                   \
+	{                                                      \
+		"name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL \
+	}
+#define ROLE                                                                  \
+	{                                                                     \
+		"role", VM_ARG_CHOICE, 0, "admin|operator|read-only",         \
+			"the role (default: read-only; with --vms, operator)" \
+	}
+#define VMS                                                                                              \
+	{                                                                                                \
+		"vms", VM_ARG_NAMES, 0, "VM,...", "the VMs whose power and console an operator controls" \
+	}
+#define CHANGE (VM_OP_CHANGES | VM_OP_API)
+
+static const struct vm_op operations[] = {
+	{ .name = "user.add",
+	  .summary = "create an account for the console and the APIs",
+	  .args = VM_ARGS(NAME, ROLE, VMS, VM_ARG("password", VM_ARG_TEXT, VM_ARG_REQUIRED | VM_ARG_SECRET)),
+	  .flags = CHANGE,
+	  .run = op_store_user },
+	{ .name = "user.set",
+	  .summary = "change the role, the VMs or the password of an account",
+	  .args = VM_ARGS(NAME, ROLE, VMS, VM_ARG("password", VM_ARG_TEXT, VM_ARG_SECRET)),
+	  .flags = CHANGE,
+	  .run = op_store_user },
+	{ .name = "user.remove",
+	  .summary = "remove an account, and end its sessions",
+	  .args = VM_ARGS(NAME),
+	  .flags = CHANGE,
+	  .run = op_remove },
+	{ .name = "user.list",
+	  .summary = "list the accounts, without those of PAM or --users",
+	  .flags = VM_OP_API | VM_OP_ADMIN,
+	  .output = "users: NAME=name ROLE=role VMS=vms",
+	  .run = op_list },
+	{ .name = "token.create",
+	  .summary = "create an API token, and print it this once",
+	  .args = VM_ARGS(NAME, ROLE, VMS,
+			  { "days", VM_ARG_NUMBER, 0, "N", "let it expire after N days (default: never)" }),
+	  .flags = CHANGE,
+	  .secret = "token",
+	  .output = "=token",
+	  .run = op_create_token },
+	{ .name = "token.revoke",
+	  .summary = "revoke an API token",
+	  .args = VM_ARGS(NAME),
+	  .flags = CHANGE,
+	  .run = op_remove },
+	{ .name = "token.list",
+	  .summary = "list the API tokens",
+	  .flags = VM_OP_API | VM_OP_ADMIN,
+	  .output = "tokens: NAME=name ROLE=role CREATED (UTC)=created_time EXPIRES (UTC)=expiry_time VMS=vms",
+	  .run = op_list },
+};
+VM_REGISTER(operations)

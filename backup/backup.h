@@ -1,0 +1,11 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* backup: jobs that back up VMs on a schedule, and the restore of their backups, as operations of the host daemon. */
+#ifndef LUNETTE_BACKUP_H
+#define LUNETTE_BACKUP_H
+
+#include "cluster/cluster.h"
+
+/* Starts the scheduler.  Call this after cluster_start(). */
+int backup_start(struct hostd *h, struct err *err);
+
+#endif

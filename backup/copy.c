@@ -1,0 +1,211 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The backup of one VM, with verification and retention.  It begins on the VM's host, and does not mind a migration. */
+#include "backup/private.h"
+
+#define DAY_S 86400u
+#define MAX_PAUSE_US 100000u
+
+struct copy {
+	struct vm_call *c;
+	const json_t *job;
+	char dir[PATH_MAX];
+	json_t *set; /* the contents of BACKUP_SET_FILE */
+	struct snap_backup_result result;
+	uint64_t begun_ns;
+};
+
+static int save_set(struct copy *k)
+{
+	char path[PATH_MAX];
+
+	return vm_json_write(path_format(path, "%s/" BACKUP_SET_FILE, k->dir), k->set, k->c->err);
+}
+
+static bool pace(void *ctx, const char *what, uint64_t done, uint64_t total, const char *unit)
+{
+	const struct copy *k = ctx;
+	const uint64_t rate = js_number(k->job, "rate");
+	const uint64_t due_ns =
+		k->begun_ns + (rate ? (uint64_t)((double)k->result.read_bytes / (double)rate * 1e9) : 0);
+
+	for (uint64_t now; progress_report(k->c->progress, what, done, total, unit);
+	     usleep((useconds_t)min_u64((due_ns - now) / 1000 + 1, MAX_PAUSE_US)))
+		if ((now = clock_boot_ns()) >= due_ns)
+			return true;
+	return false;
+}
+
+static void on_left_out(void *ctx, const char *node, const char *file)
+{
+	vm_warn(((struct copy *)ctx)->c, "%s (%s) is not in the backup, because %s", node, file,
+		strchr(node, ':') ? "snapshots exclude it" : "it is not a readable state file in the VM's directory");
+}
+
+static void on_problem(void *ctx, const char *what)
+{
+	vm_warn(((struct copy *)ctx)->c, "%s", what);
+}
+
+/* Also after a cancellation. */
+static int delete_snapshot(struct vm_call *c, json_int_t id, struct err *err)
+{
+	struct vm_call quiet = { .env = c->env, .err = err };
+
+	return vm_run_anywhere(&quiet, "snapshot.delete",
+			       json_pack("{s:s, s:I, s:b, s:b}", "vm", js_string(c->args, "vm"), "id", id, "if_there",
+					 true, "wait", true),
+			       NULL);
+}
+
+/* Changed block tracking makes the later backups incremental. */
+static void track_changes(struct vm_call *c)
+{
+	MACHINE_AUTO struct hv_machine *m = NULL;
+	struct err err;
+
+	for (size_t i = 0; (m || !hv_machine_load(c->vmx, c->store, &m, NULL)) && i < m->n_drives; i++) {
+		const struct hv_drive *d = &m->drives[i];
+		json_auto_t *info = NULL;
+
+		if (d->kind == HV_DRIVE_DISK && d->mode == HV_MODE_PERSISTENT &&
+		    !vm_run(c->env, "disk.info", json_pack("{s:s}", "path", d->path), NULL, &info, NULL) &&
+		    !js_flag(info, "tracked") &&
+		    vm_run(c->env, "disk.track", json_pack("{s:s, s:b}", "path", d->path, "on", true), NULL, NULL,
+			   &err))
+			vm_warn(c, "%s is copied in full, because its changes cannot be tracked: %s", d->node, err.msg);
+	}
+}
+
+static int copy_snapshot(struct copy *k)
+{
+	const struct progress paced = { pace, k };
+	struct vm_call *c = k->c;
+	struct snap_backup_params p = { .from = c->store,
+					.vmx = c->vmx,
+					.to = c->store,
+					.dir = k->dir,
+					.progress = &paced,
+					.left_out = on_left_out,
+					.anew = on_problem,
+					.ctx = k };
+	json_auto_t *taken = NULL;
+	struct err err;
+	int r;
+
+	track_changes(c);
+	r = vm_run_anywhere(c, "snapshot.create",
+			    json_pack("{s:s, s:s, s:s, s:b}", "vm", c->vmx, "name", VM_BACKUP_SNAPSHOT, "description",
+				      VM_BACKUP_TEMPORARY, "wait", true),
+			    &taken);
+	if (r)
+		return r;
+	json_array_extend(json_object_get(c->result, "warnings"), json_object_get(taken, "warnings"));
+	p.uid = (uint32_t)js_number(taken, "id");
+	k->begun_ns = clock_boot_ns();
+	js_u64(k->set, "time", clock_wall_s());
+	r = snap_backup(&p, &k->result, c->err);
+	if (!r) {
+		js_u64(k->set, "run", js_number(c->args, "run"));
+		js_u64(k->set, "id", k->result.id);
+		r = save_set(k);
+	}
+	if (delete_snapshot(c, p.uid, &err))
+		vm_warn(c, "the backup's snapshot is deleted later: %s", err.msg);
+	return r;
+}
+
+/* The backup after a damaged one is full, so the VM is protected again at once. */
+static int verify_if_due(struct copy *k)
+{
+	const uint64_t days = js_number(k->job, "verify_days");
+	struct vm_call *c = k->c;
+	uint64_t problems = 0;
+	int r;
+
+	if (!days || (clock_wall_s() - js_number(k->set, "verified_time")) / DAY_S < days)
+		return 0;
+	r = snap_backup_verify(c->store, k->dir, 0, c->progress, on_problem, k, &problems, c->err);
+	if (r)
+		return r;
+	js_u64(k->set, "verified_time", clock_wall_s());
+	if (!problems)
+		return save_set(k);
+	hostd_event(hostd_of(c), "backup.damaged", c->vmx, "verification has found damaged backups in %s", k->dir);
+	return copy_snapshot(k);
+}
+
+static uint32_t count_of(const json_t *job, const char *key)
+{
+	return (uint32_t)min_u64(js_number(job, key), UINT32_MAX);
+}
+
+static int prune(struct copy *k)
+{
+	const struct snap_backup_remove_params p = { .keep = { count_of(k->job, "keep"), count_of(k->job, "keep_daily"),
+							       count_of(k->job, "keep_weekly"),
+							       count_of(k->job, "keep_monthly") },
+						     .progress = k->c->progress,
+						     .problem = on_problem,
+						     .ctx = k };
+	uint64_t damaged;
+	const int r = snap_backup_remove(k->c->store, k->dir, &p, &damaged, k->c->err);
+
+	if (r == -EBUSY) {
+		vm_warn(k->c, "old backups are removed next time, because they are being read");
+		return 0;
+	}
+	if (r)
+		err_wrap(k->c->err, "the backup is complete, but old ones were not removed");
+	return r;
+}
+
+static int open_set(struct copy *k, char name[PATH_MAX], struct hv_lock **lock)
+{
+	struct vm_call *c = k->c;
+	char parent[PATH_MAX], path[PATH_MAX];
+	int r = backup_target_open(c->env, k->job, parent, c->err) ?: backup_set_name(c->vmx, name, c->err);
+
+	r = r ?: vm_make_private_dir(parent, c->err) ?: vm_make_private_dir(path_format(k->dir, "%s/%s", parent, name), c->err);
+	r = r ?: hv_lock_take(path_format(path, "%s/" BACKUP_SET_FILE, k->dir), lock, c->err);
+	if (r)
+		return r == -EBUSY ? err_set(c->err, ERR_BUSY, "the job is already backing up this VM; wait for that")
+				   : r;
+	if (vm_json_read(path, BACKUP_VERSION, &k->set, NULL))
+		k->set = json_pack("{s:i}", "version", BACKUP_VERSION);
+	js_str(k->set, "name", js_string(c->args, "vm"));
+	js_str(k->set, "vmx", c->vmx);
+	return 0;
+}
+
+static int op_copy(struct vm_call *c)
+{
+	struct copy k = { .c = c, .job = json_object_get(c->args, "job") };
+	LOCK_AUTO struct hv_lock *lock = NULL;
+	char name[PATH_MAX];
+	int r = open_set(&k, name, &lock);
+
+	js_arr(c->result, "warnings");
+	if (!r && js_number(k.set, "run") != js_number(c->args, "run"))
+		r = copy_snapshot(&k);
+	r = r ?: verify_if_due(&k) ?: prune(&k);
+	if (!r) {
+		json_object_set_new(
+			c->result, "backup",
+			json_sprintf("%s/%s/%u", js_string(k.job, "name"), name, (unsigned)js_number(k.set, "id")));
+		js_str(c->result, "vmx", c->vmx);
+		js_u64(c->result, "time", js_number(k.set, "time"));
+		js_bool(c->result, "full", k.result.full);
+		js_u64(c->result, "read_bytes", k.result.read_bytes);
+	}
+	json_decref(k.set);
+	return r;
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "backup.vm",
+	  .args = VM_ARGS(VM_TARGET, VM_ARG("job", VM_ARG_OBJECT, VM_ARG_REQUIRED),
+			  VM_ARG("run", VM_ARG_NUMBER, VM_ARG_REQUIRED)),
+	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED | VM_OP_WRITES,
+	  .run = op_copy },
+};
+VM_REGISTER(operations)

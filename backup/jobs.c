@@ -1,0 +1,287 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The definitions of backup jobs. */
+#include <fnmatch.h>
+
+#include "backup/private.h"
+
+#define DEFAULT_KEEP 7u
+#define DEFAULT_VERIFY_DAYS 7u
+#define MIN_RATE (64u << 10)
+
+int backup_job_find(struct vm_call *c, const char *name, json_t **job)
+{
+	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION);
+
+	*job = json_incref(json_object_get(jobs, name));
+	return *job ? 0
+		    : err_set(c->err, ERR_NOT_FOUND, "there is no backup job \"%s\"; see 'hv backup job list'", name);
+}
+
+static bool matches(const json_t *patterns, const char *name)
+{
+	json_t *pattern;
+	size_t i;
+
+	json_array_foreach(patterns, i, pattern)
+		if (strpbrk(json_string_value(pattern), "*?") &&
+		    !fnmatch(json_string_value(pattern), name, FNM_NOESCAPE))
+			return true;
+	return string_index(patterns, name) >= 0;
+}
+
+json_t *backup_job_select(const struct vm_env *env, const json_t *job)
+{
+	json_auto_t *vms = host_state_member(env, "vms"), *reports = cluster_reports();
+	json_t *selected = json_array(), *item, *own;
+	const char *name;
+	size_t i;
+
+	vms = vms ?: json_object();
+	json_object_foreach(reports, name, item)
+		json_array_foreach(json_object_get(item, "own_vms"), i, own)
+			json_object_set(vms, json_string_value(own), own);
+	json_array_foreach(json_object_get(job, "vms"), i, item)
+		if (!strpbrk(json_string_value(item), "*?"))
+			json_object_set(vms, json_string_value(item), item);
+	json_object_foreach(vms, name, item)
+		if (matches(json_object_get(job, "vms"), name) && !matches(json_object_get(job, "exclude"), name))
+			json_array_append_new(selected, json_string(name));
+	return selected;
+}
+
+/* An earlier job of the same name has another time of creation. */
+json_t *backup_job_state(const json_t *document, const json_t *job)
+{
+	json_t *state = json_object_get(json_object_get(document, "jobs"), js_string(job, "name"));
+
+	return js_number(state, "created_us") == js_number(job, "created_us") ? state : NULL;
+}
+
+uint64_t backup_job_next(const json_t *job, const json_t *state, const char *key)
+{
+	/* A start in the future is from a clock that was wrong. */
+	const uint64_t last = js_number(state, key) <= clock_wall_s() + 3600u ? js_number(state, key) : 0;
+	uint64_t next = 0;
+
+	if (js_flag(job, "enabled"))
+		(void)backup_schedule_next(js_string(job, "schedule") ?: "", max_u64(last, js_number(job, "since")),
+					   &next, NULL);
+	return next;
+}
+
+static int check_names(struct vm_call *c)
+{
+	json_auto_t *vms = host_state_member(c->env, "vms");
+	json_t *item;
+	size_t i;
+
+	if (js_flag(c->args, "all") && json_object_get(c->args, "vms"))
+		return err_set(c->err, ERR_INVALID, "give either --all or --vms");
+	json_array_foreach(json_object_get(c->args, "vms"), i, item)
+		if (!strpbrk(json_string_value(item), "*?") && !json_object_get(vms, json_string_value(item)))
+			return err_set(c->err, ERR_NOT_FOUND, "no VM is registered as \"%s\"; see 'hv list'",
+				       json_string_value(item));
+	return 0;
+}
+
+static int check_job(struct vm_call *c, const json_t *job)
+{
+	uint64_t next;
+
+	if (!json_array_size(json_object_get(job, "vms")))
+		return err_set(c->err, ERR_INVALID, "the job selects no VM; give --vms or --all");
+	if (!js_number(job, "keep") && !js_number(job, "keep_daily") && !js_number(job, "keep_weekly") &&
+	    !js_number(job, "keep_monthly"))
+		return err_set(c->err, ERR_RANGE, "the job would keep no backup; keep at least one");
+	if (js_number(job, "rate") && js_number(job, "rate") < MIN_RATE)
+		return err_set(c->err, ERR_RANGE,
+			       "the rate is in bytes per second, and must be 0 or at least 64K; write it as 50M");
+	return backup_schedule_next(js_string(job, "schedule"), clock_wall_s(), &next, c->err);
+}
+
+/* The changes are in c->result. */
+static int apply_changes(struct vm_call *c, json_t *job)
+{
+	json_auto_t *before = json_copy(job);
+
+	json_object_update_new(job, json_deep_copy(json_object_get(c->result, "job")));
+	if (!js_is(before, "schedule", js_string(job, "schedule")) || !js_flag(before, "enabled"))
+		js_u64(job, "since", clock_wall_s());
+	return check_job(c, job);
+}
+
+static int store_job(struct vm_call *c, json_t *jobs)
+{
+	const char *name = js_string(c->args, "name");
+	const bool adding = c->op == vm_op_named("backup.job.add");
+	json_t *job = json_object_get(jobs, name);
+
+	if (adding && job)
+		return err_set(c->err, ERR_EXISTS, "the backup job \"%s\" exists; change it, or choose another name",
+			       name);
+	if (!adding && !job)
+		return err_set(c->err, ERR_NOT_FOUND, "there is no backup job \"%s\"; see 'hv backup job list'", name);
+	if (adding)
+		json_object_set_new(jobs, name,
+				    job = json_pack("{s:I, s:s, s:b, s:[], s:i, s:i}", "created_us",
+						    (json_int_t)clock_wall_us(), "schedule", "02:00", "enabled", true,
+						    "exclude", "keep", DEFAULT_KEEP, "verify_days",
+						    DEFAULT_VERIFY_DAYS));
+	return apply_changes(c, job);
+}
+
+/* The trial finds errors before the target is marked. */
+static int op_store(struct vm_call *c)
+{
+	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION), *trial = json_deep_copy(jobs);
+	json_t *changes = json_deep_copy(c->args);
+	int r;
+
+	json_object_set_new(c->result, "job", changes);
+	if (js_flag(changes, "all"))
+		json_object_set_new(changes, "vms", json_pack("[s]", "*"));
+	json_object_del(changes, "all");
+	json_object_del(changes, "local");
+	r = vm_shared_check_name(c, "backup job") ?: check_names(c) ?: store_job(c, trial);
+	if (!r && json_object_size(changes) == 1)
+		r = err_set(c->err, ERR_INVALID, "no setting was given; see 'hv backup job set --help'");
+	if (!r && js_string(changes, "target"))
+		r = backup_target_prepare(c, changes);
+	return r ?: vm_shared_edit(c, BACKUP_SECTION, store_job);
+}
+
+static int op_remove(struct vm_call *c)
+{
+	return vm_shared_edit(c, BACKUP_SECTION, vm_shared_remove);
+}
+
+static void describe_job(struct vm_call *c, const json_t *job, const json_t *state, json_t *out)
+{
+	static const char *const copied[] = { "state", "started", "ended", "error", "host", "last_good_time" };
+	json_auto_t *selected = backup_job_select(c->env, job);
+	const uint64_t next = backup_job_next(job, state, "started"),
+		       due = backup_job_next(job, state, "last_good_time");
+
+	json_object_update_new(out, json_deep_copy(job));
+	json_object_del(out, "target_id");
+	js_u64(out, "selected", json_array_size(selected));
+	for (size_t i = 0; i < ARRAY_LEN(copied); i++)
+		json_object_set(out, copied[i], json_object_get(state, copied[i]));
+	if (next)
+		js_u64(out, "next_time", next);
+	if (due)
+		js_u64(out, "due_time", due);
+}
+
+static int op_list(struct vm_call *c)
+{
+	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION), *document = NULL;
+	json_t *list = js_arr(c->result, "jobs"), *job;
+	const char *name;
+
+	if (json_object_size(jobs) && cluster_document_read(CLUSTER_BACKUP_DOCUMENT, &document, c->err)) {
+		vm_warn(c, "cannot read the results of the jobs: %s", c->err->msg);
+		js_bool(c->result, "incomplete", true);
+	}
+	json_object_foreach(jobs, name, job)
+		describe_job(c, job, backup_job_state(document, job), js_add(list));
+	return 0;
+}
+
+/* A renamed VM is recognized by its path. */
+static void add_results(json_t *rows, const json_t *names, const char *job, const json_t *state)
+{
+	const char *name;
+	json_t *result;
+
+	json_object_foreach(json_object_get(state, "vms"), name, result) {
+		json_t *row = json_object_get(rows, js_string(names, js_string(result, "vmx") ?: "") ?: name);
+
+		if (js_number(result, "time") > js_number(row, "time")) {
+			json_object_set(row, "time", json_object_get(result, "time"));
+			json_object_set(row, "backup", json_object_get(result, "backup"));
+		}
+		if (js_string(result, "error"))
+			json_object_set_new(row, "error", json_sprintf("%s: %s", job, js_string(result, "error")));
+	}
+}
+
+static int op_status(struct vm_call *c)
+{
+	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION), *vms = host_state_member(c->env, "vms"),
+		    *document = NULL;
+	json_auto_t *rows = json_object(), *names = json_object();
+	const int r = json_object_size(jobs) ? cluster_document_read(CLUSTER_BACKUP_DOCUMENT, &document, c->err) : 0;
+	json_t *list = js_arr(c->result, "vms"), *entry, *item;
+	const char *name;
+	size_t i;
+
+	json_object_foreach(vms, name, entry) {
+		json_object_set_new(rows, name, json_pack("{s:s, s:[]}", "name", name, "jobs"));
+		js_str(names, js_string(entry, "vmx") ?: "", name);
+		json_array_append(list, json_object_get(rows, name));
+	}
+	json_object_foreach(jobs, name, entry) {
+		json_auto_t *selected = backup_job_select(c->env, entry);
+
+		json_array_foreach(selected, i, item)
+			json_array_append_new(json_object_get(json_object_get(rows, json_string_value(item)), "jobs"),
+					      json_string(name));
+		add_results(rows, names, name, backup_job_state(document, entry));
+	}
+	return r;
+}
+
+#define JOB_NAME                                              \
+	{                                                     \
+		"name", VM_ARG_TEXT, VM_ARG_MAIN, "JOB", NULL \
+	}
+/* clang-format off */
+#define JOB_OPTIONS \
+	{ "vms", VM_ARG_NAMES, 0, "VM,...", "names, or patterns with * and ? that also match future VMs" }, \
+	{ "all", VM_ARG_FLAG, 0, NULL, "all VMs, also future ones" }, \
+	{ "exclude", VM_ARG_NAMES, 0, "VM,...", "names or patterns to leave out" }, \
+	{ "schedule", VM_ARG_TEXT, 0, "WHEN", "such as 'mon-fri 22:00', 'every 4h' or manual (default: 02:00)" }, \
+	{ "keep", VM_ARG_NUMBER, 0, "N", "keep the newest N backups of each VM (default: 7)" }, \
+	{ "keep_daily", VM_ARG_NUMBER, 0, "N", "also keep the newest of each of N days" }, \
+	{ "keep_weekly", VM_ARG_NUMBER, 0, "N", "also keep the newest of each of N weeks" }, \
+	{ "keep_monthly", VM_ARG_NUMBER, 0, "N", "also keep the newest of each of N months" }, \
+	{ "verify_days", VM_ARG_NUMBER, 0, "N", "verify a VM's backups every N days; 0: never (default: 7)" }, \
+	{ "rate", VM_ARG_BYTES, 0, "SIZE", "copy at most this much per second; 0: no limit (default)" }, \
+	{ "enabled", VM_ARG_BOOLEAN, 0, "on|off", "whether the job runs on its schedule (default: on)" }, \
+	{ "local", VM_ARG_FLAG, 0, NULL, "accept a target below /mnt or /media where nothing is mounted" }
+/* clang-format on */
+
+static const struct vm_op operations[] = {
+	{ .name = "backup.job.add",
+	  .summary = "create a job that backs up VMs to a directory",
+	  .args = VM_ARGS(JOB_NAME, { "target", VM_ARG_DIRECTORY, VM_ARG_MAIN | VM_ARG_MOUNTED, "DIR", NULL },
+			  JOB_OPTIONS),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .run = op_store },
+	{ .name = "backup.job.set",
+	  .summary = "change a backup job",
+	  .args = VM_ARGS(
+		  JOB_NAME,
+		  { "target", VM_ARG_DIRECTORY, VM_ARG_MOUNTED, "DIR", "another directory; the backups are not moved" },
+		  JOB_OPTIONS),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .run = op_store },
+	{ .name = "backup.job.remove",
+	  .summary = "remove a backup job; its backups stay",
+	  .args = VM_ARGS(JOB_NAME),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .run = op_remove },
+	{ .name = "backup.job.list",
+	  .summary = "list the backup jobs with their last results",
+	  .flags = VM_OP_API,
+	  .output =
+		  "jobs: NAME=name SCHEDULE=schedule VMS=selected STATE=state LAST GOOD (UTC)=last_good_time NEXT (UTC)=next_time TARGET=target ERROR=error",
+	  .run = op_list },
+	{ .name = "backup.status",
+	  .summary = "show the last good backup of each VM",
+	  .flags = VM_OP_API,
+	  .output = "vms: VM=name JOBS=jobs LAST GOOD (UTC)=time BACKUP=backup ERROR=error",
+	  .run = op_status },
+};
+VM_REGISTER(operations)

@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Starts the jobs that are due.  The coordinator does that for a cluster; a job's lock keeps a second run out. */
+#include <pthread.h>
+
+#include "backup/private.h"
+
+#define INTERVAL_S 5u
+#define SETTLE_S 10u /* after a boot, for the datastores to be mounted */
+
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static json_t *busy; /* the names of the jobs that have a thread */
+static struct hostd *hostd;
+
+/* Returns whether that changed anything. */
+static bool set_busy(const char *name, bool on)
+{
+	bool changed;
+
+	pthread_mutex_lock(&mutex);
+	changed = js_flag(busy, name) != on;
+	js_bool(busy, name, on);
+	pthread_mutex_unlock(&mutex);
+	return changed;
+}
+
+static int start_run(void *job, struct err *err)
+{
+	json_auto_t *args = json_pack("{s:s, s:b}", "name", js_string(job, "name"), "scheduled", true);
+	struct hv_lock *lock = NULL;
+
+	if (backup_run_lock(hostd_env(hostd), job, &lock, err) == -EBUSY)
+		return 0;
+	hv_lock_release(lock);
+	return hostd_call(hostd, "schedule", "backup.run", args, NULL, NULL, err);
+}
+
+static void end_run(void *job)
+{
+	set_busy(js_string(job, "name"), false);
+	json_decref(job);
+}
+
+static void *schedule(void *unused)
+{
+	const struct vm_env *env = hostd_env(hostd);
+
+	for (sleep(SETTLE_S);; sleep(INTERVAL_S)) {
+		json_auto_t *jobs = vm_shared_read(env, BACKUP_SECTION), *document = NULL;
+		const char *name;
+		json_t *job;
+
+		if (!json_object_size(jobs) || !env->cluster->leads() || vm_host_is_shutting_down(env) ||
+		    cluster_document_read(CLUSTER_BACKUP_DOCUMENT, &document, NULL))
+			continue;
+		json_object_foreach(jobs, name, job)
+			if (backup_run_need(job, backup_job_state(document, job)) && set_busy(name, true))
+				(void)vm_job_start(env, start_run, end_run, json_incref(job), NULL, NULL);
+	}
+	return unused;
+}
+
+int backup_start(struct hostd *h, struct err *err)
+{
+	hostd = h;
+	busy = json_object();
+	return thread_start(schedule, NULL, err);
+}

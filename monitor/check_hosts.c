@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Checks the hosts and the cluster, and turns events into incidents. */
+#include "monitor/private.h"
+
+#define DAY_S 86400
+#define INCIDENT_S 3600u
+#define JOIN_GRACE_S 30u
+#define MAINTENANCE_GRACE_S 1800u
+
+/* By host: until when it may be away, because it is new to this daemon or was last seen in maintenance. */
+static json_t *excused;
+
+static void check_host(json_t *found, const json_t *host)
+{
+	const char *name = js_string(host, "name");
+	const uint64_t now = clock_boot_ns();
+
+	if (js_is(host, "state", "online"))
+		js_u64(excused, name, js_is(host, "mode", "no") ? 1 : now + MAINTENANCE_GRACE_S * NS_PER_S);
+	else if (!js_number(excused, name))
+		js_u64(excused, name, now + JOIN_GRACE_S * NS_PER_S);
+	if (js_is(host, "state", "online"))
+		return;
+	if (now < js_number(excused, name))
+		monitor_report_unknown(found, "host-down", name);
+	else
+		monitor_report(
+			found, "host-down", name, "%s",
+			js_is(host, "state", "isolated")
+				? "the host uses the storage, but does not answer on the network; check its network and its daemon"
+				: "the host does not answer; check its power and its network");
+}
+
+void monitor_check_hosts(json_t *found)
+{
+	json_auto_t *status = vm_is_clustered(monitor.env)
+				      ? hostd_query(monitor.hostd, "cluster.status", json_pack("{s:b}", "cached", true))
+				      : json_object();
+	json_t *host;
+	size_t i;
+
+	excused = excused ?: json_object();
+	if (status)
+		js_obj(found, "host-down");
+	json_array_foreach(json_object_get(status, "hosts"), i, host)
+		if (!js_flag(host, "local"))
+			check_host(found, host);
+}
+
+/* It asks all hosts, so only the notifier does it. */
+void monitor_check_capacity(json_t *found)
+{
+	json_auto_t *status = monitor_is_notifier() && vm_is_clustered(monitor.env)
+				      ? hostd_query(monitor.hostd, "ha.status", NULL)
+				      : NULL;
+
+	js_obj(found, "failover-capacity");
+	if (js_number(status, "at_risk"))
+		monitor_report(found, "failover-capacity", "cluster",
+			       "%u protected VMs are at risk; add a host, or stop VMs (%s)",
+			       (unsigned)js_number(status, "at_risk"),
+			       json_string_value(json_array_get(json_object_get(status, "warnings"), 0)));
+	else if (!status && vm_is_clustered(monitor.env))
+		json_object_set_new(found, "failover-capacity", json_null());
+}
+
+void monitor_check_certificate(json_t *found)
+{
+	json_auto_t *reply = hostd_query(monitor.hostd, "host.certificate", NULL), *host = vm_host_capacity();
+	const long long left = (long long)js_number(reply, "expires") - clock_wall_s();
+
+	js_obj(found, "certificate");
+	if (!js_number(reply, "expires") || left > (long long)monitor_threshold("certificate") * DAY_S)
+		return;
+	js_bool(monitor_report(found, "certificate", js_string(host, "name"),
+			       "the HTTPS certificate %s %lld days%s; renew it, and reload the host daemon",
+			       left < 0 ? "expired" : "expires in", (left < 0 ? -left : left) / DAY_S,
+			       left < 0 ? " ago" : ""),
+		"critical", left < 7 * DAY_S);
+}
+
+static void add_incident(json_t *incidents, const json_t *event)
+{
+	static const char *const types[][3] = { { "backup.damaged", "backup-damaged", "" },
+						{ "ha.failed", "ha-failed", "HA cannot restart the VM: " },
+						{ "ha.restart", "ha-restart", "HA is " },
+						{ "vm.crashed", "vm-crashed", "the VM has ended unexpectedly: " },
+						{ "datastore.fenced", "host-fenced", "" } };
+	const char *subject = js_string(event, "subject") ?: "";
+	char name[PATH_MAX];
+
+	for (size_t i = 0; i < ARRAY_LEN(types); i++)
+		if (js_is(event, "type", types[i][0]))
+			js_u64(monitor_report(incidents, types[i][1],
+					      *subject == '/' ? monitor_vm_name(subject, name) : subject, "%s%s",
+					      types[i][2], js_string(event, "message")),
+			       "occurred", js_number(event, "time"));
+}
+
+/* An incident is reported for a while, so that it survives a restart and a change of the notifier. */
+void monitor_check_events(json_t *found)
+{
+	static json_t *incidents;
+	static uint64_t seen;
+	json_auto_t *reply = hostd_query(monitor.hostd, "events", json_pack("{s:I}", "since", (json_int_t)seen));
+	json_t *item, *subjects;
+	const char *type, *subject;
+	void *next;
+	size_t i;
+
+	incidents = incidents ?: json_object();
+	seen = js_number(reply, "last") ?: seen;
+	json_array_foreach(json_object_get(reply, "events"), i, item)
+		add_incident(incidents, item);
+	json_object_foreach(incidents, type, subjects)
+		json_object_foreach_safe(subjects, next, subject, item)
+			if (js_number(item, "occurred") + INCIDENT_S < clock_wall_s())
+				json_object_del(subjects, subject);
+	json_object_update_new(found, json_deep_copy(incidents));
+}

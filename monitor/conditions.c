@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Runs the checks of this host, and keeps what they have found. */
+#include <stdio.h>
+
+#include "monitor/private.h"
+
+static const struct check {
+	monitor_check *run;
+	unsigned interval_s;
+} checks[] = {
+	{ monitor_check_datastores, 2 }, { monitor_check_paused, 2 },	    { monitor_check_hosts, 2 },
+	{ monitor_check_events, 2 },	 { monitor_check_delivery, 5 },	    { monitor_check_space, 10 },
+	{ monitor_check_backups, 10 },	 { monitor_check_capacity, 30 },    { monitor_check_commitment, 60 },
+	{ monitor_check_snapshots, 30 }, { monitor_check_certificate, 30 },
+};
+
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static json_t *conditions;
+
+json_t *monitor_report(json_t *found, const char *type, const char *subject, const char *fmt, ...)
+{
+	json_auto_t *key = js_utf8(subject ?: "");
+	json_t *condition = js_obj(json_object_get(found, type) ?: js_obj(found, type), json_string_value(key));
+	char message[ERR_MSG_MAX];
+	va_list ap;
+
+	va_start(ap, fmt);
+	vsnprintf(message, sizeof(message), fmt, ap);
+	va_end(ap);
+	json_object_set_new(condition, "message", js_utf8(message));
+	return condition;
+}
+
+void monitor_report_unknown(json_t *found, const char *type, const char *subject)
+{
+	js_bool(monitor_report(found, type, subject, "unknown"), "unknown", true);
+}
+
+bool monitor_was_reported(const char *type, const char *subject)
+{
+	bool reported;
+
+	pthread_mutex_lock(&mutex);
+	reported = json_object_get(json_object_get(conditions, type), subject);
+	pthread_mutex_unlock(&mutex);
+	return reported;
+}
+
+json_t *monitor_conditions(void)
+{
+	json_t *copy;
+
+	pthread_mutex_lock(&mutex);
+	copy = json_deep_copy(conditions);
+	pthread_mutex_unlock(&mutex);
+	return copy;
+}
+
+char *monitor_vm_name(const char *vmx, char name[PATH_MAX])
+{
+	json_auto_t *state = host_state_current(monitor.env);
+	const char *registered;
+	json_t *entry;
+
+	json_object_foreach(json_object_get(state, "vms"), registered, entry)
+		if (js_is(entry, "vmx", vmx))
+			return path_format(name, "%s", registered);
+	return path_format(name, "%s", path_basename(vmx));
+}
+
+/* A condition counts once it has lasted for the hold time of its type. */
+static void store(json_t *found)
+{
+	const uint64_t now = clock_boot_ns();
+	const char *type, *subject;
+	json_t *subjects, *condition;
+
+	pthread_mutex_lock(&mutex);
+	json_object_foreach(found, type, subjects) {
+		json_object_foreach(subjects, subject, condition) {
+			const uint64_t since =
+				js_number(json_object_get(json_object_get(conditions, type), subject), "since_ns")
+					?: now;
+
+			if (js_flag(condition, "unknown"))
+				continue;
+			js_u64(condition, "since_ns", since);
+			js_bool(condition, "unknown", now - since < monitor_type_named(type)->hold_s * NS_PER_S);
+		}
+	}
+	json_object_update(conditions, found);
+	pthread_mutex_unlock(&mutex);
+}
+
+static void *run_check(void *arg)
+{
+	const struct check *check = arg;
+
+	for (sleep(2);;) {
+		const uint64_t rules = monitor_rules_version();
+		json_auto_t *found = json_object();
+
+		check->run(found);
+		store(found);
+		for (unsigned waited = 0;
+		     waited < check->interval_s && (waited < 2 || rules == monitor_rules_version()); waited += 2)
+			sleep(2);
+	}
+	return NULL;
+}
+
+int monitor_conditions_start(struct err *err)
+{
+	int r = 0;
+
+	conditions = json_object();
+	for (size_t i = 0; i < ARRAY_LEN(checks) && !r; i++)
+		r = thread_start(run_check, (void *)&checks[i], err);
+	return r;
+}

@@ -1,0 +1,119 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The types of alarms, and their settings. */
+#include "monitor/private.h"
+
+#define SECTION "alarm rules"
+
+struct monitor_state monitor;
+
+static const struct monitor_type types[] = {
+	{ "backup-damaged", "verification has found a damaged backup", MONITOR_INCIDENT, true, 0, 0, 0, NULL },
+	{ "backup-failed", "the last run of a backup job has failed", MONITOR_SHARED, true, 0, 0, 0, NULL },
+	{ "backup-overdue", "a scheduled backup has not been completed", MONITOR_SHARED, false, 0, 12, 8760, "hours" },
+	{ "certificate", "the HTTPS certificate expires soon", MONITOR_LOCAL, false, 0, 30, 3650, "days" },
+	{ "datastore-lost", "a host cannot use a datastore", MONITOR_LOCAL, true, 3, 0, 0, NULL },
+	{ "datastore-overcommitted", "the disks on a datastore can outgrow it", MONITOR_SHARED, false, 0, 200, 10000,
+	  "percent" },
+	{ "datastore-space", "a datastore is nearly full", MONITOR_SHARED, false, 0, 85, 100, "percent" },
+	{ "failover-capacity", "protected VMs could not restart after a host failure", MONITOR_SHARED, false, 30, 0, 0,
+	  NULL },
+	{ "ha-failed", "HA cannot restart a VM", MONITOR_INCIDENT, true, 0, 0, 0, NULL },
+	{ "ha-restart", "HA has restarted a VM", MONITOR_INCIDENT, false, 0, 0, 0, NULL },
+	{ "host-down", "a host of the cluster does not answer", MONITOR_SHARED, true, 10, 0, 0, NULL },
+	{ "host-fenced", "a host was fenced from a datastore", MONITOR_INCIDENT, true, 0, 0, 0, NULL },
+	{ "notification-failed", "alarms cannot be sent to a target", MONITOR_SHARED, false, 60, 0, 0, NULL },
+	{ "path-lost", "a datastore has lost one of its paths", MONITOR_LOCAL, false, 6, 0, 0, NULL },
+	{ "snapshot-old", "a VM has an old snapshot", MONITOR_SHARED, false, 0, 7, 3650, "days" },
+	{ "vm-crashed", "a VM has ended unexpectedly", MONITOR_INCIDENT, true, 0, 0, 0, NULL },
+	{ "vm-paused", "a VM is paused by a fault, or its guest has panicked", MONITOR_LOCAL, true, 4, 0, 0, NULL },
+};
+
+const struct monitor_type *monitor_type_named(const char *name)
+{
+	for (size_t i = 0; name && i < ARRAY_LEN(types); i++)
+		if (strcmp(types[i].name, name) == 0)
+			return &types[i];
+	return NULL;
+}
+
+bool monitor_is_enabled(const char *type)
+{
+	json_auto_t *rules = vm_shared_read(monitor.env, SECTION);
+
+	return monitor_type_named(type) && !json_is_false(json_object_get(json_object_get(rules, type), "enabled"));
+}
+
+uint64_t monitor_threshold(const char *type)
+{
+	json_auto_t *rules = vm_shared_read(monitor.env, SECTION);
+	const json_t *value = json_object_get(json_object_get(rules, type), "threshold");
+
+	return value ? (uint64_t)json_integer_value(value) : monitor_type_named(type)->threshold;
+}
+
+uint64_t monitor_rules_version(void)
+{
+	json_auto_t *rules = vm_shared_read(monitor.env, SECTION);
+	uint64_t sum = 0;
+	const char *name;
+	json_t *rule;
+
+	json_object_foreach(rules, name, rule)
+		sum += js_number(rule, "changes");
+	return sum;
+}
+
+static int op_list(struct vm_call *c)
+{
+	json_t *list = js_arr(c->result, "rules");
+
+	for (const struct monitor_type *t = types; t < types + ARRAY_LEN(types); t++)
+		json_array_append_new(list,
+				      json_pack("{s:s, s:s, s:b, s:o*, s:s*}", "type", t->name, "description",
+						t->description, "enabled", monitor_is_enabled(t->name), "threshold",
+						t->unit ? json_integer((json_int_t)monitor_threshold(t->name)) : NULL,
+						"unit", t->unit));
+	return 0;
+}
+
+static int store_rule(struct vm_call *c, json_t *rules)
+{
+	json_t *rule = json_object_get(rules, js_string(c->args, "name")) ?: js_obj(rules, js_string(c->args, "name"));
+
+	json_object_update_new(rule, json_deep_copy(c->args));
+	js_u64(rule, "changes", js_number(rule, "changes") + 1);
+	return 0;
+}
+
+static int op_set(struct vm_call *c)
+{
+	const struct monitor_type *t = monitor_type_named(js_string(c->args, "name"));
+
+	if (!t)
+		return err_set(c->err, ERR_NOT_FOUND, "there is no alarm type \"%s\"; see 'hv alarm rule list'",
+			       js_string(c->args, "name"));
+	if (json_object_size(c->args) == 1)
+		return err_set(c->err, ERR_INVALID, "no setting was given; give --enabled or --threshold");
+	if (json_object_get(c->args, "threshold") && !t->unit)
+		return err_set(c->err, ERR_INVALID, "the alarm type %s has no threshold", t->name);
+	if (js_number(c->args, "threshold") > t->max_threshold)
+		return err_set(c->err, ERR_RANGE, "the threshold of %s is at most %u %s", t->name, t->max_threshold,
+			       t->unit);
+	return vm_shared_edit(c, SECTION, store_rule);
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "alarm.rule.list",
+	  .summary = "list the types of alarms with their settings",
+	  .flags = VM_OP_API,
+	  .output = "rules: TYPE=type ENABLED=enabled THRESHOLD=threshold UNIT=unit DESCRIPTION=description",
+	  .run = op_list },
+	{ .name = "alarm.rule.set",
+	  .summary = "turn a type of alarm on or off, or change its threshold",
+	  .args = VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "TYPE", NULL },
+			  { "enabled", VM_ARG_BOOLEAN, 0, "on|off", "whether it is raised (default: on)" },
+			  { "threshold", VM_ARG_NUMBER, 0, "N", "in the unit that 'hv alarm rule list' shows" }),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .run = op_set },
+};
+VM_REGISTER(operations)

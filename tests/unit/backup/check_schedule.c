@@ -1,0 +1,87 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Schedules, on the clock of Berlin, and when a job is due. */
+#include <time.h>
+
+#include "backup/private.h"
+#include "tests/unit/vmops/fixture.h"
+
+static uint64_t utc(const char *text)
+{
+	struct tm tm = { 0 };
+
+	ck_assert(strptime(text, "%F %R", &tm));
+	return (uint64_t)timegm(&tm);
+}
+
+/* 2026-01-02 is a Friday.  Daylight saving lasts from March 29 to October 25. */
+static const struct {
+	const char *schedule, *after, *next;
+} times[] = {
+	{ "02:00", "2026-01-02 00:59", "2026-01-02 01:00" },
+	{ "daily", "2026-01-02 01:00", "2026-01-03 01:00" },
+	{ "Mon-Fri at 22:30", "2026-01-02 22:00", "2026-01-05 21:30" },
+	{ "fri..mon 9:05", "2026-01-05 09:00", "2026-01-09 08:05" },
+	{ " tuesday, thu  18:00, 6:00", "2026-01-02 00:00", "2026-01-06 05:00" },
+	{ "weekly", "2026-01-02 00:00", "2026-01-04 01:00" },
+	{ "monthly 23:00", "2026-01-01 22:00", "2026-02-01 22:00" },
+	{ "hourly", "2026-01-02 10:00", "2026-01-02 11:00" },
+	{ "every 15 minutes", "2026-01-02 10:16", "2026-01-02 10:30" },
+	{ "every 4h", "2026-01-02 23:00", "2026-01-03 00:00" },
+	{ "02:30", "2026-03-28 12:00", "2026-03-29 01:30" }, /* a time that the clock skips */
+	{ "02:30", "2026-10-25 00:30", "2026-10-26 01:30" }, /* and one that it repeats */
+};
+
+START_TEST(the_next_time)
+{
+	uint64_t next;
+
+	setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3", 1);
+	tzset();
+	assert_ok(backup_schedule_next(times[_i].schedule, utc(times[_i].after), &next, &err));
+	ck_assert_uint_eq(next, utc(times[_i].next));
+}
+END_TEST
+
+static const char *const mistakes[] = { "",	    "24:00",	 "2:0",	    "2",	   "02:00pm",	"mo",
+					"every 0m", "every 25h", "every 5", "monthly mon", "0 2 * * *", "mon-" };
+
+START_TEST(a_mistake_is_refused)
+{
+	uint64_t next;
+
+	assert_error(backup_schedule_next(mistakes[_i], 0, &next, &err), "is not a schedule");
+}
+END_TEST
+
+static enum backup_need need(const char *schedule, const char *result, int attempts, json_int_t seconds_ago)
+{
+	const json_int_t then = clock_wall_s() - seconds_ago;
+	json_auto_t *job = json_pack("{s:s, s:b, s:I}", "schedule", schedule, "enabled", true, "since", then);
+	json_auto_t *state = json_pack("{s:s, s:i, s:I, s:I}", "state", result, "attempts", attempts, "started", then,
+				       "ended", then);
+
+	return backup_run_need(job, state);
+}
+
+START_TEST(missed_and_failed_runs_are_due)
+{
+	ck_assert_int_eq(need("daily", "done", 1, 2 * 86400), BACKUP_NEW_RUN);
+	ck_assert_int_eq(need("manual", "done", 1, 2 * 86400), BACKUP_NOTHING);
+	ck_assert_int_eq(need("manual", "running", 1, 0), BACKUP_REST_OF_RUN);
+	ck_assert_int_eq(need("manual", "cancelled", 1, 86400), BACKUP_NOTHING);
+	ck_assert_int_eq(need("manual", "failed", 8, 3000), BACKUP_NOTHING);
+	ck_assert_int_eq(need("manual", "failed", 8, 4000), BACKUP_REST_OF_RUN);
+	ck_assert_int_eq(need("manual", "failed", 9, 86400), BACKUP_NOTHING);
+}
+END_TEST
+
+int main(void)
+{
+	Suite *s = suite_create("schedule");
+	TCase *t = suite_case(s, "schedule");
+
+	tcase_add_loop_test(t, the_next_time, 0, ARRAY_LEN(times));
+	tcase_add_loop_test(t, a_mistake_is_refused, 0, ARRAY_LEN(mistakes));
+	tcase_add_test(t, missed_and_failed_runs_are_due);
+	return suite_run(s);
+}

@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Subcommands that read a password, or that write a file. */
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/hv-cli/hv.h"
+
+enum { PASSWORD_FILE = HV_FIRST_OPTION + HV_MAX_OPTIONS };
+#define PASSWORD_OPTION                                                                          \
+	{                                                                                        \
+		PASSWORD_FILE, "password-file", "FILE",                                          \
+			"read the password from the first line of FILE; - is the standard input" \
+	}
+
+static int put_password(json_t *args, char *text)
+{
+	text[strcspn(text, "\r\n")] = '\0';
+	return json_object_set_new(args, "password", json_string(text))
+		       ? hv_usage_error("the password is not valid UTF-8")
+		       : EXIT_OK;
+}
+
+static int read_password_file(const char *path, json_t *args)
+{
+	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
+	char line[1024] = "";
+
+	if (!file)
+		return hv_usage_error("--password-file %s: %m", path);
+	(void)!fgets(line, sizeof(line), file);
+	if (file != stdin)
+		fclose(file);
+	return put_password(args, line + (strncmp(line, "\xef\xbb\xbf", 3) == 0 ? 3 : 0));
+}
+
+static int read_password(struct cli *c, json_t *args, bool needed, bool twice)
+{
+	char *text;
+
+	if (cli_has(c, PASSWORD_FILE))
+		return read_password_file(c->value[PASSWORD_FILE], args);
+	if (!needed)
+		return EXIT_OK;
+	if (!isatty(STDIN_FILENO) || !(text = getpass("Password: ")))
+		return hv_usage_error("a password is needed; give --password-file");
+	if (put_password(args, text))
+		return EXIT_USAGE;
+	return !twice || js_is(args, "password", getpass("Again: ") ?: "") ? EXIT_OK
+									   : hv_usage_error("the passwords differ");
+}
+
+static int prepare_user(struct cli *c, json_t *args)
+{
+	return read_password(c, args, strcmp(c->verb->name, "user add") == 0 || json_object_size(args) == 1, true);
+}
+
+static int prepare_portal(struct cli *c, json_t *args)
+{
+	return read_password(c, args, js_string(args, "user"), false);
+}
+
+static int name_file(struct cli *c, json_t *args)
+{
+	char path[PATH_MAX];
+
+	(void)c;
+	if (!js_string(args, "file"))
+		js_str(args, "file",
+		       hv_absolute(path, path_basename(js_string(args, "path") ?: "lunette-support.tar.gz")));
+	return EXIT_OK;
+}
+
+const struct hv_command hv_admin_commands[] = {
+	{ .verb = { .name = "user add", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_user },
+	{ .verb = { .name = "user set", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_user },
+	{ .verb = { .name = "storage discover", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_portal },
+	{ .verb.name = "backup extract", .prepare = name_file },
+	{ .verb.name = "host bundle", .prepare = name_file },
+	{ .verb.name = NULL },
+};

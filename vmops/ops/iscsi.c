@@ -1,0 +1,195 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* iSCSI portals.  The built-in initiator needs no login; open-iscsi is for multipath and for offload adapters. */
+#include <stdio.h>
+#include <string.h>
+
+#include "blockio/blockio.h"
+#include "vmops/private.h"
+
+#define SECTION "iSCSI portals"
+#define URL_START "iscsi://"
+#define MAX_PORTALS 32u
+#define LOGIN_TIMEOUT_S 180u
+
+static char *with_secret(char out[PATH_MAX], const char *start, const json_t *portal, const char *rest)
+{
+	if (!js_string(portal, "user"))
+		return path_format(out, "%s%s", start, rest);
+	return path_format(out, "%s%s%%%s@%s", start, js_string(portal, "user"), js_string(portal, "password"), rest);
+}
+
+char *vm_device_with_secret(const struct vm_env *env, const char *device, char out[PATH_MAX])
+{
+	json_auto_t *portals = vm_shared_read(env, SECTION);
+	const size_t n = strlen(URL_START);
+
+	if (strncmp(device, URL_START, n) != 0)
+		return path_format(out, "%s", device);
+	return with_secret(out, URL_START, json_object_getn(portals, device + n, strcspn(device + n, "/")), device + n);
+}
+
+/* @ctx is the portal, and receives "luns" by URL. */
+static void found(void *ctx, const char *iqn, const char *address, int lun)
+{
+	const char *portal = js_string(ctx, "name");
+	char url[PATH_MAX];
+
+	(void)address;
+	path_format(url, URL_START "%s/%s/%d", portal, iqn, lun);
+	if (lun >= 0)
+		json_object_set_new(json_object_get(ctx, "luns"), url,
+				    json_pack("{s:o, s:o, s:o, s:s}", "name", json_sprintf("%s/%d", iqn, lun), "device",
+					      js_utf8(url), "target", js_utf8(iqn), "portal", portal));
+}
+
+static void discover(json_t *portal, void *unused)
+{
+	char text[PATH_MAX];
+	struct err err;
+
+	(void)unused;
+	js_obj(portal, "luns");
+	if (bio_iscsi_discover(with_secret(text, "", portal, js_string(portal, "name")), found, portal, &err))
+		js_str(portal, "error", err.msg);
+}
+
+static void append_luns(json_t *list, const json_t *portal)
+{
+	const char *url;
+	json_t *lun;
+
+	json_object_foreach(json_object_get(portal, "luns"), url, lun)
+		json_array_append(list, lun);
+}
+
+json_t *vm_iscsi_luns(struct vm_call *c)
+{
+	json_auto_t *known = vm_shared_read(c->env, SECTION), *portals = json_array();
+	json_t *luns = json_array(), *shown = js_arr(c->result, "portals"), *portal;
+	const char *name;
+	size_t i;
+
+	json_object_foreach(known, name, portal)
+		json_array_append_new(portals, json_deep_copy(portal));
+	vm_for_each_parallel(portals, MAX_PORTALS, discover, NULL);
+	json_array_foreach(portals, i, portal) {
+		append_luns(luns, portal);
+		json_array_append_new(shown, json_pack("{s:s, s:s*, s:s*}", "name", js_string(portal, "name"), "user",
+						       js_string(portal, "user"), "error", js_string(portal, "error")));
+		if (js_string(portal, "error"))
+			vm_warn(c, "portal %s: %s", js_string(portal, "name"), js_string(portal, "error"));
+	}
+	return luns;
+}
+
+static int store_portal(struct vm_call *c, json_t *portals)
+{
+	json_object_set_new(portals, js_string(c->args, "name"), json_deep_copy(c->args));
+	return json_object_size(portals) > MAX_PORTALS
+		       ? err_set(c->err, ERR_RANGE, "at most %u portals can be known; remove one", MAX_PORTALS)
+		       : 0;
+}
+
+static int op_discover(struct vm_call *c)
+{
+	static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-:[]";
+	json_auto_t *portal = json_deep_copy(c->args);
+	const char *name = js_string(c->args, "name");
+	int r;
+
+	if (!*name || *name == '-' || name[strspn(name, allowed)])
+		return err_set(c->err, ERR_INVALID, "the portal must be written HOST or HOST:PORT");
+	if (!js_string(c->args, "user") != !js_string(c->args, "password"))
+		return err_set(c->err, ERR_INVALID, "CHAP needs both a user name and a secret");
+	discover(portal, NULL);
+	if (js_string(portal, "error"))
+		return err_set(c->err, ERR_GONE, "cannot discover the targets of %s: %s", name,
+			       js_string(portal, "error"));
+	append_luns(js_arr(c->result, "luns"), portal);
+	r = vm_shared_edit(c, SECTION, store_portal);
+	if (!r)
+		vm_probe_luns(c, json_object_get(c->result, "luns"));
+	if (!json_array_size(json_object_get(c->result, "luns")))
+		vm_warn(c, "the portal offers this host no LUN; check the array's access list and the CHAP secret");
+	return r;
+}
+
+static int check_unused(struct vm_call *c, const char *prefix)
+{
+	json_auto_t *datastores = host_state_member(c->env, "datastores");
+	const char *name;
+	json_t *entry;
+
+	json_object_foreach(datastores, name, entry)
+		if (strncmp(js_string(entry, "device") ?: "", prefix, strlen(prefix)) == 0)
+			return err_set(c->err, ERR_BUSY, "datastore %s uses this portal; remove the datastore first",
+				       name);
+	return 0;
+}
+
+static int op_forget(struct vm_call *c)
+{
+	char prefix[PATH_MAX];
+
+	return check_unused(c, path_format(prefix, URL_START "%s/", js_string(c->args, "name")))
+		       ?: vm_shared_edit(c, SECTION, vm_shared_remove);
+}
+
+static int op_login(struct vm_call *c)
+{
+	json_auto_t *portals = vm_shared_read(c->env, SECTION), *reply = NULL;
+	const char *name = js_string(c->args, "name"), *iqn = js_string(c->args, "target");
+	const json_t *portal = json_object_get(portals, name);
+	const struct proc_limits limits = { .input = js_string(portal, "password"), .timeout_s = LOGIN_TIMEOUT_S };
+	const char *const create[] = { "iscsiadm", "-m", "node", "-T", iqn, "-p", name, "-o", "new", NULL };
+	const char *const at_boot[] = { "iscsiadm", "-m",     "node", "-T",	      iqn,  "-p",	 name,
+					"-o",	    "update", "-n",   "node.startup", "-v", "automatic", NULL };
+	const char *const login[] = { "san",
+				      "login",
+				      iqn,
+				      "--portal",
+				      name,
+				      js_string(portal, "user") ? "--user" : NULL,
+				      js_string(portal, "user"),
+				      "--password-file",
+				      "/dev/stdin",
+				      NULL };
+	int r;
+
+	if (!portal || *iqn == '-')
+		return err_set(c->err, ERR_NOT_FOUND,
+			       "the portal or the target is not known; discover the portal first");
+	r = proc_capture(create, &limits, NULL, c->err) ?: vm_run_vmfs(c, login, &limits, &reply) ?: proc_capture(at_boot, &limits, NULL, c->err);
+	if (r)
+		err_wrap(c->err, "cannot log in with open-iscsi (the built-in initiator needs no login)");
+	json_object_set(c->result, "sessions", json_object_get(reply, "sessions"));
+	return r;
+}
+
+#define PORTAL                                                        \
+	{                                                             \
+		"name", VM_ARG_TEXT, VM_ARG_MAIN, "HOST[:PORT]", NULL \
+	}
+
+static const struct vm_op operations[] = {
+	{ .name = "storage.discover",
+	  .summary = "list the LUNs of an iSCSI portal, and remember the portal",
+	  .args = VM_ARGS(PORTAL, { "user", VM_ARG_TEXT, 0, "NAME", "CHAP user name" },
+			  VM_ARG("password", VM_ARG_TEXT, VM_ARG_SECRET)),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .output = "luns: NAME=name SIZE=bytes CONTENTS=contents DEVICE=device ERROR=error",
+	  .run = op_discover },
+	{ .name = "storage.forget",
+	  .summary = "forget an iSCSI portal",
+	  .args = VM_ARGS(PORTAL),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .run = op_forget },
+	{ .name = "storage.login",
+	  .summary = "log in to a target with open-iscsi, now and at every boot",
+	  .args = VM_ARGS(PORTAL, { "target", VM_ARG_TEXT, VM_ARG_MAIN, "IQN", NULL }, VM_HOST_OPTION),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .host = VM_HOST_NAMED,
+	  .output = "sessions: TARGET=target PORTAL=portal",
+	  .run = op_login },
+};
+VM_REGISTER(operations)

@@ -1,0 +1,97 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* A new VM is built in a hidden directory and then renamed, so that an unfinished one is never found. */
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "vmops/private.h"
+
+static void empty(struct vm_call *c, const char *staged)
+{
+	vm_delete_unfinished(c, staged);
+	(void)rmdir(staged);
+}
+
+int vm_create_directory(struct vm_call *c, const char *parent, const char *name, vm_directory_filler *fill, void *ctx)
+{
+	char hidden[PATH_MAX], staged[PATH_MAX], dir[PATH_MAX];
+	struct hv_lock *lock = NULL;
+	int r;
+
+	if (!access(path_format(dir, "%s/%s", parent, name), F_OK))
+		return err_sys(c->err, EEXIST, "cannot create %s", dir);
+	if (mkdir(path_format(hidden, "%s/.new-%s", parent, name), 0700) && errno != EEXIST)
+		return err_sys(c->err, errno, "cannot create %s", dir);
+	r = hv_lock_take(path_format(staged, "%s/%s", hidden, name), &lock, c->err);
+	if (r == -EBUSY)
+		return err_set(c->err, ERR_EXISTS, "%s is being created by another command; choose another name", dir);
+	if (!r) {
+		empty(c, staged);
+		r = fill(c, staged, ctx);
+		if (!r && rename(staged, dir))
+			r = err_sys(c->err, errno, "cannot create %s", dir);
+		if (r)
+			empty(c, staged);
+	}
+	hv_lock_release(lock);
+	(void)rmdir(hidden);
+	return r ?: hv_sync_parent(dir, c->err);
+}
+
+static void discard_unfinished(struct vm_call *c, const char *parent)
+{
+	json_auto_t *names = list_directory(parent);
+	char hidden[PATH_MAX], staged[PATH_MAX];
+	json_t *entry;
+	size_t i;
+
+	json_array_foreach(names, i, entry) {
+		const char *name = json_string_value(entry);
+		struct hv_lock *lock = NULL;
+
+		path_format(hidden, "%s/%s", parent, name);
+		if (strncmp(name, ".new-", 5) != 0 ||
+		    hv_lock_take(path_format(staged, "%s/%s", hidden, name + 5), &lock, NULL))
+			continue;
+		empty(c, staged);
+		hv_lock_release(lock);
+		(void)rmdir(hidden);
+	}
+}
+
+int vm_recover_creation(struct vm_call *c)
+{
+	json_auto_t *survey = vm_datastore_survey(c->env, NULL);
+	int r = mnt_store_host(c->env->control_dirs, &c->store, c->err), missing = 0;
+	const char *mountpoint;
+	json_t *unused;
+
+	json_object_foreach(r ? NULL : survey, mountpoint, unused) {
+		if (vm_datastore_enter(survey, mountpoint, c->err))
+			missing = -c->err->errnum;
+		else
+			discard_unfinished(c, mountpoint);
+	}
+	snap_store_close(c->store);
+	c->store = NULL;
+	return r ?: missing ?: -EINTR;
+}
+
+int vm_check_new_name(struct vm_call *c, const char *name)
+{
+	json_auto_t *vms = host_state_member(c->env, "vms");
+
+	if (json_object_get(vms, name))
+		return err_set(c->err, ERR_EXISTS, "another VM is registered as \"%s\"; choose another name", name);
+	return hv_check_name(name, c->err) ?: inventory_check_name(name, c->err);
+}
+
+int vm_register_new(struct vm_call *c, const char *vmx, const char *name)
+{
+	const int r = vm_run_step(c, "register", json_pack("{s:s, s:s}", "vm", vmx, "name", name));
+
+	if (r)
+		err_wrap(c->err, "%s was created, but not registered", vmx);
+	return r;
+}
