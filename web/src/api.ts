@@ -1,25 +1,26 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // The client of the JSON API.
 import { useEffect, useState } from "preact/hooks";
-
-const POLL_MS = 2000;
+import { reword } from "./wording";
 
 export interface Session {
   user: string;
-  role: "admin" | "read-only";
+  role: "admin" | "operator" | "read-only";
   csrf: string;
 }
 export interface Task {
   id: number;
   operation: string;
   target?: string;
+  summary?: string;
+  phase?: string;
   user: string;
   state: string;
   started: number;
   percent?: number;
   cancel_requested?: boolean;
   error?: { desc: string };
-  result?: { warnings?: string[]; vmx?: string };
+  result?: { warnings?: string[]; vmx?: string; name?: string };
 }
 
 /** A value that components can follow. */
@@ -32,27 +33,53 @@ export class Store<T> {
     this.listeners.forEach((listener) => listener(value));
   }
 
+  /** Returns the function that ends it. */
+  subscribe(listener: (value: T) => void): () => void {
+    this.listeners.add(listener);
+    return () => void this.listeners.delete(listener);
+  }
+
   use(): T {
     const [, update] = useState(this.value);
     useEffect(() => {
-      this.listeners.add(update);
       update(this.value);
-      return () => void this.listeners.delete(update);
+      return this.subscribe(update);
     }, []);
     return this.value;
   }
 }
 
+const NOTICE_MS = 12000;
+interface Notice {
+  text: string;
+  kind: "error" | "warning" | "success";
+}
+
 /** Undefined while loading, null when logged out. */
 export const session = new Store<Session | null | undefined>(undefined);
-export const notices = new Store<{ text: string; kind: "error" | "warning" }[]>([]);
+/** Why the last session has ended, unless the user logged out. */
+export const logoutReason = new Store("");
+export const notices = new Store<Notice[]>([]);
 const changes = new Store(0);
-let operations: object = {};
+let operations: Record<string, { role: string; operator: boolean }> = {};
 
-export const supports = (operation: string): boolean => operation in operations;
 export const isAdmin = (): boolean => session.value?.role === "admin";
+export const isOperator = (): boolean => session.value?.role === "operator";
+/** Does the host have the operation, and may the user run it? */
+export function mayRun(operation: string): boolean {
+  const found = operations[operation];
+  return !!found && (isOperator() ? found.operator : isAdmin() || found.role !== "admin");
+}
 export const refresh = (): void => changes.set(changes.value + 1);
-export const report = (error: Error): void => notices.set([...notices.value, { text: error.message, kind: "error" }]);
+export const dismiss = (notice: Notice): void => notices.set(notices.value.filter((other) => other !== notice));
+/** An error stays until the user dismisses it or opens another page.  Tasks keeps errors and warnings. */
+export function notify(text: string, kind: Notice["kind"]): void {
+  const notice = { text, kind };
+  notices.set([...notices.value.filter((other) => other.text !== text).slice(-2), notice]);
+  if (kind !== "error") setTimeout(() => dismiss(notice), NOTICE_MS);
+}
+addEventListener("hashchange", () => notices.set(notices.value.filter((notice) => notice.kind !== "error")));
+export const report = (error: Error): void => notify(error.message, "error");
 
 export interface Transfer {
   progress: (fraction: number) => void;
@@ -71,9 +98,13 @@ function request<T>(method: string, url: string, body?: object, transfer?: Trans
     xhr.onabort = () => reject(new Error("The upload was cancelled."));
     xhr.onerror = () => reject(new Error("The host cannot be reached."));
     xhr.onload = () => {
+      if (xhr.status === 401 && session.value)
+        logoutReason.set(
+          "Your session has ended: it has expired, your account has changed, or the host daemon was restarted.",
+        );
       if (xhr.status === 401) session.set(null);
       if (xhr.status < 300) resolve(xhr.response);
-      else reject(new Error(xhr.response?.error?.desc ?? xhr.statusText));
+      else reject(new Error(reword(xhr.response?.error?.desc ?? xhr.statusText)));
     };
     xhr.send(body instanceof File ? body : JSON.stringify(body));
   });
@@ -82,8 +113,9 @@ function request<T>(method: string, url: string, body?: object, transfer?: Trans
 /** Without credentials, resumes the session in the browser's cookie. */
 export async function logIn(credentials?: object): Promise<void> {
   const opened = await request<Session>(credentials ? "POST" : "GET", "/api/session", credentials);
-  ({ operations } = await request<{ operations: object }>("GET", "/api/operations"));
+  ({ operations } = await request<{ operations: typeof operations }>("GET", "/api/operations"));
   notices.set([]);
+  logoutReason.set("");
   session.set(opened);
 }
 
@@ -96,19 +128,26 @@ export function call<T>(operation: string, args: object = {}): Promise<T> {
   return request("POST", `/api/call/${operation}`, args);
 }
 
-/** Runs an operation as a task, and waits for its end. */
-export async function run(operation: string, args: object = {}): Promise<Task["result"]> {
+export const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+
+/** Runs an operation as a task, and waits for its end.  Shows its warnings, unless the page says the same. */
+export async function run(operation: string, args: object = {}, quiet = false): Promise<Task["result"]> {
   const { id } = await request<Task>("POST", `/api/task/${operation}`, args);
   let task: Task | undefined;
-  refresh();
-  do {
-    await new Promise((resolve) => setTimeout(resolve, task ? 500 : 100));
+  for (let wait = 100; !task || task.state === "running"; wait = Math.min(2 * wait, 1000)) {
+    await pause(wait);
     [task] = (await call<{ tasks: Task[] }>("task.list", { id })).tasks;
-  } while (task?.state === "running");
+    if (!task) throw new Error("The host no longer knows the task; see Events.");
+  }
   refresh();
-  if (!task || task.error) throw new Error(task?.error?.desc ?? "The host no longer knows the task; see Events.");
-  for (const text of task.result?.warnings ?? []) notices.set([...notices.value, { text, kind: "warning" }]);
+  if (task.error) throw new Error(reword(task.error.desc));
+  for (const text of (!quiet && task.result?.warnings) || []) notify(reword(text), "warning");
   return task.result;
+}
+
+export function downloadUrl(operation: string, args: Record<string, string>): string {
+  const query = Object.entries(args).map(([name, value]) => `${name}=${encodeURIComponent(value)}`);
+  return `/api/download/${operation}?${query.join("&")}`;
 }
 
 export function fileUrl(datastore: string, path: string): string {
@@ -124,24 +163,39 @@ export interface Query<T> {
   error?: string;
 }
 
-/** Repeats a query while the page is visible, and after each change.  Skips an operation that the host lacks. */
-export function useQuery<T>(operation: string, args: object = {}, interval = POLL_MS): Query<T> {
+const MIN_GAP_MS = 1000;
+
+/**
+ * Runs a query, and again when the host reports a change.  With an interval, also that often while the page is visible;
+ * with Infinity, only once.  Skips an operation that the user may not run.
+ */
+export function useQuery<T>(operation: string, args: object = {}, interval?: number): Query<T> {
   const key = JSON.stringify([operation, args]);
   const [state, setState] = useState<Query<T> & { key?: string }>({});
   useEffect(() => {
-    let active = supports(operation);
-    async function poll(first: boolean): Promise<void> {
-      if (!active) return;
-      if (first || !document.hidden) {
+    if (!mayRun(operation)) return;
+    let [active, busy, outdated] = [true, false, false];
+    async function load(): Promise<void> {
+      outdated = true;
+      if (busy) return;
+      for (busy = true; active && outdated; await pause(MIN_GAP_MS)) {
+        outdated = false;
         await call<T>(operation, args).then(
           (data) => active && setState({ key, data }),
           (error) => active && setState((old) => ({ ...(old.key === key && old), key, error: error.message })),
         );
       }
-      setTimeout(poll, interval, false);
+      busy = false;
     }
-    poll(true);
-    return () => void (active = false);
-  }, [key, changes.use()]);
+    const once = interval === Infinity;
+    const timer = interval && !once ? setInterval(() => document.hidden || load(), interval) : undefined;
+    const unsubscribe = changes.subscribe(() => once || load());
+    load();
+    return () => {
+      active = false;
+      clearInterval(timer);
+      unsubscribe();
+    };
+  }, [key, interval]);
   return state.key === key ? state : {};
 }

@@ -2,8 +2,8 @@
 // Modal forms and confirmations.
 import type { ComponentChildren as Children } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import { report, run, Store, type Transfer } from "./api";
-import { Problem } from "./widgets";
+import { report, run, session, Store, type Transfer } from "./api";
+import { matches, Problem, Search } from "./widgets";
 
 export type Values = Record<string, string>;
 interface Form {
@@ -11,10 +11,13 @@ interface Form {
   button: string;
   danger?: boolean;
   body: Children;
-  submit: (values: Values, files: File[], transfer: Transfer) => Promise<unknown>;
+  /** Without this, the dialog only shows its body. */
+  submit?: (values: Values, files: File[], transfer: Transfer) => Promise<unknown>;
 }
 
 const current = new Store<Form | null>(null);
+
+session.subscribe(() => current.set(null));
 
 export function ask(form: Form): void {
   current.set(form);
@@ -36,6 +39,26 @@ export function confirmRun(
   });
 }
 
+/** Shows text that the host does not keep. */
+export function showSecret(title: string, explanation: string, secret: string): void {
+  ask({
+    title,
+    button: "Done",
+    body: (
+      <label>
+        {explanation}
+        <textarea readOnly rows={4} value={secret} onFocus={(event) => event.currentTarget.select()} />
+      </label>
+    ),
+  });
+}
+
+/** The fields that are not empty.  Those in "numbers" are converted. */
+export function filled(values: Values, ...numbers: string[]): Record<string, string | number> {
+  const given = Object.entries(values).filter(([, value]) => typeof value === "string" && value !== "");
+  return Object.fromEntries(given.map(([name, value]) => [name, numbers.includes(name) ? Number(value) : value]));
+}
+
 function Modal({ form }: { form: Form }) {
   const dialog = useRef<HTMLDialogElement>(null);
   const closing = useMemo(() => new AbortController(), []);
@@ -47,6 +70,7 @@ function Modal({ form }: { form: Form }) {
     const files = [...data.values()].filter((value): value is File => value instanceof File && value.name !== "");
     const progress = (part: number) => setState({ busy: true, uploaded: part < 1 ? part : undefined });
     event.preventDefault();
+    if (!form.submit) return dialog.current!.close();
     setState({ busy: true });
     form.submit(Object.fromEntries(data) as Values, files, { progress, signal: closing.signal }).then(
       () => dialog.current?.close(),
@@ -65,9 +89,11 @@ function Modal({ form }: { form: Form }) {
         <Problem text={state.error} />
         {state.uploaded !== undefined && <progress aria-label="Upload" value={state.uploaded} />}
         <div class="actions">
-          <button type="button" onClick={() => dialog.current!.close()}>
-            {state.busy && state.uploaded === undefined ? "Continue in background" : "Cancel"}
-          </button>
+          {form.submit && (
+            <button type="button" onClick={() => dialog.current!.close()}>
+              {state.busy && state.uploaded === undefined ? "Continue in background" : "Cancel"}
+            </button>
+          )}
           <button class={form.danger ? "primary danger" : "primary"} disabled={state.busy}>
             {state.busy ? "Working…" : form.button}
           </button>
@@ -87,46 +113,118 @@ interface FieldProps {
   name: string;
   value?: string | number;
   optional?: boolean;
+  hint?: string;
 }
 
-export function Text({ label, name, value, optional }: FieldProps) {
+export function Text({ label, name, value, optional, hint, secret }: FieldProps & { secret?: boolean }) {
   return (
     <label>
       {label}
-      <input name={name} defaultValue={String(value ?? "")} required={!optional} />
+      <input
+        name={name}
+        {...(secret ? { type: "password", autocomplete: "new-password" } : { autocomplete: "off" })}
+        placeholder={hint}
+        defaultValue={String(value ?? "")}
+        required={!optional}
+      />
     </label>
   );
 }
 
-export function Count({ label, name, value, optional, min = 1 }: FieldProps & { min?: number }) {
+export function Lines({ label, name, value, hint, rows = 3 }: FieldProps & { rows?: number }) {
   return (
     <label>
       {label}
-      <input type="number" name={name} min={min} defaultValue={String(value ?? "")} required={!optional} />
+      <textarea name={name} rows={rows} placeholder={hint} defaultValue={String(value ?? "")} />
     </label>
   );
 }
 
-export function Check({ label, name }: FieldProps) {
+export function Count({ label, name, value, optional, hint, min = 1 }: FieldProps & { min?: number }) {
+  return (
+    <label>
+      {label}
+      <input
+        type="number"
+        name={name}
+        min={min}
+        placeholder={hint}
+        defaultValue={String(value ?? "")}
+        required={!optional}
+      />
+    </label>
+  );
+}
+
+export function Check({ label, name, checked }: FieldProps & { checked?: boolean }) {
   return (
     <label class="check">
-      <input type="checkbox" name={name} />
+      <input type="checkbox" name={name} defaultChecked={checked} />
       {label}
     </label>
   );
 }
 
-/** An option is a value, or a value and its text.  The first one is the default. */
-export function Choice({ label, name, optional, options }: FieldProps & { options: (string | [string, string])[] }) {
-  const pairs = options.map((option) => (typeof option === "string" ? [option, option] : option));
+/** An option is a value, or a value and its text.  A value that is no option becomes one. */
+export function Choice(
+  props: FieldProps & { options: (string | [string, string])[]; change?: (value: string) => void },
+) {
+  const pairs = props.options.map((option) => (typeof option === "string" ? [option, option] : option));
+  const [value, setValue] = useState(String(props.value ?? pairs[0]?.[0] ?? ""));
+  if (value && !pairs.some(([known]) => known === value)) pairs.push([value, value]);
+  function change(next: string): void {
+    setValue(next);
+    props.change?.(next);
+  }
+  return (
+    <label>
+      {props.label}
+      <select
+        name={props.name}
+        required={!props.optional}
+        value={value}
+        onChange={(e) => change(e.currentTarget.value)}
+      >
+        {pairs.map(([option, text]) => (
+          <option value={option}>{text}</option>
+        ))}
+      </select>
+    </label>
+  );
+}
+
+/** Several of many names.  chosen() reads the field. */
+export function Several({ label, name, options, values = [] }: FieldProps & { options: string[]; values?: string[] }) {
+  const [ticked, setTicked] = useState(values);
+  const [filter, setFilter] = useState("");
+  const toggle = (option: string) =>
+    setTicked(ticked.includes(option) ? ticked.filter((other) => other !== option) : [...ticked, option]);
+  return (
+    <fieldset>
+      <legend>{ticked.length ? `${label} (${ticked.length} chosen)` : label}</legend>
+      <input type="hidden" name={name} value={JSON.stringify(ticked)} />
+      {options.length > 8 && <Search label="Filter" change={setFilter} />}
+      <div>
+        {[...new Set([...values, ...options])]
+          .filter((option) => matches(filter, option))
+          .map((option) => (
+            <label class="check" key={option}>
+              <input type="checkbox" checked={ticked.includes(option)} onChange={() => toggle(option)} />
+              {option}
+            </label>
+          ))}
+      </div>
+    </fieldset>
+  );
+}
+
+export const chosen = (field = "[]"): string[] => JSON.parse(field);
+
+export function Upload({ label, accept }: { label: string; accept: string }) {
   return (
     <label>
       {label}
-      <select name={name} required={!optional}>
-        {pairs.map(([value, text]) => (
-          <option value={value}>{text}</option>
-        ))}
-      </select>
+      <input type="file" name="file" accept={accept} />
     </label>
   );
 }

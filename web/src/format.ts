@@ -5,17 +5,38 @@ export const GIB = 2 ** 30;
 export function size(bytes?: number): string {
   if (bytes === undefined) return "";
   const power = Math.min(Math.floor(Math.log2(Math.max(bytes, 1)) / 10), 4);
-  return `${Number((bytes / 1024 ** power).toFixed(1))} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+  return `${Number((bytes / 1024 ** power).toFixed(1))}\u00a0${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
 }
 
+const dates = new Intl.DateTimeFormat([], { dateStyle: "medium", timeStyle: "medium" });
+
 export function time(seconds?: number): string {
-  return seconds
-    ? new Date(seconds * 1000)
-        .toLocaleString([], { dateStyle: "medium", timeStyle: "medium" })
-        .replaceAll(" ", "\u00a0")
-    : "";
+  return seconds ? dates.format(seconds * 1000).replaceAll(" ", "\u00a0") : "";
 }
 
 export function link(...parts: string[]): string {
   return `#/${parts.map(encodeURIComponent).join("/")}`;
 }
+
+export function duration(seconds: number): string {
+  const [amount, unit] =
+    seconds < 3600
+      ? [seconds / 60, "minute"]
+      : seconds < 172_800
+        ? [seconds / 3600, "hour"]
+        : [seconds / 86_400, "day"];
+  return count(Math.floor(amount), unit);
+}
+
+export function ago(seconds?: number): string {
+  const elapsed = Date.now() / 1000 - (seconds ?? 0);
+  return !seconds ? "" : elapsed < 60 ? "just now" : `${duration(elapsed)} ago`;
+}
+
+export const count = (n: number, noun: string): string => `${n} ${noun}${n === 1 ? "" : "s"}`;
+export const names = (text = ""): string[] =>
+  text
+    .split(",")
+    .map((name) => name.trim())
+    .filter(Boolean);
+export const compare = new Intl.Collator(undefined, { numeric: true }).compare;

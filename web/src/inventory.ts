@@ -1,21 +1,23 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
-// What every page knows about the host, and the usage history for the charts.
-import { useMemo } from "preact/hooks";
-import { type Query, useQuery } from "./api";
+// What every page knows about the host.  The host pushes the changes, through the operation "watch".
+import { call, pause, type Query, refresh, session, Store, type Task } from "./api";
+import { compare } from "./format";
+import { setMountpoints } from "./wording";
 
-export const HISTORY_MS = 5 * 60_000;
+const WAIT_S = 45;
+const RETRY_MS = 3000;
 
 export interface Usage {
+  vmx: string;
   cpu_percent: number;
   memory_bytes: number;
-  disk_iops: number;
-  disk_requests: number;
 }
 export interface Drive {
   node: string;
   kind: "disk" | "cdrom";
   path?: string;
   bytes: number;
+  mode: string;
 }
 export interface Nic {
   node: string;
@@ -35,17 +37,40 @@ export interface Vm {
   cpus?: number;
   memory_bytes?: number;
   guest_os?: string;
+  template?: boolean;
+  started?: number;
+  autostart?: { order: number; delay: number };
+  ha?: { priority: string; max_restarts: number; restart_on_panic?: boolean };
+  ip_addresses?: string[];
+}
+/** The result of "status". */
+export interface VmDetails extends Vm {
   firmware?: string;
   annotation?: string;
-  started?: number;
   agent?: boolean;
-  autostart?: object;
-  ha?: unknown;
-  ip_addresses?: string[];
   serial_socket?: string;
-  usage?: Usage;
+  last_exit?: { reason: string; detail: string };
+  config?: Record<string, string>;
   drives?: Drive[];
   nics?: Nic[];
+}
+export interface Alarm {
+  id: number;
+  type: string;
+  subject: string;
+  severity: string;
+  state: string;
+  message: string;
+  time: number;
+  ended?: number;
+  hosts: string[];
+  acknowledged_by?: string;
+}
+export interface LastBackup {
+  name: string;
+  jobs: string[];
+  time?: number;
+  error?: string;
 }
 export interface Datastore {
   name: string;
@@ -65,6 +90,8 @@ export interface Host {
   cpu_mhz: number;
   memory_bytes: number;
   memory_available_bytes: number;
+  cpu_percent?: number;
+  uptime_s: number;
 }
 export interface Member {
   name: string;
@@ -75,12 +102,35 @@ export interface Member {
   local?: boolean;
   cpus?: number;
   memory_bytes?: number;
+  memory_available_bytes?: number;
+  cpu_mhz?: number;
+  version?: string;
+  vms?: number;
+}
+export interface Cluster {
+  clustered: boolean;
+  hosts: Member[];
+  name?: string;
+  quorum?: boolean;
+  datastores?: string[];
+  networks?: string[];
+  cpu_model?: string;
+  host_failures?: number;
+  drs?: string;
+  drs_interval?: number;
+  drs_threshold?: number;
 }
 export interface Inventory {
-  host: Host;
+  host?: Host;
   vms: Vm[];
   datastores: Datastore[];
-  members: Member[];
+  cluster: Cluster;
+  alarms: Alarm[];
+  tasks: Task[];
+  /** By the VM's path. */
+  usage: Map<string, Usage>;
+  /** By the VM's name. */
+  backups: Map<string, LastBackup>;
 }
 export interface PageProps {
   inventory: Inventory;
@@ -88,39 +138,83 @@ export interface PageProps {
 }
 export interface VmProps {
   inventory: Inventory;
-  vm: Vm;
+  vm: VmDetails;
 }
 
-export const usageHistory = new Map<string, (Usage & { at: number })[]>();
 /** The argument "vm" of operations. */
 export const idOf = (vm: Vm): string => vm.registered ?? vm.vmx;
-export const nameOf = (vm: Vm): string => vm.name ?? idOf(vm);
+export const nameOf = (vm: Vm): string => vm.registered ?? vm.name ?? vm.vmx;
 export const isRunning = (vm: Vm): boolean => vm.state === "on" || vm.state === "paused";
 export const isWritable = (d: Datastore): boolean => d.state === "online" && !d.read_only && !d.needs_adoption;
 
-function record(vms: Vm[]): Vm[] {
-  const at = Date.now();
-  for (const { vmx, usage } of vms) {
-    const kept = usageHistory.get(vmx)?.filter((sample) => sample.at > at - HISTORY_MS) ?? [];
-    const last = kept.at(-1);
-    if (usage && last && at - last.at < 1000) continue;
-    // The host's own rate covers only its last second, and would miss bursts between two queries.
-    if (usage && last)
-      usage.disk_iops = Math.round((Math.max(usage.disk_requests - last.disk_requests, 0) * 1000) / (at - last.at));
-    usageHistory.set(vmx, usage ? [...kept, { ...usage, at }] : []);
-  }
-  return vms.sort((a, b) => nameOf(a).localeCompare(nameOf(b), undefined, { numeric: true }));
+export const datastoreOptions = ({ datastores }: Inventory): [string, string][] =>
+  datastores.filter(isWritable).map((d) => [`[${d.name}]`, d.name]);
+
+/** The state as the console shows it. */
+export function stateOf(vm: Vm, { alarms }: Inventory): string {
+  if (vm.state !== "off") return vm.state;
+  if (vm.template) return "template";
+  return alarms.some((alarm) => alarm.type === "vm-crashed" && alarm.subject === vm.registered) ? "crashed" : "off";
 }
 
-export function useInventory(): Query<Inventory> {
-  const host = useQuery<Host>("host.status", {}, 5000);
-  const list = useQuery<{ machines: Vm[] }>("list");
-  const storage = useQuery<{ datastores: Datastore[] }>("datastore.list", {}, 5000);
-  const cluster = useQuery<{ clustered: boolean; hosts: Member[] }>("cluster.status", {}, 5000);
-  const vms = useMemo(() => list.data && record(list.data.machines), [list.data]);
-  const members = cluster.data?.clustered ? cluster.data.hosts : [];
+export const inventory = new Store<Query<Inventory>>({});
+
+interface Changes extends Partial<Pick<Inventory, "host" | "datastores" | "cluster" | "alarms" | "tasks">> {
+  cursor: number;
+  complete: boolean;
+  activity?: number;
+  vms: Vm[];
+  removed?: { vmx: string }[];
+  usage?: Usage[];
+  backups?: LastBackup[];
+}
+
+function apply(old: Inventory | undefined, changes: Changes): Inventory {
+  let vms = changes.complete ? [] : (old?.vms ?? []);
+  if (changes.vms.length || changes.removed?.length) {
+    const replaced = new Set([...changes.vms, ...(changes.removed ?? [])].map((vm) => vm.vmx));
+    vms = [...vms.filter((vm) => !replaced.has(vm.vmx)), ...changes.vms].sort((a, b) => compare(nameOf(a), nameOf(b)));
+  }
+  if (changes.datastores) setMountpoints(changes.datastores);
   return {
-    data: host.data && vms && storage.data && { host: host.data, vms, members, ...storage.data },
-    error: host.error ?? list.error ?? storage.error ?? cluster.error,
+    vms,
+    host: changes.host ?? old?.host,
+    datastores: changes.datastores ?? old?.datastores ?? [],
+    cluster: changes.cluster ?? old?.cluster ?? { clustered: false, hosts: [] },
+    alarms: changes.alarms ?? old?.alarms ?? [],
+    tasks: changes.tasks ?? old?.tasks ?? [],
+    usage: changes.usage ? new Map(changes.usage.map((usage) => [usage.vmx, usage])) : (old?.usage ?? new Map()),
+    backups: changes.backups ? new Map(changes.backups.map((row) => [row.name, row])) : (old?.backups ?? new Map()),
   };
+}
+
+const visible = (): Promise<unknown> =>
+  document.hidden
+    ? new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }))
+    : Promise.resolve();
+
+/** Follows the host until the session ends.  A hidden page does not, so its session can expire. */
+export async function follow(): Promise<void> {
+  const opened = session.value;
+  let [since, activity] = [0, 0];
+  for (inventory.set({}); session.value === opened; await visible()) {
+    try {
+      const changes = await call<Changes>("watch", { since, wait: WAIT_S });
+      if (session.value !== opened) return;
+      inventory.set({ data: apply(inventory.value.data, changes) });
+      if (since && changes.activity && changes.activity !== activity) refresh();
+      [since, activity] = [changes.cursor, changes.activity ?? activity];
+    } catch (error) {
+      if (session.value !== opened) return;
+      inventory.set({ ...inventory.value, error: `${(error as Error).message} What is shown may be out of date.` });
+      await pause(RETRY_MS);
+      since = 0;
+    }
+  }
+}
+
+/** Returns once the VM is in the inventory, or after a while. */
+export async function awaitVm(name: string): Promise<void> {
+  for (let tries = 0; tries < 50 && !inventory.value.data?.vms.some((vm) => vm.registered === name); tries++)
+    await pause(100);
 }

@@ -1,31 +1,57 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // The frame of the console: login, navigation and the table of pages.
 import { type ComponentType, render } from "preact";
-import { useState } from "preact/hooks";
-import { logIn, logOut, notices, report, type Session, session, Store, supports } from "./api";
+import { useEffect, useState } from "preact/hooks";
+import {
+  dismiss,
+  isOperator,
+  logIn,
+  logOut,
+  logoutReason,
+  mayRun,
+  notices,
+  report,
+  type Session,
+  session,
+  Store,
+} from "./api";
 import { Dialogs } from "./dialog";
-import { link } from "./format";
-import { idOf, nameOf, type PageProps, useInventory } from "./inventory";
+import { follow, inventory, type PageProps } from "./inventory";
+import { Navigation } from "./navigation";
+import { AccountsPage } from "./pages/accounts";
 import { EventsPage, RunningTasks, TasksPage } from "./pages/activity";
+import { AlarmsPage } from "./pages/alarms";
+import { BackupsPage } from "./pages/backups";
 import { ClusterPage } from "./pages/cluster";
 import { DatastorePage } from "./pages/datastore";
 import { HostPage } from "./pages/host";
 import { NetworksPage } from "./pages/networks";
+import { OverviewPage } from "./pages/overview";
+import { BackupFilesPage } from "./pages/restore";
+import { StoragePage } from "./pages/storage";
 import { UpdatesPage } from "./pages/updates";
 import { VmPage } from "./pages/vm";
+import { VmsPage } from "./pages/vms";
 import { Loaded, Problem } from "./widgets";
 import "./main.css";
 
-/** A page with a title is in the menu, provided that the host has the operation that it needs. */
-const pages: { id: string; title?: string; needs?: string; view: ComponentType<PageProps> }[] = [
-  { id: "", title: "Overview", view: HostPage },
+/** A page with a title is in the menu.  The user must be allowed the operation that it needs. */
+const pages: { id: string; title?: string; needs: string; view: ComponentType<PageProps> }[] = [
+  { id: "", title: "Overview", needs: "host.status", view: OverviewPage },
+  { id: "vms", title: "VMs", needs: "list", view: VmsPage },
+  { id: "storage", title: "Storage", needs: "datastore.list", view: StoragePage },
+  { id: "networks", title: "Networks", needs: "network.list", view: NetworksPage },
+  { id: "backups", title: "Backups", needs: "backup.list", view: BackupsPage },
+  { id: "alarms", title: "Alarms", needs: "alarm.list", view: AlarmsPage },
+  { id: "host", title: "Host", needs: "host.status", view: HostPage },
   { id: "cluster", title: "Cluster", needs: "cluster.status", view: ClusterPage },
-  { id: "networks", title: "Networks", view: NetworksPage },
+  { id: "accounts", title: "Accounts", needs: "user.list", view: AccountsPage },
   { id: "updates", title: "Updates", needs: "update.status", view: UpdatesPage },
-  { id: "tasks", title: "Tasks", view: TasksPage },
-  { id: "events", title: "Events", view: EventsPage },
-  { id: "vm", view: VmPage },
-  { id: "datastore", view: DatastorePage },
+  { id: "tasks", title: "Tasks", needs: "task.list", view: TasksPage },
+  { id: "events", title: "Events", needs: "events", view: EventsPage },
+  { id: "vm", needs: "status", view: VmPage },
+  { id: "datastore", needs: "file.list", view: DatastorePage },
+  { id: "backup", needs: "backup.files", view: BackupFilesPage },
 ];
 
 function readRoute(): string[] {
@@ -37,49 +63,6 @@ function readRoute(): string[] {
 }
 const route = new Store(readRoute());
 
-function Navigation({ inventory: { host, vms, datastores }, path }: PageProps) {
-  const [filter, setFilter] = useState("");
-  const shown = vms.filter((vm) => nameOf(vm).toLowerCase().includes(filter.toLowerCase()));
-  const hosts = [...new Set(shown.map((vm) => vm.host ?? host.name))].sort();
-  const item = (to: string[], text?: string, state?: string) => (
-    <a
-      key={link(...to)}
-      href={link(...to)}
-      title={state}
-      data-state={state}
-      aria-current={to.every((part, i) => part === path[i]) && "page"}
-    >
-      {text}
-    </a>
-  );
-  return (
-    <nav class="tree" aria-label="Inventory">
-      {pages
-        .filter((page) => page.title && (!page.needs || supports(page.needs)))
-        .map((page) => item([page.id], page.title))}
-      <h2>Datastores</h2>
-      {datastores.map((d) => item(["datastore", d.name], d.name, d.state))}
-      {!datastores.length && <p>None</p>}
-      <h2>Virtual machines</h2>
-      <input
-        type="search"
-        aria-label="Filter VMs"
-        placeholder="Filter"
-        onInput={(e) => setFilter(e.currentTarget.value)}
-      />
-      {hosts.map((name) => (
-        <details key={name} open>
-          <summary>{name}</summary>
-          {shown
-            .filter((vm) => (vm.host ?? host.name) === name)
-            .map((vm) => item(["vm", idOf(vm)], nameOf(vm), vm.state))}
-        </details>
-      ))}
-      {!shown.length && <p>None</p>}
-    </nav>
-  );
-}
-
 function Notices() {
   const list = notices.use();
   return (
@@ -87,7 +70,7 @@ function Notices() {
       {list.map((notice) => (
         <p class={`notice ${notice.kind}`} role="alert">
           {notice.text}
-          <button onClick={() => notices.set(list.filter((other) => other !== notice))}>Dismiss</button>
+          <button onClick={() => dismiss(notice)}>Dismiss</button>
         </p>
       ))}
     </div>
@@ -95,32 +78,49 @@ function Notices() {
 }
 
 function Frame({ user, role }: Session) {
-  const query = useInventory();
+  const query = inventory.use();
   const path = route.use();
-  const View = (pages.find((page) => page.id === path[0]) ?? pages[0]).view;
+  const [menu, setMenu] = useState(false);
+  const allowed = pages.filter((page) => mayRun(page.needs));
+  const page = allowed.find(({ id }) => id === path[0]) ?? allowed[0];
+  const critical = query.data?.alarms.some((alarm) => alarm.severity === "critical" && !alarm.acknowledged_by);
+  useEffect(() => void follow(), []);
+  useEffect(() => {
+    document.title = `${critical ? "⚠ " : ""}${[page.title ?? path[1], query.data?.host?.name, "Lunette"].filter(Boolean).join(" – ")}`;
+  });
+  useEffect(() => {
+    setMenu(false);
+    document.querySelector("main")!.focus();
+  }, [path[0], path[1]]);
   return (
-    <div class="frame">
+    <div class={menu ? "frame menu-open" : "frame"}>
       <header>
-        <button class="skip" onClick={() => document.querySelector("main")!.focus()}>
-          Skip to content
+        <button class="narrow-only" aria-expanded={menu} onClick={() => setMenu(!menu)}>
+          Menu
         </button>
         <b class="brand">
           <img src="/ui/icon.svg" alt="" />
           Lunette
         </b>
-        <span>
+        <span class="wide-only">
           {user} ({role === "admin" ? "administrator" : role})
         </span>
         <button onClick={() => logOut().catch(report)}>Log out</button>
       </header>
-      {query.data && <Navigation inventory={query.data} path={path} />}
-      <main tabIndex={-1}>
-        <Notices />
+      {query.data && (
+        <Navigation
+          inventory={query.data}
+          path={isOperator() && !path[0] ? ["vms"] : path}
+          pages={allowed.filter(({ title }) => title)}
+        />
+      )}
+      <main tabIndex={-1} key={page.id}>
         <Loaded query={query}>
-          {(inventory) => <View key={path[1]} inventory={inventory} path={path.slice(1)} />}
+          {(data) => <page.view key={page.title ? "" : path[1]} inventory={data} path={path.slice(1)} />}
         </Loaded>
       </main>
-      <RunningTasks />
+      <Notices />
+      {query.data && <RunningTasks inventory={query.data} />}
       <Dialogs />
     </div>
   );
@@ -148,6 +148,7 @@ function Login() {
         <input name="password" type="password" autocomplete="current-password" required />
       </label>
       <Problem text={error} />
+      <Problem kind="warning" text={logoutReason.use()} />
       <button class="primary">Log in</button>
       <a href="/ui/licenses.txt">Third-party licenses</a>
     </form>
@@ -160,6 +161,9 @@ function App() {
   return current ? <Frame {...current} /> : <Login />;
 }
 
-addEventListener("hashchange", () => route.set(readRoute()));
+addEventListener("hashchange", () => {
+  notices.set(notices.value.filter((notice) => notice.kind === "warning"));
+  route.set(readRoute());
+});
 logIn().catch(() => session.set(null));
 render(<App />, document.getElementById("app")!);

@@ -1,130 +1,42 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
-// Run by api-browser.sh and api-cluster.sh in the build directory.
+// Run by api-browser.sh.  tasks.mjs has the everyday tasks.
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import { createRequire } from "node:module";
+import { button, card, choose, dialog, fill, go, hv, logIn, logOut, main, open, page, picture, row, see, sh, submit, tab, test, until } from "./browser-lib.mjs";
 
-const URL = "https://127.0.0.1:8443/";
-const { chromium } = createRequire(`${process.cwd()}/web/work/`)("playwright-core");
-const browser = await chromium.launch({ executablePath: process.argv[2], args: ["--disable-gpu", "--no-proxy-server"] });
-const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport: { width: 1280, height: 900 } });
-const problems = [];
-page.setDefaultTimeout(1000 * (process.env.PATIENCE ?? 180));
-page.on("pageerror", (error) => problems.push(error.message));
-page.on("request", (request) => request.url().startsWith(URL) || problems.push(request.url()));
+const guestPrints = (text) => until(() => sh("hv console --log demo").includes(text));
 
-const dialog = page.getByRole("dialog");
-const button = (name, within = page) => within.getByRole("button", { name, exact: true }).first();
-const open = (name) => page.getByRole("link", { name, exact: true }).first().press("Enter");
-
-async function see(text, picture) {
-  await page.getByText(text).first().waitFor();
-  if (picture && process.env.LUNETTE_SCREENSHOTS)
-    await page.screenshot({ path: `${process.env.LUNETTE_SCREENSHOTS}/${picture}.png` });
-}
-
-async function submit(name) {
-  await button(name, dialog).press("Enter");
-  await dialog.waitFor({ state: "detached" });
-}
-
-async function logIn(user, password) {
-  await page.getByLabel("User name").fill(user);
-  await page.getByLabel("Password").fill(password);
-  await page.keyboard.press("Enter");
-}
-
-async function guestPrints(text) {
-  for (let tries = 0; !execFileSync("hv", ["console", "--log", "demo"]).includes(text); tries++) {
-    assert(tries < 600, `the guest did not print ${text}`);
-    await page.waitForTimeout(300);
-  }
-}
-
-async function cluster() {
-  await logIn("admin", "secret");
-  await open("web");
-  await button("Migrate").click();
-  await see("Destination", "migrate");
-  await submit("Migrate");
-  await see("Open its console on host2");
-  await open("Settings");
-  await button("Enable HA").click();
-  await see("Disable HA");
-  await open("Cluster");
-  await see("No migration is recommended", "hosts");
-}
-
-async function singleHost() {
-  await logIn("admin", "wrong");
-  await see("incorrect user name", "login");
-  await logIn("admin", "secret");
-
-  await button("Create VM").click();
-  await dialog.getByLabel("Name").fill("web");
-  await dialog.getByLabel("Memory").fill("32");
-  await dialog.getByLabel("upload an ISO").setInputFiles(`${process.env.T}/echo.iso`);
-  await button("Create", dialog).click();
-  await see(/exists/, "create");
-  await dialog.getByLabel("Name").fill("demo");
-  await submit("Create");
+async function screen() {
   await button("Power on").click();
   await see(/^connected/);
+  assert.equal(await page.evaluate(() => document.activeElement.textContent), "Shut down");
   await guestPrints(">");
   await button("Type").press("Enter");
   await page.keyboard.type("hello", { delay: 30 });
   await guestPrints("hello");
-  await page.keyboard.press("ControlRight");
+  await page.keyboard.press("Control+Alt");
   assert.equal(await page.evaluate(() => document.activeElement.textContent), "Type");
-  await see("IOPS", "summary");
 
-  await open("Snapshots");
-  for (const name of ["installed", "before upgrade"]) {
-    await button("Take snapshot").click();
-    await dialog.getByLabel("Name").fill(name);
-    await submit("Take snapshot");
-  }
-  await see("before upgrade", "snapshots");
-  await open("Settings");
-  await button("Edit").click();
-  await dialog.getByLabel("Notes").fill("<b>a note</b>");
-  await submit("Save");
-  await see("<b>a note</b>", "settings");
-
-  await open("web");
-  await button("Power on").click();
-  await open("Serial");
-  await see(/^connected/);
+  // The BIOS has the US layout, so the keys for a German guest give other characters.
+  await button("Paste").click();
+  await submit("Type text", { Text: "Pa$$ w0rd{}" });
+  await guestPrints("Pa$$ w0rd{}");
+  await button("Paste").click();
+  await fill({ Text: "ü" });
+  await button("Type text", dialog).click();
+  await see("has no key for “ü”");
+  await submit("Type text", { Text: "zyüß", "The guest's keyboard": "de" });
+  await guestPrints("yz[-");
+  await main.getByLabel("Guest keyboard layout").selectOption("us");
   await button("Type").click();
-  for (let tries = 0; !/[B-Z]/.test(await page.locator(".xterm-rows").innerText()); tries++) {
-    assert(tries < 600, "the serial console does not answer");
-    await page.keyboard.type("x", { delay: 300 });
-  }
-  await see("Serial", "serial");
+  await page.locator("canvas").dispatchEvent("keydown", { key: "@", code: "KeyQ" });
+  await guestPrints("yz[-@");
+  await picture("summary");
+}
 
-  await open("ds");
-  await see("echo.iso", "files");
-  await open("VMs");
-  await button("Register").click();
-  await page.getByLabel("Inventory").getByText("<img src=x>").waitFor();
-  for (const [name, text] of Object.entries({
-    VMs: "Registered",
-    Heartbeats: "Last heartbeat",
-    Locks: /Holders|No on-disk lock/,
-    Cluster: "not in a cluster",
-    Networks: "VM Network",
-    Tasks: "snapshot.create",
-    Events: "host.started",
-    Overview: "2 of 3 running",
-  })) {
-    await open(name);
-    await see(text, name.toLowerCase());
-  }
-
-  await open("Updates");
+async function updates() {
+  await go("Updates");
   await button("Edit").click();
-  await dialog.getByLabel("Packages").fill("demo=1");
-  await submit("Save");
+  await submit("Save", { Packages: "demo=1" });
   await see("demo=1");
   await button("Scan hosts").click();
   await see("non-compliant");
@@ -133,24 +45,71 @@ async function singleHost() {
   await button("Remediate").click();
   await submit("Remediate");
   await button("Resume").waitFor(); // the running VM has no other host
-  await see("enter maintenance", "updates");
+  await see("enter maintenance");
+}
+
+await test(async () => {
+  await logIn("admin", "wrong");
+  await see("incorrect user name");
+  await logIn("admin", "secret");
+
+  await button("Create VM").click();
+  await fill({ Name: "web", Memory: 32, "Or upload an ISO": `${process.env.T}/echo.iso` });
+  await button("Create", dialog).click();
+  await see(/exists/);
+  await submit("Create", { Name: "demo" });
+  await screen();
+
+  await tab("Snapshots");
+  await button("Take snapshot").click();
+  await submit("Take snapshot", { Name: "before upgrade" });
+  await tab("Settings");
+  await button("Edit", card("Notes")).click();
+  await submit("Save", { Notes: "<b>a note</b>" });
+  await see("<b>a note</b>");
+
+  // Changes from elsewhere arrive by themselves, also those made without the daemon.
+  await go("VMs");
+  hv("start", "web");
+  await see("on", row("web"));
+  hv("register", `${process.env.MNT}/<img src=x>/<img src=x>.vmx`);
+  await see("16 MiB", row("<img src=x>"));
+  hv("set", `${process.env.MNT}/<img src=x>/<img src=x>.vmx`, "--memory", "48");
+  await see("48 MiB", row("<img src=x>"));
+  sh(`kill -KILL ${hv("status", "web").pid}`);
+  await see("crashed", row("web"));
+
+  // Errors have no host path and no advice for the command line.
+  await open("ds");
+  await main.getByLabel("Select demo").check();
+  await button("Delete").click();
+  await button("Delete", dialog).click();
+  assert.match(await dialog.getByRole("alert").innerText(), /^(?!.*('hv|\/mnt)).*\[ds\] demo/);
+  await button("Cancel", dialog).click();
+  for (const [name, text] of Object.entries({ VMs: "Registered", Heartbeats: "Last heartbeat", Locks: /Holders|No on-disk lock/ })) {
+    await tab(name);
+    await see(text);
+  }
+  await go("Tasks");
+  await see("Create snapshot");
+  await updates();
 
   await open("demo");
-  await button("Power off").click();
-  await see("unsaved data is lost", "confirm");
+  await choose("Power", "Power off");
+  await see("unsaved data is lost");
   await submit("Power off");
-  await button("Log out").click();
+  await logOut();
   await logIn("viewer", "secret");
   assert(await button("Power on").isDisabled());
-}
 
-try {
-  await page.goto(URL);
-  await (process.argv[3] === "cluster" ? cluster() : singleHost());
-  assert.deepEqual(problems, []);
-} catch (error) {
-  console.log(problems, await page.locator("body").innerText());
-  throw error;
-} finally {
-  await browser.close();
-}
+  // The end of a session is explained, and closes the open dialog.
+  hv("user", "add", "carol", "--role", "admin", "--password-file", `${process.env.T}/users`);
+  await logOut();
+  await logIn("carol", sh('head -n 1 "$T/users"').trim());
+  await choose("More", "Rename");
+  hv("user", "remove", "carol");
+  await see("Your session has ended");
+  await logIn("admin", "secret");
+  await button("Power on").waitFor();
+  assert.equal(await dialog.count(), 0);
+});

@@ -1,42 +1,95 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // Tasks and events.
+import { useState } from "preact/hooks";
 import { call, refresh, type Task, useQuery } from "../api";
-import { time } from "../format";
-import { Action, Card, Heading, Loaded, State, Table } from "../widgets";
+import { link, time } from "../format";
+import { idOf, type Inventory, nameOf, type PageProps } from "../inventory";
+import { Action, Card, Heading, Loaded, matches, Meter, Search, Select, State, Table } from "../widgets";
+import { reword } from "../wording";
 
 interface HostEvent {
   time: number;
   type: string;
   subject?: string;
   message: string;
+  user?: string;
+  summary?: string;
 }
 
-function TaskTable({ tasks }: { tasks: Task[] }) {
+const titles: Record<string, string> = {
+  set: "Change settings",
+  start: "Power on",
+  stop: "Stop",
+  move: "Move to a datastore",
+  extend: "Extend a disk",
+  template: "Convert a template",
+  "backup.run": "Back up",
+  "host.maintenance.enter": "Enter maintenance",
+  "host.maintenance.exit": "Exit maintenance",
+};
+
+/** "snapshot.create" is "Create snapshot". */
+function titleOf(operation: string): string {
+  const words = operation.split(".");
+  const text = [words.pop(), ...words].join(" ").replace(/\b(ha|drs|ova)\b/, (word) => word.toUpperCase());
+  return titles[operation] ?? text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+/** A VM has one name, whether the record has that or its path. */
+function subjects({ vms }: Inventory) {
+  const known = new Map(vms.flatMap((vm) => [[vm.vmx, vm] as const, [idOf(vm), vm] as const]));
+  return {
+    text: (subject = "") => (known.has(subject) ? nameOf(known.get(subject)!) : subject),
+    link: (subject = "") =>
+      known.has(subject) ? <a href={link("vm", idOf(known.get(subject)!))}>{nameOf(known.get(subject)!)}</a> : subject,
+  };
+}
+
+/** In a cluster, lets the user choose the host that a page is about. */
+export function useHost({ cluster }: Inventory) {
+  const [name, setName] = useState(cluster.hosts.find((host) => host.local)?.name ?? "");
+  const remote = cluster.hosts.some((host) => host.name === name && !host.local);
+  return {
+    name,
+    args: remote ? { host: name } : ({} as { host?: string }),
+    chooser: cluster.hosts.length > 1 && (
+      <Select label="Host" value={name} options={cluster.hosts.map((host) => host.name)} change={setName} />
+    ),
+  };
+}
+
+function TaskTable({ tasks, inventory, args }: { tasks: Task[]; inventory: Inventory; args?: object }) {
+  const subject = subjects(inventory);
   return (
     <Table
       rows={[...tasks].reverse()}
-      empty="No task has run since the host daemon started."
+      empty="No tasks."
       columns={{
-        Task: (t) => t.operation,
-        Target: (t) => t.target,
+        Task: (t) => (
+          <>
+            {titleOf(t.operation)} <small>{reword(t.summary ?? "")}</small>
+          </>
+        ),
+        Target: (t) => subject.link(t.target),
         User: (t) => t.user,
         Started: (t) => time(t.started),
         Status: (t) =>
           t.state === "running" ? (
-            <label class="capacity">
-              <progress max={100} value={t.percent ?? 0} />
-              {t.percent ?? 0}%
-            </label>
+            <Meter part={(t.percent ?? 0) / 100} plain>{`${t.percent ?? 0}% ${t.phase ?? ""}`}</Meter>
           ) : (
             <>
-              <State value={t.state} /> {t.error?.desc}
+              <State value={t.state} /> {reword(t.error?.desc ?? "")}{" "}
+              <small>{t.result?.warnings?.map(reword).join(". ")}</small>
             </>
           ),
       }}
       actions={(t) =>
         t.state === "running" && (
-          <Action disabled={t.cancel_requested} run={() => call("task.cancel", { id: t.id }).then(refresh)}>
-            {t.cancel_requested ? "Cancelling…" : "Cancel task"}
+          <Action
+            disabled={t.cancel_requested && "The task is being cancelled"}
+            run={() => call("task.cancel", { id: t.id, ...args }).then(refresh)}
+          >
+            Cancel task
           </Action>
         )
       }
@@ -44,43 +97,69 @@ function TaskTable({ tasks }: { tasks: Task[] }) {
   );
 }
 
-export function RunningTasks() {
-  const running = useQuery<{ tasks: Task[] }>("task.list").data?.tasks.filter((task) => task.state === "running");
-  return running?.length ? (
+export function RunningTasks({ inventory }: { inventory: Inventory }) {
+  return inventory.tasks.length ? (
     <aside aria-label="Running tasks">
-      <TaskTable tasks={running} />
+      <TaskTable tasks={inventory.tasks} inventory={inventory} />
     </aside>
   ) : null;
 }
 
-export function TasksPage() {
-  const query = useQuery<{ tasks: Task[] }>("task.list");
+export function TasksPage({ inventory }: PageProps) {
+  const host = useHost(inventory);
+  const query = useQuery<{ tasks: Task[] }>(
+    "task.list",
+    host.args,
+    inventory.tasks.length || host.args.host ? 5000 : undefined,
+  );
+  const [filter, setFilter] = useState("");
+  const subject = subjects(inventory);
+  const wanted = (t: Task) =>
+    matches(filter, titleOf(t.operation), subject.text(t.target), t.user, t.state, t.summary, t.error?.desc);
   return (
     <>
-      <Heading title="Tasks" />
-      <Card title="Recent tasks on this host">
-        <Loaded query={query}>{(data) => <TaskTable {...data} />}</Loaded>
+      <Heading title="Tasks">{host.chooser}</Heading>
+      <Card title="Recent tasks" actions={<Search label="Filter tasks" change={setFilter} />}>
+        <Loaded query={query}>
+          {({ tasks }) => <TaskTable tasks={tasks.filter(wanted)} inventory={inventory} args={host.args} />}
+        </Loaded>
       </Card>
     </>
   );
 }
 
-export function EventsPage() {
-  const query = useQuery<{ events: HostEvent[] }>("events", {}, 5000);
+function describe({ type, message, summary }: HostEvent): string {
+  if (!type.startsWith("task.")) return reword(message);
+  const [operation, ...error] = message.split(": ");
+  return reword([titleOf(operation) + (summary ? ` (${summary})` : ""), ...error].join(": "));
+}
+
+export function EventsPage({ inventory }: PageProps) {
+  const host = useHost(inventory);
+  const query = useQuery<{ events: HostEvent[] }>("events", host.args, host.args.host ? 10_000 : undefined);
+  const [filter, setFilter] = useState("");
+  const subject = subjects(inventory);
   return (
     <>
-      <Heading title="Events" />
-      <Card title="Recent events on this host">
+      <Heading title="Events">{host.chooser}</Heading>
+      <Card title="Recent events" actions={<Search label="Filter events" change={setFilter} />}>
         <Loaded query={query}>
           {({ events }) => (
             <Table
-              rows={[...events].reverse()}
+              rows={events
+                .filter((e) => matches(filter, e.type, subject.text(e.subject), e.user, describe(e)))
+                .reverse()}
               empty="No events."
               columns={{
                 Time: (e) => time(e.time),
-                Type: (e) => e.type,
-                Subject: (e) => e.subject,
-                Message: (e) => e.message,
+                Event: (e) => (
+                  <span class="nowrap">
+                    {e.type.replace(/[.-]/g, " ").replace(/^(vm|ha|drs|api)/, (word) => word.toUpperCase())}
+                  </span>
+                ),
+                Subject: (e) => subject.link(e.subject),
+                User: (e) => e.user,
+                Message: describe,
               }}
             />
           )}

@@ -4,19 +4,29 @@ import RFB from "@novnc/novnc";
 import { Terminal } from "@xterm/xterm";
 import "@xterm/xterm/css/xterm.css";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { isAdmin } from "../api";
-import { ask } from "../dialog";
+import { call, mayRun, pause, report } from "../api";
+import { ask, Choice, Lines } from "../dialog";
 import { idOf, isRunning, type Vm, type VmProps } from "../inventory";
-import { Card, State } from "../widgets";
+import { layouts, type Stroke, strokesOf } from "../keyboard";
+import { Card, Select, State } from "../widgets";
+
+const MAX_PASTE = 4096;
+const KEY_MS = 30;
+const layoutOptions = Object.entries(layouts).map(([name, { title }]): [string, string] => [name, title]);
 
 type Kind = "screen" | "serial";
 interface Connection {
   focus(): void;
   disconnect(): void;
   sendCtrlAltDel?(): void;
+  sendKey?(keysym: number, code: string, down?: boolean): void;
+  paste?(text: string): void;
 }
 
-const connectors: Record<Kind, (target: HTMLElement, url: string, changed: (state: string) => void) => Connection> = {
+const connectors: Record<
+  Kind,
+  (target: HTMLElement, url: string, changed: (state: string) => void, vm: Vm) => Connection
+> = {
   screen(target, url, changed) {
     const rfb = new RFB(target, url);
     rfb.scaleViewport = true;
@@ -25,17 +35,25 @@ const connectors: Record<Kind, (target: HTMLElement, url: string, changed: (stat
     rfb.addEventListener("disconnect", () => changed("disconnected"));
     return rfb;
   },
-  serial(target, url, changed) {
+  serial(target, url, changed, vm) {
     const terminal = new Terminal({ fontSize: 14, cursorBlink: true });
     const socket = new WebSocket(url);
     socket.binaryType = "arraybuffer";
-    socket.onopen = () => changed("connected");
+    // Earlier output comes from the host's log.  The terminal must not answer the queries in it.
+    let ready = false;
+    const history = call<{ text: string }>("log", { vm: idOf(vm), serial: true })
+      .then(({ text }) => new Promise<void>((resolve) => terminal.write(text, resolve)), report)
+      .then(() => (ready = true));
+    socket.onopen = () => history.then(() => changed("connected"));
     socket.onclose = () => changed("disconnected");
-    socket.onmessage = (event) => terminal.write(new Uint8Array(event.data));
-    terminal.onData((text) => socket.readyState === WebSocket.OPEN && socket.send(new TextEncoder().encode(text)));
+    socket.onmessage = (event) => history.then(() => terminal.write(new Uint8Array(event.data)));
+    terminal.onData(
+      (text) => ready && socket.readyState === WebSocket.OPEN && socket.send(new TextEncoder().encode(text)),
+    );
     terminal.open(target);
     return {
       focus: () => terminal.focus(),
+      paste: (text) => terminal.paste(text),
       disconnect() {
         socket.close();
         terminal.dispose();
@@ -44,24 +62,67 @@ const connectors: Record<Kind, (target: HTMLElement, url: string, changed: (stat
   },
 };
 
+let typing = Promise.resolve();
+
+/** Guests lose keys that come faster than a person types.  QEMU uses only the codes, and ignores the symbols. */
+function press(connection: Connection, strokes: Stroke[]): Promise<void> {
+  return (typing = typing.then(async () => {
+    for (const [code, modifier] of strokes) {
+      if (modifier) connection.sendKey!(0xffe1, modifier, true);
+      connection.sendKey!(0x20, code);
+      if (modifier) connection.sendKey!(0xffe1, modifier, false);
+      await pause(KEY_MS);
+    }
+  }));
+}
+
 function Live({ vm, kind }: { vm: Vm; kind: Kind }) {
   const target = useRef<HTMLDivElement>(null);
   const grab = useRef<HTMLButtonElement>(null);
   const connection = useRef<Connection>(null);
+  const releasing = useRef(false);
   const [state, setState] = useState("connecting");
   const [attempt, setAttempt] = useState(0);
+  const [layout, setLayout] = useState(localStorage.getItem(`layout ${idOf(vm)}`) ?? "");
   useEffect(() => {
     const url = `wss://${location.host}/api/${kind}?vm=${encodeURIComponent(idOf(vm))}`;
-    const opened = (connection.current = connectors[kind](target.current!, url, (next) => {
+    const changed = (next: string) => {
       setState(next);
       if (next === "disconnected") setTimeout(() => setAttempt(attempt + 1), 3000);
-    }));
+    };
+    const opened = (connection.current = connectors[kind](target.current!, url, changed, vm));
     return () => opened.disconnect();
   }, [attempt]);
 
-  // On key-up, so that the guest also sees the keys released.
-  const release = (event: KeyboardEvent) =>
-    event.key === "Control" && event.location === KeyboardEvent.DOM_KEY_LOCATION_RIGHT && grab.current!.focus();
+  function chooseLayout(name: string): void {
+    localStorage.setItem(`layout ${idOf(vm)}`, name);
+    setLayout(name);
+  }
+  /** With a layout, a character is typed with the guest's keys for it, so the guest must not see Shift or AltGr held. */
+  function translate(event: KeyboardEvent): void {
+    const shortcut = (event.ctrlKey || event.altKey || event.metaKey) && !event.getModifierState("AltGraph");
+    const printable = [...event.key].length === 1 && !shortcut;
+    releasing.current = ["Control", "Alt"].includes(event.key) && event.ctrlKey && event.altKey;
+    if (kind !== "screen" || !layouts[layout] || !(printable || ["Dead", "AltGraph", "CapsLock"].includes(event.key)))
+      return;
+    event.stopPropagation();
+    if (!printable) return;
+    event.preventDefault();
+    for (const code of ["ShiftLeft", "ShiftRight", "ControlLeft"]) connection.current!.sendKey!(0xffe1, code, false);
+    try {
+      press(connection.current!, strokesOf(layouts[layout], event.key));
+    } catch (error) {
+      report(error as Error);
+    }
+  }
+  function release(event: KeyboardEvent): void {
+    if (releasing.current || (event.key === "Control" && event.location === KeyboardEvent.DOM_KEY_LOCATION_RIGHT)) {
+      // Without the focus, the screen would miss the release of the other key.
+      for (const code of ["ControlLeft", "ControlRight", "AltLeft"]) connection.current!.sendKey?.(0xffe1, code, false);
+      grab.current!.focus();
+    }
+    releasing.current = false;
+  }
   const interrupt = () =>
     ask({
       title: "Send Ctrl+Alt+Del?",
@@ -69,38 +130,61 @@ function Live({ vm, kind }: { vm: Vm; kind: Kind }) {
       body: <p>Some guests restart immediately.</p>,
       submit: async () => connection.current?.sendCtrlAltDel?.(),
     });
+  const paste = () =>
+    ask({
+      title: "Type text into the guest",
+      button: "Type text",
+      body: (
+        <>
+          <Lines label="Text" name="text" rows={5} />
+          {kind === "screen" && (
+            <Choice label="The guest's keyboard layout" name="layout" options={layoutOptions} value={layout || "us"} />
+          )}
+        </>
+      ),
+      async submit(values) {
+        if (values.text.length > MAX_PASTE) throw new Error(`At most ${MAX_PASTE} characters can be typed.`);
+        if (state !== "connected") throw new Error("The console is not connected.");
+        if (kind === "serial") connection.current!.paste!(values.text);
+        else await press(connection.current!, strokesOf(layouts[values.layout], values.text));
+      },
+    });
   return (
     <Card
       title={<State value={state} />}
       actions={
         <>
-          <small>Right Ctrl releases the keyboard</small>
-          <button ref={grab} onClick={() => connection.current?.focus()}>
+          {kind === "screen" && (
+            <Select
+              label="Guest keyboard layout"
+              value={layout}
+              change={chooseLayout}
+              options={[["", "Same layout"], ...layoutOptions]}
+            />
+          )}
+          <button
+            ref={grab}
+            title="Ctrl+Alt or the right Ctrl key releases the keyboard"
+            onClick={() => connection.current?.focus()}
+          >
             Type
           </button>
+          <button onClick={paste}>Paste</button>
           {kind === "screen" && <button onClick={interrupt}>Ctrl+Alt+Del</button>}
           <button onClick={() => target.current!.requestFullscreen()}>Full screen</button>
         </>
       }
     >
-      <div class={kind} ref={target} onKeyUpCapture={release} />
+      <div class={kind} ref={target} onKeyDownCapture={translate} onKeyUpCapture={release} />
+      <small class="hint">Ctrl+Alt or the right Ctrl key releases the keyboard.</small>
     </Card>
   );
 }
 
-export function Console({ vm, inventory, kind }: VmProps & { kind: Kind }) {
-  const other = inventory.members.find((member) => member.name === vm.host && !member.local);
-  if (!isAdmin()) return <p class="card empty">The console needs the administrator role.</p>;
-  if (!isRunning(vm)) return <p class="card empty">Power on the VM to use its console.</p>;
-  if (other) {
-    const url = new URL(location.href);
-    url.hostname = other.address.includes(":") ? `[${other.address}]` : other.address;
-    return (
-      <p class="card empty">
-        The VM runs on another host. <a href={url.href}>Open its console on {other.name}</a>
-      </p>
-    );
-  }
+export function Console({ vm, kind }: VmProps & { kind: Kind }) {
+  if (!mayRun("log")) return <p class="card empty">Your role does not allow the console.</p>;
+  if (!isRunning(vm))
+    return <p class="card empty">{vm.template ? "A template does not run." : "Power on the VM to use its console."}</p>;
   if (kind === "serial" && !vm.serial_socket) return <p class="card empty">The VM has no serial console.</p>;
   return <Live key={kind} vm={vm} kind={kind} />;
 }

@@ -1,80 +1,234 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
-// The dialog that creates a VM.
-import { call, run } from "../api";
-import { ask, Choice, Count, Text } from "../dialog";
-import { GIB, link } from "../format";
-import { type Inventory, isWritable } from "../inventory";
-import { findImages, uploadNew } from "./files";
+// The dialogs that create a VM: from nothing, from an OVA file, and as a clone.
+import { useState } from "preact/hooks";
+import { call, fileUrl, notify, run } from "../api";
+import { ask, Check, Choice, Count, filled, Lines, Text, Upload, type Values } from "../dialog";
+import { GIB, link, names } from "../format";
+import { awaitVm, datastoreOptions, idOf, type Inventory, nameOf, type Vm } from "../inventory";
+import { Action } from "../widgets";
+import { guestSystems } from "../wording";
+import { findFiles, uploadNew } from "./files";
+
+export const firmwares: [string, string][] = [
+  ["bios", "BIOS"],
+  ["efi", "UEFI"],
+];
+export const buses: [string, string][] = [
+  ["scsi", "SCSI"],
+  ["virtio", "virtio"],
+  ["sata", "SATA"],
+  ["nvme", "NVMe"],
+  ["ide", "IDE"],
+];
+const datastoreOf = (dir: string): string => dir.slice(1, -1);
 
 export async function networkNames(): Promise<string[]> {
   const { networks } = await call<{ networks: { name: string }[] }>("network.list");
   return networks.map((network) => network.name);
 }
 
-export async function createVm({ datastores, vms }: Inventory): Promise<void> {
-  const [images, networks] = await Promise.all([findImages(datastores), networkNames()]);
+export async function showVm(name: string): Promise<void> {
+  await awaitVm(name);
+  location.hash = link("vm", name);
+}
+
+/** Only Linux installers include drivers for the paravirtual devices. */
+const isParavirtual = (os: string): boolean => !/^(win|other-)/.test(os);
+
+function SystemFields() {
+  const [os, setOs] = useState(guestSystems[0][0]);
+  const windows = os.startsWith("win");
+  return (
+    <>
+      <div class="fields">
+        <Choice label="Guest OS" name="guest_os" options={guestSystems} change={setOs} />
+        <Choice
+          key={`firmware ${windows}`}
+          label="Firmware"
+          name="firmware"
+          options={firmwares}
+          value={windows ? "efi" : "bios"}
+        />
+        <Choice
+          key={`bus ${isParavirtual(os)}`}
+          label="Disk bus"
+          name="bus"
+          options={buses}
+          value={isParavirtual(os) ? "scsi" : "sata"}
+        />
+      </div>
+      <div class="fields" key={windows}>
+        <Check label="Secure Boot" name="secure_boot" checked={windows} />
+        <Check label="TPM 2.0" name="tpm" checked={windows} />
+      </div>
+    </>
+  );
+}
+
+async function createVm(inventory: Inventory): Promise<void> {
+  const [images, networks] = await Promise.all([findFiles(inventory.datastores, /\.iso$/i), networkNames()]);
   let uploaded = "";
   ask({
     title: "Create a VM",
     button: "Create",
     body: (
       <>
-        <Text label="Name" name="name" />
         <div class="fields">
-          <Choice label="Datastore" name="datastore" options={datastores.filter(isWritable).map((d) => d.name)} />
-          <Choice
-            label="Guest OS"
-            name="os"
-            options={[
-              ["otherlinux-64", "Linux"],
-              ["windows9srv-64", "Windows"],
-              ["other-64", "Other"],
-            ]}
-          />
-          <Choice
-            label="Firmware"
-            name="firmware"
-            options={[
-              ["bios", "BIOS"],
-              ["efi", "UEFI"],
-            ]}
-          />
+          <Text label="Name" name="name" />
+          <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
+        </div>
+        <SystemFields />
+        <div class="fields">
           <Count label="CPUs" name="cpus" value={1} />
           <Count label="Memory (MiB)" name="memory" value={2048} min={32} />
           <Count label="Thin disk (GiB)" name="disk" value={16} />
         </div>
-        <Choice label="Network" name="network" optional options={[...networks, ["", "None"]]} />
-        <Choice label="Installation image" name="image" optional options={[["none", "None"], ...images]} />
-        <label>
-          Or upload an ISO image
-          <input type="file" name="file" accept=".iso" />
-        </label>
+        <div class="fields">
+          <Choice label="Network" name="network" optional options={[...networks, ["", "None"]]} />
+          <Choice label="Installation image" name="image" optional options={[["none", "None"], ...images]} />
+        </div>
+        <Upload label="Or upload an ISO image" accept=".iso" />
       </>
     ),
-    async submit(values, [file], transfer) {
-      if (vms.some((vm) => vm.registered === values.name)) throw new Error("A VM with this name exists.");
-      const cdrom = file ? `[${values.datastore}] ${file.name}` : values.image;
-      if (file && uploaded !== cdrom) await uploadNew(values.datastore, [], file, transfer);
+    async submit({ name, dir, guest_os, firmware, bus, ...values }, [file], transfer) {
+      if (inventory.vms.some((vm) => vm.registered === name)) throw new Error("A VM with this name exists.");
+      const cdrom = file ? `${dir} ${file.name}` : values.image;
+      if (file && uploaded !== cdrom) await uploadNew(datastoreOf(dir), [], file, transfer);
       uploaded = cdrom;
-      // Only Linux installers include drivers for the paravirtual devices.
-      const linux = values.os.includes("linux");
-      const nic = values.network && { add_nic: values.network, nic_model: linux ? "vmxnet3" : "e1000e" };
+      const nic = values.network && {
+        add_nic: values.network,
+        nic_model: isParavirtual(guest_os) ? "vmxnet3" : "e1000e",
+      };
+      const security = { secure_boot: "secure_boot" in values, tpm: "tpm" in values };
+      const set = { cdrom, firmware, add_disk: Number(values.disk) * GIB, bus, ...security, ...nic };
       await run("create", {
-        name: values.name,
-        dir: `[${values.datastore}]`,
-        guest_os: values.os,
+        name,
+        dir,
+        guest_os,
         cpus: Number(values.cpus),
         memory: Number(values.memory),
         register: true,
-        set: {
-          cdrom,
-          firmware: values.firmware,
-          add_disk: Number(values.disk) * GIB,
-          bus: linux ? "scsi" : "sata",
-          ...nic,
-        },
+        set,
       });
-      location.hash = link("vm", values.name);
+      await showVm(name);
     },
   });
+}
+
+async function importOva(inventory: Inventory): Promise<void> {
+  const found = await findFiles(inventory.datastores, /\.ov[af]$/i);
+  let uploaded = "";
+  ask({
+    title: "Import an OVA",
+    button: "Import",
+    body: (
+      <>
+        <div class="fields">
+          <Text label="Name" name="name" />
+          <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
+        </div>
+        <Upload label="Upload an OVA file" accept=".ova" />
+        <Choice label="Or use a file on a datastore" name="stored" optional options={[["", "None"], ...found]} />
+      </>
+    ),
+    async submit({ name, dir, stored }, [upload], transfer) {
+      const file = upload ? `${dir} ${upload.name}` : stored;
+      if (!file) throw new Error("Choose a file.");
+      if (upload && uploaded !== file) await uploadNew(datastoreOf(dir), [], upload, transfer);
+      uploaded = file;
+      await run("ova.import", { file, name, dir });
+      if (upload) await run("file.delete", { path: file });
+      await showVm(name);
+    },
+  });
+}
+
+export function exportOva(vm: Vm, inventory: Inventory): void {
+  ask({
+    title: `Export ${nameOf(vm)}`,
+    button: "Export",
+    body: (
+      <>
+        <div class="fields">
+          <Text label="File name" name="name" value={`${nameOf(vm)}.ova`} />
+          <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
+        </div>
+        <Check label="Then download it" name="download" checked />
+      </>
+    ),
+    async submit({ name, dir, download }) {
+      await run("ova.export", { vm: idOf(vm), file: `${dir} ${name}` });
+      notify(`The VM was exported to ${dir} ${name}.`, "success");
+      if (download)
+        Object.assign(document.createElement("a"), { href: fileUrl(datastoreOf(dir), name), download: name }).click();
+    },
+  });
+}
+
+export function CloudInitFields() {
+  return (
+    <>
+      <div class="fields">
+        <Text label="Host name" name="hostname" optional />
+        <Text label="IP address" name="ip" hint="dhcp, or 192.0.2.5/24" optional />
+      </div>
+      <div class="fields">
+        <Text label="Gateway" name="gateway" optional />
+        <Text label="DNS servers" name="dns" hint="separated by commas" optional />
+      </div>
+      <Lines label="Public SSH keys" name="ssh_key" rows={2} />
+      <Lines label="User data" name="user_data" hint="#cloud-config" />
+    </>
+  );
+}
+
+export function cloudInitArgs({ hostname, ip, gateway, dns, ssh_key, user_data }: Values): object {
+  return { ...filled({ hostname, ip, gateway, ssh_key, user_data }), ...(dns && { dns: names(dns) }) };
+}
+
+export function cloneVm(vm: Vm, inventory: Inventory): void {
+  ask({
+    title: vm.template ? `New VM from ${nameOf(vm)}` : `Clone ${nameOf(vm)}`,
+    button: "Create",
+    body: (
+      <>
+        <div class="fields">
+          <Text label="Name" name="name" />
+          <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
+        </div>
+        <Check label="Linked clone: share the disks of a snapshot" name="linked" />
+        <details>
+          <summary>Customize with cloud-init</summary>
+          <div class="stack">
+            <CloudInitFields />
+          </div>
+        </details>
+      </>
+    ),
+    async submit(values) {
+      await run("clone", {
+        vm: idOf(vm),
+        name: values.name,
+        dir: values.dir,
+        linked: "linked" in values,
+        register: true,
+        ...cloudInitArgs(values),
+      });
+      await showVm(values.name);
+    },
+  });
+}
+
+export function CreateActions({ inventory }: { inventory: Inventory }) {
+  const disabled = !datastoreOptions(inventory).length && "Add a writable datastore first";
+  return (
+    <>
+      <Action disabled={disabled} run={() => importOva(inventory)}>
+        Import OVA
+      </Action>
+      <Action kind="primary" disabled={disabled} run={() => createVm(inventory)}>
+        Create VM
+      </Action>
+    </>
+  );
 }

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
-import { report, run, useQuery } from "../api";
-import { confirmRun } from "../dialog";
+import { notify, report, run, useQuery } from "../api";
+import { ask, confirmRun, Text } from "../dialog";
 import { link } from "../format";
-import { idOf, isWritable, nameOf, type PageProps, type Vm } from "../inventory";
+import { idOf, isWritable, type PageProps, type Vm } from "../inventory";
 import { Action, Capacity, Card, Facts, Heading, Loaded, Problem, State, Table, Tabs } from "../widgets";
+import { Charts, plots } from "./charts";
 import { Files } from "./files";
 
 interface Heartbeat {
@@ -24,17 +25,26 @@ interface Lock {
 }
 
 function FoundVms({ name, known }: { name: string; known: Vm[] }) {
-  const query = useQuery<{ machines: Vm[] }>("list", { dirs: [`[${name}]`] }, 30_000);
+  const query = useQuery<{ machines: Vm[] }>("list", { dirs: [`[${name}]`] }, Infinity);
   const registered = new Map(known.filter((vm) => vm.registered).map((vm) => [vm.vmx, idOf(vm)]));
   const missing = query.data?.machines.filter((vm) => !registered.has(vm.vmx) && !vm.error) ?? [];
   async function register(vms: Vm[]): Promise<void> {
     for (const vm of vms) await run("register", { vm: vm.vmx }).catch(report);
   }
+  const registerAs = (vm: Vm) =>
+    known.some((other) => other.registered === vm.name)
+      ? ask({
+          title: `Another VM is called ${vm.name}`,
+          button: "Register",
+          body: <Text label="Name" name="name" value={`${vm.name}-2`} />,
+          submit: (values) => run("register", { vm: vm.vmx, name: values.name }),
+        })
+      : register([vm]);
   return (
     <Card
       title="VMs found on this datastore"
       actions={
-        <Action disabled={!missing.length} run={() => register(missing)}>
+        <Action disabled={!missing.length && "All VMs are registered"} run={() => register(missing)}>
           Register all
         </Action>
       }
@@ -46,7 +56,11 @@ function FoundVms({ name, known }: { name: string; known: Vm[] }) {
             empty="No .vmx file was found."
             columns={{
               Name: (vm) =>
-                registered.has(vm.vmx) ? <a href={link("vm", registered.get(vm.vmx)!)}>{nameOf(vm)}</a> : vm.name,
+                registered.has(vm.vmx) ? (
+                  <a href={link("vm", registered.get(vm.vmx)!)}>{registered.get(vm.vmx)}</a>
+                ) : (
+                  vm.name
+                ),
               State: (vm) => (
                 <>
                   <State value={vm.state} /> {vm.error}
@@ -55,7 +69,7 @@ function FoundVms({ name, known }: { name: string; known: Vm[] }) {
               Configuration: (vm) => vm.vmx,
             }}
             actions={(vm) =>
-              registered.has(vm.vmx) ? "Registered" : <Action run={() => register([vm])}>Register</Action>
+              registered.has(vm.vmx) ? "Registered" : <Action run={() => registerAs(vm)}>Register</Action>
             }
           />
         )}
@@ -124,9 +138,25 @@ export function DatastorePage({ inventory, path: [name, tab, ...folder] }: PageP
       "datastore.adopt",
       { name },
     );
+  const grow = () => run("datastore.grow", { name }).then(() => notify("The datastore has grown.", "success"));
+  const remove = () =>
+    confirmRun(
+      "Remove",
+      name,
+      "The datastore is unmounted. Its data stays on the LUN.",
+      inventory.cluster.datastores?.includes(name) ? "cluster.datastore.remove" : "datastore.remove",
+      { name },
+    );
   return (
     <>
-      <Heading title={name} state={d.state} />
+      <Heading title={name} state={d.state}>
+        <Action disabled={!isWritable(d) && "The datastore is not writable"} run={grow}>
+          Grow
+        </Action>
+        <Action kind="danger" run={remove}>
+          Remove
+        </Action>
+      </Heading>
       <Problem text={d.error} />
       {d.needs_adoption && (
         <p class="notice warning">
@@ -138,7 +168,6 @@ export function DatastorePage({ inventory, path: [name, tab, ...folder] }: PageP
           of={{
             Capacity: <Capacity total={d.capacity_bytes} free={d.free_bytes} />,
             Access: isWritable(d) ? "Read and write" : "Read-only",
-            "Mount point": d.mountpoint,
             UUID: d.uuid,
           }}
         />
@@ -147,8 +176,14 @@ export function DatastorePage({ inventory, path: [name, tab, ...folder] }: PageP
         base={["datastore", name]}
         current={tab}
         tabs={{
-          Files: <Files datastore={d} folder={folder} />,
+          Files: <Files key={folder.join("/")} datastore={d} folder={folder} />,
           VMs: <FoundVms name={name} known={inventory.vms} />,
+          Load: (
+            <Charts
+              of={{ datastore: name }}
+              shown={[{ ...plots.space, top: d.capacity_bytes ?? 0 }, plots.disk, plots.latency, plots.iops]}
+            />
+          ),
           Heartbeats: <Heartbeats name={name} />,
           Locks: <Locks name={name} />,
         }}

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // The file browser of a datastore.
+import { useState } from "preact/hooks";
 import { call, fileUrl, isAdmin, run, type Transfer, upload, useQuery } from "../api";
-import { ask, Check, confirmRun, Text } from "../dialog";
-import { link, size, time } from "../format";
+import { ask, Check, Text } from "../dialog";
+import { count, link, size, time } from "../format";
 import { type Datastore, isWritable } from "../inventory";
 import { Action, Card, Loaded, Table } from "../widgets";
 
@@ -12,6 +13,8 @@ interface Entry {
   bytes: number;
   allocated_bytes: number;
   modified: number;
+  /** Of a virtual disk: its data files, which have no rows of their own. */
+  parts?: Entry[];
 }
 
 const pathOf = (datastore: string, parts: string[]): string => `[${datastore}] ${parts.join("/")}`;
@@ -21,14 +24,41 @@ async function list(datastore: string, folder: string[]): Promise<Entry[]> {
   return (await call<{ files: Entry[] }>("file.list", { path: pathOf(datastore, folder) })).files;
 }
 
-/** Looks in the root of each datastore, and in folders with "iso" or "image" in their names. */
-export async function findImages(datastores: Datastore[]): Promise<string[]> {
+const DISK_PART = /-(flat|delta|sesparse|ctk|[sf]\d{3})\.vmdk$/;
+
+/** A data file without a descriptor keeps its row. */
+function group(files: Entry[]): Entry[] {
+  const rows = new Map(files.filter((file) => !/^\..*\.sf$/.test(file.name)).map((file) => [file.name, { ...file }]));
+  for (const file of files) {
+    const disk = DISK_PART.test(file.name) ? rows.get(file.name.replace(DISK_PART, ".vmdk")) : undefined;
+    if (!disk) continue;
+    disk.parts = [...(disk.parts ?? []), file];
+    disk.bytes += file.bytes;
+    disk.allocated_bytes += file.allocated_bytes;
+    rows.delete(file.name);
+  }
+  return [...rows.values()].sort((a, b) => Number(isFolder(b)) - Number(isFolder(a)));
+}
+
+/** The virtual disks in the folder of a VM, without those of its snapshots. */
+export async function listDisks(vmx: string): Promise<string[]> {
+  const folder = vmx.replace(/[^/]*$/, "");
+  const { files } = await call<{ files: Entry[] }>("file.list", { path: folder });
+  const hasDeltas = (name: string) =>
+    files.some((file) => file.name.replace(/-\d{6}\.vmdk$/, ".vmdk") === name && file.name !== name);
+  return group(files)
+    .filter((file) => file.parts && !/-\d{6}\.vmdk$/.test(file.name) && !hasDeltas(file.name))
+    .map((file) => folder + file.name);
+}
+
+/** Looks in the root of each datastore, and in folders with "iso", "image" or "ova" in their names. */
+export async function findFiles(datastores: Datastore[], pattern: RegExp): Promise<string[]> {
   const found: string[] = [];
   async function search(datastore: string, folder: string[]): Promise<void> {
     for (const entry of await list(datastore, folder)) {
       const parts = [...folder, entry.name];
-      if (isFolder(entry) && /iso|image/i.test(parts[0])) await search(datastore, parts);
-      else if (/\.iso$/i.test(entry.name)) found.push(pathOf(datastore, parts));
+      if (isFolder(entry) && /iso|image|ova/i.test(parts[0])) await search(datastore, parts);
+      else if (pattern.test(entry.name)) found.push(pathOf(datastore, parts));
     }
   }
   for (const datastore of datastores) if (datastore.state === "online") await search(datastore.name, []);
@@ -50,8 +80,15 @@ export async function uploadNew(
 export function Files({ datastore, folder }: { datastore: Datastore; folder: string[] }) {
   const path = (...names: string[]) => pathOf(datastore.name, [...folder, ...names]);
   const open = (parts: string[]) => link("datastore", datastore.name, "Files", ...parts);
-  const query = useQuery<{ files: Entry[] }>("file.list", { path: path() }, 5000);
-  const locked = !isWritable(datastore);
+  const query = useQuery<{ files: Entry[] }>("file.list", { path: path() });
+  const locked = !isWritable(datastore) && "The datastore is not writable";
+  const [chosen, choose] = useState(new Set<string>());
+  const rows = group(query.data?.files ?? []);
+  const selected = rows.filter((row) => chosen.has(row.name));
+  const none = !selected.length && "Select files first";
+  const subject = selected.length === 1 ? selected[0].name : count(selected.length, "item");
+  const apply = (verb: string, entry: Entry, args?: object) =>
+    run(`${entry.parts ? "disk" : "file"}.${verb}`, { path: path(entry.name), ...args });
 
   const newFolder = () =>
     ask({
@@ -60,26 +97,42 @@ export function Files({ datastore, folder }: { datastore: Datastore; folder: str
       body: <Text label="Name" name="name" />,
       submit: (v) => run("file.mkdir", { path: path(v.name) }),
     });
-  const rename = ({ name }: Entry) =>
+  const rename = (entry: Entry) =>
     ask({
-      title: `Rename ${name}`,
+      title: `Rename ${entry.name}`,
       button: "Rename",
       body: (
         <>
-          <Text label="Name" name="name" value={name} />
+          <Text label="Name" name="name" value={entry.name} />
           <p>VMs that refer to the old name are not updated.</p>
         </>
       ),
-      submit: (v) => run("file.move", { path: path(name), to: path(v.name) }),
+      submit: (v) => apply("move", entry, { to: path(v.name) }),
     });
-  const remove = (entry: Entry) =>
-    confirmRun(
-      "Delete",
-      entry.name,
-      `This permanently deletes the ${isFolder(entry) ? "folder and everything in it" : "file"}.`,
-      "file.delete",
-      { path: path(entry.name) },
-    );
+  async function applyToAll(verb: string, to?: string): Promise<void> {
+    for (const entry of selected) {
+      if (chosen.has(entry.name))
+        await apply(verb, entry, to ? { to: `${to.replace(/\/$/, "")}/${entry.name}`.replace(/\] ?\//, "] ") } : {});
+      chosen.delete(entry.name);
+    }
+  }
+  const transfer = (verb: "Copy" | "Move") =>
+    ask({
+      title: `${verb} ${subject}`,
+      button: verb,
+      body: <Text label="To the folder" name="to" value={path()} />,
+      submit: ({ to }) => applyToAll(verb.toLowerCase(), to),
+    });
+  const remove = () =>
+    ask({
+      title: `Delete ${subject}?`,
+      button: "Delete",
+      danger: true,
+      body: (
+        <p>This permanently deletes {selected.some(isFolder) ? "the folders and everything in them" : "the files"}.</p>
+      ),
+      submit: () => applyToAll("delete"),
+    });
   const send = () =>
     ask({
       title: `Upload to ${path()}`,
@@ -105,12 +158,19 @@ export function Files({ datastore, folder }: { datastore: Datastore; folder: str
           <b>{entry.name}/</b>
         </a>
       );
-    return isAdmin() ? (
-      <a href={fileUrl(datastore.name, parts.join("/"))} download={entry.name}>
-        {entry.name}
-      </a>
-    ) : (
-      entry.name
+    const file = ({ name }: Entry) =>
+      isAdmin() ? (
+        <a href={fileUrl(datastore.name, [...folder, name].join("/"))} download={name}>
+          {name}
+        </a>
+      ) : (
+        name
+      );
+    return (
+      <>
+        {file(entry)}
+        {entry.parts && <small class="line">Virtual disk: {entry.parts.map((part) => [file(part), " "])}</small>}
+      </>
     );
   }
   return (
@@ -122,6 +182,21 @@ export function Files({ datastore, folder }: { datastore: Datastore; folder: str
       ))}
       actions={
         <>
+          <Action disabled={none} run={() => transfer("Copy")}>
+            Copy
+          </Action>
+          <Action disabled={locked || none} run={() => transfer("Move")}>
+            Move
+          </Action>
+          <Action
+            disabled={locked || (selected.length !== 1 && "Select one file first")}
+            run={() => rename(selected[0])}
+          >
+            Rename
+          </Action>
+          <Action kind="danger" disabled={locked || none} run={remove}>
+            Delete
+          </Action>
           <Action disabled={locked} run={newFolder}>
             New folder
           </Action>
@@ -132,11 +207,17 @@ export function Files({ datastore, folder }: { datastore: Datastore; folder: str
       }
     >
       <Loaded query={query}>
-        {({ files }) => (
+        {() => (
           <Table
-            rows={files
-              .filter((f) => !/^\..*\.sf$/.test(f.name))
-              .sort((a, b) => Number(isFolder(b)) - Number(isFolder(a)))}
+            rows={rows}
+            essential={["Name", "Size"]}
+            selection={{ of: (f) => f.name, label: (f) => f.name, chosen, change: choose }}
+            order={{
+              Name: (f) => f.name,
+              Size: (f) => f.bytes,
+              Allocated: (f) => f.allocated_bytes,
+              Modified: (f) => f.modified,
+            }}
             empty="This folder is empty."
             columns={{
               Name: name,
@@ -144,16 +225,6 @@ export function Files({ datastore, folder }: { datastore: Datastore; folder: str
               Allocated: (f) => !isFolder(f) && size(f.allocated_bytes),
               Modified: (f) => time(f.modified),
             }}
-            actions={(f) => (
-              <>
-                <Action disabled={locked} run={() => rename(f)}>
-                  Rename
-                </Action>
-                <Action kind="danger" disabled={locked} run={() => remove(f)}>
-                  Delete
-                </Action>
-              </>
-            )}
           />
         )}
       </Loaded>

@@ -1,208 +1,263 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
-// The hardware and options of a VM.
+// The options of a VM.  Its disks and adapters are in devices.tsx.
+import type { ComponentChildren as Children } from "preact";
 import { run } from "../api";
-import { ask, Check, Choice, confirmRun, Count, Text } from "../dialog";
-import { GIB, MIB, size } from "../format";
-import { type Drive, idOf, isRunning, type Nic, nameOf, type Vm, type VmProps } from "../inventory";
+import { ask, Check, Choice, Count, filled, Lines, Text, type Values } from "../dialog";
+import { MIB, size } from "../format";
+import { idOf, isRunning, nameOf, type VmDetails, type VmProps } from "../inventory";
 import { Action, Card, Facts, Table } from "../widgets";
-import { networkNames } from "./create";
-import { findImages } from "./files";
+import { guestName, guestSystems } from "../wording";
+import { cloudInitArgs, CloudInitFields, firmwares } from "./create";
 
-const change = (vm: Vm, args: object) => run("set", { vm: idOf(vm), ...args });
+const FLAGS = ["vcpu.hotadd", "mem.hotadd", "vhv.enable", "uefi.secureBoot.enabled", "vtpm.present"];
+const BOOT_ORDERS: [string, string][] = [
+  ["", "Disk, then CD"],
+  ["cdrom,hdd", "CD, then disk"],
+  ["ethernet0,hdd", "Network, then disk"],
+  ["hdd", "Disk only"],
+];
+const SHARES: [string, string][] = [
+  ["", "Normal"],
+  ["low", "Low"],
+  ["high", "High"],
+];
 
-function Remove({ vm, node, disabled }: { vm: Vm; node: string; disabled?: boolean }) {
-  const remove = () =>
-    confirmRun("Remove", node, "The VM loses this device. No file is deleted.", "set", { vm: idOf(vm), remove: node });
+/** The keys of a .vmx have no case. */
+export function setting({ config = {} }: VmDetails, key: string): string {
+  return Object.entries(config).find(([name]) => name.toLowerCase() === key.toLowerCase())?.[1] ?? "";
+}
+const flag = (vm: VmDetails, key: string): boolean => /^(true|yes|1)$/i.test(setting(vm, key));
+const yesNo = (value: unknown): string => (value ? "Yes" : "No");
+
+/** Sends only the keys that have changed, because a running VM refuses most.  An empty value removes its key. */
+export async function saveSettings(vm: VmDetails, values: Values, flags: string[] = []): Promise<void> {
+  const changed = Object.entries(values).filter(([key, value]) => !flags.includes(key) && value !== setting(vm, key));
+  for (const key of flags) if (key in values !== flag(vm, key)) changed.push([key, key in values ? "TRUE" : "FALSE"]);
+  if (changed.length)
+    await run("set", {
+      vm: idOf(vm),
+      settings: Object.fromEntries(changed.map(([key, value]) => [key, value || null])),
+    });
+}
+
+function Section(props: {
+  vm: VmDetails;
+  title: string;
+  facts: Record<string, Children>;
+  fields: Children;
+  disabled?: string | false;
+  submit: (values: Values) => Promise<unknown>;
+}) {
+  const edit = () =>
+    ask({ title: `${props.title}: ${nameOf(props.vm)}`, button: "Save", body: props.fields, submit: props.submit });
   return (
-    <Action kind="danger" disabled={disabled} run={remove}>
-      Remove
-    </Action>
+    <Card
+      title={props.title}
+      actions={
+        <Action disabled={props.disabled} run={edit}>
+          Edit
+        </Action>
+      }
+    >
+      <Facts of={props.facts} />
+    </Card>
   );
 }
 
-function General({ vm, inventory }: VmProps) {
-  const clustered = inventory.members.length > 0;
-  const edit = () =>
-    ask({
-      title: `Edit ${nameOf(vm)}`,
-      button: "Save",
-      body: (
+function Compute({ vm }: VmProps) {
+  const running = isRunning(vm);
+  const text = (key: string) => ({ name: key, value: setting(vm, key), optional: true });
+  const check = (key: string) => ({ name: key, checked: flag(vm, key) });
+  const memory = (vm.memory_bytes ?? 0) / MIB;
+  return (
+    <Section
+      vm={vm}
+      title="CPU and memory"
+      facts={{
+        CPUs: vm.cpus,
+        "Cores per socket": setting(vm, "cpuid.coresPerSocket"),
+        Memory: size(vm.memory_bytes),
+        "Hot add":
+          [flag(vm, "vcpu.hotadd") && "CPUs", flag(vm, "mem.hotadd") && "memory"].filter(Boolean).join(", ") || "No",
+        "CPU reservation (MHz)": setting(vm, "sched.cpu.min"),
+        "CPU limit (MHz)": setting(vm, "sched.cpu.max"),
+        "Memory reservation (MiB)": setting(vm, "sched.mem.min"),
+      }}
+      fields={
         <>
-          <Text label="Name" name="displayName" value={vm.name} />
-          <label>
-            Notes
-            <textarea name="annotation" defaultValue={vm.annotation} />
-          </label>
-          {isRunning(vm) ? (
-            <p>Power off the VM to change its CPUs and memory.</p>
+          <div class="fields">
+            {(!running || flag(vm, "vcpu.hotadd")) && (
+              <Count label="CPUs" name="numvcpus" value={vm.cpus} min={running ? vm.cpus : 1} />
+            )}
+            {!running && <Count label="Cores per socket" {...text("cpuid.coresPerSocket")} />}
+            {(!running || flag(vm, "mem.hotadd")) && (
+              <Count label="Memory (MiB)" name="memSize" value={memory} min={running ? memory : 4} />
+            )}
+          </div>
+          {running ? (
+            <p>Power off the VM to change its other CPU and memory settings.</p>
           ) : (
+            <div class="fields">
+              <Check label="CPU hot add" {...check("vcpu.hotadd")} />
+              <Check label="Memory hot add" {...check("mem.hotadd")} />
+              <Check label="Nested VMs" {...check("vhv.enable")} />
+            </div>
+          )}
+          <div class="fields">
+            <Count label="CPU reservation (MHz)" min={0} {...text("sched.cpu.min")} />
+            <Text label="CPU limit (MHz)" hint="unlimited" {...text("sched.cpu.max")} />
+          </div>
+          <div class="fields">
+            <Choice label="CPU shares" options={SHARES} {...text("sched.cpu.shares")} />
+            <Count label="Memory reservation (MiB)" min={0} {...text("sched.mem.min")} />
+          </div>
+        </>
+      }
+      submit={(values) => saveSettings(vm, values, running ? [] : FLAGS.slice(0, 3))}
+    />
+  );
+}
+
+function Boot({ vm }: VmProps) {
+  const order = setting(vm, "bios.bootOrder");
+  return (
+    <Section
+      vm={vm}
+      title="Boot"
+      disabled={isRunning(vm) && "Power off the VM first"}
+      facts={{
+        "Guest OS": guestName(vm.guest_os),
+        Firmware: vm.firmware === "efi" ? "UEFI" : "BIOS",
+        "Secure Boot": yesNo(flag(vm, "uefi.secureBoot.enabled")),
+        "TPM 2.0": yesNo(flag(vm, "vtpm.present")),
+        "Boot order": BOOT_ORDERS.find(([value]) => value === order)?.[1] ?? order,
+      }}
+      fields={
+        <>
+          <div class="fields">
+            <Choice label="Guest OS" name="guestOS" options={guestSystems} value={vm.guest_os} />
+            <Choice label="Firmware" name="firmware" options={firmwares} value={vm.firmware} />
+            <Choice label="Boot order" name="bios.bootOrder" options={BOOT_ORDERS} value={order} optional />
+          </div>
+          <div class="fields">
+            <Check label="Secure Boot" name={FLAGS[3]} checked={flag(vm, FLAGS[3])} />
+            <Check label="TPM 2.0" name={FLAGS[4]} checked={flag(vm, FLAGS[4])} />
+          </div>
+          <p>A guest that was installed with one firmware usually does not boot with the other.</p>
+        </>
+      }
+      submit={(values) => saveSettings(vm, values, FLAGS.slice(3))}
+    />
+  );
+}
+
+function Availability({ vm, inventory: { cluster } }: VmProps) {
+  const target = { vm: idOf(vm) };
+  async function submit(values: Values): Promise<void> {
+    const { order, delay, priority, max_restarts } = filled(values, "order", "delay", "max_restarts");
+    if (values.ha) await run("ha.enable", { ...target, priority, max_restarts, restart_on_panic: "panic" in values });
+    else if (vm.ha) await run("ha.disable", target);
+    if (values.autostart || vm.autostart)
+      await run("autostart", values.autostart ? { ...target, order, delay } : { ...target, disable: true });
+  }
+  return (
+    <Section
+      vm={vm}
+      title="Availability"
+      facts={{
+        "High availability": cluster.clustered && (vm.ha ? `Protected, ${vm.ha.priority} priority` : "Not protected"),
+        "Starts with this host": vm.autostart ? `Yes, in position ${vm.autostart.order}` : "No",
+      }}
+      fields={
+        <>
+          {cluster.clustered && (
             <>
-              <Count label="CPUs" name="numvcpus" value={vm.cpus} />
-              <Count label="Memory (MiB)" name="memSize" value={(vm.memory_bytes ?? 0) / MIB} />
+              <Check label="Restart the VM when it or its host fails (HA)" name="ha" checked={!!vm.ha} />
+              <div class="fields">
+                <Choice
+                  label="Priority"
+                  name="priority"
+                  options={["low", "medium", "high"]}
+                  value={vm.ha?.priority ?? "medium"}
+                />
+                <Count label="Restart limit" name="max_restarts" value={vm.ha?.max_restarts ?? 5} />
+              </div>
+              <Check label="Also restart a guest that panics" name="panic" checked={vm.ha?.restart_on_panic} />
             </>
           )}
-        </>
-      ),
-      submit: (settings) => change(vm, { settings }),
-    });
-  return (
-    <Card
-      title="General"
-      actions={
-        <>
-          {clustered && (
-            <Action run={() => run(vm.ha ? "ha.disable" : "ha.enable", { vm: idOf(vm) })}>
-              {vm.ha ? "Disable HA" : "Enable HA"}
-            </Action>
-          )}
-          <Action run={() => run("autostart", { vm: idOf(vm), disable: !!vm.autostart })}>
-            {vm.autostart ? "Disable autostart" : "Enable autostart"}
-          </Action>
-          <Action run={edit}>Edit</Action>
+          <Check label="Start the VM when this host boots" name="autostart" checked={!!vm.autostart} />
+          <div class="fields">
+            <Count label="Position (lower starts first)" name="order" value={vm.autostart?.order ?? 100} min={0} />
+            <Count label="Delay before the next VM (s)" name="delay" value={vm.autostart?.delay ?? 0} min={0} />
+          </div>
         </>
       }
-    >
-      <Facts
-        of={{
-          CPUs: vm.cpus,
-          Memory: size(vm.memory_bytes),
-          Firmware: vm.firmware === "efi" ? "UEFI" : "BIOS",
-          "Starts with the host": vm.autostart ? "Yes" : "No",
-          Notes: vm.annotation,
-        }}
-      />
-    </Card>
+      submit={submit}
+    />
   );
 }
 
-function Drives({ vm, inventory }: VmProps) {
-  const add = () =>
+function Advanced({ vm }: VmProps) {
+  const edit = (key = "") =>
     ask({
-      title: "Add a disk",
-      button: "Add",
-      body: (
-        <>
-          <Count label="Size (GiB)" name="size" value={16} />
-          <Check label="Allocate all space now" name="thick" />
-        </>
-      ),
-      submit: (v) => change(vm, { add_disk: Number(v.size) * GIB, thick: "thick" in v }),
-    });
-  function extend({ node, bytes }: Drive): void {
-    const min = Math.floor(bytes / GIB) + 1;
-    ask({
-      title: `Extend ${node}`,
-      button: "Extend",
-      body: (
-        <>
-          <Count label="New size (GiB)" name="size" value={min} min={min} />
-          <p>A disk cannot be shrunk again. A running guest sees the new size of a SCSI disk after a rescan.</p>
-        </>
-      ),
-      submit: (v) => run("extend", { vm: idOf(vm), disk: node, size: Number(v.size) * GIB }),
-    });
-  }
-  async function insert(device?: string): Promise<void> {
-    const images = await findImages(inventory.datastores);
-    ask({
-      title: "Choose a CD image",
+      title: key ? `Change ${key}` : "Add a setting",
       button: "Save",
-      body: <Choice label="Image" name="cdrom" options={[...images, ["none", "Empty drive"]]} />,
-      submit: ({ cdrom }) => change(vm, { cdrom, device }),
-    });
-  }
-  return (
-    <Card
-      title="Drives"
-      actions={
-        <>
-          {!vm.drives?.some((d) => d.kind === "cdrom") && (
-            <Action disabled={isRunning(vm)} run={() => insert()}>
-              Add CD drive
-            </Action>
-          )}
-          <Action run={add}>Add disk</Action>
-        </>
-      }
-    >
-      <Table
-        rows={vm.drives ?? []}
-        empty="No drives."
-        columns={{
-          Device: (d) => d.node,
-          Type: (d) => (d.kind === "disk" ? `Disk, ${size(d.bytes)}` : "CD drive"),
-          File: (d) => d.path ?? "Empty",
-        }}
-        actions={(d) => (
-          <>
-            {d.kind === "disk" ? (
-              <Action run={() => extend(d)}>Extend</Action>
-            ) : (
-              <Action run={() => insert(d.node)}>Change</Action>
-            )}
-            <Remove vm={vm} node={d.node} disabled={d.kind !== "disk" && isRunning(vm)} />
-          </>
-        )}
-      />
-    </Card>
-  );
-}
-
-function Nics({ vm }: VmProps) {
-  const toggle = (nic: Nic) =>
-    change(vm, { settings: { [`${nic.node}.startConnected`]: nic.connected ? "FALSE" : "TRUE" } });
-  async function add(): Promise<void> {
-    const networks = await networkNames();
-    ask({
-      title: "Add a network adapter",
-      button: "Add",
       body: (
         <>
-          <Choice label="Network" name="add_nic" options={networks} />
-          <Choice label="Model" name="nic_model" options={["vmxnet3", "virtio", "e1000e", "e1000"]} />
+          {!key && <Text label="Key" name="key" />}
+          <Text label="Value (empty removes the key)" name="value" value={setting(vm, key)} optional />
         </>
       ),
-      submit: (values) => change(vm, values),
+      submit: (values) => saveSettings(vm, { [key || values.key.trim()]: values.value }),
     });
-  }
-  async function move({ node, network }: Nic): Promise<void> {
-    const others = (await networkNames()).filter((name) => name !== network);
-    ask({
-      title: `Change the network of ${node}`,
-      button: "Save",
-      body: <Choice label="Network" name="network" options={others} />,
-      submit: (v) => change(vm, { settings: { [`${node}.networkName`]: v.network } }),
-    });
-  }
   return (
-    <Card title="Network adapters" actions={<Action run={add}>Add adapter</Action>}>
+    <details class="card">
+      <summary>All settings of the .vmx file</summary>
+      <div class="heading">
+        <div class="actions">
+          <Action run={() => edit()}>Add setting</Action>
+        </div>
+      </div>
       <Table
-        rows={vm.nics ?? []}
-        empty="No network adapters."
-        columns={{
-          Device: (n) => n.node,
-          Network: (n) => n.network,
-          Model: (n) => n.model,
-          "MAC address": (n) => n.mac,
-        }}
-        actions={(n) => (
-          <>
-            <Action run={() => toggle(n)}>{n.connected ? "Disconnect" : "Connect"}</Action>
-            <Action run={() => move(n)}>Change network</Action>
-            <Remove vm={vm} node={n.node} />
-          </>
-        )}
+        rows={Object.entries(vm.config ?? {})}
+        empty="No settings."
+        columns={{ Key: ([key]) => key, Value: ([, value]) => value.slice(0, 200) }}
+        actions={([key]) => <Action run={() => edit(key)}>Change</Action>}
       />
-    </Card>
+    </details>
   );
 }
 
 export function Settings(props: VmProps) {
+  const { vm } = props;
   return (
     <>
-      <General {...props} />
-      <Drives {...props} />
-      <Nics {...props} />
+      <Compute {...props} />
+      <Boot {...props} />
+      <Availability {...props} />
+      <Section
+        vm={vm}
+        title="Cloud-init"
+        facts={{
+          Metadata: yesNo(setting(vm, "guestinfo.metadata")),
+          "User data": yesNo(setting(vm, "guestinfo.userdata")),
+        }}
+        fields={
+          <>
+            <p>Empty fields keep their values. The guest applies the settings when it is next powered on.</p>
+            <CloudInitFields />
+          </>
+        }
+        submit={(values) => run("set", { vm: idOf(vm), ...cloudInitArgs(values) })}
+      />
+      <Section
+        vm={vm}
+        title="Notes"
+        facts={{ Notes: vm.annotation || "None" }}
+        fields={<Lines label="Notes" name="annotation" value={vm.annotation} rows={6} />}
+        submit={(values) => saveSettings(vm, values)}
+      />
+      <Advanced {...props} />
     </>
   );
 }

@@ -50,11 +50,10 @@ function Branch({ vm, all, parent }: { vm: string; all: Snapshot[]; parent?: num
 
 export function Snapshots(props: VmProps) {
   const vm = idOf(props.vm);
-  const query = useQuery<{ snapshots: Snapshot[]; needs_consolidation: boolean }>(
-    "snapshot.list",
-    { vm, partial: true },
-    5000,
-  );
+  const query = useQuery<{ snapshots: Snapshot[]; needs_consolidation: boolean }>("snapshot.list", {
+    vm,
+    partial: true,
+  });
   const take = () =>
     ask({
       title: "Take a snapshot",
@@ -78,7 +77,7 @@ export function Snapshots(props: VmProps) {
           {query.data?.needs_consolidation && (
             <Action run={() => run("snapshot.consolidate", { vm })}>Consolidate</Action>
           )}
-          <Action kind="danger" disabled={!query.data?.snapshots.length} run={removeAll}>
+          <Action kind="danger" disabled={!query.data?.snapshots.length && "The VM has no snapshots"} run={removeAll}>
             Delete all
           </Action>
           <Action kind="primary" run={take}>

@@ -100,7 +100,7 @@ function Hosts({ state, baseline, hosts, run: progress }: Status) {
       <Card
         title="Host baseline"
         actions={
-          <Action disabled={running} run={() => editBaseline(baseline)}>
+          <Action disabled={running && "An update is in progress"} run={() => editBaseline(baseline)}>
             Edit
           </Action>
         }
@@ -117,10 +117,10 @@ function Hosts({ state, baseline, hosts, run: progress }: Status) {
         title="Hosts"
         actions={
           <>
-            <Action disabled={running} run={() => run("update.scan")}>
+            <Action disabled={running && "An update is in progress"} run={() => run("update.scan")}>
               Scan hosts
             </Action>
-            <Action disabled={running} run={remediateHosts}>
+            <Action disabled={running && "An update is in progress"} run={remediateHosts}>
               {state === "failed" ? "Resume" : "Remediate"}
             </Action>
           </>
@@ -147,7 +147,7 @@ function Hosts({ state, baseline, hosts, run: progress }: Status) {
 }
 
 export function UpdatesPage({ inventory: { vms } }: PageProps) {
-  const query = useQuery<Status>("update.status");
+  const query = useQuery<Status>("update.status", {}, 5000);
   const guests = vms.map((vm) => ({
     compliance: "not scanned",
     ...query.data?.guests.find((guest) => guest.vmx === vm.vmx),
@@ -165,10 +165,13 @@ export function UpdatesPage({ inventory: { vms } }: PageProps) {
           columns={{ Name: (g) => g.name, ...scanColumns }}
           actions={({ name, vm }) => (
             <>
-              <Action disabled={!isRunning(vm)} run={() => run("update.guest.scan", { vm: idOf(vm) })}>
+              <Action
+                disabled={!isRunning(vm) && "Power on the VM first"}
+                run={() => run("update.guest.scan", { vm: idOf(vm) })}
+              >
                 Scan
               </Action>
-              <Action disabled={!isRunning(vm)} run={() => patchGuest(name, idOf(vm))}>
+              <Action disabled={!isRunning(vm) && "Power on the VM first"} run={() => patchGuest(name, idOf(vm))}>
                 Patch
               </Action>
             </>

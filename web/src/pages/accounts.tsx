@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: LGPL-2.1-or-later
+// Users and API tokens.
+import { useState } from "preact/hooks";
+import { call, refresh, run, useQuery } from "../api";
+import { ask, Choice, chosen, confirmRun, Count, filled, Several, showSecret, Text, type Values } from "../dialog";
+import { time } from "../format";
+import type { Inventory, PageProps } from "../inventory";
+import { Action, Card, Heading, Loaded, Table } from "../widgets";
+import { vmNames } from "./backups";
+
+interface Account {
+  name: string;
+  role: string;
+  vms?: string[];
+  created_time: number;
+  expiry_time?: number;
+}
+
+const roles: [string, string][] = [
+  ["read-only", "Read-only"],
+  ["operator", "Operator"],
+  ["admin", "Administrator"],
+];
+const describe = ({ role, vms }: Account): string =>
+  roles.find(([name]) => name === role)![1] + (role === "operator" ? ` of ${vms?.join(", ") || "no VM"}` : "");
+
+function RoleFields({ inventory, account }: { inventory: Inventory; account?: Account }) {
+  const [role, setRole] = useState(account?.role ?? "read-only");
+  return (
+    <>
+      <Choice label="Role" name="role" options={roles} value={role} change={setRole} />
+      {role === "operator" && (
+        <Several
+          label="VMs whose power and console the operator controls"
+          name="vms"
+          options={vmNames(inventory)}
+          values={account?.vms}
+        />
+      )}
+    </>
+  );
+}
+
+const argsOf = ({ vms, ...values }: Values): object => ({
+  ...filled(values, "days"),
+  ...(vms && { vms: chosen(vms) }),
+});
+
+export function AccountsPage({ inventory }: PageProps) {
+  const users = useQuery<{ users: Account[] }>("user.list");
+  const tokens = useQuery<{ tokens: Account[] }>("token.list");
+  const editUser = (user?: Account) =>
+    ask({
+      title: user ? `Edit ${user.name}` : "Add a user",
+      button: "Save",
+      body: (
+        <>
+          {!user && <Text label="Name" name="name" />}
+          <Text
+            label={user ? "New password" : "Password"}
+            name="password"
+            hint={user ? "unchanged" : "at least 8 characters"}
+            optional={!!user}
+            secret
+          />
+          <RoleFields inventory={inventory} account={user} />
+        </>
+      ),
+      submit: (values) => run(user ? "user.set" : "user.add", { name: user?.name, ...argsOf(values) }),
+    });
+  const createToken = () =>
+    ask({
+      title: "Create an API token",
+      button: "Create",
+      body: (
+        <>
+          <div class="fields">
+            <Text label="Name" name="name" />
+            <Count label="Expires after (days)" name="days" hint="never" optional />
+          </div>
+          <RoleFields inventory={inventory} />
+        </>
+      ),
+      async submit(values) {
+        const { token } = await call<{ token: string }>("token.create", argsOf(values));
+        refresh();
+        showSecret(
+          `Token ${values.name}`,
+          "Copy it now; it is not shown again. Send it as “Authorization: Bearer TOKEN”.",
+          token,
+        );
+      },
+    });
+  return (
+    <>
+      <Heading title="Accounts" />
+      <Card title="Users" actions={<Action run={() => editUser()}>Add user</Action>}>
+        <Loaded query={users}>
+          {(data) => (
+            <Table
+              rows={data.users}
+              empty="No users were added here. The host's own accounts, such as root, can also log in."
+              columns={{ Name: (u) => u.name, Role: describe }}
+              actions={(u) => (
+                <>
+                  <Action run={() => editUser(u)}>Edit</Action>
+                  <Action
+                    kind="danger"
+                    run={() =>
+                      confirmRun("Remove", u.name, "The user's sessions end at once.", "user.remove", { name: u.name })
+                    }
+                  >
+                    Remove
+                  </Action>
+                </>
+              )}
+            />
+          )}
+        </Loaded>
+      </Card>
+      <Card title="API tokens" actions={<Action run={createToken}>Create token</Action>}>
+        <Loaded query={tokens}>
+          {(data) => (
+            <Table
+              rows={data.tokens}
+              empty="No tokens."
+              columns={{
+                Name: (t) => t.name,
+                Role: describe,
+                Created: (t) => time(t.created_time),
+                Expires: (t) => time(t.expiry_time) || "Never",
+              }}
+              actions={(t) => (
+                <Action
+                  kind="danger"
+                  run={() =>
+                    confirmRun("Revoke", t.name, "Programs that use it lose their access at once.", "token.revoke", {
+                      name: t.name,
+                    })
+                  }
+                >
+                  Revoke
+                </Action>
+              )}
+            />
+          )}
+        </Loaded>
+      </Card>
+    </>
+  );
+}

@@ -1,0 +1,208 @@
+// SPDX-License-Identifier: LGPL-2.1-or-later
+// Alarms, their rules, and where they are sent.
+import { notify, run, useQuery } from "../api";
+import { ask, Check, Choice, confirmRun, Count, filled, Text } from "../dialog";
+import { ago, link, time } from "../format";
+import type { Alarm, Inventory, PageProps } from "../inventory";
+import { Action, Card, Heading, Loaded, State, Table, Tabs } from "../widgets";
+import { reword } from "../wording";
+
+interface Rule {
+  type: string;
+  description: string;
+  enabled: boolean;
+  threshold?: number;
+  unit?: string;
+}
+interface Target {
+  name: string;
+  kind: string;
+  address: string;
+  severity: string;
+  waiting: number;
+}
+
+const sentence = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1);
+/** These stay until they are cleared; the others end with their cause. */
+const isIncident = ({ type }: Alarm): boolean => /^(ha-.*|vm-crashed|host-fenced|backup-damaged)$/.test(type);
+
+function subjectOf({ type, subject }: Alarm, { vms }: Inventory) {
+  if (/^(datastore-|path-|host-fenced)/.test(type)) return <a href={link("datastore", subject)}>{subject}</a>;
+  if (/^backup-(failed|overdue)/.test(type)) return <a href={link("backups")}>{subject}</a>;
+  if (/^(host-|failover-)/.test(type)) return <a href={link("cluster")}>{subject}</a>;
+  return /^(vm|ha|snapshot|backup)-/.test(type) && vms.some((vm) => vm.registered === subject) ? (
+    <a href={link("vm", subject)}>{subject}</a>
+  ) : (
+    subject
+  );
+}
+
+export function AlarmTable({ alarms, inventory }: { alarms: Alarm[]; inventory: Inventory }) {
+  return (
+    <Table
+      rows={alarms}
+      empty="No alarms."
+      columns={{
+        Severity: (a) => <State value={a.state === "active" ? a.severity : a.state} />,
+        Subject: (a) => subjectOf(a, inventory),
+        Message: (a) => (
+          <span>
+            {sentence(reword(a.message))}
+            <br />
+            <small>
+              {[
+                inventory.cluster.clustered && a.hosts.join(", "),
+                a.acknowledged_by && `acknowledged by ${a.acknowledged_by}`,
+              ]
+                .filter(Boolean)
+                .join(" · ")}
+            </small>
+          </span>
+        ),
+        Raised: (a) => (
+          <span class="nowrap" title={time(a.time)}>
+            {ago(a.time)}
+          </span>
+        ),
+      }}
+      actions={(a) =>
+        a.state === "active" && (
+          <>
+            {!a.acknowledged_by && <Action run={() => run("alarm.acknowledge", { id: a.id })}>Acknowledge</Action>}
+            {(isIncident(a) || a.acknowledged_by) && (
+              <Action run={() => run("alarm.clear", { id: a.id })}>Clear</Action>
+            )}
+          </>
+        )
+      }
+    />
+  );
+}
+
+function Past({ inventory }: { inventory: Inventory }) {
+  const query = useQuery<{ alarms: Alarm[] }>("alarm.list", { all: true });
+  return (
+    <Card title="Alarms that have ended in the last week">
+      <Loaded query={query}>
+        {({ alarms }) => <AlarmTable alarms={alarms.filter((alarm) => alarm.ended)} inventory={inventory} />}
+      </Loaded>
+    </Card>
+  );
+}
+
+function Rules() {
+  const query = useQuery<{ rules: Rule[] }>("alarm.rule.list");
+  const edit = (rule: Rule) =>
+    ask({
+      title: sentence(rule.description),
+      button: "Save",
+      body: (
+        <>
+          <Check label="Raise this alarm" name="enabled" checked={rule.enabled} />
+          {rule.unit && <Count label={`Threshold (${rule.unit})`} name="threshold" value={rule.threshold} min={0} />}
+        </>
+      ),
+      submit: (values) =>
+        run("alarm.rule.set", { name: rule.type, ...filled(values, "threshold"), enabled: "enabled" in values }),
+    });
+  return (
+    <Card title="Rules">
+      <Loaded query={query}>
+        {({ rules }) => (
+          <Table
+            rows={rules}
+            empty=""
+            columns={{
+              Alarm: (r) => sentence(r.description),
+              State: (r) => <State value={r.enabled ? "on" : "off"} />,
+              Threshold: (r) => r.unit && `${r.threshold} ${r.unit}`,
+            }}
+            actions={(r) => <Action run={() => edit(r)}>Edit</Action>}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function addTarget(): void {
+  ask({
+    title: "Send alarms to",
+    button: "Add",
+    body: (
+      <>
+        <Text label="Name" name="name" />
+        <Text label="Mail address or webhook URL" name="address" hint="ops@example.com" />
+        <Choice
+          label="Send"
+          name="severity"
+          options={[
+            ["warning", "All alarms"],
+            ["critical", "Critical alarms"],
+          ]}
+        />
+      </>
+    ),
+    submit: (values) => run("alarm.target.add", { ...values, address: values.address.trim() }),
+  });
+}
+
+function Targets({ targets }: { targets: Target[] }) {
+  const test = ({ name }: Target) =>
+    run("alarm.target.test", { name }).then(() => notify(`A test was sent to ${name}.`, "success"));
+  return (
+    <Card title="Notifications" actions={<Action run={addTarget}>Add target</Action>}>
+      <Table
+        rows={targets}
+        empty="Alarms are not sent anywhere."
+        columns={{
+          Name: (t) => t.name,
+          Address: (t) => t.address,
+          Sends: (t) => (t.severity === "critical" ? "Critical alarms" : "All alarms"),
+          Waiting: (t) => t.waiting,
+        }}
+        actions={(t) => (
+          <>
+            <Action run={() => test(t)}>Test</Action>
+            <Action
+              kind="danger"
+              run={() =>
+                confirmRun("Remove", t.name, "It gets no more alarms.", "alarm.target.remove", { name: t.name })
+              }
+            >
+              Remove
+            </Action>
+          </>
+        )}
+      />
+    </Card>
+  );
+}
+
+export function AlarmsPage({ inventory, path: [tab] }: PageProps) {
+  const query = useQuery<{ targets: Target[] }>("alarm.target.list");
+  return (
+    <>
+      <Heading title="Alarms" />
+      {query.data?.targets.length === 0 && tab !== "Notifications" && (
+        <p class="notice warning">
+          Alarms are shown here, but are not sent anywhere.<Action run={addTarget}>Add target</Action>
+        </p>
+      )}
+      <Tabs
+        base={["alarms"]}
+        current={tab}
+        tabs={{
+          Active: (
+            <Card title="Active alarms">
+              <AlarmTable alarms={inventory.alarms} inventory={inventory} />
+            </Card>
+          ),
+          Past: <Past inventory={inventory} />,
+          Rules: <Rules />,
+          Notifications: <Loaded query={query}>{({ targets }) => <Targets targets={targets} />}</Loaded>,
+        }}
+      />
+    </>
+  );
+}

@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: LGPL-2.1-or-later
+// Backup jobs.
+import { useState } from "preact/hooks";
+import { run, useQuery } from "../api";
+import { ask, Check, Choice, chosen, confirmRun, Count, filled, Several, Text } from "../dialog";
+import { ago, count, link, MIB, names, time } from "../format";
+import { datastoreOptions, type Inventory, type PageProps } from "../inventory";
+import { Action, Card, Heading, Loaded, matches, Search, State, Table, Tabs } from "../widgets";
+import { reword } from "../wording";
+import { type Backup, BackupTable } from "./restore";
+
+export interface Job {
+  name: string;
+  target: string;
+  schedule: string;
+  enabled: boolean;
+  vms: string[];
+  exclude: string[];
+  selected: number;
+  keep: number;
+  keep_daily?: number;
+  keep_weekly?: number;
+  keep_monthly?: number;
+  verify_days: number;
+  rate?: number;
+  state?: string;
+  error?: string;
+  last_good_time?: number;
+  next_time?: number;
+}
+
+const NUMBERS = ["keep", "keep_daily", "keep_weekly", "keep_monthly", "verify_days"];
+const isPattern = (name: string): boolean => /[*?]/.test(name);
+export const vmNames = ({ vms }: Inventory): string[] => vms.flatMap((vm) => vm.registered ?? []);
+
+function Selection({ inventory, job }: { inventory: Inventory; job?: Job }) {
+  const [scope, setScope] = useState(!job || job.vms.join() === "*" ? "all" : "some");
+  return (
+    <>
+      <div class="fields">
+        <Choice
+          label="VMs"
+          name="scope"
+          value={scope}
+          change={setScope}
+          options={[
+            ["all", "All, also future ones"],
+            ["some", "Chosen VMs"],
+          ]}
+        />
+        <Text label="Except" name="exclude" value={job?.exclude.join(", ")} hint="names, or test-*" optional />
+      </div>
+      {scope === "some" && (
+        <>
+          <Several
+            label="Chosen VMs"
+            name="vms"
+            options={vmNames(inventory)}
+            values={job?.vms.filter((name) => !isPattern(name))}
+          />
+          <Text
+            label="Also VMs that match"
+            name="patterns"
+            value={job?.vms.filter((name) => isPattern(name) && name !== "*").join(", ")}
+            hint="web-*"
+            optional
+          />
+        </>
+      )}
+    </>
+  );
+}
+
+function editJob(inventory: Inventory, job?: Job): void {
+  const example = datastoreOptions(inventory).at(-1)?.[0];
+  ask({
+    title: job ? `Edit ${job.name}` : "New backup job",
+    button: "Save",
+    body: (
+      <>
+        <div class="fields">
+          {!job && <Text label="Name" name="name" />}
+          <Text label="Schedule" name="schedule" value={job?.schedule ?? "02:00"} />
+        </div>
+        <small>For example “02:00”, “mon-fri 12:00,22:00”, “every 4h” or “manual”, in the host's time zone.</small>
+        <Text
+          label="Target directory"
+          name="target"
+          value={job?.target}
+          hint={example ? `/mnt/nas/vms, or ${example} backups` : "/mnt/nas/vms"}
+        />
+        <Selection inventory={inventory} job={job} />
+        <div class="fields four">
+          <Count label="Keep last" name="keep" value={job?.keep ?? 7} min={0} />
+          <Count label="Daily" name="keep_daily" value={job?.keep_daily ?? 0} min={0} />
+          <Count label="Weekly" name="keep_weekly" value={job?.keep_weekly ?? 0} min={0} />
+          <Count label="Monthly" name="keep_monthly" value={job?.keep_monthly ?? 0} min={0} />
+        </div>
+        <div class="fields">
+          <Count label="Verify every (days)" name="verify_days" value={job?.verify_days ?? 7} min={0} />
+          <Text label="Limit (MiB/s)" name="rate" value={job?.rate ? job.rate / MIB : ""} hint="none" optional />
+        </div>
+        <Check label="Run on this schedule" name="enabled" checked={job?.enabled ?? true} />
+      </>
+    ),
+    submit: ({ scope, vms, patterns, exclude, rate, target, enabled, ...values }) =>
+      run(job ? "backup.job.set" : "backup.job.add", {
+        name: job?.name,
+        ...filled(values, ...NUMBERS),
+        ...(target !== job?.target && { target }),
+        vms: scope === "all" ? ["*"] : [...chosen(vms), ...names(patterns)],
+        exclude: names(exclude),
+        rate: rate ? `${rate}M` : 0,
+        enabled: !!enabled,
+      }),
+  });
+}
+
+function Jobs({ inventory }: { inventory: Inventory }) {
+  const query = useQuery<{ jobs: Job[] }>("backup.job.list", {}, 30_000);
+  const remove = ({ name }: Job) =>
+    confirmRun(
+      "Remove",
+      name,
+      "The job no longer runs. Its backups stay, and are listed again for a new job with the same name and target.",
+      "backup.job.remove",
+      { name },
+    );
+  return (
+    <Card title="Jobs">
+      <Loaded query={query}>
+        {({ jobs }) => (
+          <Table
+            rows={jobs}
+            empty="No VM is backed up. Create a job."
+            columns={{
+              Job: (j) => (
+                <span>
+                  {j.name}
+                  <small class="line">{`${count(j.selected, "VM")} to ${j.target}`}</small>
+                </span>
+              ),
+              Schedule: (j) => (
+                <span>
+                  {j.enabled ? j.schedule : "Disabled"}
+                  <small class="line">{j.next_time && `next: ${time(j.next_time)}`}</small>
+                </span>
+              ),
+              "Last run": (j) => (
+                <span>
+                  <State value={j.state ?? "not run"} /> {reword(j.error ?? "")}
+                </span>
+              ),
+              "Last good run": (j) => ago(j.last_good_time),
+            }}
+            actions={(j) => (
+              <>
+                <Action
+                  disabled={j.state === "running" && "The job is running"}
+                  run={() => run("backup.run", { name: j.name })}
+                >
+                  Run now
+                </Action>
+                <Action run={() => editJob(inventory, j)}>Edit</Action>
+                <Action kind="danger" run={() => remove(j)}>
+                  Remove
+                </Action>
+              </>
+            )}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+/** Also has the backups of VMs that no longer exist. */
+function Stored({ inventory, name }: { inventory: Inventory; name?: string }) {
+  const query = useQuery<{ backups: Backup[] }>("backup.list", name ? { name } : { latest: true });
+  const [filter, setFilter] = useState("");
+  return (
+    <Card
+      title={name ? `Backups of ${name}` : "The newest backup of each VM"}
+      actions={
+        name ? <a href={link("backups", "Restore")}>All VMs</a> : <Search label="Filter backups" change={setFilter} />
+      }
+    >
+      <Loaded query={query}>
+        {({ backups }) => (
+          <BackupTable
+            backups={backups.filter((b) => name || matches(filter, b.name, b.job))}
+            inventory={inventory}
+            overview={!name}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+export function BackupsPage({ inventory, path: [tab, name] }: PageProps) {
+  return (
+    <>
+      <Heading title="Backups">
+        <Action kind="primary" run={() => editJob(inventory)}>
+          New job
+        </Action>
+      </Heading>
+      <Tabs
+        base={["backups"]}
+        current={tab}
+        tabs={{ Jobs: <Jobs inventory={inventory} />, Restore: <Stored inventory={inventory} name={name} /> }}
+      />
+    </>
+  );
+}

@@ -1,0 +1,232 @@
+// SPDX-License-Identifier: LGPL-2.1-or-later
+// The drives and network adapters of a VM.
+import { run } from "../api";
+import { ask, Check, Choice, confirmRun, Count, filled, Text } from "../dialog";
+import { GIB, size } from "../format";
+import { type Drive, idOf, isRunning, type Nic, type Vm, type VmProps } from "../inventory";
+import { Action, Card, State, Table } from "../widgets";
+import { buses, networkNames } from "./create";
+import { findFiles, listDisks } from "./files";
+import { saveSettings, setting } from "./settings";
+
+const MODELS = ["vmxnet3", "virtio", "e1000e", "e1000"];
+const MODES: [string, string][] = [
+  ["", "In snapshots and backups"],
+  ["independent-persistent", "Independent"],
+  ["independent-nonpersistent", "Independent, discards changes"],
+];
+const POWER_OFF = "Power off the VM first";
+
+const change = (vm: Vm, args: object) => run("set", { vm: idOf(vm), ...args });
+
+function Remove({ vm, node, disabled }: { vm: Vm; node: string; disabled?: string | false }) {
+  const remove = () =>
+    confirmRun("Remove", node, "The VM loses this device. No file is deleted.", "set", { vm: idOf(vm), remove: node });
+  return (
+    <Action kind="danger" disabled={disabled} run={remove}>
+      Remove
+    </Action>
+  );
+}
+
+function Drives({ vm, inventory }: VmProps) {
+  const usable = isRunning(vm) ? buses.slice(0, 2) : buses;
+  const usual = vm.drives?.find((drive) => drive.kind === "disk")?.node.replace(/\d.*/, "");
+  const bus = <Choice label="Bus" name="bus" options={usable} value={usable.find(([name]) => name === usual)?.[0]} />;
+  const add = () =>
+    ask({
+      title: "Add a disk",
+      button: "Add",
+      body: (
+        <>
+          <div class="fields">
+            <Count label="Size (GiB)" name="size" value={16} />
+            {bus}
+          </div>
+          <Check label="Allocate all space now" name="thick" />
+        </>
+      ),
+      submit: (v) => change(vm, { add_disk: Number(v.size) * GIB, thick: "thick" in v, bus: v.bus }),
+    });
+  async function attach(): Promise<void> {
+    const unused = (await listDisks(vm.vmx)).filter((path) => !vm.drives?.some((drive) => drive.path === path));
+    ask({
+      title: "Attach an existing disk",
+      button: "Attach",
+      body: (
+        <>
+          <Text label="Disk file" name="attach_disk" value={unused.at(-1)} hint="[datastore] folder/disk.vmdk" />
+          {unused.length > 1 && <small>In the VM's folder: {unused.join(", ")}</small>}
+          {bus}
+        </>
+      ),
+      submit: (values) => change(vm, values),
+    });
+  }
+  function edit({ node, bytes }: Drive): void {
+    const current = Math.ceil(bytes / GIB);
+    const [mode, cap] = [`${node}.mode`, `sched.${node}.throughputCap`];
+    ask({
+      title: `Edit ${node}`,
+      button: "Save",
+      body: (
+        <>
+          <div class="fields">
+            <Count label="New size (GiB)" name="size" min={current} hint={`now ${size(bytes)}`} optional />
+            <Text label="Limit (IOPS)" name={cap} value={setting(vm, cap)} hint="off" optional />
+          </div>
+          {!isRunning(vm) && <Choice label="Mode" name={mode} options={MODES} value={setting(vm, mode)} optional />}
+          <p>A disk cannot be shrunk again. A running guest sees the new size of a SCSI disk after a rescan.</p>
+        </>
+      ),
+      async submit({ size: gib, ...settings }) {
+        await saveSettings(vm, settings);
+        if (Number(gib) * GIB > bytes) await run("extend", { vm: idOf(vm), disk: node, size: Number(gib) * GIB });
+      },
+    });
+  }
+  async function insert(device?: string): Promise<void> {
+    const images = await findFiles(inventory.datastores, /\.iso$/i);
+    ask({
+      title: "Choose a CD image",
+      button: "Save",
+      body: <Choice label="Image" name="cdrom" options={[...images, ["none", "Empty drive"]]} />,
+      submit: ({ cdrom }) => change(vm, { cdrom, device }),
+    });
+  }
+  const moveAll = () =>
+    ask({
+      title: "Move all disks to another bus",
+      button: "Move",
+      body: (
+        <>
+          <Choice label="Bus" name="disk_bus" options={buses} value={usual} />
+          <p>The guest needs a driver for the new bus to boot.</p>
+        </>
+      ),
+      submit: (values) => change(vm, values),
+    });
+  return (
+    <Card
+      title="Drives"
+      actions={
+        <>
+          {!vm.drives?.some((d) => d.kind === "cdrom") && (
+            <Action disabled={isRunning(vm) && POWER_OFF} run={() => insert()}>
+              Add CD drive
+            </Action>
+          )}
+          <Action disabled={isRunning(vm) && POWER_OFF} run={moveAll}>
+            Change bus
+          </Action>
+          <Action run={attach}>Attach disk</Action>
+          <Action run={add}>Add disk</Action>
+        </>
+      }
+    >
+      <Table
+        rows={vm.drives ?? []}
+        empty="No drives."
+        columns={{
+          Device: (d) => d.node,
+          Type: (d) =>
+            d.kind === "disk" ? `Disk, ${size(d.bytes)}${d.mode === "persistent" ? "" : ", independent"}` : "CD drive",
+          File: (d) => d.path ?? "Empty",
+        }}
+        actions={(d) => (
+          <>
+            {d.kind === "disk" ? (
+              <Action run={() => edit(d)}>Edit</Action>
+            ) : (
+              <Action run={() => insert(d.node)}>Change</Action>
+            )}
+            <Remove
+              vm={vm}
+              node={d.node}
+              disabled={isRunning(vm) && (d.kind !== "disk" || !/^(scsi|virtio)/.test(d.node)) && POWER_OFF}
+            />
+          </>
+        )}
+      />
+    </Card>
+  );
+}
+
+function Nics({ vm }: VmProps) {
+  function toggle({ node, connected }: Nic): unknown {
+    const args = { vm: idOf(vm), settings: { [`${node}.startConnected`]: connected ? "FALSE" : "TRUE" } };
+    return connected
+      ? confirmRun("Disconnect", node, "The guest loses this network connection.", "set", args)
+      : run("set", args);
+  }
+  async function add(): Promise<void> {
+    const networks = await networkNames();
+    ask({
+      title: "Add a network adapter",
+      button: "Add",
+      body: (
+        <div class="fields">
+          <Choice label="Network" name="add_nic" options={networks} />
+          <Choice label="Model" name="nic_model" options={MODELS} />
+        </div>
+      ),
+      submit: (values) => change(vm, values),
+    });
+  }
+  async function edit({ node, network, model, mac }: Nic): Promise<void> {
+    const networks = await networkNames();
+    ask({
+      title: `Edit ${node}`,
+      button: "Save",
+      body: (
+        <>
+          <Choice label="Network" name="networkName" options={networks} value={network} />
+          {!isRunning(vm) && (
+            <div class="fields">
+              <Choice label="Model" name="virtualDev" options={MODELS} value={model} />
+              <Text label="MAC address" name="address" value={mac} />
+            </div>
+          )}
+        </>
+      ),
+      submit({ address = mac, ...values }) {
+        const settings = { ...filled(values), ...(address !== mac && { address, addressType: "static" }) };
+        return saveSettings(
+          vm,
+          Object.fromEntries(Object.entries(settings).map(([key, value]) => [`${node}.${key}`, String(value)])),
+        );
+      },
+    });
+  }
+  return (
+    <Card title="Network adapters" actions={<Action run={add}>Add adapter</Action>}>
+      <Table
+        rows={vm.nics ?? []}
+        empty="No network adapters."
+        columns={{
+          Device: (n) => n.node,
+          Network: (n) => n.network,
+          Link: (n) => <State value={n.connected ? "connected" : "disconnected"} />,
+          Model: (n) => n.model,
+          "MAC address": (n) => n.mac,
+        }}
+        actions={(n) => (
+          <>
+            <Action run={() => toggle(n)}>{n.connected ? "Disconnect" : "Connect"}</Action>
+            <Action run={() => edit(n)}>Edit</Action>
+            <Remove vm={vm} node={n.node} />
+          </>
+        )}
+      />
+    </Card>
+  );
+}
+
+export function Devices(props: VmProps) {
+  return (
+    <>
+      <Drives {...props} />
+      <Nics {...props} />
+    </>
+  );
+}

@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: LGPL-2.1-or-later
+// The commands that change the state of a VM.
+export interface Command {
+  label: string;
+  /** The states in which it applies, as stateOf() gives them. */
+  states: string[];
+  operation: string;
+  args?: object;
+  /** What the confirmation says.  Without this, there is none. */
+  warning?: string;
+  kind?: "primary" | "danger";
+}
+
+const UNSAVED = "The guest does not shut down, so unsaved data is lost.";
+const OFF = ["off", "crashed"];
+
+/** The first one that applies is the VM's main button. */
+export const commands: Command[] = [
+  { label: "Power on", states: OFF, operation: "start", kind: "primary" },
+  { label: "Resume", states: ["paused", "suspended"], operation: "resume", kind: "primary" },
+  { label: "Shut down", states: ["on"], operation: "stop", warning: "The guest is asked to shut down." },
+  { label: "Restart", states: ["on"], operation: "reboot", warning: "The guest is asked to restart." },
+  {
+    label: "Suspend",
+    states: ["on", "paused"],
+    operation: "suspend",
+    warning: "The guest stops, and its memory is saved to the datastore.",
+  },
+  { label: "Reset", states: ["on"], operation: "reset", warning: UNSAVED, kind: "danger" },
+  {
+    label: "Power off",
+    states: ["on", "paused", "suspended", "unknown"],
+    operation: "stop",
+    args: { hard: true },
+    warning: UNSAVED,
+    kind: "danger",
+  },
+];
+
+export const inventoryCommands: Command[] = [
+  { label: "Convert to template", states: OFF, operation: "template" },
+  { label: "Convert to VM", states: ["template"], operation: "template", args: { undo: true } },
+  {
+    label: "Unregister",
+    states: [...OFF, "template", "invalid", "inaccessible"],
+    operation: "unregister",
+    warning: "The VM leaves the inventory. Its files stay.",
+  },
+  {
+    label: "Delete",
+    states: [...OFF, "template"],
+    operation: "delete",
+    warning: "The VM, its disks and its snapshots are permanently deleted.",
+    kind: "danger",
+  },
+];

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: LGPL-2.1-or-later
+// The host words its messages for the command line.  These functions put them in the terms of the console.
+
+let mountpoints: [string, string][] = [];
+
+export function setMountpoints(datastores: { name: string; mountpoint: string; uuid?: string }[]): void {
+  mountpoints = datastores
+    .flatMap((d) => [d.mountpoint, `/vmfs/volumes/${d.uuid}`].map((path): [string, string] => [path, `[${d.name}]`]))
+    .sort((a, b) => b[0].length - a[0].length);
+}
+
+const remedies: [RegExp, string][] = [
+  [/'hv datastore adopt/, "adopt it on its page"],
+  [/'hv (datastore|storage) /, "see Storage"],
+  [/'hv network /, "see Networks, or change the adapter in the VM's settings"],
+  [/'hv (cluster|drs|ha|host maintenance) /, "see Cluster"],
+  [/'hv backup /, "see Backups"],
+  [/'hv snapshot /, "see the VM's snapshots"],
+  [/'hv task /, "see Tasks"],
+  [/'hv update /, "see Updates"],
+  [/'hv register --name/, "choose another name"],
+  [/'hv stop/, "power off the VM"],
+  [/'hv start/, "power on the VM"],
+  [/'vdisk delete/, "attach it again, or delete it in the datastore's files"],
+];
+const COMMAND = /'(hv|vdisk|vmfs|systemctl)[ '-]|(^| )--[a-z]/;
+
+/** Advice for the command line is replaced or left out.  The first clause, the cause, always stays. */
+export function reword(text: string): string {
+  for (const [path, name] of mountpoints)
+    text = text.replaceAll(`${path}/`, () => `${name} `).replaceAll(`${path} `, () => `${name} `);
+  const [cause, ...advice] = text.split("; ");
+  const kept = advice.map((clause) =>
+    COMMAND.test(clause) ? remedies.find(([pattern]) => pattern.test(clause))?.[1] : clause,
+  );
+  return [cause, ...new Set(kept.filter(Boolean))].join("; ");
+}
+
+export const guestSystems: [string, string][] = [
+  ["otherlinux-64", "Linux"],
+  ["debian12-64", "Debian 12"],
+  ["ubuntu-64", "Ubuntu"],
+  ["rhel8-64", "Red Hat Enterprise Linux 8"],
+  ["rhel9-64", "Red Hat Enterprise Linux 9"],
+  ["sles15-64", "SUSE Linux Enterprise 15"],
+  ["windows9-64", "Windows 10"],
+  ["windows11-64", "Windows 11"],
+  ["windows9srv-64", "Windows Server 2016"],
+  ["windows2019srv-64", "Windows Server 2019"],
+  ["windows2019srvnext-64", "Windows Server 2022"],
+  ["windows2022srvnext-64", "Windows Server 2025"],
+  ["freebsd13-64", "FreeBSD 13"],
+  ["other-64", "Other"],
+];
+
+export function guestName(id = ""): string {
+  const known = guestSystems.find(([value]) => value === id.toLowerCase())?.[1];
+  const family = id
+    .replace(/-64$/, "")
+    .replace(/^other.+linux$/, "linux")
+    .replace(/(\D)(\d)/, "$1 $2");
+  return known ?? family.charAt(0).toUpperCase() + family.slice(1);
+}
