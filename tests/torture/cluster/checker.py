@@ -19,14 +19,15 @@ class VM:
     def __init__(self, letter, datastore, protected):
         self.letter, self.name, self.datastore, self.protected = letter, f"vm-{letter}", datastore, protected
         self.wanted = False
-        self.settings, self.snapshots = {}, {}
+        self.settings, self.snapshots, self.tokens, self.backup = {}, {}, {}, None
         self.least = {"cpus": 1, "memory_bytes": 0, "disk_bytes": 1 << 20}
         self.busy = threading.Lock()
         self.steps = {}
         self.last_step_at = 0
 
     def find(self, machines):
-        return next((m for m in machines if m["vmx"].endswith(f"/vm-{self.letter}.vmx")), None)
+        return next((m for m in machines
+                     if m["vmx"].endswith(f"/vm-{self.letter}.vmx") and "/restored" not in m["vmx"]), None)
 
 
 class Checker:
@@ -73,7 +74,8 @@ class Checker:
         host = rnd.choice(self.lab.healthy() or self.lab.powered())
         name = rnd.choice(list(self.vms.values())).name or "unknown"
         args = rnd.choice([("list",), ("status", name), ("ha", "status"),
-                           ("cluster", "status"), ("datastore", "list"), ("task", "list"), ("metrics",)])
+                           ("cluster", "status"), ("datastore", "list"), ("task", "list"), ("metrics",),
+                           ("alarm", "list"), ("history", name), ("backup", "status")])
         for args in args, ("top",):
             try:
                 outcome = self.lab.hv(host, *args, limit=QUERY_DEADLINE)
@@ -100,7 +102,11 @@ class Checker:
         self.check_sizes(vm, listed)
         config = lab.run(1, "cat", listed["vmx"]).output
         snapshots = [s["name"] for s in lab.must(1, "snapshot", "list", listed["vmx"])["snapshots"]]
+        tokens = [token["name"] for token in lab.must(1, "token", "list")["tokens"]]
+        if vm.backup and not lab.hv(1, "backup", "verify", vm.backup).ok:
+            raise Violation("M2", f"the backup {vm.backup} should be intact", vm.letter)
         for promised, present in (vm.settings, lambda key: f"{key} = " in config), \
+                                 (vm.tokens, lambda name: name in tokens), \
                                  (vm.snapshots, lambda name: name in snapshots):
             for name, expected in promised.items():
                 if expected not in (None, present(name)):
@@ -159,6 +165,9 @@ class Checker:
             if tasks or counts != [len(machines)] * 2 or any(m["state"] != "on" for m in machines):
                 raise Violation("M7", f"host{host} has the tasks {tasks}, {counts} QEMUs and supervisors, and the VMs "
                                 f"{[(m['vmx'], m['state'], m.get('reason')) for m in machines]}")
+        alarms = [lab.must(host, "alarm", "list")["alarms"] for host in lab.hosts]
+        if any(own != alarms[0] for own in alarms) or {"host-down", "datastore-lost"} & {a["type"] for a in alarms[0]}:
+            raise Violation("M7", f"alarms differ between the hosts, or have outlived their cause: {alarms}")
         for host in lab.must(1, "cluster", "status")["hosts"]:
             if host.get("reservations") or host["entering_maintenance"]:
                 raise Violation("M7", f"{host['name']} still has a reservation or an evacuation: {host}")

@@ -45,6 +45,9 @@ class Round:
         for vm in self.checker.vms.values():
             self.create(vm)
         self.lab.must(1, "drs", "rule", "add", "apart", "anti-affinity", *(f"vm-{letter}" for letter in APART))
+        for job, vms, schedule in ("manual", "vm-*", "manual"), ("scheduled", "vm-a,vm-c", "every 1m"):
+            self.lab.must(1, "backup", "job", "add", job, f"{self.lab.dir}/jobs", "--vms", vms, "--schedule", schedule,
+                          "--keep", "2")
         for i, vm in enumerate(self.vms):
             vm.wanted = True
             self.lab.must(1, "start", vm.name, "--host", f"host{self.lab.hosts[i % len(self.lab.hosts)]}")
@@ -103,6 +106,7 @@ class Round:
     def check_end(self):
         for host in self.lab.hosts:
             self.lab.hv(host, "host", "maintenance", "exit")
+        self.lab.hv(1, "backup", "job", "remove", "scheduled")
         self.checker.check_leftovers()
         self.checker.check_settings()
         for vm in self.vms:

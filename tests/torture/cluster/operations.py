@@ -142,6 +142,43 @@ def backup(c):
                                                     f"{c.lab.dir}/backup-{c.vm.letter}"))
 
 
+@operation(2)
+def backup_and_restore(c):
+    outcome = c.either(("backup", "run", "manual", c.name), "backup.run", name="manual", vms=[c.name])
+    if not outcome.ok:
+        return
+    c.vm.backup = outcome.json["backups"][0]["backup"]
+    restored = c.hv("backup", "restore", c.vm.backup, "--name", f"restored{next(serial)}", "--dir", "ds")
+    if "damaged" in restored.error:
+        raise Violation("M2", f"{c.vm.backup} was completed, but is damaged", c.vm.letter)
+    if restored.ok:
+        c.hv("delete", "--yes", restored.json["vmx"])
+
+
+@operation(1)
+def token(c):
+    name = next((name for name, exists in c.vm.tokens.items() if exists), None)
+    if name:
+        outcome = c.hv("token", "revoke", name)
+        c.vm.tokens[name] = False if outcome.ok else True if outcome.refused else None
+    else:
+        name = f"token{next(serial)}"
+        c.vm.tokens[name] = effect(c.either(("token", "create", name), "token.create", name=name))
+
+
+@operation(1)
+def handle_alarm(c):
+    listed = c.hv("alarm", "list")
+    for alarm in listed.json["alarms"][:1] if listed.ok else []:
+        c.hv("alarm", c.rnd.choice(["acknowledge", "clear"]), str(alarm["id"]))
+    c.hv("alarm", "rule", "set", "snapshot-old", "--threshold", str(c.rnd.randint(1, 9)))
+
+
+@operation(1)
+def collect_logs(c):
+    c.hv(*c.rnd.choice([("log", c.name), ("host", "logs"), ("host", "bundle", f"{c.lab.dir}/bundle{next(serial)}")]))
+
+
 @operation(1)
 def move(c):
     target = "ds" if c.vm.datastore == "ds2" else "ds2"
@@ -224,7 +261,7 @@ def move_cluster_state(c):
 @operation(3)
 def burst(c):
     """Several commands on one VM at once."""
-    steps = [set_value, set_value, snapshot, migrate, c.rnd.choice([migrate, stop, backup, move]),
+    steps = [set_value, set_value, snapshot, migrate, c.rnd.choice([migrate, stop, backup, backup_and_restore, move]),
              c.rnd.choice([grow, extend])]
     with ThreadPoolExecutor(len(steps)) as pool:
         for done in [pool.submit(step, c) for step in steps]:
