@@ -7,6 +7,7 @@
 
 #define THREADS 16u
 #define SWEEP_INTERVAL_S 20u
+#define QUIET_VMS_PER_SWEEP 25u
 #define GRACE_S 55u /* for a backup to begin reading its snapshot */
 #define DESCRIBE_INTERVAL_S 3u
 #define DESCRIBE_ALL_ROUNDS 100u
@@ -86,20 +87,26 @@ static json_t *vms_to_sweep(struct hostd *h, const json_t *before)
 	return vms;
 }
 
+/* VMs that are off and have no temporary snapshot take turns, so that a large inventory costs little. */
 void *upkeep_snapshots(void *arg)
 {
 	json_auto_t *vms = NULL;
 	struct hostd *h = arg;
 
-	while (!h->stopping) {
-		json_auto_t *before = vms, *list = json_array();
+	for (size_t round = 0; !h->stopping; round++) {
+		json_auto_t *before = vms, *list = json_array(), *running = NULL;
 		const char *vmx;
+		size_t i = 0;
 		json_t *vm;
 
 		sleep(SWEEP_INTERVAL_S);
 		vms = vms_to_sweep(h, before);
+		running = hostd_running();
 		json_object_foreach(vms, vmx, vm)
-			json_array_append(list, vm);
+			if (i++ % div_up(json_object_size(vms), QUIET_VMS_PER_SWEEP) ==
+				    round % div_up(json_object_size(vms), QUIET_VMS_PER_SWEEP) ||
+			    json_array_size(json_object_get(vm, "ids")) || json_object_get(running, vmx))
+				json_array_append(list, vm);
 		vm_for_each_parallel(list, 2, sweep, h);
 	}
 	return NULL;
