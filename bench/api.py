@@ -2,6 +2,7 @@
 """Run by bench/api, with the process IDs of lunette-hostd, lunette-api and vmfs-fuse, and what to measure."""
 import json
 import os
+import shutil
 import statistics
 import subprocess
 import sys
@@ -70,8 +71,20 @@ def listing() -> None:
               f"load {os.getloadavg()[0]:.1f}", flush=True)
 
 
+def console() -> None:
+    script = Path(os.environ["SRC"]) / "bench/console.mjs"
+    subprocess.run(["node", script, shutil.which("chromium") or "chromium", *sys.argv[1:4]], check=True)
+    subprocess.run(["hv", "start", "web"], check=True)
+    time.sleep(60)
+    [history] = Path(os.environ["LUNETTE_STATE_DIR"]).glob("history/*/vm-*")
+    print(f"history of a VM: {history.stat().st_size / 1024:.0f} KiB")
+
+
 if "upload" in sys.argv[4]:
     upload()
-if "list" in sys.argv[4]:
+if "list" in sys.argv[4] or "console" in sys.argv[4]:
     copy_vms()
+if "list" in sys.argv[4]:
     listing()
+if "console" in sys.argv[4]:
+    console()
