@@ -53,7 +53,7 @@ static void merge_step(const json_t *calls, size_t row, bool is_datastore, json_
 			sum += json_number_value(value);
 			n += json_is_number(value);
 		}
-		if (!n)
+		if (n < 1)
 			continue;
 		sum /= is_datastore && k != MONITOR_BYTES && k != MONITOR_LATENCY ? 1 : n;
 		json_object_set_new(sample, series[k],

@@ -8,4 +8,7 @@
 /* Call this after cluster_start().  It starts threads. */
 int monitor_start(struct hostd *h, struct err *err);
 
+/* Waits for the notifications that are on their way, which the next start would send again. */
+void monitor_stop(void);
+
 #endif

@@ -7,11 +7,14 @@
 
 #define FIRST_PAUSE_S 2u
 #define MAX_PAUSE_S 300u
+#define STOP_WAIT_S 10u
 #define MAX_BATCH 100u
 #define MAX_TARGETS 32u
 #define MAX_ADDRESS 2000u
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static _Atomic bool stopping;
+static _Atomic unsigned sending; /* threads between a delivery and its record */
 static json_t *deliveries; /* by target: "busy", and after a failure "error", "pause_s" and "retry_ns" */
 
 static const char *next_event(const json_t *alarm, const json_t *target)
@@ -77,15 +80,26 @@ static void *deliver(void *arg)
 	struct err err;
 	int sent = 1;
 
-	while (sent > 0) {
+	sending++;
+	while (sent > 0 && !stopping) {
 		json_auto_t *notices = monitor_is_notifier() ? pending_for(target) : NULL;
 
 		sent = json_array_size(notices) ? monitor.send(js_string(target, "address") ?: "", notices, &err) : 0;
 		for (int i = 0; i < sent; i++)
 			monitor_alarm_sent(json_array_get(notices, (size_t)i), name);
 	}
-	end_delivery(name, sent ? err.msg : NULL);
+	sending--;
+	end_delivery(name, sent < 0 ? err.msg : NULL);
 	return NULL;
+}
+
+void monitor_stop(void)
+{
+	const uint64_t deadline = clock_boot_ns() + STOP_WAIT_S * NS_PER_S;
+
+	stopping = true;
+	while (sending && clock_boot_ns() < deadline)
+		usleep(20000);
 }
 
 /* Each target has its own thread, so one that hangs delays no other. */

@@ -110,6 +110,7 @@ static int run(struct cli *c)
 	report_ready(ready_fd);
 	while (!sigwait(&stop, &sig) && sig == SIGHUP)
 		api_reload();
+	monitor_stop();
 	hostd_stop(h);
 	_exit(EXIT_OK); /* other threads still run */
 }

@@ -19,7 +19,8 @@ received()
 mkdir "$T/bin" "$T/mail"
 cat >"$T/bin/sendmail" <<END
 #!/bin/sh
-[ "\$*" = '-i -- ops@example.com' ] && cat >"$T/mail/.\$\$" && mv "$T/mail/.\$\$" "$T/mail/\$\$"
+[ "\$*" = '-i -- ops@example.com' ] && cat >"$T/mail/.\$\$" && mv "$T/mail/.\$\$" "$T/mail/\$\$" &&
+	sleep 1
 END
 chmod +x "$T/bin/sendmail"
 PATH=$T/bin:$PATH
@@ -51,6 +52,7 @@ echo "== a crash is sent once, after the webhook is back"
 touch "$T/hook.down"
 kill -KILL "$(field "$NAME" .pid)"
 await test -s "$T/hook.refused"
+await compgen -G "$T/mail/*" # sendmail has not ended yet
 kill $HOSTD
 wait $HOSTD
 rm "$T/hook.down"
