@@ -232,7 +232,7 @@ static void count_record(int sent, int version, int type, const void *data, size
 
 	(void)version;
 	if (!sent && type == SSL3_RT_HEADER && size == SSL3_RT_HEADER_LENGTH && SSL_is_init_finished(ssl))
-		c->received += max_u64(header[3] << 8 | header[4], overhead) - overhead;
+		c->received += max_u64(header[3] * 256u + header[4], overhead) - overhead;
 }
 
 static void accept_connection(void)
