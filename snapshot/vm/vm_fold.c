@@ -28,9 +28,13 @@ static int fold_link(struct snap_vm *vm, const char *node, const char *link, con
 		r = vm_is_clone(vm, link, &clone, err);
 	if (!r && !clone && above)
 		r = vm_is_clone(vm, above, &clone, err);
-	if (!r && live)
+	if (!r && live) {
 		r = p->ops->fold(p->ops->ctx, node, link, above, !clone, moved, err);
-	else if (!r)
+		/* Only an offline fold can grow a sparse parent. */
+		live = !r || !err || err->cause != ERR_REFUSED || vm_is_running(p);
+		r = live ? r : 0;
+	}
+	if (!r && !live)
 		r = fold_known(vm->store, link, above, !clone, vm_may_fold, moved, p->progress, err);
 	if (!r && vm_is_running(p))
 		r = vm_load_vmx(vm, err);

@@ -71,6 +71,18 @@ hv stop --hard sizer
 hv extend sizer ide0:0 6M
 equal "$(field sizer '.drives[0].bytes')" $((6 << 20))
 
+echo "a delta disk that has outgrown its parent delta does not block later snapshots"
+hv start sizer
+for name in lower upper; do hv snapshot create sizer --name $name; done
+hv extend sizer ide0:0 7M
+hv snapshot delete sizer upper
+hv snapshot create sizer --name later
+counts sizer 7
+hv stop --hard sizer
+hv snapshot delete-all sizer
+hv snapshot consolidate sizer
+equal "$(field sizer '.drives[0] | "\(.bytes) \(.path)"')" "$((7 << 20)) $T/mnt-a/sizer/sizer.vmdk"
+
 echo "an I/O limit slows a guest down"
 # Reads its first sector without end.
 boot_sector "$T/reader.img" '\xb8\x01\x02\xbb\x00\x10\xb9\x01\x00\xba\x80\x00\xcd\x13\xeb\xf0'
