@@ -221,12 +221,11 @@ static void on_command(struct iscsi_context *ctx, int status, void *data, void *
 		return;
 	}
 	c->sc.status = (uint8_t)status;
-	c->sc.sense = (struct sc_sense){
-		.key = (uint8_t)t->sense.key, .asc = (uint8_t)(t->sense.ascq >> 8),
-		.ascq = (uint8_t)t->sense.ascq,
-		.deferred = t->sense.error_type == SCSI_SENSE_FIXED_DEFERRED_ERRORS ||
-			    t->sense.error_type == SCSI_SENSE_DESCRIPTOR_DEFERRED_ERRORS,
-	};
+	/* The data segment is a length of two bytes and the sense data.  libiscsi's own parser reads
+	 * beyond a segment that is short or empty, so t->sense can hold any value. */
+	c->sc.sense = (struct sc_sense){ 0 };
+	if (status == SC_CHECK_CONDITION && t->datain.size > 2)
+		sc_sense_parse(t->datain.data + 2, (size_t)t->datain.size - 2, &c->sc.sense);
 	c->sc.moved = c->sc.len;
 	if (t->residual_status == SCSI_RESIDUAL_UNDERFLOW)
 		c->sc.moved -= t->residual < c->sc.len ? (uint32_t)t->residual : c->sc.len;
