@@ -30,9 +30,13 @@ static int fold_link(struct snap_vm *vm, const char *node, const char *link, con
 		r = vm_is_clone(vm, above, &clone, err);
 	if (!r && live) {
 		r = p->ops->fold(p->ops->ctx, node, link, above, !clone, moved, err);
-		/* Only an offline fold can grow a sparse parent. */
-		live = !r || !err || err->cause != ERR_REFUSED || vm_is_running(p);
-		r = live ? r : 0;
+		/* Only an offline fold can grow a sparse parent.  Until then the link stays. */
+		if (r == -EOPNOTSUPP && !vm_is_running(p)) {
+			live = false;
+			r = 0;
+		} else if (r == -EOPNOTSUPP && err) {
+			err->cause = ERR_REFUSED;
+		}
 	}
 	if (!r && !live)
 		r = fold_known(vm->store, link, above, !clone, vm_may_fold, moved, p->progress, err);

@@ -16,7 +16,7 @@ static int open_parent(struct snap_job *j, struct err *err)
 	int r = 0;
 
 	if (sectors > d->link[p]->desc.sectors && !link_is_flat(d->link[p]))
-		return err_set(err, ERR_REFUSED, "%s is larger than its sparse parent; power off the VM to "
+		return err_set(err, ERR_UNSUPPORTED, "%s is larger than its sparse parent; power off the VM to "
 			       "consolidate it",
 			       d->link[j->link]->path);
 	r = live_reopen(d, p, true, err);
