@@ -44,6 +44,7 @@ include hostd/module.am
 include cluster/module.am
 include backup/module.am
 include monitor/module.am
+include import/module.am
 include api/module.am
 include web/module.am
 include update/module.am
@@ -52,6 +53,7 @@ include tools/module.am
 include tests/module.am
 include tests/fuzz/module.am
 include tests/system/admin/module.am
+include tests/system/import/module.am
 include tests/system/api/module.am
 include tests/torture/module.am
 include bench/module.am

@@ -40,8 +40,7 @@ static const char *next_to_start(struct hostd *h, const json_t *state, json_t *w
 	void *rest;
 
 	json_object_foreach_safe(waiting, rest, name, due) {
-		const json_t *autostart =
-			json_object_get(json_object_get(json_object_get(state, "vms"), name), "autostart");
+		json_auto_t *autostart = vm_autostart_of(state, name);
 
 		if (!autostart) {
 			json_object_del(waiting, name);
@@ -58,13 +57,13 @@ static const char *next_to_start(struct hostd *h, const json_t *state, json_t *w
 static void start(struct hostd *h, const json_t *state, json_t *waiting, const char *name)
 {
 	const json_t *entry = json_object_get(json_object_get(state, "vms"), name);
-	json_auto_t *args = json_pack("{s:s}", "vm", name);
+	json_auto_t *args = json_pack("{s:s}", "vm", name), *settings = vm_autostart_of(state, name);
 	const int r = vm_is_supervised(&h->env, js_string(entry, "vmx") ?: "")
 			      ? -EBUSY
 			      : hostd_call(h, "autostart", "start", args, NULL, NULL, NULL);
 
 	if (!r)
-		sleep((unsigned)js_number(json_object_get(entry, "autostart"), "delay"));
+		sleep((unsigned)js_number(settings, "delay"));
 	if (r == -ENODEV)
 		js_u64(waiting, name, clock_boot_ns() + RETRY_S * NS_PER_S);
 	else

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Operations on virtual disks. */
+#include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "hostd/private.h"
 
@@ -48,10 +50,29 @@ static void put_extent(void *ctx, const struct snap_extent_info *x)
 		js_u64(out, "allocated_bytes", js_number(out, "allocated_bytes") + (uint64_t)st.st_blocks * 512);
 }
 
+/* Blocks that are allocated but not yet zeroed count as holes. */
+static bool is_fully_written(const char *extent)
+{
+	FD_AUTO int fd = open(extent ?: "", O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+	struct stat st;
+
+	return fd >= 0 && !fstat(fd, &st) && lseek(fd, 0, SEEK_HOLE) == st.st_size;
+}
+
 static int op_info(struct vm_call *c)
 {
-	js_arr(c->result, "extents");
-	return snap_disk_read_extents(c->store, disk_path(c), put_extent, c->result, c->err);
+	const json_t *extents = js_arr(c->result, "extents");
+	const int r = snap_disk_read_extents(c->store, disk_path(c), put_extent, c->result, c->err);
+	const char *first = js_string(json_array_get(extents, 0), "path");
+
+	if (!r && js_flag(c->args, "format"))
+		js_str(c->result, "format",
+		       js_string(c->result, "parent")
+			       ? str_ends_nocase(first ?: "", "-sesparse.vmdk") ? "sesparse" : "vmfssparse"
+		       : js_flag(c->result, "thin") ? "thin"
+		       : is_fully_written(first)    ? "eagerzeroedthick"
+						    : "zeroedthick");
+	return r;
 }
 
 static int read_format(struct vm_call *c, enum snap_format *format)
@@ -71,9 +92,46 @@ static int op_create_disk(struct vm_call *c)
 	return read_format(c, &p.format) ?: snap_disk_create(c->store, disk_path(c), &p, c->err);
 }
 
+static int op_link_disk(struct vm_call *c)
+{
+	MEM_AUTO char *parent = snap_full_name(c->store, disk_path(c)),
+		      *child = snap_full_name(c->store, js_string(c->args, "to"));
+	const struct snap_snapshot_params p = { .path = js_string(c->args, "to"),
+						.clone_of = parent,
+						.clone_as = child };
+
+	return parent && child ? snap_snapshot(c->store, disk_path(c), &p, NULL, c->err)
+			       : err_set(c->err, ERR_NOMEM, "%s", p.path);
+}
+
+static int op_fill_disk(struct vm_call *c)
+{
+	return snap_disk_fill(c->store, disk_path(c),
+			      js_is(c->args, "how", "inflate") ? SNAP_INFLATE
+			      : js_is(c->args, "how", "zero")  ? SNAP_EAGER_ZERO
+							       : SNAP_PUNCH,
+			      c->progress, c->err);
+}
+
 static int op_delete_disk(struct vm_call *c)
 {
 	return check_unused(c) ?: snap_disk_delete(c->store, disk_path(c), c->err);
+}
+
+/* With "replace", deletes the disk "to" if it exists. */
+static int make_way(struct vm_call *c)
+{
+	const char *to = js_string(c->args, "to");
+	VM_FILES_AUTO struct vm_files source = { 0 };
+	char real[PATH_MAX];
+	int r;
+
+	if (!js_flag(c->args, "replace") || !realpath(to, real))
+		return 0;
+	r = vm_files_add_disk(c, disk_path(c), &source);
+	if (!r && vm_files_find(&source, real))
+		return err_set(c->err, ERR_INVALID, "cannot replace %s: it is a part of the source", to);
+	return r ?: vm_run(c->env, "disk.delete", json_pack("{s:s}", "path", to), NULL, NULL, c->err);
 }
 
 static int op_copy_disk(struct vm_call *c)
@@ -82,14 +140,19 @@ static int op_copy_disk(struct vm_call *c)
 	struct snap_disk *d = NULL;
 	int r = read_format(c, &p.format) ?: snap_disk_open(c->store, disk_path(c), 0, &d, c->err);
 
-	r = r ?: snap_disk_clone(d, c->store, js_string(c->args, "to"), &p, NULL, c->err);
+	r = r ?: make_way(c) ?: snap_disk_clone(d, c->store, js_string(c->args, "to"), &p, NULL, c->err);
 	(void)snap_disk_close(d, NULL);
 	return r;
 }
 
+static void skip_extent(void *ctx, const struct snap_extent_info *x)
+{
+	(void)ctx, (void)x;
+}
+
 static int op_move_disk(struct vm_call *c)
 {
-	return check_unused(c) ?: snap_disk_rename(c->store, disk_path(c), js_string(c->args, "to"), c->err);
+	return check_unused(c) ?: snap_disk_read_extents(c->store, disk_path(c), skip_extent, NULL, c->err) ?: make_way(c) ?: snap_disk_rename(c->store, disk_path(c), js_string(c->args, "to"), c->err);
 }
 
 /* The datastore's daemon can also change a disk that a VM uses.  Steals @given. */
@@ -156,28 +219,40 @@ static int op_changes(struct vm_call *c)
 #define OLD_DISK(flags) VM_ARG("path", VM_ARG_DISK, VM_ARG_REQUIRED | (flags))
 #define NEW_DISK(name) VM_ARG(name, VM_ARG_PATH, VM_ARG_REQUIRED | VM_ARG_WRITTEN)
 #define FORMAT VM_ARG("format", VM_ARG_TEXT, 0), VM_ARG("adapter", VM_ARG_TEXT, 0)
+#define REPLACE VM_ARG("replace", VM_ARG_FLAG, 0)
 #define SIZE VM_ARG("bytes", VM_ARG_BYTES, VM_ARG_REQUIRED)
 
 static const struct vm_op operations[] = {
 	{ .name = "disk.info",
-	  .args = VM_ARGS(VM_ARG("path", VM_ARG_PATH, VM_ARG_REQUIRED)),
+	  .args = VM_ARGS(VM_ARG("path", VM_ARG_PATH, VM_ARG_REQUIRED), VM_ARG("format", VM_ARG_FLAG, 0)),
 	  .flags = VM_OP_API,
 	  .run = op_info },
 	{ .name = "disk.create",
 	  .args = VM_ARGS(NEW_DISK("path"), SIZE, FORMAT),
 	  .flags = CHANGE,
 	  .run = op_create_disk },
+	{ .name = "disk.link",
+	  .args = VM_ARGS(OLD_DISK(VM_ARG_WRITTEN), NEW_DISK("to")),
+	  .flags = CHANGE,
+	  .lock = VM_LOCK_DISK,
+	  .run = op_link_disk },
+	{ .name = "disk.fill",
+	  .args = VM_ARGS(OLD_DISK(VM_ARG_WRITTEN),
+			  { "how", VM_ARG_CHOICE, VM_ARG_REQUIRED, "inflate|zero|shrink", NULL }),
+	  .flags = CHANGE,
+	  .lock = VM_LOCK_DISK,
+	  .run = op_fill_disk },
 	{ .name = "disk.delete",
 	  .args = VM_ARGS(OLD_DISK(VM_ARG_WRITTEN)),
 	  .flags = CHANGE,
 	  .lock = VM_LOCK_DISK,
 	  .run = op_delete_disk },
 	{ .name = "disk.copy",
-	  .args = VM_ARGS(OLD_DISK(0), NEW_DISK("to"), FORMAT),
+	  .args = VM_ARGS(OLD_DISK(0), NEW_DISK("to"), FORMAT, REPLACE),
 	  .flags = CHANGE,
 	  .run = op_copy_disk },
 	{ .name = "disk.move",
-	  .args = VM_ARGS(OLD_DISK(VM_ARG_WRITTEN), NEW_DISK("to")),
+	  .args = VM_ARGS(OLD_DISK(VM_ARG_WRITTEN), NEW_DISK("to"), REPLACE),
 	  .flags = CHANGE,
 	  .lock = VM_LOCK_DISK,
 	  .run = op_move_disk },

@@ -180,15 +180,68 @@ static int check_destination(struct vm_call *c, const char *to)
 	return check_replaceable(c, to);
 }
 
+static int copy_tree(struct vm_call *c, const char *from, const char *to)
+{
+	json_auto_t *names = list_directory(from);
+	char source[PATH_MAX], target[PATH_MAX];
+	int r = names ? 0 : err_sys(c->err, errno, "cannot read %s", from);
+	struct stat st;
+	json_t *name;
+	size_t i;
+
+	json_array_foreach(names, i, name) {
+		if (r || str_ends_nocase(json_string_value(name), ".lck"))
+			continue;
+		path_format(target, "%s/%s", to, json_string_value(name));
+		if (lstat(path_format(source, "%s/%s", from, json_string_value(name)), &st) || !S_ISDIR(st.st_mode))
+			r = copy_file(source, target, c->progress, c->err);
+		else if (mkdir(target, st.st_mode & 0777))
+			r = err_sys(c->err, errno, "cannot create %s", target);
+		else
+			r = hv_sync_parent(target, c->err) ?: copy_tree(c, source, target);
+	}
+	return r;
+}
+
+/* The copy gets its name when it is complete.  The VMs in the directory must be off, and stay off meanwhile. */
+static int copy_directory(struct vm_call *c, const char *path, const char *to)
+{
+	json_auto_t *paths = json_object(), *copied = json_object();
+	char partial[PATH_MAX], real[PATH_MAX], below[PATH_MAX];
+	struct held_vms held = { 0 };
+	struct vm_call quiet = *c;
+	size_t removed = 0;
+	int r;
+
+	if (!access(to, F_OK))
+		return err_set(c->err, ERR_EXISTS, "%s exists, and a directory is not replaced; choose another name",
+			       to);
+	if (realpath(path, real) && path_resolve_existing(to, below) && path_below(below, real))
+		return err_set(c->err, ERR_INVALID, "cannot copy %s into itself", path);
+	if (!access(path_format(partial, "%s.partial", to), F_OK))
+		return err_set(c->err, ERR_EXISTS, "another copy runs or was interrupted; wait for it, or delete %s",
+			       partial);
+	if (mkdir(partial, 0755))
+		return err_sys(c->err, errno, "cannot create %s", partial);
+	r = collect(paths, path, 0, c->err) ?: hold_vms(c, paths, &held) ?: copy_tree(c, path, partial);
+	release_vms(&held);
+	if (!r && renameat2(AT_FDCWD, partial, AT_FDCWD, to, RENAME_NOREPLACE))
+		r = err_sys(c->err, errno, "cannot rename %s", partial);
+	quiet.err = NULL;
+	if (r && !collect(copied, partial, 0, NULL))
+		(void)remove_paths(&quiet, copied, false, &removed);
+	return r ?: hv_sync_parent(to, c->err);
+}
+
 static int op_copy_file(struct vm_call *c)
 {
 	const char *path = js_string(c->args, "path"), *to = js_string(c->args, "to");
 	struct stat st;
 
-	if (!stat(path, &st) && !S_ISREG(st.st_mode))
-		return err_set(c->err, ERR_IS_DIR, "cannot copy %s: it is not a file; copy its files, or clone the VM",
-			       path);
-	return check_destination(c, to) ?: copy_file(path, to, c->progress, c->err);
+	if (stat(path, &st) || S_ISREG(st.st_mode))
+		return check_destination(c, to) ?: copy_file(path, to, c->progress, c->err);
+	return S_ISDIR(st.st_mode) ? copy_directory(c, path, to)
+				   : err_set(c->err, ERR_INVALID, "cannot copy %s: it is a special file", path);
 }
 
 static int op_move_file(struct vm_call *c)

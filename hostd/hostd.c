@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Start and end of the host daemon, and its control socket. */
+#include <malloc.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/file.h>
@@ -139,6 +140,7 @@ int hostd_start(struct hostd *h, struct err *err)
 	};
 	int r;
 
+	mallopt(M_ARENA_MAX, 4); /* each would keep the most that one of its tasks has needed */
 	(void)mkdir(dir, 0755);
 	r = rpc_start(&params, &h->server, err);
 	if (r)
@@ -147,6 +149,7 @@ int hostd_start(struct hostd *h, struct err *err)
 	if (symlink(h->env.state_dir, path))
 		return err_sys(err, errno, "cannot create %s", path);
 	hostd_event(h, "host.started", NULL, "lunette-hostd %s started", PACKAGE_VERSION);
+	interfaces_restore(h);
 	task_log_recover(tasks_recover);
 	for (size_t i = 0; i < ARRAY_LEN(threads) && !r; i++)
 		r = thread_start(threads[i], h, err);

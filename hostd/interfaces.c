@@ -67,6 +67,23 @@ static json_t *current_interfaces(const struct vm_env *env)
 		       ?: json_object();
 }
 
+static void describe_link(json_t *out, const json_t *link)
+{
+	char path[PATH_MAX], text[32];
+	const long speed = strtol(
+		read_text(path_format(path, "/sys/class/net/%s/speed", js_string(link, "ifname")), text, sizeof(text)),
+		NULL, 10);
+	json_t *address;
+	size_t i;
+
+	js_u64(out, "mtu", js_number(link, "mtu"));
+	if (speed > 0)
+		js_u64(out, "speed_mbit", (uint64_t)speed);
+	json_array_foreach(json_object_get(link, "addr_info"), i, address)
+		if (js_is(address, "family", "inet"))
+			js_bool(out, "dhcp", js_flag(address, "dynamic"));
+}
+
 static int op_list(struct vm_call *c)
 {
 	json_auto_t *links = NULL, *managed = current_interfaces(c->env),
@@ -76,7 +93,7 @@ static int op_list(struct vm_call *c)
 	const uint64_t now = clock_boot_ns();
 	const char *name;
 
-	json_object_foreach(links, name, link)
+	json_object_foreach(links, name, link) {
 		json_array_append_new(
 			list, json_pack("{s:s, s:s, s:s, s:s*, s:s*, s:s*, s:O*, s:o, s:b}", "name", name, "type",
 					type_of(link), "state", js_is(link, "operstate", "UP") ? "up" : "down", "mac",
@@ -84,6 +101,8 @@ static int op_list(struct vm_call *c)
 					js_string(link, "link"), "vlan",
 					json_object_get(json_object_get(managed, name), "vlan"), "addresses",
 					addresses_of(link), "managed", json_object_get(managed, name) != NULL));
+		describe_link(json_array_get(list, json_array_size(list) - 1), link);
+	}
 	js_bool(c->result, "configurable", is_configurable());
 	if (pending)
 		js_u64(c->result, "revert_in_s", (max_u64(deadline_ns, now) - now) / NS_PER_S);
@@ -111,11 +130,54 @@ static int store(const struct vm_env *env, json_t *members, struct err *err)
 	return host_state_edit(&(struct vm_call){ .env = env, .args = owned, .err = err }, store_members);
 }
 
+static bool is_internal_bridge(const json_t *entry)
+{
+	return js_is(entry, "type", "bridge") && !json_array_size(json_object_get(entry, "ports")) &&
+	       !js_string(entry, "address");
+}
+
+static int ip_link(const char *const *argv, struct err *err)
+{
+	return proc_capture(argv, &(struct proc_limits){ .timeout_s = APPEAR_TIMEOUT_S }, NULL, err);
+}
+
+/* A bridge without ports and addresses concerns no other network configuration, so it works without systemd-networkd.
+ */
+static int apply(json_t *before, json_t *after, struct err *err)
+{
+	const char *name;
+	json_t *entry;
+	int r = 0;
+
+	if (is_configurable())
+		return networkd_apply(before, after, err);
+	json_object_foreach(before, name, entry)
+		if (!r && is_internal_bridge(entry) && !json_object_get(after, name) && if_nametoindex(name))
+			r = ip_link((const char *[]){ "ip", "link", "delete", "dev", name, NULL }, err);
+	json_object_foreach(after, name, entry)
+		if (!r && is_internal_bridge(entry) && !if_nametoindex(name) &&
+		    ip_link((const char *[]){ "ip", "link", "add", "name", name, "up", "type", "bridge",
+					      "vlan_filtering", "1", NULL },
+			    NULL))
+			r = ip_link((const char *[]){ "ip", "link", "add", "name", name, "up", "type", "bridge", NULL },
+				    err);
+	return r;
+}
+
+void interfaces_restore(struct hostd *h)
+{
+	json_auto_t *confirmed = host_state_member(&h->env, "interfaces");
+	struct err err;
+
+	if (!is_configurable() && apply(NULL, confirmed, &err))
+		hostd_event(h, "network.failed", NULL, "cannot create a bridge: %s", err.msg);
+}
+
 static int revert(struct hostd *h, const char *why, struct err *err)
 {
 	json_auto_t *pending = host_state_member(&h->env, "pending_interfaces"),
 		    *confirmed = host_state_member(&h->env, "interfaces");
-	const int r = pending ? networkd_apply(pending, confirmed, err)
+	const int r = pending ? apply(pending, confirmed, err)
 					?: store(&h->env, json_pack("{s:n}", "pending_interfaces"), err)
 			      : err_set(err, ERR_NOT_FOUND, "no change of the interfaces is waiting for confirmation");
 
@@ -261,9 +323,11 @@ static int change(struct vm_call *c, bool adding)
 	json_auto_t *pending = host_state_member(c->env, "pending_interfaces");
 	int r;
 
-	if (!is_configurable())
-		return err_set(c->err, ERR_UNSUPPORTED,
-			       "systemd-networkd does not run on this host; use its own network configuration");
+	if (!is_configurable() &&
+	    !is_internal_bridge(adding ? c->args : json_object_get(before, js_string(c->args, "name"))))
+		return err_set(
+			c->err, ERR_UNSUPPORTED,
+			"systemd-networkd does not run on this host; use its own network configuration for anything but a bridge without ports");
 	if (pending)
 		return err_set(c->err, ERR_BUSY,
 			       "the last change of the interfaces is not confirmed; confirm or revert it first");
@@ -273,7 +337,7 @@ static int change(struct vm_call *c, bool adding)
 	r = r ?: store(c->env, json_pack("{s:O}", "pending_interfaces", after), c->err);
 	if (r)
 		return r;
-	r = networkd_apply(before, after, c->err) ?: await_link(js_string(c->args, "name"), adding, c->err);
+	r = apply(before, after, c->err) ?: await_link(js_string(c->args, "name"), adding, c->err);
 	deadline_ns = r ? 0 : clock_boot_ns() + timeout * NS_PER_S;
 	if (r)
 		(void)revert(hostd_of(c), "it has failed", NULL);

@@ -89,6 +89,8 @@ void *upkeep_stops(void *arg);
 void *upkeep_snapshots(void *arg);
 void *upkeep_descriptions(void *arg);
 /* Reverts a change of the interfaces that is not confirmed in time. */
+/* Creates the bridges that systemd-networkd would, if that does not run. */
+void interfaces_restore(struct hostd *h);
 void *watch_interfaces(void *arg);
 /* Keeps hostd.prom in the control directory up to date. */
 void *export_metrics(void *arg);

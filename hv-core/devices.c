@@ -377,8 +377,25 @@ static int read_serial_or_warn(const struct model *x, unsigned n)
 	if (rc) {
 		x->m->serials[n] = (struct hv_serial){ .kind = HV_SERIAL_NONE };
 		model_warn(x, "%s; the port is left out", why.msg);
+	} else if (x->m->serials[n].kind && dict_bool(model_get(x, "serial%u.startConnected", n)) == 0) {
+		x->m->serials[n].kind = n ? HV_SERIAL_DISCONNECTED : HV_SERIAL_NONE;
 	}
 	return 0;
+}
+
+/* Most VMs from ESXi have a drive without an image, which is left out. */
+static int read_floppy(const struct model *x, unsigned n)
+{
+	const char *file = model_get(x, "floppy%u.fileName", n);
+
+	if (dict_bool(model_get(x, "floppy%u.present", n)) != 1 || dict_bool(model_get(x, "floppy%u.startConnected", n)) == 0)
+		return 0;
+	if (strcasecmp(model_get(x, "floppy%u.fileType", n) ?: "", "file") != 0 || !file || !*file) {
+		model_warn(x, "floppy%u is left out: it has no image file", n);
+		return 0;
+	}
+	x->m->floppies[n] = x->m->store ? snap_resolve(x->m->store, x->m->vmx_path, file) : hv_resolve(x->m->dir, file);
+	return x->m->floppies[n] ? 0 : err_set(x->err, ERR_NOMEM, "machine");
 }
 
 /* A passed-through device is essential to its guest. */
@@ -413,5 +430,7 @@ int model_devices(const struct model *x)
 		rc = read_nic(x, n);
 	for (n = 0; n < HV_MAX_SERIALS && !rc; n++)
 		rc = read_serial_or_warn(x, n);
+	for (n = 0; n < HV_MAX_FLOPPIES && !rc; n++)
+		rc = read_floppy(x, n);
 	return rc ? rc : check_others(x);
 }

@@ -34,6 +34,7 @@ static const struct member {
 	MEMBER(disk_queues, HV_VHOST_QUEUES_MAX),
 	MEMBER(net_queues, HV_NET_QUEUES_MAX),
 	MEMBER(page_reporting, 1),
+	MEMBER(floppies, (1u << HV_MAX_FLOPPIES) - 1),
 	MEMBER(seed, HV_SEED_PVSCSI + HV_MAX_CONTROLLERS - 1),
 };
 
@@ -95,7 +96,8 @@ static uint64_t seed_place(const struct hv_machine *m)
 
 static bool needs_record(const struct hv_machine *m)
 {
-	bool needs = m->layout.features || m->cpu_hot_add || m->memory_hot_add || m->has_cloud_init || m->nested;
+	bool needs = m->layout.features || m->cpu_hot_add || m->memory_hot_add || m->has_cloud_init || m->nested ||
+		     m->floppies[0] || m->floppies[1];
 
 	for (size_t i = 0; i < m->n_drives; i++)
 		needs |= m->drives[i].iops_limit || m->drives[i].bps_limit;
@@ -130,6 +132,8 @@ void hv_hardware_choose(struct hv_machine *m, enum hv_accel accel, unsigned flag
 	h->nested = choose_nesting(m, accel);
 	h->cpus = m->cpus;
 	h->base_mb = m->memory_mb;
+	for (unsigned i = 0; i < HV_MAX_FLOPPIES; i++)
+		h->floppies |= (uint64_t)(m->floppies[i] != NULL) << i;
 	if (!(flags & HV_HARDWARE_MANAGED))
 		return;
 	h->max_cpus = m->cpu_hot_add ? most_cpus(m) : 0;

@@ -35,6 +35,7 @@ int hv_dict_set(const char *path, const char *key, const char *value, struct err
 #define HV_MAX_DRIVES 128u
 #define HV_MAX_NICS 10u
 #define HV_MAX_SERIALS 4u
+#define HV_MAX_FLOPPIES 2u
 #define HV_MAX_CPUS 255u
 #define HV_PCI_SLOTS 32u
 #define HV_FIRST_PORT 16u       /* with HV_LAYOUT_PORTS, the slots from here on are PCI Express ports */
@@ -52,7 +53,7 @@ enum hv_disk_mode { HV_MODE_PERSISTENT, HV_MODE_INDEP_PERSISTENT, HV_MODE_INDEP_
 enum hv_nic_model { HV_NIC_VLANCE, HV_NIC_E1000, HV_NIC_E1000E, HV_NIC_VMXNET3, HV_NIC_VIRTIO };
 enum hv_firmware { HV_FIRMWARE_BIOS, HV_FIRMWARE_EFI };
 enum hv_serial_kind { HV_SERIAL_NONE, HV_SERIAL_STDIO, HV_SERIAL_FILE, HV_SERIAL_SOCKET,
-		      HV_SERIAL_TCP_SERVER, HV_SERIAL_TCP_CLIENT, HV_SERIAL_FD };
+		      HV_SERIAL_TCP_SERVER, HV_SERIAL_TCP_CLIENT, HV_SERIAL_FD, HV_SERIAL_DISCONNECTED };
 
 const char *hv_bus_to_str(enum hv_bus bus);                     /* "scsi" */
 const char *hv_adapter_to_str(enum hv_adapter adapter);         /* "pvscsi" */
@@ -156,6 +157,7 @@ struct hv_hardware {
 	uint64_t base_mb, max_mb, dimm_mb[HV_MAX_DIMMS];
 	uint64_t disk_queues, net_queues;
 	uint64_t page_reporting, seed;
+	uint64_t floppies;                      /* a bit for each drive */
 };
 
 struct hv_machine {
@@ -175,6 +177,8 @@ struct hv_machine {
 	struct hv_nic nics[HV_MAX_NICS];
 	size_t n_nics;
 	struct hv_serial serials[HV_MAX_SERIALS];       /* by port; kind NONE: absent */
+	char *floppies[HV_MAX_FLOPPIES];        /* the images of connected drives, or NULL */
+	uint64_t boot_delay_ms, boot_retry_ms;  /* 0: none */
 	unsigned hw_version;
 	bool is_template, secure_boot, tpm, usb, has_genid;
 	uint64_t genid[2];
@@ -184,6 +188,8 @@ struct hv_machine {
 	bool from_esxi;                         /* VMware has assigned PCI slots */
 	bool cpu_hot_add, memory_hot_add, nested, has_cloud_init;
 	unsigned max_cpus;                      /* for hot add; 0: automatic */
+	bool syncs_clock;                       /* the guest's clock is set every minute */
+	bool is_incomplete;                     /* its disks are still being imported */
 	bool keeps_clock;                       /* the guest's clock is not set after a pause */
 	char *boot_order, *hdd_order;           /* comma-separated; may be empty */
 	struct hv_vnc vnc;

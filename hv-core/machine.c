@@ -231,6 +231,8 @@ void hv_machine_free(struct hv_machine *m)
 	}
 	for (i = 0; i < HV_MAX_SERIALS; i++)
 		mem_free(m->serials[i].target);
+	for (i = 0; i < HV_MAX_FLOPPIES; i++)
+		mem_free(m->floppies[i]);
 	for (i = 0; i < m->n_nics; i++)
 		mem_free(m->nics[i].network);
 	json_decref(m->warnings);

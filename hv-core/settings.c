@@ -172,6 +172,7 @@ static void read_hardware_options(const struct model *x)
 
 	m->profile = hv_profile_find(m->guest_os);
 	m->is_template |= read_flag(x, "lunette.template");
+	m->is_incomplete = read_flag(x, "lunette.incomplete");
 	m->cpu_hot_add = read_flag(x, "vcpu.hotadd");
 	m->memory_hot_add = read_flag(x, "mem.hotadd");
 	m->max_cpus = (unsigned)read_number(x, "maxvcpus", 1, HV_MAX_CPUS);
@@ -207,6 +208,17 @@ static void read_io_limits(const struct model *x)
 	}
 }
 
+/* The firmware takes 16 bits of milliseconds. */
+static uint64_t read_delay(const struct model *x, const char *key, uint64_t otherwise)
+{
+	const char *text = dict_get(x->d, key);
+	uint64_t ms = otherwise;
+
+	if (text && !hv_parse_u64(text, 0, UINT16_MAX, &ms))
+		model_warn(x, "%s is not applied: expected up to %u milliseconds", key, UINT16_MAX);
+	return ms;
+}
+
 int model_settings(const struct model *x)
 {
 	struct hv_machine *m = x->m;
@@ -214,6 +226,10 @@ int model_settings(const struct model *x)
 	m->hw_version = (unsigned)read_number(x, "virtualHW.version", 1, 999);
 	m->usb = read_flag(x, "usb.present") || read_flag(x, "ehci.present") || read_flag(x, "usb_xhci.present");
 	read_firmware_features(x);
+	m->syncs_clock = read_flag(x, "tools.syncTime");
+	m->boot_delay_ms = read_delay(x, "bios.bootDelay", 0);
+	m->boot_retry_ms =
+		read_flag(x, "bios.bootRetry.enabled") ? read_delay(x, "bios.bootRetry.delay", 10000) ?: 1 : 0;
 	m->keeps_clock = dict_bool(dict_get(x->d, "time.synchronize.continue")) == 0 ||
 			 dict_bool(dict_get(x->d, "time.synchronize.restore")) == 0 ||
 			 dict_bool(dict_get(x->d, "time.synchronize.resume.disk")) == 0;

@@ -15,7 +15,7 @@
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static _Atomic bool stopping;
 static _Atomic unsigned sending; /* threads between a delivery and its record */
-static json_t *deliveries; /* by target: "busy", and after a failure "error", "pause_s" and "retry_ns" */
+static json_t *deliveries;	 /* by target: "busy", and after a failure "error", "pause_s" and "retry_ns" */
 
 static const char *next_event(const json_t *alarm, const json_t *target)
 {

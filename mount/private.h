@@ -266,8 +266,6 @@ void reader_kick(struct mnt *m);        /* with the mutex held: interrupt its wa
 void reader_trim(struct mnt *m);        /* likewise: give memory back */
 void reader_stop(struct mnt *m);        /* m->stop is set */
 
-/* Memory in huge pages where there are any; @size: a multiple of 2 MiB.  munmap(). */
-void *mnt_map_huge(size_t size);
 
 /* ---- readahead.c ---- */
 struct ra_piece { void *buf; size_t len; void *chunk; };

@@ -589,6 +589,8 @@ void snap_vm_info(const struct snap_vm *vm, size_t i, struct snap_vm_info *info)
 /* Disk @k of snapshot @i: the link that held its content then; mem_free(*path).  -EUCLEAN: it isn't told. */
 int snap_vm_info_disk(const struct snap_vm *vm, size_t i, size_t k, const char **node, char **path,
 		      struct err *err);
+/* Changes the name and the description of a snapshot; NULL keeps one. */
+int snap_vm_rename(struct snap_vm *vm, uint32_t uid, const char *name, const char *description, struct err *err);
 bool snap_vm_needs_consolidation(const struct snap_vm *vm);
 /* Is the parent of @link that machine's own, or can't that be told?  Else @link is a linked clone of somebody else's disk. */
 bool snap_vm_lies_on_own(struct snap_store *s, const char *vmx, const char *link);
@@ -874,5 +876,37 @@ struct snap_ova_params {
 /* Make a machine of it.  Sums in its manifest must be right.  *vmx: mem_free(), may be NULL.  On failure nothing is
  * left but perhaps the directory. */
 int snap_ova_import(const struct snap_ova_params *p, char **vmx, struct err *err);
+
+/* Convert between an OVF descriptor and a configuration, without any I/O, and log a warning for what is left out.  A drive's
+ * keys NODE.ovf.file, .ovf.fileBytes and .ovf.bytes have its file in the package, that file's size, and the capacity.
+ * dict_free(*config) in any case; mem_free(*text). */
+int snap_ovf_read(const char *text, struct dict **config, struct err *err);
+int snap_ovf_write(const struct dict *config, char **text, struct err *err);
+
+/* ---- seSparse files without a store ---- */
+
+struct snap_span {
+	uint64_t off, end;
+};
+typedef int snap_reader(void *ctx, void *buf, size_t len, uint64_t off, struct err *err);
+/* A seSparse file has room for the tables and the back map of a full disk.  Finds the unused parts of both, in the order of
+ * the file, which a copy can leave as zeroes.  They are empty if the file is not understood. */
+int snap_sesparse_gaps(snap_reader *read, void *ctx, uint64_t file_bytes, struct snap_span gaps[2], struct err *err);
+
+/* ---- streamOptimized disks without a file ---- */
+
+typedef int snap_stream_sink(void *ctx, const void *buf, size_t len, uint64_t off, struct err *err);
+/* Gives @sink the image of @d in order.  @name is its file name; @adapter may be NULL. */
+int snap_stream_pack(struct snap_disk *d, const char *name, const char *adapter, snap_stream_sink *sink, void *ctx,
+		     const struct progress *progress, struct err *err);
+struct snap_stream_params {
+	/* Returns the number of bytes, 0 at the end of the image, or a negative errno. */
+	ssize_t (*read)(void *ctx, void *buf, size_t len, struct err *err);
+	int (*begin)(void *ctx, uint64_t disk_bytes, struct err *err);
+	snap_stream_sink *write;        /* gets the parts of the disk that are not zeroes */
+	void *ctx;
+};
+/* Reads an untrusted image in order.  -EUCLEAN: it is damaged or incomplete. */
+int snap_stream_unpack(const struct snap_stream_params *p, struct err *err);
 
 #endif

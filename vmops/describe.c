@@ -3,10 +3,12 @@
  * Describes VMs from their files.  Each datastore is read by jobs of its own, and the last description of each VM is
  * kept for when its datastore is slow or unavailable.
  */
+#include <fnmatch.h>
 #include <linux/magic.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -111,6 +113,22 @@ static void put_config(json_t *out, const struct dict *config)
 			json_object_set_new(out, key, js_utf8(dict_get(config, key) ?: ""));
 }
 
+/* By node: the files that settings name, whether or not they are connected. */
+static void put_other_files(json_t *out, struct snap_store *store, const char *vmx, const struct dict *config)
+{
+	char node[PATH_MAX];
+	const char *key;
+
+	for (size_t i = 0; (key = dict_name(config, i)) != NULL; i++) {
+		const bool names_file = !fnmatch("*.fileName", key, FNM_CASEFOLD) && *(dict_get(config, key) ?: "");
+		MEM_AUTO char *path = names_file ? snap_resolve(store, vmx, dict_get(config, key)) : NULL;
+
+		if (path && !strcasestr(path, "emptyBackingString"))
+			json_object_set_new(out, path_format(node, "%.*s", (int)strcspn(key, "."), key),
+					    json_pack("{s:o}", "path", js_utf8(path)));
+	}
+}
+
 static int read_state(const struct vm_env *env, const struct hv_machine *m, json_t *out, struct err *err)
 {
 	enum hv_power power = HV_POWER_ON;
@@ -154,6 +172,7 @@ static int read_vm(const struct batch *b, struct snap_store *store, const char *
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	DICT_AUTO struct dict *config = NULL;
 	char moved[PATH_MAX];
+	struct stat st;
 	int r = hv_dict_read(vmx, &config, err);
 
 	if (r == -ENOENT && vm_moved_to(store, vmx, moved)) {
@@ -169,8 +188,11 @@ static int read_vm(const struct batch *b, struct snap_store *store, const char *
 	put_machine(out, m);
 	json_object_set_new(out, "annotation", json_string(dict_get(config, "annotation")));
 	json_object_set_new(out, "instance_uuid", json_string(dict_get(config, "vc.uuid")));
-	if (b->flags & DESCRIBE_CONFIG)
+	if (b->flags & DESCRIBE_CONFIG) {
 		put_config(js_obj(out, "config"), config);
+		js_u64(out, "modified", stat(vmx, &st) ? 0 : (uint64_t)st.st_mtime);
+		put_other_files(js_obj(out, "device_files"), store, vmx, config);
+	}
 	return 0;
 }
 

@@ -194,3 +194,17 @@ json_t *read_tail(const char *path, size_t max_bytes)
 		start++;
 	return js_utf8(start);
 }
+
+char *vm_file_stem(const char *name, char stem[PATH_MAX])
+{
+	size_t n = strnlen(name, 72);
+
+	while (n && (name[n] & 0xc0) == 0x80)
+		n--;
+	path_format(stem, "%.*s", (int)n, name);
+	for (size_t i = 0; i < n; i++)
+		if (strchr("/\\\"|%#", stem[i]) || (unsigned char)stem[i] < ' ' ||
+		    ((!i || i == n - 1) && strchr(". ", stem[i])))
+			stem[i] = '_';
+	return stem;
+}

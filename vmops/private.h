@@ -14,6 +14,8 @@
 #define KEY_CHECKPOINT "checkpoint.vmState"
 #define KEY_BALLOON "lunette.balloon"
 #define KEY_TEMPLATE "lunette.template"
+/* The VM does not start, because a client is still uploading its disks. */
+#define KEY_INCOMPLETE "lunette.incomplete"
 #define VMSTATE_SUFFIX ".vmstate"
 /* In a VM's runtime directory: the supervisor's status when it last changed. */
 #define VM_STATUS_FILE "status.json"
@@ -143,6 +145,7 @@ const char *vm_spare_delta(struct vm_call *c, const struct snap_vm *vm);
 int vm_snapshot_named(struct vm_call *c, const char *name, uint32_t *id);
 /* Gives the registered VM c->vmx the path @vmx, or unregisters it if that is NULL. */
 int inventory_update(struct vm_call *c, const char *vmx);
+int inventory_refuse_unregistered(struct vm_call *c);
 const char *inventory_name(const json_t *state, const char *vmx);
 /* Checks that @name can stand for a VM in commands. */
 int inventory_check_name(const char *name, struct err *err);

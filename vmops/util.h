@@ -63,6 +63,8 @@ char *path_format(char path[PATH_MAX], const char *fmt, ...) __attribute__((form
 char *path_beside(char path[PATH_MAX], const char *file, const char *name);
 /* The path of a VM's file with @suffix, or of the copy that belongs to snapshot @id if that is not 0. */
 char *vm_file(char path[PATH_MAX], const char *vmx, uint32_t id, const char *suffix);
+/* A VM's name, shortened and with underscores as needed to be the name of its directory and files. */
+char *vm_file_stem(const char *name, char stem[PATH_MAX]);
 bool same_directory(const char *a, const char *b);
 /* The sorted names in @dir, without "." and "..".  NULL with errno set on failure. */
 json_t *list_directory(const char *dir);

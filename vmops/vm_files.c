@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Which files make up a VM. */
 #include <string.h>
+#include <unistd.h>
 
 #include "vmops/private.h"
 
@@ -127,6 +128,17 @@ static void add_devices(struct walk *w, const struct dict *config)
 		if (file && hv_path_stays_inside(file) &&
 		    strcasecmp(dict_get(config, path_format(key, "serial%u.fileType", i)) ?: "", "file") == 0)
 			add_named(w, file, VM_FILE_OUTPUT);
+	}
+	for (unsigned i = 0; i < HV_MAX_FLOPPIES; i++) {
+		const char *file = dict_get(config, path_format(key, "floppy%u.fileName", i));
+		MEM_AUTO char *path = file && *file ? snap_resolve(w->c->store, w->vmx, file) : NULL;
+
+		/* ESXi's own images do not exist here, and leave the drive empty. */
+		if (path && dict_bool(dict_get(config, path_format(key, "floppy%u.present", i))) == 1 &&
+		    dict_bool(dict_get(config, path_format(key, "floppy%u.startConnected", i))) != 0 &&
+		    strcasecmp(dict_get(config, path_format(key, "floppy%u.fileType", i)) ?: "", "file") == 0 &&
+		    (vm_datastore_check(w->c->env, path, NULL) || !access(path, F_OK)))
+			add(w, path, VM_FILE_MEDIA);
 	}
 	add_named(w, dict_get(config, "workingDir"), VM_FILE_DIRECTORY);
 }

@@ -249,6 +249,8 @@ json_t *host_state_member(const struct vm_env *env, const char *key);
 json_t *host_state_current(const struct vm_env *env);
 /* Calls @edit under a lock, and saves the state if it returns 0. */
 int host_state_edit(struct vm_call *c, int (*edit)(struct vm_call *c, json_t *state));
+/* The autostart settings of the VM @name with the host's defaults, or NULL if it does not start with the host. */
+json_t *vm_autostart_of(const json_t *state, const char *name);
 bool vm_is_clustered(const struct vm_env *env);
 /* No VM starts on a host that is shutting down.  A reboot clears this. */
 int vm_host_set_shutdown(const struct vm_env *env, bool on, struct err *err);

@@ -24,7 +24,7 @@ struct channel {
 
 	/* The current command. */
 	json_t *args, *result;
-	int reply_fd;
+	int request_fd, reply_fd;
 	struct err err;
 };
 
@@ -39,8 +39,8 @@ void audit(struct channel *c, const char *action, const json_t *args, const char
 
 /* certificate.c: creates a key with a self-signed certificate, or renews one that no longer fits the host. */
 int certificate_create(const char *path, const char *address, struct err *err);
-/* Notes when the certificate that the server has loaded expires. */
-void certificate_note_expiry(const char *certificate);
+/* Notes the certificate that the server has loaded, for "host.certificate". */
+void certificate_note_loaded(const char *certificate);
 /* Can the server use these files? */
 int certificate_check(const char *certificate, const char *key, struct err *err);
 
@@ -76,6 +76,12 @@ int cmd_login(struct channel *c);
 int cmd_resume(struct channel *c);
 int cmd_logout(struct channel *c);
 int cmd_session_exists(struct channel *c);
+/* The first lists, for an administrator, all sessions.  The second ends the one with the "key". */
+int cmd_sessions(struct channel *c);
+int cmd_terminate(struct channel *c);
+/* A ticket opens one session of the same user, within a short time. */
+int cmd_ticket(struct channel *c);
+int cmd_redeem(struct channel *c);
 /* Writes 32 random hexadecimal digits. */
 char *random_token(char text[33]);
 
@@ -84,6 +90,8 @@ int cmd_console(struct channel *c);
 int cmd_download(struct channel *c);
 /* Runs a VM_OP_DOWNLOAD, and opens its file. */
 int cmd_download_result(struct channel *c);
+/* Writes the disk "path" to the request's descriptor, as a streamOptimized image. */
+int cmd_export_disk(struct channel *c);
 int cmd_upload(struct channel *c);
 int cmd_upload_commit(struct channel *c);
 void upload_discard(struct channel *c);

@@ -98,28 +98,51 @@ static bool is_outdated(const char *path, const char *address)
 	return outdated;
 }
 
-static _Atomic uint64_t expires;
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static json_t *loaded;
 
-void certificate_note_expiry(const char *certificate)
+static json_t *describe(gnutls_x509_crt_t crt)
+{
+	char subject[512] = "", issuer[512] = "", text[3 * 20 + 1] = "";
+	uint8_t digest[20];
+
+	(void)gnutls_x509_crt_get_dn(crt, subject, &(size_t){ sizeof(subject) });
+	(void)gnutls_x509_crt_get_issuer_dn(crt, issuer, &(size_t){ sizeof(issuer) });
+	for (size_t i = 0; i < sizeof(digest) && (i || !gnutls_x509_crt_get_fingerprint(crt, GNUTLS_DIG_SHA1, digest,
+											&(size_t){ sizeof(digest) }));
+	     i++)
+		sprintf(text + strlen(text), "%s%02X", i ? ":" : "", digest[i]);
+	return json_pack("{s:o, s:o, s:s, s:I, s:I}", "issued_to", js_utf8(subject), "issuer", js_utf8(issuer), "sha1",
+			 text, "valid_from", (json_int_t)gnutls_x509_crt_get_activation_time(crt), "expires",
+			 (json_int_t)gnutls_x509_crt_get_expiration_time(crt));
+}
+
+void certificate_note_loaded(const char *certificate)
 {
 	gnutls_x509_crt_t crt = NULL;
 	gnutls_datum_t pem = { 0 };
 
 	if (!gnutls_load_file(certificate, &pem) && !gnutls_x509_crt_init(&crt) &&
-	    !gnutls_x509_crt_import(crt, &pem, GNUTLS_X509_FMT_PEM))
-		expires = (uint64_t)gnutls_x509_crt_get_expiration_time(crt);
+	    !gnutls_x509_crt_import(crt, &pem, GNUTLS_X509_FMT_PEM)) {
+		pthread_mutex_lock(&mutex);
+		json_decref(loaded);
+		loaded = describe(crt);
+		pthread_mutex_unlock(&mutex);
+	}
 	gnutls_x509_crt_deinit(crt);
 	gnutls_free(pem.data);
 }
 
 static int op_certificate(struct vm_call *c)
 {
-	js_u64(c->result, "expires", expires);
+	pthread_mutex_lock(&mutex);
+	json_object_update_new(c->result, json_deep_copy(loaded));
+	pthread_mutex_unlock(&mutex);
 	return 0;
 }
 
 static const struct vm_op operations[] = {
-	{ .name = "host.certificate", .run = op_certificate },
+	{ .name = "host.certificate", .flags = VM_OP_API, .run = op_certificate },
 };
 VM_REGISTER(operations)
 

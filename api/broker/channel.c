@@ -29,6 +29,14 @@ static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, c
 	return !c->cancelled && (!c->task || hostd_task_report(c->task, what, done, total, unit));
 }
 
+/* The parts of a file transfer would push everything else out of the audit log. */
+static bool is_continuation(const char *operation, const json_t *args)
+{
+	return strcmp(operation, "agent") == 0 &&
+	       (js_is(args, "command", "guest-file-read") || js_is(args, "command", "guest-file-write") ||
+		js_is(args, "command", "guest-exec-status"));
+}
+
 static int cmd_call(struct channel *c)
 {
 	const char *name = js_string(c->args, "operation") ?: "", *user = js_string(c->identity, "user");
@@ -46,7 +54,7 @@ static int cmd_call(struct channel *c)
 			    "the result of %s is a secret, which a task does not keep; use /api/call", name);
 	if (!r && background && !changes)
 		r = err_set(&c->err, ERR_INVALID, "%s is a query and cannot be a task; use /api/call", name);
-	if (changes)
+	if (changes && (r || !is_continuation(name, args)))
 		audit(c, name, given, r ? c->err.msg : "started");
 	if (r)
 		return r;
@@ -55,7 +63,7 @@ static int cmd_call(struct channel *c)
 	c->cancelled = false;
 	r = hostd_call(c->h, user, background ? "task.start" : name, args,
 		       js_flag(c->args, "progress") ? &progress : NULL, &result, &c->err);
-	if (changes && (r || !background))
+	if (changes && (r || (!background && !is_continuation(name, args))))
 		audit(c, name, given, r ? c->err.msg : "ok");
 	json_object_update_new(c->result, json_incref(result));
 	if (!r)
@@ -112,6 +120,10 @@ static int run_command(struct channel *c, const char *name)
 	} commands[] = {
 		{ "login", ANYONE, cmd_login },
 		{ "resume", ANYONE, cmd_resume },
+		{ "redeem", ANYONE, cmd_redeem },
+		{ "ticket", USER, cmd_ticket },
+		{ "sessions", USER, cmd_sessions },
+		{ "terminate", ADMIN, cmd_terminate },
 		{ "logout", USER, cmd_logout },
 		{ "session-exists", USER, cmd_session_exists },
 		{ "operations", USER, cmd_operations },
@@ -122,6 +134,7 @@ static int run_command(struct channel *c, const char *name)
 		{ "console", AUDITED_USER, cmd_console },
 		{ "download-result", ADMIN, cmd_download_result },
 		{ "download", ADMIN, cmd_download },
+		{ "export-disk", ADMIN, cmd_export_disk },
 		{ "upload", ADMIN, cmd_upload },
 		{ "upload-commit", ADMIN, cmd_upload_commit },
 	};
@@ -151,6 +164,7 @@ static int serve_command(struct channel *c)
 	snprintf(c->address, sizeof(c->address), "%s", js_string(message, "address") ?: "");
 	c->args = json_object_get(message, "arguments");
 	c->result = result;
+	c->request_fd = fd;
 	c->reply_fd = -1;
 	r = run_command(c, js_string(message, "execute") ?: "");
 	if (r)

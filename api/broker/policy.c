@@ -8,7 +8,7 @@
 
 /* .vmx keys that name host files or sockets, or that hold the supervisor's state. */
 #define LOCAL_KEYS \
-	"@(*.fileName|workingDir|nvram|extendedConfigFile|checkpoint.*|lunette.*|sched.swap.*|serial*|RemoteDisplay.*)"
+	"@(*.fileName|workingDir|nvram|extendedConfigFile|checkpoint.*|lunette.*|sched.swap.*|serial*.vspc|RemoteDisplay.*)"
 
 static int translate(struct channel *c, json_t *value, const char *name)
 {
@@ -18,11 +18,19 @@ static int translate(struct channel *c, json_t *value, const char *name)
 	return r || !json_string_set(value, path) ? r : err_set(&c->err, ERR_INVALID, "expected a datastore path");
 }
 
-static int check_drive_file(struct channel *c, const char *vm, json_t *value)
+/* hv-core treats such a name as a file only inside the VM's directory. */
+static bool is_serial_address(const char *key, const char *value)
+{
+	return tolower(*key) == 's' && value && !fnmatch("?(@(telnet|tcp)://)*([!/:]):+([0-9])", value, FNM_EXTMATCH);
+}
+
+static int check_device_file(struct channel *c, const char *vm, json_t *value, bool is_drive)
 {
 	MEM_AUTO char *portable = NULL, *vmx = NULL;
 	struct snap_store *store;
-	int r = translate(c, value, json_string_value(value)) ?: check_disk_files(c, json_string_value(value));
+	int r = translate(c, value, json_string_value(value))
+			?: is_drive ? check_disk_files(c, json_string_value(value))
+				    : 0;
 
 	r = r ?: mnt_store_host(hostd_env(c->h)->control_dirs, &store, &c->err);
 	if (r)
@@ -49,7 +57,11 @@ static int check_settings(struct channel *c, const char *vm, json_t *settings)
 		else if (!fnmatch("*[0-9]:[0-9]*.fileName", key, flags))
 			r = json_is_null(value) || js_is(settings, key, "emptyBackingString")
 				    ? 0
-				    : check_drive_file(c, vm, value);
+				    : check_device_file(c, vm, value, true);
+		else if (!fnmatch("@(serial|floppy)[0-9].fileName", key, flags))
+			r = json_is_null(value) || is_serial_address(key, json_string_value(value))
+				    ? 0
+				    : check_device_file(c, vm, value, false);
 		else if (!fnmatch(LOCAL_KEYS, key, flags))
 			r = err_set(&c->err, ERR_REFUSED, "%s cannot be set over the network; use 'hv set' on the host",
 				    key);

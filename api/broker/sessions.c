@@ -10,6 +10,8 @@
 #include "common/clock.h"
 
 #define MAX_SESSIONS_PER_USER 256u
+#define MAX_TICKETS 16u /* of a session */
+#define TICKET_S 120u
 #define MAX_AGE_S (12u * 3600)
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -70,33 +72,118 @@ static void forget_identity(struct channel *c)
 	c->identity = NULL;
 }
 
+static void open_session(struct channel *c)
+{
+	char text[33];
+	json_t *s;
+
+	js_str(c->identity, "key", random_token(text));
+	js_str(c->identity, "csrf", random_token(text));
+	js_u64(c->identity, "login_time", clock_wall_s());
+	js_str(c->result, "token", random_token(text));
+	lock_and_expire();
+	limit_sessions(js_string(c->identity, "user"));
+	s = js_obj(sessions, js_string(c->identity, "key"));
+	json_object_set_new(s, "identity", json_deep_copy(c->identity));
+	js_str(s, "token", text);
+	js_str(s, "address", c->address);
+	js_u64(s, "created_ns", clock_boot_ns());
+	js_u64(s, "used_ns", clock_boot_ns());
+	pthread_mutex_unlock(&mutex);
+	audit(c, "login", NULL, "ok");
+}
+
 /* With "once", the identity lasts for this channel only. */
 int cmd_login(struct channel *c)
 {
-	const char *user = js_string(c->args, "user") ?: "";
-	char text[33];
-	json_t *s;
 	int r;
 
 	forget_identity(c);
-	r = accounts_login(c, user, js_string(c->args, "password") ?: "");
-	if (!r && !js_flag(c->args, "once")) {
-		js_str(c->identity, "key", random_token(text));
-		js_str(c->identity, "csrf", random_token(text));
-		js_u64(c->identity, "login_time", clock_wall_s());
-		js_str(c->result, "token", random_token(text));
-		lock_and_expire();
-		limit_sessions(user);
-		s = js_obj(sessions, js_string(c->identity, "key"));
-		json_object_set_new(s, "identity", json_deep_copy(c->identity));
-		js_str(s, "token", text);
-		js_u64(s, "created_ns", clock_boot_ns());
-		js_u64(s, "used_ns", clock_boot_ns());
-		pthread_mutex_unlock(&mutex);
-		audit(c, "login", NULL, "ok");
-	}
+	r = accounts_login(c, js_string(c->args, "user") ?: "", js_string(c->args, "password") ?: "");
+	if (!r && !js_flag(c->args, "once"))
+		open_session(c);
 	json_object_update(c->result, c->identity);
 	return r;
+}
+
+/* A ticket belongs to a session and ends with it.  With "vm", it opens only that VM's screen. */
+int cmd_ticket(struct channel *c)
+{
+	char text[33];
+	json_t *s, *tickets;
+
+	lock_and_expire();
+	s = json_object_get(sessions, js_string(c->identity, "key"));
+	tickets = json_object_get(s, "tickets") ?: js_arr(s, "tickets");
+	if (json_array_size(tickets) == MAX_TICKETS)
+		json_array_remove(tickets, 0);
+	json_array_append_new(tickets, json_pack("{s:s, s:I, s:s*}", "text", random_token(text), "created_ns",
+						 (json_int_t)clock_boot_ns(), "vm", js_string(c->args, "vm")));
+	pthread_mutex_unlock(&mutex);
+	js_str(c->result, "ticket", text);
+	return s ? 0 : err_set(&c->err, ERR_ACCESS, "a ticket needs a session; log in");
+}
+
+int cmd_redeem(struct channel *c)
+{
+	const char *text = js_string(c->args, "ticket") ?: "", *key;
+	const bool for_screen = js_flag(c->args, "screen");
+	json_t *s, *ticket;
+	size_t i;
+
+	forget_identity(c);
+	lock_and_expire();
+	json_object_foreach(sessions, key, s)
+		json_array_foreach(json_object_get(s, "tickets"), i, ticket) {
+			if (strlen(text) != 32 || gnutls_memcmp(text, js_string(ticket, "text"), 32))
+				continue;
+			if (clock_boot_ns() - js_number(ticket, "created_ns") < TICKET_S * NS_PER_S &&
+			    for_screen == !!js_string(ticket, "vm"))
+				c->identity = json_deep_copy(json_object_get(s, "identity"));
+			json_object_set_new(c->result, "vm", json_copy(json_object_get(ticket, "vm")));
+			json_array_remove(json_object_get(s, "tickets"), i);
+		}
+	pthread_mutex_unlock(&mutex);
+	if (!users_refresh(hostd_env(c->h), c->identity))
+		forget_identity(c);
+	if (!c->identity)
+		return err_set(&c->err, ERR_ACCESS, "the ticket is unknown, used or expired; acquire another");
+	if (!for_screen)
+		open_session(c);
+	json_object_update(c->result, c->identity);
+	return 0;
+}
+
+int cmd_sessions(struct channel *c)
+{
+	json_t *list = js_arr(c->result, "sessions"), *s;
+	const char *key;
+
+	lock_and_expire();
+	json_object_foreach(sessions, key, s) {
+		const json_t *identity = json_object_get(s, "identity");
+
+		if (js_is(c->identity, "role", "admin") || js_is(c->identity, "key", key))
+			json_array_append_new(
+				list,
+				json_pack("{s:s, s:s, s:s, s:I, s:I}", "key", key, "user", js_string(identity, "user"),
+					  "address", js_string(s, "address"), "login_time",
+					  (json_int_t)js_number(identity, "login_time"), "used_time",
+					  (json_int_t)(clock_wall_s() -
+						       (clock_boot_ns() - js_number(s, "used_ns")) / NS_PER_S)));
+	}
+	pthread_mutex_unlock(&mutex);
+	return 0;
+}
+
+int cmd_terminate(struct channel *c)
+{
+	int r;
+
+	lock_and_expire();
+	r = json_object_del(sessions, js_string(c->args, "key") ?: "");
+	pthread_mutex_unlock(&mutex);
+	return r ? err_set(&c->err, ERR_INVALID, "there is no such session") : 0;
 }
 
 int cmd_resume(struct channel *c)

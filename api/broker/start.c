@@ -75,7 +75,7 @@ static int spawn_server(struct server *s, struct err *err)
 	const char *const argv[] = { program ?: "lunette-api", s->certificate, s->key, s->empty_dir, NULL };
 	struct proc_params p = { .argv = argv, .stdio = { s->listener }, .own_group = true };
 
-	certificate_note_expiry(s->certificate);
+	certificate_note_loaded(s->certificate);
 	return vm_spawn_unprivileged(&p, STDOUT_FILENO, "cannot start the HTTPS server", &s->conn, CTL_MAX_REQUEST,
 				     &s->pid, err);
 }

@@ -78,6 +78,29 @@ int cmd_download_result(struct channel *c)
 	return 0;
 }
 
+static int send_part(void *sock, const void *buf, size_t len, uint64_t offset, struct err *err)
+{
+	const int r = hv_write_all(*(int *)sock, buf, len);
+
+	(void)offset;
+	return r ? err_set(err, ERR_INTERRUPTED, "the client has ended the download") : 0;
+}
+
+/* While the disk is open, its VM cannot start. */
+int cmd_export_disk(struct channel *c)
+{
+	struct snap_store *store = NULL;
+	struct snap_disk *d = NULL;
+	char path[PATH_MAX];
+	int r = path_to_host(c, js_string(c->args, "path"), path, NULL) ?: check_disk_files(c, path);
+
+	r = r ?: mnt_store_host(hostd_env(c->h)->control_dirs, &store, &c->err) ?: snap_disk_open(store, path, 0, &d, &c->err);
+	r = r ?: snap_disk_verify(d, NULL, &c->err) ?: snap_stream_pack(d, "disk.vmdk", NULL, send_part, &c->request_fd, NULL, &c->err);
+	(void)snap_disk_close(d, NULL);
+	snap_store_close(store);
+	return r;
+}
+
 void upload_discard(struct channel *c)
 {
 	fd_close(&c->upload.file);
@@ -101,7 +124,8 @@ static int check_target(struct channel *c, char path[PATH_MAX], const char **roo
 	return r ?: hostd_call(c->h, "api", "file.replaceable", args, NULL, NULL, &c->err);
 }
 
-/* The data goes to a temporary file, so an interrupted upload replaces nothing. */
+/* The data goes to a temporary file, so an interrupted upload replaces nothing.  "in_place" is for the empty disk
+ * of an import, and needs no commit. */
 int cmd_upload(struct channel *c)
 {
 	char path[PATH_MAX], parent[PATH_MAX], token[33];
@@ -114,6 +138,10 @@ int cmd_upload(struct channel *c)
 	r = check_target(c, path, &root);
 	if (r)
 		return r;
+	if (js_flag(c->args, "in_place")) {
+		c->reply_fd = open_beneath(root, path, O_WRONLY);
+		return c->reply_fd < 0 ? err_sys(&c->err, errno, "cannot upload to %s", js_string(c->args, "path")) : 0;
+	}
 	if (!statvfs(root, &fs) && js_number(c->args, "bytes") > fs.f_bavail * fs.f_frsize)
 		return err_set(
 			&c->err, ERR_NO_SPACE,

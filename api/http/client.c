@@ -57,8 +57,10 @@ int client_command(struct client *c, const char *command, json_t *args, json_t *
 		json_auto_t *answer = NULL;
 		FD_AUTO int unwanted = -1;
 		const json_t *data;
+		const int send_fd = c->send_fd ?: -1;
 
-		if (!connect_once(c) || ctl_send(&c->conn, message, -1) ||
+		c->send_fd = 0;
+		if (!connect_once(c) || ctl_send(&c->conn, message, send_fd) ||
 		    ctl_recv(&c->conn, NULL, &answer, fd ?: &unwanted))
 			return err_set(&c->err, ERR_PATH_LOST, "the host daemon is busy or stopping; try again");
 		if (json_object_get(answer, "error"))
@@ -92,6 +94,11 @@ static int identify(struct client *c, const char *command, json_t *args)
 int client_login(struct client *c, const char *user, const char *password, bool once)
 {
 	return identify(c, "login", json_pack("{s:s, s:s, s:b}", "user", user, "password", password, "once", once));
+}
+
+int client_redeem(struct client *c, const char *ticket, bool screen)
+{
+	return identify(c, "redeem", json_pack("{s:s*, s:b}", "ticket", ticket, "screen", screen));
 }
 
 int client_resume(struct client *c, const char *token)

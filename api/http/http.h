@@ -20,6 +20,7 @@ struct client {
 	char address[64];
 	json_t *identity;		 /* "user", "role", and of a session "key" and "csrf"; NULL: anonymous */
 	const struct progress *progress; /* may be NULL */
+	int send_fd;			 /* goes with the next command; 0: none */
 	struct err err;
 };
 
@@ -30,6 +31,8 @@ void client_close(struct client *c);
 int client_command(struct client *c, const char *command, json_t *args, json_t **result, int *fd);
 int client_call(struct client *c, const char *operation, json_t *args, json_t **result);
 int client_login(struct client *c, const char *user, const char *password, bool once);
+/* Returns the VM of a ticket for a @screen in the identity's "vm". */
+int client_redeem(struct client *c, const char *ticket, bool screen);
 int client_resume(struct client *c, const char *token);
 bool client_session_exists(struct client *c, const char *key);
 
@@ -64,7 +67,8 @@ bool request_is_abandoned(const struct request *q);
 void reply_header(struct request *q, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* @token NULL removes the cookie. */
 void reply_cookie(struct request *q, const char *name, const char *token);
-/* If @body is NULL, the caller writes it to q->fd.  These return 0. */
+#define HTTP_CHUNKED UINT64_MAX
+/* If @body is NULL, the caller writes it to q->fd; in chunks if @size is HTTP_CHUNKED.  These return 0. */
 int reply(struct request *q, int status, const char *type, const void *body, uint64_t size);
 int reply_json(struct request *q, int status, const json_t *value);
 /* Sends q->client->err.  @status 0: as fits the error. */
@@ -84,6 +88,7 @@ int serve_asset(struct request *q);
 /* transfer.c */
 int serve_download(struct request *q);
 int serve_upload(struct request *q);
+int serve_delete(struct request *q);
 void serve_console(struct request *q);
 
 /* loop.c */
@@ -94,5 +99,9 @@ void loop_run(void);
 void vim_init(void);
 int serve_soap(struct request *q);
 int serve_vim_versions(struct request *q);
+/* ../vim/: the URLs that methods hand out.  The last two have a secret that stands for the session. */
+int serve_screen(struct request *q);
+int serve_lease_file(struct request *q);
+int serve_guest_file(struct request *q);
 
 #endif

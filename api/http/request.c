@@ -141,7 +141,7 @@ char *request_cookie(const struct request *q, const char *name, char value[64])
 	for (const char *p = js_string(q->headers, "cookie"); p; p = strchr(p, ';')) {
 		p += strspn(p, "; ");
 		if (strncmp(p, name, n) == 0 && p[n] == '=' &&
-		    sscanf(p + n + 1 + (p[n + 1] == '"'), "%63[0-9a-f]", value) == 1)
+		    sscanf(p + n + 1 + strspn(p + n + 1, " \""), "%63[0-9a-f]", value) == 1)
 			return value;
 	}
 	return NULL;
@@ -207,6 +207,7 @@ static const struct {
 	{ 200, "OK", { 0 } },
 	{ 201, "Created", { 0 } },
 	{ 202, "Accepted", { 0 } },
+	{ 204, "No Content", { 0 } },
 	{ 206, "Partial Content", { 0 } },
 	{ 400, "Bad Request", { EINVAL, ERANGE, ENAMETOOLONG, EISDIR, ENOTDIR, EOPNOTSUPP } },
 	{ 401, "Unauthorized", { 0 } },
@@ -230,10 +231,12 @@ int reply(struct request *q, int status, const char *type, const void *body, uin
 		if (statuses[i].status == status)
 			reason = statuses[i].reason;
 	json_object_del(q->headers, "expect");
-	dprintf(q->fd,
-		"HTTP/1.1 %d %s\r\nContent-Type: %s\r\nContent-Length: %" PRIu64
-		"\r\nConnection: close\r\n" SECURITY_HEADERS "%s\r\n",
-		status, reason, type, size, q->reply_headers);
+	if (size == HTTP_CHUNKED)
+		reply_header(q, "Transfer-Encoding: chunked");
+	else
+		reply_header(q, "Content-Length: %" PRIu64, size);
+	dprintf(q->fd, "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nConnection: close\r\n" SECURITY_HEADERS "%s\r\n", status,
+		reason, type, q->reply_headers);
 	if (body && strcmp(q->method, "HEAD") != 0)
 		(void)write_all(q->fd, body, size);
 	return 0;

@@ -126,6 +126,13 @@ static const struct route {
 	{ "GET", "/metrics", PRIVATE, serve_metrics },
 	{ "GET", "/folder/*", PRIVATE, serve_download },
 	{ "PUT", "/folder/*", PRIVATE, serve_upload },
+	{ "DELETE", "/folder/*", PRIVATE, serve_delete },
+	{ "GET", "/screen", PRIVATE, serve_screen },
+	{ "GET", "/nfc/*", PUBLIC, serve_lease_file },
+	{ "POST", "/nfc/*", PUBLIC, serve_lease_file },
+	{ "PUT", "/nfc/*", PUBLIC, serve_lease_file },
+	{ "GET", "/guestFile", PUBLIC, serve_guest_file },
+	{ "PUT", "/guestFile", PUBLIC, serve_guest_file },
 	{ "GET", "/sdk/vimServiceVersions.xml", PUBLIC, serve_vim_versions },
 	{ "POST", "/sdk*", PUBLIC, serve_soap }, /* checks the session for each method */
 };
@@ -162,6 +169,12 @@ void route_request(struct request *q)
 
 unsigned route_check_upgrade(struct request *q)
 {
+	/* A page of any site may use a ticket that it was given. */
+	if (path_below(q->path, "/ticket"))
+		return client_redeem(q->client, path_basename(q->path), true) ||
+				       json_object_set(q->query, "vm", json_object_get(q->client->identity, "vm"))
+			       ? 401
+			       : 0;
 	if (strcmp(q->path, "/api/screen") != 0 && strcmp(q->path, "/api/serial") != 0)
 		return 404;
 	if (check_origin(q))

@@ -112,6 +112,14 @@ int serve_upload(struct request *q)
 	return r ?: reply_json(q, js_flag(result, "created") ? 201 : 200, result);
 }
 
+/* Only a file: deleting a directory with its contents takes an operation. */
+int serve_delete(struct request *q)
+{
+	const int r = file_command(q, "download", NULL, NULL);
+
+	return r ?: client_call(q->client, "file.delete", json_pack("{s:o}", "path", json_sprintf("[%s] %s", js_string(q->query, "dsName"), q->path + strlen("/folder/"))), NULL) ?: reply(q, 204, "text/plain", "", 0);
+}
+
 static bool relay(const struct pollfd *from, int to)
 {
 	char buffer[HTTP_BUFFER];

@@ -23,35 +23,53 @@ static GETTER(get_summary)
 	return DATA("DatastoreSummary", REF("datastore", "Datastore", o->id), VAL("name", get_name(v, o)),
 		    VAL("url", get_url(v, o)), LONG("capacity", js_number(o->data, "capacity_bytes")),
 		    LONG("freeSpace", js_number(o->data, "free_bytes")),
+		    LONG("uncommitted", uncommitted_bytes(v, o->data)),
 		    BOOL("accessible", js_is(o->data, "state", "online")), STR("type", "VMFS"),
 		    STR("maintenanceMode", "normal"));
 }
 
 /* The device can contain a secret, so the extent has the datastore's name. */
-static GETTER(get_info)
+static GETTER(get_volume)
 {
 	const json_t *d = o->data;
 	json_t *extent = DATA("HostScsiDiskPartition", VAL("diskName", get_name(v, o)), INT("partition", 1));
-	json_t *volume = DATA(
-		"HostVmfsVolume", STR("type", "VMFS"), VAL("name", get_name(v, o)),
-		LONG("capacity", js_number(d, "capacity_bytes")), INT("blockSizeMb", js_number(d, "block_bytes") / MIB),
-		INT("maxBlocks", js_number(d, "capacity_bytes") / (js_number(d, "block_bytes") ?: MIB)),
-		INT("majorVersion", js_number(d, "vmfs_version")),
-		VAL("version", json_sprintf("%u", (unsigned)js_number(d, "vmfs_version"))),
-		STR("uuid", js_string(d, "uuid") ?: ""),
-		VAL("extent", vim_add(vim_array("HostScsiDiskPartition"), extent)), BOOL("vmfsUpgradable", false));
 
+	return DATA("HostVmfsVolume", STR("type", "VMFS"), VAL("name", get_name(v, o)),
+		    LONG("capacity", js_number(d, "capacity_bytes")),
+		    INT("blockSizeMb", js_number(d, "block_bytes") / MIB),
+		    INT("maxBlocks", js_number(d, "capacity_bytes") / (js_number(d, "block_bytes") ?: MIB)),
+		    INT("majorVersion", js_number(d, "vmfs_version")),
+		    VAL("version", json_sprintf("%u", (unsigned)js_number(d, "vmfs_version"))),
+		    STR("uuid", js_string(d, "uuid") ?: ""),
+		    VAL("extent", vim_add(vim_array("HostScsiDiskPartition"), extent)), BOOL("vmfsUpgradable", false));
+}
+
+static GETTER(get_info)
+{
 	return DATA("VmfsDatastoreInfo", VAL("name", get_name(v, o)), VAL("url", get_url(v, o)),
-		    LONG("freeSpace", js_number(d, "free_bytes")), LONG("maxFileSize", js_number(d, "max_file_bytes")),
-		    VAL("vmfs", volume));
+		    LONG("freeSpace", js_number(o->data, "free_bytes")),
+		    LONG("maxFileSize", js_number(o->data, "max_file_bytes")), VAL("vmfs", get_volume(v, o)));
+}
+
+static GETTER(get_mount)
+{
+	const bool read_only = js_flag(o->data, "read_only") || js_flag(o->data, "needs_adoption");
+
+	return DATA("HostMountInfo", VAL("path", get_url(v, o)),
+		    STR("accessMode", read_only ? "readOnly" : "readWrite"),
+		    BOOL("accessible", js_is(o->data, "state", "online")));
+}
+
+json_t *datastore_mount(struct vim_call *v, json_t *datastore)
+{
+	const struct object *o = &(struct object){ .data = datastore };
+
+	return DATA("HostFileSystemMountInfo", VAL("mountInfo", get_mount(v, o)), VAL("volume", get_volume(v, o)));
 }
 
 static GETTER(get_mounts)
 {
-	const bool read_only = js_flag(o->data, "read_only") || js_flag(o->data, "needs_adoption");
-	json_auto_t *mount = DATA("HostMountInfo", VAL("path", get_url(v, o)),
-				  STR("accessMode", read_only ? "readOnly" : "readWrite"),
-				  BOOL("accessible", js_is(o->data, "state", "online")));
+	json_auto_t *mount = get_mount(v, o);
 	json_t *list = vim_array("DatastoreHostMount"), *hosts = all_hosts(v), *host;
 	const char *id;
 
@@ -62,7 +80,7 @@ static GETTER(get_mounts)
 	return list;
 }
 
-static GETTER(get_capability)
+static GETTER(get_datastore_capability)
 {
 	return DATA("DatastoreCapability",
 		    BOOL("directoryHierarchySupported rawDiskMappingsSupported perFileThinProvisioningSupported", true),
@@ -89,10 +107,12 @@ static GETTER(get_users)
 const struct property datastore_properties[] = {
 	{ "parent", .ref = { "Folder", ID_DATASTORE_FOLDER } },
 	{ "summary", .get = get_summary },
+	{ "summary.name", .get = get_name },
+	{ "summary.url", .get = get_url },
 	{ "info", .get = get_info },
 	{ "host", .get = get_mounts },
 	{ "vm", .get = get_users },
-	{ "capability", .get = get_capability },
+	{ "capability", .get = get_datastore_capability },
 	{ "browser", .ref = { "HostDatastoreBrowser", "ha-browser" } },
 	{ .names = "iormConfiguration" },
 	{ 0 },
@@ -111,3 +131,11 @@ const struct property network_properties[] = {
 	{ "vm", .get = get_users },
 	{ 0 },
 };
+
+int do_remove_datastore(struct vim_call *v)
+{
+	struct object o;
+
+	return object_need(v, arg(v->args, "datastore"), "Datastore", &o)
+		       ?: vim_call(v, "datastore.remove", DATA(NULL, STR("name", js_string(o.data, "name"))));
+}

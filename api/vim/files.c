@@ -173,8 +173,8 @@ int do_disk_operation(struct vim_call *v)
 							  VAL("bytes", kb ? json_integer(kb_to_bytes(kb)) : NULL)));
 
 	v->result = json_incref(arg(args, "to") ?: arg(args, "path"));
-	return vim_only(v, spec, "diskType adapterType capacityKb")
-		       ?: client_call(v->client, v->method->operation, json_incref(args), NULL);
+	return vim_only(v, spec, "diskType adapterType capacityKb") ?: vim_call(v, v->method->operation, json_incref(args))
+		?: arg_flag(v->args, "eagerZero") ? vim_call(v, "disk.fill", vim_extend(path_args(v), DATA(NULL, STR("how", "zero")))) : 0;
 }
 
 /* A delta disk has the UUID of its parent. */
@@ -188,4 +188,58 @@ int do_disk_uuid(struct vim_call *v)
 	return v->result
 		       ? 0
 		       : vim_fail(v, DATA("FileFault", STR("file", arg_text(v->args, "name"))), "the disk has no UUID");
+}
+
+static const char *disk_type(const json_t *info)
+{
+	return js_is(info, "format", "thin")		   ? "thin"
+	       : js_is(info, "format", "eagerzeroedthick") ? "eagerZeroedThick"
+	       : js_is(info, "format", "zeroedthick")	   ? "preallocated"
+	       : js_is(info, "format", "sesparse")	   ? "seSparse"
+							   : "delta";
+}
+
+/* This method and the next are not in the WSDL. */
+int do_disk_info(struct vim_call *v)
+{
+	const char *path = arg_text(v->args, "name") ?: "";
+
+	v->result = vim_array("VirtualDiskInfo");
+	for (unsigned depth = 0; path && depth < (arg_flag(v->args, "includeParents") ? SNAP_MAX_LINKS : 1); depth++) {
+		const json_t *info = query(v, "disk.info", DATA(NULL, STR("path", path), BOOL("format", true)));
+
+		vim_add(v->result, DATA("VirtualDiskInfo", VAL("unit", DATA(NULL, STR("name", path))),
+					STR("diskType", disk_type(info)), STR("parent", js_string(info, "parent"))));
+		path = js_string(info, "parent");
+	}
+	return 0;
+}
+
+int do_child_disk(struct vim_call *v)
+{
+	return vim_call(
+		v, "disk.link",
+		DATA(NULL, STR("path", arg_text(v->args, "parentName")), STR("to", arg_text(v->args, "childName"))));
+}
+
+int do_fill_disk(struct vim_call *v)
+{
+	return vim_call(v, "disk.fill", vim_extend(path_args(v), DATA(NULL, STR("how", v->method->operation))));
+}
+
+int do_disk_geometry(struct vim_call *v)
+{
+	const json_t *info = query(v, "disk.info", path_args(v));
+	const uint64_t sectors = js_number(info, "bytes") / 512;
+	const bool ide = js_is(info, "adapter", "ide");
+	const unsigned heads = ide		    ? 16
+			       : sectors < 1u << 21 ? 64
+			       : sectors < 1u << 22 ? 128
+						    : 255,
+		       per_track = ide || heads == 255 ? 63 : 32;
+
+	v->result = DATA("HostDiskDimensionsChs",
+			 LONG("cylinder", min_u64(sectors / heads / per_track, ide ? 16383 : UINT64_MAX)),
+			 INT("head", heads), INT("sector", per_track));
+	return 0;
 }

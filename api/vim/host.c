@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Hosts, the compute resource or cluster, and its resource pool. */
 #include <gnutls/crypto.h>
+#include <stdlib.h>
+#include <time.h>
 
 #include "api/vim/vim.h"
 
@@ -24,20 +26,59 @@ static GETTER(get_uuid)
 	return vim_uuid(text);
 }
 
-/* The topology is not known: each logical CPU is a core of one package. */
+json_t *host_system(struct vim_call *v, const json_t *host)
+{
+	if (!host || js_flag(host, "local"))
+		return query(v, "host.system.status", NULL);
+	return js_is(host, "state", "online")
+		       ? try_query(v, "host.system.status", DATA(NULL, STR("host", js_string(host, "name"))))
+		       : NULL;
+}
+
+static json_t *cpu_packages(const json_t *system, uint64_t hz)
+{
+	const char *vendor = js_is(system, "cpu_vendor", "GenuineIntel")   ? "intel"
+			     : js_is(system, "cpu_vendor", "AuthenticAMD") ? "amd"
+									   : "unknown",
+		   *id;
+	json_t *list = vim_array("HostCpuPackage"), *threads;
+
+	json_object_foreach(json_object_get(system, "packages"), id, threads)
+		vim_add(list, DATA("HostCpuPackage", SHORT("index", atoi(id)), STR("vendor", vendor), LONG("hz", hz),
+				   LONG("busHz", 0), STR("description", js_string(system, "cpu_model") ?: ""),
+				   VAL("threadId", DATA("short", VAL("#items", json_incref(threads))))));
+	return list;
+}
+
+static json_t *bios_info(const json_t *system)
+{
+	struct tm tm = { 0 };
+	const bool dated = strptime(js_string(system, "bios_date") ?: "", "%m/%d/%Y", &tm);
+
+	return DATA("HostBIOSInfo", STR("biosVersion", js_string(system, "bios_version") ?: ""),
+		    TIME("releaseDate", dated ? (uint64_t)timegm(&tm) : 0),
+		    STR("vendor", js_string(system, "bios_vendor") ?: ""));
+}
+
+#define PACKAGES(system) (json_object_size(json_object_get(system, "packages")) ?: 1)
+
 static GETTER(get_hardware)
 {
-	json_t *system = DATA("HostSystemInfo", STR("vendor model", ""), VAL("uuid", get_uuid(v, o)));
-	json_t *cpu =
-		DATA("HostCpuInfo", SHORT("numCpuPackages", 1), SHORT("numCpuCores numCpuThreads", number(o, "cpus")),
-		     LONG("hz", number(o, "cpu_mhz") * 1000000));
+	const json_t *s = host_system(v, o->data);
+	const uint64_t hz = number(o, "cpu_mhz") * 1000000;
+	json_t *system = DATA("HostSystemInfo", STR("vendor", js_string(s, "vendor") ?: ""),
+			      STR("model", js_string(s, "model") ?: ""), VAL("uuid", get_uuid(v, o)));
+	json_t *cpu = DATA("HostCpuInfo", SHORT("numCpuPackages", PACKAGES(s)),
+			   SHORT("numCpuCores", js_number(s, "cores") ?: number(o, "cpus")),
+			   SHORT("numCpuThreads", number(o, "cpus")), LONG("hz", hz));
 	json_t *features =
 		DATA("HostCpuIdInfo", INT("level", 0x80000001), STR("eax ebx ecx", NO_BITS), STR("edx", LONG_MODE));
 
 	return DATA("HostHardwareInfo", VAL("systemInfo", system), VAL("cpuInfo", cpu),
-		    LONG("memorySize", number(o, "memory_bytes")),
+		    VAL("cpuPkg", cpu_packages(s, hz)), LONG("memorySize", number(o, "memory_bytes")),
 		    VAL("numaInfo", DATA("HostNumaInfo", STR("type", "UMA"), INT("numNodes", 1))),
-		    BOOL("smcPresent", false), VAL("cpuFeature", vim_add(vim_array("HostCpuIdInfo"), features)));
+		    BOOL("smcPresent", false), VAL("cpuFeature", vim_add(vim_array("HostCpuIdInfo"), features)),
+		    VAL("biosInfo", bios_info(s)));
 }
 
 static GETTER(get_runtime)
@@ -47,58 +88,76 @@ static GETTER(get_runtime)
 	return DATA("HostRuntimeInfo",
 		    ENUM("connectionState", "HostSystemConnectionState", online ? "connected" : "notResponding"),
 		    ENUM("powerState", "HostSystemPowerState", online ? "poweredOn" : "unknown"),
-		    BOOL("inMaintenanceMode", js_flag(o->data, "maintenance")));
+		    STR("standbyMode", "none"), BOOL("inMaintenanceMode", js_flag(o->data, "maintenance")),
+		    TIME("bootTime", js_number(host_system(v, o->data), "boot_time")));
 }
 
 static GETTER(get_summary)
 {
-	json_t *hardware = DATA("HostHardwareSummary", STR("vendor model", ""), VAL("uuid", get_uuid(v, o)),
-				LONG("memorySize", number(o, "memory_bytes")), STR("cpuModel", "x86-64"),
-				INT("cpuMhz", number(o, "cpu_mhz")), SHORT("numCpuPkgs", 1),
-				SHORT("numCpuCores numCpuThreads", number(o, "cpus")), INT("numNics numHBAs", 0));
-	json_t *config = DATA("HostConfigSummary", VAL("name", get_name(v, o)), INT("port", 443),
-			      VAL("product", get_about(v, o)), BOOL("vmotionEnabled", is_clustered(v)),
-			      BOOL("faultToleranceEnabled", false));
-	json_t *stats = DATA(
-		"HostListSummaryQuickStats", INT("overallCpuUsage", number(o, "cpu_demand_mhz")),
-		INT("overallMemoryUsage", (number(o, "memory_bytes") - number(o, "memory_available_bytes")) / MIB));
+	const json_t *s = host_system(v, o->data),
+		     *network = js_flag(o->data, "local") ? keep(v, get_network_info(v, o)) : NULL;
+	json_t *hardware =
+		DATA("HostHardwareSummary", STR("vendor", js_string(s, "vendor") ?: ""),
+		     STR("model", js_string(s, "model") ?: ""), VAL("uuid", get_uuid(v, o)),
+		     LONG("memorySize", number(o, "memory_bytes")),
+		     STR("cpuModel", js_string(s, "cpu_model") ?: "x86-64"), INT("cpuMhz", number(o, "cpu_mhz")),
+		     SHORT("numCpuPkgs", PACKAGES(s)), SHORT("numCpuCores", js_number(s, "cores") ?: number(o, "cpus")),
+		     SHORT("numCpuThreads", number(o, "cpus")),
+		     INT("numNics", json_array_size(items(arg(network, "pnic")))), INT("numHBAs", 0));
+	json_t *config =
+		DATA("HostConfigSummary", VAL("name", get_name(v, o)), INT("port", 443),
+		     VAL("sslThumbprint", network ? get_host_thumbprint(v, o) : NULL), VAL("product", get_about(v, o)),
+		     BOOL("vmotionEnabled", is_clustered(v)), BOOL("faultToleranceEnabled", false));
+	json_t *stats =
+		DATA("HostListSummaryQuickStats", INT("overallCpuUsage", number(o, "cpu_demand_mhz")),
+		     INT("overallMemoryUsage", (number(o, "memory_bytes") - number(o, "memory_available_bytes")) / MIB),
+		     INT("uptime", js_number(s, "uptime_s")));
 
 	return DATA("HostListSummary", REF("host", "HostSystem", o->id), VAL("hardware", hardware),
 		    VAL("runtime", get_runtime(v, o)), VAL("config", config), VAL("quickStats", stats),
 		    VAL("overallStatus", get_status(v, o)), BOOL("rebootRequired", false));
 }
 
-GETTER(get_network_info)
-{
-	json_t *groups = vim_array("HostPortGroup"), *networks = all_networks(v), *n;
-	const char *id;
-
-	json_object_foreach(networks, id, n) {
-		json_t *spec = DATA("HostPortGroupSpec", STR("name", js_string(n, "name")),
-				    INT("vlanId", js_number(n, "vlan")),
-				    STR("vswitchName", js_string(n, "bridge") ?: ""), VAL("policy", json_object()));
-
-		vim_add(groups,
-			DATA("HostPortGroup", STR("key", id), VAL("computedPolicy", json_object()), VAL("spec", spec)));
+/* The other hosts of a cluster have their managers at their own addresses. */
+#define LOCAL_GETTER(name, get)                                      \
+	static GETTER(name)                                          \
+	{                                                            \
+		return js_flag(o->data, "local") ? get(v, o) : NULL; \
 	}
-	return DATA("HostNetworkInfo", VAL("portgroup", groups),
-		    VAL("dnsConfig", DATA("HostDnsConfig", BOOL("dhcp", false),
-					  STR("hostName", js_string(query(v, "host.status", NULL), "name")),
-					  STR("domainName", ""))));
-}
+
+LOCAL_GETTER(get_own_network, get_network_info)
+LOCAL_GETTER(get_own_autostart, get_autostart)
 
 static GETTER(get_config)
 {
-	return DATA("HostConfigInfo", REF("host", "HostSystem", o->id), VAL("product", get_about(v, o)),
-		    VAL("network", js_flag(o->data, "local") ? get_network_info(v, o) : NULL));
+	json_t *config = DATA("HostConfigInfo", REF("host", "HostSystem", o->id), VAL("product", get_about(v, o)));
+
+	if (!js_flag(o->data, "local"))
+		return config;
+	return vim_extend(config,
+			  DATA(NULL, VAL("storageDevice", get_storage_devices(v, o)),
+			       VAL("fileSystemVolume", get_volumes(v, o)), VAL("network", get_network_info(v, o)),
+			       VAL("virtualNicManagerInfo", get_nic_manager_info(v, o)),
+			       VAL("service", get_services(v, o)), VAL("autoStart", get_autostart(v, o)),
+			       VAL("option", get_options(v, o)), VAL("dateTimeInfo", get_time_info(v, o)),
+			       ENUM("lockdownMode", "HostLockdownMode", "lockdownDisabled")));
 }
 
 static GETTER(get_managers)
 {
-	const bool local = js_flag(o->data, "local");
-
-	return DATA("HostConfigManager", REF("networkSystem", "HostNetworkSystem", local ? "networkSystem" : NULL),
-		    REF("autoStartManager", "HostAutoStartManager", local ? "ha-autostart-mgr" : NULL));
+	if (!js_flag(o->data, "local"))
+		return EMPTY("HostConfigManager");
+	return DATA("HostConfigManager", REF("datastoreSystem", "HostDatastoreSystem", "ha-datastoresystem"),
+		    REF("storageSystem", "HostStorageSystem", "storageSystem"),
+		    REF("networkSystem", "HostNetworkSystem", "networkSystem"),
+		    REF("virtualNicManager", "HostVirtualNicManager", "ha-vnic-mgr"),
+		    REF("serviceSystem", "HostServiceSystem", "serviceSystem"),
+		    REF("advancedOption", "OptionManager", "HostAgentSettings"),
+		    REF("autoStartManager", "HostAutoStartManager", "ha-autostart-mgr"),
+		    REF("dateTimeSystem", "HostDateTimeSystem", "dateTimeSystem"),
+		    REF("licenseManager", "LicenseManager", "ha-license-manager"),
+		    REF("accountManager", "HostLocalAccountManager", "ha-localacctmgr"),
+		    REF("certificateManager", "HostCertificateManager", "ha-certificate-manager"));
 }
 
 static GETTER(get_host_vms)
@@ -123,11 +182,13 @@ static GETTER(get_host_datastores)
 	return list;
 }
 
-static GETTER(get_capability)
+static GETTER(get_host_capability)
 {
-	return DATA("HostCapability", INT("maxSupportedVcpus", number(o, "cpus")),
-		    BOOL("vmotionSupported", is_clustered(v)),
-		    BOOL("maintenanceModeSupported cloneFromSnapshotSupported", true));
+	return DATA(
+		"HostCapability", BOOL("rebootSupported shutdownSupported", true),
+		BOOL("vmotionSupported", is_clustered(v)), INT("maxSupportedVcpus", number(o, "cpus")),
+		BOOL("sanSupported iscsiSupported maintenanceModeSupported screenshotSupported storageVMotionSupported cloneFromSnapshotSupported deltaDiskBackingsSupported",
+		     true));
 }
 
 const struct property host_properties[] = {
@@ -136,8 +197,11 @@ const struct property host_properties[] = {
 	{ "runtime", .get = get_runtime },
 	{ "summary", .get = get_summary },
 	{ "config", .get = get_config },
+	{ "config.product", .get = get_about },
+	{ "config.network", .get = get_own_network },
+	{ "config.autoStart", .get = get_own_autostart },
 	{ "configManager", .get = get_managers },
-	{ "capability", .get = get_capability },
+	{ "capability", .get = get_host_capability },
 	{ "vm", .get = get_host_vms },
 	{ "datastore", .get = get_host_datastores },
 	{ "network", .get = get_networks },
@@ -152,44 +216,14 @@ int do_maintenance(struct vim_call *v)
 			   NULL);
 }
 
-/* ---- autostart ---- */
-
-GETTER(get_autostart)
+int do_host_power(struct vim_call *v)
 {
-	json_t *list = vim_array("AutoStartPowerInfo"), *vms = all_vms(v), *vm, *a;
-	const char *id;
-
-	json_object_foreach(vms, id, vm)
-		if ((a = json_object_get(vm, "autostart")))
-			vim_add(list,
-				DATA("AutoStartPowerInfo", REF("key", "VirtualMachine", id),
-				     INT("startOrder", js_number(a, "order")), INT("startDelay", js_number(a, "delay")),
-				     STR("waitForHeartbeat", "no"), STR("startAction", "powerOn"), INT("stopDelay", -1),
-				     STR("stopAction", "guestShutdown")));
-	return DATA("HostAutoStartManagerConfig", VAL("defaults", DATA("AutoStartDefaults", BOOL("enabled", true))),
-		    VAL("powerInfo", list));
-}
-
-int do_autostart(struct vim_call *v)
-{
-	int r = vim_only(v, arg(v->args, "spec.defaults"), "enabled");
-	struct object vm;
-	json_t *info;
-
-	if (arg_is(v->args, "spec.defaults.enabled", "false"))
-		return vim_unsupported(v, "disabling autostart for the whole host");
-	EACH(info, arg_list(v->args, "spec.powerInfo")) {
-		json_auto_t *args =
-			json_pack("{s:b}", "disable", strcasecmp(arg_text(info, "startAction") ?: "", "powerOn") != 0);
-
-		if (arg_number(info, "startOrder", -1) >= 0)
-			js_u64(args, "order", (uint64_t)arg_number(info, "startOrder", 0));
-		if (arg_number(info, "startDelay", -1) >= 0)
-			js_u64(args, "delay", (uint64_t)arg_number(info, "startDelay", 0));
-		r = r ?: object_need(v, arg(info, "key"), "VirtualMachine", &vm);
-		r = r ?: client_call(v->client, "autostart", vm_args(vm.data, json_incref(args)), NULL);
-	}
-	return r;
+	if (!js_flag(v->self.data, "maintenance") && !arg_flag(v->args, "force"))
+		return vim_fail(v, EMPTY("InvalidState"),
+				"the host is not in maintenance mode; enter it first, or use force");
+	return vim_call(v, v->method->operation,
+			DATA(NULL, STR("host", js_flag(v->self.data, "local") ? NULL : js_string(v->self.data, "name")),
+			     BOOL("force", arg_flag(v->args, "force"))));
 }
 
 /* ---- all hosts together ---- */
@@ -243,7 +277,7 @@ const struct property compute_properties[] = {
 	{ "datastore", .get = get_datastores },
 	{ "network", .get = get_networks },
 	{ "summary", .get = get_compute_summary },
-	{ .names = "environmentBrowser" },
+	{ "environmentBrowser", .ref = { "EnvironmentBrowser", ID_BROWSER } },
 	{ 0 },
 };
 
@@ -254,7 +288,7 @@ static json_t *pool_usage(uint64_t total, uint64_t used)
 		    LONG("maxUsage", total));
 }
 
-static GETTER(get_pool_runtime)
+GETTER(get_pool_runtime)
 {
 	const struct totals t = add_up(v, true);
 

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Methods that power, create, clone and move VMs. */
 #include <pthread.h>
+#include <stdlib.h>
 
 #include "api/vim/vim.h"
 
-static int wrong_power_state(struct vim_call *v, const json_t *vm)
+int wrong_power_state(struct vim_call *v, const json_t *vm)
 {
 	return vim_fail(v, DATA("InvalidPowerState", STR("existingState", power_state(vm))),
 			"%s is not possible while the VM is %s", v->method->name, js_string(vm, "state"));
@@ -24,6 +25,15 @@ int vm_operation(struct vim_call *v, const char *operation, json_t *args, json_t
 int do_vm_operation(struct vim_call *v)
 {
 	return vm_operation(v, v->method->operation, json_loads(v->method->arguments ?: "{}", 0, NULL), NULL);
+}
+
+/* A request to a guest that has no agent could be ignored, and the caller would never know. */
+int do_guest_power(struct vim_call *v)
+{
+	if (js_is(v->self.data, "state", "on") && !js_flag(v->self.data, "agent"))
+		return vim_fail(v, EMPTY("ToolsUnavailable"),
+				"%s needs the guest agent; install qemu-guest-agent in the guest", v->method->name);
+	return do_vm_operation(v);
 }
 
 struct place {
@@ -71,9 +81,9 @@ static int add_vm(struct vim_call *v, const char *operation, json_t *args)
 	return 0;
 }
 
-static int configure_or_delete(struct vim_call *v, const json_t *spec, bool is_new)
+static int configure_or_delete(struct vim_call *v, const json_t *spec, bool is_new, json_t *files)
 {
-	const int r = reconfigure(v, spec, is_new);
+	const int r = reconfigure(v, spec, is_new, files);
 	const struct err cause = v->client->err;
 
 	if (r) {
@@ -83,24 +93,36 @@ static int configure_or_delete(struct vim_call *v, const json_t *spec, bool is_n
 	return r;
 }
 
-/* A VM is always in DIRECTORY/NAME/NAME.vmx.  Cuts @path, which may name any part of that, down to DIRECTORY. */
-static bool parent_directory(char *path, const char *name)
+int check_name_is_free(struct vim_call *v, const char *name, const json_t *own)
 {
+	char plain[PATH_MAX];
+	const json_t *other = js_is(own, "name", vim_unescape(name, plain)) ? NULL : find_named(all_vms(v), plain);
 
-	const size_t n = strlen(path);
-	char tail[PATH_MAX];
-	const size_t lengths[] = { strlen(path_format(tail, "%s/%s.vmx", name, name)), strlen(name) + 1, strlen(name) };
+	if (!other || js_number(other, "id") == js_number(own, "id"))
+		return 0;
+	return vim_fail(v, DATA("DuplicateName", STR("name", name), VAL("object", ref_to("VirtualMachine", other))),
+			"a VM named \"%s\" exists; choose another name", plain);
+}
 
-	for (size_t i = 0; i < ARRAY_LEN(lengths); i++) {
-		const size_t k = lengths[i];
+static bool is_usable(struct vim_call *v, const char *dir, bool reuse)
+{
+	const json_t *listing = try_query(v, "file.list", DATA(NULL, STR("path", dir)));
+	json_t *file;
 
-		if (n > k + 1 && strncmp(path + n - k, tail, k) == 0 &&
-		    (strchr("]/", path[n - k - 1]) || strncmp(path + n - k - 2, "] ", 2) == 0)) {
-			path[n - k] = '\0';
-			return true;
-		}
-	}
-	return str_ends_nocase(path, "]") || str_ends_nocase(path, "] ");
+	EACH(file, json_object_get(listing, "files"))
+		reuse &= !vm_is_config(js_string(file, "name"));
+	return listing ? reuse : v->client->err.errnum != ENOTDIR;
+}
+
+char *free_vmx_path(struct vim_call *v, const char *path, const char *name, bool reuse, char vmx[PATH_MAX])
+{
+	const int n = (int)strcspn(path, "]") + 1;
+	char stem[PATH_MAX], dir[PATH_MAX];
+
+	path_format(dir, "%.*s %s", n, path, vm_file_stem(name, stem));
+	for (unsigned i = 1; !is_usable(v, dir, reuse); i++)
+		path_format(dir, "%.*s %s_%u", n, path, stem, i);
+	return path_format(vmx, "%s/%s.vmx", dir, stem);
 }
 
 static int check_folder(struct vim_call *v)
@@ -110,19 +132,33 @@ static int check_folder(struct vim_call *v)
 	return strcmp(v->self.id, ID_VM_FOLDER) ? vim_unsupported(v, "VMs in this folder") : read_place(v, v->args, &p);
 }
 
+int create_vm(struct vim_call *v, json_t *spec, json_t *files)
+{
+	const char *given = arg_text(spec, "files.vmPathName") ?: "", *below = strchrnul(given, ']');
+	char name[PATH_MAX], stem[PATH_MAX], vmx[PATH_MAX];
+	json_t *rest = keep(v, json_copy(spec));
+	int r = vim_only(v, arg(spec, "files"), "vmPathName");
+
+	if (r || !*vim_unescape(arg_text(spec, "name") ?: "", name) || !*below)
+		return r ?: vim_invalid(v, *below ? "config.name" : "config.files.vmPathName");
+	if (!below[strspn(below, "] ")])
+		free_vmx_path(v, given, name, false, vmx);
+	else if (str_ends_nocase(given, ".vmx"))
+		path_format(vmx, "%s", given);
+	else
+		path_format(vmx, "%s%s%s.vmx", given, str_ends_nocase(given, "/") ? "" : "/", vm_file_stem(name, stem));
+	json_object_del(rest, "files");
+	r = check_name_is_free(v, arg_text(spec, "name"), NULL)
+		    ?: add_vm(v, "create",
+			      DATA(NULL, STR("name", vm_file_stem(name, stem)),
+				   VAL("dir", json_stringn(given, (size_t)(below - given) + 1)), STR("path", vmx),
+				   BOOL("register", true), BOOL("incomplete", files)));
+	return r ?: configure_or_delete(v, rest, true, files);
+}
+
 int do_create(struct vim_call *v)
 {
-	json_t *spec = arg(v->args, "config");
-	char name[PATH_MAX], dir[PATH_MAX];
-	int r = check_folder(v) ?: vim_only(v, arg(spec, "files"), "vmPathName");
-
-	if (r || !vim_unescape(arg_text(spec, "name"), name))
-		return r ?: vim_invalid(v, "config.name");
-	if (!parent_directory(path_format(dir, "%s", arg_text(spec, "files.vmPathName") ?: ""), name))
-		return vim_unsupported(v, "a vmPathName other than [DATASTORE] or [DATASTORE] .../NAME/NAME.vmx");
-	json_object_del(spec, "files");
-	return add_vm(v, "create", DATA(NULL, STR("name", name), STR("dir", dir), BOOL("register", true)))
-		       ?: configure_or_delete(v, spec, true);
+	return check_folder(v) ?: create_vm(v, arg(v->args, "config"), NULL);
 }
 
 static int set_name(struct vim_call *v, const char *name)
@@ -138,7 +174,12 @@ int do_register(struct vim_call *v)
 		check_folder(v)
 			?: add_vm(v, "register", DATA(NULL, STR("vm", arg_text(v->args, "path")), STR("name", name)));
 
-	return r || !name || js_is(v->self.data, "name", name) ? r : set_name(v, name);
+	if (r)
+		return r;
+	return (!name || js_is(v->self.data, "name", name) ? 0 : set_name(v, name))
+		       ?: arg_flag(v->args, "asTemplate") && !js_flag(v->self.data, "template")
+			  ? vm_operation(v, "template", NULL, NULL)
+			  : 0;
 }
 
 /* Waits for the turn of the VM @id, or ends it. */
@@ -162,14 +203,12 @@ static void take_turn(const char *id, bool take)
 /* Each is planned from the result of the one before.  "set" refuses a plan that another host has overtaken. */
 int do_reconfigure(struct vim_call *v)
 {
-	json_t *before = v->cache;
 	int r;
 
 	take_turn(arg_text(v->args, "_this"), true);
-	v->cache = json_object();
-	keep(v, before);
+	vim_forget(v);
 	r = object_need(v, arg(v->args, "_this"), "VirtualMachine", &v->self)
-		    ?: reconfigure(v, arg(v->args, "spec"), false);
+		    ?: reconfigure(v, arg(v->args, "spec"), false, NULL);
 	take_turn(arg_text(v->args, "_this"), false);
 	return r;
 }
@@ -178,7 +217,23 @@ int do_rename(struct vim_call *v)
 {
 	char name[PATH_MAX];
 
-	return *vim_unescape(arg_text(v->args, "newName") ?: "", name) ? set_name(v, name) : vim_invalid(v, "newName");
+	if (!*vim_unescape(arg_text(v->args, "newName") ?: "", name))
+		return vim_invalid(v, "newName");
+	return check_name_is_free(v, arg_text(v->args, "newName"), v->self.data) ?: set_name(v, name);
+}
+
+int do_upgrade(struct vim_call *v)
+{
+	const char *given = arg_text(v->args, "version") ?: "";
+	const int now = atoi(vm_setting(v, v->self.data, "", "virtualHW.version") ?: "4");
+	const int wanted = !*given ? DEFAULT_HARDWARE : strncmp(given, "vmx-", 4) == 0 ? atoi(given + 4) : 0;
+
+	if (wanted < 3 || wanted > NEWEST_HARDWARE)
+		return vim_invalid(v, "version");
+	if (wanted <= now)
+		return vim_fail(v, EMPTY("AlreadyUpgraded"), "the VM already has hardware version %d", now);
+	return vm_operation(v, "set",
+			    json_pack("{s:{s:o}}", "settings", "virtualHW.version", json_sprintf("%d", wanted)), NULL);
 }
 
 int do_clone(struct vim_call *v)
@@ -189,7 +244,7 @@ int do_clone(struct vim_call *v)
 	json_t *snapshot = NULL, *args;
 	struct place p = { 0 };
 	char name[PATH_MAX];
-	int r = vim_only(v, spec, "location config powerOn snapshot")
+	int r = vim_only(v, spec, "location config powerOn snapshot template")
 			?: vim_only(v, location, "folder datastore pool host diskMoveType deviceChange");
 
 	r = r ?: read_place(v, v->args, &p) ?: read_place(v, location, &p) ?: snapshot_of_vm(v, arg(spec, "snapshot"), &snapshot);
@@ -201,7 +256,9 @@ int do_clone(struct vim_call *v)
 	args = keep(v, json_deep_copy(arg(spec, "config")) ?: json_object());
 	json_array_extend(arg_list(args, "deviceChange") ?: js_arr(args, "deviceChange"),
 			  arg_list(location, "deviceChange"));
-	r = r ?: configure_or_delete(v, args, false);
+	r = r ?: configure_or_delete(v, args, false, NULL);
+	if (!r && arg_flag(spec, "template"))
+		return vm_operation(v, "template", NULL, NULL);
 	return r || !arg_flag(spec, "powerOn") ? r : vm_operation(v, "start", DATA(NULL, STR("host", p.host)), NULL);
 }
 

@@ -6,8 +6,15 @@
 #define VM "VirtualMachine"
 #define COLLECTOR "PropertyCollector"
 #define DISKS "VirtualDiskManager"
+#define NETWORK "HostNetworkSystem"
+#define OVF "OvfManager"
+#define LEASE "HttpNfcLease"
+#define EVENTS "EventHistoryCollector"
+#define PERF "PerformanceManager"
+#define PROCESSES "GuestProcessManager"
+#define GUEST_FILES "GuestFileManager"
 #define FILE_COPY "sourceName sourceDatacenter destinationName destinationDatacenter force"
-#define DISK_COPY "sourceName sourceDatacenter destName destDatacenter"
+#define DISK_COPY "sourceName sourceDatacenter destName destDatacenter force"
 
 static int do_content(struct vim_call *v)
 {
@@ -34,6 +41,15 @@ static const struct method methods[] = {
 	{ "Login", "SessionManager", ANONYMOUS, "userName password locale", .run = do_login },
 	{ "Logout", "SessionManager", QUERY, "", .run = do_logout },
 	{ "SessionIsActive", "SessionManager", QUERY, "sessionID userName", .run = do_session_is_active },
+	{ "TerminateSession", "SessionManager", CHANGE, "sessionId", .run = do_terminate },
+	{ "AcquireCloneTicket", "SessionManager", QUERY, "", .run = do_clone_ticket },
+	{ "CloneSession", "SessionManager", ANONYMOUS, "cloneTicket", do_login, .operation = "clone" },
+	{ "RetrieveAllPermissions", "AuthorizationManager", QUERY, "", .run = do_permissions },
+	{ "RetrieveEntityPermissions", "AuthorizationManager", QUERY, "entity inherited", .run = do_permissions },
+	{ "SetEntityPermissions", "AuthorizationManager", CHANGE, "entity permission", .run = do_set_permissions },
+	{ "CreateUser", "HostLocalAccountManager", CHANGE, "user", do_user, .operation = "user.add" },
+	{ "UpdateUser", "HostLocalAccountManager", CHANGE, "user", do_user, .operation = "user.set" },
+	{ "RemoveUser", "HostLocalAccountManager", CHANGE, "userName", do_user, .operation = "user.remove" },
 
 	{ "Fetch", NULL, QUERY, "prop", .run = do_fetch },
 	{ "RetrieveProperties", COLLECTOR, QUERY, "specSet", .run = do_retrieve },
@@ -58,7 +74,7 @@ static const struct method methods[] = {
 	{ "FindAllByUuid", "SearchIndex", QUERY, "datacenter uuid vmSearch instanceUuid", do_find, .operation = "all" },
 	{ "FindByIp", "SearchIndex", QUERY, "datacenter ip vmSearch", .run = do_find },
 	{ "FindAllByIp", "SearchIndex", QUERY, "datacenter ip vmSearch", do_find, .operation = "all" },
-	{ "FindByDnsName", "SearchIndex", QUERY, "datacenter dnsName", .run = do_find },
+	{ "FindByDnsName", "SearchIndex", QUERY, "datacenter dnsName vmSearch", .run = do_find },
 	{ "FindByDatastorePath", "SearchIndex", QUERY, "datacenter path", .run = do_find },
 	{ "FindByInventoryPath", "SearchIndex", QUERY, "inventoryPath", .run = do_find_path },
 	{ "FindChild", "SearchIndex", QUERY, "entity name", .run = do_find_child },
@@ -69,17 +85,27 @@ static const struct method methods[] = {
 	  "on paused suspended unknown" },
 	{ "SuspendVM_Task", VM, CHANGE, "", do_vm_operation, "suspend", NULL, "on paused" },
 	{ "ResetVM_Task", VM, CHANGE, "", do_vm_operation, "reset", NULL, "on paused" },
-	{ "ShutdownGuest", VM, CHANGE, "", do_vm_operation, "stop", "{\"timeout\": 0}", "on" },
-	{ "RebootGuest", VM, CHANGE, "", do_vm_operation, "reboot", NULL, "on" },
+	{ "ShutdownGuest", VM, CHANGE, "", do_guest_power, "stop", "{\"timeout\": 0}", "on" },
+	{ "RebootGuest", VM, CHANGE, "", do_guest_power, "reboot", NULL, "on" },
 	{ "UnregisterVM", VM, CHANGE, "", do_vm_operation, "unregister", NULL, "off suspended invalid inaccessible" },
-	{ "Destroy_Task", VM, CHANGE, "", do_vm_operation, "delete", NULL, "off suspended invalid" },
+	{ "Destroy_Task", VM, CHANGE, "", do_vm_operation, "delete", "{\"all_disks\": true}", "off suspended invalid" },
 	{ "CreateVM_Task", "Folder", CHANGE, "config pool host", .run = do_create },
-	{ "RegisterVM_Task", "Folder", CHANGE, "path name pool host", .run = do_register },
+	{ "RegisterVM_Task", "Folder", CHANGE, "path name asTemplate pool host", .run = do_register },
 	{ "ReconfigVM_Task", VM, CHANGE, "spec", .run = do_reconfigure },
 	{ "Rename_Task", VM, CHANGE, "newName", .run = do_rename },
 	{ "CloneVM_Task", VM, CHANGE, "folder name spec", .run = do_clone },
 	{ "MigrateVM_Task", VM, CHANGE, "pool host priority state", .run = do_migrate },
 	{ "RelocateVM_Task", VM, CHANGE, "spec priority", .run = do_relocate },
+	{ "UpgradeVM_Task", VM, CHANGE, "version", do_upgrade, .power_states = "off" },
+	{ "MarkAsTemplate", VM, CHANGE, "", do_vm_operation, "template", NULL, "off" },
+	{ "MarkAsVirtualMachine", VM, CHANGE, "pool host", do_vm_operation, "template", "{\"undo\": true}", "off" },
+	{ "PutUsbScanCodes", VM, CHANGE, "spec", do_scan_codes, .power_states = "on" },
+	{ "AcquireTicket", VM, CHANGE, "ticketType", .run = do_acquire_ticket },
+	{ "CreateScreenshot_Task", VM, CHANGE, "", do_screenshot, .power_states = "on paused" },
+	{ "QueryConfigOption", "EnvironmentBrowser", QUERY, "key host", .run = do_config_option },
+	{ "QueryConfigOptionEx", "EnvironmentBrowser", QUERY, "spec", .run = do_config_option },
+	{ "QueryConfigOptionDescriptor", "EnvironmentBrowser", QUERY, "", .run = do_config_descriptors },
+	{ "QueryConfigTarget", "EnvironmentBrowser", QUERY, "host", .run = do_config_target },
 	{ "Reload", "ManagedEntity", QUERY, "", .run = do_refresh },
 	{ "RefreshStorageInfo", VM, QUERY, "", .run = do_refresh },
 
@@ -88,6 +114,7 @@ static const struct method methods[] = {
 	{ "RevertToSnapshot_Task", "VirtualMachineSnapshot", CHANGE, "suppressPowerOn", .run = do_revert },
 	{ "RemoveSnapshot_Task", "VirtualMachineSnapshot", CHANGE, "removeChildren consolidate",
 	  .run = do_remove_snapshot },
+	{ "RenameSnapshot", "VirtualMachineSnapshot", CHANGE, "name description", .run = do_rename_snapshot },
 	{ "RemoveAllSnapshots_Task", VM, CHANGE, "consolidate", do_vm_operation, .operation = "snapshot.delete-all" },
 	{ "ConsolidateVMDisks_Task", VM, CHANGE, "", do_vm_operation, .operation = "snapshot.consolidate" },
 	{ "QueryChangedDiskAreas", VM, QUERY, "snapshot deviceKey startOffset changeId", .run = do_changed_areas },
@@ -97,7 +124,75 @@ static const struct method methods[] = {
 	{ "ExitMaintenanceMode_Task", "HostSystem", CHANGE, "timeout", do_maintenance,
 	  .operation = "host.maintenance.exit" },
 	{ "ReconfigureAutostart", "HostAutoStartManager", CHANGE, "spec", .run = do_autostart },
+	{ "RebootHost_Task", "HostSystem", CHANGE, "force", do_host_power, .operation = "host.reboot" },
+	{ "ShutdownHost_Task", "HostSystem", CHANGE, "force", do_host_power, .operation = "host.shutdown" },
+	{ "AddVirtualSwitch", NETWORK, CHANGE, "vswitchName spec", .run = do_add_switch },
+	{ "RemoveVirtualSwitch", NETWORK, CHANGE, "vswitchName", .run = do_remove_switch },
+	{ "AddPortGroup", NETWORK, CHANGE, "portgrp", do_port_group, .operation = "network.add" },
+	{ "UpdatePortGroup", NETWORK, CHANGE, "pgName portgrp", do_port_group, .operation = "network.set" },
+	{ "RemovePortGroup", NETWORK, CHANGE, "pgName", .run = do_remove_port_group },
+	{ "RefreshNetworkSystem", NETWORK, QUERY, "", .run = do_refresh },
+	{ "RefreshStorageSystem", "HostStorageSystem", QUERY, "", .run = do_refresh },
+	{ "RescanAllHba", "HostStorageSystem", CHANGE, "", .run = do_rescan },
+	{ "RefreshServices", "HostServiceSystem", QUERY, "", .run = do_refresh },
+	{ "RefreshDateTimeSystem", "HostDateTimeSystem", QUERY, "", .run = do_refresh },
+	{ "QueryDateTime", "HostDateTimeSystem", QUERY, "", .run = do_time },
+	{ "QueryOptions", "OptionManager", QUERY, "name", .run = do_query_options },
+	{ "UpdateOptions", "OptionManager", CHANGE, "changedValue", .run = do_update_options },
+	{ "QueryDescriptions", "DiagnosticManager", QUERY, "host", .run = do_list_logs },
+	{ "BrowseDiagnosticLog", "DiagnosticManager", QUERY, "host key start lines", .run = do_browse_log },
 
+	{ "QueryEvents", "EventManager", QUERY, "filter", .run = do_query_events },
+	{ "CreateCollectorForEvents", "EventManager", QUERY, "filter", .run = do_event_collector },
+	{ "ReadNextEvents", EVENTS, QUERY, "maxCount", .run = do_read_events },
+	{ "ReadPreviousEvents", EVENTS, QUERY, "maxCount", do_read_events, .operation = "back" },
+	{ "SetCollectorPageSize", EVENTS, QUERY, "maxCount", do_move_collector, .operation = "size" },
+	{ "ResetCollector", EVENTS, QUERY, "", do_move_collector, .operation = "reset" },
+	{ "RewindCollector", EVENTS, QUERY, "", do_move_collector, .operation = "rewind" },
+	{ "DestroyCollector", EVENTS, QUERY, "", .run = do_destroy },
+	{ "QueryPerfProviderSummary", PERF, QUERY, "entity", .run = do_provider_summary },
+	{ "QueryAvailablePerfMetric", PERF, QUERY, "entity beginTime endTime intervalId", .run = do_available_metrics },
+	{ "QueryPerfCounter", PERF, QUERY, "counterId", .run = do_query_counters },
+	{ "QueryPerfCounterByLevel", PERF, QUERY, "level", .run = do_query_counters },
+	{ "QueryPerf", PERF, QUERY, "querySpec", .run = do_query_performance },
+
+	{ "ParseDescriptor", OVF, QUERY, "ovfDescriptor pdp", .run = do_parse_ovf },
+	{ "ValidateHost", OVF, QUERY, "ovfDescriptor host vhp", .run = do_validate_host },
+	{ "CreateImportSpec", OVF, QUERY, "ovfDescriptor resourcePool datastore cisp", .run = do_import_spec },
+	{ "CreateDescriptor", OVF, QUERY, "obj cdp", .run = do_create_descriptor },
+	{ "ImportVApp", "ResourcePool", CHANGE, "spec folder host", .run = do_import },
+	{ "ExportVm", VM, CHANGE, "", .run = do_export },
+	{ "HttpNfcLeaseProgress", LEASE, QUERY, "percent", .run = do_lease_progress },
+	{ "HttpNfcLeaseGetManifest", LEASE, QUERY, "", .run = do_lease_manifest },
+	{ "HttpNfcLeaseComplete", LEASE, CHANGE, "", .run = do_lease_complete },
+	{ "HttpNfcLeaseAbort", LEASE, CHANGE, "fault", .run = do_lease_abort },
+
+	{ "StartProgramInGuest", PROCESSES, GUEST, "vm auth spec", .run = do_start_program },
+	{ "ListProcessesInGuest", PROCESSES, GUEST, "vm auth pids", .run = do_list_processes },
+	{ "TerminateProcessInGuest", PROCESSES, GUEST, "vm auth pid", .run = do_kill_process },
+	{ "ReadEnvironmentVariableInGuest", PROCESSES, GUEST, "vm auth names", .run = do_read_environment },
+	{ "MakeDirectoryInGuest", GUEST_FILES, GUEST, "vm auth directoryPath createParentDirectories",
+	  do_guest_file_change, .operation = "mkdir" },
+	{ "DeleteFileInGuest", GUEST_FILES, GUEST, "vm auth filePath", do_guest_file_change, .operation = "rm" },
+	{ "DeleteDirectoryInGuest", GUEST_FILES, GUEST, "vm auth directoryPath recursive", do_guest_file_change,
+	  .operation = "rmdir" },
+	{ "MoveFileInGuest", GUEST_FILES, GUEST, "vm auth srcFilePath dstFilePath overwrite", do_guest_file_change,
+	  .operation = "mv" },
+	{ "MoveDirectoryInGuest", GUEST_FILES, GUEST, "vm auth srcDirectoryPath dstDirectoryPath", do_guest_file_change,
+	  .operation = "mvdir" },
+	{ "CreateTemporaryFileInGuest", GUEST_FILES, GUEST, "vm auth prefix suffix directoryPath",
+	  .run = do_guest_temporary },
+	{ "CreateTemporaryDirectoryInGuest", GUEST_FILES, GUEST, "vm auth prefix suffix directoryPath",
+	  do_guest_temporary, .operation = "-d" },
+	{ "ListFilesInGuest", GUEST_FILES, GUEST, "vm auth filePath index maxResults matchPattern",
+	  .run = do_list_guest_files },
+	{ "ChangeFileAttributesInGuest", GUEST_FILES, GUEST, "vm auth guestFilePath fileAttributes",
+	  .run = do_guest_attributes },
+	{ "InitiateFileTransferFromGuest", GUEST_FILES, GUEST, "vm auth guestFilePath", .run = do_guest_download },
+	{ "InitiateFileTransferToGuest", GUEST_FILES, GUEST, "vm auth guestFilePath fileAttributes fileSize overwrite",
+	  .run = do_guest_upload },
+
+	{ "RemoveDatastore", "HostDatastoreSystem", CHANGE, "datastore", .run = do_remove_datastore },
 	{ "RefreshDatastore", "Datastore", QUERY, "", .run = do_refresh },
 	{ "RefreshDatastoreStorageInfo", "Datastore", QUERY, "", .run = do_refresh },
 	{ "SearchDatastore_Task", "HostDatastoreBrowser", QUERY, "datastorePath searchSpec", .run = do_search },
@@ -113,9 +208,16 @@ static const struct method methods[] = {
 	{ "DeleteVirtualDisk_Task", DISKS, CHANGE, "name datacenter", do_file_operation, .operation = "disk.delete" },
 	{ "CopyVirtualDisk_Task", DISKS, CHANGE, DISK_COPY " destSpec", do_disk_operation, .operation = "disk.copy" },
 	{ "MoveVirtualDisk_Task", DISKS, CHANGE, DISK_COPY, do_disk_operation, .operation = "disk.move" },
-	{ "ExtendVirtualDisk_Task", DISKS, CHANGE, "name datacenter newCapacityKb", do_disk_operation,
+	{ "ExtendVirtualDisk_Task", DISKS, CHANGE, "name datacenter newCapacityKb eagerZero", do_disk_operation,
 	  .operation = "disk.extend" },
 	{ "QueryVirtualDiskUuid", DISKS, QUERY, "name datacenter", .run = do_disk_uuid },
+	{ "QueryVirtualDiskGeometry", DISKS, QUERY, "name datacenter", .run = do_disk_geometry },
+	{ "QueryVirtualDiskInfo_Task", DISKS, QUERY, "name datacenter includeParents", .run = do_disk_info },
+	{ "CreateChildDisk_Task", DISKS, CHANGE, "childName childDatacenter parentName parentDatacenter isLinkedClone",
+	  .run = do_child_disk },
+	{ "InflateVirtualDisk_Task", DISKS, CHANGE, "name datacenter", do_fill_disk, .operation = "inflate" },
+	{ "EagerZeroVirtualDisk_Task", DISKS, CHANGE, "name datacenter", do_fill_disk, .operation = "zero" },
+	{ "ShrinkVirtualDisk_Task", DISKS, CHANGE, "name datacenter copy", do_fill_disk, .operation = "shrink" },
 };
 
 const struct method *method_find(const char *name)
@@ -124,4 +226,17 @@ const struct method *method_find(const char *name)
 		if (strcmp(methods[i].name, name) == 0)
 			return &methods[i];
 	return NULL;
+}
+
+GETTER(get_task_descriptions)
+{
+	json_t *list = vim_array("ElementDescription");
+	char key[PATH_MAX];
+
+	for (const struct method *m = methods; m < methods + ARRAY_LEN(methods); m++)
+		if (str_ends_nocase(m->name, "_Task"))
+			vim_add(list, vim_description(
+					      path_format(key, "%s.%.*s", m->type, (int)strcspn(m->name, "_"), m->name),
+					      m->name));
+	return DATA("TaskDescription", VAL("methodInfo", list));
 }

@@ -6,8 +6,6 @@
 
 #define ENTITY "ManagedEntity"
 #define ID_HOST_FOLDER "ha-folder-host"
-#define ID_COMPUTE "ha-compute-res"
-#define PROPERTIES(...) ((const struct property[]){ __VA_ARGS__, { 0 } })
 #define IN_DATACENTER                                            \
 	{                                                        \
 		"parent", .ref = { "Datacenter", ID_DATACENTER } \
@@ -21,7 +19,7 @@ GETTER(get_about)
 		    STR("productLineId", "embeddedEsx"), STR("apiType", "HostAgent"), STR("apiVersion", "6.5"));
 }
 
-/* Also names managers that are not implemented: clients then report a fault instead of crashing. */
+/* The last manager is not implemented: clients that find it report a fault instead of crashing. */
 GETTER(get_content)
 {
 	return DATA("ServiceContent", REF("rootFolder", "Folder", ID_ROOT),
@@ -32,11 +30,15 @@ GETTER(get_content)
 		    REF("authorizationManager", "AuthorizationManager", "ha-authmgr"),
 		    REF("perfManager", "PerformanceManager", "ha-perfmgr"),
 		    REF("eventManager", "EventManager", "ha-eventmgr"), REF("taskManager", "TaskManager", "ha-taskmgr"),
+		    REF("accountManager", "HostLocalAccountManager", "ha-localacctmgr"),
+		    REF("diagnosticManager", "DiagnosticManager", "ha-diagnosticmgr"),
 		    REF("licenseManager", "LicenseManager", "ha-license-manager"),
 		    REF("searchIndex", "SearchIndex", "ha-searchindex"),
 		    REF("fileManager", "FileManager", "ha-nfc-file-manager"),
 		    REF("virtualDiskManager", "VirtualDiskManager", "ha-vdiskmanager"),
-		    REF("ovfManager", "OvfManager", "ha-ovf-manager"));
+		    REF("ovfManager", "OvfManager", "ha-ovf-manager"),
+		    REF("guestOperationsManager", "GuestOperationsManager", "ha-guest-operations-manager"),
+		    REF("vStorageObjectManager", "HostVStorageObjectManager", "ha-vstorage-object-manager"));
 }
 
 static GETTER(get_clock)
@@ -57,11 +59,6 @@ static GETTER(get_compute_resources)
 static GETTER(get_datacenters)
 {
 	return vim_add(vim_array(MOREF), vim_ref("Datacenter", ID_DATACENTER));
-}
-
-static GETTER(get_sessions)
-{
-	return vim_add(vim_array("UserSession"), get_session(v, o));
 }
 
 static GETTER(get_child_type)
@@ -109,7 +106,7 @@ static const struct property entity_properties[] = {
 	{ "value customValue", .empty = "CustomFieldValue" },
 	{ "availableField", .empty = "CustomFieldDef" },
 	{ "configIssue", .empty = "Event" },
-	{ "permission", .empty = "Permission" },
+	{ "permission", .get = get_permissions },
 	{ "disabledMethod", .empty = "string" },
 	{ "declaredAlarmState triggeredAlarmState", .empty = "AlarmState" },
 	{ "tag", .empty = "Tag" },
@@ -153,7 +150,8 @@ static const struct vim_type types[] = {
 	FOLDER(ID_DATASTORE_FOLDER, "datastore", get_datastores, IN_DATACENTER),
 	FOLDER(ID_NETWORK_FOLDER, "network", get_networks, IN_DATACENTER),
 	{ "Task", "", NULL, find_task, PROPERTIES({ "info", .get = get_task_info }) },
-	{ "TaskManager", "", "ha-taskmgr", NULL, PROPERTIES({ "recentTask", .get = get_recent_tasks }) },
+	{ "TaskManager", "", "ha-taskmgr", NULL,
+	  PROPERTIES({ "recentTask", .get = get_recent_tasks }, { "description", .get = get_task_descriptions }) },
 	{ "ServiceInstance", "", "ServiceInstance", NULL,
 	  PROPERTIES({ "content", .get = get_content }, { "serverClock", .get = get_clock }) },
 	{ "SessionManager", "", "ha-sessionmgr", NULL,
@@ -169,7 +167,38 @@ static const struct vim_type types[] = {
 	{ "VirtualDiskManager", "", "ha-vdiskmanager", NULL, NULL },
 	{ "HostDatastoreBrowser", "", "ha-browser", NULL, PROPERTIES({ "datastore", .get = get_datastores }) },
 	{ "HostAutoStartManager", "", "ha-autostart-mgr", NULL, PROPERTIES({ "config", .get = get_autostart }) },
-	{ "HostNetworkSystem", "", "networkSystem", NULL, PROPERTIES({ "networkInfo", .get = get_network_info }) },
+	{ "HostNetworkSystem", "", "networkSystem", NULL,
+	  PROPERTIES({ "networkInfo", .get = get_network_info }, { "networkConfig", .get = get_network_config },
+		     { "dnsConfig", .get = get_dns_config }) },
+	{ "HostVirtualNicManager", "", "ha-vnic-mgr", NULL, PROPERTIES({ "info", .get = get_nic_manager_info }) },
+	{ "HostStorageSystem", "", "storageSystem", NULL,
+	  PROPERTIES({ "storageDeviceInfo", .get = get_storage_devices },
+		     { "fileSystemVolumeInfo", .get = get_volumes }) },
+	{ "HostDatastoreSystem", "", "ha-datastoresystem", NULL, PROPERTIES({ "datastore", .get = get_datastores }) },
+	{ "HostServiceSystem", "", "serviceSystem", NULL, PROPERTIES({ "serviceInfo", .get = get_services }) },
+	{ "HostDateTimeSystem", "", "dateTimeSystem", NULL, PROPERTIES({ "dateTimeInfo", .get = get_time_info }) },
+	{ "HostCertificateManager", "", "ha-certificate-manager", NULL,
+	  PROPERTIES({ "certificateInfo", .get = get_certificate_info }) },
+	{ "OptionManager", "", "HostAgentSettings", NULL,
+	  PROPERTIES({ "setting", .get = get_options }, { "supportedOption", .empty = "OptionDef" }) },
+	{ "DiagnosticManager", "", "ha-diagnosticmgr", NULL, NULL },
+	{ "LicenseManager", "", "ha-license-manager", NULL,
+	  PROPERTIES({ "licenses", .get = get_licenses }, { .names = "licenseAssignmentManager" }) },
+	{ "AuthorizationManager", "", "ha-authmgr", NULL, PROPERTIES({ "roleList", .get = get_roles }) },
+	{ "HostLocalAccountManager", "", "ha-localacctmgr", NULL, NULL },
+	{ "EventManager", "", "ha-eventmgr", NULL, event_manager_properties },
+	{ "EventHistoryCollector", "", NULL, store_find, event_collector_properties },
+	{ "PerformanceManager", "", "ha-perfmgr", NULL, performance_properties },
+	{ "OvfManager", "", "ha-ovf-manager", NULL, NULL },
+	{ "HttpNfcLease", "", NULL, find_lease, lease_properties },
+	{ "EnvironmentBrowser", "", ID_BROWSER, NULL,
+	  PROPERTIES({ "datastoreBrowser", .ref = { "HostDatastoreBrowser", "ha-browser" } }) },
+	{ "GuestOperationsManager", "", "ha-guest-operations-manager", NULL,
+	  PROPERTIES({ "fileManager", .ref = { "GuestFileManager", "ha-guest-operations-file-manager" } },
+		     { "processManager", .ref = { "GuestProcessManager", "ha-guest-operations-process-manager" } },
+		     { "authManager", .ref = { "GuestAuthManager", "ha-guest-operations-auth-manager" } }) },
+	{ "GuestFileManager", "", "ha-guest-operations-file-manager", NULL, NULL },
+	{ "GuestProcessManager", "", "ha-guest-operations-process-manager", NULL, NULL },
 };
 
 bool type_is(const char *type, const char *base)

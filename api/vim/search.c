@@ -114,7 +114,9 @@ static bool matches(struct vim_call *v, const struct object *o)
 	if (ip)
 		return js_is(o->data, "address", ip);
 	return js_is(o->data, "vmx", arg_text(v->args, "path") ?: "") ||
-	       js_is(o->data, "name", arg_text(v->args, "dnsName") ?: "");
+	       (type_is(o->type->name, "HostSystem") ? js_is(o->data, "name", arg_text(v->args, "dnsName") ?: "")
+						     : js_is(json_object_get(o->data, "guest_info"), "host_name",
+							     arg_text(v->args, "dnsName") ?: ""));
 }
 
 int do_find(struct vim_call *v)

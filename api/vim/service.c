@@ -61,6 +61,19 @@ int vim_only(struct vim_call *v, const json_t *value, const char *names)
 	return 0;
 }
 
+int vim_call(struct vim_call *v, const char *operation, json_t *args)
+{
+	return client_call(v->client, operation, args, NULL);
+}
+
+void vim_forget(struct vim_call *v)
+{
+	json_t *before = v->cache;
+
+	v->cache = json_object();
+	keep(v, before);
+}
+
 static json_t *access_fault(const char *type, const char *privilege)
 {
 	return DATA(type, REF("object", "Folder", ID_ROOT), STR("privilegeId", privilege));
@@ -92,6 +105,29 @@ static json_t *fault_for(const struct vim_call *v, const struct err *err)
 	return DATA("SystemError", VAL("reason", js_utf8(err->msg)));
 }
 
+/* Clients know files by their datastore paths. */
+static json_t *message_for(struct vim_call *v, const struct err *err)
+{
+	const struct err kept = v->client->err;
+	json_t *message = js_utf8(err->msg), *d;
+	const json_t *list = strchr(err->msg, '/') && v->cache ? try_query(v, "datastore.list", NULL) : NULL;
+	char root[PATH_MAX];
+
+	v->client->err = kept;
+	EACH(d, json_object_get(list, "datastores")) {
+		const size_t n = strlen(path_format(root, "%s/", js_string(d, "mountpoint")));
+
+		for (const char *text, *at;
+		     n > 1 && (at = strstr(text = text_of(message) ?: "", root)) != NULL && strlen(text) < PATH_MAX;) {
+			json_auto_t *before = message;
+
+			message = json_sprintf("%.*s[%s] %s", (int)(at - text), text, js_string(d, "name"), at + n);
+			(void)before;
+		}
+	}
+	return message;
+}
+
 json_t *vim_error(struct vim_call *v, int r)
 {
 	const struct err *err;
@@ -100,7 +136,7 @@ json_t *vim_error(struct vim_call *v, int r)
 		return NULL;
 	err = v->failed.errnum ? &v->failed : &v->client->err;
 	return DATA(NULL, VAL("fault", v->fault && !v->failed.errnum ? json_incref(v->fault) : fault_for(v, err)),
-		    VAL("localizedMessage", js_utf8(err->msg)));
+		    VAL("localizedMessage", message_for(v, err)));
 }
 
 void vim_release(struct vim_call *v)
@@ -109,6 +145,25 @@ void vim_release(struct vim_call *v)
 	json_decref(v->result);
 	json_decref(v->fault);
 	json_decref(v->cache);
+}
+
+/* Clients read currentSession to learn whether they must log in. */
+static bool answer_without_session(struct vim_call *v)
+{
+	const json_t *spec = arg(v->args, "specSet");
+	json_t *contents;
+
+	if (!v->method || !has_word("Fetch RetrieveProperties RetrievePropertiesEx", v->method->name) ||
+	    !js_is(arg(spec, "objectSet.obj") ?: arg(v->args, "_this"), "#kind", "SessionManager") ||
+	    json_array_size(arg_list(spec, "propSet.pathSet")) > 1 ||
+	    !(arg_is(spec, "propSet.pathSet", "currentSession") || arg_is(v->args, "prop", "currentSession")))
+		return false;
+	if (v->method->run == do_fetch)
+		return true;
+	contents = vim_add(vim_array("ObjectContent"),
+			   DATA("ObjectContent", REF("obj", "SessionManager", "ha-sessionmgr")));
+	v->result = v->method->run == do_retrieve ? contents : DATA("RetrieveResult", VAL("objects", contents));
+	return true;
 }
 
 static int dispatch(struct vim_call *v)
@@ -120,7 +175,7 @@ static int dispatch(struct vim_call *v)
 	int r = client_resume(v->client, request_cookie(v->request, SOAP_COOKIE, token));
 
 	if (r && !(m && m->flags & ANONYMOUS && type_is(js_string(self, "#kind"), m->type)))
-		return r;
+		return r == -EACCES && answer_without_session(v) ? 0 : r;
 	if (!m)
 		return vim_fail(v,
 				DATA("MethodNotFound", REF("receiver", js_string(self, "#kind"), text_of(self)),
@@ -129,6 +184,7 @@ static int dispatch(struct vim_call *v)
 	r = m->flags & CHANGE ? client_command(v->client, "authorize", json_pack("{s:s}", "method", name), NULL, NULL)
 			      : 0;
 	r = r ?: object_need(v, self, m->type, &v->self) ?: vim_only(v, v->args, m->parameters);
+	r = r ?: m->flags & IN_GUEST ? guest_begin(v) : 0;
 	return r ?: str_ends_nocase(name, "_Task") ? task_start(v) : m->run(v);
 }
 

@@ -104,6 +104,21 @@ GETTER(get_session)
 		    STR("locale messageLocale", "en"));
 }
 
+GETTER(get_sessions)
+{
+	json_t *list = vim_array("UserSession"), *s;
+	json_auto_t *reply = NULL;
+
+	(void)client_command(v->client, "sessions", NULL, &reply, NULL);
+	EACH(s, json_object_get(reply, "sessions"))
+		vim_add(list, DATA("UserSession", STR("key", js_string(s, "key")),
+				   STR("userName fullName", js_string(s, "user")),
+				   TIME("loginTime", js_number(s, "login_time")),
+				   TIME("lastActiveTime", js_number(s, "used_time")), STR("locale messageLocale", "en"),
+				   BOOL("extensionSession", false), STR("ipAddress", js_string(s, "address"))));
+	return list;
+}
+
 static void drop_ended_sessions(struct vim_call *v)
 {
 	const char *key;
@@ -119,7 +134,9 @@ static void drop_ended_sessions(struct vim_call *v)
 
 int do_login(struct vim_call *v)
 {
-	if (client_login(v->client, arg_text(v->args, "userName"), arg_text(v->args, "password"), false))
+	if (v->method->operation
+		    ? client_redeem(v->client, arg_text(v->args, "cloneTicket"), false)
+		    : client_login(v->client, arg_text(v->args, "userName"), arg_text(v->args, "password"), false))
 		return vim_fail(v, EMPTY("InvalidLogin"), "%s", v->client->err.msg);
 	drop_ended_sessions(v);
 	reply_cookie(v->request, SOAP_COOKIE, js_string(v->client->identity, "token"));
@@ -138,4 +155,23 @@ int do_session_is_active(struct vim_call *v)
 {
 	v->result = json_boolean(client_session_exists(v->client, arg_text(v->args, "sessionID")));
 	return 0;
+}
+
+int do_terminate(struct vim_call *v)
+{
+	json_t *key;
+	int r = 0;
+
+	EACH(key, arg_list(v->args, "sessionId"))
+		r = r ?: client_command(v->client, "terminate", DATA(NULL, STR("key", text_of(key))), NULL, NULL);
+	return r;
+}
+
+int do_clone_ticket(struct vim_call *v)
+{
+	json_auto_t *reply = NULL;
+	const int r = client_command(v->client, "ticket", NULL, &reply, NULL);
+
+	v->result = json_incref(arg(reply, "ticket"));
+	return r;
 }

@@ -2,7 +2,7 @@
 /* Snapshots and changed block tracking.  The data of a snapshot has its VM in "#vm". */
 #include "api/vim/vim.h"
 
-static json_t *snapshots_of(struct vim_call *v, const json_t *vm)
+json_t *snapshots_of(struct vim_call *v, const json_t *vm)
 {
 	if (!json_object_get(vm, "drives"))
 		return NULL;
@@ -10,7 +10,7 @@ static json_t *snapshots_of(struct vim_call *v, const json_t *vm)
 			       "snapshots");
 }
 
-static json_t *snapshot_ref(const json_t *vm, const json_t *snapshot)
+json_t *snapshot_ref(const json_t *vm, const json_t *snapshot)
 {
 	char id[PATH_MAX];
 
@@ -104,10 +104,9 @@ static GETTER(get_vm)
 	return ref_to("VirtualMachine", json_object_get(o->data, "#vm"));
 }
 
-/* Returns the VM with the disks of the snapshot. */
-static json_t *vm_at(struct vim_call *v, const json_t *snapshot)
+json_t *vm_at(struct vim_call *v, const json_t *owner, const json_t *snapshot)
 {
-	json_t *vm = keep(v, json_copy(json_object_get(snapshot, "#vm"))), *drives = js_arr(vm, "drives"), *disk;
+	json_t *vm = keep(v, json_copy((json_t *)owner)), *drives = js_arr(vm, "drives"), *disk;
 
 	EACH(disk, json_object_get(snapshot, "disks")) {
 		const char *path = js_string(disk, "file");
@@ -121,7 +120,7 @@ static json_t *vm_at(struct vim_call *v, const json_t *snapshot)
 
 static GETTER(get_config)
 {
-	return vm_config(v, vm_at(v, o->data));
+	return vm_config(v, vm_at(v, json_object_get(o->data, "#vm"), o->data));
 }
 
 const struct property snapshot_properties[] = {
@@ -165,6 +164,17 @@ int do_revert(struct vim_call *v)
 	return r || stay_off || !js_is(result, "state", "suspended") ? r : vm_operation(v, "resume", NULL, NULL);
 }
 
+int do_rename_snapshot(struct vim_call *v)
+{
+	const char *name = arg_text(v->args, "name");
+
+	return vm_operation(
+		v, "snapshot.rename",
+		vim_extend(snapshot_args(v->self.data), DATA(NULL, STR("name", name && *name ? name : NULL),
+							     STR("description", arg_text(v->args, "description")))),
+		NULL);
+}
+
 static int remove_tree(struct vim_call *v, const json_t *all, const json_t *snapshot)
 {
 	json_t *s;
@@ -192,7 +202,7 @@ int do_changed_areas(struct vim_call *v)
 
 	if (r || (!snapshot && !js_is(v->self.data, "state", "off")))
 		return r ?: vim_invalid(v, "snapshot");
-	disk = find_device(keep(v, vm_devices(v, snapshot ? vm_at(v, snapshot) : v->self.data)),
+	disk = find_device(keep(v, vm_devices(v, snapshot ? vm_at(v, v->self.data, snapshot) : v->self.data)),
 			   arg_number(v->args, "deviceKey", 0));
 	if (!js_is(disk, "#type", "VirtualDisk"))
 		return vim_invalid(v, "deviceKey");

@@ -107,7 +107,7 @@ int task_start(struct vim_call *v)
 		DATA(NULL, STR("method", v->method->name), STR("type", v->self.type->name),
 		     STR("user", js_string(v->client->identity, "user")),
 		     VAL("entity", ref_to(entity == v->self.data ? v->self.type->name : "VirtualMachine", entity)),
-		     STR("name", js_string(entity, "name")));
+		     STR("name", js_string(entity, "name") ?: arg_text(v->args, "config.name")));
 	json_auto_t *opened = NULL;
 	struct task *t;
 	json_t *ref;
@@ -117,7 +117,8 @@ int task_start(struct vim_call *v)
 	if (v->method->flags & CHANGE)
 		r = client_command(v->client, "task-open",
 				   json_pack("{s:s, s:s*, s:O}", "method", v->method->name, "target",
-					     js_string(entity, "name"), "details", record),
+					     js_string(entity, "registered") ?: js_string(record, "name"), "details",
+					     record),
 				   &opened, NULL);
 	if (r)
 		return r;

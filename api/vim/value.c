@@ -63,6 +63,16 @@ json_t *vim_add(json_t *array, json_t *item)
 	return array;
 }
 
+json_t *vim_strings(const json_t *texts)
+{
+	return DATA("string", VAL("#items", json_deep_copy(texts) ?: json_array()));
+}
+
+json_t *vim_description(const char *key, const char *label)
+{
+	return DATA(key ? "ElementDescription" : "Description", STR("label summary", label), STR("key", key));
+}
+
 json_t *vim_uuid(const char *text)
 {
 	char hex[33];
@@ -142,6 +152,27 @@ int64_t arg_number(const json_t *value, const char *path, int64_t absent)
 		return absent;
 	n = strtoll(text, &end, 10);
 	return *text && !*end ? n : INT64_MIN;
+}
+
+int64_t arg_time(const json_t *value, const char *path, int64_t absent)
+{
+	struct tm tm = { 0 }, zone = { 0 };
+	const char *rest = strptime(arg_text(value, path) ?: "", "%FT%T", &tm);
+
+	if (!rest)
+		return absent;
+	(void)strptime(rest + strspn(rest, ".0123456789"), "%z", &zone);
+	return timegm(&tm) - zone.tm_gmtoff;
+}
+
+bool arg_has(const json_t *value, const char *path, const char *text)
+{
+	json_t *element;
+
+	EACH(element, arg_list(value, path))
+		if (text && js_is(element, "#text", text))
+			return true;
+	return false;
 }
 
 bool has_word(const char *words, const char *word)

@@ -29,6 +29,8 @@ struct member {
 #define ENUM(name, type, text) VAL(name, vim_scalar(type, text))
 #define REF(name, kind, id) VAL(name, vim_ref(kind, id))
 #define TIME(name, seconds) VAL(name, vim_time(seconds))
+/* Before the name "value", which elsewhere has an open type: this member has a fixed one. */
+#define PLAIN "="
 #define MOREF "ManagedObjectReference"
 #define EMPTY(type) DATA(type, VAL("", NULL))
 
@@ -43,6 +45,8 @@ json_t *vim_number(const char *type, int64_t n);
 json_t *vim_array(const char *item_type);
 /* Returns @array. */
 json_t *vim_add(json_t *array, json_t *item);
+json_t *vim_strings(const json_t *texts);
+json_t *vim_description(const char *key, const char *label);
 /* Converts any notation of 32 hexadecimal digits to the usual one. */
 json_t *vim_uuid(const char *text);
 /* Names of entities have % / \ escaped. */
@@ -69,6 +73,10 @@ bool arg_is(const json_t *value, const char *path, const char *text);
 bool arg_flag(const json_t *value, const char *path);
 /* INT64_MIN if it is not a number. */
 int64_t arg_number(const json_t *value, const char *path, int64_t absent);
+/* Seconds since 1970. */
+int64_t arg_time(const json_t *value, const char *path, int64_t absent);
+/* Is @text among the elements of a list? */
+bool arg_has(const json_t *value, const char *path, const char *text);
 bool has_word(const char *words, const char *word);
 
 /* xml.c */

@@ -14,7 +14,16 @@
 #define ID_DATASTORE_FOLDER "ha-folder-datastore"
 #define ID_NETWORK_FOLDER "ha-folder-network"
 #define ID_HOST "ha-host"
+#define ID_COMPUTE "ha-compute-res"
 #define ID_POOL "ha-root-pool"
+#define ID_BROWSER "ha-env-browser"
+
+#define PCI_KEY 100
+#define SIO_KEY 400
+#define FIRST_NIC_KEY 4000
+#define VIDEO_KB 16384
+#define DEFAULT_HARDWARE 13
+#define NEWEST_HARDWARE 22
 
 struct vim_call;
 
@@ -39,6 +48,8 @@ struct property {
 	const char *empty;  /* an empty array of this type */
 };
 
+#define PROPERTIES(...) ((const struct property[]){ __VA_ARGS__, { 0 } })
+
 struct vim_type {
 	const char *name, *bases;
 	const char *id;					     /* of a singleton */
@@ -50,6 +61,8 @@ enum method_flags {
 	QUERY = 0,
 	ANONYMOUS = 1u << 0,
 	CHANGE = 1u << 1,
+	IN_GUEST = 1u << 2, /* its subject is the parameter "vm", whose agent must run */
+	GUEST = CHANGE | IN_GUEST,
 };
 
 typedef int vim_handler(struct vim_call *v);
@@ -85,10 +98,15 @@ int vim_unsupported(struct vim_call *v, const char *what);
 int vim_only(struct vim_call *v, const json_t *value, const char *names);
 /* Returns the LocalizedMethodFault of a call that returned @r, or NULL. */
 json_t *vim_error(struct vim_call *v, int r);
+/* Runs an operation whose result is not needed.  Steals @args. */
+int vim_call(struct vim_call *v, const char *operation, json_t *args);
+/* Later queries see the changes that the call has made. */
+void vim_forget(struct vim_call *v);
 void vim_release(struct vim_call *v);
 
 /* methods.c */
 const struct method *method_find(const char *name);
+vim_getter get_task_descriptions;
 
 /* session.c */
 /* Objects of a session: views, collectors, filters and pages.  They are replaced, never modified. */
@@ -96,8 +114,22 @@ int store_create(struct vim_call *v, const char *kind, json_t *data, json_t **re
 void store_replace(struct vim_call *v, const char *id, json_t *data);
 json_t *store_find(struct vim_call *v, const char *id);
 json_t *store_all(struct vim_call *v);
-vim_getter get_session;
-vim_handler do_login, do_logout, do_session_is_active, do_destroy;
+vim_getter get_session, get_sessions;
+vim_handler do_login, do_logout, do_session_is_active, do_destroy, do_terminate, do_clone_ticket;
+
+/* grants.c: the state behind a URL with a secret, which stands for the session that was given it. */
+#define GRANT_IDLE_S 300u
+/* Steals @data. */
+int grant_create(struct vim_call *v, json_t *data, char id[33]);
+/* A copy, with "idle_s"; NULL if there is none. */
+json_t *grant_read(const char *id);
+/* Merges @changes, which it steals, and counts as use.  With @state, only while the grant has that "state". */
+bool grant_change(const char *id, const char *state, json_t *changes);
+/* Gives the request its session, and returns a copy in *@data.  Until grant_leave(), the grant is not idle. */
+int grant_enter(struct request *q, const char *id, const char *kind, json_t **data);
+void grant_leave(const char *id);
+/* "https://HOST:PORT", as the client names this server. */
+json_t *grant_origin(const struct vim_call *v);
 
 /* inventory.c.  Results are borrowed from the cache, except references. */
 json_t *keep(struct vim_call *v, json_t *value);
@@ -129,28 +161,67 @@ bool object_get(struct vim_call *v, const struct object *o, const char *path, js
 json_t *object_property_names(const struct object *o);
 vim_getter get_about, get_content, get_compute_resource, get_status;
 
-/* host.c, datastore.c, vm.c, snapshots.c */
+/* host.c, host_network.c, host_services.c, autostart.c, datastore.c, access.c */
 extern const struct property host_properties[], compute_properties[], pool_properties[], datastore_properties[],
-	network_properties[], vm_properties[], snapshot_properties[];
-vim_getter get_autostart, get_network_info, get_snapshot_info, get_root_snapshots;
-vim_handler do_maintenance, do_autostart, do_create_snapshot, do_revert, do_remove_snapshot, do_changed_areas;
+	network_properties[];
+vim_getter get_autostart, get_network_info, get_network_config, get_dns_config, get_nic_manager_info, get_services,
+	get_time_info, get_certificate_info, get_options, get_storage_devices, get_volumes, get_licenses, get_roles,
+	get_permissions, get_pool_runtime, get_host_thumbprint;
+vim_handler do_maintenance, do_host_power, do_autostart, do_add_switch, do_remove_switch, do_port_group,
+	do_remove_port_group, do_query_options, do_update_options, do_rescan, do_list_logs, do_browse_log,
+	do_permissions, do_set_permissions, do_user;
+/* Its "mountInfo" and "volume". */
+json_t *datastore_mount(struct vim_call *v, json_t *datastore);
+bool host_has_datastore(const json_t *host, const json_t *datastore);
+/* "host.system.status" of a host; NULL: of this one. */
+json_t *host_system(struct vim_call *v, const json_t *host);
+
+/* vm.c, layout.c, snapshots.c */
+extern const struct property vm_properties[], snapshot_properties[];
+vim_getter get_snapshot_info, get_root_snapshots, get_vm_uuid, get_instance_uuid, get_vm_files, get_layout, get_storage,
+	get_storage_summary, get_capability;
+vim_handler do_create_snapshot, do_revert, do_remove_snapshot, do_rename_snapshot, do_changed_areas;
 json_t *find_snapshot(struct vim_call *v, const char *id);
+json_t *snapshots_of(struct vim_call *v, const json_t *vm);
+json_t *snapshot_ref(const json_t *vm, const json_t *snapshot);
+/* Returns the VM with the disks of a snapshot, borrowed. */
+json_t *vm_at(struct vim_call *v, const json_t *owner, const json_t *snapshot);
 /* Resolves an optional reference to a snapshot of the call's VM. */
 int snapshot_of_vm(struct vim_call *v, const json_t *ref, json_t **snapshot);
-bool host_has_datastore(const json_t *host, const json_t *datastore);
 const char *power_state(const json_t *vm);
+/* What the thin disks on a datastore can still take. */
+uint64_t uncommitted_bytes(struct vim_call *v, const json_t *datastore);
+
+/* config.c: the members of a config spec that are .vmx settings, in tables that serve for reading and for changing. */
+struct setting {
+	const char *path; /* below the spec or the device */
+	char type;	  /* b, i, l or s */
+	const char *key;  /* NULL: only the default is accepted */
+	const char *otherwise;
+};
+extern const struct setting vm_setting_table[], nic_setting_table[], connection_setting_table[];
 json_t *vm_settings(struct vim_call *v, const json_t *vm);
 /* A .vmx setting, or NULL. */
 const char *vm_setting(struct vim_call *v, const json_t *vm, const char *prefix, const char *key);
+bool vm_flag(struct vim_call *v, const json_t *vm, const char *prefix, const char *key);
+/* The file of a CD drive, floppy drive or serial port, or NULL. */
+const char *vm_device_file(struct vim_call *v, const json_t *vm, const char *node);
+json_t *setting_value(struct vim_call *v, const json_t *vm, const char *node, const struct setting *table,
+		      const char *path);
+json_t *change_version(struct vim_call *v, const json_t *vm);
+bool vm_is_tracked(struct vim_call *v, const json_t *vm);
 json_t *vm_config(struct vim_call *v, json_t *vm);
 json_t *allocation_info(int64_t reservation, int64_t limit, const char *shares, uint64_t normal_shares);
 
 /* guest_id.c */
 json_t *guest_id_from_vmx(const char *guest_os);
+/* Returns NULL if it is not a known guestId. */
 json_t *guest_id_to_vmx(const char *guest_id);
+json_t *guest_full_name(const char *guest_os);
+const char *guest_family(const char *guest_os);
 
 /* devices.c */
-/* Each device has its .vmx name, such as scsi0:1, in "#node". */
+/* Each device has its .vmx name, such as scsi0:1, in "#node".  @vm NULL: the devices that every VM has. */
 json_t *vm_devices(struct vim_call *v, const json_t *vm);
 json_t *find_device(const json_t *devices, int64_t key);
 json_t *disk_info(struct vim_call *v, const char *path);
@@ -158,20 +229,75 @@ struct device_model {
 	const char *type, *prefix, *model;
 };
 const struct device_model *model_of_type(const char *type);
+const char *type_of_model(const char *prefix, const char *model);
 
-/* reconfigure.c */
-/* Changes the call's VM. */
-int reconfigure(struct vim_call *v, const json_t *spec, bool is_new);
+/* reconfigure.c, device_changes.c.  A spec is checked and turned into a plan before anything changes. */
+struct plan {
+	struct vim_call *v;
+	const json_t *vm;
+	json_t *devices;   /* including those that the spec has added so far */
+	json_t *settings;  /* saved in one step */
+	json_t *new_disks; /* created before that: arguments by path */
+	json_t *steps;	   /* run after it: [operation, arguments] */
+	json_t *files;	   /* of the added drives, by their keys in the spec */
+};
+void plan_set(struct plan *p, const char *prefix, const char *key, const char *value);
+/* Plans the members of @value that are in @table. */
+int plan_table(struct plan *p, const char *node, const struct setting *table, const json_t *value);
+void plan_forget_device(struct plan *p, json_t *device);
+int plan_device(struct plan *p, const json_t *change, size_t index);
+/* Changes the call's VM.  @files may be NULL. */
+int reconfigure(struct vim_call *v, const json_t *spec, bool is_new, json_t *files);
 
 /* lifecycle.c */
 int vm_operation(struct vim_call *v, const char *operation, json_t *args, json_t **result);
-vim_handler do_vm_operation, do_power_on, do_create, do_register, do_reconfigure, do_rename, do_clone, do_migrate,
-	do_relocate;
+int wrong_power_state(struct vim_call *v, const json_t *vm);
+/* Refuses an escaped @name that a VM other than @own (may be NULL) has. */
+int check_name_is_free(struct vim_call *v, const char *name, const json_t *own);
+/* The .vmx for a new VM on the datastore of @path.  With @reuse, its directory may exist if it has no VM. */
+char *free_vmx_path(struct vim_call *v, const char *path, const char *name, bool reuse, char vmx[PATH_MAX]);
+/* The new VM becomes the subject and the result of the call.  With @files, it cannot start until "create.complete". */
+int create_vm(struct vim_call *v, json_t *spec, json_t *files);
+vim_handler do_vm_operation, do_guest_power, do_power_on, do_create, do_register, do_reconfigure, do_rename, do_upgrade,
+	do_clone, do_migrate, do_relocate;
 
 /* files.c */
 /* Returns -1 if it is out of range. */
 int64_t kb_to_bytes(int64_t kb);
-vim_handler do_search, do_make_directory, do_file_operation, do_disk_operation, do_disk_uuid;
+vim_handler do_remove_datastore, do_search, do_make_directory, do_file_operation, do_disk_operation, do_disk_uuid,
+	do_disk_info, do_fill_disk, do_child_disk, do_disk_geometry;
+
+/* ovf.c, lease.c, lease_files.c */
+/* In an import spec, the keys of the drives that have a file in the package are from here down. */
+#define OVF_FILE_KEY (-1000)
+#define OVF_DEVICE_ID "/vm/device%d"
+vim_handler do_parse_ovf, do_validate_host, do_import_spec, do_create_descriptor, do_import, do_export,
+	do_lease_progress, do_lease_manifest, do_lease_complete, do_lease_abort;
+/* Ends a lease with the error in @c, and deletes the VM of an import.  Keeps that error. */
+void lease_fail(struct client *c, const char *id);
+json_t *find_lease(struct vim_call *v, const char *id);
+extern const struct property lease_properties[];
+
+/* events.c, performance.c */
+extern const struct property event_manager_properties[], event_collector_properties[], performance_properties[];
+vim_handler do_query_events, do_event_collector, do_read_events, do_move_collector, do_provider_summary,
+	do_available_metrics, do_query_counters, do_query_performance;
+
+/* console.c, environment.c */
+vim_handler do_scan_codes, do_acquire_ticket, do_screenshot, do_config_option, do_config_descriptors, do_config_target;
+
+/* guest.c, guest_files.c: through the agent. */
+vim_getter get_guest, get_guest_summary;
+/* Makes the parameter "vm" the subject of the call, and checks that its agent runs. */
+int guest_begin(struct vim_call *v);
+/* Steals @args.  @reply may be NULL. */
+int guest_call(struct client *c, const json_t *vm, const char *command, json_t *args, json_t **reply);
+/* Exit codes of a script that become ERR_NOT_FOUND and ERR_EXISTS. */
+enum { GUEST_NOT_FOUND = 66, GUEST_EXISTS = 73 };
+/* Runs a shell script with the arguments @words, which it steals.  *@output may hold any bytes; @output may be NULL. */
+int guest_shell(struct client *c, const json_t *vm, const char *script, json_t *words, json_t **output);
+vim_handler do_start_program, do_list_processes, do_kill_process, do_read_environment, do_guest_file_change,
+	do_guest_attributes, do_guest_temporary, do_list_guest_files, do_guest_download, do_guest_upload;
 
 /* collector.c */
 /* Appends the ObjectContents that a PropertyFilterSpec selects.  With @lenient, missing objects are skipped. */

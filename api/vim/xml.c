@@ -167,7 +167,8 @@ static void put_element(FILE *out, const char *name, json_t *value, bool any)
 	put_text(out, json_is_true(value) ? "true" : json_is_false(value) ? "false" : text_of(value));
 	json_object_foreach(value, key, member)
 		if (*key != '#')
-			put_element(out, key, member, has_word("val value result", key) || js_flag(value, "#any"));
+			put_element(out, key + (*key == *PLAIN), member,
+				    has_word("val value result", key) || js_flag(value, "#any"));
 	fprintf(out, "</%s>", name);
 }
 

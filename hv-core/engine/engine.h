@@ -31,7 +31,7 @@ struct qemu_host {
 	int (*open_file)(void *ctx, const char *path, int flags, struct err *err);
 	unsigned version;               /* 902 for QEMU 9.2; 0: not needed */
 	const char *efi_code;
-	int efi_vars_fd, tpm_fd, rom_fd;
+	int efi_vars_fd, tpm_fd, rom_fd, floppy_fd[HV_MAX_FLOPPIES];
 	struct hv_layout *layout;       /* receives the PCI slots in use; may be NULL */
 };
 
@@ -118,7 +118,7 @@ struct firmware {
 	pthread_mutex_t mutex;
 	struct state_file vars, tpm;
 	pid_t swtpm;
-	int rom_fd;
+	int rom_fd, floppy_fd[HV_MAX_FLOPPIES];
 };
 /* Sets the firmware members of @host.  The caller closes host->tpm_fd, and calls firmware_stop() in any case. */
 int firmware_start(struct firmware *f, const struct hv_machine *m, const struct hv_managed *managed,

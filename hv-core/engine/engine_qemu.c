@@ -123,6 +123,8 @@ static int spawn(struct hv_instance *i, const struct hv_machine *m, char *const 
 	keep_open(&keep, i->opts.managed ? i->opts.managed->seed_fd : 0);
 	keep_open(&keep, i->firmware.vars.fd);
 	keep_open(&keep, i->firmware.rom_fd);
+	for (size_t k = 0; k < HV_MAX_FLOPPIES; k++)
+		keep_open(&keep, i->firmware.floppy_fd[k]);
 	for (size_t k = 0; k < m->n_drives; k++)
 		keep_open(&keep, m->drives[k].vhost_fd ?: m->drives[k].nbd_fd);
 	for (size_t k = 0; k < m->n_nics; k++) {

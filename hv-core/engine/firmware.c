@@ -16,6 +16,7 @@
 
 #define OVMF_DIR "/usr/share/OVMF/"
 #define MAX_STATE_BYTES (16u << 20)
+#define MAX_FLOPPY_BYTES (4u << 20)
 
 static int create_copy(struct state_file *f, const char *suffix, const char *data, size_t len,
 		       const struct hv_managed *managed, struct err *err)
@@ -89,6 +90,22 @@ static int load_rom(struct firmware *f, struct qemu_host *host, struct err *err)
 
 	host->rom_fd = f->rom_fd = copy.fd;
 	return r;
+}
+
+/* The guest gets a copy, which it cannot write.  Without the image, the drive is empty. */
+static void load_floppy(struct firmware *f, const char *path, unsigned n, struct qemu_host *host)
+{
+	MEM_AUTO char *data = NULL;
+	struct state_file copy = { 0 };
+	struct err err;
+	size_t len = 0;
+
+	if (hv_read_file(path, MAX_FLOPPY_BYTES, &data, &len, &err)
+		    ?: create_copy(&copy, ".flp", data, len, NULL, &err))
+		log_warn("hv", "floppy%u is empty: %s", n, err.msg);
+	else
+		host->floppy_fd[n] = copy.fd;
+	f->floppy_fd[n] = copy.fd;
 }
 
 static int start_efi(struct firmware *f, const struct hv_machine *m, const struct hv_managed *managed,
@@ -169,6 +186,9 @@ int firmware_start(struct firmware *f, const struct hv_machine *m, const struct 
 	int r;
 
 	pthread_mutex_init(&f->mutex, NULL);
+	for (unsigned i = 0; i < HV_MAX_FLOPPIES; i++)
+		if (m->floppies[i] && m->hardware.floppies >> i & 1)
+			load_floppy(f, m->floppies[i], i, host);
 	r = hv_firmware_check(m, err) ?: needs_rom(m) ? load_rom(f, host, err) : 0;
 	if (!r && m->firmware == HV_FIRMWARE_EFI)
 		r = start_efi(f, m, managed, host, err);
@@ -232,6 +252,8 @@ bool firmware_lost_tpm(struct firmware *f)
 void firmware_stop(struct firmware *f)
 {
 	fd_close(&f->rom_fd);
+	for (unsigned i = 0; i < HV_MAX_FLOPPIES; i++)
+		fd_close(&f->floppy_fd[i]);
 	proc_kill(f->swtpm);
 	fd_close(&f->vars.fd);
 	fd_close(&f->tpm.fd);

@@ -237,6 +237,31 @@ static void add_firmware(struct builder *b)
 	}
 }
 
+static void add_floppies(struct builder *b)
+{
+	for (unsigned i = 0; i < HV_MAX_FLOPPIES; i++) {
+		if (!(b->m->hardware.floppies >> i & 1))
+			continue;
+		argv_add(b->a, "-drive");
+		if (b->host->floppy_fd[i])
+			argv_addf(b->a, "if=floppy,index=%u,format=raw,readonly=on,file=/proc/self/fd/%d", i, b->host->floppy_fd[i]);
+		else
+			argv_addf(b->a, "if=floppy,index=%u", i);
+	}
+}
+
+static void add_boot_delays(struct builder *b)
+{
+	if (b->m->boot_delay_ms) {
+		argv_add(b->a, "-boot");
+		argv_addf(b->a, "menu=on,splash-time=%u", (unsigned)b->m->boot_delay_ms);
+	}
+	if (b->m->boot_retry_ms) {
+		argv_add(b->a, "-boot");
+		argv_addf(b->a, "reboot-timeout=%u", (unsigned)b->m->boot_retry_ms);
+	}
+}
+
 static int add_usb(struct builder *b)
 {
 	int rc = qemu_add_pci(b, "usb", "qemu-xhci,id=usb");
@@ -312,6 +337,9 @@ static int add_serial(struct builder *b, unsigned port, const struct hv_serial *
 	case HV_SERIAL_FD:
 		argv_addf(b->a, "socket,id=ser%u,fd=%d", port, s->fd);
 		break;
+	case HV_SERIAL_DISCONNECTED:
+		argv_addf(b->a, "null,id=ser%u", port);
+		break;
 	case HV_SERIAL_NONE:
 		break;
 	}
@@ -355,6 +383,8 @@ int qemu_argv(const struct hv_machine *m, const struct hv_run_opts *opts,
 	b.used->features = m->layout.features;
 	memcpy(b.used->port_name, m->layout.port_name, sizeof(m->layout.port_name));
 	add_firmware(&b);
+	add_boot_delays(&b);
+	add_floppies(&b);
 	qemu_add_buses(&b);
 	rc = qemu_add_drives(&b);
 	for (i = 0; i < m->n_nics && opts->net == HV_NET_USER && !rc; i++)

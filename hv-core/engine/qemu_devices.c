@@ -77,9 +77,17 @@ static unsigned nic_rank(const struct hv_machine *m, const struct hv_nic *n)
 	return at == UNLISTED ? UINT32_MAX : at << 20 | n->index;
 }
 
+/* So does the first floppy drive. */
+static unsigned floppy_rank(const struct hv_machine *m)
+{
+	return m->hardware.floppies & 1 && position(m->boot_order, "floppy") != UNLISTED
+		       ? position(m->boot_order, "floppy") << 20
+		       : UINT32_MAX;
+}
+
 static int boot_index(const struct builder *b, unsigned rank)
 {
-	int index = 1;
+	int index = 1 + (floppy_rank(b->m) < rank);
 
 	for (size_t i = 0; i < b->m->n_drives; i++)
 		index += drive_rank(b->m, &b->m->drives[i]) < rank;
@@ -369,6 +377,10 @@ int qemu_add_drives(struct builder *b)
 
 	for (size_t i = 0; i < b->m->n_drives && !r; i++)
 		r = qemu_add_drive(b, &b->m->drives[i]);
+	if (floppy_rank(b->m) != UINT32_MAX) {
+		argv_add(b->a, "-global");
+		argv_addf(b->a, "isa-fdc.bootindexA=%d", boot_index(b, floppy_rank(b->m)));
+	}
 	/* Empty adapters too, for disks that are added later. */
 	for (unsigned c = 0; b->opts->managed && c < HV_MAX_CONTROLLERS && !r; c++)
 		if (b->m->adapter_present[c] && adapters[b->m->adapter[c]].device)

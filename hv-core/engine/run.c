@@ -102,6 +102,8 @@ int hv_run(const char *vmx_path, const struct hv_engine_ops *eng, const struct h
 			     "saved state with 'hv stop --hard'", vmx_path);
 	if (!rc && m->is_template && !str_ends_nocase(vmx_path, ".vmtx"))
 		rc = err_set(err, ERR_REFUSED, "%s is a template; create a VM from it with 'hv clone'", vmx_path);
+	if (!rc && m->is_incomplete)
+		rc = err_set(err, ERR_REFUSED, "%s: its import has not finished; wait, or delete the VM", vmx_path);
 	if (!rc && !m->clean_shutdown)
 		log_info("hv", "%s: the VM was not shut down cleanly", vmx_path);
 	if (!rc)

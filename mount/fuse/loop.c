@@ -21,6 +21,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/huge.h"
 #include "common/clock.h"
 #include "common/log.h"
 #include "common/mem.h"
@@ -64,31 +65,6 @@ void mnt_loop_use_channel(int channel)
 	reply_fd = channel;
 }
 
-static void *map_pages(size_t size)
-{
-	void *p = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-
-	return p == MAP_FAILED ? NULL : p;
-}
-
-#define HUGE ((size_t)2 << 20)
-void *mnt_map_huge(size_t size)
-{
-	char *p = map_pages(size + HUGE), *q;
-	size_t head;
-
-	if (!p)
-		return NULL;
-	q = (char *)(((uintptr_t)p + HUGE - 1) & ~(uintptr_t)(HUGE - 1));
-	head = (size_t)(q - p);
-	if (head)
-		munmap(p, head);
-	if (HUGE - head)
-		munmap(q + size, HUGE - head);
-	madvise(q, size, MADV_HUGEPAGE);        /* a hint; without it all works, slower */
-	return q;
-}
-
 static void worker_free(struct worker *w)
 {
 	if (w->rq.map)
@@ -123,8 +99,8 @@ static int worker_add(struct mnt *m, struct mnt_req *given)
 		return -ENOMEM;
 	w->m = m;
 	sem_init(&w->wake, 0, 0);
-	w->rq.map = mnt_map_huge(MNT_REQ_MAP);
-	w->buf = mnt_map_huge(BUF_BYTES);
+	w->rq.map = huge_map(MNT_REQ_MAP);
+	w->buf = huge_map(BUF_BYTES);
 	if (!w->rq.map || !w->buf) {
 		worker_free(w);
 		return -ENOMEM;

@@ -13,6 +13,7 @@
 #include <sys/mman.h>
 #include <time.h>
 
+#include "common/huge.h"
 #include "common/checked.h"
 #include "common/mem.h"
 
@@ -120,7 +121,7 @@ int ra_open(struct ra **out, struct err *err)
 	pthread_cond_init(&ra->ready, NULL);
 	pthread_condattr_destroy(&ca);
 	ra->tail = &ra->head;
-	ra->pool = mnt_map_huge(RA_POOL * RA_CHUNK);
+	ra->pool = huge_map(RA_POOL * RA_CHUNK);
 	if (!ra->pool) {
 		ra_close(ra);
 		return err_set(err, ERR_NOMEM, "read-ahead");

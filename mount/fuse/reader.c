@@ -20,6 +20,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "common/huge.h"
 #include "common/clock.h"
 #include "common/log.h"
 #include "common/mem.h"
@@ -439,8 +440,8 @@ int reader_start(struct mnt *m, struct err *err)
 	rd->look_ns = sysconf(_SC_NPROCESSORS_ONLN) > 1 ? LOOK_NS : 0;
 	sem_init(&rd->wake, 0, 0);
 	rd->dev = vmfs_volume_dev(vol, 0);
-	rd->rq.map = mnt_map_huge(MNT_REQ_MAP);
-	rd->buf = mnt_map_huge(BUF_BYTES);
+	rd->rq.map = huge_map(MNT_REQ_MAP);
+	rd->buf = huge_map(BUF_BYTES);
 	rd->fd = open_channel(m);
 	if (rd->fd < 0 || !rd->rq.map || !rd->buf || bio_queue_open(rd->dev, DEPTH, &rd->q, NULL) ||
 	    bio_queue_fd(rd->q) < 0) {

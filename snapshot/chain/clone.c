@@ -390,27 +390,6 @@ static const char *adapter_of(const struct snap_disk *d)
 	return NULL;
 }
 
-static int copy_stream(struct snap_disk *d, const struct begun *b, const char *adapter, const struct progress *progress,
-		       struct err *err)
-{
-	struct vmdk_extent x = { .type = VMDK_X_SPARSE, .sectors = d->sectors,
-				 .file = (char *)(uintptr_t)path_basename(b->path) };
-	struct vmdk_desc_new n = { .type = VMDK_T_STREAM, .ext = &x, .next = 1, .adapter = adapter };
-	MEM_AUTO char *text = NULL;
-	struct vmdk_desc desc;
-	uint8_t random[32];
-	int r = snap_random(random, sizeof(random), err);
-
-	n.random = random;
-	if (!r)
-		r = vmdk_desc_make(&n, &desc, err);
-	if (r)
-		return r;
-	r = vmdk_desc_text(&desc, &text, NULL, err);
-	vmdk_desc_fini(&desc);
-	return r ? r : stream_write(d, b->s, b->part, text, progress, err);
-}
-
 static int create_target(struct snap_disk *d, const struct begun *b, const struct snap_clone_params *p,
 			 const char *adapter, struct err *err)
 {
@@ -491,7 +470,7 @@ int snap_disk_clone(struct snap_disk *d, struct snap_store *to, const char *path
 	if (p->raw)
 		r = copy_raw(d, &b, p->resume ? &keep : NULL, p, res, err);
 	else if (stream)
-		r = copy_stream(d, &b, adapter, p->progress, err);
+		r = stream_write(d, b.s, b.part, path_basename(b.path), adapter, p->progress, err);
 	else
 		r = copy_disk(d, &b, p->resume ? &keep : NULL, p, adapter, res, err);
 	return begun_end(&b, r, p->resume, err);

@@ -157,7 +157,7 @@ void offload_begin(struct snap_disk *from);
 /* Have the beginning of @run, which snap_disk_map() has told of, in @to without copying it.  Bytes; 0: copy them. */
 uint64_t share_run(struct snap_disk *from, const struct snap_run *run, struct snap_file *to);
 /* A file that holds the sequential, packed form of @d. */
-int stream_write(struct snap_disk *d, struct snap_store *to, const char *path, const char *desc,
+int stream_write(struct snap_disk *d, struct snap_store *to, const char *path, const char *name, const char *adapter,
 		 const struct progress *progress, struct err *err);
 
 #endif

@@ -2,6 +2,7 @@
 /*
  * streamOptimized disks, written from the front to the back: what an OVA carries.  Source: format/vmdk.md 7.
  */
+#include <stdio.h>
 #include <string.h>
 
 #include "common/checked.h"
@@ -15,7 +16,8 @@
 #define STREAM_LIMIT ((uint64_t)VMDK_SECTOR << 32)
 
 struct stream {
-	struct snap_file *f;
+	snap_stream_sink *sink;
+	void *ctx;
 	uint64_t at;                    /* bytes written */
 	uint8_t *grain, *packed;
 	uint8_t *dir;
@@ -26,7 +28,7 @@ struct stream {
 
 static int put(struct stream *st, const void *buf, size_t len, struct err *err)
 {
-	int r = range_ok(st->at, len, STREAM_LIMIT) ? sf_write(st->f, buf, len, st->at, err) :
+	int r = range_ok(st->at, len, STREAM_LIMIT) ? st->sink(st->ctx, buf, len, st->at, err) :
 		err_set(err, ERR_TOO_BIG, "a streamOptimized disk is limited to 2 TiB");
 
 	st->at += len;
@@ -128,10 +130,10 @@ static int put_all(struct snap_disk *d, struct stream *st, const char *desc,
 	h.dir_off = le64_of(KDMV_AT_END);
 	h.overhead = le64_of(KDMV_GRAIN);
 	h.packing = le16_of(1);
-	r = put(st, &h, sizeof(h), err);
-	if (!r)
-		r = kdmv_write_desc(st->f, desc, strlen(desc), err);
-	st->at = KDMV_GRAIN * VMDK_SECTOR;
+	memset(st->grain, 0, GRAIN_BYTES);
+	memcpy(st->grain, &h, sizeof(h));
+	snprintf((char *)st->grain + VMDK_SECTOR, KDMV_DESC_SECTORS * VMDK_SECTOR, "%s", desc);
+	r = put(st, st->grain, GRAIN_BYTES, err);
 	if (!r)
 		r = put_grains(d, st, progress, err);
 	if (!r)
@@ -147,30 +149,57 @@ static int put_all(struct snap_disk *d, struct stream *st, const char *desc,
 	return r ? r : put_marker(st, 0, KDMV_EOS, err);
 }
 
-int stream_write(struct snap_disk *d, struct snap_store *to, const char *path, const char *desc,
-		 const struct progress *progress, struct err *err)
+static int describe(const struct snap_disk *d, const char *name, const char *adapter, char **text, struct err *err)
 {
-	struct stream st = { .sectors = d->sectors };
+	struct vmdk_extent x = { .type = VMDK_X_SPARSE, .sectors = d->sectors, .file = (char *)(uintptr_t)name };
+	uint8_t random[32];
+	const struct vmdk_desc_new n = { .type = VMDK_T_STREAM, .ext = &x, .next = 1, .adapter = adapter, .random = random };
+	struct vmdk_desc desc;
+	int r = snap_random(random, sizeof(random), err) ?: vmdk_desc_make(&n, &desc, err);
+
+	if (r)
+		return r;
+	r = vmdk_desc_text(&desc, text, NULL, err);
+	vmdk_desc_fini(&desc);
+	return r;
+}
+
+int snap_stream_pack(struct snap_disk *d, const char *name, const char *adapter, snap_stream_sink *sink, void *ctx,
+		     const struct progress *progress, struct err *err)
+{
+	struct stream st = { .sink = sink, .ctx = ctx, .sectors = d->sectors };
+	MEM_AUTO char *desc = NULL;
 	int r;
 
 	st.ntables = div_up(st.sectors, (uint64_t)KDMV_GRAIN * KDMV_PER_TABLE);
 	st.grain = mem_alloc(GRAIN_BYTES);
 	st.packed = mem_alloc(PACK_ROOM);
 	st.dir = mem_calloc((size_t)round_up(st.ntables * 4, VMDK_SECTOR), 1);
-	r = st.grain && st.packed && st.dir ? sf_open(to, path, SNAP_WRITE | SNAP_CREATE, &st.f, err) :
-					      err_set(err, ERR_NOMEM, "%s", path);
-	if (!r) {
+	r = st.grain && st.packed && st.dir ? describe(d, name, adapter, &desc, err) : err_set(err, ERR_NOMEM, "%s", name);
+	if (!r)
 		r = put_all(d, &st, desc, progress, err);
-		if (!r)
-			r = sf_flush(st.f, err);
-		sf_close(st.f);
-		if (r)
-			(void)to->ops->unlink(to, path, NULL);
-		else
-			r = ss_sync_dir_of(to, path, err);
-	}
 	mem_free(st.grain);
 	mem_free(st.packed);
 	mem_free(st.dir);
 	return r;
+}
+
+static int write_to_file(void *file, const void *buf, size_t len, uint64_t off, struct err *err)
+{
+	return sf_write(file, buf, len, off, err);
+}
+
+int stream_write(struct snap_disk *d, struct snap_store *to, const char *path, const char *name, const char *adapter,
+		 const struct progress *progress, struct err *err)
+{
+	struct snap_file *f;
+	int r = sf_open(to, path, SNAP_WRITE | SNAP_CREATE, &f, err);
+
+	if (r)
+		return r;
+	r = snap_stream_pack(d, name, adapter, write_to_file, f, progress, err) ?: sf_flush(f, err);
+	sf_close(f);
+	if (r)
+		(void)to->ops->unlink(to, path, NULL);
+	return r ?: ss_sync_dir_of(to, path, err);
 }

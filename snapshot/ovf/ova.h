@@ -56,6 +56,8 @@ int ova_ovf_parse(const char *text, size_t len, struct ova_vm *vm, struct err *e
 int ova_ovf_parse_system(const char *text, size_t len, const char *system, struct ova_vm *vm, struct err *err);
 /* From a configuration: all but the disks' files and lengths. */
 int ova_from_vmx(const struct dict *d, const char *stem, struct ova_vm *vm, struct err *err);
+/* Logs a warning for each part of a configuration that an OVF lacks. */
+void ova_report_omissions(const struct dict *vmx);
 /* A new configuration; disk @i is in "NAME.vmdk", "NAME_1.vmdk"... */
 int ova_to_vmx(const struct ova_vm *vm, struct dict **d, struct err *err);
 /* A name for files: without what a path or a descriptor can't say, and not long.  mem_free(). */

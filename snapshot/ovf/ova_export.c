@@ -238,7 +238,7 @@ static int write_files(struct export *e, struct snap_store *host, struct err *er
 	return r;
 }
 
-static void report_omissions(const struct dict *vmx)
+void ova_report_omissions(const struct dict *vmx)
 {
 	static const char *const devices[] = { "serial", "parallel", "floppy", "usb", "sound", "vtpm", "pciPassthru", "sharedFolder" };
 	static const char *const settings[] = { "bios.bootOrder", "bios.hddOrder", "nvram" };
@@ -274,7 +274,7 @@ int snap_ova_export(struct snap_store *from, const char *vmx, const char *ova,
 	if (!r)
 		r = snap_vmx_check(vm->vmx, vmx, err);
 	if (!r) {
-		report_omissions(vm->vmx);
+		ova_report_omissions(vm->vmx);
 		vm->all_disks = true;
 		r = vm_find_disks(vm, err);
 	}

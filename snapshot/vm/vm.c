@@ -322,6 +322,19 @@ void snap_vm_info(const struct snap_vm *vm, size_t i, struct snap_vm_info *info)
 	};
 }
 
+int snap_vm_rename(struct snap_vm *vm, uint32_t uid, const char *name, const char *description, struct err *err)
+{
+	size_t at;
+	struct dict *d = vm_find(vm, uid, &at);
+	int r = d ? vm_check(vm, err) : err_set(err, ERR_NOT_FOUND, "%s: no snapshot %u", vm->vmsd_path, uid);
+
+	if (!r && name)
+		r = dict_set(d, "displayName", name, err);
+	if (!r && description)
+		r = dict_set(d, "description", description, err);
+	return r ?: vm_save_vmsd(vm, err);
+}
+
 bool snap_vm_needs_consolidation(const struct snap_vm *vm)
 {
 	return dict_is_true(dict_get(vm->vmsd, "snapshot.needConsolidate"));

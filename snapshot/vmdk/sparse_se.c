@@ -528,3 +528,52 @@ int ext_se_capacity(struct snap_file *file, uint64_t *sectors, struct err *err)
 	*sectors = le64_get(h.capacity);
 	return le64_get(h.magic) != SE_MAGIC ? err_set(err, ERR_BAD_MAGIC, "no seSparse header") : 0;
 }
+
+/* Do the regions follow each other within the file? */
+static bool is_in_order(const struct se_const_hdr *h, uint64_t file_sectors)
+{
+	const struct se_region *const regions[] = { &h->volatile_hdr, &h->journal_hdr, &h->journal, &h->dir, &h->tables, &h->bitmap, &h->back_map };
+	uint64_t end = 1;
+
+	for (size_t i = 0; i < ARRAY_LEN(regions); i++) {
+		if (le64_get(regions[i]->off) < end || le64_get(regions[i]->off) > file_sectors || le64_get(regions[i]->size) > file_sectors)
+			return false;
+		end = le64_get(regions[i]->off) + le64_get(regions[i]->size);
+	}
+	return end <= le64_get(h->grains.off) && le64_get(h->grains.off) <= file_sectors;
+}
+
+static struct snap_span unused_part(const struct se_region *region, uint64_t used_bytes)
+{
+	const uint64_t off = le64_get(region->off) * VMDK_SECTOR, size = le64_get(region->size) * VMDK_SECTOR;
+
+	return (struct snap_span){ off + min_u64(round_up(used_bytes, SE_GRAIN_BYTES), size), off + size };
+}
+
+int snap_sesparse_gaps(snap_reader *read, void *ctx, uint64_t file_bytes, struct snap_span gaps[2], struct err *err)
+{
+	const uint64_t max_dir_bytes = 64u << 20;
+	MEM_AUTO uint8_t *dir = NULL;
+	struct se_volatile_hdr v;
+	struct se_const_hdr h;
+	uint64_t dir_bytes, tables;
+	int r = file_bytes < sizeof(h) ? 0 : read(ctx, &h, sizeof(h), 0, err);
+
+	gaps[0] = gaps[1] = (struct snap_span){ 0, 0 };
+	if (r || file_bytes < sizeof(h) || le64_get(h.magic) != SE_MAGIC || le64_get(h.version) != SE_VERSION || le64_get(h.grain) != SE_GRAIN ||
+	    le64_get(h.table_sectors) != SE_TABLE_SECTORS || !is_in_order(&h, file_bytes / VMDK_SECTOR))
+		return r;
+	dir_bytes = le64_get(h.dir.size) * VMDK_SECTOR;
+	if (!dir_bytes || dir_bytes > max_dir_bytes || !(dir = mem_alloc((size_t)dir_bytes)))
+		return 0;
+	r = read(ctx, &v, sizeof(v), le64_get(h.volatile_hdr.off) * VMDK_SECTOR, err) ?: read(ctx, dir, (size_t)dir_bytes, le64_get(h.dir.off) * VMDK_SECTOR, err);
+	if (r || le64_get(v.magic) != SE_VOLATILE_MAGIC || le64_get(v.replay))
+		return r;
+	tables = min_u64(le64_get(v.free_table), UINT32_MAX);
+	for (uint64_t at = 0; at < dir_bytes; at += 8)
+		if (le64_at(dir + at))
+			tables = max_u64(tables, (le64_at(dir + at) & UINT32_MAX) + 1);
+	gaps[0] = unused_part(&h.tables, tables * SE_TABLE_BYTES);
+	gaps[1] = unused_part(&h.back_map, div_up(file_bytes - le64_get(h.grains.off) * VMDK_SECTOR, SE_GRAIN_BYTES) * 8);
+	return 0;
+}

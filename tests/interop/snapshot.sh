@@ -203,7 +203,7 @@ cp vm/vm.vmx before.vmx
 [ "$("$HV" snapshot create --name "before patch" vm/vm.vmx)" = 1 ] || die "first snapshot"
 grep -qx 'scsi0:0.fileName = "vm-000001.vmdk"' vm/vm.vmx || die "the .vmx names $(grep fileName vm/vm.vmx)"
 grep -qx 'snapshot0.disk0.fileName = "vm.vmdk"' vm/vm.vmsd || die "vmsd: $(cat vm/vm.vmsd)"
-sed -i 's/displayName = "vm"/displayName = "renamed"/' vm/vm.vmx
+sed -i -e 's/displayName = "vm"/displayName = "renamed"/' -e 's/virtualHW.version = "8"/virtualHW.version = "9"/' vm/vm.vmx
 "$TESTS_DIR/snapwrite" raw.img vm/vm-000001.vmdk 0 1048576
 dd if=/dev/urandom of=w.img bs=1M count=16 status=none
 "$TESTS_DIR/snapwrite" w.img vm/vm-000001.vmdk 0 4194304
@@ -211,7 +211,8 @@ dd if=/dev/urandom of=w.img bs=1M count=16 status=none
 "$HV" snapshot list --json vm/vm.vmx | jq -e '.snapshots | length == 2 and .[1].parent == 1' >/dev/null || die list
 "$HV" snapshot revert vm/vm.vmx 1
 same -f raw -F vmdk raw.img "vm/$(sed -n 's/scsi0:0.fileName = "\(.*\)"/\1/p' vm/vm.vmx)"
-grep -qx 'displayName = "vm"' vm/vm.vmx || die "the configuration didn't come back"
+grep -qx 'virtualHW.version = "8"' vm/vm.vmx || die "the configuration didn't come back"
+grep -qx 'displayName = "renamed"' vm/vm.vmx || die "the revert has undone a rename"
 "$HV" snapshot delete-all vm/vm.vmx
 grep -q '^snapshot.numSnapshots = "0"' vm/vm.vmsd || die "vmsd: $(cat vm/vm.vmsd)"
 same -f raw -F vmdk raw.img "vm/$(sed -n 's/scsi0:0.fileName = "\(.*\)"/\1/p' vm/vm.vmx)"

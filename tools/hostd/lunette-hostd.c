@@ -14,6 +14,7 @@
 #include "common/log.h"
 #include "config.h"
 #include "hostd/hostd.h"
+#include "import/import.h"
 #include "monitor/monitor.h"
 #include "tools/lib/cli.h"
 #include "update/update.h"
@@ -103,6 +104,7 @@ static int run(struct cli *c)
 	sigaddset(&stop, SIGHUP);
 	sigprocmask(SIG_BLOCK, &stop, NULL);
 	log_init(write_log, c, LOG_LVL_INFO);
+	import_start();
 	if (hostd_create(&params, &h, &err) || (!cli_has(c, 'f') && proc_detach(&ready_fd, &err)) ||
 	    cluster_start(h, &err) || update_start(h, &err) || backup_start(h, &err) || monitor_start(h, &err) ||
 	    start_api(c, h, &err) || hostd_start(h, &err))

@@ -60,6 +60,49 @@ static int prepare_portal(struct cli *c, json_t *args)
 	return read_password(c, args, js_string(args, "user"), false);
 }
 
+static int prepare_import(struct cli *c, json_t *args)
+{
+	const char *source = js_string(args, "source");
+	char path[PATH_MAX];
+
+	if (!source)
+		return hv_usage_error("name the source: esxi://HOST, a .vmx, an .ova or an .ovf");
+	if (strstr(source, "://") && strchr(source, '@'))
+		return hv_usage_error(
+			"name the account with --user, and give its password at the prompt or with --password-file");
+	if (strstr(source, "://")) {
+		if (!json_object_get(args, "vms") &&
+		    json_object_size(args) > 1u + !!js_string(args, "user") + !!js_string(args, "fingerprint"))
+			return hv_usage_error("name the VMs to import; without these options, the command lists them");
+		return read_password(c, args, true, false);
+	}
+	if (!vm_is_config(source) && !str_ends_nocase(source, ".ova") && !str_ends_nocase(source, ".ovf"))
+		return hv_usage_error("%s is not esxi://HOST, a .vmx, an .ova or an .ovf", source);
+	js_str(args, vm_is_config(source) ? "vm" : "file", hv_absolute(path, source));
+	json_object_del(args, "source");
+	return read_password(c, args, false, false);
+}
+
+static const char *choose_import(const json_t *args)
+{
+	return js_string(args, "source") && !json_object_get(args, "vms") ? "import.list" : NULL;
+}
+
+static void print_import(const json_t *result)
+{
+	json_t *vm;
+	size_t i;
+
+	if (json_object_get(result, "machines"))
+		hv_print_result(
+			result,
+			"machines: NAME=name STATE=state CPUS=cpus MEMORY=memory_bytes USED=used_bytes NETWORKS=networks FILE=vmx");
+	json_array_foreach(json_object_get(result, "imported"), i, vm) {
+		hv_print_result(vm, "=vmx");
+		hv_print_checks(vm);
+	}
+}
+
 static int name_file(struct cli *c, json_t *args)
 {
 	char path[PATH_MAX];
@@ -75,6 +118,11 @@ const struct hv_command hv_admin_commands[] = {
 	{ .verb = { .name = "user add", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_user },
 	{ .verb = { .name = "user set", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_user },
 	{ .verb = { .name = "storage discover", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_portal },
+	{ .verb = { .name = "import", .opts = HV_OPTS(PASSWORD_OPTION) },
+	  .prepare = prepare_import,
+	  .choose = choose_import,
+	  .print = print_import,
+	  .failures = "errors" },
 	{ .verb.name = "backup extract", .prepare = name_file },
 	{ .verb.name = "host bundle", .prepare = name_file },
 	{ .verb.name = NULL },

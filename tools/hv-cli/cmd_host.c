@@ -9,7 +9,7 @@ static void print_text(const json_t *result)
 	fputs(cli_str(result, "text"), stdout);
 }
 
-static void print_checks(const json_t *result)
+void hv_print_checks(const json_t *result)
 {
 	char line[PATH_MAX];
 	json_t *check;
@@ -61,8 +61,8 @@ static const struct cli_opt events_opts[] = { { 'f', "follow", NULL, "wait for n
 
 const struct hv_command hv_host_commands[] = {
 	{ .verb = { "events", "", "show the event history", events_opts, 0, 0, run_events } },
-	{ .verb.name = "check", .print = print_checks, .failures = "errors" },
-	{ .verb.name = "host check", .print = print_checks, .failures = "errors" },
+	{ .verb.name = "check", .print = hv_print_checks, .failures = "errors" },
+	{ .verb.name = "host check", .print = hv_print_checks, .failures = "errors" },
 	{ .verb.name = "host logs", .print = print_text },
 	{ .verb.name = "log", .print = print_text },
 	{ .verb.name = "metrics", .print = print_text },

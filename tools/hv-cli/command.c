@@ -54,7 +54,8 @@ static int run_operation(struct cli *c)
 
 	if (!r && current->prepare)
 		r = current->prepare(c, args);
-	if (r || (r = hv_call(c, op->name, json_incref(args), &result)) != 0)
+	if (r || (r = hv_call(c, (current->choose ? current->choose(args) : NULL) ?: op->name, json_incref(args),
+			      &result)) != 0)
 		return r;
 	if (c->json)
 		r = cli_print_json(json_incref(result));

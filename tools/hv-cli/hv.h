@@ -14,6 +14,8 @@ struct hv_command {
 	struct cli_verb verb; /* without verb.run, verb.opts are additional options */
 	/* Completes the arguments; returns an exit status.  May be NULL. */
 	int (*prepare)(struct cli *c, json_t *args);
+	/* Names another operation to run with the arguments, or returns NULL.  May be NULL. */
+	const char *(*choose)(const json_t *args);
 	/* Prints the result without --json.  May be NULL. */
 	void (*print)(const json_t *result);
 	const char *failures; /* a member of the result; the exit status is 1 unless it is 0 */
@@ -55,6 +57,8 @@ void hv_print_table(const json_t *rows, const char *columns);
 void hv_print_fields(const json_t *o, const char *columns);
 /* Prints a result as the member "output" of a descriptor says. */
 void hv_print_result(const json_t *result, const char *output);
+/* Prints the "checks" of a result. */
+void hv_print_checks(const json_t *result);
 void hv_format_time(uint64_t seconds, char text[32]);
 
 #endif

@@ -28,6 +28,8 @@ static void check_settings(const struct check *k)
 	if (k->m->has_cloud_init && cloud_init_image(k->config, k->m, &seed, &err))
 		vm_finding(k->c, VM_VERDICT_WARNING, "cloud-init",
 			   "correct the key; until then the guest gets no cloud-init data", "%s", err.msg);
+	if (k->m->is_incomplete)
+		vm_finding(k->c, VM_VERDICT_ERROR, "state", "wait, or delete the VM", "its import has not finished");
 	if (k->m->is_template)
 		vm_finding(k->c, VM_VERDICT_OK, "state", NULL, "a template; create VMs from it with 'hv clone'");
 	if (k->m->suspended && !str_ends_nocase(dict_get(k->config, KEY_CHECKPOINT), VMSTATE_SUFFIX))

@@ -79,6 +79,39 @@ static int create_files(struct vm_call *c, const char *staged, void *unused)
 	return r;
 }
 
+/* Only the .vmx is created, in a directory that may exist. */
+static int create_at(struct vm_call *c, const char *name, const char *vmx)
+{
+	MEM_AUTO char *dir = path_dirname(vmx);
+	char hidden[PATH_MAX], staged[PATH_MAX], made[PATH_MAX];
+	int r;
+
+	if (!str_ends_nocase(vmx, ".vmx") || json_object_get(c->args, "disks") || js_string(c->args, "system_image"))
+		return err_set(c->err, ERR_INVALID, "\"path\" must end in .vmx, and creates a VM without disks");
+	if (!dir || (mkdir(dir, 0755) && errno != EEXIST) || !mkdtemp(path_beside(hidden, vmx, ".new-XXXXXX")))
+		return err_sys(c->err, errno, "cannot create %s", vmx);
+	r = create_files(c, path_format(staged, "%s/%s", hidden, name), NULL);
+	if (!r && renameat2(AT_FDCWD, path_format(made, "%s/%s.vmx", staged, name), AT_FDCWD, vmx, RENAME_NOREPLACE))
+		r = err_sys(c->err, errno, "cannot create %s", vmx);
+	vm_delete_unfinished(c, staged);
+	(void)rmdir(staged);
+	(void)rmdir(hidden);
+	return r ?: hv_sync_parent(vmx, c->err) ?: hv_sync_parent(dir, c->err);
+}
+
+static int create_vm(struct vm_call *c, const char *name, char vmx[PATH_MAX])
+{
+	char parent[PATH_MAX];
+	const int r = hv_check_name(name, c->err) ?: vm_resolve_dir(c, js_string(c->args, "dir"), parent);
+
+	if (r)
+		return r;
+	if (js_string(c->args, "path"))
+		return create_at(c, name, path_format(vmx, "%s", js_string(c->args, "path")));
+	path_format(vmx, "%s/%s/%s.vmx", parent, name, name);
+	return vm_create_directory(c, parent, name, create_files, NULL);
+}
+
 /* The user's own choices come first. */
 static void apply_profile(struct vm_call *c, json_t *set)
 {
@@ -97,13 +130,13 @@ static void apply_profile(struct vm_call *c, json_t *set)
 static int op_create(struct vm_call *c)
 {
 	json_auto_t *set = json_deep_copy(json_object_get(c->args, "set")) ?: json_object();
-	const char *name = js_string(c->args, "name");
-	char parent[PATH_MAX], vmx[PATH_MAX];
-	int r = hv_check_name(name, c->err) ?: vm_resolve_dir(c, js_string(c->args, "dir"), parent) ?: vm_create_directory(c, parent, name, create_files, NULL);
+	char vmx[PATH_MAX];
+	int r = create_vm(c, js_string(c->args, "name"), vmx);
 
 	if (r)
 		return r;
-	path_format(vmx, "%s/%s/%s.vmx", parent, name, name);
+	if (js_flag(c->args, "incomplete"))
+		settings_set(json_object_get(set, "settings") ?: js_obj(set, "settings"), "", KEY_INCOMPLETE, "TRUE");
 	vm_warn_about_memory(c);
 	apply_profile(c, set);
 	if (json_object_size(set)) {
@@ -119,7 +152,17 @@ static int op_create(struct vm_call *c)
 	return r;
 }
 
+static int op_complete(struct vm_call *c)
+{
+	return config_set(c->store, c->vmx, KEY_INCOMPLETE, NULL, c->err);
+}
+
 static const struct vm_op operations[] = {
+	{ .name = "create.complete",
+	  .args = VM_ARGS(VM_TARGET),
+	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_API,
+	  .lock = VM_LOCK_VM,
+	  .run = op_complete },
 	{ .name = "create",
 	  .args = VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL },
 			  { "dir", VM_ARG_DIRECTORY, VM_ARG_REQUIRED | VM_ARG_WRITTEN, NULL, NULL },
@@ -127,7 +170,8 @@ static const struct vm_op operations[] = {
 			  { "disks", VM_ARG_ARRAY, 0, NULL, NULL }, { "memory", VM_ARG_MIB, 0, NULL, NULL },
 			  { "cpus", VM_ARG_NUMBER, 0, NULL, NULL }, { "adapter", VM_ARG_TEXT, 0, NULL, NULL },
 			  { "guest_os", VM_ARG_TEXT, 0, NULL, NULL }, { "network", VM_ARG_FLAG, 0, NULL, NULL },
-			  { "set", VM_ARG_SET, 0, NULL, NULL }, { "register", VM_ARG_FLAG, 0, NULL, NULL }),
+			  { "set", VM_ARG_SET, 0, NULL, NULL }, { "register", VM_ARG_FLAG, 0, NULL, NULL },
+			  VM_ARG("path", VM_ARG_PATH, VM_ARG_WRITTEN), VM_ARG("incomplete", VM_ARG_FLAG, 0)),
 	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_INVENTORY,
 	  .run = op_create },
 };

@@ -96,7 +96,7 @@ void vm_delete_files(struct vm_call *c)
 		vm_warn(c, "%s is kept: %m", dir);
 }
 
-/* A disk in another directory may be shared or attached on purpose, so it stays. */
+/* A disk in another directory may be shared or attached on purpose, so it stays unless the caller asks. */
 static int find_own_files(struct vm_call *c, json_t *own, json_t *disks)
 {
 	MACHINE_AUTO struct hv_machine *m = NULL;
@@ -111,7 +111,10 @@ static int find_own_files(struct vm_call *c, json_t *own, json_t *disks)
 		if (f->borrowed || f->kind > VM_FILE_DATA)
 			continue;
 		if (vm_datastore_check(c->env, f->path, NULL) || !same_directory(f->path, c->vmx)) {
-			if (f->kind == VM_FILE_DISK)
+			if (f->kind == VM_FILE_DISK && js_flag(c->args, "all_disks") &&
+			    !vm_datastore_check(c->env, f->path, NULL))
+				json_object_set_nocheck(disks, f->path, json_null());
+			else if (f->kind == VM_FILE_DISK)
 				vm_warn(c, "%s is kept: it is outside the VM's directory", f->path);
 		} else if (!access(f->path, F_OK)) {
 			json_object_set_nocheck(own, f->path, json_null());
@@ -166,7 +169,8 @@ static int op_delete(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "delete",
 	  .summary = "delete a VM with its disks and snapshots",
-	  .args = VM_ARGS(VM_TARGET),
+	  .args = VM_ARGS(VM_TARGET, { "all_disks", VM_ARG_FLAG, 0, NULL,
+				       "also its disks in other directories, unless another VM uses them" }),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_INVENTORY,
 	  .lock = VM_LOCK_VM,
 	  .run = op_delete },

@@ -7,8 +7,6 @@
 
 #include "vmops/private.h"
 
-#define MAX_DELAY_S 3600u
-
 /* A registered path is used as it is, so that a VM can be found while its datastore does not answer. */
 int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err *err)
 {
@@ -119,7 +117,7 @@ static int op_register(struct vm_call *c)
 	return host_state_edit(c, add_vm);
 }
 
-static int not_registered(struct vm_call *c)
+int inventory_refuse_unregistered(struct vm_call *c)
 {
 	return err_set(c->err, ERR_NOT_FOUND, "%s is not registered; see 'hv register'", c->vmx);
 }
@@ -131,7 +129,7 @@ static int update_vm(struct vm_call *c, json_t *state)
 	json_t *vms = json_object_get(state, "vms"), *moved = json_object_get(c->args, "vmx");
 
 	if (!name)
-		return not_registered(c);
+		return inventory_refuse_unregistered(c);
 	if (moved)
 		return json_object_set(json_object_get(vms, name), "vmx", moved);
 	vm_shared_follow_vm(state, name, NULL);
@@ -161,7 +159,7 @@ static int rename_entry(struct vm_call *c, json_t *state)
 	json_t *vms = json_object_get(state, "vms");
 
 	if (!old)
-		return not_registered(c);
+		return inventory_refuse_unregistered(c);
 	if (json_object_get(vms, name))
 		return err_set(c->err, ERR_EXISTS, "another VM is registered as \"%s\"; choose another name", name);
 	if (json_object_get(json_object_get(state, "cluster_vms"), old))
@@ -201,29 +199,6 @@ static int op_unregister(struct vm_call *c)
 	return host_state_edit(c, update_vm);
 }
 
-static int set_autostart(struct vm_call *c, json_t *state)
-{
-	json_t *entry = json_object_get(json_object_get(state, "vms"), inventory_name(state, c->vmx)), *autostart;
-
-	if (!entry)
-		return not_registered(c);
-	json_object_del(entry, "autostart");
-	if (js_flag(c->args, "disable"))
-		return 0;
-	autostart = js_obj(entry, "autostart");
-	js_u64(autostart, "order", json_object_get(c->args, "order") ? js_number(c->args, "order") : 100);
-	js_u64(autostart, "delay", js_number(c->args, "delay"));
-	json_object_set(c->result, "autostart", autostart);
-	return 0;
-}
-
-static int op_autostart(struct vm_call *c)
-{
-	if (js_number(c->args, "delay") > MAX_DELAY_S)
-		return err_set(c->err, ERR_RANGE, "the autostart delay is at most %u seconds", MAX_DELAY_S);
-	return host_state_edit(c, set_autostart);
-}
-
 static const struct vm_op operations[] = {
 	{ .name = "register",
 	  .summary = "add a VM to this host's inventory",
@@ -238,14 +213,5 @@ static const struct vm_op operations[] = {
 	  .args = VM_ARGS(VM_TARGET),
 	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_INVENTORY | VM_OP_OFFLINE,
 	  .run = op_unregister },
-	{ .name = "autostart",
-	  .summary = "start a registered VM when the host boots",
-	  .args = VM_ARGS(
-		  VM_TARGET, { "order", VM_ARG_NUMBER, 0, "N", "lower numbers start first (default: 100)" },
-		  { "delay", VM_ARG_NUMBER, 0, "SECONDS", "wait this long before starting the next VM (default: 0)" },
-		  { "disable", VM_ARG_FLAG, 0, NULL, "do not start the VM at boot" }),
-	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_OFFLINE,
-	  .host = VM_HOST_CALLER,
-	  .run = op_autostart },
 };
 VM_REGISTER(operations)

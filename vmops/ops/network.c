@@ -10,7 +10,9 @@ static int add_network(struct vm_call *c, json_t *state)
 	json_t *networks = json_object_get(state, "networks"), *entry;
 	const char *name = js_string(c->args, "name");
 
-	if (json_object_get(networks, name))
+	if (!json_object_get(networks, name) && c->op == vm_op_named("network.set"))
+		return err_set(c->err, ERR_NOT_FOUND, "this host has no network \"%s\"; see 'hv network list'", name);
+	if (json_object_get(networks, name) && c->op != vm_op_named("network.set"))
 		return err_set(c->err, ERR_EXISTS, "network \"%s\" already exists; remove it first", name);
 	entry = json_deep_copy(c->args);
 	json_object_del(entry, "name");
@@ -109,6 +111,11 @@ const struct vm_arg vm_network_removal_args[] = {
 static const struct vm_op operations[] = {
 	{ .name = "network.add",
 	  .summary = "map a networkName of .vmx files to a bridge",
+	  .args = vm_network_args,
+	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API,
+	  .run = op_network_add },
+	{ .name = "network.set",
+	  .summary = "connect a network in another way; running VMs stay connected as they are",
 	  .args = vm_network_args,
 	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API,
 	  .run = op_network_add },

@@ -48,6 +48,9 @@ static int check_start(struct vm_call *c, const struct hv_machine *m)
 
 	if (m->is_template)
 		return err_set(c->err, ERR_REFUSED, "%s is a template; create a VM from it with 'hv clone'", c->vmx);
+	if (m->is_incomplete)
+		return err_set(c->err, ERR_REFUSED,
+			       "cannot start %s: its import has not finished; wait, or delete the VM", c->vmx);
 	for (size_t i = 0; i < m->n_drives && !r; i++)
 		if (m->drives[i].kind == HV_DRIVE_DISK && !same_directory(m->drives[i].path, c->vmx))
 			r = vm_datastore_require(c->env, m->drives[i].path, c->err);

@@ -204,7 +204,8 @@ static int power_off_for_revert(struct session *s, json_t **options)
 	return r;
 }
 
-static int restore_state(struct vm_call *c)
+/* The VM keeps its @name, by which it is registered. */
+static int restore_state(struct vm_call *c, const char *name)
 {
 	json_auto_t *settings = json_object();
 	DICT_AUTO struct dict *config = NULL;
@@ -215,6 +216,8 @@ static int restore_state(struct vm_call *c)
 	if (r)
 		return r;
 	settings_new_genid(settings, config);
+	if (name && strcmp(name, dict_get(config, "displayName") ?: "") != 0)
+		settings_set(settings, "", "displayName", name);
 	if (dict_get(config, KEY_POWER))
 		settings_set(settings, "", KEY_POWER, "off");
 	if (has_memory || str_ends_nocase(dict_get(config, KEY_CHECKPOINT) ?: "", VMSTATE_SUFFIX))
@@ -238,7 +241,8 @@ static int revert(struct session *s)
 			    ?: snap_vm_open(c->store, c->vmx, SNAP_OPEN_WRITE, &s->vm, c->err);
 	}
 	if (!r)
-		r = snap_vm_revert(s->vm, wanted_id(c), &s->p, c->err) ?: restore_state(c);
+		r = snap_vm_revert(s->vm, wanted_id(c), &s->p, c->err)
+			    ?: restore_state(c, dict_get(config, "displayName"));
 	if (!r)
 		remove_suspend_file(c->vmx, suspended);
 	return r;
@@ -257,6 +261,19 @@ static int op_revert(struct vm_call *c)
 		return vm_run_step(c, "start", json_incref(restart));
 	vm_warn(c, "the snapshot has no memory, so the VM is now off");
 	return 0;
+}
+
+static int op_rename(struct vm_call *c)
+{
+	const char *name = js_string(c->args, "name"), *description = js_string(c->args, "description");
+	struct snap_vm *vm = NULL;
+	int r = name || description ? 0
+				    : err_set(c->err, ERR_INVALID, "nothing to change; give --name or --description");
+
+	r = r ?: snap_vm_open(c->store, c->vmx, SNAP_OPEN_WRITE | SNAP_VM_LATER, &vm, c->err);
+	r = r ?: snap_vm_rename(vm, wanted_id(c), name, description, c->err);
+	snap_vm_close(vm);
+	return r;
 }
 
 /* ---- delete ---- */
@@ -346,6 +363,13 @@ static const struct vm_op operations[] = {
 	  .flags = CHANGE,
 	  .lock = VM_LOCK_VM,
 	  .run = op_revert },
+	{ .name = "snapshot.rename",
+	  .summary = "change the name or the description of a snapshot",
+	  .args = VM_ARGS(VM_TARGET, SNAPSHOT, { "name", VM_ARG_TEXT, 0, "NAME", "rename: the new name" },
+			  { "description", VM_ARG_TEXT, 0, "TEXT", "rename: the new description" }, WAIT),
+	  .flags = CHANGE,
+	  .lock = VM_LOCK_VM,
+	  .run = op_rename },
 	{ .name = "snapshot.delete",
 	  .summary = "delete a snapshot and merge its delta disks",
 	  .args = VM_ARGS(VM_TARGET, SNAPSHOT,

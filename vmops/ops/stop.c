@@ -248,6 +248,18 @@ static bool report_crowd(void *ctx, const char *what, uint64_t done, uint64_t to
 	return go_on;
 }
 
+/* At a shutdown of the host, a VM that starts with it can have its own way to stop. */
+static void apply_autostart(struct vm_call *c, const char *vmx, json_t *args)
+{
+	json_auto_t *state = keeps_wanted_state(c) ? host_state_current(c->env) : NULL;
+	json_auto_t *own = vm_autostart_of(state, inventory_name(state, vmx));
+
+	if (js_is(own, "stop", "poweroff"))
+		js_bool(args, "hard", true);
+	else if (!js_flag(args, "hard"))
+		json_object_set(args, "timeout", json_object_get(own, "stop_timeout"));
+}
+
 static void stop_one(json_t *status, void *ctx)
 {
 	struct crowd *all = ctx;
@@ -256,6 +268,7 @@ static void stop_one(json_t *status, void *ctx)
 	struct err err;
 
 	json_object_set_new(args, "vm", json_string_nocheck(js_get(status, "vmx", vmx, sizeof(vmx))));
+	apply_autostart(all->c, vmx, args);
 	if (vm_run(all->c->env, "stop", args, &(struct progress){ report_crowd, all }, NULL, &err))
 		json_object_set_new(status, "problem", js_utf8(err.msg));
 	all->ended++;

@@ -315,7 +315,32 @@ static int op_grow(struct vm_call *c)
 	return r;
 }
 
+static int op_rescan(struct vm_call *c)
+{
+	json_auto_t *adapters = list_directory("/sys/class/scsi_host");
+	char path[PATH_MAX];
+	json_t *name;
+	size_t i;
+
+	json_array_foreach(adapters, i, name) {
+		FD_AUTO int fd = open(path_format(path, "/sys/class/scsi_host/%s/scan", json_string_value(name)),
+				      O_WRONLY | O_CLOEXEC);
+
+		if (fd < 0 || write(fd, "- - -", 5) != 5)
+			return err_sys(c->err, errno, "cannot scan the adapter %s", json_string_value(name));
+	}
+	js_u64(c->result, "adapters", json_array_size(adapters));
+	return 0;
+}
+
 static const struct vm_op operations[] = {
+	{ .name = "storage.rescan",
+	  .summary = "look for new LUNs on all SCSI adapters",
+	  .args = VM_ARGS(VM_HOST_OPTION),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .host = VM_HOST_NAMED,
+	  .output = "Adapters=adapters",
+	  .run = op_rescan },
 	{ .name = "storage.list",
 	  .summary = "list the LUNs and what is on them",
 	  .args = VM_ARGS(VM_HOST_OPTION),

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The client of qemu-guest-agent.  The guest is not trusted: replies are limited in size and time. */
-#include <arpa/inet.h>
 #include <stdatomic.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -11,7 +10,7 @@
 
 #define SYNC_TIMEOUT_S 20u
 #define QUERY_TIMEOUT_S 5u
-#define MAX_ADDRESSES 64u
+#define CLOCK_INTERVAL_S 60u
 #define MAX_REPLY_BYTES (1u << 20)
 #define MAX_DATA_BYTES (32u << 20) /* of the output and the files that an administrator asks for */
 #define MAX_VALUES 50000u	   /* a parsed value takes up to 300 bytes */
@@ -134,7 +133,12 @@ void sv_set_guest_clock(struct supervisor *s)
 	struct err err;
 	int r;
 
-	if (s->keeps_clock || !s->agent.connected || s->agent.thaw_pending || !atomic_exchange(&s->clock_behind, false))
+	if (s->syncs_clock && clock_boot_ns() - s->synced_ns > CLOCK_INTERVAL_S * NS_PER_S) {
+		s->synced_ns = clock_boot_ns();
+		s->clock_behind = true;
+	}
+	if ((s->keeps_clock && !s->syncs_clock) || !s->agent.connected || s->agent.thaw_pending ||
+	    !atomic_exchange(&s->clock_behind, false))
 		return;
 	/* The time is read only once the agent answers. */
 	r = agent_call(&s->agent, "guest-ping", NULL, QUERY_TIMEOUT_S, NULL, &err);
@@ -152,35 +156,4 @@ void sv_set_guest_clock(struct supervisor *s)
 		s->clock_behind = true;
 	else if (r)
 		log_warn("hv", "the guest's clock may be behind: %s", err.msg);
-}
-
-/* Loopback and link-local addresses are of no use outside the guest. */
-static bool is_reachable(const char *text)
-{
-	struct in6_addr v6;
-	struct in_addr v4;
-
-	if (inet_pton(AF_INET, text, &v4) == 1)
-		return ntohl(v4.s_addr) >> 24 != IN_LOOPBACKNET;
-	return inet_pton(AF_INET6, text, &v6) == 1 && !IN6_IS_ADDR_LOOPBACK(&v6) && !IN6_IS_ADDR_LINKLOCAL(&v6);
-}
-
-void sv_refresh_guest(struct supervisor *s)
-{
-	json_auto_t *interfaces = NULL, *status = json_object();
-	json_t *addresses, *interface, *address;
-	size_t i, k;
-
-	sv_status(s, status);
-	if (!js_is(status, "state", "on") ||
-	    (s->agent.connected &&
-	     agent_call(&s->agent, "guest-network-get-interfaces", NULL, QUERY_TIMEOUT_S, &interfaces, NULL)))
-		return;
-	addresses = json_array();
-	json_array_foreach(interfaces, i, interface)
-		json_array_foreach(json_object_get(interface, "ip-addresses"), k, address)
-			if (json_array_size(addresses) < MAX_ADDRESSES &&
-			    is_reachable(js_string(address, "ip-address") ?: ""))
-				json_array_append_new(addresses, json_string(js_string(address, "ip-address")));
-	sv_publish(s, "ip_addresses", addresses);
 }

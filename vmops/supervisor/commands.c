@@ -10,6 +10,7 @@
 
 #define SCREENSHOT_FDSET 1
 #define FREEZE_TIMEOUT_S 60
+#define KEY_MS 20
 
 static int do_status(struct supervisor *s, struct rpc_request *req)
 {
@@ -99,6 +100,29 @@ static int do_screenshot(struct supervisor *s, struct rpc_request *req)
 				     NULL, req->err);
 	(void)hv_instance_pass_file(s->qemu, SCREENSHOT_FDSET, -1, NULL);
 	return r;
+}
+
+/* Each entry names keys that are held together, joined by hyphens.  Guests lose keys that come too fast. */
+static int do_keys(struct supervisor *s, struct rpc_request *req)
+{
+	char text[PATH_MAX], *state;
+	json_t *entry;
+	size_t i;
+
+	json_array_foreach(json_object_get(req->args, "keys"), i, entry) {
+		json_t *keys = json_array();
+
+		path_format(text, "%s", json_string_value(entry) ?: "");
+		for (char *key = strtok_r(text, "-", &state); key; key = strtok_r(NULL, "-", &state))
+			json_array_append_new(keys, json_pack("{s:s, s:s}", "type", "qcode", "data", key));
+		if (hv_instance_call(s->qemu, "send-key",
+				     json_pack("{s:o, s:i}", "keys", keys, "hold-time", KEY_MS / 2), NULL, req->err)) {
+			err_wrap(req->err, "only %zu keys were pressed", i);
+			return -req->err->errnum;
+		}
+		usleep(2 * KEY_MS * 1000);
+	}
+	return 0;
 }
 
 static int do_guest(struct supervisor *s, struct rpc_request *req)
@@ -205,6 +229,7 @@ static const struct command {
 	{ "status", ANY_PHASE, do_status },
 	{ "kill", 0, do_kill },
 	{ "guest", 0, do_guest },
+	{ "keys", 0, do_keys },
 	{ "freeze", 0, do_freeze },
 	{ "release", 0, do_release },
 	{ "fail", EXCLUSIVE, do_fail },

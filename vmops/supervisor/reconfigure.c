@@ -12,7 +12,7 @@
 
 #define LIVE_KEYS                                                              \
 	"@(displayName|annotation|sched.*|snapshot.*|guestinfo.*|" KEY_BALLOON \
-	"|time.synchronize.*|ethernet?.@(startConnected|networkName))"
+	"|time.synchronize.*|tools.*|bios.*|?(*.)ctkEnabled|ethernet?.@(startConnected|networkName|wakeOnPcktRcv|allowGuest*|upt*))"
 
 int sv_set_balloon(struct supervisor *s, const struct hv_machine *m, struct err *err)
 {

@@ -108,6 +108,7 @@ void sv_publish_config(struct supervisor *s)
 			json_array_append_new(taps, json_string(s->tap[i]));
 	sv_publish(s, "taps", taps);
 	s->keeps_clock = s->m->keeps_clock;
+	s->syncs_clock = s->m->syncs_clock;
 	sv_publish(s, "name", js_utf8(s->m->name));
 	sv_publish(s, "needs", vm_needs(s->m, js_string(s->options, "net")));
 	sv_publish(s, "cpus", json_integer(s->m->cpus));

@@ -85,14 +85,16 @@ struct supervisor {
 	_Atomic uint64_t resumed_ns; /* and when it last resumed them */
 	_Atomic bool saved;	     /* QEMU has saved the state, and not resumed the guest since */
 	_Atomic bool clock_behind;   /* the guest's clock has stood still */
-	_Atomic bool keeps_clock;    /* and must not be set */
-	_Atomic unsigned remounts;   /* daemon restarts that the housekeeper has not handled yet */
-	_Atomic bool asleep;	     /* the guest has suspended itself (ACPI S3) */
-	_Atomic bool check_state;    /* QEMU has stopped the guest, perhaps by itself */
-	_Atomic bool keep_wanted;    /* the host is shutting down, so the VM stays wanted on */
-	_Atomic bool panicked;	     /* since the last reset */
-	_Atomic bool check_sizes;    /* a disk may have grown */
-	_Atomic bool file_full;	     /* QEMU paused the guest after ENOSPC */
+	_Atomic bool syncs_clock;
+	uint64_t synced_ns;
+	_Atomic bool keeps_clock;  /* and must not be set */
+	_Atomic unsigned remounts; /* daemon restarts that the housekeeper has not handled yet */
+	_Atomic bool asleep;	   /* the guest has suspended itself (ACPI S3) */
+	_Atomic bool check_state;  /* QEMU has stopped the guest, perhaps by itself */
+	_Atomic bool keep_wanted;  /* the host is shutting down, so the VM stays wanted on */
+	_Atomic bool panicked;	   /* since the last reset */
+	_Atomic bool check_sizes;  /* a disk may have grown */
+	_Atomic bool file_full;	   /* QEMU paused the guest after ENOSPC */
 };
 
 /* state.c */

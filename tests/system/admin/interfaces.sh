@@ -14,7 +14,7 @@ lab_switch
 on 0 ip address add 192.0.2.254/24 dev mgmt
 on 0 ip address add 198.51.100.254/24 dev san
 power_on 1
-refused 1 'does not run on this host' host interface add bridge br1
+refused 1 'does not run on this host' host interface add bridge br1 mgmt
 on 1 ip address flush mgmt
 on 1 ip address flush san
 on 1 "$SRC/tests/system/admin/networkd.sh" 2>>"$LAB/host1.log"

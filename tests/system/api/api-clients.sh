@@ -42,7 +42,7 @@ fi
 esx 'destroy web; snapshot-delete web first'
 has web .state off || fail "the VM still runs"
 
-/usr/bin/python3 "$HERE/vsphere.py" -v
+for part in settings managers vsphere; do /usr/bin/python3 "$HERE/$part.py" -v; done
 
 echo "a task outlasts the HTTPS server"
 pkill -KILL -P "$HOSTD" -x lunette-api

@@ -65,7 +65,12 @@ govc object.rename vm/copy renamed
 govc vm.destroy renamed
 govc vm.unregister new
 govc vm.register new/new.vmx
-refused 1 'does not implement' govc vm.markastemplate new
+govc vm.markastemplate new
+has new .template true || fail "the VM is not a template"
+govc vm.markasvm -host "$(hostname)" new
+govc export.ovf -vm new "$T/ovf"
+govc import.ovf -name deployed "$T/ovf/new/new.ovf"
+equal "$(field deployed '[.cpus, (.nics | length)] | @csv')" 2,2
 
 govc vm.power -on web
 await console_shows web A
@@ -82,13 +87,6 @@ counts web C
 has web .vmx "$T/mnt-other/web/web.vmx" || fail "the VM has not moved"
 shows RelocateVM govc tasks
 
-# module NAME ARGUMENTS
-module()
-{
-	LC_ALL=C.UTF-8 ANSIBLE_HOME=$T/ansible ANSIBLE_REMOTE_TMP=$T/ansible ansible localhost -m "community.vmware.$1" \
-		-a "hostname=127.0.0.1 port=8443 username=admin password=secret validate_certs=false $2" </dev/null 2>&1
-}
-
 shows '"guest_name": "web"' module vmware_vm_info show_allocated=true
 snapshot='datacenter=ha-datacenter folder=/ha-datacenter/vm name=web snapshot_name=nightly'
 shows CHANGED module vmware_guest_snapshot "$snapshot state=present"
@@ -96,3 +94,41 @@ shows nightly hv snapshot list web
 shows '"name": "other"' module vmware_datastore_info datacenter=ha-datacenter
 shows CHANGED module vmware_guest_snapshot "$snapshot state=absent"
 counts web D
+
+# twice NAME ARGUMENTS: the second run of a module changes nothing.
+twice()
+{
+	shows CHANGED module "$@"
+	shows SUCCESS module "$@"
+}
+
+shows '"ansible_product_name"' module vmware_host_facts ''
+shows '"vm_tools_install_status"' module vmware_guest_tools_info name=web
+twice vmware_guest_boot_manager 'name=deployed boot_order=cdrom,disk boot_delay=2000'
+shows CHANGED module vmware_guest_sendkey 'name=web keys_send=ENTER'
+# The module's report on the finished VM needs a newer pyvmomi than Debian's.
+module vmware_deploy_ovf "name=again ovf=$T/ovf/new/new.ovf datastore=ds power_on=false" >"$T/deployed" ||
+	grep -q VmomiJSONEncoder "$T/deployed"
+equal "$(field again '[.cpus, (.nics | length)] | @csv')" 2,2
+hv check again
+shows CHANGED module vmware_guest_snapshot "$snapshot state=present"
+shows CHANGED module vmware_guest_snapshot "$snapshot state=present new_snapshot_name=weekly"
+shows weekly hv snapshot list web
+
+echo "== directories and datastores"
+hv stop --hard web
+govc datastore.mkdir -p tree/sub
+govc datastore.upload "$T/counter.img" tree/sub/file
+govc datastore.cp tree tree2
+refused 1 exists govc datastore.cp -f tree tree2
+refused 1 itself govc datastore.cp tree tree/inner
+govc datastore.mv -ds-target other tree2 tree3
+diff -r "$MNT/tree" "$T/mnt-other/tree3"
+[ ! -e "$MNT/tree2" ] || fail "a moved directory is still there"
+hv start web
+refused 1 'runs|running|in use' govc datastore.cp -ds other web live
+equal "$(find "$T/mnt-other" -name 'live*')" '' "the remains of a failed copy"
+hv stop --hard web
+hv unregister web
+govc datastore.remove -ds other "$(hostname)"
+equal "$(hv datastore list --json | jq -c '[.datastores[].name]')" '["ds"]'

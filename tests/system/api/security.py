@@ -21,10 +21,12 @@ UPGRADE = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Versi
 PUBLIC = {("GET", "/"), ("GET", "/ui*"), ("POST", "/api/session"), ("GET", "/sdk/vimServiceVersions.xml"),
           ("POST", "/sdk*")}
 QUERIES = r"check|.*(status|list)|metrics|events|top|datastore\.(heartbeats|locks)|disk\.(info|changes)|drs\.plan"
-QUERIES = rf"(?!(user|token|storage)\.list)({QUERIES}|history|watch)"
+QUERIES = rf"(?!(user|token|storage|import)\.list)({QUERIES}|history|watch|host\.certificate)"
 OPERATORS = {"start", "stop", "reset", "reboot", "pause", "resume", "suspend", "status", "history", "log", "list",
              "watch", "task.list"}
 SOAP_QUERIES = ".*(Retrieve|Property|Filter|Updates|View)|Log|Session|Current|Fetch|Find|Search|Query|Refresh|Reload"
+SOAP_QUERIES += "|.*(Collector|Events|Descriptor)|AcquireClone|CloneSession|Browse|ValidateHost|CreateImportSpec"
+SOAP_QUERIES += "|HttpNfcLease(Progress|GetManifest)"
 
 
 def wait_for(condition: Callable[[], object]) -> None:
@@ -147,8 +149,9 @@ class Access(Case):
             for who in ({}, {"Authorization": "Bearer " + "0" * 32}):
                 with self.subTest(pattern):
                     self.expect(401, request(method, pattern.replace("*", "list"), who))
-        for method in ("GET", "HEAD", "PUT"):
+        for method in ("GET", "HEAD", "PUT", "DELETE"):
             self.expect(403, request(method, "/folder/web/web.vmx?dsName=ds", self.viewer))
+        self.expect(403, request("GET", "/screen?id=1", self.viewer))
 
     def test_operations(self) -> None:
         operations = request("GET", "/api/operations", self.viewer).json["operations"]
@@ -175,7 +178,7 @@ class Access(Case):
                 if not re.match(SOAP_QUERIES, name):
                     self.expect(500, soap(viewer, name, "VirtualMachine", "1"), "NoPermission")
         self.assertEqual(re.findall(r'"(\w+)", "\w+", ANONYMOUS', (SRC / "api/vim/methods.c").read_text()),
-                         ["RetrieveServiceContent", "Login"])
+                         ["RetrieveServiceContent", "Login", "CloneSession"])
 
     def test_websockets(self) -> None:
         for url in ("/api/screen?vm=web", "/api/serial?vm=web"):

@@ -165,6 +165,16 @@ async function newVm() {
     await submit("Import", { Name: "imported", Datastore: "[ds]", "Upload an OVA": { name: "new.ova", mimeType: "application/x-tar", buffer: ova } });
     assert.equal(status("imported").cpus, 2);
   });
+  console.log("the import wizard, with this host as its source");
+  await go("VMs");
+  await button("Import from ESXi").click();
+  await submit("Next", { Host: "https://127.0.0.1:8443/ui/", User: "admin", Password: "secret" });
+  await submit("Trust");
+  await submit("Next", { imported: true });
+  await submit("Import", { "Another name": "from-esxi" });
+  assert.equal(status("from-esxi").uuid, status("imported").uuid);
+  hv("delete", "--yes", "from-esxi");
+  await show("imported");
   await task(21, "move a VM to another datastore", async () => {
     await choose("More", "Migrate");
     await submit("Migrate", { Destination: "[san]" });

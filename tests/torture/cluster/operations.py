@@ -208,6 +208,28 @@ def clone_and_delete(c):
 
 
 @operation(1)
+def import_and_delete(c):
+    """Each host serves as the source of its own import, which is refused while the VM runs."""
+    name = f"restored-import{next(serial)}"
+
+    def run(host):
+        certificate = c.lab.api(host, "host.certificate")
+        return certificate if not certificate.ok else c.lab.api(
+            host, "import", source="esxi://127.0.0.1:8443", user="admin", password="secret", vms=[c.name], name=name,
+            fingerprint=certificate.json["sha1"], datastore="ds")
+
+    outcome = c.log(f"API import {name}", run)
+    if outcome.ok and outcome.json["errors"] and not c.lab.fault:
+        raise Violation("M2", f"the import {name} has errors: {outcome.json['imported']}", c.vm.letter)
+    c.hv("delete", "--yes", name)
+
+
+@operation(1)
+def send_key(c):
+    c.either(("sendkey", c.name, "shift"), "sendkey", vm=c.name, keys=["shift"])
+
+
+@operation(1)
 def soft_rule(c):
     name = f"rule{next(serial)}"
     if c.hv("drs", "rule", "add", name, "avoid", c.name, "--hosts", f"host{c.host()}", "--soft").ok:

@@ -8,6 +8,7 @@ import { awaitVm, datastoreOptions, idOf, type Inventory, nameOf, type Vm } from
 import { Action } from "../widgets";
 import { guestSystems } from "../wording";
 import { findFiles, uploadNew } from "./files";
+import { importFromEsxi } from "./import";
 
 export const firmwares: [string, string][] = [
   ["bios", "BIOS"],
@@ -223,6 +224,9 @@ export function CreateActions({ inventory }: { inventory: Inventory }) {
   const disabled = !datastoreOptions(inventory).length && "Add a writable datastore first";
   return (
     <>
+      <Action disabled={disabled} run={() => importFromEsxi(inventory)}>
+        Import from ESXi
+      </Action>
       <Action disabled={disabled} run={() => importOva(inventory)}>
         Import OVA
       </Action>

@@ -1,0 +1,313 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The EventManager, over the event history of this host. */
+#include <fnmatch.h>
+
+#include "api/vim/vim.h"
+
+#define MAX_EVENTS 1000
+#define DEFAULT_PAGE 10
+
+/* The host daemon notices a change of power both as a task and by watching the VM.  Whichever comes first counts. */
+static const struct rule {
+	const char *kind, *message; /* patterns */
+	const char *type, *text;
+	const char *power; /* the state after it */
+} rules[] = {
+	{ "task.done", "@(start|PowerOnVM_Task)", "VmPoweredOnEvent", "is powered on", "on" },
+	{ "vm.on", "*", "VmPoweredOnEvent", "is powered on", "on" },
+	{ "task.done", "@(suspend|SuspendVM_Task)", "VmSuspendedEvent", "is suspended", "off" },
+	{ "vm.off", "suspended*", "VmSuspendedEvent", "is suspended", "off" },
+	{ "vm.off", "migrated*", "VmEmigratingEvent", "has left this host", "off" },
+	{ "task.done", "PowerOffVM_Task", "VmPoweredOffEvent", "is powered off", "off" },
+	{ "vm.off", "*", "VmPoweredOffEvent", "is powered off", "off" },
+	{ "task.done", "@(create|CreateVM_Task)", "VmCreatedEvent", "was created", NULL },
+	{ "task.done", "@(register|RegisterVM_Task|CreateVM_Task)", "VmRegisteredEvent", "was registered", NULL },
+	{ "task.done", "@(delete|unregister|Destroy_Task)", "VmRemovedEvent", "was removed", NULL },
+	{ "task.done", "@(set|ReconfigVM_Task)", "VmReconfiguredEvent", "was reconfigured", NULL },
+	{ "task.done", "@(reset|ResetVM_Task)", "VmResettingEvent", "was reset", NULL },
+	{ "task.done", "reboot", "VmGuestRebootEvent", "was asked to reboot", NULL },
+	{ "task.done", "EnterMaintenanceMode_Task", "EnteredMaintenanceModeEvent", "has entered maintenance mode",
+	  NULL },
+	{ "task.done", "ExitMaintenanceMode_Task", "ExitMaintenanceModeEvent", "has left maintenance mode", NULL },
+};
+
+static bool applies(const struct rule *rule, const json_t *e)
+{
+	return js_is(e, "type", rule->kind) && !fnmatch(rule->message, js_string(e, "message") ?: "", FNM_EXTMATCH);
+}
+
+static const char *severity_of(const json_t *e)
+{
+	const char *type = js_string(e, "type") ?: "";
+
+	return !fnmatch("*.@(failed|crashed|lost|fenced|damaged|error)", type, FNM_EXTMATCH)		    ? "error"
+	       : !fnmatch("*.@(raised|alert|unavailable|blocked|interrupted|reverted)", type, FNM_EXTMATCH) ? "warning"
+													    : "info";
+}
+
+static json_t *argument(struct vim_call *v, const char *type, const char *member, json_t *ref)
+{
+	json_t *name = NULL;
+	struct object o;
+
+	if (object_find(v, ref, &o))
+		object_get(v, &o, "name", &name);
+	return DATA(type, VAL("name", json_incref(name)), VAL(member, ref));
+}
+
+/* An event of the host daemon becomes up to two, so each has two keys. */
+static json_t *new_event(struct vim_call *v, const json_t *e, unsigned part, const char *vm_name, const json_t *vm)
+{
+	const uint64_t key = js_number(e, "id") * 2 + part;
+	const char *subject = js_string(e, "subject");
+	const json_t *datastore = vm_name ? NULL : datastore_of(v, subject) ?: strstr(js_string(e, "type") ?: "", "datastore.") || strstr(js_string(e, "message") ?: "", "datastore") ? find_named(all_datastores(v), subject) : NULL;
+
+	return DATA(
+		NULL, INT("key chainId", key), TIME("createdTime", js_number(e, "time")),
+		STR("userName", js_string(e, "user") ?: ""),
+		VAL("datacenter",
+		    argument(v, "DatacenterEventArgument", "datacenter", vim_ref("Datacenter", ID_DATACENTER))),
+		VAL("computeResource",
+		    argument(v, "ComputeResourceEventArgument", "computeResource", get_compute_resource(v, NULL))),
+		VAL("host", argument(v, "HostEventArgument", "host", vim_ref("HostSystem", ID_HOST))),
+		VAL("vm", vm_name ? DATA("VmEventArgument", STR("name", vm_name),
+					 REF("vm", "VirtualMachine", js_string(vm, "moid") ?: "0"))
+				  : NULL),
+		VAL("ds", datastore ? argument(v, "DatastoreEventArgument", "datastore", ref_to("Datastore", datastore))
+				    : NULL),
+		STR("#severity", severity_of(e)), VAL("#time", json_incref(arg(e, "time"))));
+}
+
+/* @power has the last known state of each VM. */
+static void convert(struct vim_call *v, const json_t *e, const json_t *vm, json_t *power, json_t *out)
+{
+	const char *subject = js_string(e, "subject") ?: "", *name = js_string(vm, "name") ?: subject,
+		   *id = js_string(vm, "moid") ?: subject;
+	unsigned matches = 0;
+
+	for (const struct rule *r = rules; r < rules + ARRAY_LEN(rules); r++) {
+		const bool of_vm = strncmp(r->type, "Vm", 2) == 0;
+
+		if (!applies(r, e) || (r->power && (matches++ || js_is(power, id, r->power))))
+			continue;
+		if (r->power)
+			js_str(power, id, r->power);
+		json_array_append_new(
+			out, vim_extend(new_event(v, e, r->power ? 0 : matches++, of_vm ? name : NULL, vm),
+					DATA(r->type, VAL("fullFormattedMessage", json_sprintf("%s %s", name, r->text)),
+					     VAL("template", of_vm ? json_boolean(js_flag(vm, "template")) : NULL),
+					     VAL("configSpec", strstr(r->type, "Reconfigured")
+								       ? EMPTY("VirtualMachineConfigSpec")
+								       : NULL))));
+	}
+	if (!matches)
+		json_array_append_new(
+			out,
+			vim_extend(new_event(v, e, 0, js_string(vm, "name"), vm),
+				   DATA("EventEx",
+					VAL("fullFormattedMessage",
+					    json_sprintf("%s%s%s: %s", name, *name ? ": " : "", js_string(e, "type"),
+							 js_string(e, "message"))),
+					VAL("eventTypeId", json_sprintf("lunette.%s", js_string(e, "type"))),
+					STR("severity", severity_of(e)), STR("message", js_string(e, "message")))));
+}
+
+/* Events name a VM by its name or its path.  Those before a removal belong to an earlier VM of that name. */
+static json_t *owners_of(struct vim_call *v, const json_t *events)
+{
+	json_t *known = keep(v, json_object()), *owners = keep(v, json_array()), *vms = all_vms(v), *vm;
+	const char *id;
+
+	json_object_foreach(vms, id, vm)
+		json_object_set(known, js_string(vm, "name"), vm);
+	json_object_foreach(vms, id, vm) {
+		json_object_set(known, js_string(vm, "registered"), vm);
+		json_object_set(known, js_string(vm, "vmx"), vm);
+	}
+	for (size_t i = json_array_size(events); i-- > 0;) {
+		const json_t *e = json_array_get(events, i);
+
+		vm = json_object_get(known, js_string(e, "subject"));
+		if (vm && js_is(e, "type", "task.done") &&
+		    has_word("delete unregister Destroy_Task", js_string(e, "message"))) {
+			json_object_del(known, js_string(vm, "vmx"));
+			json_object_del(known, js_string(e, "subject"));
+			vm = NULL;
+		}
+		json_array_insert(owners, 0, vm ?: json_null());
+	}
+	return owners;
+}
+
+/* Oldest first; borrowed. */
+static json_t *all_events(struct vim_call *v)
+{
+	json_t *list = json_object_get(v->cache, "all events"), *events, *owners, *e;
+	json_auto_t *power = json_object();
+
+	if (list)
+		return list;
+	list = js_arr(v->cache, "all events");
+	events = json_object_get(query(v, "events", NULL), "events");
+	owners = owners_of(v, events);
+	EACH(e, events)
+		convert(v, e, json_is_object(json_array_get(owners, e_index)) ? json_array_get(owners, e_index) : NULL,
+			power, list);
+	return list;
+}
+
+static bool concerns(const json_t *e, const json_t *by)
+{
+	const char *kind = js_string(arg(by, "entity"), "#kind"), *id = arg_text(by, "entity") ?: "";
+
+	if (type_is(kind, "VirtualMachine"))
+		return arg_is(e, "vm.vm", id);
+	if (type_is(kind, "Datastore"))
+		return arg_is(e, "ds.datastore", id);
+	if (has_word(ID_VM_FOLDER " " ID_POOL, id))
+		return arg(e, "vm") && !arg_is(by, "recursion", "self");
+	if (!has_word(ID_ROOT " " ID_DATACENTER " ha-folder-host " ID_COMPUTE " " ID_HOST, id))
+		return false;
+	return !arg_is(by, "recursion", "self") || (!arg(e, "vm") && strcmp(id, ID_HOST) == 0);
+}
+
+static bool has_type(const json_t *e, const json_t *filter, const char *path)
+{
+	return !arg(filter, path) || arg_has(filter, path, js_string(e, "#type")) ||
+	       arg_has(filter, path, js_string(e, "eventTypeId")) || arg_has(filter, path, "Event") ||
+	       (arg_has(filter, path, "VmEvent") && strncmp(js_string(e, "#type"), "Vm", 2) == 0);
+}
+
+static bool selects(const json_t *filter, const json_t *e)
+{
+	const int64_t time = (int64_t)js_number(e, "#time"), chain = arg_number(filter, "eventChainId", 0);
+	const char *user = js_string(e, "userName");
+
+	return (!arg(filter, "entity") || concerns(e, arg(filter, "entity"))) &&
+	       time >= arg_time(filter, "time.beginTime", 0) && time <= arg_time(filter, "time.endTime", INT64_MAX) &&
+	       (!arg(filter, "userName") ||
+		(*user ? arg_has(filter, "userName.userList", user) : arg_flag(filter, "userName.systemUser"))) &&
+	       (!chain || chain == (int64_t)js_number(e, "chainId")) &&
+	       (!arg(filter, "category") || arg_has(filter, "category", js_string(e, "#severity"))) &&
+	       has_type(e, filter, "type") && has_type(e, filter, "eventTypeId");
+}
+
+/* Up to @limit of the events whose keys lie between @after and @before: the first ones, or with @newest the last. */
+static json_t *select_events(struct vim_call *v, const json_t *filter, uint64_t after, uint64_t before, uint64_t limit,
+			     bool newest)
+{
+	json_t *list = vim_array("Event"), *e;
+
+	EACH(e, all_events(v))
+		if (js_number(e, "key") > after && js_number(e, "key") < before && selects(filter, e) &&
+		    (newest || json_array_size(items(list)) < limit))
+			vim_add(list, json_incref(e));
+	while (json_array_size(items(list)) > limit)
+		json_array_remove(items(list), 0);
+	return list;
+}
+
+static int check_filter(struct vim_call *v)
+{
+	const json_t *filter = arg(v->args, "filter");
+	struct object o;
+
+	return vim_only(v, filter,
+			"entity time userName eventChainId disableFullMessage category type eventTypeId maxCount")
+		       ?: arg(filter, "entity") ? object_need(v, arg(filter, "entity.entity"), "ManagedEntity", &o)
+						: 0;
+}
+
+int do_query_events(struct vim_call *v)
+{
+	const int r = check_filter(v);
+
+	if (!r)
+		v->result = select_events(
+			v, arg(v->args, "filter"), 0, UINT64_MAX,
+			min_u64((uint64_t)arg_number(v->args, "filter.maxCount", 0) ?: MAX_EVENTS, MAX_EVENTS), true);
+	return r;
+}
+
+/* A collector stands after the event with the key "position". */
+int do_event_collector(struct vim_call *v)
+{
+	return check_filter(v)
+		       ?: store_create(v, "EventHistoryCollector",
+				       DATA(NULL, VAL("filter", json_incref(arg(v->args, "filter"))),
+					    INT("page", DEFAULT_PAGE)),
+				       &v->result);
+}
+
+static GETTER(get_latest_page)
+{
+	return select_events(v, arg(o->data, "filter"), 0, UINT64_MAX, js_number(o->data, "page"), true);
+}
+
+static void update_collector(struct vim_call *v, const char *member, uint64_t value)
+{
+	json_t *data = json_copy(v->self.data);
+
+	js_u64(data, member, value);
+	store_replace(v, v->self.id, data);
+}
+
+int do_read_events(struct vim_call *v)
+{
+	const uint64_t count = (uint64_t)arg_number(v->args, "maxCount", 0),
+		       position = js_number(v->self.data, "position");
+	const bool back = v->method->operation;
+	size_t n;
+
+	if (!count || count > MAX_EVENTS)
+		return vim_invalid(v, "maxCount");
+	v->result = select_events(v, arg(v->self.data, "filter"), back ? 0 : position, back ? position + 1 : UINT64_MAX,
+				  count, back);
+	if ((n = json_array_size(items(v->result))))
+		update_collector(v, "position",
+				 js_number(json_array_get(items(v->result), back ? 0 : n - 1), "key") - back);
+	return 0;
+}
+
+int do_move_collector(struct vim_call *v)
+{
+	const uint64_t count = (uint64_t)arg_number(v->args, "maxCount", 0);
+	const json_t *first = strcmp(v->method->operation, "reset") == 0
+				      ? json_array_get(items(keep(v, get_latest_page(v, &v->self))), 0)
+				      : NULL;
+
+	if (count > MAX_EVENTS)
+		return vim_invalid(v, "maxCount");
+	if (strcmp(v->method->operation, "size") == 0)
+		update_collector(v, "page", count);
+	else
+		update_collector(v, "position", first ? js_number(first, "key") - 1 : 0);
+	return 0;
+}
+
+static GETTER(get_latest_event)
+{
+	return json_incref(json_array_get(all_events(v), json_array_size(all_events(v)) - 1));
+}
+
+static GETTER(get_description)
+{
+	static const char *const categories[] = { "info", "warning", "error" };
+	json_t *details = vim_array("EventDescriptionEventDetail"), *names = vim_array("ElementDescription");
+	json_auto_t *seen = json_object();
+
+	for (size_t i = 0; i < ARRAY_LEN(categories); i++)
+		vim_add(names, vim_description(categories[i], categories[i]));
+	for (const struct rule *r = rules; r < rules + ARRAY_LEN(rules); js_bool(seen, r->type, true), r++)
+		if (!js_flag(seen, r->type))
+			vim_add(details,
+				DATA("EventDescriptionEventDetail", STR("key", r->type), STR("category", "info"),
+				     STR("formatOnDatacenter formatOnComputeResource formatOnHost formatOnVm fullFormat",
+					 r->text)));
+	return DATA("EventDescription", VAL("category", names), VAL("eventInfo", details));
+}
+
+const struct property event_manager_properties[] = { { "description", .get = get_description },
+						     { "latestEvent", .get = get_latest_event },
+						     { 0 } };
+const struct property event_collector_properties[] = { { "latestPage", .get = get_latest_page }, { 0 } };

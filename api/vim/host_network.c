@@ -1,0 +1,317 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The HostNetworkSystem.  A switch is a bridge, a port group is a network, and a VMkernel NIC is an interface with an
+ * address. */
+#include <arpa/inet.h>
+#include <stdlib.h>
+
+#include "api/vim/vim.h"
+
+#define NAT_SWITCH "User NAT" /* holds the networks without a bridge; no interface can have this name */
+#define BRIDGE_PORTS 1024
+#define DEFAULT_MTU 1500
+
+static json_t *interfaces(struct vim_call *v)
+{
+	return json_object_get(try_query(v, "host.interface.list", NULL), "interfaces");
+}
+
+static const json_t *find_bridge(struct vim_call *v, const char *name)
+{
+	json_t *link;
+
+	EACH(link, interfaces(v))
+		if (js_is(link, "name", name) && js_is(link, "type", "bridge"))
+			return link;
+	return NULL;
+}
+
+static json_t *key_of(const char *kind, const char *name)
+{
+	return json_sprintf("key-vim.host.%s-%s", kind, name);
+}
+
+static const char *switch_of(const json_t *network)
+{
+	return js_string(network, "bridge") ?: NAT_SWITCH;
+}
+
+/* A bridge sends a port only its own traffic, and lets it use any address. */
+static json_t *policy(void)
+{
+	return DATA("HostNetworkPolicy",
+		    VAL("security", DATA("HostNetworkSecurityPolicy", BOOL("allowPromiscuous", false),
+					 BOOL("macChanges forgedTransmits", true))),
+		    VAL("nicTeaming", DATA("HostNicTeamingPolicy", STR("policy", "failover_explicit"),
+					   VAL("nicOrder", EMPTY("HostNicOrderPolicy")))),
+		    VAL("shapingPolicy", DATA("HostNetworkTrafficShapingPolicy", BOOL("enabled", false))));
+}
+
+static int check_policy(struct vim_call *v, const json_t *p)
+{
+	const json_t *s = arg(p, "security");
+
+	if (arg_flag(s, "allowPromiscuous") || (arg(s, "macChanges") && !arg_flag(s, "macChanges")) ||
+	    (arg(s, "forgedTransmits") && !arg_flag(s, "forgedTransmits")))
+		return vim_unsupported(v, "promiscuous mode, or refusing MAC changes or forged transmits");
+	if (arg(p, "nicTeaming.policy") && !arg_is(p, "nicTeaming.policy", "failover_explicit"))
+		return vim_unsupported(v, "a teaming policy; use a bond as the uplink");
+	return vim_only(v, p, "security nicTeaming") ?: vim_only(v, arg(p, "nicTeaming"), "policy");
+}
+
+static json_t *describe_switch(struct vim_call *v, const char *name, const json_t *link)
+{
+	json_t *groups = vim_array("string"), *keys = vim_array("string"), *devices = vim_array("string"),
+	       *networks = all_networks(v), *item, *spec;
+	const uint64_t mtu = js_number(link, "mtu") ?: DEFAULT_MTU;
+	const char *id;
+
+	json_object_foreach(networks, id, item)
+		if (strcmp(switch_of(item), name) == 0)
+			vim_add(groups, key_of("PortGroup", js_string(item, "name")));
+	EACH(item, interfaces(v))
+		if (js_is(item, "master", name)) {
+			vim_add(keys, key_of("PhysicalNic", js_string(item, "name")));
+			vim_add(devices, json_string(js_string(item, "name")));
+		}
+	keep(v, devices);
+	spec = DATA("HostVirtualSwitchSpec", INT("numPorts", BRIDGE_PORTS),
+		    VAL("bridge", json_array_size(items(devices))
+					  ? DATA("HostVirtualSwitchBondBridge", VAL("nicDevice", json_incref(devices)))
+					  : NULL),
+		    VAL("policy", policy()), INT("mtu", mtu));
+	return DATA("HostVirtualSwitch", STR("name", name), VAL("key", key_of("VirtualSwitch", name)),
+		    INT("numPorts", BRIDGE_PORTS),
+		    INT("numPortsAvailable", BRIDGE_PORTS - json_array_size(items(keys))), INT("mtu", mtu),
+		    VAL("portgroup", groups), VAL("pnic", keys), VAL("spec", spec));
+}
+
+/* A network can name a bridge that does not exist yet. */
+static json_t *switches(struct vim_call *v)
+{
+	json_t *list = vim_array("HostVirtualSwitch"), *networks = all_networks(v), *item;
+	json_auto_t *links = json_object();
+	const char *name;
+
+	EACH(item, interfaces(v))
+		if (js_is(item, "type", "bridge"))
+			json_object_set(links, js_string(item, "name"), item);
+	json_object_foreach(networks, name, item)
+		if (!json_object_get(links, switch_of(item)))
+			js_obj(links, switch_of(item));
+	json_object_foreach(links, name, item)
+		vim_add(list, describe_switch(v, name, item));
+	return list;
+}
+
+static json_t *port_groups(struct vim_call *v)
+{
+	json_t *groups = vim_array("HostPortGroup"), *networks = all_networks(v), *n;
+	const char *id;
+
+	json_object_foreach(networks, id, n) {
+		json_t *spec = DATA("HostPortGroupSpec", VAL("name", vim_escape(js_string(n, "name"))),
+				    INT("vlanId", js_number(n, "vlan")), STR("vswitchName", switch_of(n)),
+				    VAL("policy", EMPTY("HostNetworkPolicy")));
+
+		vim_add(groups, DATA("HostPortGroup", VAL("key", key_of("PortGroup", js_string(n, "name"))),
+				     VAL("vswitch", key_of("VirtualSwitch", switch_of(n))),
+				     VAL("computedPolicy", policy()), VAL("spec", spec)));
+	}
+	return groups;
+}
+
+static json_t *physical_nics(struct vim_call *v)
+{
+	json_t *list = vim_array("PhysicalNic"), *link;
+
+	EACH(link, interfaces(v))
+		if (js_is(link, "type", "ethernet") || js_string(link, "master"))
+			vim_add(list,
+				DATA("PhysicalNic", VAL("key", key_of("PhysicalNic", js_string(link, "name"))),
+				     STR("device", js_string(link, "name")), STR("pci", ""),
+				     VAL("linkSpeed", js_is(link, "state", "up")
+							      ? DATA("PhysicalNicLinkInfo",
+								     INT("speedMb", js_number(link, "speed_mbit")),
+								     BOOL("duplex", true))
+							      : NULL),
+				     VAL("spec", EMPTY("PhysicalNicSpec")), BOOL("wakeOnLanSupported", false),
+				     STR("mac", js_string(link, "mac") ?: "")));
+	return list;
+}
+
+static json_t *ip_config(const json_t *link)
+{
+	char address[INET_ADDRSTRLEN], mask[INET_ADDRSTRLEN];
+	unsigned prefix;
+	json_t *item;
+
+	EACH(item, json_object_get(link, "addresses"))
+		if (sscanf(text_of(item), "%15[0-9.]/%u", address, &prefix) == 2 && prefix <= 32)
+			return DATA("HostIpConfig", BOOL("dhcp", js_flag(link, "dhcp")), STR("ipAddress", address),
+				    STR("subnetMask",
+					inet_ntop(AF_INET,
+						  &(uint32_t){ htonl((uint32_t)(0xffffffff00000000ull >> prefix)) },
+						  mask, sizeof(mask))));
+	return DATA("HostIpConfig", BOOL("dhcp", false));
+}
+
+/* The port group is that of the untagged network on the interface, if there is one. */
+static json_t *host_nics(struct vim_call *v)
+{
+	json_t *list = vim_array("HostVirtualNic"), *networks = all_networks(v), *link, *n;
+	const char *id;
+
+	EACH(link, interfaces(v)) {
+		const char *name = js_string(link, "name"), *group = "";
+
+		json_object_foreach(networks, id, n)
+			if (js_is(n, "bridge", name) && !js_number(n, "vlan"))
+				group = js_string(n, "name");
+		if (json_array_size(json_object_get(link, "addresses")))
+			vim_add(list, DATA("HostVirtualNic", STR("device", name),
+					   VAL("key", key_of("VirtualNic", name)), STR("portgroup", group),
+					   VAL("spec", DATA("HostVirtualNicSpec", VAL("ip", ip_config(link)),
+							    STR("mac", js_string(link, "mac")), STR("portgroup", group),
+							    INT("mtu", js_number(link, "mtu")),
+							    STR("netStackInstanceKey", "defaultTcpipStack")))));
+	}
+	return list;
+}
+
+GETTER(get_dns_config)
+{
+	const char *name = js_string(query(v, "host.status", NULL), "name") ?: "";
+	const json_t *system = host_system(v, NULL);
+
+	return DATA("HostDnsConfig", BOOL("dhcp", false), VAL("hostName", json_stringn(name, strcspn(name, "."))),
+		    STR("domainName", strchr(name, '.') ? strchr(name, '.') + 1 : ""),
+		    VAL("address", vim_strings(json_object_get(system, "name_servers"))),
+		    VAL("searchDomain", vim_strings(json_object_get(system, "search_domains"))));
+}
+
+GETTER(get_network_info)
+{
+	return DATA("HostNetworkInfo", VAL("vswitch", switches(v)), VAL("portgroup", port_groups(v)),
+		    VAL("pnic", physical_nics(v)), VAL("vnic", host_nics(v)), VAL("dnsConfig", get_dns_config(v, o)));
+}
+
+static json_t *configs(struct vim_call *v, const char *type, json_t *infos)
+{
+	json_t *list = vim_array(type), *info;
+
+	EACH(info, items(keep(v, infos)))
+		vim_add(list, DATA(type, VAL("name", json_incref(arg(info, "name"))),
+				   VAL("spec", json_incref(arg(info, "spec")))));
+	return list;
+}
+
+GETTER(get_network_config)
+{
+	return DATA("HostNetworkConfig", VAL("vswitch", configs(v, "HostVirtualSwitchConfig", switches(v))),
+		    VAL("portgroup", configs(v, "HostPortGroupConfig", port_groups(v))),
+		    VAL("dnsConfig", get_dns_config(v, o)));
+}
+
+/* Any address of the host can serve for management. */
+GETTER(get_nic_manager_info)
+{
+	json_t *nics = host_nics(v), *keys = vim_array("string"), *nic;
+
+	EACH(nic, items(nics))
+		vim_add(keys, json_incref(arg(nic, "key")));
+	return DATA("HostVirtualNicManagerInfo",
+		    VAL("netConfig", vim_add(vim_array("VirtualNicManagerNetConfig"),
+					     DATA("VirtualNicManagerNetConfig", STR("nicType", "management"),
+						  BOOL("multiSelectAllowed", true), VAL("candidateVnic", nics),
+						  VAL("selectedVnic", keys)))));
+}
+
+static int already_exists(struct vim_call *v, const char *kind, const char *name)
+{
+	return vim_fail(v, DATA("AlreadyExists", STR("name", name)), "the %s \"%s\" exists; choose another name", kind,
+			name);
+}
+
+static int not_found(struct vim_call *v, const char *kind, const char *name)
+{
+	return vim_fail(v, EMPTY("NotFound"), "the host has no %s \"%s\"", kind, name);
+}
+
+/* Nothing can confirm the change from outside, so an uplink must not carry an address of the host. */
+int do_add_switch(struct vim_call *v)
+{
+	const char *name = arg_text(v->args, "vswitchName") ?: "", *uplink = arg_text(v->args, "spec.bridge.nicDevice");
+	const json_t *spec = arg(v->args, "spec");
+	json_t *link;
+
+	if (find_bridge(v, name))
+		return already_exists(v, "switch", name);
+	if ((arg_number(spec, "mtu", 0) ?: DEFAULT_MTU) != DEFAULT_MTU ||
+	    arg_number(spec, "numPorts", 0) > BRIDGE_PORTS)
+		return vim_unsupported(v, "an MTU other than 1500, or more than 1024 ports");
+	if (json_array_size(arg_list(spec, "bridge.nicDevice")) > 1)
+		return vim_unsupported(v, "several uplinks; create a bond with 'hv host interface add'");
+	EACH(link, interfaces(v))
+		if (uplink && js_is(link, "name", uplink) && json_array_size(json_object_get(link, "addresses")))
+			return vim_unsupported(v, "an uplink that has an address; use 'hv host interface add'");
+	return check_policy(v, arg(spec, "policy")) ?: vim_only(v, arg(spec, "bridge"), "nicDevice")
+		?: vim_call(v, "host.interface.add", DATA(NULL, STR("type", "bridge"), STR("name", name), VAL("ports", uplink ? json_pack("[s]", uplink) : NULL))) ?: vim_call(v, "host.interface.confirm", NULL);
+}
+
+int do_remove_switch(struct vim_call *v)
+{
+	const char *name = arg_text(v->args, "vswitchName") ?: "";
+	const json_t *bridge = find_bridge(v, name);
+
+	if (!bridge)
+		return not_found(v, "switch", name);
+	if (json_array_size(json_object_get(bridge, "addresses")))
+		return vim_fail(v, DATA("ResourceInUse", STR("name", name)),
+				"the host has an address on %s; use 'hv host interface remove'", name);
+	return vim_call(v, "host.interface.remove", DATA(NULL, STR("name", name)))
+		       ?: vim_call(v, "host.interface.confirm", NULL);
+}
+
+int do_port_group(struct vim_call *v)
+{
+	const json_t *spec = arg(v->args, "portgrp");
+	const char *bridge = arg_text(spec, "vswitchName") ?: "";
+	const bool nat = strcmp(bridge, NAT_SWITCH) == 0;
+	const int64_t vlan = arg_number(spec, "vlanId", 0);
+	char name[PATH_MAX];
+	const json_t *old = find_named(all_networks(v), vim_unescape(arg_text(spec, "name") ?: "", name));
+
+	if (arg(v->args, "pgName") && !arg_is(v->args, "pgName", arg_text(spec, "name") ?: ""))
+		return vim_unsupported(v, "renaming a port group");
+	if (!old == !!arg(v->args, "pgName"))
+		return old ? already_exists(v, "port group", name) : not_found(v, "port group", name);
+	if (!nat && !find_bridge(v, bridge))
+		return not_found(v, "switch", bridge);
+	if (vlan < 0 || vlan > 4094)
+		return vlan == 4095 ? vim_unsupported(v, "a trunk to the guest") : vim_invalid(v, "vlanId");
+	if (old && strcmp(switch_of(old), bridge) == 0 && js_number(old, "vlan") == (uint64_t)vlan)
+		return check_policy(v, arg(spec, "policy"));
+	return check_policy(v, arg(spec, "policy"))
+		       ?: vim_call(v, v->method->operation,
+				   DATA(NULL, STR("name", name), STR("bridge", nat ? NULL : bridge),
+					VAL("user", nat ? json_true() : NULL),
+					VAL("vlan", vlan ? json_integer(vlan) : NULL)));
+}
+
+/* As on ESXi, only a running VM prevents it. */
+int do_remove_port_group(struct vim_call *v)
+{
+	json_t *vms = all_vms(v), *vm, *nic;
+	char name[PATH_MAX];
+	const char *id;
+
+	if (!find_named(all_networks(v), vim_unescape(arg_text(v->args, "pgName") ?: "", name)))
+		return not_found(v, "port group", name);
+	json_object_foreach(vms, id, vm)
+		EACH(nic, json_object_get(vm, "nics"))
+			if (js_is(nic, "network", name) && strcmp(power_state(vm), "poweredOn") == 0)
+				return vim_fail(v, DATA("ResourceInUse", STR("name", name)),
+						"the running VM \"%s\" uses the port group; move its NIC first",
+						js_string(vm, "name"));
+	return vim_call(v, "network.remove", DATA(NULL, STR("name", name), BOOL("force", true)));
+}

@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Copies files, and notes in the state how far each is durable. */
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "common/clock.h"
+#include "import/private.h"
+
+#define CHECKPOINT_S 10u
+#define REPORT_NS 100000000u
+
+struct span_reader {
+	char *buf;
+	uint64_t offset;
+};
+
+static int put_in_buffer(void *ctx, const void *data, size_t len, uint64_t offset)
+{
+	const struct span_reader *r = ctx;
+
+	if (len)
+		memcpy(r->buf + (offset - r->offset), data, len);
+	return 0;
+}
+
+int import_read(struct import_source *s, const char *path, void *buf, size_t len, uint64_t offset)
+{
+	memset(buf, 0, len);
+	return len ? s->ops->read(s, path, offset, len, put_in_buffer, &(struct span_reader){ buf, offset }) : 0;
+}
+
+struct copy {
+	struct import_job *j;
+	const char *source, *target;
+	json_t *record; /* "stamp", "bytes" and "done" */
+	int fd;
+	struct import_writer *writer;
+	uint64_t offset;	/* after the last byte that the writer has */
+	uint64_t before, total; /* bytes of the earlier files, and of all */
+	uint64_t saved_ns, reported_ns;
+};
+
+static int checkpoint(struct copy *k)
+{
+	const int r = import_writer_sync(k->writer);
+
+	if (r)
+		return err_sys(k->j->c->err, -r, "cannot write %s", k->target);
+	js_u64(k->record, "done", k->offset);
+	k->saved_ns = clock_boot_ns();
+	return import_save_state(k->j);
+}
+
+static int store(void *ctx, const void *data, size_t len, uint64_t offset)
+{
+	struct copy *k = ctx;
+	const uint64_t now = clock_boot_ns();
+	const int r = import_writer_put(k->writer, data, len, offset);
+
+	if (r)
+		return err_sys(k->j->c->err, -r, "cannot write %s", k->target);
+	k->offset = offset + len;
+	if (now - k->reported_ns < REPORT_NS)
+		return 0;
+	k->reported_ns = now;
+	if (!progress_report(k->j->c->progress, "copying", k->before + k->offset, k->total, "bytes"))
+		return err_set(k->j->c->err, ERR_INTERRUPTED, "the import was cancelled");
+	return now - k->saved_ns > CHECKPOINT_S * NS_PER_S && k->offset > js_number(k->record, "done") ? checkpoint(k)
+												       : 0;
+}
+
+static int read_part(void *ctx, void *buf, size_t len, uint64_t offset, struct err *err)
+{
+	const struct copy *k = ctx;
+
+	(void)err;
+	return import_read(k->j->source, k->source, buf, len, offset);
+}
+
+/* A copy continues if it is of the same content.  Otherwise it is emptied before the state says otherwise. */
+static int open_target(struct copy *k, const json_t *file)
+{
+	const uint64_t bytes = js_number(file, "bytes");
+	json_t *records = json_object_get(k->j->state, "files");
+	bool resumes;
+
+	k->record = json_object_get(records, k->target);
+	resumes = js_string(file, "stamp") && js_is(k->record, "stamp", js_string(file, "stamp")) &&
+		  js_number(k->record, "bytes") == bytes;
+	k->fd = open(k->target, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	if (k->fd >= 0 && resumes && lseek(k->fd, 0, SEEK_END) == (off_t)bytes)
+		return 0;
+	k->record = js_obj(records, k->target);
+	if (k->fd < 0)
+		return err_sys(k->j->c->err, errno, "cannot create %s", k->target);
+	if (import_save_state(k->j))
+		return -k->j->c->err->errnum;
+	if (ftruncate(k->fd, 0) || ftruncate(k->fd, (off_t)bytes) ||
+	    (js_flag(file, "thick") && bytes && fallocate(k->fd, 0, 0, (off_t)bytes) && errno != EOPNOTSUPP))
+		return err_sys(k->j->c->err, errno, "cannot create %s", k->target);
+	json_object_update_new(k->record,
+			       json_pack("{s:s*, s:I}", "stamp", js_string(file, "stamp"), "bytes", (json_int_t)bytes));
+	return 0;
+}
+
+static int copy_data(struct copy *k, const json_t *file)
+{
+	const uint64_t bytes = js_number(file, "bytes");
+	struct snap_span gaps[3] = { [2] = { bytes, bytes } };
+	struct import_source *s = k->j->source;
+	uint64_t at = k->offset = js_number(k->record, "done");
+	int r = js_flag(file, "sesparse") ? snap_sesparse_gaps(read_part, k, bytes, gaps, k->j->c->err) : 0;
+	struct err cause;
+
+	if (!r && !(k->writer = import_writer_open(k->fd)))
+		r = err_set(k->j->c->err, ERR_NOMEM, "import");
+	if (r)
+		return r;
+	k->saved_ns = clock_boot_ns();
+	for (size_t i = 0; !r && i < ARRAY_LEN(gaps); at = max_u64(at, gaps[i++].end))
+		if (at < gaps[i].off)
+			r = s->ops->read(s, k->source, at, gaps[i].off - at, store, k);
+	if (!r)
+		return store(k, NULL, 0, bytes) ?: checkpoint(k);
+	/* After a failed write, it is not known what the file has. */
+	cause = *k->j->c->err;
+	if (cause.cause == ERR_INTERRUPTED || cause.cause == ERR_PATH_LOST)
+		(void)checkpoint(k);
+	*k->j->c->err = cause;
+	return r;
+}
+
+static void remove_outdated(struct import_job *j, const json_t *all)
+{
+	json_t *records = json_object_get(j->state, "files"), *record;
+	char dir[PATH_MAX];
+	const char *target;
+	void *next;
+
+	json_object_foreach_safe(records, next, target, record) {
+		if (json_object_get(all, target))
+			continue;
+		path_format(dir, "%.*s", (int)(path_basename(target) - target - 1), target);
+		if (strcmp(dir, j->home) == 0 || (js_flag(json_object_get(j->state, "directories"), dir) &&
+						  strcmp(path_basename(dir), j->name) == 0))
+			(void)unlink(target);
+		json_object_del(records, target);
+	}
+}
+
+int import_copy(struct import_job *j, json_t *files, const json_t *all)
+{
+	struct copy k = { j, .fd = -1 };
+	uint64_t bytes = 0;
+	json_t *file;
+	int r = 0;
+
+	remove_outdated(j, all);
+	json_object_foreach(files, k.target, file) {
+		r = r ?: j->source->ops->size(j->source, js_string(file, "source"), &bytes);
+		js_u64(file, "bytes", bytes);
+		k.total += bytes;
+	}
+	json_object_foreach(files, k.target, file) {
+		k.source = js_string(file, "source");
+		r = r ?: open_target(&k, file);
+		if (!r && js_number(k.record, "done") < js_number(file, "bytes"))
+			r = copy_data(&k, file);
+		import_writer_close(k.writer);
+		k.writer = NULL;
+		fd_close(&k.fd);
+		k.before += js_number(file, "bytes");
+	}
+	return r;
+}

@@ -1,0 +1,163 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The operations "import" and "import.list". */
+#include "import/private.h"
+
+int (*import_open_remote)(struct vm_call *c, struct import_source **s);
+
+static void close_source(struct import_source **s)
+{
+	if (*s)
+		(*s)->ops->close(*s);
+}
+
+#define SOURCE_AUTO __attribute__((cleanup(close_source)))
+
+static int op_list(struct vm_call *c)
+{
+	SOURCE_AUTO struct import_source *s = NULL;
+	const int r = import_open_remote(c, &s);
+
+	if (!r)
+		json_object_update(c->result, s->inventory);
+	return r;
+}
+
+/* By its name, or by the path of its .vmx if several have that name. */
+static int find_vm(struct import_source *s, const char *name, json_t *chosen)
+{
+	json_t *vm, *found = NULL;
+	size_t i;
+
+	json_array_foreach(json_object_get(s->inventory, "machines"), i, vm) {
+		if (!js_is(vm, "name", name) && !js_is(vm, "vmx", name))
+			continue;
+		if (found)
+			return err_set(s->c->err, ERR_INVALID,
+				       "several VMs are called \"%s\"; give the path of one, such as \"%s\"", name,
+				       js_string(vm, "vmx"));
+		found = vm;
+	}
+	if (!js_string(found, "vmx"))
+		return err_set(s->c->err, ERR_NOT_FOUND,
+			       "the source has no accessible VM \"%s\"; list them with 'hv import %s'", name,
+			       js_string(s->c->args, "source"));
+	return json_array_append(chosen, found) ? err_set(s->c->err, ERR_NOMEM, "import") : 0;
+}
+
+static int import_machines(struct vm_call *c, json_t *used)
+{
+	SOURCE_AUTO struct import_source *s = NULL;
+	json_auto_t *chosen = json_array();
+	int r = c->vmx ? import_open_local(c, &s) : import_open_remote(c, &s);
+	json_t *imported = json_object_get(c->result, "imported"), *item;
+	size_t i;
+
+	if (!r && c->vmx)
+		json_array_extend(chosen, json_object_get(s->inventory, "machines"));
+	json_array_foreach(json_object_get(c->args, "vms"), i, item)
+		r = r ?: find_vm(s, json_string_value(item), chosen);
+	for (i = 0; !r && i < json_array_size(chosen); i++) {
+		MEM_AUTO struct import_job *j = mem_zalloc(sizeof(*j));
+
+		if (!j)
+			return err_set(c->err, ERR_NOMEM, "import");
+		j->c = c, j->source = s, j->vm = json_array_get(chosen, i), j->used = used;
+		if ((r = import_vm(j, js_add(imported))) && i)
+			err_wrap(c->err, "the first %zu of %zu VMs were imported", i, json_array_size(chosen));
+	}
+	return r;
+}
+
+static int import_package(struct vm_call *c, json_t *used)
+{
+	const char *file = js_string(c->args, "file"), *name = js_string(c->args, "name");
+	json_auto_t *made = NULL, *status = NULL, *settings = json_object();
+	json_t *out = js_add(json_object_get(c->result, "imported")), *nic;
+	char stem[PATH_MAX], base[PATH_MAX];
+	size_t i;
+	int r;
+
+	name = name ?: vm_file_stem(vm_file(base, path_basename(file), 0, ""), stem);
+	r = vm_run(c->env, "ova.import",
+		   json_pack("{s:s, s:s, s:s}", "file", file, "name", name, "dir", js_string(c->args, "datastore")),
+		   c->progress, &made, c->err)
+		    ?: vm_run(c->env, "status", json_pack("{s:s}", "vm", name), NULL, &status, c->err);
+	json_array_foreach(json_object_get(made, "warnings"), i, nic)
+		vm_warn(c, "%s", json_string_value(nic));
+	json_array_foreach(json_object_get(status, "nics"), i, nic)
+		if (import_mapped(c, used, "network", js_string(nic, "network")))
+			settings_set(settings, js_string(nic, "node"), ".networkName",
+				     import_mapped(c, used, "network", js_string(nic, "network")));
+	if (!r && json_object_size(settings))
+		r = vm_run(c->env, "set", json_pack("{s:s, s:O}", "vm", name, "settings", settings), NULL, NULL,
+			   c->err);
+	js_str(out, "name", name);
+	return r ?: import_finish(c, js_string(status, "vmx"), out);
+}
+
+static int check_arguments(struct vm_call *c)
+{
+	static const char *const of_hosts[] = { "vms", "user", "password", "fingerprint", "warm", "timeout" };
+	const size_t vms = json_array_size(json_object_get(c->args, "vms"));
+	const bool remote = js_string(c->args, "source");
+
+	if (remote + !!c->vmx + !!js_string(c->args, "file") != 1 || (remote && !vms))
+		return err_set(c->err, ERR_INVALID,
+			       "name one source: esxi://HOST with VMs, a .vmx, an .ova or an .ovf");
+	for (size_t i = 0; !remote && i < ARRAY_LEN(of_hosts); i++)
+		if (json_object_get(c->args, of_hosts[i]))
+			return err_set(c->err, ERR_INVALID, "\"%s\" is only for a source esxi://HOST", of_hosts[i]);
+	if (!js_string(c->args, "datastore"))
+		return err_set(c->err, ERR_INVALID, "name the datastore for the VM with --datastore");
+	if (vms > 1 && js_string(c->args, "name"))
+		return err_set(c->err, ERR_INVALID, "--name is for one VM");
+	if (json_object_get(c->args, "timeout") && (!js_flag(c->args, "warm") || !js_number(c->args, "timeout")))
+		return err_set(c->err, ERR_INVALID, "--timeout needs --warm, and at least 1 second");
+	return import_check_mappings(c);
+}
+
+static int op_import(struct vm_call *c)
+{
+	json_auto_t *used = json_object();
+	int r = check_arguments(c);
+
+	js_arr(c->result, "imported");
+	r = r ?: js_string(c->args, "file") ? import_package(c, used) : import_machines(c, used);
+	if (!r)
+		import_warn_of_unused(c, used);
+	return r;
+}
+
+#define HOST_ARGS                                                                                                    \
+	{ "user", VM_ARG_TEXT, 0, "NAME", "the account on the ESXi host (default: root)" },                          \
+		VM_ARG("password", VM_ARG_TEXT, VM_ARG_SECRET),                                                      \
+	{                                                                                                            \
+		"fingerprint", VM_ARG_TEXT, 0, "HEX", "trust the certificate with this SHA-256 or SHA-1 fingerprint" \
+	}
+
+static const struct vm_op operations[] = {
+	{ .name = "import",
+	  .summary = "list or import the VMs of an ESXi host, or import a .vmx, .ova or .ovf",
+	  .args = VM_ARGS({ "source", VM_ARG_TEXT, VM_ARG_OPERAND, "esxi://HOST|FILE", NULL },
+			  { "vms", VM_ARG_NAMES, VM_ARG_OPERAND, "VM...", NULL }, VM_ARG("vm", VM_ARG_VM, 0),
+			  VM_ARG("file", VM_ARG_PATH, 0),
+			  { "datastore", VM_ARG_DATASTORE, VM_ARG_SHORT | VM_ARG_WRITTEN, "DATASTORE",
+			    "where the files go unless they are mapped" },
+			  { "name", VM_ARG_TEXT, 0, "NAME", "another name for the VM" },
+			  { "map_network", VM_ARG_NAMES, 0, "OLD=NEW",
+			    "connect the NICs of the network OLD to NEW; can be repeated" },
+			  { "map_datastore", VM_ARG_NAMES, 0, "OLD=NEW",
+			    "put the files of the datastore OLD on NEW; can be repeated" },
+			  HOST_ARGS,
+			  { "warm", VM_ARG_FLAG, 0, NULL, "copy most of a running VM first, then shut it down" },
+			  { "timeout", VM_ARG_NUMBER, 0, "SECONDS", "time for that shutdown (default: 600)" },
+			  { "start", VM_ARG_FLAG, 0, NULL, "start each VM after its import" }),
+	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_CONFINED | VM_OP_INVENTORY,
+	  .host = VM_HOST_CALLER,
+	  .run = op_import },
+	{ .name = "import.list",
+	  .args = VM_ARGS(VM_ARG("source", VM_ARG_TEXT, VM_ARG_REQUIRED), HOST_ARGS),
+	  .flags = VM_OP_API | VM_OP_ADMIN | VM_OP_UNHURRIED,
+	  .run = op_list },
+};
+VM_REGISTER(operations)

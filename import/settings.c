@@ -1,0 +1,145 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Adapts a .vmx to this host.  Afterwards it names no file but its own and those on mapped datastores. */
+#include <fnmatch.h>
+#include <unistd.h>
+
+#include "import/private.h"
+
+#define FLAGS (FNM_EXTMATCH | FNM_CASEFOLD)
+/* These name files or ports of the source, or hold the state of its last run. */
+#define DROPPED                                                                                                                                                                \
+	"@(checkpoint.*|workingDir|sched.swap.*|migrate.*|extendedConfigFile|nvram|log.fileName|vmxstats.filename|suspend.directory|RemoteDisplay.*|serial*.vspc|*ctkEnabled|" \
+	"lunette.@(powerState|runId|startNet|overlayOf))"
+
+void import_drop_keys(struct dict *d, const char *pattern)
+{
+	char key[PATH_MAX];
+	size_t n = 0;
+
+	while (dict_name(d, n))
+		n++;
+	while (n--)
+		if (dict_name(d, n) && !fnmatch(pattern, path_format(key, "%s", dict_name(d, n)), FLAGS))
+			dict_unset(d, key);
+}
+
+static const char *setting(const struct dict *config, const char *node, const char *key)
+{
+	char name[PATH_MAX];
+
+	return dict_get(config, path_format(name, "%s.%s", node, key));
+}
+
+static int set(struct import_job *j, struct dict *config, const char *node, const char *key, const char *value)
+{
+	char name[PATH_MAX];
+
+	return dict_set(config, path_format(name, "%s.%s", node, key), value, j->c->err);
+}
+
+static int adapt_nic(struct import_job *j, struct dict *config, const char *node)
+{
+	json_auto_t *networks = host_state_member(j->c->env, "networks");
+	const char *old = setting(config, node, "networkName") ?: setting(config, node, "dvs.portgroupId") ?: "";
+	const char *mapped = import_mapped(j->c, j->used, "network", old);
+	char pattern[PATH_MAX];
+
+	if (!mapped)
+		return !*old || json_object_get(networks, old)
+			       ? 0
+			       : err_set(j->c->err, ERR_NOT_FOUND,
+					 "this host has no network \"%s\"; add it, or give --map-network '%s=NETWORK'",
+					 old, old);
+	import_drop_keys(config, path_format(pattern, "%s.dvs.*", node));
+	return set(j, config, node, "networkName", mapped);
+}
+
+static bool is_beside(const char *path, const char *vmx)
+{
+	const size_t n = (size_t)(path_basename(vmx) - vmx);
+
+	return n && strncmp(path, vmx, n) == 0 && !strchr(path + n, '/');
+}
+
+/* An image in the VM's directory is copied.  Another one is looked for on the datastore that its own is mapped to. */
+static int adapt_medium(struct import_job *j, struct import_plan *p, const char *node, const char *given)
+{
+	const char *vmx = js_string(j->vm, "vmx"), *mapped;
+	char path[PATH_MAX], name[PATH_MAX], root[PATH_MAX], here[PATH_MAX];
+	const bool is_image = !fnmatch("*.@(iso|flp|img)", given, FLAGS),
+		   found = is_image && j->source->ops->resolve(j->source, vmx, given, path);
+	MEM_AUTO char *new_name = NULL;
+	uint64_t bytes;
+	int r;
+
+	if (found && is_beside(path, vmx) && j->source->ops->size(j->source, path, &bytes) != -ENOENT)
+		return import_add_file(j, p, path, json_pack("{s:s, s:b}", "stamp", "", "frozen", true), j->vmx,
+				       &new_name)
+			       ?: set(j, p->config, node, "fileName", new_name);
+	mapped = found && strstr(path, "] ") && !strstr(path, "..")
+			 ? import_mapped(j->c, j->used, "datastore", j->source->ops->datastore(j->source, path, name))
+			 : NULL;
+	if (mapped && import_mountpoint(j->c, mapped, root) &&
+	    !access(path_format(here, "%s/%s", root, strstr(path, "] ") + 2), R_OK))
+		return set(j, p->config, node, "fileName", new_name = config_file_name(j->c->store, j->vmx, here));
+	if (found && *path == '/' && !access(path, R_OK))
+		return set(j, p->config, node, "fileName", new_name = config_file_name(j->c->store, j->vmx, path));
+	if (is_image)
+		js_str(json_object_get(j->vm, "ejected") ?: js_obj(j->vm, "ejected"), node, given);
+	r = set(j, p->config, node, "startConnected", "FALSE");
+	if (strchr(node, ':'))
+		return r ?: set(j, p->config, node, "deviceType", "cdrom-image") ?: set(j, p->config, node, "fileName", "emptyBackingString");
+	dict_unset(p->config, path_format(name, "%s.fileName", node));
+	return r ?: set(j, p->config, node, "fileType", "device");
+}
+
+static int adapt_file_name(struct import_job *j, struct import_plan *p, const char *node)
+{
+	char given[PATH_MAX], key[PATH_MAX];
+
+	path_format(given, "%s", setting(p->config, node, "fileName") ?: "");
+	if (dict_bool(setting(p->config, node, "present")) != 1) {
+		dict_unset(p->config, path_format(key, "%s.fileName", node));
+		return 0;
+	}
+	if (!*given || strcmp(given, "emptyBackingString") == 0 ||
+	    (strchr(node, ':') && str_ends_nocase(given, ".vmdk")))
+		return 0;
+	if (!fnmatch("@(floppy*|*:*)", node, FLAGS) &&
+	    !strcasestr(setting(p->config, node, "deviceType") ?: "", "passthru"))
+		return adapt_medium(j, p, node, given);
+	if (strchr(node, ':'))
+		return err_set(j->c->err, ERR_UNSUPPORTED, "%s is a device of the source host; remove it from the VM",
+			       node);
+	if (strcasecmp(setting(p->config, node, "fileType") ?: "", "network") == 0)
+		return 0;
+	return set(j, p->config, node, "fileName",
+		   fnmatch("*.@(log|txt|out)", given, FLAGS) ? path_format(key, "%s.out", node) : path_basename(given));
+}
+
+int import_adapt_settings(struct import_job *j, struct import_plan *p)
+{
+	json_auto_t *keys = json_array();
+	char node[PATH_MAX];
+	json_t *key;
+	size_t i;
+	int r = 0;
+
+	import_drop_keys(p->config, DROPPED);
+	for (i = 0; dict_name(p->config, i); i++)
+		json_array_append_new(keys, json_string_nocheck(dict_name(p->config, i)));
+	json_array_foreach(keys, i, key) {
+		const char *name = json_string_value(key);
+
+		path_format(node, "%.*s", (int)(strrchr(name, '.') ? strrchr(name, '.') - name : 0), name);
+		if (!r && !fnmatch("ethernet+([0-9]).present", name, FLAGS) &&
+		    dict_bool(dict_get(p->config, name)) == 1)
+			r = adapt_nic(j, p->config, node);
+		else if (!r && !fnmatch("*.fileName", name, FLAGS))
+			r = adapt_file_name(j, p, node);
+	}
+	return r
+		       ?: js_string(j->c->args, "name")
+			  ? dict_set(p->config, "displayName", js_string(j->c->args, "name"), j->c->err)
+			  : 0;
+}

@@ -1,0 +1,89 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""usage: proxy.py PORT UPSTREAM-PORT CERTIFICATE FAULTS-FILE
+
+A proxy on loopback that behaves as badly as an ESXi host can.  FAULTS-FILE holds a JSON object, which may change:
+  busy     every Nth request gets 503
+  cut      each download ends after this many bytes
+  stall    downloads stop for good at this offset of a file
+  locked   a pattern of files that get 500, each "locks" times if that is given
+  refused  a pattern of methods that the licence does not allow
+It appends each request to FAULTS-FILE.log, with the fault or the number of bytes.
+"""
+import collections
+import http.client
+import http.server
+import io
+import itertools
+import json
+import re
+import ssl
+import sys
+
+FAULT = b"""<e:Envelope xmlns:e="http://schemas.xmlsoap.org/soap/envelope/"><e:Body><e:Fault>
+<faultstring>Current license or ESXi version prohibits execution of the requested operation.</faultstring>
+</e:Fault></e:Body></e:Envelope>"""
+port, upstream, certificate, faults_file = sys.argv[1:]
+serial, locks = itertools.count(1), collections.Counter()
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def refuse(self, status, body=b""):
+        self.note(f"fault {status}")
+        self.send_response(status)
+        self.send_header("Content-Length", len(body))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def note(self, outcome):
+        with open(faults_file + ".log", "a") as log:
+            print(self.command, self.path.split("?")[0], outcome, file=log)
+
+    def forward(self, body, faults):
+        server = http.client.HTTPSConnection("127.0.0.1", int(upstream), context=ssl._create_unverified_context())
+        server.request(self.command, self.path, body, dict(self.headers))
+        reply = server.getresponse()
+        self.send_response_only(reply.status)
+        for name, value in reply.getheaders():
+            if name.lower() not in ("connection", "transfer-encoding"):
+                self.send_header(name, value)
+        if reply.chunked:
+            reply = io.BytesIO(reply.read())
+            self.send_header("Content-Length", len(reply.getvalue()))
+        self.end_headers()
+        offset = int(re.match(r"(bytes=)?(\d+)", self.headers.get("Range", "0"))[2])
+        stall = max(faults.get("stall", 1 << 60) - offset, 0)
+        limit, sent = min(faults.get("cut", 1 << 60), stall) if self.command == "GET" else 1 << 60, 0
+        while sent < limit and (data := reply.read(min(limit - sent, 1 << 20))):
+            self.wfile.write(data)
+            sent += len(data)
+        self.note("fault stall" if sent == stall else "fault cut" if sent == limit else sent)
+        if sent == stall:
+            self.rfile.read()
+
+    def serve(self):
+        with open(faults_file) as file:
+            faults = json.load(file)
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if next(serial) % faults.get("busy", 1 << 60) == 0:
+            return self.refuse(503)
+        if re.search(faults.get("refused", "^$.").encode(), body):
+            return self.refuse(500, FAULT)
+        if re.search(faults.get("locked", "^$"), self.path):
+            locks[self.path] += 1
+            if locks[self.path] <= faults.get("locks", 1 << 60):
+                return self.refuse(500)
+        return self.forward(body, faults)
+
+    do_GET = do_HEAD = do_POST = serve
+
+    def log_message(self, *args):
+        pass
+
+
+tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+tls.load_cert_chain(certificate)
+proxy = http.server.ThreadingHTTPServer(("127.0.0.1", int(port)), Handler)
+proxy.socket = tls.wrap_socket(proxy.socket, server_side=True)
+proxy.handle_error = lambda *args: None
+open(faults_file + ".log", "w").close()
+proxy.serve_forever()

@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Which VMs start with the host, and how they stop with it. */
+#include "vmops/private.h"
+
+#define MAX_DELAY_S 3600u
+#define DEFAULT_ORDER 100
+
+static int set_autostart(struct vm_call *c, json_t *state)
+{
+	json_t *entry = json_object_get(json_object_get(state, "vms"), inventory_name(state, c->vmx)), *autostart;
+
+	if (!entry)
+		return inventory_refuse_unregistered(c);
+	json_object_del(entry, "autostart");
+	if (js_flag(c->args, "disable"))
+		return 0;
+	autostart = js_obj(entry, "autostart");
+	js_u64(autostart, "order", DEFAULT_ORDER);
+	js_u64(autostart, "delay", 0);
+	js_bool(autostart, "default_order", !json_object_get(c->args, "order"));
+	js_bool(autostart, "default_delay", !json_object_get(c->args, "delay"));
+	json_object_update_new(autostart, json_deep_copy(c->args));
+	json_object_del(autostart, "vm");
+	json_object_del(autostart, "disable");
+	json_object_set(c->result, "autostart", autostart);
+	return 0;
+}
+
+static int set_defaults(struct vm_call *c, json_t *state)
+{
+	return json_object_update_new(json_object_get(state, "autostart") ?: js_obj(state, "autostart"),
+				      json_deep_copy(c->args))
+		       ? err_set(c->err, ERR_NOMEM, "autostart")
+		       : 0;
+}
+
+static int op_set(struct vm_call *c)
+{
+	if (js_number(c->args, "delay") > MAX_DELAY_S)
+		return err_set(c->err, ERR_RANGE, "the autostart delay is at most %u seconds", MAX_DELAY_S);
+	if (json_object_get(c->args, "stop_timeout") && js_number(c->args, "stop_timeout") - 1 >= MAX_DELAY_S)
+		return err_set(c->err, ERR_RANGE, "the time for a shutdown must be from 1 to %u seconds", MAX_DELAY_S);
+	return host_state_edit(c, c->vmx ? set_autostart : set_defaults);
+}
+
+static int op_status(struct vm_call *c)
+{
+	js_bool(c->result, "enabled", true);
+	js_u64(c->result, "delay", 0);
+	js_str(c->result, "stop", "shutdown");
+	json_object_update_new(c->result, host_state_member(c->env, "autostart"));
+	return 0;
+}
+
+json_t *vm_autostart_of(const json_t *state, const char *name)
+{
+	json_t *own = json_object_get(json_object_get(json_object_get(state, "vms"), name), "autostart");
+	json_t *merged = json_deep_copy(json_object_get(state, "autostart")) ?: json_object();
+
+	if (!own || json_is_false(json_object_get(merged, "enabled"))) {
+		json_decref(merged);
+		return NULL;
+	}
+	if (!js_flag(own, "default_delay"))
+		json_object_del(merged, "delay");
+	json_object_set(merged, "stop", json_object_get(own, "stop"));
+	json_object_set(merged, "stop_timeout", json_object_get(own, "stop_timeout"));
+	json_object_update_missing(merged, own);
+	return merged;
+}
+
+#define STOP_ARGS                                                                         \
+	{ "stop", VM_ARG_CHOICE, 0, "shutdown|poweroff",                                  \
+	  "what happens when the host shuts down (default: shutdown)" },                  \
+	{                                                                                 \
+		"stop_timeout", VM_ARG_NUMBER, 0, "SECONDS",                              \
+			"time for the guest to shut down then (default: that of all VMs)" \
+	}
+
+static const struct vm_op operations[] = {
+	{ .name = "autostart",
+	  .summary = "start a registered VM when the host boots",
+	  .args = VM_ARGS(
+		  VM_TARGET, { "order", VM_ARG_NUMBER, 0, "N", "lower numbers start first (default: 100)" },
+		  { "delay", VM_ARG_NUMBER, 0, "SECONDS", "wait this long before starting the next VM (default: 0)" },
+		  STOP_ARGS, VM_ARG("default_wait", VM_ARG_FLAG, 0),
+		  { "disable", VM_ARG_FLAG, 0, NULL, "do not start the VM at boot" }),
+	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_OFFLINE,
+	  .host = VM_HOST_CALLER,
+	  .run = op_set },
+	{ .name = "host.autostart.set",
+	  .summary = "change the defaults of the VMs that start with this host",
+	  .args = VM_ARGS(
+		  { "enabled", VM_ARG_BOOLEAN, 0, "on|off", "whether any of them starts (default: on)" },
+		  { "delay", VM_ARG_NUMBER, 0, "SECONDS", "wait this long before starting the next VM (default: 0)" },
+		  STOP_ARGS),
+	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API,
+	  .run = op_set },
+	{ .name = "host.autostart.status",
+	  .summary = "show those defaults",
+	  .flags = VM_OP_STANDALONE | VM_OP_API,
+	  .output = "Enabled=enabled Delay=delay Stop=stop Stop timeout=stop_timeout",
+	  .run = op_status },
+};
+VM_REGISTER(operations)
