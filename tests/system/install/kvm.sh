@@ -27,24 +27,17 @@ prepare_guest()
 	truncate -s 64M "$JOB/data.img"
 }
 
-# Uses the package sources and download settings of this computer.  dpkg would take many minutes in the emulator.
+# dpkg would take many minutes in the emulator.
 install_host()
 {
-	local sources=() f
-
-	for f in /etc/apt/sources.list /etc/apt/sources.list.d/debian.sources; do
-		[ ! -s "$f" ] || sources+=("$f")
-	done
-	apt-config dump | grep -iE '^Acquire::(https?|Retries)' >"$T/apt.conf" || true
 	printf '%s\n' force-unsafe-io path-exclude=/usr/share/{doc,locale}/\* >"$T/dpkg.conf"
 	# shellcheck disable=SC2016  # mmdebstrap expands these
-	JOB=$JOB INITRD=No DEBIAN_FRONTEND=noninteractive mmdebstrap --quiet --variant=essential --include=$PACKAGES \
-		--aptopt="$T/apt.conf" --dpkgopt="$T/dpkg.conf" --customize-hook='cp -a "$JOB" "$1/job"' \
+	JOB=$JOB INITRD=No DEBIAN_FRONTEND=noninteractive "$SRC/scripts/bootstrap-debian" "$ROOT" --quiet --variant=essential \
+		--include=$PACKAGES --dpkgopt="$T/dpkg.conf" --customize-hook='cp -a "$JOB" "$1/job"' \
 		--customize-hook='chroot "$1" sh -c "apt-get -qq --no-install-recommends install /job/*.deb" >/dev/null' \
 		--customize-hook='printf "MODULES=list\nRESUME=none\nCOMPRESSLEVEL=1\n" >"$1/etc/initramfs-tools/conf.d/host"
 			printf "%s\n" virtio_pci virtio_blk >>"$1/etc/initramfs-tools/modules"
-			chroot "$1" mkinitramfs -o /boot/initrd "$(ls "$1/lib/modules")"' \
-		"$(. /etc/os-release && echo "$VERSION_CODENAME")" "$ROOT" "${sources[@]}"
+			chroot "$1" mkinitramfs -o /boot/initrd "$(ls "$1/lib/modules")"'
 	echo '/dev/vda / ext4 defaults 0 0' >"$ROOT/etc/fstab"
 	sed -n 's,^ */dev/disk.* \(/mnt/shared vmfs .*\)fence=pr\(.*\),/srv/fstab.img \1fence=file\2,p' "$SRC/doc/libvirt.md" \
 		>"$ROOT/job/fstab"

@@ -18,13 +18,6 @@ fi
 cp guest/guest.img "$T/job/guest"
 cp "$SRC/scripts/main-job.sh" "$SRC/tests/system/install/in-chroot.sh" "$T/job"
 
-# The chroot uses the package sources and download settings of this host.
-sources=()
-for f in /etc/apt/sources.list /etc/apt/sources.list.d/debian.sources; do
-	[ ! -s "$f" ] || sources+=("$f")
-done
-apt-config dump | grep -iE '^Acquire::(https?|Retries)' >"$T/apt.conf" || true
-JOB=$T/job mmdebstrap --variant=apt --include=e2fsprogs,systemd --aptopt="$T/apt.conf" --dpkgopt=force-unsafe-io \
+JOB=$T/job "$SRC/scripts/bootstrap-debian" /dev/null --variant=apt --include=e2fsprogs,systemd --dpkgopt=force-unsafe-io \
 	--customize-hook='cp -a "$JOB" "$1/job" && cp -a /dev/fuse "$1/dev/" &&
-		env -i PATH=/usr/sbin:/usr/bin chroot "$1" /job/in-chroot.sh' \
-	"$(. /etc/os-release && echo "$VERSION_CODENAME")" /dev/null "${sources[@]}"
+		env -i PATH=/usr/sbin:/usr/bin chroot "$1" /job/in-chroot.sh'
