@@ -6,6 +6,7 @@
 #include "common/hist.h"
 #include "common/le.h"
 #include "common/mem.h"
+#include "common/parallel.h"
 #include "common/str.h"
 #include "common/uuid.h"
 #include "tests/lib/suite.h"
@@ -163,6 +164,25 @@ START_TEST(durations_fall_into_the_bucket_whose_bound_they_reach)
 }
 END_TEST
 
+static int count_call(void *calls, size_t i, struct err *err)
+{
+	((unsigned *)calls)[i]++;
+	return i % 10 == 7 ? err_set(err, ERR_BUSY, "call %zu", i) : 0;
+}
+
+START_TEST(parallel_calls_all_run_and_the_first_error_counts)
+{
+	unsigned calls[1000] = { 0 };
+	struct err err;
+
+	ck_assert_int_eq(parallel_for(0, 8, count_call, calls, NULL), 0);
+	ck_assert_int_eq(parallel_for(ARRAY_LEN(calls), 8, count_call, calls, &err), -EBUSY);
+	ck_assert_str_eq(err.msg, "call 7");
+	for (size_t i = 0; i < ARRAY_LEN(calls); i++)
+		ck_assert_uint_eq(calls[i], 1);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("common");
@@ -178,5 +198,6 @@ int main(void)
 	tcase_add_test(t, paths_fall_into_directory_and_name);
 	tcase_add_test(t, a_path_is_named_from_a_directory);
 	tcase_add_test(t, durations_fall_into_the_bucket_whose_bound_they_reach);
+	tcase_add_test(t, parallel_calls_all_run_and_the_first_error_counts);
 	return suite_run(s);
 }
