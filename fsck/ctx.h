@@ -5,6 +5,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
+#include "fsck/ahead.h"
 #include "fsck/bitmap.h"
 #include "fsck/fsck.h"
 #include "fsck/problem.h"
@@ -147,6 +148,8 @@ struct fsck_ctx {
 	unsigned nunborn;
 	struct fsck_res res[VMFS_RES_KINDS];
 	struct fsck_fdinfo **fds;       /* per FD cluster; NULL: none looked at */
+	struct fsck_ahead *ahead;       /* of the current pass; may be NULL */
+	struct fsck_ranges upcoming;    /* for the next read-ahead */
 	uint8_t *sector;                /* one bounce buffer of 4096 bytes */
 	uint8_t *pointers[2];           /* pointer blocks of the levels that are walked */
 	uint8_t *dir_header, *dir_chunk;        /* of the hashed directory that is read */
@@ -190,8 +193,8 @@ int fsck_file_read(struct fsck_ctx *c, const struct fsck_file *f, uint64_t off, 
 		   size_t len);
 /* Volume offset of a resource of any kind. */
 uint64_t fsck_res_voff(const struct fsck_ctx *c, const struct fsck_res *r, uint64_t index);
-/* Bytes of a resource, from a window on its cluster; valid until the next call for the kind.
- * NULL: could not be read (reported).  For small ones: file descriptors. */
+/* Bytes of a resource, from a window on its cluster; valid until the next call for the kind, or
+ * the next read of a directory.  NULL: could not be read (reported).  For small ones: file descriptors. */
 const uint8_t *fsck_res_get(struct fsck_ctx *c, struct fsck_res *r, uint64_t index);
 bool fsck_res_trusted(const struct fsck_res *r, uint64_t index);
 

@@ -73,11 +73,16 @@ int fsck_content_read(const struct fsck_content *t, uint64_t off, uint8_t *buf, 
 	while (len) {
 		uint64_t in = off % t->block_bytes;
 		size_t n = (size_t)min_u64(len, t->block_bytes - in);
-		int r;
+		const uint8_t *ready;
+		int r = 0;
 
 		if (off / t->block_bytes >= t->n)
 			return -ERANGE;
-		r = fsck_read(t->c, t->voff[off / t->block_bytes] + in, buf, n, "directory");
+		ready = fsck_ahead_get(t->c->ahead, t->voff[off / t->block_bytes] + in, n);
+		if (ready)
+			memcpy(buf, ready, n);
+		else
+			r = fsck_read(t->c, t->voff[off / t->block_bytes] + in, buf, n, "directory");
 		if (r)
 			return r;
 		off += n;

@@ -67,6 +67,7 @@ static struct fsck_fdinfo *new_info(struct fsck_ctx *c, uint64_t index)
 
 struct scan {
 	struct fsck_ctx *c;
+	const struct vmfs_fd *dir;      /* if it is a directory, whose blocks the next pass reads */
 	uint64_t data, pointers, tbz, cow, again;
 	uint64_t first;                 /* volume offset of file block 0 */
 	bool has_first;
@@ -114,6 +115,10 @@ static int mark(struct fsck_map *m, const struct vmfs_addr *a, struct fsck_res *
 			s->first = fsck_res_voff(m->c, r, index);
 			s->has_first = true;
 		}
+		if (s->dir && pos * s->dir->block_size < s->dir->length &&
+		    fsck_ranges_add(&m->c->upcoming, fsck_res_voff(m->c, r, index),
+				    min_u64(s->dir->block_size, s->dir->length - pos * s->dir->block_size)))
+			return -ENOMEM;
 		if (r->kind == VMFS_RES_LFB && same_lfb(s, index, pos))
 			return 0;
 	}
@@ -233,9 +238,9 @@ static void count_type(struct fsck_ctx *c, const struct vmfs_fd *fd)
 static int scan_map(struct fsck_ctx *c, const struct vmfs_fd *fd, const uint8_t *fdbuf,
 		    struct fsck_fdinfo *info, uint32_t addr, uint64_t voff)
 {
-	struct scan s = { .c = c };
+	struct scan s = { .c = c, .dir = is_dir(fd) ? fd : NULL };
 	struct fsck_map m = { .c = c, .fd_addr = addr, .report = true, .visit = mark, .user = &s };
-	int r = fsck_map_walk(&m, fd, fdbuf);
+	int r = (s.dir ? fsck_ranges_add(&c->upcoming, voff, c->g.fd_bytes) : 0) ?: fsck_map_walk(&m, fd, fdbuf);
 
 	if (r)
 		return r;
@@ -250,6 +255,17 @@ static int scan_map(struct fsck_ctx *c, const struct vmfs_fd *fd, const uint8_t 
 	if (fd->type == VMFS_FD_SYMLINK && !m.bad)
 		return check_symlink(c, fd, &s, fdbuf, addr, voff);
 	return 0;
+}
+
+/* The device wrote the descriptors to memory, so none is in a CPU cache.  A prefetch beyond the buffer is harmless. */
+static void prefetch_next(const struct vmfs_geom *g, const uint8_t *fdbuf)
+{
+	const uintptr_t next = (uintptr_t)fdbuf + g->fd_bytes;
+
+	for (unsigned at = 0; at < 512; at += 64) {
+		__builtin_prefetch((const void *)(next + at));
+		__builtin_prefetch((const void *)(next + g->fd_meta_off + at));
+	}
 }
 
 int fsck_fd_scan(struct fsck_ctx *c, uint64_t index, bool allocated)
@@ -268,6 +284,7 @@ int fsck_fd_scan(struct fsck_ctx *c, uint64_t index, bool allocated)
 	info->flags |= FSCK_FD_SEEN;
 	if (!buf)
 		return 0;
+	prefetch_next(&c->g, buf);
 	fsck_fd_load(&c->g, buf, &fd);
 	if (!allocated && (fd.addr != addr || !fd.links ||
 			   le32_at(buf) != LOCK_TYPE_FD))

@@ -205,11 +205,22 @@ static void fill_window(struct fsck_ctx *c, struct fsck_res *r, uint64_t index)
 				       (size_t)n * r->hdr.resource_bytes) != 0;
 }
 
+/* A resource that crosses a block boundary need not be contiguous on the volume. */
+static const uint8_t *already_read(struct fsck_ctx *c, const struct fsck_res *r, uint64_t index)
+{
+	const uint64_t voff = fsck_res_voff(c, r, index), len = r->hdr.resource_bytes;
+
+	return voff % c->g.bs + len <= c->g.bs ? fsck_ahead_get(c->ahead, voff, len) : NULL;
+}
+
 const uint8_t *fsck_res_get(struct fsck_ctx *c, struct fsck_res *r, uint64_t index)
 {
 	struct fsck_window *w = &r->window;
 	uint32_t in = (uint32_t)(index % r->hdr.r_per_c);
+	const uint8_t *ready = r->kind == VMFS_RES_FD ? already_read(c, r, index) : NULL;
 
+	if (ready)
+		return ready;
 	if (!w->buf) {
 		w->n = (uint32_t)min_u64(r->hdr.r_per_c,
 					 max_u64(FSCK_READ_BYTES / r->hdr.resource_bytes, 1));

@@ -39,6 +39,7 @@ void fsck_ctx_fini(struct fsck_ctx *c)
 	for (uint64_t i = 0; c->fds && i < c->res[VMFS_RES_FD].hdr.num_clusters; i++)
 		mem_free(c->fds[i]);
 	mem_free(c->fds);
+	mem_free(c->upcoming.range);
 	mem_free(c->slots);
 	mem_free(c->journals);
 	mem_free(c->late_dirs);
@@ -61,6 +62,7 @@ int fsck_ctx_run(struct fsck_ctx *c, struct err *err)
 		return err_set(err, ERR_NOMEM, "no memory for a sector");
 	for (unsigned i = 0; !r && i < ARRAY_LEN(passes); i++) {
 		r = passes[i].run(c, err);
+		fsck_ahead_stop(&c->ahead);
 		if (r == -ENOMEM && err && !err->errnum)
 			err_set(err, ERR_NOMEM, "no memory to check %s", passes[i].name);
 	}

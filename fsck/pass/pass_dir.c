@@ -240,7 +240,7 @@ static void check_system_entries(struct fsck_ctx *c)
 int fsck_pass_dir(struct fsck_ctx *c, struct err *err)
 {
 	struct fsck_res *res = &c->res[VMFS_RES_FD];
-	int r = 0;
+	int r = fsck_ahead_start(c->vol, &c->upcoming, &c->ahead);
 
 	for (uint64_t i = 0; !r && i < res->count; i++) {
 		const struct fsck_fdinfo *f = fsck_fd_info(c, i);

@@ -58,6 +58,16 @@ static int mark_journals(struct fsck_ctx *c)
 	return 0;
 }
 
+static int read_ahead(struct fsck_ctx *c, const struct fsck_res *res)
+{
+	int r = 0;
+
+	for (uint64_t i = 0; !r && i < res->count; i++)
+		if (!bitmap_get(&res->free, i))
+			r = fsck_ranges_add(&c->upcoming, fsck_res_voff(c, res, i), c->g.fd_bytes);
+	return r ?: fsck_ahead_start(c->vol, &c->upcoming, &c->ahead);
+}
+
 int fsck_pass_fd(struct fsck_ctx *c, struct err *err)
 {
 	struct fsck_res *res = &c->res[VMFS_RES_FD];
@@ -67,7 +77,7 @@ int fsck_pass_fd(struct fsck_ctx *c, struct err *err)
 	c->fds = mem_calloc((size_t)res->hdr.num_clusters, sizeof(struct fsck_fdinfo *));
 	if (!c->fds)
 		return -ENOMEM;
-	r = mark_journals(c);
+	r = mark_journals(c) ?: read_ahead(c, res);
 	for (uint64_t i = 0; !r && i < res->count; i++) {
 		bool trusted = fsck_res_trusted(res, i);
 

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "common/checked.h"
+#include "fsck/ahead.h"
 #include "fsck/fsck.h"
 #include "tests/lib/image/fsck_image.h"
 #include "tests/lib/suite.h"
@@ -154,6 +155,38 @@ START_TEST(sectors_of_4096_bytes)
 }
 END_TEST
 
+/* Some ranges are skipped, one cannot be read, and the last ones are never asked for. */
+START_TEST(read_ahead_gives_the_right_bytes_or_none)
+{
+	static uint8_t block[4096];
+	struct fsck_ranges list = { 0 };
+	struct vmfs_volume *vol;
+	struct fsck_ahead *ahead;
+	struct bio_dev *dev;
+
+	setup(5);
+	dev = open_path(im.path, BIO_OPEN_RDWR);
+	ck_assert_int_eq(vmfs_volume_open(&dev, 1, &vol, NULL), 0);
+	for (uint64_t i = 1; i < 80; i++) {
+		memset(block, (int)i, sizeof(block));
+		ck_assert_int_eq(vmfs_volume_write(vol, block, sizeof(block), i << 18, 0, NULL), 0);
+		ck_assert_int_eq(fsck_ranges_add(&list, i == 20 ? vmfs_volume_bytes(vol) : i << 18, sizeof(block)), 0);
+	}
+	ck_assert_int_eq(fsck_ahead_start(vol, &list, &ahead), 0);
+	for (uint64_t i = 1; i < 60; i += i < 30 ? 1 : 7) {
+		const uint8_t *got = fsck_ahead_get(ahead, i == 20 ? vmfs_volume_bytes(vol) : (i << 18) + 96, 4000);
+
+		memset(block, (int)i, sizeof(block));
+		ck_assert(i == 20 ? !got : got && memcmp(got, block, 4000) == 0);
+		ck_assert_ptr_null(fsck_ahead_get(ahead, (i << 18) + 96, 4001));
+		ck_assert_ptr_null(fsck_ahead_get(ahead, (i - 1) << 18, 512));
+	}
+	fsck_ahead_stop(&ahead);
+	vmfs_volume_close(vol);
+	image_close(&im);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("fsck");
@@ -162,6 +195,7 @@ int main(void)
 
 	tcase_add_loop_test(t, a_volume_on_two_devices, 0, n);
 	tcase_add_loop_test(t, a_volume_that_is_mounted_here_is_refused, 0, n);
+	tcase_add_test(t, read_ahead_gives_the_right_bytes_or_none);
 	tcase_add_test(t, sectors_of_4096_bytes);
 	tcase_add_loop_test(large, sixty_four_tebibytes, 0, n);
 	return suite_run(s);
