@@ -22,6 +22,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/huge.h"
 #include "common/le.h"
 #include "mount/vhost/vhost_priv.h"
 
@@ -495,7 +496,7 @@ static void set_up(uint64_t disk)
 	if (!blocks || blocks < o.depth)
 		die("the disk is too small");
 	mem_bytes = (at + (2 << 20)) & ~((2ull << 20) - 1);
-	memfd = memfd_create("vhost-load", MFD_CLOEXEC);
+	memfd = huge_memfd("vhost-load");
 	if (memfd < 0 || ftruncate(memfd, (off_t)mem_bytes))
 		die("memory");
 	mem = mmap(NULL, mem_bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_POPULATE, memfd, 0);

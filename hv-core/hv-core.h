@@ -407,6 +407,8 @@ int hv_instance_pass_fd(struct hv_instance *i, const char *name, int fd, struct 
 int hv_instance_pass_file(struct hv_instance *i, int set, int fd, struct err *err);
 void hv_instance_kill(struct hv_instance *i);
 pid_t hv_instance_pid(const struct hv_instance *i);
+/* The only directory that a confined QEMU can write to, as a descriptor with the same number there.  Negative: none. */
+int hv_instance_tmpfs(const struct hv_instance *i);
 /* Writes changed UEFI variables and TPM state to their files.  The engine does this by itself only for a foreground
  * VM; a supervisor calls it while it holds the VM's lock. */
 int hv_instance_save_firmware(struct hv_instance *i, const char *vmx_path, struct err *err);

@@ -22,6 +22,8 @@
 #define ACCESS_ALL ((LANDLOCK_ACCESS_FS_MAKE_SYM << 1) - 1)
 #define ACCESS_READ (LANDLOCK_ACCESS_FS_EXECUTE | LANDLOCK_ACCESS_FS_READ_FILE | LANDLOCK_ACCESS_FS_READ_DIR)
 #define ACCESS_DEVICE (LANDLOCK_ACCESS_FS_READ_FILE | LANDLOCK_ACCESS_FS_WRITE_FILE)
+#define ACCESS_TMPFS \
+	(ACCESS_DEVICE | LANDLOCK_ACCESS_FS_MAKE_REG | LANDLOCK_ACCESS_FS_MAKE_SOCK | LANDLOCK_ACCESS_FS_REMOVE_FILE)
 
 struct confinement {
 	const struct hv_managed *managed;
@@ -29,16 +31,22 @@ struct confinement {
 	gid_t kvm_group; /* 0: none */
 };
 
-static void allow(int ruleset, const char *path, uint64_t access)
+static void allow_fd(int ruleset, int fd, uint64_t access)
 {
-	FD_AUTO int fd = open(path, O_PATH | O_CLOEXEC);
 	const struct landlock_path_beneath_attr rule = { .allowed_access = access, .parent_fd = fd };
 
 	if (fd >= 0)
 		(void)syscall(SYS_landlock_add_rule, ruleset, LANDLOCK_RULE_PATH_BENEATH, &rule, 0);
 }
 
-static int create_ruleset(const char *program)
+static void allow(int ruleset, const char *path, uint64_t access)
+{
+	FD_AUTO int fd = open(path, O_PATH | O_CLOEXEC);
+
+	allow_fd(ruleset, fd, access);
+}
+
+static int create_ruleset(const char *program, int tmpfs)
 {
 	static const char *const system_dirs[] = { "/usr", "/bin", "/lib", "/lib64", "/etc", "/proc", "/sys" };
 	static const char *const devices[] = { "/dev/null", "/dev/urandom", "/dev/kvm" };
@@ -55,6 +63,7 @@ static int create_ruleset(const char *program)
 		allow(ruleset, system_dirs[i], ACCESS_READ);
 	for (size_t i = 0; i < ARRAY_LEN(devices); i++)
 		allow(ruleset, devices[i], ACCESS_DEVICE);
+	allow_fd(ruleset, tmpfs, ACCESS_TMPFS);
 	allow(ruleset, "/etc/resolv.conf", LANDLOCK_ACCESS_FS_READ_FILE); /* may be a link into /run */
 	/* A QEMU in PREFIX/bin has its modules and firmware under PREFIX. */
 	if (own_dir && strlen(own_dir) > 4 && strcmp(path_basename(own_dir), "bin") == 0)
@@ -81,9 +90,10 @@ static int enter(const void *ctx)
 	return c->ruleset < 0 ? 0 : (int)syscall(SYS_landlock_restrict_self, c->ruleset, 0);
 }
 
-int confined_spawn(const struct proc_params *params, const struct hv_managed *managed, pid_t *pid, struct err *err)
+int confined_spawn(const struct proc_params *params, const struct hv_managed *managed, int tmpfs, pid_t *pid,
+		   struct err *err)
 {
-	FD_AUTO int ruleset = managed && managed->uid ? create_ruleset(params->argv[0]) : -1;
+	FD_AUTO int ruleset = managed && managed->uid ? create_ruleset(params->argv[0], tmpfs) : -1;
 	struct confinement c = { .managed = managed, .ruleset = ruleset };
 	struct proc_params p = *params;
 	struct stat kvm;

@@ -25,6 +25,7 @@ void argv_free(struct argv *a);
 struct qemu_host {
 	enum hv_accel accel;    /* KVM or TCG */
 	int qmp_fd;
+	int tmpfs;              /* for shared guest memory; not positive: use a memfd */
 	bool (*direct_io)(void *ctx, const char *path);         /* does it take O_DIRECT? */
 	void *ctx;
 	/* Opens a disk or CD image for a confined QEMU; returns the descriptor or -errno.  NULL: QEMU opens it. */
@@ -87,6 +88,7 @@ int qemu_open_flags(const struct hv_drive *d, bool direct);
 int qemu_argv(const struct hv_machine *m, const struct hv_run_opts *opts,
 	      const struct qemu_host *host, struct argv *out, struct err *err);
 
+bool qemu_shares_memory(const struct hv_machine *m, const struct hv_run_opts *opts);
 /* KiB of RAM for @memory_mb under @accel. */
 uint64_t qemu_ram_kib(uint64_t memory_mb, enum hv_accel accel);
 
@@ -101,9 +103,10 @@ void qemu_log_add(struct qemu_log *l, const char *text, size_t len);
 /* Logs those in one line. */
 void qemu_log_features(struct qemu_log *l);
 
-/* confine.c: starts QEMU or swtpm with the user and file access that @managed (may be NULL) asks for. */
+/* confine.c: starts QEMU or swtpm with the user and file access that @managed (may be NULL) asks for.  It may
+ * create files and sockets in the directory @tmpfs, unless that is negative. */
 struct proc_params;
-int confined_spawn(const struct proc_params *p, const struct hv_managed *managed, pid_t *pid, struct err *err);
+int confined_spawn(const struct proc_params *p, const struct hv_managed *managed, int tmpfs, pid_t *pid, struct err *err);
 
 /* efi_vars.c: replaces the boot order in an OVMF variable store with @loaders.  False: the format is unknown. */
 bool efi_set_boot_entries(uint8_t *store, size_t size, const json_t *loaders);

@@ -13,6 +13,7 @@
 
 #include "common/checked.h"
 #include "common/clock.h"
+#include "common/huge.h"
 #include "common/log.h"
 #include "common/mem.h"
 #include "common/process.h"
@@ -20,11 +21,11 @@
 
 #define GRACE_S 90u
 #define TICK_MS 1000
-#define MAX_FDS (HV_MAX_DRIVES + 2 * HV_NET_QUEUES_MAX * HV_MAX_NICS + HV_MAX_SERIALS + 10)
+#define MAX_FDS (HV_MAX_DRIVES + 2 * HV_NET_QUEUES_MAX * HV_MAX_NICS + HV_MAX_SERIALS + 11)
 
 struct hv_instance {
 	pid_t pid;
-	int pidfd, errfd, stop_fd;
+	int pidfd, errfd, stop_fd, tmpfs;
 	bool reaped, kill_asked;
 	int status;
 	uint64_t deadline_ns;           /* 0: not asked to stop */
@@ -121,6 +122,7 @@ static int spawn(struct hv_instance *i, const struct hv_machine *m, char *const 
 		return rc;
 	keep_open(&keep, i->opts.managed ? i->opts.managed->agent_fd : hv_lock_fd(lock));
 	keep_open(&keep, i->opts.managed ? i->opts.managed->seed_fd : 0);
+	keep_open(&keep, i->tmpfs);
 	keep_open(&keep, i->firmware.vars.fd);
 	keep_open(&keep, i->firmware.rom_fd);
 	for (size_t k = 0; k < HV_MAX_FLOPPIES; k++)
@@ -138,7 +140,7 @@ static int spawn(struct hv_instance *i, const struct hv_machine *m, char *const 
 	for (size_t k = 0; k < HV_MAX_SERIALS; k++)
 		keep_open(&keep, m->serials[k].fd);
 	p.n_keep_fds = keep.n;
-	rc = confined_spawn(&p, i->opts.managed, &i->pid, err);
+	rc = confined_spawn(&p, i->opts.managed, i->tmpfs, &i->pid, err);
 	close(p.stdio[STDERR_FILENO]);
 	if (rc)
 		return rc;
@@ -312,6 +314,7 @@ static void instance_free(struct hv_instance *i)
 		close(i->pidfd);
 	if (i->errfd >= 0)
 		close(i->errfd);
+	fd_close(&i->tmpfs);
 	qmp_close(i->qmp);
 	firmware_stop(&i->firmware);
 	mem_free(i);
@@ -370,6 +373,16 @@ static unsigned qemu_version(const struct hv_machine *m, const struct hv_run_opt
 	return 0;
 }
 
+static int create_tmpfs(const struct hv_managed *managed)
+{
+	const int tmpfs = huge_tmpfs(managed && managed->uid ? managed->uid : geteuid());
+	const char *remedy, *obstacle = huge_obstacle(tmpfs, &remedy);
+
+	if (obstacle)
+		log_warn("hv", "the VM runs more slowly without huge pages, because %s; %s", obstacle, remedy);
+	return tmpfs;
+}
+
 static int start(const struct hv_machine *m, const struct hv_run_opts *opts,
 		 const struct hv_lock *lock, struct hv_instance **out, struct err *err)
 {
@@ -390,6 +403,7 @@ static int start(const struct hv_machine *m, const struct hv_run_opts *opts,
 	i->stop_fd = opts->stop_fd;
 	i->grace_s = opts->stop_grace_s ? opts->stop_grace_s : GRACE_S;
 	host.layout = &i->layout;
+	host.tmpfs = i->tmpfs = qemu_shares_memory(m, opts) ? create_tmpfs(opts->managed) : -1;
 	rc = firmware_start(&i->firmware, m, opts->managed, &host, err);
 	if (!rc)
 		rc = qmp_open(on_event, i, &i->qmp, &host.qmp_fd, err);
@@ -455,6 +469,11 @@ int hv_instance_pass_file(struct hv_instance *i, int set, int fd, struct err *er
 void hv_instance_kill(struct hv_instance *i)
 {
 	(void)pidfd_send_signal(i->pidfd, SIGKILL, NULL, 0);
+}
+
+int hv_instance_tmpfs(const struct hv_instance *i)
+{
+	return i->tmpfs;
 }
 
 pid_t hv_instance_pid(const struct hv_instance *i)

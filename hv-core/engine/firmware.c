@@ -175,7 +175,7 @@ static int start_tpm(struct firmware *f, const struct hv_machine *m, const struc
 	fds[1] = f->tpm.fd;
 	snprintf(control, sizeof(control), "type=unixio,clientfd=%d", fds[0]);
 	snprintf(state, sizeof(state), "backend-uri=file:///proc/self/fd/%d", fds[1]);
-	r = confined_spawn(&p, managed, &f->swtpm, err);
+	r = confined_spawn(&p, managed, -1, &f->swtpm, err);
 	close(fds[0]);
 	return r;
 }

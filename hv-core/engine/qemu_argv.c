@@ -87,8 +87,10 @@ uint64_t qemu_ram_kib(uint64_t memory_mb, enum hv_accel accel)
 }
 
 /* Does another process see the machine's memory? */
-static bool shares_memory(const struct hv_machine *m)
+bool qemu_shares_memory(const struct hv_machine *m, const struct hv_run_opts *opts)
 {
+	if (opts->managed)
+		return true;
 	for (size_t i = 0; i < m->n_drives; i++)
 		if (m->drives[i].vhost_fd)
 			return true;
@@ -184,8 +186,7 @@ static void add_vnc(struct builder *b)
 static void add_system(struct builder *b)
 {
 	const struct hv_machine *m = b->m;
-	const struct hv_managed *managed = b->opts->managed;
-	bool kvm = b->host->accel == HV_ACCEL_KVM, shared = managed || shares_memory(m);
+	bool kvm = b->host->accel == HV_ACCEL_KVM, shared = qemu_shares_memory(m, b->opts);
 	MEM_AUTO char *name = comma_escape(m->name);
 
 	argv_add(b->a, "-name");

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "common/checked.h"
+#include "common/huge.h"
 #include "hv-core/engine/engine.h"
 
 /* Those that Proxmox VE or virt-install give to Windows, and crash reports.  None depends on the host's CPU. */
@@ -39,6 +40,17 @@ void qemu_add_cpus(struct builder *b)
 		  cores);
 }
 
+/* Both backends give the same migration stream, so a VM can continue on either. */
+static void add_backend(struct builder *b, const char *id, unsigned long long kib)
+{
+	argv_add(b->a, "-object");
+	if (b->host->tmpfs > 0)
+		argv_addf(b->a, "memory-backend-file,id=%s,size=%lluk,share=on,mem-path=/proc/self/fd/%d,align=%zu", id,
+			  kib, b->host->tmpfs, HUGE_PAGE_BYTES);
+	else
+		argv_addf(b->a, "memory-backend-memfd,id=%s,size=%lluk,share=on", id, kib);
+}
+
 void qemu_add_memory(struct builder *b, bool shared)
 {
 	const struct hv_hardware *h = &b->m->hardware;
@@ -50,14 +62,13 @@ void qemu_add_memory(struct builder *b, bool shared)
 			  (unsigned long long)qemu_ram_kib(h->max_mb, b->host->accel));
 	else
 		argv_addf(b->a, "%lluk", kib);
-	if (shared) {
-		argv_add(b->a, "-object");
-		argv_addf(b->a, "memory-backend-memfd,id=ram,size=%lluk,share=on", kib);
-	}
+	if (shared)
+		add_backend(b, "ram", kib);
 	for (unsigned i = 0; i < hv_hardware_dimms(h); i++) {
-		argv_add(b->a, "-object");
-		argv_addf(b->a, "memory-backend-memfd,id=ram%u,size=%lluM,share=on", i,
-			  (unsigned long long)h->dimm_mb[i]);
+		char id[16];
+
+		snprintf(id, sizeof(id), "ram%u", i);
+		add_backend(b, id, h->dimm_mb[i] << 10);
 		argv_add(b->a, "-device");
 		argv_addf(b->a, "pc-dimm,id=dimm%u,memdev=ram%u", i, i);
 	}
@@ -130,11 +141,16 @@ static int add_cpu(struct hv_instance *i, const struct hv_machine *m, struct err
 static int add_dimm(struct hv_instance *i, unsigned index, uint64_t mb, struct err *err)
 {
 	json_auto_t *id = json_sprintf("ram%u", index);
-	int r = hv_instance_call(i, "object-add",
-				 json_pack("{s:s, s:O, s:I, s:b}", "qom-type", "memory-backend-memfd", "id", id, "size",
-					   (json_int_t)mb << 20, "share", true),
-				 NULL, err);
+	json_t *backend = json_pack("{s:s, s:O, s:I, s:b}", "qom-type", "memory-backend-memfd", "id", id, "size",
+				    (json_int_t)mb << 20, "share", true);
+	int r;
 
+	if (hv_instance_tmpfs(i) > 0)
+		json_object_update_new(backend,
+				       json_pack("{s:s, s:o, s:I}", "qom-type", "memory-backend-file", "mem-path",
+						 json_sprintf("/proc/self/fd/%d", hv_instance_tmpfs(i)), "align",
+						 (json_int_t)HUGE_PAGE_BYTES));
+	r = hv_instance_call(i, "object-add", backend, NULL, err);
 	if (r)
 		return r;
 	r = hv_instance_call(

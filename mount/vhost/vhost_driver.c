@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "common/checked.h"
+#include "common/huge.h"
 #include "common/le.h"
 #include "common/mem.h"
 #include "mount/mount.h"
@@ -26,10 +27,11 @@
 #define RING (SLOTS * SLOT_DESCS)
 #define RANGE_MAX ((uint64_t)1 << 30)   /* of one discard or write-zeroes */
 
-/* Where things lie in the memory: the rings, then for each slot its header with the status behind it, and its data. */
-enum { AT_DESC = 0, AT_AVAIL = 1024, AT_USED = 2048, AT_HEADS = 3072, AT_DATA = 4096, HEAD_BYTES = 16, HEAD_STEP = 32,
-       DATA_BYTES = VHOST_SLOT_BYTES, MEM_BYTES = AT_DATA + SLOTS * DATA_BYTES };
-_Static_assert(16 * RING <= AT_AVAIL && AT_HEADS + SLOTS * HEAD_STEP <= AT_DATA, "the rings fit");
+/* The memory has the data of the slots, then the rings, then each slot's header and status.  Only the data is in huge
+ * pages, so an idle disk keeps none. */
+enum { DATA_BYTES = VHOST_SLOT_BYTES, AT_DATA = 0, AT_DESC = SLOTS * DATA_BYTES, AT_AVAIL = AT_DESC + 1024,
+       AT_USED = AT_DESC + 2048, AT_HEADS = AT_DESC + 3072, MEM_BYTES = AT_DESC + 4096, HEAD_BYTES = 16, HEAD_STEP = 32 };
+_Static_assert(AT_DESC + 16 * RING <= AT_AVAIL && AT_HEADS + SLOTS * HEAD_STEP <= MEM_BYTES, "the rings fit");
 enum { DESC_NEXT = 1, DESC_WRITE = 2 };
 
 struct slot {
@@ -350,7 +352,7 @@ int vhost_slots_reap(struct vhost_driver *d, unsigned submitted)
 
 void vhost_slots_trim(struct vhost_driver *d)
 {
-	(void)madvise(d->mem + AT_DATA, MEM_BYTES - AT_DATA, MADV_REMOVE);
+	(void)madvise(d->mem + AT_DATA, AT_DESC - AT_DATA, MADV_REMOVE);
 }
 
 uint64_t vhost_range_segment(uint8_t segment[VHOST_SEGMENT_BYTES], uint64_t off, uint64_t len, uint32_t flags)
@@ -478,7 +480,7 @@ int vhost_driver_open(int sock, struct vhost_driver **out, struct err *err)
 	for (unsigned i = 0; i < SLOTS; i++)
 		pthread_cond_init(&d->slot[i].woken, NULL);
 	d->sock = sock;
-	d->memfd = memfd_create("disk", MFD_CLOEXEC);
+	d->memfd = huge_memfd("disk");
 	d->kick = eventfd(0, EFD_CLOEXEC);
 	d->call = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	r = prepare(d);

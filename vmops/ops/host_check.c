@@ -4,6 +4,7 @@
 #include <sys/timex.h>
 #include <unistd.h>
 
+#include "common/huge.h"
 #include "common/scope.h"
 #include "vmops/private.h"
 
@@ -40,18 +41,13 @@ static void check_kvm(struct vm_call *c)
 			   "is missing, so virtio NICs are slower");
 }
 
-/* Guest memory is shared memory, which has a setting of its own. */
 static void check_huge_pages(struct vm_call *c)
 {
-	char text[256];
-	const char *chosen =
-		strchr(read_line("/sys/kernel/mm/transparent_hugepage/shmem_enabled", text), '[') ?: "[none]";
-	const bool good = strncmp(chosen, "[never]", 7) != 0 && strncmp(chosen, "[deny]", 6) != 0 && *text;
+	FD_AUTO int tmpfs = huge_tmpfs(geteuid());
+	const char *remedy, *obstacle = huge_obstacle(tmpfs, &remedy);
 
-	vm_finding(c, warn_unless(good), "huge pages",
-		   "write advise to /sys/kernel/mm/transparent_hugepage/shmem_enabled at boot",
-		   "guest memory %s transparent huge pages (shmem_enabled: %.*s)", good ? "can use" : "gets no",
-		   (int)strcspn(chosen + 1, "]"), chosen + 1);
+	vm_finding(c, warn_unless(!obstacle), "huge pages", remedy, "guest memory %s%s",
+		   obstacle ? "gets none: " : "gets transparent huge pages", obstacle ?: "");
 }
 
 static void check_cgroups(struct vm_call *c)

@@ -7,6 +7,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "common/huge.h"
 #include "common/log.h"
 #include "vmops/supervisor/supervisor.h"
 
@@ -18,7 +19,12 @@ int sv_set_balloon(struct supervisor *s, const struct hv_machine *m, struct err 
 {
 	const uint64_t all = m->memory_mb + 1; /* QEMU rounds it down to the size of the memory */
 	const uint64_t mb = min_u64(m->balloon_mb ?: all, m->memory.limit ?: all);
+	const int tmpfs = hv_instance_tmpfs(s->qemu);
+	/* To form huge pages, the kernel would fill the balloon's holes again. */
+	const int r = tmpfs > 0 ? huge_tmpfs_enable(tmpfs, mb >= m->memory_mb) : 0;
 
+	if (r)
+		return err_sys(err, -r, "cannot set the page size of the VM's memory");
 	return hv_instance_call(s->qemu, "balloon", json_pack("{s:I}", "value", (json_int_t)mb << 20), NULL, err);
 }
 

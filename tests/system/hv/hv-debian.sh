@@ -67,6 +67,8 @@ gvnccapture -q 127.0.0.1:7 "$T/screen.png"
 equal "$(head -c 4 "$T/screen.png" | tail -c 3)" PNG
 hv set debian --balloon 448
 await has debian '.balloon_bytes / 1048576 | floor' 448
+awk '$1 == "RssShmem:" && $2 > 480 * 1024 { print; exit 1 }' "/proc/$(field debian .pid)/status" ||
+	fail "the balloon has not released the memory"
 hv set debian --balloon 0 --add-disk 64M --add-nic "VM Network" --nic-model virtio
 hv set debian --add-disk 64M --bus virtio
 await guest_sh debian 'test -b /dev/sdb -a -b /dev/vda -a -e /sys/class/net/eth1'
