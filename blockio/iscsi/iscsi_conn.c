@@ -2,6 +2,8 @@
 /* A session's connection: the part that talks to libiscsi.  All on the session's thread. */
 #include <iscsi/iscsi.h>
 #include <iscsi/scsi-lowlevel.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -201,10 +203,25 @@ int conn_events(const struct isess *s)
 	return s->ctx ? iscsi_which_events(s->ctx) : 0;
 }
 
+static void cork(const struct isess *s, int on)
+{
+	(void)setsockopt(conn_fd(s), IPPROTO_TCP, TCP_CORK, &on, sizeof(on));
+}
+
+/* libiscsi sends each header and each payload by itself.  Corking joins a batch of them into few segments. */
 void conn_service(struct isess *s, int revents)
 {
-	if (s->ctx && !s->broken && iscsi_service(s->ctx, revents) < 0)
+	bool batch;
+
+	if (!s->ctx || s->broken)
+		return;
+	batch = revents & POLLOUT && iscsi_out_queue_length(s->ctx) > 1;
+	if (batch)
+		cork(s, 1);
+	if (iscsi_service(s->ctx, revents) < 0)
 		fail(s, "connection");
+	if (batch)
+		cork(s, 0);
 }
 
 static void on_command(struct iscsi_context *ctx, int status, void *data, void *user)

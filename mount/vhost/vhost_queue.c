@@ -4,12 +4,13 @@
  * it looks for requests for a moment before it asks to be woken: about twice as long as there were none lately, and
  * not at all if that is longer than it is ever worth.
  *
- * It never looks for completions: the kernel ends direct writes to files by work of its own, which often has this very
- * CPU, and would wait for whoever looks whether it has been done.
+ * It polls for completions only during a fast stream of large requests, and then yields: the kernel ends direct writes
+ * to files in a thread of its own, which often needs this CPU.  vhost_pace.h describes the pauses between batches.
  */
 #include "mount/vhost/vhost_priv.h"
 
 #include <poll.h>
+#include <sched.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -20,7 +21,10 @@
 #include "common/checked.h"
 #include "common/clock.h"
 #include "common/log.h"
+#include "mount/vhost/vhost_pace.h"
 
+#define STREAM_MIN_BYTES (128u << 10)
+#define STREAM_POLL_NS 400000u
 #define LOOK_MIN_NS 4000u
 #define LOOK_MAX_NS 120000u             /* a client that has to kick, and this thread's waking up, take about as long */
 
@@ -109,6 +113,23 @@ static void look_learn(struct look *l, uint64_t ns)
 	l->ns = l->never || l->avg > LOOK_MAX_NS ? 0 : min_u64(2 * l->avg + LOOK_MIN_NS, LOOK_MAX_NS);
 }
 
+/* Above 2 GB/s, waking this thread takes a tenth of the time between requests. */
+struct stream {
+	uint64_t answered, last_ns, poll_until_ns;
+};
+
+static void stream_note(struct stream *s, uint64_t now, uint64_t answered, uint64_t bytes)
+{
+	const uint64_t done = answered - s->answered;
+
+	s->answered = answered;
+	if (!done || bytes < done * STREAM_MIN_BYTES)
+		return;
+	if (2 * (now - s->last_ns) < bytes)
+		s->poll_until_ns = now + STREAM_POLL_NS;
+	s->last_ns = now;
+}
+
 /* Nothing to do.  False: there is, after all. */
 static bool may_sleep(struct vblk_queue *q, bool stop)
 {
@@ -123,6 +144,9 @@ static void *queue_main(void *arg)
 	struct vring_state *r = arg;
 	struct look look = { .never = sysconf(_SC_NPROCESSORS_ONLN) < 2 };
 	struct vblk_queue *q = &r->q;
+	struct vhost_pace pace = { 0 };
+	struct stream stream = { 0 };
+	uint64_t bytes = 0;             /* completed since the last round with work; also inside wait_for() */
 	uint64_t idle = 0;              /* since then nothing was to do, and nothing under way; 0: something is */
 	sigset_t set;
 
@@ -134,8 +158,11 @@ static void *queue_main(void *arg)
 		bool stop = atomic_load(&r->stop), was_broken = q->vq.broken;
 		/* what another process had taken isn't left to a third */
 		bool take = !was_broken && (!stop || q->vq.at_again < q->vq.n_again);
-		int n = take ? vblk_queue_run(q) : 0, done = vblk_queue_poll(q);
+		int n = take ? vblk_queue_run(q) : 0;
+		const unsigned depth = q->inflight;
+		int done = vblk_queue_poll(q);
 
+		bytes += q->traffic[VBLK_READ_BYTES] + q->traffic[VBLK_WRITTEN_BYTES];
 		if (vblk_queue_should_signal(q))
 			tell(r->call);
 		note(r);
@@ -149,7 +176,18 @@ static void *queue_main(void *arg)
 		if (n > 0 && idle)
 			look_learn(&look, clock_boot_ns() - idle);
 		if (n > 0 || done > 0) {
+			const uint64_t now = clock_boot_ns();
+			const uint64_t ns = vhost_pace_round(&pace, now, n > 0 ? (unsigned)n : 0, depth, bytes);
+
+			stream_note(&stream, now, q->answered, bytes);
+			bytes = 0;
+			if (ns && !stop)
+				nanosleep(&(struct timespec){ .tv_nsec = (long)ns }, NULL);
 			idle = 0;
+			continue;
+		}
+		if (q->inflight && !look.never && clock_boot_ns() < stream.poll_until_ns) {
+			sched_yield();
 			continue;
 		}
 		if (!stop && !q->inflight) {
