@@ -174,7 +174,8 @@ struct vmfs_handover {
 };
 /* Names this mount as a recipient. */
 int vmfs_handover_address(struct vmfs_fs *fs, uint64_t *slot, uint64_t *generation, struct err *err);
-/* Holds a file until it is offered or the handover ends.  This also accepts an offer, or takes one back. */
+/* Holds a file until it is offered or the handover ends.  This also accepts an offer, or takes one back.  Several
+ * threads may call it at once. */
 int vmfs_handover_hold(struct vmfs_handover *h, struct vmfs_inode *inode, struct err *err);
 /* Holds a file for reading until the handover ends, in a mode that the recipient can share. */
 int vmfs_handover_share(struct vmfs_handover *h, struct vmfs_inode *inode, struct err *err);
@@ -184,6 +185,18 @@ int vmfs_handover_prepare(struct vmfs_handover *h, struct err *err);
 int vmfs_handover_offer(struct vmfs_handover *h, uint64_t slot, uint64_t generation, struct err *err);
 /* Ends the holds, and withdraws the offers that were not accepted. */
 void vmfs_handover_end(struct vmfs_handover *h);
+
+/* Between these calls, this thread may miss what other hosts changed in the last 0.1 s, but nothing from before the first
+ * call.  That saves most reads of repeated lookups.  Only for files that no other host changes meanwhile.  Views do not
+ * nest, and their members are private. */
+struct vmfs_view {
+	struct vmfs_fs *fs;
+	uint64_t last_epoch, begun_ns;
+	struct { uint64_t voff, epoch; } lock[32];
+	unsigned n;
+};
+void vmfs_view_begin(struct vmfs_view *view, struct vmfs_fs *fs);
+void vmfs_view_end(void);
 
 /* Users of this process among themselves, whatever other hosts do: one that writes, or any number that read.  -EBUSY;
  * ended by vmfs_unshare().  Who doesn't ask isn't kept from anything. */

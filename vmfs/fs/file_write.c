@@ -575,7 +575,8 @@ int vmfs_fsync(struct vmfs_inode *inode, bool data_only, struct err *err)
 		if (rc || (later && md_durable_seq(fs->md) >= seq))
 			return rc;
 	}
-	return fs_flush(fs, err);
+	/* All of a directory is in the journal. */
+	return inode->type == VMFS_FD_DIR ? 0 : fs_flush(fs, err);
 }
 
 int vmfs_commit(struct vmfs_inode *inode, struct err *err)

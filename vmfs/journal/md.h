@@ -140,6 +140,8 @@ uint64_t md_guard_seen(struct md *md, uint64_t guard, uint64_t token);
 void md_inherit(struct md *md, uint64_t guard, uint64_t from, uint64_t voff, uint64_t len);
 /* How often something that @guard guards was read from the disk. */
 uint64_t md_guard_fetches(struct md *md, uint64_t guard);
+/* The newest epoch of any lock. */
+uint64_t md_last_epoch(struct md *md);
 /* Everything so far is in its place: reads past the cache see it.  Not from inside a transaction. */
 int md_settle(struct md *md, struct err *err);
 /* Drop clean cached sectors of a range (blocks that become file data). */

@@ -15,10 +15,12 @@
 #include "common/crc.h"
 #include "common/log.h"
 #include "common/mutation.h"
+#include "common/parallel.h"
 #include "common/thread.h"
 #include "vmfs/journal/md_private.h"
 
 #define INPLACE_IOV 128
+#define INPLACE_RUNS 1024
 #define IDLE_CHECK_NS 1000000000u
 
 /* Take the running batch, or NULL if it has nothing.  mtx held; waits for the open transaction. */
@@ -104,25 +106,55 @@ static int by_voff(const void *a, const void *b, void *ctx)
 	return x < y ? -1 : x > y;
 }
 
-/* Sectors in place, neighbours in one write. */
+/* The number of entries from md->order[@i] on that one write can take. */
+static size_t run_length(const struct md *md, const struct md_batch *b, size_t i)
+{
+	const uint64_t voff = b->entries[md->order[i]].voff;
+	size_t n = 1;
+
+	while (i + n < b->nentries && n < INPLACE_IOV && b->entries[md->order[i + n]].voff == voff + n * md->unit)
+		n++;
+	return n;
+}
+
+struct runs {
+	struct md *md;
+	const struct md_batch *b;
+	uint32_t start[INPLACE_RUNS + 1];       /* in md->order */
+	_Atomic bool failed;
+};
+
+static int write_run(void *ctx, size_t k, struct err *err)
+{
+	struct runs *w = ctx;
+	struct md *md = w->md;
+	const uint32_t *order = md->order + w->start[k], n = w->start[k + 1] - w->start[k];
+	struct iovec iov[INPLACE_IOV];
+	int r;
+
+	if (w->failed)
+		return 0;
+	for (uint32_t i = 0; i < n; i++)
+		iov[i] = (struct iovec){ w->b->images + (size_t)order[i] * md->unit, md->unit };
+	r = md_gate(md, md->host, err) ?: vmfs_volume_writev(md->vol, iov, (int)n, w->b->entries[*order].voff, 0, err);
+	if (r)
+		w->failed = true;
+	return r;
+}
+
+/* Sectors in place, neighbours in one write.  The writes need no order, because the journal has them all. */
 static int write_inplace(struct md *md, struct md_batch *b, struct err *err)
 {
-	struct iovec iov[INPLACE_IOV];
+	struct runs w = { .md = md, .b = b };
 	int r = 0;
 
 	for (uint32_t i = 0; i < b->nentries; i++)
 		md->order[i] = i;
 	qsort_r(md->order, b->nentries, sizeof(*md->order), by_voff, b->entries);
-	for (size_t i = 0, n; i < b->nentries && !r; i += n) {
-		const uint64_t voff = b->entries[md->order[i]].voff;
-
-		for (n = 0; i + n < b->nentries && n < INPLACE_IOV &&
-		     b->entries[md->order[i + n]].voff == voff + n * md->unit; n++)
-			iov[n] = (struct iovec){ b->images + (size_t)md->order[i + n] * md->unit,
-						 md->unit };
-		r = md_gate(md, md->host, err);
-		if (!r)
-			r = vmfs_volume_writev(md->vol, iov, (int)n, voff, 0, err);
+	for (size_t n; w.start[0] < b->nentries && !r; w.start[0] = w.start[n]) {
+		for (n = 0; n < INPLACE_RUNS && w.start[n] < b->nentries; n++)
+			w.start[n + 1] = w.start[n] + (uint32_t)run_length(md, b, w.start[n]);
+		r = parallel_for(n, md_width(md), write_run, &w, err);
 	}
 	if (r)
 		err_wrap(err, "batch %llu in place", (unsigned long long)b->seq);

@@ -160,3 +160,13 @@ uint64_t md_guard_fetches(struct md *md, uint64_t guard)
 	pthread_mutex_unlock(&md->mtx);
 	return n;
 }
+
+uint64_t md_last_epoch(struct md *md)
+{
+	uint64_t epoch;
+
+	pthread_mutex_lock(&md->mtx);
+	epoch = md->last_epoch;
+	pthread_mutex_unlock(&md->mtx);
+	return epoch;
+}

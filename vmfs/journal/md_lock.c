@@ -447,6 +447,7 @@ int md_lock_pin(struct md *md, uint64_t voff, uint32_t type, struct err *err)
 		return r;
 	l->pins++;
 	l->used_ns = md_now_ns();
+	md_lock_note_use(md, l);
 	pthread_mutex_unlock(&md->mtx);
 	return 0;
 }

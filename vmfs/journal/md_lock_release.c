@@ -3,6 +3,7 @@
  * md: on-disk locks go back.  Never before what they guarded is in place and flushed (invariant 4).
  */
 #include "common/mutation.h"
+#include "common/parallel.h"
 #include "vmfs/journal/md_private.h"
 
 #define RELEASE_AT_ONCE 64      /* per hold of commit_mtx: commits come in between */
@@ -99,30 +100,51 @@ static int release_one(struct md *md, struct md_lock *l, struct err *err)
 	return r ? r : 1;
 }
 
+/* Protected by md->mtx. */
+struct releases {
+	struct md *md;
+	struct md_lock *list;
+	bool failed;            /* the remaining locks stay */
+	int released;
+};
+
+static int release_next(void *ctx, size_t i, struct err *err)
+{
+	struct releases *all = ctx;
+	struct md_lock *l;
+	int r = 0;
+
+	(void)i;
+	pthread_mutex_lock(&all->md->mtx);
+	l = all->list;
+	all->list = l->rel_next;
+	if (!all->failed)
+		r = release_one(all->md, l, err);
+	else if (l->state == MD_LOCK_TO_RELEASE)
+		l->state = MD_LOCK_HELD;
+	all->failed |= r < 0;
+	all->released += r > 0;
+	pthread_mutex_unlock(&all->md->mtx);
+	return r < 0 ? r : 0;
+}
+
 int md_locks_release_some(struct md *md, unsigned idle_ms, enum md_release which, struct err *err)
 {
-	struct md_lock *list, *next;
+	struct releases all = { .md = md };
 	struct err e = { 0 };
-	bool flush;
-	int r = 0, n = 0;
+	bool flush = false;
+	size_t n = 0;
+	int r;
 
 	pthread_mutex_lock(&md->commit_mtx);
 	pthread_mutex_lock(&md->mtx);
-	list = md->dead ? NULL : choose(md, idle_ms, which, &flush);
-	if (list && flush) {
-		pthread_mutex_unlock(&md->mtx);
-		r = md_flush_place(md, &e);
-		pthread_mutex_lock(&md->mtx);
-	}
-	for (; list; list = next) {
-		next = list->rel_next;
-		if (r >= 0)
-			r = release_one(md, list, &e);
-		else if (list->state == MD_LOCK_TO_RELEASE)
-			list->state = MD_LOCK_HELD;
-		n += r > 0;
-	}
+	all.list = md->dead ? NULL : choose(md, idle_ms, which, &flush);
+	for (const struct md_lock *l = all.list; l; l = l->rel_next)
+		n++;
 	pthread_mutex_unlock(&md->mtx);
+	r = flush ? md_flush_place(md, &e) : 0;
+	all.failed = r != 0;
+	r = parallel_for(n, md_width(md), release_next, &all, &e) ?: r;
 	pthread_mutex_unlock(&md->commit_mtx);
 	if (r < 0) {
 		r = md_die(md, &e);
@@ -132,7 +154,7 @@ int md_locks_release_some(struct md *md, unsigned idle_ms, enum md_release which
 		}
 		return r;
 	}
-	return n;
+	return all.released;
 }
 
 int md_release_locks(struct md *md, unsigned idle_ms, struct err *err)

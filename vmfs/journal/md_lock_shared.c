@@ -119,6 +119,7 @@ bool md_lock_is_lent(struct md *md, uint64_t voff, uint64_t who)
 #define SOON_NS 1000000000ull   /* just now: very often */
 #define FEW 256u                /* all of them, if one was wanted lately */
 #define COLD_POLLS 25u
+#define BUSY_USES 16u
 
 static bool wanted_within(const struct md_guard *g, uint64_t now, uint64_t ns)
 {
@@ -203,6 +204,15 @@ static void note_hot(struct md *md, uint64_t voff)
 		if (md->hot[i] == voff)
 			return;
 	md->hot[md->next_hot++ % MD_HOT] = voff;
+}
+
+/* Otherwise a host could do thousands of operations in a directory before it notices the first waiter. */
+void md_lock_note_use(struct md *md, struct md_lock *l)
+{
+	if (l->keep || ++l->uses % BUSY_USES)
+		return;
+	note_hot(md, l->voff);
+	l->look_ns = min_u64(l->look_ns, l->used_ns + md->poll_ns);
 }
 
 void md_lock_wanted(struct md *md, uint64_t voff)

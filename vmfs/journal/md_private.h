@@ -145,6 +145,7 @@ struct md_lock {
 	struct lkm_recipient offer_to;  /* md_lock_offer() */
 	uint64_t lent;                  /* md_lock_lend(): to whom; 0: it isn't */
 	unsigned pins;
+	unsigned uses;                  /* md_lock_note_use() */
 	uint64_t taken_ns, look_ns;     /* when; when to look who wants it */
 	bool drop_in_txn;               /* ... if the transaction commits */
 	uint64_t guard_seq;             /* batch in which it is guard number guard_index */
@@ -155,6 +156,8 @@ struct md_lock {
 };
 #define MD_LOCK_BUCKETS 8192u
 #define MD_HOT 32u
+/* An operation has pinned @l.  mtx held. */
+void md_lock_note_use(struct md *md, struct md_lock *l);
 
 /* ---- batches ---- */
 
@@ -323,6 +326,12 @@ void md_lock_end_txn(struct md *md, struct md_txn *t, bool committed);  /* mtx h
 void md_lock_remove(struct md *md, struct md_lock *l);
 /* Tenths of a period (params.poll_ms). */
 static inline uint64_t md_tenths(const struct md *md, unsigned n) { return md->poll_ns * n / 10; }
+/* Independent requests that are in flight together.  Without a commit thread, md starts no thread at all. */
+static inline size_t md_width(const struct md *md)
+{
+	return md->use_thread ? 12 : 1;
+}
+
 #define MD_GIVEN_10 10u         /* who was given a lock needs as long to notice */
 
 /* md_lock_release.c */

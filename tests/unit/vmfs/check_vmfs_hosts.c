@@ -423,6 +423,48 @@ START_TEST(a_lock_of_what_is_gone_is_nobodys)
 }
 END_TEST
 
+static int look_up(unsigned host, const char *path)
+{
+	struct vmfs_inode *inode;
+	const int rc = vmfs_path_lookup(hosts_fs[host], path, true, &inode, NULL);
+
+	if (!rc)
+		vmfs_iput(inode, 1);
+	return rc;
+}
+
+/* A view that has seen a change also shows every earlier one. */
+START_TEST(a_view_saves_reads_and_keeps_the_order_of_changes)
+{
+	struct vmfs_view view;
+	uint64_t before;
+
+	hosts_format(_i ? 6 : 5);
+	hosts_join(0, 1);
+	hosts_join(1, 1);
+	vmfs_iput(hosts_in_root(0, "later", true), 1);
+	hosts_dir[0] = hosts_in_root(0, "earlier", true);
+	ck_assert_int_eq(look_up(1, "/later/f0"), -ENOENT);
+	ck_assert_int_eq(look_up(1, "/earlier/f0"), -ENOENT);
+	vmfs_view_begin(&view, hosts_fs[1]);
+	before = ops_of(1).reads;
+	for (int i = 0; i < 1000; i++)
+		ck_assert_int_eq(look_up(1, "/earlier/f0"), -ENOENT);
+	ck_assert_uint_lt(ops_of(1).reads - before, 1000);
+	hosts_create(0, "f", 1);
+	vmfs_iput(hosts_dir[0], 1);
+	hosts_dir[0] = hosts_in_root(0, "later", false);
+	hosts_create(0, "f", 1);
+	ok(md_release_locks(hosts_fs[0]->md, 0, &err));
+	ck_assert_int_eq(look_up(1, "/later/f0"), 0);
+	ck_assert_int_eq(look_up(1, "/earlier/f0"), 0);
+	vmfs_view_end();
+	hosts_leave(1);
+	hosts_leave(0);
+	hosts_finish();
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("vmfs hosts");
@@ -431,6 +473,7 @@ int main(void)
 	tcase_add_loop_test(t, creates_cost_the_same_beside_others, 0, 2);
 	tcase_add_loop_test(t, an_uncontended_lock_is_one_compare_and_write, 0, 2);
 	tcase_add_loop_test(t, a_lock_of_what_is_gone_is_nobodys, 0, 2);
+	tcase_add_loop_test(t, a_view_saves_reads_and_keeps_the_order_of_changes, 0, 2);
 	t = suite_case(s, "death");
 	tcase_add_loop_test(t, a_dead_host_stops_only_who_needs_its_locks, 0, 2);
 	t = suite_case(s, "files");

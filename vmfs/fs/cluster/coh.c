@@ -220,6 +220,7 @@ int coh_read(struct vmfs_fs *fs, uint64_t voff, uint32_t type, struct err *err)
 	struct coh *c = scope(fs);
 	struct lock_rec rec;
 	struct coh_lock *l;
+	uint64_t epoch;
 	int rc;
 
 	if (!c)
@@ -237,12 +238,22 @@ int coh_read(struct vmfs_fs *fs, uint64_t voff, uint32_t type, struct err *err)
 	}
 	if (c->firmly)
 		return coh_write(fs, voff, type, err);
+	epoch = coh_view_find(fs, voff);
+	if (epoch)
+		return note_read(c, voff, epoch, err);
 	rc = look(fs, voff, type, &rec, err);
 	if (rc == -EBUSY) {
 		coh_conflict(fs, voff, type);
 		c->only_read = true;
 	}
-	return rc ? rc : note_read(c, voff, md_guard_seen(fs->md, voff, rec.token), err);
+	if (rc)
+		return rc;
+	epoch = md_guard_seen(fs->md, voff, rec.token);
+	if (rec.mode == LOCK_FREE || rec.mode == LOCK_READ_ONLY)
+		coh_view_add(fs, voff, epoch);
+	else
+		coh_view_clear();       /* a writer changes the contents without a new token */
+	return note_read(c, voff, epoch, err);
 }
 
 void coh_read_content(struct vmfs_fs *fs)
@@ -593,6 +604,7 @@ static void new_run(struct coh *c)
 		if (c->lock[i].read)
 			drop(c, i);
 	c->nreads = 0;
+	coh_view_clear();
 	c->conflict = c->checked = c->recounted = false;
 	c->firmly = ++c->tries > OPTIMISTIC_TRIES;
 }

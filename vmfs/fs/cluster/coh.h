@@ -106,6 +106,11 @@ void inode_finish(struct vmfs_inode *inode);
 int coh_wait_lock_direct(struct vmfs_fs *fs, uint64_t voff, uint32_t type, bool fua, uint64_t *token,
 			 struct err *err);
 
+/* view.c: the epoch in which this thread's view found the lock at @voff without a writer; 0: it has not. */
+uint64_t coh_view_find(struct vmfs_fs *fs, uint64_t voff);
+void coh_view_add(struct vmfs_fs *fs, uint64_t voff, uint64_t epoch);
+void coh_view_clear(void);
+
 /* A thread that looks which of our locks others want. */
 struct coh_watch {
 	pthread_t thread;

@@ -56,8 +56,8 @@ static int add_file(struct vmfs_handover *h, struct vmfs_inode *inode, enum file
 		mem_free(f);
 		return rc;
 	}
-	*f = (struct vmfs_handover_file){ .next = h->files, .inode = vmfs_igrab(inode), .state = state };
-	h->files = f;
+	*f = (struct vmfs_handover_file){ .inode = vmfs_igrab(inode), .state = state };
+	f->next = __atomic_exchange_n(&h->files, f, __ATOMIC_SEQ_CST);
 	return 0;
 }
 
