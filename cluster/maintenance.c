@@ -4,12 +4,12 @@
 
 #include "cluster/private.h"
 
-#define SHUTDOWN_MIGRATIONS 4u
+#define PARALLEL_MIGRATIONS 4u
 #define SHUTDOWN_TIMEOUT_S 300u
 
 struct evacuation {
 	struct vm_call *c;
-	bool for_shutdown;    /* only the protected VMs move, several at a time */
+	bool for_shutdown;    /* only the protected VMs move */
 	uint64_t deadline_ns; /* 0: none */
 	json_t *tried;	      /* by .vmx: the hosts, each of which is tried once */
 	json_t *reasons;      /* by .vmx: why it stays */
@@ -85,7 +85,7 @@ static int evacuation_round(struct evacuation *e)
 		js_bool(json_object_get(e->tried, vmx) ?: js_obj(e->tried, vmx), to, true);
 		json_array_append(moves, planned);
 	}
-	vm_for_each_parallel(moves, e->for_shutdown ? SHUTDOWN_MIGRATIONS : 1, migrate, e);
+	vm_for_each_parallel(moves, PARALLEL_MIGRATIONS, migrate, e);
 	json_array_foreach(moves, i, move)
 		if (json_object_set(e->reasons, js_string(move, "vmx"), json_object_get(move, "error")))
 			json_array_append(json_object_get(e->c->result, "moves"), move);

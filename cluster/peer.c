@@ -19,8 +19,8 @@
 #define MAX_HANDSHAKES 256u
 #define UNSENT_BYTES (128 << 10) /* queued memory pages add to a migration's downtime */
 
-static const char *const address_keys[] = { "address", "second_address" };
-static _Atomic int listeners[] = { -1, -1 };
+static const char *const address_keys[] = { "address", "second_address", "migration_address" };
+static _Atomic int listeners[] = { -1, -1, -1 };
 static _Atomic size_t preferred_link;
 static _Atomic unsigned handshakes;
 
@@ -132,9 +132,14 @@ int peer_listen(const json_t *host, bool absent, struct err *err)
 		if (old >= 0)
 			shutdown(old, SHUT_RDWR);
 	}
-	for (size_t i = 0; i < ARRAY_LEN(listeners) && !r && js_string(host, address_keys[i]); i++) {
-		const int sock = open_socket(js_string(host, address_keys[i]), true, absent, err);
+	for (size_t i = 0; i < ARRAY_LEN(listeners) && !r; i++) {
+		const char *address = js_string(host, address_keys[i]);
+		int sock;
 
+		/* Migrations may use the network of either link. */
+		if (!address || (i > 1 && (js_is(host, "address", address) || js_is(host, "second_address", address))))
+			continue;
+		sock = open_socket(address, true, absent, err);
 		listeners[i] = sock;
 		r = sock < 0 ? sock : thread_start(accept_hosts, (void *)(intptr_t)sock, err);
 	}
@@ -144,7 +149,7 @@ int peer_listen(const json_t *host, bool absent, struct err *err)
 /* ---- outgoing ---- */
 
 /* Tries first the link that last had to stand in for the other. */
-static int connect_host(const json_t *host, struct err *err)
+static int connect_link(const json_t *host, struct err *err)
 {
 	const size_t first = js_string(host, "second_address") ? preferred_link : 0;
 	int sock = open_socket(js_string(host, address_keys[first]) ?: "", false, false, err);
@@ -155,10 +160,27 @@ static int connect_host(const json_t *host, struct err *err)
 	return sock;
 }
 
+/* A migration does not fall back to a link, where it could crowd out Corosync. */
+static int connect_host(const json_t *host, const json_t *request, struct err *err)
+{
+	const char *address = js_is(request, "socket", "migration") ? js_string(host, "migration_address") : NULL;
+	struct err why;
+	int sock;
+
+	if (!address)
+		return connect_link(host, err);
+	sock = open_socket(address, false, false, &why);
+	return sock >= 0 ? sock
+			 : err_set(err, why.cause,
+				   "%s; repair the migration network, or stop using it with "
+				   "'hv cluster address HOST none --migration'",
+				   why.msg);
+}
+
 int peer_open(const json_t *host, json_t *request, unsigned timeout_ms, json_t **reply, struct tls **out,
 	      struct err *err)
 {
-	const int sock = connect_host(host, err);
+	const int sock = connect_host(host, request, err);
 	char fingerprint[DIGEST_TEXT];
 	struct tls *t = NULL;
 	int r;

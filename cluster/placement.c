@@ -107,6 +107,10 @@ static int check_migration(struct vm_call *c, const json_t *member, const char *
 		return err_set(c->err, ERR_INVALID, "the VM already runs there");
 	if (json_object_get(c->args, "max_downtime") && js_number(c->args, "max_downtime") - 1 >= 10000)
 		return err_set(c->err, ERR_RANGE, "the downtime limit must be 1 to 10000 ms");
+	if (json_object_get(c->args, "channels") && js_number(c->args, "channels") - 1 >= 16)
+		return err_set(c->err, ERR_RANGE, "the number of channels must be 1 to 16");
+	if (js_number(c->args, "channels") > 1 && js_number(c->args, "bandwidth"))
+		return err_set(c->err, ERR_INVALID, "a bandwidth limit works with one channel only; omit --channels");
 	return reserve_destination(js_flag(c->args, "force") ? LEDGER_FORCED : LEDGER_MIGRATE, c->vmx,
 				   js_string(member, "host"), host, reservation, c->err);
 }
@@ -157,6 +161,8 @@ static const struct vm_op operations[] = {
 			  { "max_downtime", VM_ARG_NUMBER, VM_ARG_LOCAL, "N",
 			    "pause the guest when its remaining memory takes N ms to send (default: 100)" },
 			  { "bandwidth", VM_ARG_BYTES, VM_ARG_LOCAL, "SIZE", "bytes per second (default: unlimited)" },
+			  { "channels", VM_ARG_NUMBER, VM_ARG_LOCAL, "N",
+			    "connections for the memory (default: one per host CPU, at most 4)" },
 			  { "timeout", VM_ARG_NUMBER, 0, "SECONDS",
 			    "give up after this time (default: 300, and 60 for each GiB of memory)" },
 			  { "force", VM_ARG_FLAG, VM_ARG_LOCAL, NULL, "migrate even if that breaks a DRS rule" }),

@@ -300,6 +300,7 @@ static void describe_host(json_t *out, const char *name, const json_t *entry, co
 	js_bool(out, "maintenance", js_is(report, "maintenance", "on"));
 	js_bool(out, "entering_maintenance", js_is(report, "maintenance", "entering"));
 	js_str(out, "mode", js_is(report, "maintenance", "on") ? "yes" : js_string(report, "maintenance") ?: "no");
+	json_object_set(out, "migration_address", json_object_get(entry, "migration_address"));
 	json_object_set(out, "second_address", json_object_get(entry, "second_address"));
 	for (size_t i = 0; i < ARRAY_LEN(copied); i++)
 		json_object_set(out, copied[i], json_object_get(report ?: entry, copied[i]));

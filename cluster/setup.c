@@ -114,9 +114,10 @@ static int check_address(json_t *hosts, const char *name, const char *key, const
 		return err_set(err, ERR_INVALID, "\"%s\" is not an IP address", address);
 	json_object_foreach(hosts, other, entry) {
 		const bool same = strcmp(other, name) == 0;
+		const bool link = js_is(entry, "address", address) || js_is(entry, "second_address", address);
 
-		if ((js_is(entry, "address", address) || js_is(entry, "second_address", address)) &&
-		    !(same && js_is(entry, key, address)))
+		if (same ? link && !js_is(entry, key, address) && strcmp(key, "migration_address") != 0
+			 : link || js_is(entry, "migration_address", address))
 			return err_set(err, ERR_EXISTS, "host %s has the address %s; choose another", other, address);
 		if (!same && js_string(entry, key) && address_family(address) != address_family(js_string(entry, key)))
 			return err_set(err, ERR_INVALID,
@@ -473,13 +474,18 @@ static int op_set(struct vm_call *c)
 static int change_address(struct vm_call *c, json_t *config)
 {
 	const char *name = js_string(c->args, "host"), *address = js_string(c->args, "address");
-	const char *key = js_flag(c->args, "second") ? "second_address" : "address";
+	const char *key = js_flag(c->args, "second")	  ? "second_address"
+			  : js_flag(c->args, "migration") ? "migration_address"
+							  : "address";
 	json_t *hosts = json_object_get(config, "hosts"), *host = json_object_get(hosts, name), *other;
 	int r;
 
 	if (!host)
 		return err_set(c->err, ERR_NOT_FOUND, "the cluster has no host \"%s\"; see 'hv cluster status'", name);
-	if (js_flag(c->args, "second") && strcmp(address, "none") == 0) {
+	if (js_flag(c->args, "second") && js_flag(c->args, "migration"))
+		return err_set(c->err, ERR_INVALID,
+			       "--second and --migration are separate settings; change one at a time");
+	if (strcmp(key, "address") != 0 && strcmp(address, "none") == 0) {
 		json_object_del(host, key);
 		return 0;
 	}
@@ -555,7 +561,9 @@ static const struct vm_op operations[] = {
 	  .args = VM_ARGS(
 		  { "host", VM_ARG_TEXT, VM_ARG_MAIN, "HOST", NULL },
 		  { "address", VM_ARG_TEXT, VM_ARG_MAIN, "IP", NULL },
-		  { "second", VM_ARG_FLAG, 0, NULL, "set its address on the second network; none removes that" }),
+		  { "second", VM_ARG_FLAG, 0, NULL, "set its address on the second network; none removes that" },
+		  { "migration", VM_ARG_FLAG, 0, NULL,
+		    "set the address at which it receives migrations; none removes that" }),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_address },
 };

@@ -4,8 +4,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/parallel.h"
 #include "vmops/hv_live.h"
 #include "vmops/private.h"
+
+#define PARALLEL_DISKS 4u
 
 /* What the .vmx says now. */
 static char *path_now(void *ctx)
@@ -160,21 +163,31 @@ int hv_disks_describe(const struct hv_disks *all, const struct hv_machine *m, js
 	return r;
 }
 
+static int suspend_disk(void *all, size_t i, struct err *err)
+{
+	struct hv_disk *n = &((struct hv_disks *)all)->disk[i];
+
+	(void)err;
+	if (n->disk)
+		mnt_disk_suspend(n->disk);
+	return 0;
+}
+
 void hv_disks_suspend(struct hv_disks *all)
 {
-	for (struct hv_disk *n = all->disk; n < all->disk + all->n; n++)
-		if (n->disk)
-			mnt_disk_suspend(n->disk);
+	(void)parallel_for(all->n, PARALLEL_DISKS, suspend_disk, all, NULL);
+}
+
+static int resume_disk(void *all, size_t i, struct err *err)
+{
+	struct hv_disk *n = &((struct hv_disks *)all)->disk[i];
+
+	return n->disk ? mnt_disk_resume(n->disk, n->vmx, err) : 0;
 }
 
 int hv_disks_resume(struct hv_disks *all, struct err *err)
 {
-	int r = 0;
-
-	for (struct hv_disk *n = all->disk; n < all->disk + all->n; n++)
-		if (n->disk)
-			r = mnt_disk_resume(n->disk, n->vmx, err) ?: r;
-	return r;
+	return parallel_for(all->n, PARALLEL_DISKS, resume_disk, all, err);
 }
 
 static void detach(struct hv_disk *n)

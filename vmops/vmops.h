@@ -230,6 +230,8 @@ int vm_network_check_unused(struct vm_call *c);
 /* Connects to the socket @name ("control", "migration", "serial", "vnc") of a VM on @host; NULL: on this host.
  * Returns a descriptor or a negative errno. */
 int vm_connect(const struct vm_env *env, const char *host, const char *vmx, const char *name, struct err *err);
+/* The same for another host, and a socket that exists: the host daemon relays a copy of @fd. */
+int vm_tunnel(const struct vm_env *env, const char *host, const char *vmx, const char *name, int fd, struct err *err);
 /* Migrates c->vmx, whose change lock is held, to the argument "host".  @prepare runs vm_migrate_prepare() there.  Also
  * takes the arguments "check", "max_downtime" (ms) and "bandwidth" (bytes per second). */
 int vm_migrate(struct vm_call *c, int (*prepare)(struct vm_call *c, json_t *args));

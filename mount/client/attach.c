@@ -130,9 +130,9 @@ static int export(struct mnt_disk *d, struct err *err)
 
 	if (!d->incoming)
 		look_anew(d);
-	r = mnt_find(d->path, (const char *const *)d->dirs, &c) ? 1 : 0;
+	r = d->incoming ? ctl_connect_path(d->control, &c, NULL) : mnt_find(d->path, (const char *const *)d->dirs, &c);
 	if (r)
-		return r;
+		return 1;
 	args = arguments(d, c);
 	js_bool(args, "read_only", d->read_only);
 	js_bool(args, "handed_over", d->incoming);
@@ -260,7 +260,13 @@ static struct mnt_disk *new_disk(const struct mnt_disk_params *p)
 static int await_handover(struct mnt_disk *d, const json_t *description, struct err *err)
 {
 	static _Atomic unsigned count;
+	struct ctl_client *c;
 
+	/* Looking for the daemon later would add to the guest's downtime. */
+	if (mnt_find(d->path, (const char *const *)d->dirs, &c))
+		return err_set(err, ERR_NOT_FOUND, "%s is not on a mounted datastore", d->path);
+	snprintf(d->control, sizeof(d->control), "%s", ctl_path(c));
+	ctl_close(c);
 	d->suspended = d->incoming = true;
 	snprintf(d->socket, sizeof(d->socket), "%s/incoming-%d-%u.vhost", d->dirs[0], (int)getpid(), count++);
 	return placeholder_start(&d->placeholder, description, d->socket, d->queues, err);
@@ -342,8 +348,10 @@ int mnt_disk_resume(struct mnt_disk *d, const char *vmx, struct err *err)
 {
 	int r;
 
-	free(d->vmx);
-	d->vmx = realpath(vmx, NULL);
+	if (!d->incoming) {
+		free(d->vmx);
+		d->vmx = realpath(vmx, NULL);
+	}
 	r = export(d, err);
 	vhost_relay_retry(d->relay);
 	if (pthread_create(&d->thread, NULL, watch, d))

@@ -145,7 +145,7 @@ static void replace(struct exports *e, const struct export *x)
 	}
 }
 
-int verb_export(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
+static int export_path(struct verb_env *env, const json_t *args, json_t *res, struct err *err)
 {
 	struct exports *e = of(env, err);
 	char path[ARG_PATH_MAX];
@@ -153,7 +153,6 @@ int verb_export(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 	struct export *x;
 	int r;
 
-	(void)fd;
 	if (!e)
 		return -EINVAL;
 	r = arg_str(args, "path", true, path, sizeof(path), err);
@@ -177,6 +176,20 @@ int verb_export(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 	}
 	pthread_mutex_unlock(&e->mtx);
 	vmfs_iput(inode, 1);
+	return r;
+}
+
+int verb_export(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
+{
+	struct vmfs_view view;
+	int r;
+
+	(void)fd;
+	/* The guest is paused, and this host has the disk's locks already. */
+	if (arg_bool(args, "handed_over"))
+		vmfs_view_begin(&view, env->fs);
+	r = export_path(env, args, res, err);
+	vmfs_view_end();
 	return r;
 }
 

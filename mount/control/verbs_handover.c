@@ -9,7 +9,10 @@
  */
 #include <string.h>
 
+#include "common/parallel.h"
 #include "mount/state/exports_priv.h"
+
+#define ACCEPT_THREADS 16u
 
 static void add_id(void *ids, uint32_t id)
 {
@@ -57,20 +60,31 @@ static int begin(struct verb_env *env, const json_t *args, json_t *files, struct
 	return r ?: vmfs_handover_prepare(h, err);
 }
 
+struct offer {
+	struct vmfs_handover *h;
+	const json_t *files;
+	size_t first;
+};
+
+static int accept_file(void *ctx, size_t i, struct err *err)
+{
+	const struct offer *o = ctx;
+	const json_t *file = json_array_get(o->files, o->first + i);
+	struct vmfs_inode *inode;
+
+	return vmfs_iget(o->h->fs, (uint32_t)js_number(file, "id"), (uint32_t)js_number(file, "generation"), &inode,
+			 err)
+		       ?: hold(o->h, inode, true, NULL, err);
+}
+
+/* The first lock decides a race between the two hosts, so only its winner takes the others. */
 static int accept_files(struct vmfs_handover *h, const json_t *files, struct err *err)
 {
-	struct vmfs_inode *inode;
-	int r = 0;
-
-	for (size_t i = 0; i < json_array_size(files) && !r; i++) {
-		const json_t *file = json_array_get(files, i);
-
-		r = vmfs_iget(h->fs, (uint32_t)js_number(file, "id"), (uint32_t)js_number(file, "generation"), &inode,
-			      err);
-		if (!r)
-			r = hold(h, inode, true, NULL, err);
-	}
-	return r;
+	if (!json_array_size(files))
+		return 0;
+	return accept_file(&(struct offer){ h, files, 0 }, 0, err)
+		       ?: parallel_for(json_array_size(files) - 1, ACCEPT_THREADS, accept_file,
+				       &(struct offer){ h, files, 1 }, err);
 }
 
 int verb_handover(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)

@@ -313,7 +313,7 @@ int vdisk_file_open(struct vmfs_fs *fs, struct vmfs_inode *inode,
 	r = params->read_only ? vmfs_hold_shared(inode, err) : vmfs_hold(inode, err);
 	/* that it is there isn't to be lost with this process */
 	if (!r && !params->read_only) {
-		r = vmfs_fsync(inode, false, err);
+		r = vmfs_commit(inode, err);
 		if (r)
 			vmfs_unhold(inode);
 	}

@@ -10,20 +10,25 @@
 #define COPY_BASE_S 300u
 #define COPY_S_PER_GIB 60u
 
+int vm_tunnel(const struct vm_env *env, const char *host, const char *vmx, const char *name, int fd, struct err *err)
+{
+	json_auto_t *args = json_pack("{s:s, s:s, s:s}", "host", host, "vmx", vmx, "socket", name), *reply = NULL;
+	CTL_AUTO struct ctl_client *daemon = NULL;
+	char path[PATH_MAX];
+
+	return ctl_connect_path(path_format(path, "%s/" VM_CLUSTER_SOCKET, env->control_dirs[0]), &daemon, err)
+		       ?: ctl_call(daemon, "connect", args, fd, NULL, &reply, err);
+}
+
 int vm_connect(const struct vm_env *env, const char *host, const char *vmx, const char *name, struct err *err)
 {
-	json_auto_t *args = NULL, *reply = NULL;
-	CTL_AUTO struct ctl_client *daemon = NULL;
 	FD_AUTO int theirs = -1;
 	char path[PATH_MAX];
 	int ours = -1, r;
 
 	if (!host)
 		return unix_connect(run_path(path, env, vmx, name), err);
-	args = json_pack("{s:s, s:s, s:s}", "host", host, "vmx", vmx, "socket", name);
-	r = ctl_connect_path(path_format(path, "%s/" VM_CLUSTER_SOCKET, env->control_dirs[0]), &daemon, err);
-	if (!r)
-		r = fd_socketpair(&ours, &theirs, err) ?: ctl_call(daemon, "connect", args, theirs, NULL, &reply, err);
+	r = fd_socketpair(&ours, &theirs, err) ?: vm_tunnel(env, host, vmx, name, theirs, err);
 	if (r)
 		fd_close(&ours);
 	return r ?: ours;
@@ -188,5 +193,7 @@ int vm_migrate(struct vm_call *c, int (*prepare)(struct vm_call *c, json_t *args
 	r = copy_within_limit(c, sv, js_number(description, "memory_bytes"));
 	if (!r)
 		(void)fd_wait(pidfd, EXIT_TIMEOUT_MS);
+	if (!r && js_number(c->args, "channels") > (js_number(c->result, "channels") ?: 1))
+		vm_warn(c, "the migration used one channel; more need QEMU 10 or later and this release on both hosts");
 	return r;
 }

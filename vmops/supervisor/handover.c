@@ -70,8 +70,9 @@ int handover_inherit(struct supervisor *s, const char *token, struct err *err)
 	CTL_AUTO struct ctl_client *daemon = NULL;
 	int r;
 
-	/* In an empty mount point, the lock file would seem to have been removed. */
-	if (mnt_find(s->vmx, s->env->control_dirs, &daemon))
+	/* In an empty mount point, the lock file would seem to have been removed.  A destination ends in either case.
+	 */
+	if (!s->incoming && mnt_find(s->vmx, s->env->control_dirs, &daemon))
 		return err_set(err, ERR_GONE, "the datastore of %s is not mounted", s->vmx);
 	pthread_mutex_lock(&s->home_mutex);
 	r = hv_lock_inherit(s->vmx, token, &s->lock, err);

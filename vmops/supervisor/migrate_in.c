@@ -62,6 +62,7 @@ int sv_await_migration(struct supervisor *s, struct rpc_request *req)
 		return r;
 	sv_pause(s, PAUSE_MIGRATION, true);
 	s->disks.incoming = NULL;
+	(void)unlinkat(s->run_dir, "migration", 0); /* a failed multifd migration leaves a link */
 	listener = unix_listen(run_path(path, s->env, s->vmx, "migration"), req->err);
 	return listener < 0 ? listener : thread_start(await_source, s, req->err);
 }
@@ -70,6 +71,8 @@ int sv_migrate_receive(struct supervisor *s, struct rpc_request *req)
 {
 	FD_AUTO int server = atomic_exchange(&listener, -1);
 	FD_AUTO int stream = server >= 0 && fd_wait(server, 0) ? accept4(server, NULL, NULL, SOCK_CLOEXEC) : -1;
+	const unsigned channels = (unsigned)js_number(req->args, "channels");
+	int r;
 
 	js_bool(req->session, "incoming", true);
 	(void)unlinkat(s->run_dir, "migration", 0);
@@ -77,8 +80,11 @@ int sv_migrate_receive(struct supervisor *s, struct rpc_request *req)
 		return err_set(req->err, ERR_INVALID, "the source has not opened the memory stream");
 	/* The placeholders go before the guest's state arrives, so they never answer one of its requests. */
 	hv_disks_suspend(&s->disks);
-	return handover_query(s, "address", req->result, req->err)
-		       ?: migration_start(s, "migrate-incoming", stream, req->err);
+	r = handover_query(s, "address", req->result, req->err);
+	if (r || channels < 2 || !multifd_is_usable(s))
+		return r ?: migration_start(s, "migrate-incoming", stream, req->err);
+	js_u64(req->result, "channels", channels);
+	return multifd_receive(s, channels, req->err);
 }
 
 /* Inheriting the VM's lock comes last: until then, the source can take the VM back. */
@@ -106,6 +112,7 @@ int sv_migrate_commit(struct supervisor *s, struct rpc_request *req)
 	sv_pause(s, PAUSE_USER, js_flag(req->args, "paused"));
 	sv_pause(s, PAUSE_MIGRATION, false);
 	migration_announce(s);
+	(void)unlinkat(s->run_dir, "migration", 0);
 	handover_close(s);
 	return 0;
 }

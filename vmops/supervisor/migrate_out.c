@@ -11,6 +11,7 @@
 #include "vmops/supervisor/supervisor.h"
 
 #define DEFAULT_DOWNTIME_MS 100
+#define DEFAULT_CHANNELS 4u
 #define UNLIMITED_BANDWIDTH (1ull << 40)
 #define REPLY_TIMEOUT_MS 30000
 #define RETRY_US 100000
@@ -50,6 +51,7 @@ static int keep_stopped(struct supervisor *s, struct err *err)
 
 static int copy_memory(struct supervisor *s, struct rpc_request *req, int *stream)
 {
+	const unsigned channels = (unsigned)js_number(req->result, "channels");
 	json_t *limits = json_object();
 	json_auto_t *info = NULL;
 	int r;
@@ -67,8 +69,10 @@ static int copy_memory(struct supervisor *s, struct rpc_request *req, int *strea
 	}
 	/* Without this pause, QEMU aborts if a pvscsi request completes while it stops the guest. */
 	if (!r)
-		r = migration_capability(s, "pause-before-switchover", true, req->err)
-			    ?: migration_start(s, "migrate", *stream, req->err);
+		r = migration_capability(s, "pause-before-switchover", true, req->err);
+	if (!r)
+		r = channels > 1 ? multifd_send(s, js_string(req->args, "host"), channels, req->err)
+				 : migration_start(s, "migrate", *stream, req->err);
 	fd_close(stream);
 	s->saved = true;
 	if (!r)
@@ -143,17 +147,25 @@ static int switch_over(struct supervisor *s, struct ctl_client **destination, js
 		       "the VM was handed over, but the destination did not confirm that it runs; see 'hv status'");
 }
 
-/* Returns in *@addresses where to offer the locks. */
-static int connect_destination(struct supervisor *s, const char *host, struct ctl_client **destination, int *stream,
-			       json_t **addresses, struct err *err)
+/* Agrees on the number of channels.  Returns in *@addresses where to offer the locks. */
+static int connect_destination(struct supervisor *s, struct rpc_request *req, struct ctl_client **destination,
+			       int *stream, json_t **addresses)
 {
-	const int control = vm_connect(s->env, host, s->vmx, "control", err);
-	const int r = control < 0 ? control : ctl_connect_fd(control, host, REPLY_TIMEOUT_MS, destination, err);
+	const char *host = js_string(req->args, "host") ?: "";
+	const uint64_t wanted = js_number(req->args, "channels");
+	const int control = vm_connect(s->env, host, s->vmx, "control", req->err);
+	int r = control < 0 ? control : ctl_connect_fd(control, host, REPLY_TIMEOUT_MS, destination, req->err);
+	json_auto_t *offer = json_object();
 
 	if (r)
 		return r;
-	*stream = vm_connect(s->env, host, s->vmx, "migration", err);
-	return *stream < 0 ? *stream : call_destination(*destination, "migrate.receive", NULL, addresses, err);
+	/* With several channels, QEMU exceeds a low bandwidth limit many times over. */
+	if (!js_number(req->args, "bandwidth") && multifd_is_usable(s))
+		js_u64(offer, "channels", wanted ?: min_u64(DEFAULT_CHANNELS, (uint64_t)sysconf(_SC_NPROCESSORS_ONLN)));
+	*stream = vm_connect(s->env, host, s->vmx, "migration", req->err);
+	r = *stream < 0 ? *stream : call_destination(*destination, "migrate.receive", offer, addresses, req->err);
+	js_u64(req->result, "channels", js_number(*addresses, "channels") ?: 1);
+	return r;
 }
 
 int sv_migrate(struct supervisor *s, struct rpc_request *req)
@@ -164,7 +176,7 @@ int sv_migrate(struct supervisor *s, struct rpc_request *req)
 	struct err *err = req->err;
 	FD_AUTO int stream = -1;
 	uint64_t copied, ended;
-	int r = connect_destination(s, js_string(req->args, "host") ?: "", &destination, &stream, &addresses, err);
+	int r = connect_destination(s, req, &destination, &stream, &addresses);
 
 	if (!r)
 		r = handover_connect(s, err) ?: handover_query(s, "begin", js_obj(commit, "files"), err);

@@ -57,16 +57,20 @@ int migration_capability(struct supervisor *s, const char *name, bool on, struct
 				err);
 }
 
-int migration_start(struct supervisor *s, const char *command, int fd, struct err *err)
+int migration_start_uri(struct supervisor *s, const char *command, const char *uri, bool multifd, struct err *err)
 {
-	int r = migration_capability(s, "events", true, err);
+	const int r = migration_capability(s, "events", true, err) ?: migration_capability(s, "multifd", multifd, err);
 
 	pthread_mutex_lock(&s->mutex);
 	*s->migration = '\0';
 	pthread_mutex_unlock(&s->mutex);
-	if (!r)
-		r = hv_instance_pass_fd(s->qemu, "migration", fd, err);
-	return r ?: hv_instance_call(s->qemu, command, json_pack("{s:s}", "uri", "fd:migration"), NULL, err);
+	return r ?: hv_instance_call(s->qemu, command, json_pack("{s:s}", "uri", uri), NULL, err);
+}
+
+int migration_start(struct supervisor *s, const char *command, int fd, struct err *err)
+{
+	return hv_instance_pass_fd(s->qemu, "migration", fd, err)
+		       ?: migration_start_uri(s, command, "fd:migration", false, err);
 }
 
 static void wait_for_event(struct supervisor *s)

@@ -176,10 +176,16 @@ int migration_check_devices(struct supervisor *s, struct err *err);
 int migration_capability(struct supervisor *s, const char *name, bool on, struct err *err);
 /* Runs "migrate" or "migrate-incoming" on the socket @fd. */
 int migration_start(struct supervisor *s, const char *command, int fd, struct err *err);
+int migration_start_uri(struct supervisor *s, const char *command, const char *uri, bool multifd, struct err *err);
 /* Waits until QEMU has ended the transfer.  Cancels it if @progress says so.  @info may be NULL. */
 int migration_wait(struct supervisor *s, const struct progress *progress, json_t **info, struct err *err);
 /* Tells the switches where the VM's NICs are. */
 void migration_announce(struct supervisor *s);
+
+/* migrate_multifd.c: the last two take the place of migration_start(). */
+bool multifd_is_usable(struct supervisor *s);
+int multifd_receive(struct supervisor *s, unsigned channels, struct err *err);
+int multifd_send(struct supervisor *s, const char *host, unsigned channels, struct err *err);
 
 /* migrate_out.c, migrate_in.c */
 int sv_migrate_describe(struct supervisor *s, struct rpc_request *req);

@@ -51,8 +51,9 @@ static int begin(struct supervisor *s, const char *command, int *ours, struct er
 	int r = fd_socketpair(ours, &theirs, err) ?: hv_instance_pass_fd(s->qemu, "state", theirs, err);
 
 	if (!r)
-		r = hv_instance_call(s->qemu, "migrate-set-parameters",
-				     json_pack("{s:I}", "max-bandwidth", (json_int_t)1 << 40), NULL, err);
+		r = migration_capability(s, "multifd", false, err)
+			    ?: hv_instance_call(s->qemu, "migrate-set-parameters",
+						json_pack("{s:I}", "max-bandwidth", (json_int_t)1 << 40), NULL, err);
 	return r ?: hv_instance_call(s->qemu, command, json_pack("{s:s}", "uri", "fd:state"), NULL, err);
 }
 

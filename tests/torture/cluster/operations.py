@@ -276,6 +276,12 @@ def second_address(c):
 
 
 @operation(1)
+def migration_address(c):
+    host = c.rnd.choice(c.lab.hosts)
+    c.hv("cluster", "address", f"host{host}", c.rnd.choice(["none", f"198.51.100.{host}"]), "--migration")
+
+
+@operation(1)
 def move_cluster_state(c):
     c.hv("cluster", "move", c.rnd.choice(["ds", "ds2"]))
 
