@@ -113,9 +113,9 @@ def iscsi_guest(rep: Report, args: argparse.Namespace, b: Bench) -> None:
         wrapper.chmod(0o755)
         output = run(b.prog("hv"), "run", "--accel", ACCEL, "--qemu", wrapper, vmx, stdin=subprocess.DEVNULL)
     for load, values in rates(output, ["QEMU virtio", "virtio", "QEMU pvscsi", "pvscsi"]).items():
-        goals = {"virtio": 1.0} if "MiB" in load else {"virtio": 1.1, "pvscsi": 0.95} if "32" in load else {}
+        goals = (1.0, 0.9) if "MiB" in load else (1.15, 1.05) if "32" in load else (0.8, 0.8)
         rep.compare(f"guest on iSCSI, {ACCEL}: {load}", "per second", values,
-                    [(disk, f"QEMU {disk}", least) for disk, least in goals.items()])
+                    [(disk, f"QEMU {disk}", least) for disk, least in zip(("virtio", "pvscsi"), goals)])
 
 
 def in_guest(b: Bench, vmx: str, script: str) -> str:

@@ -41,10 +41,11 @@ class Vhost:
         self.pid = bench.mount_ours(self.img)
         for path in (self.raw, self._in("thick"), self._in("fuse")):
             self._fill(path)
-        self.peer_file, self.peer_window = self.raw, ""
-        if same_bytes:                  # the peer serves the blocks of the thick file
+        self.peer_file, self.peer_window, self.fio_file, self.offset = self.raw, "", self.raw, 0
+        if same_bytes:                  # the peers use the blocks of the thick file
             with open(self._in("thick"), "rb") as f:
-                self.peer_window = ",offset=%d,size=%d" % (find_in_image(self.img, f, size), size)
+                self.fio_file, self.offset = self.img, find_in_image(self.img, f, size)
+            self.peer_window = ",offset=%d,size=%d" % (self.offset, size)
             self.peer_file = self.img + ",locking=off"
         with open(self._in("thin"), "wb") as f:
             f.truncate(size)
@@ -136,7 +137,7 @@ class Vhost:
         return [("qemu-storage-daemon", lambda: self._vhost(case, "qsd", self.qsd.pid)),
                 ("our export, thick", lambda: self._vhost(case, "thick", self.pid)),
                 ("our export, thin", lambda: self._vhost(case, "thin", self.pid)),
-                ("raw file, io_uring", lambda: self._fio(case, self.raw, "io_uring")),
+                ("raw file, io_uring", lambda: self._fio(case, self.fio_file, "io_uring", "--offset=%d" % self.offset)),
                 ("our mount", lambda: self._fio(case, self._in("fuse"), "libaio"))]
 
     def first_write(self):

@@ -48,6 +48,8 @@ class Report:
             ratio = self._ratio(values.get(peer), values.get(other))
             if ratio is not None:
                 self._goal(entry, "%s / %s" % (peer, other), ratio, least, ratio >= least, "at least")
+                each = [a / b for a, b in zip(values[peer], values[other])]
+                print("          the repeats: %.2f to %.2f" % (min(each), max(each)))
         self.results.append(entry)
         print(flush=True)
 
