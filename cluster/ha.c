@@ -26,7 +26,8 @@ struct ha_vm {
 	int priority; /* 0: no longer protected */
 	uint64_t max_restarts, restarts;
 	enum ha_phase phase;
-	bool suspect; /* not known to run, nor to be off */
+	bool announced; /* the next attempt has its event already, because it found the VM locked */
+	bool suspect;	/* not known to run, nor to be off */
 	uint64_t check_at_ns, checked_ns, failed_ns, restarted_ns;
 	json_t *reader, *datastore; /* strings, for the thread that works on it */
 	json_t *requirements, *failed_hosts;
@@ -61,6 +62,7 @@ static void postpone(struct ha_vm *vm, uint64_t seconds)
 static void forget_history(struct ha_vm *vm)
 {
 	vm->restarts = 0;
+	vm->announced = false;
 	*vm->problem = '\0';
 	json_object_clear(vm->failed_hosts);
 }
@@ -164,8 +166,9 @@ static void *restart(void *arg)
 	json_decref(request.excluded);
 	if (!r) {
 		host = json_incref(json_object_get(reservation, "host"));
-		hostd_event(cluster_state.hostd, "ha.restart", vm->vmx, "restarting on %s (attempt %llu)",
-			    json_string_value(host), (unsigned long long)attempt);
+		if (!vm->announced)
+			hostd_event(cluster_state.hostd, "ha.restart", vm->vmx, "restarting on %s (attempt %llu)",
+				    json_string_value(host), (unsigned long long)attempt);
 		r = peer_call(json_string_value(host), "peer.restart", json_pack("{s:s}", "vm", vm->vmx), NULL, &reply,
 			      &err);
 		ledger_release(&reservation);
@@ -178,7 +181,9 @@ static void *restart(void *arg)
 		set_problem(vm, err.msg);
 		js_bool(vm->failed_hosts, json_string_value(host), true);
 	}
-	if (host && (r || js_flag(reply, "failed")))
+	if (host)
+		vm->announced = !r && !js_flag(reply, "failed");
+	if (host && !vm->announced)
 		count_restart(vm);
 	vm->phase = HA_WATCHED;
 	count_thread(vm, -1);
@@ -264,7 +269,7 @@ static void watch(struct ha_vm *vm, json_t *reports)
 		if (watch_guest(vm, reports))
 			return;
 		*vm->problem = '\0';
-		vm->suspect = false;
+		vm->suspect = vm->announced = false;
 		vm->checked_ns = 0;
 		if (seconds_since(vm->restarted_ns) > STABLE_S)
 			forget_history(vm);

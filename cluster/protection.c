@@ -17,7 +17,8 @@ static int op_restart(struct vm_call *c)
 		   json_pack("{s:s, s:s, s:b, s:b}", "vm", c->vmx, "net", js_string(c->result, "net"), "lenient", true,
 			     "restart", true),
 		   c->progress, NULL, &why);
-	if (!r || (r == -EPERM && !vm_requirements(c) && !js_flag(c->result, "powered")))
+	/* Meanwhile the VM may have been powered off, or locked by a backup or another start.  HA checks it again. */
+	if (!r || ((r == -EPERM || r == -EBUSY) && !vm_requirements(c) && !js_flag(c->result, "failed")))
 		return 0;
 	*c->err = why;
 	return r;
