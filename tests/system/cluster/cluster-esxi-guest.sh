@@ -42,6 +42,9 @@ answers 192.0.2.2
 await shows 1 .agent status debian
 sees 'ls /sys/class/net; cat /sys/block/sda/device/{vendor,model}' 'ens161 ens192 lo VMware Virtual disk'
 boot=$(in_guest debian 'cat /proc/sys/kernel/random/boot_id')
+# Linux names the disks in the order in which they answer.
+root=$(in_guest debian 'lsblk -no pkname /dev/disk/by-label/root')
+other=$(tr ab ba <<<"$root")
 
 step "it gains a CPU, memory and disk space"
 on 1 hv set debian --cpus 2 --memory 768
@@ -51,13 +54,13 @@ await in_guest debian "awk '/MemTotal/ { exit \$2 < 650000 }' /proc/meminfo"
 in_guest debian 'mount -t tmpfs -o size=400M none /mnt; yes memory | head -c 400M >/mnt/file; md5sum /mnt/file >/root/sums'
 on 1 hv extend debian scsi0:0 2G
 rescan
-prints debian 'blockdev --getsize64 /dev/sda' $((2 << 30))
-in_guest debian 'echo tail | dd of=/dev/sda bs=1M seek=2047 conv=fsync status=none'
+prints debian "blockdev --getsize64 /dev/$root" $((2 << 30))
+in_guest debian "echo tail | dd of=/dev/$root bs=1M seek=2047 conv=fsync status=none"
 
 step "it loses a disk and a NIC, and gains others"
 on 1 hv set debian --remove scsi0:1
 on 1 hv set debian --remove ethernet1
-sees 'ls /sys/class/net; lsblk -dno name -I 8' 'ens192 lo sda'
+sees 'ls /sys/class/net; lsblk -dno name -I 8' "ens192 lo $root"
 on 1 hv set debian --add-disk 32M --bus virtio
 on 1 hv set debian --add-nic 'VM Network' --nic-model virtio
 on 1 hv set debian --add-disk 32M
@@ -67,7 +70,7 @@ sees 'ls /sys/class/net; lsblk -dno name -e 11' 'ens161 ens192 lo sda sdb vda'
 unchanged()
 {
 	prints debian 'cat /proc/sys/kernel/random/boot_id; md5sum --quiet -c /root/sums; lscpu -p=cpu --online | grep -c ^[0-9]
-		dd if=/dev/sda bs=1M skip=2047 iflag=direct status=none | tr -d "\0"' "$boot 2 tail" || fail "the guest has changed"
+		dd if=/dev/'"$root"' bs=1M skip=2047 iflag=direct status=none | tr -d "\0"' "$boot 2 tail" || fail "the guest has changed"
 	answers 192.0.2.2
 }
 
@@ -84,7 +87,7 @@ on 1 hv snapshot delete-all debian
 
 step "the I/O limit holds, and disks still come and go"
 begun=$SECONDS
-in_guest debian 'dd if=/dev/sdb of=/dev/null bs=4k count=200 iflag=direct status=none'
+in_guest debian "dd if=/dev/$other of=/dev/null bs=4k count=200 iflag=direct status=none"
 [ $((SECONDS - begun)) -ge 8 ] || fail "200 requests at 20 IOPS took $((SECONDS - begun)) s"
 on 1 hv set debian --add-disk 16M 2>"$LAB/err"
 grep -q 'rescan its SCSI bus' "$LAB/err" || fail "no request to rescan"
