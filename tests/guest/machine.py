@@ -69,7 +69,7 @@ class Line:
 
 
 class Machine:
-    def __init__(self, name, scratch, images, cmdline, devices, fds, cpus=1, megabytes=256):
+    def __init__(self, name, scratch, images, cmdline, devices, fds, cpus=1, megabytes=512):
         self.name = name
         self.console = os.path.join(scratch, name + ".console")
         self.port = os.path.join(scratch, name + ".port")
