@@ -50,37 +50,49 @@ def damage(image: Path, version: int) -> None:
 
 def print_row(files: int, name: str, samples: list[Sample]) -> None:
     elapsed, cpu, memory = (statistics.median(column) for column in zip(*samples))
-    print(f"| {files:,} | {name} | {elapsed:.2f} | {cpu:.3f} | {memory:.0f} | {os.getloadavg()[0]:.1f} |", flush=True)
+    print(f"| {files:,} | {name} | {elapsed:.2f} ({min(samples)[0]:.2f} to {max(samples)[0]:.2f}) | {cpu:.2f} |",
+          f"{memory:.0f} | {os.getloadavg()[0]:.1f} |", flush=True)
+
+
+def make_images(tools: Path, images: dict[int, Path], files: int) -> None:
+    with tempfile.TemporaryDirectory() as tree:
+        make_tree(Path(tree), files)
+        run("mke2fs", "-q", "-t", "ext4", "-d", tree, images[4], "16G")
+        for version in (5, 6):
+            run(tools / "vmfs", "format", "--version", version, "--size", "16G", images[version])
+            run(tools / "vmfs", "put", "-r", images[version], tree, "/tree")
 
 
 def benchmark(tools: Path, work: Path, files: int, runs: int) -> None:
-    tree, image, fsck = work / "tree", work / "image", tools / "vmfs-fsck"
-    make_tree(tree, files)
-    run("mke2fs", "-q", "-t", "ext4", "-d", tree, image, "16G")
-    print_row(files, "`e2fsck -fn`", [measure(image, 0, "e2fsck", "-fn") for _ in range(runs)])
+    images, fsck = {version: work / f"{files}-{version}.img" for version in (4, 5, 6)}, tools / "vmfs-fsck"
+    if not images[6].exists():
+        make_images(tools, images, files)
+    rounds = [(measure(images[4], 0, "e2fsck", "-fn"), measure(images[5], 0, fsck), measure(images[6], 0, fsck))
+              for _ in range(runs)]
+    for name, column in zip(("`e2fsck -fn`", "VMFS-5 check", "VMFS-6 check"), zip(*rounds)):
+        print_row(files, name, list(column))
     for version in (5, 6):
-        image.unlink()
-        run(tools / "vmfs", "format", "--version", version, "--size", "16G", image)
-        run(tools / "vmfs", "put", "-r", image, tree, "/tree")
-        print_row(files, f"VMFS-{version} check", [measure(image, 0, fsck) for _ in range(runs)])
-        samples = []
-        for _ in range(runs):
-            damage(image, version)
-            samples.append(measure(image, 1, fsck, "--repair", "-y"))
-        run(fsck, image)
+        copy, samples = work / "damaged.img", []
+        run("cp", images[version], copy)
+        for _ in range(min(runs, 3)):
+            damage(copy, version)
+            samples.append(measure(copy, 1, fsck, "--repair", "-y"))
+        run(fsck, copy)
+        copy.unlink()
         print_row(files, f"VMFS-{version} repair", samples)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--tools", type=Path, default=Path("build/obj/tools"), help="directory of the programs")
-    parser.add_argument("--runs", type=int, default=3, help="runs per row; the median is printed (default: 3)")
+    parser.add_argument("--runs", type=int, default=9, help="runs of each check; at most 3 repairs (default: 9)")
+    parser.add_argument("--keep", type=Path, metavar="DIR", help="keep the images in DIR, and reuse them")
     parser.add_argument("files", type=int, nargs="*", default=[10000, 100000], help="tree sizes")
     args = parser.parse_args()
     print("| Files | Operation | Elapsed (s) | CPU (s) | Peak RSS (MiB) | Load |\n|--:|---|--:|--:|--:|--:|")
     for files in args.files:
         with tempfile.TemporaryDirectory() as work:
-            benchmark(args.tools.resolve(), Path(work), files, args.runs)
+            benchmark(args.tools.resolve(), (args.keep or Path(work)).resolve(), files, args.runs)
 
 
 if __name__ == "__main__":
