@@ -7,11 +7,13 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "common/parallel.h"
 #include "common/thread.h"
 #include "vmfs/fs/cluster/coh.h"
 #include "vmfs/fs/fs_priv.h"
 
 #define AT_ONCE 8192u
+#define PARALLEL_READS 8u
 #define READ_BYTES (1u << 20)
 #define GAP_BYTES (32u << 10)           /* read rather than skipped */
 
@@ -22,22 +24,47 @@ static int by_voff(const void *a, const void *b)
 	return x->voff < y->voff ? -1 : x->voff > y->voff;
 }
 
+/* Reads that are sent together.  Read i covers the locks from first[i] to first[i + 1], and fills buf from at[i] on. */
+struct sweep {
+	struct vmfs_fs *fs;
+	uint8_t *buf;
+	const struct md_held *first[PARALLEL_READS + 1];
+	size_t at[PARALLEL_READS + 1];
+};
+
+static int read_hints(void *ctx, size_t i, struct err *err)
+{
+	const struct sweep *s = ctx;
+	const uint64_t from = s->first[i]->voff;
+	const size_t len = (size_t)(s->first[i + 1][-1].voff - from) + vmfs_volume_sector(s->fs->vol);
+	uint8_t *buf = s->buf + s->at[i];
+	const int rc = vmfs_volume_read(s->fs->vol, buf, len, from, err);
+
+	for (const struct md_held *l = s->first[i]; !rc && l < s->first[i + 1]; l++)
+		if (lock_is_wanted(buf + (l->voff - from), l->token))
+			md_lock_wanted(s->fs->md, l->voff);
+	return rc;
+}
+
 static void look_at(struct vmfs_fs *fs, const struct md_held *held, size_t n, uint8_t *buf)
 {
 	const uint32_t unit = vmfs_volume_sector(fs->vol);
+	const struct md_held *const end = held + n;
 
-	for (size_t i = 0, k; i < n; i = k) {
-		const uint64_t from = held[i].voff;
+	while (held < end) {
+		struct sweep s = { .fs = fs, .buf = buf, .first = { held } };
+		size_t i;
 
-		for (k = i + 1; k < n && held[k].voff - held[k - 1].voff <= GAP_BYTES &&
-		     held[k].voff + unit - from <= READ_BYTES; k++)
-			;
-		if (vmfs_volume_read(fs->vol, buf, (size_t)(held[k - 1].voff + unit - from), from,
-				     NULL))
-			continue;
-		for (size_t j = i; j < k; j++)
-			if (lock_is_wanted(buf + (held[j].voff - from), held[j].token))
-				md_lock_wanted(fs->md, held[j].voff);
+		for (i = 0; i < PARALLEL_READS && held < end && s.at[i] < READ_BYTES; i++) {
+			const uint64_t from = held->voff;
+
+			for (held++; held < end && held->voff - held[-1].voff <= GAP_BYTES &&
+			     held->voff + unit - from <= READ_BYTES - s.at[i]; held++)
+				;
+			s.first[i + 1] = held;
+			s.at[i + 1] = s.at[i] + (size_t)round_up(held[-1].voff + unit - from, 4096);
+		}
+		(void)parallel_for(i, i, read_hints, &s, NULL);         /* the next poll repeats a failed read */
 	}
 }
 
