@@ -187,12 +187,11 @@ int vmfs_handover_offer(struct vmfs_handover *h, uint64_t slot, uint64_t generat
 void vmfs_handover_end(struct vmfs_handover *h);
 
 /* Between these calls, this thread may miss what other hosts changed in the last 0.1 s, but nothing from before the first
- * call.  That saves most reads of repeated lookups.  Only for files that no other host changes meanwhile.  Views do not
- * nest, and their members are private. */
+ * call.  That saves most reads of repeated lookups.  Views do not nest, and their members are private. */
 struct vmfs_view {
 	struct vmfs_fs *fs;
 	uint64_t last_epoch, begun_ns;
-	struct { uint64_t voff, epoch; } lock[32];
+	struct vmfs_lock_seen { uint64_t voff, epoch, fetches; } lock[32];
 	unsigned n;
 };
 void vmfs_view_begin(struct vmfs_view *view, struct vmfs_fs *fs);

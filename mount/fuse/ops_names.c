@@ -120,8 +120,12 @@ static void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	struct mnt *m = req_mnt(req);
 	struct node *dir = node_find(m, parent);
 	struct fuse_entry_param e;
-	const int r = dir ? lookup_entry(m, dir, name, &e) : -ESTALE;
+	struct vmfs_view view;
+	int r;
 
+	vmfs_view_begin(&view, m->fs);
+	r = dir ? lookup_entry(m, dir, name, &e) : -ESTALE;
+	vmfs_view_end();
 	if (r == -ENOENT && mnt_timeout(m) > 0) {
 		e = (struct fuse_entry_param){ .entry_timeout = mnt_timeout(m) };
 		fuse_reply_entry(req, &e);      /* the kernel may remember that there is none */

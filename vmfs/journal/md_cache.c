@@ -322,8 +322,6 @@ static int chunk_fetch(struct md *md, struct chunk *c, unsigned i, unsigned j, s
 		c->dirty[k] = page_dirty(md, c->pages[k]->voff);
 	}
 	md->stats.misses += j - i;
-	if (md->guarded && (g = md_guard_get(md, c->guard)))
-		g->fetches++;
 	pthread_mutex_unlock(&md->mtx);
 	buf = mem_buffer(4096, len);
 	r = buf ? read_disk(md, buf, len, from, err) :
@@ -332,6 +330,9 @@ static int chunk_fetch(struct md *md, struct chunk *c, unsigned i, unsigned j, s
 	if (!r && md->journal_on)
 		r = md_gate(md, md->host, err);
 	pthread_mutex_lock(&md->mtx);
+	/* Counted at its end: the data may be newer than a lock that another thread has read meanwhile. */
+	if (md->guarded && (g = md_guard_get(md, c->guard)))
+		g->fetches++;
 	for (unsigned k = i; k < j && !r; k++) {
 		const uint64_t o = (uint64_t)(k - i) * MD_PAGE;
 

@@ -201,26 +201,40 @@ bool coh_is_shared(struct vmfs_fs *fs, uint64_t voff)
 	return !look(fs, voff, LOCK_TYPE_FD, &rec, NULL) && rec.mode == LOCK_READ_ONLY;
 }
 
-static int note_read(struct coh *c, uint64_t voff, uint64_t epoch, struct err *err)
+/* Reads the lock.  What any thread fetches from now on needs validation. */
+static int observe(struct vmfs_fs *fs, uint64_t voff, uint32_t type, struct vmfs_lock_seen *seen, struct err *err)
+{
+	const uint64_t fetches = md_guard_fetches(fs->md, voff);
+	struct lock_rec rec;
+	const int rc = look(fs, voff, type, &rec, err);
+
+	if (rc)
+		return rc;
+	*seen = (struct vmfs_lock_seen){ voff, md_guard_seen(fs->md, voff, rec.token), fetches };
+	if (rec.mode == LOCK_FREE || rec.mode == LOCK_READ_ONLY)
+		coh_view_add(fs, seen);
+	else
+		coh_view_clear();       /* a writer changes the contents without a new token */
+	return 0;
+}
+
+static int note_read(struct coh *c, const struct vmfs_lock_seen *seen, struct err *err)
 {
 	for (unsigned i = 0; i < c->nreads; i++)
-		if (c->read[i].voff == voff)
+		if (c->read[i].voff == seen->voff)
 			return 0;       /* an earlier epoch is found invalid at the end */
 	if (c->nreads == COH_READS)
 		return err_set(err, ERR_INVALID, "an operation that reads more than %u objects",
 			       COH_READS);
-	c->read[c->nreads++] = (struct coh_read){
-		.voff = voff, .epoch = epoch, .fetches = md_guard_fetches(c->fs->md, voff),
-	};
+	c->read[c->nreads++] = *seen;
 	return 0;
 }
 
 int coh_read(struct vmfs_fs *fs, uint64_t voff, uint32_t type, struct err *err)
 {
 	struct coh *c = scope(fs);
-	struct lock_rec rec;
+	struct vmfs_lock_seen seen;
 	struct coh_lock *l;
-	uint64_t epoch;
 	int rc;
 
 	if (!c)
@@ -238,22 +252,12 @@ int coh_read(struct vmfs_fs *fs, uint64_t voff, uint32_t type, struct err *err)
 	}
 	if (c->firmly)
 		return coh_write(fs, voff, type, err);
-	epoch = coh_view_find(fs, voff);
-	if (epoch)
-		return note_read(c, voff, epoch, err);
-	rc = look(fs, voff, type, &rec, err);
+	rc = coh_view_find(fs, voff, &seen) ? 0 : observe(fs, voff, type, &seen, err);
 	if (rc == -EBUSY) {
 		coh_conflict(fs, voff, type);
 		c->only_read = true;
 	}
-	if (rc)
-		return rc;
-	epoch = md_guard_seen(fs->md, voff, rec.token);
-	if (rec.mode == LOCK_FREE || rec.mode == LOCK_READ_ONLY)
-		coh_view_add(fs, voff, epoch);
-	else
-		coh_view_clear();       /* a writer changes the contents without a new token */
-	return note_read(c, voff, epoch, err);
+	return rc ? rc : note_read(c, &seen, err);
 }
 
 void coh_read_content(struct vmfs_fs *fs)
@@ -296,8 +300,8 @@ static bool valid(struct coh *c)
 	struct vmfs_fs *fs = c->fs;
 
 	for (unsigned i = 0; i < c->nreads; i++) {
-		const struct coh_read *r = &c->read[i];
-		struct lock_rec rec;
+		const struct vmfs_lock_seen *r = &c->read[i];
+		struct vmfs_lock_seen now;
 
 		if (md_guard_epoch(fs->md, r->voff) != r->epoch)
 			return false;
@@ -311,8 +315,7 @@ static bool valid(struct coh *c)
 				return false;
 			continue;
 		}
-		if (look(fs, r->voff, 0, &rec, NULL) ||
-		    md_guard_seen(fs->md, r->voff, rec.token) != r->epoch)
+		if (observe(fs, r->voff, 0, &now, NULL) || now.epoch != r->epoch)
 			return false;
 	}
 	return true;

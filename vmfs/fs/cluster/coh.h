@@ -21,6 +21,7 @@
 
 #include "common/err.h"
 #include "vmfs/fs/cluster/turn.h"
+#include "vmfs/vmfs.h"
 
 struct vmfs_fs;
 struct vmfs_inode;
@@ -56,9 +57,7 @@ struct coh {
 		bool read;              /* pinned since it was held, for this run */
 	} lock[COH_LOCKS];
 	unsigned nlocks;
-	struct coh_read {
-		uint64_t voff, epoch, fetches;
-	} read[COH_READS];
+	struct vmfs_lock_seen read[COH_READS];
 	unsigned nreads;
 	struct vmfs_inode *deferred;    /* to be destroyed at the end */
 };
@@ -106,9 +105,9 @@ void inode_finish(struct vmfs_inode *inode);
 int coh_wait_lock_direct(struct vmfs_fs *fs, uint64_t voff, uint32_t type, bool fua, uint64_t *token,
 			 struct err *err);
 
-/* view.c: the epoch in which this thread's view found the lock at @voff without a writer; 0: it has not. */
-uint64_t coh_view_find(struct vmfs_fs *fs, uint64_t voff);
-void coh_view_add(struct vmfs_fs *fs, uint64_t voff, uint64_t epoch);
+/* view.c: has this thread's view found the lock at @voff without a writer? */
+bool coh_view_find(struct vmfs_fs *fs, uint64_t voff, struct vmfs_lock_seen *seen);
+void coh_view_add(struct vmfs_fs *fs, const struct vmfs_lock_seen *seen);
 void coh_view_clear(void);
 
 /* A thread that looks which of our locks others want. */

@@ -37,24 +37,35 @@ static struct vmfs_view *view_of(struct vmfs_fs *fs)
 	return v;
 }
 
-uint64_t coh_view_find(struct vmfs_fs *fs, uint64_t voff)
+static unsigned index_of(const struct vmfs_view *v, uint64_t voff)
 {
-	const struct vmfs_view *v = view_of(fs);
+	unsigned i = 0;
 
-	for (unsigned i = 0; v && i < v->n; i++)
-		if (v->lock[i].voff == voff)
-			return v->lock[i].epoch;
-	return 0;
+	while (i < v->n && v->lock[i].voff != voff)
+		i++;
+	return i;
 }
 
-void coh_view_add(struct vmfs_fs *fs, uint64_t voff, uint64_t epoch)
+bool coh_view_find(struct vmfs_fs *fs, uint64_t voff, struct vmfs_lock_seen *seen)
+{
+	const struct vmfs_view *v = view_of(fs);
+	const unsigned i = v ? index_of(v, voff) : 0;
+
+	if (!v || i == v->n)
+		return false;
+	*seen = v->lock[i];
+	return true;
+}
+
+void coh_view_add(struct vmfs_fs *fs, const struct vmfs_lock_seen *seen)
 {
 	struct vmfs_view *v = view_of(fs);
+	const unsigned i = v ? index_of(v, seen->voff) : 0;
 
-	if (!v || v->n == ARRAY_LEN(v->lock))
+	if (!v || i == ARRAY_LEN(v->lock))
 		return;
-	v->lock[v->n].voff = voff;
-	v->lock[v->n++].epoch = epoch;
+	v->lock[i] = *seen;
+	v->n += i == v->n;
 }
 
 void coh_view_clear(void)
