@@ -159,11 +159,13 @@ static int write_in_place(struct vmfs_inode *inode, const struct vmfs_fd *fd, st
 static int fill(struct vmfs_fs *fs, uint64_t voff, uint64_t bytes, struct content c, uint64_t from,
 		uint64_t len, struct err *err)
 {
-	int rc = from ? data_zero(fs, voff, from, err) : 0;
+	/* Around a small write, one request zeroes both sides. */
+	const bool whole = from && len <= bytes / 8;
+	int rc = from ? data_zero(fs, voff, whole ? bytes : from, err) : 0;
 
 	if (!rc)
 		rc = put_content(fs, c, len, voff + from, err);
-	if (!rc && from + len < bytes)
+	if (!rc && !whole && from + len < bytes)
 		rc = data_zero(fs, voff + from + len, bytes - from - len, err);
 	return rc;
 }

@@ -167,15 +167,14 @@ int op_write_changed(struct op *op, uint64_t guard, uint64_t under, uint64_t vof
 		     const void *new, size_t len, struct err *err)
 {
 	const uint8_t *n = new;
+	uint8_t buf[4096];
 	int rc = 0;
 
-	for (size_t at = 0, run; !rc && at < len; at += run) {
-		uint8_t buf[MD_SECTOR];
-		const uint8_t *o = old ? (const uint8_t *)old + at : buf;
+	for (size_t at = 0; !rc && at < len; at += MD_SECTOR) {
+		const uint8_t *o = old ? (const uint8_t *)old + at : buf + at % sizeof(buf);
 
-		run = MD_SECTOR;
-		if (!old)
-			rc = md_read(op->fs->md, op->t, under, voff + at, buf, sizeof(buf), err);
+		if (o == buf)
+			rc = md_read(op->fs->md, op->t, under, voff + at, buf, min_u64(len - at, sizeof(buf)), err);
 		if (!rc && memcmp(o, n + at, MD_SECTOR))
 			rc = md_write(op->t, guard, voff + at, n + at, MD_SECTOR, err);
 	}
