@@ -2,8 +2,9 @@
 #include "common/mounts.h"
 
 #include <libmount/libmount.h>
+#include <sys/sysmacros.h>
 
-bool mounts_any(bool (*match)(const char *source, const char *target, const void *ctx), const void *ctx)
+static bool any(bool (*match)(struct libmnt_fs *fs, const void *ctx), const void *ctx)
 {
 	struct libmnt_table *table = mnt_new_table_from_file("/proc/self/mountinfo");
 	struct libmnt_iter *iter = mnt_new_iter(MNT_ITER_FORWARD);
@@ -11,9 +12,35 @@ bool mounts_any(bool (*match)(const char *source, const char *target, const void
 	bool found = false;
 
 	while (!found && table && iter && mnt_table_next_fs(table, iter, &fs) == 0)
-		if (mnt_fs_match_fstype(fs, "fuse.vmfs"))
-			found = match(mnt_fs_get_source(fs) ?: "", mnt_fs_get_target(fs), ctx);
+		found = mnt_fs_match_fstype(fs, "fuse.vmfs") && match(fs, ctx);
 	mnt_free_iter(iter);
 	mnt_unref_table(table);
 	return found;
+}
+
+struct name_filter {
+	bool (*match)(const char *source, const char *target, const void *ctx);
+	const void *ctx;
+};
+
+static bool has_names(struct libmnt_fs *fs, const void *ctx)
+{
+	const struct name_filter *filter = ctx;
+
+	return filter->match(mnt_fs_get_source(fs) ?: "", mnt_fs_get_target(fs), filter->ctx);
+}
+
+bool mounts_any(bool (*match)(const char *source, const char *target, const void *ctx), const void *ctx)
+{
+	return any(has_names, &(struct name_filter){ match, ctx });
+}
+
+static bool has_device(struct libmnt_fs *fs, const void *device)
+{
+	return mnt_fs_get_devno(fs) == *(const dev_t *)device;
+}
+
+bool mounts_have_device(dev_t device)
+{
+	return major(device) == 0 && any(has_device, &device);
 }

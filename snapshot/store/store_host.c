@@ -17,6 +17,7 @@
 #include "common/checked.h"
 #include "common/clock.h"
 #include "common/mem.h"
+#include "common/mounts.h"
 #include "common/uuid.h"
 #include "snapshot/store/store_lun.h"
 
@@ -31,6 +32,7 @@ struct host_file {
 	struct snap_file f;
 	const struct snap_mounts *mounts;       /* the store's */
 	int fd;
+	dev_t device;
 	_Atomic int copy_fd;            /* the same file, to which the device copies, or nobody; or: */
 #define NOT_ASKED -1
 #define NOT_ON_VOLUME -2
@@ -233,18 +235,19 @@ static int host_room(struct snap_file *f, uint64_t *free, uint64_t *unit, struct
 	return 0;
 }
 
-static bool is_on_fuse(int fd)
+/* On a shared VMFS volume, statfs() reads every cluster header, so it is the last resort. */
+static bool is_on_fuse(const struct host_file *h)
 {
 	struct statfs fs;
 
-	return !fstatfs(fd, &fs) && fs.f_type == FUSE_SUPER_MAGIC;
+	return mounts_have_device(h->device) || (!fstatfs(h->fd, &fs) && fs.f_type == FUSE_SUPER_MAGIC);
 }
 
 static int host_verify(struct snap_file *f, snap_damaged *found, void *ctx, struct err *err)
 {
 	struct snap_ioc_verify v = { 0 };
 
-	if (!is_on_fuse(host(f)->fd))
+	if (!is_on_fuse(host(f)))
 		return 0;
 	if (ioctl(host(f)->fd, SNAP_IOC_VERIFY, &v))    /* other FUSE file systems do not know the request */
 		return errno == ENOTTY || errno == ENOSYS || errno == EINVAL || errno == EOPNOTSUPP ? 0 :
@@ -266,7 +269,7 @@ static int host_stamp(struct snap_file *f, bool seal, struct snap_stamp *out, st
 	struct stat st;
 	int r;
 
-	if (is_on_fuse(fd) && !ioctl(fd, seal ? SNAP_IOC_SEAL : SNAP_IOC_STAMP, out))
+	if (is_on_fuse(host(f)) && !ioctl(fd, seal ? SNAP_IOC_SEAL : SNAP_IOC_STAMP, out))
 		return 0;
 	r = fstat(fd, &st);
 	if (!r && seal && S_ISREG(st.st_mode) && st.st_mtim.tv_sec > old &&
@@ -311,7 +314,7 @@ static int lock(int fd, bool write, const char *path, struct err *err)
 /* Locks are this machine's.  Who writes to it on another one is known to the volume's process. */
 static int keep_hosts_off(int fd, const char *path, struct err *err)
 {
-	if (!is_on_fuse(fd) || !ioctl(fd, SNAP_IOC_KEEP))
+	if (!ioctl(fd, SNAP_IOC_KEEP))
 		return 0;
 	if (errno == EBUSY)
 		return err_set(err, ERR_BUSY, "%s is in use by another host", path);
@@ -335,13 +338,16 @@ static int open_file(const char *path, unsigned flags, struct snap_file **f, str
 		r = err_sys(err, errno, "open %s", path);
 	} else if (!h->path) {
 		r = err_set(err, ERR_NOMEM, "%s", path);
-	} else if (fstat(h->fd, &st) == 0 && !S_ISREG(st.st_mode) && !S_ISBLK(st.st_mode)) {
-		r = err_set(err, ERR_INVALID, "%s is neither a file nor a device", path);
-	} else if (!(flags & SNAP_LOOK)) {
+	} else if (fstat(h->fd, &st) == 0) {
+		h->device = st.st_dev;
+		if (!S_ISREG(st.st_mode) && !S_ISBLK(st.st_mode))
+			r = err_set(err, ERR_INVALID, "%s is neither a file nor a device", path);
+	}
+	if (!r && !(flags & SNAP_LOOK)) {
 		r = lock(h->fd, flags & SNAP_WRITE, path, err);
-		if (!r && (flags & (SNAP_CONTENT | SNAP_WRITE | SNAP_LUN)) == SNAP_CONTENT)
+		if (!r && (flags & (SNAP_CONTENT | SNAP_WRITE | SNAP_LUN)) == SNAP_CONTENT && is_on_fuse(h))
 			r = keep_hosts_off(h->fd, path, err);
-		h->f.served = !r && flags & SNAP_CONTENT && flags & SNAP_WRITE && is_on_fuse(h->fd) && !ioctl(h->fd, SNAP_IOC_COMMIT);
+		h->f.served = !r && flags & SNAP_CONTENT && flags & SNAP_WRITE && is_on_fuse(h) && !ioctl(h->fd, SNAP_IOC_COMMIT);
 	}
 	if (r) {
 		if (h->fd >= 0)
