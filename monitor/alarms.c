@@ -11,6 +11,7 @@
 
 #define INTERVAL_S 2u
 #define SETTLE_S 15u /* after a start, for the other hosts to appear */
+#define SAME_RESTART_S 60u
 #define ABSENCE_S 8u /* until an alarm ends */
 #define KEPT_S (7u * 86400)
 #define MAX_ALARMS 2000u
@@ -144,16 +145,26 @@ static void raise_alarm(json_t *alarms, const char *key, json_t *condition)
 		    js_string(alarm, "message"));
 }
 
+/* When the coordinator has died, the host that stands in and the next coordinator may both announce a restart. */
+static bool is_same_restart(const json_t *alarm)
+{
+	return js_is(alarm, "type", "ha-restart") && clock_wall_s() - js_number(alarm, "time") < SAME_RESTART_S;
+}
+
 static void update_alarm(json_t *alarms, const char *key, json_t *condition)
 {
 	json_t *alarm = json_object_get(alarms, key);
 	const bool active = js_is(alarm, "state", "active");
+	const bool worse = js_is(condition, "severity", "critical") && js_is(alarm, "severity", "warning");
+	const uint64_t occurred = js_number(condition, "occurred");
+	const bool news = occurred ? occurred > js_number(alarm, "occurred") : !active || worse;
 
-	if (js_number(condition, "occurred")
-		    ? js_number(condition, "occurred") > js_number(alarm, "occurred")
-		    : !active || (js_is(condition, "severity", "critical") && js_is(alarm, "severity", "warning"))) {
+	if (news && active && is_same_restart(alarm)) {
+		json_object_update(alarm, condition);
+		touch(alarm);
+	} else if (news) {
 		raise_alarm(alarms, key, condition);
-	} else if (active && !js_number(condition, "occurred")) {
+	} else if (active && !occurred) {
 		json_auto_t *before = json_copy(alarm);
 
 		json_object_set(alarm, "message", json_object_get(condition, "message"));

@@ -81,11 +81,9 @@ power_on "$victim"
 lab_settle
 await has_received host-down resolved
 await shows 1 '.snapshots == []' snapshot list web
-for type in datastore-lost host-down; do
+for type in datastore-lost host-down ha-restart; do
 	[ "$(received $type raised)" = 1 ] || fail "$type was not sent once: $(cat "$LAB/hook")"
 done
-# The host that stands in and the next coordinator may both announce the restart.
-[ "$(received ha-restart raised)" -le 2 ] || fail "too many restarts were announced: $(cat "$LAB/hook")"
 expect 2 '[.samples[].time] | length > 3 and .[-1] - .[0] > 100' history web
 
 step "the restored guest finds its disk as it had written it"
