@@ -257,17 +257,6 @@ static int scan_map(struct fsck_ctx *c, const struct vmfs_fd *fd, const uint8_t 
 	return 0;
 }
 
-/* The device wrote the descriptors to memory, so none is in a CPU cache.  A prefetch beyond the buffer is harmless. */
-static void prefetch_next(const struct vmfs_geom *g, const uint8_t *fdbuf)
-{
-	const uintptr_t next = (uintptr_t)fdbuf + g->fd_bytes;
-
-	for (unsigned at = 0; at < 512; at += 64) {
-		__builtin_prefetch((const void *)(next + at));
-		__builtin_prefetch((const void *)(next + g->fd_meta_off + at));
-	}
-}
-
 int fsck_fd_scan(struct fsck_ctx *c, uint64_t index, bool allocated)
 {
 	struct fsck_res *res = &c->res[VMFS_RES_FD];
@@ -284,7 +273,6 @@ int fsck_fd_scan(struct fsck_ctx *c, uint64_t index, bool allocated)
 	info->flags |= FSCK_FD_SEEN;
 	if (!buf)
 		return 0;
-	prefetch_next(&c->g, buf);
 	fsck_fd_load(&c->g, buf, &fd);
 	if (!allocated && (fd.addr != addr || !fd.links ||
 			   le32_at(buf) != LOCK_TYPE_FD))
