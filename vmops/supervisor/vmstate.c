@@ -48,13 +48,12 @@ static int copy_stream(struct stream *t, const char *what, const struct progress
 static int begin(struct supervisor *s, const char *command, int *ours, struct err *err)
 {
 	FD_AUTO int theirs = -1;
-	int r = fd_socketpair(ours, &theirs, err) ?: hv_instance_pass_fd(s->qemu, "state", theirs, err);
+	int r = fd_socketpair(ours, &theirs, err);
 
 	if (!r)
-		r = migration_capability(s, "multifd", false, err)
-			    ?: hv_instance_call(s->qemu, "migrate-set-parameters",
-						json_pack("{s:I}", "max-bandwidth", (json_int_t)1 << 40), NULL, err);
-	return r ?: hv_instance_call(s->qemu, command, json_pack("{s:s}", "uri", "fd:state"), NULL, err);
+		r = hv_instance_call(s->qemu, "migrate-set-parameters",
+				     json_pack("{s:I}", "max-bandwidth", (json_int_t)1 << 40), NULL, err);
+	return r ?: migration_start(s, command, theirs, err);
 }
 
 static int wait_for_end(struct supervisor *s, struct err *err)
