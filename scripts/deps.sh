@@ -66,6 +66,6 @@ deps_install()
 
 deps_apt_install()
 {
-	DEBIAN_FRONTEND=noninteractive apt-get -qq -y -o Acquire::Retries=3 \
+	DEBIAN_FRONTEND=noninteractive apt-get -qq -y -o Acquire::Retries=3 -o DPkg::Lock::Timeout=900 \
 		-o Dpkg::Use-Pty=0 --no-install-recommends install "$@" >/dev/null
 }
