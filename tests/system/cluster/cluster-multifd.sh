@@ -30,6 +30,17 @@ interrupt()
 	runs_on 1 web
 }
 
+throttle()
+{
+	on 0 tc qdisc replace dev san2 root tbf rate "$1" burst 256k latency 100ms
+}
+
+stall_datastore()
+{
+	on 2 pkill -STOP -x vmfs-fuse
+	throttle 10gbit
+}
+
 lab_cluster 3
 guest_create virtio
 on 3 hv start web
@@ -55,7 +66,7 @@ done
 on 1 hv snapshot create --memory web
 
 refused 1 'one channel only' migrate web host2 --channels 2 --bandwidth 1M
-on 0 tc qdisc add dev san2 root tbf rate 16mbit burst 256k latency 100ms
+throttle 16mbit
 LIMIT=8 interrupt true
 await has_connections 0
 interrupt unplug 2 san
@@ -66,6 +77,26 @@ interrupt power_off 2
 power_on 2
 lab_settle
 
+throttle 16mbit
+interrupt stall_datastore
+power_off 2
+power_on 2
+lab_settle
+
+step "the source dies"
+throttle 16mbit
+on 3 hv migrate web host2 --channels 3 &
+migration=$!
+await has_connections 4
+power_off 1
+! wait $migration || fail "the migration reported success"
+await on 2 sh -c '! pgrep qemu-system'
+throttle 10gbit
+power_on 1
+lab_settle
+await on 1 hv start web
+guest_runs 2
+
 step "an evacuation"
 power_off 3
 for vm in a b c; do
@@ -74,5 +105,5 @@ for vm in a b c; do
 done
 lab_settle
 expect 1 '.moves | length == 4' host maintenance enter
-guest_runs 1 512
+guest_runs 2 512
 lab_check

@@ -139,10 +139,10 @@ class Checker:
         directories = {view["directory"] for view in views}
         if len(directories) > 1:
             raise Violation("M2", f"the hosts keep the cluster's state in {directories}")
-        for host, expected in self.addresses.items():
-            seen = {view["hosts"][host - 1].get("second_address", "none") for view in views}
+        for (host, kind), expected in self.addresses.items():
+            seen = {view["hosts"][host - 1].get(f"{kind}_address", "none") for view in views}
             if len(seen) > 1 or expected not in (None, *seen):
-                raise Violation("M2", f"the second address of host{host} should be {expected}: {seen}")
+                raise Violation("M2", f"the {kind} address of host{host} should be {expected}: {seen}")
         shared = "spare" in views[0]["datastores"]
         for host in lab.hosts:
             present = any(found["name"] == "spare" for found in lab.must(host, "datastore", "list")["datastores"])

@@ -264,21 +264,23 @@ def cluster_datastore(c):
             c.checker.spare_datastore = False
 
 
+def toggle_address(c, host, kind):
+    with c.checker.changing_hosts:
+        address = "none" if c.checker.addresses.get((host, kind), "none") != "none" else f"198.51.100.{host}"
+        c.checker.addresses[host, kind] = None
+        if c.hv("cluster", "address", f"host{host}", address, f"--{kind}").ok:
+            c.checker.addresses[host, kind] = address
+
+
 @operation(1)
 def second_address(c):
     """The first host never gets one, because a second link would heal the partitions."""
-    host = c.rnd.choice(c.lab.hosts[1:])
-    with c.checker.changing_hosts:
-        address = "none" if c.checker.addresses.get(host, "none") != "none" else f"198.51.100.{host}"
-        c.checker.addresses[host] = None
-        if c.hv("cluster", "address", f"host{host}", address, "--second").ok:
-            c.checker.addresses[host] = address
+    toggle_address(c, c.rnd.choice(c.lab.hosts[1:]), "second")
 
 
 @operation(1)
 def migration_address(c):
-    host = c.rnd.choice(c.lab.hosts)
-    c.hv("cluster", "address", f"host{host}", c.rnd.choice(["none", f"198.51.100.{host}"]), "--migration")
+    toggle_address(c, c.rnd.choice(c.lab.hosts), "migration")
 
 
 @operation(1)
