@@ -13,10 +13,11 @@ HUGE_HEAP = "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=%d:glibc.malloc.mmap_ma
 HUGE_BUFFERS = "--iomem_align=%d" % (4 * MIB)
 
 
-def fio(*args):
-    """Runs fio with nothing cached: what it says of the reads, or of the writes, and "cpu", fio's own CPU time by the time
+def fio(*args, cold=True):
+    """Runs fio (if @cold, uncached): what it says of the reads, or of the writes, and "cpu", fio's own CPU time by the time
     that it took."""
-    drop_caches()
+    if cold:
+        drop_caches()
     p = subprocess.run(["fio", "--name=bench", "--output-format=json", "--group_reporting",
                         "--ioengine=libaio", "--randrepeat=0", HUGE_BUFFERS] + [str(a) for a in args],
                        env={**os.environ, "GLIBC_TUNABLES": HUGE_HEAP},

@@ -128,7 +128,7 @@ class Vhost:
         _, block, rw, depth, seq = case
         r = fio("--filename=" + path, "--ioengine=" + engine, "--direct=1", "--bs=%d" % block,
                 "--iodepth=%d" % depth, "--rw=%s%s" % ("" if seq else "rand", rw), "--size=%d" % self.size,
-                "--time_based", "--runtime=%dms" % (1000 * self.seconds), *more)
+                "--time_based", "--runtime=%dms" % (1000 * self.seconds), *more, cold=False)
         return r["iops"], r["iops"] / max(r["cpu"], 0.001)
 
     def peers(self, case):

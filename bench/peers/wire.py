@@ -8,7 +8,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
-COUNTERS = ("reads", "writes", "flushes", "ATS", "KiB", "lock packets")
+COUNTERS = ("reads", "writes", "flushes", "ATS", "KiB written", "lock packets")
 # By SCSI operation code.  WRITE SAME and UNMAP count as writes.
 KINDS = {0x28: "reads", 0x88: "reads", 0x2a: "writes", 0x8a: "writes", 0x41: "writes", 0x42: "writes", 0x93: "writes",
          0x35: "flushes", 0x91: "flushes", 0x89: "ATS"}
@@ -49,7 +49,8 @@ class Wires:
         while len(header := stream.read(HEADER_BYTES)) == HEADER_BYTES:
             if header[0] & 0x3f == SCSI_COMMAND and header[32] in KINDS:
                 self.counts[KINDS[header[32]]] += 1
-                self.counts["KiB"] += int.from_bytes(header[20:24], "big") / 1024
+                if KINDS[header[32]] == "writes":
+                    self.counts["KiB written"] += int.from_bytes(header[20:24], "big") / 1024
             yield header + stream.read(4 * header[4] + (int.from_bytes(header[5:8], "big") + 3) // 4 * 4)
 
     @staticmethod
