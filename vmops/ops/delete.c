@@ -166,6 +166,28 @@ static int op_delete(struct vm_call *c)
 	return inventory_update(c, NULL);
 }
 
+/* The .vmx is deleted first.  Without it, nothing shows which files were the VM's own, so they are only reported. */
+static int recover(struct vm_call *c)
+{
+	MEM_AUTO char *vmx = NULL;
+	char dir[PATH_MAX];
+	int r = vm_resolve(c->env, js_string(c->args, "vm") ?: "", &vmx, c->err);
+
+	r = r ?: vm_datastore_require(c->env, vmx, c->err);
+	if (r)
+		return r == -ENOENT ? -EINTR : r;
+	if (!access(vmx, F_OK) || errno != ENOENT)
+		return -EINTR;
+	r = vm_run_anywhere(c, "unregister", json_pack("{s:s}", "vm", vmx), NULL);
+	if (r)
+		return r;
+	if (!access(path_beside(dir, vmx, ""), F_OK))
+		return err_set(c->err, ERR_EXISTS,
+			       "the VM is deleted, but %s is left; remove the files that no other VM needs", dir);
+	js_str(c->result, "deleted", vmx);
+	return 0;
+}
+
 static const struct vm_op operations[] = {
 	{ .name = "delete",
 	  .summary = "delete a VM with its disks and snapshots",
@@ -173,6 +195,7 @@ static const struct vm_op operations[] = {
 				       "also its disks in other directories, unless another VM uses them" }),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_INVENTORY,
 	  .lock = VM_LOCK_VM,
-	  .run = op_delete },
+	  .run = op_delete,
+	  .recover = recover },
 };
 VM_REGISTER(operations)

@@ -81,5 +81,23 @@ start_hostd
 await gone "$qemu"
 await has vm .last_exit.reason 'lock lost'
 other unmount "$T/mnt-other"
+
+echo "deletions that a restart has interrupted"
+id=9000
+for name in whole half empty; do
+	hv create $name -d ds --memory 16 --register
+	jq -n --arg vm $name --argjson id $((++id)) \
+		'{version: 1, task: {$id, operation: "delete", user: "root", state: "running"}, arguments: {$vm}}' \
+		>"$T/state/tasks/$id.json"
+done
+half=$(field half .vmx)
+rm -r "$half" "$(dirname "$(field empty .vmx)")"
+kill -KILL "$HOSTD"
+await gone "$HOSTD"
+start_hostd
+refused 1 'repeat the command' hv task wait 9001
+refused 1 "${half%/*}/ is left" hv task wait 9002
+hv task wait 9003
+equal "$(hv list --json | jq -c '[.machines[].registered] | sort')" '["vm","whole"]'
 hv datastore remove ds
 "$FSCK" -n "$IMG"
