@@ -95,9 +95,10 @@ rm -r "$half" "$(dirname "$(field empty .vmx)")"
 kill -KILL "$HOSTD"
 await gone "$HOSTD"
 start_hostd
-refused 1 'repeat the command' hv task wait 9001
-refused 1 "${half%/*}/ is left" hv task wait 9002
-hv task wait 9003
+task_says() { hv task list --json | jq -r ".tasks[] | select(.id == $1) | .error.desc // .state" | grep -F "$2"; }
+await task_says 9001 'repeat the command'
+await task_says 9002 "${half%/*}/ is left"
+await task_says 9003 'done'
 equal "$(hv list --json | jq -c '[.machines[].registered] | sort')" '["vm","whole"]'
 hv datastore remove ds
 "$FSCK" -n "$IMG"
