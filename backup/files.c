@@ -23,7 +23,7 @@ struct view {
 static int start_helper(struct vm_call *c, struct view *v)
 {
 	MEM_AUTO char *program = proc_find_helper("lunette-backup-files", LUNETTE_LIBEXECDIR);
-	char set[PATH_MAX], plugin[PATH_MAX], prefix[PATH_MAX];
+	char set[PATH_MAX], plugin[PATH_MAX], prefix[PATH_MAX], views[PATH_MAX];
 	const char *const argv[] = {
 		program ?: "", v->dir, plugin, prefix, hv_kvm_probe(&(struct err){ 0 }) ? "tcg" : "kvm", NULL
 	};
@@ -32,10 +32,10 @@ static int start_helper(struct vm_call *c, struct view *v)
 
 	if (r)
 		return r;
-	path_format(v->dir, "%s/files/%016llx", c->env->control_dirs[0],
+	path_format(v->dir, "%s/%016llx", path_format(views, "%s/files", c->env->control_dirs[0]),
 		    vm_path_hash(path_format(prefix, "%s/B%04u", set, id)));
 	plugin_find("lunette-chain", plugin, sizeof(plugin));
-	return vm_make_private_dir(v->dir, c->err)
+	return vm_make_private_dir(views, c->err)
 		       ?: proc_capture(argv, &(struct proc_limits){ .timeout_s = START_TIMEOUT_S }, NULL, c->err);
 }
 
