@@ -132,7 +132,7 @@ box "hv network add ten --bridge br0 --vlan 10; hv register $DS/small/small.vmx
 	hv set small sched.cpu.shares=high sched.cpu.max=100 sched.mem.min=32 sched.mem.max=128; hv start small"
 CGROUP='cd /sys/fs/cgroup$(cut -d : -f 3 /proc/$(hv status --json small | jq .pid)/cgroup)'
 box systemctl daemon-reload
-equal "$(box "$CGROUP; cat cpu.weight memory.min ../memory.min memory.high" | xargs)" \
+equal "$(box "$CGROUP; cat ../cpu.weight memory.min ../../memory.min memory.high" | xargs)" \
 	"200 $((32 << 20)) $((32 << 20)) $((384 << 20))"
 await box_succeeds "$CGROUP; grep '^nr_throttled [1-9]' cpu.stat"
 box hv set small sched.cpu.max=unlimited
