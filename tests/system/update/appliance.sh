@@ -129,7 +129,7 @@ box 'for v in 1 10; do
 		bridge vlan del dev v$v vid 1; bridge vlan add dev v$v vid $v pvid untagged
 	done'
 box "hv network add ten --bridge br0 --vlan 10; hv register $DS/small/small.vmx
-	hv set small sched.cpu.shares=high sched.cpu.max=100 sched.mem.min=32 sched.mem.max=128; hv start small"
+	hv set small sched.cpu.shares=high sched.cpu.max=500 sched.mem.min=32 sched.mem.max=128; hv start small"
 CGROUP='cd /sys/fs/cgroup$(cut -d : -f 3 /proc/$(hv status --json small | jq .pid)/cgroup)'
 box systemctl daemon-reload
 equal "$(box "$CGROUP; cat ../cpu.weight memory.min ../../memory.min memory.high" | xargs)" \
