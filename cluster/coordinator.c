@@ -54,9 +54,19 @@ static json_t *member_at(const char *dir)
 	return js_is(member, "dir", dir) ? json_incref(member) : NULL;
 }
 
+static bool has_live_holder(const json_t *member, const char *prefix, const char *name, struct vmfs_holder *holder)
+{
+	char path[PATH_MAX];
+
+	return !mnt_file_holder(path_format(path, "%s/%s%s.lck", js_string(member, "dir"), prefix, name),
+				cluster_state.env->control_dirs, holder, NULL) &&
+	       holder->alive;
+}
+
 /* Takes or checks the lock.  Without a @member, releases it. */
 static void keep_lock(const json_t *member, const char *name, struct hv_lock **lock)
 {
+	struct vmfs_holder holder;
 	char path[PATH_MAX];
 
 	if (member && !*lock && check_datastore(member, NULL))
@@ -65,7 +75,8 @@ static void keep_lock(const json_t *member, const char *name, struct hv_lock **l
 		hv_lock_abandon(*lock);
 		*lock = NULL;
 	}
-	if (!*lock && member)
+	/* An attempt on a held lock polls the LUN for a while before it fails. */
+	if (!*lock && member && (!has_live_holder(member, "", name, &holder) || holder.local))
 		(void)hv_lock_take(shared_path(path, member, name), lock, NULL);
 }
 
@@ -113,13 +124,10 @@ static void find_beating_hosts(const json_t *member)
 	json_t *beating = json_object(), *host;
 	json_t *hosts = check_datastore(member, NULL) ? NULL : config_part(member, "hosts");
 	struct vmfs_holder holder;
-	char path[PATH_MAX];
 	const char *name;
 
 	json_object_foreach(hosts, name, host)
-		if (!mnt_file_holder(path_format(path, "%s/host-%s.lck", js_string(member, "dir"), name),
-				     cluster_state.env->control_dirs, &holder, NULL) &&
-		    holder.alive)
+		if (has_live_holder(member, "host-", name, &holder))
 			js_str(beating, name, holder.host);
 	shared_set(&cluster_state.beating, beating);
 }
