@@ -111,6 +111,7 @@ equal "$(box hostname)" first-host
 equal "$(curl -sk --noproxy '*' --json "{\"user\": \"root\", \"password\": \"$PASSWORD\"}" \
 	https://127.0.0.1:8441/api/session | jq -r .role)" admin
 curl -fsk --noproxy '*' -o /dev/null https://127.0.0.1:8441/ui/main.js
+box systemctl restart lunette-hostd # for a certificate with the new name
 
 step "iSCSI"
 LUN=/dev/disk/by-path/ip-10.0.2.2:$PORT-iscsi-$IQN:disk-lun-0
