@@ -67,7 +67,7 @@ cp "${LUNETTE_DEBS:-$T}"/lunette-{storage,hypervisor}_*.deb "$SRC"/tests/system/
 cp "$SRC/scripts/cluster-lab.sh" "$JOB/scripts"
 prepare_guest
 install_host
-timeout 5400 qemu-system-x86_64 -accel tcg -cpu max -m 3072 -nodefaults -display none \
+timeout --foreground 5400 qemu-system-x86_64 -accel tcg -cpu max -m 3072 -nodefaults -display none \
 	-serial "file:$T/console" -serial stdio -kernel "$ROOT"/boot/vmlinuz-* -initrd "$ROOT/boot/initrd" \
 	-append 'root=/dev/vda rw console=ttyS0 quiet mitigations=off cryptomgr.notests no_timer_check tsc=reliable
 		systemd.default_timeout_start_sec=600' \
