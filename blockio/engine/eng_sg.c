@@ -274,12 +274,28 @@ static int judge_gone(struct sg_lun *s)
 	return now - since >= GONE_NS ? -ENODEV : -ENOLINK;
 }
 
+/* Each path reports a fence once.  If this open has not registered, the report is about an earlier one. */
+static bool reports_earlier_fence(struct sg_lun *s, const struct sc_cmd *c)
+{
+	bool registered;
+
+	if (sc_judge(c->status, &c->sense) != SC_PREEMPTED || c->sense.key != SC_KEY_ATTENTION)
+		return false;
+	pthread_mutex_lock(&s->paths_mtx);
+	registered = s->key;
+	pthread_mutex_unlock(&s->paths_mtx);
+	return !registered;
+}
+
 static int run_on_unit(struct sg_lun *s, struct sc_cmd *c, unsigned flags)
 {
 	const struct sc_cmd cmd = *c;
-	int r;
+	int r, tries = 0;
 
-	r = s->place.mapped && registers(c) ? run_everywhere(s, &cmd, c, flags) : run_somewhere(s, c, flags);
+	do {
+		*c = cmd;
+		r = s->place.mapped && registers(c) ? run_everywhere(s, &cmd, c, flags) : run_somewhere(s, c, flags);
+	} while (!r && reports_earlier_fence(s, c) && ++tries < MAX_PATH_TRIES);
 	for (int n = 0; n < SG_CONFLICT_TRIES && !r && !registers(c); n++) {
 		if (sc_errno(sc_judge(c->status, &c->sense)) != -EBADE || !sg_register_new_paths(s))
 			break;

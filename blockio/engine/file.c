@@ -311,17 +311,22 @@ static int open_path(const char *path, const struct bio_open_params *p, struct b
 }
 
 /* Sharing a LUN takes commands of its own; past the page cache, which wouldn't see what they change. */
-static void find_scsi(struct file_dev *f, unsigned flags)
+static int find_scsi(struct file_dev *f, unsigned flags, struct err *err)
 {
+	const struct err *why = &f->no_sg;
 	struct stat st;
 
 	if (!f->dev.info.is_block_device || f->dev.info.read_only ||
 	    !(fcntl(f->fd, F_GETFL) & O_DIRECT) || fstat(f->fd, &st))
-		return;
+		return 0;
 	f->sg = sg_open(f->fd, &f->dev, st.st_rdev, flags,
 			ioctl(f->fd, LOOP_GET_STATUS64, &(struct loop_info64){ 0 }) ? &f->no_sg : NULL);
 	if (f->sg)
 		sg_info(f->sg, &f->dev.info);
+	else if (!(flags & BIO_OPEN_NO_CAW) &&
+		 (why->cause == ERR_PATH_LOST || why->cause == ERR_GONE || why->cause == ERR_RESERVATION))
+		return err_set(err, why->cause, "%s; check the LUN's paths and reservations, then try again", why->msg);
+	return 0;
 }
 
 int bio_open(const char *path, const struct bio_open_params *params, struct bio_dev **dev,
@@ -350,6 +355,8 @@ int bio_open(const char *path, const struct bio_open_params *params, struct bio_
 	r = new_file_dev(fd, path, &in, &f, err);
 	if (!r)
 		r = pick_engine(path, p->engine, &f->dev, err);
+	if (!r)
+		r = find_scsi(f, p->flags, err);
 	if (r) {
 		if (f)
 			file_close(&f->dev);
@@ -359,7 +366,6 @@ int bio_open(const char *path, const struct bio_open_params *params, struct bio_
 			unlink(path);
 		return r;
 	}
-	find_scsi(f, p->flags);
 	f->dev.how = *p;
 	*dev = &f->dev;
 	return 0;

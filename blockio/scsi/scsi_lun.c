@@ -11,6 +11,7 @@
 
 #define MS 1000000ull
 #define VPD_BYTES 1024
+#define HOLDER_CHECKS 4
 
 int sc_lun_run(struct sc_lun *lun, struct sc_cmd *c, unsigned flags, enum sc_verdict *v)
 {
@@ -49,10 +50,15 @@ bool sc_lun_flush_fallback(struct sc_lun *lun, const struct sc_cmd *c)
 
 /* ---- what it is ---- */
 
+static bool is_unanswered(int r)
+{
+	return r == -ENOLINK || r == -ETIMEDOUT || r == -EAGAIN;
+}
+
 static int failed(const struct sc_lun *lun, const char *what, const struct sc_cmd *c, int r,
 		  struct err *err)
 {
-	const enum err_cause cause = r == -ENODEV ? ERR_GONE : r == -ENOLINK ? ERR_PATH_LOST :
+	const enum err_cause cause = r == -ENODEV ? ERR_GONE : is_unanswered(r) ? ERR_PATH_LOST :
 		r == -EBADE ? ERR_RESERVATION : ERR_IO;
 
 	return err_set(err, cause, "%s: %s: %s (status %#x, sense %x/%02x/%02x)", lun->name, what,
@@ -109,27 +115,48 @@ static int inquire(struct sc_lun *lun, struct err *err)
 	return 0;
 }
 
-/* Pages that a unit need not have. */
-static void read_pages(struct sc_lun *lun)
+/* Like fetch(), for a command that a unit may reject: that returns 0.  A missing answer is an error, because
+ * it does not show that the feature is missing. */
+static int fetch_optional(struct sc_lun *lun, const char *what, struct sc_cmd *c, uint8_t *buf, struct err *err)
+{
+	int n;
+
+	memset(buf, 0, VPD_BYTES);
+	n = fetch(lun, c, buf);
+	if (is_unanswered(n) || n == -ENODEV)
+		return failed(lun, what, c, n, err);
+	return n < 0 ? 0 : n;
+}
+
+static int read_vpd_pages(struct sc_lun *lun, struct err *err)
+{
+	static const uint8_t pages[] = { 0x83, 0xb0, 0xb2 };
+	uint8_t buf[ARRAY_LEN(pages)][VPD_BYTES];
+	int n[ARRAY_LEN(pages)];
+	struct sc_cmd c;
+
+	for (size_t i = 0; i < ARRAY_LEN(pages); i++) {
+		sc_inquiry(&c, pages[i], VPD_BYTES);
+		n[i] = fetch_optional(lun, "INQUIRY", &c, buf[i], err);
+		if (n[i] < 0)
+			return n[i];
+	}
+	if (!n[0] || sc_wwid_parse(buf[0], (size_t)n[0], lun->wwid, sizeof(lun->wwid)))
+		lun->wwid[0] = 0;
+	if (n[1])
+		sc_limits_parse(buf[1], (size_t)n[1], &lun->lim);
+	if (n[2])
+		sc_provisioning_parse(buf[2], (size_t)n[2], &lun->prov);
+	return 0;
+}
+
+/* Failures are harmless here: the defaults only cost flushes. */
+static void read_mode_pages(struct sc_lun *lun)
 {
 	uint8_t buf[VPD_BYTES] = { 0 };
 	struct sc_cmd c;
 	int n;
 
-	sc_inquiry(&c, 0x83, VPD_BYTES);
-	n = fetch(lun, &c, buf);
-	if (n < 0 || sc_wwid_parse(buf, (size_t)n, lun->wwid, sizeof(lun->wwid)))
-		lun->wwid[0] = 0;
-	memset(buf, 0, sizeof(buf));
-	sc_inquiry(&c, 0xb0, VPD_BYTES);
-	n = fetch(lun, &c, buf);
-	if (n >= 0)
-		sc_limits_parse(buf, (size_t)n, &lun->lim);
-	memset(buf, 0, sizeof(buf));
-	sc_inquiry(&c, 0xb2, VPD_BYTES);
-	n = fetch(lun, &c, buf);
-	if (n >= 0)
-		sc_provisioning_parse(buf, (size_t)n, &lun->prov);
 	sc_mode_sense6(&c);
 	n = fetch(lun, &c, buf);
 	if (n >= 4) {
@@ -142,29 +169,47 @@ static void read_pages(struct sc_lun *lun)
 		lun->write_through = !(buf[6 + buf[3]] & 0x04);
 }
 
+/* During a SCSI-2 reservation READ KEYS conflicts for every host, and TEST UNIT READY for all but the holder.
+ * The holder opens the unit without fencing.  Repeats cover another host's release between the two commands. */
+static int probe_fencing(struct sc_lun *lun, struct err *err)
+{
+	uint8_t buf[VPD_BYTES];
+	struct sc_cmd c;
+
+	for (int i = 0; i < HOLDER_CHECKS; i++) {
+		int r;
+
+		sc_pr_in(&c, SC_PR_READ_KEYS, VPD_BYTES);
+		r = fetch_optional(lun, "READ KEYS", &c, buf, err);
+		lun->can_fence = r >= 8;
+		if (r < 0 || c.status != SC_RESERVATION_CONFLICT)
+			return r < 0 ? r : 0;
+		sc_test_unit_ready(&c);
+		r = sc_lun_run(lun, &c, 0, NULL);
+		if (r)
+			return failed(lun, "TEST UNIT READY", &c, r, err);
+	}
+	return 0;
+}
+
 int sc_lun_open(struct sc_lun *lun, bool rdwr, struct err *err)
 {
-	uint8_t buf[VPD_BYTES] = { 0 };
-	struct sc_cmd c;
-	int n, r = inquire(lun, err);
+	int r = inquire(lun, err);
 
 	pthread_mutex_init(&lun->mtx, NULL);
 	pthread_mutex_init(&lun->copy_mtx, NULL);
 	if (!r)
 		r = sc_lun_capacity(lun, &lun->cap, err);
+	if (!r)
+		r = read_vpd_pages(lun, err);
 	if (r)
 		return r;
-	read_pages(lun);
+	read_mode_pages(lun);
 	if (rdwr && lun->write_protected)
 		return err_set(err, ERR_READ_ONLY, "%s: the unit is write protected", lun->name);
 	atomic_store(&lun->atomic, lun->lim.caw_blocks && !lun->no_caw ? BIO_ATOMIC_CAW :
 		     lun->session ? BIO_ATOMIC_RESERVE6 : BIO_ATOMIC_NONE);
-	if (rdwr) {
-		sc_pr_in(&c, SC_PR_READ_KEYS, VPD_BYTES);
-		n = fetch(lun, &c, buf);
-		lun->can_fence = n >= 8;
-	}
-	return 0;
+	return rdwr ? probe_fencing(lun, err) : 0;
 }
 
 void sc_lun_fini(struct sc_lun *lun)

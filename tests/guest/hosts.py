@@ -57,6 +57,7 @@ def reserve(c):
         a.sh("bio_block write %s 0x100000 1" % path)
         b.fails("bio_block reserve " + b.paths[0], "RESERVATION")
         b.fails("dd if=/dev/zero of=%s bs=4096 count=1 seek=300 oflag=direct 2>&1" % b.paths[0], "error")
+        b.fails("bio_block info " + b.dev, "reservation conflict")
         end()
         b.sh("bio_block write %s 0x100000 2" % b.dev)
     a.fails("bio_block reserve " + a.dev, "UNSUPPORTED")
@@ -104,6 +105,23 @@ def fence_busy(c):
         equal(a.sh("bio_block keys " + a.dev), "", "keys left")
         say("fenced through " + dev)
     limit_reads(0)
+
+
+def fence_reopen(c):
+    """A fenced host can register again at once, while its paths still have to report the fence."""
+    a, b = c.host[1], c.host[2]
+    c.login_all()
+    b.sh("kill -STOP $(pidof multipathd)")  # its path checks would consume the reports
+    b.sh("bio_block register %s 0x%s" % (b.dev, KEY[2]))
+    for _ in range(2):
+        b.sh("udevadm settle")  # so would udev's reads after a close
+        a.sh("bio_block fence %s 0x%s 0x%s" % (a.dev, KEY[1], KEY[2]))
+        a.sh("bio_block unregister %s 0x%s" % (a.dev, KEY[1]))
+        b.sh("bio_block register %s 0x%s" % (b.dev, KEY[2]))
+        equal(a.sh("bio_block keys " + a.dev).split(), [KEY[2]] * len(b.paths), "keys after the return")
+    b.sh("bio_block unregister %s 0x%s" % (b.dev, KEY[2]))
+    b.sh("kill -CONT $(pidof multipathd)")
+    say("registered again")
 
 
 def restart(c):
@@ -437,14 +455,14 @@ def late_path(c):
     c.end()                             # other scenarios expect one port and no CHAP
 
 
-SCENARIOS = {"devices": devices, "reserve": reserve, "fence_busy": fence_busy, "fence": fence, "restart": restart,
-             "crowd": crowd, "copy": copy, "san": san,
+SCENARIOS = {"devices": devices, "reserve": reserve, "fence_busy": fence_busy, "fence_reopen": fence_reopen,
+             "fence": fence, "restart": restart, "crowd": crowd, "copy": copy, "san": san,
              "kill": kill, "back": back, "process": process, "freeze": freeze, "cut": cut, "nap": nap,
              "blink": blink, "stall": stall, "reset": reset, "path": path, "outage": outage, "grow": grow,
              "kill6": lambda c: kill(c, 6), "back6": back, "outage6": lambda c: outage(c, 6),
              "torture": torture, "watchdog": watchdog, "late_path": late_path}
 ALONE = ["restart", "back", "back6"]     # these go on where the one before them ended
-DEFAULT = ["devices", "fence_busy", "crowd", "kill"]
+DEFAULT = ["devices", "fence_busy", "fence_reopen", "crowd", "kill"]
 
 
 def troubles(c):

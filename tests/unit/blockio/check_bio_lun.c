@@ -28,6 +28,43 @@ static void setup(void)
 	OK(fake_host_open(&b, &t, 2, false, &err));
 }
 
+static unsigned disturbed;
+
+static void lose_one(struct fake_scsi *unit, unsigned nexus, const struct sc_cmd *c)
+{
+	(void)nexus;
+	(void)c;
+	unit->lost = unit->commands == disturbed;
+}
+
+static void reserve_during_one(struct fake_scsi *unit, unsigned nexus, const struct sc_cmd *c)
+{
+	(void)c;
+	unit->reserved6 = unit->commands == disturbed ? nexus + 1 : 0;
+}
+
+START_TEST(a_failed_query_is_not_a_missing_feature)
+{
+	const unsigned commands = t.commands / 2;       /* of one open */
+	unsigned refused = 0;
+
+	t.before = _i ? reserve_during_one : lose_one;
+	for (disturbed = 0; disturbed < commands; disturbed++) {
+		t.commands = 0;
+		sc_lun_fini(&a.lun);
+		if (fake_host_open(&a, &t, 1, false, &err)) {
+			ck_assert_int_eq(err.cause, _i ? ERR_RESERVATION : ERR_PATH_LOST);
+			refused++;
+			continue;
+		}
+		ck_assert(a.lun.can_fence);
+		ck_assert_int_eq(atomic_load(&a.lun.atomic), BIO_ATOMIC_CAW);
+		ck_assert_str_eq(a.lun.wwid, b.lun.wwid);
+	}
+	ck_assert_uint_gt(refused, 0);
+}
+END_TEST
+
 /* ---- the trial ---- */
 
 static const struct {
@@ -548,6 +585,7 @@ int main(void)
 
 	tcase_add_checked_fixture(tc, setup, NULL);
 	tcase_add_loop_test(tc, broken_compare_and_write_is_found, 0, ARRAY_LEN(trials));
+	tcase_add_loop_test(tc, a_failed_query_is_not_a_missing_feature, 0, 2);
 	tcase_add_test(tc, what_is_broken_is_not_used);
 	tcase_add_test(tc, compare_writes_compare_and_write);
 	tcase_add_loop_test(tc, a_reset_amid_a_reserved_write, 0, 2);
