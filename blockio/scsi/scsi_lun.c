@@ -11,7 +11,7 @@
 
 #define MS 1000000ull
 #define VPD_BYTES 1024
-#define HOLDER_CHECKS 4
+#define QUERY_TRIES 4
 
 int sc_lun_run(struct sc_lun *lun, struct sc_cmd *c, unsigned flags, enum sc_verdict *v)
 {
@@ -115,17 +115,27 @@ static int inquire(struct sc_lun *lun, struct err *err)
 	return 0;
 }
 
-/* Like fetch(), for a command that a unit may reject: that returns 0.  A missing answer is an error, because
- * it does not show that the feature is missing. */
-static int fetch_optional(struct sc_lun *lun, const char *what, struct sc_cmd *c, uint8_t *buf, struct err *err)
+/*
+ * Like fetch(), for a command that a unit may reject: that returns 0.  A missing answer or a conflict is a
+ * rejection only if it recurs while the unit is ready.  The kernel reports istgt's rejections as transport
+ * errors, and READ KEYS conflicts even for the holder of a SCSI-2 reservation.
+ */
+static int fetch_optional(struct sc_lun *lun, const struct sc_cmd *cmd, uint8_t *buf, struct err *err)
 {
-	int n;
+	for (int i = 0; i < QUERY_TRIES; i++) {
+		struct sc_cmd c = *cmd;
+		int r;
 
-	memset(buf, 0, VPD_BYTES);
-	n = fetch(lun, c, buf);
-	if (is_unanswered(n) || n == -ENODEV)
-		return failed(lun, what, c, n, err);
-	return n < 0 ? 0 : n;
+		memset(buf, 0, VPD_BYTES);
+		r = fetch(lun, &c, buf);
+		if (!is_unanswered(r) && r != -ENODEV && c.status != SC_RESERVATION_CONFLICT)
+			return r < 0 ? 0 : r;
+		sc_test_unit_ready(&c);
+		r = sc_lun_run(lun, &c, 0, NULL);
+		if (r)
+			return failed(lun, "TEST UNIT READY", &c, r, err);
+	}
+	return 0;
 }
 
 static int read_vpd_pages(struct sc_lun *lun, struct err *err)
@@ -137,7 +147,7 @@ static int read_vpd_pages(struct sc_lun *lun, struct err *err)
 
 	for (size_t i = 0; i < ARRAY_LEN(pages); i++) {
 		sc_inquiry(&c, pages[i], VPD_BYTES);
-		n[i] = fetch_optional(lun, "INQUIRY", &c, buf[i], err);
+		n[i] = fetch_optional(lun, &c, buf[i], err);
 		if (n[i] < 0)
 			return n[i];
 	}
@@ -169,27 +179,16 @@ static void read_mode_pages(struct sc_lun *lun)
 		lun->write_through = !(buf[6 + buf[3]] & 0x04);
 }
 
-/* During a SCSI-2 reservation READ KEYS conflicts for every host, and TEST UNIT READY for all but the holder.
- * The holder opens the unit without fencing.  Repeats cover another host's release between the two commands. */
 static int probe_fencing(struct sc_lun *lun, struct err *err)
 {
 	uint8_t buf[VPD_BYTES];
 	struct sc_cmd c;
+	int n;
 
-	for (int i = 0; i < HOLDER_CHECKS; i++) {
-		int r;
-
-		sc_pr_in(&c, SC_PR_READ_KEYS, VPD_BYTES);
-		r = fetch_optional(lun, "READ KEYS", &c, buf, err);
-		lun->can_fence = r >= 8;
-		if (r < 0 || c.status != SC_RESERVATION_CONFLICT)
-			return r < 0 ? r : 0;
-		sc_test_unit_ready(&c);
-		r = sc_lun_run(lun, &c, 0, NULL);
-		if (r)
-			return failed(lun, "TEST UNIT READY", &c, r, err);
-	}
-	return 0;
+	sc_pr_in(&c, SC_PR_READ_KEYS, VPD_BYTES);
+	n = fetch_optional(lun, &c, buf, err);
+	lun->can_fence = n >= 8;
+	return n < 0 ? n : 0;
 }
 
 int sc_lun_open(struct sc_lun *lun, bool rdwr, struct err *err)

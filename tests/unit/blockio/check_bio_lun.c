@@ -28,19 +28,19 @@ static void setup(void)
 	OK(fake_host_open(&b, &t, 2, false, &err));
 }
 
-static unsigned disturbed;
+static unsigned disturbed, duration;    /* in commands */
 
-static void lose_one(struct fake_scsi *unit, unsigned nexus, const struct sc_cmd *c)
+static void lose_path(struct fake_scsi *unit, unsigned nexus, const struct sc_cmd *c)
 {
 	(void)nexus;
 	(void)c;
-	unit->lost = unit->commands == disturbed;
+	unit->lost = unit->commands - disturbed < duration;
 }
 
-static void reserve_during_one(struct fake_scsi *unit, unsigned nexus, const struct sc_cmd *c)
+static void reserve_elsewhere(struct fake_scsi *unit, unsigned nexus, const struct sc_cmd *c)
 {
 	(void)c;
-	unit->reserved6 = unit->commands == disturbed ? nexus + 1 : 0;
+	unit->reserved6 = unit->commands - disturbed < duration ? nexus + 1 : 0;
 }
 
 START_TEST(a_failed_query_is_not_a_missing_feature)
@@ -48,12 +48,13 @@ START_TEST(a_failed_query_is_not_a_missing_feature)
 	const unsigned commands = t.commands / 2;       /* of one open */
 	unsigned refused = 0;
 
-	t.before = _i ? reserve_during_one : lose_one;
+	t.before = _i & 1 ? reserve_elsewhere : lose_path;
+	duration = _i & 2 ? 100 : 1;
 	for (disturbed = 0; disturbed < commands; disturbed++) {
 		t.commands = 0;
 		sc_lun_fini(&a.lun);
 		if (fake_host_open(&a, &t, 1, false, &err)) {
-			ck_assert_int_eq(err.cause, _i ? ERR_RESERVATION : ERR_PATH_LOST);
+			ck_assert_int_eq(err.cause, _i & 1 ? ERR_RESERVATION : ERR_PATH_LOST);
 			refused++;
 			continue;
 		}
@@ -62,6 +63,22 @@ START_TEST(a_failed_query_is_not_a_missing_feature)
 		ck_assert_str_eq(a.lun.wwid, b.lun.wwid);
 	}
 	ck_assert_uint_gt(refused, 0);
+}
+END_TEST
+
+static void lose_provisioning_page(struct fake_scsi *unit, unsigned nexus, const struct sc_cmd *c)
+{
+	(void)nexus;
+	unit->lost = c->cdb[0] == 0x12 && c->cdb[2] == 0xb2;
+}
+
+START_TEST(a_rejection_may_look_like_a_lost_command)
+{
+	t.before = lose_provisioning_page;
+	sc_lun_fini(&a.lun);
+	OK(fake_host_open(&a, &t, 1, false, &err));
+	ck_assert(a.lun.can_fence);
+	ck_assert_int_eq(atomic_load(&a.lun.atomic), BIO_ATOMIC_CAW);
 }
 END_TEST
 
@@ -585,7 +602,8 @@ int main(void)
 
 	tcase_add_checked_fixture(tc, setup, NULL);
 	tcase_add_loop_test(tc, broken_compare_and_write_is_found, 0, ARRAY_LEN(trials));
-	tcase_add_loop_test(tc, a_failed_query_is_not_a_missing_feature, 0, 2);
+	tcase_add_loop_test(tc, a_failed_query_is_not_a_missing_feature, 0, 4);
+	tcase_add_test(tc, a_rejection_may_look_like_a_lost_command);
 	tcase_add_test(tc, what_is_broken_is_not_used);
 	tcase_add_test(tc, compare_writes_compare_and_write);
 	tcase_add_loop_test(tc, a_reset_amid_a_reserved_write, 0, 2);
