@@ -123,5 +123,7 @@ on 1 hv cluster set --drs automatic
 await shows 1 '[.hosts[] | .vms == 1 and .cpu_demand_mhz > .cpu_mhz / 2] | all' cluster status
 expect 1 '.moves == []' drs plan
 on 1 hv stop-all --hard
+# Placement uses the hosts' last reports, which may be a second old.
+for n in 1 2; do await shows $n '[.hosts[] | .vms + .reservations] == [0, 1]' cluster status; done
 expect 2 '.host == "host1"' start low
 lab_check
