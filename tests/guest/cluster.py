@@ -252,8 +252,9 @@ class Cluster:
             m.alive()
             if m.complaint():
                 raise Failed("%s: %s" % (m.name, m.complaint()))
-            return m.acknowledged() >= start + pages
-        wait_for("%s writes on (from %d)" % (m.name, start), more)
+            return m.acknowledged() > seen
+        while (seen := m.acknowledged()) < start + pages:
+            wait_for("%s writes on (from %d, now at %d)" % (m.name, start, seen), more)
 
     def stop(self, m):
         m.sh("kill $(cat /tmp/writer); while kill -0 $(cat /tmp/writer) 2>/dev/null; do usleep 50000; done")
