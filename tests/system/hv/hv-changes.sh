@@ -111,6 +111,8 @@ await panics
 await has_event 'vm.alert.*has panicked'
 hv reset sick
 await has sick .panicked null
+# The BIOS follows a reset with one of its own, which would end a VM that has lost its TPM.  Wait for the guest.
+await panics
 kill -KILL "$(pgrep -x swtpm -P "$(field sick .supervisor_pid)")"
 await has_event 'vm.alert.*lost its TPM'
 hv stop --hard sick
