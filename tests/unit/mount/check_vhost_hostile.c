@@ -159,13 +159,18 @@ END_TEST
 
 /* ---- nothing is left of them ---- */
 
+/* Skips /sys and /proc, which the C library reads briefly in new threads. */
 static unsigned count_fds(void)
 {
 	DIR *d = opendir("/proc/self/fd");
 	unsigned n = 0;
 
-	while (readdir(d))
-		n++;
+	for (const struct dirent *e; (e = readdir(d));) {
+		char target[8] = "";
+
+		n += readlinkat(dirfd(d), e->d_name, target, sizeof(target) - 1) > 0 &&
+		     strncmp(target, "/sys/", 5) != 0 && strncmp(target, "/proc/", 6) != 0;
+	}
 	closedir(d);
 	return n;
 }
