@@ -8,6 +8,7 @@ const guestPrints = (text) => until(() => sh("hv console --log demo").includes(t
 async function screen() {
   await button("Power on").click();
   await see(/^connected/);
+  await button("Shut down").waitFor(); // the screen can connect while the VM is still paused for its start
   assert.equal(await page.evaluate(() => document.activeElement.textContent), "Shut down");
   await guestPrints(">");
   await button("Type").press("Enter");
