@@ -61,6 +61,7 @@ export const session = new Store<Session | null | undefined>(undefined);
 export const logoutReason = new Store("");
 export const notices = new Store<Notice[]>([]);
 const changes = new Store(0);
+let loggingOut = false;
 let operations: Record<string, { role: string; operator: boolean }> = {};
 
 export const isAdmin = (): boolean => session.value?.role === "admin";
@@ -90,19 +91,23 @@ export interface Transfer {
 function request<T>(method: string, url: string, body?: object, transfer?: Transfer): Promise<T> {
   return new Promise((resolve, reject) => {
     const xhr = new XMLHttpRequest();
+    const sender = session.value;
     xhr.open(method, url);
     xhr.responseType = "json";
-    xhr.setRequestHeader("X-CSRF-Token", session.value?.csrf ?? "none");
+    xhr.setRequestHeader("X-CSRF-Token", sender?.csrf ?? "none");
     xhr.upload.onprogress = (event) => transfer?.progress(event.loaded / event.total);
     transfer?.signal.addEventListener("abort", () => xhr.abort());
     xhr.onabort = () => reject(new Error("The upload was cancelled."));
     xhr.onerror = () => reject(new Error("The host cannot be reached."));
     xhr.onload = () => {
-      if (xhr.status === 401 && session.value)
+      // The reply to a logout deletes the cookie, so the login form must not appear before it.
+      const waiting = loggingOut && url !== "/api/session";
+      if (xhr.status === 401 && sender && sender === session.value && !waiting) {
         logoutReason.set(
           "Your session has ended: it has expired, your account has changed, or the host daemon was restarted.",
         );
-      if (xhr.status === 401) session.set(null);
+        session.set(null);
+      }
       if (xhr.status < 300) resolve(xhr.response);
       else reject(new Error(reword(xhr.response?.error?.desc ?? xhr.statusText)));
     };
@@ -120,7 +125,9 @@ export async function logIn(credentials?: object): Promise<void> {
 }
 
 export async function logOut(): Promise<void> {
-  await request("DELETE", "/api/session");
+  if (loggingOut) return;
+  loggingOut = true;
+  await request("DELETE", "/api/session").finally(() => (loggingOut = false));
   session.set(null);
 }
 

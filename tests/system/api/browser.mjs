@@ -49,6 +49,33 @@ async function updates() {
   await see("enter maintenance");
 }
 
+/** Calls "cause", and holds the next request for the path. */
+async function hold(path, cause) {
+  let held;
+  await page.route(`**/api/${path}`, (route) => (held ? route.fallback() : (held = route)));
+  await cause();
+  await until(() => held);
+  return held;
+}
+
+/** A late refusal must not bring up the login form, during a logout or after the next login. */
+async function lateRefusals() {
+  async function refuse(route) {
+    await route.fulfill({ status: 401, json: {} });
+    await (await route.request().response()).finished();
+    await page.evaluate(() => new Promise(requestAnimationFrame));
+    assert.equal(await page.getByLabel("User name").count(), 0);
+  }
+  const first = await hold("call/events", () => go("Events"));
+  const second = await hold("call/user.list", () => go("Accounts"));
+  const logout = await hold("session", logOut);
+  await refuse(first);
+  await logout.continue();
+  await logIn("admin", "secret");
+  await button("Add user").waitFor();
+  await refuse(second);
+}
+
 await test(async () => {
   await logIn("admin", "wrong");
   await see("incorrect user name");
@@ -113,4 +140,5 @@ await test(async () => {
   await logIn("admin", "secret");
   await button("Power on").waitFor();
   assert.equal(await dialog.count(), 0);
+  await lateRefusals();
 });
