@@ -10,6 +10,7 @@ const LUN = "iqn.2026-01.org.lunette.test:array/1";
 const done = new Set();
 const status = (vm) => hv("status", vm);
 const vmx = (vm) => readFileSync(status(vm).vmx, "utf8");
+const listed = (name, state) => page.getByLabel("Inventory").getByTitle(`${name}: ${state}`, { exact: true });
 const datastore = (name) => hv("datastore", "list").datastores.find((d) => d.name === name);
 
 async function task(number, title, steps) {
@@ -183,7 +184,9 @@ async function newVm() {
   await task(22, "register an existing VM", async () => {
     await choose("More", "Unregister");
     await submit("Unregister");
+    await listed("imported", "off").waitFor({ state: "detached" });
     hv("create", "imported", "--dir", "ds", "--memory", "16", "--register");
+    await listed("imported", "off").waitFor();
     await open("san");
     await tab("VMs");
     await button("Register").click();
