@@ -70,13 +70,26 @@ unmount_and_check()
 	done
 }
 
+# kill_daemon PID: returns when the next mount will recover it at once.  Its presence lock (a byte just above 2^62)
+# outlives the process until the kernel has finished its I/O.
+kill_daemon()
+{
+	local locks end=$((SECONDS + ${PATIENCE:-180}))
+
+	locks=$(grep -sho 'WRITE -1 [^ ]* 46116860184273.*' /proc/"$1"/fdinfo/* || true)
+	kill -KILL "$1"
+	while kill -0 "$1" 2>/dev/null || { [ -n "$locks" ] && grep -qF "$locks" /proc/locks; }; do
+		[ $SECONDS -lt $end ] || fail "timed out: the end of process $1 and its locks"
+		sleep 0.01
+	done
+}
+
 killed()
 {
 	local pid
 
 	pid=$(<"$T/pid-$1")
-	kill -KILL "$pid"
-	while kill -0 "$pid" 2>/dev/null; do :; done
+	kill_daemon "$pid"
 	umount -l "$T/mnt-$1" 2>/dev/null || true
 }
 

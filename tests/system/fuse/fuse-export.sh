@@ -61,8 +61,7 @@ for version in 5 6; do
 
 	echo "VMFS-$version: the volume's process is killed; the next one has what the guest had written"
 	pid=$(server_pid)
-	kill -KILL "$pid"
-	while kill -0 "$pid" 2>/dev/null; do :; done
+	kill_daemon "$pid"
 	umount -l "$MNT" 2>/dev/null || true
 	mount_volume
 	"$VMFS" export "$IMG" /thin --vhost-user "$SOCK" --queues 2

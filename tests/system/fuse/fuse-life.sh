@@ -55,8 +55,7 @@ dd if=/dev/urandom of="$MNT/synced" bs=1M count=5 conv=fsync status=none
 cp "$MNT/synced" "$T/synced"
 for i in $(seq 100); do echo "$i" >"$MNT/n$i"; done
 pid=$(server_pid)
-kill -KILL "$pid"
-tail --pid="$pid" -f /dev/null
+kill_daemon "$pid"
 umount "$MNT"
 equal "$("$VMFS" heartbeats --json "$IMG" | jq -r '.heartbeats[0].kind')" "local, dead" "the slot"
 equal "$("$VMFS" info --json "$IMG" | jq .needs_recovery)" true "needs_recovery"

@@ -5,6 +5,7 @@ import re
 import struct
 import subprocess
 import time
+from pathlib import Path
 
 PATIENCE = int(os.environ.get("PATIENCE", 180))
 
@@ -30,11 +31,15 @@ class Host:
                                            stderr=log)
         wait_until(lambda: self.daemon.poll() is not None or os.path.ismount(self.dir), "mount")
         assert self.daemon.poll() is None, self.log.read_text()
+        self.presence = subprocess.getoutput(
+            f"grep -sho 'WRITE -1 [^ ]* 46116860184273.*' /proc/{self.daemon.pid}/fdinfo/*").splitlines()
 
     def kill(self):
+        """Waits for the presence lock, as kill_daemon() in fuse-lib.sh does."""
         self.daemon.kill()
         self.daemon.wait()
         subprocess.run(["umount", "-l", self.dir], check=True)
+        wait_until(lambda: not any(lock in Path("/proc/locks").read_text() for lock in self.presence), "its lock")
 
     def unmount(self):
         subprocess.run(["tools/vmfs-fuse", "-u", self.dir], check=True)

@@ -121,8 +121,7 @@ done
 more 500
 for ((k = 0; k < KILLS; k++)); do
 	pid=$(server_pid)
-	kill -KILL "$pid"
-	while kill -0 "$pid" 2>/dev/null; do :; done
+	kill_daemon "$pid"
 	umount -l "$MNT" 2>/dev/null || true
 	mount_volume
 	serve

@@ -43,8 +43,7 @@ for version in 5 6; do
 		for ((k = 0; k < (KILLS + 3) / 4; k++)); do
 			some_more
 			pid=$(server_pid)
-			kill -KILL "$pid"
-			while kill -0 "$pid" 2>/dev/null; do :; done
+			kill_daemon "$pid"
 			umount -l "$MNT" 2>/dev/null || true
 			# shellcheck disable=SC2086
 			mount_volume $mode
