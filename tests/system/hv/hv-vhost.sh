@@ -72,8 +72,7 @@ echo "a snapshot of the disk, and the volume's process is killed in the middle o
 equal "$("$VMFS" disk --json "$IMG" snapshot /data/data.vmdk | jq -r .disk)" /data/data-000001.vmdk "the disk"
 equal "$("$HV" list --json "$T" | jq -c '.machines[] | [.state, .drives[1].bytes]')" "[\"on\",$((64 << 20))]" "what is listed"
 pid=$(server_pid)
-kill -KILL "$pid"
-while kill -0 "$pid" 2>/dev/null; do :; done
+kill_daemon "$pid"
 umount -l "$MNT" 2>/dev/null || true
 mount_volume
 until "$VMFS" exports --json "$IMG" | jq -e '.exports | length == 1' >/dev/null; do
@@ -148,8 +147,7 @@ echo "one whose volume's process is gone can be ended"
 run
 wait_for '\(booted .*\)'
 pid=$(server_pid)
-kill -KILL "$pid"
-while kill -0 "$pid" 2>/dev/null; do :; done
+kill_daemon "$pid"
 for _ in 1 2; do
 	kill -TERM "$PID"
 	read -rt 0.5 -u 9 || true

@@ -258,8 +258,7 @@ for ((k = 0; k < ${LUNETTE_LIVE_KILLS:-4}; k++)); do
 	op=$!
 	read -rt "0.0$((RANDOM % 100))" -u 9 || true
 	pid=$(server_pid)
-	kill -KILL "$pid"
-	while kill -0 "$pid" 2>/dev/null; do :; done
+	kill_daemon "$pid"
 	wait "$op" || true
 	umount -l "$MNT" 2>/dev/null || true
 	mount_volume

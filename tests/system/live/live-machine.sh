@@ -112,8 +112,7 @@ for k in create delete-all; do
 	"$HV" snapshot $k "$VMX" >"$T/out" 2>&1 &
 	changer=$!
 	pid=$(server_pid)
-	kill -KILL "$pid"
-	while kill -0 "$pid" 2>/dev/null; do :; done
+	kill_daemon "$pid"
 	wait "$changer" || true
 	umount -l "$MNT" 2>/dev/null || true
 	mount_volume

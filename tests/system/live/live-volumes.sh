@@ -178,8 +178,7 @@ killed()
 	local pid
 
 	pid=$(<"$T/pid$1")
-	kill -KILL "$pid"
-	while kill -0 "$pid" 2>/dev/null; do :; done
+	kill_daemon "$pid"
 	umount -l "${MOUNTS[$1]}" 2>/dev/null || true
 }
 
