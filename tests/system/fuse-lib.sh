@@ -70,6 +70,18 @@ unmount_and_check()
 	done
 }
 
+# stop_process PID: returns when all its threads have stopped.  They run on until one of them handles the signal.
+stop_process()
+{
+	local end=$((SECONDS + ${PATIENCE:-180}))
+
+	kill -STOP "$1"
+	while grep -qs '^State:.[^TZ]' /proc/"$1"/task/*/status; do
+		[ $SECONDS -lt $end ] || fail "timed out: stopping process $1"
+		sleep 0.01
+	done
+}
+
 # kill_daemon PID: returns when the next mount will recover it at once.  Its presence lock (a byte just above 2^62)
 # outlives the process until the kernel has finished its I/O.
 kill_daemon()

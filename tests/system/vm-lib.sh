@@ -53,6 +53,12 @@ await()
 	done
 }
 
+# hv list also searches the current directory, where concurrent tests have their VMs.
+list_vms()
+{
+	(cd "$RUN" && hv list --json)
+}
+
 # field VM JQ-FILTER
 field()
 {
@@ -80,7 +86,7 @@ refused()
 
 gone()
 {
-	! grep -qs '^State:.[^Z]' "/proc/$1/status"
+	! grep -qs '^State:.[^Z]' /proc/"$1"/task/*/status
 }
 
 # start_hostd [OPTION...]

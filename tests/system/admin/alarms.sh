@@ -81,7 +81,7 @@ refused 1 'no threshold' hv alarm rule set host-down --threshold 5
 hv set "$NAME" --add-disk 10G >/dev/null
 hv alarm rule set datastore-space --threshold 40
 fallocate -l $(($(stat -f -c '%a * %S' "$MNT") / 2)) "$MNT/half"
-kill -STOP "$(field web .pid)"
+stop_process "$(field web .pid)"
 for type in certificate snapshot-old datastore-space datastore-overcommitted vm-paused; do await received $type raised 1; done
 refused 3 'cause persists' hv alarm clear "$(alarm datastore-space)"
 kill -CONT "$(field web .pid)"
@@ -96,7 +96,7 @@ alarm datastore-overcommitted '.state == "cleared"'
 
 echo "== a datastore that stalls is one alarm, whatever runs on it"
 daemon=$(hv datastore list --json | jq '.datastores[0].pid')
-kill -STOP "$daemon"
+stop_process "$daemon"
 await received datastore-lost raised 1
 hv host bundle "$T/bundle.tgz"
 kill -CONT "$daemon"

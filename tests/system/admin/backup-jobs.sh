@@ -110,6 +110,7 @@ hv backup run slow &
 await result 'any(.tasks[]; .phase == "copy: backup")' task list --running
 refused 3 'already running' hv backup run slow
 kill -KILL $HOSTD
+await gone $HOSTD
 ! wait $! || fail "the interrupted run has reported success"
 start_hostd
 hv backup job set slow --rate 0

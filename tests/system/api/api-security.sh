@@ -15,6 +15,7 @@ server=$(pgrep -P "$HOSTD" -x lunette-api)
 shows '^Uid:(.[1-9][0-9]*){4}$' cat "/proc/$server/status"
 shows '^CapPrm:.0+$' cat "/proc/$server/status"
 kill -KILL "$server"
+await gone "$server"
 python3 "$HERE/security.py" -v Access Files Limits
 server=$(pgrep -P "$HOSTD" -x lunette-api)
 shows '^1$' grep -c api.failed "$T/hostd.log"

@@ -24,7 +24,9 @@ export const row = (text) => main.getByRole("row").filter({ hasText: text }).fir
 export const card = (title) => main.locator("section").filter({ has: page.getByRole("heading", { name: title, exact: true }) });
 export const see = (text, within = page) => within.getByText(text).first().waitFor();
 export const sh = (command) => execFileSync("bash", ["-ec", command], { maxBuffer: 1 << 26 }).toString();
-export const hv = (...args) => JSON.parse(execFileSync("hv", [...args, "--json"], { maxBuffer: 1 << 26 }));
+// hv list also searches the current directory, where concurrent tests have their VMs.
+const HV_OPTIONS = { maxBuffer: 1 << 26, cwd: process.env.LUNETTE_CONTROL_DIR };
+export const hv = (...args) => JSON.parse(execFileSync("hv", [...args, "--json"], HV_OPTIONS));
 
 export async function until(condition) {
   for (const end = Date.now() + PATIENCE_MS; !(await condition()); await page.waitForTimeout(300))

@@ -160,7 +160,7 @@ for v in ${LUNETTE_VERSION:-5 6}; do
 
 	# one dies, one is stopped
 	kill -KILL "$(cat "$T/pid-c")"
-	kill -STOP "$(cat "$T/pid-b")"
+	stop_process "$(cat "$T/pid-b")"
 	for by in "$T/ctl-a" "$none"; do
 		until [ "$(state_by "$by" "$c")" = dead ]; do :; done
 		until [ "$(state_by "$by" "$b")" = suspect ]; do :; done

@@ -122,7 +122,7 @@ done
 echo "a command does not wait in a mount that does not answer"
 mount_volume -o shared
 chmod 755 "$MNT"
-kill -STOP "$(server_pid)"
+stop_process "$(server_pid)"
 sleep 1.1       # until the kernel's attributes expire
 status 3 timeout 60 "$VMFS" info "$MNT"
 kill -CONT "$(server_pid)"

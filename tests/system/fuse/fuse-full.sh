@@ -28,7 +28,7 @@ power_loss()
 {
 	local h
 
-	for h; do kill -STOP "$(host_pid "$h")"; done
+	for h; do stop_process "$(host_pid "$h")"; done
 	for h; do killed "$h"; done
 }
 

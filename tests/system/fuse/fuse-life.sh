@@ -78,7 +78,7 @@ equal "$(stat -c '%u:%g %a' "$MNT/f")" "12:34 600" "uid, gid, umask"
 mount_volume -o exclusive
 pid=$(server_pid)
 sock=$(echo "$LUNETTE_CONTROL_DIR"/*.sock)
-kill -STOP "$pid"
+stop_process "$pid"
 umount -i -c "$MNT"             # asks the stopped process nothing
 mount_volume -o exclusive &
 new=$!

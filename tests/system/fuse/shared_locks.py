@@ -34,6 +34,10 @@ def wait_until(condition):
         time.sleep(0.02)
 
 
+def is_stopped(pid):
+    return set(subprocess.check_output(["ps", "-Lo", "state=", str(pid)]).split()) == {b"T"}
+
+
 class TwoHosts(unittest.TestCase):
     def setUp(self):
         self.a, self.b = (T / m / self.id() for m in ("mnt-a", "mnt-b"))
@@ -153,6 +157,7 @@ class TwoHosts(unittest.TestCase):
         with open(fd):
             os.fsync(fd)
             os.kill(pid, signal.SIGSTOP)
+            wait_until(lambda: is_stopped(pid))
             reader = subprocess.Popen(["grep", "-q", "data", self.b])
             try:
                 wait_until(lambda: reader.poll() is not None or "still waiting" in (T / "log-b").read_text())

@@ -147,7 +147,7 @@ done
 echo "the process of the parent's volume stands still: this one's mount and verbs don't"
 anew
 cp "$T/pid-two" "$T/pid"                # who is continued at the end in any case
-kill -STOP "$(server_pid)"
+stop_process "$(server_pid)"
 rm -f "$T/seen"
 "$LOAD" --rw read --seq --depth 8 --block 65536 --requests $((8 * MIB / 65536)) --out "$T/seen" "$T/0.sock" >"$T/load" 2>&1 &
 load=$!

@@ -57,7 +57,7 @@ refused 3 'in use' hv datastore remove ds
 
 echo "the daemon stalls"
 daemon_pid >"$T/pid"
-kill -STOP "$(server_pid)"
+stop_process "$(server_pid)"
 await bash -c 'hv top --json | grep "datastore unavailable"'
 kill -CONT "$(server_pid)"
 does_rounds 2
@@ -99,6 +99,6 @@ task_says() { hv task list --json | jq -r ".tasks[] | select(.id == $1) | .error
 await task_says 9001 'repeat the command'
 await task_says 9002 "${half%/*}/ is left"
 await task_says 9003 'done'
-equal "$(hv list --json | jq -c '[.machines[].registered] | sort')" '["vm","whole"]'
+equal "$(list_vms | jq -c '[.machines[].registered] | sort')" '["vm","whole"]'
 hv datastore remove ds
 "$FSCK" -n "$IMG"

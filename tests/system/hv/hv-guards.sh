@@ -6,7 +6,7 @@
 
 api() { curl -sS --noproxy '*' --cacert "$T/state/https.pem" --fail-with-body -u "${WHO:-admin}:secret" "https://$ADDRESS:8443/api/call/$1" -d "$2" >&2; }
 account() { echo "$1:$2:$(openssl passwd -6 secret)" >>"$T/users"; }
-state_is() { [ "$(hv list --json | jq -r --arg n "$1" '.machines[] | select(.registered == $n).state')" = "$2" ]; }
+state_is() { [ "$(list_vms | jq -r --arg n "$1" '.machines[] | select(.registered == $n).state')" = "$2" ]; }
 
 ADDRESS=192.0.2.1
 ip address add $ADDRESS/32 dev lo
@@ -60,7 +60,7 @@ grep -q 'need the administrator role' "$T/err" && ! grep -q 'agent is not runnin
 
 echo "a supervisor that does not answer is not an absent VM"
 pid=$(field web .supervisor_pid)
-kill -STOP "$pid"
+stop_process "$pid"
 await state_is web unknown
 status 3 hv host maintenance enter
 kill -CONT "$pid"
@@ -68,7 +68,7 @@ kill -CONT "$pid"
 echo "a stalled datastore affects only its own VMs"
 hv create far -d other -m 16 --register
 pid=$(pgrep -f "vmfs-fuse.* $T/mnt-other")
-kill -STOP "$pid"
+stop_process "$pid"
 await state_is far inaccessible
 state_is web on
 hv datastore list

@@ -91,6 +91,7 @@ hv import "${PROXIED[@]}" "$NAME" "${TO[@]}" --name resumed 2>/dev/null &
 first=$!
 await grep -q stall "$T/faults.log"
 kill -KILL $HOSTD
+await gone $HOSTD
 wait $first && fail "the import has survived its daemon"
 start_hostd
 [ ! -e "$T/mnt-new/resumed/web.vmx" ] || fail "an unfinished import has a .vmx"

@@ -63,11 +63,12 @@ host_forget b
 host_mount b "$URL/$LUN" "allow_volatile_pr,$BEATS"
 echo whole >"$T/mnt-b/f"
 sync "$T/mnt-b/f"
-kill -STOP "$(host_pid b)"
+stop_process "$(host_pid b)"
 (trap - ERR; echo stale >"$T/mnt-b/f") 2>"$T/err-b" &
 stale=$!
 echo new >"$T/mnt-a/f"
 sync "$T/mnt-a/f"
+equal "$(grep -c 'dead: no heartbeat for' "$T/log-a")" 2 "hosts declared dead"
 kill -CONT "$(host_pid b)"
 ! wait "$stale" || fail "a fenced host's write went well"
 ! echo stale 2>"$T/err-b" >"$T/mnt-b/f" || fail "a fenced host writes"
@@ -124,7 +125,7 @@ sync "$T/mnt-b/open"
 if [ -e "$T/reset-a" ] || [ -e "$T/reset-b" ]; then
 	fail "reset"
 fi
-kill -STOP "$(host_pid b)"
+stop_process "$(host_pid b)"
 wait "$WD_B" || true
 [ -e "$T/reset-b" ] || fail "a host that stands still is not reset"
 takes_over

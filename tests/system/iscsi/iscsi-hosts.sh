@@ -26,7 +26,7 @@ pid=$(server_pid)
 equal "$(jq -c '.hosts[0] | [.state, .lunette.fence_mode, (.lunette.key | startswith("0x5646"))]' "$T/out")" \
 	'["self","pr",true]' "fenced by reservations"
 
-kill -STOP "$ISTGT"
+stop_process "$ISTGT"
 until [ "$(state)" = suspended ]; do :; done
 "$VMFS" hosts "$MNT" >"$T/out" 2>"$T/err"
 grep -q '^this host (slot .*) is suspended for .*: the device does not answer$' "$T/out" || fail "hosts: $(cat "$T/out" "$T/err")"

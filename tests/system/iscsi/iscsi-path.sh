@@ -27,7 +27,7 @@ fio --name=queued --filename="$MNT/queued" --size=8M --rw=randwrite --bs=4k --di
 	--verify=crc32c --verify_backlog=64 --verify_state_save=0 --time_based --runtime=20 >"$T/fio.log" &
 QUEUED=$!
 sleep 2
-kill -STOP "$ISTGT"
+stop_process "$ISTGT"
 (cp "$T/f" "$MNT/data" && sync "$MNT/data") &
 DATA=$!
 (for i in $(seq 20); do echo "$i" >"$MNT/x$i" || exit 1; done; sync "$MNT/x20") &

@@ -101,7 +101,7 @@ truncate -s 64M "$MNT/disk"
 load --reconnect --seconds 100000
 until_true answered_more 500
 for i in 1 2 3; do
-	kill -STOP "$(server_pid)"
+	stop_process "$(server_pid)"
 	pause 1.6
 	kill -CONT "$(server_pid)"
 	until_true answered_more $(($(exported requests) + 300))
@@ -177,7 +177,7 @@ on ctl unexport "$IMG" /own.vmdk
 echo "the host stands still, and is taken over"
 export LUNETTE_CONTROL_DIR=$T/ctl2
 pid=$(server_pid)
-kill -STOP "$pid"
+stop_process "$pid"
 export2() { "$VMFS" export "$IMG" /disk --vhost-user "$SOCK" --queues 2; }
 until_true export2
 [ "$(awk '/^State/ { print $2 }' "/proc/$pid/status" 2>/dev/null || echo Z)" != T ] || fail "the other host lives"
