@@ -163,7 +163,9 @@ int vmfs_file_holder(struct vmfs_fs *fs, const char *path, bool (*open_here)(voi
 		     void *ctx, struct vmfs_holder *holder, struct err *err);
 /* Likewise, to explain an -EBUSY: another host that has the lock of @inode, in any mode. */
 int vmfs_other_holder(struct vmfs_inode *inode, struct vmfs_holder *holder, struct err *err);
-/* Has another host tried to change this held file?  Reads the lock; false if that fails. */
+/* After vmfs_hold() gave -EBUSY: ask the writing host to give the file up.  It may ignore the request. */
+void vmfs_request_yield(struct vmfs_inode *inode);
+/* Has another host requested that for this held file?  Reads the lock; false if that fails. */
 bool vmfs_is_wanted(struct vmfs_inode *inode);
 
 /* Passes the locks of files to another host, so that no third host can take them (doc/format/sharing.md).  Start with a

@@ -316,6 +316,8 @@ int mnt_share_hold(struct mnt *m, struct handle *h)
 {
 	int r = mnt_said(vmfs_hold(h->node->inode, mnt_err()));
 
+	if (r == -EBUSY)
+		vmfs_request_yield(h->node->inode);
 	if (r)
 		return r;
 	r = node_held(m, h->node, false);

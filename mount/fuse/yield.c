@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
  * The yield_locks mount option.  Proxmox VE's QEMU takes no image locks, so all that the source of a migration shows is
- * that it has stopped writing.  A file that is held only by writes goes to another host that asks while it is idle.
+ * that it has stopped writing.  A file that is held only by writes goes to another writer while it is idle.
  */
 #include <unistd.h>
 

@@ -133,6 +133,21 @@ class QemuLocks(unittest.TestCase):
         for _ in range(5):
             self.assertFalse(granted(a, WRITES))
 
+    def test_only_a_writer_takes_an_idle_disk(self):
+        host = Host(T, "d", "qemu_locks=0,yield_locks")
+        self.addCleanup(host.unmount)
+        vm, reader = self.open(host), self.open(self.a, "rb")
+        vm.write(b"1")
+        for _ in range(2):
+            self.assertFalse(granted(reader, FORBIDS_WRITES))
+            for mode in fcntl.LOCK_SH, fcntl.LOCK_EX:
+                self.assertRaises(BlockingIOError, fcntl.flock, reader, mode | fcntl.LOCK_NB)
+            subprocess.run(["cp", reader.name, f"{reader.name}.copy"], check=True)
+            self.assertEqual(os.pread(reader.fileno(), 1, 0), b"1")
+            self.busy(os.chown, reader.name, 64055, 64055)
+            self.busy(os.unlink, reader.name)
+        self.assertEqual(vm.write(b"2"), 1)
+
     def test_base_image(self):
         a, b = self.open(self.a), self.open(self.b, "rb")
         lock(b, FORBIDS_WRITES)

@@ -537,8 +537,6 @@ static int wait_lock(struct coh *c, struct coh_lock *l, struct err *err)
 				rc = is_refused_first(c, l->voff) ? 1 : rc;
 				break;
 			}
-			if (held)
-				say_wanted(c->fs, l->voff, l->type);
 		}
 		rc = nap_or_retreat(c, &p, err);
 		if (rc)

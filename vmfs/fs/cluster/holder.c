@@ -120,13 +120,20 @@ int vmfs_other_holder(struct vmfs_inode *inode, struct vmfs_holder *holder, stru
 	return remote_holder(inode->fs, inode->fd_voff, true, holder, err);
 }
 
+void vmfs_request_yield(struct vmfs_inode *inode)
+{
+	struct err ignored;
+
+	lkm_want(inode->fs->host, inode->fd_voff, LOCK_TYPE_FD, &ignored);
+}
+
 bool vmfs_is_wanted(struct vmfs_inode *inode)
 {
 	_Alignas(4096) uint8_t sector[4096];
 	struct vmfs_fs *fs = inode->fs;
 	struct lock_rec lock;
 
-	/* Readers ask for an exclusive lock too, but not for one that has become multi-writer for them. */
+	/* Any operation leaves a hint in an exclusive lock, but only vmfs_request_yield() in a multi-writer one. */
 	return atomic_load(&fs->crowd) &&
 	       !vmfs_volume_read(fs->vol, sector, vmfs_volume_sector(fs->vol), inode->fd_voff, NULL) &&
 	       !lock_decode(sector, LOCK_BYTES, LOCK_TYPE_FD, inode->fd_voff, &lock, NULL) &&
