@@ -1,8 +1,8 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Checks lock.pml: the protocol must hold in several set-ups, and every seeded bug must be found.
+# Checks the models: the protocol must hold in several set-ups, and every seeded bug must be found.
 # usage: run-model.sh [quick|all|long]   (default: quick, or $LUNETTE_SPIN)
-#   quick  half a minute; all  about 20 minutes and 3 GiB; long  the 3-host liveness runs as well
+#   quick  a minute; all  about 20 minutes and 3 GiB; long  the 3-host liveness runs as well
 set -euo pipefail
 
 SRC=$(cd "${srcdir:-$(dirname "$0")/../..}" && pwd)
@@ -113,4 +113,30 @@ one quick ho_release     bug "-DBUG_RELEASE" "$SAFE -DNOREDUCE" "-E"
 one quick ho_notoken     bug "-DBUG_NO_TOKEN" "$SAFE -DNOREDUCE" "-E"
 one all   ho_noreply     bug "-DBUG_NO_REPLY" "$SAFE -DNOREDUCE" "-E"
 one all   ho_noflush     bug "-DBUG_NO_FLUSH" "$SAFE -DNOREDUCE" "-E"
+
+MODEL=$SRC/tests/spin/array.pml
+A="-DCACHE -DKEYS -DERRORS -DREMAP -DROLLBACK"
+one quick array_retained  ok "$A" "$SAFE" "-E"
+one quick array_fua       ok "$A -DFUA" "$SAFE" "-E"
+one quick array_lio       ok "$A -DLIO" "$SAFE" "-E"
+one quick nogate_cache    bug "-DCACHE -DBUG_NO_GATE" "$SAFE" "-E"
+one quick nogate_keys     bug "-DKEYS -DBUG_NO_GATE" "$SAFE" "-E"
+one quick nogate_remap    bug "-DREMAP -DBUG_NO_GATE" "$SAFE" "-E"
+one quick nogate_rollback bug "-DROLLBACK -DBUG_NO_GATE" "$SAFE" "-E"
+one quick soft_ats        bug "-DCACHE -DBUG_SOFT_ATS" "$SAFE" "-E"
+one quick no_rewrite      bug "-DCACHE -DBUG_NO_REWRITE" "$SAFE" "-E"
+one quick retain_released bug "-DCACHE -DBUG_RETAIN_RELEASED" "$SAFE" "-E"
+one quick soft_mark       bug "-DCACHE -DBUG_SOFT_MARK" "$SAFE" "-E"
+one quick read_first      bug "-DCACHE -DBUG_READ_FIRST" "$SAFE" "-E"
+one quick no_register     bug "-DKEYS -DBUG_NO_REGISTER" "$SAFE" "-E"
+one quick no_reserve      bug "-DKEYS -DBUG_NO_RESERVE" "$SAFE" "-E"
+one quick no_second_read  bug "-DKEYS -DBUG_NO_SECOND_READ" "$SAFE" "-E"
+one quick no_reset        bug "-DLIO -DBUG_NO_RESET" "$SAFE" "-E"
+one quick no_identity     bug "-DREMAP -DBUG_NO_IDENTITY" "$SAFE" "-E"
+one quick no_stamp        bug "-DROLLBACK -DBUG_NO_STAMP" "$SAFE" "-E"
+
+MODEL=$SRC/tests/spin/outage.pml
+one quick outage          ok "" "$SAFE" "-E"
+one quick short_grace     bug "-DBUG_SHORT_GRACE" "$SAFE" "-E"
+one quick no_gap_grace    bug "-DBUG_NO_GAP_GRACE" "$SAFE" "-E"
 exit "$bad"
