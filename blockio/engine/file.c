@@ -14,6 +14,7 @@
 
 #include "blockio/iscsi/eng_iscsi.h"
 #include "blockio/engine/sg.h"
+#include "blockio/engine/sg_resize.h"
 #include "common/checked.h"
 #include "common/log.h"
 #include "common/mem.h"
@@ -42,6 +43,12 @@ static int file_size(struct bio_dev *dev, uint64_t *bytes, struct err *err)
 	struct stat st;
 
 	if (dev->info.is_block_device) {
+		const int r = sg_resize(fd, err);
+
+		if (r) {
+			err_wrap(err, "cannot use the new size of %s", dev->name);
+			return r;
+		}
 		if (ioctl(fd, BLKGETSIZE64, bytes))
 			return err_sys(err, errno, "%s: size of the block device", dev->name);
 		return 0;
@@ -145,6 +152,7 @@ static int block_info(int fd, const char *path, const struct stat *st, bool rdwr
 	int logical = 0, ro = 0;
 	unsigned physical = 0;
 
+	(void)sg_resize(fd, NULL);      /* the old size stays usable, and bio_refresh() reports the error */
 	if (ioctl(fd, BLKGETSIZE64, &in->size_bytes) || ioctl(fd, BLKSSZGET, &logical))
 		return err_sys(err, errno, "%s: size of the block device", path);
 	if (ioctl(fd, BLKPBSZGET, &physical))

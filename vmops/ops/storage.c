@@ -262,49 +262,15 @@ static int op_format(struct vm_call *c)
 
 /* ---- grow ---- */
 
-static void rescan(const char *disk)
-{
-	char path[PATH_MAX];
-	FD_AUTO int fd = open(path_format(path, "/sys/class/block/%s/device/rescan", disk), O_WRONLY | O_CLOEXEC);
-
-	(void)!write(fd, "1", 1);
-}
-
-/* The kernel does not notice by itself that a LUN has grown. */
-static void refresh_size(const char *device)
-{
-	char real[PATH_MAX], path[PATH_MAX], map[256];
-	const char *const resize[] = { "multipathd", "resize", "map", map, NULL };
-	json_auto_t *paths = NULL;
-	json_t *name;
-	size_t i;
-
-	if (!realpath(device, real) || !path_below(real, "/dev"))
-		return;
-	rescan(path_basename(real));
-	paths = list_directory(path_format(path, "/sys/class/block/%s/slaves", path_basename(real)));
-	json_array_foreach(paths, i, name)
-		rescan(json_string_value(name));
-	read_text(path_format(path, "/sys/class/block/%s/dm/name", path_basename(real)), map, sizeof(map));
-	map[strcspn(map, "\n")] = '\0';
-	if (*map)
-		(void)proc_capture(resize, &(struct proc_limits){ .timeout_s = PROBE_TIMEOUT_S }, NULL, NULL);
-}
-
 static int op_grow(struct vm_call *c)
 {
-	json_auto_t *survey = NULL, *reply = NULL;
+	json_auto_t *reply = NULL;
 	char dir[PATH_MAX];
 	const char *const words[] = { "grow", "--partition", dir, NULL };
 	int r = vm_resolve_dir(c, js_string(c->args, "name"), dir);
-	json_t *device;
-	size_t i;
 
 	if (r)
 		return r;
-	survey = vm_datastore_survey(c->env, dir);
-	json_array_foreach(json_object_get(json_object_get(survey, dir), "device_states"), i, device)
-		refresh_size(js_string(device, "name") ?: "");
 	r = vm_run_vmfs(c, words, &(struct proc_limits){ 0 }, &reply);
 	if (!r && js_number(reply, "blocks") == js_number(reply, "old_blocks"))
 		return err_set(
