@@ -47,6 +47,13 @@ void *mem_aligned(size_t align, size_t size)
 	return p ? memset(p, 0, size ? round_up(size, align) : align) : NULL;
 }
 
+bool mem_is_zero(const void *p, size_t len)
+{
+	const uint8_t *bytes = p;
+
+	return !len || (!bytes[0] && !memcmp(bytes, bytes + 1, len - 1));
+}
+
 char *mem_strdup(const char *s)
 {
 	size_t n = strlen(s) + 1;

@@ -3,6 +3,7 @@
 #ifndef LUNETTE_MEM_H
 #define LUNETTE_MEM_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -16,6 +17,7 @@ void *mem_aligned(size_t align, size_t size);
 void *mem_buffer(size_t align, size_t size);
 char *mem_strdup(const char *s);
 void mem_free(void *p);
+bool mem_is_zero(const void *p, size_t len);
 
 /* Fault injection: the @nth allocation from now (1 = next) fails, once.  0 switches it off.
  * Returns how many allocations have been asked for since the last call. */

@@ -7,6 +7,7 @@
  * (a new block is fully written or zeroed before any pointer to it is committed).
  */
 #include "vmfs/fs/fs_priv.h"
+#include "vmfs/fs/unmap.h"
 
 #define BOUNCE_BYTES 4096u
 #define RUN_MAX 64u                     /* new blocks made reachable by one operation */
@@ -94,7 +95,7 @@ int fs_write_metadata(struct vmfs_fs *fs, const void *buf, uint64_t len, uint64_
 
 	do
 		rc = put(fs, buf, len, voff, err);
-	while (rc == -ENOSPC && !(rc = fs_wait_space(fs, false, err)));
+	while (rc == -ENOSPC && !unmap_supported(fs->vol) && !(rc = fs_wait_space(fs, false, err)));
 	return rc;
 }
 

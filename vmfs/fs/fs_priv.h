@@ -34,7 +34,7 @@
 #include "vmfs/ondisk/fmt_fs.h"
 #include "vmfs/ondisk/fmt_res.h"
 #include "vmfs/ondisk/geom.h"
-#include "vmfs/journal/md.h"
+#include "vmfs/journal/md_provision.h"
 #include "vmfs/fs/cluster/coh.h"
 #include "vmfs/fs/cluster/turn.h"
 #include "vmfs/vmfs.h"
@@ -210,6 +210,7 @@ struct op {
 	int ndirs;
 	uint32_t now;                   /* Unix seconds */
 	struct sysgrow *grown;          /* a resource file that grows with the commit, or NULL */
+	bool prepares_free;             /* it is a step of a deletion, though it frees nothing */
 };
 int op_begin(struct vmfs_fs *fs, unsigned sectors, struct op *op, struct err *err);
 /* @rc 0: commit; else abort.  Returns @rc, or the commit's error. */
@@ -306,6 +307,7 @@ struct vmfs_fs {
 	struct vmfs_desc desc;
 	const struct dir_ops *dir_ops;
 	struct md *md;
+	struct md_provisioned provisioned;
 	struct lkm *host;               /* NULL: read-only */
 	struct turn turn;
 	atomic_bool crowd;              /* other hosts are there: each lock by itself (coh.h) */
@@ -369,7 +371,8 @@ int fs_commit_path(void *fs, bool commit, struct err *err);
 int fs_wait_space(void *fs, bool commit, struct err *err);
 /* Is a metadata write waiting so? */
 bool fs_waits_for_space(const struct vmfs_fs *fs);
-/* Write new metadata past the journal (@buf NULL: zeroes), as data_write() does, but wait for a full LUN. */
+/* Write new metadata past the journal (@buf NULL: zeroes), as data_write() does.  It waits for a full LUN only if
+ * that has no UNMAP: otherwise the wait would block the deletions that end it. */
 int fs_write_metadata(struct vmfs_fs *fs, const void *buf, uint64_t len, uint64_t voff, struct err *err);
 /* I/O on contents failed with *rc: is it worth another try?  Waits for a device that could not be reached; if that's in
  * vain, *rc says why. */

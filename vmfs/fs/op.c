@@ -6,6 +6,7 @@
 #include "vmfs/fs/esxi/lfb.h"
 #include "vmfs/fs/dir/dir.h"
 #include "vmfs/fs/grow/sysgrow.h"
+#include "vmfs/fs/provision.h"
 #include "vmfs/fs/unmap.h"
 
 /* Before the commit: what was freed must not be reusable when the commit shows it as free. */
@@ -49,6 +50,8 @@ int op_end(struct op *op, int rc, struct err *err)
 
 	if (!op->t)
 		return rc;
+	if (!rc)
+		rc = provision_changes(op, err);
 	seq = md_running_seq(op->fs->md);
 	if (!rc && mask_freed(op, seq))
 		rc = err_set(err, ERR_NOMEM, "list of freed resources");

@@ -9,6 +9,7 @@
  */
 #include "vmfs/fs/esxi/lfb.h"
 #include "vmfs/fs/fs_priv.h"
+#include "vmfs/fs/unmap.h"
 
 /* ---- masks; mtx held ---- */
 
@@ -524,10 +525,15 @@ int res_alloc_block(struct op *op, enum vmfs_addr_type type, struct vmfs_inode *
 	if (rc)
 		return rc;
 	bytes = type == VMFS_ADDR_FB ? fs->g.bs : r->h.resource_bytes;
+	if (unmap_supported(fs->vol))
+		rc = md_provision(fs->md, &fs->provisioned, p.voff, bytes, err);
+	else if (bytes > ZEROED_BY_JOURNAL)
+		rc = fs_write_metadata(fs, NULL, bytes, p.voff, err);
+	if (rc)
+		return rc;
 	if (bytes <= ZEROED_BY_JOURNAL) {
 		rc = md_write(op->t, inode->fd_voff, p.voff, zeroes, bytes, err);
 	} else {
-		rc = fs_write_metadata(fs, NULL, bytes, p.voff, err);
 		md_forget(fs->md, p.voff, bytes);
 		md_txn_needs_data_flush(op->t);
 	}

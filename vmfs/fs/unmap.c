@@ -135,7 +135,9 @@ static void get_setting(const struct vmfs_fs *fs, struct vmfs_unmap_info *info)
 	const struct vmfs_desc *d = &fs->desc;
 
 	pthread_mutex_lock(mtx);
-	info->priority = fs->g.unmap_setting && d->unmap_priority < ARRAY_LEN(rates) ? d->unmap_priority : 0;
+	info->priority = VMFS_UNMAP_LOW;
+	if (fs->g.unmap_setting)
+		info->priority = d->unmap_priority < ARRAY_LEN(rates) ? d->unmap_priority : 0;
 	info->volume_rate = rates[info->priority];
 	if (info->priority && d->unmap_method == VMFS_UNMAP_FIXED && d->unmap_bandwidth)
 		info->volume_rate = d->unmap_bandwidth;
@@ -279,7 +281,7 @@ int unmap_init(struct vmfs_fs *fs, const struct vmfs_open_params *params, struct
 	pthread_condattr_t attr;
 	struct unmap *u;
 
-	if (!(params->flags & VMFS_OPEN_UNMAP) || !(fs->g.unmap_setting || params->unmap_rate))
+	if (!(params->flags & VMFS_OPEN_UNMAP))
 		return 0;
 	if (!unmap_supported(fs->vol)) {
 		if (params->unmap_rate)

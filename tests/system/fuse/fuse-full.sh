@@ -58,9 +58,59 @@ done
 # The storage under the image fills up.
 POOL=$T/mnt-pool
 mkdir "$POOL"
-mount -t tmpfs -o size=48M pool "$POOL"
+mount -t tmpfs -o size=64M pool "$POOL"
 IMG=$POOL/lun.img
 fill_pool() { cat /dev/zero >"$POOL/ballast" 2>"$T/err" || true; }
+
+eventually()
+{
+	local end=$((SECONDS + 120))
+
+	until "$@"; do
+		[ "$SECONDS" -lt "$end" ] || fail "timed out: $*: $(cat "$T"/log-?)"
+		sleep 0.1
+	done
+}
+
+# Competes for every free page, with data, descriptors, directories and pointer blocks.
+consume()
+{
+	local n=0
+
+	while [ ! -e "$T/stop" ]; do
+		dd if=/dev/urandom of="$A/vm/disk" bs=1M count=8 oflag=append conv=notrunc,fsync || touch "$T/refused"
+		mkdir "$A/vm/dir$((++n))" || true
+		touch "$A/vm/file$n"-{1..8} || true
+		echo x | dd of="$A/vm/sparse" bs=1M seek=$((n * 600)) conv=notrunc,fsync || true
+		sleep 0.1
+	done 2>/dev/null
+}
+has_grown() { [ "$(du -sm "$A/vm" | cut -f1)" -ge "$1" ]; }
+is_drained() { [ "$(info a .unmap.queued_bytes)" = 0 ]; }
+
+# delete_when_full HOST [COMMAND...]: the writer on host a gets the space of a file that HOST deletes.
+delete_when_full()
+{
+	local writer before
+
+	rm -f "$T/stop" "$T/refused"
+	mkdir "$A/vm"
+	head -c 20M /dev/urandom >"$A/old"
+	echo end | dd of="$A/old" bs=1G seek=7 conv=notrunc,fsync status=none
+	consume &
+	writer=$!
+	eventually test -e "$T/refused"
+	fill_pool
+	before=$(du -sm "$A/vm" | cut -f1)
+	rm "$T/mnt-$1/old"
+	[ $# = 1 ] || LUNETTE_CONTROL_DIR=$T/ctl-$1 "${@:2}"
+	eventually has_grown $((before + 12))
+	touch "$T/stop"
+	wait "$writer"
+	rm -r "$A/vm" "$POOL/ballast"
+	eventually is_drained
+}
+
 for version in 5 6; do
 	rm -f "$IMG"
 	status 0 "$MKFS" --size 2G --version "$version" "$IMG"
@@ -69,24 +119,33 @@ for version in 5 6; do
 	host_mount a "$IMG" rw
 	rm "$A/old"
 	sync "$A"
-	{ mkdir "$A"/d{1..20} && sync "$A/d20"; } &
-	writer=$!
-	until_state suspended
-	equal "$(info a .lun_full)" true "lun_full"
-	equal "$(metric lun_full)" 1 "metric"
-	equal "$(metric 'host_state.*suspended')" 1 "state metric"
-	"$VMFS" info --control-dir "$T/ctl-a" "$A" >"$T/out"
-	grep -q "the LUN is full" "$T/out" || fail "$(cat "$T/out")"
+	status 1 mkdir "$A"/d{1..20}
+	grep -q "No space left" "$T/err" || fail "$(cat "$T/err")"
+	sync "$A"
+	equal "$(info a .host_state)" ok "state"
 	rm "$POOL/ballast"
-	wait "$writer"
-	until_state ok
+	host_unmount a
+	host_mount a "$IMG" rw
+	host_mount b "$IMG" rw
+	delete_when_full a
+	delete_when_full b
+	host_unmount b
+	host_mount b "$IMG" rw,unmap=off
+	delete_when_full b "$PWD/tools/vmkfstools" -y "$B"
+	host_unmount b
 	echo new >"$A/new"
 	sync "$A/new"
+	host_unmount a
 
-	# A second signal ends the wait, and the next mount recovers.
+	# An array that stores no zeroes can refuse the journal.  A second signal ends the wait; the next mount recovers.
+	host_mount a "$IMG" rw
+	stop_process "$(host_pid a)"
+	fallocate --dig-holes "$IMG"
 	fill_pool
-	{ mkdir "$A"/e{1..20} && sync "$A/e20" || true; } 2>"$T/err" &
+	kill -CONT "$(host_pid a)"
+	{ chmod 600 "$A/new" && sync "$A/new" || true; } 2>"$T/err" &
 	until_state suspended
+	equal "$(metric lun_full)" 1 "metric"
 	pid=$(host_pid a)
 	while kill "$pid" 2>/dev/null; do sleep 0.1; done
 	umount -l "$A" 2>"$T/err" || true

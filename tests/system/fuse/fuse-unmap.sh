@@ -77,15 +77,21 @@ rm "$A/file"
 returned a 16
 grep -q 'command 42' "$T/proxy.log" || fail "no UNMAP command was sent"
 
+# A copy-on-write array refuses even the journal.
+mkdir "$A/dir"
 touch "$T/full"
-{ mkdir "$A/dir" && sync "$A/dir"; } &
+{ chmod 700 "$A/dir" && sync "$A/dir"; } &
 writer=$!
 until_info a '.lun_full and .host_state == "suspended"'
+"$VMFS" stats --control-dir "$T/ctl-a" --prometheus "$A" >"$T/out"
+grep -q 'host_state.*suspended.* 1$' "$T/out" || fail "$(grep host_state "$T/out")"
+"$VMFS" info --control-dir "$T/ctl-a" "$A" >"$T/out"
+grep -q "the LUN is full" "$T/out" || fail "$(cat "$T/out")"
 rm "$T/full"
 wait "$writer"
 until_info a '.host_state == "ok"'
 cmp "$T/data" "$A/kept"
-[ -d "$B/dir" ] || fail "the directory is lost"
+equal "$(stat -c %a "$B/dir")" 700 "the change that waited"
 host_unmount a
 host_unmount b
 status 0 "$FSCK" -n "$URL/1"

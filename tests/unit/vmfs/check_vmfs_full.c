@@ -392,6 +392,13 @@ static void *make_directory(void *arg)
 	return arg;
 }
 
+static void *remove_old(void *arg)
+{
+	remove_file(hosts_fs[0], "old");
+	ok(vmfs_sync(hosts_fs[0], &err));
+	return arg;
+}
+
 static bool is_paused(struct vmfs_fs *fs)
 {
 	struct lkm_status st;
@@ -402,14 +409,15 @@ static bool is_paused(struct vmfs_fs *fs)
 
 START_TEST(metadata_waits_for_a_full_lun)
 {
-	static const enum bio_op ops[] = { BIO_WRITE, BIO_FLUSH, BIO_WRITE_ZEROES };
+	static const enum bio_op ops[] = { BIO_WRITE, BIO_FLUSH };
 	const struct bio_fault_plan full = { .op = ops[_i], .count = UINT64_MAX, .error = -ENOSPC };
 	pthread_t thread;
 
 	format(_i ? 6 : 5, 512, 128 * MIB);
 	join_faulty(0);
+	vmfs_iput(create(hosts_fs[0], "old"), 1);
 	bio_fault_set(hosts_dev[0], &full);
-	ck_assert(!pthread_create(&thread, NULL, make_directory, NULL));
+	ck_assert(!pthread_create(&thread, NULL, remove_old, NULL));
 	while (!is_paused(hosts_fs[0]) || bio_fault_hits(hosts_dev[0]) < 2)
 		usleep(10000);
 	bio_fault_set(hosts_dev[0], NULL);
@@ -466,7 +474,7 @@ int main(void)
 	t = suite_case(s, "cuts");
 	tcase_add_loop_test(t, recovery_survives_power_cuts, IN_BLOCK, NOT_FULL + 1);
 	t = suite_case(s, "lun");
-	tcase_add_loop_test(t, metadata_waits_for_a_full_lun, 0, 3);
+	tcase_add_loop_test(t, metadata_waits_for_a_full_lun, 0, 2);
 	tcase_add_test(t, hosts_resume_after_refused_heartbeats);
 	return suite_run_together(s);
 }

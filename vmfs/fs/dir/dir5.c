@@ -389,6 +389,7 @@ static int dir5_add(struct op *op, struct vmfs_inode *dir, struct vmfs_fd *fd,
 		    const struct vmfs_dirent *de, struct err *err)
 {
 	const uint64_t off = fd->length, end = off + VMFS_DIRENT5_BYTES, slot = dir_count(fd);
+	const size_t taken = op->nres;
 	int rc = 0;
 
 	while (!rc && (fd->zla == VMFS_ZLA_RESIDENT ||
@@ -400,7 +401,8 @@ static int dir5_add(struct op *op, struct vmfs_inode *dir, struct vmfs_fd *fd,
 	}
 	if (!rc)
 		rc = add_room(op, dir, fd, off, end, err);
-	if (rc == -ENOSPC && fd->zla == VMFS_ZLA_SB) {  /* no sub-block is left: a file block */
+	/* No sub-block is left: a file block.  If one was taken, it is the LUN that is full. */
+	if (rc == -ENOSPC && fd->zla == VMFS_ZLA_SB && op->nres == taken) {
 		rc = move_up(op, dir, fd, err);
 		if (!rc)
 			rc = add_room(op, dir, fd, off, end, err);

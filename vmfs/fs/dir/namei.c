@@ -5,6 +5,7 @@
 
 #include "vmfs/ondisk/fmt_lvm.h"
 #include "vmfs/fs/dir/namei.h"
+#include "vmfs/fs/provision.h"
 
 int name_check(const char *name, struct err *err)
 {
@@ -214,6 +215,8 @@ int object_make(struct op *op, const struct newobj *n, const struct vmfs_fd *par
 		rc = res_cluster_voff(op->fs, r, cluster, &under, err);
 	if (!rc && resource % AHEAD == 0)       /* their lock sectors are read one by one */
 		md_prefetch(op->fs->md, under, voff, AHEAD * g->fd_bytes);
+	if (!rc)
+		rc = provision_descriptors(op, cluster, resource, AHEAD - resource % AHEAD, err);
 	if (!rc)
 		rc = md_txn_lock_new(op->t, voff, LOCK_TYPE_FD, fd.generation, under, err);
 	if (!rc)

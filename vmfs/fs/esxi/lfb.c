@@ -239,6 +239,7 @@ static int split_window(struct vmfs_inode *inode, uint64_t first, uint64_t n, st
 
 	if (rc)
 		return rc;
+	op.prepares_free = true;
 	split_init(fs, n, &s);
 	rc = op_get_fd(&op, inode, &fd, err);
 	s.owner = fd;
