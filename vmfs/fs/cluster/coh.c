@@ -178,7 +178,9 @@ static int judge(struct vmfs_fs *fs, uint64_t voff, const struct lock_rec *rec, 
 		return 0;
 	vmfs_volume_lkm_region(fs->vol, &fs->g, &rg);
 	vmfs_volume_lkm_io(fs->vol, &io);
-	rc = ask ? lkm_finished(&io, &rg, rec->hb_addr, rec->hb_gen, &rec->owner, err) : 0;
+	do
+		rc = ask ? lkm_finished(&io, &rg, rec->hb_addr, rec->hb_gen, &rec->owner, err) : 0;
+	while (rc < 0 && fs_again(fs, &rc, err));
 	if (rc)
 		return rc < 0 ? rc : 0;
 	return err_set(err, ERR_LOCK_HELD, "lock at %#llx is held by another host (heartbeat slot at "
