@@ -51,6 +51,7 @@ include update/module.am
 include appliance/module.am
 include tools/module.am
 include tests/module.am
+include tests/array/module.am
 include tests/fuzz/module.am
 include tests/system/admin/module.am
 include tests/system/import/module.am

@@ -1,0 +1,35 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# shellcheck shell=bash
+# Sourced after fuse-lib.sh and san-lib.sh: the fault-injecting target, as a job of the test.
+# shellcheck disable=SC2154,SC2034  # T, SRC, IQN: those files; ARRAY: for the tests
+
+# start_array IMAGE [SETTING=VALUE...]: sets $ARRAY to its process ID, and $PORT and $PORT2.
+start_array()
+{
+	need python3
+	mkfifo "$T/array-ports"
+	python3 -B "$SRC/tests/array/target.py" "$1" >"$T/array-ports" &
+	ARRAY=$!
+	read -r PORT PORT2 ARRAY_CONTROL <"$T/array-ports" || fail "the target does not start"
+	rm "$T/array-ports"
+	array set "${@:2}"
+}
+
+# array_url HOST: the LUN through both portals.  The target tells hosts apart by this name.
+array_url()
+{
+	echo "iscsi://127.0.0.1:$PORT,127.0.0.1:$PORT2/$IQN:$1/0"
+}
+
+# array METHOD [NAME=VALUE...]: calls a method of control.py, and prints its result as JSON.
+array()
+{
+	local fd verdict result
+
+	exec {fd}<>"/dev/tcp/127.0.0.1/$ARRAY_CONTROL"
+	echo "${*@Q}" >&"$fd"
+	read -r verdict result <&"$fd"
+	exec {fd}>&-
+	[ "$verdict" = ok ] || fail "array $*: $result" >&2
+	[ "$result" = null ] || echo "$result"
+}
