@@ -200,7 +200,7 @@ static int do_register(struct sc_lun *lun, uint64_t key, struct err *err)
 		r = err_set(err, ERR_PATH_LOST, "%s: sessions come and go", lun->name);
 	}
 	if (r)
-		pr_out(lun, SC_PR_REGISTER_IGNORE, 0, 0, false, &(enum sc_verdict){ SC_OK });
+		pr_out(lun, SC_PR_REGISTER_IGNORE, 0, 0, lun->aptpl, &(enum sc_verdict){ SC_OK });
 	return r;
 }
 
@@ -254,7 +254,8 @@ static int do_unregister(struct sc_lun *lun, struct err *err)
 	know(lun, 0);
 	key = leave_other_ports(lun, key);
 	leave_reservation(lun, key);
-	r = pr_out(lun, SC_PR_REGISTER, key, 0, false, &v);
+	/* The APTPL bit of the last REGISTER applies to the keys of all hosts. */
+	r = pr_out(lun, SC_PR_REGISTER, key, 0, lun->aptpl, &v);
 	if (r && v == SC_RESERVED)              /* it isn't there any more */
 		r = 0;
 	return r ? err_sys(err, -r, "%s: end of registration %#" PRIx64, lun->name, key) : 0;

@@ -14,7 +14,7 @@ static enum sc_nexus_result pr_out(struct sc_nexus *n, enum sc_nexus_state state
 {
 	n->state = state;
 	sc_pr_out(&n->c, what, SC_PR_WR_EX_ALL, key, service_key,
-		  n->aptpl && what == SC_PR_REGISTER && service_key, n->param);
+		  n->aptpl && what == SC_PR_REGISTER, n->param);
 	sc_data(&n->c, &n->iov, n->param);
 	return NEXUS_MORE;
 }
