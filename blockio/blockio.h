@@ -57,6 +57,7 @@ enum bio_open_flags {
 	BIO_OPEN_VOLATILE_PR = 1u << 4, /* fence also on a target that forgets registrations when it
 	                                   restarts (no APTPL) */
 	BIO_OPEN_NO_CAW = 1u << 5,      /* no COMPARE AND WRITE, whatever the target says of it */
+	BIO_OPEN_WRITE_BACK = 1u << 6,  /* BIO_CACHE_WRITE_BACK, although the LUN supports FUA */
 };
 
 struct bio_open_params {
@@ -78,6 +79,16 @@ enum bio_atomic {
 };
 const char *bio_atomic_to_str(enum bio_atomic a);
 
+/* How completed writes to a SCSI LUN survive the loss of the array's cache (doc/locking.md 2.9).  In all three modes
+ * a compare-write is durable on completion, unless it is a heartbeat. */
+enum bio_cache {
+	BIO_CACHE_UNKNOWN,              /* not a SCSI LUN with a gate */
+	BIO_CACHE_NONE,                 /* the LUN has no volatile cache */
+	BIO_CACHE_WRITE_THROUGH,        /* every write has FUA */
+	BIO_CACHE_WRITE_BACK,           /* this process keeps a copy until the next flush */
+};
+const char *bio_cache_to_str(enum bio_cache cache);
+
 struct bio_info {
 	const char *name;               /* path or description; lives as long as the device */
 	uint64_t size_bytes;
@@ -94,6 +105,7 @@ struct bio_info {
 	enum bio_engine engine;         /* in use */
 	enum bio_atomic atomic;         /* SCSI: as it claims, until bio_atomic_probe() has tried */
 	bool caw_fragile;               /* COMPARE AND WRITE may stop being atomic: see sc_lun_is_caw_fragile() */
+	enum bio_cache write_cache;
 	bool can_fence;                 /* bio_fence_*() work here */
 	unsigned max_lifetime_ms;       /* a command is done, refused or dropped this long after its
 	                                   submission (for what a target does that is itself stopped
@@ -206,6 +218,12 @@ struct bio_req {
 	void *user;
 	/* blockio's from submission to completion; the union is the engine's or the filter's */
 	uint64_t start_ns;
+	struct {
+		uint64_t epoch, deadline_ns;
+		uint64_t covers;        /* flush: the newest retained write at its submission */
+		unsigned flags;         /* the caller's */
+		bool held;              /* the engine must not send it */
+	} gate;
 	union {
 		void *p[12];
 		uint64_t u[12];
@@ -285,11 +303,36 @@ int bio_atomic_probe(struct bio_dev *dev, uint64_t off, struct err *err);
 int bio_fence_register(struct bio_dev *dev, uint64_t key, struct err *err);
 int bio_fence_unregister(struct bio_dev *dev, struct err *err);
 /* Throw out @victim_key and abort its commands.  0: it's gone, and nothing of it will be written any
- * more; also when it was gone before. */
+ * more; also when it was gone before.  It may reset the LUN, and wait two minutes for that. */
 int bio_fence_kill(struct bio_dev *dev, uint64_t victim_key, struct err *err);
 /* The keys registered, one for each path of each host.  Returns how many there are; at most @max are
  * stored. */
 int bio_fence_keys(struct bio_dev *dev, uint64_t *keys, int max, struct err *err);
+
+/*
+ * The host of the volume on a SCSI LUN.  After a discontinuity, such as a new session or a unit attention, requests wait
+ * until the LUN has been verified (doc/locking.md 2.9).  The owner adds the checks that need the volume, and only with
+ * an owner is a lost key registered again.  The functions run on the thread of any request.
+ */
+struct bio_owner {
+	void *ctx;
+	uint64_t heartbeat_off;         /* of this host's slot; 0: it is on another device */
+	/* Return -ESTALE if the host must stop; other errors are retried.  They read @dev with bio_pread_unverified(). */
+	int (*verify_slot)(void *ctx, struct bio_dev *dev, struct err *err);
+	int (*verify_locks)(void *ctx, struct bio_dev *dev, struct err *err);
+	/* The rest must not wait.  @image: the first 512 bytes of the slot. */
+	void (*heartbeat_durable)(void *ctx, const void *image);
+	void (*failed)(void *ctx, int result);  /* permanently: -EBADE or -ENODEV */
+	/* Bracket repeated writes.  False: the lease has lapsed, and end_write() is not called. */
+	bool (*begin_write)(void *ctx);
+	void (*end_write)(void *ctx);
+};
+/* NULL removes the owner, and waits for its running functions.  Returns false if @dev has no gate. */
+bool bio_set_owner(struct bio_dev *dev, const struct bio_owner *owner);
+/* @buf must be aligned. */
+int bio_pread_unverified(struct bio_dev *dev, void *buf, size_t len, uint64_t off, struct err *err);
+/* Since when the LUN has failed writes or flushes, by clock_boot_ns(); 0: it accepts them. */
+uint64_t bio_failing_since(const struct bio_dev *dev);
 
 /* A unit of the kernel's initiator, for who sorts out what others have left. */
 enum bio_unit_act {
@@ -413,6 +456,9 @@ struct bio_path_stats {
 	uint64_t unit_resets;           /* LOGICAL UNIT RESETs: another portal had had commands of ours */
 	uint64_t attentions;            /* unit attentions met */
 	uint64_t conflicts;             /* reservation conflicts met */
+	/* These two are also counted for the kernel's initiator. */
+	uint64_t discontinuities;       /* events after which the LUN was verified */
+	uint64_t rewritten;             /* unflushed writes that were repeated after them */
 };
 struct bio_stats {
 	uint64_t reads, writes, flushes, discards, zeroes, compare_writes, errors;

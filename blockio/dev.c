@@ -6,8 +6,8 @@
 #include <inttypes.h>
 #include <poll.h>
 #include <string.h>
-#include <unistd.h>
 
+#include "blockio/gate.h"
 #include "common/checked.h"
 #include "common/clock.h"
 #include "common/mem.h"
@@ -57,7 +57,7 @@ int bio_dev_init(struct bio_dev *dev, const struct bio_ops *ops, const struct bi
 {
 	dev->ops = ops;
 	dev->info = *info;
-	atomic_init(&dev->paused, false);
+	dev->gate = NULL;
 	dev->name = mem_strdup(name);
 	dev->stats = mem_aligned(_Alignof(struct stat_shard), STAT_SHARDS * sizeof(*dev->stats));
 	if (!dev->name || !dev->stats) {
@@ -70,6 +70,8 @@ int bio_dev_init(struct bio_dev *dev, const struct bio_ops *ops, const struct bi
 
 void bio_dev_fini(struct bio_dev *dev)
 {
+	bio_gate_free(dev->gate);
+	dev->gate = NULL;
 	mem_free(dev->name);
 	mem_free(dev->stats);
 	dev->name = NULL;
@@ -162,10 +164,10 @@ int bio_check_req(const struct bio_dev *dev, const struct bio_req *req, struct e
 	return check_buffers(dev, req, err);
 }
 
-void bio_wait_while_paused(const struct bio_dev *dev)
+/* Engines report a medium error as -ENODATA, so that the gate does not repeat the read. */
+static int public_result(int result)
 {
-	while (atomic_load(&dev->paused))
-		usleep(1000);
+	return result == -ENODATA ? -EIO : result;
 }
 
 int bio_exec(struct bio_dev *dev, struct bio_req *req, void *found)
@@ -173,8 +175,8 @@ int bio_exec(struct bio_dev *dev, struct bio_req *req, void *found)
 	int r;
 
 	req->start_ns = clock_boot_ns();
-	bio_wait_while_paused(dev);
-	r = dev->ops->exec(dev, req, found);
+	r = dev->gate ? bio_gate_exec(dev->gate, req, found) : dev->ops->exec(dev, req, found);
+	r = public_result(r);
 	bio_count(dev, req, r);
 	return r;
 }
@@ -194,7 +196,6 @@ int bio_result(enum bio_op op, int errnum)
 	case EDQUOT:
 		return -ENOSPC;
 	case EILSEQ:                    /* the block layer's integrity error, not a miscompare */
-	case ENODATA:                   /* its medium error */
 	case EREMOTEIO:
 		return -EIO;
 	case EPERM:                     /* a block device that was set read-only under us */
@@ -339,10 +340,11 @@ int bio_queue_submit(struct bio_queue *q, struct bio_req *const *reqs, int n)
 	if (!ok)
 		return 0;
 	now = clock_boot_ns();
-	for (int i = 0; i < ok; i++)
+	for (int i = 0; i < ok; i++) {
 		reqs[i]->start_ns = now;
-	bio_wait_while_paused(q->dev);
-	r = q->ops->submit(q, reqs, ok);
+		reqs[i]->gate.held = false;
+	}
+	r = q->dev->gate ? bio_gate_submit(q, reqs, ok) : q->ops->submit(q, reqs, ok);
 	if (r > 0)
 		q->inflight += (unsigned)r;
 	return r;
@@ -391,6 +393,9 @@ unsigned bio_queue_inflight(const struct bio_queue *q)
 
 void bio_complete(struct bio_queue *q, struct bio_req *req, int result)
 {
+	if (q->dev->gate)
+		result = bio_gate_complete(q->dev->gate, req, result);
+	result = public_result(result);
 	if (result == -BIO_ESHORT)
 		result = -EIO;
 	assert(q->inflight);

@@ -77,7 +77,7 @@ struct bio_dev {
 	char *name;                     /* owned; info.name points here */
 	struct bio_open_params how;     /* it was opened; filters: zero */
 	struct stat_shard *stats;       /* owned; STAT_SHARDS of them */
-	atomic_bool paused;             /* set by the engine: new requests wait */
+	struct bio_gate *gate;          /* owned; NULL unless it is a SCSI LUN */
 };
 
 struct bio_queue {
@@ -96,7 +96,6 @@ void bio_dev_fini(struct bio_dev *dev);
 int bio_check_req(const struct bio_dev *dev, const struct bio_req *req, struct err *err);
 /* Count @req, begun at its start_ns, as done on @dev with @result. */
 void bio_count(struct bio_dev *dev, const struct bio_req *req, int result);
-void bio_wait_while_paused(const struct bio_dev *dev);
 /* exec() with counting; @req must be checked. */
 int bio_exec(struct bio_dev *dev, struct bio_req *req, void *found);
 /* End an accepted request: counts and calls its done(). */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Hosts that share a LUN: the boundary. */
-#include "blockio/dev.h"
+#include "blockio/gate.h"
 #include "common/checked.h"
 
 static const char *const atomic_names[] = {
@@ -23,6 +23,8 @@ int bio_atomic_probe(struct bio_dev *dev, uint64_t off, struct err *err)
 						     dev->info.size_bytes))
 		return err_set(err, ERR_INVALID, "%s: no sector at %#llx", dev->name,
 			       (unsigned long long)off);
+	if (dev->gate)
+		return bio_gate_probe(dev->gate, off, err);
 	return dev->ops->probe ? dev->ops->probe(dev, off, err) : 0;
 }
 
@@ -33,7 +35,7 @@ static int fence(struct bio_dev *dev, const struct fence_arg *arg, struct err *e
 			       dev->name);
 	if (dev->info.read_only && arg->verb != FENCE_KEYS && arg->verb != FENCE_LIST)
 		return err_set(err, ERR_READ_ONLY, "%s: fencing needs a writable open", dev->name);
-	return dev->ops->fence(dev, arg, err);
+	return dev->gate ? bio_gate_fence(dev->gate, arg, err) : dev->ops->fence(dev, arg, err);
 }
 
 int bio_fence_register(struct bio_dev *dev, uint64_t key, struct err *err)

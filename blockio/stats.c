@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Counters and latencies: a few relaxed additions for each request, on a cache line that few share. */
-#include "blockio/dev.h"
+#include "blockio/gate.h"
 #include "common/clock.h"
 #include "common/tls.h"
 
@@ -72,4 +72,6 @@ void bio_stats(const struct bio_dev *dev, struct bio_stats *st)
 	st->bytes_zeroed = op[BIO_WRITE_ZEROES].bytes;
 	if (dev->ops->path_stats)
 		dev->ops->path_stats(dev, &st->path);
+	if (dev->gate)
+		bio_gate_stats(dev->gate, &st->path);
 }

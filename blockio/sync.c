@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The synchronous calls: checked, run on the calling thread, bounced where buffers are not aligned. */
-#include "blockio/dev.h"
+#include "blockio/gate.h"
 
 #include <string.h>
 
@@ -161,8 +161,10 @@ int bio_copy(struct bio_dev *dev, uint64_t off, struct bio_dev *from, uint64_t f
 	if (r)
 		return r;
 	req.start_ns = clock_boot_ns();
-	bio_wait_while_paused(dev);
-	r = dev->ops->copy ? dev->ops->copy(dev, off, from, from_off, len) : -EOPNOTSUPP;
+	if (dev->gate)
+		r = bio_gate_copy(dev, off, from, from_off, len);
+	else
+		r = dev->ops->copy ? dev->ops->copy(dev, off, from, from_off, len) : -EOPNOTSUPP;
 	if (r != -EOPNOTSUPP)
 		bio_count(dev, &req, r);
 	return r ? bio_fail(dev, &req, r, err) : 0;

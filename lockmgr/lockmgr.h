@@ -177,6 +177,8 @@ const char *lock_mode_to_str(enum lock_mode mode);
 
 /* ---- the volume as lockmgr sees it ---- */
 
+struct lkm;
+
 struct lkm_io {
 	void *ctx;
 	/* Volume offsets; all sector-aligned; return 0 or -errno.  compare_write as
@@ -186,6 +188,9 @@ struct lkm_io {
 	int (*compare_write)(void *ctx, uint64_t voff, const void *expect, const void *image,
 			     void *found, bool fua, struct err *err);
 	int (*flush)(void *ctx, struct err *err);
+	/* @lkm has taken a slot; NULL: it is leaving.  True: the device restores what its cache loses, and calls
+	 * lkm_heartbeat_durable().  Otherwise every heartbeat counts as durable.  May be NULL. */
+	bool (*attach)(void *ctx, struct lkm *lkm);
 	/* bio_presence_*() of the device that holds the heartbeat region */
 	int (*presence_lock)(void *ctx, unsigned index, struct err *err);
 	int (*presence_unlock)(void *ctx, unsigned index, struct err *err);
@@ -255,8 +260,6 @@ int lkm_adopt(const struct lkm_io *io, const struct lkm_region *rg, const struct
 	      struct err *err);
 
 /* ---- a host's presence ---- */
-
-struct lkm;
 
 struct lkm_params {
 	struct lkm_io io;
@@ -340,6 +343,13 @@ enum lkm_state {
 void lkm_end(struct lkm *lkm, enum lkm_state how, const char *why);
 /* Is this incarnation over?  0: no; or ERR_FENCED, ERR_GONE, and the reason. */
 int lkm_over(struct lkm *lkm, struct err *err);
+/* Reads the slot through @read.  -ESTALE: it is marked, another host's, or older than a durable heartbeat, and this
+ * incarnation has been ended. */
+int lkm_verify_slot(struct lkm *lkm, int (*read)(void *ctx, uint64_t voff, void *buf, size_t len, struct err *err),
+		    void *ctx, struct err *err);
+#define LKM_ROLLED_BACK "the LUN was rolled back, or has lost writes that it had reported as durable"
+/* @image (HB_BYTES) was a heartbeat of this host, and the slot cannot go back before it. */
+void lkm_heartbeat_durable(struct lkm *lkm, const void *image);
 struct lkm_status {
 	enum lkm_state state;
 	const char *why;                /* LKM_FENCED, LKM_GONE: the reason; static text */
@@ -462,7 +472,7 @@ int lkm_offer(struct lkm *lkm, uint64_t voff, uint32_t type, uint64_t token, con
 	      struct err *err);
 /* From a shared mode to exclusive; -EBUSY: there are other holders, what was held stays held.  From
  * exclusive to a shared mode: writes under the lock must be durable already.  @token: as it was
- * taken.  -ETIMEDOUT: unknown; it counts as no longer held, the next lkm_lock() settles it. */
+ * taken.  -ETIMEDOUT: it is still held, in either mode; repeat the call. */
 int lkm_upgrade(struct lkm *lkm, uint64_t voff, uint32_t type, uint64_t token, uint64_t *new_token,
 		struct err *err);
 int lkm_downgrade(struct lkm *lkm, uint64_t voff, uint32_t type, uint64_t token,
@@ -470,6 +480,8 @@ int lkm_downgrade(struct lkm *lkm, uint64_t voff, uint32_t type, uint64_t token,
 /* Leave a hint for the owner that somebody waits for this lock; a free one takes none.  No promise:
  * the next change of the lock clears it. */
 int lkm_want(struct lkm *lkm, uint64_t voff, uint32_t type, struct err *err);
+/* The same for a multi-writer lock, which lkm_want() skips: there the hint asks the holder to stop writing. */
+int lkm_request_yield(struct lkm *lkm, uint64_t voff, uint32_t type, struct err *err);
 /* Is there such a hint in @sector, that of a lock which is held with @token? */
 bool lock_is_wanted(const void *sector, uint64_t token);
 /* Is there such a hint in this lock, which we hold?  1, 0, -errno.  One read. */

@@ -229,6 +229,8 @@ struct mnt_disk_params {
 	const char *const *control_dirs;
 	/* Asked before the disk is exported by a restarted daemon; false: not yet.  May be NULL. */
 	bool (*may_reconnect)(void *ctx);
+	/* The daemon has died with the only safe copy of unflushed writes, so the disk stays disconnected.  May be NULL. */
+	void (*writes_in_doubt)(void *ctx);
 	/* From mnt_disk_describe() on the host that has the disk open; NULL: none has.  The disk is not opened before
 	 * mnt_disk_resume().  Until mnt_disk_suspend(), a placeholder of its size answers a starting QEMU. */
 	const json_t *incoming;

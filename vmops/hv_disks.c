@@ -35,6 +35,14 @@ static bool may_reconnect(void *ctx)
 	return !all->may_reconnect || all->may_reconnect(all->ctx);
 }
 
+static void writes_in_doubt(void *ctx)
+{
+	const struct hv_disks *all = ((struct hv_disk *)ctx)->all;
+
+	if (all->writes_in_doubt)
+		all->writes_in_doubt(all->ctx);
+}
+
 void hv_disks_clean(void *ctx, const char *vmx)
 {
 	const struct hv_disks *all = ctx;
@@ -83,7 +91,8 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 	const json_t *incoming = json_object_get(all->incoming, d->node);
 	struct hv_disk *n = find_disk(all, "");
 	const struct mnt_disk_params p = { .path = d->path, .vmx = m->vmx_path, .path_now = path_now,
-					   .may_reconnect = may_reconnect, .ctx = n, .incoming = incoming,
+					   .may_reconnect = may_reconnect, .writes_in_doubt = writes_in_doubt,
+					   .ctx = n, .incoming = incoming,
 					   .read_only = d->read_only || js_flag(incoming, "read_only"),
 					   .queues = hv_vhost_queues(m), .control_dirs = all->control_dirs };
 	int r;

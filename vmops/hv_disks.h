@@ -13,6 +13,7 @@ struct hv_disks {
 	bool virtio;                    /* all disks are virtio disks, whatever their bus */
 	bool any_filesystem;            /* also serve delta and sparse disks that are not on a datastore */
 	bool (*may_reconnect)(void *ctx);       /* as in struct mnt_disk_params; may be NULL */
+	void (*writes_in_doubt)(void *ctx);     /* likewise */
 	void *ctx;
 	const json_t *incoming;         /* from hv_disks_describe(), while a migration's destination attaches */
 	struct hv_disk {

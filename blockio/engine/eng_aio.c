@@ -113,6 +113,8 @@ static int send(struct aio_queue *aq, struct bio_req *req)
 
 static bool kernel_can(const struct aio_queue *aq, const struct bio_req *req)
 {
+	if (file_needs_exec(file_of(aq->q.dev), req))
+		return false;
 	return req->op == BIO_READ || req->op == BIO_WRITE ||
 		(req->op == BIO_FLUSH && !aq->q.dev->info.read_only);
 }

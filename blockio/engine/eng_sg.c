@@ -22,6 +22,7 @@
 #include "blockio/scsi/scsi_lun.h"
 #include "blockio/scsi/scsi_nexus.h"
 #include "blockio/engine/sg.h"
+#include "blockio/engine/sg_watch.h"
 #include "common/checked.h"
 #include "common/clock.h"
 #include "common/log.h"
@@ -30,8 +31,6 @@
 #define TIMEOUT_MS 10000                /* then the kernel aborts the command, in its own time */
 #define GONE_NS 10000000000ull           /* for so long a unit has to say that it isn't there */
 #define KEYS_VALID_NS 1000000000ull      /* an older READ KEYS does not justify a REGISTER */
-#define QUIET_NS 20000000ull            /* time for accepted requests to reach the kernel */
-#define RESUME_US 200000                /* between two pauses, for heartbeats */
 #define MAX_TRIES 64
 #define MAX_PATH_TRIES (2 * SG_PATHS_MAX)
 #define PERSISTENT_RESERVE_OUT 0x5f
@@ -41,11 +40,14 @@
 enum { HOST_OK = 0x00, HOST_NO_CONNECT = 0x01, HOST_REQUEUE = 0x0d };
 
 struct sg_lun {
-	struct sc_lun lun;
+	struct sc_lun lun;              /* first: the gate's context is both */
 	struct bio_dev *dev;
 	int fd;                         /* the file_dev's */
 	dev_t rdev;
 	struct sg_place place;
+	struct sg_watch *watch;
+	struct file_rings rings;
+	bool kernel_flushes;            /* it knew of a write cache when the disk was opened */
 	pthread_mutex_t paths_mtx;      /* protects the next three; after lun.mtx */
 	uint64_t key;                   /* 0: not registered */
 	bool aptpl;
@@ -92,12 +94,32 @@ int sg_send(int fd, struct sc_cmd *c, bool changes)
 	return 0;
 }
 
+static int open_running(dev_t path)
+{
+	return sg_path_is_running(path) ? sg_path_open(path) : -ENOLINK;
+}
+
+static int send_watched(const struct sg_lun *s, int fd, struct sc_cmd *c, bool changes)
+{
+	int r;
+
+	/* The only such command on a single path is the ATS of scsi_nexus.h, which never matches. */
+	if (fd == s->fd && sc_changes_medium(c) && !bio_gate_allows_changes(s->dev->gate))
+		return -BIO_EHELD;
+	sg_watch_begin_command(s->watch);
+	r = sg_send(fd, c, changes);
+	if (!r && sc_reports_event(c->status, &c->sense))
+		bio_gate_close(s->dev->gate, "a unit attention or deferred error");
+	sg_watch_end_command(s->watch, !r && c->status != SC_GOOD);
+	return r;
+}
+
 /* Tries again what may be tried again; as sc_lun.run(), over one path. */
-static int run_at(int fd, struct sc_cmd *c, unsigned flags)
+static int run_at(const struct sg_lun *s, int fd, struct sc_cmd *c, unsigned flags)
 {
 	for (int n = 0;; n++) {
 		struct timespec ts = { .tv_nsec = 2000000L * (n + 1) };
-		int r = sg_send(fd, c, flags & SC_RUN_CHANGES);
+		int r = send_watched(s, fd, c, flags & SC_RUN_CHANGES);
 		enum sc_verdict v;
 
 		if (r || flags & SC_RUN_RAW || n == MAX_TRIES)
@@ -119,13 +141,14 @@ static int run_at(int fd, struct sc_cmd *c, unsigned flags)
 static int run_everywhere(struct sg_lun *s, const struct sc_cmd *cmd, struct sc_cmd *c,
 			  unsigned flags)
 {
+	struct sg_place now;
 	int result = -ENOLINK;
 
-	sg_place_paths(s->place.map, &s->place);
-	for (unsigned i = 0; i < s->place.paths; i++) {
-		const int fd = sg_path_open(s->place.path[i]);
+	sg_place_paths(s->place.map, &now);
+	for (unsigned i = 0; i < now.paths; i++) {
+		const int fd = open_running(now.path[i]);
 		struct sc_cmd here = *cmd;
-		int r = fd < 0 ? fd : run_at(fd, &here, flags & ~(unsigned)SC_RUN_RAW);
+		int r = fd < 0 ? fd : run_at(s, fd, &here, flags & ~(unsigned)SC_RUN_RAW);
 
 		if (fd >= 0)
 			close(fd);
@@ -139,13 +162,13 @@ static int run_everywhere(struct sg_lun *s, const struct sc_cmd *cmd, struct sc_
 }
 
 /* True: @c got an answer that says something about registrations. */
-static bool run_nexus_step(int fd, struct sc_cmd *c)
+static bool run_nexus_step(const struct sg_lun *s, int fd, struct sc_cmd *c)
 {
 	enum sc_verdict v = SC_PREEMPTED;
 
 	/* On an unused path this unit attention may be about an earlier mount. */
 	for (int i = 0; i < SG_CONFLICT_TRIES && v == SC_PREEMPTED; i++)
-		v = run_at(fd, c, SC_RUN_ONCE) ? SC_FAILED : sc_judge(c->status, &c->sense);
+		v = run_at(s, fd, c, SC_RUN_ONCE) ? SC_FAILED : sc_judge(c->status, &c->sense);
 	return v == SC_OK || v == SC_MISCOMPARE || v == SC_RESERVED;
 }
 
@@ -158,13 +181,13 @@ static enum sc_nexus_result register_path(struct sg_lun *s, dev_t path)
 	struct sc_nexus n = { .key = s->key, .aptpl = s->aptpl, .caw_bytes = s->lun.cap.block_size,
 			      .buf = buf, .pending = &pending, .here = HERE };
 	enum sc_nexus_result result = NEXUS_MORE;
-	const int fd = buf ? sg_path_open(path) : -1;
+	const int fd = buf ? open_running(path) : -1;
 	const uint64_t begun = clock_boot_ns();
 
 	if (fd < 0)
 		return result;
 	sc_nexus_begin(&n);
-	while (result == NEXUS_MORE && run_nexus_step(fd, &n.c)) {
+	while (result == NEXUS_MORE && run_nexus_step(s, fd, &n.c)) {
 		result = sc_nexus_next(&n);
 		if (n.state == NEXUS_AT_REGISTER && clock_boot_ns() - begun > KEYS_VALID_NS) {
 			pending &= ~(uint32_t)HERE;
@@ -231,13 +254,14 @@ static int run_somewhere(struct sg_lun *s, struct sc_cmd *c, unsigned flags)
 	const struct sc_cmd cmd = *c;
 
 	for (int n = 0;; n++) {
-		int r = run_at(s->fd, c, flags);
+		int r = run_at(s, s->fd, c, flags);
 
 		/* not on this path? */
 		if (!r && !(flags & SC_RUN_RAW) && sc_judge(c->status, &c->sense) == SC_PATH)
 			r = -ENOLINK;
 		if (r != -ENOLINK || !s->place.mapped || n == MAX_PATH_TRIES || !change_path(s))
 			return r;
+		sg_watch_poll(s->watch, false);
 		*c = cmd;
 	}
 }
@@ -250,11 +274,11 @@ static bool is_denied_everywhere(const struct sg_lun *s)
 
 	sg_place_paths(now.map, &now);
 	for (unsigned i = 0; i < now.paths; i++) {
-		const int fd = sg_path_open(now.path[i]);
+		const int fd = open_running(now.path[i]);
 		struct sc_cmd c;
 
 		sc_test_unit_ready(&c);
-		denied += fd >= 0 && !run_at(fd, &c, 0) && sc_judge(c.status, &c.sense) == SC_GONE;
+		denied += fd >= 0 && !run_at(s, fd, &c, 0) && sc_judge(c.status, &c.sense) == SC_GONE;
 		if (fd >= 0)
 			close(fd);
 	}
@@ -274,7 +298,8 @@ static int judge_gone(struct sg_lun *s)
 	return now - since >= GONE_NS ? -ENODEV : -ENOLINK;
 }
 
-/* Each path reports a fence once.  If this open has not registered, the report is about an earlier one. */
+/* Each path reports a fence once.  If this open has not registered, the report is about an earlier one.
+ * For an owner, the gate finds out from the slot. */
 static bool reports_earlier_fence(struct sg_lun *s, const struct sc_cmd *c)
 {
 	bool registered;
@@ -284,14 +309,16 @@ static bool reports_earlier_fence(struct sg_lun *s, const struct sc_cmd *c)
 	pthread_mutex_lock(&s->paths_mtx);
 	registered = s->key;
 	pthread_mutex_unlock(&s->paths_mtx);
-	return !registered;
+	return !registered || bio_gate_has_owner(s->dev->gate);
 }
 
-static int run_on_unit(struct sg_lun *s, struct sc_cmd *c, unsigned flags)
+static int sg_run(void *ctx, struct sc_cmd *c, unsigned flags, unsigned session)
 {
+	struct sg_lun *s = ctx;
 	const struct sc_cmd cmd = *c;
 	int r, tries = 0;
 
+	(void)session;
 	do {
 		*c = cmd;
 		r = s->place.mapped && registers(c) ? run_everywhere(s, &cmd, c, flags) : run_somewhere(s, c, flags);
@@ -313,39 +340,6 @@ static int run_on_unit(struct sg_lun *s, struct sc_cmd *c, unsigned flags)
 	return 0;
 }
 
-static bool wait_until_idle(const struct sg_lun *s)
-{
-	uint64_t now = clock_boot_ns(), busy_at = now;
-	const uint64_t end = now + SC_DRAIN_TIME(TIMEOUT_MS * 1000000ull);
-
-	for (; now < end; now = clock_boot_ns()) {
-		if (sg_place_is_busy(s->rdev))
-			busy_at = now;
-		else if (now - busy_at >= QUIET_NS)
-			return true;
-		usleep(1000);
-	}
-	return false;
-}
-
-static int run_alone(struct sg_lun *s, struct sc_cmd *c, unsigned flags)
-{
-	int r;
-
-	atomic_store(&s->dev->paused, true);
-	r = wait_until_idle(s) ? run_on_unit(s, c, flags) : -ENOLINK;
-	atomic_store(&s->dev->paused, false);
-	if (r)
-		usleep(RESUME_US);
-	return r;
-}
-
-static int sg_run(void *ctx, struct sc_cmd *c, unsigned flags, unsigned session)
-{
-	(void)session;
-	return flags & SC_RUN_ALONE ? run_alone(ctx, c, flags) : run_on_unit(ctx, c, flags);
-}
-
 int sg_why(struct sg_lun *s, int result)
 {
 	struct sc_cmd c;
@@ -356,7 +350,113 @@ int sg_why(struct sg_lun *s, int result)
 	return r == -ENODEV || r == -ENOLINK ? r : result;
 }
 
+/* ---- the gate ---- */
+
+/* A path that does not answer is no error: the map does not use it. */
+static int verify_path(struct sg_lun *s, dev_t path, struct err *err)
+{
+	const int fd = open_running(path);
+	uint8_t page[1024] = { 0 };
+	struct iovec iov;
+	struct sc_cmd c;
+	int r;
+
+	if (fd < 0)
+		return 0;
+	sc_test_unit_ready(&c);
+	r = run_at(s, fd, &c, SC_RUN_RAW);
+	sg_watch_set_standby(s->watch, path, !r && sc_judge(c.status, &c.sense) == SC_PATH);
+	sc_inquiry(&c, 0x83, sizeof(page));
+	sc_data(&c, &iov, page);
+	if (!r && s->lun.wwid[0] && !run_at(s, fd, &c, SC_RUN_RAW) && c.status == SC_GOOD && !page[0])
+		r = sc_lun_compare_wwid(&s->lun, page, c.moved, err);
+	else
+		r = 0;
+	close(fd);
+	return r;
+}
+
+static int verify_lun(void *ctx, uint64_t bytes, struct bio_gate_cache *cache, struct err *err)
+{
+	struct sg_lun *s = ctx;
+	int r = sc_lun_verify(&s->lun, s->place.start + bytes, cache, err);
+	dev_t path;
+
+	while (!r && s->place.mapped && (path = sg_watch_next_changed(s->watch)))
+		r = verify_path(s, path, err);
+	return r;
+}
+
+static int restore_key(void *ctx, struct err *err)
+{
+	struct sg_lun *s = ctx;
+
+	/* Such a write could use the new key before the slot has been read again. */
+	if (sg_place_is_writing(&s->place))
+		return err_set(err, ERR_BUSY, "the kernel still has writes in flight");
+	note_key(s, s->lun.key, s->lun.aptpl);
+	return sc_lun_restore_key(&s->lun, err);
+}
+
+static void poll_paths(void *ctx, bool exact)
+{
+	sg_watch_poll(((struct sg_lun *)ctx)->watch, exact);
+}
+
+static bool queue_has(const struct sg_lun *s, const char *attribute, const char *value)
+{
+	char text[32];
+
+	return sg_attribute_read(s->place.mapped ? s->place.map : s->place.path[0], attribute, text, sizeof(text)) &&
+	       !strcmp(text, value);
+}
+
+static int add_gate(struct sg_lun *s, unsigned flags, struct err *err)
+{
+	static const struct bio_gate_ops ops = {
+		.verify_lun = verify_lun, .find_key = sc_lun_find_key, .restore_key = restore_key,
+		.remove_key = sc_lun_remove_key, .poll = poll_paths,
+	};
+	struct bio_gate_params params = {
+		.ops = &ops, .ctx = s, .lifetime_ms = TIMEOUT_MS, .write_back = flags & BIO_OPEN_WRITE_BACK,
+		.cache = { .is_volatile = !s->lun.write_through, .ats_fua = s->lun.fua },
+	};
+
+	s->kernel_flushes = queue_has(s, "queue/write_cache", "write back");
+	params.cache.write_fua = s->lun.fua && s->kernel_flushes && queue_has(s, "queue/fua", "1");
+	return bio_gate_create(s->dev, &params, err);
+}
+
+bool sg_must_flush(const struct sg_lun *s)
+{
+	return !s->kernel_flushes && !s->lun.write_through;
+}
+
+int sg_flush(struct sg_lun *s)
+{
+	struct sc_cmd c;
+	int r;
+
+	do {
+		sc_lun_flush_cmd(&s->lun, &c);
+		r = sc_lun_run(&s->lun, &c, 0, NULL);
+	} while (r == -EOPNOTSUPP && sc_lun_flush_fallback(&s->lun, &c));
+	return r == -EOPNOTSUPP ? 0 : r;        /* it has neither a caching page nor a cache */
+}
+
+struct file_rings *sg_rings(struct sg_lun *s)
+{
+	return &s->rings;
+}
+
 /* ---- the disk ---- */
+
+static int reset_lun(void *ctx, struct err *err)
+{
+	const struct sg_lun *s = ctx;
+
+	return sg_reset_lun(s->rdev, s->lun.name, err);
+}
 
 struct sg_lun *sg_open(int fd, struct bio_dev *dev, dev_t rdev, unsigned flags, struct err *why)
 {
@@ -369,20 +469,29 @@ struct sg_lun *sg_open(int fd, struct bio_dev *dev, dev_t rdev, unsigned flags, 
 		mem_free(s);
 		return NULL;
 	}
+	s->watch = sg_watch_open(dev, &s->place);
+	if (!s->watch) {
+		err_set(why, ERR_NOMEM, "out of memory");
+		mem_free(s);
+		return NULL;
+	}
+	pthread_mutex_init(&s->rings.mutex, NULL);
 	pthread_mutex_init(&s->paths_mtx, NULL);
 	s->dev = dev;
 	s->fd = fd;
 	s->rdev = rdev;
 	s->lun = (struct sc_lun){ .name = dev->name, .ctx = s, .run = sg_run, .lifetime_ms = TIMEOUT_MS,
-				  .registered = note_key,
+				  .registered = note_key, .reset = reset_lun,
 				  .allow_volatile = flags & BIO_OPEN_VOLATILE_PR,
 				  .no_caw = flags & BIO_OPEN_NO_CAW };
 	r = sc_lun_open(&s->lun, true, why);
 	if (!r && atomic_load(&s->lun.atomic) != BIO_ATOMIC_CAW)
 		r = err_set(why, ERR_UNSUPPORTED, "COMPARE AND WRITE (ATS) is %s",
 			    s->lun.no_caw ? "disabled by no_caw" : "not supported");
-	if (!r && s->lun.cap.blocks * s->lun.cap.block_size != s->place.disk_bytes)
+	if (!r && s->lun.cap.blocks * s->lun.cap.block_size < s->place.disk_bytes)
 		r = err_set(why, ERR_UNSUPPORTED, "the kernel has an outdated size; rescan the device");
+	if (!r)
+		r = add_gate(s, flags, why);
 	if (r) {
 		sg_close(s);
 		return NULL;
@@ -396,6 +505,8 @@ void sg_close(struct sg_lun *s)
 	if (!s)
 		return;
 	pthread_mutex_destroy(&s->paths_mtx);
+	file_rings_free(&s->rings);
+	sg_watch_close(s->watch);
 	sc_lun_fini(&s->lun);
 	mem_free(s);
 }

@@ -131,6 +131,8 @@ static void push(struct uring_queue *uq, struct bio_req *req)
 
 static enum uring_step first_step(struct file_dev *f, struct bio_req *req)
 {
+	if (file_needs_exec(f, req))
+		return STEP_NOP;
 	switch (req->op) {
 	case BIO_READ:
 	case BIO_WRITE:

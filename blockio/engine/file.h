@@ -38,7 +38,9 @@ int file_copy(struct bio_dev *dev, uint64_t off, struct bio_dev *from, uint64_t 
 /* @op ended with @result, which may say less than there is to know of a block device: -ENODEV is for one that is
  * gone for good; a lost path is -ENOLINK, or -ETIMEDOUT for what may have changed it. */
 int file_result(struct file_dev *f, enum bio_op op, int result);
-/* file_result() of @req, which is first repeated if it failed on an unregistered multipath path. */
+/* True: @req must go through file_exec(), not through the kernel's asynchronous interfaces. */
+bool file_needs_exec(const struct file_dev *f, const struct bio_req *req);
+/* file_result() of @req; -BIO_EHELD if it failed on a multipath path that has been registered since. */
 int file_finish(struct file_dev *f, struct bio_req *req, int result);
 /* There's no disk, the kernel says.  -ENODEV: it has taken it away; -ENOLINK: it has set it offline. */
 int file_gone(int fd);
@@ -49,6 +51,14 @@ const char *file_far(int fd);
 /* bio_presence_claim() */
 int file_claim_way(struct file_dev *f, struct err *err);
 int file_presence(struct bio_dev *dev, enum presence_verb verb, unsigned index, struct err *err);
+
+/* As pwritev2() with RWF_DSYNC, but as one command (fua_write.c). */
+struct file_rings {
+	pthread_mutex_t mutex;
+	struct spare_ring *spare;
+};
+ssize_t file_write_fua(struct file_rings *rings, int fd, const struct iovec *iov, int count, uint64_t off);
+void file_rings_free(struct file_rings *rings);
 
 int uring_queue_open(struct bio_dev *dev, unsigned depth, struct bio_queue **q, struct err *err);
 int aio_queue_open(struct bio_dev *dev, unsigned depth, struct bio_queue **q, struct err *err);

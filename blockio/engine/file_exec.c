@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "blockio/engine/sg.h"
+#include "blockio/gate.h"
 #include "common/checked.h"
 
 #define ZERO_CHUNK 65536
@@ -25,7 +26,9 @@ static int rw(struct file_dev *f, const struct bio_req *req)
 		ssize_t n;
 
 		bio_iov_rest(req, done, &rest);
-		if (req->op == BIO_WRITE)
+		if (flags && f->sg)
+			n = file_write_fua(sg_rings(f->sg), f->fd, rest.iov, rest.cnt, off);
+		else if (req->op == BIO_WRITE)
 			n = pwritev2(f->fd, rest.iov, rest.cnt, (off_t)off, flags);
 		else
 			n = preadv2(f->fd, rest.iov, rest.cnt, (off_t)off, 0);
@@ -224,6 +227,8 @@ static int exec(struct file_dev *f, struct bio_req *req)
 	case BIO_WRITE:
 		return rw(f, req);
 	case BIO_FLUSH:
+		if (f->sg && sg_must_flush(f->sg))
+			return sg_flush(f->sg);
 		return f->dev.info.read_only ? 0 : sync_data(f, req->op);
 	case BIO_DISCARD:
 		return discard(f, req);
@@ -236,13 +241,15 @@ static int exec(struct file_dev *f, struct bio_req *req)
 	return -EINVAL;
 }
 
+bool file_needs_exec(const struct file_dev *f, const struct bio_req *req)
+{
+	return f->sg && (req->gate.held || (req->op == BIO_FLUSH && sg_must_flush(f->sg)));
+}
+
 int file_finish(struct file_dev *f, struct bio_req *req, int result)
 {
-	for (int n = 0; result == -EBADE && n < SG_CONFLICT_TRIES; n++) {
-		if (!f->sg || req->op == BIO_COMPARE_WRITE || !sg_register_new_paths(f->sg))
-			break;
-		result = exec(f, req);
-	}
+	if (result == -EBADE && f->sg && sg_register_new_paths(f->sg))
+		return -BIO_EHELD;
 	return file_result(f, req->op, result);
 }
 
@@ -250,6 +257,8 @@ int file_exec(struct bio_dev *dev, struct bio_req *req, void *found)
 {
 	struct file_dev *f = file_of(dev);
 
+	if (f->sg && req->gate.held)
+		return -BIO_EHELD;
 	return req->op == BIO_COMPARE_WRITE ? compare_write(f, req, found) : file_finish(f, req, exec(f, req));
 }
 

@@ -17,7 +17,7 @@ struct sg_place {
 	dev_t map;                      /* ... which may be beneath the device */
 	uint64_t start;                 /* of the device on the disk, bytes */
 	uint64_t disk_bytes;
-	unsigned paths;                 /* of a map: the disks that it is made of, by number */
+	unsigned paths;                 /* the disks that a map is made of, or else the disk itself */
 	dev_t path[SG_PATHS_MAX];
 };
 /* Block device @rdev, if it's certain which blocks of which disk it is and that the disk speaks SCSI
@@ -25,8 +25,20 @@ struct sg_place {
 int sg_place_find(dev_t rdev, struct sg_place *p);
 /* The paths of a map anew: they come and go. */
 void sg_place_paths(dev_t rdev, struct sg_place *p);
-/* Does the kernel have a command in flight, from any process, on a working path of @rdev? */
-bool sg_place_is_busy(dev_t rdev);
+/* Does the kernel have a write to the disk in flight, from any process? */
+bool sg_place_is_writing(const struct sg_place *p);
+/* False for a path that is blocked or offline, where a command would only wait or fail. */
+bool sg_path_is_running(dev_t path);
+/* The LUN of a path as it is sent, or -1. */
+int sg_path_lun(dev_t path);
+/* A file below the sysfs directory of @rdev; @name may have wildcards.  Returns a descriptor or -1. */
+#define SG_ISCSI_SESSION "device/../../iscsi_session/session*/"
+#define SG_ISCSI_CONNECTION "device/../../connection*/iscsi_connection/connection*/"
+int sg_attribute_open(dev_t rdev, const char *name);
+/* Its first line. */
+bool sg_attribute_read(dev_t rdev, const char *name, char *text, size_t size);
+/* sc_lun.reset() for the block device @rdev, whose path is @name. */
+int sg_reset_lun(dev_t rdev, const char *name, struct err *err);
 /* A descriptor for a path of a map, or -errno. */
 int sg_path_open(dev_t rdev);
 
@@ -46,6 +58,10 @@ bool sg_register_new_paths(struct sg_lun *s);
 void sg_close(struct sg_lun *s);
 /* Data could not be moved (-EIO): has it to do with the unit as a whole?  -ENOLINK, -ENODEV, or @result. */
 int sg_why(struct sg_lun *s, int result);
+/* True if the LUN has a write cache that the kernel does not know of, and would not flush. */
+bool sg_must_flush(const struct sg_lun *s);
+int sg_flush(struct sg_lun *s);
+struct file_rings *sg_rings(struct sg_lun *s);
 void sg_info(const struct sg_lun *s, struct bio_info *in);
 int sg_compare_write(struct sg_lun *s, const struct bio_req *req, void *found);
 int sg_copy(struct sg_lun *s, uint64_t off, const struct sg_lun *from, uint64_t from_off, uint64_t len);

@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <limits.h>
 #include <linux/dm-ioctl.h>
 #include <stdio.h>
@@ -149,30 +150,63 @@ int sg_place_find(dev_t rdev, struct sg_place *p)
 		if (!p->start || !read_dev(rdev, "../dev", &disk))
 			return -EOPNOTSUPP;
 	}
+	p->paths = 1;
+	p->path[0] = disk;
 	p->disk_bytes = read_sectors(disk, "size");
 	return p->disk_bytes && speaks_scsi(disk) ? 0 : -EOPNOTSUPP;
 }
 
-static bool is_disk_busy(dev_t disk)
+int sg_attribute_open(dev_t rdev, const char *name)
+{
+	char pattern[160];
+	glob_t found;
+	int fd = -1;
+
+	snprintf(pattern, sizeof(pattern), "/sys/dev/block/%u:%u/%s", major(rdev), minor(rdev), name);
+	if (!glob(pattern, 0, NULL, &found))
+		fd = open(found.gl_pathv[0], O_RDONLY | O_CLOEXEC);
+	globfree(&found);
+	return fd;
+}
+
+bool sg_attribute_read(dev_t rdev, const char *name, char *text, size_t size)
+{
+	const int fd = sg_attribute_open(rdev, name);
+	const ssize_t n = fd < 0 ? -1 : read(fd, text, size - 1);
+
+	if (fd >= 0)
+		close(fd);
+	text[n > 0 ? n : 0] = 0;
+	text[strcspn(text, "\n")] = 0;
+	return n >= 0;
+}
+
+bool sg_path_is_running(dev_t path)
 {
 	char text[32];
 
-	return read_line(disk, "device/state", text, sizeof(text)) && !strcmp(text, "running") &&
-	       read_line(disk, "device/device_busy", text, sizeof(text)) && strcmp(text, "0");
+	return read_line(path, "device/state", text, sizeof(text)) && !strcmp(text, "running");
 }
 
-bool sg_place_is_busy(dev_t rdev)
+int sg_path_lun(dev_t path)
 {
-	struct sg_place p;
-	bool busy = false;
+	char link[64], to[PATH_MAX] = "";
+	unsigned long long lun;
 
-	if (sg_place_find(rdev, &p))
-		return false;
-	if (!p.mapped)
-		return (!p.start || read_dev(rdev, "../dev", &rdev)) && is_disk_busy(rdev);
-	for (unsigned i = 0; i < p.paths && !busy; i++)
-		busy = is_disk_busy(p.path[i]);
-	return busy;
+	snprintf(link, sizeof(link), "/sys/dev/block/%u:%u/device", major(path), minor(path));
+	/* The link ends with HOST:CHANNEL:TARGET:LUN. */
+	if (readlink(link, to, sizeof(to) - 1) < 0 || !strchr(to, ':') || sscanf(strrchr(to, ':'), ":%llu", &lun) != 1)
+		return -1;
+	return lun <= UINT16_MAX ? (int)lun : -1;
+}
+
+bool sg_place_is_writing(const struct sg_place *p)
+{
+	char text[32];
+	unsigned writes;
+
+	return read_line(p->mapped ? p->map : p->path[0], "inflight", text, sizeof(text)) &&
+	       sscanf(text, "%*u %u", &writes) == 1 && writes;
 }
 
 /* By its name in sysfs, if /dev agrees; else it's not where it should be. */

@@ -55,16 +55,9 @@ static void ended(struct ireq *ir)
 	pthread_mutex_unlock(&iq->lock);
 }
 
-/* Compare-writes of other kinds take several commands, and the first one is a trial. */
-static bool caw_is_a_command(const struct iscsi_dev *d)
-{
-	return atomic_load(&d->lun.probed) && atomic_load(&d->lun.atomic) == BIO_ATOMIC_CAW;
-}
-
 static int queue_submit(struct bio_queue *q, struct bio_req *const *reqs, int n)
 {
 	struct iscsi_queue *iq = queue_of(q);
-	struct iscsi_dev *d = iscsi_of(q->dev);
 
 	for (int i = 0; i < n; i++) {
 		struct ireq *ir = iq->free;
@@ -72,12 +65,7 @@ static int queue_submit(struct bio_queue *q, struct bio_req *const *reqs, int n)
 		assert(ir);             /* there are as many as the queue is deep */
 		iq->free = ir->next;
 		ir->req = reqs[i];
-		if (reqs[i]->op == BIO_COMPARE_WRITE && !caw_is_a_command(d)) {
-			ir->result = iscsi_exec(q->dev, reqs[i], NULL);
-			ended(ir);
-		} else {
-			ireq_start(ir);
-		}
+		ireq_start(ir);
 	}
 	return n;
 }
@@ -235,7 +223,7 @@ static int lun_run(void *ctx, struct sc_cmd *c, unsigned flags, unsigned session
 	struct iscsi_dev *d = ctx;
 	struct icmd ic = {
 		.sc = *c, .changes = flags & SC_RUN_CHANGES, .resend = !(flags & SC_RUN_ONCE),
-		.raw = flags & SC_RUN_RAW, .alone = flags & SC_RUN_ALONE, .session = session,
+		.raw = flags & SC_RUN_RAW, .session = session,
 	};
 	int r = isess_run(d->sess, &ic);
 
@@ -251,6 +239,28 @@ static unsigned lun_session(void *ctx)
 static void lun_registered(void *ctx, uint64_t key, bool aptpl)
 {
 	isess_set_key(((struct iscsi_dev *)ctx)->sess, key, aptpl);
+}
+
+static int lun_reset(void *ctx, struct err *err)
+{
+	return isess_reset_lun(((struct iscsi_dev *)ctx)->sess, err);
+}
+
+static int add_gate(struct iscsi_dev *d, unsigned flags, struct err *err)
+{
+	static const struct bio_gate_ops ops = {
+		.verify_lun = sc_lun_verify, .find_key = sc_lun_find_key,
+		.restore_key = sc_lun_restore_key, .remove_key = sc_lun_remove_key,
+	};
+	const struct bio_gate_params params = {
+		.ops = &ops, .ctx = &d->lun, .lifetime_ms = d->lun.lifetime_ms,
+		.cache = { .is_volatile = !d->lun.write_through, .write_fua = d->lun.fua, .ats_fua = d->lun.fua },
+		.write_back = flags & BIO_OPEN_WRITE_BACK,
+	};
+	const int r = bio_gate_create(&d->dev, &params, err);
+
+	isess_set_gate(d->sess, d->dev.gate);
+	return r;
 }
 
 static void iscsi_close(struct bio_dev *dev)
@@ -450,7 +460,7 @@ static int open_target(const struct iscsi_target *t, const struct bio_open_param
 		return err_set(err, ERR_NOMEM, "%s: no memory for the device", t->name);
 	d->lun = (struct sc_lun){
 		.name = t->name, .ctx = d, .run = lun_run, .session = lun_session,
-		.registered = lun_registered,
+		.registered = lun_registered, .reset = lun_reset,
 		.lifetime_ms = p->lifetime_ms ? p->lifetime_ms :
 			       t->timeout_ms ? 2 * t->timeout_ms : LIFETIME_MS,
 		.allow_volatile = p->flags & BIO_OPEN_VOLATILE_PR,
@@ -459,6 +469,11 @@ static int open_target(const struct iscsi_target *t, const struct bio_open_param
 	r = open_lun(d, t, &in, err);
 	if (r) {
 		mem_free(d);
+		return r;
+	}
+	r = add_gate(d, p->flags, err);
+	if (r) {
+		iscsi_close(&d->dev);
 		return r;
 	}
 	d->dev.how = *p;

@@ -6,7 +6,7 @@
 #include <pthread.h>
 #include <semaphore.h>
 
-#include "blockio/dev.h"
+#include "blockio/gate.h"
 #include "blockio/scsi/scsi_cmd.h"
 
 #define ISCSI_MAX_PORTALS 8
@@ -17,6 +17,7 @@ struct iscsi_target {
 	char portal[ISCSI_MAX_PORTALS][272];    /* HOST:PORT */
 	int portals;
 	char iqn[ISCSI_NAME_MAX + 1];
+	char initiator[ISCSI_NAME_MAX + 1];     /* "": iscsi_initiator_name() */
 	int lun;
 	unsigned timeout_ms;                    /* from "?timeout="; 0: the default */
 	bool strict_lifetime;                   /* no command gets extra time */
@@ -48,7 +49,6 @@ struct icmd {
 	bool resend;                    /* done twice is as good as done once */
 	bool raw;                       /* unit attentions and reservation conflicts are the
 	                                   submitter's business, see sc.status */
-	bool alone;                     /* SC_RUN_ALONE */
 	unsigned session;               /* only in this one, of isess_number(); 0: any */
 	void (*done)(struct icmd *c);   /* on the session's thread: see @result; may submit again */
 	/* 0: sc.status and sc.sense tell; the session has retried what can be.  -ENOLINK: not done;
@@ -72,6 +72,11 @@ struct icmd {
 /* Log in; tries each portal once.  *out is ended by isess_close(). */
 int isess_open(const struct iscsi_target *t, unsigned lifetime_ms, struct isess **out,
 	       struct err *err);
+/* LOGICAL UNIT RESET in a session of its own, because the answer can take minutes.  @address: the LUN as it is sent.
+ * -ETIMEDOUT: it was sent, but not answered. */
+int iscsi_reset_lun(const struct iscsi_target *t, int address, struct err *err);
+/* The same for the LUN of @s. */
+int isess_reset_lun(const struct isess *s, struct err *err);
 /* No command may be on its way. */
 void isess_close(struct isess *s);
 /* From any thread. */
@@ -90,7 +95,8 @@ unsigned isess_lifetime_ms(const struct isess *s);
 /* A key under which this session is registered; 0: none.  From here on its loss ends everything; when
  * the session goes through another port of the target, it's registered there, too (@aptpl: as it was). */
 void isess_set_key(struct isess *s, uint64_t key, bool aptpl);
-bool isess_fenced(const struct isess *s);
+/* From now on the session reports discontinuities to @gate, and changes nothing while that is closed. */
+void isess_set_gate(struct isess *s, struct bio_gate *gate);
 /* Others' reservations come and go (SCSI-2): a conflict is waited out. */
 void isess_set_patient(struct isess *s, bool patient);
 /* The unit is there: should the target deny that later, it's asked again for as long as a command lives. */

@@ -16,6 +16,7 @@
 
 #define MS 1000000ull
 #define MAX_TRIES 64
+#define RESET_MS 120000
 #define PAUSE_MS 20                     /* of what is answered by "busy" */
 #define GONE_MS 100                     /* ... by "no such unit" */
 
@@ -48,11 +49,14 @@ void sess_logged_in(struct isess *s)
 {
 	atomic_fetch_add(&s->number, 1);
 	isess_count(s, COUNT_LOGINS);
+	bio_gate_close(s->gate, "a new session");
 	begin_check(s);
+	if (s->for_reset)
+		s->step_deadline = clock_boot_ns() + RESET_MS * MS;
 	/* what was sent through other portals may be another session's, of whose end the target knows nothing */
 	if (atomic_load(&s->caw_bytes) && (!s->redirect[0] || !strcmp(s->redirect, s->ghost_redirect)))
 		s->ghosts &= ~portal_bit(s);
-	if (s->ghosts)
+	if (s->ghosts || s->for_reset)
 		conn_reset_unit(s);
 	else
 		send_check(s);
@@ -66,6 +70,10 @@ void sess_check(struct isess *s)
 
 void sess_unit_reset(struct isess *s)
 {
+	if (s->for_reset) {
+		sess_set_state(s, SESS_UP);
+		return;
+	}
 	log_warn("blockio", "%s: LOGICAL UNIT RESET through %s: the target may still have had commands "
 		 "of the session before", s->t.name, s->t.portal[s->portal]);
 	isess_count(s, COUNT_UNIT_RESETS);
@@ -124,7 +132,7 @@ static void nexus_answered(struct isess *s)
 				 s->t.portal[s->portal]);
 		break;
 	case NEXUS_FENCED:
-		sess_set_fenced(s);
+		sess_key_missing(s);
 		break;
 	}
 	checked(s);
@@ -144,7 +152,7 @@ void sess_check_answered(struct isess *s)
 	}
 	if (v >= SC_AGAIN && v < SC_AGAIN_LATER && s->check.tries++ < MAX_TRIES) {
 		send_check(s);
-	} else if (v == SC_AGAIN_LATER && !unit) {
+	} else if ((v == SC_AGAIN_LATER || v == SC_FAILED) && !unit) {
 		s->check_again_at = clock_boot_ns() + PAUSE_MS * MS;
 	} else if (!unit && (v == SC_ABORTED || v == SC_PATH)) {
 		conn_say(s, "%s: registrations can't be looked at: %s", s->t.portal[s->portal],

@@ -340,6 +340,8 @@ static void on_reset(struct iscsi_context *ctx, int status, void *data, void *us
 	(void)ctx;
 	if (s->dropping)
 		return;
+	if (status == SCSI_STATUS_GOOD)
+		s->reset_pending = false;
 	if (tmf_response(status, data) == ISCSI_TMR_FUNC_COMPLETE)
 		sess_unit_reset(s);
 	else
@@ -348,6 +350,7 @@ static void on_reset(struct iscsi_context *ctx, int status, void *data, void *us
 
 void conn_reset_unit(struct isess *s)
 {
+	s->reset_pending = true;
 	if (iscsi_task_mgmt_async(s->ctx, atomic_load(&s->address), ISCSI_TM_LUN_RESET, 0xffffffff, 0, on_reset, s))
 		fail(s, "LOGICAL UNIT RESET");
 }

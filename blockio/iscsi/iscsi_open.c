@@ -12,6 +12,7 @@
 #include "common/thread.h"
 
 #define MS 1000000ull
+#define RESET_LIFETIME_MS 10000         /* limits the login, not the reset */
 
 /* Names are looked up once: a lookup later would hold up the thread, and with it the deadlines. */
 static int resolve(struct iscsi_target *t, struct err *err)
@@ -78,11 +79,13 @@ static int wait_for_login(struct isess *s, struct err *err)
 		cause = s->reject == EACCES ? ERR_ACCESS : s->reject == ENOENT ? ERR_NOT_FOUND :
 			ERR_INVALID;
 	pthread_mutex_unlock(&s->lock);
+	if (!up && s->reset_pending)
+		return err_set(err, ERR_UNKNOWN_OUTCOME, "%s: %s", s->t.name, why);
 	return up ? 0 : err_set(err, cause, "%s: no session: %s", s->t.name, why);
 }
 
-int isess_open(const struct iscsi_target *t, unsigned lifetime_ms, struct isess **out,
-	       struct err *err)
+static int start(const struct iscsi_target *t, unsigned lifetime_ms, int address, bool for_reset, struct isess **out,
+		 struct err *err)
 {
 	struct isess *s = mem_zalloc(sizeof(*s));
 	int r;
@@ -91,7 +94,8 @@ int isess_open(const struct iscsi_target *t, unsigned lifetime_ms, struct isess 
 	if (!s)
 		return err_set(err, ERR_NOMEM, "%s: no memory for a session", t->name);
 	s->t = *t;
-	atomic_init(&s->address, t->lun < ISCSI_FIRST_HIGH_LUN ? t->lun : 0);
+	atomic_init(&s->address, address);
+	s->for_reset = for_reset;
 	s->lifetime = lifetime_ms * MS;
 	s->submitted_tail = &s->submitted;
 	s->waiting_tail = &s->waiting;
@@ -99,7 +103,9 @@ int isess_open(const struct iscsi_target *t, unsigned lifetime_ms, struct isess 
 	pthread_cond_init(&s->changed, NULL);
 	s->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	s->keys = mem_zalloc(NEXUS_BYTES);
-	iscsi_initiator_name(s->initiator);
+	memcpy(s->initiator, t->initiator, sizeof(s->initiator));
+	if (!s->initiator[0])
+		iscsi_initiator_name(s->initiator);
 	if (s->wake_fd < 0 || !s->keys)
 		r = err_set(err, ERR_NOMEM, "%s: no resources for a session", t->name);
 	else if (getrandom(&s->isid_rnd, 4, 0) != 4 || getrandom(&s->isid_qual, 4, 0) != 4)
@@ -119,6 +125,35 @@ int isess_open(const struct iscsi_target *t, unsigned lifetime_ms, struct isess 
 		isess_close(s);
 	else
 		*out = s;
+	return r;
+}
+
+int isess_open(const struct iscsi_target *t, unsigned lifetime_ms, struct isess **out,
+	       struct err *err)
+{
+	return start(t, lifetime_ms, t->lun < ISCSI_FIRST_HIGH_LUN ? t->lun : 0, false, out, err);
+}
+
+int iscsi_reset_lun(const struct iscsi_target *t, int address, struct err *err)
+{
+	struct isess *s;
+	const int r = start(t, RESET_LIFETIME_MS, address, true, &s, err);
+
+	if (!r)
+		isess_close(s);
+	return r;
+}
+
+int isess_reset_lun(const struct isess *s, struct err *err)
+{
+	struct iscsi_target t = s->t;
+	int r;
+
+	memcpy(t.initiator, s->initiator, sizeof(t.initiator));
+	memcpy(t.portal[0], s->t.portal[s->portal], sizeof(t.portal[0]));
+	t.portals = 1;
+	r = iscsi_reset_lun(&t, atomic_load(&s->address), err);
+	explicit_bzero(t.password, sizeof(t.password));
 	return r;
 }
 

@@ -118,19 +118,13 @@ static bool build(struct ireq *ir)
 		sc_write16(&ir->c.sc, lba, ir->part / bs, bs, false);
 		ir->c.sc.iovcnt = n;
 		break;
-	case BIO_COMPARE_WRITE:
-		sc_compare_and_write(&ir->c.sc, lba, (uint8_t)left, bs, want_fua(ir) && d->lun.fua);
-		ir->iov[0] = (struct iovec){ (void *)(uintptr_t)req->expect, (size_t)req->len };
-		ir->iov[1] = req->iov[0];
-		ir->c.sc.iovcnt = 2;
-		ir->part = (uint32_t)req->len;
-		break;
+	case BIO_COMPARE_WRITE:                 /* see iscsi_exec() */
 	case BIO_COPY:                          /* see iscsi_copy() */
 		return false;
 	}
 	ir->c.sc.iov = ir->iov;
 	ir->c.changes = req->op != BIO_READ && req->op != BIO_FLUSH;
-	ir->c.resend = req->op != BIO_COMPARE_WRITE;
+	ir->c.resend = true;
 	return true;
 }
 
@@ -138,7 +132,7 @@ static void command_done(struct icmd *c);
 
 static void submit(struct ireq *ir)
 {
-	ir->c.raw = ir->c.alone = false;
+	ir->c.raw = false;
 	ir->c.session = 0;
 	ir->c.done = command_done;
 	isess_submit(ir->d->sess, &ir->c);
@@ -147,8 +141,7 @@ static void submit(struct ireq *ir)
 /* All parts are done.  Without FUA commands what was written has to be flushed. */
 static void all_done(struct ireq *ir)
 {
-	const bool flushed = ir->d->lun.fua && (ir->req->op == BIO_WRITE ||
-						 ir->req->op == BIO_COMPARE_WRITE);
+	const bool flushed = ir->d->lun.fua && ir->req->op == BIO_WRITE;
 
 	if (!want_fua(ir) || flushed || ir->syncing) {
 		finish(ir, 0);
@@ -201,9 +194,7 @@ static void command_done(struct icmd *c)
 		return;
 	}
 	if (ir->syncing && (c->result || v != SC_OK)) {
-		/* a compare-write that can't be made durable is neither done nor not */
-		finish(ir, ir->req->op == BIO_COMPARE_WRITE ? -ETIMEDOUT :
-		       c->result ? c->result : sc_errno(v));
+		finish(ir, c->result ? c->result : sc_errno(v));
 		return;
 	}
 	if (c->result) {
@@ -215,7 +206,7 @@ static void command_done(struct icmd *c)
 		return;
 	}
 	if (v != SC_OK) {
-		finish(ir, sc_errno(v));
+		finish(ir, v == SC_MEDIUM ? -ENODATA : sc_errno(v));
 		return;
 	}
 	/* tgt reports the parameter list of a successful UNMAP as not transferred. */
@@ -237,7 +228,9 @@ void ireq_start(struct ireq *ir)
 	ir->done = 0;
 	ir->part = 0;
 	ir->syncing = false;
-	if (ir->req->op == BIO_FLUSH && ir->d->dev.info.read_only)
+	if (ir->req->gate.held)
+		finish(ir, -BIO_EHELD);
+	else if (ir->req->op == BIO_FLUSH && ir->d->dev.info.read_only)
 		finish(ir, 0);
 	else
 		go_on(ir);

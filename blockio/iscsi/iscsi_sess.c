@@ -7,7 +7,6 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#include "blockio/scsi/scsi_lun.h"
 #include "common/checked.h"
 #include "common/clock.h"
 #include "common/log.h"
@@ -86,6 +85,23 @@ void sess_set_fenced(struct isess *s)
 		  "this one", s->t.name);
 }
 
+void sess_key_missing(struct isess *s)
+{
+	if (bio_gate_has_owner(s->gate))
+		bio_gate_conflict(s->gate);
+	else
+		sess_set_fenced(s);
+}
+
+/* "Registrations preempted" proves a fence.  "Reservations preempted" also follows a CLEAR of all keys. */
+static void note_preempted(struct isess *s, const struct sc_sense *sense)
+{
+	if (sense->key == SC_KEY_ATTENTION && sense->ascq == 0x05)
+		sess_set_fenced(s);
+	else
+		sess_key_missing(s);
+}
+
 void sess_note_gone(struct isess *s)
 {
 	if (s->gone_ns)
@@ -147,7 +163,7 @@ void sess_lost(struct isess *s, struct icmd *c)
 static void conflict(struct isess *s, struct icmd *c)
 {
 	if (atomic_load(&s->key))
-		sess_set_fenced(s);
+		sess_key_missing(s);
 	else if (atomic_load(&s->patient)) {
 		c->conflict = true;
 		wait_again(s, c, (2 + c->sent_at % 8) * MS);
@@ -160,6 +176,10 @@ void sess_answered(struct isess *s, struct icmd *c)
 {
 	enum sc_verdict v = sc_judge(c->sc.status, &c->sc.sense);
 
+	if (sc_reports_event(c->sc.status, &c->sc.sense))
+		bio_gate_close(s->gate, "a unit attention or deferred error");
+	else if (v == SC_GONE)
+		bio_gate_close(s->gate, "an absence of the LUN");
 	if (c == &s->check) {
 		sess_check_answered(s);
 		return;
@@ -178,7 +198,7 @@ void sess_answered(struct isess *s, struct icmd *c)
 	}
 	if (c->raw && v != SC_AGAIN_LATER && v != SC_PATH) {
 		if (v == SC_PREEMPTED && atomic_load(&s->key))
-			sess_set_fenced(s);
+			note_preempted(s, &c->sc.sense);
 		finish(c, 0);
 		return;
 	}
@@ -217,8 +237,8 @@ void sess_answered(struct isess *s, struct icmd *c)
 		return;
 	case SC_PREEMPTED:
 		if (atomic_load(&s->key))
-			sess_set_fenced(s);
-		else if (c->sc.sense.key == SC_KEY_ATTENTION) {  /* of no registration of ours */
+			note_preempted(s, &c->sc.sense);
+		if (c->sc.sense.key == SC_KEY_ATTENTION) {
 			wait_again(s, c, 0);
 			return;
 		}
@@ -247,17 +267,10 @@ static void take_submitted(struct isess *s, bool *stop)
 	pthread_mutex_unlock(&s->lock);
 }
 
-/* When a command that has not been sent fails. */
-static uint64_t wait_until(const struct isess *s, const struct icmd *c)
-{
-	return c->alone ? c->deadline - s->lifetime + SC_DRAIN_TIME(s->lifetime) : sess_send_until(s, c);
-}
-
 /* Send what may be sent, end what is too late.  The list is rebuilt: what ends may submit. */
 static void run_waiting(struct isess *s, uint64_t now)
 {
 	struct icmd *list = s->waiting, *c;
-	bool draining = false;
 
 	s->waiting = NULL;
 	s->waiting_tail = &s->waiting;
@@ -265,15 +278,13 @@ static void run_waiting(struct isess *s, uint64_t now)
 		list = c->next;
 		if (atomic_load(&s->fenced) && !c->raw) {
 			finish(c, -EBADE);
-		} else if (now >= wait_until(s, c) || sess_is_gone(s, now) ||
+		} else if (now >= sess_send_until(s, c) || sess_is_gone(s, now) ||
 			   (c->session && c->session != isess_number(s))) {
 			finish(c, given_up(s, c));
 		} else if (atomic_load(&s->state) != SESS_UP || s->broken || now < c->not_before) {
 			append(&s->waiting_tail, c);
-		} else if (s->sent && (draining || c->alone || s->sent->alone)) {
-			draining = true;
-			c->not_before = 0;
-			append(&s->waiting_tail, c);
+		} else if (sc_changes_medium(&c->sc) && !bio_gate_allows_changes(s->gate)) {
+			finish(c, -BIO_EHELD);
 		} else if (conn_send(s, c)) {
 			append(&s->waiting_tail, c);
 		} else {
@@ -300,7 +311,7 @@ static uint64_t next_event(const struct isess *s)
 	if (state == SESS_CHECK && s->check_again_at)
 		at = min_u64(at, s->check_again_at);
 	for (const struct icmd *c = s->waiting; c; c = c->next) {
-		at = min_u64(at, wait_until(s, c));
+		at = min_u64(at, sess_send_until(s, c));
 		if (state == SESS_UP && c->not_before)
 			at = min_u64(at, c->not_before);
 	}
@@ -337,7 +348,8 @@ static void step(struct isess *s)
 	}
 	if (now >= s->step_deadline && (atomic_load(&s->state) == SESS_LOGIN ||
 					atomic_load(&s->state) == SESS_CHECK) && !s->broken) {
-		conn_say(s, "%s: no answer to the login", s->t.portal[s->portal]);
+		conn_say(s, "%s: no answer to the %s", s->t.portal[s->portal],
+			 s->reset_pending ? "LOGICAL UNIT RESET" : "login");
 		s->broken = true;
 	}
 	if (s->broken)
@@ -440,9 +452,9 @@ void isess_set_key(struct isess *s, uint64_t key, bool aptpl)
 	atomic_store(&s->fenced, false);
 }
 
-bool isess_fenced(const struct isess *s)
+void isess_set_gate(struct isess *s, struct bio_gate *gate)
 {
-	return atomic_load(&s->fenced);
+	s->gate = gate;
 }
 
 void isess_set_patient(struct isess *s, bool patient)

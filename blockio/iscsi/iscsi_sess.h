@@ -45,6 +45,9 @@ struct isess {
 	char why[256];                  /* the last trouble with the connection */
 	unsigned failures;              /* of logins in a row */
 	int reject;                     /* the last login was refused for good: errno that it means */
+	struct bio_gate *_Atomic gate;
+	bool for_reset;                 /* the session of iscsi_reset_lun() */
+	atomic_bool reset_pending;      /* a LOGICAL UNIT RESET has had no answer */
 	atomic_uint_least64_t key;
 	atomic_bool fenced, patient, aptpl, known;
 	atomic_uint caw_bytes;
@@ -60,7 +63,8 @@ struct isess {
 	bool broken;                    /* the connection is: drop it when libiscsi has returned */
 	bool dropping;
 	bool nameless;                  /* the target won't have a login with a name that stands for none */
-	unsigned portal, redirects;
+	atomic_uint portal;
+	unsigned redirects;
 	char redirect[272];
 	char ghost_redirect[272];       /* the redirect address that has a bit in @ghosts */
 	bool redirected;                /* the last login was answered with a redirect */
@@ -131,6 +135,7 @@ void sess_set_state(struct isess *s, enum isess_state state);
 void sess_answered(struct isess *s, struct icmd *c);    /* status and sense are there */
 void sess_lost(struct isess *s, struct icmd *c);        /* its connection is gone */
 void sess_set_fenced(struct isess *s);
+void sess_key_missing(struct isess *s);                 /* preempted, or forgotten by the target */
 
 /* iscsi_check.c */
 void sess_logged_in(struct isess *s);

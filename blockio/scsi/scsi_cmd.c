@@ -223,3 +223,8 @@ void sc_pr_out(struct sc_cmd *c, enum sc_pr_out what, enum sc_pr_type type, uint
 	sc_put64(param + 8, service_key);
 	param[20] = aptpl ? 1 : 0;
 }
+
+bool sc_changes_medium(const struct sc_cmd *c)
+{
+	return c->dir == SC_OUT && c->cdb[0] != 0x5f;   /* PERSISTENT RESERVE OUT */
+}

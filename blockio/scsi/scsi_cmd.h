@@ -80,6 +80,9 @@ void sc_pr_in(struct sc_cmd *c, enum sc_pr_in what, uint16_t len);
 void sc_pr_out(struct sc_cmd *c, enum sc_pr_out what, enum sc_pr_type type, uint64_t key,
 	       uint64_t service_key, bool aptpl, uint8_t param[SC_PR_PARAM_BYTES]);
 
+/* Does @c write, unmap or copy blocks? */
+bool sc_changes_medium(const struct sc_cmd *c);
+
 /* The one buffer of a command. */
 void sc_data(struct sc_cmd *c, struct iovec *iov, void *buf);
 

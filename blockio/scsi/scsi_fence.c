@@ -5,6 +5,7 @@
 
 #include "blockio/scsi/scsi_lun.h"
 #include "common/clock.h"
+#include "common/log.h"
 #include "common/mem.h"
 
 #define KEYS_BYTES 32768
@@ -14,8 +15,6 @@
 static int pr_out(struct sc_lun *lun, enum sc_pr_out what, uint64_t key, uint64_t service_key,
 		  bool aptpl, enum sc_verdict *v)
 {
-	/* LIO may abort the sender's own commands too, and then deadlocks (format/sharing.md). */
-	const bool alone = what == SC_PR_PREEMPT_ABORT && service_key != NOBODY && sc_lun_is_lio(lun);
 	uint8_t param[SC_PR_PARAM_BYTES];
 	struct sc_cmd c;
 	struct iovec iov;
@@ -25,7 +24,7 @@ static int pr_out(struct sc_lun *lun, enum sc_pr_out what, uint64_t key, uint64_
 
 		sc_pr_out(&c, what, SC_PR_WR_EX_ALL, key, service_key, aptpl, param);
 		sc_data(&c, &iov, param);
-		r = sc_lun_run(lun, &c, SC_RUN_CHANGES | SC_RUN_ONCE | SC_RUN_RAW | (alone ? SC_RUN_ALONE : 0), v);
+		r = sc_lun_run(lun, &c, SC_RUN_CHANGES | SC_RUN_ONCE | SC_RUN_RAW, v);
 		if (r != -EAGAIN || n == 16)
 			return r;
 	}
@@ -263,8 +262,10 @@ static int do_unregister(struct sc_lun *lun, struct err *err)
 
 /* Until it is gone; a PREEMPT whose outcome is unknown is simply sent again: the key names one
  * incarnation, it hits nobody else. */
-static int do_kill(struct sc_lun *lun, uint64_t victim, struct err *err)
+static int preempt(struct sc_lun *lun, uint64_t victim, bool *aborted, struct err *err)
 {
+	/* LIO aborts the wrong commands, and can deadlock on them (format/sharing.md). */
+	const enum sc_pr_out what = sc_lun_is_lio(lun) ? SC_PR_PREEMPT : SC_PR_PREEMPT_ABORT;
 	const uint64_t end = clock_boot_ns() + 2ull * lun->lifetime_ms * 1000000;
 	bool good = false, unsent;
 	int r;
@@ -275,11 +276,12 @@ static int do_kill(struct sc_lun *lun, uint64_t victim, struct err *err)
 	do {
 		enum sc_verdict v;
 
-		r = pr_out(lun, SC_PR_PREEMPT_ABORT, lun->key, victim, false, &v);
+		r = pr_out(lun, what, lun->key, victim, false, &v);
 		if (r && v != SC_RESERVED && r != -ETIMEDOUT && r != -ENOLINK)
 			return err_sys(err, -r, "%s: PREEMPT AND ABORT of %#" PRIx64 ": %s",
 				       lun->name, victim, sc_verdict_to_str(v));
 		good = good || !r;
+		*aborted = good && what == SC_PR_PREEMPT_ABORT;
 		unsent = r == -ENOLINK;
 		r = is_registered(lun, lun->key, err);
 		if (r == 0)
@@ -297,6 +299,86 @@ static int do_kill(struct sc_lun *lun, uint64_t victim, struct err *err)
 			       "reachable; check the storage and its network", lun->name, victim);
 	return r < 0 ? r : err_set(err, good ? ERR_IO : ERR_RESERVATION, "%s: key %#" PRIx64
 				   " is still registered after PREEMPT AND ABORT", lun->name, victim);
+}
+
+/* Without the reservation, the LUN accepts writes from hosts that have no key. */
+static int ensure_reserved(struct sc_lun *lun, bool *was_open, struct err *err)
+{
+	struct sc_pr_reservation rv;
+	int r = read_reservation(lun, &rv, err);
+
+	if (r)
+		return r;
+	if (rv.held && rv.type != SC_PR_WR_EX_ALL)
+		return err_set(err, ERR_RESERVATION, "%s: another initiator holds a reservation of type %u", lun->name,
+			       rv.type);
+	*was_open = !rv.held;
+	r = rv.held ? 0 : pr_out(lun, SC_PR_RESERVE, lun->key, 0, false, NULL);
+	if (r == -EBADE)                /* the key is gone again, or another host was faster */
+		r = -EAGAIN;
+	return r ? err_sys(err, -r, "%s: RESERVE (write exclusive, all registrants)", lun->name) : 0;
+}
+
+/* Waits for the commands of a victim that this host's PREEMPT did not abort. */
+static int drain(struct sc_lun *lun, struct err *err)
+{
+	struct err why;
+	const int r = lun->reset ? lun->reset(lun->ctx, &why) : 0;
+
+	if (!r)
+		return 0;
+	if (r == -ETIMEDOUT || sc_lun_is_lio(lun))
+		return err_set(err, ERR_PATH_LOST, "cannot end the commands of the fenced host, so its recovery waits: "
+			       "%.600s", why.msg);
+	/* On other targets, the event that removed the key has ended them, and the reset is a precaution. */
+	log_warn("blockio", "cannot reset the LUN after fencing: %s", why.msg);
+	return 0;
+}
+
+static int do_kill(struct sc_lun *lun, uint64_t victim, struct err *err)
+{
+	bool aborted = false, was_open = false;
+	int r = preempt(lun, victim, &aborted, err);
+
+	if (!r)
+		r = ensure_reserved(lun, &was_open, err);
+	if (!r && (was_open || !aborted))
+		r = drain(lun, err);
+	return r;
+}
+
+int sc_lun_find_key(void *ctx, enum bio_gate_key *key, struct err *err)
+{
+	struct sc_lun *lun = ctx;
+	struct sc_pr_reservation rv = { 0 };
+	int r;
+
+	*key = BIO_KEY_NONE;
+	if (!lun->key)
+		return 0;
+	r = is_registered(lun, lun->key, err);
+	if (r == 1)
+		r = read_reservation(lun, &rv, err);
+	*key = rv.held && rv.type == SC_PR_WR_EX_ALL ? BIO_KEY_PRESENT : BIO_KEY_MISSING;
+	return r;
+}
+
+int sc_lun_restore_key(void *ctx, struct err *err)
+{
+	struct sc_lun *lun = ctx;
+	const int r = pr_out(lun, SC_PR_REGISTER_IGNORE, 0, lun->key, lun->aptpl, NULL);
+	bool was_open;
+
+	if (r)
+		return err_sys(err, r == -EBADE ? EAGAIN : -r, "REGISTER AND IGNORE EXISTING KEY");
+	return ensure_reserved(lun, &was_open, err);
+}
+
+void sc_lun_remove_key(void *ctx)
+{
+	struct sc_lun *lun = ctx;
+
+	(void)pr_out(lun, SC_PR_REGISTER, lun->key, 0, lun->aptpl, NULL);
 }
 
 static int do_keys(struct sc_lun *lun, uint64_t *out, int max, struct err *err)

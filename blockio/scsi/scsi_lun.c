@@ -160,6 +160,21 @@ static int read_vpd_pages(struct sc_lun *lun, struct err *err)
 	return 0;
 }
 
+int sc_lun_read_caching(struct sc_lun *lun)
+{
+	uint8_t buf[VPD_BYTES] = { 0 };
+	struct sc_cmd c;
+	int n;
+
+	sc_mode_sense_caching(&c);
+	n = fetch(lun, &c, buf);
+	/* A reservation may refuse MODE SENSE to a host that has lost its key. */
+	if (n < 0)
+		return n == -EBADE ? 0 : n;
+	lun->write_through = n >= 7 + buf[3] && (buf[4 + buf[3]] & 0x7f) == 0x08 && !(buf[6 + buf[3]] & 0x04);
+	return 0;
+}
+
 /* Failures are harmless here: the defaults only cost flushes. */
 static void read_mode_pages(struct sc_lun *lun)
 {
@@ -173,10 +188,7 @@ static void read_mode_pages(struct sc_lun *lun)
 		lun->write_protected = buf[2] & 0x80;
 		lun->fua = buf[2] & 0x10;
 	}
-	sc_mode_sense_caching(&c);
-	n = fetch(lun, &c, buf);
-	if (n >= 7 + buf[3] && (buf[4 + buf[3]] & 0x7f) == 0x08)
-		lun->write_through = !(buf[6 + buf[3]] & 0x04);
+	(void)sc_lun_read_caching(lun);
 }
 
 static int probe_fencing(struct sc_lun *lun, struct err *err)

@@ -5,17 +5,14 @@
 
 #include <pthread.h>
 
-#include "blockio/dev.h"
+#include "blockio/gate.h"
 #include "blockio/scsi/scsi_cmd.h"
 
 enum sc_run_flags {
 	SC_RUN_CHANGES = 1u << 0,       /* something on the device, maybe */
 	SC_RUN_ONCE = 1u << 1,          /* never send it a second time */
 	SC_RUN_RAW = 1u << 2,           /* conflicts and unit attentions are returned as a status */
-	SC_RUN_ALONE = 1u << 3,         /* no other command of this host is in flight with it */
 };
-/* SC_RUN_ALONE delays heartbeats, so it waits for earlier commands only for this part of a command's lifetime. */
-#define SC_DRAIN_TIME(lifetime) ((lifetime) / 4)
 
 struct sc_lun {
 	const char *name;               /* the device's */
@@ -26,6 +23,8 @@ struct sc_lun {
 	unsigned (*session)(void *ctx); /* NULL: SCSI-2 reservations can't be relied on */
 	/* NULL: nobody wants to know.  @key 0: no more. */
 	void (*registered)(void *ctx, uint64_t key, bool aptpl);
+	/* LOGICAL UNIT RESET; returns after the answer.  May be NULL. */
+	int (*reset)(void *ctx, struct err *err);
 	unsigned lifetime_ms;
 	bool allow_volatile, no_caw;
 
@@ -75,6 +74,16 @@ bool sc_lun_is_lio(const struct sc_lun *lun);
 /* Does a persistent reservation keep us from writing, who aren't registered? */
 bool sc_lun_is_reserved(struct sc_lun *lun);
 int sc_lun_fence(struct sc_lun *lun, const struct fence_arg *arg, struct err *err);
+
+/* Members of struct bio_gate_ops; @ctx is the struct sc_lun.  They do not wait for lun->mtx. */
+int sc_lun_verify(void *ctx, uint64_t bytes, struct bio_gate_cache *cache, struct err *err);
+int sc_lun_find_key(void *ctx, enum bio_gate_key *key, struct err *err);
+int sc_lun_restore_key(void *ctx, struct err *err);
+void sc_lun_remove_key(void *ctx);
+/* -ENODEV: the identification @page (0x83) is that of another LUN. */
+int sc_lun_compare_wwid(const struct sc_lun *lun, const uint8_t *page, size_t bytes, struct err *err);
+/* Updates lun->write_through.  0 or a result. */
+int sc_lun_read_caching(struct sc_lun *lun);
 
 /* Build the cache flush command that the LUN is expected to support. */
 void sc_lun_flush_cmd(const struct sc_lun *lun, struct sc_cmd *c);

@@ -50,6 +50,11 @@ static inline bool sc_has_no_sense(uint8_t status, const struct sc_sense *s)
 {
 	return status == SC_CHECK_CONDITION && !s->key;
 }
+/* Does the answer report an event that has happened to the LUN since an earlier command? */
+static inline bool sc_reports_event(uint8_t status, const struct sc_sense *s)
+{
+	return status == SC_CHECK_CONDITION && (s->key == SC_KEY_ATTENTION || s->deferred);
+}
 /* A verdict's negative errno as blockio reports it; SC_OK: 0. */
 int sc_errno(enum sc_verdict v);
 const char *sc_verdict_to_str(enum sc_verdict v);

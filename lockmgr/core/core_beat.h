@@ -15,7 +15,7 @@
 /*
  * A host whose beats land, but whose lease lapses again and again before its workers get anything
  * done, would live for ever and keep its locks: it gives up (locking.md 2.6) after so many lapses
- * without a command done, or so long a time of late beats.
+ * without a command done or a prompt heartbeat.  Lapses are forgotten after BEAT_MAX_LATE_NS.
  */
 #define BEAT_MAX_LAPSES 5
 #define BEAT_MAX_LATE_NS 60000000000ull
@@ -67,6 +67,11 @@ struct beat_core {
 	uint64_t last_us;               /* stamp of the last image sent */
 	struct { uint64_t stamp_us, issue_ns; } open[BEAT_OPEN_MAX];    /* sent, fate unknown */
 	unsigned n_open;
+	bool volatile_beats;            /* set by the owner, which then also advances durable_us */
+	uint64_t durable_us;            /* the slot must never be older than this stamp */
+	uint64_t overtaken_us[BEAT_OPEN_MAX];   /* unanswered when another one landed */
+	/* When the first heartbeat landed after the lease had lapsed, and after a gap of two intervals; 0: never. */
+	uint64_t resumed_ns, gap_ended_ns;
 	unsigned lapses;                /* since a worker's last command was done in time */
 	uint64_t lapse_ns;              /* the first of them */
 };
@@ -81,6 +86,11 @@ void beat_progress(struct beat_core *c);
 void beat_kick(struct beat_core *c);
 /* True if @hb is an unmarked image of this incarnation that we may have written. */
 bool beat_is_ours(const struct beat_core *c, const struct hb *hb);
+/* Why a host must stop that finds @seen (NULL: undecodable) in its slot, or NULL.  @durable_us: c->durable_us as it
+ * was before the read was issued. */
+const char *beat_check_slot(const struct beat_core *c, const struct hb *seen, uint64_t durable_us);
+/* The slot has lost the heartbeat on which the lease rests: end the lease, and send another. */
+void beat_lost(struct beat_core *c, uint64_t now_ns);
 /* Writes may be submitted before this time; 0: never again. */
 uint64_t beat_deadline_ns(const struct beat_core *c);
 

@@ -411,6 +411,11 @@ static struct core_out regrade(struct lock_core *c, const struct core_in *in)
 		return core_done(0);
 	}
 	c->sent_token = 0;              /* it has not, and can't any more */
+	if (c->orphan && is_ours(c, &c->rec, &index) && c->rec.token > c->token &&
+	    (c->rec.mode == LOCK_EXCLUSIVE) == up) {
+		c->new_token = c->rec.token;    /* the call that is being repeated had succeeded */
+		return core_done(0);
+	}
 	if (!is_ours(c, &c->rec, &index) || c->rec.token < c->token ||
 	    (c->rec.mode == LOCK_EXCLUSIVE) == up)
 		return core_done(stale(c));
@@ -430,6 +435,8 @@ static struct core_out want(struct lock_core *c, const struct core_in *in)
 	struct lock_want_disk w;
 
 	if (c->rec.mode == LOCK_FREE || hinted(c))
+		return core_done(0);
+	if (c->rec.mode == LOCK_MULTI_WRITER && c->mode != LOCK_MULTI_WRITER)   /* see lkm_request_yield() */
 		return core_done(0);
 	if (!tail_is_hint(c->old, &w))  /* bytes of somebody else's */
 		for (size_t i = LOCK_WANT_OFF; i < LOCK_BYTES; i++)

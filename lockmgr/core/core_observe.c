@@ -14,6 +14,14 @@ void observe_init(struct observe_core *c, uint64_t now_ns)
 	c->round_ns = now_ns;
 	c->quiet_until_ns = 0;
 	c->rounds = c->failed = 0;
+	c->resumed_ns = c->gap_ended_ns = 0;
+	c->recovery_seen = false;
+}
+
+void observe_own_beat(struct observe_core *c, const struct beat_core *beat, uint64_t now_ns)
+{
+	c->resumed_ns = now_ns >= beat_deadline_ns(beat) ? now_ns : beat->resumed_ns;
+	c->gap_ended_ns = now_ns >= beat->good_ns + 2 * beat->period_ns ? now_ns : beat->gap_ended_ns;
 }
 
 static uint64_t slot_voff(const struct observe_core *c, uint32_t slot)
@@ -32,6 +40,7 @@ static uint64_t lease_of(const struct hb_ext *x)
 static void new_image(struct observe_core *c, uint32_t slot, const uint8_t *image, uint64_t now_ns)
 {
 	struct obs_slot *s = &c->slots[slot];
+	const bool was_silent = s->view == LKM_VIEW_SUSPECT || s->view == LKM_VIEW_DEAD || s->marked;
 	struct hb hb;
 
 	memset(s, 0, sizeof(*s));
@@ -46,6 +55,7 @@ static void new_image(struct observe_core *c, uint32_t slot, const uint8_t *imag
 	s->gen = hb.gen;
 	if (!hb.in_use) {
 		s->view = LKM_VIEW_FREE;
+		c->recovery_seen |= was_silent;
 		return;
 	}
 	s->marked = core_is_marked(&hb);
@@ -56,6 +66,7 @@ static void new_image(struct observe_core *c, uint32_t slot, const uint8_t *imag
 		s->view = LKM_VIEW_FOREIGN;
 	else
 		s->view = s->marked ? LKM_VIEW_MARKED : LKM_VIEW_LIVE;
+	s->has_key = hb.has_ext && hb.ext.mode == LKM_FENCE_PR;
 	s->lease_ns = hb.has_ext ? lease_of(&hb.ext) : 0;
 }
 
@@ -73,11 +84,26 @@ static bool recoverer_over(const struct observe_core *c, const struct obs_slot *
 	       (!r->in_use || r->gen != s->recoverer.hb_gen || r->marked);
 }
 
+/* May something other than its death have kept this host from its heartbeats (locking.md 2.9)? */
+static bool is_excused(const struct observe_core *c, const struct obs_slot *s, uint64_t still)
+{
+	if (c->resumed_ns && s->last_ns < c->resumed_ns + 2 * s->lease_ns)
+		return true;
+	/* Limited, because a slow array causes such gaps all the time. */
+	if (c->gap_ended_ns && s->last_ns < c->gap_ended_ns + s->lease_ns && still < 3 * s->lease_ns)
+		return true;
+	if (s->recovery_ns && s->last_ns < s->recovery_ns + 2 * s->lease_ns)
+		return true;
+	return s->last_ns < c->quiet_until_ns;
+}
+
 static void judge(const struct observe_core *c, struct obs_slot *s)
 {
 	uint64_t still = s->last_ns > s->seen_ns ? s->last_ns - s->seen_ns : 0;
 
 	s->take_over = false;
+	if (c->recovery_seen && s->has_key && still < 2 * c->period_ns)
+		s->recovery_ns = s->last_ns;
 	switch (s->view) {
 	case LKM_VIEW_FREE:
 	case LKM_VIEW_SELF:
@@ -96,7 +122,7 @@ static void judge(const struct observe_core *c, struct obs_slot *s)
 		if (core_is_self(&c->self, s->recoverer.hb_addr, s->recoverer.hb_gen,
 				 &s->recoverer.owner))
 			s->take_over = true;    /* ours to finish */
-	} else if (still >= s->lease_ns && s->last_ns >= c->quiet_until_ns) {
+	} else if (still >= s->lease_ns && !is_excused(c, s, still)) {
 		s->view = LKM_VIEW_DEAD;
 	} else {
 		s->view = still >= s->lease_ns / 2 ? LKM_VIEW_SUSPECT : LKM_VIEW_LIVE;
@@ -113,6 +139,7 @@ static void sample(struct observe_core *c, const struct core_in *in)
 			new_image(c, c->next + i, image, in->now_ns);
 		else
 			s->last_ns = in->issued_ns;
+		c->recovery_seen |= s->marked;
 	}
 }
 
@@ -128,6 +155,7 @@ static struct core_out end_round(struct observe_core *c, uint64_t now_ns)
 {
 	for (uint32_t i = 0; i < c->rg->slots; i++)
 		judge(c, &c->slots[i]);
+	c->recovery_seen = false;
 	c->rounds++;
 	c->due_ns = c->round_ns + c->period_ns;
 	if (c->due_ns < now_ns)

@@ -11,7 +11,7 @@
 #ifndef LUNETTE_LOCKMGR_CORE_OBSERVE_H
 #define LUNETTE_LOCKMGR_CORE_OBSERVE_H
 
-#include "lockmgr/core/core.h"
+#include "lockmgr/core/core_beat.h"
 
 struct obs_slot {
 	uint8_t image[HB_BYTES];
@@ -20,8 +20,9 @@ struct obs_slot {
 	bool take_over;                 /* marked, by a recoverer that is over or by ourselves */
 	uint64_t seen_ns;               /* end of the read that first saw this image */
 	uint64_t last_ns;               /* begin of the last read that did */
+	uint64_t recovery_ns;           /* it was fresh when another host was being recovered; 0: no */
 	/* of the image */
-	bool in_use, marked;
+	bool in_use, marked, has_key;
 	uint64_t gen, lease_ns;
 	struct core_self recoverer;
 };
@@ -39,9 +40,13 @@ struct observe_core {
 	uint32_t next;                  /* first slot of the next read */
 	uint64_t due_ns, round_ns, quiet_until_ns;
 	uint64_t rounds, failed;
+	uint64_t resumed_ns, gap_ended_ns;      /* see observe_own_beat() */
+	bool recovery_seen;             /* in this round */
 };
 
 void observe_init(struct observe_core *c, uint64_t now_ns);
+/* Call it before each step.  An outage of this host's heartbeats may be the array's, so the others get new leases. */
+void observe_own_beat(struct observe_core *c, const struct beat_core *beat, uint64_t now_ns);
 /* CORE_WAIT until the next round is due (verdicts are fresh then), or CORE_READ. */
 struct core_out observe_step(struct observe_core *c, const struct core_in *in);
 /* The next slot from @from on whose host is dead and which is ours to recover, whether that has begun

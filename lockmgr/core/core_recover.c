@@ -19,6 +19,7 @@ void recover_init(struct recover_core *c)
 	c->presence = false;
 	c->why = 0;
 	c->prior = 0;
+	c->hardened = false;
 }
 
 static struct core_out end(struct recover_core *c, int result)
@@ -111,6 +112,12 @@ static struct core_out at_recoverer(struct recover_core *c, const struct core_in
 		return end(c, err_set(c->err, ERR_BUSY, "heartbeat slot %u: the host in slot %u "
 				      "recovers it", c->slot,
 				      (unsigned)((at - c->rg->off) / c->rg->stride)));
+	/* Its key may be preempted only under a durable mark, and a third host wrote this one. */
+	if (r.in_use && r.gen == c->hb.replay_gen && core_is_marked(&r) && !c->hardened) {
+		c->hardened = true;
+		c->state = REC_AT_HARDEN;
+		return (struct core_out){ .act = CORE_FLUSH };
+	}
 	/* Before we are its recoverer: then all that were so earlier write no more.  One whose
 	 * incarnation is finished was fenced or has left. */
 	c->prior = MUTATED(TAKEOVER_MARK_FIRST) && r.in_use && r.gen == c->hb.replay_gen ? at : 0;
@@ -231,6 +238,8 @@ struct core_out recover_step(struct recover_core *c, const struct core_in *in)
 		return at_slot(c, in);
 	case REC_AT_RECOVERER:
 		return at_recoverer(c, in);
+	case REC_AT_HARDEN:
+		return in->result ? end(c, in->result) : read_slot(c);
 	case REC_AT_CAS:
 		return at_cas(c, in);
 	case REC_AT_KILL:

@@ -14,7 +14,7 @@ enum rec_op {
 	REC_END,
 };
 enum rec_state {
-	REC_AT_START, REC_AT_PROOF, REC_AT_SLOT, REC_AT_RECOVERER, REC_AT_CAS, REC_AT_KILL,
+	REC_AT_START, REC_AT_PROOF, REC_AT_SLOT, REC_AT_RECOVERER, REC_AT_HARDEN, REC_AT_CAS, REC_AT_KILL,
 	REC_AT_KILL_RECOVERER, REC_AT_MARK, REC_AT_PRESENCE, REC_AT_DROP, REC_AT_UNDO,
 	REC_AT_PRIOR, REC_AT_KILL_PRIOR,        /* of a mutation */
 };
@@ -37,6 +37,7 @@ struct recover_core {
 	/* state */
 	enum rec_state state;
 	struct hb hb;                   /* `old`, decoded */
+	bool hardened;                  /* the mark on the earlier recoverer has been flushed */
 	bool presence;
 	int why;
 	uint64_t prior;

@@ -183,6 +183,7 @@ int lkm_thread_start(struct lkm *lkm, struct err *err)
 	int r;
 
 	publish(lkm);
+	lkm->core.volatile_beats = lkm->io.attach && lkm->io.attach(lkm->io.ctx, lkm);
 	r = thread_create_masked(&lkm->thread, beat_main, lkm);
 	if (r)
 		return err_sys(err, r, "heartbeat thread");
@@ -192,14 +193,15 @@ int lkm_thread_start(struct lkm *lkm, struct err *err)
 
 void lkm_thread_stop(struct lkm *lkm)
 {
-	if (!lkm->running)
-		return;
 	pthread_mutex_lock(&lkm->mtx);
 	lkm->stop = true;
 	pthread_cond_broadcast(&lkm->cond);
 	pthread_mutex_unlock(&lkm->mtx);
-	pthread_join(lkm->thread, NULL);
+	if (lkm->running)
+		pthread_join(lkm->thread, NULL);
 	lkm->running = false;
+	if (lkm->io.attach)
+		lkm->io.attach(lkm->io.ctx, NULL);
 }
 
 void lkm_end(struct lkm *lkm, enum lkm_state how, const char *why)
@@ -210,6 +212,47 @@ void lkm_end(struct lkm *lkm, enum lkm_state how, const char *why)
 	pthread_cond_broadcast(&lkm->cond);
 	pthread_mutex_unlock(&lkm->mtx);
 	lkm_watch_poke(lkm);
+}
+
+int lkm_verify_slot(struct lkm *lkm, int (*read)(void *ctx, uint64_t voff, void *buf, size_t len, struct err *err),
+		    void *ctx, struct err *err)
+{
+	_Alignas(4096) uint8_t sector[4096];
+	uint64_t durable_us, known_us;
+	const char *why;
+	struct hb hb;
+	int r;
+
+	pthread_mutex_lock(&lkm->mtx);
+	durable_us = lkm->core.durable_us;
+	known_us = lkm->core.known_us;
+	pthread_mutex_unlock(&lkm->mtx);
+	r = read(ctx, lkm->slot_voff, sector, region_sector(&lkm->rg), err);
+	if (r)
+		return r;
+	r = hb_decode(sector, HB_BYTES, lkm->slot_voff, &hb, NULL);
+	pthread_mutex_lock(&lkm->mtx);
+	why = beat_check_slot(&lkm->core, r ? NULL : &hb, durable_us);
+	if (!why && hb.stamp_us < known_us) {
+		beat_lost(&lkm->core, clock_boot_ns());
+		publish(lkm);
+		pthread_cond_broadcast(&lkm->cond);
+	}
+	pthread_mutex_unlock(&lkm->mtx);
+	if (!why)
+		return 0;
+	lkm_end(lkm, LKM_FENCED, why);
+	return err_set(err, ERR_FENCED, "%s", why);
+}
+
+void lkm_heartbeat_durable(struct lkm *lkm, const void *image)
+{
+	const struct hb_disk *d = image;
+
+	pthread_mutex_lock(&lkm->mtx);
+	lkm->core.durable_us = le64_get(d->stamp);
+	lkm->durable_journal_voff = le64_get(d->journal_voff);
+	pthread_mutex_unlock(&lkm->mtx);
 }
 
 void lkm_progress(struct lkm *lkm, int result)
@@ -287,7 +330,7 @@ const char *lkm_state_to_str(enum lkm_state state)
 	return "unknown";
 }
 
-int lkm_set_journal(struct lkm *lkm, uint32_t addr, uint64_t voff, struct err *err)
+static int send_journal(struct lkm *lkm, uint32_t addr, uint64_t voff, struct err *err)
 {
 	bool there, over;
 
@@ -312,4 +355,21 @@ int lkm_set_journal(struct lkm *lkm, uint32_t addr, uint64_t voff, struct err *e
 		return lkm_over(lkm, err);
 	return err_set(err, ERR_UNKNOWN_OUTCOME,
 		       "slot %u: no heartbeat with the journal's address has landed", lkm->slot);
+}
+
+int lkm_set_journal(struct lkm *lkm, uint32_t addr, uint64_t voff, struct err *err)
+{
+	bool durable;
+	int r;
+
+	/* The array may lose its cache between the heartbeat and the flush. */
+	do {
+		r = send_journal(lkm, addr, voff, err);
+		pthread_mutex_lock(&lkm->mtx);
+		durable = !lkm->core.volatile_beats || lkm->durable_journal_voff == voff;
+		pthread_mutex_unlock(&lkm->mtx);
+		if (!r && !durable)
+			r = lkm_gate(lkm, err);
+	} while (!r && !durable);
+	return r;
 }

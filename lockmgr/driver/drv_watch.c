@@ -111,9 +111,9 @@ static void *watch_main(void *arg)
 		struct core_out out;
 
 		in.now_ns = clock_boot_ns();
-		/* A full LUN may refuse the heartbeats of all hosts and still be readable: they need time to resume. */
-		if (!lkm_lease_ok(lkm))
-			lkm->observe.quiet_until_ns = in.now_ns + 3 * lkm->observe.period_ns;
+		pthread_mutex_lock(&lkm->mtx);
+		observe_own_beat(&lkm->observe, &lkm->core, in.now_ns);
+		pthread_mutex_unlock(&lkm->mtx);
 		out = observe_step(&lkm->observe, &in);
 		if (out.act == CORE_WAIT) {
 			queue_dead(lkm);

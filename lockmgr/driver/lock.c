@@ -38,8 +38,23 @@ static bool orphan_begin(struct lkm *lkm, uint64_t voff)
 	return o;
 }
 
-/* Whether @voff is an orphan from now on. */
-static void orphan_end(struct lkm *lkm, uint64_t voff, bool orphan)
+/* The same, unless it is in use or another thread has it. */
+static bool orphan_begin_unused(struct lkm *lkm, uint64_t voff)
+{
+	struct lkm_orphan *o;
+	bool unused;
+
+	pthread_mutex_lock(&lkm->mtx);
+	o = orphan_find(lkm, voff);
+	unused = o && !o->busy && !o->in_use;
+	if (unused)
+		o->busy = true;
+	pthread_mutex_unlock(&lkm->mtx);
+	return unused;
+}
+
+/* Whether @voff is an orphan from now on.  @in_use: only its mode is unknown, and it must not be released. */
+static void orphan_end(struct lkm *lkm, uint64_t voff, bool orphan, bool in_use)
 {
 	struct lkm_orphan *o;
 	bool full = false, fresh = false;
@@ -50,11 +65,12 @@ static void orphan_end(struct lkm *lkm, uint64_t voff, bool orphan)
 		*o = lkm->orphans[--lkm->n_orphans];
 	} else if (o) {
 		o->busy = false;
+		o->in_use = in_use;
 	} else if (orphan) {
 		full = lkm->n_orphans == LKM_MAX_ORPHANS;
 		fresh = true;
 		if (!full)
-			lkm->orphans[lkm->n_orphans++] = (struct lkm_orphan){ .voff = voff };
+			lkm->orphans[lkm->n_orphans++] = (struct lkm_orphan){ .voff = voff, .in_use = in_use };
 	}
 	if (o)
 		pthread_cond_broadcast(&lkm->cond);
@@ -136,7 +152,7 @@ static int run_taking(struct lkm *lkm, struct lock_core *c, uint64_t *token, str
 		orphan = false;
 	if (c->in_doubt || r == -ETIMEDOUT)
 		orphan = true;
-	orphan_end(lkm, c->voff, orphan);
+	orphan_end(lkm, c->voff, orphan, c->op != LOCK_OP_ACQUIRE);
 	return r;
 }
 
@@ -154,8 +170,8 @@ void lkm_settle_orphans(struct lkm *lkm)
 		struct lock_core c = { .op = LOCK_OP_SETTLE, .voff = voffs[i],
 				       .serial = lkm_next_serial(lkm) };
 
-		if (orphan_begin(lkm, voffs[i]))
-			orphan_end(lkm, voffs[i], run(lkm, &c, NULL));
+		if (orphan_begin_unused(lkm, voffs[i]))
+			orphan_end(lkm, voffs[i], run(lkm, &c, NULL), false);
 	}
 }
 
@@ -213,7 +229,7 @@ static int unlock(struct lkm *lkm, uint64_t voff, uint32_t type, uint64_t token,
 		c.offer_to = *to;
 	orphan_begin(lkm, voff);
 	r = run(lkm, &c, err);
-	orphan_end(lkm, voff, r && !c.not_ours);
+	orphan_end(lkm, voff, r && !c.not_ours, false);
 	if (!r)
 		lkm_count(&lkm->counters, COUNT_LOCKS_RELEASED, 1);
 	return r;
@@ -238,6 +254,13 @@ int lkm_offer(struct lkm *lkm, uint64_t voff, uint32_t type, uint64_t token, con
 int lkm_want(struct lkm *lkm, uint64_t voff, uint32_t type, struct err *err)
 {
 	struct lock_core c = { .op = LOCK_OP_WANT, .voff = voff, .type = type };
+
+	return run(lkm, &c, err);
+}
+
+int lkm_request_yield(struct lkm *lkm, uint64_t voff, uint32_t type, struct err *err)
+{
+	struct lock_core c = { .op = LOCK_OP_WANT, .voff = voff, .type = type, .mode = LOCK_MULTI_WRITER };
 
 	return run(lkm, &c, err);
 }

@@ -142,7 +142,7 @@ void lkm_count(struct lkm_counters *c, enum lkm_count what, uint64_t by);
 /* A compare-and-write ended with @result. */
 void lkm_count_caw(struct lkm_counters *c, uint64_t ns, int result);
 
-#define LKM_MAX_ORPHANS 32
+#define LKM_MAX_ORPHANS 512
 #define LKM_MAX_JOBS 64
 
 struct lkm_incarnation { uint64_t hb_addr, hb_gen; };
@@ -203,6 +203,7 @@ struct lkm {
 	struct beat_core core;                  /* mtx */
 	uint32_t want_journal_addr, journal_addr;       /* mtx: in the next beat; known on disk */
 	uint64_t want_journal_voff, journal_voff;
+	uint64_t durable_journal_voff;          /* mtx: by lkm_heartbeat_durable() */
 	uint64_t beats, misses;                 /* mtx */
 	struct err trouble;                     /* mtx: how the last beat failed; no message: it landed */
 	bool gone;                              /* mtx: with BEAT_FENCED: since the device is */
@@ -212,7 +213,7 @@ struct lkm {
 	uint8_t *known, *image, *found;
 
 	/* locks whose acquisition or release ended unknown (2.4) */
-	struct lkm_orphan { uint64_t voff; bool busy; } orphans[LKM_MAX_ORPHANS];       /* mtx */
+	struct lkm_orphan { uint64_t voff; bool busy, in_use; } orphans[LKM_MAX_ORPHANS];       /* mtx */
 	unsigned n_orphans;
 
 	struct lkm_host *dead;                  /* seen at join, not yet recovered */

@@ -74,9 +74,13 @@ static bool recoverer_is_gone(struct lkm *lkm, const struct lkm_host *h)
 	if (!core_is_marked(&h->hb) || at < lkm->rg.off || (at - lkm->rg.off) % lkm->rg.stride ||
 	    (at - lkm->rg.off) / lkm->rg.stride >= lkm->rg.slots)
 		return false;
-	return lkm_scan_slot(&lkm->io, &lkm->rg, (unsigned)((at - lkm->rg.off) / lkm->rg.stride), &r,
-			     NULL) == 1 &&
-	       lkm_known_dead(lkm, &r);
+	if (lkm_scan_slot(&lkm->io, &lkm->rg, (unsigned)((at - lkm->rg.off) / lkm->rg.stride), &r, NULL) != 1 ||
+	    !lkm_known_dead(lkm, &r))
+		return false;
+	/* A host whose key is preempted while its slot is unmarked may register again. */
+	if (r.hb.ext.mode == LKM_FENCE_PR && !core_is_marked(&r.hb))
+		return !lkm_recover_run(lkm, REC_BEGIN, r.slot, r.hb.gen, r.image, false, false, NULL, NULL);
+	return true;
 }
 
 static int check_victim(struct lkm *lkm, const struct lkm_host *h, struct err *err)

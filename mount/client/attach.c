@@ -33,7 +33,9 @@ struct mnt_disk {
 	char *vmx;                      /* likewise; NULL: none */
 	char *(*path_now)(void *ctx);
 	bool (*may_reconnect)(void *ctx);
+	void (*writes_in_doubt)(void *ctx);
 	void *ctx;
+	bool write_back;                /* the daemon retains writes (BIO_CACHE_WRITE_BACK) */
 	bool read_only, suspended, exported, incoming;
 	unsigned queues;
 	char *dirs[4];
@@ -150,6 +152,7 @@ static int export(struct mnt_disk *d, struct err *err)
 	json_decref(args);
 	if (!r) {
 		js_get(res, "socket", d->socket, sizeof(d->socket));
+		d->write_back = js_flag(res, "write_back") && !d->read_only;
 		json_decref(res);
 		d->exported = true;
 		d->pidfd = ctl_pidfd(c);
@@ -202,6 +205,13 @@ static void *watch(void *arg)
 	snprintf(before, sizeof(before), "%s", d->socket);
 	while (!wait_for(d, d->exported ? -1 : 0)) {
 		fd_close(&d->pidfd);
+		if (d->exported && d->write_back) {
+			log_error("attach", "%s: cannot resume disk I/O: the vmfs-fuse daemon has ended, and the array's "
+				  "write-back cache may have lost unflushed writes since; restart the VM", d->path);
+			if (d->writes_in_doubt)
+				d->writes_in_doubt(d->ctx);
+			break;
+		}
 		log_warn("attach", "%s: the vmfs-fuse daemon has ended; disk I/O waits until the datastore is mounted again",
 			 d->path);
 		do {
@@ -247,6 +257,7 @@ static struct mnt_disk *new_disk(const struct mnt_disk_params *p)
 	d->vmx = p->vmx ? realpath(p->vmx, NULL) : NULL;
 	d->path_now = p->path_now;
 	d->may_reconnect = p->may_reconnect;
+	d->writes_in_doubt = p->writes_in_doubt;
 	d->ctx = p->ctx;
 	d->read_only = p->read_only;
 	d->queues = p->queues;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/mem.h"
+#include "vmfs/admin/stats.h"
 
 int exports_vmx_of(const json_t *args, struct exports_vmx *vmx, struct err *err)
 {
@@ -190,6 +191,7 @@ int verb_export(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 		vmfs_view_begin(&view, env->fs);
 	r = export_path(env, args, res, err);
 	vmfs_view_end();
+	js_bool(res, "write_back", vmfs_volume_has_cache(vmfs_get_volume(env->fs), BIO_CACHE_WRITE_BACK));
 	return r;
 }
 
@@ -302,6 +304,19 @@ static void put_devices(struct vmfs_fs *fs, json_t *res)
 	}
 }
 
+/* A lease is of no use to a host that cannot write.  A full LUN is reported separately. */
+static enum vmfs_lease usable_lease(struct vmfs_fs *fs, const struct vmfs_fs_info *info)
+{
+	struct lkm_status st;
+
+	if (!info->fence || info->waits_for_space)
+		return vmfs_lease(fs);
+	vmfs_host_status(fs, &st);
+	if (st.state >= LKM_FENCED)
+		return VMFS_LEASE_LOST;
+	return st.state == LKM_OK ? VMFS_LEASE_OK : VMFS_LEASE_LAPSED;
+}
+
 /* The state of the lease, and of the disks of the VM "vmx".  It does no I/O and waits only briefly. */
 int verb_health(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
 {
@@ -321,7 +336,7 @@ int verb_health(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 	js_u64(res, "vmfs_version", info.version);
 	js_u64(res, "block_bytes", info.block_bytes);
 	js_u64(res, "max_file_bytes", info.max_file_bytes);
-	js_str(res, "lease", leases[vmfs_lease(env->fs)]);
+	js_str(res, "lease", leases[usable_lease(env->fs, &info)]);
 	js_bool(res, "lun_full", info.lun_full);
 	if (!*js_get(args, "vmx", vmx, sizeof(vmx)))
 		put_devices(env->fs, res);

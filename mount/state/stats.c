@@ -154,6 +154,7 @@ static void of_path(struct out *x, const char *name, const struct bio_path_stats
 		{ "overdue", p->overdue }, { "aborted", p->aborted },
 		{ "unit_attention", p->attentions },
 		{ "reservation_conflict", p->conflicts },
+		{ "discontinuity", p->discontinuities }, { "write_repeated", p->rewritten },
 	};
 
 	for (size_t i = 0; i < ARRAY_LEN(events); i++)
@@ -195,7 +196,7 @@ static void of_devices(struct mnt *m, struct out *x)
 	out_family(x, OUT_COUNTER, "device_path_events_total",
 		   "What happened on the way to the device's target.");
 	for (int i = 0; i < n; i++)
-		if (st[i].path.has_path)
+		if (st[i].path.has_path || st[i].path.discontinuities)
 			of_path(x, NAME(i), &st[i].path);
 #undef OP
 #undef NAME

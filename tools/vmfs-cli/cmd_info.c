@@ -99,6 +99,8 @@ static int run_info(struct cli *c)
 		printf("%-18s %s%s\n", "  locks by", cli_str(v, "atomic"),
 		       json_is_true(json_object_get(v, "fencing")) ?
 		       "; persistent reservations" : "");
+		if (json_object_get(v, "write_cache") && strcmp(cli_str(v, "write_cache"), "unknown"))
+			printf("%-18s %s\n", "  write cache", cli_str(v, "write_cache"));
 	}
 	json_decref(o);
 	return EXIT_OK;

@@ -8,12 +8,25 @@
 
 #define LOOK_BYTES ((uint64_t)1 << 20)
 
+#define FAILING_NS 1000000000u          /* a single repeated command is no suspension */
+
 void vmfs_host_status(struct vmfs_fs *fs, struct lkm_status *st)
 {
+	const uint64_t failing_since = vmfs_volume_failing_since(fs->vol), now = clock_boot_ns();
 	struct vmfs_fs_info info;
 
 	lkm_status(fs->host, st);
 	vmfs_get_info(fs, &info);
+	/* A single host keeps its slot and can still read, but must mount again like a fenced one. */
+	if (st->state < LKM_FENCED && md_is_dead(fs->md)) {
+		st->state = LKM_FENCED;
+		st->why = "its journal can't be written any more";
+	}
+	if (st->state == LKM_OK && failing_since && now > failing_since + FAILING_NS) {
+		st->state = LKM_SUSPENDED;
+		st->suspended_ms = (now - failing_since) / 1000000;
+		snprintf(st->trouble, sizeof(st->trouble), "the LUN fails writes, which are being repeated; see the array's log");
+	}
 	if (st->state == LKM_OK && info.waits_for_space) {
 		st->state = LKM_SUSPENDED;
 		st->suspended_ms = info.lun_full_ms;

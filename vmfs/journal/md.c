@@ -203,6 +203,11 @@ void md_set_volume_bytes(struct md *md, uint64_t bytes)
 	__atomic_store_n(&md->volume_bytes, bytes, __ATOMIC_RELEASE);
 }
 
+void md_set_durable_locks(struct md *md)
+{
+	md->hard_number = UINT64_MAX;
+}
+
 void md_close(struct md *md)
 {
 	if (!md)

@@ -78,6 +78,11 @@ int md_open(const struct md_params *params, struct md **md, struct err *err);
 /* Also without a journal.  Does not commit. */
 void md_close(struct md *md);
 
+/* Every ATS is durable on completion (enum bio_cache), so invariant 7 needs no flush. */
+void md_set_durable_locks(struct md *md);
+/* A vmfs_verify_fn.  Ends @host if @dev has lost one of its locks or its last batch. */
+int md_verify(void *md, struct lkm *host, struct bio_dev *dev, struct err *err);
+
 /* The volume became longer. */
 void md_set_volume_bytes(struct md *md, uint64_t bytes);
 

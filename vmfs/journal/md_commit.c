@@ -9,6 +9,7 @@
  */
 #include <assert.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #include "common/checked.h"
@@ -191,7 +192,12 @@ int md_flush_place(struct md *md, struct err *err)
 
 static void batch_durable(struct md *md, const struct md_batch *b)
 {
+	const uint64_t bytes = jnl_batch_bytes(md->unit, b->nguards, b->nentries, b->revokes.n);
+
 	pthread_mutex_lock(&md->mtx);
+	md->commit_mark.seq = b->seq;
+	md->commit_mark.voff = md->hdr.voff + md->hdr.l.half_off[b->seq & 1] + bytes - md->unit;
+	memcpy(md->commit_mark.record, md->commit_buf, sizeof(md->commit_mark.record));
 	md->durable_seq = b->seq;
 	md->stats.batches++;
 	md->stats.sectors += b->nentries;

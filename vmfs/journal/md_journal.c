@@ -11,7 +11,9 @@
 void md_journal_free(struct md *md)
 {
 	md_thread_stop(md);
+	pthread_mutex_lock(&md->mtx);           /* md_verify() can run at any time */
 	md_locks_free(md);
+	pthread_mutex_unlock(&md->mtx);
 	md_batch_free(md->running);
 	md_batch_free(md->committing);
 	md_batch_free(md->spare);
@@ -242,6 +244,9 @@ static int stop(struct md *md, uint64_t keep, uint64_t *token, bool whole, struc
 		r = check_no_locks(md, keep, token, err);
 	if (!r)         /* the last in-place writes may have had no lock to release */
 		r = flush_all(md, err);
+	pthread_mutex_lock(&md->mtx);
+	md->commit_mark.seq = 0;
+	pthread_mutex_unlock(&md->mtx);
 	if (!r)
 		r = md_journal_wipe(md, md->host, md->hdr.voff, md->hdr.bytes, whole, err);
 	if (r) {

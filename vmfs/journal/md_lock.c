@@ -114,7 +114,7 @@ static bool is_closed(const struct md *md, const struct md_lock *l, const struct
 static int take(struct md *md, struct lkm *host, struct md_lock *l, enum lock_mode mode, const void *anew,
 		struct err *err)
 {
-	bool upgrade = l->read_only;
+	const bool upgrade = l->read_only;
 	struct err e;
 	int r;
 
@@ -126,8 +126,6 @@ static int take(struct md *md, struct lkm *host, struct md_lock *l, enum lock_mo
 			    lkm_upgrade(host, l->voff, l->type, l->token, &l->token, &e) :
 			    anew ? lkm_lock_anew(host, l->voff, l->type, anew, &l->token, &e) :
 			    lkm_lock(host, l->voff, l->type, mode, false, &l->token, &e);
-		/* unknown: taking it settles that */
-		upgrade = upgrade && !(r && e.cause == ERR_UNKNOWN_OUTCOME);
 	} while (r && md_again(md, host, &e));
 	r = r ? -e.errnum : 0;
 	if (r && err)

@@ -78,7 +78,7 @@ static int release_one(struct md *md, struct md_lock *l, struct err *err)
 			r = lkm_offer(md->host, l->voff, l->type, l->token, &l->offer_to, err);
 		else if (!r)
 			r = (removed ? lkm_unlock_gone : lkm_unlock)(md->host, l->voff, l->type, l->token, err);
-		unknown |= r && err->cause == ERR_UNKNOWN_OUTCOME;
+		unknown |= r && err->cause != ERR_STALE;
 	} while (r && md_again(md, md->host, err));
 	r = r ? -err->errnum : 0;
 	pthread_mutex_lock(&md->mtx);

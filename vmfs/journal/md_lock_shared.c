@@ -281,13 +281,10 @@ static int publish_one(struct md *md, struct md_lock *l, struct err *err)
 	l->state = MD_LOCK_RELEASING;
 	pthread_mutex_unlock(&md->mtx);
 	r = md_flush_place(md, err);
-	while (!r) {
-		r = lkm_downgrade(md->host, l->voff, l->type, l->token, mode, &token, err);
-		if (!r || !md_again(md, md->host, err))
-			break;
-		/* unknown: taking it settles that */
-		r = err->cause == ERR_UNKNOWN_OUTCOME ?
-		    lkm_lock(md->host, l->voff, l->type, LOCK_EXCLUSIVE, false, &l->token, err) : 0;
+	if (!r) {
+		do
+			r = lkm_downgrade(md->host, l->voff, l->type, l->token, mode, &token, err);
+		while (r && md_again(md, md->host, err));
 	}
 	pthread_mutex_lock(&md->mtx);
 	l->state = MD_LOCK_HELD;

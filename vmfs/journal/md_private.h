@@ -200,6 +200,13 @@ struct md_txn {
 	struct md_lock *locks;
 };
 
+/* The commit record of the newest durable batch. */
+struct md_commit_mark {
+	uint64_t seq;                   /* 0: none */
+	uint64_t voff;
+	uint8_t record[sizeof(struct jnl_commit_disk)];
+};
+
 struct md {
 	struct vmfs_volume *vol;
 	struct vuuid volume_uuid;
@@ -250,6 +257,7 @@ struct md {
 	uint64_t durable_seq;           /* newest batch whose journal write is flushed */
 	uint64_t inplace_seq;           /* newest batch whose in-place writes are complete */
 	uint64_t flushed_seq;           /* ... and flushed */
+	struct md_commit_mark commit_mark;
 	atomic_bool dead;
 	struct err dead_err;
 

@@ -329,9 +329,6 @@ static int apply(struct replay *rp, struct md_recovery *rec, struct err *err)
 
 	if (!r)
 		r = check_own_journal(rp, first, end, err);
-	/* What was read may be nowhere but in the device's cache; a sector in place must not outlive it. */
-	if (!r && first < end && !MUTATED(NO_REPLAY_FLUSH))
-		r = vmfs_volume_flush(rp->md->vol, err);
 	for (unsigned i = first; i < end && !r; i++)
 		r = apply_batch(rp, &rp->batch[i], i + 1 < end ? &rp->batch[i + 1] : NULL, rec, err);
 	if (!r && first < end)
@@ -455,7 +452,10 @@ int md_replay(struct md *md, struct lkm *host, const struct hb *dead, uint64_t j
 	rp.sector = mem_aligned(4096, md->unit);
 	if (!rp.sector)
 		return err_set(err, ERR_NOMEM, "journal");
-	r = load_header(&rp, journal_bytes, rec, err);
+	/* Flush before reading: the dead host's last writes may be only in the array's cache, and no host repeats them. */
+	r = MUTATED(NO_REPLAY_FLUSH) ? 0 : vmfs_volume_flush(md->vol, err);
+	if (!r)
+		r = load_header(&rp, journal_bytes, rec, err);
 	if (r > 0) {
 		r = load_batches(&rp, err);
 		if (!r)

@@ -73,6 +73,7 @@ enum vmfs_source_flags {
 	VMFS_SOURCE_VOLATILE_PR = 1u << 4,      /* BIO_OPEN_VOLATILE_PR */
 	VMFS_SOURCE_NO_CAW = 1u << 5,   /* BIO_OPEN_NO_CAW */
 	VMFS_SOURCE_LOST_TABLES = 1u << 6,      /* extents may have lost their partition tables */
+	VMFS_SOURCE_WRITE_BACK = 1u << 7,       /* BIO_OPEN_WRITE_BACK */
 };
 /* Of them, how devices are opened: enum bio_open_flags. */
 unsigned vmfs_source_bio_flags(unsigned flags);

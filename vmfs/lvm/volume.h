@@ -156,4 +156,14 @@ int vmfs_volume_claim(struct vmfs_volume *vol, bool shared, struct err *err);
 void vmfs_volume_lkm_region(const struct vmfs_volume *vol, const struct vmfs_geom *g,
 			    struct lkm_region *rg);
 
+/* ---- array faults (doc/locking.md 2.9) ---- */
+
+/* As bio_owner.verify_locks().  Set it before lkm_join(). */
+typedef int vmfs_verify_fn(void *ctx, struct lkm *host, struct bio_dev *dev, struct err *err);
+void vmfs_volume_set_verifier(struct vmfs_volume *vol, vmfs_verify_fn *verify_locks_of, void *ctx);
+/* bio_failing_since() of any device. */
+uint64_t vmfs_volume_failing_since(const struct vmfs_volume *vol);
+/* Whether any device is in @mode. */
+bool vmfs_volume_has_cache(const struct vmfs_volume *vol, enum bio_cache mode);
+
 #endif

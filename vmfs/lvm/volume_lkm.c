@@ -184,6 +184,7 @@ void vmfs_volume_lkm_io(struct vmfs_volume *vol, struct lkm_io *io)
 		.write = lkm_write,
 		.compare_write = lkm_compare_write,
 		.flush = lkm_flush,
+		.attach = volume_attach_host,
 		.presence_lock = lkm_presence_lock,
 		.presence_unlock = lkm_presence_unlock,
 		.presence_test = lkm_presence_test,

@@ -107,6 +107,8 @@ int volume_admit(struct vmfs_volume *vol, const struct vmfs_member *m, enum lkm_
 		rc = agree(vol, m->dev, key, err);
 	if (rc)
 		volume_dismiss(m->dev);
+	else
+		volume_own_device(vol, m->dev);
 	return rc;
 }
 
@@ -132,6 +134,7 @@ int volume_agree(struct vmfs_volume *vol, struct bio_dev *const *more, int n, st
 
 void volume_dismiss(struct bio_dev *dev)
 {
+	bio_set_owner(dev, NULL);
 	bio_fence_unregister(dev, NULL);
 }
 

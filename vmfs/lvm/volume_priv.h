@@ -45,6 +45,9 @@ struct vmfs_volume {
 	uint64_t fence_key;             /* ours, on all devices; 0: none.  Atomic */
 	bool (*may_write)(void *ctx);   /* NULL: always */
 	void *may_ctx;
+	struct lkm *host;               /* NULL: this process has no slot */
+	vmfs_verify_fn *verify_locks;
+	void *verify_ctx;
 	vmfs_overlay_fn *overlay;       /* NULL: none */
 	void *overlay_ctx;
 	unsigned writing;               /* atomic */
@@ -61,6 +64,9 @@ int volume_read_span(const struct vmfs_member *m, uint64_t off, size_t len, void
 		     const uint8_t **data, struct err *err);
 /* volume_lkm.c: what are locks made of there (vmfs_volume_probe())? */
 int volume_probe_member(const struct vmfs_member *m, struct err *err);
+/* volume_owner.c: lkm_io.attach(), and its part for one device.  True: a gate reports durable heartbeats. */
+bool volume_attach_host(void *ctx, struct lkm *host);
+bool volume_own_device(struct vmfs_volume *vol, struct bio_dev *dev);
 /* volume_pe.c */
 int volume_add_run(struct run_list *l, const struct volume_run *r, struct err *err);
 /* The PE table of device @dev as runs, in the table's order. */

@@ -199,7 +199,11 @@ static int open_disks(struct supervisor *s, struct err *err)
 static int attach_disks(struct supervisor *s, struct err *err)
 {
 	s->disks = (struct hv_disks){
-		.control_dirs = s->env->control_dirs, .any_filesystem = true, .may_reconnect = sv_check_lock, .ctx = s
+		.control_dirs = s->env->control_dirs,
+		.any_filesystem = true,
+		.may_reconnect = sv_check_lock,
+		.writes_in_doubt = sv_writes_in_doubt,
+		.ctx = s,
 	};
 	s->disks.incoming = json_object_get(s->incoming, "disks");
 	return hv_disks_attach(&s->disks, s->m, s->run.accel, err);

@@ -236,6 +236,11 @@ bool sv_check_lock(void *ctx)
 	return held;
 }
 
+void sv_writes_in_doubt(void *ctx)
+{
+	sv_kill(ctx, "writes in doubt");
+}
+
 int sv_save_firmware(struct supervisor *s, struct err *err)
 {
 	int r;

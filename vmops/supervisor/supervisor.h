@@ -118,6 +118,8 @@ void sv_status(struct supervisor *s, json_t *out);
 void sv_on_event(void *ctx, const char *name, const json_t *data);
 /* Is the lock still held?  Takes it again after a remount, and ends the VM if it was lost. */
 bool sv_check_lock(void *ctx);
+/* Ends the VM, so that it does not continue without writes that it believes stored. */
+void sv_writes_in_doubt(void *ctx);
 int sv_save_firmware(struct supervisor *s, struct err *err);
 
 /* launch.c */

@@ -124,7 +124,7 @@ void vmfs_request_yield(struct vmfs_inode *inode)
 {
 	struct err ignored;
 
-	lkm_want(inode->fs->host, inode->fd_voff, LOCK_TYPE_FD, &ignored);
+	lkm_request_yield(inode->fs->host, inode->fd_voff, LOCK_TYPE_FD, &ignored);
 }
 
 bool vmfs_is_wanted(struct vmfs_inode *inode)

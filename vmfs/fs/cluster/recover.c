@@ -205,6 +205,9 @@ int recover_join(struct vmfs_fs *fs, const struct vmfs_open_params *params, stru
 	lp.fallback = !params->fence && lp.mode != LKM_FENCE_FILE;
 	vmfs_volume_lkm_region(fs->vol, &fs->g, &lp.region);
 	vmfs_volume_lkm_io(fs->vol, &lp.io);
+	vmfs_volume_set_verifier(fs->vol, md_verify, fs->md);
+	if (!vmfs_volume_has_cache(fs->vol, BIO_CACHE_UNKNOWN) && lp.mode != LKM_FENCE_FILE)
+		md_set_durable_locks(fs->md);
 	rc = join(fs, params, &lp, err);
 	if (rc)
 		return rc;
