@@ -5,6 +5,7 @@
  * guarded by the FD's lock.
  */
 #include "vmfs/fs/fs_priv.h"
+#include "vmfs/fs/grow/follow.h"
 
 int bmap_levels(enum vmfs_zla zla)
 {
@@ -118,6 +119,8 @@ int bmap_resolve(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint64_t n,
 	else if (!rc)
 		rc = err_set(err, ERR_CORRUPT, "address %#llx (%s) where a sub-block is expected",
 			     (unsigned long long)raw, vmfs_addr_type_to_str(a->type));
+	if (!rc)
+		rc = fs_reach(fs, *voff, err);
 	if (rc)
 		err_wrap(err, "object %#x: block %llu", inode->id, (unsigned long long)n);
 	return rc;

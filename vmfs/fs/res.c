@@ -7,6 +7,7 @@
  * is large file block n and means something only if that one is split (vmfs.md 5.6).
  */
 #include "vmfs/fs/fs_priv.h"
+#include "vmfs/fs/grow/follow.h"
 
 /* ---- positions ---- */
 
@@ -14,25 +15,28 @@ int res_cluster_voff(const struct vmfs_fs *fs, const struct res *r, uint64_t clu
 		     uint64_t *voff, struct err *err)
 {
 	const struct vmfs_res_hdr *h = &r->h;
+	int rc;
 
 	if (cluster >= h->num_clusters)
 		return err_set(err, ERR_CORRUPT, "%s cluster %llu, the volume has %llu",
 			       vmfs_res_kind_to_str(r->kind), (unsigned long long)cluster,
 			       (unsigned long long)h->num_clusters);
-	return sysfile_voff(fs, r->file, vmfs_res_cluster_off(&fs->g, h, cluster),
-			    fs->g.cluster_hdr_bytes, voff, err);
+	rc = sysfile_voff(fs, r->file, vmfs_res_cluster_off(&fs->g, h, cluster), fs->g.cluster_hdr_bytes, voff, err);
+	return rc ? rc : fs_reach(r->fs, *voff, err);
 }
 
 int res_voff(const struct vmfs_fs *fs, const struct res *r, uint64_t cluster, uint32_t resource,
 	     uint64_t *voff, struct err *err)
 {
 	const struct vmfs_res_hdr *h = &r->h;
+	int rc;
 
 	if (cluster >= h->num_clusters || resource >= vmfs_res_cluster_total(h, cluster))
 		return err_set(err, ERR_CORRUPT, "%s cluster %llu resource %u does not exist",
 			       vmfs_res_kind_to_str(r->kind), (unsigned long long)cluster, resource);
-	return sysfile_voff(fs, r->file, vmfs_res_resource_off(&fs->g, h, cluster, resource),
-			    h->resource_bytes, voff, err);
+	rc = sysfile_voff(fs, r->file, vmfs_res_resource_off(&fs->g, h, cluster, resource),
+			  h->resource_bytes, voff, err);
+	return rc ? rc : fs_reach(r->fs, *voff, err);
 }
 
 int res_piece(const struct vmfs_fs *fs, const struct res *r, uint64_t cluster, uint32_t resource,
@@ -243,6 +247,8 @@ static int visit_clusters(struct vmfs_fs *fs, struct res *r, visit_fn *fn, void 
 		if (!n)
 			return err_set(err, ERR_CORRUPT, "%s cluster %llu crosses a file block",
 				       vmfs_res_kind_to_str(r->kind), (unsigned long long)c);
+		if (!fs_reaches_cluster(r, c))
+			continue;
 		rc = sysfile_voff(fs, r->file, off, n * hb, &voff, err);
 		if (!rc)
 			rc = read_run(fs, r, c, n, voff, buf, err);
@@ -313,10 +319,12 @@ static int load_split(struct vmfs_fs *fs, struct res *fb, struct err *err)
 static int count_free(void *ctx, uint64_t c, const struct vmfs_cluster *cl, struct err *err)
 {
 	struct res *r = ctx;
+	struct vmfs_cluster usable = *cl;
 
 	(void)err;
-	r->free[c] = (uint16_t)cl->free;
-	r->free_total += cl->free;
+	fs_hide_unreachable(r, &usable);
+	r->free[c] = (uint16_t)usable.free;
+	r->free_total += usable.free;
 	return 0;
 }
 

@@ -10,6 +10,7 @@
 #include "vmfs/fs/esxi/lfb.h"
 #include "vmfs/fs/fs_priv.h"
 #include "vmfs/fs/unmap.h"
+#include "vmfs/fs/grow/follow.h"
 
 /* ---- masks; mtx held ---- */
 
@@ -194,6 +195,7 @@ static bool find_run_in(struct vmfs_fs *fs, struct res *r, const struct vmfs_fd 
 	*rc = cluster_read(fs, r, NULL, c, raw, &cl, &voff, err);
 	if (*rc)
 		return false;
+	fs_hide_unreachable(r, &cl);
 	if (atomic_load(&r->stale))     /* others took and gave since it was counted */
 		r->free[c] = (uint16_t)cl.free;
 	mask_apply(r, c, md_durable_seq(fs->md), cl.bitmap);

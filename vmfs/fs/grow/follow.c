@@ -50,27 +50,42 @@ static int extend_volume(struct vmfs_fs *fs, struct err *err)
 	return rc;
 }
 
+/* Addresses in the new space become valid, but the volume and the journal refuse I/O there. */
+static void stay_behind(struct vmfs_fs *fs, uint64_t bytes, const struct err *why)
+{
+	if (!fs->left_behind)
+		log_warn("vmfs", "the volume has grown, but this host cannot access the new space: %s", why->msg);
+	fs->left_behind = true;
+	fs->sought_ns = clock_boot_ns();
+	__atomic_store_n(&fs->g.volume_bytes, bytes, __ATOMIC_RELEASE);
+	__atomic_store_n(&fs->g.blocks, bytes / fs->g.bs, __ATOMIC_RELEASE);
+}
+
+static bool is_behind(const struct vmfs_fs *fs)
+{
+	return __atomic_load_n(&fs->g.volume_bytes, __ATOMIC_ACQUIRE) > vmfs_volume_bytes(fs->vol);
+}
+
 /* The volume got longer, by what its devices have become or by new ones. */
 static void follow_volume(struct vmfs_fs *fs)
 {
 	struct vmfs_member now = *vmfs_volume_member(fs->vol, 0);
 	const uint64_t ns = clock_boot_ns();
-	struct err err = { 0 };
+	struct err err = { 0 }, refresh = { 0 };
 
 	if (now.direct || vmfs_member_read(&now, NULL) ||
 	    now.vol.logical_size <= vmfs_volume_bytes(fs->vol))
 		return;
-	if (fs->left_behind && ns - fs->sought_ns < AT_MOST_EVERY_NS)
+	if (fs->left_behind && now.vol.logical_size == fs->g.volume_bytes && ns - fs->sought_ns < AT_MOST_EVERY_NS)
 		return;                 /* looking takes its time */
 	for (int i = 0; i < vmfs_volume_ndevs(fs->vol); i++)
-		bio_refresh(vmfs_volume_dev(fs->vol, i), NULL);
+		bio_refresh(vmfs_volume_dev(fs->vol, i), &refresh);
 	if (extend_volume(fs, &err)) {
-		if (!fs->left_behind)
-			log_warn("vmfs", "the volume has grown, but this host cannot access the new space: %s", err.msg);
-		fs->left_behind = true;
-		fs->sought_ns = clock_boot_ns();
+		stay_behind(fs, now.vol.logical_size, refresh.cause ? &refresh : &err);
 		return;
 	}
+	for (int kind = 0; kind < VMFS_RES_KINDS && fs->left_behind; kind++)
+		atomic_store(&fs->res[kind].stale, true);
 	fs->left_behind = false;
 	fs_volume_grew(fs);
 	log_info("vmfs", "the volume has grown to %llu bytes on %d devices",
@@ -104,8 +119,6 @@ static void follow_resources(struct vmfs_fs *fs, struct res *r)
 	    vmfs_res_hdr_decode(&fs->g, r->kind, raw, sizeof(raw), &h, NULL) ||
 	    h.num_resources <= r->h.num_resources)
 		return;
-	if (fs->left_behind && (r->kind == VMFS_RES_FB || r->kind == VMFS_RES_LFB))
-		return;                 /* blocks that can't be reached aren't allocated */
 	if (!sysfile_load(fs, r->file->fd_addr, r->file->fd_voff, &fresh, NULL) &&
 	    fresh.nblocks >= r->file->nblocks && vmfs_res_file_length(&fs->g, &h) <= fresh.length &&
 	    !extend(r->file, &fresh)) {
@@ -151,6 +164,8 @@ bool fs_follow_growth(struct vmfs_fs *fs, bool now)
 	const uint64_t ns = clock_boot_ns();
 	bool look;
 
+	if (fs->host && is_behind(fs))
+		fs_follow_volume(fs);
 	if (!atomic_load_explicit(&fs->shared, memory_order_relaxed) || fs->host)
 		return false;
 	pthread_mutex_lock(&fs->grow_mtx);
@@ -161,4 +176,47 @@ bool fs_follow_growth(struct vmfs_fs *fs, bool now)
 	}
 	pthread_mutex_unlock(&fs->grow_mtx);
 	return look;
+}
+
+int fs_reach(struct vmfs_fs *fs, uint64_t voff, struct err *err)
+{
+	if (voff < vmfs_volume_bytes(fs->vol))
+		return 0;
+	fs_follow_volume(fs);
+	if (voff < vmfs_volume_bytes(fs->vol))
+		return 0;
+	return err_set(err, ERR_IO, "this host cannot access the space that was added to the datastore; "
+		       "check its paths to all LUNs of the datastore");
+}
+
+static bool reaches_file_offset(const struct res *r, uint64_t off)
+{
+	uint64_t voff;
+
+	return !sysfile_voff(r->fs, r->file, off, 1, &voff, NULL) && voff < vmfs_volume_bytes(r->fs->vol);
+}
+
+bool fs_reaches_cluster(const struct res *r, uint64_t cluster)
+{
+	return !is_behind(r->fs) || reaches_file_offset(r, vmfs_res_cluster_off(&r->fs->g, &r->h, cluster));
+}
+
+static bool reaches_resource(const struct res *r, uint64_t cluster, uint32_t resource)
+{
+	const struct vmfs_fs *fs = r->fs;
+
+	if (r->kind == VMFS_RES_FB)
+		return cluster * r->h.r_per_c + resource < vmfs_volume_bytes(fs->vol) / fs->g.bs;
+	return reaches_file_offset(r, vmfs_res_resource_off(&fs->g, &r->h, cluster, resource));
+}
+
+void fs_hide_unreachable(const struct res *r, struct vmfs_cluster *cl)
+{
+	if (!is_behind(r->fs))
+		return;
+	for (uint32_t i = 0; i < cl->total; i++)
+		if (vmfs_cluster_is_free(cl, i) && !reaches_resource(r, cl->num, i)) {
+			vmfs_cluster_set(cl, i, false);
+			cl->free--;
+		}
 }

@@ -142,6 +142,8 @@ static int grow_step(struct vmfs_fs *fs, enum vmfs_res_kind kind, uint64_t limit
 	/* read from the disk, so before there are headers that are not there yet */
 	rc = res_load_summary(fs, r, err);
 	lfb_ensure_free(fs, SYSGROW_BLOCKS);
+	if (!rc && fs->left_behind && g.inode->fd.length > g.sf->length)        /* mapped in the new space */
+		rc = fs_reach(fs, fs->g.volume_bytes - 1, err);
 	if (!rc)
 		rc = sysgrow_plan(&g, limit, err);
 	if (!rc)
