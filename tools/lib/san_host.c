@@ -18,6 +18,7 @@
 #include "common/str.h"
 
 #define MAX_OUTPUT (1u << 20)
+#define SESSION_EXISTS 15               /* iscsiadm(8): ISCSI_ERR_SESS_EXISTS */
 #define NOTHING_FOUND 21                /* iscsiadm(8): ISCSI_ERR_NO_OBJS_FOUND */
 
 /* ---- programs ---- */
@@ -99,7 +100,7 @@ int san_iscsiadm(char **output, struct err *err, ...)
 	r = san_run(argv, output, err);
 	if (r == NOTHING_FOUND)
 		(*output)[0] = 0;
-	else if (r > 0)
+	else if (r > 0 && r != SESSION_EXISTS)
 		r = err_set(err, ERR_CHILD, "iscsiadm: status %d: %s", r, last_line(*output));
 	if (r < 0) {
 		mem_free(*output);
@@ -117,7 +118,7 @@ int san_next_target(char **text, char portal[272], char iqn[224])
 		if (end)
 			*end = 0;
 		at = strstr(line, "] ");        /* "tcp: [1] " in front: a session */
-		if (strchr(line, ':') && !strncmp(line, "tcp:", 4) && at)
+		if (at && strstr(line, ": ["))
 			line = at + 2;
 		at = strrchr(line, ',');
 		if (!at || sscanf(at, ",%*d %223s", iqn) != 1 || at - line >= 272 || at == line)
@@ -126,6 +127,20 @@ int san_next_target(char **text, char portal[272], char iqn[224])
 		return 1;
 	}
 	return 0;
+}
+
+int san_discover_own(const char *portal, const char *user, const char *password, bio_iscsi_found *found, void *ctx,
+		     struct err *err)
+{
+	char text[1024];
+	int r;
+
+	if (!user)
+		return bio_iscsi_discover(portal, found, ctx, err);
+	snprintf(text, sizeof(text), "%s%%%s@%s", user, password, portal);
+	r = bio_iscsi_discover(text, found, ctx, err);
+	explicit_bzero(text, sizeof(text));
+	return r;
 }
 
 /* ---- node records ---- */
@@ -233,7 +248,7 @@ static void lasting_name(const char *root, const char *wwid, char *path, size_t 
 			continue;
 		snprintf(path, size, "%s", name);
 		better = !strncmp(e->d_name, "dm-uuid-mpath-", 14) ||
-			 !strncmp(e->d_name, "wwn-", 4);
+			 (!strncmp(e->d_name, "wwn-", 4) && strncmp(path_basename(want), "dm-", 3));
 	}
 	if (d)
 		closedir(d);

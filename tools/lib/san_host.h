@@ -6,16 +6,19 @@
 #include <jansson.h>
 #include <stddef.h>
 
-#include "common/err.h"
+#include "blockio/blockio.h"
 
 /* Run a program, without a shell; its output is allocated (mem_free()).  Returns its exit status, or
  * -errno: it can't be run. */
 int san_run(const char *const argv[], char **output, struct err *err);
 /* iscsiadm with these arguments, ended by NULL.  Status 21 (nothing found) is no error: *output is
- * empty then. */
+ * empty then.  Nor is 15 (the session exists). */
 int san_iscsiadm(char **output, struct err *err, ...);
 /* The next line "[tcp: [1] ]PORTAL,GROUP IQN..." of @text; moves it.  False: there is none. */
 int san_next_target(char **text, char portal[272], char iqn[224]);
+/* bio_iscsi_discover(), with CHAP unless @user is NULL. */
+int san_discover_own(const char *portal, const char *user, const char *password, bio_iscsi_found *found, void *ctx,
+		     struct err *err);
 /* The devices of a session: objects with lun, path, wwid, device (the one to use: its multipath map if
  * it has one). */
 json_t *san_devices(const char *root, const char *portal, const char *iqn);
