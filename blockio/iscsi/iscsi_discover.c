@@ -6,13 +6,25 @@
 #include <string.h>
 
 #include "blockio/iscsi/iscsi.h"
+#include "common/clock.h"
 #include "common/mem.h"
 
 #define TIMEOUT_S 10
+#define ANNOUNCED_TIMEOUT_S 3           /* arrays also announce addresses that this host cannot reach */
+#define MAX_SILENT 64
+
+struct discovery {
+	struct iscsi_target t;
+	const char *asked;              /* the portal that has answered SendTargets */
+	char silent[MAX_SILENT][272];   /* portals that have timed out */
+	int nsilent;
+	bio_iscsi_found *found;
+	void *user;
+};
 
 /* After a failure @portal is the address that the login was redirected to, or "". */
 static struct iscsi_context *login_at(const struct iscsi_target *t, char portal[272],
-				      const char *iqn, struct err *err)
+				      const char *iqn, int timeout_s, struct err *err)
 {
 	char initiator[ISCSI_NAME_MAX + 1];
 	struct iscsi_context *ctx;
@@ -24,9 +36,9 @@ static struct iscsi_context *login_at(const struct iscsi_target *t, char portal[
 		portal[0] = 0;
 		return NULL;
 	}
-	iscsi_set_timeout(ctx, TIMEOUT_S);
+	iscsi_set_timeout(ctx, timeout_s);
 	iscsi_set_noautoreconnect(ctx, 1);
-	iscsi_set_tcp_user_timeout(ctx, TIMEOUT_S * 1000);
+	iscsi_set_tcp_user_timeout(ctx, timeout_s * 1000);
 	if ((t->user[0] && iscsi_set_initiator_username_pwd(ctx, t->user, t->password)) ||
 	    iscsi_set_session_type(ctx, iqn ? ISCSI_SESSION_NORMAL : ISCSI_SESSION_DISCOVERY) ||
 	    (iqn && iscsi_set_targetname(ctx, iqn)) || iscsi_connect_sync(ctx, portal) ||
@@ -40,7 +52,7 @@ static struct iscsi_context *login_at(const struct iscsi_target *t, char portal[
 }
 
 static struct iscsi_context *connect_to(const struct iscsi_target *t, const char *portal,
-					const char *iqn, struct err *err)
+					const char *iqn, int timeout_s, struct err *err)
 {
 	struct iscsi_context *ctx = NULL;
 	char next[272];
@@ -52,7 +64,7 @@ static struct iscsi_context *connect_to(const struct iscsi_target *t, const char
 				"portal configuration", portal);
 			break;
 		}
-		ctx = login_at(t, next, iqn, err);
+		ctx = login_at(t, next, iqn, timeout_s, err);
 	}
 	return ctx;
 }
@@ -63,11 +75,10 @@ static void disconnect(struct iscsi_context *ctx)
 	iscsi_destroy_context(ctx);
 }
 
-/* The units, one call each; none that can be told: one call with -1. */
-static void report_luns(const struct iscsi_target *t, const char *portal, const char *iqn,
-			bio_iscsi_found *found, void *user)
+/* One call for each unit.  False: the portal shows none. */
+static bool report_luns(const struct discovery *d, const char *portal, const char *iqn, int timeout_s)
 {
-	struct iscsi_context *ctx = connect_to(t, portal, iqn, NULL);
+	struct iscsi_context *ctx = connect_to(&d->t, portal, iqn, timeout_s, NULL);
 	MEM_AUTO int *luns = mem_calloc(SC_MAX_LUNS, sizeof(*luns));
 	struct scsi_task *task = NULL;
 	int n = 0;
@@ -77,44 +88,71 @@ static void report_luns(const struct iscsi_target *t, const char *portal, const 
 	if (task && task->status == SCSI_STATUS_GOOD)
 		n = sc_luns_parse(task->datain.data, (size_t)task->datain.size, luns, SC_MAX_LUNS);
 	for (int i = 0; i < n; i++)
-		found(user, iqn, portal, SC_LUN_NUMBER(luns[i]));
-	if (n <= 0)
-		found(user, iqn, portal, -1);
+		d->found(d->user, iqn, portal, SC_LUN_NUMBER(luns[i]));
 	if (task)
 		scsi_free_scsi_task(task);
 	if (ctx)
 		disconnect(ctx);
+	return n > 0;
+}
+
+static bool try_announced(struct discovery *d, const char *portal, const char *iqn)
+{
+	const uint64_t begun = clock_boot_ns();
+
+	for (int i = 0; i < d->nsilent; i++)
+		if (!strcmp(d->silent[i], portal))
+			return false;
+	if (report_luns(d, portal, iqn, ANNOUNCED_TIMEOUT_S))
+		return true;
+	/* libiscsi counts whole seconds */
+	if (clock_boot_ns() - begun >= (ANNOUNCED_TIMEOUT_S - 1) * 1000000000ull && d->nsilent < MAX_SILENT)
+		snprintf(d->silent[d->nsilent++], sizeof(d->silent[0]), "%s", portal);
+	return false;
+}
+
+/* Without the number of the portal group, which follows a comma. */
+static const char *address_of(const struct iscsi_target_portal *p, char portal[272])
+{
+	snprintf(portal, 272, "%.*s", (int)strcspn(p->portal, ","), p->portal);
+	return portal;
+}
+
+static void report_target(struct discovery *d, const struct iscsi_discovery_address *a)
+{
+	bool listed = report_luns(d, d->asked, a->target_name, TIMEOUT_S);
+	char portal[272];
+
+	for (const struct iscsi_target_portal *p = a->portals; p && !listed; p = p->next)
+		if (strcmp(address_of(p, portal), d->asked))
+			listed = try_announced(d, portal, a->target_name);
+	for (const struct iscsi_target_portal *p = a->portals; p; p = p->next)
+		d->found(d->user, a->target_name, address_of(p, portal), -1);
 }
 
 int bio_iscsi_discover(const char *portals, bio_iscsi_found *found, void *user, struct err *err)
 {
-	struct iscsi_target t = { .portals = 0 };
+	struct discovery d = { .found = found, .user = user };
 	struct iscsi_discovery_address *all;
 	struct iscsi_context *ctx = NULL;
-	int r = iscsi_portals_parse(portals, strlen(portals), &t, err);
+	int r = iscsi_portals_parse(portals, strlen(portals), &d.t, err);
 
 	if (!r)
-		r = iscsi_load_secret(&t, err);
+		r = iscsi_load_secret(&d.t, err);
 	if (r)
 		return r;
-	for (int i = 0; i < t.portals && !ctx; i++)
-		ctx = connect_to(&t, t.portal[i], NULL, err);
+	for (int i = 0; i < d.t.portals && !ctx; i++) {
+		d.asked = d.t.portal[i];
+		ctx = connect_to(&d.t, d.asked, NULL, TIMEOUT_S, err);
+	}
 	if (!ctx)
 		return -ENOLINK;
 	all = iscsi_discovery_sync(ctx);
-	for (struct iscsi_discovery_address *a = all; a; a = a->next) {
-		for (struct iscsi_target_portal *p = a->portals; p; p = p->next) {
-			char portal[272];
-
-			/* with the number of its portal group behind a comma */
-			snprintf(portal, sizeof(portal), "%.*s", (int)strcspn(p->portal, ","),
-				 p->portal);
-			report_luns(&t, portal, a->target_name, found, user);
-		}
-	}
+	for (struct iscsi_discovery_address *a = all; a; a = a->next)
+		report_target(&d, a);
 	if (all)
 		iscsi_free_discovery_data(ctx, all);
 	disconnect(ctx);
-	explicit_bzero(t.password, sizeof(t.password));
+	explicit_bzero(d.t.password, sizeof(d.t.password));
 	return 0;
 }

@@ -11,7 +11,7 @@ from machine import Failed, Machine, wait_for
 
 ARRAY = "iqn.2026-01.org.lunette.guest:array"
 NETS = (0, 1)
-HOSTS = (1, 2)
+HOSTS = (1, 2, 3)               # the third runs only on request
 LUN_BYTES = 2 << 30
 SO_RCVBUFFORCE = 33             # as root: what the system's limit forbids others
 WORLD_BYTES = 32 << 20          # actors.c has it as well
@@ -70,16 +70,18 @@ def dgram(name, sock):
 
 class Cluster:
     def __init__(self, scratch, images):
-        self.scratch, self.up = scratch, False
+        self.scratch, self.images, self.up, self.lio = scratch, images, False, ""
         self.lun, self.world = os.path.join(scratch, "lun.img"), os.path.join(scratch, "world")
         self.wires = {(n, h): wire() for n in NETS for h in HOSTS}
         self.target = Machine("target", scratch, images, "role=target", self.target_devices(),
-                              [self.wires[n, h][0].fileno() for n in NETS for h in HOSTS], cpus=2)
+                              [self.wires[n, h][0].fileno() for n in NETS for h in HOSTS], cpus=2,
+                              env=dict(os.environ, LD_PRELOAD="tests/system/late_write.so", LATE_WRITE=scratch))
         self.host = {n: Machine("host%d" % n, scratch, images, "role=host host=%d" % n,
                                 self.host_devices(n),
                                 [self.wires[i, n][1].fileno() for i in NETS]) for n in HOSTS}
         for n, m in self.host.items():
             m.number, m.world = n, "$(dirname $(grep -l 0x1110 /sys/bus/pci/devices/*/device))/resource2"
+        self.third = self.host.pop(3)
 
     def var(self):
         return os.path.join(self.scratch, "var.img")
@@ -107,26 +109,40 @@ class Cluster:
         for n in NETS:
             d += ["-netdev", dgram("wire%d" % n, self.wires[n, h][1]), "-device",
                   "virtio-net-pci,id=nic%d,netdev=wire%d,mac=52:54:00:00:0%d:1%d" % (n, n, n, h)]
+        d += ["-drive", "if=virtio,format=raw,readonly=on,file=" + os.path.join(self.images, "vm.cpio")]
         # memory that all hosts share, for the record of a torture
         return d + ["-object", "memory-backend-file,id=world,size=%d,share=on,mem-path=%s" %
                     (WORLD_BYTES, self.world), "-device", "ivshmem-plain,memdev=world"]
 
-    def start(self):
+    def format_var(self):
+        subprocess.run(["mkfs.ext4", "-q", "-F", self.var()], check=True)
+
+    def start_array(self):
+        self.target.start()
+        self.target.ready()
+        self.target.sh("lio up " + self.lio)
+
+    def start_third(self):
+        self.target.sh("lio admit_all")
+        self.third.start()
+        self.third.ready()
+        self.login(self.third)
+        return self.third
+
+    def start(self, lio=""):
         def start_host(h):
             self.host[h].start()
             self.host[h].ready()
-        self.up = True
+        self.up, self.lio = True, lio
         for path, size in ((self.lun, LUN_BYTES), (self.var(), 16 << 20), (self.world, WORLD_BYTES)):
             with open(path, "wb") as f:
                 f.truncate(size)
-        subprocess.run(["mkfs.ext4", "-q", "-F", self.var()], check=True)
-        self.target.start()
-        together(lambda: (self.target.ready(), self.target.sh("lio up")),
-                 *[lambda h=h: start_host(h) for h in HOSTS])
+        self.format_var()
+        together(self.start_array, *[lambda h=h: start_host(h) for h in self.host])
         say("up")
 
     def all(self):
-        return [self.target, *self.host.values()]
+        return [self.target, *self.host.values(), self.third]
 
     def end(self):
         for m in self.all():
@@ -150,13 +166,9 @@ class Cluster:
 
     def login(self, m):
         """Both portals, by vmfs san; the device is the multipath map."""
-        found = json.loads(m.sh("vmfs san discover --json 10.0.0.1"))["targets"]
-        equal([t["target"] for t in found], [ARRAY], "targets")
-        equal(len(found[0]["portals"]), 2, "portals")
-        m.sh("vmfs san login " + ARRAY)
-        m.until("udevadm settle; multipath -ll | grep -c 'active ready' | grep -qx 2")
-        m.until("test -b $(readlink -f /dev/disk/by-id/dm-uuid-mpath-*)")
-        sessions = json.loads(m.sh("vmfs san list --json"))["sessions"]
+        reply = json.loads(m.sh("vmfs san login --json --discover 10.0.0.1 --boot %s 2>/dev/ttyS0" % ARRAY))
+        equal(reply.get("warnings"), None, "warnings")
+        sessions = reply["sessions"]
         equal(len(sessions), 2, "sessions")
         devices = [d for s in sessions for d in s["devices"]]
         equal(len(devices), 2, "paths")

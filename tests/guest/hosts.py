@@ -7,12 +7,14 @@ Each scenario begins with what the one before it left: guests that run, and nobo
 """
 import json
 import os
+import re
 import sys
 import time
 import traceback
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import ARRAY, LUN_BYTES, MOUNT, NETS, Cluster, equal, pause, say  # noqa: E402
+import array_faults  # noqa: E402
+from cluster import ARRAY, HERE, MOUNT, NETS, Cluster, equal, pause, say  # noqa: E402
 from machine import Failed, wait_for  # noqa: E402
 from torture import torture  # noqa: E402
 
@@ -368,22 +370,83 @@ def outage(c, version=5):
     rest(c)
 
 
+def enlarge(c):
+    c.target.qmp("block_resize", device="disk0", size=os.path.getsize(c.lun) + (1 << 30))
+    c.target.until("test $(blockdev --getsize64 /dev/vda) = %d" % os.path.getsize(c.lun))
+
+
+def free_blocks(m):
+    return int(m.sh("stat -f -c %f " + MOUNT))
+
+
 def grow(c):
-    """The unit becomes longer; one makes the volume longer; both have the room."""
+    """The LUN and the volume grow without a rescan.  A host with a dead path follows when the path is back."""
+    a, b = c.host[1], c.host[2]
     writing(c)
-    c.target.qmp("block_resize", device="disk0", size=LUN_BYTES + (1 << 30))
-    for m in c.host.values():
-        m.until("iscsiadm -m session --rescan >/dev/null; multipathd resize map %s >/dev/null;"
-                " test $(blockdev --getsize64 %s) = %d" %
-                (m.dev.rpartition("mpath-")[2], m.dev, LUN_BYTES + (1 << 30)))
-    before = [int(m.sh("stat -f -c %b " + MOUNT)) for m in c.host.values()]
-    c.host[1].sh("vmfs grow " + c.host[1].dev)
-    for m, was in zip(c.host.values(), before):
-        m.until("test $(stat -f -c %%b %s || echo 0) -gt %d" % (MOUNT, was))
+    before = free_blocks(a)
+    b.link(1, False)
+    b.until("multipath -ll | grep -q failed")
+    enlarge(c)
+    a.sh("vmfs grow " + a.dev)
+    b.until("df %s; grep 'does not report the new size' /tmp/vmfs.log" % MOUNT)
+    equal(free_blocks(b) < before + 512, True, "host2 counts only the old space")
+    c.goes_on(b)
+    b.link(1, True)
+    for m in a, b:
+        wait_for(m.name + " has the new space", lambda: free_blocks(m) > before + 512, pause=1)
         m.fails("grep totalResources /tmp/vmfs.log")
         c.goes_on(m)
     say("longer")
     rest(c)
+
+
+def grow_partition(c):
+    """A read-only mount of a partition follows, on a map and on a single path.  The LUN grows before the mount."""
+    a, b = c.host[1], c.host[2]
+    c.login_all()
+    a.sh("vmfs format --force --whole-disk --version 5 " + a.dev)
+    for partition, prepare in (("/dev/mapper/*-part1", "kpartx -a -p -part " + b.dev),
+                               (b.paths[0] + "1", "multipath -F; blockdev --rereadpt " + b.paths[0])):
+        b.until("%s; udevadm settle; test -b %s" % (prepare, partition))
+        b.sh("mkdir -p {0}; vmfs-fuse -o ro {1} {0}".format(MOUNT, partition))
+        enlarge(c)
+        c.mount(a, "rw,fence=pr")
+        name = "%s/%d" % (MOUNT, os.path.getsize(c.lun))
+        a.sh("fallocate -l %dM %s.filler" % (free_blocks(a) - 2, name))
+        a.sh("vmfs grow --partition %s && seq 600000 | dd of=%s bs=1M iflag=fullblock conv=fsync" % (MOUNT, name))
+        b.until("seq 600000 | cmp - " + name)
+        c.both(c.leave)
+        say("followed on " + partition)
+    c.end()
+
+
+def guide(c):
+    """Step 2 of the guide as it is printed: with a portal unreachable, then repeated with both."""
+    a = c.host[1]
+    with open(os.path.join(HERE, "../../doc/shared-datastore.md")) as f:
+        step = f.read().split("## 2. Log in")[1].split("\n#")[0]
+    commands = "set -e\n" + "".join(re.findall(r"^    (.*\n)", step, re.M))
+    commands = commands.replace("iqn.2026-01.org.example:array", ARRAY)
+
+    def automatic():
+        return a.sh("iscsiadm -m node -T " + ARRAY).count("node.startup = automatic")
+
+    c.end()
+    c.start()
+    c.target.sh("lio two_ports_with_chap")
+    a.sh("mkdir -p /etc/lunette; echo wrong-secret-1 >/etc/lunette/chap.lunette")
+    a.fails(commands, "iscsiadm")
+    a.sh("echo guest-secret-1 >/etc/lunette/chap.lunette")
+    for paths in 1, 2, 2:
+        a.link(1, paths == 2)
+        output = a.sh(commands)
+        equal([output.count(text) for text in ("dm-uuid-mpath-", "active ready", "warning")],
+              [paths, paths, 2 - paths], output)
+        equal(automatic(), paths, "logins at boot")
+    a.sh("vmfs san discover 10.0.0.1; vmfs san logout " + ARRAY)
+    equal(a.sh("vmfs san login " + ARRAY).count("dm-uuid-mpath-"), 2, "paths after another discovery")
+    equal(automatic(), 2, "logins at boot")
+    c.end()
 
 
 def watchdog(c):
@@ -460,15 +523,18 @@ SCENARIOS = {"devices": devices, "reserve": reserve, "fence_busy": fence_busy, "
              "kill": kill, "back": back, "process": process, "freeze": freeze, "cut": cut, "nap": nap,
              "blink": blink, "stall": stall, "reset": reset, "path": path, "outage": outage, "grow": grow,
              "kill6": lambda c: kill(c, 6), "back6": back, "outage6": lambda c: outage(c, 6),
-             "torture": torture, "watchdog": watchdog, "late_path": late_path}
+             "torture": torture, "watchdog": watchdog, "late_path": late_path, "guide": guide,
+             "grow_partition": grow_partition, **array_faults.SCENARIOS}
 ALONE = ["restart", "back", "back6"]     # these go on where the one before them ended
+FRESH = ["guide", *array_faults.SCENARIOS]       # these start the guests themselves
 DEFAULT = ["devices", "fence_busy", "fence_reopen", "crowd", "kill"]
 
 
 def troubles(c):
     """What may say why."""
     for m in c.all():
-        m.where()
+        if m.process:
+            m.where()
         log = m.last_words("tail -n 60 /tmp/vmfs.log")
         if log:
             print("---- log of %s\n%s" % (m.name, log))
@@ -483,7 +549,7 @@ def run(c, name):
     t, cpu = time.monotonic(), c.cpu()
     say("--- " + name)
     try:
-        if not c.up:
+        if not c.up and name not in FRESH:
             c.start()
         SCENARIOS[name](c)
         result = "ok"
@@ -509,9 +575,9 @@ def main(argv):
             done.append(run(c, name))
     finally:
         c.end()
-    print("%-10s %8s %8s" % ("scenario", "wall s", "CPU s"))
+    print("%-16s %8s %8s" % ("scenario", "wall s", "CPU s"))
     for name, wall, cpu, result in done:
-        print("%-10s %8.1f %8.1f  %s" % (name, wall, cpu, result))
+        print("%-16s %8.1f %8.1f  %s" % (name, wall, cpu, result))
     return any(d[3] != "ok" for d in done)
 
 

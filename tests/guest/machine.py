@@ -69,8 +69,8 @@ class Line:
 
 
 class Machine:
-    def __init__(self, name, scratch, images, cmdline, devices, fds, cpus=1, megabytes=512):
-        self.name = name
+    def __init__(self, name, scratch, images, cmdline, devices, fds, cpus=1, megabytes=512, env=None):
+        self.name, self.env = name, env
         self.console = os.path.join(scratch, name + ".console")
         self.port = os.path.join(scratch, name + ".port")
         self.qmp_path = os.path.join(scratch, name + ".qmp")
@@ -80,7 +80,8 @@ class Machine:
             "-m", str(megabytes), "-display", "none", "-nodefaults", "-no-user-config",
             "-kernel", os.path.join(images, "vmlinuz"),
             "-initrd", os.path.join(images, "hosts.cpio"),
-            "-append", "console=ttyS0 panic=-1 quiet mitigations=off no_timer_check unknown_nmi_panic " + cmdline,
+            "-append", "console=ttyS0 panic=-1 quiet mitigations=off cryptomgr.notests no_timer_check"
+            " unknown_nmi_panic " + cmdline,
             "-serial", "file:" + self.console,
             "-chardev", "socket,id=port,path=%s,server=on,wait=off" % self.port,
             "-device", "virtio-serial-pci", "-device", "virtserialport,chardev=port",
@@ -95,7 +96,7 @@ class Machine:
             if os.path.exists(path):
                 os.unlink(path)
         self.process = subprocess.Popen(self.argv, stdin=subprocess.DEVNULL, stdout=self.log,
-                                        stderr=self.log, pass_fds=self.fds)
+                                        stderr=self.log, pass_fds=self.fds, env=self.env)
         self.connect()
 
     def connect(self):

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Derives the syntax of a subcommand from a descriptor, and turns a command line into the operation's arguments. */
+#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -90,6 +91,8 @@ static bool is_path(const struct vm_arg *arg, const char *text)
 	case VM_ARG_DIRECTORY:
 	case VM_ARG_DATASTORE:
 	case VM_ARG_DEVICE:
+		if (!fnmatch("@(iqn|eui|naa).*/+([0-9])", text, FNM_EXTMATCH) && access(text, F_OK))
+			return false; /* the name of an iSCSI LUN */
 		return !strstr(text, "://") && (strchr(text, '/') || !access(text, F_OK));
 	case VM_ARG_MEDIA:
 		return strcmp(text, "none") != 0;

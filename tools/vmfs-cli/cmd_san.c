@@ -8,11 +8,14 @@
 #include "common/mem.h"
 #include "tools/lib/cli.h"
 #include "tools/lib/san_host.h"
+#include "tools/lib/san_login.h"
 
-enum { OPT_OWN = 280, OPT_USER, OPT_PASSWORD_FILE, OPT_PORTAL };
+enum { OPT_OWN = 280, OPT_USER, OPT_PASSWORD_FILE, OPT_PORTAL, OPT_DISCOVER, OPT_BOOT };
 static const struct cli_opt san_opts[] = {
 	{ OPT_OWN, "own", NULL, "discover: use the built-in initiator instead of open-iscsi" },
 	{ OPT_PORTAL, "portal", "HOST[:PORT]", "login, logout: use only this portal" },
+	{ OPT_DISCOVER, "discover", "HOST[:PORT]", "login: first ask this portal for the target's portals" },
+	{ OPT_BOOT, "boot", NULL, "login: also log in at every boot" },
 	{ OPT_USER, "user", "NAME", "discover, login: CHAP user name" },
 	{ OPT_PASSWORD_FILE, "password-file", "FILE", "read the CHAP secret from the first line of this file" },
 	{ 0, NULL, NULL, NULL },
@@ -90,18 +93,13 @@ static void found(void *user, const char *iqn, const char *portal, int lun)
 
 static int discover_own(struct cli *c, const char *portal, json_t *list, struct err *err)
 {
-	char password[256], text[1024];
+	char password[256];
 	int r = get_password(c, password, sizeof(password));
 
 	if (r)
 		return r;
-	if (cli_has(c, OPT_USER))
-		snprintf(text, sizeof(text), "%s%%%s@%s", c->value[OPT_USER], password, portal);
-	else
-		snprintf(text, sizeof(text), "%s", portal);
-	r = bio_iscsi_discover(text, found, list, err);
+	r = san_discover_own(portal, c->value[OPT_USER], password, found, list, err);
 	explicit_bzero(password, sizeof(password));
-	explicit_bzero(text, sizeof(text));
 	return r ? cli_fail(c, err) : EXIT_OK;
 }
 
@@ -109,7 +107,8 @@ static int discover_own(struct cli *c, const char *portal, json_t *list, struct 
 static int discover_host(const char *portal, json_t *list, struct err *err)
 {
 	char *out, *text, at[272], iqn[224];
-	int r = san_iscsiadm(&out, err, "-m", "discovery", "-t", "sendtargets", "-p", portal, NULL);
+	int r = san_iscsiadm(&out, err, "-m", "discovery", "-t", "sendtargets", "-p", portal,
+			     "-o", "new", "-o", "delete", NULL);        /* "update" would reset the records */
 
 	if (r)
 		return r;
@@ -135,12 +134,14 @@ static void print_targets(const json_t *list)
 	}
 }
 
-static int show(struct cli *c, const char *key, json_t *list, void (*print)(const json_t *))
+static int show(struct cli *c, const char *key, json_t *list, json_t *warnings, void (*print)(const json_t *))
 {
 	json_t *o = json_object();
 	int r = EXIT_OK;
 
 	json_object_set_new(o, key, list);
+	if (json_array_size(warnings))
+		json_object_set(o, "warnings", warnings);
 	if (c->json)
 		return cli_print_json(o) ? EXIT_FAILED : EXIT_OK;
 	print(list);
@@ -167,7 +168,7 @@ static int run_discover(struct cli *c)
 		json_decref(list);
 		return r;
 	}
-	return show(c, "targets", list, print_targets);
+	return show(c, "targets", list, NULL, print_targets);
 }
 
 /* ---- sessions ---- */
@@ -186,7 +187,7 @@ static void print_sessions(const json_t *list)
 	}
 }
 
-static int list_sessions(struct cli *c, const char *only)
+static int list_sessions(struct cli *c, const char *only, json_t *warnings)
 {
 	const char *root = c->source.root ? c->source.root : "";
 	json_t *list = json_array();
@@ -212,55 +213,44 @@ static int list_sessions(struct cli *c, const char *only)
 		json_array_append_new(list, o);
 	}
 	mem_free(out);
-	return show(c, "sessions", list, print_sessions);
+	return show(c, "sessions", list, warnings, print_sessions);
 }
 
-/* iscsiadm takes one setting at a time, on its command line. */
-static int set_chap(struct cli *c, const char *iqn, struct err *err)
+static int run_login(struct cli *c)
 {
-	const char *const names[] = { "authmethod", "username" };
-	char password[256], name[64], *out;
-	const char *values[] = { "CHAP", c->value[OPT_USER] };
+	json_auto_t *warnings = json_array();
+	char password[256];
+	const struct san_login login = {
+		.root = c->source.root ? c->source.root : "", .iqn = c->args[1],
+		.portal = c->value[OPT_PORTAL], .discover = c->value[OPT_DISCOVER],
+		.user = c->value[OPT_USER], .password = password,
+		.at_boot = cli_has(c, OPT_BOOT), .warnings = warnings,
+	};
+	struct err err = { 0 };
+	const json_t *warning;
+	size_t i;
 	int r = get_password(c, password, sizeof(password));
 
-	if (r || !cli_has(c, OPT_USER))
-		return r;
-	for (size_t i = 0; i < ARRAY_LEN(names) && !r; i++) {
-		snprintf(name, sizeof(name), "node.session.auth.%s", names[i]);
-		r = san_iscsiadm(&out, err, "-m", "node", "-T", iqn, "-o", "update", "-n", name,
-				 "-v", values[i], NULL);
-		mem_free(out);
-	}
-	if (!r)
-		r = san_set_password(c->source.root ? c->source.root : "", iqn, password, err);
-	explicit_bzero(password, sizeof(password));
-	return r ? cli_fail(c, err) : EXIT_OK;
-}
-
-static int session(struct cli *c, const char *how)
-{
-	static const char *const settle[] = { "udevadm", "settle", "--timeout=10", NULL };
-	const char *iqn = c->args[1], *portal = c->value[OPT_PORTAL];
-	struct err err;
-	char *out;
-	int r;
-
-	err_clear(&err);
-	r = set_chap(c, iqn, &err);
 	if (r)
 		return r;
-	if (portal)
-		r = san_iscsiadm(&out, &err, "-m", "node", "-T", iqn, "-p", portal, how, NULL);
-	else
-		r = san_iscsiadm(&out, &err, "-m", "node", "-T", iqn, how, NULL);
+	r = san_login(&login, &err);
+	explicit_bzero(password, sizeof(password));
 	if (r)
 		return cli_fail(c, &err);
-	mem_free(out);
-	/* the devices come with udev's next breath */
-	if (!strcmp(how, "--login") &&
-	    san_run(settle, &out, NULL) >= 0)
-		mem_free(out);
-	return list_sessions(c, iqn);
+	json_array_foreach(warnings, i, warning)
+		cli_error(c, "warning: %s", json_string_value(warning));
+	return list_sessions(c, login.iqn, warnings);
+}
+
+static int run_logout(struct cli *c)
+{
+	const char *iqn = c->args[1], *portal = c->value[OPT_PORTAL];
+	MEM_AUTO char *out = NULL;
+	struct err err = { 0 };
+
+	if (san_iscsiadm(&out, &err, "-m", "node", "-T", iqn, "--logout", portal ? "-p" : NULL, portal, NULL))
+		return cli_fail(c, &err);
+	return list_sessions(c, iqn, NULL);
 }
 
 /* ---- reservations ---- */
@@ -350,8 +340,8 @@ static int run_san(struct cli *c)
 				  i < 3 ? "the name of a target" : i == 4 ? "a device" : "no arguments");
 			return EXIT_USAGE;
 		}
-		return i == 0 ? run_discover(c) : i == 1 ? session(c, "--login") :
-		       i == 2 ? session(c, "--logout") : i == 3 ? list_sessions(c, NULL) :
+		return i == 0 ? run_discover(c) : i == 1 ? run_login(c) :
+		       i == 2 ? run_logout(c) : i == 3 ? list_sessions(c, NULL, NULL) :
 		       run_reservations(c);
 	}
 	cli_error(c, "\"%s\": discover, login, logout, list or reservations is expected", c->args[0]);

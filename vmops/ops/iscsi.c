@@ -9,6 +9,8 @@
 #define SECTION "iSCSI portals"
 #define URL_START "iscsi://"
 #define MAX_PORTALS 32u
+#define MAX_URL_PORTALS 8u
+#define DEFAULT_PORT ":3260"
 #define LOGIN_TIMEOUT_S 180u
 
 static char *with_secret(char out[PATH_MAX], const char *start, const json_t *portal, const char *rest)
@@ -18,28 +20,62 @@ static char *with_secret(char out[PATH_MAX], const char *start, const json_t *po
 	return path_format(out, "%s%s%%%s@%s", start, js_string(portal, "user"), js_string(portal, "password"), rest);
 }
 
+/* The known portal that is the first address of the URL @device, or that has announced it.  NULL: none. */
+static const json_t *portal_of(json_t *portals, const char *device)
+{
+	const char *address, *name;
+	json_t *portal;
+	size_t len;
+
+	if (strncmp(device, URL_START, strlen(URL_START)) != 0)
+		return NULL;
+	address = device + strlen(URL_START);
+	len = strcspn(address, ",/");
+	portal = json_object_getn(portals, address, len);
+	if (portal)
+		return portal;
+	json_object_foreach(portals, name, portal)
+		if (json_object_getn(json_object_get(portal, "announced"), address, len))
+			return portal;
+	return NULL;
+}
+
 char *vm_device_with_secret(const struct vm_env *env, const char *device, char out[PATH_MAX])
 {
 	json_auto_t *portals = vm_shared_read(env, SECTION);
-	const size_t n = strlen(URL_START);
+	const json_t *portal = portal_of(portals, device);
 
-	if (strncmp(device, URL_START, n) != 0)
+	if (!portal)
 		return path_format(out, "%s", device);
-	return with_secret(out, URL_START, json_object_getn(portals, device + n, strcspn(device + n, "/")), device + n);
+	return with_secret(out, URL_START, portal, device + strlen(URL_START));
 }
 
-/* @ctx is the portal, and receives "luns" by URL. */
+static bool is_address(const char *text)
+{
+	static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-:[]";
+
+	return *text && *text != '-' && !text[strspn(text, allowed)];
+}
+
+/* @ctx is the portal.  Its "targets" receive their "luns" and "addresses", a working address first. */
 static void found(void *ctx, const char *iqn, const char *address, int lun)
 {
-	const char *portal = js_string(ctx, "name");
-	char url[PATH_MAX];
+	json_t *targets = json_object_get(ctx, "targets"), *target;
+	const char *name = js_string(ctx, "name");
+	char with_port[PATH_MAX];
 
-	(void)address;
-	path_format(url, URL_START "%s/%s/%d", portal, iqn, lun);
+	if (!is_address(address))
+		return;
+	if (!json_object_get(targets, iqn))
+		json_object_set_new(targets, iqn, json_pack("{s:{}, s:[]}", "addresses", "luns"));
+	target = json_object_get(targets, iqn);
+	if (strcmp(address, path_format(with_port, "%s" DEFAULT_PORT, name)) == 0)
+		address = name;
+	json_object_set(json_object_get(ctx, "announced"), address, json_true());
+	if (json_object_size(json_object_get(target, "addresses")) < MAX_URL_PORTALS)
+		json_object_set(json_object_get(target, "addresses"), address, json_true());
 	if (lun >= 0)
-		json_object_set_new(json_object_get(ctx, "luns"), url,
-				    json_pack("{s:o, s:o, s:o, s:s}", "name", json_sprintf("%s/%d", iqn, lun), "device",
-					      js_utf8(url), "target", js_utf8(iqn), "portal", portal));
+		json_array_append_new(json_object_get(target, "luns"), json_integer(lun));
 }
 
 static void discover(json_t *portal, void *unused)
@@ -48,18 +84,36 @@ static void discover(json_t *portal, void *unused)
 	struct err err;
 
 	(void)unused;
-	js_obj(portal, "luns");
+	js_obj(portal, "targets");
+	js_obj(portal, "announced");
 	if (bio_iscsi_discover(with_secret(text, "", portal, js_string(portal, "name")), found, portal, &err))
 		js_str(portal, "error", err.msg);
 }
 
+static json_t *describe_lun(const char *portal, const char *iqn, json_t *addresses, json_int_t lun)
+{
+	char hosts[PATH_MAX] = "";
+	const char *address;
+	json_t *unused;
+
+	json_object_foreach(addresses, address, unused)
+		snprintf(hosts + strlen(hosts), sizeof(hosts) - strlen(hosts), "%s%s", *hosts ? "," : "", address);
+	return json_pack("{s:o, s:o, s:s, s:s}", "name", json_sprintf("%s/%lld", iqn, lun), "device",
+			 json_sprintf(URL_START "%s/%s/%lld", hosts, iqn, lun), "target", iqn, "portal", portal);
+}
+
 static void append_luns(json_t *list, const json_t *portal)
 {
-	const char *url;
-	json_t *lun;
+	const char *name = js_string(portal, "name"), *iqn;
+	json_t *target, *lun;
+	size_t i;
 
-	json_object_foreach(json_object_get(portal, "luns"), url, lun)
-		json_array_append(list, lun);
+	json_object_foreach(json_object_get(portal, "targets"), iqn, target) {
+		json_t *addresses = json_object_get(target, "addresses");
+
+		json_array_foreach(json_object_get(target, "luns"), i, lun)
+			json_array_append_new(list, describe_lun(name, iqn, addresses, json_integer_value(lun)));
+	}
 }
 
 json_t *vm_iscsi_luns(struct vm_call *c)
@@ -84,7 +138,13 @@ json_t *vm_iscsi_luns(struct vm_call *c)
 
 static int store_portal(struct vm_call *c, json_t *portals)
 {
-	json_object_set_new(portals, js_string(c->args, "name"), json_deep_copy(c->args));
+	const char *name = js_string(c->args, "name");
+	json_t *portal = json_deep_copy(c->args), *announced = js_obj(portal, "announced");
+
+	/* A datastore may use an address that is down at the moment. */
+	json_object_update(announced, json_object_get(json_object_get(portals, name), "announced"));
+	json_object_update(announced, json_object_get(c->result, "announced"));
+	json_object_set_new(portals, name, portal);
 	return json_object_size(portals) > MAX_PORTALS
 		       ? err_set(c->err, ERR_RANGE, "at most %u portals can be known; remove one", MAX_PORTALS)
 		       : 0;
@@ -92,12 +152,11 @@ static int store_portal(struct vm_call *c, json_t *portals)
 
 static int op_discover(struct vm_call *c)
 {
-	static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-:[]";
 	json_auto_t *portal = json_deep_copy(c->args);
 	const char *name = js_string(c->args, "name");
 	int r;
 
-	if (!*name || *name == '-' || name[strspn(name, allowed)])
+	if (!is_address(name))
 		return err_set(c->err, ERR_INVALID, "the portal must be written HOST or HOST:PORT");
 	if (!js_string(c->args, "user") != !js_string(c->args, "password"))
 		return err_set(c->err, ERR_INVALID, "CHAP needs both a user name and a secret");
@@ -106,7 +165,9 @@ static int op_discover(struct vm_call *c)
 		return err_set(c->err, ERR_GONE, "cannot discover the targets of %s: %s", name,
 			       js_string(portal, "error"));
 	append_luns(js_arr(c->result, "luns"), portal);
+	json_object_set(c->result, "announced", json_object_get(portal, "announced"));
 	r = vm_shared_edit(c, SECTION, store_portal);
+	json_object_del(c->result, "announced");
 	if (!r)
 		vm_probe_luns(c, json_object_get(c->result, "luns"));
 	if (!json_array_size(json_object_get(c->result, "luns")))
@@ -114,25 +175,17 @@ static int op_discover(struct vm_call *c)
 	return r;
 }
 
-static int check_unused(struct vm_call *c, const char *prefix)
+static int op_forget(struct vm_call *c)
 {
-	json_auto_t *datastores = host_state_member(c->env, "datastores");
+	json_auto_t *datastores = host_state_member(c->env, "datastores"), *portals = vm_shared_read(c->env, SECTION);
 	const char *name;
 	json_t *entry;
 
 	json_object_foreach(datastores, name, entry)
-		if (strncmp(js_string(entry, "device") ?: "", prefix, strlen(prefix)) == 0)
+		if (js_is(portal_of(portals, js_string(entry, "device") ?: ""), "name", js_string(c->args, "name")))
 			return err_set(c->err, ERR_BUSY, "datastore %s uses this portal; remove the datastore first",
 				       name);
-	return 0;
-}
-
-static int op_forget(struct vm_call *c)
-{
-	char prefix[PATH_MAX];
-
-	return check_unused(c, path_format(prefix, URL_START "%s/", js_string(c->args, "name")))
-		       ?: vm_shared_edit(c, SECTION, vm_shared_remove);
+	return vm_shared_edit(c, SECTION, vm_shared_remove);
 }
 
 static int op_login(struct vm_call *c)
@@ -141,25 +194,27 @@ static int op_login(struct vm_call *c)
 	const char *name = js_string(c->args, "name"), *iqn = js_string(c->args, "target");
 	const json_t *portal = json_object_get(portals, name);
 	const struct proc_limits limits = { .input = js_string(portal, "password"), .timeout_s = LOGIN_TIMEOUT_S };
-	const char *const create[] = { "iscsiadm", "-m", "node", "-T", iqn, "-p", name, "-o", "new", NULL };
-	const char *const at_boot[] = { "iscsiadm", "-m",     "node", "-T",	      iqn,  "-p",	 name,
-					"-o",	    "update", "-n",   "node.startup", "-v", "automatic", NULL };
 	const char *const login[] = { "san",
 				      "login",
 				      iqn,
-				      "--portal",
+				      "--boot",
+				      "--discover",
 				      name,
 				      js_string(portal, "user") ? "--user" : NULL,
 				      js_string(portal, "user"),
 				      "--password-file",
 				      "/dev/stdin",
 				      NULL };
+	json_t *warning;
+	size_t i;
 	int r;
 
 	if (!portal || *iqn == '-')
 		return err_set(c->err, ERR_NOT_FOUND,
 			       "the portal or the target is not known; discover the portal first");
-	r = proc_capture(create, &limits, NULL, c->err) ?: vm_run_vmfs(c, login, &limits, &reply) ?: proc_capture(at_boot, &limits, NULL, c->err);
+	r = vm_run_vmfs(c, login, &limits, &reply);
+	json_array_foreach(json_object_get(reply, "warnings"), i, warning)
+		vm_warn(c, "%s", json_string_value(warning));
 	if (r)
 		err_wrap(c->err, "cannot log in with open-iscsi (the built-in initiator needs no login)");
 	json_object_set(c->result, "sessions", json_object_get(reply, "sessions"));

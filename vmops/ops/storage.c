@@ -239,25 +239,43 @@ static int format(struct vm_call *c, json_t *lun)
 	return check_format(c, lun) ?: vm_run_vmfs(c, words, &(struct proc_limits){ 0 }, NULL);
 }
 
+/* The URL with only the discovered portal also names a LUN. */
+static bool is_named(const json_t *lun, const char *text)
+{
+	char url[PATH_MAX];
+
+	if (js_is(lun, "name", text) || is_same_device(js_string(lun, "device") ?: "", text))
+		return true;
+	return js_string(lun, "portal") &&
+	       strcmp(text, path_format(url, "iscsi://%s/%s", js_string(lun, "portal"), js_string(lun, "name"))) == 0;
+}
+
 static int op_format(struct vm_call *c)
 {
 	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+	const char *text = js_string(c->args, "device");
 	json_auto_t *luns = NULL;
 	int r = find_luns(c, &luns);
-	json_t *lun;
+	json_t *lun, *chosen = NULL;
 	size_t i;
 
 	json_object_clear(c->result);
-	json_array_foreach(luns, i, lun) {
-		if (!is_same_device(js_string(lun, "device") ?: "", js_string(c->args, "device")))
-			continue;
-		if (pthread_mutex_trylock(&mutex))
-			return err_set(c->err, ERR_BUSY, "this host is formatting a LUN; wait for that");
-		r = format(c, lun);
-		pthread_mutex_unlock(&mutex);
+	if (r)
 		return r;
+	json_array_foreach(luns, i, lun) {
+		if (chosen && js_is(lun, "name", text))
+			return err_set(c->err, ERR_INVALID, "several LUNs are listed as %s; give the device instead",
+				       text);
+		if (!chosen && is_named(lun, text))
+			chosen = lun;
 	}
-	return r ?: err_set(c->err, ERR_NOT_FOUND, "this host has no such LUN; see 'hv storage list'");
+	if (!chosen)
+		return err_set(c->err, ERR_NOT_FOUND, "this host has no such LUN; see 'hv storage list'");
+	if (pthread_mutex_trylock(&mutex))
+		return err_set(c->err, ERR_BUSY, "this host is formatting a LUN; wait for that");
+	r = format(c, chosen);
+	pthread_mutex_unlock(&mutex);
+	return r;
 }
 
 /* ---- grow ---- */

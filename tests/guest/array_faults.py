@@ -1,0 +1,167 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Scenarios in which the array forgets or delays something, under a VM that verifies its writes (vm.S)."""
+import json
+import struct
+import subprocess
+from functools import partial
+from pathlib import Path
+
+from cluster import ARRAY, MOUNT, equal, pause, say, together
+from machine import Failed, wait_for
+
+BLOCKS, BLOCK_BYTES = 32, 4096
+QEMU = ("QEMU_MODULE_DIR=/sbin qemu-system-x86_64 -L /bios -accel tcg,tb-size=16 -nodefaults -display none -m 16"
+        " -serial file:/tmp/vm.out -object memory-backend-memfd,id=mem,size=16M,share=on -machine pc,memory-backend=mem"
+        " -chardev socket,id=disk,path=/tmp/vm.sock -pidfile /tmp/vm.pid -daemonize"
+        " -device vhost-user-blk-pci,chardev=disk,num-queues=1,queue-size=128,addr=5,bootindex=0")
+
+
+class VM:
+    def __init__(self, host):
+        self.host, self.disk = host, f"/{host.name}.img"
+        host.sh("cd / && cpio -id </dev/vda")
+        host.sh(f"dd if=/vm.img of={MOUNT}{self.disk} bs=1M conv=sync,fsync")
+        host.sh(f"vmfs export {MOUNT} {self.disk} --vhost-user /tmp/vm.sock")
+        host.sh(QEMU)
+
+    def writes(self):
+        output = self.host.sh("cat /tmp/vm.out")
+        if "!" in output:
+            raise Failed(f"the VM on {self.host.name} has lost data or got an error after {len(output) - 1} writes")
+        return len(output)
+
+    def verify(self):
+        """Waits until the VM has read back everything that it has written so far."""
+        end = self.writes() + BLOCKS + 1
+        wait_for(f"the VM on {self.host.name} continues", lambda: self.writes() > end, pause=1)
+
+    def stored(self, lun):
+        """The oldest write in the array's backing store."""
+        data = subprocess.run(["tools/vmfs", "cat", "--direct", lun, self.disk], capture_output=True).stdout
+        if not data:
+            return 0
+        return min(struct.unpack_from("<I", data, (1 + n) * BLOCK_BYTES)[0] for n in range(BLOCKS))
+
+    def stop(self):
+        self.host.sh("kill $(cat /tmp/vm.pid)")
+        self.host.until(f"vmfs unexport {MOUNT} {self.disk}")
+
+
+def info(host):
+    return json.loads(host.sh("vmfs info --json " + MOUNT))
+
+
+def keys(host):
+    return sorted(set(host.sh("bio_block keys " + host.dev).split()))
+
+
+def begin(c, lio, options="rw,fence=pr", second_device=None):
+    c.end()
+    c.start(lio)
+    c.make(5)
+    if second_device:
+        c.host[2].dev = second_device
+    for host in c.host.values():
+        c.mount(host, options)
+
+
+def finish(c, hosts, vms):
+    together(*[vm.verify for vm in vms])
+    for host in hosts:
+        wait_for(host.name + " is ok", lambda: info(host)["host_state"] == "ok", pause=1)
+    for vm in vms:
+        vm.stop()
+    for host in hosts:
+        c.leave(host)
+    c.clean(hosts[0])
+    c.end()
+
+
+def power_cut(c, lio="", options="rw,fence=pr", cache=None, forget_keys=False):
+    """Both hosts continue without a remount, and keep their data, locks and keys."""
+    a, b = c.host.values()
+    begin(c, lio, options)
+    if cache:
+        equal(info(a)["devices"][0]["write_cache"], cache, "the cache mode")
+    vm = VM(a)
+    c.write(b)
+    c.goes_on(b)
+    vm.verify()
+    before = keys(a)
+
+    def stop_with_unflushed_writes():
+        c.target.qmp("stop")
+        unflushed = vm.writes() - (vm.stored(c.lun) + BLOCKS - 1)
+        if unflushed > 0:
+            say(f"{unflushed} acknowledged writes are only in the array's cache")
+        else:
+            c.target.qmp("cont")
+        return unflushed > 0
+
+    if cache == "write-back":
+        b.sh("kill -STOP $(cat /tmp/writer)")  # its flushes would also save the VM's writes
+        wait_for("unflushed writes", stop_with_unflushed_writes, pause=1)
+    c.target.kill()
+    b.sh("kill -CONT $(cat /tmp/writer)")
+    for host in a, b:
+        wait_for(host.name + " is suspended", lambda: info(host)["host_state"] == "suspended", pause=1)
+    if forget_keys:
+        c.format_var()
+    c.start_array()
+    say("the array is back")
+
+    vm.verify()
+    c.goes_on(b)
+    b.fails(f"echo x >>{MOUNT}{vm.disk}", "busy")
+    equal(keys(a), before, "keys")
+    equal(json.loads(a.sh("vmfs san reservations --json " + a.dev))["type"], 7, "the reservation")
+    c.check(a, b.name, c.stop(b))
+    finish(c, [a, b], [vm])
+
+
+def late_write(c, tas, closed=False):
+    """The backing store delays a write of a host that then dies.  Two other hosts run VMs.
+
+    With closed, that host has the built-in initiator, whose connections close when its daemon is killed."""
+    a, dead = c.host.values()
+    hold, go, done = (Path(c.scratch, name) for name in ("hold", "go", "done"))
+    write = "yes {} | dd of=" + MOUNT + "/disk bs=4k count=1 iflag=fullblock oflag=direct conv=notrunc,fsync"
+    begin(c, f"emulate_tas={tas}", second_device=f"iscsi://10.0.0.1/{ARRAY}/0" if closed else None)
+    b = c.start_third()
+    c.mount(b, "rw,fence=pr")
+    vms = [VM(a), VM(b)]
+    together(*[vm.verify for vm in vms])
+    dead.sh(f"dd if=/dev/zero of={MOUNT}/disk bs=1M count=1 conv=fsync")
+    before = set(c.slots())
+
+    for path in go, done:
+        path.unlink(missing_ok=True)
+    hold.touch()
+    dead.sh(write.format("LATE") + " >/dev/null 2>&1 &")
+    wait_for("the write arrives", lambda: not hold.exists())
+    if closed:
+        dead.sh("kill -KILL $(pidof vmfs-fuse); sleep 1")
+    dead.kill()
+    a.sh(f"(until {write.format('NEW')}; do sleep 1; done; touch /tmp/taken) >/dev/null 2>&1 &")
+    pause(30)
+    a.fails("test -e /tmp/taken")
+    go.touch()
+    wait_for("the late write lands", done.exists)
+    say("the late write has landed")
+    a.until("test -e /tmp/taken")
+    say("host1 has taken over")
+    equal(b.sh(f"head -c 4096 {MOUNT}/disk | uniq"), "NEW\n", "the successor's data")
+    equal(len(before & set(c.slots())), 2, "hosts that have kept their slots")
+    finish(c, [a, b], vms)
+
+
+SCENARIOS = {
+    "cache": partial(power_cut, lio="buffered", cache="write-through"),
+    "cache_no_fua": partial(power_cut, lio="buffered emulate_fua_write=0", cache="write-back"),
+    "cache_write_back": partial(power_cut, lio="buffered", options="rw,fence=pr,write_back", cache="write-back"),
+    "keys_kept": power_cut,
+    "keys_lost": partial(power_cut, forget_keys=True),
+    "late_tas0": partial(late_write, tas=0),
+    "late_tas1": partial(late_write, tas=1),
+    "late_closed": partial(late_write, tas=1, closed=True),
+}

@@ -1,0 +1,30 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# The device of a discovered LUN also has the announced portals.  tgt announces the address that it was reached at.
+# shellcheck source=tests/system/api/lib.sh
+. "$(dirname "$0")/../api/lib.sh"
+# shellcheck source=tests/system/admin/target.sh
+. "$(dirname "$0")/target.sh"
+
+truncate -s 1G "$T/lun1.img" "$T/lun2.img"
+start_target "$T/lun1.img" "$T/lun2.img"
+tgt --op new --mode account --user alice --password chap-secret-12
+tgt --op bind --mode account --tid 1 --user alice
+start_api
+
+echo chap-secret-12 | hv storage discover 127.1 --user alice --password-file - --json >"$T/found"
+device=iscsi://127.1,127.0.0.1:3260/$IQN
+equal "$(jq -r '.luns[].device' "$T/found" | xargs)" "$device/1 $device/2" "devices"
+hv storage format "$IQN/1" one --version 5
+hv storage format "iscsi://127.1/$IQN/2" two --version 5
+
+hv storage discover 127.0.0.1 --user alice --password-file - <<<chap-secret-12
+! hv storage format "$IQN/1" again --confirm "$IQN/1" 2>"$T/err" || fail "an ambiguous name was accepted"
+shows 'several LUNs' cat "$T/err"
+hv storage forget 127.0.0.1
+
+for url in "$device/1" "iscsi://127.0.0.1:3260/$IQN/2"; do
+	hv datastore add san "$url" --mountpoint "$T/mnt-san" -o exclusive
+	refused 3 'uses this portal' hv storage forget 127.1
+	hv datastore remove san
+done
