@@ -1,0 +1,85 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""One seed of the storage torture test.  Twelve consecutive seeds cover all configurations."""
+import argparse
+import json
+import pathlib
+import sys
+
+from faults import Faults
+from lab import HOSTS, Lab, Violation
+from workload import Workload
+
+CACHE_MODES = ["FUA", "no FUA", "write_back"]
+LOG_LINES = 150
+
+
+def unmount(lab, mount):
+    lab.wait(f"unmounting {mount.name}", lambda: not lab.run("vmfs-fuse", "-u", mount.path).returncode
+             or not mount.is_mounted())
+    lab.wait(f"the end of {mount.name}", lambda: mount.daemon.poll() is not None)
+    if mount.daemon.returncode:
+        lab.report_error(mount, f"exit status {mount.daemon.returncode}")
+
+
+def check_at_rest(lab, workload):
+    """After the hosts have left and the array has lost its cache, a new host finds all data."""
+    for mount in lab.current.values():
+        unmount(lab, mount)
+    lab.array("restart", lose=1)
+    lab.mount("z")
+    workload.verify_all(lab.current["z"])
+    unmount(lab, lab.current["z"])
+    report = lab.must_run("vmfs-fsck", "-n", lab.image)
+    if any(": clean, " not in line for line in report.splitlines()):
+        raise Violation(f"vmfs-fsck: {report}")
+
+
+def torture(lab, args, version):
+    lab.must_run("vmfs", "format", "--version", str(version), lab.url("format").split("?")[0])
+    for host in HOSTS:
+        lab.mount(host)
+    workload = Workload(lab, args.seed)
+    workload.start()
+    faults = Faults(lab, args.seed, args.kinds.split())
+    while lab.counts["faults"] < args.faults:
+        faults.inject()
+    faults.finish()
+    before = lab.counts.copy()
+    lab.wait("progress of each job", lambda: all(lab.counts[name] > before[name]
+                                                 for name in ("file sessions", "export sessions", "created files")))
+    workload.stop()
+    faults.stop_keepers()
+    check_at_rest(lab, workload)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("directory", type=pathlib.Path)
+    parser.add_argument("--tools", type=pathlib.Path, default="tools")
+    parser.add_argument("--seed", type=int, required=True)
+    parser.add_argument("--faults", type=int, required=True)
+    parser.add_argument("--kinds", default="")
+    parser.add_argument("--verbose", action="store_true")
+    args = parser.parse_args()
+    version = 5 + args.seed % 2
+    mode = CACHE_MODES[args.seed % 3]
+    lio = args.seed % 4 < 2
+
+    args.directory.mkdir()
+    lab = Lab(args.directory.resolve(), args.tools, ",write_back" if mode == "write_back" else "")
+    try:
+        lab.array("set", fua=int(mode != "no FUA"), lio=int(lio))
+        lab.guard(torture, lab, args, version)
+    finally:
+        lab.close()
+    if args.verbose or lab.failure:
+        print("\n".join(lab.lines if args.verbose else lab.lines[-LOG_LINES:]))
+    print(f"seed {args.seed} (VMFS-{version}, {mode}, {'LIO' if lio else 'generic'}):",
+          json.dumps(lab.counts, sort_keys=True))
+    if lab.failure:
+        sys.exit(f"FAILED: {lab.failure}\nagain: LUNETTE_SEED={args.seed} LUNETTE_SEEDS=1 "
+                 f"LUNETTE_TORTURE_FAULTS={args.faults} make check TESTS=tests/torture/torture-storage.sh")
+
+
+if __name__ == "__main__":
+    main()
