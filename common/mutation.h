@@ -33,6 +33,17 @@ enum mutation {
 	MUT_OFFER_TO_ALL,               /* any host takes an offered lock */
 	MUT_NO_CONTEST,                 /* no second look after joining */
 	MUT_DRIFT,                      /* clocks are wrong by ten times what is allowed for */
+	/* of the response to array faults (tests/sim/gate.c) */
+	MUT_NO_GATE,                    /* a host assumes that the LUN is as it left it */
+	MUT_NO_REWRITE,                 /* unflushed writes are not repeated */
+	MUT_SOFT_ATS,                   /* a lock is used before it is durable */
+	MUT_RETAIN_SHARED,              /* a write under a multi-writer lock is repeated */
+	MUT_NO_IDENTITY,                /* the LUN's identifier is not compared */
+	MUT_NO_DURABLE_STAMP,           /* any older heartbeat is accepted */
+	MUT_NO_REGISTER,                /* a lost key fences the host */
+	MUT_NO_RESET,                   /* replay does not wait for a dead host's commands */
+	MUT_NO_GRACE,                   /* an outage counts against the leases */
+	MUT_NO_RETRY,                   /* a transient error ends the mount */
 	/* of the journal's own code (vmfs/md_*.c) */
 	MUT_SOFT_LOCKS,                 /* a record is written whose locks aren't durable */
 	MUT_SOFT_JOURNAL,               /* sectors are put in place before their record is durable */

@@ -49,6 +49,7 @@ int cmd_new(int host, enum task_kind task, enum cmd_op op)
 			c->used = true;
 			c->id = ++S.cmd_seq;
 			c->hold_ns = 0;
+			c->accepted = false;
 			c->beside = c->beside_own = c->landed = c->dead = c->twice = c->lose_status = c->fua = false;
 			c->op = op;
 			c->host = host;
@@ -105,6 +106,8 @@ static void noise(struct cmd *c, uint64_t *land, uint64_t *done)
 		c->dead = true;
 		c->result = -ETIMEDOUT;
 		*done = S.now + rnd(2 * SEC);
+	} else if (S.cfg.array && !S.cfg.fua) {
+		return;                 /* "ATS, then a flush" relies on an initiator that ends a command before it reports */
 	} else if (kind < 30 && S.cfg.mode != LKM_FENCE_FILE) { /* executed after its timeout */
 		c->lose_status = true;
 		*done = S.now + rnd(SEC);
@@ -155,6 +158,7 @@ static void put(const struct cmd *c, uint64_t voff, const uint8_t *image)
 {
 	uint8_t old[SECTOR];
 
+	array_sector_written(c, voff);
 	if (!S.is_used[voff / SECTOR])
 		S.used[S.n_used++] = (uint32_t)(voff / SECTOR);
 	S.is_used[voff / SECTOR] = true;
@@ -170,13 +174,31 @@ static void put(const struct cmd *c, uint64_t voff, const uint8_t *image)
 		oracle_changed(c, voff, old, image);
 }
 
+bool disk_accepts(int host)
+{
+	return S.cfg.mode != LKM_FENCE_PR || S.keys[host] || S.unreserved;
+}
+
+void disk_register(int host, uint64_t key)
+{
+	S.keys[host] = key;
+	S.unreserved = false;
+}
+
+void disk_write(const struct cmd *c)
+{
+	oracle_before_write(c);
+	for (uint64_t i = 0; i < c->len; i += SECTOR)
+		put(c, c->voff + i, c->a + i);
+}
+
 /* A write of several sectors that is aborted has been executed in part. */
 static void tear(struct cmd *c)
 {
 	const bool whole = c->hold_ns && chance(700);
 
 	if (c->op != C_WRITE || c->dead || c->len <= SECTOR || !S.cfg.noise || S.now < S.stall_until ||
-	    (S.cfg.mode == LKM_FENCE_PR && !S.keys[c->host]) || (!whole && chance(500)))
+	    !disk_accepts(c->host) || gate_holds(c) || (!whole && chance(500)))
 		return;
 	oracle_before_write(c);
 	c->fua = whole && chance(500);  /* it was on its way to the disk itself */
@@ -192,7 +214,7 @@ static void kill_nexus(int host)
 			tear(&S.cmd[i]);
 	S.keys[host] = 0;
 	for (int i = 0; i < MAX_CMDS; i++)
-		if (S.cmd[i].used && S.cmd[i].host == host && !S.cmd[i].landed) {
+		if (S.cmd[i].used && S.cmd[i].host == host && !S.cmd[i].landed && !S.cmd[i].accepted) {
 			S.cmd[i].dead = true;
 			S.cmd[i].result = -EBADE;
 		}
@@ -223,11 +245,18 @@ static void harden(bool cut)
 		const uint64_t i = S.soft[--S.n_soft], voff = i * SECTOR;
 
 		S.is_soft[i] = false;
-		if (!cut || chance(500))
+		if (!cut || chance(500)) {
 			memcpy(S.stable + voff, S.disk + voff, SECTOR);
-		else
+		} else {
+			array_sector_lost(voff);
 			memcpy(S.disk + voff, S.stable + voff, SECTOR);
+		}
 	}
+}
+
+void disk_flush(void)
+{
+	harden(false);
 }
 
 /* ---- compare-and-writes that aren't atomic ---- */
@@ -267,9 +296,7 @@ static int execute(struct cmd *c)
 		memcpy(c->a, S.disk + c->voff, c->len);
 		return 0;
 	case C_WRITE:
-		oracle_before_write(c);
-		for (uint64_t i = 0; i < c->len; i += SECTOR)
-			put(c, c->voff + i, c->a + i);
+		disk_write(c);
 		return 0;
 	case C_CAW:
 		return compare_write(c);
@@ -288,7 +315,7 @@ static int execute(struct cmd *c)
 			S.presence[c->slot] = 0;
 		return 0;
 	case C_REGISTER:
-		S.keys[c->host] = c->key;
+		disk_register(c->host, c->key);
 		return 0;
 	case C_CHECK:
 		return S.keys[c->host] == c->key ? 0 : -ESTALE;
@@ -298,12 +325,51 @@ static int execute(struct cmd *c)
 	return -EINVAL;
 }
 
+/* True if the command is not executed now. */
+static bool array_defers(struct cmd *c)
+{
+	if (!S.cfg.array || is_local(c) || c->accepted)
+		return false;
+	if (gate_holds(c)) {
+		if (S.now < S.host[c->host].path_lost_until) {
+			c->dead = true;
+			c->result = -ETIMEDOUT;
+		}
+		return true;
+	}
+	if (S.now < S.errors_until && chance(100)) {
+		if (!gate_repeats(c) && c->life == S.host[c->host].life)
+			host_crash(&S.host[c->host], "a command failed");
+		return true;
+	}
+	c->accepted = S.cfg.lio && c->op == C_WRITE && disk_accepts(c->host);
+	return false;
+}
+
+/* The LOGICAL UNIT RESET after a preemption is answered when the victim's commands have ended. */
+static bool reset_waits(const struct cmd *c)
+{
+	if (c->op != C_KILL || MUTATED(NO_RESET))
+		return false;
+	for (int i = 0; i < MAX_CMDS; i++) {
+		const struct cmd *other = &S.cmd[i];
+
+		if (other->used && other->accepted && !other->landed && !other->dead && !S.keys[other->host])
+			return true;
+	}
+	return false;
+}
+
 void cmd_land(int i, bool again)
 {
 	struct cmd *c = &S.cmd[i];
 
 	if (c->dead)
 		return;
+	if (array_defers(c)) {
+		event_add(S.now + 20 * MS, again ? E_LAND_AGAIN : E_LAND, -1, i, c->id);
+		return;
+	}
 	if (S.now < S.stall_until || S.now < c->hold_ns) {
 		uint64_t at = (S.now < c->hold_ns ? c->hold_ns : S.stall_until) + 1 + rnd(20 * MS);
 
@@ -315,12 +381,14 @@ void cmd_land(int i, bool again)
 		event_add(at, again ? E_LAND_AGAIN : E_LAND, -1, i, c->id);
 		return;
 	}
-	if (S.cfg.mode == LKM_FENCE_PR && !S.keys[c->host] && (is_write(c) || c->op == C_KILL)) {
+	if (!disk_accepts(c->host) && !c->accepted && (is_write(c) || c->op == C_KILL)) {
 		c->dead = true;
 		c->result = -EBADE;
 		return;
 	}
+	gate_before(c);
 	c->result = execute(c);
+	gate_after(c);
 	if (c->op == C_CAW && c->result == -EILSEQ)
 		memcpy(c->found, S.disk + c->voff, SECTOR);
 	c->landed = true;
@@ -332,12 +400,15 @@ void cmd_finish(int i)
 {
 	struct cmd *c = &S.cmd[i];
 
-	if (!c->landed && !c->dead && !c->lose_status) {        /* stalled */
+	if ((!c->landed && !c->dead && !c->lose_status) || reset_waits(c)) {        /* stalled */
 		event_add(S.now + 5 * MS, E_DONE, -1, i, c->id);
 		return;
 	}
 	if (c->lose_status && c->result != -EBADE)
 		c->result = -ETIMEDOUT;
+	if (gate_holds(c) || (S.cfg.array && !S.cfg.fua))
+		c->dead = true;
+	gate_done(c);
 	host_done(c->host, c->life, c->task, i);
 	if (c->landed || c->dead)
 		c->used = false;
@@ -360,6 +431,8 @@ static void forget_commands(bool local_ones)
 			tear(&S.cmd[i]);
 			S.cmd[i].dead = true;
 			S.cmd[i].result = -ETIMEDOUT;
+		} else if (S.cfg.array && S.cmd[i].twice) {
+			S.cmd[i].dead = true;
 		}
 }
 

@@ -13,6 +13,9 @@ const char *fault_name(enum fault_kind k)
 		[F_POWER] = "power cut", [F_LATE] = "late beats", [F_SQUEEZE] = "squeeze",
 		[F_HOLD] = "stuck write", [F_AHEAD] = "power cut in a write",
 		[F_CUT_REPLAY] = "power cut in replay",
+		[F_CACHE] = "cache loss", [F_KEYS] = "lost keys", [F_FAILOVER] = "failover",
+		[F_ERRORS] = "transient errors", [F_CACHE_REPLAY] = "cache loss in replay",
+		[F_REMAP] = "remap", [F_SNAPSHOT] = "snapshot", [F_ROLLBACK] = "rollback",
 	};
 
 	return k < F_KINDS ? names[k] : "?";
@@ -40,6 +43,10 @@ static uint64_t duration(enum fault_kind k, enum lkm_fence_mode mode)
 	case F_PATH:
 	case F_STALL:
 		return r(3 * lease * SEC / 2);
+	case F_FAILOVER:
+		return 8 * SEC + r(2 * lease * SEC);
+	case F_ERRORS:
+		return r(lease * SEC);
 	case F_LATE:
 	case F_SQUEEZE:
 		return NEVER / 4;
@@ -106,6 +113,42 @@ static void revived(struct config *c)
 	add(c, F_CRASH, host, at + 2 * SEC + r(10 * SEC));
 }
 
+/* Half of these runs have no host faults, so that no host may stop (I16). */
+static void array_faults(struct config *c)
+{
+	static const enum fault_kind kinds[] = { F_CACHE, F_CACHE, F_CACHE, F_KEYS, F_ERRORS, F_CACHE_REPLAY };
+	const uint64_t span = c->until_ns - 2 * SEC;
+
+	c->mode = LKM_FENCE_PR;
+	c->hosts = 2 + (int)r(3);
+	c->array = true;
+	c->fragile = false;
+	c->fua = r(2);
+	c->write_back = r(2);
+	c->lio = r(2);
+	c->healthy = r(2);
+	if (c->healthy) {
+		c->noise = false;
+	} else if (!r(3)) {
+		twice(c);
+		add(c, F_CACHE_REPLAY, 1, SEC);
+	} else if (!r(2)) {
+		chain(c);
+	} else {
+		revived(c);
+	}
+	for (uint64_t n = c->healthy ? 0 : r(5); n--;)
+		add_any(c, (enum fault_kind)r(F_LATE), SEC, span);
+	for (uint64_t n = r(r(2) ? 24 : 3); n--;)
+		add_any(c, kinds[r(sizeof(kinds) / sizeof(kinds[0]))], SEC, span);
+	if (r(2))
+		add_any(c, F_FAILOVER, 10 * SEC, span);
+	if (!r(4)) {
+		add_any(c, F_SNAPSHOT, span - 20 * SEC, 20 * SEC);
+		add(c, r(2) ? F_REMAP : F_ROLLBACK, 0, c->until_ns - MS);
+	}
+}
+
 void faults_make(struct config *c, uint64_t seed)
 {
 	static const enum lkm_fence_mode modes[] = { LKM_FENCE_TIME, LKM_FENCE_PR, LKM_FENCE_PR,
@@ -126,6 +169,10 @@ void faults_make(struct config *c, uint64_t seed)
 		c->hosts = 2 + (int)r(MAX_HOSTS - 1);
 	c->noise = r(4) > 0;
 	c->until_ns = 60 * SEC + r(40 * SEC);
+	if (mutation == MUT_NONE ? seed % 4 == 0 : mutation >= MUT_NO_GATE && mutation <= MUT_NO_RETRY) {
+		array_faults(c);
+		return;
+	}
 	if (!r(16) && !JOURNAL_ONLY) {  /* hosts that come and go, and want to be alone */
 		c->alone = true;
 		for (n = (unsigned)r(5); n--;)
@@ -188,6 +235,14 @@ void fault_strike(const struct fault *f)
 	case F_LATE: h->late_until = S.now + f->for_ns; break;
 	case F_HOLD: h->hold_ns = f->for_ns; break;
 	case F_SQUEEZE: h->squeeze_until = S.now + f->for_ns; break;
+	case F_CACHE: array_lose_cache(); break;
+	case F_KEYS: array_lose_keys(); break;
+	case F_FAILOVER: array_fail_over(f->for_ns); break;
+	case F_ERRORS: S.errors_until = S.now + f->for_ns; break;
+	case F_CACHE_REPLAY: h->cache_replay = true; break;
+	case F_REMAP: array_remap(); break;
+	case F_SNAPSHOT: array_snapshot(); break;
+	case F_ROLLBACK: array_roll_back(); break;
 	case F_KINDS: break;
 	}
 }

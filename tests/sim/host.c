@@ -255,6 +255,7 @@ void host_joined(struct host *h)
 	trace("host %d: slot %u, generation %llu", h->id, h->slot, (unsigned long long)h->gen);
 	memcpy(h->known, h->join.known, SECTOR);
 	beat_init(&h->beat, &h->join.hb, h->join.issued_ns, S.beat_ms * MS, S.submit_ms * MS);
+	gate_init(h);
 	memset(&h->work, 0, sizeof(h->work));
 	memset(&h->rec, 0, sizeof(h->rec));
 	h->watch.rg = &S.rg;
@@ -279,8 +280,11 @@ void host_joined(struct host *h)
 
 static void watch_run(struct host *h, const struct core_in *in)
 {
-	struct core_out out = observe_step(&h->watch, in);
+	struct core_out out;
 
+	if (!MUTATED(NO_GRACE))
+		observe_own_beat(&h->watch, &h->beat, in->now_ns);
+	out = observe_step(&h->watch, in);
 	task_do(h, T_WATCH, &out);
 }
 
@@ -315,6 +319,10 @@ void host_crash(struct host *h, const char *why)
 	if (!h->up)
 		return;
 	trace("host %d: down: %s", h->id, why);
+	array_check_stop(h, why);
+	for (int i = 0; i < MAX_CMDS; i++)
+		if (S.cmd[i].used && S.cmd[i].host == h->id && gate_holds(&S.cmd[i]))
+			S.cmd[i].dead = true;
 	h->up = h->joined = h->staying = false;
 	h->life++;
 	for (int i = 0; i < MAX_CMDS; i++) {
@@ -370,6 +378,10 @@ void host_event(struct host *h, const struct event *e)
 			host_crash(h, "reset by its watchdog");
 		return;
 	}
+	if (e->type == E_GATE) {
+		gate_step(h);
+		return;
+	}
 	if (e->type == E_PET) {
 		pet(h);
 		event_add(S.now + S.watchdog_ms * MS / 4, E_PET, h->id, 0, 0);
@@ -406,6 +418,11 @@ void host_done(int id, int life, enum task_kind t, int i)
 	if (c->result == -EBADE) {
 		host_crash(h, "its registration is gone");
 		return;
+	}
+	if (h->cache_replay && t == T_RECOVER && S.now < S.cfg.until_ns && !S.replaced && chance(150)) {
+		h->cache_replay = false;
+		trace("cache loss");
+		array_lose_cache();
 	}
 	if ((t == T_WORK || t == T_RECOVER) && !c->result && in.lease_ok)
 		beat_progress(&h->beat);

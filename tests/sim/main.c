@@ -59,6 +59,16 @@ static const char *const mutation_names[] = {
 	[MUT_OFFER_TO_ALL] = "offer-to-all",
 	[MUT_NO_CONTEST] = "no-contest",
 	[MUT_DRIFT] = "drift",
+	[MUT_NO_GATE] = "no-gate",
+	[MUT_NO_REWRITE] = "no-rewrite",
+	[MUT_SOFT_ATS] = "soft-ats",
+	[MUT_RETAIN_SHARED] = "retain-shared",
+	[MUT_NO_IDENTITY] = "no-identity",
+	[MUT_NO_DURABLE_STAMP] = "no-durable-stamp",
+	[MUT_NO_REGISTER] = "no-register",
+	[MUT_NO_RESET] = "no-reset",
+	[MUT_NO_GRACE] = "no-grace",
+	[MUT_NO_RETRY] = "no-retry",
 	[MUT_SOFT_LOCKS] = "soft-locks",
 	[MUT_SOFT_JOURNAL] = "soft-journal",
 	[MUT_EARLY_RELEASE] = "early-release",
@@ -213,7 +223,8 @@ static void run_event(const struct event *e)
 	} else if (e->life != h->life) {
 		return;
 	} else if (e->type == E_RESTART) {
-		host_start(h);
+		if (!S.replaced)
+			host_start(h);
 	} else if (!h->up) {
 		return;
 	} else if (e->type != E_WATCHDOG && S.now < h->paused_until) {
@@ -278,6 +289,7 @@ static void set_up(const struct config *cfg, bool trace_it)
 				    .fs_major = 14,
 				    .sector_bytes = SECTOR };
 	disk_init();
+	array_init();
 	for (int i = 0; i < cfg->hosts; i++) {
 		S.host[i].id = i;
 		S.host[i].rate = clock_rate();
@@ -301,7 +313,7 @@ static bool run(const struct config *cfg, bool trace_it)
 		run_event(&e);
 		S.steps++;
 	}
-	if (!S.failure[0])
+	if (!S.failure[0] && !S.replaced)
 		oracle_end();
 	for (int i = 0; i < cfg->hosts; i++)
 		work_end(&S.host[i]);

@@ -158,6 +158,17 @@ static bool rec_advance(struct host *h, struct core_in *in)
 			r->state = R_END;
 			return true;
 		}
+		r->state = R_HARDEN;
+		if (MUTATED(NO_REPLAY_FLUSH))
+			return true;
+		task_flush(h, T_RECOVER);       /* before the read, or the cache could lose what was read */
+		return false;
+	case R_HARDEN:
+		if (in->result || !in->lease_ok) {
+			rec_start(h, REC_BEGIN);
+			rec_retry(h, R_BEGIN);
+			return false;
+		}
 		r->state = R_READ;
 		host_reads(h, T_RECOVER, journal_off(r->slot), r->io, JOURNAL_BYTES);
 		return false;
@@ -173,19 +184,7 @@ static bool rec_advance(struct host *h, struct core_in *in)
 		if (MUTATED(FREE_FIRST)) {
 			rec_start(h, REC_END);
 			r->state = R_END;
-		} else if (r->n && !MUTATED(NO_REPLAY_FLUSH)) {
-			r->state = R_HARDEN;    /* the dead host may not have come to it */
-			task_flush(h, T_RECOVER);
-			return false;
 		}
-		return true;
-	case R_HARDEN:
-		if (in->result || !in->lease_ok) {
-			rec_start(h, REC_BEGIN);
-			rec_retry(h, R_BEGIN);
-			return false;
-		}
-		r->state = R_NEXT;
 		return true;
 	case R_NEXT:
 		while (r->r < r->n && r->e >= (int)r->rec[r->r].n) {

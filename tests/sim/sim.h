@@ -6,7 +6,7 @@
  * disk.c: the disk and what goes wrong with it; host.c: hosts and the machines that they run; join.c: coming
  * and going; work.c: what a host does all day; replay.c: for a dead one; oracle.c: what must hold after every
  * step at the device; history.c: whether what the hosts say of their locks is linearizable; faults.c: what is
- * going to go wrong; main.c: seeds, mutations, shrinking.
+ * going to go wrong; main.c: seeds, mutations, shrinking; array.c: array faults; gate.c: the response to them.
  *
  * vmfs-sim-journal (SIM_JOURNAL) has journal.c in place of work.c and replay.c: there hosts run the
  * filesystem's own transactions, journal and replay (vmfs/md*.c) over lockmgr's blocking calls; blocking.c
@@ -42,6 +42,7 @@
 #define RECORD_SECTORS 2u
 #define MAX_CMDS 512
 #define MAX_FAULTS 48
+#define MAX_RETAINED 16
 
 #ifdef SIM_JOURNAL                      /* where a volume has them */
 #define REGION_OFF 0x300000u
@@ -104,6 +105,14 @@ enum fault_kind {
 	F_HOLD,                         /* stops, and its last write to the journal is stuck on its way */
 	F_AHEAD,                        /* the power goes off while its journal is written, ahead of what that relies on */
 	F_CUT_REPLAY,                   /* ... while it replays a journal */
+	F_CACHE,                        /* the array restarts and loses its cache */
+	F_KEYS,                         /* ... and all keys */
+	F_FAILOVER,                     /* all paths are gone, and return within a lease of each other */
+	F_ERRORS,                       /* some commands fail */
+	F_CACHE_REPLAY,                 /* the cache is lost during this host's next recovery */
+	F_REMAP,                        /* another LUN takes its place */
+	F_SNAPSHOT,
+	F_ROLLBACK,                     /* to that snapshot */
 	F_KINDS
 };
 struct fault {
@@ -119,6 +128,10 @@ struct config {
 	bool noise;                     /* commands lost, late, executed twice */
 	bool alone;                     /* each host wants to be the only one */
 	bool fragile;                   /* two compare-and-writes at the same time may both succeed */
+	bool array;                     /* array faults, and hosts with a gate */
+	bool fua, write_back;           /* the LUN supports FUA; hosts use it only for ATS */
+	bool lio;                       /* a preemption does not abort accepted commands */
+	bool healthy;                   /* only the array has faults */
 	int n_faults;
 	struct fault faults[MAX_FAULTS];
 };
@@ -137,6 +150,8 @@ struct cmd {
 	uint64_t id, voff, len, key, submit_ns, issued_ns, hold_ns;
 	unsigned slot;
 	bool fua, lose_status;
+	bool accepted;                  /* it has passed the reservation check, and waits in the array */
+	unsigned epoch;                 /* of the gate, when it was executed */
 	int result;
 	void *buf;
 	uint8_t a[CMD_BYTES], b[SECTOR], found[SECTOR];
@@ -193,6 +208,21 @@ struct task {
 	bool submitting;
 };
 
+enum gate_stage { GATE_IDENTITY, GATE_SLOT, GATE_REGISTER, GATE_SLOT_AGAIN, GATE_CACHE, GATE_OPEN };
+struct retained {
+	uint64_t voff, victim_gen;
+	enum task_kind task;
+	int victim;
+	uint8_t data[SECTOR];
+};
+struct gate {
+	enum gate_stage stage;
+	unsigned epoch;                 /* counts discontinuities */
+	uint64_t cached_us, durable_us; /* stamps of the last heartbeat in this epoch, and of the last durable one */
+	unsigned n_retained, n_repeated;
+	struct retained retained[MAX_RETAINED];
+};
+
 struct host {
 	int id, life;                   /* life: grows with every crash and restart */
 	bool up, joined;
@@ -217,11 +247,12 @@ struct host {
 	uint8_t watch_buf[MAX_SLOTS * SECTOR];
 	struct recoverer rec;
 	struct worker work;
+	struct gate gate;
 	struct task task[T_KINDS];
 	uint64_t wd_ns;                 /* the watchdog resets it */
 	/* armed faults */
 	uint64_t pause_submit_ns, pause_kill_ns, pause_replay_ns, squeeze_until, hold_ns;
-	bool squeezed, ahead, cut_replay;
+	bool squeezed, ahead, cut_replay, cache_replay;
 	int relies;                     /* 1: something is in place, not flushed; 2: and then a lock was taken */
 };
 
@@ -233,7 +264,7 @@ struct ghost {                          /* what must be, by set */
 
 struct event { uint64_t at, seq; int type, host, life, arg; uint64_t gate; };
 #define CUT_NOW -2                      /* E_FAULT: the power goes off; -1: nothing goes wrong any more */
-enum event_type { E_WAKE, E_SUBMIT, E_LAND, E_LAND_AGAIN, E_DONE, E_FAULT, E_RESTART, E_WATCHDOG, E_PET };
+enum event_type { E_WAKE, E_SUBMIT, E_LAND, E_LAND_AGAIN, E_DONE, E_FAULT, E_RESTART, E_WATCHDOG, E_PET, E_GATE };
 
 struct sim {
 	struct config cfg;
@@ -245,7 +276,9 @@ struct sim {
 	uint32_t used[DISK_BYTES / SECTOR];     /* sectors that may not be zero */
 	bool is_soft[DISK_BYTES / SECTOR], is_used[DISK_BYTES / SECTOR];
 	unsigned n_soft, n_used;
-	uint64_t stall_until;
+	uint64_t stall_until, errors_until;
+	bool unreserved;                /* the reservation was lost */
+	bool replaced, remapped;        /* by a snapshot or another LUN; by the latter */
 	bool dark;                      /* the power is off */
 	struct lkm_region rg;
 	struct host host[MAX_HOSTS];
@@ -282,6 +315,36 @@ void cmd_finish(int c);
 void disk_reset(void);
 void disk_power_cut(void);
 bool disk_quiet(int host);              /* nothing of this host's is under way */
+bool disk_accepts(int host);            /* the reservation lets it write */
+void disk_register(int host, uint64_t key);
+void disk_write(const struct cmd *c);
+void disk_flush(void);
+
+/* array.c */
+void array_init(void);
+void array_lose_cache(void);
+void array_lose_keys(void);
+void array_fail_over(uint64_t for_ns);
+void array_remap(void);
+void array_snapshot(void);
+void array_roll_back(void);
+void array_sector_written(const struct cmd *c, uint64_t voff);
+void array_acknowledged(const struct cmd *c);
+void array_sector_lost(uint64_t voff);
+void array_check_repeat(const struct cmd *c);
+void array_check_continues(const struct host *h);
+void array_check_stop(const struct host *h, const char *why);
+
+/* gate.c */
+void gate_init(struct host *h);
+void gate_close(struct host *h);
+void gate_step(struct host *h);
+bool gate_holds(const struct cmd *c);
+bool gate_repeats(const struct cmd *c); /* @c has failed; true: it is sent again */
+/* Around the execution of @c, and before its result is reported. */
+void gate_before(struct cmd *c);
+void gate_after(const struct cmd *c);
+void gate_done(struct cmd *c);
 
 /* host.c */
 uint64_t local_ns(const struct host *h);
