@@ -33,3 +33,20 @@ array()
 	[ "$verdict" = ok ] || fail "array $*: $result" >&2
 	[ "$result" = null ] || echo "$result"
 }
+
+# array_is FILTER: whether a jq expression is true of the target's state.
+array_is()
+{
+	array state | jq -e "$1" >/dev/null
+}
+
+# array_await COMMAND...: repeats it until it succeeds.
+array_await()
+{
+	local end=$((SECONDS + ${PATIENCE:-180}))
+
+	until "$@"; do
+		[ $SECONDS -lt $end ] || fail "timed out: $*; the target: $(array state); $(tail "$T"/log-*)"
+		sleep 0.1
+	done
+}

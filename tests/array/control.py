@@ -91,12 +91,12 @@ class Control:
         """Keeps commands in the backing store for a number of seconds, after their reservation check."""
         self._add_rule(host, ops, count, seconds, delay=by)
 
-    def heal(self):
-        """Ends all outages, and all rules of fail and delay."""
-        self.unit.rules.clear()
-        self.network.outages.clear()
+    def heal(self, host=""):
+        """Ends the outages, and the rules of fail and delay, that name this host."""
+        self.unit.rules = [rule for rule in self.unit.rules if host not in ("", rule.host)]
+        self.network.outages = [outage for outage in self.network.outages if host not in ("", outage[0])]
         for connection in list(self.network.connections):
-            if connection.silent:
+            if connection.silent and host in ("", connection.host):
                 connection.close()
 
     def attention(self, code):

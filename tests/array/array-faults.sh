@@ -1,0 +1,169 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# The array faults of doc/locking.md 2.9 that end a mount or change its state, and the cost of the gate.
+# torture-storage.sh has those that a host must survive.
+# shellcheck source=tests/system/fuse-lib.sh
+. "$(dirname "$0")/../system/fuse-lib.sh"
+# shellcheck source=tests/system/san-lib.sh
+. "$SRC/tests/system/san-lib.sh"
+# shellcheck source=tests/array/array-lib.sh
+. "$SRC/tests/array/array-lib.sh"
+need_fuse
+need jq
+PATIENT=beat_ms=500,lease_ms=60000
+
+# begin TITLE [SETTING=VALUE...]: a new target, with a datastore that has the file "disk".
+begin()
+{
+	echo "$SECONDS s: $*"
+	[ -z "${ARRAY:-}" ] || kill "$ARRAY"
+	rm -f "$IMG"
+	truncate -s 2G "$IMG"
+	start_array "$IMG" "${@:2}"
+	"$VMFS" format "$(array_url setup)" >"$T/out"
+	"$VMFS" put "$(array_url setup)" "$T/data" /disk
+}
+
+join() { host_mount "$1" "$(array_url "$1")" "${2:-$PATIENT}"; }
+info() { "$VMFS" info --json --control-dir "$T/ctl-$1" "$T/mnt-$1" | jq -r ".$2"; }
+has_state() { [ "$(info "$1" host_state)" = "$2" ]; }
+overwrite() { dd if="$T/new" of="$T/mnt-$1/disk" bs=4k oflag=direct conv=notrunc,fsync status=none; }
+
+# stops HOST STATE: the host refuses to write, and says why.
+stops()
+{
+	local pid
+
+	! overwrite "$1" || fail "host $1 still writes"
+	array_await has_state "$1" "$2"
+	pid=$(host_pid "$1")
+	exec 7>&-
+	host_forget "$1" || true
+	gone "$pid"
+}
+
+# finish HOST: it can write, and leaves a clean datastore.
+finish()
+{
+	overwrite "$1"
+	array_await has_state "$1" ok
+	host_unmount "$1"
+	array restart lose=1 >"$T/out"
+	"$VMFS" cat "$IMG" /disk >"$T/found"
+	cmp -n 256K "$T/new" "$T/found"
+	status 0 "$FSCK" -n "$IMG"
+}
+
+head -c 2M /dev/urandom >"$T/data"
+head -c 256K /dev/urandom >"$T/new"
+
+begin "an unmount leaves APTPL on"
+join a
+join b
+host_unmount b
+array_is '.aptpl and .reserved and .registered == ["a"]'
+finish a
+
+begin "a restart without APTPL" aptpl=0
+join a "$PATIENT,allow_volatile_pr"
+array restart >"$T/out"
+array_await array_is '.reserved and .registered == ["a"]'
+finish a
+
+for notice in attention session; do
+	begin "a copy takes the LUN's place; notice: $notice"
+	join a beat_ms=20000,lease_ms=120000
+	exec 7<>"$T/mnt-a/disk"
+	overwrite a
+	array snapshot path="$T/other.img"
+	before=$(fingerprint "$T/other.img")
+	if [ $notice = attention ]; then
+		array remap path="$T/other.img"
+	else
+		array outage
+		array remap path="$T/other.img" attention=
+		array heal
+	fi
+	stops a gone
+	equal "$(fingerprint "$T/other.img")" "$before" "the other LUN"
+	array_is '.registered == []'
+done
+
+begin "the LUN shrinks"
+join a
+array resize mib=1024
+stops a gone
+
+for fua in 1 0; do
+	begin "a rollback past a heartbeat" fua=$fua
+	join a
+	array snapshot path="$T/snapshot.img"
+	array reset_counts
+	array_await array_is '.counts.a.ats_good > 3'
+	overwrite a
+	array rollback path="$T/snapshot.img"
+	stops a fenced
+	grep "rolled back" "$T/log-a"
+	equal "$(fingerprint "$IMG")" "$(fingerprint "$T/snapshot.img")" "the restored LUN"
+
+	begin "a rollback between two heartbeats loses the lock of an open file" fua=$fua
+	join a beat_ms=20000,lease_ms=120000
+	array snapshot path="$T/snapshot.img"
+	exec 7<>"$T/mnt-a/disk"
+	overwrite a
+	array rollback path="$T/snapshot.img"
+	stops a fenced
+	"$VMFS" cat "$IMG" /disk >"$T/found"
+	same "$T/data" "$T/found"
+done
+
+for fault in "write 04/44/00" "flush 04/44/00" "write,ats 07/27/00"; do
+	begin "a host is not ok while commands fail: $fault" fua=0
+	join a beat_ms=500,lease_ms=3000
+	array fail ops="${fault% *}" code="${fault#* }"
+	overwrite a &
+	writer=$!
+	array_await has_state a suspended
+	for _ in 1 2 3 4 5; do
+		sleep 0.2
+		equal "$(info a host_state)" suspended "the state"
+	done
+	array heal
+	wait "$writer"
+	finish a
+done
+
+begin "a fenced host does not register again after the keys are lost" fua=0
+join a
+join b beat_ms=500,lease_ms=3000
+array outage host=b
+array_await array_is '.registered == ["a"]'
+array outage host=a
+array restart lose=1 forget_keys=1 >"$T/out"
+array reset_counts
+array heal host=b
+stops b fenced
+array_is '.counts.b | .login and ((.register or .write or .ats_good) | not)'
+array heal
+array_await grep -q "recovered in" "$T/log-a"
+finish a
+
+begin "the array turns its cache on" cache=0
+join a
+array set cache=1
+dd if="$T/new" of="$T/mnt-a/disk" bs=4k oflag=direct conv=notrunc status=none
+array restart lose=1 >"$T/out"
+dd if="$T/mnt-a/disk" bs=256K count=1 iflag=direct status=none | cmp - "$T/new"
+finish a
+
+# The margin is for heartbeats, polls and the file's modification time, which depend on the duration.
+for mode in "cache=0 rw" "fua=1 rw" "fua=0 rw" "fua=1 write_back"; do
+	begin "an overwrite is one command; mount option: ${mode#* };" "${mode% *}"
+	join a "beat_ms=20000,lease_ms=120000,${mode#* }"
+	started=$SECONDS
+	array reset_counts
+	dd if=/dev/urandom of="$T/mnt-a/disk" bs=2k count=1000 oflag=direct conv=notrunc status=none
+	array state | jq -c '.counts.a | with_entries(select(.key | endswith("_good") | not))' | tee "$T/counts"
+	jq -e ".write >= 1000 and add <= 1020 + 20 * $((SECONDS - started))" "$T/counts" >"$T/out"
+	finish a
+done
