@@ -32,7 +32,7 @@ static void flush(struct host *h)
 void gate_init(struct host *h)
 {
 	h->gate = (struct gate){ .stage = GATE_OPEN, .durable_us = h->join.hb.stamp_us };
-	h->beat.volatile_beats = S.cfg.array && (!S.cfg.fua || MUTATED(NO_GATE) || MUTATED(NO_DURABLE_STAMP));
+	h->beat.volatile_beats = S.cfg.array && (!S.cfg.fua || !has_gate(h) || MUTATED(NO_DURABLE_STAMP));
 }
 
 void gate_close(struct host *h)
@@ -61,6 +61,11 @@ static void check_slot(struct host *h, enum gate_stage next)
 	if (why) {
 		S.keys[h->id] = 0;
 		host_crash(h, why);
+	} else if (hb.stamp_us < h->beat.known_us) {
+		beat_lost(&h->beat, local_ns(h));
+		h->good_ns = h->beat.good_ns;
+		if (h->task[T_BEAT].cmd < 0)
+			task_wait(h, T_BEAT, 0);
 	}
 }
 

@@ -237,6 +237,8 @@ static void start_journal(struct host *h)
 		return;
 	}
 	md_set_guarded(md_of(h), true);
+	if (S.cfg.array)
+		md_set_durable_locks(md_of(h));
 	h->journal_voff = journal_off(h->slot);
 	while (!host_over(h) && le64_get(((struct hb_disk *)h->known)->journal_voff) != h->journal_voff)
 		host_nap(h, 100 * MS);

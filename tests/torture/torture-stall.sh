@@ -57,7 +57,7 @@ one_dies()
 	(
 		trap - ERR
 		until echo ours 2>"$T/err-held" >"$A/held"; do
-			read -rt 0.02 <> <(:) || true
+			sleep 0.02
 		done
 		ms >"$T/held-at"
 	) &

@@ -4,6 +4,7 @@ import collections
 import json
 import os
 import pathlib
+import signal
 import socket
 import subprocess
 import sys
@@ -45,6 +46,10 @@ class Mount:
         with self.daemon.stderr as lines:
             for line in lines:
                 self.lab.log(f"  {self.name}: {line.rstrip().replace(self.lab.url(self.host).split('?')[0], 'LUN')}")
+        status = self.daemon.wait()
+        if status < 0 and not (self.doomed and status == -signal.SIGKILL):
+            self.lab.log(f"  {self.name}: {signal.strsignal(-status)}")
+            raise Violation(f"the daemon of {self.name} ended with signal {-status}")
 
     def is_mounted(self):
         return f" {self.path} " in pathlib.Path("/proc/self/mounts").read_text()
@@ -148,10 +153,9 @@ class Lab:
         def attempt():
             mount = Mount(self, host)
             self.wait(f"mounting {mount.name}", lambda: mount.is_mounted() or mount.daemon.poll() is not None)
-            if (mount.daemon.poll() or 0) < 0:
-                raise Violation(f"{mount.name} crashed while mounting")
             if not mount.is_mounted():
                 self.counts["failed mounts"] += 1
+                time.sleep(BEAT)
                 return False
             self.current[host] = mount
             return True
@@ -183,6 +187,8 @@ class Lab:
         mount.doomed = True
 
     def close(self):
+        if self.failure:
+            time.sleep(BEAT)  # for the daemons' last messages
         self.closed = True
         for mount in self.mounts:
             mount.destroy()

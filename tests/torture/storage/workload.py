@@ -32,7 +32,10 @@ class Client:
             self.process.kill()
 
     def answer(self, request):
-        error, *values = map(int, self.process.stdout.readline().split() or [errno.EPIPE])
+        line = self.process.stdout.readline()
+        if not line:
+            raise OSError(f"{request}: the client of {self.path.name} ended with status {self.process.wait()}")
+        error, *values = map(int, line.split())
         if error:
             raise OSError(error, f"{request}: {os.strerror(error)}", self.path.name)
         return set(values)
