@@ -180,7 +180,8 @@ const struct bio_info *bio_info(const struct bio_dev *dev);
 int bio_refresh(struct bio_dev *dev, struct err *err);
 
 /* Ask an iSCSI portal, "[USER%PASSWORD@]HOST[:PORT]", for its targets (SendTargets), and each of them
- * for its units: @found is called for each portal of each unit; @lun -1: they can't be told.
+ * for its units: @found is called for each unit with one portal that shows it, and then with @lun -1 for each
+ * announced portal.
  * Needs no initiator on this host.  -ENOLINK (PATH_LOST): no session. */
 typedef void bio_iscsi_found(void *user, const char *iqn, const char *portal, int lun);
 int bio_iscsi_discover(const char *portals, bio_iscsi_found *found, void *user, struct err *err);

@@ -458,6 +458,13 @@ static int reset_lun(void *ctx, struct err *err)
 	return sg_reset_lun(s->rdev, s->lun.name, err);
 }
 
+static int end_sessions(void *ctx, unsigned path, const struct bio_registrant *ports, int n, struct err *err)
+{
+	const struct sg_lun *s = ctx;
+
+	return sg_end_sessions(s->rdev, s->lun.name, path, ports, n, err);
+}
+
 struct sg_lun *sg_open(int fd, struct bio_dev *dev, dev_t rdev, unsigned flags, struct err *why)
 {
 	struct sg_lun *s = mem_zalloc(sizeof(*s));
@@ -481,7 +488,7 @@ struct sg_lun *sg_open(int fd, struct bio_dev *dev, dev_t rdev, unsigned flags, 
 	s->fd = fd;
 	s->rdev = rdev;
 	s->lun = (struct sc_lun){ .name = dev->name, .ctx = s, .run = sg_run, .lifetime_ms = TIMEOUT_MS,
-				  .registered = note_key, .reset = reset_lun,
+				  .registered = note_key, .reset = reset_lun, .end_sessions = end_sessions,
 				  .allow_volatile = flags & BIO_OPEN_VOLATILE_PR,
 				  .no_caw = flags & BIO_OPEN_NO_CAW };
 	r = sc_lun_open(&s->lun, true, why);

@@ -37,8 +37,10 @@ int sg_path_lun(dev_t path);
 int sg_attribute_open(dev_t rdev, const char *name);
 /* Its first line. */
 bool sg_attribute_read(dev_t rdev, const char *name, char *text, size_t size);
-/* sc_lun.reset() for the block device @rdev, whose path is @name. */
+/* sc_lun.reset() and end_sessions() for the block device @rdev, whose path is @name. */
 int sg_reset_lun(dev_t rdev, const char *name, struct err *err);
+int sg_end_sessions(dev_t rdev, const char *name, unsigned path, const struct bio_registrant *ports, int n,
+		    struct err *err);
 /* A descriptor for a path of a map, or -errno. */
 int sg_path_open(dev_t rdev);
 

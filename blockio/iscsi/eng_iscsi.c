@@ -246,6 +246,11 @@ static int lun_reset(void *ctx, struct err *err)
 	return isess_reset_lun(((struct iscsi_dev *)ctx)->sess, err);
 }
 
+static int lun_end_sessions(void *ctx, unsigned path, const struct bio_registrant *ports, int n, struct err *err)
+{
+	return isess_end_sessions(((struct iscsi_dev *)ctx)->sess, path, ports, n, err);
+}
+
 static int add_gate(struct iscsi_dev *d, unsigned flags, struct err *err)
 {
 	static const struct bio_gate_ops ops = {
@@ -370,6 +375,7 @@ static int fill_info(struct iscsi_dev *d, struct bio_info *in, struct err *err)
 			  ((l->prov.unmap && l->lim.unmap_blocks) || l->prov.same_unmap);
 	in->zeroes_cheap = !in->read_only && (l->lim.same_blocks || d->same_unmap);
 	in->atomic = (enum bio_atomic)atomic_load(&l->atomic);
+	in->caw_fragile = sc_lun_is_caw_fragile(l);
 	in->can_fence = l->can_fence;
 	in->max_lifetime_ms = l->lifetime_ms;
 	return 0;
@@ -460,7 +466,7 @@ static int open_target(const struct iscsi_target *t, const struct bio_open_param
 		return err_set(err, ERR_NOMEM, "%s: no memory for the device", t->name);
 	d->lun = (struct sc_lun){
 		.name = t->name, .ctx = d, .run = lun_run, .session = lun_session,
-		.registered = lun_registered, .reset = lun_reset,
+		.registered = lun_registered, .reset = lun_reset, .end_sessions = lun_end_sessions,
 		.lifetime_ms = p->lifetime_ms ? p->lifetime_ms :
 			       t->timeout_ms ? 2 * t->timeout_ms : LIFETIME_MS,
 		.allow_volatile = p->flags & BIO_OPEN_VOLATILE_PR,

@@ -18,6 +18,7 @@ struct iscsi_target {
 	int portals;
 	char iqn[ISCSI_NAME_MAX + 1];
 	char initiator[ISCSI_NAME_MAX + 1];     /* "": iscsi_initiator_name() */
+	unsigned long long isid;                /* 0: random */
 	int lun;
 	unsigned timeout_ms;                    /* from "?timeout="; 0: the default */
 	bool strict_lifetime;                   /* no command gets extra time */
@@ -75,8 +76,12 @@ int isess_open(const struct iscsi_target *t, unsigned lifetime_ms, struct isess 
 /* LOGICAL UNIT RESET in a session of its own, because the answer can take minutes.  @address: the LUN as it is sent.
  * -ETIMEDOUT: it was sent, but not answered. */
 int iscsi_reset_lun(const struct iscsi_target *t, int address, struct err *err);
-/* The same for the LUN of @s. */
+/* sc_lun.end_sessions() through the first portal of @t, whose initiator and ISID are overwritten. */
+int iscsi_end_sessions(struct iscsi_target *t, const struct bio_registrant *ports, int n, struct err *err);
+/* The same two for the target of @s. */
 int isess_reset_lun(const struct isess *s, struct err *err);
+int isess_end_sessions(const struct isess *s, unsigned portal, const struct bio_registrant *ports, int n,
+		       struct err *err);
 /* No command may be on its way. */
 void isess_close(struct isess *s);
 /* From any thread. */

@@ -16,7 +16,6 @@
 
 #define MS 1000000ull
 #define MAX_TRIES 64
-#define RESET_MS 120000
 #define PAUSE_MS 20                     /* of what is answered by "busy" */
 #define GONE_MS 100                     /* ... by "no such unit" */
 
@@ -50,13 +49,17 @@ void sess_logged_in(struct isess *s)
 	atomic_fetch_add(&s->number, 1);
 	isess_count(s, COUNT_LOGINS);
 	bio_gate_close(s->gate, "a new session");
+	if (s->purpose == SESS_FOR_REINSTATEMENT) {
+		sess_set_state(s, SESS_UP);
+		return;
+	}
 	begin_check(s);
-	if (s->for_reset)
-		s->step_deadline = clock_boot_ns() + RESET_MS * MS;
+	if (s->purpose == SESS_FOR_RESET)
+		s->step_deadline = clock_boot_ns() + SESS_DRAIN_NS;
 	/* what was sent through other portals may be another session's, of whose end the target knows nothing */
 	if (atomic_load(&s->caw_bytes) && (!s->redirect[0] || !strcmp(s->redirect, s->ghost_redirect)))
 		s->ghosts &= ~portal_bit(s);
-	if (s->ghosts || s->for_reset)
+	if (s->ghosts || s->purpose == SESS_FOR_RESET)
 		conn_reset_unit(s);
 	else
 		send_check(s);
@@ -70,7 +73,7 @@ void sess_check(struct isess *s)
 
 void sess_unit_reset(struct isess *s)
 {
-	if (s->for_reset) {
+	if (s->purpose == SESS_FOR_RESET) {
 		sess_set_state(s, SESS_UP);
 		return;
 	}

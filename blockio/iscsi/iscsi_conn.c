@@ -101,6 +101,8 @@ static void on_connect(struct iscsi_context *ctx, int status, void *data, void *
 		fail(s, "connection");
 	else if (iscsi_login_async(ctx, on_login, s))
 		fail(s, "login");
+	else if (s->purpose != SESS_FOR_IO)
+		s->step_deadline = clock_boot_ns() + SESS_DRAIN_NS;
 }
 
 /*
@@ -116,6 +118,17 @@ static bool set_user(struct isess *s)
 	return !isess_number(s) || s->nameless || !iscsi_set_initiator_username_pwd(s->ctx, "none", "none");
 }
 
+static int set_isid(struct iscsi_context *ctx, uint64_t isid)
+{
+	const uint32_t number = isid >> 16 & 0xffffff, qualifier = isid & 0xffff;
+
+	if (isid >> 46 == ISID_OUI)
+		return iscsi_set_isid_oui(ctx, (uint32_t)(isid >> 24), isid & 0xffffff);
+	if (isid >> 46 == ISID_ENTERPRISE)
+		return iscsi_set_isid_en(ctx, number, qualifier);
+	return iscsi_set_isid_random(ctx, number, qualifier);
+}
+
 static bool configure(struct isess *s)
 {
 	struct iscsi_context *ctx = s->ctx;
@@ -123,7 +136,7 @@ static bool configure(struct isess *s)
 	iscsi_set_noautoreconnect(ctx, 1);      /* libiscsi would send again what must not be */
 	iscsi_set_no_ua_on_reconnect(ctx, 0);
 	iscsi_set_tcp_user_timeout(ctx, (int)(s->lifetime / 2000000));
-	return !iscsi_set_isid_random(ctx, s->isid_rnd, s->isid_qual) &&
+	return !set_isid(ctx, s->isid) &&
 		!iscsi_set_session_type(ctx, ISCSI_SESSION_NORMAL) &&
 		!iscsi_set_header_digest(ctx, ISCSI_HEADER_DIGEST_NONE_CRC32C) &&
 		!iscsi_set_targetname(ctx, s->t.iqn) &&

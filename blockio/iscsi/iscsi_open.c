@@ -12,7 +12,6 @@
 #include "common/thread.h"
 
 #define MS 1000000ull
-#define RESET_LIFETIME_MS 10000         /* limits the login, not the reset */
 
 /* Names are looked up once: a lookup later would hold up the thread, and with it the deadlines. */
 static int resolve(struct iscsi_target *t, struct err *err)
@@ -84,9 +83,10 @@ static int wait_for_login(struct isess *s, struct err *err)
 	return up ? 0 : err_set(err, cause, "%s: no session: %s", s->t.name, why);
 }
 
-static int start(const struct iscsi_target *t, unsigned lifetime_ms, int address, bool for_reset, struct isess **out,
-		 struct err *err)
+int sess_start(const struct iscsi_target *t, unsigned lifetime_ms, int address, enum isess_purpose purpose,
+	       struct isess **out, struct err *err)
 {
+	uint64_t random = 0;
 	struct isess *s = mem_zalloc(sizeof(*s));
 	int r;
 
@@ -95,7 +95,7 @@ static int start(const struct iscsi_target *t, unsigned lifetime_ms, int address
 		return err_set(err, ERR_NOMEM, "%s: no memory for a session", t->name);
 	s->t = *t;
 	atomic_init(&s->address, address);
-	s->for_reset = for_reset;
+	s->purpose = purpose;
 	s->lifetime = lifetime_ms * MS;
 	s->submitted_tail = &s->submitted;
 	s->waiting_tail = &s->waiting;
@@ -108,12 +108,11 @@ static int start(const struct iscsi_target *t, unsigned lifetime_ms, int address
 		iscsi_initiator_name(s->initiator);
 	if (s->wake_fd < 0 || !s->keys)
 		r = err_set(err, ERR_NOMEM, "%s: no resources for a session", t->name);
-	else if (getrandom(&s->isid_rnd, 4, 0) != 4 || getrandom(&s->isid_qual, 4, 0) != 4)
+	else if (!t->isid && getrandom(&random, sizeof(random), 0) != sizeof(random))
 		r = err_sys(err, errno, "%s: random numbers", t->name);
 	else
 		r = resolve(&s->t, err);
-	s->isid_rnd &= 0xffffff;
-	s->isid_qual &= 0xffff;
+	s->isid = t->isid ? t->isid : (uint64_t)ISID_RANDOM << 46 | random >> 24;
 	if (!r && (r = thread_create_masked(&s->thread, sess_loop, s)))
 		r = err_sys(err, r, "%s: a thread for the session", t->name);
 	if (r) {
@@ -131,30 +130,7 @@ static int start(const struct iscsi_target *t, unsigned lifetime_ms, int address
 int isess_open(const struct iscsi_target *t, unsigned lifetime_ms, struct isess **out,
 	       struct err *err)
 {
-	return start(t, lifetime_ms, t->lun < ISCSI_FIRST_HIGH_LUN ? t->lun : 0, false, out, err);
-}
-
-int iscsi_reset_lun(const struct iscsi_target *t, int address, struct err *err)
-{
-	struct isess *s;
-	const int r = start(t, RESET_LIFETIME_MS, address, true, &s, err);
-
-	if (!r)
-		isess_close(s);
-	return r;
-}
-
-int isess_reset_lun(const struct isess *s, struct err *err)
-{
-	struct iscsi_target t = s->t;
-	int r;
-
-	memcpy(t.initiator, s->initiator, sizeof(t.initiator));
-	memcpy(t.portal[0], s->t.portal[s->portal], sizeof(t.portal[0]));
-	t.portals = 1;
-	r = iscsi_reset_lun(&t, atomic_load(&s->address), err);
-	explicit_bzero(t.password, sizeof(t.password));
-	return r;
+	return sess_start(t, lifetime_ms, t->lun < ISCSI_FIRST_HIGH_LUN ? t->lun : 0, SESS_FOR_IO, out, err);
 }
 
 void isess_stats(const struct isess *s, struct bio_path_stats *st)

@@ -13,6 +13,12 @@ enum isess_state {
 	SESS_UP,
 };
 
+enum isess_purpose { SESS_FOR_IO, SESS_FOR_RESET, SESS_FOR_REINSTATEMENT };
+#define SESS_DRAIN_NS 120000000000ull   /* how long the last two wait for the target */
+
+/* The two highest of an ISID's 48 bits (RFC 7143 11.12.5). */
+enum { ISID_OUI, ISID_ENTERPRISE, ISID_RANDOM };
+
 struct iscsi_context;
 
 /* What is counted; see struct bio_path_stats. */
@@ -33,8 +39,8 @@ struct abort {
 struct isess {
 	struct iscsi_target t;          /* portals as numeric addresses */
 	char initiator[ISCSI_NAME_MAX + 1];
-	uint32_t isid_rnd;              /* our part of the nexus' name; kept over reconnects */
-	uint32_t isid_qual;
+	uint64_t isid;                  /* our part of the nexus' name; kept over reconnects */
+	enum isess_purpose purpose;
 	uint64_t lifetime;              /* ns, of a command */
 	pthread_t thread;
 	int wake_fd;
@@ -46,7 +52,6 @@ struct isess {
 	unsigned failures;              /* of logins in a row */
 	int reject;                     /* the last login was refused for good: errno that it means */
 	struct bio_gate *_Atomic gate;
-	bool for_reset;                 /* the session of iscsi_reset_lun() */
 	atomic_bool reset_pending;      /* a LOGICAL UNIT RESET has had no answer */
 	atomic_uint_least64_t key;
 	atomic_bool fenced, patient, aptpl, known;
@@ -81,6 +86,10 @@ struct isess {
 	uint8_t *keys;                  /* its buffer */
 	uint32_t ghosts;                /* portals (bits) whose sessions ended with changes on their way */
 };
+
+/* iscsi_open.c: as isess_open().  @address: the LUN as it is sent. */
+int sess_start(const struct iscsi_target *t, unsigned lifetime_ms, int address, enum isess_purpose purpose,
+	       struct isess **out, struct err *err);
 
 /* iscsi_conn.c: begin to connect to the next portal. */
 void conn_start(struct isess *s);

@@ -2,6 +2,7 @@
 /* Fencing by persistent reservations (locking.md 2.1, 2.5). */
 #include <inttypes.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "blockio/scsi/scsi_lun.h"
 #include "common/clock.h"
@@ -9,6 +10,8 @@
 #include "common/mem.h"
 
 #define KEYS_BYTES 32768
+#define MAX_PORTS 512
+#define BLIND_WAIT_S 60                 /* twice Linux's timeout for a command to a disk */
 #define NOBODY 0x6c756e657474653fu      /* a key that nobody has: not of the form of hosts' keys */
 
 /* PR OUT.  0 or a result; *v says why. */
@@ -319,6 +322,91 @@ static int ensure_reserved(struct sc_lun *lun, bool *was_open, struct err *err)
 	return r ? err_sys(err, -r, "%s: RESERVE (write exclusive, all registrants)", lun->name) : 0;
 }
 
+/* With names where the target has them. */
+static int list_full(struct sc_lun *lun, struct bio_registrant *list, int max)
+{
+	const int room = KEYS_BYTES / 24;       /* of one without a name */
+	MEM_AUTO struct sc_pr_holder *h = mem_calloc((size_t)room, sizeof(*h));
+	MEM_AUTO uint8_t *buf = mem_zalloc(KEYS_BYTES);
+	struct sc_cmd c;
+	struct iovec v;
+	int n;
+
+	if (!h || !buf)
+		return -ENOMEM;
+	sc_pr_in(&c, SC_PR_FULL_STATUS, KEYS_BYTES);
+	sc_data(&c, &v, buf);
+	n = sc_lun_run(lun, &c, 0, NULL);
+	if (!n)
+		n = sc_pr_full_parse(buf, c.moved, h, room);
+	for (int i = 0; i < n && i < max; i++) {
+		list[i] = (struct bio_registrant){ .key = h[i].key, .holds = h[i].holds };
+		memcpy(list[i].initiator, h[i].initiator, sizeof(list[i].initiator));
+	}
+	return n;
+}
+
+/* Finds the iSCSI initiator ports that have registered @victim.  Returns their number. */
+static int find_ports(struct sc_lun *lun, uint64_t victim, struct bio_registrant *ports, struct err *err)
+{
+	const int all = list_full(lun, ports, MAX_PORTS);
+	int n = 0;
+
+	if (all < 0 && all != -EOPNOTSUPP && all != -EUCLEAN)
+		return err_sys(err, -all, "%s: READ FULL STATUS", lun->name);
+	for (int i = 0; i < all && i < MAX_PORTS; i++)
+		if (ports[i].key == victim && strstr(ports[i].initiator, ",i,0x"))
+			ports[n++] = ports[i];
+	return n;
+}
+
+/* On every path, because a portal group ends only its own sessions.  Returns 0 if the logins succeeded on one. */
+static int end_sessions(struct sc_lun *lun, const struct bio_registrant *ports, int n, struct err *err)
+{
+	bool ended = false;
+	int r = err_set(err, ERR_PATH_LOST, "%s: no path", lun->name);
+
+	for (unsigned path = 0; r != -ERANGE; path++) {
+		r = lun->end_sessions(lun->ctx, path, ports, n, err);
+		if (r == -ETIMEDOUT)
+			return r;
+		ended = ended || !r;
+	}
+	return ended ? 0 : -ENOLINK;
+}
+
+/*
+ * LIO's reset skips the commands of a connection that has closed, but a login in its place waits for them.  That is
+ * done twice: the victim can log in and write until it is preempted, and afterwards a host that takes over from this
+ * one cannot find its ports.
+ */
+static int preempt_on_lio(struct sc_lun *lun, uint64_t victim, bool *aborted, struct err *err)
+{
+	MEM_AUTO struct bio_registrant *ports = mem_calloc(MAX_PORTS, sizeof(*ports));
+	const int n = ports ? find_ports(lun, victim, ports, err) : err_set(err, ERR_NOMEM, "list of registrants");
+	struct err why;
+	int r;
+
+	if (n <= 0)
+		return n ? n : preempt(lun, victim, aborted, err);
+	r = end_sessions(lun, ports, n, &why);
+	if (r != -ETIMEDOUT) {
+		r = preempt(lun, victim, aborted, err);
+		if (r)
+			return r;
+		r = end_sessions(lun, ports, n, &why);
+	}
+	if (r == -ETIMEDOUT)
+		return err_set(err, ERR_PATH_LOST, "%s: the target still has commands of the fenced host, so its recovery "
+			       "waits; check the target's backing store", lun->name);
+	if (r) {
+		log_warn("blockio", "cannot end the sessions of the fenced host, waiting %d s instead; give all hosts the "
+			 "same CHAP account: %s", BLIND_WAIT_S, why.msg);
+		sleep(BLIND_WAIT_S);
+	}
+	return 0;
+}
+
 /* Waits for the commands of a victim that this host's PREEMPT did not abort. */
 static int drain(struct sc_lun *lun, struct err *err)
 {
@@ -338,8 +426,12 @@ static int drain(struct sc_lun *lun, struct err *err)
 static int do_kill(struct sc_lun *lun, uint64_t victim, struct err *err)
 {
 	bool aborted = false, was_open = false;
-	int r = preempt(lun, victim, &aborted, err);
+	int r;
 
+	if (sc_lun_is_lio(lun) && lun->end_sessions && lun->key)
+		r = preempt_on_lio(lun, victim, &aborted, err);
+	else
+		r = preempt(lun, victim, &aborted, err);
 	if (!r)
 		r = ensure_reserved(lun, &was_open, err);
 	if (!r && (was_open || !aborted))
@@ -389,30 +481,6 @@ static int do_keys(struct sc_lun *lun, uint64_t *out, int max, struct err *err)
 	for (int i = 0; i < n && i < max; i++)
 		out[i] = keys[i];
 	mem_free(keys);
-	return n;
-}
-
-/* With names where the target has them. */
-static int list_full(struct sc_lun *lun, struct bio_registrant *list, int max)
-{
-	const int room = KEYS_BYTES / 24;       /* of one without a name */
-	MEM_AUTO struct sc_pr_holder *h = mem_calloc((size_t)room, sizeof(*h));
-	MEM_AUTO uint8_t *buf = mem_zalloc(KEYS_BYTES);
-	struct sc_cmd c;
-	struct iovec v;
-	int n;
-
-	if (!h || !buf)
-		return -ENOMEM;
-	sc_pr_in(&c, SC_PR_FULL_STATUS, KEYS_BYTES);
-	sc_data(&c, &v, buf);
-	n = sc_lun_run(lun, &c, 0, NULL);
-	if (!n)
-		n = sc_pr_full_parse(buf, c.moved, h, room);
-	for (int i = 0; i < n && i < max; i++) {
-		list[i] = (struct bio_registrant){ .key = h[i].key, .holds = h[i].holds };
-		memcpy(list[i].initiator, h[i].initiator, sizeof(list[i].initiator));
-	}
 	return n;
 }
 

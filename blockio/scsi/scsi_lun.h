@@ -25,6 +25,9 @@ struct sc_lun {
 	void (*registered)(void *ctx, uint64_t key, bool aptpl);
 	/* LOGICAL UNIT RESET; returns after the answer.  May be NULL. */
 	int (*reset)(void *ctx, struct err *err);
+	/* Logs in as each of the iSCSI initiator @ports, which waits for the end of its session.  -ERANGE: there is no
+	 * path of that number; -ETIMEDOUT: the target is still waiting.  May be NULL. */
+	int (*end_sessions)(void *ctx, unsigned path, const struct bio_registrant *ports, int n, struct err *err);
 	unsigned lifetime_ms;
 	bool allow_volatile, no_caw;
 

@@ -189,6 +189,37 @@ START_TEST(a_forgotten_beat_that_lands_is_ours_but_not_good)
 }
 END_TEST
 
+START_TEST(a_slot_that_goes_back_fences_unless_it_was_volatile)
+{
+	const bool cached = _i;
+	const struct step steps[] = {
+		{ BEAT_EV_TIMER, 11000, 0, BEAT_DO_SEND, 0, 14000 },
+		{ BEAT_EV_OK, 11000, 0, BEAT_DO_WAIT, 12000, 15000 },
+		{ BEAT_EV_TIMER, 12000, 0, BEAT_DO_SEND, 0, 15000 },
+		{ BEAT_EV_DOUBT, 12000, 0, BEAT_DO_READ, 0, 15000 },
+		{ BEAT_EV_READ, 12000, KNOWN, cached ? BEAT_DO_WAIT : BEAT_DO_STOP, 12125, cached ? 15000 : 0 },
+	};
+
+	core.volatile_beats = cached;
+	run(steps, ARRAY_LEN(steps));
+}
+END_TEST
+
+START_TEST(an_idle_host_outlasts_any_number_of_outages)
+{
+	for (uint64_t t = 11000; t < 2000000; t += 101000) {
+		const struct step steps[] = {
+			{ BEAT_EV_TIMER, t, 0, BEAT_DO_SEND, 0, t + 3000 },
+			{ BEAT_EV_OK, t + 100000, 0, BEAT_DO_WAIT, t + 1000, t + 4000 },
+			{ BEAT_EV_TIMER, t + 100000, 0, BEAT_DO_SEND, 0, t + 4000 },
+			{ BEAT_EV_OK, t + 100005, 0, BEAT_DO_WAIT, t + 101000, t + 104000 },
+		};
+
+		run(steps, ARRAY_LEN(steps));
+	}
+}
+END_TEST
+
 START_TEST(what_others_wrote_fences_for_good)
 {
 	for (enum seen seen = NEWER; seen <= GARBAGE; seen++) {
@@ -610,6 +641,8 @@ int main(void)
 	tcase_add_test(t, a_beat_that_did_not_land_is_sent_again);
 	tcase_add_test(t, failed_reads_prove_nothing);
 	tcase_add_test(t, a_forgotten_beat_that_lands_is_ours_but_not_good);
+	tcase_add_loop_test(t, a_slot_that_goes_back_fences_unless_it_was_volatile, 0, 2);
+	tcase_add_test(t, an_idle_host_outlasts_any_number_of_outages);
 	tcase_add_test(t, what_others_wrote_fences_for_good);
 	tcase_add_test(t, stamps_grow_even_if_the_clock_does_not);
 	tcase_add_test(t, random_faults);

@@ -2,6 +2,7 @@
 /* Several hosts on one disk at once: who may join whom, shared locks, hints, deaths. */
 #include <sched.h>
 
+#include "lockmgr/driver/private.h"
 #include "tests/lib/suite.h"
 #include "tests/unit/lockmgr/lkm_fixture.h"
 
@@ -309,6 +310,24 @@ START_TEST(who_is_marked_learns_that_it_is_over)
 }
 END_TEST
 
+START_TEST(a_lock_of_unknown_mode_stays_held)
+{
+	uint64_t ta, t;
+
+	join_two();
+	ck_assert_int_eq(lock(a, LOCK_MULTI_WRITER, &ta), 0);
+	fake_plan(&host, 0, _i ? FAKE_DROPPED : FAKE_LOST_STATUS, FAKE_CAS, FAKE_LOCK, 1, 0, 1);
+	fake_plan(&host, 1, FAKE_ERROR, FAKE_READ, FAKE_LOCK, 1, 1, 4);
+	ck_assert_int_eq(lkm_upgrade(a, FAKE_LOCK, LOCK_TYPE_FD, ta, &t, &e), -ETIMEDOUT);
+	lkm_settle_orphans(a);
+	ck_assert_int_eq(lock(b, LOCK_EXCLUSIVE, &t), -EBUSY);
+	ck_assert_int_eq(lkm_upgrade(a, FAKE_LOCK, LOCK_TYPE_FD, ta, &t, &e), 0);
+	ck_assert_uint_eq(t, ta + 1);
+	ck_assert_int_eq(unlock(a, t), 0);
+	leave_two();
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("lockmgr, many hosts");
@@ -318,6 +337,7 @@ int main(void)
 	tcase_add_test(t, live_hosts_join_each_other);
 	tcase_add_test(t, hosts_that_fence_otherwise_are_refused);
 	tcase_add_test(t, an_uncontended_lock_is_one_compare_and_write);
+	tcase_add_loop_test(t, a_lock_of_unknown_mode_stays_held, 0, 2);
 	tcase_add_loop_test(t, shared_modes_go_up_and_down, 0, 2);
 	tcase_add_loop_test(t, changes_survive_lost_answers, 0, 3);
 	tcase_add_test(t, a_waiter_leaves_a_hint);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * The LOGICAL UNIT RESET of a recovery, for a disk of the kernel.  The kernel stops all I/O of an adapter during its
- * own reset, heartbeats included, and gives up after 30 seconds.  For iSCSI a separate session therefore sends it.
+ * Waiting for a fenced host's commands, on a disk of the kernel.  The kernel stops all I/O of an adapter during a
+ * reset, heartbeats included, and gives up after 30 seconds.  For iSCSI, sessions of this process therefore do the
+ * work.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -53,4 +54,22 @@ int sg_reset_lun(dev_t rdev, const char *name, struct err *err)
 			return r;
 	}
 	return bio_unit_act(name, BIO_UNIT_RESET, err);
+}
+
+int sg_end_sessions(dev_t rdev, const char *name, unsigned path, const struct bio_registrant *ports, int n,
+		    struct err *err)
+{
+	struct iscsi_target t = { 0 };
+	struct sg_place place;
+	int r;
+
+	if (sg_place_find(rdev, &place) || path >= place.paths)
+		return -ERANGE;
+	snprintf(t.name, sizeof(t.name), "%s", name);
+	if (sg_path_is_running(place.path[path]) && read_session(place.path[path], &t))
+		r = iscsi_end_sessions(&t, ports, n, err);
+	else
+		r = err_set(err, ERR_PATH_LOST, "%s: a path has no iSCSI session", name);
+	explicit_bzero(t.password, sizeof(t.password));
+	return r;
 }

@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Short sessions that wait for the commands of a fenced host (format/sharing.md), while heartbeats use another. */
+#include <stdio.h>
+#include <string.h>
+
+#include "blockio/iscsi/iscsi_sess.h"
+#include "common/clock.h"
+
+#define LIFETIME_MS 10000	 /* limits connecting, not the wait */
+#define PROMPT_NS 10000000000ull /* LIO fails a login that it has held for 15 s */
+
+static int visit(const struct iscsi_target *t, enum isess_purpose purpose, int address, struct err *err)
+{
+	struct isess *s;
+	const int r = sess_start(t, LIFETIME_MS, address, purpose, &s, err);
+
+	if (!r)
+		isess_close(s);
+	return r;
+}
+
+int iscsi_reset_lun(const struct iscsi_target *t, int address, struct err *err)
+{
+	return visit(t, SESS_FOR_RESET, address, err);
+}
+
+/* @port is "NAME,i,0xISID" (SPC-4 7.6.4.6). */
+static bool set_port(struct iscsi_target *t, const char *port)
+{
+	const char *separator = strstr(port, ",i,0x");
+
+	if (!separator || sscanf(separator + 5, "%12llx", &t->isid) != 1)
+		return false;
+	snprintf(t->initiator, sizeof(t->initiator), "%.*s", (int)(separator - port), port);
+	return true;
+}
+
+int iscsi_end_sessions(struct iscsi_target *t, const struct bio_registrant *ports, int n, struct err *err)
+{
+	for (int i = 0; i < n; i++) {
+		const uint64_t begun = clock_boot_ns();
+		const int r = set_port(t, ports[i].initiator) ? visit(t, SESS_FOR_REINSTATEMENT, 0, err) : 0;
+
+		if (r)
+			return clock_boot_ns() - begun > PROMPT_NS ? -ETIMEDOUT : r;
+	}
+	return 0;
+}
+
+static void select_portal(const struct isess *s, unsigned portal, struct iscsi_target *t)
+{
+	*t = s->t;
+	memcpy(t->initiator, s->initiator, sizeof(t->initiator));
+	memcpy(t->portal[0], s->t.portal[portal], sizeof(t->portal[0]));
+	t->portals = 1;
+}
+
+int isess_reset_lun(const struct isess *s, struct err *err)
+{
+	struct iscsi_target t;
+	int r;
+
+	select_portal(s, s->portal, &t);
+	r = iscsi_reset_lun(&t, s->address, err);
+	explicit_bzero(t.password, sizeof(t.password));
+	return r;
+}
+
+int isess_end_sessions(const struct isess *s, unsigned portal, const struct bio_registrant *ports, int n,
+		       struct err *err)
+{
+	struct iscsi_target t;
+	int r;
+
+	if (portal >= (unsigned)s->t.portals)
+		return -ERANGE;
+	select_portal(s, portal, &t);
+	r = iscsi_end_sessions(&t, ports, n, err);
+	explicit_bzero(t.password, sizeof(t.password));
+	return r;
+}
