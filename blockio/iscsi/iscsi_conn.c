@@ -45,6 +45,17 @@ static void fail(struct isess *s, const char *what)
 	conn_say(s, "%s: %s: %s", portal_name(s), what, iscsi_get_error(s->ctx));
 }
 
+/* For a connection that has worked, libiscsi's last error is about something else. */
+static void lose(struct isess *s)
+{
+	if (atomic_load(&s->state) == SESS_LOGIN)
+		fail(s, "connection");
+	if (s->broken || s->dropping)
+		return;
+	s->broken = true;
+	conn_say(s, "%s: the connection was lost", portal_name(s));
+}
+
 /* A login that the target rejects for good (status class 2), from libiscsi's words "...(513)". */
 static int reject_errno(const char *text)
 {
@@ -98,7 +109,7 @@ static void on_connect(struct iscsi_context *ctx, int status, void *data, void *
 	if (s->dropping)
 		return;
 	if (status != SCSI_STATUS_GOOD)         /* now, or later for a connection that had worked */
-		fail(s, "connection");
+		lose(s);
 	else if (iscsi_login_async(ctx, on_login, s))
 		fail(s, "login");
 	else if (s->purpose != SESS_FOR_IO)
@@ -232,7 +243,7 @@ void conn_service(struct isess *s, int revents)
 	if (batch)
 		cork(s, 1);
 	if (iscsi_service(s->ctx, revents) < 0)
-		fail(s, "connection");
+		lose(s);
 	if (batch)
 		cork(s, 0);
 }
@@ -247,7 +258,7 @@ static void on_command(struct iscsi_context *ctx, int status, void *data, void *
 	if (c->sess->dropping || c->cancelled)
 		return;
 	if (status < 0 || status > 0xff) {      /* cancelled, timed out: the connection's end */
-		fail(c->sess, "command");
+		lose(c->sess);
 		return;
 	}
 	c->sc.status = (uint8_t)status;

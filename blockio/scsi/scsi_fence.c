@@ -184,8 +184,7 @@ static int do_register(struct sc_lun *lun, uint64_t key, struct err *err)
 	unsigned session;
 	int r;
 
-	if (lun->key != key)
-		know(lun, 0);
+	know(lun, 0);
 	for (int n = 0; n < 8; n++) {
 		session = session_of(lun);
 		r = put_key(lun, key, err);

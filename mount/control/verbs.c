@@ -161,6 +161,7 @@ int verb_info(struct verb_env *env, const json_t *args, int fd, json_t *res, str
 		js_str(d, "engine", bio_engine_to_str(bi->engine));
 		js_str(d, "atomic", bio_atomic_to_str(bi->atomic));
 		js_bool(d, "fencing", bi->can_fence);
+		js_bool(d, "lio", bi->caw_fragile);
 		js_str(d, "write_cache", bio_cache_to_str(bi->write_cache));
 	}
 	return 0;
