@@ -6,17 +6,14 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
-#include "blockio/blockio.h"
+#include "qualify/qualify.h"
 #include "vmops/private.h"
-
-#define BLANK_BYTES (4 * MIB) /* at each end; covers the signatures of VMFS, partition tables and other contents */
-#define SCRATCH_AT (8 * MIB)
-#define TRIAL_KEY 0x4c756e6574746521ull
 
 struct lun {
 	const char *path, *atomic;
-	const char *evidence; /* how the features are known */
-	bool fencing, unmap;
+	const char *evidence;	 /* how the features are known */
+	const char *write_cache; /* NULL: an older daemon does not report it */
+	bool fencing, unmap, lio;
 };
 
 /* ---- paths ---- */
@@ -104,6 +101,11 @@ static void report(struct vm_call *c, const struct lun *l)
 	vm_finding(c, l->unmap ? VM_VERDICT_OK : VM_VERDICT_WARNING, l->path,
 		   "if the LUN is thin, enable UNMAP on the array so that freed space returns to its pool",
 		   "UNMAP: %s (%s)", l->unmap ? "yes" : "no", l->evidence);
+	if (l->write_cache && strcmp(l->write_cache, bio_cache_to_str(BIO_CACHE_UNKNOWN)) != 0)
+		vm_finding(c, VM_VERDICT_OK, l->path, NULL, "write cache: %s", l->write_cache);
+	if (l->lio)
+		vm_finding(c, VM_VERDICT_WARNING, l->path, QUALIFY_LIO_ADVICE,
+			   "the target is LIO, so fencing waits for a LUN reset");
 	check_paths(c, l->path);
 }
 
@@ -111,8 +113,13 @@ static struct lun describe(const struct bio_dev *dev, const char *evidence)
 {
 	const struct bio_info *info = bio_info(dev);
 
-	return (struct lun){ info->name, bio_atomic_to_str(info->atomic), evidence, info->can_fence,
-			     info->can_discard };
+	return (struct lun){ .path = info->name,
+			     .atomic = bio_atomic_to_str(info->atomic),
+			     .evidence = evidence,
+			     .write_cache = bio_cache_to_str(info->write_cache),
+			     .fencing = info->can_fence,
+			     .unmap = info->can_discard,
+			     .lio = info->caw_fragile };
 }
 
 /* A device that is open only for reading is not asked for these features.  Nothing is written. */
@@ -149,8 +156,13 @@ static void check_datastore(struct vm_call *c, const char *mountpoint, const jso
 		return;
 	}
 	json_array_foreach(json_object_get(info, "devices"), i, d) {
-		const struct lun l = { js_string(d, "path") ?: "", js_string(d, "atomic") ?: "", "as mounted",
-				       js_flag(d, "fencing"), js_flag(json_object_get(info, "unmap"), "supported") };
+		const struct lun l = { .path = js_string(d, "path") ?: "",
+				       .atomic = js_string(d, "atomic") ?: "",
+				       .evidence = "as mounted",
+				       .write_cache = js_string(d, "write_cache"),
+				       .fencing = js_flag(d, "fencing"),
+				       .unmap = js_flag(json_object_get(info, "unmap"), "supported"),
+				       .lio = js_flag(d, "lio") };
 
 		vm_finding(c, VM_VERDICT_OK, l.path, NULL, "holds the datastore at %s", mountpoint);
 		if (js_flag(info, "read_only") || !json_object_get(json_object_get(info, "unmap"), "supported"))
@@ -162,35 +174,6 @@ static void check_datastore(struct vm_call *c, const char *mountpoint, const jso
 
 /* ---- the spare LUN ---- */
 
-static int check_blank(struct bio_dev *dev, uint8_t *buf, struct err *err)
-{
-	const uint64_t size = bio_info(dev)->size_bytes;
-	uint64_t keys[2];
-	const int n = bio_info(dev)->can_fence ? bio_fence_keys(dev, keys, 2, err) : 0;
-
-	if (size < SCRATCH_AT + 2 * BLANK_BYTES)
-		return err_set(err, ERR_RANGE, "it is too small");
-	if (n > 1 || (n == 1 && keys[0] != TRIAL_KEY))
-		return err_set(err, ERR_REFUSED, "a host has registered with it");
-	for (int end = 0; end < 2; end++) {
-		const int r = bio_pread(dev, buf, BLANK_BYTES, end ? size - BLANK_BYTES : 0, err);
-
-		if (r || buf[0] || memcmp(buf, buf + 1, BLANK_BYTES - 1) != 0)
-			return r ?: err_set(err, ERR_REFUSED, "it holds data");
-	}
-	return 0;
-}
-
-static int try_writing(struct bio_dev *dev, uint8_t *buf, struct err *err)
-{
-	int r;
-
-	for (size_t i = 0; i < MIB; i++)
-		buf[i] = (uint8_t)(i % 251);
-	r = bio_pwrite(dev, buf, MIB, SCRATCH_AT, 0, err) ?: bio_flush(dev, err) ?: bio_pread(dev, buf + MIB, MIB, SCRATCH_AT, err);
-	return r ?: memcmp(buf, buf + MIB, MIB) != 0 ? err_set(err, ERR_IO, "other data was read than was written") : 0;
-}
-
 /* Returns whether the trial has succeeded. */
 static bool note_trial(struct vm_call *c, const struct bio_dev *dev, const char *what, int r, const struct err *err)
 {
@@ -201,41 +184,46 @@ static bool note_trial(struct vm_call *c, const struct bio_dev *dev, const char 
 	return !r;
 }
 
-static void try_features(struct vm_call *c, struct bio_dev *dev, uint8_t *buf)
+static int try_reserving(struct bio_dev *dev, struct err *err)
+{
+	const int r = bio_fence_register(dev, QUALIFY_TRIAL_KEY, err);
+
+	return r ? r : bio_fence_unregister(dev, err);
+}
+
+static void try_features(struct vm_call *c, struct bio_dev *dev)
 {
 	struct err err;
 	struct lun l;
 	bool atomic;
 
-	if (!note_trial(c, dev, "writing", try_writing(dev, buf, &err), &err))
+	if (!note_trial(c, dev, "writing", qualify_try(dev, BIO_WRITE, MIB, &err), &err))
 		return;
 	atomic = bio_info(dev)->atomic != BIO_ATOMIC_NONE &&
-		 note_trial(c, dev, "ATS", bio_atomic_probe(dev, SCRATCH_AT, &err), &err);
+		 note_trial(c, dev, "ATS", bio_atomic_probe(dev, QUALIFY_SCRATCH_AT, &err), &err);
 	l = describe(dev, "tried");
 	l.atomic = atomic ? l.atomic : "";
-	l.fencing = l.fencing &&
-		    note_trial(c, dev, "reserving",
-			       bio_fence_register(dev, TRIAL_KEY, &err) ?: bio_fence_unregister(dev, &err), &err);
-	(void)note_trial(c, dev, "zeroing", bio_write_zeroes(dev, SCRATCH_AT, MIB, 0, &err), &err);
-	l.unmap = l.unmap && note_trial(c, dev, "UNMAP", bio_discard(dev, SCRATCH_AT, MIB, &err), &err);
+	l.fencing = l.fencing && note_trial(c, dev, "reserving", try_reserving(dev, &err), &err);
+	(void)note_trial(c, dev, "zeroing", qualify_try(dev, BIO_WRITE_ZEROES, MIB, &err), &err);
+	l.unmap = l.unmap && note_trial(c, dev, "UNMAP", qualify_try(dev, BIO_DISCARD, MIB, &err), &err);
 	report(c, &l);
 }
 
 static void check_spare(struct vm_call *c, const char *path)
 {
-	MEM_AUTO uint8_t *buf = mem_alloc(BLANK_BYTES);
+	const struct bio_open_params params = { .flags = BIO_OPEN_RDWR | BIO_OPEN_EXCL };
 	struct bio_dev *dev = NULL;
 	char name[PATH_MAX];
 	struct err err;
-	int r = buf ? bio_open(path, &(struct bio_open_params){ .flags = BIO_OPEN_RDWR | BIO_OPEN_EXCL }, &dev, &err)
-		    : err_set(&err, ERR_NOMEM, "buffer");
 
-	if (r || check_blank(dev, buf, &err))
+	if (bio_open(path, &params, &dev, &err) || qualify_claim_spare(dev, &err)) {
 		vm_finding(c, VM_VERDICT_ERROR, bio_url_name(path, name, sizeof(name)) ? path : name,
 			   "give a new LUN of at least 16 MiB that no host uses",
 			   "nothing was written to the spare LUN: %s", err.msg);
-	else
-		try_features(c, dev, buf);
+	} else {
+		try_features(c, dev);
+		(void)note_trial(c, dev, "erasing", qualify_release_spare(dev, &err), &err);
+	}
 	bio_close(dev);
 }
 

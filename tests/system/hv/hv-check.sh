@@ -149,3 +149,14 @@ start_istgt "$T/spare.img"
 finds 0 ok 'ATS: yes .tried' host_check --spare "$URL/0"
 finds 1 error 'reserving failed.*APTPL' hv host check --spare "$URL/0"
 cmp -n 32M spare.img /dev/zero
+
+echo "the write cache, and the setting for LIO"
+# shellcheck source=tests/array/array-lib.sh
+. "$SRC/tests/array/array-lib.sh"
+start_array "$T/a.img" lio=1
+finds 0 ok 'write cache: write-through' host_check "$(array_url a)"
+"$FUSE" "$(array_url a)" "$MNT"
+finds 0 ok 'write cache: write-through' host_check
+host_check >out
+grep -q emulate_tas=0 out || fail "no advice for LIO in: $(<out)"
+"$FUSE" -u "$MNT"
