@@ -8,10 +8,14 @@
 #include <string.h>
 
 #include "common/thread.h"
+#include "vmfs/fs/cluster/full_note.h"
 
 #define MAX_RUN 200u	      /* blocks per command, as on ESXi */
 #define DRAIN_MS 5000u	      /* at unmount */
 #define ERROR_PAUSE_MS 60000u /* after the device has failed a command */
+#define FULL_POLL_MS 500u
+#define FULL_NS 3600000000000ull /* after a refused write: the user needs time to react */
+#define FULL_RATE 200u		 /* MiB/s */
 #define SETTING_NS 1000000000ull
 
 struct unmap {
@@ -20,6 +24,8 @@ struct unmap {
 	unsigned fixed_rate; /* MiB/s; 0: the volume's setting */
 	unsigned delay_ms;   /* until freed blocks are durable */
 	uint64_t setting_ns; /* when the setting was last read */
+	uint64_t full_until_ns;
+	bool noted_full; /* by full_note_write() */
 	atomic_bool cancel, draining;
 	_Atomic uint64_t unmapped; /* blocks */
 	pthread_mutex_t mtx;	   /* protects the rest; taken last */
@@ -135,9 +141,7 @@ static void get_setting(const struct vmfs_fs *fs, struct vmfs_unmap_info *info)
 	const struct vmfs_desc *d = &fs->desc;
 
 	pthread_mutex_lock(mtx);
-	info->priority = VMFS_UNMAP_LOW;
-	if (fs->g.unmap_setting)
-		info->priority = d->unmap_priority < ARRAY_LEN(rates) ? d->unmap_priority : 0;
+	info->priority = fs->g.unmap_setting && d->unmap_priority < ARRAY_LEN(rates) ? d->unmap_priority : 0;
 	info->volume_rate = rates[info->priority];
 	if (info->priority && d->unmap_method == VMFS_UNMAP_FIXED && d->unmap_bandwidth)
 		info->volume_rate = d->unmap_bandwidth;
@@ -150,7 +154,7 @@ static unsigned current_rate(struct vmfs_fs *fs)
 	struct unmap *u = fs->unmap;
 	struct vmfs_unmap_info info;
 
-	if (u->fixed_rate)
+	if (u->fixed_rate || !fs->g.unmap_setting)
 		return u->fixed_rate;
 	if (clock_boot_ns() - u->setting_ns > SETTING_NS) {
 		(void)vmfs_reload_unmap(fs, NULL); /* on failure the last known setting applies */
@@ -208,16 +212,44 @@ static void wait_unless(struct unmap *u, uint64_t ms, const atomic_bool *flag)
 	pthread_mutex_unlock(&u->mtx);
 }
 
+/* VMFS-5 unmaps by default only if the LUN is full, and only the host whose write was refused knows that. */
+static bool report_full(struct vmfs_fs *fs)
+{
+	struct unmap *u = fs->unmap;
+	bool full;
+
+	if (vmfs_volume_full_since(fs->vol))
+		u->full_until_ns = clock_boot_ns() + FULL_NS;
+	full = clock_boot_ns() < u->full_until_ns;
+	if (full != u->noted_full && !full_note_write(fs, full, NULL))
+		u->noted_full = full;
+	return full;
+}
+
+/* Must this pass unmap although the rate is 0?  1, 0, -errno */
+static int is_forced(struct vmfs_fs *fs, struct err *err)
+{
+	bool full;
+
+	if (fs->g.unmap_setting)
+		return 0;
+	full = report_full(fs);
+	if (fs->unmap->fixed_rate)
+		return 0;
+	return full ? 1 : full_note_find(fs, err);
+}
+
 /* One pass over the queue. */
 static int unmap_queued(struct vmfs_fs *fs, struct err *err)
 {
 	struct unmap *u = fs->unmap;
 	struct unmap_set set = { 0 };
-	int rc = 0;
+	const int forced = is_forced(fs, err);
+	int rc = forced < 0 ? forced : 0;
 
 	u->setting_ns = 0;
 	while (!rc && !atomic_load(&u->cancel) && take_set(u, &set)) {
-		const unsigned rate = current_rate(fs);
+		const unsigned rate = forced ? FULL_RATE : current_rate(fs);
 		/* A full LUN needs the space now. */
 		const bool hurry = atomic_load(&u->draining) || vmfs_volume_full_since(fs->vol);
 		const uint64_t quarter_second = max_u64((rate * MIB / 4) >> fs->g.bs_shift, 1);
@@ -236,13 +268,22 @@ static int unmap_queued(struct vmfs_fs *fs, struct err *err)
 	return rc;
 }
 
-static bool wait_for_work(struct unmap *u)
+static bool wait_for_work(struct vmfs_fs *fs)
 {
+	struct unmap *u = fs->unmap;
 	bool work;
 
 	pthread_mutex_lock(&u->mtx);
-	while (!u->queued && !atomic_load(&u->draining))
-		pthread_cond_wait(&u->changed, &u->mtx);
+	while (!u->queued && !atomic_load(&u->draining)) {
+		if (fs->g.unmap_setting || md_is_dead(fs->md)) {
+			pthread_cond_wait(&u->changed, &u->mtx);
+			continue;
+		}
+		pthread_mutex_unlock(&u->mtx);
+		report_full(fs);
+		wait_unless(u, FULL_POLL_MS, &u->draining);
+		pthread_mutex_lock(&u->mtx);
+	}
 	work = u->queued && !atomic_load(&u->cancel);
 	pthread_mutex_unlock(&u->mtx);
 	return work;
@@ -256,7 +297,7 @@ static void *unmap_main(void *arg)
 	bool last = false;
 
 	vmfs_cancel_flag(&u->cancel);
-	while (!last && wait_for_work(u) && !md_is_dead(fs->md)) {
+	while (!last && wait_for_work(fs) && !md_is_dead(fs->md)) {
 		int rc;
 
 		wait_unless(u, u->delay_ms, &u->draining);

@@ -127,8 +127,8 @@ for version in 5 6; do
 	host_unmount a
 	host_mount a "$IMG" rw
 	host_mount b "$IMG" rw
-	delete_when_full a
 	delete_when_full b
+	delete_when_full a
 	host_unmount b
 	host_mount b "$IMG" rw,unmap=off
 	delete_when_full b "$PWD/tools/vmkfstools" -y "$B"

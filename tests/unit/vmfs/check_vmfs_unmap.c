@@ -169,7 +169,7 @@ START_TEST(the_volume_setting_applies_to_all_hosts)
 }
 END_TEST
 
-START_TEST(vmfs5_unmaps_without_a_setting)
+START_TEST(vmfs5_has_no_setting)
 {
 	format(5);
 	join(0, 0, NEVER_MS);
@@ -177,7 +177,7 @@ START_TEST(vmfs5_unmaps_without_a_setting)
 	write_file(0, "old", 4);
 	remove_file(0, "old");
 	hosts_leave(0);
-	ck_assert_uint_eq(unmaps.bytes, 4 * MIB);
+	ck_assert_uint_eq(unmaps.bytes, 0);
 	hosts_finish();
 }
 END_TEST
@@ -191,6 +191,6 @@ int main(void)
 	tcase_add_loop_test(t, allocation_waits_for_an_unmap_in_flight, 0, 3);
 	tcase_add_test(t, the_rate_is_limited);
 	tcase_add_loop_test(t, the_volume_setting_applies_to_all_hosts, 0, 2);
-	tcase_add_test(t, vmfs5_unmaps_without_a_setting);
+	tcase_add_test(t, vmfs5_has_no_setting);
 	return suite_run_together(s);
 }
