@@ -31,14 +31,14 @@ listening()
 {
 	until (exec 3<>"/dev/tcp/127.0.0.1/$2") 2>/dev/null; do
 		kill -0 "$1" 2>/dev/null || return 1
-		read -rt 0.05 <> <(:) || true
+		sleep 0.05
 	done
 }
 
 gone()
 {
 	while kill -0 "$1" 2>/dev/null; do
-		read -rt 0.02 <> <(:) || true
+		sleep 0.02
 	done
 }
 
@@ -134,7 +134,7 @@ restart_istgt()
 		run_istgt &
 		ISTGT=$!
 		listening "$ISTGT" "$PORT" && return
-		read -rt 0.$n <> <(:) || true
+		sleep 0.$n
 	done
 	cat "$T/istgt.log"
 	fail "istgt doesn't start again"
@@ -159,7 +159,7 @@ start_tgt()
 	TGT=$!
 	until tgt --op show --mode target >/dev/null 2>&1; do
 		kill -0 "$TGT" 2>/dev/null || { cat "$T/tgt.log"; skip "tgtd doesn't start"; }
-		read -rt 0.05 <> <(:) || true
+		sleep 0.05
 	done
 	tgt --op new --mode target --tid 1 -T "$IQN:tgt"
 	for i; do
@@ -182,7 +182,7 @@ host_mount()
 	p=$!
 	until mountpoint -q "$T/mnt-$h"; do
 		kill -0 "$p" 2>"$T/err" || fail "$(cat "$T/log-$h")"
-		read -rt 0.05 <> <(:) || true
+		sleep 0.05
 	done
 }
 host_pid() { cat "$T/pid-$1"; }

@@ -13,7 +13,7 @@ valgrind --error-exitcode=99 --leak-check=full --errors-for-leak-kinds=definite 
 pid=$!
 until grep -q "is mounted on" "$T/err"; do
 	kill -0 "$pid" 2>/dev/null || { cat "$T/err" "$T/valgrind"; fail "it ended"; }
-	read -rt 0.1 <> <(:) || true
+	sleep 0.1
 done
 mkdir -p "$MNT/a/b"
 for n in 0 100 5000 3000000; do head -c "$n" /dev/urandom >"$MNT/a/$n"; done

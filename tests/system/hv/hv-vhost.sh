@@ -9,8 +9,6 @@ command -v jq >/dev/null || skip "no jq"
 command -v qemu-system-x86_64 >/dev/null || skip "no qemu-system-x86_64"
 "$SRC/scripts/build-guest-image" "$PWD/guest" || exit $?
 HV=$PWD/tools/hv
-mkfifo "$T/never"
-exec 9<>"$T/never"
 
 machine_failed()
 {
@@ -44,7 +42,7 @@ wait_for()
 {
 	until said "$1" 2>/dev/null | grep >/dev/null .; do
 		kill -0 "$PID" 2>/dev/null || machine_failed "hv run has ended before: $1"
-		read -rt 0.1 -u 9 || true
+		sleep 0.1
 	done
 }
 
@@ -77,7 +75,7 @@ umount -l "$MNT" 2>/dev/null || true
 mount_volume
 until "$VMFS" exports --json "$IMG" | jq -e '.exports | length == 1' >/dev/null; do
 	kill -0 "$PID" 2>/dev/null || machine_failed "hv run has ended before its disk was served again"
-	read -rt 0.1 -u 9 || true
+	sleep 0.1
 done
 echo "folded again, while the guest goes on: the name by which it was served last is gone when it ends"
 equal "$("$VMFS" disk --json "$IMG" consolidate /data/data-000001.vmdk | jq -r .disk)" /data/data.vmdk "the disk"
@@ -100,7 +98,7 @@ wait_for '\(booted .*\)'
 read -ra children <"/proc/$PID/task/$PID/children" || true     # no end of line
 kill -KILL "$PID"       # its disks are still served then, to nobody
 wait "$PID" 2>/dev/null || true
-while kill -0 "${children[@]}" 2>/dev/null; do read -rt 0.1 -u 9 || true; done
+while kill -0 "${children[@]}" 2>/dev/null; do sleep 0.1; done
 for bus in vmx virtio; do
 	run --disk-bus "$bus"
 	wait_for '\(booted .*\)'
@@ -137,7 +135,7 @@ killed other
 mount_one other
 more_rounds
 more_rounds
-while kill -TERM "$PID" 2>/dev/null; do read -rt 0.5 -u 9 || true; done
+while kill -TERM "$PID" 2>/dev/null; do sleep 0.5; done
 wait "$PID" || true
 [ -z "$(said '\(FAILED.*\)')" ] || machine_failed "the guest has failed"
 "$FUSE" -u "$T/mnt-other"
@@ -150,7 +148,7 @@ pid=$(server_pid)
 kill_daemon "$pid"
 for _ in 1 2; do
 	kill -TERM "$PID"
-	read -rt 0.5 -u 9 || true
+	sleep 0.5
 done
 rc=0
 wait "$PID" || rc=$?

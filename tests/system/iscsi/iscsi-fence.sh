@@ -20,7 +20,7 @@ fencing() { "$VMFS" info --json --control-dir "$T/ctl-$1" "$URL/$LUN" | jq -r ".
 takes_over()
 {
 	until echo two 2>"$T/err" >>"$T/mnt-a/open"; do
-		read -rt 0.1 <> <(:) || true
+		sleep 0.1
 	done
 	equal "$(cat "$T/mnt-a/open")" "one
 two" "what the dead host left"

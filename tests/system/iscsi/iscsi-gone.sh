@@ -51,7 +51,7 @@ tgt --op new --mode target --tid 1 -T "$IQN:tgt"
 tgt --op bind --mode target --tid 1 -I ALL
 writes 1 &
 WRITER=$!
-until grep -q "no such unit" "$T/log-1"; do read -rt 0.05 <> <(:) || true; done
+until grep -q "no such unit" "$T/log-1"; do sleep 0.05; done
 tgt --op new --mode logicalunit --tid 1 --lun 1 -b "$T/a.img"
 tgt --op new --mode logicalunit --tid 1 --lun 2 -b "$T/b.img"
 wait "$WRITER"

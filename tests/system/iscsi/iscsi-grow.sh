@@ -48,7 +48,7 @@ grep -q "the volume has grown to" "$T/log-b" || fail "log: $(cat "$T/log-b")"
 kill -KILL "$(host_pid b)"
 until echo after 2>"$T/err" >"$T/mnt-a/after" && cat "$T/mnt-a/f" >/dev/null 2>"$T/err" &&
 	[ "$(keys 0)" = '[1,7]' ]; do
-	read -rt 0.1 <> <(:) || true
+	sleep 0.1
 done
 equal "$(keys 1)" '[1,7]' "the dead host is thrown out of both"
 host_forget b

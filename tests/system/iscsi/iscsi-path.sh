@@ -16,7 +16,7 @@ mkdir -p "$T/mnt"
 SERVER=$!
 until mountpoint -q "$MNT"; do
 	kill -0 "$SERVER" 2>/dev/null || fail "no mount: $(cat "$T/log")"
-	read -rt 0.05 <> <(:) || true
+	sleep 0.05
 done
 head -c 3000000 /dev/urandom >"$T/f"
 cp "$T/f" "$MNT/before"

@@ -10,8 +10,6 @@ command -v jq >/dev/null || skip "no jq"
 VDISK=$PWD/tools/vdisk
 LOAD=$PWD/bench/vhost-load
 SOCK=$T/disk.sock
-mkfifo "$T/never"
-exec 9<>"$T/never"
 
 disk()
 {
@@ -256,7 +254,7 @@ for ((k = 0; k < ${LUNETTE_LIVE_KILLS:-4}; k++)); do
 	3) "$VMFS" disk --vmx /vm/vm.vmx "$IMG" consolidate "$(named)" --link "$(named)" ;;
 	esac >"$T/op" 2>&1 &
 	op=$!
-	read -rt "0.0$((RANDOM % 100))" -u 9 || true
+	sleep "0.0$((RANDOM % 100))"
 	pid=$(server_pid)
 	kill_daemon "$pid"
 	wait "$op" || true

@@ -12,8 +12,6 @@ MNT2=$T/mnt2
 SOCK=$T/disk.sock
 VMX=$MNT/vm/vm.vmx
 mkdir "$MNT2"
-mkfifo "$T/never"
-exec 9<>"$T/never"
 
 until_true()
 {
@@ -22,7 +20,7 @@ until_true()
 	for ((i = 0; i < 1200; i++)); do
 		! "$@" 2>/dev/null || return 0
 		kill -0 "$PID" 2>/dev/null || { cat "$T/load"; fail "the client has ended"; }
-		read -rt 0.05 -u 9 || true
+		sleep 0.05
 	done
 	"$VMFS" exports "$IMG"
 	fail "never true: $*"

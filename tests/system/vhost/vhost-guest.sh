@@ -13,8 +13,6 @@ ${CC:-cc} -O2 -static -pthread -o "$T/program" "$SRC/bench/guest-check.c" 2>"$T/
 KILLS=${LUNETTE_GUEST_KILLS:-2}
 GUESTS="a b"
 declare -A QEMU READER
-mkfifo "$T/never"
-exec 9<>"$T/never"
 
 broken()
 {
@@ -46,7 +44,7 @@ until_checked()
 		[ "$(checked "$1")" -lt "$2" ] || return 0
 		! said "$1" '\(FAILED.*\)' | grep >/dev/null . || broken "guest $1 has failed"
 		kill -0 "${QEMU[$1]}" 2>/dev/null || broken "QEMU of guest $1 has ended"
-		read -rt 0.1 -u 9 || true
+		sleep 0.1
 	done
 	broken "guest $1 doesn't go on"
 }

@@ -8,8 +8,6 @@ for p in virsh libvirtd setpriv qemu-system-x86_64 jq; do
 	PATH=$PATH:/usr/sbin command -v "$p" >/dev/null || skip "no $p"
 done
 "$SRC/scripts/build-guest-image" "$PWD/guest" || exit $?
-mkfifo "$T/never"
-exec 9<>"$T/never"
 
 # a place that another user gets to, with short names: there are sockets in it
 U=$(mktemp -d /tmp/lunette-libvirt.XXXXXX)
@@ -60,13 +58,13 @@ DAEMON=$!
 for ((i = 0; i < 100; i++)); do
 	[ ! -S "$U/run/libvirt/libvirt-sock" ] || break         # virsh would start another one
 	kill -0 "$DAEMON" 2>/dev/null || { cat "$U/daemon.log"; skip "libvirtd doesn't run as an ordinary user here"; }
-	read -rt 0.1 -u 9 || true
+	sleep 0.1
 done
 as_user virsh -q -c qemu:///session create "$U/domain.xml" >"$T/out" 2>&1 || { cat "$T/out"; broken "virsh create"; }
 equal "$("$VMFS" exports --json "$IMG" | jq '.exports[0].connected')" true "connected"
 for ((i = 0; i < 900; i++)); do
 	as_user virsh -q -c qemu:///session domstate web01 >/dev/null 2>&1 || break
-	read -rt 0.1 -u 9 || true
+	sleep 0.1
 done
 tr -d '\r' <"$U/console" | grep >/dev/null '^LUNETTE-GUEST: data ok' || broken "no checksum on the console"
 "$VMFS" unexport "$IMG" /disk

@@ -9,8 +9,6 @@ command -v jq >/dev/null || skip "no jq"
 command -v python3 >/dev/null || skip "no python3"
 command -v qemu-system-x86_64 >/dev/null || skip "no qemu-system-x86_64"
 "$SRC/scripts/build-guest-image" "$PWD/guest" || exit $?
-mkfifo "$T/never"
-exec 9<>"$T/never"
 
 # start NAME OPTION...; the RAM's size is one with which QEMU 7.2 doesn't lose pages under TCG
 start()
@@ -43,7 +41,7 @@ wait_for()
 	until said "$@"; do
 		! said "$1" FAILED || broken "the guest has failed"
 		kill -0 "$MACHINE" || broken "QEMU has ended before $1 said: $2"
-		read -rt 0.1 -u 9 || true
+		sleep 0.1
 	done
 }
 

@@ -10,13 +10,6 @@ SOCK=$T/disk.sock
 LOAD=$PWD/bench/vhost-load
 MNT2=$T/mnt2
 mkdir "$MNT2"
-mkfifo "$T/never"
-exec 9<>"$T/never"
-
-pause()
-{
-	read -rt "$1" -u 9 || true
-}
 
 load()
 {
@@ -45,7 +38,7 @@ until_true()
 	for ((i = 0; i < 600; i++)); do
 		! "$@" 2>/dev/null || return 0
 		kill -0 "$PID" 2>/dev/null || { cat "$T/load"; fail "the client has ended"; }
-		pause 0.05
+		sleep 0.05
 	done
 	"$VMFS" exports "$IMG"
 	fail "never true: $*"
@@ -102,7 +95,7 @@ load --reconnect --seconds 100000
 until_true answered_more 500
 for i in 1 2 3; do
 	stop_process "$(server_pid)"
-	pause 1.6
+	sleep 1.6
 	kill -CONT "$(server_pid)"
 	until_true answered_more $(($(exported requests) + 300))
 done
