@@ -1,10 +1,48 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Access to the LUN that outlasts a restart of the array. */
+#include <glob.h>
+#include <stdlib.h>
+
 #include "qualify/private.h"
 
 #define RETRY_MS 200u
 #define CONFLICT_MS 1000u /* an unregistered device repeats a refused write for this long */
 #define LEAVE_MS 30000u
+
+/* A device-mapper device has no vendor or model, so @id becomes that of the first disk beneath it. */
+static int find_disk(struct bio_identity *id, struct err *err)
+{
+	char path[128];
+	glob_t slaves;
+	int r;
+
+	snprintf(path, sizeof(path), "/sys/class/block/%s/slaves/*", id->disk);
+	if (glob(path, 0, NULL, &slaves))
+		return 0;
+	snprintf(path, sizeof(path), "/dev%s", strrchr(slaves.gl_pathv[0], '/'));
+	globfree(&slaves);
+	r = bio_identity(path, "", id, err);
+	return r ? r : find_disk(id, err);
+}
+
+/* Reservations and resets apply to the whole LUN, whose other parts may be in use. */
+static int check_whole_lun(struct run *q)
+{
+	char path[128], sectors[32];
+	bool partial;
+	FILE *file;
+
+	snprintf(path, sizeof(path), "/sys/class/block/%s/size", q->identity.disk);
+	file = bio_info(q->dev)->is_block_device ? fopen(path, "re") : NULL;
+	if (!file)
+		return 0;
+	partial = fgets(sectors, sizeof(sectors), file) && strtoull(sectors, NULL, 10) * 512 > q->size_bytes;
+	fclose(file);
+	if (partial)
+		return err_set(q->err, ERR_REFUSED, "%s is only a part of a LUN; use a whole one",
+			       bio_info(q->dev)->name);
+	return 0;
+}
 
 static int open_device(struct run *q, unsigned flags, struct bio_identity *identity)
 {
@@ -16,7 +54,9 @@ static int open_device(struct run *q, unsigned flags, struct bio_identity *ident
 	if (q->volatile_keys)
 		params.flags |= BIO_OPEN_VOLATILE_PR;
 	r = bio_open(q->params->device, &params, &q->dev, q->err);
-	return r ? r : bio_identity(bio_info(q->dev)->name, "", identity, q->err);
+	if (!r)
+		r = bio_identity(bio_info(q->dev)->name, "", identity, q->err);
+	return r ? r : find_disk(identity, q->err);
 }
 
 static void close_device(struct run *q)
@@ -27,13 +67,14 @@ static void close_device(struct run *q)
 
 int qualify_open(struct run *q)
 {
-	const int r = open_device(q, 0, &q->identity);
+	int r = open_device(q, 0, &q->identity);
 
 	if (r)
 		return r;
 	q->size_bytes = bio_info(q->dev)->size_bytes;
 	q->write_cache = bio_info(q->dev)->write_cache;
-	return qualify_reopen(q);
+	r = check_whole_lun(q);
+	return r ? r : qualify_reopen(q);
 }
 
 /* The kernel caches a disk's identity, so a LUN that was gone must also have this host's record. */

@@ -5,6 +5,7 @@
 
 #include "qualify/private.h"
 
+#define UNREGISTER_MS 3000u
 #define TRIAL_BYTES (4 * MIB)
 
 /* Refuses the LUN if another host is active at @busy_step or later. */
@@ -102,30 +103,27 @@ static int erase_all(struct run *q)
 	return r;
 }
 
-/* Is member @i still at work?  The first has finished when it has erased its record.  1, 0, -errno */
-static int is_present(struct run *q, unsigned i)
-{
-	const int r = qualify_read_member(q, i);
-
-	if (r < 0)
-		return r;
-	if (i == 0 ? r : !q->member[i].left)
-		return 1;
-	return q->member[i].registered ? qualify_has_key(q, q->member[i].key) : 0;
-}
-
+/* The first member has finished when it has erased its record. */
 static int await_departure(struct run *q, unsigned i)
 {
-	const uint64_t begun = qualify_now_ms();
-	int r;
+	const struct member *m = &q->member[i];
+	uint64_t begun = qualify_now_ms();
 
-	while ((r = is_present(q, i)) > 0) {
-		/* The first host can preempt a key that is left over. */
+	for (;;) {
+		const int r = qualify_read_member(q, i);
+
+		if (r < 0)
+			return r;
+		if (i == 0 ? r == 0 : m->left)
+			break;
 		if (qualify_timed_out(q, begun))
-			return i && q->member[i].left ? 0 : -ETIMEDOUT;
+			return -ETIMEDOUT;
 		(void)qualify_sleep(q, POLL_MS);
 	}
-	return r;
+	begun = qualify_now_ms();
+	while (m->registered && qualify_has_key(q, m->key) && qualify_now_ms() - begun < UNREGISTER_MS)
+		(void)qualify_sleep(q, POLL_MS);
+	return 0;
 }
 
 /* No host returns before the LUN is blank, so the user can format it at once. */
@@ -142,8 +140,8 @@ static int leave(struct run *q)
 	q->self.left = true;
 	r = qualify_publish(q);
 	if (!r && q->index) {
-		r = unregister(q);
-		return r ? r : await_departure(q, 0);
+		(void)unregister(q); /* the first member preempts a key that stays, as on a failed path */
+		return await_departure(q, 0);
 	}
 	for (unsigned i = 1; i < q->members && !r; i++)
 		r = await_departure(q, i);
