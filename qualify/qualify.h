@@ -9,8 +9,9 @@
 #define QUALIFY_MAX_HOSTS 16u
 #define QUALIFY_NAME_BYTES 64
 #define QUALIFY_TEXT_BYTES 320
-#define QUALIFY_LIO_ADVICE \
-	"set emulate_tas=0 on the LIO backstore before exporting it; otherwise a host's recovery can take a minute"
+#define QUALIFY_LIO_ADVICE                                                                                       \
+	"set emulate_tas=0 on the LIO backstore before exporting it, and give all hosts the same CHAP account; " \
+	"otherwise a host's recovery can take a minute"
 
 /* ---- trials by one host ---- */
 
