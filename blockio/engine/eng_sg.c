@@ -53,6 +53,7 @@ struct sg_lun {
 	bool aptpl;
 	dev_t unverified;               /* a path that failed while it was being registered; 0: none */
 	bool known;                     /* it's open: what is said now may pass */
+	atomic_uint_least64_t answered_ns;
 	atomic_uint_least64_t gone_ns;  /* since when the unit says that it isn't there; 0: it doesn't */
 };
 
@@ -290,12 +291,15 @@ static int judge_gone(struct sg_lun *s)
 {
 	const uint64_t now = clock_boot_ns();
 	uint64_t since = 0;
+	bool starting;
 
 	if (!s->known)
 		return -ENODEV;
 	if (atomic_compare_exchange_strong(&s->gone_ns, &since, now))
 		since = now;
-	return now - since >= GONE_NS ? -ENODEV : -ENOLINK;
+	/* An owner sends heartbeats, so a long time without an answer was an outage. */
+	starting = bio_gate_has_owner(s->dev->gate) && since >= s->answered_ns + GONE_NS;
+	return now - since >= (starting ? SC_STARTUP_NS : GONE_NS) ? -ENODEV : -ENOLINK;
 }
 
 /* Each path reports a fence once.  If this open has not registered, the report is about an earlier one.
@@ -337,6 +341,7 @@ static int sg_run(void *ctx, struct sc_cmd *c, unsigned flags, unsigned session)
 		return s->place.mapped && !is_denied_everywhere(s) ? -ENOLINK : judge_gone(s);
 	if (atomic_load(&s->gone_ns))
 		atomic_store(&s->gone_ns, 0);
+	s->answered_ns = clock_boot_ns();
 	return 0;
 }
 

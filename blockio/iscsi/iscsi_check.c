@@ -95,7 +95,7 @@ void sess_note_ghosts(struct isess *s)
 
 static void checked(struct isess *s)
 {
-	s->gone_ns = 0;
+	s->gone_ns = s->down_ns = 0;
 	pthread_mutex_lock(&s->lock);
 	s->failures = 0;
 	s->reject = 0;

@@ -112,7 +112,9 @@ void sess_note_gone(struct isess *s)
 
 bool sess_is_gone(const struct isess *s, uint64_t now)
 {
-	return s->gone_ns && now - s->gone_ns >= s->lifetime;
+	const bool starting = s->down_ns && s->gone_ns >= s->down_ns + s->lifetime;
+
+	return s->gone_ns && now - s->gone_ns >= (starting ? SC_STARTUP_NS : s->lifetime);
 }
 
 static void session_down(struct isess *s)
@@ -120,6 +122,8 @@ static void session_down(struct isess *s)
 	uint64_t now = clock_boot_ns();
 	bool was_up = atomic_load(&s->state) == SESS_UP;
 
+	if (was_up)
+		s->down_ns = now;
 	if (!s->refused)
 		s->gone_ns = 0;         /* no answer says nothing */
 	else if (atomic_load(&s->known))

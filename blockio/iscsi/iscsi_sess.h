@@ -65,6 +65,7 @@ struct isess {
 	struct iscsi_context *ctx;
 	bool refused;                   /* the last login was, for good */
 	uint64_t gone_ns;               /* since when the target says that there's no such unit, or target; 0: it doesn't */
+	uint64_t down_ns;               /* since when the unit has been out of reach; 0: it is not */
 	bool broken;                    /* the connection is: drop it when libiscsi has returned */
 	bool dropping;
 	bool nameless;                  /* the target won't have a login with a name that stands for none */
@@ -131,7 +132,7 @@ uint64_t sess_next_overdue(const struct isess *s);      /* when there is somethi
 
 /*
  * Units and targets are away for a moment while an array starts, and say so as if it were for good.  So what was
- * there once is gone when it was said for as long as a command lives.
+ * there once is gone when it was said for as long as a command lives, or for SC_STARTUP_NS after an outage that long.
  */
 void sess_note_gone(struct isess *s);
 bool sess_is_gone(const struct isess *s, uint64_t now);

@@ -28,7 +28,7 @@ static int pr_out(struct sc_lun *lun, enum sc_pr_out what, uint64_t key, uint64_
 		sc_pr_out(&c, what, SC_PR_WR_EX_ALL, key, service_key, aptpl, param);
 		sc_data(&c, &iov, param);
 		r = sc_lun_run(lun, &c, SC_RUN_CHANGES | SC_RUN_ONCE | SC_RUN_RAW, v);
-		if (r != -EAGAIN || n == 16)
+		if ((r != -EAGAIN && c.sense.key != SC_KEY_HARDWARE) || n == 16)
 			return r;
 	}
 }

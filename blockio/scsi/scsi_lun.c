@@ -128,7 +128,8 @@ static int fetch_optional(struct sc_lun *lun, const struct sc_cmd *cmd, uint8_t 
 
 		memset(buf, 0, VPD_BYTES);
 		r = fetch(lun, &c, buf);
-		if (!is_unanswered(r) && r != -ENODEV && c.status != SC_RESERVATION_CONFLICT)
+		if (!is_unanswered(r) && r != -ENODEV && c.status != SC_RESERVATION_CONFLICT &&
+		    c.sense.key != SC_KEY_HARDWARE)
 			return r < 0 ? 0 : r;
 		sc_test_unit_ready(&c);
 		r = sc_lun_run(lun, &c, 0, NULL);

@@ -14,6 +14,9 @@ enum sc_status {
 };
 
 #define SC_KEY_ATTENTION 0x06            /* sense key of a unit attention */
+#define SC_KEY_HARDWARE 0x04             /* includes INTERNAL TARGET FAILURE, which is often transient */
+/* An array that returns from an outage may deny its LUNs for this long, while it imports its pools. */
+#define SC_STARTUP_NS 600000000000ull
 struct sc_sense {
 	uint8_t key, asc, ascq;
 	bool deferred;                  /* of an earlier command; this one was not carried out */
