@@ -30,17 +30,21 @@ class VM:
             raise Failed(f"the VM on {self.host.name} has lost data or got an error after {len(output) - 1} writes")
         return len(output)
 
+    def advance(self, writes):
+        seen = self.writes()
+        end = seen + writes
+        while seen < end:
+            pause(3)
+            seen += wait_for(f"write {seen + 1} of the VM on {self.host.name}", lambda: self.writes() - seen, pause=2)
+
     def verify(self):
         """Waits until the VM has read back everything that it has written so far."""
-        end = self.writes() + BLOCKS + 1
-        wait_for(f"the VM on {self.host.name} continues", lambda: self.writes() > end, pause=1)
+        self.advance(BLOCKS + 2)
 
     def stored(self, lun):
-        """The oldest write in the array's backing store."""
-        data = subprocess.run(["tools/vmfs", "cat", "--direct", lun, self.disk], capture_output=True).stdout
-        if not data:
-            return 0
-        return min(struct.unpack_from("<I", data, (1 + n) * BLOCK_BYTES)[0] for n in range(BLOCKS))
+        """The latest write in the array's backing store."""
+        data = subprocess.check_output(["tools/vmfs", "cat", lun, self.disk])
+        return max(struct.unpack_from("<I", data, (1 + n) * BLOCK_BYTES)[0] for n in range(BLOCKS))
 
     def stop(self):
         self.host.sh("kill $(cat /tmp/vm.pid)")
@@ -84,14 +88,14 @@ def power_cut(c, lio="", options="rw,fence=pr", cache=None, forget_keys=False):
     if cache:
         equal(info(a)["devices"][0]["write_cache"], cache, "the cache mode")
     vm = VM(a)
-    c.write(b)
-    c.goes_on(b)
-    vm.verify()
     before = keys(a)
+    vm.verify()
+    c.write(b)
+    c.goes_on(b, 4)
 
     def stop_with_unflushed_writes():
         c.target.qmp("stop")
-        unflushed = vm.writes() - (vm.stored(c.lun) + BLOCKS - 1)
+        unflushed = vm.writes() - vm.stored(c.lun)
         if unflushed > 0:
             say(f"{unflushed} acknowledged writes are only in the array's cache")
         else:
@@ -110,12 +114,13 @@ def power_cut(c, lio="", options="rw,fence=pr", cache=None, forget_keys=False):
     c.start_array()
     say("the array is back")
 
-    vm.verify()
-    c.goes_on(b)
+    c.goes_on(b, 4)
+    pages = c.stop(b)
+    vm.advance(2)
     b.fails(f"echo x >>{MOUNT}{vm.disk}", "busy")
     equal(keys(a), before, "keys")
     equal(json.loads(a.sh("vmfs san reservations --json " + a.dev))["type"], 7, "the reservation")
-    c.check(a, b.name, c.stop(b))
+    c.check(a, b.name, pages)
     finish(c, [a, b], [vm])
 
 
@@ -130,7 +135,8 @@ def late_write(c, tas, closed=False):
     b = c.start_third()
     c.mount(b, "rw,fence=pr")
     vms = [VM(a), VM(b)]
-    together(*[vm.verify for vm in vms])
+    for vm in vms:
+        vm.advance(2)
     dead.sh(f"dd if=/dev/zero of={MOUNT}/disk bs=1M count=1 conv=fsync")
     before = set(c.slots())
 
@@ -151,6 +157,8 @@ def late_write(c, tas, closed=False):
     a.until("test -e /tmp/taken")
     say("host1 has taken over")
     equal(b.sh(f"head -c 4096 {MOUNT}/disk | uniq"), "NEW\n", "the successor's data")
+    for host in a, b:
+        host.fails("grep 'cannot end the sessions' /tmp/vmfs.log")
     equal(len(before & set(c.slots())), 2, "hosts that have kept their slots")
     finish(c, [a, b], vms)
 

@@ -503,6 +503,7 @@ def late_path(c):
 
     b.sh("kill -STOP $(pidof vmfs-fuse)")
     c.alone(a)
+    a.fails("grep 'cannot end the sessions' /tmp/vmfs.log")
     b.sh(login + " --portal 10.1.0.1:3260")
     paths(b, 2)
     b.sh("kill -CONT $(pidof vmfs-fuse)")
