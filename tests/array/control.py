@@ -15,7 +15,7 @@ from medium import Medium
 from reservations import Reservations
 from unit import Rule
 
-SETTINGS = {"cache", "fua", "aptpl", "tas", "lio", "latency"}
+SETTINGS = {"cache", "fua", "aptpl", "tas", "lio", "latency", "groups"}
 
 
 class Network:
@@ -36,7 +36,8 @@ class Control:
         self.rng = random.Random(1)
 
     def set(self, **settings):
-        """cache, fua, aptpl, tas: 0 or 1 (default: 1); lio: 0 or 1 (default: 0); latency: seconds per command."""
+        """cache, fua, aptpl, tas: 0 or 1 (default: 1); lio: 0 or 1 (default: 0); latency: seconds per command;
+        groups: 1 or 2 portal groups (default: 2)."""
         for name, value in settings.items():
             if name not in SETTINGS:
                 raise ValueError(f"unknown setting {name}")

@@ -27,6 +27,7 @@ class Connection(asyncio.Protocol):
         self.unit = unit
         self.network = network
         self.portal = portal
+        self.group = portal % unit.groups + 1
         self.host = None
         self.nexus = None
         self.transport = None
@@ -85,7 +86,7 @@ class Connection(asyncio.Protocol):
             return
         answers = {key: ANSWERS.get(key, value) for key, value in offered.items() if key not in DECLARATIONS}
         if "TargetName" in offered:
-            answers["TargetPortalGroupTag"] = self.portal + 1
+            answers["TargetPortalGroupTag"] = self.group
         text = "".join(f"{key}={value}\0" for key, value in answers.items()).encode()
         isid = header[8:14]
         last = header[1] & FULL_FEATURE_PHASE == FULL_FEATURE_PHASE
@@ -100,8 +101,10 @@ class Connection(asyncio.Protocol):
 
     def reinstate(self, isid, then):
         """A login ends the earlier session of its nexus, and that session's commands."""
-        name = (self.host, self.keys["InitiatorName"], isid, self.portal)
-        self.nexus = self.unit.nexuses.setdefault(name, Nexus(self.host, self.portal))
+        port = f"{self.keys['InitiatorName']},i,0x{isid.hex()}"
+        # A recovering host logs in with the port of the dead one.
+        host = next((nexus.host for nexus in self.unit.nexuses.values() if nexus.port == port), self.host)
+        self.nexus = self.unit.nexuses.setdefault((port, self.group), Nexus(host, port, self.group))
         if self.nexus.connection:
             self.nexus.connection.close()
         self.nexus.connection = self

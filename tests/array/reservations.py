@@ -6,7 +6,8 @@ import status
 from status import Failure
 
 TYPE = 7
-READ_KEYS, READ_RESERVATION, REPORT_CAPABILITIES = range(3)
+ISCSI_PORT_ID = 0x45
+READ_KEYS, READ_RESERVATION, REPORT_CAPABILITIES, READ_FULL_STATUS = range(4)
 REGISTER, RESERVE, RELEASE, CLEAR, PREEMPT, PREEMPT_AND_ABORT, REGISTER_AND_IGNORE = range(7)
 
 
@@ -31,6 +32,8 @@ class Reservations:
             body = struct.pack(f">{len(self.keys)}Q", *self.keys.values())
         elif action == READ_RESERVATION:
             body = struct.pack("13xB2x", TYPE) if self.reserved else b""
+        elif action == READ_FULL_STATUS:
+            body = b"".join(map(self._describe, self.keys))
         else:
             raise Failure(status.INVALID_FIELD)
         return struct.pack(">II", self.generation, len(body)) + body
@@ -59,6 +62,12 @@ class Reservations:
         else:
             return self._preempt(nexus, action_key)
         return []
+
+    def _describe(self, nexus):
+        name = nexus.port.encode() + bytes(4 - len(nexus.port) % 4)
+        transport_id = struct.pack(">BxH", ISCSI_PORT_ID, len(name)) + name
+        return struct.pack(">Q4xBB4xHI", self.keys[nexus], self.reserved, TYPE * self.reserved, nexus.group,
+                           len(transport_id)) + transport_id
 
     def _register(self, nexus, key, aptpl):
         if key:

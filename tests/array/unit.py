@@ -12,11 +12,12 @@ from status import Failure
 
 
 class Nexus:
-    """One initiator port at one portal.  It outlives its connections."""
+    """One initiator port at one portal group.  It outlives its connections."""
 
-    def __init__(self, host, portal):
+    def __init__(self, host, port, group):
         self.host = host
-        self.portal = portal
+        self.port = port
+        self.group = group
         self.connection = None
         self.attentions = []
 
@@ -64,6 +65,7 @@ class Unit:
         self.cache = self.fua = self.aptpl = self.tas = True
         self.lio = False
         self.latency = 0.0
+        self.groups = 2
         self.nexuses = {}
         self.tasks = []
         self.rules = []
@@ -100,7 +102,9 @@ class Unit:
     def reset(self, sender, then):
         self.counts[sender.host]["reset"] += 1
         self.notify(status.UNIT_RESET)
-        self.abort(list(self.tasks), sender, then)
+        # LIO overlooks the commands of a connection that has closed.
+        self.abort([task for task in self.tasks if not (self.lio and task.connection.transport.is_closing())],
+                   sender, then)
 
     def drop_tasks(self):
         for task in list(self.tasks):
