@@ -52,6 +52,8 @@ enum mutation {
 	MUT_UNMAP_EARLY,                /* or before the transaction that freed it is durable */
 	/* of lockmgr/driver/mutex.c */
 	MUT_NO_MUTEX,                   /* an array's compare-and-write is taken for atomic */
+	/* of lockmgr/driver/elect.c */
+	MUT_NO_ELECTION,                /* two hosts recover at the same time */
 	MUT_COUNT
 };
 #ifdef MUTATIONS

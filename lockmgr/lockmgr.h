@@ -402,7 +402,8 @@ int lkm_set_journal(struct lkm *lkm, uint32_t addr, uint64_t voff, struct err *e
 int lkm_dead_hosts(struct lkm *lkm, struct lkm_host **hosts, struct err *err);
 /* Mark a dead slot with us as the replaying host (the death certificate), by compare-and-write from
  * @h's exact image; -ENOENT: it has left by itself; -EILSEQ if it changed: it is not dead; -EBUSY: somebody
- * holds its presence, or another host that may live replays it.  May be repeated.  Durable on return. */
+ * holds its presence, or another host that may live replays it or was given it.  May be repeated.
+ * Durable on return. */
 int lkm_recover_begin(struct lkm *lkm, const struct lkm_host *h, struct err *err);
 /* After replay, its in-place writes flushed: from here on lkm_lock() takes this incarnation's locks
  * as finished, though its slot is not free yet, so that the recoverer can finish what it began.

@@ -19,7 +19,6 @@ void recover_init(struct recover_core *c)
 	c->presence = false;
 	c->why = 0;
 	c->prior = 0;
-	c->hardened = false;
 }
 
 static struct core_out end(struct recover_core *c, int result)
@@ -79,6 +78,26 @@ static struct core_out mark(struct recover_core *c, const struct core_in *in)
 	return send(c, in);
 }
 
+/* The new stamp keeps an earlier assignment of unknown outcome from matching later. */
+static struct core_out assign(struct recover_core *c, const struct core_in *in)
+{
+	c->hb.replay_host = c->recoverer.owner;
+	c->hb.replay_hb = c->recoverer.hb_addr;
+	c->hb.replay_gen = c->recoverer.hb_gen;
+	c->hb.stamp_us++;
+	/* REC_BEGIN took the presence byte, which the other host will need. */
+	c->presence = !core_marked_by(&c->hb, &c->self);
+	return send(c, in);
+}
+
+static struct core_out assigned(struct recover_core *c)
+{
+	if (core_marked_by(&c->hb, &c->self))
+		return end(c, 0);
+	return end(c, err_set(c->err, ERR_BUSY, "heartbeat slot %u: its recovery was passed to the host in slot %u",
+			      c->slot, (unsigned)((c->hb.replay_hb - c->rg->off) / c->rg->stride)));
+}
+
 static struct core_out free_slot(struct recover_core *c, const struct core_in *in)
 {
 	c->hb.in_use = c->hb.has_ext = false;
@@ -97,6 +116,17 @@ static struct core_out not_ours(struct recover_core *c)
 			      "heartbeat slot %u is not marked as ours to recover", c->slot));
 }
 
+/* Before we are the recoverer: then all that were so earlier write no more.  The last one's slot is in `new`. */
+static struct core_out fence_recoverer(struct recover_core *c, const struct core_in *in)
+{
+	const uint64_t at = c->hb.replay_hb;
+
+	c->prior = MUTATED(TAKEOVER_MARK_FIRST) ? at : 0;
+	if (c->prior || MUTATED(NO_TAKEOVER_PREEMPT))
+		return mark(c, in);
+	return kill_host(c, REC_AT_KILL_RECOVERER, (unsigned)((at - c->rg->off) / c->rg->stride), c->new);
+}
+
 /* The slot of the host that has marked it is in `found`. */
 static struct core_out at_recoverer(struct recover_core *c, const struct core_in *in)
 {
@@ -112,19 +142,16 @@ static struct core_out at_recoverer(struct recover_core *c, const struct core_in
 		return end(c, err_set(c->err, ERR_BUSY, "heartbeat slot %u: the host in slot %u "
 				      "recovers it", c->slot,
 				      (unsigned)((at - c->rg->off) / c->rg->stride)));
-	/* Its key may be preempted only under a durable mark, and a third host wrote this one. */
-	if (r.in_use && r.gen == c->hb.replay_gen && core_is_marked(&r) && !c->hardened) {
-		c->hardened = true;
-		c->state = REC_AT_HARDEN;
-		return (struct core_out){ .act = CORE_FLUSH };
-	}
-	/* Before we are its recoverer: then all that were so earlier write no more.  One whose
-	 * incarnation is finished was fenced or has left. */
-	c->prior = MUTATED(TAKEOVER_MARK_FIRST) && r.in_use && r.gen == c->hb.replay_gen ? at : 0;
-	if (r.in_use && r.gen == c->hb.replay_gen && !c->prior && !MUTATED(NO_TAKEOVER_PREEMPT))
-		return kill_host(c, REC_AT_KILL_RECOVERER, (unsigned)((at - c->rg->off) / c->rg->stride),
-				 c->found);
-	return mark(c, in);
+	/* One whose incarnation is finished was fenced or has left. */
+	if (!r.in_use || r.gen != c->hb.replay_gen)
+		return mark(c, in);
+	memcpy(c->new, c->found, sector_of(c));
+	if (r.ext.mode != LKM_FENCE_PR || !core_is_marked(&r))
+		return fence_recoverer(c, in);
+	/* Its key may be preempted only under a durable mark.  A third host wrote this one, so write it again. */
+	c->state = REC_AT_HARDEN;
+	return (struct core_out){ .act = CORE_CAW, .voff = at, .len = sector_of(c), .expect = c->new, .image = c->new,
+				  .buf = c->found, .fua = true };
 }
 
 /* The slot was read into `old`. */
@@ -189,6 +216,8 @@ static struct core_out at_slot(struct recover_core *c, const struct core_in *in)
 		return end(c, 0);       /* freed before */
 	if (!is_marked_by_us(c))
 		return not_ours(c);
+	if (c->op == REC_ASSIGN)
+		return assign(c, in);
 	return c->op == REC_END ? free_slot(c, in) : end(c, 0);
 }
 
@@ -211,6 +240,8 @@ static struct core_out at_cas(struct recover_core *c, const struct core_in *in)
 		}
 		return fence(c);
 	}
+	if (c->op == REC_ASSIGN)
+		return assigned(c);
 	c->state = REC_AT_DROP;
 	return (struct core_out){ .act = CORE_PRESENCE_DROP, .slot = c->slot };
 }
@@ -239,7 +270,7 @@ struct core_out recover_step(struct recover_core *c, const struct core_in *in)
 	case REC_AT_RECOVERER:
 		return at_recoverer(c, in);
 	case REC_AT_HARDEN:
-		return in->result ? end(c, in->result) : read_slot(c);
+		return in->result ? end(c, in->result) : fence_recoverer(c, in);
 	case REC_AT_CAS:
 		return at_cas(c, in);
 	case REC_AT_KILL:

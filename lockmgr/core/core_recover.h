@@ -11,6 +11,7 @@
 enum rec_op {
 	REC_BEGIN,
 	REC_CHECK,                      /* is it (still) marked by us? */
+	REC_ASSIGN,                     /* replace our mark by that of `recoverer`; -EBUSY if that is another host */
 	REC_END,
 };
 enum rec_state {
@@ -32,12 +33,12 @@ struct recover_core {
 	bool gone;
 	bool recoverer_gone;            /* known to be dead is also the host which has marked it */
 	bool caw_fragile;               /* its last beat may have undone the mark (struct lkm_io) */
+	struct core_self recoverer;     /* REC_ASSIGN */
 	struct err *err;                /* may be NULL */
 	uint8_t *old, *new, *found;     /* sectors */
 	/* state */
 	enum rec_state state;
 	struct hb hb;                   /* `old`, decoded */
-	bool hardened;                  /* the mark on the earlier recoverer has been flushed */
 	bool presence;
 	int why;
 	uint64_t prior;

@@ -83,7 +83,8 @@ static void free_sectors(struct lkm *lkm)
 	bool stuck = false;
 
 	for (unsigned i = 0; i < LKM_MAX_JOBS; i++)
-		stuck |= lkm->jobs[i].state == JOB_RUNNING && now > lkm->jobs[i].begun_ns + STUCK_NS;
+		stuck |= (lkm->jobs[i].state == JOB_RUNNING || lkm->jobs[i].state == JOB_CLAIMED) &&
+			 now > lkm->jobs[i].begun_ns + STUCK_NS;
 	if (!stuck || !lkm_lease_ok(lkm))
 		return;
 	for (uint32_t i = observe_dead(o, 0); i != UINT32_MAX; i = observe_dead(o, i + 1)) {
@@ -175,21 +176,24 @@ int lkm_hosts(struct lkm *lkm, struct lkm_host_view **views, struct err *err)
 	return r ? r : (int)n;
 }
 
-void lkm_job_begun(struct lkm *lkm, unsigned slot, uint64_t gen)
+bool lkm_job_claim(struct lkm *lkm, unsigned slot, uint64_t gen)
 {
 	struct lkm_job *j;
+	bool taken;
 
 	pthread_mutex_lock(&lkm->watch_mtx);
 	j = find_job(lkm, slot);
+	taken = j && (j->state == JOB_RUNNING || j->state == JOB_TOLD);
 	if (!j)
 		j = new_job(lkm);
-	if (j) {
-		j->state = JOB_TOLD;
+	if (j && !taken) {
+		j->state = JOB_CLAIMED;
 		j->slot = slot;
 		j->gen = gen;
 		j->begun_ns = clock_boot_ns();
 	}
 	pthread_mutex_unlock(&lkm->watch_mtx);
+	return !taken;
 }
 
 uint64_t lkm_job_end(struct lkm *lkm, unsigned slot)
@@ -213,7 +217,7 @@ void lkm_recover_failed(struct lkm *lkm, const struct lkm_host *h)
 
 	pthread_mutex_lock(&lkm->watch_mtx);
 	j = find_job(lkm, h->slot);
-	if (j && j->state == JOB_TOLD)
+	if (j && (j->state == JOB_TOLD || j->state == JOB_CLAIMED))
 		j->state = JOB_NONE;    /* the next round finds it again */
 	lkm_count(&lkm->counters, COUNT_TAKEOVERS_FAILED, 1);
 	pthread_mutex_unlock(&lkm->watch_mtx);
@@ -257,6 +261,8 @@ static void run_job(struct lkm *lkm, struct lkm_job *j)
 	if (!r)
 		r = lkm_recover_run(lkm, REC_BEGIN, h.slot, h.hb.gen, h.image, false, false,
 				    lkm->job_mem, &err);
+	if (!r)
+		r = lkm_recover_elect(lkm, &h, &err);
 	pthread_mutex_lock(&lkm->watch_mtx);
 	j->state = r ? JOB_NONE : JOB_TOLD;
 	pthread_mutex_unlock(&lkm->watch_mtx);

@@ -70,7 +70,7 @@ static void free_lkm(struct lkm *lkm)
 	mem_free(lkm->image);
 	mem_free(lkm->found);
 	mem_free(lkm->dead);
-	mem_free(lkm->replayed);
+	mem_free(lkm->recoveries);
 	mem_free(lkm);
 }
 

@@ -145,10 +145,11 @@ void lkm_count_caw(struct lkm_counters *c, uint64_t ns, int result);
 #define LKM_MAX_ORPHANS 512
 #define LKM_MAX_JOBS 64
 
-struct lkm_incarnation { uint64_t hb_addr, hb_gen; };
+/* A dead incarnation for which this host may have written. */
+struct lkm_recovery { uint64_t hb_addr, hb_gen; bool replayed; };
 
 /* A host to recover while we run. */
-enum job_state { JOB_NONE, JOB_QUEUED, JOB_RUNNING, JOB_TOLD };
+enum job_state { JOB_NONE, JOB_QUEUED, JOB_RUNNING, JOB_TOLD, JOB_CLAIMED };
 struct lkm_job {
 	enum job_state state;
 	unsigned slot;
@@ -218,8 +219,8 @@ struct lkm {
 
 	struct lkm_host *dead;                  /* seen at join, not yet recovered */
 	unsigned n_dead;
-	struct lkm_incarnation *replayed;       /* mtx: marked by us and replayed */
-	unsigned n_replayed;
+	struct lkm_recovery *recoveries;        /* mtx */
+	unsigned n_recoveries;
 
 	/* the observer and the thread that tells events and recovers; neither delays a beat */
 	pthread_t watch_thread, event_thread;
@@ -256,9 +257,9 @@ void lkm_watch_stop(struct lkm *lkm);
 void lkm_watch_free(struct lkm *lkm);
 /* Something happened that the event thread tells. */
 void lkm_watch_poke(struct lkm *lkm);
-/* The owner recovers this slot by itself; the recovery of this slot has ended. */
-void lkm_job_begun(struct lkm *lkm, unsigned slot, uint64_t gen);
-/* For how long it was under way, in ms. */
+/* The owner recovers this slot by itself.  False: the event thread already does. */
+bool lkm_job_claim(struct lkm *lkm, unsigned slot, uint64_t gen);
+/* The recovery of this slot has ended.  Returns for how long it was under way, in ms. */
 uint64_t lkm_job_end(struct lkm *lkm, unsigned slot);
 /* Wait on @cond for a time of CLOCK_BOOTTIME, about; mtx held. */
 void lkm_wait_until(pthread_cond_t *cond, pthread_mutex_t *mtx, uint64_t at_ns);
@@ -266,6 +267,11 @@ void lkm_wait_until(pthread_cond_t *cond, pthread_mutex_t *mtx, uint64_t at_ns);
 int lkm_gate(struct lkm *lkm, struct err *err);
 /* A worker's command ended like this. */
 void lkm_progress(struct lkm *lkm, int result);
+/* After REC_BEGIN.  0: this host replays @h; -EBUSY: it was passed to another. */
+int lkm_recover_elect(struct lkm *lkm, const struct lkm_host *h, struct err *err);
+int lkm_recover_assign(struct lkm *lkm, const struct lkm_host *h, const struct core_self *recoverer, struct err *err);
+/* NULL if there is none; mtx held. */
+struct lkm_recovery *lkm_find_recovery(struct lkm *lkm, uint64_t hb_addr, uint64_t hb_gen);
 /* Was this incarnation replayed by us (lkm_recover_replayed)? */
 bool lkm_was_replayed(struct lkm *lkm, uint64_t hb_addr, uint64_t hb_gen);
 /* Free our slot (thread stopped). */

@@ -107,6 +107,7 @@ static void start(struct fiber *f, struct host *h, enum task_kind task, void (*c
 	lkm->rg = S.rg;
 	lkm->mode = S.cfg.mode;
 	lkm->slot = h->slot;
+	lkm->beat_ms = S.beat_ms;
 	lkm->slot_voff = h->slot_addr;
 	lkm->gen = h->gen;
 	lkm->owner = h->owner;
@@ -167,7 +168,7 @@ void blocking_end(struct host *h)
 		pthread_mutex_destroy(&lkm->watch_mtx);
 		pthread_cond_destroy(&lkm->cond);
 		lkm_mutex_fini(lkm);
-		mem_free(lkm->replayed);
+		mem_free(lkm->recoveries);
 	}
 	memset(lkm, 0, sizeof(*lkm));
 	n->leaves = NULL;
@@ -380,7 +381,7 @@ int lkm_scan(const struct lkm_io *io, const struct lkm_region *rg, struct lkm_ho
 		n += !hb_decode(buf + i * rg->stride, HB_BYTES, rg->off + i * rg->stride, &h[n].hb, NULL) &&
 		     h[n].hb.in_use;
 	}
-	*hosts = h;
+	*hosts = r ? NULL : h;
 	if (r)
 		mem_free(h);
 	return r ? r : n;
@@ -399,7 +400,7 @@ void work_says(struct host *h, struct hb_disk *image)
 void work_heard(struct host *h) { host_lkm(h)->mutex.heard = nodes[h->id].said; }
 
 /* Of the thread that watches: journal.c does its work. */
-void lkm_job_begun(struct lkm *lkm, unsigned slot, uint64_t gen) { (void)lkm; (void)slot; (void)gen; }
+bool lkm_job_claim(struct lkm *lkm, unsigned slot, uint64_t gen) { (void)lkm; (void)slot; (void)gen; return true; }
 uint64_t lkm_job_end(struct lkm *lkm, unsigned slot) { (void)lkm; (void)slot; return 0; }
 bool lkm_known_dead(const struct lkm *lkm, const struct lkm_host *h) { (void)lkm; (void)h; return false; }
 int lkm_scan_slot(const struct lkm_io *io, const struct lkm_region *rg, unsigned slot, struct lkm_host *h,

@@ -311,6 +311,7 @@ static void take_over(struct host *h, struct lkm_host *dead)
 	int r = 0;
 
 	oracle_replay(h, dead->slot, dead->hb.gen);
+	oracle_sole_recoverer(h, dead->slot);
 	S.recoveries++;
 	if (MUTATED(FREE_FIRST))
 		lkm_recover_end(lkm, dead, &err);
@@ -341,7 +342,8 @@ static void recover(struct host *h)
 		h->rec.slot = dead.slot;        /* whose writes these are */
 		h->rec.gen = dead.hb.gen;
 		if (!lkm_recover_run(host_lkm(h), REC_BEGIN, dead.slot, dead.hb.gen, dead.image, false, false,
-				     NULL, NULL))
+				     NULL, NULL) &&
+		    (MUTATED(NO_ELECTION) || !lkm_recover_elect(host_lkm(h), &dead, NULL)))
 			take_over(h, &dead);
 	}
 }

@@ -75,6 +75,7 @@ static const char *const mutation_names[] = {
 	[MUT_UNMAP_UNLOCKED] = "unmap-unlocked",
 	[MUT_UNMAP_EARLY] = "unmap-early",
 	[MUT_NO_MUTEX] = "no-mutex",
+	[MUT_NO_ELECTION] = "no-election",
 };
 
 uint64_t rnd(uint64_t n)
@@ -275,6 +276,7 @@ static void set_up(const struct config *cfg, bool trace_it)
 	memset(S.presence, 0, sizeof(S.presence));
 	memset(S.changed_ns, 0, sizeof(S.changed_ns));
 	memset(S.replayed_gen, 0, sizeof(S.replayed_gen));
+	memset(S.replayer, 0, sizeof(S.replayer));
 	memset(S.done_gen, 0, sizeof(S.done_gen));
 	memset(S.landed, 0, sizeof(S.landed));
 	history_start();

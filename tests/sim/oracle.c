@@ -205,6 +205,30 @@ void oracle_replay(const struct host *h, unsigned slot, uint64_t gen)
 		S.replayed_gen[slot] = gen;
 }
 
+static bool is_unmarked(const struct core_self *who)
+{
+	struct hb hb;
+
+	return slot_now(slot_of(who->hb_addr), &hb) && hb.in_use && hb.gen == who->hb_gen && !core_is_marked(&hb);
+}
+
+/* I10: two recoverers could each wait for a lock of the other's dead host. */
+void oracle_sole_recoverer(const struct host *h, unsigned slot)
+{
+	struct hb hb;
+
+	if (!is_unmarked(&h->watch.self))
+		return;
+	S.replayer[slot] = h->watch.self;
+	for (unsigned i = 0; i < S.rg.slots; i++) {
+		const struct core_self *other = &S.replayer[i];
+
+		if (other->hb_addr && other->hb_addr != h->slot_addr && is_unmarked(other) && slot_now(i, &hb) &&
+		    hb.gen == S.replayed_gen[i] && core_marked_by(&hb, other))
+			fail("I10: host %d recovers slot %u while another host recovers slot %u", h->id, slot, i);
+	}
+}
+
 /* Does the host really own what it has read under?  If not, what it reads does not matter: it can't
  * write (PR, FILE). */
 bool oracle_owns(const struct host *h, int set)

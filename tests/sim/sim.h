@@ -288,6 +288,7 @@ struct sim {
 	uint64_t changed_ns[MAX_SLOTS]; /* when the slot's image last changed */
 	uint64_t replayed_gen[MAX_SLOTS];       /* generation whose replay has begun */
 	uint64_t done_gen[MAX_SLOTS];           /* ... has ended (lkm_recover_replayed()) */
+	struct core_self replayer[MAX_SLOTS];   /* that began the last replay */
 	struct ghost ghost[N_SETS];
 	uint32_t submit_ms, watchdog_ms, io_ms, lease_ms, beat_ms;
 	char failure[400];
@@ -389,6 +390,7 @@ void oracle_found(const struct host *h, int set, uint64_t counter);
 bool oracle_lock(int set, struct lock_rec *l);
 bool oracle_owns(const struct host *h, int set);        /* by what is on the disk */
 void oracle_replay(const struct host *h, unsigned slot, uint64_t gen);
+void oracle_sole_recoverer(const struct host *h, unsigned slot);
 void oracle_beat(struct host *h);
 void oracle_stays(const struct host *h);
 bool oracle_clean(void);                /* no dead host waits for its recovery */

@@ -159,8 +159,7 @@ inline recover()
 	:: change(1, MARK, 0, 1)
 	:: atomic { MAY_READ(1); cache[MARK] = 1 }      /* it reads a third host's mark, which is not yet durable */
 #ifndef BUG_SOFT_MARK
-	   atomic { MAY_WRITE(1); flush(1) }
-	   MAY_READ(1) && cache[MARK]
+	   change(1, MARK, 1, 1)
 #endif
 	fi;
 	atomic {

@@ -271,6 +271,91 @@ START_TEST(a_host_that_dies_is_recovered_while_others_run)
 }
 END_TEST
 
+/* Host a recovers slot 40.  Returns the dead hosts of slots 40 and 41. */
+static struct lkm_host *begin_one_of_two(void)
+{
+	struct lkm_host *dead;
+
+	fake_slot_use(&disk, 40, 9, true, dead_pid());
+	fake_slot_use(&disk, 41, 9, true, dead_pid());
+	params.beat_ms = 20;
+	params.lease_ms = 60000;
+	join_two();
+	ck_assert_int_eq(lkm_dead_hosts(a, &dead, &e), 2);
+	ck_assert_int_eq(lkm_recover_begin(a, &dead[0], &e), 0);
+	return dead;
+}
+
+START_TEST(a_second_dead_host_goes_to_the_same_recoverer)
+{
+	MEM_AUTO struct lkm_host *dead = begin_one_of_two();
+
+	ck_assert_int_eq(lkm_recover_begin(b, &dead[1], &e), -EBUSY);
+	ck_assert_uint_eq(fake_slot(&disk, 41).replay_hb, lkm_slot_voff(a));
+	ck_assert_int_eq(lkm_recover_replayed(b, &dead[1], &e), -EILSEQ);
+	ck_assert_int_eq(lkm_recover_begin(a, &dead[1], &e), 0);
+	for (int i = 0; i < 2; i++)
+		ck_assert_int_eq(lkm_recover_end(a, &dead[i], &e), 0);
+	leave_two();
+}
+END_TEST
+
+START_TEST(a_late_command_does_not_pass_on_a_recovery_that_has_begun)
+{
+	MEM_AUTO struct lkm_host *dead = begin_one_of_two();
+
+	fake_plan(&other, 0, FAKE_LATE, FAKE_CAS, slot_voff(41), 1, 1, 5);
+	ck_assert_int_eq(lkm_recover_begin(b, &dead[1], &e), -ETIMEDOUT);
+	ck_assert_int_eq(lkm_recover_end(a, &dead[0], &e), 0);
+	ck_assert_int_eq(lkm_recover_begin(b, &dead[1], &e), 0);
+	ck_assert(!fake_land(&other));
+	ck_assert_int_eq(lkm_recover_end(b, &dead[1], &e), 0);
+	leave_two();
+}
+END_TEST
+
+static pthread_t mounting_thread;
+
+/* Holds the mounting thread after its mark, until the observer has seen that mark several times. */
+static void stall_after_mark(void *arg, enum fake_op op, uint64_t voff)
+{
+	uint64_t first = 0, rounds = 0;
+
+	(void)arg;
+	(void)op;
+	(void)voff;
+	if (!pthread_equal(pthread_self(), mounting_thread) || !fake_slot(&disk, 40).replay_hb)
+		return;
+	while (rounds < first + 5) {
+		usleep(1000);
+		pthread_mutex_lock(&a->watch_mtx);
+		rounds = a->observe.rounds;
+		pthread_mutex_unlock(&a->watch_mtx);
+		if (!first)
+			first = rounds;
+	}
+}
+
+START_TEST(the_observer_leaves_a_slot_to_the_mount_that_recovers_it)
+{
+	struct lkm_params p = quick(&host);
+	MEM_AUTO struct lkm_host *dead = NULL;
+
+	p.lease_ms = 60000;
+	seen.dead = 0;
+	mounting_thread = pthread_self();
+	fake_slot_use(&disk, 40, 9, true, dead_pid());
+	ck_assert_int_eq(lkm_join(&p, &a, &e), 0);
+	ck_assert_int_eq(lkm_dead_hosts(a, &dead, &e), 1);
+	fake_hook(&host, stall_after_mark, NULL);
+	ck_assert_int_eq(lkm_recover_begin(a, &dead[0], &e), 0);
+	fake_hook(&host, NULL, NULL);
+	ck_assert_int_eq(lkm_recover_end(a, &dead[0], &e), 0);
+	ck_assert_int_eq(lkm_leave(a, &e), 0);
+	ck_assert_int_eq(seen.dead, 0);
+}
+END_TEST
+
 START_TEST(a_lock_of_unknown_outcome_is_given_back_unasked)
 {
 	struct lkm_params p = quick(&host), q = quick(&other);
@@ -343,6 +428,9 @@ int main(void)
 	tcase_add_test(t, a_waiter_leaves_a_hint);
 	tcase_add_test(t, a_lock_is_known_as_ours_with_a_hint_in_it);
 	tcase_add_test(t, a_host_that_dies_is_recovered_while_others_run);
+	tcase_add_test(t, a_second_dead_host_goes_to_the_same_recoverer);
+	tcase_add_test(t, a_late_command_does_not_pass_on_a_recovery_that_has_begun);
+	tcase_add_test(t, the_observer_leaves_a_slot_to_the_mount_that_recovers_it);
 	tcase_add_test(t, a_lock_of_unknown_outcome_is_given_back_unasked);
 	tcase_add_test(t, who_is_marked_learns_that_it_is_over);
 	suite_add_tcase(s, t);
