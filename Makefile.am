@@ -39,6 +39,7 @@ include fsck/module.am
 include snapshot/module.am
 include mount/module.am
 include hv-core/module.am
+include qualify/module.am
 include vmops/module.am
 include hostd/module.am
 include cluster/module.am
