@@ -7,7 +7,7 @@ import time
 from lab import BEAT, HOSTS, LEASE
 
 WEIGHTS = {"cache_loss": 5, "lost_keys": 3, "errors": 4, "failover": 2, "portal_loss": 1, "slow_write": 1,
-           "growth": 1, "kill": 1, "stop": 1, "late_write": 1, "late_unmap": 1}
+           "growth": 1, "kill": 1, "stop": 1, "two_deaths": 1, "late_write": 1, "late_unmap": 1}
 ERRORS = ["04/44/00", "0b/47/00", "02/04/01", "02/04/0a", "06/29/00", "busy", "task-set-full", "task-aborted"]
 WRITE_ERRORS = ["03/0c/00", "07/27/00", "deferred:03/0c/00"]
 CHANGES = "write,ats,flush,write_same,unmap"
@@ -141,6 +141,13 @@ class Faults:
 
     def stop(self):
         self.strike(self.choose_host(), signal.SIGSTOP)
+
+    def two_deaths(self):
+        """Both mount again at once, and compete to recover the two slots."""
+        self.wait_for_all_hosts()
+        for host in self.rng.sample(HOSTS, 2):
+            self.lab.current[host].doomed = True
+            self.lab.current[host].daemon.kill()
 
     def die_with(self, ops):
         """The command would execute after a successor has taken over."""
