@@ -192,7 +192,7 @@ class Cluster:
     def logout(self, m):
         m.sh("vmfs san logout " + ARRAY)
         equal(json.loads(m.sh("vmfs san list --json"))["sessions"], [], "sessions")
-        m.until("! ls /dev/disk/by-id/dm-uuid-mpath-* 2>/dev/null")
+        m.until("multipath -F; ! ls /dev/disk/by-id/dm-uuid-mpath-*")  # a map stays if udev had it open
         m.dev = None
 
     # ---- volumes ----

@@ -401,7 +401,7 @@ def grow(c):
 
 
 def grow_partition(c):
-    """A read-only mount of a partition follows, on a map and on a single path.  The LUN grows before the mount."""
+    """A read-only mount follows, on a partition of a map or a path.  The writer mounts after the LUN grew."""
     a, b = c.host[1], c.host[2]
     c.login_all()
     a.sh("vmfs format --force --whole-disk --version 5 " + a.dev)
@@ -413,8 +413,10 @@ def grow_partition(c):
         c.mount(a, "rw,fence=pr")
         name = "%s/%d" % (MOUNT, os.path.getsize(c.lun))
         a.sh("fallocate -l %dM %s.filler" % (free_blocks(a) - 2, name))
-        a.sh("vmfs grow --partition %s && seq 600000 | dd of=%s bs=1M iflag=fullblock conv=fsync" % (MOUNT, name))
-        b.until("seq 600000 | cmp - " + name)
+        a.sh("vmfs grow --partition " + MOUNT)
+        digest = a.sh("head -c 3000000 /dev/urandom | tee /tmp/data | md5sum").split()[0]
+        a.sh("dd if=/tmp/data of=%s bs=1M conv=fsync" % name)
+        b.until("dd if=%s bs=1M | md5sum | grep %s" % (name, digest))
         c.both(c.leave)
         say("followed on " + partition)
     c.end()
