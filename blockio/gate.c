@@ -312,8 +312,10 @@ static void log_open(struct bio_gate *g, uint64_t rewritten)
 static int verify_contents(struct bio_gate *g, uint64_t epoch, struct err *err)
 {
 	const uint64_t before = g->rewritten;
-	int r = g->has_owner ? g->owner.verify_locks(g->owner.ctx, g->dev, err) : 0;
+	int r = g->ops->drain ? g->ops->drain(g->ctx, err) : 0;
 
+	if (!r && g->has_owner)
+		r = g->owner.verify_locks(g->owner.ctx, g->dev, err);
 	if (!r)
 		r = restore_cache(g, epoch, err);
 	if (r == -EBADE && g->has_owner) {

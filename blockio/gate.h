@@ -27,6 +27,8 @@ struct bio_gate_ops {
 	int (*find_key)(void *ctx, enum bio_gate_key *key, struct err *err);
 	int (*restore_key)(void *ctx, struct err *err);
 	void (*remove_key)(void *ctx);
+	/* Waits for this host's writes on sessions that have failed.  Optional. */
+	int (*drain)(void *ctx, struct err *err);
 	/* Looks for discontinuities that no command has reported; without @exact it may skip that.  Optional. */
 	void (*poll)(void *ctx, bool exact);
 };

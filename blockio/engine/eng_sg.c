@@ -403,6 +403,13 @@ static int restore_key(void *ctx, struct err *err)
 	return sc_lun_restore_key(&s->lun, err);
 }
 
+static int drain(void *ctx, struct err *err)
+{
+	const struct sg_lun *s = ctx;
+
+	return sc_lun_is_lio(&s->lun) ? sg_drain_failed_paths(s->rdev, s->lun.name, err) : 0;
+}
+
 static void poll_paths(void *ctx, bool exact)
 {
 	sg_watch_poll(((struct sg_lun *)ctx)->watch, exact);
@@ -420,7 +427,7 @@ static int add_gate(struct sg_lun *s, unsigned flags, struct err *err)
 {
 	static const struct bio_gate_ops ops = {
 		.verify_lun = verify_lun, .find_key = sc_lun_find_key, .restore_key = restore_key,
-		.remove_key = sc_lun_remove_key, .poll = poll_paths,
+		.remove_key = sc_lun_remove_key, .drain = drain, .poll = poll_paths,
 	};
 	struct bio_gate_params params = {
 		.ops = &ops, .ctx = s, .lifetime_ms = TIMEOUT_MS, .write_back = flags & BIO_OPEN_WRITE_BACK,

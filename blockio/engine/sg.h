@@ -41,6 +41,8 @@ bool sg_attribute_read(dev_t rdev, const char *name, char *text, size_t size);
 int sg_reset_lun(dev_t rdev, const char *name, struct err *err);
 int sg_end_sessions(dev_t rdev, const char *name, unsigned path, const struct bio_registrant *ports, int n,
 		    struct err *err);
+/* Ends the target's side of the iSCSI sessions that have failed.  Fails only while the target waits for their writes. */
+int sg_drain_failed_paths(dev_t rdev, const char *name, struct err *err);
 /* A descriptor for a path of a map, or -errno. */
 int sg_path_open(dev_t rdev);
 

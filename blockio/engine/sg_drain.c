@@ -1,15 +1,19 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * Waiting for a fenced host's commands, on a disk of the kernel.  The kernel stops all I/O of an adapter during a
- * reset, heartbeats included, and gives up after 30 seconds.  For iSCSI, sessions of this process therefore do the
- * work.
+ * Waiting for the commands of a fenced host or a failed path, on a disk of the kernel.  The kernel stops all I/O of an
+ * adapter during a reset, heartbeats included, and gives up after 30 seconds.  For iSCSI, sessions of this process
+ * therefore do the work.
  */
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/sysmacros.h>
 
 #include "blockio/engine/sg.h"
 #include "blockio/iscsi/iscsi.h"
+
+#define OPEN_ISCSI_ISID 0x00023d000000ull /* plus the number of the session */
 
 static bool read_setting(dev_t path, const char *name, char *text, size_t size)
 {
@@ -72,4 +76,44 @@ int sg_end_sessions(dev_t rdev, const char *name, unsigned path, const struct bi
 		r = err_set(err, ERR_PATH_LOST, "%s: a path has no iSCSI session", name);
 	explicit_bzero(t.password, sizeof(t.password));
 	return r;
+}
+
+/* Returns the ISID of the session of @path if that has failed, otherwise 0. */
+static uint64_t failed_isid(dev_t path)
+{
+	char state[32], link[64], session[PATH_MAX];
+	unsigned number;
+
+	if (!read_setting(path, SG_ISCSI_SESSION "state", state, sizeof(state)) || strcmp(state, "LOGGED_IN") == 0)
+		return 0;
+	snprintf(link, sizeof(link), "/sys/dev/block/%u:%u/device/../..", major(path), minor(path));
+	if (!realpath(link, session) || sscanf(strrchr(session, '/'), "/session%u", &number) != 1)
+		return 0;
+	return OPEN_ISCSI_ISID + number;
+}
+
+/* Does nothing unless @failed has failed and @via works. */
+static int drain_path(dev_t failed, dev_t via, const char *name, struct err *err)
+{
+	struct iscsi_target t = { .isid = failed_isid(failed) };
+	int r = 0;
+
+	snprintf(t.name, sizeof(t.name), "%s", name);
+	if (t.isid && sg_path_is_running(via) && !failed_isid(via) && read_session(via, &t))
+		r = iscsi_end_session(&t, err);
+	explicit_bzero(t.password, sizeof(t.password));
+	return r;
+}
+
+int sg_drain_failed_paths(dev_t rdev, const char *name, struct err *err)
+{
+	struct sg_place place;
+
+	if (sg_place_find(rdev, &place))
+		return 0;
+	for (unsigned failed = 0; failed < place.paths; failed++)
+		for (unsigned via = 0; via < place.paths; via++)
+			if (drain_path(place.path[failed], place.path[via], name, err) == -ETIMEDOUT)
+				return -ETIMEDOUT;
+	return 0;
 }

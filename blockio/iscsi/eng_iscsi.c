@@ -251,11 +251,19 @@ static int lun_end_sessions(void *ctx, unsigned path, const struct bio_registran
 	return isess_end_sessions(((struct iscsi_dev *)ctx)->sess, path, ports, n, err);
 }
 
+/* The reset after a change of portal is not enough on LIO, which skips the commands of a closed connection. */
+static int drain(void *ctx, struct err *err)
+{
+	const struct sc_lun *lun = ctx;
+
+	return sc_lun_is_lio(lun) ? isess_drain(((struct iscsi_dev *)lun->ctx)->sess, err) : 0;
+}
+
 static int add_gate(struct iscsi_dev *d, unsigned flags, struct err *err)
 {
 	static const struct bio_gate_ops ops = {
 		.verify_lun = sc_lun_verify, .find_key = sc_lun_find_key,
-		.restore_key = sc_lun_restore_key, .remove_key = sc_lun_remove_key,
+		.restore_key = sc_lun_restore_key, .remove_key = sc_lun_remove_key, .drain = drain,
 	};
 	const struct bio_gate_params params = {
 		.ops = &ops, .ctx = &d->lun, .lifetime_ms = d->lun.lifetime_ms,

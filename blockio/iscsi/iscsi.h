@@ -76,12 +76,16 @@ int isess_open(const struct iscsi_target *t, unsigned lifetime_ms, struct isess 
 /* LOGICAL UNIT RESET in a session of its own, because the answer can take minutes.  @address: the LUN as it is sent.
  * -ETIMEDOUT: it was sent, but not answered. */
 int iscsi_reset_lun(const struct iscsi_target *t, int address, struct err *err);
+/* Logs in and out as @t, which waits for the end of its earlier session.  -ETIMEDOUT: the target is still waiting. */
+int iscsi_end_session(const struct iscsi_target *t, struct err *err);
 /* sc_lun.end_sessions() through the first portal of @t, whose initiator and ISID are overwritten. */
 int iscsi_end_sessions(struct iscsi_target *t, const struct bio_registrant *ports, int n, struct err *err);
 /* The same two for the target of @s. */
 int isess_reset_lun(const struct isess *s, struct err *err);
 int isess_end_sessions(const struct isess *s, unsigned portal, const struct bio_registrant *ports, int n,
 		       struct err *err);
+/* Logs in once more at each portal that @s left with writes in flight.  Fails only while the target waits for them. */
+int isess_drain(struct isess *s, struct err *err);
 /* No command may be on its way. */
 void isess_close(struct isess *s);
 /* From any thread. */

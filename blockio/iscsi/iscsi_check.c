@@ -48,6 +48,7 @@ void sess_logged_in(struct isess *s)
 {
 	atomic_fetch_add(&s->number, 1);
 	isess_count(s, COUNT_LOGINS);
+	s->undrained &= ~portal_bit(s);
 	bio_gate_close(s->gate, "a new session");
 	if (s->purpose == SESS_FOR_REINSTATEMENT) {
 		sess_set_state(s, SESS_UP);
@@ -88,9 +89,12 @@ void sess_note_ghosts(struct isess *s)
 {
 	if (s->redirect[0] && !(s->ghosts & portal_bit(s)))
 		memcpy(s->ghost_redirect, s->redirect, sizeof(s->redirect));
-	for (const struct icmd *c = s->sent; c; c = c->next)
+	for (const struct icmd *c = s->sent; c; c = c->next) {
 		if (c->changes)
 			s->ghosts |= portal_bit(s);
+		if (c->changes && c->resend)
+			s->undrained |= portal_bit(s);
+	}
 }
 
 static void checked(struct isess *s)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Short sessions that wait for the commands of a fenced host (format/sharing.md), while heartbeats use another. */
+/* Short sessions that wait for the commands of a fenced host or a failed path, while heartbeats use another. */
 #include <stdio.h>
 #include <string.h>
 
@@ -24,6 +24,14 @@ int iscsi_reset_lun(const struct iscsi_target *t, int address, struct err *err)
 	return visit(t, SESS_FOR_RESET, address, err);
 }
 
+int iscsi_end_session(const struct iscsi_target *t, struct err *err)
+{
+	const uint64_t begun = clock_boot_ns();
+	const int r = visit(t, SESS_FOR_REINSTATEMENT, 0, err);
+
+	return r && clock_boot_ns() - begun > PROMPT_NS ? -ETIMEDOUT : r;
+}
+
 /* @port is "NAME,i,0xISID" (SPC-4 7.6.4.6). */
 static bool set_port(struct iscsi_target *t, const char *port)
 {
@@ -38,11 +46,10 @@ static bool set_port(struct iscsi_target *t, const char *port)
 int iscsi_end_sessions(struct iscsi_target *t, const struct bio_registrant *ports, int n, struct err *err)
 {
 	for (int i = 0; i < n; i++) {
-		const uint64_t begun = clock_boot_ns();
-		const int r = set_port(t, ports[i].initiator) ? visit(t, SESS_FOR_REINSTATEMENT, 0, err) : 0;
+		const int r = set_port(t, ports[i].initiator) ? iscsi_end_session(t, err) : 0;
 
 		if (r)
-			return clock_boot_ns() - begun > PROMPT_NS ? -ETIMEDOUT : r;
+			return r;
 	}
 	return 0;
 }
@@ -78,4 +85,23 @@ int isess_end_sessions(const struct isess *s, unsigned portal, const struct bio_
 	r = iscsi_end_sessions(&t, ports, n, err);
 	explicit_bzero(t.password, sizeof(t.password));
 	return r;
+}
+
+int isess_drain(struct isess *s, struct err *err)
+{
+	for (unsigned portal = 0; portal < (unsigned)s->t.portals; portal++) {
+		struct iscsi_target t;
+		int r;
+
+		if (!(s->undrained & 1u << portal))
+			continue;
+		select_portal(s, portal, &t);
+		t.isid = s->isid;
+		r = iscsi_end_session(&t, err);
+		explicit_bzero(t.password, sizeof(t.password));
+		if (r == -ETIMEDOUT)
+			return r;
+		s->undrained &= ~(1u << portal);
+	}
+	return 0;
 }

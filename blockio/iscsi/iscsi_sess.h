@@ -52,6 +52,7 @@ struct isess {
 	unsigned failures;              /* of logins in a row */
 	int reject;                     /* the last login was refused for good: errno that it means */
 	struct bio_gate *_Atomic gate;
+	atomic_uint undrained;          /* portals (bits) that may still have writes: see isess_drain() */
 	atomic_bool reset_pending;      /* a LOGICAL UNIT RESET has had no answer */
 	atomic_uint_least64_t key;
 	atomic_bool fenced, patient, aptpl, known;

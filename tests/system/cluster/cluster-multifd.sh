@@ -38,7 +38,7 @@ throttle()
 stall_datastore()
 {
 	on 2 pkill -STOP -x vmfs-fuse
-	await on 2 sh -c '! ps -Lo state= -C vmfs-fuse | grep -q "[^TZ]"'
+	await on 2 sh -c '! ps -Lo state= -C vmfs-fuse | grep >/dev/null "[^TZ]"'
 	throttle 10gbit
 }
 

@@ -153,7 +153,7 @@ static void end_write(void *ctx)
 static void open_lun(enum mode mode, unsigned lifetime_ms)
 {
 	static const struct bio_ops ops = { .exec = lun_exec, .queue_open = bio_immediate_queue_open };
-	static const struct bio_gate_ops gate_ops = { verify_lun, find_key, restore_key, remove_key, NULL };
+	static const struct bio_gate_ops gate_ops = { verify_lun, find_key, restore_key, remove_key, NULL, NULL };
 	static const struct bio_owner owner = {
 		NULL, SLOT * SECTOR, verify_host, verify_host, heartbeat_durable, failed, begin_write, end_write,
 	};
