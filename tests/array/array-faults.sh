@@ -148,6 +148,23 @@ array heal
 array_await grep -q "recovered in" "$T/log-a"
 finish a
 
+for groups in 1 2; do
+	begin "a write on a failed path does not land on newer data" lio=1 groups=$groups
+	join a
+	exec 7<>"$T/mnt-a/disk"
+	array delay by=2 host=a
+	dd if=/dev/urandom bs=4k count=1 oflag=direct status=none >&7 &
+	writer=$!
+	array_await array_is '.counts.a.injected'
+	array outage host=a seconds=0
+	wait "$writer"
+	overwrite a
+	array_await array_is '.delayed == []'
+	exec 7>&-
+	dd if="$T/mnt-a/disk" bs=256K count=1 iflag=direct status=none | cmp - "$T/new"
+	finish a
+done
+
 begin "the array turns its cache on" cache=0
 join a
 array set cache=1

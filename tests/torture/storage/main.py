@@ -68,7 +68,7 @@ def main():
     args.directory.mkdir()
     lab = Lab(args.directory.resolve(), args.tools, ",write_back" if mode == "write_back" else "")
     try:
-        # With two portal groups, LIO can execute a host's write after that host has repeated it through the other one.
+        # On LIO, a host cannot wait for its own writes in a portal group that is unreachable.
         lab.array("set", fua=int(mode != "no FUA"), lio=int(lio), groups=1 if lio else 2)
         lab.guard(torture, lab, args, version)
     finally:
