@@ -10,6 +10,7 @@ from cluster import ARRAY, MOUNT, equal, pause, say, together
 from machine import Failed, wait_for
 
 BLOCKS, BLOCK_BYTES = 32, 4096
+WRITE = "yes {} | dd of=" + MOUNT + "/disk bs=4k count=1 iflag=fullblock oflag=direct conv=notrunc,fsync"
 QEMU = ("QEMU_MODULE_DIR=/sbin qemu-system-x86_64 -L /bios -accel tcg,tb-size=16 -nodefaults -display none -m 16"
         " -serial file:/tmp/vm.out -object memory-backend-memfd,id=mem,size=16M,share=on -machine pc,memory-backend=mem"
         " -chardev socket,id=disk,path=/tmp/vm.sock -pidfile /tmp/vm.pid -daemonize"
@@ -124,13 +125,53 @@ def power_cut(c, lio="", options="rw,fence=pr", cache=None, forget_keys=False):
     finish(c, [a, b], [vm])
 
 
+def hold_write(c, host, afterwards="true"):
+    """Starts a write that the array's backing store delays (late_write.c)."""
+    hold = Path(c.scratch, "hold")
+    for name in "go", "done":
+        Path(c.scratch, name).unlink(missing_ok=True)
+    hold.touch()
+    host.sh(f"({WRITE.format('LATE')} && {afterwards}) >/dev/ttyS0 2>&1 &")
+    wait_for("the write arrives", lambda: not hold.exists())
+
+
+def release_write(c):
+    Path(c.scratch, "go").touch()
+    wait_for("the late write lands", Path(c.scratch, "done").exists)
+    say("the late write has landed")
+
+
+def late_own(c):
+    """A host loses the path of a delayed write, which the kernel repeats on the other.  Its next write must stay."""
+    a, b = c.host.values()
+    begin(c, "")
+    a.sh(f"dd if=/dev/zero of={MOUNT}/disk bs=1M count=1 conv=fsync")
+    before = c.slots()
+    networks = {Path(session["devices"][0]["path"]).name: int(session["portal"].split(".")[1])
+                for session in json.loads(a.sh("vmfs san list --json"))["sessions"]}
+
+    def only_busy_network():
+        busy = [net for disk, net in networks.items() if int(a.sh(f"cat /sys/block/{disk}/device/device_busy"))]
+        return len(busy) == 1 and busy
+
+    hold_write(c, a, WRITE.format("NEW") + " && touch /tmp/written")
+    a.link(wait_for("the path of the write", only_busy_network)[0], False)
+    pause(30)
+    release_write(c)
+    a.until("test -e /tmp/written")
+    equal(b.sh(f"head -c 4096 {MOUNT}/disk | uniq"), "NEW\n", "the later write")
+    equal(c.slots(), before, "hosts")
+    for net in networks.values():
+        a.link(net, True)
+    a.until("multipath -ll | grep -c 'active ready' | grep -qx 2")
+    finish(c, [a, b], [])
+
+
 def late_write(c, tas, closed=False):
     """The backing store delays a write of a host that then dies.  Two other hosts run VMs.
 
     With closed, that host has the built-in initiator, whose connections close when its daemon is killed."""
     a, dead = c.host.values()
-    hold, go, done = (Path(c.scratch, name) for name in ("hold", "go", "done"))
-    write = "yes {} | dd of=" + MOUNT + "/disk bs=4k count=1 iflag=fullblock oflag=direct conv=notrunc,fsync"
     begin(c, f"emulate_tas={tas}", second_device=f"iscsi://10.0.0.1/{ARRAY}/0" if closed else None)
     b = c.start_third()
     c.mount(b, "rw,fence=pr")
@@ -140,20 +181,14 @@ def late_write(c, tas, closed=False):
     dead.sh(f"dd if=/dev/zero of={MOUNT}/disk bs=1M count=1 conv=fsync")
     before = set(c.slots())
 
-    for path in go, done:
-        path.unlink(missing_ok=True)
-    hold.touch()
-    dead.sh(write.format("LATE") + " >/dev/null 2>&1 &")
-    wait_for("the write arrives", lambda: not hold.exists())
+    hold_write(c, dead)
     if closed:
         dead.sh("kill -KILL $(pidof vmfs-fuse); sleep 1")
     dead.kill()
-    a.sh(f"(until {write.format('NEW')}; do sleep 1; done; touch /tmp/taken) >/dev/null 2>&1 &")
+    a.sh(f"(until {WRITE.format('NEW')}; do sleep 1; done; touch /tmp/taken) >/dev/null 2>&1 &")
     pause(30)
     a.fails("test -e /tmp/taken")
-    go.touch()
-    wait_for("the late write lands", done.exists)
-    say("the late write has landed")
+    release_write(c)
     a.until("test -e /tmp/taken")
     say("host1 has taken over")
     equal(b.sh(f"head -c 4096 {MOUNT}/disk | uniq"), "NEW\n", "the successor's data")
@@ -172,4 +207,5 @@ SCENARIOS = {
     "late_tas0": partial(late_write, tas=0),
     "late_tas1": partial(late_write, tas=1),
     "late_closed": partial(late_write, tas=1, closed=True),
+    "late_own": late_own,
 }
