@@ -142,7 +142,7 @@ class Cluster:
         say("up")
 
     def all(self):
-        return [self.target, *self.host.values(), self.third]
+        return [self.target, *self.host.values()] + ([self.third] if self.third.process else [])
 
     def end(self):
         for m in self.all():
