@@ -32,6 +32,9 @@ uint64_t sess_extra_time(const struct isess *s, const struct icmd *c)
 
 	if (s->t.strict_lifetime || (!flush && !c->resend) || (c->changes && !atomic_load(&s->key)))
 		return 0;
+	/* Heartbeats wait for the gate's commands, which another host's reset can drop without a status. */
+	if (!bio_gate_allows_changes(s->gate))
+		return 0;
 	return limit - min_u64(limit, s->lifetime / 2);
 }
 

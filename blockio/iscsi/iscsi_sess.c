@@ -184,6 +184,9 @@ void sess_answered(struct isess *s, struct icmd *c)
 		bio_gate_close(s->gate, "a unit attention or deferred error");
 	else if (v == SC_GONE)
 		bio_gate_close(s->gate, "an absence of the LUN");
+	/* A reset may have dropped the other commands without a status, so they get no extra time. */
+	for (struct icmd *other = s->sent; other && v == SC_AGAIN_RESET; other = other->next)
+		other->extra = 0;
 	if (c == &s->check) {
 		sess_check_answered(s);
 		return;

@@ -11,6 +11,7 @@
 
 #define KEYS_BYTES 32768
 #define MAX_PORTS 512
+#define LOGIN_RETRIES 4
 #define BLIND_WAIT_S 60                 /* twice Linux's timeout for a command to a disk */
 #define NOBODY 0x6c756e657474653fu      /* a key that nobody has: not of the form of hosts' keys */
 
@@ -393,6 +394,11 @@ static int preempt_on_lio(struct sc_lun *lun, uint64_t victim, bool *aborted, st
 		r = preempt(lun, victim, aborted, err);
 		if (r)
 			return r;
+		r = end_sessions(lun, ports, n, &why);
+	}
+	/* Two hosts that fence the same victim end each other's logins. */
+	for (int i = 0; i < LOGIN_RETRIES && r == -ENOLINK; i++) {
+		usleep(100000 + (unsigned)(clock_boot_ns() % 400000));
 		r = end_sessions(lun, ports, n, &why);
 	}
 	if (r == -ETIMEDOUT)

@@ -54,7 +54,8 @@ static int run(struct lkm *lkm, struct recover_core *c, uint8_t *mem, struct err
 		out = recover_step(c, &in);
 		if (out.act == CORE_DONE)
 			break;
-		in.result = lkm_do(lkm, &out, &turn, err);
+		/* Dropping the presence byte follows an error, whose message must stay. */
+		in.result = lkm_do(lkm, &out, &turn, out.act == CORE_PRESENCE_DROP ? NULL : err);
 	}
 	lkm_turn_end(lkm, &turn);
 	if (out.result == -ESTALE && !lkm_lease_ok(lkm))
