@@ -177,10 +177,12 @@ host_mount()
 	local h=$1 p
 
 	mkdir -p "$T/mnt-$h" "$T/ctl-$h"
+	rm -f "$T/pid-$h"
 	"$FUSE" -f -o "shared,control_dir=$T/ctl-$h,pidfile=$T/pid-$h,$3" "$2" "$T/mnt-$h" \
 		>"$T/log-$h" 2>&1 &
 	p=$!
-	until mountpoint -q "$T/mnt-$h"; do
+	# The daemon writes its pid file after the mount has appeared.
+	until mountpoint -q "$T/mnt-$h" && [ -s "$T/pid-$h" ]; do
 		kill -0 "$p" 2>"$T/err" || fail "$(cat "$T/log-$h")"
 		sleep 0.05
 	done
