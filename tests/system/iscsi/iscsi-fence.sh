@@ -90,7 +90,7 @@ says "too short" "$T/err"
 status 1 "$FUSE" -o "rw,shared,force_time,watchdog=/etc/passwd" "$URL/1" "$MNT"
 says "is not a watchdog" "$T/err"
 # alone, with no other machine that could take over
-"$FUSE" -o "exclusive,pidfile=$T/pid-a,$BEATS" "$URL/1" "$MNT"
+"$FUSE" -o "exclusive,pidfile=$T/pid-a" "$URL/1" "$MNT"
 equal "$("$VMFS" info --json "$URL/1" | jq -r .fencing.mode)" file "mode"
 pid=$(host_pid a)
 "$FUSE" -u "$MNT"
