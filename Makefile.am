@@ -40,6 +40,7 @@ include snapshot/module.am
 include mount/module.am
 include hv-core/module.am
 include qualify/module.am
+include san/module.am
 include vmops/module.am
 include hostd/module.am
 include cluster/module.am

@@ -7,8 +7,7 @@
 #include "common/checked.h"
 #include "common/mem.h"
 #include "tools/lib/cli.h"
-#include "tools/lib/san_host.h"
-#include "tools/lib/san_login.h"
+#include "san/san.h"
 
 enum { OPT_OWN = 280, OPT_USER, OPT_PASSWORD_FILE, OPT_PORTAL, OPT_DISCOVER, OPT_BOOT };
 static const struct cli_opt san_opts[] = {

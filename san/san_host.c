@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "tools/lib/san_host.h"
+#include "san/san.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -173,6 +173,27 @@ static int replace_placeholder(const char *path, const char *password, struct er
 	return r;
 }
 
+static bool have_password(const char *pattern, const char *password)
+{
+	MEM_AUTO char *line = str_fmt(PASSWORD_KEY " = %s\n", password);
+	size_t with = 0, without = 0;
+	glob_t records;
+
+	if (!pattern || !line || glob(pattern, GLOB_BRACE, NULL, &records))
+		return false;
+	for (size_t i = 0; i < records.gl_pathc; i++) {
+		FD_AUTO int fd = open(records.gl_pathv[i], O_RDONLY | O_CLOEXEC);
+		MEM_AUTO char *text = read_all(fd);
+
+		if (text && strstr(text, line))
+			with++;
+		else if (!text || *text) /* a directory has no text */
+			without++;
+	}
+	globfree(&records);
+	return with && !without;
+}
+
 /* iscsiadm takes values only as arguments, so it gets a placeholder that is then replaced. */
 int san_set_password(const char *root, const char *iqn, const char *password, struct err *err)
 {
@@ -180,9 +201,12 @@ int san_set_password(const char *root, const char *iqn, const char *password, st
 	MEM_AUTO char *out = NULL;
 	bool stored = false;
 	glob_t records;
-	int r = san_iscsiadm(&out, err, "-m", "node", "-T", iqn, "-o", "update", "-n", PASSWORD_KEY,
-			     "-v", PLACEHOLDER, NULL);
+	int r;
 
+	/* A repeated login that is killed must not leave the placeholder in working records. */
+	if (have_password(pattern, password))
+		return 0;
+	r = san_iscsiadm(&out, err, "-m", "node", "-T", iqn, "-o", "update", "-n", PASSWORD_KEY, "-v", PLACEHOLDER, NULL);
 	if (!r && pattern && !glob(pattern, GLOB_BRACE, NULL, &records)) {
 		for (size_t i = 0; i < records.gl_pathc && r >= 0; i++) {
 			r = replace_placeholder(records.gl_pathv[i], password, err);

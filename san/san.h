@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The host's own iSCSI initiator, driven through iscsiadm(8), and the devices that it makes. */
-#ifndef LUNETTE_TOOLS_SAN_HOST_H
-#define LUNETTE_TOOLS_SAN_HOST_H
+#ifndef LUNETTE_SAN_H
+#define LUNETTE_SAN_H
 
 #include <jansson.h>
 #include <stddef.h>
@@ -24,5 +24,19 @@ int san_discover_own(const char *portal, const char *user, const char *password,
 json_t *san_devices(const char *root, const char *portal, const char *iqn);
 /* Store the CHAP secret in open-iscsi's node records of @iqn, keeping it off iscsiadm's command line. */
 int san_set_password(const char *root, const char *iqn, const char *password, struct err *err);
+
+struct san_login {
+	const char *root; /* prefix of /dev, /sys and /etc */
+	const char *iqn;
+	const char *portal;	     /* NULL: all */
+	const char *discover;	     /* a portal that names the others; NULL: use the existing node records */
+	const char *user, *password; /* @user NULL: keep the CHAP settings */
+	bool at_boot;
+	json_t *warnings; /* an array; receives strings */
+};
+
+/* Logs in with open-iscsi, and gives each LUN a multipath map.  Keeps existing sessions, and can be repeated.
+ * Fails only if no portal has a session. */
+int san_login(const struct san_login *login, struct err *err);
 
 #endif

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* From a target's name to multipath maps, with the default settings of open-iscsi and multipath-tools. */
-#include "tools/lib/san_login.h"
+#include "san/san.h"
 
 #include <fcntl.h>
 #include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <unistd.h>
 
 #include "blockio/blockio.h"
@@ -14,7 +15,6 @@
 #include "common/mem.h"
 #include "common/process.h"
 #include "common/str.h"
-#include "tools/lib/san_host.h"
 
 #define MAX_PORTALS 64u
 #define PORTAL_BYTES 272
@@ -316,9 +316,15 @@ static void create_maps(const struct san_login *l, const struct portals *session
 
 int san_login(const struct san_login *l, struct err *err)
 {
+	MEM_AUTO char *settings = str_fmt("%s/etc/iscsi", l->root);
+	FD_AUTO int lock = settings ? open(settings, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
 	struct portals sessions = { 0 };
-	int r = l->discover ? discover_and_open(l, &sessions, err) : open_sessions(l, &sessions, err);
+	int r;
 
+	/* Another login could reset a new node record.  Without the directory, iscsiadm reports what is missing. */
+	if (lock >= 0 && flock(lock, LOCK_EX))
+		return err_sys(err, errno, "cannot lock %s", settings);
+	r = l->discover ? discover_and_open(l, &sessions, err) : open_sessions(l, &sessions, err);
 	/* A portal without a session would delay every boot. */
 	for (unsigned i = 0; i < sessions.n && l->at_boot && !r; i++)
 		r = set(l, sessions.address[i], "node.startup", "automatic", err);
