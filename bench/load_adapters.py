@@ -106,7 +106,8 @@ def iscsi_guest(rep: Report, args: argparse.Namespace, b: Bench) -> None:
         urls = start_target(stack, [volume, disk_image(b, args, "QEMU virtio"), disk_image(b, args, "QEMU pvscsi")])
         stack.enter_context(b.ours(urls[0]))
         vmx = create_vm(b, args, ["virtio", "pvscsi"], "-i", str(guest / "guest.img"))
-        drives = " ".join(f"-drive file={urls[n]},format=raw,if=none,cache=none,id=peer{n}" for n in (1, 2))
+        # Like Lunette, directsync completes a write only when it is durable.
+        drives = " ".join(f"-drive file={urls[n]},format=raw,if=none,cache=directsync,id=peer{n}" for n in (1, 2))
         wrapper.write_text(f'#!/bin/sh\nexec qemu-system-x86_64 "$@" {drives} -object iothread,id=peerio '
                            "-device virtio-blk-pci,drive=peer1,iothread=peerio "
                            "-device pvscsi,id=peer -device scsi-hd,bus=peer.0,drive=peer2\n")
