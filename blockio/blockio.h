@@ -58,6 +58,7 @@ enum bio_open_flags {
 	                                   restarts (no APTPL) */
 	BIO_OPEN_NO_CAW = 1u << 5,      /* no COMPARE AND WRITE, whatever the target says of it */
 	BIO_OPEN_WRITE_BACK = 1u << 6,  /* BIO_CACHE_WRITE_BACK, although the LUN supports FUA */
+	BIO_OPEN_LATE_WRITES = 1u << 7, /* on LIO, continue when a lost session cannot be ended */
 };
 
 struct bio_open_params {
@@ -352,6 +353,7 @@ struct bio_registrant {
 	uint64_t key;
 	bool holds;                     /* the reservation */
 	char initiator[224];
+	uint16_t target_port;           /* its relative identifier; 0: unknown */
 };
 int bio_fence_list(struct bio_dev *dev, struct bio_registrant *list, int max, unsigned *type,
 		   struct err *err);

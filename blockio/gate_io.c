@@ -129,21 +129,26 @@ static int flush_done(struct bio_gate *g, const struct bio_req *req)
 	return current ? 0 : -BIO_EHELD;
 }
 
-static bool must_retain(struct bio_gate *g, const struct bio_req *req)
+static bool overlaps_retained(struct bio_gate *g, uint64_t off, uint64_t len)
 {
 	bool overlaps;
 
+	if (!g->retained.count)
+		return false;
+	pthread_mutex_lock(&g->mutex);
+	overlaps = bio_retained_overlap(g->retained.first, NULL, off, len);
+	pthread_mutex_unlock(&g->mutex);
+	return overlaps;
+}
+
+static bool must_retain(struct bio_gate *g, const struct bio_req *req)
+{
 	if (g->mode == BIO_CACHE_NONE || (req->op != BIO_WRITE && req->op != BIO_WRITE_ZEROES))
 		return false;
 	if (g->mode == BIO_CACHE_WRITE_BACK || req->op == BIO_WRITE_ZEROES)
 		return true;
-	if (!g->retained.count)
-		return false;
 	/* This write is durable, but repeating an older one would undo it. */
-	pthread_mutex_lock(&g->mutex);
-	overlaps = bio_retained_overlap(g->retained.first, NULL, req->off, req->len);
-	pthread_mutex_unlock(&g->mutex);
-	return overlaps;
+	return overlaps_retained(g, req->off, req->len);
 }
 
 /* One writer flushes at the limit.  The others wait only if they get twice as far meanwhile. */
@@ -368,15 +373,11 @@ int bio_gate_copy(struct bio_dev *dev, uint64_t off, struct bio_dev *from, uint6
 {
 	struct bio_gate *g = dev->gate;
 	uint64_t epoch, from_epoch;
-	bool overlaps;
 	int r;
 
 	if (!from->gate)
 		return -EOPNOTSUPP;
-	pthread_mutex_lock(&g->mutex);
-	overlaps = bio_retained_overlap(g->retained.first, NULL, off, len);
-	pthread_mutex_unlock(&g->mutex);
-	r = overlaps ? flush(g) : 0;
+	r = overlaps_retained(g, off, len) ? flush(g) : 0;
 	if (!r)
 		r = pass(from->gate, BIO_GATE_OPEN, &from_epoch);
 	if (!r)

@@ -11,7 +11,7 @@
 #define QUALIFY_TEXT_BYTES 320
 #define QUALIFY_LIO_ADVICE                                                                                       \
 	"set emulate_tas=0 on the LIO backstore before exporting it, and give all hosts the same CHAP account; " \
-	"otherwise a host's recovery can take a minute"
+	"otherwise a host's recovery is slow or cannot complete"
 
 /* ---- trials by one host ---- */
 

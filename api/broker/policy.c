@@ -100,7 +100,7 @@ static int check_mount_options(struct channel *c, const char *options)
 	for (size_t n; *options; options += n + !!options[n]) {
 		n = strcspn(options, ",");
 		if (fnmatch("@(ro|rw|shared|exclusive|nodev|nosuid|noexec|force_time|force_mount|allow_volatile_pr|no_caw|"
-			    "write_back|watchdog=none|"
+			    "write_back|allow_late_writes|watchdog=none|"
 			    "@(fence|unmap|beat_ms|lease_ms|lock_timeout|partition)=+([a-z0-9]))",
 			    path_format(option, "%.*s", (int)min_u64(n, 64), options), FNM_EXTMATCH))
 			return err_set(

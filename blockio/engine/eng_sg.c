@@ -46,6 +46,7 @@ struct sg_lun {
 	dev_t rdev;
 	struct sg_place place;
 	struct sg_watch *watch;
+	struct sg_drained drained;
 	struct file_rings rings;
 	bool kernel_flushes;            /* it knew of a write cache when the disk was opened */
 	pthread_mutex_t paths_mtx;      /* protects the next three; after lun.mtx */
@@ -405,9 +406,9 @@ static int restore_key(void *ctx, struct err *err)
 
 static int drain(void *ctx, struct err *err)
 {
-	const struct sg_lun *s = ctx;
+	struct sg_lun *s = ctx;
 
-	return sc_lun_is_lio(&s->lun) ? sg_drain_failed_paths(s->rdev, s->lun.name, err) : 0;
+	return sc_lun_is_lio(&s->lun) ? sg_drain_failed_paths(s->rdev, s->lun.name, &s->drained, err) : 0;
 }
 
 static void poll_paths(void *ctx, bool exact)
@@ -502,6 +503,7 @@ struct sg_lun *sg_open(int fd, struct bio_dev *dev, dev_t rdev, unsigned flags, 
 	s->lun = (struct sc_lun){ .name = dev->name, .ctx = s, .run = sg_run, .lifetime_ms = TIMEOUT_MS,
 				  .registered = note_key, .reset = reset_lun, .end_sessions = end_sessions,
 				  .allow_volatile = flags & BIO_OPEN_VOLATILE_PR,
+				  .allow_late_writes = flags & BIO_OPEN_LATE_WRITES,
 				  .no_caw = flags & BIO_OPEN_NO_CAW };
 	r = sc_lun_open(&s->lun, true, why);
 	if (!r && atomic_load(&s->lun.atomic) != BIO_ATOMIC_CAW)

@@ -41,8 +41,12 @@ bool sg_attribute_read(dev_t rdev, const char *name, char *text, size_t size);
 int sg_reset_lun(dev_t rdev, const char *name, struct err *err);
 int sg_end_sessions(dev_t rdev, const char *name, unsigned path, const struct bio_registrant *ports, int n,
 		    struct err *err);
-/* Ends the target's side of the iSCSI sessions that have failed.  Fails only while the target waits for their writes. */
-int sg_drain_failed_paths(dev_t rdev, const char *name, struct err *err);
+/* By position in the map: the failed paths for which the LUN has been reset, or 0. */
+struct sg_drained {
+	dev_t path[SG_PATHS_MAX];
+};
+/* Ends the target's side of the iSCSI sessions that have failed.  Fails while their writes may still be running. */
+int sg_drain_failed_paths(dev_t rdev, const char *name, struct sg_drained *drained, struct err *err);
 /* A descriptor for a path of a map, or -errno. */
 int sg_path_open(dev_t rdev);
 

@@ -92,28 +92,76 @@ static uint64_t failed_isid(dev_t path)
 	return OPEN_ISCSI_ISID + number;
 }
 
-/* Does nothing unless @failed has failed and @via works. */
-static int drain_path(dev_t failed, dev_t via, const char *name, struct err *err)
+static bool is_same_group(dev_t a, dev_t b)
 {
-	struct iscsi_target t = { .isid = failed_isid(failed) };
-	int r = 0;
+	char tag_a[16], tag_b[16];
+
+	read_setting(a, SG_ISCSI_SESSION "tpgt", tag_a, sizeof(tag_a));
+	read_setting(b, SG_ISCSI_SESSION "tpgt", tag_b, sizeof(tag_b));
+	return strcmp(tag_a, tag_b) == 0;
+}
+
+/* Logs in as the session @isid, at the portal of @via. */
+static int end_session(uint64_t isid, dev_t via, const char *name, struct err *err)
+{
+	struct iscsi_target t = { .isid = isid };
+	int r = -ENOLINK;
 
 	snprintf(t.name, sizeof(t.name), "%s", name);
-	if (t.isid && sg_path_is_running(via) && !failed_isid(via) && read_session(via, &t))
+	if (read_session(via, &t))
 		r = iscsi_end_session(&t, err);
 	explicit_bzero(t.password, sizeof(t.password));
 	return r;
 }
 
-int sg_drain_failed_paths(dev_t rdev, const char *name, struct err *err)
+/* Returns -ENOLINK if no working path leads to the portal group of @failed. */
+static int end_in_group(const struct sg_place *place, dev_t failed, uint64_t isid, const char *name, struct err *err)
+{
+	for (unsigned i = 0; i < place->paths; i++) {
+		const dev_t via = place->path[i];
+		int r;
+
+		if (!sg_path_is_running(via) || failed_isid(via) || !is_same_group(failed, via))
+			continue;
+		r = end_session(isid, via, name, err);
+		if (!r || r == -ETIMEDOUT)
+			return r;
+	}
+	return -ENOLINK;
+}
+
+/* If the failed portal is unreachable, it has not seen the kernel close the connection.  A reset then covers that. */
+static int end_or_reset(dev_t rdev, dev_t failed, uint64_t isid, const char *name, struct err *err)
+{
+	const int r = end_session(isid, failed, name, err);
+
+	if (!r || r == -ETIMEDOUT)
+		return r;
+	return sg_reset_lun(rdev, name, err);
+}
+
+int sg_drain_failed_paths(dev_t rdev, const char *name, struct sg_drained *drained, struct err *err)
 {
 	struct sg_place place;
 
 	if (sg_place_find(rdev, &place))
 		return 0;
-	for (unsigned failed = 0; failed < place.paths; failed++)
-		for (unsigned via = 0; via < place.paths; via++)
-			if (drain_path(place.path[failed], place.path[via], name, err) == -ETIMEDOUT)
-				return -ETIMEDOUT;
+	for (unsigned i = 0; i < place.paths; i++) {
+		const dev_t path = place.path[i];
+		const uint64_t isid = failed_isid(path);
+		int r;
+
+		if (!isid)
+			drained->path[i] = 0;
+		if (!isid || drained->path[i] == path)
+			continue;
+		r = end_in_group(&place, path, isid, name, err);
+		if (r == -ENOLINK) {
+			r = end_or_reset(rdev, path, isid, name, err);
+			drained->path[i] = r ? 0 : path;
+		}
+		if (r)
+			return -EAGAIN;
+	}
 	return 0;
 }

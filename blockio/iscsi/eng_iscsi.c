@@ -254,9 +254,9 @@ static int lun_end_sessions(void *ctx, unsigned path, const struct bio_registran
 /* The reset after a change of portal is not enough on LIO, which skips the commands of a closed connection. */
 static int drain(void *ctx, struct err *err)
 {
-	const struct sc_lun *lun = ctx;
+	struct sc_lun *lun = ctx;
 
-	return sc_lun_is_lio(lun) ? isess_drain(((struct iscsi_dev *)lun->ctx)->sess, err) : 0;
+	return sc_lun_is_lio(lun) ? isess_drain(((struct iscsi_dev *)lun->ctx)->sess, lun, err) : 0;
 }
 
 static int add_gate(struct iscsi_dev *d, unsigned flags, struct err *err)
@@ -478,6 +478,7 @@ static int open_target(const struct iscsi_target *t, const struct bio_open_param
 		.lifetime_ms = p->lifetime_ms ? p->lifetime_ms :
 			       t->timeout_ms ? 2 * t->timeout_ms : LIFETIME_MS,
 		.allow_volatile = p->flags & BIO_OPEN_VOLATILE_PR,
+		.allow_late_writes = p->flags & BIO_OPEN_LATE_WRITES,
 		.no_caw = p->flags & BIO_OPEN_NO_CAW,
 	};
 	r = open_lun(d, t, &in, err);

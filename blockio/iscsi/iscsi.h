@@ -84,8 +84,9 @@ int iscsi_end_sessions(struct iscsi_target *t, const struct bio_registrant *port
 int isess_reset_lun(const struct isess *s, struct err *err);
 int isess_end_sessions(const struct isess *s, unsigned portal, const struct bio_registrant *ports, int n,
 		       struct err *err);
-/* Logs in once more at each portal that @s left with writes in flight.  Fails only while the target waits for them. */
-int isess_drain(struct isess *s, struct err *err);
+struct sc_lun;
+/* Logs in once more at each portal that @s left with writes in flight.  Fails while they may still be running. */
+int isess_drain(struct isess *s, struct sc_lun *lun, struct err *err);
 /* No command may be on its way. */
 void isess_close(struct isess *s);
 /* From any thread. */

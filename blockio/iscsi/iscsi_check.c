@@ -49,6 +49,7 @@ void sess_logged_in(struct isess *s)
 	atomic_fetch_add(&s->number, 1);
 	isess_count(s, COUNT_LOGINS);
 	s->undrained &= ~portal_bit(s);
+	s->closed_by_target &= ~portal_bit(s);
 	bio_gate_close(s->gate, "a new session");
 	if (s->purpose == SESS_FOR_REINSTATEMENT) {
 		sess_set_state(s, SESS_UP);
@@ -94,7 +95,10 @@ void sess_note_ghosts(struct isess *s)
 			s->ghosts |= portal_bit(s);
 		if (c->changes && c->resend)
 			s->undrained |= portal_bit(s);
+		if (c->changes && c->resend && s->peer_closed)
+			s->closed_by_target |= portal_bit(s);
 	}
+	s->peer_closed = false;
 }
 
 static void checked(struct isess *s)

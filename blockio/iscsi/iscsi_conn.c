@@ -53,6 +53,7 @@ static void lose(struct isess *s)
 	if (s->broken || s->dropping)
 		return;
 	s->broken = true;
+	s->peer_closed = true;
 	conn_say(s, "%s: the connection was lost", portal_name(s));
 }
 

@@ -4,7 +4,9 @@
 #include <string.h>
 
 #include "blockio/iscsi/iscsi_sess.h"
+#include "blockio/scsi/scsi_lio.h"
 #include "common/clock.h"
+#include "common/log.h"
 
 #define LIFETIME_MS 10000	 /* limits connecting, not the wait */
 #define PROMPT_NS 10000000000ull /* LIO fails a login that it has held for 15 s */
@@ -87,7 +89,28 @@ int isess_end_sessions(const struct isess *s, unsigned portal, const struct bio_
 	return r;
 }
 
-int isess_drain(struct isess *s, struct err *err)
+/* The reset after a change of portal has covered a silent connection, and the new login one of the same portal group.
+ */
+static int check_unreachable(struct isess *s, struct sc_lun *lun, unsigned portal, struct err *err)
+{
+	int groups;
+
+	if (!(s->closed_by_target & 1u << portal) || lun->allow_late_writes)
+		return 0;
+	groups = sc_lio_own_groups(lun, err);
+	if (groups < 0)
+		return -EAGAIN;
+	if (groups < 2)
+		return 0;
+	if (!atomic_exchange(&s->awaits_portal, true))
+		log_error("blockio",
+			  "%s: I/O waits for the portal %s, which closed a connection with writes in progress; restore "
+			  "it, and put all portals of the target in one portal group",
+			  s->t.name, s->t.portal[portal]);
+	return -EAGAIN;
+}
+
+int isess_drain(struct isess *s, struct sc_lun *lun, struct err *err)
 {
 	for (unsigned portal = 0; portal < (unsigned)s->t.portals; portal++) {
 		struct iscsi_target t;
@@ -99,8 +122,11 @@ int isess_drain(struct isess *s, struct err *err)
 		t.isid = s->isid;
 		r = iscsi_end_session(&t, err);
 		explicit_bzero(t.password, sizeof(t.password));
-		if (r == -ETIMEDOUT)
+		if (r && r != -ETIMEDOUT)
+			r = check_unreachable(s, lun, portal, err);
+		if (r)
 			return r;
+		s->awaits_portal = false;
 		s->undrained &= ~(1u << portal);
 	}
 	return 0;

@@ -52,6 +52,9 @@ struct isess {
 	unsigned failures;              /* of logins in a row */
 	int reject;                     /* the last login was refused for good: errno that it means */
 	struct bio_gate *_Atomic gate;
+	atomic_uint closed_by_target;   /* portals (bits) whose connection with such writes did not just fall silent */
+	atomic_bool awaits_portal;      /* the wait for one of them has been logged */
+	bool peer_closed;               /* this connection */
 	atomic_uint undrained;          /* portals (bits) that may still have writes: see isess_drain() */
 	atomic_bool reset_pending;      /* a LOGICAL UNIT RESET has had no answer */
 	atomic_uint_least64_t key;

@@ -154,6 +154,7 @@ struct sc_pr_holder {
 	uint64_t key;
 	bool holds;
 	uint8_t type;
+	uint16_t target_port;
 	char initiator[224];            /* name of the port, "" when it can't be told */
 };
 /* READ FULL STATUS: registrants, as far as @max goes; returns how many there are. */

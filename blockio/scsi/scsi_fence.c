@@ -4,15 +4,13 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "blockio/scsi/scsi_lio.h"
 #include "blockio/scsi/scsi_lun.h"
 #include "common/clock.h"
 #include "common/log.h"
 #include "common/mem.h"
 
 #define KEYS_BYTES 32768
-#define MAX_PORTS 512
-#define LOGIN_RETRIES 4
-#define BLIND_WAIT_S 60                 /* twice Linux's timeout for a command to a disk */
 #define NOBODY 0x6c756e657474653fu      /* a key that nobody has: not of the form of hosts' keys */
 
 /* PR OUT.  0 or a result; *v says why. */
@@ -323,7 +321,7 @@ static int ensure_reserved(struct sc_lun *lun, bool *was_open, struct err *err)
 }
 
 /* With names where the target has them. */
-static int list_full(struct sc_lun *lun, struct bio_registrant *list, int max)
+int sc_lun_registrants(struct sc_lun *lun, struct bio_registrant *list, int max)
 {
 	const int room = KEYS_BYTES / 24;       /* of one without a name */
 	MEM_AUTO struct sc_pr_holder *h = mem_calloc((size_t)room, sizeof(*h));
@@ -340,39 +338,11 @@ static int list_full(struct sc_lun *lun, struct bio_registrant *list, int max)
 	if (!n)
 		n = sc_pr_full_parse(buf, c.moved, h, room);
 	for (int i = 0; i < n && i < max; i++) {
-		list[i] = (struct bio_registrant){ .key = h[i].key, .holds = h[i].holds };
+		list[i] = (struct bio_registrant){ .key = h[i].key, .holds = h[i].holds,
+						   .target_port = h[i].target_port };
 		memcpy(list[i].initiator, h[i].initiator, sizeof(list[i].initiator));
 	}
 	return n;
-}
-
-/* Finds the iSCSI initiator ports that have registered @victim.  Returns their number. */
-static int find_ports(struct sc_lun *lun, uint64_t victim, struct bio_registrant *ports, struct err *err)
-{
-	const int all = list_full(lun, ports, MAX_PORTS);
-	int n = 0;
-
-	if (all < 0 && all != -EOPNOTSUPP && all != -EUCLEAN)
-		return err_sys(err, -all, "%s: READ FULL STATUS", lun->name);
-	for (int i = 0; i < all && i < MAX_PORTS; i++)
-		if (ports[i].key == victim && strstr(ports[i].initiator, ",i,0x"))
-			ports[n++] = ports[i];
-	return n;
-}
-
-/* On every path, because a portal group ends only its own sessions.  Returns 0 if the logins succeeded on one. */
-static int end_sessions(struct sc_lun *lun, const struct bio_registrant *ports, int n, struct err *err)
-{
-	bool ended = false;
-	int r = err_set(err, ERR_PATH_LOST, "%s: no path", lun->name);
-
-	for (unsigned path = 0; r != -ERANGE; path++) {
-		r = lun->end_sessions(lun->ctx, path, ports, n, err);
-		if (r == -ETIMEDOUT)
-			return r;
-		ended = ended || !r;
-	}
-	return ended ? 0 : -ENOLINK;
 }
 
 /*
@@ -382,34 +352,15 @@ static int end_sessions(struct sc_lun *lun, const struct bio_registrant *ports, 
  */
 static int preempt_on_lio(struct sc_lun *lun, uint64_t victim, bool *aborted, struct err *err)
 {
-	MEM_AUTO struct bio_registrant *ports = mem_calloc(MAX_PORTS, sizeof(*ports));
-	const int n = ports ? find_ports(lun, victim, ports, err) : err_set(err, ERR_NOMEM, "list of registrants");
-	struct err why;
-	int r;
+	int r = sc_lio_note_sessions(lun, victim, err);
 
-	if (n <= 0)
-		return n ? n : preempt(lun, victim, aborted, err);
-	r = end_sessions(lun, ports, n, &why);
-	if (r != -ETIMEDOUT) {
+	if (!r)
+		r = sc_lio_end_sessions(lun, false, err);
+	if (!r)
 		r = preempt(lun, victim, aborted, err);
-		if (r)
-			return r;
-		r = end_sessions(lun, ports, n, &why);
-	}
-	/* Two hosts that fence the same victim end each other's logins. */
-	for (int i = 0; i < LOGIN_RETRIES && r == -ENOLINK; i++) {
-		usleep(100000 + (unsigned)(clock_boot_ns() % 400000));
-		r = end_sessions(lun, ports, n, &why);
-	}
-	if (r == -ETIMEDOUT)
-		return err_set(err, ERR_PATH_LOST, "%s: the target still has commands of the fenced host, so its recovery "
-			       "waits; check the target's backing store", lun->name);
-	if (r) {
-		log_warn("blockio", "cannot end the sessions of the fenced host, waiting %d s instead; give all hosts the "
-			 "same CHAP account: %s", BLIND_WAIT_S, why.msg);
-		sleep(BLIND_WAIT_S);
-	}
-	return 0;
+	if (!r)
+		r = sc_lio_end_sessions(lun, true, err);
+	return r;
 }
 
 /* Waits for the commands of a victim that this host's PREEMPT did not abort. */
@@ -499,7 +450,7 @@ static int do_list(struct sc_lun *lun, struct bio_registrant *list, int max, uns
 	if (r)
 		return r;
 	*type = rv.held ? rv.type : 0;
-	n = list_full(lun, list, max);
+	n = sc_lun_registrants(lun, list, max);
 	if (n >= 0)
 		return n;
 	n = read_keys(lun, &keys, NULL, err);

@@ -226,6 +226,8 @@ int sc_lun_open(struct sc_lun *lun, bool rdwr, struct err *err)
 
 void sc_lun_fini(struct sc_lun *lun)
 {
+	mem_free(lun->unended);
+	lun->unended = NULL;
 	pthread_mutex_destroy(&lun->mtx);
 	pthread_mutex_destroy(&lun->copy_mtx);
 }

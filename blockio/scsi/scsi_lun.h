@@ -29,7 +29,7 @@ struct sc_lun {
 	 * path of that number; -ETIMEDOUT: the target is still waiting.  May be NULL. */
 	int (*end_sessions)(void *ctx, unsigned path, const struct bio_registrant *ports, int n, struct err *err);
 	unsigned lifetime_ms;
-	bool allow_volatile, no_caw;
+	bool allow_volatile, allow_late_writes, no_caw;
 
 	struct sc_inquiry inq;
 	struct sc_capacity cap;
@@ -43,6 +43,7 @@ struct sc_lun {
 	uint64_t key;
 	uint64_t older;                 /* the last one that there was */
 	bool aptpl;                     /* it's kept */
+	struct sc_lio_sessions *unended;        /* of the hosts that are being fenced; may be NULL */
 	pthread_mutex_t copy_mtx;       /* of what a copy has to know: */
 	enum { SC_COPY_UNKNOWN, SC_COPY_CAN, SC_COPY_CANT } copies;
 	struct sc_copy_limits copy;
@@ -54,6 +55,8 @@ struct sc_lun {
 /* @lun: name, ctx, functions and limits are set.  Also @rdwr: what sharing it takes. */
 int sc_lun_open(struct sc_lun *lun, bool rdwr, struct err *err);
 void sc_lun_fini(struct sc_lun *lun);
+/* READ FULL STATUS.  Returns the number of registrants, which can exceed @max, or a result. */
+int sc_lun_registrants(struct sc_lun *lun, struct bio_registrant *list, int max);
 /* Read the capacity anew. */
 int sc_lun_capacity(struct sc_lun *lun, struct sc_capacity *cap, struct err *err);
 

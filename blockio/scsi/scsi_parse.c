@@ -247,7 +247,7 @@ int sc_pr_full_parse(const uint8_t *d, size_t n, struct sc_pr_holder *list, int 
 			struct sc_pr_holder *h = &list[found];
 
 			*h = (struct sc_pr_holder){ .key = sc_get64(x), .holds = x[12] & 1,
-						    .type = x[13] & 0x0f };
+						    .type = x[13] & 0x0f, .target_port = sc_get16(x + 18) };
 			/* iSCSI: a name of its own length, padded with zeroes */
 			if (len > 4 && (tid[0] & 0x0f) == 5)
 				text(h->initiator, tid + 4, (size_t)min_u64(min_u64(len - 4,

@@ -165,6 +165,34 @@ for groups in 1 2; do
 	finish a
 done
 
+begin "LIO: I/O waits for a portal group that has closed a connection with a write" lio=1 groups=2
+join a
+exec 7<>"$T/mnt-a/disk"
+array delay by=5 host=a
+dd if=/dev/urandom bs=4k count=1 oflag=direct status=none >&7 &
+writer=$!
+array_await array_is '.counts.a.injected'
+array outage host=a portal=0
+array_await grep -q "I/O waits for the portal" "$T/log-a"
+kill -0 "$writer"
+array heal
+wait "$writer"
+exec 7>&-
+finish a
+
+begin "LIO: no replay while the login in a dead host's place is refused" lio=1 groups=1 own_accounts=1
+join a
+join b beat_ms=500,lease_ms=3000
+array outage host=b
+array_await grep -q "cannot end the sessions" "$T/log-a"
+array_is '.registered == ["a", "b"]'
+! grep "recovered in" "$T/log-a" || fail "the journal was replayed"
+array set own_accounts=0
+array_await grep -q "recovered in" "$T/log-a"
+array heal
+stops b fenced
+finish a
+
 begin "the array turns its cache on" cache=0
 join a
 array set cache=1

@@ -15,7 +15,7 @@ from medium import Medium
 from reservations import Reservations
 from unit import Rule
 
-SETTINGS = {"cache", "fua", "aptpl", "tas", "lio", "latency", "groups"}
+SETTINGS = {"cache", "fua", "aptpl", "tas", "lio", "latency", "groups", "own_accounts"}
 
 
 class Network:
@@ -37,7 +37,7 @@ class Control:
 
     def set(self, **settings):
         """cache, fua, aptpl, tas: 0 or 1 (default: 1); lio: 0 or 1 (default: 0); latency: seconds per command;
-        groups: 1 or 2 portal groups (default: 2)."""
+        groups: 1 or 2 portal groups (default: 2); own_accounts: 1 refuses a login as another host's port."""
         for name, value in settings.items():
             if name not in SETTINGS:
                 raise ValueError(f"unknown setting {name}")

@@ -104,6 +104,9 @@ class Connection(asyncio.Protocol):
         port = f"{self.keys['InitiatorName']},i,0x{isid.hex()}"
         # A recovering host logs in with the port of the dead one.
         host = next((nexus.host for nexus in self.unit.nexuses.values() if nexus.port == port), self.host)
+        if self.unit.own_accounts and host != self.host:
+            self.close()
+            return
         self.nexus = self.unit.nexuses.setdefault((port, self.group), Nexus(host, port, self.group))
         if self.nexus.connection:
             self.nexus.connection.close()

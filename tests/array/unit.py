@@ -64,6 +64,7 @@ class Unit:
         self.reservations = Reservations()
         self.cache = self.fua = self.aptpl = self.tas = True
         self.lio = False
+        self.own_accounts = False
         self.latency = 0.0
         self.groups = 2
         self.nexuses = {}

@@ -104,7 +104,7 @@ def power_cut(c, lio="", options="rw,fence=pr", cache=None, forget_keys=False):
         return unflushed > 0
 
     if cache == "write-back":
-        b.sh("kill -STOP $(cat /tmp/writer)")  # its flushes would also save the VM's writes
+        b.stop_process("$(cat /tmp/writer)")  # its flushes would also save the VM's writes
         wait_for("unflushed writes", stop_with_unflushed_writes, pause=1)
     c.target.kill()
     b.sh("kill -CONT $(cat /tmp/writer)")
@@ -141,10 +141,10 @@ def release_write(c):
     say("the late write has landed")
 
 
-def late_own(c):
+def late_own(c, lio=""):
     """A host loses the path of a delayed write, which the kernel repeats on the other.  Its next write must stay."""
     a, b = c.host.values()
-    begin(c, "")
+    begin(c, lio)
     a.sh(f"dd if=/dev/zero of={MOUNT}/disk bs=1M count=1 conv=fsync")
     before = c.slots()
     networks = {Path(session["devices"][0]["path"]).name: int(session["portal"].split(".")[1])
@@ -208,4 +208,5 @@ SCENARIOS = {
     "late_tas1": partial(late_write, tas=1),
     "late_closed": partial(late_write, tas=1, closed=True),
     "late_own": late_own,
+    "late_own_groups": partial(late_own, lio="&& lio two_ports"),
 }

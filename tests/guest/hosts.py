@@ -113,7 +113,7 @@ def fence_reopen(c):
     """A fenced host can register again at once, while its paths still have to report the fence."""
     a, b = c.host[1], c.host[2]
     c.login_all()
-    b.sh("kill -STOP $(pidof multipathd)")  # its path checks would consume the reports
+    b.stop_process("$(pidof multipathd)")  # its path checks would consume the reports
     b.sh("bio_block register %s 0x%s" % (b.dev, KEY[2]))
     for _ in range(2):
         b.sh("udevadm settle")  # so would udev's reads after a close
@@ -445,6 +445,14 @@ def guide(c):
         equal([output.count(text) for text in ("dm-uuid-mpath-", "active ready", "warning")],
               [paths, paths, 2 - paths], output)
         equal(automatic(), paths, "logins at boot")
+    login = next(line for line in commands.splitlines() if "san login" in line).replace("$TARGET", ARRAY)
+    for delay in 0.5, 2, 4:
+        a.sh("vmfs san logout " + ARRAY)
+        a.run(f"timeout -s KILL {delay} {login}")
+        output = a.sh(f"{login} >/tmp/other & {login} && wait $! && cat /tmp/other")
+        equal(output.count("dm-uuid-mpath-"), 4, "two logins at once, after a killed one: " + output)
+        equal(a.sh("iscsiadm -m session").count(ARRAY), 2, "sessions")
+        equal(a.sh("iscsiadm -m node -T " + ARRAY).count("initial_login_retry_max = 8"), 2, "restored settings")
     a.sh("vmfs san discover 10.0.0.1; vmfs san logout " + ARRAY)
     equal(a.sh("vmfs san login " + ARRAY).count("dm-uuid-mpath-"), 2, "paths after another discovery")
     equal(automatic(), 2, "logins at boot")
@@ -503,15 +511,16 @@ def late_path(c):
     equal(keys(), 3, "registrations")
     print(a.sh("vmfs hosts --quick %s && vmfs info %s" % (MOUNT, MOUNT)))
 
-    b.sh("kill -STOP $(pidof vmfs-fuse)")
+    b.stop_process("$(pidof vmfs-fuse)")
+    a.until("grep 'no path to one of its portal groups' /tmp/vmfs.log")
+    a.sh(login + " --portal 10.0.0.1:3260")
     c.alone(a)
-    a.fails("grep 'cannot end the sessions' /tmp/vmfs.log")
     b.sh(login + " --portal 10.1.0.1:3260")
     paths(b, 2)
     b.sh("kill -CONT $(pidof vmfs-fuse)")
     b.fails("mkdir %s/late" % MOUNT)
     equal(json.loads(b.sh("vmfs info --json " + MOUNT))["host_state"], "fenced", "state")
-    equal(keys(), 2, "registrations after fencing")
+    equal(len(array_faults.keys(a)), 1, "keys after fencing")
     c.over(b)
     c.mount(b, "rw,fence=pr")
     c.check(b, a.name, c.stop(a))

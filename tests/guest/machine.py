@@ -152,6 +152,11 @@ class Machine:
         if not status or with_text not in text:
             raise Failed("%s: %s: status %d\n%s" % (self.name, command, status, text))
 
+    def stop_process(self, pid):
+        """Returns when every thread has stopped."""
+        self.sh(f"kill -STOP {pid}")
+        self.until(f"! grep -h ^State: /proc/{pid}/task/*/status | grep -v stopped")
+
     def until(self, command, patience=PATIENCE):
         """Until a command succeeds."""
         def ok():

@@ -164,18 +164,15 @@ static bool rec_advance(struct host *h, struct core_in *in)
 		task_flush(h, T_RECOVER);       /* before the read, or the cache could lose what was read */
 		return false;
 	case R_HARDEN:
+	case R_READ:
 		if (in->result || !in->lease_ok) {
 			rec_start(h, REC_BEGIN);
 			rec_retry(h, R_BEGIN);
 			return false;
 		}
-		r->state = R_READ;
-		host_reads(h, T_RECOVER, journal_off(r->slot), r->io, JOURNAL_BYTES);
-		return false;
-	case R_READ:
-		if (in->result || !in->lease_ok) {
-			rec_start(h, REC_BEGIN);
-			rec_retry(h, R_BEGIN);
+		if (r->state == R_HARDEN) {
+			r->state = R_READ;
+			host_reads(h, T_RECOVER, journal_off(r->slot), r->io, JOURNAL_BYTES);
 			return false;
 		}
 		r->n = journal_parse(r->io, r->slot, r->gen, r->rec);

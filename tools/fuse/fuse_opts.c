@@ -73,6 +73,7 @@ static const char mount_options_help[] =
 	"  readahead=KIB                  the kernel's read-ahead per file\n"
 	"  threads=N                      maximum number of request threads (default: 32)\n"
 	"  device=DEVICE                  add an extent of the volume\n"
+	"  allow_late_writes              on LIO, continue when a lost session cannot be ended (unsafe)\n"
 	"  write_back                     use the array's volatile cache instead of writing with FUA\n"
 	"  offset=BYTES, partition=N, partial, force_mount, allow_volatile_pr, no_caw\n"
 	"  metrics=PATH                   Prometheus metrics: a socket, a .prom file or a directory\n"
@@ -271,6 +272,8 @@ static int mount_option(struct fuse_cli *c, char *o)
 		c->source_flags |= VMFS_SOURCE_FORCE;
 	} else if (IS("allow_volatile_pr") || IS("allow-volatile-pr")) {
 		c->source_flags |= VMFS_SOURCE_VOLATILE_PR;
+	} else if (IS("allow_late_writes") || IS("allow-late-writes")) {
+		c->source_flags |= VMFS_SOURCE_LATE_WRITES;
 	} else if (IS("write_back") || IS("write-back")) {
 		c->source_flags |= VMFS_SOURCE_WRITE_BACK;
 	} else if (IS("no_caw") || IS("no-caw")) {

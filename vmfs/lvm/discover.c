@@ -249,6 +249,7 @@ unsigned vmfs_source_bio_flags(unsigned flags)
 	return (flags & VMFS_SOURCE_WRITE ? BIO_OPEN_RDWR : 0u) |
 	       (flags & VMFS_SOURCE_VOLATILE_PR ? BIO_OPEN_VOLATILE_PR : 0u) |
 	       (flags & VMFS_SOURCE_WRITE_BACK ? BIO_OPEN_WRITE_BACK : 0u) |
+	       (flags & VMFS_SOURCE_LATE_WRITES ? BIO_OPEN_LATE_WRITES : 0u) |
 	       (flags & VMFS_SOURCE_NO_CAW ? BIO_OPEN_NO_CAW : 0u);
 }
 

@@ -74,6 +74,7 @@ enum vmfs_source_flags {
 	VMFS_SOURCE_NO_CAW = 1u << 5,   /* BIO_OPEN_NO_CAW */
 	VMFS_SOURCE_LOST_TABLES = 1u << 6,      /* extents may have lost their partition tables */
 	VMFS_SOURCE_WRITE_BACK = 1u << 7,       /* BIO_OPEN_WRITE_BACK */
+	VMFS_SOURCE_LATE_WRITES = 1u << 8,      /* BIO_OPEN_LATE_WRITES */
 };
 /* Of them, how devices are opened: enum bio_open_flags. */
 unsigned vmfs_source_bio_flags(unsigned flags);
