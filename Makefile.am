@@ -41,6 +41,7 @@ include mount/module.am
 include hv-core/module.am
 include qualify/module.am
 include san/module.am
+include service/module.am
 include vmops/module.am
 include hostd/module.am
 include cluster/module.am

@@ -70,8 +70,10 @@ int cluster_start(struct hostd *h, struct err *err)
 						 .leads = leads,
 						 .is_mixed = is_mixed,
 						 .is_current = is_current };
-	void *(*const threads[])(void *) = { corosync_thread,  report_thread, coordinator_thread,
-					     resources_thread, ha_thread,     drs_thread };
+	const struct thread_entry threads[] = {
+		THREAD_ENTRY(corosync_thread),	THREAD_ENTRY(report_thread), THREAD_ENTRY(coordinator_thread),
+		THREAD_ENTRY(resources_thread), THREAD_ENTRY(ha_thread),     THREAD_ENTRY(drs_thread),
+	};
 	int r;
 
 	cluster_state.hostd = h;
@@ -80,6 +82,6 @@ int cluster_start(struct hostd *h, struct err *err)
 	maintenance_recover();
 	r = peer_start(err) ?: rejoin(err);
 	for (size_t i = 0; i < ARRAY_LEN(threads) && !r; i++)
-		r = thread_start(threads[i], NULL, err);
+		r = thread_start_entry(threads[i], NULL, err);
 	return r;
 }

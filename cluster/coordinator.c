@@ -154,12 +154,15 @@ static void *presence_thread(void *arg)
 
 static void start_threads(const char *dir)
 {
-	void *(*const threads[])(void *) = { election_thread, presence_thread };
+	const struct thread_entry threads[] = {
+		THREAD_ENTRY(election_thread),
+		THREAD_ENTRY(presence_thread),
+	};
 
 	for (size_t i = 0; i < ARRAY_LEN(threads); i++) {
 		char *copy;
 
-		while (!(copy = mem_strdup(dir)) || thread_start(threads[i], copy, NULL)) {
+		while (!(copy = mem_strdup(dir)) || thread_start_entry(threads[i], copy, NULL)) {
 			mem_free(copy);
 			sleep(1);
 		}

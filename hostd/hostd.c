@@ -131,8 +131,11 @@ int hostd_create(const struct hostd_params *p, struct hostd **out, struct err *e
 
 int hostd_start(struct hostd *h, struct err *err)
 {
-	void *(*const threads[])(void *) = { watch_datastores, watch_vms,	    autostart_vms,  upkeep_stops,
-					     upkeep_snapshots, upkeep_descriptions, export_metrics, watch_interfaces };
+	const struct thread_entry threads[] = {
+		THREAD_ENTRY(watch_datastores), THREAD_ENTRY(watch_vms),	THREAD_ENTRY(autostart_vms),
+		THREAD_ENTRY(upkeep_stops),	THREAD_ENTRY(upkeep_snapshots), THREAD_ENTRY(upkeep_descriptions),
+		THREAD_ENTRY(export_metrics),	THREAD_ENTRY(watch_interfaces),
+	};
 	const char *dir = h->env.control_dirs[0];
 	char path[PATH_MAX];
 	const struct rpc_params params = {
@@ -152,7 +155,7 @@ int hostd_start(struct hostd *h, struct err *err)
 	interfaces_restore(h);
 	task_log_recover(tasks_recover);
 	for (size_t i = 0; i < ARRAY_LEN(threads) && !r; i++)
-		r = thread_start(threads[i], h, err);
+		r = thread_start_entry(threads[i], h, err);
 	return r;
 }
 

@@ -5,6 +5,7 @@
 #include <pthread.h>
 
 #include "hostd/hostd.h"
+#include "hostd/storage/storage.h"
 
 struct hostd {
 	struct vm_env env; /* first, for hostd_of() */

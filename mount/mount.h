@@ -104,11 +104,6 @@ struct verb_caller {
 };
 int verb_run(struct verb_env *env, const char *verb, const json_t *args, int fd, json_t **result,
 	     struct err *err);
-/* Strings of arguments and results may be any bytes; JSON's are UTF-8.  Others travel in hex under
- * KEY_hex, beside something readable under KEY. */
-void js_str(json_t *o, const char *key, const char *value);
-/* The bytes of a string set by js_str(); "" when missing or longer than @size - 1. */
-const char *js_get(const json_t *o, const char *key, char *buf, size_t size);
 
 /* ---- a volume, wherever it is served ---- */
 

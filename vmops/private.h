@@ -162,22 +162,6 @@ int vm_complete_move(struct vm_call *c, const char *target);
 /* If the VM has moved, completes that move and updates @vmx, the buffer of c->vmx. */
 int vm_follow_move(struct vm_call *c, char vmx[PATH_MAX]);
 
-/* ---- ops/findings.c: the result of a check ---- */
-
-enum vm_verdict { VM_VERDICT_OK, VM_VERDICT_WARNING, VM_VERDICT_ERROR };
-/* Adds to the array "checks", and counts in "errors".  @remedy may be NULL. */
-void vm_finding(struct vm_call *c, enum vm_verdict verdict, const char *topic, const char *remedy, const char *fmt, ...)
-	__attribute__((format(printf, 5, 6)));
-/* ops/lun_check.c: the mounted datastores, and the arguments "device" and "spare". */
-void vm_check_luns(struct vm_call *c);
-
-/* ops/iscsi.c: returns the LUNs of the known portals, each with "name", "device", "target" and "portal". */
-json_t *vm_iscsi_luns(struct vm_call *c);
-/* ops/storage.c: adds what is on each LUN, and drops those that are not disks. */
-void vm_probe_luns(struct vm_call *c, json_t *luns);
-/* Runs the program vmfs with --json.  @words ends with NULL.  @result may be NULL. */
-int vm_run_vmfs(struct vm_call *c, const char *const *words, const struct proc_limits *limits, json_t **result);
-
 /* ---- cloud_init.c ---- */
 
 /* Decodes the document of guestinfo.@name.  *@text is NULL if there is none. */
@@ -202,11 +186,6 @@ bool vm_wants_cloud_init(const json_t *args);
 /* Adds the guestinfo keys for those arguments to @settings.  @clone, the name of a new copy, also replaces what
  * identified its source.  @mac is that of the first NIC, or NULL. */
 int vm_customize(struct vm_call *c, const struct dict *config, const char *clone, const char *mac, json_t *settings);
-
-/* ---- yaml.c ---- */
-
-/* Parses the first document of YAML or JSON text. */
-int vm_yaml_parse(const char *text, size_t len, json_t **value, struct err *err);
 
 /* ---- tap.c ---- */
 

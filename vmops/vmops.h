@@ -13,7 +13,6 @@
 #include "snapshot/snapshot.h"
 #include "vmops/hv_disks.h"
 #include "vmops/op.h"
-#include "vmops/rpc.h"
 #include "vmops/util.h"
 
 /* In the control directory: the host daemon's socket, and a link to its state directory. */
@@ -116,9 +115,6 @@ int vm_datastore_check(const struct vm_env *env, const char *path, struct err *e
 /* The same before an access: they also note that this thread's job needs the datastore. */
 int vm_datastore_enter(const json_t *survey, const char *path, struct err *err);
 int vm_datastore_require(const struct vm_env *env, const char *path, struct err *err);
-
-/* Adds the CHAP secret of a known portal to an iSCSI URL. */
-char *vm_device_with_secret(const struct vm_env *env, const char *device, char out[PATH_MAX]);
 
 /* ---- VMs ---- */
 
@@ -276,13 +272,6 @@ int vm_shared_check_name(struct vm_call *c, const char *noun);
 vm_section_editor vm_shared_remove;
 /* The position of the string @text in @array, or -1. */
 int string_index(const json_t *array, const char *text);
-
-/* ---- helper programs that call vm_drop_privileges() ---- */
-
-/* Starts one with a socket as its descriptor @stdio, and waits for its first message.  @failure begins the error. */
-int vm_spawn_unprivileged(struct proc_params *p, int stdio, const char *failure, struct ctl_conn *conn,
-			  size_t max_bytes, pid_t *pid, struct err *err);
-void vm_end_unprivileged(struct ctl_conn *conn, pid_t *pid);
 
 /* ---- the supervisor process ---- */
 

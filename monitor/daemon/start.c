@@ -5,8 +5,12 @@
 
 int monitor_start(struct hostd *h, struct err *err)
 {
-	void *(*const threads[])(void *) = { monitor_alarms_thread, monitor_notify_thread, monitor_samples_thread,
-					     monitor_feed_thread };
+	const struct thread_entry threads[] = {
+		THREAD_ENTRY(monitor_alarms_thread),
+		THREAD_ENTRY(monitor_notify_thread),
+		THREAD_ENTRY(monitor_samples_thread),
+		THREAD_ENTRY(monitor_feed_thread),
+	};
 	int r;
 
 	if (curl_global_init(CURL_GLOBAL_DEFAULT))
@@ -17,6 +21,6 @@ int monitor_start(struct hostd *h, struct err *err)
 	monitor_alarms_load();
 	r = monitor_conditions_start(err);
 	for (size_t i = 0; i < ARRAY_LEN(threads) && !r; i++)
-		r = thread_start(threads[i], NULL, err);
+		r = thread_start_entry(threads[i], NULL, err);
 	return r;
 }

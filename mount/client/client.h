@@ -9,6 +9,7 @@
 #include <sys/types.h>
 
 #include "common/err.h"
+#include "common/json.h"
 #include "common/uuid.h"
 
 #define CTL_MAX_REQUEST (64u << 10)
@@ -63,34 +64,5 @@ json_t *ctl_survey_volumes(const struct ctl_survey *s, const char *const *contro
 /* Connects to the first of those daemons whose greeting @is_it accepts.  -ENOENT. */
 int ctl_search_all(const char *const *control_dirs, bool patient, bool (*is_it)(void *ctx, const json_t *greeting),
 		   void *ctx, struct ctl_client **c);
-
-/* Set a member of a JSON object. */
-void js_u64(json_t *o, const char *key, uint64_t value);
-void js_bool(json_t *o, const char *key, bool value);
-json_t *js_obj(json_t *o, const char *key); /* to a new object, which is returned */
-json_t *js_arr(json_t *o, const char *key);
-/* Appends a new object and returns it. */
-json_t *js_add(json_t *array);
-/* A JSON string of any bytes: if they are not UTF-8, those beyond ASCII become question marks. */
-json_t *js_utf8(const char *text);
-
-/* Get a member: NULL, 0 or false if it is missing or of another type. */
-static inline const char *js_string(const json_t *o, const char *key)
-{
-	return json_string_value(json_object_get(o, key));
-}
-
-static inline uint64_t js_number(const json_t *o, const char *key)
-{
-	return (uint64_t)json_integer_value(json_object_get(o, key));
-}
-
-static inline bool js_flag(const json_t *o, const char *key)
-{
-	return json_is_true(json_object_get(o, key));
-}
-
-/* Is the member the string @value? */
-bool js_is(const json_t *o, const char *key, const char *value);
 
 #endif

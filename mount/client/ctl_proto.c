@@ -228,21 +228,3 @@ json_t *ctl_progress_event(const char *what, uint64_t done, uint64_t total, cons
 	js_str(data, "unit", unit);
 	return msg;
 }
-
-json_t *js_utf8(const char *text)
-{
-	json_t *j = json_string(text);
-	MEM_AUTO char *copy = j ? NULL : mem_strdup(text);
-
-	for (char *p = copy; p && *p; p++)
-		if (*p & 0x80)
-			*p = '?';
-	return j ? j : json_string(copy);
-}
-
-bool js_is(const json_t *o, const char *key, const char *value)
-{
-	const char *text = js_string(o, key);
-
-	return text && strcmp(text, value) == 0;
-}

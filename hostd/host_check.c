@@ -6,7 +6,7 @@
 
 #include "common/huge.h"
 #include "common/scope.h"
-#include "vmops/private.h"
+#include "hostd/storage/storage.h"
 
 static enum vm_verdict warn_unless(bool good)
 {

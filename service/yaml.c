@@ -4,7 +4,7 @@
 #include <string.h>
 #include <yaml.h>
 
-#include "vmops/private.h"
+#include "service/service.h"
 
 #define MAX_DEPTH 32u
 #define MAX_VALUES 20000u /* aliases can multiply a small document */

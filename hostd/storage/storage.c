@@ -10,7 +10,7 @@
 
 #include "blockio/blockio.h"
 #include "config.h"
-#include "vmops/private.h"
+#include "hostd/storage/storage.h"
 
 #define PROBE_BYTES (2 * MIB)
 #define PROBE_TIMEOUT_S 20u

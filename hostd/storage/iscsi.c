@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "blockio/blockio.h"
-#include "vmops/private.h"
+#include "hostd/storage/storage.h"
 
 #define SECTION "iSCSI portals"
 #define URL_START "iscsi://"

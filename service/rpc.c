@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "vmops/rpc.h"
+#include "service/rpc.h"
 
 #include <poll.h>
-#include <pthread.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -13,6 +12,7 @@
 #include "common/mem.h"
 #include "common/process.h"
 #include "config.h"
+#include "service/service.h"
 
 #define MAX_THREADS 512u
 #define MAX_REQUEST (4u << 20)
@@ -56,14 +56,6 @@ int unix_listen(const char *path, struct err *err)
 int unix_connect(const char *path, struct err *err)
 {
 	return unix_socket(path, false, err);
-}
-
-int thread_start(void *(*run)(void *arg), void *arg, struct err *err)
-{
-	pthread_t thread;
-	int r = pthread_create(&thread, NULL, run, arg);
-
-	return r ? err_sys(err, r, "cannot start a thread") : pthread_detach(thread);
 }
 
 static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, const char *unit)
@@ -118,7 +110,7 @@ static void serve_connection(struct rpc_server *s, int sock)
 	ctl_conn_fini(&c.conn);
 }
 
-static void *worker(void *arg)
+static void *rpc_worker(void *arg)
 {
 	struct rpc_server *s = arg;
 
@@ -129,7 +121,7 @@ static void *worker(void *arg)
 		while ((sock = accept4(s->listener, NULL, NULL, SOCK_CLOEXEC)) < 0)
 			usleep(10000);
 		if (--s->idle == 0 && s->threads < MAX_THREADS)
-			(void)thread_start(worker, s, NULL);
+			(void)thread_start(rpc_worker, s, NULL);
 		serve_connection(s, sock);
 	}
 	return NULL;
@@ -144,7 +136,7 @@ int rpc_start(const struct rpc_params *p, struct rpc_server **out, struct err *e
 		return err_set(err, ERR_NOMEM, "control socket");
 	s->p = *p;
 	s->listener = unix_listen(p->path, err);
-	r = s->listener < 0 ? s->listener : thread_start(worker, s, err);
+	r = s->listener < 0 ? s->listener : thread_start(rpc_worker, s, err);
 	if (r) {
 		fd_close(&s->listener);
 		mem_free(s);

@@ -6,7 +6,7 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 
-#include "vmops/private.h"
+#include "service/service.h"
 
 int vm_drop_privileges(const char *empty_dir, struct err *err)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 #include "common/parallel.h"
-#include "vmops/private.h"
+#include "service/service.h"
 
 struct batch {
 	json_t *items;

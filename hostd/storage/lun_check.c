@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "qualify/qualify.h"
-#include "vmops/private.h"
+#include "hostd/storage/storage.h"
 
 struct lun {
 	const char *path, *atomic;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Arguments and results of verbs as JSON. */
-#include "mount/mount.h"
+#include "common/json.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -115,4 +115,22 @@ json_t *js_add(json_t *array)
 
 	json_array_append_new(array, n);
 	return n;
+}
+
+json_t *js_utf8(const char *text)
+{
+	json_t *j = json_string(text);
+	MEM_AUTO char *copy = j ? NULL : mem_strdup(text);
+
+	for (char *p = copy; p && *p; p++)
+		if (*p & 0x80)
+			*p = '?';
+	return j ? j : json_string(copy);
+}
+
+bool js_is(const json_t *o, const char *key, const char *value)
+{
+	const char *text = js_string(o, key);
+
+	return text && strcmp(text, value) == 0;
 }

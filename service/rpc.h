@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* A server for the control protocol of vmfs-fuse, so that ctl_connect_path() and ctl_call() are its client. */
-#ifndef LUNETTE_VMOPS_RPC_H
-#define LUNETTE_VMOPS_RPC_H
+#ifndef LUNETTE_SERVICE_RPC_H
+#define LUNETTE_SERVICE_RPC_H
 
 #include "mount/mount.h"
 
@@ -33,7 +33,5 @@ void rpc_drain(struct rpc_server *s);
 /* Return a socket or a negative errno. */
 int unix_listen(const char *path, struct err *err);
 int unix_connect(const char *path, struct err *err);
-/* Starts a detached thread. */
-int thread_start(void *(*run)(void *arg), void *arg, struct err *err);
 
 #endif

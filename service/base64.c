@@ -2,7 +2,7 @@
 #include <gnutls/gnutls.h>
 #include <string.h>
 
-#include "vmops/private.h"
+#include "service/service.h"
 
 static json_t *convert(int (*codec)(const gnutls_datum_t *, gnutls_datum_t *), const void *data, size_t len)
 {

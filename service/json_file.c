@@ -6,7 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "vmops/private.h"
+#include "service/service.h"
 
 #define MAX_FILE_BYTES (64u << 20)
 

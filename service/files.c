@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Paths, and reading and copying ordinary files. */
+#include <dirent.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "service/service.h"
+
+char *path_format(char path[PATH_MAX], const char *fmt, ...)
+{
+	va_list ap;
+
+	va_start(ap, fmt);
+	if (vsnprintf(path, PATH_MAX, fmt, ap) >= PATH_MAX)
+		path[0] = '\0';
+	va_end(ap);
+	return path;
+}
+
+char *path_beside(char path[PATH_MAX], const char *file, const char *name)
+{
+	return path_format(path, "%.*s%s", (int)(path_basename(file) - file), file, name);
+}
+
+bool same_directory(const char *a, const char *b)
+{
+	char dir[PATH_MAX];
+	struct stat x, y;
+
+	return !stat(path_beside(dir, a, "."), &x) && !stat(path_beside(dir, b, "."), &y) && x.st_dev == y.st_dev &&
+	       x.st_ino == y.st_ino;
+}
+
+char *path_resolve_existing(const char *path, char real[PATH_MAX])
+{
+	char existing[PATH_MAX], resolved[PATH_MAX];
+	struct stat st;
+
+	for (path_format(existing, "%s", path); *existing && lstat(existing, &st); *strrchr(existing, '/') = '\0')
+		if (!strchr(existing, '/'))
+			return NULL;
+	if (!*existing)
+		return path_format(real, "%s", path);
+	return realpath(existing, resolved) ? path_format(real, "%s%s", resolved, path + strlen(existing)) : NULL;
+}
+
+json_t *list_directory(const char *dir)
+{
+	struct dirent **entries;
+	const int n = scandir(dir, &entries, NULL, alphasort);
+	json_t *names;
+
+	if (n < 0)
+		return NULL;
+	names = json_array();
+	for (int i = 0; i < n; i++) {
+		if (strcmp(entries[i]->d_name, ".") != 0 && strcmp(entries[i]->d_name, "..") != 0)
+			json_array_append_new(names, json_string_nocheck(entries[i]->d_name));
+		free(entries[i]);
+	}
+	free(entries);
+	return names;
+}
+
+/* Returns 0 or a negative errno. */
+static int copy_data(int in, int out, off_t size, const struct progress *progress)
+{
+	MEM_AUTO char *buf = mem_alloc(MIB);
+	off_t at = 0;
+
+	while (buf && (at = lseek(in, at, SEEK_DATA)) >= 0) {
+		const ssize_t n = read(in, buf, MIB);
+		int r;
+
+		if (n <= 0 || lseek(out, at, SEEK_SET) < 0)
+			return n ? -errno : -EIO;
+		r = hv_write_all(out, buf, (size_t)n);
+		at += n;
+		if (r || !progress_report(progress, "copy", (uint64_t)at, (uint64_t)size, "bytes"))
+			return r ?: -EINTR;
+	}
+	if (!buf)
+		return -ENOMEM;
+	return errno != ENXIO || ftruncate(out, size) || fsync(out) ? -errno : 0;
+}
+
+int copy_file(const char *from, const char *to, const struct progress *progress, struct err *err)
+{
+	FD_AUTO int in = open(from, O_RDONLY | O_CLOEXEC | O_NOFOLLOW), out = -1;
+	char tmp[PATH_MAX];
+	struct stat st;
+	int r;
+
+	if (in < 0 || fstat(in, &st))
+		return err_sys(err, errno, "cannot read %s", from);
+	(void)unlink(path_format(tmp, "%s~", to));
+	out = open(tmp, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, st.st_mode & 0777);
+	if (out < 0)
+		return err_sys(err, errno, "cannot create %s", tmp);
+	(void)!fchown(out, st.st_uid, st.st_gid);
+	r = copy_data(in, out, st.st_size, progress);
+	if (!r && rename(tmp, to))
+		r = -errno;
+	if (!r)
+		return hv_sync_parent(to, err);
+	(void)unlink(tmp);
+	return err_sys(err, -r, "cannot copy %s to %s", from, to);
+}
+
+char *read_text(const char *path, char *text, size_t size)
+{
+	FD_AUTO int fd = open(path, O_RDONLY | O_CLOEXEC);
+	const ssize_t n = fd < 0 ? 0 : read(fd, text, size - 1);
+
+	text[n > 0 ? n : 0] = '\0';
+	return text;
+}
+
+json_t *read_tail(const char *path, size_t max_bytes)
+{
+	FD_AUTO int fd = open(path, O_RDONLY | O_CLOEXEC);
+	MEM_AUTO char *text = mem_zalloc(max_bytes + 1);
+	const off_t size = fd < 0 ? 0 : lseek(fd, 0, SEEK_END);
+	const ssize_t n =
+		text && size > 0 ? pread(fd, text, max_bytes, size - (off_t)min_u64((uint64_t)size, max_bytes)) : 0;
+	const char *start = text ?: "";
+
+	for (ssize_t i = 0; i < n; i++)
+		text[i] = text[i] ?: '?';
+	while ((*start & 0xc0) == 0x80) /* the rest of a character that was cut */
+		start++;
+	return js_utf8(start);
+}
