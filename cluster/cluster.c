@@ -27,7 +27,7 @@ void shared_set(json_t **slot, json_t *value)
 static int rejoin(struct err *err)
 {
 	char path[PATH_MAX], fingerprint[DIGEST_TEXT];
-	const int r = vm_json_read(local_path(path, "member.json"), CLUSTER_VERSION, &cluster_state.member, err);
+	int r = vm_json_read(local_path(path, "member.json"), CLUSTER_VERSION, &cluster_state.member, err);
 	const json_t *self =
 		json_object_get(config_part(cluster_state.member, "hosts"), js_string(cluster_state.member, "host"));
 
@@ -36,7 +36,10 @@ static int rejoin(struct err *err)
 	if (!self || !js_string(cluster_state.member, "dir"))
 		return err_set(err, ERR_CORRUPT,
 			       "%s is incomplete; restore it, or remove it and join the cluster again", path);
-	return tls_identity(fingerprint, err) ?: peer_listen(self, true, err);
+	r = tls_identity(fingerprint, err);
+	if (r)
+		return r;
+	return peer_listen(self, true, err);
 }
 
 static bool is_current(void)
@@ -80,7 +83,9 @@ int cluster_start(struct hostd *h, struct err *err)
 	cluster_state.env = hostd_env(h);
 	hostd_set_cluster(h, &hooks);
 	maintenance_recover();
-	r = peer_start(err) ?: rejoin(err);
+	r = peer_start(err);
+	if (!r)
+		r = rejoin(err);
 	for (size_t i = 0; i < ARRAY_LEN(threads) && !r; i++)
 		r = thread_start_entry(threads[i], NULL, err);
 	return r;

@@ -197,5 +197,7 @@ json_t *cluster_first_host(void)
 {
 	json_auto_t *member = shared_get(&cluster_state.member), *reports = reports_live(), *self = vm_host_capacity();
 
-	return json_string(member ? first_host(reports, true) ?: js_string(member, "host") : js_string(self, "name"));
+	if (!member)
+		return json_string(js_string(self, "name"));
+	return json_string(first_host(reports, true) ?: js_string(member, "host"));
 }

@@ -203,13 +203,15 @@ static int keep_running(const json_t *member, struct err *err)
 		return 0;
 	shared_set(&corosync.hosts, json_incref(config_part(member, "hosts")));
 	r = write_config(member, path, err);
-	if (r || pid)
-		return r
-			       ?: proc_run((const char *[]){ path_format(tool, "%s-cfgtool", program()), "-R", NULL },
-					   NULL, 0, err);
-	r = corosync_check(err)
-		    ?: proc_spawn(&(struct proc_params){ .argv = argv, .own_group = true, .death_signal = SIGTERM },
-				  &pid, err);
+	if (r)
+		return r;
+	if (pid)
+		return proc_run((const char *[]){ path_format(tool, "%s-cfgtool", program()), "-R", NULL }, NULL, 0,
+				err);
+	r = corosync_check(err);
+	if (!r)
+		r = proc_spawn(&(struct proc_params){ .argv = argv, .own_group = true, .death_signal = SIGTERM }, &pid,
+			       err);
 	corosync.pid = r ? 0 : pid;
 	return r;
 }

@@ -52,8 +52,9 @@ static int move(struct vm_call *c, const json_t *member, const json_t *moved, js
 	int r = has_old ? config_open(member, c->progress, &old_lock, config, c->err) : 0;
 
 	if (!r)
-		r = vm_make_private_dir(js_string(moved, "dir"), c->err)
-			    ?: cluster_lock(moved, "config", c->progress, &new_lock, c->err);
+		r = vm_make_private_dir(js_string(moved, "dir"), c->err);
+	if (!r)
+		r = cluster_lock(moved, "config", c->progress, &new_lock, c->err);
 	if (r)
 		return r;
 	(void)vm_json_read(shared_path(path, moved, "config.json"), CLUSTER_VERSION, &other, NULL);
@@ -70,7 +71,9 @@ static int move(struct vm_call *c, const json_t *member, const json_t *moved, js
 	}
 	js_str(*config, "directory", js_string(moved, "dir"));
 	json_object_clear(json_object_get(*config, "tokens"));
-	r = (has_old ? copy_documents(c, member, moved) : 0) ?: vm_json_write(path, *config, c->err);
+	r = has_old ? copy_documents(c, member, moved) : 0;
+	if (!r)
+		r = vm_json_write(path, *config, c->err);
 	return r || !has_old ? r : vm_json_write(shared_path(path, member, "config.json"), *config, c->err);
 }
 
@@ -82,7 +85,9 @@ static int op_move(struct vm_call *c)
 
 	reports_refresh(NULL);
 	config_catch_up();
-	r = member_require(true, &member, c->err) ?: vm_resolve_dir(c, js_string(c->args, "dir"), root);
+	r = member_require(true, &member, c->err);
+	if (!r)
+		r = vm_resolve_dir(c, js_string(c->args, "dir"), root);
 	if (r)
 		return r;
 	if (js_is(member, "dir", path_format(dir, "%s/" CLUSTER_DIRECTORY, root)))
@@ -90,7 +95,12 @@ static int op_move(struct vm_call *c)
 	moved = json_copy(member);
 	js_str(moved, "dir", dir);
 	js_str(c->result, "directory", dir);
-	return check_hosts(c, member, dir) ?: move(c, member, moved, &config) ?: config_distribute(member, config, c->err);
+	r = check_hosts(c, member, dir);
+	if (!r)
+		r = move(c, member, moved, &config);
+	if (!r)
+		r = config_distribute(member, config, c->err);
+	return r;
 }
 
 static const struct vm_op operations[] = {

@@ -33,7 +33,9 @@ int cluster_document_edit(const char *name, int (*edit)(json_t *document, void *
 	if (r)
 		return r;
 	pthread_mutex_lock(&mutex);
-	r = cluster_document_read(name, &document, err) ?: edit(document, ctx, err);
+	r = cluster_document_read(name, &document, err);
+	if (!r)
+		r = edit(document, ctx, err);
 	if (!r)
 		r = vm_json_write(document_path(path, member, name), document, err);
 	pthread_mutex_unlock(&mutex);
@@ -54,7 +56,9 @@ json_t *document_shared_read(void)
 {
 	json_auto_t *member = shared_get(&cluster_state.member);
 
-	return member ? json_incref(config_part(member, "shared")) ?: json_object() : NULL;
+	if (!member)
+		return NULL;
+	return json_incref(config_part(member, "shared")) ?: json_object();
 }
 
 struct shared_edit {

@@ -19,7 +19,8 @@ static int op_plan(struct vm_call *c)
 	for (size_t i = 0; i < m.in.n_vms; i++)
 		m.in.vms[i].compatible &= m.vms[i].preferred;
 	m.in.max_moves = MAX_MOVES;
-	r = r ?: model_plan(&m, c->err);
+	if (!r)
+		r = model_plan(&m, c->err);
 	for (size_t i = 0; i < m.n_moves; i++) {
 		json_auto_t *move = model_describe(&m, &m.moves[i]);
 

@@ -29,10 +29,12 @@ static int spawn_gate(struct err *err)
 	const char *const argv[] = { program ?: "lunette-peer", local_path(identity, "host.pem"),
 				     path_format(empty, "%s/empty", cluster_state.env->state_dir), NULL };
 	struct proc_params p = { .argv = argv, .own_group = true };
+	int r = vm_make_private_dir(empty, err);
 
-	return vm_make_private_dir(empty, err)
-		       ?: vm_spawn_unprivileged(&p, STDIN_FILENO, "cannot accept other hosts", &supply,
-						MAX_MESSAGE_BYTES, &gate_pid, err);
+	if (r)
+		return r;
+	return vm_spawn_unprivileged(&p, STDIN_FILENO, "cannot accept other hosts", &supply, MAX_MESSAGE_BYTES,
+				     &gate_pid, err);
 }
 
 /* The process sends nothing on this socket, so it is readable only at its end. */
@@ -63,7 +65,9 @@ void gate_serve(int sock, gate_answer *answer)
 	struct err err;
 
 	pthread_mutex_lock(&mutex);
-	r = keep_gate(&err) ?: fd_socketpair(&ours, &theirs, &err);
+	r = keep_gate(&err);
+	if (!r)
+		r = fd_socketpair(&ours, &theirs, &err);
 	if (!r && (ctl_send(&supply, reply, sock) || ctl_send(&supply, reply, theirs)))
 		vm_end_unprivileged(&supply, &gate_pid);
 	pthread_mutex_unlock(&mutex);
@@ -156,7 +160,9 @@ int cluster_gate_main(int sock, const char *identity, const char *empty_dir, str
 
 	signal(SIGPIPE, SIG_IGN);
 	(void)setrlimit(RLIMIT_NOFILE, &(struct rlimit){ MAX_FILES, MAX_FILES });
-	r = tls_load(identity, fingerprint, err) ?: vm_drop_privileges(empty_dir, err);
+	r = tls_load(identity, fingerprint, err);
+	if (!r)
+		r = vm_drop_privileges(empty_dir, err);
 	ready = r ? ctl_error_reply(err) : json_object();
 	ctl_conn_init(&daemon, sock, MAX_MESSAGE_BYTES);
 	if (!ctl_send(&daemon, ready, -1))

@@ -44,12 +44,17 @@ static int refuse(const struct model *m, struct err *err)
 static int place_on(struct model *m, const char *host, struct err *err)
 {
 	const int wanted = string_index(m->hosts, host);
+	int r;
 
-	if (wanted < 0 || !m->in.hosts[wanted].available)
-		return check_host(m->member, host, err)
-			       ?: err_set(err, ERR_REFUSED,
-					  "host %s is offline, in maintenance mode or without a datastore; see 'hv cluster status'",
-					  host);
+	if (wanted < 0 || !m->in.hosts[wanted].available) {
+		r = check_host(m->member, host, err);
+		if (r)
+			return r;
+		return err_set(err, ERR_REFUSED,
+			       "host %s is offline, in maintenance mode or without a datastore; "
+			       "see 'hv cluster status'",
+			       host);
+	}
 	return plans_on(m, 1ull << wanted) ? 0 : refuse(m, err);
 }
 
@@ -93,7 +98,9 @@ static int decide(struct vm_call *c)
 
 	if (r || js_is(c->args, "purpose", purposes[LEDGER_FORCED])) {
 		js_str(c->result, "host", host ?: "");
-		return r ?: check_host(m.member, host ?: "", c->err);
+		if (r)
+			return r;
+		return check_host(m.member, host ?: "", c->err);
 	}
 	for (size_t i = 0; i < m.in.n_rules; i++)
 		m.in.rules[i].soft |=

@@ -92,7 +92,9 @@ static int evacuation_round(struct evacuation *e)
 	if (e->cancelled)
 		return err_set(e->c->err, ERR_INTERRUPTED, "cancelled after %zu migrations",
 			       json_array_size(json_object_get(e->c->result, "moves")));
-	return r ?: json_array_size(moves) > 0;
+	if (r)
+		return r;
+	return json_array_size(moves) > 0;
 }
 
 static int evacuate(struct evacuation *e)
@@ -133,8 +135,14 @@ static int enter(struct vm_call *c)
 {
 	json_auto_t *tried = json_object(), *reasons = json_object();
 	struct evacuation e = { .c = c, .tried = tried, .reasons = reasons };
-	const int r = set_mode("entering", c->err) ?: evacuate(&e) ?: check_empty(c, reasons) ?: set_mode("on", c->err);
+	int r = set_mode("entering", c->err);
 
+	if (!r)
+		r = evacuate(&e);
+	if (!r)
+		r = check_empty(c, reasons);
+	if (!r)
+		r = set_mode("on", c->err);
 	if (r)
 		(void)set_mode(NULL, NULL);
 	return r;
@@ -147,7 +155,13 @@ static int change_mode(struct vm_call *c, bool on)
 	if (pthread_mutex_trylock(&change_mutex))
 		return err_set(c->err, ERR_BUSY,
 			       "the host is entering maintenance mode; wait, or cancel that with 'hv task cancel'");
-	r = on ? enter(c) : set_mode(NULL, c->err) ?: vm_host_set_shutdown(c->env, false, c->err);
+	if (on) {
+		r = enter(c);
+	} else {
+		r = set_mode(NULL, c->err);
+		if (!r)
+			r = vm_host_set_shutdown(c->env, false, c->err);
+	}
 	pthread_mutex_unlock(&change_mutex);
 	js_bool(c->result, "maintenance", on);
 	return r;

@@ -63,7 +63,9 @@ static const char *folder_and_file(const char *vmx)
 {
 	const char *file = strrchr(vmx, '/');
 
-	return (file ? memrchr(vmx, '/', (size_t)(file - vmx)) : NULL) ?: vmx;
+	if (!file)
+		return vmx;
+	return memrchr(vmx, '/', (size_t)(file - vmx)) ?: vmx;
 }
 
 /* During a move to another datastore, the reports and the inventory get the new path at different times. */
@@ -259,8 +261,10 @@ static int load(struct loader *l, const struct model_request *request, struct er
 				add_running(l, key, entry, h);
 	json_object_foreach(m->reservations, key, entry)
 		add_reservation(l, entry, request->to_place);
-	json_object_foreach(config_part(m->member, "rules"), key, entry)
-		r = r ?: add_rule(l, key, entry, err);
+	json_object_foreach(config_part(m->member, "rules"), key, entry) {
+		if (!r)
+			r = add_rule(l, key, entry, err);
+	}
 	return r;
 }
 
@@ -276,7 +280,9 @@ int model_load(struct model *m, const struct model_request *request, struct err 
 			     .reservations = json_object(),
 			     .registered = json_object() };
 	l.registered = m->registered;
-	r = member_require(false, &m->member, err) ?: load(&l, request, err);
+	r = member_require(false, &m->member, err);
+	if (!r)
+		r = load(&l, request, err);
 	for (size_t h = 0; h < PLAN_MAX_HOSTS; h++)
 		json_decref(l.ports[h]);
 	return r;
@@ -325,8 +331,9 @@ static json_t *explain(const struct model *m, const struct plan_move *move)
 	case PLAN_NO_HOST:
 		return json_string("no host is available");
 	case PLAN_INCOMPATIBLE:
-		return json_string((from ? m->vms[move->vm].pinned : NULL)
-					   ?: "no available host has its datastores and networks");
+		if (from && m->vms[move->vm].pinned)
+			return json_string(m->vms[move->vm].pinned);
+		return json_string("no available host has its datastores and networks");
 	case PLAN_FORBIDDEN:
 		return json_sprintf("rule \"%s\" forbids it", text_at(m->rules, move->rule));
 	default:

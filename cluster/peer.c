@@ -213,8 +213,10 @@ static int tunnel(const char *host, const json_t *target, int fd, unsigned timeo
 {
 	json_auto_t *member = NULL, *reply = NULL, *request = json_deep_copy(target) ?: json_object();
 	struct tls *t = NULL;
-	int r = member_require(false, &member, err) ?: check_host(member, host, err);
+	int r = member_require(false, &member, err);
 
+	if (!r)
+		r = check_host(member, host, err);
 	if (r)
 		return r;
 	r = peer_open(json_object_get(config_part(member, "hosts"), host), request, timeout_ms, &reply,
@@ -256,7 +258,9 @@ static int run_on(const char *host, const json_t *call, unsigned timeout_ms, con
 	err = err ?: &unused;
 	if (is_local_host(host))
 		return run_here(call, progress, result, err);
-	r = fd_socketpair(&ours, &theirs, err) ?: tunnel(host, NULL, theirs, timeout_ms ?: OPEN_TIMEOUT_MS, err);
+	r = fd_socketpair(&ours, &theirs, err);
+	if (!r)
+		r = tunnel(host, NULL, theirs, timeout_ms ?: OPEN_TIMEOUT_MS, err);
 	fd_close(&theirs);
 	if (r)
 		fd_close(&ours);

@@ -36,26 +36,32 @@ int placement_start(const struct vm_env *env, const struct vm_op *op, const json
 	const char *host = js_string(given, "host"), *vm = js_string(given, "vm");
 	const bool only_resumes = !vm_arg_named(op, "host");
 	MEM_AUTO char *vmx = NULL;
-	int r = vm_args_check(op, args, err) ?: vm_resolve(env, vm, &vmx, err);
+	const char *default_net;
+	int r = vm_args_check(op, args, err);
 
+	if (!r)
+		r = vm_resolve(env, vm, &vmx, err);
 	if (r)
 		return r;
 	json_object_del(args, "host");
 	if (vm_is_supervised(env, vmx))
 		return vm_op_run(env, op, args, progress, result, err);
 	if (!datastore_above(datastores, vmx) || js_string(args, "overlay")) {
-		if (host && !is_local_host(host))
-			return vm_datastore_check(env, vmx, err)
-				       ?: err_set(err, ERR_REFUSED,
-						  "cannot start the VM on host %s: it is not on a datastore of a cluster",
-						  host);
+		if (host && !is_local_host(host)) {
+			r = vm_datastore_check(env, vmx, err);
+			if (r)
+				return r;
+			return err_set(err, ERR_REFUSED,
+				       "cannot start the VM on host %s: it is not on a datastore "
+				       "of a cluster",
+				       host);
+		}
 		return vm_op_run(env, op, args, progress, result, err);
 	}
+	default_net = only_resumes ? NULL : "vmx";
 	r = vm_run(env, "peer.requirements",
 		   json_pack("{s:O, s:s*}", "vm", json_object_get(args, "vm"), "net",
-			     js_string(args, "net")
-				     ?: only_resumes ? NULL
-						     : "vmx"),
+			     js_string(args, "net") ?: default_net),
 		   NULL, &requirements, err);
 	if (r) {
 		err_wrap(err, "cannot start %s", vm);
@@ -78,11 +84,13 @@ static int prepare_destination(struct vm_call *c, json_t *args)
 	json_array_foreach(json_object_get(json_object_get(json_object_get(args, "description"), "needs"), "paths"), i,
 			   path)
 		if (!r && !datastore_above(json_object_get(report, "datastores"), json_string_value(path)))
-			return err_set(
-				c->err, ERR_NOT_FOUND,
-				"the destination does not have the datastore of %s; add it there with the same mount point",
-				json_string_value(path));
-	return r ?: peer_call(host, "peer.prepare", json_incref(args), NULL, NULL, c->err);
+			return err_set(c->err, ERR_NOT_FOUND,
+				       "the destination does not have the datastore of %s; "
+				       "add it there with the same mount point",
+				       json_string_value(path));
+	if (r)
+		return r;
+	return peer_call(host, "peer.prepare", json_incref(args), NULL, NULL, c->err);
 }
 
 /* The VM's entry in its host's report has the memory that it really uses. */
@@ -120,8 +128,12 @@ static int op_migrate(struct vm_call *c)
 	const char *host = js_string(c->args, "host");
 	RESERVATION_AUTO json_t *reservation = NULL;
 	json_auto_t *member = NULL;
-	const int r = member_require(false, &member, c->err) ?: check_migration(c, member, host, &reservation) ?: vm_migrate(c, prepare_destination);
+	int r = member_require(false, &member, c->err);
 
+	if (!r)
+		r = check_migration(c, member, host, &reservation);
+	if (!r)
+		r = vm_migrate(c, prepare_destination);
 	if (r) {
 		err_wrap(c->err, "cannot migrate %s to %s", name_of_vmx(config_part(member, "vms"), c->vmx) ?: c->vmx,
 			 host);
@@ -148,9 +160,10 @@ int placement_move(const json_t *move, const struct progress *progress, struct e
 	r = reserve_destination(LEDGER_PLANNED, vmx, from, to, &reservation, err);
 	if (r)
 		err_wrap(err, "cannot migrate %s to %s", js_string(move, "vm"), to);
-	return r
-		       ?: peer_call(from, "migrate", json_pack("{s:s, s:s, s:b}", "vm", vmx, "host", to, "force", true),
-				    progress, NULL, err);
+	if (r)
+		return r;
+	return peer_call(from, "migrate", json_pack("{s:s, s:s, s:b}", "vm", vmx, "host", to, "force", true), progress,
+			 NULL, err);
 }
 
 static const struct vm_op operations[] = {

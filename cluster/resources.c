@@ -64,7 +64,9 @@ static int remove_here(const struct kind *k, const json_t *state, const char *na
 			      ? call(k->remove, removal(k, name), NULL, err)
 			      : 0;
 
-	return r ?: note_applied(k, name, NULL, err);
+	if (r)
+		return r;
+	return note_applied(k, name, NULL, err);
 }
 
 /* A host keeps what it already has under that name.  A device name can mean another volume on another host. */
@@ -80,7 +82,9 @@ static int add_here(const struct kind *k, const json_t *state, const char *name,
 		return err_set(err, ERR_REFUSED,
 			       "it would be another volume on this host; add it here with the right device");
 	}
-	return r ?: note_applied(k, name, json_object_get(wanted, "id"), err);
+	if (r)
+		return r;
+	return note_applied(k, name, json_object_get(wanted, "id"), err);
 }
 
 /* Appends to @problems. */
@@ -213,8 +217,12 @@ static int add_first(struct vm_call *c)
 	const struct kind *k = kind_of(c);
 	const json_t *own, *value;
 	const char *key;
-	int r = member_require(true, &member, c->err) ?: check_new(c, json_object_get(member, "config")) ?: host_state_read(c->env, &state, c->err);
+	int r = member_require(true, &member, c->err);
 
+	if (!r)
+		r = check_new(c, json_object_get(member, "config"));
+	if (!r)
+		r = host_state_read(c->env, &state, c->err);
 	own = json_object_get(json_object_get(state, k->section), js_string(c->args, "name"));
 	json_object_foreach(own ? (json_t *)c->args : NULL, key, value)
 		if (!r && strcmp(key, "name") != 0 && !json_equal(value, json_object_get(own, key)))
@@ -237,7 +245,9 @@ static int op_add(struct vm_call *c)
 	pthread_mutex_lock(&mutex);
 	r = add_first(c);
 	pthread_mutex_unlock(&mutex);
-	return r ?: apply_everywhere(c);
+	if (r)
+		return r;
+	return apply_everywhere(c);
 }
 
 static int delete_entry(struct vm_call *c, json_t *config)
@@ -259,12 +269,20 @@ static int delete_entry(struct vm_call *c, json_t *config)
 
 static int op_remove(struct vm_call *c)
 {
-	return config_edit(c, true, delete_entry) ?: apply_everywhere(c);
+	int r = config_edit(c, true, delete_entry);
+
+	if (r)
+		return r;
+	return apply_everywhere(c);
 }
 
 static int op_remove_network(struct vm_call *c)
 {
-	return vm_network_check_unused(c) ?: op_remove(c);
+	int r = vm_network_check_unused(c);
+
+	if (r)
+		return r;
+	return op_remove(c);
 }
 
 static const struct vm_op operations[] = {

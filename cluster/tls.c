@@ -54,22 +54,37 @@ static int create_identity(const char *path, struct err *err)
 	size_t key_len = sizeof(pem) / 2, cert_len = sizeof(pem) / 2;
 	gnutls_x509_privkey_t key = NULL;
 	gnutls_x509_crt_t cert = NULL;
-	int r = gnutls_x509_privkey_init(&key) ?: gnutls_x509_crt_init(&cert);
+	int r = gnutls_x509_privkey_init(&key);
 
-	r = r
-		    ?: gnutls_x509_privkey_generate(key, GNUTLS_PK_ECDSA,
-						    GNUTLS_CURVE_TO_BITS(GNUTLS_ECC_CURVE_SECP256R1), 0);
-	r = r ?: gnutls_x509_crt_set_version(cert, 3) ?: gnutls_x509_crt_set_serial(cert, "\1", 1);
-	r = r ?: gnutls_x509_crt_set_dn(cert, "CN=Lunette host", NULL) ?: gnutls_x509_crt_set_key(cert, key);
-	r = r ?: gnutls_x509_crt_set_activation_time(cert, time(NULL));
-	r = r ?: gnutls_x509_crt_set_expiration_time(cert, (time_t)-1);
-	r = r ?: gnutls_x509_crt_sign2(cert, cert, key, GNUTLS_DIG_SHA256, 0);
-	r = r ?: gnutls_x509_privkey_export(key, GNUTLS_X509_FMT_PEM, pem, &key_len);
-	r = r ?: gnutls_x509_crt_export(cert, GNUTLS_X509_FMT_PEM, pem + key_len, &cert_len);
+	if (!r)
+		r = gnutls_x509_crt_init(&cert);
+	if (!r)
+		r = gnutls_x509_privkey_generate(key, GNUTLS_PK_ECDSA, GNUTLS_CURVE_TO_BITS(GNUTLS_ECC_CURVE_SECP256R1),
+						 0);
+	if (!r)
+		r = gnutls_x509_crt_set_version(cert, 3);
+	if (!r)
+		r = gnutls_x509_crt_set_serial(cert, "\1", 1);
+	if (!r)
+		r = gnutls_x509_crt_set_dn(cert, "CN=Lunette host", NULL);
+	if (!r)
+		r = gnutls_x509_crt_set_key(cert, key);
+	if (!r)
+		r = gnutls_x509_crt_set_activation_time(cert, time(NULL));
+	if (!r)
+		r = gnutls_x509_crt_set_expiration_time(cert, (time_t)-1);
+	if (!r)
+		r = gnutls_x509_crt_sign2(cert, cert, key, GNUTLS_DIG_SHA256, 0);
+	if (!r)
+		r = gnutls_x509_privkey_export(key, GNUTLS_X509_FMT_PEM, pem, &key_len);
+	if (!r)
+		r = gnutls_x509_crt_export(cert, GNUTLS_X509_FMT_PEM, pem + key_len, &cert_len);
 	gnutls_x509_crt_deinit(cert);
 	gnutls_x509_privkey_deinit(key);
-	return tls_error(r, "cannot create a certificate", err)
-		       ?: hv_replace_file(path, pem, key_len + cert_len, 0600, path, err);
+	r = tls_error(r, "cannot create a certificate", err);
+	if (r)
+		return r;
+	return hv_replace_file(path, pem, key_len + cert_len, 0600, path, err);
 }
 
 int tls_identity(char fingerprint[DIGEST_TEXT], struct err *err)
@@ -79,7 +94,9 @@ int tls_identity(char fingerprint[DIGEST_TEXT], struct err *err)
 
 	if (!r && access(local_path(path, "host.pem"), F_OK))
 		r = create_identity(path, err);
-	return r ?: tls_load(path, fingerprint, err);
+	if (r)
+		return r;
+	return tls_load(path, fingerprint, err);
 }
 
 int tls_load(const char *path, char fingerprint[DIGEST_TEXT], struct err *err)
@@ -87,9 +104,11 @@ int tls_load(const char *path, char fingerprint[DIGEST_TEXT], struct err *err)
 	gnutls_datum_t cert;
 	int r = credentials ? 0 : gnutls_certificate_allocate_credentials(&credentials);
 
-	if (!r && gnutls_certificate_get_crt_raw(credentials, 0, 0, &cert))
-		r = gnutls_certificate_set_x509_key_file(credentials, path, path, GNUTLS_X509_FMT_PEM)
-			    ?: gnutls_certificate_get_crt_raw(credentials, 0, 0, &cert);
+	if (!r && gnutls_certificate_get_crt_raw(credentials, 0, 0, &cert)) {
+		r = gnutls_certificate_set_x509_key_file(credentials, path, path, GNUTLS_X509_FMT_PEM);
+		if (!r)
+			r = gnutls_certificate_get_crt_raw(credentials, 0, 0, &cert);
+	}
 	if (!r)
 		digest_text(cert.data, cert.size, fingerprint);
 	return tls_error(r, path, err);
@@ -111,8 +130,10 @@ static int handshake(struct tls *t, bool server, unsigned timeout_ms, char finge
 	int r = gnutls_init(&t->session, (server ? GNUTLS_SERVER : GNUTLS_CLIENT | GNUTLS_FORCE_CLIENT_CERT) |
 						 GNUTLS_NO_SIGNAL | GNUTLS_NO_TICKETS);
 
-	r = r ?: gnutls_priority_set_direct(t->session, "NORMAL:-VERS-ALL:+VERS-TLS1.3", NULL);
-	r = r ?: gnutls_credentials_set(t->session, GNUTLS_CRD_CERTIFICATE, credentials);
+	if (!r)
+		r = gnutls_priority_set_direct(t->session, "NORMAL:-VERS-ALL:+VERS-TLS1.3", NULL);
+	if (!r)
+		r = gnutls_credentials_set(t->session, GNUTLS_CRD_CERTIFICATE, credentials);
 	if (r)
 		return r;
 	if (server)

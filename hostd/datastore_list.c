@@ -69,7 +69,9 @@ void datastore_describe(struct hostd *h, const char *name, const char *mountpoin
 	const bool online = js_is(daemon, "lease", "ok");
 	const char *label = js_string(daemon, "label") ?: "";
 
-	js_str(out, "name", name ?: *label ? label : path_basename(mountpoint));
+	if (!name)
+		name = *label ? label : path_basename(mountpoint);
+	js_str(out, "name", name);
 	js_str(out, "mountpoint", mountpoint);
 	js_str(out, "state",
 	       online				? "online"
@@ -122,7 +124,8 @@ static int inspect(struct vm_call *c, const char *command, const char *option)
 	if (!r && mnt_find(path_format(inside, "%s/.", dir), c->env->control_dirs, &daemon))
 		r = err_set(c->err, ERR_GONE, "the vmfs-fuse daemon of %s does not answer; see 'hv datastore list'",
 			    dir);
-	r = r ?: ctl_call(daemon, command, args, -1, NULL, &result, c->err);
+	if (!r)
+		r = ctl_call(daemon, command, args, -1, NULL, &result, c->err);
 	json_object_update(c->result, result);
 	return r;
 }

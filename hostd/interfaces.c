@@ -177,10 +177,15 @@ static int revert(struct hostd *h, const char *why, struct err *err)
 {
 	json_auto_t *pending = host_state_member(&h->env, "pending_interfaces"),
 		    *confirmed = host_state_member(&h->env, "interfaces");
-	const int r = pending ? apply(pending, confirmed, err)
-					?: store(&h->env, json_pack("{s:n}", "pending_interfaces"), err)
-			      : err_set(err, ERR_NOT_FOUND, "no change of the interfaces is waiting for confirmation");
+	int r;
 
+	if (pending) {
+		r = apply(pending, confirmed, err);
+		if (!r)
+			r = store(&h->env, json_pack("{s:n}", "pending_interfaces"), err);
+	} else {
+		r = err_set(err, ERR_NOT_FOUND, "no change of the interfaces is waiting for confirmation");
+	}
 	if (!r)
 		hostd_event(h, "network.reverted", NULL, "a change of the host's interfaces was reverted: %s", why);
 	return r;
@@ -280,10 +285,10 @@ static int add_entry(struct vm_call *c, const json_t *links, json_t *interfaces)
 	json_array_foreach(json_object_get(entry, "ports"), i, port) {
 		const json_t *link = json_object_get(links, json_string_value(port));
 
-		r = r
-			    ?: link ? add_port(c, interfaces, link, entry)
-				    : err_set(c->err, ERR_NOT_FOUND, "the host has no interface \"%s\"",
-					      json_string_value(port));
+		if (!r)
+			r = link ? add_port(c, interfaces, link, entry)
+				 : err_set(c->err, ERR_NOT_FOUND, "the host has no interface \"%s\"",
+					   json_string_value(port));
 	}
 	json_object_set(interfaces, js_string(entry, "name"), entry);
 	return r;
@@ -325,19 +330,24 @@ static int change(struct vm_call *c, bool adding)
 
 	if (!is_configurable() &&
 	    !is_internal_bridge(adding ? c->args : json_object_get(before, js_string(c->args, "name"))))
-		return err_set(
-			c->err, ERR_UNSUPPORTED,
-			"systemd-networkd does not run on this host; use its own network configuration for anything but a bridge without ports");
+		return err_set(c->err, ERR_UNSUPPORTED,
+			       "systemd-networkd does not run on this host; "
+			       "use its own network configuration for anything but a bridge without ports");
 	if (pending)
 		return err_set(c->err, ERR_BUSY,
 			       "the last change of the interfaces is not confirmed; confirm or revert it first");
 	if (!timeout || timeout > MAX_CONFIRM_S)
 		return err_set(c->err, ERR_RANGE, "the time to confirm must be from 1 to %u seconds", MAX_CONFIRM_S);
-	r = read_links(&links, c->err) ?: adding ? add_entry(c, links, after) : remove_entry(c, after);
-	r = r ?: store(c->env, json_pack("{s:O}", "pending_interfaces", after), c->err);
+	r = read_links(&links, c->err);
+	if (!r)
+		r = adding ? add_entry(c, links, after) : remove_entry(c, after);
+	if (!r)
+		r = store(c->env, json_pack("{s:O}", "pending_interfaces", after), c->err);
 	if (r)
 		return r;
-	r = apply(before, after, c->err) ?: await_link(js_string(c->args, "name"), adding, c->err);
+	r = apply(before, after, c->err);
+	if (!r)
+		r = await_link(js_string(c->args, "name"), adding, c->err);
 	deadline_ns = r ? 0 : clock_boot_ns() + timeout * NS_PER_S;
 	if (r)
 		(void)revert(hostd_of(c), "it has failed", NULL);

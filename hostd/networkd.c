@@ -50,7 +50,8 @@ static const char *file_for(json_t *files, const char *link, const char *inherit
 		path_format(name, NETWORKD_PREFIX "%s.network", link);
 	if (!json_object_get(files, name) && !inherited)
 		append(files, name,
-		       "[Match]\nName=%s\n[Link]\nRequiredForOnline=no\n[Network]\nLinkLocalAddressing=no\nIPv6AcceptRA=no\nConfigureWithoutCarrier=yes\n",
+		       "[Match]\nName=%s\n[Link]\nRequiredForOnline=no\n[Network]\nLinkLocalAddressing=no\n"
+		       "IPv6AcceptRA=no\nConfigureWithoutCarrier=yes\n",
 		       link);
 	return name;
 }
@@ -86,13 +87,12 @@ static void add_interface(json_t *files, const json_t *interfaces, const char *l
 		append(files, name, "[Network]\n%s=%s\n", strcmp(address, "dhcp") == 0 ? "DHCP" : "Address",
 		       strcmp(address, "dhcp") == 0 ? "ipv4" : address);
 	json_array_foreach(json_object_get(entry, "ports"), i, item) {
-		const char *port = json_string_value(item);
+		const char *port = json_string_value(item), *parent_file = NULL;
 
-		file_for(files, port,
-			 vlan ? js_string(entry, "parent_file")
-					 ?: js_string(json_object_get(interfaces, port), "inherits")
-			      : NULL,
-			 name);
+		if (vlan)
+			parent_file = js_string(entry, "parent_file")
+					      ?: js_string(json_object_get(interfaces, port), "inherits");
+		file_for(files, port, parent_file, name);
 		append(files, name, "[Network]\n%s=%s\n",
 		       vlan			      ? "VLAN"
 		       : js_is(entry, "type", "bond") ? "Bond"
@@ -120,9 +120,12 @@ static int write_files(json_t *files, struct err *err)
 		path_format(path, DIRECTORY "/%s", name);
 		path_format(dir, "%.*s", (int)(path_basename(path) - path), path);
 		(void)mkdir(dir, 0755);
-		r = r ?: hv_replace_file(path, json_string_value(text), json_string_length(text), 0644, path, err);
+		if (!r)
+			r = hv_replace_file(path, json_string_value(text), json_string_length(text), 0644, path, err);
 	}
-	return r ?: hv_sync_parent(DIRECTORY "/x", err);
+	if (r)
+		return r;
+	return hv_sync_parent(DIRECTORY "/x", err);
 }
 
 static int run(const char *a, const char *b, const char *c, const char *d, struct err *err)
@@ -159,7 +162,9 @@ int networkd_apply(const json_t *before, const json_t *interfaces, struct err *e
 
 	json_object_foreach((json_t *)interfaces, name, entry)
 		add_interface(files, interfaces, name, entry);
-	r = write_files(files, err) ?: run("networkctl", "reload", NULL, NULL, err);
+	r = write_files(files, err);
+	if (!r)
+		r = run("networkctl", "reload", NULL, NULL, err);
 	if (!r) {
 		reconfigure_ports(before, interfaces, true);
 		reconfigure_ports(interfaces, before, false);

@@ -96,10 +96,16 @@ static void put_time(json_t *out)
 	const time_t now = time(NULL);
 	char zone[PATH_MAX] = "";
 	struct tm tm = { 0 };
+	const char *name;
 
 	(void)localtime_r(&now, &tm);
 	(void)!readlink("/etc/localtime", zone, sizeof(zone) - 1);
-	json_object_set_new(out, "time_zone", js_utf8(strstr(zone, "zoneinfo/") ? strstr(zone, "zoneinfo/") + strlen("zoneinfo/") : tm.tm_zone ?: "UTC"));
+	name = strstr(zone, "zoneinfo/");
+	if (name)
+		name += strlen("zoneinfo/");
+	else
+		name = tm.tm_zone ?: "UTC";
+	json_object_set_new(out, "time_zone", js_utf8(name));
 	json_object_set_new(out, "utc_offset_s", json_integer(tm.tm_gmtoff));
 	add_words(js_arr(out, "time_servers"), "/etc/systemd/timesyncd.conf", "=", "NTP");
 }

@@ -138,10 +138,16 @@ static void name_ports(struct hv_machine *m)
 	unsigned names[HV_PCI_SLOTS] = { 0 };
 
 	for (const struct hv_nic *n = m->nics; n < m->nics + m->n_nics; n++) {
-		const unsigned port = port_of(l, n) ?: n->slot_name ? take_port(l, n) : 0;
+		unsigned port = port_of(l, n);
 
-		if (port)
-			names[port] = n->slot_name ?: is_name_wanted(m, l->port_name[port]) ? 0 : l->port_name[port];
+		if (!port && n->slot_name)
+			port = take_port(l, n);
+		if (!port)
+			continue;
+		if (n->slot_name)
+			names[port] = n->slot_name;
+		else
+			names[port] = is_name_wanted(m, l->port_name[port]) ? 0 : l->port_name[port];
 	}
 	memcpy(l->port_name, names, sizeof(names));
 }
@@ -154,10 +160,10 @@ void hv_layout_choose(struct hv_machine *m)
 		name_ports(m);
 	for (size_t i = 0; i < m->n_nics && !*m->layout.machine_type; i++)
 		if (hv_layout_rename_reason(m, &m->nics[i]))
-			log_warn(
-				"hv",
-				"ethernet%u.pciSlotNumber is not applied, so the guest may give the NIC another name; see 'hv check'",
-				m->nics[i].index);
+			log_warn("hv",
+				 "ethernet%u.pciSlotNumber is not applied, "
+				 "so the guest may give the NIC another name; see 'hv check'",
+				 m->nics[i].index);
 }
 
 const char *hv_layout_rename_reason(const struct hv_machine *m, const struct hv_nic *n)

@@ -228,8 +228,9 @@ int model_settings(const struct model *x)
 	read_firmware_features(x);
 	m->syncs_clock = read_flag(x, "tools.syncTime");
 	m->boot_delay_ms = read_delay(x, "bios.bootDelay", 0);
-	m->boot_retry_ms =
-		read_flag(x, "bios.bootRetry.enabled") ? read_delay(x, "bios.bootRetry.delay", 10000) ?: 1 : 0;
+	m->boot_retry_ms = 0;
+	if (read_flag(x, "bios.bootRetry.enabled"))
+		m->boot_retry_ms = read_delay(x, "bios.bootRetry.delay", 10000) ?: 1;
 	m->keeps_clock = dict_bool(dict_get(x->d, "time.synchronize.continue")) == 0 ||
 			 dict_bool(dict_get(x->d, "time.synchronize.restore")) == 0 ||
 			 dict_bool(dict_get(x->d, "time.synchronize.resume.disk")) == 0;

@@ -174,11 +174,11 @@ static void judge(struct run *q)
 	if (q->self.registered)
 		qualify_note(q, QUALIFY_KEYS, QUALIFY_PASSED, "all keys were kept");
 	if (longest - shortest >= STALL_MS)
-		qualify_note(
-			q, QUALIFY_PAUSE, QUALIFY_LIMITED,
-			"one host paused %" PRIu64
-			" ms longer than another, and risks being fenced with a lease of %u ms; shorten the path timeouts or raise lease_ms",
-			longest - shortest, LEASE_MS);
+		qualify_note(q, QUALIFY_PAUSE, QUALIFY_LIMITED,
+			     "one host paused %" PRIu64
+			     " ms longer than another, and risks being fenced with a lease of %u ms; "
+			     "shorten the path timeouts or raise lease_ms",
+			     longest - shortest, LEASE_MS);
 	else
 		qualify_note(q, QUALIFY_PAUSE, QUALIFY_PASSED,
 			     "up to %" PRIu64 " ms; the hosts differ by %" PRIu64 " ms, and the lease is %u ms",

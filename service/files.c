@@ -80,8 +80,10 @@ static int copy_data(int in, int out, off_t size, const struct progress *progres
 			return n ? -errno : -EIO;
 		r = hv_write_all(out, buf, (size_t)n);
 		at += n;
-		if (r || !progress_report(progress, "copy", (uint64_t)at, (uint64_t)size, "bytes"))
-			return r ?: -EINTR;
+		if (r)
+			return r;
+		if (!progress_report(progress, "copy", (uint64_t)at, (uint64_t)size, "bytes"))
+			return -EINTR;
 	}
 	if (!buf)
 		return -ENOMEM;

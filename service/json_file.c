@@ -52,7 +52,8 @@ int vm_log_append(const char *path, const json_t *record, uint64_t max_bytes, st
 	/* A crash can have left half a line. */
 	line = text ? str_fmt("%s%s\n", last == '\n' ? "" : "\n", text) : NULL;
 	free(text);
-	r = r ?: line ? hv_write_all(fd, line, strlen(line)) : -ENOMEM;
+	if (!r)
+		r = line ? hv_write_all(fd, line, strlen(line)) : -ENOMEM;
 	if (r || fdatasync(fd))
 		return err_sys(err, r ? -r : errno, "cannot write %s", path);
 	if ((uint64_t)size > max_bytes)

@@ -50,7 +50,11 @@ static int unix_socket(const char *path, bool server, struct err *err)
 
 int unix_listen(const char *path, struct err *err)
 {
-	return mnt_socket_make_way(path, err) ?: unix_socket(path, true, err);
+	int r = mnt_socket_make_way(path, err);
+
+	if (r)
+		return r;
+	return unix_socket(path, true, err);
 }
 
 int unix_connect(const char *path, struct err *err)

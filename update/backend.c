@@ -90,8 +90,10 @@ int check_problems(const json_t *problems, const json_t *known, struct err *err)
 int scan_this_host(const json_t *baseline, json_t *out, struct err *err)
 {
 	json_auto_t *version = NULL, *lines = NULL;
-	const int r = backend_run("version", NULL, &version, err) ?: backend_run("scan", baseline, &lines, err);
+	int r = backend_run("version", NULL, &version, err);
 
+	if (!r)
+		r = backend_run("scan", baseline, &lines, err);
 	if (r)
 		return r;
 	js_str(out, "type", is_appliance() ? "appliance" : "apt");

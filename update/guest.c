@@ -72,8 +72,10 @@ static int wait_for_agent(struct guest *g, bool running)
 {
 	for (;;) {
 		json_auto_t *status = NULL;
-		const int r = keep_waiting(g) ?: vm_step(g, "status", NULL, &status);
+		int r = keep_waiting(g);
 
+		if (!r)
+			r = vm_step(g, "status", NULL, &status);
 		if (js_is(status, "state", "off"))
 			return err_set(g->c->err, ERR_GONE, "the VM has powered off");
 		if (r || js_flag(status, "agent") == running)
@@ -85,7 +87,8 @@ static int command_result(const json_t *status, json_t **lines, struct err *err)
 {
 	const bool ok = json_is_integer(json_object_get(status, "exitcode")) &&
 			!json_integer_value(json_object_get(status, "exitcode"));
-	json_auto_t *data = base64_decode((ok ? NULL : js_string(status, "err-data")) ?: js_string(status, "out-data") ?: "");
+	const char *errors = ok ? NULL : js_string(status, "err-data");
+	json_auto_t *data = base64_decode(errors ?: js_string(status, "out-data") ?: "");
 	MEM_AUTO char *text = mem_strdup(json_string_value(data) ?: "");
 	size_t len;
 
@@ -144,10 +147,10 @@ static int run_apt(struct guest *g, const char *verb, json_t **lines)
 	const int r = hv_read_file(path ?: APT_BACKEND, MAX_SCRIPT_BYTES, &script, &len, g->c->err);
 	json_t *argv;
 
-	if (r || g->windows)
-		return r
-			       ?: err_set(g->c->err, ERR_UNSUPPORTED,
-					  "the guest has no apt; use --scan-command and --command");
+	if (r)
+		return r;
+	if (g->windows)
+		return err_set(g->c->err, ERR_UNSUPPORTED, "the guest has no apt; use --scan-command and --command");
 	argv = json_pack("[s, s%, s, s]", "-c", script, len, APT_BACKEND, verb);
 	json_array_extend(argv, json_object_get(g->c->args, "packages"));
 	return execute(g, "/bin/sh", argv, lines);
@@ -167,7 +170,9 @@ static int open_guest(struct guest *g)
 	if (json_array_size(packages) && !uses_apt(g))
 		return err_set(g->c->err, ERR_INVALID, "packages apply only to apt; name them in the command instead");
 	if (!r)
-		r = vm_step(g, "status", NULL, &g->status) ?: agent(g, "guest-get-osinfo", NULL, &os);
+		r = vm_step(g, "status", NULL, &g->status);
+	if (!r)
+		r = agent(g, "guest-get-osinfo", NULL, &os);
 	g->windows = js_is(os, "id", "mswindows");
 	json_object_set(g->c->result, "name", json_object_get(g->status, "name"));
 	json_object_set(g->c->result, "vmx", json_object_get(g->status, "vmx"));
@@ -219,8 +224,11 @@ static int record(struct vm_call *c, int r)
 static int op_scan(struct vm_call *c)
 {
 	GUEST_AUTO struct guest g = { .c = c };
+	int r = open_guest(&g);
 
-	return open_guest(&g) ?: record(c, scan(&g));
+	if (r)
+		return r;
+	return record(c, scan(&g));
 }
 
 /* ---- remediate ---- */
@@ -282,10 +290,15 @@ static int patch(struct guest *g)
 	js_bool(c->result, "rebooted", !r && reboot);
 	if (!r && reboot) {
 		begin_phase(g, "reboot");
-		r = vm_step(g, "reboot", NULL, NULL) ?: wait_for_agent(g, false);
-		r = r ?: wait_for_agent(g, true);
+		r = vm_step(g, "reboot", NULL, NULL);
+		if (!r)
+			r = wait_for_agent(g, false);
+		if (!r)
+			r = wait_for_agent(g, true);
 	}
-	return r ?: check_health(g);
+	if (r)
+		return r;
+	return check_health(g);
 }
 
 static int check_no_snapshot(struct guest *g)
@@ -328,10 +341,11 @@ static int take_snapshot(struct guest *g, json_int_t *id)
 	begin_phase(g, "create snapshot");
 	if (!claim_vm(g->c->vmx, true))
 		return err_set(g->c->err, ERR_BUSY, "another update of this VM is running; wait for it");
-	r = check_no_snapshot(g)
-		    ?: vm_step(g, "snapshot.create",
-			       json_pack("{s:s, s:b}", "name", SNAPSHOT_NAME, "memory", js_flag(g->c->args, "memory")),
-			       &snapshot);
+	r = check_no_snapshot(g);
+	if (!r)
+		r = vm_step(g, "snapshot.create",
+			    json_pack("{s:s, s:b}", "name", SNAPSHOT_NAME, "memory", js_flag(g->c->args, "memory")),
+			    &snapshot);
 	claim_vm(g->c->vmx, false);
 	json_object_set(g->c->result, "warnings", json_object_get(snapshot, "warnings"));
 	*id = (json_int_t)js_number(snapshot, "id");
@@ -354,8 +368,9 @@ static int roll_back(struct guest *g, json_int_t id)
 	int r;
 
 	begin_phase(g, "revert");
-	r = vm_step(g, "snapshot.revert", json_pack("{s:I, s:b}", "id", id, "wait", true), NULL)
-		    ?: vm_step(g, "status", NULL, &status);
+	r = vm_step(g, "snapshot.revert", json_pack("{s:I, s:b}", "id", id, "wait", true), NULL);
+	if (!r)
+		r = vm_step(g, "status", NULL, &status);
 	if (!r && !js_is(status, "state", "on"))
 		r = vm_step(g, "start",
 			    json_pack("{s:s*, s:s*, s:s*}", "accel", js_string(options, "accel"), "net",
@@ -382,14 +397,18 @@ static int remediate(struct guest *g)
 	r = probe_health(g);
 	if (r)
 		err_wrap(c->err, "nothing was changed, because the health check fails before the update");
-	if (r || (r = take_snapshot(g, &id)) != 0)
+	if (!r)
+		r = take_snapshot(g, &id);
+	if (r)
 		return r;
 	if (patch(g))
 		return roll_back(g, id);
 	js_bool(c->result, "updated", true);
 	json_object_set(c->result, "installed", json_object_get(c->result, "updates"));
 	js_str(c->result, "compliance", "unknown");
-	r = delete_snapshot(g, id) ?: scan(g);
+	r = delete_snapshot(g, id);
+	if (!r)
+		r = scan(g);
 	if (r)
 		err_wrap(c->err, "the guest was updated");
 	return r;
@@ -402,7 +421,9 @@ static int op_remediate(struct vm_call *c)
 
 	if (!uses_apt(&g) && !js_string(c->args, "command"))
 		return err_set(c->err, ERR_INVALID, "--scan-command needs --command, which installs the updates");
-	r = open_guest(&g) ?: check_no_snapshot(&g);
+	r = open_guest(&g);
+	if (!r)
+		r = check_no_snapshot(&g);
 	for (size_t i = 0; !r && i < json_array_size(json_object_get(g.status, "drives")); i++) {
 		const json_t *drive = json_array_get(json_object_get(g.status, "drives"), i);
 
@@ -411,16 +432,17 @@ static int op_remediate(struct vm_call *c)
 				    "disk %s is independent, so the update could not be rolled back; change its mode",
 				    js_string(drive, "node"));
 	}
-	return r ?: record(c, remediate(&g));
+	if (r)
+		return r;
+	return record(c, remediate(&g));
 }
 
 /* The installation goes on in the guest, and only an administrator can judge whether its newer data may be lost. */
 static int report_interruption(struct vm_call *c)
 {
-	return err_set(
-		c->err, ERR_CHILD,
-		"the guest was not reverted and may be partly updated; check it, then delete the snapshot \"" SNAPSHOT_NAME
-		"\" or revert to it");
+	return err_set(c->err, ERR_CHILD,
+		       "the guest was not reverted and may be partly updated; "
+		       "check it, then delete the snapshot \"" SNAPSHOT_NAME "\" or revert to it");
 }
 
 #define PACKAGES                                                             \

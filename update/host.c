@@ -50,7 +50,9 @@ static int list_problems(struct step *s, json_t **problems)
 	size_t i;
 
 	if (!r)
-		r = call(s, "datastore.list", &list) ?: call(s, "cluster.status", &status);
+		r = call(s, "datastore.list", &list);
+	if (!r)
+		r = call(s, "cluster.status", &status);
 	json_array_foreach(json_object_get(list, "datastores"), i, item)
 		if (!js_is(item, "state", "online"))
 			json_array_append_new(*problems,
@@ -68,8 +70,10 @@ static int list_problems(struct step *s, json_t **problems)
 static int prepare(struct step *s)
 {
 	json_auto_t *problems = NULL, *state = NULL;
-	const int r = list_problems(s, &problems) ?: host_state_read(hostd_env(s->h), &state, &s->err);
+	int r = list_problems(s, &problems);
 
+	if (!r)
+		r = host_state_read(hostd_env(s->h), &state, &s->err);
 	json_object_set(s->entry, "known_problems", problems);
 	js_bool(s->entry, "was_in_maintenance", js_is(state, "maintenance", "on"));
 	return r;
@@ -86,14 +90,19 @@ static int enter_maintenance(struct step *s)
 		others += js_is(host, "state", "online") && !js_flag(host, "local");
 	if (json_array_size(hosts) > 2 && others <= json_array_size(hosts) / 2)
 		return err_set(&s->err, ERR_REFUSED, "too few hosts are online to keep quorum during the reboot");
-	return r ?: call(s, "host.maintenance.enter", NULL);
+	if (r)
+		return r;
+	return call(s, "host.maintenance.enter", NULL);
 }
 
 static int install(struct step *s)
 {
 	char path[PATH_MAX];
+	int r = backend_run("install", s->baseline, NULL, &s->err);
 
-	return backend_run("install", s->baseline, NULL, &s->err) ?: create_marker(reboot_path(path, s->h), &s->err);
+	if (r)
+		return r;
+	return create_marker(reboot_path(path, s->h), &s->err);
 }
 
 /* An administrator may have ended maintenance mode in the meantime. */
@@ -112,7 +121,9 @@ static int reboot_host(struct step *s)
 
 	if (access(reboot_path(path, s->h), F_OK))
 		return 0;
-	r = check_no_vms(s) ?: proc_run(argv, NULL, 0, &s->err);
+	r = check_no_vms(s);
+	if (!r)
+		r = proc_run(argv, NULL, 0, &s->err);
 	if (r)
 		return r;
 	sleep((unsigned)js_number(s->baseline, "timeout"));
@@ -125,10 +136,11 @@ static int probe_health(struct step *s)
 	char limit[PATH_MAX];
 	const char *const argv[] = { "timeout", "-vk5", limit, "sh", "-c", command, NULL };
 	json_auto_t *problems = NULL;
-	const int r = list_problems(s, &problems)
-			      ?: check_problems(problems, json_object_get(s->entry, "known_problems"), &s->err);
 	struct err err;
+	int r = list_problems(s, &problems);
 
+	if (!r)
+		r = check_problems(problems, json_object_get(s->entry, "known_problems"), &s->err);
 	path_format(limit, "%llu", (unsigned long long)js_number(s->baseline, "health_timeout"));
 	if (r || !command || !proc_run(argv, NULL, 0, &err))
 		return r;
@@ -145,8 +157,11 @@ static int check_health(struct step *s)
 	while ((r = probe_health(s)) != 0 && now_s() < deadline)
 		sleep(1);
 	while (scan_this_host(s->baseline, s->scan, &err)) {
-		if (now_s() >= deadline)
-			return r ?: err_set(&s->err, err.cause, "%s", err.msg);
+		if (now_s() >= deadline) {
+			if (r)
+				return r;
+			return err_set(&s->err, err.cause, "%s", err.msg);
+		}
 		sleep(1);
 	}
 	missing = json_array_get(json_object_get(s->scan, "updates"), 0);

@@ -143,9 +143,11 @@ static int scan_hosts(struct scan *s)
 static int op_scan(struct vm_call *c)
 {
 	json_auto_t *document = NULL;
+	int r = cluster_document_read(DOCUMENT, &document, c->err);
 
-	return cluster_document_read(DOCUMENT, &document, c->err)
-		       ?: scan_hosts(&(struct scan){ c, document, js_arr(c->result, "hosts") });
+	if (r)
+		return r;
+	return scan_hosts(&(struct scan){ c, document, js_arr(c->result, "hosts") });
 }
 
 /* ---- status ---- */
@@ -205,10 +207,12 @@ static json_t *plan_run(const json_t *hosts, json_t *failed)
 static int begin_run(json_t *document, void *ctx, struct err *err)
 {
 	const struct scan *s = ctx;
-	int r = check_idle(document, err) ?: op_host_watch(s->c);
+	int r = check_idle(document, err);
 	json_t *host;
 	size_t i;
 
+	if (!r)
+		r = op_host_watch(s->c);
 	json_array_foreach(s->hosts, i, host)
 		if (js_string(host, "error"))
 			return err_set(err, ERR_REFUSED, "cannot scan %s, so no host was changed: %s",
@@ -217,7 +221,8 @@ static int begin_run(json_t *document, void *ctx, struct err *err)
 	json_object_set_new(document, "run", plan_run(s->hosts, current_host(document)));
 	json_array_foreach(json_object_get(document, "run"), i, host) {
 		js_u64(host, "attempt", clock_wall_us());
-		r = r ?: peer_call(js_string(host, "name"), "update.host.watch", NULL, NULL, NULL, err);
+		if (!r)
+			r = peer_call(js_string(host, "name"), "update.host.watch", NULL, NULL, NULL, err);
 	}
 	return r;
 }
@@ -234,10 +239,10 @@ static int follow_run(struct vm_call *c)
 		if (r || !host || js_flag(c->args, "no_wait"))
 			return r;
 		if (js_string(host, "error"))
-			return err_set(
-				c->err, ERR_CHILD,
-				"remediation stopped at %s (%s): %.600s; correct that and run 'hv update remediate' again",
-				name, phase, js_string(host, "error"));
+			return err_set(c->err, ERR_CHILD,
+				       "remediation stopped at %s (%s): %.600s; "
+				       "correct that and run 'hv update remediate' again",
+				       name, phase, js_string(host, "error"));
 		while (json_array_get(run, done) != host)
 			done++;
 		if (is_local_host(name) && js_is(host, "phase", "reboot")) {
@@ -255,12 +260,18 @@ static int follow_run(struct vm_call *c)
 static int op_remediate(struct vm_call *c)
 {
 	json_auto_t *document = NULL, *hosts = json_array();
-	int r = cluster_document_read(DOCUMENT, &document, c->err) ?: check_idle(document, c->err);
+	int r = cluster_document_read(DOCUMENT, &document, c->err);
 	struct scan s = { c, document, hosts };
 
 	if (!r)
-		r = scan_hosts(&s) ?: cluster_document_edit(DOCUMENT, begin_run, &s, c->err);
-	return r ?: follow_run(c);
+		r = check_idle(document, c->err);
+	if (!r)
+		r = scan_hosts(&s);
+	if (!r)
+		r = cluster_document_edit(DOCUMENT, begin_run, &s, c->err);
+	if (r)
+		return r;
+	return follow_run(c);
 }
 
 /* A run that is not going on may never have begun. */
@@ -268,7 +279,11 @@ static int follow_again(struct vm_call *c)
 {
 	const int r = op_status(c);
 
-	return r ?: js_is(c->result, "state", "running") ? follow_run(c) : -EINTR;
+	if (r)
+		return r;
+	if (js_is(c->result, "state", "running"))
+		return follow_run(c);
+	return -EINTR;
 }
 
 static int cancel_waiting(json_t *document, void *unused, struct err *err)
@@ -287,7 +302,11 @@ static int cancel_waiting(json_t *document, void *unused, struct err *err)
 
 static int op_cancel(struct vm_call *c)
 {
-	return cluster_document_edit(DOCUMENT, cancel_waiting, NULL, c->err) ?: op_status(c);
+	int r = cluster_document_edit(DOCUMENT, cancel_waiting, NULL, c->err);
+
+	if (r)
+		return r;
+	return op_status(c);
 }
 
 #define HOSTS                                                          \

@@ -95,7 +95,8 @@ static int take_network(json_t *metadata, json_t *files, struct err *err)
 		r = decode(json_string_value(network), js_string(metadata, "network.encoding") ?: "", &text, err);
 		json_decref(network);
 		network = NULL;
-		r = r ?: vm_yaml_parse(json_string_value(text), json_string_length(text), &network, err);
+		if (!r)
+			r = vm_yaml_parse(json_string_value(text), json_string_length(text), &network, err);
 		if (r) {
 			err_wrap(err, "guestinfo.metadata: network");
 			return r;
@@ -130,9 +131,14 @@ static void translate_keys(json_t *metadata, const struct hv_machine *m)
 static int collect_files(const struct dict *config, const struct hv_machine *m, json_t *files, struct err *err)
 {
 	json_auto_t *metadata = NULL, *user = NULL, *vendor = NULL;
-	int r = cloud_init_metadata(config, &metadata, err) ?: take_network(metadata, files, err);
+	int r = cloud_init_metadata(config, &metadata, err);
 
-	r = r ?: cloud_init_document(config, "userdata", &user, err) ?: cloud_init_document(config, "vendordata", &vendor, err);
+	if (!r)
+		r = take_network(metadata, files, err);
+	if (!r)
+		r = cloud_init_document(config, "userdata", &user, err);
+	if (!r)
+		r = cloud_init_document(config, "vendordata", &vendor, err);
 	if (r)
 		return r;
 	translate_keys(metadata, m);
@@ -170,9 +176,11 @@ static int write_image(json_t *files, int fd, struct err *err)
 
 	json_object_foreach(files, name, content)
 		ok = ok && add_file(a, name, content);
-	if (!ok || archive_write_close(a))
-		r = err_set(err, ERR_IO, "cannot build the cloud-init image: %s",
-			    (a ? archive_error_string(a) : NULL) ?: "out of memory");
+	if (!ok || archive_write_close(a)) {
+		const char *cause = a ? archive_error_string(a) : NULL;
+
+		r = err_set(err, ERR_IO, "cannot build the cloud-init image: %s", cause ?: "out of memory");
+	}
 	archive_write_free(a);
 	return r;
 }

@@ -36,10 +36,11 @@ static int copy_firmware_file(void *target, const struct snap_firmware_file *f, 
 int copy_firmware_state(const char *from, uint32_t from_id, const char *to, uint32_t to_id, struct err *err)
 {
 	struct snap_store *store = NULL;
-	const int r = snap_store_host(&store, err)
-			      ?: snap_firmware_files(store, from, NULL, from_id, copy_firmware_file,
-						     &(struct firmware_target){ to, to_id }, err);
+	int r = snap_store_host(&store, err);
 
+	if (!r)
+		r = snap_firmware_files(store, from, NULL, from_id, copy_firmware_file,
+					&(struct firmware_target){ to, to_id }, err);
 	snap_store_close(store);
 	return r;
 }

@@ -20,9 +20,11 @@ int vm_stop_defer(const struct vm_env *env, const char *vmx, const char *run, st
 {
 	json_auto_t *record = json_pack("{s:i, s:s, s:s}", "version", STOP_VERSION, "vmx", vmx, "run", run ?: "");
 	char path[PATH_MAX];
+	int r = vm_make_private_dir(path_format(path, "%s/stops", env->state_dir), err);
 
-	return vm_make_private_dir(path_format(path, "%s/stops", env->state_dir), err)
-		       ?: vm_json_write(stop_path(path, env, vmx), record, err);
+	if (r)
+		return r;
+	return vm_json_write(stop_path(path, env, vmx), record, err);
 }
 
 void vm_stop_forget(const struct vm_env *env, const char *vmx)

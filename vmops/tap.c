@@ -77,9 +77,14 @@ static int add_port(const char *tap, const json_t *network, struct err *err)
 	snprintf(size, sizeof(size), "%llu", (unsigned long long)mtu);
 	if (!r)
 		r = proc_run(join, NULL, 0, err);
-	if (!r && vlan)
-		r = set_vlan(tap, false, default_vlan, err) ?: set_vlan(tap, true, vlan, err);
-	return r ?: proc_run(up, NULL, 0, err);
+	if (!r && vlan) {
+		r = set_vlan(tap, false, default_vlan, err);
+		if (!r)
+			r = set_vlan(tap, true, vlan, err);
+	}
+	if (r)
+		return r;
+	return proc_run(up, NULL, 0, err);
 }
 
 static int find_network(const struct vm_env *env, const struct hv_nic *nic, json_t **network, struct err *err)
@@ -106,8 +111,10 @@ int network_reconnect(const struct vm_env *env, const struct hv_nic *nic, const 
 {
 	const char *const leave[] = { "ip", "link", "set", "dev", tap, "down", "nomaster", NULL };
 	json_auto_t *network = NULL;
-	const int r = find_network(env, nic, &network, err) ?: network_check(network, err);
+	int r = find_network(env, nic, &network, err);
 
+	if (!r)
+		r = network_check(network, err);
 	if (r)
 		return r;
 	if (js_string(network, "bridge") ? *tap == '/' : strcmp(tap, nat_kind(network)) != 0)
@@ -116,7 +123,12 @@ int network_reconnect(const struct vm_env *env, const struct hv_nic *nic, const 
 			"cannot move ethernet%u to \"%s\" while the VM runs: a NIC moves only between bridges, or "
 			"between NAT networks with the same host access; power the VM off first",
 			nic->index, nic->network);
-	return *tap == '/' ? 0 : proc_run(leave, NULL, 0, err) ?: add_port(tap, network, err);
+	if (*tap == '/')
+		return 0;
+	r = proc_run(leave, NULL, 0, err);
+	if (r)
+		return r;
+	return add_port(tap, network, err);
 }
 
 /* The first call names the device in @request, and each further one adds a queue. */
@@ -143,7 +155,8 @@ int network_connect(const struct vm_env *env, struct hv_nic *nic, unsigned queue
 		return js_flag(network, "host_access") ? 0 : nat_isolate(nic, err);
 	for (unsigned q = 0; q < (queues ?: 1) && !r; q++)
 		r = open_queue(&request, &nic->tap_fd[q], err);
-	r = r ?: add_port(request.ifr_name, network, err);
+	if (!r)
+		r = add_port(request.ifr_name, network, err);
 	if (r) {
 		network_disconnect(nic);
 		err_wrap(err, "ethernet%u: network \"%s\"", nic->index, nic->network);

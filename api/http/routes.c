@@ -61,9 +61,10 @@ static int get_session(struct request *q)
 static int log_in(struct request *q)
 {
 	json_auto_t *body = NULL;
-	int r = request_json(q, &body)
-			?: client_login(q->client, js_string(body, "user"), js_string(body, "password"), false);
+	int r = request_json(q, &body);
 
+	if (!r)
+		r = client_login(q->client, js_string(body, "user"), js_string(body, "password"), false);
 	if (r)
 		return r;
 	reply_cookie(q, CONSOLE_COOKIE, js_string(q->client->identity, "token"));
@@ -73,8 +74,11 @@ static int log_in(struct request *q)
 static int forward(struct request *q, int status, const char *command, json_t *args)
 {
 	json_auto_t *result = NULL;
+	int r = client_command(q->client, command, args, &result, NULL);
 
-	return client_command(q->client, command, args, &result, NULL) ?: reply_json(q, status, result);
+	if (r)
+		return r;
+	return reply_json(q, status, result);
 }
 
 static int log_out(struct request *q)
@@ -92,11 +96,13 @@ static int run_operation(struct request *q)
 {
 	const bool task = path_below(q->path, "/api/task");
 	json_auto_t *args = NULL;
+	int r = request_json(q, &args);
 
-	return request_json(q, &args)
-		       ?: forward(q, task ? 202 : 200, "call",
-				  json_pack("{s:s, s:O, s:b}", "operation", path_basename(q->path), "arguments", args,
-					    "background", task));
+	if (r)
+		return r;
+	return forward(q, task ? 202 : 200, "call",
+		       json_pack("{s:s, s:O, s:b}", "operation", path_basename(q->path), "arguments", args,
+				 "background", task));
 }
 
 static int serve_metrics(struct request *q)
@@ -105,7 +111,9 @@ static int serve_metrics(struct request *q)
 	int r = client_call(q->client, "metrics", NULL, &result);
 	const char *text = js_string(result, "text") ?: "";
 
-	return r ?: reply(q, 200, "text/plain; version=0.0.4; charset=utf-8", text, strlen(text));
+	if (r)
+		return r;
+	return reply(q, 200, "text/plain; version=0.0.4; charset=utf-8", text, strlen(text));
 }
 
 /* The broker checks roles.  GET includes HEAD. */
@@ -141,12 +149,17 @@ static int dispatch(struct request *q)
 {
 	const char *method = strcmp(q->method, "HEAD") == 0 ? "GET" : q->method;
 	char allowed[64] = "";
+	int r;
 
 	for (const struct route *route = routes; route < routes + ARRAY_LEN(routes); route++) {
 		if (fnmatch(route->pattern, q->path, 0))
 			continue;
-		if (strcmp(route->method, method) == 0)
-			return (route->access == PUBLIC ? 0 : authenticate(q)) ?: route->serve(q);
+		if (strcmp(route->method, method) == 0) {
+			r = route->access == PUBLIC ? 0 : authenticate(q);
+			if (r)
+				return r;
+			return route->serve(q);
+		}
 		strcat(strcat(allowed, ", "), route->method);
 	}
 	if (!*allowed)
@@ -158,8 +171,12 @@ static int dispatch(struct request *q)
 
 void route_request(struct request *q)
 {
-	const int r = request_begin(q) ?: check_origin(q) ?: dispatch(q);
+	int r = request_begin(q);
 
+	if (!r)
+		r = check_origin(q);
+	if (!r)
+		r = dispatch(q);
 	/* No challenge for the console's requests: the browser would show its own login dialog. */
 	if (r == -EACCES && !path_below(q->path, "/api") && !js_string(q->headers, "x-csrf-token"))
 		reply_header(q, "WWW-Authenticate: Basic realm=\"Lunette\"");

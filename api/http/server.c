@@ -18,7 +18,9 @@ int api_serve(const struct api_server_params *p, struct err *err)
 	client_init(p->broker);
 	assets_load();
 	vim_init();
-	r = loop_create(p, err) ?: vm_drop_privileges(p->empty_dir, err);
+	r = loop_create(p, err);
+	if (!r)
+		r = vm_drop_privileges(p->empty_dir, err);
 	if (r)
 		json_object_update_new(ready, ctl_error_reply(err));
 	ctl_conn_init(&broker, p->broker, 0);

@@ -108,16 +108,28 @@ int serve_upload(struct request *q)
 		if (!write_all(fd, buffer, (size_t)n))
 			return err_sys(&q->client->err, errno, "cannot write to the datastore");
 	fd_close(&fd);
-	r = (int)n ?: file_command(q, "upload-commit", &result, NULL);
-	return r ?: reply_json(q, js_flag(result, "created") ? 201 : 200, result);
+	r = (int)n;
+	if (!r)
+		r = file_command(q, "upload-commit", &result, NULL);
+	if (r)
+		return r;
+	return reply_json(q, js_flag(result, "created") ? 201 : 200, result);
 }
 
 /* Only a file: deleting a directory with its contents takes an operation. */
 int serve_delete(struct request *q)
 {
-	const int r = file_command(q, "download", NULL, NULL);
+	int r = file_command(q, "download", NULL, NULL);
 
-	return r ?: client_call(q->client, "file.delete", json_pack("{s:o}", "path", json_sprintf("[%s] %s", js_string(q->query, "dsName"), q->path + strlen("/folder/"))), NULL) ?: reply(q, 204, "text/plain", "", 0);
+	if (!r)
+		r = client_call(
+			q->client, "file.delete",
+			json_pack("{s:o}", "path",
+				  json_sprintf("[%s] %s", js_string(q->query, "dsName"), q->path + strlen("/folder/"))),
+			NULL);
+	if (!r)
+		r = reply(q, 204, "text/plain", "", 0);
+	return r;
 }
 
 static bool relay(const struct pollfd *from, int to)

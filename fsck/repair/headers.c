@@ -96,10 +96,10 @@ static bool locate(struct repair *rp, const struct bio_partition *parts, int npa
 		REPAIR_FAIL(rp, ERR_INVALID, "%s has %d VMFS partitions; name one with --partition", name, typed);
 	if (!place->partition && search(rp, 0, MAX_USUAL_START, loc)) {
 		if (is_embedded(rp, parts, nparts, loc->start))
-			REPAIR_FAIL(
-				rp, ERR_REFUSED,
-				"%s has a volume at the unusual offset %llu, so it may be an unknown image format; if it is a raw disk, use --offset %llu",
-				name, ULL(loc->start), ULL(loc->start));
+			REPAIR_FAIL(rp, ERR_REFUSED,
+				    "%s has a volume at the unusual offset %llu, "
+				    "so it may be an unknown image format; if it is a raw disk, use --offset %llu",
+				    name, ULL(loc->start), ULL(loc->start));
 		return true;
 	}
 	/* The VMFS-L partition of an ESXi boot disk comes before the datastore. */
@@ -199,10 +199,10 @@ static uint64_t surviving_size(struct repair *rp, const struct location *loc, ui
 	if (!span->state)
 		return bytes || !has_entry ? bytes : v.logical_size;
 	if (!rp->rescue)
-		REPAIR_FAIL(
-			rp, ERR_REFUSED,
-			"cannot repair: the volume has %u extents, and one is missing or has a damaged LVM header; attach all of them, or use vmfs recover",
-			span->num_devs);
+		REPAIR_FAIL(rp, ERR_REFUSED,
+			    "cannot repair: the volume has %u extents, and one is missing or has a damaged LVM "
+			    "header; attach all of them, or use vmfs recover",
+			    span->num_devs);
 	/* The extent that follows the first may be among the missing ones. */
 	if (!has_entry && (uint32_t)rp->devs->count < span->num_devs && part_bytes >= VMFS_FORMAT_MIN_BYTES)
 		units = min_u64(units, (part_bytes - LVM_DATA_OFF) / LVM_PE_BYTES);
@@ -228,16 +228,16 @@ static void rebuild_lvm(struct repair *rp, const struct location *loc, uint64_t 
 		bytes = plan.volume_bytes;
 	if (repair_plan_for_size(loc->version, bytes, &plan) ||
 	    (!rp->rescue && !range_ok(loc->start + LVM_DATA_OFF, bytes, bio_info(dev)->size_bytes))) {
-		REPAIR_FAIL(
-			rp, ERR_REFUSED,
-			"cannot rebuild the LVM header: the volume (%llu MiB) is larger than this device, so it is truncated or has more extents; attach them, or use vmfs recover",
-			ULL(bytes / MIB));
+		REPAIR_FAIL(rp, ERR_REFUSED,
+			    "cannot rebuild the LVM header: the volume (%llu MiB) is larger than this device, "
+			    "so it is truncated or has more extents; attach them, or use vmfs recover",
+			    ULL(bytes / MIB));
 		return;
 	}
 	if (loc->version == 6 && plan.entries > 1)
-		REPAIR_FAIL(
-			rp, ERR_REFUSED,
-			"cannot rebuild the LVM header: on VMFS-6 the position of data beyond 16 TiB is recorded nowhere else; restore the header from a vmfs image copy");
+		REPAIR_FAIL(rp, ERR_REFUSED,
+			    "cannot rebuild the LVM header: on VMFS-6 the position of data beyond 16 TiB is "
+			    "recorded nowhere else; restore the header from a vmfs image copy");
 	repair_dev_read(rp, dev, loc->start + LVM_DATA_OFF + VMFS_DESC_VOFF, raw, sizeof(raw));
 	if (vmfs_desc_decode(raw, sizeof(raw), &desc, NULL) &&
 	    !uuid_from_journal(rp, loc->start + LVM_DATA_OFF, &plan.geom, &desc.volume_uuid))
@@ -338,9 +338,9 @@ static void open_as_plain_check(struct repair *rp)
 static void require_complete(struct repair *rp)
 {
 	if (!rp->rc && !rp->rescue && !vmfs_volume_complete(rp->vol))
-		REPAIR_FAIL(
-			rp, ERR_REFUSED,
-			"cannot repair: a device is shorter than its LVM header states; restore its size, or use vmfs recover");
+		REPAIR_FAIL(rp, ERR_REFUSED,
+			    "cannot repair: a device is shorter than its LVM header states; "
+			    "restore its size, or use vmfs recover");
 }
 
 static void rebuild_descriptor(struct repair *rp)
@@ -408,10 +408,10 @@ void repair_open_volume(struct repair *rp)
 			(vmfs_volume_read_desc(rp->vol, &desc, &g, NULL) || !vmfs_volume_complete(rp->vol))))
 		version = rebuild_device(rp);
 	if (rc && !version)
-		REPAIR_FAIL(
-			rp, why.cause,
-			"%s; no surviving VMFS metadata was found (if the volume starts elsewhere, find it with 'vmfs volumes --scan' and use --offset)",
-			why.msg);
+		REPAIR_FAIL(rp, why.cause,
+			    "%s; no surviving VMFS metadata was found (if the volume starts elsewhere, "
+			    "find it with 'vmfs volumes --scan' and use --offset)",
+			    why.msg);
 	require_complete(rp);
 	if (!rp->rc)
 		repair_partitions(rp);

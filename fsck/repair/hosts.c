@@ -45,10 +45,10 @@ static void find_undo_file(struct repair *rp, const char *recorded)
 	else if (given && !access(given, F_OK))
 		rp->interrupted = mem_strdup(given);
 	if (!rp->interrupted && !rp->params->accept_lost_journals)
-		REPAIR_FAIL(
-			rp, ERR_REFUSED,
-			"another repair is running or was interrupted, and its undo file %s is not here; name it with --undo-file, or start over with --accept-lost-journals",
-			recorded);
+		REPAIR_FAIL(rp, ERR_REFUSED,
+			    "another repair is running or was interrupted, and its undo file %s is not here; "
+			    "name it with --undo-file, or start over with --accept-lost-journals",
+			    recorded);
 }
 
 static void inspect_host(struct repair *rp, const struct lkm_io *io, const struct lkm_host *h)
@@ -162,9 +162,9 @@ void repair_journals(struct repair *rp)
 				rp, VMFS_FD_ROOT, NULL,
 				"an ESXi journal is pending, so files that were open may lack their latest writes");
 		else
-			REPAIR_FAIL(
-				rp, ERR_REFUSED,
-				"cannot repair: an ESXi journal is pending; mount the datastore on ESXi once, or use vmfs recover");
+			REPAIR_FAIL(rp, ERR_REFUSED,
+				    "cannot repair: an ESXi journal is pending; "
+				    "mount the datastore on ESXi once, or use vmfs recover");
 		return;
 	}
 	/* Replaying allocates a journal, which must not land on a block that a file uses. */
@@ -207,10 +207,10 @@ void repair_slots(struct repair *rp)
 		    !(hb.journal_addr || hb.journal_voff))
 			continue;
 		if (rp->abandoned_journal && !rp->params->accept_lost_journals)
-			REPAIR_FAIL(
-				rp, ERR_REFUSED,
-				"cannot repair: heartbeat slot %u has lost the address of a pending journal; --accept-lost-journals discards it",
-				slot);
+			REPAIR_FAIL(rp, ERR_REFUSED,
+				    "cannot repair: heartbeat slot %u has lost the address of a pending journal; "
+				    "--accept-lost-journals discards it",
+				    slot);
 		hb.journal_addr = 0;
 		hb.journal_voff = 0;
 		hb_encode(&hb, raw);

@@ -55,10 +55,10 @@ static void rebuild_table(struct repair *rp, struct bio_dev *dev, uint64_t start
 		for (int k = 0; k < kept && k < VMFS_MAX_PARTITIONS; k++)
 			safe |= now[k].off == parts[i].off && now[k].len == parts[i].len;
 		if (!safe)
-			REPAIR_FAIL(
-				rp, ERR_REFUSED,
-				"cannot replace the partition table of %s: partition %u is outside the volume; repair with --offset %llu and edit the table yourself",
-				bio_info(dev)->name, parts[i].number, ULL(start));
+			REPAIR_FAIL(rp, ERR_REFUSED,
+				    "cannot replace the partition table of %s: partition %u is outside the "
+				    "volume; repair with --offset %llu and edit the table yourself",
+				    bio_info(dev)->name, parts[i].number, ULL(start));
 	}
 	repair_action(rp, "%s the partition table%s%s (VMFS partition at device offset %llu)",
 		      from_backup ? "rebuild" : "replace", rp->devs->count > 1 ? " of " : "",
@@ -83,10 +83,10 @@ static void repair_table(struct repair *rp, int device)
 		return;
 	rp->rc = bio_partition_extend(m->dev, m->off, bytes, &rp->err);
 	if (rp->rc)
-		err_wrap(
-			&rp->err,
-			"cannot extend the partition to the %llu bytes of its volume (use vmfs recover, or --offset %llu)",
-			ULL(bytes), ULL(m->off));
+		err_wrap(&rp->err,
+			 "cannot extend the partition to the %llu bytes of its volume (use vmfs recover, "
+			 "or --offset %llu)",
+			 ULL(bytes), ULL(m->off));
 	repair_action(rp, "extend the VMFS partition of %s from %llu to %llu bytes", name, ULL(len), ULL(bytes));
 }
 
@@ -122,10 +122,10 @@ static void find_foreign(struct repair *rp, int device)
 		return;
 	}
 	if (f->sb.holds_devices && f->off < m->off)
-		REPAIR_FAIL(
-			rp, ERR_REFUSED,
-			"cannot repair: %s is %s; if the datastore is inside it, activate it and name the device that it provides, otherwise use vmfs recover",
-			bio_info(m->dev)->name, f->sb.what);
+		REPAIR_FAIL(rp, ERR_REFUSED,
+			    "cannot repair: %s is %s; if the datastore is inside it, "
+			    "activate it and name the device that it provides, otherwise use vmfs recover",
+			    bio_info(m->dev)->name, f->sb.what);
 	erase_signatures(rp, m, m->off, since_s);
 	if (searched && m->off >= LVM_DEV_OFF)
 		erase_signatures(rp, m, 0, since_s);

@@ -51,9 +51,9 @@ static void check(struct repair *rp)
 	if (!rp->c.rules || rp->c.g.fd_bytes > VMFS_FD_BYTES_MAX)
 		REPAIR_FAIL(rp, ERR_UNSUPPORTED, "the volume descriptor is unreadable or has an unsupported geometry");
 	if (r->after.unreadable && !rp->rescue)
-		REPAIR_FAIL(
-			rp, ERR_IO,
-			"cannot repair: some metadata is unreadable; copy the device with ddrescue and repair the copy, or use vmfs recover");
+		REPAIR_FAIL(rp, ERR_IO,
+			    "cannot repair: some metadata is unreadable; "
+			    "copy the device with ddrescue and repair the copy, or use vmfs recover");
 }
 
 static void keep_first_report(struct repair *rp)

@@ -14,7 +14,8 @@ REMEDY(UNKNOWN, NONE, "None. The value may be valid, and vmfs-fsck does not chan
 REMEDY(HOST, NONE,
        "None. This is the state of a host, not damage. If the host is permanently off, use --release-hosts.");
 REMEDY(DEVICE, NONE,
-       "None. Blocks cannot be accounted for while part of the volume is unreadable. Repair a ddrescue copy, or use vmfs recover.");
+       "None. Blocks cannot be accounted for while part of the volume is unreadable. "
+       "Repair a ddrescue copy, or use vmfs recover.");
 REMEDY(FIELD, SAFE, "The field is recomputed from the other metadata.");
 REMEDY(LOCK, SAFE, "The lock is released.");
 REMEDY(BITMAP, SAFE, "The bitmap and its counters are rebuilt from the references to its resources.");
@@ -23,27 +24,35 @@ REMEDY(COUNT, SAFE,
        "The counter is recomputed. If the block map may be what is wrong, the affected ranges are reported.");
 REMEDY(INDEX, SAFE, "The directory and its hash table are rebuilt from the entries.");
 REMEDY(HEADER, CONFIRM,
-       "The header is rebuilt from the surviving metadata. The LVM of a volume with several extents cannot be rebuilt, because their order is recorded nowhere else.");
+       "The header is rebuilt from the surviving metadata. The LVM of a volume with several extents cannot "
+       "be rebuilt, because their order is recorded nowhere else.");
 REMEDY(EXTENT, CONFIRM,
-       "If only unused space is missing from a single device, the LVM header is rebuilt for its new size. Otherwise there is no repair: attach the missing extent, or use vmfs recover.");
+       "If only unused space is missing from a single device, the LVM header is rebuilt for its new size. "
+       "Otherwise there is no repair: attach the missing extent, or use vmfs recover.");
 REMEDY(FOREIGN, CONFIRM,
-       "The other file system's signature is erased, every file that it overlaps is reported, and the exit status includes 4. If the volume is found through --offset or starts at offset 0, other partitions and file systems that start elsewhere are left alone.");
+       "The other file system's signature is erased, every file that it overlaps is reported, "
+       "and the exit status includes 4. If the volume is found through --offset or starts at offset 0, "
+       "other partitions and file systems that start elsewhere are left alone.");
 REMEDY(IDENTITY, CONFIRM,
        "The field is made consistent with the LVM of the first extent. A missing or duplicate UUID is replaced.");
 REMEDY(SLOT, CONFIRM,
        "An invalid slot is reset after its journal, if any, is replayed. An invalid journal reference is cleared.");
 REMEDY(JOURNAL, CONFIRM,
-       "The journal of a dead Lunette host is replayed. A pending ESXi journal stops the repair; only ESXi can replay it to disk.");
+       "The journal of a dead Lunette host is replayed. A pending ESXi journal stops the repair; "
+       "only ESXi can replay it to disk.");
 REMEDY(SYSTEM, CONFIRM, "The structure is rebuilt from the standard layout and the surviving cluster headers.");
 REMEDY(DESCRIPTOR, CONFIRM,
-       "The field is inferred from the rest of the file descriptor. A destroyed descriptor is freed and reported. A block map that fits no known type is left alone, and no blocks are freed.");
+       "The field is inferred from the rest of the file descriptor. A destroyed descriptor is freed and "
+       "reported. A block map that fits no known type is left alone, and no blocks are freed.");
 REMEDY(UNLINKED, CONFIRM, "The link count is restored if a directory lists the file. Otherwise the file is freed.");
 REMEDY(CLONE, CONFIRM,
-       "Each owner gets its own copy, and the ranges are reported. If there is only one owner, the block's state is corrected.");
+       "Each owner gets its own copy, and the ranges are reported. "
+       "If there is only one owner, the block's state is corrected.");
 REMEDY(CLEAR, CONFIRM, "The address is cleared. The range is reported and then reads as zeroes.");
 REMEDY(SYMLINK, CONFIRM, "The link becomes a regular file that holds what is left of the target.");
 REMEDY(DIRECTORY, CONFIRM,
-       "The directory is rebuilt from its valid entries. Invalid and duplicate names get a suffix; files without an entry go to lost+found.");
+       "The directory is rebuilt from its valid entries. Invalid and duplicate names get a suffix; "
+       "files without an entry go to lost+found.");
 REMEDY(RECONNECT, CONFIRM, "The file or directory is moved to lost+found.");
 REMEDY(ONE_NAME, CONFIRM, "The entry that best matches the file descriptor is kept, and the others are removed.");
 

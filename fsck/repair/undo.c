@@ -219,10 +219,10 @@ static void verify(struct undo *u)
 			}
 			if (memcmp(u->current + at, u->before + at, sector) != 0 &&
 			    memcmp(u->current + at, u->after + at, sector) != 0)
-				REPAIR_FAIL(
-					u->rp, ERR_REFUSED,
-					"cannot apply %s: the volume has changed since that file was written, or is a different volume (device offset %#llx)",
-					u->path, ULL(u->off + at));
+				REPAIR_FAIL(u->rp, ERR_REFUSED,
+					    "cannot apply %s: the volume has changed since that file was "
+					    "written, or is a different volume (device offset %#llx)",
+					    u->path, ULL(u->off + at));
 		}
 	}
 }

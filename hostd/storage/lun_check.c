@@ -84,20 +84,19 @@ static void report(struct vm_call *c, const struct lun *l)
 	const bool ats = strcmp(l->atomic, bio_atomic_to_str(BIO_ATOMIC_CAW)) == 0;
 	const bool reserves = strcmp(l->atomic, bio_atomic_to_str(BIO_ATOMIC_RESERVE6)) == 0;
 
-	vm_finding(
-		c, ats ? VM_VERDICT_OK : VM_VERDICT_WARNING, l->path,
-		reserves
-			? "enable ATS (COMPARE AND WRITE) on the array; SCSI-2 reservations are slower, and rule out fencing"
-			: "to share a datastore between hosts, use a SCSI LUN with ATS (COMPARE AND WRITE)",
-		"ATS: %s (%s)",
-		ats	   ? "yes"
-		: reserves ? "no, only SCSI-2 reservations"
-			   : "no, so only this host can lock it",
-		l->evidence);
-	vm_finding(
-		c, l->fencing ? VM_VERDICT_OK : VM_VERDICT_WARNING, l->path,
-		"to share it, enable SCSI-3 persistent reservations with APTPL on the array, or give each host a watchdog",
-		"persistent reservations: %s (%s)", l->fencing ? "yes" : "no", l->evidence);
+	vm_finding(c, ats ? VM_VERDICT_OK : VM_VERDICT_WARNING, l->path,
+		   reserves ? "enable ATS (COMPARE AND WRITE) on the array; "
+			      "SCSI-2 reservations are slower, and rule out fencing"
+			    : "to share a datastore between hosts, use a SCSI LUN with ATS (COMPARE AND WRITE)",
+		   "ATS: %s (%s)",
+		   ats	      ? "yes"
+		   : reserves ? "no, only SCSI-2 reservations"
+			      : "no, so only this host can lock it",
+		   l->evidence);
+	vm_finding(c, l->fencing ? VM_VERDICT_OK : VM_VERDICT_WARNING, l->path,
+		   "to share it, enable SCSI-3 persistent reservations with APTPL on the array, "
+		   "or give each host a watchdog",
+		   "persistent reservations: %s (%s)", l->fencing ? "yes" : "no", l->evidence);
 	vm_finding(c, l->unmap ? VM_VERDICT_OK : VM_VERDICT_WARNING, l->path,
 		   "if the LUN is thin, enable UNMAP on the array so that freed space returns to its pool",
 		   "UNMAP: %s (%s)", l->unmap ? "yes" : "no", l->evidence);

@@ -59,7 +59,8 @@ static const char *system_use(const json_t *device)
 	size_t i;
 
 	json_array_foreach(json_object_get(device, "children"), i, child)
-		use = use ?: js_is(child, "type", "part") ? system_use(child) : js_string(child, "name");
+		if (!use)
+			use = js_is(child, "type", "part") ? system_use(child) : js_string(child, "name");
 	return use;
 }
 
@@ -162,7 +163,9 @@ static void probe(json_t *lun, void *call)
 
 	if (js_string(lun, "used_by"))
 		return;
-	r = bio_open(device, NULL, &dev, &err) ?: read_contents(dev, &contents, &err);
+	r = bio_open(device, NULL, &dev, &err);
+	if (!r)
+		r = read_contents(dev, &contents, &err);
 	if (dev)
 		js_u64(lun, "bytes", bio_info(dev)->size_bytes);
 	else if (r == -EOPNOTSUPP)
@@ -234,9 +237,13 @@ static int format(struct vm_call *c, json_t *lun)
 				      vm_device_with_secret(c->env, js_string(lun, "device"), device),
 				      js_string(c->args, "confirm") ? "--force" : NULL,
 				      NULL };
+	int r;
 
 	js_str(c->result, "device", js_string(lun, "device"));
-	return check_format(c, lun) ?: vm_run_vmfs(c, words, &(struct proc_limits){ 0 }, NULL);
+	r = check_format(c, lun);
+	if (r)
+		return r;
+	return vm_run_vmfs(c, words, &(struct proc_limits){ 0 }, NULL);
 }
 
 /* The URL with only the discovered portal also names a LUN. */

@@ -48,15 +48,21 @@ static int catalog_open(struct catalog *c, enum hv_accel accel, const char *prog
 			       "chardev=qmp,mode=control",
 			       NULL };
 	const struct proc_params p = { .argv = argv, .keep_fds = &fd, .n_keep_fds = 1, .death_signal = SIGKILL };
-	int r = hv_engine_qemu()->probe(NULL, &accel, NULL, 0, err) ?: qmp_open(ignore_event, NULL, &c->qmp, &fd, err);
+	int r = hv_engine_qemu()->probe(NULL, &accel, NULL, 0, err);
 
+	if (!r)
+		r = qmp_open(ignore_event, NULL, &c->qmp, &fd, err);
 	if (r)
 		return r;
 	argv[2] = hv_accel_to_str(accel);
 	snprintf(chardev, sizeof(chardev), "socket,id=qmp,fd=%d", fd);
 	r = proc_spawn(&p, &c->pid, err);
 	fd_close(&fd);
-	return r ?: qmp_call(c->qmp, "qmp_capabilities", NULL, -1, NULL, err) ?: qmp_call(c->qmp, "query-cpu-definitions", NULL, -1, &c->models, err);
+	if (!r)
+		r = qmp_call(c->qmp, "qmp_capabilities", NULL, -1, NULL, err);
+	if (!r)
+		r = qmp_call(c->qmp, "query-cpu-definitions", NULL, -1, &c->models, err);
+	return r;
 }
 
 /* Returns an object whose keys are the model's features, without those of nested virtualization. */

@@ -48,10 +48,10 @@ static int new_variable_store(const struct hv_machine *m, char **data, size_t *l
 	if (!efi_set_boot_entries((uint8_t *)*data, *len, m->efi_loaders))
 		return err_set(err, ERR_UNSUPPORTED, "%s has an unknown format; reinstall the package ovmf", template);
 	if (loader)
-		log_warn(
-			"hv",
-			"created a UEFI variable store that boots %s; entries in VMware's .nvram file are not carried over",
-			loader);
+		log_warn("hv",
+			 "created a UEFI variable store that boots %s; "
+			 "entries in VMware's .nvram file are not carried over",
+			 loader);
 	return 0;
 }
 
@@ -85,9 +85,10 @@ static int load_rom(struct firmware *f, struct qemu_host *host, struct err *err)
 	MEM_AUTO char *path = hv_pvscsi_rom(), *data = NULL;
 	struct state_file copy = { 0 };
 	size_t len = 0;
-	const int r = hv_read_file(path ?: "", MAX_STATE_BYTES, &data, &len, err)
-			      ?: create_copy(&copy, ".rom", data, len, NULL, err);
+	int r = hv_read_file(path ?: "", MAX_STATE_BYTES, &data, &len, err);
 
+	if (!r)
+		r = create_copy(&copy, ".rom", data, len, NULL, err);
 	host->rom_fd = f->rom_fd = copy.fd;
 	return r;
 }
@@ -99,9 +100,11 @@ static void load_floppy(struct firmware *f, const char *path, unsigned n, struct
 	struct state_file copy = { 0 };
 	struct err err;
 	size_t len = 0;
+	int r = hv_read_file(path, MAX_FLOPPY_BYTES, &data, &len, &err);
 
-	if (hv_read_file(path, MAX_FLOPPY_BYTES, &data, &len, &err)
-		    ?: create_copy(&copy, ".flp", data, len, NULL, &err))
+	if (!r)
+		r = create_copy(&copy, ".flp", data, len, NULL, &err);
+	if (r)
 		log_warn("hv", "floppy%u is empty: %s", n, err.msg);
 	else
 		host->floppy_fd[n] = copy.fd;
@@ -141,7 +144,9 @@ static int manufacture_tpm(char **data, size_t *len, struct err *err)
 	if (!mkdtemp(dir))
 		return err_sys(err, errno, "cannot create %s", dir);
 	snprintf(uri, sizeof(uri), "file://%s/state", dir);
-	r = proc_run(argv, ignored, sizeof(ignored), err) ?: hv_read_file(file, MAX_STATE_BYTES, data, len, err);
+	r = proc_run(argv, ignored, sizeof(ignored), err);
+	if (!r)
+		r = hv_read_file(file, MAX_STATE_BYTES, data, len, err);
 	(void)unlink(file);
 	(void)rmdir(dir);
 	return r;
@@ -166,8 +171,9 @@ static int start_tpm(struct firmware *f, const struct hv_machine *m, const struc
 	if (is_new && manufacture_tpm(&data, &len, err))
 		log_warn("hv", "the TPM has no endorsement certificate, which needs the package swtpm-tools: %s",
 			 err->msg);
-	r = create_copy(&f->tpm, HV_TPM_SUFFIX, data ?: "", len, managed, err)
-		    ?: fd_socketpair(&host->tpm_fd, &fds[0], err);
+	r = create_copy(&f->tpm, HV_TPM_SUFFIX, data ?: "", len, managed, err);
+	if (!r)
+		r = fd_socketpair(&host->tpm_fd, &fds[0], err);
 	if (is_new) /* not saved yet */
 		f->tpm.saved_crc = crc32c(0, "", 0);
 	if (r)
@@ -189,7 +195,9 @@ int firmware_start(struct firmware *f, const struct hv_machine *m, const struct 
 	for (unsigned i = 0; i < HV_MAX_FLOPPIES; i++)
 		if (m->floppies[i] && m->hardware.floppies >> i & 1)
 			load_floppy(f, m->floppies[i], i, host);
-	r = hv_firmware_check(m, err) ?: needs_rom(m) ? load_rom(f, host, err) : 0;
+	r = hv_firmware_check(m, err);
+	if (!r && needs_rom(m))
+		r = load_rom(f, host, err);
 	if (!r && m->firmware == HV_FIRMWARE_EFI)
 		r = start_efi(f, m, managed, host, err);
 	return r || !m->tpm ? r : start_tpm(f, m, managed, host, err);
@@ -233,7 +241,9 @@ int firmware_save(struct firmware *f, const char *vmx_path, struct err *err)
 	int r;
 
 	pthread_mutex_lock(&f->mutex);
-	r = save_state(&f->vars, vmx_path, err) ?: save_state(&f->tpm, vmx_path, err);
+	r = save_state(&f->vars, vmx_path, err);
+	if (!r)
+		r = save_state(&f->tpm, vmx_path, err);
 	pthread_mutex_unlock(&f->mutex);
 	if (r)
 		err_wrap(err, "cannot save the firmware state");

@@ -40,14 +40,20 @@ static int add_file_node(struct hv_instance *i, const struct hv_drive *d, const 
 {
 	const bool direct = qemu_takes_direct_io(NULL, path);
 	FD_AUTO int fd = qemu_open_image(path, qemu_open_flags(d, direct), err);
+	int r;
 
 	if (fd < 0)
 		return fd;
-	if (isfdtype(fd, S_IFSOCK) == 1)
-		return hv_instance_pass_fd(i, "image", fd, err)
-			       ?: hv_instance_call(i, "blockdev-add", qemu_nbd_node(d, "image"), NULL, err);
-	return hv_instance_pass_file(i, qemu_fdset(d), fd, err)
-		       ?: hv_instance_call(i, "blockdev-add", qemu_file_node(d, NULL, direct), NULL, err);
+	if (isfdtype(fd, S_IFSOCK) == 1) {
+		r = hv_instance_pass_fd(i, "image", fd, err);
+		if (r)
+			return r;
+		return hv_instance_call(i, "blockdev-add", qemu_nbd_node(d, "image"), NULL, err);
+	}
+	r = hv_instance_pass_file(i, qemu_fdset(d), fd, err);
+	if (r)
+		return r;
+	return hv_instance_call(i, "blockdev-add", qemu_file_node(d, NULL, direct), NULL, err);
 }
 
 static int add_disk_backend(struct hv_instance *i, const struct hv_drive *d, const char *node, struct err *err)
@@ -137,7 +143,9 @@ int hv_instance_remove_disk(struct hv_instance *i, const struct hv_machine *m, c
 			       "power the VM off first",
 			       d->node);
 	qemu_node_name(d, node);
-	r = prepare_adapter(i, m, d, err) ?: remove_device(i, node, d->node, err);
+	r = prepare_adapter(i, m, d, err);
+	if (!r)
+		r = remove_device(i, node, d->node, err);
 	if (r)
 		return r;
 	/* QEMU frees a device a moment after it has gone. */
@@ -182,8 +190,13 @@ int hv_instance_add_disk(struct hv_instance *i, const struct hv_machine *m, cons
 	int r;
 
 	qemu_node_name(d, node);
-	r = qemu_add_drive(&b, d) ?: prepare_adapter(i, m, d, err);
-	r = r ?: add_disk_backend(i, d, node, err) ?: add_devices(i, &a, err);
+	r = qemu_add_drive(&b, d);
+	if (!r)
+		r = prepare_adapter(i, m, d, err);
+	if (!r)
+		r = add_disk_backend(i, d, node, err);
+	if (!r)
+		r = add_devices(i, &a, err);
 	if (!r && hv_drive_is_limited(m, d) && hv_instance_limit_disk(i, d, err))
 		log_warn("hv", "%s has no I/O limit yet: %s", d->node, err->msg);
 	if (r) {
@@ -196,10 +209,12 @@ int hv_instance_add_disk(struct hv_instance *i, const struct hv_machine *m, cons
 
 static int add_socket_netdev(struct hv_instance *i, const char *id, int fd, struct err *err)
 {
-	return hv_instance_pass_fd(i, id, fd, err)
-		       ?: hv_instance_call(i, "netdev_add",
-					   json_pack("{s:s, s:s, s:s}", "id", id, "type", "socket", "fd", id), NULL,
-					   err);
+	int r = hv_instance_pass_fd(i, id, fd, err);
+
+	if (r)
+		return r;
+	return hv_instance_call(i, "netdev_add", json_pack("{s:s, s:s, s:s}", "id", id, "type", "socket", "fd", id),
+				NULL, err);
 }
 
 static int add_hub_port(struct hv_instance *i, const char *netdev, unsigned hub, struct err *err)
@@ -214,12 +229,20 @@ static int add_hub_port(struct hv_instance *i, const char *netdev, unsigned hub,
 static int add_nat(struct hv_instance *i, const struct hv_nic *n, const char *id, struct err *err)
 {
 	char nat[32], far[32];
+	int r;
 
 	snprintf(nat, sizeof(nat), "nat%u", n->index);
 	snprintf(far, sizeof(far), "far%u", n->index);
-	return hv_instance_call(i, "netdev_add", json_pack("{s:s, s:s}", "id", nat, "type", "user"), NULL, err)
-		?: add_socket_netdev(i, far, n->nat_fd[1], err) ?: add_hub_port(i, nat, n->index, err) ?: add_hub_port(i, far, n->index, err)
-		?: add_socket_netdev(i, id, n->nat_fd[0], err);
+	r = hv_instance_call(i, "netdev_add", json_pack("{s:s, s:s}", "id", nat, "type", "user"), NULL, err);
+	if (!r)
+		r = add_socket_netdev(i, far, n->nat_fd[1], err);
+	if (!r)
+		r = add_hub_port(i, nat, n->index, err);
+	if (!r)
+		r = add_hub_port(i, far, n->index, err);
+	if (!r)
+		r = add_socket_netdev(i, id, n->nat_fd[0], err);
+	return r;
 }
 
 /* Passes the descriptors, and lists their names in @member of @netdev; for several, in its plural. */
@@ -242,12 +265,18 @@ static int pass_queues(struct hv_instance *i, const int *fd, const char *member,
 static int add_netdev(struct hv_instance *i, const struct hv_nic *n, json_t *id, struct err *err)
 {
 	json_auto_t *netdev = json_pack("{s:O, s:s}", "id", id, "type", n->tap_fd[0] ? "tap" : "user");
+	int r;
 
 	if (n->nat_fd[0])
 		return add_nat(i, n, json_string_value(id), err);
 	if (n->vhost_fd[0])
 		json_object_set_new(netdev, "vhost", json_true());
-	return pass_queues(i, n->tap_fd, "fd", netdev, err) ?: pass_queues(i, n->vhost_fd, "vhostfd", netdev, err) ?: hv_instance_call(i, "netdev_add", json_incref(netdev), NULL, err);
+	r = pass_queues(i, n->tap_fd, "fd", netdev, err);
+	if (!r)
+		r = pass_queues(i, n->vhost_fd, "vhostfd", netdev, err);
+	if (!r)
+		r = hv_instance_call(i, "netdev_add", json_incref(netdev), NULL, err);
+	return r;
 }
 
 int hv_instance_add_nic(struct hv_instance *i, const struct hv_machine *m, const struct hv_nic *n, struct err *err)
@@ -256,8 +285,12 @@ int hv_instance_add_nic(struct hv_instance *i, const struct hv_machine *m, const
 	struct argv a = { 0 };
 	struct builder b = qemu_hotplug_builder(i, m, &a, err);
 	const struct hv_layout before = *b.used;
-	int r = qemu_add_nic(&b, n) ?: add_netdev(i, n, id, err) ?: add_devices(i, &a, err);
+	int r = qemu_add_nic(&b, n);
 
+	if (!r)
+		r = add_netdev(i, n, id, err);
+	if (!r)
+		r = add_devices(i, &a, err);
 	if (r) {
 		remove_netdevs(i, n);
 		*b.used = before;
@@ -288,7 +321,9 @@ int hv_instance_change_cd(struct hv_instance *i, const struct hv_drive *d, struc
 	if (!r && d->path)
 		r = hv_instance_call(i, "blockdev-insert-medium",
 				     json_pack("{s:s, s:s}", "id", node, "node-name", node), NULL, err);
-	return r ?: hv_instance_call(i, "blockdev-close-tray", json_pack("{s:s}", "id", node), NULL, err);
+	if (r)
+		return r;
+	return hv_instance_call(i, "blockdev-close-tray", json_pack("{s:s}", "id", node), NULL, err);
 }
 
 int hv_instance_limit_disk(struct hv_instance *i, const struct hv_drive *d, struct err *err)
@@ -327,9 +362,9 @@ int hv_instance_resize_disk(struct hv_instance *i, const struct hv_drive *d, uin
 		return 0;
 	}
 	qemu_node_name(d, node);
-	r = set_size(i, d, bytes, true, err)
-		    ?: hv_instance_call(i, "block_resize",
-					json_pack("{s:s, s:I}", "node-name", node, "size", (json_int_t)bytes), NULL,
-					err);
+	r = set_size(i, d, bytes, true, err);
+	if (!r)
+		r = hv_instance_call(i, "block_resize",
+				     json_pack("{s:s, s:I}", "node-name", node, "size", (json_int_t)bytes), NULL, err);
 	return set_size(i, d, bytes, false, err) ?: r;
 }

@@ -28,12 +28,10 @@ void qemu_add_cpus(struct builder *b)
 
 	if (h->max_cpus)
 		snprintf(most, sizeof(most), ",maxcpus=%u", (unsigned)h->max_cpus);
+	if (!model)
+		model = kvm ? "host" : "max";
 	argv_add(b->a, "-cpu");
-	argv_addf(b->a, "%s%s%s%s",
-		  model
-			  ?: kvm ? "host"
-				 : "max",
-		  nesting[h->nested], h->hyperv ? HYPERV : "",
+	argv_addf(b->a, "%s%s%s%s", model, nesting[h->nested], h->hyperv ? HYPERV : "",
 		  kvm && max_u64(h->base_mb, h->max_mb) > LARGE_MB ? ",host-phys-bits=on" : "");
 	argv_add(b->a, "-smp");
 	argv_addf(b->a, "%u%s,sockets=%u,cores=%u,threads=1", cpus, most, ((unsigned)h->max_cpus ?: cpus) / cores,
@@ -118,7 +116,11 @@ static int check_memory(const struct hv_machine *m, struct err *err)
 
 int hv_hardware_check_growth(const struct hv_machine *m, struct err *err)
 {
-	return (m->hardware.max_cpus ? check_cpus(m, err) : 0) ?: m->hardware.max_mb ? check_memory(m, err) : 0;
+	int r = m->hardware.max_cpus ? check_cpus(m, err) : 0;
+
+	if (!r && m->hardware.max_mb)
+		r = check_memory(m, err);
+	return r;
 }
 
 /* The next QEMU creates the CPUs in this order. */
@@ -128,14 +130,14 @@ static int add_cpu(struct hv_instance *i, const struct hv_machine *m, struct err
 	json_auto_t *slots = NULL;
 	const int r = hv_instance_call(i, "query-hotpluggable-cpus", NULL, &slots, err);
 
-	return r
-		       ?: hv_instance_call(i, "device_add",
-					   json_pack("{s:O?, s:o, s:i, s:i, s:i}", "driver",
-						     json_object_get(json_array_get(slots, 0), "type"), "id",
-						     json_sprintf("cpu%u", index), "socket-id",
-						     (int)(index / m->cores_per_socket), "core-id",
-						     (int)(index % m->cores_per_socket), "thread-id", 0),
-					   NULL, err);
+	if (r)
+		return r;
+	return hv_instance_call(i, "device_add",
+				json_pack("{s:O?, s:o, s:i, s:i, s:i}", "driver",
+					  json_object_get(json_array_get(slots, 0), "type"), "id",
+					  json_sprintf("cpu%u", index), "socket-id", (int)(index / m->cores_per_socket),
+					  "core-id", (int)(index % m->cores_per_socket), "thread-id", 0),
+				NULL, err);
 }
 
 static int add_dimm(struct hv_instance *i, unsigned index, uint64_t mb, struct err *err)

@@ -135,7 +135,8 @@ int qemu_open_image(const char *path, int flags, struct err *err)
 	fd_close(&fd);
 	r = fd_socketpair(&fd, &p.stdio[0], err);
 	p.stdio[1] = p.stdio[0];
-	r = r ?: proc_spawn(&p, &pid, err);
+	if (!r)
+		r = proc_spawn(&p, &pid, err);
 	fd_close(&p.stdio[0]);
 	if (r)
 		fd_close(&fd);
@@ -367,7 +368,9 @@ int qemu_add_drive(struct builder *b, const struct hv_drive *d)
 	if (b->opts->managed && (d->bus != HV_BUS_NVME || d->kind == HV_DRIVE_CDROM || d->vhost_fd))
 		end += sprintf(end, ",id=%s", node);
 	sprintf(end, ",bootindex=%d", boot_index(b, drive_rank(b->m, d)));
-	return r ?: add_frontend(b, d, node, options);
+	if (r)
+		return r;
+	return add_frontend(b, d, node, options);
 }
 
 int qemu_add_drives(struct builder *b)

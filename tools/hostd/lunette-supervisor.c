@@ -12,7 +12,8 @@ int main(int argc, char **argv)
 	int r;
 
 	if (argc < 4) {
-		fputs("usage: lunette-supervisor VMX STATE-DIR CONTROL-DIR...\nThis is an internal program; use 'hv start'.\n",
+		fputs("usage: lunette-supervisor VMX STATE-DIR CONTROL-DIR...\n"
+		      "This is an internal program; use 'hv start'.\n",
 		      stderr);
 		return 2;
 	}

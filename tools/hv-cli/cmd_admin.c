@@ -94,9 +94,8 @@ static void print_import(const json_t *result)
 	size_t i;
 
 	if (json_object_get(result, "machines"))
-		hv_print_result(
-			result,
-			"machines: NAME=name STATE=state CPUS=cpus MEMORY=memory_bytes USED=used_bytes NETWORKS=networks FILE=vmx");
+		hv_print_result(result, "machines: NAME=name STATE=state CPUS=cpus MEMORY=memory_bytes USED=used_bytes "
+					"NETWORKS=networks FILE=vmx");
 	json_array_foreach(json_object_get(result, "imported"), i, vm) {
 		hv_print_result(vm, "=vmx");
 		hv_print_checks(vm);

@@ -75,14 +75,18 @@ static int print_log(struct cli *c, const char *path)
 static int run_console(struct cli *c)
 {
 	json_auto_t *args = json_object(), *vm = NULL;
-	int r = hv_put_operands(c, vm_op_named("status"), args) ?: hv_call(c, "status", json_incref(args), &vm);
-	const char *path = js_string(vm, cli_has(c, LOG)   ? "serial_log"
-					 : cli_has(c, VNC) ? "vnc_socket"
-							   : "serial_socket");
-	const char *host = js_flag(vm, "remote") ? js_string(vm, "host") : NULL;
+	const char *path, *host;
+	int r = hv_put_operands(c, vm_op_named("status"), args);
 
+	if (!r)
+		r = hv_call(c, "status", json_incref(args), &vm);
 	if (r)
 		return r;
+	if (cli_has(c, LOG))
+		path = js_string(vm, "serial_log");
+	else
+		path = js_string(vm, cli_has(c, VNC) ? "vnc_socket" : "serial_socket");
+	host = js_flag(vm, "remote") ? js_string(vm, "host") : NULL;
 	if (!path) {
 		cli_error(c,
 			  js_number(vm, "pid") ? "%s has no serial console: its .vmx connects serial0 to the network"

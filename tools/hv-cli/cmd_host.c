@@ -48,8 +48,10 @@ static int run_events(struct cli *c)
 		json_t *event;
 		size_t i;
 
-		if (r || (c->json && !follow))
-			return r ?: cli_print_json(json_incref(result));
+		if (r)
+			return r;
+		if (c->json && !follow)
+			return cli_print_json(json_incref(result));
 		json_array_foreach(json_object_get(result, "events"), i, event)
 			print_event(c, event);
 		last = (json_int_t)js_number(result, "last");

@@ -19,9 +19,9 @@ static void print_baseline(const json_t *result)
 {
 	if (!json_array_size(json_object_get(result, "packages")))
 		puts("Packages:        all available upgrades");
-	hv_print_fields(
-		result,
-		"Packages=packages Bundle=bundle Health check=health_check Health timeout=health_timeout Step timeout=timeout");
+	hv_print_fields(result,
+			"Packages=packages Bundle=bundle Health check=health_check Health timeout=health_timeout "
+			"Step timeout=timeout");
 }
 
 static void print_scan(const json_t *result)

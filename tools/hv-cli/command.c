@@ -50,12 +50,18 @@ static int run_operation(struct cli *c)
 {
 	const struct vm_op *op = hv_operation(c->verb->name);
 	json_auto_t *args = json_object(), *result = NULL;
-	int r = hv_put_options(c, op, args) ?: hv_put_operands(c, op, args);
+	const char *chosen = NULL;
+	int r = hv_put_options(c, op, args);
 
+	if (!r)
+		r = hv_put_operands(c, op, args);
 	if (!r && current->prepare)
 		r = current->prepare(c, args);
-	if (r || (r = hv_call(c, (current->choose ? current->choose(args) : NULL) ?: op->name, json_incref(args),
-			      &result)) != 0)
+	if (!r && current->choose)
+		chosen = current->choose(args);
+	if (!r)
+		r = hv_call(c, chosen ?: op->name, json_incref(args), &result);
+	if (r)
 		return r;
 	if (c->json)
 		r = cli_print_json(json_incref(result));

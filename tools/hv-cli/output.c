@@ -43,8 +43,10 @@ static const char *format_value(const json_t *o, const char *member, char text[P
 	const uint64_t n = (uint64_t)json_integer_value(v);
 
 	*text = '\0';
-	if (json_is_string(v) || json_is_boolean(v))
-		return json_string_value(v) ?: json_is_true(v) ? "yes" : "no";
+	if (json_is_string(v))
+		return json_string_value(v);
+	if (json_is_boolean(v))
+		return json_is_true(v) ? "yes" : "no";
 	for (size_t i = 0; i < json_array_size(v); i++)
 		snprintf(text + strlen(text), PATH_MAX - strlen(text), "%s%s", i ? " " : "",
 			 json_string_value(json_array_get(v, i)) ?: "");

@@ -53,7 +53,8 @@ static int get_ready(void)
 		return done(snap_backup_reader_open(store, path, &backup, &bytes, &err), &err);
 	if (!r && writable)
 		r = snap_disk_take(store, path, &err);
-	r = r ?: snap_disk_open(store, path, writable ? SNAP_OPEN_WRITE : 0, &disk, &err);
+	if (!r)
+		r = snap_disk_open(store, path, writable ? SNAP_OPEN_WRITE : 0, &disk, &err);
 	return done(r || writable ? r : snap_disk_verify(disk, NULL, &err), &err);
 }
 

@@ -50,10 +50,12 @@ static int unmap_once(struct vmfs_fs *fs, struct unmap_set *set, uint32_t most, 
 	TURN_AUTO use = { 0 };
 	uint32_t first, n = 0;
 	uint64_t lock;
-	int rc = turn_enter(&use, fs, err)
-			 ?: res_cluster_voff(fs, r, set->cluster, &lock, err)
-				    ?: res_unmap_begin(r, set->cluster, set->bits, most, &first, &n, err);
+	int rc = turn_enter(&use, fs, err);
 
+	if (!rc)
+		rc = res_cluster_voff(fs, r, set->cluster, &lock, err);
+	if (!rc)
+		rc = res_unmap_begin(r, set->cluster, set->bits, most, &first, &n, err);
 	if (rc || !n)
 		return rc;
 	rc = md_discard(fs->md, lock, (set->cluster * r->h.r_per_c + first) << fs->g.bs_shift,

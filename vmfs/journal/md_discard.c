@@ -25,7 +25,9 @@ int md_discard(struct md *md, uint64_t guard, uint64_t voff, uint64_t len, struc
 	if (md->guarded && !MUTATED(UNMAP_UNLOCKED) && !is_pinned(md, guard))
 		return err_set(err, ERR_INVALID, "cannot unmap blocks: the lock at %#llx is not held",
 			       (unsigned long long)guard);
-	r = md_gate(md, md->host, &e) ?: vmfs_volume_discard(md->vol, voff, len, &e);
+	r = md_gate(md, md->host, &e);
+	if (!r)
+		r = vmfs_volume_discard(md->vol, voff, len, &e);
 	/* The command may have outlived its path. The lock is kept until a later heartbeat has landed, or else until
 	 * this host has been fenced. */
 	why = e;

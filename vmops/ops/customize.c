@@ -156,7 +156,13 @@ int vm_customize(struct vm_call *c, const struct dict *config, const char *clone
 	if (clone && !json_object_del(metadata, "network") && !js_string(c->args, "ip"))
 		vm_warn(c,
 			"the clone uses DHCP in place of its source's network settings; use --ip for a static address");
-	r = check_user_data(c, user_data ?: "") ?: put_hostname(c, clone, metadata) ?: put_keys(c, metadata) ?: put_network(c, mac, metadata);
+	r = check_user_data(c, user_data ?: "");
+	if (!r)
+		r = put_hostname(c, clone, metadata);
+	if (!r)
+		r = put_keys(c, metadata);
+	if (!r)
+		r = put_network(c, mac, metadata);
 	if (r)
 		return r;
 	/* cloud-init applies most settings only to a new instance. */

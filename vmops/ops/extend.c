@@ -49,8 +49,10 @@ static int op_extend(struct vm_call *c)
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	GUARD_AUTO struct vm_guard guard = { 0 };
 	const struct hv_drive *d;
-	int r = vm_guard_take(c, &guard) ?: hv_machine_load(c->vmx, c->store, &m, c->err);
+	int r = vm_guard_take(c, &guard);
 
+	if (!r)
+		r = hv_machine_load(c->vmx, c->store, &m, c->err);
 	if (r)
 		return r;
 	d = hv_machine_drive(m, node);
@@ -59,8 +61,10 @@ static int op_extend(struct vm_call *c)
 	js_str(c->result, "disk", d->node);
 	js_u64(c->result, "bytes", bytes);
 	r = vm_datastore_require(c->env, d->path, c->err);
-	if (r || guard.sv)
-		return r ?: vm_extend_disk(c, d->path, bytes);
+	if (r)
+		return r;
+	if (guard.sv)
+		return vm_extend_disk(c, d->path, bytes);
 	return snap_disk_extend(c->store, d->path, bytes, false, c->progress, c->err);
 }
 

@@ -12,8 +12,11 @@
 static int call_supervisor(struct vm_call *c, const char *command)
 {
 	CTL_AUTO struct ctl_client *sv = NULL;
+	int r = supervisor_connect(c, &sv);
 
-	return supervisor_connect(c, &sv) ?: supervisor_call(c, sv, command, json_deep_copy(c->args));
+	if (r)
+		return r;
+	return supervisor_call(c, sv, command, json_deep_copy(c->args));
 }
 
 static int op_keys(struct vm_call *c)
@@ -38,9 +41,12 @@ static int op_screen(struct vm_call *c)
 	json_auto_t *reply = NULL;
 	MEM_AUTO char *png = NULL;
 	size_t len = 0;
-	int r = supervisor_connect(c, &sv) ?: ctl_call(sv, "screenshot", NULL, fd, NULL, &reply, c->err);
+	int r = supervisor_connect(c, &sv);
 
-	r = r ?: hv_read_file(path, MAX_PICTURE_BYTES, &png, &len, c->err);
+	if (!r)
+		r = ctl_call(sv, "screenshot", NULL, fd, NULL, &reply, c->err);
+	if (!r)
+		r = hv_read_file(path, MAX_PICTURE_BYTES, &png, &len, c->err);
 	if (!r)
 		json_object_set_new(c->result, "png", base64_encode(png, len));
 	return r;

@@ -26,6 +26,7 @@ static int op_network_add(struct vm_call *c)
 {
 	const bool bridged = js_string(c->args, "bridge");
 	const uint64_t vlan = js_number(c->args, "vlan");
+	int r;
 
 	if (bridged == js_flag(c->args, "user"))
 		return err_set(c->err, ERR_INVALID, "a network needs either --bridge or --user");
@@ -33,7 +34,10 @@ static int op_network_add(struct vm_call *c)
 		return err_set(c->err, ERR_INVALID, "--host-access needs --user");
 	if (vlan > 4094 || (vlan && !bridged))
 		return err_set(c->err, ERR_INVALID, "a VLAN needs a bridge and an ID from 1 to 4094");
-	return network_check(c->args, c->err) ?: host_state_edit(c, add_network);
+	r = network_check(c->args, c->err);
+	if (r)
+		return r;
+	return host_state_edit(c, add_network);
 }
 
 static int remove_network(struct vm_call *c, json_t *state)
@@ -72,9 +76,15 @@ int vm_network_check_unused(struct vm_call *c)
 static int op_network_remove(struct vm_call *c)
 {
 	json_auto_t *state = NULL;
-	int r = host_state_read(c->env, &state, c->err) ?: remove_network(c, state);
+	int r = host_state_read(c->env, &state, c->err);
 
-	return r ?: vm_network_check_unused(c) ?: host_state_edit(c, remove_network);
+	if (!r)
+		r = remove_network(c, state);
+	if (!r)
+		r = vm_network_check_unused(c);
+	if (!r)
+		r = host_state_edit(c, remove_network);
+	return r;
 }
 
 static int op_network_list(struct vm_call *c)

@@ -173,11 +173,10 @@ static void set_plain_values(struct change *x)
 
 		if (json_is_integer(value))
 			settings_number(x->settings, keys[i][1], (uint64_t)json_integer_value(value));
+		else if (json_is_string(value))
+			settings_set(x->settings, "", keys[i][1], json_string_value(value));
 		else if (value)
-			settings_set(x->settings, "", keys[i][1],
-				     json_string_value(value)
-					     ?: json_is_true(value) ? "TRUE"
-								    : "FALSE");
+			settings_set(x->settings, "", keys[i][1], json_is_true(value) ? "TRUE" : "FALSE");
 	}
 	if (js_is(x->c->args, "firmware", "uefi"))
 		settings_set(x->settings, "", "firmware", "efi");
@@ -257,9 +256,9 @@ static int step_disk(struct change *x)
 	for (size_t i = 0; i < x->m->n_drives && !bus; i++)
 		if (x->m->drives[i].kind == HV_DRIVE_DISK)
 			bus = hv_bus_to_str(x->m->drives[i].bus);
-	r = take_node(x, bus ?: "scsi", node)
-		    ?: existing ? check_existing_disk(x, existing, path)
-				: create_disk(x, path);
+	r = take_node(x, bus ?: "scsi", node);
+	if (!r)
+		r = existing ? check_existing_disk(x, existing, path) : create_disk(x, path);
 	if (r)
 		return r;
 	js_str(x->c->result, "disk", node);
@@ -337,9 +336,10 @@ static int commit(struct change *x)
 	MACHINE_AUTO struct hv_machine *changed = NULL;
 	struct vm_call *c = x->c;
 	FD_AUTO int admission = -1;
-	int r = settings_apply(x->settings, x->config, c->err)
-			?: hv_machine_from_dict(x->config, c->vmx, c->store, &changed, c->err);
+	int r = settings_apply(x->settings, x->config, c->err);
 
+	if (!r)
+		r = hv_machine_from_dict(x->config, c->vmx, c->store, &changed, c->err);
 	if (r)
 		return r;
 	report_new_warnings(x, changed);
@@ -349,8 +349,11 @@ static int commit(struct change *x)
 	}
 	if (changed->memory_hot_add && changed->memory_mb > x->m->memory_mb)
 		r = vm_check_memory(changed->memory_mb - x->m->memory_mb, c->err);
-	return r ?: vm_admit(c->env, changed, &admission, c->err)
-		       ?: supervisor_call(c, x->guard.sv, "reconfigure", json_pack("{s:O}", "settings", x->settings));
+	if (!r)
+		r = vm_admit(c->env, changed, &admission, c->err);
+	if (!r)
+		r = supervisor_call(c, x->guard.sv, "reconfigure", json_pack("{s:O}", "settings", x->settings));
+	return r;
 }
 
 /* The given settings may correct a configuration that is not valid. */
@@ -359,9 +362,11 @@ static int load(struct change *x)
 	struct vm_call *c = x->c;
 	int r = hv_dict_read(c->vmx, &x->config, c->err);
 
-	if (!r && hv_machine_from_dict(x->config, c->vmx, c->store, &x->m, c->err))
-		r = settings_apply(json_object_get(c->args, "settings"), x->config, c->err)
-			    ?: hv_machine_from_dict(x->config, c->vmx, c->store, &x->m, c->err);
+	if (!r && hv_machine_from_dict(x->config, c->vmx, c->store, &x->m, c->err)) {
+		r = settings_apply(json_object_get(c->args, "settings"), x->config, c->err);
+		if (!r)
+			r = hv_machine_from_dict(x->config, c->vmx, c->store, &x->m, c->err);
+	}
 	if (!r && x->m->suspended)
 		r = err_set(c->err, ERR_REFUSED,
 			    "cannot change a suspended VM; resume it, or discard its memory with 'hv stop --hard'");
@@ -374,7 +379,9 @@ static int run_step(struct change *x, int (*step)(struct change *x))
 	int r;
 
 	*x = (struct change){ .c = x->c, .guard = x->guard, .saved = x->saved, .settings = settings };
-	r = load(x) ?: step(x);
+	r = load(x);
+	if (!r)
+		r = step(x);
 	if (!r && json_object_size(settings))
 		x->saved |= (r = commit(x)) == 0;
 	if (r && *x->new_disk)
@@ -441,16 +448,23 @@ static int op_set(struct vm_call *c)
 {
 	char old[PATH_MAX] = "", unused[PATH_MAX];
 	struct change x = { .c = c };
-	int r = check_combination(c) ?: vm_guard_take(c, &x.guard) ?: change_name(c, old);
+	int r = check_combination(c);
 	struct err cause;
 
+	if (!r)
+		r = vm_guard_take(c, &x.guard);
+	if (!r)
+		r = change_name(c, old);
 	if (!r && (r = run_step(&x, step_settings)) != 0 && *old) {
 		cause = *c->err;
 		if (inventory_rename(c, old, unused))
 			err_wrap(&cause, "only the registered name was changed");
 		*c->err = cause;
 	}
-	r = r ?: run_step(&x, step_disk) ?: run_step(&x, step_nic);
+	if (!r)
+		r = run_step(&x, step_disk);
+	if (!r)
+		r = run_step(&x, step_nic);
 	if (r && x.saved)
 		err_wrap(c->err, "the other changes were made, but a device was not added");
 	if (!r && (r = run_step(&x, step_cloud_init)) != 0 && x.saved)
@@ -464,12 +478,15 @@ static int op_set(struct vm_call *c)
 static int op_rename(struct vm_call *c)
 {
 	const char *name = js_string(c->args, "name");
+	int r;
 
 	js_str(c->result, "name", name);
-	return inventory_check_name(name, c->err)
-		       ?: vm_run_step(c, "set",
-				      json_pack("{s:o, s:{s:s}}", "vm", json_string_nocheck(c->vmx), "settings",
-						"displayName", name));
+	r = inventory_check_name(name, c->err);
+	if (r)
+		return r;
+	return vm_run_step(
+		c, "set",
+		json_pack("{s:o, s:{s:s}}", "vm", json_string_nocheck(c->vmx), "settings", "displayName", name));
 }
 
 static int op_template(struct vm_call *c)
@@ -477,8 +494,10 @@ static int op_template(struct vm_call *c)
 	GUARD_AUTO struct vm_guard guard = { 0 };
 	DICT_AUTO struct dict *config = NULL;
 	const bool undo = js_flag(c->args, "undo");
-	const int r = vm_guard_take(c, &guard) ?: hv_dict_read(c->vmx, &config, c->err);
+	int r = vm_guard_take(c, &guard);
 
+	if (!r)
+		r = hv_dict_read(c->vmx, &config, c->err);
 	if (r)
 		return r;
 	if (guard.sv || *(dict_get(config, KEY_CHECKPOINT) ?: "") || vm_is_wanted_on(config))

@@ -42,7 +42,9 @@ static int reserve(const char *vm, unsigned mb, const char *needs)
 			vm, vm, (unsigned long long)mb << 20, vm, needs),
 		&result);
 
-	return r ?: js_string(result, "host")[1] - '0';
+	if (r)
+		return r;
+	return js_string(result, "host")[1] - '0';
 }
 
 START_TEST(reservations_use_memory)

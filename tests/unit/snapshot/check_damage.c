@@ -81,14 +81,22 @@ static void begin(const struct kind *k, unsigned writes)
 
 static int read_all(struct snap_disk *d)
 {
-	return snap_disk_read(d, got, SPOT, 0, &err) ?: snap_disk_read(d, got + SPOT, SPOT, DISK - SPOT, &err);
+	int r = snap_disk_read(d, got, SPOT, 0, &err);
+
+	if (r)
+		return r;
+	return snap_disk_read(d, got + SPOT, SPOT, DISK - SPOT, &err);
 }
 
 static int verify(const char *path)
 {
 	struct snap_disk *d = NULL;
-	const int r = snap_disk_open(s, path, 0, &d, &err) ?: snap_disk_verify(d, NULL, &err) ?: read_all(d);
+	int r = snap_disk_open(s, path, 0, &d, &err);
 
+	if (!r)
+		r = snap_disk_verify(d, NULL, &err);
+	if (!r)
+		r = read_all(d);
 	(void)snap_disk_close(d, NULL);
 	return r;
 }

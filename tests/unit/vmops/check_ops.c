@@ -97,7 +97,9 @@ static int block(void *datastore, struct err *e)
 {
 	const int r = vm_job_needs_datastore(datastore, e);
 
-	return r ?: sem_wait(&proceed);
+	if (r)
+		return r;
+	return sem_wait(&proceed);
 }
 
 static void release(void *unused)
@@ -111,7 +113,9 @@ static int announce_and_block(void *ready, struct err *e)
 	const int r = vm_job_needs_datastore("/dead", e);
 
 	sem_post(ready);
-	return r ?: sem_wait(&proceed);
+	if (r)
+		return r;
+	return sem_wait(&proceed);
 }
 
 START_TEST(stuck_jobs_exclude_only_their_datastore)
@@ -206,10 +210,10 @@ START_TEST(a_file_is_used_by_every_vm_that_needs_it)
 	assert_ok(run("test.remove", "{'names': ['a/a.vmx', 'a/a-000001.vmdk']}", NULL));
 	assert_error(run("test.remove", "{'names': ['a/a.vmx', 'a/a-flat.vmdk']}", NULL), "linked");
 
-	assert_ok(run(
-		"files",
-		"{'vm': 'a', 'settings': {'ide1:0.present': 'TRUE', 'ide1:0.deviceType': 'cdrom-image', 'ide1:0.fileName': '/dev/null'}}",
-		&added));
+	assert_ok(run("files",
+		      "{'vm': 'a', 'settings': {'ide1:0.present': 'TRUE', 'ide1:0.deviceType': 'cdrom-image', "
+		      "'ide1:0.fileName': '/dev/null'}}",
+		      &added));
 	files = json_object_get(added, "files");
 	ck_assert_uint_eq(json_array_size(files), 1);
 	ck_assert_str_eq(json_string_value(json_array_get(files, 0)), "/dev/null");

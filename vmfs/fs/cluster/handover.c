@@ -38,10 +38,15 @@ int vmfs_handover_address(struct vmfs_fs *fs, uint64_t *slot, uint64_t *generati
 
 static int read_lock(const struct vmfs_inode *inode, struct lock_rec *lock, struct err *err)
 {
+	int r;
+
 	_Alignas(4096) uint8_t sector[4096];
 	const int rc = fs_read(inode->fs, sector, vmfs_volume_sector(inode->fs->vol), inode->fd_voff, err);
 
-	return rc ?: lock_decode(sector, LOCK_BYTES, LOCK_TYPE_FD, inode->fd_voff, lock, err);
+	r = rc;
+	if (r)
+		return r;
+	return lock_decode(sector, LOCK_BYTES, LOCK_TYPE_FD, inode->fd_voff, lock, err);
 }
 
 static int add_file(struct vmfs_handover *h, struct vmfs_inode *inode, enum file_state state, struct err *err)
@@ -51,7 +56,9 @@ static int add_file(struct vmfs_handover *h, struct vmfs_inode *inode, enum file
 
 	if (!f)
 		return err_set(err, ERR_NOMEM, "lock handover");
-	rc = check_shared(h->fs, err) ?: (state == FILE_HELD ? vmfs_hold : vmfs_hold_shared)(inode, err);
+	rc = check_shared(h->fs, err);
+	if (!rc)
+		rc = state == FILE_HELD ? vmfs_hold(inode, err) : vmfs_hold_shared(inode, err);
 	if (rc) {
 		mem_free(f);
 		return rc;
@@ -90,8 +97,13 @@ int vmfs_handover_share(struct vmfs_handover *h, struct vmfs_inode *inode, struc
 int vmfs_handover_prepare(struct vmfs_handover *h, struct err *err)
 {
 	TURN_AUTO use = { 0 };
+	int r = check_shared(h->fs, err);
 
-	return check_shared(h->fs, err) ?: turn_enter(&use, h->fs, err) ?: md_release_locks(h->fs->md, 0, err);
+	if (!r)
+		r = turn_enter(&use, h->fs, err);
+	if (!r)
+		r = md_release_locks(h->fs->md, 0, err);
+	return r;
 }
 
 static int wait_a_moment(const struct vmfs_handover_file *f, uint64_t deadline, struct err *err)
@@ -136,8 +148,11 @@ int vmfs_handover_offer(struct vmfs_handover *h, uint64_t slot, uint64_t generat
 	end_holds(h, &to);
 	rc = vmfs_handover_prepare(h, err);
 	for (struct vmfs_handover_file *f = h->files; f; f = f->next)
-		while (!rc && f->state == FILE_OFFERED && md_lock_offer(h->fs->md, f->inode->fd_voff, &to))
-			rc = wait_a_moment(f, deadline, err) ?: vmfs_handover_prepare(h, err);
+		while (!rc && f->state == FILE_OFFERED && md_lock_offer(h->fs->md, f->inode->fd_voff, &to)) {
+			rc = wait_a_moment(f, deadline, err);
+			if (!rc)
+				rc = vmfs_handover_prepare(h, err);
+		}
 	return rc;
 }
 

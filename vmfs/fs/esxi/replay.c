@@ -229,18 +229,18 @@ int esxi_replay_open(struct vmfs_fs *fs, struct err *err)
 		if (!host->h.hb.journal_voff || !replay_journal(fs, host, &why))
 			continue;
 		host->failed = true;
-		log_warn(
-			"volume",
-			"cannot replay the journal of ESXi host %s (heartbeat slot %u): %s; directory listings may be out of date, and files it was writing %s",
-			host->h.hb.ip, host->h.slot, why.msg,
-			overridden() ? "may lack their newest data" : "are refused unless " OVERRIDE "=1 is set");
+		log_warn("volume",
+			 "cannot replay the journal of ESXi host %s (heartbeat slot %u): %s; "
+			 "directory listings may be out of date, and files it was writing %s",
+			 host->h.hb.ip, host->h.slot, why.msg,
+			 overridden() ? "may lack their newest data" : "are refused unless " OVERRIDE "=1 is set");
 	}
 	for (const struct replay_host *host = rp->hosts; host < rp->hosts + n; host++)
 		if (!host->failed && host->transactions)
-			log_warn(
-				"volume",
-				"replayed %u pending transaction(s) from the journal of ESXi host %s in memory; the datastore is unchanged",
-				host->transactions, host->h.hb.ip);
+			log_warn("volume",
+				 "replayed %u pending transaction(s) from the journal of ESXi host %s in "
+				 "memory; the datastore is unchanged",
+				 host->transactions, host->h.hb.ip);
 	vmfs_volume_set_overlay(fs->vol, overlay, rp);
 	return 0;
 }
@@ -283,11 +283,11 @@ int esxi_replay_revalidate(struct vmfs_fs *fs, struct err *err)
 
 static int refuse(const struct hb *hb, struct err *err)
 {
-	return err_set(
-		err, ERR_REFUSED,
-		"ESXi host %s has the file open for writing, and its journal may hold newer data; power off the VM or let ESXi recover the datastore, or set " OVERRIDE
-		"=1 to read a possibly incomplete file",
-		hb->ip);
+	return err_set(err, ERR_REFUSED,
+		       "ESXi host %s has the file open for writing, and its journal may hold newer data; "
+		       "power off the VM or let ESXi recover the datastore, or set " OVERRIDE
+		       "=1 to read a possibly incomplete file",
+		       hb->ip);
 }
 
 static int check_writer(struct vmfs_fs *fs, uint64_t hb_addr, uint64_t hb_gen, struct err *err)
