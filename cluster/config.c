@@ -37,11 +37,18 @@ int member_require(bool quorum, json_t **member, struct err *err)
 	return 0;
 }
 
-int member_set(json_t *member, struct err *err)
+static void complete_uids(json_t *config)
 {
+	vm_uid_complete(json_object_get(config, "vms"), js_string(config, "id") ?: "");
+}
+
+int member_set(json_t *given, struct err *err)
+{
+	json_auto_t *member = json_deep_copy(given);
 	char path[PATH_MAX];
 	int r;
 
+	complete_uids(json_object_get(member, "config"));
 	pthread_mutex_lock(&member_mutex);
 	r = vm_json_write(local_path(path, "member.json"), member, err);
 	if (!r) {
@@ -49,6 +56,34 @@ int member_set(json_t *member, struct err *err)
 		r = inventory_apply(err);
 	}
 	pthread_mutex_unlock(&member_mutex);
+	return r;
+}
+
+/* Saving makes the IDs permanent that were derived when the settings were read. */
+static int save_uids(struct vm_call *c, json_t *state)
+{
+	(void)c;
+	return json_object_size(json_object_get(state, "vms")) ? 0 : 1;
+}
+
+int member_resume(struct err *err)
+{
+	json_auto_t *member = NULL;
+	char path[PATH_MAX], fingerprint[DIGEST_TEXT];
+	int r = vm_json_read(local_path(path, "member.json"), CLUSTER_VERSION, &member, err);
+	const json_t *self = json_object_get(config_part(member, "hosts"), js_string(member, "host"));
+
+	(void)host_state_edit(&(struct vm_call){ .env = cluster_state.env }, save_uids);
+	if (r)
+		return r == -ENOENT ? 0 : r;
+	if (!self || !js_string(member, "dir"))
+		return err_set(err, ERR_CORRUPT,
+			       "%s is incomplete; restore it, or remove it and join the cluster again", path);
+	r = member_set(member, err);
+	if (!r)
+		r = tls_identity(fingerprint, err);
+	if (!r)
+		r = peer_listen(self, true, err);
 	return r;
 }
 
@@ -212,6 +247,7 @@ int config_open(const json_t *member, const struct progress *progress, struct hv
 		return adopt(*config, err)
 			       ?: err_set(err, ERR_BUSY, "the cluster's directory has just moved; try again");
 	json_object_del(*config, "restored");
+	complete_uids(*config);
 	/* The file may have been restored from a backup. */
 	js_u64(*config, "generation", max_u64(js_number(*config, "generation"), known) + 1);
 	return 0;

@@ -12,27 +12,64 @@ static const char *vmx_of(const json_t *vms, const char *name)
 	return js_string(json_object_get(vms, name), "vmx") ?: "";
 }
 
+static const char *uid_of(const json_t *vms, const char *name)
+{
+	return js_string(json_object_get(vms, name), "uid");
+}
+
+/* A base that release 0.1.0 has written has no IDs. */
+static bool is_other_vm(const json_t *a, const json_t *b, const char *name)
+{
+	return uid_of(a, name) && uid_of(b, name) && strcmp(uid_of(a, name), uid_of(b, name)) != 0;
+}
+
 static bool agree(const json_t *a, const json_t *b, const char *name)
 {
-	return strcmp(vmx_of(a, name), vmx_of(b, name)) == 0;
+	return strcmp(vmx_of(a, name), vmx_of(b, name)) == 0 && !is_other_vm(a, b, name);
 }
 
 const char *name_of_vmx(json_t *vms, const char *vmx)
 {
+	return vm_name_of_vmx(vms, vmx);
+}
+
+/* Has only this host changed the entry? */
+static bool is_pending(const json_t *local, const json_t *base, const json_t *shared, const char *name)
+{
+	return !agree(local, base, name) && agree(base, shared, name);
+}
+
+static void set_base(json_t *base, const json_t *vms, const char *name)
+{
+	json_object_set_new(base, name, json_pack("{s:s, s:s*}", "vmx", vmx_of(vms, name), "uid", uid_of(vms, name)));
+}
+
+static bool has_number(const json_t *vms, uint64_t number)
+{
 	const char *name;
 	json_t *entry;
 
-	json_object_foreach(vms, name, entry)
-		if (js_is(entry, "vmx", vmx))
-			return name;
-	return NULL;
+	json_object_foreach((json_t *)vms, name, entry)
+		if (js_number(entry, "id") == number)
+			return true;
+	return false;
 }
+
+/* @owner is host.json or the configuration. */
+static uint64_t next_number(json_t *owner)
+{
+	js_u64(owner, "last_vm_id", js_number(owner, "last_vm_id") + 1);
+	return js_number(owner, "last_vm_id");
+}
+
+/* ---- from the cluster to this host ---- */
 
 static void merge_entry(const json_t *member, json_t *local, json_t *base, const char *name)
 {
 	json_t *shared = config_part(member, "vms"), *entry = json_object_get(shared, name);
 	const bool changed_here = !agree(local, base, name) && !agree(local, shared, name);
-	const bool duplicate = changed_here && name_of_vmx(shared, vmx_of(local, name));
+	const char *holder = changed_here ? vm_name_of_vmx(shared, vmx_of(local, name)) : NULL;
+	const bool duplicate = holder && !is_pending(local, base, shared, holder);
 	char other[PATH_MAX];
 
 	if (changed_here && !duplicate) {
@@ -47,10 +84,16 @@ static void merge_entry(const json_t *member, json_t *local, json_t *base, const
 				    "the cluster has another VM of this name; registered as %s", other);
 		json_object_del(local, name);
 	}
+	if (is_other_vm(base, shared, name) && is_other_vm(local, shared, name))
+		json_object_del(local, name);
 	if (entry) {
-		json_object_del(json_object_get(local, name), "ha");
-		json_object_update(json_object_get(local, name) ?: js_obj(local, name), entry);
-		js_str(js_obj(base, name), "vmx", vmx_of(shared, name));
+		json_t *own = json_object_get(local, name) ?: js_obj(local, name);
+
+		json_object_del(own, "ha");
+		json_object_del(own, "joining");
+		json_object_del(own, "upgraded_vmx");
+		json_object_update(own, entry);
+		set_base(base, shared, name);
 	} else {
 		json_object_del(local, name);
 		json_object_del(base, name);
@@ -60,25 +103,49 @@ static void merge_entry(const json_t *member, json_t *local, json_t *base, const
 /* A VM that the cluster has renamed keeps this host's settings for it, such as autostart. */
 static void follow_renames(const json_t *member, json_t *local, json_t *base)
 {
-	json_auto_t *renamed = json_object(), *by_path = json_object();
+	json_auto_t *renamed = json_object();
+	const json_t *shared = config_part(member, "vms");
 	const char *name, *now;
 	json_t *entry;
 	void *next;
 
-	json_object_foreach(config_part(member, "vms"), name, entry)
-		json_object_set_new(by_path, js_string(entry, "vmx"), json_string(name));
 	json_object_foreach_safe(base, next, name, entry) {
-		now = js_string(by_path, vmx_of(base, name));
+		if (agree(base, shared, name))
+			continue;
+		if (uid_of(base, name))
+			now = vm_name_of_uid(shared, uid_of(base, name));
+		else
+			now = vm_name_of_vmx(shared, vmx_of(base, name));
 		if (!now || strcmp(now, name) == 0 || !agree(local, base, name) ||
 		    (json_object_get(local, now) && !json_object_get(base, now)))
 			continue;
+		js_str(json_object_get(local, name), "uid", uid_of(shared, now));
 		json_object_set(renamed, now, json_object_get(local, name));
 		json_object_del(local, name);
 		json_object_del(base, name);
 	}
 	json_object_foreach(renamed, name, entry) {
 		json_object_set(local, name, entry);
-		js_str(js_obj(base, name), "vmx", vmx_of(renamed, name));
+		set_base(base, renamed, name);
+	}
+}
+
+/* A number is a vSphere reference, so this host's own VMs must not share one with a VM of the cluster. */
+static void separate_numbers(json_t *state, json_t *shared)
+{
+	const json_t *base = json_object_get(state, "cluster_vms");
+	const char *name;
+	json_t *entry;
+
+	json_object_foreach(shared, name, entry)
+		if (js_number(entry, "id") < CLUSTER_FIRST_VM_ID &&
+		    js_number(entry, "id") > js_number(state, "last_vm_id"))
+			js_u64(state, "last_vm_id", js_number(entry, "id"));
+	json_object_foreach(json_object_get(state, "vms"), name, entry) {
+		if (json_object_get(base, name) || !has_number(shared, js_number(entry, "id")))
+			continue;
+		js_u64(entry, "id", next_number(state));
+		json_object_del(entry, "joining");
 	}
 }
 
@@ -87,18 +154,24 @@ static int merge(struct vm_call *c, json_t *state)
 	json_auto_t *member = shared_get(&cluster_state.member), *before = json_deep_copy(state),
 		    *names = json_object();
 	json_t *local = json_object_get(state, "vms"), *entry;
-	json_t *base = json_object_get(state, "cluster_vms") ?: js_obj(state, "cluster_vms");
+	json_t *base = json_object_get(state, "cluster_vms");
 	const char *name;
 
 	(void)c;
 	if (!member)
 		return UNCHANGED;
+	if (!base) {
+		base = js_obj(state, "cluster_vms");
+		json_object_foreach(local, name, entry)
+			js_bool(entry, "joining", true);
+	}
 	follow_renames(member, local, base);
 	json_object_update(names, local);
 	json_object_update(names, base);
 	json_object_update(names, config_part(member, "vms"));
 	json_object_foreach(names, name, entry)
 		merge_entry(member, local, base, name);
+	separate_numbers(state, config_part(member, "vms"));
 	json_object_set(state, "cpu_model", json_object_get(config_part(member, "settings"), "cpu_model"));
 	return json_equal(before, state) ? UNCHANGED : 0;
 }
@@ -109,6 +182,8 @@ int inventory_apply(struct err *err)
 
 	return r < 0 ? r : 0;
 }
+
+/* ---- from this host to the cluster ---- */
 
 static void remove_vm(json_t *config, const char *name)
 {
@@ -122,32 +197,95 @@ static void remove_vm(json_t *config, const char *name)
 				  (size_t)string_index(json_object_get(rule, "vms"), name));
 }
 
-static int enter_changes(struct vm_call *c, json_t *config)
+/* A VM that its host brings along keeps its number, unless the cluster has ever used that. */
+static uint64_t choose_number(json_t *config, const json_t *own, uint64_t last_given)
 {
-	json_auto_t *state = NULL, *datastores = usable_datastores(), *names = json_object();
-	int r = host_state_read(cluster_state.env, &state, c->err) ?: UNCHANGED;
-	json_t *local = json_object_get(state, "vms"), *base = json_object_get(state, "cluster_vms");
-	json_t *shared = json_object_get(config, "vms"), *entry;
+	const uint64_t number = js_number(own, "id");
+	const bool was_given = number > CLUSTER_FIRST_VM_ID && number <= last_given;
+	json_t *kept = json_object_get(config, "kept_vm_ids"), *item;
+	size_t i;
+
+	if (!js_flag(own, "joining") || was_given || has_number(json_object_get(config, "vms"), number))
+		return next_number(config);
+	json_array_foreach(kept, i, item)
+		if (json_equal(item, json_object_get(own, "id")))
+			return next_number(config);
+	if (!kept)
+		kept = js_arr(config, "kept_vm_ids");
+	json_array_append(kept, json_object_get(own, "id"));
+	js_u64(config, "last_vm_id", max_u64(number, js_number(config, "last_vm_id")));
+	return number;
+}
+
+/* Two hosts can restore one backup at once.  The second VM is a copy, and gets an ID of its own. */
+static int add_vm(json_t *config, const char *name, const json_t *own, uint64_t last_given, struct err *err)
+{
+	json_t *shared = json_object_get(config, "vms"), *entry = js_obj(shared, name);
+	char uid[VM_UID_TEXT];
+	int r;
+
+	js_str(entry, "vmx", js_string(own, "vmx"));
+	js_u64(entry, "id", choose_number(config, own, last_given));
+	if (!vm_name_of_uid(shared, js_string(own, "uid"))) {
+		js_str(entry, "uid", js_string(own, "uid"));
+		json_object_set(entry, "upgraded_vmx", json_object_get(own, "upgraded_vmx"));
+		return 0;
+	}
+	r = vm_uid_create(uid, err);
+	if (!r)
+		js_str(entry, "uid", uid);
+	return r;
+}
+
+static json_t *pending_names(json_t *local, json_t *base, const json_t *shared)
+{
+	json_t *names = json_object(), *entry;
 	const char *name;
+	void *next;
 
 	json_object_update(names, base);
 	json_object_update(names, local);
+	json_object_foreach_safe(names, next, name, entry)
+		if (!is_pending(local, base, shared, name))
+			json_object_del(names, name);
+	return names;
+}
+
+/* Removals come first, because a new VM can have the name or the path of a former one. */
+static int enter_changes(struct vm_call *c, json_t *config)
+{
+	json_auto_t *state = NULL, *datastores = NULL, *names = NULL;
+	int r = host_state_read(cluster_state.env, &state, c->err);
+	json_t *local = json_object_get(state, "vms"), *base = json_object_get(state, "cluster_vms");
+	json_t *shared = json_object_get(config, "vms"), *entry;
+	const uint64_t last_given = js_number(config, "last_vm_id");
+	const char *name;
+
+	if (r)
+		return r;
+	r = UNCHANGED;
+	names = pending_names(local, base, shared);
+	if (json_object_size(names))
+		datastores = usable_datastores();
 	json_object_foreach(names, name, entry) {
 		const char *vmx = vmx_of(local, name);
+		const bool on_datastore = datastore_above(datastores, vmx) || vm_datastore_check(c->env, vmx, NULL);
 
-		if (agree(local, base, name) || !agree(base, shared, name) || name_of_vmx(shared, vmx))
-			continue;
-		if (datastore_above(datastores, vmx)) {
-			if (!json_object_get(shared, name)) {
-				js_u64(config, "last_vm_id", js_number(config, "last_vm_id") + 1);
-				js_u64(js_obj(shared, name), "id", js_number(config, "last_vm_id"));
-			}
-			js_str(json_object_get(shared, name), "vmx", vmx);
-			r = 0;
-		} else if (json_object_get(shared, name)) {
+		if (json_object_get(shared, name) && (is_other_vm(local, base, name) || !on_datastore)) {
 			remove_vm(config, name);
 			r = 0;
 		}
+	}
+	json_object_foreach(names, name, entry) {
+		const char *vmx = vmx_of(local, name);
+
+		if (r < 0 || !datastore_above(datastores, vmx) || vm_name_of_vmx(shared, vmx))
+			continue;
+		r = 0;
+		if (json_object_get(shared, name))
+			js_str(json_object_get(shared, name), "vmx", vmx);
+		else
+			r = add_vm(config, name, entry, last_given, c->err);
 	}
 	return r;
 }
@@ -157,8 +295,10 @@ int inventory_publish(struct err *err)
 	json_auto_t *member = shared_get(&cluster_state.member),
 		    *trial = json_deep_copy(json_object_get(member, "config"));
 	struct vm_call c = { .env = cluster_state.env, .err = err };
-	const int r = member ? enter_changes(&c, trial) ?: config_edit(&c, false, enter_changes) : 0;
+	int r = member ? enter_changes(&c, trial) : UNCHANGED;
 
+	if (!r)
+		r = config_edit(&c, false, enter_changes);
 	return r < 0 ? r : 0;
 }
 

@@ -55,6 +55,8 @@ json_t *config_part(const json_t *member, const char *name);
 int member_require(bool quorum, json_t **member, struct err *err);
 /* Enters a cluster. */
 int member_set(json_t *member, struct err *err);
+/* At the daemon's start: enters the cluster that this host was in, if any. */
+int member_resume(struct err *err);
 /* Forgets the cluster. */
 void member_clear(bool keep_vms);
 int check_host(const json_t *member, const char *name, struct err *err);

@@ -140,6 +140,7 @@ static int op_status(struct vm_call *c)
 				  (json_int_t)js_number(record, "restarts"), "problem",
 				  problem_of(record, running, json_object_size(records) || coordinator_is_seen()));
 
+		json_object_set(vm, "uid", json_object_get(entry, "uid"));
 		if (!json_object_update(vm, json_object_get(entry, "ha")))
 			json_array_append(list, vm);
 	}
@@ -165,7 +166,7 @@ static const struct vm_op operations[] = {
 	  .host = VM_HOST_CALLER,
 	  .run = op_enable },
 	{ .name = "ha.disable",
-	  .summary = "do not restart a VM",
+	  .summary = "turn off HA restarts for a VM",
 	  .args = VM_ARGS(VM_TARGET),
 	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_OFFLINE,
 	  .host = VM_HOST_CALLER,

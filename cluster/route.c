@@ -52,17 +52,38 @@ static json_t *host_of_name(const char *vm)
 	return NULL;
 }
 
+static int op_resolve(struct vm_call *c)
+{
+	js_str(c->result, "vmx", c->vmx);
+	return 0;
+}
+
+static json_t *host_of_uid(const char *uid)
+{
+	json_auto_t *calls = peer_ask_all("peer.resolve", json_pack("{s:s}", "vm", uid));
+	json_t *call;
+	size_t i;
+
+	json_array_foreach(calls, i, call)
+		if (json_object_get(call, "result"))
+			return json_string(js_string(call, "host"));
+	return host_of_name(uid);
+}
+
 static json_t *host_of_vm(const json_t *member, const char *vm, bool thorough)
 {
-	const char *shared = js_string(json_object_get(config_part(member, "vms"), vm), "vmx");
+	const json_t *vms = config_part(member, "vms");
+	const char *shared = js_string(json_object_get(vms, vm_registered_name(vms, vm)), "vmx");
 	json_auto_t *reports = reports_live();
 	MEM_AUTO char *vmx = NULL;
 
-	if (shared || name_of_vmx(config_part(member, "vms"), vm))
+	if (shared || vm_name_of_vmx(vms, vm))
 		return host_of_file(shared ?: vm, thorough);
-	if (vm_resolve(cluster_state.env, vm, &vmx, NULL))
-		return *vm == '/' ? host_of_file(vm, true) : host_of_name(vm);
-	return report_reader(reports, vmx) ? host_of_file(vmx, thorough) : NULL;
+	if (!vm_resolve(cluster_state.env, vm, &vmx, NULL))
+		return report_reader(reports, vmx) ? host_of_file(vmx, thorough) : NULL;
+	if (*vm == '/')
+		return host_of_file(vm, true);
+	return vm_uid_is_valid(vm) ? host_of_uid(vm) : host_of_name(vm);
 }
 
 static json_t *find_host(const struct vm_op *op, const json_t *args, bool thorough)
@@ -125,16 +146,30 @@ int route_receive(const struct vm_env *env, const struct vm_op *op, const json_t
 	return r;
 }
 
+/* Release 0.1.0 knows no IDs. */
+static json_t *with_name(const json_t *args)
+{
+	json_auto_t *member = shared_get(&cluster_state.member);
+	const char *name = vm_name_of_uid(config_part(member, "vms"), js_string(args, "vm"));
+	json_t *copy = json_deep_copy(args);
+
+	if (name)
+		js_str(copy, "vm", name);
+	return copy;
+}
+
 static int run_at(const char *host, const struct vm_op *op, const json_t *args, const struct progress *progress,
 		  json_t **result, struct err *err)
 {
+	json_auto_t *sent = NULL;
 	int r;
 
 	if (!host || is_local_host(host))
 		return route_receive(cluster_state.env, op, args, progress, result, err);
+	sent = with_name(args);
 	if (op == vm_op_named("screenshot"))
-		return remote_screenshot(host, args, result, err);
-	r = peer_call(host, op->name, json_deep_copy(args), progress, result, err);
+		return remote_screenshot(host, sent, result, err);
+	r = peer_call(host, op->name, json_incref(sent), progress, result, err);
 	if (!r && op == vm_op_named("status"))
 		js_bool(*result, "remote", true);
 	return r;
@@ -173,6 +208,7 @@ int route_operation(const struct vm_env *env, const struct vm_op *op, const json
 }
 
 static const struct vm_op operations[] = {
+	{ .name = "peer.resolve", .args = VM_ARGS(VM_TARGET), .flags = VM_OP_OFFLINE, .run = op_resolve },
 	{ .name = "peer.screenshot",
 	  .args = VM_ARGS(VM_TARGET),
 	  .flags = PEER_CHANGE | VM_OP_RUNTIME,

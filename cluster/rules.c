@@ -2,9 +2,9 @@
 /* The rules that HA, DRS and maintenance mode follow. */
 #include "cluster/private.h"
 
-static int check_members(struct vm_call *c, const json_t *config, const char *key, const char *kind)
+static int check_members(struct vm_call *c, const json_t *config, const json_t *rule, const char *key, const char *kind)
 {
-	json_t *names = json_object_get(c->args, key), *item;
+	json_t *names = json_object_get(rule, key), *item;
 	size_t i;
 
 	json_array_foreach(names, i, item) {
@@ -33,20 +33,25 @@ static bool contradict(const json_t *together, const json_t *apart)
 static int add_rule(struct vm_call *c, json_t *config)
 {
 	json_t *rules = json_object_get(config, "rules"), *rule;
+	json_auto_t *added = json_pack("{s:b, s:[]}", "soft", false, "hosts");
 	const char *name;
+	int r;
 
+	json_object_update_new(added, json_deep_copy(c->args));
+	json_object_set_new(added, "vms",
+			    vm_registered_names(json_object_get(config, "vms"), json_object_get(c->args, "vms")));
 	json_object_foreach(rules, name, rule) {
 		if (js_is(c->args, "name", name))
 			return err_set(c->err, ERR_EXISTS, "rule \"%s\" exists; remove it first", name);
-		if (contradict(rule, c->args) || contradict(c->args, rule))
+		if (contradict(rule, added) || contradict(added, rule))
 			return err_set(c->err, ERR_INVALID, "the rule contradicts rule \"%s\"; remove that first",
 				       name);
 	}
-	rule = js_obj(rules, js_string(c->args, "name"));
-	js_bool(rule, "soft", false);
-	js_arr(rule, "hosts");
-	json_object_update_new(rule, json_deep_copy(c->args));
-	return check_members(c, config, "vms", "VM") ?: check_members(c, config, "hosts", "host");
+	json_object_set(rules, js_string(c->args, "name"), added);
+	r = check_members(c, config, added, "vms", "VM");
+	if (!r)
+		r = check_members(c, config, added, "hosts", "host");
+	return r;
 }
 
 static int op_add(struct vm_call *c)
@@ -105,12 +110,12 @@ static const struct vm_op operations[] = {
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_add },
 	{ .name = "drs.rule.remove",
-	  .summary = "remove a rule",
+	  .summary = "remove a DRS rule",
 	  .args = VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL }),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_remove },
 	{ .name = "drs.rule.list",
-	  .summary = "list the rules",
+	  .summary = "list the DRS rules",
 	  .flags = VM_OP_API,
 	  .output = "rules: NAME=name TYPE=type SOFT=soft VMS=vms HOSTS=hosts",
 	  .run = op_list },

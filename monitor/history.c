@@ -20,6 +20,22 @@ static const struct monitor_range *range_of(const struct vm_call *c)
 	return &monitor_ranges[i];
 }
 
+/* Hosts ask for a VM by its number, which release 0.1.0 understands too. */
+static char *file_of(struct vm_call *c, char path[PATH_MAX])
+{
+	json_auto_t *vms = host_state_member(c->env, "vms");
+	char object[PATH_MAX];
+	const char *name;
+	json_t *entry;
+
+	json_object_foreach(vms, name, entry) {
+		path_format(object, "vm-%llu", (unsigned long long)js_number(entry, "id"));
+		if (js_is(c->args, "object", object))
+			return monitor_history_path(path, path_format(object, "vm-%s", js_string(entry, "uid")));
+	}
+	return monitor_history_path(path, path_basename(js_string(c->args, "object")));
+}
+
 /* Returns "values", with a number or null for each series of each step. */
 static int op_fetch(struct vm_call *c)
 {
@@ -29,7 +45,7 @@ static int op_fetch(struct vm_call *c)
 	char path[PATH_MAX];
 	int r;
 
-	if (access(monitor_history_path(path, path_basename(js_string(c->args, "object"))), F_OK))
+	if (access(file_of(c, path), F_OK))
 		return 0;
 	r = values ? monitor.fetch(path, range, js_number(c->args, "end"), values, c->err)
 		   : err_set(c->err, ERR_NOMEM, "history");
@@ -82,14 +98,15 @@ static int name_datastore(struct vm_call *c, char object[PATH_MAX])
 /* *@shared: other hosts can have a part of the history. */
 static int name_vm(struct vm_call *c, char object[PATH_MAX], bool *shared)
 {
-	json_auto_t *vms = host_state_member(c->env, "vms");
-	const json_t *entry = json_object_get(vms, monitor_vm_name(c->vmx, object));
+	json_auto_t *state = host_state_current(c->env);
+	const json_t *vms = json_object_get(state, "vms");
+	const char *name = vm_name_of_vmx(vms, c->vmx);
 
-	*shared = js_number(entry, "id") >= CLUSTER_FIRST_VM_ID;
-	path_format(object, "vm-%llu", (unsigned long long)js_number(entry, "id"));
-	return js_is(entry, "vmx", c->vmx)
-		       ? 0
-		       : err_set(c->err, ERR_NOT_FOUND, "only a registered VM has a history; see 'hv register'");
+	if (!name)
+		return err_set(c->err, ERR_NOT_FOUND, "only a registered VM has a history; see 'hv register'");
+	*shared = json_object_get(json_object_get(state, "cluster_vms"), name);
+	path_format(object, "vm-%llu", (unsigned long long)js_number(json_object_get(vms, name), "id"));
+	return 0;
 }
 
 static void note_missing_hosts(struct vm_call *c, const json_t *calls)

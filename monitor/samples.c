@@ -97,35 +97,30 @@ static void sample(struct round *r, const char *object, json_t *counters, double
 	r->failed |= monitor.store(monitor_history_path(path, object), r->time, v, &r->err) != 0;
 }
 
-/* A VM gets another ID when its host enters a cluster.  @ids has the last ones by path. */
-static void follow_ids(json_t *ids, json_t *vms)
+/* Release 0.1.0 named the files after the VMs' numbers. */
+static void upgrade_files(void)
 {
+	json_auto_t *vms = host_state_member(monitor.env, "vms");
 	char from[PATH_MAX], to[PATH_MAX], object[PATH_MAX];
-	json_auto_t *before = json_copy(ids);
 	const char *name;
 	json_t *entry;
 
-	json_object_clear(ids);
 	json_object_foreach(vms, name, entry) {
-		const unsigned long long old = js_number(before, js_string(entry, "vmx") ?: ""),
-					 id = js_number(entry, "id");
-
-		js_u64(ids, js_string(entry, "vmx") ?: "", id);
-		if (!old || old >= CLUSTER_FIRST_VM_ID || id < CLUSTER_FIRST_VM_ID)
-			continue;
-		monitor_history_path(from, path_format(object, "vm-%llu", old));
-		(void)rename(from, monitor_history_path(to, path_format(object, "vm-%llu", id)));
+		monitor_history_path(from, path_format(object, "vm-%llu", (unsigned long long)js_number(entry, "id")));
+		monitor_history_path(to, path_format(object, "vm-%s", js_string(entry, "uid")));
+		if (access(to, F_OK))
+			(void)rename(from, to);
 	}
 }
 
 /* What a tap device receives is what the guest has sent. */
-static void sample_vm(struct round *r, uint64_t id, const json_t *status)
+static void sample_vm(struct round *r, const char *uid, const json_t *status)
 {
 	json_t *counters = json_deep_copy(json_object_get(status, "usage")), *tap;
 	char object[PATH_MAX];
 	size_t i;
 
-	if (!counters || !id || js_flag(status, "incoming")) {
+	if (!counters || !uid || js_flag(status, "incoming")) {
 		json_decref(counters);
 		return;
 	}
@@ -134,8 +129,7 @@ static void sample_vm(struct round *r, uint64_t id, const json_t *status)
 		add(counters, "rx_bytes", json_object_get(r->links, json_string_value(tap)), "tx_bytes");
 		add(counters, "tx_bytes", json_object_get(r->links, json_string_value(tap)), "rx_bytes");
 	}
-	sample(r, path_format(object, "vm-%llu", (unsigned long long)id), counters, NAN,
-	       (double)js_number(counters, "memory_bytes"));
+	sample(r, path_format(object, "vm-%s", uid), counters, NAN, (double)js_number(counters, "memory_bytes"));
 }
 
 static void sample_datastores(struct round *r, json_t *host)
@@ -177,16 +171,15 @@ static void count_traffic(const struct round *r, json_t *host)
 	}
 }
 
-static void sample_all(struct round *r, json_t *ids, double cpu)
+static void sample_all(struct round *r, double cpu)
 {
 	json_auto_t *running = hostd_running(), *vms = host_state_member(monitor.env, "vms"),
 		    *capacity = vm_host_capacity();
 	json_t *host = json_object(), *status;
 	const char *vmx;
 
-	follow_ids(ids, vms);
 	json_object_foreach(running, vmx, status)
-		sample_vm(r, js_number(ids, vmx), status);
+		sample_vm(r, js_string(json_object_get(vms, vm_name_of_vmx(vms, vmx)), "uid"), status);
 	sample_datastores(r, host);
 	count_traffic(r, host);
 	sample(r, "host", host, cpu,
@@ -210,11 +203,12 @@ static void expire_files(const char *dir)
 void *monitor_samples_thread(void *unused)
 {
 	const unsigned step = monitor_ranges[0].step_s;
-	json_t *counters = NULL, *ids = json_object();
+	json_t *counters = NULL;
 	char path[PATH_MAX], dir[PATH_MAX];
 	uint64_t busy = 0, total = 0;
 	bool failed = false;
 
+	upgrade_files();
 	path_beside(dir, monitor_history_path(path, ""), "");
 	for (unsigned n = 0;; n++, sleep(step - clock_wall_s() % step)) {
 		json_auto_t *before = counters, *links = read_links();
@@ -223,7 +217,7 @@ void *monitor_samples_thread(void *unused)
 		};
 
 		(void)vm_make_private_dir(dir, NULL);
-		sample_all(&r, ids, monitor_cpu_percent(&busy, &total));
+		sample_all(&r, monitor_cpu_percent(&busy, &total));
 		counters = r.now;
 		if (r.failed && !failed)
 			hostd_event(monitor.hostd, "history.failed", NULL, "%s", r.err.msg);

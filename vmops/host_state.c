@@ -39,6 +39,7 @@ int host_state_read(const struct vm_env *env, json_t **out, struct err *err)
 			return err_set(err, ERR_CORRUPT,
 				       "cannot read %s: \"%s\" is not an object; correct or restore the file", path,
 				       sections[i]);
+	vm_uid_complete(json_object_get(state, "vms"), NULL);
 	*out = json_incref(state);
 	return 0;
 }

@@ -71,6 +71,11 @@ void vm_shared_follow_vm(json_t *owner, const char *old, const char *name)
 
 	json_object_foreach(json_object_get(owner, "shared"), section_name, section) {
 		json_object_foreach(section, key, entry) {
+			json_t *uids = json_object_get(entry, "vm_uids");
+
+			if (name)
+				json_object_set(uids, name, json_object_get(uids, old));
+			json_object_del(uids, old);
 			if (name || js_string(entry, "role"))
 				replace_name(json_object_get(entry, "vms"), old, name);
 			replace_name(json_object_get(entry, "exclude"), old, name);

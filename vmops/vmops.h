@@ -12,6 +12,7 @@
 #include "mount/mount.h"
 #include "snapshot/snapshot.h"
 #include "vmops/hv_disks.h"
+#include "vmops/identity.h"
 #include "vmops/op.h"
 #include "vmops/util.h"
 
@@ -131,7 +132,7 @@ int vm_datastore_require(const struct vm_env *env, const char *path, struct err 
 
 /* A hash that never changes, because it names files. */
 unsigned long long vm_path_hash(const char *vmx);
-/* Resolves a registered name or a path to the absolute path of a .vmx; mem_free() it. */
+/* Resolves a registered name, an ID or a path to the absolute path of a .vmx; mem_free() it. */
 int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err *err);
 /* Resolves a datastore's name, label or UUID, or a directory, to an absolute path. */
 int vm_resolve_dir(struct vm_call *c, const char *where, char dir[PATH_MAX]);

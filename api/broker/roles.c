@@ -12,12 +12,15 @@ int require_admin(struct channel *c)
 		       js_string(c->identity, "role"));
 }
 
-static bool is_granted(const struct channel *c, const char *name)
+static bool is_granted(const struct channel *c, const char *vm)
 {
-	return string_index(json_object_get(c->identity, "vms"), name) >= 0;
+	json_auto_t *state = host_state_current(hostd_env(c->h));
+	const char *name = vm_name_of_uid(json_object_get(state, "vms"), vm);
+
+	return string_index(json_object_get(c->identity, "vms"), name ?: vm) >= 0;
 }
 
-/* An operator names a VM only by its registered name, and chooses no host. */
+/* An operator names a VM only by its registered name or its ID, and chooses no host. */
 static int check_operator(struct channel *c, const struct vm_op *op, json_t *args)
 {
 	static const char *const refused[] = { "host", "datastore", "dirs" };

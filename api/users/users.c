@@ -49,22 +49,41 @@ static bool has_expired(const json_t *entry)
 	return js_number(entry, "expiry_time") && js_number(entry, "expiry_time") <= clock_wall_s();
 }
 
+/* Returns the present names of an operator's VMs.  Access stays with the ID, whichever VM has the name now. */
+static json_t *granted_vms(const struct vm_env *env, const json_t *entry)
+{
+	json_auto_t *registered = host_state_member(env, "vms");
+	json_t *names = json_deep_copy(json_object_get(entry, "vms"));
+
+	for (size_t i = json_array_size(names); i-- > 0;) {
+		const char *name = json_string_value(json_array_get(names, i));
+		const char *uid = js_string(json_object_get(entry, "vm_uids"), name);
+		const char *now = vm_name_of_uid(registered, uid);
+
+		if (now)
+			json_array_set_new(names, i, json_string(now));
+		else if (uid && json_object_get(registered, name))
+			json_array_remove(names, i);
+	}
+	return names;
+}
+
 /* Clients see their identity, so it has a stamp in place of the hash. */
-static json_t *identity_of(const char *section, const json_t *entry)
+static json_t *identity_of(const struct vm_env *env, const char *section, const json_t *entry)
 {
 	return json_pack("{s:s+, s:s, s:o*, s:{s:s, s:s, s:I}}", "user",
 			 strcmp(section, TOKENS_SECTION) == 0 ? "token:" : "", js_string(entry, "name"), "role",
-			 js_string(entry, "role"), "vms", json_deep_copy(json_object_get(entry, "vms")), "account",
-			 "section", section, "name", js_string(entry, "name"), "stamp",
-			 (json_int_t)js_number(entry, "stamp"));
+			 js_string(entry, "role"), "vms", granted_vms(env, entry), "account", "section", section,
+			 "name", js_string(entry, "name"), "stamp", (json_int_t)js_number(entry, "stamp"));
 }
 
 json_t *users_log_in(const struct vm_env *env, const char *name, const char *password)
 {
 	json_auto_t *users = vm_shared_read(env, USERS_SECTION);
 
-	return users_check_password(users, name, password) ? identity_of(USERS_SECTION, json_object_get(users, name))
-							   : NULL;
+	return users_check_password(users, name, password)
+		       ? identity_of(env, USERS_SECTION, json_object_get(users, name))
+		       : NULL;
 }
 
 json_t *users_find_token(const struct vm_env *env, const char *token)
@@ -77,7 +96,7 @@ json_t *users_find_token(const struct vm_env *env, const char *token)
 	digest_of(token, digest);
 	json_object_foreach(tokens, name, entry)
 		if (js_is(entry, "hash", digest) && !has_expired(entry))
-			return identity_of(TOKENS_SECTION, entry);
+			return identity_of(env, TOKENS_SECTION, entry);
 	return NULL;
 }
 
@@ -90,7 +109,7 @@ bool users_refresh(const struct vm_env *env, json_t *identity)
 	if (!account || !entry || has_expired(entry) || js_number(entry, "stamp") != js_number(account, "stamp"))
 		return !account;
 	json_object_del(identity, "vms");
-	json_object_update_new(identity, identity_of(js_string(account, "section"), entry));
+	json_object_update_new(identity, identity_of(env, js_string(account, "section"), entry));
 	return true;
 }
 
@@ -101,25 +120,46 @@ static const char *section_of(const struct vm_call *c)
 	return strncmp(c->op->name, "user.", 5) == 0 ? USERS_SECTION : TOKENS_SECTION;
 }
 
-static int set_role(struct vm_call *c, json_t *entry)
+static int grant_vms(struct vm_call *c, json_t *entry)
 {
 	json_auto_t *registered = host_state_member(c->env, "vms");
-	json_t *vms = json_object_get(c->args, "vms"), *name;
+	json_t *names = js_arr(entry, "vms"), *uids = js_obj(entry, "vm_uids"), *given;
 	size_t i;
 
-	js_str(entry, "role", js_string(c->args, "role") ?: js_string(entry, "role") ?: vms ? "operator" : "read-only");
-	if (vms && !js_is(entry, "role", "operator"))
-		return err_set(c->err, ERR_INVALID, "only the operator role is limited to some VMs");
-	json_array_foreach(vms, i, name)
-		if (!json_object_get(registered, json_string_value(name)))
+	json_array_foreach(json_object_get(c->args, "vms"), i, given) {
+		const char *name = vm_registered_name(registered, json_string_value(given));
+
+		if (!name)
 			return err_set(c->err, ERR_NOT_FOUND, "no VM is registered as \"%s\"; see 'hv list'",
-				       json_string_value(name));
-	json_object_set_new(entry, "vms", json_deep_copy(vms));
-	if (!js_is(entry, "role", "operator"))
-		json_object_del(entry, "vms");
-	else if (!json_array_size(json_object_get(entry, "vms")))
-		vm_warn(c, "the operator has no VM yet");
+				       json_string_value(given));
+		if (json_object_get(uids, name))
+			continue;
+		json_array_append_new(names, json_string(name));
+		json_object_set(uids, name, json_object_get(json_object_get(registered, name), "uid"));
+	}
 	return 0;
+}
+
+static int set_role(struct vm_call *c, json_t *entry)
+{
+	const bool has_vms = json_object_get(c->args, "vms");
+	int r = 0;
+
+	if (js_string(c->args, "role"))
+		js_str(entry, "role", js_string(c->args, "role"));
+	else if (!js_string(entry, "role"))
+		js_str(entry, "role", has_vms ? "operator" : "read-only");
+	if (has_vms && !js_is(entry, "role", "operator"))
+		return err_set(c->err, ERR_INVALID, "only the operator role is limited to some VMs");
+	if (has_vms)
+		r = grant_vms(c, entry);
+	if (!js_is(entry, "role", "operator")) {
+		json_object_del(entry, "vms");
+		json_object_del(entry, "vm_uids");
+	} else if (!json_array_size(json_object_get(entry, "vms"))) {
+		vm_warn(c, "the operator has no VM yet");
+	}
+	return r;
 }
 
 /* c->result has the new "hash", if there is one. */
@@ -205,6 +245,8 @@ static int op_list(struct vm_call *c)
 
 		json_object_del(shown, "hash");
 		json_object_del(shown, "stamp");
+		json_object_del(shown, "vm_uids");
+		json_object_set_new(shown, "vms", granted_vms(c->env, entry));
 		json_array_append_new(list, shown);
 	}
 	return 0;

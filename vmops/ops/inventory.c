@@ -13,13 +13,14 @@ int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err 
 	const bool is_path = strchr(vm, '/') || vm_is_config(vm);
 	json_auto_t *state = NULL;
 	int r = host_state_read(env, &state, err);
+	const json_t *vms = json_object_get(state, "vms");
 	char real[PATH_MAX];
 	const char *path;
 
 	if (r && !is_path)
 		return r;
 	if (!is_path)
-		path = js_string(json_object_get(json_object_get(state, "vms"), vm), "vmx");
+		path = js_string(json_object_get(vms, vm_registered_name(vms, vm)), "vmx");
 	else if (*vm == '/' && (inventory_name(state, vm) || !access(run_path(real, env, vm, "control"), F_OK)))
 		path = vm;
 	else if ((r = vm_datastore_require(env, vm, err)) != 0)
@@ -60,19 +61,14 @@ int vm_resolve_dir(struct vm_call *c, const char *where, char dir[PATH_MAX])
 
 const char *inventory_name(const json_t *state, const char *vmx)
 {
-	const char *name;
-	json_t *entry;
-
-	json_object_foreach(json_object_get(state, "vms"), name, entry)
-		if (js_is(entry, "vmx", vmx))
-			return name;
-	return NULL;
+	return vm_name_of_vmx(json_object_get(state, "vms"), vmx);
 }
 
 static int add_vm(struct vm_call *c, json_t *state)
 {
 	const char *name = js_string(c->result, "name"), *known = inventory_name(state, c->vmx);
 	json_t *vms = json_object_get(state, "vms");
+	const char *uid = js_string(c->result, "uid");
 	const uint64_t id = js_number(state, "last_vm_id") + 1;
 
 	if (known)
@@ -80,9 +76,13 @@ static int add_vm(struct vm_call *c, json_t *state)
 	if (json_object_get(vms, name))
 		return err_set(c->err, ERR_EXISTS,
 			       "another VM is registered as \"%s\"; choose a name with 'hv register --name'", name);
+	if (vm_name_of_uid(vms, uid))
+		return err_set(c->err, ERR_EXISTS, "cannot register %s: \"%s\" has the ID %s; unregister that first",
+			       c->vmx, vm_name_of_uid(vms, uid), uid);
 	js_u64(state, "last_vm_id", id);
 	js_u64(c->result, "id", id);
-	if (json_object_set_new(vms, name, json_pack("{s:s, s:I}", "vmx", c->vmx, "id", (json_int_t)id)))
+	if (json_object_set_new(vms, name,
+				json_pack("{s:s, s:s, s:I}", "vmx", c->vmx, "uid", uid, "id", (json_int_t)id)))
 		return err_set(c->err, ERR_INVALID, "cannot register %s: the path is not valid UTF-8; rename it",
 			       c->vmx);
 	return 0;
@@ -100,14 +100,31 @@ int inventory_check_name(const char *name, struct err *err)
 	return 0;
 }
 
+static int choose_uid(struct vm_call *c)
+{
+	const char *given = js_string(c->args, "uid");
+	char uid[VM_UID_TEXT];
+	int r;
+
+	if (given && !vm_uid_is_valid(given))
+		return err_set(c->err, ERR_INVALID, "\"%s\" is not the ID of a VM; see 'hv backup list --json'", given);
+	r = vm_uid_create(uid, c->err);
+	if (!r)
+		js_str(c->result, "uid", given ?: uid);
+	return r;
+}
+
 static int op_register(struct vm_call *c)
 {
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	int r = hv_machine_load(c->vmx, c->store, &m, c->err);
-	const char *name = r ? "" : js_string(c->args, "name") ?: m->name;
+	const char *name;
 
+	if (!r)
+		r = choose_uid(c);
 	if (r)
 		return r;
+	name = js_string(c->args, "name") ?: m->name;
 	json_object_set_new(c->result, "name", js_utf8(name));
 	js_str(c->result, "vmx", c->vmx);
 	if (inventory_check_name(js_string(c->result, "name"), c->err))
@@ -203,7 +220,8 @@ static const struct vm_op operations[] = {
 	{ .name = "register",
 	  .summary = "add a VM to this host's inventory",
 	  .args = VM_ARGS({ "vm", VM_ARG_VM, VM_ARG_MAIN, "VMX", NULL },
-			  { "name", VM_ARG_TEXT, 0, "NAME", "name (default: displayName)" }),
+			  { "name", VM_ARG_TEXT, 0, "NAME", "name (default: displayName)" },
+			  { "uid", VM_ARG_TEXT, 0, "ID", "the ID that the VM had before (default: a new one)" }),
 	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_INVENTORY,
 	  .host = VM_HOST_CALLER,
 	  .output = "=name",
