@@ -337,6 +337,7 @@ int verb_hosts(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_locks(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_handover(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_holder(struct verb_env *, const json_t *, int, json_t *, struct err *);
+int verb_references(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_stats(struct verb_env *, const json_t *, int, json_t *, struct err *);
 
 /* Names that aren't UTF-8 travel as KEY_hex; KEY then holds something readable. */

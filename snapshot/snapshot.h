@@ -98,6 +98,20 @@ struct snap_file {
 	bool served;                    /* by a volume's process, whose end what is committed survives, too */
 };
 
+/* What an entry in the root directory of a volume refers to outside itself. */
+enum snap_ref_kind {
+	SNAP_REF_ENTRY,                 /* the name of the entry, which the following references belong to */
+	SNAP_REF_DISK,                  /* a disk, parent or extent, as a .vmx, .vmsd or descriptor names it */
+	SNAP_REF_MEDIA,                 /* likewise, the file of any other device */
+	SNAP_REF_UNKNOWN,               /* the name of a symbolic link or unreadable file, which may lead anywhere */
+};
+struct snap_ref_query {
+	void (*found)(void *ctx, enum snap_ref_kind kind, const char *text);
+	void *ctx;
+	/* snap_refs_read(), for a store that has the volume open.  Stores do not parse files themselves. */
+	int (*read)(struct vmfs_fs *fs, const struct snap_ref_query *q, struct err *err);
+};
+
 struct snap_store_ops {
 	/* Open for writing: nobody else has it open (-EBUSY); for reading: nobody has it for writing. */
 	int (*open)(struct snap_store *s, const char *path, unsigned flags, struct snap_file **f,
@@ -133,6 +147,8 @@ struct snap_store_ops {
 	int (*exchange)(struct snap_store *s, const char *a, const char *b, struct err *err);
 	/* VMFS version of the datastore that holds @path, which need not exist.  NULL or 0: not on VMFS. */
 	unsigned (*vmfs_version)(struct snap_store *s, const char *path);
+	/* Reports the references on the volume at @root, or none if they are not available.  May be NULL. */
+	void (*references)(struct snap_store *s, const char *root, const struct snap_ref_query *q);
 };
 struct snap_store {
 	const struct snap_store_ops *ops;
@@ -157,6 +173,8 @@ struct snap_mounts {
 	void *ctx;
 	/* As vmfs_version() of stores; may be NULL. */
 	unsigned (*vmfs_version)(void *ctx, const char *path);
+	/* As references() of stores; may be NULL. */
+	void (*references)(void *ctx, const char *root, const struct snap_ref_query *q);
 };
 /* ioctl(2) of a file on such a volume: until it's closed no host of the volume has it open for writing.  EBUSY: one has. */
 #define SNAP_IOC_KEEP _IO('L', 0xD1)
@@ -192,6 +210,20 @@ char *snap_many_volumes(const char *name, const char *a, const char *b);
 /* How a file on another volume, or of another host, names @path: "/vmfs/volumes/UUID/..." if it's on a volume that is known, else
  * as it is.  mem_free(); NULL: out of memory. */
 char *snap_full_name(struct snap_store *s, const char *path);
+
+/* ---- the index of references: which directories a search for the users of a file can skip ---- */
+
+/* Reports the current references of a volume; none if it fails. */
+int snap_refs_read(struct vmfs_fs *fs, const struct snap_ref_query *q, struct err *err);
+struct snap_refs;
+/* Loads the references of all volumes for one search; those of disks only, unless @media is set.  Returns NULL without
+ * memory, which the other functions take as an index that excludes nothing. */
+struct snap_refs *snap_refs_load(struct snap_store *s, bool media);
+/* The search is for the users of files in @dir.  May be called for several directories. */
+void snap_refs_add_target(struct snap_refs *refs, const char *dir);
+/* True only if no VM or disk in @dir can use a file of a target, not even through other disks.  No I/O. */
+bool snap_refs_exclude(const struct snap_refs *refs, const char *dir);
+void snap_refs_free(struct snap_refs *refs);
 
 /* ---- disks ---- */
 

@@ -198,6 +198,11 @@ struct vmfs_view {
 };
 void vmfs_view_begin(struct vmfs_view *view, struct vmfs_fs *fs);
 void vmfs_view_end(void);
+/* Reads the locks of many objects with few requests.  Until vmfs_sweep_end(), this thread reads those that are unchanged
+ * from the cache: it may miss what other hosts change after this call, but nothing from before.  Only for reading.
+ * Sweeps do not nest.  After a failure, each lock is read by itself as usual. */
+void vmfs_sweep_begin(struct vmfs_fs *fs, const uint32_t *ids, size_t n);
+void vmfs_sweep_end(void);
 
 /* Users of this process among themselves, whatever other hosts do: one that writes, or any number that read.  -EBUSY;
  * ended by vmfs_unshare().  Who doesn't ask isn't kept from anything. */

@@ -8,9 +8,9 @@
 
 #include "vmops/private.h"
 
-static void add_vms_in(json_t *vms, const char *dir, bool descend)
+static void add_vms_in(json_t *vms, const struct snap_refs *refs, const char *dir, bool descend)
 {
-	json_auto_t *names = list_directory(dir);
+	json_auto_t *names = snap_refs_exclude(refs, dir) ? NULL : list_directory(dir);
 	char path[PATH_MAX];
 	json_t *name;
 	size_t i;
@@ -20,15 +20,44 @@ static void add_vms_in(json_t *vms, const char *dir, bool descend)
 		if (vm_is_config(path))
 			json_object_set_nocheck(vms, path, json_true());
 		else if (descend && *json_string_value(name) != '.')
-			add_vms_in(vms, path, false);
+			add_vms_in(vms, refs, path, false);
 	}
 }
 
-/* The registered and the running VMs, those in the directories of @paths, and those at the top of a datastore. */
+static void drop_excluded(json_t *vms, const struct snap_refs *refs)
+{
+	const char *vmx;
+	json_t *unused;
+	void *next;
+
+	json_object_foreach_safe(vms, next, vmx, unused) {
+		MEM_AUTO char *dir = path_dirname(vmx);
+
+		if (dir && snap_refs_exclude(refs, dir))
+			json_object_del(vms, vmx);
+	}
+}
+
+/* Does @paths have a file that could be the medium of a drive, or the output of a port? */
+static bool has_media(json_t *paths)
+{
+	const char *path;
+	json_t *unused;
+
+	json_object_foreach(paths, path, unused)
+		if (fnmatch("?(*/vmware*.log|*.@(vmdk|vmx|vmtx|vmxf|vms[dns]|vmem|vmstate|nvram|efivars|tpm|hlog))",
+			    path, FNM_EXTMATCH))
+			return true;
+	return false;
+}
+
+/* The registered and the running VMs, those in the directories of @paths, and those at the top of a datastore.
+ * Leaves out those that the index of references excludes. */
 static json_t *find_vms(struct vm_call *c, json_t *datastores, json_t *paths)
 {
 	json_auto_t *state = NULL, *dirs = json_object();
 	json_t *vms = vm_running(c->env), *entry;
+	struct snap_refs *refs;
 	const char *key;
 
 	(void)host_state_read(c->env, &state, NULL);
@@ -39,11 +68,19 @@ static json_t *find_vms(struct vm_call *c, json_t *datastores, json_t *paths)
 
 		json_object_set_nocheck(dirs, dir, json_true());
 	}
-	json_object_foreach(dirs, key, entry)
-		add_vms_in(vms, key, false);
+	/* The index is read from every datastore, so the job must not outwait one that fails. */
+	json_object_foreach(datastores, key, entry)
+		(void)vm_datastore_enter(datastores, key, NULL);
+	refs = snap_refs_load(c->store, has_media(paths));
+	json_object_foreach(dirs, key, entry) {
+		snap_refs_add_target(refs, key);
+		add_vms_in(vms, refs, key, false);
+	}
 	json_object_foreach(datastores, key, entry)
 		if (js_string(entry, "lease") && !vm_datastore_enter(datastores, key, NULL))
-			add_vms_in(vms, key, true);
+			add_vms_in(vms, refs, key, true);
+	drop_excluded(vms, refs);
+	snap_refs_free(refs);
 	return vms;
 }
 
@@ -146,6 +183,7 @@ int vm_files_check_unused(struct vm_call *c, json_t *paths, enum vm_file_change 
 				    js_flag(user, "borrowed") ? "delete that linked clone"
 							      : "remove it from that VM, or delete the VM,");
 	json_object_foreach(paths, path, user)
-		r = r ?: vm_file_check_closed(path, c->err);
+		if (!r)
+			r = vm_file_check_closed(path, c->err);
 	return r;
 }

@@ -223,10 +223,25 @@ static void list_volumes(void *ctx, bool (*found)(void *found_ctx, const char *r
 	}
 }
 
+/* A daemon of release 0.1 refuses the command, so its volume is searched in full. */
+static void list_references(void *ctx, const char *root, const struct snap_ref_query *q)
+{
+	MEM_AUTO char *path = str_fmt("%s/.", root);
+	json_auto_t *res = NULL;
+	char text[PATH_MAX];
+	json_t *ref;
+	size_t i;
+
+	if (!path || ask(ctx, path, "references", NULL, &res, NULL) || js_number(res, "version") != 1)
+		return;
+	json_array_foreach(json_object_get(res, "references"), i, ref)
+		q->found(q->ctx, (enum snap_ref_kind)js_number(ref, "kind"), js_get(ref, "text", text, sizeof(text)));
+}
+
 int mnt_store_host(const char *const *control_dirs, struct snap_store **s, struct err *err)
 {
 	const struct snap_mounts m = { find_lun, map_lun, is_ours, find_volume, full_name, list_volumes, (void *)(uintptr_t)control_dirs,
-				       vmfs_version };
+				       vmfs_version, list_references };
 	int r = snap_store_host(s, err);
 
 	if (!r)

@@ -276,6 +276,15 @@ static unsigned told_vmfs_version(struct snap_store *s, const char *path)
 	return find(told(s), path, &of, &path, &own, NULL) ? 0 : of->ops->vmfs_version(of, path);
 }
 
+static void told_references(struct snap_store *s, const char *root, const struct snap_ref_query *q)
+{
+	MEM_AUTO char *own = NULL;
+	struct snap_store *of;
+
+	if (!find(told(s), root, &of, &root, &own, NULL))
+		of->ops->references(of, root, q);
+}
+
 static void told_close(struct snap_store *s)
 {
 	snap_store_close(told(s)->in);
@@ -306,7 +315,7 @@ static int wrap(struct vmfs_fs *const *fs, size_t n, const struct vdisk_live_nam
 		.open = told_open, .unlink = told_unlink, .rename = told_rename, .mkdir = told_mkdir,
 		.list = told_list, .sync = told_sync, .map_lun = told_map_lun, .same = told_same,
 		.local = told_local, .volume = told_volume, .full_name = told_full_name, .volumes = told_volumes, .close = told_close,
-		.copy_owner = told_copy_owner, .vmfs_version = told_vmfs_version,
+		.copy_owner = told_copy_owner, .vmfs_version = told_vmfs_version, .references = told_references,
 	};
 	struct told_store *t = mem_zalloc(sizeof(*t));
 	int r = t ? snap_store_volumes(fs, n, names->root, &t->in, err) : err_set(err, ERR_NOMEM, "store");

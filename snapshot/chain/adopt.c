@@ -17,7 +17,7 @@
 
 char *adopted_name(const char *path)
 {
-	return str_fmt("%s.adopted~", path);
+	return str_fmt("%s" ADOPTED_SUFFIX, path);
 }
 
 int adopt_recover(struct snap_store *s, const char *path, struct err *err)

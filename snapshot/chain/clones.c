@@ -238,7 +238,7 @@ int clones_find(struct snap_store *s, const char *path, struct err *err)
 
 	if (!own)
 		return err_set(err, ERR_NOMEM, "%s", path);
-	ss_each_dir(s, own, look_in, &f);
+	refs_each_dir(s, own, look_in, &f);
 	while (f.n > 0) {
 		struct parent *p = &f.parent[--f.n];
 

@@ -76,6 +76,7 @@ int move_delete(struct snap_store *s, const char *base, struct err *err);
 /* ---- adopt.c ---- */
 /* Where the descriptor of a disk is that is being given one.  NULL: out of memory. */
 char *adopted_name(const char *path);
+#define ADOPTED_SUFFIX ".adopted~"
 int adopt_recover(struct snap_store *s, const char *path, struct err *err);
 /* End what was interrupted with the disk's names: a removal, a renaming, an adoption. */
 int names_recover(struct snap_store *s, const char *path, struct err *err);
@@ -159,5 +160,8 @@ uint64_t share_run(struct snap_disk *from, const struct snap_run *run, struct sn
 /* A file that holds the sequential, packed form of @d. */
 int stream_write(struct snap_disk *d, struct snap_store *to, const char *path, const char *name, const char *adapter,
 		 const struct progress *progress, struct err *err);
+
+/* As ss_each_dir(), without the directories that cannot use a disk in the directory @target. */
+void refs_each_dir(struct snap_store *s, const char *target, bool (*found)(void *ctx, const char *dir), void *ctx);
 
 #endif

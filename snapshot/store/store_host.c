@@ -532,11 +532,20 @@ static int host_exchange(struct snap_store *s, const char *a, const char *b, str
 	return err_sys(err, errno == EINVAL || errno == ENOSYS ? EOPNOTSUPP : errno, "exchange %s and %s", a, b);
 }
 
+static void host_references(struct snap_store *s, const char *root, const struct snap_ref_query *q)
+{
+	const struct snap_mounts *m = mounts_of(s);
+
+	if (m->references)
+		m->references(m->ctx, root, q);
+}
+
 static const struct snap_store_ops store_ops = {
 	.open = host_open, .unlink = host_unlink, .rename = host_rename, .mkdir = host_mkdir,
 	.list = host_list, .sync = host_sync, .map_lun = host_map_lun, .same = host_same,
 	.volume = host_volume, .on_volume = host_on_volume, .full_name = host_full_name,
 	.volumes = host_volumes, .close = host_store_close,
+	.references = host_references,
 	.copy_owner = host_copy_owner, .vmfs_version = host_vmfs_version, .exchange = host_exchange,
 };
 

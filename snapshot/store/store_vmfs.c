@@ -544,10 +544,19 @@ static unsigned vol_vmfs_version(struct snap_store *s, const char *path)
 	return info.version;
 }
 
+static void vol_references(struct snap_store *s, const char *root, const struct snap_ref_query *q)
+{
+	struct err ignored;
+
+	(void)root;
+	(void)q->read(store_of(s)->fs, q, &ignored);
+}
+
 static const struct snap_store_ops store_ops = {
 	.open = vol_open, .unlink = vol_unlink, .rename = vol_rename, .mkdir = vol_mkdir,
 	.list = vol_list, .sync = vol_sync, .map_lun = vol_map_lun, .same = vol_same, .local = vol_local,
 	.full_name = vol_full_name, .volumes = vol_volumes, .close = vol_store_close,
+	.references = vol_references,
 	.copy_owner = vol_copy_owner, .vmfs_version = vol_vmfs_version,
 };
 

@@ -193,10 +193,19 @@ static unsigned volumes_vmfs_version(struct snap_store *s, const char *path)
 	return of ? of->ops->vmfs_version(of, path) : 0;
 }
 
+static void volumes_references(struct snap_store *s, const char *root, const struct snap_ref_query *q)
+{
+	struct snap_store *of = find(s, root, &root);
+
+	if (of)
+		of->ops->references(of, root, q);
+}
+
 static const struct snap_store_ops store_ops = {
 	.open = volumes_open, .unlink = volumes_unlink, .rename = volumes_rename, .mkdir = volumes_mkdir,
 	.list = volumes_list, .sync = volumes_sync, .map_lun = volumes_map_lun, .same = volumes_same,
 	.local = volumes_local, .volume = volumes_volume, .full_name = volumes_full_name, .volumes = volumes_each, .close = volumes_close,
+	.references = volumes_references,
 	.copy_owner = volumes_copy_owner, .vmfs_version = volumes_vmfs_version,
 };
 

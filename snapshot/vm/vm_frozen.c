@@ -147,7 +147,7 @@ int vm_may_fold(struct snap_store *s, const char *link, bool top, struct err *er
 	f.parent = parent;
 	r = s->ops->list(s, dir, ask, &f, err);
 	if (!r && !f.r)
-		ss_each_dir(s, dir, ask_dir, &f);
+		refs_each_dir(s, dir, ask_dir, &f);
 	return r ? r : f.r;
 }
 

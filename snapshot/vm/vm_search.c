@@ -72,7 +72,7 @@ static char *search(struct snap_store *s, const char *disk, bool links)
 
 	if (dir && look_in(&f, dir)) {
 		f.links = false;
-		ss_each_dir(s, dir, look_in, &f);
+		refs_each_dir(s, dir, look_in, &f);
 	}
 	return f.vmx;
 }

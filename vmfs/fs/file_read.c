@@ -98,11 +98,8 @@ static int enter_io(struct turn_use *use, struct vmfs_inode *inode, struct err *
 		if (rc)
 			return rc;
 		pthread_rwlock_rdlock(&inode->io);
-		if (use->fs || atomic_load(&inode->held)) {
-			if (use->fs)
-				coh_read_content(inode->fs);
+		if (use->fs || atomic_load(&inode->held))
 			return 0;
-		}
 		pthread_rwlock_unlock(&inode->io);
 	}
 }
@@ -117,6 +114,8 @@ static ssize_t read_run(struct vmfs_inode *inode, void *buf, size_t len, uint64_
 	if (rc)
 		return rc;
 	inode_fd(inode, &fd);
+	if (use.fs && fd.zla != VMFS_ZLA_RESIDENT)      /* resident data is validated as metadata is */
+		coh_read_content(inode->fs);
 	rc = check_readable(inode, &fd, err);
 	if (!rc) {
 		if (off >= fd.length)

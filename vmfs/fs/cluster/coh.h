@@ -109,6 +109,8 @@ int coh_wait_lock_direct(struct vmfs_fs *fs, uint64_t voff, uint32_t type, bool 
 bool coh_view_find(struct vmfs_fs *fs, uint64_t voff, struct vmfs_lock_seen *seen);
 void coh_view_add(struct vmfs_fs *fs, const struct vmfs_lock_seen *seen);
 void coh_view_clear(void);
+/* sweep.c: the same of this thread's sweep. */
+bool coh_sweep_find(struct vmfs_fs *fs, uint64_t voff, struct vmfs_lock_seen *seen);
 
 /* A thread that looks which of our locks others want. */
 struct coh_watch {

@@ -1,0 +1,214 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/*
+ * The graph of references between the top-level directories of all volumes.  It never finds the user of a file.  It
+ * only proves that a directory has none, and all others are searched as if there were no index.
+ */
+#include <string.h>
+
+#include "common/mem.h"
+#include "snapshot/chain/manage.h"
+
+struct directory {
+	struct directory *next;
+	char *path;	 /* in the store */
+	char *full_name; /* /vmfs/volumes/UUID/NAME */
+	bool unknown;	 /* has a SNAP_REF_UNKNOWN */
+	bool searched;
+};
+
+struct reference {
+	struct reference *next;
+	struct directory *from, *to;
+	char *dir; /* of the file that it names */
+};
+
+struct snap_refs {
+	struct snap_store *store;
+	bool media;
+	bool unusable; /* excludes nothing */
+	struct directory *directories;
+	struct reference *references;
+};
+
+/* Both names are without a final slash. */
+struct volume {
+	struct snap_refs *refs;
+	const char *root, *full_name;
+};
+
+static bool add_directory(const struct volume *v, const char *name)
+{
+	struct directory *d = mem_zalloc(sizeof(*d));
+
+	if (!d)
+		return false;
+	d->next = v->refs->directories;
+	v->refs->directories = d;
+	d->path = str_fmt("%s/%s", v->root, name);
+	d->full_name = str_fmt("%s/%s", v->full_name, name);
+	return d->path && d->full_name && *name;
+}
+
+static bool add_reference(const struct volume *v, const char *name)
+{
+	struct reference *ref = mem_zalloc(sizeof(*ref));
+	MEM_AUTO char *dir = path_dirname(name);
+
+	if (!ref)
+		return false;
+	ref->next = v->refs->references;
+	v->refs->references = ref;
+	ref->from = v->refs->directories;
+	if (dir)
+		ref->dir = strncmp(dir, "../", 3) == 0 ? str_fmt("%s%s", v->root, dir + 2) : mem_strdup(dir);
+	return ref->dir;
+}
+
+static void add(void *volume, enum snap_ref_kind kind, const char *text)
+{
+	const struct volume *v = volume;
+	struct snap_refs *refs = v->refs;
+
+	if (refs->unusable || (kind == SNAP_REF_MEDIA && !refs->media))
+		return;
+	if (kind == SNAP_REF_ENTRY)
+		refs->unusable = !add_directory(v, text);
+	else if (!refs->directories)
+		refs->unusable = true;
+	else if (kind == SNAP_REF_DISK || kind == SNAP_REF_MEDIA)
+		refs->unusable = !add_reference(v, text);
+	else
+		refs->directories->unknown = refs->directories->searched = true;
+}
+
+/* snap_full_name() resolves only the directory of a path, so it is given a file in @dir. */
+static char *full_name_of(struct snap_store *s, const char *dir)
+{
+	MEM_AUTO char *file = str_fmt("%s/x", dir);
+	MEM_AUTO char *name = file ? snap_full_name(s, file) : NULL;
+
+	return name ? path_dirname(name) : NULL;
+}
+
+static bool load_volume(void *ctx, const char *root)
+{
+	struct snap_refs *refs = ctx;
+	const char *prefix = strcmp(root, "/") == 0 ? "" : root;
+	MEM_AUTO char *full_name = full_name_of(refs->store, prefix);
+	struct volume v = { refs, prefix, full_name };
+	const struct snap_ref_query query = { add, &v, snap_refs_read };
+
+	if (full_name)
+		refs->store->ops->references(refs->store, root, &query);
+	return !refs->unusable;
+}
+
+/* NULL also if several have that name, as with two mounted copies of a volume. */
+static struct directory *find(const struct snap_refs *refs, const char *path)
+{
+	struct directory *found = NULL;
+
+	for (struct directory *d = refs->directories; d; d = d->next) {
+		if (strcmp(d->path, path) != 0 && strcmp(d->full_name, path) != 0)
+			continue;
+		if (found)
+			return NULL;
+		found = d;
+	}
+	return found;
+}
+
+/* A directory is searched if it refers to one that is, or to a place that the index does not cover. */
+static void propagate(struct snap_refs *refs)
+{
+	bool changed;
+
+	do {
+		changed = false;
+		for (struct reference *ref = refs->references; ref; ref = ref->next)
+			if (!ref->from->searched && (!ref->to || ref->to->searched))
+				changed = ref->from->searched = true;
+	} while (changed);
+}
+
+struct snap_refs *snap_refs_load(struct snap_store *s, bool media)
+{
+	struct snap_refs *refs = mem_zalloc(sizeof(*refs));
+
+	if (!refs)
+		return NULL;
+	refs->store = s;
+	refs->media = media;
+	if (s->ops->volumes && s->ops->references)
+		s->ops->volumes(s, load_volume, refs);
+	for (struct reference *ref = refs->references; ref && !refs->unusable; ref = ref->next)
+		ref->to = find(refs, ref->dir);
+	return refs;
+}
+
+void snap_refs_add_target(struct snap_refs *refs, const char *dir)
+{
+	MEM_AUTO char *full_name = NULL;
+	struct directory *d;
+
+	if (!refs || refs->unusable || !refs->directories)
+		return;
+	full_name = full_name_of(refs->store, dir);
+	d = full_name ? find(refs, full_name) : NULL;
+	/* Such a directory, or a file in it, may be another name for one that the index would exclude. */
+	if (!d || d->unknown) {
+		refs->unusable = true;
+		return;
+	}
+	d->searched = true;
+	propagate(refs);
+}
+
+bool snap_refs_exclude(const struct snap_refs *refs, const char *dir)
+{
+	const struct directory *d = refs && !refs->unusable ? find(refs, dir) : NULL;
+
+	return d && !d->searched;
+}
+
+void snap_refs_free(struct snap_refs *refs)
+{
+	while (refs && refs->references) {
+		struct reference *ref = refs->references;
+
+		refs->references = ref->next;
+		mem_free(ref->dir);
+		mem_free(ref);
+	}
+	while (refs && refs->directories) {
+		struct directory *d = refs->directories;
+
+		refs->directories = d->next;
+		mem_free(d->path);
+		mem_free(d->full_name);
+		mem_free(d);
+	}
+	mem_free(refs);
+}
+
+struct filter {
+	struct snap_refs *refs;
+	bool (*found)(void *ctx, const char *dir);
+	void *ctx;
+};
+
+static bool pass_on(void *filter, const char *dir)
+{
+	const struct filter *f = filter;
+
+	return snap_refs_exclude(f->refs, dir) || f->found(f->ctx, dir);
+}
+
+void refs_each_dir(struct snap_store *s, const char *target, bool (*found)(void *ctx, const char *dir), void *ctx)
+{
+	struct filter f = { snap_refs_load(s, false), found, ctx };
+
+	snap_refs_add_target(f.refs, target);
+	ss_each_dir(s, target, pass_on, &f);
+	snap_refs_free(f.refs);
+}
