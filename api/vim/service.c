@@ -174,6 +174,9 @@ static int dispatch(struct vim_call *v)
 	char token[64];
 	int r = client_resume(v->client, request_cookie(v->request, SOAP_COOKIE, token));
 
+	if (!r && js_is(v->client->identity, "role", "operator"))
+		return err_set(&v->client->err, ERR_NOT_PERMITTED,
+			       "an operator cannot use the vSphere API; use the console or the JSON API");
 	if (r && !(m && m->flags & ANONYMOUS && type_is(js_string(self, "#kind"), m->type)))
 		return r == -EACCES && answer_without_session(v) ? 0 : r;
 	if (!m)
