@@ -70,7 +70,10 @@ function Modal({ form }: { form: Form }) {
     const files = [...data.values()].filter((value): value is File => value instanceof File && value.name !== "");
     const progress = (part: number) => setState({ busy: true, uploaded: part < 1 ? part : undefined });
     event.preventDefault();
-    if (!form.submit) return dialog.current!.close();
+    if (!form.submit) {
+      dialog.current!.close();
+      return;
+    }
     setState({ busy: true });
     form.submit(Object.fromEntries(data) as Values, files, { progress, signal: closing.signal }).then(
       () => dialog.current?.close(),

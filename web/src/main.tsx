@@ -86,7 +86,8 @@ function Frame({ user, role }: Session) {
   const critical = query.data?.alarms.some((alarm) => alarm.severity === "critical" && !alarm.acknowledged_by);
   useEffect(() => void follow(), []);
   useEffect(() => {
-    document.title = `${critical ? "⚠ " : ""}${[page.title ?? path[1], query.data?.host?.name, "Lunette"].filter(Boolean).join(" – ")}`;
+    const title = [page.title ?? path[1], query.data?.host?.name, "Lunette"].filter(Boolean).join(" – ");
+    document.title = critical ? `⚠ ${title}` : title;
   });
   useEffect(() => {
     setMenu(false);

@@ -71,7 +71,9 @@ export function Action(props: {
 /** Less frequent actions. */
 export function Menu({ title, children }: { title: string; children: Children }) {
   const menu = useRef<HTMLDetailsElement>(null);
-  const close = () => void (menu.current!.open = false);
+  const close = () => {
+    menu.current!.open = false;
+  };
   return (
     <details
       class="menu"
@@ -242,7 +244,9 @@ export function Table<T>({ rows, empty, columns, order, essential, selection, ac
       </table>
       {last > 0 && (
         <div class="heading pager">
-          <small>{`${page * PAGE_ROWS + 1} to ${Math.min((page + 1) * PAGE_ROWS, rows.length)} of ${rows.length}`}</small>
+          <small>
+            {page * PAGE_ROWS + 1} to {Math.min((page + 1) * PAGE_ROWS, rows.length)} of {rows.length}
+          </small>
           <div class="actions">
             <button disabled={!page} onClick={() => setPage(page - 1)}>
               Previous

@@ -7,12 +7,18 @@ import { createRequire } from "node:module";
 export const URL = "https://127.0.0.1:8443/";
 const PATIENCE_MS = 1000 * (process.env.PATIENCE ?? 180);
 const { chromium } = createRequire(`${process.cwd()}/web/work/`)("playwright-core");
-const browser = await chromium.launch({ executablePath: process.argv[2], args: ["--disable-gpu", "--no-proxy-server", "--ignore-certificate-errors"] });
+const browser = await chromium.launch({
+  executablePath: process.argv[2],
+  args: ["--disable-gpu", "--no-proxy-server", "--ignore-certificate-errors"],
+});
 export const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport: { width: 1366, height: 768 } });
 const problems = [];
 page.setDefaultTimeout(PATIENCE_MS);
 page.on("pageerror", (error) => problems.push(error.stack));
-page.on("request", (request) => /^https:..(127.0.0.1|192.0.2.2):8443/.test(request.url()) || problems.push(request.url()));
+page.on(
+  "request",
+  (request) => /^https:..(127.0.0.1|192.0.2.2):8443/.test(request.url()) || problems.push(request.url()),
+);
 
 export const dialog = page.getByRole("dialog");
 export const main = page.getByRole("main");
@@ -21,7 +27,8 @@ export const open = (name, within = page) => within.getByRole("link", { name, ex
 export const go = (name) => open(name, page.getByLabel("Pages"));
 export const tab = (name) => open(name, page.getByLabel("Sections"));
 export const row = (text) => main.getByRole("row").filter({ hasText: text }).first();
-export const card = (title) => main.locator("section").filter({ has: page.getByRole("heading", { name: title, exact: true }) });
+export const card = (title) =>
+  main.locator("section").filter({ has: page.getByRole("heading", { name: title, exact: true }) });
 export const see = (text, within = page) => within.getByText(text).first().waitFor();
 export const sh = (command) => execFileSync("bash", ["-ec", command], { maxBuffer: 1 << 26 }).toString();
 // hv list also searches the current directory, where concurrent tests have their VMs.
@@ -51,7 +58,8 @@ export async function fill(fields) {
 }
 
 export async function picture(name) {
-  if (process.env.LUNETTE_SCREENSHOTS) await page.screenshot({ path: `${process.env.LUNETTE_SCREENSHOTS}/${name}.png` });
+  if (process.env.LUNETTE_SCREENSHOTS)
+    await page.screenshot({ path: `${process.env.LUNETTE_SCREENSHOTS}/${name}.png` });
 }
 
 export async function submit(name, fields = {}) {

@@ -1,7 +1,28 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // Run by api-browser.sh.  tasks.mjs has the everyday tasks.
 import assert from "node:assert/strict";
-import { button, card, choose, dialog, fill, go, hv, logIn, logOut, main, open, page, picture, row, see, sh, submit, tab, test, until } from "./browser-lib.mjs";
+import {
+  button,
+  card,
+  choose,
+  dialog,
+  fill,
+  go,
+  hv,
+  logIn,
+  logOut,
+  main,
+  open,
+  page,
+  picture,
+  row,
+  see,
+  sh,
+  submit,
+  tab,
+  test,
+  until,
+} from "./browser-lib.mjs";
 
 const guestPrints = (text) => until(() => sh("hv console --log demo").includes(text));
 
@@ -52,7 +73,10 @@ async function updates() {
 /** Calls "cause", and holds the next request for the path. */
 async function hold(path, cause) {
   let held;
-  await page.route(`**/api/${path}`, (route) => (held ? route.fallback() : (held = route)));
+  await page.route(`**/api/${path}`, (route) => {
+    if (held) return route.fallback();
+    held = route;
+  });
   await cause();
   await until(() => held);
   return held;
@@ -114,7 +138,11 @@ await test(async () => {
   await button("Delete", dialog).click();
   assert.match(await dialog.getByRole("alert").innerText(), /^(?!.*('hv|\/mnt)).*\[ds\] demo/);
   await button("Cancel", dialog).click();
-  for (const [name, text] of Object.entries({ VMs: "Registered", Heartbeats: "Last heartbeat", Locks: /Holders|No on-disk lock/ })) {
+  for (const [name, text] of Object.entries({
+    VMs: "Registered",
+    Heartbeats: "Last heartbeat",
+    Locks: /Holders|No on-disk lock/,
+  })) {
     await tab(name);
     await see(text);
   }

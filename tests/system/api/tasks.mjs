@@ -2,7 +2,29 @@
 // Run by api-tasks.sh on host1.  Each task is done in the browser, and its effect is checked from outside.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { button, card, choose, dialog, fill, go, hv, logIn, logOut, main, open, page, picture, row, see, sh, submit, tab, test, until, URL } from "./browser-lib.mjs";
+import {
+  button,
+  card,
+  choose,
+  dialog,
+  fill,
+  go,
+  hv,
+  logIn,
+  logOut,
+  main,
+  open,
+  page,
+  picture,
+  row,
+  see,
+  sh,
+  submit,
+  tab,
+  test,
+  until,
+  URL,
+} from "./browser-lib.mjs";
 
 const { T } = process.env;
 const BULK = Number(process.env.LUNETTE_BULK ?? 20);
@@ -41,15 +63,33 @@ async function survey(label, vm) {
     ...sections("host", "Load", "Logs"),
     ...sections("cluster", "Hosts", "HA", "DRS"),
     ...sections("datastore/ds", "Files", `Files/${vm}`, "VMs", "Load", "Heartbeats", "Locks"),
-    ...sections(`vm/${vm}`, "Summary", "Screen", "Serial", "Load", "Settings", "Devices", "Snapshots", "Backups", "Log"),
+    ...sections(
+      `vm/${vm}`,
+      "Summary",
+      "Screen",
+      "Serial",
+      "Load",
+      "Settings",
+      "Devices",
+      "Snapshots",
+      "Backups",
+      "Log",
+    ),
   ];
   for (const path of paths) {
     await page.goto(`${URL}#/${path}`);
     await page.waitForTimeout(200);
     await until(async () => !(await page.getByText("Loading…").count()));
-    for (const [width, height] of [[390, 844], [1366, 768]]) {
+    for (const [width, height] of [
+      [390, 844],
+      [1366, 768],
+    ]) {
       await page.setViewportSize({ width, height });
-      await until(() => page.evaluate(() => [...document.querySelectorAll("html, main, .card")].every((e) => e.scrollWidth <= e.clientWidth + 1)));
+      await until(() =>
+        page.evaluate(() =>
+          [...document.querySelectorAll("html, main, .card")].every((e) => e.scrollWidth <= e.clientWidth + 1),
+        ),
+      );
       await picture(`${label}-${width}-${path.replaceAll("/", "-")}`);
     }
   }
@@ -98,13 +138,21 @@ async function networks() {
     assert.match(sh("ip link show spare"), /master br1/);
   });
   await task(5, "list and remove networks", async () => {
-    for (const [Name, Connection] of [["lab", "br1"], ["old", ""]]) {
+    for (const [Name, Connection] of [
+      ["lab", "br1"],
+      ["old", ""],
+    ]) {
       await button("Add network").click();
       await submit("Add", { Name, Connection });
     }
     await button("Remove", row("old")).click();
     await submit("Remove");
-    assert.deepEqual(hv("network", "list").networks.map((n) => n.name).sort(), ["VM Network", "lab"]);
+    assert.deepEqual(
+      hv("network", "list")
+        .networks.map((n) => n.name)
+        .sort(),
+      ["VM Network", "lab"],
+    );
   });
 }
 
@@ -112,8 +160,15 @@ async function newVm() {
   await task(7, "create a VM with a guest OS type", async () => {
     await go("VMs");
     await button("Create VM").click();
-    await submit("Create", { Name: "win", Datastore: "[ds]", "Guest OS": "windows11-64", Memory: 64, "Thin disk": 1, "Installation image": "[ds] echo.iso" });
-    assert.match(vmx("win"), /^(?=[^]*firmware = "efi")(?=[^]*vtpm.present = "TRUE")(?=[^]*windows11-64)/);
+    await submit("Create", {
+      Name: "win",
+      Datastore: "[ds]",
+      "Guest OS": "windows11-64",
+      Memory: 64,
+      "Thin disk": 1,
+      "Installation image": "[ds] echo.iso",
+    });
+    assert.match(vmx("win"), /^(?=[\s\S]*firmware = "efi")(?=[\s\S]*vtpm.present = "TRUE")(?=[\s\S]*windows11-64)/);
   });
   await task(10, "change CPUs and memory", async () => {
     await tab("Settings");
@@ -123,8 +178,17 @@ async function newVm() {
   });
   await task(11, "change TPM, Secure Boot, firmware and boot order", async () => {
     await button("Edit", card("Boot")).click();
-    await submit("Save", { "Guest OS": "other-64", Firmware: "bios", "Boot order": "cdrom,hdd", "Secure Boot": false, TPM: false });
-    assert.match(vmx("win"), /^(?=[^]*firmware = "bios")(?=[^]*vtpm.present = "FALSE")(?=[^]*bootOrder = "cdrom,hdd")/);
+    await submit("Save", {
+      "Guest OS": "other-64",
+      Firmware: "bios",
+      "Boot order": "cdrom,hdd",
+      "Secure Boot": false,
+      TPM: false,
+    });
+    assert.match(
+      vmx("win"),
+      /^(?=[\s\S]*firmware = "bios")(?=[\s\S]*vtpm.present = "FALSE")(?=[\s\S]*bootOrder = "cdrom,hdd")/,
+    );
   });
   await task(14, "remove a disk and a NIC", async () => {
     await tab("Devices");
@@ -163,7 +227,11 @@ async function newVm() {
     const ova = await download(() => submit("Export", { Datastore: "[ds]" }));
     await go("VMs");
     await button("Import OVA").click();
-    await submit("Import", { Name: "imported", Datastore: "[ds]", "Upload an OVA": { name: "new.ova", mimeType: "application/x-tar", buffer: ova } });
+    await submit("Import", {
+      Name: "imported",
+      Datastore: "[ds]",
+      "Upload an OVA": { name: "new.ova", mimeType: "application/x-tar", buffer: ova },
+    });
     assert.equal(status("imported").cpus, 2);
   });
   console.log("the import wizard, with this host as its source");
@@ -209,7 +277,7 @@ async function newVm() {
     await button("Edit", card("Cloud-init")).click();
     await submit("Save", { "User data": "#cloud-config\ntimezone: UTC\n" });
     const decoded = (key) => atob(vmx("clone").match(`guestinfo.${key} = "(.*)"`)[1]);
-    assert.match(decoded("userdata") + decoded("metadata"), /timezone: UTC[^]*clone1/);
+    assert.match(decoded("userdata") + decoded("metadata"), /timezone: UTC[\s\S]*clone1/);
   });
 }
 
@@ -272,7 +340,10 @@ async function backups() {
     await see("incremental");
     await button("Restore").click();
     await submit("Restore");
-    assert.deepEqual(status("web-restored").drives.map((d) => d.bytes), status("web").drives.map((d) => d.bytes));
+    assert.deepEqual(
+      status("web-restored").drives.map((d) => d.bytes),
+      status("web").drives.map((d) => d.bytes),
+    );
   });
   await task(28, "restore one file", async () => {
     await show("web", "Backups");
@@ -280,15 +351,21 @@ async function backups() {
     await open("sda1/");
     await main.getByRole("link", { name: "syslinux.cfg" }).waitFor();
     await picture("backup-files");
-    assert.equal(String(await download(() => open("syslinux.cfg"))), sh("MTOOLS_SKIP_CHECK=1 mtype -i guest/guest.img@@1M ::syslinux.cfg"));
+    assert.equal(
+      String(await download(() => open("syslinux.cfg"))),
+      sh("MTOOLS_SKIP_CHECK=1 mtype -i guest/guest.img@@1M ::syslinux.cfg"),
+    );
   });
 }
 
 async function watching() {
   await task(29, "see yesterday's load", async () => {
     await show("web", "Load");
-    for (const name of ["CPU", "Disk throughput", "Disk latency", "Network"]) await main.getByRole("img", { name: `${name} chart` }).waitFor();
-    const asked = page.waitForResponse((reply) => reply.url().endsWith("/history") && reply.request().postDataJSON().range === "week");
+    for (const name of ["CPU", "Disk throughput", "Disk latency", "Network"])
+      await main.getByRole("img", { name: `${name} chart` }).waitFor();
+    const asked = page.waitForResponse(
+      (reply) => reply.url().endsWith("/history") && reply.request().postDataJSON().range === "week",
+    );
     await main.getByLabel("Period").selectOption("week");
     const { start, end } = await (await asked).json();
     assert.equal(end - start, 7 * 86400);
@@ -394,12 +471,16 @@ async function cluster() {
     await tab("DRS");
     await button("Add rule").click();
     await submit("Add", { Name: "apart", clone: true, imported: true });
-    assert.deepEqual([hv("drs", "rule", "list").rules[0].vms, hv("cluster", "status").drs_threshold], [["clone", "imported"], 30]);
+    assert.deepEqual(
+      [hv("drs", "rule", "list").rules[0].vms, hv("cluster", "status").drs_threshold],
+      [["clone", "imported"], 30],
+    );
   });
 }
 
 async function many() {
-  for (let i = 1; i <= 300; i++) hv("create", `${i > BULK ? "vm" : "batch"}${i}`, "--dir", "ds", "--memory", "16", "--register");
+  for (let i = 1; i <= 300; i++)
+    hv("create", `${i > BULK ? "vm" : "batch"}${i}`, "--dir", "ds", "--memory", "16", "--register");
   await task(37, "find a VM among 300", async () => {
     await go("VMs");
     await see(/^30\d VMs/);

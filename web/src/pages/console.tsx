@@ -66,14 +66,15 @@ let typing = Promise.resolve();
 
 /** Guests lose keys that come faster than a person types.  QEMU uses only the codes, and ignores the symbols. */
 function press(connection: Connection, strokes: Stroke[]): Promise<void> {
-  return (typing = typing.then(async () => {
+  typing = typing.then(async () => {
     for (const [code, modifier] of strokes) {
       if (modifier) connection.sendKey!(0xffe1, modifier, true);
       connection.sendKey!(0x20, code);
       if (modifier) connection.sendKey!(0xffe1, modifier, false);
       await pause(KEY_MS);
     }
-  }));
+  });
+  return typing;
 }
 
 function Live({ vm, kind }: { vm: Vm; kind: Kind }) {
@@ -90,7 +91,8 @@ function Live({ vm, kind }: { vm: Vm; kind: Kind }) {
       setState(next);
       if (next === "disconnected") setTimeout(() => setAttempt(attempt + 1), 3000);
     };
-    const opened = (connection.current = connectors[kind](target.current!, url, changed, vm));
+    const opened = connectors[kind](target.current!, url, changed, vm);
+    connection.current = opened;
     return () => opened.disconnect();
   }, [attempt]);
 
@@ -98,7 +100,7 @@ function Live({ vm, kind }: { vm: Vm; kind: Kind }) {
     localStorage.setItem(`layout ${idOf(vm)}`, name);
     setLayout(name);
   }
-  /** With a layout, a character is typed with the guest's keys for it, so the guest must not see Shift or AltGr held. */
+  /** With a layout, a character is typed with the guest's keys for it, so Shift and AltGr must not be held. */
   function translate(event: KeyboardEvent): void {
     const shortcut = (event.ctrlKey || event.altKey || event.metaKey) && !event.getModifierState("AltGraph");
     const printable = [...event.key].length === 1 && !shortcut;

@@ -60,7 +60,8 @@ export function HostPage({ inventory, path: [tab] }: PageProps) {
       body: (
         <p>
           {running
-            ? `The host runs ${count(running, "VM")}. Those that HA protects migrate if they can, and the others are shut down.`
+            ? `The host runs ${count(running, "VM")}. ` +
+              "Those that HA protects migrate if they can, and the others are shut down."
             : "The host runs no VMs."}
         </p>
       ),

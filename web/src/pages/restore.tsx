@@ -93,7 +93,8 @@ export function BackupTable({
         Job: (b) => b.job,
         ...(!overview && {
           Size: (b: Backup) =>
-            `${size(b.bytes)}, ${b.full ? "full" : "incremental"}${b.left_out?.length ? `, without ${b.left_out.join(", ")}` : ""}`,
+            `${size(b.bytes)}, ${b.full ? "full" : "incremental"}` +
+            (b.left_out?.length ? `, without ${b.left_out.join(", ")}` : ""),
         }),
         ...(!overview && {
           State: (b: Backup) => <State value={b.damaged ? "damaged" : b.verified_time ? "verified" : "done"} />,

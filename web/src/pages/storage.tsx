@@ -124,7 +124,8 @@ function LunActions({ lun, inventory, host }: { lun: Lun; inventory: Inventory; 
     confirmRun(
       "Log in to",
       lun.target!,
-      "The host's open-iscsi connects now and at every boot, and the LUNs appear as block devices. This is needed only for multipath.",
+      "The host's open-iscsi connects now and at every boot, and the LUNs appear as block devices. " +
+        "This is needed only for multipath.",
       "storage.login",
       { name: lun.portal, target: lun.target, host },
     );

@@ -19,7 +19,8 @@ addEventListener("beforeunload", (event) => batch.value && event.preventDefault(
 async function runOnAll({ label, operation, args }: Command, vms: Vm[]): Promise<void> {
   const [waiting, failures] = [[...vms], [] as string[]];
   async function work(): Promise<void> {
-    for (let vm; !batch.value!.stopped && (vm = waiting.shift());) {
+    while (waiting.length && !batch.value!.stopped) {
+      const vm = waiting.shift()!;
       const name = nameOf(vm);
       await call(operation, { vm: idOf(vm), ...(operation === "stop" && !args && { timeout: 0 }), ...args }).catch(
         (error) => failures.push(`${name}: ${error.message}`),
