@@ -24,7 +24,7 @@ AM_LOG_FLAGS = $(top_srcdir)/tests/lib/end-hung
 AM_TESTS_ENVIRONMENT = CC='$(CC)'; HEADER_CFLAGS='$(FUSE_CFLAGS) $(JANSSON_CFLAGS) $(URING_CFLAGS)'; \
 	PATH="$(PYTHON_PATH)$$PATH"; export CC HEADER_CFLAGS PATH;
 EXTRA_DIST = autogen.sh LICENSE README.md doc/HACKING.md quickstart ci/build.sh .ci/run \
-	.clang-format .clang-tidy scripts/lint scripts/bootstrap-debian scripts/build-debian-guest \
+	.clang-format .clang-tidy biome.jsonc scripts/lint scripts/bootstrap-debian scripts/build-debian-guest \
 	scripts/build-guest-image scripts/deps.sh scripts/guest-init scripts/guest-kernel.sh scripts/main-job.sh
 CLEANFILES = test-times
 # Second names of programs, NAME:PROGRAM (both without tools/); they go to sbin, where the system
@@ -62,6 +62,7 @@ include tests/system/api/module.am
 include tests/torture/module.am
 include bench/module.am
 include tools/install.am
+include tools/version.am
 
 # The runner reports a slow test as skipped unless LUNETTE_SLOW is set.
 TESTS += $(SLOW_TESTS) $(EXCLUSIVE_TESTS)

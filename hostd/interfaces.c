@@ -403,7 +403,7 @@ static const struct vm_op operations[] = {
 	  .output = "interfaces: NAME=name TYPE=type STATE=state MASTER=master ADDRESSES=addresses MANAGED=managed",
 	  .run = op_list },
 	{ .name = "host.interface.add",
-	  .summary = "create a bridge, bond or VLAN interface, until it is confirmed or reverted",
+	  .summary = "create a bridge, bond or VLAN interface; needs confirmation",
 	  .args = VM_ARGS(
 		  { "type", VM_ARG_CHOICE, VM_ARG_MAIN, "bridge|bond|vlan", NULL }, NAME,
 		  { "ports", VM_ARG_NAMES, VM_ARG_OPERAND, "PORT...", NULL },
@@ -414,7 +414,7 @@ static const struct vm_op operations[] = {
 		  TIMEOUT, VM_HOST_OPTION),
 	  CHANGE },
 	{ .name = "host.interface.remove",
-	  .summary = "remove such an interface, until that is confirmed or reverted",
+	  .summary = "remove a bridge, bond or VLAN interface; needs confirmation",
 	  .args = VM_ARGS(NAME, TIMEOUT, VM_HOST_OPTION),
 	  CHANGE },
 	{ .name = "host.interface.confirm",

@@ -33,4 +33,5 @@ _lunette()
 	fi
 	mapfile -t COMPREPLY < <(compgen -W "$words" -- "$cur" | sort -u)
 }
-complete -o default -F _lunette vmfs vdisk vmkfstools vmfs-fuse vmfs-fsck vmfs-qualify fsck.vmfs mkfs.vmfs hv lunette-hostd
+complete -o default -F _lunette vmfs vdisk vmkfstools vmfs-fuse vmfs-fsck vmfs-qualify fsck.vmfs mkfs.vmfs hv \
+	lunette-hostd

@@ -25,10 +25,23 @@ members()
 reply() { on 1 hv "$@" --json | members "hv $(grep -oE '^[a-z. -]*[a-z]' <<<"$*")"; }
 call() { api "call/$1" -d "$2" | members "$1"; }
 
+# These subcommands accept each other's options, but list only their own.
+snapshot_options()
+{
+	local command option value
+
+	sed -nE 's/^hv snapshot ([a-z-]+): (--.*)/\1 \2/p' "$GOLDEN" | while read -r command option value; do
+		hv snapshot "$command" "$option${value:+=none}" --help >/dev/null
+		echo "hv snapshot $command: $option${value:+ $value}"
+	done
+}
+
 describe()
 {
+	snapshot_options
 	hv --help | awk -F '  +' '/^  [a-z]/ { print $2 }' | while read -ra words; do
-		hv "${words[@]}" --help | sed -nE "s/^usage: //p; s/^ +((-., )?--[a-z-]+)( [^ ])?.*/hv ${words[*]}: \1\3/p" |
+		hv "${words[@]}" --help |
+			sed -nE "s/^usage: //p; s/^ +((-., )?--[a-z-]+)( [^ ])?.*/hv ${words[*]}: \1\3/p" |
 			sed -E 's/(--[a-z-]+) .$/\1 VALUE/; s/\b(ID|SNAPSHOT)$/ID/'
 	done
 	api operations | jq -r '.operations | to_entries[] | .key as $op |
@@ -53,7 +66,7 @@ describe()
 	call file.list '{"path": "[ds] VM"}'
 	call disk.info '{"path": "[ds] VM/VM.vmdk"}'
 	call status '{"vm": "VM", "config": true}' | grep -v config.lunette
-	! on 1 hv start none 2>/dev/null
+	! on 1 hv start none 2>/dev/null || fail "a VM that does not exist was started" >&2
 	on 1 hv task list --json | jq 'del(.tasks[].result[]?)' | members 'hv task list'
 }
 

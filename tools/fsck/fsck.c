@@ -19,6 +19,7 @@
 #include "common/units.h"
 #include "fsck/fsck.h"
 #include "tools/fsck/fsck_out.h"
+#include "tools/lib/version.h"
 #include "vmfs/admin/clear_hosts.h"
 
 enum exit_status {
@@ -303,7 +304,7 @@ static int parse(int argc, char **argv, struct options *o)
 			o->verbose = true;
 			break;
 		case 'V':
-			printf("vmfs-fsck (%s) %s\n", PACKAGE_NAME, PACKAGE_VERSION);
+			printf("vmfs-fsck (%s) %s\n", PACKAGE_NAME, lunette_version);
 			return EXIT_CLEAN;
 		case HELP:
 			usage(stdout);

@@ -7,10 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#ifdef HAVE_CONFIG_H
-#include "config.h"
-#endif
 #include "tools/fuse/fuse_cli.h"
+#include "tools/lib/version.h"
 
 enum {
 	KEY_PIDFILE = 256, KEY_LOG_LEVEL, KEY_CONTROL_DIR, KEY_OFFSET, KEY_PARTITION, KEY_PARTIAL,
@@ -373,7 +371,7 @@ static int one_option(struct fuse_cli *c, int key)
 		help(c);
 		exit(EXIT_OK);
 	case 'V':
-		printf("vmfs-fuse (lunette) %s\n", PACKAGE_VERSION);
+		printf("vmfs-fuse (lunette) %s\n", lunette_version);
 		exit(EXIT_OK);
 	case 's': case 'n': case 'v': case 'N': case 't':
 		return EXIT_OK;         /* mount(8)'s */

@@ -17,6 +17,7 @@
 #include "import/import.h"
 #include "monitor/monitor.h"
 #include "tools/lib/cli.h"
+#include "tools/lib/version.h"
 #include "update/update.h"
 
 #ifdef HAVE_SYSTEMD
@@ -93,8 +94,11 @@ static int run(struct cli *c)
 	struct err err;
 	sigset_t stop;
 
-	if (cli_has(c, PRINT_VERSION))
-		return cli_say(c, "version", "lunette-hostd (lunette) " PACKAGE_VERSION);
+	if (cli_has(c, PRINT_VERSION)) {
+		char text[PATH_MAX];
+
+		return cli_say(c, "version", path_format(text, "lunette-hostd (lunette) %s", lunette_version));
+	}
 	cli_values(c, DATASTORE, mountpoints, CLI_MAX_GIVEN);
 	(void)mkdir(c->control_dirs[0], 0755);
 	c->control_dirs[0] = realpath(c->control_dirs[0], control_dir) ?: c->control_dirs[0];

@@ -10,9 +10,14 @@ static int prepare(struct cli *c, json_t *args)
 	const struct vm_op *op = hv_operation(c->verb->name);
 	char name[PATH_MAX];
 
-	for (const struct cli_opt *o = c->verb->opts; o->key; o++)
-		if (cli_has(c, o->key) && !vm_arg_named(op, hv_respell(name, o->name, '-', '_')))
-			cli_error(c, "warning: the option \"%s\" does not apply to %s", name, c->verb->name);
+	for (const struct cli_opt *o = c->verb->opts; o->key; o++) {
+		if (!cli_has(c, o->key) || vm_arg_named(op, hv_respell(name, o->name, '-', '_')))
+			continue;
+		if (strcmp(op->name, "snapshot.delete-all") == 0 && strcmp(name, "name") == 0)
+			return hv_usage_error("snapshot delete-all cannot select by --name; "
+					      "use 'hv snapshot delete VM NAME'");
+		cli_error(c, "warning: the option \"%s\" does not apply to %s", name, c->verb->name);
+	}
 	if (!(op->flags & VM_OP_CHANGES))
 		js_bool(args, "partial", !c->json);
 	return EXIT_OK;

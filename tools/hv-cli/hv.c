@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "config.h"
 #include "tools/hv-cli/hv.h"
+#include "tools/lib/version.h"
 
 #define MAX_COMMANDS 256u
 
@@ -50,28 +50,12 @@ static void collect_commands(void)
 	qsort(commands, n_commands, sizeof(*commands), compare_names);
 }
 
-static bool is_in_group(const char *name, const char *group)
+static bool is_group(const char *words)
 {
-	return strncmp(name, group, strlen(group)) == 0 && name[strlen(group)] == ' ';
-}
-
-/* Lists the subcommands of @group, or all.  @f NULL only counts them. */
-static unsigned usage(FILE *f, const char *group)
-{
-	unsigned n = 0;
-
-	if (f)
-		fputs("usage: hv SUBCOMMAND [OPTION...] [ARGUMENT...]\n\nsubcommands:\n", f);
-	for (const struct hv_command *c = commands; c < commands + n_commands; c++) {
-		if (group && !is_in_group(c->verb.name, group))
-			continue;
-		n++;
-		if (f)
-			fprintf(f, "  %-24s  %.*s\n", c->verb.name, (int)strcspn(c->verb.summary, "\n"), c->verb.summary);
-	}
-	if (f)
-		fputs("\nA VM is the path of a .vmx file or a registered name.  See 'hv SUBCOMMAND --help' and hv(1).\n", f);
-	return n;
+	for (size_t i = 0; i < n_commands; i++)
+		if (hv_is_in_group(commands[i].verb.name, words))
+			return true;
+	return false;
 }
 
 /* Moves the next word of a subcommand from argv to @name.  Options may come before it: "snapshot --json list". */
@@ -82,7 +66,7 @@ static bool take_word(char name[PATH_MAX], int *argc, char **argv)
 	for (int i = 1; i < *argc; i++) {
 		if (strcmp(argv[i], "--name") == 0 || strcmp(argv[i], "--description") == 0) {
 			i++;
-		} else if (find(path_format(longer, "%s %s", name, argv[i])) || usage(NULL, longer)) {
+		} else if (find(path_format(longer, "%s %s", name, argv[i])) || is_group(longer)) {
 			strcpy(name, longer);
 			memmove(argv + i, argv + i + 1, (size_t)((*argc)-- - i) * sizeof(*argv));
 			return true;
@@ -97,7 +81,7 @@ int main(int argc, char **argv)
 	char name[PATH_MAX];
 
 	if (argc > 1 && strcmp(argv[1], "--version") == 0) {
-		puts("hv (lunette) " PACKAGE_VERSION);
+		printf("hv (lunette) %s\n", lunette_version);
 		return EXIT_OK;
 	}
 	collect_commands();
@@ -106,16 +90,16 @@ int main(int argc, char **argv)
 		if (find(name))
 			return hv_main(find(name), argc, argv);
 	} while (take_word(name, &argc, argv));
-	if (usage(NULL, name)) {
-		usage(help ? stdout : stderr, name);
+	if (is_group(name)) {
+		hv_print_help(help ? stdout : stderr, commands, n_commands, name);
 		return help ? EXIT_OK : EXIT_USAGE;
 	}
 	if (help && argc == 1) {
-		usage(stdout, NULL);
+		hv_print_help(stdout, commands, n_commands, NULL);
 		return EXIT_OK;
 	}
 	if (argc)
 		return hv_usage_error("no such subcommand: %s; see 'hv --help'", name);
-	usage(stderr, NULL);
+	hv_print_help(stderr, commands, n_commands, NULL);
 	return EXIT_USAGE;
 }

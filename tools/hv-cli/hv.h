@@ -3,6 +3,8 @@
 #ifndef LUNETTE_TOOLS_HV_H
 #define LUNETTE_TOOLS_HV_H
 
+#include <stdio.h>
+
 #include "tools/lib/cli.h"
 #include "vmops/vmops.h"
 
@@ -19,7 +21,7 @@ struct hv_command {
 	/* Prints the result without --json.  May be NULL. */
 	void (*print)(const json_t *result);
 	const char *failures; /* a member of the result; the exit status is 1 unless it is 0 */
-	bool group_options; /* also accepts the options of the other subcommands of its group */
+	bool group_options; /* also accepts the options of the other subcommands of its group, without listing them */
 };
 
 /* Each ends with an entry without a name. */
@@ -50,6 +52,11 @@ const struct vm_op *hv_operation(const char *subcommand);
 /* Runs an operation in the host daemon or in this process, and prints its error or warnings.  Steals @args. */
 int hv_call(struct cli *c, const char *operation, json_t *args, json_t **result);
 int hv_usage_error(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+
+/* help.c */
+bool hv_is_in_group(const char *name, const char *group);
+/* Lists the subcommands of @group, such as "backup job"; NULL: all. */
+void hv_print_help(FILE *f, const struct hv_command *commands, size_t n, const char *group);
 
 /* output.c.  @columns: "TITLE=member ...", where a member may be "outer.inner".  Members that end in "bytes" are shown as
  * sizes, and "started" and those that end in "time" as dates. */

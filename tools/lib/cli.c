@@ -69,7 +69,7 @@ static void print_opts(const struct cli_opt *o, const struct cli_verb *unless)
 		char left[48];
 		int n = 0;
 
-		if (unless && has_own(unless, o->name))
+		if (!o->help || (unless && has_own(unless, o->name)))
 			continue;
 		if (o->key < 256)
 			n = snprintf(left, sizeof(left), "-%c, ", o->key);

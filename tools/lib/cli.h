@@ -17,7 +17,7 @@ struct cli_opt {
 	int key;                        /* letter, or a number from 256 on: no short form */
 	const char *name;
 	const char *arg;                /* NULL: a switch */
-	const char *help;
+	const char *help;               /* NULL: not listed by --help */
 };
 
 struct cli;

@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "config.h"
 #include "qualify/qualify.h"
 #include "tools/lib/cli.h"
+#include "tools/lib/version.h"
 
 #define MAX_SECONDS 604800u
 
@@ -48,7 +48,7 @@ static void print_json(const struct qualify_report *report)
 {
 	json_t *o = json_object(), *lun = js_obj(o, "lun"), *checks = js_obj(o, "checks"), *hosts = js_arr(o, "hosts");
 
-	js_str(o, "version", PACKAGE_VERSION);
+	js_str(o, "version", lunette_version);
 	js_str(o, "verdict", qualify_grade_to_str(report->verdict));
 	js_bool(o, "needs_cleaning", report->needs_cleaning);
 	if (report->advice)
@@ -87,7 +87,7 @@ static void print_text(const struct qualify_report *report)
 	char size[16];
 
 	cli_human_size(report->size_bytes, size);
-	printf("Lunette:     %s\n", PACKAGE_VERSION);
+	printf("Lunette:     %s\n", lunette_version);
 	printf("LUN:         %s %s %s, %s\n", id->vendor, id->model, id->revision, size);
 	printf("Write cache: %s\n\n", bio_cache_to_str(report->write_cache));
 	printf("%-12s %-11s %s\n", "CHECK", "RESULT", "DETAIL");
@@ -156,7 +156,7 @@ int main(int argc, char **argv)
 
 	bio_hide_secrets(argc, argv);
 	if (argc == 2 && strcmp(argv[1], "--version") == 0) {
-		printf("vmfs-qualify (lunette) %s\n", PACKAGE_VERSION);
+		printf("vmfs-qualify (lunette) %s\n", lunette_version);
 		return EXIT_OK;
 	}
 	return cli_main(&verb, CLI_NO_VOLUME | CLI_NO_DEVICE | CLI_ALWAYS_JSON, verb.name, argc, argv);

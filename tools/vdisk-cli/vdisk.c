@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "common/checked.h"
-#include "config.h"
+#include "tools/lib/version.h"
 
 static const struct cli_verb *const verbs[] = {
 	&vd_create, &vd_info, &vd_check, &vd_map, &vd_snapshot, &vd_clone, &vd_convert, &vd_extend,
@@ -37,7 +37,7 @@ int main(int argc, char **argv)
 		return EXIT_OK;
 	}
 	if (strcmp(argv[1], "--version") == 0) {
-		printf("vdisk (lunette) %s\n", PACKAGE_VERSION);
+		printf("vdisk (lunette) %s\n", lunette_version);
 		return EXIT_OK;
 	}
 	for (size_t i = 0; i < ARRAY_LEN(verbs); i++) {

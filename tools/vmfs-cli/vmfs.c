@@ -3,11 +3,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#ifdef HAVE_CONFIG_H
-#include "config.h"
-#endif
 #include "common/checked.h"
 #include "tools/lib/vdisk.h"
+#include "tools/lib/version.h"
 
 static const struct cli_verb *const verbs[] = {
 	&cmd_format, &cmd_info, &cmd_ls, &cmd_stat, &cmd_cat, &cmd_get, &cmd_put, &cmd_convert,
@@ -65,7 +63,7 @@ int main(int argc, char **argv)
 		return EXIT_OK;
 	}
 	if (strcmp(argv[1], "--version") == 0 || strcmp(argv[1], "-V") == 0) {
-		printf("vmfs (lunette) %s\n", PACKAGE_VERSION);
+		printf("vmfs (lunette) %s\n", lunette_version);
 		return EXIT_OK;
 	}
 	for (size_t i = 0; i < ARRAY_LEN(verbs); i++) {

@@ -15,7 +15,7 @@
 #include "common/checked.h"
 #include "common/clock.h"
 #include "common/mem.h"
-#include "config.h"
+#include "tools/lib/version.h"
 
 /* ---- progress, as it is known: "Clone: 37% done." ---- */
 
@@ -445,7 +445,7 @@ static int parse(struct vk *k, int argc, char **argv, int *action)
 		case KEY_FROM: k->c.value[VD_FROM_VOLUME] = optarg; continue;
 		case KEY_TO: k->c.value[VD_TO_VOLUME] = optarg; continue;
 		case KEY_VERSION:
-			printf("vmkfstools (lunette) %s\n", PACKAGE_VERSION);
+			printf("vmkfstools (lunette) %s\n", lunette_version);
 			exit(EXIT_OK);
 		case 'H': help(); exit(EXIT_OK);
 		case '?': return usage();

@@ -97,7 +97,7 @@ static const struct vm_op operations[] = {
 	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API,
 	  .run = op_set },
 	{ .name = "host.autostart.status",
-	  .summary = "show those defaults",
+	  .summary = "show the autostart defaults of this host",
 	  .flags = VM_OP_STANDALONE | VM_OP_API,
 	  .output = "Enabled=enabled Delay=delay Stop=stop Stop timeout=stop_timeout",
 	  .run = op_status },
