@@ -56,8 +56,10 @@ step_shell()
 		echo "grep -q can end the writer with SIGPIPE, which fails under pipefail; use grep >/dev/null"
 		return 1
 	fi
-	git ls-files -z 2>/dev/null | xargs -0 grep -lIE '^#!/bin/(ba)?sh' | sort |
-		xargs shellcheck -x -S warning
+	git grep -lIE '^#!/bin/(ba)?sh|^# shellcheck shell=' | sort -u - <(git ls-files '*.sh' '*.bash') |
+		xargs -P "$JOBS" -n 20 shellcheck -x -S info -f gcc >"$OUT/shellcheck" 2>&1
+	# Of the notes, only SC2251 counts: set -e ignores "! command", so such a check cannot fail.
+	! grep -vP ': note: (?!.*SC2251)' "$OUT/shellcheck"
 }
 
 run()

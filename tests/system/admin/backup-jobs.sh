@@ -89,9 +89,11 @@ echo "== a damaged backup is replaced by a full one"
 hv backup run nightly 'db <1>' >/dev/null
 set=$T/nas/vms/$(dirname "$(newest 'db <1>')")
 for file in "$set"/B*-*.vmdk; do
-	[ "$(stat -c %s "$file")" -lt 4000000 ] || printf damage | dd of="$file" bs=1 seek=3000000 conv=notrunc status=none
+	[ "$(stat -c %s "$file")" -lt 4000000 ] ||
+		printf damage | dd of="$file" bs=1 seek=3000000 conv=notrunc status=none
 done
-jq '.verified_time = 1' "$set/vm.json" >"$T/set" && cp "$T/set" "$set/vm.json"
+jq '.verified_time = 1' "$set/vm.json" >"$T/set"
+cp "$T/set" "$set/vm.json"
 expect '.backups[0].full and (.warnings | length > 0)' backup run nightly 'db <1>'
 hv backup verify "$(newest 'db <1>')"
 await result 'any(.alarms[]; .type == "backup-damaged" and .subject == "db <1>")' alarm list
@@ -121,8 +123,10 @@ echo "== a run that was missed is made up for"
 hv backup job set slow --schedule 03:00
 kill $HOSTD
 wait $HOSTD
-jq '.shared["backup jobs"].slow.since -= 200000' "$T/state/host.json" >"$T/edited" && cp "$T/edited" "$T/state/host.json"
-jq '.jobs.slow.started -= 200000' "$T/state/backup.json" >"$T/edited" && cp "$T/edited" "$T/state/backup.json"
+jq '.shared["backup jobs"].slow.since -= 200000' "$T/state/host.json" >"$T/edited"
+cp "$T/edited" "$T/state/host.json"
+jq '.jobs.slow.started -= 200000' "$T/state/backup.json" >"$T/edited"
+cp "$T/edited" "$T/state/backup.json"
 start_hostd
 await result '.backups | length == 4' backup list --job slow
 await result '.jobs[] | select(.name == "slow") | .state == "done" and .next_time > now' backup job list

@@ -45,10 +45,11 @@ for version in 5 6; do
 	for tool in fsck rm grow mount; do
 		cp --sparse=always "$IMG" "$T/copy.img"
 		case $tool in
-		fsck) "$FSCK" --repair -y --undo-file "$T/undo$version" "$T/copy.img" >"$T/out" || [ $? = 1 ] || fail "$(cat "$T/out")" ;;
+		fsck) "$FSCK" --repair -y --undo-file "$T/undo$version" "$T/copy.img" >"$T/out" || [ $? = 1 ] ||
+			fail "$(cat "$T/out")" ;;
 		rm) status 0 "$VMFS" rm "$T/copy.img" /first1 ;;
-		grow) truncate -s +512M "$T/copy.img" && status 0 "$VMFS" grow "$T/copy.img" ;;
-		mount) host_mount c "$T/copy.img" rw && rm "$T/mnt-c/first1" && host_unmount c ;;
+		grow) truncate -s +512M "$T/copy.img"; status 0 "$VMFS" grow "$T/copy.img" ;;
+		mount) host_mount c "$T/copy.img" rw; rm "$T/mnt-c/first1"; host_unmount c ;;
 		esac
 		equal "$("$VMFS" cat "$T/copy.img" /note)" joined "after $tool"
 		status 0 "$FSCK" -n "$T/copy.img"
@@ -137,7 +138,8 @@ for version in 5 6; do
 	sync "$A/new"
 	host_unmount a
 
-	# An array that stores no zeroes can refuse the journal.  A second signal ends the wait; the next mount recovers.
+	# An array that stores no zeroes can refuse the journal.
+	# A second signal ends the wait; the next mount recovers.
 	host_mount a "$IMG" rw
 	stop_process "$(host_pid a)"
 	fallocate --dig-holes "$IMG"

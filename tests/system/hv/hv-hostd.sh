@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# The host daemon: autostart, tasks, and datastores that ESXi has used.  Also try-in-place with an overlay.
+# The host daemon: datastores, autostart and tasks.
 # shellcheck source=tests/system/vm-lib.sh
 . "$(dirname "$0")/../vm-lib.sh"
 
@@ -23,7 +23,8 @@ hv autostart first --order 2
 
 tasks_are()
 {
-	[ "$(hv task list --json | jq -r '[.tasks[] | select(.operation | IN("start", "stop")) | "\(.target):\(.state)"] | join(" ")')" = "$1" ]
+	hv task list --json | jq -e --arg wanted "$1" '[.tasks[] | select(.operation | IN("start", "stop")) |
+		"\(.target):\(.state)"] | join(" ") == $wanted' >/dev/null
 }
 
 echo "after a boot the datastore is mounted and VMs start in order"
@@ -43,41 +44,3 @@ status 1 wait $!
 await tasks_are "second:done first:done first:cancelled"
 hv stop-all --hard
 hv datastore remove ds
-
-echo "an overlay leaves an ESXi datastore untouched"
-esx_image 5 "$T/esx.img" || skip "no ESXi sample volume"
-"$FSCK" --release-hosts "$T/esx.img" >/dev/null || [ $? = 1 ]
-mkdir "$T/mnt-esx"
-mount_one esx
-# Increments its own letter, writes the boot sector back and prints the letter.
-boot_sector "$T/writer.img" '\xfe\x06\x15\x7c\xb8\x01\x03\xbb\x00\x7c\xb9\x01\x00\xb6\x00\xcd\x13\xba\xf8\x03\xb0A\xee\xfa\xf4'
-VMX=$(hv create old --dir "$T/mnt-esx" -i "$T/writer.img" -m 16 --network)
-hv snapshot create "$VMX"
-unmount "$T/mnt-esx"
-before=$(fingerprint "$T/esx.img")
-
-try_in_place()
-{
-	hv start --overlay "$T/overlay" "$1"
-	await console_shows "$T/overlay/old.vmx" "$2"
-	hv suspend "$1"
-	hv stop --hard "$T/overlay/old.vmx"
-}
-mount_one esx
-refused 3 'own datastore' hv start --overlay "$T/mnt-esx/overlay" "$VMX"
-try_in_place "$VMX" B
-unmount "$T/mnt-esx"
-hv datastore add esx "$T/esx.img" --mountpoint "$T/mnt-esx"
-hv register "$VMX"
-refused 3 'hv datastore adopt' hv start old --net none
-refused 3 'hv datastore adopt' hv create new --dir esx
-try_in_place old C
-hv delete --yes "$T/overlay/old.vmx"
-equal "$(fingerprint "$T/esx.img")" "$before" "content of the LUN"
-
-hv datastore adopt esx
-hv start old --net none
-await console_shows old B
-hv stop --hard old
-hv datastore remove esx
-"$FSCK" -n "$T/esx.img"

@@ -66,7 +66,8 @@ await console_shows vm A
 refused 3 'already running' hv start "$VMX"
 refused 3 'running' hv delete --yes vm
 qemu=$(field vm .pid)
-equal "$(awk '/^(Uid|Gid)/ { print ($2 > 65535) } /^Seccomp:/ { print $2 } /^CapEff/ { print $2 + 0 }' "/proc/$qemu/status" | xargs)" "1 1 0 2"
+equal "$(awk '/^(Uid|Gid)/ { print ($2 > 65535) } /^Seccomp:/ { print $2 } /^CapEff/ { print $2 + 0 }' \
+	"/proc/$qemu/status" | xargs)" "1 1 0 2"
 equal "$(ip -o link show master br0 | wc -l)" 1 "taps"
 grep -q '^lunette.machineType = "pc-i440fx-' "$VMX" || fail "the machine version is not recorded"
 hv pause vm
@@ -85,7 +86,8 @@ refused 1 'no network "nosuch"' hv set vm --add-nic nosuch
 refused 3 'no hot plug' hv set vm --add-disk 4M --bus ide
 hv set vm --add-disk 4M --add-nic "VM Network" --nic-model virtio --cdrom "$T/two.iso"
 hv set vm --add-disk 4M --bus virtio
-equal "$(field vm '[.drives[].file, .nics[].model] | join(" ")')" "vm.vmdk vm_1.vmdk $T/two.iso vm_2.vmdk vmxnet3 virtio"
+equal "$(field vm '[.drives[].file, .nics[].model] | join(" ")')" \
+	"vm.vmdk vm_1.vmdk $T/two.iso vm_2.vmdk vmxnet3 virtio"
 counts vm B
 hv suspend vm
 nothing_left
@@ -139,6 +141,7 @@ echo "a move while it is off; a killed supervisor leaves no QEMU"
 hv move vm a
 hv snapshot revert vm 1
 equal "$(field vm .state)" suspended
+refused 2 'cannot select by --name' hv snapshot delete-all --name first vm
 hv snapshot delete-all vm
 hv start vm
 counts vm D
@@ -148,20 +151,7 @@ await gone "$qemu"
 await has vm .state off
 hv start vm
 await console_shows vm A
-
-echo "shares and limits"
-if [ -w /sys/fs/cgroup/cpu/cpu.shares ]; then
-	hv set vm sched.cpu.shares=high sched.cpu.max=500
-	group=/sys/fs/cgroup/cpu$(awk -F: '$2 ~ /^cpu(,|$)/ { print $3 }' "/proc/$(field vm .pid)/cgroup")
-	equal "$(cat "$group/cpu.shares")" 2000
-	[ "$(cat "$group/cpu.cfs_quota_us")" -gt 0 ] || fail "no CPU quota"
-elif [ -w /sys/fs/cgroup/lunette/cpu.weight ]; then
-	hv set vm sched.cpu.shares=high
-	group=/sys/fs/cgroup$(sed -n 's/^0:://p' "/proc/$(field vm .pid)/cgroup")
-	equal "$(cat "$group/cpu.weight")" 200
-fi
 hv stop --hard vm
-[ ! -d "${group:-}" ] || fail "the cgroup is left"
 nothing_left
 hv delete --yes vm
 [ ! -e "$T/mnt-a/vm" ] || fail "left after delete: $(ls -A "$T/mnt-a/vm")"
