@@ -135,7 +135,8 @@ power_on()
 
 start_hostd()
 {
-	on "$1" env LD_PRELOAD="$LAB_PRELOAD" setsid -f sh -c 'echo $$ >/run/hostd.pid; exec lunette-hostd --foreground "$@"' \
+	on "$1" env LD_PRELOAD="$LAB_PRELOAD" setsid -f \
+		sh -c 'echo $$ >/run/hostd.pid; exec lunette-hostd --foreground "$@"' \
 		- "${LAB_OPTIONS[@]}" \
 		</dev/null >>"$LAB/host$1.log" 2>&1
 	await on "$1" hv host status
@@ -220,7 +221,8 @@ guest_disks()
 guest_create()
 {
 	guest_disks
-	on 1 hv create web -d ds --memory 128 --adapter pvscsi --system-image "$PWD/guest/guest.img" --register >/dev/null
+	on 1 hv create web -d ds --memory 128 --adapter pvscsi --system-image "$PWD/guest/guest.img" \
+		--register >/dev/null
 	on 1 vdisk convert --as thin "$LAB/data.img" /run/ds/web/data.vmdk >/dev/null
 	on 1 hv set web --attach-disk /run/ds/web/data.vmdk --bus "$1" >/dev/null
 	on 1 hv set web --add-nic 'VM Network' --nic-model virtio >/dev/null

@@ -120,7 +120,8 @@ for format in vmfssparse sesparse; do
 	[ -z "$(compgen -G 'out.raw*')" ] || die "a failed copy has left files"
 	rc=0
 	vdisk convert --salvage --verify --json "$top" out.raw >losses || rc=$?
-	[ "$rc $(jq -c '.losses[] | [.path, .offset, .length, .kind]' losses)" = '4 ["d-flat.vmdk",614400,434176,"zeroed"]' ] ||
+	[ "$rc $(jq -c '.losses[] | [.path, .offset, .length, .kind]' losses)" = \
+		'4 ["d-flat.vmdk",614400,434176,"zeroed"]' ] ||
 		die "salvage: $rc $(cat losses)"
 	cmp -n 614400 out.raw want.raw
 done

@@ -109,7 +109,8 @@ boot_sector()
 # A guest that prints A on COM1 when it boots, and the next letter for each byte that it receives.
 counter_image()
 {
-	# mov bl,'A'; 1: mov dx,3f8; mov al,bl; out; inc bl; 2: sti; hlt; mov dl,fd; in; test al,1; jz 2; mov dl,f8; in; jmp 1
+	# mov bl,'A'; 1: mov dx,3f8; mov al,bl; out; inc bl
+	# 2: sti; hlt; mov dl,fd; in; test al,1; jz 2; mov dl,f8; in; jmp 1
 	boot_sector "$1" '\xb3A\xba\xf8\x03\x88\xd8\xee\xfe\xc3\xfb\xf4\xb2\xfd\xec\xa8\x01\x74\xf7\xb2\xf8\xec\xeb\xea'
 }
 
@@ -125,7 +126,8 @@ guest_sh()
 {
 	local pid reply
 
-	pid=$(hv guest "$1" guest-exec "$(jq -nc --arg c "$2" '{path: "/bin/sh", arg: ["-c", $c], "capture-output": true}')")
+	pid=$(hv guest "$1" guest-exec \
+		"$(jq -nc --arg c "$2" '{path: "/bin/sh", arg: ["-c", $c], "capture-output": true}')")
 	while reply=$(hv guest "$1" guest-exec-status "$pid") && [ "$(jq .exited <<<"$reply")" != true ]; do
 		sleep 0.2
 	done

@@ -60,7 +60,8 @@ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 20 -s
 	-out "$T/cert" 2>/dev/null
 start_hostd --certificate "$T/cert" --key "$T/key"
 await received vm-crashed raised 1
-[ "$(jq -r 'select(.type == "vm-crashed").subject' "$T/hook")" = "$NAME" ] || fail "the name is changed: $(cat "$T/hook")"
+[ "$(jq -r 'select(.type == "vm-crashed").subject' "$T/hook")" = "$NAME" ] ||
+	fail "the name is changed: $(cat "$T/hook")"
 python3 - "$NAME" "$T"/mail/* <<'END'
 import email, email.policy, sys
 assert len(sys.argv) == 3, sys.argv
@@ -82,7 +83,9 @@ hv set "$NAME" --add-disk 10G >/dev/null
 hv alarm rule set datastore-space --threshold 40
 fallocate -l $(($(stat -f -c '%a * %S' "$MNT") / 2)) "$MNT/half"
 stop_process "$(field web .pid)"
-for type in certificate snapshot-old datastore-space datastore-overcommitted vm-paused; do await received $type raised 1; done
+for type in certificate snapshot-old datastore-space datastore-overcommitted vm-paused; do
+	await received $type raised 1
+done
 refused 3 'cause persists' hv alarm clear "$(alarm datastore-space)"
 kill -CONT "$(field web .pid)"
 fallocate -l $(($(stat -f -c '%a * %S' "$MNT") * 9 / 10)) "$MNT/rest"
@@ -107,7 +110,8 @@ received vm-paused raised 1
 alarm vm-crashed '.state == "cleared"'
 
 echo "== the history has survived the restart"
-hv history web --json | jq -e '.samples | length >= 2 and any(.[]; .cpu_percent > 0 and .used_bytes > 0 and .sent_bytes >= 0)'
+hv history web --json |
+	jq -e '.samples | length >= 2 and any(.[]; .cpu_percent > 0 and .used_bytes > 0 and .sent_bytes >= 0)'
 hv history --datastore ds --json | jq -e 'any(.samples[]; .written_bytes > 0 and .latency_ms > 0 and .used_bytes > 0)'
 hv history --json | jq -e '.step_s == 20 and any(.samples[]; .cpu_percent > 0)'
 shows '^TIME' hv history web --range year

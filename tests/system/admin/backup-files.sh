@@ -16,7 +16,8 @@ echo 'host secret' >"$T/secret"
 truncate -s 64M "$T/lvm.img"
 truncate -s 320M "$T/xfs.img"
 LIBGUESTFS_BACKEND_SETTINGS=force_tcg guestfish --format=raw -a "$T/lvm.img" -a "$T/xfs.img" run \
-	: pvcreate /dev/sda : vgcreate vg /dev/sda : lvcreate root vg 32 : mkfs ext4 /dev/vg/root : mount /dev/vg/root / \
+	: pvcreate /dev/sda : vgcreate vg /dev/sda : lvcreate root vg 32 : mkfs ext4 /dev/vg/root \
+	: mount /dev/vg/root / \
 	: mkdir /etc : upload "$T/first" "/etc/$NAME" : ln-s "/etc/$NAME" /link : ln-s "$T/secret" /outside : umount / \
 	: part-disk /dev/sdb gpt : mkfs xfs /dev/sdb1 : mount /dev/sdb1 / : upload "$T/second" /data
 start_api
@@ -32,7 +33,8 @@ shows 'vg-root' hv backup files "$backup"
 wait $!
 grep -q sdb1 "$T/other"
 ! grep -E "$T.* (ext4|xfs) " /proc/self/mounts || fail "the host's kernel has mounted the guest's filesystem"
-hv backup files "$backup" /vg-root/etc --json | jq -e --arg name "$NAME" '.files == [.files[0] | select(.name == $name)]'
+hv backup files "$backup" /vg-root/etc --json |
+	jq -e --arg name "$NAME" '.files == [.files[0] | select(.name == $name)]'
 hv backup extract "$backup" /vg-root/link "$T/got"
 cmp "$T/got" "$T/first"
 refused 1 exists hv backup extract "$backup" /sdb1/data "$T/got"
@@ -42,7 +44,8 @@ for path in /vg-root/outside "/vg-root/../../../../../../..$T/secret" /../ready;
 done
 download()
 {
-	curl -sSfk -u "$1:secret" -G https://127.0.0.1:8443/api/download/backup.extract --data-urlencode "backup=$backup" \
+	curl -sSfk -u "$1:secret" -G https://127.0.0.1:8443/api/download/backup.extract \
+		--data-urlencode "backup=$backup" \
 		--data-urlencode "path=$2"
 }
 download admin /sdb1/data | cmp - "$T/second"

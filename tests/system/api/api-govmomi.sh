@@ -26,7 +26,8 @@ head -c 1440K /dev/zero >"${images%/*}/floppybird.img"
 
 # Keeps the helper functions of each file and the selected tests.
 for file in $FILES; do
-	awk -v unselected="$NOT_SELECTED" -v impossible="$CANNOT_PASS" -v only="${LUNETTE_GOVMOMI_TESTS:-.}" -v list="$T/selected" '
+	awk -v unselected="$NOT_SELECTED" -v impossible="$CANNOT_PASS" -v only="${LUNETTE_GOVMOMI_TESTS:-.}" \
+		-v list="$T/selected" '
 		/^@test / { split($0, words, "\""); name = words[2]; body = "" }
 		!name { print; next }
 		{ body = body $0 "\n" }
@@ -41,7 +42,8 @@ for file in $FILES; do
 done
 
 export GOVC_TEST_URL=https://admin:secret@127.0.0.1:8443/sdk GOVC_DATASTORE=ds GOVMOMI_HOME=$T/govmomi
-PATH=${GOVC%/*}:$PATH TMPDIR=$T/tmp BATS_TEST_TIMEOUT=300 bats --tap --print-output-on-failure "$T"/tests/lunette-*.bats | tee "$T/results"
+PATH=${GOVC%/*}:$PATH TMPDIR=$T/tmp BATS_TEST_TIMEOUT=300 bats --tap \
+	--print-output-on-failure "$T"/tests/lunette-*.bats | tee "$T/results"
 passed=$(grep -v '# skip' "$T/results" | grep -c '^ok ')
 echo "$passed of $(wc -l <"$T/selected") tests pass"
 [ "$passed" -ge "$(grep -cvE "$CANNOT_PASS" "$T/selected")" ] || fail "some tests were skipped"

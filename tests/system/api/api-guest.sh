@@ -54,7 +54,8 @@ refused 1 'no such program' govc guest.start /bin/none
 shows '^PATH=/' govc guest.getenv PATH
 shows '^Linux$' govc guest.run uname
 shows '"exit_code": 0' module vmware_vm_shell \
-	'vm_id=debian vm_username=root vm_password=unchecked vm_shell=/bin/touch vm_shell_args=/tmp/ansible wait_for_process=true'
+	"vm_id=debian vm_username=root vm_password=unchecked vm_shell=/bin/touch \
+vm_shell_args=/tmp/ansible wait_for_process=true"
 guest_sh debian 'test -e /tmp/ansible'
 
 echo "== state"

@@ -30,6 +30,7 @@ shows()
 # module NAME ARGUMENTS: runs a module of Ansible.
 module()
 {
-	LC_ALL=C.UTF-8 ANSIBLE_HOME=$T/ansible ANSIBLE_REMOTE_TMP=$T/ansible ansible localhost -m "community.vmware.$1" \
+	LC_ALL=C.UTF-8 ANSIBLE_HOME=$T/ansible ANSIBLE_REMOTE_TMP=$T/ansible ansible localhost \
+		-m "community.vmware.$1" \
 		-a "hostname=127.0.0.1 port=8443 username=admin password=secret validate_certs=false $2" </dev/null 2>&1
 }

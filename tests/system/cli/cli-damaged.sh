@@ -114,7 +114,8 @@ while not os.path.exists("stop"):
     for i in range(20):
         os.posix_fallocate(f, random.randrange(100 << 10) << 20, 1 << 20)
     time.sleep(0.002)
-    assert ctypes.CDLL(None).fallocate64(f, 3, ctypes.c_int64(0), ctypes.c_int64(100 << 30)) == 0  # punch a hole' "$MNT/busy" &
+    assert ctypes.CDLL(None).fallocate64(f, 3, ctypes.c_int64(0), ctypes.c_int64(100 << 30)) == 0  # punch a hole' \
+		"$MNT/busy" &
 	for _ in $(seq "3${LUNETTE_SLOW:+0}"); do
 		status 0 "$VMFS" get "$IMG" /busy copy
 	done

@@ -18,7 +18,8 @@ state()
 lab_cluster 2
 vmfs format --version 6 --size 4G -L ds2 "$LAB/lun2.img" >/dev/null
 on 1 hv datastore add ds2 "$LAB/lun2.img" --mountpoint /run/ds2
-on 1 hv create debian -d ds --system-image "$image" --memory 512 --firmware efi --tpm --disk-bus sata --network --register
+on 1 hv create debian -d ds --system-image "$image" --memory 512 --firmware efi --tpm --disk-bus sata --network \
+	--register
 on 1 hv start debian
 await shows 1 .agent status debian
 on 1 vmkfstools -c 4M -d thin /run/ds2/more.vmdk

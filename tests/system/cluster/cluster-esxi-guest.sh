@@ -1,6 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# A Debian guest as ESXi leaves it keeps its address, grows and migrates without a reboot, and is cloned with cloud-init.
+# A Debian guest as ESXi leaves it keeps its address, grows and migrates without a reboot, and is
+# cloned with cloud-init.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/lib.sh"
 
@@ -14,7 +15,11 @@ answers() { await on 0 ping -c 1 -W 2 "$1"; }
 # prints VM COMMAND TEXT
 prints() { [ "$(in_guest "$1" "$2" | xargs)" = "$3" ]; }
 sees() { await prints debian "$@"; }
-rescan() { in_guest debian 'tee /sys/class/scsi_device/*/device/rescan <<<1; tee /sys/class/scsi_host/*/scan <<<"- - -"' >/dev/null; }
+rescan()
+{
+	in_guest debian 'tee /sys/class/scsi_device/*/device/rescan <<<1; tee /sys/class/scsi_host/*/scan <<<"- - -"' \
+		>/dev/null
+}
 
 lab_cluster 2
 on 0 ip address add 192.0.2.254 peer 192.0.2.2 dev guests
@@ -36,7 +41,8 @@ END
 on 1 hv register /run/ds/debian/debian.vmx
 
 step "it boots from pvscsi by UEFI, and answers at its address"
-expect 1 '.errors == 0 and any(.checks[]; .detail | test("name ens192")) and any(.checks[]; .detail | test("WWID"))' check debian
+expect 1 '.errors == 0 and any(.checks[]; .detail | test("name ens192")) and any(.checks[]; .detail | test("WWID"))' \
+	check debian
 on 1 hv start debian --host host1
 answers 192.0.2.2
 await shows 1 .agent status debian
@@ -51,7 +57,8 @@ on 1 hv set debian --cpus 2 --memory 768
 await in_guest debian 'echo 1 >/sys/devices/system/cpu/cpu1/online; chmem -e 256M || true'
 sees 'lscpu -p=cpu --online | grep -c ^[0-9]' 2
 await in_guest debian "awk '/MemTotal/ { exit \$2 < 650000 }' /proc/meminfo"
-in_guest debian 'mount -t tmpfs -o size=400M none /mnt; yes memory | head -c 400M >/mnt/file; md5sum /mnt/file >/root/sums'
+in_guest debian \
+	'mount -t tmpfs -o size=400M none /mnt; yes memory | head -c 400M >/mnt/file; md5sum /mnt/file >/root/sums'
 on 1 hv extend debian scsi0:0 2G
 rescan
 prints debian "blockdev --getsize64 /dev/$root" $((2 << 30))
@@ -69,8 +76,10 @@ sees 'ls /sys/class/net; lsblk -dno name -e 11' 'ens161 ens192 lo sda sdb vda'
 
 unchanged()
 {
-	prints debian 'cat /proc/sys/kernel/random/boot_id; md5sum --quiet -c /root/sums; lscpu -p=cpu --online | grep -c ^[0-9]
-		dd if=/dev/'"$root"' bs=1M skip=2047 iflag=direct status=none | tr -d "\0"' "$boot 2 tail" || fail "the guest has changed"
+	prints debian 'cat /proc/sys/kernel/random/boot_id; md5sum --quiet -c /root/sums
+		lscpu -p=cpu --online | grep -c ^[0-9]
+		dd if=/dev/'"$root"' bs=1M skip=2047 iflag=direct status=none | tr -d "\0"' "$boot 2 tail" ||
+			fail "the guest has changed"
 	answers 192.0.2.2
 }
 

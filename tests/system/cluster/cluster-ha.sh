@@ -47,7 +47,8 @@ for _ in 1 2; do
 done
 crash plain
 await shows 3 'any(.vms[]; .vm == "plain" and (.problem // "" | test("limit")))' ha status
-expect 1 '[.events[] | select(.type == "ha.restart" and (.subject | test("plain"))).time] | length == 2 and .[1] - .[0] >= 5' events
+expect 1 '[.events[] | select(.type == "ha.restart" and (.subject | test("plain"))).time] |
+	length == 2 and .[1] - .[0] >= 5' events
 expect 1 '.state == "off"' status low
 
 step "a VM that keeps failing to start has a problem until it runs"

@@ -38,7 +38,8 @@ for bus in virtio scsi; do
 	changes --since "$id" >"$LAB/changes"
 	jq -e ".changes as \$areas | (\$areas | map(.length) | add) <= 16777216 and
 		all(range($first; $last) | 16777216 + . % 512 * 32768; . as \$at |
-		    any(\$areas[]; .offset <= \$at and \$at < .offset + .length))" "$LAB/changes" || fail "$(cat "$LAB/changes")"
+		    any(\$areas[]; .offset <= \$at and \$at < .offset + .length))" "$LAB/changes" ||
+		    fail "$(cat "$LAB/changes")"
 
 	step "$bus: a growing snapshot chain, then consolidated"
 	for _ in 1 2 3; do

@@ -29,7 +29,8 @@ refused 2 'cannot run.*KnightsMill.*hv cluster set --cpu-model [A-Z]' cluster jo
 on 1 hv cluster set --cpu-model "$model"
 refused 2 'expired' cluster join "$old" --address 192.0.2.2
 refused 2 'not a complete token' cluster join "${token:0:80}" --address 192.0.2.2
-refused 2 'unexpected certificate' cluster join "$(base64 -d <<<"$token" | sed 's/ ./ x/' | base64 -w 0)" --address 192.0.2.2
+refused 2 'unexpected certificate' cluster join "$(base64 -d <<<"$token" | sed 's/ ./ x/' | base64 -w 0)" \
+	--address 192.0.2.2
 refused 2 'same name' cluster join "$token" --address 192.0.2.2 --host-name host1
 on 2 hv cluster join "$token" --address 192.0.2.2
 lab_settle

@@ -37,7 +37,8 @@ trial()
 		unplug "${host[destination]}" mgmt
 		wait $job
 		;;
-	supervisor) on "${host[$1]}" kill -KILL "$(on "${host[$1]}" hv top --json | jq '.machines[0].supervisor_pid')" ;;
+	supervisor) on "${host[$1]}" kill -KILL "$(on "${host[$1]}" hv top --json |
+		jq '.machines[0].supervisor_pid')" ;;
 	*) power_off "${host[$3]}" ;;
 	esac
 	[ "$3" = "$1" ] || on "${host[$1]}" rm /run/stop-at

@@ -22,7 +22,8 @@ truncate -s 2G "$LAB/array.img"
 mkfs.ext4 -q "$LAB/var.img" 16M
 lab_switch
 on 0 sh -c 'ip tuntap add array mode tap && ip link set array up master san'
-on 0 env PYTHONPATH="$SRC/tests/guest" setsid -f python3 -B "$SRC/tests/system/cluster/lio_guest.py" "$LAB" "$PWD/guest" /run
+on 0 env PYTHONPATH="$SRC/tests/guest" setsid -f python3 -B "$SRC/tests/system/cluster/lio_guest.py" "$LAB" \
+	"$PWD/guest" /run
 await on 0 test -e /run/ready
 on 0 setsid -f tail -f /run/target.console
 lab_cluster 2

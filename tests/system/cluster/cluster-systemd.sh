@@ -57,7 +57,8 @@ pids="$(field 2 protected .pid) $(field 2 plain .pid)"
 
 step "each VM and the datastore have a scope"
 [ "$(on 2 systemctl list-units --plain --no-legend 'lunette-*.scope' | sed 's/-[0-9]*\.scope.*//' | xargs)" = \
-	"lunette-datastore-ds lunette-vm-plain lunette-vm-protected" ] || fail "scopes: $(on 2 systemctl list-units '*.scope')"
+	"lunette-datastore-ds lunette-vm-plain lunette-vm-protected" ] ||
+	fail "scopes: $(on 2 systemctl list-units '*.scope')"
 
 step "reload"
 daemon=$(main_pid)

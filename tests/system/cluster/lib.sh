@@ -35,8 +35,10 @@ in_guest()
 {
 	local pid
 
-	pid=$(on 1 hv guest "$1" guest-exec "$(jq -nc --arg c "$2" '{path: "/bin/bash", arg: ["-ec", $c], "capture-output": true}')")
-	until on 1 hv guest "$1" guest-exec-status "$pid" >"$LAB/reply" || exit; jq -e .exited "$LAB/reply" >/dev/null; do
+	pid=$(on 1 hv guest "$1" guest-exec \
+		"$(jq -nc --arg c "$2" '{path: "/bin/bash", arg: ["-ec", $c], "capture-output": true}')")
+	until on 1 hv guest "$1" guest-exec-status "$pid" >"$LAB/reply" || exit
+		jq -e .exited "$LAB/reply" >/dev/null; do
 		sleep 0.5
 	done
 	jq -j '."out-data", ."err-data" | . // "" | @base64d' "$LAB/reply"

@@ -15,7 +15,10 @@ cd "$T"
 says() { grep -q -- "$1" out err || { cat out err; fail "no \"$1\" in the output"; }; }
 zero() { dd if=/dev/zero of="$1" bs=512 seek="$2" count="$3" conv=notrunc status=none; }
 copy() { cp --sparse=always "$1" "$2"; }
-table() { printf 'label: %s\n%b\n' "$2" "$3" | sfdisk -q --no-reread --no-tell-kernel -w never -W never "$1" 2>/dev/null; }
+table()
+{
+	printf 'label: %s\n%b\n' "$2" "$3" | sfdisk -q --no-reread --no-tell-kernel -w never -W never "$1" 2>/dev/null
+}
 lose_table() { zero "$1" 0 34; zero "$1" $(($(stat -c %s "$1") / 512 - 33)) 33; }
 recover() { rm -rf saved; status "$1" "$VMFS" recover "${@:2}" saved; }
 repair() { rm -f undo; status "$1" "$FSCK" --repair -y --undo-file undo "${@:2}"; }
@@ -118,7 +121,8 @@ mkswap -q -f bad.img 2>/dev/null
 overwritten
 copy good.img bad.img
 zero bad.img 0 8192
-table bad.img gpt 'first-lba: 34\n34,32734,E3C9E316-0B5C-4DB8-817D-F92DF00215AE\n32768,,EBD0A0A2-B9E5-4433-87C0-68B6B72699C7'
+table bad.img gpt \
+	'first-lba: 34\n34,32734,E3C9E316-0B5C-4DB8-817D-F92DF00215AE\n32768,,EBD0A0A2-B9E5-4433-87C0-68B6B72699C7'
 overwritten
 # A file system that is older than the volume did no harm.
 copy good.img bad.img
@@ -178,7 +182,8 @@ for version in 5 ${LUNETTE_SLOW:+6}; do
 	extent=$((version == 5 ? 256 : 1024))
 	new_filled $((extent + 144))M $extent a.img b.img c.img
 	at=$("$VMFS" stat -e a.img /data | sed -n 's/^extent.*volume offset //p' | head -n 1)
-	((at >> 20 >= extent && at >> 20 < extent + 120)) || fail "/data is at $at, not at the start of the second extent"
+	((at >> 20 >= extent && at >> 20 < extent + 120)) ||
+		fail "/data is at $at, not at the start of the second extent"
 	mv a.img b.img c.img away
 	fresh() { for x in "$@"; do copy "away/$x.img" "span/$x.img"; done; }
 

@@ -24,7 +24,10 @@ until_info()
 	done
 }
 # returned HOST MIB: the host has unmapped that much since it mounted, and the image shows it
-returned() { until_info "$1" ".unmap.unmapped_bytes >= $2 * 1048576" && { shrank || fail "the image did not shrink"; }; }
+returned()
+{
+	until_info "$1" ".unmap.unmapped_bytes >= $2 * 1048576" && { shrank || fail "the image did not shrink"; }
+}
 
 status 0 "$MKFS" --size 1G --version 6 "$IMG"
 host_mount a "$IMG" rw

@@ -53,7 +53,9 @@ echo "the guest sees a disk grow"
 # Prints the size of its disk in MiB as a digit for each byte that it receives, from the IDE identify data.
 # 1: sti; hlt; mov dx,3fd; in; test al,1; jz 1; mov dl,f8; in; mov dx,1f7; mov al,ec; out; 2: in; test al,8; jz 2
 # mov dl,f0; mov di,1000; mov cx,100; rep insw; mov ax,[1078]; shr ax,11; add al,30; mov dx,3f8; out; jmp 1
-boot_sector "$T/sizer.img" '\xfb\xf4\xba\xfd\x03\xec\xa8\x01\x74\xf6\xb2\xf8\xec\xba\xf7\x01\xb0\xec\xee\xec\xa8\x08\x74\xfb\xb2\xf0\xbf\x00\x10\xb9\x00\x01\xf3\x6d\xa1\x78\x10\xc1\xe8\x0b\x04\x30\xba\xf8\x03\xee\xeb\xd0'
+code='\xfb\xf4\xba\xfd\x03\xec\xa8\x01\x74\xf6\xb2\xf8\xec\xba\xf7\x01\xb0\xec\xee\xec\xa8\x08\x74\xfb'
+code+='\xb2\xf0\xbf\x00\x10\xb9\x00\x01\xf3\x6d\xa1\x78\x10\xc1\xe8\x0b\x04\x30\xba\xf8\x03\xee\xeb\xd0'
+boot_sector "$T/sizer.img" "$code"
 hv create sizer --dir a -i "$T/sizer.img" -m 16 --disk-bus ide --register
 hv start sizer
 reports() { printf x | hv console sizer >/dev/null; console_shows sizer "$1\$"; }
@@ -116,5 +118,6 @@ await panics
 kill -KILL "$(pgrep -x swtpm -P "$(field sick .supervisor_pid)")"
 await has_event 'vm.alert.*lost its TPM'
 hv stop --hard sick
-! command -v swtpm_setup >/dev/null || grep -aq swtpm-localca "$T/mnt-a/sick/sick.tpm" || fail "the TPM has no certificate"
+! command -v swtpm_setup >/dev/null || grep -aq swtpm-localca "$T/mnt-a/sick/sick.tpm" ||
+	fail "the TPM has no certificate"
 unmount_and_check a

@@ -105,17 +105,30 @@ status 0 hv clone base web_1 --register
 grep -q 'uses DHCP' err || fail "no warning about the address"
 seed web_1
 equal "$(jq -r '."local-hostname"' seed/meta-data)" web-1
-[ "$(jq '."instance-id"' seed/meta-data)" != "$instance" ] && [ ! -e seed/network-config ] || fail "the clone is its source"
+[ "$(jq '."instance-id"' seed/meta-data)" != "$instance" ] && [ ! -e seed/network-config ] ||
+	fail "the clone is its source"
 hv template --undo base
 equal "$(field base .template)" false
 
 echo "guestinfo keys as vSphere scripts write them"
-printf 'hostname: vsphere\npublic_keys_data: |\n  %s\nnetwork:\n  version: 2\n  ethernets:\n    ens192:\n      dhcp4: yes\n      mtu: 9000\n      match: {macaddress: 00:50:56:00:00:01}\n' "$KEY" >meta.yaml
+cat >meta.yaml <<END
+hostname: vsphere
+public_keys_data: |
+  $KEY
+network:
+  version: 2
+  ethernets:
+    ens192:
+      dhcp4: yes
+      mtu: 9000
+      match: {macaddress: 00:50:56:00:00:01}
+END
 hv set esx "guestinfo.metadata=$(gzip <meta.yaml | base64)" guestinfo.metadata.encoding=gzip+base64 \
 	"guestinfo.userdata=$(<user.yaml)"$'\n'
 seed esx
 same user.yaml seed/user-data
-equal "$(jq -c .ethernets seed/network-config)" '{"ens192":{"dhcp4":true,"mtu":9000,"match":{"macaddress":"00:50:56:00:00:01"}}}'
+equal "$(jq -c .ethernets seed/network-config)" \
+	'{"ens192":{"dhcp4":true,"mtu":9000,"match":{"macaddress":"00:50:56:00:00:01"}}}'
 equal "$(jq -r '."local-hostname", ."public-keys"' seed/meta-data)" "vsphere"$'\n'"$KEY"
 hv set esx guestinfo.metadata.encoding=
 finds 0 warning 'guestinfo.metadata' hv check esx

@@ -57,7 +57,8 @@ equal "$(guest_sh debian 'cd /sys/class/dmi/id; cat product_serial product_uuid'
 	"VMware-56 4d 12 34 56 78 9a bc-de f0 12 34 56 78 9a bc 34124d56-7856-bc9a-def0-123456789abc"
 equal "$(guest_sh debian 'lscpu -p=socket,core | grep -v "#"' | xargs)" "0,0 0,1 1,2 1,3"
 # shellcheck disable=SC2016
-equal "$(guest_sh debian 'for c in 0 1 2 3; do taskset -c $c md5sum /root/file & done | uniq -c' | awk '{ print $1 }')" 4
+equal "$(guest_sh debian 'for c in 0 1 2 3; do taskset -c $c md5sum /root/file & done | uniq -c' |
+	awk '{ print $1 }')" 4
 
 echo "network, VNC, balloon, and a new disk and NIC"
 await guest_sh debian 'ip link set eth0 up && ip address add 192.0.2.2/24 dev eth0'
@@ -83,7 +84,8 @@ check_guest()
 {
 	equal "$(guest_sh debian 'pgrep -x sleep')" "$sleeper" "process"
 	# shellcheck disable=SC2016
-	equal "$(guest_sh debian 'for d in sdb vda; do dd if=/dev/$d iflag=direct count=1 | head -n 1; done' | xargs)" "$1 $1"
+	equal "$(guest_sh debian 'for d in sdb vda; do dd if=/dev/$d iflag=direct count=1 | head -n 1; done' |
+		xargs)" "$1 $1"
 	await ping -qc 1 -W 2 192.0.2.2
 }
 

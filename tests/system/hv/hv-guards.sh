@@ -4,7 +4,11 @@
 # shellcheck source=tests/system/vm-lib.sh
 . "$(dirname "$0")/../vm-lib.sh"
 
-api() { curl -sS --noproxy '*' --cacert "$T/state/https.pem" --fail-with-body -u "${WHO:-admin}:secret" "https://$ADDRESS:8443/api/call/$1" -d "$2" >&2; }
+api()
+{
+	curl -sS --noproxy '*' --cacert "$T/state/https.pem" --fail-with-body -u "${WHO:-admin}:secret" \
+		"https://$ADDRESS:8443/api/call/$1" -d "$2" >&2
+}
 account() { echo "$1:$2:$(openssl passwd -6 secret)" >>"$T/users"; }
 state_is() { [ "$(list_vms | jq -r --arg n "$1" '.machines[] | select(.registered == $n).state')" = "$2" ]; }
 
@@ -44,7 +48,8 @@ refused 22 'web|linked' api file.delete '{"path": "[ds] web/web-flat.vmdk"}'
 equal "$(ls "$T/mnt-ds/web")" "$before"
 
 echo "the API does not connect a file outside the datastores"
-hv set web ide1:0.present=TRUE ide1:0.deviceType=cdrom-image "ide1:0.fileName=$T/counter.img" ide1:0.startConnected=FALSE
+hv set web ide1:0.present=TRUE ide1:0.deviceType=cdrom-image "ide1:0.fileName=$T/counter.img" \
+	ide1:0.startConnected=FALSE
 refused 22 'not on a datastore' api set '{"vm": "web", "settings": {"ide1:0.startConnected": "TRUE"}}'
 
 echo "SIGHUP reads the accounts again and renews the certificate; read-only accounts see no guest's output"

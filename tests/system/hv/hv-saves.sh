@@ -29,9 +29,11 @@ qemu=$(field debian .pid)
 load()
 {
 	await guest_sh debian "lsblk -dnbo size | grep -w $(($1 << 20))"
-	guest_sh debian "mkdir -p /run/load; cd /run/load; d=/dev/\$(lsblk -dnbo name,size | awk '\$2 == $(($1 << 20)) { print \$1 }')
+	guest_sh debian "mkdir -p /run/load; cd /run/load
+		d=/dev/\$(lsblk -dnbo name,size | awk '\$2 == $(($1 << 20)) { print \$1 }')
 		systemd-run -qd sh -ec \"while [ ! -e stop ]; do head -c 256K /dev/urandom >data$1
-			dd if=data$1 of=\$d bs=16k oflag=direct; dd if=\$d bs=16k count=16 iflag=direct | cmp - data$1 || touch wrong
+			dd if=data$1 of=\$d bs=16k oflag=direct
+			dd if=\$d bs=16k count=16 iflag=direct | cmp - data$1 || touch wrong
 			echo >>$1; sleep $2; done 2>/dev/null\""
 }
 rounds() { guest_sh debian "cat /run/load/$1 | wc -l"; }

@@ -36,9 +36,11 @@ VMX=$T/mnt-old/web/web.vmx
 mkdir "$T/mnt-old2/web"
 head -c 2M /dev/urandom >"$T/second.raw"
 old vdisk convert --as zeroedthick "$T/second.raw" "$T/mnt-old2/web/web.vmdk"
-old hv set web --add-nic 'VM Network' scsi0.present=TRUE scsi0:1.present=TRUE scsi0:1.fileName=/vmfs/volumes/old2/web/web.vmdk
+old hv set web --add-nic 'VM Network' scsi0.present=TRUE scsi0:1.present=TRUE \
+	scsi0:1.fileName=/vmfs/volumes/old2/web/web.vmdk
 old hv snapshot create web --name first
-old nbdkit -U - tools/nbdkit-lunette-chain-plugin.so write=true "control-dir=$RUN/old" "disk=$(old field web '.drives[0].path')" \
+old nbdkit -U - tools/nbdkit-lunette-chain-plugin.so write=true "control-dir=$RUN/old" "disk=$(old field web \
+	'.drives[0].path')" \
 	--run 'qemu-io -f raw -c "write -P 7 40M 3M" "$uri"' >/dev/null
 old hv snapshot create web --name second
 old hv set web "displayName=$NAME"
@@ -105,7 +107,8 @@ source_files | diff "$T/before" -
 echo "== a running VM"
 old hv start "$VMX"
 refused 3 'use --warm' hv import "${DIRECT[@]}" "$NAME" "${TO[@]}" --name warm
-refused 3 'still runs after 1 seconds.*agent' hv import "${PROXIED[@]}" "$NAME" "${TO[@]}" --name warm --warm --timeout 1 --start
+refused 3 'still runs after 1 seconds.*agent' hv import "${PROXIED[@]}" "$NAME" "${TO[@]}" --name warm --warm \
+	--timeout 1 --start
 old has "$VMX" .state on || fail "the source was powered off"
 status 1 hv status warm
 

@@ -23,7 +23,8 @@ start_hosts()
 	echo secret >"$T/password"
 	echo "root:admin:$(openssl passwd -6 secret)" >"$T/users"
 	mkdir "$RUN/old"
-	old setpriv --pdeathsig KILL lunette-hostd --foreground --users "$T/users" --listen 127.0.0.1:8444 2>>"$T/old.log" &
+	old setpriv --pdeathsig KILL lunette-hostd --foreground --users "$T/users" \
+		--listen 127.0.0.1:8444 2>>"$T/old.log" &
 	await old hv host status >/dev/null 2>&1
 	start_hostd
 	for v in old old2 new new2; do
@@ -33,7 +34,8 @@ start_hosts()
 	for v in new new2; do hv datastore add $v "$T/$v.img" --mountpoint "$T/mnt-$v"; done
 	old hv network add 'VM Network' --user
 	hv network add lan --user
-	DIRECT=(esxi://127.0.0.1:8444 --password-file "$T/password" --fingerprint "$(fingerprint "$T/old-state/https.pem")")
+	DIRECT=(esxi://127.0.0.1:8444 --password-file "$T/password"
+		--fingerprint "$(fingerprint "$T/old-state/https.pem")")
 }
 
 # faults JSON: see proxy.py.

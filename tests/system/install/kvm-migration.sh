@@ -10,7 +10,8 @@ LAB_MOUNT+=,beat_ms=10000,lease_ms=60000
 counts() { sleep 3; on "$1" sh -c 'grep -a ^count /run/lunette/vm/*/serial.log' | sed -n 3p | grep .; }
 
 lab_cluster 2
-on 1 hv create vm -d ds --system-image /job/guest.img --memory 128 --guest-os windows9-64 --network --nic-model virtio --register
+on 1 hv create vm -d ds --system-image /job/guest.img --memory 128 --guest-os windows9-64 --network --nic-model virtio \
+	--register
 on 1 vdisk convert --as thin /job/data.img /run/ds/vm/data.vmdk
 on 1 hv set vm --attach-disk /run/ds/vm/data.vmdk --bus virtio
 on 1 hv start vm --host host1

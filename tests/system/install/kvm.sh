@@ -32,14 +32,18 @@ install_host()
 {
 	printf '%s\n' force-unsafe-io path-exclude=/usr/share/{doc,locale}/\* >"$T/dpkg.conf"
 	# shellcheck disable=SC2016  # mmdebstrap expands these
-	JOB=$JOB INITRD=No DEBIAN_FRONTEND=noninteractive "$SRC/scripts/bootstrap-debian" "$ROOT" --quiet --variant=essential \
+	JOB=$JOB INITRD=No DEBIAN_FRONTEND=noninteractive "$SRC/scripts/bootstrap-debian" "$ROOT" --quiet \
+		--variant=essential \
 		--include=$PACKAGES --dpkgopt="$T/dpkg.conf" --customize-hook='cp -a "$JOB" "$1/job"' \
-		--customize-hook='chroot "$1" sh -c "apt-get -qq --no-install-recommends install /job/*.deb" >/dev/null' \
-		--customize-hook='printf "MODULES=list\nRESUME=none\nCOMPRESSLEVEL=1\n" >"$1/etc/initramfs-tools/conf.d/host"
+		--customize-hook='chroot "$1" sh -c "apt-get -qq --no-install-recommends install /job/*.deb" \
+			>/dev/null' \
+		--customize-hook='printf "MODULES=list\nRESUME=none\nCOMPRESSLEVEL=1\n" \
+			>"$1/etc/initramfs-tools/conf.d/host"
 			printf "%s\n" virtio_pci virtio_blk >>"$1/etc/initramfs-tools/modules"
 			chroot "$1" mkinitramfs -o /boot/initrd "$(ls "$1/lib/modules")"'
 	echo '/dev/vda / ext4 defaults 0 0' >"$ROOT/etc/fstab"
-	sed -n 's,^ */dev/disk.* \(/mnt/shared vmfs .*\)fence=pr\(.*\),/srv/fstab.img \1fence=file\2,p' "$SRC/doc/libvirt.md" \
+	sed -n 's,^ */dev/disk.* \(/mnt/shared vmfs .*\)fence=pr\(.*\),/srv/fstab.img \1fence=file\2,p' \
+		"$SRC/doc/libvirt.md" \
 		>"$ROOT/job/fstab"
 	echo SHUTDOWN_TIMEOUT=5 >"$ROOT/etc/default/lunette-hostd"
 	mkdir -p "$ROOT/etc/systemd/network"
@@ -55,7 +59,8 @@ install_host()
 		WantedBy=multi-user.target
 	END
 	chroot "$ROOT" systemctl -q enable job systemd-networkd
-	chroot "$ROOT" systemctl -q mask serial-getty@ttyS0 corosync systemd-networkd-wait-online {apt-daily,apt-daily-upgrade,fstrim}.timer
+	chroot "$ROOT" systemctl -q mask serial-getty@ttyS0 corosync systemd-networkd-wait-online \
+		{apt-daily,apt-daily-upgrade,fstrim}.timer
 	mke2fs -qF -t ext4 -d "$ROOT" "$T/host.img" 6G
 }
 
@@ -63,7 +68,8 @@ mkdir -p "$JOB/scripts"
 if [ -z "${LUNETTE_DEBS:-}" ]; then
 	env -u MAKEFLAGS -u MAKELEVEL "$SRC/scripts/build-deb" "$T"
 fi
-cp "${LUNETTE_DEBS:-$T}"/lunette-{storage,hypervisor}_*.deb "$SRC"/tests/system/install/{in-kvm-host,kvm-migration}.sh "$JOB"
+cp "${LUNETTE_DEBS:-$T}"/lunette-{storage,hypervisor}_*.deb \
+	"$SRC"/tests/system/install/{in-kvm-host,kvm-migration}.sh "$JOB"
 cp "$SRC/scripts/cluster-lab.sh" "$JOB/scripts"
 prepare_guest
 install_host

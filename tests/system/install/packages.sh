@@ -18,6 +18,7 @@ fi
 cp guest/guest.img "$T/job/guest"
 cp "$SRC/scripts/main-job.sh" "$SRC/tests/system/install/in-chroot.sh" "$T/job"
 
-JOB=$T/job "$SRC/scripts/bootstrap-debian" /dev/null --variant=apt --include=e2fsprogs,systemd --dpkgopt=force-unsafe-io \
+JOB=$T/job "$SRC/scripts/bootstrap-debian" /dev/null --variant=apt --include=e2fsprogs,systemd \
+	--dpkgopt=force-unsafe-io \
 	--customize-hook='cp -a "$JOB" "$1/job" && cp -a /dev/fuse "$1/dev/" &&
 		env -i PATH=/usr/sbin:/usr/bin chroot "$1" /job/in-chroot.sh'

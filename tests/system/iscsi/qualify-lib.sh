@@ -11,7 +11,8 @@ need jq
 QUALIFY=$PWD/tools/vmfs-qualify
 truncate -s 24M "$IMG"
 
-# start_hosts SECONDS URL...: one host for each URL.  Returns when all ask for the fault; sets HOSTS to their process IDs.
+# start_hosts SECONDS URL...: one host for each URL.
+# Returns when all ask for the fault; sets HOSTS to their process IDs.
 start_hosts()
 {
 	local url i
@@ -20,7 +21,8 @@ start_hosts()
 	for url in "${@:2}"; do
 		i=${#HOSTS[@]}
 		: >"$T/log-$i"
-		"$QUALIFY" --json --hosts $(($# - 1)) --duration "$1" --timeout 120 "$url" >"$T/report-$i" 2>"$T/log-$i" &
+		"$QUALIFY" --json --hosts $(($# - 1)) --duration "$1" --timeout 120 "$url" >"$T/report-$i" \
+			2>"$T/log-$i" &
 		HOSTS+=($!)
 	done
 	for i in "${!HOSTS[@]}"; do
@@ -34,7 +36,8 @@ start_hosts()
 # verdict STATUS TEXT: all hosts end with STATUS.  TEXT is the verdict, and the checks that did not pass.
 verdict()
 {
-	local summary='[.verdict, (.checks | map_values(.result) | to_entries[] | select(.value != "passed") | join("="))]'
+	local summary='[.verdict, (.checks | map_values(.result) | to_entries[] |
+		select(.value != "passed") | join("="))]'
 	local i rc
 
 	for i in "${!HOSTS[@]}"; do

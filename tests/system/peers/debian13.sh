@@ -1,6 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# The packages build on Debian 13, the base of Proxmox VE 9.  lunette-storage installs there alone, and serves its libvirt.
+# The packages build on Debian 13, the base of Proxmox VE 9.
+# lunette-storage installs there alone, and serves its libvirt.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
 need_fuse
@@ -22,7 +23,8 @@ inside()
 		DEBIAN_FRONTEND=noninteractive exec bash -ec "$2"' - "$ROOT" "$1"
 }
 
-mmdebstrap --quiet --mode=root --variant=apt --include=mount --aptopt='APT::Install-Recommends "false"' trixie "$ROOT" "$MIRROR"
+mmdebstrap --quiet --mode=root --variant=apt --include=mount --aptopt='APT::Install-Recommends "false"' trixie "$ROOT" \
+	"$MIRROR"
 printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$ROOT/usr/sbin/policy-rc.d"
 cp /etc/hosts "$ROOT/etc"
 [ ! -e ~/.npmrc ] || cp ~/.npmrc "$ROOT/root"

@@ -16,7 +16,8 @@ start_host()
 	printf 'host_uuid = "%s"\nauth_unix_rw = "none"\n' "$(</proc/sys/kernel/random/uuid)" >"$T/etc-$1/libvirtd.conf"
 	{
 		# What this test's machine may lack: systemd, cgroups and AppArmor.
-		printf '%s\n' 'stdio_handler = "file"' 'cgroup_controllers = []' 'security_driver = "none"' 'max_core = 0'
+		printf '%s\n' 'stdio_handler = "file"' 'cgroup_controllers = []' 'security_driver = "none"' \
+			'max_core = 0'
 		echo 'remember_owner = 0'
 		[ -n "$UNSAFE" ] || echo 'shared_filesystems = ["/mnt"]'
 	} >"$T/etc-$1/qemu.conf"
@@ -66,7 +67,8 @@ domain()
 	cat <<-END
 		<domain type='qemu'><name>$1</name><memory unit='MiB'>16</memory><os><type arch='x86_64'>hvm</type></os>
 		<devices><disk type='file'><driver name='qemu' type='$2' cache='none' io='native'/>
-		<source file='/mnt/$1.$2'/><target dev='vda' bus='virtio'/><iotune><total_iops_sec>3000</total_iops_sec></iotune></disk>
+		<source file='/mnt/$1.$2'/><target dev='vda' bus='virtio'/>
+		<iotune><total_iops_sec>3000</total_iops_sec></iotune></disk>
 		<serial type='file'><source path='/var/log/libvirt/$1.console'/></serial>
 		<controller type='usb' model='none'/><memballoon model='none'/></devices></domain>
 	END

@@ -87,7 +87,8 @@ for n in 1 2; do
 	await succeeds_on $n "test -b $LUN; test \$(multipath -ll | grep -c 'active ready') = 2"
 	box hv datastore add ds "$LUN" -o rw,shared,fence=pr
 done
-equal "$(for n in 1 2; do on $n 'cat /etc/{machine-id,iscsi/initiatorname.iscsi,ssh/*key.pub}'; done | sort -u | wc -l)" 6
+equal "$(for n in 1 2; do on $n 'cat /etc/{machine-id,iscsi/initiatorname.iscsi,ssh/*key.pub}'; done | sort -u |
+	wc -l)" 6
 
 step "a cluster"
 on 1 hv cluster create ds --address 192.0.2.1
@@ -101,7 +102,8 @@ step "a rolling update"
 on 1 "hv update baseline --bundle $DS/2.raucb; hv update remediate --no-wait"
 await succeeds_on 2 'hv update status | grep -E "^Remediation: *(idle|failed)"'
 box hv update status
-equal "$(box hv update status --json | jq -c '[.state, .run[].phase, .hosts[].system]')" '["idle","done","done","2","2"]'
+equal "$(box hv update status --json | jq -c '[.state, .run[].phase, .hosts[].system]')" \
+	'["idle","done","done","2","2"]'
 equal "$(box hv cluster status --json | jq -c '[.hosts[].maintenance]')" '[false,false]'
 for n in 1 2; do
 	equal "$(on $n hv events --json | jq '[.events[] | select(.type == "datastore.fenced")] | length')" 0

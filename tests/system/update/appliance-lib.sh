@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # shellcheck shell=bash
-# Runs appliances in QEMU.  The functions act on appliance number $BOX, which has SSH on port 222$BOX and HTTPS on 844$BOX.
+# Runs appliances in QEMU.
+# The functions act on appliance number $BOX, which has SSH on port 222$BOX and HTTPS on 844$BOX.
 # LUNETTE_APPLIANCE=DIR reuses the result of "appliance/build --version 1 --keys DIR/keys DIR".
 if [ -z "${LUNETTE_APPLIANCE:-}" ]; then
 	[ "$(id -u)" = 0 ] && PATH=$PATH:/usr/sbin hash rauc mksquashfs mmdebstrap dh ssh curl istgt || exit 77
@@ -80,7 +81,8 @@ start_qemu()
 	qemu-system-x86_64 -M q35 -m 2048 -nodefaults -vga std -display none -serial stdio -device virtio-rng \
 		-drive file="$T/disk$BOX.img",format=raw,if=none,id=medium,cache=unsafe \
 		-netdev "user,id=net,hostfwd=tcp:127.0.0.1:222$BOX-:22,hostfwd=tcp:127.0.0.1:844$BOX-:443" \
-		-device virtio-net,netdev=net,addr=9,romfile= -no-reboot "${HARDWARE[@]}" <>"$T/keyboard$BOX" >>"$T/serial$BOX" &
+		-device virtio-net,netdev=net,addr=9,romfile= -no-reboot "${HARDWARE[@]}" <>"$T/keyboard$BOX" \
+		>>"$T/serial$BOX" &
 	QEMU[BOX]=$!
 }
 

@@ -88,7 +88,8 @@ power_on -device qemu-xhci -device usb-storage,drive=medium,bootindex=0
 equal "$(box 'hostname; findmnt -no FSTYPE /; systemctl is-system-running --wait' | xargs)" 'first squashfs running'
 
 step "the console"
-fingerprint=$(openssl s_client -connect 127.0.0.1:8441 </dev/null 2>/dev/null | openssl x509 -noout -fingerprint -sha256)
+fingerprint=$(openssl s_client -connect 127.0.0.1:8441 </dev/null 2>/dev/null | openssl x509 -noout -fingerprint \
+	-sha256)
 await grep -aq "${fingerprint: -47}" "$SERIAL"
 await grep -aq https://10.0.2.15/ "$SERIAL"
 answer 'set the root password' ''
@@ -177,7 +178,8 @@ equal "$(box hv cluster status --json | jq '.hosts[0].maintenance')" false
 
 step "a version whose host daemon does not start"
 box 'echo TIMEOUT=20 >/etc/default/lunette-boot-check; mkdir /etc/systemd/system/lunette-hostd.service.d
-	printf "[Unit]\nConditionKernelCommandLine=rauc.slot=B\n" >/etc/systemd/system/lunette-hostd.service.d/test.conf'
+	printf "[Unit]\nConditionKernelCommandLine=rauc.slot=B\n" \
+		>/etc/systemd/system/lunette-hostd.service.d/test.conf'
 remediate 1 'fell back to version 2 instead of 1'
 runs 2
 box rm -r /etc/default/lunette-boot-check /etc/systemd/system/lunette-hostd.service.d

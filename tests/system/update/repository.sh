@@ -10,7 +10,8 @@ create_root()
 	echo "deb [trusted=yes] copy:$2 ./" >"$1/etc/apt/sources.list"
 }
 
-# use_root ROOT SCRATCH-DIRECTORY FILE: from now on, apt and dpkg work on ROOT, and "systemctl reboot" only creates FILE.
+# use_root ROOT SCRATCH-DIRECTORY FILE: from now on, apt and dpkg work on ROOT, and "systemctl
+# reboot" only creates FILE.
 use_root()
 {
 	mkdir "$2/bin"

@@ -50,7 +50,8 @@ echo "a patch that restarts the agent and needs a reboot"
 offer 2 'systemctl restart qemu-guest-agent; touch /run/reboot-required'
 equal "$(hv update guest scan --json debian | jq -r '.updates[] | "\(.name) \(.installed) \(.available)"')" 'demo 1 2'
 boot=$(boot_id)
-equal "$(hv update guest remediate --json debian "${HEALTH[@]}" | jq -c '[.compliance, .rebooted]')" '["compliant",true]'
+equal "$(hv update guest remediate --json debian "${HEALTH[@]}" | jq -c '[.compliance, .rebooted]')" \
+	'["compliant",true]'
 runs_version 2
 [ "$(boot_id)" != "$boot" ] || fail "the guest did not reboot"
 
