@@ -57,6 +57,7 @@ step_shell()
 		return 1
 	fi
 	git grep -lIE '^#!/bin/(ba)?sh|^# shellcheck shell=' | sort -u - <(git ls-files '*.sh' '*.bash') |
+		grep -vx tests/system/fsck-lib.sh | # of the first release
 		xargs -P "$JOBS" -n 20 shellcheck -x -S info -f gcc >"$OUT/shellcheck" 2>&1
 	# Of the notes, only SC2251 counts: set -e ignores "! command", so such a check cannot fail.
 	! grep -vP ': note: (?!.*SC2251)' "$OUT/shellcheck"

@@ -24,7 +24,7 @@ DEPS_DEB=(build-essential debhelper libaudit-dev lintian)
 # shellcheck disable=SC2034
 DEPS_APPLIANCE=(mmdebstrap squashfs-tools rauc grub-pc-bin grub-efi-amd64-bin mtools fdisk e2fsprogs openssl)
 DEPS_RUN+=(openssl)
-DEPS_CHECK+=(chromium python3-pyvmomi)
+DEPS_CHECK+=(chromium python3-pyvmomi strace)
 # Node.js from another source includes npm, and conflicts with Debian's package.
 command -v npm >/dev/null || DEPS_BUILD+=(npm)
 
