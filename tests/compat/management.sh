@@ -71,6 +71,10 @@ describe()
 }
 
 lab_cluster 1 >/dev/null
+operations=$(api operations | jq -er '.operations | keys[]')
+for operation in $operations; do
+	grep -qE "^\| [^|]*\`$operation\`" "$SRC/doc/api-results.md" || fail "doc/api-results.md lacks $operation"
+done
 describe | LC_ALL=C sort -u >"$LAB/interface"
 [ -z "${LUNETTE_GOLDEN_UPDATE:-}" ] || cp "$LAB/interface" "$GOLDEN"
 ! LC_ALL=C comm -23 "$GOLDEN" "$LAB/interface" | grep . || fail "the lines above are no longer true"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* ESXi's journal: a decoder only.  doc/esxi-compatibility.md has the layout and its source. */
+/* ESXi's journal: a decoder only.  doc/format/esxi-journal.md has the layout. */
 #ifndef LUNETTE_VMFS_FMT_ESXI_JOURNAL_H
 #define LUNETTE_VMFS_FMT_ESXI_JOURNAL_H
 
