@@ -803,6 +803,7 @@ struct snap_backup_params {
 	snap_found *anew;               /* why it's a full one though there are others: what it would need is damaged; may be NULL */
 	void *ctx;
 	const char *place;              /* tells machines of one name apart that have no UUIDs: "UUID:/vm/vm.vmx"; NULL: @vmx */
+	const char *owner;              /* the VM's ID; the caller vouches for earlier backups without one.  May be NULL */
 };
 struct snap_backup_result {
 	uint32_t id;
@@ -820,6 +821,7 @@ struct snap_backup_info {
 	size_t nleft_out;
 	const char *machine;
 	bool damaged;                   /* it has failed verification */
+	const char *place, *owner;      /* as in snap_backup_params; "": unknown */
 };
 /* In the order of their ids; @found returning false ends it.  Those that nothing is known of, since what says it is
  * damaged, are told to @damaged. */
