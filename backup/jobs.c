@@ -61,11 +61,12 @@ uint64_t backup_job_next(const json_t *job, const json_t *state, const char *key
 {
 	/* A start in the future is from a clock that was wrong. */
 	const uint64_t last = js_number(state, key) <= clock_wall_s() + 3600u ? js_number(state, key) : 0;
+	/* Release 0.1.0 stored no "since" with the default schedule. */
+	const uint64_t since = js_number(job, "since") ?: js_number(job, "created_us") / 1000000;
 	uint64_t next = 0;
 
 	if (js_flag(job, "enabled"))
-		(void)backup_schedule_next(js_string(job, "schedule") ?: "", max_u64(last, js_number(job, "since")),
-					   &next, NULL);
+		(void)backup_schedule_next(js_string(job, "schedule") ?: "", max_u64(last, since), &next, NULL);
 	return next;
 }
 
@@ -122,11 +123,11 @@ static int store_job(struct vm_call *c, json_t *jobs)
 	if (!adding && !job)
 		return err_set(c->err, ERR_NOT_FOUND, "there is no backup job \"%s\"; see 'hv backup job list'", name);
 	if (adding)
-		json_object_set_new(jobs, name,
-				    job = json_pack("{s:I, s:s, s:b, s:[], s:i, s:i}", "created_us",
-						    (json_int_t)clock_wall_us(), "schedule", "02:00", "enabled", true,
-						    "exclude", "keep", DEFAULT_KEEP, "verify_days",
-						    DEFAULT_VERIFY_DAYS));
+		json_object_set_new(
+			jobs, name,
+			job = json_pack("{s:I, s:I, s:s, s:b, s:[], s:i, s:i}", "since", (json_int_t)clock_wall_s(),
+					"created_us", (json_int_t)clock_wall_us(), "schedule", "02:00", "enabled", true,
+					"exclude", "keep", DEFAULT_KEEP, "verify_days", DEFAULT_VERIFY_DAYS));
 	return apply_changes(c, job);
 }
 

@@ -31,6 +31,17 @@ static const struct {
 	{ "02:30", "2026-10-25 00:30", "2026-10-26 01:30" }, /* and one that it repeats */
 };
 
+START_TEST(a_job_that_never_ran_waits_for_its_time)
+{
+	json_auto_t *job = json_pack("{s:b, s:s, s:I}", "enabled", true, "schedule", "02:00", "created_us",
+				     (json_int_t)1700000000000000);
+	const uint64_t next = backup_job_next(job, NULL, "started");
+
+	ck_assert_uint_gt(next, 1700000000);
+	ck_assert_uint_le(next, 1700000000 + 86400);
+}
+END_TEST
+
 START_TEST(the_next_time)
 {
 	uint64_t next;
@@ -80,6 +91,7 @@ int main(void)
 	Suite *s = suite_create("schedule");
 	TCase *t = suite_case(s, "schedule");
 
+	tcase_add_test(t, a_job_that_never_ran_waits_for_its_time);
 	tcase_add_loop_test(t, the_next_time, 0, ARRAY_LEN(times));
 	tcase_add_loop_test(t, a_mistake_is_refused, 0, ARRAY_LEN(mistakes));
 	tcase_add_test(t, missed_and_failed_runs_are_due);
