@@ -134,10 +134,19 @@ static void drop_ended_sessions(struct vim_call *v)
 
 int do_login(struct vim_call *v)
 {
-	if (v->method->operation
-		    ? client_redeem(v->client, arg_text(v->args, "cloneTicket"), false)
-		    : client_login(v->client, arg_text(v->args, "userName"), arg_text(v->args, "password"), false))
+	int r;
+
+	if (v->method->operation)
+		r = client_redeem(v->client, arg_text(v->args, "cloneTicket"), false);
+	else
+		r = client_login(v->client, arg_text(v->args, "userName"), arg_text(v->args, "password"), false);
+	if (r)
 		return vim_fail(v, EMPTY("InvalidLogin"), "%s", v->client->err.msg);
+	if (js_is(v->client->identity, "role", "operator")) {
+		(void)client_command(v->client, "logout", NULL, NULL, NULL);
+		return err_set(&v->client->err, ERR_NOT_PERMITTED,
+			       "an operator cannot use the vSphere API; use the console or the JSON API");
+	}
 	drop_ended_sessions(v);
 	reply_cookie(v->request, SOAP_COOKIE, js_string(v->client->identity, "token"));
 	v->result = get_session(v, NULL);

@@ -85,6 +85,23 @@ class Accounts(Case):
         self.expect(403, call(granted, "status", vm="renamed"))
         self.expect(200, call(self.admin, "delete", vm="renamed"))
 
+    def test_operator_has_no_vsphere_api(self) -> None:
+        def log_in() -> Reply:
+            return soap({}, "Login", "SessionManager", "ha-sessionmgr",
+                        "<userName>olga</userName><password>long enough</password>")
+
+        def read_tasks(cookie: str) -> Reply:
+            return soap({"Cookie": cookie}, "Fetch", "TaskManager", "ha-taskmgr", "<prop>recentTask</prop>")
+
+        self.expect(200, call(self.admin, "user.add", name="olga", password="long enough"))
+        self.addCleanup(call, self.admin, "user.remove", name="olga")
+        earlier = log_in().headers["Set-Cookie"].split(";")[0]
+        self.expect(200, read_tasks(earlier))
+        self.expect(200, call(self.admin, "user.set", name="olga", role="operator", vms=["web"]))
+        self.expect(500, log_in(), "NoPermission")
+        for cookie in earlier, "vmware_soap_session=" + try_login("olga", "long enough").json["token"]:
+            self.expect(500, read_tasks(cookie), "an operator cannot use")
+
     def test_token(self) -> None:
         reader, writer = self.token("reader"), self.token("writer", role="admin")
         self.expect(200, call(reader, "list"))
