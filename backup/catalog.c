@@ -6,21 +6,12 @@
 
 struct listing {
 	struct vm_call *c;
-	const char *job, *set_name;
-	json_t *set;
+	const json_t *vms;
+	const char *job;
+	const struct backup_set *set;
 };
 
-/* A first backup that was interrupted at its very end has no description. */
-static json_t *read_set(const char *dir)
-{
-	json_t *set = NULL;
-	char path[PATH_MAX];
-
-	(void)vm_json_read(path_format(path, "%s/" BACKUP_SET_FILE, dir), BACKUP_VERSION, &set, NULL);
-	return set ?: json_pack("{s:o}", "name", js_utf8(path_basename(dir)));
-}
-
-int backup_locate(struct vm_call *c, char dir[PATH_MAX], uint32_t *id, json_t **set)
+int backup_locate(struct vm_call *c, char dir[PATH_MAX], uint32_t *id)
 {
 	const char *text = js_string(c->args, "backup");
 	char job_name[256], set_name[256], number[16], parent[PATH_MAX], path[PATH_MAX], extra;
@@ -38,27 +29,34 @@ int backup_locate(struct vm_call *c, char dir[PATH_MAX], uint32_t *id, json_t **
 	*id = (uint32_t)n;
 	if (access(path_format(path, "%s/B%04u.json", path_format(dir, "%s/%s", parent, set_name), *id), F_OK))
 		return err_set(c->err, ERR_NOT_FOUND, "there is no backup %s; see 'hv backup list'", text);
-	if (set)
-		*set = read_set(dir);
+
 	return 0;
 }
 
-static json_t *add_row(const struct listing *l, uint64_t id, uint64_t time)
+static json_t *add_row(const struct listing *l, uint64_t id, uint64_t time, const char *place)
 {
 	json_t *row = js_add(json_object_get(l->c->result, "backups"));
+	const struct backup_set *set = l->set;
+	const char *name = vm_name_of_uid(l->vms, set->owner) ?: js_string(set->description, "name");
 
-	json_object_set_new(row, "backup", json_sprintf("%s/%s/%u", l->job, l->set_name, (unsigned)id));
+	json_object_set_new(row, "backup", json_sprintf("%s/%s/%u", l->job, path_basename(set->dir), (unsigned)id));
 	js_str(row, "job", l->job);
-	json_object_set(row, "name", json_object_get(l->set, "name"));
+	js_str(row, "name", set->mixed || !name ? path_basename(set->dir) : name);
+	js_bool(row, "mixed", set->mixed);
+	if (*set->owner && !set->mixed)
+		js_str(row, "uid", set->owner);
+	if (place)
+		js_str(row, "vmx", place);
 	js_u64(row, "time", time);
-	if (js_number(l->set, "verified_time") >= time)
-		js_u64(row, "verified_time", js_number(l->set, "verified_time"));
+	if (js_number(set->description, "verified_time") >= time)
+		js_u64(row, "verified_time", js_number(set->description, "verified_time"));
 	return row;
 }
 
 static bool add_backup(void *ctx, const struct snap_backup_info *info)
 {
-	json_t *row = add_row(ctx, info->id, info->created_us / 1000000), *left_out = js_arr(row, "left_out");
+	json_t *row = add_row(ctx, info->id, info->created_us / 1000000, info->place),
+	       *left_out = js_arr(row, "left_out");
 
 	js_u64(row, "bytes", info->bytes);
 	js_bool(row, "full", !info->parent);
@@ -76,9 +74,45 @@ static void note_gap(void *ctx, const char *what)
 	js_bool(l->c->result, "incomplete", true);
 }
 
-static void list_job(struct listing *l, const json_t *job, const char *vmx)
+/* A name stands for the VM that is registered under it, or else for all former ones. */
+static bool is_wanted(const struct listing *l)
 {
+	const struct backup_set *set = l->set;
 	const char *wanted = js_string(l->c->args, "name");
+	const json_t *vm = json_object_get(l->vms, vm_registered_name(l->vms, wanted));
+
+	if (!wanted || strcmp(wanted, path_basename(set->dir)) == 0)
+		return true;
+	if (strcmp(js_string(vm, "uid") ?: wanted, set->owner) == 0)
+		return true;
+	if (!js_is(set->description, "name", wanted) || vm_name_of_uid(l->vms, set->owner))
+		return false;
+	if (vm)
+		vm_warn(l->c, "a former VM of this name has backups too; list them as %s", path_basename(set->dir));
+	return !vm;
+}
+
+static void list_set(struct listing l, const char *dir)
+{
+	BACKUP_SET_AUTO struct backup_set set = { 0 };
+	struct vm_call *c = l.c;
+
+	backup_set_read(c, l.vms, dir, &set);
+	l.set = &set;
+	if (!is_wanted(&l))
+		return;
+	if (set.mixed)
+		vm_warn(c, BACKUP_MIXED_TEXT, dir);
+	if (!js_flag(c->args, "latest")) {
+		if (snap_backup_list(c->store, dir, add_backup, note_gap, &l, c->err))
+			note_gap(&l, c->err->msg);
+	} else if (js_number(set.description, "id")) {
+		add_row(&l, js_number(set.description, "id"), js_number(set.description, "time"), NULL);
+	}
+}
+
+static void list_job(struct listing *l, const json_t *job)
+{
 	char parent[PATH_MAX], dir[PATH_MAX];
 	json_auto_t *names = NULL;
 	json_t *name;
@@ -88,34 +122,23 @@ static void list_job(struct listing *l, const json_t *job, const char *vmx)
 		note_gap(l, l->c->err->msg);
 	else
 		names = list_directory(parent);
-	json_array_foreach(names, i, name) {
-		json_auto_t *set = l->set = read_set(path_format(dir, "%s/%s", parent, json_string_value(name)));
-
-		l->set_name = json_string_value(name);
-		if (*l->set_name == '.' || (wanted && !js_is(set, "name", wanted) && !js_is(set, "vmx", vmx)))
-			continue;
-		if (!js_flag(l->c->args, "latest")) {
-			if (snap_backup_list(l->c->store, dir, add_backup, note_gap, l, l->c->err))
-				note_gap(l, l->c->err->msg);
-		} else if (js_number(set, "id")) {
-			add_row(l, js_number(set, "id"), js_number(set, "time"));
-		}
-	}
+	json_array_foreach(names, i, name)
+		if (*json_string_value(name) != '.')
+			list_set(*l, path_format(dir, "%s/%s", parent, json_string_value(name)));
 }
 
 static int op_list(struct vm_call *c)
 {
 	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION), *vms = host_state_member(c->env, "vms"),
 		    *only = NULL;
-	const char *vmx = js_string(json_object_get(vms, js_string(c->args, "name")), "vmx");
 	const int r = js_string(c->args, "job") ? backup_job_find(c, js_string(c->args, "job"), &only) : 0;
-	struct listing l = { .c = c };
+	struct listing l = { .c = c, .vms = vms };
 	json_t *job;
 
 	js_arr(c->result, "backups");
 	json_object_foreach(r ? NULL : jobs, l.job, job)
 		if (!only || js_is(only, "name", l.job))
-			list_job(&l, job, vmx ?: "");
+			list_job(&l, job);
 	return r;
 }
 
@@ -132,7 +155,7 @@ static int op_verify(struct vm_call *c)
 	char dir[PATH_MAX];
 	uint32_t id = 0;
 	const int r =
-		backup_locate(c, dir, &id, NULL)
+		backup_locate(c, dir, &id)
 			?: snap_backup_verify(c->store, dir, id, c->progress, keep_first, &first, &problems, c->err);
 
 	return r || !problems ? r : err_set(c->err, ERR_CORRUPT, "%s; the next backup is a full one", first.msg);
@@ -142,68 +165,88 @@ static int op_remove(struct vm_call *c)
 {
 	uint32_t id = 0;
 	const struct snap_backup_remove_params p = { .id = &id, .n = 1, .progress = c->progress };
-	json_auto_t *set = NULL;
+	BACKUP_SET_AUTO struct backup_set set = { 0 };
 	char dir[PATH_MAX];
 	uint64_t damaged;
-	const int r = backup_locate(c, dir, &id, &set);
+	const int r = backup_locate(c, dir, &id);
 
-	if (!r && id == js_number(set, "id"))
+	if (r)
+		return r;
+	backup_set_read(c, NULL, dir, &set);
+	if (id == js_number(set.description, "id"))
 		return err_set(
 			c->err, ERR_REFUSED,
 			"cannot remove the newest backup of a VM; take another first, or delete the directory %s", dir);
-	return r ?: snap_backup_remove(c->store, dir, &p, &damaged, c->err);
+	return snap_backup_remove(c->store, dir, &p, &damaged, c->err);
 }
 
-/* Returns the name of the registered VM that the backups in @dir are of, or NULL.  It must be readable. */
-static int find_original(struct vm_call *c, const json_t *vms, const char *dir, const char **found)
+/* A VM that is not on a datastore is registered only on its own host. */
+static bool is_registered(struct vm_call *c, const json_t *vms, const char *uid)
 {
-	char stem[PATH_MAX], set_name[PATH_MAX];
-	const char *name;
-	json_t *entry;
-	int r = 0;
+	if (vm_name_of_uid(vms, uid))
+		return true;
+	return *uid && !vm_run_anywhere(c, "peer.resolve", json_pack("{s:s}", "vm", uid), NULL);
+}
 
-	json_object_foreach((json_t *)vms, name, entry) {
-		const char *vmx = js_string(entry, "vmx") ?: "";
+static int restore_new(struct vm_call *c, const struct backup_set *set, json_t *args)
+{
+	MEM_AUTO char *folder = path_dirname(js_string(set->description, "vmx") ?: "/");
+	char home[PATH_MAX];
 
-		if (r || *found ||
-		    strncmp(vm_file(stem, path_basename(vmx), 0, "-"), path_basename(dir),
-			    strlen(path_basename(dir)) - 8) != 0)
-			continue;
-		r = vm_datastore_require(c->env, vmx, c->err);
-		if (r)
-			err_wrap(c->err, "cannot tell whether %s is the original; unregister it if it is lost", name);
-		else if (!backup_set_name(vmx, set_name, NULL) && strcmp(set_name, path_basename(dir)) == 0)
-			*found = name;
+	if (!js_string(args, "dir"))
+		js_str(args, "dir", path_beside(home, folder ?: "", "."));
+	return vm_run_step(c, "restore.new", json_incref(args));
+}
+
+static int restore_original(struct vm_call *c, const json_t *vms, const struct backup_set *set, json_t *args)
+{
+	const char *name = vm_name_of_uid(vms, set->owner) ?: js_string(set->description, "name");
+	json_auto_t *result = NULL;
+	int r;
+
+	if (set->mixed)
+		return err_set(c->err, ERR_REFUSED, "cannot replace a VM: " BACKUP_MIXED_TEXT, set->dir);
+	js_str(args, "name", name ?: path_basename(set->dir));
+	if (is_registered(c, vms, set->owner)) {
+		js_str(args, "vm", set->owner);
+		r = vm_run_anywhere(c, "restore.replace", json_incref(args), &result);
+		vm_merge_result(c, result);
+	} else if (json_object_get(vms, name)) {
+		r = err_set(
+			c->err, ERR_EXISTS,
+			"another VM is registered as \"%s\", and this backup is not of it; rename that VM, or restore under a new name",
+			name);
+	} else {
+		if (*set->owner)
+			js_str(args, "uid", set->owner);
+		r = restore_new(c, set, args);
 	}
+	if (!r && set->inferred)
+		backup_set_assign(c, set->dir, js_string(c->result, "uid") ?: set->owner);
 	return r;
 }
 
 static int op_restore(struct vm_call *c)
 {
-	json_auto_t *set = NULL, *vms = host_state_member(c->env, "vms"), *args = NULL;
-	const char *name = js_string(c->args, "name"), *original = NULL;
-	char dir[PATH_MAX], home[PATH_MAX];
+	json_auto_t *vms = host_state_member(c->env, "vms"), *args = NULL;
+	BACKUP_SET_AUTO struct backup_set set = { 0 };
+	const char *name = js_string(c->args, "name");
+	char dir[PATH_MAX];
 	uint32_t id = 0;
 	int r;
 
 	if (!name == !js_flag(c->args, "replace"))
 		return err_set(c->err, ERR_INVALID, "give either --name for a new VM, or --replace");
-	r = backup_locate(c, dir, &id, &set) ?: name ? 0 : find_original(c, vms, dir, &original);
+	r = backup_locate(c, dir, &id);
 	if (r)
 		return r;
-	args = json_pack("{s:s, s:I, s:s, s:s*}", "from", dir, "id", (json_int_t)id, "name", name ?: original ?: js_string(set, "name"),
-			 "dir", js_string(c->args, "dir"));
-	if (original) {
-		js_str(args, "vm", original);
-		return vm_run_step(c, "restore.replace", json_incref(args));
-	}
-	if (!js_string(args, "dir")) {
-		MEM_AUTO char *folder = path_dirname(js_string(set, "vmx") ?: "/");
-
-		js_str(args, "dir", path_beside(home, folder ?: "", "."));
-	}
-	js_bool(args, "new_identity", name != NULL);
-	return vm_run_step(c, "restore.new", json_incref(args));
+	backup_set_read(c, vms, dir, &set);
+	args = json_pack("{s:s, s:I, s:s*}", "from", dir, "id", (json_int_t)id, "dir", js_string(c->args, "dir"));
+	if (!name)
+		return restore_original(c, vms, &set, args);
+	js_str(args, "name", name);
+	js_bool(args, "new_identity", true);
+	return restore_new(c, &set, args);
 }
 
 static const struct vm_op operations[] = {

@@ -8,18 +8,10 @@
 struct copy {
 	struct vm_call *c;
 	const json_t *job;
-	char dir[PATH_MAX];
-	json_t *set; /* the contents of BACKUP_SET_FILE */
+	struct backup_set *set;
 	struct snap_backup_result result;
 	uint64_t begun_ns;
 };
-
-static int save_set(struct copy *k)
-{
-	char path[PATH_MAX];
-
-	return vm_json_write(path_format(path, "%s/" BACKUP_SET_FILE, k->dir), k->set, k->c->err);
-}
 
 static bool pace(void *ctx, const char *what, uint64_t done, uint64_t total, const char *unit)
 {
@@ -47,13 +39,14 @@ static void on_problem(void *ctx, const char *what)
 }
 
 /* Also after a cancellation. */
-static int delete_snapshot(struct vm_call *c, json_int_t id, struct err *err)
+static int delete_snapshot(const struct copy *k, json_int_t id, struct err *err)
 {
-	struct vm_call quiet = { .env = c->env, .err = err };
+	json_auto_t *vms = host_state_member(k->c->env, "vms");
+	const char *vm = vm_name_of_uid(vms, k->set->owner) ? k->set->owner : k->c->vmx;
+	struct vm_call quiet = { .env = k->c->env, .err = err };
 
 	return vm_run_anywhere(&quiet, "snapshot.delete",
-			       json_pack("{s:s, s:I, s:b, s:b}", "vm", js_string(c->args, "vm"), "id", id, "if_there",
-					 true, "wait", true),
+			       json_pack("{s:s, s:I, s:b, s:b}", "vm", vm, "id", id, "if_there", true, "wait", true),
 			       NULL);
 }
 
@@ -83,7 +76,8 @@ static int copy_snapshot(struct copy *k)
 	struct snap_backup_params p = { .from = c->store,
 					.vmx = c->vmx,
 					.to = c->store,
-					.dir = k->dir,
+					.dir = k->set->dir,
+					.owner = k->set->owner,
 					.progress = &paced,
 					.left_out = on_left_out,
 					.anew = on_problem,
@@ -102,14 +96,14 @@ static int copy_snapshot(struct copy *k)
 	json_array_extend(json_object_get(c->result, "warnings"), json_object_get(taken, "warnings"));
 	p.uid = (uint32_t)js_number(taken, "id");
 	k->begun_ns = clock_boot_ns();
-	js_u64(k->set, "time", clock_wall_s());
+	js_u64(k->set->description, "time", clock_wall_s());
 	r = snap_backup(&p, &k->result, c->err);
 	if (!r) {
-		js_u64(k->set, "run", js_number(c->args, "run"));
-		js_u64(k->set, "id", k->result.id);
-		r = save_set(k);
+		js_u64(k->set->description, "run", js_number(c->args, "run"));
+		js_u64(k->set->description, "id", k->result.id);
+		r = backup_set_save(k->set, c->err);
 	}
-	if (delete_snapshot(c, p.uid, &err))
+	if (delete_snapshot(k, p.uid, &err))
 		vm_warn(c, "the backup's snapshot is deleted later: %s", err.msg);
 	return r;
 }
@@ -122,15 +116,15 @@ static int verify_if_due(struct copy *k)
 	uint64_t problems = 0;
 	int r;
 
-	if (!days || (clock_wall_s() - js_number(k->set, "verified_time")) / DAY_S < days)
+	if (!days || (clock_wall_s() - js_number(k->set->description, "verified_time")) / DAY_S < days)
 		return 0;
-	r = snap_backup_verify(c->store, k->dir, 0, c->progress, on_problem, k, &problems, c->err);
+	r = snap_backup_verify(c->store, k->set->dir, 0, c->progress, on_problem, k, &problems, c->err);
 	if (r)
 		return r;
-	js_u64(k->set, "verified_time", clock_wall_s());
+	js_u64(k->set->description, "verified_time", clock_wall_s());
 	if (!problems)
-		return save_set(k);
-	hostd_event(hostd_of(c), "backup.damaged", c->vmx, "verification has found damaged backups in %s", k->dir);
+		return backup_set_save(k->set, c->err);
+	hostd_event(hostd_of(c), "backup.damaged", c->vmx, "verification has found damaged backups in %s", k->set->dir);
 	return copy_snapshot(k);
 }
 
@@ -148,7 +142,7 @@ static int prune(struct copy *k)
 						     .problem = on_problem,
 						     .ctx = k };
 	uint64_t damaged;
-	const int r = snap_backup_remove(k->c->store, k->dir, &p, &damaged, k->c->err);
+	const int r = snap_backup_remove(k->c->store, k->set->dir, &p, &damaged, k->c->err);
 
 	if (r == -EBUSY) {
 		vm_warn(k->c, "old backups are removed next time, because they are being read");
@@ -159,46 +153,35 @@ static int prune(struct copy *k)
 	return r;
 }
 
-static int open_set(struct copy *k, char name[PATH_MAX], struct hv_lock **lock)
-{
-	struct vm_call *c = k->c;
-	char parent[PATH_MAX], path[PATH_MAX];
-	int r = backup_target_open(c->env, k->job, parent, c->err) ?: backup_set_name(c->vmx, name, c->err);
-
-	r = r ?: vm_make_private_dir(parent, c->err) ?: vm_make_private_dir(path_format(k->dir, "%s/%s", parent, name), c->err);
-	r = r ?: hv_lock_take(path_format(path, "%s/" BACKUP_SET_FILE, k->dir), lock, c->err);
-	if (r)
-		return r == -EBUSY ? err_set(c->err, ERR_BUSY, "the job is already backing up this VM; wait for that")
-				   : r;
-	if (vm_json_read(path, BACKUP_VERSION, &k->set, NULL))
-		k->set = json_pack("{s:i}", "version", BACKUP_VERSION);
-	js_str(k->set, "name", js_string(c->args, "vm"));
-	js_str(k->set, "vmx", c->vmx);
-	return 0;
-}
-
 static int op_copy(struct vm_call *c)
 {
-	struct copy k = { .c = c, .job = json_object_get(c->args, "job") };
-	LOCK_AUTO struct hv_lock *lock = NULL;
-	char name[PATH_MAX];
-	int r = open_set(&k, name, &lock);
+	BACKUP_SET_AUTO struct backup_set set = { 0 };
+	struct copy k = { .c = c, .job = json_object_get(c->args, "job"), .set = &set };
+	char parent[PATH_MAX];
+	int r = backup_target_open(c->env, k.job, parent, c->err);
 
 	js_arr(c->result, "warnings");
-	if (!r && js_number(k.set, "run") != js_number(c->args, "run"))
+	if (!r)
+		r = vm_make_private_dir(parent, c->err);
+	if (!r)
+		r = backup_set_open(c, parent, &set);
+	if (!r && js_number(set.description, "run") != js_number(c->args, "run"))
 		r = copy_snapshot(&k);
-	r = r ?: verify_if_due(&k) ?: prune(&k);
-	if (!r) {
-		json_object_set_new(
-			c->result, "backup",
-			json_sprintf("%s/%s/%u", js_string(k.job, "name"), name, (unsigned)js_number(k.set, "id")));
-		js_str(c->result, "vmx", c->vmx);
-		js_u64(c->result, "time", js_number(k.set, "time"));
-		js_bool(c->result, "full", k.result.full);
-		js_u64(c->result, "read_bytes", k.result.read_bytes);
-	}
-	json_decref(k.set);
-	return r;
+	if (!r)
+		r = verify_if_due(&k);
+	if (!r)
+		r = prune(&k);
+	if (r)
+		return r;
+	json_object_set_new(c->result, "backup",
+			    json_sprintf("%s/%s/%u", js_string(k.job, "name"), path_basename(set.dir),
+					 (unsigned)js_number(set.description, "id")));
+	js_str(c->result, "uid", set.owner);
+	js_str(c->result, "vmx", c->vmx);
+	js_u64(c->result, "time", js_number(set.description, "time"));
+	js_bool(c->result, "full", k.result.full);
+	js_u64(c->result, "read_bytes", k.result.read_bytes);
+	return 0;
 }
 
 static const struct vm_op operations[] = {

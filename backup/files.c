@@ -28,7 +28,7 @@ static int start_helper(struct vm_call *c, struct view *v)
 		program ?: "", v->dir, plugin, prefix, hv_kvm_probe(&(struct err){ 0 }) ? "tcg" : "kvm", NULL
 	};
 	uint32_t id = 0;
-	const int r = backup_locate(c, set, &id, NULL);
+	const int r = backup_locate(c, set, &id);
 
 	if (r)
 		return r;

@@ -79,7 +79,7 @@ static int check_names(struct vm_call *c)
 	if (js_flag(c->args, "all") && json_object_get(c->args, "vms"))
 		return err_set(c->err, ERR_INVALID, "give either --all or --vms");
 	json_array_foreach(json_object_get(c->args, "vms"), i, item)
-		if (!strpbrk(json_string_value(item), "*?") && !json_object_get(vms, json_string_value(item)))
+		if (!strpbrk(json_string_value(item), "*?") && !vm_registered_name(vms, json_string_value(item)))
 			return err_set(c->err, ERR_NOT_FOUND, "no VM is registered as \"%s\"; see 'hv list'",
 				       json_string_value(item));
 	return 0;
@@ -135,10 +135,13 @@ static int store_job(struct vm_call *c, json_t *jobs)
 static int op_store(struct vm_call *c)
 {
 	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION), *trial = json_deep_copy(jobs);
+	json_auto_t *vms = host_state_member(c->env, "vms");
 	json_t *changes = json_deep_copy(c->args);
 	int r;
 
 	json_object_set_new(c->result, "job", changes);
+	json_object_set_new(changes, "vms", vm_registered_names(vms, json_object_get(c->args, "vms")));
+	json_object_set_new(changes, "exclude", vm_registered_names(vms, json_object_get(c->args, "exclude")));
 	if (js_flag(changes, "all"))
 		json_object_set_new(changes, "vms", json_pack("[s]", "*"));
 	json_object_del(changes, "all");
@@ -189,50 +192,6 @@ static int op_list(struct vm_call *c)
 	return 0;
 }
 
-/* A renamed VM is recognized by its path. */
-static void add_results(json_t *rows, const json_t *names, const char *job, const json_t *state)
-{
-	const char *name;
-	json_t *result;
-
-	json_object_foreach(json_object_get(state, "vms"), name, result) {
-		json_t *row = json_object_get(rows, js_string(names, js_string(result, "vmx") ?: "") ?: name);
-
-		if (js_number(result, "time") > js_number(row, "time")) {
-			json_object_set(row, "time", json_object_get(result, "time"));
-			json_object_set(row, "backup", json_object_get(result, "backup"));
-		}
-		if (js_string(result, "error"))
-			json_object_set_new(row, "error", json_sprintf("%s: %s", job, js_string(result, "error")));
-	}
-}
-
-static int op_status(struct vm_call *c)
-{
-	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION), *vms = host_state_member(c->env, "vms"),
-		    *document = NULL;
-	json_auto_t *rows = json_object(), *names = json_object();
-	const int r = json_object_size(jobs) ? cluster_document_read(CLUSTER_BACKUP_DOCUMENT, &document, c->err) : 0;
-	json_t *list = js_arr(c->result, "vms"), *entry, *item;
-	const char *name;
-	size_t i;
-
-	json_object_foreach(vms, name, entry) {
-		json_object_set_new(rows, name, json_pack("{s:s, s:[]}", "name", name, "jobs"));
-		js_str(names, js_string(entry, "vmx") ?: "", name);
-		json_array_append(list, json_object_get(rows, name));
-	}
-	json_object_foreach(jobs, name, entry) {
-		json_auto_t *selected = backup_job_select(c->env, entry);
-
-		json_array_foreach(selected, i, item)
-			json_array_append_new(json_object_get(json_object_get(rows, json_string_value(item)), "jobs"),
-					      json_string(name));
-		add_results(rows, names, name, backup_job_state(document, entry));
-	}
-	return r;
-}
-
 #define JOB_NAME                                              \
 	{                                                     \
 		"name", VM_ARG_TEXT, VM_ARG_MAIN, "JOB", NULL \
@@ -279,10 +238,5 @@ static const struct vm_op operations[] = {
 	  .output =
 		  "jobs: NAME=name SCHEDULE=schedule VMS=selected STATE=state LAST GOOD (UTC)=last_good_time NEXT (UTC)=next_time TARGET=target ERROR=error",
 	  .run = op_list },
-	{ .name = "backup.status",
-	  .summary = "show the last good backup of each VM",
-	  .flags = VM_OP_API,
-	  .output = "vms: VM=name JOBS=jobs LAST GOOD (UTC)=time BACKUP=backup ERROR=error",
-	  .run = op_status },
 };
 VM_REGISTER(operations)

@@ -31,8 +31,37 @@ int backup_schedule_next(const char *text, uint64_t after, uint64_t *next, struc
 int backup_target_prepare(struct vm_call *c, json_t *job);
 /* Checks that this host has the marked directory.  @dir receives the job's directory in it. */
 int backup_target_open(const struct vm_env *env, const json_t *job, char dir[PATH_MAX], struct err *err);
-/* The name of the set of the VM @vmx.  Renaming or moving the VM does not change it. */
-int backup_set_name(const char *vmx, char name[PATH_MAX], struct err *err);
+
+/* ---- set.c.  @vms is the inventory. ---- */
+
+struct backup_set {
+	char dir[PATH_MAX];
+	json_t *description;	 /* the contents of BACKUP_SET_FILE */
+	char owner[VM_UID_TEXT]; /* "": no known VM */
+	bool inferred;		 /* the owner is not recorded in the set */
+	bool mixed;		 /* it seems to hold two VMs, so it is neither continued nor pruned */
+	struct hv_lock *vm_lock, *lock;
+};
+#define BACKUP_MIXED_TEXT "%s seems to hold backups of more than one VM; restore them as new VMs to see which is which"
+
+void backup_set_read(struct vm_call *c, const json_t *vms, const char *dir, struct backup_set *set);
+/* Finds or creates the set of c->vmx in the job's directory @parent, and locks it. */
+int backup_set_open(struct vm_call *c, const char *parent, struct backup_set *set);
+/* Records that all its backups are of set->owner. */
+int backup_set_save(struct backup_set *set, struct err *err);
+/* Gives a set without an owner to the VM @uid, if the target can be written. */
+void backup_set_assign(struct vm_call *c, const char *dir, const char *uid);
+void backup_set_close(struct backup_set *set);
+#define BACKUP_SET_AUTO __attribute__((cleanup(backup_set_close)))
+
+/* ---- set_owner.c ---- */
+
+/* The directory name under which release 0.1.0 looks for the set.  A copy of the VM has the same. */
+char *backup_set_usual_name(const char *vmx, const struct dict *config, char name[PATH_MAX]);
+/* Completes set->owner and set->mixed from the backups themselves. */
+void backup_set_examine(struct vm_call *c, const json_t *vms, struct backup_set *set);
+/* Was the newest backup in @dir taken of another path than @vmx? */
+bool backup_set_ends_with_other(struct vm_call *c, const char *dir, const char *vmx);
 
 /* ---- jobs.c ---- */
 
@@ -53,7 +82,7 @@ int backup_run_lock(const struct vm_env *env, const json_t *job, struct hv_lock 
 
 /* ---- catalog.c ---- */
 
-/* Resolves the argument "backup", JOB/SET/ID.  *@set (may be NULL) receives the set's description. */
-int backup_locate(struct vm_call *c, char dir[PATH_MAX], uint32_t *id, json_t **set);
+/* Resolves the argument "backup", JOB/SET/ID.  */
+int backup_locate(struct vm_call *c, char dir[PATH_MAX], uint32_t *id);
 
 #endif

@@ -11,6 +11,7 @@
 struct run {
 	struct vm_call *c;
 	json_t *job, *vms;
+	const json_t *registered; /* at the start, so that a rename during the run does no harm */
 	uint64_t id;
 	size_t at, failures;
 	struct err first; /* of the failures */
@@ -62,15 +63,38 @@ static void forget_removed(const struct run *run, json_t *states, json_t *state)
 			json_object_del(states, name);
 }
 
+/* The results are stored by name, as release 0.1.0 expects.  They follow their VMs' IDs. */
+static void follow_renames(const struct run *run, json_t *results)
+{
+	json_auto_t *renamed = json_object();
+	const char *name;
+	json_t *result;
+	void *next;
+
+	json_object_foreach_safe(results, next, name, result) {
+		const char *now = vm_name_of_uid(run->registered, js_string(result, "uid"));
+
+		if (!now || strcmp(now, name) == 0)
+			continue;
+		if (!js_is(json_object_get(results, now), "uid", js_string(result, "uid")))
+			json_object_set(renamed, now, result);
+		json_object_del(results, name);
+	}
+	json_object_update(results, renamed);
+}
+
 static int edit_state(json_t *document, void *ctx, struct err *err)
 {
 	const struct run *run = ctx;
 	json_t *states = json_object_get(document, "jobs") ?: js_obj(document, "jobs");
 	json_t *state = backup_job_state(document, run->job) ?: js_obj(states, js_string(run->job, "name"));
 	json_t *vms = json_object_get(state, "vms") ?: js_obj(state, "vms");
-	json_t *entry = run->vm ? json_object_get(vms, run->vm) ?: js_obj(vms, run->vm) : state;
+	json_t *entry = state;
 
 	(void)err;
+	follow_renames(run, vms);
+	if (run->vm)
+		entry = json_object_get(vms, run->vm) ?: js_obj(vms, run->vm);
 	js_u64(state, "created_us", js_number(run->job, "created_us"));
 	json_object_del(entry, "error");
 	json_object_update(entry, run->changes);
@@ -102,10 +126,28 @@ static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, c
 			       json_array_size(run->vms) * 100, "");
 }
 
+/* A host of release 0.1.0 skips a copy of a VM, and answers with the backup of the original. */
+static int check_unidentified(const struct run *run, json_t *result, const char *uid, struct err *err)
+{
+	MEM_AUTO char *set = path_dirname(js_string(result, "backup") ?: "");
+	char dir[PATH_MAX];
+
+	path_format(dir, "%s/%s", js_string(run->job, "target"), set ?: "");
+	if (backup_set_ends_with_other(run->c, dir, js_string(result, "vmx") ?: ""))
+		return err_set(
+			err, ERR_REFUSED,
+			"its host takes it for another VM with the same UUID; upgrade that host, or migrate the VM");
+	if (uid)
+		js_str(result, "uid", uid);
+	return 0;
+}
+
 /* Each VM is a job of its own, so a datastore that stalls holds up only its VMs. */
 static int back_up(struct run *run, const char *name)
 {
-	json_auto_t *args = json_pack("{s:s, s:O, s:I}", "vm", name, "job", run->job, "run", (json_int_t)run->id),
+	const char *uid = js_string(json_object_get(run->registered, name), "uid");
+	json_auto_t *args = json_pack("{s:s, s:O, s:I}", "vm", uid ?: name, "job", run->job, "run",
+				      (json_int_t)run->id),
 		    *result = NULL;
 	struct vm_call *c = run->c;
 	struct err err;
@@ -114,12 +156,15 @@ static int back_up(struct run *run, const char *name)
 	int r = report(run, "start", 0, 0, "") ? 0 : err_set(&err, ERR_INTERRUPTED, "cancelled");
 
 	r = r ?: hostd_call(hostd_of(c), "backup", "backup.vm", args, &(struct progress){ report, run }, &result, &err);
+	if (!r && !js_string(result, "uid"))
+		r = check_unidentified(run, result, uid, &err);
 	if (r && !report(run, "end", 0, 0, ""))
 		return err_set(c->err, ERR_INTERRUPTED, "the backup was cancelled at %s", name);
 	json_array_foreach(json_object_get(result, "warnings"), i, warning)
 		vm_warn(c, "%s: %s", name, json_string_value(warning));
 	json_object_del(result, "warnings");
-	json_array_append(json_object_get(c->result, "backups"), result);
+	if (!r)
+		json_array_append(json_object_get(c->result, "backups"), result);
 	if (r && !run->failures++) {
 		run->first = err;
 		err_wrap(&run->first, "%s", name);
@@ -182,9 +227,10 @@ static int run_job(struct run *run, const json_t *state, bool is_new, const stru
 
 static int op_run(struct vm_call *c)
 {
-	json_auto_t *job = NULL, *vms = NULL, *document = NULL;
+	json_auto_t *job = NULL, *vms = NULL, *document = NULL, *registered = host_state_member(c->env, "vms");
+	json_auto_t *given = vm_registered_names(registered, json_object_get(c->args, "vms"));
 	LOCK_AUTO struct hv_lock *lock = NULL;
-	struct run run = { .c = c, .id = clock_wall_us() };
+	struct run run = { .c = c, .registered = registered, .id = clock_wall_us() };
 	enum backup_need need;
 	struct err trouble;
 	int r = backup_job_find(c, js_string(c->args, "name"), &job);
@@ -193,7 +239,7 @@ static int op_run(struct vm_call *c)
 		return r;
 	js_arr(c->result, "backups");
 	run.job = job;
-	run.vms = json_object_get(c->args, "vms");
+	run.vms = given;
 	if (json_array_size(run.vms))
 		return back_up_all(&run);
 	run.vms = vms = backup_job_select(c->env, job);

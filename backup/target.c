@@ -129,18 +129,6 @@ int backup_target_open(const struct vm_env *env, const json_t *job, char dir[PAT
 	return r;
 }
 
-int backup_set_name(const char *vmx, char name[PATH_MAX], struct err *err)
-{
-	DICT_AUTO struct dict *config = NULL;
-	const int r = hv_dict_read(vmx, &config, err);
-	char stem[PATH_MAX];
-
-	if (!r)
-		path_format(name, "%s-%08x", vm_file(stem, path_basename(vmx), 0, ""),
-			    (unsigned)vm_path_hash(dict_get(config, "uuid.bios") ?: vmx));
-	return r;
-}
-
 static int op_check(struct vm_call *c)
 {
 	char dir[PATH_MAX];

@@ -82,6 +82,7 @@ void monitor_check_certificate(json_t *found)
 static void add_incident(json_t *incidents, const json_t *event)
 {
 	static const char *const types[][3] = { { "backup.damaged", "backup-damaged", "" },
+						{ "backup.mixed", "backup-mixed", "" },
 						{ "ha.failed", "ha-failed", "HA cannot restart the VM: " },
 						{ "ha.restart", "ha-restart", "HA is " },
 						{ "vm.crashed", "vm-crashed", "the VM has ended unexpectedly: " },

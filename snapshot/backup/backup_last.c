@@ -64,7 +64,9 @@ static int check_machine(const struct repo *repo, struct snap_store *from, const
 		known = known || (*a && *b);
 		other = other || (*a && *b && strcasecmp(a, b) != 0);
 	}
-	if (*was && *place && !other)
+	if (*js_text(m, "owner"))
+		other = *js_text(old, "owner") && strcmp(js_text(m, "owner"), js_text(old, "owner")) != 0;
+	else if (*was && *place && !other)
 		other = known ? is_copy(from, m, was, place) : !may_be_same(was, place);
 	return other ? err_set(err, ERR_REFUSED, "%s has backups of another VM, %s (%s); use a separate directory for %s",
 			       repo->dir, js_text(old, "machine"), *was ? was : "?", *place ? place : js_text(m, "machine")) : 0;

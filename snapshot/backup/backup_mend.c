@@ -199,7 +199,7 @@ static int remake_disk(struct remake *k, const char *name, struct err *err)
 /* Of which machine, and when: as its neighbours say. */
 static int begin_manifest(struct remake *k, struct err *err)
 {
-	static const char *const same[] = { "machine", "place", "vc.uuid", "uuid.bios" };
+	static const char *const same[] = { "machine", "place", "owner", "vc.uuid", "uuid.bios" };
 	uint64_t when = clock_wall_us();
 	json_t *next = NULL;
 

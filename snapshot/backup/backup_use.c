@@ -47,6 +47,7 @@ int snap_backup_list(struct snap_store *s, const char *dir,
 			.id = repo.id[i], .parent = (uint32_t)js_num(m, "parent"),
 			.created_us = js_num(m, "created_us"), .machine = js_text(m, "machine"),
 			.ndisks = json_array_size(json_object_get(m, "disks")),
+			.place = js_text(m, "place"), .owner = js_text(m, "owner"),
 			.left_out = without, .nleft_out = n, .damaged = backup_is_damaged(&repo, repo.id[i]),
 		};
 		json_array_foreach(json_object_get(m, "disks"), k, d)

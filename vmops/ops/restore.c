@@ -76,8 +76,20 @@ static int op_new(struct vm_call *c)
 {
 	const char *name = js_string(c->args, "name");
 	char parent[PATH_MAX], folder[PATH_MAX], vmx[PATH_MAX];
+	int r = vm_check_new_name(c, name);
 
-	return vm_check_new_name(c, name) ?: vm_resolve_dir(c, js_string(c->args, "dir"), parent) ?: restore_into(c, parent, js_flag(c->args, "new_identity") ? name : free_folder(folder, parent, name), vmx) ?: vm_register_new(c, vmx, name);
+	if (!r)
+		r = vm_resolve_dir(c, js_string(c->args, "dir"), parent);
+	if (!r)
+		r = restore_into(c, parent, js_flag(c->args, "new_identity") ? name : free_folder(folder, parent, name),
+				 vmx);
+	if (r)
+		return r;
+	r = vm_run_step(c, "register",
+			json_pack("{s:s, s:s, s:s*}", "vm", vmx, "name", name, "uid", js_string(c->args, "uid")));
+	if (r)
+		err_wrap(c->err, "%s was created, but not registered", vmx);
+	return r;
 }
 
 /* The restored VM gets a directory of its own, and takes over the inventory entry as after a move.  The original's
@@ -114,7 +126,7 @@ static int op_replace(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "restore.new",
 	  .args = VM_ARGS(SOURCE, VM_ARG("dir", VM_ARG_DIRECTORY, VM_ARG_REQUIRED | VM_ARG_WRITTEN),
-			  VM_ARG("new_identity", VM_ARG_FLAG, 0)),
+			  VM_ARG("new_identity", VM_ARG_FLAG, 0), VM_ARG("uid", VM_ARG_TEXT, 0)),
 	  .flags = VM_OP_CHANGES,
 	  .run = op_new },
 	{ .name = "restore.replace",

@@ -1,0 +1,219 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* A set is the directory with one job's backups of one VM.  It belongs to the VM's ID, whatever its own name is. */
+#include <sys/stat.h>
+
+#include "backup/private.h"
+
+static char *description_path(char path[PATH_MAX], const char *dir)
+{
+	return path_format(path, "%s/" BACKUP_SET_FILE, dir);
+}
+
+/* A host of release 0.1.0 that adds a backup changes "id", but not "owned_id". */
+void backup_set_read(struct vm_call *c, const json_t *vms, const char *dir, struct backup_set *set)
+{
+	json_t *description = NULL;
+	char path[PATH_MAX];
+
+	if (vm_json_read(description_path(path, dir), BACKUP_VERSION, &description, NULL))
+		description = json_pack("{s:i, s:o}", "version", BACKUP_VERSION, "name", js_utf8(path_basename(dir)));
+	path_format(set->dir, "%s", dir);
+	set->description = description;
+	set->mixed = js_flag(description, "mixed");
+	if (vm_uid_is_valid(js_string(description, "uid")))
+		memcpy(set->owner, js_string(description, "uid"), VM_UID_TEXT);
+	if (!*set->owner || js_number(description, "owned_id") != js_number(description, "id"))
+		backup_set_examine(c, vms, set);
+}
+
+int backup_set_save(struct backup_set *set, struct err *err)
+{
+	char path[PATH_MAX];
+
+	js_str(set->description, "uid", set->owner);
+	js_u64(set->description, "owned_id", js_number(set->description, "id"));
+	js_bool(set->description, "mixed", set->mixed);
+	return vm_json_write(description_path(path, set->dir), set->description, err);
+}
+
+void backup_set_close(struct backup_set *set)
+{
+	json_decref(set->description);
+	hv_lock_release(set->lock);
+	hv_lock_release(set->vm_lock);
+}
+
+void backup_set_assign(struct vm_call *c, const char *dir, const char *uid)
+{
+	BACKUP_SET_AUTO struct backup_set set = { 0 };
+	char path[PATH_MAX];
+
+	if (!vm_uid_is_valid(uid) || hv_lock_take(description_path(path, dir), &set.lock, NULL))
+		return;
+	backup_set_read(c, NULL, dir, &set);
+	if (*set.owner)
+		return;
+	memcpy(set.owner, uid, VM_UID_TEXT);
+	(void)backup_set_save(&set, NULL);
+}
+
+/* ---- the set of a VM ---- */
+
+struct search {
+	struct vm_call *c;
+	const char *parent, *name, *uid;
+	json_t *vms;
+	char usual[PATH_MAX]; /* from backup_set_usual_name() */
+	char found[PATH_MAX];
+};
+
+static int take_lock(const char *path, struct hv_lock **lock, struct err *err)
+{
+	const int r = hv_lock_take(path, lock, err);
+
+	if (r == -EBUSY)
+		return err_set(err, ERR_BUSY, "the job is already backing up this VM; wait for that");
+	return r;
+}
+
+static bool is_own(const struct search *s, const struct backup_set *set)
+{
+	return !set->mixed && strcmp(set->owner, s->uid) == 0;
+}
+
+/* A VM keeps the name of its .vmx, so the other sets need not be read. */
+static int find_set(struct search *s)
+{
+	json_auto_t *names = list_directory(s->parent);
+	const size_t stem = (size_t)(strrchr(s->usual, '-') - s->usual) + 1;
+	char dir[PATH_MAX];
+	json_t *item;
+	size_t i;
+
+	if (!names)
+		return err_sys(s->c->err, errno, "cannot read %s", s->parent);
+	json_array_foreach(names, i, item) {
+		BACKUP_SET_AUTO struct backup_set set = { 0 };
+		const char *name = json_string_value(item);
+
+		if (strncmp(name, s->usual, stem) != 0)
+			continue;
+		backup_set_read(s->c, s->vms, path_format(dir, "%s/%s", s->parent, name), &set);
+		if (is_own(s, &set) && (!set.inferred || strcmp(name, s->usual) == 0)) {
+			path_format(s->found, "%s", dir);
+			break;
+		}
+	}
+	return 0;
+}
+
+/* Says why the VM does not continue the set that release 0.1.0 would have used for it. */
+static void report_usual_set(const struct search *s)
+{
+	BACKUP_SET_AUTO struct backup_set set = { 0 };
+	struct vm_call *c = s->c;
+	char dir[PATH_MAX], text[PATH_MAX];
+	const char *other;
+
+	backup_set_read(c, s->vms, path_format(dir, "%s/%s", s->parent, s->usual), &set);
+	other = vm_name_of_uid(s->vms, set.owner);
+	if (set.mixed) {
+		path_format(text, BACKUP_MIXED_TEXT, dir);
+		(void)backup_set_save(&set, NULL);
+	} else if (other && js_string(json_object_get(s->vms, s->name), "upgraded_vmx") &&
+		   !js_flag(set.description, "created_for_uid")) {
+		path_format(
+			text,
+			"%s was shared by two VMs, and holds only the backups of %s; do not restore this VM from it",
+			dir, other);
+	} else {
+		if (!other && js_number(set.description, "id"))
+			vm_warn(c,
+				"%s is kept, because it is of a VM that is not registered; delete it when you no longer need it",
+				dir);
+		return;
+	}
+	vm_warn(c, "%s", text);
+	hostd_event(hostd_of(c), "backup.mixed", c->vmx, "%s", text);
+}
+
+/* The usual name is preferred, so that a host of release 0.1.0 continues the same set. */
+static int create_set(struct search *s)
+{
+	const int stem = (int)(strrchr(s->usual, '-') - s->usual);
+	unsigned number = (unsigned)vm_path_hash(s->uid);
+
+	if (!access(path_format(s->found, "%s/%s", s->parent, s->usual), F_OK))
+		report_usual_set(s);
+	while (mkdir(s->found, 0700)) {
+		if (errno != EEXIST)
+			return err_sys(s->c->err, errno, "cannot create %s", s->found);
+		path_format(s->found, "%s/%.*s-%08x", s->parent, stem, s->usual, number++);
+	}
+	return hv_sync_parent(s->found, s->c->err);
+}
+
+/* A VM that is not registered has no ID, and is known by its path and UUID. */
+static void identify_vm(struct search *s)
+{
+	const char *vmx = s->c->vmx;
+	char seed[PATH_MAX], uid[VM_UID_TEXT];
+
+	s->name = vm_name_of_vmx(s->vms, vmx);
+	if (!s->name) {
+		s->name = vmx;
+		vm_uid_derive(path_format(seed, "%s %llx", s->usual, vm_path_hash(vmx)), uid);
+		json_object_set_new_nocheck(s->vms, vmx, json_pack("{s:o, s:s}", "vmx", js_utf8(vmx), "uid", uid));
+	}
+	s->uid = js_string(json_object_get(s->vms, s->name), "uid");
+}
+
+static int enter_set(const struct search *s, bool is_new, struct backup_set *set)
+{
+	struct vm_call *c = s->c;
+	char path[PATH_MAX];
+	const int r = take_lock(description_path(path, s->found), &set->lock, c->err);
+
+	if (r)
+		return r;
+	backup_set_read(c, s->vms, s->found, set);
+	if (is_new && !*set->owner) {
+		memcpy(set->owner, s->uid, VM_UID_TEXT);
+		js_bool(set->description, "created_for_uid", true);
+	}
+	if (!is_own(s, set))
+		return err_set(c->err, ERR_BUSY, "another VM was just backed up to %s; try again", set->dir);
+	js_str(set->description, "name", s->name);
+	js_str(set->description, "vmx", c->vmx);
+	return js_is(set->description, "uid", s->uid) ? 0 : backup_set_save(set, c->err);
+}
+
+int backup_set_open(struct vm_call *c, const char *parent, struct backup_set *set)
+{
+	json_auto_t *vms = host_state_member(c->env, "vms") ?: json_object();
+	struct search s = { .c = c, .parent = parent, .vms = vms };
+	DICT_AUTO struct dict *config = NULL;
+	char path[PATH_MAX];
+	int r = hv_dict_read(c->vmx, &config, c->err);
+
+	if (r)
+		return r;
+	backup_set_usual_name(c->vmx, config, s.usual);
+	identify_vm(&s);
+	r = take_lock(path_format(path, "%s/.%s", parent, s.uid), &set->vm_lock, c->err);
+	if (!r)
+		r = find_set(&s);
+	if (r)
+		return r;
+	if (*s.found)
+		return enter_set(&s, false, set);
+	r = create_set(&s);
+	if (!r)
+		r = enter_set(&s, true, set);
+	if (r) {
+		hv_lock_release(set->lock);
+		set->lock = NULL;
+		(void)rmdir(s.found);
+	}
+	return r;
+}
