@@ -92,24 +92,43 @@ static int op_new(struct vm_call *c)
 	return r;
 }
 
+static int refuse_running(struct vm_call *c)
+{
+	return err_set(c->err, ERR_BUSY, "cannot replace %s: the VM is running; power it off first", c->vmx);
+}
+
+static int restore_successor(struct vm_call *c, char vmx[PATH_MAX])
+{
+	char parent[PATH_MAX], folder[PATH_MAX], stem[PATH_MAX];
+	const int r = vm_resolve_dir(c, js_string(c->args, "dir"), parent);
+
+	if (r)
+		return r;
+	free_folder(folder, parent, vm_file(stem, path_basename(c->vmx), 0, ""));
+	return restore_into(c, parent, folder, vmx);
+}
+
 /* The restored VM gets a directory of its own, and takes over the inventory entry as after a move.  The original's
  * files stay, because they can hold data that is in no backup, and linked clones may need them. */
-static int op_replace(struct vm_call *c)
+static int op_over_files(struct vm_call *c)
 {
 	GUARD_AUTO struct vm_guard guard = { 0 };
-	char parent[PATH_MAX], folder[PATH_MAX], vmx[PATH_MAX], kept[PATH_MAX];
+	char vmx[PATH_MAX], kept[PATH_MAX];
 	int r = vm_guard_take(c, &guard);
 
 	if (!r && guard.sv)
-		r = err_set(c->err, ERR_BUSY, "cannot replace %s: the VM is running; power it off first", c->vmx);
-	r = r ?: vm_resolve_dir(c, js_string(c->args, "dir") ?: path_beside(folder, c->vmx, ".."), parent);
-	r = r ?: restore_into(c, parent, free_folder(folder, parent, vm_file(kept, path_basename(c->vmx), 0, "")), vmx);
+		r = refuse_running(c);
+	if (!r)
+		r = restore_successor(c, vmx);
 	if (r)
 		return r;
 	r = vm_announce_move(c, vmx);
 	if (!r && rename(c->vmx, path_format(kept, "%s" REPLACED_SUFFIX, c->vmx)))
 		r = err_sys(c->err, errno, "cannot rename %s", c->vmx);
-	r = r ?: hv_sync_parent(kept, c->err) ?: vm_complete_move(c, vmx);
+	if (!r)
+		r = hv_sync_parent(kept, c->err);
+	if (!r)
+		r = vm_complete_move(c, vmx);
 	if (r) {
 		err_wrap(c->err, "%s was restored, but has not replaced the VM", vmx);
 		return r;
@@ -119,20 +138,101 @@ static int op_replace(struct vm_call *c)
 	return 0;
 }
 
+/* Without the VM's datastore there is no lock to ask. */
+static int check_no_host_is_isolated(struct vm_call *c)
+{
+	json_auto_t *status = NULL;
+	json_t *host;
+	size_t i;
+	const int r = vm_run(c->env, "cluster.status", NULL, NULL, &status, c->err);
+
+	json_array_foreach(json_object_get(status, "hosts"), i, host) {
+		if (js_is(host, "state", "isolated"))
+			return err_set(
+				c->err, ERR_REFUSED,
+				"cannot replace the VM: host %s may still run it; reconnect that host, or power it off",
+				js_string(host, "name"));
+		if (js_is(host, "state", "offline"))
+			vm_warn(c, "make sure that host %s does not run the original", js_string(host, "name"));
+	}
+	return r;
+}
+
+/* Only the inventory entry is left of the original. */
+static int op_over_entry(struct vm_call *c)
+{
+	GUARD_AUTO struct vm_guard guard = { 0 };
+	json_auto_t *vms = NULL;
+	char vmx[PATH_MAX], folder[PATH_MAX];
+	int r;
+
+	if (js_flag(c->args, "unavailable") || access(path_beside(folder, c->vmx, "."), F_OK))
+		r = check_no_host_is_isolated(c);
+	else
+		r = vm_guard_take(c, &guard);
+	if (!r)
+		r = restore_successor(c, vmx);
+	if (r)
+		return r;
+	r = inventory_update(c, vmx);
+	vms = host_state_member(c->env, "vms");
+	if (!r && !vm_name_of_vmx(vms, vmx))
+		r = err_set(c->err, ERR_STALE, "another command has replaced or unregistered it; delete this copy");
+	if (r) {
+		err_wrap(c->err, "%s was restored, but has not replaced the VM", vmx);
+		return r;
+	}
+	(void)vm_publish(c);
+	if (strcmp(vmx, c->vmx) != 0)
+		vm_warn(c, "what is left of %s is no longer registered; do not start it", c->vmx);
+	return 0;
+}
+
+static int op_replace(struct vm_call *c)
+{
+	json_auto_t *args = json_deep_copy(c->args);
+	MEM_AUTO char *folder = path_dirname(c->vmx);
+	const bool unavailable = vm_datastore_check(c->env, c->vmx, NULL);
+	char parent[PATH_MAX];
+
+	if (vm_is_supervised(c->env, c->vmx))
+		return refuse_running(c);
+	if (!js_string(args, "dir")) {
+		js_str(args, "dir", path_beside(parent, folder ?: "", "."));
+		if (unavailable || access(parent, F_OK))
+			return err_set(
+				c->err, ERR_GONE,
+				"cannot restore the VM: its datastore is unavailable; choose another with --dir");
+	}
+	if (!unavailable && !access(c->vmx, F_OK))
+		return vm_run_step(c, "restore.over-files", json_incref(args));
+	js_bool(args, "unavailable", unavailable);
+	return vm_run_step(c, "restore.over-entry", json_incref(args));
+}
+
+#define DESTINATION VM_ARG("dir", VM_ARG_DIRECTORY, VM_ARG_REQUIRED | VM_ARG_WRITTEN)
 #define SOURCE                                                                                      \
 	VM_ARG("from", VM_ARG_PATH, VM_ARG_REQUIRED), VM_ARG("id", VM_ARG_NUMBER, VM_ARG_REQUIRED), \
 		VM_ARG("name", VM_ARG_TEXT, VM_ARG_REQUIRED)
 
 static const struct vm_op operations[] = {
 	{ .name = "restore.new",
-	  .args = VM_ARGS(SOURCE, VM_ARG("dir", VM_ARG_DIRECTORY, VM_ARG_REQUIRED | VM_ARG_WRITTEN),
-			  VM_ARG("new_identity", VM_ARG_FLAG, 0), VM_ARG("uid", VM_ARG_TEXT, 0)),
+	  .args = VM_ARGS(SOURCE, DESTINATION, VM_ARG("new_identity", VM_ARG_FLAG, 0), VM_ARG("uid", VM_ARG_TEXT, 0)),
 	  .flags = VM_OP_CHANGES,
 	  .run = op_new },
 	{ .name = "restore.replace",
 	  .args = VM_ARGS(VM_TARGET, SOURCE, VM_ARG("dir", VM_ARG_DIRECTORY, VM_ARG_WRITTEN)),
+	  .flags = VM_OP_CHANGES | VM_OP_OFFLINE,
+	  .run = op_replace,
+	  .recover = vm_recover_creation },
+	{ .name = "restore.over-files",
+	  .args = VM_ARGS(VM_TARGET, SOURCE, DESTINATION),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES,
 	  .lock = VM_LOCK_VM,
-	  .run = op_replace },
+	  .run = op_over_files },
+	{ .name = "restore.over-entry",
+	  .args = VM_ARGS(VM_TARGET, SOURCE, DESTINATION, VM_ARG("unavailable", VM_ARG_FLAG, 0)),
+	  .flags = VM_OP_CHANGES | VM_OP_OFFLINE,
+	  .run = op_over_entry },
 };
 VM_REGISTER(operations)
