@@ -18,6 +18,13 @@ static json_t *known_owner(const char *vmx, bool *active)
 	return json_string(owner);
 }
 
+static bool is_on_usable_datastore(const char *vmx)
+{
+	json_auto_t *survey = vm_datastore_survey(cluster_state.env, vmx);
+
+	return vm_datastore_of(survey, vmx) && !vm_datastore_error(survey, vmx, NULL);
+}
+
 /* Without @thorough, a VM that has just started on another host is taken for one that is off. */
 static json_t *host_of_file(const char *vmx, bool thorough)
 {
@@ -30,7 +37,7 @@ static json_t *host_of_file(const char *vmx, bool thorough)
 		if (active && json_equal(owner, hint))
 			return json_incref(owner);
 	}
-	if (!hint && !thorough && !vm_datastore_check(cluster_state.env, vmx, NULL))
+	if (!hint && !thorough && is_on_usable_datastore(vmx))
 		return NULL;
 	reports_refresh(NULL);
 	reports = reports_live();
@@ -186,6 +193,19 @@ static bool may_be_elsewhere(const struct vm_op *op, int r, const json_t *result
 	       (js_is(result, "state", "on") && !js_number(result, "supervisor_pid"));
 }
 
+/* This host has looked for a file of another host's datastore. */
+static int explain_missing_file(const json_t *args, struct err *err)
+{
+	json_auto_t *member = shared_get(&cluster_state.member);
+	const json_t *vms = config_part(member, "vms");
+	const char *name = vm_registered_name(vms, js_string(args, "vm"));
+	const char *vmx = js_string(json_object_get(vms, name), "vmx");
+
+	if (!vmx || is_on_usable_datastore(vmx))
+		return -ENOENT;
+	return err_set(err, ERR_GONE, "no host that is online has the datastore of %s; see 'hv cluster status'", name);
+}
+
 int route_operation(const struct vm_env *env, const struct vm_op *op, const json_t *args,
 		    const struct progress *progress, json_t **result, struct err *err)
 {
@@ -202,6 +222,8 @@ int route_operation(const struct vm_env *env, const struct vm_op *op, const json
 		shared_set(&out, NULL);
 		r = run_at(json_string_value(host), op, args, progress, &out, err);
 	}
+	if (r == -ENOENT && !host && (op->host == VM_HOST_OWNER || op->host == VM_HOST_PLACED))
+		return explain_missing_file(args, err);
 	if (!r && result)
 		*result = json_incref(out);
 	return r;

@@ -156,10 +156,63 @@ int check_disk_files(struct channel *c, const char *path)
 	return check_files(c, json_pack("{s:s}", "path", path));
 }
 
+static bool has_datastore_of(const json_t *report, const char *path)
+{
+	json_t *mountpoint;
+	size_t i;
+
+	json_array_foreach(json_object_get(report, "datastores"), i, mountpoint)
+		if (below(path, json_string_value(mountpoint) ?: ""))
+			return true;
+	return false;
+}
+
+static int check_files_on(struct channel *c, const json_t *report, json_t *args)
+{
+	const char *host = js_string(report, "name");
+	json_auto_t *result = NULL;
+	const int r =
+		query(c, "host.call",
+		      json_pack("{s:s, s:s, s:O}", "host", host, "operation", "files", "arguments", args), &result);
+	json_t *file;
+	size_t i;
+
+	json_array_foreach(json_object_get(result, "files"), i, file)
+		if (!has_datastore_of(report, json_string_value(file) ?: ""))
+			return err_set(&c->err, ERR_REFUSED,
+				       "%s is not on a datastore of host %s; move it to one, or use hv on the host",
+				       json_string_value(file), host);
+	return r;
+}
+
+/* The operation goes to a host that has the VM's datastore, so the check must go there too. */
+static int check_files_elsewhere(struct channel *c, const char *vmx, json_t *args)
+{
+	json_auto_t *status = NULL;
+	const int r = query(c, "cluster.status", NULL, &status);
+	json_t *report;
+	size_t i;
+
+	if (r)
+		return r;
+	json_array_foreach(json_object_get(status, "hosts"), i, report)
+		if (has_datastore_of(report, vmx))
+			return check_files_on(c, report, args);
+	return err_set(&c->err, ERR_GONE, "no host that is online has the VM's datastore; check the cluster's hosts");
+}
+
 int check_vm_files(struct channel *c, const char *vm, json_t *settings)
 {
-	const int r = check_files(c, json_pack("{s:s, s:O*}", "vm", vm, "settings", settings));
+	json_auto_t *args = json_pack("{s:s, s:O*}", "vm", vm, "settings", settings);
+	json_auto_t *state = host_state_current(hostd_env(c->h));
+	const json_t *vms = json_object_get(state, "vms");
+	const char *name = vm_registered_name(vms, vm), *vmx = js_string(json_object_get(vms, name), "vmx"), *relative;
+	int r;
 
+	if (vmx && json_object_get(json_object_get(state, "cluster_vms"), name) &&
+	    !js_is(datastore_of(c, vmx, &relative), "state", "online"))
+		return check_files_elsewhere(c, vmx, args);
+	r = check_files(c, json_incref(args));
 	/* A VM that only another host knows is on no datastore, so no client can have uploaded its .vmx. */
 	return r == -ENOENT && settings ? 0 : r;
 }
