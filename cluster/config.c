@@ -5,6 +5,7 @@
 #include "cluster/private.h"
 
 #define LOCK_TIMEOUT_S 120u
+#define SAVE_INTERVAL_S 5u
 
 /* Orders changes of cluster_state.member and its file. */
 static pthread_mutex_t member_mutex = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
@@ -45,12 +46,11 @@ static void complete_uids(json_t *config)
 int member_set(json_t *given, struct err *err)
 {
 	json_auto_t *member = json_deep_copy(given);
-	char path[PATH_MAX];
 	int r;
 
 	complete_uids(json_object_get(member, "config"));
 	pthread_mutex_lock(&member_mutex);
-	r = vm_json_write(local_path(path, "member.json"), member, err);
+	r = vm_state_file_write(cluster_state.env, VM_CLUSTER_FILE, member, err);
 	if (!r) {
 		shared_set(&cluster_state.member, json_incref(member));
 		r = inventory_apply(err);
@@ -59,26 +59,49 @@ int member_set(json_t *given, struct err *err)
 	return r;
 }
 
-/* Saving makes the IDs permanent that were derived when the settings were read. */
-static int save_uids(struct vm_call *c, json_t *state)
+static int change_nothing(struct vm_call *c, json_t *state)
 {
-	(void)c;
-	return json_object_size(json_object_get(state, "vms")) ? 0 : 1;
+	(void)c, (void)state;
+	return 0;
+}
+
+static void save_host_state(void)
+{
+	(void)host_state_edit(&(struct vm_call){ .env = cluster_state.env }, change_nothing);
+}
+
+/* Repeats the writes that a full system disk has refused. */
+static void save_unsaved(void)
+{
+	static uint64_t due_ns;
+
+	pthread_mutex_lock(&member_mutex);
+	if (clock_boot_ns() >= due_ns) {
+		json_auto_t *member = shared_get(&cluster_state.member);
+
+		due_ns = clock_boot_ns() + SAVE_INTERVAL_S * NS_PER_S;
+		if (member && vm_state_file_is_unsaved(cluster_state.env, VM_CLUSTER_FILE))
+			(void)member_set(member, NULL);
+		if (vm_state_file_is_unsaved(cluster_state.env, VM_HOST_FILE))
+			save_host_state();
+	}
+	pthread_mutex_unlock(&member_mutex);
 }
 
 int member_resume(struct err *err)
 {
 	json_auto_t *member = NULL;
 	char path[PATH_MAX], fingerprint[DIGEST_TEXT];
-	int r = vm_json_read(local_path(path, "member.json"), CLUSTER_VERSION, &member, err);
+	int r = vm_state_file_read(cluster_state.env, VM_CLUSTER_FILE, CLUSTER_VERSION, &member, err);
 	const json_t *self = json_object_get(config_part(member, "hosts"), js_string(member, "host"));
 
-	(void)host_state_edit(&(struct vm_call){ .env = cluster_state.env }, save_uids);
+	save_host_state(); /* makes the IDs permanent that are derived when it is read */
 	if (r)
 		return r == -ENOENT ? 0 : r;
 	if (!self || !js_string(member, "dir"))
 		return err_set(err, ERR_CORRUPT,
-			       "%s is incomplete; restore it, or remove it and join the cluster again", path);
+			       "%s is incomplete; restore it, or remove it and join the cluster again",
+			       local_path(path, "member.json"));
 	r = member_set(member, err);
 	if (!r)
 		r = tls_identity(fingerprint, err);
@@ -97,7 +120,7 @@ void member_clear(bool keep_vms)
 	shared_set(&cluster_state.member, NULL);
 	shared_set(&cluster_state.reports, NULL);
 	inventory_leave(member, keep_vms);
-	(void)unlink(local_path(path, "member.json"));
+	vm_state_file_remove(cluster_state.env, VM_CLUSTER_FILE);
 	(void)unlink(local_path(path, "authkey"));
 	(void)peer_listen(NULL, false, NULL);
 	pthread_mutex_unlock(&member_mutex);
@@ -180,6 +203,7 @@ void config_catch_up(void)
 	const char *name;
 	json_t *report;
 
+	save_unsaved();
 	json_object_foreach(reports, name, report) {
 		json_auto_t *member = shared_get(&cluster_state.member), *config = NULL;
 
@@ -253,7 +277,7 @@ int config_open(const json_t *member, const struct progress *progress, struct hv
 	return 0;
 }
 
-/* A host that misses this catches up within seconds. */
+/* A host that misses this catches up within seconds, or the alarm "host-outdated" is raised. */
 int config_distribute(const json_t *member, json_t *config, struct err *err)
 {
 	json_decref(peer_ask_all("peer.config",
@@ -273,8 +297,16 @@ static int edit_locked(struct vm_call *c, const json_t *member, int (*edit)(stru
 int config_edit(struct vm_call *c, bool quorum, int (*edit)(struct vm_call *c, json_t *config))
 {
 	json_auto_t *member = NULL, *config = NULL;
+	int r = member_require(quorum, &member, c->err);
 
-	return member_require(quorum, &member, c->err) ?: edit_locked(c, member, edit, &config) ?: config_distribute(member, config, c->err);
+	if (!r)
+		r = edit_locked(c, member, edit, &config);
+	if (r)
+		return r;
+	r = config_distribute(member, config, c->err);
+	if (r)
+		err_wrap(c->err, "the cluster has the change, but this host cannot apply it");
+	return r;
 }
 
 int config_reload(struct err *err)

@@ -85,19 +85,31 @@ static void check_clocks(struct vm_call *c)
 		"%s", *source ? source : "unknown");
 }
 
+static void check_system_disk(struct vm_call *c)
+{
+	struct vm_state_disk disk;
+
+	if (!vm_state_disk_examine(c->env, VM_STATE_DISK_PERCENT, &disk))
+		return;
+	vm_finding(c, disk.failing ? VM_VERDICT_ERROR : warn_unless(!disk.low), "system disk",
+		   "free space on it, and check that it is writable", "%s has %llu MiB free%s", c->env->state_dir,
+		   (unsigned long long)(disk.free_bytes >> 20), disk.failing ? "; settings cannot be saved" : "");
+}
+
 static int op_check(struct vm_call *c)
 {
 	check_kvm(c);
 	check_huge_pages(c);
 	check_cgroups(c);
 	check_clocks(c);
+	check_system_disk(c);
 	vm_check_luns(c);
 	return 0;
 }
 
 static const struct vm_op operations[] = {
 	{ .name = "host.check",
-	  .summary = "report on KVM, memory, cgroups, clocks and LUNs\n\n"
+	  .summary = "report on KVM, memory, cgroups, clocks, disks and LUNs\n\n"
 		     "Examines the LUNs of the mounted datastores, and DEVICE.  Writes only to the LUN of --spare.",
 	  .args = VM_ARGS({ "device", VM_ARG_DEVICE, VM_ARG_OPERAND, "DEVICE", NULL },
 			  { "spare", VM_ARG_DEVICE, 0, "DEVICE", "try ATS, reservations and UNMAP on this blank LUN" }),

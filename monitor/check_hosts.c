@@ -31,6 +31,44 @@ static void check_host(json_t *found, const json_t *host)
 				: "the host does not answer; check its power and its network");
 }
 
+/* A report can be a second old, so it is compared with the newest generation of the check before. */
+static void check_generations(json_t *found)
+{
+	static uint64_t newest;
+	json_auto_t *reports = vm_is_clustered(monitor.env) ? cluster_reports() : NULL;
+	const uint64_t expected = newest;
+	const char *name;
+	json_t *report;
+
+	js_obj(found, "host-outdated");
+	newest = 0;
+	json_object_foreach(reports, name, report) {
+		newest = max_u64(newest, js_number(report, "generation"));
+		if (js_number(report, "generation") < expected)
+			monitor_report(found, "host-outdated", name,
+				       "the host lacks changes to the cluster's VMs, accounts or settings; "
+				       "check its system disk and its events");
+	}
+}
+
+void monitor_check_system_disk(json_t *found)
+{
+	json_auto_t *host = NULL;
+	struct vm_state_disk disk;
+	json_t *condition;
+
+	if (!vm_state_disk_examine(monitor.env, (unsigned)monitor_threshold("system-disk"), &disk))
+		return;
+	js_obj(found, "system-disk");
+	if (!disk.low && !disk.failing)
+		return;
+	host = vm_host_capacity();
+	condition = monitor_report(
+		found, "system-disk", js_string(host, "name"), "the system disk is %u%% full%s", disk.used_percent,
+		disk.failing ? ", and settings cannot be saved; free space, or repair it" : "; free space on it");
+	js_bool(condition, "critical", disk.failing);
+}
+
 void monitor_check_hosts(json_t *found)
 {
 	json_auto_t *status = vm_is_clustered(monitor.env)
@@ -45,6 +83,7 @@ void monitor_check_hosts(json_t *found)
 	json_array_foreach(json_object_get(status, "hosts"), i, host)
 		if (!js_flag(host, "local"))
 			check_host(found, host);
+	check_generations(found);
 }
 
 /* It asks all hosts, so only the notifier does it. */

@@ -94,7 +94,7 @@ char *monitor_vm_name(const char *vmx, char name[PATH_MAX]);
 typedef void monitor_check(json_t *found);
 monitor_check monitor_check_datastores, monitor_check_space, monitor_check_commitment, monitor_check_paused,
 	monitor_check_snapshots, monitor_check_backups, monitor_check_hosts, monitor_check_capacity,
-	monitor_check_certificate, monitor_check_events, monitor_check_delivery;
+	monitor_check_certificate, monitor_check_events, monitor_check_delivery, monitor_check_system_disk;
 
 /* ---- alarms.c ---- */
 

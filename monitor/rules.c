@@ -22,9 +22,12 @@ static const struct monitor_type types[] = {
 	{ "ha-restart", "HA has restarted a VM", MONITOR_INCIDENT, false, 0, 0, 0, NULL },
 	{ "host-down", "a host of the cluster does not answer", MONITOR_SHARED, true, 10, 0, 0, NULL },
 	{ "host-fenced", "a host was fenced from a datastore", MONITOR_INCIDENT, true, 0, 0, 0, NULL },
+	{ "host-outdated", "a host does not follow the cluster's settings", MONITOR_SHARED, true, 10, 0, 0, NULL },
 	{ "notification-failed", "alarms cannot be sent to a target", MONITOR_SHARED, false, 60, 0, 0, NULL },
 	{ "path-lost", "a datastore has lost one of its paths", MONITOR_LOCAL, false, 6, 0, 0, NULL },
 	{ "snapshot-old", "a VM has an old snapshot", MONITOR_SHARED, false, 0, 7, 3650, "days" },
+	{ "system-disk", "a host's system disk is nearly full, or cannot be written", MONITOR_LOCAL, false, 0,
+	  VM_STATE_DISK_PERCENT, 100, "percent" },
 	{ "vm-crashed", "a VM has ended unexpectedly", MONITOR_INCIDENT, true, 0, 0, 0, NULL },
 	{ "vm-paused", "a VM is paused by a fault, or its guest has panicked", MONITOR_LOCAL, true, 4, 0, 0, NULL },
 };

@@ -25,10 +25,7 @@ int host_state_read(const struct vm_env *env, json_t **out, struct err *err)
 {
 	static const char *const sections[] = { "vms", "networks", "datastores" };
 	json_auto_t *state = NULL;
-	char path[PATH_MAX];
-	const int r = env->state_dir ? vm_json_read(path_format(path, "%s/host.json", env->state_dir), STATE_VERSION,
-						    &state, err)
-				     : -ENOENT;
+	const int r = env->state_dir ? vm_state_file_read(env, VM_HOST_FILE, STATE_VERSION, &state, err) : -ENOENT;
 
 	if (r && r != -ENOENT)
 		return r;
@@ -37,8 +34,8 @@ int host_state_read(const struct vm_env *env, json_t **out, struct err *err)
 	for (size_t i = 0; i < ARRAY_LEN(sections); i++)
 		if (!json_is_object(json_object_get(state, sections[i]) ?: js_obj(state, sections[i])))
 			return err_set(err, ERR_CORRUPT,
-				       "cannot read %s: \"%s\" is not an object; correct or restore the file", path,
-				       sections[i]);
+				       "cannot read %s/%s: \"%s\" is not an object; correct or restore the file",
+				       env->state_dir, VM_HOST_FILE, sections[i]);
 	vm_uid_complete(json_object_get(state, "vms"), NULL);
 	*out = json_incref(state);
 	return 0;
@@ -57,9 +54,7 @@ json_t *host_state_current(const struct vm_env *env)
 	static json_t *state;
 	static struct stat parsed;
 	static int kept = -1;
-	char path[PATH_MAX];
-	FD_AUTO int fd =
-		env->state_dir ? open(path_format(path, "%s/host.json", env->state_dir), O_RDONLY | O_CLOEXEC) : -1;
+	FD_AUTO int fd = env->state_dir ? vm_state_file_open(env, VM_HOST_FILE) : -1;
 	struct stat now;
 	json_t *current;
 
@@ -90,7 +85,6 @@ json_t *host_state_member(const struct vm_env *env, const char *key)
 int host_state_edit(struct vm_call *c, int (*edit)(struct vm_call *c, json_t *state))
 {
 	json_auto_t *state = NULL;
-	char path[PATH_MAX], *text;
 	FD_AUTO int lock = -1;
 	int r = vm_make_private_dir(c->env->state_dir, c->err);
 
@@ -99,14 +93,13 @@ int host_state_edit(struct vm_call *c, int (*edit)(struct vm_call *c, json_t *st
 	lock = open(c->env->state_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (lock < 0 || flock(lock, LOCK_EX))
 		return err_sys(c->err, errno, "cannot lock %s", c->env->state_dir);
-	r = host_state_read(c->env, &state, c->err) ?: edit(c, state);
-	if (r)
-		return r;
-	text = json_dumps(state, JSON_INDENT(1) | JSON_SORT_KEYS);
-	path_format(path, "%s/host.json", c->env->state_dir);
-	r = text ? hv_replace_file(path, text, strlen(text), 0600, path, c->err)
-		 : err_set(c->err, ERR_INVALID, "cannot save %s: a name is not valid UTF-8", path);
-	free(text);
+	r = host_state_read(c->env, &state, c->err);
+	if (!r)
+		r = edit(c, state);
+	if (!r)
+		r = vm_state_file_write(c->env, VM_HOST_FILE, state, c->err);
+	if (!r && c->result && vm_state_file_is_unsaved(c->env, VM_HOST_FILE))
+		vm_warn(c, "the host cannot save its settings; free space on its system disk before it reboots");
 	return r;
 }
 

@@ -14,6 +14,7 @@
 #include "vmops/hv_disks.h"
 #include "vmops/identity.h"
 #include "vmops/op.h"
+#include "vmops/state_file.h"
 #include "vmops/util.h"
 
 /* In the control directory: the host daemon's socket, and a link to its state directory. */
