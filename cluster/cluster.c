@@ -67,6 +67,7 @@ int cluster_start(struct hostd *h, struct err *err)
 						 .receive = route_receive,
 						 .publish = inventory_publish_result,
 						 .rename = inventory_rename_shared,
+						 .fetch_vms = remote_vms_fetch,
 						 .complete_list = list_complete,
 						 .shared_read = document_shared_read,
 						 .shared_edit = document_shared_edit,
@@ -74,8 +75,9 @@ int cluster_start(struct hostd *h, struct err *err)
 						 .is_mixed = is_mixed,
 						 .is_current = is_current };
 	const struct thread_entry threads[] = {
-		THREAD_ENTRY(corosync_thread),	THREAD_ENTRY(report_thread), THREAD_ENTRY(coordinator_thread),
-		THREAD_ENTRY(resources_thread), THREAD_ENTRY(ha_thread),     THREAD_ENTRY(drs_thread),
+		THREAD_ENTRY(corosync_thread),	 THREAD_ENTRY(report_thread), THREAD_ENTRY(coordinator_thread),
+		THREAD_ENTRY(resources_thread),	 THREAD_ENTRY(ha_thread),     THREAD_ENTRY(drs_thread),
+		THREAD_ENTRY(remote_vms_thread),
 	};
 	int r;
 

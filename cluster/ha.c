@@ -1,19 +1,16 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * High Availability.  The coordinator restarts a protected VM that is wanted on and whose lock is free.  The reports
+ * High Availability.  The coordinator restarts a protected VM that is wanted on and whose lock is free.  The records
  * only spare it from reading the locks of VMs that are known to run.  The HA thread itself never waits: each check and
  * each restart has a thread of its own, and their number is limited for each datastore.
  */
 #include <stdio.h>
 
+#include "cluster/ha_policy.h"
 #include "cluster/private.h"
 
 #define TICK_US 250000
-#define FRESH_REPORT_S 4u
-#define IDLE_CHECK_S 3u /* for VMs that are off or have no host */
-#define FIRST_BACKOFF_S 5u
-#define MAX_BACKOFF_S 300u
-#define STABLE_S 600u	     /* a VM that has run this long starts with a new count */
+#define IDLE_CHECK_S 3u	     /* for VMs that are off or have no host */
 #define PRIORITY_CHECK_S 2u  /* how long a VM waits for the check of one with a higher priority, */
 #define PRIORITY_START_S 10u /* and for its restart */
 #define COLD_START_S 30u
@@ -24,14 +21,14 @@ enum ha_phase { HA_WATCHED, HA_CHECKING, HA_FAILED, HA_RESTARTING };
 struct ha_vm {
 	struct ha_vm *next;
 	int priority; /* 0: no longer protected */
-	uint64_t max_restarts, restarts;
+	struct ha_policy policy;
+	struct ha_history history;
 	enum ha_phase phase;
 	bool announced; /* the next attempt has its event already, because it found the VM locked */
 	bool suspect;	/* not known to run, nor to be off */
-	uint64_t check_at_ns, checked_ns, failed_ns, restarted_ns;
+	uint64_t checked_ns, failed_ns;
 	json_t *reader, *datastore; /* strings, for the thread that works on it */
 	json_t *requirements, *failed_hosts;
-	json_t *protection; /* its entry in the configuration */
 	char problem[ERR_MSG_MAX];
 	char vmx[];
 };
@@ -56,12 +53,12 @@ static void set_problem(struct ha_vm *vm, const char *problem)
 
 static void postpone(struct ha_vm *vm, uint64_t seconds)
 {
-	vm->check_at_ns = clock_boot_ns() + seconds * NS_PER_S;
+	vm->history.check_at_ns = clock_boot_ns() + seconds * NS_PER_S;
 }
 
 static void forget_history(struct ha_vm *vm)
 {
-	vm->restarts = 0;
+	vm->history.restarts = 0;
 	vm->announced = false;
 	*vm->problem = '\0';
 	json_object_clear(vm->failed_hosts);
@@ -114,9 +111,9 @@ static void *check(void *arg)
 	} else if (stopped || moved || !js_flag(found, "powered")) {
 		forget_history(vm);
 	} else if (vm->suspect) {
-		if (!vm->restarts)
+		if (!vm->history.restarts)
 			*vm->problem = '\0';
-	} else if (vm->restarts >= vm->max_restarts) {
+	} else if (vm->history.restarts >= vm->policy.max_restarts) {
 		set_problem(vm, "the restart limit is reached; see 'hv events', then use 'hv start'");
 	} else {
 		vm->phase = HA_FAILED;
@@ -142,12 +139,6 @@ static void wait_for_host(struct ha_vm *vm, struct err *why)
 	postpone(vm, strcmp(vm->problem, why->msg) == 0 ? IDLE_CHECK_S : 0);
 }
 
-static void count_restart(struct ha_vm *vm)
-{
-	vm->restarted_ns = clock_boot_ns();
-	postpone(vm, min_u64(FIRST_BACKOFF_S << min_u64(vm->restarts++, 16), MAX_BACKOFF_S));
-}
-
 static void *restart(void *arg)
 {
 	struct ha_vm *vm = arg;
@@ -160,7 +151,7 @@ static void *restart(void *arg)
 
 	pthread_mutex_lock(&mutex);
 	request.excluded = json_copy(vm->failed_hosts);
-	attempt = vm->restarts + 1;
+	attempt = vm->history.restarts + 1;
 	pthread_mutex_unlock(&mutex);
 	r = ledger_reserve(&request, &reservation, &err);
 	json_decref(request.excluded);
@@ -184,7 +175,7 @@ static void *restart(void *arg)
 	if (host)
 		vm->announced = !r && !js_flag(reply, "failed");
 	if (host && !vm->announced)
-		count_restart(vm);
+		ha_count_restart(&vm->history, clock_boot_ns());
 	vm->phase = HA_WATCHED;
 	count_thread(vm, -1);
 	pthread_mutex_unlock(&mutex);
@@ -200,9 +191,8 @@ static void *end_failed_guest(void *arg)
 	int r;
 
 	pthread_mutex_lock(&mutex);
-	args = json_pack("{s:s, s:b, s:I}", "vm", vm->vmx, "restart_on_panic",
-			 js_flag(vm->protection, "restart_on_panic"), "agent_timeout",
-			 (json_int_t)js_number(vm->protection, "agent_timeout"));
+	args = json_pack("{s:s, s:b, s:I}", "vm", vm->vmx, "restart_on_panic", vm->policy.monitoring.restart_on_panic,
+			 "agent_timeout", (json_int_t)vm->policy.monitoring.agent_timeout_s);
 	pthread_mutex_unlock(&mutex);
 	r = peer_call(json_string_value(vm->reader), "peer.end-failed", args, NULL, NULL, &err);
 	pthread_mutex_lock(&mutex);
@@ -226,16 +216,6 @@ static void launch(struct ha_vm *vm, enum ha_phase phase, void *(*run)(void *vm)
 	count_thread(vm, 1);
 }
 
-/* A VM that is only starting may still fail to. */
-static bool is_known_to_run(json_t *reports, const char *vmx)
-{
-	const json_t *report = json_object_get(reports, report_owner(reports, vmx));
-	const json_t *vm = json_object_get(json_object_get(report, "vms"), vmx);
-
-	return vm_is_active(vm) && js_number(vm, "pid") &&
-	       seconds_since(js_number(report, "received")) < FRESH_REPORT_S;
-}
-
 static void choose_reader(struct ha_vm *vm, json_t *reports, const char *host)
 {
 	shared_set(&vm->reader, json_string(host));
@@ -243,43 +223,10 @@ static void choose_reader(struct ha_vm *vm, json_t *reports, const char *host)
 					   json_object_get(json_object_get(reports, host), "datastores"), vm->vmx)));
 }
 
-/* Returns whether the guest has failed.  At the restart limit it is left as it is, for inspection. */
-static bool watch_guest(struct ha_vm *vm, json_t *reports)
+static void start_check(struct ha_vm *vm, json_t *reports)
 {
-	const char *host = report_owner(reports, vm->vmx);
+	const char *reader = report_reader(reports, vm->vmx);
 
-	if (!vm_guest_failure(json_object_get(json_object_get(json_object_get(reports, host), "vms"), vm->vmx),
-			      vm->protection))
-		return false;
-	if (seconds_since(vm->restarted_ns) > STABLE_S)
-		forget_history(vm);
-	choose_reader(vm, reports, host);
-	if (vm->restarts >= vm->max_restarts)
-		set_problem(vm, "the guest has failed, and the restart limit is reached; use 'hv reset'");
-	else if (clock_boot_ns() >= vm->check_at_ns && vm->datastore)
-		launch(vm, HA_CHECKING, end_failed_guest);
-	return true;
-}
-
-static void watch(struct ha_vm *vm, json_t *reports)
-{
-	const char *reader;
-
-	if (is_known_to_run(reports, vm->vmx)) {
-		if (watch_guest(vm, reports))
-			return;
-		*vm->problem = '\0';
-		vm->suspect = vm->announced = false;
-		vm->checked_ns = 0;
-		if (seconds_since(vm->restarted_ns) > STABLE_S)
-			forget_history(vm);
-		if (!vm->restarts)
-			postpone(vm, 0);
-		return;
-	}
-	if (clock_boot_ns() < vm->check_at_ns)
-		return;
-	reader = report_reader(reports, vm->vmx);
 	if (!reader) {
 		set_problem(vm, "no host can reach its datastore");
 		return;
@@ -287,6 +234,37 @@ static void watch(struct ha_vm *vm, json_t *reports)
 	vm->suspect |= !vm->checked_ns;
 	choose_reader(vm, reports, reader);
 	launch(vm, HA_CHECKING, check);
+}
+
+static void watch(struct ha_vm *vm, json_t *reports)
+{
+	VM_RECORD_AUTO struct vm_record record = vm_table_get(cluster_state.env->vms, vm->vmx);
+	const uint64_t now = clock_boot_ns();
+
+	if (vm->history.restarts && ha_is_stable(&record, &vm->history, now))
+		forget_history(vm);
+	switch (ha_decide(&record, &vm->policy, &vm->history, now)) {
+	case HA_ACTION_NONE:
+		*vm->problem = '\0';
+		vm->suspect = vm->announced = false;
+		vm->checked_ns = 0;
+		if (!vm->history.restarts)
+			postpone(vm, 0);
+		break;
+	case HA_ACTION_WAIT:
+		break;
+	case HA_ACTION_CHECK:
+		start_check(vm, reports);
+		break;
+	case HA_ACTION_END_GUEST:
+		choose_reader(vm, reports, report_owner(reports, vm->vmx));
+		if (vm->datastore)
+			launch(vm, HA_CHECKING, end_failed_guest);
+		break;
+	case HA_ACTION_GIVE_UP:
+		set_problem(vm, "the guest has failed, and the restart limit is reached; use 'hv reset'");
+		break;
+	}
 }
 
 /* The locks of a dead host become free one by one, and a VM with a higher priority must get its place first. */
@@ -351,8 +329,8 @@ static void load_protection(const json_t *member)
 		if (!vm)
 			continue;
 		vm->priority = priority_rank(js_string(ha, "priority")) ?: 1;
-		vm->max_restarts = js_number(ha, "max_restarts");
-		shared_set(&vm->protection, json_incref(ha));
+		vm->policy.max_restarts = js_number(ha, "max_restarts");
+		vm->policy.monitoring = vm_monitoring_decode(ha);
 	}
 }
 
@@ -368,7 +346,6 @@ static void drop_unprotected(void)
 		json_decref(vm->datastore);
 		json_decref(vm->requirements);
 		json_decref(vm->failed_hosts);
-		json_decref(vm->protection);
 		mem_free(vm);
 	}
 }
@@ -425,7 +402,7 @@ json_t *ha_history(void)
 	pthread_mutex_lock(&mutex);
 	for (const struct ha_vm *vm = vms; vm; vm = vm->next)
 		json_object_set_new(history, vm->vmx,
-				    json_pack("{s:I, s:o*}", "restarts", (json_int_t)vm->restarts, "problem",
+				    json_pack("{s:I, s:o*}", "restarts", (json_int_t)vm->history.restarts, "problem",
 					      *vm->problem ? js_utf8(vm->problem) : NULL));
 	pthread_mutex_unlock(&mutex);
 	return history;

@@ -154,6 +154,8 @@ void *corosync_thread(void *unused);
 json_t *usable_datastores(void);
 /* The entry of @mountpoints that is above @path, or NULL. */
 const char *datastore_above(const json_t *mountpoints, const char *path);
+/* Never waits for a datastore. */
+json_t *report_create(void);
 /* @report NULL: the host has left the membership. */
 void report_store(const char *host, json_t *report);
 /* Notes that @host has not answered.  Its next report makes it live again. */
@@ -172,6 +174,14 @@ const char *report_owner(json_t *reports, const char *vmx);
 /* A host that can read the VM's files, if possible this one; or NULL. */
 const char *report_reader(json_t *reports, const char *vmx);
 void *report_thread(void *unused);
+
+/* ---- remote_vms.c ---- */
+
+/* Updates the inventory from the reports that this host has. */
+void remote_vms_update(void);
+/* Asks the live hosts first. */
+void remote_vms_fetch(void);
+void *remote_vms_thread(void *unused);
 
 /* ---- setup.c ---- */
 

@@ -107,12 +107,10 @@ static int op_history(struct vm_call *c)
 /* HA leaves a VM alone that a host still has, so it says here why that one does not run. */
 static json_t *problem_of(const json_t *record, const json_t *running, bool has_history)
 {
-	static const char *const troubles[] = { VM_REASON_DATASTORE, VM_REASON_FULL, VM_REASON_SILENT,
-						VM_REASON_QEMU_STOPPED };
+	const enum vm_reason reason = vm_reason_of(running);
 
-	for (size_t i = 0; i < ARRAY_LEN(troubles); i++)
-		if (js_is(running, "reason", troubles[i]))
-			return json_string(troubles[i]);
+	if (vm_reason_is_fault(reason))
+		return json_string(vm_reason_text(reason));
 	return json_string(has_history ? js_string(record, "problem") : "no coordinator is watching it");
 }
 

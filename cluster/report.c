@@ -76,41 +76,41 @@ static void sample_demand(json_t *vms, uint64_t window)
 	shared_set(&demand, samples);
 }
 
+static void add_vm(json_t *out, const struct vm_status *status, uint64_t demand_mhz)
+{
+	static const char *const copied[] = {
+		"name",	 "pid",	    "cpus", "memory_bytes", "cpu_reservation_mhz", "memory_reservation_mb",
+		"needs", "panicked"
+	};
+
+	for (size_t i = 0; i < ARRAY_LEN(copied); i++)
+		json_object_set(out, copied[i], json_object_get(status->details, copied[i]));
+	vm_state_put(out, status->state, status->reason);
+	if (status->agent_silent_s)
+		js_u64(out, "agent_silent_s", status->agent_silent_s);
+	js_u64(out, "cpu_percent", status->usage.cpu_percent);
+	js_bool(out, "young", clock_wall_s() - status->started_s < MEASURED_S);
+	js_u64(out, "cpu_ns", status->usage.cpu_ns);
+	js_u64(out, "cpu_demand_mhz", demand_mhz);
+	js_u64(out, "memory_demand_bytes", status->usage.memory_bytes);
+}
+
 static void add_vms(json_t *report)
 {
-	static const char *const copied[] = { "name",
-					      "pid",
-					      "reason",
-					      "cpus",
-					      "memory_bytes",
-					      "cpu_reservation_mhz",
-					      "memory_reservation_mb",
-					      "needs",
-					      "panicked",
-					      "agent_silent_s" };
-	json_auto_t *running = vm_running(cluster_state.env), *samples = shared_get(&demand);
-	json_t *vms = js_obj(report, "vms"), *status;
-	const char *vmx;
+	VM_RECORDS_AUTO struct vm_records list = vm_table_list(cluster_state.env->vms);
+	json_auto_t *samples = shared_get(&demand);
+	json_t *vms = js_obj(report, "vms");
 
-	json_object_foreach(running, vmx, status) {
-		const double cores = json_real_value(json_object_get(json_object_get(samples, vmx), "cores"));
-		json_t *vm;
+	for (const struct vm_record *vm = list.vm; vm < list.vm + list.n; vm++) {
+		const double cores = json_real_value(json_object_get(json_object_get(samples, vm->vmx), "cores"));
 
-		if (js_flag(status, "incoming") || (!js_number(status, "cpus") && !js_is(status, "state", "unknown")))
-			continue;
-		vm = js_obj(vms, vmx);
-		for (size_t i = 0; i < ARRAY_LEN(copied); i++)
-			json_object_set(vm, copied[i], json_object_get(status, copied[i]));
-		js_u64(vm, "cpu_percent", js_number(json_object_get(status, "usage"), "cpu_percent"));
-		js_bool(vm, "young", clock_wall_s() - js_number(status, "started") < MEASURED_S);
-		js_u64(vm, "cpu_ns", js_number(json_object_get(status, "usage"), "cpu_ns"));
-		js_u64(vm, "cpu_demand_mhz", (uint64_t)(cores * (double)js_number(report, "cpu_mhz")));
-		js_u64(vm, "memory_demand_bytes", js_number(json_object_get(status, "usage"), "memory_bytes"));
+		if (!vm->local.incoming && (vm->local.cpus || vm->local.state == VM_STATE_UNKNOWN))
+			add_vm(js_obj(vms, vm->vmx), &vm->local,
+			       (uint64_t)(cores * (double)js_number(report, "cpu_mhz")));
 	}
 }
 
-/* Never waits for a datastore. */
-static json_t *report_create(void)
+json_t *report_create(void)
 {
 	json_t *report = vm_host_capacity(), *networks = js_arr(report, "networks"), *own = js_arr(report, "own_vms"),
 	       *entry;
@@ -124,7 +124,7 @@ static json_t *report_create(void)
 	js_u64(report, "sequence", clock_boot_ns());
 	/* Before the VMs: a start whose reservation has ended is then among them. */
 	json_object_set_new(report, "reservations", ledger_held());
-	(void)host_state_read(cluster_state.env, &state, NULL);
+	state = host_state_current(cluster_state.env);
 	json_object_set(report, "maintenance", json_object_get(state, "maintenance"));
 	if (vm_host_is_shutting_down(cluster_state.env) && !js_string(report, "maintenance"))
 		js_str(report, "maintenance", "shutdown");
@@ -137,8 +137,9 @@ static json_t *report_create(void)
 	js_bool(report, "coordinator",
 		cluster_state.has_lock &&
 			datastore_above(json_object_get(report, "datastores"), js_string(member, "dir")));
+	vm_inventory_sync(cluster_state.env, false);
+	json_object_set_new(report, "changes", vm_table_own_changes(cluster_state.env->vms));
 	add_vms(report);
-	json_object_set_new(report, "changes", vm_recent_changes(cluster_state.env));
 	json_object_set_new(report, "stops", vm_deferred_stops(cluster_state.env));
 	return report;
 }
@@ -164,12 +165,14 @@ void report_store(const char *host, json_t *report)
 		json_object_del(after, host);
 	} else if (js_number(report, "sequence") > js_number(old, "sequence")) {
 		if (!is_local_host(host))
-			vm_follow_changes(json_object_get(old, "changes"), json_object_get(report, "changes"));
+			vm_table_follow_changes(cluster_state.env->vms, json_object_get(old, "changes"),
+						json_object_get(report, "changes"));
 		js_u64(report, "received", clock_boot_ns());
 		json_object_set(after, host, report);
 	}
 	shared_set(&cluster_state.reports, after);
 	pthread_mutex_unlock(&store_mutex);
+	remote_vms_update();
 	if (!old != !report && !is_local_host(host))
 		hostd_event(cluster_state.hostd, report ? "host.connected" : "host.disconnected", host, "%s",
 			    report ? "online" : "not reachable over the network");
@@ -230,7 +233,7 @@ void reports_refresh(const char *host)
 
 bool vm_is_active(const json_t *vm)
 {
-	return vm && !vm_is_stalled(vm);
+	return vm && vm_reason_of(vm) != VM_REASON_DATASTORE;
 }
 
 /* A host that lost its storage keeps a paused copy until it learns that it was fenced. */
@@ -242,7 +245,7 @@ const char *report_owner(json_t *reports, const char *vmx)
 	json_object_foreach(reports, name, report) {
 		const json_t *vm = json_object_get(json_object_get(report, "vms"), vmx);
 
-		if (vm_is_active(vm) && !js_is(vm, "reason", VM_REASON_MIGRATION))
+		if (vm_is_active(vm) && vm_reason_of(vm) != VM_REASON_MIGRATION)
 			return name;
 		if (vm)
 			owner = name;

@@ -317,10 +317,9 @@ static int keep_mounted(struct datastore *d, const json_t *entry, struct err *er
 /* Returns a new reference, or NULL. */
 static json_t *find_entry(struct hostd *h, const char *name)
 {
-	json_auto_t *state = NULL;
+	json_auto_t *state = host_state_current(&h->env);
 
-	(void)host_state_read(&h->env, &state, NULL);
-	return json_incref(json_object_get(json_object_get(state, "datastores"), name));
+	return json_deep_copy(json_object_get(json_object_get(state, "datastores"), name));
 }
 
 static void *check_one(void *arg)
@@ -335,11 +334,10 @@ static void *check_one(void *arg)
 
 void datastores_check(struct hostd *h)
 {
-	json_auto_t *state = NULL;
+	json_auto_t *state = host_state_current(&h->env);
 	const char *name;
 	json_t *entry;
 
-	(void)host_state_read(&h->env, &state, NULL);
 	json_object_foreach(json_object_get(state, "datastores"), name, entry) {
 		struct datastore *d = claim(h, name, NULL);
 

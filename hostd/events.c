@@ -76,6 +76,7 @@ void events_add(struct hostd *h, const char *type, const char *subject, const js
 	pthread_cond_broadcast(&added);
 	pthread_mutex_unlock(&mutex);
 	pthread_mutex_unlock(&writer_mutex);
+	vm_table_advance(h->env.vms);
 }
 
 /* Returns the events after "since", and waits up to "wait" seconds for the first one. */

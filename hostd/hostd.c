@@ -126,15 +126,15 @@ int hostd_create(const struct hostd_params *p, struct hostd **out, struct err *e
 	events_load(&h);
 	task_log_load(&h);
 	*out = &h;
-	return 0;
+	return vm_inventory_open(&h.env, err);
 }
 
 int hostd_start(struct hostd *h, struct err *err)
 {
 	const struct thread_entry threads[] = {
 		THREAD_ENTRY(watch_datastores), THREAD_ENTRY(watch_vms),	THREAD_ENTRY(autostart_vms),
-		THREAD_ENTRY(upkeep_stops),	THREAD_ENTRY(upkeep_snapshots), THREAD_ENTRY(upkeep_descriptions),
-		THREAD_ENTRY(export_metrics),	THREAD_ENTRY(watch_interfaces),
+		THREAD_ENTRY(upkeep_stops),	THREAD_ENTRY(upkeep_snapshots), THREAD_ENTRY(export_metrics),
+		THREAD_ENTRY(watch_interfaces),
 	};
 	const char *dir = h->env.control_dirs[0];
 	char path[PATH_MAX];
@@ -154,6 +154,7 @@ int hostd_start(struct hostd *h, struct err *err)
 	hostd_event(h, "host.started", NULL, "lunette-hostd %s started", PACKAGE_VERSION);
 	interfaces_restore(h);
 	task_log_recover(tasks_recover);
+	r = vm_inventory_start(&h->env, err);
 	for (size_t i = 0; i < ARRAY_LEN(threads) && !r; i++)
 		r = thread_start_entry(threads[i], h, err);
 	return r;

@@ -60,8 +60,6 @@ void hostd_keep_log_line(const char *level, const char *line);
 	}
 /* Returns the result of the query @name, or NULL.  Steals @args. */
 json_t *hostd_query(struct hostd *h, const char *name, json_t *args);
-/* The last result of vm_running(), which must not be changed.  It is at most a few seconds old. */
-json_t *hostd_running(void);
 /* Counts the events, and the beginnings of tasks. */
 uint64_t hostd_activity(void);
 /* Refuses @path if it is on a datastore that ESXi has used and that is not adopted. */

@@ -88,7 +88,6 @@ void *watch_datastores(void *arg);
 void *autostart_vms(void *arg);
 void *upkeep_stops(void *arg);
 void *upkeep_snapshots(void *arg);
-void *upkeep_descriptions(void *arg);
 /* Reverts a change of the interfaces that is not confirmed in time. */
 /* Creates the bridges that systemd-networkd would, if that does not run. */
 void interfaces_restore(struct hostd *h);

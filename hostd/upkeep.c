@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Background work: stops that are not recorded, the snapshots that backups and clones have left, and the VM cache. */
+/* Background work: stops that are not recorded, and the snapshots that backups and clones have left. */
 #include <unistd.h>
 
 #include "common/clock.h"
@@ -7,10 +7,7 @@
 
 #define THREADS 16u
 #define SWEEP_INTERVAL_S 20u
-#define QUIET_VMS_PER_SWEEP 25u
 #define GRACE_S 55u /* for a backup to begin reading its snapshot */
-#define DESCRIBE_INTERVAL_S 3u
-#define DESCRIBE_ALL_ROUNDS 100u
 
 static void record_stop(json_t *args, void *ctx)
 {
@@ -70,55 +67,36 @@ static void sweep(json_t *vm, void *ctx)
 }
 
 /* A running VM is swept by its host, and one of the cluster that is off by the coordinator. */
-static json_t *vms_to_sweep(struct hostd *h, const json_t *before)
+static bool is_ours(const struct vm_record *vm, bool leads)
 {
-	json_auto_t *running = vm_running(&h->env), *state = NULL;
-	const bool leads = !h->env.cluster || h->env.cluster->leads();
-	json_t *vms = json_object(), *entry;
-	const char *key;
-
-	(void)host_state_read(&h->env, &state, NULL);
-	json_object_foreach(json_object_get(state, "vms"), key, entry)
-		if (leads || !json_object_get(json_object_get(state, "cluster_vms"), key))
-			json_object_set(running, js_string(entry, "vmx"), entry);
-	json_object_foreach(running, key, entry)
-		json_object_set_new(vms, key,
-				    json_incref(json_object_get(before, key)) ?: json_pack("{s:s}", "vmx", key));
-	return vms;
+	return vm->local.state || (vm->name && (leads || !vm->shared));
 }
 
-/* VMs that are off and have no temporary snapshot take turns, so that a large inventory costs little. */
+/* A VM without a temporary snapshot is looked at again only when its files have changed. */
 void *upkeep_snapshots(void *arg)
 {
-	json_auto_t *vms = NULL;
-	struct hostd *h = arg;
+	json_auto_t *swept = NULL;
 
-	for (size_t round = 0; !h->stopping; round++) {
-		json_auto_t *before = vms, *list = json_array(), *running = NULL;
-		const char *vmx;
-		size_t i = 0;
-		json_t *vm;
+	for (struct hostd *h = arg; !h->stopping; sleep(SWEEP_INTERVAL_S)) {
+		VM_RECORDS_AUTO struct vm_records list = vm_table_list(h->env.vms);
+		json_auto_t *before = swept, *due = json_array();
+		const bool leads = !h->env.cluster || h->env.cluster->leads();
 
-		sleep(SWEEP_INTERVAL_S);
-		vms = vms_to_sweep(h, before);
-		running = hostd_running();
-		json_object_foreach(vms, vmx, vm)
-			if (i++ % div_up(json_object_size(vms), QUIET_VMS_PER_SWEEP) ==
-				    round % div_up(json_object_size(vms), QUIET_VMS_PER_SWEEP) ||
-			    json_array_size(json_object_get(vm, "ids")) || json_object_get(running, vmx))
-				json_array_append(list, vm);
-		vm_for_each_parallel(list, 2, sweep, h);
-	}
-	return NULL;
-}
+		swept = json_object();
+		for (const struct vm_record *vm = list.vm; vm < list.vm + list.n; vm++) {
+			json_t *last, *ids;
 
-void *upkeep_descriptions(void *arg)
-{
-	struct hostd *h = arg;
-
-	for (unsigned round = 0; !h->stopping; round++) {
-		sleep(DESCRIBE_INTERVAL_S);
-		vm_cache_refresh(&h->env, round % DESCRIBE_ALL_ROUNDS == 0);
+			if (!vm->files.snapshots || !is_ours(vm, leads))
+				continue;
+			last = js_obj(swept, vm->vmx);
+			json_object_update(last, json_object_get(before, vm->vmx));
+			ids = json_object_get(last, "ids");
+			if (!json_is_array(ids) || json_array_size(ids) || js_number(last, "read") != vm->files.read_ns)
+				json_array_append(due, last);
+			js_str(last, "vmx", vm->vmx);
+			js_u64(last, "read", vm->files.read_ns);
+		}
+		vm_for_each_parallel(due, 2, sweep, h);
 	}
 	return NULL;
 }

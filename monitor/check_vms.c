@@ -3,69 +3,55 @@
 #include "monitor/private.h"
 
 #define DAY_S 86400u
-#define SWEEP_INTERVAL_S 1800u
 
 /* The alarm of a datastore stands for all VMs that wait for it. */
+void monitor_judge_pause(json_t *found, const struct vm_record *vm)
+{
+	const enum vm_reason reason = vm->local.reason;
+
+	if (vm->local.panicked)
+		monitor_report(found, "vm-paused", vm_record_name(vm), "the guest has panicked; reset the VM");
+	else if (vm_reason_is_fault(reason) && reason != VM_REASON_DATASTORE)
+		monitor_report(found, "vm-paused", vm_record_name(vm), "the VM does not run: %s",
+			       vm_reason_text(reason));
+}
+
 void monitor_check_paused(json_t *found)
 {
-	static const char *const faults[] = { VM_REASON_FULL, VM_REASON_SILENT, VM_REASON_QEMU_STOPPED };
-	json_auto_t *running = hostd_running();
-	char name[PATH_MAX];
-	const char *vmx;
-	json_t *status;
+	VM_RECORDS_AUTO struct vm_records list = vm_table_list(monitor.env->vms);
 
-	if (running)
-		js_obj(found, "vm-paused");
-	json_object_foreach(running, vmx, status) {
-		for (size_t i = 0; i < ARRAY_LEN(faults); i++)
-			if (js_is(status, "reason", faults[i]))
-				monitor_report(found, "vm-paused", monitor_vm_name(vmx, name),
-					       "the VM does not run: %s", faults[i]);
-		if (js_flag(status, "panicked"))
-			monitor_report(found, "vm-paused", monitor_vm_name(vmx, name),
-				       "the guest has panicked; reset the VM");
-	}
+	js_obj(found, "vm-paused");
+	for (size_t i = 0; i < list.n; i++)
+		monitor_judge_pause(found, &list.vm[i]);
 }
 
-static void check_snapshots_of(json_t *found, const char *name, const char *vmx)
+void monitor_judge_snapshots(json_t *found, const struct vm_record *vm, uint64_t max_days, uint64_t now_us)
 {
-	json_auto_t *args = json_pack("{s:s, s:b}", "vm", vmx, "partial", true), *reply = NULL;
-	const json_t *oldest = NULL;
-	json_t *snapshot;
-	uint64_t days;
-	size_t i;
+	const struct vm_summary *files = &vm->files;
+	const uint64_t days = (now_us - min_u64(files->oldest_snapshot_us, now_us)) / 1000000 / DAY_S;
 
-	if (hostd_call_here(monitor.hostd, "host", "snapshot.list", args, NULL, &reply, NULL))
-		monitor_report_unknown(found, "snapshot-old", name);
-	json_array_foreach(json_object_get(reply, "snapshots"), i, snapshot)
-		if (js_number(snapshot, "created_us") &&
-		    (!oldest || js_number(snapshot, "created_us") < js_number(oldest, "created_us")))
-			oldest = snapshot;
-	days = (clock_wall_us() - min_u64(js_number(oldest, "created_us"), clock_wall_us())) / 1000000 / DAY_S;
-	if (oldest && days >= monitor_threshold("snapshot-old"))
-		monitor_report(found, "snapshot-old", name,
+	if (!vm->name)
+		return;
+	if (files->oldest_snapshot_us && days >= max_days)
+		monitor_report(found, "snapshot-old", vm->name,
 			       "the snapshot \"%s\" is %u days old, and its delta disks keep growing; delete it",
-			       js_string(oldest, "name"), (unsigned)days);
+			       files->oldest_snapshot, (unsigned)days);
+	else if (!files->read_ns || files->outdated || (files->has_error && !vm->foreign))
+		monitor_report_unknown(found, "snapshot-old", vm->name);
 }
 
-/* Between two sweeps, only the VMs that were reported are read again. */
 void monitor_check_snapshots(json_t *found)
 {
-	static uint64_t swept_ns, rules;
-	const bool sweep = !swept_ns || clock_boot_ns() - swept_ns > SWEEP_INTERVAL_S * NS_PER_S ||
-			   rules != monitor_rules_version();
-	json_auto_t *vms = host_state_member(monitor.env, "vms");
-	const char *name;
-	json_t *entry;
+	const uint64_t max_days = monitor_threshold("snapshot-old");
+	VM_RECORDS_AUTO struct vm_records list = { 0 };
 
-	if (sweep) {
-		swept_ns = clock_boot_ns();
-		rules = monitor_rules_version();
-	}
 	js_obj(found, "snapshot-old");
-	json_object_foreach(monitor_is_enabled("snapshot-old") ? vms : NULL, name, entry)
-		if (sweep || monitor_was_reported("snapshot-old", name))
-			check_snapshots_of(found, name, js_string(entry, "vmx"));
+	if (!monitor_is_enabled("snapshot-old"))
+		return;
+	vm_table_refresh(monitor.env->vms, monitor.env, 0);
+	list = vm_table_list(monitor.env->vms);
+	for (size_t i = 0; i < list.n; i++)
+		monitor_judge_snapshots(found, &list.vm[i], max_days, clock_wall_us());
 }
 
 void monitor_check_backups(json_t *found)

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * The operation "watch": what every page of the console shows, as changes since a cursor.  One thread keeps that
- * picture for all clients, while there are any.  It asks again only for what may have changed.
+ * The operation "watch": what every page of the console shows, as changes since a cursor.  The cursor is a
+ * generation of the inventory, which has the VMs.  One thread keeps the other sections, while there are clients.
  */
+#include "common/deadline.h"
 #include "monitor/private.h"
 
 #define TICK_US 250000u
@@ -13,32 +14,32 @@
 #define STORAGE_S 15u
 #define UNSURE_S 5u /* for VMs whose state only their files can tell */
 #define SLOW_S 120u
-#define MAX_REMOVED 1000u
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static pthread_cond_t changed = PTHREAD_COND_INITIALIZER, wanted = PTHREAD_COND_INITIALIZER;
-/* Each entry has the "cursor" of its last change, and a "value", which a removed VM lacks. */
-static json_t *sections, *vms;
-static uint64_t cursor, oldest; /* a client before the oldest cursor starts again */
-static uint64_t asked_ns;
+static pthread_cond_t ready = PTHREAD_COND_INITIALIZER, wanted = PTHREAD_COND_INITIALIZER;
+static json_t *sections; /* each has a "value", and the "cursor" of its last change */
+static uint64_t section_changes, asked_ns;
 static bool is_current;
 
 /* Of the thread: when each part was last read, and what it was read for. */
 struct reader {
-	uint64_t load_ns, storage_ns, vms_ns, backups_ns;
-	uint64_t busy, total, activity, changes, pause_ns;
-	json_t *state, *alarms;
-	bool unsure, has_tasks, behind;
+	uint64_t load_ns, storage_ns, unsure_ns, backups_ns, news_ns;
+	uint64_t busy, total, activity, news;
+	json_t *alarms;
+	bool has_tasks;
 };
 
 /* Steals @value. */
-static void put(json_t *entries, const char *key, json_t *value)
+static void put(const char *section, json_t *value)
 {
 	pthread_mutex_lock(&mutex);
-	if (value && !json_equal(value, json_object_get(json_object_get(entries, key), "value")))
-		json_object_set_new(
-			entries, key,
-			json_pack("{s:I, s:o}", "cursor", (json_int_t)++cursor, "value", json_deep_copy(value)));
+	if (value && !json_equal(value, json_object_get(json_object_get(sections, section), "value"))) {
+		json_t *entry = js_obj(sections, section);
+
+		js_u64(entry, "cursor", vm_table_advance(monitor.env->vms));
+		json_object_set_new(entry, "value", json_deep_copy(value));
+		section_changes++;
+	}
 	pthread_mutex_unlock(&mutex);
 	json_decref(value);
 }
@@ -48,94 +49,39 @@ static void put_query(const char *section, const char *operation, json_t *args, 
 {
 	json_auto_t *reply = hostd_query(monitor.hostd, operation, args);
 
-	put(sections, section, json_incref(member ? json_object_get(reply, member) : reply));
+	put(section, json_incref(member ? json_object_get(reply, member) : reply));
 }
 
-static json_t *row_of(const json_t *vm)
+static json_t *read_usage(void)
 {
-	static const char *const copied[] = { "vmx",	  "name",	  "registered", "state",	"reason",
-					      "error",	  "host",	  "cpus",	"memory_bytes", "guest_os",
-					      "template", "ip_addresses", "started",	"ha",		"autostart" };
-	json_t *row = json_object();
+	VM_RECORDS_AUTO struct vm_records list = vm_table_list(monitor.env->vms);
+	json_t *usage = json_array();
 
-	for (size_t i = 0; i < ARRAY_LEN(copied); i++)
-		json_object_set(row, copied[i], json_object_get(vm, copied[i]));
-	return row;
-}
+	for (size_t i = 0; i < list.n; i++) {
+		const struct vm_status *status = vm_record_status(&list.vm[i]);
+		json_t *row;
 
-static void note_removed(const json_t *listed)
-{
-	size_t removed = 0;
-	const char *vmx;
-	json_t *entry;
-	void *next;
-
-	pthread_mutex_lock(&mutex);
-	json_object_foreach(vms, vmx, entry) {
-		if (!json_object_get(listed, vmx) && !json_object_del(entry, "value"))
-			js_u64(entry, "cursor", ++cursor);
-		removed += !json_object_get(entry, "value");
+		if (!status->state)
+			continue;
+		row = js_add(usage);
+		js_str(row, "vmx", list.vm[i].vmx);
+		js_u64(row, "cpu_percent", status->usage.cpu_percent);
+		js_u64(row, "memory_bytes", status->usage.memory_bytes);
 	}
-	json_object_foreach_safe(removed > MAX_REMOVED ? vms : NULL, next, vmx, entry) {
-		oldest = cursor;
-		if (!json_object_get(entry, "value"))
-			json_object_del(vms, vmx);
-	}
-	pthread_mutex_unlock(&mutex);
+	return usage;
 }
 
-static void read_vms(struct reader *r)
+static void read_load(struct reader *r)
 {
-	const uint64_t begun = clock_boot_ns();
-	json_auto_t *reply = hostd_query(monitor.hostd, "list", json_pack("{s:b}", "cached", true)),
-		    *listed = json_object();
-	json_t *vm;
-	size_t i;
-
-	r->unsure = !reply;
-	json_array_foreach(json_object_get(reply, "machines"), i, vm) {
-		const char *vmx = js_string(vm, "vmx") ?: "";
-
-		js_bool(listed, vmx, true);
-		put(vms, vmx, row_of(vm));
-		if (js_flag(vm, "stale") ||
-		    (!js_number(vm, "pid") && (js_is(vm, "state", "on") || js_is(vm, "state", "unknown")))) {
-			r->unsure = true;
-			if (!js_flag(vm, "stale"))
-				vm_cache_expire(vmx);
-		}
-	}
-	if (reply)
-		note_removed(listed);
-	r->vms_ns = clock_boot_ns();
-	r->pause_ns = min_u64(4 * (r->vms_ns - begun), 2 * NS_PER_S);
-}
-
-static void add_usage(json_t *list, const char *vmx, const json_t *usage, const char *memory)
-{
-	json_array_append_new(list, json_pack("{s:s, s:I, s:I}", "vmx", vmx, "cpu_percent",
-					      (json_int_t)js_number(usage, "cpu_percent"), "memory_bytes",
-					      (json_int_t)js_number(usage, memory)));
-}
-
-static void read_load(struct reader *r, json_t *reports)
-{
-	json_auto_t *running = reports ? NULL : hostd_running();
-	json_t *host = hostd_query(monitor.hostd, "host.status", NULL), *usage = json_array(), *report, *vm;
-	const char *name, *vmx;
+	json_t *host = hostd_query(monitor.hostd, "host.status", NULL);
 
 	json_object_set_new(host, "cpu_percent", json_real(monitor_cpu_percent(&r->busy, &r->total)));
-	put(sections, "host", host);
-	json_object_foreach(running, vmx, vm)
-		add_usage(usage, vmx, json_object_get(vm, "usage"), "memory_bytes");
-	json_object_foreach(reports, name, report)
-		json_object_foreach(json_object_get(report, "vms"), vmx, vm)
-			add_usage(usage, vmx, vm, "memory_demand_bytes");
-	put(sections, "usage", usage);
-	if (reports)
+	put("host", host);
+	put("usage", read_usage());
+	if (vm_is_clustered(monitor.env))
 		put_query("cluster", "cluster.status", json_pack("{s:b}", "cached", true), NULL);
 	else
-		put(sections, "cluster", json_pack("{s:b, s:[]}", "clustered", false, "hosts"));
+		put("cluster", json_pack("{s:b, s:[]}", "clustered", false, "hosts"));
 	r->load_ns = clock_boot_ns();
 }
 
@@ -149,21 +95,8 @@ static void read_backups(struct reader *r)
 		if (json_array_size(json_object_get(row, "jobs")) || js_number(row, "time"))
 			json_array_append(rows, row);
 	if (reply)
-		put(sections, "backups", json_incref(rows));
+		put("backups", json_incref(rows));
 	r->backups_ns = clock_boot_ns();
-}
-
-/* A number that changes when a VM does on any host, or the cluster's configuration. */
-static uint64_t count_changes(json_t *reports)
-{
-	json_auto_t *own = vm_recent_changes(monitor.env);
-	uint64_t sum = js_number(own, "count");
-	const char *name;
-	json_t *report;
-
-	json_object_foreach(reports, name, report)
-		sum += 1 + js_number(json_object_get(report, "changes"), "count") + js_number(report, "generation");
-	return sum;
 }
 
 static bool is_due(uint64_t last_ns, unsigned seconds)
@@ -171,41 +104,52 @@ static bool is_due(uint64_t last_ns, unsigned seconds)
 	return !last_ns || clock_boot_ns() - last_ns >= seconds * NS_PER_S;
 }
 
-static void read_changes(struct reader *r)
+/* The sections count as generations too, but are no news for each other. */
+static uint64_t count_news(void)
 {
 	json_auto_t *reports = vm_is_clustered(monitor.env) ? cluster_reports() : NULL;
-	json_auto_t *state = host_state_current(monitor.env), *alarms = monitor_alarms();
-	const uint64_t activity = hostd_activity(), changes = count_changes(reports);
-	bool news;
+	uint64_t count = vm_table_wait(monitor.env->vms, 0, 0) - section_changes;
+	const char *name;
+	json_t *report;
 
-	r->behind |= activity != r->activity || changes != r->changes || state != r->state;
-	news = r->behind && clock_boot_ns() - r->vms_ns > r->pause_ns;
-	if (activity != r->activity || r->has_tasks || !r->vms_ns) {
+	json_object_foreach(reports, name, report)
+		count += js_number(report, "generation");
+	return count;
+}
+
+static void read_changes(struct reader *r)
+{
+	json_auto_t *alarms = monitor_alarms();
+	const uint64_t activity = hostd_activity(), count = count_news() + activity;
+	const bool news = count != r->news && is_due(r->news_ns, 1);
+
+	if (activity != r->activity || r->has_tasks || !r->news_ns) {
 		json_auto_t *reply = hostd_query(monitor.hostd, "task.list", json_pack("{s:b}", "running", true));
 
 		r->has_tasks = json_array_size(json_object_get(reply, "tasks"));
-		put(sections, "tasks", json_incref(json_object_get(reply, "tasks")));
+		put("tasks", json_incref(json_object_get(reply, "tasks")));
 	}
 	if (alarms != r->alarms)
 		put_query("alarms", "alarm.list", NULL, "alarms");
-	if (news || is_due(r->vms_ns, r->unsure ? UNSURE_S : SLOW_S))
-		read_vms(r);
+	if (is_due(r->unsure_ns, UNSURE_S)) {
+		vm_table_refresh(monitor.env->vms, monitor.env, VM_REFRESH_UNSURE);
+		r->unsure_ns = clock_boot_ns();
+	}
 	if (news || is_due(r->storage_ns, STORAGE_S)) {
 		put_query("datastores", "datastore.list", NULL, "datastores");
 		r->storage_ns = clock_boot_ns();
 	}
 	if (news || is_due(r->load_ns, LOAD_S))
-		read_load(r, reports);
+		read_load(r);
 	if (news || is_due(r->backups_ns, SLOW_S))
 		read_backups(r);
-	if (news)
-		put(sections, "activity", json_integer((json_int_t)clock_wall_us()));
-	r->behind &= !news;
+	if (news) {
+		put("activity", json_integer((json_int_t)clock_wall_us()));
+		r->news = count;
+		r->news_ns = clock_boot_ns();
+	}
 	r->activity = activity;
-	r->changes = changes;
-	json_decref(r->state);
 	json_decref(r->alarms);
-	r->state = json_incref(state);
 	r->alarms = json_incref(alarms);
 }
 
@@ -213,69 +157,105 @@ void *monitor_feed_thread(void *unused)
 {
 	struct reader r = { 0 };
 
-	pthread_mutex_lock(&mutex);
 	sections = json_object();
-	vms = json_object();
-	cursor = oldest = clock_wall_us();
-	for (uint64_t announced = 0;; pthread_mutex_lock(&mutex)) {
-		while (!asked_ns || is_due(asked_ns, IDLE_S)) {
+	for (;; usleep(TICK_US)) {
+		pthread_mutex_lock(&mutex);
+		while (is_due(asked_ns, IDLE_S)) {
 			is_current = false;
 			pthread_cond_wait(&wanted, &mutex);
 		}
 		pthread_mutex_unlock(&mutex);
 		read_changes(&r);
 		pthread_mutex_lock(&mutex);
-		if (!is_current || cursor != announced)
-			pthread_cond_broadcast(&changed);
 		is_current = true;
-		announced = cursor;
+		pthread_cond_broadcast(&ready);
 		pthread_mutex_unlock(&mutex);
-		usleep(TICK_US);
 	}
 	return unused;
 }
 
-static void put_changes(json_t *result, uint64_t since)
+static void put_rows(struct vm_call *c, const struct vm_records *records)
 {
-	json_t *list = js_arr(result, "vms"), *removed = js_arr(result, "removed"), *entry;
-	const char *key;
+	static const char *const copied[] = { "vmx",	      "uid",	 "name", "registered",	 "state",    "reason",
+					      "error",	      "host",	 "cpus", "memory_bytes", "guest_os", "template",
+					      "ip_addresses", "started", "ha",	 "autostart" };
+	json_auto_t *list = json_object();
+	json_t *machines = js_arr(list, "machines"), *rows = js_arr(c->result, "vms"), *vm;
+	size_t i;
 
-	js_bool(result, "complete", !since);
-	json_object_foreach(sections, key, entry)
-		if (js_number(entry, "cursor") > since)
-			json_object_set_new(result, key, json_deep_copy(json_object_get(entry, "value")));
-	json_object_foreach(vms, key, entry) {
-		if (js_number(entry, "cursor") > since && json_object_get(entry, "value"))
-			json_array_append_new(list, json_deep_copy(json_object_get(entry, "value")));
-		else if (js_number(entry, "cursor") > since && since)
-			js_str(js_add(removed), "vmx", key);
+	for (i = 0; i < records->n; i++)
+		json_array_append_new(machines, vm_record_encode(&records->vm[i]));
+	c->env->cluster->complete_list(&(struct vm_call){ .env = c->env, .result = list });
+	json_array_foreach(machines, i, vm) {
+		json_t *row = js_add(rows);
+
+		for (size_t k = 0; k < ARRAY_LEN(copied); k++)
+			json_object_set(row, copied[k], json_object_get(vm, copied[k]));
 	}
+}
+
+/* Returns whether there are any. */
+static bool put_changes(struct vm_call *c, uint64_t since)
+{
+	struct vm_changes changes = vm_table_changes(c->env->vms, since);
+	bool any = changes.complete || changes.records.n || json_array_size(changes.removed);
+	json_t *removed = js_arr(c->result, "removed"), *entry;
+	const char *key;
+	size_t i;
+
+	js_bool(c->result, "complete", changes.complete);
+	js_u64(c->result, "cursor", changes.generation);
+	put_rows(c, &changes.records);
+	json_array_foreach(changes.removed, i, entry)
+		js_str(js_add(removed), "vmx", json_string_value(entry));
+	pthread_mutex_lock(&mutex);
+	json_object_foreach(sections, key, entry) {
+		if (changes.complete || js_number(entry, "cursor") > since) {
+			json_object_set_new(c->result, key, json_deep_copy(json_object_get(entry, "value")));
+			any = true;
+		}
+	}
+	pthread_mutex_unlock(&mutex);
+	vm_records_free(&changes.records);
+	json_decref(changes.removed);
+	return any;
+}
+
+static bool wait_for_sections(void)
+{
+	const uint64_t deadline_ns = clock_boot_ns() + FIRST_WAIT_S * NS_PER_S;
+	bool current;
+
+	pthread_mutex_lock(&mutex);
+	asked_ns = clock_boot_ns();
+	pthread_cond_signal(&wanted);
+	while (!is_current && clock_boot_ns() < deadline_ns)
+		clock_cond_wait(&ready, &mutex, deadline_ns);
+	current = is_current;
+	pthread_mutex_unlock(&mutex);
+	return current;
 }
 
 static int op_watch(struct vm_call *c)
 {
-	uint64_t since = js_number(c->args, "since");
-	struct timespec first, deadline;
-	bool ready;
+	const uint64_t deadline_ns = clock_boot_ns() + min_u64(js_number(c->args, "wait"), MAX_WAIT_S) * NS_PER_S;
+	const uint64_t since = js_number(c->args, "since");
+	struct vm_table *t = c->env->vms;
 
-	clock_gettime(CLOCK_MONOTONIC, &first);
-	deadline = first;
-	first.tv_sec += FIRST_WAIT_S;
-	deadline.tv_sec += (time_t)min_u64(js_number(c->args, "wait"), MAX_WAIT_S);
-	pthread_mutex_lock(&mutex);
-	asked_ns = clock_boot_ns();
-	pthread_cond_signal(&wanted);
-	while ((!is_current || since == cursor) &&
-	       !pthread_cond_clockwait(&changed, &mutex, CLOCK_MONOTONIC, is_current ? &deadline : &first))
-		;
-	ready = is_current;
-	if (since < oldest || since > cursor || js_flag(c->args, "complete"))
-		since = 0;
-	if (ready)
-		put_changes(c->result, since);
-	js_u64(c->result, "cursor", cursor);
-	pthread_mutex_unlock(&mutex);
-	return ready ? 0 : err_set(c->err, ERR_BUSY, "the inventory has not been read yet; try again");
+	if (!wait_for_sections())
+		return err_set(c->err, ERR_BUSY, "the inventory has not been read yet; try again");
+	for (;;) {
+		const uint64_t generation = vm_table_wait(t, 0, 0);
+
+		vm_table_refresh(t, c->env, VM_REFRESH_BRIEF);
+		if (put_changes(c, since) || clock_boot_ns() >= deadline_ns)
+			break;
+		if (vm_table_wait(t, generation, deadline_ns) != generation)
+			usleep(TICK_US); /* one reply for all steps of a short operation */
+	}
+	if (js_flag(c->args, "complete"))
+		put_changes(c, 0);
+	return 0;
 }
 
 static const struct vm_op operations[] = {

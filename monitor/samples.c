@@ -114,22 +114,22 @@ static void upgrade_files(void)
 }
 
 /* What a tap device receives is what the guest has sent. */
-static void sample_vm(struct round *r, const char *uid, const json_t *status)
+static void sample_vm(struct round *r, const struct vm_record *vm)
 {
-	json_t *counters = json_deep_copy(json_object_get(status, "usage")), *tap;
+	json_t *counters = json_deep_copy(vm->local.usage_details), *tap;
 	char object[PATH_MAX];
 	size_t i;
 
-	if (!counters || !uid || js_flag(status, "incoming")) {
+	if (!counters || !vm->uid || vm->local.incoming) {
 		json_decref(counters);
 		return;
 	}
-	js_u64(counters, "cpus", js_number(status, "cpus"));
-	json_array_foreach(json_object_get(status, "taps"), i, tap) {
+	js_u64(counters, "cpus", vm->local.cpus);
+	json_array_foreach(json_object_get(vm->local.details, "taps"), i, tap) {
 		add(counters, "rx_bytes", json_object_get(r->links, json_string_value(tap)), "tx_bytes");
 		add(counters, "tx_bytes", json_object_get(r->links, json_string_value(tap)), "rx_bytes");
 	}
-	sample(r, path_format(object, "vm-%s", uid), counters, NAN, (double)js_number(counters, "memory_bytes"));
+	sample(r, path_format(object, "vm-%s", vm->uid), counters, NAN, (double)vm->local.usage.memory_bytes);
 }
 
 static void sample_datastores(struct round *r, json_t *host)
@@ -173,13 +173,12 @@ static void count_traffic(const struct round *r, json_t *host)
 
 static void sample_all(struct round *r, double cpu)
 {
-	json_auto_t *running = hostd_running(), *vms = host_state_member(monitor.env, "vms"),
-		    *capacity = vm_host_capacity();
-	json_t *host = json_object(), *status;
-	const char *vmx;
+	VM_RECORDS_AUTO struct vm_records list = vm_table_list(monitor.env->vms);
+	json_auto_t *capacity = vm_host_capacity();
+	json_t *host = json_object();
 
-	json_object_foreach(running, vmx, status)
-		sample_vm(r, js_string(json_object_get(vms, vm_name_of_vmx(vms, vmx)), "uid"), status);
+	for (size_t i = 0; i < list.n; i++)
+		sample_vm(r, &list.vm[i]);
 	sample_datastores(r, host);
 	count_traffic(r, host);
 	sample(r, "host", host, cpu,

@@ -20,6 +20,7 @@
 #include "common/progress.h"
 #include "common/uuid.h"
 #include "mount/client/client.h"
+#include "mount/client/ctl_link.h"
 #include "vmfs/lvm/discover.h"
 #include "vmfs/vmfs.h"
 

@@ -93,6 +93,7 @@ struct mnt {
 	struct nodes nodes;
 	struct ra *ra;
 	struct ctl_server *ctl;
+	struct mnt_health *health;
 	struct stats *stats;
 	struct metrics *metrics;
 	pthread_mutex_t serving_mtx;
@@ -285,6 +286,14 @@ void mnt_list_devices(const struct vmfs_volume *vol, json_t *list);
 /* Copies of a volume have its UUID: is one of these devices one that the process serves? */
 bool mnt_serves(const struct ctl_client *c, const json_t *devices);
 
+/* ---- health.c.  Without memory, @h is NULL and clients poll. ---- */
+struct mnt_health *mnt_health_create(struct mnt *m);
+/* A command has changed a directory, which inotify does not report. */
+void mnt_health_note_change(struct mnt_health *h, uint32_t dir_id);
+/* Tells the host daemon now, so that it knows the effect of a command as soon as its caller does. */
+void mnt_health_publish(struct mnt_health *h);
+void mnt_health_destroy(struct mnt_health *h);
+
 /* ---- ctl_server.c ---- */
 /* Creates the socket; clients wait for their greeting until ctl_server_start().  *@s stays NULL for a read-only mount
  * of a volume that has a socket. */
@@ -299,6 +308,7 @@ struct verb {
 	int (*run)(struct verb_env *env, const json_t *args, int fd, json_t *result,
 		   struct err *err);
 };
+bool verb_writes(const char *name);
 int verb_disk(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_freeze(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_export(struct verb_env *, const json_t *, int, json_t *, struct err *);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Finds, starts and calls supervisors.  Each has a runtime directory that is named by a hash of its .vmx path. */
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -64,6 +65,18 @@ struct ctl_client *supervisor_find(const struct vm_env *env, const char *vmx)
 	return ctl_connect_path(run_path(path, env, vmx, "control"), &sv, NULL) ? NULL : sv;
 }
 
+bool vm_remote_owner(const struct vm_env *env, const char *vmx, char *host, size_t size)
+{
+	struct vmfs_holder holder;
+	char path[PATH_MAX];
+
+	if (access(path_format(path, "%s.lck", vmx), F_OK) || mnt_file_holder(path, env->control_dirs, &holder, NULL) ||
+	    holder.local || !holder.alive)
+		return false;
+	snprintf(host, size, "%s", holder.host);
+	return true;
+}
+
 int vm_refuse_running(struct vm_call *c)
 {
 	char host[256];
@@ -86,9 +99,9 @@ int supervisor_connect(struct vm_call *c, struct ctl_client **sv)
 	if (*sv)
 		return 0;
 	r = vm_run(c->env, "status", json_pack("{s:s}", "vm", c->vmx), NULL, &status, c->err);
-	if (!r && js_is(status, "state", "inaccessible"))
+	if (!r && vm_state_of(status) == VM_STATE_INACCESSIBLE)
 		return err_set(c->err, ERR_PATH_LOST, "%s", js_string(status, "error"));
-	if (r || js_is(status, "state", "on") || js_number(status, "supervisor_pid"))
+	if (r || vm_state_of(status) == VM_STATE_ON || js_number(status, "supervisor_pid"))
 		return r ?: vm_refuse_running(c);
 	return err_set(c->err, ERR_GONE, "%s: the VM is not running; start it with 'hv start'", c->vmx);
 }
@@ -137,24 +150,28 @@ int supervisor_end(struct vm_call *c, struct ctl_client *sv, const char *command
 	return r;
 }
 
-/* A silent supervisor is described by the status that it saved, or else by its command line. */
-static json_t *status_of(const json_t *answer)
+json_t *vm_silent_status(const char *socket, pid_t pid)
 {
-	json_t *status = json_incref(json_object_get(answer, "reply"));
 	char path[PATH_MAX], text[2 * PATH_MAX] = "";
+	json_t *status = json_load_file(path_beside(path, socket, VM_STATUS_FILE), 0, NULL);
 
-	if (status || !js_flag(answer, "silent"))
-		return status;
-	status = json_load_file(path_beside(path, js_string(answer, "path"), VM_STATUS_FILE), 0, NULL) ?: json_object();
-	if (js_number(answer, "pid") && js_number(answer, "pid") != js_number(status, "supervisor_pid")) {
-		read_text(path_format(path, "/proc/%d/cmdline", (int)js_number(answer, "pid")), text, sizeof(text) - 1);
+	if (!status)
+		status = json_object();
+	if (pid && (uint64_t)pid != js_number(status, "supervisor_pid")) {
+		read_text(path_format(path, "/proc/%d/cmdline", (int)pid), text, sizeof(text) - 1);
 		json_object_clear(status);
 		js_str(status, "vmx", text + strlen(text) + 1);
-		js_u64(status, "supervisor_pid", js_number(answer, "pid"));
+		js_u64(status, "supervisor_pid", (uint64_t)pid);
 	}
-	js_str(status, "state", "unknown");
-	js_str(status, "reason", VM_REASON_SILENT);
+	vm_state_put(status, VM_STATE_UNKNOWN, VM_REASON_SILENT);
 	return status;
+}
+
+static json_t *status_of(const json_t *answer)
+{
+	if (js_flag(answer, "silent"))
+		return vm_silent_status(js_string(answer, "path"), (pid_t)js_number(answer, "pid"));
+	return json_incref(json_object_get(answer, "reply"));
 }
 
 json_t *vm_supervisor_status(const struct vm_env *env, const char *vmx)
@@ -164,31 +181,33 @@ json_t *vm_supervisor_status(const struct vm_env *env, const char *vmx)
 	return status_of(answer);
 }
 
-json_t *vm_running(const struct vm_env *env)
+json_t *vm_supervisor_sockets(const struct vm_env *env)
 {
 	char path[PATH_MAX];
-	json_auto_t *names = list_directory(path_format(path, "%s/vm", env->control_dirs[0])), *paths = json_array(),
-		    *answers = NULL;
+	json_auto_t *names = list_directory(path_format(path, "%s/vm", env->control_dirs[0]));
+	json_t *sockets = json_array(), *name;
+	size_t i;
+
+	json_array_foreach(names, i, name) {
+		path_format(path, "%s/vm/%s/control", env->control_dirs[0], json_string_value(name));
+		json_array_append_new(sockets, json_string_nocheck(path));
+	}
+	return sockets;
+}
+
+json_t *vm_running(const struct vm_env *env)
+{
+	const struct ctl_survey question = { .command = "status", .timeout_ms = STATUS_TIMEOUT_MS, .routine = true };
+	json_auto_t *sockets = vm_supervisor_sockets(env), *answers = ctl_survey(&question, sockets);
 	json_t *running = json_object(), *item;
 	size_t i;
 
-	json_array_foreach(names, i, item)
-		json_array_append_new(paths,
-				      json_string_nocheck(path_format(path, "%s/vm/%s/control", env->control_dirs[0],
-								      json_string_value(item))));
-	answers = ctl_survey(
-		&(struct ctl_survey){ .command = "status", .timeout_ms = STATUS_TIMEOUT_MS, .routine = true }, paths);
 	json_array_foreach(answers, i, item) {
 		json_t *status = status_of(item);
 
 		json_object_set_new(running, js_string(status, "vmx") ?: js_string(item, "path"), status);
 	}
 	return running;
-}
-
-bool vm_is_stalled(const json_t *status)
-{
-	return js_is(status, "reason", VM_REASON_DATASTORE);
 }
 
 json_t *vm_last_exit(const struct vm_env *env, const char *vmx)
@@ -220,17 +239,6 @@ void vm_guard_release(struct vm_guard *g)
 	ctl_close(g->sv);
 	hv_lock_release(g->off);
 	*g = (struct vm_guard){ 0 };
-}
-
-const char *vm_guest_failure(const json_t *status, const json_t *monitoring)
-{
-	const uint64_t timeout = js_number(monitoring, "agent_timeout");
-
-	if (js_string(status, "reason"))
-		return NULL;
-	if (js_flag(monitoring, "restart_on_panic") && js_flag(status, "panicked"))
-		return "guest panic";
-	return timeout && js_number(status, "agent_silent_s") >= timeout ? "the guest agent was silent" : NULL;
 }
 
 int vm_end_failed_guest(struct vm_call *c)

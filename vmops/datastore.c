@@ -5,8 +5,6 @@
 #include "common/mounts.h"
 #include "vmops/private.h"
 
-#define HEALTH_TIMEOUT_MS 5000u
-
 static bool add_mount(const char *source, const char *target, const void *survey)
 {
 	(void)source;
@@ -26,15 +24,29 @@ static bool is_answer_of(void *mountpoint, const json_t *answer)
 	return mountpoint && strcmp(mountpoint_of(answer, text), mountpoint) == 0;
 }
 
-/* A daemon that does not answer cannot say which mount is its own, so it counts for each one without an answer. */
-static void ask_daemons(const struct vm_env *env, json_t *survey, const char *only)
+/* Asks only the daemons that have sent nothing lately. */
+static json_t *collect_health(const struct vm_env *env, const char *only)
 {
 	const struct ctl_survey question = { .command = "health",
-					     .timeout_ms = HEALTH_TIMEOUT_MS,
+					     .timeout_ms = VM_HEALTH_TIMEOUT_MS,
 					     .routine = true,
 					     .is_enough = is_answer_of,
 					     .ctx = (void *)only };
-	json_auto_t *answers = ctl_survey_volumes(&question, env->control_dirs);
+	json_auto_t *sockets = ctl_volume_sockets(env->control_dirs), *asked = NULL;
+	json_t *answers = env->pushed_health ? env->pushed_health(env, sockets) : json_array();
+
+	for (size_t i = 0; i < json_array_size(answers); i++)
+		if (is_answer_of((void *)only, json_array_get(answers, i)))
+			return answers;
+	asked = ctl_survey(&question, sockets);
+	json_array_extend(answers, asked);
+	return answers;
+}
+
+/* A daemon that does not answer cannot say which mount is its own, so it counts for each one without an answer. */
+static void ask_daemons(const struct vm_env *env, json_t *survey, const char *only)
+{
+	json_auto_t *answers = collect_health(env, only);
 	char text[PATH_MAX];
 	bool silence = false;
 	const char *key;
@@ -46,7 +58,7 @@ static void ask_daemons(const struct vm_env *env, json_t *survey, const char *on
 
 		silence |= js_flag(item, "silent");
 		if (!json_object_update(entry, json_object_get(item, "reply")))
-			json_object_update(entry, json_object_get(item, "greeting"));
+			json_object_update_missing(entry, json_object_get(item, "greeting"));
 	}
 	json_object_foreach(survey, key, item)
 		if (silence && js_flag(item, "mounted") && !js_string(item, "lease"))

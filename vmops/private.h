@@ -19,6 +19,10 @@
 #define VMSTATE_SUFFIX ".vmstate"
 /* In a VM's runtime directory: the supervisor's status when it last changed. */
 #define VM_STATUS_FILE "status.json"
+/* A supervisor writes to its subscribers at least this often. */
+#define VM_STATUS_INTERVAL_MS 2000u
+/* For the host daemon, a datastore whose daemon is silent for this long is unavailable. */
+#define VM_HEALTH_TIMEOUT_MS 5000u
 /* The description of the snapshot from which a running VM is cloned. */
 #define CLONE_SNAPSHOT "temporary, for 'hv clone'"
 /* In the destination of a move until it is complete; holds the name of the source .vmx. */
@@ -59,19 +63,16 @@ int vm_file_users(struct vm_call *c, json_t *paths, json_t *users);
 /* Fails if a program on any host has @path open in a way that keeps it from being deleted. */
 int vm_file_check_closed(const char *path, struct err *err);
 
-/* ---- describe.c ---- */
+/* ---- notes.c: what other processes leave for the host daemon ---- */
 
-/* Adds to each object of @machines what the files of the VM at the same position of @paths say, and its status from
- * @running.  Never blocks on a datastore.  The flags are those below. */
-void vm_describe(const struct vm_env *env, json_t *machines, const json_t *paths, const json_t *running,
-		 unsigned flags);
-enum {
-	DESCRIBE_VERIFY = 1u << 0,  /* open the disks */
-	DESCRIBE_CONFIG = 1u << 1,  /* add the settings of the .vmx */
-	DESCRIBE_CACHED = 1u << 2,  /* the last description will do for a datastore that is slow */
-	DESCRIBE_CURRENT = 1u << 3, /* and also for a VM that is not known to have changed */
-};
-void vm_cache_forget(const char *vmx);
+/* Notes that the files or the supervisor of @vmx have changed. */
+void vm_note_change(const struct vm_env *env, const char *vmx);
+/* Creates the directory of those notes. */
+char *vm_change_notes_dir(const struct vm_env *env, char dir[PATH_MAX]);
+json_t *vm_take_change_notes(const struct vm_env *env);
+/* A supervisor notes the end of its VM, which the daemon would miss while it is stopped, or if the run is short. */
+void vm_note_end(const struct vm_env *env, const char *vmx, bool unreported);
+json_t *vm_unreported_ends(const struct vm_env *env);
 
 /* ---- client.c: the way to a supervisor ---- */
 
@@ -83,6 +84,10 @@ struct ctl_client *supervisor_find(const struct vm_env *env, const char *vmx);
 int supervisor_connect(struct vm_call *c, struct ctl_client **sv);
 /* The error for a VM whose lock is held although it has no supervisor here. */
 int vm_refuse_running(struct vm_call *c);
+/* The paths at which supervisors may listen. */
+json_t *vm_supervisor_sockets(const struct vm_env *env);
+/* Describes a supervisor that does not answer by the status that it saved, or else by its command line. */
+json_t *vm_silent_status(const char *socket, pid_t pid);
 /* As in vm_running(); NULL if there is no supervisor. */
 json_t *vm_supervisor_status(const struct vm_env *env, const char *vmx);
 /* Fails if the VM has a supervisor that does not answer.  The second also notes that this thread's job needs it. */

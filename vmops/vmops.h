@@ -13,6 +13,7 @@
 #include "snapshot/snapshot.h"
 #include "vmops/hv_disks.h"
 #include "vmops/identity.h"
+#include "vmops/inventory.h"
 #include "vmops/op.h"
 #include "vmops/state_file.h"
 #include "vmops/util.h"
@@ -36,7 +37,8 @@ struct vm_cluster {
 	int (*publish)(struct vm_call *c); /* sends the changes of this host's inventory */
 	/* Returns 1 if the VM is not in the cluster's inventory. */
 	int (*rename)(struct vm_call *c, const char *name);
-	void (*complete_list)(struct vm_call *c); /* adds the other hosts to the result of "list" */
+	void (*fetch_vms)(void);		  /* brings the records of other hosts up to date */
+	void (*complete_list)(struct vm_call *c); /* names the hosts in the result of "list" */
 	json_t *(*shared_read)(void);		  /* the cluster's shared settings; NULL outside a cluster */
 	/* As vm_shared_edit(); returns 1 outside a cluster. */
 	int (*shared_edit)(struct vm_call *c, const char *section, vm_section_editor *edit);
@@ -51,7 +53,11 @@ struct vm_env {
 	const char *state_dir;
 	/* May refuse an operation once its VM is known.  May be NULL. */
 	int (*check)(struct vm_call *c, const struct vm_op *op);
-	const struct vm_cluster *cluster; /* NULL outside the host daemon */
+	/* The rest is NULL outside the host daemon. */
+	const struct vm_cluster *cluster;
+	struct vm_table *vms;
+	/* Returns what the datastores' daemons have sent, as ctl_survey() would, and removes those from @sockets. */
+	json_t *(*pushed_health)(const struct vm_env *env, json_t *sockets);
 };
 
 /* ---- operations ---- */
@@ -124,42 +130,17 @@ int vm_datastore_require(const struct vm_env *env, const char *path, struct err 
 #define VM_BACKUP_SNAPSHOT "_VCB-BACKUP_" /* as VMware's consolidated backup calls it */
 #define VM_BACKUP_TEMPORARY "for 'vmfs backup run'"
 
-/* Values of a status's "reason" that other hosts interpret. */
-#define VM_REASON_DATASTORE "datastore unavailable"
-#define VM_REASON_MIGRATION "migration"
-#define VM_REASON_SILENT "the supervisor does not answer"
-#define VM_REASON_QEMU_STOPPED "QEMU was stopped by a signal"
-#define VM_REASON_FULL "datastore full"
-
 /* A hash that never changes, because it names files. */
 unsigned long long vm_path_hash(const char *vmx);
 /* Resolves a registered name, an ID or a path to the absolute path of a .vmx; mem_free() it. */
 int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err *err);
 /* Resolves a datastore's name, label or UUID, or a directory, to an absolute path. */
 int vm_resolve_dir(struct vm_call *c, const char *where, char dir[PATH_MAX]);
-/* Returns the status of every supervisor of this host, keyed by .vmx path.  One that does not answer within seconds
- * has the state "unknown". */
+/* Asks every supervisor of this host for its status, and returns those by .vmx path.  One that does not answer within
+ * seconds has the state "unknown".  This is for guards, and for commands without the daemon; views read env->vms. */
 json_t *vm_running(const struct vm_env *env);
-/* Reads the descriptions that stand in for VMs whose datastore stalls: all, or those that are missing. */
-void vm_cache_refresh(const struct vm_env *env, bool all);
-/* Notes that the files or the state of @vmx have changed. */
-void vm_note_change(const struct vm_env *env, const char *vmx);
-/* A supervisor notes the end of its VM, which the daemon would miss while it is stopped, or if the run is short. */
-void vm_note_end(const struct vm_env *env, const char *vmx, bool unreported);
-json_t *vm_unreported_ends(const struct vm_env *env);
-/* Returns the "count" of changes, and in "vms" that of the last ones by .vmx path. */
-json_t *vm_recent_changes(const struct vm_env *env);
-/* Forgets the descriptions of the VMs that another host has changed between two such results. */
-void vm_follow_changes(const json_t *before, const json_t *now);
-/* The next list reads the files of @vmx again; NULL: those of all VMs. */
-void vm_cache_expire(const char *vmx);
 bool vm_is_supervised(const struct vm_env *env, const char *vmx);
-/* Is the VM of this status paused for lack of a datastore? */
-bool vm_is_stalled(const json_t *status);
-/* Says why a guest with this status has failed, by the members "restart_on_panic" and "agent_timeout" of @monitoring.
- * NULL: it has not. */
-const char *vm_guest_failure(const json_t *status, const json_t *monitoring);
-/* Ends c->vmx as a crash does, if its guest has failed by those arguments. */
+/* Ends c->vmx as a crash does, if its guest has failed by the arguments "restart_on_panic" and "agent_timeout". */
 int vm_end_failed_guest(struct vm_call *c);
 /* Extends the disk @path of a mounted datastore, and shows the new size to a guest on this host that has it. */
 int vm_extend_disk(struct vm_call *c, const char *path, uint64_t bytes);

@@ -8,6 +8,7 @@
 
 #define MAX_CHANNELS 384u
 #define MAX_COMMAND_BYTES (2u << 20)
+#define MAX_WAIT_S 60u
 #define MAX_DETAIL_BYTES 8192u
 #define PROGRESS_INTERVAL_NS 200000000u
 
@@ -78,6 +79,15 @@ static int cmd_authorize(struct channel *c)
 	return 0;
 }
 
+/* Waits until the inventory has left the generation "seen".  The server itself asks, for all its waiting clients. */
+static int cmd_wait_change(struct channel *c)
+{
+	const uint64_t deadline_ns = clock_boot_ns() + MAX_WAIT_S * NS_PER_S;
+
+	js_u64(c->result, "seen", vm_table_wait(hostd_env(c->h)->vms, js_number(c->args, "seen"), deadline_ns));
+	return 0;
+}
+
 static json_t *details_of(const struct channel *c)
 {
 	json_t *details = json_object_get(c->args, "details");
@@ -121,6 +131,7 @@ static int run_command(struct channel *c, const char *name)
 		{ "login", ANYONE, cmd_login },
 		{ "resume", ANYONE, cmd_resume },
 		{ "redeem", ANYONE, cmd_redeem },
+		{ "wait-change", ANYONE, cmd_wait_change },
 		{ "ticket", USER, cmd_ticket },
 		{ "sessions", USER, cmd_sessions },
 		{ "terminate", ADMIN, cmd_terminate },

@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Reads the state of the host through the broker, at most once in each call. */
-#include <pthread.h>
 #include <stdlib.h>
 
 #include "api/vim/vim.h"
 
-/* The VMs of the last listing, so that one can be read without listing all again. */
-static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static json_t *last_names;
+#define MAX_SINGLE_VMS 8u /* a call that needs more lists all */
 
 json_t *keep(struct vim_call *v, json_t *value)
 {
@@ -75,19 +72,7 @@ static json_t *network_id(const json_t *network)
 
 json_t *all_vms(struct vim_call *v)
 {
-	json_t *vms = json_object_get(v->cache, "machines"), *vm;
-	const char *id;
-
-	if (vms)
-		return vms;
-	vms = by_id(v, "list", "machines", vm_id);
-	pthread_mutex_lock(&mutex);
-	json_decref(last_names);
-	last_names = json_object();
-	json_object_foreach(vms, id, vm)
-		json_object_set_new(last_names, id, vm_args(vm, NULL));
-	pthread_mutex_unlock(&mutex);
-	return vms;
+	return by_id(v, "list", "machines", vm_id);
 }
 
 json_t *all_hosts(struct vim_call *v)
@@ -107,16 +92,17 @@ json_t *all_networks(struct vim_call *v)
 
 json_t *find_vm(struct vim_call *v, const char *id)
 {
-	json_t *args = NULL, *vm;
+	const json_int_t number = strtoll(id, NULL, 10);
+	json_t *reply, *vm;
 
-	pthread_mutex_lock(&mutex);
-	if (!json_object_get(v->cache, "machines") && json_object_size(json_object_get(v->cache, "status")) < 8)
-		args = json_copy(json_object_get(last_names, id));
-	pthread_mutex_unlock(&mutex);
-	vm = args ? try_query(v, "status", args) : NULL;
+	if (number <= 0 || json_object_get(v->cache, "machines") ||
+	    json_object_size(json_object_get(v->cache, "list")) >= MAX_SINGLE_VMS)
+		return json_object_get(all_vms(v), id);
+	reply = query(v, "list", json_pack("{s:I}", "id", number));
+	vm = json_array_get(json_object_get(reply, "machines"), 0);
 	if (vm && !js_string(vm, "moid"))
 		json_object_set_new(vm, "moid", vm_id(vm));
-	return js_is(vm, "moid", id) ? vm : json_object_get(all_vms(v), id);
+	return js_is(vm, "moid", id) ? vm : NULL;
 }
 
 json_t *find_named(json_t *objects, const char *name)

@@ -1,9 +1,13 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Property filters.  A waiting call evaluates them each second and when a task ends, and reports the differences. */
+/* Property filters.  A waiting call evaluates them when the inventory changes, and reports the differences. */
 #include <pthread.h>
+#include <unistd.h>
 
 #include "api/vim/vim.h"
-#include "common/clock.h"
+#include "common/deadline.h"
+
+#define BATCH_US 250000
+#define FIGURES_S 5u /* usage, free space and progress change without a new generation */
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
@@ -17,15 +21,32 @@ void updates_notify(void)
 	pthread_mutex_unlock(&mutex);
 }
 
-static void wait_for_change(unsigned seen)
+static void *follow_inventory(void *unused)
 {
-	struct timespec deadline;
+	json_t *seen = NULL;
 
-	clock_gettime(CLOCK_MONOTONIC, &deadline);
-	deadline.tv_sec++;
+	for (;; sleep(1)) {
+		struct client *client = client_open("");
+
+		while (client && !client_command(client, "wait-change", seen, &seen, NULL)) {
+			updates_notify();
+			usleep(BATCH_US);
+		}
+		seen = NULL;
+		client_close(client);
+	}
+	return unused;
+}
+
+static void wait_for_change(unsigned seen, uint64_t deadline_ns)
+{
+	static bool following;
+
 	pthread_mutex_lock(&mutex);
-	while (generation == seen && !pthread_cond_clockwait(&changed, &mutex, CLOCK_MONOTONIC, &deadline))
-		;
+	if (!following)
+		following = !thread_start(follow_inventory, NULL, NULL);
+	while (generation == seen && clock_boot_ns() < deadline_ns)
+		clock_cond_wait(&changed, &mutex, deadline_ns);
 	pthread_mutex_unlock(&mutex);
 }
 
@@ -168,7 +189,8 @@ int do_wait(struct vim_call *v)
 {
 	const int64_t wait_s = v->method->operation ? 0 : arg_number(v->args, "options.maxWaitSeconds", INT32_MAX);
 	const int64_t budget = arg_number(v->args, "options.maxObjectUpdates", INT32_MAX);
-	const uint64_t begun = clock_boot_ns(), cancels = js_number(v->self.data, "cancels");
+	const uint64_t deadline_ns = clock_boot_ns() + min_u64((uint64_t)wait_s, INT32_MAX) * NS_PER_S;
+	const uint64_t cancels = js_number(v->self.data, "cancels");
 	const bool from_start = !*(arg_text(v->args, "version") ?: "");
 	char token[64];
 
@@ -181,10 +203,10 @@ int do_wait(struct vim_call *v)
 		const unsigned seen = generation;
 		int r = check_filters(v, from_start, budget);
 
-		if (r || v->result || (clock_boot_ns() - begun) / NS_PER_S >= (uint64_t)wait_s)
+		if (r || v->result || clock_boot_ns() >= deadline_ns)
 			return r;
 		json_object_clear(v->cache);
-		wait_for_change(seen);
+		wait_for_change(seen, min_u64(deadline_ns, clock_boot_ns() + FIGURES_S * NS_PER_S));
 		v->self.data = find_collector(v, v->self.id);
 		if (!v->self.data || js_number(v->self.data, "cancels") != cancels || request_is_abandoned(v->request))
 			return err_set(&v->client->err, ERR_INTERRUPTED, "the wait was cancelled");

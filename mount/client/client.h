@@ -24,6 +24,8 @@ struct ctl_conn {
 	int fd;		   /* received with the line that is being read; -1: none */
 };
 void ctl_conn_init(struct ctl_conn *c, int sock, size_t max);
+/* Connects a non-blocking socket.  -ENOENT: no trusted process listens; -EAGAIN: its backlog is full. */
+int ctl_conn_connect(struct ctl_conn *c, const char *path, pid_t *pid);
 /* Also closes the socket. */
 void ctl_conn_fini(struct ctl_conn *c);
 /* Receives one message, and in *@fd its descriptor or -1.  -ENOTCONN at the end of the stream, -EMSGSIZE, -EPROTO
@@ -59,7 +61,8 @@ struct ctl_survey {
 /* Asks the sockets at @paths concurrently.  Returns an object for each one at which a process listens, with "path",
  * "pid" (0: not known), and either "greeting" and "reply", or "silent". */
 json_t *ctl_survey(const struct ctl_survey *s, const json_t *paths);
-/* The same for the vmfs-fuse daemons in @control_dirs. */
+/* The sockets of the vmfs-fuse daemons in @control_dirs, and a survey of them. */
+json_t *ctl_volume_sockets(const char *const *control_dirs);
 json_t *ctl_survey_volumes(const struct ctl_survey *s, const char *const *control_dirs);
 /* Connects to the first of those daemons whose greeting @is_it accepts.  -ENOENT. */
 int ctl_search_all(const char *const *control_dirs, bool patient, bool (*is_it)(void *ctx, const json_t *greeting),

@@ -6,8 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <sys/un.h>
 
 #include "common/clock.h"
 #include "common/mem.h"
@@ -60,18 +58,12 @@ static bool is_hopeless(const struct ctl_survey *s, const json_t *answer, uint64
 static json_t *ask(struct ctl_conn *conn, const char *path, const char *command)
 {
 	json_auto_t *request = json_pack("{s:s}", "execute", command);
-	struct sockaddr_un address = { .sun_family = AF_UNIX };
 	pid_t pid = 0;
+	const int r = ctl_conn_connect(conn, path, &pid);
 
-	ctl_conn_init(conn, socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0), CTL_MAX_REPLY);
-	snprintf(address.sun_path, sizeof(address.sun_path), "%s", path);
-	if (connect(conn->sock, (struct sockaddr *)&address, sizeof(address))) {
-		const bool absent = errno == ENOENT || errno == ECONNREFUSED || errno == ENOTDIR || errno == EACCES;
-
-		ctl_conn_fini(conn);
-		if (absent)
-			return NULL;
-	} else if (!ctl_peer_ok(conn->sock, &pid) || (request && ctl_send(conn, request, -1))) {
+	if (r == -ENOENT)
+		return NULL;
+	if (!r && request && ctl_send(conn, request, -1)) {
 		ctl_conn_fini(conn);
 		return NULL;
 	}
@@ -148,9 +140,9 @@ json_t *ctl_survey(const struct ctl_survey *s, const json_t *paths)
 	return answers;
 }
 
-json_t *ctl_survey_volumes(const struct ctl_survey *s, const char *const *control_dirs)
+json_t *ctl_volume_sockets(const char *const *control_dirs)
 {
-	json_auto_t *paths = json_array();
+	json_t *paths = json_array();
 
 	for (; *control_dirs; control_dirs++) {
 		DIR *dir = opendir(*control_dirs);
@@ -165,6 +157,13 @@ json_t *ctl_survey_volumes(const struct ctl_survey *s, const char *const *contro
 		if (dir)
 			closedir(dir);
 	}
+	return paths;
+}
+
+json_t *ctl_survey_volumes(const struct ctl_survey *s, const char *const *control_dirs)
+{
+	json_auto_t *paths = ctl_volume_sockets(control_dirs);
+
 	return ctl_survey(s, paths);
 }
 

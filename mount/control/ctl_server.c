@@ -64,6 +64,7 @@ static void names_changed(void *ctx, uint32_t dir_id, const char *name)
 	struct mnt *m = ctx;
 	fuse_ino_t ino = node_ino_of(m, dir_id);
 
+	mnt_health_note_change(m->health, dir_id);
 	if (!ino)
 		return;
 	if (name)
@@ -155,6 +156,8 @@ static json_t *serve(struct session *c, const json_t *req, int fd)
 		r = err_set(&err, ERR_INVALID, "request without \"execute\"");
 	else
 		r = verb_run(&env, verb, args, fd, &res, &err);
+	if (verb && (verb_writes(verb) || !strcmp(verb, "export") || !strcmp(verb, "unexport")))
+		mnt_health_publish(c->s->m->health);
 	if (r < 0)
 		return ctl_error_reply(&err);
 	msg = json_object();
@@ -400,6 +403,7 @@ int ctl_server_listen(struct mnt *m, struct ctl_server **out, struct err *err)
 
 int ctl_server_start(struct ctl_server *s, struct err *err)
 {
+	s->m->health = mnt_health_create(s->m);
 	s->started = !pthread_create(&s->thread, NULL, accept_main, s);
 	return s->started ? 0 : err_set(err, ERR_NOMEM, "control socket: thread");
 }

@@ -56,6 +56,13 @@ static const struct verb *find(const char *name)
 	return NULL;
 }
 
+bool verb_writes(const char *name)
+{
+	const struct verb *v = find(name);
+
+	return v && v->writes;
+}
+
 int verb_run(struct verb_env *env, const char *name, const json_t *args, int fd, json_t **result,
 	     struct err *err)
 {

@@ -272,6 +272,8 @@ static void mnt_fini(struct mnt *m)
 {
 	metrics_stop(m->metrics);
 	ctl_server_stop(m->ctl);
+	mnt_health_destroy(m->health);
+	m->health = NULL;
 	exports_end(m->exports);
 	vmfs_set_turn_ops(m->fs, NULL, NULL);
 	if (m->se) {

@@ -69,7 +69,7 @@ static int run_list(struct cli *c)
 	machines = json_object_get(result, "machines");
 	r = c->nargs ? EXIT_OK : add_host_vms(c, machines);
 	json_array_foreach(machines, i, m) {
-		if (js_is(m, "state", "invalid")) {
+		if (vm_state_of(m) == VM_STATE_INVALID) {
 			cli_error(c, "%s", js_string(m, "error"));
 			r = EXIT_FAILED;
 		}

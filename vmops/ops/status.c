@@ -10,12 +10,43 @@
 #define AGENT_TIMEOUT_MS 10000
 #define LOG_BYTES (64u << 10)
 
-static void put_registration(json_t *out, const json_t *state, const char *name)
+/* Adds a VM to a temporary table.  @status is that of its supervisor, or NULL. */
+static void add_vm(struct vm_call *c, struct vm_table *t, const char *vmx, const json_t *status, bool with_remote)
 {
+	VM_RECORD_AUTO struct vm_record known = vm_table_get(c->env->vms, vmx);
+	VM_STATUS_AUTO struct vm_status local = vm_status_decode(status);
+
+	json_decref(known.registration);
+	known.registration = NULL;
+	known.name = known.uid = NULL;
+	if (!with_remote) {
+		vm_status_free(&known.remote);
+		json_decref(known.foreign);
+		known.foreign = NULL;
+	}
+	vm_table_add(t, vmx, &known);
+	vm_table_set_local(t, vmx, &local);
+}
+
+static void put_registration(struct vm_call *c)
+{
+	json_auto_t *state = host_state_current(c->env);
+	const char *name = inventory_name(state, c->vmx);
+
 	if (!name)
 		return;
-	js_str(out, "registered", name);
-	json_object_update_missing(out, json_object_get(json_object_get(state, "vms"), name));
+	js_str(c->result, "registered", name);
+	json_object_update_missing_new(c->result, json_deep_copy(json_object_get(json_object_get(state, "vms"), name)));
+}
+
+/* A host outside the cluster may have changed the VM.  The other views must not contradict this one. */
+static void correct_inventory(const struct vm_env *env, const struct vm_record *fresh)
+{
+	VM_RECORD_AUTO struct vm_record known = vm_table_get(env->vms, fresh->vmx);
+
+	if (known.vmx && !fresh->files.outdated &&
+	    (known.files.stamp != fresh->files.stamp || known.files.state != fresh->files.state))
+		vm_table_expire(env->vms, fresh->vmx);
 }
 
 static json_t *ask_supervisor(struct vm_call *c)
@@ -25,7 +56,7 @@ static json_t *ask_supervisor(struct vm_call *c)
 	CTL_AUTO struct ctl_client *sv = NULL;
 	char path[PATH_MAX];
 
-	if (!js_flag(c->args, "guest") || !js_is(status, "state", "on") ||
+	if (!js_flag(c->args, "guest") || vm_state_of(status) != VM_STATE_ON ||
 	    ctl_connect_within(run_path(path, c->env, c->vmx, "control"), AGENT_TIMEOUT_MS, &sv, NULL) ||
 	    ctl_call(sv, "status", args, -1, NULL, &fresh, NULL))
 		return status;
@@ -33,21 +64,28 @@ static json_t *ask_supervisor(struct vm_call *c)
 	return fresh;
 }
 
+/* Reads the files again, because other operations act on the result. */
 static int op_status(struct vm_call *c)
 {
-	json_auto_t *machines = json_pack("[O]", c->result), *paths = json_pack("[o]", json_string_nocheck(c->vmx));
-	json_auto_t *running = json_object(), *state = NULL;
+	json_auto_t *status = ask_supervisor(c);
+	VM_TABLE_AUTO struct vm_table *t = NULL;
+	VM_RECORD_AUTO struct vm_record vm = { 0 };
 	char path[PATH_MAX];
+	const int r = vm_table_create(js_flag(c->args, "config") ? VM_TABLE_CONFIG : 0, &t, c->err);
 
-	json_object_set_new_nocheck(running, c->vmx, ask_supervisor(c));
-	json_object_set_new(c->result, "vmx", js_utf8(c->vmx));
-	vm_describe(c->env, machines, paths, running, js_flag(c->args, "config") ? DESCRIBE_CONFIG : 0);
-	if (js_is(c->result, "state", "invalid"))
-		return ctl_take_error(json_object_get(json_object_get(c->result, "failure"), "error"), c->err);
-	json_object_del(c->result, "failure");
-	if (!host_state_read(c->env, &state, NULL))
-		put_registration(c->result, state, inventory_name(state, c->vmx));
-	if (js_is(c->result, "state", "off"))
+	if (r)
+		return r;
+	add_vm(c, t, c->vmx, status, false);
+	vm_table_refresh(t, c->env, 0);
+	vm = vm_table_get(t, c->vmx);
+	if (!vm.vmx)
+		return err_set(c->err, ERR_NOMEM, "status");
+	correct_inventory(c->env, &vm);
+	if (vm_record_state(&vm) == VM_STATE_INVALID)
+		return ctl_take_error(json_object_get(json_object_get(vm.files.details, "failure"), "error"), c->err);
+	json_object_update_new(c->result, vm_record_encode(&vm));
+	put_registration(c);
+	if (vm_state_of(c->result) == VM_STATE_OFF)
 		json_object_set_new(c->result, "last_exit", vm_last_exit(c->env, c->vmx));
 	if (!access(run_path(path, c->env, c->vmx, "serial.log"), F_OK))
 		js_str(c->result, "serial_log", path);
@@ -56,20 +94,51 @@ static int op_status(struct vm_call *c)
 	return 0;
 }
 
+/* Returns the daemon's table, or else a new one in *@temporary. */
+static int open_inventory(struct vm_call *c, struct vm_table **t, struct vm_table **temporary)
+{
+	json_auto_t *running = NULL;
+	const char *vmx;
+	json_t *status;
+	int r;
+
+	*t = c->env->vms;
+	if (*t) {
+		vm_inventory_sync(c->env, true);
+		return 0;
+	}
+	r = vm_table_create(0, temporary, c->err);
+	if (r)
+		return r;
+	*t = *temporary;
+	running = vm_running(c->env);
+	json_object_foreach(running, vmx, status)
+		add_vm(c, *t, vmx, status, false);
+	return 0;
+}
+
+static int compare_load(const void *left, const void *right)
+{
+	const uint64_t a = ((const struct vm_record *)left)->local.usage.cpu_percent;
+	const uint64_t b = ((const struct vm_record *)right)->local.usage.cpu_percent;
+
+	return (a < b) - (a > b);
+}
+
 static int op_top(struct vm_call *c)
 {
-	json_t *list = js_arr(c->result, "machines"), *status;
-	json_auto_t *running = vm_running(c->env);
-	const char *vmx;
+	json_t *machines = js_arr(c->result, "machines");
+	VM_TABLE_AUTO struct vm_table *temporary = NULL;
+	VM_RECORDS_AUTO struct vm_records list = { 0 };
+	struct vm_table *t;
+	const int r = open_inventory(c, &t, &temporary);
 
-	json_object_foreach(running, vmx, status) {
-		const uint64_t load = js_number(json_object_get(status, "usage"), "cpu_percent");
-		size_t at = 0;
-
-		while (js_number(json_object_get(json_array_get(list, at), "usage"), "cpu_percent") > load)
-			at++;
-		json_array_insert(list, at, status);
-	}
+	if (r)
+		return r;
+	list = vm_table_list(t);
+	qsort(list.vm, list.n, sizeof(*list.vm), compare_load);
+	for (size_t i = 0; i < list.n; i++)
+		json_array_append_new(machines, vm_status_encode(&list.vm[i].local));
 	json_object_set_new(c->result, "host", vm_host_capacity());
 	return 0;
 }
@@ -78,19 +147,9 @@ static int op_top(struct vm_call *c)
 
 struct listing {
 	struct vm_call *c;
-	json_t *machines, *running;
-	json_t *paths; /* the absolute path of each machine */
+	json_t *found; /* the absolute path of each .vmx, by the path that is shown */
 	json_t *datastores;
 };
-
-static json_t *add_machine(struct listing *l, const char *shown, const char *path)
-{
-	json_t *m = js_add(l->machines);
-
-	json_object_set_new(m, "vmx", js_utf8(shown));
-	json_array_append_new(l->paths, json_string_nocheck(path));
-	return m;
-}
 
 /* Looks in @dir, and with @descend also in its subdirectories. */
 static void scan(struct listing *l, const char *dir, bool descend)
@@ -122,48 +181,77 @@ static void scan(struct listing *l, const char *dir, bool descend)
 			continue;
 		path_format(path, "%s/%s", dir, name);
 		if (vm_is_config(name) && !stat(path, &st) && S_ISREG(st.st_mode) && realpath(path, real))
-			add_machine(l, path, real);
+			json_object_set_new_nocheck(l->found, path, json_string_nocheck(real));
 		else if (descend)
 			scan(l, path, false);
 	}
 }
 
-static int add_known(struct listing *l)
+static int list_directories(struct vm_call *c, json_t *machines)
 {
-	json_auto_t *state = NULL, *unregistered = json_copy(l->running);
-	int r = host_state_read(l->c->env, &state, l->c->err);
-	const char *name, *vmx;
-	json_t *entry;
+	json_auto_t *found = json_object(), *datastores = vm_datastore_survey(c->env, NULL), *running = NULL;
+	struct listing l = { c, found, datastores };
+	VM_TABLE_AUTO struct vm_table *t = NULL;
+	const int r = vm_table_create(VM_TABLE_VERIFY, &t, c->err);
+	const char *shown;
+	json_t *item;
+	size_t i;
 
-	json_object_foreach(json_object_get(state, "vms"), name, entry) {
-		vmx = js_string(entry, "vmx") ?: "";
-		put_registration(add_machine(l, vmx, vmx), state, name);
-		json_object_del(unregistered, vmx);
+	if (r)
+		return r;
+	json_array_foreach(json_object_get(c->args, "dirs"), i, item)
+		scan(&l, json_string_value(item), true);
+	if (!json_object_size(found))
+		return 0;
+	running = vm_running(c->env);
+	if (c->env->cluster)
+		c->env->cluster->fetch_vms();
+	json_object_foreach(found, shown, item)
+		add_vm(c, t, json_string_value(item), json_object_get(running, json_string_value(item)), true);
+	vm_table_refresh(t, c->env, 0);
+	json_object_foreach(found, shown, item) {
+		VM_RECORD_AUTO struct vm_record vm = vm_table_get(t, json_string_value(item));
+		json_t *row = vm.vmx ? vm_record_encode(&vm) : NULL;
+
+		json_object_set_new(row, "vmx", js_utf8(shown));
+		json_array_append_new(machines, row);
 	}
-	json_object_foreach(unregistered, vmx, entry)
-		add_machine(l, vmx, vmx);
-	return r;
+	return 0;
+}
+
+/* With "cached", other hosts are not asked, so their last second may be missing.  "id" selects one VM. */
+static int list_inventory(struct vm_call *c, json_t *machines)
+{
+	const uint64_t number = js_number(c->args, "id");
+	const bool cached = js_flag(c->args, "cached");
+	json_auto_t *state = host_state_current(c->env);
+	VM_TABLE_AUTO struct vm_table *temporary = NULL;
+	VM_RECORDS_AUTO struct vm_records list = { 0 };
+	struct vm_table *t = NULL;
+	int r = state ? 0 : host_state_read(c->env, &state, c->err);
+
+	if (!r)
+		r = open_inventory(c, &t, &temporary);
+	if (r)
+		return r;
+	if (temporary)
+		vm_table_register(t, state);
+	if (c->env->cluster && !cached)
+		c->env->cluster->fetch_vms();
+	vm_table_refresh_one(t, c->env, cached ? 0 : VM_REFRESH_UNSURE, number);
+	list = vm_table_list(t);
+	for (size_t i = 0; i < list.n; i++)
+		if (!number || list.vm[i].number == number)
+			json_array_append_new(machines, vm_record_encode(&list.vm[i]));
+	return 0;
 }
 
 /* Lists the VMs in "dirs".  Without those, it lists the registered and the running ones. */
 static int op_list(struct vm_call *c)
 {
-	json_t *dirs = json_object_get(c->args, "dirs"), *item;
-	json_auto_t *running = vm_running(c->env), *paths = json_array();
-	json_auto_t *datastores = dirs ? vm_datastore_survey(c->env, NULL) : NULL;
-	struct listing l = { c, js_arr(c->result, "machines"), running, paths, datastores };
-	const int r = dirs ? 0 : add_known(&l);
-	size_t i;
+	json_t *machines = js_arr(c->result, "machines");
+	const int r = json_object_get(c->args, "dirs") ? list_directories(c, machines) : list_inventory(c, machines);
 
-	json_array_foreach(dirs, i, item)
-		scan(&l, json_string_value(item), true);
-	vm_describe(c->env, l.machines, paths, running,
-		    dirs ? DESCRIBE_VERIFY : DESCRIBE_CACHED | (js_flag(c->args, "cached") ? DESCRIBE_CURRENT : 0));
-	json_array_foreach(l.machines, i, item) {
-		json_object_del(item, "failure");
-		if (js_flag(item, "stale") && !js_string(item, "name"))
-			json_object_set(item, "name", json_object_get(item, "registered"));
-	}
 	if (!r && c->env->cluster)
 		c->env->cluster->complete_list(c);
 	return r;
@@ -206,7 +294,8 @@ static int op_files(struct vm_call *c)
 
 static const struct vm_op operations[] = {
 	{ .name = "list",
-	  .args = VM_ARGS({ "dirs", VM_ARG_PATHS, 0, NULL, NULL }, { "cached", VM_ARG_FLAG, 0, NULL, NULL }),
+	  .args = VM_ARGS({ "dirs", VM_ARG_PATHS, 0, NULL, NULL }, { "cached", VM_ARG_FLAG, 0, NULL, NULL },
+			  VM_ARG("id", VM_ARG_NUMBER, 0)),
 	  .flags = VM_OP_STANDALONE | VM_OP_API | VM_OP_OPERATOR | VM_OP_UNHURRIED,
 	  .run = op_list },
 	{ .name = "status",

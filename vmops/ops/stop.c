@@ -120,7 +120,7 @@ static int send_kill(struct stop *s)
 	char path[PATH_MAX];
 
 	if (proc_is_stopped((pid_t)js_number(s->status, "supervisor_pid")))
-		return err_set(s->c->err, ERR_BUSY, "%s: %s", s->c->vmx, VM_REASON_SILENT);
+		return err_set(s->c->err, ERR_BUSY, "%s: %s", s->c->vmx, vm_reason_text(VM_REASON_SILENT));
 	return ctl_connect_within(run_path(path, s->c->env, s->c->vmx, "control"), KILL_TIMEOUT_MS, &sv, s->c->err)
 		       ?: ctl_call(sv, "kill", args, -1, NULL, &reply, s->c->err);
 }

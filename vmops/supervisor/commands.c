@@ -16,14 +16,14 @@ static int do_status(struct supervisor *s, struct rpc_request *req)
 {
 	if (js_flag(req->args, "guest") && sv_phase(s) == SV_STARTED)
 		sv_refresh_guest(s);
-	sv_status(s, req->result);
+	sv_subscribe(s, req);
 	return 0;
 }
 
 static int do_kill(struct supervisor *s, struct rpc_request *req)
 {
 	s->keep_wanted = js_flag(req->args, "keep_wanted");
-	sv_kill(s, "stopped");
+	sv_kill(s, VM_REASON_STOPPED);
 	return 0;
 }
 
@@ -31,10 +31,13 @@ static int do_kill(struct supervisor *s, struct rpc_request *req)
 static int do_fail(struct supervisor *s, struct rpc_request *req)
 {
 	json_auto_t *status = json_object();
-	const char *reason;
+	const struct vm_monitoring monitoring = vm_monitoring_decode(req->args);
+	VM_STATUS_AUTO struct vm_status now = { 0 };
+	enum vm_reason reason;
 
 	sv_status(s, status);
-	reason = vm_guest_failure(status, req->args);
+	now = vm_status_decode(status);
+	reason = vm_guest_failure(&now, &monitoring);
 	if (reason)
 		sv_kill(s, reason);
 	return 0;
@@ -170,7 +173,7 @@ static int do_freeze(struct supervisor *s, struct rpc_request *req)
 	bool frozen;
 
 	sv_status(s, status);
-	frozen = js_flag(req->args, "quiesce") && s->agent.connected && js_is(status, "state", "on");
+	frozen = js_flag(req->args, "quiesce") && s->agent.connected && vm_state_of(status) == VM_STATE_ON;
 	js_bool(req->session, "frozen", frozen);
 	if (frozen && agent_call(&s->agent, "guest-fsfreeze-freeze", NULL, FREEZE_TIMEOUT_S, NULL, req->err)) {
 		log_warn("hv", "the snapshot is only crash-consistent: %s", req->err->msg);
@@ -214,7 +217,7 @@ static int do_suspend(struct supervisor *s, struct rpc_request *req)
 	if (r)
 		(void)unlink(path);
 	else
-		sv_kill(s, "suspended");
+		sv_kill(s, VM_REASON_SUSPENDED);
 	return r;
 }
 

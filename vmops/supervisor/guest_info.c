@@ -55,14 +55,17 @@ static json_t *describe_system(struct supervisor *s)
 
 void sv_refresh_guest(struct supervisor *s)
 {
-	json_auto_t *interfaces = NULL, *status = json_object();
+	json_auto_t *interfaces = NULL;
 	json_t *addresses, *info, *details, *interface, *address;
 	size_t i, k;
 
-	sv_status(s, status);
-	if (!js_is(status, "state", "on") ||
-	    (s->agent.connected && !(interfaces = ask(s, "guest-network-get-interfaces"))))
+	if (!sv_is_running(s))
 		return;
+	if (s->agent.connected) {
+		interfaces = ask(s, "guest-network-get-interfaces");
+		if (!interfaces)
+			return;
+	}
 	addresses = json_array();
 	info = interfaces ? describe_system(s) : json_object();
 	details = js_arr(info, "addresses");

@@ -370,27 +370,34 @@ int sv_start(struct supervisor *s, struct rpc_request *req)
 	sv_pause(s, PAUSE_STARTING, false);
 	sv_set_phase(s, SV_STARTED);
 	sv_save_status(s);
+	sv_push_usage(s);
 	sv_status(s, req->result);
 	return 0;
+}
+
+static enum vm_reason reason_of_end(const struct supervisor *s, const struct hv_exit *end)
+{
+	if (s->end_reason)
+		return s->end_reason;
+	if (end->end == HV_END_POWERED_OFF)
+		return VM_REASON_SHUTDOWN;
+	return end->end == HV_END_PANICKED ? VM_REASON_PANIC : VM_REASON_CRASHED;
 }
 
 static void record_end(struct supervisor *s, const struct hv_exit *end)
 {
 	const bool clean = end->end == HV_END_POWERED_OFF;
-	const char *reason = s->end_reason
-				     ?: clean		      ? "guest shutdown"
-				: end->end == HV_END_PANICKED ? "guest panic"
-							      : "crashed";
-	json_auto_t *record =
-		json_pack("{s:s, s:o}", "reason", reason, "detail", js_utf8(s->end_reason ? "" : end->detail));
-	const bool deliberate = clean || strcmp(reason, "stopped") == 0;
+	const enum vm_reason reason = reason_of_end(s, end);
+	json_auto_t *record = json_pack("{s:s, s:o}", "reason", vm_reason_text(reason), "detail",
+					js_utf8(s->end_reason ? "" : end->detail));
+	const bool deliberate = clean || reason == VM_REASON_STOPPED;
 	json_auto_t *settings = json_pack("{s:s, s:s}", KEY_POWER, s->keep_wanted ? "on" : "off", "cleanShutdown",
 					  clean ? "TRUE" : "FALSE");
 	json_auto_t *status = json_object();
 	char path[PATH_MAX];
 	struct err err;
 
-	log_info("hv", "the VM ended: %s %s", reason, js_string(record, "detail"));
+	log_info("hv", "the VM ended: %s %s", vm_reason_text(reason), js_string(record, "detail"));
 	vm_note_end(s->env, s->vmx, true);
 	(void)json_dump_file(record, run_path(path, s->env, s->vmx, "exit.json"), 0);
 	/* What follows can block until this host has lost its lock, and HA must not take that for a crash. */
@@ -398,7 +405,7 @@ static void record_end(struct supervisor *s, const struct hv_exit *end)
 	if (deliberate && !s->keep_wanted && s->lock && vm_is_clustered(s->env) &&
 	    vm_stop_defer(s->env, s->vmx, js_string(status, "run"), &err))
 		log_error("hv", "%s", err.msg);
-	if (strcmp(reason, "fenced") == 0 || !sv_check_lock(s))
+	if (reason == VM_REASON_FENCED || !sv_check_lock(s))
 		return;
 	if (sv_save_firmware(s, &err))
 		log_error("hv", "%s", err.msg);
@@ -429,4 +436,5 @@ void sv_finish(struct supervisor *s, const struct hv_exit *end)
 	(void)unlinkat(s->run_dir, "serial", 0);
 	(void)unlinkat(s->run_dir, "vnc", 0);
 	(void)unlinkat(s->run_dir, "control", 0);
+	sv_end_subscriptions();
 }

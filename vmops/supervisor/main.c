@@ -39,6 +39,8 @@ static int handle(void *ctx, struct rpc_request *req)
 	current_result = req->result;
 	r = sv_command(ctx, req);
 	current_result = NULL;
+	if (strcmp(req->command, "status") != 0)
+		sv_push(ctx); /* before the reply, so that the caller's next list shows the effect */
 	return r;
 }
 
@@ -136,13 +138,16 @@ int vm_supervise(const struct vm_env *env, const char *vmx, struct err *err)
 	r = lock_run_dir(&s, err) ?: mnt_store_host(env->control_dirs, &s.store, err);
 	if (!r)
 		r = proc_detach(&ready, err) ?: rpc_start(&params, &server, err);
+	if (!r)
+		r = thread_start(sv_publisher, &s, err);
 	if (r)
 		return r;
+	vm_note_change(env, vmx);
 	report_ready(&s, ready);
 	if (wait_for_start(&s)) {
 		malloc_trim(0);
 		while (hv_engine_qemu()->wait(s.qemu, &end, NULL))
-			sv_kill(&s, "crashed");
+			sv_kill(&s, VM_REASON_CRASHED);
 		pthread_mutex_lock(&s.command_mutex);
 		sv_set_phase(&s, SV_ENDING);
 		sv_finish(&s, &end);

@@ -103,7 +103,7 @@ int sv_migrate_commit(struct supervisor *s, struct rpc_request *req)
 	if (!r)
 		r = handover_inherit(s, js_string(req->args, "token") ?: "", err);
 	if (r) {
-		sv_kill(s, "migration failed");
+		sv_kill(s, VM_REASON_MIGRATION_FAILED);
 		return r;
 	}
 	json_decref(s->incoming);
@@ -121,6 +121,6 @@ void sv_migrate_abandon(struct supervisor *s)
 {
 	pthread_mutex_lock(&s->command_mutex);
 	if (s->incoming)
-		sv_kill(s, "migration failed");
+		sv_kill(s, VM_REASON_MIGRATION_FAILED);
 	pthread_mutex_unlock(&s->command_mutex);
 }

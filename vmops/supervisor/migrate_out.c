@@ -96,7 +96,7 @@ static bool is_ending(struct supervisor *s)
 	bool ending;
 
 	pthread_mutex_lock(&s->mutex);
-	ending = s->end_reason != NULL;
+	ending = s->end_reason != VM_REASON_NONE;
 	pthread_mutex_unlock(&s->mutex);
 	return ending;
 }
@@ -142,7 +142,7 @@ static int switch_over(struct supervisor *s, struct ctl_client **destination, js
 	if (!r || take_back(s, commit))
 		return r;
 	log_warn("hv", "%s", err->msg);
-	sv_kill(s, "migrated");
+	sv_kill(s, VM_REASON_MIGRATED);
 	return err_set(err, ERR_UNKNOWN_OUTCOME,
 		       "the VM was handed over, but the destination did not confirm that it runs; see 'hv status'");
 }
@@ -191,7 +191,7 @@ int sv_migrate(struct supervisor *s, struct rpc_request *req)
 		js_u64(req->result, "downtime_ms", s->stopped_ns > begun ? (ended - s->stopped_ns) / NS_PER_MS : 0);
 		js_u64(req->result, "handover_ms", (ended - copied) / NS_PER_MS);
 		js_u64(req->result, "total_ms", (ended - begun) / NS_PER_MS);
-		sv_kill(s, "migrated");
+		sv_kill(s, VM_REASON_MIGRATED);
 	} else if (!is_ending(s)) {
 		(void)migration_capability(s, "pause-before-switchover", false, NULL); /* suspend does not expect it */
 		/* Setting the reason first sends "cont" even if QEMU stopped the guest by itself. */

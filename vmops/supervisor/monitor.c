@@ -3,39 +3,47 @@
  * Pauses the VM while a datastore cannot be written, and ends it when this host is fenced.  The locks protect the
  * disks by themselves; this keeps a second copy of the VM off the network.
  */
+#include <poll.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "common/clock.h"
+#include "common/deadline.h"
 #include "common/log.h"
 #include "vmops/supervisor/supervisor.h"
 
-#define INTERVAL_US 250000
-#define ANSWER_TIMEOUT_MS 3000
-#define SAMPLE_TICKS 4u
-#define GUEST_TICKS 60u
+#define SILENCE_MS 3500u /* a daemon writes every second */
+#define IDLE_S 5u
+#define RETRY_FULL_S 4u
+#define GUEST_S 15u
 
-static const char *const traffic_keys[] = { "disk_read_bytes", "disk_written_bytes", "disk_wait_ns" };
-
-struct health {
-	bool unavailable, full, fenced;
-	uint64_t requests, bytes, traffic[ARRAY_LEN(traffic_keys)];
+struct datastore {
+	struct ctl_link link;
+	const char *socket;
+	json_t *known; /* its member of s->datastores */
+	bool unavailable, full;
+	uint64_t bytes;
+	struct sv_traffic traffic;
 };
 
-struct sample {
-	uint64_t at_ns, cpu_ns, requests;
+struct monitor {
+	json_t *followed; /* s->datastores, as of the subscriptions */
+	struct datastore datastore[HV_MAX_DRIVES + 1];
+	size_t n;
+	bool unavailable;
 };
 
 static bool add_datastore(struct supervisor *s, json_t *datastores, const char *path)
 {
 	CTL_AUTO struct ctl_client *daemon = NULL;
 	char real[PATH_MAX];
+	json_t *known;
 
 	if (!realpath(path, real) || mnt_find(real, s->env->control_dirs, &daemon))
 		return false;
-	js_u64(datastores, ctl_path(daemon), js_number(ctl_greeting(daemon), "pid"));
+	known = js_obj(datastores, ctl_path(daemon));
+	js_u64(known, "pid", js_number(ctl_greeting(daemon), "pid"));
+	js_str(known, "vmx", mnt_below(daemon, s->vmx) ?: s->vmx);
 	return true;
 }
 
@@ -55,108 +63,135 @@ void sv_find_datastores(struct supervisor *s)
 	pthread_mutex_unlock(&s->mutex);
 }
 
-static void check_datastore(struct supervisor *s, const char *socket, const char *vmx, struct health *h)
+/* A change of the configuration replaces s->datastores. */
+static void follow_datastores(struct supervisor *s, struct monitor *m)
 {
-	json_auto_t *args = json_object(), *reply = NULL;
-	CTL_AUTO struct ctl_client *daemon = NULL;
-	json_t *known_pid, *pid;
-
-	if (!ctl_connect_within(socket, ANSWER_TIMEOUT_MS, &daemon, NULL)) {
-		js_str(args, "vmx", mnt_below(daemon, vmx) ?: vmx);
-		(void)ctl_call(daemon, "health", args, -1, NULL, &reply, NULL);
-	}
-	h->unavailable |= !js_is(reply, "lease", "ok");
-	h->fenced |= js_is(reply, "lease", "lost");
-	h->full |= js_flag(reply, "no_space");
-	h->requests += js_number(reply, "requests");
-	h->bytes += js_number(reply, "bytes");
-	for (size_t i = 0; i < ARRAY_LEN(traffic_keys); i++)
-		h->traffic[i] += js_number(reply, traffic_keys[i]);
-	if (!reply)
-		return;
-	pid = json_object_get(ctl_greeting(daemon), "pid");
-	pthread_mutex_lock(&s->mutex);
-	known_pid = json_object_get(s->datastores, socket);
-	if (known_pid && !json_equal(known_pid, pid)) {
-		json_integer_set(known_pid, json_integer_value(pid));
-		s->remounts++;
-	}
-	pthread_mutex_unlock(&s->mutex);
-}
-
-static struct health check_datastores(struct supervisor *s)
-{
-	json_auto_t *datastores = NULL;
-	struct health h = { 0 };
-	char vmx[PATH_MAX];
 	const char *socket;
-	json_t *pid;
+	json_t *known;
 
 	pthread_mutex_lock(&s->mutex);
-	datastores = json_deep_copy(s->datastores);
-	strcpy(vmx, s->vmx);
-	pthread_mutex_unlock(&s->mutex);
-	json_object_foreach(datastores, socket, pid) {
-		check_datastore(s, socket, vmx, &h);
-		if (h.unavailable) /* without waiting for the other daemons */
-			sv_pause(s, PAUSE_DATASTORE, true);
+	if (m->followed != s->datastores) {
+		while (m->n)
+			ctl_link_close(&m->datastore[--m->n].link);
+		json_decref(m->followed);
+		m->followed = json_incref(s->datastores);
+		json_object_foreach(m->followed, socket, known)
+			m->datastore[m->n++] =
+				(struct datastore){ .socket = socket, .known = known, .unavailable = m->unavailable };
 	}
-	return h;
+	pthread_mutex_unlock(&s->mutex);
 }
 
-static void publish_usage(struct supervisor *s, const struct health *h, struct sample *last)
+static void take_health(struct supervisor *s, struct datastore *d, const json_t *health)
 {
-	struct sample now = { .at_ns = clock_boot_ns(), .requests = h->requests ?: last->requests };
-	const pid_t pid = hv_instance_pid(s->qemu);
-	const uint64_t elapsed = now.at_ns - last->at_ns + 1;
-	char path[PATH_MAX], text[128];
-	unsigned long pages;
-	struct timespec cpu;
-	clockid_t clock;
-	json_t *usage;
+	const uint64_t pid = js_number(d->link.greeting, "pid");
 
-	if (clock_getcpuclockid(pid, &clock) || clock_gettime(clock, &cpu) ||
-	    sscanf(read_text(path_format(path, "/proc/%d/statm", (int)pid), text, sizeof(text)), "%*u %lu", &pages) !=
-		    1)
-		return;
-	now.cpu_ns = (uint64_t)cpu.tv_sec * NS_PER_S + (uint64_t)cpu.tv_nsec;
-	usage = json_object();
-	js_u64(usage, "at_ns", now.at_ns);
-	js_u64(usage, "cpu_ns", now.cpu_ns);
-	js_u64(usage, "cpu_percent", (now.cpu_ns - last->cpu_ns) * 100 / elapsed);
-	js_u64(usage, "memory_bytes", pages * (uint64_t)getpagesize());
-	js_u64(usage, "disk_requests", now.requests);
-	js_u64(usage, "disk_iops", (now.requests - min_u64(last->requests, now.requests)) * NS_PER_S / elapsed);
-	for (size_t i = 0; h->requests && !h->unavailable && i < ARRAY_LEN(traffic_keys); i++)
-		js_u64(usage, traffic_keys[i], h->traffic[i]);
-	sv_publish(s, "usage", usage);
-	*last = now;
+	if (js_is(health, "lease", "lost"))
+		sv_kill(s, VM_REASON_FENCED);
+	d->unavailable = !js_is(health, "lease", "ok");
+	d->full = js_flag(health, "no_space");
+	d->traffic = (struct sv_traffic){ js_number(health, "requests"), js_number(health, "disk_read_bytes"),
+					  js_number(health, "disk_written_bytes"), js_number(health, "disk_wait_ns") };
+	pthread_mutex_lock(&s->mutex);
+	if (d->bytes != js_number(health, "bytes")) {
+		d->bytes = js_number(health, "bytes");
+		s->check_sizes = true;
+		pthread_cond_broadcast(&s->changed);
+	}
+	if (pid != js_number(d->known, "pid")) {
+		js_u64(d->known, "pid", pid);
+		s->remounts++;
+		pthread_cond_broadcast(&s->changed);
+	}
+	pthread_mutex_unlock(&s->mutex);
+}
+
+static void check_datastore(struct supervisor *s, struct datastore *d)
+{
+	if (d->link.state == CTL_LINK_CLOSED)
+		(void)ctl_link_open(&d->link, d->socket, "health", json_copy(d->known));
+	for (json_t *health; (health = ctl_link_read(&d->link)) != NULL; json_decref(health))
+		take_health(s, d, health);
+	if (d->link.state == CTL_LINK_CLOSED || ctl_link_silence_ms(&d->link) >= SILENCE_MS)
+		d->unavailable = true;
+}
+
+static void check_datastores(struct supervisor *s, struct monitor *m)
+{
+	struct sv_traffic sum = { 0 };
+	bool full = false;
+
+	m->unavailable = false;
+	for (struct datastore *d = m->datastore; d < m->datastore + m->n; d++) {
+		check_datastore(s, d);
+		m->unavailable |= d->unavailable;
+		full |= d->full;
+		sum.requests += d->traffic.requests;
+		sum.read_bytes += d->traffic.read_bytes;
+		sum.written_bytes += d->traffic.written_bytes;
+		sum.wait_ns += d->traffic.wait_ns;
+	}
+	pthread_mutex_lock(&s->mutex);
+	s->traffic = m->unavailable ? (struct sv_traffic){ 0 } : sum;
+	pthread_mutex_unlock(&s->mutex);
+	sv_pause(s, PAUSE_DATASTORE, m->unavailable || s->remounts);
+	sv_pause(s, PAUSE_NO_SPACE, full || s->file_full);
+}
+
+static void wait_for_health(struct supervisor *s, const struct monitor *m)
+{
+	struct pollfd fds[ARRAY_LEN(m->datastore)];
+	bool quiet = !s->remounts;
+
+	for (size_t i = 0; i < m->n; i++) {
+		fds[i] = (struct pollfd){ .fd = m->datastore[i].link.conn.sock, .events = POLLIN };
+		quiet &= m->datastore[i].link.state == CTL_LINK_PUSHED;
+	}
+	(void)poll(fds, m->n, quiet ? (int)div_up(SILENCE_MS, 3) : CTL_LINK_POLL_MS);
 }
 
 static void *monitor(void *arg)
 {
+	static struct monitor m;
 	struct supervisor *s = arg;
-	struct sample last = { 0 };
-	uint64_t bytes = 0;
+	uint64_t retried_ns = 0;
 
-	for (unsigned tick = 0; sv_phase(s) != SV_ENDING; tick++) {
-		const struct health h = check_datastores(s);
-
-		if (h.bytes != bytes)
-			s->check_sizes = true;
-		bytes = h.bytes;
-		if (h.fenced)
-			sv_kill(s, "fenced");
-		sv_pause(s, PAUSE_DATASTORE, h.unavailable || s->remounts);
+	while (sv_phase(s) != SV_ENDING) {
 		/* For a disk that QEMU opened itself, only a retry shows whether there is space again. */
-		if (tick % (4 * SAMPLE_TICKS) == 0 && atomic_exchange(&s->file_full, false))
-			sv_pause(s, PAUSE_NO_SPACE, true);
-		sv_pause(s, PAUSE_NO_SPACE, h.full || s->file_full);
-		if (tick % SAMPLE_TICKS == 0)
-			publish_usage(s, &h, &last);
-		usleep(INTERVAL_US);
+		if (clock_boot_ns() - retried_ns >= RETRY_FULL_S * NS_PER_S) {
+			retried_ns = clock_boot_ns();
+			if (atomic_exchange(&s->file_full, false))
+				sv_pause(s, PAUSE_NO_SPACE, true);
+		}
+		follow_datastores(s, &m);
+		check_datastores(s, &m);
+		wait_for_health(s, &m);
 	}
 	return NULL;
+}
+
+/* Any change of the VM's state ends the wait.  Firmware state has no event, and is saved four times a second. */
+static void wait_for_work(struct supervisor *s)
+{
+	uint64_t ns = IDLE_S * NS_PER_S;
+
+	pthread_mutex_lock(&s->mutex);
+	if (s->has_firmware_state || s->paused || s->remounts || s->check_state || s->check_sizes ||
+	    (s->clock_behind && s->agent.connected))
+		ns = NS_PER_S / 4;
+	clock_cond_wait(&s->changed, &s->mutex, clock_boot_ns() + ns);
+	pthread_mutex_unlock(&s->mutex);
+}
+
+static void ask_guest(struct supervisor *s)
+{
+	const bool was_frozen = s->agent.thaw_pending;
+
+	if (agent_thaw(&s->agent, NULL))
+		return;
+	sv_refresh_guest(s);
+	if (was_frozen)
+		sv_push(s);
 }
 
 static void *housekeeper(void *arg)
@@ -165,18 +200,18 @@ static void *housekeeper(void *arg)
 	bool save_failed = false, resize_failed = false, stale_media = false;
 	struct err err;
 
-	for (unsigned tick = 1;; tick++) {
-		json_auto_t *status = json_object();
+	for (uint64_t asked_ns = clock_boot_ns();;) {
 		unsigned remounts;
+		bool guest_due;
 
-		usleep(INTERVAL_US);
+		wait_for_work(s);
+		guest_due = clock_boot_ns() - asked_ns >= GUEST_S * NS_PER_S;
 		remounts = s->remounts;
 		if (remounts && sv_check_lock(s)) {
 			s->remounts -= remounts;
 			stale_media = true;
 		}
-		sv_status(s, status);
-		if (sv_phase(s) != SV_STARTED || !js_is(status, "state", "on"))
+		if (!sv_is_running(s))
 			continue;
 		sv_check_run_state(s);
 		if (!sv_save_firmware(s, &err)) {
@@ -190,21 +225,26 @@ static void *housekeeper(void *arg)
 			pthread_mutex_unlock(&s->command_mutex);
 			stale_media = false;
 		}
-		if (s->check_sizes && (!resize_failed || tick % GUEST_TICKS == 0) &&
-		    !pthread_mutex_trylock(&s->command_mutex)) {
+		if (s->check_sizes && (!resize_failed || guest_due) && !pthread_mutex_trylock(&s->command_mutex)) {
 			if (sv_resize_disks(s, &err) && !resize_failed)
 				log_warn("hv", "the guest may not know the size of a disk: %s", err.msg);
 			resize_failed = s->check_sizes;
 			pthread_mutex_unlock(&s->command_mutex);
 		}
 		sv_set_guest_clock(s);
-		if (tick % GUEST_TICKS == 0 && !agent_thaw(&s->agent, NULL))
-			sv_refresh_guest(s);
+		if (guest_due) {
+			ask_guest(s);
+			asked_ns = clock_boot_ns();
+		}
 	}
 	return NULL;
 }
 
 int sv_start_monitor(struct supervisor *s, struct err *err)
 {
-	return thread_start(monitor, s, err) ?: thread_start(housekeeper, s, err);
+	int r;
+
+	s->has_firmware_state = s->m->firmware == HV_FIRMWARE_EFI || s->m->tpm;
+	r = thread_start(monitor, s, err);
+	return r ? r : thread_start(housekeeper, s, err);
 }

@@ -11,15 +11,26 @@
 
 #define CLOCK_TOLERANCE_S 2u
 
-/* Names the lowest bit of enum pause_reason. */
+/* The reason for the lowest bit of enum pause_reason. */
+static enum vm_reason reason_of(unsigned paused)
+{
+	static const enum vm_reason reasons[] = { VM_REASON_STARTING,  VM_REASON_DATASTORE, VM_REASON_FULL,
+						  VM_REASON_OPERATION, VM_REASON_REQUEST,   VM_REASON_MIGRATION,
+						  VM_REASON_OPERATION };
+
+	return reasons[__builtin_ctz(paused)];
+}
+
 static const char *pause_text(unsigned paused)
 {
-	static const char *const names[] = {
-		"starting",   VM_REASON_DATASTORE, VM_REASON_FULL,	   "operation in progress",
-		"by request", VM_REASON_MIGRATION, "operation in progress"
-	};
+	return vm_reason_text(reason_of(paused));
+}
 
-	return names[__builtin_ctz(paused)];
+/* The caller holds the mutex. */
+static void announce(struct supervisor *s)
+{
+	s->has_news = true;
+	pthread_cond_broadcast(&s->changed);
 }
 
 void sv_set_phase(struct supervisor *s, enum supervisor_phase phase)
@@ -47,6 +58,8 @@ void sv_pause(struct supervisor *s, unsigned reason, bool on)
 	pthread_mutex_lock(&s->mutex);
 	before = s->paused;
 	s->paused = on ? before | reason : before & ~reason;
+	if (before != s->paused)
+		announce(s);
 	if (!before != !s->paused && !s->end_reason) {
 		hv_instance_send(s->qemu, on ? "stop" : "cont");
 		log_info("hv", "%s (%s)", on ? "paused" : "pause ended", pause_text(reason));
@@ -66,7 +79,8 @@ int sv_sync(struct supervisor *s, struct err *err)
 			       "the VM is paused: %s; it resumes when that is resolved, or use 'hv stop --hard'",
 			       pause_text(stalled));
 	if (proc_is_stopped(hv_instance_pid(s->qemu)))
-		return err_set(err, ERR_BUSY, VM_REASON_QEMU_STOPPED "; continue it, or use 'hv stop --hard'");
+		return err_set(err, ERR_BUSY, "%s; continue it, or use 'hv stop --hard'",
+			       vm_reason_text(VM_REASON_QEMU_STOPPED));
 	return hv_instance_call(s->qemu, "query-status", NULL, NULL, err);
 }
 
@@ -78,11 +92,11 @@ void sv_check_run_state(struct supervisor *s)
 		return;
 	if (js_is(state, "status", "internal-error") || js_is(state, "status", "guest-panicked")) {
 		log_error("hv", "QEMU has stopped the guest: %s", js_string(state, "status"));
-		sv_kill(s, js_is(state, "status", "guest-panicked") ? "guest panic" : "crashed");
+		sv_kill(s, js_is(state, "status", "guest-panicked") ? VM_REASON_PANIC : VM_REASON_CRASHED);
 	}
 }
 
-void sv_kill(struct supervisor *s, const char *reason)
+void sv_kill(struct supervisor *s, enum vm_reason reason)
 {
 	pthread_mutex_lock(&s->mutex);
 	if (!s->end_reason)
@@ -95,6 +109,8 @@ void sv_kill(struct supervisor *s, const char *reason)
 void sv_publish(struct supervisor *s, const char *key, json_t *value)
 {
 	pthread_mutex_lock(&s->mutex);
+	if (!json_equal(value, json_object_get(s->status, key)))
+		announce(s);
 	json_object_set_new(s->status, key, value);
 	pthread_mutex_unlock(&s->mutex);
 }
@@ -124,29 +140,57 @@ void sv_publish_options(struct supervisor *s)
 	sv_publish(s, "options", json_deep_copy(s->options));
 }
 
-void sv_status(struct supervisor *s, json_t *out)
+void sv_check_stopped(struct supervisor *s)
+{
+	const bool stopped = proc_is_stopped((pid_t)js_number(s->status, "pid"));
+
+	if (stopped != s->qemu_stopped)
+		announce(s);
+	s->qemu_stopped = stopped;
+}
+
+bool sv_is_running(struct supervisor *s)
+{
+	bool running;
+
+	pthread_mutex_lock(&s->mutex);
+	running = s->phase == SV_STARTED && !s->paused && !s->asleep && !s->qemu_stopped;
+	pthread_mutex_unlock(&s->mutex);
+	return running;
+}
+
+void sv_put_agent_silence(struct supervisor *s, json_t *out)
 {
 	const uint64_t silent_ns = s->agent.silent_ns;
+
+	if (silent_ns)
+		js_u64(out, "agent_silent_s", (clock_boot_ns() - silent_ns) / NS_PER_S);
+}
+
+void sv_status(struct supervisor *s, json_t *out)
+{
+	enum vm_reason reason = VM_REASON_NONE;
 	char path[PATH_MAX];
-	const char *reason;
 
 	pthread_mutex_lock(&s->mutex);
 	json_object_update_new(out, json_deep_copy(s->status));
 	js_str(out, "vmx", s->vmx);
-	reason = s->paused ? pause_text(s->paused) : s->asleep ? "asleep" : NULL;
-	if (!reason && proc_is_stopped((pid_t)js_number(out, "pid")))
+	sv_check_stopped(s);
+	if (s->paused)
+		reason = reason_of(s->paused);
+	else if (s->asleep)
+		reason = VM_REASON_ASLEEP;
+	else if (s->qemu_stopped)
 		reason = VM_REASON_QEMU_STOPPED;
-	js_str(out, "state", reason ? "paused" : "on");
-	if (reason)
-		js_str(out, "reason", reason);
+	vm_state_put(out, reason ? VM_STATE_PAUSED : VM_STATE_ON, reason);
 	js_u64(out, "supervisor_pid", (uint64_t)getpid());
 	js_bool(out, "agent", s->agent.connected);
 	if (s->agent.thaw_pending)
 		js_bool(out, "frozen", true);
 	if (s->panicked)
 		js_bool(out, "panicked", true);
-	if (silent_ns && !reason)
-		js_u64(out, "agent_silent_s", (clock_boot_ns() - silent_ns) / NS_PER_S);
+	if (!reason)
+		sv_put_agent_silence(s, out);
 	js_str(out, "vnc_socket", run_path(path, s->env, s->vmx, "vnc"));
 	if (!faccessat(s->run_dir, "serial", F_OK, 0))
 		js_str(out, "serial_socket", run_path(path, s->env, s->vmx, "serial"));
@@ -215,7 +259,12 @@ void sv_on_event(void *ctx, const char *name, const json_t *data)
 			s->clock_behind = true;
 	} else if (js_flag(data, "nospace")) {
 		s->file_full = true;
+	} else if (strcmp(name, "SUSPEND") != 0 && strcmp(name, "WAKEUP") != 0 && !s->panicked) {
+		return;
 	}
+	pthread_mutex_lock(&s->mutex);
+	announce(s);
+	pthread_mutex_unlock(&s->mutex);
 }
 
 bool sv_check_lock(void *ctx)
@@ -231,14 +280,14 @@ bool sv_check_lock(void *ctx)
 	pthread_mutex_unlock(&s->home_mutex);
 	if (!held && err.cause == ERR_STALE) {
 		log_error("hv", "%s", err.msg);
-		sv_kill(s, "lock lost");
+		sv_kill(s, VM_REASON_LOCK_LOST);
 	}
 	return held;
 }
 
 void sv_writes_in_doubt(void *ctx)
 {
-	sv_kill(ctx, "writes in doubt");
+	sv_kill(ctx, VM_REASON_WRITES_IN_DOUBT);
 }
 
 int sv_save_firmware(struct supervisor *s, struct err *err)

@@ -3,7 +3,8 @@
  * The supervisor: one process for each running VM.  It owns QEMU, the VM's lock and its disk connections.
  *
  * Threads: the main thread waits for QEMU; control connections run commands; the monitor watches the datastores and
- * never touches their files; the housekeeper does periodic work that may block; consoles copy serial and VNC traffic.
+ * never touches their files; the housekeeper does periodic work that may block; the publisher tells the host
+ * daemon; consoles copy serial and VNC traffic.
  * Lock order: command_mutex, home_mutex, mutex.
  */
 #ifndef LUNETTE_VMOPS_SUPERVISOR_H
@@ -46,9 +47,15 @@ struct handover {
 	size_t n;
 };
 
+/* Of all disks on datastores. */
+struct sv_traffic {
+	uint64_t requests, read_bytes, written_bytes, wait_ns;
+};
+
 struct supervisor {
 	const struct vm_env *env;
 	struct snap_store *store;
+	bool has_firmware_state;
 	int run_dir, signal_fd, vnc_listener;
 
 	/* Held by commands that change the VM. */
@@ -74,13 +81,16 @@ struct supervisor {
 	/* Never held while waiting. */
 	pthread_mutex_t mutex;
 	pthread_cond_t changed;
+	bool has_news;	   /* for the subscribers */
+	bool qemu_stopped; /* by a signal */
+	struct sv_traffic traffic;
 	char vmx[PATH_MAX]; /* changes only with all three mutexes held */
 	enum supervisor_phase phase;
 	unsigned paused;
-	const char *end_reason;	     /* why the supervisor ended QEMU; NULL: it did not */
+	enum vm_reason end_reason;   /* why the supervisor ended QEMU */
 	char migration[32];	     /* the status in QEMU's last MIGRATION event */
 	json_t *status;		     /* members of the status reply */
-	json_t *datastores;	     /* control socket of each datastore in use: pid of its daemon */
+	json_t *datastores;	     /* by control socket: the "pid" of each daemon, and its name for the "vmx" */
 	_Atomic uint64_t stopped_ns; /* when QEMU last stopped the virtual CPUs */
 	_Atomic uint64_t resumed_ns; /* and when it last resumed them */
 	_Atomic bool saved;	     /* QEMU has saved the state, and not resumed the guest since */
@@ -104,7 +114,7 @@ enum supervisor_phase sv_phase(struct supervisor *s);
 void sv_pause(struct supervisor *s, unsigned reason, bool on);
 /* Waits until QEMU has carried out earlier commands.  Fails at once while a datastore is unavailable or full. */
 int sv_sync(struct supervisor *s, struct err *err);
-void sv_kill(struct supervisor *s, const char *reason);
+void sv_kill(struct supervisor *s, enum vm_reason reason);
 /* Steals @value. */
 void sv_publish(struct supervisor *s, const char *key, json_t *value);
 void sv_publish_config(struct supervisor *s);
@@ -114,13 +124,27 @@ void sv_publish_options(struct supervisor *s);
 void sv_save_status(struct supervisor *s);
 /* Ends a VM that QEMU has stopped and cannot continue. */
 void sv_check_run_state(struct supervisor *s);
+/* Updates qemu_stopped.  The caller holds the mutex. */
+void sv_check_stopped(struct supervisor *s);
+/* Is the guest running, as far as QEMU was told? */
+bool sv_is_running(struct supervisor *s);
 void sv_status(struct supervisor *s, json_t *out);
+void sv_put_agent_silence(struct supervisor *s, json_t *out);
 void sv_on_event(void *ctx, const char *name, const json_t *data);
 /* Is the lock still held?  Takes it again after a remount, and ends the VM if it was lost. */
 bool sv_check_lock(void *ctx);
 /* Ends the VM, so that it does not continue without writes that it believes stored. */
 void sv_writes_in_doubt(void *ctx);
 int sv_save_firmware(struct supervisor *s, struct err *err);
+
+/* subscribers.c */
+/* Answers "status", and subscribes the caller if it asks for that. */
+void sv_subscribe(struct supervisor *s, struct rpc_request *req);
+/* These send at once. */
+void sv_push(struct supervisor *s);
+void sv_push_usage(struct supervisor *s);
+void sv_end_subscriptions(void);
+void *sv_publisher(void *arg);
 
 /* launch.c */
 int sv_start(struct supervisor *s, struct rpc_request *req);

@@ -1,0 +1,91 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/*
+ * The inventory: a table with one record for each VM.  The host daemon has one that its sources keep current
+ * (env->vms).  A command without the daemon fills a temporary one.  Included by vmops.h.
+ */
+#ifndef LUNETTE_VMOPS_INVENTORY_H
+#define LUNETTE_VMOPS_INVENTORY_H
+
+#include "vmops/record.h"
+
+struct err;
+struct vm_env;
+struct vm_table;
+
+/* ---- inventory/table.c: no I/O ---- */
+
+enum vm_table_flags {
+	VM_TABLE_VERIFY = 1u << 0, /* open the disks */
+	VM_TABLE_CONFIG = 1u << 1, /* add the settings of the .vmx */
+	VM_TABLE_SNAPSHOTS = 1u << 2,
+};
+int vm_table_create(unsigned flags, struct vm_table **t, struct err *err);
+void vm_table_put(struct vm_table **t);
+#define VM_TABLE_AUTO __attribute__((cleanup(vm_table_put)))
+
+/* Returns a copy, whose vmx is NULL if there is no such record.  @t may be NULL. */
+struct vm_record vm_table_get(struct vm_table *t, const char *vmx);
+/* Returns copies: the registered VMs by name, then the others. */
+struct vm_records vm_table_list(struct vm_table *t);
+
+struct vm_changes {
+	struct vm_records records;
+	json_t *removed; /* an array of paths */
+	uint64_t generation;
+	bool complete; /* the given generation was too old, so these are all records */
+};
+struct vm_changes vm_table_changes(struct vm_table *t, uint64_t since);
+/* Waits for a generation other than @seen, and returns the current one. */
+uint64_t vm_table_wait(struct vm_table *t, uint64_t seen, uint64_t deadline_ns);
+/* Starts a new generation, for something that the same readers show beside the VMs. */
+uint64_t vm_table_advance(struct vm_table *t);
+
+/* Adds a VM whether or not it is registered.  @known supplies what other hosts and earlier reads have said. */
+void vm_table_add(struct vm_table *t, const char *vmx, const struct vm_record *known);
+/* Takes the registered VMs from host.json. */
+void vm_table_register(struct vm_table *t, json_t *state);
+/* A @status without a state removes the supervisor. */
+void vm_table_set_local(struct vm_table *t, const char *vmx, const struct vm_status *status);
+/* Replaces what other hosts say with the members vmx, remote, remote_host and foreign of @list. */
+void vm_table_set_remote(struct vm_table *t, const struct vm_records *list);
+/* The files of @vmx must be read again; NULL: those of all VMs. */
+void vm_table_expire(struct vm_table *t, const char *vmx);
+/* The changes that began on this host, for its report: their "count", and that of the last ones by path in "vms". */
+json_t *vm_table_own_changes(struct vm_table *t);
+/* Expires the VMs that another host has changed between two such results. */
+void vm_table_follow_changes(struct vm_table *t, const json_t *before, const json_t *now);
+
+/* ---- inventory/refresh.c ---- */
+
+enum vm_refresh_flags {
+	VM_REFRESH_UNSURE = 1u << 0, /* also the records whose changes no source would report */
+	VM_REFRESH_BRIEF = 1u << 1,  /* wait for half a second at most */
+};
+/* Reads the files of the expired records.  Never blocks on a datastore: the records of one that stalls become
+ * outdated. */
+void vm_table_refresh(struct vm_table *t, const struct vm_env *env, unsigned flags);
+/* The same for the VM with this @number; 0: for all. */
+void vm_table_refresh_one(struct vm_table *t, const struct vm_env *env, unsigned flags, uint64_t number);
+
+/* ---- inventory/sources.c: the host daemon's table ---- */
+
+/* Sets env->vms, and subscribes to the supervisors. */
+int vm_inventory_open(struct vm_env *env, struct err *err);
+/* Starts the threads that follow the supervisors, the datastores and the files. */
+int vm_inventory_start(struct vm_env *env, struct err *err);
+/* Takes what the sources have sent, so that the table shows every command that has ended on this host.  With
+ * @thorough, also looks for processes that a signal has stopped, before their silence tells. */
+void vm_inventory_sync(const struct vm_env *env, bool thorough);
+
+/* A change of a VM on this host.  After its end, @now has no state, but the reason. */
+struct vm_transition {
+	struct vm_transition *next;
+	struct vm_status before, now;
+	json_t *exit; /* from vm_last_exit() */
+	char vmx[];
+};
+/* Waits for the next one.  There is one reader. */
+struct vm_transition *vm_transition_next(void);
+void vm_transition_free(struct vm_transition *t);
+
+#endif

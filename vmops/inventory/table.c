@@ -1,0 +1,452 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The table of records. */
+#include <stdlib.h>
+
+#include "vmops/inventory/private.h"
+
+#define OWN_CHANGES_KEPT_S 10u
+
+int vm_table_create(unsigned flags, struct vm_table **out, struct err *err)
+{
+	struct vm_table *t = mem_zalloc(sizeof(*t));
+
+	if (!t)
+		return err_set(err, ERR_NOMEM, "inventory");
+	t->references = 1;
+	t->flags = flags;
+	t->inotify = -1;
+	pthread_mutex_init(&t->mutex, NULL);
+	pthread_cond_init(&t->changed, NULL);
+	pthread_cond_init(&t->progress, NULL);
+	t->generation = t->oldest = clock_wall_us(); /* a client may have one from before a restart */
+	*out = t;
+	return 0;
+}
+
+static void free_entry(struct vm_entry *e)
+{
+	vm_record_free(&e->vm);
+	mem_free(e);
+}
+
+void vm_table_put(struct vm_table **table)
+{
+	struct vm_table *t = *table;
+
+	*table = NULL;
+	if (!t || --t->references)
+		return;
+	for (size_t i = 0; i < t->n; i++)
+		free_entry(t->entry[i]);
+	for (size_t i = 0; i < VM_KEPT_REMOVALS; i++)
+		json_decref(t->removal[i].vmx);
+	while (t->readers) {
+		struct vm_readers *next = t->readers->next;
+
+		mem_free(t->readers);
+		t->readers = next;
+	}
+	json_decref(t->state);
+	mem_free(t->entry);
+	mem_free(t);
+}
+
+/* ---- entries ---- */
+
+static uint64_t advance(struct vm_table *t)
+{
+	pthread_cond_broadcast(&t->changed);
+	return ++t->generation;
+}
+
+/* The position of the first entry that is not before @vmx. */
+static size_t position(const struct vm_table *t, const char *vmx)
+{
+	size_t low = 0, high = t->n;
+
+	while (low < high) {
+		const size_t middle = (low + high) / 2;
+
+		if (strcmp(t->entry[middle]->vm.vmx, vmx) < 0)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
+struct vm_entry *vm_entry_find(struct vm_table *t, const char *vmx)
+{
+	const size_t at = position(t, vmx);
+
+	return at < t->n && strcmp(t->entry[at]->vm.vmx, vmx) == 0 ? t->entry[at] : NULL;
+}
+
+static bool has_local_files(const struct vm_entry *e)
+{
+	return e->added || e->vm.name || e->vm.local.state;
+}
+
+void vm_entry_expire(struct vm_table *t, struct vm_entry *e)
+{
+	if (!has_local_files(e))
+		return;
+	e->expired = advance(t);
+	e->expired_ns = clock_boot_ns();
+}
+
+void vm_entry_announce(struct vm_table *t, struct vm_entry *e)
+{
+	vm_entry_expire(t, e);
+	e->changed_here = true;
+	e->own_change = ++t->own_changes;
+	e->own_change_ns = clock_boot_ns();
+}
+
+static bool make_room(struct vm_table *t)
+{
+	const size_t capacity = 2 * t->capacity + 16;
+	struct vm_entry **more;
+
+	if (t->n < t->capacity)
+		return true;
+	more = mem_realloc(t->entry, capacity * sizeof(struct vm_entry *));
+	if (!more)
+		return false;
+	t->entry = more;
+	t->capacity = capacity;
+	return true;
+}
+
+static struct vm_entry *find_or_add(struct vm_table *t, const char *vmx)
+{
+	struct vm_entry *e = vm_entry_find(t, vmx);
+	json_auto_t *key = NULL;
+	size_t at;
+
+	if (e)
+		return e;
+	key = json_string_nocheck(vmx);
+	if (key && make_room(t))
+		e = mem_zalloc(sizeof(*e));
+	if (!e)
+		return NULL;
+	e->vm.key = json_incref(key);
+	e->vm.vmx = json_string_value(key);
+	at = position(t, vmx);
+	memmove(t->entry + at + 1, t->entry + at, (t->n - at) * sizeof(struct vm_entry *));
+	t->entry[at] = e;
+	t->n++;
+	return e;
+}
+
+static void note_removal(struct vm_table *t, json_t *vmx)
+{
+	struct vm_removal *slot = &t->removal[t->removals++ % VM_KEPT_REMOVALS];
+
+	t->oldest = max_u64(t->oldest, slot->generation);
+	json_decref(slot->vmx);
+	slot->vmx = json_incref(vmx);
+	slot->generation = advance(t);
+}
+
+static void remove_if_unused(struct vm_table *t, struct vm_entry *e, json_t *shown_path)
+{
+	size_t at;
+
+	if (has_local_files(e) || e->vm.foreign)
+		return;
+	at = position(t, e->vm.vmx);
+	t->n--;
+	memmove(t->entry + at, t->entry + at + 1, (t->n - at) * sizeof(struct vm_entry *));
+	note_removal(t, shown_path);
+	free_entry(e);
+	pthread_cond_broadcast(&t->progress);
+}
+
+static bool is_same(const json_t *a, const json_t *b)
+{
+	return a == b || json_equal(a, b);
+}
+
+void vm_entry_set_files(struct vm_table *t, struct vm_entry *e, const struct vm_summary *files)
+{
+	struct vm_summary *old = &e->vm.files;
+
+	if (old->state != files->state || old->outdated != files->outdated || !is_same(old->details, files->details))
+		e->vm.generation = advance(t);
+	if (old->outdated != files->outdated)
+		t->own_changes++;
+	json_decref(old->details);
+	*old = *files;
+}
+
+/* ---- sources ---- */
+
+void vm_table_add(struct vm_table *t, const char *vmx, const struct vm_record *known)
+{
+	struct vm_entry *e;
+
+	pthread_mutex_lock(&t->mutex);
+	e = find_or_add(t, vmx);
+	if (e && known->vmx) {
+		vm_record_free(&e->vm);
+		e->vm = vm_record_copy(known);
+	}
+	if (e) {
+		e->added = true;
+		vm_entry_expire(t, e);
+	}
+	pthread_mutex_unlock(&t->mutex);
+}
+
+/* Steals @registration, which may be NULL. */
+static void set_registration(struct vm_table *t, struct vm_entry *e, json_t *registration, bool shared)
+{
+	const bool same_vm = e->vm.name && js_number(registration, "id") == e->vm.number;
+
+	if (!is_same(registration, e->vm.registration) || shared != e->vm.shared) {
+		e->vm.generation = advance(t);
+		t->own_changes++;
+	}
+	json_decref(e->vm.registration);
+	e->vm.registration = registration;
+	e->vm.name = js_string(registration, "registered");
+	e->vm.uid = js_string(registration, "uid");
+	e->vm.number = js_number(registration, "id");
+	e->vm.shared = shared;
+	if (!same_vm)
+		vm_entry_expire(t, e);
+}
+
+static void register_all(struct vm_table *t, json_t *state)
+{
+	const json_t *shared = json_object_get(state, "cluster_vms");
+	const char *name;
+	json_t *settings;
+
+	json_object_foreach(json_object_get(state, "vms"), name, settings) {
+		struct vm_entry *e = find_or_add(t, js_string(settings, "vmx") ?: "");
+		json_t *registration;
+
+		if (!e)
+			continue;
+		registration = json_pack("{s:s}", "registered", name);
+		json_object_update(registration, settings);
+		set_registration(t, e, registration, json_object_get(shared, name));
+		e->mentioned = true;
+	}
+	for (size_t i = t->n; i-- > 0;) {
+		struct vm_entry *e = t->entry[i];
+
+		if (!e->mentioned && e->vm.name)
+			set_registration(t, e, NULL, false);
+		e->mentioned = false;
+		remove_if_unused(t, e, e->vm.key);
+	}
+}
+
+void vm_table_register(struct vm_table *t, json_t *state)
+{
+	pthread_mutex_lock(&t->mutex);
+	if (state != t->state) {
+		register_all(t, state);
+		json_decref(t->state);
+		t->state = json_incref(state);
+		advance(t);
+	}
+	pthread_mutex_unlock(&t->mutex);
+}
+
+/* Returns whether it has changed. */
+static bool set_status(struct vm_table *t, struct vm_entry *e, struct vm_status *slot, const struct vm_status *status)
+{
+	const bool changed = !vm_status_equal(slot, status);
+	const bool other_run = !slot->state != !status->state || slot->pid != status->pid;
+
+	vm_status_free(slot);
+	*slot = vm_status_copy(status);
+	if (changed)
+		e->vm.generation = advance(t);
+	if (other_run)
+		vm_entry_expire(t, e);
+	return changed;
+}
+
+void vm_table_set_local(struct vm_table *t, const char *vmx, const struct vm_status *status)
+{
+	struct vm_entry *e;
+
+	pthread_mutex_lock(&t->mutex);
+	e = find_or_add(t, vmx);
+	if (e) {
+		if (set_status(t, e, &e->vm.local, status))
+			t->own_changes++;
+		remove_if_unused(t, e, e->vm.key);
+	}
+	pthread_mutex_unlock(&t->mutex);
+}
+
+static void set_remote(struct vm_table *t, struct vm_entry *e, const struct vm_record *from)
+{
+	if (strcmp(e->vm.remote_host, from->remote_host) != 0 || !is_same(e->vm.foreign, from->foreign))
+		e->vm.generation = advance(t);
+	strcpy(e->vm.remote_host, from->remote_host);
+	json_decref(e->vm.foreign);
+	e->vm.foreign = json_incref(from->foreign);
+	set_status(t, e, &e->vm.remote, &from->remote);
+}
+
+void vm_table_set_remote(struct vm_table *t, const struct vm_records *list)
+{
+	static const struct vm_record nothing;
+
+	pthread_mutex_lock(&t->mutex);
+	for (size_t i = 0; i < list->n; i++) {
+		const struct vm_record *from = &list->vm[i];
+		struct vm_entry *e = from->foreign ? find_or_add(t, from->vmx) : vm_entry_find(t, from->vmx);
+
+		/* Outside the datastores, another host can have another VM at the same path. */
+		if (!e || e->mentioned || (has_local_files(e) && !e->vm.shared))
+			continue;
+		set_remote(t, e, from);
+		e->mentioned = true;
+	}
+	for (size_t i = t->n; i-- > 0;) {
+		struct vm_entry *e = t->entry[i];
+		json_auto_t *shown_path = json_incref(json_object_get(e->vm.foreign, "vmx"));
+
+		if (!e->mentioned)
+			set_remote(t, e, &nothing);
+		e->mentioned = false;
+		remove_if_unused(t, e, shown_path);
+	}
+	pthread_mutex_unlock(&t->mutex);
+}
+
+void vm_table_expire(struct vm_table *t, const char *vmx)
+{
+	pthread_mutex_lock(&t->mutex);
+	for (size_t i = 0; i < t->n; i++)
+		if (!vmx || strcmp(t->entry[i]->vm.vmx, vmx) == 0)
+			vm_entry_expire(t, t->entry[i]);
+	pthread_mutex_unlock(&t->mutex);
+}
+
+json_t *vm_table_own_changes(struct vm_table *t)
+{
+	json_t *changes = json_object(), *vms = js_obj(changes, "vms");
+	uint64_t dropped = 0, now;
+
+	pthread_mutex_lock(&t->mutex);
+	now = clock_boot_ns();
+	for (size_t i = 0; i < t->n; i++) {
+		const struct vm_entry *e = t->entry[i];
+
+		if (e->own_change && now - e->own_change_ns < OWN_CHANGES_KEPT_S * NS_PER_S)
+			js_u64(vms, e->vm.vmx, e->own_change);
+		else
+			dropped = max_u64(dropped, e->own_change);
+	}
+	js_u64(changes, "count", t->own_changes);
+	pthread_mutex_unlock(&t->mutex);
+	js_u64(changes, "dropped", dropped);
+	return changes;
+}
+
+void vm_table_follow_changes(struct vm_table *t, const json_t *before, const json_t *now)
+{
+	const uint64_t seen = js_number(before, "count");
+	const char *vmx;
+	json_t *change;
+
+	if (js_number(now, "dropped") > seen || js_number(now, "count") < seen)
+		vm_table_expire(t, NULL);
+	json_object_foreach(json_object_get(now, "vms"), vmx, change)
+		if ((uint64_t)json_integer_value(change) > seen)
+			vm_table_expire(t, vmx);
+}
+
+/* ---- readers ---- */
+
+struct vm_record vm_table_get(struct vm_table *t, const char *vmx)
+{
+	struct vm_record copy = { 0 };
+	const struct vm_entry *e;
+
+	if (!t)
+		return copy;
+	pthread_mutex_lock(&t->mutex);
+	e = vm_entry_find(t, vmx);
+	if (e)
+		copy = vm_record_copy(&e->vm);
+	pthread_mutex_unlock(&t->mutex);
+	return copy;
+}
+
+static int compare_names(const void *left, const void *right)
+{
+	const struct vm_record *a = left, *b = right;
+
+	if (a->name && b->name)
+		return strcmp(a->name, b->name);
+	if (a->name || b->name)
+		return a->name ? -1 : 1;
+	return strcmp(a->vmx, b->vmx);
+}
+
+static json_t *removed_since(struct vm_table *t, uint64_t since)
+{
+	json_t *removed = json_array();
+
+	for (const struct vm_removal *r = t->removal; r < t->removal + VM_KEPT_REMOVALS; r++)
+		if (r->generation > since && r->vmx && !vm_entry_find(t, json_string_value(r->vmx)))
+			json_array_append(removed, r->vmx);
+	return removed;
+}
+
+struct vm_changes vm_table_changes(struct vm_table *t, uint64_t since)
+{
+	struct vm_changes c = { 0 };
+
+	pthread_mutex_lock(&t->mutex);
+	c.generation = t->generation;
+	c.complete = since < t->oldest || since > t->generation;
+	if (!c.complete)
+		c.removed = removed_since(t, since);
+	c.records.vm = mem_alloc((t->n + 1) * sizeof(*c.records.vm));
+	for (size_t i = 0; c.records.vm && i < t->n; i++)
+		if (c.complete || t->entry[i]->vm.generation > since)
+			c.records.vm[c.records.n++] = vm_record_copy(&t->entry[i]->vm);
+	pthread_mutex_unlock(&t->mutex);
+	if (c.records.n)
+		qsort(c.records.vm, c.records.n, sizeof(*c.records.vm), compare_names);
+	return c;
+}
+
+struct vm_records vm_table_list(struct vm_table *t)
+{
+	return vm_table_changes(t, 0).records;
+}
+
+uint64_t vm_table_wait(struct vm_table *t, uint64_t seen, uint64_t deadline_ns)
+{
+	uint64_t generation;
+
+	pthread_mutex_lock(&t->mutex);
+	while (t->generation == seen && clock_boot_ns() < deadline_ns)
+		clock_cond_wait(&t->changed, &t->mutex, deadline_ns);
+	generation = t->generation;
+	pthread_mutex_unlock(&t->mutex);
+	return generation;
+}
+
+uint64_t vm_table_advance(struct vm_table *t)
+{
+	uint64_t generation;
+
+	pthread_mutex_lock(&t->mutex);
+	generation = advance(t);
+	pthread_mutex_unlock(&t->mutex);
+	return generation;
+}
