@@ -93,33 +93,33 @@ static int adapt_medium(struct import_job *j, struct import_plan *p, const char 
 	return r ?: set(j, p->config, node, "fileType", "device");
 }
 
-static int adapt_file_name(struct import_job *j, struct import_plan *p, const char *node)
+static int adapt_file_name(struct import_job *j, struct import_plan *p, const struct snap_vmx_file *f)
 {
-	char given[PATH_MAX], key[PATH_MAX];
+	char given[PATH_MAX], name[PATH_MAX];
 
-	path_format(given, "%s", setting(p->config, node, "fileName") ?: "");
-	if (dict_bool(setting(p->config, node, "present")) != 1) {
-		dict_unset(p->config, path_format(key, "%s.fileName", node));
+	path_format(given, "%s", f->name);
+	if (!f->present) {
+		dict_unset(p->config, path_format(name, "%s.fileName", f->node));
 		return 0;
 	}
-	if (!*given || strcmp(given, "emptyBackingString") == 0 ||
-	    (strchr(node, ':') && str_ends_nocase(given, ".vmdk")))
+	if (!*given || f->kind == SNAP_VMX_DISK)
 		return 0;
-	if (!fnmatch("@(floppy*|*:*)", node, FLAGS) &&
-	    !strcasestr(setting(p->config, node, "deviceType") ?: "", "passthru"))
-		return adapt_medium(j, p, node, given);
-	if (strchr(node, ':'))
+	if (f->kind == SNAP_VMX_MEDIUM)
+		return adapt_medium(j, p, f->node, given);
+	if (strchr(f->node, ':'))
 		return err_set(j->c->err, ERR_UNSUPPORTED, "%s is a device of the source host; remove it from the VM",
-			       node);
-	if (strcasecmp(setting(p->config, node, "fileType") ?: "", "network") == 0)
+			       f->node);
+	if (strcasecmp(setting(p->config, f->node, "fileType") ?: "", "network") == 0)
 		return 0;
-	return set(j, p->config, node, "fileName",
-		   fnmatch("*.@(log|txt|out)", given, FLAGS) ? path_format(key, "%s.out", node) : path_basename(given));
+	if (fnmatch("*.@(log|txt|out)", given, FLAGS))
+		return set(j, p->config, f->node, "fileName", path_format(name, "%s.out", f->node));
+	return set(j, p->config, f->node, "fileName", path_basename(given));
 }
 
 int import_adapt_settings(struct import_job *j, struct import_plan *p)
 {
 	json_auto_t *keys = json_array();
+	struct snap_vmx_file file;
 	char node[PATH_MAX];
 	json_t *key;
 	size_t i;
@@ -135,8 +135,8 @@ int import_adapt_settings(struct import_job *j, struct import_plan *p)
 		if (!r && !fnmatch("ethernet+([0-9]).present", name, FLAGS) &&
 		    dict_bool(dict_get(p->config, name)) == 1)
 			r = adapt_nic(j, p->config, node);
-		else if (!r && !fnmatch("*.fileName", name, FLAGS))
-			r = adapt_file_name(j, p, node);
+		else if (!r && snap_vmx_file(p->config, name, &file))
+			r = adapt_file_name(j, p, &file);
 	}
 	return r
 		       ?: js_string(j->c->args, "name")

@@ -550,6 +550,23 @@ struct snap_vmx_drive {
 bool snap_vmx_parse_key(const char *key, const char *field, struct snap_vmx_drive *drive);
 /* Iterate over the drives that have a fileName, in file order, present or not.  Start with *pos = 0. */
 bool snap_vmx_next_drive(const struct dict *vmx, size_t *pos, struct snap_vmx_drive *drive);
+enum snap_vmx_file_kind {
+	SNAP_VMX_DISK,
+	SNAP_VMX_MEDIUM,                /* of a CD or floppy drive */
+	SNAP_VMX_OUTPUT,                /* the file of a serial port */
+	SNAP_VMX_OTHER,                 /* a pass-through device, socket or log */
+};
+struct snap_vmx_file {
+	char node[128];                 /* "floppy0" */
+	const char *name;               /* valid until its key changes; "" for an empty drive */
+	enum snap_vmx_file_kind kind;
+	bool present;
+	bool used;                      /* a start of the VM opens it as a file */
+};
+/* If @key has the form "NODE.fileName" and is set, describes what it names.  No I/O. */
+bool snap_vmx_file(const struct dict *vmx, const char *key, struct snap_vmx_file *file);
+/* Changes the configuration in a snapshot's .vmsn.  Skips one that VMware wrote, or that is damaged. */
+int snap_vmsn_edit(struct snap_store *s, const char *path, snap_vmx_editor *edit, const void *ctx, struct err *err);
 /* Fail if the iteration could miss disks: the file is encrypted or malformed.  @path is for messages. */
 int snap_vmx_check(const struct dict *vmx, const char *path, struct err *err);
 

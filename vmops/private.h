@@ -57,6 +57,12 @@ int vm_stop_defer(const struct vm_env *env, const char *vmx, const char *run, st
 /* As vm_files_read(), with the result of vm_datastore_survey(). */
 int vm_files_collect(struct vm_call *c, json_t *datastores, const char *vmx, const json_t *settings,
 		     struct vm_files *files);
+/* The same, but only the files that the devices open: no state, and no other branches of the snapshot tree. */
+int vm_files_read_devices(struct vm_call *c, json_t *datastores, const char *vmx, struct vm_files *files);
+/* Adds the setting by which a copy of c->vmx in another directory finds the file @f where it is now. */
+void vm_files_pin(struct vm_call *c, const struct snap_vmx_file *f, json_t *settings);
+/* Adds the settings that such a copy of @config needs for its images, connected or not, and its serial ports. */
+void vm_files_relocate(struct vm_call *c, const struct dict *config, json_t *settings);
 /* Adds to @users, for each key of @paths that a VM uses, an object with that VM's "vmx", "running" and "borrowed".
  * Leaves out a VM that is off and whose .vmx is itself in @paths. */
 int vm_file_users(struct vm_call *c, json_t *paths, json_t *users);
@@ -115,6 +121,9 @@ void vm_guard_release(struct vm_guard *g);
 /* Returns what @m needs when it is started with the option @net (may be NULL): "networks", "paths", "media", "ports",
  * and "pinned", the reason why it cannot migrate. */
 json_t *vm_needs(const struct hv_machine *m, const char *net);
+/* Adds what only the list of its files shows: parents and extents in other directories, and floppy images.  Reads the
+ * descriptors. */
+void vm_needs_add_files(const struct vm_env *env, const struct hv_machine *m, json_t *needs);
 /* Refuses if a running VM cannot have @mb more on this host now. */
 int vm_check_memory(uint64_t mb, struct err *err);
 /* Refuses a VM that does not fit this host.  Keep *@claim_fd open until the VM has its reservations. */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Which files make up a VM. */
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -11,6 +12,7 @@ struct walk {
 	json_t *datastores;
 	struct vm_files *files;
 	bool borrowed;
+	const char *node; /* of the device whose files are being added */
 	char parent[PATH_MAX];
 	int error;
 };
@@ -25,32 +27,42 @@ const struct vm_file_entry *vm_files_find(const struct vm_files *files, const ch
 
 void vm_files_free(struct vm_files *files)
 {
-	while (files->n)
-		mem_free(files->entry[--files->n].path);
+	for (size_t i = 0; i < files->n; i++) {
+		mem_free(files->entry[i].path);
+		mem_free(files->entry[i].given);
+	}
+	files->n = 0;
 	mem_free(files->entry);
 	files->entry = NULL;
 }
 
 /* Returns true if the file is new to the list and can be read now. */
-static bool add(struct walk *w, const char *path, enum vm_file_kind kind)
+static bool add(struct walk *w, const char *given, enum vm_file_kind kind)
 {
-	const bool reachable = !vm_datastore_enter(w->datastores, path, NULL);
+	const bool reachable = !vm_datastore_enter(w->datastores, given, NULL);
+	struct vm_file_entry entry = { .kind = kind, .borrowed = w->borrowed }, *grown;
 	struct vm_files *files = w->files;
-	struct vm_file_entry *grown;
-	char real[PATH_MAX], *copy;
+	const char *path = given;
+	char real[PATH_MAX];
 
-	if (reachable && path_resolve_existing(path, real))
+	if (reachable && path_resolve_existing(given, real))
 		path = real;
 	if (vm_files_find(files, path))
 		return false;
 	grown = mem_realloc(files->entry, (files->n + 1) * sizeof(*grown));
-	files->entry = grown ?: files->entry;
-	copy = grown ? mem_strdup(path) : NULL;
-	if (copy)
-		files->entry[files->n++] = (struct vm_file_entry){ copy, kind, w->borrowed };
-	else
+	if (grown)
+		files->entry = grown;
+	entry.path = mem_strdup(path);
+	entry.given = mem_strdup(given);
+	if (!grown || !entry.path || !entry.given) {
+		mem_free(entry.path);
+		mem_free(entry.given);
 		w->error = err_set(w->c->err, ERR_NOMEM, "%s", path);
-	return copy && reachable;
+		return false;
+	}
+	snprintf(entry.node, sizeof(entry.node), "%s", w->node ?: "");
+	files->entry[files->n++] = entry;
+	return reachable;
 }
 
 static void add_extent(void *ctx, const struct snap_extent_info *x)
@@ -107,39 +119,38 @@ static void add_named(struct walk *w, const char *name, enum vm_file_kind kind)
 		add(w, path, kind);
 }
 
+/* ESXi's own floppy images do not exist here, and leave the drive empty. */
+static bool is_missing_floppy(const struct walk *w, const struct snap_vmx_file *f)
+{
+	MEM_AUTO char *path = strchr(f->node, ':') ? NULL : snap_resolve(w->c->store, w->vmx, f->name);
+
+	return path && !vm_datastore_enter(w->datastores, path, NULL) && access(path, F_OK);
+}
+
+static void add_devices_of_kind(struct walk *w, const struct dict *config, enum snap_vmx_file_kind kind)
+{
+	struct snap_vmx_file f;
+
+	w->node = f.node;
+	for (size_t i = 0; dict_name(config, i); i++) {
+		if (!snap_vmx_file(config, dict_name(config, i), &f) || !f.used || f.kind != kind)
+			continue;
+		if (kind == SNAP_VMX_DISK)
+			add_named(w, f.name, VM_FILE_DISK);
+		else if (kind == SNAP_VMX_MEDIUM && !is_missing_floppy(w, &f))
+			add_named(w, f.name, VM_FILE_MEDIA);
+		else if (kind == SNAP_VMX_OUTPUT && hv_path_stays_inside(f.name)) /* a start leaves others out */
+			add_named(w, f.name, VM_FILE_OUTPUT);
+	}
+	w->node = NULL;
+}
+
+/* A file that several devices name is listed once, as the first of these kinds. */
 static void add_devices(struct walk *w, const struct dict *config)
 {
-	struct snap_vmx_drive drive;
-	char key[PATH_MAX];
-
-	for (size_t pos = 0; snap_vmx_next_drive(config, &pos, &drive);) {
-		const char *type = dict_get(config, path_format(key, "%s.deviceType", drive.node)) ?: "";
-		const bool connected =
-			dict_bool(dict_get(config, path_format(key, "%s.startConnected", drive.node))) != 0;
-
-		if (drive.present && (drive.disk || (connected && strcasestr(type, "image") &&
-						     strcmp(drive.file, "emptyBackingString"))))
-			add_named(w, drive.file, drive.disk ? VM_FILE_DISK : VM_FILE_MEDIA);
-	}
-	for (unsigned i = 0; i < HV_MAX_SERIALS; i++) {
-		const char *file = dict_get(config, path_format(key, "serial%u.fileName", i));
-
-		/* A port with any other path is left out at the start. */
-		if (file && hv_path_stays_inside(file) &&
-		    strcasecmp(dict_get(config, path_format(key, "serial%u.fileType", i)) ?: "", "file") == 0)
-			add_named(w, file, VM_FILE_OUTPUT);
-	}
-	for (unsigned i = 0; i < HV_MAX_FLOPPIES; i++) {
-		const char *file = dict_get(config, path_format(key, "floppy%u.fileName", i));
-		MEM_AUTO char *path = file && *file ? snap_resolve(w->c->store, w->vmx, file) : NULL;
-
-		/* ESXi's own images do not exist here, and leave the drive empty. */
-		if (path && dict_bool(dict_get(config, path_format(key, "floppy%u.present", i))) == 1 &&
-		    dict_bool(dict_get(config, path_format(key, "floppy%u.startConnected", i))) != 0 &&
-		    strcasecmp(dict_get(config, path_format(key, "floppy%u.fileType", i)) ?: "", "file") == 0 &&
-		    (vm_datastore_check(w->c->env, path, NULL) || !access(path, F_OK)))
-			add(w, path, VM_FILE_MEDIA);
-	}
+	add_devices_of_kind(w, config, SNAP_VMX_DISK);
+	add_devices_of_kind(w, config, SNAP_VMX_MEDIUM);
+	add_devices_of_kind(w, config, SNAP_VMX_OUTPUT);
 	add_named(w, dict_get(config, "workingDir"), VM_FILE_DIRECTORY);
 }
 
@@ -158,6 +169,8 @@ static void add_state(struct walk *w, const struct dict *config)
 	json_t *name;
 	size_t i;
 
+	if (!names)
+		w->error = err_sys(w->c->err, errno, "cannot list %s", path);
 	json_array_foreach(names, i, name)
 		if (is_vm_file(w->vmx, json_string_value(name)))
 			add(w, path_beside(path, w->vmx, json_string_value(name)), VM_FILE_STATE);
@@ -185,6 +198,46 @@ int vm_files_read(struct vm_call *c, const char *vmx, const json_t *settings, st
 	json_auto_t *datastores = vm_datastore_survey(c->env, NULL);
 
 	return vm_files_collect(c, datastores, vmx, settings, files);
+}
+
+int vm_files_read_devices(struct vm_call *c, json_t *datastores, const char *vmx, struct vm_files *files)
+{
+	struct walk w = { .c = c, .vmx = vmx, .datastores = datastores, .files = files };
+	DICT_AUTO struct dict *config = NULL;
+	int r = vm_datastore_enter(datastores, vmx, c->err);
+
+	if (!r)
+		r = hv_dict_read(vmx, &config, c->err);
+	if (r)
+		return r;
+	add_devices(&w, config);
+	return w.error;
+}
+
+void vm_files_pin(struct vm_call *c, const struct snap_vmx_file *f, json_t *settings)
+{
+	MEM_AUTO char *name = NULL;
+	char path[PATH_MAX];
+
+	if (!*f->name || *f->name == '/' || access(path_beside(path, c->vmx, f->name), F_OK))
+		return;
+	name = snap_full_name(c->store, path);
+	settings_set(settings, f->node, ".fileName", name ?: path);
+}
+
+void vm_files_relocate(struct vm_call *c, const struct dict *config, json_t *settings)
+{
+	struct snap_vmx_file f;
+	char name[PATH_MAX];
+
+	for (size_t i = 0; dict_name(config, i); i++) {
+		if (!snap_vmx_file(config, dict_name(config, i), &f))
+			continue;
+		if (f.kind == SNAP_VMX_MEDIUM)
+			vm_files_pin(c, &f, settings);
+		else if (f.kind == SNAP_VMX_OUTPUT && hv_path_stays_inside(f.name) && strchr(f.name, '/'))
+			settings_set(settings, f.node, ".fileName", path_format(name, "%s.out", f.node));
+	}
 }
 
 int vm_files_add_disk(struct vm_call *c, const char *path, struct vm_files *files)

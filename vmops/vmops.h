@@ -167,7 +167,7 @@ enum vm_file_kind {
 	VM_FILE_STATE,	   /* snapshot metadata, firmware and TPM state, saved memory, logs */
 	VM_FILE_DISK,	   /* a descriptor */
 	VM_FILE_DATA,	   /* an extent */
-	VM_FILE_MEDIA,	   /* the image of a connected CD drive */
+	VM_FILE_MEDIA,	   /* the image of a connected CD or floppy drive */
 	VM_FILE_OUTPUT,	   /* of a serial port */
 	VM_FILE_DIRECTORY, /* workingDir */
 };
@@ -175,6 +175,8 @@ enum vm_file_kind {
 struct vm_files {
 	struct vm_file_entry {
 		char *path; /* without symbolic links as far as it exists */
+		char *given; /* with them */
+		char node[SNAP_VMX_NODE]; /* the first device whose key NODE.fileName leads to it, or "" */
 		enum vm_file_kind kind;
 		bool borrowed; /* part of a linked clone's parent */
 	} * entry;

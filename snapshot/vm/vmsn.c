@@ -92,3 +92,23 @@ int vmsn_read(struct snap_store *s, const char *path, char **vmx, size_t *len, s
 	*len = (size_t)n;
 	return 0;
 }
+
+int snap_vmsn_edit(struct snap_store *s, const char *path, snap_vmx_editor *edit, const void *ctx, struct err *err)
+{
+	MEM_AUTO char *old = NULL, *text = NULL;
+	struct dict *d = NULL;
+	size_t len = 0;
+	int r = vmsn_read(s, path, &old, &len, err);
+
+	if (r)
+		return r == -EOPNOTSUPP || r == -EUCLEAN ? 0 : r;
+	r = dict_parse(old, len, &d, err);
+	if (!r)
+		r = edit(ctx, d, err);
+	if (!r)
+		r = dict_text(d, &text, &len, err);
+	if (!r && strcmp(old, text) != 0)
+		r = vmsn_write(s, path, text, len, err);
+	dict_free(d);
+	return r;
+}

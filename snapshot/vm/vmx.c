@@ -180,7 +180,7 @@ bool snap_vmx_parse_key(const char *key, const char *field, struct snap_vmx_driv
 static const char *get_field(const struct dict *vmx, const char *node, const char *field)
 {
 	const char *value;
-	char key[64];
+	char key[160];
 
 	(void)snprintf(key, sizeof(key), "%s.%s", node, field);
 	value = dict_get(vmx, key);
@@ -220,6 +220,48 @@ bool snap_vmx_next_drive(const struct dict *vmx, size_t *pos, struct snap_vmx_dr
 		return true;
 	}
 	return false;
+}
+
+static enum snap_vmx_file_kind kind_of(const struct dict *vmx, const char *key, const struct snap_vmx_file *f)
+{
+	struct snap_vmx_drive drive;
+
+	if (snap_vmx_parse_key(key, "fileName", &drive) && str_ends_nocase(f->name, ".vmdk") &&
+	    has_disk_type(vmx, f->node))
+		return SNAP_VMX_DISK;
+	if (strncasecmp(f->node, "serial", 6) == 0 && strcasecmp(get_field(vmx, f->node, "fileType"), "file") == 0)
+		return SNAP_VMX_OUTPUT;
+	if (strchr(f->node, ':') || strncasecmp(f->node, "floppy", 6) == 0)
+		return SNAP_VMX_MEDIUM;
+	return SNAP_VMX_OTHER;
+}
+
+static bool has_connected_image(const struct dict *vmx, const char *node)
+{
+	if (dict_bool(get_field(vmx, node, "startConnected")) == 0)
+		return false;
+	if (strchr(node, ':'))
+		return strcasestr(get_field(vmx, node, "deviceType"), "image");
+	return strcasecmp(get_field(vmx, node, "fileType"), "file") == 0;
+}
+
+bool snap_vmx_file(const struct dict *vmx, const char *key, struct snap_vmx_file *f)
+{
+	f->name = str_ends_nocase(key, ".fileName") ? dict_get(vmx, key) : NULL;
+	if (!f->name || strlen(key) >= sizeof(f->node))
+		return false;
+	(void)snprintf(f->node, sizeof(f->node), "%.*s", (int)(strrchr(key, '.') - key), key);
+	if (strchr(f->node, ':') && strcmp(f->name, "emptyBackingString") == 0)
+		f->name = "";
+	f->kind = kind_of(vmx, key, f);
+	f->present = dict_bool(get_field(vmx, f->node, "present")) == 1;
+	f->used = f->present && *f->name && f->kind != SNAP_VMX_OTHER;
+	if (f->kind == SNAP_VMX_MEDIUM && !has_connected_image(vmx, f->node)) {
+		f->used = false;
+		if (strcasestr(get_field(vmx, f->node, "deviceType"), "passthru"))
+			f->kind = SNAP_VMX_OTHER;
+	}
+	return true;
 }
 
 /* Report hard disks that are present but have no usable file name. */

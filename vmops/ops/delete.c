@@ -144,6 +144,17 @@ static int check_dependents(struct vm_call *c, json_t *own)
 	return r;
 }
 
+/* The .vmx can give it any name, which vm_delete_files() would not know. */
+static void delete_nvram(json_t *own)
+{
+	const char *path;
+	json_t *unused;
+
+	json_object_foreach(own, path, unused)
+		if (str_ends_nocase(path, ".nvram") || strcmp(path_basename(path), "nvram") == 0)
+			(void)unlink(path);
+}
+
 static int op_delete(struct vm_call *c)
 {
 	json_auto_t *own = json_object(), *disks = json_object();
@@ -159,6 +170,7 @@ static int op_delete(struct vm_call *c)
 	if (r)
 		return r;
 	vm_delete_disks(c, disks);
+	delete_nvram(own);
 	vm_guard_release(&guard);
 	vm_unlock_changes(c);
 	vm_delete_files(c);

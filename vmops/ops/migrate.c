@@ -60,6 +60,25 @@ json_t *vm_needs(const struct hv_machine *m, const char *net)
 	return needs;
 }
 
+void vm_needs_add_files(const struct vm_env *env, const struct hv_machine *m, json_t *needs)
+{
+	json_auto_t *datastores = vm_datastore_survey(env, NULL);
+	VM_FILES_AUTO struct vm_files files = { 0 };
+	struct err ignored;
+	struct vm_call c = { .env = env, .store = m->store, .err = &ignored };
+
+	(void)vm_files_read_devices(&c, datastores, m->vmx_path, &files);
+	for (size_t i = 0; i < files.n; i++) {
+		const struct vm_file_entry *f = &files.entry[i];
+		/* Other hosts may have a parent that is on no datastore, so that only counts as a medium does. */
+		const bool required = f->kind != VM_FILE_MEDIA && vm_datastore_of(datastores, f->path);
+		json_t *list = json_object_get(needs, required ? "paths" : "media");
+
+		if (f->kind <= VM_FILE_MEDIA && !path_below(f->path, m->dir) && string_index(list, f->path) < 0)
+			json_array_append_new(list, js_utf8(f->path));
+	}
+}
+
 /* The lock is read first: a VM that powers off records that before it releases the lock. */
 int vm_requirements(struct vm_call *c)
 {
@@ -87,6 +106,7 @@ int vm_requirements(struct vm_call *c)
 	js_u64(c->result, "cpu_reservation_mhz", m->cpu.reservation);
 	js_u64(c->result, "memory_reservation_mb", m->memory.reservation);
 	json_object_set_new(c->result, "needs", vm_needs(m, js_string(c->args, "net") ?: js_string(c->result, "net")));
+	vm_needs_add_files(c->env, m, json_object_get(c->result, "needs"));
 	return 0;
 }
 

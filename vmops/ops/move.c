@@ -21,6 +21,7 @@ struct move {
 	struct hv_machine *m;
 	char dir[PATH_MAX], vmx[PATH_MAX]; /* the destination */
 	json_t *branches;		   /* snapshot disks that the current disks do not depend on */
+	struct vm_files files;		   /* once the disks have moved */
 	const char *node;		   /* of the disk that is moving */
 };
 
@@ -183,47 +184,83 @@ static int copy_branches(struct move *v)
 
 /* ---- other files ---- */
 
+/* QEMU keeps writing to the serial files that it has open, so those stay. */
+static bool is_carried(const struct move *v, const struct vm_file_entry *f)
+{
+	struct stat st;
+
+	if (f->kind == VM_FILE_OUTPUT)
+		return !v->guard.sv && same_directory(f->given, v->c->vmx) && !lstat(f->given, &st) &&
+		       S_ISREG(st.st_mode);
+	return f->kind == VM_FILE_STATE;
+}
+
+/* Edits a .vmx, a .vmsd or a snapshot's configuration.  Disks that have moved get plain names. */
+static int rename_files(const void *move, struct dict *d, struct err *err)
+{
+	json_auto_t *settings = json_object();
+	const struct move *v = move;
+	struct snap_vmx_file f;
+	char path[PATH_MAX];
+
+	vm_files_relocate(v->c, d, settings);
+	for (size_t i = 0; dict_name(d, i); i++) {
+		const char *key = dict_name(d, i), *value = dict_get(d, key) ?: "";
+		const bool may_have_moved = str_ends_nocase(value, ".vmdk") || strcasecmp(key, "nvram") == 0;
+
+		if (may_have_moved && !access(destination(v, value, path), F_OK))
+			settings_set(settings, "", key, path_basename(value));
+		else if (snap_vmx_file(d, key, &f) && f.kind == SNAP_VMX_DISK)
+			vm_files_pin(v->c, &f, settings);
+	}
+	return settings_apply(settings, d, err);
+}
+
 static int copy_vm_files(struct move *v)
 {
-	char from[PATH_MAX], to[PATH_MAX];
-	json_auto_t *names = list_directory(path_beside(from, v->c->vmx, "."));
-	int r = names ? 0 : err_sys(v->c->err, errno, "cannot list %s", from);
+	struct vm_call *c = v->c;
+	int r = vm_files_read(c, c->vmx, NULL, &v->files);
+	char to[PATH_MAX];
 
-	for (size_t i = 0; !r && i < json_array_size(names); i++) {
-		const char *name = json_string_value(json_array_get(names, i));
+	for (size_t i = 0; !r && i < v->files.n; i++) {
+		const struct vm_file_entry *f = &v->files.entry[i];
 
-		if (is_vm_file(v->c->vmx, name))
-			r = copy_file(path_beside(from, v->c->vmx, name), destination(v, name, to), v->c->progress,
-				      v->c->err);
+		if (!is_carried(v, f))
+			continue;
+		r = copy_file(f->given, destination(v, f->given, to), c->progress, c->err);
+		if (!r && str_ends_nocase(to, ".vmsn"))
+			r = snap_vmsn_edit(c->store, to, rename_files, v, c->err);
 	}
 	return r;
 }
 
-/* Copies a .vmx or .vmsd.  Disks that have moved get plain names; CD images stay where they are. */
+/* Images stay, because clones and other VMs may name them.  vm_complete_move() removes the files with usual names. */
+static void leave_old_files(struct move *v)
+{
+	MEM_AUTO char *home = path_dirname(v->c->vmx);
+
+	for (size_t i = 0; home && i < v->files.n; i++) {
+		const struct vm_file_entry *f = &v->files.entry[i];
+
+		if (f->kind == VM_FILE_MEDIA && path_below(f->path, home))
+			vm_warn(v->c, "%s still uses the image %s", f->node, f->path);
+		else if (is_carried(v, f) && (f->kind == VM_FILE_OUTPUT || str_ends_nocase(f->given, "nvram")))
+			(void)unlink(f->given);
+	}
+}
+
+/* Copies a .vmx or .vmsd. */
 static int copy_dictionary(struct move *v, const char *source)
 {
-	json_auto_t *settings = json_object();
 	DICT_AUTO struct dict *d = NULL;
 	struct vm_call *c = v->c;
 	char path[PATH_MAX];
-	const char *key;
 	int r = hv_dict_read(source, &d, c->err);
 
-	for (size_t i = 0; !r && (key = dict_name(d, i)) != NULL; i++) {
-		const char *value = dict_get(d, key) ?: "";
-
-		if (str_ends_nocase(value, ".vmdk") && !access(destination(v, value, path), F_OK)) {
-			settings_set(settings, "", key, path_basename(value));
-		} else if (str_ends_nocase(key, ".fileName") && strchr(key, ':') && *value &&
-			   !access(path_beside(path, source, value), F_OK)) {
-			MEM_AUTO char *name = snap_full_name(c->store, path);
-
-			settings_set(settings, "", key, name ?: path);
-		}
-	}
 	if (!r)
-		r = settings_apply(settings, d, c->err)
-			    ?: snap_vmx_write(c->store, destination(v, source, path), d, c->err);
+		r = rename_files(v, d, c->err);
+	if (!r)
+		r = snap_vmx_write(c->store, destination(v, source, path), d, c->err);
 	if (!r)
 		(void)mnt_same_mode(source, path, NULL);
 	return r;
@@ -281,6 +318,7 @@ static int move_vm(struct move *v)
 	}
 	js_str(v->c->result, "vmx", v->vmx);
 	vm_delete_disks(v->c, v->branches);
+	leave_old_files(v);
 	vm_guard_release(&v->guard);
 	vm_unlock_changes(v->c);
 	return vm_complete_move(v->c, v->vmx);
@@ -294,6 +332,7 @@ static int op_move(struct vm_call *c)
 
 	if (!r)
 		r = check_names(&v) ?: prepare_destination(&v) ?: move_vm(&v);
+	vm_files_free(&v.files);
 	hv_machine_free(v.m);
 	vm_guard_release(&v.guard);
 	return r;

@@ -220,6 +220,26 @@ START_TEST(a_file_is_used_by_every_vm_that_needs_it)
 }
 END_TEST
 
+static const struct vm_op requirements[] = {
+	{ .name = "test.requirements", .args = VM_ARGS(VM_TARGET), .run = vm_requirements },
+};
+VM_REGISTER(requirements)
+
+START_TEST(a_linked_clone_needs_its_parent)
+{
+	json_auto_t *result = NULL;
+	char path[PATH_MAX];
+	json_t *media;
+
+	create_vm();
+	assert_ok(run("clone", "{'vm': 'a', 'name': 'linked', 'linked': true, 'register': true}", NULL));
+	assert_ok(run("test.requirements", "{'vm': 'linked'}", &result));
+	media = json_object_get(json_object_get(result, "needs"), "media");
+	ck_assert_uint_eq(json_array_size(media), 2);
+	ck_assert_int_ge(string_index(media, path_format(path, "%s/a/a-flat.vmdk", root)), 0);
+}
+END_TEST
+
 START_TEST(a_log_survives_a_torn_line)
 {
 	json_auto_t *record = parse("{'n': 1}"), *records = NULL;
@@ -299,6 +319,7 @@ int main(void)
 	tcase_add_test(t, stuck_jobs_exclude_only_their_datastore);
 	tcase_add_test(t, a_deferred_stop_ends_only_its_own_run);
 	tcase_add_test(t, a_file_is_used_by_every_vm_that_needs_it);
+	tcase_add_test(t, a_linked_clone_needs_its_parent);
 	tcase_add_test(t, a_log_survives_a_torn_line);
 	tcase_add_loop_test(t, nat_keeps_guests_from_the_loopback, 0, (int)ARRAY_LEN(frames));
 	return suite_run(s);

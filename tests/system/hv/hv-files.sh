@@ -1,0 +1,52 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# Clone, move and delete account for each kind of file that a VM has.
+# shellcheck source=tests/system/vm-lib.sh
+. "$(dirname "$0")/../vm-lib.sh"
+OLD=$T/mnt-one/vm NEW=$T/mnt-two/vm
+
+# setting VMX KEY
+setting()
+{
+	sed -n "s/^$2 = \"\(.*\)\"$/\1/p" "$1"
+}
+
+finds_its_files()
+{
+	equal "$(setting "$1" floppy0.fileName)" "$(portable "$T/mnt-one")/vm/drivers.flp"
+	equal "$(setting "$1" floppy1.fileName)" "$(portable "$T/mnt-one")/vm/drivers.flp"
+	equal "$(setting "$1" ide1:1.fileName)" "$(portable "$T/mnt-one")/web/tools.iso"
+	equal "$(setting "$1" serial2.fileName)" serial2.out
+}
+
+new_volume one
+new_volume two
+hv create vm --dir "$T/mnt-one" --disk 1M:thin --memory 32
+mkdir "$OLD/logs"
+truncate -s 1440K "$OLD/drivers.flp" "$T/mnt-one/web/tools.iso"
+echo variables >"$OLD/renamed.nvram"
+echo output >"$OLD/com2.txt"
+sed -i '/^floppy\|^nvram/d' "$OLD/vm.vmx"
+printf '%s\n' nvram=renamed.nvram floppy{0,1}.{present=TRUE,fileType=file,fileName=drivers.flp} \
+	{floppy1,ide1:1}.startConnected=FALSE ide1:1.{present=TRUE,deviceType=cdrom-image,fileName=../web/tools.iso} \
+	serial{1,2}.{present=TRUE,fileType=file} serial1.fileName=com2.txt serial2.fileName=logs/com3.txt |
+	sed 's/=\(.*\)/ = "\1"/' >>"$OLD/vm.vmx"
+hv snapshot create "$OLD/vm.vmx"
+
+hv clone "$OLD/vm.vmx" copy --dir "$T/mnt-two"
+finds_its_files "$T/mnt-two/copy/copy.vmx"
+
+refused 0 'floppy0 still uses .*/drivers.flp' hv move "$OLD/vm.vmx" "$T/mnt-two"
+finds_its_files "$NEW/vm.vmx"
+equal "$(cat "$NEW/renamed.nvram" "$NEW/com2.txt" | xargs)" "variables output"
+equal "$(cd "$OLD" && echo *)" "drivers.flp logs"
+hv snapshot revert "$NEW/vm.vmx" 1
+finds_its_files "$NEW/vm.vmx"
+hv start "$NEW/vm.vmx"
+equal "$(hv log "$NEW/vm.vmx" | grep -c 'floppy0 is empty' || true)" 0
+hv stop --hard "$NEW/vm.vmx"
+
+hv delete "$NEW/vm.vmx"
+equal "$(cd "$NEW" && echo *)" "com2.txt serial2.out"
+[ -e "$OLD/drivers.flp" ] || fail "the image of the clone was deleted"
+unmount_and_check one two
