@@ -151,6 +151,22 @@ static json_t *summary_of(const struct hostd_task *t, const char *target)
 	return *text ? js_utf8(text) : NULL;
 }
 
+/* No more is saved than a recovery needs, because arguments can hold secrets. */
+static json_t *arguments_for_recovery(const struct hostd_task *t)
+{
+	json_t *args = t->op && t->op->recover ? json_copy(t->args) : NULL, *value;
+	const char *name;
+	void *next;
+
+	json_object_foreach_safe(args, next, name, value) {
+		const struct vm_arg *arg = vm_arg_named(t->op, name);
+
+		if (arg && arg->flags & VM_ARG_SECRET)
+			json_object_del(args, name);
+	}
+	return args;
+}
+
 uint64_t task_log_last_id(void)
 {
 	uint64_t id;
@@ -180,9 +196,8 @@ int task_log_begin(struct hostd_task *t, const char *user, const char *operation
 		json_object_set_new(t->record, "summary", summary_of(t, target));
 		remember(json_incref(t->record));
 		add_running(t);
-		/* Other arguments are not kept, because they can hold secrets. */
-		saved = json_pack("{s:i, s:o, s:O*}", "version", RECORD_VERSION, "task", json_deep_copy(t->record),
-				  "arguments", t->op && t->op->recover ? t->args : NULL);
+		saved = json_pack("{s:i, s:o, s:o*}", "version", RECORD_VERSION, "task", json_deep_copy(t->record),
+				  "arguments", arguments_for_recovery(t));
 	}
 	pthread_mutex_unlock(&mutex);
 	if (!saved)

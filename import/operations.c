@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The operations "import" and "import.list". */
+/* The operations "import", its alias "ova.import", and "import.list". */
 #include "import/private.h"
 
 int (*import_open_remote)(struct vm_call *c, struct import_source **s);
@@ -68,31 +68,20 @@ static int import_machines(struct vm_call *c, json_t *used)
 	return r;
 }
 
-static int import_package(struct vm_call *c, json_t *used)
+static int import_file(struct vm_call *c, json_t *used)
 {
-	const char *file = js_string(c->args, "file"), *name = js_string(c->args, "name");
-	json_auto_t *made = NULL, *status = NULL, *settings = json_object();
-	json_t *out = js_add(json_object_get(c->result, "imported")), *nic;
-	char stem[PATH_MAX], base[PATH_MAX];
-	size_t i;
+	json_t *out = js_add(json_object_get(c->result, "imported"));
+	char stem[PATH_MAX], base[PATH_MAX], vmx[PATH_MAX];
+	const char *name = js_string(c->args, "name");
 	int r;
 
-	name = name ?: vm_file_stem(vm_file(base, path_basename(file), 0, ""), stem);
-	r = vm_run(c->env, "ova.import",
-		   json_pack("{s:s, s:s, s:s}", "file", file, "name", name, "dir", js_string(c->args, "datastore")),
-		   c->progress, &made, c->err)
-		    ?: vm_run(c->env, "status", json_pack("{s:s}", "vm", name), NULL, &status, c->err);
-	json_array_foreach(json_object_get(made, "warnings"), i, nic)
-		vm_warn(c, "%s", json_string_value(nic));
-	json_array_foreach(json_object_get(status, "nics"), i, nic)
-		if (import_mapped(c, used, "network", js_string(nic, "network")))
-			settings_set(settings, js_string(nic, "node"), ".networkName",
-				     import_mapped(c, used, "network", js_string(nic, "network")));
-	if (!r && json_object_size(settings))
-		r = vm_run(c->env, "set", json_pack("{s:s, s:O}", "vm", name, "settings", settings), NULL, NULL,
-			   c->err);
+	if (!name)
+		name = vm_file_stem(vm_file(base, path_basename(js_string(c->args, "file")), 0, ""), stem);
+	r = import_package(c, used, name, js_string(c->args, "datastore"), vmx);
+	if (r)
+		return r;
 	js_str(out, "name", name);
-	return r ?: import_finish(c, js_string(status, "vmx"), out);
+	return import_finish(c, vmx, out);
 }
 
 static int check_arguments(struct vm_call *c)
@@ -107,6 +96,8 @@ static int check_arguments(struct vm_call *c)
 	for (size_t i = 0; !remote && i < ARRAY_LEN(of_hosts); i++)
 		if (json_object_get(c->args, of_hosts[i]))
 			return err_set(c->err, ERR_INVALID, "\"%s\" is only for a source esxi://HOST", of_hosts[i]);
+	if (!js_string(c->args, "file") && (js_flag(c->args, "thick") || js_string(c->args, "system")))
+		return err_set(c->err, ERR_INVALID, "--thick and --system are only for an .ova or an .ovf");
 	if (!js_string(c->args, "datastore"))
 		return err_set(c->err, ERR_INVALID, "name the datastore for the VM with --datastore");
 	if (vms > 1 && js_string(c->args, "name"))
@@ -122,11 +113,38 @@ static int op_import(struct vm_call *c)
 	int r = check_arguments(c);
 
 	js_arr(c->result, "imported");
-	r = r ?: js_string(c->args, "file") ? import_package(c, used) : import_machines(c, used);
+	if (!r)
+		r = js_string(c->args, "file") ? import_file(c, used) : import_machines(c, used);
 	if (!r)
 		import_warn_of_unused(c, used);
 	return r;
 }
+
+static int op_ova_import(struct vm_call *c)
+{
+	json_auto_t *used = json_object();
+	int r = import_check_mappings(c);
+	char vmx[PATH_MAX];
+
+	if (!r)
+		r = import_package(c, used, js_string(c->args, "name"), js_string(c->args, "dir"), vmx);
+	if (!r)
+		import_warn_of_unused(c, used);
+	return r;
+}
+
+/* Other sources leave what the same command resumes from. */
+static int recover(struct vm_call *c)
+{
+	return js_string(c->args, "file") ? vm_recover_creation(c) : -EINTR;
+}
+
+#define SHARED_ARGS                                                                                                   \
+	{ "map_network", VM_ARG_NAMES, 0, "OLD=NEW", "connect the NICs of the network OLD to NEW; can be repeated" }, \
+		{ "thick", VM_ARG_FLAG, 0, NULL, "allocate the disks of an OVA or OVF in full" },                     \
+	{                                                                                                             \
+		"system", VM_ARG_TEXT, 0, "ID", "the VM to take from an OVA or OVF that has several"                  \
+	}
 
 #define HOST_ARGS                                                                                                    \
 	{ "user", VM_ARG_TEXT, 0, "NAME", "the account on the ESXi host (default: root)" },                          \
@@ -143,9 +161,7 @@ static const struct vm_op operations[] = {
 			  VM_ARG("file", VM_ARG_PATH, 0),
 			  { "datastore", VM_ARG_DATASTORE, VM_ARG_SHORT | VM_ARG_WRITTEN, "DATASTORE",
 			    "where the files go unless they are mapped" },
-			  { "name", VM_ARG_TEXT, 0, "NAME", "another name for the VM" },
-			  { "map_network", VM_ARG_NAMES, 0, "OLD=NEW",
-			    "connect the NICs of the network OLD to NEW; can be repeated" },
+			  { "name", VM_ARG_TEXT, 0, "NAME", "another name for the VM" }, SHARED_ARGS,
 			  { "map_datastore", VM_ARG_NAMES, 0, "OLD=NEW",
 			    "put the files of the datastore OLD on NEW; can be repeated" },
 			  HOST_ARGS,
@@ -154,7 +170,17 @@ static const struct vm_op operations[] = {
 			  { "start", VM_ARG_FLAG, 0, NULL, "start each VM after its import" }),
 	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_CONFINED | VM_OP_INVENTORY,
 	  .host = VM_HOST_CALLER,
-	  .run = op_import },
+	  .run = op_import,
+	  .recover = recover },
+	{ .name = "ova.import",
+	  .summary = "import an OVA or OVF file as 'hv import' does",
+	  .args = VM_ARGS({ "file", VM_ARG_PATH, VM_ARG_MAIN, "FILE", NULL },
+			  { "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL },
+			  { "dir", VM_ARG_DIRECTORY, VM_ARG_MAIN | VM_ARG_WRITTEN, "DATASTORE", NULL }, SHARED_ARGS),
+	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_INVENTORY,
+	  .output = "=vmx",
+	  .run = op_ova_import,
+	  .recover = recover },
 	{ .name = "import.list",
 	  .args = VM_ARGS(VM_ARG("source", VM_ARG_TEXT, VM_ARG_REQUIRED), HOST_ARGS),
 	  .flags = VM_OP_API | VM_OP_ADMIN | VM_OP_UNHURRIED,

@@ -45,6 +45,10 @@ int import_open_local(struct vm_call *c, struct import_source **s);
 /* The host of the arguments.  It needs libcurl, so it is in daemon/, and hv does not load that. */
 extern int (*import_open_remote)(struct vm_call *c, struct import_source **s);
 
+/* package.c: creates and registers the VM @name from the argument "file", on the datastore or in the directory @where.
+ */
+int import_package(struct vm_call *c, json_t *used, const char *name, const char *where, char vmx[PATH_MAX]);
+
 /* ---- one VM ---- */
 
 struct import_job {

@@ -138,13 +138,6 @@ void vm_add_parents(struct vm_call *c, json_t *disks);
 void vm_delete_disks(struct vm_call *c, json_t *disks);
 /* Empties the directory of a VM whose creation was interrupted, except for its lock and CLONE_MARKER. */
 void vm_delete_unfinished(struct vm_call *c, const char *dir);
-/* Creates the directory @staged with the files of a VM. */
-typedef int vm_directory_filler(struct vm_call *c, const char *staged, void *ctx);
-/* Creates @parent/@name, complete or not at all. */
-int vm_create_directory(struct vm_call *c, const char *parent, const char *name, vm_directory_filler *fill, void *ctx);
-/* Can a new VM be created and registered as @name? */
-int vm_check_new_name(struct vm_call *c, const char *name);
-int vm_register_new(struct vm_call *c, const char *vmx, const char *name);
 /* Adds the @settings that give a copy of @m the @name, and a UUID and MAC addresses of its own.  @first_mac receives
  * that of the first NIC, or "". */
 int vm_new_identity(struct vm_call *c, const struct hv_machine *m, const struct dict *config, const char *name,

@@ -155,6 +155,13 @@ void vm_stop_forget(const struct vm_env *env, const char *vmx);
 json_t *vm_last_exit(const struct vm_env *env, const char *vmx);
 /* Releases the disks of a VM whose supervisor was killed.  Does nothing if the VM runs. */
 void vm_clean_up(const struct vm_env *env, const char *vmx);
+/* Creates the directory @staged with the files of a VM. */
+typedef int vm_directory_filler(struct vm_call *c, const char *staged, void *ctx);
+/* Creates @parent/@name, complete or not at all. */
+int vm_create_directory(struct vm_call *c, const char *parent, const char *name, vm_directory_filler *fill, void *ctx);
+/* Can a new VM be created and registered as @name? */
+int vm_check_new_name(struct vm_call *c, const char *name);
+int vm_register_new(struct vm_call *c, const char *vmx, const char *name);
 /* The "recover" function of operations that create a VM: deletes the unfinished ones on all datastores. */
 int vm_recover_creation(struct vm_call *c);
 /* Returns "name", "cpus", "cpu_mhz" (of one CPU), "memory_bytes", "memory_available_bytes" and "swap_bytes". */
@@ -174,8 +181,8 @@ enum vm_file_kind {
 
 struct vm_files {
 	struct vm_file_entry {
-		char *path; /* without symbolic links as far as it exists */
-		char *given; /* with them */
+		char *path;		  /* without symbolic links as far as it exists */
+		char *given;		  /* with them */
 		char node[SNAP_VMX_NODE]; /* the first device whose key NODE.fileName leads to it, or "" */
 		enum vm_file_kind kind;
 		bool borrowed; /* part of a linked clone's parent */

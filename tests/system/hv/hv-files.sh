@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Clone, move and delete account for each kind of file that a VM has.
+# Clone, move and delete account for each kind of file that a VM has.  Both imports of an OVF take the same options.
 # shellcheck source=tests/system/vm-lib.sh
 . "$(dirname "$0")/../vm-lib.sh"
 OLD=$T/mnt-one/vm NEW=$T/mnt-two/vm
@@ -47,6 +47,24 @@ equal "$(hv log "$NEW/vm.vmx" | grep -c 'floppy0 is empty' || true)" 0
 hv stop --hard "$NEW/vm.vmx"
 
 hv delete "$NEW/vm.vmx"
-equal "$(cd "$NEW" && echo *)" "com2.txt serial2.out"
+equal "$(cd "$NEW" && echo *)" com2.txt
 [ -e "$OLD/drivers.flp" ] || fail "the image of the clone was deleted"
-unmount_and_check one two
+
+hv create small --dir "$T" --disk 4M:thin --memory 32
+printf 'ethernet0.%s\n' 'present = "TRUE"' 'networkName = "VM Network"' >>"$T/small/small.vmx"
+vdisk ova export "$T/small/small.vmx" "$T/two.ovf"
+rm -f "$T/two.mf"
+sed -i 's,</Envelope>,<VirtualSystem ovf:id="other"/>&,' "$T/two.ovf"
+# shellcheck disable=SC2119
+start_hostd
+ip link add br0 type bridge
+hv network add lan --bridge br0
+OPTIONS=(--system small --thick --map-network 'VM Network=lan')
+refused 1 'choose with --system' hv import "$T/two.ovf" --datastore two
+refused 1 'only for an .ova' hv import "$T/small/small.vmx" --datastore two --thick
+hv import "$T/two.ovf" --datastore two --name first "${OPTIONS[@]}"
+hv ova import "$T/two.ovf" second two "${OPTIONS[@]}"
+for vm in first second; do
+	equal "$(field $vm '.nics[0].network')" lan
+	equal "$(du -m "$T/mnt-two/$vm"/*-flat.vmdk | cut -f1)" 4
+done

@@ -1,0 +1,69 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* A source that is an OVA or OVF file. */
+#include <fnmatch.h>
+#include <sys/stat.h>
+
+#include "import/private.h"
+
+struct package {
+	const char *name;
+	json_t *used;
+};
+
+static int map_networks(struct vm_call *c, json_t *used, const char *vmx)
+{
+	json_auto_t *settings = json_object();
+	DICT_AUTO struct dict *config = NULL;
+	const int r = hv_dict_read(vmx, &config, c->err);
+
+	if (r)
+		return r;
+	for (size_t i = 0; dict_name(config, i); i++) {
+		const char *key = dict_name(config, i), *mapped = NULL;
+
+		if (!fnmatch("ethernet*.networkName", key, FNM_CASEFOLD))
+			mapped = import_mapped(c, used, "network", dict_get(config, key));
+		if (mapped)
+			settings_set(settings, "", key, mapped);
+	}
+	return json_object_size(settings) ? settings_save(settings, c->store, vmx, c->err) : 0;
+}
+
+static int fill(struct vm_call *c, const char *staged, void *ctx)
+{
+	const struct package *package = ctx;
+	const struct snap_ova_params p = { .from = js_string(c->args, "file"),
+					   .temp = staged,
+					   .to = c->store,
+					   .dir = staged,
+					   .name = package->name,
+					   .format = js_flag(c->args, "thick") ? SNAP_F_ZEROEDTHICK : SNAP_F_THIN,
+					   .progress = c->progress,
+					   .system = js_string(c->args, "system") };
+	MEM_AUTO char *vmx = NULL;
+	int r;
+
+	if (mkdir(staged, 0755))
+		return err_sys(c->err, errno, "cannot create %s", staged);
+	vm_collect_warnings(c);
+	r = snap_ova_import(&p, &vmx, c->err);
+	vm_collect_warnings(NULL);
+	if (r)
+		return r;
+	return map_networks(c, package->used, vmx);
+}
+
+int import_package(struct vm_call *c, json_t *used, const char *name, const char *where, char vmx[PATH_MAX])
+{
+	struct package package = { name, used };
+	char parent[PATH_MAX];
+	int r = vm_check_new_name(c, name);
+
+	if (!r)
+		r = vm_resolve_dir(c, where, parent);
+	if (!r)
+		r = vm_create_directory(c, parent, name, fill, &package);
+	if (!r)
+		r = vm_register_new(c, path_format(vmx, "%s/%s/%s.vmx", parent, name, name), name);
+	return r;
+}
