@@ -34,10 +34,26 @@ static char *running_path(char path[PATH_MAX], const struct hostd *h, uint64_t i
 	return path_format(path, "%s/tasks/%llu.json", h->env.state_dir, (unsigned long long)id);
 }
 
+/* Not the lowest ID: a client may be about to read the result of a long task. */
+static size_t first_ended(void)
+{
+	uint64_t earliest = UINT64_MAX;
+	size_t i, first = SIZE_MAX;
+	json_t *record;
+
+	json_array_foreach(records, i, record) {
+		if (!js_is(record, "state", "running") && js_number(record, "ended") < earliest) {
+			earliest = js_number(record, "ended");
+			first = i;
+		}
+	}
+	return first;
+}
+
 /* Steals @record.  Returns false if its ID is known. */
 static bool remember(json_t *record)
 {
-	size_t at = json_array_size(records), oldest = 0;
+	size_t at = json_array_size(records);
 
 	while (at && js_number(json_array_get(records, at - 1), "id") > js_number(record, "id"))
 		at--;
@@ -47,10 +63,8 @@ static bool remember(json_t *record)
 	}
 	last_id = max_u64(last_id, js_number(record, "id"));
 	json_array_insert_new(records, at, record);
-	while (js_is(json_array_get(records, oldest), "state", "running"))
-		oldest++;
 	if (json_array_size(records) > KEPT_TASKS)
-		json_array_remove(records, oldest);
+		json_array_remove(records, first_ended());
 	return true;
 }
 

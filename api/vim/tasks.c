@@ -1,181 +1,215 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Task objects.  One that changes something is also a task of the host daemon, which keeps its record across restarts.
+/*
+ * Task objects are views of the host daemon's task records, whose "details" hold what only this API needs.  A query
+ * that the API defines as a task runs at once instead, and its result is an object of the session.
  */
-#include <pthread.h>
-
 #include "api/vim/vim.h"
 #include "common/clock.h"
 
 #define MAX_RUNNING 100u
-#define KEPT_TASKS 500u
+#define KEPT_QUERIES 100u /* per session */
 #define RECENT_S 600u
-#define KEPT_PREFIX "haTask-host-" /* followed by the ID of the host daemon's task */
+#define ID_PREFIX "haTask-host-" /* followed by the ID of the host daemon's task */
 
 struct task {
 	struct vim_call call;
-	json_t *record;
+	json_t *details;
 	uint64_t deadline_ns; /* 0: none */
 };
 
-static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static json_t *records; /* by ID, oldest first */
-static unsigned running;
+/* Each holds a channel to the host daemon, and other requests need some too. */
+static _Atomic unsigned running;
 
-static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, const char *unit)
+static json_t *task_ref(uint64_t number)
 {
-	struct task *t = ctx;
-	bool cancel;
+	char id[PATH_MAX];
 
-	(void)what, (void)unit;
-	pthread_mutex_lock(&mutex);
-	js_u64(t->record, "percent", total ? min_u64(done, total) * 100 / total : 0);
-	cancel = js_flag(t->record, "cancel");
-	pthread_mutex_unlock(&mutex);
-	return !cancel && (!t->deadline_ns || clock_boot_ns() < t->deadline_ns);
+	return vim_ref("Task", path_format(id, ID_PREFIX "%llu", (unsigned long long)number));
 }
 
-static void *finish(struct task *t, int r)
+static json_t *describe(struct vim_call *v)
+{
+	const json_t *vm = json_object_get(v->self.data, "#vm"), *entity = vm ?: v->self.data;
+	const char *name = js_string(entity, "name") ?: arg_text(v->args, "config.name");
+	json_t *details =
+		DATA(NULL, STR("method", v->method->name), STR("type", v->self.type->name),
+		     STR("user", js_string(v->client->identity, "user")),
+		     VAL("entity", ref_to(vm ? "VirtualMachine" : v->self.type->name, entity)), STR("name", name));
+
+	js_u64(details, "started", clock_wall_s());
+	return details;
+}
+
+static void add_outcome(json_t *details, struct vim_call *v, int r)
+{
+	json_t *error = vim_error(v, r);
+
+	js_u64(details, "ended", clock_wall_s());
+	js_bool(details, "cancelled", r == -EINTR);
+	if (error)
+		json_object_set_new(details, "error", error);
+	else
+		json_object_set(details, "result", v->result);
+}
+
+/* ---- queries ---- */
+
+static void drop_old_query(struct vim_call *v)
+{
+	json_t *objects = store_all(v), *data;
+	const char *id, *oldest = NULL;
+	unsigned count = 0;
+
+	json_object_foreach(objects, id, data)
+		if (js_is(data, "#kind", "Task") && count++ == 0)
+			oldest = id;
+	if (count >= KEPT_QUERIES)
+		store_replace(v, oldest, NULL);
+}
+
+/* A failure is that of the task, not of the call. */
+static int run_query(struct vim_call *v)
+{
+	json_t *details = describe(v);
+
+	add_outcome(details, v, v->method->run(v));
+	json_decref(v->result);
+	json_decref(v->fault);
+	v->result = v->fault = NULL;
+	err_clear(&v->failed);
+	drop_old_query(v);
+	return store_create(v, "Task", details, &v->result);
+}
+
+/* ---- changes ---- */
+
+/* The host daemon records the progress, and knows of a cancellation. */
+static bool is_in_time(void *task, const char *what, uint64_t done, uint64_t total, const char *unit)
+{
+	const struct task *t = task;
+
+	(void)what, (void)done, (void)total, (void)unit;
+	return !t->deadline_ns || clock_boot_ns() < t->deadline_ns;
+}
+
+static void finish(struct task *t, int r)
 {
 	const struct err *err = t->call.failed.errnum ? &t->call.failed : &t->call.client->err;
-	json_t *error = vim_error(&t->call, r);
-	json_auto_t *ended = NULL, *args = error ? ctl_error_reply(err) : json_object();
+	json_t *args;
 
-	pthread_mutex_lock(&mutex);
-	ended = json_copy(t->record);
-	pthread_mutex_unlock(&mutex);
-	js_u64(ended, "ended", clock_wall_s());
-	js_bool(ended, "cancelled", r == -EINTR);
-	json_object_set_new(ended, error ? "error" : "result", error ?: json_incref(t->call.result));
-	json_object_set(args, "details", ended);
-	if (t->call.method->flags & CHANGE)
-		(void)client_command(t->call.client, "task-close", json_incref(args), NULL, NULL);
-	pthread_mutex_lock(&mutex);
-	json_object_update(t->record, ended);
+	add_outcome(t->details, &t->call, r);
+	args = json_object_get(t->details, "error") ? ctl_error_reply(err) : json_object();
+	json_object_set_new(args, "details", t->details);
 	running--;
-	pthread_mutex_unlock(&mutex);
+	(void)client_command(t->call.client, "task-close", args, NULL, NULL);
 	updates_notify();
 	client_close(t->call.client);
 	vim_release(&t->call);
-	json_decref(t->record);
 	mem_free(t);
-	return NULL;
 }
 
-static void *run(void *task)
+static void *run_task(void *task)
 {
-	const struct progress progress = { report, task };
+	const struct progress progress = { is_in_time, task };
 	struct task *t = task;
 
 	t->call.client->progress = &progress;
-	return finish(t, t->call.method->run(&t->call));
+	finish(t, t->call.method->run(&t->call));
+	return NULL;
 }
 
-/* Returns the task's reference, or NULL if too many run. */
-static json_t *add_record(json_t *record, uint64_t host_id)
-{
-	static unsigned last;
-	json_t *old, *ref = NULL;
-	char id[PATH_MAX];
-	const char *key;
-	void *next;
-
-	pthread_mutex_lock(&mutex);
-	records = records ?: json_object();
-	json_object_foreach_safe(records, next, key, old)
-		if (json_object_size(records) >= KEPT_TASKS && js_number(old, "ended"))
-			json_object_del(records, key);
-	if (running < MAX_RUNNING) {
-		running++;
-		js_u64(record, "number", ++last);
-		/* The time keeps IDs unique across restarts. */
-		if (host_id)
-			path_format(id, KEPT_PREFIX "%llu", (unsigned long long)host_id);
-		else
-			path_format(id, "haTask-%llu-%u", (unsigned long long)clock_wall_s(), last);
-		json_object_set(records, id, record);
-		ref = vim_ref("Task", id);
-	}
-	pthread_mutex_unlock(&mutex);
-	return ref;
-}
-
-int task_start(struct vim_call *v)
+/* Counts the task as running unless it fails. */
+static int open_record(struct vim_call *v, json_t *details, json_t **record)
 {
 	const json_t *entity = json_object_get(v->self.data, "#vm") ?: v->self.data;
-	const int64_t timeout = arg_number(v->args, "timeout", 0);
-	json_auto_t *record =
-		DATA(NULL, STR("method", v->method->name), STR("type", v->self.type->name),
-		     STR("user", js_string(v->client->identity, "user")),
-		     VAL("entity", ref_to(entity == v->self.data ? v->self.type->name : "VirtualMachine", entity)),
-		     STR("name", js_string(entity, "name") ?: arg_text(v->args, "config.name")));
-	json_auto_t *opened = NULL;
-	struct task *t;
-	json_t *ref;
-	int r = 0;
+	const char *target = js_string(entity, "registered") ?: js_string(details, "name");
+	int r;
 
-	js_u64(record, "started", clock_wall_s());
-	if (v->method->flags & CHANGE)
-		r = client_command(v->client, "task-open",
-				   json_pack("{s:s, s:s*, s:O}", "method", v->method->name, "target",
-					     js_string(entity, "registered") ?: js_string(record, "name"), "details",
-					     record),
-				   &opened, NULL);
-	if (r)
-		return r;
-	t = mem_zalloc(sizeof(*t));
-	ref = t ? add_record(record, js_number(opened, "id")) : NULL;
-	if (!ref) {
-		mem_free(t);
+	if (++running > MAX_RUNNING)
 		r = err_set(&v->client->err, ERR_BUSY, "%u tasks are running; try again later", MAX_RUNNING);
-		(void)client_command(v->client, "task-close", ctl_error_reply(&v->client->err), NULL, NULL);
+	else
+		r = client_command(
+			v->client, "task-open",
+			json_pack("{s:s, s:s*, s:O}", "method", v->method->name, "target", target, "details", details),
+			record, NULL);
+	if (r)
+		running--;
+	return r;
+}
+
+static int start_change(struct vim_call *v)
+{
+	const int64_t timeout = arg_number(v->args, "timeout", 0);
+	json_auto_t *details = describe(v), *record = NULL;
+	struct task *t = mem_zalloc(sizeof(*t));
+	int r;
+
+	if (!t)
+		return err_set(&v->client->err, ERR_NOMEM, "task");
+	r = open_record(v, details, &record);
+	if (r) {
+		mem_free(t);
 		return r;
 	}
-	*t = (struct task){ *v, json_incref(record), timeout > 0 ? clock_boot_ns() + (uint64_t)timeout * NS_PER_S : 0 };
+	t->call = *v;
 	t->call.request = NULL;
+	t->details = json_incref(details);
+	if (timeout > 0)
+		t->deadline_ns = clock_boot_ns() + (uint64_t)timeout * NS_PER_S;
 	v->request->client = NULL;
-	*v = (struct vim_call){ .method = v->method, .result = ref };
-	if ((r = thread_start(run, t, &t->call.client->err)))
+	*v = (struct vim_call){ .method = v->method, .result = task_ref(js_number(record, "id")) };
+	r = thread_start(run_task, t, &t->call.client->err);
+	if (r)
 		finish(t, r);
 	return 0;
 }
 
-/* A task from before the last restart.  If that interrupted it, the host daemon has the error. */
-static json_t *find_earlier(struct vim_call *v, const char *id)
+int task_start(struct vim_call *v)
 {
-	const json_t *kept = NULL;
-	json_t *record;
-	uint64_t number;
+	return v->method->flags & CHANGE ? start_change(v) : run_query(v);
+}
 
-	if (strncmp(id, KEPT_PREFIX, strlen(KEPT_PREFIX)) == 0 &&
-	    hv_parse_u64(id + strlen(KEPT_PREFIX), 1, UINT32_MAX, &number))
-		kept = json_array_get(
-			json_object_get(query(v, "task.list", json_pack("{s:I}", "id", (json_int_t)number)), "tasks"),
-			0);
-	record = json_copy(json_object_get(kept, "details"));
-	if (!js_string(record, "method") || !js_string(record, "type")) {
-		json_decref(record);
+/* ---- views ---- */
+
+/* Completes the details of a record.  NULL: another interface has started that task. */
+static json_t *view_of(const json_t *record)
+{
+	const char *reason = js_string(json_object_get(record, "error"), "desc");
+	json_t *t = json_object_get(record, "details");
+
+	if (!js_string(t, "method") || !js_string(t, "type"))
 		return NULL;
-	}
-	if (!js_number(record, "ended") && js_number(kept, "ended")) {
-		const char *reason = js_string(json_object_get(kept, "error"), "desc");
-
-		js_u64(record, "ended", js_number(kept, "ended"));
-		if (reason)
-			json_object_set_new(record, "error",
-					    DATA(NULL, VAL("fault", DATA("SystemError", STR("reason", reason))),
-						 STR("localizedMessage", reason)));
-	}
-	return record;
+	js_u64(t, "number", js_number(record, "id"));
+	js_u64(t, "ended", js_number(record, "ended"));
+	json_object_set(t, "percent", json_object_get(record, "percent"));
+	/* A restart has interrupted it. */
+	if (reason && !json_object_get(t, "error"))
+		json_object_set_new(t, "error",
+				    DATA(NULL, VAL("fault", DATA("SystemError", STR("reason", reason))),
+					 STR("localizedMessage", reason)));
+	return t;
 }
 
 json_t *find_task(struct vim_call *v, const char *id)
 {
-	json_t *copy;
+	json_t *listed = json_object_get(json_object_get(v->cache, "recent tasks"), id), *reply;
+	uint64_t number;
 
-	pthread_mutex_lock(&mutex);
-	copy = json_copy(json_object_get(records, id));
-	pthread_mutex_unlock(&mutex);
-	return keep(v, copy ?: find_earlier(v, id));
+	if (listed)
+		return listed;
+	if (strncmp(id, ID_PREFIX, strlen(ID_PREFIX)) != 0)
+		return store_find(v, id);
+	if (!hv_parse_u64(id + strlen(ID_PREFIX), 1, UINT32_MAX, &number))
+		return NULL;
+	reply = query(v, "task.list", json_pack("{s:I}", "id", (json_int_t)number));
+	return view_of(json_array_get(json_object_get(reply, "tasks"), 0));
+}
+
+static const char *state_of(const json_t *t)
+{
+	if (arg(t, "error"))
+		return "error";
+	return js_number(t, "ended") ? "success" : "running";
 }
 
 GETTER(get_task_info)
@@ -188,39 +222,51 @@ GETTER(get_task_info)
 		"TaskInfo", STR("key", o->id), REF("task", "Task", o->id), STR("name", method),
 		VAL("descriptionId", json_sprintf("%s.%.*s", js_string(t, "type"), (int)strcspn(method, "_"), method)),
 		VAL("entity", json_incref(arg(t, "entity"))), STR("entityName", js_string(t, "name")),
-		ENUM("state", "TaskInfoState",
-		     arg(t, "error") ? "error"
-		     : ended	     ? "success"
-				     : "running"),
-		BOOL("cancelled", js_flag(t, "cancelled")), BOOL("cancelable", !ended),
-		VAL("error", json_incref(arg(t, "error"))), VAL("result", json_incref(arg(t, "result"))),
+		ENUM("state", "TaskInfoState", state_of(t)), BOOL("cancelled", js_flag(t, "cancelled")),
+		BOOL("cancelable", !ended), VAL("error", json_incref(arg(t, "error"))),
+		VAL("result", json_incref(arg(t, "result"))),
 		VAL("progress", ended ? NULL : json_incref(arg(t, "percent"))),
 		VAL("reason", DATA("TaskReasonUser", STR("userName", js_string(t, "user")))),
 		TIME("queueTime startTime", js_number(t, "started")), TIME("completeTime", js_number(t, "ended")),
 		INT("eventChainId", js_number(t, "number")));
 }
 
+/* By ID.  They are read once in each call. */
+static json_t *recent_tasks(struct vim_call *v)
+{
+	json_t *recent = json_object_get(v->cache, "recent tasks"), *records, *record;
+
+	if (recent)
+		return recent;
+	recent = js_obj(v->cache, "recent tasks");
+	records = json_object_get(query(v, "task.list", NULL), "tasks");
+	EACH(record, records) {
+		json_auto_t *ref = task_ref(js_number(record, "id"));
+		const uint64_t ended = js_number(record, "ended");
+
+		if (!ended || ended + RECENT_S > clock_wall_s())
+			json_object_set(recent, text_of(ref), view_of(record));
+	}
+	return recent;
+}
+
 GETTER(get_recent_tasks)
 {
 	const bool all = type_is(o->type->name, "TaskManager");
-	json_t *list = vim_array(MOREF), *t;
+	json_t *list = vim_array(MOREF), *recent = recent_tasks(v), *t;
 	const char *id;
 
-	pthread_mutex_lock(&mutex);
-	json_object_foreach(records, id, t)
-		if ((all || arg_is(t, "entity", o->id)) &&
-		    (!js_number(t, "ended") || js_number(t, "ended") + RECENT_S > clock_wall_s()))
+	json_object_foreach(recent, id, t)
+		if (all || arg_is(t, "entity", o->id))
 			vim_add(list, vim_ref("Task", id));
-	pthread_mutex_unlock(&mutex);
 	return list;
 }
 
 int do_cancel_task(struct vim_call *v)
 {
-	if (js_number(v->self.data, "ended"))
-		return vim_fail(v, EMPTY("InvalidState"), "the task has already ended");
-	pthread_mutex_lock(&mutex);
-	json_object_set(json_object_get(records, v->self.id), "cancel", json_true());
-	pthread_mutex_unlock(&mutex);
-	return 0;
+	int r = -ENOENT;
+
+	if (!js_number(v->self.data, "ended"))
+		r = vim_call(v, "task.cancel", json_pack("{s:I}", "id", (json_int_t)js_number(v->self.data, "number")));
+	return r == -ENOENT ? vim_fail(v, EMPTY("InvalidState"), "the task has already ended") : r;
 }

@@ -315,7 +315,7 @@ vim_getter get_view;
 vim_handler do_container_view, do_list_view, do_find, do_find_child, do_find_path;
 
 /* tasks.c */
-/* Moves the call to a new thread, and sets its result to the task. */
+/* Sets the result of the call to a task.  A change moves to a new thread. */
 int task_start(struct vim_call *v);
 json_t *find_task(struct vim_call *v, const char *id);
 vim_getter get_task_info, get_recent_tasks;

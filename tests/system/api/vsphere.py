@@ -60,6 +60,14 @@ class Operations(unittest.TestCase):
         self.assertRaises(vmodl.MethodFault, create, "refused", firmware="other")
         self.assertFalse((MNT / "refused").exists())
 
+    def test_queries_as_tasks(self) -> None:
+        browser = web.datastore[0].browser
+        failed = browser.Search("[ds] missing")
+        self.assertRaises(vim.fault.FileNotFound, done, failed)
+        tasks = [browser.Search("[ds] web") for _ in range(100)]
+        self.assertIn("web.vmx", [file.path for file in done(tasks[0]).file])
+        self.assertRaises(vmodl.fault.ManagedObjectNotFound, lambda: failed.info)
+
     def test_life_of_a_vm(self) -> None:
         vm = create("a <&> b", annotation="two\nlines")
         self.assertEqual((vm.name, vm.config.guestId, vm.summary.config.annotation, vm.network[0].name),
@@ -100,6 +108,9 @@ class Operations(unittest.TestCase):
         done(task)
         tasks = json.loads(subprocess.check_output(["hv", "task", "list", "--json"]))["tasks"]
         self.assertIn(("Destroy_Task", "busy", "done"), [(t["operation"], t.get("target"), t["state"]) for t in tasks])
+        self.assertIn(task, content.taskManager.recentTask)
+        self.assertIn((task.info.eventChainId, "Destroy_Task"), [(t["id"], t["operation"]) for t in tasks])
+        self.assertRaises(vim.fault.InvalidState, task.Cancel)
         (MNT / "task").write_text(task.info.key)
 
     def test_changed_areas(self) -> None:
