@@ -12,12 +12,15 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "common/clock.h"
 #include "common/mem.h"
 #include "common/str.h"
+
+#define POLL_MS 50
 
 /* Returns only on failure, with errno set. */
 static void exec_child(const struct proc_params *p, pid_t parent)
@@ -111,37 +114,47 @@ bool proc_is_stopped(pid_t pid)
 	return fd >= 0 && read(fd, text, sizeof(text) - 1) > 0 && strncmp(strrchr(text, ')') ?: "", ") T", 3) == 0;
 }
 
-int proc_run(const char *const *argv, char *out, size_t size, struct err *err)
-{
-	FD_AUTO int out_fd = memfd_create("stdout", MFD_CLOEXEC), err_fd = memfd_create("stderr", MFD_CLOEXEC);
-	const struct proc_params p = { .argv = argv, .stdio = { 0, out_fd, err_fd } };
-	char message[ERR_MSG_MAX];
-	pid_t pid;
-	int r = proc_spawn(&p, &pid, err);
-
-	if (r)
-		return r;
-	r = proc_wait(pid);
-	if (out)
-		read_output(out_fd, out, size);
-	read_output(err_fd, message, sizeof(message));
-	return r ? err_set(err, ERR_CHILD, "%s failed%s%s", path_basename(argv[0]), *message ? ": " : "", message) : 0;
-}
-
-static bool wait_within(pid_t pid, unsigned timeout_s, int *status)
+/* Without a pidfd, the end of the process is noticed by polling. */
+static int wait_within(pid_t pid, const char *name, unsigned timeout_s, int *status, struct err *err)
 {
 	const uint64_t deadline = clock_boot_ns() + timeout_s * 1000000000ull;
+	FD_AUTO int pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
 
-	for (unsigned pause_us = 500; !waitpid(pid, status, timeout_s ? WNOHANG : 0);
-	     pause_us *= pause_us < 32000 ? 2 : 1) {
+	while (!TEMP_FAILURE_RETRY(waitpid(pid, status, timeout_s ? WNOHANG : 0))) {
 		if (clock_boot_ns() > deadline) {
 			kill(-pid, SIGKILL);
 			proc_kill(pid);
-			return false;
+			return err_set(err, ERR_UNKNOWN_OUTCOME, "%s did not finish within %u seconds", name,
+				       timeout_s);
 		}
-		usleep(pause_us);
+		(void)fd_wait(pidfd, POLL_MS);
 	}
-	return true;
+	return 0;
+}
+
+int proc_run_within(const char *const *argv, unsigned timeout_s, char *out, size_t size, struct err *err)
+{
+	FD_AUTO int out_fd = memfd_create("stdout", MFD_CLOEXEC), err_fd = memfd_create("stderr", MFD_CLOEXEC);
+	const struct proc_params p = { .argv = argv, .stdio = { 0, out_fd, err_fd } };
+	const char *name = path_basename(argv[0]);
+	char message[ERR_MSG_MAX];
+	int status = -1;
+	pid_t pid;
+	int r = proc_spawn(&p, &pid, err);
+
+	if (!r)
+		r = wait_within(pid, name, timeout_s, &status, err);
+	if (r)
+		return r;
+	if (out)
+		read_output(out_fd, out, size);
+	read_output(err_fd, message, sizeof(message));
+	return status ? err_set(err, ERR_CHILD, "%s failed%s%s", name, *message ? ": " : "", message) : 0;
+}
+
+int proc_run(const char *const *argv, char *out, size_t size, struct err *err)
+{
+	return proc_run_within(argv, PROC_TIMEOUT_S, out, size, err);
 }
 
 int proc_capture(const char *const *argv, const struct proc_limits *limits, char **output, struct err *err)
@@ -160,9 +173,9 @@ int proc_capture(const char *const *argv, const struct proc_limits *limits, char
 	r = proc_spawn(&p, &pid, err);
 	if (r)
 		return r;
-	if (!wait_within(pid, limits->timeout_s, &status))
-		return err_set(err, ERR_UNKNOWN_OUTCOME, "%s did not finish within %u seconds", name,
-			       limits->timeout_s);
+	r = wait_within(pid, name, limits->timeout_s, &status, err);
+	if (r)
+		return r;
 	size = (size_t)lseek(out_fd, 0, SEEK_END);
 	if (output && (size > limits->max_output || !(*output = mem_alloc(size + 1))))
 		return err_set(err, ERR_TOO_BIG, "%s has printed more than %zu bytes", name, limits->max_output);

@@ -32,7 +32,11 @@ bool proc_is_stopped(pid_t pid);
 /* Sets oom_score_adj, which children inherit.  Lowering it needs CAP_SYS_RESOURCE.  Returns 0 or -errno. */
 int proc_set_oom_score(pid_t pid, int adjustment);
 /* Runs a program to its end.  @out (may be NULL) receives the start of its standard output.  A nonzero exit status
- * is an error that quotes its standard error. */
+ * is an error that quotes its standard error.  After @timeout_s, the program is killed, but not its children. */
+int proc_run_within(const char *const *argv, unsigned timeout_s, char *out, size_t size, struct err *err);
+#define PROC_NO_TIMEOUT 0u
+#define PROC_TIMEOUT_S 300u /* enough for a mount that has to recover a dead host */
+/* The same within PROC_TIMEOUT_S. */
 int proc_run(const char *const *argv, char *out, size_t size, struct err *err);
 struct proc_limits {
 	const char *input;  /* its standard input; NULL: empty */

@@ -53,7 +53,8 @@ int backend_run(const char *verb, const json_t *baseline, json_t **lines, struct
 		return r;
 	for (size_t i = 0; i < json_array_size(packages); i++)
 		argv[2 + i] = json_string_value(json_array_get(packages, i));
-	r = proc_run(argv, out, MAX_OUTPUT_BYTES, err);
+	/* A package manager that is killed leaves the host half updated. */
+	r = proc_run_within(argv, PROC_NO_TIMEOUT, out, MAX_OUTPUT_BYTES, err);
 	if (!r && lines)
 		*lines = split_lines(out);
 	return r;

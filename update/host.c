@@ -142,7 +142,7 @@ static int probe_health(struct step *s)
 	if (!r)
 		r = check_problems(problems, json_object_get(s->entry, "known_problems"), &s->err);
 	path_format(limit, "%llu", (unsigned long long)js_number(s->baseline, "health_timeout"));
-	if (r || !command || !proc_run(argv, NULL, 0, &err))
+	if (r || !command || !proc_run_within(argv, PROC_NO_TIMEOUT, NULL, 0, &err))
 		return r;
 	return err_set(&s->err, ERR_CHILD, "the health check command failed%s", strchr(err.msg, ':') ?: "");
 }

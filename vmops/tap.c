@@ -10,6 +10,8 @@
 
 #include "vmops/private.h"
 
+#define IP_TIMEOUT_S 30u
+
 static int inspect_bridge(const json_t *network, uint64_t *mtu, uint64_t *default_vlan, struct err *err)
 {
 	const char *bridge = js_string(network, "bridge");
@@ -18,7 +20,7 @@ static int inspect_bridge(const json_t *network, uint64_t *mtu, uint64_t *defaul
 	const json_t *info;
 	char text[8192];
 	int r = if_nametoindex(bridge)
-			? proc_run(argv, text, sizeof(text), err)
+			? proc_run_within(argv, IP_TIMEOUT_S, text, sizeof(text), err)
 			: err_set(err, ERR_NOT_FOUND,
 				  "bridge %s does not exist; create it with 'ip link add %s up type bridge'", bridge,
 				  bridge);
@@ -54,7 +56,7 @@ static int set_vlan(const char *tap, bool add, uint64_t vlan, struct err *err)
 				     "vid",    id,     add ? "pvid" : NULL, "untagged", NULL };
 
 	snprintf(id, sizeof(id), "%llu", (unsigned long long)vlan);
-	return vlan ? proc_run(argv, NULL, 0, err) : 0;
+	return vlan ? proc_run_within(argv, IP_TIMEOUT_S, NULL, 0, err) : 0;
 }
 
 /* The port stays down until it is in its VLAN. */
@@ -76,7 +78,7 @@ static int add_port(const char *tap, const json_t *network, struct err *err)
 	snprintf(mac, sizeof(mac), "fe:ff:%02x:%02x:%02x:%02x", a[0], a[1], a[2], a[3]);
 	snprintf(size, sizeof(size), "%llu", (unsigned long long)mtu);
 	if (!r)
-		r = proc_run(join, NULL, 0, err);
+		r = proc_run_within(join, IP_TIMEOUT_S, NULL, 0, err);
 	if (!r && vlan) {
 		r = set_vlan(tap, false, default_vlan, err);
 		if (!r)
@@ -84,7 +86,7 @@ static int add_port(const char *tap, const json_t *network, struct err *err)
 	}
 	if (r)
 		return r;
-	return proc_run(up, NULL, 0, err);
+	return proc_run_within(up, IP_TIMEOUT_S, NULL, 0, err);
 }
 
 static int find_network(const struct vm_env *env, const struct hv_nic *nic, json_t **network, struct err *err)
@@ -125,7 +127,7 @@ int network_reconnect(const struct vm_env *env, const struct hv_nic *nic, const 
 			nic->index, nic->network);
 	if (*tap == '/')
 		return 0;
-	r = proc_run(leave, NULL, 0, err);
+	r = proc_run_within(leave, IP_TIMEOUT_S, NULL, 0, err);
 	if (r)
 		return r;
 	return add_port(tap, network, err);

@@ -22,7 +22,7 @@ static int convert_to_raw(struct vm_call *c, const char *image, const char *form
 	if (!realpath(image, real))
 		return err_sys(c->err, errno, "%s", image);
 	if (strcmp(format, "vmdk") != 0)
-		return proc_run(argv, NULL, 0, c->err);
+		return proc_run_within(argv, PROC_NO_TIMEOUT, NULL, 0, c->err);
 	r = snap_disk_open(c->store, real, 0, &d, c->err) ?: snap_disk_clone(d, c->store, raw, &p, NULL, c->err);
 	(void)snap_disk_close(d, NULL);
 	return r;

@@ -7,6 +7,7 @@
 #include "common/le.h"
 #include "common/mem.h"
 #include "common/parallel.h"
+#include "common/process.h"
 #include "common/str.h"
 #include "common/uuid.h"
 #include "tests/lib/suite.h"
@@ -183,6 +184,16 @@ START_TEST(parallel_calls_all_run_and_the_first_error_counts)
 }
 END_TEST
 
+START_TEST(a_program_is_killed_at_its_deadline)
+{
+	struct err e;
+
+	ck_assert_int_lt(proc_run_within((const char *[]){ "sleep", "1000", NULL }, 1, NULL, 0, &e), 0);
+	ck_assert_str_eq(e.msg, "sleep did not finish within 1 seconds");
+	ck_assert_int_eq(proc_wait(-1), -1);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("common");
@@ -199,5 +210,6 @@ int main(void)
 	tcase_add_test(t, a_path_is_named_from_a_directory);
 	tcase_add_test(t, durations_fall_into_the_bucket_whose_bound_they_reach);
 	tcase_add_test(t, parallel_calls_all_run_and_the_first_error_counts);
+	tcase_add_test(t, a_program_is_killed_at_its_deadline);
 	return suite_run(s);
 }
