@@ -100,7 +100,6 @@ bool vmfs_turn_is_quiet(const struct vmfs_fs *fs);      /* we have it, and nobod
 /* How long a kernel may be told to keep what it is told: longer, up to a few seconds, the longer we have been alone.
  * Whoever comes first waits that long, once.  0: others are there, or one comes. */
 unsigned vmfs_turn_keep_ms(const struct vmfs_fs *fs);
-uint64_t vmfs_turn_seq(const struct vmfs_fs *fs);       /* grows with each turn of ours */
 struct vmfs_turn_ops {
 	/* Until when (clock_boot_ns()) something is kept that was given such a time: the turn stays until then.  Doesn't
 	 * wait. */

@@ -101,7 +101,6 @@ unsigned isess_number(const struct isess *s);
 void isess_set_address(struct isess *s, int address);
 /* Where it goes, credentials included. */
 void isess_target(const struct isess *s, struct iscsi_target *t);
-unsigned isess_lifetime_ms(const struct isess *s);
 /* A key under which this session is registered; 0: none.  From here on its loss ends everything; when
  * the session goes through another port of the target, it's registered there, too (@aptpl: as it was). */
 void isess_set_key(struct isess *s, uint64_t key, bool aptpl);

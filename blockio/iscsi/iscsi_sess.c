@@ -447,11 +447,6 @@ void isess_set_address(struct isess *s, int address)
 	atomic_store(&s->address, address);
 }
 
-unsigned isess_lifetime_ms(const struct isess *s)
-{
-	return (unsigned)(s->lifetime / MS);
-}
-
 void isess_set_key(struct isess *s, uint64_t key, bool aptpl)
 {
 	atomic_store(&s->aptpl, aptpl);

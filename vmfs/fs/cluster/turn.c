@@ -110,11 +110,6 @@ unsigned vmfs_turn_keep_ms(const struct vmfs_fs *fs)
 	return alone_ms < KEEP_MS ? KEEP_MS : (unsigned)min_u64(alone_ms, LONG_KEEP_MS);
 }
 
-uint64_t vmfs_turn_seq(const struct vmfs_fs *fs)
-{
-	return atomic_load(&fs->turn.seq);
-}
-
 /* ---- in and out ---- */
 
 static int wait_open(struct vmfs_fs *fs, struct err *err)
@@ -377,7 +372,6 @@ static void opened(struct vmfs_fs *fs, uint64_t token)
 	t->token = token;
 	t->held = true;
 	atomic_store(&t->since_ns, now_ns());
-	atomic_fetch_add(&t->seq, 1);
 	atomic_store(&t->open, true);
 	pthread_cond_broadcast(&t->opened);
 }

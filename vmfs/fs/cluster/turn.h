@@ -29,7 +29,6 @@ struct turn {
 	atomic_uint users;              /* operations under way */
 	_Atomic uint64_t wanted_ns;     /* when somebody was last seen to want it; 0: never */
 	_Atomic uint64_t since_ns;      /* when it became ours */
-	_Atomic uint64_t seq;           /* turns so far */
 
 	pthread_mutex_t stop_mtx;       /* one at a time ends the thread */
 	pthread_mutex_t ops_mtx;        /* around ops->fenced(); before mtx */
