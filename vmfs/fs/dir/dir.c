@@ -64,6 +64,8 @@ uint64_t dir_prefetch(struct vmfs_inode *dir, struct md_txn *t, const struct vmf
 	uint64_t n = min_u64(fd->block_size - skew, AHEAD);
 	struct vmfs_addr a;
 
+	if (off < fd->length)
+		n = min_u64(n, fd->length - off);
 	if (fd->zla != VMFS_ZLA_RESIDENT &&
 	    !bmap_get(dir, t, fd, off >> fd->block_shift, &raw, NULL) && raw &&
 	    !bmap_resolve(dir, fd, off >> fd->block_shift, raw, &a, &voff, NULL))
