@@ -88,8 +88,11 @@ static int op_create_disk(struct vm_call *c)
 	struct snap_create_params p = { .bytes = js_number(c->args, "bytes"),
 					.adapter = js_string(c->args, "adapter"),
 					.progress = c->progress };
+	int r = read_format(c, &p.format);
 
-	return read_format(c, &p.format) ?: snap_disk_create(c->store, disk_path(c), &p, c->err);
+	if (r)
+		return r;
+	return snap_disk_create(c->store, disk_path(c), &p, c->err);
 }
 
 static int op_link_disk(struct vm_call *c)
@@ -115,7 +118,11 @@ static int op_fill_disk(struct vm_call *c)
 
 static int op_delete_disk(struct vm_call *c)
 {
-	return check_unused(c) ?: snap_disk_delete(c->store, disk_path(c), c->err);
+	int r = check_unused(c);
+
+	if (r)
+		return r;
+	return snap_disk_delete(c->store, disk_path(c), c->err);
 }
 
 /* With "replace", deletes the disk "to" if it exists. */
@@ -131,16 +138,23 @@ static int make_way(struct vm_call *c)
 	r = vm_files_add_disk(c, disk_path(c), &source);
 	if (!r && vm_files_find(&source, real))
 		return err_set(c->err, ERR_INVALID, "cannot replace %s: it is a part of the source", to);
-	return r ?: vm_run(c->env, "disk.delete", json_pack("{s:s}", "path", to), NULL, NULL, c->err);
+	if (r)
+		return r;
+	return vm_run(c->env, "disk.delete", json_pack("{s:s}", "path", to), NULL, NULL, c->err);
 }
 
 static int op_copy_disk(struct vm_call *c)
 {
 	struct snap_clone_params p = { .adapter = js_string(c->args, "adapter"), .progress = c->progress };
 	struct snap_disk *d = NULL;
-	int r = read_format(c, &p.format) ?: snap_disk_open(c->store, disk_path(c), 0, &d, c->err);
+	int r = read_format(c, &p.format);
 
-	r = r ?: make_way(c) ?: snap_disk_clone(d, c->store, js_string(c->args, "to"), &p, NULL, c->err);
+	if (!r)
+		r = snap_disk_open(c->store, disk_path(c), 0, &d, c->err);
+	if (!r)
+		r = make_way(c);
+	if (!r)
+		r = snap_disk_clone(d, c->store, js_string(c->args, "to"), &p, NULL, c->err);
 	(void)snap_disk_close(d, NULL);
 	return r;
 }
@@ -152,7 +166,15 @@ static void skip_extent(void *ctx, const struct snap_extent_info *x)
 
 static int op_move_disk(struct vm_call *c)
 {
-	return check_unused(c) ?: snap_disk_read_extents(c->store, disk_path(c), skip_extent, NULL, c->err) ?: make_way(c) ?: snap_disk_rename(c->store, disk_path(c), js_string(c->args, "to"), c->err);
+	int r = check_unused(c);
+
+	if (!r)
+		r = snap_disk_read_extents(c->store, disk_path(c), skip_extent, NULL, c->err);
+	if (!r)
+		r = make_way(c);
+	if (!r)
+		r = snap_disk_rename(c->store, disk_path(c), js_string(c->args, "to"), c->err);
+	return r;
 }
 
 /* The datastore's daemon can also change a disk that a VM uses.  Steals @given. */
@@ -206,8 +228,10 @@ static int op_changes(struct vm_call *c)
 {
 	char id[SNAP_CHANGE_ID] = "";
 	struct snap_disk *d = NULL;
-	int r = snap_disk_open(c->store, disk_path(c), 0, &d, c->err) ?: snap_change_id(d, id, c->err);
+	int r = snap_disk_open(c->store, disk_path(c), 0, &d, c->err);
 
+	if (!r)
+		r = snap_change_id(d, id, c->err);
 	if (!r && js_string(c->args, "since"))
 		r = list_changes(c, d);
 	js_str(c->result, "change_id", id);

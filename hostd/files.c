@@ -24,8 +24,10 @@ static int collect(json_t *paths, const char *path, unsigned depth, struct err *
 		return err_set(err, ERR_RANGE, "%s: directories are nested more than %u deep", path, MAX_DEPTH);
 	if (lstat(path, &st) || (S_ISDIR(st.st_mode) && !(names = list_directory(path))))
 		return err_sys(err, errno, "%s", path);
-	json_array_foreach(names, i, name)
-		r = r ?: collect(paths, path_format(child, "%s/%s", path, json_string_value(name)), depth + 1, err);
+	json_array_foreach(names, i, name) {
+		if (!r)
+			r = collect(paths, path_format(child, "%s/%s", path, json_string_value(name)), depth + 1, err);
+	}
 	json_object_set_nocheck(paths, path, json_null());
 	return r;
 }
@@ -35,14 +37,17 @@ static int check_change(struct vm_call *c, const char *path, enum vm_file_change
 {
 	char real[PATH_MAX], dir[PATH_MAX];
 	MEM_AUTO char *parent = path_dirname(path);
+	int r;
 
 	if (mnt_point_name(path, real))
 		return err_set(c->err, ERR_REFUSED, "%s is the root of a datastore; name a file or directory on it",
 			       path);
 	if (!parent || !realpath(parent, dir))
 		return err_sys(c->err, errno, "%s", path);
-	return collect(paths, path_format(real, "%s/%s", dir, path_basename(path)), 0, c->err)
-		       ?: vm_files_check_unused(c, paths, change);
+	r = collect(paths, path_format(real, "%s/%s", dir, path_basename(path)), 0, c->err);
+	if (r)
+		return r;
+	return vm_files_check_unused(c, paths, change);
 }
 
 static int check_replaceable(struct vm_call *c, const char *path)
@@ -135,8 +140,9 @@ static int hold_vms(struct vm_call *c, json_t *paths, struct held_vms *held)
 		if (r || !vm_is_config(path) || lstat(path, &st) || !S_ISREG(st.st_mode))
 			continue;
 		held->n++;
-		r = snap_vm_lock(c->store, path, c->op->name, NULL, &held->vm[held->n - 1].changes, c->err)
-			    ?: hv_lock_take(path, &held->vm[held->n - 1].power, c->err);
+		r = snap_vm_lock(c->store, path, c->op->name, NULL, &held->vm[held->n - 1].changes, c->err);
+		if (!r)
+			r = hv_lock_take(path, &held->vm[held->n - 1].power, c->err);
 		/* The lock directory of VMware Workstation goes with the rest, and a full datastore needs deletions. */
 		r = r == -EBUSY ? r : 0;
 	}
@@ -167,10 +173,18 @@ static int op_delete_file(struct vm_call *c)
 	json_auto_t *paths = json_object();
 	struct held_vms held = { 0 };
 	size_t removed = 0;
-	int r = check_change(c, path, VM_FILES_REMOVE, paths) ?: hold_vms(c, paths, &held) ?: remove_paths(c, paths, true, &removed);
+	int r = check_change(c, path, VM_FILES_REMOVE, paths);
 
+	if (!r)
+		r = hold_vms(c, paths, &held);
+	if (!r)
+		r = remove_paths(c, paths, true, &removed);
 	release_vms(&held);
-	return r ?: remove_paths(c, paths, false, &removed) ?: hv_sync_parent(path, c->err);
+	if (!r)
+		r = remove_paths(c, paths, false, &removed);
+	if (!r)
+		r = hv_sync_parent(path, c->err);
+	return r;
 }
 
 static int check_destination(struct vm_call *c, const char *to)
@@ -197,8 +211,11 @@ static int copy_tree(struct vm_call *c, const char *from, const char *to)
 			r = copy_file(source, target, c->progress, c->err);
 		else if (mkdir(target, st.st_mode & 0777))
 			r = err_sys(c->err, errno, "cannot create %s", target);
-		else
-			r = hv_sync_parent(target, c->err) ?: copy_tree(c, source, target);
+		else {
+			r = hv_sync_parent(target, c->err);
+			if (!r)
+				r = copy_tree(c, source, target);
+		}
 	}
 	return r;
 }
@@ -223,23 +240,34 @@ static int copy_directory(struct vm_call *c, const char *path, const char *to)
 			       partial);
 	if (mkdir(partial, 0755))
 		return err_sys(c->err, errno, "cannot create %s", partial);
-	r = collect(paths, path, 0, c->err) ?: hold_vms(c, paths, &held) ?: copy_tree(c, path, partial);
+	r = collect(paths, path, 0, c->err);
+	if (!r)
+		r = hold_vms(c, paths, &held);
+	if (!r)
+		r = copy_tree(c, path, partial);
 	release_vms(&held);
 	if (!r && renameat2(AT_FDCWD, partial, AT_FDCWD, to, RENAME_NOREPLACE))
 		r = err_sys(c->err, errno, "cannot rename %s", partial);
 	quiet.err = NULL;
 	if (r && !collect(copied, partial, 0, NULL))
 		(void)remove_paths(&quiet, copied, false, &removed);
-	return r ?: hv_sync_parent(to, c->err);
+	if (r)
+		return r;
+	return hv_sync_parent(to, c->err);
 }
 
 static int op_copy_file(struct vm_call *c)
 {
 	const char *path = js_string(c->args, "path"), *to = js_string(c->args, "to");
 	struct stat st;
+	int r;
 
-	if (stat(path, &st) || S_ISREG(st.st_mode))
-		return check_destination(c, to) ?: copy_file(path, to, c->progress, c->err);
+	if (stat(path, &st) || S_ISREG(st.st_mode)) {
+		r = check_destination(c, to);
+		if (r)
+			return r;
+		return copy_file(path, to, c->progress, c->err);
+	}
 	return S_ISDIR(st.st_mode) ? copy_directory(c, path, to)
 				   : err_set(c->err, ERR_INVALID, "cannot copy %s: it is a special file", path);
 }
@@ -248,13 +276,20 @@ static int op_move_file(struct vm_call *c)
 {
 	const char *path = js_string(c->args, "path"), *to = js_string(c->args, "to");
 	json_auto_t *paths = json_object();
-	int r = check_change(c, path, VM_FILES_REMOVE, paths) ?: check_destination(c, to);
+	int r = check_change(c, path, VM_FILES_REMOVE, paths);
 
-	if (r || !renameat2(AT_FDCWD, path, AT_FDCWD, to, js_flag(c->args, "replace") ? 0 : RENAME_NOREPLACE))
-		return r ?: hv_sync_parent(to, c->err);
+	if (!r)
+		r = check_destination(c, to);
+	if (r)
+		return r;
+	if (!renameat2(AT_FDCWD, path, AT_FDCWD, to, js_flag(c->args, "replace") ? 0 : RENAME_NOREPLACE))
+		return hv_sync_parent(to, c->err);
 	if (errno != EXDEV)
 		return err_sys(c->err, errno, "cannot move %s to %s", path, to);
-	return op_copy_file(c) ?: op_delete_file(c);
+	r = op_copy_file(c);
+	if (r)
+		return r;
+	return op_delete_file(c);
 }
 
 #define CHANGE (VM_OP_CHANGES | VM_OP_API)

@@ -101,9 +101,10 @@ static int call(const struct request *q, const struct progress *progress, json_t
 {
 	struct follower f = { .client = progress };
 	struct vm_job *job = NULL;
-	int r = create_task(q, false, &f.task, err)
-			?: vm_job_start(&q->h->env, run_task, release_task, f.task, &job, err);
+	int r = create_task(q, false, &f.task, err);
 
+	if (!r)
+		r = vm_job_start(&q->h->env, run_task, release_task, f.task, &job, err);
 	if (r)
 		return r;
 	r = vm_job_follow(job, f.task->op, tick, &f, err);

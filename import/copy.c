@@ -120,8 +120,12 @@ static int copy_data(struct copy *k, const json_t *file)
 	for (size_t i = 0; !r && i < ARRAY_LEN(gaps); at = max_u64(at, gaps[i++].end))
 		if (at < gaps[i].off)
 			r = s->ops->read(s, k->source, at, gaps[i].off - at, store, k);
-	if (!r)
-		return store(k, NULL, 0, bytes) ?: checkpoint(k);
+	if (!r) {
+		r = store(k, NULL, 0, bytes);
+		if (r)
+			return r;
+		return checkpoint(k);
+	}
 	/* After a failed write, it is not known what the file has. */
 	cause = *k->j->c->err;
 	if (cause.cause == ERR_INTERRUPTED || cause.cause == ERR_PATH_LOST)
@@ -157,13 +161,15 @@ int import_copy(struct import_job *j, json_t *files, const json_t *all)
 
 	remove_outdated(j, all);
 	json_object_foreach(files, k.target, file) {
-		r = r ?: j->source->ops->size(j->source, js_string(file, "source"), &bytes);
+		if (!r)
+			r = j->source->ops->size(j->source, js_string(file, "source"), &bytes);
 		js_u64(file, "bytes", bytes);
 		k.total += bytes;
 	}
 	json_object_foreach(files, k.target, file) {
 		k.source = js_string(file, "source");
-		r = r ?: open_target(&k, file);
+		if (!r)
+			r = open_target(&k, file);
 		if (!r && js_number(k.record, "done") < js_number(file, "bytes"))
 			r = copy_data(&k, file);
 		import_writer_close(k.writer);

@@ -13,8 +13,10 @@ static int local_size(struct import_source *s, const char *path, uint64_t *bytes
 	struct stat st;
 	const int r = vm_datastore_require(s->c->env, path, s->c->err);
 
-	if (r || stat(path, &st))
-		return r ?: err_sys(s->c->err, errno, "cannot read %s", path);
+	if (r)
+		return r;
+	if (stat(path, &st))
+		return err_sys(s->c->err, errno, "cannot read %s", path);
 	*bytes = (uint64_t)st.st_size;
 	return S_ISREG(st.st_mode) ? 0 : err_set(s->c->err, ERR_INVALID, "%s is not a regular file", path);
 }

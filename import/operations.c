@@ -54,8 +54,10 @@ static int import_machines(struct vm_call *c, json_t *used)
 
 	if (!r && c->vmx)
 		json_array_extend(chosen, json_object_get(s->inventory, "machines"));
-	json_array_foreach(json_object_get(c->args, "vms"), i, item)
-		r = r ?: find_vm(s, json_string_value(item), chosen);
+	json_array_foreach(json_object_get(c->args, "vms"), i, item) {
+		if (!r)
+			r = find_vm(s, json_string_value(item), chosen);
+	}
 	for (i = 0; !r && i < json_array_size(chosen); i++) {
 		MEM_AUTO struct import_job *j = mem_zalloc(sizeof(*j));
 

@@ -15,11 +15,11 @@ static int read_text_file(struct import_job *j, const char *path, char **text, s
 	uint64_t bytes = 0;
 	const int r = j->source->ops->size(j->source, path, &bytes);
 
-	if (r || bytes > MAX_TEXT_BYTES)
-		return r
-			       ?: err_set(j->c->err, ERR_UNSUPPORTED,
-					  "%s is too large for a descriptor; convert the disk with vmkfstools -i",
-					  path);
+	if (r)
+		return r;
+	if (bytes > MAX_TEXT_BYTES)
+		return err_set(j->c->err, ERR_UNSUPPORTED,
+			       "%s is too large for a descriptor; convert the disk with vmkfstools -i", path);
 	*len = (size_t)bytes;
 	*text = mem_zalloc(*len + 1);
 	return *text ? import_read(j->source, path, *text, *len, 0) : err_set(j->c->err, ERR_NOMEM, "%s", path);
@@ -116,10 +116,10 @@ static int convert_line(struct import_job *j, struct import_plan *p, const struc
 	    (sscanf(word, "%*s %*s %31s", type) == 1 && strcasecmp(type, "ZERO") == 0))
 		return fprintf(out, "%s\n", line) < 0 ? err_set(j->c->err, ERR_NOMEM, "%s", l->path) : 0;
 	if (fnmatch(KNOWN_EXTENTS, type, FNM_EXTMATCH) || strstr(line, "://"))
-		return err_set(
-			j->c->err, ERR_UNSUPPORTED,
-			"%s is a raw device mapping, or is on vSAN or a virtual volume; remove it from the VM, or move it to VMFS or NFS",
-			l->path);
+		return err_set(j->c->err, ERR_UNSUPPORTED,
+			       "%s is a raw device mapping, or is on vSAN or a virtual volume; "
+			       "remove it from the VM, or move it to VMFS or NFS",
+			       l->path);
 	return convert_reference(j, p, l, line, type, out);
 }
 
@@ -165,8 +165,13 @@ static int add_named_disk(struct import_job *j, struct import_plan *p, struct di
 {
 	MEM_AUTO char *name = NULL;
 	char path[PATH_MAX];
+	int r = resolve(j, js_string(j->vm, "vmx"), dict_get(d, key), path);
 
-	return resolve(j, js_string(j->vm, "vmx"), dict_get(d, key), path) ?: add_disk(j, p, path, frozen, 0, j->vmx, &name) ?: dict_set(d, key, name, j->c->err);
+	if (!r)
+		r = add_disk(j, p, path, frozen, 0, j->vmx, &name);
+	if (!r)
+		r = dict_set(d, key, name, j->c->err);
+	return r;
 }
 
 /* Of snapshot @uid, or of the VM itself if that is 0. */
@@ -179,7 +184,10 @@ static int add_firmware(struct import_job *j, struct import_plan *p, uint32_t ui
 	for (unsigned kind = 0; !r && kind < SNAP_FIRMWARE_KINDS; kind++) {
 		r = j->source->ops->size(
 			j->source, vm_file(path, js_string(j->vm, "vmx"), uid, snap_firmware_suffix(kind)), &bytes);
-		r = r == -ENOENT || (r == -EBUSY && js_is(j->vm, "state", "on")) ? 0 : r ?: import_add_file(j, p, path, json_object(), NULL, NULL);
+		if (r == -ENOENT || (r == -EBUSY && js_is(j->vm, "state", "on")))
+			r = 0;
+		else if (!r)
+			r = import_add_file(j, p, path, json_object(), NULL, NULL);
 	}
 	return r;
 }
@@ -215,13 +223,23 @@ int import_plan(struct import_job *j, struct import_plan *p)
 	int r;
 
 	*p = (struct import_plan){ .files = json_object(), .texts = json_object() };
-	r = import_target(j, vmx, key) ?: read_dict(j, vmx, &p->config) ?: snap_vmx_check(p->config, vmx, j->c->err);
+	r = import_target(j, vmx, key);
+	if (!r)
+		r = read_dict(j, vmx, &p->config);
+	if (!r)
+		r = snap_vmx_check(p->config, vmx, j->c->err);
 	if (!r && !dict_name(p->config, 0))
 		r = err_set(j->c->err, ERR_CORRUPT, "%s is empty", vmx);
 	for (size_t pos = 0; !r && snap_vmx_next_drive(p->config, &pos, &d);)
 		if (d.present && d.disk)
 			r = add_named_disk(j, p, p->config, path_format(key, "%s.fileName", d.node), false);
-	return r ?: add_snapshots(j, p) ?: add_firmware(j, p, 0) ?: import_adapt_settings(j, p);
+	if (!r)
+		r = add_snapshots(j, p);
+	if (!r)
+		r = add_firmware(j, p, 0);
+	if (!r)
+		r = import_adapt_settings(j, p);
+	return r;
 }
 
 void import_plan_free(struct import_plan *p)

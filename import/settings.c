@@ -7,8 +7,9 @@
 
 #define FLAGS (FNM_EXTMATCH | FNM_CASEFOLD)
 /* These name files or ports of the source, or hold the state of its last run. */
-#define DROPPED                                                                                                                                                                \
-	"@(checkpoint.*|workingDir|sched.swap.*|migrate.*|extendedConfigFile|nvram|log.fileName|vmxstats.filename|suspend.directory|RemoteDisplay.*|serial*.vspc|*ctkEnabled|" \
+#define DROPPED                                                                                   \
+	"@(checkpoint.*|workingDir|sched.swap.*|migrate.*|extendedConfigFile|nvram|log.fileName|" \
+	"vmxstats.filename|suspend.directory|RemoteDisplay.*|serial*.vspc|*ctkEnabled|"           \
 	"lunette.@(powerState|runId|startNet|overlayOf))"
 
 void import_drop_keys(struct dict *d, const char *pattern)
@@ -72,10 +73,13 @@ static int adapt_medium(struct import_job *j, struct import_plan *p, const char 
 	uint64_t bytes;
 	int r;
 
-	if (found && is_beside(path, vmx) && j->source->ops->size(j->source, path, &bytes) != -ENOENT)
-		return import_add_file(j, p, path, json_pack("{s:s, s:b}", "stamp", "", "frozen", true), j->vmx,
-				       &new_name)
-			       ?: set(j, p->config, node, "fileName", new_name);
+	if (found && is_beside(path, vmx) && j->source->ops->size(j->source, path, &bytes) != -ENOENT) {
+		r = import_add_file(j, p, path, json_pack("{s:s, s:b}", "stamp", "", "frozen", true), j->vmx,
+				    &new_name);
+		if (r)
+			return r;
+		return set(j, p->config, node, "fileName", new_name);
+	}
 	mapped = found && strstr(path, "] ") && !strstr(path, "..")
 			 ? import_mapped(j->c, j->used, "datastore", j->source->ops->datastore(j->source, path, name))
 			 : NULL;
@@ -87,10 +91,17 @@ static int adapt_medium(struct import_job *j, struct import_plan *p, const char 
 	if (is_image)
 		js_str(json_object_get(j->vm, "ejected") ?: js_obj(j->vm, "ejected"), node, given);
 	r = set(j, p->config, node, "startConnected", "FALSE");
-	if (strchr(node, ':'))
-		return r ?: set(j, p->config, node, "deviceType", "cdrom-image") ?: set(j, p->config, node, "fileName", "emptyBackingString");
+	if (strchr(node, ':')) {
+		if (!r)
+			r = set(j, p->config, node, "deviceType", "cdrom-image");
+		if (!r)
+			r = set(j, p->config, node, "fileName", "emptyBackingString");
+		return r;
+	}
 	dict_unset(p->config, path_format(name, "%s.fileName", node));
-	return r ?: set(j, p->config, node, "fileType", "device");
+	if (r)
+		return r;
+	return set(j, p->config, node, "fileType", "device");
 }
 
 static int adapt_file_name(struct import_job *j, struct import_plan *p, const struct snap_vmx_file *f)
@@ -138,8 +149,7 @@ int import_adapt_settings(struct import_job *j, struct import_plan *p)
 		else if (!r && snap_vmx_file(p->config, name, &file))
 			r = adapt_file_name(j, p, &file);
 	}
-	return r
-		       ?: js_string(j->c->args, "name")
-			  ? dict_set(p->config, "displayName", js_string(j->c->args, "name"), j->c->err)
-			  : 0;
+	if (!r && js_string(j->c->args, "name"))
+		r = dict_set(p->config, "displayName", js_string(j->c->args, "name"), j->c->err);
+	return r;
 }

@@ -18,15 +18,22 @@ static int claim_directory(struct import_job *j, const char *dir, json_t **marke
 {
 	json_auto_t *names = NULL;
 	char path[PATH_MAX], source[PATH_MAX];
-	int r = vm_datastore_require(j->c->env, dir, j->c->err) ?: hostd_check_writable(hostd_of(j->c), dir, j->c->err);
+	int r = vm_datastore_require(j->c->env, dir, j->c->err);
 
+	if (!r)
+		r = hostd_check_writable(hostd_of(j->c), dir, j->c->err);
 	path_format(source, "%s%s", j->source->origin, js_string(j->vm, "vmx"));
-	if (r || (mkdir(dir, 0755) && errno != EEXIST) || !(names = list_directory(dir)))
-		return r ?: err_sys(j->c->err, errno, "cannot create %s", dir);
+	if (r)
+		return r;
+	if ((mkdir(dir, 0755) && errno != EEXIST) || !(names = list_directory(dir)))
+		return err_sys(j->c->err, errno, "cannot create %s", dir);
 	if (!json_array_size(names)) {
 		*marker = json_pack("{s:i, s:o, s:{}, s:{}, s:{}}", "version", STATE_VERSION, "source", js_utf8(source),
 				    "prefixes", "directories", "files");
-		return vm_json_write(marker_path(path, dir), *marker, j->c->err) ?: hv_sync_parent(dir, j->c->err);
+		r = vm_json_write(marker_path(path, dir), *marker, j->c->err);
+		if (r)
+			return r;
+		return hv_sync_parent(dir, j->c->err);
 	}
 	r = vm_json_read(marker_path(path, dir), STATE_VERSION, marker, j->c->err);
 	if (r == -ENOENT || (!r && !js_is(*marker, "source", source)))
@@ -38,15 +45,19 @@ int import_claim(struct import_job *j)
 {
 	json_auto_t *before_lock = NULL;
 	char path[PATH_MAX];
-	int r = claim_directory(j, j->home, &before_lock) ?: hv_lock_take(j->vmx, &j->lock, j->c->err);
+	int r = claim_directory(j, j->home, &before_lock);
 
+	if (!r)
+		r = hv_lock_take(j->vmx, &j->lock, j->c->err);
 	if (r == -EBUSY)
 		return err_set(j->c->err, ERR_BUSY, "another import is writing %s; wait for it, or cancel its task",
 			       j->home);
 	if (!r && !access(j->vmx, F_OK))
 		return err_set(j->c->err, ERR_EXISTS,
 			       "%s was already imported; register it, or choose another name with --name", j->vmx);
-	return r ?: vm_json_read(marker_path(path, j->home), STATE_VERSION, &j->state, j->c->err);
+	if (r)
+		return r;
+	return vm_json_read(marker_path(path, j->home), STATE_VERSION, &j->state, j->c->err);
 }
 
 int import_save_state(struct import_job *j)
@@ -86,10 +97,11 @@ int import_target(struct import_job *j, const char *path, char target[PATH_MAX])
 	char dir[PATH_MAX], from[PATH_MAX];
 	const int r = find_directory(j, path, dir);
 
-	if (r || !*name || *name == '.' || strpbrk(name, "\"\r\n"))
-		return r
-			       ?: err_set(j->c->err, ERR_INVALID,
-					  "the name of the source's file %s cannot be used here; rename it", path);
+	if (r)
+		return r;
+	if (!*name || *name == '.' || strpbrk(name, "\"\r\n"))
+		return err_set(j->c->err, ERR_INVALID,
+			       "the name of the source's file %s cannot be used here; rename it", path);
 	if (!all)
 		return !*path_format(target, "%s/%s", dir, name) ? err_sys(j->c->err, ENAMETOOLONG, "%s", path) : 0;
 	prefixes = json_object_get(all, dir) ?: js_obj(all, dir);

@@ -24,7 +24,8 @@ static int choose_place(struct import_job *j)
 	if (!r && json_object_get(registered, j->name))
 		return err_set(j->c->err, ERR_EXISTS,
 			       "a VM is already registered as \"%s\"; choose another name with --name", j->name);
-	r = r ?: import_target(j, js_string(j->vm, "vmx"), j->vmx);
+	if (!r)
+		r = import_target(j, js_string(j->vm, "vmx"), j->vmx);
 	if (!r)
 		path_format(j->home, "%.*s", (int)(path_basename(j->vmx) - j->vmx - 1), j->vmx);
 	return r;
@@ -78,7 +79,8 @@ static int copy_while_running(struct import_job *j, json_t *out)
 		import_plan_free(&p);
 		r = import_plan(j, &p);
 	}
-	r = r ?: probe(j, &p, files);
+	if (!r)
+		r = probe(j, &p, files);
 	if (r == -EBUSY)
 		explain_cold(j, "the source does not serve all of its files while it runs");
 	js_bool(out, "warm", !r);
@@ -132,8 +134,10 @@ static int require_off(struct import_job *j)
 static int check_unchanged(struct import_job *j, const struct import_plan *copied)
 {
 	PLAN_AUTO struct import_plan now = { 0 };
-	const int r = import_plan(j, &now) ?: require_off(j);
+	int r = import_plan(j, &now);
 
+	if (!r)
+		r = require_off(j);
 	return r || json_equal(now.texts, copied->texts)
 		       ? r
 		       : err_set(j->c->err, ERR_STALE, "its disks have changed during the copy; keep it off");
@@ -149,13 +153,16 @@ static int write_metadata(struct import_job *j, const struct import_plan *p)
 	json_object_foreach(p->texts, target, text)
 		js_obj(json_object_get(j->state, "files"), target);
 	r = import_save_state(j);
-	json_object_foreach(p->texts, target, text)
-		r = r
-			    ?: hv_replace_file(target, json_string_value(text), json_string_length(text), 0600, j->home,
-					       j->c->err);
+	json_object_foreach(p->texts, target, text) {
+		if (!r)
+			r = hv_replace_file(target, json_string_value(text), json_string_length(text), 0600, j->home,
+					    j->c->err);
+	}
 	if (!r && p->snapshots)
 		r = snap_vmx_write(j->c->store, vm_file(path, j->vmx, 0, ".vmsd"), p->snapshots, j->c->err);
-	return r ?: snap_vmx_write(j->c->store, j->vmx, p->config, j->c->err);
+	if (r)
+		return r;
+	return snap_vmx_write(j->c->store, j->vmx, p->config, j->c->err);
 }
 
 static int copy_while_off(struct import_job *j, bool *has_own_snapshot)
@@ -164,7 +171,15 @@ static int copy_while_off(struct import_job *j, bool *has_own_snapshot)
 	int r;
 
 	j->source->waits_for_locks = true;
-	r = require_off(j) ?: import_plan(j, &p) ?: import_copy(j, p.files, p.files) ?: check_unchanged(j, &p) ?: write_metadata(j, &p);
+	r = require_off(j);
+	if (!r)
+		r = import_plan(j, &p);
+	if (!r)
+		r = import_copy(j, p.files, p.files);
+	if (!r)
+		r = check_unchanged(j, &p);
+	if (!r)
+		r = write_metadata(j, &p);
 	*has_own_snapshot = p.has_own_snapshot;
 	return r;
 }
@@ -201,11 +216,18 @@ static int copy(struct import_job *j, json_t *out, uint64_t *off_ns, bool *has_o
 	int r = choose_place(j) ?: j->source->ops->refresh(j->source, j->vm);
 	const bool running = js_flag(j->c->args, "warm") && js_is(j->vm, "state", "on");
 
-	r = r ?: (running ? 0 : require_off(j)) ?: import_claim(j);
-	if (!r && running)
-		r = copy_while_running(j, out) ?: await_shutdown(j);
+	if (!r && !running)
+		r = require_off(j);
+	if (!r)
+		r = import_claim(j);
+	if (!r && running) {
+		r = copy_while_running(j, out);
+		if (!r)
+			r = await_shutdown(j);
+	}
 	*off_ns = running && !r ? clock_boot_ns() : 0;
-	r = r ?: copy_while_off(j, has_own_snapshot);
+	if (!r)
+		r = copy_while_off(j, has_own_snapshot);
 	if (r) {
 		const struct err cause = *j->c->err;
 
@@ -238,7 +260,8 @@ int import_vm(struct import_job *j, json_t *out)
 		   j->c->err);
 	if (r)
 		err_wrap(j->c->err, "%s was imported, but not registered", j->vmx);
-	r = r ?: import_finish(j->c, j->vmx, out);
+	if (!r)
+		r = import_finish(j->c, j->vmx, out);
 	if (off_ns)
 		js_u64(out, "downtime_ms", (clock_boot_ns() - off_ns) / 1000000);
 	if (!r && has_own_snapshot && js_flag(j->c->args, "warm"))

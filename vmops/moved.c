@@ -61,7 +61,8 @@ int vm_follow_move(struct vm_call *c, char vmx[PATH_MAX])
 	r = vm_datastore_require(c->env, target, c->err);
 	if (!r && !realpath(target, real))
 		r = err_sys(c->err, errno, "%s has moved to %s", vmx, target);
-	r = r ?: vm_complete_move(c, real);
+	if (!r)
+		r = vm_complete_move(c, real);
 	if (!r)
 		path_format(vmx, "%s", real);
 	return r;

@@ -182,9 +182,13 @@ int vm_files_collect(struct vm_call *c, json_t *datastores, const char *vmx, con
 {
 	struct walk w = { .c = c, .vmx = vmx, .datastores = datastores, .files = files };
 	DICT_AUTO struct dict *config = NULL;
-	int r = vm_datastore_enter(datastores, vmx, c->err) ?: hv_dict_read(vmx, &config, c->err);
+	int r = vm_datastore_enter(datastores, vmx, c->err);
 
-	if (r || (r = settings_apply(settings, config, c->err)) != 0)
+	if (!r)
+		r = hv_dict_read(vmx, &config, c->err);
+	if (!r)
+		r = settings_apply(settings, config, c->err);
+	if (r)
 		return r;
 	add(&w, vmx, VM_FILE_CONFIG);
 	add_devices(&w, config);

@@ -72,19 +72,22 @@ int do_set_permissions(struct vim_call *v)
 			return vim_unsupported(
 				v,
 				"other permissions than Admin or ReadOnly for a user on the root folder, propagated");
-	EACH(p, arg_list(v->args, "permission"))
-		r = r
-			    ?: vim_call(v, "user.set",
-					DATA(NULL, STR("name", arg_text(p, "principal")),
-					     STR("role", arg_is(p, "roleId", "-1") ? "admin" : "read-only")));
+	EACH(p, arg_list(v->args, "permission")) {
+		if (!r)
+			r = vim_call(v, "user.set",
+				     DATA(NULL, STR("name", arg_text(p, "principal")),
+					  STR("role", arg_is(p, "roleId", "-1") ? "admin" : "read-only")));
+	}
 	return r;
 }
 
 int do_user(struct vim_call *v)
 {
-	return vim_only(v, arg(v->args, "user"), "id password")
-		       ?: vim_call(v, v->method->operation,
-				   DATA(NULL,
-					STR("name", arg_text(v->args, "user.id") ?: arg_text(v->args, "userName")),
-					STR("password", arg_text(v->args, "user.password"))));
+	int r = vim_only(v, arg(v->args, "user"), "id password");
+
+	if (r)
+		return r;
+	return vim_call(v, v->method->operation,
+			DATA(NULL, STR("name", arg_text(v->args, "user.id") ?: arg_text(v->args, "userName")),
+			     STR("password", arg_text(v->args, "user.password"))));
 }

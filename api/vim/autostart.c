@@ -67,8 +67,8 @@ static int read_vm_entry(struct vim_call *v, const json_t *info, json_t *changes
 
 	if (strcasecmp(arg_text(info, "startAction") ?: "", "powerOn") != 0)
 		js_bool(args, "disable", true);
-	else
-		r = r ?: read_common(v, info, args);
+	else if (!r)
+		r = read_common(v, info, args);
 	if (arg_number(info, "startOrder", -1) >= 0)
 		js_u64(args, "order", (uint64_t)arg_number(info, "startOrder", 0));
 	js_bool(args, "default_wait", arg_is(info, "waitForHeartbeat", "systemDefault"));
@@ -86,11 +86,15 @@ int do_autostart(struct vim_call *v)
 
 	if (arg(given, "enabled"))
 		js_bool(defaults, "enabled", arg_flag(given, "enabled"));
-	EACH(item, arg_list(v->args, "spec.powerInfo"))
-		r = r ?: read_vm_entry(v, item, changes);
+	EACH(item, arg_list(v->args, "spec.powerInfo")) {
+		if (!r)
+			r = read_vm_entry(v, item, changes);
+	}
 	if (!r && json_object_size(defaults))
 		r = vim_call(v, "host.autostart.set", json_incref(defaults));
-	EACH(item, changes)
-		r = r ?: vim_call(v, "autostart", json_incref(item));
+	EACH(item, changes) {
+		if (!r)
+			r = vim_call(v, "autostart", json_incref(item));
+	}
 	return r;
 }

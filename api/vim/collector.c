@@ -46,7 +46,8 @@ static int report(struct walk *w, const struct object *o)
 	}
 	json_object_foreach(paths, path, spec) {
 		w->steps++;
-		if ((r = get(w->v, o, path, &value)))
+		r = get(w->v, o, path, &value);
+		if (r)
 			return r;
 		if (value)
 			vim_add(set, DATA("DynamicProperty", STR("name", path), VAL("val", json_incref(value))));
@@ -106,8 +107,11 @@ int collect(struct vim_call *v, const json_t *spec, bool lenient, json_t *conten
 
 	find_names(named, arg_list(spec, "objectSet"));
 	EACH(start, arg_list(spec, "objectSet"))
-		if (!r && (!lenient || object_find(v, arg(start, "obj"), &o)))
-			r = object_need(v, arg(start, "obj"), NULL, &o) ?: visit(&w, &o, start, 0);
+		if (!r && (!lenient || object_find(v, arg(start, "obj"), &o))) {
+			r = object_need(v, arg(start, "obj"), NULL, &o);
+			if (!r)
+				r = visit(&w, &o, start, 0);
+		}
 	return r;
 }
 
@@ -117,8 +121,10 @@ int do_retrieve(struct vim_call *v)
 	int r = json_array_size(arg_list(v->args, "specSet")) > 64 ? vim_unsupported(v, "more than 64 specs") : 0;
 
 	v->result = vim_array("ObjectContent");
-	EACH(spec, arg_list(v->args, "specSet"))
-		r = r ?: collect(v, spec, false, v->result);
+	EACH(spec, arg_list(v->args, "specSet")) {
+		if (!r)
+			r = collect(v, spec, false, v->result);
+	}
 	return r;
 }
 
@@ -157,8 +163,11 @@ int do_cancel_retrieve(struct vim_call *v)
 int do_continue(struct vim_call *v)
 {
 	const json_t *page = store_find(v, arg_text(v->args, "token"));
+	int r = do_cancel_retrieve(v);
 
-	return do_cancel_retrieve(v) ?: send_page(v, json_object_get(page, "rest"), js_number(page, "size"));
+	if (r)
+		return r;
+	return send_page(v, json_object_get(page, "rest"), js_number(page, "size"));
 }
 
 /* pyvmomi 8 reads properties with this method. */

@@ -6,8 +6,9 @@
 #include "api/vim/vim.h"
 
 /* The settings that have properties of their own. */
-#define NOT_EXTRA \
-	"@(@(scsi|sata|ide|nvme|virtio|ethernet|serial|floppy)[0-9]*|displayName|annotation|guestOS|memSize|numvcpus|firmware|.encoding|lunette.*)"
+#define NOT_EXTRA                                                      \
+	"@(@(scsi|sata|ide|nvme|virtio|ethernet|serial|floppy)[0-9]*|" \
+	"displayName|annotation|guestOS|memSize|numvcpus|firmware|.encoding|lunette.*)"
 /* The settings that a start or a stop changes. */
 #define NOT_CONFIG "@(lunette.*|cleanShutdown|checkpoint.*|vm.genid*)"
 
@@ -101,7 +102,9 @@ json_t *setting_value(struct vim_call *v, const json_t *vm, const char *node, co
 
 	while (strcmp(s->path, path) != 0)
 		s++;
-	text = (s->key ? vm_setting(v, vm, node, s->key) : NULL) ?: s->otherwise;
+	text = s->key ? vm_setting(v, vm, node, s->key) : NULL;
+	if (!text)
+		text = s->otherwise;
 	if (s->type == 'b')
 		return json_boolean(dict_bool(text) == 1);
 	return s->type == 's'	? json_string(text)

@@ -12,8 +12,10 @@
 static const char usages[] =
 	"a b c d e f g h i j k l m n o p q r s t u v w x y z 1 2 3 4 5 6 7 8 9 0 ret esc backspace tab spc minus equal "
 	"bracket_left bracket_right backslash backslash semicolon apostrophe grave_accent comma dot slash caps_lock "
-	"f1 f2 f3 f4 f5 f6 f7 f8 f9 f10 f11 f12 print scroll_lock pause insert home pgup delete end pgdn right left down up "
-	"num_lock kp_divide kp_multiply kp_subtract kp_add kp_enter kp_1 kp_2 kp_3 kp_4 kp_5 kp_6 kp_7 kp_8 kp_9 kp_0 kp_decimal less compose";
+	"f1 f2 f3 f4 f5 f6 f7 f8 f9 f10 f11 f12 print scroll_lock pause insert home pgup delete end pgdn "
+	"right left down up "
+	"num_lock kp_divide kp_multiply kp_subtract kp_add kp_enter kp_1 kp_2 kp_3 kp_4 kp_5 kp_6 kp_7 kp_8 "
+	"kp_9 kp_0 kp_decimal less compose";
 static const char *const modifiers[][2] = { { "leftControl", "ctrl" },	  { "leftShift", "shift" },
 					    { "leftAlt", "alt" },	  { "leftGui", "meta_l" },
 					    { "rightControl", "ctrl_r" }, { "rightShift", "shift_r" },
@@ -85,11 +87,14 @@ int do_screenshot(struct vim_call *v)
 	vm_file(path, js_string(v->self.data, "vmx"), 0,
 		path_format(suffix, "-%llu.png", (unsigned long long)clock_wall_s()));
 	png = base64_decode(js_string(reply, "png") ?: "");
-	r = r ?: client_command(v->client, "upload", DATA(NULL, STR("path", path)), NULL, &fd);
+	if (!r)
+		r = client_command(v->client, "upload", DATA(NULL, STR("path", path)), NULL, &fd);
 	if (!r && !write_all(fd, json_string_value(png), json_string_length(png)))
 		return err_sys(&v->client->err, errno, "cannot write %s", path);
 	v->result = json_string(path);
-	return r ?: client_command(v->client, "upload-commit", NULL, NULL, NULL);
+	if (r)
+		return r;
+	return client_command(v->client, "upload-commit", NULL, NULL, NULL);
 }
 
 int serve_screen(struct request *q)
@@ -102,5 +107,7 @@ int serve_screen(struct request *q)
 
 	vim_release(&v);
 	png = base64_decode(js_string(answer, "png") ?: "");
-	return r ?: reply(q, 200, "image/png", json_string_value(png) ?: "", json_string_length(png));
+	if (r)
+		return r;
+	return reply(q, 200, "image/png", json_string_value(png) ?: "", json_string_length(png));
 }

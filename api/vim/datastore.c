@@ -135,7 +135,9 @@ const struct property network_properties[] = {
 int do_remove_datastore(struct vim_call *v)
 {
 	struct object o;
+	int r = object_need(v, arg(v->args, "datastore"), "Datastore", &o);
 
-	return object_need(v, arg(v->args, "datastore"), "Datastore", &o)
-		       ?: vim_call(v, "datastore.remove", DATA(NULL, STR("name", js_string(o.data, "name"))));
+	if (r)
+		return r;
+	return vim_call(v, "datastore.remove", DATA(NULL, STR("name", js_string(o.data, "name"))));
 }

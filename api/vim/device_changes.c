@@ -84,6 +84,7 @@ static int plan_nic(struct plan *p, const char *node, const json_t *device, cons
 {
 	const json_t *network = json_object_get(all_networks(p->v), arg_text(device, "backing.network"));
 	char name[PATH_MAX];
+	int r;
 
 	if (!js_is(arg(device, "backing"), "#type", "VirtualEthernetCardNetworkBackingInfo"))
 		return vim_unsupported(p->v, "this network backing");
@@ -91,8 +92,16 @@ static int plan_nic(struct plan *p, const char *node, const json_t *device, cons
 		plan_set(p, node, ".virtualDev", model_of_type(js_string(device, "#type"))->model);
 	plan_set(p, node, ".networkName",
 		 *vim_unescape(arg_text(device, "backing.deviceName") ?: "", name) ? name : js_string(network, "name"));
-	return plan_connection(p, node, device, old) ?: plan_address(p, node, device, old) ?: plan_table(p, node, nic_setting_table, device)
-		?: vim_only(p->v, device, COMMON "backing connectable addressType macAddress wakeOnLanEnabled resourceAllocation uptCompatibilityEnabled");
+	r = plan_connection(p, node, device, old);
+	if (!r)
+		r = plan_address(p, node, device, old);
+	if (!r)
+		r = plan_table(p, node, nic_setting_table, device);
+	if (!r)
+		r = vim_only(p->v, device,
+			     COMMON "backing connectable addressType macAddress wakeOnLanEnabled "
+				    "resourceAllocation uptCompatibilityEnabled");
+	return r;
 }
 
 /* Inserting an image connects the drive.  Any other backing is an empty drive. */
@@ -113,9 +122,11 @@ static int plan_removable(struct plan *p, const char *node, const json_t *device
 			     : image  ? "file"
 				      : "device");
 		settings_set(p->settings, node, ".clientDevice", NULL);
-		settings_set(p->settings, node, ".fileName", image ?: is_cdrom ? "emptyBackingString" : NULL);
+		settings_set(p->settings, node, ".fileName", is_cdrom && !image ? "emptyBackingString" : image);
 	}
-	return r ?: vim_only(p->v, device, COMMON "backing connectable");
+	if (r)
+		return r;
+	return vim_only(p->v, device, COMMON "backing connectable");
 }
 
 static void plan_flag(struct plan *p, const char *node, const char *key, const json_t *device, const char *member)
@@ -130,6 +141,7 @@ static int plan_serial(struct plan *p, const char *node, const json_t *device, c
 	const char *file = arg_text(device, "backing.fileName"), *uri = arg_text(device, "backing.serviceURI");
 	const char *vmx = js_string(p->vm, "vmx");
 	const size_t n = (size_t)(path_basename(vmx) - vmx);
+	int r;
 
 	if (file && (!n || strncmp(file, vmx, n) != 0 || strchr(file + n, '/') || str_ends_nocase(file, ".vmx") ||
 		     str_ends_nocase(file, ".vmdk")))
@@ -145,8 +157,10 @@ static int plan_serial(struct plan *p, const char *node, const json_t *device, c
 		plan_set(p, node, ".network.endPoint",
 			 arg_is(device, "backing.direction", "client") ? "client" : "server");
 	plan_flag(p, node, ".yieldOnMsrRead", device, "yieldOnPoll");
-	return plan_connection(p, node, device, old)
-		       ?: vim_only(p->v, device, COMMON "backing connectable yieldOnPoll");
+	r = plan_connection(p, node, device, old);
+	if (r)
+		return r;
+	return vim_only(p->v, device, COMMON "backing connectable yieldOnPoll");
 }
 
 static int plan_usb(struct plan *p, const char *node, const json_t *device, const json_t *old)
@@ -179,12 +193,18 @@ static int plan_tpm(struct plan *p, const char *node, const json_t *device, cons
 static const char *new_disk_path(struct plan *p, const json_t *backing, char path[PATH_MAX])
 {
 	const char *vmx = js_string(p->vm, "vmx"), *given = arg_text(backing, "fileName") ?: "";
-	const json_t *datastore = *given ? datastore_of(p->v, given) : json_object_get(all_datastores(p->v), arg_text(backing, "datastore")) ?: datastore_of(p->v, vmx);
+	const json_t *datastore;
 	const char *below = *given ? strchrnul(given, ']') : "";
 	char suffix[PATH_MAX] = ".vmdk", base[PATH_MAX];
 
 	if (str_ends_nocase(given, ".vmdk"))
 		return given;
+	if (*given)
+		datastore = datastore_of(p->v, given);
+	else
+		datastore = json_object_get(all_datastores(p->v), arg_text(backing, "datastore"));
+	if (!*given && !datastore)
+		datastore = datastore_of(p->v, vmx);
 	if (!datastore || !strchr(vmx, ']'))
 		return NULL;
 	below += strspn(below, "] ");
@@ -267,6 +287,7 @@ static int plan_disk(struct plan *p, const char *node, const json_t *device, con
 	const int64_t had = arg_number(old, "storageIOAllocation.limit", -1),
 		      limit = arg_number(device, "storageIOAllocation.limit", had);
 	char text[PATH_MAX];
+	int r;
 
 	if (!js_is(arg(device, "backing"), "#type", "VirtualDiskFlatVer2BackingInfo"))
 		return vim_unsupported(p->v, "this disk backing");
@@ -277,9 +298,16 @@ static int plan_disk(struct plan *p, const char *node, const json_t *device, con
 	if (limit != had && (limit > 0 || had > 0))
 		plan_set(p, path_format(text, "sched.%s", node), ".throughputCap",
 			 limit > 0 ? arg_text(device, "storageIOAllocation.limit") : "off");
-	return plan_table(p, node, fixed, device) ?: (old ? plan_disk_edit(p, node, device, old) : 0)
-		?: vim_only(p->v, arg(device, "backing"), "fileName datastore diskMode thinProvisioned eagerlyScrub uuid changeId parent sharing")
-		?: vim_only(p->v, device, COMMON "backing connectable capacityInKB capacityInBytes shares storageIOAllocation");
+	r = plan_table(p, node, fixed, device);
+	if (!r && old)
+		r = plan_disk_edit(p, node, device, old);
+	if (!r)
+		r = vim_only(p->v, arg(device, "backing"),
+			     "fileName datastore diskMode thinProvisioned eagerlyScrub uuid changeId parent sharing");
+	if (!r)
+		r = vim_only(p->v, device,
+			     COMMON "backing connectable capacityInKB capacityInBytes shares storageIOAllocation");
+	return r;
 }
 
 /* A kind without a prefix is a drive on a controller.  One with a count of 0 has no number in its node. */
@@ -375,8 +403,10 @@ int plan_device(struct plan *p, const json_t *change, size_t index)
 	char node[PATH_MAX];
 	int r = vim_only(p->v, change, "operation fileOperation device");
 
-	if (r || (!adds && !arg(old, "deviceInfo")))
-		return r ?: vim_invalid(p->v, "device.key");
+	if (r)
+		return r;
+	if (!adds && !arg(old, "deviceInfo"))
+		return vim_invalid(p->v, "device.key");
 	if (arg_is(change, "operation", "remove"))
 		return plan_removal(p, change, old);
 	if (!k.plan)
@@ -386,7 +416,8 @@ int plan_device(struct plan *p, const json_t *change, size_t index)
 		return vim_unsupported(p->v, "changing the type or the address of a device");
 	if (old)
 		return k.plan(p, path_format(node, "%s", js_string(old, "#node")), device, old);
-	if ((r = choose_node(p, device, &k, node)))
+	r = choose_node(p, device, &k, node);
+	if (r)
 		return r;
 	plan_forget_device(p, keep(p->v, DATA(NULL, STR("#node", node))));
 	vim_add(p->devices, DATA(type, STR("#node", node), INT("key", key),

@@ -118,9 +118,12 @@ int do_search(struct vim_call *v)
 	json_t *q;
 	int r = 0;
 
-	EACH(q, arg_list(v->args, "searchSpec.query"))
-		r = r ?: vim_only(v, q, "details");
-	r = r ?: search(v, arg_text(v->args, "datastorePath") ?: "", 0, results);
+	EACH(q, arg_list(v->args, "searchSpec.query")) {
+		if (!r)
+			r = vim_only(v, q, "details");
+	}
+	if (!r)
+		r = search(v, arg_text(v->args, "datastorePath") ?: "", 0, results);
 	v->result = json_incref(v->method->operation ? results : json_array_get(items(results), 0));
 	return r;
 }
@@ -171,10 +174,15 @@ int do_disk_operation(struct vim_call *v)
 	json_auto_t *args = vim_extend(path_args(v), DATA(NULL, STR("format", native_name(arg_text(spec, "diskType"))),
 							  STR("adapter", native_name(arg_text(spec, "adapterType"))),
 							  VAL("bytes", kb ? json_integer(kb_to_bytes(kb)) : NULL)));
+	int r;
 
 	v->result = json_incref(arg(args, "to") ?: arg(args, "path"));
-	return vim_only(v, spec, "diskType adapterType capacityKb") ?: vim_call(v, v->method->operation, json_incref(args))
-		?: arg_flag(v->args, "eagerZero") ? vim_call(v, "disk.fill", vim_extend(path_args(v), DATA(NULL, STR("how", "zero")))) : 0;
+	r = vim_only(v, spec, "diskType adapterType capacityKb");
+	if (!r)
+		r = vim_call(v, v->method->operation, json_incref(args));
+	if (!r && arg_flag(v->args, "eagerZero"))
+		r = vim_call(v, "disk.fill", vim_extend(path_args(v), DATA(NULL, STR("how", "zero"))));
+	return r;
 }
 
 /* A delta disk has the UUID of its parent. */

@@ -77,8 +77,10 @@ int guest_begin(struct vim_call *v)
 {
 	const int r = object_need(v, arg(v->args, "vm"), "VirtualMachine", &v->self);
 
-	if (r || !js_is(v->self.data, "state", "on"))
-		return r ?: wrong_power_state(v, v->self.data);
+	if (r)
+		return r;
+	if (!js_is(v->self.data, "state", "on"))
+		return wrong_power_state(v, v->self.data);
 	if (!js_flag(v->self.data, "agent"))
 		return vim_fail(v, EMPTY("GuestOperationsUnavailable"),
 				"the guest agent does not run; install qemu-guest-agent in the guest");
@@ -139,8 +141,10 @@ int guest_shell(struct client *c, const json_t *vm, const char *script, json_t *
 				       SHELL_TIMEOUT_S);
 		usleep(pause * 1000);
 	}
-	if (r || js_flag(status, "out-truncated"))
-		return r ?: err_set(&c->err, ERR_RANGE, "the guest's answer is too long");
+	if (r)
+		return r;
+	if (js_flag(status, "out-truncated"))
+		return err_set(&c->err, ERR_RANGE, "the guest's answer is too long");
 	if (output)
 		*output = base64_decode(js_string(status, "out-data") ?: "");
 	if (!exit_code(status))
@@ -188,9 +192,11 @@ static json_t *process_info(const char *name, uint64_t pid, const char *owner, j
 int do_start_program(struct vim_call *v)
 {
 	static const char check[] =
-		"[ -z \"$2\" ] || [ -d \"$2\" ] || { echo \"$2: no such directory\" >&2; exit 66; }; cd -- \"${2:-/}\"; command -v -- \"$1\" || { echo \"$1: no such program\" >&2; exit 66; }";
+		"[ -z \"$2\" ] || [ -d \"$2\" ] || { echo \"$2: no such directory\" >&2; exit 66; }; "
+		"cd -- \"${2:-/}\"; command -v -- \"$1\" || { echo \"$1: no such program\" >&2; exit 66; }";
 	static const char run[] =
-		"lunette_path=$1 lunette_line=$3; cd -- \"${2:-/}\" || exit; shift 3; [ $# = 0 ] || export \"$@\"; eval \"exec >/dev/null 2>&1; \\\"\\$lunette_path\\\" $lunette_line\"";
+		"lunette_path=$1 lunette_line=$3; cd -- \"${2:-/}\" || exit; shift 3; [ $# = 0 ] || export "
+		"\"$@\"; eval \"exec >/dev/null 2>&1; \\\"\\$lunette_path\\\" $lunette_line\"";
 	const char *path = arg_text(v->args, "spec.programPath") ?: "",
 		   *line = arg_text(v->args, "spec.arguments") ?: "";
 	json_t *words = keep(v, json_pack("[s, s, s]", path, arg_text(v->args, "spec.workingDirectory") ?: "", line)),
@@ -202,8 +208,9 @@ int do_start_program(struct vim_call *v)
 		if (!strchr(text_of(variable) ?: "", '=') ||
 		    json_array_append_new(words, json_string(text_of(variable))))
 			return vim_invalid(v, "spec.envVariables");
-	r = guest_shell(v->client, v->self.data, check, json_incref(words), NULL)
-		    ?: start_shell(v->client, v->self.data, run, json_incref(words), false, &pid);
+	r = guest_shell(v->client, v->self.data, check, json_incref(words), NULL);
+	if (!r)
+		r = start_shell(v->client, v->self.data, run, json_incref(words), false, &pid);
 	if (r)
 		return r;
 	remember(v->self.data, pid,
@@ -279,7 +286,9 @@ int do_list_processes(struct vim_call *v)
 int do_kill_process(struct vim_call *v)
 {
 	static const char script[] =
-		"[ -d /proc/$1 ] || exit 66; set -- $1 $(cat /proc/$1/task/$1/children 2>/dev/null); kill $@; for i in 1 2 3 4 5; do kill -0 $1 2>/dev/null || exit 0; sleep 1; done; kill -KILL $@; true";
+		"[ -d /proc/$1 ] || exit 66; set -- $1 $(cat /proc/$1/task/$1/children 2>/dev/null); "
+		"kill $@; for i in 1 2 3 4 5; do kill -0 $1 2>/dev/null || exit 0; sleep 1; done; "
+		"kill -KILL $@; true";
 	const int64_t pid = arg_number(v->args, "pid", 0);
 	const int r = pid > 0 ? guest_shell(v->client, v->self.data, script,
 					    json_pack("[o]", json_sprintf("%lld", (long long)pid)), NULL)

@@ -16,15 +16,22 @@
 	"file() { if [ -d \"$1\" ] && [ ! -L \"$1\" ]; then echo \"$1 is a directory\" >&2; exit 1; fi; }; " \
 	"dir() { need \"$1\"; [ -d \"$1\" ] || { echo \"$1 is not a directory\" >&2; exit 1; }; }; "
 /* For each file: its name, its status, and the target of a link, each followed by a zero byte. */
-#define DESCRIBE \
-	"stat --printf '%n\\0%f %s %u %g %Y %X\\0' -- \"$@\" && printf '\\0' && for f; do [ ! -L \"$f\" ] || { printf '%s\\0' \"$f\"; readlink -z -- \"$f\"; }; done"
+#define DESCRIBE                                                                         \
+	"stat --printf '%n\\0%f %s %u %g %Y %X\\0' -- \"$@\" && printf '\\0' && for f; " \
+	"do [ ! -L \"$f\" ] || { printf '%s\\0' \"$f\"; readlink -z -- \"$f\"; }; done"
 #define SET_ATTRIBUTES                                                                                                \
 	"{ [ -z \"$2$3\" ] || chown -- \"$2${3:+:$3}\" \"$1\"; } && { [ -z \"$4\" ] || chmod -- \"$4\" \"$1\"; } && " \
 	"{ [ -z \"$5\" ] || touch -m -d \"@$5\" -- \"$1\"; } && { [ -z \"$6\" ] || touch -a -d \"@$6\" -- \"$1\"; }"
 
 static const char *path_of(const struct vim_call *v)
 {
-	return arg_text(v->args, "filePath") ?: arg_text(v->args, "guestFilePath") ?: arg_text(v->args, "directoryPath") ?: arg_text(v->args, "srcFilePath") ?: arg_text(v->args, "srcDirectoryPath") ?: "";
+	static const char *const names[] = { "filePath", "guestFilePath", "directoryPath", "srcFilePath",
+					     "srcDirectoryPath" };
+
+	for (size_t i = 0; i < ARRAY_LEN(names); i++)
+		if (arg_text(v->args, names[i]))
+			return arg_text(v->args, names[i]);
+	return "";
 }
 
 static int run(struct vim_call *v, const char *script, json_t *words, json_t **output)
@@ -55,10 +62,11 @@ int do_guest_file_change(struct vim_call *v)
 	const bool flag = arg_flag(v->args, "createParentDirectories") || arg_flag(v->args, "recursive") ||
 			  arg_flag(v->args, "overwrite");
 	size_t i = 0;
+	const char *to = arg_text(v->args, "dstFilePath") ?: arg_text(v->args, "dstDirectoryPath");
 
 	while (strcmp(scripts[i][0], v->method->operation) != 0)
 		i++;
-	return run(v, scripts[i][1], json_pack("[s, s, s]", path_of(v), arg_text(v->args, "dstFilePath") ?: arg_text(v->args, "dstDirectoryPath") ?: "", flag ? "yes" : ""), NULL);
+	return run(v, scripts[i][1], json_pack("[s, s, s]", path_of(v), to ?: "", flag ? "yes" : ""), NULL);
 }
 
 int do_guest_temporary(struct vim_call *v)
@@ -104,8 +112,11 @@ static int check_attributes(struct vim_call *v)
 
 int do_guest_attributes(struct vim_call *v)
 {
-	return check_attributes(v)
-		       ?: run(v, CHECKS "need \"$1\"; " SET_ATTRIBUTES, attribute_words(v, path_of(v)), NULL);
+	int r = check_attributes(v);
+
+	if (r)
+		return r;
+	return run(v, CHECKS "need \"$1\"; " SET_ATTRIBUTES, attribute_words(v, path_of(v)), NULL);
 }
 
 /* Returns a GuestFileInfo for each file that DESCRIBE has printed, by name. */
@@ -145,8 +156,9 @@ static json_t *read_descriptions(const json_t *output)
 
 int do_list_guest_files(struct vim_call *v)
 {
-	static const char script[] = CHECKS
-		"need \"$1\"; if [ -d \"$1\" ]; then cd -- \"$1\" || exit; set -- . ..; for f in .[!.]* ..?* *; do if [ -e \"$f\" ] || [ -L \"$f\" ]; then set -- \"$@\" \"./$f\"; fi; done; fi; " DESCRIBE;
+	static const char script[] =
+		CHECKS "need \"$1\"; if [ -d \"$1\" ]; then cd -- \"$1\" || exit; set -- . ..; for f in .[!.]* ..?* "
+		       "*; do if [ -e \"$f\" ] || [ -L \"$f\" ]; then set -- \"$@\" \"./$f\"; fi; done; fi; " DESCRIBE;
 	const int64_t first = arg_number(v->args, "index", 0), limit = arg_number(v->args, "maxResults", 0) ?: 50;
 	const char *pattern = arg_text(v->args, "matchPattern") ?: "", *name;
 	json_auto_t *output = NULL, *files = NULL;
@@ -198,11 +210,10 @@ int do_guest_download(struct vim_call *v)
 	json_auto_t *output = NULL, *files = NULL;
 	const json_t *file;
 	json_t *url;
-	int r = run(
-		v,
-		CHECKS
-		"need \"$1\"; set -- \"$(readlink -f -- \"$1\")\"; need \"$1\"; file \"$1\"; [ -f \"$1\" ] || { echo \"$1 is no regular file\" >&2; exit 1; }; " DESCRIBE,
-		json_pack("[s]", path_of(v)), &output);
+	int r = run(v,
+		    CHECKS "need \"$1\"; set -- \"$(readlink -f -- \"$1\")\"; need \"$1\"; file \"$1\"; "
+			   "[ -f \"$1\" ] || { echo \"$1 is no regular file\" >&2; exit 1; }; " DESCRIBE,
+		    json_pack("[s]", path_of(v)), &output);
 
 	if (r)
 		return r;
@@ -223,11 +234,19 @@ int do_guest_upload(struct vim_call *v)
 {
 	const char *overwrite = arg_flag(v->args, "overwrite") ? "yes" : "";
 	const int64_t bytes = arg_number(v->args, "fileSize", -1);
+	int r;
 
 	if (bytes < 0)
 		return vim_invalid(v, "fileSize");
-	return check_attributes(v) ?: run(v, CHECKS CHECK_TARGET("$1", "$2"), json_pack("[s, s]", path_of(v), overwrite), NULL)
-		?: offer(v, json_pack("{s:I, s:o, s:s}", "bytes", (json_int_t)bytes, "words", attribute_words(v, ""), "overwrite", overwrite), &v->result);
+	r = check_attributes(v);
+	if (!r)
+		r = run(v, CHECKS CHECK_TARGET("$1", "$2"), json_pack("[s, s]", path_of(v), overwrite), NULL);
+	if (!r)
+		r = offer(v,
+			  json_pack("{s:I, s:o, s:s}", "bytes", (json_int_t)bytes, "words", attribute_words(v, ""),
+				    "overwrite", overwrite),
+			  &v->result);
+	return r;
 }
 
 static int open_file(struct request *q, const json_t *transfer, const char *path, const char *mode, json_t **handle)
@@ -290,10 +309,11 @@ static int write_body(struct request *q, const json_t *transfer, json_t *handle)
 			vim_extend(json_copy(handle), DATA(NULL, VAL("buf-b64", base64_encode(buffer, (size_t)n)))),
 			&answer);
 
-		if (r || js_number(answer, "count") != (size_t)n)
-			return r
-				       ?: err_set(&q->client->err, ERR_NO_SPACE,
-						  "the guest has stored only a part of the file; check its free space");
+		if (r)
+			return r;
+		if (js_number(answer, "count") != (size_t)n)
+			return err_set(&q->client->err, ERR_NO_SPACE,
+				       "the guest has stored only a part of the file; check its free space");
 	}
 	if (n >= 0 && total != js_number(transfer, "bytes"))
 		return err_set(&q->client->err, ERR_INVALID,
@@ -315,15 +335,17 @@ static int receive_file(struct request *q, const json_t *transfer, const char *i
 	json_array_set_new(words, 0, json_string(temporary));
 	json_array_append_new(words, json_string(path));
 	json_array_append(words, json_object_get(transfer, "overwrite"));
-	if ((r = guest_shell(q->client, transfer, "umask 077; set -C; : >\"$1\"", json_incref(words), NULL)))
+	r = guest_shell(q->client, transfer, "umask 077; set -C; : >\"$1\"", json_incref(words), NULL);
+	if (r)
 		return r;
-	r = open_file(q, transfer, temporary, "wb", &handle)
-		    ?: close_file(q, transfer, handle, write_body(q, transfer, handle));
-	r = r
-		    ?: guest_shell(q->client, transfer,
-				   CHECKS CHECK_TARGET("$7", "$8") "chmod 644 -- \"$1\" && " SET_ATTRIBUTES
-								   " && mv -fT -- \"$1\" \"$7\"",
-				   json_incref(words), NULL);
+	r = open_file(q, transfer, temporary, "wb", &handle);
+	if (!r)
+		r = close_file(q, transfer, handle, write_body(q, transfer, handle));
+	if (!r)
+		r = guest_shell(q->client, transfer,
+				CHECKS CHECK_TARGET("$7", "$8") "chmod 644 -- \"$1\" && " SET_ATTRIBUTES
+								" && mv -fT -- \"$1\" \"$7\"",
+				json_incref(words), NULL);
 	if (!r)
 		return reply(q, 200, "text/plain", "", 0);
 	cause = q->client->err;
@@ -344,7 +366,8 @@ int serve_guest_file(struct request *q)
 	    !grant_change(id, "ready", json_pack("{s:s, s:b}", "state", "used", "spent", true)))
 		r = err_set(&q->client->err, ERR_INVALID, "this URL is for one %s request",
 			    arg(transfer, "words") ? "PUT" : "GET");
-	r = r ?: arg(transfer, "words") ? receive_file(q, transfer, id) : send_file(q, transfer);
+	if (!r)
+		r = arg(transfer, "words") ? receive_file(q, transfer, id) : send_file(q, transfer);
 	grant_leave(id);
 	return r;
 }

@@ -184,11 +184,11 @@ static GETTER(get_host_datastores)
 
 static GETTER(get_host_capability)
 {
-	return DATA(
-		"HostCapability", BOOL("rebootSupported shutdownSupported", true),
-		BOOL("vmotionSupported", is_clustered(v)), INT("maxSupportedVcpus", number(o, "cpus")),
-		BOOL("sanSupported iscsiSupported maintenanceModeSupported screenshotSupported storageVMotionSupported cloneFromSnapshotSupported deltaDiskBackingsSupported",
-		     true));
+	return DATA("HostCapability", BOOL("rebootSupported shutdownSupported", true),
+		    BOOL("vmotionSupported", is_clustered(v)), INT("maxSupportedVcpus", number(o, "cpus")),
+		    BOOL("sanSupported iscsiSupported maintenanceModeSupported screenshotSupported "
+			 "storageVMotionSupported cloneFromSnapshotSupported deltaDiskBackingsSupported",
+			 true));
 }
 
 const struct property host_properties[] = {

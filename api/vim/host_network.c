@@ -49,13 +49,17 @@ static json_t *policy(void)
 static int check_policy(struct vim_call *v, const json_t *p)
 {
 	const json_t *s = arg(p, "security");
+	int r;
 
 	if (arg_flag(s, "allowPromiscuous") || (arg(s, "macChanges") && !arg_flag(s, "macChanges")) ||
 	    (arg(s, "forgedTransmits") && !arg_flag(s, "forgedTransmits")))
 		return vim_unsupported(v, "promiscuous mode, or refusing MAC changes or forged transmits");
 	if (arg(p, "nicTeaming.policy") && !arg_is(p, "nicTeaming.policy", "failover_explicit"))
 		return vim_unsupported(v, "a teaming policy; use a bond as the uplink");
-	return vim_only(v, p, "security nicTeaming") ?: vim_only(v, arg(p, "nicTeaming"), "policy");
+	r = vim_only(v, p, "security nicTeaming");
+	if (r)
+		return r;
+	return vim_only(v, arg(p, "nicTeaming"), "policy");
 }
 
 static json_t *describe_switch(struct vim_call *v, const char *name, const json_t *link)
@@ -243,6 +247,7 @@ int do_add_switch(struct vim_call *v)
 	const char *name = arg_text(v->args, "vswitchName") ?: "", *uplink = arg_text(v->args, "spec.bridge.nicDevice");
 	const json_t *spec = arg(v->args, "spec");
 	json_t *link;
+	int r;
 
 	if (find_bridge(v, name))
 		return already_exists(v, "switch", name);
@@ -254,22 +259,33 @@ int do_add_switch(struct vim_call *v)
 	EACH(link, interfaces(v))
 		if (uplink && js_is(link, "name", uplink) && json_array_size(json_object_get(link, "addresses")))
 			return vim_unsupported(v, "an uplink that has an address; use 'hv host interface add'");
-	return check_policy(v, arg(spec, "policy")) ?: vim_only(v, arg(spec, "bridge"), "nicDevice")
-		?: vim_call(v, "host.interface.add", DATA(NULL, STR("type", "bridge"), STR("name", name), VAL("ports", uplink ? json_pack("[s]", uplink) : NULL))) ?: vim_call(v, "host.interface.confirm", NULL);
+	r = check_policy(v, arg(spec, "policy"));
+	if (!r)
+		r = vim_only(v, arg(spec, "bridge"), "nicDevice");
+	if (!r)
+		r = vim_call(v, "host.interface.add",
+			     DATA(NULL, STR("type", "bridge"), STR("name", name),
+				  VAL("ports", uplink ? json_pack("[s]", uplink) : NULL)));
+	if (!r)
+		r = vim_call(v, "host.interface.confirm", NULL);
+	return r;
 }
 
 int do_remove_switch(struct vim_call *v)
 {
 	const char *name = arg_text(v->args, "vswitchName") ?: "";
 	const json_t *bridge = find_bridge(v, name);
+	int r;
 
 	if (!bridge)
 		return not_found(v, "switch", name);
 	if (json_array_size(json_object_get(bridge, "addresses")))
 		return vim_fail(v, DATA("ResourceInUse", STR("name", name)),
 				"the host has an address on %s; use 'hv host interface remove'", name);
-	return vim_call(v, "host.interface.remove", DATA(NULL, STR("name", name)))
-		       ?: vim_call(v, "host.interface.confirm", NULL);
+	r = vim_call(v, "host.interface.remove", DATA(NULL, STR("name", name)));
+	if (r)
+		return r;
+	return vim_call(v, "host.interface.confirm", NULL);
 }
 
 int do_port_group(struct vim_call *v)
@@ -280,6 +296,7 @@ int do_port_group(struct vim_call *v)
 	const int64_t vlan = arg_number(spec, "vlanId", 0);
 	char name[PATH_MAX];
 	const json_t *old = find_named(all_networks(v), vim_unescape(arg_text(spec, "name") ?: "", name));
+	int r;
 
 	if (arg(v->args, "pgName") && !arg_is(v->args, "pgName", arg_text(spec, "name") ?: ""))
 		return vim_unsupported(v, "renaming a port group");
@@ -291,11 +308,12 @@ int do_port_group(struct vim_call *v)
 		return vlan == 4095 ? vim_unsupported(v, "a trunk to the guest") : vim_invalid(v, "vlanId");
 	if (old && strcmp(switch_of(old), bridge) == 0 && js_number(old, "vlan") == (uint64_t)vlan)
 		return check_policy(v, arg(spec, "policy"));
-	return check_policy(v, arg(spec, "policy"))
-		       ?: vim_call(v, v->method->operation,
-				   DATA(NULL, STR("name", name), STR("bridge", nat ? NULL : bridge),
-					VAL("user", nat ? json_true() : NULL),
-					VAL("vlan", vlan ? json_integer(vlan) : NULL)));
+	r = check_policy(v, arg(spec, "policy"));
+	if (r)
+		return r;
+	return vim_call(v, v->method->operation,
+			DATA(NULL, STR("name", name), STR("bridge", nat ? NULL : bridge),
+			     VAL("user", nat ? json_true() : NULL), VAL("vlan", vlan ? json_integer(vlan) : NULL)));
 }
 
 /* As on ESXi, only a running VM prevents it. */

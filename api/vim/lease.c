@@ -125,6 +125,7 @@ static int check_import(struct vim_call *v, const json_t *spec)
 {
 	struct object o;
 	json_t *change;
+	int r;
 
 	if (!js_is(arg(v->args, "spec"), "#type", "VirtualMachineImportSpec"))
 		return vim_unsupported(v, "vApps");
@@ -135,17 +136,20 @@ static int check_import(struct vim_call *v, const json_t *spec)
 		    js_is(arg(change, "device"), "#type", "VirtualDisk") &&
 		    (!arg_is(change, "fileOperation", "create") || arg(change, "device.backing.parent")))
 			return vim_invalid(v, "fileOperation");
-	return vim_only(v, arg(v->args, "spec"), "configSpec")
-		       ?: arg(v->args, "host") ? object_need(v, arg(v->args, "host"), "HostSystem", &o)
-					       : 0;
+	r = vim_only(v, arg(v->args, "spec"), "configSpec");
+	if (!r && arg(v->args, "host"))
+		r = object_need(v, arg(v->args, "host"), "HostSystem", &o);
+	return r;
 }
 
 int do_import(struct vim_call *v)
 {
 	json_t *spec = arg(v->args, "spec.configSpec"), *paths = keep(v, json_object()), *files, *path;
-	const int r = check_import(v, spec) ?: create_vm(v, spec, paths);
+	int r = check_import(v, spec);
 	const char *key;
 
+	if (!r)
+		r = create_vm(v, spec, paths);
 	if (r)
 		return r;
 	vim_forget(v);
@@ -232,8 +236,10 @@ int do_lease_complete(struct vim_call *v)
 
 	if (r)
 		lease_fail(v->client, v->self.id);
-	if (r || !grant_change(v->self.id, "ready", json_pack("{s:s}", "state", "done")))
-		return r ?: refuse_ended(v);
+	if (r)
+		return r;
+	if (!grant_change(v->self.id, "ready", json_pack("{s:s}", "state", "done")))
+		return refuse_ended(v);
 	r = js_flag(v->self.data, "import") ? vim_call(v, "create.complete", vm_args(v->self.data, NULL)) : 0;
 	if (r && grant_change(v->self.id, "done", json_pack("{s:s}", "state", "ready")))
 		lease_fail(v->client, v->self.id);

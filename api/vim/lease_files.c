@@ -86,14 +86,21 @@ static int receive_disk(struct transfer *t)
 	ssize_t n = 0;
 	int r = client_call(c, "disk.info", DATA(NULL, STR("path", js_string(t->file, "path"))), &info);
 
-	r = r
-		    ?: client_command(c, "upload",
-				      DATA(NULL, STR("path", arg_text(info, "extents.path")), BOOL("in_place", true)),
-				      NULL, &t->fd);
-	r = r ?: snap_stream_unpack(&(struct snap_stream_params){ receive, check_size, store, t }, &c->err) ?: flush(t);
+	if (!r)
+		r = client_command(c, "upload",
+				   DATA(NULL, STR("path", arg_text(info, "extents.path")), BOOL("in_place", true)),
+				   NULL, &t->fd);
+	if (!r)
+		r = snap_stream_unpack(&(struct snap_stream_params){ receive, check_size, store, t }, &c->err);
+	if (!r)
+		r = flush(t);
 	while (!r && (n = receive(t, t->buffer, BUFFER_BYTES, NULL)) > 0)
 		;
-	return r ?: (int)n ?: fsync(t->fd) ? err_sys(&c->err, errno, "cannot write to the datastore") : 0;
+	if (!r)
+		r = (int)n;
+	if (!r && fsync(t->fd))
+		r = err_sys(&c->err, errno, "cannot write to the datastore");
+	return r;
 }
 
 static int receive_image(struct transfer *t)
@@ -106,7 +113,11 @@ static int receive_image(struct transfer *t)
 		r = write_all(t->fd, t->buffer, (size_t)n)
 			    ? 0
 			    : err_sys(error_of(t), errno, "cannot write to the datastore");
-	return r ?: (int)n ?: client_command(t->q->client, "upload-commit", NULL, NULL, NULL);
+	if (!r)
+		r = (int)n;
+	if (!r)
+		r = client_command(t->q->client, "upload-commit", NULL, NULL, NULL);
+	return r;
 }
 
 static void *ask_for_disk(void *arg)
@@ -128,6 +139,7 @@ static int send_disk(struct transfer *t)
 	char head[32];
 	int pair[2];
 	ssize_t n;
+	int r;
 
 	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair))
 		return err_sys(error_of(t), errno, "cannot export the disk");
@@ -145,7 +157,10 @@ static int send_disk(struct transfer *t)
 	}
 	close(pair[0]);
 	pthread_join(thread, NULL);
-	return t->status ?: sent && !n ? 0 : err_set(error_of(t), ERR_INTERRUPTED, "the download was interrupted");
+	r = t->status;
+	if (!r && (!sent || n))
+		r = err_set(error_of(t), ERR_INTERRUPTED, "the download was interrupted");
+	return r;
 }
 
 /* A second upload would mix with the first. */
@@ -182,8 +197,11 @@ static int transfer_file(struct transfer *t, const char *id, const char *name, b
 	fd_close(&t->fd);
 	if (r && import)
 		lease_fail(t->q->client, id);
-	if (import || !t->bytes)
-		return r ?: reply(t->q, js_flag(t->file, "disk") ? 200 : 201, "text/plain", "", 0);
+	if (import || !t->bytes) {
+		if (r)
+			return r;
+		return reply(t->q, js_flag(t->file, "disk") ? 200 : 201, "text/plain", "", 0);
+	}
 	(void)write_all(t->q->fd, "0\r\n\r\n", r ? 0 : 5);
 	return 0;
 }
@@ -199,7 +217,8 @@ int serve_lease_file(struct request *q)
 	int r;
 
 	(void)sscanf(q->path, "/nfc/%32[^/]", id);
-	if ((r = grant_enter(q, id, "lease", &lease)))
+	r = grant_enter(q, id, "lease", &lease);
+	if (r)
 		return r;
 	import = js_flag(lease, "import");
 	if (!(t.file = json_object_get(json_object_get(lease, "files"), name)))
@@ -209,7 +228,8 @@ int serve_lease_file(struct request *q)
 	else if (import && !claim(id, name))
 		r = err_set(&q->client->err, ERR_EXISTS, "%s was already uploaded; abort the lease and import again",
 			    name);
-	r = r ?: transfer_file(&t, id, name, import);
+	if (!r)
+		r = transfer_file(&t, id, name, import);
 	grant_leave(id);
 	return r;
 }

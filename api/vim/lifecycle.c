@@ -50,9 +50,13 @@ static int optional(struct vim_call *v, const json_t *spec, const char *name, co
 static int read_place(struct vim_call *v, const json_t *spec, struct place *p)
 {
 	struct object pool, host, datastore;
-	int r = optional(v, spec, "pool", "ResourcePool", &pool) ?: optional(v, spec, "host", "HostSystem", &host);
+	int r = optional(v, spec, "pool", "ResourcePool", &pool);
 
-	if (r || (r = optional(v, spec, "datastore", "Datastore", &datastore)))
+	if (!r)
+		r = optional(v, spec, "host", "HostSystem", &host);
+	if (!r)
+		r = optional(v, spec, "datastore", "Datastore", &datastore);
+	if (r)
 		return r;
 	p->host = host.data && is_clustered(v) ? js_string(host.data, "name") : NULL;
 	p->dir = datastore.data ? keep(v, json_sprintf("[%s]", js_string(datastore.data, "name"))) : NULL;
@@ -62,10 +66,14 @@ static int read_place(struct vim_call *v, const json_t *spec, struct place *p)
 int do_power_on(struct vim_call *v)
 {
 	struct place p = { 0 };
+	int r;
 
 	if (js_is(v->self.data, "state", "paused"))
 		return vm_operation(v, "resume", NULL, NULL);
-	return read_place(v, v->args, &p) ?: vm_operation(v, "start", DATA(NULL, STR("host", p.host)), NULL);
+	r = read_place(v, v->args, &p);
+	if (r)
+		return r;
+	return vm_operation(v, "start", DATA(NULL, STR("host", p.host)), NULL);
 }
 
 /* Runs an operation that registers a VM, which becomes the subject and the result of the call. */
@@ -139,8 +147,10 @@ int create_vm(struct vim_call *v, json_t *spec, json_t *files)
 	json_t *rest = keep(v, json_copy(spec));
 	int r = vim_only(v, arg(spec, "files"), "vmPathName");
 
-	if (r || !*vim_unescape(arg_text(spec, "name") ?: "", name) || !*below)
-		return r ?: vim_invalid(v, *below ? "config.name" : "config.files.vmPathName");
+	if (r)
+		return r;
+	if (!*vim_unescape(arg_text(spec, "name") ?: "", name) || !*below)
+		return vim_invalid(v, *below ? "config.name" : "config.files.vmPathName");
 	if (!below[strspn(below, "] ")])
 		free_vmx_path(v, given, name, false, vmx);
 	else if (str_ends_nocase(given, ".vmx"))
@@ -148,17 +158,24 @@ int create_vm(struct vim_call *v, json_t *spec, json_t *files)
 	else
 		path_format(vmx, "%s%s%s.vmx", given, str_ends_nocase(given, "/") ? "" : "/", vm_file_stem(name, stem));
 	json_object_del(rest, "files");
-	r = check_name_is_free(v, arg_text(spec, "name"), NULL)
-		    ?: add_vm(v, "create",
-			      DATA(NULL, STR("name", vm_file_stem(name, stem)),
-				   VAL("dir", json_stringn(given, (size_t)(below - given) + 1)), STR("path", vmx),
-				   BOOL("register", true), BOOL("incomplete", files)));
-	return r ?: configure_or_delete(v, rest, true, files);
+	r = check_name_is_free(v, arg_text(spec, "name"), NULL);
+	if (!r)
+		r = add_vm(v, "create",
+			   DATA(NULL, STR("name", vm_file_stem(name, stem)),
+				VAL("dir", json_stringn(given, (size_t)(below - given) + 1)), STR("path", vmx),
+				BOOL("register", true), BOOL("incomplete", files)));
+	if (r)
+		return r;
+	return configure_or_delete(v, rest, true, files);
 }
 
 int do_create(struct vim_call *v)
 {
-	return check_folder(v) ?: create_vm(v, arg(v->args, "config"), NULL);
+	int r = check_folder(v);
+
+	if (r)
+		return r;
+	return create_vm(v, arg(v->args, "config"), NULL);
 }
 
 static int set_name(struct vim_call *v, const char *name)
@@ -170,16 +187,16 @@ int do_register(struct vim_call *v)
 {
 	char text[PATH_MAX];
 	const char *name = *vim_unescape(arg_text(v->args, "name") ?: "", text) ? text : NULL;
-	const int r =
-		check_folder(v)
-			?: add_vm(v, "register", DATA(NULL, STR("vm", arg_text(v->args, "path")), STR("name", name)));
+	int r = check_folder(v);
 
+	if (!r)
+		r = add_vm(v, "register", DATA(NULL, STR("vm", arg_text(v->args, "path")), STR("name", name)));
 	if (r)
 		return r;
-	return (!name || js_is(v->self.data, "name", name) ? 0 : set_name(v, name))
-		       ?: arg_flag(v->args, "asTemplate") && !js_flag(v->self.data, "template")
-			  ? vm_operation(v, "template", NULL, NULL)
-			  : 0;
+	r = !name || js_is(v->self.data, "name", name) ? 0 : set_name(v, name);
+	if (!r && arg_flag(v->args, "asTemplate") && !js_flag(v->self.data, "template"))
+		r = vm_operation(v, "template", NULL, NULL);
+	return r;
 }
 
 /* Waits for the turn of the VM @id, or ends it. */
@@ -207,8 +224,9 @@ int do_reconfigure(struct vim_call *v)
 
 	take_turn(arg_text(v->args, "_this"), true);
 	vim_forget(v);
-	r = object_need(v, arg(v->args, "_this"), "VirtualMachine", &v->self)
-		    ?: reconfigure(v, arg(v->args, "spec"), false, NULL);
+	r = object_need(v, arg(v->args, "_this"), "VirtualMachine", &v->self);
+	if (!r)
+		r = reconfigure(v, arg(v->args, "spec"), false, NULL);
 	take_turn(arg_text(v->args, "_this"), false);
 	return r;
 }
@@ -216,10 +234,14 @@ int do_reconfigure(struct vim_call *v)
 int do_rename(struct vim_call *v)
 {
 	char name[PATH_MAX];
+	int r;
 
 	if (!*vim_unescape(arg_text(v->args, "newName") ?: "", name))
 		return vim_invalid(v, "newName");
-	return check_name_is_free(v, arg_text(v->args, "newName"), v->self.data) ?: set_name(v, name);
+	r = check_name_is_free(v, arg_text(v->args, "newName"), v->self.data);
+	if (r)
+		return r;
+	return set_name(v, name);
 }
 
 int do_upgrade(struct vim_call *v)
@@ -244,10 +266,16 @@ int do_clone(struct vim_call *v)
 	json_t *snapshot = NULL, *args;
 	struct place p = { 0 };
 	char name[PATH_MAX];
-	int r = vim_only(v, spec, "location config powerOn snapshot template")
-			?: vim_only(v, location, "folder datastore pool host diskMoveType deviceChange");
+	int r = vim_only(v, spec, "location config powerOn snapshot template");
 
-	r = r ?: read_place(v, v->args, &p) ?: read_place(v, location, &p) ?: snapshot_of_vm(v, arg(spec, "snapshot"), &snapshot);
+	if (!r)
+		r = vim_only(v, location, "folder datastore pool host diskMoveType deviceChange");
+	if (!r)
+		r = read_place(v, v->args, &p);
+	if (!r)
+		r = read_place(v, location, &p);
+	if (!r)
+		r = snapshot_of_vm(v, arg(spec, "snapshot"), &snapshot);
 	if (r)
 		return r;
 	args = DATA(NULL, STR("name", vim_unescape(arg_text(v->args, "name"), name)), VAL("dir", json_incref(p.dir)),
@@ -256,7 +284,8 @@ int do_clone(struct vim_call *v)
 	args = keep(v, json_deep_copy(arg(spec, "config")) ?: json_object());
 	json_array_extend(arg_list(args, "deviceChange") ?: js_arr(args, "deviceChange"),
 			  arg_list(location, "deviceChange"));
-	r = r ?: configure_or_delete(v, args, false, NULL);
+	if (!r)
+		r = configure_or_delete(v, args, false, NULL);
 	if (!r && arg_flag(spec, "template"))
 		return vm_operation(v, "template", NULL, NULL);
 	return r || !arg_flag(spec, "powerOn") ? r : vm_operation(v, "start", DATA(NULL, STR("host", p.host)), NULL);
@@ -296,5 +325,9 @@ int do_migrate(struct vim_call *v)
 
 int do_relocate(struct vim_call *v)
 {
-	return vim_only(v, arg(v->args, "spec"), "folder datastore pool host") ?: relocate(v, arg(v->args, "spec"));
+	int r = vim_only(v, arg(v->args, "spec"), "folder datastore pool host");
+
+	if (r)
+		return r;
+	return relocate(v, arg(v->args, "spec"));
 }

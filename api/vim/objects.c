@@ -251,7 +251,9 @@ static json_t *evaluate(struct vim_call *v, const struct object *o, const struct
 {
 	if (p->get)
 		return p->get(v, o);
-	return p->empty ? vim_array(p->empty) : json_string(p->text) ?: vim_ref(p->ref[0], p->ref[1]);
+	if (p->empty)
+		return vim_array(p->empty);
+	return p->text ? json_string(p->text) : vim_ref(p->ref[0], p->ref[1]);
 }
 
 /* The longest prefix of @path that is in a table wins, so a table can offer a cheap part of a costly property. */

@@ -244,14 +244,14 @@ static int check_import_params(struct vim_call *v, const json_t *params)
 	EACH(property, arg_list(params, "propertyMapping"))
 		if (*(arg_text(property, "value") ?: ""))
 			return vim_unsupported(v, "OVF properties; use guestinfo settings or cloud-init");
-	if (!has_word("thin sparse thick flat eagerZeroedThick",
-		      *(arg_text(params, "diskProvisioning") ?: "") ? arg_text(params, "diskProvisioning") : "thin"))
+	if (*(arg_text(params, "diskProvisioning") ?: "") &&
+	    !has_word("thin sparse thick flat eagerZeroedThick", arg_text(params, "diskProvisioning")))
 		return vim_unsupported(v, "this diskProvisioning; use thin, thick or eagerZeroedThick");
 	if (*(arg_text(params, "ipAllocationPolicy") ?: "") && !arg_is(params, "ipAllocationPolicy", "dhcpPolicy"))
 		return vim_unsupported(v, "other IP allocation policies than dhcpPolicy");
-	return vim_only(
-		v, params,
-		"locale deploymentOption entityName hostSystem networkMapping ipAllocationPolicy ipProtocol propertyMapping diskProvisioning");
+	return vim_only(v, params,
+			"locale deploymentOption entityName hostSystem networkMapping ipAllocationPolicy ipProtocol "
+			"propertyMapping diskProvisioning");
 }
 
 int do_import_spec(struct vim_call *v)
@@ -264,9 +264,14 @@ int do_import_spec(struct vim_call *v)
 	char root[PATH_MAX], plain[PATH_MAX];
 	struct snap_vmx_drive d;
 	struct object datastore;
-	int r = check_import_params(v, params) ?: object_need(v, arg(v->args, "datastore"), "Datastore", &datastore) ?: read_package(v, params, &x.package);
-	DICT_AUTO struct dict *config = x.package.config;
+	DICT_AUTO struct dict *config = NULL;
+	int r = check_import_params(v, params);
 
+	if (!r)
+		r = object_need(v, arg(v->args, "datastore"), "Datastore", &datastore);
+	if (!r)
+		r = read_package(v, params, &x.package);
+	config = x.package.config;
 	if (r)
 		return r;
 	name = *name ? name : text_of(keep(v, vim_escape(dict_get(config, "displayName"))));
@@ -303,16 +308,25 @@ static int describe_files(struct vim_call *v, const json_t *vm, struct dict *con
 	json_t *item;
 	int r = 0;
 
-	EACH(item, json_object_get(vm, "drives"))
-		r = r
-			    ?: set_key(v, config, js_string(item, "node"), ".ovf.bytes",
-				       path_format(bytes, "%llu", (unsigned long long)js_number(item, "bytes")));
+	EACH(item, json_object_get(vm, "drives")) {
+		if (!r)
+			r = set_key(v, config, js_string(item, "node"), ".ovf.bytes",
+				    path_format(bytes, "%llu", (unsigned long long)js_number(item, "bytes")));
+	}
 	EACH(item, arg_list(v->args, "cdp.ovfFiles")) {
 		const char *node = path_basename(arg_text(item, "deviceId") ?: "");
 
-		if (!drive_key(config, node, "ovf.bytes"))
-			return r ?: vim_invalid(v, "cdp.ovfFiles.deviceId");
-		r = r ?: vim_only(v, item, "deviceId path size capacity populatedSize") ?: set_key(v, config, node, ".ovf.file", arg_text(item, "path")) ?: set_key(v, config, node, ".ovf.fileBytes", arg_text(item, "size"));
+		if (!drive_key(config, node, "ovf.bytes")) {
+			if (r)
+				return r;
+			return vim_invalid(v, "cdp.ovfFiles.deviceId");
+		}
+		if (!r)
+			r = vim_only(v, item, "deviceId path size capacity populatedSize");
+		if (!r)
+			r = set_key(v, config, node, ".ovf.file", arg_text(item, "path"));
+		if (!r)
+			r = set_key(v, config, node, ".ovf.fileBytes", arg_text(item, "size"));
 	}
 	return r;
 }
@@ -325,17 +339,28 @@ int do_create_descriptor(struct vim_call *v)
 	MEM_AUTO char *text = NULL;
 	struct object vm;
 	const char *key;
-	int r = vim_only(v, params, "ovfFiles name description")
-			?: object_need(v, arg(v->args, "obj"), "VirtualMachine", &vm);
+	int r = vim_only(v, params, "ovfFiles name description");
 
-	if (r || !config)
-		return r ?: err_set(&v->client->err, ERR_NOMEM, "OVF");
+	if (!r)
+		r = object_need(v, arg(v->args, "obj"), "VirtualMachine", &vm);
+	if (r)
+		return r;
+	if (!config)
+		return err_set(&v->client->err, ERR_NOMEM, "OVF");
 	settings = vm_settings(v, vm.data);
-	json_object_foreach(settings, key, value)
-		r = r ?: set_key(v, config, "", key, text_of(value));
-	r = r ?: set_key(v, config, "display", "Name", arg_text(params, "name")) ?: set_key(v, config, "annotation", "", arg_text(params, "description")) ?: describe_files(v, vm.data, config);
+	json_object_foreach(settings, key, value) {
+		if (!r)
+			r = set_key(v, config, "", key, text_of(value));
+	}
+	if (!r)
+		r = set_key(v, config, "display", "Name", arg_text(params, "name"));
+	if (!r)
+		r = set_key(v, config, "annotation", "", arg_text(params, "description"));
+	if (!r)
+		r = describe_files(v, vm.data, config);
 	log_divert_warnings(add_warning, warnings);
-	r = r ?: snap_ovf_write(config, &text, &v->client->err);
+	if (!r)
+		r = snap_ovf_write(config, &text, &v->client->err);
 	log_divert_warnings(NULL, NULL);
 	v->result = DATA("OvfCreateDescriptorResult", STR("ovfDescriptor", text), VAL("warning", json_incref(warnings)),
 			 BOOL("includeImageFiles", false));

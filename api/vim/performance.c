@@ -230,9 +230,8 @@ static int64_t value_of(struct vim_call *v, const struct object *o, const struct
 {
 	const double x = json_number_value(json_object_get(sample, c->series[0])) +
 			 json_number_value(json_object_get(sample, c->series[1]));
-	const uint64_t mhz = c->scale == MHZ_OF ? js_number(o->data, "cpu_mhz")
-							  ?: js_number(query(v, "host.status", NULL), "cpu_mhz")
-						: 0;
+	const bool ask_host = c->scale == MHZ_OF && !js_number(o->data, "cpu_mhz");
+	const uint64_t mhz = js_number(ask_host ? query(v, "host.status", NULL) : o->data, "cpu_mhz");
 	const double factors[] = { [AS_IS] = 1,
 				   [HUNDREDTHS] = 100,
 				   [KIB_OF] = 1.0 / 1024,

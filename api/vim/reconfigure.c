@@ -61,13 +61,23 @@ static int check_members(struct vim_call *v, const json_t *spec, const char *par
 static int check_spec(struct vim_call *v, const json_t *spec)
 {
 	const char *version = arg_text(spec, "changeVersion");
+	int r;
 
 	if (version && *version && strcmp(version, text_of(keep(v, change_version(v, v->self.data)))) != 0)
 		return vim_fail(v, EMPTY("ConcurrentAccess"),
 				"the VM has changed since changeVersion was read; read it again");
-	return check_members(v, spec, "", "changeVersion name version uuid instanceUuid guestId deviceChange cpuAllocation memoryAllocation extraConfig changeTrackingEnabled")
-		?: check_members(v, spec, "flags", "") ?: check_members(v, spec, "tools", "lastInstallInfo") ?: check_members(v, spec, "bootOptions", "bootOrder")
-		?: check_members(v, spec, "latencySensitivity", "");
+	r = check_members(v, spec, "",
+			  "changeVersion name version uuid instanceUuid guestId deviceChange "
+			  "cpuAllocation memoryAllocation extraConfig changeTrackingEnabled");
+	if (!r)
+		r = check_members(v, spec, "flags", "");
+	if (!r)
+		r = check_members(v, spec, "tools", "lastInstallInfo");
+	if (!r)
+		r = check_members(v, spec, "bootOptions", "bootOrder");
+	if (!r)
+		r = check_members(v, spec, "latencySensitivity", "");
+	return r;
 }
 
 static void plan_allocation(struct plan *p, const char *prefix, const json_t *a)
@@ -146,6 +156,7 @@ static int plan_identity(struct plan *p, const json_t *spec)
 	const char *guest = arg_text(spec, "guestId"), *version = arg_text(spec, "version");
 	char text[PATH_MAX];
 	uint64_t number;
+	int r;
 
 	if (guest &&
 	    json_equal(keep(p->v, json_string(guest)), keep(p->v, guest_id_from_vmx(js_string(p->vm, "guest_os")))))
@@ -159,13 +170,16 @@ static int plan_identity(struct plan *p, const json_t *spec)
 	plan_set(p, "", "virtualHW.version", version);
 	if (*vim_unescape(arg_text(spec, "name") ?: "", text))
 		plan_set(p, "", "displayName", text);
-	return plan_uuid(p, "uuid.bios", arg_text(spec, "uuid"), get_vm_uuid)
-		       ?: plan_uuid(p, "vc.uuid", arg_text(spec, "instanceUuid"), get_instance_uuid);
+	r = plan_uuid(p, "uuid.bios", arg_text(spec, "uuid"), get_vm_uuid);
+	if (r)
+		return r;
+	return plan_uuid(p, "vc.uuid", arg_text(spec, "instanceUuid"), get_instance_uuid);
 }
 
 static int plan_options(struct plan *p, const json_t *spec)
 {
 	json_t *option;
+	int r;
 
 	plan_allocation(p, "sched.cpu.", arg(spec, "cpuAllocation"));
 	plan_allocation(p, "sched.mem.", arg(spec, "memoryAllocation"));
@@ -179,7 +193,12 @@ static int plan_options(struct plan *p, const json_t *spec)
 		else
 			plan_set(p, "", key, value);
 	}
-	return plan_identity(p, spec) ?: plan_table(p, "", vm_setting_table, spec) ?: plan_boot_order(p, arg_list(spec, "bootOptions.bootOrder"));
+	r = plan_identity(p, spec);
+	if (!r)
+		r = plan_table(p, "", vm_setting_table, spec);
+	if (!r)
+		r = plan_boot_order(p, arg_list(spec, "bootOptions.bootOrder"));
+	return r;
 }
 
 /* A planned setting as a boolean: 1, 0, or -1 if the plan does not have it. */
@@ -288,8 +307,10 @@ static int execute(struct plan *p)
 	EACH(item, r ? created : NULL)
 		(void)vim_call(p->v, "disk.delete", json_incref(item));
 	p->v->client->err = cause;
-	EACH(item, p->steps)
-		r = r ?: vim_call(p->v, text_of(json_array_get(item, 0)), json_incref(json_array_get(item, 1)));
+	EACH(item, p->steps) {
+		if (!r)
+			r = vim_call(p->v, text_of(json_array_get(item, 0)), json_incref(json_array_get(item, 1)));
+	}
 	if (!r && json_object_size(p->settings))
 		r = apply_tracking(p, was_tracked);
 	json_object_foreach(p->settings, key, item)
@@ -311,7 +332,15 @@ int reconfigure(struct vim_call *v, const json_t *spec, bool is_new, json_t *fil
 	EACH(change, items(devices))
 		if (is_new && js_is(change, "#node", "scsi0"))
 			plan_forget_device(&p, change);
-	EACH(change, arg_list(spec, "deviceChange"))
-		r = r ?: plan_device(&p, change, change_index);
-	return r ?: (name ? check_name_is_free(v, name, v->self.data) : 0) ?: plan_options(&p, spec) ?: execute(&p);
+	EACH(change, arg_list(spec, "deviceChange")) {
+		if (!r)
+			r = plan_device(&p, change, change_index);
+	}
+	if (!r && name)
+		r = check_name_is_free(v, name, v->self.data);
+	if (!r)
+		r = plan_options(&p, spec);
+	if (!r)
+		r = execute(&p);
+	return r;
 }

@@ -68,9 +68,11 @@ GETTER(get_view)
 int do_container_view(struct vim_call *v)
 {
 	struct object o;
+	int r = object_need(v, arg(v->args, "container"), "ManagedEntity", &o);
 
-	return object_need(v, arg(v->args, "container"), "ManagedEntity", &o)
-		       ?: store_create(v, "ContainerView", json_copy(v->args), &v->result);
+	if (r)
+		return r;
+	return store_create(v, "ContainerView", json_copy(v->args), &v->result);
 }
 
 /* Creates, modifies or resets a ListView.  The last two return the objects that do not exist. */

@@ -186,9 +186,17 @@ static int dispatch(struct vim_call *v)
 				"Lunette does not implement the method %s", name);
 	r = m->flags & CHANGE ? client_command(v->client, "authorize", json_pack("{s:s}", "method", name), NULL, NULL)
 			      : 0;
-	r = r ?: object_need(v, self, m->type, &v->self) ?: vim_only(v, v->args, m->parameters);
-	r = r ?: m->flags & IN_GUEST ? guest_begin(v) : 0;
-	return r ?: str_ends_nocase(name, "_Task") ? task_start(v) : m->run(v);
+	if (!r)
+		r = object_need(v, self, m->type, &v->self);
+	if (!r)
+		r = vim_only(v, v->args, m->parameters);
+	if (!r && m->flags & IN_GUEST)
+		r = guest_begin(v);
+	if (r)
+		return r;
+	if (str_ends_nocase(name, "_Task"))
+		return task_start(v);
+	return m->run(v);
 }
 
 static char *encode_fault(const json_t *error, size_t *size)

@@ -160,7 +160,8 @@ int do_revert(struct vim_call *v)
 		return vim_fail(v, EMPTY("NotFound"), "the VM has no current snapshot");
 	if (stay_off && strcmp(power_state(vm), "poweredOn") == 0)
 		r = vm_operation(v, "stop", DATA(NULL, BOOL("hard", true)), NULL);
-	r = r ?: vm_operation(v, "snapshot.revert", snapshot_args(snapshot), &result);
+	if (!r)
+		r = vm_operation(v, "snapshot.revert", snapshot_args(snapshot), &result);
 	return r || stay_off || !js_is(result, "state", "suspended") ? r : vm_operation(v, "resume", NULL, NULL);
 }
 
@@ -183,7 +184,9 @@ static int remove_tree(struct vim_call *v, const json_t *all, const json_t *snap
 	EACH(s, all)
 		if (!r && is_child(s, js_number(snapshot, "id")))
 			r = remove_tree(v, all, s);
-	return r ?: vm_operation(v, "snapshot.delete", snapshot_args(snapshot), NULL);
+	if (r)
+		return r;
+	return vm_operation(v, "snapshot.delete", snapshot_args(snapshot), NULL);
 }
 
 int do_remove_snapshot(struct vim_call *v)
@@ -200,8 +203,10 @@ int do_changed_areas(struct vim_call *v)
 	const int r = snapshot_of_vm(v, arg(v->args, "snapshot"), &snapshot);
 	const char *path;
 
-	if (r || (!snapshot && !js_is(v->self.data, "state", "off")))
-		return r ?: vim_invalid(v, "snapshot");
+	if (r)
+		return r;
+	if (!snapshot && !js_is(v->self.data, "state", "off"))
+		return vim_invalid(v, "snapshot");
 	disk = find_device(keep(v, vm_devices(v, snapshot ? vm_at(v, v->self.data, snapshot) : v->self.data)),
 			   arg_number(v->args, "deviceKey", 0));
 	if (!js_is(disk, "#type", "VirtualDisk"))

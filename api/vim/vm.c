@@ -101,13 +101,14 @@ static GETTER(get_summary)
 
 GETTER(get_capability)
 {
-	return DATA(
-		"VirtualMachineCapability",
-		BOOL("snapshotOperationsSupported multipleSnapshotsSupported poweredOffSnapshotsSupported "
-		     "memorySnapshotsSupported revertToSnapshotSupported quiescedSnapshotsSupported toolsSyncTimeSupported "
-		     "bootOptionsSupported bootRetryOptionsSupported changeTrackingSupported multipleCoresPerSocketSupported "
-		     "memoryReservationLockSupported nestedHVSupported secureBootSupported",
-		     true));
+	return DATA("VirtualMachineCapability",
+		    BOOL("snapshotOperationsSupported multipleSnapshotsSupported poweredOffSnapshotsSupported "
+			 "memorySnapshotsSupported revertToSnapshotSupported quiescedSnapshotsSupported "
+			 "toolsSyncTimeSupported "
+			 "bootOptionsSupported bootRetryOptionsSupported changeTrackingSupported "
+			 "multipleCoresPerSocketSupported "
+			 "memoryReservationLockSupported nestedHVSupported secureBootSupported",
+			 true));
 }
 
 static void add_once(json_t *list, const char *kind, const json_t *object)

@@ -149,17 +149,18 @@ static int esxi_snapshot(struct import_source *s, const json_t *vm, bool create)
 	int r;
 
 	if (create)
-		r = esxi_call(
-			e, &reply, "CreateSnapshot_Task", "VirtualMachine", js_string(vm, "id"),
-			"<name>" IMPORT_SNAPSHOT
-			"</name><description>Temporary, for an import by Lunette</description><memory>false</memory><quiesce>false</quiesce>");
+		r = esxi_call(e, &reply, "CreateSnapshot_Task", "VirtualMachine", js_string(vm, "id"),
+			      "<name>" IMPORT_SNAPSHOT "</name><description>Temporary, "
+			      "for an import by Lunette</description><memory>false</memory><quiesce>false</quiesce>");
 	else if ((r = esxi_property(e, "VirtualMachine", js_string(vm, "id"), "snapshot", &reply)) ||
 		 !(reply = find_snapshot(esxi_find(reply, "rootSnapshotList"))))
 		return r;
 	else
 		r = esxi_call(e, &reply, "RemoveSnapshot_Task", "VirtualMachineSnapshot", esxi_text(reply, "snapshot"),
 			      "<removeChildren>false</removeChildren>");
-	return r ?: esxi_await_task(e, esxi_text(reply, "returnval"));
+	if (r)
+		return r;
+	return esxi_await_task(e, esxi_text(reply, "returnval"));
 }
 
 static int esxi_shut_down(struct import_source *s, const json_t *vm)
@@ -237,20 +238,24 @@ static int read_inventory(struct esxi *e)
 	json_t *machines = js_arr(e->source.inventory, "machines");
 	json_auto_t *names = json_object();
 	xmlNode *reply;
-	int r = esxi_call(
-		e, &reply, "CreateContainerView", "ViewManager", js_string(e->content, "viewManager"),
-		"<container type=\"Folder\">%s</container><type>VirtualMachine</type><type>Datastore</type><type>Network</type><recursive>true</recursive>",
-		js_string(e->content, "rootFolder"));
+	int r = esxi_call(e, &reply, "CreateContainerView", "ViewManager", js_string(e->content, "viewManager"),
+			  "<container type=\"Folder\">%s</container><type>VirtualMachine</type>"
+			  "<type>Datastore</type><type>Network</type><recursive>true</recursive>",
+			  js_string(e->content, "rootFolder"));
 
-	r = r
-		    ?: esxi_call(
-			       e, &reply, "RetrieveProperties", "PropertyCollector",
-			       js_string(e->content, "propertyCollector"),
-			       "<specSet><propSet><type>VirtualMachine</type><pathSet>name</pathSet><pathSet>summary.config</pathSet><pathSet>summary.storage</pathSet>"
-			       "<pathSet>runtime.powerState</pathSet><pathSet>network</pathSet><pathSet>datastore</pathSet></propSet>"
-			       "<propSet><type>Datastore</type><pathSet>name</pathSet><pathSet>summary.url</pathSet></propSet><propSet><type>Network</type><pathSet>name</pathSet></propSet>"
-			       "<objectSet><obj type=\"ContainerView\">%s</obj><skip>true</skip><selectSet xsi:type=\"TraversalSpec\"><type>ContainerView</type><path>view</path></selectSet></objectSet></specSet>",
-			       esxi_text(reply, "returnval"));
+	if (!r)
+		r = esxi_call(e, &reply, "RetrieveProperties", "PropertyCollector",
+			      js_string(e->content, "propertyCollector"),
+			      "<specSet><propSet><type>VirtualMachine</type><pathSet>name</pathSet>"
+			      "<pathSet>summary.config</pathSet><pathSet>summary.storage</pathSet>"
+			      "<pathSet>runtime.powerState</pathSet><pathSet>network</pathSet>"
+			      "<pathSet>datastore</pathSet></propSet>"
+			      "<propSet><type>Datastore</type><pathSet>name</pathSet><pathSet>summary.url</pathSet>"
+			      "</propSet><propSet><type>Network</type><pathSet>name</pathSet></propSet>"
+			      "<objectSet><obj type=\"ContainerView\">%s</obj><skip>true</skip><selectSet "
+			      "xsi:type=\"TraversalSpec\"><type>ContainerView</type><path>view</path>"
+			      "</selectSet></objectSet></specSet>",
+			      esxi_text(reply, "returnval"));
 	for (xmlNode *o = r ? NULL : esxi_find(reply, "returnval"); o; o = esxi_next(o)) {
 		const char *url = strstr(esxi_text(property(o, "summary.url"), ""), VOLUMES);
 
@@ -295,7 +300,13 @@ static int open_esxi(struct vm_call *c, struct import_source **s)
 	*(*s = &e->source) = (struct import_source){ &ops, c, e->url, json_object(), true };
 	e->content = json_object();
 	e->volumes = json_object();
-	r = esxi_connect(e) ?: read_content(e) ?: esxi_log_in(e) ?: read_inventory(e);
+	r = esxi_connect(e);
+	if (!r)
+		r = read_content(e);
+	if (!r)
+		r = esxi_log_in(e);
+	if (!r)
+		r = read_inventory(e);
 	if (!r)
 		js_str(e->source.inventory, "product", js_string(e->content, "product"));
 	return r;

@@ -69,8 +69,9 @@ static CURLcode fetch_certificate(struct esxi *e, gnutls_x509_crt_t crt)
 	curl_easy_setopt(probe, CURLOPT_CONNECT_ONLY, 1L);
 	curl_easy_setopt(probe, CURLOPT_CERTINFO, 1L);
 	(void)skip_authorities(probe);
-	code = probe ? curl_easy_perform(probe) ?: curl_easy_getinfo(probe, CURLINFO_CERTINFO, &chain)
-		     : CURLE_OUT_OF_MEMORY;
+	code = probe ? curl_easy_perform(probe) : CURLE_OUT_OF_MEMORY;
+	if (!code)
+		code = curl_easy_getinfo(probe, CURLINFO_CERTINFO, &chain);
 	for (const struct curl_slist *item = !code && chain->num_of_certs ? chain->certinfo[0] : NULL; item;
 	     item = item->next)
 		if (strncmp(item->data, "Cert:", 5) == 0)
@@ -125,10 +126,10 @@ static int check_certificate(struct esxi *e, const char *given)
 	if (code)
 		r = unreachable(e, code);
 	else if (!given)
-		r = err_set(
-			error_of(e), ERR_REFUSED,
-			"the certificate of %s is not signed by a trusted authority for that name, and has the fingerprint %s; if the host's screen shows the same, give it with --fingerprint",
-			e->url, fingerprint_of(crt, GNUTLS_DIG_SHA256, text));
+		r = err_set(error_of(e), ERR_REFUSED,
+			    "the certificate of %s is not signed by a trusted authority for that name, and has "
+			    "the fingerprint %s; if the host's screen shows the same, give it with --fingerprint",
+			    e->url, fingerprint_of(crt, GNUTLS_DIG_SHA256, text));
 	else if (strcmp(wanted,
 			digits_of(fingerprint_of(crt, strlen(wanted) == 40 ? GNUTLS_DIG_SHA1 : GNUTLS_DIG_SHA256, text),
 				  found)) != 0)

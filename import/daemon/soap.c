@@ -53,7 +53,9 @@ static char *encode(const char *method, const char *type, const char *id, const 
 	if (!out)
 		return NULL;
 	fprintf(out,
-		"<?xml version=\"1.0\" encoding=\"UTF-8\"?><s:Envelope xmlns:s=\"http://schemas.xmlsoap.org/soap/envelope/\" xmlns:xsi=\"http://www.w3.org/2001/XMLSchema-instance\">"
+		"<?xml version=\"1.0\" encoding=\"UTF-8\"?><s:Envelope "
+		"xmlns:s=\"http://schemas.xmlsoap.org/soap/envelope/\" "
+		"xmlns:xsi=\"http://www.w3.org/2001/XMLSchema-instance\">"
 		"<s:Body><%s xmlns=\"urn:vim25\"><_this type=\"%s\">",
 		method, type);
 	put_text(out, id ?: "");
@@ -116,8 +118,11 @@ int esxi_call(struct esxi *e, xmlNode **reply, const char *method, const char *t
 	body = encode(method, type, id, format, ap);
 	va_end(ap);
 	r = post(e, method, body, reply);
-	if (r == -EACCES && strncmp(method, "Log", 3) != 0)
-		r = esxi_log_in(e) ?: post(e, method, body, reply);
+	if (r == -EACCES && strncmp(method, "Log", 3) != 0) {
+		r = esxi_log_in(e);
+		if (!r)
+			r = post(e, method, body, reply);
+	}
 	if (body)
 		explicit_bzero(body, strlen(body));
 	free(body);
@@ -130,13 +135,15 @@ int esxi_property(struct esxi *e, const char *type, const char *id, const char *
 	xmlNode *reply = NULL;
 	int r = 0;
 
-	for (int round = 0; !r && round < 2 && (!round || esxi_find(reply, "returnval/missingSet")); round++)
-		r = (round ? esxi_log_in(e) : 0)
-			    ?: esxi_call(
-				       e, &reply, "RetrieveProperties", "PropertyCollector",
-				       js_string(e->content, "propertyCollector"),
-				       "<specSet><propSet><type>%s</type><pathSet>%s</pathSet></propSet><objectSet><obj type=\"%s\">%s</obj></objectSet></specSet>",
-				       type, path, type, id);
+	for (int round = 0; !r && round < 2 && (!round || esxi_find(reply, "returnval/missingSet")); round++) {
+		r = round ? esxi_log_in(e) : 0;
+		if (!r)
+			r = esxi_call(e, &reply, "RetrieveProperties", "PropertyCollector",
+				      js_string(e->content, "propertyCollector"),
+				      "<specSet><propSet><type>%s</type><pathSet>%s</pathSet></propSet>"
+				      "<objectSet><obj type=\"%s\">%s</obj></objectSet></specSet>",
+				      type, path, type, id);
+	}
 	*value = r ? NULL : esxi_find(reply, "returnval/propSet/val");
 	return r;
 }
@@ -159,9 +166,10 @@ int esxi_await_task(struct esxi *e, const char *task)
 		if (esxi_pause(e, TASK_POLL_MS * (unsigned)min_u64(round, 20)))
 			return -EINTR;
 	}
-	return r
-		       ?: err_set(e->source.c->err, ERR_UNKNOWN_OUTCOME,
-				  "the task %s of %s has not ended; see that host", id, e->url);
+	if (r)
+		return r;
+	return err_set(e->source.c->err, ERR_UNKNOWN_OUTCOME, "the task %s of %s has not ended; see that host", id,
+		       e->url);
 }
 
 int esxi_log_in(struct esxi *e)

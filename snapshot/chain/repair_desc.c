@@ -159,7 +159,8 @@ int repair_infer_parent(struct repair *m, const char *path, char **parent, struc
 	MEM_AUTO char *stem = stem_of(path);
 	int r = scan_directory(&scan, find_candidate, err);
 
-	r = r ?: refuse_to_guess(m, path, scan.other_candidate || !is_numbered(path, path), err);
+	if (!r)
+		r = refuse_to_guess(m, path, scan.other_candidate || !is_numbered(path, path), err);
 	if (r)
 		return r;
 	*parent = stem ? str_fmt("%s.vmdk", stem) : NULL;
@@ -175,17 +176,19 @@ int repair_open_parent(struct repair *m, const char *child, uint64_t sectors, co
 	if (descends_from(m->s, parent, child))
 		return err_set(err, ERR_INVALID, "%s cannot be the parent of %s: that would form a cycle", parent,
 			       child);
-	r = repair_lost_descriptor(m, parent, NULL, sectors, err) ?: repair_check_parent(m, child, parent, err);
+	r = repair_lost_descriptor(m, parent, NULL, sectors, err);
+	if (!r)
+		r = repair_check_parent(m, child, parent, err);
 	if (!r)
 		r = link_open(m->s, parent, LINK_NO_EXTENTS, &l, err);
 	if (r)
 		return r;
 	if (l->desc.sectors > sectors) {
 		(void)link_close(l, NULL);
-		return err_set(
-			err, ERR_INVALID,
-			"%s cannot be the parent of %s: it is larger; if it was extended by mistake, move its descriptor away and repeat the command",
-			parent, child);
+		return err_set(err, ERR_INVALID,
+			       "%s cannot be the parent of %s: it is larger; "
+			       "if it was extended by mistake, move its descriptor away and repeat the command",
+			       parent, child);
 	}
 	*out = l;
 	return 0;
@@ -200,7 +203,9 @@ static int measure(struct snap_store *s, const char *file, const struct extent_k
 
 	if (r)
 		return r;
-	r = kind->capacity(f, sectors, err) ?: sf_size(f, bytes, err);
+	r = kind->capacity(f, sectors, err);
+	if (!r)
+		r = sf_size(f, bytes, err);
 	for (uint64_t at = 0; !r && kind->type == VMDK_T_VMFS && !*thin && at < *sectors * VMDK_SECTOR; at += run) {
 		enum snap_range range;
 
@@ -234,7 +239,8 @@ static int choose_flat_size(struct repair *m, const char *path, uint64_t bytes, 
 	MEM_AUTO char *ctk = ctk_name(path);
 	struct scan scan = { .s = m->s, .path = path, .delta_sectors = child_sectors };
 	const int r = scan_directory(&scan, find_delta_size, err);
-	const uint64_t known = (ctk ? ctk_capacity(m->s, ctk) : 0) ?: scan.delta_sectors;
+	const uint64_t tracked = ctk ? ctk_capacity(m->s, ctk) : 0;
+	const uint64_t known = tracked ?: scan.delta_sectors;
 	const bool whole = bytes && bytes % VMDK_SECTOR == 0;
 
 	if (r)
@@ -306,7 +312,9 @@ static int write_descriptor(struct repair *m, const char *path, struct vmdk_desc
 	if (!r && scan.has_child)
 		r = vmdk_desc_set(&d, "ddb.longContentID", NULL, err);
 	if (!r)
-		r = set_aside(m, path, err) ?: desc_store(s, path, &d, false, err);
+		r = set_aside(m, path, err);
+	if (!r)
+		r = desc_store(s, path, &d, false, err);
 	vmdk_desc_fini(&d);
 	return r;
 }
@@ -353,7 +361,9 @@ static int recreate(struct repair *m, const char *path, const char *parent, uint
 		return recreate_delta(m, path, parent, n, err);
 	if (parent)
 		return err_set(err, ERR_INVALID, "%s is a flat disk and cannot have a parent", path);
-	r = choose_flat_size(m, path, bytes, child_sectors, &x.sectors, err) ?: write_descriptor(m, path, n, err);
+	r = choose_flat_size(m, path, bytes, child_sectors, &x.sectors, err);
+	if (!r)
+		r = write_descriptor(m, path, n, err);
 	if (r)
 		return r;
 	repair_report(m, "%s: recreated the descriptor from %s with a new UUID and adapter type lsilogic; CBT is off",
@@ -413,9 +423,9 @@ int repair_lost_descriptor(struct repair *m, const char *path, const char *paren
 		kind = &kinds[i];
 	}
 	if (kind && state == INVALID)
-		return err_set(
-			err, ERR_CORRUPT,
-			"cannot repair %s: %s; correct the descriptor, or move it away and repeat the command to recreate it",
-			path, why.msg);
+		return err_set(err, ERR_CORRUPT,
+			       "cannot repair %s: %s; correct the descriptor, "
+			       "or move it away and repeat the command to recreate it",
+			       path, why.msg);
 	return kind ? recreate(m, path, parent, child_sectors, kind, err) : 0;
 }

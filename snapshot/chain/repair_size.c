@@ -27,13 +27,18 @@ static int shrink(struct link *p, uint64_t sectors, struct err *err)
 	struct vmdk_extent x = p->desc.ext[0];
 	MEM_AUTO char *file = mem_strdup(x.file);
 	MEM_AUTO char *adapter = mem_strdup(vmdk_desc_get(&p->desc, "ddb.adapterType") ?: "lsilogic");
+	int r;
 
 	if (!file || !adapter)
 		return err_set(err, ERR_NOMEM, "%s", p->path);
 	x.file = file;
 	x.sectors = sectors;
-	return vmdk_desc_set_extents(&p->desc, &x, 1, err)
-		       ?: vmdk_desc_set_adapter(&p->desc, adapter, err) ?: link_write_desc(p, err);
+	r = vmdk_desc_set_extents(&p->desc, &x, 1, err);
+	if (!r)
+		r = vmdk_desc_set_adapter(&p->desc, adapter, err);
+	if (!r)
+		r = link_write_desc(p, err);
+	return r;
 }
 
 int repair_parent_size(struct repair *m, const struct link *c, struct link *p, struct err *err)
@@ -52,13 +57,18 @@ int repair_parent_size(struct repair *m, const struct link *c, struct link *p, s
 			       "copies the chain at the size of the child",
 			       c->path, p->path);
 	r = snap_children(m->s, p->path, find_larger, &other, err);
-	user = other.path ?: m->vm_of_disk ? m->vm_of_disk(m->s, p->path) : NULL;
+	user = other.path;
+	if (!user && m->vm_of_disk)
+		user = m->vm_of_disk(m->s, p->path);
 	if (!r && user)
 		r = err_set(err, ERR_REFUSED,
 			    "cannot repair %s: its parent %s is larger, and %s uses it at that size; 'vdisk convert' "
 			    "copies the chain at the size of the child",
 			    c->path, p->path, user);
-	r = r ?: link_check_writable(p, err) ?: shrink(p, c->desc.sectors, err);
+	if (!r)
+		r = link_check_writable(p, err);
+	if (!r)
+		r = shrink(p, c->desc.sectors, err);
 	if (!r)
 		repair_report(m,
 			      "%s: reduced the capacity from %" PRIu64 " to %" PRIu64

@@ -24,13 +24,17 @@ static int put_number(struct dict *d, const char *key, uint64_t value, struct er
 static int put_drive(struct dict *d, const struct ova_disk *k, struct err *err)
 {
 	char key[64];
+	int r;
 
 	if (k->packed || k->chunk)
 		return err_set(err, ERR_UNSUPPORTED, "%s is compressed or split; import the package with 'hv import'",
 			       k->file);
-	return put_number(d, key_of(key, k, "bytes"), k->bytes, err)
-		       ?: put_number(d, key_of(key, k, "fileBytes"), k->file_bytes, err)
-		       ?: k->file ? dict_set(d, key_of(key, k, "file"), k->file, err) : 0;
+	r = put_number(d, key_of(key, k, "bytes"), k->bytes, err);
+	if (!r)
+		r = put_number(d, key_of(key, k, "fileBytes"), k->file_bytes, err);
+	if (!r && k->file)
+		r = dict_set(d, key_of(key, k, "file"), k->file, err);
+	return r;
 }
 
 int snap_ovf_read(const char *text, struct dict **config, struct err *err)
@@ -80,7 +84,8 @@ int snap_ovf_write(const struct dict *config, char **text, struct err *err)
 	for (size_t pos = 0; !r && snap_vmx_next_drive(config, &pos, &drive);)
 		if (drive.present && drive.disk)
 			r = take_disk(config, &drive, vm, err);
-	r = r ?: ova_ovf_make(vm, text, &len, err);
+	if (!r)
+		r = ova_ovf_make(vm, text, &len, err);
 	ova_vm_fini(vm);
 	return r;
 }

@@ -91,10 +91,14 @@ static int read_grain(struct reader *s, uint64_t sector, size_t len)
 	if (len > 2 * s->grain_bytes || sector >= s->bytes / VMDK_SECTOR || offset % s->grain_bytes)
 		return err_set(s->err, ERR_CORRUPT, "the disk image has an invalid grain at byte %llu",
 			       (unsigned long long)s->at);
-	r = take(s, s->packed, len, false) ?: kdmv_unpack(s->packed, len, s->grain, s->grain_bytes, s->err);
+	r = take(s, s->packed, len, false);
+	if (!r)
+		r = kdmv_unpack(s->packed, len, s->grain, s->grain_bytes, s->err);
 	if (!r && !sparse_is_zero(s->grain, s->grain_bytes))
 		r = s->p->write(s->p->ctx, s->grain, min_u64(s->grain_bytes, s->bytes - offset), offset, s->err);
-	return r ?: take(s, s->packed, round_up(s->at, VMDK_SECTOR) - s->at, true);
+	if (r)
+		return r;
+	return take(s, s->packed, round_up(s->at, VMDK_SECTOR) - s->at, true);
 }
 
 static int read_item(struct reader *s)
@@ -122,8 +126,12 @@ int snap_stream_unpack(const struct snap_stream_params *p, struct err *err)
 	struct reader s = { .p = p, .err = err };
 	MEM_AUTO uint8_t *buffer = NULL;
 	struct kdmv_hdr h;
-	int r = read_header(&s, &h) ?: read_front(&s, &h) ?: p->begin(p->ctx, s.bytes, err);
+	int r = read_header(&s, &h);
 
+	if (!r)
+		r = read_front(&s, &h);
+	if (!r)
+		r = p->begin(p->ctx, s.bytes, err);
 	if (r)
 		return r;
 	s.grain = buffer = mem_alloc(3 * s.grain_bytes);

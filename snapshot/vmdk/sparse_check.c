@@ -212,6 +212,8 @@ int sparse_scan_blame(struct sparse_scan *k, const char *why, struct err *err)
 
 int sparse_scan_tables(struct sparse_scan *k, struct sparse *s, const struct ext_check *c, struct err *err)
 {
+	int r;
+
 	*k = (struct sparse_scan){ .s = s, .c = c, .base = s->data_lo };
 	k->shift = (unsigned)__builtin_ctzll(s->fmt->slots ? sparse_grain_bytes(s) : VMDK_SECTOR);
 	sparse_scan_lock(k);
@@ -221,7 +223,10 @@ int sparse_scan_tables(struct sparse_scan *k, struct sparse *s, const struct ext
 	k->used = mem_calloc((size_t)(k->units / 8 + 1), 1);
 	if (!k->used)
 		return err_set(err, ERR_NOMEM, "%s: check", c->file);
-	return walk(k, claim, NULL, err) ?: sparse_scan_blame(k, "a place in the file is used twice", err);
+	r = walk(k, claim, NULL, err);
+	if (r)
+		return r;
+	return sparse_scan_blame(k, "a place in the file is used twice", err);
 }
 
 void sparse_scan_fini(struct sparse_scan *k)
@@ -281,8 +286,12 @@ int sparse_check(struct ext *e, const struct ext_check *c, struct err *err)
 {
 	struct sparse *s = (struct sparse *)e;
 	struct sparse_scan k;
-	int r = sparse_scan_tables(&k, s, c, err) ?: s->fmt->compare(&k, err) ?: report_orphans(&k, err);
+	int r = sparse_scan_tables(&k, s, c, err);
 
+	if (!r)
+		r = s->fmt->compare(&k, err);
+	if (!r)
+		r = report_orphans(&k, err);
 	if (!r && s->assumed)
 		r = sparse_scan_report(&k, 0, div_up(e->sectors, e->grain), SNAP_LOSS_UNVERIFIED,
 				       "the header is lost, so the usual layout was assumed", err);

@@ -73,7 +73,9 @@ int cowd_compare(struct sparse_scan *k, struct err *err)
 	for (uint64_t u = sure; u < k->units && !r; u++)
 		if (sparse_bit(k->used, u))
 			r = sparse_scan_suspect(k, u, err);
-	return r ?: sparse_scan_blame(k, "the data is stored beyond the free sector in the header", err);
+	if (r)
+		return r;
+	return sparse_scan_blame(k, "the data is stored beyond the free sector in the header", err);
 }
 
 static int mark_gaps(struct sparse_scan *k, struct err *err)
@@ -103,7 +105,10 @@ int cowd_sweep(struct sparse *s, struct err *err)
 	/* The unreferenced sectors of a damaged file may be data that can still be recovered. */
 	if (!r && found.n)
 		r = err_set(err, ERR_CORRUPT, "COWD: %s", found.v->why);
-	r = r ?: mark_gaps(&k, err) ?: sf_size(s->e.file, &size, err);
+	if (!r)
+		r = mark_gaps(&k, err);
+	if (!r)
+		r = sf_size(s->e.file, &size, err);
 	/* Later padding must read as zeroes. */
 	if (!r && size > s->free)
 		r = s->e.file->ops->allocate(s->e.file, SNAP_ALLOC_PUNCH, s->free, size - s->free, NULL, err);

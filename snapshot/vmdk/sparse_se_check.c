@@ -41,11 +41,14 @@ static struct maps *maps_new(const struct sparse *s)
 static int maps_read(const struct sparse *s, struct maps *m, uint64_t first, uint64_t end, struct err *err)
 {
 	const struct se_maps *at = &se_of(s)->maps;
+	int r;
 
 	m->first = first;
 	m->n = min_u64(WINDOW, end - first);
-	return sf_read_padded(s->e.file, m->bits, (size_t)round_up(div_up(m->n, 8), 8), at->bitmap_off + first / 8, err)
-		       ?: sf_read_padded(s->e.file, m->back, (size_t)m->n * 8, at->back_off + first * 8, err);
+	r = sf_read_padded(s->e.file, m->bits, (size_t)round_up(div_up(m->n, 8), 8), at->bitmap_off + first / 8, err);
+	if (r)
+		return r;
+	return sf_read_padded(s->e.file, m->back, (size_t)m->n * 8, at->back_off + first * 8, err);
 }
 
 static bool has_index(uint64_t back)
@@ -157,7 +160,9 @@ static int check_slots(struct sparse_scan *k, struct maps *m, struct err *err)
 			r = check_window(k, m, err);
 		sparse_scan_unlock(k);
 	}
-	return r ?: sparse_scan_blame(k, "the free bitmap or back map contradicts the grain table", err);
+	if (r)
+		return r;
+	return sparse_scan_blame(k, "the free bitmap or back map contradicts the grain table", err);
 }
 
 /* Calls @found for each table that has been handed out and has entries, but is not in the directory. */
@@ -238,8 +243,10 @@ static int release_window(struct sparse *s, struct maps *m, uint64_t from, bool 
 	}
 	if (r || !changed)
 		return r;
-	return sf_write(s->e.file, m->bits, (size_t)div_up(m->n, 8), at->bitmap_off + m->first / 8, err)
-		       ?: sf_write(s->e.file, m->back, (size_t)m->n * 8, at->back_off + m->first * 8, err);
+	r = sf_write(s->e.file, m->bits, (size_t)div_up(m->n, 8), at->bitmap_off + m->first / 8, err);
+	if (r)
+		return r;
+	return sf_write(s->e.file, m->back, (size_t)m->n * 8, at->back_off + m->first * 8, err);
 }
 
 /* A table with older slots did not leak: its directory entry is damaged. */
@@ -268,7 +275,9 @@ int se_sweep(struct sparse *s, struct err *err)
 	for (uint64_t first = round_down(from, WINDOW);
 	     m && !r && first < s->priv[SE_SLOTS] && (any || se_slot_place(s, first) < s->free); first += WINDOW) {
 		any = first < from;
-		r = maps_read(s, m, first, s->priv[SE_SLOTS], err) ?: release_window(s, m, from, &any, err);
+		r = maps_read(s, m, first, s->priv[SE_SLOTS], err);
+		if (!r)
+			r = release_window(s, m, from, &any, err);
 	}
 	return r || !m ? r : each_orphan_table(s, m, s, clear_table, err);
 }

@@ -51,7 +51,9 @@ static void check_cpu(const struct check *k)
 	if (*why)
 		vm_finding(k->c, VM_VERDICT_WARNING, "CPU", "see 'hv host check'",
 			   "the VM is emulated, which is slow: %s", why);
-	model = dict_get(k->config, "lunette.cpuModel") ?: js_string(k->host, "cpu_model") ?: accel == HV_ACCEL_KVM ? "host" : "max";
+	model = dict_get(k->config, "lunette.cpuModel") ?: js_string(k->host, "cpu_model");
+	if (!model)
+		model = accel == HV_ACCEL_KVM ? "host" : "max";
 	if (hv_cpu_examine(accel, NULL, model, &cpu, &err))
 		vm_finding(k->c, VM_VERDICT_ERROR, "CPU", "install the package qemu-system-x86", "%s", err.msg);
 	else if (!cpu.level)
@@ -59,11 +61,11 @@ static void check_cpu(const struct check *k)
 			   "set lunette.cpuModel to a name from 'qemu-system-x86_64 -cpu help'",
 			   "QEMU has no CPU model \"%s\"", model);
 	else if (cpu.level < needed)
-		vm_finding(
-			k->c, VM_VERDICT_ERROR, "CPU",
-			"choose a newer model with lunette.cpuModel or 'hv cluster set --cpu-model', on a host that has it",
-			"%s needs x86-64-v%u, but the model %s has only v%u here", k->m->guest_os, needed, model,
-			cpu.level);
+		vm_finding(k->c, VM_VERDICT_ERROR, "CPU",
+			   "choose a newer model with lunette.cpuModel or 'hv cluster set --cpu-model', "
+			   "on a host that has it",
+			   "%s needs x86-64-v%u, but the model %s has only v%u here", k->m->guest_os, needed, model,
+			   cpu.level);
 	else if (*cpu.missing)
 		vm_finding(k->c, VM_VERDICT_WARNING, "CPU", "choose an older model with lunette.cpuModel",
 			   "this host lacks features of the model %s: %s", model, cpu.missing);
@@ -103,20 +105,20 @@ static void check_drive(const struct check *k, const struct hv_drive *d)
 		vm_finding(k->c, VM_VERDICT_ERROR, d->node, "use a snapshot, or 'hv start --overlay'",
 			   "the mode independent-nonpersistent is not supported");
 	if (reason)
-		vm_finding(
-			k->c, disk ? VM_VERDICT_WARNING : VM_VERDICT_OK, d->node,
-			"before the move, add the drivers ahci and ata_piix to the guest's initramfs; in Windows, enable storahci",
-			"is attached to SATA or IDE: %s", reason);
+		vm_finding(k->c, disk ? VM_VERDICT_WARNING : VM_VERDICT_OK, d->node,
+			   "before the move, add the drivers ahci and ata_piix to the guest's initramfs; "
+			   "in Windows, enable storahci",
+			   "is attached to SATA or IDE: %s", reason);
 	if (disk && k->arriving && k->m->disk_uuids && d->bus == HV_BUS_SCSI && !reason)
-		vm_finding(
-			k->c, VM_VERDICT_WARNING, d->node,
-			"before the move, use UUID= in /etc/fstab, and delete /etc/lvm/devices/system.devices; run 'vgimportdevices -a' afterwards",
-			"keeps its vendor, model and serial number, but QEMU cannot present its WWID 3%s", d->uuid);
+		vm_finding(k->c, VM_VERDICT_WARNING, d->node,
+			   "before the move, use UUID= in /etc/fstab, "
+			   "and delete /etc/lvm/devices/system.devices; run 'vgimportdevices -a' afterwards",
+			   "keeps its vendor, model and serial number, but QEMU cannot present its WWID 3%s", d->uuid);
 	if (disk && k->arriving && d->bus == HV_BUS_NVME)
-		vm_finding(
-			k->c, VM_VERDICT_WARNING, d->node,
-			"use UUID= in /etc/fstab; to migrate or suspend the VM, move the disk with 'hv set --disk-bus scsi'",
-			"gets a controller of its own and new IDs, and QEMU cannot save its state");
+		vm_finding(k->c, VM_VERDICT_WARNING, d->node,
+			   "use UUID= in /etc/fstab; to migrate or suspend the VM, "
+			   "move the disk with 'hv set --disk-bus scsi'",
+			   "gets a controller of its own and new IDs, and QEMU cannot save its state");
 }
 
 /* Opening them all finds damage, but fails while the VM runs. */
@@ -128,7 +130,8 @@ static void check_drives(const struct check *k)
 
 	for (size_t i = 0; i < m->n_drives && !r; i++)
 		r = m->drives[i].kind == HV_DRIVE_DISK ? vm_datastore_require(k->c->env, m->drives[i].path, &err) : 0;
-	r = r ?: hv_machine_open_disks(m, &err);
+	if (!r)
+		r = hv_machine_open_disks(m, &err);
 	if (r && r != -EBUSY)
 		vm_finding(k->c, VM_VERDICT_ERROR, "disks",
 			   "mount the datastore, or examine the disk with 'vdisk check'", "%s", err.msg);
@@ -158,12 +161,12 @@ static void check_nic(const struct check *k, const struct hv_nic *n)
 			   "note its static address before the move, and enter it again afterwards",
 			   "Windows finds a new adapter with the same MAC address");
 	else if (reason)
-		vm_finding(
-			k->c, VM_VERDICT_WARNING, topic,
-			*k->m->layout.machine_type
-				? "if the guest still needs that name, remove lunette.machineType with 'hv set'"
-				: "match the NIC by its MAC address in the guest, or move the disks with 'hv set --disk-bus'",
-			"is not called ens%u in Linux: %s", n->slot_name, reason);
+		vm_finding(k->c, VM_VERDICT_WARNING, topic,
+			   *k->m->layout.machine_type
+				   ? "if the guest still needs that name, remove lunette.machineType with 'hv set'"
+				   : "match the NIC by its MAC address in the guest, "
+				     "or move the disks with 'hv set --disk-bus'",
+			   "is not called ens%u in Linux: %s", n->slot_name, reason);
 	else if (n->slot_name && k->m->layout.features & HV_LAYOUT_PORTS)
 		vm_finding(k->c, VM_VERDICT_OK, topic, NULL, "keeps its MAC address and the name ens%u", n->slot_name);
 }
@@ -174,8 +177,10 @@ static int op_check(struct vm_call *c)
 	DICT_AUTO struct dict *config = NULL;
 	json_auto_t *host = NULL;
 	struct check k;
-	const int r = host_state_read(c->env, &host, c->err) ?: hv_dict_read(c->vmx, &config, c->err);
+	int r = host_state_read(c->env, &host, c->err);
 
+	if (!r)
+		r = hv_dict_read(c->vmx, &config, c->err);
 	js_str(c->result, "vmx", c->vmx);
 	if (r)
 		return r;

@@ -37,9 +37,10 @@ static int clone_disk(struct vm_call *c, const char *source, const char *target)
 {
 	const struct snap_clone_params p = { .format = SNAP_F_THIN, .progress = c->progress };
 	struct snap_disk *d = NULL;
-	int r = snap_disk_open(c->store, source, 0, &d, c->err)
-			?: snap_disk_clone(d, c->store, target, &p, NULL, c->err);
+	int r = snap_disk_open(c->store, source, 0, &d, c->err);
 
+	if (!r)
+		r = snap_disk_clone(d, c->store, target, &p, NULL, c->err);
 	(void)snap_disk_close(d, NULL);
 	return r;
 }
@@ -139,8 +140,10 @@ static int copy_vm(struct copy *k)
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	DICT_AUTO struct dict *config = NULL;
 	struct vm_call *c = k->c;
-	int r = hv_dict_read(c->vmx, &config, c->err) ?: hv_machine_from_dict(config, c->vmx, c->store, &m, c->err);
+	int r = hv_dict_read(c->vmx, &config, c->err);
 
+	if (!r)
+		r = hv_machine_from_dict(config, c->vmx, c->store, &m, c->err);
 	k->created = created;
 	if (!r && k->kind != OVERLAY)
 		r = new_identity(k, m, config);
@@ -159,8 +162,9 @@ static int copy_vm(struct copy *k)
 	for (size_t i = 0; !r && i < ARRAY_LEN(dropped); i++)
 		settings_remove(k->settings, config, dropped[i]);
 	if (!r)
-		r = copy_firmware_state(c->vmx, k->snapshot, k->vmx, 0, c->err)
-			    ?: settings_apply(k->settings, config, c->err);
+		r = copy_firmware_state(c->vmx, k->snapshot, k->vmx, 0, c->err);
+	if (!r)
+		r = settings_apply(k->settings, config, c->err);
 	if (!r)
 		r = snap_vmx_write(c->store, k->vmx, config, c->err);
 	if (r)
@@ -228,7 +232,9 @@ static int copy_from_snapshot(struct copy *k)
 	if (r)
 		return r;
 	k->snapshot = (uint32_t)js_number(taken, "id");
-	r = write_marker(k, k->snapshot) ?: copy_snapshot(k);
+	r = write_marker(k, k->snapshot);
+	if (!r)
+		r = copy_snapshot(k);
 	if (r || k->kind == FULL)
 		delete_snapshot(c, k->snapshot);
 	return r;
@@ -260,16 +266,19 @@ static int take_directory(struct copy *k, bool create, char dir[PATH_MAX], struc
 	const char *name = js_string(c->args, "name");
 	char parent[PATH_MAX];
 	uint64_t snapshot;
-	int r = hv_check_name(name, c->err)
-			?: vm_resolve_dir(c, js_string(c->args, "dir") ?: path_beside(dir, c->vmx, ".."), parent);
+	int r = hv_check_name(name, c->err);
 
+	if (!r)
+		r = vm_resolve_dir(c, js_string(c->args, "dir") ?: path_beside(dir, c->vmx, ".."), parent);
 	if (r)
 		return r;
 	path_format(k->vmx, "%s/%s.vmx", path_format(dir, "%s/%s", parent, name), name);
 	if (create && mkdir(dir, 0755) && errno != EEXIST)
 		return err_sys(c->err, errno, "cannot create %s", dir);
-	if (!is_unfinished(k, dir, &snapshot) ||
-	    (r = write_marker(k, (uint32_t)snapshot) ?: hv_lock_take(k->vmx, lock, c->err)) == -EBUSY)
+	r = is_unfinished(k, dir, &snapshot) ? write_marker(k, (uint32_t)snapshot) : -EBUSY;
+	if (!r)
+		r = hv_lock_take(k->vmx, lock, c->err);
+	if (r == -EBUSY)
 		return err_sys(c->err, EEXIST, "cannot create %s", dir);
 	if (r)
 		return r;
@@ -298,8 +307,10 @@ static int op_clone(struct vm_call *c)
 			  .snapshot = (uint32_t)min_u64(js_number(c->args, "snapshot"), UINT32_MAX) };
 	struct hv_lock *lock = NULL;
 	char dir[PATH_MAX];
-	int r = take_directory(&k, true, dir, &lock) ?: copy_from_snapshot(&k);
+	int r = take_directory(&k, true, dir, &lock);
 
+	if (!r)
+		r = copy_from_snapshot(&k);
 	if (r) {
 		remove_directory(&k, dir, lock);
 		return r;
@@ -364,7 +375,9 @@ int vm_overlay(struct vm_call *c, const char *dir, char vmx[PATH_MAX])
 	if (is_on_source_datastore(c, dir))
 		return err_set(c->err, ERR_REFUSED,
 			       "the overlay %s is on the VM's own datastore; choose a directory elsewhere", dir);
-	r = vm_make_private_dir(dir, c->err) ?: vm_resolve_dir(c, dir, real);
+	r = vm_make_private_dir(dir, c->err);
+	if (!r)
+		r = vm_resolve_dir(c, dir, real);
 	if (r)
 		return r;
 	strcpy(vmx, path_format(k.vmx, "%s/%s", real, vm_file(name, path_basename(c->vmx), 0, ".vmx")));

@@ -23,7 +23,9 @@ static int convert_to_raw(struct vm_call *c, const char *image, const char *form
 		return err_sys(c->err, errno, "%s", image);
 	if (strcmp(format, "vmdk") != 0)
 		return proc_run_within(argv, PROC_NO_TIMEOUT, NULL, 0, c->err);
-	r = snap_disk_open(c->store, real, 0, &d, c->err) ?: snap_disk_clone(d, c->store, raw, &p, NULL, c->err);
+	r = snap_disk_open(c->store, real, 0, &d, c->err);
+	if (!r)
+		r = snap_disk_clone(d, c->store, raw, &p, NULL, c->err);
 	(void)snap_disk_close(d, NULL);
 	return r;
 }
@@ -72,7 +74,9 @@ static int create_files(struct vm_call *c, const char *staged, void *unused)
 	json_array_foreach(json_object_get(c->args, "disks"), i, disk)
 		disks[req.n_disks++] =
 			(struct hv_new_disk){ .bytes = js_number(disk, "bytes"), .thin = js_flag(disk, "thin") };
-	r = (disks[0].image ? prepare_image(c, dir, &disks[0].image, raw) : 0) ?: hv_create(&req, NULL, c->err);
+	r = disks[0].image ? prepare_image(c, dir, &disks[0].image, raw) : 0;
+	if (!r)
+		r = hv_create(&req, NULL, c->err);
 	if (*raw)
 		(void)unlink(raw);
 	js_u64(c->result, "disks", req.n_disks);
@@ -96,14 +100,20 @@ static int create_at(struct vm_call *c, const char *name, const char *vmx)
 	vm_delete_unfinished(c, staged);
 	(void)rmdir(staged);
 	(void)rmdir(hidden);
-	return r ?: hv_sync_parent(vmx, c->err) ?: hv_sync_parent(dir, c->err);
+	if (!r)
+		r = hv_sync_parent(vmx, c->err);
+	if (!r)
+		r = hv_sync_parent(dir, c->err);
+	return r;
 }
 
 static int create_vm(struct vm_call *c, const char *name, char vmx[PATH_MAX])
 {
 	char parent[PATH_MAX];
-	const int r = hv_check_name(name, c->err) ?: vm_resolve_dir(c, js_string(c->args, "dir"), parent);
+	int r = hv_check_name(name, c->err);
 
+	if (!r)
+		r = vm_resolve_dir(c, js_string(c->args, "dir"), parent);
 	if (r)
 		return r;
 	if (js_string(c->args, "path"))

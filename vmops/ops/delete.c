@@ -103,8 +103,12 @@ static int find_own_files(struct vm_call *c, json_t *own, json_t *disks)
 	VM_FILES_AUTO struct vm_files files = { 0 };
 	json_auto_t *recorded = json_object();
 	/* Without a valid configuration and snapshot list, the list of files could be incomplete. */
-	const int r = hv_machine_load(c->vmx, c->store, &m, c->err) ?: vm_snapshot_disks(c, 0, recorded) ?: vm_files_read(c, c->vmx, NULL, &files);
+	int r = hv_machine_load(c->vmx, c->store, &m, c->err);
 
+	if (!r)
+		r = vm_snapshot_disks(c, 0, recorded);
+	if (!r)
+		r = vm_files_read(c, c->vmx, NULL, &files);
 	for (size_t i = 0; i < files.n; i++) {
 		const struct vm_file_entry *f = &files.entry[i];
 
@@ -164,7 +168,9 @@ static int op_delete(struct vm_call *c)
 	if (!r && guard.sv)
 		r = err_set(c->err, ERR_BUSY, "cannot delete %s: the VM is running; stop it first", c->vmx);
 	if (!r)
-		r = find_own_files(c, own, disks) ?: check_dependents(c, own);
+		r = find_own_files(c, own, disks);
+	if (!r)
+		r = check_dependents(c, own);
 	if (!r && unlink(c->vmx))
 		r = err_sys(c->err, errno, "cannot delete %s", c->vmx);
 	if (r)
@@ -185,7 +191,8 @@ static int recover(struct vm_call *c)
 	char dir[PATH_MAX];
 	int r = vm_resolve(c->env, js_string(c->args, "vm") ?: "", &vmx, c->err);
 
-	r = r ?: vm_datastore_require(c->env, vmx, c->err);
+	if (!r)
+		r = vm_datastore_require(c->env, vmx, c->err);
 	if (r)
 		return r == -ENOENT ? -EINTR : r;
 	if (!access(vmx, F_OK) || errno != ENOENT)

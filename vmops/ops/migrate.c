@@ -15,9 +15,11 @@ int vm_tunnel(const struct vm_env *env, const char *host, const char *vmx, const
 	json_auto_t *args = json_pack("{s:s, s:s, s:s}", "host", host, "vmx", vmx, "socket", name), *reply = NULL;
 	CTL_AUTO struct ctl_client *daemon = NULL;
 	char path[PATH_MAX];
+	int r = ctl_connect_path(path_format(path, "%s/" VM_CLUSTER_SOCKET, env->control_dirs[0]), &daemon, err);
 
-	return ctl_connect_path(path_format(path, "%s/" VM_CLUSTER_SOCKET, env->control_dirs[0]), &daemon, err)
-		       ?: ctl_call(daemon, "connect", args, fd, NULL, &reply, err);
+	if (r)
+		return r;
+	return ctl_call(daemon, "connect", args, fd, NULL, &reply, err);
 }
 
 int vm_connect(const struct vm_env *env, const char *host, const char *vmx, const char *name, struct err *err)
@@ -28,7 +30,9 @@ int vm_connect(const struct vm_env *env, const char *host, const char *vmx, cons
 
 	if (!host)
 		return unix_connect(run_path(path, env, vmx, name), err);
-	r = fd_socketpair(&ours, &theirs, err) ?: vm_tunnel(env, host, vmx, name, theirs, err);
+	r = fd_socketpair(&ours, &theirs, err);
+	if (!r)
+		r = vm_tunnel(env, host, vmx, name, theirs, err);
 	if (r)
 		fd_close(&ours);
 	return r ?: ours;
@@ -87,9 +91,10 @@ int vm_requirements(struct vm_call *c)
 	struct vmfs_holder holder;
 	char lock[PATH_MAX];
 	const int held = mnt_file_holder(path_format(lock, "%s.lck", c->vmx), c->env->control_dirs, &holder, NULL);
-	const int r =
-		hv_dict_read(c->vmx, &config, c->err) ?: hv_machine_from_dict(config, c->vmx, c->store, &m, c->err);
+	int r = hv_dict_read(c->vmx, &config, c->err);
 
+	if (!r)
+		r = hv_machine_from_dict(config, c->vmx, c->store, &m, c->err);
 	if (r)
 		return r;
 	js_bool(c->result, "locked", held == 0);
@@ -131,15 +136,20 @@ int vm_migrate_prepare(struct vm_call *c)
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	CTL_AUTO struct ctl_client *sv = NULL;
 	FD_AUTO int admission = -1;
-	int r = end_earlier_supervisor(c) ?: hv_machine_load(c->vmx, c->store, &m, c->err);
+	int r = end_earlier_supervisor(c);
 
+	if (!r)
+		r = hv_machine_load(c->vmx, c->store, &m, c->err);
 	if (!r && json_object_set(options, "incoming", description))
 		r = err_set(c->err, ERR_INVALID, "the VM's description has no options");
 	if (!r)
-		r = vm_check_memory(js_number(description, "memory_bytes") / MIB, c->err)
-			    ?: vm_admit(c->env, m, &admission, c->err);
+		r = vm_check_memory(js_number(description, "memory_bytes") / MIB, c->err);
 	if (!r)
-		r = supervisor_spawn(c, &sv) ?: supervisor_call(c, sv, "start", json_incref(options));
+		r = vm_admit(c->env, m, &admission, c->err);
+	if (!r)
+		r = supervisor_spawn(c, &sv);
+	if (!r)
+		r = supervisor_call(c, sv, "start", json_incref(options));
 	return r || !js_flag(c->args, "check") ? r : end_earlier_supervisor(c);
 }
 

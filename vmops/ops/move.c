@@ -75,7 +75,10 @@ static int prepare_destination(struct move *v)
 	if (json_array_size(names))
 		return err_set(c->err, ERR_EXISTS, "%s exists and is not empty; rename it, or choose another directory",
 			       v->dir);
-	return hv_write_new(path, source, strlen(source), 0644, c->err) ?: hv_sync_parent(v->dir, c->err);
+	r = hv_write_new(path, source, strlen(source), 0644, c->err);
+	if (r)
+		return r;
+	return hv_sync_parent(v->dir, c->err);
 }
 
 /* ---- disks ---- */
@@ -104,7 +107,9 @@ static int run_job(struct move *v, struct snap_job *job)
 	} while (r > 0);
 	if (r)
 		snap_job_abort(job);
-	return r ?: snap_job_end(job, &moved, NULL, v->c->err);
+	if (r)
+		return r;
+	return snap_job_end(job, &moved, NULL, v->c->err);
 }
 
 static int move_disk(struct move *v, const struct hv_drive *drive)
@@ -119,7 +124,8 @@ static int move_disk(struct move *v, const struct hv_drive *drive)
 		r = hv_live_open(&live, c->env->control_dirs, c->vmx, c->err);
 		live.runs = true;
 		live.progress = c->progress;
-		r = r ?: hv_live_move(&live, drive->path, v->dir, c->err);
+		if (!r)
+			r = hv_live_move(&live, drive->path, v->dir, c->err);
 		hv_live_close(&live);
 		return r;
 	}
@@ -128,9 +134,15 @@ static int move_disk(struct move *v, const struct hv_drive *drive)
 	if (r)
 		return r;
 	snap_disk_keep_id(d);
-	r = snap_move_begin(d, c->store, v->dir, c->progress, &job, c->err) ?: run_job(v, job);
+	r = snap_move_begin(d, c->store, v->dir, c->progress, &job, c->err);
+	if (!r)
+		r = run_job(v, job);
 	e = snap_disk_close(d, r ? NULL : c->err);
-	return r ?: e ?: snap_vm_has_moved(c->store, c->vmx, c->err);
+	if (!r)
+		r = e;
+	if (!r)
+		r = snap_vm_has_moved(c->store, c->vmx, c->err);
+	return r;
 }
 
 static bool collect_file(void *files, unsigned link, const char *path, bool fixed)
@@ -147,9 +159,10 @@ static int copy_branch_disk(struct move *v, const char *source)
 	struct vm_call *c = v->c;
 	struct snap_disk *d = NULL;
 	char path[PATH_MAX];
-	int r = snap_disk_open(c->store, source, SNAP_OPEN_ALONE, &d, c->err)
-			?: snap_disk_files(d, collect_file, files, c->err);
+	int r = snap_disk_open(c->store, source, SNAP_OPEN_ALONE, &d, c->err);
 
+	if (!r)
+		r = snap_disk_files(d, collect_file, files, c->err);
 	for (size_t i = 0; !r && i < json_array_size(files); i++) {
 		const char *file = json_string_value(json_array_get(files, i));
 
@@ -157,7 +170,9 @@ static int copy_branch_disk(struct move *v, const char *source)
 			r = copy_file(file, destination(v, file, path), c->progress, c->err);
 	}
 	(void)snap_disk_close(d, NULL);
-	return r ?: copy_file(source, destination(v, source, path), NULL, c->err);
+	if (r)
+		return r;
+	return copy_file(source, destination(v, source, path), NULL, c->err);
 }
 
 /* The parents of a branch have moved with the same content but new content IDs. */
@@ -177,8 +192,10 @@ static int copy_branches(struct move *v)
 		else if (!r && access(destination(v, source, path), F_OK))
 			r = copy_branch_disk(v, source);
 	}
-	json_object_foreach(v->branches, source, unused)
-		r = r ?: snap_disk_follow_parent(c->store, destination(v, source, path), c->err);
+	json_object_foreach(v->branches, source, unused) {
+		if (!r)
+			r = snap_disk_follow_parent(c->store, destination(v, source, path), c->err);
+	}
 	return r;
 }
 
@@ -275,7 +292,9 @@ static int move_configuration(struct move *v)
 	if (!r && !access(vm_file(vmsd, c->vmx, 0, ".vmsd"), F_OK))
 		r = copy_dictionary(v, vmsd);
 	if (!r)
-		r = copy_dictionary(v, c->vmx) ?: vm_announce_move(c, v->vmx);
+		r = copy_dictionary(v, c->vmx);
+	if (!r)
+		r = vm_announce_move(c, v->vmx);
 	if (!r && v->guard.sv)
 		r = supervisor_call(c, v->guard.sv, "relocate", json_pack("{s:s}", "vmx", v->vmx));
 	else if (!r && unlink(c->vmx))
@@ -311,7 +330,9 @@ static int move_vm(struct move *v)
 		if (v->m->drives[i].kind == HV_DRIVE_DISK && !same_directory(v->m->drives[i].path, v->vmx))
 			r = move_disk(v, &v->m->drives[i]);
 	if (!r)
-		r = copy_branches(v) ?: move_configuration(v);
+		r = copy_branches(v);
+	if (!r)
+		r = move_configuration(v);
 	if (r) {
 		give_up(v);
 		return r;
@@ -328,10 +349,16 @@ static int op_move(struct vm_call *c)
 {
 	json_auto_t *branches = json_object();
 	struct move v = { .c = c, .branches = branches };
-	int r = vm_guard_take(c, &v.guard) ?: hv_machine_load(c->vmx, c->store, &v.m, c->err);
+	int r = vm_guard_take(c, &v.guard);
 
 	if (!r)
-		r = check_names(&v) ?: prepare_destination(&v) ?: move_vm(&v);
+		r = hv_machine_load(c->vmx, c->store, &v.m, c->err);
+	if (!r)
+		r = check_names(&v);
+	if (!r)
+		r = prepare_destination(&v);
+	if (!r)
+		r = move_vm(&v);
 	vm_files_free(&v.files);
 	hv_machine_free(v.m);
 	vm_guard_release(&v.guard);

@@ -162,8 +162,9 @@ static int op_create(struct vm_call *c)
 		return finish(&s, r);
 	s.p.name = js_string(c->args, "name");
 	s.p.description = js_string(c->args, "description");
-	r = prepare_guest(&s, vm_file(state, c->vmx, 0, "-Snapshot0" VMSTATE_SUFFIX))
-		    ?: snap_vm_snapshot(s.vm, &s.p, &id, c->err);
+	r = prepare_guest(&s, vm_file(state, c->vmx, 0, "-Snapshot0" VMSTATE_SUFFIX));
+	if (!r)
+		r = snap_vm_snapshot(s.vm, &s.p, &id, c->err);
 	if (!r)
 		r = save_state_files(c, state, id);
 	if (!r && s.guard.sv)
@@ -194,8 +195,9 @@ static int power_off_for_revert(struct session *s, json_t **options)
 		r = err_set(c->err, ERR_NOT_FOUND, "%s: no snapshot %u; see 'hv snapshot list'", c->vmx, wanted_id(c));
 	snap_vm_close(vm);
 	if (!r)
-		r = ctl_call(s->guard.sv, "status", NULL, -1, NULL, &status, c->err)
-			    ?: supervisor_end(c, s->guard.sv, "kill", NULL, KILL_TIMEOUT_S);
+		r = ctl_call(s->guard.sv, "status", NULL, -1, NULL, &status, c->err);
+	if (!r)
+		r = supervisor_end(c, s->guard.sv, "kill", NULL, KILL_TIMEOUT_S);
 	*options = json_pack("{s:s, s:s*, s:s*}", "vm", c->vmx, "net",
 			     js_string(json_object_get(status, "options"), "net"), "qemu",
 			     js_string(json_object_get(status, "options"), "qemu"));
@@ -211,8 +213,10 @@ static int restore_state(struct vm_call *c, const char *name)
 	DICT_AUTO struct dict *config = NULL;
 	char state[PATH_MAX];
 	const bool has_memory = !access(vm_file(state, c->vmx, wanted_id(c), VMSTATE_SUFFIX), F_OK);
-	int r = hv_dict_read(c->vmx, &config, c->err) ?: copy_firmware_state(c->vmx, wanted_id(c), c->vmx, 0, c->err);
+	int r = hv_dict_read(c->vmx, &config, c->err);
 
+	if (!r)
+		r = copy_firmware_state(c->vmx, wanted_id(c), c->vmx, 0, c->err);
 	if (r)
 		return r;
 	settings_new_genid(settings, config);
@@ -231,18 +235,25 @@ static int revert(struct session *s)
 {
 	struct vm_call *c = s->c;
 	DICT_AUTO struct dict *config = NULL;
-	int r = open_vm(s, true) ?: hv_dict_read(c->vmx, &config, c->err);
-	const char *suspended = r ? "" : dict_get(config, KEY_CHECKPOINT) ?: "";
+	int r = open_vm(s, true);
+	const char *suspended;
 
+	if (!r)
+		r = hv_dict_read(c->vmx, &config, c->err);
+	if (r)
+		return r;
+	suspended = dict_get(config, KEY_CHECKPOINT) ?: "";
 	if (*suspended && !s->live.runs && find_snapshot(s->vm, wanted_id(c))) {
 		snap_vm_close(s->vm);
 		s->vm = NULL;
-		r = config_set(c->store, c->vmx, KEY_CHECKPOINT, NULL, c->err)
-			    ?: snap_vm_open(c->store, c->vmx, SNAP_OPEN_WRITE, &s->vm, c->err);
+		r = config_set(c->store, c->vmx, KEY_CHECKPOINT, NULL, c->err);
+		if (!r)
+			r = snap_vm_open(c->store, c->vmx, SNAP_OPEN_WRITE, &s->vm, c->err);
 	}
 	if (!r)
-		r = snap_vm_revert(s->vm, wanted_id(c), &s->p, c->err)
-			    ?: restore_state(c, dict_get(config, "displayName"));
+		r = snap_vm_revert(s->vm, wanted_id(c), &s->p, c->err);
+	if (!r)
+		r = restore_state(c, dict_get(config, "displayName"));
 	if (!r)
 		remove_suspend_file(c->vmx, suspended);
 	return r;
@@ -254,7 +265,9 @@ static int op_revert(struct vm_call *c)
 	json_auto_t *restart = NULL;
 	int r = s.guard.sv ? power_off_for_revert(&s, &restart) : 0;
 
-	r = finish(&s, r ?: revert(&s));
+	if (!r)
+		r = revert(&s);
+	r = finish(&s, r);
 	if (r || !restart)
 		return r;
 	if (js_is(c->result, "state", "suspended"))
@@ -270,8 +283,10 @@ static int op_rename(struct vm_call *c)
 	int r = name || description ? 0
 				    : err_set(c->err, ERR_INVALID, "nothing to change; give --name or --description");
 
-	r = r ?: snap_vm_open(c->store, c->vmx, SNAP_OPEN_WRITE | SNAP_VM_LATER, &vm, c->err);
-	r = r ?: snap_vm_rename(vm, wanted_id(c), name, description, c->err);
+	if (!r)
+		r = snap_vm_open(c->store, c->vmx, SNAP_OPEN_WRITE | SNAP_VM_LATER, &vm, c->err);
+	if (!r)
+		r = snap_vm_rename(vm, wanted_id(c), name, description, c->err);
 	snap_vm_close(vm);
 	return r;
 }
@@ -284,7 +299,9 @@ static int op_delete(struct vm_call *c)
 	int r = open_vm(&s, false);
 
 	s.p.may_be_gone = js_flag(c->args, "if_there");
-	return finish(&s, r ?: snap_vm_delete(s.vm, wanted_id(c), &s.p, c->err));
+	if (!r)
+		r = snap_vm_delete(s.vm, wanted_id(c), &s.p, c->err);
+	return finish(&s, r);
 }
 
 static int consolidate(struct session *s, bool forgotten)
@@ -304,7 +321,9 @@ static int op_consolidate(struct vm_call *c)
 	struct session s = open_session(c);
 	int r = open_vm(&s, false);
 
-	return finish(&s, r ?: consolidate(&s, !js_flag(c->args, "pending")));
+	if (!r)
+		r = consolidate(&s, !js_flag(c->args, "pending"));
+	return finish(&s, r);
 }
 
 /* Deleting again could remove a snapshot that was taken since, so only what had begun is finished. */
@@ -347,12 +366,12 @@ static int op_delete_all(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "snapshot.create",
 	  .summary = "take a snapshot and print its ID",
-	  .args = VM_ARGS(VM_TARGET, { "name", VM_ARG_TEXT, 0, "NAME", "name of the snapshot" },
-			  { "description", VM_ARG_TEXT, 0, "TEXT", "description of the snapshot" },
-			  { "memory", VM_ARG_FLAG, 0, NULL, "include the memory of the running VM" },
-			  { "no_quiesce", VM_ARG_FLAG, 0, NULL,
-			    "do not freeze the guest's filesystems through the agent" },
-			  WAIT),
+	  .args = VM_ARGS(
+		  VM_TARGET, { "name", VM_ARG_TEXT, 0, "NAME", "name of the snapshot" },
+		  { "description", VM_ARG_TEXT, 0, "TEXT", "description of the snapshot" },
+		  { "memory", VM_ARG_FLAG, 0, NULL, "include the memory of the running VM" },
+		  { "no_quiesce", VM_ARG_FLAG, 0, NULL, "do not freeze the guest's filesystems through the agent" },
+		  WAIT),
 	  .flags = CHANGE,
 	  .lock = VM_LOCK_VM,
 	  .run = op_create,

@@ -36,7 +36,9 @@ int vm_create_directory(struct vm_call *c, const char *parent, const char *name,
 	}
 	hv_lock_release(lock);
 	(void)rmdir(hidden);
-	return r ?: hv_sync_parent(dir, c->err);
+	if (r)
+		return r;
+	return hv_sync_parent(dir, c->err);
 }
 
 static void discard_unfinished(struct vm_call *c, const char *parent)
@@ -75,16 +77,24 @@ int vm_recover_creation(struct vm_call *c)
 	}
 	snap_store_close(c->store);
 	c->store = NULL;
-	return r ?: missing ?: -EINTR;
+	if (!r)
+		r = missing;
+	if (r)
+		return r;
+	return -EINTR;
 }
 
 int vm_check_new_name(struct vm_call *c, const char *name)
 {
 	json_auto_t *vms = host_state_member(c->env, "vms");
+	int r;
 
 	if (json_object_get(vms, name))
 		return err_set(c->err, ERR_EXISTS, "another VM is registered as \"%s\"; choose another name", name);
-	return hv_check_name(name, c->err) ?: inventory_check_name(name, c->err);
+	r = hv_check_name(name, c->err);
+	if (r)
+		return r;
+	return inventory_check_name(name, c->err);
 }
 
 int vm_register_new(struct vm_call *c, const char *vmx, const char *name)

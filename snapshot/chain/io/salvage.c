@@ -50,7 +50,8 @@ static void on_lost_blocks(void *ctx, uint64_t off, uint64_t len)
 		d.file_len = len;
 	}
 	m->reported = true;
-	m->r = m->r ?: damage_report(m->c, d, NULL);
+	if (!m->r)
+		m->r = damage_report(m->c, d, NULL);
 }
 
 static int check_block_map(struct ext *e, const struct ext_check *c, struct err *err)
@@ -69,8 +70,10 @@ static int check_block_map(struct ext *e, const struct ext_check *c, struct err 
 static int check_extent(struct ext *e, const struct ext_check *c, struct err *err)
 {
 	const struct damage all = { .n = e->sectors, .loss = SNAP_LOSS_UNVERIFIED, .why = "metadata is unreadable" };
-	const int r = check_block_map(e, c, err) ?: (e->ops->check ? e->ops->check(e, c, err) : 0);
+	int r = check_block_map(e, c, err);
 
+	if (!r && e->ops->check)
+		r = e->ops->check(e, c, err);
 	return damage_is_cause_of(r) ? damage_report(c, all, err) : r;
 }
 
