@@ -5,7 +5,11 @@ import { readFileSync } from "node:fs";
 import { logIn, main, page, test, URL } from "../tests/system/api/browser-lib.mjs";
 
 const IDLE_S = 120;
-const pgrep = (pid) => execFileSync("sh", ["-c", `pgrep -P ${pid} || true`]).toString().split("\n").filter(Boolean);
+const pgrep = (pid) =>
+  execFileSync("sh", ["-c", `pgrep -P ${pid} || true`])
+    .toString()
+    .split("\n")
+    .filter(Boolean);
 const descendants = (pid) => pgrep(pid).flatMap((child) => [child, ...descendants(child)]);
 
 function cpuSeconds(pid) {
