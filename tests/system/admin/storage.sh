@@ -43,17 +43,17 @@ echo "== twice at once, then add and grow"
 hv storage format "$URL/1" one &
 hv storage format "$URL/1" other && second=0 || second=1
 wait $! && [ $second = 0 ] && fail "both formats have succeeded"
-hv datastore add san "$URL/1" --mountpoint "$T/mnt-san" -o exclusive
-refused 3 'in use by datastore san' hv storage format "$URL/1" again --confirm "$IQN/1"
+hv datastore add array1 "$URL/1" --mountpoint "$T/mnt-array1" -o exclusive
+refused 3 'in use by datastore array1' hv storage format "$URL/1" again --confirm "$IQN/1"
 refused 3 'uses this portal' hv storage forget 127.0.0.1
-refused 1 'extend the LUN' hv datastore grow san
-hv datastore remove san
+refused 1 'extend the LUN' hv datastore grow array1
+hv datastore remove array1
 tgt --op delete --mode logicalunit --tid 1 --lun 1
 truncate -s 2G "$T/lun1.img"
 tgt --op new --mode logicalunit --tid 1 --lun 1 -b "$T/lun1.img"
-hv datastore add san "$URL/1" --mountpoint "$T/mnt-san" -o exclusive
-hv datastore grow san
-hv datastore list --json | jq -e '.datastores[] | select(.name == "san").capacity_bytes > 1500000000'
+hv datastore add array1 "$URL/1" --mountpoint "$T/mnt-array1" -o exclusive
+hv datastore grow array1
+hv datastore list --json | jq -e '.datastores[] | select(.name == "array1").capacity_bytes > 1500000000'
 
 echo "== OVA"
 hv start web
@@ -65,15 +65,15 @@ hv stop --hard web
 hv host reboot
 [ "$(xargs <"$T/systemctl")" = '--no-block poweroff --no-block reboot' ] || fail "systemctl: $(cat "$T/systemctl")"
 hv ova export web "$MNT/web.ova"
-refused 1 'another VM' hv ova import "$MNT/web.ova" web san
+refused 1 'another VM' hv ova import "$MNT/web.ova" web array1
 head -c 3000 "$MNT/web.ova" >"$MNT/cut.ova"
-status 1 hv ova import "$MNT/cut.ova" imported san
-[ -z "$(find "$T/mnt-san" -name '*imported*')" ] || fail "a failed import has left files"
-hv ova import "$MNT/web.ova" imported san
+status 1 hv ova import "$MNT/cut.ova" imported array1
+[ -z "$(find "$T/mnt-array1" -name '*imported*')" ] || fail "a failed import has left files"
+hv ova import "$MNT/web.ova" imported array1
 hv start imported
 counts imported B
 hv stop --hard imported
-hv datastore remove san
+hv datastore remove array1
 hv storage list --json | cat - "$T/hostd.log" "$T"/state/*.log >"$T/shown"
 ! grep -a chap-secret "$T/shown" || fail "the CHAP secret is shown"
 
