@@ -180,7 +180,7 @@ function Stored({ inventory, name }: { inventory: Inventory; name?: string }) {
   const [filter, setFilter] = useState("");
   return (
     <Card
-      title={name ? `Backups of ${name}` : "The newest backup of each VM"}
+      title={name ? `Backups of ${query.data?.backups[0]?.name ?? name}` : "The newest backup of each VM"}
       actions={
         name ? <a href={link("backups", "Restore")}>All VMs</a> : <Search label="Filter backups" change={setFilter} />
       }

@@ -18,6 +18,7 @@ export interface Backup {
   damaged?: boolean;
   verified_time?: number;
   left_out?: string[];
+  uid?: string;
 }
 interface GuestFile {
   name: string;
@@ -88,7 +89,7 @@ export function BackupTable({
       empty="No backups."
       order={{ VM: (b) => b.name, Time: (b) => b.time }}
       columns={{
-        ...(overview && { VM: (b: Backup) => <a href={link("backups", "Restore", b.name)}>{b.name}</a> }),
+        ...(overview && { VM: (b: Backup) => <a href={link("backups", "Restore", b.uid ?? b.name)}>{b.name}</a> }),
         Time: (b) => time(b.time),
         Job: (b) => b.job,
         ...(!overview && {
