@@ -1,4 +1,4 @@
 #!/bin/sh
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Random operations and faults on a cluster of four hosts, checked against the invariants M1 to M7.
+# Random operations and faults on a cluster, checked against the invariants M1 to M7.
 exec python3 -B "$(dirname "$0")/cluster/main.py"

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The faults.  Each is a generator that causes its fault, yields whether the VMs on "ds" are spared, and heals it."""
+import os
+
 from lab import Violation
 
 FAULTS = {}
@@ -78,6 +80,19 @@ def datastore_full(lab, rnd, host):
     outcome = lab.run(host, "sh", "-c", "rm -f /run/ds2/filler*")
     if not outcome.ok:
         raise Violation("M7", f"cannot free the datastore: {outcome.error}")
+
+
+@fault
+def system_disk_full(lab, rnd, host):
+    filler = f"{lab.dir}/host{host}/filler"
+    lab.run(host, "dd", "if=/dev/zero", f"of={filler}", "bs=64k")
+    if os.statvfs(filler).f_bavail > 16:
+        raise Violation("lab", f"cannot fill the system disk of host{host}")
+    name = f"full{rnd.getrandbits(32)}"
+    if lab.hv(rnd.choice(lab.hosts), "token", "create", name).ok:
+        lab.wait("M2", f"host{host} does not follow the cluster", lambda: name in lab.hv(host, "token", "list").output)
+    yield True
+    os.unlink(filler)
 
 
 @fault

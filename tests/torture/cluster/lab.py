@@ -96,6 +96,13 @@ class Lab:
             reply.status, reply.error = 3 if error["class"] in ("BUSY", "REFUSED") else 1, error["desc"]
         return reply
 
+    def wait(self, invariant, complaint, condition):
+        deadline = time.monotonic() + COMMAND_LIMIT
+        while not condition():
+            if time.monotonic() > deadline:
+                raise Violation(invariant, complaint)
+            time.sleep(0.3)
+
     def must(self, host, *args):
         outcome = self.hv(host, *args)
         if not outcome.ok:

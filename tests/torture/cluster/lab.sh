@@ -1,8 +1,8 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # usage: lab.sh HOSTS   (as root, in the build directory)
-# A cluster with the image datastore "ds" and the iSCSI datastore "ds2".  Runs each line of the standard input as a shell
-# command, and answers with the lab's directory and each host's number and init process.
+# A cluster with the image datastore "ds" and the iSCSI datastore "ds2".  Runs each line of the standard input as a
+# shell command, and answers with the lab's directory and each host's number and init process.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/../../system/cluster/lib.sh"
 exec {answers}>&1 1>&2
@@ -17,6 +17,12 @@ prepare_host()
 }
 
 HOSTS=$1
+# The system disks are small enough to fill, and outlast a power loss.
+lab_ended() { umount -l "$LAB"/host*/; }
+for n in $(seq "$HOSTS"); do
+	mkdir "$LAB/host$n"
+	mount -t tmpfs -o size=32M,mode=755 system "$LAB/host$n"
+done
 lab_cluster "$HOSTS"
 iscsi_datastore
 vmfs format --size 2G -L spare "$LAB/spare.img" >/dev/null

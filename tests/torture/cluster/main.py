@@ -8,11 +8,13 @@ import time
 import traceback
 
 from checker import APART, VM, Checker
-from faults import FAULTS
+from faults import FAULTS, some_vm
 from lab import Lab, Violation
-from operations import OPERATIONS, Client
+from operations import OPERATIONS, STAMP_OFFSET, Client, copy_and_recreate
 
 CLIENTS = 3
+# These faults must last until the other hosts notice them.
+TOUR_SECONDS = {"partition": 8, "daemon_stopped": 8, "datastore_lost_on_one": 20, "datastore_lost_on_all": 8}
 SETTLE_SECONDS = 240
 BYSTANDER_DEADLINE = 60
 
@@ -22,9 +24,9 @@ def setting(name, default):
 
 
 class Round:
-    def __init__(self, lab, seed):
+    def __init__(self, lab, seed, letters):
         self.lab, self.seed = lab, seed
-        self.vms = [VM(letter, "ds2" if i % 3 == 2 else "ds", i < 9) for i, letter in enumerate("abcdefghijkl")]
+        self.vms = [VM(letter, "ds2" if i % 3 == 2 else "ds", i < 9) for i, letter in enumerate(letters)]
         self.bystander = VM("z", "ds", False)
         self.bystander.wanted = None
         self.checker = Checker(lab, self.vms + [self.bystander])
@@ -35,7 +37,7 @@ class Round:
         lab = self.lab
         with open(f"{lab.dir}/guest.img", "r+b") as image:
             image.truncate(1 << 20)
-            image.seek(440)
+            image.seek(STAMP_OFFSET)
             image.write(vm.letter.encode())
         lab.must(1, "create", vm.name, "-d", vm.datastore, "-m", "16" if vm is self.bystander else "128",
                  "-i", f"{lab.dir}/guest.img", "--disk-bus", "ide", "--register")
@@ -86,18 +88,21 @@ class Round:
                 raise Violation("M4", f"hv {' '.join(args)} took {outcome.seconds:.0f} s: {outcome.error}", "z")
 
     def break_something(self, rnd):
-        lab = self.lab
-        name, host = rnd.choice(setting("TORTURE_KINDS", " ".join(FAULTS)).split()), rnd.choice(lab.hosts)
+        name, host = rnd.choice(setting("TORTURE_KINDS", " ".join(FAULTS)).split()), rnd.choice(self.lab.hosts)
         seconds = rnd.choice([2, 10, 20, 30])
+        self.inject(rnd, name, host, lambda: self.ending.wait(seconds / 2))
+
+    def inject(self, rnd, name, host, pause):
+        lab = self.lab
         lab.note(f"fault: {name}, host{host}")
         lab.fault = name
         self.checker.read_guests()
         steps = FAULTS[name](lab, rnd, host)
         spared = next(steps)
-        self.ending.wait(seconds / 2)
+        pause()
         if spared:
             self.check_bystander(rnd.choice(lab.healthy()))
-        self.ending.wait(seconds / 2)
+        pause()
         next(steps, None)
         lab.note("fault: healed")
         lab.do("settle_datastores")
@@ -112,13 +117,43 @@ class Round:
         for vm in self.vms:
             self.checker.check_promises(vm)
 
-    def run(self, seconds):
-        self.set_up()
-        guests = self.repeat("guests", lambda rnd: self.checker.read_guests(), self.ended, 0.15)
+    def await_guest(self, vm, complaint, condition):
+        """Waits for a write whose boot and host meet the condition."""
+        def has_written():
+            with self.checker.mutex:
+                return self.failures or any(condition(*origin) for origin in vm.steps.values())
+        self.lab.wait("M5", f"{vm.name} {complaint}", has_written)
+
+    def tour(self):
+        """A copy, a migration and an HA restart that must succeed, then each other fault under random operations."""
+        lab, vm, rnd = self.lab, self.vms[0], random.Random(self.seed)
+        if not copy_and_recreate(Client(lab, self.checker, rnd, vm)):
+            raise Violation("M2", "copying and re-creating a VM has failed without a fault", vm.letter)
+        self.await_guest(vm, "does not run", lambda boot, host: True)
+        lab.must(1, "migrate", vm.name, "host3")
+        self.await_guest(vm, "does not continue after its migration", lambda boot, host: (boot, host) == (1, 3))
+        self.inject(rnd, "power_loss", 3, lambda: self.await_guest(vm, "is not restarted", lambda boot, host: boot > 1))
+        threads = [self.repeat("client", self.operate, self.ending, 3),
+                   self.repeat("queries", self.checker.query, self.ending, 2)]
+        # The faults of a whole host come last, so that the others find running VMs.
+        for name in reversed(FAULTS):
+            if name != "power_loss" and not self.ending.is_set():
+                busy = [host for host in lab.hosts if some_vm(lab, rnd, host)]
+                seconds = TOUR_SECONDS.get(name, 1)
+                self.inject(rnd, name, rnd.choice(busy or lab.hosts), lambda: self.ending.wait(seconds / 2))
+        return threads
+
+    def storm(self, seconds):
         threads = [self.repeat(f"client {n}", self.operate, self.ending, 1) for n in range(CLIENTS)]
         threads += [self.repeat("queries", self.checker.query, self.ending, 0.5),
                     self.repeat("faults", self.break_something, self.ending, 4)]
         self.ending.wait(seconds)
+        return threads
+
+    def run(self, seconds):
+        self.set_up()
+        guests = self.repeat("guests", lambda rnd: self.checker.read_guests(), self.ended, 0.15)
+        threads = self.storm(seconds) if seconds else self.tour()
         self.ending.set()
         while not self.failures and any(thread.is_alive() for thread in threads):
             time.sleep(0.2)
@@ -145,8 +180,9 @@ def print_history(lab, subject):
 
 
 def run_seed(seed, seconds):
-    lab = Lab(int(setting("TORTURE_HOSTS", 4)))
-    test = Round(lab, seed)
+    """With 0 seconds, runs the tour."""
+    lab = Lab(int(setting("TORTURE_HOSTS", 4)) if seconds else 3)
+    test = Round(lab, seed, "abcdefghijkl" if seconds else "abcd")
     try:
         test.run(seconds)
         commands = [text for _, _, text in lab.history if ": status " in text]
@@ -173,7 +209,7 @@ def run_seed(seed, seconds):
 
 def main():
     slow = bool(setting("SLOW", ""))
-    first, seconds = int(setting("SEED", 1)), int(setting("TORTURE_SECONDS", 300 if slow else 30))
+    first, seconds = int(setting("SEED", 1)), int(setting("TORTURE_SECONDS", 300 if slow else 0))
     return all(run_seed(seed, seconds) for seed in range(first, first + int(setting("SEEDS", 3 if slow else 1))))
 
 

@@ -1,12 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The random operations.  Each has one VM to itself, and records what its commands have promised about it."""
+import glob
 import itertools
+import os
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 from lab import Violation
 
 serial = itertools.count(1)
 OPERATIONS = []
+STAMP_OFFSET = 440  # where a disk has the name of its VM
 
 
 def operation(weight):
@@ -142,12 +146,73 @@ def backup(c):
                                                     f"{c.lab.dir}/backup-{c.vm.letter}"))
 
 
+def check_stamp(c, backup, stamp):
+    """Reads the backup outside the hosts.  Returns whether it could: another run may be pruning the set."""
+    directory, number = backup.rsplit("/", 1)
+    raw = f"{c.lab.dir}/backup{next(serial)}.raw"
+    disks = glob.glob(f"{c.lab.dir}/jobs/{directory}/B{int(number):04}-ide0-0.vmdk")
+    if subprocess.run(["tools/vdisk", "convert", "--as", "raw", *disks, raw], capture_output=True).returncode:
+        return False
+    with open(raw, "rb") as disk:
+        found = os.pread(disk.fileno(), len(stamp), STAMP_OFFSET)
+    os.unlink(raw)
+    if found != stamp.encode():
+        raise Violation("M2", f"{backup} should hold the disk of {stamp}, but has {found}", c.vm.letter)
+    return True
+
+
+@operation(2)
+def copy_and_recreate(c):
+    """A VM, a copy of its directory and a successor with its name each have an ID and backups of their own.
+
+    Returns whether no fault has cut that short."""
+    name = f"twin{next(serial)}"
+    copy, stamps, owners = f"{name}-copy", {}, {}
+
+    def shell(command):
+        return c.log(command, lambda host: c.lab.run(host, "sh", "-ec", command)).ok
+
+    def stamp(vm):
+        stamps[vm] = f"{vm}:{next(serial)}."
+        return shell(f"printf {stamps[vm]} | dd of=/run/ds/{vm}/{name}-flat.vmdk bs=64 seek={STAMP_OFFSET} "
+                     "oflag=seek_bytes conv=notrunc,nocreat,fsync status=none")
+
+    def published(*args):
+        outcome = c.hv(*args)
+        return outcome.ok and "do not have this change" not in outcome.output
+
+    def create():
+        return published("create", name, "-d", "ds", "-m", "16", "-i", f"{c.lab.dir}/guest.img", "--disk-bus", "ide",
+                         "--register") and stamp(name)
+
+    def duplicate():
+        return shell(f"cp -r /run/ds/{name} /run/ds/{copy}; sync /run/ds/{copy}/*") and stamp(copy) and \
+            published("register", f"/run/ds/{copy}/{name}.vmx", "--name", copy)
+
+    def back_up():
+        outcome = c.hv("backup", "run", "manual", name, copy)
+        for vm, result in zip((name, copy), outcome.json["backups"] if outcome.ok else []):
+            if not check_stamp(c, result["backup"], stamps[vm]):
+                raise Violation("M2", f"{result['backup']} was completed, but cannot be read", c.vm.letter)
+            for key in result["uid"], os.path.dirname(result["backup"]):
+                if owners.setdefault(key, stamps[vm]) != stamps[vm]:
+                    raise Violation("M2", f"{stamps[vm]} and {owners[key]} share {key}", c.vm.letter)
+        return outcome.ok
+
+    steps = create, duplicate, back_up, lambda: published("delete", "--yes", name), create, back_up
+    complete = all(step() for step in steps)
+    for vm in name, copy:
+        c.hv("delete", "--yes", vm)
+    return complete
+
+
 @operation(2)
 def backup_and_restore(c):
     outcome = c.either(("backup", "run", "manual", c.name), "backup.run", name="manual", vms=[c.name])
     if not outcome.ok:
         return
     c.vm.backup = outcome.json["backups"][0]["backup"]
+    check_stamp(c, c.vm.backup, c.vm.letter)
     restored = c.hv("backup", "restore", c.vm.backup, "--name", f"restored{next(serial)}", "--dir", "ds")
     if "damaged" in restored.error:
         raise Violation("M2", f"{c.vm.backup} was completed, but is damaged", c.vm.letter)
