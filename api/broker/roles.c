@@ -12,11 +12,17 @@ int require_admin(struct channel *c)
 		       js_string(c->identity, "role"));
 }
 
-static bool is_granted(const struct channel *c, const char *vm)
+/* A VM that only another host knows is asked for by the ID that was granted, since its name may have passed on. */
+static bool admit_vm(const struct channel *c, json_t *args)
 {
 	json_auto_t *state = host_state_current(hostd_env(c->h));
-	const char *name = vm_name_of_uid(json_object_get(state, "vms"), vm);
+	const char *vm = js_string(args, "vm") ?: "", *name = vm_registered_name(json_object_get(state, "vms"), vm),
+		   *granted;
+	json_t *uids = json_object_get(c->identity, "vm_uids"), *uid;
 
+	json_object_foreach(name ? NULL : uids, granted, uid)
+		if (strcmp(granted, vm) == 0 || js_is(uids, granted, vm))
+			return json_object_set_new(args, "vm", json_copy(uid)) == 0;
 	return string_index(json_object_get(c->identity, "vms"), name ?: vm) >= 0;
 }
 
@@ -31,7 +37,7 @@ static int check_operator(struct channel *c, const struct vm_op *op, json_t *arg
 	for (size_t i = 0; i < ARRAY_LEN(refused); i++)
 		if (json_object_get(args, refused[i]))
 			return require_admin(c);
-	if (vm_arg_named(op, "vm") && !is_granted(c, js_string(args, "vm")))
+	if (vm_arg_named(op, "vm") && !admit_vm(c, args))
 		return err_set(&c->err, ERR_NOT_PERMITTED,
 			       "your account has no access to this VM; ask an administrator");
 	/* The VMs of the account can change between two calls. */

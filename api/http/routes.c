@@ -184,6 +184,14 @@ void route_request(struct request *q)
 		reply_error(q, 0);
 }
 
+/* Only the broker can tell which VM has an ID. */
+static bool may_open_console(struct client *c, const char *vm)
+{
+	if (js_is(c->identity, "role", "operator") && vm_uid_is_valid(vm))
+		return client_call(c, "status", json_pack("{s:s}", "vm", vm), NULL) == 0;
+	return js_is(c->identity, "role", "admin") || string_index(json_object_get(c->identity, "vms"), vm) >= 0;
+}
+
 unsigned route_check_upgrade(struct request *q)
 {
 	/* A page of any site may use a ticket that it was given. */
@@ -198,8 +206,5 @@ unsigned route_check_upgrade(struct request *q)
 		return 403;
 	if (resume_session(q))
 		return 401;
-	return js_is(q->client->identity, "role", "admin") ||
-			       string_index(json_object_get(q->client->identity, "vms"), js_string(q->query, "vm")) >= 0
-		       ? 0
-		       : 403;
+	return may_open_console(q->client, js_string(q->query, "vm")) ? 0 : 403;
 }

@@ -71,10 +71,11 @@ static json_t *granted_vms(const struct vm_env *env, const json_t *entry)
 /* Clients see their identity, so it has a stamp in place of the hash. */
 static json_t *identity_of(const struct vm_env *env, const char *section, const json_t *entry)
 {
-	return json_pack("{s:s+, s:s, s:o*, s:{s:s, s:s, s:I}}", "user",
+	return json_pack("{s:s+, s:s, s:o*, s:o*, s:{s:s, s:s, s:I}}", "user",
 			 strcmp(section, TOKENS_SECTION) == 0 ? "token:" : "", js_string(entry, "name"), "role",
-			 js_string(entry, "role"), "vms", granted_vms(env, entry), "account", "section", section,
-			 "name", js_string(entry, "name"), "stamp", (json_int_t)js_number(entry, "stamp"));
+			 js_string(entry, "role"), "vms", granted_vms(env, entry), "vm_uids",
+			 json_deep_copy(json_object_get(entry, "vm_uids")), "account", "section", section, "name",
+			 js_string(entry, "name"), "stamp", (json_int_t)js_number(entry, "stamp"));
 }
 
 json_t *users_log_in(const struct vm_env *env, const char *name, const char *password)
@@ -109,6 +110,7 @@ bool users_refresh(const struct vm_env *env, json_t *identity)
 	if (!account || !entry || has_expired(entry) || js_number(entry, "stamp") != js_number(account, "stamp"))
 		return !account;
 	json_object_del(identity, "vms");
+	json_object_del(identity, "vm_uids");
 	json_object_update_new(identity, identity_of(env, js_string(account, "section"), entry));
 	return true;
 }

@@ -74,6 +74,9 @@ class Accounts(Case):
             self.expect(200, call(operator, name, vm="web"))
         for status, url in ((101, "/api/screen?vm=web"), (403, "/api/screen?vm=private")):
             self.expect(status, request("GET", url, UPGRADE | operator))
+        for vm in call(self.admin, "backup.status").json["vms"]:
+            reply = request("GET", "/api/screen?vm=" + vm["uid"], UPGRADE | operator)
+            self.expect(101 if vm["name"] == "web" else 403, reply)
         for url in ("/folder/web/web.vmx?dsName=ds", "/api/download/host.bundle", "/metrics"):
             self.expect(403, request("GET", url, operator))
 

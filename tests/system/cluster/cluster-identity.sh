@@ -45,6 +45,7 @@ echo 'long enough' | on 1 hv user add admin --role admin --password-file -
 on 1 hv drs rule add near run-on "$db" "$far" --hosts host2 --soft
 for vm in db far; do on 1 hv ha enable $vm; done
 for vm in "$db" own; do answers 200 1 olga status "$vm"; done
+answers 200 2 olga status own
 answers 403 1 olga status "$web"
 stop_hostd 2
 on 2 hv delete -y db
@@ -57,6 +58,7 @@ expect 1 '[.vms[].vm] == ["far"]' ha status
 on 1 hv delete -y own
 create 1 own "$LAB"
 for vm in db own; do answers 403 1 olga status $vm; done
+answers 404 2 olga status own
 
 step "a VM on the other host's own datastore"
 on 1 hv backup job add job "$LAB/nas" --all --schedule manual
