@@ -23,7 +23,9 @@ int backup_locate(struct vm_call *c, char dir[PATH_MAX], uint32_t *id)
 	    !hv_parse_u64(number, 1, UINT32_MAX, &n))
 		return err_set(c->err, ERR_INVALID,
 			       "\"%s\" is not a backup: expected JOB/SET/NUMBER; see 'hv backup list'", text);
-	r = backup_job_find(c, job_name, &job) ?: backup_target_open(c->env, job, parent, c->err);
+	r = backup_job_find(c, job_name, &job);
+	if (!r)
+		r = backup_target_open(c->env, job, parent, c->err);
 	if (r)
 		return r;
 	*id = (uint32_t)n;
@@ -154,10 +156,10 @@ static int op_verify(struct vm_call *c)
 	uint64_t problems = 0;
 	char dir[PATH_MAX];
 	uint32_t id = 0;
-	const int r =
-		backup_locate(c, dir, &id)
-			?: snap_backup_verify(c->store, dir, id, c->progress, keep_first, &first, &problems, c->err);
+	int r = backup_locate(c, dir, &id);
 
+	if (!r)
+		r = snap_backup_verify(c->store, dir, id, c->progress, keep_first, &first, &problems, c->err);
 	return r || !problems ? r : err_set(c->err, ERR_CORRUPT, "%s; the next backup is a full one", first.msg);
 }
 
@@ -212,10 +214,10 @@ static int restore_original(struct vm_call *c, const json_t *vms, const struct b
 		r = vm_run_anywhere(c, "restore.replace", json_incref(args), &result);
 		vm_merge_result(c, result);
 	} else if (json_object_get(vms, name)) {
-		r = err_set(
-			c->err, ERR_EXISTS,
-			"another VM is registered as \"%s\", and this backup is not of it; rename that VM, or restore under a new name",
-			name);
+		r = err_set(c->err, ERR_EXISTS,
+			    "another VM is registered as \"%s\", and this backup is not of it; "
+			    "rename that VM, or restore under a new name",
+			    name);
 	} else {
 		if (*set->owner)
 			js_str(args, "uid", set->owner);
@@ -256,8 +258,8 @@ static const struct vm_op operations[] = {
 			  { "job", VM_ARG_TEXT, 0, "JOB", "only those of this job" },
 			  { "latest", VM_ARG_FLAG, 0, NULL, "only the newest of each VM, without details" }),
 	  .flags = VM_OP_API,
-	  .output =
-		  "backups: BACKUP=backup VM=name TIME (UTC)=time SIZE=bytes FULL=full VERIFIED (UTC)=verified_time DAMAGED=damaged WITHOUT=left_out",
+	  .output = "backups: BACKUP=backup VM=name TIME (UTC)=time SIZE=bytes FULL=full VERIFIED "
+		    "(UTC)=verified_time DAMAGED=damaged WITHOUT=left_out",
 	  .run = op_list },
 	{ .name = "backup.verify",
 	  .summary = "read a backup and compare it with its checksums",

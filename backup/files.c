@@ -28,15 +28,17 @@ static int start_helper(struct vm_call *c, struct view *v)
 		program ?: "", v->dir, plugin, prefix, hv_kvm_probe(&(struct err){ 0 }) ? "tcg" : "kvm", NULL
 	};
 	uint32_t id = 0;
-	const int r = backup_locate(c, set, &id);
+	int r = backup_locate(c, set, &id);
 
 	if (r)
 		return r;
 	path_format(v->dir, "%s/%016llx", path_format(views, "%s/files", c->env->control_dirs[0]),
 		    vm_path_hash(path_format(prefix, "%s/B%04u", set, id)));
 	plugin_find("lunette-chain", plugin, sizeof(plugin));
-	return vm_make_private_dir(views, c->err)
-		       ?: proc_capture(argv, &(struct proc_limits){ .timeout_s = START_TIMEOUT_S }, NULL, c->err);
+	r = vm_make_private_dir(views, c->err);
+	if (r)
+		return r;
+	return proc_capture(argv, &(struct proc_limits){ .timeout_s = START_TIMEOUT_S }, NULL, c->err);
 }
 
 /* The first component names a filesystem.  Symbolic links are resolved inside that, as the guest's root would. */

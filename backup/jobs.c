@@ -146,12 +146,18 @@ static int op_store(struct vm_call *c)
 		json_object_set_new(changes, "vms", json_pack("[s]", "*"));
 	json_object_del(changes, "all");
 	json_object_del(changes, "local");
-	r = vm_shared_check_name(c, "backup job") ?: check_names(c) ?: store_job(c, trial);
+	r = vm_shared_check_name(c, "backup job");
+	if (!r)
+		r = check_names(c);
+	if (!r)
+		r = store_job(c, trial);
 	if (!r && json_object_size(changes) == 1)
 		r = err_set(c->err, ERR_INVALID, "no setting was given; see 'hv backup job set --help'");
 	if (!r && js_string(changes, "target"))
 		r = backup_target_prepare(c, changes);
-	return r ?: vm_shared_edit(c, BACKUP_SECTION, store_job);
+	if (r)
+		return r;
+	return vm_shared_edit(c, BACKUP_SECTION, store_job);
 }
 
 static int op_remove(struct vm_call *c)
@@ -235,8 +241,8 @@ static const struct vm_op operations[] = {
 	{ .name = "backup.job.list",
 	  .summary = "list the backup jobs with their last results",
 	  .flags = VM_OP_API,
-	  .output =
-		  "jobs: NAME=name SCHEDULE=schedule VMS=selected STATE=state LAST GOOD (UTC)=last_good_time NEXT (UTC)=next_time TARGET=target ERROR=error",
+	  .output = "jobs: NAME=name SCHEDULE=schedule VMS=selected STATE=state LAST GOOD (UTC)=last_good_time "
+		    "NEXT (UTC)=next_time TARGET=target ERROR=error",
 	  .run = op_list },
 };
 VM_REGISTER(operations)

@@ -39,9 +39,12 @@ enum backup_need backup_run_need(const json_t *job, const json_t *state)
 int backup_run_lock(const struct vm_env *env, const json_t *job, struct hv_lock **lock, struct err *err)
 {
 	char dir[PATH_MAX], path[PATH_MAX];
-	int r = backup_target_open(env, job, dir, err) ?: vm_make_private_dir(dir, err);
+	int r = backup_target_open(env, job, dir, err);
 
-	r = r ?: hv_lock_take(path_format(path, "%s/.run", dir), lock, err);
+	if (!r)
+		r = vm_make_private_dir(dir, err);
+	if (!r)
+		r = hv_lock_take(path_format(path, "%s/.run", dir), lock, err);
 	return r == -EBUSY
 		       ? err_set(err, ERR_BUSY, "the backup job \"%s\" is already running; see 'hv backup job list'",
 				 js_string(job, "name"))
@@ -155,7 +158,9 @@ static int back_up(struct run *run, const char *name)
 	size_t i;
 	int r = report(run, "start", 0, 0, "") ? 0 : err_set(&err, ERR_INTERRUPTED, "cancelled");
 
-	r = r ?: hostd_call(hostd_of(c), "backup", "backup.vm", args, &(struct progress){ report, run }, &result, &err);
+	if (!r)
+		r = hostd_call(hostd_of(c), "backup", "backup.vm", args, &(struct progress){ report, run }, &result,
+			       &err);
 	if (!r && !js_string(result, "uid"))
 		r = check_unidentified(run, result, uid, &err);
 	if (r && !report(run, "end", 0, 0, ""))

@@ -129,7 +129,8 @@ static void report_usual_set(const struct search *s)
 	} else {
 		if (!other && js_number(set.description, "id"))
 			vm_warn(c,
-				"%s is kept, because it is of a VM that is not registered; delete it when you no longer need it",
+				"%s is kept, because it is of a VM that is not registered; "
+				"delete it when you no longer need it",
 				dir);
 		return;
 	}

@@ -45,10 +45,10 @@ static int check_mounted(struct vm_call *c, const char *target)
 	if (*mounted || js_flag(c->args, "local"))
 		return 0;
 	if (is_at_or_below(target, "/mnt") || is_at_or_below(target, "/media") || is_at_or_below(target, "/vmfs"))
-		return err_set(
-			c->err, ERR_REFUSED,
-			"cannot back up to %s: no filesystem is mounted there; mount one; to use the system disk, give --local",
-			target);
+		return err_set(c->err, ERR_REFUSED,
+			       "cannot back up to %s: no filesystem is mounted there; mount one; "
+			       "to use the system disk, give --local",
+			       target);
 	vm_warn(c, "%s is on the host's system disk, which the backups can fill", target);
 	return 0;
 }
@@ -68,7 +68,9 @@ static int mark(const char *target, json_t **marker, struct err *err)
 
 	if (r != -ENOENT)
 		return r;
-	r = hv_lock_take(path_format(path, "%s/" MARKER, target), &lock, err) ?: read_marker(target, marker, err);
+	r = hv_lock_take(path_format(path, "%s/" MARKER, target), &lock, err);
+	if (!r)
+		r = read_marker(target, marker, err);
 	if (r != -ENOENT || (r = hv_new_identity(uuid, mac, err)) != 0)
 		return r;
 	*marker = json_pack("{s:i, s:s}", "version", BACKUP_VERSION, "id", uuid);
@@ -81,11 +83,17 @@ static int resolve(struct vm_call *c, const char *given, char target[PATH_MAX])
 	int r = vm_datastore_require(c->env, given, c->err);
 
 	if (!r && *given == '/' && path_resolve_existing(given, target)) {
-		r = check_mounted(c, target) ?: hostd_check_writable(hostd_of(c), target, c->err);
+		r = check_mounted(c, target);
+		if (!r)
+			r = hostd_check_writable(hostd_of(c), target, c->err);
 		if (!r && mkdir(target, 0700) && errno != EEXIST)
 			r = err_sys(c->err, errno, "cannot create %s", target);
 	}
-	return r ?: vm_resolve_dir(c, given, target) ?: hostd_check_writable(hostd_of(c), target, c->err);
+	if (!r)
+		r = vm_resolve_dir(c, given, target);
+	if (!r)
+		r = hostd_check_writable(hostd_of(c), target, c->err);
+	return r;
 }
 
 static void ask_other_hosts(struct vm_call *c, json_t *job)
@@ -104,8 +112,10 @@ int backup_target_prepare(struct vm_call *c, json_t *job)
 {
 	json_auto_t *marker = NULL;
 	char target[PATH_MAX];
-	const int r = resolve(c, js_string(job, "target"), target) ?: mark(target, &marker, c->err);
+	int r = resolve(c, js_string(job, "target"), target);
 
+	if (!r)
+		r = mark(target, &marker, c->err);
 	if (r)
 		return r;
 	js_str(job, "target", target);
@@ -118,13 +128,17 @@ int backup_target_open(const struct vm_env *env, const json_t *job, char dir[PAT
 {
 	const char *target = js_string(job, "target") ?: "";
 	json_auto_t *marker = NULL;
-	int r = vm_datastore_require(env, target, err) ?: vm_job_needs_datastore(target, err) ?: read_marker(target, &marker, err);
+	int r = vm_datastore_require(env, target, err);
 
+	if (!r)
+		r = vm_job_needs_datastore(target, err);
+	if (!r)
+		r = read_marker(target, &marker, err);
 	if (r == -ENOENT || (!r && !js_is(job, "target_id", js_string(marker, "id") ?: "")))
-		r = err_set(
-			err, ERR_GONE,
-			"the backup target %s is not mounted on this host, or holds other storage; mount it, or set the job's target again",
-			target);
+		r = err_set(err, ERR_GONE,
+			    "the backup target %s is not mounted on this host, or holds other storage; "
+			    "mount it, or set the job's target again",
+			    target);
 	path_format(dir, "%s/%s", target, js_string(job, "name"));
 	return r;
 }

@@ -32,9 +32,9 @@ int member_require(bool quorum, json_t **member, struct err *err)
 		return err_set(err, ERR_REFUSED,
 			       "this host is not in a cluster; see 'hv cluster create' and 'hv cluster join'");
 	if (quorum && !cluster_state.quorate && json_object_size(config_part(*member, "hosts")) > 1)
-		return err_set(
-			err, ERR_REFUSED,
-			"this host has no quorum; use a host of the majority, or remove failed hosts with 'hv cluster remove'");
+		return err_set(err, ERR_REFUSED,
+			       "this host has no quorum; use a host of the majority, "
+			       "or remove failed hosts with 'hv cluster remove'");
 	return 0;
 }
 
@@ -188,9 +188,11 @@ static int adopt(json_t *config, struct err *err)
 		json_object_set(member, "config", config);
 		json_object_set(member, "dir", json_object_get(config, "directory"));
 		now = json_object_get(hosts, js_string(member, "host"));
-		if (js_number(now, "id") == js_number(self, "id"))
-			r = member_set(member, err) ?: json_equal(now, self) ? 0 : peer_listen(now, true, err);
-		else
+		if (js_number(now, "id") == js_number(self, "id")) {
+			r = member_set(member, err);
+			if (!r && !json_equal(now, self))
+				r = peer_listen(now, true, err);
+		} else
 			member_clear(json_object_size(hosts) == 0);
 	}
 	pthread_mutex_unlock(&member_mutex);
@@ -239,11 +241,14 @@ static int restore(const char *path, json_t **config, struct err *err)
 
 static int lock_config(const json_t *member, const struct progress *progress, struct hv_lock **lock, struct err *err)
 {
-	const int r = cluster_lock(member, "config", progress, lock, err);
+	int r = cluster_lock(member, "config", progress, lock, err);
 
-	return r == -ENOENT ? vm_make_private_dir(js_string(member, "dir"), err)
-				      ?: cluster_lock(member, "config", progress, lock, err)
-			    : r;
+	if (r != -ENOENT)
+		return r;
+	r = vm_make_private_dir(js_string(member, "dir"), err);
+	if (r)
+		return r;
+	return cluster_lock(member, "config", progress, lock, err);
 }
 
 int config_open(const json_t *member, const struct progress *progress, struct hv_lock **lock, json_t **config,
@@ -267,9 +272,12 @@ int config_open(const json_t *member, const struct progress *progress, struct hv
 		json_decref(*config);
 		*config = json_deep_copy(json_object_get(member, "config"));
 	}
-	if (js_string(*config, "directory") && !js_is(*config, "directory", js_string(member, "dir")))
-		return adopt(*config, err)
-			       ?: err_set(err, ERR_BUSY, "the cluster's directory has just moved; try again");
+	if (js_string(*config, "directory") && !js_is(*config, "directory", js_string(member, "dir"))) {
+		r = adopt(*config, err);
+		if (r)
+			return r;
+		return err_set(err, ERR_BUSY, "the cluster's directory has just moved; try again");
+	}
 	json_object_del(*config, "restored");
 	complete_uids(*config);
 	/* The file may have been restored from a backup. */
@@ -290,8 +298,13 @@ static int edit_locked(struct vm_call *c, const json_t *member, int (*edit)(stru
 {
 	LOCK_AUTO struct hv_lock *lock = NULL;
 	char path[PATH_MAX];
+	int r = config_open(member, c->progress, &lock, config, c->err);
 
-	return config_open(member, c->progress, &lock, config, c->err) ?: edit(c, *config) ?: vm_json_write(shared_path(path, member, "config.json"), *config, c->err);
+	if (!r)
+		r = edit(c, *config);
+	if (!r)
+		r = vm_json_write(shared_path(path, member, "config.json"), *config, c->err);
+	return r;
 }
 
 int config_edit(struct vm_call *c, bool quorum, int (*edit)(struct vm_call *c, json_t *config))
@@ -314,14 +327,17 @@ int config_reload(struct err *err)
 	json_auto_t *member = NULL, *config = NULL, *unused = NULL;
 	LOCK_AUTO struct hv_lock *lock = NULL;
 	char path[PATH_MAX];
-	int r = member_require(false, &member, err) ?: check_datastore(member, err);
+	int r = member_require(false, &member, err);
 
+	if (!r)
+		r = check_datastore(member, err);
 	if (r)
 		return r;
 	r = vm_json_read(shared_path(path, member, "config.json"), CLUSTER_VERSION, &config, err);
 	if (r == -ENOENT || (r && err->cause == ERR_CORRUPT))
 		return config_open(member, NULL, &lock, &unused, err);
-	r = r ?: adopt(config, err);
+	if (!r)
+		r = adopt(config, err);
 	cluster_state.is_current |= !r;
 	return r;
 }

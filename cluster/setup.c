@@ -61,8 +61,10 @@ static int choose_address(struct vm_call *c, json_t *host)
 static int check_cpu_model(struct vm_call *c, const char *model)
 {
 	struct hv_cpu_support cpu;
-	const int r = check_name(model, c->err) ?: hv_cpu_examine(HV_ACCEL_AUTO, NULL, model, &cpu, c->err);
+	int r = check_name(model, c->err);
 
+	if (!r)
+		r = hv_cpu_examine(HV_ACCEL_AUTO, NULL, model, &cpu, c->err);
 	if (!r && !cpu.level)
 		return err_set(c->err, ERR_INVALID, "QEMU has no CPU model \"%s\"; see 'qemu-system-x86_64 -cpu help'",
 			       model);
@@ -83,7 +85,8 @@ static int choose_cpu_model(struct vm_call *c, char model[64])
 	r = hv_cpu_newest(HV_ACCEL_AUTO, NULL, model, c->err);
 	if (!r)
 		vm_warn(c,
-			"VMs get the CPU model %s, the newest that this host supports; an older host can join after 'hv cluster set --cpu-model'",
+			"VMs get the CPU model %s, the newest that this host supports; "
+			"an older host can join after 'hv cluster set --cpu-model'",
 			model);
 	return r;
 }
@@ -93,16 +96,19 @@ static int check_baseline(const json_t *config, struct err *err)
 	const char *model = js_string(json_object_get(config, "settings"), "cpu_model") ?: "";
 	struct hv_cpu_support cpu;
 	char lower[64];
-	const int r = hv_cpu_examine(HV_ACCEL_AUTO, NULL, model, &cpu, err);
+	int r = hv_cpu_examine(HV_ACCEL_AUTO, NULL, model, &cpu, err);
 
 	if (r || (cpu.level && !*cpu.missing))
 		return r;
-	return hv_cpu_newest(HV_ACCEL_AUTO, cpu.level ? model : NULL, lower, err)
-		       ?: err_set(err, ERR_REFUSED,
-				  "this host cannot run the cluster's CPU model %s; run 'hv cluster set --cpu-model %s' "
-				  "on a member, and join again (%s: %.200s)",
-				  model, lower, cpu.level ? "missing features" : "QEMU",
-				  cpu.level ? cpu.missing : "no such model");
+	r = hv_cpu_newest(HV_ACCEL_AUTO, cpu.level ? model : NULL, lower, err);
+	if (r)
+		return r;
+	return err_set(err, ERR_REFUSED,
+		       "this host cannot run the cluster's CPU model %s; "
+		       "run 'hv cluster set --cpu-model %s' "
+		       "on a member, and join again (%s: %.200s)",
+		       model, lower, cpu.level ? "missing features" : "QEMU",
+		       cpu.level ? cpu.missing : "no such model");
 }
 
 static int check_address(json_t *hosts, const char *name, const char *key, const char *address, struct err *err)
@@ -138,14 +144,14 @@ static int add_host(json_t *config, const json_t *host, struct err *err)
 	json_object_foreach(hosts, key, entry) {
 		if (strcmp(key, name) == 0 || js_is(entry, "address", address) ||
 		    js_is(entry, "fingerprint", js_string(host, "fingerprint")))
-			return err_set(
-				err, ERR_EXISTS,
-				"host %s has the same name, address or certificate; change it, or use 'hv cluster remove %s'",
-				key, key);
+			return err_set(err, ERR_EXISTS,
+				       "host %s has the same name, address or certificate; "
+				       "change it, or use 'hv cluster remove %s'",
+				       key, key);
 	}
-	r = check_address(hosts, name, "address", address, err)
-		    ?: second ? check_address(hosts, name, "second_address", second, err)
-			      : 0;
+	r = check_address(hosts, name, "address", address, err);
+	if (!r && second)
+		r = check_address(hosts, name, "second_address", second, err);
 	if (r)
 		return r;
 	if (json_object_size(hosts) == PLAN_MAX_HOSTS)
@@ -181,14 +187,24 @@ static int become_member(struct vm_call *c, int (*enter)(struct vm_call *c, json
 	current = shared_get(&cluster_state.member);
 	r = current ? err_set(c->err, ERR_EXISTS, "this host is already in a cluster; see 'hv cluster leave'") : 0;
 	if (!r)
-		r = check_name(js_string(host, "name"), c->err) ?: choose_address(c, host) ?: tls_identity(fingerprint, c->err);
+		r = check_name(js_string(host, "name"), c->err);
+	if (!r)
+		r = choose_address(c, host);
+	if (!r)
+		r = tls_identity(fingerprint, c->err);
 	js_str(host, "fingerprint", fingerprint);
 	if (!r)
-		r = peer_listen(host, false, c->err) ?: enter(c, host, member) ?: member_set(member, c->err);
+		r = peer_listen(host, false, c->err);
+	if (!r)
+		r = enter(c, host, member);
+	if (!r)
+		r = member_set(member, c->err);
 	if (r && !current)
 		(void)peer_listen(NULL, false, NULL);
 	pthread_mutex_unlock(&setup_mutex);
-	return r ?: inventory_publish(c->err);
+	if (r)
+		return r;
+	return inventory_publish(c->err);
 }
 
 static int check_mounted(const char *dir, struct err *err)
@@ -197,10 +213,10 @@ static int check_mounted(const char *dir, struct err *err)
 
 	if (datastore_above(datastores, dir))
 		return 0;
-	return err_set(
-		err, ERR_NOT_FOUND,
-		"%s is not on a writable datastore of this host; add the datastore with the same mount point on all hosts",
-		dir);
+	return err_set(err, ERR_NOT_FOUND,
+		       "%s is not on a writable datastore of this host; "
+		       "add the datastore with the same mount point on all hosts",
+		       dir);
 }
 
 static int write_first_config(struct vm_call *c, const json_t *member)
@@ -208,9 +224,10 @@ static int write_first_config(struct vm_call *c, const json_t *member)
 	LOCK_AUTO struct hv_lock *lock = NULL;
 	json_auto_t *old = NULL;
 	char path[PATH_MAX];
-	int r = vm_make_private_dir(js_string(member, "dir"), c->err)
-			?: cluster_lock(member, "config", c->progress, &lock, c->err);
+	int r = vm_make_private_dir(js_string(member, "dir"), c->err);
 
+	if (!r)
+		r = cluster_lock(member, "config", c->progress, &lock, c->err);
 	if (r)
 		return r;
 	r = vm_json_read(shared_path(path, member, "config.json"), CLUSTER_VERSION, &old, c->err);
@@ -220,8 +237,10 @@ static int write_first_config(struct vm_call *c, const json_t *member)
 			       js_string(member, "dir"));
 	if (r && r != -ENOENT)
 		return r;
-	return document_bring_along(member, CLUSTER_BACKUP_DOCUMENT, c->err)
-		       ?: vm_json_write(path, json_object_get(member, "config"), c->err);
+	r = document_bring_along(member, CLUSTER_BACKUP_DOCUMENT, c->err);
+	if (r)
+		return r;
+	return vm_json_write(path, json_object_get(member, "config"), c->err);
 }
 
 static int create(struct vm_call *c, json_t *host, json_t *member)
@@ -229,10 +248,16 @@ static int create(struct vm_call *c, json_t *host, json_t *member)
 	const char *name = js_string(c->args, "name") ?: "cluster";
 	char model[64], root[PATH_MAX], dir[PATH_MAX], id[DIGEST_TEXT], key[AUTHKEY_BYTES + 1];
 	json_t *config;
-	int r = check_name(name, c->err) ?: choose_cpu_model(c, model) ?: vm_resolve_dir(c, js_string(c->args, "dir"), root);
+	int r = check_name(name, c->err);
 
 	if (!r)
-		r = check_mounted(path_format(dir, "%s/" CLUSTER_DIRECTORY, root), c->err) ?: random_text(id, c->err);
+		r = choose_cpu_model(c, model);
+	if (!r)
+		r = vm_resolve_dir(c, js_string(c->args, "dir"), root);
+	if (!r)
+		r = check_mounted(path_format(dir, "%s/" CLUSTER_DIRECTORY, root), c->err);
+	if (!r)
+		r = random_text(id, c->err);
 	for (size_t at = 0; at < AUTHKEY_BYTES && !r; at += DIGEST_TEXT - 1)
 		r = random_text(key + at, c->err);
 	if (r)
@@ -246,12 +271,21 @@ static int create(struct vm_call *c, json_t *host, json_t *member)
 	json_object_set_new(config, "shared", host_state_member(c->env, "shared"));
 	js_str(member, "dir", dir);
 	json_object_set_new(member, "config", config);
-	return add_host(config, host, c->err) ?: save_authkey(key, c->err) ?: write_first_config(c, member);
+	r = add_host(config, host, c->err);
+	if (!r)
+		r = save_authkey(key, c->err);
+	if (!r)
+		r = write_first_config(c, member);
+	return r;
 }
 
 static int op_create(struct vm_call *c)
 {
-	return become_member(c, create) ?: vm_run_step(c, "cluster.status", NULL);
+	int r = become_member(c, create);
+
+	if (r)
+		return r;
+	return vm_run_step(c, "cluster.status", NULL);
 }
 
 /* ---- tokens: "ADDRESS FINGERPRINT SECRET DIRECTORY" in Base64.  The configuration has the secret's hash. ---- */
@@ -262,10 +296,12 @@ static int add_token(struct vm_call *c, json_t *config)
 	const json_t *self = json_object_get(json_object_get(config, "hosts"), js_string(member, "host"));
 	json_t *tokens = json_object_get(config, "tokens"), *expiry;
 	char secret[DIGEST_TEXT], hash[DIGEST_TEXT], text[PATH_MAX];
-	const int r = check_host(member, js_string(member, "host") ?: "", c->err) ?: random_text(secret, c->err);
+	int r = check_host(member, js_string(member, "host") ?: "", c->err);
 	const char *key;
 	void *next;
 
+	if (!r)
+		r = random_text(secret, c->err);
 	if (r)
 		return r;
 	json_object_foreach_safe(tokens, next, key, expiry)
@@ -283,11 +319,15 @@ static int op_token(struct vm_call *c)
 {
 	const uint64_t lifetime =
 		json_object_get(c->args, "expires") ? js_number(c->args, "expires") : TOKEN_LIFETIME_S;
+	int r;
 
 	if (!lifetime || lifetime > MAX_TOKEN_LIFETIME_S)
 		return err_set(c->err, ERR_RANGE, "a token expires after 1 to %u seconds", MAX_TOKEN_LIFETIME_S);
 	js_u64(c->result, "expires", clock_wall_s() + lifetime);
-	return corosync_check(c->err) ?: config_edit(c, true, add_token);
+	r = corosync_check(c->err);
+	if (r)
+		return r;
+	return config_edit(c, true, add_token);
 }
 
 static int check_token(struct vm_call *c, const json_t *config, char hash[DIGEST_TEXT])
@@ -302,8 +342,10 @@ static int check_token(struct vm_call *c, const json_t *config, char hash[DIGEST
 static int redeem_token(struct vm_call *c, json_t *config)
 {
 	char hash[DIGEST_TEXT];
-	const int r = check_token(c, config, hash) ?: add_host(config, c->args, c->err);
+	int r = check_token(c, config, hash);
 
+	if (!r)
+		r = add_host(config, c->args, c->err);
 	json_object_del(json_object_get(config, "tokens"), hash);
 	return r;
 }
@@ -320,8 +362,9 @@ int setup_admit(json_t *request, const char *fingerprint, json_t *reply, struct 
 
 	js_str(request, "fingerprint", fingerprint);
 	if (!r)
-		r = hv_read_file(local_path(path, "authkey"), AUTHKEY_BYTES, &key, &len, err)
-			    ?: config_edit(&c, true, redeem_token);
+		r = hv_read_file(local_path(path, "authkey"), AUTHKEY_BYTES, &key, &len, err);
+	if (!r)
+		r = config_edit(&c, true, redeem_token);
 	if (!r) {
 		js_str(reply, "authkey", key);
 		hostd_event(cluster_state.hostd, "host.joined", js_string(request, "name"), "joined the cluster");
@@ -344,18 +387,26 @@ static int join(struct vm_call *c, json_t *host, json_t *member)
 	js_str(member, "dir", path);
 	js_str(host, "secret", secret);
 	issuer = json_pack("{s:s, s:s}", "address", address, "fingerprint", fingerprint);
-	r = corosync_check(c->err) ?: check_mounted(path, c->err) ?: vm_json_read(shared_path(path, member, "config.json"), CLUSTER_VERSION, &before, c->err);
-	r = r ?: check_baseline(before, c->err);
+	r = corosync_check(c->err);
 	if (!r)
-		r = peer_open(issuer, host, JOIN_TIMEOUT_MS, &reply, NULL, c->err)
-			    ?: vm_json_read(path, CLUSTER_VERSION, &config, c->err);
+		r = check_mounted(path, c->err);
+	if (!r)
+		r = vm_json_read(shared_path(path, member, "config.json"), CLUSTER_VERSION, &before, c->err);
+	if (!r)
+		r = check_baseline(before, c->err);
+	if (!r)
+		r = peer_open(issuer, host, JOIN_TIMEOUT_MS, &reply, NULL, c->err);
+	if (!r)
+		r = vm_json_read(path, CLUSTER_VERSION, &config, c->err);
 	json_object_set(member, "config", config);
 	if (!r && check_host(member, js_string(host, "name"), NULL))
 		r = err_set(c->err, ERR_REFUSED,
 			    "this host has only a copy of the cluster's datastore; mount the original, and "
 			    "run 'hv cluster remove %s' on a member",
 			    js_string(host, "name"));
-	return r ?: save_authkey(js_string(reply, "authkey") ?: "", c->err);
+	if (r)
+		return r;
+	return save_authkey(js_string(reply, "authkey") ?: "", c->err);
 }
 
 static void warn_about_own_settings(struct vm_call *c)
@@ -384,12 +435,14 @@ static int op_join(struct vm_call *c)
 			break;
 		if (waited == JOIN_WAIT_S ||
 		    !progress_report(c->progress, "wait for the other hosts", waited, 0, "s")) {
-			vm_warn(c,
-				"this host has joined, but Corosync has not connected yet; allow UDP port 5405 between the hosts");
+			vm_warn(c, "this host has joined, but Corosync has not connected yet; "
+				   "allow UDP port 5405 between the hosts");
 			break;
 		}
 	}
-	return r ?: vm_run_step(c, "cluster.status", NULL);
+	if (r)
+		return r;
+	return vm_run_step(c, "cluster.status", NULL);
 }
 
 /* ---- leaving ---- */
@@ -430,13 +483,17 @@ static int op_remove(struct vm_call *c)
 {
 	const char *name = js_string(c->args, "host");
 	json_auto_t *member = NULL, *beating = shared_get(&cluster_state.beating);
-	const int r = member_require(false, &member, c->err) ?: check_host(member, name, c->err);
+	int r = member_require(false, &member, c->err);
 
+	if (!r)
+		r = check_host(member, name, c->err);
 	if (!r && (json_object_get(beating, name) || !peer_ask(name, "peer.report", NULL, NULL, NULL)))
 		return err_set(c->err, ERR_BUSY,
 			       "host %s is still running; use 'hv cluster leave' there, or power it off", name);
 	js_str(c->result, "host", name);
-	return r ?: config_edit(c, false, remove_host);
+	if (r)
+		return r;
+	return config_edit(c, false, remove_host);
 }
 
 /* ---- settings ---- */
@@ -463,7 +520,9 @@ static int op_set(struct vm_call *c)
 
 	if (!json_object_size(c->args))
 		return err_set(c->err, ERR_INVALID, "no setting was given; see 'hv cluster set --help'");
-	r = (model ? check_cpu_model(c, model) : 0) ?: config_edit(c, true, change_settings);
+	r = model ? check_cpu_model(c, model) : 0;
+	if (!r)
+		r = config_edit(c, true, change_settings);
 	if (model)
 		vm_warn(c, "running VMs keep their CPU model until they are powered off");
 	if (!r && js_number(c->args, "host_failures"))

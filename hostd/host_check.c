@@ -26,10 +26,10 @@ static void check_kvm(struct vm_call *c)
 	struct err err;
 
 	if (hv_kvm_probe(&err))
-		vm_finding(
-			c, VM_VERDICT_ERROR, "KVM",
-			"enable VT-x or AMD-V in the firmware and load kvm_intel or kvm_amd; in a VM, enable nested virtualization",
-			"guests are emulated, which is slow: %s", err.msg);
+		vm_finding(c, VM_VERDICT_ERROR, "KVM",
+			   "enable VT-x or AMD-V in the firmware and load kvm_intel or kvm_amd; "
+			   "in a VM, enable nested virtualization",
+			   "guests are emulated, which is slow: %s", err.msg);
 	else
 		vm_finding(c, VM_VERDICT_OK, "KVM", NULL, "runs guest code");
 	if (hv_cpu_newest(HV_ACCEL_AUTO, NULL, model, &err))

@@ -421,8 +421,8 @@ static const struct vm_op operations[] = {
 	  .summary = "list the active alarms",
 	  .args = VM_ARGS({ "all", VM_ARG_FLAG, VM_ARG_SHORT, NULL, "also those that have ended in the last week" }),
 	  .flags = VM_OP_API,
-	  .output =
-		  "alarms: ID=id RAISED (UTC)=time STATE=state SEVERITY=severity TYPE=type SUBJECT=subject HOSTS=hosts ACKNOWLEDGED=acknowledged_by MESSAGE=message",
+	  .output = "alarms: ID=id RAISED (UTC)=time STATE=state SEVERITY=severity TYPE=type SUBJECT=subject "
+		    "HOSTS=hosts ACKNOWLEDGED=acknowledged_by MESSAGE=message",
 	  .run = op_list },
 	{ .name = "alarm.acknowledge",
 	  .summary = "mark an alarm as seen",

@@ -24,11 +24,11 @@ static void check_host(json_t *found, const json_t *host)
 	if (now < js_number(excused, name))
 		monitor_report_unknown(found, "host-down", name);
 	else
-		monitor_report(
-			found, "host-down", name, "%s",
-			js_is(host, "state", "isolated")
-				? "the host uses the storage, but does not answer on the network; check its network and its daemon"
-				: "the host does not answer; check its power and its network");
+		monitor_report(found, "host-down", name, "%s",
+			       js_is(host, "state", "isolated")
+				       ? "the host uses the storage, but does not answer on the network; "
+					 "check its network and its daemon"
+				       : "the host does not answer; check its power and its network");
 }
 
 /* A report can be a second old, so it is compared with the newest generation of the check before. */

@@ -147,15 +147,17 @@ static int op_history(struct vm_call *c)
 	json_auto_t *calls = NULL;
 	char object[PATH_MAX] = "host";
 	bool shared = is_datastore;
-	int r;
+	int r = 0;
 
 	if (!!c->vmx + is_datastore + !!js_string(c->args, "host") > 1)
 		return err_set(c->err, ERR_INVALID, "name only one of a VM, a datastore and a host");
-	r = c->vmx ? name_vm(c, object, &shared) : is_datastore ? name_datastore(c, object) : 0;
-	r = r
-		    ?: ask(c,
-			   json_pack("{s:s, s:s, s:I}", "object", object, "range", range->name, "end", (json_int_t)end),
-			   shared, &calls);
+	if (c->vmx)
+		r = name_vm(c, object, &shared);
+	else if (is_datastore)
+		r = name_datastore(c, object);
+	if (!r)
+		r = ask(c, json_pack("{s:s, s:s, s:I}", "object", object, "range", range->name, "end", (json_int_t)end),
+			shared, &calls);
 	js_u64(c->result, "step_s", range->step_s);
 	js_u64(c->result, "start", end - (uint64_t)range->rows * range->step_s);
 	js_u64(c->result, "end", end);
@@ -183,8 +185,9 @@ static const struct vm_op operations[] = {
 			  { "datastore", VM_ARG_TEXT, 0, "NAME", "a datastore instead of a VM" }, VM_HOST_OPTION,
 			  RANGE),
 	  .flags = VM_OP_API | VM_OP_OFFLINE | VM_OP_OPERATOR,
-	  .output =
-		  "samples: TIME (UTC)=time CPU%=cpu_percent USED=used_bytes READ/S=read_bytes WRITE/S=written_bytes IOPS=iops LATENCY (MS)=latency_ms RECEIVE/S=received_bytes SEND/S=sent_bytes",
+	  .output = "samples: TIME (UTC)=time CPU%=cpu_percent USED=used_bytes READ/S=read_bytes "
+		    "WRITE/S=written_bytes IOPS=iops LATENCY (MS)=latency_ms RECEIVE/S=received_bytes "
+		    "SEND/S=sent_bytes",
 	  .run = op_history },
 	{ .name = "peer.history",
 	  .args = VM_ARGS(VM_ARG("object", VM_ARG_TEXT, VM_ARG_REQUIRED), VM_ARG("end", VM_ARG_NUMBER, VM_ARG_REQUIRED),

@@ -183,9 +183,9 @@ static int store_target(struct vm_call *c, json_t *targets)
 	    fnmatch(is_webhook(address) ? "*://[!/]*" : "[a-zA-Z0-9]*([a-zA-Z0-9._+=-])?(@+([a-zA-Z0-9.-]))", address,
 		    FNM_EXTMATCH) ||
 	    strpbrk(address, " \t\r\n"))
-		return err_set(
-			c->err, ERR_INVALID,
-			"the target must be one mail address, such as ops@example.com, or an http or https URL without spaces");
+		return err_set(c->err, ERR_INVALID,
+			       "the target must be one mail address, such as ops@example.com, "
+			       "or an http or https URL without spaces");
 	if (json_object_get(targets, name))
 		return err_set(c->err, ERR_EXISTS, "the alarm target \"%s\" exists; remove it first", name);
 	if (json_object_size(targets) == MAX_TARGETS)
@@ -199,7 +199,11 @@ static int store_target(struct vm_call *c, json_t *targets)
 
 static int op_add(struct vm_call *c)
 {
-	return vm_shared_check_name(c, "target") ?: vm_shared_edit(c, MONITOR_TARGETS, store_target);
+	int r = vm_shared_check_name(c, "target");
+
+	if (r)
+		return r;
+	return vm_shared_edit(c, MONITOR_TARGETS, store_target);
 }
 
 static int op_remove(struct vm_call *c)

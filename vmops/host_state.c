@@ -118,10 +118,14 @@ static char *shutdown_marker(char path[PATH_MAX], const struct vm_env *env)
 int vm_host_set_shutdown(const struct vm_env *env, bool on, struct err *err)
 {
 	char path[PATH_MAX];
+	int r;
 
-	if (on)
-		return vm_make_private_dir(env->control_dirs[0], err)
-			       ?: hv_replace_file(shutdown_marker(path, env), "", 0, 0644, path, err);
+	if (on) {
+		r = vm_make_private_dir(env->control_dirs[0], err);
+		if (r)
+			return r;
+		return hv_replace_file(shutdown_marker(path, env), "", 0, 0644, path, err);
+	}
 	return unlink(shutdown_marker(path, env)) && errno != ENOENT ? err_sys(err, errno, "cannot remove %s", path)
 								     : 0;
 }

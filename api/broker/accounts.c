@@ -118,9 +118,13 @@ static const char *role_from_pam(const char *user, const char *password, const c
 
 	if (r)
 		return NULL;
-	r = pam_set_item(pam, PAM_RHOST, address) ?: pam_set_item(pam, PAM_FAIL_DELAY, skip_delay);
+	r = pam_set_item(pam, PAM_RHOST, address);
 	if (!r)
-		r = pam_authenticate(pam, flags) ?: pam_acct_mgmt(pam, flags);
+		r = pam_set_item(pam, PAM_FAIL_DELAY, skip_delay);
+	if (!r)
+		r = pam_authenticate(pam, flags);
+	if (!r)
+		r = pam_acct_mgmt(pam, flags);
 	pam_end(pam, r);
 	if (r || getpwnam_r(user, &entry, buffer, sizeof(buffer), &account) || !account)
 		return NULL;

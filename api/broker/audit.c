@@ -29,6 +29,16 @@ static void redact(json_t *args, const struct vm_op *op)
 		redact(json_object_get(args, "set"), vm_op_named("set"));
 }
 
+static const char *target_of(const json_t *args)
+{
+	static const char *const keys[] = { "vm", "path" };
+
+	for (size_t i = 0; i < ARRAY_LEN(keys); i++)
+		if (js_string(args, keys[i]))
+			return js_string(args, keys[i]);
+	return "";
+}
+
 void audit(struct channel *c, const char *action, const json_t *args, const char *outcome)
 {
 	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -43,7 +53,7 @@ void audit(struct channel *c, const char *action, const json_t *args, const char
 	if (json_dumpb(shown, NULL, 0, JSON_COMPACT) <= MAX_ARGUMENT_BYTES)
 		json_object_set(record, "arguments", shown);
 	else
-		json_object_set_new(record, "target", js_utf8(path_format(path, "%.256s", js_string(args, "vm") ?: js_string(args, "path") ?: "")));
+		json_object_set_new(record, "target", js_utf8(path_format(path, "%.256s", target_of(args))));
 	pthread_mutex_lock(&mutex);
 	if (vm_log_append(path_format(path, "%s/audit.log", hostd_env(c->h)->state_dir), record, MAX_LOG_BYTES, &err))
 		log_warn("api", "cannot record %s: %s", action, err.msg);

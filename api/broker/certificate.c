@@ -57,17 +57,27 @@ static int generate(gnutls_x509_crt_t crt, gnutls_x509_privkey_t key, const char
 	unsigned char serial[SERIAL_BYTES] = { 1 };
 	int r = gnutls_x509_privkey_generate(key, GNUTLS_PK_ECDSA, GNUTLS_CURVE_TO_BITS(GNUTLS_ECC_CURVE_SECP256R1), 0);
 
-	r = r ?: gnutls_rnd(GNUTLS_RND_NONCE, serial + 1, sizeof(serial) - 1);
-	r = r ?: gnutls_x509_crt_set_version(crt, 3);
-	r = r ?: gnutls_x509_crt_set_serial(crt, serial, sizeof(serial));
-	r = r ?: gnutls_x509_crt_set_key(crt, key);
-	r = r ?: gnutls_x509_crt_set_activation_time(crt, time(NULL) - DAY_S);
-	r = r ?: gnutls_x509_crt_set_expiration_time(crt, time(NULL) + VALID_DAYS * DAY_S);
-	r = r ?: gnutls_x509_crt_set_dn_by_oid(crt, GNUTLS_OID_X520_COMMON_NAME, 0, host, (unsigned)strlen(host));
-	r = r ?: gnutls_x509_crt_set_key_purpose_oid(crt, GNUTLS_KP_TLS_WWW_SERVER, 0);
+	if (!r)
+		r = gnutls_rnd(GNUTLS_RND_NONCE, serial + 1, sizeof(serial) - 1);
+	if (!r)
+		r = gnutls_x509_crt_set_version(crt, 3);
+	if (!r)
+		r = gnutls_x509_crt_set_serial(crt, serial, sizeof(serial));
+	if (!r)
+		r = gnutls_x509_crt_set_key(crt, key);
+	if (!r)
+		r = gnutls_x509_crt_set_activation_time(crt, time(NULL) - DAY_S);
+	if (!r)
+		r = gnutls_x509_crt_set_expiration_time(crt, time(NULL) + VALID_DAYS * DAY_S);
+	if (!r)
+		r = gnutls_x509_crt_set_dn_by_oid(crt, GNUTLS_OID_X520_COMMON_NAME, 0, host, (unsigned)strlen(host));
+	if (!r)
+		r = gnutls_x509_crt_set_key_purpose_oid(crt, GNUTLS_KP_TLS_WWW_SERVER, 0);
 	for (size_t i = 0; i < json_array_size(names) && !r; i++)
 		r = add_name(crt, json_string_value(json_array_get(names, i)));
-	return r ?: gnutls_x509_crt_sign2(crt, crt, key, GNUTLS_DIG_SHA256, 0);
+	if (r)
+		return r;
+	return gnutls_x509_crt_sign2(crt, crt, key, GNUTLS_DIG_SHA256, 0);
 }
 
 /* An administrator may have replaced the file with a certificate of their own. */
@@ -168,9 +178,15 @@ int certificate_create(const char *path, const char *address, struct err *err)
 
 	if (!access(path, F_OK) && !is_outdated(path, address))
 		return 0;
-	r = gnutls_x509_privkey_init(&key) ?: gnutls_x509_crt_init(&crt) ?: generate(crt, key, address);
-	r = r ?: gnutls_x509_crt_export(crt, GNUTLS_X509_FMT_PEM, pem, &crt_size);
-	r = r ?: gnutls_x509_privkey_export(key, GNUTLS_X509_FMT_PEM, pem + strlen(pem), &key_size);
+	r = gnutls_x509_privkey_init(&key);
+	if (!r)
+		r = gnutls_x509_crt_init(&crt);
+	if (!r)
+		r = generate(crt, key, address);
+	if (!r)
+		r = gnutls_x509_crt_export(crt, GNUTLS_X509_FMT_PEM, pem, &crt_size);
+	if (!r)
+		r = gnutls_x509_privkey_export(key, GNUTLS_X509_FMT_PEM, pem + strlen(pem), &key_size);
 	gnutls_x509_crt_deinit(crt);
 	gnutls_x509_privkey_deinit(key);
 	if (r)

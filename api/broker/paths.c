@@ -134,8 +134,11 @@ static int check_real_path(struct channel *c, const char *real, const char *show
 int check_on_datastore(struct channel *c, const char *path)
 {
 	char real[PATH_MAX];
+	int r = resolve(c, path, real);
 
-	return resolve(c, path, real) ?: check_real_path(c, real, path);
+	if (r)
+		return r;
+	return check_real_path(c, real, path);
 }
 
 /* Steals @args. */
@@ -146,8 +149,10 @@ static int check_files(struct channel *c, json_t *args)
 	json_t *file;
 	size_t i;
 
-	json_array_foreach(json_object_get(result, "files"), i, file)
-		r = r ?: check_real_path(c, json_string_value(file), json_string_value(file));
+	json_array_foreach(json_object_get(result, "files"), i, file) {
+		if (!r)
+			r = check_real_path(c, json_string_value(file), json_string_value(file));
+	}
 	return r;
 }
 

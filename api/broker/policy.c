@@ -7,8 +7,9 @@
 #include "api/broker/broker.h"
 
 /* .vmx keys that name host files or sockets, or that hold the supervisor's state. */
-#define LOCAL_KEYS \
-	"@(*.fileName|workingDir|nvram|extendedConfigFile|checkpoint.*|lunette.*|sched.swap.*|serial*.vspc|RemoteDisplay.*)"
+#define LOCAL_KEYS                                                                              \
+	"@(*.fileName|workingDir|nvram|extendedConfigFile|checkpoint.*|lunette.*|sched.swap.*|" \
+	"serial*.vspc|RemoteDisplay.*)"
 
 static int translate(struct channel *c, json_t *value, const char *name)
 {
@@ -28,11 +29,12 @@ static int check_device_file(struct channel *c, const char *vm, json_t *value, b
 {
 	MEM_AUTO char *portable = NULL, *vmx = NULL;
 	struct snap_store *store;
-	int r = translate(c, value, json_string_value(value))
-			?: is_drive ? check_disk_files(c, json_string_value(value))
-				    : 0;
+	int r = translate(c, value, json_string_value(value));
 
-	r = r ?: mnt_store_host(hostd_env(c->h)->control_dirs, &store, &c->err);
+	if (!r && is_drive)
+		r = check_disk_files(c, json_string_value(value));
+	if (!r)
+		r = mnt_store_host(hostd_env(c->h)->control_dirs, &store, &c->err);
 	if (r)
 		return r;
 	if (vm && !vm_resolve(hostd_env(c->h), vm, &vmx, NULL))
@@ -99,14 +101,14 @@ static int check_mount_options(struct channel *c, const char *options)
 
 	for (size_t n; *options; options += n + !!options[n]) {
 		n = strcspn(options, ",");
-		if (fnmatch("@(ro|rw|shared|exclusive|nodev|nosuid|noexec|force_time|force_mount|allow_volatile_pr|no_caw|"
-			    "write_back|allow_late_writes|watchdog=none|"
+		if (fnmatch("@(ro|rw|shared|exclusive|nodev|nosuid|noexec|force_time|force_mount|"
+			    "allow_volatile_pr|no_caw|write_back|allow_late_writes|watchdog=none|"
 			    "@(fence|unmap|beat_ms|lease_ms|lock_timeout|partition)=+([a-z0-9]))",
 			    path_format(option, "%.*s", (int)min_u64(n, 64), options), FNM_EXTMATCH))
-			return err_set(
-				&c->err, ERR_REFUSED,
-				"the mount option \"%s\" cannot be set over the network; use 'hv datastore add' on the host",
-				option);
+			return err_set(&c->err, ERR_REFUSED,
+				       "the mount option \"%s\" cannot be set over the network; "
+				       "use 'hv datastore add' on the host",
+				       option);
 	}
 	return 0;
 }
@@ -123,8 +125,10 @@ static int check_argument(struct channel *c, const struct vm_arg *arg, json_t *v
 	case VM_ARG_VM:
 		return strchr(text, '/') || vm_is_config(text) ? translate(c, value, text) : 0;
 	case VM_ARG_PATHS:
-		json_array_foreach(value, i, item)
-			r = r ?: translate(c, item, json_string_value(item));
+		json_array_foreach(value, i, item) {
+			if (!r)
+				r = translate(c, item, json_string_value(item));
+		}
 		return r;
 	case VM_ARG_DEVICE:
 		return *text == '[' ? translate(c, value, text) : check_device(c, text);
@@ -136,7 +140,10 @@ static int check_argument(struct channel *c, const struct vm_arg *arg, json_t *v
 	case VM_ARG_PROGRAM:
 		return translate(c, value, text);
 	case VM_ARG_DISK:
-		return translate(c, value, text) ?: check_disk_files(c, json_string_value(value));
+		r = translate(c, value, text);
+		if (r)
+			return r;
+		return check_disk_files(c, json_string_value(value));
 	case VM_ARG_MEDIA:
 		return strcmp(text, "none") == 0 ? 0 : translate(c, value, text);
 	case VM_ARG_DATASTORE:
@@ -171,7 +178,8 @@ int policy_apply(struct channel *c, const char *operation, json_t *args)
 	}
 	vm = js_string(args, "vm");
 	value = json_object_get(args, "settings");
-	r = r ?: check_settings(c, vm, value);
+	if (!r)
+		r = check_settings(c, vm, value);
 	return r || !vm || !(value || op->flags & VM_OP_CONFINED) ? r : check_vm_files(c, vm, value);
 }
 

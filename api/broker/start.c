@@ -125,9 +125,16 @@ int api_start(struct hostd *h, const struct api_params *p, struct err *err)
 		return 0;
 	}
 	sessions_init(p->session_timeout_s);
-	r = r ?: accounts_init(p->users, err) ?: find_certificate(s, p, err);
-	r = r ?: vm_make_private_dir(path_format(s->empty_dir, "%s/empty", hostd_env(h)->state_dir), err);
-	r = r ?: spawn_server(s, err) ?: thread_start(supervise, s, err);
+	if (!r)
+		r = accounts_init(p->users, err);
+	if (!r)
+		r = find_certificate(s, p, err);
+	if (!r)
+		r = vm_make_private_dir(path_format(s->empty_dir, "%s/empty", hostd_env(h)->state_dir), err);
+	if (!r)
+		r = spawn_server(s, err);
+	if (!r)
+		r = thread_start(supervise, s, err);
 	if (!r)
 		log_info("api", "listening on %s", s->url);
 	return r;

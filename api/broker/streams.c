@@ -18,9 +18,15 @@ int cmd_console(struct channel *c)
 
 	json_decref(c->console);
 	c->console = json_pack("{s:O, s:b}", "vm", json_object_get(args, "vm"), "serial", true);
-	r = roles_check(c, vm_op_named("log"), c->console) ?: policy_apply(c, "status", args) ?: hostd_call(c->h, "api", "status", args, NULL, &status, &c->err);
-	if (r || !js_string(status, js_flag(c->args, "serial") ? "serial_socket" : "vnc_socket"))
-		return r ?: err_set(&c->err, ERR_GONE, "the VM is not running, or has no such console");
+	r = roles_check(c, vm_op_named("log"), c->console);
+	if (!r)
+		r = policy_apply(c, "status", args);
+	if (!r)
+		r = hostd_call(c->h, "api", "status", args, NULL, &status, &c->err);
+	if (r)
+		return r;
+	if (!js_string(status, js_flag(c->args, "serial") ? "serial_socket" : "vnc_socket"))
+		return err_set(&c->err, ERR_GONE, "the VM is not running, or has no such console");
 	c->reply_fd = vm_connect(hostd_env(c->h), js_flag(status, "remote") ? js_string(status, "host") : NULL,
 				 js_string(status, "vmx"), name, &c->err);
 	return c->reply_fd < 0 ? c->reply_fd : 0;
@@ -64,7 +70,8 @@ int cmd_download_result(struct channel *c)
 
 	if (!r && !(vm_op_named(name)->flags & VM_OP_DOWNLOAD))
 		r = err_set(&c->err, ERR_INVALID, "%s returns no file; use /api/call", name);
-	r = r ?: hostd_call(c->h, js_string(c->identity, "user"), name, args, NULL, &result, &c->err);
+	if (!r)
+		r = hostd_call(c->h, js_string(c->identity, "user"), name, args, NULL, &result, &c->err);
 	if (r)
 		return r;
 	c->reply_fd =
@@ -92,10 +99,18 @@ int cmd_export_disk(struct channel *c)
 	struct snap_store *store = NULL;
 	struct snap_disk *d = NULL;
 	char path[PATH_MAX];
-	int r = path_to_host(c, js_string(c->args, "path"), path, NULL) ?: check_disk_files(c, path);
+	int r = path_to_host(c, js_string(c->args, "path"), path, NULL);
 
-	r = r ?: mnt_store_host(hostd_env(c->h)->control_dirs, &store, &c->err) ?: snap_disk_open(store, path, 0, &d, &c->err);
-	r = r ?: snap_disk_verify(d, NULL, &c->err) ?: snap_stream_pack(d, "disk.vmdk", NULL, send_part, &c->request_fd, NULL, &c->err);
+	if (!r)
+		r = check_disk_files(c, path);
+	if (!r)
+		r = mnt_store_host(hostd_env(c->h)->control_dirs, &store, &c->err);
+	if (!r)
+		r = snap_disk_open(store, path, 0, &d, &c->err);
+	if (!r)
+		r = snap_disk_verify(d, NULL, &c->err);
+	if (!r)
+		r = snap_stream_pack(d, "disk.vmdk", NULL, send_part, &c->request_fd, NULL, &c->err);
 	(void)snap_disk_close(d, NULL);
 	snap_store_close(store);
 	return r;
@@ -121,7 +136,9 @@ static int check_target(struct channel *c, char path[PATH_MAX], const char **roo
 
 	if (!r && !stat(path, &st) && !S_ISREG(st.st_mode))
 		return err_set(&c->err, ERR_IS_DIR, "cannot upload to %s: it is a directory; add a file name", name);
-	return r ?: hostd_call(c->h, "api", "file.replaceable", args, NULL, NULL, &c->err);
+	if (r)
+		return r;
+	return hostd_call(c->h, "api", "file.replaceable", args, NULL, NULL, &c->err);
 }
 
 /* The data goes to a temporary file, so an interrupted upload replaces nothing.  "in_place" is for the empty disk
@@ -143,11 +160,11 @@ int cmd_upload(struct channel *c)
 		return c->reply_fd < 0 ? err_sys(&c->err, errno, "cannot upload to %s", js_string(c->args, "path")) : 0;
 	}
 	if (!statvfs(root, &fs) && js_number(c->args, "bytes") > fs.f_bavail * fs.f_frsize)
-		return err_set(
-			&c->err, ERR_NO_SPACE,
-			"cannot upload %s: it has %llu MiB, and the datastore has %llu MiB free; delete files, or grow it",
-			js_string(c->args, "path"), (unsigned long long)div_up(js_number(c->args, "bytes"), MIB),
-			(unsigned long long)(fs.f_bavail * fs.f_frsize / MIB));
+		return err_set(&c->err, ERR_NO_SPACE,
+			       "cannot upload %s: it has %llu MiB, and the datastore has %llu MiB free; "
+			       "delete files, or grow it",
+			       js_string(c->args, "path"), (unsigned long long)div_up(js_number(c->args, "bytes"), MIB),
+			       (unsigned long long)(fs.f_bavail * fs.f_frsize / MIB));
 	snprintf(c->upload.temporary, sizeof(c->upload.temporary), ".upload-%s", random_token(token));
 	c->upload.dir = open_beneath(root, path_beside(parent, path, "."), O_RDONLY | O_DIRECTORY);
 	if (c->upload.dir >= 0)

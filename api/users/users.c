@@ -190,8 +190,10 @@ static int store_entry(struct vm_call *c, json_t *entries)
 
 static int store(struct vm_call *c, const char *noun)
 {
-	const int r = vm_shared_check_name(c, noun) ?: vm_shared_edit(c, section_of(c), store_entry);
+	int r = vm_shared_check_name(c, noun);
 
+	if (!r)
+		r = vm_shared_edit(c, section_of(c), store_entry);
 	json_object_del(c->result, "hash");
 	return r;
 }

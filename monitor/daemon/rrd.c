@@ -57,12 +57,20 @@ static int store(const char *path, uint64_t time, const double *values)
 {
 	const uint64_t previous = time - monitor_ranges[0].step_s;
 	const time_t last = rrd_last_r(path);
+	int r;
 
-	if (last < 0 || last > (time_t)time + MAX_AHEAD_S)
-		return create(path, previous) ?: update(path, time, values);
+	if (last < 0 || last > (time_t)time + MAX_AHEAD_S) {
+		r = create(path, previous);
+		if (r)
+			return r;
+		return update(path, time, values);
+	}
 	if (last >= (time_t)time)
 		return 0;
-	return (last < (time_t)previous ? update(path, previous, NULL) : 0) ?: update(path, time, values);
+	r = last < (time_t)previous ? update(path, previous, NULL) : 0;
+	if (r)
+		return r;
+	return update(path, time, values);
 }
 
 int monitor_rrd_store(const char *path, uint64_t time, const double *values, struct err *err)

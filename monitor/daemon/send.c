@@ -110,7 +110,8 @@ static char *mail_of(const char *address, const json_t *notices)
 			*p = ' ';
 	if (out) {
 		fprintf(out,
-			"To: %s\nAuto-Submitted: auto-generated\nMIME-Version: 1.0\nContent-Type: text/plain; charset=UTF-8\n"
+			"To: %s\nAuto-Submitted: auto-generated\nMIME-Version: 1.0\n"
+			"Content-Type: text/plain; charset=UTF-8\n"
 			"Content-Transfer-Encoding: base64\nSubject:",
 			address);
 		print_encoded(out, subject, WORD_BYTES, " =?UTF-8?B?", "?=");
@@ -133,10 +134,12 @@ static int send_mail(const char *address, const json_t *notices, struct err *err
 
 	free(mail);
 	if (r == -ENOENT)
-		r = err_set(
-			err, ERR_GONE,
-			"cannot send mail: the host has no sendmail; install a mail transfer agent such as msmtp-mta or postfix");
-	return r ?: (int)json_array_size(notices);
+		r = err_set(err, ERR_GONE,
+			    "cannot send mail: the host has no sendmail; "
+			    "install a mail transfer agent such as msmtp-mta or postfix");
+	if (r)
+		return r;
+	return (int)json_array_size(notices);
 }
 
 int monitor_send(const char *address, const json_t *notices, struct err *err)

@@ -61,17 +61,23 @@ static int save_file(void *ctx, const struct snap_firmware_file *f, struct err *
 		err_wrap(err, "cannot back up %s", backup_firmware[f->kind].what);
 		return r;
 	}
-	return ss_replace_file(v->repo->s, to, data, len, err) ?: note_sum(v->manifest, f->kind, data, len, err);
+	r = ss_replace_file(v->repo->s, to, data, len, err);
+	if (r)
+		return r;
+	return note_sum(v->manifest, f->kind, data, len, err);
 }
 
 int backup_firmware_save(struct repo *repo, uint32_t id, const struct snap_vm *vm, const struct dict *config,
 			 uint32_t uid, json_t *manifest, struct err *err)
 {
 	struct saving v = { .repo = repo, .id = id, .from = vm->store, .manifest = manifest };
+	int r;
 
 	/* The snapshot's copies match its disks.  A snapshot that ESXi took has none. */
-	return snap_firmware_files(vm->store, vm->path, config, uid, save_file, &v, err)
-		       ?: snap_firmware_files(vm->store, vm->path, config, 0, save_file, &v, err);
+	r = snap_firmware_files(vm->store, vm->path, config, uid, save_file, &v, err);
+	if (r)
+		return r;
+	return snap_firmware_files(vm->store, vm->path, config, 0, save_file, &v, err);
 }
 
 int backup_firmware_note(struct repo *repo, uint32_t id, json_t *manifest, struct err *err)
@@ -84,9 +90,11 @@ int backup_firmware_note(struct repo *repo, uint32_t id, json_t *manifest, struc
 
 		if (!path)
 			return err_set(err, ERR_NOMEM, "backup");
-		if (ss_exists(repo->s, path))
-			r = ss_read_file(repo->s, path, NVRAM_MAX, &data, &len, err)
-				    ?: note_sum(manifest, kind, data, len, err);
+		if (ss_exists(repo->s, path)) {
+			r = ss_read_file(repo->s, path, NVRAM_MAX, &data, &len, err);
+			if (!r)
+				r = note_sum(manifest, kind, data, len, err);
+		}
 	}
 	return r;
 }

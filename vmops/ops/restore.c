@@ -20,15 +20,19 @@ static int adjust_settings(struct vm_call *c, const char *vmx)
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	DICT_AUTO struct dict *config = NULL;
 	const char *name = js_string(c->args, "name");
-	int r = hv_dict_read(vmx, &config, c->err) ?: hv_machine_from_dict(config, vmx, c->store, &m, c->err);
+	int r = hv_dict_read(vmx, &config, c->err);
 	char mac[18];
 
+	if (!r)
+		r = hv_machine_from_dict(config, vmx, c->store, &m, c->err);
 	settings_set(settings, "", "displayName", name);
 	if (!r && js_flag(c->args, "new_identity"))
 		r = vm_new_identity(c, m, config, name, settings, mac);
 	else if (!r)
 		settings_new_genid(settings, config);
-	return r ?: settings_save(settings, c->store, vmx, c->err);
+	if (r)
+		return r;
+	return settings_save(settings, c->store, vmx, c->err);
 }
 
 /* @file receives the name of the .vmx. */
@@ -45,8 +49,10 @@ static int fill(struct vm_call *c, const char *staged, void *file)
 	const int r = snap_backup_restore(c->store, js_string(c->args, "from"), (uint32_t)js_number(c->args, "id"), &p,
 					  &vmx, &problems, c->err);
 
-	if (r || problems)
-		return r ?: err_set(c->err, ERR_CORRUPT, "the backup is damaged; restore an earlier one");
+	if (r)
+		return r;
+	if (problems)
+		return err_set(c->err, ERR_CORRUPT, "the backup is damaged; restore an earlier one");
 	path_format(file, "%s", path_basename(vmx));
 	return adjust_settings(c, vmx);
 }

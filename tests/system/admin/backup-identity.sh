@@ -130,4 +130,5 @@ expect '[.warnings[] | select(contains("more than one VM"))] | length == 2' back
 refused 3 'more than one VM' hv backup restore "$mixed/1" --replace
 holds "$mixed/1" mixed
 for vm in a-twin intruder mixed; do holds "$(last_good $vm)" $vm; done
-await result '[.alarms[] | select(.type == "backup-mixed").subject] | sort == ["a-twin", "intruder", "mixed"]' alarm list
+await result '[.alarms[] | select(.type == "backup-mixed").subject] | sort == ["a-twin", "intruder", "mixed"]' \
+	alarm list
