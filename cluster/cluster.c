@@ -24,24 +24,6 @@ void shared_set(json_t **slot, json_t *value)
 	pthread_mutex_unlock(&shared_mutex);
 }
 
-static int rejoin(struct err *err)
-{
-	char path[PATH_MAX], fingerprint[DIGEST_TEXT];
-	int r = vm_json_read(local_path(path, "member.json"), CLUSTER_VERSION, &cluster_state.member, err);
-	const json_t *self =
-		json_object_get(config_part(cluster_state.member, "hosts"), js_string(cluster_state.member, "host"));
-
-	if (r)
-		return r == -ENOENT ? 0 : r;
-	if (!self || !js_string(cluster_state.member, "dir"))
-		return err_set(err, ERR_CORRUPT,
-			       "%s is incomplete; restore it, or remove it and join the cluster again", path);
-	r = tls_identity(fingerprint, err);
-	if (r)
-		return r;
-	return peer_listen(self, true, err);
-}
-
 static bool is_current(void)
 {
 	json_auto_t *member = shared_get(&cluster_state.member);
@@ -87,7 +69,7 @@ int cluster_start(struct hostd *h, struct err *err)
 	maintenance_recover();
 	r = peer_start(err);
 	if (!r)
-		r = rejoin(err);
+		r = member_resume(err);
 	for (size_t i = 0; i < ARRAY_LEN(threads) && !r; i++)
 		r = thread_start_entry(threads[i], NULL, err);
 	return r;

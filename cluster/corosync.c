@@ -99,7 +99,7 @@ static int write_config(const json_t *member, const char *path, struct err *err)
 		local_path(file, "authkey"));
 	/* Busy VMs and datastore daemons must not delay the token.  SCHED_RR can be unavailable inside a cgroup. */
 	fprintf(f, "system {\nsched_rr: no\npriority: max\nmove_to_root_cgroup: no\nstate_dir: %s\n}\n",
-		local_path(file, ""));
+		cluster_state.env->control_dirs[0]);
 	fputs("resources {\nwatchdog_device: off\n}\nlogging {\nto_stderr: no\nto_syslog: yes\n}\n", f);
 	fprintf(f, "quorum {\nprovider: corosync_votequorum\ntwo_node: %d\nwait_for_all: 0\n}\nnodelist {\n",
 		json_object_size(hosts) == 2);
@@ -187,7 +187,9 @@ static void stop(void)
 static int keep_running(const json_t *member, struct err *err)
 {
 	char path[PATH_MAX], tool[PATH_MAX];
-	const char *const argv[] = { program(), "-f", "-c", local_path(path, "corosync.conf"), NULL };
+	/* Corosync's files are in the control directory, so that a full system disk does not stop it. */
+	const char *config = path_format(path, "%s/corosync.conf", cluster_state.env->control_dirs[0]);
+	const char *const argv[] = { program(), "-f", "-c", config, NULL };
 	pid_t pid = corosync.pid;
 	int r;
 

@@ -88,12 +88,12 @@ on 3 ip address add 192.0.2.33/24 dev mgmt
 on 1 hv cluster address host3 192.0.2.33
 on 3 sysctl -qw net.ipv4.conf.mgmt.promote_secondaries=1
 on 3 ip address del 192.0.2.3/24 dev mgmt
-await on 3 grep -q 'ring0_addr: 192.0.2.33' "$LAB/host3/cluster/corosync.conf"
+await on 3 grep -q 'ring0_addr: 192.0.2.33' /run/lunette/corosync.conf
 await on 1 hv host maintenance exit host3
 lab_settle
 on 3 ip address add 192.0.2.3/24 dev mgmt
 await on 3 hv cluster address host3 192.0.2.3
-await on 3 grep -q 'ring0_addr: 192.0.2.3$' "$LAB/host3/cluster/corosync.conf"
+await on 3 grep -q 'ring0_addr: 192.0.2.3$' /run/lunette/corosync.conf
 await on 1 hv host maintenance exit host3
 lab_settle
 
