@@ -28,11 +28,6 @@ static bool agree(const json_t *a, const json_t *b, const char *name)
 	return strcmp(vmx_of(a, name), vmx_of(b, name)) == 0 && !is_other_vm(a, b, name);
 }
 
-const char *name_of_vmx(json_t *vms, const char *vmx)
-{
-	return vm_name_of_vmx(vms, vmx);
-}
-
 /* Has only this host changed the entry? */
 static bool is_pending(const json_t *local, const json_t *base, const json_t *shared, const char *name)
 {
@@ -321,7 +316,7 @@ int inventory_publish_result(struct vm_call *c)
 static int rename_vm(struct vm_call *c, json_t *config)
 {
 	json_t *vms = json_object_get(config, "vms"), *rule;
-	const char *name = js_string(c->args, "name"), *old = name_of_vmx(vms, c->vmx), *key;
+	const char *name = js_string(c->args, "name"), *old = vm_name_of_vmx(vms, c->vmx), *key;
 
 	if (!old)
 		return err_set(c->err, ERR_NOT_FOUND, "%s is no longer registered; see 'hv list'", c->vmx);
@@ -344,7 +339,7 @@ int inventory_rename_shared(struct vm_call *c, const char *name)
 	json_auto_t *member = shared_get(&cluster_state.member), *args = json_pack("{s:s}", "name", name);
 	struct vm_call edit = { .env = c->env, .vmx = c->vmx, .args = args, .progress = c->progress, .err = c->err };
 
-	return name_of_vmx(config_part(member, "vms"), c->vmx) ? config_edit(&edit, false, rename_vm) : 1;
+	return vm_name_of_vmx(config_part(member, "vms"), c->vmx) ? config_edit(&edit, false, rename_vm) : 1;
 }
 
 static int forget(struct vm_call *c, json_t *state)

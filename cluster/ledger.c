@@ -147,7 +147,7 @@ static bool is_informed(struct vm_call *c)
 		if (js_number(report, "level") < CLUSTER_LEVEL)
 			return false;
 	return js_number(c->args, "generation") <= js_number(json_object_get(member, "config"), "generation") &&
-	       name_of_vmx(config_part(member, "vms"), js_string(c->args, "vmx"));
+	       vm_name_of_vmx(config_part(member, "vms"), js_string(c->args, "vmx"));
 }
 
 /* A refusal may rest on a report from before the last stop or setting. */

@@ -190,8 +190,8 @@ static int op_prepare_shutdown(struct vm_call *c)
 
 	running = vm_running(c->env);
 	json_object_foreach(running, vmx, status)
-		if (json_object_get(json_object_get(vms, name_of_vmx(vms, vmx)), "ha"))
-			vm_warn(c, "%s stays on this host: %s", name_of_vmx(vms, vmx),
+		if (json_object_get(json_object_get(vms, vm_name_of_vmx(vms, vmx)), "ha"))
+			vm_warn(c, "%s stays on this host: %s", vm_name_of_vmx(vms, vmx),
 				js_string(reasons, vmx) ?: "the time is up");
 	return r == -EINTR && clock_boot_ns() > e.deadline_ns ? 0 : r;
 }

@@ -135,8 +135,8 @@ static int op_migrate(struct vm_call *c)
 	if (!r)
 		r = vm_migrate(c, prepare_destination);
 	if (r) {
-		err_wrap(c->err, "cannot migrate %s to %s", name_of_vmx(config_part(member, "vms"), c->vmx) ?: c->vmx,
-			 host);
+		err_wrap(c->err, "cannot migrate %s to %s",
+			 vm_name_of_vmx(config_part(member, "vms"), c->vmx) ?: c->vmx, host);
 		return r;
 	}
 	js_str(c->result, "vmx", c->vmx);

@@ -89,8 +89,6 @@ int inventory_apply(struct err *err);
 int inventory_publish(struct err *err);
 /* With @keep_vms, the host also keeps the shared settings. */
 void inventory_leave(const json_t *member, bool keep_vms);
-/* The key under which @vms has an entry for @vmx, or NULL. */
-const char *name_of_vmx(json_t *vms, const char *vmx);
 /* For struct vm_cluster. */
 int inventory_publish_result(struct vm_call *c);
 int inventory_rename_shared(struct vm_call *c, const char *name);

@@ -32,7 +32,7 @@ static int not_in_inventory(struct vm_call *c)
 
 static int store_protection(struct vm_call *c, json_t *config)
 {
-	json_t *vms = json_object_get(config, "vms"), *vm = json_object_get(vms, name_of_vmx(vms, c->vmx));
+	json_t *vms = json_object_get(config, "vms"), *vm = json_object_get(vms, vm_name_of_vmx(vms, c->vmx));
 
 	if (!vm)
 		return not_in_inventory(c);
@@ -69,11 +69,13 @@ static int op_enable(struct vm_call *c)
 	MODEL_AUTO struct model m = { 0 };
 	int r = model_load_fresh(&m, NULL, c->err);
 	json_t *vms = config_part(m.member, "vms"), *ha = js_obj(c->result, "ha");
-	json_t *entry = json_object_get(vms, name_of_vmx(vms, c->vmx));
+	json_t *entry = json_object_get(vms, vm_name_of_vmx(vms, c->vmx));
 	const int running = model_find(&m, c->vmx);
 
-	if (r || !entry)
-		return r ?: not_in_inventory(c);
+	if (r)
+		return r;
+	if (!entry)
+		return not_in_inventory(c);
 	js_str(ha, "priority", "medium");
 	js_u64(ha, "max_restarts", DEFAULT_RESTARTS);
 	js_bool(ha, "restart_on_panic", false);
@@ -90,7 +92,9 @@ static int op_enable(struct vm_call *c)
 		return -c->err->errnum;
 	if (!json_object_get(entry, "ha"))
 		r = running < 0 ? keep_off(c) : admit(&m, running, c->err);
-	return r ?: config_edit(c, true, store_protection);
+	if (r)
+		return r;
+	return config_edit(c, true, store_protection);
 }
 
 static int op_disable(struct vm_call *c)
@@ -172,8 +176,8 @@ static const struct vm_op operations[] = {
 	{ .name = "ha.status",
 	  .summary = "list the protected VMs",
 	  .flags = VM_OP_API,
-	  .output =
-		  "vms: VM=vm HOST=host PRIORITY=priority RESTARTS=restarts LIMIT=max_restarts ON-PANIC=restart_on_panic AGENT-TIMEOUT=agent_timeout PROBLEM=problem",
+	  .output = "vms: VM=vm HOST=host PRIORITY=priority RESTARTS=restarts LIMIT=max_restarts "
+		    "ON-PANIC=restart_on_panic AGENT-TIMEOUT=agent_timeout PROBLEM=problem",
 	  .run = op_status },
 	{ .name = "peer.ha-state", .run = op_history },
 	{ .name = "peer.end-failed",

@@ -127,13 +127,14 @@ static void add_incident(json_t *incidents, const json_t *event)
 						{ "vm.crashed", "vm-crashed", "the VM has ended unexpectedly: " },
 						{ "datastore.fenced", "host-fenced", "" } };
 	const char *subject = js_string(event, "subject") ?: "";
-	char name[PATH_MAX];
+	json_auto_t *state = host_state_current(monitor.env);
 
+	if (*subject == '/')
+		subject = vm_name_of_vmx(json_object_get(state, "vms"), subject) ?: path_basename(subject);
 	for (size_t i = 0; i < ARRAY_LEN(types); i++)
 		if (js_is(event, "type", types[i][0]))
-			js_u64(monitor_report(incidents, types[i][1],
-					      *subject == '/' ? monitor_vm_name(subject, name) : subject, "%s%s",
-					      types[i][2], js_string(event, "message")),
+			js_u64(monitor_report(incidents, types[i][1], subject, "%s%s", types[i][2],
+					      js_string(event, "message")),
 			       "occurred", js_number(event, "time"));
 }
 

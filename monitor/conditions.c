@@ -56,18 +56,6 @@ json_t *monitor_conditions(void)
 	return copy;
 }
 
-char *monitor_vm_name(const char *vmx, char name[PATH_MAX])
-{
-	json_auto_t *state = host_state_current(monitor.env);
-	const char *registered;
-	json_t *entry;
-
-	json_object_foreach(json_object_get(state, "vms"), registered, entry)
-		if (js_is(entry, "vmx", vmx))
-			return path_format(name, "%s", registered);
-	return path_format(name, "%s", path_basename(vmx));
-}
-
 /* A condition counts once it has lasted for the hold time of its type. */
 static void store(json_t *found)
 {

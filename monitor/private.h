@@ -87,8 +87,6 @@ bool monitor_was_reported(const char *type, const char *subject);
 /* Returns a copy of this host's conditions. */
 json_t *monitor_conditions(void);
 int monitor_conditions_start(struct err *err);
-/* The registered name of @vmx, or else that of its file. */
-char *monitor_vm_name(const char *vmx, char name[PATH_MAX]);
 /* check_vms.c: report the conditions of one VM. */
 void monitor_judge_pause(json_t *found, const struct vm_record *vm);
 void monitor_judge_snapshots(json_t *found, const struct vm_record *vm, uint64_t max_days, uint64_t now_us);

@@ -84,9 +84,9 @@ static void sample(struct round *r, const char *object, json_t *counters, double
 	requests = growth(before, counters, "disk_requests");
 	if (!(seconds > 0))
 		return;
-	v[MONITOR_CPU] = isnan(cpu) ? growth(before, counters, "cpu_ns") / 1e7 / seconds /
-					      (double)(js_number(counters, "cpus") ?: 1)
-				    : cpu;
+	if (isnan(cpu))
+		cpu = growth(before, counters, "cpu_ns") / 1e7 / seconds / (double)(js_number(counters, "cpus") ?: 1);
+	v[MONITOR_CPU] = cpu;
 	v[MONITOR_BYTES] = bytes;
 	v[MONITOR_READ] = growth(before, counters, "disk_read_bytes") / seconds;
 	v[MONITOR_WRITE] = growth(before, counters, "disk_written_bytes") / seconds;

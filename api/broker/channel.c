@@ -102,9 +102,9 @@ static int cmd_task_open(struct channel *c)
 
 	if (!r && c->task)
 		r = err_set(&c->err, ERR_BUSY, "the request already has a task");
-	r = r
-		    ?: hostd_task_open(c->h, js_string(c->identity, "user"), js_string(c->args, "method") ?: "",
-				       js_string(c->args, "target"), details_of(c), &c->task, &c->err);
+	if (!r)
+		r = hostd_task_open(c->h, js_string(c->identity, "user"), js_string(c->args, "method") ?: "",
+				    js_string(c->args, "target"), details_of(c), &c->task, &c->err);
 	if (!r)
 		js_u64(c->result, "id", hostd_task_id(c->task));
 	return r;
@@ -159,7 +159,9 @@ static int run_command(struct channel *c, const char *name)
 		return err_set(&c->err, ERR_ACCESS, "log in first");
 	if (commands[i].access < AUDITED_USER)
 		return commands[i].run(c);
-	r = (commands[i].access == ADMIN ? require_admin(c) : 0) ?: commands[i].run(c);
+	r = commands[i].access == ADMIN ? require_admin(c) : 0;
+	if (!r)
+		r = commands[i].run(c);
 	audit(c, name, c->args, r ? c->err.msg : "ok");
 	return r;
 }
