@@ -261,6 +261,23 @@ static int firmware_restore(const struct back *b, struct repo *repo, uint32_t id
 	return r;
 }
 
+/* A backup holds no CD or floppy images. */
+static void report_missing_media(const struct back *b)
+{
+	struct snap_vmx_file f;
+
+	for (size_t i = 0; dict_name(b->d, i); i++) {
+		MEM_AUTO char *path = NULL;
+
+		if (snap_vmx_file(b->d, dict_name(b->d, i), &f) && f.kind == SNAP_VMX_MEDIUM && f.used &&
+		    *f.name != '/')
+			path = snap_resolve(b->to, b->vmx, f.name);
+		if (path && !ss_exists(b->to, path))
+			tell(b, "the image %s of %s is not in the backup; copy it to the restored VM's directory",
+			     f.name, f.node);
+	}
+}
+
 int config_restore(struct repo *repo, uint32_t id, const json_t *m, const struct snap_backup_restore_params *p,
 		   const char *vmx, struct err *err)
 {
@@ -289,6 +306,8 @@ int config_restore(struct repo *repo, uint32_t id, const json_t *m, const struct
 		r = forget_snapshots(&b, err);
 	for (enum snap_firmware kind = 0; kind < SNAP_FIRMWARE_KINDS && !r; kind++)
 		r = firmware_restore(&b, repo, id, kind, &made[kind], err);
+	if (!r)
+		report_missing_media(&b);
 	if (!r)
 		r = dict_text(b.d, &out, &len, err);
 	if (!r)

@@ -1,6 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Clone, move and delete account for each kind of file that a VM has.  Both imports of an OVF take the same options.
+# Clone, restore, move and delete account for each kind of file that a VM has.
+# Both imports of an OVF take the same options.
 # shellcheck source=tests/system/vm-lib.sh
 . "$(dirname "$0")/../vm-lib.sh"
 OLD=$T/mnt-one/vm NEW=$T/mnt-two/vm
@@ -35,6 +36,10 @@ hv snapshot create "$OLD/vm.vmx"
 
 hv clone "$OLD/vm.vmx" copy --dir "$T/mnt-two"
 finds_its_files "$T/mnt-two/copy/copy.vmx"
+
+vmfs backup run "$OLD/vm.vmx" "$T/backups"
+vmfs backup restore "$T/backups" 1 "$T/restored" >"$T/restore.log" 2>&1
+grep 'drivers.flp of floppy0 is not in the backup' "$T/restore.log"
 
 refused 0 'floppy0 still uses .*/drivers.flp' hv move "$OLD/vm.vmx" "$T/mnt-two"
 finds_its_files "$NEW/vm.vmx"
