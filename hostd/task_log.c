@@ -217,6 +217,7 @@ int task_log_begin(struct hostd_task *t, const char *user, const char *operation
 	if (!saved)
 		return err_set(err, ERR_BUSY, "the host daemon is stopping or already runs %u tasks; try again",
 			       MAX_RUNNING);
+	vm_table_advance(t->h->env.vms);
 	if (vm_json_write(running_path(path, t->h, hostd_task_id(t)), saved, &problem))
 		log_warn("hostd", "%s", problem.msg);
 	return 0;

@@ -70,9 +70,10 @@ static int local_refresh(struct import_source *s, json_t *vm)
 
 	js_str(vm, "name", js_string(status, "name") ?: "");
 	js_str(vm, "state",
-	       js_is(status, "state", "off") || js_is(status, "state", "suspended") ? js_string(status, "state")
-										    : "on");
-	if (!r && (js_is(status, "state", "invalid") || js_is(status, "state", "inaccessible")))
+	       vm_state_of(status) == VM_STATE_OFF || vm_state_of(status) == VM_STATE_SUSPENDED
+		       ? js_string(status, "state")
+		       : "on");
+	if (!r && (vm_state_of(status) == VM_STATE_INVALID || vm_state_of(status) == VM_STATE_INACCESSIBLE))
 		return err_set(s->c->err, ERR_INVALID, "the VM is %s; see 'hv check'", js_string(status, "state"));
 	return r;
 }

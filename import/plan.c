@@ -184,7 +184,7 @@ static int add_firmware(struct import_job *j, struct import_plan *p, uint32_t ui
 	for (unsigned kind = 0; !r && kind < SNAP_FIRMWARE_KINDS; kind++) {
 		r = j->source->ops->size(
 			j->source, vm_file(path, js_string(j->vm, "vmx"), uid, snap_firmware_suffix(kind)), &bytes);
-		if (r == -ENOENT || (r == -EBUSY && js_is(j->vm, "state", "on")))
+		if (r == -ENOENT || (r == -EBUSY && vm_state_of(j->vm) == VM_STATE_ON))
 			r = 0;
 		else if (!r)
 			r = import_add_file(j, p, path, json_object(), NULL, NULL);

@@ -94,13 +94,14 @@ static int await_shutdown(struct import_job *j)
 	int r = j->source->ops->refresh(j->source, j->vm);
 	struct err refusal = { 0 };
 
-	if (!r && js_is(j->vm, "state", "on") && (r = j->source->ops->shut_down(j->source, j->vm)) == -EOPNOTSUPP) {
+	if (!r && vm_state_of(j->vm) == VM_STATE_ON &&
+	    (r = j->source->ops->shut_down(j->source, j->vm)) == -EOPNOTSUPP) {
 		refusal = *j->c->err;
 		hostd_event(hostd_of(j->c), "import.waiting", j->name,
 			    "shut the VM down at the source, which has refused to do so: %s", refusal.msg);
 		r = 0;
 	}
-	while (!r && !(r = j->source->ops->refresh(j->source, j->vm)) && js_is(j->vm, "state", "on")) {
+	while (!r && !(r = j->source->ops->refresh(j->source, j->vm)) && vm_state_of(j->vm) == VM_STATE_ON) {
 		const uint64_t waited_s = (clock_boot_ns() - begun) / NS_PER_S;
 
 		if (waited_s >= timeout_s)
@@ -120,14 +121,13 @@ static int await_shutdown(struct import_job *j)
 static int require_off(struct import_job *j)
 {
 	const int r = j->source->ops->refresh(j->source, j->vm);
+	const bool suggest_warm = j->source->ops->snapshot && !js_flag(j->c->args, "warm");
 
-	if (r || js_is(j->vm, "state", "off"))
+	if (r || vm_state_of(j->vm) == VM_STATE_OFF)
 		return r;
-	return err_set(j->c->err, ERR_BUSY,
-		       js_is(j->vm, "state", "on") ? j->source->ops->snapshot && !js_flag(j->c->args, "warm")
-							     ? "it is running; shut it down, or use --warm"
-							     : "it is running; shut it down"
-						   : "it is suspended; resume it and shut it down");
+	if (vm_state_of(j->vm) != VM_STATE_ON)
+		return err_set(j->c->err, ERR_BUSY, "it is suspended; resume it and shut it down");
+	return err_set(j->c->err, ERR_BUSY, "it is running; shut it down%s", suggest_warm ? ", or use --warm" : "");
 }
 
 /* The VM may have been started and stopped, or its snapshots changed, during the copy. */
@@ -214,7 +214,7 @@ static void delete_snapshots(struct import_job *j)
 static int copy(struct import_job *j, json_t *out, uint64_t *off_ns, bool *has_own_snapshot)
 {
 	int r = choose_place(j) ?: j->source->ops->refresh(j->source, j->vm);
-	const bool running = js_flag(j->c->args, "warm") && js_is(j->vm, "state", "on");
+	const bool running = js_flag(j->c->args, "warm") && vm_state_of(j->vm) == VM_STATE_ON;
 
 	if (!r && !running)
 		r = require_off(j);

@@ -64,7 +64,7 @@ int do_acquire_ticket(struct vim_call *v)
 
 	if (!arg_is(v->args, "ticketType", "webmks"))
 		return vim_unsupported(v, "other tickets than webmks");
-	if (!has_word("on paused", js_string(v->self.data, "state")))
+	if (!vim_is_running(v->self.data))
 		return wrong_power_state(v, v->self.data);
 	r = client_command(v->client, "ticket", vm_args(v->self.data, NULL), &reply, NULL);
 	if (port)

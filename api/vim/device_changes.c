@@ -38,8 +38,7 @@ void plan_forget_device(struct plan *p, json_t *device)
 static const char *connected(const struct plan *p, const json_t *device, const json_t *old)
 {
 	const json_t *now = arg(device, "connectable"), *before = arg(old, "connectable");
-	const bool toggled = old && has_word("on paused", js_string(p->vm, "state")) &&
-			     arg_flag(now, "connected") != js_flag(before, "connected");
+	const bool toggled = old && vim_is_running(p->vm) && arg_flag(now, "connected") != js_flag(before, "connected");
 	const bool wanted = arg_flag(now, toggled ? "connected" : "startConnected");
 
 	return !now || (old && wanted == js_flag(before, "startConnected")) ? NULL : wanted ? "TRUE" : "FALSE";

@@ -72,7 +72,7 @@ static json_t *connection(struct vim_call *v, const json_t *vm, const char *node
 	return DATA("VirtualDeviceConnectInfo", BOOL("startConnected", connected),
 		    VAL("allowGuestControl",
 			setting_value(v, vm, node, connection_setting_table, "connectable.allowGuestControl")),
-		    BOOL("connected", connected && has_word("on paused", js_string(vm, "state"))));
+		    BOOL("connected", connected && vim_is_running(vm)));
 }
 
 static json_t *normal_shares(unsigned shares)

@@ -7,7 +7,8 @@
 #define MAX_EVENTS 1000
 #define DEFAULT_PAGE 10
 
-/* The host daemon notices a change of power both as a task and by watching the VM.  Whichever comes first counts. */
+/* A change of power is both a task and an event of the VM, and the first counts.  Only the task knows the user, and a
+ * VM on another host.  "vm.on" also follows each pause. */
 static const struct rule {
 	const char *kind, *message; /* patterns */
 	const char *type, *text;
@@ -55,12 +56,21 @@ static json_t *argument(struct vim_call *v, const char *type, const char *member
 	return DATA(type, VAL("name", json_incref(name)), VAL(member, ref));
 }
 
+static const json_t *datastore_in(struct vim_call *v, const json_t *e)
+{
+	const char *type = js_string(e, "type") ?: "", *message = js_string(e, "message") ?: "";
+	const json_t *datastore = datastore_of(v, js_string(e, "subject"));
+
+	if (!datastore && (strstr(type, "datastore.") || strstr(message, "datastore")))
+		return find_named(all_datastores(v), js_string(e, "subject"));
+	return datastore;
+}
+
 /* An event of the host daemon becomes up to two, so each has two keys. */
 static json_t *new_event(struct vim_call *v, const json_t *e, unsigned part, const char *vm_name, const json_t *vm)
 {
 	const uint64_t key = js_number(e, "id") * 2 + part;
-	const char *subject = js_string(e, "subject");
-	const json_t *datastore = vm_name ? NULL : datastore_of(v, subject) ?: strstr(js_string(e, "type") ?: "", "datastore.") || strstr(js_string(e, "message") ?: "", "datastore") ? find_named(all_datastores(v), subject) : NULL;
+	const json_t *datastore = vm_name ? NULL : datastore_in(v, e);
 
 	return DATA(
 		NULL, INT("key chainId", key), TIME("createdTime", js_number(e, "time")),
@@ -78,7 +88,7 @@ static json_t *new_event(struct vim_call *v, const json_t *e, unsigned part, con
 		STR("#severity", severity_of(e)), VAL("#time", json_incref(arg(e, "time"))));
 }
 
-/* @power has the last known state of each VM. */
+/* @power has the last power event of each VM. */
 static void convert(struct vim_call *v, const json_t *e, const json_t *vm, json_t *power, json_t *out)
 {
 	const char *subject = js_string(e, "subject") ?: "", *name = js_string(vm, "name") ?: subject,
@@ -87,18 +97,25 @@ static void convert(struct vim_call *v, const json_t *e, const json_t *vm, json_
 
 	for (const struct rule *r = rules; r < rules + ARRAY_LEN(rules); r++) {
 		const bool of_vm = strncmp(r->type, "Vm", 2) == 0;
+		json_t *last = json_object_get(power, id), *event;
 
-		if (!applies(r, e) || (r->power && (matches++ || js_is(power, id, r->power))))
+		if (!applies(r, e) || (r->power && matches))
 			continue;
+		matches++;
+		if (r->power && js_is(last, "#power", r->power)) {
+			if (js_is(last, "userName", "") && js_string(e, "user"))
+				js_str(last, "userName", js_string(e, "user"));
+			continue;
+		}
+		event = vim_extend(new_event(v, e, matches - 1, of_vm ? name : NULL, vm),
+				   DATA(r->type, VAL("fullFormattedMessage", json_sprintf("%s %s", name, r->text)),
+					VAL("template", of_vm ? json_boolean(js_flag(vm, "template")) : NULL),
+					STR("#power", r->power)));
+		if (strstr(r->type, "Reconfigured"))
+			json_object_set_new(event, "configSpec", EMPTY("VirtualMachineConfigSpec"));
 		if (r->power)
-			js_str(power, id, r->power);
-		json_array_append_new(
-			out, vim_extend(new_event(v, e, r->power ? 0 : matches++, of_vm ? name : NULL, vm),
-					DATA(r->type, VAL("fullFormattedMessage", json_sprintf("%s %s", name, r->text)),
-					     VAL("template", of_vm ? json_boolean(js_flag(vm, "template")) : NULL),
-					     VAL("configSpec", strstr(r->type, "Reconfigured")
-								       ? EMPTY("VirtualMachineConfigSpec")
-								       : NULL))));
+			json_object_set(power, id, event);
+		json_array_append_new(out, event);
 	}
 	if (!matches)
 		json_array_append_new(
@@ -211,11 +228,12 @@ static int check_filter(struct vim_call *v)
 {
 	const json_t *filter = arg(v->args, "filter");
 	struct object o;
+	int r = vim_only(v, filter,
+			 "entity time userName eventChainId disableFullMessage category type eventTypeId maxCount");
 
-	return vim_only(v, filter,
-			"entity time userName eventChainId disableFullMessage category type eventTypeId maxCount")
-		       ?: arg(filter, "entity") ? object_need(v, arg(filter, "entity.entity"), "ManagedEntity", &o)
-						: 0;
+	if (!r && arg(filter, "entity"))
+		r = object_need(v, arg(filter, "entity.entity"), "ManagedEntity", &o);
+	return r;
 }
 
 int do_query_events(struct vim_call *v)
@@ -232,11 +250,13 @@ int do_query_events(struct vim_call *v)
 /* A collector stands after the event with the key "position". */
 int do_event_collector(struct vim_call *v)
 {
-	return check_filter(v)
-		       ?: store_create(v, "EventHistoryCollector",
-				       DATA(NULL, VAL("filter", json_incref(arg(v->args, "filter"))),
-					    INT("page", DEFAULT_PAGE)),
-				       &v->result);
+	int r = check_filter(v);
+
+	if (r)
+		return r;
+	return store_create(v, "EventHistoryCollector",
+			    DATA(NULL, VAL("filter", json_incref(arg(v->args, "filter"))), INT("page", DEFAULT_PAGE)),
+			    &v->result);
 }
 
 static GETTER(get_latest_page)
@@ -302,7 +322,8 @@ static GETTER(get_description)
 		if (!js_flag(seen, r->type))
 			vim_add(details,
 				DATA("EventDescriptionEventDetail", STR("key", r->type), STR("category", "info"),
-				     STR("formatOnDatacenter formatOnComputeResource formatOnHost formatOnVm fullFormat",
+				     STR("formatOnDatacenter formatOnComputeResource formatOnHost formatOnVm "
+					 "fullFormat",
 					 r->text)));
 	return DATA("EventDescription", VAL("category", names), VAL("eventInfo", details));
 }

@@ -79,7 +79,7 @@ int guest_begin(struct vim_call *v)
 
 	if (r)
 		return r;
-	if (!js_is(v->self.data, "state", "on"))
+	if (vm_state_of(v->self.data) != VM_STATE_ON)
 		return wrong_power_state(v, v->self.data);
 	if (!js_flag(v->self.data, "agent"))
 		return vim_fail(v, EMPTY("GuestOperationsUnavailable"),

@@ -165,7 +165,7 @@ int do_export(struct vim_call *v)
 {
 	json_t *files, *d;
 
-	if (!js_is(v->self.data, "state", "off"))
+	if (vm_state_of(v->self.data) != VM_STATE_OFF)
 		return wrong_power_state(v, v->self.data);
 	files = json_object();
 	EACH(d, json_object_get(v->self.data, "drives"))
@@ -219,7 +219,7 @@ static int check_complete(struct vim_call *v)
 	if (!vm)
 		return -v->client->err.errnum;
 	if (!js_flag(lease, "import") &&
-	    (!js_is(vm, "state", "off") ||
+	    (vm_state_of(vm) != VM_STATE_OFF ||
 	     !js_is(lease, "run", js_string(json_object_get(vm, "config"), KEY_RUN) ?: "")))
 		return vim_fail(v, EMPTY("InvalidState"),
 				"the VM was started during the export, so the files may not match; export it again");

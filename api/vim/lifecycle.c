@@ -30,7 +30,7 @@ int do_vm_operation(struct vim_call *v)
 /* A request to a guest that has no agent could be ignored, and the caller would never know. */
 int do_guest_power(struct vim_call *v)
 {
-	if (js_is(v->self.data, "state", "on") && !js_flag(v->self.data, "agent"))
+	if (vm_state_of(v->self.data) == VM_STATE_ON && !js_flag(v->self.data, "agent"))
 		return vim_fail(v, EMPTY("ToolsUnavailable"),
 				"%s needs the guest agent; install qemu-guest-agent in the guest", v->method->name);
 	return do_vm_operation(v);
@@ -68,7 +68,7 @@ int do_power_on(struct vim_call *v)
 	struct place p = { 0 };
 	int r;
 
-	if (js_is(v->self.data, "state", "paused"))
+	if (vm_state_of(v->self.data) == VM_STATE_PAUSED)
 		return vm_operation(v, "resume", NULL, NULL);
 	r = read_place(v, v->args, &p);
 	if (r)

@@ -171,8 +171,10 @@ int do_terminate(struct vim_call *v)
 	json_t *key;
 	int r = 0;
 
-	EACH(key, arg_list(v->args, "sessionId"))
-		r = r ?: client_command(v->client, "terminate", DATA(NULL, STR("key", text_of(key))), NULL, NULL);
+	EACH(key, arg_list(v->args, "sessionId")) {
+		if (!r)
+			r = client_command(v->client, "terminate", DATA(NULL, STR("key", text_of(key))), NULL, NULL);
+	}
 	return r;
 }
 

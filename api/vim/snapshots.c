@@ -132,7 +132,7 @@ const struct property snapshot_properties[] = {
 
 int do_create_snapshot(struct vim_call *v)
 {
-	const bool memory = arg_flag(v->args, "memory") && !js_is(v->self.data, "state", "off");
+	const bool memory = arg_flag(v->args, "memory") && vm_state_of(v->self.data) != VM_STATE_OFF;
 	json_t *args =
 		DATA(NULL, STR("name", arg_text(v->args, "name")), STR("description", arg_text(v->args, "description")),
 		     BOOL("memory", memory), BOOL("no_quiesce", !arg_flag(v->args, "quiesce")), BOOL("wait", true));
@@ -162,7 +162,7 @@ int do_revert(struct vim_call *v)
 		r = vm_operation(v, "stop", DATA(NULL, BOOL("hard", true)), NULL);
 	if (!r)
 		r = vm_operation(v, "snapshot.revert", snapshot_args(snapshot), &result);
-	return r || stay_off || !js_is(result, "state", "suspended") ? r : vm_operation(v, "resume", NULL, NULL);
+	return r || stay_off || vm_state_of(result) != VM_STATE_SUSPENDED ? r : vm_operation(v, "resume", NULL, NULL);
 }
 
 int do_rename_snapshot(struct vim_call *v)
@@ -205,7 +205,7 @@ int do_changed_areas(struct vim_call *v)
 
 	if (r)
 		return r;
-	if (!snapshot && !js_is(v->self.data, "state", "off"))
+	if (!snapshot && vm_state_of(v->self.data) != VM_STATE_OFF)
 		return vim_invalid(v, "snapshot");
 	disk = find_device(keep(v, vm_devices(v, snapshot ? vm_at(v, v->self.data, snapshot) : v->self.data)),
 			   arg_number(v->args, "deviceKey", 0));

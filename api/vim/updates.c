@@ -52,7 +52,11 @@ static void wait_for_change(unsigned seen, uint64_t deadline_ns)
 
 json_t *find_collector(struct vim_call *v, const char *id)
 {
-	return store_find(v, id) ?: strcmp(id, "ha-property-collector") == 0 ? keep(v, json_object()) : NULL;
+	json_t *stored = store_find(v, id);
+
+	if (!stored && strcmp(id, "ha-property-collector") == 0)
+		return keep(v, json_object());
+	return stored;
 }
 
 GETTER(get_filters)
@@ -74,10 +78,12 @@ int do_create_collector(struct vim_call *v)
 int do_create_filter(struct vim_call *v)
 {
 	json_t *spec = arg(v->args, "spec");
+	int r = collect(v, spec, false, NULL);
 
-	return collect(v, spec, false, NULL)
-		       ?: store_create(v, "PropertyFilter",
-				       json_pack("{s:s, s:O}", "collector", v->self.id, "spec", spec), &v->result);
+	if (r)
+		return r;
+	return store_create(v, "PropertyFilter", json_pack("{s:s, s:O}", "collector", v->self.id, "spec", spec),
+			    &v->result);
 }
 
 static uint64_t increment(struct vim_call *v, const char *counter)
@@ -171,7 +177,8 @@ static int check_filters(struct vim_call *v, bool from_start, int64_t budget)
 		json_object_set(advanced, id, filter = keep(v, json_copy(filter)));
 		if (from_start)
 			json_object_del(filter, "seen");
-		if ((r = compare(v, filter, updates, &budget)))
+		r = compare(v, filter, updates, &budget);
+		if (r)
 			return r;
 		if (json_array_size(items(updates)))
 			vim_add(set, DATA("PropertyFilterUpdate", REF("filter", "PropertyFilter", id),
@@ -210,7 +217,8 @@ int do_wait(struct vim_call *v)
 		v->self.data = find_collector(v, v->self.id);
 		if (!v->self.data || js_number(v->self.data, "cancels") != cancels || request_is_abandoned(v->request))
 			return err_set(&v->client->err, ERR_INTERRUPTED, "the wait was cancelled");
-		if ((r = client_resume(v->client, request_cookie(v->request, SOAP_COOKIE, token))))
+		r = client_resume(v->client, request_cookie(v->request, SOAP_COOKIE, token));
+		if (r)
 			return r;
 	}
 }

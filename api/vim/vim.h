@@ -188,6 +188,8 @@ json_t *snapshot_ref(const json_t *vm, const json_t *snapshot);
 json_t *vm_at(struct vim_call *v, const json_t *owner, const json_t *snapshot);
 /* Resolves an optional reference to a snapshot of the call's VM. */
 int snapshot_of_vm(struct vim_call *v, const json_t *ref, json_t **snapshot);
+/* Also if it is paused. */
+bool vim_is_running(const json_t *vm);
 const char *power_state(const json_t *vm);
 /* What the thin disks on a datastore can still take. */
 uint64_t uncommitted_bytes(struct vim_call *v, const json_t *datastore);

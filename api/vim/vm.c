@@ -3,11 +3,30 @@
 #include "api/vim/vim.h"
 #include "common/clock.h"
 
+bool vim_is_running(const json_t *vm)
+{
+	return vm_state_of(vm) == VM_STATE_ON || vm_state_of(vm) == VM_STATE_PAUSED;
+}
+
 const char *power_state(const json_t *vm)
 {
-	return has_word("on paused unknown", js_string(vm, "state")) ? "poweredOn"
-	       : js_is(vm, "state", "suspended")		     ? "suspended"
-								     : "poweredOff";
+	if (vim_is_running(vm) || vm_state_of(vm) == VM_STATE_UNKNOWN)
+		return "poweredOn";
+	return vm_state_of(vm) == VM_STATE_SUSPENDED ? "suspended" : "poweredOff";
+}
+
+static const char *connection_state(const json_t *vm)
+{
+	switch (vm_state_of(vm)) {
+	case VM_STATE_INVALID:
+		return "invalid";
+	case VM_STATE_INACCESSIBLE:
+		return "inaccessible";
+	case VM_STATE_UNKNOWN:
+		return "disconnected";
+	default:
+		return "connected";
+	}
 }
 
 GETTER(get_vm_uuid)
@@ -43,16 +62,13 @@ static GETTER(get_runtime)
 {
 	return DATA(
 		"VirtualMachineRuntimeInfo", VAL("host", host_of(v, o->data)),
-		ENUM("connectionState", "VirtualMachineConnectionState",
-		     has_word("invalid inaccessible", js_string(o->data, "state")) ? js_string(o->data, "state")
-		     : js_is(o->data, "state", "unknown")			   ? "disconnected"
-										   : "connected"),
+		ENUM("connectionState", "VirtualMachineConnectionState", connection_state(o->data)),
 		ENUM("powerState", "VirtualMachinePowerState", power_state(o->data)),
 		ENUM("faultToleranceState", "VirtualMachineFaultToleranceState", "notConfigured"),
 		BOOL("toolsInstallerMounted", false), TIME("bootTime", js_number(o->data, "started")),
 		INT("maxCpuUsage", js_number(o->data, "cpus") * js_number(query(v, "host.status", NULL), "cpu_mhz")),
 		INT("maxMemoryUsage", js_number(o->data, "memory_bytes") / MIB), INT("numMksConnections", 0),
-		BOOL("paused", js_is(o->data, "state", "paused")));
+		BOOL("paused", vm_state_of(o->data) == VM_STATE_PAUSED));
 }
 
 static GETTER(get_heartbeat)

@@ -270,7 +270,7 @@ static int op_revert(struct vm_call *c)
 	r = finish(&s, r);
 	if (r || !restart)
 		return r;
-	if (js_is(c->result, "state", "suspended"))
+	if (vm_state_of(c->result) == VM_STATE_SUSPENDED)
 		return vm_run_step(c, "start", json_incref(restart));
 	vm_warn(c, "the snapshot has no memory, so the VM is now off");
 	return 0;

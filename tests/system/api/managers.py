@@ -148,6 +148,7 @@ class Machine(unittest.TestCase):
         spec = Filter(entity=Filter.ByEntity(entity=vm, recursion="self"), eventTypeId=["VmEvent"])
         events = content.eventManager.QueryEvent(spec)
         self.assertEqual([e._wsdlName for e in events], ["VmCreatedEvent", "VmPoweredOnEvent", "VmPoweredOffEvent"])
+        self.assertEqual([e.userName for e in events], ["local", "admin", "admin"])
         collector = content.eventManager.CreateCollector(spec)
         self.assertEqual([[e.key for e in read(2)] for read in (collector.ReadNext, collector.ReadNext,
                                                                 collector.ReadPrev)],
