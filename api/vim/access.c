@@ -13,14 +13,14 @@ static const struct role {
 	{ -100, "Operator", "operator", "[" VIEW ", \"Lunette.Operator\"]" },
 };
 
-GETTER(get_roles)
+GETTER(vim_get_roles)
 {
 	json_t *list = vim_array("AuthorizationRole");
 
 	for (const struct role *r = roles; r < roles + ARRAY_LEN(roles); r++)
 		vim_add(list, DATA("AuthorizationRole", INT("roleId", r->id), BOOL("system", true),
 				   STR("name", r->name), VAL("info", vim_description(NULL, r->name)),
-				   VAL("privilege", vim_strings(keep(v, json_loads(r->privileges, 0, NULL))))));
+				   VAL("privilege", vim_strings(vim_keep(v, json_loads(r->privileges, 0, NULL))))));
 	return list;
 }
 
@@ -40,54 +40,55 @@ static json_t *all_permissions(struct vim_call *v)
 	json_t *list = vim_add(vim_array("Permission"), permission(caller, js_string(v->client->identity, "role"))),
 	       *user;
 
-	EACH(user, json_object_get(try_query(v, "user.list", NULL), "users"))
+	EACH(user, json_object_get(vim_try_query(v, "user.list", NULL), "users"))
 		if (!js_is(user, "name", caller))
 			vim_add(list, permission(js_string(user, "name"), js_string(user, "role")));
 	return list;
 }
 
-GETTER(get_permissions)
+GETTER(vim_get_permissions)
 {
 	return strcmp(o->id, ID_ROOT) == 0 ? all_permissions(v) : vim_array("Permission");
 }
 
-int do_permissions(struct vim_call *v)
+int vim_do_permissions(struct vim_call *v)
 {
 	struct object o = { .id = ID_ROOT };
-	const int r = arg(v->args, "entity") ? object_need(v, arg(v->args, "entity"), "ManagedEntity", &o) : 0;
+	const int r =
+		vim_arg(v->args, "entity") ? vim_object_need(v, vim_arg(v->args, "entity"), "ManagedEntity", &o) : 0;
 
 	if (!r)
-		v->result = arg_flag(v->args, "inherited") ? all_permissions(v) : get_permissions(v, &o);
+		v->result = vim_arg_flag(v->args, "inherited") ? all_permissions(v) : vim_get_permissions(v, &o);
 	return r;
 }
 
-int do_set_permissions(struct vim_call *v)
+int vim_do_set_permissions(struct vim_call *v)
 {
 	json_t *p;
 	int r = 0;
 
-	EACH(p, arg_list(v->args, "permission"))
-		if (!arg_is(v->args, "entity", ID_ROOT) || arg_flag(p, "group") || !arg_flag(p, "propagate") ||
-		    !has_word("-1 -2", arg_text(p, "roleId")))
+	EACH(p, vim_arg_list(v->args, "permission"))
+		if (!vim_arg_is(v->args, "entity", ID_ROOT) || vim_arg_flag(p, "group") ||
+		    !vim_arg_flag(p, "propagate") || !vim_has_word("-1 -2", vim_arg_text(p, "roleId")))
 			return vim_unsupported(
 				v,
 				"other permissions than Admin or ReadOnly for a user on the root folder, propagated");
-	EACH(p, arg_list(v->args, "permission")) {
+	EACH(p, vim_arg_list(v->args, "permission")) {
 		if (!r)
 			r = vim_call(v, "user.set",
-				     DATA(NULL, STR("name", arg_text(p, "principal")),
-					  STR("role", arg_is(p, "roleId", "-1") ? "admin" : "read-only")));
+				     DATA(NULL, STR("name", vim_arg_text(p, "principal")),
+					  STR("role", vim_arg_is(p, "roleId", "-1") ? "admin" : "read-only")));
 	}
 	return r;
 }
 
-int do_user(struct vim_call *v)
+int vim_do_user(struct vim_call *v)
 {
-	int r = vim_only(v, arg(v->args, "user"), "id password");
+	int r = vim_only(v, vim_arg(v->args, "user"), "id password");
 
 	if (r)
 		return r;
 	return vim_call(v, v->method->operation,
-			DATA(NULL, STR("name", arg_text(v->args, "user.id") ?: arg_text(v->args, "userName")),
-			     STR("password", arg_text(v->args, "user.password"))));
+			DATA(NULL, STR("name", vim_arg_text(v->args, "user.id") ?: vim_arg_text(v->args, "userName")),
+			     STR("password", vim_arg_text(v->args, "user.password"))));
 }

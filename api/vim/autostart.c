@@ -16,10 +16,10 @@ static int64_t stop_delay(const json_t *settings)
 	return js_number(settings, "stop_timeout") ? (int64_t)js_number(settings, "stop_timeout") : NO_TIMEOUT;
 }
 
-GETTER(get_autostart)
+GETTER(vim_get_autostart)
 {
-	const json_t *defaults = query(v, "host.autostart.status", NULL), *a;
-	json_t *list = vim_array("AutoStartPowerInfo"), *vms = all_vms(v), *vm;
+	const json_t *defaults = vim_query(v, "host.autostart.status", NULL), *a;
+	json_t *list = vim_array("AutoStartPowerInfo"), *vms = vim_all_vms(v), *vm;
 	const char *id;
 
 	json_object_foreach(vms, id, vm)
@@ -42,14 +42,14 @@ GETTER(get_autostart)
 /* Converts the members that the defaults and a VM's entry share. */
 static int read_common(struct vim_call *v, const json_t *info, json_t *args)
 {
-	const char *action = arg_text(info, "stopAction") ?: "";
+	const char *action = vim_arg_text(info, "stopAction") ?: "";
 
-	if (arg_flag(info, "waitForHeartbeat") || arg_is(info, "waitForHeartbeat", "yes"))
+	if (vim_arg_flag(info, "waitForHeartbeat") || vim_arg_is(info, "waitForHeartbeat", "yes"))
 		return vim_unsupported(v, "waitForHeartbeat; use startDelay");
-	if (arg_number(info, "startDelay", -1) >= 0)
-		js_u64(args, "delay", (uint64_t)arg_number(info, "startDelay", 0));
-	if (arg_number(info, "stopDelay", -1) > 0)
-		js_u64(args, "stop_timeout", (uint64_t)arg_number(info, "stopDelay", 0));
+	if (vim_arg_number(info, "startDelay", -1) >= 0)
+		js_u64(args, "delay", (uint64_t)vim_arg_number(info, "startDelay", 0));
+	if (vim_arg_number(info, "stopDelay", -1) > 0)
+		js_u64(args, "stop_timeout", (uint64_t)vim_arg_number(info, "stopDelay", 0));
 	/* Whatever the host does not stop loses its power with it. */
 	if (strcasecmp(action, "guestShutdown") == 0 || strcasecmp(action, "powerOff") == 0 ||
 	    strcasecmp(action, "none") == 0)
@@ -63,30 +63,30 @@ static int read_vm_entry(struct vim_call *v, const json_t *info, json_t *changes
 {
 	json_auto_t *args = json_object();
 	struct object vm;
-	int r = object_need(v, arg(info, "key"), "VirtualMachine", &vm);
+	int r = vim_object_need(v, vim_arg(info, "key"), "VirtualMachine", &vm);
 
-	if (strcasecmp(arg_text(info, "startAction") ?: "", "powerOn") != 0)
+	if (strcasecmp(vim_arg_text(info, "startAction") ?: "", "powerOn") != 0)
 		js_bool(args, "disable", true);
 	else if (!r)
 		r = read_common(v, info, args);
-	if (arg_number(info, "startOrder", -1) >= 0)
-		js_u64(args, "order", (uint64_t)arg_number(info, "startOrder", 0));
-	js_bool(args, "default_wait", arg_is(info, "waitForHeartbeat", "systemDefault"));
+	if (vim_arg_number(info, "startOrder", -1) >= 0)
+		js_u64(args, "order", (uint64_t)vim_arg_number(info, "startOrder", 0));
+	js_bool(args, "default_wait", vim_arg_is(info, "waitForHeartbeat", "systemDefault"));
 	if (!r)
-		json_array_append_new(changes, vm_args(vm.data, json_incref(args)));
+		json_array_append_new(changes, vim_vm_args(vm.data, json_incref(args)));
 	return r;
 }
 
-int do_autostart(struct vim_call *v)
+int vim_do_autostart(struct vim_call *v)
 {
-	const json_t *given = arg(v->args, "spec.defaults");
+	const json_t *given = vim_arg(v->args, "spec.defaults");
 	json_auto_t *defaults = json_object(), *changes = json_array();
 	int r = read_common(v, given, defaults);
 	json_t *item;
 
-	if (arg(given, "enabled"))
-		js_bool(defaults, "enabled", arg_flag(given, "enabled"));
-	EACH(item, arg_list(v->args, "spec.powerInfo")) {
+	if (vim_arg(given, "enabled"))
+		js_bool(defaults, "enabled", vim_arg_flag(given, "enabled"));
+	EACH(item, vim_arg_list(v->args, "spec.powerInfo")) {
 		if (!r)
 			r = read_vm_entry(v, item, changes);
 	}

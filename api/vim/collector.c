@@ -16,7 +16,7 @@ struct walk {
 
 static int get(struct vim_call *v, const struct object *o, const char *path, json_t **value)
 {
-	if (object_get(v, o, path, value))
+	if (vim_object_get(v, o, path, value))
 		return 0;
 	return vim_fail(v, DATA("InvalidProperty", STR("name", path)), "%s has no property %s in Lunette",
 			o->type->name, path);
@@ -37,11 +37,12 @@ static int report(struct walk *w, const struct object *o)
 	const char *path;
 	int r;
 
-	EACH(spec, arg_list(w->spec, "propSet")) {
-		if (!type_is(o->type->name, arg_text(spec, "type")))
+	EACH(spec, vim_arg_list(w->spec, "propSet")) {
+		if (!vim_type_is(o->type->name, vim_arg_text(spec, "type")))
 			continue;
-		paths = vim_extend(paths ?: json_object(), arg_flag(spec, "all") ? object_property_names(o) : NULL);
-		EACH(value, arg_list(spec, "pathSet"))
+		paths = vim_extend(paths ?: json_object(),
+				   vim_arg_flag(spec, "all") ? vim_object_property_names(o) : NULL);
+		EACH(value, vim_arg_list(spec, "pathSet"))
 			js_bool(paths, text_of(value) ?: "", true);
 	}
 	json_object_foreach(paths, path, spec) {
@@ -61,26 +62,27 @@ static int report(struct walk *w, const struct object *o)
 /* @via is the ObjectSpec or TraversalSpec that led to the object. */
 static int visit(struct walk *w, const struct object *o, const json_t *via, unsigned depth)
 {
-	int r = !arg_flag(via, "skip") && first_visit(w, o, NULL) ? report(w, o) : 0;
+	int r = !vim_arg_flag(via, "skip") && first_visit(w, o, NULL) ? report(w, o) : 0;
 	json_t *selection, *value, *ref;
 	struct object next;
 
-	w->steps += 1 + (unsigned)json_array_size(arg_list(via, "selectSet"));
+	w->steps += 1 + (unsigned)json_array_size(vim_arg_list(via, "selectSet"));
 	if (w->steps > MAX_STEPS || depth > MAX_TRAVERSAL_DEPTH)
 		return vim_unsupported(w->v, "a query of this size");
-	EACH(selection, r ? NULL : arg_list(via, "selectSet")) {
-		const json_t *t =
-			arg(selection, "path") ? selection : json_object_get(w->named, arg_text(selection, "name"));
+	EACH(selection, r ? NULL : vim_arg_list(via, "selectSet")) {
+		const json_t *t = vim_arg(selection, "path")
+					  ? selection
+					  : json_object_get(w->named, vim_arg_text(selection, "name"));
 
 		if (!t)
 			return vim_invalid(w->v, "selectSet.name");
-		if (!type_is(o->type->name, arg_text(t, "type")) || !first_visit(w, o, t))
+		if (!vim_type_is(o->type->name, vim_arg_text(t, "type")) || !first_visit(w, o, t))
 			continue;
-		r = get(w->v, o, arg_text(t, "path") ?: "", &value);
-		if (!r && object_find(w->v, value, &next))
+		r = get(w->v, o, vim_arg_text(t, "path") ?: "", &value);
+		if (!r && vim_object_find(w->v, value, &next))
 			r = visit(w, &next, t, depth + 1);
 		EACH(ref, items(value))
-			if (!r && object_find(w->v, ref, &next))
+			if (!r && vim_object_find(w->v, ref, &next))
 				r = visit(w, &next, t, depth + 1);
 	}
 	return r;
@@ -91,39 +93,39 @@ static void find_names(json_t *named, const json_t *specs)
 	json_t *spec;
 
 	EACH(spec, specs) {
-		if (arg(spec, "path"))
-			json_object_set(named, arg_text(spec, "name"), spec);
-		find_names(named, arg_list(spec, "selectSet"));
+		if (vim_arg(spec, "path"))
+			json_object_set(named, vim_arg_text(spec, "name"), spec);
+		find_names(named, vim_arg_list(spec, "selectSet"));
 	}
 }
 
-int collect(struct vim_call *v, const json_t *spec, bool lenient, json_t *contents)
+int vim_collect(struct vim_call *v, const json_t *spec, bool lenient, json_t *contents)
 {
 	json_auto_t *named = json_object(), *visited = json_object();
 	struct walk w = { v, spec, named, visited, contents, 0 };
 	struct object o;
 	json_t *start;
-	int r = arg(spec, "objectSet") && arg(spec, "propSet") ? 0 : vim_invalid(v, "spec");
+	int r = vim_arg(spec, "objectSet") && vim_arg(spec, "propSet") ? 0 : vim_invalid(v, "spec");
 
-	find_names(named, arg_list(spec, "objectSet"));
-	EACH(start, arg_list(spec, "objectSet"))
-		if (!r && (!lenient || object_find(v, arg(start, "obj"), &o))) {
-			r = object_need(v, arg(start, "obj"), NULL, &o);
+	find_names(named, vim_arg_list(spec, "objectSet"));
+	EACH(start, vim_arg_list(spec, "objectSet"))
+		if (!r && (!lenient || vim_object_find(v, vim_arg(start, "obj"), &o))) {
+			r = vim_object_need(v, vim_arg(start, "obj"), NULL, &o);
 			if (!r)
 				r = visit(&w, &o, start, 0);
 		}
 	return r;
 }
 
-int do_retrieve(struct vim_call *v)
+int vim_do_retrieve(struct vim_call *v)
 {
 	json_t *spec;
-	int r = json_array_size(arg_list(v->args, "specSet")) > 64 ? vim_unsupported(v, "more than 64 specs") : 0;
+	int r = json_array_size(vim_arg_list(v->args, "specSet")) > 64 ? vim_unsupported(v, "more than 64 specs") : 0;
 
 	v->result = vim_array("ObjectContent");
-	EACH(spec, arg_list(v->args, "specSet")) {
+	EACH(spec, vim_arg_list(v->args, "specSet")) {
 		if (!r)
-			r = collect(v, spec, false, v->result);
+			r = vim_collect(v, spec, false, v->result);
 	}
 	return r;
 }
@@ -137,33 +139,34 @@ static int send_page(struct vim_call *v, const json_t *contents, uint64_t size)
 	EACH(content, contents)
 		json_array_append(content_index < size ? items(page) : rest, content);
 	if (json_array_size(rest))
-		r = store_create(v, "Page", json_pack("{s:O, s:I}", "rest", rest, "size", (json_int_t)size), &token);
+		r = vim_store_create(v, "Page", json_pack("{s:O, s:I}", "rest", rest, "size", (json_int_t)size),
+				     &token);
 	v->result = DATA("RetrieveResult", STR("token", text_of(token)), VAL("objects", page));
 	return r;
 }
 
-int do_retrieve_paged(struct vim_call *v)
+int vim_do_retrieve_paged(struct vim_call *v)
 {
-	const int64_t size = arg_number(v->args, "options.maxObjects", INT32_MAX);
-	const int r = size > 0 ? do_retrieve(v) : vim_invalid(v, "maxObjects");
-	const json_t *all = items(keep(v, v->result));
+	const int64_t size = vim_arg_number(v->args, "options.maxObjects", INT32_MAX);
+	const int r = size > 0 ? vim_do_retrieve(v) : vim_invalid(v, "maxObjects");
+	const json_t *all = items(vim_keep(v, v->result));
 
 	v->result = NULL;
 	return r || !json_array_size(all) ? r : send_page(v, all, (uint64_t)size);
 }
 
-int do_cancel_retrieve(struct vim_call *v)
+int vim_do_cancel_retrieve(struct vim_call *v)
 {
-	if (!js_is(store_find(v, arg_text(v->args, "token")), "#kind", "Page"))
+	if (!js_is(vim_store_find(v, vim_arg_text(v->args, "token")), "#kind", "Page"))
 		return vim_invalid(v, "token");
-	store_replace(v, arg_text(v->args, "token"), NULL);
+	vim_store_replace(v, vim_arg_text(v->args, "token"), NULL);
 	return 0;
 }
 
-int do_continue(struct vim_call *v)
+int vim_do_continue(struct vim_call *v)
 {
-	const json_t *page = store_find(v, arg_text(v->args, "token"));
-	int r = do_cancel_retrieve(v);
+	const json_t *page = vim_store_find(v, vim_arg_text(v->args, "token"));
+	int r = vim_do_cancel_retrieve(v);
 
 	if (r)
 		return r;
@@ -171,9 +174,9 @@ int do_continue(struct vim_call *v)
 }
 
 /* pyvmomi 8 reads properties with this method. */
-int do_fetch(struct vim_call *v)
+int vim_do_fetch(struct vim_call *v)
 {
-	const int r = get(v, &v->self, arg_text(v->args, "prop") ?: "", &v->result);
+	const int r = get(v, &v->self, vim_arg_text(v->args, "prop") ?: "", &v->result);
 
 	json_incref(v->result);
 	return r;

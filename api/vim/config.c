@@ -64,17 +64,17 @@ const struct setting connection_setting_table[] = {
 
 static json_t *details(struct vim_call *v, const json_t *vm)
 {
-	return vm ? query(v, "status", vm_args(vm, json_pack("{s:b}", "config", true))) : NULL;
+	return vm ? vim_query(v, "status", vim_vm_args(vm, json_pack("{s:b}", "config", true))) : NULL;
 }
 
-json_t *vm_settings(struct vim_call *v, const json_t *vm)
+json_t *vim_vm_settings(struct vim_call *v, const json_t *vm)
 {
 	return json_object_get(details(v, vm), "config");
 }
 
-const char *vm_setting(struct vim_call *v, const json_t *vm, const char *prefix, const char *key)
+const char *vim_vm_setting(struct vim_call *v, const json_t *vm, const char *prefix, const char *key)
 {
-	json_t *settings = vm_settings(v, vm), *value;
+	json_t *settings = vim_vm_settings(v, vm), *value;
 	const size_t n = strlen(prefix);
 	const char *name;
 
@@ -84,25 +84,25 @@ const char *vm_setting(struct vim_call *v, const json_t *vm, const char *prefix,
 	return NULL;
 }
 
-bool vm_flag(struct vim_call *v, const json_t *vm, const char *prefix, const char *key)
+bool vim_vm_flag(struct vim_call *v, const json_t *vm, const char *prefix, const char *key)
 {
-	return dict_bool(vm_setting(v, vm, prefix, key)) == 1;
+	return dict_bool(vim_vm_setting(v, vm, prefix, key)) == 1;
 }
 
-const char *vm_device_file(struct vim_call *v, const json_t *vm, const char *node)
+const char *vim_vm_device_file(struct vim_call *v, const json_t *vm, const char *node)
 {
 	return js_string(json_object_get(json_object_get(details(v, vm), "device_files"), node), "path");
 }
 
-json_t *setting_value(struct vim_call *v, const json_t *vm, const char *node, const struct setting *table,
-		      const char *path)
+json_t *vim_setting_value(struct vim_call *v, const json_t *vm, const char *node, const struct setting *table,
+			  const char *path)
 {
 	const struct setting *s = table;
 	const char *text;
 
 	while (strcmp(s->path, path) != 0)
 		s++;
-	text = s->key ? vm_setting(v, vm, node, s->key) : NULL;
+	text = s->key ? vim_vm_setting(v, vm, node, s->key) : NULL;
 	if (!text)
 		text = s->otherwise;
 	if (s->type == 'b')
@@ -112,7 +112,7 @@ json_t *setting_value(struct vim_call *v, const json_t *vm, const char *node, co
 				: vim_number("xsd:long", atoll(text));
 }
 
-#define SETTING(path) VAL(path, setting_value(v, vm, "", vm_setting_table, path))
+#define SETTING(path) VAL(path, vim_setting_value(v, vm, "", vm_setting_table, path))
 
 static json_t *setting_group(struct vim_call *v, const json_t *vm, const char *type, const char *prefix)
 {
@@ -121,14 +121,14 @@ static json_t *setting_group(struct vim_call *v, const json_t *vm, const char *t
 	for (const struct setting *s = vm_setting_table; s->path; s++)
 		if (strncmp(s->path, prefix, strlen(prefix)) == 0)
 			json_object_set_new(group, s->path + strlen(prefix),
-					    setting_value(v, vm, "", vm_setting_table, s->path));
+					    vim_setting_value(v, vm, "", vm_setting_table, s->path));
 	return group;
 }
 
-json_t *allocation_info(int64_t reservation, int64_t limit, const char *shares, uint64_t normal_shares)
+json_t *vim_allocation_info(int64_t reservation, int64_t limit, const char *shares, uint64_t normal_shares)
 {
 	const int custom = atoi(shares);
-	const char *level = custom ? "custom" : has_word("low high", shares) ? shares : "normal";
+	const char *level = custom ? "custom" : vim_has_word("low high", shares) ? shares : "normal";
 	const uint64_t standard = *level == 'l' ? normal_shares / 2 : *level == 'h' ? normal_shares * 2 : normal_shares;
 
 	return DATA("ResourceAllocationInfo", LONG("reservation", reservation), BOOL("expandableReservation", false),
@@ -139,14 +139,14 @@ json_t *allocation_info(int64_t reservation, int64_t limit, const char *shares, 
 
 static json_t *allocation(struct vim_call *v, const json_t *vm, const char *prefix, uint64_t normal_shares)
 {
-	return allocation_info(atoll(vm_setting(v, vm, prefix, "min") ?: "0"),
-			       atoll(vm_setting(v, vm, prefix, "max") ?: "0") ?: -1,
-			       vm_setting(v, vm, prefix, "shares") ?: "normal", normal_shares);
+	return vim_allocation_info(atoll(vim_vm_setting(v, vm, prefix, "min") ?: "0"),
+				   atoll(vim_vm_setting(v, vm, prefix, "max") ?: "0") ?: -1,
+				   vim_vm_setting(v, vm, prefix, "shares") ?: "normal", normal_shares);
 }
 
 static json_t *extra_config(struct vim_call *v, const json_t *vm)
 {
-	json_t *list = vim_array("OptionValue"), *settings = vm_settings(v, vm), *value;
+	json_t *list = vim_array("OptionValue"), *settings = vim_vm_settings(v, vm), *value;
 	const char *key;
 
 	json_object_foreach(settings, key, value)
@@ -155,22 +155,22 @@ static json_t *extra_config(struct vim_call *v, const json_t *vm)
 	return list;
 }
 
-bool vm_is_tracked(struct vim_call *v, const json_t *vm)
+bool vim_vm_is_tracked(struct vim_call *v, const json_t *vm)
 {
 	bool has_disk = false;
 	json_t *d;
 
 	EACH(d, json_object_get(vm, "drives")) {
 		has_disk |= js_is(d, "kind", "disk");
-		if (js_is(d, "kind", "disk") && js_flag(disk_info(v, js_string(d, "path")), "tracked"))
+		if (js_is(d, "kind", "disk") && js_flag(vim_disk_info(v, js_string(d, "path")), "tracked"))
 			return true;
 	}
-	return !has_disk && vm_flag(v, vm, "", "ctkEnabled");
+	return !has_disk && vim_vm_flag(v, vm, "", "ctkEnabled");
 }
 
-json_t *change_version(struct vim_call *v, const json_t *vm)
+json_t *vim_change_version(struct vim_call *v, const json_t *vm)
 {
-	json_t *settings = vm_settings(v, vm), *value;
+	json_t *settings = vim_vm_settings(v, vm), *value;
 	unsigned long long sum = 0;
 	const char *key;
 
@@ -188,18 +188,18 @@ static void add_bootable(json_t *order, const json_t *devices, const char *type,
 
 	EACH(d, items(devices))
 		if (strcasecmp(js_string(d, "#node"), node) == 0)
-			vim_add(order, DATA(type, VAL("deviceKey", json_incref(arg(d, "key")))));
+			vim_add(order, DATA(type, VAL("deviceKey", json_incref(vim_arg(d, "key")))));
 }
 
 static json_t *boot_options(struct vim_call *v, const json_t *vm, const json_t *devices)
 {
 	json_t *options = setting_group(v, vm, "VirtualMachineBootOptions", "bootOptions."),
 	       *order = vim_array("VirtualMachineBootOptionsBootableDevice"), *d;
-	json_auto_t *last = json_incref(arg(options, "networkBootProtocol"));
+	json_auto_t *last = json_incref(vim_arg(options, "networkBootProtocol"));
 	char kinds[PATH_MAX], disks[PATH_MAX], *state, *inner;
 
-	path_format(kinds, "%s", vm_setting(v, vm, "", "bios.bootOrder") ?: "");
-	path_format(disks, "%s", vm_setting(v, vm, "", "bios.hddOrder") ?: "");
+	path_format(kinds, "%s", vim_vm_setting(v, vm, "", "bios.bootOrder") ?: "");
+	path_format(disks, "%s", vim_vm_setting(v, vm, "", "bios.hddOrder") ?: "");
 	EACH(d, json_object_get(vm, "drives"))
 		if (!*disks && js_is(d, "kind", "disk"))
 			path_format(disks, "%s", js_string(d, "node"));
@@ -219,7 +219,7 @@ static json_t *boot_options(struct vim_call *v, const json_t *vm, const json_t *
 	return vim_extend(options, DATA(NULL, VAL("bootOrder", order), VAL("networkBootProtocol", json_incref(last))));
 }
 
-json_t *vm_config(struct vim_call *v, json_t *vm)
+json_t *vim_vm_config(struct vim_call *v, json_t *vm)
 {
 	const uint64_t cpus = js_number(vm, "cpus"), mb = js_number(vm, "memory_bytes") / MIB;
 	const struct object *o = &(struct object){ .data = vm };
@@ -227,28 +227,29 @@ json_t *vm_config(struct vim_call *v, json_t *vm)
 
 	if (!json_object_get(vm, "drives"))
 		return NULL;
-	devices = keep(v, vm_devices(v, vm));
+	devices = vim_keep(v, vim_vm_devices(v, vm));
 	tools = vim_extend(
 		setting_group(v, vm, "ToolsConfigInfo", "tools."),
 		DATA(NULL, VAL("lastInstallInfo", DATA("ToolsConfigInfoToolsLastInstallInfo", INT("counter", 0)))));
-	return DATA("VirtualMachineConfigInfo", VAL("changeVersion", change_version(v, vm)),
-		    TIME("modified", js_number(details(v, vm), "modified") ?: 1), VAL("name", get_name(v, o)),
-		    VAL("guestFullName", guest_full_name(js_string(vm, "guest_os"))),
-		    VAL("version", json_sprintf("vmx-%02d", atoi(vm_setting(v, vm, "", "virtualHW.version") ?: "4"))),
-		    VAL("uuid", get_vm_uuid(v, o)), VAL("instanceUuid", get_instance_uuid(v, o)),
-		    BOOL("template", js_flag(vm, "template")),
-		    VAL("guestId", guest_id_from_vmx(js_string(vm, "guest_os"))), SETTING("alternateGuestName"),
-		    SETTING("annotation"), VAL("files", get_vm_files(v, o)), VAL("tools", tools),
-		    VAL("flags", setting_group(v, vm, "VirtualMachineFlagInfo", "flags.")),
-		    VAL("defaultPowerOps", EMPTY("VirtualMachineDefaultPowerOpInfo")),
-		    VAL("hardware", DATA("VirtualHardware", INT("numCPU", cpus), SETTING("numCoresPerSocket"),
-					 INT("memoryMB", mb), VAL("device", json_incref(devices)))),
-		    VAL("cpuAllocation", allocation(v, vm, "sched.cpu.", 1000 * cpus)),
-		    VAL("memoryAllocation", allocation(v, vm, "sched.mem.", 10 * mb)),
-		    VAL("latencySensitivity", setting_group(v, vm, "LatencySensitivity", "latencySensitivity.")),
-		    SETTING("memoryHotAddEnabled"), SETTING("cpuHotAddEnabled"), SETTING("cpuHotRemoveEnabled"),
-		    VAL("extraConfig", extra_config(v, vm)), SETTING("swapPlacement"),
-		    VAL("bootOptions", boot_options(v, vm, devices)),
-		    BOOL("changeTrackingEnabled", vm_is_tracked(v, vm)), STR("firmware", js_string(vm, "firmware")),
-		    SETTING("memoryReservationLockedToMax"), SETTING("nestedHVEnabled"), SETTING("vPMCEnabled"));
+	return DATA(
+		"VirtualMachineConfigInfo", VAL("changeVersion", vim_change_version(v, vm)),
+		TIME("modified", js_number(details(v, vm), "modified") ?: 1), VAL("name", vim_get_name(v, o)),
+		VAL("guestFullName", vim_guest_full_name(js_string(vm, "guest_os"))),
+		VAL("version", json_sprintf("vmx-%02d", atoi(vim_vm_setting(v, vm, "", "virtualHW.version") ?: "4"))),
+		VAL("uuid", vim_get_vm_uuid(v, o)), VAL("instanceUuid", vim_get_instance_uuid(v, o)),
+		BOOL("template", js_flag(vm, "template")),
+		VAL("guestId", vim_guest_id_from_vmx(js_string(vm, "guest_os"))), SETTING("alternateGuestName"),
+		SETTING("annotation"), VAL("files", vim_get_vm_files(v, o)), VAL("tools", tools),
+		VAL("flags", setting_group(v, vm, "VirtualMachineFlagInfo", "flags.")),
+		VAL("defaultPowerOps", EMPTY("VirtualMachineDefaultPowerOpInfo")),
+		VAL("hardware", DATA("VirtualHardware", INT("numCPU", cpus), SETTING("numCoresPerSocket"),
+				     INT("memoryMB", mb), VAL("device", json_incref(devices)))),
+		VAL("cpuAllocation", allocation(v, vm, "sched.cpu.", 1000 * cpus)),
+		VAL("memoryAllocation", allocation(v, vm, "sched.mem.", 10 * mb)),
+		VAL("latencySensitivity", setting_group(v, vm, "LatencySensitivity", "latencySensitivity.")),
+		SETTING("memoryHotAddEnabled"), SETTING("cpuHotAddEnabled"), SETTING("cpuHotRemoveEnabled"),
+		VAL("extraConfig", extra_config(v, vm)), SETTING("swapPlacement"),
+		VAL("bootOptions", boot_options(v, vm, devices)),
+		BOOL("changeTrackingEnabled", vim_vm_is_tracked(v, vm)), STR("firmware", js_string(vm, "firmware")),
+		SETTING("memoryReservationLockedToMax"), SETTING("nestedHVEnabled"), SETTING("vPMCEnabled"));
 }

@@ -24,12 +24,12 @@ static const char *const modifiers[][2] = { { "leftControl", "ctrl" },	  { "left
 /* The usage is in the upper half of the code.  0 presses only the modifiers. */
 static json_t *key_name(const json_t *event)
 {
-	const uint64_t usage = (uint64_t)arg_number(event, "usbHidCode", 0) >> 16;
+	const uint64_t usage = (uint64_t)vim_arg_number(event, "usbHidCode", 0) >> 16;
 	const char *name = usages;
 	char held[PATH_MAX] = "";
 
 	for (size_t i = 0; i < ARRAY_LEN(modifiers); i++)
-		if (arg_flag(arg(event, "modifiers"), modifiers[i][0]) || usage == FIRST_MODIFIER + i)
+		if (vim_arg_flag(vim_arg(event, "modifiers"), modifiers[i][0]) || usage == FIRST_MODIFIER + i)
 			strcat(strcat(held, modifiers[i][1]), "-");
 	if (!usage || usage - FIRST_MODIFIER < ARRAY_LEN(modifiers))
 		return json_string(held);
@@ -38,23 +38,24 @@ static json_t *key_name(const json_t *event)
 	return name && usage >= FIRST_USAGE ? json_sprintf("%s%.*s", held, (int)strcspn(name, " "), name) : NULL;
 }
 
-int do_scan_codes(struct vim_call *v)
+int vim_do_scan_codes(struct vim_call *v)
 {
-	json_t *keys = keep(v, json_array()), *event;
+	json_t *keys = vim_keep(v, json_array()), *event;
 
-	EACH(event, arg_list(v->args, "spec.keyEvents")) {
-		json_t *name = keep(v, key_name(event));
+	EACH(event, vim_arg_list(v->args, "spec.keyEvents")) {
+		json_t *name = vim_keep(v, key_name(event));
 
 		if (!name)
 			return vim_invalid(v, "usbHidCode");
 		if (*text_of(name))
 			json_array_append(keys, name);
 	}
-	v->result = json_integer((json_int_t)json_array_size(arg_list(v->args, "spec.keyEvents")));
-	return json_array_size(keys) ? vm_operation(v, "sendkey", DATA(NULL, VAL("keys", json_incref(keys))), NULL) : 0;
+	v->result = json_integer((json_int_t)json_array_size(vim_arg_list(v->args, "spec.keyEvents")));
+	return json_array_size(keys) ? vim_vm_operation(v, "sendkey", DATA(NULL, VAL("keys", json_incref(keys))), NULL)
+				     : 0;
 }
 
-int do_acquire_ticket(struct vim_call *v)
+int vim_do_acquire_ticket(struct vim_call *v)
 {
 	const char *host = js_string(v->request->headers, "host") ?: "",
 		   *port = strrchr(strrchr(host, ']') ?: host, ':');
@@ -62,27 +63,27 @@ int do_acquire_ticket(struct vim_call *v)
 	uint64_t number = 443;
 	int r;
 
-	if (!arg_is(v->args, "ticketType", "webmks"))
+	if (!vim_arg_is(v->args, "ticketType", "webmks"))
 		return vim_unsupported(v, "other tickets than webmks");
 	if (!vim_is_running(v->self.data))
-		return wrong_power_state(v, v->self.data);
-	r = client_command(v->client, "ticket", vm_args(v->self.data, NULL), &reply, NULL);
+		return vim_wrong_power_state(v, v->self.data);
+	r = client_command(v->client, "ticket", vim_vm_args(v->self.data, NULL), &reply, NULL);
 	if (port)
 		(void)hv_parse_u64(port + 1, 1, UINT16_MAX, &number);
 	v->result = DATA("VirtualMachineTicket", STR("ticket", js_string(reply, "ticket")),
 			 STR("cfgFile", js_string(v->self.data, "vmx")),
 			 VAL("host", json_stringn(host, port ? (size_t)(port - host) : strlen(host))),
-			 INT("port", number), VAL("sslThumbprint", get_host_thumbprint(v, NULL)));
+			 INT("port", number), VAL("sslThumbprint", vim_get_host_thumbprint(v, NULL)));
 	return r;
 }
 
 /* The picture is stored beside the .vmx. */
-int do_screenshot(struct vim_call *v)
+int vim_do_screenshot(struct vim_call *v)
 {
 	json_auto_t *reply = NULL, *png = NULL;
 	char path[PATH_MAX], suffix[PATH_MAX];
 	FD_AUTO int fd = -1;
-	int r = vm_operation(v, "screen", NULL, &reply);
+	int r = vim_vm_operation(v, "screen", NULL, &reply);
 
 	vm_file(path, js_string(v->self.data, "vmx"), 0,
 		path_format(suffix, "-%llu.png", (unsigned long long)clock_wall_s()));
@@ -100,9 +101,9 @@ int do_screenshot(struct vim_call *v)
 int serve_screen(struct request *q)
 {
 	struct vim_call v = { .client = q->client, .cache = json_object() };
-	const json_t *vm = find_vm(&v, js_string(q->query, "id") ?: "");
+	const json_t *vm = vim_find_vm(&v, js_string(q->query, "id") ?: "");
 	json_auto_t *answer = NULL, *png = NULL;
-	const int r = vm ? client_call(q->client, "screen", vm_args(vm, NULL), &answer)
+	const int r = vm ? client_call(q->client, "screen", vim_vm_args(vm, NULL), &answer)
 			 : err_set(&q->client->err, ERR_NOT_FOUND, "there is no such VM; use /screen?id=ID");
 
 	vim_release(&v);

@@ -2,7 +2,7 @@
 /* Datastores and networks. */
 #include "api/vim/vim.h"
 
-bool host_has_datastore(const json_t *host, const json_t *datastore)
+bool vim_host_has_datastore(const json_t *host, const json_t *datastore)
 {
 	json_t *mountpoint;
 
@@ -20,10 +20,10 @@ static GETTER(get_url)
 
 static GETTER(get_summary)
 {
-	return DATA("DatastoreSummary", REF("datastore", "Datastore", o->id), VAL("name", get_name(v, o)),
+	return DATA("DatastoreSummary", REF("datastore", "Datastore", o->id), VAL("name", vim_get_name(v, o)),
 		    VAL("url", get_url(v, o)), LONG("capacity", js_number(o->data, "capacity_bytes")),
 		    LONG("freeSpace", js_number(o->data, "free_bytes")),
-		    LONG("uncommitted", uncommitted_bytes(v, o->data)),
+		    LONG("uncommitted", vim_uncommitted_bytes(v, o->data)),
 		    BOOL("accessible", js_is(o->data, "state", "online")), STR("type", "VMFS"),
 		    STR("maintenanceMode", "normal"));
 }
@@ -32,9 +32,9 @@ static GETTER(get_summary)
 static GETTER(get_volume)
 {
 	const json_t *d = o->data;
-	json_t *extent = DATA("HostScsiDiskPartition", VAL("diskName", get_name(v, o)), INT("partition", 1));
+	json_t *extent = DATA("HostScsiDiskPartition", VAL("diskName", vim_get_name(v, o)), INT("partition", 1));
 
-	return DATA("HostVmfsVolume", STR("type", "VMFS"), VAL("name", get_name(v, o)),
+	return DATA("HostVmfsVolume", STR("type", "VMFS"), VAL("name", vim_get_name(v, o)),
 		    LONG("capacity", js_number(d, "capacity_bytes")),
 		    INT("blockSizeMb", js_number(d, "block_bytes") / MIB),
 		    INT("maxBlocks", js_number(d, "capacity_bytes") / (js_number(d, "block_bytes") ?: MIB)),
@@ -46,7 +46,7 @@ static GETTER(get_volume)
 
 static GETTER(get_info)
 {
-	return DATA("VmfsDatastoreInfo", VAL("name", get_name(v, o)), VAL("url", get_url(v, o)),
+	return DATA("VmfsDatastoreInfo", VAL("name", vim_get_name(v, o)), VAL("url", get_url(v, o)),
 		    LONG("freeSpace", js_number(o->data, "free_bytes")),
 		    LONG("maxFileSize", js_number(o->data, "max_file_bytes")), VAL("vmfs", get_volume(v, o)));
 }
@@ -60,7 +60,7 @@ static GETTER(get_mount)
 		    BOOL("accessible", js_is(o->data, "state", "online")));
 }
 
-json_t *datastore_mount(struct vim_call *v, json_t *datastore)
+json_t *vim_datastore_mount(struct vim_call *v, json_t *datastore)
 {
 	const struct object *o = &(struct object){ .data = datastore };
 
@@ -70,11 +70,11 @@ json_t *datastore_mount(struct vim_call *v, json_t *datastore)
 static GETTER(get_mounts)
 {
 	json_auto_t *mount = get_mount(v, o);
-	json_t *list = vim_array("DatastoreHostMount"), *hosts = all_hosts(v), *host;
+	json_t *list = vim_array("DatastoreHostMount"), *hosts = vim_all_hosts(v), *host;
 	const char *id;
 
 	json_object_foreach(hosts, id, host)
-		if (host_has_datastore(host, o->data))
+		if (vim_host_has_datastore(host, o->data))
 			vim_add(list, DATA("DatastoreHostMount", REF("key", "HostSystem", id),
 					   VAL("mountInfo", json_incref(mount))));
 	return list;
@@ -90,12 +90,12 @@ static GETTER(get_datastore_capability)
 
 static GETTER(get_users)
 {
-	json_t *list = vim_array(MOREF), *vms = keep(v, get_vms(v, o)), *ref, *used, *item;
+	json_t *list = vim_array(MOREF), *vms = vim_keep(v, vim_get_vms(v, o)), *ref, *used, *item;
 	struct object vm;
 
 	EACH(ref, items(vms)) {
-		if (!object_find(v, ref, &vm) ||
-		    !object_get(v, &vm, type_is(o->type->name, "Network") ? "network" : "datastore", &used))
+		if (!vim_object_find(v, ref, &vm) ||
+		    !vim_object_get(v, &vm, vim_type_is(o->type->name, "Network") ? "network" : "datastore", &used))
 			continue;
 		EACH(item, items(used))
 			if (js_is(item, "#text", o->id))
@@ -107,7 +107,7 @@ static GETTER(get_users)
 const struct property datastore_properties[] = {
 	{ "parent", .ref = { "Folder", ID_DATASTORE_FOLDER } },
 	{ "summary", .get = get_summary },
-	{ "summary.name", .get = get_name },
+	{ "summary.name", .get = vim_get_name },
 	{ "summary.url", .get = get_url },
 	{ "info", .get = get_info },
 	{ "host", .get = get_mounts },
@@ -120,22 +120,22 @@ const struct property datastore_properties[] = {
 
 static GETTER(get_network_summary)
 {
-	return DATA("NetworkSummary", REF("network", "Network", o->id), VAL("name", get_name(v, o)),
+	return DATA("NetworkSummary", REF("network", "Network", o->id), VAL("name", vim_get_name(v, o)),
 		    BOOL("accessible", true), STR("ipPoolName", ""));
 }
 
 const struct property network_properties[] = {
 	{ "parent", .ref = { "Folder", ID_NETWORK_FOLDER } },
 	{ "summary", .get = get_network_summary },
-	{ "host", .get = get_hosts },
+	{ "host", .get = vim_get_hosts },
 	{ "vm", .get = get_users },
 	{ 0 },
 };
 
-int do_remove_datastore(struct vim_call *v)
+int vim_do_remove_datastore(struct vim_call *v)
 {
 	struct object o;
-	int r = object_need(v, arg(v->args, "datastore"), "Datastore", &o);
+	int r = vim_object_need(v, vim_arg(v->args, "datastore"), "Datastore", &o);
 
 	if (r)
 		return r;

@@ -21,9 +21,9 @@ static bool is_taken(const struct plan *p, const char *node)
 	return false;
 }
 
-void plan_forget_device(struct plan *p, json_t *device)
+void vim_plan_forget_device(struct plan *p, json_t *device)
 {
-	json_t *settings = vm_settings(p->v, p->vm), *value;
+	json_t *settings = vim_vm_settings(p->v, p->vm), *value;
 	char prefix[PATH_MAX];
 	const char *key;
 
@@ -37,31 +37,32 @@ void plan_forget_device(struct plan *p, json_t *device)
 /* A .vmx has one flag for both states of the connection. */
 static const char *connected(const struct plan *p, const json_t *device, const json_t *old)
 {
-	const json_t *now = arg(device, "connectable"), *before = arg(old, "connectable");
-	const bool toggled = old && vim_is_running(p->vm) && arg_flag(now, "connected") != js_flag(before, "connected");
-	const bool wanted = arg_flag(now, toggled ? "connected" : "startConnected");
+	const json_t *now = vim_arg(device, "connectable"), *before = vim_arg(old, "connectable");
+	const bool toggled =
+		old && vim_is_running(p->vm) && vim_arg_flag(now, "connected") != js_flag(before, "connected");
+	const bool wanted = vim_arg_flag(now, toggled ? "connected" : "startConnected");
 
 	return !now || (old && wanted == js_flag(before, "startConnected")) ? NULL : wanted ? "TRUE" : "FALSE";
 }
 
 static int plan_connection(struct plan *p, const char *node, const json_t *device, const json_t *old)
 {
-	plan_set(p, node, ".startConnected", connected(p, device, old));
-	return plan_table(p, node, connection_setting_table, device);
+	vim_plan_set(p, node, ".startConnected", connected(p, device, old));
+	return vim_plan_table(p, node, connection_setting_table, device);
 }
 
 static int plan_bus(struct plan *p, const char *node, const json_t *device, const json_t *old)
 {
-	if (arg(device, "sharedBus") && !arg_is(device, "sharedBus", "noSharing"))
+	if (vim_arg(device, "sharedBus") && !vim_arg_is(device, "sharedBus", "noSharing"))
 		return vim_unsupported(p->v, "SCSI bus sharing");
 	if (!old)
-		plan_set(p, node, ".virtualDev", model_of_type(js_string(device, "#type"))->model);
+		vim_plan_set(p, node, ".virtualDev", vim_model_of_type(js_string(device, "#type"))->model);
 	return vim_only(p->v, device, COMMON "busNumber device hotAddRemove sharedBus scsiCtlrUnitNumber");
 }
 
 static int plan_address(struct plan *p, const char *node, const json_t *device, const json_t *old)
 {
-	const char *mac = arg_text(device, "macAddress") ?: "", *given = arg_text(device, "addressType") ?: "";
+	const char *mac = vim_arg_text(device, "macAddress") ?: "", *given = vim_arg_text(device, "addressType") ?: "";
 	const bool same = old && (!*mac || strcasecmp(mac, js_string(old, "macAddress")) == 0);
 	const char *type = *given ? given : same ? js_string(old, "addressType") : *mac ? "manual" : "generated";
 	const bool manual = strcasecmp(type, "manual") == 0;
@@ -74,28 +75,33 @@ static int plan_address(struct plan *p, const char *node, const json_t *device, 
 		return vim_invalid(p->v, "addressType");
 	if (manual && !*mac)
 		return vim_invalid(p->v, "macAddress");
-	plan_set(p, node, ".addressType", manual ? "static" : strcasecmp(type, "assigned") == 0 ? "vpx" : "generated");
-	plan_set(p, node, manual ? ".address" : ".generatedAddress", *mac ? mac : generated);
+	vim_plan_set(p, node, ".addressType",
+		     manual				 ? "static"
+		     : strcasecmp(type, "assigned") == 0 ? "vpx"
+							 : "generated");
+	vim_plan_set(p, node, manual ? ".address" : ".generatedAddress", *mac ? mac : generated);
 	return r;
 }
 
 static int plan_nic(struct plan *p, const char *node, const json_t *device, const json_t *old)
 {
-	const json_t *network = json_object_get(all_networks(p->v), arg_text(device, "backing.network"));
+	const json_t *network = json_object_get(vim_all_networks(p->v), vim_arg_text(device, "backing.network"));
 	char name[PATH_MAX];
 	int r;
 
-	if (!js_is(arg(device, "backing"), "#type", "VirtualEthernetCardNetworkBackingInfo"))
+	if (!js_is(vim_arg(device, "backing"), "#type", "VirtualEthernetCardNetworkBackingInfo"))
 		return vim_unsupported(p->v, "this network backing");
 	if (!old)
-		plan_set(p, node, ".virtualDev", model_of_type(js_string(device, "#type"))->model);
-	plan_set(p, node, ".networkName",
-		 *vim_unescape(arg_text(device, "backing.deviceName") ?: "", name) ? name : js_string(network, "name"));
+		vim_plan_set(p, node, ".virtualDev", vim_model_of_type(js_string(device, "#type"))->model);
+	vim_plan_set(p, node, ".networkName",
+		     *vim_unescape(vim_arg_text(device, "backing.deviceName") ?: "", name)
+			     ? name
+			     : js_string(network, "name"));
 	r = plan_connection(p, node, device, old);
 	if (!r)
 		r = plan_address(p, node, device, old);
 	if (!r)
-		r = plan_table(p, node, nic_setting_table, device);
+		r = vim_plan_table(p, node, nic_setting_table, device);
 	if (!r)
 		r = vim_only(p->v, device,
 			     COMMON "backing connectable addressType macAddress wakeOnLanEnabled "
@@ -106,16 +112,16 @@ static int plan_nic(struct plan *p, const char *node, const json_t *device, cons
 /* Inserting an image connects the drive.  Any other backing is an empty drive. */
 static int plan_removable(struct plan *p, const char *node, const json_t *device, const json_t *old)
 {
-	const char *image = arg_text(device, "backing.fileName");
+	const char *image = vim_arg_text(device, "backing.fileName");
 	const bool is_cdrom = js_is(device, "#type", "VirtualCdrom"),
-		   same = image && js_is(arg(old, "backing"), "fileName", image);
+		   same = image && js_is(vim_arg(old, "backing"), "fileName", image);
 	const int r = plan_connection(p, node, device, old);
 
 	if (old && image && !same)
 		settings_set(p->settings, node, ".startConnected", "TRUE");
 	if (image && !old)
-		json_object_set_new(p->files, arg_text(device, "key"), json_string(image));
-	if (!old || (image ? !same : arg(old, "backing.fileName") != NULL)) {
+		json_object_set_new(p->files, vim_arg_text(device, "key"), json_string(image));
+	if (!old || (image ? !same : vim_arg(old, "backing.fileName") != NULL)) {
 		settings_set(p->settings, node, is_cdrom ? ".deviceType" : ".fileType",
 			     is_cdrom ? "cdrom-image"
 			     : image  ? "file"
@@ -130,14 +136,14 @@ static int plan_removable(struct plan *p, const char *node, const json_t *device
 
 static void plan_flag(struct plan *p, const char *node, const char *key, const json_t *device, const char *member)
 {
-	if (arg(device, member) && arg_flag(device, member) != vm_flag(p->v, p->vm, node, key))
-		settings_set(p->settings, node, key, arg_flag(device, member) ? "TRUE" : "FALSE");
+	if (vim_arg(device, member) && vim_arg_flag(device, member) != vim_vm_flag(p->v, p->vm, node, key))
+		settings_set(p->settings, node, key, vim_arg_flag(device, member) ? "TRUE" : "FALSE");
 }
 
 /* govc disconnects a port with the address localhost:0. */
 static int plan_serial(struct plan *p, const char *node, const json_t *device, const json_t *old)
 {
-	const char *file = arg_text(device, "backing.fileName"), *uri = arg_text(device, "backing.serviceURI");
+	const char *file = vim_arg_text(device, "backing.fileName"), *uri = vim_arg_text(device, "backing.serviceURI");
 	const char *vmx = js_string(p->vm, "vmx");
 	const size_t n = (size_t)(path_basename(vmx) - vmx);
 	int r;
@@ -146,15 +152,15 @@ static int plan_serial(struct plan *p, const char *node, const json_t *device, c
 		     str_ends_nocase(file, ".vmdk")))
 		return vim_unsupported(p->v, "a serial port file outside the VM's directory");
 	if (!file &&
-	    (!uri || *(arg_text(device, "backing.proxyURI") ?: "") ||
+	    (!uri || *(vim_arg_text(device, "backing.proxyURI") ?: "") ||
 	     (strncmp(uri, "telnet://", 9) != 0 && strncmp(uri, "tcp://", 6) != 0 && strcmp(uri, "localhost:0") != 0)))
 		return vim_unsupported(p->v, "this serial port backing; use a file, telnet:// or tcp://");
-	plan_set(p, node, ".fileType", file ? "file" : "network");
-	if (!file || !js_is(arg(old, "backing"), "fileName", file))
-		plan_set(p, node, ".fileName", file ?: uri);
-	if (!file && !js_is(arg(old, "backing"), "direction", arg_text(device, "backing.direction") ?: ""))
-		plan_set(p, node, ".network.endPoint",
-			 arg_is(device, "backing.direction", "client") ? "client" : "server");
+	vim_plan_set(p, node, ".fileType", file ? "file" : "network");
+	if (!file || !js_is(vim_arg(old, "backing"), "fileName", file))
+		vim_plan_set(p, node, ".fileName", file ?: uri);
+	if (!file && !js_is(vim_arg(old, "backing"), "direction", vim_arg_text(device, "backing.direction") ?: ""))
+		vim_plan_set(p, node, ".network.endPoint",
+			     vim_arg_is(device, "backing.direction", "client") ? "client" : "server");
 	plan_flag(p, node, ".yieldOnMsrRead", device, "yieldOnPoll");
 	r = plan_connection(p, node, device, old);
 	if (r)
@@ -172,13 +178,13 @@ static int plan_usb(struct plan *p, const char *node, const json_t *device, cons
 
 static int plan_video(struct plan *p, const char *node, const json_t *device, const json_t *old)
 {
-	const int64_t kb = arg_number(device, "videoRamSizeInKB", 0);
+	const int64_t kb = vim_arg_number(device, "videoRamSizeInKB", 0);
 	char text[PATH_MAX];
 
-	if (kb < 0 || kb > VIDEO_KB || arg_number(device, "numDisplays", 1) > 1)
+	if (kb < 0 || kb > VIDEO_KB || vim_arg_number(device, "numDisplays", 1) > 1)
 		return vim_unsupported(p->v, "more than 16 MiB of video memory, or several displays");
-	if (kb && kb != arg_number(old, "videoRamSizeInKB", 0))
-		plan_set(p, node, ".vramSize", path_format(text, "%lld", (long long)kb * 1024));
+	if (kb && kb != vim_arg_number(old, "videoRamSizeInKB", 0))
+		vim_plan_set(p, node, ".vramSize", path_format(text, "%lld", (long long)kb * 1024));
 	return vim_only(p->v, device, COMMON "videoRamSizeInKB numDisplays");
 }
 
@@ -191,7 +197,7 @@ static int plan_tpm(struct plan *p, const char *node, const json_t *device, cons
 /* Without a file name, a disk is named after the VM.  On another datastore it gets a directory like the VM's. */
 static const char *new_disk_path(struct plan *p, const json_t *backing, char path[PATH_MAX])
 {
-	const char *vmx = js_string(p->vm, "vmx"), *given = arg_text(backing, "fileName") ?: "";
+	const char *vmx = js_string(p->vm, "vmx"), *given = vim_arg_text(backing, "fileName") ?: "";
 	const json_t *datastore;
 	const char *below = *given ? strchrnul(given, ']') : "";
 	char suffix[PATH_MAX] = ".vmdk", base[PATH_MAX];
@@ -199,11 +205,11 @@ static const char *new_disk_path(struct plan *p, const json_t *backing, char pat
 	if (str_ends_nocase(given, ".vmdk"))
 		return given;
 	if (*given)
-		datastore = datastore_of(p->v, given);
+		datastore = vim_datastore_of(p->v, given);
 	else
-		datastore = json_object_get(all_datastores(p->v), arg_text(backing, "datastore"));
+		datastore = json_object_get(vim_all_datastores(p->v), vim_arg_text(backing, "datastore"));
 	if (!*given && !datastore)
-		datastore = datastore_of(p->v, vmx);
+		datastore = vim_datastore_of(p->v, vmx);
 	if (!datastore || !strchr(vmx, ']'))
 		return NULL;
 	below += strspn(below, "] ");
@@ -212,7 +218,7 @@ static const char *new_disk_path(struct plan *p, const json_t *backing, char pat
 			    str_ends_nocase(below, "/") ? "" : "/", path_basename(vmx));
 	else
 		path_format(base, "[%s%s", js_string(datastore, "name"), strchr(vmx, ']'));
-	for (unsigned n = 1; json_object_get(p->new_disks, vm_file(path, base, 0, suffix)) || disk_info(p->v, path);
+	for (unsigned n = 1; json_object_get(p->new_disks, vm_file(path, base, 0, suffix)) || vim_disk_info(p->v, path);
 	     n++)
 		path_format(suffix, "_%u.vmdk", n);
 	return path;
@@ -221,31 +227,32 @@ static const char *new_disk_path(struct plan *p, const json_t *backing, char pat
 /* Clients change either of the two capacities. */
 static int64_t capacity(const json_t *device, int64_t old)
 {
-	const int64_t bytes = arg_number(device, "capacityInBytes", 0), kb = arg_number(device, "capacityInKB", 0);
+	const int64_t bytes = vim_arg_number(device, "capacityInBytes", 0),
+		      kb = vim_arg_number(device, "capacityInKB", 0);
 
 	if (bytes && bytes != old)
 		return bytes;
-	return kb && kb != old / 1024 ? kb_to_bytes(kb) : old;
+	return kb && kb != old / 1024 ? vim_kb_to_bytes(kb) : old;
 }
 
 static int plan_new_disk(struct plan *p, const char *node, const json_t *change, size_t index)
 {
-	const json_t *device = arg(change, "device"), *backing = arg(device, "backing");
-	const char *path = arg_text(backing, "fileName") ?: "", *parent = arg_text(backing, "parent.fileName");
-	const char *format = arg_flag(backing, "thinProvisioned") ? "thin"
-			     : arg_flag(backing, "eagerlyScrub")  ? "eagerzeroedthick"
-								  : "zeroedthick";
+	const json_t *device = vim_arg(change, "device"), *backing = vim_arg(device, "backing");
+	const char *path = vim_arg_text(backing, "fileName") ?: "", *parent = vim_arg_text(backing, "parent.fileName");
+	const char *format = vim_arg_flag(backing, "thinProvisioned") ? "thin"
+			     : vim_arg_flag(backing, "eagerlyScrub")  ? "eagerzeroedthick"
+								      : "zeroedthick";
 	char text[PATH_MAX];
 
-	if (!arg_is(change, "fileOperation", "create")) {
-		if (!disk_info(p->v, path))
+	if (!vim_arg_is(change, "fileOperation", "create")) {
+		if (!vim_disk_info(p->v, path))
 			return p->v->client->err.errnum != ENOENT
 				       ? -p->v->client->err.errnum
 				       : vim_fail(p->v, DATA("FileNotFound", STR("file", path)),
 						  "File %s was not found", path);
 	} else if (!(path = new_disk_path(p, backing, text))) {
 		return vim_invalid(p->v, "backing.fileName");
-	} else if (parent && !disk_info(p->v, parent)) {
+	} else if (parent && !vim_disk_info(p->v, parent)) {
 		return vim_fail(p->v,
 				DATA("InvalidDeviceSpec", STR("property", "backing.parent"), INT("deviceIndex", index)),
 				"Invalid configuration for device '%zu'.", index);
@@ -256,22 +263,23 @@ static int plan_new_disk(struct plan *p, const char *node, const json_t *change,
 						  VAL("bytes", json_integer(capacity(device, 0))),
 						  STR("format", format)));
 	}
-	json_object_set_new(p->files, arg_text(device, "key"), json_string(path));
-	plan_set(p, node, ".fileName", path);
+	json_object_set_new(p->files, vim_arg_text(device, "key"), json_string(path));
+	vim_plan_set(p, node, ".fileName", path);
 	return 0;
 }
 
 static int plan_disk_edit(struct plan *p, const char *node, const json_t *device, const json_t *old)
 {
-	const int64_t had = arg_number(old, "capacityInBytes", 0), bytes = capacity(device, had);
+	const int64_t had = vim_arg_number(old, "capacityInBytes", 0), bytes = capacity(device, had);
 
-	if (bytes < had || !js_is(arg(old, "backing"), "fileName", arg_text(device, "backing.fileName") ?: ""))
+	if (bytes < had || !js_is(vim_arg(old, "backing"), "fileName", vim_arg_text(device, "backing.fileName") ?: ""))
 		return vim_unsupported(p->v, "shrinking a disk or changing its file");
-	if (arg(device, "backing.thinProvisioned") &&
-	    arg_flag(device, "backing.thinProvisioned") != js_flag(arg(old, "backing"), "thinProvisioned"))
+	if (vim_arg(device, "backing.thinProvisioned") &&
+	    vim_arg_flag(device, "backing.thinProvisioned") != js_flag(vim_arg(old, "backing"), "thinProvisioned"))
 		return vim_unsupported(p->v, "changing the provisioning of a disk in a spec");
 	if (bytes > had)
-		add_step(p, "extend", vm_args(p->vm, DATA(NULL, STR("disk", node), VAL("size", json_integer(bytes)))));
+		add_step(p, "extend",
+			 vim_vm_args(p->vm, DATA(NULL, STR("disk", node), VAL("size", json_integer(bytes)))));
 	return 0;
 }
 
@@ -282,26 +290,26 @@ static int plan_disk(struct plan *p, const char *node, const json_t *device, con
 						{ "storageIOAllocation.reservation", 'i', NULL, "0" },
 						{ "backing.sharing", 's', NULL, "sharingNone" },
 						{ 0 } };
-	const char *mode = arg_text(device, "backing.diskMode") ?: "";
-	const int64_t had = arg_number(old, "storageIOAllocation.limit", -1),
-		      limit = arg_number(device, "storageIOAllocation.limit", had);
+	const char *mode = vim_arg_text(device, "backing.diskMode") ?: "";
+	const int64_t had = vim_arg_number(old, "storageIOAllocation.limit", -1),
+		      limit = vim_arg_number(device, "storageIOAllocation.limit", had);
 	char text[PATH_MAX];
 	int r;
 
-	if (!js_is(arg(device, "backing"), "#type", "VirtualDiskFlatVer2BackingInfo"))
+	if (!js_is(vim_arg(device, "backing"), "#type", "VirtualDiskFlatVer2BackingInfo"))
 		return vim_unsupported(p->v, "this disk backing");
 	if (strchr(path_format(text, "%s", mode), '_'))
 		*strchr(text, '_') = '-';
-	if (*mode && strcmp(mode, arg_text(old, "backing.diskMode") ?: "persistent") != 0)
-		plan_set(p, node, ".mode", text);
+	if (*mode && strcmp(mode, vim_arg_text(old, "backing.diskMode") ?: "persistent") != 0)
+		vim_plan_set(p, node, ".mode", text);
 	if (limit != had && (limit > 0 || had > 0))
-		plan_set(p, path_format(text, "sched.%s", node), ".throughputCap",
-			 limit > 0 ? arg_text(device, "storageIOAllocation.limit") : "off");
-	r = plan_table(p, node, fixed, device);
+		vim_plan_set(p, path_format(text, "sched.%s", node), ".throughputCap",
+			     limit > 0 ? vim_arg_text(device, "storageIOAllocation.limit") : "off");
+	r = vim_plan_table(p, node, fixed, device);
 	if (!r && old)
 		r = plan_disk_edit(p, node, device, old);
 	if (!r)
-		r = vim_only(p->v, arg(device, "backing"),
+		r = vim_only(p->v, vim_arg(device, "backing"),
 			     "fileName datastore diskMode thinProvisioned eagerlyScrub uuid changeId parent sharing");
 	if (!r)
 		r = vim_only(p->v, device,
@@ -327,7 +335,7 @@ static const struct kind {
 
 static struct kind kind_of(const char *type)
 {
-	const struct device_model *m = model_of_type(type);
+	const struct device_model *m = vim_model_of_type(type);
 
 	for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
 		if (strcmp(kinds[i].type, type) == 0)
@@ -339,14 +347,15 @@ static struct kind kind_of(const char *type)
 
 static int choose_node(struct plan *p, const json_t *device, const struct kind *k, char node[PATH_MAX])
 {
-	const json_t *controller = find_device(p->devices, arg_number(device, "controllerKey", 0));
-	const int64_t unit = arg_number(device, "unitNumber", -1);
-	const int64_t wanted = k->plan == plan_bus ? arg_number(device, "busNumber", -1)
+	const json_t *controller = vim_find_device(p->devices, vim_arg_number(device, "controllerKey", 0));
+	const int64_t unit = vim_arg_number(device, "unitNumber", -1);
+	const int64_t wanted = k->plan == plan_bus ? vim_arg_number(device, "busNumber", -1)
 			       : !k->prefix	   ? unit
 			       : k->plan == plan_nic && unit >= 7 && unit < 7 + HV_MAX_NICS ? unit - 7
 											    : -1;
 
-	if (!k->prefix && (!arg(controller, "busNumber") || !model_of_type(js_string(controller, "#type") ?: "")))
+	if (!k->prefix &&
+	    (!vim_arg(controller, "busNumber") || !vim_model_of_type(js_string(controller, "#type") ?: "")))
 		return vim_invalid(p->v, "controllerKey");
 	if (!k->count && (!is_taken(p, path_format(node, "%s", k->prefix)) || k->plan == plan_video))
 		return 0;
@@ -354,7 +363,7 @@ static int choose_node(struct plan *p, const json_t *device, const struct kind *
 		path_format(node, "%s%s%u", k->prefix ?: js_string(controller, "#node"), k->prefix ? "" : ":", n);
 		if ((wanted != -1 && wanted != n) || (n == 7 && strncmp(node, "scsi", 4) == 0))
 			continue;
-		if (!is_taken(p, node) || has_word("ide0 ide1", node))
+		if (!is_taken(p, node) || vim_has_word("ide0 ide1", node))
 			return 0;
 	}
 	if (wanted == -1)
@@ -367,46 +376,46 @@ static int plan_removal(struct plan *p, const json_t *change, json_t *old)
 {
 	json_t *key;
 
-	EACH(key, items(arg(old, "device")))
-		if (find_device(p->devices, json_integer_value(key)))
+	EACH(key, items(vim_arg(old, "device")))
+		if (vim_find_device(p->devices, json_integer_value(key)))
 			return vim_unsupported(p->v, "removing a controller that has drives");
-	if (has_word("VirtualIDEController VirtualPCIController VirtualSIOController VirtualMachineVideoCard",
-		     js_string(old, "#type")))
+	if (vim_has_word("VirtualIDEController VirtualPCIController VirtualSIOController VirtualMachineVideoCard",
+			 js_string(old, "#type")))
 		return vim_unsupported(p->v, "removing this device");
 	if (js_is(old, "#type", "VirtualUSBController"))
 		settings_set(p->settings, "ehci", ".present", NULL);
 	if (js_is(old, "#type", "VirtualDisk")) {
-		if (keep(p->v, get_snapshot_info(p->v, &p->v->self)))
+		if (vim_keep(p->v, vim_get_snapshot_info(p->v, &p->v->self)))
 			return vim_unsupported(p->v, "removing a disk from a VM that has snapshots");
-		if (arg_is(change, "fileOperation", "destroy"))
-			add_step(p, "disk.delete", DATA(NULL, STR("path", arg_text(old, "backing.fileName"))));
+		if (vim_arg_is(change, "fileOperation", "destroy"))
+			add_step(p, "disk.delete", DATA(NULL, STR("path", vim_arg_text(old, "backing.fileName"))));
 	}
-	plan_forget_device(p, old);
+	vim_plan_forget_device(p, old);
 	return 0;
 }
 
 static bool changes(const json_t *device, const json_t *old, const char *member)
 {
-	return arg(device, member) && arg(old, member) &&
-	       arg_number(device, member, 0) != json_integer_value(arg(old, member));
+	return vim_arg(device, member) && vim_arg(old, member) &&
+	       vim_arg_number(device, member, 0) != json_integer_value(vim_arg(old, member));
 }
 
-int plan_device(struct plan *p, const json_t *change, size_t index)
+int vim_plan_device(struct plan *p, const json_t *change, size_t index)
 {
-	const json_t *device = arg(change, "device");
+	const json_t *device = vim_arg(change, "device");
 	const char *type = js_string(device, "#type") ?: "VirtualDevice";
 	const struct kind k = kind_of(type);
-	const int64_t key = arg_number(device, "key", 0);
-	const bool adds = arg_is(change, "operation", "add");
-	json_t *old = adds ? NULL : find_device(p->devices, key);
+	const int64_t key = vim_arg_number(device, "key", 0);
+	const bool adds = vim_arg_is(change, "operation", "add");
+	json_t *old = adds ? NULL : vim_find_device(p->devices, key);
 	char node[PATH_MAX];
 	int r = vim_only(p->v, change, "operation fileOperation device");
 
 	if (r)
 		return r;
-	if (!adds && !arg(old, "deviceInfo"))
+	if (!adds && !vim_arg(old, "deviceInfo"))
 		return vim_invalid(p->v, "device.key");
-	if (arg_is(change, "operation", "remove"))
+	if (vim_arg_is(change, "operation", "remove"))
 		return plan_removal(p, change, old);
 	if (!k.plan)
 		return vim_unsupported(p->v, type);
@@ -418,9 +427,9 @@ int plan_device(struct plan *p, const json_t *change, size_t index)
 	r = choose_node(p, device, &k, node);
 	if (r)
 		return r;
-	plan_forget_device(p, keep(p->v, DATA(NULL, STR("#node", node))));
+	vim_plan_forget_device(p, vim_keep(p->v, DATA(NULL, STR("#node", node))));
 	vim_add(p->devices, DATA(type, STR("#node", node), INT("key", key),
-				 VAL("busNumber", json_incref(arg(device, "busNumber")))));
+				 VAL("busNumber", json_incref(vim_arg(device, "busNumber")))));
 	settings_set(p->settings, node, ".present", "TRUE");
 	r = k.plan(p, node, device, NULL);
 	return r || k.plan != plan_disk ? r : plan_new_disk(p, node, change, index);

@@ -32,7 +32,7 @@ static const struct device_model models[] = {
 	{ "VirtualPCNet32", "ethernet", "vlance" },
 };
 
-const struct device_model *model_of_type(const char *type)
+const struct device_model *vim_model_of_type(const char *type)
 {
 	for (size_t i = 0; i < ARRAY_LEN(models); i++)
 		if (strcmp(models[i].type, type) == 0)
@@ -40,7 +40,7 @@ const struct device_model *model_of_type(const char *type)
 	return NULL;
 }
 
-const char *type_of_model(const char *prefix, const char *model)
+const char *vim_type_of_model(const char *prefix, const char *model)
 {
 	const char *type = NULL;
 
@@ -50,9 +50,9 @@ const char *type_of_model(const char *prefix, const char *model)
 	return type;
 }
 
-json_t *disk_info(struct vim_call *v, const char *path)
+json_t *vim_disk_info(struct vim_call *v, const char *path)
 {
-	return try_query(v, "disk.info", json_pack("{s:s}", "path", path));
+	return vim_try_query(v, "disk.info", json_pack("{s:s}", "path", path));
 }
 
 /* @number -1: the label has none. */
@@ -67,11 +67,11 @@ static json_t *new_device(const char *node, unsigned key, const char *label, int
 
 static json_t *connection(struct vim_call *v, const json_t *vm, const char *node)
 {
-	const bool connected = dict_bool(vm_setting(v, vm, node, ".startConnected")) != 0;
+	const bool connected = dict_bool(vim_vm_setting(v, vm, node, ".startConnected")) != 0;
 
 	return DATA("VirtualDeviceConnectInfo", BOOL("startConnected", connected),
 		    VAL("allowGuestControl",
-			setting_value(v, vm, node, connection_setting_table, "connectable.allowGuestControl")),
+			vim_setting_value(v, vm, node, connection_setting_table, "connectable.allowGuestControl")),
 		    BOOL("connected", connected && vim_is_running(vm)));
 }
 
@@ -82,21 +82,21 @@ static json_t *normal_shares(unsigned shares)
 
 static json_t *file_backing(struct vim_call *v, const char *type, const char *path)
 {
-	return DATA(type, STR("fileName", path), VAL("datastore", ref_to("Datastore", datastore_of(v, path))));
+	return DATA(type, STR("fileName", path), VAL("datastore", vim_ref_to("Datastore", vim_datastore_of(v, path))));
 }
 
 static json_t *disk_backing(struct vim_call *v, const char *path, const char *mode, bool with_change_id, unsigned depth)
 {
-	const json_t *info = disk_info(v, path);
+	const json_t *info = vim_disk_info(v, path);
 	const json_t *changes = with_change_id && js_flag(info, "tracked")
-					? try_query(v, "disk.changes", json_pack("{s:s}", "path", path))
+					? vim_try_query(v, "disk.changes", json_pack("{s:s}", "path", path))
 					: NULL;
 	json_t *parent = js_string(info, "parent") && depth < SNAP_MAX_LINKS
 				 ? disk_backing(v, js_string(info, "parent"), mode, false, depth + 1)
 				 : NULL;
 	const json_t *format =
 		info && !parent && !js_flag(info, "thin")
-			? try_query(v, "disk.info", json_pack("{s:s, s:b}", "path", path, "format", true))
+			? vim_try_query(v, "disk.info", json_pack("{s:s, s:b}", "path", path, "format", true))
 			: NULL;
 	json_t *uuid = vim_uuid(js_string(info, "uuid") ?: js_string(parent, "uuid"));
 
@@ -111,10 +111,10 @@ static json_t *disk_backing(struct vim_call *v, const char *path, const char *mo
 
 static json_t *describe_cdrom(struct vim_call *v, const json_t *vm, const char *node, unsigned key, int number)
 {
-	const char *image = vm_flag(v, vm, node, ".clientDevice") ||
-					    !strcasestr(vm_setting(v, vm, node, ".deviceType") ?: "", "image")
+	const char *image = vim_vm_flag(v, vm, node, ".clientDevice") ||
+					    !strcasestr(vim_vm_setting(v, vm, node, ".deviceType") ?: "", "image")
 				    ? NULL
-				    : vm_device_file(v, vm, node);
+				    : vim_vm_device_file(v, vm, node);
 	json_t *backing = image ? file_backing(v, "VirtualCdromIsoBackingInfo", image)
 				: DATA("VirtualCdromRemoteAtapiBackingInfo", STR("deviceName", ""));
 	char summary[PATH_MAX];
@@ -140,7 +140,7 @@ static json_t *disk_capacity(struct vim_call *v, const json_t *vm, const json_t 
 {
 	char prefix[PATH_MAX];
 	const int64_t limit = atoll(
-		vm_setting(v, vm, path_format(prefix, "sched.%s", js_string(d, "node")), ".throughputCap") ?: "0");
+		vim_vm_setting(v, vm, path_format(prefix, "sched.%s", js_string(d, "node")), ".throughputCap") ?: "0");
 
 	return DATA(NULL, LONG("capacityInKB", js_number(d, "bytes") / 1024),
 		    LONG("capacityInBytes", js_number(d, "bytes")), VAL("shares", normal_shares(1000)),
@@ -193,13 +193,14 @@ static void add_controller(struct vim_call *v, const json_t *vm, const struct bu
 
 	path_format(node, "%s%u", b->name, n);
 	if (strcmp(b->name, "ide") != 0 && !json_array_size(items(keys)) &&
-	    dict_bool(vm_setting(v, vm, node, ".present")) != 1)
+	    dict_bool(vim_vm_setting(v, vm, node, ".present")) != 1)
 		return;
-	model = vm_setting(v, vm, node, ".virtualDev");
+	model = vim_vm_setting(v, vm, node, ".virtualDev");
 	device = new_device(node, b->controller_key + n, b->label, (int)n, model ?: b->label);
 	if (strcmp(b->name, "ide") != 0)
 		vim_extend(device, DATA(NULL, INT("controllerKey", PCI_KEY), INT("unitNumber", b->pci_unit + n)));
-	vim_extend(device, DATA(type_of_model(b->name, model), INT("busNumber", n), VAL("device", json_incref(keys))));
+	vim_extend(device,
+		   DATA(vim_type_of_model(b->name, model), INT("busNumber", n), VAL("device", json_incref(keys))));
 	if (strcmp(b->name, "scsi") == 0)
 		vim_extend(device,
 			   DATA(NULL, BOOL("hotAddRemove", true), ENUM("sharedBus", "VirtualSCSISharing", "noSharing"),
@@ -210,31 +211,31 @@ static void add_controller(struct vim_call *v, const json_t *vm, const struct bu
 static json_t *describe_nic(struct vim_call *v, const json_t *vm, const json_t *nic)
 {
 	const char *node = js_string(nic, "node"), *network = js_string(nic, "network"),
-		   *type = vm_setting(v, vm, node, ".addressType") ?: "";
+		   *type = vim_vm_setting(v, vm, node, ".addressType") ?: "";
 	const unsigned n = (unsigned)atoi(node + strlen("ethernet"));
 	json_t *backing = DATA("VirtualEthernetCardNetworkBackingInfo", STR("deviceName", network),
-			       VAL("network", ref_to("Network", find_named(all_networks(v), network))));
+			       VAL("network", vim_ref_to("Network", vim_find_named(vim_all_networks(v), network))));
 
 	return vim_extend(
 		new_device(node, FIRST_NIC_KEY + n, "Network adapter", (int)n + 1, network),
-		DATA(type_of_model("ethernet", js_string(nic, "model")), VAL("backing", backing),
+		DATA(vim_type_of_model("ethernet", js_string(nic, "model")), VAL("backing", backing),
 		     VAL("connectable", connection(v, vm, node)), INT("controllerKey", PCI_KEY),
 		     INT("unitNumber", 7 + n),
 		     STR("addressType", strcasecmp(type, "static") == 0 ? "manual"
 					: strcasecmp(type, "vpx") == 0	? "assigned"
 									: "generated"),
 		     STR("macAddress", js_string(nic, "mac")),
-		     VAL("wakeOnLanEnabled", setting_value(v, vm, node, nic_setting_table, "wakeOnLanEnabled")),
+		     VAL("wakeOnLanEnabled", vim_setting_value(v, vm, node, nic_setting_table, "wakeOnLanEnabled")),
 		     VAL("resourceAllocation", DATA("VirtualEthernetCardResourceAllocation", LONG("reservation", 0),
 						    VAL("share", normal_shares(50)), LONG("limit", -1))),
 		     VAL("uptCompatibilityEnabled",
-			 setting_value(v, vm, node, nic_setting_table, "uptCompatibilityEnabled"))));
+			 vim_setting_value(v, vm, node, nic_setting_table, "uptCompatibilityEnabled"))));
 }
 
 static json_t *describe_floppy(struct vim_call *v, const json_t *vm, const char *node, unsigned n)
 {
-	const char *image = strcasecmp(vm_setting(v, vm, node, ".fileType") ?: "", "file") == 0
-				    ? vm_device_file(v, vm, node)
+	const char *image = strcasecmp(vim_vm_setting(v, vm, node, ".fileType") ?: "", "file") == 0
+				    ? vim_vm_device_file(v, vm, node)
 				    : NULL;
 	json_t *backing = image ? file_backing(v, "VirtualFloppyImageBackingInfo", image)
 				: DATA("VirtualFloppyRemoteDeviceBackingInfo", STR("deviceName", ""));
@@ -248,13 +249,13 @@ static json_t *describe_floppy(struct vim_call *v, const json_t *vm, const char 
 
 static json_t *describe_serial(struct vim_call *v, const json_t *vm, const char *node, unsigned n)
 {
-	const char *file = strcasecmp(vm_setting(v, vm, node, ".fileType") ?: "", "file") == 0
-				   ? vm_device_file(v, vm, node)
+	const char *file = strcasecmp(vim_vm_setting(v, vm, node, ".fileType") ?: "", "file") == 0
+				   ? vim_vm_device_file(v, vm, node)
 				   : NULL;
-	const char *uri = vm_setting(v, vm, node, ".fileName") ?: "";
+	const char *uri = vim_vm_setting(v, vm, node, ".fileName") ?: "";
 	json_t *backing = file ? file_backing(v, "VirtualSerialPortFileBackingInfo", file)
 			       : DATA("VirtualSerialPortURIBackingInfo", STR("serviceURI", uri),
-				      STR("direction", vm_setting(v, vm, node, ".network.endPoint") ?: "server"));
+				      STR("direction", vim_vm_setting(v, vm, node, ".network.endPoint") ?: "server"));
 	char summary[PATH_MAX];
 
 	return vim_extend(new_device(node, 9000 + n, "Serial port", (int)n + 1,
@@ -262,33 +263,33 @@ static json_t *describe_serial(struct vim_call *v, const json_t *vm, const char 
 			  DATA("VirtualSerialPort", VAL("backing", backing),
 			       VAL("connectable", connection(v, vm, node)), INT("controllerKey", SIO_KEY),
 			       INT("unitNumber", HV_MAX_FLOPPIES + n),
-			       BOOL("yieldOnPoll", vm_flag(v, vm, node, ".yieldOnMsrRead"))));
+			       BOOL("yieldOnPoll", vim_vm_flag(v, vm, node, ".yieldOnMsrRead"))));
 }
 
 static void add_other_devices(struct vim_call *v, const json_t *vm, json_t *devices)
 {
-	const int64_t video_kb = atoll(vm_setting(v, vm, "", "svga.vramSize") ?: "0") / 1024;
+	const int64_t video_kb = atoll(vim_vm_setting(v, vm, "", "svga.vramSize") ?: "0") / 1024;
 	char node[PATH_MAX];
 
 	for (unsigned n = 0; n < HV_MAX_FLOPPIES; n++)
-		if (vm_flag(v, vm, path_format(node, "floppy%u", n), ".present"))
+		if (vim_vm_flag(v, vm, path_format(node, "floppy%u", n), ".present"))
 			vim_add(devices, describe_floppy(v, vm, node, n));
 	for (unsigned n = 0; n < HV_MAX_SERIALS; n++)
-		if (vm_flag(v, vm, path_format(node, "serial%u", n), ".present"))
+		if (vim_vm_flag(v, vm, path_format(node, "serial%u", n), ".present"))
 			vim_add(devices, describe_serial(v, vm, node, n));
-	if (vm_flag(v, vm, "usb", ".present"))
+	if (vim_vm_flag(v, vm, "usb", ".present"))
 		vim_add(devices, vim_extend(new_device("usb", 7000, "USB controller", -1, NULL),
 					    DATA("VirtualUSBController", INT("controllerKey", PCI_KEY),
 						 INT("unitNumber", 22), INT("busNumber", 0),
-						 BOOL("autoConnectDevices", vm_flag(v, vm, "usb", ".autoConnect")),
-						 BOOL("ehciEnabled", vm_flag(v, vm, "ehci", ".present")))));
-	if (vm_flag(v, vm, "usb_xhci", ".present"))
+						 BOOL("autoConnectDevices", vim_vm_flag(v, vm, "usb", ".autoConnect")),
+						 BOOL("ehciEnabled", vim_vm_flag(v, vm, "ehci", ".present")))));
+	if (vim_vm_flag(v, vm, "usb_xhci", ".present"))
 		vim_add(devices,
 			vim_extend(new_device("usb_xhci", 14000, "USB xHCI controller", -1, NULL),
 				   DATA("VirtualUSBXHCIController", INT("controllerKey", PCI_KEY),
 					INT("unitNumber", 23), INT("busNumber", 0),
-					BOOL("autoConnectDevices", vm_flag(v, vm, "usb_xhci", ".autoConnect")))));
-	if (vm_flag(v, vm, "vtpm", ".present"))
+					BOOL("autoConnectDevices", vim_vm_flag(v, vm, "usb_xhci", ".autoConnect")))));
+	if (vim_vm_flag(v, vm, "vtpm", ".present"))
 		vim_add(devices, vim_extend(new_device("vtpm", 11000, "Virtual TPM", -1, NULL), EMPTY("VirtualTPM")));
 	vim_add(devices,
 		vim_extend(new_device("svga", 500, "Video card", -1, NULL),
@@ -304,12 +305,12 @@ static void add_fixed_controller(json_t *devices, const char *type, unsigned key
 
 	EACH(d, items(devices))
 		if (js_number(d, "controllerKey") == key)
-			vim_add(keys, json_incref(arg(d, "key")));
+			vim_add(keys, json_incref(vim_arg(d, "key")));
 	vim_add(devices,
 		vim_extend(new_device("", key, label, 0, NULL), DATA(type, INT("busNumber", 0), VAL("device", keys))));
 }
 
-json_t *vm_devices(struct vim_call *v, const json_t *vm)
+json_t *vim_vm_devices(struct vim_call *v, const json_t *vm)
 {
 	json_t *devices = vim_array("VirtualDevice"), *nic;
 
@@ -324,7 +325,7 @@ json_t *vm_devices(struct vim_call *v, const json_t *vm)
 	return devices;
 }
 
-json_t *find_device(const json_t *devices, int64_t key)
+json_t *vim_find_device(const json_t *devices, int64_t key)
 {
 	json_t *d;
 

@@ -8,44 +8,44 @@
 
 static json_t *describe_guest(struct vim_call *v, const char *id)
 {
-	const char *guest_os = text_of(keep(v, guest_id_to_vmx(id)));
+	const char *guest_os = text_of(vim_keep(v, vim_guest_id_to_vmx(id)));
 
-	return guest_os ? DATA("GuestOsDescriptor", STR("id", id), STR("family", guest_family(guest_os)),
-			       VAL("fullName", guest_full_name(guest_os)))
+	return guest_os ? DATA("GuestOsDescriptor", STR("id", id), STR("family", vim_guest_family(guest_os)),
+			       VAL("fullName", vim_guest_full_name(guest_os)))
 			: NULL;
 }
 
 /* Any guest can have any hardware, so only the guests that the caller names are described. */
-int do_config_option(struct vim_call *v)
+int vim_do_config_option(struct vim_call *v)
 {
-	const char *key = arg_text(v->args, "key") ?: arg_text(v->args, "spec.key") ?: "";
+	const char *key = vim_arg_text(v->args, "key") ?: vim_arg_text(v->args, "spec.key") ?: "";
 	const int version = !*key ? DEFAULT_HARDWARE : strncmp(key, "vmx-", 4) == 0 ? atoi(key + 4) : 0;
 	json_t *guests, *id;
 
 	if (version < OLDEST_HARDWARE || version > NEWEST_HARDWARE)
 		return vim_invalid(v, "key");
 	guests = vim_array("GuestOsDescriptor");
-	EACH(id, arg_list(v->args, "spec.guestId"))
+	EACH(id, vim_arg_list(v->args, "spec.guestId"))
 		vim_add(guests, describe_guest(v, text_of(id) ?: ""));
-	if (!arg(v->args, "spec.guestId"))
+	if (!vim_arg(v->args, "spec.guestId"))
 		vim_add(guests, describe_guest(v, "otherGuest64"));
 	v->result = DATA("VirtualMachineConfigOption", VAL("version description", json_sprintf("vmx-%02d", version)),
 			 VAL("guestOSDescriptor", guests), INT("guestOSDefaultIndex", 0),
 			 VAL("hardwareOptions", DATA("VirtualHardwareOption", INT("hwVersion", version))),
-			 VAL("capabilities", get_capability(v, NULL)), VAL("datastore", EMPTY("DatastoreOption")),
-			 VAL("defaultDevice", vm_devices(v, NULL)));
+			 VAL("capabilities", vim_get_capability(v, NULL)), VAL("datastore", EMPTY("DatastoreOption")),
+			 VAL("defaultDevice", vim_vm_devices(v, NULL)));
 	return 0;
 }
 
-int do_config_descriptors(struct vim_call *v)
+int vim_do_config_descriptors(struct vim_call *v)
 {
 	v->result = vim_array("VirtualMachineConfigOptionDescriptor");
 	for (int version = OLDEST_HARDWARE; version <= NEWEST_HARDWARE; version++)
-		vim_add(v->result,
-			DATA("VirtualMachineConfigOptionDescriptor",
-			     VAL("key description", json_sprintf("vmx-%02d", version)), VAL("host", get_hosts(v, NULL)),
-			     BOOL("createSupported", true), BOOL("defaultConfigOption", version == DEFAULT_HARDWARE),
-			     BOOL("runSupported upgradeSupported", true)));
+		vim_add(v->result, DATA("VirtualMachineConfigOptionDescriptor",
+					VAL("key description", json_sprintf("vmx-%02d", version)),
+					VAL("host", vim_get_hosts(v, NULL)), BOOL("createSupported", true),
+					BOOL("defaultConfigOption", version == DEFAULT_HARDWARE),
+					BOOL("runSupported upgradeSupported", true)));
 	return 0;
 }
 
@@ -55,17 +55,17 @@ static json_t *property_of(struct vim_call *v, const json_t *ref, const char *pa
 	json_t *value = NULL;
 	struct object o;
 
-	if (object_find(v, ref, &o))
-		object_get(v, &o, path, &value);
+	if (vim_object_find(v, ref, &o))
+		vim_object_get(v, &o, path, &value);
 	return json_incref(value);
 }
 
-int do_config_target(struct vim_call *v)
+int vim_do_config_target(struct vim_call *v)
 {
 	json_t *datastores = vim_array("VirtualMachineDatastoreInfo"),
 	       *networks = vim_array("VirtualMachineNetworkInfo"), *ref;
-	const json_t *host = json_object_get(all_hosts(v), arg_text(v->args, "host") ?: ID_HOST);
-	json_auto_t *datastore_refs = get_datastores(v, NULL), *network_refs = get_networks(v, NULL);
+	const json_t *host = json_object_get(vim_all_hosts(v), vim_arg_text(v->args, "host") ?: ID_HOST);
+	json_auto_t *datastore_refs = vim_get_datastores(v, NULL), *network_refs = vim_get_networks(v, NULL);
 
 	EACH(ref, items(datastore_refs))
 		vim_add(datastores,
@@ -73,7 +73,7 @@ int do_config_target(struct vim_call *v)
 			     VAL("datastore", property_of(v, ref, "summary")),
 			     VAL("capability", property_of(v, ref, "capability")),
 			     VAL("maxFileSize", property_of(v, ref, "info.maxFileSize")),
-			     STR("mode", js_flag(json_object_get(all_datastores(v), text_of(ref)), "read_only")
+			     STR("mode", js_flag(json_object_get(vim_all_datastores(v), text_of(ref)), "read_only")
 						 ? "readOnly"
 						 : "readWrite")));
 	EACH(ref, items(network_refs))
@@ -82,6 +82,6 @@ int do_config_target(struct vim_call *v)
 	v->result = DATA("ConfigTarget", INT("numCpus numCpuCores", js_number(host, "cpus")), INT("numNumaNodes", 1),
 			 BOOL("smcPresent", false), VAL("datastore", datastores), VAL("network", networks),
 			 INT("maxMemMBOptimalPerf", js_number(host, "memory_bytes") / MIB),
-			 VAL("resourcePool", get_pool_runtime(v, &v->self)));
+			 VAL("resourcePool", vim_get_pool_runtime(v, &v->self)));
 	return host ? 0 : vim_invalid(v, "host");
 }

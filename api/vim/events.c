@@ -51,18 +51,18 @@ static json_t *argument(struct vim_call *v, const char *type, const char *member
 	json_t *name = NULL;
 	struct object o;
 
-	if (object_find(v, ref, &o))
-		object_get(v, &o, "name", &name);
+	if (vim_object_find(v, ref, &o))
+		vim_object_get(v, &o, "name", &name);
 	return DATA(type, VAL("name", json_incref(name)), VAL(member, ref));
 }
 
 static const json_t *datastore_in(struct vim_call *v, const json_t *e)
 {
 	const char *type = js_string(e, "type") ?: "", *message = js_string(e, "message") ?: "";
-	const json_t *datastore = datastore_of(v, js_string(e, "subject"));
+	const json_t *datastore = vim_datastore_of(v, js_string(e, "subject"));
 
 	if (!datastore && (strstr(type, "datastore.") || strstr(message, "datastore")))
-		return find_named(all_datastores(v), js_string(e, "subject"));
+		return vim_find_named(vim_all_datastores(v), js_string(e, "subject"));
 	return datastore;
 }
 
@@ -72,20 +72,20 @@ static json_t *new_event(struct vim_call *v, const json_t *e, unsigned part, con
 	const uint64_t key = js_number(e, "id") * 2 + part;
 	const json_t *datastore = vm_name ? NULL : datastore_in(v, e);
 
-	return DATA(
-		NULL, INT("key chainId", key), TIME("createdTime", js_number(e, "time")),
-		STR("userName", js_string(e, "user") ?: ""),
-		VAL("datacenter",
-		    argument(v, "DatacenterEventArgument", "datacenter", vim_ref("Datacenter", ID_DATACENTER))),
-		VAL("computeResource",
-		    argument(v, "ComputeResourceEventArgument", "computeResource", get_compute_resource(v, NULL))),
-		VAL("host", argument(v, "HostEventArgument", "host", vim_ref("HostSystem", ID_HOST))),
-		VAL("vm", vm_name ? DATA("VmEventArgument", STR("name", vm_name),
-					 REF("vm", "VirtualMachine", js_string(vm, "moid") ?: "0"))
-				  : NULL),
-		VAL("ds", datastore ? argument(v, "DatastoreEventArgument", "datastore", ref_to("Datastore", datastore))
-				    : NULL),
-		STR("#severity", severity_of(e)), VAL("#time", json_incref(arg(e, "time"))));
+	return DATA(NULL, INT("key chainId", key), TIME("createdTime", js_number(e, "time")),
+		    STR("userName", js_string(e, "user") ?: ""),
+		    VAL("datacenter",
+			argument(v, "DatacenterEventArgument", "datacenter", vim_ref("Datacenter", ID_DATACENTER))),
+		    VAL("computeResource", argument(v, "ComputeResourceEventArgument", "computeResource",
+						    vim_get_compute_resource(v, NULL))),
+		    VAL("host", argument(v, "HostEventArgument", "host", vim_ref("HostSystem", ID_HOST))),
+		    VAL("vm", vm_name ? DATA("VmEventArgument", STR("name", vm_name),
+					     REF("vm", "VirtualMachine", js_string(vm, "moid") ?: "0"))
+				      : NULL),
+		    VAL("ds", datastore ? argument(v, "DatastoreEventArgument", "datastore",
+						   vim_ref_to("Datastore", datastore))
+					: NULL),
+		    STR("#severity", severity_of(e)), VAL("#time", json_incref(vim_arg(e, "time"))));
 }
 
 /* @power has the last power event of each VM. */
@@ -132,7 +132,7 @@ static void convert(struct vim_call *v, const json_t *e, const json_t *vm, json_
 /* Events name a VM by its name or its path.  Those before a removal belong to an earlier VM of that name. */
 static json_t *owners_of(struct vim_call *v, const json_t *events)
 {
-	json_t *known = keep(v, json_object()), *owners = keep(v, json_array()), *vms = all_vms(v), *vm;
+	json_t *known = vim_keep(v, json_object()), *owners = vim_keep(v, json_array()), *vms = vim_all_vms(v), *vm;
 	const char *id;
 
 	json_object_foreach(vms, id, vm)
@@ -146,7 +146,7 @@ static json_t *owners_of(struct vim_call *v, const json_t *events)
 
 		vm = json_object_get(known, js_string(e, "subject"));
 		if (vm && js_is(e, "type", "task.done") &&
-		    has_word("delete unregister Destroy_Task", js_string(e, "message"))) {
+		    vim_has_word("delete unregister Destroy_Task", js_string(e, "message"))) {
 			json_object_del(known, js_string(vm, "vmx"));
 			json_object_del(known, js_string(e, "subject"));
 			vm = NULL;
@@ -165,7 +165,7 @@ static json_t *all_events(struct vim_call *v)
 	if (list)
 		return list;
 	list = js_arr(v->cache, "all events");
-	events = json_object_get(query(v, "events", NULL), "events");
+	events = json_object_get(vim_query(v, "events", NULL), "events");
 	owners = owners_of(v, events);
 	EACH(e, events)
 		convert(v, e, json_is_object(json_array_get(owners, e_index)) ? json_array_get(owners, e_index) : NULL,
@@ -175,37 +175,38 @@ static json_t *all_events(struct vim_call *v)
 
 static bool concerns(const json_t *e, const json_t *by)
 {
-	const char *kind = js_string(arg(by, "entity"), "#kind"), *id = arg_text(by, "entity") ?: "";
+	const char *kind = js_string(vim_arg(by, "entity"), "#kind"), *id = vim_arg_text(by, "entity") ?: "";
 
-	if (type_is(kind, "VirtualMachine"))
-		return arg_is(e, "vm.vm", id);
-	if (type_is(kind, "Datastore"))
-		return arg_is(e, "ds.datastore", id);
-	if (has_word(ID_VM_FOLDER " " ID_POOL, id))
-		return arg(e, "vm") && !arg_is(by, "recursion", "self");
-	if (!has_word(ID_ROOT " " ID_DATACENTER " ha-folder-host " ID_COMPUTE " " ID_HOST, id))
+	if (vim_type_is(kind, "VirtualMachine"))
+		return vim_arg_is(e, "vm.vm", id);
+	if (vim_type_is(kind, "Datastore"))
+		return vim_arg_is(e, "ds.datastore", id);
+	if (vim_has_word(ID_VM_FOLDER " " ID_POOL, id))
+		return vim_arg(e, "vm") && !vim_arg_is(by, "recursion", "self");
+	if (!vim_has_word(ID_ROOT " " ID_DATACENTER " ha-folder-host " ID_COMPUTE " " ID_HOST, id))
 		return false;
-	return !arg_is(by, "recursion", "self") || (!arg(e, "vm") && strcmp(id, ID_HOST) == 0);
+	return !vim_arg_is(by, "recursion", "self") || (!vim_arg(e, "vm") && strcmp(id, ID_HOST) == 0);
 }
 
 static bool has_type(const json_t *e, const json_t *filter, const char *path)
 {
-	return !arg(filter, path) || arg_has(filter, path, js_string(e, "#type")) ||
-	       arg_has(filter, path, js_string(e, "eventTypeId")) || arg_has(filter, path, "Event") ||
-	       (arg_has(filter, path, "VmEvent") && strncmp(js_string(e, "#type"), "Vm", 2) == 0);
+	return !vim_arg(filter, path) || vim_arg_has(filter, path, js_string(e, "#type")) ||
+	       vim_arg_has(filter, path, js_string(e, "eventTypeId")) || vim_arg_has(filter, path, "Event") ||
+	       (vim_arg_has(filter, path, "VmEvent") && strncmp(js_string(e, "#type"), "Vm", 2) == 0);
 }
 
 static bool selects(const json_t *filter, const json_t *e)
 {
-	const int64_t time = (int64_t)js_number(e, "#time"), chain = arg_number(filter, "eventChainId", 0);
+	const int64_t time = (int64_t)js_number(e, "#time"), chain = vim_arg_number(filter, "eventChainId", 0);
 	const char *user = js_string(e, "userName");
 
-	return (!arg(filter, "entity") || concerns(e, arg(filter, "entity"))) &&
-	       time >= arg_time(filter, "time.beginTime", 0) && time <= arg_time(filter, "time.endTime", INT64_MAX) &&
-	       (!arg(filter, "userName") ||
-		(*user ? arg_has(filter, "userName.userList", user) : arg_flag(filter, "userName.systemUser"))) &&
+	return (!vim_arg(filter, "entity") || concerns(e, vim_arg(filter, "entity"))) &&
+	       time >= vim_arg_time(filter, "time.beginTime", 0) &&
+	       time <= vim_arg_time(filter, "time.endTime", INT64_MAX) &&
+	       (!vim_arg(filter, "userName") || (*user ? vim_arg_has(filter, "userName.userList", user)
+						       : vim_arg_flag(filter, "userName.systemUser"))) &&
 	       (!chain || chain == (int64_t)js_number(e, "chainId")) &&
-	       (!arg(filter, "category") || arg_has(filter, "category", js_string(e, "#severity"))) &&
+	       (!vim_arg(filter, "category") || vim_arg_has(filter, "category", js_string(e, "#severity"))) &&
 	       has_type(e, filter, "type") && has_type(e, filter, "eventTypeId");
 }
 
@@ -226,42 +227,44 @@ static json_t *select_events(struct vim_call *v, const json_t *filter, uint64_t 
 
 static int check_filter(struct vim_call *v)
 {
-	const json_t *filter = arg(v->args, "filter");
+	const json_t *filter = vim_arg(v->args, "filter");
 	struct object o;
 	int r = vim_only(v, filter,
 			 "entity time userName eventChainId disableFullMessage category type eventTypeId maxCount");
 
-	if (!r && arg(filter, "entity"))
-		r = object_need(v, arg(filter, "entity.entity"), "ManagedEntity", &o);
+	if (!r && vim_arg(filter, "entity"))
+		r = vim_object_need(v, vim_arg(filter, "entity.entity"), "ManagedEntity", &o);
 	return r;
 }
 
-int do_query_events(struct vim_call *v)
+int vim_do_query_events(struct vim_call *v)
 {
 	const int r = check_filter(v);
 
 	if (!r)
 		v->result = select_events(
-			v, arg(v->args, "filter"), 0, UINT64_MAX,
-			min_u64((uint64_t)arg_number(v->args, "filter.maxCount", 0) ?: MAX_EVENTS, MAX_EVENTS), true);
+			v, vim_arg(v->args, "filter"), 0, UINT64_MAX,
+			min_u64((uint64_t)vim_arg_number(v->args, "filter.maxCount", 0) ?: MAX_EVENTS, MAX_EVENTS),
+			true);
 	return r;
 }
 
 /* A collector stands after the event with the key "position". */
-int do_event_collector(struct vim_call *v)
+int vim_do_event_collector(struct vim_call *v)
 {
 	int r = check_filter(v);
 
 	if (r)
 		return r;
-	return store_create(v, "EventHistoryCollector",
-			    DATA(NULL, VAL("filter", json_incref(arg(v->args, "filter"))), INT("page", DEFAULT_PAGE)),
-			    &v->result);
+	return vim_store_create(
+		v, "EventHistoryCollector",
+		DATA(NULL, VAL("filter", json_incref(vim_arg(v->args, "filter"))), INT("page", DEFAULT_PAGE)),
+		&v->result);
 }
 
 static GETTER(get_latest_page)
 {
-	return select_events(v, arg(o->data, "filter"), 0, UINT64_MAX, js_number(o->data, "page"), true);
+	return select_events(v, vim_arg(o->data, "filter"), 0, UINT64_MAX, js_number(o->data, "page"), true);
 }
 
 static void update_collector(struct vim_call *v, const char *member, uint64_t value)
@@ -269,31 +272,31 @@ static void update_collector(struct vim_call *v, const char *member, uint64_t va
 	json_t *data = json_copy(v->self.data);
 
 	js_u64(data, member, value);
-	store_replace(v, v->self.id, data);
+	vim_store_replace(v, v->self.id, data);
 }
 
-int do_read_events(struct vim_call *v)
+int vim_do_read_events(struct vim_call *v)
 {
-	const uint64_t count = (uint64_t)arg_number(v->args, "maxCount", 0),
+	const uint64_t count = (uint64_t)vim_arg_number(v->args, "maxCount", 0),
 		       position = js_number(v->self.data, "position");
 	const bool back = v->method->operation;
 	size_t n;
 
 	if (!count || count > MAX_EVENTS)
 		return vim_invalid(v, "maxCount");
-	v->result = select_events(v, arg(v->self.data, "filter"), back ? 0 : position, back ? position + 1 : UINT64_MAX,
-				  count, back);
+	v->result = select_events(v, vim_arg(v->self.data, "filter"), back ? 0 : position,
+				  back ? position + 1 : UINT64_MAX, count, back);
 	if ((n = json_array_size(items(v->result))))
 		update_collector(v, "position",
 				 js_number(json_array_get(items(v->result), back ? 0 : n - 1), "key") - back);
 	return 0;
 }
 
-int do_move_collector(struct vim_call *v)
+int vim_do_move_collector(struct vim_call *v)
 {
-	const uint64_t count = (uint64_t)arg_number(v->args, "maxCount", 0);
+	const uint64_t count = (uint64_t)vim_arg_number(v->args, "maxCount", 0);
 	const json_t *first = strcmp(v->method->operation, "reset") == 0
-				      ? json_array_get(items(keep(v, get_latest_page(v, &v->self))), 0)
+				      ? json_array_get(items(vim_keep(v, get_latest_page(v, &v->self))), 0)
 				      : NULL;
 
 	if (count > MAX_EVENTS)

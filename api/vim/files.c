@@ -29,7 +29,7 @@ static bool has_query(const json_t *spec, const char *kind)
 	char type[PATH_MAX];
 	json_t *q;
 
-	EACH(q, arg_list(spec, "query"))
+	EACH(q, vim_arg_list(spec, "query"))
 		if (strcmp(js_string(q, "#type") ?: "FileQuery", path_format(type, "%sFileQuery", kind)) == 0)
 			return true;
 	return false;
@@ -39,11 +39,12 @@ static bool name_matches(const json_t *spec, const char *name)
 {
 	json_t *pattern;
 
-	EACH(pattern, arg_list(spec, "matchPattern"))
+	EACH(pattern, vim_arg_list(spec, "matchPattern"))
 		if (js_is(pattern, "#text", name) ||
-		    !fnmatch(text_of(pattern) ?: "", name, arg_flag(spec, "searchCaseInsensitive") ? FNM_CASEFOLD : 0))
+		    !fnmatch(text_of(pattern) ?: "", name,
+			     vim_arg_flag(spec, "searchCaseInsensitive") ? FNM_CASEFOLD : 0))
 			return true;
-	return !arg(spec, "matchPattern");
+	return !vim_arg(spec, "matchPattern");
 }
 
 /* Returns NULL if the search does not select the file. */
@@ -56,11 +57,11 @@ static json_t *describe(struct vim_call *v, const json_t *spec, const json_t *fi
 
 	if (!name_matches(spec, js_string(file, "name")) || (strcmp(kind, "Extent") == 0 && has_query(spec, "VmDisk")))
 		return NULL;
-	if (arg(spec, "query") && !has_query(spec, kind) && !has_query(spec, ""))
+	if (vim_arg(spec, "query") && !has_query(spec, kind) && !has_query(spec, ""))
 		return NULL;
 	if (!has_query(spec, kind) && strcmp(kind, "Folder") != 0)
 		kind = "";
-	disk = strcmp(kind, "VmDisk") == 0 ? disk_info(v, path) : NULL;
+	disk = strcmp(kind, "VmDisk") == 0 ? vim_disk_info(v, path) : NULL;
 	info = DATA(path_format(type, "%sFileInfo", kind), STR("path", js_string(file, "name")),
 		    LONG("fileSize", disk ? js_number(disk, "allocated_bytes") : js_number(file, "bytes")),
 		    TIME("modification", js_number(file, "modified") ?: 1));
@@ -81,7 +82,7 @@ static int search(struct vim_call *v, const char *folder, unsigned depth, json_t
 				: strcmp(strchrnul(folder, ']'), "]") == 0		      ? " "
 											      : "/";
 	json_auto_t *listing = NULL, *files = vim_array("FileInfo");
-	const json_t *spec = arg(v->args, "searchSpec");
+	const json_t *spec = vim_arg(v->args, "searchSpec");
 	int r = depth > MAX_FOLDER_DEPTH
 			? vim_unsupported(v, "folders of this depth")
 			: client_call(v->client, "file.list", DATA(NULL, STR("path", folder)), &listing);
@@ -92,7 +93,7 @@ static int search(struct vim_call *v, const char *folder, unsigned depth, json_t
 	if (r)
 		return r;
 	vim_add(results, DATA("HostDatastoreBrowserSearchResults",
-			      VAL("datastore", ref_to("Datastore", datastore_of(v, folder))),
+			      VAL("datastore", vim_ref_to("Datastore", vim_datastore_of(v, folder))),
 			      VAL("folderPath", json_sprintf("%s%s", folder, depth ? "/" : "")),
 			      VAL("file", json_incref(files))));
 	EACH(file, r ? NULL : json_object_get(listing, "files")) {
@@ -102,7 +103,7 @@ static int search(struct vim_call *v, const char *folder, unsigned depth, json_t
 		if (!fnmatch(".*.sf", js_string(file, "name"), 0))
 			continue;
 		info = describe(v, spec, file, path_format(path, "%s%s%s", folder, separator, js_string(file, "name")));
-		if (info && is_folder && arg_flag(spec, "sortFoldersFirst"))
+		if (info && is_folder && vim_arg_flag(spec, "sortFoldersFirst"))
 			json_array_insert_new(items(files), folders++, info);
 		else
 			vim_add(files, info);
@@ -112,38 +113,38 @@ static int search(struct vim_call *v, const char *folder, unsigned depth, json_t
 	return r;
 }
 
-int do_search(struct vim_call *v)
+int vim_do_search(struct vim_call *v)
 {
 	json_auto_t *results = vim_array("HostDatastoreBrowserSearchResults");
 	json_t *q;
 	int r = 0;
 
-	EACH(q, arg_list(v->args, "searchSpec.query")) {
+	EACH(q, vim_arg_list(v->args, "searchSpec.query")) {
 		if (!r)
 			r = vim_only(v, q, "details");
 	}
 	if (!r)
-		r = search(v, arg_text(v->args, "datastorePath") ?: "", 0, results);
+		r = search(v, vim_arg_text(v->args, "datastorePath") ?: "", 0, results);
 	v->result = json_incref(v->method->operation ? results : json_array_get(items(results), 0));
 	return r;
 }
 
 static json_t *path_args(const struct vim_call *v)
 {
-	return DATA(NULL, STR("path", arg_text(v->args, "name") ?: arg_text(v->args, "sourceName")),
-		    STR("to", arg_text(v->args, "destinationName") ?: arg_text(v->args, "destName")),
-		    VAL("replace", arg_flag(v->args, "force") ? json_true() : NULL));
+	return DATA(NULL, STR("path", vim_arg_text(v->args, "name") ?: vim_arg_text(v->args, "sourceName")),
+		    STR("to", vim_arg_text(v->args, "destinationName") ?: vim_arg_text(v->args, "destName")),
+		    VAL("replace", vim_arg_flag(v->args, "force") ? json_true() : NULL));
 }
 
-int do_make_directory(struct vim_call *v)
+int vim_do_make_directory(struct vim_call *v)
 {
 	return client_call(
 		v->client, "file.mkdir",
-		vim_extend(path_args(v), DATA(NULL, BOOL("parents", arg_flag(v->args, "createParentDirectories")))),
+		vim_extend(path_args(v), DATA(NULL, BOOL("parents", vim_arg_flag(v->args, "createParentDirectories")))),
 		NULL);
 }
 
-int do_file_operation(struct vim_call *v)
+int vim_do_file_operation(struct vim_call *v)
 {
 	return client_call(v->client, v->method->operation, path_args(v), NULL);
 }
@@ -162,40 +163,41 @@ static const char *native_name(const char *name)
 	return name;
 }
 
-int64_t kb_to_bytes(int64_t kb)
+int64_t vim_kb_to_bytes(int64_t kb)
 {
 	return kb < 0 || kb > INT64_MAX / 1024 ? -1 : kb * 1024;
 }
 
-int do_disk_operation(struct vim_call *v)
+int vim_do_disk_operation(struct vim_call *v)
 {
-	const json_t *spec = arg(v->args, "spec") ?: arg(v->args, "destSpec");
-	const int64_t kb = arg_number(v->args, "spec.capacityKb", arg_number(v->args, "newCapacityKb", 0));
-	json_auto_t *args = vim_extend(path_args(v), DATA(NULL, STR("format", native_name(arg_text(spec, "diskType"))),
-							  STR("adapter", native_name(arg_text(spec, "adapterType"))),
-							  VAL("bytes", kb ? json_integer(kb_to_bytes(kb)) : NULL)));
+	const json_t *spec = vim_arg(v->args, "spec") ?: vim_arg(v->args, "destSpec");
+	const int64_t kb = vim_arg_number(v->args, "spec.capacityKb", vim_arg_number(v->args, "newCapacityKb", 0));
+	json_auto_t *args =
+		vim_extend(path_args(v), DATA(NULL, STR("format", native_name(vim_arg_text(spec, "diskType"))),
+					      STR("adapter", native_name(vim_arg_text(spec, "adapterType"))),
+					      VAL("bytes", kb ? json_integer(vim_kb_to_bytes(kb)) : NULL)));
 	int r;
 
-	v->result = json_incref(arg(args, "to") ?: arg(args, "path"));
+	v->result = json_incref(vim_arg(args, "to") ?: vim_arg(args, "path"));
 	r = vim_only(v, spec, "diskType adapterType capacityKb");
 	if (!r)
 		r = vim_call(v, v->method->operation, json_incref(args));
-	if (!r && arg_flag(v->args, "eagerZero"))
+	if (!r && vim_arg_flag(v->args, "eagerZero"))
 		r = vim_call(v, "disk.fill", vim_extend(path_args(v), DATA(NULL, STR("how", "zero"))));
 	return r;
 }
 
 /* A delta disk has the UUID of its parent. */
-int do_disk_uuid(struct vim_call *v)
+int vim_do_disk_uuid(struct vim_call *v)
 {
-	const json_t *info = query(v, "disk.info", path_args(v));
+	const json_t *info = vim_query(v, "disk.info", path_args(v));
 
-	for (unsigned depth = 0; !arg(info, "uuid") && arg(info, "parent") && depth < SNAP_MAX_LINKS; depth++)
-		info = disk_info(v, js_string(info, "parent"));
-	v->result = json_incref(arg(info, "uuid"));
-	return v->result
-		       ? 0
-		       : vim_fail(v, DATA("FileFault", STR("file", arg_text(v->args, "name"))), "the disk has no UUID");
+	for (unsigned depth = 0; !vim_arg(info, "uuid") && vim_arg(info, "parent") && depth < SNAP_MAX_LINKS; depth++)
+		info = vim_disk_info(v, js_string(info, "parent"));
+	v->result = json_incref(vim_arg(info, "uuid"));
+	return v->result ? 0
+			 : vim_fail(v, DATA("FileFault", STR("file", vim_arg_text(v->args, "name"))),
+				    "the disk has no UUID");
 }
 
 static const char *disk_type(const json_t *info)
@@ -208,13 +210,14 @@ static const char *disk_type(const json_t *info)
 }
 
 /* This method and the next are not in the WSDL. */
-int do_disk_info(struct vim_call *v)
+int vim_do_disk_info(struct vim_call *v)
 {
-	const char *path = arg_text(v->args, "name") ?: "";
+	const char *path = vim_arg_text(v->args, "name") ?: "";
 
 	v->result = vim_array("VirtualDiskInfo");
-	for (unsigned depth = 0; path && depth < (arg_flag(v->args, "includeParents") ? SNAP_MAX_LINKS : 1); depth++) {
-		const json_t *info = query(v, "disk.info", DATA(NULL, STR("path", path), BOOL("format", true)));
+	for (unsigned depth = 0; path && depth < (vim_arg_flag(v->args, "includeParents") ? SNAP_MAX_LINKS : 1);
+	     depth++) {
+		const json_t *info = vim_query(v, "disk.info", DATA(NULL, STR("path", path), BOOL("format", true)));
 
 		vim_add(v->result, DATA("VirtualDiskInfo", VAL("unit", DATA(NULL, STR("name", path))),
 					STR("diskType", disk_type(info)), STR("parent", js_string(info, "parent"))));
@@ -223,21 +226,21 @@ int do_disk_info(struct vim_call *v)
 	return 0;
 }
 
-int do_child_disk(struct vim_call *v)
+int vim_do_child_disk(struct vim_call *v)
 {
-	return vim_call(
-		v, "disk.link",
-		DATA(NULL, STR("path", arg_text(v->args, "parentName")), STR("to", arg_text(v->args, "childName"))));
+	return vim_call(v, "disk.link",
+			DATA(NULL, STR("path", vim_arg_text(v->args, "parentName")),
+			     STR("to", vim_arg_text(v->args, "childName"))));
 }
 
-int do_fill_disk(struct vim_call *v)
+int vim_do_fill_disk(struct vim_call *v)
 {
 	return vim_call(v, "disk.fill", vim_extend(path_args(v), DATA(NULL, STR("how", v->method->operation))));
 }
 
-int do_disk_geometry(struct vim_call *v)
+int vim_do_disk_geometry(struct vim_call *v)
 {
-	const json_t *info = query(v, "disk.info", path_args(v));
+	const json_t *info = vim_query(v, "disk.info", path_args(v));
 	const uint64_t sectors = js_number(info, "bytes") / 512;
 	const bool ide = js_is(info, "adapter", "ide");
 	const unsigned heads = ide		    ? 16

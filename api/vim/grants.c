@@ -17,7 +17,7 @@ static uint64_t idle_s(const json_t *grant)
 	return js_number(grant, "transfers") ? 0 : (clock_boot_ns() - js_number(grant, "used_ns")) / NS_PER_S;
 }
 
-int grant_create(struct vim_call *v, json_t *data, char id[33])
+int vim_grant_create(struct vim_call *v, json_t *data, char id[33])
 {
 	unsigned long long bits[2];
 	char token[64];
@@ -43,7 +43,7 @@ int grant_create(struct vim_call *v, json_t *data, char id[33])
 		 : 0;
 }
 
-json_t *grant_read(const char *id)
+json_t *vim_grant_read(const char *id)
 {
 	json_t *copy;
 
@@ -55,7 +55,7 @@ json_t *grant_read(const char *id)
 	return copy;
 }
 
-bool grant_change(const char *id, const char *state, json_t *changes)
+bool vim_grant_change(const char *id, const char *state, json_t *changes)
 {
 	json_auto_t *copy = json_deep_copy(changes);
 	json_t *grant;
@@ -70,7 +70,7 @@ bool grant_change(const char *id, const char *state, json_t *changes)
 		js_u64(grant, "used_ns", clock_boot_ns());
 	}
 	pthread_mutex_unlock(&mutex);
-	updates_notify();
+	vim_updates_notify();
 	return grant;
 }
 
@@ -86,11 +86,11 @@ static void count_transfer(const char *id, int step)
 	pthread_mutex_unlock(&mutex);
 }
 
-int grant_enter(struct request *q, const char *id, const char *kind, json_t **data)
+int vim_grant_enter(struct request *q, const char *id, const char *kind, json_t **data)
 {
 	int r;
 
-	*data = grant_read(id);
+	*data = vim_grant_read(id);
 	if (!js_is(*data, "kind", kind) || !js_is(*data, "state", "ready") || js_number(*data, "idle_s") > GRANT_IDLE_S)
 		return err_set(&q->client->err, ERR_ACCESS,
 			       "there is no such transfer, or it has ended; start it again");
@@ -100,12 +100,12 @@ int grant_enter(struct request *q, const char *id, const char *kind, json_t **da
 	return r;
 }
 
-void grant_leave(const char *id)
+void vim_grant_leave(const char *id)
 {
 	count_transfer(id, -1);
 }
 
-json_t *grant_origin(const struct vim_call *v)
+json_t *vim_grant_origin(const struct vim_call *v)
 {
 	return json_sprintf("https://%s", js_string(v->request->headers, "host") ?: "*");
 }

@@ -19,19 +19,19 @@ static json_t *guest_state(const char *type, const json_t *vm, bool summary)
 		NULL, ENUM("toolsStatus", "VirtualMachineToolsStatus", agent ? "toolsOk" : "toolsNotRunning"),
 		STR("toolsVersionStatus toolsVersionStatus2", agent ? "guestToolsUnmanaged" : "guestToolsNotInstalled"),
 		STR("toolsRunningStatus", agent ? "guestToolsRunning" : "guestToolsNotRunning"));
-	json_t *system = DATA(NULL, VAL("guestId", guest_os ? guest_id_from_vmx(guest_os) : NULL),
+	json_t *system = DATA(NULL, VAL("guestId", guest_os ? vim_guest_id_from_vmx(guest_os) : NULL),
 			      STR("guestFamily", summary || !agent		     ? NULL
 						 : js_is(info, "os_id", "mswindows") ? "windowsGuest"
 						 : js_string(info, "os_id")	     ? "linuxGuest"
-										     : guest_family(guest_os)),
+										     : vim_guest_family(guest_os)),
 			      STR("guestFullName", js_string(info, "os")));
 
 	return vim_extend(vim_extend(summary ? system : tools, summary ? tools : system),
 			  DATA(type, STR("hostName", js_string(info, "host_name")),
-			       STR("ipAddress", arg_text(vm, "ip_addresses"))));
+			       STR("ipAddress", vim_arg_text(vm, "ip_addresses"))));
 }
 
-GETTER(get_guest_summary)
+GETTER(vim_get_guest_summary)
 {
 	return guest_state("VirtualMachineGuestSummary", o->data, true);
 }
@@ -53,7 +53,7 @@ static json_t *describe_nic(const json_t *nic, const json_t *info)
 		    VAL("ipConfig", DATA("NetIpConfigInfo", VAL("ipAddress", detailed))));
 }
 
-GETTER(get_guest)
+GETTER(vim_get_guest)
 {
 	const json_t *info = json_object_get(o->data, "guest_info");
 	json_t *nics = vim_array("GuestNicInfo"), *disks = vim_array("GuestDiskInfo"), *item;
@@ -73,27 +73,27 @@ GETTER(get_guest)
 			       BOOL("guestStateChangeSupported", agent)));
 }
 
-int guest_begin(struct vim_call *v)
+int vim_guest_begin(struct vim_call *v)
 {
-	const int r = object_need(v, arg(v->args, "vm"), "VirtualMachine", &v->self);
+	const int r = vim_object_need(v, vim_arg(v->args, "vm"), "VirtualMachine", &v->self);
 
 	if (r)
 		return r;
 	if (vm_state_of(v->self.data) != VM_STATE_ON)
-		return wrong_power_state(v, v->self.data);
+		return vim_wrong_power_state(v, v->self.data);
 	if (!js_flag(v->self.data, "agent"))
 		return vim_fail(v, EMPTY("GuestOperationsUnavailable"),
 				"the guest agent does not run; install qemu-guest-agent in the guest");
 	if (js_is(json_object_get(v->self.data, "guest_info"), "os_id", "mswindows"))
 		return vim_unsupported(v, "guest operations in Windows");
-	return arg_flag(v->args, "auth.interactiveSession") ? vim_unsupported(v, "interactive sessions") : 0;
+	return vim_arg_flag(v->args, "auth.interactiveSession") ? vim_unsupported(v, "interactive sessions") : 0;
 }
 
-int guest_call(struct client *c, const json_t *vm, const char *command, json_t *args, json_t **reply)
+int vim_guest_call(struct client *c, const json_t *vm, const char *command, json_t *args, json_t **reply)
 {
 	json_auto_t *result = NULL;
-	const int r = client_call(c, "agent", vm_args(vm, DATA(NULL, STR("command", command), VAL("arguments", args))),
-				  &result);
+	const int r = client_call(
+		c, "agent", vim_vm_args(vm, DATA(NULL, STR("command", command), VAL("arguments", args))), &result);
 
 	if (reply)
 		*reply = json_incref(json_object_get(result, "reply"));
@@ -109,8 +109,9 @@ static int start_shell(struct client *c, const json_t *vm, const char *script, j
 
 	json_array_extend(argv, words);
 	json_decref(words);
-	r = guest_call(c, vm, "guest-exec",
-		       json_pack("{s:s, s:o, s:b}", "path", "/bin/sh", "arg", argv, "capture-output", capture), &reply);
+	r = vim_guest_call(c, vm, "guest-exec",
+			   json_pack("{s:s, s:o, s:b}", "path", "/bin/sh", "arg", argv, "capture-output", capture),
+			   &reply);
 	*pid = js_number(reply, "pid");
 	return r;
 }
@@ -118,7 +119,7 @@ static int start_shell(struct client *c, const json_t *vm, const char *script, j
 static int read_status(struct client *c, const json_t *vm, uint64_t pid, json_t **status)
 {
 	json_decref(*status);
-	return guest_call(c, vm, "guest-exec-status", json_pack("{s:I}", "pid", (json_int_t)pid), status);
+	return vim_guest_call(c, vm, "guest-exec-status", json_pack("{s:I}", "pid", (json_int_t)pid), status);
 }
 
 static int exit_code(const json_t *status)
@@ -126,7 +127,7 @@ static int exit_code(const json_t *status)
 	return (int)(js_number(status, "signal") ? 128 + js_number(status, "signal") : js_number(status, "exitcode"));
 }
 
-int guest_shell(struct client *c, const json_t *vm, const char *script, json_t *words, json_t **output)
+int vim_guest_shell(struct client *c, const json_t *vm, const char *script, json_t *words, json_t **output)
 {
 	const uint64_t deadline = clock_boot_ns() + SHELL_TIMEOUT_S * NS_PER_S;
 	json_auto_t *status = NULL, *complaint = NULL;
@@ -189,7 +190,7 @@ static json_t *process_info(const char *name, uint64_t pid, const char *owner, j
 }
 
 /* As with VMware Tools, a shell interprets the arguments. */
-int do_start_program(struct vim_call *v)
+int vim_do_start_program(struct vim_call *v)
 {
 	static const char check[] =
 		"[ -z \"$2\" ] || [ -d \"$2\" ] || { echo \"$2: no such directory\" >&2; exit 66; }; "
@@ -197,18 +198,19 @@ int do_start_program(struct vim_call *v)
 	static const char run[] =
 		"lunette_path=$1 lunette_line=$3; cd -- \"${2:-/}\" || exit; shift 3; [ $# = 0 ] || export "
 		"\"$@\"; eval \"exec >/dev/null 2>&1; \\\"\\$lunette_path\\\" $lunette_line\"";
-	const char *path = arg_text(v->args, "spec.programPath") ?: "",
-		   *line = arg_text(v->args, "spec.arguments") ?: "";
-	json_t *words = keep(v, json_pack("[s, s, s]", path, arg_text(v->args, "spec.workingDirectory") ?: "", line)),
+	const char *path = vim_arg_text(v->args, "spec.programPath") ?: "",
+		   *line = vim_arg_text(v->args, "spec.arguments") ?: "";
+	json_t *words = vim_keep(
+		       v, json_pack("[s, s, s]", path, vim_arg_text(v->args, "spec.workingDirectory") ?: "", line)),
 	       *variable;
 	uint64_t pid;
 	int r;
 
-	EACH(variable, arg_list(v->args, "spec.envVariables"))
+	EACH(variable, vim_arg_list(v->args, "spec.envVariables"))
 		if (!strchr(text_of(variable) ?: "", '=') ||
 		    json_array_append_new(words, json_string(text_of(variable))))
 			return vim_invalid(v, "spec.envVariables");
-	r = guest_shell(v->client, v->self.data, check, json_incref(words), NULL);
+	r = vim_guest_shell(v->client, v->self.data, check, json_incref(words), NULL);
 	if (!r)
 		r = start_shell(v->client, v->self.data, run, json_incref(words), false, &pid);
 	if (r)
@@ -230,15 +232,15 @@ static int add_programs(struct vim_call *v, json_t *found)
 	pthread_mutex_lock(&mutex);
 	json_object_foreach(programs, key, info)
 		if (strncmp(key, prefix, strlen(prefix)) == 0 &&
-		    (!arg(v->args, "pids") || arg_has(v->args, "pids", key + strlen(prefix))))
+		    (!vim_arg(v->args, "pids") || vim_arg_has(v->args, "pids", key + strlen(prefix))))
 			json_object_set_new(found, key + strlen(prefix), json_deep_copy(info));
 	pthread_mutex_unlock(&mutex);
 	json_object_foreach(found, key, info) {
 		const uint64_t pid = strtoull(key, NULL, 10);
 		json_auto_t *status = NULL;
-		const int r = arg(info, "endTime") ? 0 : read_status(v->client, v->self.data, pid, &status);
+		const int r = vim_arg(info, "endTime") ? 0 : read_status(v->client, v->self.data, pid, &status);
 
-		if (r && arg(v->args, "pids"))
+		if (r && vim_arg(v->args, "pids"))
 			return r;
 		if (js_flag(status, "exited"))
 			remember(v->self.data, pid,
@@ -251,8 +253,8 @@ static int add_programs(struct vim_call *v, json_t *found)
 static int add_other_processes(struct vim_call *v, json_t *found)
 {
 	json_auto_t *output = NULL;
-	const int r = guest_shell(v->client, v->self.data, "ps -e -ww -o pid= -o etimes= -o user:32= -o args=", NULL,
-				  &output);
+	const int r = vim_guest_shell(v->client, v->self.data,
+				      "ps -e -ww -o pid= -o etimes= -o user:32= -o args=", NULL, &output);
 	MEM_AUTO char *text = mem_strdup(json_string_value(output) ?: "");
 	char pid[24], owner[64], name[256], *rest = text;
 	unsigned long long age;
@@ -260,21 +262,22 @@ static int add_other_processes(struct vim_call *v, json_t *found)
 
 	for (const char *line; (line = strsep(&rest, "\n")) != NULL;)
 		if (sscanf(line, "%23s %llu %63s %n%255s", pid, &age, owner, &used, name) == 4 &&
-		    !json_object_get(found, pid) && (!arg(v->args, "pids") || arg_has(v->args, "pids", pid)))
+		    !json_object_get(found, pid) && (!vim_arg(v->args, "pids") || vim_arg_has(v->args, "pids", pid)))
 			json_object_set_new(found, pid,
 					    process_info(name, strtoull(pid, NULL, 10), owner, js_utf8(line + used),
 							 clock_wall_s() - age));
 	return r;
 }
 
-int do_list_processes(struct vim_call *v)
+int vim_do_list_processes(struct vim_call *v)
 {
 	json_auto_t *found = json_object();
 	int r = add_programs(v, found);
 	const char *pid;
 	json_t *info;
 
-	if (!r && (!arg(v->args, "pids") || json_object_size(found) < json_array_size(arg_list(v->args, "pids"))))
+	if (!r &&
+	    (!vim_arg(v->args, "pids") || json_object_size(found) < json_array_size(vim_arg_list(v->args, "pids"))))
 		r = add_other_processes(v, found);
 	v->result = vim_array("GuestProcessInfo");
 	json_object_foreach(found, pid, info)
@@ -283,15 +286,15 @@ int do_list_processes(struct vim_call *v)
 }
 
 /* The children too, because a started program is a child of its shell. */
-int do_kill_process(struct vim_call *v)
+int vim_do_kill_process(struct vim_call *v)
 {
 	static const char script[] =
 		"[ -d /proc/$1 ] || exit 66; set -- $1 $(cat /proc/$1/task/$1/children 2>/dev/null); "
 		"kill $@; for i in 1 2 3 4 5; do kill -0 $1 2>/dev/null || exit 0; sleep 1; done; "
 		"kill -KILL $@; true";
-	const int64_t pid = arg_number(v->args, "pid", 0);
-	const int r = pid > 0 ? guest_shell(v->client, v->self.data, script,
-					    json_pack("[o]", json_sprintf("%lld", (long long)pid)), NULL)
+	const int64_t pid = vim_arg_number(v->args, "pid", 0);
+	const int r = pid > 0 ? vim_guest_shell(v->client, v->self.data, script,
+						json_pack("[o]", json_sprintf("%lld", (long long)pid)), NULL)
 			      : -ENOENT;
 
 	return r == -ENOENT ? vim_fail(v, DATA("GuestProcessNotFound", LONG("pid", pid)),
@@ -299,17 +302,17 @@ int do_kill_process(struct vim_call *v)
 			    : r;
 }
 
-int do_read_environment(struct vim_call *v)
+int vim_do_read_environment(struct vim_call *v)
 {
 	json_auto_t *output = NULL;
-	const int r = guest_shell(v->client, v->self.data, "cat /proc/$$/environ", NULL, &output);
+	const int r = vim_guest_shell(v->client, v->self.data, "cat /proc/$$/environ", NULL, &output);
 	const char *text = json_string_value(output);
 	char name[PATH_MAX];
 
 	v->result = vim_array("string");
 	for (size_t at = 0; at < json_string_length(output); at += strlen(text + at) + 1)
-		if (!arg(v->args, "names") ||
-		    arg_has(v->args, "names", path_format(name, "%.*s", (int)strcspn(text + at, "="), text + at)))
+		if (!vim_arg(v->args, "names") ||
+		    vim_arg_has(v->args, "names", path_format(name, "%.*s", (int)strcspn(text + at, "="), text + at)))
 			vim_add(v->result, js_utf8(text + at));
 	return r;
 }

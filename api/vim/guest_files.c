@@ -29,14 +29,14 @@ static const char *path_of(const struct vim_call *v)
 					     "srcDirectoryPath" };
 
 	for (size_t i = 0; i < ARRAY_LEN(names); i++)
-		if (arg_text(v->args, names[i]))
-			return arg_text(v->args, names[i]);
+		if (vim_arg_text(v->args, names[i]))
+			return vim_arg_text(v->args, names[i]);
 	return "";
 }
 
 static int run(struct vim_call *v, const char *script, json_t *words, json_t **output)
 {
-	const int r = guest_shell(v->client, v->self.data, script, words, output);
+	const int r = vim_guest_shell(v->client, v->self.data, script, words, output);
 
 	if (r == -ENOENT || r == -EEXIST)
 		v->fault = DATA(r == -ENOENT ? "FileNotFound" : "FileAlreadyExists", STR("file", path_of(v)));
@@ -49,7 +49,7 @@ static int run(struct vim_call *v, const char *script, json_t *words, json_t **o
 }
 
 /* $2 is the destination, and $3 the method's flag. */
-int do_guest_file_change(struct vim_call *v)
+int vim_do_guest_file_change(struct vim_call *v)
 {
 	static const char *const scripts[][2] = {
 		{ "mkdir", CHECKS "free \"$1\"; [ -n \"$3\" ] || dir \"$(dirname -- \"$1\")\"; mkdir -p -- \"$1\"" },
@@ -59,25 +59,25 @@ int do_guest_file_change(struct vim_call *v)
 		  "need \"$1\"; file \"$1\"; file \"$2\"; [ -n \"$3\" ] || free \"$2\"; mv -fT -- \"$1\" \"$2\"" },
 		{ "mvdir", CHECKS "dir \"$1\"; free \"$2\"; mv -T -- \"$1\" \"$2\"" },
 	};
-	const bool flag = arg_flag(v->args, "createParentDirectories") || arg_flag(v->args, "recursive") ||
-			  arg_flag(v->args, "overwrite");
+	const bool flag = vim_arg_flag(v->args, "createParentDirectories") || vim_arg_flag(v->args, "recursive") ||
+			  vim_arg_flag(v->args, "overwrite");
 	size_t i = 0;
-	const char *to = arg_text(v->args, "dstFilePath") ?: arg_text(v->args, "dstDirectoryPath");
+	const char *to = vim_arg_text(v->args, "dstFilePath") ?: vim_arg_text(v->args, "dstDirectoryPath");
 
 	while (strcmp(scripts[i][0], v->method->operation) != 0)
 		i++;
 	return run(v, scripts[i][1], json_pack("[s, s, s]", path_of(v), to ?: "", flag ? "yes" : ""), NULL);
 }
 
-int do_guest_temporary(struct vim_call *v)
+int vim_do_guest_temporary(struct vim_call *v)
 {
 	json_auto_t *output = NULL;
 	const int r = run(
 		v,
 		CHECKS
 		"dir \"${1:-/tmp}\"; printf %s \"$(mktemp $4 --suffix=\"$3\" -- \"${1:-/tmp}/$2XXXXXX\")\" | grep .",
-		json_pack("[s, s, s, s]", path_of(v), arg_text(v->args, "prefix") ?: "",
-			  arg_text(v->args, "suffix") ?: "", v->method->operation ?: ""),
+		json_pack("[s, s, s, s]", path_of(v), vim_arg_text(v->args, "prefix") ?: "",
+			  vim_arg_text(v->args, "suffix") ?: "", v->method->operation ?: ""),
 		&output);
 	char path[PATH_MAX];
 
@@ -96,21 +96,22 @@ static json_t *number_word(int64_t n, const char *format)
 /* The arguments of SET_ATTRIBUTES.  Clients leave permissions at 0 when they mean none. */
 static json_t *attribute_words(const struct vim_call *v, const char *path)
 {
-	const json_t *a = arg(v->args, "fileAttributes");
+	const json_t *a = vim_arg(v->args, "fileAttributes");
 
-	return json_pack("[s, o, o, o, o, o]", path, number_word(arg_number(a, "ownerId", -1), "d"),
-			 number_word(arg_number(a, "groupId", -1), "d"),
-			 number_word(arg_number(a, "permissions", 0) & 07777 ?: -1, "o"),
-			 number_word(arg_time(a, "modificationTime", -1), "d"),
-			 number_word(arg_time(a, "accessTime", -1), "d"));
+	return json_pack("[s, o, o, o, o, o]", path, number_word(vim_arg_number(a, "ownerId", -1), "d"),
+			 number_word(vim_arg_number(a, "groupId", -1), "d"),
+			 number_word(vim_arg_number(a, "permissions", 0) & 07777 ?: -1, "o"),
+			 number_word(vim_arg_time(a, "modificationTime", -1), "d"),
+			 number_word(vim_arg_time(a, "accessTime", -1), "d"));
 }
 
 static int check_attributes(struct vim_call *v)
 {
-	return vim_only(v, arg(v->args, "fileAttributes"), "modificationTime accessTime ownerId groupId permissions");
+	return vim_only(v, vim_arg(v->args, "fileAttributes"),
+			"modificationTime accessTime ownerId groupId permissions");
 }
 
-int do_guest_attributes(struct vim_call *v)
+int vim_do_guest_attributes(struct vim_call *v)
 {
 	int r = check_attributes(v);
 
@@ -134,7 +135,7 @@ static json_t *read_descriptions(const json_t *output)
 		if (name >= end || (rest = name + strlen(name) + 1) >= end)
 			break;
 		if (links)
-			json_object_set_new(arg(json_object_get(files, name), "attributes"), "symlinkTarget",
+			json_object_set_new(vim_arg(json_object_get(files, name), "attributes"), "symlinkTarget",
 					    js_utf8(rest));
 		else if (sscanf(rest, "%x %llu %u %u %llu %llu", &mode, &size, &user, &group, &modified, &accessed) ==
 			 6)
@@ -154,13 +155,14 @@ static json_t *read_descriptions(const json_t *output)
 	return files;
 }
 
-int do_list_guest_files(struct vim_call *v)
+int vim_do_list_guest_files(struct vim_call *v)
 {
 	static const char script[] =
 		CHECKS "need \"$1\"; if [ -d \"$1\" ]; then cd -- \"$1\" || exit; set -- . ..; for f in .[!.]* ..?* "
 		       "*; do if [ -e \"$f\" ] || [ -L \"$f\" ]; then set -- \"$@\" \"./$f\"; fi; done; fi; " DESCRIBE;
-	const int64_t first = arg_number(v->args, "index", 0), limit = arg_number(v->args, "maxResults", 0) ?: 50;
-	const char *pattern = arg_text(v->args, "matchPattern") ?: "", *name;
+	const int64_t first = vim_arg_number(v->args, "index", 0),
+		      limit = vim_arg_number(v->args, "maxResults", 0) ?: 50;
+	const char *pattern = vim_arg_text(v->args, "matchPattern") ?: "", *name;
 	json_auto_t *output = NULL, *files = NULL;
 	json_t *list, *file;
 	int64_t matched = 0, left = 0;
@@ -195,17 +197,17 @@ int do_list_guest_files(struct vim_call *v)
 static int offer(struct vim_call *v, json_t *transfer, json_t **url)
 {
 	char id[33];
-	const int r = grant_create(
+	const int r = vim_grant_create(
 		v,
 		vim_extend(transfer, DATA(NULL, STR("kind", "guest"), STR("state", "ready"), STR("path", path_of(v)),
 					  STR("registered", js_string(v->self.data, "registered")))),
 		id);
 
-	*url = json_sprintf("%s/guestFile?id=%s", text_of(keep(v, grant_origin(v))), id);
+	*url = json_sprintf("%s/guestFile?id=%s", text_of(vim_keep(v, vim_grant_origin(v))), id);
 	return r;
 }
 
-int do_guest_download(struct vim_call *v)
+int vim_do_guest_download(struct vim_call *v)
 {
 	json_auto_t *output = NULL, *files = NULL;
 	const json_t *file;
@@ -221,19 +223,19 @@ int do_guest_download(struct vim_call *v)
 	file = json_object_iter_value(json_object_iter(files));
 	if (!file)
 		return err_set(&v->client->err, ERR_CHILD, "the guest has not described the file; it needs GNU stat");
-	r = offer(v, json_pack("{s:I}", "bytes", (json_int_t)arg_number(file, "size", 0)), &url);
-	v->result = DATA("FileTransferInformation", VAL("attributes", json_incref(arg(file, "attributes"))),
-			 VAL("size", json_incref(arg(file, "size"))), VAL("url", url));
+	r = offer(v, json_pack("{s:I}", "bytes", (json_int_t)vim_arg_number(file, "size", 0)), &url);
+	v->result = DATA("FileTransferInformation", VAL("attributes", json_incref(vim_arg(file, "attributes"))),
+			 VAL("size", json_incref(vim_arg(file, "size"))), VAL("url", url));
 	return r;
 }
 
 #define CHECK_TARGET(path, overwrite) \
 	"file \"" path "\"; [ -n \"" overwrite "\" ] || free \"" path "\"; dir \"$(dirname -- \"" path "\")\"; "
 
-int do_guest_upload(struct vim_call *v)
+int vim_do_guest_upload(struct vim_call *v)
 {
-	const char *overwrite = arg_flag(v->args, "overwrite") ? "yes" : "";
-	const int64_t bytes = arg_number(v->args, "fileSize", -1);
+	const char *overwrite = vim_arg_flag(v->args, "overwrite") ? "yes" : "";
+	const int64_t bytes = vim_arg_number(v->args, "fileSize", -1);
 	int r;
 
 	if (bytes < 0)
@@ -252,8 +254,8 @@ int do_guest_upload(struct vim_call *v)
 static int open_file(struct request *q, const json_t *transfer, const char *path, const char *mode, json_t **handle)
 {
 	json_t *number = NULL;
-	const int r = guest_call(q->client, transfer, "guest-file-open",
-				 json_pack("{s:s, s:s}", "path", path, "mode", mode), &number);
+	const int r = vim_guest_call(q->client, transfer, "guest-file-open",
+				     json_pack("{s:s, s:s}", "path", path, "mode", mode), &number);
 
 	*handle = json_pack("{s:o*}", "handle", number);
 	return r;
@@ -263,7 +265,7 @@ static int open_file(struct request *q, const json_t *transfer, const char *path
 static int close_file(struct request *q, const json_t *transfer, json_t *handle, int r)
 {
 	const struct err cause = q->client->err;
-	const int closed = guest_call(q->client, transfer, "guest-file-close", json_incref(handle), NULL);
+	const int closed = vim_guest_call(q->client, transfer, "guest-file-close", json_incref(handle), NULL);
 
 	if (r)
 		q->client->err = cause;
@@ -283,9 +285,9 @@ static int send_file(struct request *q, const json_t *transfer)
 	for (size_t n = 1; left && n; left -= n) {
 		json_auto_t *answer = NULL, *data = NULL;
 
-		(void)guest_call(q->client, transfer, "guest-file-read",
-				 vim_extend(json_copy(handle), DATA(NULL, INT("count", min_u64(left, READ_BYTES)))),
-				 &answer);
+		(void)vim_guest_call(q->client, transfer, "guest-file-read",
+				     vim_extend(json_copy(handle), DATA(NULL, INT("count", min_u64(left, READ_BYTES)))),
+				     &answer);
 		data = base64_decode(js_string(answer, "buf-b64") ?: "");
 		n = min_u64(json_string_length(data), left);
 		n = write_all(q->fd, json_string_value(data), n) ? n : 0;
@@ -304,7 +306,7 @@ static int write_body(struct request *q, const json_t *transfer, json_t *handle)
 		       0 &&
 	       (total += (size_t)n) <= js_number(transfer, "bytes")) {
 		json_auto_t *answer = NULL;
-		const int r = guest_call(
+		const int r = vim_guest_call(
 			q->client, transfer, "guest-file-write",
 			vim_extend(json_copy(handle), DATA(NULL, VAL("buf-b64", base64_encode(buffer, (size_t)n)))),
 			&answer);
@@ -335,21 +337,21 @@ static int receive_file(struct request *q, const json_t *transfer, const char *i
 	json_array_set_new(words, 0, json_string(temporary));
 	json_array_append_new(words, json_string(path));
 	json_array_append(words, json_object_get(transfer, "overwrite"));
-	r = guest_shell(q->client, transfer, "umask 077; set -C; : >\"$1\"", json_incref(words), NULL);
+	r = vim_guest_shell(q->client, transfer, "umask 077; set -C; : >\"$1\"", json_incref(words), NULL);
 	if (r)
 		return r;
 	r = open_file(q, transfer, temporary, "wb", &handle);
 	if (!r)
 		r = close_file(q, transfer, handle, write_body(q, transfer, handle));
 	if (!r)
-		r = guest_shell(q->client, transfer,
-				CHECKS CHECK_TARGET("$7", "$8") "chmod 644 -- \"$1\" && " SET_ATTRIBUTES
-								" && mv -fT -- \"$1\" \"$7\"",
-				json_incref(words), NULL);
+		r = vim_guest_shell(q->client, transfer,
+				    CHECKS CHECK_TARGET("$7", "$8") "chmod 644 -- \"$1\" && " SET_ATTRIBUTES
+								    " && mv -fT -- \"$1\" \"$7\"",
+				    json_incref(words), NULL);
 	if (!r)
 		return reply(q, 200, "text/plain", "", 0);
 	cause = q->client->err;
-	(void)guest_shell(q->client, transfer, "rm -f -- \"$1\"", json_incref(words), NULL);
+	(void)vim_guest_shell(q->client, transfer, "rm -f -- \"$1\"", json_incref(words), NULL);
 	q->client->err = cause;
 	return r;
 }
@@ -358,16 +360,16 @@ int serve_guest_file(struct request *q)
 {
 	const char *id = js_string(q->query, "id") ?: "";
 	json_auto_t *transfer = NULL;
-	int r = grant_enter(q, id, "guest", &transfer);
+	int r = vim_grant_enter(q, id, "guest", &transfer);
 
 	if (r)
 		return r;
-	if (strcmp(q->method, arg(transfer, "words") ? "PUT" : "GET") != 0 ||
-	    !grant_change(id, "ready", json_pack("{s:s, s:b}", "state", "used", "spent", true)))
+	if (strcmp(q->method, vim_arg(transfer, "words") ? "PUT" : "GET") != 0 ||
+	    !vim_grant_change(id, "ready", json_pack("{s:s, s:b}", "state", "used", "spent", true)))
 		r = err_set(&q->client->err, ERR_INVALID, "this URL is for one %s request",
-			    arg(transfer, "words") ? "PUT" : "GET");
+			    vim_arg(transfer, "words") ? "PUT" : "GET");
 	if (!r)
-		r = arg(transfer, "words") ? receive_file(q, transfer, id) : send_file(q, transfer);
-	grant_leave(id);
+		r = vim_arg(transfer, "words") ? receive_file(q, transfer, id) : send_file(q, transfer);
+	vim_grant_leave(id);
 	return r;
 }

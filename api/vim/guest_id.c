@@ -82,12 +82,12 @@ static const struct family *family_of(const char *guest_os)
 	return NULL;
 }
 
-const char *guest_family(const char *guest_os)
+const char *vim_guest_family(const char *guest_os)
 {
 	return family_of(guest_os) ? family_of(guest_os)->family : "otherGuestFamily";
 }
 
-json_t *guest_full_name(const char *guest_os)
+json_t *vim_guest_full_name(const char *guest_os)
 {
 	const struct family *f = family_of(guest_os && *guest_os ? guest_os : (guest_os = "other"));
 	const char *number = f && !strchr(f->prefix, '*') ? guest_os + strlen(f->prefix) : "";
@@ -99,7 +99,7 @@ json_t *guest_full_name(const char *guest_os)
 			    str_ends_nocase(guest_os, "-64") ? "64" : "32");
 }
 
-json_t *guest_id_from_vmx(const char *guest_os)
+json_t *vim_guest_id_from_vmx(const char *guest_os)
 {
 	const char *os = guest_os && *guest_os ? guest_os : "other";
 	const int stem = (int)strlen(os) - 3;
@@ -112,7 +112,7 @@ json_t *guest_id_from_vmx(const char *guest_os)
 	return json_sprintf("%.*s%s64Guest", stem, os, isdigit((unsigned char)os[stem - 1]) ? "_" : "");
 }
 
-json_t *guest_id_to_vmx(const char *guest_id)
+json_t *vim_guest_id_to_vmx(const char *guest_id)
 {
 	static const char *const endings[][2] = { { "_64Guest", "-64" }, { "64Guest", "-64" }, { "Guest", "" } };
 

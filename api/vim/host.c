@@ -26,12 +26,12 @@ static GETTER(get_uuid)
 	return vim_uuid(text);
 }
 
-json_t *host_system(struct vim_call *v, const json_t *host)
+json_t *vim_host_system(struct vim_call *v, const json_t *host)
 {
 	if (!host || js_flag(host, "local"))
-		return query(v, "host.system.status", NULL);
+		return vim_query(v, "host.system.status", NULL);
 	return js_is(host, "state", "online")
-		       ? try_query(v, "host.system.status", DATA(NULL, STR("host", js_string(host, "name"))))
+		       ? vim_try_query(v, "host.system.status", DATA(NULL, STR("host", js_string(host, "name"))))
 		       : NULL;
 }
 
@@ -64,7 +64,7 @@ static json_t *bios_info(const json_t *system)
 
 static GETTER(get_hardware)
 {
-	const json_t *s = host_system(v, o->data);
+	const json_t *s = vim_host_system(v, o->data);
 	const uint64_t hz = number(o, "cpu_mhz") * 1000000;
 	json_t *system = DATA("HostSystemInfo", STR("vendor", js_string(s, "vendor") ?: ""),
 			      STR("model", js_string(s, "model") ?: ""), VAL("uuid", get_uuid(v, o)));
@@ -89,13 +89,13 @@ static GETTER(get_runtime)
 		    ENUM("connectionState", "HostSystemConnectionState", online ? "connected" : "notResponding"),
 		    ENUM("powerState", "HostSystemPowerState", online ? "poweredOn" : "unknown"),
 		    STR("standbyMode", "none"), BOOL("inMaintenanceMode", js_flag(o->data, "maintenance")),
-		    TIME("bootTime", js_number(host_system(v, o->data), "boot_time")));
+		    TIME("bootTime", js_number(vim_host_system(v, o->data), "boot_time")));
 }
 
 static GETTER(get_summary)
 {
-	const json_t *s = host_system(v, o->data),
-		     *network = js_flag(o->data, "local") ? keep(v, get_network_info(v, o)) : NULL;
+	const json_t *s = vim_host_system(v, o->data),
+		     *network = js_flag(o->data, "local") ? vim_keep(v, vim_get_network_info(v, o)) : NULL;
 	json_t *hardware =
 		DATA("HostHardwareSummary", STR("vendor", js_string(s, "vendor") ?: ""),
 		     STR("model", js_string(s, "model") ?: ""), VAL("uuid", get_uuid(v, o)),
@@ -103,11 +103,11 @@ static GETTER(get_summary)
 		     STR("cpuModel", js_string(s, "cpu_model") ?: "x86-64"), INT("cpuMhz", number(o, "cpu_mhz")),
 		     SHORT("numCpuPkgs", PACKAGES(s)), SHORT("numCpuCores", js_number(s, "cores") ?: number(o, "cpus")),
 		     SHORT("numCpuThreads", number(o, "cpus")),
-		     INT("numNics", json_array_size(items(arg(network, "pnic")))), INT("numHBAs", 0));
-	json_t *config =
-		DATA("HostConfigSummary", VAL("name", get_name(v, o)), INT("port", 443),
-		     VAL("sslThumbprint", network ? get_host_thumbprint(v, o) : NULL), VAL("product", get_about(v, o)),
-		     BOOL("vmotionEnabled", is_clustered(v)), BOOL("faultToleranceEnabled", false));
+		     INT("numNics", json_array_size(items(vim_arg(network, "pnic")))), INT("numHBAs", 0));
+	json_t *config = DATA("HostConfigSummary", VAL("name", vim_get_name(v, o)), INT("port", 443),
+			      VAL("sslThumbprint", network ? vim_get_host_thumbprint(v, o) : NULL),
+			      VAL("product", vim_get_about(v, o)), BOOL("vmotionEnabled", vim_is_clustered(v)),
+			      BOOL("faultToleranceEnabled", false));
 	json_t *stats =
 		DATA("HostListSummaryQuickStats", INT("overallCpuUsage", number(o, "cpu_demand_mhz")),
 		     INT("overallMemoryUsage", (number(o, "memory_bytes") - number(o, "memory_available_bytes")) / MIB),
@@ -115,7 +115,7 @@ static GETTER(get_summary)
 
 	return DATA("HostListSummary", REF("host", "HostSystem", o->id), VAL("hardware", hardware),
 		    VAL("runtime", get_runtime(v, o)), VAL("config", config), VAL("quickStats", stats),
-		    VAL("overallStatus", get_status(v, o)), BOOL("rebootRequired", false));
+		    VAL("overallStatus", vim_get_status(v, o)), BOOL("rebootRequired", false));
 }
 
 /* The other hosts of a cluster have their managers at their own addresses. */
@@ -125,22 +125,22 @@ static GETTER(get_summary)
 		return js_flag(o->data, "local") ? get(v, o) : NULL; \
 	}
 
-LOCAL_GETTER(get_own_network, get_network_info)
-LOCAL_GETTER(get_own_autostart, get_autostart)
+LOCAL_GETTER(get_own_network, vim_get_network_info)
+LOCAL_GETTER(get_own_autostart, vim_get_autostart)
 
 static GETTER(get_config)
 {
-	json_t *config = DATA("HostConfigInfo", REF("host", "HostSystem", o->id), VAL("product", get_about(v, o)));
+	json_t *config = DATA("HostConfigInfo", REF("host", "HostSystem", o->id), VAL("product", vim_get_about(v, o)));
 
 	if (!js_flag(o->data, "local"))
 		return config;
-	return vim_extend(config,
-			  DATA(NULL, VAL("storageDevice", get_storage_devices(v, o)),
-			       VAL("fileSystemVolume", get_volumes(v, o)), VAL("network", get_network_info(v, o)),
-			       VAL("virtualNicManagerInfo", get_nic_manager_info(v, o)),
-			       VAL("service", get_services(v, o)), VAL("autoStart", get_autostart(v, o)),
-			       VAL("option", get_options(v, o)), VAL("dateTimeInfo", get_time_info(v, o)),
-			       ENUM("lockdownMode", "HostLockdownMode", "lockdownDisabled")));
+	return vim_extend(
+		config, DATA(NULL, VAL("storageDevice", vim_get_storage_devices(v, o)),
+			     VAL("fileSystemVolume", vim_get_volumes(v, o)), VAL("network", vim_get_network_info(v, o)),
+			     VAL("virtualNicManagerInfo", vim_get_nic_manager_info(v, o)),
+			     VAL("service", vim_get_services(v, o)), VAL("autoStart", vim_get_autostart(v, o)),
+			     VAL("option", vim_get_options(v, o)), VAL("dateTimeInfo", vim_get_time_info(v, o)),
+			     ENUM("lockdownMode", "HostLockdownMode", "lockdownDisabled")));
 }
 
 static GETTER(get_managers)
@@ -162,22 +162,22 @@ static GETTER(get_managers)
 
 static GETTER(get_host_vms)
 {
-	json_t *list = vim_array(MOREF), *vms = all_vms(v), *vm;
+	json_t *list = vim_array(MOREF), *vms = vim_all_vms(v), *vm;
 	const char *id;
 
 	json_object_foreach(vms, id, vm)
-		if (js_is(keep(v, host_of(v, vm)), "#text", o->id))
+		if (js_is(vim_keep(v, vim_host_of(v, vm)), "#text", o->id))
 			vim_add(list, vim_ref("VirtualMachine", id));
 	return list;
 }
 
 static GETTER(get_host_datastores)
 {
-	json_t *list = vim_array(MOREF), *datastores = all_datastores(v), *d;
+	json_t *list = vim_array(MOREF), *datastores = vim_all_datastores(v), *d;
 	const char *id;
 
 	json_object_foreach(datastores, id, d)
-		if (host_has_datastore(o->data, d))
+		if (vim_host_has_datastore(o->data, d))
 			vim_add(list, vim_ref("Datastore", id));
 	return list;
 }
@@ -185,45 +185,45 @@ static GETTER(get_host_datastores)
 static GETTER(get_host_capability)
 {
 	return DATA("HostCapability", BOOL("rebootSupported shutdownSupported", true),
-		    BOOL("vmotionSupported", is_clustered(v)), INT("maxSupportedVcpus", number(o, "cpus")),
+		    BOOL("vmotionSupported", vim_is_clustered(v)), INT("maxSupportedVcpus", number(o, "cpus")),
 		    BOOL("sanSupported iscsiSupported maintenanceModeSupported screenshotSupported "
 			 "storageVMotionSupported cloneFromSnapshotSupported deltaDiskBackingsSupported",
 			 true));
 }
 
 const struct property host_properties[] = {
-	{ "parent", .get = get_compute_resource },
+	{ "parent", .get = vim_get_compute_resource },
 	{ "hardware", .get = get_hardware },
 	{ "runtime", .get = get_runtime },
 	{ "summary", .get = get_summary },
 	{ "config", .get = get_config },
-	{ "config.product", .get = get_about },
+	{ "config.product", .get = vim_get_about },
 	{ "config.network", .get = get_own_network },
 	{ "config.autoStart", .get = get_own_autostart },
 	{ "configManager", .get = get_managers },
 	{ "capability", .get = get_host_capability },
 	{ "vm", .get = get_host_vms },
 	{ "datastore", .get = get_host_datastores },
-	{ "network", .get = get_networks },
+	{ "network", .get = vim_get_networks },
 	{ "datastoreBrowser", .ref = { "HostDatastoreBrowser", "ha-browser" } },
 	{ .names = "licensableResource systemResources" },
 	{ 0 },
 };
 
-int do_maintenance(struct vim_call *v)
+int vim_do_maintenance(struct vim_call *v)
 {
 	return client_call(v->client, v->method->operation, json_pack("{s:s}", "host", js_string(v->self.data, "name")),
 			   NULL);
 }
 
-int do_host_power(struct vim_call *v)
+int vim_do_host_power(struct vim_call *v)
 {
-	if (!js_flag(v->self.data, "maintenance") && !arg_flag(v->args, "force"))
+	if (!js_flag(v->self.data, "maintenance") && !vim_arg_flag(v->args, "force"))
 		return vim_fail(v, EMPTY("InvalidState"),
 				"the host is not in maintenance mode; enter it first, or use force");
 	return vim_call(v, v->method->operation,
 			DATA(NULL, STR("host", js_flag(v->self.data, "local") ? NULL : js_string(v->self.data, "name")),
-			     BOOL("force", arg_flag(v->args, "force"))));
+			     BOOL("force", vim_arg_flag(v->args, "force"))));
 }
 
 /* ---- all hosts together ---- */
@@ -234,7 +234,7 @@ struct totals {
 
 static struct totals add_up(struct vim_call *v, bool usable_only)
 {
-	json_t *hosts = all_hosts(v), *h;
+	json_t *hosts = vim_all_hosts(v), *h;
 	struct totals t = { 0 };
 	const char *id;
 
@@ -253,15 +253,16 @@ static struct totals add_up(struct vim_call *v, bool usable_only)
 
 static GETTER(get_compute_name)
 {
-	return vim_escape(js_string(
-		is_clustered(v) ? query(v, "cluster.status", NULL) : json_object_get(all_hosts(v), ID_HOST), "name"));
+	return vim_escape(js_string(vim_is_clustered(v) ? vim_query(v, "cluster.status", NULL)
+							: json_object_get(vim_all_hosts(v), ID_HOST),
+				    "name"));
 }
 
 static GETTER(get_compute_summary)
 {
 	const struct totals all = add_up(v, false), usable = add_up(v, true);
 
-	return DATA(is_clustered(v) ? "ClusterComputeResourceSummary" : "ComputeResourceSummary",
+	return DATA(vim_is_clustered(v) ? "ClusterComputeResourceSummary" : "ComputeResourceSummary",
 		    INT("totalCpu", all.mhz), LONG("totalMemory", all.bytes),
 		    SHORT("numCpuCores numCpuThreads", all.cpus), INT("effectiveCpu", usable.mhz),
 		    LONG("effectiveMemory", usable.bytes / MIB), INT("numHosts", all.hosts),
@@ -273,9 +274,9 @@ const struct property compute_properties[] = {
 	{ "name", .get = get_compute_name },
 	{ "parent", .ref = { "Folder", "ha-folder-host" } },
 	{ "resourcePool", .ref = { "ResourcePool", ID_POOL } },
-	{ "host", .get = get_hosts },
-	{ "datastore", .get = get_datastores },
-	{ "network", .get = get_networks },
+	{ "host", .get = vim_get_hosts },
+	{ "datastore", .get = vim_get_datastores },
+	{ "network", .get = vim_get_networks },
 	{ "summary", .get = get_compute_summary },
 	{ "environmentBrowser", .ref = { "EnvironmentBrowser", ID_BROWSER } },
 	{ 0 },
@@ -288,32 +289,32 @@ static json_t *pool_usage(uint64_t total, uint64_t used)
 		    LONG("maxUsage", total));
 }
 
-GETTER(get_pool_runtime)
+GETTER(vim_get_pool_runtime)
 {
 	const struct totals t = add_up(v, true);
 
 	return DATA("ResourcePoolRuntimeInfo", VAL("memory", pool_usage(t.bytes, t.used_bytes)),
-		    VAL("cpu", pool_usage(t.mhz, t.used_mhz)), VAL("overallStatus", get_status(v, o)));
+		    VAL("cpu", pool_usage(t.mhz, t.used_mhz)), VAL("overallStatus", vim_get_status(v, o)));
 }
 
 static GETTER(get_pool_config)
 {
 	return DATA("ResourceConfigSpec", REF("entity", "ResourcePool", ID_POOL),
-		    VAL("cpuAllocation memoryAllocation", allocation_info(0, -1, "normal", 4000)));
+		    VAL("cpuAllocation memoryAllocation", vim_allocation_info(0, -1, "normal", 4000)));
 }
 
 static GETTER(get_pool_summary)
 {
 	return DATA("ResourcePoolSummary", STR("name", "Resources"), VAL("config", get_pool_config(v, o)),
-		    VAL("runtime", get_pool_runtime(v, o)));
+		    VAL("runtime", vim_get_pool_runtime(v, o)));
 }
 
 const struct property pool_properties[] = {
 	{ "name", .text = "Resources" },
-	{ "parent owner", .get = get_compute_resource },
-	{ "vm", .get = get_vms },
+	{ "parent owner", .get = vim_get_compute_resource },
+	{ "vm", .get = vim_get_vms },
 	{ "resourcePool", .empty = MOREF },
-	{ "runtime", .get = get_pool_runtime },
+	{ "runtime", .get = vim_get_pool_runtime },
 	{ "config", .get = get_pool_config },
 	{ "summary", .get = get_pool_summary },
 	{ 0 },

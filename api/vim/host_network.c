@@ -12,7 +12,7 @@
 
 static json_t *interfaces(struct vim_call *v)
 {
-	return json_object_get(try_query(v, "host.interface.list", NULL), "interfaces");
+	return json_object_get(vim_try_query(v, "host.interface.list", NULL), "interfaces");
 }
 
 static const json_t *find_bridge(struct vim_call *v, const char *name)
@@ -48,24 +48,24 @@ static json_t *policy(void)
 
 static int check_policy(struct vim_call *v, const json_t *p)
 {
-	const json_t *s = arg(p, "security");
+	const json_t *s = vim_arg(p, "security");
 	int r;
 
-	if (arg_flag(s, "allowPromiscuous") || (arg(s, "macChanges") && !arg_flag(s, "macChanges")) ||
-	    (arg(s, "forgedTransmits") && !arg_flag(s, "forgedTransmits")))
+	if (vim_arg_flag(s, "allowPromiscuous") || (vim_arg(s, "macChanges") && !vim_arg_flag(s, "macChanges")) ||
+	    (vim_arg(s, "forgedTransmits") && !vim_arg_flag(s, "forgedTransmits")))
 		return vim_unsupported(v, "promiscuous mode, or refusing MAC changes or forged transmits");
-	if (arg(p, "nicTeaming.policy") && !arg_is(p, "nicTeaming.policy", "failover_explicit"))
+	if (vim_arg(p, "nicTeaming.policy") && !vim_arg_is(p, "nicTeaming.policy", "failover_explicit"))
 		return vim_unsupported(v, "a teaming policy; use a bond as the uplink");
 	r = vim_only(v, p, "security nicTeaming");
 	if (r)
 		return r;
-	return vim_only(v, arg(p, "nicTeaming"), "policy");
+	return vim_only(v, vim_arg(p, "nicTeaming"), "policy");
 }
 
 static json_t *describe_switch(struct vim_call *v, const char *name, const json_t *link)
 {
 	json_t *groups = vim_array("string"), *keys = vim_array("string"), *devices = vim_array("string"),
-	       *networks = all_networks(v), *item, *spec;
+	       *networks = vim_all_networks(v), *item, *spec;
 	const uint64_t mtu = js_number(link, "mtu") ?: DEFAULT_MTU;
 	const char *id;
 
@@ -77,7 +77,7 @@ static json_t *describe_switch(struct vim_call *v, const char *name, const json_
 			vim_add(keys, key_of("PhysicalNic", js_string(item, "name")));
 			vim_add(devices, json_string(js_string(item, "name")));
 		}
-	keep(v, devices);
+	vim_keep(v, devices);
 	spec = DATA("HostVirtualSwitchSpec", INT("numPorts", BRIDGE_PORTS),
 		    VAL("bridge", json_array_size(items(devices))
 					  ? DATA("HostVirtualSwitchBondBridge", VAL("nicDevice", json_incref(devices)))
@@ -92,7 +92,7 @@ static json_t *describe_switch(struct vim_call *v, const char *name, const json_
 /* A network can name a bridge that does not exist yet. */
 static json_t *switches(struct vim_call *v)
 {
-	json_t *list = vim_array("HostVirtualSwitch"), *networks = all_networks(v), *item;
+	json_t *list = vim_array("HostVirtualSwitch"), *networks = vim_all_networks(v), *item;
 	json_auto_t *links = json_object();
 	const char *name;
 
@@ -109,7 +109,7 @@ static json_t *switches(struct vim_call *v)
 
 static json_t *port_groups(struct vim_call *v)
 {
-	json_t *groups = vim_array("HostPortGroup"), *networks = all_networks(v), *n;
+	json_t *groups = vim_array("HostPortGroup"), *networks = vim_all_networks(v), *n;
 	const char *id;
 
 	json_object_foreach(networks, id, n) {
@@ -162,7 +162,7 @@ static json_t *ip_config(const json_t *link)
 /* The port group is that of the untagged network on the interface, if there is one. */
 static json_t *host_nics(struct vim_call *v)
 {
-	json_t *list = vim_array("HostVirtualNic"), *networks = all_networks(v), *link, *n;
+	json_t *list = vim_array("HostVirtualNic"), *networks = vim_all_networks(v), *link, *n;
 	const char *id;
 
 	EACH(link, interfaces(v)) {
@@ -182,10 +182,10 @@ static json_t *host_nics(struct vim_call *v)
 	return list;
 }
 
-GETTER(get_dns_config)
+GETTER(vim_get_dns_config)
 {
-	const char *name = js_string(query(v, "host.status", NULL), "name") ?: "";
-	const json_t *system = host_system(v, NULL);
+	const char *name = js_string(vim_query(v, "host.status", NULL), "name") ?: "";
+	const json_t *system = vim_host_system(v, NULL);
 
 	return DATA("HostDnsConfig", BOOL("dhcp", false), VAL("hostName", json_stringn(name, strcspn(name, "."))),
 		    STR("domainName", strchr(name, '.') ? strchr(name, '.') + 1 : ""),
@@ -193,36 +193,37 @@ GETTER(get_dns_config)
 		    VAL("searchDomain", vim_strings(json_object_get(system, "search_domains"))));
 }
 
-GETTER(get_network_info)
+GETTER(vim_get_network_info)
 {
 	return DATA("HostNetworkInfo", VAL("vswitch", switches(v)), VAL("portgroup", port_groups(v)),
-		    VAL("pnic", physical_nics(v)), VAL("vnic", host_nics(v)), VAL("dnsConfig", get_dns_config(v, o)));
+		    VAL("pnic", physical_nics(v)), VAL("vnic", host_nics(v)),
+		    VAL("dnsConfig", vim_get_dns_config(v, o)));
 }
 
 static json_t *configs(struct vim_call *v, const char *type, json_t *infos)
 {
 	json_t *list = vim_array(type), *info;
 
-	EACH(info, items(keep(v, infos)))
-		vim_add(list, DATA(type, VAL("name", json_incref(arg(info, "name"))),
-				   VAL("spec", json_incref(arg(info, "spec")))));
+	EACH(info, items(vim_keep(v, infos)))
+		vim_add(list, DATA(type, VAL("name", json_incref(vim_arg(info, "name"))),
+				   VAL("spec", json_incref(vim_arg(info, "spec")))));
 	return list;
 }
 
-GETTER(get_network_config)
+GETTER(vim_get_network_config)
 {
 	return DATA("HostNetworkConfig", VAL("vswitch", configs(v, "HostVirtualSwitchConfig", switches(v))),
 		    VAL("portgroup", configs(v, "HostPortGroupConfig", port_groups(v))),
-		    VAL("dnsConfig", get_dns_config(v, o)));
+		    VAL("dnsConfig", vim_get_dns_config(v, o)));
 }
 
 /* Any address of the host can serve for management. */
-GETTER(get_nic_manager_info)
+GETTER(vim_get_nic_manager_info)
 {
 	json_t *nics = host_nics(v), *keys = vim_array("string"), *nic;
 
 	EACH(nic, items(nics))
-		vim_add(keys, json_incref(arg(nic, "key")));
+		vim_add(keys, json_incref(vim_arg(nic, "key")));
 	return DATA("HostVirtualNicManagerInfo",
 		    VAL("netConfig", vim_add(vim_array("VirtualNicManagerNetConfig"),
 					     DATA("VirtualNicManagerNetConfig", STR("nicType", "management"),
@@ -242,26 +243,27 @@ static int not_found(struct vim_call *v, const char *kind, const char *name)
 }
 
 /* Nothing can confirm the change from outside, so an uplink must not carry an address of the host. */
-int do_add_switch(struct vim_call *v)
+int vim_do_add_switch(struct vim_call *v)
 {
-	const char *name = arg_text(v->args, "vswitchName") ?: "", *uplink = arg_text(v->args, "spec.bridge.nicDevice");
-	const json_t *spec = arg(v->args, "spec");
+	const char *name = vim_arg_text(v->args, "vswitchName") ?: "",
+		   *uplink = vim_arg_text(v->args, "spec.bridge.nicDevice");
+	const json_t *spec = vim_arg(v->args, "spec");
 	json_t *link;
 	int r;
 
 	if (find_bridge(v, name))
 		return already_exists(v, "switch", name);
-	if ((arg_number(spec, "mtu", 0) ?: DEFAULT_MTU) != DEFAULT_MTU ||
-	    arg_number(spec, "numPorts", 0) > BRIDGE_PORTS)
+	if ((vim_arg_number(spec, "mtu", 0) ?: DEFAULT_MTU) != DEFAULT_MTU ||
+	    vim_arg_number(spec, "numPorts", 0) > BRIDGE_PORTS)
 		return vim_unsupported(v, "an MTU other than 1500, or more than 1024 ports");
-	if (json_array_size(arg_list(spec, "bridge.nicDevice")) > 1)
+	if (json_array_size(vim_arg_list(spec, "bridge.nicDevice")) > 1)
 		return vim_unsupported(v, "several uplinks; create a bond with 'hv host interface add'");
 	EACH(link, interfaces(v))
 		if (uplink && js_is(link, "name", uplink) && json_array_size(json_object_get(link, "addresses")))
 			return vim_unsupported(v, "an uplink that has an address; use 'hv host interface add'");
-	r = check_policy(v, arg(spec, "policy"));
+	r = check_policy(v, vim_arg(spec, "policy"));
 	if (!r)
-		r = vim_only(v, arg(spec, "bridge"), "nicDevice");
+		r = vim_only(v, vim_arg(spec, "bridge"), "nicDevice");
 	if (!r)
 		r = vim_call(v, "host.interface.add",
 			     DATA(NULL, STR("type", "bridge"), STR("name", name),
@@ -271,9 +273,9 @@ int do_add_switch(struct vim_call *v)
 	return r;
 }
 
-int do_remove_switch(struct vim_call *v)
+int vim_do_remove_switch(struct vim_call *v)
 {
-	const char *name = arg_text(v->args, "vswitchName") ?: "";
+	const char *name = vim_arg_text(v->args, "vswitchName") ?: "";
 	const json_t *bridge = find_bridge(v, name);
 	int r;
 
@@ -288,27 +290,27 @@ int do_remove_switch(struct vim_call *v)
 	return vim_call(v, "host.interface.confirm", NULL);
 }
 
-int do_port_group(struct vim_call *v)
+int vim_do_port_group(struct vim_call *v)
 {
-	const json_t *spec = arg(v->args, "portgrp");
-	const char *bridge = arg_text(spec, "vswitchName") ?: "";
+	const json_t *spec = vim_arg(v->args, "portgrp");
+	const char *bridge = vim_arg_text(spec, "vswitchName") ?: "";
 	const bool nat = strcmp(bridge, NAT_SWITCH) == 0;
-	const int64_t vlan = arg_number(spec, "vlanId", 0);
+	const int64_t vlan = vim_arg_number(spec, "vlanId", 0);
 	char name[PATH_MAX];
-	const json_t *old = find_named(all_networks(v), vim_unescape(arg_text(spec, "name") ?: "", name));
+	const json_t *old = vim_find_named(vim_all_networks(v), vim_unescape(vim_arg_text(spec, "name") ?: "", name));
 	int r;
 
-	if (arg(v->args, "pgName") && !arg_is(v->args, "pgName", arg_text(spec, "name") ?: ""))
+	if (vim_arg(v->args, "pgName") && !vim_arg_is(v->args, "pgName", vim_arg_text(spec, "name") ?: ""))
 		return vim_unsupported(v, "renaming a port group");
-	if (!old == !!arg(v->args, "pgName"))
+	if (!old == !!vim_arg(v->args, "pgName"))
 		return old ? already_exists(v, "port group", name) : not_found(v, "port group", name);
 	if (!nat && !find_bridge(v, bridge))
 		return not_found(v, "switch", bridge);
 	if (vlan < 0 || vlan > 4094)
 		return vlan == 4095 ? vim_unsupported(v, "a trunk to the guest") : vim_invalid(v, "vlanId");
 	if (old && strcmp(switch_of(old), bridge) == 0 && js_number(old, "vlan") == (uint64_t)vlan)
-		return check_policy(v, arg(spec, "policy"));
-	r = check_policy(v, arg(spec, "policy"));
+		return check_policy(v, vim_arg(spec, "policy"));
+	r = check_policy(v, vim_arg(spec, "policy"));
 	if (r)
 		return r;
 	return vim_call(v, v->method->operation,
@@ -317,17 +319,17 @@ int do_port_group(struct vim_call *v)
 }
 
 /* As on ESXi, only a running VM prevents it. */
-int do_remove_port_group(struct vim_call *v)
+int vim_do_remove_port_group(struct vim_call *v)
 {
-	json_t *vms = all_vms(v), *vm, *nic;
+	json_t *vms = vim_all_vms(v), *vm, *nic;
 	char name[PATH_MAX];
 	const char *id;
 
-	if (!find_named(all_networks(v), vim_unescape(arg_text(v->args, "pgName") ?: "", name)))
+	if (!vim_find_named(vim_all_networks(v), vim_unescape(vim_arg_text(v->args, "pgName") ?: "", name)))
 		return not_found(v, "port group", name);
 	json_object_foreach(vms, id, vm)
 		EACH(nic, json_object_get(vm, "nics"))
-			if (js_is(nic, "network", name) && strcmp(power_state(vm), "poweredOn") == 0)
+			if (js_is(nic, "network", name) && strcmp(vim_power_state(vm), "poweredOn") == 0)
 				return vim_fail(v, DATA("ResourceInUse", STR("name", name)),
 						"the running VM \"%s\" uses the port group; move its NIC first",
 						js_string(vm, "name"));

@@ -7,11 +7,11 @@
 #define LINES_PER_CALL 1000
 
 /* Only administrators may list the LUNs. */
-GETTER(get_storage_devices)
+GETTER(vim_get_storage_devices)
 {
 	json_t *luns = vim_array("ScsiLun"), *lun;
 
-	EACH(lun, json_object_get(try_query(v, "storage.list", NULL), "luns")) {
+	EACH(lun, json_object_get(vim_try_query(v, "storage.list", NULL), "luns")) {
 		const char *name = js_string(lun, "name") ?: "", *device = js_string(lun, "device") ?: "";
 
 		vim_add(luns,
@@ -29,27 +29,27 @@ GETTER(get_storage_devices)
 		    VAL("multipathInfo", EMPTY("HostMultipathInfo")), BOOL("softwareInternetScsiEnabled", true));
 }
 
-int do_rescan(struct vim_call *v)
+int vim_do_rescan(struct vim_call *v)
 {
 	return vim_call(v, "storage.rescan", NULL);
 }
 
-GETTER(get_volumes)
+GETTER(vim_get_volumes)
 {
-	json_t *list = vim_array("HostFileSystemMountInfo"), *datastores = all_datastores(v), *d;
+	json_t *list = vim_array("HostFileSystemMountInfo"), *datastores = vim_all_datastores(v), *d;
 	const char *id;
 
 	json_object_foreach(datastores, id, d)
-		vim_add(list, datastore_mount(v, d));
+		vim_add(list, vim_datastore_mount(v, d));
 	return DATA("HostFileSystemVolumeInfo",
 		    VAL("volumeTypeList", vim_add(vim_array("string"), json_string("VMFS"))), VAL("mountInfo", list));
 }
 
-GETTER(get_services)
+GETTER(vim_get_services)
 {
 	json_t *list = vim_array("HostService"), *s;
 
-	EACH(s, json_object_get(query(v, "host.system.status", DATA(NULL, BOOL("services", true))), "services")) {
+	EACH(s, json_object_get(vim_query(v, "host.system.status", DATA(NULL, BOOL("services", true))), "services")) {
 		const char *id = js_string(s, "Id") ?: "";
 
 		vim_add(list, DATA("HostService", VAL("key", json_stringn(id, strcspn(id, "."))),
@@ -60,26 +60,26 @@ GETTER(get_services)
 	return DATA("HostServiceInfo", VAL("service", list));
 }
 
-GETTER(get_time_info)
+GETTER(vim_get_time_info)
 {
-	const json_t *s = host_system(v, NULL);
+	const json_t *s = vim_host_system(v, NULL);
 
 	return DATA("HostDateTimeInfo",
 		    VAL("timeZone",
 			DATA("HostDateTimeSystemTimeZone", STR("key name description", js_string(s, "time_zone")),
-			     VAL("gmtOffset", json_incref(arg(s, "utc_offset_s"))))),
+			     VAL("gmtOffset", json_incref(vim_arg(s, "utc_offset_s"))))),
 		    VAL("ntpConfig",
 			DATA("HostNtpConfig", VAL("server", vim_strings(json_object_get(s, "time_servers"))))));
 }
 
-GETTER(get_host_thumbprint)
+GETTER(vim_get_host_thumbprint)
 {
-	return json_string(js_string(query(v, "host.certificate", NULL), "sha1") ?: "");
+	return json_string(js_string(vim_query(v, "host.certificate", NULL), "sha1") ?: "");
 }
 
-GETTER(get_certificate_info)
+GETTER(vim_get_certificate_info)
 {
-	const json_t *c = query(v, "host.certificate", NULL);
+	const json_t *c = vim_query(v, "host.certificate", NULL);
 
 	return DATA("HostCertificateManagerCertificateInfo", STR("issuer", js_string(c, "issuer")),
 		    TIME("notBefore", js_number(c, "valid_from")), TIME("notAfter", js_number(c, "expires")),
@@ -88,21 +88,21 @@ GETTER(get_certificate_info)
 }
 
 /* Those of ESXi's options that state a fact about Lunette. */
-GETTER(get_options)
+GETTER(vim_get_options)
 {
 	json_t *list = vim_array("OptionValue");
 
 	vim_add(list, DATA("OptionValue", STR("key", "Config.HostAgent.log.level"), STR("value", "info")));
 	vim_add(list, DATA("OptionValue", STR("key", "Config.HostAgent.plugins.solo.enableMob"), BOOL("value", false)));
 	return vim_add(list, DATA("OptionValue", STR("key", "Misc.HostName"),
-				  STR("value", js_string(query(v, "host.status", NULL), "name"))));
+				  STR("value", js_string(vim_query(v, "host.status", NULL), "name"))));
 }
 
 /* A name that ends with a dot selects a group. */
-int do_query_options(struct vim_call *v)
+int vim_do_query_options(struct vim_call *v)
 {
-	const char *name = arg_text(v->args, "name") ?: "";
-	json_t *options = keep(v, get_options(v, NULL)), *option;
+	const char *name = vim_arg_text(v->args, "name") ?: "";
+	json_t *options = vim_keep(v, vim_get_options(v, NULL)), *option;
 
 	v->result = vim_array("OptionValue");
 	EACH(option, items(options))
@@ -116,19 +116,19 @@ int do_query_options(struct vim_call *v)
 
 static bool has_value(const json_t *option, const json_t *change)
 {
-	const json_t *value = arg(option, "value");
+	const json_t *value = vim_arg(option, "value");
 
-	return arg_is(change, "key", js_string(option, "key")) &&
-	       (json_is_boolean(value) ? arg_flag(change, "value") == json_is_true(value)
-				       : arg_is(change, "value", text_of(value) ?: ""));
+	return vim_arg_is(change, "key", js_string(option, "key")) &&
+	       (json_is_boolean(value) ? vim_arg_flag(change, "value") == json_is_true(value)
+				       : vim_arg_is(change, "value", text_of(value) ?: ""));
 }
 
 /* Accepts only the values that the options have. */
-int do_update_options(struct vim_call *v)
+int vim_do_update_options(struct vim_call *v)
 {
-	json_t *options = keep(v, get_options(v, NULL)), *option, *change;
+	json_t *options = vim_keep(v, vim_get_options(v, NULL)), *option, *change;
 
-	EACH(change, arg_list(v->args, "changedValue")) {
+	EACH(change, vim_arg_list(v->args, "changedValue")) {
 		EACH(option, items(options))
 			if (has_value(option, change))
 				break;
@@ -138,7 +138,7 @@ int do_update_options(struct vim_call *v)
 	return 0;
 }
 
-GETTER(get_licenses)
+GETTER(vim_get_licenses)
 {
 	return vim_add(vim_array("LicenseManagerLicenseInfo"),
 		       DATA("LicenseManagerLicenseInfo", STR("licenseKey", "00000-00000-00000-00000-00000"),
@@ -150,7 +150,7 @@ static const char *const logs[][3] = { { "hostd", "daemon", "The host daemon's l
 				       { "messages", "system", "The system log" },
 				       { "audit", "audit", "The audit log" } };
 
-int do_list_logs(struct vim_call *v)
+int vim_do_list_logs(struct vim_call *v)
 {
 	v->result = vim_array("DiagnosticManagerLogDescriptor");
 	for (size_t i = 0; i < ARRAY_LEN(logs); i++)
@@ -161,24 +161,24 @@ int do_list_logs(struct vim_call *v)
 }
 
 /* Lines count from 1, at the start of the part of the log that is served. */
-int do_browse_log(struct vim_call *v)
+int vim_do_browse_log(struct vim_call *v)
 {
-	const int64_t start = arg_number(v->args, "start", 1),
-		      limit = arg_number(v->args, "lines", 0) ?: LINES_PER_CALL;
+	const int64_t start = vim_arg_number(v->args, "start", 1),
+		      limit = vim_arg_number(v->args, "lines", 0) ?: LINES_PER_CALL;
 	json_t *lines, *args;
 	struct object host = { 0 };
 	const char *text;
 	int64_t n = 0;
 	size_t i = 0;
 
-	while (!arg_is(v->args, "key", logs[i][0]))
+	while (!vim_arg_is(v->args, "key", logs[i][0]))
 		if (++i == ARRAY_LEN(logs))
 			return vim_invalid(v, "key");
-	if (arg(v->args, "host") && object_need(v, arg(v->args, "host"), "HostSystem", &host))
+	if (vim_arg(v->args, "host") && vim_object_need(v, vim_arg(v->args, "host"), "HostSystem", &host))
 		return -EINVAL;
 	args = DATA(NULL, STR("source", logs[i][1]), INT("lines", LOG_LINES),
 		    STR("host", js_flag(host.data, "local") ? NULL : js_string(host.data, "name")));
-	text = js_string(query(v, "host.logs", args), "text") ?: "";
+	text = js_string(vim_query(v, "host.logs", args), "text") ?: "";
 	lines = vim_array("string");
 	for (size_t len; *text; text += len + !!text[len]) {
 		len = strcspn(text, "\n");

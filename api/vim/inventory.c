@@ -6,28 +6,28 @@
 
 #define MAX_SINGLE_VMS 8u /* a call that needs more lists all */
 
-json_t *keep(struct vim_call *v, json_t *value)
+json_t *vim_keep(struct vim_call *v, json_t *value)
 {
 	return json_array_append_new(json_object_get(v->cache, "kept") ?: js_arr(v->cache, "kept"), value) ? NULL
 													   : value;
 }
 
-json_t *try_query(struct vim_call *v, const char *operation, json_t *args)
+json_t *vim_try_query(struct vim_call *v, const char *operation, json_t *args)
 {
 	json_t *known = json_object_get(v->cache, operation) ?: js_obj(v->cache, operation);
 	char *key = json_dumps(args, JSON_COMPACT);
 	json_t *result = json_object_get(known, key ?: "");
 
 	if (!result && !client_call(v->client, operation, json_incref(args), &result))
-		json_object_set(known, key ?: "", result = keep(v, result));
+		json_object_set(known, key ?: "", result = vim_keep(v, result));
 	json_decref(args);
 	free(key);
 	return result;
 }
 
-json_t *query(struct vim_call *v, const char *operation, json_t *args)
+json_t *vim_query(struct vim_call *v, const char *operation, json_t *args)
 {
-	json_t *result = try_query(v, operation, args);
+	json_t *result = vim_try_query(v, operation, args);
 
 	if (!result)
 		v->failed = v->client->err;
@@ -42,7 +42,7 @@ static json_t *by_id(struct vim_call *v, const char *operation, const char *list
 	if (index)
 		return index;
 	index = js_obj(v->cache, list);
-	entries = json_object_get(query(v, operation, NULL), list);
+	entries = json_object_get(vim_query(v, operation, NULL), list);
 	EACH(entry, entries)
 		if (!json_object_set_new(entry, "moid", id_of(entry)))
 			json_object_set(index, js_string(entry, "moid"), entry);
@@ -70,42 +70,42 @@ static json_t *network_id(const json_t *network)
 	return json_sprintf("HaNetwork-%s", js_string(network, "name"));
 }
 
-json_t *all_vms(struct vim_call *v)
+json_t *vim_all_vms(struct vim_call *v)
 {
 	return by_id(v, "list", "machines", vm_id);
 }
 
-json_t *all_hosts(struct vim_call *v)
+json_t *vim_all_hosts(struct vim_call *v)
 {
 	return by_id(v, "cluster.status", "hosts", host_id);
 }
 
-json_t *all_datastores(struct vim_call *v)
+json_t *vim_all_datastores(struct vim_call *v)
 {
 	return by_id(v, "datastore.list", "datastores", datastore_id);
 }
 
-json_t *all_networks(struct vim_call *v)
+json_t *vim_all_networks(struct vim_call *v)
 {
 	return by_id(v, "network.list", "networks", network_id);
 }
 
-json_t *find_vm(struct vim_call *v, const char *id)
+json_t *vim_find_vm(struct vim_call *v, const char *id)
 {
 	const json_int_t number = strtoll(id, NULL, 10);
 	json_t *reply, *vm;
 
 	if (number <= 0 || json_object_get(v->cache, "machines") ||
 	    json_object_size(json_object_get(v->cache, "list")) >= MAX_SINGLE_VMS)
-		return json_object_get(all_vms(v), id);
-	reply = query(v, "list", json_pack("{s:I}", "id", number));
+		return json_object_get(vim_all_vms(v), id);
+	reply = vim_query(v, "list", json_pack("{s:I}", "id", number));
 	vm = json_array_get(json_object_get(reply, "machines"), 0);
 	if (vm && !js_string(vm, "moid"))
 		json_object_set_new(vm, "moid", vm_id(vm));
 	return js_is(vm, "moid", id) ? vm : NULL;
 }
 
-json_t *find_named(json_t *objects, const char *name)
+json_t *vim_find_named(json_t *objects, const char *name)
 {
 	const char *id;
 	json_t *object;
@@ -116,33 +116,33 @@ json_t *find_named(json_t *objects, const char *name)
 	return NULL;
 }
 
-json_t *datastore_of(struct vim_call *v, const char *path)
+json_t *vim_datastore_of(struct vim_call *v, const char *path)
 {
 	char name[256];
 
-	return path && sscanf(path, "[%255[^]]", name) == 1 ? find_named(all_datastores(v), name) : NULL;
+	return path && sscanf(path, "[%255[^]]", name) == 1 ? vim_find_named(vim_all_datastores(v), name) : NULL;
 }
 
-json_t *host_of(struct vim_call *v, const json_t *vm)
+json_t *vim_host_of(struct vim_call *v, const json_t *vm)
 {
 	if (js_flag(vm, "remote"))
-		return ref_to("HostSystem", find_named(all_hosts(v), js_string(vm, "host")));
+		return vim_ref_to("HostSystem", vim_find_named(vim_all_hosts(v), js_string(vm, "host")));
 	return vim_ref("HostSystem", ID_HOST);
 }
 
-json_t *ref_to(const char *kind, const json_t *object)
+json_t *vim_ref_to(const char *kind, const json_t *object)
 {
 	return vim_ref(kind, js_string(object, "moid"));
 }
 
-json_t *vm_args(const json_t *vm, json_t *more)
+json_t *vim_vm_args(const json_t *vm, json_t *more)
 {
 	return vim_extend(json_pack("{s:s}", "vm", js_string(vm, "registered") ?: js_string(vm, "vmx")), more);
 }
 
-bool is_clustered(struct vim_call *v)
+bool vim_is_clustered(struct vim_call *v)
 {
-	return js_flag(query(v, "cluster.status", NULL), "clustered");
+	return js_flag(vim_query(v, "cluster.status", NULL), "clustered");
 }
 
 /* This host comes first: libvirt takes the first one. */
@@ -157,27 +157,27 @@ static json_t *refs(const char *kind, json_t *objects)
 	return list;
 }
 
-GETTER(get_vms)
+GETTER(vim_get_vms)
 {
-	return refs("VirtualMachine", all_vms(v));
+	return refs("VirtualMachine", vim_all_vms(v));
 }
 
-GETTER(get_hosts)
+GETTER(vim_get_hosts)
 {
-	return refs("HostSystem", all_hosts(v));
+	return refs("HostSystem", vim_all_hosts(v));
 }
 
-GETTER(get_datastores)
+GETTER(vim_get_datastores)
 {
-	return refs("Datastore", all_datastores(v));
+	return refs("Datastore", vim_all_datastores(v));
 }
 
-GETTER(get_networks)
+GETTER(vim_get_networks)
 {
-	return refs("Network", all_networks(v));
+	return refs("Network", vim_all_networks(v));
 }
 
-GETTER(get_name)
+GETTER(vim_get_name)
 {
 	return vim_escape(js_string(o->data, "name") ?: js_string(o->data, "registered"));
 }

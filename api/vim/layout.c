@@ -28,7 +28,7 @@ static json_t *disk_chain(struct vim_call *v, const char *path, json_t *files)
 	json_t *chain = vim_array("VirtualMachineFileLayoutExDiskUnit"), *extent;
 
 	for (unsigned depth = 0; path && depth < SNAP_MAX_LINKS; depth++) {
-		const json_t *info = disk_info(v, path);
+		const json_t *info = vim_disk_info(v, path);
 		json_t *keys = vim_add(vim_array("int"), add_file(files, path, "diskDescriptor", 0));
 
 		EACH(extent, json_object_get(info, "extents"))
@@ -44,21 +44,21 @@ static json_t *disk_chain(struct vim_call *v, const char *path, json_t *files)
 static json_t *disk_layouts(struct vim_call *v, const json_t *vm, json_t *files)
 {
 	json_t *disks = vim_array("VirtualMachineFileLayoutExDiskLayout"),
-	       *devices = json_object_get(vm, "drives") ? keep(v, vm_devices(v, vm)) : NULL, *d;
+	       *devices = json_object_get(vm, "drives") ? vim_keep(v, vim_vm_devices(v, vm)) : NULL, *d;
 
 	EACH(d, items(devices))
 		if (js_is(d, "#type", "VirtualDisk"))
 			vim_add(disks, DATA("VirtualMachineFileLayoutExDiskLayout", INT("key", js_number(d, "key")),
-					    VAL("chain", disk_chain(v, arg_text(d, "backing.fileName"), files))));
+					    VAL("chain", disk_chain(v, vim_arg_text(d, "backing.fileName"), files))));
 	return disks;
 }
 
-GETTER(get_layout)
+GETTER(vim_get_layout)
 {
 	json_t *files = vim_array("VirtualMachineFileLayoutExFileInfo"),
 	       *snapshots = vim_array("VirtualMachineFileLayoutExSnapshotLayout"), *disks, *s;
 	const char *vmx = js_string(o->data, "vmx");
-	const json_t *all = snapshots_of(v, o->data);
+	const json_t *all = vim_snapshots_of(v, o->data);
 	char path[PATH_MAX];
 
 	json_decref(add_file(files, vmx, "config", 0));
@@ -71,9 +71,9 @@ GETTER(get_layout)
 					 : json_integer(-1);
 
 		vim_add(snapshots,
-			DATA("VirtualMachineFileLayoutExSnapshotLayout", VAL("key", snapshot_ref(o->data, s)),
+			DATA("VirtualMachineFileLayoutExSnapshotLayout", VAL("key", vim_snapshot_ref(o->data, s)),
 			     VAL("dataKey", data), VAL("memoryKey", memory),
-			     VAL("disk", disk_layouts(v, vm_at(v, o->data, s), files))));
+			     VAL("disk", disk_layouts(v, vim_vm_at(v, o->data, s), files))));
 	}
 	return DATA("VirtualMachineFileLayoutEx", VAL("file", files), VAL("disk", disks), VAL("snapshot", snapshots),
 		    TIME("timestamp", clock_wall_s() / 60 * 60));
@@ -93,18 +93,18 @@ static struct usage usage_of(struct vim_call *v, const json_t *vm, const json_t 
 		const char *path = js_string(d, "path");
 
 		if (!js_is(d, "kind", "disk") ||
-		    (datastore && !js_is(datastore_of(v, path), "name", js_string(datastore, "name"))))
+		    (datastore && !js_is(vim_datastore_of(v, path), "name", js_string(datastore, "name"))))
 			continue;
 		u.uncommitted += js_number(d, "bytes") -
-				 min_u64(js_number(d, "bytes"), js_number(disk_info(v, path), "allocated_bytes"));
+				 min_u64(js_number(d, "bytes"), js_number(vim_disk_info(v, path), "allocated_bytes"));
 		for (unsigned depth = 0; path && depth < SNAP_MAX_LINKS;
-		     depth++, path = js_string(disk_info(v, path), "parent"))
-			u.committed += js_number(disk_info(v, path), "allocated_bytes");
+		     depth++, path = js_string(vim_disk_info(v, path), "parent"))
+			u.committed += js_number(vim_disk_info(v, path), "allocated_bytes");
 	}
 	return u;
 }
 
-GETTER(get_storage_summary)
+GETTER(vim_get_storage_summary)
 {
 	const struct usage u = usage_of(v, o->data, NULL);
 
@@ -112,15 +112,15 @@ GETTER(get_storage_summary)
 		    LONG("unshared", u.committed), TIME("timestamp", clock_wall_s() / 60 * 60));
 }
 
-GETTER(get_storage)
+GETTER(vim_get_storage)
 {
-	json_t *list = vim_array("VirtualMachineUsageOnDatastore"), *datastores = all_datastores(v), *d;
+	json_t *list = vim_array("VirtualMachineUsageOnDatastore"), *datastores = vim_all_datastores(v), *d;
 	const char *id;
 
 	json_object_foreach(datastores, id, d) {
 		const struct usage u = usage_of(v, o->data, d);
 
-		if (u.committed || u.uncommitted || datastore_of(v, js_string(o->data, "vmx")) == d)
+		if (u.committed || u.uncommitted || vim_datastore_of(v, js_string(o->data, "vmx")) == d)
 			vim_add(list, DATA("VirtualMachineUsageOnDatastore", REF("datastore", "Datastore", id),
 					   LONG("committed", u.committed), LONG("uncommitted", u.uncommitted),
 					   LONG("unshared", u.committed)));
@@ -130,7 +130,7 @@ GETTER(get_storage)
 }
 
 /* This reads every disk, so with many VMs the result is reused for a while. */
-uint64_t uncommitted_bytes(struct vim_call *v, const json_t *datastore)
+uint64_t vim_uncommitted_bytes(struct vim_call *v, const json_t *datastore)
 {
 	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 	static json_t *known;
@@ -146,7 +146,7 @@ uint64_t uncommitted_bytes(struct vim_call *v, const json_t *datastore)
 	if (begun < until || !js_is(datastore, "state", "online"))
 		return bytes;
 	bytes = 0;
-	vms = all_vms(v);
+	vms = vim_all_vms(v);
 	json_object_foreach(vms, id, vm)
 		bytes += usage_of(v, vm, datastore).uncommitted;
 	took = clock_boot_ns() - begun;

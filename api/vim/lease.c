@@ -11,9 +11,9 @@
 #define KEY_RUN "lunette.runId"
 #define WATCH_S 2u
 
-json_t *find_lease(struct vim_call *v, const char *id)
+json_t *vim_find_lease(struct vim_call *v, const char *id)
 {
-	json_t *lease = keep(v, grant_read(id));
+	json_t *lease = vim_keep(v, vim_grant_read(id));
 
 	return js_is(lease, "kind", "lease") && js_is(lease, "session", js_string(v->client->identity, "key") ?: "")
 		       ? lease
@@ -25,7 +25,7 @@ static json_t *read_vm(struct client *c, const json_t *lease)
 {
 	json_t *vm = NULL;
 
-	if (client_call(c, "status", vm_args(lease, json_pack("{s:b}", "config", true)), &vm) ||
+	if (client_call(c, "status", vim_vm_args(lease, json_pack("{s:b}", "config", true)), &vm) ||
 	    js_number(vm, "id") == js_number(lease, "vm_id"))
 		return vm;
 	json_decref(vm);
@@ -33,14 +33,14 @@ static json_t *read_vm(struct client *c, const json_t *lease)
 	return NULL;
 }
 
-void lease_fail(struct client *c, const char *id)
+void vim_lease_fail(struct client *c, const char *id)
 {
 	const struct err cause = c->err;
-	json_auto_t *lease = grant_read(id), *vm = NULL;
+	json_auto_t *lease = vim_grant_read(id), *vm = NULL;
 	json_t *file;
 	const char *name;
 
-	if (!grant_change(id, "ready", json_pack("{s:s, s:o}", "state", "error", "error", js_utf8(cause.msg))) ||
+	if (!vim_grant_change(id, "ready", json_pack("{s:s, s:o}", "state", "error", "error", js_utf8(cause.msg))) ||
 	    !js_flag(lease, "import"))
 		return;
 	if ((vm = read_vm(c, lease)) != NULL) {
@@ -48,7 +48,7 @@ void lease_fail(struct client *c, const char *id)
 			if (!js_flag(file, "disk") && js_string(file, "sha1"))
 				(void)client_call(c, "file.delete", DATA(NULL, STR("path", js_string(file, "path"))),
 						  NULL);
-		(void)client_call(c, "delete", vm_args(lease, NULL), NULL);
+		(void)client_call(c, "delete", vim_vm_args(lease, NULL), NULL);
 	}
 	c->err = cause;
 }
@@ -63,7 +63,7 @@ static void *watch(void *arg)
 	MEM_AUTO struct watcher *w = arg;
 
 	for (bool ready = true; ready; sleep(WATCH_S)) {
-		json_auto_t *lease = grant_read(w->id);
+		json_auto_t *lease = vim_grant_read(w->id);
 		const bool idle = js_number(lease, "idle_s") > GRANT_IDLE_S;
 
 		ready = js_is(lease, "state", "ready");
@@ -71,7 +71,7 @@ static void *watch(void *arg)
 				       !client_session_exists(w->client, js_string(lease, "session"))))) {
 			err_set(&w->client->err, ERR_INTERRUPTED,
 				idle ? "the lease has expired" : "the session of the lease has ended");
-			lease_fail(w->client, w->id);
+			vim_lease_fail(w->client, w->id);
 		}
 	}
 	client_close(w->client);
@@ -81,7 +81,7 @@ static void *watch(void *arg)
 static int start_watcher(struct vim_call *v, const char *id)
 {
 	struct watcher *w = mem_zalloc(sizeof(*w));
-	json_auto_t *lease = grant_read(id);
+	json_auto_t *lease = vim_grant_read(id);
 
 	if (w && (w->client = client_open(v->client->address)) && snprintf(w->id, sizeof(w->id), "%s", id) &&
 	    !client_resume(w->client, js_string(lease, "token")) && !thread_start(watch, w, NULL))
@@ -96,16 +96,16 @@ static int open_lease(struct vim_call *v, json_t *files, bool import)
 {
 	const json_t *vm = v->self.data;
 	char id[33];
-	int r = grant_create(v,
-			     DATA(NULL, STR("kind", "lease"), STR("state", "ready"), BOOL("import", import),
-				  STR("registered", js_string(vm, "registered")),
-				  VAL("vm_id", json_incref(arg(vm, "id"))),
-				  STR("run", vm_setting(v, vm, "", KEY_RUN) ?: ""), VAL("origin", grant_origin(v)),
-				  VAL("files", files)),
-			     id);
+	int r = vim_grant_create(v,
+				 DATA(NULL, STR("kind", "lease"), STR("state", "ready"), BOOL("import", import),
+				      STR("registered", js_string(vm, "registered")),
+				      VAL("vm_id", json_incref(vim_arg(vm, "id"))),
+				      STR("run", vim_vm_setting(v, vm, "", KEY_RUN) ?: ""),
+				      VAL("origin", vim_grant_origin(v)), VAL("files", files)),
+				 id);
 
 	if (!r && import && (r = start_watcher(v, id)))
-		lease_fail(v->client, id);
+		vim_lease_fail(v->client, id);
 	json_decref(v->result);
 	v->result = vim_ref("HttpNfcLease", id);
 	return r;
@@ -117,7 +117,7 @@ static void add_file(struct vim_call *v, json_t *files, json_t *key, const char 
 
 	json_object_set_new(files, path_format(name, disk ? "disk-%zu.vmdk" : "file-%zu.iso", json_object_size(files)),
 			    DATA(NULL, VAL("key", key), STR("path", path), BOOL("disk", disk),
-				 VAL("capacity", disk ? json_incref(arg(disk_info(v, path), "bytes")) : NULL)));
+				 VAL("capacity", disk ? json_incref(vim_arg(vim_disk_info(v, path), "bytes")) : NULL)));
 }
 
 /* Only a disk that the spec creates is known to be empty, as the transfer requires. */
@@ -127,29 +127,29 @@ static int check_import(struct vim_call *v, const json_t *spec)
 	json_t *change;
 	int r;
 
-	if (!js_is(arg(v->args, "spec"), "#type", "VirtualMachineImportSpec"))
+	if (!js_is(vim_arg(v->args, "spec"), "#type", "VirtualMachineImportSpec"))
 		return vim_unsupported(v, "vApps");
-	if (arg(v->args, "folder") && !arg_is(v->args, "folder", ID_VM_FOLDER))
+	if (vim_arg(v->args, "folder") && !vim_arg_is(v->args, "folder", ID_VM_FOLDER))
 		return vim_invalid(v, "folder");
-	EACH(change, arg_list(spec, "deviceChange"))
-		if (arg_number(change, "device.key", 0) <= OVF_FILE_KEY &&
-		    js_is(arg(change, "device"), "#type", "VirtualDisk") &&
-		    (!arg_is(change, "fileOperation", "create") || arg(change, "device.backing.parent")))
+	EACH(change, vim_arg_list(spec, "deviceChange"))
+		if (vim_arg_number(change, "device.key", 0) <= OVF_FILE_KEY &&
+		    js_is(vim_arg(change, "device"), "#type", "VirtualDisk") &&
+		    (!vim_arg_is(change, "fileOperation", "create") || vim_arg(change, "device.backing.parent")))
 			return vim_invalid(v, "fileOperation");
-	r = vim_only(v, arg(v->args, "spec"), "configSpec");
-	if (!r && arg(v->args, "host"))
-		r = object_need(v, arg(v->args, "host"), "HostSystem", &o);
+	r = vim_only(v, vim_arg(v->args, "spec"), "configSpec");
+	if (!r && vim_arg(v->args, "host"))
+		r = vim_object_need(v, vim_arg(v->args, "host"), "HostSystem", &o);
 	return r;
 }
 
-int do_import(struct vim_call *v)
+int vim_do_import(struct vim_call *v)
 {
-	json_t *spec = arg(v->args, "spec.configSpec"), *paths = keep(v, json_object()), *files, *path;
+	json_t *spec = vim_arg(v->args, "spec.configSpec"), *paths = vim_keep(v, json_object()), *files, *path;
 	int r = check_import(v, spec);
 	const char *key;
 
 	if (!r)
-		r = create_vm(v, spec, paths);
+		r = vim_create_vm(v, spec, paths);
 	if (r)
 		return r;
 	vim_forget(v);
@@ -161,12 +161,12 @@ int do_import(struct vim_call *v)
 	return open_lease(v, files, true);
 }
 
-int do_export(struct vim_call *v)
+int vim_do_export(struct vim_call *v)
 {
 	json_t *files, *d;
 
 	if (vm_state_of(v->self.data) != VM_STATE_OFF)
-		return wrong_power_state(v, v->self.data);
+		return vim_wrong_power_state(v, v->self.data);
 	files = json_object();
 	EACH(d, json_object_get(v->self.data, "drives"))
 		if (js_is(d, "kind", "disk"))
@@ -177,20 +177,20 @@ int do_export(struct vim_call *v)
 
 static int refuse_ended(struct vim_call *v)
 {
-	json_auto_t *lease = grant_read(v->self.id);
+	json_auto_t *lease = vim_grant_read(v->self.id);
 
 	return vim_fail(v, EMPTY("InvalidState"), "the lease has ended: %s",
 			js_string(lease, "error") ?: "it was completed");
 }
 
-int do_lease_progress(struct vim_call *v)
+int vim_do_lease_progress(struct vim_call *v)
 {
-	return js_number(v->self.data, "idle_s") <= GRANT_IDLE_S && grant_change(v->self.id, "ready", json_object())
+	return js_number(v->self.data, "idle_s") <= GRANT_IDLE_S && vim_grant_change(v->self.id, "ready", json_object())
 		       ? 0
 		       : refuse_ended(v);
 }
 
-int do_lease_manifest(struct vim_call *v)
+int vim_do_lease_manifest(struct vim_call *v)
 {
 	const char *name;
 	json_t *file;
@@ -230,28 +230,28 @@ static int check_complete(struct vim_call *v)
 	return 0;
 }
 
-int do_lease_complete(struct vim_call *v)
+int vim_do_lease_complete(struct vim_call *v)
 {
 	int r = js_is(v->self.data, "state", "ready") ? check_complete(v) : refuse_ended(v);
 
 	if (r)
-		lease_fail(v->client, v->self.id);
+		vim_lease_fail(v->client, v->self.id);
 	if (r)
 		return r;
-	if (!grant_change(v->self.id, "ready", json_pack("{s:s}", "state", "done")))
+	if (!vim_grant_change(v->self.id, "ready", json_pack("{s:s}", "state", "done")))
 		return refuse_ended(v);
-	r = js_flag(v->self.data, "import") ? vim_call(v, "create.complete", vm_args(v->self.data, NULL)) : 0;
-	if (r && grant_change(v->self.id, "done", json_pack("{s:s}", "state", "ready")))
-		lease_fail(v->client, v->self.id);
+	r = js_flag(v->self.data, "import") ? vim_call(v, "create.complete", vim_vm_args(v->self.data, NULL)) : 0;
+	if (r && vim_grant_change(v->self.id, "done", json_pack("{s:s}", "state", "ready")))
+		vim_lease_fail(v->client, v->self.id);
 	return r;
 }
 
-int do_lease_abort(struct vim_call *v)
+int vim_do_lease_abort(struct vim_call *v)
 {
 	if (js_is(v->self.data, "state", "done"))
 		return refuse_ended(v);
 	err_set(&v->client->err, ERR_INTERRUPTED, "the client has aborted the lease");
-	lease_fail(v->client, v->self.id);
+	vim_lease_fail(v->client, v->self.id);
 	return 0;
 }
 
@@ -285,8 +285,8 @@ static GETTER(get_info)
 		bytes += js_number(file, "capacity");
 		vim_add(urls, DATA("HttpNfcLeaseDeviceUrl", STR("key importKey", js_string(file, "key")),
 				   VAL("url", json_sprintf("%s/nfc/%s/%s", js_string(o->data, "origin"), o->id, name)),
-				   VAL("sslThumbprint", get_host_thumbprint(v, o)), BOOL("disk", js_flag(file, "disk")),
-				   STR("targetId", name)));
+				   VAL("sslThumbprint", vim_get_host_thumbprint(v, o)),
+				   BOOL("disk", js_flag(file, "disk")), STR("targetId", name)));
 	}
 	return DATA("HttpNfcLeaseInfo", REF("lease", "HttpNfcLease", o->id),
 		    REF("entity", "VirtualMachine", path_format(id, "%u", (unsigned)js_number(o->data, "vm_id"))),

@@ -88,7 +88,7 @@ static int receive_disk(struct transfer *t)
 
 	if (!r)
 		r = client_command(c, "upload",
-				   DATA(NULL, STR("path", arg_text(info, "extents.path")), BOOL("in_place", true)),
+				   DATA(NULL, STR("path", vim_arg_text(info, "extents.path")), BOOL("in_place", true)),
 				   NULL, &t->fd);
 	if (!r)
 		r = snap_stream_unpack(&(struct snap_stream_params){ receive, check_size, store, t }, &c->err);
@@ -171,9 +171,9 @@ static bool claim(const char *id, const char *name)
 	bool free;
 
 	pthread_mutex_lock(&mutex);
-	lease = grant_read(id);
+	lease = vim_grant_read(id);
 	free = !js_flag(json_object_get(json_object_get(lease, "files"), name), "claimed") &&
-	       grant_change(id, "ready", json_pack("{s:{s:{s:b}}}", "files", name, "claimed", true));
+	       vim_grant_change(id, "ready", json_pack("{s:{s:{s:b}}}", "files", name, "claimed", true));
 	pthread_mutex_unlock(&mutex);
 	return free;
 }
@@ -190,13 +190,13 @@ static int transfer_file(struct transfer *t, const char *id, const char *name, b
 	gnutls_hash_deinit(t->sha1, digest);
 	for (size_t i = 0; i < sizeof(digest); i++)
 		sprintf(text + 2 * i, "%02x", digest[i]);
-	if (!r &&
-	    !grant_change(id, "ready",
+	if (!r && !vim_grant_change(
+			  id, "ready",
 			  json_pack("{s:{s:{s:s, s:I}}}", "files", name, "sha1", text, "bytes", (json_int_t)t->bytes)))
 		r = err_set(error_of(t), ERR_INTERRUPTED, "the lease has ended");
 	fd_close(&t->fd);
 	if (r && import)
-		lease_fail(t->q->client, id);
+		vim_lease_fail(t->q->client, id);
 	if (import || !t->bytes) {
 		if (r)
 			return r;
@@ -217,19 +217,19 @@ int serve_lease_file(struct request *q)
 	int r;
 
 	(void)sscanf(q->path, "/nfc/%32[^/]", id);
-	r = grant_enter(q, id, "lease", &lease);
+	r = vim_grant_enter(q, id, "lease", &lease);
 	if (r)
 		return r;
 	import = js_flag(lease, "import");
 	if (!(t.file = json_object_get(json_object_get(lease, "files"), name)))
 		r = err_set(&q->client->err, ERR_NOT_FOUND, "the lease has no such file");
-	else if (!has_word(import ? "POST PUT" : "GET", q->method))
+	else if (!vim_has_word(import ? "POST PUT" : "GET", q->method))
 		r = err_set(&q->client->err, ERR_INVALID, "this URL is for %s", import ? "POST or PUT" : "GET");
 	else if (import && !claim(id, name))
 		r = err_set(&q->client->err, ERR_EXISTS, "%s was already uploaded; abort the lease and import again",
 			    name);
 	if (!r)
 		r = transfer_file(&t, id, name, import);
-	grant_leave(id);
+	vim_grant_leave(id);
 	return r;
 }

@@ -5,35 +5,35 @@
 
 #include "api/vim/vim.h"
 
-int wrong_power_state(struct vim_call *v, const json_t *vm)
+int vim_wrong_power_state(struct vim_call *v, const json_t *vm)
 {
-	return vim_fail(v, DATA("InvalidPowerState", STR("existingState", power_state(vm))),
+	return vim_fail(v, DATA("InvalidPowerState", STR("existingState", vim_power_state(vm))),
 			"%s is not possible while the VM is %s", v->method->name, js_string(vm, "state"));
 }
 
 /* Runs an operation on the call's VM, or on the VM of its snapshot.  Steals @args. */
-int vm_operation(struct vim_call *v, const char *operation, json_t *args, json_t **result)
+int vim_vm_operation(struct vim_call *v, const char *operation, json_t *args, json_t **result)
 {
 	const json_t *vm = json_object_get(v->self.data, "#vm") ?: v->self.data;
-	json_auto_t *all = vm_args(vm, args);
+	json_auto_t *all = vim_vm_args(vm, args);
 
-	if (v->method->power_states && !has_word(v->method->power_states, js_string(vm, "state")))
-		return wrong_power_state(v, vm);
+	if (v->method->power_states && !vim_has_word(v->method->power_states, js_string(vm, "state")))
+		return vim_wrong_power_state(v, vm);
 	return client_call(v->client, operation, json_incref(all), result);
 }
 
-int do_vm_operation(struct vim_call *v)
+int vim_do_vm_operation(struct vim_call *v)
 {
-	return vm_operation(v, v->method->operation, json_loads(v->method->arguments ?: "{}", 0, NULL), NULL);
+	return vim_vm_operation(v, v->method->operation, json_loads(v->method->arguments ?: "{}", 0, NULL), NULL);
 }
 
 /* A request to a guest that has no agent could be ignored, and the caller would never know. */
-int do_guest_power(struct vim_call *v)
+int vim_do_guest_power(struct vim_call *v)
 {
 	if (vm_state_of(v->self.data) == VM_STATE_ON && !js_flag(v->self.data, "agent"))
 		return vim_fail(v, EMPTY("ToolsUnavailable"),
 				"%s needs the guest agent; install qemu-guest-agent in the guest", v->method->name);
-	return do_vm_operation(v);
+	return vim_do_vm_operation(v);
 }
 
 struct place {
@@ -44,7 +44,7 @@ struct place {
 static int optional(struct vim_call *v, const json_t *spec, const char *name, const char *type, struct object *o)
 {
 	*o = (struct object){ 0 };
-	return arg(spec, name) ? object_need(v, arg(spec, name), type, o) : 0;
+	return vim_arg(spec, name) ? vim_object_need(v, vim_arg(spec, name), type, o) : 0;
 }
 
 static int read_place(struct vim_call *v, const json_t *spec, struct place *p)
@@ -58,22 +58,22 @@ static int read_place(struct vim_call *v, const json_t *spec, struct place *p)
 		r = optional(v, spec, "datastore", "Datastore", &datastore);
 	if (r)
 		return r;
-	p->host = host.data && is_clustered(v) ? js_string(host.data, "name") : NULL;
-	p->dir = datastore.data ? keep(v, json_sprintf("[%s]", js_string(datastore.data, "name"))) : NULL;
-	return !arg(spec, "folder") || arg_is(spec, "folder", ID_VM_FOLDER) ? 0 : vim_invalid(v, "folder");
+	p->host = host.data && vim_is_clustered(v) ? js_string(host.data, "name") : NULL;
+	p->dir = datastore.data ? vim_keep(v, json_sprintf("[%s]", js_string(datastore.data, "name"))) : NULL;
+	return !vim_arg(spec, "folder") || vim_arg_is(spec, "folder", ID_VM_FOLDER) ? 0 : vim_invalid(v, "folder");
 }
 
-int do_power_on(struct vim_call *v)
+int vim_do_power_on(struct vim_call *v)
 {
 	struct place p = { 0 };
 	int r;
 
 	if (vm_state_of(v->self.data) == VM_STATE_PAUSED)
-		return vm_operation(v, "resume", NULL, NULL);
+		return vim_vm_operation(v, "resume", NULL, NULL);
 	r = read_place(v, v->args, &p);
 	if (r)
 		return r;
-	return vm_operation(v, "start", DATA(NULL, STR("host", p.host)), NULL);
+	return vim_vm_operation(v, "start", DATA(NULL, STR("host", p.host)), NULL);
 }
 
 /* Runs an operation that registers a VM, which becomes the subject and the result of the call. */
@@ -83,7 +83,7 @@ static int add_vm(struct vim_call *v, const char *operation, json_t *args)
 	int r = client_call(v->client, operation, args, &added);
 	char id[PATH_MAX];
 
-	if (r || !(v->self.data = query(v, "status", DATA(NULL, STR("vm", js_string(added, "name"))))))
+	if (r || !(v->self.data = vim_query(v, "status", DATA(NULL, STR("vm", js_string(added, "name"))))))
 		return r ?: -EIO;
 	v->result = vim_ref("VirtualMachine", path_format(id, "%u", (unsigned)js_number(added, "id")));
 	return 0;
@@ -91,30 +91,31 @@ static int add_vm(struct vim_call *v, const char *operation, json_t *args)
 
 static int configure_or_delete(struct vim_call *v, const json_t *spec, bool is_new, json_t *files)
 {
-	const int r = reconfigure(v, spec, is_new, files);
+	const int r = vim_reconfigure(v, spec, is_new, files);
 	const struct err cause = v->client->err;
 
 	if (r) {
-		(void)vm_operation(v, "delete", NULL, NULL);
+		(void)vim_vm_operation(v, "delete", NULL, NULL);
 		v->client->err = cause;
 	}
 	return r;
 }
 
-int check_name_is_free(struct vim_call *v, const char *name, const json_t *own)
+int vim_check_name_is_free(struct vim_call *v, const char *name, const json_t *own)
 {
 	char plain[PATH_MAX];
-	const json_t *other = js_is(own, "name", vim_unescape(name, plain)) ? NULL : find_named(all_vms(v), plain);
+	const json_t *other =
+		js_is(own, "name", vim_unescape(name, plain)) ? NULL : vim_find_named(vim_all_vms(v), plain);
 
 	if (!other || js_number(other, "id") == js_number(own, "id"))
 		return 0;
-	return vim_fail(v, DATA("DuplicateName", STR("name", name), VAL("object", ref_to("VirtualMachine", other))),
+	return vim_fail(v, DATA("DuplicateName", STR("name", name), VAL("object", vim_ref_to("VirtualMachine", other))),
 			"a VM named \"%s\" exists; choose another name", plain);
 }
 
 static bool is_usable(struct vim_call *v, const char *dir, bool reuse)
 {
-	const json_t *listing = try_query(v, "file.list", DATA(NULL, STR("path", dir)));
+	const json_t *listing = vim_try_query(v, "file.list", DATA(NULL, STR("path", dir)));
 	json_t *file;
 
 	EACH(file, json_object_get(listing, "files"))
@@ -122,7 +123,7 @@ static bool is_usable(struct vim_call *v, const char *dir, bool reuse)
 	return listing ? reuse : v->client->err.errnum != ENOTDIR;
 }
 
-char *free_vmx_path(struct vim_call *v, const char *path, const char *name, bool reuse, char vmx[PATH_MAX])
+char *vim_free_vmx_path(struct vim_call *v, const char *path, const char *name, bool reuse, char vmx[PATH_MAX])
 {
 	const int n = (int)strcspn(path, "]") + 1;
 	char stem[PATH_MAX], dir[PATH_MAX];
@@ -140,25 +141,25 @@ static int check_folder(struct vim_call *v)
 	return strcmp(v->self.id, ID_VM_FOLDER) ? vim_unsupported(v, "VMs in this folder") : read_place(v, v->args, &p);
 }
 
-int create_vm(struct vim_call *v, json_t *spec, json_t *files)
+int vim_create_vm(struct vim_call *v, json_t *spec, json_t *files)
 {
-	const char *given = arg_text(spec, "files.vmPathName") ?: "", *below = strchrnul(given, ']');
+	const char *given = vim_arg_text(spec, "files.vmPathName") ?: "", *below = strchrnul(given, ']');
 	char name[PATH_MAX], stem[PATH_MAX], vmx[PATH_MAX];
-	json_t *rest = keep(v, json_copy(spec));
-	int r = vim_only(v, arg(spec, "files"), "vmPathName");
+	json_t *rest = vim_keep(v, json_copy(spec));
+	int r = vim_only(v, vim_arg(spec, "files"), "vmPathName");
 
 	if (r)
 		return r;
-	if (!*vim_unescape(arg_text(spec, "name") ?: "", name) || !*below)
+	if (!*vim_unescape(vim_arg_text(spec, "name") ?: "", name) || !*below)
 		return vim_invalid(v, *below ? "config.name" : "config.files.vmPathName");
 	if (!below[strspn(below, "] ")])
-		free_vmx_path(v, given, name, false, vmx);
+		vim_free_vmx_path(v, given, name, false, vmx);
 	else if (str_ends_nocase(given, ".vmx"))
 		path_format(vmx, "%s", given);
 	else
 		path_format(vmx, "%s%s%s.vmx", given, str_ends_nocase(given, "/") ? "" : "/", vm_file_stem(name, stem));
 	json_object_del(rest, "files");
-	r = check_name_is_free(v, arg_text(spec, "name"), NULL);
+	r = vim_check_name_is_free(v, vim_arg_text(spec, "name"), NULL);
 	if (!r)
 		r = add_vm(v, "create",
 			   DATA(NULL, STR("name", vm_file_stem(name, stem)),
@@ -169,33 +170,33 @@ int create_vm(struct vim_call *v, json_t *spec, json_t *files)
 	return configure_or_delete(v, rest, true, files);
 }
 
-int do_create(struct vim_call *v)
+int vim_do_create(struct vim_call *v)
 {
 	int r = check_folder(v);
 
 	if (r)
 		return r;
-	return create_vm(v, arg(v->args, "config"), NULL);
+	return vim_create_vm(v, vim_arg(v->args, "config"), NULL);
 }
 
 static int set_name(struct vim_call *v, const char *name)
 {
-	return vm_operation(v, "set", json_pack("{s:{s:s}}", "settings", "displayName", name), NULL);
+	return vim_vm_operation(v, "set", json_pack("{s:{s:s}}", "settings", "displayName", name), NULL);
 }
 
-int do_register(struct vim_call *v)
+int vim_do_register(struct vim_call *v)
 {
 	char text[PATH_MAX];
-	const char *name = *vim_unescape(arg_text(v->args, "name") ?: "", text) ? text : NULL;
+	const char *name = *vim_unescape(vim_arg_text(v->args, "name") ?: "", text) ? text : NULL;
 	int r = check_folder(v);
 
 	if (!r)
-		r = add_vm(v, "register", DATA(NULL, STR("vm", arg_text(v->args, "path")), STR("name", name)));
+		r = add_vm(v, "register", DATA(NULL, STR("vm", vim_arg_text(v->args, "path")), STR("name", name)));
 	if (r)
 		return r;
 	r = !name || js_is(v->self.data, "name", name) ? 0 : set_name(v, name);
-	if (!r && arg_flag(v->args, "asTemplate") && !js_flag(v->self.data, "template"))
-		r = vm_operation(v, "template", NULL, NULL);
+	if (!r && vim_arg_flag(v->args, "asTemplate") && !js_flag(v->self.data, "template"))
+		r = vim_vm_operation(v, "template", NULL, NULL);
 	return r;
 }
 
@@ -218,51 +219,51 @@ static void take_turn(const char *id, bool take)
 }
 
 /* Each is planned from the result of the one before.  "set" refuses a plan that another host has overtaken. */
-int do_reconfigure(struct vim_call *v)
+int vim_do_reconfigure(struct vim_call *v)
 {
 	int r;
 
-	take_turn(arg_text(v->args, "_this"), true);
+	take_turn(vim_arg_text(v->args, "_this"), true);
 	vim_forget(v);
-	r = object_need(v, arg(v->args, "_this"), "VirtualMachine", &v->self);
+	r = vim_object_need(v, vim_arg(v->args, "_this"), "VirtualMachine", &v->self);
 	if (!r)
-		r = reconfigure(v, arg(v->args, "spec"), false, NULL);
-	take_turn(arg_text(v->args, "_this"), false);
+		r = vim_reconfigure(v, vim_arg(v->args, "spec"), false, NULL);
+	take_turn(vim_arg_text(v->args, "_this"), false);
 	return r;
 }
 
-int do_rename(struct vim_call *v)
+int vim_do_rename(struct vim_call *v)
 {
 	char name[PATH_MAX];
 	int r;
 
-	if (!*vim_unescape(arg_text(v->args, "newName") ?: "", name))
+	if (!*vim_unescape(vim_arg_text(v->args, "newName") ?: "", name))
 		return vim_invalid(v, "newName");
-	r = check_name_is_free(v, arg_text(v->args, "newName"), v->self.data);
+	r = vim_check_name_is_free(v, vim_arg_text(v->args, "newName"), v->self.data);
 	if (r)
 		return r;
 	return set_name(v, name);
 }
 
-int do_upgrade(struct vim_call *v)
+int vim_do_upgrade(struct vim_call *v)
 {
-	const char *given = arg_text(v->args, "version") ?: "";
-	const int now = atoi(vm_setting(v, v->self.data, "", "virtualHW.version") ?: "4");
+	const char *given = vim_arg_text(v->args, "version") ?: "";
+	const int now = atoi(vim_vm_setting(v, v->self.data, "", "virtualHW.version") ?: "4");
 	const int wanted = !*given ? DEFAULT_HARDWARE : strncmp(given, "vmx-", 4) == 0 ? atoi(given + 4) : 0;
 
 	if (wanted < 3 || wanted > NEWEST_HARDWARE)
 		return vim_invalid(v, "version");
 	if (wanted <= now)
 		return vim_fail(v, EMPTY("AlreadyUpgraded"), "the VM already has hardware version %d", now);
-	return vm_operation(v, "set",
-			    json_pack("{s:{s:o}}", "settings", "virtualHW.version", json_sprintf("%d", wanted)), NULL);
+	return vim_vm_operation(
+		v, "set", json_pack("{s:{s:o}}", "settings", "virtualHW.version", json_sprintf("%d", wanted)), NULL);
 }
 
-int do_clone(struct vim_call *v)
+int vim_do_clone(struct vim_call *v)
 {
-	const json_t *spec = arg(v->args, "spec"), *location = arg(spec, "location");
-	const bool linked =
-		has_word("createNewChildDiskBacking moveChildMostDiskBacking", arg_text(location, "diskMoveType"));
+	const json_t *spec = vim_arg(v->args, "spec"), *location = vim_arg(spec, "location");
+	const bool linked = vim_has_word("createNewChildDiskBacking moveChildMostDiskBacking",
+					 vim_arg_text(location, "diskMoveType"));
 	json_t *snapshot = NULL, *args;
 	struct place p = { 0 };
 	char name[PATH_MAX];
@@ -275,20 +276,23 @@ int do_clone(struct vim_call *v)
 	if (!r)
 		r = read_place(v, location, &p);
 	if (!r)
-		r = snapshot_of_vm(v, arg(spec, "snapshot"), &snapshot);
+		r = vim_snapshot_of_vm(v, vim_arg(spec, "snapshot"), &snapshot);
 	if (r)
 		return r;
-	args = DATA(NULL, STR("name", vim_unescape(arg_text(v->args, "name"), name)), VAL("dir", json_incref(p.dir)),
-		    BOOL("linked", linked), VAL("snapshot", json_incref(arg(snapshot, "id"))), BOOL("register", true));
-	r = add_vm(v, "clone", vm_args(v->self.data, args));
-	args = keep(v, json_deep_copy(arg(spec, "config")) ?: json_object());
-	json_array_extend(arg_list(args, "deviceChange") ?: js_arr(args, "deviceChange"),
-			  arg_list(location, "deviceChange"));
+	args = DATA(NULL, STR("name", vim_unescape(vim_arg_text(v->args, "name"), name)),
+		    VAL("dir", json_incref(p.dir)), BOOL("linked", linked),
+		    VAL("snapshot", json_incref(vim_arg(snapshot, "id"))), BOOL("register", true));
+	r = add_vm(v, "clone", vim_vm_args(v->self.data, args));
+	args = vim_keep(v, json_deep_copy(vim_arg(spec, "config")) ?: json_object());
+	json_array_extend(vim_arg_list(args, "deviceChange") ?: js_arr(args, "deviceChange"),
+			  vim_arg_list(location, "deviceChange"));
 	if (!r)
 		r = configure_or_delete(v, args, false, NULL);
-	if (!r && arg_flag(spec, "template"))
-		return vm_operation(v, "template", NULL, NULL);
-	return r || !arg_flag(spec, "powerOn") ? r : vm_operation(v, "start", DATA(NULL, STR("host", p.host)), NULL);
+	if (!r && vim_arg_flag(spec, "template"))
+		return vim_vm_operation(v, "template", NULL, NULL);
+	return r || !vim_arg_flag(spec, "powerOn")
+		       ? r
+		       : vim_vm_operation(v, "start", DATA(NULL, STR("host", p.host)), NULL);
 }
 
 static bool is_stored_on(const json_t *vm, const char *dir)
@@ -309,25 +313,25 @@ static int relocate(struct vim_call *v, const json_t *spec)
 	const bool migrates = p.host && !js_is(vm, "host", p.host);
 
 	/* A VM that is off belongs to no host. */
-	if (migrates && strcmp(power_state(vm), "poweredOn") != 0)
-		return wrong_power_state(v, vm);
+	if (migrates && strcmp(vim_power_state(vm), "poweredOn") != 0)
+		return vim_wrong_power_state(v, vm);
 	if (!r && p.dir && !is_stored_on(vm, text_of(p.dir)))
-		r = vm_operation(v, "move", DATA(NULL, VAL("dir", json_incref(p.dir))), NULL);
-	return r || !migrates ? r : vm_operation(v, "migrate", DATA(NULL, STR("host", p.host)), NULL);
+		r = vim_vm_operation(v, "move", DATA(NULL, VAL("dir", json_incref(p.dir))), NULL);
+	return r || !migrates ? r : vim_vm_operation(v, "migrate", DATA(NULL, STR("host", p.host)), NULL);
 }
 
-int do_migrate(struct vim_call *v)
+int vim_do_migrate(struct vim_call *v)
 {
-	if (arg(v->args, "state") && !arg_is(v->args, "state", power_state(v->self.data)))
-		return wrong_power_state(v, v->self.data);
+	if (vim_arg(v->args, "state") && !vim_arg_is(v->args, "state", vim_power_state(v->self.data)))
+		return vim_wrong_power_state(v, v->self.data);
 	return relocate(v, v->args);
 }
 
-int do_relocate(struct vim_call *v)
+int vim_do_relocate(struct vim_call *v)
 {
-	int r = vim_only(v, arg(v->args, "spec"), "folder datastore pool host");
+	int r = vim_only(v, vim_arg(v->args, "spec"), "folder datastore pool host");
 
 	if (r)
 		return r;
-	return relocate(v, arg(v->args, "spec"));
+	return relocate(v, vim_arg(v->args, "spec"));
 }

@@ -12,7 +12,7 @@
 	}
 
 /* libvirt accepts only VMware's product lines. */
-GETTER(get_about)
+GETTER(vim_get_about)
 {
 	return DATA("AboutInfo", STR("name", "Lunette"), STR("fullName", "Lunette " PACKAGE_VERSION),
 		    STR("vendor", "Lunette"), STR("version", "6.5.0"), STR("build", "0"), STR("osType", "linux-x64"),
@@ -20,11 +20,11 @@ GETTER(get_about)
 }
 
 /* The last manager is not implemented: clients that find it report a fault instead of crashing. */
-GETTER(get_content)
+GETTER(vim_get_content)
 {
 	return DATA("ServiceContent", REF("rootFolder", "Folder", ID_ROOT),
 		    REF("propertyCollector", "PropertyCollector", "ha-property-collector"),
-		    REF("viewManager", "ViewManager", "ViewManager"), VAL("about", get_about(v, o)),
+		    REF("viewManager", "ViewManager", "ViewManager"), VAL("about", vim_get_about(v, o)),
 		    REF("setting", "OptionManager", "HostAgentSettings"),
 		    REF("sessionManager", "SessionManager", "ha-sessionmgr"),
 		    REF("authorizationManager", "AuthorizationManager", "ha-authmgr"),
@@ -46,14 +46,14 @@ static GETTER(get_clock)
 	return vim_time(clock_wall_s());
 }
 
-GETTER(get_compute_resource)
+GETTER(vim_get_compute_resource)
 {
-	return vim_ref(is_clustered(v) ? "ClusterComputeResource" : "ComputeResource", ID_COMPUTE);
+	return vim_ref(vim_is_clustered(v) ? "ClusterComputeResource" : "ComputeResource", ID_COMPUTE);
 }
 
 static GETTER(get_compute_resources)
 {
-	return vim_add(vim_array(MOREF), get_compute_resource(v, o));
+	return vim_add(vim_array(MOREF), vim_get_compute_resource(v, o));
 }
 
 static GETTER(get_datacenters)
@@ -75,38 +75,38 @@ static GETTER(get_child_type)
 	return NULL;
 }
 
-GETTER(get_status)
+GETTER(vim_get_status)
 {
 	return vim_scalar("ManagedEntityStatus",
-			  has_word("invalid inaccessible unknown offline isolated fenced unavailable",
-				   js_string(o->data, "state"))
+			  vim_has_word("invalid inaccessible unknown offline isolated fenced unavailable",
+				       js_string(o->data, "state"))
 				  ? "red"
 				  : "green");
 }
 
 static json_t *find_host(struct vim_call *v, const char *id)
 {
-	return json_object_get(all_hosts(v), id);
+	return json_object_get(vim_all_hosts(v), id);
 }
 
 static json_t *find_datastore(struct vim_call *v, const char *id)
 {
-	return json_object_get(all_datastores(v), id);
+	return json_object_get(vim_all_datastores(v), id);
 }
 
 static json_t *find_network(struct vim_call *v, const char *id)
 {
-	return json_object_get(all_networks(v), id);
+	return json_object_get(vim_all_networks(v), id);
 }
 
 static const struct property entity_properties[] = {
-	{ "name", .get = get_name },
-	{ "overallStatus configStatus", .get = get_status },
-	{ "recentTask", .get = get_recent_tasks },
+	{ "name", .get = vim_get_name },
+	{ "overallStatus configStatus", .get = vim_get_status },
+	{ "recentTask", .get = vim_get_recent_tasks },
 	{ "value customValue", .empty = "CustomFieldValue" },
 	{ "availableField", .empty = "CustomFieldDef" },
 	{ "configIssue", .empty = "Event" },
-	{ "permission", .get = get_permissions },
+	{ "permission", .get = vim_get_permissions },
 	{ "disabledMethod", .empty = "string" },
 	{ "declaredAlarmState triggeredAlarmState", .empty = "AlarmState" },
 	{ "tag", .empty = "Tag" },
@@ -121,8 +121,8 @@ static const struct property datacenter_properties[] = {
 	{ "hostFolder", .ref = { "Folder", ID_HOST_FOLDER } },
 	{ "datastoreFolder", .ref = { "Folder", ID_DATASTORE_FOLDER } },
 	{ "networkFolder", .ref = { "Folder", ID_NETWORK_FOLDER } },
-	{ "datastore", .get = get_datastores },
-	{ "network", .get = get_networks },
+	{ "datastore", .get = vim_get_datastores },
+	{ "network", .get = vim_get_networks },
 	{ .names = "configuration" },
 	{ 0 },
 };
@@ -135,8 +135,8 @@ static const struct property datacenter_properties[] = {
 	}
 
 static const struct vim_type types[] = {
-	{ "VirtualMachine", ENTITY, NULL, find_vm, vm_properties },
-	{ "VirtualMachineSnapshot", "", NULL, find_snapshot, snapshot_properties },
+	{ "VirtualMachine", ENTITY, NULL, vim_find_vm, vm_properties },
+	{ "VirtualMachineSnapshot", "", NULL, vim_find_snapshot, snapshot_properties },
 	{ "HostSystem", ENTITY, NULL, find_host, host_properties },
 	{ "Datastore", ENTITY, NULL, find_datastore, datastore_properties },
 	{ "Network", ENTITY, NULL, find_network, network_properties },
@@ -145,52 +145,55 @@ static const struct vim_type types[] = {
 	{ "ClusterComputeResource", ENTITY " ComputeResource", ID_COMPUTE, NULL, compute_properties },
 	{ "ResourcePool", ENTITY, ID_POOL, NULL, pool_properties },
 	FOLDER(ID_ROOT, ID_ROOT, get_datacenters, { 0 }),
-	FOLDER(ID_VM_FOLDER, "vm", get_vms, IN_DATACENTER),
+	FOLDER(ID_VM_FOLDER, "vm", vim_get_vms, IN_DATACENTER),
 	FOLDER(ID_HOST_FOLDER, "host", get_compute_resources, IN_DATACENTER),
-	FOLDER(ID_DATASTORE_FOLDER, "datastore", get_datastores, IN_DATACENTER),
-	FOLDER(ID_NETWORK_FOLDER, "network", get_networks, IN_DATACENTER),
-	{ "Task", "", NULL, find_task, PROPERTIES({ "info", .get = get_task_info }) },
+	FOLDER(ID_DATASTORE_FOLDER, "datastore", vim_get_datastores, IN_DATACENTER),
+	FOLDER(ID_NETWORK_FOLDER, "network", vim_get_networks, IN_DATACENTER),
+	{ "Task", "", NULL, vim_find_task, PROPERTIES({ "info", .get = vim_get_task_info }) },
 	{ "TaskManager", "", "ha-taskmgr", NULL,
-	  PROPERTIES({ "recentTask", .get = get_recent_tasks }, { "description", .get = get_task_descriptions }) },
+	  PROPERTIES({ "recentTask", .get = vim_get_recent_tasks },
+		     { "description", .get = vim_get_task_descriptions }) },
 	{ "ServiceInstance", "", "ServiceInstance", NULL,
-	  PROPERTIES({ "content", .get = get_content }, { "serverClock", .get = get_clock }) },
+	  PROPERTIES({ "content", .get = vim_get_content }, { "serverClock", .get = get_clock }) },
 	{ "SessionManager", "", "ha-sessionmgr", NULL,
-	  PROPERTIES({ "currentSession", .get = get_session }, { "sessionList", .get = get_sessions },
+	  PROPERTIES({ "currentSession", .get = vim_get_session }, { "sessionList", .get = vim_get_sessions },
 		     { "defaultLocale", .text = "en" }) },
-	{ "PropertyCollector", "", NULL, find_collector, PROPERTIES({ "filter", .get = get_filters }) },
-	{ "PropertyFilter", "", NULL, store_find, NULL },
-	{ "ContainerView", "View ManagedObjectView", NULL, store_find, PROPERTIES({ "view", .get = get_view }) },
-	{ "ListView", "View ManagedObjectView", NULL, store_find, PROPERTIES({ "view", .get = get_view }) },
+	{ "PropertyCollector", "", NULL, vim_find_collector, PROPERTIES({ "filter", .get = vim_get_filters }) },
+	{ "PropertyFilter", "", NULL, vim_store_find, NULL },
+	{ "ContainerView", "View ManagedObjectView", NULL, vim_store_find,
+	  PROPERTIES({ "view", .get = vim_get_view }) },
+	{ "ListView", "View ManagedObjectView", NULL, vim_store_find, PROPERTIES({ "view", .get = vim_get_view }) },
 	{ "ViewManager", "", "ViewManager", NULL, NULL },
 	{ "SearchIndex", "", "ha-searchindex", NULL, NULL },
 	{ "FileManager", "", "ha-nfc-file-manager", NULL, NULL },
 	{ "VirtualDiskManager", "", "ha-vdiskmanager", NULL, NULL },
-	{ "HostDatastoreBrowser", "", "ha-browser", NULL, PROPERTIES({ "datastore", .get = get_datastores }) },
-	{ "HostAutoStartManager", "", "ha-autostart-mgr", NULL, PROPERTIES({ "config", .get = get_autostart }) },
+	{ "HostDatastoreBrowser", "", "ha-browser", NULL, PROPERTIES({ "datastore", .get = vim_get_datastores }) },
+	{ "HostAutoStartManager", "", "ha-autostart-mgr", NULL, PROPERTIES({ "config", .get = vim_get_autostart }) },
 	{ "HostNetworkSystem", "", "networkSystem", NULL,
-	  PROPERTIES({ "networkInfo", .get = get_network_info }, { "networkConfig", .get = get_network_config },
-		     { "dnsConfig", .get = get_dns_config }) },
-	{ "HostVirtualNicManager", "", "ha-vnic-mgr", NULL, PROPERTIES({ "info", .get = get_nic_manager_info }) },
+	  PROPERTIES({ "networkInfo", .get = vim_get_network_info }, { "networkConfig", .get = vim_get_network_config },
+		     { "dnsConfig", .get = vim_get_dns_config }) },
+	{ "HostVirtualNicManager", "", "ha-vnic-mgr", NULL, PROPERTIES({ "info", .get = vim_get_nic_manager_info }) },
 	{ "HostStorageSystem", "", "storageSystem", NULL,
-	  PROPERTIES({ "storageDeviceInfo", .get = get_storage_devices },
-		     { "fileSystemVolumeInfo", .get = get_volumes }) },
-	{ "HostDatastoreSystem", "", "ha-datastoresystem", NULL, PROPERTIES({ "datastore", .get = get_datastores }) },
-	{ "HostServiceSystem", "", "serviceSystem", NULL, PROPERTIES({ "serviceInfo", .get = get_services }) },
-	{ "HostDateTimeSystem", "", "dateTimeSystem", NULL, PROPERTIES({ "dateTimeInfo", .get = get_time_info }) },
+	  PROPERTIES({ "storageDeviceInfo", .get = vim_get_storage_devices },
+		     { "fileSystemVolumeInfo", .get = vim_get_volumes }) },
+	{ "HostDatastoreSystem", "", "ha-datastoresystem", NULL,
+	  PROPERTIES({ "datastore", .get = vim_get_datastores }) },
+	{ "HostServiceSystem", "", "serviceSystem", NULL, PROPERTIES({ "serviceInfo", .get = vim_get_services }) },
+	{ "HostDateTimeSystem", "", "dateTimeSystem", NULL, PROPERTIES({ "dateTimeInfo", .get = vim_get_time_info }) },
 	{ "HostCertificateManager", "", "ha-certificate-manager", NULL,
-	  PROPERTIES({ "certificateInfo", .get = get_certificate_info }) },
+	  PROPERTIES({ "certificateInfo", .get = vim_get_certificate_info }) },
 	{ "OptionManager", "", "HostAgentSettings", NULL,
-	  PROPERTIES({ "setting", .get = get_options }, { "supportedOption", .empty = "OptionDef" }) },
+	  PROPERTIES({ "setting", .get = vim_get_options }, { "supportedOption", .empty = "OptionDef" }) },
 	{ "DiagnosticManager", "", "ha-diagnosticmgr", NULL, NULL },
 	{ "LicenseManager", "", "ha-license-manager", NULL,
-	  PROPERTIES({ "licenses", .get = get_licenses }, { .names = "licenseAssignmentManager" }) },
-	{ "AuthorizationManager", "", "ha-authmgr", NULL, PROPERTIES({ "roleList", .get = get_roles }) },
+	  PROPERTIES({ "licenses", .get = vim_get_licenses }, { .names = "licenseAssignmentManager" }) },
+	{ "AuthorizationManager", "", "ha-authmgr", NULL, PROPERTIES({ "roleList", .get = vim_get_roles }) },
 	{ "HostLocalAccountManager", "", "ha-localacctmgr", NULL, NULL },
 	{ "EventManager", "", "ha-eventmgr", NULL, event_manager_properties },
-	{ "EventHistoryCollector", "", NULL, store_find, event_collector_properties },
+	{ "EventHistoryCollector", "", NULL, vim_store_find, event_collector_properties },
 	{ "PerformanceManager", "", "ha-perfmgr", NULL, performance_properties },
 	{ "OvfManager", "", "ha-ovf-manager", NULL, NULL },
-	{ "HttpNfcLease", "", NULL, find_lease, lease_properties },
+	{ "HttpNfcLease", "", NULL, vim_find_lease, lease_properties },
 	{ "EnvironmentBrowser", "", ID_BROWSER, NULL,
 	  PROPERTIES({ "datastoreBrowser", .ref = { "HostDatastoreBrowser", "ha-browser" } }) },
 	{ "GuestOperationsManager", "", "ha-guest-operations-manager", NULL,
@@ -201,15 +204,15 @@ static const struct vim_type types[] = {
 	{ "GuestProcessManager", "", "ha-guest-operations-process-manager", NULL, NULL },
 };
 
-bool type_is(const char *type, const char *base)
+bool vim_type_is(const char *type, const char *base)
 {
 	for (const struct vim_type *t = types; type && base && t < types + ARRAY_LEN(types); t++)
 		if (strcmp(t->name, type) == 0)
-			return strcmp(type, base) == 0 || has_word(t->bases, base);
+			return strcmp(type, base) == 0 || vim_has_word(t->bases, base);
 	return false;
 }
 
-bool object_find(struct vim_call *v, const json_t *ref, struct object *o)
+bool vim_object_find(struct vim_call *v, const json_t *ref, struct object *o)
 {
 	const char *id = text_of(ref);
 
@@ -222,27 +225,27 @@ bool object_find(struct vim_call *v, const json_t *ref, struct object *o)
 	return false;
 }
 
-int object_need(struct vim_call *v, const json_t *ref, const char *type, struct object *o)
+int vim_object_need(struct vim_call *v, const json_t *ref, const char *type, struct object *o)
 {
 	const char *kind = js_string(ref, "#kind");
 
 	if (!kind || !text_of(ref))
 		return vim_invalid(v, type ?: "obj");
-	if (!object_find(v, ref, o))
+	if (!vim_object_find(v, ref, o))
 		return vim_fail(v, DATA("ManagedObjectNotFound", REF("obj", kind, text_of(ref))),
 				"%s %s does not exist, or Lunette does not implement it", kind, text_of(ref));
-	return !type || type_is(kind, type) ? 0 : vim_unsupported(v, "this type of object");
+	return !type || vim_type_is(kind, type) ? 0 : vim_unsupported(v, "this type of object");
 }
 
 static const struct property *inherited(const struct object *o)
 {
-	return has_word(o->type->bases, ENTITY) ? entity_properties : NULL;
+	return vim_has_word(o->type->bases, ENTITY) ? entity_properties : NULL;
 }
 
 static const struct property *find_property(const struct property *p, const char *name)
 {
 	for (; p && p->names; p++)
-		if (has_word(p->names, name))
+		if (vim_has_word(p->names, name))
 			return p;
 	return NULL;
 }
@@ -257,7 +260,7 @@ static json_t *evaluate(struct vim_call *v, const struct object *o, const struct
 }
 
 /* The longest prefix of @path that is in a table wins, so a table can offer a cheap part of a costly property. */
-bool object_get(struct vim_call *v, const struct object *o, const char *path, json_t **value)
+bool vim_object_get(struct vim_call *v, const struct object *o, const char *path, json_t **value)
 {
 	char name[PATH_MAX], key[PATH_MAX];
 	const struct property *p;
@@ -273,11 +276,11 @@ bool object_get(struct vim_call *v, const struct object *o, const char *path, js
 		json_object_set_new(v->cache, key, evaluate(v, o, p));
 	*value = json_object_get(v->cache, key);
 	if (path[strlen(name)])
-		*value = arg(*value, path + strlen(name) + 1);
+		*value = vim_arg(*value, path + strlen(name) + 1);
 	return !strchr(path, '[');
 }
 
-json_t *object_property_names(const struct object *o)
+json_t *vim_object_property_names(const struct object *o)
 {
 	const struct property *const tables[] = { o->type->properties, inherited(o) };
 	json_t *names = json_object();

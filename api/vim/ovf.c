@@ -44,12 +44,12 @@ static int read_package(struct vim_call *v, const json_t *params, struct package
 	struct err err;
 	int r;
 
-	*p = (struct package){ .errors = keep(v, vim_array("LocalizedMethodFault")),
-			       .warnings = keep(v, vim_array("LocalizedMethodFault")) };
-	if (*(arg_text(params, "deploymentOption") ?: ""))
+	*p = (struct package){ .errors = vim_keep(v, vim_array("LocalizedMethodFault")),
+			       .warnings = vim_keep(v, vim_array("LocalizedMethodFault")) };
+	if (*(vim_arg_text(params, "deploymentOption") ?: ""))
 		return vim_unsupported(v, "choosing a deployment option; leave it empty for the default");
 	log_divert_warnings(add_warning, p->warnings);
-	r = snap_ovf_read(arg_text(v->args, "ovfDescriptor") ?: "", &p->config, &err);
+	r = snap_ovf_read(vim_arg_text(v->args, "ovfDescriptor") ?: "", &p->config, &err);
 	log_divert_warnings(NULL, NULL);
 	if (r) {
 		vim_add(p->errors, ovf_fault(err.msg));
@@ -70,11 +70,11 @@ static const char *nic_key(const struct dict *config, unsigned n, const char *ke
 	return drive_key(config, path_format(node, "ethernet%u", n), key);
 }
 
-int do_parse_ovf(struct vim_call *v)
+int vim_do_parse_ovf(struct vim_call *v)
 {
 	json_auto_t *networks = vim_array("OvfNetworkInfo"), *seen = json_object();
 	struct package p;
-	const int r = read_package(v, arg(v->args, "pdp"), &p);
+	const int r = read_package(v, vim_arg(v->args, "pdp"), &p);
 	const char *name;
 
 	if (r)
@@ -93,16 +93,16 @@ int do_parse_ovf(struct vim_call *v)
 	return 0;
 }
 
-int do_validate_host(struct vim_call *v)
+int vim_do_validate_host(struct vim_call *v)
 {
 	struct package p;
-	const int r = read_package(v, arg(v->args, "vhp"), &p);
+	const int r = read_package(v, vim_arg(v->args, "vhp"), &p);
 
 	v->result = DATA("OvfValidateHostResult", LONG("downloadSize", p.file_bytes),
 			 LONG("flatDeploymentSize", p.disk_bytes), VAL("error", json_incref(p.errors)),
 			 VAL("warning", json_incref(p.warnings)),
 			 VAL("supportedDiskProvisioning",
-			     vim_strings(keep(v, json_pack("[s, s, s]", "thin", "thick", "eagerZeroedThick")))));
+			     vim_strings(vim_keep(v, json_pack("[s, s, s]", "thin", "thick", "eagerZeroedThick")))));
 	dict_free(p.config);
 	return r;
 }
@@ -148,7 +148,7 @@ static json_t *controller_key(struct importer *x, const struct snap_vmx_drive *d
 
 		json_object_set_new(x->controllers, node, json_integer(key));
 		add_device(x,
-			   DATA(type_of_model(d->bus, drive_key(x->package.config, node, "virtualDev")),
+			   DATA(vim_type_of_model(d->bus, drive_key(x->package.config, node, "virtualDev")),
 				INT("key", key), INT("busNumber", d->ctrl),
 				STR("sharedBus", scsi ? "noSharing" : NULL)),
 			   false);
@@ -171,7 +171,7 @@ static void add_drive(struct importer *x, const struct snap_vmx_drive *d)
 			     INT("cimType", d->disk ? 17 : 15), BOOL("create", !d->disk)));
 	if (d->disk)
 		backing = DATA("VirtualDiskFlatVer2BackingInfo", STR("fileName", ""), STR("diskMode", "persistent"),
-			       BOOL("thinProvisioned", !has_word("thick flat eagerZeroedThick", x->provisioning)),
+			       BOOL("thinProvisioned", !vim_has_word("thick flat eagerZeroedThick", x->provisioning)),
 			       BOOL("eagerlyScrub", strcmp(x->provisioning, "eagerZeroedThick") == 0));
 	else if (file)
 		backing = DATA(
@@ -197,16 +197,16 @@ static int add_nic(struct importer *x, unsigned n)
 	struct object network;
 	json_t *mapping;
 
-	EACH(mapping, arg_list(x->v->args, "cisp.networkMapping")) {
-		if (!arg_is(mapping, "name", nic_key(config, n, "networkName")))
+	EACH(mapping, vim_arg_list(x->v->args, "cisp.networkMapping")) {
+		if (!vim_arg_is(mapping, "name", nic_key(config, n, "networkName")))
 			continue;
-		if (object_need(x->v, arg(mapping, "network"), "Network", &network))
+		if (vim_object_need(x->v, vim_arg(mapping, "network"), "Network", &network))
 			return -EINVAL;
 		name = js_string(network.data, "name");
 	}
 	add_device(
 		x,
-		DATA(type_of_model("ethernet", nic_key(config, n, "virtualDev")),
+		DATA(vim_type_of_model("ethernet", nic_key(config, n, "virtualDev")),
 		     INT("key", FIRST_OTHER_KEY - count(x->changes)),
 		     VAL("backing", DATA("VirtualEthernetCardNetworkBackingInfo", VAL("deviceName", vim_escape(name)))),
 		     VAL("connectable", connection(config, path_format(node, "ethernet%u", n))),
@@ -219,7 +219,7 @@ static json_t *config_spec(struct importer *x, const char *name)
 {
 	static const char *const extra[] = { "bios.bootOrder", "bios.hddOrder", "uefi.secureBoot.enabled" };
 	const struct dict *config = x->package.config;
-	const json_t *guest = keep(x->v, guest_id_from_vmx(dict_get(config, "guestOS")));
+	const json_t *guest = vim_keep(x->v, vim_guest_id_from_vmx(dict_get(config, "guestOS")));
 	json_t *options = vim_array("OptionValue");
 
 	for (size_t i = 0; i < ARRAY_LEN(extra); i++)
@@ -227,7 +227,8 @@ static json_t *config_spec(struct importer *x, const char *name)
 			vim_add(options,
 				DATA("OptionValue", STR("key", extra[i]), STR("value", dict_get(config, extra[i]))));
 	return DATA("VirtualMachineConfigSpec", STR("name", name),
-		    STR("guestId", keep(x->v, guest_id_to_vmx(text_of(guest) ?: "")) ? text_of(guest) : "otherGuest64"),
+		    STR("guestId",
+			vim_keep(x->v, vim_guest_id_to_vmx(text_of(guest) ?: "")) ? text_of(guest) : "otherGuest64"),
 		    STR("annotation", dict_get(config, "annotation")),
 		    VAL("files", DATA("VirtualMachineFileInfo", STR("vmPathName", x->vmx))),
 		    INT("numCPUs", atoi(dict_get(config, "numvcpus") ?: "1")),
@@ -241,26 +242,28 @@ static int check_import_params(struct vim_call *v, const json_t *params)
 {
 	json_t *property;
 
-	EACH(property, arg_list(params, "propertyMapping"))
-		if (*(arg_text(property, "value") ?: ""))
+	EACH(property, vim_arg_list(params, "propertyMapping"))
+		if (*(vim_arg_text(property, "value") ?: ""))
 			return vim_unsupported(v, "OVF properties; use guestinfo settings or cloud-init");
-	if (*(arg_text(params, "diskProvisioning") ?: "") &&
-	    !has_word("thin sparse thick flat eagerZeroedThick", arg_text(params, "diskProvisioning")))
+	if (*(vim_arg_text(params, "diskProvisioning") ?: "") &&
+	    !vim_has_word("thin sparse thick flat eagerZeroedThick", vim_arg_text(params, "diskProvisioning")))
 		return vim_unsupported(v, "this diskProvisioning; use thin, thick or eagerZeroedThick");
-	if (*(arg_text(params, "ipAllocationPolicy") ?: "") && !arg_is(params, "ipAllocationPolicy", "dhcpPolicy"))
+	if (*(vim_arg_text(params, "ipAllocationPolicy") ?: "") &&
+	    !vim_arg_is(params, "ipAllocationPolicy", "dhcpPolicy"))
 		return vim_unsupported(v, "other IP allocation policies than dhcpPolicy");
 	return vim_only(v, params,
 			"locale deploymentOption entityName hostSystem networkMapping ipAllocationPolicy ipProtocol "
 			"propertyMapping diskProvisioning");
 }
 
-int do_import_spec(struct vim_call *v)
+int vim_do_import_spec(struct vim_call *v)
 {
-	const json_t *params = arg(v->args, "cisp");
-	struct importer x = { v, .provisioning = arg_text(params, "diskProvisioning") ?: "",
-			      .changes = keep(v, vim_array("VirtualDeviceConfigSpec")),
-			      .files = keep(v, vim_array("OvfFileItem")), .controllers = keep(v, json_object()) };
-	const char *name = arg_text(params, "entityName") ?: "";
+	const json_t *params = vim_arg(v->args, "cisp");
+	struct importer x = { v, .provisioning = vim_arg_text(params, "diskProvisioning") ?: "",
+			      .changes = vim_keep(v, vim_array("VirtualDeviceConfigSpec")),
+			      .files = vim_keep(v, vim_array("OvfFileItem")),
+			      .controllers = vim_keep(v, json_object()) };
+	const char *name = vim_arg_text(params, "entityName") ?: "";
 	char root[PATH_MAX], plain[PATH_MAX];
 	struct snap_vmx_drive d;
 	struct object datastore;
@@ -268,15 +271,15 @@ int do_import_spec(struct vim_call *v)
 	int r = check_import_params(v, params);
 
 	if (!r)
-		r = object_need(v, arg(v->args, "datastore"), "Datastore", &datastore);
+		r = vim_object_need(v, vim_arg(v->args, "datastore"), "Datastore", &datastore);
 	if (!r)
 		r = read_package(v, params, &x.package);
 	config = x.package.config;
 	if (r)
 		return r;
-	name = *name ? name : text_of(keep(v, vim_escape(dict_get(config, "displayName"))));
-	free_vmx_path(v, path_format(root, "[%s]", js_string(datastore.data, "name")),
-		      *vim_unescape(name, plain) ? plain : "vm", true, x.vmx);
+	name = *name ? name : text_of(vim_keep(v, vim_escape(dict_get(config, "displayName"))));
+	vim_free_vmx_path(v, path_format(root, "[%s]", js_string(datastore.data, "name")),
+			  *vim_unescape(name, plain) ? plain : "vm", true, x.vmx);
 	for (size_t pos = 0; snap_vmx_next_drive(config, &pos, &d);)
 		add_drive(&x, &d);
 	for (unsigned n = 0; !r && nic_key(config, n, "present"); n++)
@@ -313,8 +316,8 @@ static int describe_files(struct vim_call *v, const json_t *vm, struct dict *con
 			r = set_key(v, config, js_string(item, "node"), ".ovf.bytes",
 				    path_format(bytes, "%llu", (unsigned long long)js_number(item, "bytes")));
 	}
-	EACH(item, arg_list(v->args, "cdp.ovfFiles")) {
-		const char *node = path_basename(arg_text(item, "deviceId") ?: "");
+	EACH(item, vim_arg_list(v->args, "cdp.ovfFiles")) {
+		const char *node = path_basename(vim_arg_text(item, "deviceId") ?: "");
 
 		if (!drive_key(config, node, "ovf.bytes")) {
 			if (r)
@@ -324,17 +327,17 @@ static int describe_files(struct vim_call *v, const json_t *vm, struct dict *con
 		if (!r)
 			r = vim_only(v, item, "deviceId path size capacity populatedSize");
 		if (!r)
-			r = set_key(v, config, node, ".ovf.file", arg_text(item, "path"));
+			r = set_key(v, config, node, ".ovf.file", vim_arg_text(item, "path"));
 		if (!r)
-			r = set_key(v, config, node, ".ovf.fileBytes", arg_text(item, "size"));
+			r = set_key(v, config, node, ".ovf.fileBytes", vim_arg_text(item, "size"));
 	}
 	return r;
 }
 
-int do_create_descriptor(struct vim_call *v)
+int vim_do_create_descriptor(struct vim_call *v)
 {
-	const json_t *params = arg(v->args, "cdp");
-	json_t *warnings = keep(v, vim_array("LocalizedMethodFault")), *settings, *value;
+	const json_t *params = vim_arg(v->args, "cdp");
+	json_t *warnings = vim_keep(v, vim_array("LocalizedMethodFault")), *settings, *value;
 	DICT_AUTO struct dict *config = dict_new();
 	MEM_AUTO char *text = NULL;
 	struct object vm;
@@ -342,20 +345,20 @@ int do_create_descriptor(struct vim_call *v)
 	int r = vim_only(v, params, "ovfFiles name description");
 
 	if (!r)
-		r = object_need(v, arg(v->args, "obj"), "VirtualMachine", &vm);
+		r = vim_object_need(v, vim_arg(v->args, "obj"), "VirtualMachine", &vm);
 	if (r)
 		return r;
 	if (!config)
 		return err_set(&v->client->err, ERR_NOMEM, "OVF");
-	settings = vm_settings(v, vm.data);
+	settings = vim_vm_settings(v, vm.data);
 	json_object_foreach(settings, key, value) {
 		if (!r)
 			r = set_key(v, config, "", key, text_of(value));
 	}
 	if (!r)
-		r = set_key(v, config, "display", "Name", arg_text(params, "name"));
+		r = set_key(v, config, "display", "Name", vim_arg_text(params, "name"));
 	if (!r)
-		r = set_key(v, config, "annotation", "", arg_text(params, "description"));
+		r = set_key(v, config, "annotation", "", vim_arg_text(params, "description"));
 	if (!r)
 		r = describe_files(v, vm.data, config);
 	log_divert_warnings(add_warning, warnings);

@@ -130,7 +130,7 @@ static json_t *counter_info(size_t key, const struct counter *c)
 		    VAL("unitInfo", vim_description(c->unit, units[i][1])),
 		    ENUM("rollupType", "PerfSummaryType", c->rollup),
 		    ENUM("statsType", "PerfStatsType",
-			 c->series[0] && !has_word("used_bytes time", c->series[0]) ? "rate" : "absolute"),
+			 c->series[0] && !vim_has_word("used_bytes time", c->series[0]) ? "rate" : "absolute"),
 		    INT("level perDeviceLevel", 1));
 }
 
@@ -164,31 +164,31 @@ const struct property performance_properties[] = { { "perfCounter", .get = get_c
 						   { .names = "description" },
 						   { 0 } };
 
-int do_query_counters(struct vim_call *v)
+int vim_do_query_counters(struct vim_call *v)
 {
-	json_t *all = keep(v, get_counters(v, NULL)), *c;
+	json_t *all = vim_keep(v, get_counters(v, NULL)), *c;
 	char key[PATH_MAX];
 
 	v->result = vim_array("PerfCounterInfo");
 	EACH(c, items(all))
-		if (arg(v->args, "level") ||
-		    arg_has(v->args, "counterId", path_format(key, "%u", (unsigned)js_number(c, "key"))))
+		if (vim_arg(v->args, "level") ||
+		    vim_arg_has(v->args, "counterId", path_format(key, "%u", (unsigned)js_number(c, "key"))))
 			vim_add(v->result, json_incref(c));
 	return 0;
 }
 
 static char letter_of(const struct object *o)
 {
-	return type_is(o->type->name, "VirtualMachine") ? 'v'
-	       : type_is(o->type->name, "HostSystem")	? 'h'
-	       : type_is(o->type->name, "Datastore")	? 'd'
-							: '-';
+	return vim_type_is(o->type->name, "VirtualMachine") ? 'v'
+	       : vim_type_is(o->type->name, "HostSystem")   ? 'h'
+	       : vim_type_is(o->type->name, "Datastore")    ? 'd'
+							    : '-';
 }
 
-int do_provider_summary(struct vim_call *v)
+int vim_do_provider_summary(struct vim_call *v)
 {
 	struct object o;
-	const int r = object_need(v, arg(v->args, "entity"), "ManagedEntity", &o);
+	const int r = vim_object_need(v, vim_arg(v->args, "entity"), "ManagedEntity", &o);
 
 	if (!r)
 		v->result = DATA("PerfProviderSummary", REF("entity", o.type->name, o.id),
@@ -202,14 +202,14 @@ static json_t *metric_id(size_t i)
 	return DATA("PerfMetricId", INT("counterId", i + 1), STR("instance", ""));
 }
 
-int do_available_metrics(struct vim_call *v)
+int vim_do_available_metrics(struct vim_call *v)
 {
 	struct object o;
-	const int r = object_need(v, arg(v->args, "entity"), "ManagedEntity", &o);
+	const int r = vim_object_need(v, vim_arg(v->args, "entity"), "ManagedEntity", &o);
 
 	v->result = vim_array("PerfMetricId");
-	if (r || (letter_of(&o) == 'v' && strcmp(power_state(o.data), "poweredOn") != 0 &&
-		  arg_number(v->args, "intervalId", REAL_TIME_S) <= REAL_TIME_S))
+	if (r || (letter_of(&o) == 'v' && strcmp(vim_power_state(o.data), "poweredOn") != 0 &&
+		  vim_arg_number(v->args, "intervalId", REAL_TIME_S) <= REAL_TIME_S))
 		return r;
 	for (size_t i = 0; i < ARRAY_LEN(counters); i++)
 		if (strchr(counters[i].entities, letter_of(&o)))
@@ -219,8 +219,8 @@ int do_available_metrics(struct vim_call *v)
 
 static int64_t uptime_at(struct vim_call *v, const struct object *o, uint64_t time)
 {
-	const uint64_t started =
-		letter_of(o) == 'h' ? js_number(host_system(v, o->data), "boot_time") : js_number(o->data, "started");
+	const uint64_t started = letter_of(o) == 'h' ? js_number(vim_host_system(v, o->data), "boot_time")
+						     : js_number(o->data, "started");
 
 	return started && started <= time ? (int64_t)(time - started) : -1;
 }
@@ -231,7 +231,7 @@ static int64_t value_of(struct vim_call *v, const struct object *o, const struct
 	const double x = json_number_value(json_object_get(sample, c->series[0])) +
 			 json_number_value(json_object_get(sample, c->series[1]));
 	const bool ask_host = c->scale == MHZ_OF && !js_number(o->data, "cpu_mhz");
-	const uint64_t mhz = js_number(ask_host ? query(v, "host.status", NULL) : o->data, "cpu_mhz");
+	const uint64_t mhz = js_number(ask_host ? vim_query(v, "host.status", NULL) : o->data, "cpu_mhz");
 	const double factors[] = { [AS_IS] = 1,
 				   [HUNDREDTHS] = 100,
 				   [KIB_OF] = 1.0 / 1024,
@@ -249,15 +249,15 @@ static json_t *read_samples(struct vim_call *v, const json_t *spec, const struct
 			    const struct interval *interval)
 {
 	const char letter = letter_of(o), *name = js_string(o->data, "name");
-	const int64_t limit = interval == intervals ? arg_number(spec, "maxSample", 0) : 0;
+	const int64_t limit = interval == intervals ? vim_arg_number(spec, "maxSample", 0) : 0;
 	json_t *args = DATA(NULL, STR("range", interval->range), STR("datastore", letter == 'd' ? name : NULL),
 			    STR("host", letter == 'h' && !js_flag(o->data, "local") ? name : NULL));
-	json_t *list = keep(v, json_array()),
-	       *history = query(v, "history", letter == 'v' ? vm_args(o->data, args) : args), *sample;
+	json_t *list = vim_keep(v, json_array()),
+	       *history = vim_query(v, "history", letter == 'v' ? vim_vm_args(o->data, args) : args), *sample;
 
 	EACH(sample, json_object_get(history, "samples"))
-		if ((int64_t)js_number(sample, "time") > arg_time(spec, "startTime", 0) &&
-		    (int64_t)js_number(sample, "time") <= arg_time(spec, "endTime", INT64_MAX))
+		if ((int64_t)js_number(sample, "time") > vim_arg_time(spec, "startTime", 0) &&
+		    (int64_t)js_number(sample, "time") <= vim_arg_time(spec, "endTime", INT64_MAX))
 			json_array_append(list, sample);
 	while (limit > 0 && (int64_t)json_array_size(list) > limit)
 		json_array_remove(list, 0);
@@ -268,10 +268,11 @@ static bool is_wanted(const json_t *spec, size_t i)
 {
 	json_t *id;
 
-	EACH(id, arg_list(spec, "metricId"))
-		if (arg_number(id, "counterId", 0) == (int64_t)i + 1 && strchr("*", *(arg_text(id, "instance") ?: "")))
+	EACH(id, vim_arg_list(spec, "metricId"))
+		if (vim_arg_number(id, "counterId", 0) == (int64_t)i + 1 &&
+		    strchr("*", *(vim_arg_text(id, "instance") ?: "")))
 			return true;
-	return !arg(spec, "metricId");
+	return !vim_arg(spec, "metricId");
 }
 
 /* Joins the texts of @list, which it steals. */
@@ -282,9 +283,9 @@ static json_t *as_csv(json_t *list)
 	EACH(item, items(list)) {
 		json_auto_t *before = text;
 
-		text = arg(item, "timestamp")
+		text = vim_arg(item, "timestamp")
 			       ? json_sprintf("%s%s%u,%s", text_of(before), item_index ? "," : "",
-					      (unsigned)js_number(item, "interval"), arg_text(item, "timestamp"))
+					      (unsigned)js_number(item, "interval"), vim_arg_text(item, "timestamp"))
 			       : json_sprintf("%s%s%s", text_of(before), item_index ? "," : "", text_of(item));
 	}
 	json_decref(list);
@@ -294,7 +295,7 @@ static json_t *as_csv(json_t *list)
 static json_t *entity_metric(struct vim_call *v, const json_t *spec, const struct object *o, const json_t *samples,
 			     unsigned step_s)
 {
-	const bool csv = arg_is(spec, "format", "csv");
+	const bool csv = vim_arg_is(spec, "format", "csv");
 	json_t *info = vim_array("PerfSampleInfo"), *series = vim_array("PerfMetricSeries"), *sample;
 
 	EACH(sample, samples)
@@ -317,19 +318,19 @@ static json_t *entity_metric(struct vim_call *v, const json_t *spec, const struc
 		    VAL(csv ? "sampleInfoCSV" : "sampleInfo", csv ? as_csv(info) : info), VAL(PLAIN "value", series));
 }
 
-int do_query_performance(struct vim_call *v)
+int vim_do_query_performance(struct vim_call *v)
 {
 	struct object o;
 	json_t *spec, *samples;
 
 	v->result = vim_array("PerfEntityMetricBase");
-	EACH(spec, arg_list(v->args, "querySpec")) {
+	EACH(spec, vim_arg_list(v->args, "querySpec")) {
 		const struct interval *interval = intervals;
-		const int r = object_need(v, arg(spec, "entity"), "ManagedEntity", &o);
+		const int r = vim_object_need(v, vim_arg(spec, "entity"), "ManagedEntity", &o);
 
 		if (r)
 			return r;
-		while (interval->step_s != (arg_number(spec, "intervalId", 0) ?: REAL_TIME_S))
+		while (interval->step_s != (vim_arg_number(spec, "intervalId", 0) ?: REAL_TIME_S))
 			if (++interval == intervals + ARRAY_LEN(intervals))
 				return vim_invalid(v, "querySpec.intervalId");
 		if (letter_of(&o) != '-' && json_array_size(samples = read_samples(v, spec, &o, interval)))

@@ -7,9 +7,9 @@
 
 #define MAX_DELAY_MS 65535
 
-void plan_set(struct plan *p, const char *prefix, const char *key, const char *value)
+void vim_plan_set(struct plan *p, const char *prefix, const char *key, const char *value)
 {
-	const char *old = vm_setting(p->v, p->vm, prefix, key);
+	const char *old = vim_vm_setting(p->v, p->vm, prefix, key);
 	char name[PATH_MAX];
 
 	if (value &&
@@ -17,27 +17,27 @@ void plan_set(struct plan *p, const char *prefix, const char *key, const char *v
 		settings_set(p->settings, prefix, key, value);
 }
 
-int plan_table(struct plan *p, const char *node, const struct setting *table, const json_t *value)
+int vim_plan_table(struct plan *p, const char *node, const struct setting *table, const json_t *value)
 {
 	char name[PATH_MAX];
 
 	for (const struct setting *s = table; s->path; s++) {
-		const char *text = arg_text(value, s->path), *now = s->otherwise;
+		const char *text = vim_arg_text(value, s->path), *now = s->otherwise;
 
 		if (!text || (!*text && (s->type != 's' || *s->otherwise)))
 			continue;
 		if (s->key && !json_object_get(p->settings, path_format(name, "%s%s", node, s->key)))
-			now = vm_setting(p->v, p->vm, node, s->key) ?: now;
-		if (s->type == 'b' ? arg_flag(value, s->path) == (dict_bool(now) == 1) : strcmp(text, now) == 0)
+			now = vim_vm_setting(p->v, p->vm, node, s->key) ?: now;
+		if (s->type == 'b' ? vim_arg_flag(value, s->path) == (dict_bool(now) == 1) : strcmp(text, now) == 0)
 			continue;
 		if (!s->key)
 			return vim_unsupported(p->v, path_format(name, "%s = %.100s", s->path, text));
-		if (s->type == 'l' && (uint64_t)arg_number(value, s->path, 0) > MAX_DELAY_MS)
+		if (s->type == 'l' && (uint64_t)vim_arg_number(value, s->path, 0) > MAX_DELAY_MS)
 			return vim_unsupported(p->v, "a delay of more than 65535 ms");
 		settings_set(p->settings, node, s->key,
-			     s->type != 'b'		? text
-			     : arg_flag(value, s->path) ? "TRUE"
-							: "FALSE");
+			     s->type != 'b'		    ? text
+			     : vim_arg_flag(value, s->path) ? "TRUE"
+							    : "FALSE");
 	}
 	return 0;
 }
@@ -55,15 +55,15 @@ static int check_members(struct vim_call *v, const json_t *spec, const char *par
 
 		n += (size_t)snprintf(names + n, sizeof(names) - n, " %.*s", (int)strcspn(rest, "."), rest);
 	}
-	return vim_only(v, *part ? arg(spec, part) : spec, names);
+	return vim_only(v, *part ? vim_arg(spec, part) : spec, names);
 }
 
 static int check_spec(struct vim_call *v, const json_t *spec)
 {
-	const char *version = arg_text(spec, "changeVersion");
+	const char *version = vim_arg_text(spec, "changeVersion");
 	int r;
 
-	if (version && *version && strcmp(version, text_of(keep(v, change_version(v, v->self.data)))) != 0)
+	if (version && *version && strcmp(version, text_of(vim_keep(v, vim_change_version(v, v->self.data)))) != 0)
 		return vim_fail(v, EMPTY("ConcurrentAccess"),
 				"the VM has changed since changeVersion was read; read it again");
 	r = check_members(v, spec, "",
@@ -83,15 +83,15 @@ static int check_spec(struct vim_call *v, const json_t *spec)
 static void plan_allocation(struct plan *p, const char *prefix, const json_t *a)
 {
 	const char *const values[][3] = {
-		{ "min", arg_text(a, "reservation"), "0" },
-		{ "max", arg_is(a, "limit", "-1") ? "unlimited" : arg_text(a, "limit"), "unlimited" },
-		{ "shares", arg_text(a, arg_is(a, "shares.level", "custom") ? "shares.shares" : "shares.level"),
+		{ "min", vim_arg_text(a, "reservation"), "0" },
+		{ "max", vim_arg_is(a, "limit", "-1") ? "unlimited" : vim_arg_text(a, "limit"), "unlimited" },
+		{ "shares", vim_arg_text(a, vim_arg_is(a, "shares.level", "custom") ? "shares.shares" : "shares.level"),
 		  "normal" },
 	};
 
 	for (size_t i = 0; i < ARRAY_LEN(values); i++)
 		if (values[i][1] && *values[i][1] &&
-		    strcmp(values[i][1], vm_setting(p->v, p->vm, prefix, values[i][0]) ?: values[i][2]) != 0)
+		    strcmp(values[i][1], vim_vm_setting(p->v, p->vm, prefix, values[i][0]) ?: values[i][2]) != 0)
 			settings_set(p->settings, prefix, values[i][0], values[i][1]);
 }
 
@@ -108,7 +108,8 @@ static int plan_boot_order(struct plan *p, const json_t *order)
 
 	EACH(entry, order) {
 		const char *type = js_string(entry, "#type") ?: "BootableDevice";
-		const char *node = js_string(find_device(p->devices, arg_number(entry, "deviceKey", 0)), "#node");
+		const char *node =
+			js_string(vim_find_device(p->devices, vim_arg_number(entry, "deviceKey", 0)), "#node");
 
 		if (str_ends_nocase(type, "CdromDevice") || str_ends_nocase(type, "FloppyDevice")) {
 			append(kinds, str_ends_nocase(type, "CdromDevice") ? "cdrom" : "floppy");
@@ -133,11 +134,11 @@ static int plan_boot_order(struct plan *p, const json_t *order)
 
 static int plan_uuid(struct plan *p, const char *key, const char *given, vim_getter *get)
 {
-	const json_t *uuid = keep(p->v, vim_uuid(given));
+	const json_t *uuid = vim_keep(p->v, vim_uuid(given));
 	uint8_t bytes[16];
 	char text[48];
 
-	if (!given || !*given || json_equal(uuid, keep(p->v, get(p->v, &p->v->self))))
+	if (!given || !*given || json_equal(uuid, vim_keep(p->v, get(p->v, &p->v->self))))
 		return 0;
 	if (!uuid)
 		return vim_invalid(p->v, "uuid");
@@ -147,33 +148,33 @@ static int plan_uuid(struct plan *p, const char *key, const char *given, vim_get
 		bytes[i] = (uint8_t)strtoul((char[]){ given[0], given[1], '\0' }, NULL, 16);
 	}
 	hv_format_bios_uuid(bytes, text);
-	plan_set(p, "", key, text);
+	vim_plan_set(p, "", key, text);
 	return 0;
 }
 
 static int plan_identity(struct plan *p, const json_t *spec)
 {
-	const char *guest = arg_text(spec, "guestId"), *version = arg_text(spec, "version");
+	const char *guest = vim_arg_text(spec, "guestId"), *version = vim_arg_text(spec, "version");
 	char text[PATH_MAX];
 	uint64_t number;
 	int r;
 
-	if (guest &&
-	    json_equal(keep(p->v, json_string(guest)), keep(p->v, guest_id_from_vmx(js_string(p->vm, "guest_os")))))
+	if (guest && json_equal(vim_keep(p->v, json_string(guest)),
+				vim_keep(p->v, vim_guest_id_from_vmx(js_string(p->vm, "guest_os")))))
 		guest = NULL;
-	if (guest && !(guest = text_of(keep(p->v, guest_id_to_vmx(guest)))))
+	if (guest && !(guest = text_of(vim_keep(p->v, vim_guest_id_to_vmx(guest)))))
 		return vim_invalid(p->v, "guestId");
 	if (version && (strncmp(version, "vmx-", 4) != 0 ||
 			!hv_parse_u64(version += 4 + (version[4] == '0'), 3, NEWEST_HARDWARE, &number)))
 		return vim_invalid(p->v, "version");
-	plan_set(p, "", "guestOS", guest);
-	plan_set(p, "", "virtualHW.version", version);
-	if (*vim_unescape(arg_text(spec, "name") ?: "", text))
-		plan_set(p, "", "displayName", text);
-	r = plan_uuid(p, "uuid.bios", arg_text(spec, "uuid"), get_vm_uuid);
+	vim_plan_set(p, "", "guestOS", guest);
+	vim_plan_set(p, "", "virtualHW.version", version);
+	if (*vim_unescape(vim_arg_text(spec, "name") ?: "", text))
+		vim_plan_set(p, "", "displayName", text);
+	r = plan_uuid(p, "uuid.bios", vim_arg_text(spec, "uuid"), vim_get_vm_uuid);
 	if (r)
 		return r;
-	return plan_uuid(p, "vc.uuid", arg_text(spec, "instanceUuid"), get_instance_uuid);
+	return plan_uuid(p, "vc.uuid", vim_arg_text(spec, "instanceUuid"), vim_get_instance_uuid);
 }
 
 static int plan_options(struct plan *p, const json_t *spec)
@@ -181,23 +182,25 @@ static int plan_options(struct plan *p, const json_t *spec)
 	json_t *option;
 	int r;
 
-	plan_allocation(p, "sched.cpu.", arg(spec, "cpuAllocation"));
-	plan_allocation(p, "sched.mem.", arg(spec, "memoryAllocation"));
-	if (arg(spec, "changeTrackingEnabled") && arg_flag(spec, "changeTrackingEnabled") != vm_is_tracked(p->v, p->vm))
-		settings_set(p->settings, "", "ctkEnabled", arg_flag(spec, "changeTrackingEnabled") ? "TRUE" : "FALSE");
-	EACH(option, arg_list(spec, "extraConfig")) {
-		const char *key = arg_text(option, "key") ?: "", *value = arg_text(option, "value") ?: "";
+	plan_allocation(p, "sched.cpu.", vim_arg(spec, "cpuAllocation"));
+	plan_allocation(p, "sched.mem.", vim_arg(spec, "memoryAllocation"));
+	if (vim_arg(spec, "changeTrackingEnabled") &&
+	    vim_arg_flag(spec, "changeTrackingEnabled") != vim_vm_is_tracked(p->v, p->vm))
+		settings_set(p->settings, "", "ctkEnabled",
+			     vim_arg_flag(spec, "changeTrackingEnabled") ? "TRUE" : "FALSE");
+	EACH(option, vim_arg_list(spec, "extraConfig")) {
+		const char *key = vim_arg_text(option, "key") ?: "", *value = vim_arg_text(option, "value") ?: "";
 
 		if (!*value || !fnmatch("?(*.)ctkEnabled", key, FNM_EXTMATCH | FNM_CASEFOLD))
 			settings_set(p->settings, "", key, *value ? value : NULL);
 		else
-			plan_set(p, "", key, value);
+			vim_plan_set(p, "", key, value);
 	}
 	r = plan_identity(p, spec);
 	if (!r)
-		r = plan_table(p, "", vm_setting_table, spec);
+		r = vim_plan_table(p, "", vm_setting_table, spec);
 	if (!r)
-		r = plan_boot_order(p, arg_list(spec, "bootOptions.bootOrder"));
+		r = plan_boot_order(p, vim_arg_list(spec, "bootOptions.bootOrder"));
 	return r;
 }
 
@@ -219,7 +222,7 @@ static int apply_tracking(struct plan *p, bool was_tracked)
 {
 	const int all = planned_flag(p, "", "ctkEnabled");
 	json_auto_t *vm = NULL;
-	int r = vm_operation(p->v, "status", NULL, &vm);
+	int r = vim_vm_operation(p->v, "status", NULL, &vm);
 	json_t *d;
 
 	EACH(d, json_object_get(vm, "drives")) {
@@ -230,7 +233,7 @@ static int apply_tracking(struct plan *p, bool was_tracked)
 			       : was_tracked && planned_flag(p, node, ".present") == 1 ? 1
 										       : -1;
 
-		if (!r && on >= 0 && js_is(d, "kind", "disk") && js_flag(disk_info(p->v, path), "tracked") != on)
+		if (!r && on >= 0 && js_is(d, "kind", "disk") && js_flag(vim_disk_info(p->v, path), "tracked") != on)
 			r = vim_call(p->v, "disk.track", DATA(NULL, STR("path", path), BOOL("on", on)));
 	}
 	return r;
@@ -244,15 +247,15 @@ static int save(struct plan *p, json_t *settings)
 
 	json_object_foreach(settings, key, value)
 		if (str_ends_nocase(key, ".present") || str_ends_nocase(key, ".fileName"))
-			settings_set(expected, "", key, vm_setting(p->v, p->vm, "", key));
-	return vm_operation(p->v, "set", DATA(NULL, VAL("settings", json_incref(settings)), VAL("expect", expected)),
-			    NULL);
+			settings_set(expected, "", key, vim_vm_setting(p->v, p->vm, "", key));
+	return vim_vm_operation(p->v, "set",
+				DATA(NULL, VAL("settings", json_incref(settings)), VAL("expect", expected)), NULL);
 }
 
 /* A running VM gains or loses one device at a time.  The name comes last, because the VM is found by it. */
 static int save_in_parts(struct plan *p)
 {
-	const bool running = strcmp(power_state(p->vm), "poweredOn") == 0;
+	const bool running = strcmp(vim_power_state(p->vm), "poweredOn") == 0;
 	json_auto_t *parts = json_pack("{s:{}}", "");
 	char node[PATH_MAX], present[PATH_MAX];
 	const char *key;
@@ -284,7 +287,8 @@ static int create_disks(struct plan *p, json_t *created)
 	int r = 0;
 
 	json_object_foreach(p->new_disks, path, args) {
-		if (!r && datastore_of(p->v, path) != datastore_of(p->v, js_string(p->vm, "vmx")) && strchr(path, '/'))
+		if (!r && vim_datastore_of(p->v, path) != vim_datastore_of(p->v, js_string(p->vm, "vmx")) &&
+		    strchr(path, '/'))
 			(void)vim_call(p->v, "file.mkdir",
 				       DATA(NULL, VAL("path", json_stringn(path, (size_t)(strrchr(path, '/') - path))),
 					    BOOL("parents", true)));
@@ -296,7 +300,7 @@ static int create_disks(struct plan *p, json_t *created)
 
 static int execute(struct plan *p)
 {
-	const bool was_tracked = json_object_size(p->settings) && vm_is_tracked(p->v, p->vm);
+	const bool was_tracked = json_object_size(p->settings) && vim_vm_is_tracked(p->v, p->vm);
 	json_auto_t *created = json_array();
 	int r = -p->v->failed.errnum ?: create_disks(p, created) ?: save_in_parts(p);
 	const struct err cause = p->v->client->err;
@@ -315,29 +319,29 @@ static int execute(struct plan *p)
 		r = apply_tracking(p, was_tracked);
 	json_object_foreach(p->settings, key, item)
 		if (!r && strcasecmp(key, "displayName") == 0)
-			r = save(p, keep(p->v, json_pack("{s:O}", key, item)));
+			r = save(p, vim_keep(p->v, json_pack("{s:O}", key, item)));
 	return r;
 }
 
-int reconfigure(struct vim_call *v, const json_t *spec, bool is_new, json_t *files)
+int vim_reconfigure(struct vim_call *v, const json_t *spec, bool is_new, json_t *files)
 {
-	json_auto_t *devices = vm_devices(v, v->self.data), *settings = json_object(), *disks = json_object(),
+	json_auto_t *devices = vim_vm_devices(v, v->self.data), *settings = json_object(), *disks = json_object(),
 		    *steps = json_array();
 	struct plan p = { v, v->self.data, devices, settings, disks, steps, files };
-	const char *name = arg_text(spec, "name");
+	const char *name = vim_arg_text(spec, "name");
 	json_t *change;
 	int r = check_spec(v, spec);
 
 	/* The operation "create" adds a controller that the spec did not ask for. */
 	EACH(change, items(devices))
 		if (is_new && js_is(change, "#node", "scsi0"))
-			plan_forget_device(&p, change);
-	EACH(change, arg_list(spec, "deviceChange")) {
+			vim_plan_forget_device(&p, change);
+	EACH(change, vim_arg_list(spec, "deviceChange")) {
 		if (!r)
-			r = plan_device(&p, change, change_index);
+			r = vim_plan_device(&p, change, change_index);
 	}
 	if (!r && name)
-		r = check_name_is_free(v, name, v->self.data);
+		r = vim_check_name_is_free(v, name, v->self.data);
 	if (!r)
 		r = plan_options(&p, spec);
 	if (!r)

@@ -16,14 +16,14 @@ static json_t *children(struct vim_call *v, const json_t *ref, bool with_vms)
 		{ "ResourcePool", "vm" },
 		{ "HostSystem", "vm" },
 	};
-	json_t *list = keep(v, json_array()), *value;
+	json_t *list = vim_keep(v, json_array()), *value;
 	struct object o;
 
 	for (size_t i = 0; i < ARRAY_LEN(links); i++) {
-		if (!type_is(js_string(ref, "#kind"), links[i][0]) ||
+		if (!vim_type_is(js_string(ref, "#kind"), links[i][0]) ||
 		    (!with_vms && (strcmp(links[i][1], "vm") == 0 || js_is(ref, "#text", ID_VM_FOLDER))))
 			continue;
-		if (object_find(v, ref, &o) && object_get(v, &o, links[i][1], &value) &&
+		if (vim_object_find(v, ref, &o) && vim_object_get(v, &o, links[i][1], &value) &&
 		    json_array_extend(list, items(value)))
 			json_array_append(list, value);
 	}
@@ -34,10 +34,10 @@ static bool view_wants(const json_t *view, const char *kind)
 {
 	json_t *type;
 
-	EACH(type, arg_list(view, "type"))
-		if (type_is(kind, text_of(type)))
+	EACH(type, vim_arg_list(view, "type"))
+		if (vim_type_is(kind, text_of(type)))
 			return true;
-	return !arg(view, "type");
+	return !vim_arg(view, "type");
 }
 
 /* The IDs of entities differ across types. */
@@ -48,88 +48,90 @@ static void fill_view(struct vim_call *v, const json_t *view, const json_t *cont
 	EACH(child, list) {
 		if (view_wants(view, js_string(child, "#kind")))
 			json_object_set(found, text_of(child), child);
-		if (arg_flag(view, "recursive"))
+		if (vim_arg_flag(view, "recursive"))
 			fill_view(v, view, child, found);
 	}
 }
 
-GETTER(get_view)
+GETTER(vim_get_view)
 {
 	json_auto_t *found = json_copy(json_object_get(o->data, "#members")) ?: json_object();
 	json_t *list = vim_array(MOREF), *ref;
 	const char *id;
 
-	fill_view(v, o->data, arg(o->data, "container"), found);
+	fill_view(v, o->data, vim_arg(o->data, "container"), found);
 	json_object_foreach(found, id, ref)
 		vim_add(list, json_incref(ref));
 	return list;
 }
 
-int do_container_view(struct vim_call *v)
+int vim_do_container_view(struct vim_call *v)
 {
 	struct object o;
-	int r = object_need(v, arg(v->args, "container"), "ManagedEntity", &o);
+	int r = vim_object_need(v, vim_arg(v->args, "container"), "ManagedEntity", &o);
 
 	if (r)
 		return r;
-	return store_create(v, "ContainerView", json_copy(v->args), &v->result);
+	return vim_store_create(v, "ContainerView", json_copy(v->args), &v->result);
 }
 
 /* Creates, modifies or resets a ListView.  The last two return the objects that do not exist. */
-int do_list_view(struct vim_call *v)
+int vim_do_list_view(struct vim_call *v)
 {
 	json_t *members = v->method->operation ? json_copy(json_object_get(v->self.data, "#members")) : json_object();
-	json_t *missing = keep(v, vim_array(MOREF)), *ref, *view;
+	json_t *missing = vim_keep(v, vim_array(MOREF)), *ref, *view;
 	struct object o;
 
-	EACH(ref, arg_list(v->args, "obj") ?: arg_list(v->args, "add")) {
-		if (object_find(v, ref, &o))
+	EACH(ref, vim_arg_list(v->args, "obj") ?: vim_arg_list(v->args, "add")) {
+		if (vim_object_find(v, ref, &o))
 			json_object_set_new(members, o.id, vim_ref(o.type->name, o.id));
 		else
 			vim_add(missing, vim_ref(js_string(ref, "#kind"), text_of(ref)));
 	}
-	EACH(ref, arg_list(v->args, "remove"))
+	EACH(ref, vim_arg_list(v->args, "remove"))
 		json_object_del(members, text_of(ref));
 	view = DATA(NULL, STR("#kind", "ListView"), VAL("#members", members));
 	if (!v->self.data)
-		return store_create(v, "ListView", view, &v->result);
-	store_replace(v, v->self.id, view);
-	updates_notify();
+		return vim_store_create(v, "ListView", view, &v->result);
+	vim_store_replace(v, v->self.id, view);
+	vim_updates_notify();
 	v->result = json_incref(missing);
 	return 0;
 }
 
 static bool matches(struct vim_call *v, const struct object *o)
 {
-	const char *ip = arg_text(v->args, "ip");
+	const char *ip = vim_arg_text(v->args, "ip");
 	json_t *value;
 
-	if (arg(v->args, "uuid")) {
-		if (!object_get(v, o, "hardware.systemInfo.uuid", &value))
-			object_get(v, o, arg_flag(v->args, "instanceUuid") ? "config.instanceUuid" : "config.uuid",
-				   &value);
-		return json_equal(value, keep(v, vim_uuid(arg_text(v->args, "uuid"))));
+	if (vim_arg(v->args, "uuid")) {
+		if (!vim_object_get(v, o, "hardware.systemInfo.uuid", &value))
+			vim_object_get(v, o,
+				       vim_arg_flag(v->args, "instanceUuid") ? "config.instanceUuid" : "config.uuid",
+				       &value);
+		return json_equal(value, vim_keep(v, vim_uuid(vim_arg_text(v->args, "uuid"))));
 	}
 	EACH(value, json_object_get(o->data, "ip_addresses"))
-		if (arg_is(v->args, "ip", text_of(value)))
+		if (vim_arg_is(v->args, "ip", text_of(value)))
 			return true;
 	if (ip)
 		return js_is(o->data, "address", ip);
-	return js_is(o->data, "vmx", arg_text(v->args, "path") ?: "") ||
-	       (type_is(o->type->name, "HostSystem") ? js_is(o->data, "name", arg_text(v->args, "dnsName") ?: "")
-						     : js_is(json_object_get(o->data, "guest_info"), "host_name",
-							     arg_text(v->args, "dnsName") ?: ""));
+	return js_is(o->data, "vmx", vim_arg_text(v->args, "path") ?: "") ||
+	       (vim_type_is(o->type->name, "HostSystem")
+			? js_is(o->data, "name", vim_arg_text(v->args, "dnsName") ?: "")
+			: js_is(json_object_get(o->data, "guest_info"), "host_name",
+				vim_arg_text(v->args, "dnsName") ?: ""));
 }
 
-int do_find(struct vim_call *v)
+int vim_do_find(struct vim_call *v)
 {
-	const bool vms = arg_flag(v->args, "vmSearch") || arg(v->args, "path");
-	json_auto_t *all = vms ? get_vms(v, NULL) : get_hosts(v, NULL), *found = vim_array(MOREF);
+	const bool vms = vim_arg_flag(v->args, "vmSearch") || vim_arg(v->args, "path");
+	json_auto_t *all = vms ? vim_get_vms(v, NULL) : vim_get_hosts(v, NULL), *found = vim_array(MOREF);
 	struct object o;
 	json_t *ref;
 
 	EACH(ref, items(all))
-		if (object_find(v, ref, &o) && matches(v, &o))
+		if (vim_object_find(v, ref, &o) && matches(v, &o))
 			vim_add(found, json_incref(ref));
 	v->result = json_incref(v->method->operation ? found : json_array_get(items(found), 0));
 	return 0;
@@ -141,26 +143,26 @@ static json_t *find_child(struct vim_call *v, const json_t *parent, const char *
 	struct object o;
 
 	EACH(child, list)
-		if (object_find(v, child, &o) && object_get(v, &o, "name", &value) && value &&
+		if (vim_object_find(v, child, &o) && vim_object_get(v, &o, "name", &value) && value &&
 		    strcmp(text_of(value), name) == 0)
 			return child;
 	return NULL;
 }
 
-int do_find_child(struct vim_call *v)
+int vim_do_find_child(struct vim_call *v)
 {
 	struct object o;
 
-	v->result = json_incref(find_child(v, arg(v->args, "entity"), arg_text(v->args, "name") ?: ""));
-	return object_need(v, arg(v->args, "entity"), "ManagedEntity", &o);
+	v->result = json_incref(find_child(v, vim_arg(v->args, "entity"), vim_arg_text(v->args, "name") ?: ""));
+	return vim_object_need(v, vim_arg(v->args, "entity"), "ManagedEntity", &o);
 }
 
-int do_find_path(struct vim_call *v)
+int vim_do_find_path(struct vim_call *v)
 {
-	json_t *at = keep(v, vim_ref("Folder", ID_ROOT));
+	json_t *at = vim_keep(v, vim_ref("Folder", ID_ROOT));
 	char path[PATH_MAX], *state;
 
-	path_format(path, "%.4000s", arg_text(v->args, "inventoryPath") ?: "");
+	path_format(path, "%.4000s", vim_arg_text(v->args, "inventoryPath") ?: "");
 	for (char *name = strtok_r(path, "/", &state); name && at; name = strtok_r(NULL, "/", &state))
 		at = find_child(v, at, name);
 	v->result = json_incref(at);

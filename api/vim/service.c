@@ -56,7 +56,7 @@ int vim_only(struct vim_call *v, const json_t *value, const char *names)
 	json_t *member;
 
 	json_object_foreach((json_t *)value, key, member)
-		if (*key != '#' && strcmp(key, "_this") != 0 && !has_word(names, key) && is_set(member))
+		if (*key != '#' && strcmp(key, "_this") != 0 && !vim_has_word(names, key) && is_set(member))
 			return vim_unsupported(v, key);
 	return 0;
 }
@@ -71,7 +71,7 @@ void vim_forget(struct vim_call *v)
 	json_t *before = v->cache;
 
 	v->cache = json_object();
-	keep(v, before);
+	vim_keep(v, before);
 }
 
 static json_t *access_fault(const char *type, const char *privilege)
@@ -93,7 +93,7 @@ static json_t *fault_for(const struct vim_call *v, const struct err *err)
 		{ EROFS, "FileNotWritable", "file" }, { EISDIR, "FileFault", "file" },
 		{ ESTALE, "FileFault", "file" },      { ENOSPC, "NoDiskSpace", "file datastore" },
 	};
-	const char *file = arg_text(v->args, "name") ?: arg_text(v->args, "datastorePath") ?: "";
+	const char *file = vim_arg_text(v->args, "name") ?: vim_arg_text(v->args, "datastorePath") ?: "";
 
 	if (err->cause == ERR_ACCESS)
 		return access_fault("NotAuthenticated", "System.View");
@@ -110,7 +110,7 @@ static json_t *message_for(struct vim_call *v, const struct err *err)
 {
 	const struct err kept = v->client->err;
 	json_t *message = js_utf8(err->msg), *d;
-	const json_t *list = strchr(err->msg, '/') && v->cache ? try_query(v, "datastore.list", NULL) : NULL;
+	const json_t *list = strchr(err->msg, '/') && v->cache ? vim_try_query(v, "datastore.list", NULL) : NULL;
 	char root[PATH_MAX];
 
 	v->client->err = kept;
@@ -150,34 +150,34 @@ void vim_release(struct vim_call *v)
 /* Clients read currentSession to learn whether they must log in. */
 static bool answer_without_session(struct vim_call *v)
 {
-	const json_t *spec = arg(v->args, "specSet");
+	const json_t *spec = vim_arg(v->args, "specSet");
 	json_t *contents;
 
-	if (!v->method || !has_word("Fetch RetrieveProperties RetrievePropertiesEx", v->method->name) ||
-	    !js_is(arg(spec, "objectSet.obj") ?: arg(v->args, "_this"), "#kind", "SessionManager") ||
-	    json_array_size(arg_list(spec, "propSet.pathSet")) > 1 ||
-	    !(arg_is(spec, "propSet.pathSet", "currentSession") || arg_is(v->args, "prop", "currentSession")))
+	if (!v->method || !vim_has_word("Fetch RetrieveProperties RetrievePropertiesEx", v->method->name) ||
+	    !js_is(vim_arg(spec, "objectSet.obj") ?: vim_arg(v->args, "_this"), "#kind", "SessionManager") ||
+	    json_array_size(vim_arg_list(spec, "propSet.pathSet")) > 1 ||
+	    !(vim_arg_is(spec, "propSet.pathSet", "currentSession") || vim_arg_is(v->args, "prop", "currentSession")))
 		return false;
-	if (v->method->run == do_fetch)
+	if (v->method->run == vim_do_fetch)
 		return true;
 	contents = vim_add(vim_array("ObjectContent"),
 			   DATA("ObjectContent", REF("obj", "SessionManager", "ha-sessionmgr")));
-	v->result = v->method->run == do_retrieve ? contents : DATA("RetrieveResult", VAL("objects", contents));
+	v->result = v->method->run == vim_do_retrieve ? contents : DATA("RetrieveResult", VAL("objects", contents));
 	return true;
 }
 
 static int dispatch(struct vim_call *v)
 {
 	const char *name = js_string(v->args, "#name");
-	const struct method *m = v->method = method_find(name);
-	const json_t *self = arg(v->args, "_this");
+	const struct method *m = v->method = vim_method_find(name);
+	const json_t *self = vim_arg(v->args, "_this");
 	char token[64];
 	int r = client_resume(v->client, request_cookie(v->request, SOAP_COOKIE, token));
 
 	if (!r && js_is(v->client->identity, "role", "operator"))
 		return err_set(&v->client->err, ERR_NOT_PERMITTED,
 			       "an operator cannot use the vSphere API; use the console or the JSON API");
-	if (r && !(m && m->flags & ANONYMOUS && type_is(js_string(self, "#kind"), m->type)))
+	if (r && !(m && m->flags & ANONYMOUS && vim_type_is(js_string(self, "#kind"), m->type)))
 		return r == -EACCES && answer_without_session(v) ? 0 : r;
 	if (!m)
 		return vim_fail(v,
@@ -187,15 +187,15 @@ static int dispatch(struct vim_call *v)
 	r = m->flags & CHANGE ? client_command(v->client, "authorize", json_pack("{s:s}", "method", name), NULL, NULL)
 			      : 0;
 	if (!r)
-		r = object_need(v, self, m->type, &v->self);
+		r = vim_object_need(v, self, m->type, &v->self);
 	if (!r)
 		r = vim_only(v, v->args, m->parameters);
 	if (!r && m->flags & IN_GUEST)
-		r = guest_begin(v);
+		r = vim_guest_begin(v);
 	if (r)
 		return r;
 	if (str_ends_nocase(name, "_Task"))
-		return task_start(v);
+		return vim_task_start(v);
 	return m->run(v);
 }
 
@@ -209,16 +209,16 @@ static char *encode_fault(const json_t *error, size_t *size)
 	path_format(name, "%sFault", js_string(fault, "#type"));
 	body = DATA(NULL, STR("faultcode", "ServerFaultCode"), STR("faultstring", js_string(error, "localizedMessage")),
 		    VAL("detail", DATA(NULL, VAL(name, fault))));
-	return soap_encode("soapenv:Fault", body, size);
+	return vim_soap_encode("soapenv:Fault", body, size);
 }
 
 static char *encode_result(const struct vim_call *v, size_t *size)
 {
-	json_auto_t *body = DATA(NULL, STR("#xmlns", "urn:vim25"), BOOL("#any", v->method->run == do_fetch),
+	json_auto_t *body = DATA(NULL, STR("#xmlns", "urn:vim25"), BOOL("#any", v->method->run == vim_do_fetch),
 				 VAL("returnval", json_incref(v->result)));
 	char name[PATH_MAX];
 
-	return soap_encode(path_format(name, "%sResponse", v->method->name), body, size);
+	return vim_soap_encode(path_format(name, "%sResponse", v->method->name), body, size);
 }
 
 int serve_soap(struct request *q)
@@ -233,7 +233,7 @@ int serve_soap(struct request *q)
 	if (r)
 		return r;
 	v.cache = json_object();
-	v.args = soap_decode(body, size, &q->client->err);
+	v.args = vim_soap_decode(body, size, &q->client->err);
 	r = v.args ? dispatch(&v) : vim_fail(&v, EMPTY("InvalidRequest"), "%s", q->client->err.msg);
 	error = vim_error(&v, r);
 	text = error ? encode_fault(error, &size) : encode_result(&v, &size);

@@ -38,7 +38,7 @@ static void drop_old_page(json_t *store)
 }
 
 /* Steals @data. */
-int store_create(struct vim_call *v, const char *kind, json_t *data, json_t **ref)
+int vim_store_create(struct vim_call *v, const char *kind, json_t *data, json_t **ref)
 {
 	static unsigned last;
 	json_t *store = lock_store(v);
@@ -57,7 +57,7 @@ int store_create(struct vim_call *v, const char *kind, json_t *data, json_t **re
 }
 
 /* Steals @data.  NULL destroys the object, and a collector's filters.  A destroyed object stays so. */
-void store_replace(struct vim_call *v, const char *id, json_t *data)
+void vim_store_replace(struct vim_call *v, const char *id, json_t *data)
 {
 	json_t *store = lock_store(v), *other;
 	const char *key;
@@ -72,30 +72,30 @@ void store_replace(struct vim_call *v, const char *id, json_t *data)
 	json_decref(data);
 }
 
-json_t *store_find(struct vim_call *v, const char *id)
+json_t *vim_store_find(struct vim_call *v, const char *id)
 {
 	json_t *data = json_incref(json_object_get(lock_store(v), id));
 
 	pthread_mutex_unlock(&mutex);
-	return keep(v, data);
+	return vim_keep(v, data);
 }
 
-json_t *store_all(struct vim_call *v)
+json_t *vim_store_all(struct vim_call *v)
 {
 	json_t *all = json_copy(lock_store(v));
 
 	pthread_mutex_unlock(&mutex);
-	return keep(v, all);
+	return vim_keep(v, all);
 }
 
-int do_destroy(struct vim_call *v)
+int vim_do_destroy(struct vim_call *v)
 {
-	store_replace(v, v->self.id, NULL);
+	vim_store_replace(v, v->self.id, NULL);
 	return 0;
 }
 
 /* Only members of version 4.0, because libvirt warns about newer ones. */
-GETTER(get_session)
+GETTER(vim_get_session)
 {
 	const json_t *identity = v->client->identity;
 
@@ -104,7 +104,7 @@ GETTER(get_session)
 		    STR("locale messageLocale", "en"));
 }
 
-GETTER(get_sessions)
+GETTER(vim_get_sessions)
 {
 	json_t *list = vim_array("UserSession"), *s;
 	json_auto_t *reply = NULL;
@@ -132,14 +132,15 @@ static void drop_ended_sessions(struct vim_call *v)
 	pthread_mutex_unlock(&mutex);
 }
 
-int do_login(struct vim_call *v)
+int vim_do_login(struct vim_call *v)
 {
 	int r;
 
 	if (v->method->operation)
-		r = client_redeem(v->client, arg_text(v->args, "cloneTicket"), false);
+		r = client_redeem(v->client, vim_arg_text(v->args, "cloneTicket"), false);
 	else
-		r = client_login(v->client, arg_text(v->args, "userName"), arg_text(v->args, "password"), false);
+		r = client_login(v->client, vim_arg_text(v->args, "userName"), vim_arg_text(v->args, "password"),
+				 false);
 	if (r)
 		return vim_fail(v, EMPTY("InvalidLogin"), "%s", v->client->err.msg);
 	if (js_is(v->client->identity, "role", "operator")) {
@@ -149,40 +150,40 @@ int do_login(struct vim_call *v)
 	}
 	drop_ended_sessions(v);
 	reply_cookie(v->request, SOAP_COOKIE, js_string(v->client->identity, "token"));
-	v->result = get_session(v, NULL);
+	v->result = vim_get_session(v, NULL);
 	return 0;
 }
 
-int do_logout(struct vim_call *v)
+int vim_do_logout(struct vim_call *v)
 {
 	json_object_clear(lock_store(v));
 	pthread_mutex_unlock(&mutex);
 	return client_command(v->client, "logout", NULL, NULL, NULL);
 }
 
-int do_session_is_active(struct vim_call *v)
+int vim_do_session_is_active(struct vim_call *v)
 {
-	v->result = json_boolean(client_session_exists(v->client, arg_text(v->args, "sessionID")));
+	v->result = json_boolean(client_session_exists(v->client, vim_arg_text(v->args, "sessionID")));
 	return 0;
 }
 
-int do_terminate(struct vim_call *v)
+int vim_do_terminate(struct vim_call *v)
 {
 	json_t *key;
 	int r = 0;
 
-	EACH(key, arg_list(v->args, "sessionId")) {
+	EACH(key, vim_arg_list(v->args, "sessionId")) {
 		if (!r)
 			r = client_command(v->client, "terminate", DATA(NULL, STR("key", text_of(key))), NULL, NULL);
 	}
 	return r;
 }
 
-int do_clone_ticket(struct vim_call *v)
+int vim_do_clone_ticket(struct vim_call *v)
 {
 	json_auto_t *reply = NULL;
 	const int r = client_command(v->client, "ticket", NULL, &reply, NULL);
 
-	v->result = json_incref(arg(reply, "ticket"));
+	v->result = json_incref(vim_arg(reply, "ticket"));
 	return r;
 }

@@ -2,15 +2,15 @@
 /* Snapshots and changed block tracking.  The data of a snapshot has its VM in "#vm". */
 #include "api/vim/vim.h"
 
-json_t *snapshots_of(struct vim_call *v, const json_t *vm)
+json_t *vim_snapshots_of(struct vim_call *v, const json_t *vm)
 {
 	if (!json_object_get(vm, "drives"))
 		return NULL;
-	return json_object_get(query(v, "snapshot.list", vm_args(vm, json_pack("{s:b}", "partial", true))),
+	return json_object_get(vim_query(v, "snapshot.list", vim_vm_args(vm, json_pack("{s:b}", "partial", true))),
 			       "snapshots");
 }
 
-json_t *snapshot_ref(const json_t *vm, const json_t *snapshot)
+json_t *vim_snapshot_ref(const json_t *vm, const json_t *snapshot)
 {
 	char id[PATH_MAX];
 
@@ -18,20 +18,21 @@ json_t *snapshot_ref(const json_t *vm, const json_t *snapshot)
 	return snapshot ? vim_ref("VirtualMachineSnapshot", id) : NULL;
 }
 
-json_t *find_snapshot(struct vim_call *v, const char *id)
+json_t *vim_find_snapshot(struct vim_call *v, const char *id)
 {
 	char vm_id[16];
-	json_t *vm = sscanf(id, "%15[0-9]", vm_id) == 1 ? find_vm(v, vm_id) : NULL, *all = snapshots_of(v, vm), *s;
+	json_t *vm = sscanf(id, "%15[0-9]", vm_id) == 1 ? vim_find_vm(v, vm_id) : NULL, *all = vim_snapshots_of(v, vm),
+	       *s;
 
 	EACH(s, all)
-		if (js_is(keep(v, snapshot_ref(vm, s)), "#text", id) && !json_object_set(s, "#vm", vm))
+		if (js_is(vim_keep(v, vim_snapshot_ref(vm, s)), "#text", id) && !json_object_set(s, "#vm", vm))
 			return s;
 	return NULL;
 }
 
-int snapshot_of_vm(struct vim_call *v, const json_t *ref, json_t **snapshot)
+int vim_snapshot_of_vm(struct vim_call *v, const json_t *ref, json_t **snapshot)
 {
-	*snapshot = ref ? find_snapshot(v, text_of(ref) ?: "") : NULL;
+	*snapshot = ref ? vim_find_snapshot(v, text_of(ref) ?: "") : NULL;
 	return !ref || js_is(json_object_get(*snapshot, "#vm"), "moid", v->self.id) ? 0 : vim_invalid(v, "snapshot");
 }
 
@@ -59,8 +60,8 @@ static json_t *tree(const json_t *vm, const json_t *all, uint64_t parent)
 		if (!is_child(s, parent))
 			continue;
 		vim_add(list,
-			DATA("VirtualMachineSnapshotTree", VAL("snapshot", snapshot_ref(vm, s)),
-			     VAL("vm", ref_to("VirtualMachine", vm)), STR("name", js_string(s, "name")),
+			DATA("VirtualMachineSnapshotTree", VAL("snapshot", vim_snapshot_ref(vm, s)),
+			     VAL("vm", vim_ref_to("VirtualMachine", vm)), STR("name", js_string(s, "name")),
 			     STR("description", js_string(s, "description")), INT("id", js_number(s, "id")),
 			     TIME("createTime", js_number(s, "created_us") / 1000000 ?: 1),
 			     STR("state", js_flag(s, "memory") ? "poweredOn" : "poweredOff"), BOOL("quiesced", false),
@@ -69,27 +70,28 @@ static json_t *tree(const json_t *vm, const json_t *all, uint64_t parent)
 	return list;
 }
 
-GETTER(get_snapshot_info)
+GETTER(vim_get_snapshot_info)
 {
-	const json_t *all = snapshots_of(v, o->data);
+	const json_t *all = vim_snapshots_of(v, o->data);
 
 	if (!json_array_size(all))
 		return NULL;
-	return DATA("VirtualMachineSnapshotInfo", VAL("currentSnapshot", snapshot_ref(o->data, current_snapshot(all))),
+	return DATA("VirtualMachineSnapshotInfo",
+		    VAL("currentSnapshot", vim_snapshot_ref(o->data, current_snapshot(all))),
 		    VAL("rootSnapshotList", tree(o->data, all, 0)));
 }
 
 static json_t *child_refs(struct vim_call *v, const json_t *vm, uint64_t parent)
 {
-	json_t *list = vim_array(MOREF), *all = snapshots_of(v, vm), *s;
+	json_t *list = vim_array(MOREF), *all = vim_snapshots_of(v, vm), *s;
 
 	EACH(s, all)
 		if (is_child(s, parent))
-			vim_add(list, snapshot_ref(vm, s));
+			vim_add(list, vim_snapshot_ref(vm, s));
 	return list;
 }
 
-GETTER(get_root_snapshots)
+GETTER(vim_get_root_snapshots)
 {
 	return child_refs(v, o->data, 0);
 }
@@ -101,26 +103,27 @@ static GETTER(get_children)
 
 static GETTER(get_vm)
 {
-	return ref_to("VirtualMachine", json_object_get(o->data, "#vm"));
+	return vim_ref_to("VirtualMachine", json_object_get(o->data, "#vm"));
 }
 
-json_t *vm_at(struct vim_call *v, const json_t *owner, const json_t *snapshot)
+json_t *vim_vm_at(struct vim_call *v, const json_t *owner, const json_t *snapshot)
 {
-	json_t *vm = keep(v, json_copy((json_t *)owner)), *drives = js_arr(vm, "drives"), *disk;
+	json_t *vm = vim_keep(v, json_copy((json_t *)owner)), *drives = js_arr(vm, "drives"), *disk;
 
 	EACH(disk, json_object_get(snapshot, "disks")) {
 		const char *path = js_string(disk, "file");
 
-		json_array_append_new(drives, DATA(NULL, STR("node", js_string(disk, "node")), STR("kind", "disk"),
-						   STR("path", path), STR("mode", "persistent"), BOOL("frozen", true),
-						   VAL("bytes", json_incref(arg(disk_info(v, path), "bytes")))));
+		json_array_append_new(drives,
+				      DATA(NULL, STR("node", js_string(disk, "node")), STR("kind", "disk"),
+					   STR("path", path), STR("mode", "persistent"), BOOL("frozen", true),
+					   VAL("bytes", json_incref(vim_arg(vim_disk_info(v, path), "bytes")))));
 	}
 	return vm;
 }
 
 static GETTER(get_config)
 {
-	return vm_config(v, vm_at(v, json_object_get(o->data, "#vm"), o->data));
+	return vim_vm_config(v, vim_vm_at(v, json_object_get(o->data, "#vm"), o->data));
 }
 
 const struct property snapshot_properties[] = {
@@ -130,16 +133,16 @@ const struct property snapshot_properties[] = {
 	{ 0 },
 };
 
-int do_create_snapshot(struct vim_call *v)
+int vim_do_create_snapshot(struct vim_call *v)
 {
-	const bool memory = arg_flag(v->args, "memory") && vm_state_of(v->self.data) != VM_STATE_OFF;
-	json_t *args =
-		DATA(NULL, STR("name", arg_text(v->args, "name")), STR("description", arg_text(v->args, "description")),
-		     BOOL("memory", memory), BOOL("no_quiesce", !arg_flag(v->args, "quiesce")), BOOL("wait", true));
+	const bool memory = vim_arg_flag(v->args, "memory") && vm_state_of(v->self.data) != VM_STATE_OFF;
+	json_t *args = DATA(NULL, STR("name", vim_arg_text(v->args, "name")),
+			    STR("description", vim_arg_text(v->args, "description")), BOOL("memory", memory),
+			    BOOL("no_quiesce", !vim_arg_flag(v->args, "quiesce")), BOOL("wait", true));
 	json_auto_t *created = NULL;
-	const int r = vm_operation(v, "snapshot.create", args, &created);
+	const int r = vim_vm_operation(v, "snapshot.create", args, &created);
 
-	v->result = snapshot_ref(v->self.data, created);
+	v->result = vim_snapshot_ref(v->self.data, created);
 	return r;
 }
 
@@ -148,31 +151,32 @@ static json_t *snapshot_args(const json_t *snapshot)
 	return DATA(NULL, INT("id", js_number(snapshot, "id")), BOOL("wait", true));
 }
 
-int do_revert(struct vim_call *v)
+int vim_do_revert(struct vim_call *v)
 {
 	const json_t *vm = json_object_get(v->self.data, "#vm") ?: v->self.data;
-	const json_t *snapshot = vm == v->self.data ? current_snapshot(snapshots_of(v, vm)) : v->self.data;
-	const bool stay_off = arg_flag(v->args, "suppressPowerOn");
+	const json_t *snapshot = vm == v->self.data ? current_snapshot(vim_snapshots_of(v, vm)) : v->self.data;
+	const bool stay_off = vim_arg_flag(v->args, "suppressPowerOn");
 	json_auto_t *result = NULL;
 	int r = 0;
 
 	if (!snapshot)
 		return vim_fail(v, EMPTY("NotFound"), "the VM has no current snapshot");
-	if (stay_off && strcmp(power_state(vm), "poweredOn") == 0)
-		r = vm_operation(v, "stop", DATA(NULL, BOOL("hard", true)), NULL);
+	if (stay_off && strcmp(vim_power_state(vm), "poweredOn") == 0)
+		r = vim_vm_operation(v, "stop", DATA(NULL, BOOL("hard", true)), NULL);
 	if (!r)
-		r = vm_operation(v, "snapshot.revert", snapshot_args(snapshot), &result);
-	return r || stay_off || vm_state_of(result) != VM_STATE_SUSPENDED ? r : vm_operation(v, "resume", NULL, NULL);
+		r = vim_vm_operation(v, "snapshot.revert", snapshot_args(snapshot), &result);
+	return r || stay_off || vm_state_of(result) != VM_STATE_SUSPENDED ? r
+									  : vim_vm_operation(v, "resume", NULL, NULL);
 }
 
-int do_rename_snapshot(struct vim_call *v)
+int vim_do_rename_snapshot(struct vim_call *v)
 {
-	const char *name = arg_text(v->args, "name");
+	const char *name = vim_arg_text(v->args, "name");
 
-	return vm_operation(
+	return vim_vm_operation(
 		v, "snapshot.rename",
 		vim_extend(snapshot_args(v->self.data), DATA(NULL, STR("name", name && *name ? name : NULL),
-							     STR("description", arg_text(v->args, "description")))),
+							     STR("description", vim_arg_text(v->args, "description")))),
 		NULL);
 }
 
@@ -186,35 +190,38 @@ static int remove_tree(struct vim_call *v, const json_t *all, const json_t *snap
 			r = remove_tree(v, all, s);
 	if (r)
 		return r;
-	return vm_operation(v, "snapshot.delete", snapshot_args(snapshot), NULL);
+	return vim_vm_operation(v, "snapshot.delete", snapshot_args(snapshot), NULL);
 }
 
-int do_remove_snapshot(struct vim_call *v)
+int vim_do_remove_snapshot(struct vim_call *v)
 {
-	return remove_tree(
-		v, arg_flag(v->args, "removeChildren") ? snapshots_of(v, json_object_get(v->self.data, "#vm")) : NULL,
-		v->self.data);
+	return remove_tree(v,
+			   vim_arg_flag(v->args, "removeChildren")
+				   ? vim_snapshots_of(v, json_object_get(v->self.data, "#vm"))
+				   : NULL,
+			   v->self.data);
 }
 
-int do_changed_areas(struct vim_call *v)
+int vim_do_changed_areas(struct vim_call *v)
 {
-	const int64_t offset = arg_number(v->args, "startOffset", 0);
+	const int64_t offset = vim_arg_number(v->args, "startOffset", 0);
 	json_t *snapshot, *disk, *areas, *area, *found;
-	const int r = snapshot_of_vm(v, arg(v->args, "snapshot"), &snapshot);
+	const int r = vim_snapshot_of_vm(v, vim_arg(v->args, "snapshot"), &snapshot);
 	const char *path;
 
 	if (r)
 		return r;
 	if (!snapshot && vm_state_of(v->self.data) != VM_STATE_OFF)
 		return vim_invalid(v, "snapshot");
-	disk = find_device(keep(v, vm_devices(v, snapshot ? vm_at(v, v->self.data, snapshot) : v->self.data)),
-			   arg_number(v->args, "deviceKey", 0));
+	disk = vim_find_device(
+		vim_keep(v, vim_vm_devices(v, snapshot ? vim_vm_at(v, v->self.data, snapshot) : v->self.data)),
+		vim_arg_number(v->args, "deviceKey", 0));
 	if (!js_is(disk, "#type", "VirtualDisk"))
 		return vim_invalid(v, "deviceKey");
-	path = arg_text(disk, "backing.fileName");
-	found = try_query(v, "disk.changes",
-			  DATA(NULL, STR("path", path), STR("since", arg_text(v->args, "changeId") ?: ""),
-			       VAL("offset", json_integer(offset))));
+	path = vim_arg_text(disk, "backing.fileName");
+	found = vim_try_query(v, "disk.changes",
+			      DATA(NULL, STR("path", path), STR("since", vim_arg_text(v->args, "changeId") ?: ""),
+				   VAL("offset", json_integer(offset))));
 	if (!found)
 		return vim_fail(v, DATA("FileFault", STR("file", path)), "%s", v->client->err.msg);
 	areas = vim_array("DiskChangeExtent");

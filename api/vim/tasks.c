@@ -30,11 +30,11 @@ static json_t *task_ref(uint64_t number)
 static json_t *describe(struct vim_call *v)
 {
 	const json_t *vm = json_object_get(v->self.data, "#vm"), *entity = vm ?: v->self.data;
-	const char *name = js_string(entity, "name") ?: arg_text(v->args, "config.name");
+	const char *name = js_string(entity, "name") ?: vim_arg_text(v->args, "config.name");
 	json_t *details =
 		DATA(NULL, STR("method", v->method->name), STR("type", v->self.type->name),
 		     STR("user", js_string(v->client->identity, "user")),
-		     VAL("entity", ref_to(vm ? "VirtualMachine" : v->self.type->name, entity)), STR("name", name));
+		     VAL("entity", vim_ref_to(vm ? "VirtualMachine" : v->self.type->name, entity)), STR("name", name));
 
 	js_u64(details, "started", clock_wall_s());
 	return details;
@@ -56,7 +56,7 @@ static void add_outcome(json_t *details, struct vim_call *v, int r)
 
 static void drop_old_query(struct vim_call *v)
 {
-	json_t *objects = store_all(v), *data;
+	json_t *objects = vim_store_all(v), *data;
 	const char *id, *oldest = NULL;
 	unsigned count = 0;
 
@@ -64,7 +64,7 @@ static void drop_old_query(struct vim_call *v)
 		if (js_is(data, "#kind", "Task") && count++ == 0)
 			oldest = id;
 	if (count >= KEPT_QUERIES)
-		store_replace(v, oldest, NULL);
+		vim_store_replace(v, oldest, NULL);
 }
 
 /* A failure is that of the task, not of the call. */
@@ -78,7 +78,7 @@ static int run_query(struct vim_call *v)
 	v->result = v->fault = NULL;
 	err_clear(&v->failed);
 	drop_old_query(v);
-	return store_create(v, "Task", details, &v->result);
+	return vim_store_create(v, "Task", details, &v->result);
 }
 
 /* ---- changes ---- */
@@ -102,7 +102,7 @@ static void finish(struct task *t, int r)
 	json_object_set_new(args, "details", t->details);
 	running--;
 	(void)client_command(t->call.client, "task-close", args, NULL, NULL);
-	updates_notify();
+	vim_updates_notify();
 	client_close(t->call.client);
 	vim_release(&t->call);
 	mem_free(t);
@@ -139,7 +139,7 @@ static int open_record(struct vim_call *v, json_t *details, json_t **record)
 
 static int start_change(struct vim_call *v)
 {
-	const int64_t timeout = arg_number(v->args, "timeout", 0);
+	const int64_t timeout = vim_arg_number(v->args, "timeout", 0);
 	json_auto_t *details = describe(v), *record = NULL;
 	struct task *t = mem_zalloc(sizeof(*t));
 	int r;
@@ -164,7 +164,7 @@ static int start_change(struct vim_call *v)
 	return 0;
 }
 
-int task_start(struct vim_call *v)
+int vim_task_start(struct vim_call *v)
 {
 	return v->method->flags & CHANGE ? start_change(v) : run_query(v);
 }
@@ -190,7 +190,7 @@ static json_t *view_of(const json_t *record)
 	return t;
 }
 
-json_t *find_task(struct vim_call *v, const char *id)
+json_t *vim_find_task(struct vim_call *v, const char *id)
 {
 	json_t *listed = json_object_get(json_object_get(v->cache, "recent tasks"), id), *reply;
 	uint64_t number;
@@ -198,21 +198,21 @@ json_t *find_task(struct vim_call *v, const char *id)
 	if (listed)
 		return listed;
 	if (strncmp(id, ID_PREFIX, strlen(ID_PREFIX)) != 0)
-		return store_find(v, id);
+		return vim_store_find(v, id);
 	if (!hv_parse_u64(id + strlen(ID_PREFIX), 1, UINT32_MAX, &number))
 		return NULL;
-	reply = query(v, "task.list", json_pack("{s:I}", "id", (json_int_t)number));
+	reply = vim_query(v, "task.list", json_pack("{s:I}", "id", (json_int_t)number));
 	return view_of(json_array_get(json_object_get(reply, "tasks"), 0));
 }
 
 static const char *state_of(const json_t *t)
 {
-	if (arg(t, "error"))
+	if (vim_arg(t, "error"))
 		return "error";
 	return js_number(t, "ended") ? "success" : "running";
 }
 
-GETTER(get_task_info)
+GETTER(vim_get_task_info)
 {
 	const json_t *t = o->data;
 	const char *method = js_string(t, "method");
@@ -221,11 +221,11 @@ GETTER(get_task_info)
 	return DATA(
 		"TaskInfo", STR("key", o->id), REF("task", "Task", o->id), STR("name", method),
 		VAL("descriptionId", json_sprintf("%s.%.*s", js_string(t, "type"), (int)strcspn(method, "_"), method)),
-		VAL("entity", json_incref(arg(t, "entity"))), STR("entityName", js_string(t, "name")),
+		VAL("entity", json_incref(vim_arg(t, "entity"))), STR("entityName", js_string(t, "name")),
 		ENUM("state", "TaskInfoState", state_of(t)), BOOL("cancelled", js_flag(t, "cancelled")),
-		BOOL("cancelable", !ended), VAL("error", json_incref(arg(t, "error"))),
-		VAL("result", json_incref(arg(t, "result"))),
-		VAL("progress", ended ? NULL : json_incref(arg(t, "percent"))),
+		BOOL("cancelable", !ended), VAL("error", json_incref(vim_arg(t, "error"))),
+		VAL("result", json_incref(vim_arg(t, "result"))),
+		VAL("progress", ended ? NULL : json_incref(vim_arg(t, "percent"))),
 		VAL("reason", DATA("TaskReasonUser", STR("userName", js_string(t, "user")))),
 		TIME("queueTime startTime", js_number(t, "started")), TIME("completeTime", js_number(t, "ended")),
 		INT("eventChainId", js_number(t, "number")));
@@ -239,7 +239,7 @@ static json_t *recent_tasks(struct vim_call *v)
 	if (recent)
 		return recent;
 	recent = js_obj(v->cache, "recent tasks");
-	records = json_object_get(query(v, "task.list", NULL), "tasks");
+	records = json_object_get(vim_query(v, "task.list", NULL), "tasks");
 	EACH(record, records) {
 		json_auto_t *ref = task_ref(js_number(record, "id"));
 		const uint64_t ended = js_number(record, "ended");
@@ -250,19 +250,19 @@ static json_t *recent_tasks(struct vim_call *v)
 	return recent;
 }
 
-GETTER(get_recent_tasks)
+GETTER(vim_get_recent_tasks)
 {
-	const bool all = type_is(o->type->name, "TaskManager");
+	const bool all = vim_type_is(o->type->name, "TaskManager");
 	json_t *list = vim_array(MOREF), *recent = recent_tasks(v), *t;
 	const char *id;
 
 	json_object_foreach(recent, id, t)
-		if (all || arg_is(t, "entity", o->id))
+		if (all || vim_arg_is(t, "entity", o->id))
 			vim_add(list, vim_ref("Task", id));
 	return list;
 }
 
-int do_cancel_task(struct vim_call *v)
+int vim_do_cancel_task(struct vim_call *v)
 {
 	int r = -ENOENT;
 

@@ -13,7 +13,7 @@ static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
 static _Atomic unsigned generation;
 
-void updates_notify(void)
+void vim_updates_notify(void)
 {
 	pthread_mutex_lock(&mutex);
 	generation++;
@@ -29,7 +29,7 @@ static void *follow_inventory(void *unused)
 		struct client *client = client_open("");
 
 		while (client && !client_command(client, "wait-change", seen, &seen, NULL)) {
-			updates_notify();
+			vim_updates_notify();
 			usleep(BATCH_US);
 		}
 		seen = NULL;
@@ -50,18 +50,18 @@ static void wait_for_change(unsigned seen, uint64_t deadline_ns)
 	pthread_mutex_unlock(&mutex);
 }
 
-json_t *find_collector(struct vim_call *v, const char *id)
+json_t *vim_find_collector(struct vim_call *v, const char *id)
 {
-	json_t *stored = store_find(v, id);
+	json_t *stored = vim_store_find(v, id);
 
 	if (!stored && strcmp(id, "ha-property-collector") == 0)
-		return keep(v, json_object());
+		return vim_keep(v, json_object());
 	return stored;
 }
 
-GETTER(get_filters)
+GETTER(vim_get_filters)
 {
-	json_t *list = vim_array(MOREF), *all = store_all(v), *data;
+	json_t *list = vim_array(MOREF), *all = vim_store_all(v), *data;
 	const char *id;
 
 	json_object_foreach(all, id, data)
@@ -70,36 +70,36 @@ GETTER(get_filters)
 	return list;
 }
 
-int do_create_collector(struct vim_call *v)
+int vim_do_create_collector(struct vim_call *v)
 {
-	return store_create(v, "PropertyCollector", json_object(), &v->result);
+	return vim_store_create(v, "PropertyCollector", json_object(), &v->result);
 }
 
-int do_create_filter(struct vim_call *v)
+int vim_do_create_filter(struct vim_call *v)
 {
-	json_t *spec = arg(v->args, "spec");
-	int r = collect(v, spec, false, NULL);
+	json_t *spec = vim_arg(v->args, "spec");
+	int r = vim_collect(v, spec, false, NULL);
 
 	if (r)
 		return r;
-	return store_create(v, "PropertyFilter", json_pack("{s:s, s:O}", "collector", v->self.id, "spec", spec),
-			    &v->result);
+	return vim_store_create(v, "PropertyFilter", json_pack("{s:s, s:O}", "collector", v->self.id, "spec", spec),
+				&v->result);
 }
 
 static uint64_t increment(struct vim_call *v, const char *counter)
 {
-	json_t *collector = json_copy(find_collector(v, v->self.id)) ?: json_object();
+	json_t *collector = json_copy(vim_find_collector(v, v->self.id)) ?: json_object();
 	const uint64_t n = js_number(collector, counter) + 1;
 
 	js_u64(collector, counter, n);
-	store_replace(v, v->self.id, collector);
+	vim_store_replace(v, v->self.id, collector);
 	return n;
 }
 
-int do_cancel_wait(struct vim_call *v)
+int vim_do_cancel_wait(struct vim_call *v)
 {
 	increment(v, "cancels");
-	updates_notify();
+	vim_updates_notify();
 	return 0;
 }
 
@@ -107,8 +107,8 @@ static json_t *values_of(const json_t *content)
 {
 	json_t *values = json_object(), *property;
 
-	EACH(property, items(arg(content, "propSet")))
-		json_object_set(values, arg_text(property, "name"), arg(property, "val"));
+	EACH(property, items(vim_arg(content, "propSet")))
+		json_object_set(values, vim_arg_text(property, "name"), vim_arg(property, "val"));
 	return values;
 }
 
@@ -130,7 +130,7 @@ static json_t *object_update(const json_t *old, const json_t *new)
 		    STR("kind", !old  ? "enter"
 				: new ? "modify"
 				      : "leave"),
-		    VAL("obj", json_incref(arg(new ?: old, "obj"))), VAL("changeSet", json_incref(changes)));
+		    VAL("obj", json_incref(vim_arg(new ?: old, "obj"))), VAL("changeSet", json_incref(changes)));
 }
 
 /* Updates the filter's "seen".  *@budget becomes negative if updates were held back. */
@@ -138,15 +138,15 @@ static int compare(struct vim_call *v, json_t *filter, json_t *updates, int64_t 
 {
 	json_auto_t *contents = vim_array("ObjectContent"), *now = json_object(), *both = NULL;
 	json_t *seen = json_copy(json_object_get(filter, "seen")) ?: json_object(), *content;
-	const int r = collect(v, json_object_get(filter, "spec"), true, contents);
+	const int r = vim_collect(v, json_object_get(filter, "spec"), true, contents);
 	char name[PATH_MAX];
 	const char *key;
 
 	EACH(content, items(contents))
-		json_object_set(
-			now,
-			path_format(name, "%s %s", js_string(arg(content, "obj"), "#kind"), arg_text(content, "obj")),
-			content);
+		json_object_set(now,
+				path_format(name, "%s %s", js_string(vim_arg(content, "obj"), "#kind"),
+					    vim_arg_text(content, "obj")),
+				content);
 	both = vim_extend(json_copy(seen), json_incref(now));
 	json_object_foreach(both, key, content) {
 		json_auto_t *update = object_update(json_object_get(seen, key), json_object_get(now, key));
@@ -165,7 +165,7 @@ static int compare(struct vim_call *v, json_t *filter, json_t *updates, int64_t 
 static int check_filters(struct vim_call *v, bool from_start, int64_t budget)
 {
 	json_auto_t *set = vim_array("PropertyFilterUpdate"), *advanced = json_object();
-	json_t *all = store_all(v), *filter;
+	json_t *all = vim_store_all(v), *filter;
 	const char *id;
 	int r;
 
@@ -174,7 +174,7 @@ static int check_filters(struct vim_call *v, bool from_start, int64_t budget)
 
 		if (!js_is(filter, "collector", v->self.id))
 			continue;
-		json_object_set(advanced, id, filter = keep(v, json_copy(filter)));
+		json_object_set(advanced, id, filter = vim_keep(v, json_copy(filter)));
 		if (from_start)
 			json_object_del(filter, "seen");
 		r = compare(v, filter, updates, &budget);
@@ -185,25 +185,25 @@ static int check_filters(struct vim_call *v, bool from_start, int64_t budget)
 					  VAL("objectSet", json_incref(updates))));
 	}
 	json_object_foreach(advanced, id, filter)
-		store_replace(v, id, json_incref(filter));
+		vim_store_replace(v, id, json_incref(filter));
 	if (json_array_size(items(set)))
 		v->result = DATA("UpdateSet", LONG("version", increment(v, "version")),
 				 VAL("filterSet", json_incref(set)), VAL("truncated", budget < 0 ? json_true() : NULL));
 	return 0;
 }
 
-int do_wait(struct vim_call *v)
+int vim_do_wait(struct vim_call *v)
 {
-	const int64_t wait_s = v->method->operation ? 0 : arg_number(v->args, "options.maxWaitSeconds", INT32_MAX);
-	const int64_t budget = arg_number(v->args, "options.maxObjectUpdates", INT32_MAX);
+	const int64_t wait_s = v->method->operation ? 0 : vim_arg_number(v->args, "options.maxWaitSeconds", INT32_MAX);
+	const int64_t budget = vim_arg_number(v->args, "options.maxObjectUpdates", INT32_MAX);
 	const uint64_t deadline_ns = clock_boot_ns() + min_u64((uint64_t)wait_s, INT32_MAX) * NS_PER_S;
 	const uint64_t cancels = js_number(v->self.data, "cancels");
-	const bool from_start = !*(arg_text(v->args, "version") ?: "");
+	const bool from_start = !*(vim_arg_text(v->args, "version") ?: "");
 	char token[64];
 
 	if (wait_s < 0 || budget <= 0)
 		return vim_invalid(v, "options");
-	if (!from_start && (uint64_t)arg_number(v->args, "version", 0) != js_number(v->self.data, "version"))
+	if (!from_start && (uint64_t)vim_arg_number(v->args, "version", 0) != js_number(v->self.data, "version"))
 		return vim_fail(v, EMPTY("InvalidCollectorVersion"),
 				"the version is not the latest; start again without one");
 	for (;;) {
@@ -214,7 +214,7 @@ int do_wait(struct vim_call *v)
 			return r;
 		json_object_clear(v->cache);
 		wait_for_change(seen, min_u64(deadline_ns, clock_boot_ns() + FIGURES_S * NS_PER_S));
-		v->self.data = find_collector(v, v->self.id);
+		v->self.data = vim_find_collector(v, v->self.id);
 		if (!v->self.data || js_number(v->self.data, "cancels") != cancels || request_is_abandoned(v->request))
 			return err_set(&v->client->err, ERR_INTERRUPTED, "the wait was cancelled");
 		r = client_resume(v->client, request_cookie(v->request, SOAP_COOKIE, token));

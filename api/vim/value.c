@@ -112,39 +112,39 @@ char *vim_unescape(const char *name, char out[PATH_MAX])
 	return out;
 }
 
-json_t *arg_list(const json_t *value, const char *path)
+json_t *vim_arg_list(const json_t *value, const char *path)
 {
 	const size_t n = strcspn(path, ".");
 	json_t *member = *path == '#' ? NULL : json_object_getn(value, path, n);
 
-	return member && path[n] ? arg_list(json_array_get(member, 0) ?: member, path + n + 1) : member;
+	return member && path[n] ? vim_arg_list(json_array_get(member, 0) ?: member, path + n + 1) : member;
 }
 
-json_t *arg(const json_t *value, const char *path)
+json_t *vim_arg(const json_t *value, const char *path)
 {
-	json_t *member = arg_list(value, path);
+	json_t *member = vim_arg_list(value, path);
 
 	return json_is_array(member) ? json_array_get(member, 0) : member;
 }
 
-const char *arg_text(const json_t *value, const char *path)
+const char *vim_arg_text(const json_t *value, const char *path)
 {
-	return text_of(arg(value, path));
+	return text_of(vim_arg(value, path));
 }
 
-bool arg_is(const json_t *value, const char *path, const char *text)
+bool vim_arg_is(const json_t *value, const char *path, const char *text)
 {
-	return js_is(arg(value, path), "#text", text);
+	return js_is(vim_arg(value, path), "#text", text);
 }
 
-bool arg_flag(const json_t *value, const char *path)
+bool vim_arg_flag(const json_t *value, const char *path)
 {
-	return arg_is(value, path, "true") || arg_is(value, path, "1");
+	return vim_arg_is(value, path, "true") || vim_arg_is(value, path, "1");
 }
 
-int64_t arg_number(const json_t *value, const char *path, int64_t absent)
+int64_t vim_arg_number(const json_t *value, const char *path, int64_t absent)
 {
-	const char *text = arg_text(value, path);
+	const char *text = vim_arg_text(value, path);
 	char *end;
 	int64_t n;
 
@@ -154,10 +154,10 @@ int64_t arg_number(const json_t *value, const char *path, int64_t absent)
 	return *text && !*end ? n : INT64_MIN;
 }
 
-int64_t arg_time(const json_t *value, const char *path, int64_t absent)
+int64_t vim_arg_time(const json_t *value, const char *path, int64_t absent)
 {
 	struct tm tm = { 0 }, zone = { 0 };
-	const char *rest = strptime(arg_text(value, path) ?: "", "%FT%T", &tm);
+	const char *rest = strptime(vim_arg_text(value, path) ?: "", "%FT%T", &tm);
 
 	if (!rest)
 		return absent;
@@ -165,17 +165,17 @@ int64_t arg_time(const json_t *value, const char *path, int64_t absent)
 	return timegm(&tm) - zone.tm_gmtoff;
 }
 
-bool arg_has(const json_t *value, const char *path, const char *text)
+bool vim_arg_has(const json_t *value, const char *path, const char *text)
 {
 	json_t *element;
 
-	EACH(element, arg_list(value, path))
+	EACH(element, vim_arg_list(value, path))
 		if (text && js_is(element, "#text", text))
 			return true;
 	return false;
 }
 
-bool has_word(const char *words, const char *word)
+bool vim_has_word(const char *words, const char *word)
 {
 	for (size_t n; words && word && *words; words += n + !!words[n]) {
 		n = strcspn(words, " ");

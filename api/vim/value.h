@@ -65,24 +65,25 @@ static inline const char *text_of(const json_t *value)
 	return json_string_value(value) ?: js_string(value, "#text");
 }
 
-/* Follow a path such as "spec.files.vmPathName" in a value or a request.  All but arg_list() take the first element. */
-json_t *arg_list(const json_t *value, const char *path);
-json_t *arg(const json_t *value, const char *path);
-const char *arg_text(const json_t *value, const char *path);
-bool arg_is(const json_t *value, const char *path, const char *text);
-bool arg_flag(const json_t *value, const char *path);
+/* Follow a path such as "spec.files.vmPathName" in a value or a request.  All but vim_arg_list() take the first
+ * element. */
+json_t *vim_arg_list(const json_t *value, const char *path);
+json_t *vim_arg(const json_t *value, const char *path);
+const char *vim_arg_text(const json_t *value, const char *path);
+bool vim_arg_is(const json_t *value, const char *path, const char *text);
+bool vim_arg_flag(const json_t *value, const char *path);
 /* INT64_MIN if it is not a number. */
-int64_t arg_number(const json_t *value, const char *path, int64_t absent);
+int64_t vim_arg_number(const json_t *value, const char *path, int64_t absent);
 /* Seconds since 1970. */
-int64_t arg_time(const json_t *value, const char *path, int64_t absent);
+int64_t vim_arg_time(const json_t *value, const char *path, int64_t absent);
 /* Is @text among the elements of a list? */
-bool arg_has(const json_t *value, const char *path, const char *text);
-bool has_word(const char *words, const char *word);
+bool vim_arg_has(const json_t *value, const char *path, const char *text);
+bool vim_has_word(const char *words, const char *word);
 
 /* xml.c */
 /* Returns the element in the SOAP body, with its name in "#name"; NULL on failure. */
-json_t *soap_decode(const char *text, size_t size, struct err *err);
+json_t *vim_soap_decode(const char *text, size_t size, struct err *err);
 /* Returns an envelope with one element; free() it. */
-char *soap_encode(const char *name, json_t *value, size_t *size);
+char *vim_soap_encode(const char *name, json_t *value, size_t *size);
 
 #endif

@@ -105,94 +105,96 @@ void vim_forget(struct vim_call *v);
 void vim_release(struct vim_call *v);
 
 /* methods.c */
-const struct method *method_find(const char *name);
-vim_getter get_task_descriptions;
+const struct method *vim_method_find(const char *name);
+vim_getter vim_get_task_descriptions;
 
 /* session.c */
 /* Objects of a session: views, collectors, filters and pages.  They are replaced, never modified. */
-int store_create(struct vim_call *v, const char *kind, json_t *data, json_t **ref);
-void store_replace(struct vim_call *v, const char *id, json_t *data);
-json_t *store_find(struct vim_call *v, const char *id);
-json_t *store_all(struct vim_call *v);
-vim_getter get_session, get_sessions;
-vim_handler do_login, do_logout, do_session_is_active, do_destroy, do_terminate, do_clone_ticket;
+int vim_store_create(struct vim_call *v, const char *kind, json_t *data, json_t **ref);
+void vim_store_replace(struct vim_call *v, const char *id, json_t *data);
+json_t *vim_store_find(struct vim_call *v, const char *id);
+json_t *vim_store_all(struct vim_call *v);
+vim_getter vim_get_session, vim_get_sessions;
+vim_handler vim_do_login, vim_do_logout, vim_do_session_is_active, vim_do_destroy, vim_do_terminate,
+	vim_do_clone_ticket;
 
 /* grants.c: the state behind a URL with a secret, which stands for the session that was given it. */
 #define GRANT_IDLE_S 300u
 /* Steals @data. */
-int grant_create(struct vim_call *v, json_t *data, char id[33]);
+int vim_grant_create(struct vim_call *v, json_t *data, char id[33]);
 /* A copy, with "idle_s"; NULL if there is none. */
-json_t *grant_read(const char *id);
+json_t *vim_grant_read(const char *id);
 /* Merges @changes, which it steals, and counts as use.  With @state, only while the grant has that "state". */
-bool grant_change(const char *id, const char *state, json_t *changes);
-/* Gives the request its session, and returns a copy in *@data.  Until grant_leave(), the grant is not idle. */
-int grant_enter(struct request *q, const char *id, const char *kind, json_t **data);
-void grant_leave(const char *id);
+bool vim_grant_change(const char *id, const char *state, json_t *changes);
+/* Gives the request its session, and returns a copy in *@data.  Until vim_grant_leave(), the grant is not idle. */
+int vim_grant_enter(struct request *q, const char *id, const char *kind, json_t **data);
+void vim_grant_leave(const char *id);
 /* "https://HOST:PORT", as the client names this server. */
-json_t *grant_origin(const struct vim_call *v);
+json_t *vim_grant_origin(const struct vim_call *v);
 
 /* inventory.c.  Results are borrowed from the cache, except references. */
-json_t *keep(struct vim_call *v, json_t *value);
-/* These steal @args.  If query() fails, so does the call. */
-json_t *query(struct vim_call *v, const char *operation, json_t *args);
-json_t *try_query(struct vim_call *v, const char *operation, json_t *args);
+json_t *vim_keep(struct vim_call *v, json_t *value);
+/* These steal @args.  If vim_query() fails, so does the call. */
+json_t *vim_query(struct vim_call *v, const char *operation, json_t *args);
+json_t *vim_try_query(struct vim_call *v, const char *operation, json_t *args);
 /* Objects by ID.  Each has its "moid". */
-json_t *all_vms(struct vim_call *v);
-json_t *all_hosts(struct vim_call *v);
-json_t *all_datastores(struct vim_call *v);
-json_t *all_networks(struct vim_call *v);
-json_t *find_vm(struct vim_call *v, const char *id);
-json_t *find_named(json_t *objects, const char *name);
-json_t *datastore_of(struct vim_call *v, const char *path);
-json_t *host_of(struct vim_call *v, const json_t *vm);
-json_t *ref_to(const char *kind, const json_t *object);
+json_t *vim_all_vms(struct vim_call *v);
+json_t *vim_all_hosts(struct vim_call *v);
+json_t *vim_all_datastores(struct vim_call *v);
+json_t *vim_all_networks(struct vim_call *v);
+json_t *vim_find_vm(struct vim_call *v, const char *id);
+json_t *vim_find_named(json_t *objects, const char *name);
+json_t *vim_datastore_of(struct vim_call *v, const char *path);
+json_t *vim_host_of(struct vim_call *v, const json_t *vm);
+json_t *vim_ref_to(const char *kind, const json_t *object);
 /* Returns the new arguments {"vm": ...}, with the members of @more, which it steals. */
-json_t *vm_args(const json_t *vm, json_t *more);
-bool is_clustered(struct vim_call *v);
-vim_getter get_vms, get_hosts, get_datastores, get_networks, get_name;
+json_t *vim_vm_args(const json_t *vm, json_t *more);
+bool vim_is_clustered(struct vim_call *v);
+vim_getter vim_get_vms, vim_get_hosts, vim_get_datastores, vim_get_networks, vim_get_name;
 
 /* objects.c */
-bool type_is(const char *type, const char *base);
-bool object_find(struct vim_call *v, const json_t *ref, struct object *o);
+bool vim_type_is(const char *type, const char *base);
+bool vim_object_find(struct vim_call *v, const json_t *ref, struct object *o);
 /* The same with a fault, also if the object is not of @type (may be NULL). */
-int object_need(struct vim_call *v, const json_t *ref, const char *type, struct object *o);
+int vim_object_need(struct vim_call *v, const json_t *ref, const char *type, struct object *o);
 /* *@value is borrowed, and NULL if unset.  Returns false if the type has no such property. */
-bool object_get(struct vim_call *v, const struct object *o, const char *path, json_t **value);
-json_t *object_property_names(const struct object *o);
-vim_getter get_about, get_content, get_compute_resource, get_status;
+bool vim_object_get(struct vim_call *v, const struct object *o, const char *path, json_t **value);
+json_t *vim_object_property_names(const struct object *o);
+vim_getter vim_get_about, vim_get_content, vim_get_compute_resource, vim_get_status;
 
 /* host.c, host_network.c, host_services.c, autostart.c, datastore.c, access.c */
 extern const struct property host_properties[], compute_properties[], pool_properties[], datastore_properties[],
 	network_properties[];
-vim_getter get_autostart, get_network_info, get_network_config, get_dns_config, get_nic_manager_info, get_services,
-	get_time_info, get_certificate_info, get_options, get_storage_devices, get_volumes, get_licenses, get_roles,
-	get_permissions, get_pool_runtime, get_host_thumbprint;
-vim_handler do_maintenance, do_host_power, do_autostart, do_add_switch, do_remove_switch, do_port_group,
-	do_remove_port_group, do_query_options, do_update_options, do_rescan, do_list_logs, do_browse_log,
-	do_permissions, do_set_permissions, do_user;
+vim_getter vim_get_autostart, vim_get_network_info, vim_get_network_config, vim_get_dns_config,
+	vim_get_nic_manager_info, vim_get_services, vim_get_time_info, vim_get_certificate_info, vim_get_options,
+	vim_get_storage_devices, vim_get_volumes, vim_get_licenses, vim_get_roles, vim_get_permissions,
+	vim_get_pool_runtime, vim_get_host_thumbprint;
+vim_handler vim_do_maintenance, vim_do_host_power, vim_do_autostart, vim_do_add_switch, vim_do_remove_switch,
+	vim_do_port_group, vim_do_remove_port_group, vim_do_query_options, vim_do_update_options, vim_do_rescan,
+	vim_do_list_logs, vim_do_browse_log, vim_do_permissions, vim_do_set_permissions, vim_do_user;
 /* Its "mountInfo" and "volume". */
-json_t *datastore_mount(struct vim_call *v, json_t *datastore);
-bool host_has_datastore(const json_t *host, const json_t *datastore);
+json_t *vim_datastore_mount(struct vim_call *v, json_t *datastore);
+bool vim_host_has_datastore(const json_t *host, const json_t *datastore);
 /* "host.system.status" of a host; NULL: of this one. */
-json_t *host_system(struct vim_call *v, const json_t *host);
+json_t *vim_host_system(struct vim_call *v, const json_t *host);
 
 /* vm.c, layout.c, snapshots.c */
 extern const struct property vm_properties[], snapshot_properties[];
-vim_getter get_snapshot_info, get_root_snapshots, get_vm_uuid, get_instance_uuid, get_vm_files, get_layout, get_storage,
-	get_storage_summary, get_capability;
-vim_handler do_create_snapshot, do_revert, do_remove_snapshot, do_rename_snapshot, do_changed_areas;
-json_t *find_snapshot(struct vim_call *v, const char *id);
-json_t *snapshots_of(struct vim_call *v, const json_t *vm);
-json_t *snapshot_ref(const json_t *vm, const json_t *snapshot);
+vim_getter vim_get_snapshot_info, vim_get_root_snapshots, vim_get_vm_uuid, vim_get_instance_uuid, vim_get_vm_files,
+	vim_get_layout, vim_get_storage, vim_get_storage_summary, vim_get_capability;
+vim_handler vim_do_create_snapshot, vim_do_revert, vim_do_remove_snapshot, vim_do_rename_snapshot, vim_do_changed_areas;
+json_t *vim_find_snapshot(struct vim_call *v, const char *id);
+json_t *vim_snapshots_of(struct vim_call *v, const json_t *vm);
+json_t *vim_snapshot_ref(const json_t *vm, const json_t *snapshot);
 /* Returns the VM with the disks of a snapshot, borrowed. */
-json_t *vm_at(struct vim_call *v, const json_t *owner, const json_t *snapshot);
+json_t *vim_vm_at(struct vim_call *v, const json_t *owner, const json_t *snapshot);
 /* Resolves an optional reference to a snapshot of the call's VM. */
-int snapshot_of_vm(struct vim_call *v, const json_t *ref, json_t **snapshot);
+int vim_snapshot_of_vm(struct vim_call *v, const json_t *ref, json_t **snapshot);
 /* Also if it is paused. */
 bool vim_is_running(const json_t *vm);
-const char *power_state(const json_t *vm);
+const char *vim_power_state(const json_t *vm);
 /* What the thin disks on a datastore can still take. */
-uint64_t uncommitted_bytes(struct vim_call *v, const json_t *datastore);
+uint64_t vim_uncommitted_bytes(struct vim_call *v, const json_t *datastore);
 
 /* config.c: the members of a config spec that are .vmx settings, in tables that serve for reading and for changing. */
 struct setting {
@@ -202,36 +204,36 @@ struct setting {
 	const char *otherwise;
 };
 extern const struct setting vm_setting_table[], nic_setting_table[], connection_setting_table[];
-json_t *vm_settings(struct vim_call *v, const json_t *vm);
+json_t *vim_vm_settings(struct vim_call *v, const json_t *vm);
 /* A .vmx setting, or NULL. */
-const char *vm_setting(struct vim_call *v, const json_t *vm, const char *prefix, const char *key);
-bool vm_flag(struct vim_call *v, const json_t *vm, const char *prefix, const char *key);
+const char *vim_vm_setting(struct vim_call *v, const json_t *vm, const char *prefix, const char *key);
+bool vim_vm_flag(struct vim_call *v, const json_t *vm, const char *prefix, const char *key);
 /* The file of a CD drive, floppy drive or serial port, or NULL. */
-const char *vm_device_file(struct vim_call *v, const json_t *vm, const char *node);
-json_t *setting_value(struct vim_call *v, const json_t *vm, const char *node, const struct setting *table,
-		      const char *path);
-json_t *change_version(struct vim_call *v, const json_t *vm);
-bool vm_is_tracked(struct vim_call *v, const json_t *vm);
-json_t *vm_config(struct vim_call *v, json_t *vm);
-json_t *allocation_info(int64_t reservation, int64_t limit, const char *shares, uint64_t normal_shares);
+const char *vim_vm_device_file(struct vim_call *v, const json_t *vm, const char *node);
+json_t *vim_setting_value(struct vim_call *v, const json_t *vm, const char *node, const struct setting *table,
+			  const char *path);
+json_t *vim_change_version(struct vim_call *v, const json_t *vm);
+bool vim_vm_is_tracked(struct vim_call *v, const json_t *vm);
+json_t *vim_vm_config(struct vim_call *v, json_t *vm);
+json_t *vim_allocation_info(int64_t reservation, int64_t limit, const char *shares, uint64_t normal_shares);
 
 /* guest_id.c */
-json_t *guest_id_from_vmx(const char *guest_os);
+json_t *vim_guest_id_from_vmx(const char *guest_os);
 /* Returns NULL if it is not a known guestId. */
-json_t *guest_id_to_vmx(const char *guest_id);
-json_t *guest_full_name(const char *guest_os);
-const char *guest_family(const char *guest_os);
+json_t *vim_guest_id_to_vmx(const char *guest_id);
+json_t *vim_guest_full_name(const char *guest_os);
+const char *vim_guest_family(const char *guest_os);
 
 /* devices.c */
 /* Each device has its .vmx name, such as scsi0:1, in "#node".  @vm NULL: the devices that every VM has. */
-json_t *vm_devices(struct vim_call *v, const json_t *vm);
-json_t *find_device(const json_t *devices, int64_t key);
-json_t *disk_info(struct vim_call *v, const char *path);
+json_t *vim_vm_devices(struct vim_call *v, const json_t *vm);
+json_t *vim_find_device(const json_t *devices, int64_t key);
+json_t *vim_disk_info(struct vim_call *v, const char *path);
 struct device_model {
 	const char *type, *prefix, *model;
 };
-const struct device_model *model_of_type(const char *type);
-const char *type_of_model(const char *prefix, const char *model);
+const struct device_model *vim_model_of_type(const char *type);
+const char *vim_type_of_model(const char *prefix, const char *model);
 
 /* reconfigure.c, device_changes.c.  A spec is checked and turned into a plan before anything changes. */
 struct plan {
@@ -243,84 +245,86 @@ struct plan {
 	json_t *steps;	   /* run after it: [operation, arguments] */
 	json_t *files;	   /* of the added drives, by their keys in the spec */
 };
-void plan_set(struct plan *p, const char *prefix, const char *key, const char *value);
+void vim_plan_set(struct plan *p, const char *prefix, const char *key, const char *value);
 /* Plans the members of @value that are in @table. */
-int plan_table(struct plan *p, const char *node, const struct setting *table, const json_t *value);
-void plan_forget_device(struct plan *p, json_t *device);
-int plan_device(struct plan *p, const json_t *change, size_t index);
+int vim_plan_table(struct plan *p, const char *node, const struct setting *table, const json_t *value);
+void vim_plan_forget_device(struct plan *p, json_t *device);
+int vim_plan_device(struct plan *p, const json_t *change, size_t index);
 /* Changes the call's VM.  @files may be NULL. */
-int reconfigure(struct vim_call *v, const json_t *spec, bool is_new, json_t *files);
+int vim_reconfigure(struct vim_call *v, const json_t *spec, bool is_new, json_t *files);
 
 /* lifecycle.c */
-int vm_operation(struct vim_call *v, const char *operation, json_t *args, json_t **result);
-int wrong_power_state(struct vim_call *v, const json_t *vm);
+int vim_vm_operation(struct vim_call *v, const char *operation, json_t *args, json_t **result);
+int vim_wrong_power_state(struct vim_call *v, const json_t *vm);
 /* Refuses an escaped @name that a VM other than @own (may be NULL) has. */
-int check_name_is_free(struct vim_call *v, const char *name, const json_t *own);
+int vim_check_name_is_free(struct vim_call *v, const char *name, const json_t *own);
 /* The .vmx for a new VM on the datastore of @path.  With @reuse, its directory may exist if it has no VM. */
-char *free_vmx_path(struct vim_call *v, const char *path, const char *name, bool reuse, char vmx[PATH_MAX]);
+char *vim_free_vmx_path(struct vim_call *v, const char *path, const char *name, bool reuse, char vmx[PATH_MAX]);
 /* The new VM becomes the subject and the result of the call.  With @files, it cannot start until "create.complete". */
-int create_vm(struct vim_call *v, json_t *spec, json_t *files);
-vim_handler do_vm_operation, do_guest_power, do_power_on, do_create, do_register, do_reconfigure, do_rename, do_upgrade,
-	do_clone, do_migrate, do_relocate;
+int vim_create_vm(struct vim_call *v, json_t *spec, json_t *files);
+vim_handler vim_do_vm_operation, vim_do_guest_power, vim_do_power_on, vim_do_create, vim_do_register,
+	vim_do_reconfigure, vim_do_rename, vim_do_upgrade, vim_do_clone, vim_do_migrate, vim_do_relocate;
 
 /* files.c */
 /* Returns -1 if it is out of range. */
-int64_t kb_to_bytes(int64_t kb);
-vim_handler do_remove_datastore, do_search, do_make_directory, do_file_operation, do_disk_operation, do_disk_uuid,
-	do_disk_info, do_fill_disk, do_child_disk, do_disk_geometry;
+int64_t vim_kb_to_bytes(int64_t kb);
+vim_handler vim_do_remove_datastore, vim_do_search, vim_do_make_directory, vim_do_file_operation, vim_do_disk_operation,
+	vim_do_disk_uuid, vim_do_disk_info, vim_do_fill_disk, vim_do_child_disk, vim_do_disk_geometry;
 
 /* ovf.c, lease.c, lease_files.c */
 /* In an import spec, the keys of the drives that have a file in the package are from here down. */
 #define OVF_FILE_KEY (-1000)
 #define OVF_DEVICE_ID "/vm/device%d"
-vim_handler do_parse_ovf, do_validate_host, do_import_spec, do_create_descriptor, do_import, do_export,
-	do_lease_progress, do_lease_manifest, do_lease_complete, do_lease_abort;
+vim_handler vim_do_parse_ovf, vim_do_validate_host, vim_do_import_spec, vim_do_create_descriptor, vim_do_import,
+	vim_do_export, vim_do_lease_progress, vim_do_lease_manifest, vim_do_lease_complete, vim_do_lease_abort;
 /* Ends a lease with the error in @c, and deletes the VM of an import.  Keeps that error. */
-void lease_fail(struct client *c, const char *id);
-json_t *find_lease(struct vim_call *v, const char *id);
+void vim_lease_fail(struct client *c, const char *id);
+json_t *vim_find_lease(struct vim_call *v, const char *id);
 extern const struct property lease_properties[];
 
 /* events.c, performance.c */
 extern const struct property event_manager_properties[], event_collector_properties[], performance_properties[];
-vim_handler do_query_events, do_event_collector, do_read_events, do_move_collector, do_provider_summary,
-	do_available_metrics, do_query_counters, do_query_performance;
+vim_handler vim_do_query_events, vim_do_event_collector, vim_do_read_events, vim_do_move_collector,
+	vim_do_provider_summary, vim_do_available_metrics, vim_do_query_counters, vim_do_query_performance;
 
 /* console.c, environment.c */
-vim_handler do_scan_codes, do_acquire_ticket, do_screenshot, do_config_option, do_config_descriptors, do_config_target;
+vim_handler vim_do_scan_codes, vim_do_acquire_ticket, vim_do_screenshot, vim_do_config_option,
+	vim_do_config_descriptors, vim_do_config_target;
 
 /* guest.c, guest_files.c: through the agent. */
-vim_getter get_guest, get_guest_summary;
+vim_getter vim_get_guest, vim_get_guest_summary;
 /* Makes the parameter "vm" the subject of the call, and checks that its agent runs. */
-int guest_begin(struct vim_call *v);
+int vim_guest_begin(struct vim_call *v);
 /* Steals @args.  @reply may be NULL. */
-int guest_call(struct client *c, const json_t *vm, const char *command, json_t *args, json_t **reply);
+int vim_guest_call(struct client *c, const json_t *vm, const char *command, json_t *args, json_t **reply);
 /* Exit codes of a script that become ERR_NOT_FOUND and ERR_EXISTS. */
 enum { GUEST_NOT_FOUND = 66, GUEST_EXISTS = 73 };
 /* Runs a shell script with the arguments @words, which it steals.  *@output may hold any bytes; @output may be NULL. */
-int guest_shell(struct client *c, const json_t *vm, const char *script, json_t *words, json_t **output);
-vim_handler do_start_program, do_list_processes, do_kill_process, do_read_environment, do_guest_file_change,
-	do_guest_attributes, do_guest_temporary, do_list_guest_files, do_guest_download, do_guest_upload;
+int vim_guest_shell(struct client *c, const json_t *vm, const char *script, json_t *words, json_t **output);
+vim_handler vim_do_start_program, vim_do_list_processes, vim_do_kill_process, vim_do_read_environment,
+	vim_do_guest_file_change, vim_do_guest_attributes, vim_do_guest_temporary, vim_do_list_guest_files,
+	vim_do_guest_download, vim_do_guest_upload;
 
 /* collector.c */
 /* Appends the ObjectContents that a PropertyFilterSpec selects.  With @lenient, missing objects are skipped. */
-int collect(struct vim_call *v, const json_t *spec, bool lenient, json_t *contents);
-vim_handler do_retrieve, do_retrieve_paged, do_continue, do_cancel_retrieve, do_fetch;
+int vim_collect(struct vim_call *v, const json_t *spec, bool lenient, json_t *contents);
+vim_handler vim_do_retrieve, vim_do_retrieve_paged, vim_do_continue, vim_do_cancel_retrieve, vim_do_fetch;
 
 /* updates.c */
-void updates_notify(void);
-json_t *find_collector(struct vim_call *v, const char *id);
-vim_getter get_filters;
-vim_handler do_create_collector, do_create_filter, do_wait, do_cancel_wait;
+void vim_updates_notify(void);
+json_t *vim_find_collector(struct vim_call *v, const char *id);
+vim_getter vim_get_filters;
+vim_handler vim_do_create_collector, vim_do_create_filter, vim_do_wait, vim_do_cancel_wait;
 
 /* search.c */
-vim_getter get_view;
-vim_handler do_container_view, do_list_view, do_find, do_find_child, do_find_path;
+vim_getter vim_get_view;
+vim_handler vim_do_container_view, vim_do_list_view, vim_do_find, vim_do_find_child, vim_do_find_path;
 
 /* tasks.c */
 /* Sets the result of the call to a task.  A change moves to a new thread. */
-int task_start(struct vim_call *v);
-json_t *find_task(struct vim_call *v, const char *id);
-vim_getter get_task_info, get_recent_tasks;
-vim_handler do_cancel_task;
+int vim_task_start(struct vim_call *v);
+json_t *vim_find_task(struct vim_call *v, const char *id);
+vim_getter vim_get_task_info, vim_get_recent_tasks;
+vim_handler vim_do_cancel_task;
 
 #endif

@@ -8,7 +8,7 @@ bool vim_is_running(const json_t *vm)
 	return vm_state_of(vm) == VM_STATE_ON || vm_state_of(vm) == VM_STATE_PAUSED;
 }
 
-const char *power_state(const json_t *vm)
+const char *vim_power_state(const json_t *vm)
 {
 	if (vim_is_running(vm) || vm_state_of(vm) == VM_STATE_UNKNOWN)
 		return "poweredOn";
@@ -29,15 +29,15 @@ static const char *connection_state(const json_t *vm)
 	}
 }
 
-GETTER(get_vm_uuid)
+GETTER(vim_get_vm_uuid)
 {
 	return vim_uuid(js_string(o->data, "uuid"))
 		       ?: json_sprintf("00000000-0000-0000-0000-%012x", (unsigned)js_number(o->data, "id"));
 }
 
-GETTER(get_instance_uuid)
+GETTER(vim_get_instance_uuid)
 {
-	return vim_uuid(js_string(o->data, "instance_uuid")) ?: get_vm_uuid(v, o);
+	return vim_uuid(js_string(o->data, "instance_uuid")) ?: vim_get_vm_uuid(v, o);
 }
 
 static GETTER(get_template)
@@ -45,7 +45,7 @@ static GETTER(get_template)
 	return json_boolean(js_flag(o->data, "template"));
 }
 
-GETTER(get_vm_files)
+GETTER(vim_get_vm_files)
 {
 	const char *vmx = js_string(o->data, "vmx"), *end = strrchr(vmx, '/') ?: strchrnul(vmx, ' ');
 
@@ -55,20 +55,20 @@ GETTER(get_vm_files)
 
 static GETTER(get_config)
 {
-	return vm_config(v, o->data);
+	return vim_vm_config(v, o->data);
 }
 
 static GETTER(get_runtime)
 {
-	return DATA(
-		"VirtualMachineRuntimeInfo", VAL("host", host_of(v, o->data)),
-		ENUM("connectionState", "VirtualMachineConnectionState", connection_state(o->data)),
-		ENUM("powerState", "VirtualMachinePowerState", power_state(o->data)),
-		ENUM("faultToleranceState", "VirtualMachineFaultToleranceState", "notConfigured"),
-		BOOL("toolsInstallerMounted", false), TIME("bootTime", js_number(o->data, "started")),
-		INT("maxCpuUsage", js_number(o->data, "cpus") * js_number(query(v, "host.status", NULL), "cpu_mhz")),
-		INT("maxMemoryUsage", js_number(o->data, "memory_bytes") / MIB), INT("numMksConnections", 0),
-		BOOL("paused", vm_state_of(o->data) == VM_STATE_PAUSED));
+	return DATA("VirtualMachineRuntimeInfo", VAL("host", vim_host_of(v, o->data)),
+		    ENUM("connectionState", "VirtualMachineConnectionState", connection_state(o->data)),
+		    ENUM("powerState", "VirtualMachinePowerState", vim_power_state(o->data)),
+		    ENUM("faultToleranceState", "VirtualMachineFaultToleranceState", "notConfigured"),
+		    BOOL("toolsInstallerMounted", false), TIME("bootTime", js_number(o->data, "started")),
+		    INT("maxCpuUsage",
+			js_number(o->data, "cpus") * js_number(vim_query(v, "host.status", NULL), "cpu_mhz")),
+		    INT("maxMemoryUsage", js_number(o->data, "memory_bytes") / MIB), INT("numMksConnections", 0),
+		    BOOL("paused", vm_state_of(o->data) == VM_STATE_PAUSED));
 }
 
 static GETTER(get_heartbeat)
@@ -80,7 +80,7 @@ static GETTER(get_stats)
 {
 	const json_t *usage = json_object_get(o->data, "usage");
 	const uint64_t started = js_number(o->data, "started"),
-		       mhz = usage ? js_number(query(v, "host.status", NULL), "cpu_mhz") : 0;
+		       mhz = usage ? js_number(vim_query(v, "host.status", NULL), "cpu_mhz") : 0;
 
 	return DATA("VirtualMachineQuickStats", INT("overallCpuUsage", js_number(usage, "cpu_percent") * mhz / 100),
 		    INT("hostMemoryUsage", js_number(usage, "memory_bytes") / MIB),
@@ -100,22 +100,22 @@ static GETTER(get_config_summary)
 		    VAL("template", get_template(v, o)), STR("vmPathName", js_string(vm, "vmx")),
 		    INT("memorySizeMB", js_number(vm, "memory_bytes") / MIB), INT("numCpu", js_number(vm, "cpus")),
 		    INT("numEthernetCards", json_array_size(json_object_get(vm, "nics"))),
-		    INT("numVirtualDisks", disks), VAL("uuid", get_vm_uuid(v, o)),
-		    VAL("instanceUuid", get_instance_uuid(v, o)),
-		    VAL("guestId", guest_id_from_vmx(js_string(vm, "guest_os"))),
-		    VAL("guestFullName", guest_full_name(js_string(vm, "guest_os"))),
+		    INT("numVirtualDisks", disks), VAL("uuid", vim_get_vm_uuid(v, o)),
+		    VAL("instanceUuid", vim_get_instance_uuid(v, o)),
+		    VAL("guestId", vim_guest_id_from_vmx(js_string(vm, "guest_os"))),
+		    VAL("guestFullName", vim_guest_full_name(js_string(vm, "guest_os"))),
 		    STR("annotation", js_string(vm, "annotation") ?: ""));
 }
 
 static GETTER(get_summary)
 {
 	return DATA("VirtualMachineSummary", REF("vm", "VirtualMachine", o->id), VAL("runtime", get_runtime(v, o)),
-		    VAL("guest", get_guest_summary(v, o)), VAL("config", get_config_summary(v, o)),
-		    VAL("storage", get_storage_summary(v, o)), VAL("quickStats", get_stats(v, o)),
-		    VAL("overallStatus", get_status(v, o)));
+		    VAL("guest", vim_get_guest_summary(v, o)), VAL("config", get_config_summary(v, o)),
+		    VAL("storage", vim_get_storage_summary(v, o)), VAL("quickStats", get_stats(v, o)),
+		    VAL("overallStatus", vim_get_status(v, o)));
 }
 
-GETTER(get_capability)
+GETTER(vim_get_capability)
 {
 	return DATA("VirtualMachineCapability",
 		    BOOL("snapshotOperationsSupported multipleSnapshotsSupported poweredOffSnapshotsSupported "
@@ -134,16 +134,16 @@ static void add_once(json_t *list, const char *kind, const json_t *object)
 	EACH(ref, items(list))
 		if (js_is(object, "moid", text_of(ref)))
 			return;
-	vim_add(list, ref_to(kind, object));
+	vim_add(list, vim_ref_to(kind, object));
 }
 
 static GETTER(get_vm_datastores)
 {
 	json_t *list = vim_array(MOREF), *d;
 
-	add_once(list, "Datastore", datastore_of(v, js_string(o->data, "vmx")));
+	add_once(list, "Datastore", vim_datastore_of(v, js_string(o->data, "vmx")));
 	EACH(d, json_object_get(o->data, "drives"))
-		add_once(list, "Datastore", datastore_of(v, js_string(d, "path")));
+		add_once(list, "Datastore", vim_datastore_of(v, js_string(d, "path")));
 	return list;
 }
 
@@ -152,17 +152,17 @@ static GETTER(get_vm_networks)
 	json_t *list = vim_array(MOREF), *nic;
 
 	EACH(nic, json_object_get(o->data, "nics"))
-		add_once(list, "Network", find_named(all_networks(v), js_string(nic, "network")));
+		add_once(list, "Network", vim_find_named(vim_all_networks(v), js_string(nic, "network")));
 	return list;
 }
 
 static GETTER(get_resource_config)
 {
-	const json_t *config = keep(v, get_config(v, o));
+	const json_t *config = vim_keep(v, get_config(v, o));
 
 	return config ? DATA("ResourceConfigSpec", REF("entity", "VirtualMachine", o->id),
-			     VAL("cpuAllocation", json_incref(arg(config, "cpuAllocation"))),
-			     VAL("memoryAllocation", json_incref(arg(config, "memoryAllocation"))))
+			     VAL("cpuAllocation", json_incref(vim_arg(config, "cpuAllocation"))),
+			     VAL("memoryAllocation", json_incref(vim_arg(config, "memoryAllocation"))))
 		      : NULL;
 }
 
@@ -170,24 +170,24 @@ const struct property vm_properties[] = {
 	{ "parent", .ref = { "Folder", ID_VM_FOLDER } },
 	{ "resourcePool", .ref = { "ResourcePool", ID_POOL } },
 	{ "config", .get = get_config },
-	{ "config.name", .get = get_name },
-	{ "config.uuid", .get = get_vm_uuid },
-	{ "config.instanceUuid", .get = get_instance_uuid },
+	{ "config.name", .get = vim_get_name },
+	{ "config.uuid", .get = vim_get_vm_uuid },
+	{ "config.instanceUuid", .get = vim_get_instance_uuid },
 	{ "config.template", .get = get_template },
-	{ "config.files", .get = get_vm_files },
+	{ "config.files", .get = vim_get_vm_files },
 	{ "runtime summary.runtime", .get = get_runtime },
 	{ "summary", .get = get_summary },
 	{ "summary.config", .get = get_config_summary },
 	{ "summary.quickStats", .get = get_stats },
-	{ "guest", .get = get_guest },
+	{ "guest", .get = vim_get_guest },
 	{ "guestHeartbeatStatus", .get = get_heartbeat },
-	{ "capability", .get = get_capability },
+	{ "capability", .get = vim_get_capability },
 	{ "datastore", .get = get_vm_datastores },
 	{ "network", .get = get_vm_networks },
-	{ "layoutEx", .get = get_layout },
-	{ "snapshot", .get = get_snapshot_info },
-	{ "rootSnapshot", .get = get_root_snapshots },
-	{ "storage", .get = get_storage },
+	{ "layoutEx", .get = vim_get_layout },
+	{ "snapshot", .get = vim_get_snapshot_info },
+	{ "rootSnapshot", .get = vim_get_root_snapshots },
+	{ "storage", .get = vim_get_storage },
 	{ "resourceConfig", .get = get_resource_config },
 	{ "environmentBrowser", .ref = { "EnvironmentBrowser", ID_BROWSER } },
 	{ .names = "parentVApp layout" },

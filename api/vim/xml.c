@@ -83,7 +83,7 @@ static xmlNode *find_child(xmlNode *parent, const char *name)
 	return child;
 }
 
-json_t *soap_decode(const char *text, size_t size, struct err *err)
+json_t *vim_soap_decode(const char *text, size_t size, struct err *err)
 {
 	xmlParserCtxt *parser = has_oversized_tag(text, size) ? NULL : xmlNewParserCtxt();
 	json_t *request = NULL;
@@ -168,11 +168,11 @@ static void put_element(FILE *out, const char *name, json_t *value, bool any)
 	json_object_foreach(value, key, member)
 		if (*key != '#')
 			put_element(out, key + (*key == *PLAIN), member,
-				    has_word("val value result", key) || js_flag(value, "#any"));
+				    vim_has_word("val value result", key) || js_flag(value, "#any"));
 	fprintf(out, "</%s>", name);
 }
 
-char *soap_encode(const char *name, json_t *value, size_t *size)
+char *vim_soap_encode(const char *name, json_t *value, size_t *size)
 {
 	char *text = NULL;
 	FILE *out = open_memstream(&text, size);

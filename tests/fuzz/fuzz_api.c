@@ -16,18 +16,20 @@ const uint64_t fuzz_default_runs = 5000;
 static bool soap(const char *text, size_t size)
 {
 	struct client client = { 0 };
-	struct vim_call v = { .client = &client, .method = method_find("RetrieveProperties"), .cache = json_object() };
+	struct vim_call v = { .client = &client,
+			      .method = vim_method_find("RetrieveProperties"),
+			      .cache = json_object() };
 	json_auto_t *echo = DATA(NULL, VAL("text", js_utf8(text))), *back = NULL;
 	bool accepted;
 	char *reply;
 
-	client.identity = keep(&v, json_pack("{s:s}", "key", "fuzz"));
-	v.args = soap_decode(text, size, NULL);
-	accepted = v.args && !do_retrieve(&v) && json_array_size(items(v.result));
+	client.identity = vim_keep(&v, json_pack("{s:s}", "key", "fuzz"));
+	v.args = vim_soap_decode(text, size, NULL);
+	accepted = v.args && !vim_do_retrieve(&v) && json_array_size(items(v.result));
 	json_object_set(echo, "returnval", v.result);
-	reply = soap_encode("reply", echo, &size);
-	back = soap_decode(reply, size, NULL);
-	REQUIRE(arg_text(back, "text"));
+	reply = vim_soap_encode("reply", echo, &size);
+	back = vim_soap_decode(reply, size, NULL);
+	REQUIRE(vim_arg_text(back, "text"));
 	free(reply);
 	vim_release(&v);
 	return accepted;
