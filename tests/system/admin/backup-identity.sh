@@ -75,6 +75,11 @@ for loss in folder vmx content registration; do
 	expect ".backups[0].backup | startswith(\"${first%/*}/\")" backup run job sql
 done
 has_stamp db copy
+rm "$(field sql .vmx)"
+hv backup restore "$first" --replace --dir ds &
+if hv backup restore "$first" --replace --dir "$MNT/elsewhere"; then wait $! || true; else wait $!; fi
+has_stamp "$uid" db
+expect '[.vms[].name] == ["db", "sql"]' backup status
 
 echo "== a new VM with an old name inherits nothing"
 hv delete -y sql
