@@ -15,6 +15,7 @@ struct run {
 	uint64_t id;
 	size_t at, failures;
 	struct err first; /* of the failures */
+	bool unrecorded;  /* the cluster's datastore is unavailable */
 
 	/* For edit_state(). */
 	json_t *changes;
@@ -113,7 +114,7 @@ static int record(struct run *run, const char *vm, json_t *changes, struct err *
 
 	run->changes = changes;
 	run->vm = vm;
-	r = cluster_document_edit(CLUSTER_BACKUP_DOCUMENT, edit_state, run, err);
+	r = run->unrecorded ? 0 : cluster_document_edit(CLUSTER_BACKUP_DOCUMENT, edit_state, run, err);
 	json_decref(changes);
 	return r;
 }
@@ -230,6 +231,19 @@ static int run_job(struct run *run, const json_t *state, bool is_new, const stru
 	return r;
 }
 
+/* Only a scheduled run depends on the results of the last one. */
+static int read_results(struct run *run, json_t **document)
+{
+	struct vm_call *c = run->c;
+	const int r = cluster_document_read(CLUSTER_BACKUP_DOCUMENT, document, c->err);
+
+	if (!r || c->err->cause != ERR_GONE || js_flag(c->args, "scheduled"))
+		return r;
+	vm_warn(c, "the job's status will not show this run: %s", c->err->msg);
+	run->unrecorded = true;
+	return 0;
+}
+
 static int op_run(struct vm_call *c)
 {
 	json_auto_t *job = NULL, *vms = NULL, *document = NULL, *registered = host_state_member(c->env, "vms");
@@ -245,12 +259,14 @@ static int op_run(struct vm_call *c)
 	js_arr(c->result, "backups");
 	run.job = job;
 	run.vms = given;
-	if (json_array_size(run.vms))
-		return back_up_all(&run);
+	if (json_array_size(run.vms)) {
+		r = read_results(&run, &document);
+		return r ? r : back_up_all(&run);
+	}
 	run.vms = vms = backup_job_select(c->env, job);
 	if (backup_run_lock(c->env, job, &lock, &trouble) == -EBUSY)
 		return err_set(c->err, ERR_BUSY, "%s", trouble.msg);
-	r = cluster_document_read(CLUSTER_BACKUP_DOCUMENT, &document, c->err);
+	r = read_results(&run, &document);
 	need = js_flag(c->args, "scheduled") ? backup_run_need(job, backup_job_state(document, job)) : BACKUP_NEW_RUN;
 	return r || !need
 		       ? r

@@ -102,3 +102,8 @@ await runs_on 1 new
 on 1 find "$LAB/host1" -name 'filler*' -delete
 await on 1 jq -e .vms.new.ha "$LAB/host1/host.json"
 await on 1 jq -e .config.vms.new.ha "$LAB/host1/cluster/member.json"
+
+step "a manual backup does not need the cluster's datastore"
+on 1 kill -STOP "$(on 1 hv datastore list --json | jq '.datastores[0].pid')"
+await shows 1 '.hosts[0].datastores == []' cluster status
+expect 1 '.backups[0] and (.warnings[0] | contains("will not show"))' backup run job own
