@@ -317,6 +317,17 @@ static bool reports_earlier_fence(struct sg_lun *s, const struct sc_cmd *c)
 	return !registered || bio_gate_has_owner(s->dev->gate);
 }
 
+/* After a new login, LIO lets a path write under the registration of its former session, but not preempt.  The caller
+ * reads the keys to learn the result. */
+static void preempt_elsewhere(struct sg_lun *s, const struct sc_cmd *cmd, unsigned flags)
+{
+	struct sc_cmd unused = *cmd;
+
+	if (s->place.mapped && sc_lun_is_lio(&s->lun) && cmd->cdb[0] == PERSISTENT_RESERVE_OUT &&
+	    (cmd->cdb[1] & 0x1f) == SC_PR_PREEMPT)
+		(void)run_everywhere(s, cmd, &unused, flags);
+}
+
 static int sg_run(void *ctx, struct sc_cmd *c, unsigned flags, unsigned session)
 {
 	struct sg_lun *s = ctx;
@@ -328,6 +339,8 @@ static int sg_run(void *ctx, struct sc_cmd *c, unsigned flags, unsigned session)
 		*c = cmd;
 		r = s->place.mapped && registers(c) ? run_everywhere(s, &cmd, c, flags) : run_somewhere(s, c, flags);
 	} while (!r && reports_earlier_fence(s, c) && ++tries < MAX_PATH_TRIES);
+	if (!r && c->status != SC_GOOD)
+		preempt_elsewhere(s, &cmd, flags);
 	for (int n = 0; n < SG_CONFLICT_TRIES && !r && !registers(c); n++) {
 		if (sc_errno(sc_judge(c->status, &c->sense)) != -EBADE || !sg_register_new_paths(s))
 			break;

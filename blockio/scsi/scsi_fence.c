@@ -237,7 +237,10 @@ static uint64_t leave_other_ports(struct sc_lun *lun, uint64_t key)
 		ours += keys[i] == key;
 	if (n >= 0)
 		mem_free(keys);
-	if (ours < 2 || pr_out(lun, SC_PR_REGISTER, key, last, lun->aptpl, &v))
+	if (ours < 2)
+		return key;
+	/* With multipath, this can fail on one path and succeed on another. */
+	if (pr_out(lun, SC_PR_REGISTER, key, last, lun->aptpl, &v) && is_registered(lun, last, NULL) != 1)
 		return key;
 	pr_out(lun, SC_PR_PREEMPT, last, key, false, &v);
 	return last;
