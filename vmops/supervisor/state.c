@@ -117,7 +117,7 @@ void sv_publish(struct supervisor *s, const char *key, json_t *value)
 
 void sv_publish_config(struct supervisor *s)
 {
-	json_t *taps = json_array();
+	json_t *taps = json_array(), *needs = vm_needs(s->m, js_string(s->options, "net"));
 
 	for (size_t i = 0; i < HV_MAX_NICS; i++)
 		if (*s->tap[i] && *s->tap[i] != '/')
@@ -126,7 +126,8 @@ void sv_publish_config(struct supervisor *s)
 	s->keeps_clock = s->m->keeps_clock;
 	s->syncs_clock = s->m->syncs_clock;
 	sv_publish(s, "name", js_utf8(s->m->name));
-	sv_publish(s, "needs", vm_needs(s->m, js_string(s->options, "net")));
+	vm_needs_add_files(s->env, s->m, needs);
+	sv_publish(s, "needs", needs);
 	sv_publish(s, "cpus", json_integer(s->m->cpus));
 	sv_publish(s, "memory_bytes", json_integer((json_int_t)s->m->memory_mb << 20));
 	sv_publish(s, "cpu_reservation_mhz", json_integer((json_int_t)s->m->cpu.reservation));
