@@ -332,6 +332,17 @@ static void *check_one(void *arg)
 	return NULL;
 }
 
+bool datastores_are_quiet(void)
+{
+	bool quiet = true;
+
+	pthread_mutex_lock(&mutex);
+	for (const struct datastore *d = known; d && quiet; d = d->next)
+		quiet = !d->busy && !d->unavailable && !*d->problem;
+	pthread_mutex_unlock(&mutex);
+	return quiet;
+}
+
 void datastores_check(struct hostd *h)
 {
 	json_auto_t *state = host_state_current(&h->env);

@@ -57,6 +57,8 @@ void events_add(struct hostd *h, const char *type, const char *subject, const js
 
 /* Starts to mount the datastores whose daemon is missing, dead or fenced. */
 void datastores_check(struct hostd *h);
+/* Did the last check find all of them healthy? */
+bool datastores_are_quiet(void);
 /* Returns the greeting and health of the daemon at @mountpoint, or NULL. */
 json_t *datastores_ask(struct hostd *h, const char *mountpoint);
 bool datastores_need_adoption(struct hostd *h, const json_t *daemon);

@@ -3,12 +3,22 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/clock.h"
 #include "hostd/private.h"
 
+#define QUIET_CHECK_S 5u
+
+/* The inventory starts a new generation when a datastore fails. */
 void *watch_datastores(void *arg)
 {
-	for (struct hostd *h = arg; !h->stopping; sleep(1))
+	for (struct hostd *h = arg; !h->stopping;) {
+		const uint64_t generation = vm_table_wait(h->env.vms, 0, 0);
+
 		datastores_check(h);
+		sleep(1);
+		if (datastores_are_quiet())
+			vm_table_wait(h->env.vms, generation, clock_boot_ns() + QUIET_CHECK_S * NS_PER_S);
+	}
 	return NULL;
 }
 

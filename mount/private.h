@@ -118,7 +118,7 @@ struct mnt {
 	_Atomic unsigned nworkers;      /* changed under mtx */
 	_Atomic unsigned max_workers;
 	unsigned nparked;
-	uint64_t served_before;         /* at the last tick; only the main thread's */
+	uint64_t served_before, served_at_trim, untrimmed_ticks;         /* at the last tick; only the main thread's */
 	bool trimmed;                   /* nothing much was asked since then; likewise */
 	_Atomic unsigned idle;          /* wait for requests: workers, and the reader at work */
 	_Atomic unsigned transfers;     /* reads and writes that workers are at */

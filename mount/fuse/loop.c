@@ -27,6 +27,7 @@
 #include "common/mem.h"
 
 #define MAX_IDLE 8u
+#define TRICKLE_TICKS 30u               /* after each trim, a request must clear a huge page again */
 #define FEW_REQUESTS 64u           /* between two ticks */
 _Static_assert(MNT_REQ_AT + sizeof(struct fuse_in_header) + sizeof(struct fuse_write_in) == MNT_PAGE,
 	       "a write's payload begins a page");
@@ -377,12 +378,14 @@ void mnt_loop_tick(struct mnt *m)
 	/* a few requests now and then need no house full of workers with buffers */
 	if (served - m->served_before > FEW_REQUESTS) {
 		m->trimmed = false;
-	} else if (!m->trimmed || served != m->served_before) {
+	} else if (!m->trimmed || (served != m->served_at_trim && ++m->untrimmed_ticks >= TRICKLE_TICKS)) {
 		kick(m);
 		for (struct worker *w = m->parked; w; w = w->next_parked)
 			worker_trim(w);
 		reader_trim(m);
 		m->trimmed = true;
+		m->served_at_trim = served;
+		m->untrimmed_ticks = 0;
 	}
 	m->served_before = served;
 	pthread_mutex_unlock(&m->mtx);

@@ -181,6 +181,7 @@ int md_open(const struct md_params *params, struct md **out, struct err *err)
 	md->wait_ctx = params->wait_ctx;
 	md->busy = params->busy;
 	md->recall = params->recall;
+	pthread_cond_init(&md->stirred, NULL);
 	md->poll_ns = (params->poll_ms ? params->poll_ms : DEFAULT_POLL_MS) * 1000000ull;
 	md->epoch = md->last_epoch = 2;         /* 1: MD_OWN's */
 	init_sync(md);

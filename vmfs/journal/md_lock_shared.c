@@ -4,6 +4,7 @@
  * others may have as well.
  */
 #include "common/checked.h"
+#include "common/deadline.h"
 #include "vmfs/journal/md_private.h"
 
 /* In tenths of a period (params.poll_ms). */
@@ -16,6 +17,7 @@ static void set_wanted(struct md *md, struct md_lock *l)
 {
 	md->nwanted += !l->wanted;
 	l->wanted = true;
+	pthread_cond_signal(&md->stirred);
 }
 
 void md_lock_unkeep(struct md *md, uint64_t voff)
@@ -198,6 +200,26 @@ unsigned md_locks_look_ms(struct md *md)
 	return (unsigned)max_u64(1, ns / 1000000);
 }
 
+void md_locks_rest(struct md *md)
+{
+	uint64_t now;
+
+	pthread_mutex_lock(&md->mtx);
+	now = md_now_ns();
+	if (md->guarded && !md->nwanted && now < md->look_all_ns &&
+	    now > max_u64(md->wanted_ns, md->busy_ns) + MD_WANTED_NS)
+		clock_cond_wait(&md->stirred, &md->mtx, clock_boot_ns() + (md->look_all_ns - now));
+	pthread_mutex_unlock(&md->mtx);
+}
+
+void md_locks_stir(struct md *md)
+{
+	pthread_mutex_lock(&md->mtx);
+	md->busy_ns = md_now_ns();
+	pthread_cond_signal(&md->stirred);
+	pthread_mutex_unlock(&md->mtx);
+}
+
 static void note_hot(struct md *md, uint64_t voff)
 {
 	for (unsigned i = 0; i < MD_HOT; i++)
@@ -212,6 +234,8 @@ void md_lock_note_use(struct md *md, struct md_lock *l)
 	if (l->keep || ++l->uses % BUSY_USES)
 		return;
 	note_hot(md, l->voff);
+	md->busy_ns = md_now_ns();
+	pthread_cond_signal(&md->stirred);
 	l->look_ns = min_u64(l->look_ns, l->used_ns + md->poll_ns);
 }
 

@@ -228,6 +228,8 @@ struct md {
 	pthread_cond_t work;            /* for the commit thread */
 	struct md_cache cache;
 	uint64_t poll_ns;
+	pthread_cond_t stirred;         /* ends md_locks_rest() */
+	uint64_t busy_ns;               /* when a lock was last in heavy use; protected by mtx */
 	uint64_t wanted_ns;             /* any of our locks, lately */
 	uint64_t changed_ns;            /* when the last transaction changed something */
 	uint64_t hot[MD_HOT];           /* locks that were wanted last */

@@ -26,9 +26,11 @@ static bool is_fresh(const struct daemon *d)
 
 static void set_usable(struct vm_table *t, struct daemon *d, bool usable)
 {
-	if (usable != d->usable)
-		vm_watch_changed(t, d->mountpoint, 0);
+	if (usable == d->usable)
+		return;
 	d->usable = usable;
+	vm_watch_changed(t, d->mountpoint, 0);
+	vm_table_advance(t);
 }
 
 static void receive(struct vm_table *t, struct daemon *d)

@@ -143,6 +143,9 @@ static struct vm_entry *next_to_probe(struct vm_table *t)
 	for (size_t i = 0; i < t->n; i++) {
 		struct vm_entry *e = t->entry[i];
 
+		/* Other hosts refuse to change a VM that runs here. */
+		if (e->vm.local.state && clock_boot_ns() - e->vm.files.read_ns <= MAX_AGE_S * NS_PER_S)
+			continue;
 		if (e->vm.name && e->expired <= e->read && e->probed_ns < before_ns) {
 			oldest = e;
 			before_ns = e->probed_ns;

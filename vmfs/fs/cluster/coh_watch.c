@@ -84,6 +84,7 @@ static void *watch_main(void *arg)
 		size_t n;
 
 		pthread_mutex_unlock(&w->mtx);
+		md_locks_rest(fs->md);
 		n = md_locks_due(fs->md, held, AT_ONCE);
 		qsort(held, n, sizeof(*held), by_voff);
 		look_at(fs, held, n, buf);
@@ -130,6 +131,7 @@ void coh_watch_stop(struct vmfs_fs *fs)
 	w->stop = true;
 	pthread_cond_broadcast(&w->cond);
 	pthread_mutex_unlock(&w->mtx);
+	md_locks_stir(fs->md);
 	pthread_join(w->thread, NULL);
 	w->running = false;
 	pthread_cond_destroy(&w->cond);
