@@ -97,11 +97,11 @@ void loop_run(void);
 
 /* ../vim/service.c */
 void vim_init(void);
-int serve_soap(struct request *q);
-int serve_vim_versions(struct request *q);
+int vim_serve_soap(struct request *q);
+int vim_serve_versions(struct request *q);
 /* ../vim/: the URLs that methods hand out.  The last two have a secret that stands for the session. */
-int serve_screen(struct request *q);
-int serve_lease_file(struct request *q);
-int serve_guest_file(struct request *q);
+int vim_serve_screen(struct request *q);
+int vim_serve_lease_file(struct request *q);
+int vim_serve_guest_file(struct request *q);
 
 #endif

@@ -135,14 +135,14 @@ static const struct route {
 	{ "GET", "/folder/*", PRIVATE, serve_download },
 	{ "PUT", "/folder/*", PRIVATE, serve_upload },
 	{ "DELETE", "/folder/*", PRIVATE, serve_delete },
-	{ "GET", "/screen", PRIVATE, serve_screen },
-	{ "GET", "/nfc/*", PUBLIC, serve_lease_file },
-	{ "POST", "/nfc/*", PUBLIC, serve_lease_file },
-	{ "PUT", "/nfc/*", PUBLIC, serve_lease_file },
-	{ "GET", "/guestFile", PUBLIC, serve_guest_file },
-	{ "PUT", "/guestFile", PUBLIC, serve_guest_file },
-	{ "GET", "/sdk/vimServiceVersions.xml", PUBLIC, serve_vim_versions },
-	{ "POST", "/sdk*", PUBLIC, serve_soap }, /* checks the session for each method */
+	{ "GET", "/screen", PRIVATE, vim_serve_screen },
+	{ "GET", "/nfc/*", PUBLIC, vim_serve_lease_file },
+	{ "POST", "/nfc/*", PUBLIC, vim_serve_lease_file },
+	{ "PUT", "/nfc/*", PUBLIC, vim_serve_lease_file },
+	{ "GET", "/guestFile", PUBLIC, vim_serve_guest_file },
+	{ "PUT", "/guestFile", PUBLIC, vim_serve_guest_file },
+	{ "GET", "/sdk/vimServiceVersions.xml", PUBLIC, vim_serve_versions },
+	{ "POST", "/sdk*", PUBLIC, vim_serve_soap }, /* checks the session for each method */
 };
 
 static int dispatch(struct request *q)

@@ -98,7 +98,7 @@ int vim_do_screenshot(struct vim_call *v)
 	return client_command(v->client, "upload-commit", NULL, NULL, NULL);
 }
 
-int serve_screen(struct request *q)
+int vim_serve_screen(struct request *q)
 {
 	struct vim_call v = { .client = q->client, .cache = json_object() };
 	const json_t *vm = vim_find_vm(&v, js_string(q->query, "id") ?: "");

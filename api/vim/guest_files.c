@@ -356,7 +356,7 @@ static int receive_file(struct request *q, const json_t *transfer, const char *i
 	return r;
 }
 
-int serve_guest_file(struct request *q)
+int vim_serve_guest_file(struct request *q)
 {
 	const char *id = js_string(q->query, "id") ?: "";
 	json_auto_t *transfer = NULL;

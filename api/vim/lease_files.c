@@ -206,7 +206,7 @@ static int transfer_file(struct transfer *t, const char *id, const char *name, b
 	return 0;
 }
 
-int serve_lease_file(struct request *q)
+int vim_serve_lease_file(struct request *q)
 {
 	MEM_AUTO char *buffer = mem_alloc(BUFFER_BYTES);
 	const char *name = path_basename(q->path);

@@ -221,7 +221,7 @@ static char *encode_result(const struct vim_call *v, size_t *size)
 	return vim_soap_encode(path_format(name, "%sResponse", v->method->name), body, size);
 }
 
-int serve_soap(struct request *q)
+int vim_serve_soap(struct request *q)
 {
 	struct vim_call v = { .client = q->client, .request = q };
 	json_auto_t *error = NULL;
@@ -243,7 +243,7 @@ int serve_soap(struct request *q)
 	return 0;
 }
 
-int serve_vim_versions(struct request *q)
+int vim_serve_versions(struct request *q)
 {
 	static const char text[] = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<namespaces version=\"1.0\"><namespace>"
 				   "<name>urn:vim25</name><version>6.5</version></namespace></namespaces>\n";
