@@ -292,7 +292,8 @@ struct mnt_health *mnt_health_create(struct mnt *m);
 void mnt_health_note_change(struct mnt_health *h, uint32_t dir_id);
 /* Tells the host daemon now, so that it knows the effect of a command as soon as its caller does. */
 void mnt_health_publish(struct mnt_health *h);
-void mnt_health_destroy(struct mnt_health *h);
+/* Ends the subscriptions.  Free @h with mem_free() when no export is left. */
+void mnt_health_stop(struct mnt_health *h);
 
 /* ---- ctl_server.c ---- */
 /* Creates the socket; clients wait for their greeting until ctl_server_start().  *@s stays NULL for a read-only mount

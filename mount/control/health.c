@@ -296,7 +296,7 @@ void mnt_health_publish(struct mnt_health *h)
 	pthread_mutex_unlock(&h->mutex);
 }
 
-void mnt_health_destroy(struct mnt_health *h)
+void mnt_health_stop(struct mnt_health *h)
 {
 	if (!h)
 		return;
@@ -308,5 +308,4 @@ void mnt_health_destroy(struct mnt_health *h)
 		pthread_join(h->thread, NULL);
 	while (h->subscribers)
 		drop(&h->subscribers);
-	mem_free(h);
 }

@@ -272,9 +272,9 @@ static void mnt_fini(struct mnt *m)
 {
 	metrics_stop(m->metrics);
 	ctl_server_stop(m->ctl);
-	mnt_health_destroy(m->health);
-	m->health = NULL;
+	mnt_health_stop(m->health);
 	exports_end(m->exports);
+	mem_free(m->health);
 	vmfs_set_turn_ops(m->fs, NULL, NULL);
 	if (m->se) {
 		vmfs_refuse_waits(m->fs, true);

@@ -210,6 +210,7 @@ static void changed(void *ctx, uint32_t dir_id, const char *name)
 	struct exports *e = ctx;
 	const fuse_ino_t ino = node_ino_of(e->m, dir_id);
 
+	mnt_health_note_change(e->m->health, dir_id);
 	if (!ino)
 		return;
 	fuse_lowlevel_notify_inval_entry(e->m->se, ino, name, strlen(name));

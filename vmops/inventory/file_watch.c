@@ -40,6 +40,19 @@ void vm_watch_add(struct vm_table *t, const char *vmx, const char *file)
 	pthread_mutex_unlock(&t->mutex);
 }
 
+void vm_watch_drop(struct vm_table *t, struct vm_entry *e)
+{
+	while (e->watches) {
+		const int descriptor = e->watch[--e->watches].descriptor;
+		bool shared = false;
+
+		for (size_t i = 0; i < t->n && !shared; i++)
+			shared = has_watch(t->entry[i], descriptor);
+		if (!shared)
+			(void)inotify_rm_watch(t->inotify, descriptor);
+	}
+}
+
 static bool is_relevant(const struct inotify_event *event)
 {
 	return !event->len || vm_is_config(event->name) || str_ends_nocase(event->name, ".vmdk") ||

@@ -90,6 +90,8 @@ void vm_table_catch_up(struct vm_table *t, const struct vm_env *env);
 
 /* Follows the changes in the directory of @file, which belongs to @vmx.  Blocks on its datastore. */
 void vm_watch_add(struct vm_table *t, const char *vmx, const char *file);
+/* Ends the watches that no other entry has.  The caller holds the table's mutex. */
+void vm_watch_drop(struct vm_table *t, struct vm_entry *e);
 /* Expires the records whose files have changed.  Returns whether there was an event. */
 bool vm_watch_collect(struct vm_table *t);
 /* A command of a datastore's daemon has changed the directory @inode; 0: any. */

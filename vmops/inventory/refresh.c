@@ -51,7 +51,8 @@ static struct vm_record claim(const struct reader *r, uint64_t *generation)
 		    strcmp(mountpoint_of(r->datastores, e), r->group->mountpoint) != 0)
 			continue;
 		*generation = e->reading = r->t->generation;
-		e->watches = 0;
+		if (e->watches == VM_MAX_WATCHES)
+			vm_watch_drop(r->t, e);
 		e->unwatched = false;
 		vm = vm_record_copy(&e->vm);
 	}

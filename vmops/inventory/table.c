@@ -156,6 +156,7 @@ static void remove_if_unused(struct vm_table *t, struct vm_entry *e, json_t *sho
 
 	if (has_local_files(e) || e->vm.foreign)
 		return;
+	vm_watch_drop(t, e);
 	at = position(t, e->vm.vmx);
 	t->n--;
 	memmove(t->entry + at, t->entry + at + 1, (t->n - at) * sizeof(struct vm_entry *));
