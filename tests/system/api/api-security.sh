@@ -16,7 +16,8 @@ shows '^Uid:(.[1-9][0-9]*){4}$' cat "/proc/$server/status"
 shows '^CapPrm:.0+$' cat "/proc/$server/status"
 kill -KILL "$server"
 await gone "$server"
-python3 "$HERE/security.py" -v Access Files Limits
+# Access searches the audit log for the word "secret", which an error message in Accounts contains.
+python3 "$HERE/security.py" -v Access Files Accounts Limits
 server=$(pgrep -P "$HOSTD" -x lunette-api)
 shows '^1$' grep -c api.failed "$T/hostd.log"
 kill "$HOSTD"
