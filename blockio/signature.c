@@ -93,10 +93,10 @@ const char *bio_image_format(const void *head, size_t len)
 
 static int refuse_image(struct bio_dev *dev, const char *format, struct err *err)
 {
-	return err_set(
-		err, ERR_UNSUPPORTED,
-		"%s is a %s image, not a raw disk; convert it with 'qemu-img convert -f %s -O raw', or attach it with qemu-nbd",
-		bio_info(dev)->name, format, format);
+	return err_set(err, ERR_UNSUPPORTED,
+		       "%s is a %s image, not a raw disk; "
+		       "convert it with 'qemu-img convert -f %s -O raw', or attach it with qemu-nbd",
+		       bio_info(dev)->name, format, format);
 }
 
 int bio_check_raw(struct bio_dev *dev, bool at_offset, struct err *err)

@@ -302,7 +302,10 @@ static void describe_host(json_t *out, const char *name, const json_t *entry, co
 	js_bool(out, "coordinator", js_flag(report, "coordinator"));
 	js_bool(out, "maintenance", js_is(report, "maintenance", "on"));
 	js_bool(out, "entering_maintenance", js_is(report, "maintenance", "entering"));
-	js_str(out, "mode", js_is(report, "maintenance", "on") ? "yes" : js_string(report, "maintenance") ?: "no");
+	if (js_is(report, "maintenance", "on"))
+		js_str(out, "mode", "yes");
+	else
+		js_str(out, "mode", js_string(report, "maintenance") ?: "no");
 	json_object_set(out, "migration_address", json_object_get(entry, "migration_address"));
 	json_object_set(out, "second_address", json_object_get(entry, "second_address"));
 	for (size_t i = 0; i < ARRAY_LEN(copied); i++)

@@ -190,7 +190,7 @@ static bool may_be_elsewhere(const struct vm_op *op, int r, const json_t *result
 	if (op->flags & VM_OP_CHANGES)
 		return r == -EBUSY;
 	return r == -ENODEV || r == -ETIMEDOUT ||
-	       (js_is(result, "state", "on") && !js_number(result, "supervisor_pid"));
+	       (vm_state_of(result) == VM_STATE_ON && !js_number(result, "supervisor_pid"));
 }
 
 /* This host has looked for a file of another host's datastore. */

@@ -162,8 +162,11 @@ static int run_daemon(struct hostd *h, const json_t *entry, const char *mode, st
 				     vm_device_with_secret(&h->env, js_string(entry, "device") ?: "", device),
 				     mountpoint,
 				     NULL };
+	int r = vm_make_private_dir(mountpoint, err);
 
-	return vm_make_private_dir(mountpoint, err) ?: proc_run(argv, NULL, 0, err);
+	if (r)
+		return r;
+	return proc_run(argv, NULL, 0, err);
 }
 
 static int unmount(struct hostd *h, const json_t *entry, struct err *err)
@@ -211,8 +214,10 @@ static bool has_ro_option(const json_t *entry)
  * vmfs-fuse fails and gives the cause. */
 static int remount_writable(struct hostd *h, const json_t *entry, struct err *err)
 {
-	const int r = unmount(h, entry, err) ?: run_daemon(h, entry, ",rw", err);
+	int r = unmount(h, entry, err);
 
+	if (!r)
+		r = run_daemon(h, entry, ",rw", err);
 	if (r)
 		err_wrap(err, "cannot mount the datastore for writing (to read it, add it with -o ro)");
 	return r;
@@ -265,10 +270,16 @@ static int save_entry(struct hostd *h, const char *name, json_t *entry, struct e
 static int complete_addition(struct hostd *h, const char *name, const json_t *saved, struct err *err)
 {
 	json_auto_t *entry = json_deep_copy(saved);
-	const int r = unmount(h, entry, err) ?: probe(h, entry, err) ?: mount_datastore(h, name, entry, err);
+	int r = unmount(h, entry, err);
 
+	if (!r)
+		r = probe(h, entry, err);
+	if (!r)
+		r = mount_datastore(h, name, entry, err);
 	json_object_del(entry, "adding");
-	return r ?: save_entry(h, name, entry, err);
+	if (r)
+		return r;
+	return save_entry(h, name, entry, err);
 }
 
 static void note_availability(struct datastore *d, const json_t *daemon)
@@ -291,6 +302,7 @@ static int keep_mounted(struct datastore *d, const json_t *entry, struct err *er
 	struct hostd *h = d->h;
 	char mountpoint[PATH_MAX];
 	struct statvfs st;
+	int r;
 
 	if (js_flag(entry, "adding"))
 		return complete_addition(h, d->name, entry, err);
@@ -311,7 +323,10 @@ static int keep_mounted(struct datastore *d, const json_t *entry, struct err *er
 	} else {
 		hostd_event(h, "datastore.lost", d->name, "the vmfs-fuse daemon has ended; restarting it");
 	}
-	return mnt_unmount(mountpoint, true, h->env.control_dirs, err) ?: mount_datastore(h, d->name, entry, err);
+	r = mnt_unmount(mountpoint, true, h->env.control_dirs, err);
+	if (r)
+		return r;
+	return mount_datastore(h, d->name, entry, err);
 }
 
 /* Returns a new reference, or NULL. */
@@ -370,12 +385,16 @@ static int add_datastore(struct vm_call *c, const char *name)
 	if (existing || mnt_point_name(wanted, mountpoint))
 		return err_set(c->err, ERR_EXISTS, "the name %s or the mount point %s is in use; choose another", name,
 			       wanted);
-	r = vm_make_private_dir(wanted, c->err) ?: vm_resolve_dir(c, wanted, mountpoint);
+	r = vm_make_private_dir(wanted, c->err);
+	if (!r)
+		r = vm_resolve_dir(c, wanted, mountpoint);
 	if (r)
 		return r;
 	js_str(entry, "mountpoint", mountpoint);
 	js_bool(entry, "adding", true);
-	r = save_entry(h, name, entry, c->err) ?: complete_addition(h, name, entry, c->err);
+	r = save_entry(h, name, entry, c->err);
+	if (!r)
+		r = complete_addition(h, name, entry, c->err);
 	if (r) {
 		struct err ignored;
 
@@ -385,8 +404,8 @@ static int add_datastore(struct vm_call *c, const char *name)
 	}
 	datastore_describe(h, name, mountpoint, c->result);
 	if (js_flag(c->result, "needs_adoption"))
-		vm_warn(c,
-			"ESXi has used this datastore, so it is read-only; to write to it, unmount it on all ESXi hosts and run 'hv datastore adopt'");
+		vm_warn(c, "ESXi has used this datastore, so it is read-only; "
+			   "to write to it, unmount it on all ESXi hosts and run 'hv datastore adopt'");
 	return 0;
 }
 
@@ -427,7 +446,9 @@ static int op_remove(struct vm_call *c)
 	d = claim(h, name, c->err);
 	if (!d)
 		return -EBUSY;
-	r = unmount(h, entry, c->err) ?: save_entry(h, name, NULL, c->err);
+	r = unmount(h, entry, c->err);
+	if (!r)
+		r = save_entry(h, name, NULL, c->err);
 	release(d, NULL);
 	return r;
 }
@@ -454,7 +475,11 @@ static int adopt(struct vm_call *c, const json_t *datastore)
 	d = claim(h, name, c->err);
 	if (!d)
 		return -EBUSY;
-	r = unmount(h, entry, c->err) ?: host_state_edit(c, save_adoption) ?: mount_datastore(h, name, entry, c->err);
+	r = unmount(h, entry, c->err);
+	if (!r)
+		r = host_state_edit(c, save_adoption);
+	if (!r)
+		r = mount_datastore(h, name, entry, c->err);
 	release(d, NULL);
 	return r;
 }
@@ -466,8 +491,10 @@ static int op_adopt(struct vm_call *c)
 	const char *name, *managed = NULL;
 	char mountpoint[PATH_MAX];
 	json_t *entry;
-	int r = host_state_read(c->env, &state, c->err) ?: vm_resolve_dir(c, js_string(c->args, "name"), mountpoint);
+	int r = host_state_read(c->env, &state, c->err);
 
+	if (!r)
+		r = vm_resolve_dir(c, js_string(c->args, "name"), mountpoint);
 	if (r)
 		return r;
 	json_object_foreach(json_object_get(state, "datastores"), name, entry)

@@ -55,10 +55,13 @@ static int check_arguments(struct vm_call *c)
 	for (arg = c->op->args; !r && arg && arg->name; arg++) {
 		const char *path = arg->flags & VM_ARG_WRITTEN ? js_string(c->args, arg->name) : NULL;
 
-		if (path && (arg->type == VM_ARG_DIRECTORY || arg->type == VM_ARG_DATASTORE))
-			r = vm_resolve_dir(c, path, dir) ?: hostd_check_writable(hostd_of(c), dir, c->err);
-		else if (path)
+		if (path && (arg->type == VM_ARG_DIRECTORY || arg->type == VM_ARG_DATASTORE)) {
+			r = vm_resolve_dir(c, path, dir);
+			if (!r)
+				r = hostd_check_writable(hostd_of(c), dir, c->err);
+		} else if (path) {
 			r = hostd_check_writable(hostd_of(c), path, c->err);
+		}
 	}
 	return r;
 }
@@ -111,10 +114,16 @@ int hostd_create(const struct hostd_params *p, struct hostd **out, struct err *e
 	static char state_dir[PATH_MAX];
 	json_auto_t *state = NULL;
 	char path[PATH_MAX];
-	int r = vm_make_private_dir(p->env.state_dir, err) ?: lock_state(&p->env, err) ?: host_state_read(&p->env, &state, err);
+	int r = vm_make_private_dir(p->env.state_dir, err);
 
-	if (r || !realpath(p->env.state_dir, state_dir))
-		return r ?: err_sys(err, errno, "%s", p->env.state_dir);
+	if (!r)
+		r = lock_state(&p->env, err);
+	if (!r)
+		r = host_state_read(&p->env, &state, err);
+	if (r)
+		return r;
+	if (!realpath(p->env.state_dir, state_dir))
+		return err_sys(err, errno, "%s", p->env.state_dir);
 	h.env = (struct vm_env){ .control_dirs = p->env.control_dirs,
 				 .state_dir = state_dir,
 				 .check = check_operation };

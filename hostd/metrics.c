@@ -70,11 +70,15 @@ static int op_metrics(struct vm_call *c)
 	char *text = NULL;
 	size_t len;
 	FILE *out;
-	int r = vm_run(c->env, "top", NULL, NULL, &top, c->err)
-			?: hostd_call(h, "metrics", "datastore.list", NULL, NULL, &datastores, c->err);
+	int r = vm_run(c->env, "top", NULL, NULL, &top, c->err);
 
-	if (r || !(out = open_memstream(&text, &len)))
-		return r ?: err_set(c->err, ERR_NOMEM, "metrics");
+	if (!r)
+		r = hostd_call(h, "metrics", "datastore.list", NULL, NULL, &datastores, c->err);
+	if (r)
+		return r;
+	out = open_memstream(&text, &len);
+	if (!out)
+		return err_set(c->err, ERR_NOMEM, "metrics");
 	host = json_object_get(top, "host");
 	vms = json_object_get(top, "machines");
 	json_array_append(hosts, host);

@@ -119,12 +119,12 @@ void monitor_check_datastores(json_t *found)
 			check_datastore(found, name, json_object_get(survey, js_string(entry, "mountpoint")));
 		json_object_del(survey, js_string(entry, "mountpoint") ?: "");
 	}
-	json_object_foreach(survey, name, entry)
+	json_object_foreach(survey, name, entry) {
+		const char *label = js_string(entry, "label") ?: "";
+
 		if (js_number(entry, "pid"))
-			check_datastore(found,
-					*(js_string(entry, "label") ?: "") ? js_string(entry, "label")
-									   : path_basename(name),
-					entry);
+			check_datastore(found, *label ? label : path_basename(name), entry);
+	}
 }
 
 static unsigned percent_of(uint64_t part, uint64_t whole)
@@ -151,10 +151,10 @@ void monitor_check_space(json_t *found)
 			js_bool(monitor_report(found, "datastore-space", name, "%s", js_string(d, "error")), "critical",
 				true);
 		else if (capacity && used >= threshold)
-			js_bool(monitor_report(
-					found, "datastore-space", name,
-					"the datastore is %u%% full, with %.1f GiB free; grow it, or move VMs or delete snapshots",
-					used, (double)free / (1 << 30)),
+			js_bool(monitor_report(found, "datastore-space", name,
+					       "the datastore is %u%% full, with %.1f GiB free; "
+					       "grow it, or move VMs or delete snapshots",
+					       used, (double)free / (1 << 30)),
 				"critical", used >= threshold + (100 - threshold) * 2 / 3);
 		else if (!capacity || used + HYSTERESIS_PERCENT >= threshold)
 			monitor_report_unknown(found, "datastore-space", name);

@@ -76,7 +76,7 @@ static int wait_for_agent(struct guest *g, bool running)
 
 		if (!r)
 			r = vm_step(g, "status", NULL, &status);
-		if (js_is(status, "state", "off"))
+		if (vm_state_of(status) == VM_STATE_OFF)
 			return err_set(g->c->err, ERR_GONE, "the VM has powered off");
 		if (r || js_flag(status, "agent") == running)
 			return r;
@@ -371,7 +371,7 @@ static int roll_back(struct guest *g, json_int_t id)
 	r = vm_step(g, "snapshot.revert", json_pack("{s:I, s:b}", "id", id, "wait", true), NULL);
 	if (!r)
 		r = vm_step(g, "status", NULL, &status);
-	if (!r && !js_is(status, "state", "on"))
+	if (!r && vm_state_of(status) != VM_STATE_ON)
 		r = vm_step(g, "start",
 			    json_pack("{s:s*, s:s*, s:s*}", "accel", js_string(options, "accel"), "net",
 				      js_string(options, "net"), "qemu", js_string(options, "qemu")),

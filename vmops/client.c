@@ -101,8 +101,10 @@ int supervisor_connect(struct vm_call *c, struct ctl_client **sv)
 	r = vm_run(c->env, "status", json_pack("{s:s}", "vm", c->vmx), NULL, &status, c->err);
 	if (!r && vm_state_of(status) == VM_STATE_INACCESSIBLE)
 		return err_set(c->err, ERR_PATH_LOST, "%s", js_string(status, "error"));
-	if (r || vm_state_of(status) == VM_STATE_ON || js_number(status, "supervisor_pid"))
-		return r ?: vm_refuse_running(c);
+	if (r)
+		return r;
+	if (vm_state_of(status) == VM_STATE_ON || js_number(status, "supervisor_pid"))
+		return vm_refuse_running(c);
 	return err_set(c->err, ERR_GONE, "%s: the VM is not running; start it with 'hv start'", c->vmx);
 }
 
@@ -116,7 +118,9 @@ int supervisor_spawn(struct vm_call *c, struct ctl_client **sv)
 	for (size_t i = 0; i < 3 && c->env->control_dirs[i]; i++)
 		argv[3 + i] = c->env->control_dirs[i];
 	r = program ? proc_run(argv, NULL, 0, c->err) : err_set(c->err, ERR_NOMEM, "supervisor");
-	return r ?: ctl_connect_path(run_path(path, c->env, c->vmx, "control"), sv, c->err);
+	if (r)
+		return r;
+	return ctl_connect_path(run_path(path, c->env, c->vmx, "control"), sv, c->err);
 }
 
 int supervisor_call(struct vm_call *c, struct ctl_client *sv, const char *command, json_t *args)

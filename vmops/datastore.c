@@ -112,8 +112,14 @@ int vm_datastore_check(const struct vm_env *env, const char *path, struct err *e
 int vm_datastore_enter(const json_t *survey, const char *path, struct err *err)
 {
 	const char *mountpoint = vm_datastore_of(survey, path);
+	int r;
 
-	return mountpoint ? vm_datastore_error(survey, path, err) ?: vm_job_needs_datastore(mountpoint, err) : 0;
+	if (!mountpoint)
+		return 0;
+	r = vm_datastore_error(survey, path, err);
+	if (r)
+		return r;
+	return vm_job_needs_datastore(mountpoint, err);
 }
 
 int vm_datastore_require(const struct vm_env *env, const char *path, struct err *err)

@@ -168,10 +168,14 @@ static int check_needs(struct vm_job *job, struct err *err)
 	datastores = json_copy(job->datastores);
 	vms = json_copy(job->vms);
 	pthread_mutex_unlock(&mutex);
-	json_object_foreach(datastores, path, unused)
-		r = r ?: vm_datastore_check(&job->env, path, err);
-	json_object_foreach(vms, path, unused)
-		r = r ?: vm_supervisor_check(&job->env, path, err);
+	json_object_foreach(datastores, path, unused) {
+		if (!r)
+			r = vm_datastore_check(&job->env, path, err);
+	}
+	json_object_foreach(vms, path, unused) {
+		if (!r)
+			r = vm_supervisor_check(&job->env, path, err);
+	}
 	return r;
 }
 

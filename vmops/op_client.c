@@ -69,7 +69,9 @@ static int call_here(const struct local_call *call, json_t **result, struct err 
 		return err_set(err, ERR_NOMEM, "%s", call->op->name);
 	*l = *call;
 	json_incref(l->args);
-	r = vm_job_start(&l->env, run_here, release, l, &job, err) ?: vm_job_follow(job, l->op, NULL, NULL, err);
+	r = vm_job_start(&l->env, run_here, release, l, &job, err);
+	if (!r)
+		r = vm_job_follow(job, l->op, NULL, NULL, err);
 	if (!r)
 		*result = json_incref(l->result);
 	vm_job_put(job);
@@ -91,7 +93,8 @@ int vm_client_call(const struct vm_env *env, const char *name, json_t *args, con
 	}
 	if (standalone)
 		return call_here(&(struct local_call){ *env, op, args, NULL, progress }, result, err);
-	return r
-		       ?: err_set(err, ERR_GONE,
-				  "this command needs the host daemon; start it with 'systemctl start lunette-hostd'");
+	if (r)
+		return r;
+	return err_set(err, ERR_GONE,
+		       "this command needs the host daemon; start it with 'systemctl start lunette-hostd'");
 }

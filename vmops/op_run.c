@@ -120,7 +120,10 @@ static int find_vm(struct vm_call *c, char vmx[PATH_MAX])
 	r = c->op->flags & VM_OP_CHANGES ? vm_supervisor_require(c->env, vmx, c->err) : 0;
 	if (r || (c->op->flags & VM_OP_RUNTIME && !c->op->lock && vm_is_supervised(c->env, vmx)))
 		return r;
-	return vm_datastore_require(c->env, vmx, c->err) ?: vm_follow_move(c, vmx);
+	r = vm_datastore_require(c->env, vmx, c->err);
+	if (r)
+		return r;
+	return vm_follow_move(c, vmx);
 }
 
 static int check_paths(struct vm_call *c)
@@ -132,15 +135,21 @@ static int check_paths(struct vm_call *c)
 		if (js_string(c->args, arg->name) &&
 		    (arg->type == VM_ARG_PATH || arg->type == VM_ARG_DISK || arg->type == VM_ARG_MEDIA))
 			r = vm_datastore_require(c->env, js_string(c->args, arg->name), c->err);
-	return r ?: c->env->check ? c->env->check(c, c->op) : 0;
+	if (!r && c->env->check)
+		r = c->env->check(c, c->op);
+	return r;
 }
 
 /* The change that held the lock may have moved the VM. */
 static int prepare(struct vm_call *c, char vmx[PATH_MAX])
 {
 	for (bool again = false;; again = true) {
-		int r = (js_string(c->args, "vm") ? find_vm(c, vmx) : 0) ?: check_paths(c);
+		int r = 0;
 
+		if (js_string(c->args, "vm"))
+			r = find_vm(c, vmx);
+		if (!r)
+			r = check_paths(c);
 		if (r || !c->op->lock)
 			return r;
 		if (c->op->lock == VM_LOCK_DISK)
@@ -183,10 +192,17 @@ int vm_op_run(const struct vm_env *env, const struct vm_op *op, const json_t *ar
 			     .err = err ?: &unused,
 			     .outer = innermost };
 	char vmx[PATH_MAX];
-	int r = vm_args_check(op, checked, c.err) ?: mnt_store_host(env->control_dirs, &c.store, c.err);
+	int r = vm_args_check(op, checked, c.err);
 
+	if (!r)
+		r = mnt_store_host(env->control_dirs, &c.store, c.err);
 	innermost = &c;
-	r = r ?: prepare(&c, vmx) ?: name_snapshots(&c, checked) ?: op->run(&c);
+	if (!r)
+		r = prepare(&c, vmx);
+	if (!r)
+		r = name_snapshots(&c, checked);
+	if (!r)
+		r = op->run(&c);
 	innermost = c.outer;
 	if (c.vmx && op->flags & VM_OP_CHANGES)
 		vm_note_change(env, c.vmx);

@@ -23,9 +23,10 @@ static void add_id(void *ids, uint32_t id)
 static int hold(struct vmfs_handover *h, struct vmfs_inode *inode, bool written, json_t *files, struct err *err)
 {
 	struct vmfs_attr attr;
-	const int r =
-		(written ? vmfs_handover_hold : vmfs_handover_share)(h, inode, err) ?: vmfs_getattr(inode, &attr, err);
+	int r = (written ? vmfs_handover_hold : vmfs_handover_share)(h, inode, err);
 
+	if (!r)
+		r = vmfs_getattr(inode, &attr, err);
 	if (!r && written && files)
 		json_array_append_new(files, json_pack("{s:I, s:I}", "id", (json_int_t)vmfs_inode_id(inode),
 						       "generation", (json_int_t)attr.generation));
@@ -41,8 +42,11 @@ static int begin(struct verb_env *env, const json_t *args, json_t *files, struct
 	struct vmfs_inode *inode;
 	int r = arg_str(args, "vmx", true, path, sizeof(path), err);
 
-	if (!r && arg_has(args, "lock"))
-		r = arg_path(env, args, "lock", false, &inode, err) ?: hold(h, inode, true, files, err);
+	if (!r && arg_has(args, "lock")) {
+		r = arg_path(env, args, "lock", false, &inode, err);
+		if (!r)
+			r = hold(h, inode, true, files, err);
+	}
 	pthread_mutex_lock(&env->exports->mtx);
 	for (struct export *x = env->exports->list; x && !r; x = x->next) {
 		if (!x->socket || strcmp(x->vmx.path, path) != 0)
@@ -57,7 +61,9 @@ static int begin(struct verb_env *env, const json_t *args, json_t *files, struct
 		if (!r)
 			r = hold(h, inode, vmfs_is_held(inode), files, err);
 	}
-	return r ?: vmfs_handover_prepare(h, err);
+	if (r)
+		return r;
+	return vmfs_handover_prepare(h, err);
 }
 
 struct offer {
@@ -71,20 +77,26 @@ static int accept_file(void *ctx, size_t i, struct err *err)
 	const struct offer *o = ctx;
 	const json_t *file = json_array_get(o->files, o->first + i);
 	struct vmfs_inode *inode;
+	int r = vmfs_iget(o->h->fs, (uint32_t)js_number(file, "id"), (uint32_t)js_number(file, "generation"), &inode,
+			  err);
 
-	return vmfs_iget(o->h->fs, (uint32_t)js_number(file, "id"), (uint32_t)js_number(file, "generation"), &inode,
-			 err)
-		       ?: hold(o->h, inode, true, NULL, err);
+	if (r)
+		return r;
+	return hold(o->h, inode, true, NULL, err);
 }
 
 /* The first lock decides a race between the two hosts, so only its winner takes the others. */
 static int accept_files(struct vmfs_handover *h, const json_t *files, struct err *err)
 {
+	int r;
+
 	if (!json_array_size(files))
 		return 0;
-	return accept_file(&(struct offer){ h, files, 0 }, 0, err)
-		       ?: parallel_for(json_array_size(files) - 1, ACCEPT_THREADS, accept_file,
-				       &(struct offer){ h, files, 1 }, err);
+	r = accept_file(&(struct offer){ h, files, 0 }, 0, err);
+	if (r)
+		return r;
+	return parallel_for(json_array_size(files) - 1, ACCEPT_THREADS, accept_file, &(struct offer){ h, files, 1 },
+			    err);
 }
 
 int verb_handover(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
@@ -101,8 +113,12 @@ int verb_handover(struct verb_env *env, const json_t *args, int fd, json_t *res,
 	if (js_is(args, "step", "accept"))
 		return accept_files(env->caller->handover, json_object_get(args, "files"), err);
 	if (js_is(args, "step", "offer")) {
-		r = arg_u64(args, "slot", true, &slot, err) ?: arg_u64(args, "generation", true, &generation, err);
-		return r ?: vmfs_handover_offer(env->caller->handover, slot, generation, err);
+		r = arg_u64(args, "slot", true, &slot, err);
+		if (!r)
+			r = arg_u64(args, "generation", true, &generation, err);
+		if (r)
+			return r;
+		return vmfs_handover_offer(env->caller->handover, slot, generation, err);
 	}
 	if (!js_is(args, "step", "address"))
 		return err_set(err, ERR_INVALID, "argument \"step\": expected address, begin, offer or accept");

@@ -39,13 +39,17 @@ static int add_levels(struct snap_backup_reader *b, uint32_t id, const char *key
 	const json_t *disk = r ? NULL : find_disk(manifest, key, value);
 	struct level *l = &b->level[b->n];
 
-	if (!disk || b->n == ARRAY_LEN(b->level))
-		return r ?: err_set(err, ERR_CORRUPT, "%s: backup %u has no disk %s", b->dir, id, value);
+	if (!disk || b->n == ARRAY_LEN(b->level)) {
+		if (r)
+			return r;
+		return err_set(err, ERR_CORRUPT, "%s: backup %u has no disk %s", b->dir, id, value);
+	}
 	b->n++;
 	l->id = id;
 	path = str_fmt("%s/%s", b->dir, js_text(disk, "file"));
 	r = path ? snap_disk_open(b->repo.s, path, 0, &l->disk, err) : err_set(err, ERR_NOMEM, "%s", b->dir);
-	r = r ?: areas_load(&l->areas, disk, err);
+	if (!r)
+		r = areas_load(&l->areas, disk, err);
 	if (r || json_is_true(json_object_get(disk, "full")))
 		return r;
 	return add_levels(b, (uint32_t)js_num(manifest, "parent"), "node", js_text(disk, "node"), err);
@@ -65,7 +69,8 @@ int snap_backup_reader_open(struct snap_store *s, const char *path, struct snap_
 	r = repo_open(s, b->dir, REPO_READ, &b->repo, err);
 	if (r)
 		b->repo.s = NULL;
-	r = r ?: add_levels(b, repo_id_of(path_basename(path), &rest), "file", path_basename(path), err);
+	if (!r)
+		r = add_levels(b, repo_id_of(path_basename(path), &rest), "file", path_basename(path), err);
 	if (r) {
 		snap_backup_reader_close(b);
 		return r;
@@ -125,12 +130,16 @@ static int read_part(struct snap_backup_reader *b, uint8_t *buf, uint64_t *len, 
 {
 	for (const struct level *l = b->level; l < b->level + b->n; l++) {
 		struct area *area = next_area(&l->areas, off);
+		int r;
 
 		if (area)
 			*len = min_u64(*len, (area->off > off ? area->off : area->off + area->len) - off);
-		if (area && area->off <= off)
-			return (*area->sum ? verify(b, l, area, err) : 0)
-				       ?: snap_disk_read(l->disk, buf, (size_t)*len, off, err);
+		if (area && area->off <= off) {
+			r = *area->sum ? verify(b, l, area, err) : 0;
+			if (r)
+				return r;
+			return snap_disk_read(l->disk, buf, (size_t)*len, off, err);
+		}
 	}
 	memset(buf, 0, (size_t)*len);
 	return 0;

@@ -23,13 +23,15 @@ static uint64_t proc_value(const char *path, const char *name)
 json_t *vm_host_capacity(void)
 {
 	char name[HOST_NAME_MAX + 1] = "", khz[32];
+	uint64_t mhz;
 	json_t *host = json_object();
 
 	(void)gethostname(name, sizeof(name) - 1);
 	read_text("/sys/devices/system/cpu/cpu0/cpufreq/cpuinfo_max_freq", khz, sizeof(khz));
 	js_str(host, "name", name);
 	js_u64(host, "cpus", (uint64_t)sysconf(_SC_NPROCESSORS_ONLN));
-	js_u64(host, "cpu_mhz", strtoull(khz, NULL, 10) / 1000 ?: proc_value("/proc/cpuinfo", "cpu MHz") ?: UNKNOWN_CPU_MHZ);
+	mhz = strtoull(khz, NULL, 10) / 1000 ?: proc_value("/proc/cpuinfo", "cpu MHz");
+	js_u64(host, "cpu_mhz", mhz ?: UNKNOWN_CPU_MHZ);
 	js_u64(host, "memory_bytes", proc_value("/proc/meminfo", "MemTotal") << 10);
 	js_u64(host, "memory_available_bytes", proc_value("/proc/meminfo", "MemAvailable") << 10);
 	js_u64(host, "swap_bytes", proc_value("/proc/meminfo", "SwapTotal") << 10);
@@ -110,7 +112,9 @@ static int claim_reservations(const struct vm_env *env, const struct hv_machine 
 		r = check_reservation(others, "cpu_reservation_mhz", m->cpu.reservation,
 				      js_number(host, "cpus") * js_number(host, "cpu_mhz"), "MHz of CPU",
 				      "sched.cpu.min", err);
-	return r ?: write_claim(dir, m, fd, err);
+	if (r)
+		return r;
+	return write_claim(dir, m, fd, err);
 }
 
 int vm_check_memory(uint64_t mb, struct err *err)

@@ -12,9 +12,10 @@
 static int start_overlay(struct vm_call *c, json_t *options)
 {
 	char vmx[PATH_MAX], link[PATH_MAX];
-	int r = vm_overlay(c, js_string(c->args, "overlay"), vmx)
-			?: vm_make_private_dir(run_path(link, c->env, c->vmx, ""), c->err);
+	int r = vm_overlay(c, js_string(c->args, "overlay"), vmx);
 
+	if (!r)
+		r = vm_make_private_dir(run_path(link, c->env, c->vmx, ""), c->err);
 	if (r)
 		return r;
 	(void)unlink(run_path(link, c->env, c->vmx, "overlay"));
@@ -56,7 +57,9 @@ static int check_start(struct vm_call *c, const struct hv_machine *m)
 			r = vm_datastore_require(c->env, m->drives[i].path, c->err);
 	if (!r && !progress_report(c->progress, "start", 0, 0, ""))
 		r = err_set(c->err, ERR_INTERRUPTED, "cancelled");
-	return r ?: await_change(c, m);
+	if (r)
+		return r;
+	return await_change(c, m);
 }
 
 static int op_start(struct vm_call *c)
@@ -77,9 +80,13 @@ static int op_start(struct vm_call *c)
 		return err_set(c->err, ERR_INVALID, "cannot start %s: the path is not valid UTF-8; rename it", c->vmx);
 	if (js_string(options, "overlay"))
 		return start_overlay(c, options);
-	r = hv_machine_load(c->vmx, c->store, &m, c->err) ?: check_start(c, m);
+	r = hv_machine_load(c->vmx, c->store, &m, c->err);
 	if (!r)
-		r = vm_admit(c->env, m, &admission, c->err) ?: supervisor_spawn(c, &sv);
+		r = check_start(c, m);
+	if (!r)
+		r = vm_admit(c->env, m, &admission, c->err);
+	if (!r)
+		r = supervisor_spawn(c, &sv);
 	if (r)
 		return r;
 	json_object_del(options, "vm");
@@ -100,8 +107,11 @@ static int op_start(struct vm_call *c)
 static int forward(struct vm_call *c)
 {
 	CTL_AUTO struct ctl_client *sv = NULL;
+	int r = supervisor_connect(c, &sv);
 
-	return supervisor_connect(c, &sv) ?: supervisor_call(c, sv, c->op->name, json_deep_copy(c->args));
+	if (r)
+		return r;
+	return supervisor_call(c, sv, c->op->name, json_deep_copy(c->args));
 }
 
 static int op_resume(struct vm_call *c)
@@ -115,10 +125,14 @@ static int op_resume(struct vm_call *c)
 static int op_suspend(struct vm_call *c)
 {
 	CTL_AUTO struct ctl_client *sv = NULL;
+	int r;
 
 	js_str(c->result, "vmx", c->vmx);
 	js_str(c->result, "state", "suspended");
-	return supervisor_connect(c, &sv) ?: supervisor_end(c, sv, "suspend", NULL, SUSPEND_TIMEOUT_S);
+	r = supervisor_connect(c, &sv);
+	if (r)
+		return r;
+	return supervisor_end(c, sv, "suspend", NULL, SUSPEND_TIMEOUT_S);
 }
 
 static int op_screenshot(struct vm_call *c)

@@ -40,10 +40,11 @@ static int mark_off(struct vm_call *c)
 	GUARD_AUTO struct vm_guard guard = { 0 };
 	DICT_AUTO struct dict *config = NULL;
 	int r = hv_dict_read(c->vmx, &config, c->err);
-	const char *state = r ? "" : dict_get(config, KEY_CHECKPOINT) ?: "";
+	const char *state;
 
 	if (r)
 		return r;
+	state = dict_get(config, KEY_CHECKPOINT) ?: "";
 	if (keeps_wanted_state(c) || (!*state && !vm_is_wanted_on(config))) {
 		vm_warn(c, "the VM is already off");
 		return 0;
@@ -52,7 +53,9 @@ static int mark_off(struct vm_call *c)
 		return err_set(
 			c->err, ERR_REFUSED,
 			"the VM is suspended; resume it with 'hv start', or discard its memory with 'hv stop --hard'");
-	r = vm_lock_changes(c) ?: vm_guard_take(c, &guard);
+	r = vm_lock_changes(c);
+	if (!r)
+		r = vm_guard_take(c, &guard);
 	if (!r && guard.sv)
 		r = err_set(c->err, ERR_BUSY, "the VM has just been started; try again");
 	if (!r)
@@ -118,11 +121,14 @@ static int send_kill(struct stop *s)
 	json_auto_t *args = stop_arguments(s->c), *reply = NULL;
 	CTL_AUTO struct ctl_client *sv = NULL;
 	char path[PATH_MAX];
+	int r;
 
 	if (proc_is_stopped((pid_t)js_number(s->status, "supervisor_pid")))
 		return err_set(s->c->err, ERR_BUSY, "%s: %s", s->c->vmx, vm_reason_text(VM_REASON_SILENT));
-	return ctl_connect_within(run_path(path, s->c->env, s->c->vmx, "control"), KILL_TIMEOUT_MS, &sv, s->c->err)
-		       ?: ctl_call(sv, "kill", args, -1, NULL, &reply, s->c->err);
+	r = ctl_connect_within(run_path(path, s->c->env, s->c->vmx, "control"), KILL_TIMEOUT_MS, &sv, s->c->err);
+	if (r)
+		return r;
+	return ctl_call(sv, "kill", args, -1, NULL, &reply, s->c->err);
 }
 
 static int power_off(struct stop *s)
@@ -155,8 +161,10 @@ static int shut_down(struct stop *s)
 {
 	CTL_AUTO struct ctl_client *sv = NULL;
 	struct vm_call *c = s->c;
-	const int r = vm_supervisor_require(c->env, c->vmx, c->err) ?: supervisor_connect(c, &sv);
+	int r = vm_supervisor_require(c->env, c->vmx, c->err);
 
+	if (!r)
+		r = supervisor_connect(c, &sv);
 	if (r)
 		return r == -ENODEV ? 0 : r;
 	return stop_timeout(c) ? supervisor_end(c, sv, "shutdown", stop_arguments(c), stop_timeout(c))
@@ -197,7 +205,8 @@ static int settle(struct stop *s)
 
 	if (keeps_wanted_state(c))
 		return r ? 0 : want_on_again(s);
-	r = r ?: record(s);
+	if (!r)
+		r = record(s);
 	if (r <= 0) {
 		vm_stop_forget(c->env, c->vmx);
 		return r;
@@ -310,7 +319,8 @@ static int op_stop_all(struct vm_call *c)
 	json_object_foreach(running, vmx, status) {
 		if (js_string(status, "problem"))
 			vm_warn(c, "%s: %s", vmx, js_string(status, "problem"));
-		problem = problem ?: json_object_get(left, vmx) ? js_string(status, "problem") : NULL;
+		if (!problem && json_object_get(left, vmx))
+			problem = js_string(status, "problem");
 	}
 	if (json_object_size(left))
 		return err_set(c->err, ERR_UNKNOWN_OUTCOME, "%zu VMs are still running, such as %s: %s",

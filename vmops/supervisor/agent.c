@@ -98,7 +98,10 @@ int agent_call(struct guest_agent *a, const char *command, json_t *args, unsigne
 	if (a->connected && !pthread_mutex_timedlock(&a->mutex, &limit)) {
 		limit_reply(a, command);
 		sent = synchronize(a, deadline_ns);
-		a->silent_ns = sent || !a->connected ? 0 : a->silent_ns ?: clock_boot_ns();
+		if (sent || !a->connected)
+			a->silent_ns = 0;
+		else if (!a->silent_ns)
+			a->silent_ns = clock_boot_ns();
 		sent = sent && send_command(a, command, json_incref(args));
 		/* A command that has no reply still reports a refusal. */
 		reply = sent ? receive(a, timeout_s ? deadline_ns : clock_boot_ns() + NS_PER_S / 2) : NULL;

@@ -95,7 +95,9 @@ static int create_in_scope(struct cgroups *g, struct err *err)
 		return err_set(err, ERR_GONE, "the VM has no systemd scope");
 	path_format(scope, ROOT "%.*s%s", (int)(unit - own) - 3, own + 3, g->scope);
 	(void)mkdir(path_format(path, "%s/supervisor", scope), 0755);
-	r = put_text(path, "cgroup.procs", "0", err) ?: put_text(scope, "cgroup.subtree_control", "+cpu +memory", err);
+	r = put_text(path, "cgroup.procs", "0", err);
+	if (!r)
+		r = put_text(scope, "cgroup.subtree_control", "+cpu +memory", err);
 	if (!r && mkdir(path_format(path, "%s/vm", scope), 0755) && errno != EEXIST)
 		r = err_sys(err, errno, "cannot create the cgroup %s", path);
 	g->dir[CPU] = r ? NULL : mem_strdup(path);
@@ -113,8 +115,9 @@ static int create(struct cgroups *g, unsigned which, struct err *err)
 		return create_in_scope(g, err);
 	if (g->v2) {
 		(void)mkdir(parent, 0755);
-		r = put_text(ROOT, "cgroup.subtree_control", "+cpu +memory", err)
-			    ?: put_text(parent, "cgroup.subtree_control", "+cpu +memory", err);
+		r = put_text(ROOT, "cgroup.subtree_control", "+cpu +memory", err);
+		if (!r)
+			r = put_text(parent, "cgroup.subtree_control", "+cpu +memory", err);
 	} else {
 		own_v1_cgroup(parent, which == CPU ? "cpu" : "memory");
 	}
@@ -136,29 +139,42 @@ static int apply_cpu(const struct cgroups *g, const struct hv_machine *m, struct
 	const uint64_t quota = host ? max_u64(m->cpu.limit * PERIOD_US / js_number(host, "cpu_mhz"), 1000) : 0;
 	const uint64_t weight = min_u64(shares / 10, 10000) ?: 1;
 	const char *dir = g->dir[CPU];
+	int r;
 
-	if (g->v2)
-		return (*g->scope ? scope_set(g->scope, "CPUWeight", weight, err)
-				  : put(dir, "cpu.weight", weight, "", err))
-			       ?: put(dir, "cpu.max", quota, "max", err);
-	return put(dir, "cpu.shares", shares, "2", err) ?: put(dir, "cpu.cfs_quota_us", quota, "-1", err);
+	if (g->v2) {
+		r = *g->scope ? scope_set(g->scope, "CPUWeight", weight, err) : put(dir, "cpu.weight", weight, "", err);
+		if (r)
+			return r;
+		return put(dir, "cpu.max", quota, "max", err);
+	}
+	r = put(dir, "cpu.shares", shares, "2", err);
+	if (r)
+		return r;
+	return put(dir, "cpu.cfs_quota_us", quota, "-1", err);
 }
 
 /* A protection counts only up to that of the parent, which therefore gets the sum of all VMs. */
 static int protect(const struct cgroups *g, const char *file, const char *property, uint64_t bytes, struct err *err)
 {
-	int r = put(g->dir[CPU], file, bytes, "0", err) ?: *g->scope ? scope_set(g->scope, property, bytes, err) : 0;
+	int r = put(g->dir[CPU], file, bytes, "0", err);
 	char all[PATH_MAX], path[PATH_MAX], text[32];
-	json_auto_t *names = list_directory(path_format(all, "%s/..%s", g->dir[CPU], *g->scope ? "/.." : ""));
+	json_auto_t *names = NULL;
 	uint64_t sum = 0;
 	json_t *name;
 	size_t i;
 
+	if (!r && *g->scope)
+		r = scope_set(g->scope, property, bytes, err);
+	names = list_directory(path_format(all, "%s/..%s", g->dir[CPU], *g->scope ? "/.." : ""));
 	json_array_foreach(names, i, name)
 		sum += strtoull(read_text(path_format(path, "%s/%s/%s", all, json_string_value(name), file), text,
 					  sizeof(text)),
 				NULL, 10);
-	return r ?: *g->scope ? scope_set(SLICE, property, sum, err) : put(all, file, sum, "0", err);
+	if (r)
+		return r;
+	if (*g->scope)
+		return scope_set(SLICE, property, sum, err);
+	return put(all, file, sum, "0", err);
 }
 
 /* Shares decide how much is protected from reclaim: a quarter for low, half for normal, all for high. */
@@ -168,11 +184,23 @@ static int apply_memory(const struct cgroups *g, const struct hv_machine *m, str
 	const uint64_t share = min_u64((m->memory.shares ?: 10 * m->memory_mb) / 20, m->memory_mb) * MIB;
 	const uint64_t reserved = m->memory.reservation * MIB;
 	const char *dir = g->dir[g->v2 ? CPU : MEMORY];
+	int r;
 
 	if (!g->v2) /* at the limit the VM waits for memory; it is not killed */
-		return put_text(dir, "memory.oom_control", "1", err) ?: put(dir, "memory.limit_in_bytes", limit, "-1", err)
-		       ?: put(dir, "memory.soft_limit_in_bytes", max_u64(share, reserved), "0", err);
-	return put(dir, "memory.high", limit, "max", err) ?: protect(g, "memory.min", "MemoryMin", reserved, err) ?: protect(g, "memory.low", "MemoryLow", share, err);
+	{
+		r = put_text(dir, "memory.oom_control", "1", err);
+		if (!r)
+			r = put(dir, "memory.limit_in_bytes", limit, "-1", err);
+		if (!r)
+			r = put(dir, "memory.soft_limit_in_bytes", max_u64(share, reserved), "0", err);
+		return r;
+	}
+	r = put(dir, "memory.high", limit, "max", err);
+	if (!r)
+		r = protect(g, "memory.min", "MemoryMin", reserved, err);
+	if (!r)
+		r = protect(g, "memory.low", "MemoryLow", share, err);
+	return r;
 }
 
 static bool is_set(const struct hv_allocation *a)
@@ -185,10 +213,16 @@ int cgroups_apply(struct cgroups *g, const struct hv_machine *m, struct err *err
 	int r = 0;
 
 	g->v2 = !access(ROOT "/cgroup.controllers", F_OK);
-	if (g->v2 || g->dir[CPU] || is_set(&m->cpu))
-		r = create(g, CPU, err) ?: apply_cpu(g, m, err);
-	if (!r && (g->v2 || g->dir[MEMORY] || is_set(&m->memory)))
-		r = (g->v2 ? 0 : create(g, MEMORY, err)) ?: apply_memory(g, m, err);
+	if (g->v2 || g->dir[CPU] || is_set(&m->cpu)) {
+		r = create(g, CPU, err);
+		if (!r)
+			r = apply_cpu(g, m, err);
+	}
+	if (!r && (g->v2 || g->dir[MEMORY] || is_set(&m->memory))) {
+		r = g->v2 ? 0 : create(g, MEMORY, err);
+		if (!r)
+			r = apply_memory(g, m, err);
+	}
 	if (!r || (!is_set(&m->cpu) && !is_set(&m->memory)))
 		return 0;
 	err_wrap(err, "cannot apply the sched.* settings; start the VM as root, or remove them");

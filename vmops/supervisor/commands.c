@@ -59,9 +59,15 @@ static int wake_up(struct supervisor *s, struct err *err)
 static int do_pause(struct supervisor *s, struct rpc_request *req)
 {
 	const bool pause = strcmp(req->command, "pause") == 0;
+	int r;
 
 	sv_pause(s, PAUSE_USER, pause);
-	return (pause ? 0 : wake_up(s, req->err)) ?: sv_sync(s, req->err) ?: do_status(s, req);
+	r = pause ? 0 : wake_up(s, req->err);
+	if (!r)
+		r = sv_sync(s, req->err);
+	if (!r)
+		r = do_status(s, req);
+	return r;
 }
 
 /* Without an agent, a shutdown is the ACPI power button and a reboot is Ctrl-Alt-Del. */
@@ -193,7 +199,9 @@ static int save(struct supervisor *s, struct rpc_request *req, const char *path)
 	if (r)
 		return r;
 	s->saved = true;
-	r = sv_save_firmware(s, req->err) ?: vmstate_save(s, path, req->progress, req->err);
+	r = sv_save_firmware(s, req->err);
+	if (!r)
+		r = vmstate_save(s, path, req->progress, req->err);
 	js_bool(req->session, "paused", !r);
 	sv_pause(s, PAUSE_OPERATION, !r);
 	return r;
@@ -213,7 +221,9 @@ static int do_suspend(struct supervisor *s, struct rpc_request *req)
 
 	snprintf(suffix, sizeof(suffix), "-%llx" VMSTATE_SUFFIX, (unsigned long long)clock_wall_us());
 	settings_set(settings, "", KEY_CHECKPOINT, path_basename(vm_file(path, s->vmx, 0, suffix)));
-	r = save(s, req, path) ?: settings_save(settings, s->store, s->vmx, req->err);
+	r = save(s, req, path);
+	if (!r)
+		r = settings_save(settings, s->store, s->vmx, req->err);
 	if (r)
 		(void)unlink(path);
 	else
@@ -255,12 +265,17 @@ static const struct command {
 
 static int run(struct supervisor *s, const struct command *c, struct rpc_request *req)
 {
+	int r;
+
 	if (!(c->flags & ANY_PHASE) && sv_phase(s) != (c->flags & STARTS ? SV_WAITING : SV_STARTED))
 		return err_set(req->err, ERR_BUSY, "cannot %s: the VM is starting or stopping; try again", c->name);
 	if (c->flags & EXCLUSIVE && !(c->flags & INCOMING) != !s->incoming)
 		return err_set(req->err, ERR_BUSY, "cannot %s: the VM is %smigrating to this host", c->name,
 			       s->incoming ? "" : "not ");
-	return (c->flags == EXCLUSIVE ? sv_sync(s, req->err) : 0) ?: c->run(s, req);
+	r = c->flags == EXCLUSIVE ? sv_sync(s, req->err) : 0;
+	if (r)
+		return r;
+	return c->run(s, req);
 }
 
 int sv_command(struct supervisor *s, struct rpc_request *req)

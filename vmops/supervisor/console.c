@@ -129,7 +129,9 @@ static int start_port(struct port *p, struct hv_serial *serial, bool console, st
 	if (serial->kind == HV_SERIAL_FILE)
 		p->file = mem_strdup(serial->target + strlen(p->s->m->dir) + 1);
 	serial->kind = HV_SERIAL_FD;
-	r = fd_socketpair(&p->fds[GUEST].fd, &serial->fd, err) ?: thread_start(run_port, p, err);
+	r = fd_socketpair(&p->fds[GUEST].fd, &serial->fd, err);
+	if (!r)
+		r = thread_start(run_port, p, err);
 	open_ports += !r;
 	return r;
 }

@@ -144,8 +144,12 @@ static int choose_cpu(struct supervisor *s, const struct dict *config, struct er
 		return r;
 	if (*why)
 		log_warn("hv", "the VM is emulated, which is slow, because KVM cannot be used: %s", why);
-	model = js_string(s->options, "cpu_model") ?: dict_get(config, "lunette.cpuModel") ?: js_string(state, "cpu_model");
-	js_str(s->options, "cpu_model", model ?: s->run.accel == HV_ACCEL_KVM ? "host" : "max");
+	model = js_string(s->options, "cpu_model") ?: dict_get(config, "lunette.cpuModel");
+	if (!model)
+		model = js_string(state, "cpu_model");
+	if (!model)
+		model = s->run.accel == HV_ACCEL_KVM ? "host" : "max";
+	js_str(s->options, "cpu_model", model);
 	js_str(s->options, "accel", hv_accel_to_str(s->run.accel));
 	s->managed.cpu_model = js_string(s->options, "cpu_model");
 	return 0;
@@ -192,8 +196,13 @@ static int choose_hardware(struct supervisor *s, struct err *err)
 
 static int open_disks(struct supervisor *s, struct err *err)
 {
+	int r;
+
 	hv_live_forget(s->env->control_dirs, s->vmx);
-	return check_media(s, err) ?: (s->incoming ? hv_machine_measure_disks : hv_machine_open_disks)(s->m, err);
+	r = check_media(s, err);
+	if (r)
+		return r;
+	return (s->incoming ? hv_machine_measure_disks : hv_machine_open_disks)(s->m, err);
 }
 
 static int attach_disks(struct supervisor *s, struct err *err)
@@ -216,7 +225,11 @@ static int prepare_host(struct supervisor *s, struct err *err)
 	for (size_t i = 0; i < s->m->n_nics && !r; i++)
 		r = sv_connect_nic(s, &s->m->nics[i], err);
 	if (!r)
-		r = cgroups_apply(&s->cgroups, s->m, err) ?: cgroups_open(&s->cgroups, s->managed.cgroup_fd, err) ?: sv_start_serial(s, err);
+		r = cgroups_apply(&s->cgroups, s->m, err);
+	if (!r)
+		r = cgroups_open(&s->cgroups, s->managed.cgroup_fd, err);
+	if (!r)
+		r = sv_start_serial(s, err);
 	if (!r)
 		r = fd_socketpair(&agent_fd, &s->managed.agent_fd, err);
 	if (r)
@@ -275,8 +288,10 @@ static int generate_macs(struct hv_machine *m, json_t *settings, struct err *err
 static int load_config(struct supervisor *s, char state_path[PATH_MAX], int *state_fd, struct err *err)
 {
 	DICT_AUTO struct dict *config = NULL;
-	int r = hv_dict_read(s->vmx, &config, err) ?: hv_machine_from_dict(config, s->vmx, s->store, &s->m, err);
+	int r = hv_dict_read(s->vmx, &config, err);
 
+	if (!r)
+		r = hv_machine_from_dict(config, s->vmx, s->store, &s->m, err);
 	if (r)
 		return r;
 	if (js_flag(s->options, "restart") && !vm_is_wanted_on(config))
@@ -292,8 +307,15 @@ static int load_config(struct supervisor *s, char state_path[PATH_MAX], int *sta
 	if (s->m->suspended)
 		r = vmstate_open(s, path_beside(state_path, s->vmx, path_basename(dict_get(config, KEY_CHECKPOINT))),
 				 state_fd, err);
-	r = r ?: choose_cpu(s, config, err) ?: open_disks(s, err);
-	return r ?: choose_hardware(s, err) ?: create_seed(s, config, err);
+	if (!r)
+		r = choose_cpu(s, config, err);
+	if (!r)
+		r = open_disks(s, err);
+	if (!r)
+		r = choose_hardware(s, err);
+	if (!r)
+		r = create_seed(s, config, err);
+	return r;
 }
 
 /* The OOM killer must take a VM before its supervisor or a datastore's daemon, also if those cannot protect themselves.
@@ -308,12 +330,20 @@ static int launch(struct supervisor *s, const struct progress *progress, struct 
 	json_auto_t *settings = json_object();
 	FD_AUTO int state_fd = -1;
 	char state_path[PATH_MAX];
-	int r = (s->incoming ? 0 : hv_lock_take(s->vmx, &s->lock, err)) ?: load_config(s, state_path, &state_fd, err);
+	int r = 0;
 
+	if (!s->incoming)
+		r = hv_lock_take(s->vmx, &s->lock, err);
+	if (!r)
+		r = load_config(s, state_path, &state_fd, err);
 	if (r)
 		return r;
 	sv_find_datastores(s);
-	r = generate_macs(s->m, settings, err) ?: prepare_host(s, err) ?: attach_disks(s, err);
+	r = generate_macs(s->m, settings, err);
+	if (!r)
+		r = prepare_host(s, err);
+	if (!r)
+		r = attach_disks(s, err);
 	if (!r)
 		r = hv_engine_qemu()->start(s->m, &s->run, s->lock, &s->qemu, err);
 	close_passed_fds(s);
@@ -323,7 +353,11 @@ static int launch(struct supervisor *s, const struct progress *progress, struct 
 	if (s->m->suspended)
 		r = vmstate_load(s, state_fd, progress, err);
 	if (!r)
-		r = sv_set_balloon(s, s->m, err) ?: sv_start_vnc(s, err) ?: sv_start_monitor(s, err);
+		r = sv_set_balloon(s, s->m, err);
+	if (!r)
+		r = sv_start_vnc(s, err);
+	if (!r)
+		r = sv_start_monitor(s, err);
 	if (!r && !s->incoming)
 		r = record_start(s, settings, err);
 	s->clock_behind = s->m->suspended;
@@ -351,7 +385,9 @@ int sv_start(struct supervisor *s, struct rpc_request *req)
 				       .managed = &s->managed };
 	cgroups_enter_scope(&s->cgroups, s->vmx);
 	/* This process is visible by now, so a host that enters maintenance mode later finds it. */
-	r = vm_host_check_service(s->env, req->err) ?: launch(s, req->progress, req->err);
+	r = vm_host_check_service(s->env, req->err);
+	if (!r)
+		r = launch(s, req->progress, req->err);
 	if (!r && s->incoming)
 		r = sv_await_migration(s, req);
 	if (r) {

@@ -135,9 +135,13 @@ int vm_supervise(const struct vm_env *env, const char *vmx, struct err *err)
 	s.status = json_object();
 	path_format(s.vmx, "%s", vmx);
 	prepare_process(&s);
-	r = lock_run_dir(&s, err) ?: mnt_store_host(env->control_dirs, &s.store, err);
+	r = lock_run_dir(&s, err);
 	if (!r)
-		r = proc_detach(&ready, err) ?: rpc_start(&params, &server, err);
+		r = mnt_store_host(env->control_dirs, &s.store, err);
+	if (!r)
+		r = proc_detach(&ready, err);
+	if (!r)
+		r = rpc_start(&params, &server, err);
 	if (!r)
 		r = thread_start(sv_publisher, &s, err);
 	if (r)

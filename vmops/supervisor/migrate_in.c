@@ -56,8 +56,12 @@ static void *await_source(void *s)
 int sv_await_migration(struct supervisor *s, struct rpc_request *req)
 {
 	char path[PATH_MAX];
-	const int r = check_same_datastore(s, req->err) ?: check_cpu(s, req->err) ?: handover_connect(s, req->err);
+	int r = check_same_datastore(s, req->err);
 
+	if (!r)
+		r = check_cpu(s, req->err);
+	if (!r)
+		r = handover_connect(s, req->err);
 	if (r)
 		return r;
 	sv_pause(s, PAUSE_MIGRATION, true);
@@ -81,8 +85,10 @@ int sv_migrate_receive(struct supervisor *s, struct rpc_request *req)
 	/* The placeholders go before the guest's state arrives, so they never answer one of its requests. */
 	hv_disks_suspend(&s->disks);
 	r = handover_query(s, "address", req->result, req->err);
-	if (r || channels < 2 || !multifd_is_usable(s))
-		return r ?: migration_start(s, "migrate-incoming", stream, req->err);
+	if (r)
+		return r;
+	if (channels < 2 || !multifd_is_usable(s))
+		return migration_start(s, "migrate-incoming", stream, req->err);
 	js_u64(req->result, "channels", channels);
 	return multifd_receive(s, channels, req->err);
 }
@@ -96,10 +102,13 @@ int sv_migrate_commit(struct supervisor *s, struct rpc_request *req)
 			: err_set(err, ERR_INVALID, "no migration was begun on this connection");
 
 	if (!r)
-		r = handover_apply(s, "accept", json_object_get(req->args, "files"), err)
-			    ?: hv_disks_resume(&s->disks, err);
+		r = handover_apply(s, "accept", json_object_get(req->args, "files"), err);
 	if (!r)
-		r = migration_wait(s, NULL, NULL, err) ?: sv_find_agent(s, err);
+		r = hv_disks_resume(&s->disks, err);
+	if (!r)
+		r = migration_wait(s, NULL, NULL, err);
+	if (!r)
+		r = sv_find_agent(s, err);
 	if (!r)
 		r = handover_inherit(s, js_string(req->args, "token") ?: "", err);
 	if (r) {

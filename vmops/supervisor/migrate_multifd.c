@@ -29,11 +29,12 @@ static char *socket_path(struct supervisor *s, const char *name, char path[PATH_
 static int start(struct supervisor *s, const char *command, const char *name, unsigned channels, struct err *err)
 {
 	char path[PATH_MAX], uri[PATH_MAX];
+	int r = hv_instance_call(s->qemu, "migrate-set-parameters",
+				 json_pack("{s:i}", "multifd-channels", (int)channels), NULL, err);
 
-	return hv_instance_call(s->qemu, "migrate-set-parameters",
-				json_pack("{s:i}", "multifd-channels", (int)channels), NULL, err)
-		       ?: migration_start_uri(s, command, path_format(uri, "unix:%s", socket_path(s, name, path)), true,
-					      err);
+	if (r)
+		return r;
+	return migration_start_uri(s, command, path_format(uri, "unix:%s", socket_path(s, name, path)), true, err);
 }
 
 int multifd_receive(struct supervisor *s, unsigned channels, struct err *err)

@@ -29,9 +29,17 @@ int sv_migrate_describe(struct supervisor *s, struct rpc_request *req)
 			       "the VM's lock file could not be written at its start; restart the VM");
 	sv_status(s, req->result);
 	js_str(req->result, "lock", hv_lock_token(s->lock));
-	r = migration_check_devices(s, req->err) ?: sv_prepare_migration(s, req->err) ?: migration_cpu_features(s, &features, req->err);
+	r = migration_check_devices(s, req->err);
+	if (!r)
+		r = sv_prepare_migration(s, req->err);
+	if (!r)
+		r = migration_cpu_features(s, &features, req->err);
 	json_object_set(req->result, "cpu_features", features);
-	return r ?: hv_disks_describe(&s->disks, s->m, js_obj(req->result, "disks"), req->err) ?: sv_save_firmware(s, req->err);
+	if (!r)
+		r = hv_disks_describe(&s->disks, s->m, js_obj(req->result, "disks"), req->err);
+	if (!r)
+		r = sv_save_firmware(s, req->err);
+	return r;
 }
 
 /* The end of another pause may have resumed the guest after its state was sent. */
@@ -58,8 +66,9 @@ static int copy_memory(struct supervisor *s, struct rpc_request *req, int *strea
 
 	js_u64(limits, "downtime-limit", js_number(req->args, "max_downtime") ?: DEFAULT_DOWNTIME_MS);
 	js_u64(limits, "max-bandwidth", js_number(req->args, "bandwidth") ?: UNLIMITED_BANDWIDTH);
-	r = hv_instance_call(s->qemu, "migrate-set-parameters", limits, NULL, req->err)
-		    ?: migration_capability(s, "auto-converge", true, req->err);
+	r = hv_instance_call(s->qemu, "migrate-set-parameters", limits, NULL, req->err);
+	if (!r)
+		r = migration_capability(s, "auto-converge", true, req->err);
 	/* The workaround of qemu_ram_kib() does not cover DIMMs, whose size the guest must accept. */
 	if (!r && s->run.accel == HV_ACCEL_TCG && hv_hardware_dimms(&s->m->hardware)) {
 		log_warn("hv",
@@ -76,7 +85,9 @@ static int copy_memory(struct supervisor *s, struct rpc_request *req, int *strea
 	fd_close(stream);
 	s->saved = true;
 	if (!r)
-		r = migration_wait(s, req->progress, &info, req->err) ?: keep_stopped(s, req->err);
+		r = migration_wait(s, req->progress, &info, req->err);
+	if (!r)
+		r = keep_stopped(s, req->err);
 	js_u64(req->result, "transferred_bytes", js_number(json_object_get(info, "ram"), "transferred"));
 	return r;
 }
@@ -179,12 +190,16 @@ int sv_migrate(struct supervisor *s, struct rpc_request *req)
 	int r = connect_destination(s, req, &destination, &stream, &addresses);
 
 	if (!r)
-		r = handover_connect(s, err) ?: handover_query(s, "begin", js_obj(commit, "files"), err);
+		r = handover_connect(s, err);
+	if (!r)
+		r = handover_query(s, "begin", js_obj(commit, "files"), err);
 	if (!r)
 		r = copy_memory(s, req, &stream);
 	copied = clock_boot_ns();
 	if (!r)
-		r = sv_save_firmware(s, err) ?: switch_over(s, &destination, addresses, commit, err);
+		r = sv_save_firmware(s, err);
+	if (!r)
+		r = switch_over(s, &destination, addresses, commit, err);
 	ended = clock_boot_ns();
 	handover_close(s);
 	if (!r) {

@@ -59,18 +59,25 @@ int migration_capability(struct supervisor *s, const char *name, bool on, struct
 
 int migration_start_uri(struct supervisor *s, const char *command, const char *uri, bool multifd, struct err *err)
 {
-	const int r = migration_capability(s, "events", true, err) ?: migration_capability(s, "multifd", multifd, err);
+	int r = migration_capability(s, "events", true, err);
 
+	if (!r)
+		r = migration_capability(s, "multifd", multifd, err);
 	pthread_mutex_lock(&s->mutex);
 	*s->migration = '\0';
 	pthread_mutex_unlock(&s->mutex);
-	return r ?: hv_instance_call(s->qemu, command, json_pack("{s:s}", "uri", uri), NULL, err);
+	if (r)
+		return r;
+	return hv_instance_call(s->qemu, command, json_pack("{s:s}", "uri", uri), NULL, err);
 }
 
 int migration_start(struct supervisor *s, const char *command, int fd, struct err *err)
 {
-	return hv_instance_pass_fd(s->qemu, "migration", fd, err)
-		       ?: migration_start_uri(s, command, "fd:migration", false, err);
+	int r = hv_instance_pass_fd(s->qemu, "migration", fd, err);
+
+	if (r)
+		return r;
+	return migration_start_uri(s, command, "fd:migration", false, err);
 }
 
 static void wait_for_event(struct supervisor *s)
@@ -103,8 +110,12 @@ int migration_wait(struct supervisor *s, const struct progress *progress, json_t
 				*out = json_incref(info);
 			return r;
 		}
-		if (js_is(info, "status", "cancelled"))
-			return refused ?: err_set(err, ERR_INTERRUPTED, "cancelled");
+		if (js_is(info, "status", "cancelled")) {
+			r = refused;
+			if (r)
+				return r;
+			return err_set(err, ERR_INTERRUPTED, "cancelled");
+		}
 		if (js_is(info, "status", "failed"))
 			return err_set(err, ERR_CHILD, "the memory transfer failed: %s",
 				       js_string(info, "error-desc") ?: "the connection was closed");

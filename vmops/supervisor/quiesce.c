@@ -77,9 +77,14 @@ static int reactivate(struct supervisor *s, struct err *err)
 
 int sv_prepare_migration(struct supervisor *s, struct err *err)
 {
-	if (is_paused(s))
-		return sv_check_quiet(s, err) ?: reactivate(s, err);
-	return await_idle(s, clock_boot_ns() + PATIENCE_S * NS_PER_S, err);
+	int r;
+
+	if (!is_paused(s))
+		return await_idle(s, clock_boot_ns() + PATIENCE_S * NS_PER_S, err);
+	r = sv_check_quiet(s, err);
+	if (r)
+		return r;
+	return reactivate(s, err);
 }
 
 int sv_pause_for_save(struct supervisor *s, struct err *err)
@@ -92,7 +97,13 @@ int sv_pause_for_save(struct supervisor *s, struct err *err)
 		if (r)
 			return r;
 		sv_pause(s, PAUSE_OPERATION, true);
-		r = sv_sync(s, err) ?: sv_check_quiet(s, err) ?: reactivate(s, err) ?: sv_check_quiet(s, err);
+		r = sv_sync(s, err);
+		if (!r)
+			r = sv_check_quiet(s, err);
+		if (!r)
+			r = reactivate(s, err);
+		if (!r)
+			r = sv_check_quiet(s, err);
 		if (!r)
 			return 0;
 		sv_pause(s, PAUSE_OPERATION, false);

@@ -13,7 +13,8 @@
 
 #define LIVE_KEYS                                                              \
 	"@(displayName|annotation|sched.*|snapshot.*|guestinfo.*|" KEY_BALLOON \
-	"|time.synchronize.*|tools.*|bios.*|?(*.)ctkEnabled|ethernet?.@(startConnected|networkName|wakeOnPcktRcv|allowGuest*|upt*))"
+	"|time.synchronize.*|tools.*|bios.*|?(*.)ctkEnabled"                   \
+	"|ethernet?.@(startConnected|networkName|wakeOnPcktRcv|allowGuest*|upt*))"
 
 int sv_set_balloon(struct supervisor *s, const struct hv_machine *m, struct err *err)
 {
@@ -50,7 +51,9 @@ static int resize_disk(struct supervisor *s, struct hv_disk *disk, struct err *e
 	served = *d;
 	served.read_only = js_flag(now, "read_only");
 	sv_pause(s, PAUSE_RESIZE, true);
-	r = sv_sync(s, err) ?: hv_instance_resize_disk(s->qemu, &served, js_number(now, "size"), err);
+	r = sv_sync(s, err);
+	if (!r)
+		r = hv_instance_resize_disk(s->qemu, &served, js_number(now, "size"), err);
 	sv_pause(s, PAUSE_RESIZE, false);
 	if (!r)
 		disk->bytes = js_number(now, "size");
@@ -130,15 +133,15 @@ static int check_limits(const struct hv_machine *old, const struct hv_machine *n
 		const bool changed = was && (d->iops_limit != was->iops_limit || d->bps_limit != was->bps_limit);
 
 		if (changed && (d->iops_limit || d->bps_limit) && !hv_drive_is_limited(new, d))
-			return err_set(
-				err, ERR_BUSY,
-				"cannot limit %s: the VM was started without support for I/O limits; power it off first",
-				d->node);
+			return err_set(err, ERR_BUSY,
+				       "cannot limit %s: the VM was started without support for I/O limits; "
+				       "power it off first",
+				       d->node);
 		if (changed && d->bus == HV_BUS_VIRTIO && hv_drive_is_limited(new, d) != hv_drive_is_limited(old, was))
-			return err_set(
-				err, ERR_BUSY,
-				"cannot add or remove the I/O limit of the virtio disk %s while the VM runs; power it off first",
-				d->node);
+			return err_set(err, ERR_BUSY,
+				       "cannot add or remove the I/O limit of the virtio disk %s while the VM runs; "
+				       "power it off first",
+				       d->node);
 	}
 	return 0;
 }
@@ -163,14 +166,19 @@ static int check_live(struct supervisor *s, struct hv_machine *new, json_t *sett
 	if (count_own_devices(new, s->m) + count_own_devices(s->m, new) > 1)
 		return err_set(err, ERR_INVALID,
 			       "cannot add or remove several devices of a running VM at once; change them one by one");
-	return check_limits(s->m, new, err) ?: hv_hardware_check_growth(new, err);
+	r = check_limits(s->m, new, err);
+	if (r)
+		return r;
+	return hv_hardware_check_growth(new, err);
 }
 
 static int add_disk(struct supervisor *s, struct hv_machine *m, struct hv_drive *d, struct err *err)
 {
 	struct hv_machine only = { .store = s->store, .drives = d, .n_drives = 1 };
-	int r = hv_machine_open_disks(&only, err) ?: hv_disks_add(&s->disks, m, d, s->run.accel, err);
+	int r = hv_machine_open_disks(&only, err);
 
+	if (!r)
+		r = hv_disks_add(&s->disks, m, d, s->run.accel, err);
 	if (!r)
 		r = hv_instance_add_disk(s->qemu, m, d, err);
 	if (r)
@@ -180,8 +188,10 @@ static int add_disk(struct supervisor *s, struct hv_machine *m, struct hv_drive 
 
 static int add_nic(struct supervisor *s, struct hv_machine *m, struct hv_nic *nic, struct err *err)
 {
-	int r = sv_connect_nic(s, nic, err) ?: hv_instance_add_nic(s->qemu, m, nic, err);
+	int r = sv_connect_nic(s, nic, err);
 
+	if (!r)
+		r = hv_instance_add_nic(s->qemu, m, nic, err);
 	network_disconnect(nic);
 	return r;
 }
@@ -189,8 +199,10 @@ static int add_nic(struct supervisor *s, struct hv_machine *m, struct hv_nic *ni
 /* The changes that can be undone by applying them in the other direction. */
 static int apply_changes(struct supervisor *s, struct hv_machine *from, struct hv_machine *to, struct err *err)
 {
-	int r = cgroups_apply(&s->cgroups, to, err) ?: cgroups_add(&s->cgroups, hv_instance_pid(s->qemu), err);
+	int r = cgroups_apply(&s->cgroups, to, err);
 
+	if (!r)
+		r = cgroups_add(&s->cgroups, hv_instance_pid(s->qemu), err);
 	for (size_t i = 0; i < to->n_drives && !r; i++) {
 		const struct hv_drive *d = &to->drives[i], *was = hv_machine_drive(from, d->node);
 
@@ -210,7 +222,9 @@ static int apply_changes(struct supervisor *s, struct hv_machine *from, struct h
 		if (!r && was && was->connected != n->connected)
 			r = hv_instance_set_link(s->qemu, n, err);
 	}
-	return r ?: sv_set_balloon(s, to, err);
+	if (r)
+		return r;
+	return sv_set_balloon(s, to, err);
 }
 
 static int add_new_device(struct supervisor *s, struct hv_machine *new, struct err *err)
@@ -256,7 +270,9 @@ static int grow(struct supervisor *s, struct hv_machine *new, struct err *err)
 
 	s->m->hardware = new->hardware;
 	sv_publish_options(s);
-	return r ?: sv_set_balloon(s, new, err);
+	if (r)
+		return r;
+	return sv_set_balloon(s, new, err);
 }
 
 /* *@m receives the old model. */
@@ -279,16 +295,24 @@ int sv_reconfigure(struct supervisor *s, struct rpc_request *req)
 	MACHINE_AUTO struct hv_machine *new = NULL;
 	DICT_AUTO struct dict *config = NULL;
 	struct err *err = req->err, ignored;
-	int r = hv_dict_read(s->vmx, &config, err) ?: settings_apply(settings, config, err);
+	int r = hv_dict_read(s->vmx, &config, err);
 
 	if (!r)
-		r = load_model(s, config, s->vmx, &new, err) ?: check_live(s, new, settings, undo, err);
+		r = settings_apply(settings, config, err);
 	if (!r)
-		r = remove_old_device(s, new, err) ?: settings_save(settings, s->store, s->vmx, err);
+		r = load_model(s, config, s->vmx, &new, err);
+	if (!r)
+		r = check_live(s, new, settings, undo, err);
+	if (!r)
+		r = remove_old_device(s, new, err);
+	if (!r)
+		r = settings_save(settings, s->store, s->vmx, err);
 	if (r)
 		return r;
 	sv_drop_missing_media(s, new);
-	r = apply_changes(s, s->m, new, err) ?: add_new_device(s, new, err);
+	r = apply_changes(s, s->m, new, err);
+	if (!r)
+		r = add_new_device(s, new, err);
 	if (r) {
 		(void)apply_changes(s, new, s->m, &ignored);
 		(void)settings_save(undo, s->store, s->vmx, &ignored);
@@ -321,7 +345,11 @@ static int change_home(struct supervisor *s, const char *vmx, struct err *err)
 	int r;
 
 	pthread_mutex_lock(&s->home_mutex);
-	r = hv_lock_take(vmx, &lock, err) ?: copy_firmware_state(s->vmx, 0, vmx, 0, err) ?: rename_run_dir(s, vmx, err);
+	r = hv_lock_take(vmx, &lock, err);
+	if (!r)
+		r = copy_firmware_state(s->vmx, 0, vmx, 0, err);
+	if (!r)
+		r = rename_run_dir(s, vmx, err);
 	if (!r) {
 		(void)unlink(s->vmx);
 		hv_lock_release(s->lock);
@@ -342,8 +370,10 @@ int sv_relocate(struct supervisor *s, struct rpc_request *req)
 	const char *vmx = js_string(req->args, "vmx") ?: "";
 	MACHINE_AUTO struct hv_machine *new = NULL;
 	DICT_AUTO struct dict *config = NULL;
-	int r = hv_dict_read(vmx, &config, req->err) ?: load_model(s, config, vmx, &new, req->err);
+	int r = hv_dict_read(vmx, &config, req->err);
 
+	if (!r)
+		r = load_model(s, config, vmx, &new, req->err);
 	if (!r && strcmp(vmx, s->vmx) != 0)
 		r = change_home(s, vmx, req->err);
 	if (r)

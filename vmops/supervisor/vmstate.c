@@ -53,7 +53,9 @@ static int begin(struct supervisor *s, const char *command, int *ours, struct er
 	if (!r)
 		r = hv_instance_call(s->qemu, "migrate-set-parameters",
 				     json_pack("{s:I}", "max-bandwidth", (json_int_t)1 << 40), NULL, err);
-	return r ?: migration_start(s, command, theirs, err);
+	if (r)
+		return r;
+	return migration_start(s, command, theirs, err);
 }
 
 static int wait_for_end(struct supervisor *s, struct err *err)
@@ -96,7 +98,12 @@ int vmstate_save(struct supervisor *s, const char *path, const struct progress *
 		r = copy_stream(&t, "save memory", progress, err);
 		fd_close(&t.in);
 		e = wait_for_end(s, r ? NULL : err);
-		r = r ?: e ?: write_header(s, &t, err) ?: hv_sync_parent(path, err);
+		if (!r)
+			r = e;
+		if (!r)
+			r = write_header(s, &t, err);
+		if (!r)
+			r = hv_sync_parent(path, err);
 	}
 	fd_close(&t.in);
 	if (r)
@@ -161,7 +168,9 @@ int vmstate_load(struct supervisor *s, int fd, const struct progress *progress, 
 	if (!r && (t.bytes != t.total || t.crc != js_number(header, "crc32c")))
 		return err_set(err, ERR_CORRUPT, "cannot resume: the saved state is damaged; " DISCARD_HINT);
 	if (!r)
-		r = wait_for_end(s, err) ?: sv_find_agent(s, err);
+		r = wait_for_end(s, err);
+	if (!r)
+		r = sv_find_agent(s, err);
 	if (r != -EPIPE && r != -ECONNRESET && r != -ENODEV)
 		return r;
 	hv_instance_kill(s->qemu);
