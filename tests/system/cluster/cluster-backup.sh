@@ -76,7 +76,7 @@ after=$(last_step)
 guest_runs 2 50
 await has_received host-down raised
 await has_received ha-restart raised
-expect "$survivor" '.warnings and (.samples | length > 0)' history web
+await shows "$survivor" '.warnings and (.samples | length > 0)' history web
 power_on "$victim"
 lab_settle
 await has_received host-down resolved
@@ -84,7 +84,7 @@ await shows 1 '.snapshots == []' snapshot list web
 for type in datastore-lost host-down ha-restart; do
 	[ "$(received $type raised)" = 1 ] || fail "$type was not sent once: $(cat "$LAB/hook")"
 done
-expect 2 '[.samples[].time] | length > 3 and .[-1] - .[0] > 100' history web
+await shows 2 '[.samples[].time] | length > 3 and .[-1] - .[0] > 100' history web
 
 step "the restored guest finds its disk as it had written it"
 # The guest checks all its blocks before its first report.
