@@ -218,13 +218,18 @@ static int keep_running(const json_t *member, struct err *err)
 	return r;
 }
 
+static bool is_due(const json_t *report)
+{
+	if (!json_equal(json_object_get(report, "changes"), json_object_get(corosync.sent, "changes")))
+		return true;
+	return js_number(report, "sequence") - js_number(corosync.sent, "sequence") > NS_PER_S / 2;
+}
+
 static void exchange(const json_t *member)
 {
 	json_auto_t *reports = shared_get(&cluster_state.reports);
 	json_t *own = json_object_get(reports, js_string(member, "host"));
-	const bool due = own && (!corosync.sent ||
-				 js_number(own, "sequence") - js_number(corosync.sent, "sequence") > NS_PER_S / 2);
-	char *text = due ? json_dumps(own, JSON_COMPACT) : NULL;
+	char *text = own && is_due(own) ? json_dumps(own, JSON_COMPACT) : NULL;
 	int quorate;
 
 	if (text && cpg_mcast_joined(corosync.cpg, CPG_TYPE_AGREED, &(struct iovec){ text, strlen(text) }, 1) == CS_OK)

@@ -6,6 +6,7 @@
 #include "config.h"
 
 #define LIVE_S 4u /* in addition to the time that Corosync may need to recover */
+#define CHANGE_PAUSE_US 250000
 #define EXPIRY_S 15u
 #define MEASURED_S 600u /* until then, a VM counts with all its memory */
 #define SMOOTHING 4u	/* CPU demand is averaged over the DRS interval divided by this */
@@ -264,9 +265,34 @@ const char *report_reader(json_t *reports, const char *vmx)
 	return reader;
 }
 
+static uint64_t count_own_changes(void)
+{
+	json_auto_t *changes = vm_table_own_changes(cluster_state.env->vms);
+
+	return js_number(changes, "count");
+}
+
+/* Waits for a second.  A change on this host gets a report of its own meanwhile, so that other hosts show it soon. */
+static void report_changes(const json_t *member, uint64_t reported)
+{
+	const uint64_t deadline_ns = clock_boot_ns() + NS_PER_S;
+	uint64_t generation = 0;
+
+	while (clock_boot_ns() < deadline_ns) {
+		generation = vm_table_wait(cluster_state.env->vms, generation, deadline_ns);
+		if (member && count_own_changes() != reported) {
+			json_auto_t *own = report_create();
+
+			reported = js_number(json_object_get(own, "changes"), "count");
+			report_store(js_string(member, "host"), own);
+			usleep(CHANGE_PAUSE_US);
+		}
+	}
+}
+
 void *report_thread(void *unused)
 {
-	for (;; sleep(1)) {
+	for (;;) {
 		json_auto_t *member = shared_get(&cluster_state.member), *own = member ? report_create() : NULL;
 		json_auto_t *reports = shared_get(&cluster_state.reports);
 		const char *name;
@@ -280,6 +306,7 @@ void *report_thread(void *unused)
 			sample_demand(json_object_get(own, "vms"),
 				      js_number(config_part(member, "settings"), "drs_interval") / SMOOTHING + 1);
 		}
+		report_changes(member, js_number(json_object_get(own, "changes"), "count"));
 	}
 	return unused;
 }
