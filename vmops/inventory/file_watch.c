@@ -12,7 +12,7 @@
 #define EVENTS (IN_CLOSE_WRITE | IN_MOVE | IN_CREATE | IN_DELETE | IN_MOVE_SELF | IN_DELETE_SELF | IN_ONLYDIR)
 #define PROBE_AGE_S 3u
 #define MAX_AGE_S 3600u /* the probe sees only the .vmx */
-#define MAX_PROBES 4u
+#define MAX_PROBES 16u
 
 static bool has_watch(const struct vm_entry *e, int descriptor)
 {
@@ -118,7 +118,7 @@ void vm_watch_changed(struct vm_table *t, const char *mountpoint, ino_t inode)
 	pthread_mutex_unlock(&t->mutex);
 }
 
-/* ---- probes: one VM at a time, so that their cost does not grow with the inventory ---- */
+/* ---- probes: a few VMs at a time, so that their cost does not grow with the inventory ---- */
 
 struct probe {
 	const struct vm_env *env;

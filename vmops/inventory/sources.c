@@ -10,6 +10,7 @@
 #define IDLE_MS 1000
 #define BATCH_US 10000 /* the supervisors send their usage at the same time */
 #define UPKEEP_S 2u
+#define PROBE_ROUNDS 4u /* probes run together, so that the datastore can release its locks in between */
 #define SCAN_ROUNDS 5u
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -101,7 +102,8 @@ static void *inventory_upkeep(void *arg)
 			vm_supervisors_find(env, NULL, false);
 		pthread_mutex_unlock(&mutex);
 		vm_table_catch_up(env->vms, env);
-		vm_watch_probe(env->vms, env);
+		for (unsigned i = 0; i < PROBE_ROUNDS && round % PROBE_ROUNDS == 0; i++)
+			vm_watch_probe(env->vms, env);
 		sleep(UPKEEP_S);
 	}
 	return NULL;
