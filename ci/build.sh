@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # The builds that aren't the default one: clang, sanitizers, distcheck; and shellcheck.
 # Usage: ci/build.sh [clang | asan | distcheck | shell | lint]...   (all of them without arguments)
+# asan and lint need "./quickstart build" first.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 SRC=$PWD
@@ -9,6 +10,11 @@ OUT=${LUNETTE_CI_DIR:-$SRC/build/ci}
 JOBS=$(nproc)
 export LUNETTE_TEST_HANG_S=600
 passed=0 failed=0 skipped=0
+
+# The tests of lunette-hostd that also run under the sanitizers.
+DAEMON_TESTS=(tests/system/cluster/cluster-ops.sh tests/system/api/api-{security,clients}.sh
+	tests/system/admin/{alarms,backup-jobs,storage}.sh tests/system/hv/hv-{failures,guards,hostd}.sh
+	tests/system/import/import.sh tests/system/hv/hv-inventory.sh tests/system/update/update-host.sh)
 
 unit_tests()
 {
@@ -32,10 +38,34 @@ step_clang()
 		make -s -j"$JOBS" all && make -s -j"$JOBS" check TESTS="$(unit_tests)"
 }
 
+# Some tests write to disks with nbdkit, which hangs with a sanitized plugin.  They get that of the default build.
+wrap_nbdkit()
+{
+	mkdir -p wrappers
+	cat >wrappers/nbdkit <<-END
+		#!/bin/bash
+		exec $(command -v nbdkit) "\${@/#tools/$SRC/build/obj/tools}"
+	END
+	chmod +x wrappers/nbdkit
+	PATH=$PWD/wrappers:$PATH
+}
+
+# Reports go to files, because a test may not notice that a daemon has failed and was restarted.
 step_asan()
 {
+	local reports=$OUT/asan-reports rc=0
+
 	configured asan CFLAGS='-O1 -g1' --enable-werror --enable-sanitizers=address,undefined &&
-		make -s -j"$JOBS" all && make -s -j"$JOBS" check TESTS="$(unit_tests)"
+		make -s -j"$JOBS" all && make -s -j"$JOBS" check TESTS="$(unit_tests)" || return
+	wrap_nbdkit
+	rm -rf "$reports"
+	mkdir "$reports"
+	ASAN_OPTIONS=log_path=$reports/asan UBSAN_OPTIONS=log_path=$reports/ubsan:print_stacktrace=1 \
+		make -s -j4 check VERBOSE=1 TESTS="${DAEMON_TESTS[*]}" || rc=1
+	if grep -rh -m 40 . "$reports"; then
+		rc=1
+	fi
+	return $rc
 }
 
 # Builds every program and test from the tarball, and runs two: the other steps have run the rest.
