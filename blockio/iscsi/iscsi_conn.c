@@ -233,6 +233,16 @@ static void cork(const struct isess *s, int on)
 	(void)setsockopt(conn_fd(s), IPPROTO_TCP, TCP_CORK, &on, sizeof(on));
 }
 
+/* Has TCP given up on a silent peer?  This clears the socket's error. */
+static bool has_timed_out(const struct isess *s)
+{
+	int error = 0;
+	socklen_t len = sizeof(error);
+
+	getsockopt(iscsi_get_fd(s->ctx), SOL_SOCKET, SO_ERROR, &error, &len);
+	return error == ETIMEDOUT || error == EHOSTUNREACH || error == ENETUNREACH;
+}
+
 /* libiscsi sends each header and each payload by itself.  Corking joins a batch of them into few segments. */
 void conn_service(struct isess *s, int revents)
 {
@@ -240,6 +250,11 @@ void conn_service(struct isess *s, int revents)
 
 	if (!s->ctx || s->broken)
 		return;
+	if (revents & POLLERR && atomic_load(&s->state) == SESS_UP) {
+		lose(s);
+		s->peer_closed = !has_timed_out(s);
+		return;
+	}
 	batch = revents & POLLOUT && iscsi_out_queue_length(s->ctx) > 1;
 	if (batch)
 		cork(s, 1);
