@@ -128,7 +128,7 @@ static int op_suspend(struct vm_call *c)
 	int r;
 
 	js_str(c->result, "vmx", c->vmx);
-	js_str(c->result, "state", "suspended");
+	vm_state_put(c->result, VM_STATE_SUSPENDED, VM_REASON_NONE);
 	r = supervisor_connect(c, &sv);
 	if (r)
 		return r;

@@ -186,8 +186,7 @@ static int apply_memory(const struct cgroups *g, const struct hv_machine *m, str
 	const char *dir = g->dir[g->v2 ? CPU : MEMORY];
 	int r;
 
-	if (!g->v2) /* at the limit the VM waits for memory; it is not killed */
-	{
+	if (!g->v2) { /* at the limit the VM waits for memory; it is not killed */
 		r = put_text(dir, "memory.oom_control", "1", err);
 		if (!r)
 			r = put(dir, "memory.limit_in_bytes", limit, "-1", err);

@@ -111,9 +111,8 @@ int migration_wait(struct supervisor *s, const struct progress *progress, json_t
 			return r;
 		}
 		if (js_is(info, "status", "cancelled")) {
-			r = refused;
-			if (r)
-				return r;
+			if (refused)
+				return refused;
 			return err_set(err, ERR_INTERRUPTED, "cancelled");
 		}
 		if (js_is(info, "status", "failed"))
