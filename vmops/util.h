@@ -63,6 +63,7 @@ void remove_suspend_file(const char *vmx, const char *name);
 
 /* ---- ops/findings.c: the result of a check ---- */
 
+struct vm_call;
 enum vm_verdict { VM_VERDICT_OK, VM_VERDICT_WARNING, VM_VERDICT_ERROR };
 /* Adds to the array "checks", and counts in "errors".  @remedy may be NULL. */
 void vm_finding(struct vm_call *c, enum vm_verdict verdict, const char *topic, const char *remedy, const char *fmt, ...)
