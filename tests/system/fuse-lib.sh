@@ -22,12 +22,17 @@ MNT=$T/mnt
 IMG=$T/volume.img
 export LUNETTE_CONTROL_DIR=$T/ctl
 mkdir -p "$MNT" "$LUNETTE_CONTROL_DIR"
+STOPPED=()
 
 cleanup()
 {
 	local rc=$? pid m ends=()
 
 	kill -CONT "$(server_pid)" 2>/dev/null || true
+	# A stopped daemon would block the unmounts.  Its pid may be another test's by now.
+	for pid in "${STOPPED[@]}"; do
+		! grep -qsF "$T" "/proc/$pid/cmdline" || kill -CONT "$pid" 2>/dev/null || true
+	done
 	for pid in $(jobs -p); do
 		kill -KILL "$pid" 2>/dev/null || true
 	done
@@ -75,6 +80,7 @@ stop_process()
 {
 	local end=$((SECONDS + ${PATIENCE:-180}))
 
+	STOPPED+=("$1")
 	kill -STOP "$1"
 	while grep -qs '^State:.[^TZ]' /proc/"$1"/task/*/status; do
 		[ $SECONDS -lt $end ] || fail "timed out: stopping process $1"

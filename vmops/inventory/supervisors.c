@@ -158,7 +158,7 @@ static bool is_silent(const struct supervisor *s, bool thorough)
 		return ms > ANSWER_MS || proc_is_stopped(s->link.pid);
 	if (ms > VM_STATUS_INTERVAL_MS + ANSWER_MS)
 		return true;
-	return (thorough || ms > LATE_MS) && proc_is_stopped(s->link.pid);
+	return (thorough || ms > LATE_MS || s->shown.state == VM_STATE_UNKNOWN) && proc_is_stopped(s->link.pid);
 }
 
 /* ---- all of them ---- */
@@ -186,6 +186,8 @@ bool vm_supervisors_collect(const struct vm_env *env, bool thorough)
 			show_silence(env, s);
 		else if (s->link.state == CTL_LINK_OPENING)
 			expected = true;
+		else if (s->link.state != CTL_LINK_CLOSED && s->shown.state != s->said.state)
+			show(env, s, &s->said); /* it was stopped only briefly */
 		link = &s->next;
 	}
 	return expected;

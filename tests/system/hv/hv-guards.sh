@@ -69,6 +69,7 @@ stop_process "$pid"
 await state_is web unknown
 status 3 hv host maintenance enter
 kill -CONT "$pid"
+await state_is web on
 
 echo "a stalled datastore affects only its own VMs"
 hv create far -d other -m 16 --register
