@@ -179,6 +179,8 @@ void *report_thread(void *unused);
 void remote_vms_update(void);
 /* Asks the live hosts first. */
 void remote_vms_fetch(void);
+/* Another host that has registered @vmx on a datastore, but could not tell the cluster yet.  A new string, or NULL. */
+json_t *remote_vms_registrar(const char *vmx);
 void *remote_vms_thread(void *unused);
 
 /* ---- setup.c ---- */

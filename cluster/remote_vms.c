@@ -241,6 +241,27 @@ void remote_vms_fetch(void)
 	remote_vms_update();
 }
 
+json_t *remote_vms_registrar(const char *vmx)
+{
+	json_auto_t *reports = NULL;
+	json_t *found = NULL, *report, *row;
+	const char *host;
+	size_t i;
+
+	remote_vms_fetch();
+	reports = reports_live();
+	pthread_mutex_lock(&mutex);
+	json_object_foreach(reports, host, report) {
+		if (!datastore_above(json_object_get(report, "datastores"), vmx))
+			continue;
+		json_array_foreach(json_object_get(json_object_get(fetched, host), "others"), i, row)
+			if (!found && js_is(row, "vmx", vmx) && js_string(row, "registered"))
+				found = json_string(host);
+	}
+	pthread_mutex_unlock(&mutex);
+	return found;
+}
+
 void *remote_vms_thread(void *unused)
 {
 	for (uint64_t seen = 0;; usleep(250000)) {

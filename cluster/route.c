@@ -93,15 +93,27 @@ static json_t *host_of_vm(const json_t *member, const char *vm, bool thorough)
 	return vm_uid_is_valid(vm) ? host_of_uid(vm) : host_of_name(vm);
 }
 
+static bool is_unregistered_path(const char *vm)
+{
+	json_auto_t *state = host_state_current(cluster_state.env);
+
+	return *vm == '/' && !vm_name_of_vmx(json_object_get(state, "vms"), vm);
+}
+
 static json_t *find_host(const struct vm_op *op, const json_t *args, bool thorough)
 {
 	json_auto_t *member = shared_get(&cluster_state.member);
+	json_t *host;
 
 	if (op->host == VM_HOST_NAMED)
 		return json_string(js_string(args, "host"));
 	if (!member || op->host == VM_HOST_CALLER || !js_string(args, "vm"))
 		return NULL;
-	return host_of_vm(member, js_string(args, "vm"), thorough);
+	host = host_of_vm(member, js_string(args, "vm"), thorough);
+	/* Deleting or moving the VM anywhere else would leave that host's entry behind. */
+	if (!host && op->flags & VM_OP_INVENTORY && is_unregistered_path(js_string(args, "vm")))
+		return remote_vms_registrar(js_string(args, "vm"));
+	return host;
 }
 
 static int op_fetch_screenshot(struct vm_call *c)

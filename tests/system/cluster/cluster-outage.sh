@@ -39,6 +39,17 @@ await shows 1 'any(.vms[]; .vm == "web" and .restarts == 1 and .host)' ha status
 for n in 1 2 3; do plug $n san; done
 await shows 1 '.state == "off"' status far
 
+step "another host deletes a VM that its own host could not publish"
+await on 1 hv cluster move ds2
+unplug 3 san
+await shows 3 'any(.datastores[]; .name == "ds2" and .state != "online")' datastore list
+on 3 hv create unpublished -d ds -m 16 --register
+on 1 hv delete --yes /run/ds/unpublished/unpublished.vmx
+expect 3 'all(.machines[]; .registered != "unpublished")' list
+plug 3 san
+await shows 3 'all(.datastores[]; .state == "online")' datastore list
+await on 1 hv cluster move ds
+
 step "a host shutdown moves the protected VMs, or lets them start elsewhere"
 runs_on 2 web || await on 1 hv migrate web host2
 shut_down 2
