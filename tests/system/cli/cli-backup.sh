@@ -155,7 +155,9 @@ for t in 0 0.002 0.004 0.006 0.01 0.015; do
 	rm -r some
 	cp -a bk some
 	"$TOOLS/vmfs" backup prune --keep 2 some >/dev/null & PID=$!
-	until [ -e some/B0003.merge ] || [ ! -e some/B0001.json ]; do kill -0 "$PID" || die "nothing is merged"; done
+	until [ -e some/B0003.merge ] || [ ! -e some/B0001.json ]; do
+		kill -0 "$PID" || [ ! -e some/B0001.json ] || die "nothing is merged"
+	done
 	sleep "$t"
 	kill -9 "$PID" 2>/dev/null || true
 	wait "$PID" 2>/dev/null || true
