@@ -36,16 +36,6 @@ void monitor_report_unknown(json_t *found, const char *type, const char *subject
 	js_bool(monitor_report(found, type, subject, "unknown"), "unknown", true);
 }
 
-bool monitor_was_reported(const char *type, const char *subject)
-{
-	bool reported;
-
-	pthread_mutex_lock(&mutex);
-	reported = json_object_get(json_object_get(conditions, type), subject);
-	pthread_mutex_unlock(&mutex);
-	return reported;
-}
-
 json_t *monitor_conditions(void)
 {
 	json_t *copy;

@@ -82,8 +82,6 @@ json_t *monitor_report(json_t *found, const char *type, const char *subject, con
 	__attribute__((format(printf, 4, 5)));
 /* Notes that @type cannot be checked for @subject now.  That raises no alarm, and ends none. */
 void monitor_report_unknown(json_t *found, const char *type, const char *subject);
-/* Did the last check find it? */
-bool monitor_was_reported(const char *type, const char *subject);
 /* Returns a copy of this host's conditions. */
 json_t *monitor_conditions(void);
 int monitor_conditions_start(struct err *err);

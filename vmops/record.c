@@ -36,11 +36,6 @@ static const char *const reasons[] = {
 	[VM_REASON_KILLED] = "the supervisor was killed",
 };
 
-const char *vm_state_text(enum vm_state state)
-{
-	return states[state];
-}
-
 const char *vm_reason_text(enum vm_reason reason)
 {
 	return reasons[reason];

@@ -47,8 +47,7 @@ enum vm_reason {
 	VM_REASON_KILLED,
 };
 
-/* NULL for VM_STATE_NONE and VM_REASON_NONE. */
-const char *vm_state_text(enum vm_state state);
+/* NULL for VM_REASON_NONE. */
 const char *vm_reason_text(enum vm_reason reason);
 /* Decode the members "state" and "reason" of a reply. */
 enum vm_state vm_state_of(const json_t *reply);

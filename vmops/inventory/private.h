@@ -101,8 +101,8 @@ void vm_watch_probe(struct vm_table *t, const struct vm_env *env);
 
 /* ---- supervisors.c, under the mutex of sources.c ---- */
 
-/* Subscribes to the supervisor of @vmx, or to all new ones if that is NULL.  Returns whether there was one. */
-bool vm_supervisors_find(const struct vm_env *env, const char *vmx, bool quietly);
+/* Subscribes to the supervisor of @vmx, or to all new ones if that is NULL. */
+void vm_supervisors_find(const struct vm_env *env, const char *vmx, bool quietly);
 /* Takes their messages.  Returns whether a first answer is still expected. */
 bool vm_supervisors_collect(const struct vm_env *env, bool thorough);
 /* Reports the VMs that have ended without a subscription. */

@@ -6,7 +6,7 @@
 #define SLOW_NS (NS_PER_S / 2)
 #define CHECK_NS (NS_PER_S / 10)
 #define DEADLINE_S 20u /* without progress; longer than a dead host's lease */
-#define SETTLE_S 3u    /* unless somebody asks, a change is left to end before its files are read */
+#define SETTLE_S 3u    /* background reads start this long after the last change */
 
 /* The records that have expired up to a generation and a time. */
 struct wanted {

@@ -210,41 +210,40 @@ static bool has_process(pid_t pid)
 	return false;
 }
 
-static bool follow(const char *socket, bool quietly)
+static void follow(const char *socket, bool quietly)
 {
 	struct supervisor *s;
 
 	if (is_followed(socket) || access(socket, F_OK))
-		return false;
+		return;
 	s = mem_zalloc(sizeof(*s));
 	if (!s)
-		return false;
+		return;
 	if (ctl_link_open(&s->link, socket, "status", json_object()) == -ENOENT || has_process(s->link.pid)) {
 		ctl_link_close(&s->link);
 		mem_free(s);
-		return false;
+		return;
 	}
 	path_format(s->socket, "%s", socket);
 	s->quiet = quietly;
 	s->next = supervisors;
 	supervisors = s;
-	return true;
 }
 
-bool vm_supervisors_find(const struct vm_env *env, const char *vmx, bool quietly)
+void vm_supervisors_find(const struct vm_env *env, const char *vmx, bool quietly)
 {
 	json_auto_t *sockets = NULL;
 	char path[PATH_MAX];
-	bool found = false;
 	json_t *socket;
 	size_t i;
 
-	if (vmx)
-		return follow(run_path(path, env, vmx, "control"), quietly);
+	if (vmx) {
+		follow(run_path(path, env, vmx, "control"), quietly);
+		return;
+	}
 	sockets = vm_supervisor_sockets(env);
 	json_array_foreach(sockets, i, socket)
-		found |= follow(json_string_value(socket), quietly);
-	return found;
+		follow(json_string_value(socket), quietly);
 }
 
 void vm_supervisors_collect_ends(const struct vm_env *env)
