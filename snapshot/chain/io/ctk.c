@@ -15,6 +15,8 @@
 #define CTK_INTENTS (CTK_PAGE * 8u)
 #define CTK_BLOCKS_MAX ((uint64_t)1 << 22)
 #define CTK_BLOCK_MIN 128u              /* sectors */
+#define CTK_WRITE_PAGES 256u            /* of marks, in one request */
+#define CTK_SPAN_GROWTH 4u
 
 struct ctk_hdr {
 	uint8_t magic[8];
@@ -52,6 +54,8 @@ struct ctk {
 	uint32_t block;
 	uint64_t sectors, nblocks, area;        /* area: blocks of an intent */
 	uint8_t intent[CTK_PAGE];
+	uint32_t span;                  /* areas that the next intent covers, a power of two */
+	bool unsaved;                   /* the header or the intents must be written before the disk is */
 	uint8_t *mark;                  /* le32 each; NULL: not loaded */
 	uint8_t *dirty;                 /* a bit for each page of marks */
 	bool write, advanced, changed, named, restamped;
@@ -86,7 +90,7 @@ static uint64_t marks_bytes(const struct ctk *c)
 	return round_up(c->nblocks * 4, CTK_PAGE);
 }
 
-static int write_header(struct ctk *c, struct err *err)
+static struct ctk_hdr header_of(const struct ctk *c)
 {
 	struct ctk_hdr h = { .version = le32_of(2), .block = le32_of(c->block), .named = le32_of(c->named) };
 
@@ -99,8 +103,58 @@ static int write_header(struct ctk *c, struct err *err)
 	h.seq = le32_of(c->seq);
 	h.stamp = c->stamp;
 	h.salt = le32_of(c->salt);
+	return h;
+}
+
+static int write_header(struct ctk *c, struct err *err)
+{
+	const struct ctk_hdr h = header_of(c);
+
 	c->restamped = false;
 	return sf_write(c->f, &h, sizeof(h), 0, err);
+}
+
+/* ---- intents ---- */
+
+struct ctk_front {
+	struct ctk_hdr h;
+	uint8_t intent[CTK_PAGE];
+};
+
+/* Writes the header and the intents with one request.  Durable on return. */
+static int save_intents(struct ctk *c, struct err *err)
+{
+	struct ctk_front front = { .h = header_of(c) };
+	int r;
+
+	memcpy(front.intent, c->intent, sizeof(front.intent));
+	r = sf_write(c->f, &front, sizeof(front), 0, err);
+	if (!r)
+		r = sf_flush(c->f, err);
+	c->unsaved = r != 0;
+	return r;
+}
+
+static bool is_empty_page(const uint8_t *page)
+{
+	return !page[0] && memcmp(page, page + 1, CTK_PAGE - 1) == 0;
+}
+
+static bool has_intent(const struct ctk *c, uint64_t block)
+{
+	const uint64_t a = block / c->area;
+
+	return c->intent[a / 8] & 1u << a % 8;
+}
+
+/* For the aligned group of @span areas that contains @block. */
+static void set_intents(struct ctk *c, uint64_t block, uint32_t span)
+{
+	const uint64_t first = round_down(block / c->area, span);
+
+	for (uint64_t a = first; a < first + span; a++)
+		c->intent[a / 8] |= (uint8_t)(1u << a % 8);
+	c->unsaved = true;
 }
 
 /* ---- marks ---- */
@@ -140,7 +194,7 @@ static int check_sum(struct ctk *c, struct err *err)
 	struct ctk_sum found;
 	int r;
 
-	if (c->intent[0] || memcmp(c->intent, c->intent + 1, sizeof(c->intent) - 1) != 0)
+	if (!is_empty_page(c->intent))
 		return 0;
 	r = sf_read_padded(c->f, &found, sizeof(found), CTK_TABLE_OFF + marks_bytes(c), err);
 	if (r || memcmp(&found, &want, offsetof(struct ctk_sum, crc)) != 0 || le32_get(found.crc) == le32_get(want.crc))
@@ -179,6 +233,12 @@ static int load(struct ctk *c, struct err *err)
 	return 0;
 }
 
+void ctk_preload(struct ctk *c)
+{
+	if (c)
+		(void)load(c, NULL);
+}
+
 /* @id, if it's new, becomes the last one. */
 static void add_id(struct ctk *c, const uint8_t id[16])
 {
@@ -200,6 +260,19 @@ static int name_it(struct ctk *c, struct err *err)
 	return r;
 }
 
+/* One request covers the dirty pages among the CTK_WRITE_PAGES from @first on. */
+static int write_pages(struct ctk *c, uint64_t first, struct err *err)
+{
+	uint64_t end = min_u64(first + CTK_WRITE_PAGES, marks_bytes(c) / CTK_PAGE);
+
+	while (first < end && !(c->dirty[first / 8] & 1u << first % 8))
+		first++;
+	while (first < end && !(c->dirty[(end - 1) / 8] & 1u << (end - 1) % 8))
+		end--;
+	return sf_write(c->f, c->mark + first * CTK_PAGE, (size_t)(end - first) * CTK_PAGE,
+			CTK_TABLE_OFF + first * CTK_PAGE, err);
+}
+
 /* Marks to the file, then no intents; what the disk holds has an id. */
 static int write_marks(struct ctk *c, struct err *err)
 {
@@ -209,19 +282,18 @@ static int write_marks(struct ctk *c, struct err *err)
 		return 0;
 	if (!r)
 		r = name_it(c, err);
-	for (uint64_t p = 0; p < marks_bytes(c) / CTK_PAGE && !r; p++)
-		if (c->dirty[p / 8] & 1u << p % 8)
-			r = sf_write(c->f, c->mark + p * CTK_PAGE, CTK_PAGE,
-				     CTK_TABLE_OFF + p * CTK_PAGE, err);
-	if (!r)
+	for (uint64_t p = 0; p < marks_bytes(c) / CTK_PAGE && !r; p += CTK_WRITE_PAGES)
+		r = write_pages(c, p, err);
+	if (!r && c->changed)
 		r = write_sum(c, err);
 	if (!r)
 		r = write_header(c, err);
 	if (!r)
 		r = sf_flush(c->f, err);
-	if (r)
+	if (r || !c->changed)
 		return r;
 	memset(c->intent, 0, sizeof(c->intent));
+	c->span = 1;
 	memset(c->dirty, 0, (size_t)(marks_bytes(c) / CTK_PAGE / 8 + 1));
 	r = sf_write(c->f, c->intent, sizeof(c->intent), CTK_PAGE, err);
 	if (!r)
@@ -234,21 +306,18 @@ bool ctk_is_marked(const struct ctk *c, uint64_t sector, uint64_t n)
 {
 	uint64_t end = div_up(sector + n, c->block);
 
-	if (!c->mark || !c->advanced)
+	if (!c->mark || !c->advanced || c->unsaved)
 		return false;
-	for (uint64_t b = sector / c->block; b < end; b++) {
-		uint64_t a = b / c->area;
-
-		if (!(c->intent[a / 8] & 1u << a % 8) || mark_of(c, b) != c->seq)
+	for (uint64_t b = sector / c->block; b < end; b++)
+		if (!has_intent(c, b) || mark_of(c, b) != c->seq)
 			return false;
-	}
 	return true;
 }
 
 int ctk_mark(struct ctk *c, uint64_t sector, uint64_t n, struct err *err)
 {
 	uint64_t b = sector / c->block, end = div_up(sector + n, c->block);
-	bool need = !c->advanced;
+	const uint32_t span = c->span;
 	int r = load(c, err);
 
 	if (r)
@@ -260,25 +329,18 @@ int ctk_mark(struct ctk *c, uint64_t sector, uint64_t n, struct err *err)
 		c->seq++;
 		c->advanced = true;
 		c->named = false;
+		c->unsaved = true;
 	}
 	for (; b < end; b++) {
-		uint64_t a = b / c->area;
-
-		need = need || !(c->intent[a / 8] & 1u << a % 8);
-		c->intent[a / 8] |= (uint8_t)(1u << a % 8);
+		if (!has_intent(c, b)) {
+			set_intents(c, b, span);
+			c->span = (uint32_t)min_u64(span * CTK_SPAN_GROWTH, CTK_INTENTS);
+			c->changed = true;
+		}
 		if (mark_of(c, b) != c->seq)
 			set_mark(c, b, c->seq);
 	}
-	if (!need)
-		return 0;
-	r = write_header(c, err);
-	if (!r)
-		r = sf_write(c->f, c->intent, sizeof(c->intent), CTK_PAGE, err);
-	if (!r)
-		r = sf_flush(c->f, err);
-	if (r)
-		c->advanced = false;    /* nobody relies on the intents that are in memory */
-	return r;
+	return c->unsaved ? save_intents(c, err) : 0;
 }
 
 int ctk_changed(struct ctk *c, uint64_t sector, uint32_t since, uint64_t *n, bool *changed,
@@ -560,17 +622,20 @@ uint64_t ctk_capacity(struct snap_store *s, const char *path)
 static int open_file(struct link *l, const char *path, struct ctk *c, struct err *err)
 {
 	uint32_t cid = l->desc.cid;
+	struct ctk_front front;
 	struct ctk_hdr h;
 	uint64_t size;
 	int r = sf_open(l->store, path, l->write ? SNAP_WRITE : 0, &c->f, err);
 
 	if (r)
 		return r;
-	r = sf_read(c->f, &h, sizeof(h), 0, err);
-	if (!r)
-		r = check_header(&h, l, err);
-	if (!r)
-		r = sf_read(c->f, c->intent, sizeof(c->intent), CTK_PAGE, err);
+	r = sf_read(c->f, &front, sizeof(front), 0, err);
+	if (r)
+		return r;
+	h = front.h;
+	memcpy(c->intent, front.intent, sizeof(c->intent));
+	c->span = 1;
+	r = check_header(&h, l, err);
 	if (!r)
 		r = sf_size(c->f, &size, err);
 	if (r)

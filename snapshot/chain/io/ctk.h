@@ -24,8 +24,11 @@ struct ctk_id { uint8_t uuid[16]; uint32_t seq; };
 int ctk_open(struct link *l, struct err *err);
 /* @flushed: contents are on disk.  NULL is allowed. */
 int ctk_close(struct ctk *c, bool flushed, struct err *err);
+/* Reads the marks now, so that the first write need not.  An error recurs then.  NULL is allowed. */
+void ctk_preload(struct ctk *c);
 /* Has ctk_mark() nothing to do there? */
 bool ctk_is_marked(const struct ctk *c, uint64_t sector, uint64_t n);
+/* Does I/O only for a new intent.  Each is four times as wide as the last, so there are at most nine until ctk_next(). */
 int ctk_mark(struct ctk *c, uint64_t sector, uint64_t n, struct err *err);
 /* The disk had @was sectors and will have @sectors: what comes to it has changed. */
 int ctk_grow(struct ctk *c, uint64_t was, uint64_t sectors, struct err *err);
