@@ -96,6 +96,9 @@ struct snap_file {
 	const struct snap_file_ops *ops;
 	struct snap_store *store;
 	bool served;                    /* by a volume's process, whose end what is committed survives, too */
+	/* A new file on VMFS.  What is appended to it, or written to a hole, becomes durable no later than any subsequent
+	 * change of a name on that volume, and those changes become durable in order. */
+	bool ordered;
 };
 
 /* What an entry in the root directory of a volume refers to outside itself. */
@@ -192,6 +195,8 @@ struct snap_ioc_verify {
 /* Likewise: stamp() without and with sealing, past the kernel's cache. */
 #define SNAP_IOC_STAMP _IOR('L', 0xD9, struct snap_stamp)
 #define SNAP_IOC_SEAL _IOR('L', 0xDA, struct snap_stamp)
+/* Likewise: succeeds if snap_file.ordered holds for new files of the mount. */
+#define SNAP_IOC_ORDERED _IO('L', 0xDB)
 int snap_vmfs_stamp(struct vmfs_inode *inode, bool seal, struct snap_stamp *st, struct err *err);
 /* Have @s, which is of snap_store_host(), ask it.  Without one a mapping reads as the mount has it read. */
 void snap_store_host_mounts(struct snap_store *s, const struct snap_mounts *m);
@@ -740,6 +745,11 @@ int snap_live_snapshot(struct snap_disk *d, const struct snap_snapshot_params *p
 int snap_live_prepare(struct snap_disk *d, const struct snap_snapshot_params *p, char **child, struct err *err);
 int snap_live_switch(struct snap_disk *d, const char *child, const struct snap_fold_moved *moved, uint64_t *paused_ns,
 		     struct err *err);
+/* snap_live_switch() in two parts, for disks that switch within each other's pause.  After a successful push, call
+ * snap_live_finish() once all disks run again: it makes the parent read-only. */
+int snap_live_push(struct snap_disk *d, const char *child, const struct snap_fold_moved *moved, uint64_t *paused_ns,
+		   struct err *err);
+void snap_live_finish(struct snap_disk *d);
 /* It isn't wanted any more. */
 void snap_live_forget(struct snap_disk *d, const char *child);
 /* Longer.  A flat top grows, and so does its change tracking; another one gets a child that is longer. */

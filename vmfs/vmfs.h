@@ -87,6 +87,8 @@ bool vmfs_writing_deferred(const struct vmfs_fs *fs);
 void vmfs_abandon(struct vmfs_fs *fs);
 /* Everything so far durable. */
 int vmfs_sync(struct vmfs_fs *fs, struct err *err);
+/* The same, except for data that was overwritten in place. */
+int vmfs_sync_metadata(struct vmfs_fs *fs, struct err *err);
 
 /*
  * Sharing (VMFS_OPEN_SHARED).  Functions wait for locks that other hosts have.  What a function returned is

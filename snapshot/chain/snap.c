@@ -89,7 +89,7 @@ static int make_extent(struct snap_store *s, const char *path, bool se, uint64_t
 		return r;
 	r = se ? ext_se_make(f, sectors, err) : ext_cowd_make(f, sectors, err);
 	if (!r)
-		r = sf_flush(f, err);
+		r = sf_order(f, err);
 	sf_close(f);
 	if (r)
 		(void)s->ops->unlink(s, path, NULL);
@@ -108,6 +108,15 @@ static int make_tracking(struct snap_store *s, const char *path, uint32_t seq, s
 	if (!r)
 		r = vmdk_desc_set(d, "changeTrackPath", path_basename(ctk), err);
 	return r ? r : ctk_restamp(s, path, d, false, err);
+}
+
+static int stage_descriptor(const struct begun *b, const struct vmdk_desc *d, struct err *err)
+{
+	MEM_AUTO char *text = NULL;
+	size_t len;
+	const int r = vmdk_desc_text(d, &text, &len, err);
+
+	return r ? r : ss_replace_ordered(b->s, b->part, text, len, err);
 }
 
 /* ESXi does not mix delta formats in a chain, and creates only seSparse on VMFS-6. */
@@ -161,7 +170,7 @@ int snap_make_child(struct snap_store *s, const char *parent, struct link *pl, c
 		r = make_tracking(s, path, id.seq, &d, err);
 	}
 	if (!r)
-		r = desc_store(s, b.part, &d, false, err);
+		r = stage_descriptor(&b, &d, err);
 	vmdk_desc_fini(&d);
 	return begun_end(&b, r, false, err);
 }

@@ -72,6 +72,11 @@ int sf_flush(struct snap_file *f, struct err *err)
 	return f->ops->flush(f, err);
 }
 
+int sf_order(struct snap_file *f, struct err *err)
+{
+	return f->ordered ? 0 : sf_flush(f, err);
+}
+
 int sf_commit(struct snap_file *f, struct err *err)
 {
 	return f->ops->commit ? f->ops->commit(f, err) : 0;
@@ -181,7 +186,8 @@ int ss_sync_dir_of(struct snap_store *s, const char *path, struct err *err)
 	return dir ? s->ops->sync(s, dir, err) : err_set(err, ERR_NOMEM, "%s", path);
 }
 
-int ss_stage_file(struct snap_store *s, const char *tmp, const char *path, const void *data, size_t len, struct err *err)
+static int stage(struct snap_store *s, const char *tmp, const char *path, const void *data, size_t len, bool *ordered,
+		 struct err *err)
 {
 	struct snap_file *f;
 	int r = s->ops->unlink(s, tmp, err);    /* of an interrupted one */
@@ -196,25 +202,46 @@ int ss_stage_file(struct snap_store *s, const char *tmp, const char *path, const
 		r = r == -ENOENT ? 0 : r;
 	}
 	if (!r)
-		r = sf_flush(f, err);
+		r = sf_order(f, err);
+	*ordered = f->ordered;
 	sf_close(f);
 	if (r)
 		(void)s->ops->unlink(s, tmp, NULL);
 	return r;
 }
 
-int ss_replace_file(struct snap_store *s, const char *path, const void *data, size_t len,
-		    struct err *err)
+int ss_stage_file(struct snap_store *s, const char *tmp, const char *path, const void *data, size_t len, struct err *err)
+{
+	bool ordered;
+
+	return stage(s, tmp, path, data, len, &ordered, err);
+}
+
+static int replace(struct snap_store *s, const char *path, const void *data, size_t len, bool durable, struct err *err)
 {
 	MEM_AUTO char *tmp = str_fmt("%s.new~", path);
-	int r = tmp ? ss_stage_file(s, tmp, path, data, len, err) : err_set(err, ERR_NOMEM, "%s", path);
+	bool ordered = false;
+	int r = tmp ? stage(s, tmp, path, data, len, &ordered, err) : err_set(err, ERR_NOMEM, "%s", path);
 
 	if (r)
 		return r;
 	r = s->ops->rename(s, tmp, path, err);
 	if (r)
 		(void)s->ops->unlink(s, tmp, NULL);
-	return r ? r : ss_sync_dir_of(s, path, err);
+	else if (durable || !ordered)
+		r = ss_sync_dir_of(s, path, err);
+	return r;
+}
+
+int ss_replace_file(struct snap_store *s, const char *path, const void *data, size_t len,
+		    struct err *err)
+{
+	return replace(s, path, data, len, true, err);
+}
+
+int ss_replace_ordered(struct snap_store *s, const char *path, const void *data, size_t len, struct err *err)
+{
+	return replace(s, path, data, len, false, err);
 }
 
 void snap_store_close(struct snap_store *s)

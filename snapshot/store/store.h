@@ -18,6 +18,8 @@ int sf_write(struct snap_file *f, const void *buf, size_t len, uint64_t off, str
 /* In any order; they don't overlap. */
 int sf_write_many(struct snap_file *f, const struct snap_piece *p, unsigned n, struct err *err);
 int sf_flush(struct snap_file *f, struct err *err);
+/* For a new file that has had a single write: it becomes durable no later than the next change of its directory. */
+int sf_order(struct snap_file *f, struct err *err);
 /* What was written survives this process. */
 int sf_commit(struct snap_file *f, struct err *err);
 int sf_size(struct snap_file *f, uint64_t *bytes, struct err *err);
@@ -34,11 +36,13 @@ bool ss_is_unmounted(struct snap_store *s, const char *path);
 /* A whole file of at most @max bytes, a NUL behind it; mem_free(*data). */
 int ss_read_file(struct snap_store *s, const char *path, size_t max, char **data, size_t *len,
 		 struct err *err);
-/* Write and flush @tmp as the replacement for @path, with the owner and mode of @path if that exists. */
+/* Write and sf_order() @tmp as the replacement for @path, with the owner and mode of @path if that exists. */
 int ss_stage_file(struct snap_store *s, const char *tmp, const char *path, const void *data, size_t len, struct err *err);
 /* Replace or make a file: another one beside it, flushed, renamed.  Durable on return. */
 int ss_replace_file(struct snap_store *s, const char *path, const void *data, size_t len,
 		    struct err *err);
+/* The same, but it need only become durable with the next change of its directory.  On VMFS that saves a commit. */
+int ss_replace_ordered(struct snap_store *s, const char *path, const void *data, size_t len, struct err *err);
 /* Do both lead to one file?  Do they lie in one directory? */
 bool ss_same(struct snap_store *s, const char *a, const char *b);
 bool ss_same_dir(struct snap_store *s, const char *a, const char *b);

@@ -329,6 +329,8 @@ static int vol_open(struct snap_store *s, const char *path, unsigned flags, stru
 		return r;
 	}
 	v->write = flags & SNAP_WRITE;
+	v->f.ordered = flags & SNAP_CREATE;
+	v->keep = flags & SNAP_LOOK ? VOL_NEVER : VOL_LOOSE;
 	v->path = v->write || !(flags & SNAP_CONTENT) ? mem_strdup(path) : NULL;
 	if (!(flags & SNAP_LOOK))
 		r = vmfs_share(v->inode, v->write, err);
@@ -458,7 +460,7 @@ static int vol_map_lun(struct snap_store *s, const char *path, const char *devic
 static int vol_sync(struct snap_store *s, const char *dir, struct err *err)
 {
 	(void)dir;
-	return store_of(s)->read_only ? 0 : vmfs_sync(store_of(s)->fs, err);
+	return store_of(s)->read_only ? 0 : vmfs_sync_metadata(store_of(s)->fs, err);
 }
 
 static bool vol_same(struct snap_store *s, const char *a, const char *b)

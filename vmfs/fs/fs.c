@@ -303,6 +303,11 @@ void vmfs_set_shared(struct vmfs_fs *fs)
 	atomic_store(&fs->shared, true);
 }
 
+int vmfs_sync_metadata(struct vmfs_fs *fs, struct err *err)
+{
+	return fs->journaling ? md_sync(fs->md, UINT64_MAX, err) : 0;
+}
+
 int vmfs_sync(struct vmfs_fs *fs, struct err *err)
 {
 	int rc;

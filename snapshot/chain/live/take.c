@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
  * A snapshot of a disk in use: a marker beside the link that is to be frozen names the child from before it is
- * made until who names the disk has been told.  While the marker is there nothing has been written to the
+ * made until who names the disk has been told.  Until then nothing is written to the
  * child; so if the frozen link is what is opened next, the child goes.
  */
 #include "snapshot/chain/live/live.h"
@@ -22,7 +22,7 @@ int take_mark(struct snap_store *s, const char *path, const char *child, struct 
 {
 	MEM_AUTO char *name = marker_of(path), *text = str_fmt("child=%s\n", path_basename(child));
 
-	return name && text ? ss_replace_file(s, name, text, strlen(text), err) :
+	return name && text ? ss_replace_ordered(s, name, text, strlen(text), err) :
 			      err_set(err, ERR_NOMEM, "%s", path);
 }
 
