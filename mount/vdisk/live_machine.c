@@ -28,7 +28,7 @@ static int freeze_next(struct all *a, struct err *err)
 	int r;
 
 	a->child[a->frozen] = NULL;
-	r = snap_live_switch(live_of(c->disk)->disk, child, &moved, &ns, err);
+	r = snap_live_push(live_of(c->disk)->disk, child, &moved, &ns, err);
 	c->res.paused_ns = max_u64(c->res.paused_ns, ns);
 	return r;
 }
@@ -101,6 +101,8 @@ int vdisk_live_snapshot_all(struct vdisk_live_child *c, size_t n, const struct v
 	if (!r && n)
 		r = freeze_next(&a, err);
 	while (begun-- > 0) {
+		if (a.decided)
+			snap_live_finish(live_of(c[begun].disk)->disk);
 		if (a.child[begun])
 			snap_live_forget(live_of(c[begun].disk)->disk, a.child[begun]);
 		mem_free(a.child[begun]);

@@ -29,6 +29,7 @@ struct moving {
 	struct job *j;
 	struct snap_disk *from, *to;
 	const char *since;              /* NULL: all of it */
+	bool unchanged;                 /* since then, so nothing is read */
 	uint64_t bytes;
 	json_t *areas;
 };
@@ -132,6 +133,7 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 		m->j->p->anew(m->j->p->ctx, why.msg);
 	if (!r && snap_disk_nlinks(d) < BACKUP_MAX_LINKS)
 		*since = id;
+	m->unchanged = *since && !changed && len == m->bytes;
 	(void)snap_disk_close(d, NULL);
 	return 0;
 }
@@ -198,7 +200,7 @@ static int backup_disk(struct job *j, size_t k, struct err *err)
 	if (!r)
 		r = snap_disk_open(j->p->from, from, 0, &m.from, err);
 	if (!r)
-		r = check_files(m.from, j->p->vmx, err) ?: snap_disk_verify(m.from, j->p->progress, err);
+		r = check_files(m.from, j->p->vmx, err);
 	if (!r) {
 		m.bytes = snap_disk_bytes(m.from);
 		j->res->total_bytes += m.bytes;
@@ -206,6 +208,8 @@ static int backup_disk(struct job *j, size_t k, struct err *err)
 			change_id[0] = '\0';
 		r = find_since(&m, node, &m.since, &parent, err);
 	}
+	if (!r && !m.unchanged)
+		r = snap_disk_verify(m.from, j->p->progress, err);
 	if (!r)
 		r = make_target(&m, path, parent, err);
 	if (!r) {

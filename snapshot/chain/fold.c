@@ -318,7 +318,7 @@ static int open_both(struct snap_store *s, const char *path, bool own, char **pa
 	r = no_children(s, *parent, path, err);
 	if (!r)
 		r = link_verify(l, NULL, NULL, err);
-	if (!r)
+	if (!r && !fold_is_empty(*c))
 		r = chain_verify_link(s, *parent, err);
 	if (!r)
 		r = room_in(*parent, *c, NULL, err);
@@ -341,8 +341,12 @@ static int open_both(struct snap_store *s, const char *path, bool own, char **pa
 static int fold_tracking(struct snap_disk *c, struct ctk *p, struct err *err)
 {
 	struct ctk *child = disk_top(c)->ctk;
+	int r;
 
-	return p && child ? ctk_fold(p, child, err) : 0;
+	if (!p || !child)
+		return 0;
+	r = ctk_fold(p, child, err);
+	return r ? r : ctk_next(p, err);
 }
 
 int fold_adopt(struct snap_disk *p, struct link *c, struct err *err)

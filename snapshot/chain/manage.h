@@ -142,6 +142,8 @@ int no_children(struct snap_store *s, const char *path, const char *but, struct 
 /* The same, also of linked clones elsewhere that nobody has noted (clones_find()): before what @path shows changes. */
 int no_readers(struct snap_store *s, const char *path, const char *but, struct err *err);
 /* ---- room.c ---- */
+/* True if the link @from is known to have neither data nor zeroes. */
+bool fold_is_empty(struct snap_disk *from);
 /* -ENOSPC: what the link @from has takes more to be allocated in @to, below it, than there is.  *coming: bytes that others
  * will have given back by then; what folding @from gives back is added.  NULL: nothing. */
 int room_for_fold(struct snap_disk *from, struct link *to, uint64_t *coming, struct err *err);

@@ -107,6 +107,17 @@ static int count_run(struct tally *t, struct snap_disk *from, struct link *to, c
 	return 0;
 }
 
+bool fold_is_empty(struct snap_disk *from)
+{
+	const uint64_t bytes = snap_disk_bytes(from);
+	struct snap_run run;
+
+	for (uint64_t at = 0; at < bytes; at += run.len)
+		if (snap_disk_map(from, at, bytes - at, &run, NULL) || run.kind != SNAP_K_HOLE)
+			return false;
+	return true;
+}
+
 int room_for_fold(struct snap_disk *from, struct link *to, uint64_t *coming, struct err *err)
 {
 	uint64_t bytes = snap_disk_bytes(from), room, none = 0;
@@ -115,7 +126,7 @@ int room_for_fold(struct snap_disk *from, struct link *to, uint64_t *coming, str
 	struct tally t = { .free = 0 };
 	int r;
 
-	if (!f || !f->ops->room)
+	if (!f || !f->ops->room || fold_is_empty(from))
 		return 0;
 	r = f->ops->room(f, &t.free, &t.unit, err);
 	coming = coming ? coming : &none;

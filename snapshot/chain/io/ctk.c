@@ -427,6 +427,19 @@ int ctk_grow(struct ctk *c, uint64_t was, uint64_t sectors, struct err *err)
 	return r ? r : write_marks(c, err);
 }
 
+static void merge_block(struct ctk *parent, const struct ctk *child, uint64_t b)
+{
+	const uint64_t end = min_u64(div_up((b + 1) * child->block, parent->block), parent->nblocks);
+
+	for (uint64_t p = b * child->block / parent->block; p < end; p++) {
+		if (mark_of(parent, p) >= mark_of(child, b))
+			continue;
+		set_mark(parent, p, mark_of(child, b));
+		set_intents(parent, p, 1);
+		parent->named = false;
+	}
+}
+
 int ctk_merge(struct ctk *parent, struct ctk *child, struct err *err)
 {
 	int r = load(parent, err);
@@ -435,18 +448,21 @@ int ctk_merge(struct ctk *parent, struct ctk *child, struct err *err)
 		r = load(child, err);
 	if (r)
 		return r;
-	for (uint64_t b = 0; b < child->nblocks; b++) {
-		uint64_t first = b * child->block / parent->block;
-		uint64_t end = min_u64(div_up((b + 1) * child->block, parent->block), parent->nblocks);
-
-		for (uint64_t p = first; mark_of(child, b) && p < end; p++)
-			if (mark_of(parent, p) < mark_of(child, b))
-				set_mark(parent, p, mark_of(child, b));
-	}
+	for (uint64_t b = 0; b < child->nblocks; b++)
+		if (mark_of(child, b))
+			merge_block(parent, child, b);
 	parent->seq = (uint32_t)max_u64(parent->seq, child->seq);
-	parent->changed = true;
-	parent->named = false;
-	return write_marks(parent, err);
+	return parent->unsaved ? save_intents(parent, err) : 0;
+}
+
+/* Returns false if @cid is the current one already. */
+static bool set_cid(struct ctk *c, uint32_t cid)
+{
+	if (c->cid[0] == cid)
+		return false;
+	c->cid[1] = c->cid[0];
+	c->cid[0] = cid;
+	return true;
 }
 
 int ctk_fold(struct ctk *parent, struct ctk *child, struct err *err)
@@ -458,19 +474,18 @@ int ctk_fold(struct ctk *parent, struct ctk *child, struct err *err)
 	for (unsigned i = child->nids; i-- > 0;)
 		add_id(parent, child->id[i]);
 	parent->salt += child->salt;
-	parent->changed = true;
 	parent->named = false;
-	return write_marks(parent, err);
+	parent->advanced = false;
+	set_cid(parent, child->cid[0]);
+	return save_intents(parent, err);
 }
 
 int ctk_renew(struct ctk *c, uint32_t cid, struct err *err)
 {
 	int r;
 
-	if (c->cid[0] == cid)
+	if (!set_cid(c, cid))
 		return 0;
-	c->cid[1] = c->cid[0];
-	c->cid[0] = cid;
 	r = write_header(c, err);
 	return r ? r : sf_flush(c->f, err);
 }
@@ -727,7 +742,7 @@ int ctk_make(struct snap_store *s, const char *path, const struct vmdk_desc *d, 
 	if (!r)
 		r = write_header(&c, err);
 	if (!r)
-		r = sf_flush(c.f, err);
+		r = sf_order(c.f, err);
 	sf_close(c.f);
 	return r;
 }

@@ -32,7 +32,7 @@ bool ctk_is_marked(const struct ctk *c, uint64_t sector, uint64_t n);
 int ctk_mark(struct ctk *c, uint64_t sector, uint64_t n, struct err *err);
 /* The disk had @was sectors and will have @sectors: what comes to it has changed. */
 int ctk_grow(struct ctk *c, uint64_t was, uint64_t sectors, struct err *err);
-/* A new file at @path for the disk that @d describes, whose changes have numbers above @seq.  Flushed. */
+/* A new file at @path for the disk that @d describes, whose changes have numbers above @seq.  sf_order(). */
 int ctk_make(struct snap_store *s, const char *path, const struct vmdk_desc *d, uint32_t seq, struct err *err);
 /* The disk is about to get this content id.  Who gives it another one (QEMU does when it writes) doesn't track
  * changes; then all counts as changed, and no id from before is known.  Durable on return. */
@@ -46,9 +46,9 @@ int ctk_next(struct ctk *c, struct err *err);
 /* Has a block at @sector changed after @since?  *n: sectors for which that holds, at most as given. */
 int ctk_changed(struct ctk *c, uint64_t sector, uint32_t since, uint64_t *n, bool *changed,
 		struct err *err);
-/* All that @child has marked, in @parent as well; on disk. */
+/* All that @child has marked, in @parent as well; on disk as intents, until ctk_next(). */
 int ctk_merge(struct ctk *parent, struct ctk *child, struct err *err);
-/* And @parent knows the ids of @child: it has its contents. */
+/* And @parent knows the ids and the content id of @child: it has its contents. */
 int ctk_fold(struct ctk *parent, struct ctk *child, struct err *err);
 /* The capacity in the tracking file @path; 0: there is none of ours. */
 uint64_t ctk_capacity(struct snap_store *s, const char *path);

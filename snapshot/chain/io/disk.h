@@ -99,6 +99,7 @@ struct snap_disk {
 	struct snap_store *store;
 	struct link *link[SNAP_MAX_LINKS];      /* base first */
 	unsigned n;
+	struct link *prepared;          /* the child of snap_live_prepare(), until it is pushed or forgotten */
 	_Atomic uint64_t sectors;       /* changed with swap */
 	bool write, alone;
 	bool quiet;                     /* what is written is a copy: no new content id, no marks */

@@ -189,6 +189,8 @@ int snap_disk_close(struct snap_disk *d, struct err *err)
 
 	if (!d)
 		return 0;
+	if (d->prepared)
+		(void)link_close(d->prepared, NULL);
 	for (unsigned i = d->view ? 0 : d->n; i-- > 0;) {
 		int one = link_close(d->link[i], r ? NULL : err);
 

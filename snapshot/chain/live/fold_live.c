@@ -7,20 +7,26 @@
 #include "common/mem.h"
 #include "snapshot/chain/io/ctk.h"
 
-/* What is below is to be written to; swap is held. */
+/* What is below is to be written to. */
 static int open_parent(struct snap_job *j, struct err *err)
+{
+	const struct link *c = j->d->link[j->link], *p = j->d->link[j->link - 1];
+
+	if (c->desc.sectors > p->desc.sectors && !link_is_flat(p))
+		return err_set(err, ERR_UNSUPPORTED, "%s is larger than its sparse parent; power off the VM to "
+			       "consolidate it", c->path);
+	return live_reopen_running(j->d, j->link - 1, true, err);
+}
+
+/* swap is held. */
+static int open_views(struct snap_job *j, struct err *err)
 {
 	struct snap_disk *d = j->d;
 	unsigned p = j->link - 1;
 	uint64_t sectors = d->link[j->link]->desc.sectors;
 	int r = 0;
 
-	if (sectors > d->link[p]->desc.sectors && !link_is_flat(d->link[p]))
-		return err_set(err, ERR_UNSUPPORTED, "%s is larger than its sparse parent; power off the VM to "
-			       "consolidate it",
-			       d->link[j->link]->path);
-	r = live_reopen(d, p, true, err);
-	if (!r && sectors > d->link[p]->desc.sectors)
+	if (sectors > d->link[p]->desc.sectors)
 		r = live_grow_flat(d, p, sectors, err);
 	if (!r && !j->spoiled)
 		r = fold_spoil(d->link[p], d->link[j->link]->path, &j->spoiled, err);
@@ -51,14 +57,19 @@ static int recover(struct snap_disk *d, unsigned i, struct err *err)
 	return r ? r : vmdk_desc_set_hex(&d->link[i]->desc, "parentCID", d->link[i - 1]->desc.cid, err);
 }
 
-static int look_for_room(struct snap_job *j, struct err *err)
+/* Both checks grow with the size of the parent, and neither matters if there is nothing to copy. */
+static int check_parent(struct snap_job *j, struct err *err)
 {
+	struct link *p = j->d->link[j->link - 1];
 	struct snap_disk *from;
 	int r = disk_view(j->d, j->link, 1, false, &from, err);
 
 	if (r)
 		return r;
-	r = room_for_fold(from, j->d->link[j->link - 1], NULL, err);
+	if (!fold_is_empty(from))
+		r = link_verify(p, j->d->mtx, NULL, err);
+	if (!r)
+		r = room_for_fold(from, p, NULL, err);
 	(void)snap_disk_close(from, NULL);
 	return r;
 }
@@ -90,9 +101,9 @@ static int prepare(struct snap_job *j, bool own, fold_guard *guard, struct err *
 	if (!r)
 		r = no_children(d->store, p->path, c->path, err);
 	if (!r)
-		r = link_verify(c, d->mtx, NULL, err) ?: link_verify(p, d->mtx, NULL, err);
+		r = link_verify(c, d->mtx, NULL, err);
 	if (!r)
-		r = look_for_room(j, err);
+		r = check_parent(j, err);
 	if (!r)
 		r = live_settle(d, err);
 	j->marked = !r;
@@ -121,9 +132,13 @@ int fold_live_begin(struct snap_disk *d, unsigned i, bool own, fold_guard *guard
 		return r;
 	}
 	r = prepare(j, own, guard, err);
-	live_stop(d);
 	if (!r)
 		r = open_parent(j, err);
+	if (!r && i + 1 < d->n)
+		ctk_preload(d->link[i]->ctk);
+	live_stop(d);
+	if (!r)
+		r = open_views(j, err);
 	if (!r) {
 		j->sectors = j->from->sectors;
 		j->mirror = i == d->n - 1;
@@ -160,8 +175,6 @@ static int commit(struct snap_job *j, const struct snap_fold_moved *moved, struc
 
 	if (!r && j->mirror)
 		r = link_flush(c, err);
-	if (!r && c->ctk)
-		r = ctk_next(c->ctk, err);
 	if (!r && p->ctk && c->ctk)
 		r = ctk_fold(p->ctk, c->ctk, err);
 	if (!r) {
@@ -202,10 +215,7 @@ static void take_out(struct snap_job *j, struct link **gone)
 	if (top)                        /* what is the top now has been flushed */
 		atomic_store(&d->committed, atomic_load(&d->changes));
 	close_views(j);
-	if (top)
-		map_init(d);
-	else
-		(void)live_reopen(d, j->link - 1, false, NULL);
+	map_init(d);
 }
 
 int fold_live_end(struct snap_job *j, const struct snap_fold_moved *moved, uint64_t *paused_ns,
@@ -235,6 +245,10 @@ int fold_live_end(struct snap_job *j, const struct snap_fold_moved *moved, uint6
 		MEM_AUTO char *path = mem_strdup(gone->path);
 		int e = path ? vmdk_desc_copy(&gone->desc, &was, err) : err_set(err, ERR_NOMEM, "fold");
 
+		if (!j->mirror)
+			(void)live_reopen_running(d, j->link - 1, false, NULL);
+		(void)ctk_close(gone->ctk, false, NULL);        /* its marks are not worth writing */
+		gone->ctk = NULL;
 		(void)link_close(gone, NULL);
 		if (!e) {
 			e = remove_link(d->store, path, &was, embedded, err);

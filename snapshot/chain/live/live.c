@@ -102,30 +102,27 @@ static int may_change(struct snap_disk *d, struct err *err)
 static int push(struct snap_disk *d, const char *path, const struct snap_fold_moved *moved,
 		struct err *err)
 {
-	unsigned old = d->n - 1;
-	struct link *l = NULL;
-	int r = link_flush(d->link[old], err);
+	int r = link_flush(disk_top(d), err);
 
 	if (!r)
-		r = ctk_next(d->link[old]->ctk, err);
-	if (!r)
-		r = link_open(d->store, path, LINK_WRITE, &l, err);
-	if (!r)
 		r = live_tell(moved, path, err);
-	if (r) {
-		if (l)
-			(void)link_close(l, NULL);
-		if (r == -EINPROGRESS)
-			d->broken = r;
+	if (r == -EINPROGRESS)
+		d->broken = r;
+	if (r)
 		return r;
-	}
-	/* From here on it's the new chain; should the marker stay, it's found out later who counts. */
-	(void)take_unmark(d->store, d->link[old]->path, NULL);
-	d->link[d->n++] = l;
-	d->sectors = l->desc.sectors;
+	d->link[d->n++] = d->prepared;
+	d->prepared = NULL;
+	d->sectors = disk_top(d)->desc.sectors;
 	atomic_store(&d->committed, atomic_load(&d->changes));
-	(void)live_reopen(d, old, false, NULL);
+	map_init(d);
 	return 0;
+}
+
+static void close_prepared(struct snap_disk *d)
+{
+	if (d->prepared)
+		(void)link_close(d->prepared, NULL);
+	d->prepared = NULL;
 }
 
 /* *child: its path.  Little is left to flush then while requests wait. */
@@ -139,12 +136,16 @@ static int make_child(struct snap_disk *d, uint64_t sectors, const struct snap_s
 	if (!r)
 		r = live_settle(d, err);
 	if (!r)
-		r = snap_disk_flush(d, err);
-	if (!r)
 		r = take_mark(d->store, top->path, path, err);
 	if (r)
 		return r;
 	r = snap_make_child(d->store, top->path, top, path, sectors, p, err);
+	if (!r)
+		r = link_open(d->store, path, LINK_WRITE, &d->prepared, err);
+	if (!r) {
+		ctk_preload(d->prepared->ctk);
+		r = snap_disk_flush(d, err);
+	}
 	if (r) {
 		snap_live_forget(d, path);
 		return r;
@@ -156,21 +157,42 @@ static int make_child(struct snap_disk *d, uint64_t sectors, const struct snap_s
 
 void snap_live_forget(struct snap_disk *d, const char *child)
 {
+	close_prepared(d);
 	(void)remove_begun(d->store, child, NULL);
 	(void)take_unmark(d->store, disk_top(d)->path, NULL);
+}
+
+int snap_live_push(struct snap_disk *d, const char *child, const struct snap_fold_moved *moved, uint64_t *paused_ns,
+		   struct err *err)
+{
+	uint64_t t = live_now_ns();
+	int r;
+
+	if (!d->prepared)
+		return err_set(err, ERR_INVALID, "cannot switch to %s: no snapshot was prepared", child);
+	live_stop(d);
+	r = push(d, child, moved, err);
+	live_go(d, t, paused_ns);
+	close_prepared(d);
+	if (r && !d->broken)
+		snap_live_forget(d, child);
+	return r;
+}
+
+/* After a crash before this, the parent's CBT intents stand for its marks, and snap_disk_take() removes the marker. */
+void snap_live_finish(struct snap_disk *d)
+{
+	(void)live_reopen_running(d, d->n - 2, false, NULL);
+	(void)take_unmark(d->store, d->link[d->n - 2]->path, NULL);
 }
 
 int snap_live_switch(struct snap_disk *d, const char *child, const struct snap_fold_moved *moved, uint64_t *paused_ns,
 		     struct err *err)
 {
-	uint64_t t = live_now_ns();
-	int r;
+	const int r = snap_live_push(d, child, moved, paused_ns, err);
 
-	live_stop(d);
-	r = push(d, child, moved, err);
-	live_go(d, t, paused_ns);
-	if (r && !d->broken)
-		snap_live_forget(d, child);
+	if (!r)
+		snap_live_finish(d);
 	return r;
 }
 

@@ -28,6 +28,8 @@ int live_tell(const struct snap_fold_moved *moved, const char *path, struct err 
 /* Close link @i, of which all that counts is durable, and open it again.  On failure one below the top is open to be read if
  * that can be; else the disk is cut off. */
 int live_reopen(struct snap_disk *d, unsigned i, bool write, struct err *err);
+/* The same for a link below the top, without swap: requests continue while its files are closed and opened. */
+int live_reopen_running(struct snap_disk *d, unsigned i, bool write, struct err *err);
 /* If a fold that wasn't ended has given the top's content id to its parent, on disk, the top gets another one: it's still what
  * counts. */
 void live_part_top(struct snap_disk *d);

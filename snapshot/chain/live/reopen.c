@@ -5,6 +5,8 @@
  */
 #include "snapshot/chain/live/live.h"
 
+#include "snapshot/chain/io/ctk.h"
+
 static void replace(struct snap_disk *d, unsigned i, struct link *l)
 {
 	l->renewed = d->link[i]->renewed && l->write;
@@ -24,6 +26,39 @@ int live_reopen(struct snap_disk *d, unsigned i, bool write, struct err *err)
 	else
 		d->broken = -ENOTCONN;
 	map_init(d);
+	return r;
+}
+
+/* Opens link @i a second time, and closes the first.  The pause between the two needs no I/O. */
+static int exchange(struct snap_disk *d, unsigned i, unsigned flags)
+{
+	struct link *old = d->link[i], *l;
+	const int r = link_open(d->store, old->path, flags, &l, NULL);
+
+	if (r)
+		return r;
+	if (l->write)
+		ctk_preload(l->ctk);
+	live_stop(d);
+	d->link[i] = l;
+	map_init(d);
+	live_go(d, 0, NULL);
+	(void)link_close(old, NULL);    /* a failure has the effect of a crash */
+	return 0;
+}
+
+/* A reader and a writer exclude each other, so a link that takes no locks serves the reads between the two. */
+int live_reopen_running(struct snap_disk *d, unsigned i, bool write, struct err *err)
+{
+	int r = exchange(d, i, LINK_LOOK);
+
+	if (!r)
+		r = exchange(d, i, write ? LINK_WRITE : 0);
+	if (!r)
+		return 0;
+	live_stop(d);
+	r = live_reopen(d, i, write, err);
+	live_go(d, 0, NULL);
 	return r;
 }
 
