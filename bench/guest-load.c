@@ -21,14 +21,18 @@ static const struct load {
 	uint32_t block;
 	bool write, seq;
 	unsigned depth;
+	uint64_t from_gib;              /* first writes: each load has its own area, and ends with a flush */
 } loads[] = {
-	{ "4 KiB random read, depth 1", 4096, false, false, 1 },
-	{ "4 KiB random read, depth 32", 4096, false, false, 32 },
-	{ "4 KiB random write, depth 1", 4096, true, false, 1 },
-	{ "4 KiB random write, depth 32", 4096, true, false, 32 },
-	{ "256 KiB sequential read, depth 4", 262144, false, true, 4 },
-	{ "256 KiB sequential write, depth 4", 262144, true, true, 4 },
-	{ "1 MiB sequential read, depth 4", 1048576, false, true, 4 },
+	{ "4 KiB random read, depth 1", 4096, false, false, 1, 0 },
+	{ "4 KiB random read, depth 32", 4096, false, false, 32, 0 },
+	{ "4 KiB random write, depth 1", 4096, true, false, 1, 0 },
+	{ "4 KiB random write, depth 32", 4096, true, false, 32, 0 },
+	{ "256 KiB sequential read, depth 4", 262144, false, true, 4, 0 },
+	{ "256 KiB sequential write, depth 4", 262144, true, true, 4, 0 },
+	{ "1 MiB sequential read, depth 4", 1048576, false, true, 4, 0 },
+	{ "first: sequential, depth 1", 65536, true, true, 1, 1 },
+	{ "first: sequential, depth 8", 65536, true, true, 8, 8 },
+	{ "first: random, depth 16", 4096, true, false, 16, 16 },
 };
 
 static struct disk {
@@ -46,13 +50,14 @@ static _Atomic uint64_t next, done;
 
 static void *load_main(void *arg)
 {
-	uint64_t blocks = (disk->bytes - START) / load->block, seed = (uintptr_t)arg + 1;
+	const uint64_t start = START + (load->from_gib << 30);
+	uint64_t blocks = (disk->bytes - start) / load->block, seed = (uintptr_t)arg + 1;
 	void *p = buffer(load->block);
 
 	while (!stop) {
 		uint64_t i = (load->seq ? next++ : rnd(&seed)) % blocks;
 
-		io(disk->fd, load->write, p, load->block, START + i * load->block);
+		io(disk->fd, load->write, p, load->block, start + i * load->block);
 		done++;
 	}
 	free(p);
@@ -113,6 +118,8 @@ static void measure(double seconds)
 	usleep((useconds_t)(seconds * 1e6));
 	stop = true;
 	pthread_join(all, NULL);
+	if (load->from_gib && fdatasync(disk->fd))
+		fail("flush", 0);
 	printf("LUNETTE-GUEST: load {\"load\": \"%s\", \"disk\": \"%s\", \"seconds\": %.6f, \"requests\": %llu, "
 	       "\"interrupts\": %llu}\n", load->name, disk->name, now() - t, (unsigned long long)done,
 	       (unsigned long long)(interrupts() - irq));

@@ -39,7 +39,7 @@ static struct {
 	unsigned queues, depth;
 	uint32_t block;
 	enum rw rw;
-	bool seq, verify, reconnect, check, may_fail;
+	bool seq, verify, reconnect, check, may_fail, flush_each, flush_end, random_data;
 	double seconds;
 	uint64_t area, seed, requests;
 	int pid, turn, next;            /* descriptors of --turns */
@@ -48,7 +48,7 @@ static struct {
 
 struct slot {
 	uint64_t block, version, begun_ns;
-	bool busy, write, unsure;
+	bool busy, write, unsure, flushing;
 };
 
 struct queue {
@@ -332,6 +332,22 @@ static void publish(struct queue *q, uint16_t old)
 		die("kick");
 }
 
+/* Sends a flush in slot @s, which is counted as busy. */
+static void send_flush(struct queue *q, unsigned s)
+{
+	uint8_t *h = q->heads + 32 * s;
+	unsigned d = 3 * s;
+
+	q->slot[s].flushing = true;
+	le32_put(h, VBLK_T_FLUSH);
+	le64_put(h + 8, 0);
+	h[16] = 0xFF;
+	put_desc(q, d, q->heads_at + 32 * s, 16, 1, d + 2);
+	put_desc(q, d + 2, q->heads_at + 32 * s + 16, 1, 2, 0);
+	le16_put(q->avail + 4 + 2 * (q->next_avail & (RING - 1)), (uint16_t)d);
+	publish(q, q->next_avail++);
+}
+
 /* One request at a time, of several clients: false: there is no more. */
 static bool await_turn(void)
 {
@@ -356,6 +372,15 @@ static void answered(struct queue *q, uint32_t head)
 	status = q->heads[32 * s + 16];
 	if (status == 0xFF)
 		die("queue %u: head %u was given back without an answer", q->index, head);
+	if (!status && sl->write && o.flush_each && !sl->flushing) {
+		send_flush(q, s);
+		return;
+	}
+	if (!status && sl->flushing && !sl->write) {    /* --flush-end is not counted as a request */
+		sl->busy = false;
+		q->busy--;
+		return;
+	}
 	if (status) {
 		if (!o.may_fail)
 			die("queue %u: block %llu: status %u", q->index, (unsigned long long)sl->block, status);
@@ -447,6 +472,13 @@ static bool fill(struct queue *q)
 	return q->busy != 0;
 }
 
+static void drain(struct queue *q)
+{
+	while (q->busy)
+		if (!take(q))
+			wait_one(q);
+}
+
 static void *run(void *arg)
 {
 	struct queue *q = arg;
@@ -454,9 +486,13 @@ static void *run(void *arg)
 	while (!stop && fill(q))
 		if (!take(q))
 			wait_one(q);
-	while (q->busy)
-		if (!take(q))
-			wait_one(q);
+	drain(q);
+	if (o.flush_end && !o.check) {
+		q->slot[0] = (struct slot){ .busy = true, .begun_ns = now_ns() };
+		q->busy++;
+		send_flush(q, 0);
+		drain(q);
+	}
 	return NULL;
 }
 
@@ -510,6 +546,8 @@ static void set_up(uint64_t disk)
 		q->used = mem + q->used_at;
 		q->heads = mem + q->heads_at;
 		q->data = mem + q->data_at;
+		for (uint64_t k = 0, seed = o.seed; o.random_data && k < (uint64_t)o.block * o.depth; k += 8)
+			le64_put(q->data + k, rnd(&seed));
 		arm(q);
 	}
 }
@@ -622,6 +660,9 @@ static const char help[] =
 	"                     many\n"
 	"  --verify           blocks say what they are, and are looked at; the disk is zeroes at first;\n"
 	"                     all of them are read once more at the end\n"
+	"  --flush-each       a flush follows each write, and counts as a part of it\n"
+	"  --flush-end        a flush follows the last request, and counts in the total time\n"
+	"  --random-data      write random bytes (default: zeroes)\n"
 	"  --reconnect        the server may come and go\n"
 	"  --may-fail         requests may fail; they are counted\n"
 	"  --turns IN,OUT     descriptors: each request waits for a byte from IN, and puts one into OUT when it's\n"
@@ -638,6 +679,7 @@ static void parse(int argc, char **argv)
 		{ "seconds", 1, NULL, 't' }, { "requests", 1, NULL, 'n' }, { "verify", 0, NULL, 'v' },
 		{ "reconnect", 0, NULL, 'R' }, { "may-fail", 0, NULL, 'f' }, { "pid", 1, NULL, 'p' },
 		{ "seed", 1, NULL, 'S' }, { "turns", 1, NULL, 'T' }, { "out", 1, NULL, 'o' }, { "help", 0, NULL, 'h' },
+		{ "flush-each", 0, NULL, 'F' }, { "flush-end", 0, NULL, 'E' }, { "random-data", 0, NULL, 'D' },
 		{ 0 }
 	};
 	int c;
@@ -655,6 +697,9 @@ static void parse(int argc, char **argv)
 		case 'v': o.verify = true; break;
 		case 'R': o.reconnect = true; break;
 		case 'f': o.may_fail = true; break;
+		case 'F': o.flush_each = true; break;
+		case 'E': o.flush_end = true; break;
+		case 'D': o.random_data = true; break;
 		case 'p': o.pid = atoi(optarg); break;
 		case 'T':
 			if (sscanf(optarg, "%d,%d", &o.turn, &o.next) != 2)

@@ -25,16 +25,22 @@ def in_background(work: Callable[[], None]) -> None:
 
 def forward(messages: Iterator[bytes], to: socket.socket, delay: Callable[[], float]) -> None:
     """Delays each message by itself, so that requests which are sent together wait together."""
-    waiting: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()
+    waiting: queue.SimpleQueue[tuple[float, bytes] | None] = queue.SimpleQueue()
 
     def receive() -> None:
-        for message in messages:
-            waiting.put((time.monotonic() + delay(), message))
+        try:
+            for message in messages:
+                waiting.put((time.monotonic() + delay(), message))
+        finally:
+            waiting.put(None)
 
     def send() -> None:
-        for due, message in iter(waiting.get, None):
-            time.sleep(max(0, due - time.monotonic()))
+        while item := waiting.get():
+            due, message = item
+            if (remaining := due - time.monotonic()) > 0:
+                time.sleep(remaining)
             to.sendall(message)
+        to.shutdown(socket.SHUT_WR)
     in_background(receive)
     in_background(send)
 

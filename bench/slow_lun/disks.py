@@ -1,0 +1,154 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The rates that a client of a virtual disk gets."""
+import contextlib
+import itertools
+import json
+import math
+from argparse import Namespace
+from pathlib import Path
+
+from load_adapters import ACCEL
+from load_guest import PREFIX
+
+from . import qemu, table
+from .lab import SRC, Failed, Lab, background, exported, finish, load, sh
+
+SEQUENTIAL, RANDOM = "--block 65536 --seq", "--block 4096"
+WRITES = {
+    "64 KiB sequential, depth 1": f"{SEQUENTIAL} --depth 1",
+    "64 KiB sequential, depth 8": f"{SEQUENTIAL} --depth 8",
+    "4 KiB random, depth 1": f"{RANDOM} --depth 1",
+    "4 KiB random, depth 16": f"{RANDOM} --depth 16",
+    "64 KiB sequential, depth 8, CBT": f"{SEQUENTIAL} --depth 8",
+    "4 KiB random, depth 16, CBT": f"{RANDOM} --depth 16",
+    "64 KiB sequential, each flushed": f"{SEQUENTIAL} --flush-each",
+    "4 KiB random, each flushed": f"{RANDOM} --flush-each",
+}
+GUEST_DISKS = ("thin", "delta", "qcow2", "overlay")
+# The loads of guest-load.c
+GUEST_WRITES = {"first: sequential, depth 1": "64 KiB sequential, depth 1",
+                "first: sequential, depth 8": "64 KiB sequential, depth 8",
+                "first: random, depth 16": "4 KiB random, depth 16"}
+
+
+def rate(args: Namespace, lab: Lab, delay: float, options: str, patience: float = 300) -> float:
+    with lab.measure(delay):
+        result = load(f"--seconds {args.seconds} {options}", args.seconds + patience)
+    return result["requests"] / result["seconds"]
+
+
+def peer_writes(args: Namespace, lab: Lab, delay: float, options: str, kind: str) -> float:
+    qemu.create_qcow2(lab, 2, "raw" if kind == "overlay" else "")
+    with qemu.served(lab, 2, "raw" if kind == "raw" else "qcow2"):
+        return rate(args, lab, delay, options, qemu.PATIENCE_S)
+
+
+def our_writes(args: Namespace, lab: Lab, delay: float, options: str, kind: str, cbt: bool) -> float:
+    sh(f"mkdir a/d; vdisk create --format {'thin' if kind == 'delta' else kind} a/d/d.vmdk 32G")
+    if cbt:
+        sh("vdisk track on a/d/d.vmdk")
+    with exported("/d/d.vmdk"):
+        if kind == "delta":
+            sh("vmfs disk a snapshot /d/d.vmdk")
+        result = rate(args, lab, delay, options)
+    sh("rm -r a/d")
+    return result
+
+
+def writes(args: Namespace) -> None:
+    """First writes to a new disk of 32 GiB.  The time includes a final flush."""
+    peers: dict[tuple[float, str], list[float]] = {}
+    table.head("First writes", "Raw LUN (IOPS)", "qcow2 (IOPS)", "Overlay (IOPS)", "Thin / qcow2",
+               "Lazy-zeroed / qcow2", "Delta / overlay", "Slowest / raw")
+    for delay, version in itertools.product(args.delay, args.vmfs):
+        with Lab(args, version) as lab:
+            for name in filter(args.rows.search, WRITES):
+                options = f"--rw write --flush-end {WRITES[name]}"
+                if (delay, options) not in peers:
+                    peers[delay, options] = [qemu.retried(lambda: peer_writes(args, lab, delay, options, kind))
+                                             for kind in ("raw", "qcow2", "overlay")]
+                raw, qcow2, overlay = peers[delay, options]
+                thin, lazy, delta = (our_writes(args, lab, delay, options, kind, "CBT" in name)
+                                     for kind in ("thin", "zeroedthick", "delta"))
+                table.row(name, version, delay, *map(table.whole, (raw, qcow2, overlay)), thin / qcow2, lazy / qcow2,
+                          delta / overlay, min(thin, lazy, delta) / raw)
+
+
+def guest_with_disks(args: Namespace, lab: Lab) -> None:
+    """Creates a/vm/vm.vmx, and ./qemu, which adds the peers' disks.  Each disk begins as guest-load.c requires."""
+    sh(f"cc -O2 -static -pthread -o program {SRC}/bench/guest-load.c")
+    code = Path("program").read_bytes()
+    line = f"LUNETTE-PROGRAM {len(code)} {args.seconds} 1 first:*"
+    for name in GUEST_DISKS:
+        Path(f"{name}.raw").write_bytes((line.ljust(512, "\0") + name).ljust(4096, "\0").encode() + code)
+    sh(f"""dd if=overlay.raw of=peer1.img conv=notrunc
+        truncate -s 32G {{thin,delta,qcow2}}.raw
+        qemu-img convert -f raw -O qcow2 qcow2.raw head.qcow2
+        dd if=head.qcow2 of=peer3.img conv=notrunc
+        hv create vm --dir a --memory 256 --adapter pvscsi -i {args.build}/guest/guest.img
+        for disk in thin delta; do vdisk convert --as thin $disk.raw a/vm/$disk.vmdk; done
+        vmfs disk a snapshot /vm/delta.vmdk
+        for disk in thin delta-000001; do hv set a/vm/vm.vmx --attach-disk a/vm/$disk.vmdk --bus scsi; done""")
+    qemu.create_qcow2(lab, 2, "raw")
+    drives = " ".join(f"-drive file={lab.url('peer', lun)},format=qcow2,if=none,cache=none,id=peer{lun} "
+                      f"-device scsi-hd,bus=peer.0,drive=peer{lun}" for lun in (2, 3))
+    Path("qemu").write_text(f'#!/bin/sh\nexec qemu-system-x86_64 "$@" -device pvscsi,id=peer {drives}\n')
+    Path("qemu").chmod(0o755)
+
+
+def pvscsi(args: Namespace) -> None:
+    """The same in a Linux guest that has all disks on pvscsi adapters."""
+    table.head("First writes through pvscsi", "qcow2 (IOPS)", "Overlay (IOPS)", "Thin / qcow2", "Delta / overlay")
+    for delay, version in itertools.product(args.delay, args.vmfs):
+        rates = {}
+        with Lab(args, version) as lab, contextlib.ExitStack() as stack:
+            guest_with_disks(args, lab)
+            guest = stack.enter_context(background(
+                f"timeout -k 5 {120 + 12 * args.seconds} hv run --accel {ACCEL} --qemu $PWD/qemu a/vm/vm.vmx"))
+            for line in guest.stdout or ():
+                if line.startswith("LUNETTE-GUEST: system="):
+                    stack.enter_context(lab.measure(delay))
+                if line.startswith(PREFIX):
+                    result = json.loads(line.removeprefix(PREFIX))
+                    rates[result["load"], result["disk"]] = result["requests"] / result["seconds"]
+            finish(guest)
+        for key, name in GUEST_WRITES.items():
+            thin, delta, qcow2, overlay = (rates.get((key, disk), math.nan) for disk in GUEST_DISKS)
+            table.row(name, version, delay, table.whole(qcow2), table.whole(overlay), thin / qcow2, delta / overlay)
+
+
+def build_chains(lab: Lab) -> None:
+    scatter = "--rw write --depth 16 --requests 1000 --flush-end --seed"
+    sh("yes | head -c 1G >base.raw; vdisk convert base.raw a/c.vmdk;"
+       "dd if=base.raw of=peer1.img bs=1M conv=notrunc; rm base.raw")
+    with exported("/c.vmdk"):
+        for seed, top in enumerate(("c", "c-000001", "c-000002"), 2):
+            sh(f"vmfs disk a snapshot /{top}.vmdk")
+            load(f"{scatter} {seed}")
+
+    def add_overlay(lun: int) -> float:
+        qemu.create_qcow2(lab, lun, "raw" if lun == 2 else "qcow2", "1G")
+        with qemu.served(lab, lun, "qcow2"):
+            return load(f"{scatter} {lun}", qemu.PATIENCE_S)["requests"]
+    for lun in (2, 3, 4):
+        if math.isnan(qemu.retried(lambda: add_overlay(lun))):
+            raise Failed("cannot build the qcow2 chain")
+
+
+def peer_reads(args: Namespace, lab: Lab, delay: float, options: str) -> float:
+    with qemu.served(lab, 4, "qcow2"):
+        return rate(args, lab, delay, options, qemu.PATIENCE_S)
+
+
+def chain(args: Namespace) -> None:
+    """Reads from a full disk of 1 GiB under three deltas with 1,000 writes each, just opened on the other host."""
+    table.head("Reads through a cold chain", "qcow2 (IOPS)", "Lunette / qcow2")
+    for version in args.vmfs:
+        with Lab(args, version) as lab:
+            build_chains(lab)
+            for delay, depth in itertools.product(args.delay, (1, 16)):
+                options = f"--rw read {RANDOM} --depth {depth}"
+                qcow2 = qemu.retried(lambda: peer_reads(args, lab, delay, options))
+                with exported("/c-000003.vmdk", "b"):
+                    ours = rate(args, lab, delay, options)
+                table.row(f"4 KiB random, depth {depth}", version, delay, table.whole(qcow2), ours / qcow2)

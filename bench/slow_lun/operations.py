@@ -1,0 +1,90 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What idle hosts and an administrator's commands cost."""
+import itertools
+import math
+import statistics
+import time
+from argparse import Namespace
+
+from . import qemu, table
+from .lab import Lab, sh
+
+KINDS = ("reads", "writes", "flushes", "ATS")
+SETTLE_S = 3        # an unused lock is released after 2 seconds
+QUIET_S = 12        # a host polls more often for 10 seconds after contention
+VMX = "a/vm/vm.vmx"
+BACKUP = f"vmfs backup run {VMX} backups"
+# Preparation, the commands that are measured, and cleanup
+SCENARIOS = (
+    ("head -c 32M /dev/urandom >data.raw;"
+     "printf '\\xfa\\xf4%508s\\x55\\xaa' | dd of=data.raw conv=notrunc;"    # cli; hlt
+     f"hv create vm --dir a -i data.raw --memory 32; vdisk track on a/vm/vm.vmdk; hv start {VMX}; {BACKUP}",
+     {"Incremental backup, unchanged VM": BACKUP,
+      "Create a snapshot": f"hv snapshot create {VMX}",
+      "Delete the snapshot": f"hv snapshot delete-all {VMX}"},
+     f"hv stop --hard {VMX}; rm -r a/vm backups"),
+    ("mkdir a/big",
+     {"Create a thick disk of 2 TiB": "vdisk create --format zeroedthick a/big/big.vmdk 2T",
+      "Delete the thick disk": "vdisk delete a/big/big.vmdk"},
+     "rmdir a/big"),
+)
+
+
+def operations(args: Namespace) -> None:
+    """The commands are those of both hosts.  The round trips are those of the host that runs the operation."""
+    table.head("Operation", "Seconds", "Round trips", "Commands", "Reads", "Writes", "Flushes", "ATS")
+    for version in args.vmfs:
+        with Lab(args, version) as lab:
+            for delay, (prepare, commands, clean_up) in itertools.product(args.delay, SCENARIOS):
+                if not any(map(args.rows.search, commands)):
+                    continue
+                sh(prepare)
+                for name, command in commands.items():
+                    time.sleep(SETTLE_S)
+                    with lab.measure(delay) as traffic:
+                        sh(command)
+                    sent = traffic["a"].commands + traffic["b"].commands
+                    table.row(name, version, delay, traffic["a"].seconds, traffic["a"].round_trips, sent.total(),
+                              *(sent[kind] for kind in KINDS))
+                sh(clean_up)
+
+
+def idle(args: Namespace) -> None:
+    """Host a exports 100 disks.  The hosts fence by reservations."""
+    table.head("Idle host", "Commands per second", "KiB per second")
+    for version in args.vmfs:
+        with Lab(args, version) as lab:
+            sh("for n in {1..100}; do mkdir a/$n; vdisk create --format thin a/$n/d.vmdk 32G;"
+               "vmfs export --vhost-user $PWD/socket$n a /$n/d.vmdk; done")
+            lab.callback(sh, "for n in {1..100}; do vmfs unexport a /$n/d.vmdk; done")
+            time.sleep(QUIET_S)
+            for delay in args.delay:
+                with lab.measure(delay) as traffic:
+                    time.sleep(8)
+                for name, sent in ("100 open disks", traffic["a"]), ("No open disk", traffic["b"]):
+                    table.row(name, version, delay, f"{sent.commands.total() / sent.seconds:.1f}",
+                              round(sent.kib / sent.seconds))
+
+
+def seconds(lab: Lab, delay: float, command: str, timeout: float = 300) -> float:
+    with lab.measure(delay) as traffic:
+        sh(command, timeout)
+    return traffic["a"].seconds
+
+
+def convert(args: Namespace) -> None:
+    """Medians of three copies.  Each goes to blocks that were never written, and ends with a flush."""
+    table.head("Copy to the LUN", "`qemu-img convert -W` (s)", "`vdisk convert` (s)", "Ratio of the rates")
+    for version in args.vmfs:
+        with Lab(args, version) as lab:
+            sh("head -c 256M /dev/urandom >data.raw")
+            peer = f"qemu-img convert -n -W -t none -f raw -O raw data.raw {lab.url('peer', 1)}"
+            for delay in args.delay:
+                theirs, ours = [], []
+                for n in range(3):
+                    qemu.erase(1)
+                    theirs.append(qemu.retried(lambda: seconds(lab, delay, peer, qemu.PATIENCE_S)))
+                    ours.append(seconds(lab, delay, f"vdisk convert data.raw a/copy-{delay}-{n}.vmdk"))
+                their_time = statistics.median([s for s in theirs if not math.isnan(s)] or [math.nan])
+                our_time = statistics.median(ours)
+                table.row("256 MiB", version, delay, their_time, our_time, their_time / our_time)
