@@ -78,6 +78,7 @@ for notice in attention session; do
 	array snapshot path="$T/other.img"
 	before=$(fingerprint "$T/other.img")
 	if [ $notice = attention ]; then
+		array interlock
 		array remap path="$T/other.img"
 	else
 		array outage
@@ -101,6 +102,7 @@ for fua in 1 0; do
 	array reset_counts
 	array_await array_is '.counts.a.ats_good > 3'
 	overwrite a
+	array interlock
 	array rollback path="$T/snapshot.img"
 	stops a fenced
 	grep "rolled back" "$T/log-a"
@@ -111,6 +113,7 @@ for fua in 1 0; do
 	array snapshot path="$T/snapshot.img"
 	exec 7<>"$T/mnt-a/disk"
 	overwrite a
+	array interlock
 	array rollback path="$T/snapshot.img"
 	stops a fenced
 	"$VMFS" cat "$IMG" /disk >"$T/found"

@@ -34,6 +34,7 @@ class Control:
         self.unit = unit
         self.network = network
         self.rng = random.Random(1)
+        self.interlocks = False
 
     def set(self, **settings):
         """cache, fua, aptpl, tas: 0 or 1 (default: 1); lio: 0 or 1 (default: 0); latency: seconds per command;
@@ -121,8 +122,15 @@ class Control:
         self.unit.medium.restore(path)
         self._interrupt(attention)
 
+    def interlock(self):
+        """At the next remap or rollback, also aborts the writes that a host sent before it could see the attention."""
+        self.interlocks = True
+
     def _interrupt(self, attention):
         self.unit.drop_tasks()
+        for nexus in self.unit.nexuses.values():
+            nexus.interlocked = self.interlocks
+        self.interlocks = False
         if attention:
             self.unit.notify(attention)
 

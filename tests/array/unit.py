@@ -20,6 +20,7 @@ class Nexus:
         self.group = group
         self.connection = None
         self.attentions = []
+        self.interlocked = False  # changes are aborted until the host has sent an INQUIRY
 
     def notify(self, sense):
         if sense not in self.attentions:
@@ -117,6 +118,10 @@ class Unit:
                 raise Failure(status.NO_SUCH_LUN)
             if task.nexus.attentions:
                 raise Failure(task.nexus.attentions.pop(0))
+        if task.command is commands.inquiry:
+            task.nexus.interlocked = False
+        if task.command in commands.NEED_REGISTRATION and task.nexus.interlocked:
+            raise Failure("task-aborted")
         if task.command in commands.NEED_REGISTRATION and not self.reservations.allows_writes(task.nexus):
             raise Failure("conflict")
         self.rules = [rule for rule in self.rules if rule.count > 0 and time.monotonic() < rule.until]

@@ -400,7 +400,7 @@ refused p "several OVFs"
 rm p/*
 refused p "no OVF in it"
 refused missing "No such file"
-head -c 100000 /dev/urandom >bad.ova
+{ echo junk; head -c 100000 /dev/urandom; } >bad.ova
 refused bad.ova "bad.ova"
 cp whole p/box.vmdk
 ovf 'ovf:href="box.vmdk"' "$FILE" >p/box.ovf
