@@ -311,12 +311,16 @@ struct snap_write {
 	bool done;                      /* result */
 };
 void snap_disk_write_new(struct snap_disk *d, struct snap_write *w, unsigned n, void *buf, size_t size);
+/* snap_disk_write() of ranges that do not overlap, with their commands in flight together. */
+int snap_disk_write_many(struct snap_disk *d, const struct snap_piece *p, unsigned n, struct err *err);
 /* Reads as zeroes afterwards; space is given back where that can be. */
 int snap_disk_zero(struct snap_disk *d, uint64_t off, uint64_t len, struct err *err);
 /* What was written before is durable. */
 int snap_disk_flush(struct snap_disk *d, struct err *err);
 /* What was written before survives the end of this process, if not that of the machine. */
 int snap_disk_commit(struct snap_disk *d, struct err *err);
+/* Whether that has nothing to do. */
+bool snap_disk_is_committed(const struct snap_disk *d);
 
 /*
  * For who does I/O by itself, on disks whose files lie where that can be (snap_store_vmfs()): reads from all
@@ -378,6 +382,7 @@ struct snap_link_info {
 	uint32_t grain_bytes;           /* 0: flat */
 };
 unsigned snap_disk_nlinks(const struct snap_disk *d);
+size_t snap_disk_top_extents(const struct snap_disk *d);
 /* The lowest link that is the disk's own: a linked clone's parent is another disk. */
 unsigned snap_disk_own_base(const struct snap_disk *d);
 int snap_disk_link(struct snap_disk *d, unsigned i, struct snap_link_info *info, struct err *err);

@@ -164,6 +164,18 @@ int vmfs_file_holder(struct vmfs_fs *fs, const char *path, bool (*open_here)(voi
 		     void *ctx, struct vmfs_holder *holder, struct err *err);
 /* Likewise, to explain an -EBUSY: another host that has the lock of @inode, in any mode. */
 int vmfs_other_holder(struct vmfs_inode *inode, struct vmfs_holder *holder, struct err *err);
+/* Who holds a file for writing, and its durable modification time. */
+struct vmfs_hold_record {
+	uint64_t slot, slot_generation;
+	uint32_t id, generation;
+	uint64_t mtime;
+};
+/* Describes this host's hold of @inode, and commits the file. */
+int vmfs_hold_record(struct vmfs_inode *inode, struct vmfs_hold_record *record, struct err *err);
+/* vmfs_iget() and vmfs_hold() of a file whose holder has died.  -ESTALE: somebody has had it in between, or it is older
+ * than @record.  -EBUSY: that host has not been recovered yet. */
+int vmfs_hold_inherit(struct vmfs_fs *fs, const struct vmfs_hold_record *record, struct vmfs_inode **inode,
+		      struct err *err);
 /* After vmfs_hold() gave -EBUSY: ask the writing host to give the file up.  It may ignore the request. */
 void vmfs_request_yield(struct vmfs_inode *inode);
 /* Has another host requested that for this held file?  Reads the lock; false if that fails. */
@@ -274,6 +286,8 @@ struct vmfs_statfs {
 	uint32_t name_max;
 };
 int vmfs_statfs(struct vmfs_fs *fs, struct vmfs_statfs *st, struct err *err);
+/* The free bytes as last counted, without reading anything.  UINT64_MAX: they have not been counted. */
+uint64_t vmfs_free_bytes_hint(struct vmfs_fs *fs);
 
 /* ---- a volume that changes ---- */
 
@@ -435,6 +449,10 @@ ssize_t vmfs_write(struct vmfs_inode *inode, const void *buf, size_t len, uint64
  * that can't be: read and write. */
 ssize_t vmfs_copy(struct vmfs_inode *inode, uint64_t off, struct vmfs_inode *from, uint64_t from_off, size_t len,
 		  struct err *err);
+struct vmfs_piece { const void *buf; size_t len; uint64_t off; };
+/* Writes ranges that do not overlap, with their commands in flight together, also where they need new blocks.  Sorts
+ * @pieces.  After an error, any part of them may have been written. */
+int vmfs_write_many(struct vmfs_inode *inode, struct vmfs_piece *pieces, size_t n, struct err *err);
 /* Append atomically at the end; *off is where it went. */
 ssize_t vmfs_append(struct vmfs_inode *inode, const void *buf, size_t len, uint64_t *off,
 		    struct err *err);

@@ -60,7 +60,7 @@ int sf_write_many(struct snap_file *f, const struct snap_piece *p, unsigned n, s
 {
 	int r = 0;
 
-	if (f->ops->write_many && n > 1)
+	if (f->ops->write_many && n)
 		return f->ops->write_many(f, p, n, err);
 	for (unsigned i = 0; i < n && !r; i++)
 		r = sf_write(f, p[i].buf, p[i].len, p[i].off, err);

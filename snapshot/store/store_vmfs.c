@@ -9,13 +9,11 @@
 #include "common/clock.h"
 #include "common/mem.h"
 #include "snapshot/store/store_lun.h"
-#include "snapshot/store/vol_ring.h"
 #include "vmfs/vmfs.h"
 
 struct vol_store {
 	struct snap_store s;
 	struct vmfs_fs *fs;
-	struct vol_ring *ring;
 	char *uuid, *label, *root;
 	bool read_only;
 };
@@ -23,8 +21,7 @@ struct vol_store {
 struct vol_file {
 	struct snap_file f;
 	struct vmfs_inode *inode;
-	struct vmfs_fs *fs;             /* the store's, */
-	struct vol_ring *ring;          /* as is this */
+	struct vmfs_fs *fs;             /* the store's */
 	char *path;                     /* for messages; NULL: there is no memory for it */
 	bool held, held_shared;
 	bool shared, write;             /* vmfs_share() */
@@ -77,15 +74,16 @@ static int vol_write(struct snap_file *f, const void *buf, size_t len, uint64_t 
 
 static int vol_write_many(struct snap_file *f, const struct snap_piece *p, unsigned n, struct err *err)
 {
-	bool done[64];
-	int r = 0;
+	MEM_AUTO struct vmfs_piece *pieces = mem_calloc(n, sizeof(*pieces));
+	int r;
 
-	for (unsigned now; n && !r; n -= now, p += now) {
-		now = (unsigned)min_u64(n, ARRAY_LEN(done));
-		vol_ring_write(((struct vol_file *)f)->ring, inode_of(f), p, now, done);
-		for (unsigned i = 0; i < now && !r; i++)
-			r = done[i] ? 0 : vol_write(f, p[i].buf, p[i].len, p[i].off, err);
-	}
+	if (!pieces)
+		return err_set(err, ERR_NOMEM, "list of writes");
+	for (unsigned i = 0; i < n; i++)
+		pieces[i] = (struct vmfs_piece){ p[i].buf, p[i].len, p[i].off };
+	r = vmfs_write_many(inode_of(f), pieces, n, err);
+	if (r && ((struct vol_file *)f)->path)
+		err_wrap(err, "%s", ((struct vol_file *)f)->path);
 	return r;
 }
 
@@ -321,7 +319,6 @@ static int vol_open(struct snap_store *s, const char *path, unsigned flags, stru
 		return err_set(err, ERR_NOMEM, "%s", path);
 	v->f.ops = &file_ops;
 	v->fs = store_of(s)->fs;
-	v->ring = store_of(s)->ring;
 	r = find(store_of(s), path, flags, &v->inode, err);
 	if (r) {
 		err_wrap(err, "%s", path);
@@ -504,7 +501,6 @@ static char *vol_full_name(struct snap_store *s, const char *path)
 
 static void vol_store_close(struct snap_store *s)
 {
-	vol_ring_free(store_of(s)->ring);
 	mem_free(store_of(s)->uuid);
 	mem_free(store_of(s)->label);
 	mem_free(store_of(s)->root);
@@ -574,12 +570,11 @@ int snap_store_vmfs(struct vmfs_fs *fs, const char *root, struct snap_store **s,
 		v->s.ops = &store_ops;
 		v->fs = fs;
 		v->read_only = info.read_only;
-		v->ring = vol_ring_new(fs);
 		v->uuid = mem_strdup(uuid);
 		v->label = mem_strdup(info.label);
 		v->root = mem_strdup(root ? root : "");
 	}
-	if (!v || !v->ring || !v->uuid || !v->label || !v->root) {
+	if (!v || !v->uuid || !v->label || !v->root) {
 		if (v)
 			vol_store_close(&v->s);
 		return err_set(err, ERR_NOMEM, "store");

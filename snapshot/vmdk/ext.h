@@ -24,8 +24,8 @@ struct ext_run {
 	uint64_t place;                 /* bytes of the file; DATA: contiguous for all of n */
 };
 
-/* Sectors [sector, sector+n). */
-struct ext_piece { uint64_t sector, n; };
+/* Sectors [sector, sector+n), and their data. */
+struct ext_piece { uint64_t sector, n; const uint8_t *data; };
 
 struct ext;
 struct ext_ops {
@@ -35,9 +35,8 @@ struct ext_ops {
 	/* Contents of whole grains (or up to the end) that find() doesn't call DATA, or of any
 	 * that it does. */
 	int (*put)(struct ext *e, uint64_t sector, uint64_t n, const void *buf, struct err *err);
-	/* Whole grains at @n places that don't overlap; their data behind each other at @buf, as it will be in the
-	 * file if they are new.  NULL: put() them. */
-	int (*put_many)(struct ext *e, const struct ext_piece *p, unsigned n, const void *buf, struct err *err);
+	/* Whole grains at @n places that don't overlap.  NULL: put() them. */
+	int (*put_many)(struct ext *e, const struct ext_piece *p, unsigned n, struct err *err);
 	/* The same with zeroes: nothing of a parent shows through.  -EOPNOTSUPP: not without data. */
 	int (*zero)(struct ext *e, uint64_t sector, uint64_t n, struct err *err);
 	/* Whole grains read as absent.  NULL: can't. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 #include "snapshot/vmdk/sparse.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/checked.h"
@@ -8,7 +9,7 @@
 #include "common/mem.h"
 
 #define TABLE_ALIGN 512u                /* in memory: parts of them are written as they are */
-#define PIECES 64u
+#define PIECES 130u
 #define GAP_TABLES 1024u                /* that are looked for behind each other, each time */
 
 static struct sparse *sp(struct ext *e)
@@ -234,8 +235,13 @@ static int table_for_write(struct sparse *s, uint64_t grain, struct err *err)
 	if (!t->raw)
 		return err_set(err, ERR_NOMEM, "grain table");
 	r = mark_changed(s, i, err);
-	if (!r)
+	if (!r) {
 		r = s->fmt->take_table(s, &off, err);
+		if (r) {
+			s->nchanged--;
+			s->dirty_bytes -= sparse_table_bytes(s);
+		}
+	}
 	if (r) {
 		mem_free(t->raw);
 		t->raw = NULL;
@@ -276,11 +282,13 @@ static int write_grain(struct sparse *s, uint64_t place, uint64_t in, uint64_t n
 
 static int sparse_flush(struct ext *e, struct err *err);
 
-/* Grains whose data lies behind each other, in memory and in the file: the first is that of @piece at @grain. */
+/* The writes for the grains from @grain of @piece on, in their order. */
 struct batch {
 	const struct ext_piece *piece;
-	uint64_t grain, place, bytes;
-	const uint8_t *buf;
+	uint64_t grain;
+	struct snap_piece write[PIECES];
+	unsigned n;
+	uint64_t free;                  /* of the file, after the last grain that has its entry */
 };
 
 static uint64_t end_grain(const struct sparse *s, const struct ext_piece *p)
@@ -292,15 +300,19 @@ static uint64_t end_grain(const struct sparse *s, const struct ext_piece *p)
 static int write_batch(struct sparse *s, struct batch *b, struct err *err)
 {
 	uint64_t gb = sparse_grain_bytes(s);
-	int r = b->bytes ? sf_write(s->e.file, b->buf, (size_t)b->bytes, b->place, err) : 0;
+	int r = sf_write_many(s->e.file, b->write, b->n, err);
 
-	for (uint64_t at = 0; at < b->bytes && !r; at += gb) {
-		if (b->grain == end_grain(s, b->piece))
-			b->grain = (++b->piece)->sector / s->e.grain;
-		s->fmt->set(s, entry_of(s, b->grain), b->place + at);
-		touch(s, b->grain++);
+	for (const struct snap_piece *w = b->write; w < b->write + b->n && !r; w++) {
+		for (uint64_t at = 0; at < w->len; at += gb) {
+			if (b->grain == end_grain(s, b->piece))
+				b->grain = (++b->piece)->sector / s->e.grain;
+			s->fmt->set(s, entry_of(s, b->grain), w->off + at);
+			touch(s, b->grain++);
+		}
 	}
-	b->bytes = 0;
+	if (!r)
+		b->free = s->free;
+	b->n = 0;
 	return r;
 }
 
@@ -323,33 +335,48 @@ static void align(struct sparse *s, const struct ext_piece *p)
 		s->free += (p->sector * VMDK_SECTOR - s->free) % (SPARSE_ALIGN * VMDK_SECTOR);
 }
 
-/* Places first, then the data in few writes, then the entries.  Tables stay in memory meanwhile: they have changed. */
-static int put_grains(struct sparse *s, const struct ext_piece *p, unsigned n, const uint8_t *buf, struct err *err)
+/* Finds a place for grain @g of @p.  Neighbours in memory and in the file become one write. */
+static int add_grain(struct sparse *s, struct batch *b, const struct ext_piece *p, uint64_t g, struct err *err)
 {
-	uint64_t gb = sparse_grain_bytes(s), place;
-	struct batch b = { 0 };
+	const uint64_t gb = sparse_grain_bytes(s), first = p->sector / s->e.grain;
+	struct snap_piece *last = b->n ? &b->write[b->n - 1] : NULL;
+	const uint8_t *data = p->data + (g - first) * gb;
+	enum ext_kind kind;
+	uint64_t place;
+	int r = decode(s, g, &kind, &place, err);
+
+	if (!r && kind != EXT_DATA && g == first)
+		align(s, p);
+	if (!r && kind != EXT_DATA)
+		r = s->fmt->take(s, g, entry_of(s, g), &place, err);
+	if (r)
+		return r;
+	if (last && last->off + last->len == place && (const uint8_t *)last->buf + last->len == data)
+		last->len += (size_t)gb;
+	else
+		b->write[b->n++] = (struct snap_piece){ data, (size_t)gb, place };
+	return b->n == PIECES ? write_batch(s, b, err) : 0;
+}
+
+/* Places first, then the data in few writes, then the entries.  Tables stay in memory meanwhile: they have changed. */
+static int put_grains(struct sparse *s, const struct ext_piece *p, unsigned n, struct err *err)
+{
+	struct batch b = { .piece = p, .grain = p->sector / s->e.grain };
 	int r = tables_for_write(s, p, n, err);
 
-	s->settled = s->free;
-	for (const struct ext_piece *end = p + n; p < end; p++) {
-		for (uint64_t g = p->sector / s->e.grain; g < end_grain(s, p) && !r; g++, buf += gb) {
-			enum ext_kind kind;
-
-			r = decode(s, g, &kind, &place, err);
-			if (!r && kind != EXT_DATA && g == p->sector / s->e.grain)
-				align(s, p);
-			if (!r && kind != EXT_DATA)
-				r = s->fmt->take(s, g, entry_of(s, g), &place, err);
-			if (!r && b.bytes && b.place + b.bytes != place)
-				r = write_batch(s, &b, err);
-			if (r)
-				return r;
-			if (!b.bytes)
-				b = (struct batch){ p, g, place, 0, buf };
-			b.bytes += gb;
-		}
+	s->settled = b.free = s->free;
+	for (const struct ext_piece *end = p + n; p < end; p++)
+		for (uint64_t g = p->sector / s->e.grain; g < end_grain(s, p) && !r; g++)
+			r = add_grain(s, &b, p, g, err);
+	if (!r)
+		r = write_batch(s, &b, err);
+	/* A guest repeats the write until there is space, and must not leak these places each time. */
+	if (r == -ENOSPC && !s->reusing) {
+		s->free = b.free;
+		if (s->fmt->untake)
+			s->fmt->untake(s);
 	}
-	return r ? r : write_batch(s, &b, err);
+	return r;
 }
 
 static int put_part(struct sparse *s, uint64_t sector, uint64_t n, const void *buf, struct err *err)
@@ -388,10 +415,10 @@ static int sparse_put(struct ext *e, uint64_t sector, uint64_t n, const void *bu
 			now = min_u64(n, e->grain - in);
 			r = put_part(s, sector, now, buf, err);
 		} else {
-			struct ext_piece p = { sector, 0 };
+			struct ext_piece p = { sector, 0, buf };
 
 			p.n = now = round_down(min_u64(n, table - sector % table), e->grain);
-			r = put_grains(s, &p, 1, buf, err);
+			r = put_grains(s, &p, 1, err);
 		}
 		buf = (const uint8_t *)buf + now * VMDK_SECTOR;
 		sector += now;
@@ -403,13 +430,13 @@ static int sparse_put(struct ext *e, uint64_t sector, uint64_t n, const void *bu
 	return r;
 }
 
-static int sparse_put_many(struct ext *e, const struct ext_piece *p, unsigned n, const void *buf, struct err *err)
+static int sparse_put_many(struct ext *e, const struct ext_piece *p, unsigned n, struct err *err)
 {
 	struct sparse *s = sp(e);
 	int r = begin(s, err);
 
 	if (!r)
-		r = put_grains(s, p, n, buf, err);
+		r = put_grains(s, p, n, err);
 	s->leaky = s->leaky || (r && s->writing);
 	return !r && s->dirty_bytes > SPARSE_DIRTY_MAX ? sparse_flush(e, err) : r;
 }
@@ -493,24 +520,40 @@ static int write_tables(struct sparse *s, struct err *err)
 	return r;
 }
 
+static int by_number(const void *left, const void *right)
+{
+	const uint64_t *a = left, *b = right;
+
+	return (*a > *b) - (*a < *b);
+}
+
 /* The sectors of the directory that have entries of new tables. */
 static int write_dir(struct sparse *s, uint64_t dir_off, const uint64_t *offs, struct err *err)
 {
-	unsigned eb = s->fmt->entry_bytes, per = VMDK_SECTOR / eb;
-	int r = 0;
+	MEM_AUTO uint8_t *sectors = mem_aligned(TABLE_ALIGN, s->nchanged * VMDK_SECTOR);
+	MEM_AUTO struct snap_piece *p = mem_calloc(s->nchanged, sizeof(*p));
+	unsigned eb = s->fmt->entry_bytes, per = VMDK_SECTOR / eb, n = 0;
+	uint8_t *sector = sectors;
+	uint64_t end = 0;
 
-	for (size_t c = 0; c < s->nchanged && !r; c++) {
+	if (!sectors || !p)
+		return err_set(err, ERR_NOMEM, "grain directory");
+	qsort(s->changed, s->nchanged, sizeof(*s->changed), by_number);
+	for (size_t c = 0; c < s->nchanged; c++) {
 		uint64_t first = round_down(s->changed[c], per);
-		uint8_t sector[VMDK_SECTOR] = { 0 };
 
-		if (!s->table[s->changed[c]].is_new)
+		if (!s->table[s->changed[c]].is_new || first < end)
 			continue;
 		for (uint64_t k = 0; k < per && first + k < s->ntables; k++)
 			if (offs[first + k])
 				s->fmt->dir_set(s, sector + k * eb, offs[first + k]);
-		r = sf_write(s->e.file, sector, sizeof(sector), dir_off + first * eb, err);
+		if (!n || first != end)
+			p[n++] = (struct snap_piece){ sector, 0, dir_off + first * eb };
+		p[n - 1].len += VMDK_SECTOR;
+		sector += VMDK_SECTOR;
+		end = first + per;
 	}
-	return r;
+	return sf_write_many(s->e.file, p, n, err);
 }
 
 /* What has changed in memory, after all that it points to. */

@@ -39,6 +39,8 @@ struct sparse_fmt {
 	bool (*set_zero)(const struct sparse *s, uint8_t *e);
 	/* A place to write @grain to, whose entry is @e; advances s->free unless it reuses.  -ENOSPC. */
 	int (*take)(struct sparse *s, uint64_t grain, const uint8_t *e, uint64_t *place, struct err *err);
+	/* The places from s->free on were taken, but stay unused.  May be NULL. */
+	void (*untake)(struct sparse *s);
 	/* A place for a new table. */
 	int (*take_table)(struct sparse *s, uint64_t *off, struct err *err);
 	/* Directory entry of a table at @off, and the other way round. */

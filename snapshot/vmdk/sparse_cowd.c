@@ -93,20 +93,23 @@ static int dir_get(const struct sparse *s, const uint8_t *e, uint64_t *off, stru
 		       (unsigned long long)*off) : 0;
 }
 
+/* priv_ptr is the header as it was last written. */
 static int put_header(struct sparse *s, bool unclean, struct err *err)
 {
-	struct cowd_hdr h;
-	int r = sf_read(s->e.file, &h, sizeof(h), 0, err);
+	struct cowd_hdr *h = s->priv_ptr;
 
-	if (r)
-		return r;
-	h.free_sector = le32_of((uint32_t)(s->sure / VMDK_SECTOR));
-	if (s->strict_from == UINT64_MAX && !h.description[0]) {
+	h->free_sector = le32_of((uint32_t)(s->sure / VMDK_SECTOR));
+	if (s->strict_from == UINT64_MAX && !h->description[0]) {
 		s->strict_from = s->free;
-		snprintf(h.description, sizeof(h.description), COWD_STRICT "%" PRIu64, s->free / VMDK_SECTOR);
+		snprintf(h->description, sizeof(h->description), COWD_STRICT "%" PRIu64, s->free / VMDK_SECTOR);
 	}
-	h.unclean = le32_of(unclean);
-	return sf_write(s->e.file, &h, sizeof(h), 0, err);
+	h->unclean = le32_of(unclean);
+	return sf_write(s->e.file, h, sizeof(*h), 0, err);
+}
+
+static void fini(struct sparse *s)
+{
+	mem_free(s->priv_ptr);
 }
 
 static int begin_write(struct sparse *s, struct err *err)
@@ -127,7 +130,7 @@ static int end_write(struct sparse *s, struct err *err)
 }
 
 static const struct sparse_fmt cowd = {
-	.name = "COWD", .entry_bytes = 4, .get = get, .set = set, .take = take,
+	.name = "COWD", .entry_bytes = 4, .get = get, .set = set, .take = take, .fini = fini,
 	.take_table = take_table, .dir_set = set, .dir_get = dir_get, .begin_write = begin_write,
 	.write_sure = write_sure, .end_write = end_write, .sweep = cowd_sweep, .compare = cowd_compare,
 };
@@ -218,6 +221,12 @@ int ext_cowd_open(struct snap_file *file, const struct vmdk_extent *x, unsigned 
 	s->e = (struct ext){ .ops = &sparse_ops, .file = file, .sectors = x->sectors,
 			     .grain = le32_get(h.grain), .write = write };
 	s->fmt = &cowd;
+	s->priv_ptr = mem_alloc(sizeof(h));
+	if (!s->priv_ptr) {
+		sparse_fini(s);
+		return err_set(err, ERR_NOMEM, "extent");
+	}
+	memcpy(s->priv_ptr, &h, sizeof(h));
 	s->per_table = COWD_PER_TABLE;
 	s->dir_off = (uint64_t)le32_get(h.dir_sector) * VMDK_SECTOR;
 	s->data_lo = data_begins(&h);

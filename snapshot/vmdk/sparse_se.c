@@ -213,6 +213,14 @@ static int take(struct sparse *s, uint64_t grain, const uint8_t *e, uint64_t *pl
 				    table_number(s, grain), grain % SE_PER_TABLE, err);
 }
 
+static void untake(struct sparse *s)
+{
+	struct se_maps *m = &se_of(s)->maps;
+
+	while (m->n && se_slot_place(s, m->new[m->n - 1].slot) >= s->free)
+		m->n--;
+}
+
 static int write_maps(struct sparse *s, struct err *err)
 {
 	return se_maps_write(&se_of(s)->maps, s->e.file, err);
@@ -274,12 +282,18 @@ static int dir_get(const struct sparse *s, const uint8_t *e, uint64_t *off, stru
 static int write_header(struct sparse *s, struct err *err)
 {
 	struct se_volatile_hdr h;
-	int r = sf_read(s->e.file, &h, sizeof(h), VMDK_SECTOR, err);
+	int r;
 
-	if (r || le64_get(h.free_table) >= s->priv[SE_FREE_TABLE])
-		return r;
-	h.free_table = le64_of(s->priv[SE_FREE_TABLE]);
-	return sf_write(s->e.file, &h, sizeof(h), VMDK_SECTOR, err);
+	if (se_of(s)->tables_noted == s->priv[SE_FREE_TABLE])
+		return 0;
+	r = sf_read(s->e.file, &h, sizeof(h), VMDK_SECTOR, err);
+	if (!r && le64_get(h.free_table) < s->priv[SE_FREE_TABLE]) {
+		h.free_table = le64_of(s->priv[SE_FREE_TABLE]);
+		r = sf_write(s->e.file, &h, sizeof(h), VMDK_SECTOR, err);
+	}
+	if (!r)
+		se_of(s)->tables_noted = s->priv[SE_FREE_TABLE];
+	return r;
 }
 
 static void fini(struct sparse *s)
@@ -296,7 +310,7 @@ static void fini(struct sparse *s)
 
 static const struct sparse_fmt se = {
 	.name = "seSparse", .entry_bytes = 8, .get = get, .set = set, .set_zero = set_zero,
-	.take = take, .take_table = take_table, .dir_set = dir_set, .dir_get = dir_get,
+	.take = take, .untake = untake, .take_table = take_table, .dir_set = dir_set, .dir_get = dir_get,
 	.write_maps = write_maps, .write_header = write_header, .fini = fini, .slots = true,
 	.begin_write = begin_write, .write_sure = write_sure, .end_write = end_write, .sweep = se_sweep, .compare = se_compare,
 };

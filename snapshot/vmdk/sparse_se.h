@@ -16,12 +16,13 @@
 enum { SE_TABLES_OFF, SE_FREE_TABLE, SE_GRAINS_OFF, SE_SLOTS, SE_HOLE_HAND };
 
 struct se {
-	struct se_maps maps;  /* the offsets are 0 if the maps cannot be used */
-	uint8_t *owned;	      /* slots that entries named when the last one had been handed out; NULL */
-	uint8_t *tables;      /* numbers of the tables that the directory had at open() */
-	uint64_t tables_used; /* according to the volatile header at open() */
-	bool by_esxi;	      /* the journal has been used */
-	bool has_room;	      /* for the allocation record */
+	struct se_maps maps;   /* the offsets are 0 if the maps cannot be used */
+	uint8_t *owned;	       /* slots that entries named when the last one had been handed out; NULL */
+	uint8_t *tables;       /* numbers of the tables that the directory had at open() */
+	uint64_t tables_used;  /* according to the volatile header at open() */
+	uint64_t tables_noted; /* that header counts at least so many */
+	bool by_esxi;	       /* the journal has been used */
+	bool has_room;	       /* for the allocation record */
 };
 
 static inline struct se *se_of(const struct sparse *s)

@@ -271,6 +271,7 @@ int se_sweep(struct sparse *s, struct err *err)
 	bool any = true;
 	int r = m ? se_maps_write(&se_of(s)->maps, s->e.file, err) : err_set(err, ERR_NOMEM, "seSparse: slots in use");
 
+	se_maps_forget(&se_of(s)->maps);
 	/* After a power failure the maps can be ahead of the file's length. */
 	for (uint64_t first = round_down(from, WINDOW);
 	     m && !r && first < s->priv[SE_SLOTS] && (any || se_slot_place(s, first) < s->free); first += WINDOW) {

@@ -7,7 +7,11 @@
 #include "common/le.h"
 #include "common/mem.h"
 
-#define WINDOW 65536u                   /* bytes of a map that are read and written at once */
+#define WINDOW 16384u                   /* slots */
+
+struct se_window {
+	uint8_t back[WINDOW * 8], bits[WINDOW / 8];
+};
 
 static uint64_t back_entry(uint64_t table, unsigned index)
 {
@@ -36,60 +40,68 @@ static int by_slot(const void *a, const void *b)
 	return x->slot < y->slot ? -1 : x->slot > y->slot;
 }
 
-static void set_bit(uint8_t *window, uint64_t first, const struct se_use *u)
+static int read_window(struct se_maps *m, struct snap_file *f, uint64_t first, struct err *err)
 {
-	window[u->slot / 8 - first] |= (uint8_t)(1u << u->slot % 8);
+	int r;
+
+	if (m->window && m->window_first == first)
+		return 0;
+	if (!m->window)
+		m->window = mem_buffer(4096, sizeof(*m->window));
+	if (!m->window)
+		return err_set(err, ERR_NOMEM, "seSparse: slots in use");
+	m->window_first = first;
+	r = sf_read_padded(f, m->window->bits, sizeof(m->window->bits), m->bitmap_off + first / 8, err);
+	return r ? r : sf_read_padded(f, m->window->back, sizeof(m->window->back), m->back_off + first * 8, err);
 }
 
-static void set_table(uint8_t *window, uint64_t first, const struct se_use *u)
+/* The sectors of @map that have its bytes @from to @to; it lies at @off of the file. */
+static struct snap_piece changed_sectors(const uint8_t *map, uint64_t from, uint64_t to, uint64_t off)
 {
-	le64_put(window + (u->slot * 8 - first), u->entry);
+	from = round_down(from, VMDK_SECTOR);
+	return (struct snap_piece){ map + from, (size_t)(round_up(to + 1, VMDK_SECTOR) - from), off + from };
 }
 
-static uint64_t bit_byte(uint64_t slot) { return slot / 8; }
-static uint64_t table_byte(uint64_t slot) { return slot * 8; }
-
-/* All that is new to one of the maps, which begins at byte @base: the sectors from its first change to its last,
- * as long as they are near each other. */
-static int write_map(const struct se_maps *m, struct snap_file *f, uint64_t base, uint64_t (*byte)(uint64_t slot),
-		     void (*set)(uint8_t *window, uint64_t first, const struct se_use *u), struct err *err)
+/* Writes the notes from *@i on that are in one window, and advances *@i. */
+static int write_window(struct se_maps *m, struct snap_file *f, size_t *i, struct err *err)
 {
-	MEM_AUTO uint8_t *window = mem_alloc(WINDOW);
-	int r = window ? 0 : err_set(err, ERR_NOMEM, "seSparse: slots in use");
+	const uint64_t first = round_down(m->new[*i].slot, WINDOW), lo = m->new[*i].slot - first;
+	const int r = read_window(m, f, first, err);
+	struct snap_piece p[2];
+	uint64_t hi = lo;
 
-	for (size_t i = 0, end; i < m->n && !r; i = end) {
-		uint64_t first = round_down(byte(m->new[i].slot), VMDK_SECTOR), last = first;
-
-		for (end = i; end < m->n; end++) {
-			uint64_t at = round_down(byte(m->new[end].slot), VMDK_SECTOR);
-
-			if (at > last + VMDK_SECTOR || at - first >= WINDOW)
-				break;
-			last = at;
-		}
-		last += VMDK_SECTOR;
-		r = sf_read(f, window, (size_t)(last - first), base + first, err);
-		for (size_t k = i; k < end && !r; k++)
-			set(window, first, &m->new[k]);
-		if (!r)
-			r = sf_write(f, window, (size_t)(last - first), base + first, err);
+	if (r)
+		return r;
+	for (; *i < m->n && m->new[*i].slot - first < WINDOW; ++*i) {
+		hi = m->new[*i].slot - first;
+		m->window->bits[hi / 8] |= (uint8_t)(1u << hi % 8);
+		le64_put(m->window->back + hi * 8, m->new[*i].entry);
 	}
-	return r;
+	p[0] = changed_sectors(m->window->bits, lo / 8, hi / 8, m->bitmap_off + first / 8);
+	p[1] = changed_sectors(m->window->back, lo * 8, hi * 8, m->back_off + first * 8);
+	return sf_write_many(f, p, 2, err);
 }
 
 int se_maps_write(struct se_maps *m, struct snap_file *f, struct err *err)
 {
-	int r;
+	int r = 0;
 
 	if (!m->n)
 		return 0;
 	qsort(m->new, m->n, sizeof(*m->new), by_slot);
-	r = write_map(m, f, m->bitmap_off, bit_byte, set_bit, err);
-	if (!r)
-		r = write_map(m, f, m->back_off, table_byte, set_table, err);
-	if (!r)
+	for (size_t i = 0; i < m->n && !r;)
+		r = write_window(m, f, &i, err);
+	if (r)
+		se_maps_forget(m);
+	else
 		m->n = 0;
 	return r;
+}
+
+void se_maps_forget(struct se_maps *m)
+{
+	mem_free(m->window);
+	m->window = NULL;
 }
 
 int se_maps_agree(struct se_maps *m, struct snap_file *f, uint64_t slot, uint64_t table, unsigned index, bool *yes,
@@ -110,4 +122,5 @@ int se_maps_agree(struct se_maps *m, struct snap_file *f, uint64_t slot, uint64_
 void se_maps_fini(struct se_maps *m)
 {
 	mem_free(m->new);
+	mem_free(m->window);
 }

@@ -17,12 +17,16 @@ struct se_maps {
 	uint64_t bitmap_off, back_off;  /* bytes of the file */
 	struct se_use { uint64_t slot, entry; } *new;   /* not yet written */
 	size_t n, cap;
+	struct se_window *window;       /* a copy of both maps around the last change; NULL */
+	uint64_t window_first;          /* slot */
 };
 
 /* Entry @index of @table is going to name @slot. */
 int se_maps_note(struct se_maps *m, uint64_t slot, uint64_t table, unsigned index, struct err *err);
 /* Write what was noted; not flushed.  Before the tables are: what they name is never called free. */
 int se_maps_write(struct se_maps *m, struct snap_file *f, struct err *err);
+/* The caller is about to write the maps itself. */
+void se_maps_forget(struct se_maps *m);
 /* Do both say that @slot is of @table? */
 int se_maps_agree(struct se_maps *m, struct snap_file *f, uint64_t slot, uint64_t table, unsigned index, bool *yes,
 		  struct err *err);

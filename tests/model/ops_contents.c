@@ -31,6 +31,27 @@ static int after_write(struct model *m, struct sh_node *n, ssize_t got, size_t l
 	return expect(m, want ? want : (int)len, (int)got, err, "write");
 }
 
+/* Writes the parts of a range between random cuts, and leaves some of them out. */
+static int do_write_many(struct model *m, struct vmfs_inode *inode, struct sh_node *n, uint64_t off, size_t len)
+{
+	struct vmfs_piece pieces[16];
+	struct err err = { 0 };
+	size_t count = 0;
+	int got, want = 0;
+
+	trace(m, "write parts of %s %llu+%zu", sh_path(n), (unsigned long long)off, len);
+	for (size_t end = len, part; end && count < ARRAY_LEN(pieces); end -= part) {
+		part = 1 + (end - 1) * buffer()[end - 1] / 512;
+		if (end == len || buffer()[end] % 2)
+			pieces[count++] = (struct vmfs_piece){ buffer() + end - part, part, off + end - part };
+	}
+	got = vmfs_write_many(inode, pieces, count, &err);
+	vmfs_iput(inode, 1);
+	while (count-- && !want)
+		want = sh_write(n, pieces[count].buf, pieces[count].len, pieces[count].off);
+	return expect(m, want, got, &err, "write many");
+}
+
 static int do_write(struct model *m, const struct mop *op, bool append)
 {
 	struct sh_node *n;
@@ -45,6 +66,8 @@ static int do_write(struct model *m, const struct mop *op, bool append)
 	rnd_fill(op->r[3], buffer(), len);
 	if (op->r[4] % 16 == 0)
 		memset(buffer(), 0, len);
+	if (!append && !m->enospc_ok && op->r[4] % 3 == 1)
+		return do_write_many(m, inode, n, off, len);
 	if (append) {
 		uint64_t at = 0;
 

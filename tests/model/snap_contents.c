@@ -135,6 +135,7 @@ void do_write_many(void)
 	static uint8_t data[MANY][MOST * 512], buf[MANY * MOST * 256];  /* not always enough */
 	struct iovec iov[MANY][2];
 	struct snap_write w[MANY];
+	struct snap_piece pieces[MANY];
 	unsigned n = 0;
 
 	m.doing = "write many";
@@ -152,7 +153,12 @@ void do_write_many(void)
 		iov[n][0] = (struct iovec){ data[n], len / 2 * 512 };
 		iov[n][1] = (struct iovec){ data[n] + len / 2 * 512, (len - len / 2) * 512 };
 		w[n] = (struct snap_write){ .off = at * 512, .iov = iov[n], .iovcnt = 2, .len = len * 512 };
+		pieces[n] = (struct snap_piece){ data[n], len * 512, at * 512 };
 		n++;
+	}
+	if (below(2)) {
+		must(snap_disk_write_many(m.d, pieces, n, &m.err));
+		return;
 	}
 	snap_disk_write_new(m.d, w, n, buf, sizeof(buf));
 	for (unsigned i = 0; i < n; i++)

@@ -6,7 +6,7 @@
  * else under wmtx: new blocks are reserved, filled and only then made reachable by an operation
  * (a new block is fully written or zeroed before any pointer to it is committed).
  */
-#include "vmfs/fs/fs_priv.h"
+#include "vmfs/fs/file_write.h"
 #include "vmfs/fs/unmap.h"
 
 #define BOUNCE_BYTES 4096u
@@ -209,9 +209,8 @@ int file_link(struct vmfs_inode *inode, const struct fresh *f, struct err *err)
 	return op_end(&op, rc, err);
 }
 
-/* Where to look for the block after @n - 1. */
-static int goal(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint64_t n, uint64_t *cluster,
-		uint32_t *resource, struct err *err)
+int file_block_goal(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint64_t n, uint64_t *cluster,
+		    uint32_t *resource, struct err *err)
 {
 	const struct res *r = &inode->fs->res[VMFS_RES_FB];
 	struct vmfs_addr a;
@@ -240,7 +239,7 @@ static ssize_t write_hole(struct vmfs_inode *inode, const struct vmfs_fd *fd, ui
 	struct fresh f = { .n = n, .r = &fs->res[sb ? VMFS_RES_SB : VMFS_RES_FB], .written = true };
 	uint64_t gc, voff;
 	uint32_t gr, got;
-	int rc = goal(inode, fd, n, &gc, &gr, err);
+	int rc = file_block_goal(inode, fd, n, &gc, &gr, err);
 
 	if (!rc)
 		rc = res_reserve(fs, f.r, fd, gc, gr, sb ? 1 : (uint32_t)min_u64(count, RUN_MAX),
@@ -265,19 +264,12 @@ static ssize_t write_hole(struct vmfs_inode *inode, const struct vmfs_fd *fd, ui
 	return rc ? rc : (ssize_t)len;
 }
 
-/* The first write to a to-be-zeroed block: zero the rest, clear the mark. */
-static ssize_t write_tbz(struct vmfs_inode *inode, const struct vmfs_fd *fdc, uint64_t n,
-			 uint64_t voff, struct vmfs_addr *a, struct content c, uint64_t skew,
-			 uint64_t len, struct err *err)
+int file_clear_tbz(struct vmfs_inode *inode, uint64_t n, struct vmfs_addr *a, struct err *err)
 {
 	struct vmfs_fd *fd;
 	struct op op;
-	int rc;
+	int rc = op_begin(inode->fs, 32, &op, err);
 
-	len = min_u64(len, fdc->block_size - skew);
-	rc = fill(inode->fs, voff, fdc->block_size, c, skew, len, err);
-	if (!rc)
-		rc = op_begin(inode->fs, 32, &op, err);
 	if (rc)
 		return rc;
 	a->tbz = false;
@@ -291,7 +283,20 @@ static ssize_t write_tbz(struct vmfs_inode *inode, const struct vmfs_fd *fdc, ui
 		md_txn_needs_data_flush(op.t);
 		rc = op_put_fd(&op, inode, err);
 	}
-	rc = op_end(&op, rc, err);
+	return op_end(&op, rc, err);
+}
+
+/* The first write to a to-be-zeroed block: zero the rest, clear the mark. */
+static ssize_t write_tbz(struct vmfs_inode *inode, const struct vmfs_fd *fdc, uint64_t n,
+			 uint64_t voff, struct vmfs_addr *a, struct content c, uint64_t skew,
+			 uint64_t len, struct err *err)
+{
+	int rc;
+
+	len = min_u64(len, fdc->block_size - skew);
+	rc = fill(inode->fs, voff, fdc->block_size, c, skew, len, err);
+	if (!rc)
+		rc = file_clear_tbz(inode, n, a, err);
 	return rc ? rc : (ssize_t)len;
 }
 
@@ -368,6 +373,11 @@ static int update_fd(struct vmfs_inode *inode, uint64_t size, const uint8_t *res
 	return op_end(&op, rc, err);
 }
 
+int file_note_write(struct vmfs_inode *inode, uint64_t end, struct err *err)
+{
+	return update_fd(inode, end, NULL, 0, 0, err);
+}
+
 /* No sub-block is left, though file blocks may be: the next class.  True: worth another try. */
 static bool without_sub_block(struct vmfs_inode *inode, int rc, struct err *err)
 {
@@ -419,11 +429,11 @@ static ssize_t write_slow(struct vmfs_inode *inode, struct content c, size_t len
 	if (at == off || (append && n < 0 && coh_has_conflict(inode->fs)))
 		return n;
 	/* what was written counts, also when space ran out behind it */
-	rc = update_fd(inode, at, NULL, 0, 0, err);
+	rc = file_note_write(inode, at, err);
 	return rc ? rc : (ssize_t)(at - off);
 }
 
-static int check_write(const struct vmfs_inode *inode, size_t len, uint64_t off, struct err *err)
+int file_check_write(const struct vmfs_inode *inode, size_t len, uint64_t off, struct err *err)
 {
 	uint64_t end;
 	int rc = inode_check_writable(inode, err);
@@ -468,7 +478,7 @@ static ssize_t write_run(struct vmfs_inode *inode, struct content c, size_t len,
 {
 	TURN_AUTO use = { 0 };
 	ssize_t n;
-	int rc = check_write(inode, len, off, err);
+	int rc = file_check_write(inode, len, off, err);
 
 	if (rc || !len)
 		return rc;
@@ -549,7 +559,7 @@ static ssize_t append_run(struct vmfs_inode *inode, const void *buf, size_t len,
 	pthread_mutex_lock(&inode->wmtx);
 	inode_fd(inode, &fd);
 	*off = fd.length;
-	rc = check_write(inode, len, *off, err);
+	rc = file_check_write(inode, len, *off, err);
 	n = rc || !len ? rc : write_slow(inode, (struct content){ .p = buf }, len, *off, true, err);
 	pthread_mutex_unlock(&inode->wmtx);
 	return n;

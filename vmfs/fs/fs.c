@@ -435,6 +435,18 @@ int vmfs_statfs(struct vmfs_fs *fs, struct vmfs_statfs *st, struct err *err)
 	return (int)COH_RUN(fs, err, statfs_once(fs, st, err));
 }
 
+uint64_t vmfs_free_bytes_hint(struct vmfs_fs *fs)
+{
+	struct res *r = &fs->res[VMFS_RES_FB];
+	uint64_t bytes = UINT64_MAX;
+
+	pthread_mutex_lock(&r->mtx);
+	if (r->summary_loaded)
+		bytes = (r->free_total + fs->lfb_free * r->h.r_per_c) * fs->g.bs;
+	pthread_mutex_unlock(&r->mtx);
+	return bytes;
+}
+
 enum vmfs_lease vmfs_lease(const struct vmfs_fs *fs)
 {
 	struct lkm_status st;

@@ -41,7 +41,7 @@ static void add(struct snap_disk *d, struct many *m, struct snap_write *w, uint8
 
 	m->e = link_ext(disk_top(d), sector, &m->start);
 	m->write[m->n] = w;
-	m->piece[m->n++] = (struct ext_piece){ sector - m->start, w->len / VMDK_SECTOR };
+	m->piece[m->n++] = (struct ext_piece){ sector - m->start, w->len / VMDK_SECTOR, buf + m->bytes };
 	for (int i = 0; i < w->iovcnt; i++) {
 		memcpy(buf + m->bytes, w->iov[i].iov_base, w->iov[i].iov_len);
 		m->bytes += w->iov[i].iov_len;
@@ -49,9 +49,9 @@ static void add(struct snap_disk *d, struct many *m, struct snap_write *w, uint8
 }
 
 /* Under mtx. */
-static void put(struct snap_disk *d, struct many *m, const uint8_t *buf)
+static void put(struct snap_disk *d, struct many *m)
 {
-	int r = m->e->ops->put_many(m->e, m->piece, m->n, buf, NULL);
+	int r = m->e->ops->put_many(m->e, m->piece, m->n, NULL);
 
 	atomic_fetch_add(&d->changes, 1);
 	for (unsigned i = 0; i < m->n; i++) {
@@ -79,7 +79,7 @@ void snap_disk_write_new(struct snap_disk *d, struct snap_write *w, unsigned n, 
 		w[i].done = false;
 	}
 	if (m.n)
-		put(d, &m, buf);
+		put(d, &m);
 	pthread_mutex_unlock(d->mtx);
 	pthread_rwlock_unlock(&d->swap);
 }

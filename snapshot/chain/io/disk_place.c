@@ -61,8 +61,7 @@ static bool is_noted(const struct snap_disk *d, uint64_t sector, uint64_t n)
 	       !(d->job && d->job->mirror);
 }
 
-/* What was found there survives this process. */
-static bool is_committed(const struct snap_disk *d)
+bool snap_disk_is_committed(const struct snap_disk *d)
 {
 	uint64_t changes;
 
@@ -99,7 +98,7 @@ static int find_place(struct snap_disk *d, uint64_t sector, uint64_t n, bool wri
 	p->passing = r && hit.link == d->n - 1 && d->write;
 	if (r)
 		p->dev = NULL;
-	return write && !is_committed(d) ? -EAGAIN : 0;
+	return write && !snap_disk_is_committed(d) ? -EAGAIN : 0;
 }
 
 int snap_disk_place(struct snap_disk *d, uint64_t off, size_t len, bool write, struct snap_place *p)

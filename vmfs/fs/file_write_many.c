@@ -1,0 +1,292 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/*
+ * Writes many ranges of a file in two waves of commands.  The steps are those of file_write.c, each taken for all
+ * blocks together: reserve the new blocks, zero those that the data does not cover, write, and only then link them.
+ */
+#include <stdlib.h>
+
+#include "common/parallel.h"
+#include "vmfs/fs/file_write.h"
+
+#define IN_FLIGHT 32u
+/* The usual limit of unsolicited iSCSI data.  For more, some targets ask one command at a time. */
+#define MAX_WRITE_BYTES (256u << 10)
+#define MAX_ZERO_BYTES (8u << 20) /* of one request */
+
+enum block_state {
+	BLOCK_READY,
+	BLOCK_RESERVED,
+	BLOCK_TBZ,
+};
+
+struct block {
+	enum block_state state;
+	uint64_t n, voff;
+	uint64_t covered;	  /* bytes */
+	struct vmfs_addr address; /* BLOCK_TBZ */
+	struct fresh fresh;	  /* BLOCK_RESERVED */
+};
+
+struct request {
+	const uint8_t *data; /* NULL: zeroes */
+	uint64_t voff, len;
+};
+
+struct wave {
+	struct vmfs_fs *fs;
+	struct request *request;
+	size_t n;
+};
+
+struct plan {
+	struct vmfs_inode *inode;
+	struct vmfs_fd fd;
+	struct block *block; /* in the file's order */
+	size_t nblocks;
+	struct wave zeroes, writes;
+};
+
+/* ---- planning ---- */
+
+static int reserve_block(struct plan *p, struct block *b, struct err *err)
+{
+	struct vmfs_fs *fs = p->inode->fs;
+	struct fresh *f = &b->fresh;
+	uint64_t cluster;
+	uint32_t resource, got;
+	int rc = 0;
+
+	*f = (struct fresh){ .n = b->n, .count = 1, .r = &fs->res[VMFS_RES_FB], .written = true };
+	if (b > p->block && b[-1].state == BLOCK_RESERVED) {
+		cluster = b[-1].fresh.cluster;
+		resource = b[-1].fresh.first + 1;
+	} else {
+		rc = file_block_goal(p->inode, &p->fd, b->n, &cluster, &resource, err);
+	}
+	if (!rc)
+		rc = res_reserve(fs, f->r, &p->fd, cluster, resource, 1, &f->cluster, &f->first, &got, err);
+	if (rc)
+		return rc;
+	f->block = f->cluster * f->r->h.r_per_c + f->first;
+	b->voff = f->block << fs->g.bs_shift;
+	b->state = BLOCK_RESERVED;
+	return 0;
+}
+
+static int add_block(struct plan *p, uint64_t n, struct err *err)
+{
+	struct block *b = &p->block[p->nblocks++];
+	uint64_t raw, count;
+	const int rc = bmap_run(p->inode, &p->fd, n, 1, &raw, &b->voff, &b->address, &count, err);
+
+	if (rc)
+		return rc;
+	b->n = n;
+	if (!raw)
+		return reserve_block(p, b, err);
+	if (b->address.cow || (b->address.tbz && !bmap_tbz_whole(&b->address)))
+		return err_set(err, ERR_UNSUPPORTED, "the block is shared or partly zeroed");
+	b->state = b->address.tbz ? BLOCK_TBZ : BLOCK_READY;
+	return 0;
+}
+
+static int add_piece(struct plan *p, const struct vmfs_piece *piece, struct err *err)
+{
+	for (uint64_t done = 0, len; done < piece->len; done += len) {
+		const uint64_t n = (piece->off + done) >> p->fd.block_shift;
+		const uint64_t skew = (piece->off + done) % p->fd.block_size;
+		const bool known = p->nblocks && p->block[p->nblocks - 1].n == n;
+		const int rc = known ? 0 : add_block(p, n, err);
+		struct block *b = &p->block[p->nblocks - 1];
+
+		if (rc)
+			return rc;
+		len = min_u64(piece->len - done, MAX_WRITE_BYTES - skew % MAX_WRITE_BYTES);
+		b->covered += len;
+		p->writes.request[p->writes.n++] =
+			(struct request){ (const uint8_t *)piece->buf + done, b->voff + skew, len };
+	}
+	return 0;
+}
+
+static void add_zeroes(struct plan *p)
+{
+	struct request *last = NULL;
+
+	for (const struct block *b = p->block; b < p->block + p->nblocks; b++) {
+		if (b->state == BLOCK_READY || b->covered == p->fd.block_size)
+			continue;
+		if (!last || last->voff + last->len != b->voff || last->len >= MAX_ZERO_BYTES) {
+			last = &p->zeroes.request[p->zeroes.n++];
+			last->voff = b->voff;
+		}
+		last->len += p->fd.block_size;
+	}
+}
+
+static int make_plan(struct plan *p, const struct vmfs_piece *pieces, size_t n, struct err *err)
+{
+	size_t most = 0;
+	int rc = 0;
+
+	for (size_t i = 0; i < n; i++)
+		most += pieces[i].len / MAX_WRITE_BYTES + 2;
+	p->block = mem_calloc(most, sizeof(*p->block));
+	p->zeroes = (struct wave){ .fs = p->inode->fs, .request = mem_calloc(most, sizeof(struct request)) };
+	p->writes = (struct wave){ .fs = p->inode->fs, .request = mem_calloc(most, sizeof(struct request)) };
+	if (!p->block || !p->zeroes.request || !p->writes.request)
+		return err_set(err, ERR_NOMEM, "list of writes");
+	for (size_t i = 0; i < n && !rc; i++)
+		rc = add_piece(p, &pieces[i], err);
+	if (!rc)
+		add_zeroes(p);
+	return rc;
+}
+
+static void free_plan(struct plan *p)
+{
+	for (size_t i = 0; i < p->nblocks; i++) {
+		const struct fresh *f = &p->block[i].fresh;
+
+		if (p->block[i].state == BLOCK_RESERVED)
+			res_unreserve(f->r, f->cluster, f->first, 1);
+	}
+	mem_free(p->block);
+	mem_free(p->zeroes.request);
+	mem_free(p->writes.request);
+}
+
+/* ---- writing ---- */
+
+static int send_request(void *ctx, size_t i, struct err *err)
+{
+	const struct wave *wave = ctx;
+	const struct request *r = &wave->request[i];
+
+	if (!r->data)
+		return data_zero(wave->fs, r->voff, r->len, err);
+	return data_write(wave->fs, r->data, (size_t)r->len, r->voff, err);
+}
+
+static int link_block(struct vmfs_inode *inode, struct block *b, struct err *err)
+{
+	const enum block_state state = b->state;
+
+	b->state = BLOCK_READY; /* file_link() ends the reservation even if it fails */
+	if (state == BLOCK_RESERVED)
+		return file_link(inode, &b->fresh, err);
+	if (state == BLOCK_TBZ)
+		return file_clear_tbz(inode, b->n, &b->address, err);
+	return 0;
+}
+
+static int write_blocks(struct vmfs_inode *inode, const struct vmfs_piece *pieces, size_t n, struct err *err)
+{
+	struct plan p = { .inode = inode };
+	int rc;
+
+	pthread_rwlock_rdlock(&inode->io);
+	inode_fd(inode, &p.fd);
+	rc = make_plan(&p, pieces, n, err);
+	if (!rc)
+		rc = parallel_for(p.zeroes.n, IN_FLIGHT, send_request, &p.zeroes, err);
+	if (!rc)
+		rc = parallel_for(p.writes.n, IN_FLIGHT, send_request, &p.writes, err);
+	for (size_t i = 0; i < p.nblocks && !rc; i++)
+		rc = link_block(inode, &p.block[i], err);
+	free_plan(&p);
+	pthread_rwlock_unlock(&inode->io);
+	return rc;
+}
+
+/* The offset from which the pieces leave no gap. */
+static uint64_t last_gap_end(const struct vmfs_piece *pieces, size_t n)
+{
+	size_t i = n - 1;
+
+	while (i && pieces[i - 1].off + pieces[i - 1].len == pieces[i].off)
+		i--;
+	return pieces[i].off;
+}
+
+/* wmtx held. */
+static int write_locked(struct vmfs_inode *inode, const struct vmfs_piece *pieces, size_t n, struct err *err)
+{
+	const uint64_t end = pieces[n - 1].off + pieces[n - 1].len;
+	const uint64_t gap_end = last_gap_end(pieces, n);
+	struct vmfs_fd fd;
+	int rc = file_finish_cut(inode, err);
+
+	if (!rc)
+		rc = file_ensure_class(inode, end, gap_end, err);
+	if (rc)
+		return rc;
+	inode_fd(inode, &fd);
+	if (fd.zla == VMFS_ZLA_RESIDENT || fd.zla == VMFS_ZLA_SB || fd.block_size % MAX_WRITE_BYTES)
+		return err_set(err, ERR_UNSUPPORTED, "the file has no file blocks");
+	if (gap_end > fd.length)
+		rc = file_zero_beyond_end(inode, gap_end, err);
+	if (!rc)
+		rc = write_blocks(inode, pieces, n, err);
+	if (!rc && (end > fd.length || !vmfs_write_touch(inode)))
+		rc = file_note_write(inode, end, err);
+	return rc;
+}
+
+static int write_sorted(struct vmfs_inode *inode, const struct vmfs_piece *pieces, size_t n, struct err *err)
+{
+	TURN_AUTO use = { 0 };
+	int rc = inode_enter_write(&use, inode, err);
+
+	if (rc)
+		return rc;
+	pthread_mutex_lock(&inode->wmtx);
+	rc = write_locked(inode, pieces, n, err);
+	pthread_mutex_unlock(&inode->wmtx);
+	return rc;
+}
+
+static int write_singly(struct vmfs_inode *inode, const struct vmfs_piece *pieces, size_t n, struct err *err)
+{
+	for (const struct vmfs_piece *p = pieces; p < pieces + n; p++) {
+		for (size_t done = 0; done < p->len;) {
+			const ssize_t len =
+				vmfs_write(inode, (const uint8_t *)p->buf + done, p->len - done, p->off + done, err);
+
+			if (len < 0)
+				return (int)len;
+			done += (size_t)len;
+		}
+	}
+	return 0;
+}
+
+static int by_offset(const void *left, const void *right)
+{
+	const struct vmfs_piece *a = left, *b = right;
+
+	return (a->off > b->off) - (a->off < b->off);
+}
+
+int vmfs_write_many(struct vmfs_inode *inode, struct vmfs_piece *pieces, size_t n, struct err *err)
+{
+	int rc;
+
+	if (!n)
+		return 0;
+	qsort(pieces, n, sizeof(*pieces), by_offset);
+	for (size_t i = 0; i < n; i++) {
+		rc = file_check_write(inode, pieces[i].len, pieces[i].off, err);
+		if (rc)
+			return rc;
+		if (!pieces[i].len || (i && pieces[i - 1].off + pieces[i - 1].len > pieces[i].off))
+			return err_set(err, ERR_INVALID, "object %#x: a range is empty or overlaps another", inode->id);
+	}
+	rc = (int)COH_RUN(inode->fs, err, write_sorted(inode, pieces, n, err));
+	/* vmfs_write() handles small files, explains unusual blocks, and knows where else to find space. */
+	if (rc == -EOPNOTSUPP || rc == -ENOSPC)
+		return write_singly(inode, pieces, n, err);
+	if (rc)
+		err_wrap(err, "writing object %#x", inode->id);
+	return rc;
+}
