@@ -238,6 +238,8 @@ int mnt_disk_attach(const struct mnt_disk_params *params, struct mnt_disk **d, s
 int mnt_disk_fd(const struct mnt_disk *d);
 /* Adds "size", "block" and "read_only" to @out. */
 int mnt_disk_describe(const struct mnt_disk *d, json_t *out, struct err *err);
+/* Has the acknowledged writes stored on the datastore, before a paused guest leaves this host or process. */
+int mnt_disk_settle(const struct mnt_disk *d, struct err *err);
 /* End the export but keep the VM's connection: requests wait. */
 void mnt_disk_suspend(struct mnt_disk *d);
 /* Export it again, wherever it is now, for the VM @vmx.  After a failure this is retried in the background. */

@@ -172,6 +172,18 @@ int hv_disks_describe(const struct hv_disks *all, const struct hv_machine *m, js
 	return r;
 }
 
+static int settle_disk(void *all, size_t i, struct err *err)
+{
+	const struct hv_disk *n = &((struct hv_disks *)all)->disk[i];
+
+	return n->disk ? mnt_disk_settle(n->disk, err) : 0;
+}
+
+int hv_disks_settle(struct hv_disks *all, struct err *err)
+{
+	return parallel_for(all->n, PARALLEL_DISKS, settle_disk, all, err);
+}
+
 static int suspend_disk(void *all, size_t i, struct err *err)
 {
 	struct hv_disk *n = &((struct hv_disks *)all)->disk[i];

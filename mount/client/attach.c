@@ -23,6 +23,7 @@
 #include "common/process.h"
 #include "common/str.h"
 #include "mount/client/placeholder.h"
+#include "mount/client/write_log.h"
 #include "mount/vhost/vhost_relay.h"
 
 #define RETRY_MS 200
@@ -140,6 +141,7 @@ static int export(struct mnt_disk *d, struct err *err)
 	js_bool(args, "handed_over", d->incoming);
 	d->incoming = false;
 	js_bool(args, "replace", true);
+	js_bool(args, "write_log", true);
 	js_u64(args, "queues", d->queues);
 	for (int i = 0; i < BUSY_TRIES; i++) {
 		const struct timespec pause = { .tv_nsec = RETRY_MS * 1000000L };
@@ -219,6 +221,11 @@ static void *watch(void *arg)
 			r = !d->may_reconnect || d->may_reconnect(d->ctx) ? export(d, &err) : 1;
 			if (r < 0)
 				log_warn("attach", "%s: %s", d->path, err.msg);
+			if (r < 0 && wlog_state_at(d->socket, NULL) == WLOG_LOST) {
+				if (d->writes_in_doubt)
+					d->writes_in_doubt(d->ctx);
+				return NULL;
+			}
 			if (!r && strcmp(before, d->socket) != 0)
 				log_error("attach", "%s: is now at %s, not at %s", d->path, d->socket,
 					  before);
@@ -344,6 +351,25 @@ int mnt_disk_describe(const struct mnt_disk *d, json_t *out, struct err *err)
 		}
 	}
 	return r ?: err_set(err, ERR_BUSY, "the disk is waiting for its datastore; try again");
+}
+
+int mnt_disk_settle(const struct mnt_disk *d, struct err *err)
+{
+	json_auto_t *args = json_object(), *reply = NULL;
+	struct ctl_client *c;
+	int r;
+
+	if (wlog_state_at(d->socket, NULL) == WLOG_NONE)
+		return 0;
+	js_str(args, "path", d->socket);
+	r = ctl_connect_path(d->control, &c, err);
+	if (!r) {
+		r = ctl_call(c, "export-settle", args, -1, NULL, &reply, err);
+		ctl_close(c);
+	}
+	if (r)
+		err_wrap(err, "cannot store the guest's last writes");
+	return r;
 }
 
 void mnt_disk_suspend(struct mnt_disk *d)

@@ -29,6 +29,7 @@ static const struct verb verbs[] = {
 	{ "sync", false, verb_sync },
 	{ "export", false, verb_export },
 	{ "unexport", false, verb_unexport },
+	{ "export-settle", false, verb_export_settle },
 	{ "exports", false, verb_exports },
 	{ "health", false, verb_health },
 	{ "handover", true, verb_handover },

@@ -85,6 +85,7 @@ static int parse(struct export *x, const json_t *args, struct err *err)
 	x->vhost.mode = (uint32_t)mode;
 	x->file.read_only = arg_bool(args, "read_only");
 	x->handed_over = arg_bool(args, "handed_over");
+	x->write_log = arg_bool(args, "write_log");
 	x->also = arg_bool(args, "also");
 	return r;
 }
@@ -141,7 +142,7 @@ static void replace(struct exports *e, const struct export *x)
 			continue;
 		vhost_get_status(o->v, &st);
 		if (!st.connected && !o->users && !atomic_load(&o->stop))
-			export_end(e, o);
+			(void)export_end(e, o, NULL);
 		return;
 	}
 }
@@ -229,8 +230,29 @@ int verb_unexport(struct verb_env *env, const json_t *args, int fd, json_t *res,
 	} else {
 		js_str(res, "path", x->path);
 		js_str(res, "socket", x->socket);
-		export_end(e, x);
+		r = export_end(e, x, err);
 	}
+	pthread_mutex_unlock(&e->mtx);
+	return r;
+}
+
+int verb_export_settle(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
+{
+	struct exports *e = of(env, err);
+	char name[ARG_PATH_MAX];
+	struct export *x;
+	int r;
+
+	(void)fd;
+	(void)res;
+	if (!e)
+		return -EINVAL;
+	r = arg_str(args, "path", true, name, sizeof(name), err);
+	if (r)
+		return r;
+	pthread_mutex_lock(&e->mtx);
+	x = find(e, name);
+	r = x ? vdisk_log_settle(x->disk, err) : err_set(err, ERR_NOT_FOUND, "%s: isn't exported", name);
 	pthread_mutex_unlock(&e->mtx);
 	return r;
 }

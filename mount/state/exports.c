@@ -217,16 +217,22 @@ static void changed(void *ctx, uint32_t dir_id, const char *name)
 	fuse_lowlevel_notify_inval_inode(e->m->se, ino, 0, 0);
 }
 
-void export_end(struct exports *e, struct export *x)
+int export_end(struct exports *e, struct export *x, struct err *err)
 {
+	int r;
+
 	atomic_store(&x->stop, true);
 	while (x->users)
 		pthread_cond_wait(&e->cond, &e->mtx);
 	vhost_stop(x->v);
 	x->v = NULL;
+	r = vdisk_log_settle(x->disk, err);
+	if (r)
+		err_wrap(err, "%s: the export has ended, but unflushed writes may be lost, so restart its VM", x->path);
 	vdisk_live_each(x->disk, forget_pages, e);
 	take_out(e, x);
 	export_free(e, x);
+	return r;
 }
 
 /* Opens the disk and adds @x to the list.  Each retry reopens the disk, because a program that still had one of its
@@ -254,11 +260,24 @@ static int open_and_add(struct exports *e, struct export *x, struct err *err)
 	}
 }
 
+/* Covers the logs that the mount could not replay yet, or that are in another control directory. */
+static int recover_logs(struct exports *e, const struct export *x, struct err *err)
+{
+	const struct vdisk_live_names names = { .changed = changed, .ctx = e };
+
+	vdisk_log_recover(e->m->fs, &names, e->m->p.control_dir);
+	return x->socket ? vdisk_log_recover_socket(e->m->fs, &names, x->socket, err) : 0;
+}
+
 /* Into the list, its disk opened if it is the first of it.  e->mtx held. */
 static int begin(struct exports *e, struct export *x, struct err *err)
 {
 	int r = find_same(e, x, err);
 
+	if (!r)
+		r = recover_logs(e, x, err);
+	if (!r && x->disk)
+		r = vdisk_log_forbid(x->disk, err);     /* a log names one socket and one client */
 	if (!r)
 		r = x->disk ? put_in(e, x, err) : open_and_add(e, x, err);
 	if (r)
@@ -279,6 +298,9 @@ int export_serve(struct exports *e, struct export *x, struct err *err)
 	p.id = id;
 	p.path = x->socket;
 	p.disk = x->disk;
+	p.client = &x->client;
+	if (x->write_log && !x->also)
+		vdisk_log_allow(x->disk, e->m->p.control_dir, x->socket, &x->client);
 	r = vhost_start(&p, &x->v, err);
 	if (r) {
 		err_wrap(err, "%s", x->path);

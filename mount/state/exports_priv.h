@@ -4,7 +4,7 @@
 #define LUNETTE_MOUNT_EXPORTS_PRIV_H
 
 #include "mount/state/exports.h"
-#include "mount/vdisk/vdisk_live.h"
+#include "mount/vdisk/live_log.h"
 #include "mount/vhost/vhost.h"
 
 struct export {
@@ -17,6 +17,8 @@ struct export {
 	struct vhost_params vhost;
 	bool handed_over;               /* as in struct vdisk_live_names */
 	bool also;                      /* of a disk that is exported already */
+	bool write_log;                 /* the disk may keep one */
+	_Atomic pid_t client;
 	struct vdisk *disk;             /* perhaps of several */
 	struct vhost *v;
 	unsigned users;                 /* of the disk, besides the machine; protected by exports->mtx */
@@ -39,7 +41,7 @@ void export_free(struct exports *e, struct export *x);
 struct export *exports_find(const struct exports *e, const char *path, bool part);
 /* Into the list, and its socket is there. */
 int export_serve(struct exports *e, struct export *x, struct err *err);
-/* It is nobody's any more. */
-void export_end(struct exports *e, struct export *x);
+/* It is nobody's any more, also after an error. */
+int export_end(struct exports *e, struct export *x, struct err *err);
 
 #endif

@@ -130,6 +130,13 @@ static void look_ahead(struct chain_disk *c, const struct vdisk_req *r)
 		snap_disk_keep_ahead(c->disk, r->off);
 }
 
+static int commit(struct chain_disk *c, struct err *err)
+{
+	if (!snap_disk_is_committed(c->disk))
+		behind_note_allocation(&c->f.behind);
+	return snap_disk_commit(c->disk, err);
+}
+
 static int work_once(struct chain_disk *c, struct work *w, uint8_t *buf, struct err *err)
 {
 	struct vdisk_req *r = w->r;
@@ -148,7 +155,7 @@ static int work_once(struct chain_disk *c, struct work *w, uint8_t *buf, struct 
 	}
 	/* A machine outlives this process, and doesn't know that something volatile is lost with it. */
 	if (!rc)
-		rc = r->flags & VDISK_FUA ? snap_disk_flush(c->disk, err) : snap_disk_commit(c->disk, err);
+		rc = r->flags & VDISK_FUA ? snap_disk_flush(c->disk, err) : commit(c, err);
 	return rc;
 }
 
@@ -226,7 +233,20 @@ static unsigned work_many(struct file_disk *f, struct work **w, unsigned n, uint
 		w[i] = w[done];
 		w[done++] = one;
 	}
-	return done && !snap_disk_commit(disk, NULL) && epoch == snap_disk_epoch(disk) ? done : 0;
+	return done && !commit(chain_of(f), NULL) && epoch == snap_disk_epoch(disk) ? done : 0;
+}
+
+static int store_logged(void *ctx, struct vmfs_piece *pieces, unsigned n, struct err *err)
+{
+	struct snap_disk *disk = chain_of(ctx)->disk;
+	struct snap_piece p[WLOG_HALF_WRITES];
+	int r;
+
+	for (unsigned i = 0; i < n; i++)
+		p[i] = (struct snap_piece){ pieces[i].buf, pieces[i].len, pieces[i].off };
+	snap_disk_keep(disk);
+	r = snap_disk_write_many(disk, p, n, err);
+	return r ? r : snap_disk_commit(disk, err);
 }
 
 /* ---- open and close ---- */
@@ -251,7 +271,8 @@ static void src_close(struct file_disk *f)
 int vdisk_chain_open(struct snap_disk *disk, struct snap_store *store, const struct vdisk_chain_params *params,
 		     struct vdisk **d, struct err *err)
 {
-	static const struct file_src src = { .ask = ask, .work = work, .work_many = work_many, .close = src_close };
+	static const struct file_src src = { .ask = ask, .work = work, .work_many = work_many, .store = store_logged,
+					     .close = src_close };
 	struct chain_disk *c = mem_zalloc(sizeof(*c));
 
 	if (!c)

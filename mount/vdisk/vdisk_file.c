@@ -44,6 +44,7 @@ static void send_full(struct file_queue *fq)
 
 static void file_submit(struct vdisk_queue *q, struct vdisk_req *r)
 {
+	struct behind *behind = &disk_of(q->d)->behind;
 	struct work *w = r->priv;
 
 	w->r = r;
@@ -51,8 +52,10 @@ static void file_submit(struct vdisk_queue *q, struct vdisk_req *r)
 	w->left = w->result = 0;
 	w->fenced = 0;
 	w->pending = false;
-	if ((r->op == VDISK_READ || r->op == VDISK_WRITE) && file_try_ring(w->fq, w))
+	if ((r->op == VDISK_READ || r->op == VDISK_WRITE) && !behind_blocks(behind, r) && file_try_ring(w->fq, w))
 		send_full(w->fq);
+	else if (behind_add(behind, r, NULL))
+		vdisk_complete(r, 0);
 	else
 		file_to_worker(w->fq, w);
 }
@@ -233,6 +236,7 @@ static void file_close(struct vdisk *d)
 	struct file_disk *f = disk_of(d);
 
 	file_workers_stop(f);
+	behind_fini(&f->behind);
 	f->src->close(f);
 	file_fini(f);
 }
@@ -274,6 +278,7 @@ void file_init(struct file_disk *f, const struct file_src *src, struct vmfs_fs *
 
 	f->src = src;
 	f->fs = fs;
+	behind_init(&f->behind, src->store, f);
 	f->mem_align = f->sector = 1;
 	for (int i = 0; vol && i < vmfs_volume_ndevs(vol) && f->ndevs < FILE_DEVS; i++) {
 		struct bio_dev *dev = vmfs_volume_dev(vol, i);

@@ -9,6 +9,7 @@
 #include "blockio/blockio.h"
 #include "mount/vdisk/vdisk_file.h"
 #include "mount/vdisk/workers.h"
+#include "mount/vdisk/write_behind.h"
 
 #define FILE_WORKERS 32                 /* so many first writes share a commit */
 #define FILE_PARTS 6                    /* places that one request may touch, to go by the ring */
@@ -31,6 +32,7 @@ struct file_src {
 	/* Up to GATHER_MAX writes that cost less together; by one worker at a time.  Returns how many are done, and puts
 	 * them first; work() gets the others.  NULL: each by itself. */
 	unsigned (*work_many)(struct file_disk *f, struct work **w, unsigned n, uint8_t *buf);
+	behind_store_fn *store;                 /* for the write log; its context is the file_disk */
 	void (*close)(struct file_disk *f);     /* last, but for file_fini() */
 };
 
@@ -80,6 +82,7 @@ struct file_disk {
 	/* Of the same: writes under way that may put a block where there was none, and have not committed it.
 	 * Who finds such a block must not rely on its being there when this process has been killed. */
 	_Atomic uint32_t pending[FILE_GENS];
+	struct behind behind;
 	pthread_mutex_t mtx;            /* protects what follows */
 	pthread_cond_t work, quiet;     /* for workers; a queue has nothing on its ring any more */
 	struct file_queue *queues;

@@ -185,6 +185,16 @@ static void sleep_until_work(struct file_disk *f)
 	f->has_timer = false;
 }
 
+static int execute(struct file_disk *f, struct work *w, uint8_t *buf, struct err *err)
+{
+	const int rc = behind_wait(&f->behind, w->r, &w->fq->abandoned, err);
+
+	/* A write that has failed before is not logged, so that its guest gets the error. */
+	if (rc || (!w->result && behind_add(&f->behind, w->r, &w->fq->abandoned)))
+		return rc;
+	return f->src->work(f, w, buf, err);
+}
+
 /* mtx held on entry and return */
 static void work_at(struct file_disk *f, struct work *w, uint8_t *buf)
 {
@@ -194,7 +204,7 @@ static void work_at(struct file_disk *f, struct work *w, uint8_t *buf)
 	pthread_mutex_unlock(&f->mtx);
 	err_clear(&err);
 	vmfs_cancel_flag(&w->fq->abandoned);
-	w->result = buf ? f->src->work(f, w, buf, &err) : -ENOMEM;
+	w->result = buf ? execute(f, w, buf, &err) : -ENOMEM;
 	vmfs_cancel_flag(NULL);
 	pthread_mutex_lock(&f->mtx);
 	waits = w->result && wait_with(f, w, &err);
@@ -285,7 +295,7 @@ void file_to_worker(struct file_queue *fq, struct work *w)
 
 	atomic_fetch_add(&fq->at_workers, 1);
 	pthread_mutex_lock(&f->mtx);
-	if (f->src->work_many && w->r->op == VDISK_WRITE && !(w->r->flags & VDISK_FUA)) {
+	if (f->src->work_many && w->r->op == VDISK_WRITE && !(w->r->flags & VDISK_FUA) && !f->behind.active) {
 		w->next = NULL;
 		*f->writes_tail = w;
 		f->writes_tail = &w->next;

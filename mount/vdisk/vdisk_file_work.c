@@ -90,13 +90,27 @@ static bool is_there(struct file_disk *f, const struct vdisk_req *r)
 	return file_is_committed(f, r->off, r->len);
 }
 
-static void count_pending(struct file_disk *f, struct work *w, bool pending)
+/* Unlike is_there(), this reads the block map if necessary. */
+static bool needs_block(struct file_disk *f, const struct vdisk_req *r)
+{
+	struct vmfs_extent e;
+
+	return vmfs_map(f->inode, r->off + r->len - 1, 1, &e, 1, NULL) == 1 && e.kind != VMFS_EXT_DATA;
+}
+
+static void count_range(struct file_disk *f, uint64_t off, uint64_t len, bool pending)
 {
 	uint64_t first, n;
 
-	file_gens(f, w->r->off, w->r->len, &first, &n);
-	for (uint64_t i = 0; i < n && w->pending != pending; i++)
+	file_gens(f, off, len, &first, &n);
+	for (uint64_t i = 0; i < n; i++)
 		atomic_fetch_add(&f->pending[(first + i) % FILE_GENS], pending ? 1 : UINT32_MAX);
+}
+
+static void count_pending(struct file_disk *f, struct work *w, bool pending)
+{
+	if (w->pending != pending)
+		count_range(f, w->r->off, w->r->len, pending);
 	w->pending = pending;
 }
 
@@ -123,6 +137,8 @@ static int do_write(struct file_disk *f, struct work *w, uint8_t *buf, struct er
 
 	if (!is_there(f, r))
 		count_pending(f, w, true);
+	if (w->pending && !(r->flags & VDISK_FUA) && needs_block(f, r))
+		behind_note_allocation(&f->behind);
 
 	if (file_gather(r, buf)) {      /* one write of a new block, instead of many to parts of it */
 		rc = put(f, buf, (size_t)r->len, off, err);
@@ -142,6 +158,23 @@ static int do_write(struct file_disk *f, struct work *w, uint8_t *buf, struct er
 		rc = rc ? rc : rc2;
 	}
 	return rc;
+}
+
+static int store(void *ctx, struct vmfs_piece *pieces, unsigned n, struct err *err)
+{
+	struct file_disk *f = ctx;
+	int rc, committed;
+
+	for (unsigned i = 0; i < n; i++)
+		count_range(f, pieces[i].off, pieces[i].len, true);
+	rc = vmfs_write_many(f->inode, pieces, n, err);
+	committed = vmfs_commit(f->inode, rc ? NULL : err);
+	for (unsigned i = 0; i < n; i++) {
+		file_moved(f, pieces[i].off, pieces[i].len);
+		if (!committed)
+			count_range(f, pieces[i].off, pieces[i].len, false);
+	}
+	return rc ? rc : committed;
 }
 
 static int do_discard(struct file_disk *f, struct vdisk_req *r, struct err *err)
@@ -260,4 +293,4 @@ static void src_close(struct file_disk *f)
 	vmfs_iput(f->inode, 1);
 }
 
-const struct file_src file_src_inode = { .ask = ask, .work = work_on, .close = src_close };
+const struct file_src file_src_inode = { .ask = ask, .work = work_on, .store = store, .close = src_close };

@@ -343,7 +343,7 @@ static int open_to_write(struct live *l, struct snap_disk **disk, struct err *er
 	return r;
 }
 
-int live_to_chain(struct live *l, uint64_t *paused_ns, struct err *err)
+static int to_chain(struct live *l, uint64_t *paused_ns, struct err *err)
 {
 	struct snap_disk *disk;
 	struct vdisk *inner;
@@ -371,7 +371,19 @@ int live_to_chain(struct live *l, uint64_t *paused_ns, struct err *err)
 	return r;
 }
 
-void live_to_best(struct live *l, uint64_t *paused_ns)
+int live_to_chain(struct live *l, uint64_t *paused_ns, struct err *err)
+{
+	int r = live_log_pause(l, err);
+
+	if (r)
+		return r;
+	r = to_chain(l, paused_ns, err);
+	if (r && !l->disk)
+		live_log_resume(l);
+	return r;
+}
+
+static void to_file(struct live *l, uint64_t *paused_ns)
 {
 	const char *file;
 	struct vdisk *inner = NULL;
@@ -391,6 +403,12 @@ void live_to_best(struct live *l, uint64_t *paused_ns)
 		log_warn("vdisk", "%s goes on as a chain: %s", l->path, err.msg);
 		vdisk_close(inner);
 	}
+}
+
+void live_to_best(struct live *l, uint64_t *paused_ns)
+{
+	to_file(l, paused_ns);
+	live_log_resume(l);
 }
 
 /* ---- open and close ---- */
@@ -448,6 +466,7 @@ static void live_free(struct live *l)
 	mem_free(l->next);
 	live_paths_fini(&l->vmx_dirs);
 	pthread_mutex_destroy(&l->op);
+	pthread_mutex_destroy(&l->log_mtx);
 	pthread_mutex_destroy(&l->mtx);
 	pthread_cond_destroy(&l->cond);
 	mem_free(l);
@@ -491,6 +510,7 @@ int vdisk_live_open(struct vmfs_fs *fs, const char *path, const struct vdisk_fil
 	l->path = mem_strdup(path);
 	l->place = vdisk_live_place(fs, path);
 	pthread_mutex_init(&l->op, NULL);
+	pthread_mutex_init(&l->log_mtx, NULL);
 	pthread_mutex_init(&l->mtx, NULL);
 	pthread_cond_init(&l->cond, NULL);
 	l->names = *names;

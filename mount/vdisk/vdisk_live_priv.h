@@ -6,6 +6,7 @@
 #include <pthread.h>
 
 #include "mount/vdisk/vdisk_live.h"
+#include "mount/vdisk/write_behind.h"
 
 struct live_paths { char **path; size_t n; };
 
@@ -28,6 +29,9 @@ struct live {
 	struct snap_store *host;        /* of this machine, if it has moved there; folded into a parent elsewhere it stays in `store` */
 	bool raw;                       /* no descriptor */
 	pthread_mutex_t op;             /* one change at a time; taken first */
+	pthread_mutex_t log_mtx;        /* after the op lock; protects the next two */
+	struct behind_params log;       /* dir NULL: the disk keeps no write log */
+	bool log_paused;                /* for a change; only then can `inner` be exchanged */
 	/* Changed with the op lock and the disk frozen, read by queues */
 	struct vdisk *inner;
 	bool by_file;                   /* inner is a vdisk_file */
@@ -76,6 +80,11 @@ int live_called(struct live *l, const char *path, char **name, bool *away, struc
 char *live_meant(struct live *l, const char *path);
 /* It has come true.  Takes over @path; @away: see there. */
 void live_is_called(struct live *l, char *path, bool away);
+
+/* ---- live_log.c; the op lock is held ---- */
+/* The disk has all acknowledged writes, and no write log until live_log_resume(). */
+int live_log_pause(struct live *l, struct err *err);
+void live_log_resume(struct live *l);
 
 /* ---- live_files.c; the op lock is held ---- */
 /* The disk lies in other files now. */

@@ -197,6 +197,8 @@ int sv_migrate(struct supervisor *s, struct rpc_request *req)
 		r = copy_memory(s, req, &stream);
 	copied = clock_boot_ns();
 	if (!r)
+		r = hv_disks_settle(&s->disks, err);
+	if (!r)
 		r = sv_save_firmware(s, err);
 	if (!r)
 		r = switch_over(s, &destination, addresses, commit, err);

@@ -35,7 +35,7 @@ cut_power()
 	equal "$(datastore pid)" "$daemon" "the datastore's daemon"
 }
 
-"$MKFS" --size 1G -L ds "$IMG" >/dev/null
+"$MKFS" --size 4G -L ds "$IMG" >/dev/null
 start_array "$IMG"
 start_hostd
 hv datastore add ds "$(array_url a)" --mountpoint "$MNT" -o "$SHORT_LEASE"
@@ -46,6 +46,21 @@ does_rounds
 
 echo "write-through"
 cut_power
+
+echo "the daemon dies, and the writes in its log are lost"
+has_log() { log=$(compgen -G "$LUNETTE_CONTROL_DIR/*.wlog"); }
+daemon=$(datastore pid)
+hv snapshot create vm
+await has_log
+kill -STOP "$daemon"
+printf '\1' | dd of="${log%%$'\n'*}" bs=1 seek=12 conv=notrunc,nocreat status=none
+kill -KILL "$daemon"
+await has vm .last_exit.reason 'writes in doubt'
+await is_online
+await has vm .state off
+hv snapshot delete-all vm
+hv start vm
+does_rounds
 
 echo "the daemon dies with the array, which returns without FUA"
 daemon=$(datastore pid)

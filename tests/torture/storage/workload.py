@@ -132,6 +132,11 @@ class Workload:
         client.ask("f")
         ledger.synced(client.mount)
 
+    def allocate_all(self, client, ledger):
+        """A burst of first writes, which start the export's write log."""
+        for change, index in itertools.product((self.zero, self.write), range(BLOCKS)):
+            change(client, ledger, index)
+
     def exercise(self, client, ledger, rng):
         self.verify(client, ledger)
         for _ in range(rng.randrange(5, 60)):
@@ -142,6 +147,8 @@ class Workload:
             time.sleep(rng.uniform(0, 0.2))
             change = self.zero if rng.random() < 0.04 else self.write
             change(client, ledger, index)
+            if rng.random() < 0.1 and ledger in self.disks["export"]:
+                self.allocate_all(client, ledger)
             if rng.random() < 0.05:
                 self.sync(client, ledger)
         self.verify(client, ledger)
