@@ -73,7 +73,9 @@ static int read_mapped(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint8
 			voff -= skew;
 			part = (size_t)min_u64(part, piece);
 		}
-		if (!raw && !trusts_holes(inode))
+		if (!raw && atomic_load(&inode->holes) == HOLES_DOUBTED)
+			rc = err_sys(err, EAGAIN, "the block map is not verified yet");
+		else if (!raw && !trusts_holes(inode))
 			rc = err_set(err, ERR_CORRUPT, "blocks are missing from the block map, so the hole at byte %llu may "
 				     "have held data; %s", (unsigned long long)off, verify_remedy(inode->fs));
 		else if (!raw || a.tbz)
@@ -145,7 +147,7 @@ ssize_t vmfs_read(struct vmfs_inode *inode, void *buf, size_t len, uint64_t off,
 {
 	ssize_t n = COH_RUN(inode->fs, err, read_run(inode, buf, len, off, err));
 
-	if (n != -EUCLEAN || atomic_load(&inode->holes) == HOLES_UNCHECKED)
+	if ((n != -EAGAIN && n != -EUCLEAN) || atomic_load(&inode->holes) == HOLES_UNCHECKED)
 		return n;
 	n = verify_doubted_holes(inode, err);
 	return n ? n : COH_RUN(inode->fs, err, read_run(inode, buf, len, off, err));

@@ -12,6 +12,8 @@
 
 #define LISTED_RANGES 4
 #define SPARE_POINTER_BLOCKS 1024u /* more than the array of a file descriptor can hold */
+#define AHEAD_BYTES (1u << 20)
+#define SINGLE_BITMAPS 4u /* that are read before read-ahead begins */
 #define SETTLE_TRIES 3
 #define SETTLE_MS 300
 
@@ -84,6 +86,28 @@ static bool visit_block(struct survey *s, uint64_t raw, uint64_t off)
 	return true;
 }
 
+/* Reads the pointer blocks of the first entries of @table with one request, if they are adjacent.  Returns how many. */
+static size_t prefetch_tables(const struct survey *s, const uint8_t *table, size_t count)
+{
+	struct vmfs_fs *fs = s->inode->fs;
+	const size_t bytes = (size_t)fs->g.pb_len * fs->g.addr_bytes;
+	uint64_t first = 0;
+	size_t n;
+
+	for (n = 0; n < count && n * bytes < AHEAD_BYTES; n++) {
+		const uint64_t raw = vmfs_addr_load(&fs->g, table + n * fs->g.addr_bytes);
+		struct res_place pb;
+
+		if (!raw || res_find_pb(fs, raw, &pb, NULL) || (n && pb.voff != first + n * bytes))
+			break;
+		if (!n)
+			first = pb.voff;
+	}
+	if (n > 1)
+		md_prefetch(fs->md, s->inode->fd_voff, first, n * bytes);
+	return n;
+}
+
 /* -EUCLEAN: the table is not on the volume. */
 static int visit_table(struct survey *s, uint64_t voff, uint32_t count, int level, uint64_t off, struct err *err)
 {
@@ -101,12 +125,14 @@ static int visit_table(struct survey *s, uint64_t voff, uint32_t count, int leve
 	for (int i = 0; i < level; i++)
 		span *= fs->g.pb_len;
 	rc = md_read(fs->md, NULL, s->inode->fd_voff, voff, table, bytes, err);
-	for (size_t i = 0; !rc && i < count; i++, off += span) {
+	for (size_t i = 0, fetched = 0; !rc && i < count; i++, off += span) {
 		const uint64_t raw = vmfs_addr_load(&fs->g, table + i * fs->g.addr_bytes);
 		struct res_place pb;
 
 		if (!raw || (!level && visit_block(s, raw, off)))
 			continue;
+		if (level && i >= fetched)
+			fetched = i + prefetch_tables(s, table + i * fs->g.addr_bytes, count - i);
 		rc = -EUCLEAN;
 		if (level && !res_find_pb(fs, raw, &pb, NULL) &&
 		    s->pointers++ < (uint64_t)s->fd.num_pointer_blocks + SPARE_POINTER_BLOCKS)
@@ -182,24 +208,66 @@ struct bitmap_window {
 	bool valid;
 	struct vmfs_cluster cluster;
 	uint8_t raw[VMFS_MAX_M];
+	unsigned loads;
+	uint8_t *ahead; /* read past the journal, so it may lack recent allocations */
+	uint64_t ahead_voff, ahead_end;
+	bool from_ahead;
 };
 
+/* Returns whether w->ahead has the cluster header at @voff. */
+static bool read_ahead(struct vmfs_fs *fs, struct bitmap_window *w, uint64_t voff)
+{
+	if (!w->ahead)
+		w->ahead = mem_aligned(4096, AHEAD_BYTES);
+	if (w->ahead && (voff < w->ahead_voff || voff >= w->ahead_end)) {
+		struct err ignored;
+
+		w->ahead_voff = voff;
+		w->ahead_end = round_down(voff, AHEAD_BYTES) + AHEAD_BYTES;
+		if (fs_read(fs, w->ahead, (size_t)(w->ahead_end - voff), voff, &ignored))
+			w->ahead_end = 0;
+	}
+	return voff + fs->g.cluster_hdr_bytes <= w->ahead_end;
+}
+
+static bool load_bitmap(struct vmfs_fs *fs, struct bitmap_window *w, bool ahead)
+{
+	const uint32_t bytes = fs->g.cluster_meta_bytes;
+	uint64_t voff;
+
+	w->from_ahead = false;
+	if (res_cluster_voff(fs, w->res, w->number, &voff, NULL))
+		return false;
+	w->from_ahead = ahead && read_ahead(fs, w, voff);
+	voff += fs->g.cluster_meta_off;
+	if (w->from_ahead)
+		memcpy(w->raw, w->ahead + (voff - w->ahead_voff), bytes);
+	else if (md_read(fs->md, NULL, MD_UNGUARDED, voff, w->raw, bytes, NULL))
+		return false;
+	return !vmfs_cluster_decode(&fs->g, w->res->kind, w->raw, bytes, w->number,
+				    vmfs_res_cluster_total(&w->res->h, w->number), &w->cluster, NULL);
+}
+
 /* A damaged bitmap says nothing about the file. */
+static bool shows_free(const struct bitmap_window *w, uint32_t bit)
+{
+	return w->valid && bit < w->cluster.total && vmfs_cluster_is_free(&w->cluster, bit);
+}
+
 static bool is_free(struct vmfs_fs *fs, struct bitmap_window *w, const struct res *res, uint64_t index)
 {
 	const uint64_t number = index / res->h.r_per_c;
-	const uint32_t bit = (uint32_t)(index % res->h.r_per_c), bytes = fs->g.cluster_meta_bytes;
-	uint64_t voff;
+	const uint32_t bit = (uint32_t)(index % res->h.r_per_c);
 
 	if (w->res != res || w->number != number) {
 		w->res = res;
 		w->number = number;
-		w->valid = !res_cluster_voff(fs, res, number, &voff, NULL) &&
-			   !md_read(fs->md, NULL, MD_UNGUARDED, voff + fs->g.cluster_meta_off, w->raw, bytes, NULL) &&
-			   !vmfs_cluster_decode(&fs->g, res->kind, w->raw, bytes, number,
-						vmfs_res_cluster_total(&res->h, number), &w->cluster, NULL);
+		w->loads++;
+		w->valid = load_bitmap(fs, w, w->loads > SINGLE_BITMAPS && res->kind == VMFS_RES_FB);
 	}
-	return w->valid && bit < w->cluster.total && vmfs_cluster_is_free(&w->cluster, bit);
+	if (w->from_ahead && (!w->valid || shows_free(w, bit)))
+		w->valid = load_bitmap(fs, w, false);
+	return shows_free(w, bit);
 }
 
 static void check_allocated(struct survey *s, struct bitmap_window *w, const struct run *r)
@@ -227,13 +295,12 @@ static int by_volume_offset(const void *a, const void *b)
 static void check_blocks(struct survey *s)
 {
 	static const char twice[] = "the block is mapped twice";
-	MEM_AUTO struct bitmap_window *w = mem_alloc(sizeof(*w));
+	MEM_AUTO struct bitmap_window *w = mem_zalloc(sizeof(*w));
 	const struct run *furthest = NULL;
 
 	s->nomem |= !w;
 	if (!w || !s->nruns)
 		return;
-	w->res = NULL;
 	qsort(s->runs, s->nruns, sizeof(*s->runs), by_volume_offset);
 	for (const struct run *r = s->runs; r < s->runs + s->nruns; r++) {
 		const uint64_t end = furthest ? furthest->voff + furthest->len : 0;
@@ -251,6 +318,7 @@ static void check_blocks(struct survey *s)
 		check_devices(s, r);
 		check_allocated(s, w, r);
 	}
+	mem_free(w->ahead);
 }
 
 static int by_file_offset(const void *a, const void *b)
