@@ -69,7 +69,8 @@ static void track_changes(struct vm_call *c)
 	}
 }
 
-static int copy_snapshot(struct copy *k)
+/* @ids: the change IDs of backup @last, or NULL to take a snapshot in any case.  -EAGAIN: one is needed after all. */
+static int copy_since(struct copy *k, uint32_t last, json_t *ids)
 {
 	const struct progress paced = { pace, k };
 	struct vm_call *c = k->c;
@@ -86,15 +87,15 @@ static int copy_snapshot(struct copy *k)
 	struct err err;
 	int r;
 
-	track_changes(c);
 	r = vm_run_anywhere(c, "snapshot.create",
-			    json_pack("{s:s, s:s, s:s, s:b}", "vm", c->vmx, "name", VM_BACKUP_SNAPSHOT, "description",
-				      VM_BACKUP_TEMPORARY, "wait", true),
+			    json_pack("{s:s, s:s, s:s, s:b, s:O*}", "vm", c->vmx, "name", VM_BACKUP_SNAPSHOT, "description",
+				      VM_BACKUP_TEMPORARY, "wait", true, "if_changed", ids),
 			    &taken);
 	if (r)
 		return r;
 	json_array_extend(json_object_get(c->result, "warnings"), json_object_get(taken, "warnings"));
 	p.uid = (uint32_t)js_number(taken, "id");
+	p.same_as = p.uid ? 0 : last;
 	k->begun_ns = clock_boot_ns();
 	js_u64(k->set->description, "time", clock_wall_s());
 	r = snap_backup(&p, &k->result, c->err);
@@ -103,9 +104,20 @@ static int copy_snapshot(struct copy *k)
 		js_u64(k->set->description, "id", k->result.id);
 		r = backup_set_save(k->set, c->err);
 	}
-	if (delete_snapshot(k, p.uid, &err))
+	if (p.uid && delete_snapshot(k, p.uid, &err))
 		vm_warn(c, "the backup's snapshot is deleted later: %s", err.msg);
 	return r;
+}
+
+static int copy_snapshot(struct copy *k)
+{
+	json_auto_t *ids = NULL;
+	const uint32_t last = vm_backup_change_ids(k->c->store, k->set->dir, &ids);
+	int r;
+
+	track_changes(k->c);
+	r = copy_since(k, last, ids);
+	return r == -EAGAIN ? copy_since(k, 0, NULL) : r;
 }
 
 /* The backup after a damaged one is full, so the VM is protected again at once. */

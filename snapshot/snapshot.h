@@ -197,6 +197,11 @@ struct snap_ioc_verify {
 #define SNAP_IOC_SEAL _IOR('L', 0xDA, struct snap_stamp)
 /* Likewise: succeeds if snap_file.ordered holds for new files of the mount. */
 #define SNAP_IOC_ORDERED _IO('L', 0xDB)
+/* Likewise: map(), which unlike lseek(2) tells lazy-zeroed blocks from data.  Sets kind and shortens len. */
+struct snap_ioc_map { uint64_t off, len, kind; };
+#define SNAP_IOC_MAP _IOWR('L', 0xDC, struct snap_ioc_map)
+int snap_vmfs_map(struct vmfs_inode *inode, uint64_t off, uint64_t len, enum snap_range *kind, uint64_t *run,
+		  struct err *err);
 int snap_vmfs_stamp(struct vmfs_inode *inode, bool seal, struct snap_stamp *st, struct err *err);
 /* Have @s, which is of snap_store_host(), ask it.  Without one a mapping reads as the mount has it read. */
 void snap_store_host_mounts(struct snap_store *s, const struct snap_mounts *m);
@@ -651,6 +656,8 @@ int snap_vm_info_disk(const struct snap_vm *vm, size_t i, size_t k, const char *
 /* Changes the name and the description of a snapshot; NULL keeps one. */
 int snap_vm_rename(struct snap_vm *vm, uint32_t uid, const char *name, const char *description, struct err *err);
 bool snap_vm_needs_consolidation(const struct snap_vm *vm);
+/* Whether a change of the snapshots is under way, or was interrupted. */
+bool snap_vm_is_pending(const struct snap_vm *vm);
 /* Is the parent of @link that machine's own, or can't that be told?  Else @link is a linked clone of somebody else's disk. */
 bool snap_vm_lies_on_own(struct snap_store *s, const char *vmx, const char *link);
 /* Do its disks' links lie in several directories each, or will they (workingDir)? */
@@ -836,6 +843,9 @@ struct snap_backup_params {
 	void *ctx;
 	const char *place;              /* tells machines of one name apart that have no UUIDs: "UUID:/vm/vm.vmx"; NULL: @vmx */
 	const char *owner;              /* the VM's ID; the caller vouches for earlier backups without one.  May be NULL */
+	/* In place of @uid: the caller has found all disks unchanged since this backup, so no data is read.  -EAGAIN: the
+	 * new one cannot build on it; take a snapshot. */
+	uint32_t same_as;
 };
 struct snap_backup_result {
 	uint32_t id;
@@ -844,6 +854,9 @@ struct snap_backup_result {
 };
 /* Durable on return; on failure nothing is left. */
 int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *res, struct err *err);
+/* Reports the change IDs of the newest backup in @dir, and returns its ID; 0 if none can be read. */
+uint32_t snap_backup_change_ids(struct snap_store *s, const char *dir,
+				void (*found)(void *ctx, const char *node, const char *change_id), void *ctx);
 
 struct snap_backup_info {
 	uint32_t id, parent;            /* parent 0: none; it needs that one */

@@ -391,6 +391,23 @@ int hv_live_move(struct hv_live *l, const char *path, const char *dir, struct er
 	return r;
 }
 
+bool hv_live_is_unchanged(const struct hv_live *l, const char *path, const char *since)
+{
+	json_auto_t *res = NULL;
+	struct err ignored;
+	struct part p;
+	int r = begin_part(l, path, &p, &ignored);
+
+	js_str(p.args, "action", "compare");
+	js_str(p.args, "since", since);
+	if (!r)
+		r = put_path(&p, p.args, "path", path, &ignored);
+	if (!r)
+		r = ctl_call(p.c, "disk", p.args, -1, NULL, &res, &ignored);
+	end_part(&p);
+	return !r && js_flag(res, "unchanged");
+}
+
 bool hv_live_has_all(const struct hv_live *l)
 {
 	const struct part p = { .c = l->c };

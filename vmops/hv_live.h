@@ -21,6 +21,8 @@ struct hv_live {
 int hv_live_open(struct hv_live *l, const char *const *control_dirs, const char *vmx, struct err *err);
 /* Moves the disk at @path into @dir, a directory of this host, while the VM runs. */
 int hv_live_move(struct hv_live *l, const char *path, const char *dir, struct err *err);
+/* True only if CBT shows that the disk at @path has not changed since the change ID @since. */
+bool hv_live_is_unchanged(const struct hv_live *l, const char *path, const char *since);
 /* Do all its disks lie on that volume? */
 bool hv_live_has_all(const struct hv_live *l);
 /* With l->vm: are disks of it in use?  That a lock isn't held says little: it is gone with the process of a volume. */

@@ -129,6 +129,9 @@ int vm_datastore_require(const struct vm_env *env, const char *path, struct err 
 /* The name and description of the snapshot of a backup.  The host daemon deletes one that a backup has left. */
 #define VM_BACKUP_SNAPSHOT "_VCB-BACKUP_" /* as VMware's consolidated backup calls it */
 #define VM_BACKUP_TEMPORARY "for 'vmfs backup run'"
+/* Returns the newest backup in @dir, or 0, and its change IDs; json_decref(*ids).  Given those as "if_changed",
+ * snapshot.create takes no snapshot of unchanged disks, and returns the ID 0. */
+uint32_t vm_backup_change_ids(struct snap_store *s, const char *dir, json_t **ids);
 
 /* A hash that never changes, because it names files. */
 unsigned long long vm_path_hash(const char *vmx);

@@ -113,6 +113,27 @@ static int do_changes(struct asked *a, struct vdisk_live_result *r, struct err *
 	return rc;
 }
 
+static void on_any_change(void *unchanged, uint64_t off, uint64_t len)
+{
+	(void)off;
+	(void)len;
+	*(bool *)unchanged = false;
+}
+
+/* Unlike "changes", this creates no change ID, so it writes nothing. */
+static int do_compare(struct asked *a, struct vdisk_live_result *r, struct err *err)
+{
+	char since[SNAP_CHANGE_ID + 1];
+	bool unchanged = true;
+	int rc = arg_str(a->args, "since", true, since, sizeof(since), err);
+
+	if (!rc)
+		rc = vdisk_live_changes(a->disk, since, NULL, on_any_change, &unchanged, err);
+	js_bool(a->res, "unchanged", !rc && unchanged);
+	vdisk_live_path(a->disk, r->path, sizeof(r->path));
+	return rc;
+}
+
 static int find_action(const json_t *args, int (**run)(struct asked *, struct vdisk_live_result *, struct err *),
 		       struct err *err)
 {
@@ -121,7 +142,7 @@ static int find_action(const json_t *args, int (**run)(struct asked *, struct vd
 		int (*run)(struct asked *a, struct vdisk_live_result *r, struct err *err);
 	} actions[] = {
 		{ "snapshot", do_snapshot }, { "consolidate", do_consolidate }, { "extend", do_extend },
-		{ "move", do_move }, { "track", do_track }, { "changes", do_changes },
+		{ "move", do_move }, { "track", do_track }, { "changes", do_changes }, { "compare", do_compare },
 	};
 	char name[32];
 	int r = arg_str(args, "action", true, name, sizeof(name), err);
@@ -169,6 +190,7 @@ static int run_mounted(struct asked *a, const char *path, const struct exports_v
 {
 	struct exports_use use;
 	struct progress progress;
+	struct vmfs_view view;
 	int r = exports_use(a->env->exports, path, vmx, a->env->progress, &use, &progress, err);
 
 	if (r)
@@ -176,7 +198,9 @@ static int run_mounted(struct asked *a, const char *path, const struct exports_v
 	a->disk = use.disk;
 	a->progress = &progress;
 	*in_use = use.in_use;
+	vmfs_view_begin(&view, a->env->fs);
 	r = run(a, result, err);
+	vmfs_view_end();
 	exports_unuse(a->env->exports, &use);
 	return r;
 }

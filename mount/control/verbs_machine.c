@@ -95,6 +95,7 @@ int verb_freeze(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 	size_t n = json_array_size(disks);
 	struct frozen f = { .n = 0 };
 	struct exports_vmx vmx;
+	struct vmfs_view view;
 	uint64_t paused_ns = 0;
 	int r = exports_vmx_of(args, &vmx, err);
 
@@ -111,8 +112,10 @@ int verb_freeze(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 	f.c = mem_calloc(n, sizeof(*f.c));
 	f.name = mem_calloc(n, sizeof(*f.name));
 	r = f.use && f.c && f.name ? open_disks(env, disks, &vmx, &f, err) : err_set(err, ERR_NOMEM, "%s", vmx.path);
+	vmfs_view_begin(&view, env->fs);
 	if (!r)
 		r = run(env, args, &f, &vmx, err);
+	vmfs_view_end();
 	for (size_t i = f.n; i-- > 0; ) {
 		if (f.c[i].res.paused_ns > paused_ns)
 			paused_ns = f.c[i].res.paused_ns;

@@ -17,7 +17,7 @@ struct job {
 	const struct snap_backup_params *p;
 	struct repo repo;
 	struct snap_vm *vm;
-	size_t at;                      /* of the snapshot */
+	size_t at;                      /* of the snapshot, unless p->same_as */
 	uint32_t id, parent;
 	struct snap_file *keep;         /* nobody deletes the snapshot */
 	json_t *manifest, *last;        /* last: of the backup before; NULL: none */
@@ -95,7 +95,7 @@ static int wanted(void *ctx, uint64_t off, uint64_t *len, bool *yes, struct err 
 
 static int copy_disk(struct moving *m, struct err *err)
 {
-	int r = areas_walk(m->bytes, wanted, copy_area, m, err);
+	int r = m->unchanged ? tell_progress(m, 0, err) : areas_walk(m->bytes, wanted, copy_area, m, err);
 
 	return r ? r : snap_disk_flush(m->to, err);
 }
@@ -111,14 +111,15 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 	struct snap_disk *d = NULL;
 	uint64_t len = m->bytes;
 	struct err why;
-	bool changed;
-	int r;
+	bool changed = false;
+	int r = 0;
 
 	*since = NULL;
 	*parent = NULL;
 	if (m->j->p->full || !*id || js_num(old, "bytes") != m->bytes)
 		return 0;
-	r = snap_changed(m->from, id, 0, &len, &changed, err);
+	if (!m->j->p->same_as)
+		r = snap_changed(m->from, id, 0, &len, &changed, err);
 	if (r == -ESTALE)
 		log_warn("vmdk", "%s: taking a full backup: the disk was reverted, replaced or modified outside CBT", node);
 	if (!r && changed && len == m->bytes)   /* a full one skips the holes */
@@ -129,7 +130,7 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 	if (!*parent)
 		return err_set(err, ERR_NOMEM, "backup");
 	r = snap_disk_open(m->j->repo.s, *parent, 0, &d, &why) ?: snap_disk_verify(d, NULL, &why);
-	if (r && m->j->p->anew)
+	if (r && m->j->p->anew && !m->j->p->same_as)
 		m->j->p->anew(m->j->p->ctx, why.msg);
 	if (!r && snap_disk_nlinks(d) < BACKUP_MAX_LINKS)
 		*since = id;
@@ -185,21 +186,31 @@ static int check_files(struct snap_disk *d, const char *vmx, struct err *err)
 	return 0;
 }
 
+/* mem_free(*path). */
+static int source_disk(const struct job *j, size_t k, const char **node, char **path, struct err *err)
+{
+	if (!j->p->same_as)
+		return snap_vm_info_disk(j->vm, j->at, k, node, path, err);
+	*node = j->vm->disk[k].node;
+	*path = mem_strdup(j->vm->disk[k].path);
+	return *path ? 0 : err_set(err, ERR_NOMEM, "backup");
+}
+
 static int backup_disk(struct job *j, size_t k, struct err *err)
 {
 	struct moving m = { .j = j, .areas = json_array() };
 	MEM_AUTO char *parent = NULL;
 	char change_id[SNAP_CHANGE_ID] = "", *from = NULL, *path = NULL;
 	const char *node;
-	int r = snap_vm_info_disk(j->vm, j->at, k, &node, &from, err), c;
+	int r = source_disk(j, k, &node, &from, err), c;
 
 	if (!r)
 		path = target_name(j, node);
 	if (!r && (!path || !m.areas))
 		r = err_set(err, ERR_NOMEM, "backup");
 	if (!r)
-		r = snap_disk_open(j->p->from, from, 0, &m.from, err);
-	if (!r)
+		r = snap_disk_open(j->p->from, from, j->p->same_as ? SNAP_OPEN_DESCRIPTORS : 0, &m.from, err);
+	if (!r && !j->p->same_as)
 		r = check_files(m.from, j->p->vmx, err);
 	if (!r) {
 		m.bytes = snap_disk_bytes(m.from);
@@ -208,6 +219,10 @@ static int backup_disk(struct job *j, size_t k, struct err *err)
 			change_id[0] = '\0';
 		r = find_since(&m, node, &m.since, &parent, err);
 	}
+	if (!r && j->p->same_as && !m.since)
+		r = err_set(err, ERR_STALE, "%s needs a full backup", node);
+	if (!r && j->p->same_as)
+		snprintf(change_id, sizeof(change_id), "%s", m.since);
 	if (!r && !m.unchanged)
 		r = snap_disk_verify(m.from, j->p->progress, err);
 	if (!r)
@@ -236,7 +251,9 @@ static int open_source(struct job *j, struct err *err)
 {
 	int r = snap_vm_open(j->p->from, j->p->vmx, 0, &j->vm, err);
 
-	if (!r && !vm_find(j->vm, j->p->uid, &j->at))
+	if (r || j->p->same_as)
+		return r;
+	if (!vm_find(j->vm, j->p->uid, &j->at))
 		r = err_set(err, ERR_NOT_FOUND, "%s: no snapshot %u", j->vm->vmsd_path, j->p->uid);
 	return r ? r : snap_vm_keep(j->vm, j->p->uid, &j->keep, err);
 }
@@ -257,7 +274,9 @@ static int start_manifest(struct job *j, struct err *err)
 	r = last_load(&j->repo, j->p->from, j->manifest, &j->last, &why, err);
 	if (j->last)
 		j->parent = j->repo.id[j->repo.n - 1];
-	else if (!r && j->repo.n && j->p->anew)
+	if (!r && j->p->same_as && j->p->same_as != j->parent)
+		r = err_set(err, ERR_STALE, "backup %u is no longer the newest usable one", j->p->same_as);
+	if (!r && !j->last && j->repo.n && j->p->anew)
 		j->p->anew(j->p->ctx, why.msg);
 	return r;
 }
@@ -279,12 +298,14 @@ int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *r
 		r = start_manifest(&j, err);
 	if (!r)
 		r = repo_void(&j.repo, j.id, err);
-	if (!r)
+	if (!r && p->same_as)
+		info.ndisks = j.vm->ndisks;
+	else if (!r)
 		snap_vm_info(j.vm, j.at, &info);
 	for (size_t k = 0; !r && k < info.ndisks; k++)
 		r = backup_disk(&j, k, err);
 	if (!r)
-		r = config_save(&j.repo, j.id, j.vm, j.at, j.manifest, err);
+		r = config_save(&j.repo, j.id, j.vm, p->same_as ? NULL : j.vm->snap[j.at], j.manifest, err);
 	json_array_foreach(json_object_get(j.manifest, "disks"), i, d)
 		child = child || !json_is_true(json_object_get(d, "full"));
 	if (!r && child)
@@ -304,5 +325,5 @@ int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *r
 	sf_close(j.keep);
 	snap_vm_close(j.vm);
 	repo_close(&j.repo);
-	return r;
+	return r && r != -EINTR && p->same_as ? -EAGAIN : r;
 }

@@ -94,9 +94,10 @@ int last_load(const struct repo *repo, struct snap_store *from, const json_t *m,
 	      struct err *err);
 
 #define NVRAM_MAX ((size_t)16 << 20)    /* bytes; known ones have up to some 100 KB */
-/* The configuration that @vm had at its snapshot @at becomes backup @id's, with what its firmware remembers now.  @manifest,
+/* The configuration that @vm had at @snapshot (NULL: now) becomes backup @id's, with what its firmware remembers now.  @manifest,
  * which has the disks, is told their checksums, and what it names beside them. */
-int config_save(struct repo *repo, uint32_t id, const struct snap_vm *vm, size_t at, json_t *manifest, struct err *err);
+int config_save(struct repo *repo, uint32_t id, const struct snap_vm *vm, const struct dict *snapshot, json_t *manifest,
+		struct err *err);
 /* The same of what is there already: @text, which is @d. */
 int config_note(const struct dict *d, const char *text, size_t len, json_t *manifest, struct err *err);
 /* Write it to @vmx, so that it names what was restored, and nothing else: that is told to @found.  So is where files of a

@@ -44,9 +44,10 @@ int config_note(const struct dict *d, const char *text, size_t len, json_t *mani
 	return r;
 }
 
-int config_save(struct repo *repo, uint32_t id, const struct snap_vm *vm, size_t at, json_t *manifest, struct err *err)
+int config_save(struct repo *repo, uint32_t id, const struct snap_vm *vm, const struct dict *snapshot, json_t *manifest,
+		struct err *err)
 {
-	MEM_AUTO char *state = vm_state_path(vm, vm->snap[at]);
+	MEM_AUTO char *state = snapshot ? vm_state_path(vm, snapshot) : NULL;
 	MEM_AUTO char *text = NULL, *path = repo_path(repo, id, ".vmx");
 	struct dict *d = NULL;
 	size_t len;
@@ -61,7 +62,7 @@ int config_save(struct repo *repo, uint32_t id, const struct snap_vm *vm, size_t
 	if (!r)
 		r = config_note(d, text, len, manifest, err);
 	if (!r)
-		r = backup_firmware_save(repo, id, vm, d, dict_u32(vm->snap[at], "uid"), manifest, err);
+		r = backup_firmware_save(repo, id, vm, d, snapshot ? dict_u32(snapshot, "uid") : 0, manifest, err);
 	if (!r)
 		r = ss_replace_file(repo->s, path, text, len, err);
 	dict_free(d);

@@ -75,7 +75,7 @@ int backup_firmware_save(struct repo *repo, uint32_t id, const struct snap_vm *v
 
 	/* The snapshot's copies match its disks.  A snapshot that ESXi took has none. */
 	r = snap_firmware_files(vm->store, vm->path, config, uid, save_file, &v, err);
-	if (r)
+	if (r || !uid)
 		return r;
 	return snap_firmware_files(vm->store, vm->path, config, 0, save_file, &v, err);
 }

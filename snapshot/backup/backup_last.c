@@ -113,3 +113,25 @@ int last_load(const struct repo *repo, struct snap_store *from, const json_t *m,
 	json_decref(old);
 	return r;
 }
+
+uint32_t snap_backup_change_ids(struct snap_store *s, const char *dir,
+				void (*found)(void *ctx, const char *node, const char *change_id), void *ctx)
+{
+	json_t *last = NULL, *disk;
+	struct err ignored;
+	struct repo repo;
+	uint32_t id = 0;
+	size_t i;
+
+	if (repo_open(s, dir, REPO_LOOK, &repo, &ignored))
+		return 0;
+	if (repo.n && !manifest_load(&repo, repo.id[repo.n - 1], &last, &ignored)) {
+		id = repo.id[repo.n - 1];
+		json_array_foreach(json_object_get(last, "disks"), i, disk)
+			if (*js_text(disk, "change_id"))
+				found(ctx, js_text(disk, "node"), js_text(disk, "change_id"));
+		json_decref(last);
+	}
+	repo_close(&repo);
+	return id;
+}

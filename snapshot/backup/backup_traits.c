@@ -35,7 +35,7 @@ int traits_note(const struct snap_disk *d, json_t *disk, struct err *err)
 		if ((value = trait(d, keys[i])) != NULL)
 			json_object_set_new(o, keys[i], json_string(value));    /* what isn't UTF-8 is left out */
 	return json_object_set_new(disk, "descriptor", o) ||
-	       json_object_set_new(disk, "tracked", json_boolean(disk_top(d)->ctk)) ||
+	       json_object_set_new(disk, "tracked", json_boolean(disk_top(d)->ctk || *js_text(disk, "change_id"))) ||
 	       json_object_set_new(disk, "on_volume", json_boolean(on_volume(d->store, disk_top(d)->path))) ?
 	       err_set(err, ERR_NOMEM, "backup") : 0;
 }

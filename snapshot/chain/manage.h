@@ -5,6 +5,8 @@
 
 #include "snapshot/chain/io/disk.h"
 
+#define SNAP_OPEN_DESCRIPTORS 0x400u    /* LINK_NO_EXTENTS: it works on a disk in use, but has no contents */
+
 /* "dir/web.vmdk" to "dir/web<suffix>"; NULL: out of memory. */
 char *name_with(const char *desc_path, const char *suffix);
 /* -EEXIST, or 0; what a removed disk of that name has left goes. */

@@ -124,24 +124,11 @@ bool ss_is_unmounted(struct snap_store *s, const char *path)
 	return rest && (!root || s->ops->list(s, root, enough, NULL, NULL));
 }
 
-static int read_once(struct snap_store *s, const char *path, size_t max, char **data, size_t *len, struct err *err)
+int sf_read_text(struct snap_file *f, uint64_t size, char **data, size_t *len, struct err *err)
 {
-	struct snap_file *f;
-	uint64_t size;
-	char *buf = NULL;
-	int r = sf_open(s, path, 0, &f, err);
+	char *buf = mem_alloc((size_t)size + 1);
+	const int r = buf ? sf_read(f, buf, (size_t)size, 0, err) : err_set(err, ERR_NOMEM, "cannot read a text file");
 
-	if (r)
-		return r;
-	r = sf_size(f, &size, err);
-	if (!r && size > max)
-		r = err_set(err, ERR_RANGE, "%s: %llu bytes, at most %zu", path,
-			    (unsigned long long)size, max);
-	if (!r) {
-		buf = mem_alloc((size_t)size + 1);
-		r = buf ? sf_read(f, buf, (size_t)size, 0, err) : err_set(err, ERR_NOMEM, "%s", path);
-	}
-	sf_close(f);
 	if (r) {
 		mem_free(buf);
 		return r;
@@ -150,6 +137,24 @@ static int read_once(struct snap_store *s, const char *path, size_t max, char **
 	*data = buf;
 	*len = (size_t)size;
 	return 0;
+}
+
+static int read_once(struct snap_store *s, const char *path, size_t max, char **data, size_t *len, struct err *err)
+{
+	struct snap_file *f;
+	uint64_t size;
+	int r = sf_open(s, path, 0, &f, err);
+
+	if (r)
+		return r;
+	r = sf_size(f, &size, err);
+	if (!r && size > max)
+		r = err_set(err, ERR_RANGE, "%s: %llu bytes, at most %zu", path,
+			    (unsigned long long)size, max);
+	if (!r)
+		r = sf_read_text(f, size, data, len, err);
+	sf_close(f);
+	return r;
 }
 
 int ss_read_file(struct snap_store *s, const char *path, size_t max, char **data, size_t *len,

@@ -14,6 +14,8 @@ void sf_close(struct snap_file *f);             /* NULL is allowed */
 int sf_read(struct snap_file *f, void *buf, size_t len, uint64_t off, struct err *err);
 /* What lies beyond the end is zeroes. */
 int sf_read_padded(struct snap_file *f, void *buf, size_t len, uint64_t off, struct err *err);
+/* The first @size bytes, followed by a NUL; mem_free(*data). */
+int sf_read_text(struct snap_file *f, uint64_t size, char **data, size_t *len, struct err *err);
 int sf_write(struct snap_file *f, const void *buf, size_t len, uint64_t off, struct err *err);
 /* In any order; they don't overlap. */
 int sf_write_many(struct snap_file *f, const struct snap_piece *p, unsigned n, struct err *err);

@@ -33,6 +33,7 @@ struct host_file {
 	const struct snap_mounts *mounts;       /* the store's */
 	int fd;
 	dev_t device;
+	bool kept;                      /* an extent on a FUSE mount, open for reading */
 	_Atomic int copy_fd;            /* the same file, to which the device copies, or nobody; or: */
 #define NOT_ASKED -1
 #define NOT_ON_VOLUME -2
@@ -158,6 +159,7 @@ static int host_map(struct snap_file *f, uint64_t off, uint64_t len, enum snap_r
 {
 	int fd = host(f)->fd;
 	off_t data = lseek(fd, (off_t)off, SEEK_DATA), end;
+	struct snap_ioc_map m = { .off = off, .len = len };
 
 	if (data < 0 && errno == EINVAL) {      /* a device, which has no holes */
 		*kind = SNAP_DATA;
@@ -169,6 +171,12 @@ static int host_map(struct snap_file *f, uint64_t off, uint64_t len, enum snap_r
 	if (data < 0 || (uint64_t)data > off) {
 		*kind = SNAP_HOLE;
 		*run = data < 0 ? len : min_u64(len, (uint64_t)data - off);
+		return 0;
+	}
+	/* A hole here is one that the daemon does not trust, so it must be read. */
+	if (host(f)->kept && !ioctl(fd, SNAP_IOC_MAP, &m) && m.kind != SNAP_HOLE) {
+		*kind = (enum snap_range)m.kind;
+		*run = m.len;
 		return 0;
 	}
 	end = lseek(fd, (off_t)off, SEEK_HOLE);
@@ -345,7 +353,8 @@ static int open_file(const char *path, unsigned flags, struct snap_file **f, str
 	}
 	if (!r && !(flags & SNAP_LOOK)) {
 		r = lock(h->fd, flags & SNAP_WRITE, path, err);
-		if (!r && (flags & (SNAP_CONTENT | SNAP_WRITE | SNAP_LUN)) == SNAP_CONTENT && is_on_fuse(h))
+		h->kept = !r && (flags & (SNAP_CONTENT | SNAP_WRITE | SNAP_LUN)) == SNAP_CONTENT && is_on_fuse(h);
+		if (h->kept)
 			r = keep_hosts_off(h->fd, path, err);
 		h->f.served = !r && flags & SNAP_CONTENT && flags & SNAP_WRITE && is_on_fuse(h) && !ioctl(h->fd, SNAP_IOC_COMMIT);
 		h->f.ordered = !r && flags & SNAP_CREATE && mounts_have_device(h->device) && !ioctl(h->fd, SNAP_IOC_ORDERED);

@@ -128,11 +128,11 @@ static int vol_allocate(struct snap_file *f, enum snap_alloc how, uint64_t off, 
 				      off, len, progress, err);
 }
 
-static int vol_map(struct snap_file *f, uint64_t off, uint64_t len, enum snap_range *kind,
-		   uint64_t *run, struct err *err)
+int snap_vmfs_map(struct vmfs_inode *inode, uint64_t off, uint64_t len, enum snap_range *kind, uint64_t *run,
+		  struct err *err)
 {
 	struct vmfs_extent e;
-	int n = vmfs_map(inode_of(f), off, len, &e, 1, err);
+	int n = vmfs_map(inode, off, len, &e, 1, err);
 
 	if (n < 0)
 		return n;
@@ -144,6 +144,12 @@ static int vol_map(struct snap_file *f, uint64_t off, uint64_t len, enum snap_ra
 	*kind = e.kind == VMFS_EXT_HOLE ? SNAP_HOLE : e.kind == VMFS_EXT_TBZ ? SNAP_TBZ : SNAP_DATA;
 	*run = min_u64(e.file_off + e.len - off, len);
 	return 0;
+}
+
+static int vol_map(struct snap_file *f, uint64_t off, uint64_t len, enum snap_range *kind,
+		   uint64_t *run, struct err *err)
+{
+	return snap_vmfs_map(inode_of(f), off, len, kind, run, err);
 }
 
 /* One that is shorter may lie in a sub-block yet, and is moved when it grows. */

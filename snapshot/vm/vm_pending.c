@@ -14,6 +14,11 @@ void vm_pending(const struct snap_vm *vm, struct vm_pending *p)
 	p->n = min_u64(dict_u32(vm->vmsd, PENDING ".numDisks"), VM_DISKS_MAX);
 }
 
+bool snap_vm_is_pending(const struct snap_vm *vm)
+{
+	return dict_get(vm->vmsd, PENDING) != NULL;
+}
+
 int vm_pending_set(struct snap_vm *vm, const char *op, uint32_t uid, struct err *err)
 {
 	int r = dict_set(vm->vmsd, PENDING, op, err);

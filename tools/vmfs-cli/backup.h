@@ -15,7 +15,8 @@ enum {
 /* Descriptions besides VM_BACKUP_TEMPORARY.  A host daemon cannot see who reads these snapshots, so it keeps them. */
 #define BACKUP_OFFLINE "for 'vmfs backup run --volume'"
 #define BACKUP_BEGUN "by 'vmfs backup begin'"
-int backup_take_snapshot(struct cli *c, const char *why, uint32_t *uid);
+/* @ids: of vm_backup_change_ids(), or NULL.  *uid is 0 if no disk has changed since. */
+int backup_take_snapshot(struct cli *c, const char *why, json_t *ids, uint32_t *uid);
 int backup_drop_snapshot(struct cli *c, uint32_t uid);
 int backup_drop_left(struct cli *c);
 int backup_drop_ours(struct cli *c, uint32_t uid);

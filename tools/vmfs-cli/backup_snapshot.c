@@ -29,7 +29,7 @@ static int run_operation(struct cli *c, const char *name, json_t *args, uint32_t
 	return EXIT_OK;
 }
 
-static int take_snapshot(struct cli *c, const char *why, uint32_t *uid)
+static int take_snapshot(struct cli *c, const char *why, json_t *ids, uint32_t *uid)
 {
 	struct snap_vm_params p = { .name = VM_BACKUP_SNAPSHOT, .description = why };
 	struct snap_vm *vm = NULL;
@@ -38,8 +38,9 @@ static int take_snapshot(struct cli *c, const char *why, uint32_t *uid)
 	int r;
 
 	if (!cli_has(c, VD_VOLUME))
-		return run_operation(c, "snapshot.create", json_pack("{s:s, s:s, s:b}", "name", VM_BACKUP_SNAPSHOT, "description",
-								     why, "no_quiesce", cli_has(c, OPT_QUIESCE)), uid);
+		return run_operation(c, "snapshot.create",
+				     json_pack("{s:s, s:s, s:b, s:O*}", "name", VM_BACKUP_SNAPSHOT, "description", why,
+					       "no_quiesce", cli_has(c, OPT_QUIESCE), "if_changed", ids), uid);
 	r = vd_open(c, true, &v);
 	err_clear(&err);
 	if (!r && (snap_vm_lock(v.s, c->args[1], c->prog, &c->progress, &v.lock, &err) ||
@@ -132,16 +133,17 @@ int backup_drop_ours(struct cli *c, uint32_t uid)
 	return EXIT_OK;
 }
 
-int backup_take_snapshot(struct cli *c, const char *why, uint32_t *uid)
+int backup_take_snapshot(struct cli *c, const char *why, json_t *ids, uint32_t *uid)
 {
 	int r = program_freeze(c, c->value[OPT_QUIESCE], c->args[1]), e;
 
 	if (r)
 		return r;
-	r = take_snapshot(c, why, uid);
+	r = take_snapshot(c, why, ids, uid);
 	e = program_thaw(c, c->value[OPT_QUIESCE], c->args[1]);
 	if (!r && e) {
-		(void)backup_drop_snapshot(c, *uid);
+		if (*uid)
+			(void)backup_drop_snapshot(c, *uid);
 		r = e;
 	}
 	return r;

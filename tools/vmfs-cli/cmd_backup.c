@@ -66,10 +66,11 @@ static char *place_of(const struct cli *c, const struct vd *v)
 	return asprintf(&place, "%s:%s%s", uuid, *c->args[1] == '/' ? "" : "/", c->args[1]) > 0 ? place : NULL;
 }
 
-static int copy(struct cli *c, uint32_t uid)
+/* An exit status, or -EAGAIN as from snap_backup(). */
+static int copy(struct cli *c, uint32_t uid, uint32_t same_as)
 {
 	struct left_out left = { c, json_array() };
-	struct snap_backup_params p = { .vmx = c->args[1], .dir = c->args[2], .uid = uid,
+	struct snap_backup_params p = { .vmx = c->args[1], .dir = c->args[2], .uid = uid, .same_as = same_as,
 					.full = cli_has(c, OPT_FULL), .progress = &c->progress,
 					.left_out = on_left_out, .anew = on_anew, .ctx = &left };
 	struct snap_backup_result res;
@@ -87,11 +88,10 @@ static int copy(struct cli *c, uint32_t uid)
 	if (!r) {
 		p.from = v.s;
 		p.to = host;
-		if (snap_backup(&p, &res, &err)) {
-			cli_progress_end(c);
-			r = cli_fail(c, &err);
-		}
+		r = snap_backup(&p, &res, &err);
 		cli_progress_end(c);
+		if (r && !(r == -EAGAIN && same_as))
+			r = cli_fail(c, &err);
 		snap_store_close(host);
 	}
 	r = vd_close(c, &v, r);
@@ -125,30 +125,47 @@ static int snapshot_option(struct cli *c, uint32_t *uid)
 	return EXIT_OK;
 }
 
-static int do_run(struct cli *c)
+static int copy_since(struct cli *c, uint32_t last, json_t *ids)
 {
 	uint32_t uid;
-	int r = snapshot_option(c, &uid);
+	int r = backup_take_snapshot(c, cli_has(c, VD_VOLUME) ? BACKUP_OFFLINE : VM_BACKUP_TEMPORARY, ids, &uid);
 
-	if (r || uid)
-		return r ? r : copy(c, uid);
-	r = backup_drop_left(c);
-	if (!r)
-		r = backup_take_snapshot(c, cli_has(c, VD_VOLUME) ? BACKUP_OFFLINE : VM_BACKUP_TEMPORARY, &uid);
 	if (r)
 		return r;
-	r = copy(c, uid);
+	if (!uid)
+		return copy(c, 0, last);
+	r = copy(c, uid, 0);
 	if (!r)
 		return backup_drop_ours(c, uid);
 	(void)backup_drop_snapshot(c, uid);
 	return r;
 }
 
+static int do_run(struct cli *c)
+{
+	json_auto_t *ids = NULL;
+	struct snap_store *host;
+	uint32_t uid, last = 0;
+	int r = snapshot_option(c, &uid);
+
+	if (r || uid)
+		return r ? r : copy(c, uid, 0);
+	r = backup_drop_left(c);
+	if (r)
+		return r;
+	if (!cli_has(c, OPT_FULL) && !snap_store_host(&host, NULL)) {
+		last = vm_backup_change_ids(host, c->args[2], &ids);
+		snap_store_close(host);
+	}
+	r = copy_since(c, last, ids);
+	return r == -EAGAIN ? copy_since(c, 0, NULL) : r;
+}
+
 static int do_begin(struct cli *c)
 {
 	uint32_t uid;
 	json_t *o;
-	int r = backup_take_snapshot(c, BACKUP_BEGUN, &uid);
+	int r = backup_take_snapshot(c, BACKUP_BEGUN, NULL, &uid);
 
 	if (r)
 		return r;

@@ -151,6 +151,35 @@ static int save_state_files(struct vm_call *c, const char *state, uint32_t id)
 	return r;
 }
 
+static void add_change_id(void *ids, const char *node, const char *change_id)
+{
+	js_str(ids, node, change_id);
+}
+
+uint32_t vm_backup_change_ids(struct snap_store *s, const char *dir, json_t **ids)
+{
+	*ids = json_object();
+	return snap_backup_change_ids(s, dir, add_change_id, *ids);
+}
+
+/* The disks are asked in turn.  If none has changed, none had when the first was asked. */
+static bool is_unchanged(const struct session *s)
+{
+	const json_t *ids = json_object_get(s->c->args, "if_changed");
+	const size_t n = snap_vm_ndisks(s->vm);
+
+	if (!s->p.ops || !n || json_object_size(ids) != n || js_flag(s->c->args, "memory") || snap_vm_is_pending(s->vm))
+		return false;
+	for (size_t i = 0; i < n; i++) {
+		const struct snap_vm_disk *disk = snap_vm_disk(s->vm, i);
+		const char *since = js_string(ids, disk->node);
+
+		if (!since || !hv_live_is_unchanged(&s->live, disk->path, since))
+			return false;
+	}
+	return true;
+}
+
 static int op_create(struct vm_call *c)
 {
 	struct session s = open_session(c);
@@ -163,15 +192,15 @@ static int op_create(struct vm_call *c)
 	s.p.name = js_string(c->args, "name");
 	s.p.description = js_string(c->args, "description");
 	r = prepare_guest(&s, vm_file(state, c->vmx, 0, "-Snapshot0" VMSTATE_SUFFIX));
-	if (!r)
+	if (!r && !is_unchanged(&s))
 		r = snap_vm_snapshot(s.vm, &s.p, &id, c->err);
-	if (!r)
+	if (!r && id)
 		r = save_state_files(c, state, id);
 	if (!r && s.guard.sv)
 		(void)supervisor_call(c, s.guard.sv, "release", NULL);
 	if (r)
 		(void)unlink(state);
-	for (size_t i = 0; !r && i < snap_vm_ndisks(s.vm); i++) {
+	for (size_t i = 0; !r && id && i < snap_vm_ndisks(s.vm); i++) {
 		MEM_AUTO char *warning = snap_chain_warning(c->store, snap_vm_disk(s.vm, i)->path);
 
 		if (warning)
@@ -371,6 +400,7 @@ static const struct vm_op operations[] = {
 		  { "description", VM_ARG_TEXT, 0, "TEXT", "description of the snapshot" },
 		  { "memory", VM_ARG_FLAG, 0, NULL, "include the memory of the running VM" },
 		  { "no_quiesce", VM_ARG_FLAG, 0, NULL, "do not freeze the guest's filesystems through the agent" },
+		  { "if_changed", VM_ARG_OBJECT, VM_ARG_LOCAL, NULL, NULL },
 		  WAIT),
 	  .flags = CHANGE,
 	  .lock = VM_LOCK_VM,

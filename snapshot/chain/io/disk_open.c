@@ -61,6 +61,7 @@ static int open_links(struct snap_disk *d, const char *path, unsigned flags, uns
 				       SNAP_MAX_LINKS);
 		r = link_open(d->store, at, (d->n == 0 && d->write ? LINK_WRITE : 0u) |
 			      (flags & SNAP_OPEN_LOOK ? LINK_LOOK : 0u) |
+			      (flags & SNAP_OPEN_DESCRIPTORS ? LINK_NO_EXTENTS : 0u) |
 			      (flags & SNAP_OPEN_SALVAGE && !d->write ? LINK_SALVAGE : 0u) |
 			      (flags & SNAP_OPEN_UNCLEAN ? LINK_UNCLEAN : 0u), &l, err);
 		if (r == -ENOENT && d->n)
@@ -168,7 +169,8 @@ static int open_some(struct snap_store *s, const char *path, unsigned flags, uns
 		return r;
 	}
 	d->sectors = disk_top(d)->desc.sectors;
-	map_init(d);
+	if (!(flags & SNAP_OPEN_DESCRIPTORS))
+		map_init(d);
 	*out = d;
 	return 0;
 }

@@ -48,8 +48,10 @@ int desc_load(struct snap_store *s, const char *path, struct vmdk_desc *d, bool 
 		r = no_descriptor(s, path, err);
 	if (!r && *embedded)
 		r = kdmv_read_desc(f, &text, &len, err);
+	else if (!r)
+		r = sf_read_text(f, size, &text, &len, err);
 	sf_close(f);
-	if (!r && !*embedded)
+	if (r == -ESTALE && !*embedded)         /* another host has replaced it */
 		r = ss_read_file(s, path, VMDK_DESC_MAX, &text, &len, err);
 	if (!r)
 		r = vmdk_desc_parse(text, len, d, err);
