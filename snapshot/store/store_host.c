@@ -22,6 +22,9 @@
 #include "snapshot/store/store_lun.h"
 
 #define ZERO_STEP ((uint64_t)16 << 20)
+#define FUSE_REQUEST_BYTES (1u << 20)
+#define DIRECT_ALIGN 4096u
+#define VMFS_LAZY_STEP ((uint64_t)256 << 30)    /* the daemon takes the cluster locks of one request together */
 
 struct host_store {
 	struct snap_store s;
@@ -66,13 +69,26 @@ static int host_read(struct snap_file *f, void *buf, size_t len, uint64_t off, s
 	return 0;
 }
 
+static int copy_fd(struct host_file *h);
+
+/* The kernel sends a mounted VMFS the requests of a direct write together, and those of a buffered one in turn. */
+static int write_fd(struct host_file *h, const void *buf, size_t len, uint64_t off)
+{
+	const bool aligned = ((uintptr_t)buf | len | off) % DIRECT_ALIGN == 0;
+
+	if (len > FUSE_REQUEST_BYTES && aligned && (h->f.served || h->f.ordered) && copy_fd(h) >= 0)
+		return copy_fd(h);
+	return h->fd;
+}
+
 static int host_write(struct snap_file *f, const void *buf, size_t len, uint64_t off,
 		      struct err *err)
 {
 	struct host_file *h = host(f);
+	const int fd = write_fd(h, buf, len, off);
 
 	for (size_t at = 0; at < len;) {
-		ssize_t n = pwrite(h->fd, (const uint8_t *)buf + at, len - at, (off_t)(off + at));
+		ssize_t n = pwrite(fd, (const uint8_t *)buf + at, len - at, (off_t)(off + at));
 
 		if (n < 0 && errno == EINTR)
 			continue;
@@ -136,6 +152,8 @@ static int host_allocate(struct snap_file *f, enum snap_alloc how, uint64_t off,
 	uint64_t step = how == SNAP_ALLOC_PUNCH ? len : ZERO_STEP;
 	int r = 0;
 
+	if (how == SNAP_ALLOC_LAZY && mounts_have_device(h->device))
+		step = VMFS_LAZY_STEP;
 	for (uint64_t at = 0; at < len && !r; at += step) {
 		uint64_t n = min_u64(step, len - at);
 
