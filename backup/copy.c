@@ -88,8 +88,8 @@ static int copy_since(struct copy *k, uint32_t last, json_t *ids)
 	int r;
 
 	r = vm_run_anywhere(c, "snapshot.create",
-			    json_pack("{s:s, s:s, s:s, s:b, s:O*}", "vm", c->vmx, "name", VM_BACKUP_SNAPSHOT, "description",
-				      VM_BACKUP_TEMPORARY, "wait", true, "if_changed", ids),
+			    json_pack("{s:s, s:s, s:s, s:b, s:O*}", "vm", c->vmx, "name", VM_BACKUP_SNAPSHOT,
+				      "description", VM_BACKUP_TEMPORARY, "wait", true, "if_changed", ids),
 			    &taken);
 	if (r)
 		return r;
