@@ -10,6 +10,13 @@ uint64_t lkm_pr_key(unsigned slot, uint64_t gen)
 	return 0x5646ull << 48 | (uint64_t)(slot & 0x7FF) << 37 | (gen & ((1ull << 37) - 1));
 }
 
+uint32_t lkm_pr_key_slot(uint64_t key)
+{
+	const uint32_t slot = key >> 37 & 0x7FF;
+
+	return key == lkm_pr_key(slot, key) ? slot : UINT32_MAX;
+}
+
 static size_t sector_of(const struct join_core *c)
 {
 	return c->rg->sector_bytes ? c->rg->sector_bytes : 512;

@@ -3,13 +3,15 @@
 
 #include <string.h>
 
+#include "lockmgr/core/core_join.h"
+
 #define MS 1000000ull
 
 void observe_init(struct observe_core *c, uint64_t now_ns)
 {
 	memset(c->slots, 0, c->rg->slots * sizeof(*c->slots));
-	c->reading = false;
-	c->next = 0;
+	c->reading = c->partial = c->calm = false;
+	c->next = c->window_at = 0;
 	c->due_ns = now_ns;
 	c->round_ns = now_ns;
 	c->quiet_until_ns = 0;
@@ -131,7 +133,7 @@ static void judge(const struct observe_core *c, struct obs_slot *s)
 
 static void sample(struct observe_core *c, const struct core_in *in)
 {
-	for (uint32_t i = 0; i < c->chunk && c->next + i < c->rg->slots; i++) {
+	for (uint32_t i = 0; i < c->count; i++) {
 		const uint8_t *image = c->buf + (size_t)i * c->rg->stride;
 		struct obs_slot *s = &c->slots[c->next + i];
 
@@ -143,24 +145,70 @@ static void sample(struct observe_core *c, const struct core_in *in)
 	}
 }
 
-static struct core_out read_next(struct observe_core *c)
+bool observe_wants_keys(const struct observe_core *c, uint64_t now_ns)
 {
-	uint32_t n = c->rg->slots - c->next < c->chunk ? c->rg->slots - c->next : c->chunk;
+	/* The reservation may have been missing during an outage. */
+	const bool outage = c->gap_ended_ns >= c->round_ns;
 
-	c->reading = true;
-	return core_read(slot_voff(c, c->next), c->buf, (size_t)n * c->rg->stride);
+	return c->window && c->calm && !outage && !c->reading && now_ns >= c->due_ns;
+}
+
+void observe_keys(struct observe_core *c, const uint64_t *keys, size_t n)
+{
+	const uint64_t own = lkm_pr_key((unsigned)((c->self.hb_addr - c->rg->off) / c->rg->stride), c->self.hb_gen);
+	bool registered = false;
+
+	for (uint32_t i = 0; i < c->rg->slots; i++)
+		c->slots[i].due = c->slots[i].in_use || (i >= c->window_at && i - c->window_at < c->window);
+	c->window_at += c->window;
+	if (c->window_at >= c->rg->slots)
+		c->window_at = 0;
+	for (size_t i = 0; i < n; i++) {
+		const uint32_t slot = lkm_pr_key_slot(keys[i]);
+
+		if (slot >= c->rg->slots)
+			return;
+		c->slots[slot].due = true;
+		registered |= keys[i] == own;
+	}
+	c->partial = registered;
 }
 
 static struct core_out end_round(struct observe_core *c, uint64_t now_ns)
 {
-	for (uint32_t i = 0; i < c->rg->slots; i++)
-		judge(c, &c->slots[i]);
+	for (uint32_t i = 0; i < c->rg->slots; i++) {
+		struct obs_slot *s = &c->slots[i];
+
+		judge(c, s);
+		c->calm &= s->view == LKM_VIEW_FREE || s->view == LKM_VIEW_SELF || s->view == LKM_VIEW_LIVE;
+	}
+	/* On a slow array, a few large reads end sooner than one for each host. */
+	c->calm &= now_ns - c->round_ns < c->period_ns;
+	c->partial = false;
 	c->recovery_seen = false;
 	c->rounds++;
 	c->due_ns = c->round_ns + c->period_ns;
 	if (c->due_ns < now_ns)
 		c->due_ns = now_ns;
 	return core_wait(c->due_ns);
+}
+
+static bool is_due(const struct observe_core *c, uint32_t slot)
+{
+	return slot < c->rg->slots && (!c->partial || c->slots[slot].due);
+}
+
+static struct core_out read_next(struct observe_core *c, uint64_t now_ns)
+{
+	while (c->next < c->rg->slots && !is_due(c, c->next))
+		c->next++;
+	c->count = 0;
+	while (c->count < c->chunk && is_due(c, c->next + c->count))
+		c->count++;
+	if (!c->count)
+		return end_round(c, now_ns);
+	c->reading = true;
+	return core_read(slot_voff(c, c->next), c->buf, (size_t)c->count * c->rg->stride);
 }
 
 struct core_out observe_step(struct observe_core *c, const struct core_in *in)
@@ -172,15 +220,18 @@ struct core_out observe_step(struct observe_core *c, const struct core_in *in)
 			c->quiet_until_ns = in->now_ns + 2 * c->period_ns;
 		c->round_ns = in->now_ns;
 		c->next = 0;
-		return read_next(c);
+		c->calm = true;
+		return read_next(c, in->now_ns);
 	}
 	c->reading = false;
-	if (in->result)
+	if (in->result) {
 		c->failed++;
-	else
+		c->calm = c->partial = false;
+	} else {
 		sample(c, in);
-	c->next += c->chunk;
-	return c->next < c->rg->slots ? read_next(c) : end_round(c, in->now_ns);
+	}
+	c->next += c->count;
+	return read_next(c, in->now_ns);
 }
 
 uint32_t observe_dead(const struct observe_core *c, uint32_t from)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * The observer (locking.md 2.5), as a pure machine: reads all slots once per beat, and knows of each
+ * The observer (locking.md 2.5), as a pure machine: reads the slots once per beat, and knows of each
  * since when, on our own clock, its image has not changed.
  *
  * Dead: a later sample is byte-identical, and from the end of the read that first saw the image to
@@ -16,6 +16,7 @@
 struct obs_slot {
 	uint8_t image[HB_BYTES];
 	bool sampled;                   /* `image` has been read */
+	bool due;                       /* a partial round reads it */
 	enum lkm_view view;
 	bool take_over;                 /* marked, by a recoverer that is over or by ourselves */
 	uint64_t seen_ns;               /* end of the read that first saw this image */
@@ -35,9 +36,14 @@ struct observe_core {
 	struct obs_slot *slots;         /* region's number of them */
 	uint8_t *buf;                   /* of `chunk` slots, with their stride */
 	uint32_t chunk;
+	uint32_t window;                /* slots that a partial round reads in rotation; 0: no partial rounds */
 	/* state */
 	bool reading;
 	uint32_t next;                  /* first slot of the next read */
+	uint32_t count;                 /* slots of that read */
+	bool partial;                   /* this round reads only the slots that are due */
+	bool calm;                      /* the last round was prompt, and found only free slots and live hosts */
+	uint32_t window_at;
 	uint64_t due_ns, round_ns, quiet_until_ns;
 	uint64_t rounds, failed;
 	uint64_t resumed_ns, gap_ended_ns;      /* see observe_own_beat() */
@@ -47,6 +53,10 @@ struct observe_core {
 void observe_init(struct observe_core *c, uint64_t now_ns);
 /* Call it before each step.  An outage of this host's heartbeats may be the array's, so the others get new leases. */
 void observe_own_beat(struct observe_core *c, const struct beat_core *beat, uint64_t now_ns);
+/* True if the next step begins a round that observe_keys() can shorten. */
+bool observe_wants_keys(const struct observe_core *c, uint64_t now_ns);
+/* The LUN's reservation keys.  Only their hosts can take a slot, and each key names that slot. */
+void observe_keys(struct observe_core *c, const uint64_t *keys, size_t n);
 /* CORE_WAIT until the next round is due (verdicts are fresh then), or CORE_READ. */
 struct core_out observe_step(struct observe_core *c, const struct core_in *in);
 /* The next slot from @from on whose host is dead and which is ours to recover, whether that has begun

@@ -14,6 +14,8 @@
 #include "common/thread.h"
 
 #define READ_BYTES (1u << 20)
+#define WINDOW_BYTES (256u << 10)
+#define MAX_KEYS 512
 #define STUCK_NS 1000000000ull
 
 const char *lkm_view_to_str(enum lkm_view view)
@@ -102,6 +104,19 @@ static void free_sectors(struct lkm *lkm)
 	}
 }
 
+/* Without the keys, the round reads all slots.  watch_mtx is held, except during the request. */
+static void read_keys(struct lkm *lkm)
+{
+	uint64_t keys[MAX_KEYS];
+	int n;
+
+	pthread_mutex_unlock(&lkm->watch_mtx);
+	n = lkm->io.fence_keys(lkm->io.ctx, keys, MAX_KEYS, NULL);
+	pthread_mutex_lock(&lkm->watch_mtx);
+	if (n > 0 && n < MAX_KEYS)
+		observe_keys(&lkm->observe, keys, (size_t)n);
+}
+
 static void *watch_main(void *arg)
 {
 	struct lkm *lkm = arg;
@@ -115,6 +130,8 @@ static void *watch_main(void *arg)
 		pthread_mutex_lock(&lkm->mtx);
 		observe_own_beat(&lkm->observe, &lkm->core, in.now_ns);
 		pthread_mutex_unlock(&lkm->mtx);
+		if (observe_wants_keys(&lkm->observe, in.now_ns))
+			read_keys(lkm);
 		out = observe_step(&lkm->observe, &in);
 		if (out.act == CORE_WAIT) {
 			queue_dead(lkm);
@@ -409,6 +426,8 @@ int lkm_watch_start(struct lkm *lkm, struct err *err)
 		return 0;
 	lkm->observe.self = lkm_self(lkm);
 	lkm->observe.period_ns = lkm->beat_ms * 1000000ull;
+	if (lkm->mode == LKM_FENCE_PR && lkm->io.fence_keys)
+		lkm->observe.window = WINDOW_BYTES / lkm->rg.stride;
 	observe_init(&lkm->observe, clock_boot_ns() + (lkm->mutex.needed ? 0 : lkm->observe.period_ns));
 	r = start(&lkm->watch_thread, watch_main, lkm, "observer", err);
 	lkm->watching = !r;

@@ -264,6 +264,8 @@ void host_joined(struct host *h)
 	h->watch.slots = h->slots;
 	h->watch.buf = h->watch_buf;
 	h->watch.chunk = S.rg.slots;
+	/* Every third host reads all slots, as earlier releases do. */
+	h->watch.window = S.cfg.mode == LKM_FENCE_PR && h->id % 3 != 2 ? S.rg.slots / 4 : 0;
 	observe_init(&h->watch, local_ns(h));
 	h->wd_ns = S.now + S.watchdog_ms * MS;
 	if (S.cfg.mode == LKM_FENCE_TIME) {
@@ -278,12 +280,25 @@ void host_joined(struct host *h)
 	task_wait(h, T_RECOVER, rnd(100 * MS));
 }
 
+static void read_keys(struct host *h)
+{
+	uint64_t keys[MAX_HOSTS];
+	size_t n = 0;
+
+	for (int i = 0; i < S.cfg.hosts; i++)
+		if (S.keys[i])
+			keys[n++] = S.keys[i];
+	observe_keys(&h->watch, keys, n);
+}
+
 static void watch_run(struct host *h, const struct core_in *in)
 {
 	struct core_out out;
 
 	if (!MUTATED(NO_GRACE))
 		observe_own_beat(&h->watch, &h->beat, in->now_ns);
+	if (observe_wants_keys(&h->watch, in->now_ns))
+		read_keys(h);
 	out = observe_step(&h->watch, in);
 	task_do(h, T_WATCH, &out);
 }

@@ -145,4 +145,10 @@ MODEL=$SRC/tests/spin/outage.pml
 one quick outage          ok "" "$SAFE" "-E"
 one quick short_grace     bug "-DBUG_SHORT_GRACE" "$SAFE" "-E"
 one quick no_gap_grace    bug "-DBUG_NO_GAP_GRACE" "$SAFE" "-E"
+
+MODEL=$SRC/tests/spin/discover.pml
+one quick discover        ok "" "$SAFE" "-E"
+one quick no_keys         bug "-DBUG_NO_KEYS" "$SAFE" "-E"
+one quick no_own_key      bug "-DBUG_NO_OWN_KEY" "$SAFE" "-E"
+one quick no_window       bug "-DBUG_NO_WINDOW" "$SAFE" "-E"
 exit "$bad"
