@@ -143,6 +143,8 @@ static int change(struct host *h, struct err *err)
 			lkm_want(host_lkm(h), lock_off(busy), LOCK_TYPE_FD, NULL);
 		return r;
 	}
+	if (chance(30) && S.now < S.cfg.until_ns)
+		md_lock_keep(t, lock_off(w->sets[0]));
 	lives[h->id].batch = md_running_seq(md_of(h));
 	r = md_txn_commit(t, err);
 	if (!r)
@@ -224,6 +226,9 @@ static int give(struct host *h, struct err *err)
 	for (size_t i = 0; i < n; i++)
 		if (lkm_wanted(host_lkm(h), held[i].voff, held[i].type, err) > 0)
 			md_lock_wanted(md, held[i].voff);
+	for (int set = 0; set < N_SETS; set++)
+		if (chance(100) || S.now > S.cfg.until_ns)
+			md_lock_unkeep(md, lock_off(set));
 	return chance(150) ? md_release_locks(md, 0, err) : md_give_locks(md, &again, err);
 }
 

@@ -177,6 +177,8 @@ void md_lock_unkeep(struct md *md, uint64_t voff);
  * may not.  And: have it given now. */
 void md_lock_share(struct md *md, uint64_t voff, bool shared);
 void md_lock_share_now(struct md *md, uint64_t voff);
+/* Makes a kept lock exclusive again if it was downgraded for being idle. */
+int md_lock_unpark(struct md *md, uint64_t voff, struct err *err);
 /* The lock's release will be an offer to @to (NULL: a normal release again).  False: it is not held. */
 bool md_lock_offer(struct md *md, uint64_t voff, const struct lkm_recipient *to);
 /* Take a lock that others have shared, as one of them; it is kept.  -EBUSY: somebody has it otherwise, or we have. */

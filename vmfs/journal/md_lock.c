@@ -139,8 +139,8 @@ static void taken(struct md *md, struct md_lock *l)
 	const bool fresh = !l->read_only;
 
 	l->state = MD_LOCK_HELD;
-	l->read_only = false;
-	l->used_ns = l->taken_ns = l->look_ns = md_now_ns();
+	l->read_only = l->parked = false;
+	l->used_ns = l->taken_ns = l->txn_ns = l->look_ns = md_now_ns();
 	l->number = ++md->lock_number;
 	if (fresh)
 		md_guard_taken(md, l);
@@ -425,7 +425,7 @@ void md_lock_end_txn(struct md *md, struct md_txn *t, bool committed)
 			if (md->running->lock_number < l->number)
 				md->running->lock_number = l->number;
 		}
-		l->used_ns = now;
+		l->used_ns = l->txn_ns = now;
 		if (l->drop_in_txn && committed)
 			l->dropped = md->locks_dropped = true;
 		l->drop_in_txn = false;
@@ -464,6 +464,24 @@ bool md_lock_pin_held(struct md *md, uint64_t voff, bool exclusively)
 	}
 	pthread_mutex_unlock(&md->mtx);
 	return l;
+}
+
+int md_lock_unpark(struct md *md, uint64_t voff, struct err *err)
+{
+	const struct md_lock *l;
+	bool parked;
+	int r;
+
+	pthread_mutex_lock(&md->mtx);
+	l = find_held(md, NULL, voff);
+	parked = l && l->parked;
+	pthread_mutex_unlock(&md->mtx);
+	if (!parked)
+		return 0;
+	r = md_lock_pin(md, voff, LOCK_TYPE_FD, err);
+	if (!r)
+		md_lock_unpin(md, voff);
+	return r;
 }
 
 void md_lock_unpin(struct md *md, uint64_t voff)

@@ -6,7 +6,7 @@
 #include "common/parallel.h"
 #include "vmfs/journal/md_private.h"
 
-#define RELEASE_AT_ONCE 64      /* per hold of commit_mtx: commits come in between */
+#define RELEASE_AT_ONCE 256     /* per hold of commit_mtx: commits come in between */
 
 /* Has nobody used @l for long enough?  Taking one again and giving it back costs more than most of what is done under
  * it: a host at work, while no other asks for any of its locks, keeps those of objects for longer, but not so many

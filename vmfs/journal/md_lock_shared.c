@@ -5,6 +5,8 @@
  */
 #include "common/checked.h"
 #include "common/deadline.h"
+#include "common/mutation.h"
+#include "common/parallel.h"
 #include "vmfs/journal/md_private.h"
 
 /* In tenths of a period (params.poll_ms). */
@@ -122,27 +124,40 @@ bool md_lock_is_lent(struct md *md, uint64_t voff, uint64_t who)
 #define FEW 256u                /* all of them, if one was wanted lately */
 #define COLD_POLLS 25u
 #define BUSY_USES 16u
+#define PUBLISH_AT_ONCE 16u     /* per hold of commit_mtx */
 
-static bool wanted_within(const struct md_guard *g, uint64_t now, uint64_t ns)
+/* Another request is likely soon after one, so the interval grows with the time since.  mtx held. */
+static uint64_t poll_interval(struct md *md, const struct md_lock *l, uint64_t now)
 {
-	return g && g->wanted_ns && now - g->wanted_ns < ns;
+	const struct md_guard *g = md_guard_get(md, l->voff);
+	uint64_t ns = COLD_POLLS * md->poll_ns;
+
+	if (md->wanted_ns && md->nlocks <= FEW)
+		ns = min_u64(ns, max_u64(md->poll_ns, (now - md->wanted_ns) / 2));
+	if (g && g->wanted_ns)
+		ns = min_u64(ns, max_u64(md_tenths(md, SOON_10), (now - g->wanted_ns) / 16));
+	return ns;
+}
+
+/* No host waits for a downgraded lock, so it needs no polling.  mtx held. */
+static bool park_if_idle(struct md *md, struct md_lock *l, uint64_t now)
+{
+	if (!l->keep || l->pins || l->last_seq > md->inplace_seq || now < l->txn_ns + MD_LOCK_PARK_MS * 1000000ull)
+		return false;
+	set_wanted(md, l);
+	l->give = l->parked = true;
+	return true;
 }
 
 /* Is @l due?  Then not again before the time that it is looked at.  mtx held. */
-static bool is_due(struct md *md, struct md_lock *l, uint64_t now, bool few)
+static bool is_due(struct md *md, struct md_lock *l, uint64_t now)
 {
-	const struct md_guard *g;
-
 	if (l->state != MD_LOCK_HELD || l->wanted || (l->keep && l->read_only) || l->is_new ||
 	    l->new_seq > md->inplace_seq || now < l->look_ns)
 		return false;
-	g = md_guard_get(md, l->voff);
-	if (wanted_within(g, now, SOON_NS))
-		l->look_ns = now + md_tenths(md, SOON_10);
-	else if (few || wanted_within(g, now, MD_WANTED_NS))
-		l->look_ns = now + md->poll_ns;
-	else
-		l->look_ns = now + COLD_POLLS * md->poll_ns;
+	if (park_if_idle(md, l, now))
+		return false;
+	l->look_ns = now + poll_interval(md, l, now);
 	return true;
 }
 
@@ -159,7 +174,7 @@ static size_t soon_due(struct md *md, struct md_held *held, size_t max, uint64_t
 	for (unsigned i = 0; i < MD_HOT && n < max; i++) {
 		struct md_lock *l = md->hot[i] ? md_lock_find(md, md->hot[i]) : NULL;
 
-		if (l && is_due(md, l, now, true))
+		if (l && is_due(md, l, now))
 			held[n++] = held_of(l);
 	}
 	return n;
@@ -169,7 +184,7 @@ size_t md_locks_due(struct md *md, struct md_held *held, size_t max)
 {
 	const uint64_t now = md_now_ns();
 	size_t n = 0;
-	bool few, lately;
+	bool lately;
 
 	pthread_mutex_lock(&md->mtx);
 	if (md->guarded)
@@ -177,10 +192,9 @@ size_t md_locks_due(struct md *md, struct md_held *held, size_t max)
 	if (md->guarded && now >= md->look_all_ns) {
 		lately = md->wanted_ns && now - md->wanted_ns < MD_WANTED_NS;
 		md->look_all_ns = now + (lately ? 1 : COLD_POLLS) * md->poll_ns;
-		few = md->nlocks <= FEW && lately;
 		for (unsigned b = 0; b < MD_LOCK_BUCKETS && n < max; b++)
 			for (struct md_lock *l = md->lock_bucket[b]; l && n < max; l = l->next)
-				if (is_due(md, l, now, few))
+				if (is_due(md, l, now))
 					held[n++] = held_of(l);
 	}
 	pthread_mutex_unlock(&md->mtx);
@@ -294,51 +308,75 @@ static void look_wanted(const struct md *md, bool *commit, bool *kept, bool *lef
 		}
 }
 
-/* One that is kept and whose guarded things are in place becomes read-only for us, as what others know as
- * shared, or as the one writer of its contents.  commit_mtx and mtx held. */
-static int publish_one(struct md *md, struct md_lock *l, struct err *err)
-{
-	const enum lock_mode mode = l->shared ? LOCK_READ_ONLY : LOCK_MULTI_WRITER;
-	uint64_t token = l->token;
-	int r;
+/* Kept locks that are downgraded together. */
+struct downgrades {
+	struct md *md;
+	struct md_lock *lock[PUBLISH_AT_ONCE];
+	enum lock_mode mode[PUBLISH_AT_ONCE];
+	size_t n;
+	bool flush;
+	int flush_result;
+};
 
-	l->state = MD_LOCK_RELEASING;
-	pthread_mutex_unlock(&md->mtx);
-	r = md_flush_place(md, err);
+/* mtx held */
+static void choose_kept(struct md *md, struct downgrades *d)
+{
+	for (unsigned b = 0; b < MD_LOCK_BUCKETS && md->nwanted && !md->dead; b++)
+		for (struct md_lock *l = md->lock_bucket[b]; l && d->n < PUBLISH_AT_ONCE; l = l->next) {
+			if (!l->give || !l->keep || l->read_only || l->state != MD_LOCK_HELD || l->pins ||
+			    (md->txn_active && l->txn_id == md->txn.id) || l->last_seq > md->inplace_seq)
+				continue;
+			l->state = MD_LOCK_RELEASING;
+			d->flush |= l->last_seq > md->flushed_seq && !MUTATED(EARLY_RELEASE);
+			d->mode[d->n] = l->shared ? LOCK_READ_ONLY : LOCK_MULTI_WRITER;
+			d->lock[d->n++] = l;
+		}
+}
+
+/* One that is kept and whose guarded things are in place becomes read-only for us, as what others know as
+ * shared, or as the one writer of its contents.  commit_mtx held. */
+static int publish_one(void *ctx, size_t i, struct err *err)
+{
+	const struct downgrades *d = ctx;
+	struct md_lock *l = d->lock[i];
+	struct md *md = d->md;
+	uint64_t token = l->token;
+	int r = d->flush_result;
+
 	if (!r) {
 		do
-			r = lkm_downgrade(md->host, l->voff, l->type, l->token, mode, &token, err);
+			r = lkm_downgrade(md->host, l->voff, l->type, l->token, d->mode[i], &token, err);
 		while (r && md_again(md, md->host, err));
 	}
 	pthread_mutex_lock(&md->mtx);
 	l->state = MD_LOCK_HELD;
 	l->token = token;
 	l->read_only = !r;
-	l->give = false;
-	md->nwanted -= l->wanted;
-	l->wanted = false;
+	if (l->keep) {          /* otherwise its file was closed meanwhile, and it is released next */
+		md->nwanted -= l->wanted;
+		l->wanted = l->give = false;
+	}
 	md_cache_invalidate(md, l->voff, md->unit);
 	pthread_cond_broadcast(&md->changed);
+	pthread_mutex_unlock(&md->mtx);
 	return r;
 }
 
+/* Returns how many were downgraded, or -errno. */
 static int publish_kept(struct md *md, struct err *err)
 {
-	int r = 0;
+	struct downgrades d = { .md = md };
+	int r;
 
 	pthread_mutex_lock(&md->commit_mtx);
 	pthread_mutex_lock(&md->mtx);
-	for (unsigned b = 0; b < MD_LOCK_BUCKETS && !r && !md->dead; b++)
-		for (struct md_lock *l = md->lock_bucket[b]; l && !r; l = l->next)
-			if (l->give && l->keep && !l->read_only && l->state == MD_LOCK_HELD && !l->pins &&
-			    !(md->txn_active && l->txn_id == md->txn.id) &&
-			    l->last_seq <= md->inplace_seq) {
-				r = publish_one(md, l, err);
-				break;          /* the chain may have changed: the rest the next time */
-			}
+	choose_kept(md, &d);
 	pthread_mutex_unlock(&md->mtx);
+	if (d.flush)
+		d.flush_result = md_flush_place(md, err);
+	r = parallel_for(d.n, md_width(md), publish_one, &d, d.flush_result ? NULL : err);
 	pthread_mutex_unlock(&md->commit_mtx);
-	return r;
+	return r ? r : (int)d.n;
 }
 
 int md_give_locks(struct md *md, bool *again, struct err *err)
@@ -355,7 +393,7 @@ int md_give_locks(struct md *md, bool *again, struct err *err)
 		r = md_commit_batch(md, err);
 	while (!r && (r = md_locks_release_some(md, 0, MD_RELEASE_WANTED, err)) > 0)
 		r = 0;
-	if (!r && kept)
-		r = publish_kept(md, err);
+	while (!r && kept && (r = publish_kept(md, err)) > 0)
+		r = 0;
 	return r;
 }

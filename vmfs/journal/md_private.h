@@ -18,6 +18,7 @@
 #define MD_CACHE_MIN (256u << 10)
 #define MD_MAX_LOCKS 16384u
 #define MD_LOCK_IDLE_MS 2000u
+#define MD_LOCK_PARK_MS 5000u           /* a kept lock without a transaction for this long is downgraded */
 #define MD_LOCK_WORK_MS 30000u
 #define MD_WANTED_NS 10000000000ull     /* so long others that wanted a lock may want more */
 /* Another host may still take and give back the lock of a descriptor that it believes to be in use,
@@ -130,6 +131,7 @@ struct md_lock {
 	uint32_t type;
 	enum md_lock_state state;
 	uint64_t used_ns;
+	uint64_t txn_ns;                /* when it was taken, or last left a transaction */
 	uint64_t last_seq;              /* newest batch that it guarded; 0 none */
 	uint64_t number;                /* acquisitions are numbered; see struct md */
 	bool is_new;                    /* its object's transaction has not committed yet */
@@ -139,6 +141,7 @@ struct md_lock {
 	bool keep;                      /* md_lock_keep() */
 	bool read_only;                 /* kept, but only so that nobody else changes it */
 	bool shared;                    /* kept: then others may keep it, too */
+	bool parked;                    /* kept, and downgraded without a request */
 	bool wanted;                    /* md_lock_wanted() */
 	bool give;                      /* ... and nobody gets in any more */
 	bool gone;                      /* md_lock_gone() */
@@ -339,7 +342,7 @@ static inline uint64_t md_tenths(const struct md *md, unsigned n) { return md->p
 /* Independent requests that are in flight together.  Without a commit thread, md starts no thread at all. */
 static inline size_t md_width(const struct md *md)
 {
-	return md->use_thread ? 12 : 1;
+	return md->use_thread ? 64 : 1;
 }
 
 #define MD_GIVEN_10 10u         /* who was given a lock needs as long to notice */

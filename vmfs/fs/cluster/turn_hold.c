@@ -77,8 +77,12 @@ void vmfs_unhold(struct vmfs_inode *inode)
 		return;
 	pthread_rwlock_wrlock(&inode->io);      /* whoever came in because it was held is out */
 	pthread_rwlock_unlock(&inode->io);
-	if (!update_kept_lock(inode))
+	if (!update_kept_lock(inode)) {
+		/* Readers remain, and those of other hosts cannot join a multi-writer lock. */
+		if (md_lock_unpark(inode->fs->md, inode->fd_voff, &err))
+			log_warn("vmfs", "lock of object %#x: %s", inode->id, err.msg);
 		return;
+	}
 	/* one that is read-only looks to others as if it were still held */
 	if (atomic_load(&inode->fs->crowd) && md_give_locks(inode->fs->md, &again, &err))
 		log_warn("vmfs", "lock of object %#x: %s", inode->id, err.msg);
