@@ -493,6 +493,10 @@ int lkm_wanted(struct lkm *lkm, uint64_t voff, uint32_t type, struct err *err);
  * us: @image (LOCK_BYTES) is filled, *token = @first_token + 1.  The caller writes it. */
 void lkm_lock_init_held(struct lkm *lkm, uint64_t voff, uint32_t type, uint64_t first_token,
 			void *image, uint64_t *token);
+/* From now on, a change of a lock starts from the sector's last known contents instead of a read.  Call it once. */
+void lkm_remember_locks(struct lkm *lkm);
+/* Supplies such contents: a complete sector that the caller has read.  @lkm may be NULL. */
+void lkm_lock_seen(struct lkm *lkm, uint64_t voff, const void *sector);
 /* Next serial for a lock written elsewhere. */
 uint64_t lkm_next_serial(struct lkm *lkm);
 

@@ -175,20 +175,36 @@ static void encode(const struct lock_core *c, const struct lock_rec *r, uint8_t 
 
 static struct core_out at_sector(struct lock_core *c, const struct core_in *in);
 
+/* Does `seen` lead straight to an ATS, which verifies it?  No other decision may rest on it. */
+static bool may_guess(const struct lock_core *c)
+{
+	struct lock_rec r;
+	unsigned index;
+
+	if (!c->seen || lock_decode(c->seen, LOCK_BYTES, c->type, c->voff, &r, NULL))
+		return false;
+	if (c->op == LOCK_OP_ACQUIRE)
+		return c->mode == LOCK_EXCLUSIVE && r.mode == LOCK_FREE && (c->gone || !lock_is_gone(&r));
+	if (!is_ours(c, &r, &index) || r.token != c->token || r.num_holders > 1)
+		return false;
+	return c->op == LOCK_OP_RELEASE || c->op == (r.mode == LOCK_EXCLUSIVE ? LOCK_OP_DOWNGRADE : LOCK_OP_UPGRADE);
+}
+
 static struct core_out start(struct lock_core *c, const struct core_in *in)
 {
 	if (!in->lease_ok)
 		return core_done(err_set(c->err, ERR_FENCED, "lock at %#llx: the lease is lost",
 					 (unsigned long long)c->voff));
 	c->state = LOCK_AT_SECTOR;
-	if (c->seen && !lock_decode(c->seen, LOCK_BYTES, c->type, c->voff, &c->rec, NULL) &&
-	    c->rec.mode == LOCK_FREE) { /* what isn't so any more miscompares, and is read then */
+	c->guessed = may_guess(c);
+	if (c->guessed) {       /* what isn't so any more miscompares, and is read then */
 		const struct core_in as_read = { .now_ns = in->now_ns, .lease_ok = true };
 
 		memcpy(c->old, c->seen, sector_of(c));
 		c->seen = NULL;
 		return at_sector(c, &as_read);
 	}
+	c->seen = NULL;
 	return core_read(c->voff, c->old, sector_of(c));
 }
 
@@ -513,8 +529,14 @@ static bool not_landed(const struct lock_core *c)
 	struct lock_rec r;
 	unsigned index;
 
-	return !lock_decode(c->found, LOCK_BYTES, c->type, c->voff, &r, NULL) &&
-	       (!is_ours(c, &r, &index) || r.token < c->sent_token);
+	if (lock_decode(c->found, LOCK_BYTES, c->type, c->voff, &r, NULL))
+		return false;
+	if (c->op == LOCK_OP_RELEASE)
+		return c->guessed && r.token < c->sent_token;
+	/* The guess may be older than another thread's acquisition. */
+	if (c->guessed && c->next.mode == LOCK_EXCLUSIVE && r.serial != c->serial)
+		return true;
+	return !is_ours(c, &r, &index) || r.token < c->sent_token;
 }
 
 static struct core_out at_cas(struct lock_core *c, const struct core_in *in)
@@ -537,8 +559,10 @@ static struct core_out at_cas(struct lock_core *c, const struct core_in *in)
 		return out;
 	}
 	if (out.result == -EILSEQ) {
-		if (c->op != LOCK_OP_RELEASE && not_landed(c))
+		if (not_landed(c))
 			c->sent_token = 0;
+		if (c->guessed)
+			c->seen = c->found;
 		return again(c, in);
 	}
 	if (out.result == -EAGAIN) {    /* settled: it has not landed */

@@ -44,7 +44,7 @@ struct lock_core {
 	bool fua;
 	uint64_t token;
 	uint64_t serial;                /* of this lock write */
-	const void *seen;               /* acquire: its sector as it was last seen, NULL if it has to be read */
+	const void *seen;               /* its sector as it was last seen, NULL if it has to be read */
 	bool gone;                      /* release: its object was removed; acquire: even then, for a new one */
 	struct lkm_recipient offer_to;  /* release: see lkm_offer(); hb_addr 0: the lock becomes free */
 	bool orphan;                    /* an earlier operation of ours here ended unknown */
@@ -60,6 +60,7 @@ struct lock_core {
 	struct cas_core cas;
 	struct lock_rec rec, next;      /* `old`, decoded; what shall be */
 	unsigned unjudged;              /* holders left to judge */
+	bool guessed;                   /* `old` came from `seen` */
 	int races, failures;
 	uint64_t sent_token;            /* of a change of ours that was sent; 0 none */
 	/* result */

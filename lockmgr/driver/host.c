@@ -60,6 +60,7 @@ static void free_lkm(struct lkm *lkm)
 	lkm_watchdog_close(lkm, is_harmless(lkm));
 	lkm_watch_free(lkm);
 	lkm_mutex_fini(lkm);
+	lkm_images_free(lkm);
 	pthread_cond_destroy(&lkm->event_cond);
 	pthread_cond_destroy(&lkm->watch_cond);
 	pthread_mutex_destroy(&lkm->watch_mtx);

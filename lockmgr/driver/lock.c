@@ -93,6 +93,15 @@ struct core_self lkm_self(const struct lkm *lkm)
 	return (struct core_self){ lkm->slot_voff, lkm->gen, lkm->owner };
 }
 
+/* After a success.  A lock that was released on request is about to change again. */
+static void remember(struct lkm *lkm, const struct lock_core *c)
+{
+	if (c->state != LOCK_AT_CAS)
+		lkm_lock_seen(lkm, c->voff, c->old);
+	else if (c->op != LOCK_OP_RELEASE || !lock_is_wanted(c->old, c->rec.token))
+		lkm_lock_seen(lkm, c->voff, c->new);
+}
+
 static int run(struct lkm *lkm, struct lock_core *c, struct err *err)
 {
 	const uint32_t sector = region_sector(&lkm->rg);
@@ -113,6 +122,8 @@ static int run(struct lkm *lkm, struct lock_core *c, struct err *err)
 	c->ctx = lkm;
 	c->err = err;
 	lock_core_init(c, mem);
+	if (lkm_image_take(lkm, c->voff, c->found) && !c->seen && !c->orphan)
+		c->seen = c->found;
 	for (;;) {
 		in.lease_ok = lkm_lease_ok(lkm);
 		out = lock_step(c, &in);
@@ -123,6 +134,8 @@ static int run(struct lkm *lkm, struct lock_core *c, struct err *err)
 			lkm_end(lkm, LKM_FENCED, "our reservation key was taken away by another host");
 	}
 	lkm_turn_end(lkm, &turn);
+	if (!out.result)
+		remember(lkm, c);
 	if (c->broke && !out.result) {
 		log_info(MODULE, "lock at %#llx: broke the lock of a host that is finished",
 			 (unsigned long long)c->voff);
@@ -290,4 +303,6 @@ void lkm_lock_init_held(struct lkm *lkm, uint64_t voff, uint32_t type, uint64_t 
 	memset(image, 0, LOCK_BYTES);
 	lock_encode(&rec, image);
 	*token = rec.token;
+	if (region_sector(&lkm->rg) == LOCK_BYTES)
+		lkm_lock_seen(lkm, voff, image);
 }

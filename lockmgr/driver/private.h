@@ -100,6 +100,12 @@ int lkm_fence_check(const struct lkm_io *io, uint64_t key, struct err *err);
  * killed, in PR its key preempted, in TIME time has done it. */
 int lkm_fence_kill(const struct lkm_io *io, unsigned slot, const void *image, struct err *err);
 
+/* ---- lock_images.c ---- */
+
+/* Copies the last known contents of a lock to @sector, and forgets them.  False: there are none. */
+bool lkm_image_take(struct lkm *lkm, uint64_t voff, void *sector);
+void lkm_images_free(struct lkm *lkm);
+
 /* ---- mode.c, watchdog.c ---- */
 
 #define LKM_MAX_LEASE_MS 120000u
@@ -239,6 +245,7 @@ struct lkm {
 	void (*on_resume)(void *ctx);
 
 	struct lkm_mutex mutex;
+	struct lkm_images *_Atomic images;      /* NULL before lkm_remember_locks() */
 	struct lkm *next;                       /* registry */
 };
 

@@ -117,6 +117,8 @@ static void start(struct fiber *f, struct host *h, enum task_kind task, void (*c
 	pthread_cond_init(&lkm->cond, NULL);
 	lkm->io.caw_fragile = S.cfg.fragile;
 	lkm->observe.slots = h->slots;
+	if (h->id % 3 != 2)
+		lkm_remember_locks(lkm);
 	if (lkm_mutex_init(lkm, NULL))
 		abort();
 }
@@ -168,6 +170,7 @@ void blocking_end(struct host *h)
 		pthread_mutex_destroy(&lkm->watch_mtx);
 		pthread_cond_destroy(&lkm->cond);
 		lkm_mutex_fini(lkm);
+		lkm_images_free(lkm);
 		mem_free(lkm->recoveries);
 	}
 	memset(lkm, 0, sizeof(*lkm));

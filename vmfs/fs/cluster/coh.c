@@ -158,6 +158,8 @@ static int look_at(struct vmfs_fs *fs, uint64_t voff, uint32_t type, struct lock
 
 	if (!rc)
 		rc = lock_decode(buf, LOCK_BYTES, type, voff, rec, err);
+	if (!rc)
+		lkm_lock_seen(fs->host, voff, buf);
 	*wanted = !rc && lock_is_wanted(buf, rec->token);
 	return rc;
 }

@@ -41,8 +41,10 @@ static int read_hints(void *ctx, size_t i, struct err *err)
 	const int rc = vmfs_volume_read(s->fs->vol, buf, len, from, err);
 
 	for (const struct md_held *l = s->first[i]; !rc && l < s->first[i + 1]; l++)
-		if (lock_is_wanted(buf + (l->voff - from), l->token))
+		if (lock_is_wanted(buf + (l->voff - from), l->token)) {
+			lkm_lock_seen(s->fs->host, l->voff, buf + (l->voff - from));
 			md_lock_wanted(s->fs->md, l->voff);
+		}
 	return rc;
 }
 

@@ -212,6 +212,7 @@ int recover_join(struct vmfs_fs *fs, const struct vmfs_open_params *params, stru
 	if (rc)
 		return rc;
 	vmfs_volume_set_gate(fs->vol, may_write, fs->host);
+	lkm_remember_locks(fs->host);
 	lkm_owner(fs->host, &owner);
 	memcpy(fs->mac, owner.b + sizeof(owner.b) - sizeof(fs->mac), sizeof(fs->mac));
 	n = lkm_dead_hosts(fs->host, &hosts, err);
