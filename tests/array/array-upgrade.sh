@@ -52,6 +52,13 @@ for setup in "5 lio=0 fua=1" "6 lio=1 fua=0"; do
 	mkdir "$T"/mnt-new/new-{1..20}
 	wait $!
 	rmdir "$T"/mnt-old/new-{1..20} "$T"/mnt-new/old-{1..20}
+	# The old release respects a lock that was downgraded for being idle.
+	exec 7<>"$T/mnt-new/idle"
+	sleep 6
+	status 1 rm "$T/mnt-old/idle"
+	echo grown >&7
+	[ "$(cat "$T/mnt-old/idle")" = grown ]
+	exec 7>&-
 	recovers new old
 	recovers old new
 

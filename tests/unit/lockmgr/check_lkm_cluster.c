@@ -186,6 +186,60 @@ START_TEST(a_lock_is_known_as_ours_with_a_hint_in_it)
 }
 END_TEST
 
+static void count_reads(void *arg, enum fake_op op, uint64_t voff)
+{
+	if (op == FAKE_READ && voff == FAKE_LOCK)
+		++*(unsigned *)arg;
+}
+
+START_TEST(a_remembered_lock_is_not_read)
+{
+	unsigned reads = 0;
+	uint64_t token;
+
+	join_two();
+	lkm_remember_locks(a);
+	fake_hook(&host, count_reads, &reads);
+	for (int i = 0; i < 3; i++) {
+		ck_assert_int_eq(lock(a, LOCK_EXCLUSIVE, &token), 0);
+		ck_assert_int_eq(lkm_downgrade(a, FAKE_LOCK, LOCK_TYPE_FD, token, LOCK_MULTI_WRITER, &token, &e), 0);
+		ck_assert_int_eq(lkm_upgrade(a, FAKE_LOCK, LOCK_TYPE_FD, token, &token, &e), 0);
+		ck_assert_int_eq(unlock(a, token), 0);
+	}
+	ck_assert_uint_eq(reads, 1);
+	leave_two();
+}
+END_TEST
+
+START_TEST(outdated_contents_decide_nothing)
+{
+	uint8_t unlocked[4096];
+	uint64_t token, second;
+
+	join_two();
+	lkm_remember_locks(a);
+	memcpy(unlocked, disk.mem + FAKE_LOCK, disk.sector);
+	for (int i = 0; i < 2; i++) {
+		struct lkm *holder = i ? b : a;
+
+		ck_assert_int_eq(lock(holder, LOCK_EXCLUSIVE, &token), 0);
+		lkm_lock_seen(a, FAKE_LOCK, unlocked);
+		ck_assert_int_eq(lock(a, LOCK_EXCLUSIVE, &second), -EBUSY);
+		lkm_lock_seen(a, FAKE_LOCK, disk.mem + FAKE_LOCK);
+		ck_assert_int_eq(unlock(holder, token), 0);
+	}
+	ck_assert_int_eq(lock(a, LOCK_EXCLUSIVE, &token), 0);
+	ck_assert_int_eq(lkm_want(b, FAKE_LOCK, LOCK_TYPE_FD, &e), 0);
+	ck_assert_int_eq(unlock(a, token), 0);
+	ck_assert_int_eq(fake_lock(&disk, FAKE_LOCK).mode, LOCK_FREE);
+	/* A release still notices that the LUN has lost the lock. */
+	ck_assert_int_eq(lock(a, LOCK_EXCLUSIVE, &token), 0);
+	memcpy(disk.mem + FAKE_LOCK, unlocked, disk.sector);
+	ck_assert_int_eq(unlock(a, token), -ESTALE);
+	leave_two();
+}
+END_TEST
+
 /* ---- deaths ---- */
 
 static struct {
@@ -426,6 +480,8 @@ int main(void)
 	tcase_add_loop_test(t, shared_modes_go_up_and_down, 0, 2);
 	tcase_add_loop_test(t, changes_survive_lost_answers, 0, 3);
 	tcase_add_test(t, a_waiter_leaves_a_hint);
+	tcase_add_test(t, a_remembered_lock_is_not_read);
+	tcase_add_test(t, outdated_contents_decide_nothing);
 	tcase_add_test(t, a_lock_is_known_as_ours_with_a_hint_in_it);
 	tcase_add_test(t, a_host_that_dies_is_recovered_while_others_run);
 	tcase_add_test(t, a_second_dead_host_goes_to_the_same_recoverer);
