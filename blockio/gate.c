@@ -51,6 +51,7 @@ int bio_gate_create(struct bio_dev *dev, const struct bio_gate_params *params, s
 		g->stage[i].epoch = g->epoch;
 	}
 	pthread_mutex_init(&g->mutex, NULL);
+	pthread_cond_init(&g->flushes.changed, NULL);
 	choose_mode(g);
 	dev->gate = g;
 	return 0;
@@ -63,6 +64,7 @@ void bio_gate_free(struct bio_gate *g)
 	bio_retained_drop(&g->retained, UINT64_MAX);
 	for (int i = 0; i < BIO_GATE_STAGES; i++)
 		pthread_mutex_destroy(&g->stage[i].mutex);
+	pthread_cond_destroy(&g->flushes.changed);
 	pthread_mutex_destroy(&g->mutex);
 	mem_free(g);
 }

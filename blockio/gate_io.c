@@ -17,6 +17,7 @@
 #define ERROR_PATIENCE_NS 60000000000ull /* with an owner */
 #define MAX_PAUSE_US 1000000
 #define CONTROL_TRIES 4
+#define MAX_FLUSHES 4 /* in flight */
 
 static bool is_heartbeat(const struct bio_gate *g, const struct bio_req *req)
 {
@@ -34,11 +35,42 @@ static bool changes_medium(const struct bio_req *req)
 	return req->op != BIO_READ && req->op != BIO_FLUSH;
 }
 
-static int flush(struct bio_gate *g)
+/* The mutex is held, except during the request. */
+static void send_flush(struct bio_gate *g)
 {
 	struct bio_req req = { .op = BIO_FLUSH, .start_ns = clock_boot_ns() };
+	const uint64_t number = ++g->flushes.started;
+	int r;
 
-	return bio_gate_exec(g, &req, NULL);
+	g->flushes.in_flight++;
+	pthread_mutex_unlock(&g->mutex);
+	r = bio_gate_exec(g, &req, NULL);
+	pthread_mutex_lock(&g->mutex);
+	g->flushes.in_flight--;
+	if (number > g->flushes.ended) {
+		g->flushes.ended = number;
+		g->flushes.result = r;
+	}
+	pthread_cond_broadcast(&g->flushes.changed);
+}
+
+/* Returns the result of a flush that started after the call.  Many concurrent lock changes share one. */
+static int flush(struct bio_gate *g)
+{
+	uint64_t earlier;
+	int r;
+
+	pthread_mutex_lock(&g->mutex);
+	earlier = g->flushes.started;
+	while (g->flushes.ended <= earlier) {
+		if (g->flushes.started == earlier && g->flushes.in_flight < MAX_FLUSHES)
+			send_flush(g);
+		else
+			pthread_cond_wait(&g->flushes.changed, &g->mutex);
+	}
+	r = g->flushes.result;
+	pthread_mutex_unlock(&g->mutex);
+	return r;
 }
 
 /* ---- errors ---- */

@@ -49,6 +49,12 @@ struct bio_gate {
 	pthread_mutex_t mutex; /* protects the rest; taken last */
 	struct bio_retained retained;
 	struct {
+		pthread_cond_t changed;
+		uint64_t started, ended; /* the numbers of the newest that has started, and that has ended */
+		int result;		 /* of the latter */
+		unsigned in_flight;
+	} flushes; /* that the gate itself sends */
+	struct {
 		uint64_t epoch, number; /* numbered like a retained write */
 		uint8_t image[512];
 	} heartbeat; /* the last one that waits for a flush */
