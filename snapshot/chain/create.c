@@ -73,7 +73,7 @@ int make_flat(struct snap_store *s, const char *path, uint64_t bytes, enum snap_
 		r = f->ops->allocate(f, format == SNAP_F_ZEROEDTHICK ? SNAP_ALLOC_LAZY :
 				     SNAP_ALLOC_ZERO, 0, bytes, progress, err);
 	if (!r)
-		r = sf_flush(f, err);
+		r = format == SNAP_F_THIN ? sf_order(f, err) : sf_flush(f, err);
 	sf_close(f);
 	if (r)
 		(void)s->ops->unlink(s, path, NULL);
@@ -224,7 +224,7 @@ int disk_make(struct snap_store *s, const char *path, const char *desc, const st
 	if (!r)
 		r = make_extents(s, path, &plan, cp, embed ? desc : NULL, embed ? text : NULL, err);
 	if (!r && !embed)
-		r = ss_replace_file(s, desc, text, len, err);
+		r = ss_replace_ordered(s, desc, text, len, err);
 	vmdk_desc_fini(&d);
 	plan_fini(&plan);
 	return r;
