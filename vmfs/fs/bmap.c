@@ -4,6 +4,7 @@
  * blocks (vmfs.md 7.2).  Addresses live in the FD's array and in pointer blocks, both metadata,
  * guarded by the FD's lock.
  */
+#include "vmfs/fs/bulk.h"
 #include "vmfs/fs/fs_priv.h"
 #include "vmfs/fs/grow/follow.h"
 
@@ -70,8 +71,9 @@ static int find_pb(struct vmfs_inode *inode, uint64_t raw, struct res_place *p, 
 	return rc;
 }
 
-int bmap_get(struct vmfs_inode *inode, struct md_txn *t, const struct vmfs_fd *fd, uint64_t n,
-	     uint64_t *raw, struct err *err)
+/* @level 0: the address of block @n; 1: that of the pointer block that maps it. */
+static int get_at(struct vmfs_inode *inode, struct md_txn *t, const struct vmfs_fd *fd, int level, uint64_t n,
+		  uint64_t *raw, struct err *err)
 {
 	const struct vmfs_geom *g = &inode->fs->g;
 	int lv = bmap_levels(fd->zla), rc;
@@ -84,7 +86,7 @@ int bmap_get(struct vmfs_inode *inode, struct md_txn *t, const struct vmfs_fd *f
 	if (n / span >= g->fd_array_len)
 		return 0;
 	rc = load_addr(inode, t, array_voff(inode, n / span), raw, err);
-	while (!rc && lv-- > 0 && *raw) {
+	while (!rc && lv-- > level && *raw) {
 		struct res_place pb;
 
 		n %= span;
@@ -94,6 +96,12 @@ int bmap_get(struct vmfs_inode *inode, struct md_txn *t, const struct vmfs_fd *f
 			rc = load_addr(inode, t, pb.voff + n / span * g->addr_bytes, raw, err);
 	}
 	return rc;
+}
+
+int bmap_get(struct vmfs_inode *inode, struct md_txn *t, const struct vmfs_fd *fd, uint64_t n,
+	     uint64_t *raw, struct err *err)
+{
+	return get_at(inode, t, fd, 0, n, raw, err);
 }
 
 int bmap_piece(const struct vmfs_fs *fs, const struct vmfs_addr *a, uint64_t skew, uint64_t *voff,
@@ -219,8 +227,9 @@ int bmap_free_pb(struct op *op, struct vmfs_fd *fd, const struct res_place *pb, 
 	return rc;
 }
 
-int bmap_set(struct op *op, struct vmfs_inode *inode, struct vmfs_fd *fd, uint64_t n, uint64_t raw,
-	     struct err *err)
+/* @level: as for get_at(). */
+static int set_at(struct op *op, struct vmfs_inode *inode, struct vmfs_fd *fd, int level, uint64_t n, uint64_t raw,
+		  struct err *err)
 {
 	const struct vmfs_geom *g = &op->fs->g;
 	int lv = bmap_levels(fd->zla), rc;
@@ -234,7 +243,7 @@ int bmap_set(struct op *op, struct vmfs_inode *inode, struct vmfs_fd *fd, uint64
 		return err_set(err, ERR_TOO_BIG, "object %#x: block %llu is beyond its map",
 			       inode->id, (unsigned long long)n);
 	at = array_voff(inode, slot);
-	for (; lv > 0; lv--) {
+	for (; lv > level; lv--) {
 		struct res_place pb;
 		uint64_t ptr;
 
@@ -257,6 +266,61 @@ int bmap_set(struct op *op, struct vmfs_inode *inode, struct vmfs_fd *fd, uint64
 		at = pb.voff + n / span * g->addr_bytes;
 	}
 	return store_addr(op, inode, at, raw, err);
+}
+
+int bmap_set(struct op *op, struct vmfs_inode *inode, struct vmfs_fd *fd, uint64_t n, uint64_t raw,
+	     struct err *err)
+{
+	return set_at(op, inode, fd, 0, n, raw, err);
+}
+
+#define MAX_NEW_TABLES 16u
+#define NEW_TABLES_SECTORS 176u         /* 16 journaled tables of 4 KiB, two above them, clusters and the descriptor */
+
+/* The number of missing pointer blocks in a row that blocks [n, end) begin with, or -errno. */
+static int count_missing_tables(struct vmfs_inode *inode, uint64_t n, uint64_t end, struct err *err)
+{
+	const uint64_t each = inode->fs->g.pb_len, most = min_u64((end - n) / each, MAX_NEW_TABLES);
+	struct vmfs_fd fd;
+	uint64_t count, raw;
+
+	inode_fd(inode, &fd);
+	for (count = 0; count < most && bmap_levels(fd.zla) > 0; count++) {
+		const int rc = get_at(inode, NULL, &fd, 1, n + count * each, &raw, err);
+
+		if (rc)
+			return rc;
+		if (raw)
+			break;
+	}
+	return (int)count;
+}
+
+int bmap_add_tables(struct vmfs_inode *inode, uint64_t n, uint64_t end, struct err *err)
+{
+	const struct vmfs_geom *g = &inode->fs->g;
+	uint64_t raw[MAX_NEW_TABLES], voff[MAX_NEW_TABLES];
+	struct vmfs_fd *fd;
+	struct op op;
+	uint32_t count;
+	int rc = count_missing_tables(inode, n, end, err);
+
+	if (rc < 2)
+		return rc < 0 ? rc : 0;
+	count = (uint32_t)rc;
+	rc = op_begin(inode->fs, NEW_TABLES_SECTORS, &op, err);
+	if (rc)
+		return rc;
+	rc = op_get_fd(&op, inode, &fd, err);
+	if (!rc)
+		rc = res_alloc_blocks(&op, (enum vmfs_addr_type)g->pb_type[1], inode, fd, &count, raw, voff, err);
+	for (uint64_t i = 0; !rc && i < count; i++)
+		rc = set_at(&op, inode, fd, 1, n + i * g->pb_len, raw[i], err);
+	if (!rc) {
+		fd->num_pointer_blocks += count;
+		rc = op_put_fd(&op, inode, err);
+	}
+	return op_end(&op, rc, err);
 }
 
 static enum vmfs_zla zla_above(enum vmfs_zla zla)

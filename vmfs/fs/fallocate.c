@@ -1,10 +1,17 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Preallocation (to-be-zeroed or zeroed), holes punched, ranges zeroed. */
+#include "vmfs/fs/bulk.h"
 #include "vmfs/fs/esxi/lfb.h"
 #include "vmfs/fs/fs_priv.h"
 
 /* Blocks allocated by one operation: their addresses are at most a few sectors of pointer blocks. */
 #define STEP_BLOCKS 512u
+
+/* A step ends with its pointer block, so that bmap_add_tables() comes before the next one. */
+static uint32_t step_blocks(const struct vmfs_geom *g, uint64_t n, uint64_t end)
+{
+	return (uint32_t)min_u64(min_u64(end - n, STEP_BLOCKS), g->pb_len - n % g->pb_len);
+}
 
 /* Fill holes in blocks [n, end). */
 static int allocate(struct vmfs_inode *inode, uint64_t n, uint64_t end, bool eager,
@@ -14,12 +21,13 @@ static int allocate(struct vmfs_inode *inode, uint64_t n, uint64_t end, bool eag
 	struct res *r = &fs->res[VMFS_RES_FB];
 	const uint64_t start = n;
 	uint64_t gc = UINT64_MAX;
+	uint64_t stop = n, prepared = n;        /* the ends of the current hole, and of its prepared part */
 	uint32_t gr = 0;
 	bool tried = false;
 	int rc = 0;
 
 	while (n < end) {
-		uint64_t stop, cluster, block;
+		uint64_t cluster, block;
 		uint32_t first, got;
 		struct vmfs_fd fd;
 		struct fresh f;
@@ -31,9 +39,15 @@ static int allocate(struct vmfs_inode *inode, uint64_t n, uint64_t end, bool eag
 		rc = bmap_next(inode, &fd, n, end, true, &n, err);
 		if (rc || n >= end)
 			break;
-		rc = bmap_next(inode, &fd, n, min_u64(end, n + STEP_BLOCKS), false, &stop, err);
+		if (n >= stop)
+			rc = bmap_next(inode, &fd, n, end, false, &stop, err);
+		/* Zeroing takes so long that locks taken ahead would be released again. */
+		if (!rc && !eager && n >= prepared)
+			prepared = n + bulk_prepare_alloc(fs, gc, stop - n);
+		if (!rc && !eager)
+			rc = bmap_add_tables(inode, n, stop, err);
 		if (!rc)
-			rc = res_reserve(fs, r, &fd, gc, gr, (uint32_t)(stop - n), &cluster, &first,
+			rc = res_reserve(fs, r, &fd, gc, gr, step_blocks(&fs->g, n, stop), &cluster, &first,
 					 &got, err);
 		if (op_retry_space(fs, rc, &tried)) {
 			rc = 0;

@@ -6,8 +6,10 @@
  * On VMFS-6 file blocks are what large file blocks were split into; cluster n of the file blocks
  * is large file block n and means something only if that one is split (vmfs.md 5.6).
  */
+#include "common/parallel.h"
 #include "vmfs/fs/fs_priv.h"
 #include "vmfs/fs/grow/follow.h"
+#include "vmfs/journal/md_bulk.h"
 
 /* ---- positions ---- */
 
@@ -204,6 +206,13 @@ static int count_nothing(void *ctx, uint64_t c, const struct vmfs_cluster *cl, s
 	return 0;
 }
 
+static bool is_torn(struct vmfs_fs *fs, struct res *r, uint64_t c, uint64_t n, uint64_t voff, const uint8_t *buf)
+{
+	struct err ignored;
+
+	return atomic_load(&fs->crowd) && visit_run(fs, r, c, n, voff, buf, count_nothing, NULL, &ignored) == -EUCLEAN;
+}
+
 #define TORN_TRIES 100u
 
 /* The headers of clusters [c, c + n).  Other hosts write them, in several sectors: what contradicts itself is
@@ -212,13 +221,11 @@ static int read_run(struct vmfs_fs *fs, struct res *r, uint64_t c, uint64_t n, u
 		    uint8_t *buf, struct err *err)
 {
 	const size_t len = (size_t)n * fs->g.cluster_hdr_bytes;
-	struct err ignored;
 
 	for (unsigned i = 0;; i++) {
 		int rc = fs_read(fs, buf, len, voff, err);
 
-		if (rc || !atomic_load(&fs->crowd) || i == TORN_TRIES ||
-		    visit_run(fs, r, c, n, voff, buf, count_nothing, NULL, &ignored) != -EUCLEAN)
+		if (rc || i == TORN_TRIES || !is_torn(fs, r, c, n, voff, buf))
 			return rc;
 		rc = waits_until_out(fs, 2, err);
 		if (rc)
@@ -226,20 +233,32 @@ static int read_run(struct vmfs_fs *fs, struct res *r, uint64_t c, uint64_t n, u
 	}
 }
 
-static int visit_clusters(struct vmfs_fs *fs, struct res *r, visit_fn *fn, void *ctx,
-			  struct err *err)
+#define WAVE_RUNS 64u
+#define WAVE_BYTES (8u << 20)
+
+/* Runs of headers that are read together. */
+struct wave {
+	struct vmfs_fs *fs;
+	struct header_run {
+		uint64_t cluster, n, voff;
+		size_t at;              /* in buf */
+		bool read;
+	} run[WAVE_RUNS];
+	size_t nruns, bytes;
+	uint8_t *buf;
+};
+
+/* Fills @w from cluster *@next on, and advances that. */
+static int plan_wave(struct wave *w, struct res *r, uint64_t *next, struct err *err)
 {
 	const struct vmfs_res_hdr *h = &r->h;
-	const struct vmfs_geom *g = &fs->g;
+	const struct vmfs_geom *g = &w->fs->g;
 	const uint32_t hb = g->cluster_hdr_bytes;
-	MEM_AUTO uint8_t *buf = mem_aligned(4096, g->bs);
-	int rc = 0;
 
-	if (!buf)
-		return err_set(err, ERR_NOMEM, "cluster headers");
-	for (uint64_t c = 0, n; !rc && c < h->num_clusters; c += n) {
-		uint64_t off = vmfs_res_cluster_off(g, h, c), voff;
-		uint64_t max = (g->bs - (off & (g->bs - 1))) / hb;
+	while (*next < h->num_clusters && w->nruns < WAVE_RUNS && w->bytes < WAVE_BYTES) {
+		const uint64_t c = *next, off = vmfs_res_cluster_off(g, h, c);
+		uint64_t max = (g->bs - (off & (g->bs - 1))) / hb, n, voff;
+		int rc;
 
 		for (n = 0; n < max && c + n < h->num_clusters; n++)
 			if (vmfs_res_cluster_off(g, h, c + n) != off + n * hb)
@@ -247,13 +266,59 @@ static int visit_clusters(struct vmfs_fs *fs, struct res *r, visit_fn *fn, void 
 		if (!n)
 			return err_set(err, ERR_CORRUPT, "%s cluster %llu crosses a file block",
 				       vmfs_res_kind_to_str(r->kind), (unsigned long long)c);
+		*next += n;
 		if (!fs_reaches_cluster(r, c))
 			continue;
-		rc = sysfile_voff(fs, r->file, off, n * hb, &voff, err);
+		rc = sysfile_voff(w->fs, r->file, off, n * hb, &voff, err);
+		if (rc)
+			return rc;
+		w->run[w->nruns++] = (struct header_run){ .cluster = c, .n = n, .voff = voff, .at = w->bytes };
+		w->bytes += round_up(n * hb, 4096);
+	}
+	return 0;
+}
+
+/* One attempt.  Only the caller's thread waits for the device, because only it can be interrupted. */
+static int try_run(void *ctx, size_t i, struct err *err)
+{
+	struct wave *w = ctx;
+	struct header_run *run = &w->run[i];
+
+	run->read = !vmfs_volume_read(w->fs->vol, w->buf + run->at, run->n * w->fs->g.cluster_hdr_bytes, run->voff, err);
+	return 0;
+}
+
+static int visit_wave(struct wave *w, struct res *r, visit_fn *fn, void *ctx, struct err *err)
+{
+	struct vmfs_fs *fs = w->fs;
+	MEM_AUTO uint8_t *buf = mem_buffer(4096, w->bytes);
+	int rc = 0;
+
+	if (!buf)
+		return err_set(err, ERR_NOMEM, "cluster headers");
+	w->buf = buf;
+	if (w->nruns > 1 && md_bulk_width(fs->md) > 1)
+		parallel_for(w->nruns, md_bulk_width(fs->md), try_run, w, NULL);
+	for (const struct header_run *run = w->run; !rc && run < w->run + w->nruns; run++) {
+		if (!run->read || is_torn(fs, r, run->cluster, run->n, run->voff, buf + run->at))
+			rc = read_run(fs, r, run->cluster, run->n, run->voff, buf + run->at, err);
 		if (!rc)
-			rc = read_run(fs, r, c, n, voff, buf, err);
-		if (!rc)
-			rc = visit_run(fs, r, c, n, voff, buf, fn, ctx, err);
+			rc = visit_run(fs, r, run->cluster, run->n, run->voff, buf + run->at, fn, ctx, err);
+	}
+	return rc;
+}
+
+static int visit_clusters(struct vmfs_fs *fs, struct res *r, visit_fn *fn, void *ctx,
+			  struct err *err)
+{
+	int rc = 0;
+
+	for (uint64_t next = 0; !rc && next < r->h.num_clusters;) {
+		struct wave w = { .fs = fs };
+
+		rc = plan_wave(&w, r, &next, err);
+		if (!rc && w.nruns)
+			rc = visit_wave(&w, r, fn, ctx, err);
 	}
 	return rc;
 }

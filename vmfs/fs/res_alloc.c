@@ -7,10 +7,12 @@
  * masked in memory while it is reserved, and after it was freed until that batch is durable (rule 4
  * of the design: a freed block can't be reused before the transaction that freed it is durable).
  */
+#include "vmfs/fs/bulk.h"
 #include "vmfs/fs/esxi/lfb.h"
 #include "vmfs/fs/fs_priv.h"
 #include "vmfs/fs/unmap.h"
 #include "vmfs/fs/grow/follow.h"
+#include "vmfs/journal/md_bulk.h"
 
 /* ---- masks; mtx held ---- */
 
@@ -440,6 +442,18 @@ static bool known_split(struct res *r, uint64_t cluster)
 	return split;
 }
 
+#define MANY_RESOURCES 64u
+
+/* Writes a header up to its last changed sector.  That takes more of the journal, but only one write in place. */
+static int write_header_whole(struct op *op, uint64_t voff, const uint8_t *old, const uint8_t *raw, struct err *err)
+{
+	size_t len = op->fs->g.cluster_meta_bytes;
+
+	while (len && memcmp(old + len - MD_SECTOR, raw + len - MD_SECTOR, MD_SECTOR) == 0)
+		len -= MD_SECTOR;
+	return md_write(op->t, voff, voff + op->fs->g.cluster_meta_off, raw, len, err);
+}
+
 static int cluster_change(struct op *op, struct res *r, const struct vmfs_fd *owner,
 			  uint64_t cluster, uint32_t first, uint32_t n, bool take, uint32_t *fd_gen,
 			  struct err *err)
@@ -468,6 +482,8 @@ static int cluster_change(struct op *op, struct res *r, const struct vmfs_fd *ow
 	rc = change_states(op, r, owner, first, n, take, &cl, raw, err);
 	if (rc)
 		return rc;
+	if (n >= MANY_RESOURCES)
+		return write_header_whole(op, voff, old, raw, err);
 	return op_write_changed(op, voff, voff, voff + fs->g.cluster_meta_off, old, raw,
 				fs->g.cluster_meta_bytes, err);
 }
@@ -504,44 +520,76 @@ int res_alloc(struct op *op, struct res *r, const struct vmfs_fd *owner, uint64_
 /* A new block up to this size is zeroed by the transaction, a larger one on the device before. */
 #define ZEROED_BY_JOURNAL 8192u
 
-int res_alloc_block(struct op *op, enum vmfs_addr_type type, struct vmfs_inode *inode,
-		    const struct vmfs_fd *owner, uint64_t *raw, uint64_t *voff, struct err *err)
+/* Zeroes @count adjacent new blocks of @bytes each.  Pointer blocks stay in the cache, since they are read next. */
+static int zero_blocks(struct op *op, uint64_t guard, uint64_t voff, uint32_t count, uint64_t bytes, struct err *err)
+{
+	struct vmfs_fs *fs = op->fs;
+	const uint64_t len = count * bytes;
+	uint8_t zeroes[ZEROED_BY_JOURNAL] = { 0 };
+	int rc = 0;
+
+	if (unmap_supported(fs->vol))
+		rc = md_provision(fs->md, &fs->provisioned, voff, len, err);
+	else if (bytes > ZEROED_BY_JOURNAL)
+		rc = fs_write_metadata(fs, NULL, len, voff, err);
+	if (rc)
+		return rc;
+	if (bytes > ZEROED_BY_JOURNAL) {
+		if (bytes <= fs->g.pb_bytes)
+			md_cache_zeroed(fs->md, guard, voff, len);
+		else
+			md_forget(fs->md, voff, len);
+		md_txn_needs_data_flush(op->t);
+		return 0;
+	}
+	for (uint64_t at = voff; !rc && at < voff + len; at += bytes) {
+		rc = md_write(op->t, guard, at, zeroes, bytes, err);
+		/* This needs no I/O.  It creates the cache's pages, which the commit then fills. */
+		if (!rc)
+			rc = md_read(fs->md, op->t, guard, at, zeroes, bytes, err);
+	}
+	return rc;
+}
+
+int res_alloc_blocks(struct op *op, enum vmfs_addr_type type, struct vmfs_inode *inode, const struct vmfs_fd *owner,
+		     uint32_t *count, uint64_t *raw, uint64_t *voff, struct err *err)
 {
 	static const enum vmfs_res_kind kinds[] = {
 		[VMFS_ADDR_FB] = VMFS_RES_FB, [VMFS_ADDR_SB] = VMFS_RES_SB,
 		[VMFS_ADDR_PB] = VMFS_RES_PB, [VMFS_ADDR_PB2] = VMFS_RES_PB2,
 	};
-	static const uint8_t zeroes[ZEROED_BY_JOURNAL];
 	struct vmfs_fs *fs = op->fs;
 	struct res *r = &fs->res[kinds[type]];
-	struct res_place p;
-	struct vmfs_addr a;
-	uint64_t bytes;
-	int rc;
+	const uint64_t bytes = type == VMFS_ADDR_FB ? fs->g.bs : r->h.resource_bytes;
+	uint64_t cluster;
+	uint32_t first;
+	int rc = res_reserve(fs, r, owner, UINT64_MAX, 0, *count, &cluster, &first, count, err);
 
-	rc = res_alloc(op, r, owner, UINT64_MAX, &p.cluster, &p.resource, NULL, err);
-	if (rc)
-		return rc;
-	res_address(r, p.cluster, p.resource, &a);
-	rc = res_find(fs, &a, &p, err);
-	if (rc)
-		return rc;
-	bytes = type == VMFS_ADDR_FB ? fs->g.bs : r->h.resource_bytes;
-	if (unmap_supported(fs->vol))
-		rc = md_provision(fs->md, &fs->provisioned, p.voff, bytes, err);
-	else if (bytes > ZEROED_BY_JOURNAL)
-		rc = fs_write_metadata(fs, NULL, bytes, p.voff, err);
-	if (rc)
-		return rc;
-	if (bytes <= ZEROED_BY_JOURNAL) {
-		rc = md_write(op->t, inode->fd_voff, p.voff, zeroes, bytes, err);
-	} else {
-		md_forget(fs->md, p.voff, bytes);
-		md_txn_needs_data_flush(op->t);
+	if (!rc)
+		rc = res_take(op, r, owner, cluster, first, *count, err);
+	for (uint32_t i = 0; !rc && i < *count; i++) {
+		struct res_place p = { 0 };
+		struct vmfs_addr a;
+
+		res_address(r, cluster, first + i, &a);
+		rc = res_find(fs, &a, &p, err);
+		raw[i] = vmfs_addr_encode(&fs->g, &a);
+		voff[i] = p.voff;
 	}
-	*raw = vmfs_addr_encode(&fs->g, &a);
-	*voff = p.voff;
+	for (uint32_t i = 0, n; !rc && i < *count; i += n) {
+		for (n = 1; i + n < *count && voff[i + n] == voff[i] + n * bytes; n++)
+			;
+		rc = zero_blocks(op, inode->fd_voff, voff[i], n, bytes, err);
+	}
 	return rc;
+}
+
+int res_alloc_block(struct op *op, enum vmfs_addr_type type, struct vmfs_inode *inode,
+		    const struct vmfs_fd *owner, uint64_t *raw, uint64_t *voff, struct err *err)
+{
+	uint32_t count = 1;
+
+	return res_alloc_blocks(op, type, inode, owner, &count, raw, voff, err);
 }
 
 int res_free(struct op *op, struct res *r, const struct vmfs_fd *owner, uint64_t cluster,

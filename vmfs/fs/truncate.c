@@ -4,6 +4,7 @@
  * of orphans first, so that whoever recovers this host finishes it (md.h): an object with no links
  * is destroyed, one with links loses the blocks beyond its length.
  */
+#include "vmfs/fs/bulk.h"
 #include "vmfs/fs/esxi/lfb.h"
 #include "vmfs/fs/fs_priv.h"
 
@@ -21,8 +22,31 @@ static int demote_resident(struct op *op, struct vmfs_inode *inode, struct vmfs_
 			g->fd_data_bytes, err);
 }
 
+/* Blocks are freed from the end, one prepared window after the other. */
+struct window {
+	bool prepared;
+	uint64_t first;                 /* block */
+};
+
+static void prepare_window(struct window *w, struct vmfs_inode *inode, uint64_t from)
+{
+	if (!w->prepared)
+		w->first = bulk_prepare_free(inode, from);
+}
+
+/* bmap_free_tail() within the window. */
+static int free_window(struct op *op, struct window *w, struct vmfs_inode *inode, struct vmfs_fd *fd, uint64_t from,
+		       bool revoke, bool *more, struct err *err)
+{
+	const int rc = bmap_free_tail(op, inode, fd, max_u64(from, w->first), revoke, more, err);
+
+	w->prepared = *more;
+	*more |= w->first > from;
+	return rc;
+}
+
 /* One transaction's worth of freeing blocks from @from on; the first one also sets the length. */
-static int shrink_step(struct vmfs_inode *inode, uint64_t size, bool *started, bool *more,
+static int shrink_step(struct vmfs_inode *inode, struct window *w, uint64_t size, bool *started, bool *more,
 		       const uint8_t *resident, struct err *err)
 {
 	static const uint8_t zeroes[VMFS_FD_BYTES_MAX];
@@ -47,7 +71,7 @@ static int shrink_step(struct vmfs_inode *inode, uint64_t size, bool *started, b
 		fd->mtime = fd->ctime = op.now;
 	}
 	if (!rc)
-		rc = bmap_free_tail(&op, inode, fd, from, false, more, err);
+		rc = free_window(&op, w, inode, fd, from, false, more, err);
 	if (!rc && *more && !*started)
 		rc = md_orphan_add(op.t, inode->id, fd->generation, err);
 	if (!rc && !*more && *started)
@@ -109,6 +133,7 @@ static int shrink(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint64_t s
 	const uint64_t from = size <= inode->fs->g.resident_max ? 0 : div_up(size, fd->block_size);
 	uint8_t content[VMFS_FD_BYTES_MAX];
 	bool started = inode->cutting, more = true, fits = false;
+	struct window w = { 0 };
 	int rc = 0;
 
 	/* I/O in flight to what goes away has drained when we hold this. */
@@ -119,8 +144,10 @@ static int shrink(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint64_t s
 		rc = lfb_split_file(inode, from, UINT64_MAX, err);
 	if (!rc && !started)
 		rc = resident_content(inode, fd, size, content, &fits, err);
-	while (!rc && more)
-		rc = shrink_step(inode, size, &started, &more, fits ? content : NULL, err);
+	while (!rc && more) {
+		prepare_window(&w, inode, div_up(size, fd->block_size));
+		rc = shrink_step(inode, &w, size, &started, &more, fits ? content : NULL, err);
+	}
 	pthread_rwlock_unlock(&inode->io);
 	return rc;
 }
@@ -184,7 +211,7 @@ int file_truncate(struct vmfs_inode *inode, uint64_t size, struct err *err)
 
 /* ---- the end of an object ---- */
 
-static int destroy_step(struct vmfs_inode *inode, bool *more, struct err *err)
+static int destroy_step(struct vmfs_inode *inode, struct window *w, bool *more, struct err *err)
 {
 	struct res *r = &inode->fs->res[VMFS_RES_FD];
 	bool metadata = inode->type != VMFS_FD_FILE;
@@ -198,7 +225,7 @@ static int destroy_step(struct vmfs_inode *inode, bool *more, struct err *err)
 	*more = false;
 	rc = op_get_fd(&op, inode, &fd, err);
 	if (!rc)
-		rc = bmap_free_tail(&op, inode, fd, 0, metadata, more, err);
+		rc = free_window(&op, w, inode, fd, 0, metadata, more, err);
 	if (!rc && !*more) {
 		if (vmfs_fd_addr_decode(inode->id, &cluster, &resource))
 			rc = err_set(err, ERR_CORRUPT, "object id %#x", inode->id);
@@ -218,13 +245,16 @@ static int destroy_step(struct vmfs_inode *inode, bool *more, struct err *err)
 
 int inode_destroy(struct vmfs_inode *inode, struct err *err)
 {
+	struct window w = { 0 };
 	bool more = true;
 	int rc = 0;
 
 	pthread_rwlock_wrlock(&inode->io);
 	rc = lfb_split_file(inode, 0, UINT64_MAX, err);
-	while (!rc && more)
-		rc = destroy_step(inode, &more, err);
+	while (!rc && more) {
+		prepare_window(&w, inode, 0);
+		rc = destroy_step(inode, &w, &more, err);
+	}
 	pthread_rwlock_unlock(&inode->io);
 	return rc;
 }
