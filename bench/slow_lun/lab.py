@@ -114,10 +114,9 @@ class Lab(contextlib.ExitStack):
     def measure(self, delay_ms: float) -> Iterator[dict[str, Traffic]]:
         for link in self.links.values():
             link.reset(delay_ms / 1000)
-        start = time.monotonic()
         try:
             yield {name: link.traffic for name, link in self.links.items()}
         finally:
             for link in self.links.values():
-                link.traffic.seconds = time.monotonic() - start
+                link.traffic.seconds = time.monotonic() - link.traffic.start
                 link.reset(0)

@@ -21,6 +21,10 @@ class Traffic:
     # The longest chain of requests in which each was sent after the reply to the one before.  Polls lengthen it.
     round_trips: int = 0
     seconds: float = 0
+    start: float = dataclasses.field(default_factory=time.monotonic)
+
+    def so_far(self) -> "Traffic":
+        return dataclasses.replace(self, commands=self.commands.copy(), seconds=time.monotonic() - self.start)
 
 
 def pdus(source: socket.socket) -> Iterator[bytes]:

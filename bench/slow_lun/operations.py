@@ -8,12 +8,14 @@ from argparse import Namespace
 
 from . import qemu, table
 from .lab import Lab, sh
+from .link import Traffic
 
 KINDS = ("reads", "writes", "flushes", "ATS")
 SETTLE_S = 3        # an unused lock is released after 2 seconds
 QUIET_S = 12        # a host polls more often for 10 seconds after contention
 VMX = "a/vm/vm.vmx"
 BACKUP = f"vmfs backup run {VMX} backups"
+DELETE = "Delete the thick disk, until its blocks are free"
 # Preparation, the commands that are measured, and cleanup
 SCENARIOS = (
     ("head -c 32M /dev/urandom >data.raw;"
@@ -25,9 +27,28 @@ SCENARIOS = (
      f"hv stop --hard {VMX}; rm -r a/vm backups"),
     ("mkdir a/big",
      {"Create a thick disk of 2 TiB": "vdisk create --format zeroedthick a/big/big.vmdk 2T",
-      "Delete the thick disk": "vdisk delete a/big/big.vmdk"},
+      DELETE: "vdisk delete a/big/big.vmdk"},
      "rmdir a/big"),
 )
+
+
+def settle(lab: Lab) -> None:
+    """Waits until host a has released the locks of earlier operations."""
+    while True:
+        with lab.measure(0) as traffic:
+            time.sleep(SETTLE_S)
+        if traffic["a"].commands["ATS"] < 100:
+            return
+
+
+def until_last_write(traffic: dict[str, Traffic], delay: float) -> tuple[Traffic, Traffic]:
+    """The traffic of both hosts.  The daemon frees the blocks of a deleted file after the command has ended."""
+    a, b = traffic["a"].so_far(), traffic["b"].so_far()
+    while time.monotonic() < a.start + a.seconds + SETTLE_S + 200 * delay / 1000:
+        if traffic["a"].commands["writes"] > a.commands["writes"]:
+            a, b = traffic["a"].so_far(), traffic["b"].so_far()
+        time.sleep(0.01)
+    return a, b
 
 
 def operations(args: Namespace) -> None:
@@ -40,11 +61,14 @@ def operations(args: Namespace) -> None:
                     continue
                 sh(prepare)
                 for name, command in commands.items():
-                    time.sleep(SETTLE_S)
+                    settle(lab)
                     with lab.measure(delay) as traffic:
                         sh(command)
-                    sent = traffic["a"].commands + traffic["b"].commands
-                    table.row(name, version, delay, traffic["a"].seconds, traffic["a"].round_trips, sent.total(),
+                        a, b = traffic["a"], traffic["b"]
+                        if name == DELETE:
+                            a, b = until_last_write(traffic, delay)
+                    sent = a.commands + b.commands
+                    table.row(name, version, delay, a.seconds, a.round_trips, sent.total(),
                               *(sent[kind] for kind in KINDS))
                 sh(clean_up)
 
