@@ -13,6 +13,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
+#include "mount/fuse/gather.h"
 
 #define RA_MIN_STREAK 2u                /* reads in sequence before reading ahead */
 
@@ -259,6 +260,8 @@ static void op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t siz
 		r = -EIO;
 	else if (appends)
 		r = mnt_said_n(vmfs_append(n->inode, buf, size, &end, mnt_err()));
+	else if (atomic_load(&h->by_device) && !fi->writepage)
+		r = mnt_said_n(mnt_gather_write(n->inode, buf, size, (uint64_t)off, mnt_err()));
 	else
 		r = mnt_said_n(vmfs_write(n->inode, buf, size, (uint64_t)off, mnt_err()));
 	atomic_fetch_add(&n->wseq, 1);

@@ -16,6 +16,8 @@
 #define PIECE ((uint64_t)16 << 20)
 #define BUF ((size_t)1 << 20)           /* what a device likes */
 #define CACHED ((size_t)1 << 18)        /* through the kernel's cache: still in the CPU's when it is written */
+#define WAVE ((size_t)8 << 20)          /* to a flat file on VMFS, which sends the commands of one write together */
+#define VMFS_BLOCK (1u << 20)           /* the zeroes within one cost as much as data, and a round trip more */
 #define KEEP_STEP ((uint64_t)1 << 30)   /* after which it's noted how far it is */
 #define ZERO_UNIT 65536u                /* found zeroes of this length stay holes */
 
@@ -38,8 +40,9 @@ struct keep {
 struct job {
 	struct snap_disk *from;
 	struct target to;
-	bool verify, by_hand;
+	bool verify, by_hand, write_many;
 	uint64_t step;                  /* read and written at once */
+	uint64_t zero_unit;
 	int most_threads;
 	uint64_t bytes;
 	const struct progress *progress;
@@ -54,8 +57,21 @@ struct job {
 	struct err err;
 };
 
+static int target_write_many(struct job *j, const uint8_t *buf, uint64_t n, uint64_t off, struct err *err)
+{
+	struct snap_piece piece[WAVE / BUF];
+	unsigned count = 0;
+
+	for (uint64_t at = 0; at < n; at += BUF)
+		piece[count++] = (struct snap_piece){ .buf = buf + at, .len = min_u64(n - at, BUF), .off = off + at };
+	return j->to.raw ? sf_write_many(j->to.raw, piece, count, err) :
+			   snap_disk_write_many(j->to.disk, piece, count, err);
+}
+
 static int target_write(struct job *j, const void *buf, uint64_t n, uint64_t off, struct err *err)
 {
+	if (j->write_many)
+		return target_write_many(j, buf, n, off, err);
 	return j->to.raw ? sf_write(j->to.raw, buf, (size_t)n, off, err) :
 			   snap_disk_write(j->to.disk, buf, (size_t)n, off, err);
 }
@@ -77,10 +93,10 @@ static int write_data(struct job *j, const uint8_t *buf, uint64_t n, uint64_t of
 	for (uint64_t at = 0, len; at < n && !r; at += len) {
 		bool z;
 
-		len = min_u64(n - at, ZERO_UNIT - (off + at) % ZERO_UNIT);
+		len = min_u64(n - at, j->zero_unit - (off + at) % j->zero_unit);
 		z = is_zero(buf + at, (size_t)len);
 		while (at + len < n) {
-			uint64_t more = min_u64(n - at - len, ZERO_UNIT);
+			uint64_t more = min_u64(n - at - len, j->zero_unit);
 
 			if (is_zero(buf + at + len, (size_t)more) != z)
 				break;
@@ -166,7 +182,7 @@ static int do_piece(struct job *j, uint64_t off, uint64_t len, uint8_t *buf,
 		pass = n != 0;
 		if (n)
 			continue;
-		n = min_u64(run.len, j->step);
+		n = min_u64(run.len, j->step - off % j->step);
 		if (run.kind != SNAP_K_DATA && !j->verify) {
 			n = run.len;
 			res->zero_bytes += n;
@@ -176,7 +192,7 @@ static int do_piece(struct job *j, uint64_t off, uint64_t len, uint8_t *buf,
 		}
 		r = read_source(j, buf, n, off, err);
 		if (!r && j->verify)
-			r = compare(j, buf, buf + BUF, n, off, err);
+			r = compare(j, buf, buf + j->step, n, off, err);
 		else if (!r)
 			r = write_data(j, buf, n, off, &res->zero_bytes, err);
 		res->copied_bytes += n;
@@ -265,13 +281,19 @@ static void piece_done(struct job *j, unsigned me, uint64_t len, const struct sn
 	pthread_mutex_unlock(&j->mtx);
 }
 
+/* The one file that has the target's bytes in their order, or NULL. */
+static struct snap_file *flat_file(const struct target *to)
+{
+	if (!to->raw && disk_top(to->disk)->n == 1 && link_is_flat(disk_top(to->disk)))
+		return disk_top(to->disk)->ext[0]->file;
+	return to->raw;
+}
+
 /* The device writes a piece while the next one is copied. */
 static void write_back(struct job *j, uint64_t off, uint64_t len)
 {
-	struct snap_file *f = j->to.raw;
+	struct snap_file *f = flat_file(&j->to);
 
-	if (!f && disk_top(j->to.disk)->n == 1 && link_is_flat(disk_top(j->to.disk)))
-		f = disk_top(j->to.disk)->ext[0]->file;
 	if (f && f->ops->write_back)
 		f->ops->write_back(f, off, len);
 }
@@ -279,7 +301,7 @@ static void write_back(struct job *j, uint64_t off, uint64_t len)
 static void *work(void *arg)
 {
 	struct job *j = arg;
-	MEM_AUTO uint8_t *buf = mem_aligned(4096, 2 * BUF);
+	MEM_AUTO uint8_t *buf = mem_buffer(4096, (j->verify ? 2 : 1) * j->step);
 	uint64_t off, len;
 	struct err err;
 	unsigned me;
@@ -346,11 +368,16 @@ static int copy_and_verify(struct snap_disk *d, const struct target *to, const s
 {
 	const struct snap_file *f = to->raw ? to->raw : disk_top(to->disk)->ext[0]->file;
 	struct job j = { .from = d, .to = *to, .bytes = snap_disk_bytes(to->disk ? to->disk : d),
-			 .step = f->ops->place ? BUF : CACHED,
+			 .step = f->ops->place ? BUF : CACHED, .zero_unit = ZERO_UNIT,
 			 .most_threads = f->ops->place ? THREADS : CACHED_THREADS, .progress = p->progress, .keep = keep,
 			 .by_hand = p->by_hand || disk_top(d)->salvage };
 	int r;
 
+	if (flat_file(to) && (f->served || f->ordered || f->ops->write_many)) {
+		j.step = WAVE;
+		j.write_many = f->ops->write_many != NULL;
+		j.zero_unit = VMFS_BLOCK;
+	}
 	if (!j.by_hand)
 		offload_begin(d);
 	r = run_job(&j, err);
@@ -358,7 +385,7 @@ static int copy_and_verify(struct snap_disk *d, const struct target *to, const s
 	*res = j.res;
 	if (!r)
 		r = to->raw ? sf_flush(to->raw, err) : snap_disk_flush(to->disk, err);
-	return r || !p->verify ? r : verify(d, to, j.bytes, j.step, p->progress, err);
+	return r || !p->verify ? r : verify(d, to, j.bytes, min_u64(j.step, BUF), p->progress, err);
 }
 
 /* Into a new file, or on with one. */
