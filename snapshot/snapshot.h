@@ -152,6 +152,8 @@ struct snap_store_ops {
 	unsigned (*vmfs_version)(struct snap_store *s, const char *path);
 	/* Reports the references on the volume at @root, or none if they are not available.  May be NULL. */
 	void (*references)(struct snap_store *s, const char *root, const struct snap_ref_query *q);
+	/* The file or directory is about to change: take its on-disk lock now, by updating its change time.  May be NULL. */
+	void (*claim)(struct snap_store *s, const char *path);
 };
 struct snap_store {
 	const struct snap_store_ops *ops;
@@ -159,6 +161,11 @@ struct snap_store {
 
 /* Files of this machine; paths are its own. */
 int snap_store_host(struct snap_store **s, struct err *err);
+/* Between these calls, such stores keep the directory of @file open for this thread, and may notice a second late that it
+ * was renamed or mounted again.  Anchors nest, and their members are private. */
+struct snap_anchor { struct snap_anchor *outer; char *dir; int fd; uint64_t opened_ns; };
+void snap_anchor_begin(struct snap_anchor *a, const char *file);
+void snap_anchor_end(struct snap_anchor *a);
 /* Who knows of raw device mappings on volumes that are mounted on this machine. */
 struct snap_mounts {
 	/* The device here that the file at @path stands for.  1: it lies on no such volume. */
@@ -212,6 +219,8 @@ int snap_store_vmfs(struct vmfs_fs *fs, const char *root, struct snap_store **s,
  * others is called "/vmfs/volumes/NAME/...", by label or UUID, as .vmx files and descriptors do. */
 int snap_store_volumes(struct vmfs_fs *const *fs, size_t n, const char *root, struct snap_store **s, struct err *err);
 void snap_store_close(struct snap_store *s);
+/* claim() of the store.  It only affects speed, so it cannot fail. */
+void snap_store_claim(struct snap_store *s, const char *path);
 /* What @name in the file at @base means: beside it, or absolute, and what ESX calls "/vmfs/volumes/NAME/..." where that volume
  * is.  mem_free(); NULL: out of memory. */
 char *snap_resolve(struct snap_store *s, const char *base, const char *name);

@@ -98,6 +98,8 @@ int vdisk_live_snapshot_all(struct vdisk_live_child *c, size_t n, const struct v
 	}
 	if (!r)
 		r = prepare(&a, err);
+	if (!r && n && !hold)
+		live_claim_vmx(live_of(c->disk));
 	if (!r && n)
 		r = freeze_next(&a, err);
 	while (begun-- > 0) {

@@ -100,8 +100,10 @@ int vdisk_live_snapshot(struct vdisk *d, enum snap_format format, const char *ch
 	if (r)
 		return r;
 	r = live_find_vmx(l, err);
-	if (!r)
+	if (!r) {
+		live_claim_vmx(l);
 		r = snap_live_snapshot(l->disk, &p, &moved, NULL, &ns, err);
+	}
 	res->paused_ns = max_u64(res->paused_ns, ns);
 	return live_end(l, res, r);
 }
@@ -236,6 +238,7 @@ static int run_job(struct live *l, struct snap_job *j, const char *what, struct 
 		snap_job_abort(j);
 	} else {
 		live_unpin(l, unpin);
+		live_claim_vmx(l);
 		r = snap_job_end(j, &moved, &ns, err);
 	}
 	res->paused_ns = max_u64(res->paused_ns, ns);

@@ -186,6 +186,18 @@ int live_any_names(struct live *l, const char *path, bool *is, struct err *err)
 	return r;
 }
 
+void live_claim_vmx(struct live *l)
+{
+	struct live_paths vmx = { .n = 0 };
+	bool is;
+
+	(void)list_vmx(l, &vmx, NULL);
+	for (size_t i = 0; i < vmx.n; i++)
+		if (!live_vmx_names(l, vmx.path[i], l->path, &is, NULL) && is)
+			snap_store_claim(l->vmx_store, vmx.path[i]);
+	live_paths_fini(&vmx);
+}
+
 /* What l->vmx_store calls a link of the disk. */
 static char *beside_vmx(const struct live *l, const char *link)
 {

@@ -285,6 +285,12 @@ static void told_references(struct snap_store *s, const char *root, const struct
 		of->ops->references(of, root, q);
 }
 
+static void told_claim(struct snap_store *s, const char *path)
+{
+	if (!is_elsewhere(told(s), path))
+		snap_store_claim(told(s)->in, path);
+}
+
 static void told_close(struct snap_store *s)
 {
 	snap_store_close(told(s)->in);
@@ -316,6 +322,7 @@ static int wrap(struct vmfs_fs *const *fs, size_t n, const struct vdisk_live_nam
 		.list = told_list, .sync = told_sync, .map_lun = told_map_lun, .same = told_same,
 		.local = told_local, .volume = told_volume, .full_name = told_full_name, .volumes = told_volumes, .close = told_close,
 		.copy_owner = told_copy_owner, .vmfs_version = told_vmfs_version, .references = told_references,
+		.claim = told_claim,
 	};
 	struct told_store *t = mem_zalloc(sizeof(*t));
 	int r = t ? snap_store_volumes(fs, n, names->root, &t->in, err) : err_set(err, ERR_NOMEM, "store");

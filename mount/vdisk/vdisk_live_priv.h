@@ -116,6 +116,8 @@ char *live_dir_of(const char *path);
 char *live_join(const char *dir, const char *name);
 /* Does the file at @vmx name the disk, which is at @path now?  Both are resolved. */
 int live_vmx_names(struct live *l, const char *vmx, const char *path, bool *is, struct err *err);
+/* Before a pause in which they are replaced: snap_store_claim() of the .vmx files that name the disk. */
+void live_claim_vmx(struct live *l);
 /* Does any of l->vmx_dirs? */
 int live_any_names(struct live *l, const char *path, bool *is, struct err *err);
 /* snap_vm_may_fold() for the machines that a .vmx of l->vmx_dirs describes. */

@@ -285,6 +285,7 @@ int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *r
 {
 	struct job j = { .p = p, .res = res };
 	struct snap_vm_info info;
+	struct snap_anchor anchor;
 	bool child = false;
 	json_t *d;
 	size_t i;
@@ -293,6 +294,7 @@ int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *r
 	*res = (struct snap_backup_result){ 0 };
 	if (r)
 		return r;
+	snap_anchor_begin(&anchor, p->vmx);
 	r = open_source(&j, err);
 	if (!r)
 		r = start_manifest(&j, err);
@@ -324,6 +326,7 @@ int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *r
 	json_decref(j.last);
 	sf_close(j.keep);
 	snap_vm_close(j.vm);
+	snap_anchor_end(&anchor);
 	repo_close(&j.repo);
 	return r && r != -EINTR && p->same_as ? -EAGAIN : r;
 }

@@ -18,6 +18,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
+#include "snapshot/chain/fold_batch.h"
 #include "snapshot/chain/io/ctk.h"
 #include "snapshot/chain/manage.h"
 
@@ -56,6 +57,15 @@ int fold_write_marker(struct snap_store *s, const char *path, uint32_t before, u
 
 	return name && text ? ss_replace_file(s, name, text, strlen(text), err) :
 			      err_set(err, ERR_NOMEM, "%s", path);
+}
+
+void fold_claim_marker(struct snap_store *s, const char *path)
+{
+	MEM_AUTO char *name = marker_name(path), *text = NULL;
+	size_t len;
+
+	if (name && !ss_read_file(s, name, MARKER_MAX, &text, &len, NULL))
+		(void)ss_replace_ordered(s, name, text, len, NULL);
 }
 
 int fold_drop_marker(struct snap_store *s, const char *path, struct err *err)
@@ -255,6 +265,7 @@ int fold_copy(struct snap_disk *from, struct snap_disk *to, const char *what, co
 	      struct err *err)
 {
 	MEM_AUTO uint8_t *buf = mem_aligned(4096, FOLD_COPY_BYTES);
+	struct fold_batch batch = { .from = from, .to = to, .buf = buf };
 	uint64_t bytes = snap_disk_bytes(from);
 	struct snap_run run = { .len = 0 };
 	int r = buf ? 0 : err_set(err, ERR_NOMEM, "fold");
@@ -262,10 +273,12 @@ int fold_copy(struct snap_disk *from, struct snap_disk *to, const char *what, co
 	for (uint64_t at = 0; at < bytes && !r; at += run.len) {
 		r = snap_disk_map(from, at, bytes - at, &run, err);
 		if (!r && run.kind != SNAP_K_HOLE)
-			r = fold_copy_run(from, to, &run, buf, err);
+			r = fold_batch_add(&batch, &run, err);
 		if (!r && !progress_report(progress, what, at + run.len, bytes, "bytes"))
 			r = err_set(err, ERR_INTERRUPTED, "stopped");
 	}
+	if (!r)
+		r = fold_batch_send(&batch, err);
 	return r ? r : snap_disk_flush(to, err);
 }
 

@@ -94,6 +94,8 @@ int fold_live_begin(struct snap_disk *d, unsigned i, bool own, fold_guard *guard
 /* snap_fold().  @own: somebody knows that the link and what is above it are snapshots of one disk, whatever their directories. */
 int fold_known(struct snap_store *s, const char *path, const char *above, bool own, fold_guard *guard,
 	       const struct snap_fold_moved *moved, const struct progress *progress, struct err *err);
+/* Rewrites the marker of @path unchanged, which takes the on-disk locks for replacing files in its directory. */
+void fold_claim_marker(struct snap_store *s, const char *path);
 /* What interrupted folds into @parent have left goes. */
 int fold_sweep(struct snap_store *s, const char *parent, const char *but, struct err *err);
 /* How @child names @parent; mem_free().  NULL: out of memory. */

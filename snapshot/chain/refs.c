@@ -146,6 +146,22 @@ struct snap_refs *snap_refs_load(struct snap_store *s, bool media)
 	return refs;
 }
 
+/* Whether @full_name is the root of a volume, and no entry there can be another name for a file elsewhere. */
+static bool is_plain_root(const struct snap_refs *refs, const char *full_name)
+{
+	const size_t n = strlen(full_name);
+	bool found = false;
+
+	for (const struct directory *d = refs->directories; d; d = d->next) {
+		if (strncmp(d->full_name, full_name, n) != 0 || strrchr(d->full_name, '/') != d->full_name + n)
+			continue;
+		if (d->unknown)
+			return false;
+		found = true;
+	}
+	return found;
+}
+
 void snap_refs_add_target(struct snap_refs *refs, const char *dir)
 {
 	MEM_AUTO char *full_name = NULL;
@@ -154,6 +170,11 @@ void snap_refs_add_target(struct snap_refs *refs, const char *dir)
 	if (!refs || refs->unusable || !refs->directories)
 		return;
 	full_name = full_name_of(refs->store, dir);
+	/* The index does not cover a root, so whatever refers to one is searched. */
+	if (full_name && is_plain_root(refs, full_name)) {
+		propagate(refs);
+		return;
+	}
 	d = full_name ? find(refs, full_name) : NULL;
 	/* Such a directory, or a file in it, may be another name for one that the index would exclude. */
 	if (!d || d->unknown) {

@@ -217,8 +217,8 @@ static int note_clone(struct snap_store *s, const char *path, const struct snap_
 	return 0;
 }
 
-int snap_snapshot(struct snap_store *s, const char *path, const struct snap_snapshot_params *p,
-		  char **child, struct err *err)
+static int snapshot(struct snap_store *s, const char *path, const struct snap_snapshot_params *p,
+		    char **child, struct err *err)
 {
 	struct snap_disk *d;
 	struct link *l;
@@ -256,5 +256,17 @@ int snap_snapshot(struct snap_store *s, const char *path, const struct snap_snap
 		*child = name;
 		name = NULL;
 	}
+	return r;
+}
+
+int snap_snapshot(struct snap_store *s, const char *path, const struct snap_snapshot_params *p,
+		  char **child, struct err *err)
+{
+	struct snap_anchor anchor;
+	int r;
+
+	snap_anchor_begin(&anchor, p->path ? p->path : path);
+	r = snapshot(s, path, p, child, err);
+	snap_anchor_end(&anchor);
 	return r;
 }

@@ -249,6 +249,12 @@ int ss_replace_ordered(struct snap_store *s, const char *path, const void *data,
 	return replace(s, path, data, len, false, err);
 }
 
+void snap_store_claim(struct snap_store *s, const char *path)
+{
+	if (s->ops->claim)
+		s->ops->claim(s, path);
+}
+
 void snap_store_close(struct snap_store *s)
 {
 	if (s)

@@ -11,6 +11,7 @@
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -19,6 +20,7 @@
 #include "common/mem.h"
 #include "common/mounts.h"
 #include "common/uuid.h"
+#include "snapshot/store/anchor.h"
 #include "snapshot/store/store_lun.h"
 
 #define ZERO_STEP ((uint64_t)16 << 20)
@@ -350,7 +352,7 @@ static int keep_hosts_off(int fd, const char *path, struct err *err)
 static int open_file(const char *path, unsigned flags, struct snap_file **f, struct err *err)
 {
 	struct host_file *h = mem_zalloc(sizeof(*h));
-	struct stat st;
+	struct statx st;
 	int r = 0;
 
 	if (!h)
@@ -358,15 +360,15 @@ static int open_file(const char *path, unsigned flags, struct snap_file **f, str
 	h->f.ops = &file_ops;
 	atomic_init(&h->copy_fd, NOT_ASKED);
 	h->path = mem_strdup(path);
-	h->fd = open(path, (flags & SNAP_WRITE ? O_RDWR : O_RDONLY) | O_CLOEXEC | O_NONBLOCK |
-		     (flags & SNAP_CREATE ? O_CREAT | O_EXCL : 0) | (flags & SNAP_NOFOLLOW ? O_NOFOLLOW : 0), 0600);
+	h->fd = anchor_open(path, (flags & SNAP_WRITE ? O_RDWR : O_RDONLY) | O_NONBLOCK |
+			    (flags & SNAP_CREATE ? O_CREAT | O_EXCL : 0) | (flags & SNAP_NOFOLLOW ? O_NOFOLLOW : 0));
 	if (h->fd < 0) {
 		r = err_sys(err, errno, "open %s", path);
 	} else if (!h->path) {
 		r = err_set(err, ERR_NOMEM, "%s", path);
-	} else if (fstat(h->fd, &st) == 0) {
-		h->device = st.st_dev;
-		if (!S_ISREG(st.st_mode) && !S_ISBLK(st.st_mode))
+	} else if (statx(h->fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_TYPE, &st) == 0) {
+		h->device = makedev(st.stx_dev_major, st.stx_dev_minor);
+		if (!S_ISREG(st.stx_mode) && !S_ISBLK(st.stx_mode))
 			r = err_set(err, ERR_INVALID, "%s is neither a file nor a device", path);
 	}
 	if (!r && !(flags & SNAP_LOOK)) {
@@ -428,14 +430,16 @@ static int host_map_lun(struct snap_store *s, const char *path, const char *devi
 
 static int host_unlink(struct snap_store *s, const char *path, struct err *err)
 {
+	const struct anchor_path at = anchor_resolve(path);
+
 	(void)s;
-	return unlink(path) ? err_sys(err, errno, "remove %s", path) : 0;
+	return unlinkat(at.fd, at.name, 0) ? err_sys(err, errno, "remove %s", path) : 0;
 }
 
 static int host_rename(struct snap_store *s, const char *from, const char *to, struct err *err)
 {
 	(void)s;
-	return rename(from, to) ? err_sys(err, errno, "rename %s to %s", from, to) : 0;
+	return anchor_rename(from, to) ? err_sys(err, errno, "rename %s to %s", from, to) : 0;
 }
 
 static int host_mkdir(struct snap_store *s, const char *path, struct err *err)
@@ -447,13 +451,18 @@ static int host_mkdir(struct snap_store *s, const char *path, struct err *err)
 static int host_list(struct snap_store *s, const char *dir, bool (*found)(void *ctx, const char *name),
 		     void *ctx, struct err *err)
 {
-	DIR *d = opendir(dir);
+	const int fd = anchor_open(dir, O_RDONLY | O_DIRECTORY);
+	DIR *d = fd < 0 ? NULL : fdopendir(fd);
 	struct dirent *e;
 	int r = 0;
 
 	(void)s;
-	if (!d)
-		return err_sys(err, errno, "%s", dir);
+	if (!d) {
+		r = err_sys(err, errno, "%s", dir);
+		if (fd >= 0)
+			close(fd);
+		return r;
+	}
 	for (errno = 0; (e = readdir(d)) != NULL; errno = 0)
 		if (!found(ctx, e->d_name))
 			break;
@@ -465,7 +474,7 @@ static int host_list(struct snap_store *s, const char *dir, bool (*found)(void *
 
 static int host_sync(struct snap_store *s, const char *dir, struct err *err)
 {
-	int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), r = 0;
+	int fd = anchor_open(dir, O_RDONLY | O_DIRECTORY), r = 0;
 
 	(void)s;
 	if (fd < 0)
@@ -481,7 +490,7 @@ static bool host_same(struct snap_store *s, const char *a, const char *b)
 	struct stat x, y;
 
 	(void)s;
-	return stat(a, &x) == 0 && stat(b, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
+	return anchor_stat(a, &x) == 0 && anchor_stat(b, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
 }
 
 static void host_store_close(struct snap_store *s)
@@ -535,14 +544,29 @@ static bool is_denied(int errnum)
 
 static int host_copy_owner(struct snap_store *s, const char *from, const char *to, struct err *err)
 {
+	struct anchor_path at;
 	struct stat st;
 
 	(void)s;
-	if (stat(from, &st))
+	if (anchor_stat(from, &st))
 		return err_sys(err, errno, "%s", from);
-	if (chown(to, st.st_uid, st.st_gid) && (!is_denied(errno) || (chown(to, (uid_t)-1, st.st_gid) && !is_denied(errno))))
+	at = anchor_resolve(to);
+	if (fchownat(at.fd, at.name, st.st_uid, st.st_gid, 0) &&
+	    (!is_denied(errno) || (fchownat(at.fd, at.name, (uid_t)-1, st.st_gid, 0) && !is_denied(errno))))
 		return err_sys(err, errno, "set the owner of %s", to);
-	return chmod(to, st.st_mode & 0777) && !is_denied(errno) ? err_sys(err, errno, "set the mode of %s", to) : 0;
+	if (fchmodat(at.fd, at.name, st.st_mode & 0777, 0) && !is_denied(errno))
+		return err_sys(err, errno, "set the mode of %s", to);
+	return 0;
+}
+
+static void host_claim(struct snap_store *s, const char *path)
+{
+	const struct anchor_path at = anchor_resolve(path);
+	struct stat st;
+
+	(void)s;
+	if (!fstatat(at.fd, at.name, &st, 0) && mounts_have_device(st.st_dev))
+		(void)utimensat(at.fd, at.name, (struct timespec[]){ st.st_atim, { .tv_nsec = UTIME_OMIT } }, 0);
 }
 
 static unsigned host_vmfs_version(struct snap_store *s, const char *path)
@@ -573,7 +597,7 @@ static const struct snap_store_ops store_ops = {
 	.list = host_list, .sync = host_sync, .map_lun = host_map_lun, .same = host_same,
 	.volume = host_volume, .on_volume = host_on_volume, .full_name = host_full_name,
 	.volumes = host_volumes, .close = host_store_close,
-	.references = host_references,
+	.references = host_references, .claim = host_claim,
 	.copy_owner = host_copy_owner, .vmfs_version = host_vmfs_version, .exchange = host_exchange,
 };
 

@@ -539,6 +539,18 @@ static int vol_copy_owner(struct snap_store *s, const char *from, const char *to
 	return r;
 }
 
+static void vol_claim(struct snap_store *s, const char *path)
+{
+	struct vmfs_attr attr = { .ctime = clock_wall_s() };
+	struct vmfs_inode *inode;
+	struct err ignored;
+
+	if (vmfs_path_lookup(store_of(s)->fs, path, true, &inode, &ignored))
+		return;
+	(void)vmfs_setattr(inode, VMFS_SET_CTIME, &attr, &ignored);
+	vmfs_iput(inode, 1);
+}
+
 static unsigned vol_vmfs_version(struct snap_store *s, const char *path)
 {
 	struct vmfs_fs_info info;
@@ -560,7 +572,7 @@ static const struct snap_store_ops store_ops = {
 	.open = vol_open, .unlink = vol_unlink, .rename = vol_rename, .mkdir = vol_mkdir,
 	.list = vol_list, .sync = vol_sync, .map_lun = vol_map_lun, .same = vol_same, .local = vol_local,
 	.full_name = vol_full_name, .volumes = vol_volumes, .close = vol_store_close,
-	.references = vol_references,
+	.references = vol_references, .claim = vol_claim,
 	.copy_owner = vol_copy_owner, .vmfs_version = vol_vmfs_version,
 };
 

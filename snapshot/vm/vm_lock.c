@@ -7,9 +7,16 @@
 int snap_vm_lock_of_disk(struct snap_store *s, const char *disk, const char *who, const struct progress *wait,
 			 struct snap_vm_lock **l, struct err *err)
 {
-	MEM_AUTO char *vmx = vm_of_link(s, disk);
-	int r = vmx ? snap_vm_lock(s, vmx, who, wait, l, err) : 0;
+	MEM_AUTO char *dir = path_dirname(disk), *vmx = NULL;
+	struct snap_anchor anchor;
+	int r;
 
+	snap_anchor_begin(&anchor, disk);
+	if (dir)
+		snap_store_claim(s, dir);
+	vmx = vm_of_link(s, disk);
+	r = vmx ? snap_vm_lock(s, vmx, who, wait, l, err) : 0;
+	snap_anchor_end(&anchor);
 	if (!vmx)
 		*l = NULL;
 	return r == -EBUSY || r == -EINTR ? r : 0;

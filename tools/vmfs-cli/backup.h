@@ -20,7 +20,7 @@ int backup_take_snapshot(struct cli *c, const char *why, json_t *ids, uint32_t *
 int backup_drop_snapshot(struct cli *c, uint32_t uid);
 int backup_drop_left(struct cli *c);
 int backup_drop_ours(struct cli *c, uint32_t uid);
-int backup_find_snapshots(struct cli *c, const char *why, bool idle, uint32_t *uid, size_t max, size_t *n);
+int backup_find_snapshots(struct cli *c, const char *why, uint32_t *uid, size_t max, size_t *n);
 
 /* ---- cmd_backup_repo.c ---- */
 /* @s: this machine's files.  An exit status. */

@@ -72,8 +72,14 @@ int backup_drop_snapshot(struct cli *c, uint32_t uid)
 	return vd_close(c, &v, r);
 }
 
-/* Snapshots that were made @why: the ids of the first @max, and how many there are.  @idle: without those that are read. */
-int backup_find_snapshots(struct cli *c, const char *why, bool idle, uint32_t *uid, size_t max, size_t *n)
+static bool is_left(const struct snap_vm *vm, size_t i, const char *description)
+{
+	return (strcmp(description, VM_BACKUP_TEMPORARY) == 0 || strcmp(description, BACKUP_OFFLINE) == 0) &&
+	       !snap_vm_is_read(vm, i, NULL);
+}
+
+/* Snapshots that were made @why: the ids of the first @max, and how many there are.  NULL: those that 'run' has left. */
+int backup_find_snapshots(struct cli *c, const char *why, uint32_t *uid, size_t max, size_t *n)
 {
 	struct snap_vm_info info;
 	struct snap_vm *vm = NULL;
@@ -87,8 +93,9 @@ int backup_find_snapshots(struct cli *c, const char *why, bool idle, uint32_t *u
 		r = cli_fail(c, &err);
 	for (size_t i = 0; vm && i < snap_vm_count(vm); i++) {
 		snap_vm_info(vm, i, &info);
-		if (strcmp(info.name, VM_BACKUP_SNAPSHOT) != 0 || strcmp(info.description, why) != 0 ||
-		    (idle && snap_vm_is_read(vm, i, NULL)))
+		if (strcmp(info.name, VM_BACKUP_SNAPSHOT) != 0)
+			continue;
+		if (why ? strcmp(info.description, why) != 0 : !is_left(vm, i, info.description))
 			continue;
 		if (*n < max)
 			uid[*n] = info.uid;
@@ -106,9 +113,7 @@ int backup_drop_left(struct cli *c)
 	int r;
 
 	for (unsigned refused = 0;;) {
-		r = backup_find_snapshots(c, VM_BACKUP_TEMPORARY, true, &uid, 1, &n);
-		if (!r && !n)
-			r = backup_find_snapshots(c, BACKUP_OFFLINE, true, &uid, 1, &n);
+		r = backup_find_snapshots(c, NULL, &uid, 1, &n);
 		if (r || !n)
 			return r;
 		r = backup_drop_snapshot(c, uid);

@@ -185,7 +185,7 @@ static int do_end(struct cli *c)
 	int r = snapshot_option(c, &only);
 
 	if (!r)
-		r = backup_find_snapshots(c, BACKUP_BEGUN, false, uid, SHOWN, &n);
+		r = backup_find_snapshots(c, BACKUP_BEGUN, uid, SHOWN, &n);
 	if (r)
 		return r;
 	known = (size_t)min_u64(n, SHOWN);

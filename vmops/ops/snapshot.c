@@ -16,6 +16,7 @@ struct session {
 	struct vm_call *c;
 	struct vm_guard guard;
 	struct hv_live live;
+	struct snap_anchor anchor;
 	struct snap_vm *vm;
 	struct snap_vm_params p;
 };
@@ -37,9 +38,10 @@ static bool find_snapshot(const struct snap_vm *vm, uint32_t id)
 	return false;
 }
 
-static struct session open_session(struct vm_call *c)
+static void open_session(struct session *s, struct vm_call *c)
 {
-	return (struct session){ .c = c, .guard.sv = supervisor_find(c->env, c->vmx) };
+	*s = (struct session){ .c = c, .guard.sv = supervisor_find(c->env, c->vmx) };
+	snap_anchor_begin(&s->anchor, c->vmx);
 }
 
 /* The datastore's daemon changes the disks of a running VM.  It also does so for one that is off, where it can. */
@@ -107,6 +109,7 @@ static int finish(struct session *s, int r)
 	snap_vm_close(s->vm);
 	hv_live_close(&s->live);
 	vm_guard_release(&s->guard);
+	snap_anchor_end(&s->anchor);
 	return r;
 }
 
@@ -182,11 +185,13 @@ static bool is_unchanged(const struct session *s)
 
 static int op_create(struct vm_call *c)
 {
-	struct session s = open_session(c);
-	int r = open_vm(&s, false);
+	struct session s;
 	char state[PATH_MAX];
 	uint32_t id = 0;
+	int r;
 
+	open_session(&s, c);
+	r = open_vm(&s, false);
 	if (r)
 		return finish(&s, r);
 	s.p.name = js_string(c->args, "name");
@@ -290,10 +295,12 @@ static int revert(struct session *s)
 
 static int op_revert(struct vm_call *c)
 {
-	struct session s = open_session(c);
+	struct session s;
 	json_auto_t *restart = NULL;
-	int r = s.guard.sv ? power_off_for_revert(&s, &restart) : 0;
+	int r;
 
+	open_session(&s, c);
+	r = s.guard.sv ? power_off_for_revert(&s, &restart) : 0;
 	if (!r)
 		r = revert(&s);
 	r = finish(&s, r);
@@ -324,9 +331,11 @@ static int op_rename(struct vm_call *c)
 
 static int op_delete(struct vm_call *c)
 {
-	struct session s = open_session(c);
-	int r = open_vm(&s, false);
+	struct session s;
+	int r;
 
+	open_session(&s, c);
+	r = open_vm(&s, false);
 	s.p.may_be_gone = js_flag(c->args, "if_there");
 	if (!r)
 		r = snap_vm_delete(s.vm, wanted_id(c), &s.p, c->err);
@@ -347,9 +356,11 @@ static int consolidate(struct session *s, bool forgotten)
 
 static int op_consolidate(struct vm_call *c)
 {
-	struct session s = open_session(c);
-	int r = open_vm(&s, false);
+	struct session s;
+	int r;
 
+	open_session(&s, c);
+	r = open_vm(&s, false);
 	if (!r)
 		r = consolidate(&s, !js_flag(c->args, "pending"));
 	return finish(&s, r);
@@ -365,11 +376,13 @@ static int recover(struct vm_call *c)
 
 static int op_delete_all(struct vm_call *c)
 {
-	struct session s = open_session(c);
-	int r = open_vm(&s, false);
+	struct session s;
 	struct snap_vm_info info;
 	const char *spare;
+	int r;
 
+	open_session(&s, c);
+	r = open_vm(&s, false);
 	/* The oldest first, so that only the base disk grows. */
 	while (!r && snap_vm_count(s.vm)) {
 		snap_vm_info(s.vm, 0, &info);

@@ -173,8 +173,6 @@ static int commit(struct snap_job *j, const struct snap_fold_moved *moved, struc
 	uint32_t before = p->desc.cid;
 	int r = link_flush(p, err);
 
-	if (!r && j->mirror)
-		r = link_flush(c, err);
 	if (!r && p->ctk && c->ctk)
 		r = ctk_fold(p->ctk, c->ctk, err);
 	if (!r) {
@@ -218,6 +216,17 @@ static void take_out(struct snap_job *j, struct link **gone)
 	map_init(d);
 }
 
+/* After a long copy the on-disk locks that commit() needs have been released.  This takes them before the pause. */
+static void claim_files(const struct snap_job *j)
+{
+	const struct snap_disk *d = j->d;
+	const struct link *c = d->link[j->link], *p = d->link[j->link - 1];
+
+	fold_claim_marker(d->store, c->path);
+	if (!p->embedded)
+		snap_store_claim(d->store, p->path);
+}
+
 int fold_live_end(struct snap_job *j, const struct snap_fold_moved *moved, uint64_t *paused_ns,
 		  struct err *err)
 {
@@ -226,6 +235,7 @@ int fold_live_end(struct snap_job *j, const struct snap_fold_moved *moved, uint6
 	uint64_t t;
 	int r;
 
+	claim_files(j);
 	/* most of it, while requests go on */
 	pthread_mutex_lock(d->mtx);
 	r = link_flush(d->link[j->link - 1], err);

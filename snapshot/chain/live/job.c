@@ -12,6 +12,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
+#include "snapshot/chain/fold_batch.h"
 #include "snapshot/chain/io/ctk.h"
 
 #define WINDOW (FOLD_COPY_BYTES / VMDK_SECTOR)
@@ -123,6 +124,7 @@ int job_failure(struct snap_job *j, struct err *err)
 static int copy_range(struct snap_job *j, uint64_t sector, uint64_t n, bool again, struct err *err)
 {
 	MEM_AUTO uint8_t *buf = mem_aligned(4096, FOLD_COPY_BYTES);
+	struct fold_batch batch = { .from = j->from, .to = j->to, .buf = buf };
 	struct snap_run run = { .len = 0 };
 	int r = buf ? 0 : err_set(err, ERR_NOMEM, "copy");
 
@@ -132,11 +134,11 @@ static int copy_range(struct snap_job *j, uint64_t sector, uint64_t n, bool agai
 			run.kind = again ? SNAP_K_ZERO : SNAP_K_HOLE;
 		if (r || run.kind == SNAP_K_HOLE)
 			continue;
-		r = fold_copy_run(j->from, j->to, &run, buf, err);
+		r = fold_batch_add(&batch, &run, err);
 		if (run.kind == SNAP_K_DATA && !again)
 			atomic_fetch_add(&j->copied, run.len);
 	}
-	return r;
+	return r ? r : fold_batch_send(&batch, err);
 }
 
 /* What goes into a parent is its change, too, should its child be given up. */
@@ -192,11 +194,35 @@ int job_write(struct snap_disk *d, const void *buf, uint64_t sector, uint64_t n,
 
 /* ---- steps ---- */
 
-/* What is next: *n sectors at *sector, of which only *gap < *n from the beginning are known to be nothing.
- * The range is locked for a disk whose requests write to both sides. */
+/* Shortens *@n to the sectors from @sector on that fill one batch.  *gap: they hold nothing to copy. */
+static int measure_window(struct snap_job *j, uint64_t sector, uint64_t *n, bool *gap, struct err *err)
+{
+	uint64_t done = 0, left = WINDOW;
+	unsigned runs = 0;
+
+	while (done < *n && left && runs < FOLD_BATCH_RUNS) {
+		struct snap_run run;
+		uint64_t len;
+		const int r = snap_disk_map(j->from, (sector + done) * VMDK_SECTOR, (*n - done) * VMDK_SECTOR, &run, err);
+
+		if (r)
+			return r;
+		len = run.len / VMDK_SECTOR;
+		if (run.kind == SNAP_K_DATA || (run.kind == SNAP_K_ZERO && !j->fresh)) {
+			len = min_u64(len, left);
+			left -= len;
+			runs++;
+		}
+		done += len;
+	}
+	*n = done;
+	*gap = !runs;
+	return 0;
+}
+
+/* What is next: *n sectors at range->sector.  The range is locked for a disk whose requests write to both sides. */
 static int take_window(struct snap_job *j, struct job_range *range, uint64_t *n, bool *gap, struct err *err)
 {
-	struct snap_run run;
 	uint64_t sector;
 	int r;
 
@@ -210,10 +236,8 @@ static int take_window(struct snap_job *j, struct job_range *range, uint64_t *n,
 	pthread_mutex_unlock(&j->mtx);
 	if (!*n)
 		return 0;
-	r = snap_disk_map(j->from, sector * VMDK_SECTOR, *n * VMDK_SECTOR, &run, err);
-	*gap = !r && (run.kind == SNAP_K_HOLE || (run.kind == SNAP_K_ZERO && j->fresh));
+	r = measure_window(j, sector, n, gap, err);
 	pthread_mutex_lock(&j->mtx);
-	*n = min_u64(*n, *gap ? run.len / VMDK_SECTOR : WINDOW);
 	j->next = sector + *n;
 	range->end = j->next;
 	pthread_cond_broadcast(&j->cond);
