@@ -308,12 +308,20 @@ static int read_disk(struct md *md, void *buf, size_t len, uint64_t voff, struct
 	return r ? -e.errnum : 0;
 }
 
+/* Counted at its end: the data may be newer than a lock that another thread has read meanwhile.  mtx held. */
+static void count_fetch(struct md *md, uint64_t guard)
+{
+	struct md_guard *g = md->guarded ? md_guard_get(md, guard) : NULL;
+
+	if (g)
+		g->fetches++;
+}
+
 /* Read pages [i, j) of the chunk from disk.  mtx held on entry and return, not between. */
 static int chunk_fetch(struct md *md, struct chunk *c, unsigned i, unsigned j, struct err *err)
 {
 	const uint64_t from = c->pages[i]->voff;
 	const uint64_t len = min_u64((uint64_t)(j - i) * MD_PAGE, md->volume_bytes - from);
-	struct md_guard *g;
 	uint8_t *buf;
 	int r;
 
@@ -330,9 +338,7 @@ static int chunk_fetch(struct md *md, struct chunk *c, unsigned i, unsigned j, s
 	if (!r && md->journal_on)
 		r = md_gate(md, md->host, err);
 	pthread_mutex_lock(&md->mtx);
-	/* Counted at its end: the data may be newer than a lock that another thread has read meanwhile. */
-	if (md->guarded && (g = md_guard_get(md, c->guard)))
-		g->fetches++;
+	count_fetch(md, c->guard);
 	for (unsigned k = i; k < j && !r; k++) {
 		const uint64_t o = (uint64_t)(k - i) * MD_PAGE;
 
@@ -472,6 +478,8 @@ static void prefetch_run(struct md *md, uint64_t guard, uint64_t voff, uint64_t 
 	if (!r && md->journal_on)
 		r = md_gate(md, md->host, NULL);
 	pthread_mutex_lock(&md->mtx);
+	if (!r)
+		count_fetch(md, guard);
 	for (size_t i = 0; i < n; i++) {
 		const uint64_t o = i * MD_PAGE;
 

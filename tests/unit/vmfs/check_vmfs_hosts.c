@@ -472,7 +472,7 @@ START_TEST(a_view_validates_what_others_have_fetched)
 	struct vmfs_view view;
 	uint8_t sector[MD_SECTOR];
 
-	hosts_format(_i ? 6 : 5);
+	hosts_format(_i % 2 ? 6 : 5);
 	hosts_join(0, 1);
 	hosts_join(1, 1);
 	hosts_dir[0] = hosts_in_root(0, "d", true);
@@ -482,6 +482,8 @@ START_TEST(a_view_validates_what_others_have_fetched)
 	ck_assert_int_eq(look_up(1, "/d/f0"), -ENOENT);
 	hosts_create(0, "f", 1);
 	ok(md_release_locks(hosts_fs[0]->md, 0, &err));
+	if (_i >= 2)
+		md_prefetch(hosts_fs[1]->md, dir->fd_voff, dir->fd_voff + (1 << 20), sizeof(sector));
 	ok(md_read(hosts_fs[1]->md, NULL, dir->fd_voff, dir->fd_voff + (1 << 20), sector, sizeof(sector), &err));
 	ck_assert_int_eq(look_up(1, "/d/f0"), 0);
 	vmfs_view_end();
@@ -500,7 +502,7 @@ int main(void)
 	tcase_add_loop_test(t, creates_cost_the_same_beside_others, 0, 2);
 	tcase_add_loop_test(t, an_uncontended_lock_is_one_compare_and_write, 0, 2);
 	tcase_add_loop_test(t, a_lock_of_what_is_gone_is_nobodys, 0, 2);
-	tcase_add_loop_test(t, a_view_validates_what_others_have_fetched, 0, 2);
+	tcase_add_loop_test(t, a_view_validates_what_others_have_fetched, 0, 4);
 	tcase_add_loop_test(t, a_view_saves_reads_and_keeps_the_order_of_changes, 0, 2);
 	t = suite_case(s, "death");
 	tcase_add_loop_test(t, a_dead_host_stops_only_who_needs_its_locks, 0, 2);
