@@ -194,6 +194,8 @@ int md_lock_join(struct md *md, uint64_t voff, uint32_t type, struct err *err);
  */
 /* Hold exclusively and pin.  -EBUSY (ERR_LOCK_HELD): another host has it, or is about to get it. */
 int md_lock_pin(struct md *md, uint64_t voff, uint32_t type, struct err *err);
+/* Is it held, or being taken or released?  Does not wait. */
+bool md_lock_exists(struct md *md, uint64_t voff);
 /* Pin it if it is held: @exclusively, or in whatever mode. */
 bool md_lock_pin_held(struct md *md, uint64_t voff, bool exclusively);
 void md_lock_unpin(struct md *md, uint64_t voff);

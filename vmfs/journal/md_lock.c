@@ -450,6 +450,16 @@ int md_lock_pin(struct md *md, uint64_t voff, uint32_t type, struct err *err)
 	return 0;
 }
 
+bool md_lock_exists(struct md *md, uint64_t voff)
+{
+	bool exists;
+
+	pthread_mutex_lock(&md->mtx);
+	exists = md_lock_find(md, voff);
+	pthread_mutex_unlock(&md->mtx);
+	return exists;
+}
+
 bool md_lock_pin_held(struct md *md, uint64_t voff, bool exclusively)
 {
 	struct md_lock *l;

@@ -494,6 +494,35 @@ START_TEST(a_view_validates_what_others_have_fetched)
 }
 END_TEST
 
+START_TEST(a_known_path_reads_each_lock_once_and_shows_changes)
+{
+	uint64_t fewest = UINT64_MAX;
+
+	hosts_format(_i ? 6 : 5);
+	hosts_join(0, 1);
+	hosts_join(1, 1);
+	hosts_dir[0] = hosts_in_root(0, "d", true);
+	hosts_create(0, "f", 1);
+	for (int i = 0; i < 100; i++) {
+		const uint64_t before = ops_of(1).reads;
+
+		ck_assert_int_eq(look_up(1, "/d/f0"), 0);
+		fewest = min_u64(fewest, ops_of(1).reads - before);
+	}
+	ck_assert_uint_eq(fewest, 3);
+	for (int i = 0; i < 8; i++) {
+		ok(vmfs_rename(hosts_dir[0], i % 2 ? "g" : "f0", hosts_dir[0], i % 2 ? "f0" : "g", 0, &err));
+		if (i >= 4)
+			ok(md_release_locks(hosts_fs[0]->md, 0, &err));
+		ck_assert_int_eq(look_up(1, i % 2 ? "/d/g" : "/d/f0"), -ENOENT);
+		ck_assert_int_eq(look_up(1, i % 2 ? "/d/f0" : "/d/g"), 0);
+	}
+	hosts_leave(1);
+	hosts_leave(0);
+	hosts_finish();
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("vmfs hosts");
@@ -503,6 +532,7 @@ int main(void)
 	tcase_add_loop_test(t, an_uncontended_lock_is_one_compare_and_write, 0, 2);
 	tcase_add_loop_test(t, a_lock_of_what_is_gone_is_nobodys, 0, 2);
 	tcase_add_loop_test(t, a_view_validates_what_others_have_fetched, 0, 4);
+	tcase_add_loop_test(t, a_known_path_reads_each_lock_once_and_shows_changes, 0, 2);
 	tcase_add_loop_test(t, a_view_saves_reads_and_keeps_the_order_of_changes, 0, 2);
 	t = suite_case(s, "death");
 	tcase_add_loop_test(t, a_dead_host_stops_only_who_needs_its_locks, 0, 2);

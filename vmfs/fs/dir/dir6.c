@@ -4,6 +4,17 @@
 
 /* ---- the header ---- */
 
+/* After another host's change, a lookup would fetch the header, a hash cell, the map and an entry one by one. */
+static void prefetch_start(const struct d6 *x)
+{
+	uint8_t byte;
+
+	if (!atomic_load(&x->dir->fs->crowd) || x->t || !dir_read(x->dir, MD_CACHED_ONLY, x->fd, 0, &byte, 1, NULL))
+		return;
+	if (dir_prefetch(x->dir, NULL, x->fd, 0) <= VMFS_DIR6_BLOCKS_OFF)
+		dir_prefetch(x->dir, NULL, x->fd, VMFS_DIR6_BLOCKS_OFF);
+}
+
 int d6_open(struct d6 *x, struct vmfs_inode *dir, struct md_txn *t, const struct vmfs_fd *fd,
 	    struct err *err)
 {
@@ -19,6 +30,7 @@ int d6_open(struct d6 *x, struct vmfs_inode *dir, struct md_txn *t, const struct
 			       (unsigned long long)fd->num_blocks,
 			       (unsigned long long)fd->block_size);
 	x->limit = (uint32_t)min_u64((bytes - VMFS_DIR6_BLOCKS_OFF) / g->md_align, most);
+	prefetch_start(x);
 	rc = d6_read(x, 0, raw, sizeof(raw), err);
 	if (!rc)
 		rc = vmfs_dir6_hdr_decode(raw, sizeof(raw), &x->h, err);

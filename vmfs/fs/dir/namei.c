@@ -124,8 +124,11 @@ int vmfs_lookup_name(struct vmfs_inode *dir, const char *name, struct vmfs_inode
 		     struct err *err)
 {
 	struct vmfs_inode *found = NULL;
-	int rc = (int)COH_RUN(dir->fs, err, lookup_run(dir, name, &found, known, err));
+	int rc;
 
+	coh_view_prepare(dir->fs, dir->id, name);
+	rc = (int)COH_RUN(dir->fs, err, lookup_run(dir, name, &found, known, err));
+	coh_view_hint(dir->id, name, rc ? 0 : found->id);
 	if (rc && found)
 		vmfs_iput(found, 1);
 	if (!rc)
