@@ -185,6 +185,8 @@ static bool may_guess(const struct lock_core *c)
 		return false;
 	if (c->op == LOCK_OP_ACQUIRE)
 		return c->mode == LOCK_EXCLUSIVE && r.mode == LOCK_FREE && (c->gone || !lock_is_gone(&r));
+	if (c->op == LOCK_OP_WANT)
+		return r.mode == LOCK_EXCLUSIVE && !le32_at((const uint8_t *)c->seen + LOCK_WANT_OFF);
 	if (!is_ours(c, &r, &index) || r.token != c->token || r.num_holders > 1)
 		return false;
 	return c->op == LOCK_OP_RELEASE || c->op == (r.mode == LOCK_EXCLUSIVE ? LOCK_OP_DOWNGRADE : LOCK_OP_UPGRADE);

@@ -22,6 +22,7 @@
 
 #define INPLACE_IOV 128
 #define INPLACE_RUNS 1024
+#define SLOW_INPLACE_NS 300000u         /* far more than a change of threads */
 #define IDLE_CHECK_NS 1000000000u
 
 /* Take the running batch, or NULL if it has nothing.  mtx held; waits for the open transaction. */
@@ -205,9 +206,10 @@ static void batch_durable(struct md *md, const struct md_batch *b)
 	pthread_mutex_unlock(&md->mtx);
 }
 
-static void batch_done(struct md *md, struct md_batch *b)
+static void batch_done(struct md *md, struct md_batch *b, uint64_t inplace_ns)
 {
 	pthread_mutex_lock(&md->mtx);
+	md->inplace_ns = inplace_ns;
 	md->inplace_seq = b->seq;
 	md->committing = NULL;
 	md->spare = md->last;
@@ -238,12 +240,13 @@ static int commit_unless(struct md *md, uint64_t seq, struct err *err)
 		if (!r) {
 			hist_add(&md->commits, md_now_ns() - begun);
 			batch_durable(md, b);
+			begun = md_now_ns();
 			do
 				r = write_inplace(md, b, &e);   /* invariant 2 */
 			while (r && md_again(md, md->host, &e));
 		}
 		if (!r) {
-			batch_done(md, b);
+			batch_done(md, b, md_now_ns() - begun);
 		} else {
 			md_die(md, &e);         /* the batch stays visible to readers */
 			r = md_dead_error(md, err);
@@ -258,8 +261,17 @@ int md_commit_batch(struct md *md, struct err *err)
 	return commit_unless(md, UINT64_MAX, err);
 }
 
+/* On a shared LUN with latency the thread commits, so that the caller need not wait for the in-place writes.  mtx held. */
+static bool thread_commits(const struct md *md)
+{
+	const bool lun = md->hard_number == UINT64_MAX;         /* md_set_durable_locks() */
+
+	return lun && md->guarded && md->thread_running && !md->stop && md->inplace_ns >= SLOW_INPLACE_NS;
+}
+
 int md_sync(struct md *md, uint64_t seq, struct err *err)
 {
+	const bool all = seq == UINT64_MAX;
 	int r = 0;
 
 	if (!md->journal_on)
@@ -268,10 +280,14 @@ int md_sync(struct md *md, uint64_t seq, struct err *err)
 	seq = min_u64(seq, md->running->seq);
 	if (seq == md->running->seq && md_batch_empty(md->running))
 		seq--;
-	/* Whoever waits does the work: no hand-over to the commit thread.  Those who come while a batch
+	/* As a rule, whoever waits does the work.  Those who come while a batch
 	 * is under way find theirs grown by then, and one of them commits it for all. */
 	while (md->durable_seq < seq && !md->dead && !r) {
 		if (md->running->seq > seq) {
+			pthread_cond_wait(&md->changed, &md->mtx);
+		} else if (!all && thread_commits(md)) {
+			md->urgent_seq = seq;
+			pthread_cond_signal(&md->work);
 			pthread_cond_wait(&md->changed, &md->mtx);
 		} else {
 			pthread_mutex_unlock(&md->mtx);
@@ -327,6 +343,11 @@ static void wait_work(struct md *md, uint64_t until_ns)
 		pthread_cond_timedwait(&md->work, &md->mtx, &ts);
 }
 
+static bool is_urgent(const struct md *md)
+{
+	return md->urgent_seq == md->running->seq && md->running->first_ns;
+}
+
 /* Locks out of use go back; a few at a time, commits come first.  mtx held, not between. */
 static void thread_release(struct md *md, enum md_release which)
 {
@@ -336,6 +357,11 @@ static void thread_release(struct md *md, enum md_release which)
 		pthread_mutex_unlock(&md->mtx);
 		n = md_locks_release_some(md, 0, which, NULL);
 		pthread_mutex_lock(&md->mtx);
+		if (is_urgent(md)) {
+			pthread_mutex_unlock(&md->mtx);
+			md_commit_batch(md, NULL);
+			pthread_mutex_lock(&md->mtx);
+		}
 	} while (n > 0 && !md->stop);
 }
 
@@ -363,7 +389,7 @@ static void *commit_main(void *arg)
 
 		if (md->dead) {
 			wait_work(md, UINT64_MAX);
-		} else if (now >= due) {
+		} else if (now >= due || (is_urgent(md) && (!md->nlocks || now < idle_check))) {
 			thread_commit(md);
 		} else if (md->nlocks && now >= idle_check) {
 			thread_release(md, MD_RELEASE_UNUSED);

@@ -271,6 +271,8 @@ struct md {
 	uint32_t *order;                /* commit_mtx: entries by address */
 	pthread_t thread;
 	bool thread_running, stop;
+	uint64_t urgent_seq;            /* a caller of md_sync() waits for the thread to commit this batch */
+	uint64_t inplace_ns;            /* how long the last batch's in-place writes took */
 
 	struct md_lock *lock_bucket[MD_LOCK_BUCKETS];
 	unsigned nlocks;
