@@ -2,6 +2,8 @@
 /* Several hosts on one disk at once: who may join whom, shared locks, hints, deaths. */
 #include <sched.h>
 
+#include "lockmgr/core/core_join.h"
+#include "lockmgr/core/core_observe.h"
 #include "lockmgr/driver/private.h"
 #include "tests/lib/suite.h"
 #include "tests/unit/lockmgr/lkm_fixture.h"
@@ -237,6 +239,46 @@ START_TEST(outdated_contents_decide_nothing)
 	memcpy(disk.mem + FAKE_LOCK, unlocked, disk.sector);
 	ck_assert_int_eq(unlock(a, token), -ESTALE);
 	leave_two();
+}
+END_TEST
+
+/* Returns how many slots the round has read. */
+static size_t observe_round(struct observe_core *c, const uint64_t *keys, size_t n)
+{
+	const struct core_in in = { .now_ns = c->due_ns, .issued_ns = c->due_ns };
+	struct core_out out;
+	size_t bytes = 0;
+
+	if (observe_wants_keys(c, in.now_ns))
+		observe_keys(c, keys, n);
+	while ((out = observe_step(c, &in)).act == CORE_READ) {
+		memcpy(out.buf, disk.mem + out.voff, out.len);
+		bytes += out.len;
+	}
+	return bytes / disk.region.stride;
+}
+
+START_TEST(the_keys_choose_the_slots_to_read)
+{
+	static struct obs_slot slots[FAKE_SLOTS];
+	static uint8_t buf[8 * 4096];
+	const uint64_t keys[] = { lkm_pr_key(0, 1), lkm_pr_key(60, 1), 0x1234 };
+	struct observe_core c = { .rg = &disk.region, .self = { .hb_addr = FAKE_REGION, .hb_gen = 1 }, .period_ns = 1000,
+				  .slots = slots, .buf = buf, .chunk = 8, .window = FAKE_SLOTS / 16 };
+
+	observe_init(&c, 1);
+	ck_assert_uint_eq(observe_round(&c, keys, 1), FAKE_SLOTS);
+	ck_assert_uint_eq(observe_round(&c, keys, 1), c.window);
+	fake_slot_use(&disk, 60, 1, true, 1);
+	ck_assert_uint_eq(observe_round(&c, keys, 2), c.window + 2);
+	ck_assert_int_eq(slots[60].view, LKM_VIEW_LIVE);
+	ck_assert_uint_eq(observe_round(&c, keys, 1), c.window + 2);    /* it has lost its key */
+	ck_assert_uint_eq(observe_round(&c, keys, 3), FAKE_SLOTS);      /* a foreign key */
+	ck_assert_uint_eq(observe_round(&c, keys + 1, 1), FAKE_SLOTS);  /* not its own */
+	fake_slot_use(&disk, 17, 1, false, 0);
+	for (int i = 0; i < 16; i++)
+		observe_round(&c, keys, 2);
+	ck_assert_int_eq(slots[17].view, LKM_VIEW_FOREIGN);
 }
 END_TEST
 
@@ -480,6 +522,7 @@ int main(void)
 	tcase_add_loop_test(t, shared_modes_go_up_and_down, 0, 2);
 	tcase_add_loop_test(t, changes_survive_lost_answers, 0, 3);
 	tcase_add_test(t, a_waiter_leaves_a_hint);
+	tcase_add_test(t, the_keys_choose_the_slots_to_read);
 	tcase_add_test(t, a_remembered_lock_is_not_read);
 	tcase_add_test(t, outdated_contents_decide_nothing);
 	tcase_add_test(t, a_lock_is_known_as_ours_with_a_hint_in_it);

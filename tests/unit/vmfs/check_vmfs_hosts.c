@@ -523,6 +523,39 @@ START_TEST(a_known_path_reads_each_lock_once_and_shows_changes)
 }
 END_TEST
 
+/* As a parent disk is, after a consolidation into it. */
+START_TEST(a_file_is_shared_again_after_an_idle_writer)
+{
+	struct vmfs_inode *file[2];
+	_Alignas(4096) uint8_t sector[4096];
+	struct lock_rec lock;
+
+	hosts_format(6);
+	hosts_join(0, 1);
+	hosts_join(1, 1);
+	hosts_dir[0] = hosts_in_root(0, "d", true);
+	hosts_create(0, "f", 1);
+	for (unsigned i = 0; i < 2; i++)
+		ok(vmfs_path_lookup(hosts_fs[i], "/d/f0", true, &file[i], &err));
+	ok(vmfs_hold_shared(file[0], &err));
+	ok(vmfs_hold(file[0], &err));
+	do {
+		ok(waits_for(hosts_fs[1], 50, &err));
+		ok(fs_read(hosts_fs[1], sector, sizeof(sector), file[1]->fd_voff, &err));
+		ok(lock_decode(sector, LOCK_BYTES, LOCK_TYPE_FD, file[1]->fd_voff, &lock, &err));
+	} while (lock.mode != LOCK_MULTI_WRITER);
+	ck_assert_int_eq(vmfs_hold_shared(file[1], &err), -EBUSY);
+	vmfs_unhold(file[0]);
+	ok(vmfs_hold_shared(file[1], &err));
+	for (unsigned i = 0; i < 2; i++) {
+		vmfs_unhold_shared(file[i]);
+		vmfs_iput(file[i], 1);
+		hosts_leave(i);
+	}
+	hosts_finish();
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("vmfs hosts");
@@ -533,6 +566,7 @@ int main(void)
 	tcase_add_loop_test(t, a_lock_of_what_is_gone_is_nobodys, 0, 2);
 	tcase_add_loop_test(t, a_view_validates_what_others_have_fetched, 0, 4);
 	tcase_add_loop_test(t, a_known_path_reads_each_lock_once_and_shows_changes, 0, 2);
+	tcase_add_test(t, a_file_is_shared_again_after_an_idle_writer);
 	tcase_add_loop_test(t, a_view_saves_reads_and_keeps_the_order_of_changes, 0, 2);
 	t = suite_case(s, "death");
 	tcase_add_loop_test(t, a_dead_host_stops_only_who_needs_its_locks, 0, 2);
