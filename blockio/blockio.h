@@ -335,6 +335,8 @@ bool bio_set_owner(struct bio_dev *dev, const struct bio_owner *owner);
 int bio_pread_unverified(struct bio_dev *dev, void *buf, size_t len, uint64_t off, struct err *err);
 /* Since when the LUN has failed writes or flushes, by clock_boot_ns(); 0: it accepts them. */
 uint64_t bio_failing_since(const struct bio_dev *dev);
+/* False if every write and zeroing that this host has completed is known to be durable. */
+bool bio_needs_flush(struct bio_dev *dev);
 
 /* A unit of the kernel's initiator, for who sorts out what others have left. */
 enum bio_unit_act {

@@ -153,12 +153,30 @@ static int flush_done(struct bio_gate *g, const struct bio_req *req)
 	pthread_mutex_lock(&g->mutex);
 	current = is_current(g, req);
 	if (current) {
+		g->flushed_epoch = req->gate.epoch;
 		bio_retained_drop(&g->retained, req->gate.covers);
 		if (g->heartbeat.epoch == req->gate.epoch && g->heartbeat.number <= req->gate.covers)
 			g->owner.heartbeat_durable(g->owner.ctx, g->heartbeat.image);
 	}
 	pthread_mutex_unlock(&g->mutex);
 	return current ? 0 : -BIO_EHELD;
+}
+
+bool bio_needs_flush(struct bio_dev *dev)
+{
+	struct bio_gate *g = dev->gate;
+	uint64_t epoch;
+	bool needed;
+
+	if (!g)
+		return true;
+	bio_gate_poll(g, true);
+	pthread_mutex_lock(&g->mutex);
+	epoch = bio_gate_reached(g, BIO_GATE_OPEN);
+	/* The array may have turned its cache on shortly before a discontinuity was noticed. */
+	needed = !epoch || epoch != g->flushed_epoch || !g->has_owner || g->retained.count;
+	pthread_mutex_unlock(&g->mutex);
+	return needed;
 }
 
 static bool overlaps_retained(struct bio_gate *g, uint64_t off, uint64_t len)

@@ -48,6 +48,7 @@ struct bio_gate {
 
 	pthread_mutex_t mutex; /* protects the rest; taken last */
 	struct bio_retained retained;
+	uint64_t flushed_epoch; /* of the last flush that counted */
 	struct {
 		pthread_cond_t changed;
 		uint64_t started, ended; /* the numbers of the newest that has started, and that has ended */

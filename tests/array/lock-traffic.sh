@@ -61,6 +61,14 @@ for setup in "5 lio=1" "6 lio=0"; do
 	echo grown >&"$fd"
 	[ "$(cat "$B/vm100/open")" = grown ]
 
+	# With FUA, a commit needs no flush.
+	array reset_counts
+	for n in {1..20}; do
+		touch "$A/vm1"
+		sync "$A/vm1"
+	done
+	array_is '.counts.a | .write >= 20 and .flush < 5'
+
 	for n in {1..100}; do
 		"$VMFS" unexport "$A" "$T/socket$n"
 	done

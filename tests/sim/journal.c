@@ -25,12 +25,19 @@ static struct life {
 } lives[MAX_HOSTS];
 static const struct vuuid volume_uuid = { { 1, 2, 3 } };
 
+static bool needs_flush(void *ctx)
+{
+	const struct host *h = ctx;
+
+	return !S.cfg.array || h->gate.stage != GATE_OPEN || h->gate.n_retained;
+}
+
 static struct md *md_of(struct host *h)
 {
 	struct life *l = &lives[h->id];
 	const struct md_params p = {
 		.vol = host_volume(), .volume_uuid = volume_uuid, .cache_bytes = 1, .no_commit_thread = true,
-		.wait_lease = host_wait_lease, .wait_path = host_wait_path, .wait_ctx = h,
+		.wait_lease = host_wait_lease, .wait_path = host_wait_path, .needs_flush = needs_flush, .wait_ctx = h,
 	};
 
 	if (!l->md && md_open(&p, &l->md, NULL))

@@ -74,19 +74,23 @@ bool md_read_again(const struct md *md, struct err *err)
 int md_flush(struct md *md, struct err *err)
 {
 	uint64_t number, seq;
-	int r;
+	bool needed;
+	int r = 0;
 
 	pthread_mutex_lock(&md->mtx);
 	number = md->lock_number;
 	seq = md->inplace_seq;
+	needed = !md->needs_flush || number > md->hard_number;
 	pthread_mutex_unlock(&md->mtx);
-	r = vmfs_volume_flush(md->vol, err);
+	needed = needed || md->needs_flush(md->wait_ctx);
+	if (needed)
+		r = vmfs_volume_flush(md->vol, err);
 	if (!r)         /* what landed after a takeover began doesn't count */
 		r = md_gate(md, md->host, err);
 	if (r)
 		return r;
 	pthread_mutex_lock(&md->mtx);
-	md->stats.flushes++;
+	md->stats.flushes += needed;
 	if (md->hard_number < number)
 		md->hard_number = number;
 	if (md->flushed_seq < seq)
@@ -177,6 +181,7 @@ int md_open(const struct md_params *params, struct md **out, struct err *err)
 	md->wait_lease = params->wait_lease;
 	md->wait_path = params->wait_path;
 	md->wait_space = params->wait_space;
+	md->needs_flush = params->needs_flush;
 	md->died = params->died;
 	md->wait_ctx = params->wait_ctx;
 	md->busy = params->busy;

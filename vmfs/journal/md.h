@@ -65,6 +65,8 @@ struct md_params {
 	int (*wait_space)(void *ctx, bool commit, struct err *err);
 	/* The journal is dead, for another reason than that this host is out.  No lock is held. */
 	void (*died)(void *ctx, const struct err *why);
+	/* False if every completed write is durable already.  NULL: always true. */
+	bool (*needs_flush)(void *ctx);
 	void *wait_ctx;
 	unsigned poll_ms;               /* how often locks are looked at that others wanted lately; 0: 10 */
 	/* A transaction needs a lock that another live host has (it then fails with -EBUSY).  May be NULL. */

@@ -221,6 +221,7 @@ struct md {
 	int (*wait_path)(void *ctx, bool commit, struct err *err);
 	int (*wait_space)(void *ctx, bool commit, struct err *err);
 	void (*died)(void *ctx, const struct err *why);
+	bool (*needs_flush)(void *ctx);
 	void *wait_ctx;
 	void (*busy)(void *ctx, uint64_t voff, uint32_t type);
 	void (*recall)(void *ctx, uint64_t who);

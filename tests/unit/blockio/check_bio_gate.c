@@ -279,6 +279,21 @@ START_TEST(only_the_limit_of_retained_writes_adds_a_command)
 }
 END_TEST
 
+START_TEST(a_flush_is_needed_after_a_retained_write_or_a_restart)
+{
+	open_lun(_i, 0);
+	OK(bio_flush(&dev, &err));
+	ck_assert(!bio_needs_flush(&dev));
+	OK(put(0, 1));
+	ck_assert_int_eq(bio_needs_flush(&dev), _i != WRITE_THROUGH);
+	restart(true);
+	ck_assert_int_eq(get(0), 1);
+	ck_assert(bio_needs_flush(&dev));
+	OK(bio_flush(&dev, &err));
+	ck_assert(!bio_needs_flush(&dev));
+}
+END_TEST
+
 START_TEST(a_lost_heartbeat_never_counts_as_durable)
 {
 	open_lun(NO_FUA, 0);
@@ -381,6 +396,7 @@ int main(void)
 	tcase_add_checked_fixture(t, NULL, close_lun);
 	tcase_add_loop_test(t, restarts_lose_nothing, 0, MODES);
 	tcase_add_loop_test(t, only_the_limit_of_retained_writes_adds_a_command, 0, MODES);
+	tcase_add_loop_test(t, a_flush_is_needed_after_a_retained_write_or_a_restart, 0, MODES);
 	tcase_add_test(t, a_lost_heartbeat_never_counts_as_durable);
 	tcase_add_test(t, a_heartbeat_reveals_a_silent_cache_loss);
 	tcase_add_test(t, writes_are_repeated_only_with_a_lease);
