@@ -423,6 +423,21 @@ static void reply_stamp(fuse_req_t req, struct handle *h, bool seal)
 		fuse_reply_ioctl(req, 0, &st, sizeof(st));
 }
 
+static void reply_map(fuse_req_t req, struct handle *h, const void *in)
+{
+	enum snap_range kind = SNAP_HOLE;
+	struct snap_ioc_map m;
+	int r;
+
+	memcpy(&m, in, sizeof(m));
+	r = mnt_said(snap_vmfs_map(h->node->inode, m.off, m.len, &kind, &m.len, mnt_err()));
+	m.kind = kind;
+	if (r)
+		fuse_reply_err(req, -r);
+	else
+		fuse_reply_ioctl(req, 0, &m, sizeof(m));
+}
+
 static void op_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg, struct fuse_file_info *fi, unsigned flags,
 		     const void *in, size_t in_size, size_t out_size)
 {
@@ -431,8 +446,6 @@ static void op_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg, st
 
 	(void)ino;
 	(void)arg;
-	(void)in;
-	(void)in_size;
 	(void)out_size;
 	if (h && cmd == SNAP_IOC_VERIFY) {
 		reply_verify(req, h);
@@ -442,6 +455,12 @@ static void op_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg, st
 		reply_stamp(req, h, cmd == SNAP_IOC_SEAL);
 		return;
 	}
+	if (h && cmd == SNAP_IOC_MAP && in_size == sizeof(struct snap_ioc_map) && !req_mnt(req)->p.writeback_cache) {
+		reply_map(req, h, in);
+		return;
+	}
+	if (h && cmd == SNAP_IOC_ORDERED && !req_mnt(req)->p.writeback_cache)
+		r = 0;
 	if (h && cmd == SNAP_IOC_OFFLOAD) {
 		atomic_store(&h->by_device, true);
 		r = 0;
