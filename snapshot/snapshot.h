@@ -331,6 +331,8 @@ int snap_disk_write_many(struct snap_disk *d, const struct snap_piece *p, unsign
 int snap_disk_zero(struct snap_disk *d, uint64_t off, uint64_t len, struct err *err);
 /* What was written before is durable. */
 int snap_disk_flush(struct snap_disk *d, struct err *err);
+/* The same with one write less: it does not advance the allocation record, up to which checks compare after a crash. */
+int snap_disk_flush_data(struct snap_disk *d, struct err *err);
 /* What was written before survives the end of this process, if not that of the machine. */
 int snap_disk_commit(struct snap_disk *d, struct err *err);
 /* Whether that has nothing to do. */

@@ -10,6 +10,7 @@
 #define BLOCK 512u                      /* of the disk */
 #define CELL 4096u                      /* places are remembered for so many bytes */
 #define GEN_SHIFT 20
+#define RECORD_NS 1000000000ull         /* between updates of the allocation record, in a burst of first writes */
 #define REQUEST_CELLS 256u
 #define NEAR_BYTES (2ull << 20)         /* who reads or writes in order, with some requests at a time, goes on so near */
 
@@ -19,6 +20,7 @@ struct chain_disk {
 	struct snap_store *store;
 	struct snap_watch watch;
 	_Atomic uint64_t last;          /* where workers last read or wrote */
+	_Atomic uint64_t record_ns;
 	pthread_mutex_t *changing;
 	pthread_mutex_t again_mtx;
 	uint64_t again_ns;              /* when links were last opened anew; protected by it */
@@ -137,6 +139,16 @@ static int commit(struct chain_disk *c, struct err *err)
 	return snap_disk_commit(c->disk, err);
 }
 
+static int flush(struct chain_disk *c, struct err *err)
+{
+	const uint64_t now = clock_boot_ns();
+
+	if (c->f.behind.active && now < c->record_ns + RECORD_NS)
+		return snap_disk_flush_data(c->disk, err);
+	c->record_ns = now;
+	return snap_disk_flush(c->disk, err);
+}
+
 static int work_once(struct chain_disk *c, struct work *w, uint8_t *buf, struct err *err)
 {
 	struct vdisk_req *r = w->r;
@@ -149,7 +161,7 @@ static int work_once(struct chain_disk *c, struct work *w, uint8_t *buf, struct 
 	case VDISK_READ: return do_read(c, r, err);
 	case VDISK_WRITE: rc = do_write(c, r, buf, err); break;
 	case VDISK_DISCARD: case VDISK_WRITE_ZEROES: rc = do_zero(c, r, err); break;
-	case VDISK_FLUSH: return snap_disk_flush(c->disk, err);
+	case VDISK_FLUSH: return flush(c, err);
 	case VDISK_MAP: return do_map(c, r, err);
 	case VDISK_RESIZE: return err_set(err, ERR_UNSUPPORTED, "a chain keeps its size");
 	}

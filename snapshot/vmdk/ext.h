@@ -61,6 +61,7 @@ struct ext {
 	uint32_t grain;                 /* sectors */
 	bool flat;
 	bool write;
+	bool skip_record;               /* flush() leaves the allocation record to the next one */
 	char *path;
 };
 

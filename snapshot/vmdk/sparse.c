@@ -286,8 +286,9 @@ static int sparse_flush(struct ext *e, struct err *err);
 struct batch {
 	const struct ext_piece *piece;
 	uint64_t grain;
-	struct snap_piece write[PIECES];
+	struct snap_piece write[PIECES + SPARSE_MAP_PIECES];
 	unsigned n;
+	bool commit_follows;
 	uint64_t free;                  /* of the file, after the last grain that has its entry */
 };
 
@@ -300,8 +301,12 @@ static uint64_t end_grain(const struct sparse *s, const struct ext_piece *p)
 static int write_batch(struct sparse *s, struct batch *b, struct err *err)
 {
 	uint64_t gb = sparse_grain_bytes(s);
-	int r = sf_write_many(s->e.file, b->write, b->n, err);
+	int r;
 
+	if (b->commit_follows && s->fmt->write_grains)
+		r = s->fmt->write_grains(s, b->write, b->n, err);
+	else
+		r = sf_write_many(s->e.file, b->write, b->n, err);
 	for (const struct snap_piece *w = b->write; w < b->write + b->n && !r; w++) {
 		for (uint64_t at = 0; at < w->len; at += gb) {
 			if (b->grain == end_grain(s, b->piece))
@@ -359,9 +364,9 @@ static int add_grain(struct sparse *s, struct batch *b, const struct ext_piece *
 }
 
 /* Places first, then the data in few writes, then the entries.  Tables stay in memory meanwhile: they have changed. */
-static int put_grains(struct sparse *s, const struct ext_piece *p, unsigned n, struct err *err)
+static int put_grains(struct sparse *s, const struct ext_piece *p, unsigned n, bool commit_follows, struct err *err)
 {
-	struct batch b = { .piece = p, .grain = p->sector / s->e.grain };
+	struct batch b = { .piece = p, .grain = p->sector / s->e.grain, .commit_follows = commit_follows };
 	int r = tables_for_write(s, p, n, err);
 
 	s->settled = b.free = s->free;
@@ -418,7 +423,7 @@ static int sparse_put(struct ext *e, uint64_t sector, uint64_t n, const void *bu
 			struct ext_piece p = { sector, 0, buf };
 
 			p.n = now = round_down(min_u64(n, table - sector % table), e->grain);
-			r = put_grains(s, &p, 1, err);
+			r = put_grains(s, &p, 1, false, err);
 		}
 		buf = (const uint8_t *)buf + now * VMDK_SECTOR;
 		sector += now;
@@ -436,7 +441,7 @@ static int sparse_put_many(struct ext *e, const struct ext_piece *p, unsigned n,
 	int r = begin(s, err);
 
 	if (!r)
-		r = put_grains(s, p, n, err);
+		r = put_grains(s, p, n, true, err);
 	s->leaky = s->leaky || (r && s->writing);
 	return !r && s->dirty_bytes > SPARSE_DIRTY_MAX ? sparse_flush(e, err) : r;
 }
@@ -624,6 +629,8 @@ static int sparse_flush(struct ext *e, struct err *err)
 		r = s->fmt->write_header(s, err);
 	if (!r)
 		r = sf_flush(e->file, err);
+	if (e->skip_record)
+		return r;
 	if (!r && s->dirty)
 		advance_sure(s);
 	s->dirty = s->dirty && r;

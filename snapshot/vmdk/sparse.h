@@ -22,6 +22,7 @@
 #define SPARSE_DIRTY_MAX ((uint64_t)32 << 20)   /* bytes of changed tables; then they are written */
 #define SPARSE_TABLES_MAX ((uint64_t)64 << 20)  /* bytes of tables kept in memory */
 
+#define SPARSE_MAP_PIECES 2u
 #define SPARSE_ALIGN 8u                         /* sectors: what devices write as a whole */
 
 struct sparse;
@@ -52,6 +53,9 @@ struct sparse_fmt {
 	int (*write_maps)(struct sparse *s, struct err *err);
 	int (*write_header)(struct sparse *s, struct err *err);
 	int (*end_write)(struct sparse *s, struct err *err);
+	/* sf_write_many() of grains, with whatever makes their commit cheaper.  @p has room for SPARSE_MAP_PIECES more.
+	 * May be NULL. */
+	int (*write_grains)(struct sparse *s, struct snap_piece *p, unsigned n, struct err *err);
 	/* Record s->sure, after a flush.  May be NULL. */
 	int (*write_sure)(struct sparse *s, struct err *err);
 	/* All tables are written: clean up the places from s->sure on that no entry names. */

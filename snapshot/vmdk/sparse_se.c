@@ -16,6 +16,7 @@
 #define SE_VOLATILE_MAGIC 0x00000000CAFECAFEull
 #define SE_VERSION 0x0000000200000001ull
 #define SE_ALIGN 2048u                  /* sectors: regions */
+#define SE_GROW (1u << 20)               /* a file block */
 #define SE_DIR_TAG 0x10000000u
 #define SE_SLOT_MAX ((uint64_t)1 << 60)
 
@@ -136,7 +137,9 @@ static int begin_write(struct sparse *s, struct err *err)
 
 static int end_write(struct sparse *s, struct err *err)
 {
-	return put_record(s, false, err);
+	const int r = se_of(s)->padded_bytes > s->free ? sf_truncate(s->e.file, s->free, err) : 0;
+
+	return r ? r : put_record(s, false, err);
 }
 
 /* All slots have been handed out; some may have been lost by power cuts. */
@@ -226,6 +229,21 @@ static int write_maps(struct sparse *s, struct err *err)
 	return se_maps_write(&se_of(s)->maps, s->e.file, err);
 }
 
+/* A new length costs a commit of the filesystem, so an open file grows by whole blocks. */
+static int write_grains(struct sparse *s, struct snap_piece *p, unsigned n, struct err *err)
+{
+	const uint64_t bytes = min_u64(round_up(s->free, SE_GROW), s->place_limit);
+
+	if (bytes > s->free && bytes > se_of(s)->padded_bytes) {
+		const int r = sf_truncate(s->e.file, bytes, err);
+
+		if (r)
+			return r;
+		se_of(s)->padded_bytes = bytes;
+	}
+	return se_maps_write_with(&se_of(s)->maps, s->e.file, p, n, err);
+}
+
 /* Numbers of tables that the directory has, in a bitmap. */
 static int find_tables(struct sparse *s, struct err *err)
 {
@@ -284,15 +302,13 @@ static int write_header(struct sparse *s, struct err *err)
 	struct se_volatile_hdr h;
 	int r;
 
-	if (se_of(s)->tables_noted == s->priv[SE_FREE_TABLE])
+	memcpy(&h, se_of(s)->volatile_header, sizeof(h));
+	if (le64_get(h.free_table) >= s->priv[SE_FREE_TABLE])
 		return 0;
-	r = sf_read(s->e.file, &h, sizeof(h), VMDK_SECTOR, err);
-	if (!r && le64_get(h.free_table) < s->priv[SE_FREE_TABLE]) {
-		h.free_table = le64_of(s->priv[SE_FREE_TABLE]);
-		r = sf_write(s->e.file, &h, sizeof(h), VMDK_SECTOR, err);
-	}
+	h.free_table = le64_of(s->priv[SE_FREE_TABLE]);
+	r = sf_write(s->e.file, &h, sizeof(h), VMDK_SECTOR, err);
 	if (!r)
-		se_of(s)->tables_noted = s->priv[SE_FREE_TABLE];
+		memcpy(se_of(s)->volatile_header, &h, sizeof(h));
 	return r;
 }
 
@@ -311,7 +327,7 @@ static void fini(struct sparse *s)
 static const struct sparse_fmt se = {
 	.name = "seSparse", .entry_bytes = 8, .get = get, .set = set, .set_zero = set_zero,
 	.take = take, .untake = untake, .take_table = take_table, .dir_set = dir_set, .dir_get = dir_get,
-	.write_maps = write_maps, .write_header = write_header, .fini = fini, .slots = true,
+	.write_grains = write_grains, .write_maps = write_maps, .write_header = write_header, .fini = fini, .slots = true,
 	.begin_write = begin_write, .write_sure = write_sure, .end_write = end_write, .sweep = se_sweep, .compare = se_compare,
 };
 
@@ -384,6 +400,7 @@ static int read_record(struct sparse *s, const struct se_const_hdr *h, const str
 	struct se_record rec;
 	int r = sf_read_padded(s->e.file, &rec, sizeof(rec), (uint64_t)SE_RECORD_SECTOR * VMDK_SECTOR, err);
 
+	memcpy(p->volatile_header, v, sizeof(*v));
 	p->by_esxi = le64_get(v->next_txn) != 0;
 	p->tables_used = le64_get(v->free_table);
 	p->has_room = le64_get(h->journal_hdr.off) + le64_get(h->journal_hdr.size) <= SE_RECORD_SECTOR &&

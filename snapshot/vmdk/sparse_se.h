@@ -20,9 +20,10 @@ struct se {
 	uint8_t *owned;	       /* slots that entries named when the last one had been handed out; NULL */
 	uint8_t *tables;       /* numbers of the tables that the directory had at open() */
 	uint64_t tables_used;  /* according to the volatile header at open() */
-	uint64_t tables_noted; /* that header counts at least so many */
+	uint64_t padded_bytes; /* the length that was set ahead of the grains */
 	bool by_esxi;	       /* the journal has been used */
 	bool has_room;	       /* for the allocation record */
+	uint8_t volatile_header[VMDK_SECTOR];
 };
 
 static inline struct se *se_of(const struct sparse *s)

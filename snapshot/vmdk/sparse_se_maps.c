@@ -62,12 +62,12 @@ static struct snap_piece changed_sectors(const uint8_t *map, uint64_t from, uint
 	return (struct snap_piece){ map + from, (size_t)(round_up(to + 1, VMDK_SECTOR) - from), off + from };
 }
 
-/* Writes the notes from *@i on that are in one window, and advances *@i. */
-static int write_window(struct se_maps *m, struct snap_file *f, size_t *i, struct err *err)
+/* Writes the notes from *@i on that are in one window, with the @n pieces at @p, and advances *@i. */
+static int write_window(struct se_maps *m, struct snap_file *f, size_t *i, struct snap_piece *p, unsigned n,
+			struct err *err)
 {
 	const uint64_t first = round_down(m->new[*i].slot, WINDOW), lo = m->new[*i].slot - first;
 	const int r = read_window(m, f, first, err);
-	struct snap_piece p[2];
 	uint64_t hi = lo;
 
 	if (r)
@@ -77,20 +77,27 @@ static int write_window(struct se_maps *m, struct snap_file *f, size_t *i, struc
 		m->window->bits[hi / 8] |= (uint8_t)(1u << hi % 8);
 		le64_put(m->window->back + hi * 8, m->new[*i].entry);
 	}
-	p[0] = changed_sectors(m->window->bits, lo / 8, hi / 8, m->bitmap_off + first / 8);
-	p[1] = changed_sectors(m->window->back, lo * 8, hi * 8, m->back_off + first * 8);
-	return sf_write_many(f, p, 2, err);
+	p[n++] = changed_sectors(m->window->bits, lo / 8, hi / 8, m->bitmap_off + first / 8);
+	p[n++] = changed_sectors(m->window->back, lo * 8, hi * 8, m->back_off + first * 8);
+	return sf_write_many(f, p, n, err);
 }
 
 int se_maps_write(struct se_maps *m, struct snap_file *f, struct err *err)
 {
+	struct snap_piece p[2];
+
+	return se_maps_write_with(m, f, p, 0, err);
+}
+
+int se_maps_write_with(struct se_maps *m, struct snap_file *f, struct snap_piece *p, unsigned n, struct err *err)
+{
 	int r = 0;
 
 	if (!m->n)
-		return 0;
+		return sf_write_many(f, p, n, err);
 	qsort(m->new, m->n, sizeof(*m->new), by_slot);
-	for (size_t i = 0; i < m->n && !r;)
-		r = write_window(m, f, &i, err);
+	for (size_t i = 0; i < m->n && !r; p += n, n = 0)
+		r = write_window(m, f, &i, p, n, err);
 	if (r)
 		se_maps_forget(m);
 	else

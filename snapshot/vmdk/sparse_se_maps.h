@@ -25,6 +25,8 @@ struct se_maps {
 int se_maps_note(struct se_maps *m, uint64_t slot, uint64_t table, unsigned index, struct err *err);
 /* Write what was noted; not flushed.  Before the tables are: what they name is never called free. */
 int se_maps_write(struct se_maps *m, struct snap_file *f, struct err *err);
+/* The same, together with @n other pieces.  @p has room for two more. */
+int se_maps_write_with(struct se_maps *m, struct snap_file *f, struct snap_piece *p, unsigned n, struct err *err);
 /* The caller is about to write the maps itself. */
 void se_maps_forget(struct se_maps *m);
 /* Do both say that @slot is of @table? */

@@ -215,7 +215,7 @@ void do_read(void)
 void do_flush(void)
 {
 	m.doing = "flush";
-	must(snap_disk_flush(m.d, &m.err));
+	must((below(2) ? snap_disk_flush : snap_disk_flush_data)(m.d, &m.err));
 	all_safe();
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * Writes many ranges of a file in two waves of commands.  The steps are those of file_write.c, each taken for all
- * blocks together: reserve the new blocks, zero those that the data does not cover, write, and only then link them.
+ * Writes many ranges of a file in one or two waves of commands.  The steps are those of file_write.c, each taken for
+ * all blocks together: reserve the new blocks, zero what the data does not cover, write, and only then link them.
  */
 #include <stdlib.h>
 
@@ -9,6 +9,7 @@
 #include "vmfs/fs/file_write.h"
 
 #define IN_FLIGHT 32u
+#define FEW_PIECES 8u
 /* The usual limit of unsolicited iSCSI data.  For more, some targets ask one command at a time. */
 #define MAX_WRITE_BYTES (256u << 10)
 #define MAX_ZERO_BYTES (8u << 20) /* of one request */
@@ -109,6 +110,30 @@ static int add_piece(struct plan *p, const struct vmfs_piece *piece, struct err 
 	return 0;
 }
 
+static void add_gap(struct plan *p, const struct block *b, uint64_t from, uint64_t to)
+{
+	if (b->state != BLOCK_READY && from < to)
+		p->writes.request[p->writes.n++] = (struct request){ NULL, from, to - from };
+}
+
+/* Zeroes the gaps beside the writes, which saves the first wave. */
+static void add_gaps(struct plan *p)
+{
+	const struct request *write = p->writes.request;
+
+	for (const struct block *b = p->block; b < p->block + p->nblocks; b++) {
+		uint64_t from = b->voff;
+
+		for (uint64_t left = b->covered; left; write++) {
+			add_gap(p, b, from, write->voff);
+			from = write->voff + write->len;
+			left -= write->len;
+		}
+		add_gap(p, b, from, b->voff + p->fd.block_size);
+	}
+}
+
+/* Zeroes whole blocks, which saves commands. */
 static void add_zeroes(struct plan *p)
 {
 	struct request *last = NULL;
@@ -130,7 +155,7 @@ static int make_plan(struct plan *p, const struct vmfs_piece *pieces, size_t n, 
 	int rc = 0;
 
 	for (size_t i = 0; i < n; i++)
-		most += pieces[i].len / MAX_WRITE_BYTES + 2;
+		most += pieces[i].len / MAX_WRITE_BYTES + 4; /* a short write and a gap at each end */
 	p->block = mem_calloc(most, sizeof(*p->block));
 	p->zeroes = (struct wave){ .fs = p->inode->fs, .request = mem_calloc(most, sizeof(struct request)) };
 	p->writes = (struct wave){ .fs = p->inode->fs, .request = mem_calloc(most, sizeof(struct request)) };
@@ -138,7 +163,9 @@ static int make_plan(struct plan *p, const struct vmfs_piece *pieces, size_t n, 
 		return err_set(err, ERR_NOMEM, "list of writes");
 	for (size_t i = 0; i < n && !rc; i++)
 		rc = add_piece(p, &pieces[i], err);
-	if (!rc)
+	if (!rc && n <= FEW_PIECES)
+		add_gaps(p);
+	else if (!rc)
 		add_zeroes(p);
 	return rc;
 }

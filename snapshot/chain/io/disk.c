@@ -415,7 +415,7 @@ int snap_disk_commit(struct snap_disk *d, struct err *err)
 	return r;
 }
 
-int snap_disk_flush(struct snap_disk *d, struct err *err)
+static int flush(struct snap_disk *d, bool skip_record, struct err *err)
 {
 	int r = 0;
 
@@ -423,9 +423,22 @@ int snap_disk_flush(struct snap_disk *d, struct err *err)
 		return 0;
 	r = disk_enter(d, err);
 	pthread_mutex_lock(d->mtx);
-	if (!r)
+	if (!r) {
+		disk_top(d)->ext[0]->skip_record = skip_record;
 		r = link_flush(disk_top(d), err);
+		disk_top(d)->ext[0]->skip_record = false;
+	}
 	pthread_mutex_unlock(d->mtx);
 	pthread_rwlock_unlock(&d->swap);
 	return r;
+}
+
+int snap_disk_flush(struct snap_disk *d, struct err *err)
+{
+	return flush(d, false, err);
+}
+
+int snap_disk_flush_data(struct snap_disk *d, struct err *err)
+{
+	return flush(d, true, err);
 }
