@@ -30,7 +30,7 @@ read_elsewhere() { ls -lR "$T/mnt-b" >/dev/null; }
 snapshots_taken() { sed -n 's/^snapshot.lastUID = "\(.*\)"/\1/p' "${1%x}sd"; }
 result_is() { jq -e "$1" "$T/out" >/dev/null || fail "expected $1: $(cat "$T/out")"; }
 write_blocks() { bench/vhost-load --rw write --random-data --seconds 1000 --depth 1 "$@" "$RUN/disk" >/dev/null; }
-back_up_small() { vmfs backup run --json "$SMALL" "$T/small" "$@" >"$T/out"; }
+back_up_small() { vmfs backup run --json "$SMALL" "$T/small" >"$T/out"; }
 
 large_thick_disk()
 {
