@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What idle hosts and an administrator's commands cost."""
+import collections
 import itertools
 import math
 import statistics
@@ -96,19 +97,28 @@ def seconds(lab: Lab, delay: float, command: str, timeout: float = 300) -> float
     return traffic["a"].seconds
 
 
+def peer_copies(lab: Lab) -> dict[str, str]:
+    """istgt asks for the data of commands above 256 KiB one at a time, which the second command avoids."""
+    command = "qemu-img convert -n -W -t none -f raw data.raw"
+    return {"256 MiB": f"{command} -O raw {lab.url('peer', 1)}",
+            "256 MiB, qemu-img tuned for istgt": f"{command} -m 16 --target-image-opts "
+            f"driver=blkdebug,max-transfer=256k,{qemu.iscsi_options(lab, 1, 'image')}"}
+
+
 def convert(args: Namespace) -> None:
     """Medians of three copies.  Each goes to blocks that were never written, and ends with a flush."""
     table.head("Copy to the LUN", "`qemu-img convert -W` (s)", "`vdisk convert` (s)", "Ratio of the rates")
     for version in args.vmfs:
         with Lab(args, version) as lab:
             sh("head -c 256M /dev/urandom >data.raw")
-            peer = f"qemu-img convert -n -W -t none -f raw -O raw data.raw {lab.url('peer', 1)}"
             for delay in args.delay:
-                theirs, ours = [], []
+                theirs, ours = collections.defaultdict(list), []
                 for n in range(3):
-                    qemu.erase(1)
-                    theirs.append(qemu.retried(lambda: seconds(lab, delay, peer, qemu.PATIENCE_S)))
+                    for name, command in peer_copies(lab).items():
+                        qemu.erase(1)
+                        theirs[name].append(qemu.retried(lambda: seconds(lab, delay, command, 8 + 1.5 * delay)))
                     ours.append(seconds(lab, delay, f"vdisk convert data.raw a/copy-{delay}-{n}.vmdk"))
-                their_time = statistics.median([s for s in theirs if not math.isnan(s)] or [math.nan])
                 our_time = statistics.median(ours)
-                table.row("256 MiB", version, delay, their_time, our_time, their_time / our_time)
+                for name, times in theirs.items():
+                    their_time = statistics.median([s for s in times if not math.isnan(s)] or [math.nan])
+                    table.row(name, version, delay, their_time, our_time, their_time / our_time)

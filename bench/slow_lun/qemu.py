@@ -20,6 +20,11 @@ def retried(measure: Callable[[], float]) -> float:
     return math.nan
 
 
+def iscsi_options(lab: Lab, lun: int, node: str) -> str:
+    options = f"driver=iscsi transport=tcp portal=127.0.0.1:{lab.links['peer'].port} target={IQN} lun={lun}"
+    return ",".join(f"{node}.{option}" for option in options.split())
+
+
 def erase(lun: int) -> None:
     sh(f"fallocate -p -l 32G peer{lun}.img")
 
@@ -36,9 +41,9 @@ def served(lab: Lab, lun: int, driver: str) -> Iterator[None]:
     """Serves the LUN on ./socket."""
     try:
         with background(
-                f"exec qemu-storage-daemon --blockdev driver={driver},node-name=n,file.driver=iscsi,file.transport=tcp,"
-                f"file.portal=127.0.0.1:{lab.links['peer'].port},file.target={IQN},file.lun={lun} --pidfile ready "
-                "--export type=vhost-user-blk,id=e,node-name=n,addr.type=unix,addr.path=socket,writable=on &>qemu.log"):
+                f"exec qemu-storage-daemon --blockdev driver={driver},node-name=n,{iscsi_options(lab, lun, 'file')} "
+                "--export type=vhost-user-blk,id=e,node-name=n,addr.type=unix,addr.path=socket,writable=on "
+                "--pidfile ready &>qemu.log"):
             wait_for("[ -e ready ]")
             yield
     finally:
