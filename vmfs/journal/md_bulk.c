@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "common/checked.h"
+#include "common/mem.h"
 #include "common/parallel.h"
 #include "vmfs/journal/md_private.h"
 
@@ -19,7 +20,7 @@ struct wave {
 	bool pinned[MD_BULK_MAX];
 	struct run {
 		size_t first, n;
-	} run[MD_BULK_MAX]; /* adjacent records that are pinned and not cached */
+	} run[MD_BULK_MAX]; /* adjacent records */
 	size_t nruns;
 };
 
@@ -63,23 +64,37 @@ static int pin(void *ctx, size_t i, struct err *err)
 	return 0;
 }
 
-static void find_runs(struct wave *w, size_t n)
+static void add_to_runs(struct wave *w, size_t i)
 {
-	struct run *last = NULL;
+	struct run *last = w->nruns ? &w->run[w->nruns - 1] : NULL;
 
-	for (size_t i = 0; i < n; i++) {
-		const uint64_t voff = w->lock[i].voff;
-		uint8_t byte;
-
-		if (!w->pinned[i] || !md_read(w->md, MD_CACHED_ONLY, voff, voff + w->from, &byte, 1, NULL))
-			continue;
-		if (!last || w->lock[last->first].voff + last->n * w->end != voff ||
-		    last->n * w->end >= MAX_READ_BYTES) {
-			last = &w->run[w->nruns++];
-			last->first = i;
-		}
+	if (last && w->lock[last->first].voff + last->n * w->end == w->lock[i].voff &&
+	    last->n * w->end < MAX_READ_BYTES)
 		last->n++;
-	}
+	else
+		w->run[w->nruns++] = (struct run){ i, 1 };
+}
+
+/* An ATS needs the sector's contents.  One read gets them for a whole run. */
+static int read_locks(void *ctx, size_t k, struct err *err)
+{
+	const struct wave *w = ctx;
+	const uint64_t voff = w->lock[w->run[k].first].voff;
+	const size_t bytes = w->run[k].n * w->end;
+	MEM_AUTO uint8_t *buf = w->run[k].n > 1 ? mem_buffer(MD_PAGE, bytes) : NULL;
+
+	if (!buf || vmfs_volume_read(w->md->vol, buf, bytes, voff, err))
+		return 0;
+	for (size_t at = 0; at < bytes; at += w->end)
+		lkm_lock_seen(w->md->host, voff + at, buf + at);
+	return 0;
+}
+
+static bool is_cached(const struct wave *w, size_t i)
+{
+	uint8_t byte;
+
+	return !md_read(w->md, MD_CACHED_ONLY, w->lock[i].voff, w->lock[i].voff + w->from, &byte, 1, NULL);
 }
 
 /* Reads the run under its first lock.  What that lock has cached of its neighbors may predate their locks. */
@@ -106,9 +121,14 @@ void md_bulk_take(struct md *md, struct md_bulk_lock *locks, size_t n, uint32_t 
 	if (n < 2)
 		return;
 	qsort(locks, n, sizeof(*locks), by_address);
+	for (size_t i = 0; i < n; i++)
+		add_to_runs(&w, i);
+	parallel_for(w.nruns, md_bulk_width(md), read_locks, &w, NULL);
 	parallel_for(n, md_bulk_width(md), pin, &w, NULL);
-	if (!w.failed)
-		find_runs(&w, n);
+	w.nruns = 0;
+	for (size_t i = 0; i < n && !w.failed; i++)
+		if (w.pinned[i] && !is_cached(&w, i))
+			add_to_runs(&w, i);
 	parallel_for(w.nruns, md_bulk_width(md), read_run, &w, NULL);
 	for (size_t i = 0; i < n; i++)
 		if (w.pinned[i])
