@@ -49,7 +49,8 @@ class Control:
             self.unit.notify(status.MODE_CHANGED)
 
     def state(self):
-        """counts has, by host: commands as NAME and NAME_good, and login, register, reset and injected."""
+        """counts has, by host: commands as NAME and NAME_good, and login, register, reset and injected.
+        peaks has the most commands of each name that were in flight together."""
         reservations = self.unit.reservations
         return {
             "registered": sorted({nexus.host for nexus in reservations.keys}),
@@ -58,10 +59,12 @@ class Control:
             "unflushed": len(self.unit.medium.earlier),
             "delayed": [task.nexus.host for task in self.unit.tasks if task.delayed],
             "counts": self.unit.counts,
+            "peaks": self.unit.peaks,
         }
 
     def reset_counts(self):
         self.unit.counts.clear()
+        self.unit.peaks.clear()
 
     def restart(self, lose=0.5, forget_keys=False, seconds=0, keep_sessions=False, attention=status.POWER_ON):
         """Loses a share of the unflushed blocks, and returns their number.  Keys survive only with APTPL."""

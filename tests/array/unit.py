@@ -73,6 +73,7 @@ class Unit:
         self.rules = []
         self.waiters = []
         self.counts = collections.defaultdict(collections.Counter)
+        self.peaks = collections.defaultdict(collections.Counter)
 
     def notify(self, sense):
         for nexus in self.nexuses.values():
@@ -80,7 +81,10 @@ class Unit:
 
     def start(self, task):
         """Runs a task that has all its data.  The reservation is checked now, not after a delay."""
-        self.counts[task.nexus.host][task.command.__name__] += 1
+        host, name = task.nexus.host, task.command.__name__
+        self.counts[host][name] += 1
+        together = sum(other.nexus is task.nexus and other.command is task.command for other in self.tasks)
+        self.peaks[host][name] = max(self.peaks[host][name], together)
         try:
             delay = self._admit(task)
         except Failure as failure:
