@@ -229,13 +229,16 @@ static unsigned work_many(struct file_disk *f, struct work **w, unsigned n, uint
 	struct snap_disk *disk = chain_of(f)->disk;
 	struct snap_write sw[GATHER_MAX];
 	const unsigned epoch = snap_disk_epoch(disk);
+	struct vmfs_view view;
 	unsigned done = 0;
 
 	for (unsigned i = 0; i < n; i++)
 		sw[i] = (struct snap_write){ .off = w[i]->r->off, .iov = w[i]->r->iov, .iovcnt = w[i]->r->iovcnt,
 					     .len = (size_t)w[i]->r->len };
 	snap_disk_keep(disk);
+	vmfs_view_begin(&view, f->fs);  /* the first write replaces the descriptor */
 	snap_disk_write_new(disk, sw, n, buf, GATHER_BYTES);
+	vmfs_view_end();
 	for (unsigned i = 0; i < n; i++) {
 		struct work *one = w[i];
 

@@ -61,6 +61,7 @@ static void make_room(struct sparse *s)
 static void now_in_memory(struct sparse *s, struct sparse_table *t)
 {
 	s->table_bytes += sparse_table_bytes(s);
+	t->loads++;
 	if (t->listed)
 		return;
 	t->listed = true;
@@ -94,6 +95,32 @@ static int load(struct sparse *s, uint64_t i, struct sparse_table **out, struct 
 	}
 	now_in_memory(s, t);
 	return 0;
+}
+
+bool sparse_fetch_begin(struct ext *e, uint64_t sector, struct sparse_fetch *fetch)
+{
+	struct sparse *s = sp(e);
+	uint64_t i;
+
+	if (e->ops != &sparse_ops)
+		return false;
+	i = table_of(s, sector / e->grain);
+	*fetch = (struct sparse_fetch){ s, i, s->table_off[i], s->table[i].loads };
+	return fetch->off && !s->table[i].raw;
+}
+
+void sparse_fetch_end(const struct sparse_fetch *fetch, uint8_t *raw)
+{
+	struct sparse_table *t = &fetch->s->table[fetch->table];
+
+	if (t->loads != fetch->loads) {
+		mem_free(raw);
+		return;
+	}
+	make_room(fetch->s);
+	t->raw = raw;
+	t->used = true;
+	now_in_memory(fetch->s, t);
 }
 
 int sparse_table(struct sparse *s, uint64_t i, const uint8_t **raw, struct err *err)

@@ -73,6 +73,7 @@ struct sparse_table {
 	bool is_new;                    /* the directory doesn't have it yet */
 	bool used;                      /* lately */
 	bool listed;                    /* it has been in memory */
+	uint32_t loads;                 /* how often */
 };
 
 struct sparse {
@@ -113,6 +114,16 @@ extern const struct ext_ops sparse_ops;
 int sparse_check(struct ext *e, const struct ext_check *c, struct err *err);
 /* The entries of table @i, valid until another table is loaded; *raw NULL: there is none. */
 int sparse_table(struct sparse *s, uint64_t i, const uint8_t **raw, struct err *err);
+/* A table that is being read without the disk's mutex. */
+struct sparse_fetch {
+	struct sparse *s;
+	uint64_t table, off;
+	uint32_t loads;
+};
+/* False: @e, of any type, need not read a table for @sector. */
+bool sparse_fetch_begin(struct ext *e, uint64_t sector, struct sparse_fetch *fetch);
+/* Takes @raw over.  It is dropped if the table was loaded in between, and so may have changed. */
+void sparse_fetch_end(const struct sparse_fetch *fetch, uint8_t *raw);
 /* For a file without a directory (dir_off 0), which is only read. */
 int sparse_set_in_memory(struct sparse *s, uint64_t grain, uint64_t place, struct err *err);
 bool sparse_is_zero(const void *p, size_t n);

@@ -131,8 +131,10 @@ int snap_disk_read(struct snap_disk *d, void *buf, size_t len, uint64_t off, str
 	if (r)
 		return r;
 	r = disk_enter(d, err);
-	if (!r)
+	if (!r) {
+		disk_load_tables(d, 0, &(struct snap_piece){ .len = len, .off = off }, 1);
 		r = disk_read(d, buf, off / VMDK_SECTOR, len / VMDK_SECTOR, err);
+	}
 	pthread_rwlock_unlock(&d->swap);
 	return r;
 }

@@ -161,6 +161,8 @@ int disk_check_range(const struct snap_disk *d, uint64_t off, uint64_t len, stru
 int disk_read(struct snap_disk *d, void *buf, uint64_t sector, uint64_t n, struct err *err);
 int disk_write(struct snap_disk *d, const void *buf, uint64_t sector, uint64_t n, struct err *err);
 int disk_zero(struct snap_disk *d, uint64_t sector, uint64_t n, struct err *err);
+/* Of a disk in use: loads the tables for the start of each range, in the links from @first_link on.  Under swap. */
+void disk_load_tables(struct snap_disk *d, unsigned first_link, const struct snap_piece *p, unsigned n);
 /* What has to be on disk before contents change. */
 int disk_before_write(struct snap_disk *d, uint64_t sector, uint64_t n, struct err *err);
 /* Have the device copy the beginning of @run, which snap_disk_map() has told of, to the same place of @to.  Bytes;

@@ -100,6 +100,7 @@ static int write_together(struct snap_disk *d, const struct snap_piece *p, unsig
 	struct batch b = { .d = d, .e = disk_top(d)->ext[0] };
 	int r = 0;
 
+	disk_load_tables(d, d->n - 1, p, n);
 	for (unsigned i = 0; i < n && !r; i++)
 		r = disk_before_write(d, p[i].off / VMDK_SECTOR, p[i].len / VMDK_SECTOR, err);
 	for (unsigned i = 0; i < n && !r; i++)
