@@ -25,6 +25,15 @@ at_most()
 	[ "$sent" -le $(($1 + (SECONDS - begun) * IDLE_PER_S)) ] || fail "more than $1 commands"
 }
 
+add_datastore() { hv datastore add ds "$(array_url a)" --mountpoint "$MNT" --options unmap=off >/dev/null; }
+
+# Otherwise the many locks of a set-up step would be released during a later count.
+release_locks()
+{
+	hv datastore remove ds
+	add_datastore
+}
+
 # Makes host a give up its cached locks.
 read_elsewhere() { ls -lR "$T/mnt-b" >/dev/null; }
 snapshots_taken() { sed -n 's/^snapshot.lastUID = "\(.*\)"/\1/p' "${1%x}sd"; }
@@ -34,7 +43,9 @@ back_up_small() { vmfs backup run --json "$SMALL" "$T/small" >"$T/out"; }
 
 large_thick_disk()
 {
-	hv create big --dir ds --disk 128G --memory 32 --register >/dev/null
+	hv create big --dir ds --disk 128G --memory 32 >/dev/null
+	release_locks
+	hv register "$BIG"
 	hv start big
 	hv backup job add "job$version" "$T/jobs" --all
 	hv backup run "job$version"
@@ -92,6 +103,26 @@ second_disk_changes()
 	restores 7
 }
 
+# The search below also lists the mount's sibling directories, and would ask for a lock through host b.
+without_mount_b()
+{
+	# shellcheck disable=SC2016
+	unshare --mount sh -c 'umount --lazy "$0" && exec "$@"' "$T/mnt-b" "$@"
+}
+
+# The search for the users of a disk skips the other entries, but finds a clone that left no note.
+disk_in_root()
+{
+	mkdir "$MNT/clone"
+	touch "$MNT"/file{1..300}
+	vdisk create "$MNT/root.vmdk" 1G
+	release_locks
+	at_most 250 without_mount_b vdisk snapshot create "$MNT/root.vmdk"
+	mv "$MNT"/root-000001* "$MNT/clone"
+	sed -i 's,"root.vmdk","../root.vmdk",' "$MNT/clone/root-000001.vmdk"
+	refused 3 'is the parent of' vdisk delete "$MNT/root.vmdk"
+}
+
 # shellcheck disable=SC2119
 start_hostd
 mkdir "$T/jobs"
@@ -100,10 +131,11 @@ for version in 5 6; do
 	"$MKFS" --version $version --size 160G "$IMG" >/dev/null
 	start_array "$IMG"
 	host_mount b "$(array_url b)" rw
-	hv datastore add ds "$(array_url a)" --mountpoint "$MNT" --options unmap=off >/dev/null
+	add_datastore
 	large_thick_disk
 	second_disk_changes
 	at_most 250 vdisk snapshot create "$MNT/small/small.vmdk"
+	disk_in_root
 	hv datastore remove ds
 	host_unmount b
 	status 0 "$FSCK" -n "$IMG"
