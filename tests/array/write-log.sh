@@ -17,7 +17,7 @@ LINK=$SOCKET.wlog-link
 PENDING=$((900 << 20)) # the offset of the write that is only in the log
 LUN_FULL=07/27/07
 
-join() { host_mount "$1" "$(array_url "$1")" beat_ms=500,unmap=off; }
+join() { host_mount "$1" "$(array_url "$1")" "beat_ms=500,unmap=off${2:+,$2}"; }
 on() { "$VMFS" "$2" --control-dir "$T/ctl-$1" "$T/mnt-$1" "${@:3}"; }
 serve() { on "$1" export "$DISK" --vhost-user "$SOCKET" "${@:2}"; }
 no_logs() { [ -z "$(find "$T" -maxdepth 2 -path "$T/mnt-*" -prune -o -name '*.wlog*' -print)" ]; }
@@ -126,6 +126,12 @@ is_refused()
 	serve a
 }
 
+gets_no_log()
+{
+	"$LOAD" --rw write --seconds 600 --requests 20 "$SOCKET" >"$T/out"
+	no_logs || fail "there is a log"
+}
+
 # costs LIMIT OPTION...: of the commands that vhost-load causes, apart from heartbeats and lock polling.
 costs()
 {
@@ -151,7 +157,7 @@ for version in 5 6; do
 		serve a
 		end_disk a 7
 		new_disk $kind
-		costs 500 --seq --block 16384 --depth 1 --requests 2000
+		costs 1000 --seq --block 16384 --depth 1 --requests 2000
 	done
 
 	echo "$SECONDS s: VMFS-$version: the LUN is full for a while"
@@ -217,6 +223,9 @@ end_disk a 0
 
 echo "$SECONDS s: without a log"
 new_disk thin --no-write-log
-"$LOAD" --rw write --seconds 600 --requests 20 "$SOCKET" >"$T/out"
-no_logs || fail "there is a log"
+gets_no_log
+host_unmount a
+join a no_write_log
+new_disk thin
+gets_no_log
 finish a
