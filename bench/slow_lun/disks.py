@@ -24,6 +24,7 @@ WRITES = {
     "64 KiB sequential, each flushed": f"{SEQUENTIAL} --flush-each",
     "4 KiB random, each flushed": f"{RANDOM} --flush-each",
 }
+ROWS_PER_LUN = 4    # istgt does not release the space of deleted disks
 GUEST_DISKS = ("thin", "delta", "qcow2", "overlay")
 # The loads of guest-load.c
 GUEST_WRITES = {"first: sequential, depth 1": "64 KiB sequential, depth 1",
@@ -60,9 +61,10 @@ def writes(args: Namespace) -> None:
     peers: dict[tuple[float, str], list[float]] = {}
     table.head("First writes", "Raw LUN (IOPS)", "qcow2 (IOPS)", "Overlay (IOPS)", "Thin / qcow2",
                "Lazy-zeroed / qcow2", "Delta / overlay", "Slowest / raw")
-    for delay, version in itertools.product(args.delay, args.vmfs):
+    names = list(filter(args.rows.search, WRITES))
+    for delay, version, first in itertools.product(args.delay, args.vmfs, range(0, len(names), ROWS_PER_LUN)):
         with Lab(args, version) as lab:
-            for name in filter(args.rows.search, WRITES):
+            for name in names[first:first + ROWS_PER_LUN]:
                 options = f"--rw write --flush-end {WRITES[name]}"
                 if (delay, options) not in peers:
                     peers[delay, options] = [qemu.retried(lambda: peer_writes(args, lab, delay, options, kind))

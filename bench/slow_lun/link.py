@@ -21,6 +21,7 @@ class Traffic:
     # The longest chain of requests in which each was sent after the reply to the one before.  Polls lengthen it.
     round_trips: int = 0
     seconds: float = 0
+    first_write: float = 0     # seconds after the start
     start: float = dataclasses.field(default_factory=time.monotonic)
 
     def so_far(self) -> "Traffic":
@@ -63,6 +64,8 @@ class Link:
     def _count(self, pdu: bytes) -> None:
         kind, length = KINDS.get(pdu[32], "other"), int.from_bytes(pdu[20:24], "big")
         self.traffic.commands[kind] += 1
+        if kind == "writes" and not self.traffic.first_write:
+            self.traffic.first_write = time.monotonic() - self.traffic.start
         self.traffic.kib += length / 1024
         if self.trace and self.delay:
             sector = int.from_bytes(pdu[34:42] if pdu[32] & 0x80 else pdu[34:38], "big")

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What idle hosts and an administrator's commands cost."""
-import collections
 import itertools
 import math
 import statistics
@@ -92,9 +91,10 @@ def idle(args: Namespace) -> None:
 
 
 def seconds(lab: Lab, delay: float, command: str, timeout: float = 300) -> float:
+    """The peer's time starts at its first write, because a login to istgt takes a second."""
     with lab.measure(delay) as traffic:
         sh(command, timeout)
-    return traffic["a"].seconds
+    return traffic["peer"].seconds - traffic["peer"].first_write
 
 
 def peer_copies(lab: Lab) -> dict[str, str]:
@@ -105,20 +105,25 @@ def peer_copies(lab: Lab) -> dict[str, str]:
             f"driver=blkdebug,max-transfer=256k,{qemu.iscsi_options(lab, 1, 'image')}"}
 
 
+def peer_seconds(lab: Lab, delay: float, command: str) -> float:
+    def copy() -> float:
+        qemu.erase(1)
+        return seconds(lab, delay, command, 8 + 1.5 * delay)
+    times = [qemu.retried(copy) for _ in range(3)]
+    return statistics.median([s for s in times if not math.isnan(s)] or [math.nan])
+
+
 def convert(args: Namespace) -> None:
     """Medians of three copies.  Each goes to blocks that were never written, and ends with a flush."""
     table.head("Copy to the LUN", "`qemu-img convert -W` (s)", "`vdisk convert` (s)", "Ratio of the rates")
+    peers: dict[tuple[str, float], float] = {}
     for version in args.vmfs:
         with Lab(args, version) as lab:
             sh("head -c 256M /dev/urandom >data.raw")
             for delay in args.delay:
-                theirs, ours = collections.defaultdict(list), []
-                for n in range(3):
-                    for name, command in peer_copies(lab).items():
-                        qemu.erase(1)
-                        theirs[name].append(qemu.retried(lambda: seconds(lab, delay, command, 8 + 1.5 * delay)))
-                    ours.append(seconds(lab, delay, f"vdisk convert data.raw a/copy-{delay}-{n}.vmdk"))
-                our_time = statistics.median(ours)
-                for name, times in theirs.items():
-                    their_time = statistics.median([s for s in times if not math.isnan(s)] or [math.nan])
-                    table.row(name, version, delay, their_time, our_time, their_time / our_time)
+                ours = statistics.median(seconds(lab, delay, f"vdisk convert data.raw a/copy-{delay}-{n}.vmdk")
+                                         for n in range(3))
+                for name, command in peer_copies(lab).items():
+                    if (name, delay) not in peers:
+                        peers[name, delay] = peer_seconds(lab, delay, command)
+                    table.row(name, version, delay, peers[name, delay], ours, peers[name, delay] / ours)
