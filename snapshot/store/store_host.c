@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <sys/vfs.h>
@@ -136,11 +137,15 @@ static int host_truncate(struct snap_file *f, uint64_t bytes, struct err *err)
 
 static int write_zeroes(struct host_file *h, uint64_t off, uint64_t len, struct err *err)
 {
-	static const uint8_t zero[65536];
+	/* Large enough for write_fd(), and all of it is the kernel's one page of zeroes. */
+	void *zero = mmap(NULL, ZERO_STEP, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 	int r = 0;
 
-	for (uint64_t at = 0; at < len && !r; at += sizeof(zero))
-		r = host_write(&h->f, zero, (size_t)min_u64(len - at, sizeof(zero)), off + at, err);
+	if (zero == MAP_FAILED)
+		return err_sys(err, errno, "cannot zero %s", h->path);
+	for (uint64_t at = 0; at < len && !r; at += ZERO_STEP)
+		r = host_write(&h->f, zero, (size_t)min_u64(len - at, ZERO_STEP), off + at, err);
+	munmap(zero, ZERO_STEP);
 	return r;
 }
 
