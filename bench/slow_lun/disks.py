@@ -33,6 +33,7 @@ GUEST_WRITES = {"first: sequential, depth 1": "64 KiB sequential, depth 1",
 
 
 def rate(args: Namespace, lab: Lab, delay: float, options: str, patience: float = 300) -> float:
+    sh("head -c 1G /dev/zero >warm; rm warm")    # in a VM, the first use of a page can be slow
     with lab.measure(delay):
         result = load(f"--seconds {args.seconds} {options}", args.seconds + patience)
     return result["requests"] / result["seconds"]

@@ -79,7 +79,7 @@ class Lab(contextlib.ExitStack):
 
     def __init__(self, args: argparse.Namespace, version: int, hosts: str = "ab") -> None:
         super().__init__()
-        self.links = {name: Link(name, args.trace) for name in ("a", "b", "peer")}
+        self.links = {name: Link(name, args.trace, args.offload_zeroes) for name in ("a", "b", "peer")}
         try:
             self._start(args.dir, version, hosts)
         except BaseException:

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """One host's link to the iSCSI target.  It delays the replies, and counts commands, bytes and round trips."""
 import collections
+import ctypes
 import dataclasses
 import socket
 import threading
@@ -12,6 +13,9 @@ from wire import HEADER_BYTES, KINDS, SCSI_COMMAND, forward, in_background
 
 TARGET_PORT = 3260
 SCSI_DATA_OUT = 5
+WRITE_SAME_16 = 0x93
+PUNCH_HOLE = 3      # with FALLOC_FL_KEEP_SIZE
+LIBC = ctypes.CDLL(None)
 
 
 @dataclasses.dataclass
@@ -35,9 +39,20 @@ def pdus(source: socket.socket) -> Iterator[bytes]:
         yield header + stream.read(4 * header[4] + (int.from_bytes(header[5:8], "big") + 3) // 4 * 4)
 
 
+def offload_zeroes(pdu: bytes) -> bytes:
+    """Deallocates the range of a WRITE SAME of zeroes, as a thin array does, and leaves istgt only its first sector."""
+    if pdu[32] != WRITE_SAME_16 or pdu[HEADER_BYTES:] != bytes(512):
+        return pdu
+    offset, length = (ctypes.c_int64(512 * int.from_bytes(field, "big")) for field in (pdu[34:42], pdu[42:46]))
+    with open(f"peer{pdu[9]}.img" if pdu[9] else "lun.img", "r+b") as image:
+        if LIBC.fallocate(image.fileno(), PUNCH_HOLE, offset, length):
+            return pdu
+    return pdu[:42] + (1).to_bytes(4, "big") + pdu[46:]
+
+
 class Link:
-    def __init__(self, name: str, trace: TextIO | None) -> None:
-        self.name, self.trace = name, trace
+    def __init__(self, name: str, trace: TextIO | None, offloads: bool) -> None:
+        self.name, self.trace, self.offloads = name, trace, offloads
         self.delay = 0.0
         self.traffic = Traffic()
         self._mutex = threading.Lock()
@@ -81,7 +96,7 @@ class Link:
                     self.traffic.round_trips = chains[tag] - self._origin
                 if opcode == SCSI_COMMAND:
                     self._count(pdu)
-            yield pdu
+            yield offload_zeroes(pdu) if self.offloads and opcode == SCSI_COMMAND else pdu
 
     def _replies(self, target: socket.socket, chains: dict[bytes, int]) -> Iterator[bytes]:
         for pdu in pdus(target):

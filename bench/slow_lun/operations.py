@@ -29,6 +29,9 @@ SCENARIOS = (
      {"Create a thick disk of 2 TiB": "vdisk create --format zeroedthick a/big/big.vmdk 2T",
       DELETE: "vdisk delete a/big/big.vmdk"},
      "rmdir a/big"),
+    ("mkdir a/zeroed",
+     {"Create an eager-zeroed disk of 1 GiB": "vdisk create --format eagerzeroedthick a/zeroed/d.vmdk 1G"},
+     "rm -r a/zeroed"),
 )
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from . import table
 from .lab import MOUNT_OPTIONS, SRC, Failed, Lab, background, exported, finish, load, sh
+from .operations import settle
 
 DISKS = {"32 GiB thin": "--format thin a/d/d.vmdk 32G", "2 TiB thick": "--format zeroedthick a/d/d.vmdk 2T"}
 CLIENT = f"exec vhost-load --random-data --rw mix --area {16 << 20} --seconds 600 socket"
@@ -35,6 +36,7 @@ def pauses(args: Namespace) -> None:
                 sh(f"mkdir a/d; vdisk create {DISKS[disk]}")
                 with exported("/d/d.vmdk"):
                     load(f"--rw write --seq --block {1 << 20} --requests 16 --flush-end")
+                    settle(lab)
                     for delay in args.delay:
                         for name, command in (("Snapshot", "snapshot /d/d.vmdk"),
                                               ("Consolidation", "consolidate /d/d-000001.vmdk")):
