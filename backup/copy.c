@@ -91,6 +91,8 @@ static int copy_since(struct copy *k, uint32_t last, json_t *ids)
 			    json_pack("{s:s, s:s, s:s, s:b, s:O*}", "vm", c->vmx, "name", VM_BACKUP_SNAPSHOT,
 				      "description", VM_BACKUP_TEMPORARY, "wait", true, "if_changed", ids),
 			    &taken);
+	if (r == -EINVAL && ids)
+		return -EAGAIN; /* a host of release 0.1.0 refuses "if_changed" */
 	if (r)
 		return r;
 	json_array_extend(json_object_get(c->result, "warnings"), json_object_get(taken, "warnings"));

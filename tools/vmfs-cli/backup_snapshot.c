@@ -14,14 +14,23 @@
 static int run_operation(struct cli *c, const char *name, json_t *args, uint32_t *uid)
 {
 	const struct vm_env env = { .control_dirs = c->control_dirs, .state_dir = c->state_dir };
-	json_auto_t *result = NULL;
+	const struct progress *progress = cli_is_interrupted() ? NULL : &c->progress;
+	json_auto_t *result = NULL, *owned = args;
 	char real[PATH_MAX];
 	struct err err;
+	int r;
 
 	json_object_set_new(args, "vm", json_string_nocheck(realpath(c->args[1], real) ?: c->args[1]));
 	js_bool(args, "wait", true);
 	/* The snapshot of an interrupted backup is still deleted. */
-	if (vm_client_call(&env, name, args, cli_is_interrupted() ? NULL : &c->progress, &result, &err))
+	r = vm_client_call(&env, name, json_deep_copy(owned), progress, &result, &err);
+	/* A host of release 0.1.0 refuses this argument. */
+	if (r == -EINVAL && !json_object_del(owned, "if_changed")) {
+		json_decref(result);
+		result = NULL;
+		r = vm_client_call(&env, name, json_incref(owned), progress, &result, &err);
+	}
+	if (r)
 		return cli_fail(c, &err);
 	cli_print_warnings(c, result);
 	if (uid)

@@ -57,6 +57,10 @@ on 3 hv create late -d ds -m 16 --register
 late=$(uids 1 | jq -r .late)
 is_incremental 1
 on 1 hv migrate "$web" host2
+web_vmx=$(on 1 hv status "$web" --json | jq -r .vmx)
+for _ in full incremental; do
+	on 1 vmfs backup run "$web_vmx" "$LAB/by-hand"
+done
 is_incremental 2
 on 2 hv delete -y late
 on 2 hv create late -d ds -m 16 --register
