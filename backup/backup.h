@@ -7,5 +7,7 @@
 
 /* Starts the scheduler.  Call this after cluster_start(). */
 int backup_start(struct hostd *h, struct err *err);
+/* The main function of lunette-backup-worker. */
+int backup_worker_main(const struct vm_env *env);
 
 #endif

@@ -857,6 +857,7 @@ struct snap_backup_params {
 	/* In place of @uid: the caller has found all disks unchanged since this backup, so no data is read.  -EAGAIN: the
 	 * new one cannot build on it; take a snapshot. */
 	uint32_t same_as;
+	uint64_t created_us;            /* the time to record; 0: now */
 };
 struct snap_backup_result {
 	uint32_t id;

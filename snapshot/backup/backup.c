@@ -265,7 +265,7 @@ static int start_manifest(struct job *j, struct err *err)
 
 	j->id = j->repo.n ? j->repo.id[j->repo.n - 1] + 1 : 1;
 	j->manifest = json_pack("{s:i, s:I, s:s, s:I, s:[]}", "schema", BACKUP_SCHEMA, "id", (json_int_t)j->id,
-				"machine", j->vm->stem, "created_us", (json_int_t)clock_wall_us(), "disks");
+				"machine", j->vm->stem, "created_us", (json_int_t)(j->p->created_us ?: clock_wall_us()), "disks");
 	if (!j->manifest)
 		return err_set(err, ERR_INVALID, "%s: its name isn't UTF-8", j->vm->stem);
 	last_note_machine(j->manifest, j->vm->vmx, j->p->place ? j->p->place : j->p->vmx);
