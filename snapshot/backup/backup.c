@@ -11,8 +11,6 @@
 #include "common/log.h"
 #include "snapshot/vm/vm.h"
 
-#define ZERO_UNIT 65536u
-
 struct job {
 	const struct snap_backup_params *p;
 	struct repo repo;
@@ -27,8 +25,10 @@ struct job {
 /* One disk on its way. */
 struct moving {
 	struct job *j;
-	struct snap_disk *from, *to;
+	struct snap_disk *from;
+	struct backup_writer to;
 	const char *since;              /* NULL: all of it */
+	const char *known_since;        /* a full one only because the chain is long: what @since would be */
 	bool unchanged;                 /* since then, so nothing is read */
 	uint64_t bytes;
 	json_t *areas;
@@ -43,34 +43,14 @@ static int tell_progress(const struct moving *m, uint64_t done, struct err *err)
 	       err_set(err, ERR_INTERRUPTED, "stopped");
 }
 
-/* Zeroes are holes of a full backup; in an incremental one they hide what was there. */
+/* A range_told.  Without a target, only the checksums are wanted. */
 static int put(void *ctx, const uint8_t *data, size_t len, uint64_t off, struct err *err)
 {
 	struct moving *m = ctx;
-	int r = 0;
+	const int r = m->to.disk ? backup_writer_put(&m->to, data, len, off, err) : 0;
 
-	for (size_t at = 0, n; at < len && !r; at += n) {
-		bool zero;
-
-		n = (size_t)min_u64(len - at, ZERO_UNIT);
-		zero = is_zero(data + at, n);
-		while (at + n < len && is_zero(data + at + n, (size_t)min_u64(len - at - n, ZERO_UNIT)) == zero)
-			n += (size_t)min_u64(len - at - n, ZERO_UNIT);
-		if (!zero)
-			r = snap_disk_write(m->to, data + at, n, off + at, err);
-		else if (m->since)
-			r = snap_disk_zero(m->to, off + at, n, err);
-	}
 	m->j->res->read_bytes += len;
 	return r ? r : tell_progress(m, off + len, err);
-}
-
-/* An areas_told. */
-static int copy_area(void *ctx, uint64_t off, uint64_t len, struct err *err)
-{
-	struct moving *m = ctx;
-
-	return areas_note(m->areas, m->from, off, len, put, m, err);
 }
 
 /* An areas_wanted. */
@@ -78,7 +58,7 @@ static int wanted(void *ctx, uint64_t off, uint64_t *len, bool *yes, struct err 
 {
 	struct moving *m = ctx;
 	struct snap_run run;
-	int r = tell_progress(m, off, err);
+	int r = tell_progress(m, 0, err);
 
 	*len = m->bytes - off;
 	if (r)
@@ -95,9 +75,19 @@ static int wanted(void *ctx, uint64_t off, uint64_t *len, bool *yes, struct err 
 
 static int copy_disk(struct moving *m, struct err *err)
 {
-	int r = m->unchanged ? tell_progress(m, 0, err) : areas_walk(m->bytes, wanted, copy_area, m, err);
+	int r = m->unchanged ? tell_progress(m, 0, err) : areas_note(m->areas, m->from, wanted, put, m, err);
 
-	return r ? r : snap_disk_flush(m->to, err);
+	return r ? r : snap_disk_flush(m->to.disk, err);
+}
+
+/* Records in @disk what an incremental backup would have copied, so that an export need not read the rest. */
+static int note_changes(const struct moving *full, json_t *disk, struct err *err)
+{
+	struct moving m = { .j = full->j, .from = full->from, .since = full->known_since, .bytes = full->bytes };
+	json_auto_t *areas = json_array();
+	const int r = areas_note(areas, m.from, wanted, put, &m, err);
+
+	return r ? r : manifest_note_changes(disk, m.j->last, areas, err);
 }
 
 /* ---- a disk ---- */
@@ -134,20 +124,11 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 		m->j->p->anew(m->j->p->ctx, why.msg);
 	if (!r && snap_disk_nlinks(d) < BACKUP_MAX_LINKS)
 		*since = id;
+	else if (!r)
+		m->known_since = id;
 	m->unchanged = *since && !changed && len == m->bytes;
 	(void)snap_disk_close(d, NULL);
 	return 0;
-}
-
-static int make_target(struct moving *m, const char *path, const char *parent, struct err *err)
-{
-	struct snap_create_params cp = { .bytes = m->bytes, .format = SNAP_F_THIN };
-	struct snap_snapshot_params sp = { .format = SNAP_F_SESPARSE, .path = path };
-	struct snap_store *s = m->j->repo.s;
-	int r = m->since ? snap_snapshot(s, parent, &sp, NULL, err) :
-			   snap_disk_create(s, path, &cp, err);
-
-	return r ? r : snap_disk_open(s, path, SNAP_OPEN_WRITE, &m->to, err);
 }
 
 static char *target_name(const struct job *j, const char *node)
@@ -226,11 +207,11 @@ static int backup_disk(struct job *j, size_t k, struct err *err)
 	if (!r && !m.unchanged)
 		r = snap_disk_verify(m.from, j->p->progress, err);
 	if (!r)
-		r = make_target(&m, path, parent, err);
+		r = backup_writer_open(&m.to, j->repo.s, path, m.since ? parent : NULL, m.bytes, err);
 	if (!r) {
 		j->res->full = j->res->full || !m.since;
 		r = copy_disk(&m, err);
-		c = snap_disk_close(m.to, r ? NULL : err);
+		c = snap_disk_close(m.to.disk, r ? NULL : err);
 		r = r ? r : c;
 	}
 	if (!r)
@@ -238,6 +219,8 @@ static int backup_disk(struct job *j, size_t k, struct err *err)
 				      .file = path_basename(path), .change_id = change_id, .full = !m.since, .areas = m.areas }, err);
 	if (!r)
 		r = traits_note(m.from, disk_at(json_object_get(j->manifest, "disks"), node), err);
+	if (!r && m.known_since)
+		r = note_changes(&m, disk_at(json_object_get(j->manifest, "disks"), node), err);
 	(void)snap_disk_close(m.from, NULL);
 	json_decref(m.areas);
 	mem_free(from);
@@ -328,5 +311,11 @@ int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *r
 	snap_vm_close(j.vm);
 	snap_anchor_end(&anchor);
 	repo_close(&j.repo);
+	if (r == -EFBIG && j.parent && !p->full && !p->same_as) {       /* only a full disk can be split */
+		struct snap_backup_params full = *p;
+
+		full.full = true;
+		return snap_backup(&full, res, err);
+	}
 	return r && r != -EINTR && p->same_as ? -EAGAIN : r;
 }

@@ -80,6 +80,8 @@ int manifest_save(const struct repo *r, uint32_t id, const json_t *m, struct err
 /* A disk that a backup has; @d is what it shows, or showed where it comes from. */
 struct manifest_disk { const char *node, *source, *file, *change_id; bool full; json_t *areas; };
 int manifest_add_disk(json_t *m, struct snap_disk *d, const struct manifest_disk *how, struct err *err);
+/* Records that @disk differs only in @areas from the backup whose manifest is @before, unless it has such a record. */
+int manifest_note_changes(json_t *disk, const json_t *before, json_t *areas, struct err *err);
 /* The one of these at @node; NULL: none. */
 json_t *disk_at(const json_t *disks, const char *node);
 uint64_t js_num(const json_t *o, const char *key);
@@ -146,6 +148,12 @@ static inline const char *backup_data_file(const struct snap_disk *d)
 
 /* SHA-256 of a text, as hex digits. */
 int sha256_of(const void *data, size_t len, char hex[SHA256_TEXT], struct err *err);
+/* The same in steps, from a zeroed struct.  sha256_end() reports any failure and starts over; @hex may be NULL. */
+struct sha256 { struct hash_hd_st *state; int error; };
+void sha256_add(struct sha256 *h, const void *data, size_t len);
+int sha256_end(struct sha256 *h, char *hex, struct err *err);
+void sha256_drop(struct sha256 *h);
+#define SHA256_AUTO __attribute__((cleanup(sha256_drop)))
 /* What is done with a range of a disk while its checksum is made. */
 typedef int range_told(void *ctx, const uint8_t *data, size_t len, uint64_t off, struct err *err);
 int sha256_range(struct snap_disk *d, uint64_t off, uint64_t len, range_told *told, void *ctx,
@@ -164,13 +172,15 @@ uint64_t backup_unit(uint64_t disk_bytes);
 /* ---- backup_areas.c: what a disk has ---- */
 /* Is something wanted of a disk of @bytes at @off, and how far (*len) does that hold? */
 typedef int areas_wanted(void *ctx, uint64_t off, uint64_t *len, bool *yes, struct err *err);
-typedef int areas_told(void *ctx, uint64_t off, uint64_t len, struct err *err);
-/* Tell in each unit what lies between the first and the last byte that is wanted. */
-int areas_walk(uint64_t bytes, areas_wanted *wanted, areas_told *told, void *ctx, struct err *err);
-/* Add a range and its checksum to those of a manifest; @told, which may be NULL, gets its data. */
-int areas_note(json_t *areas, struct snap_disk *d, uint64_t off, uint64_t len, range_told *told, void *ctx, struct err *err);
 
 struct areas { struct area *v; size_t n, cap; };       /* in order, apart from each other; mem_free(v) */
+static inline void areas_free(struct areas *a) { mem_free(a->v); }
+#define AREAS_AUTO __attribute__((cleanup(areas_free)))
+/* Appends the ranges of @d that are wanted to a manifest's @list, with their checksums.  @told gets their data.  No area
+ * crosses a unit.  Short gaps are included, and longer ones if there would be too many areas. */
+int areas_note(json_t *list, struct snap_disk *d, areas_wanted *wanted, range_told *told, void *ctx, struct err *err);
+/* backup_stream.c: sets the checksums of @a, and passes the data to @told. */
+int areas_read(struct areas *a, struct snap_disk *d, range_told *told, void *ctx, struct err *err);
 /* One of a manifest's "areas"; len 0: it isn't one. */
 struct area area_of(const json_t *o);
 /* Of a disk in a manifest. */
@@ -178,11 +188,20 @@ int areas_load(struct areas *a, const json_t *disk, struct err *err);
 int areas_save(const struct areas *a, json_t *disk, struct err *err);
 /* What @a leaves of areas that an older backup of the disk has, which @older shows, gets among them.  Where only a part is
  * left, the whole is compared first: a mismatch counts in *damaged, and @a must then not be saved. */
-int areas_add_older(struct areas *a, const json_t *disk, struct snap_disk *older, uint64_t *damaged, struct err *err);
+int areas_add_older(struct areas *a, const json_t *disk, struct snap_disk *older, const struct progress *progress,
+		    uint64_t *damaged, struct err *err);
 /* One area for each unit of @now, which shows all of them, where all that it's made of is what was copied; @full: with
  * the zeroes between them.  A mismatch counts in *damaged. */
 int areas_join(struct areas *a, struct snap_disk *now, bool full, const struct progress *progress, uint64_t *damaged,
 	       struct err *err);
+
+/* ---- backup_write.c ---- */
+struct backup_writer { struct snap_disk *disk; bool full; uint64_t dirty_bytes; };
+/* Creates a child of @parent, or a full disk if that is NULL.  The caller closes w->disk. */
+int backup_writer_open(struct backup_writer *w, struct snap_store *s, const char *path, const char *parent, uint64_t bytes,
+		       struct err *err);
+/* Zeroes take no space.  Each range may be written only once. */
+int backup_writer_put(struct backup_writer *w, const uint8_t *data, size_t len, uint64_t off, struct err *err);
 
 /* ---- backup_merge.c ---- */
 /* Backups @m->from, each the parent of the one before, aren't any more once this has returned 0, and backup @m->into needs

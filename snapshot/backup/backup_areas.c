@@ -11,6 +11,9 @@
 #include "common/checked.h"
 #include "snapshot/backup/backup.h"
 
+#define MIN_GAP 65536u                  /* the smallest block of CBT */
+#define MAX_AREAS (3u << 15)            /* of a new disk; more than it has units */
+
 static int add(struct areas *a, const struct area *x, struct err *err)
 {
 	if (a->n == a->cap) {
@@ -82,34 +85,57 @@ int areas_save(const struct areas *a, json_t *disk, struct err *err)
 	return r;
 }
 
-int areas_note(json_t *areas, struct snap_disk *d, uint64_t off, uint64_t len, range_told *told, void *ctx, struct err *err)
+/* Extends @a over @next if they are in one unit and less than @gap apart. */
+static bool absorb(struct area *a, const struct area *next, uint64_t unit, uint64_t gap)
 {
-	struct area a = { .off = off, .len = len };
-	int r = sha256_range(d, off, len, told, ctx, a.sum, err);
-
-	return r ? r : append(areas, &a, err);
+	if (a->off / unit != next->off / unit || next->off - (a->off + a->len) >= gap)
+		return false;
+	a->len = next->off + next->len - a->off;
+	return true;
 }
 
-int areas_walk(uint64_t bytes, areas_wanted *wanted, areas_told *told, void *ctx, struct err *err)
+static void close_gaps(struct areas *a, uint64_t unit, uint64_t gap)
 {
-	uint64_t unit = backup_unit(bytes), start = 0, end = 0, len;
+	size_t n = 1;
+
+	for (size_t i = 1; i < a->n; i++)
+		if (!absorb(&a->v[n - 1], &a->v[i], unit, gap))
+			a->v[n++] = a->v[i];
+	a->n = n;
+}
+
+static int find_wanted(struct areas *a, uint64_t bytes, areas_wanted *wanted, void *ctx, struct err *err)
+{
+	const uint64_t unit = backup_unit(bytes);
+	uint64_t gap = MIN_GAP, len = 0;
 	bool yes;
 	int r = 0;
 
 	for (uint64_t at = 0; at < bytes && !r; at += len) {
 		r = wanted(ctx, at, &len, &yes, err);
-		for (uint64_t a = at, n; !r && yes && a < at + len; a += n) {
-			n = min_u64(at + len, round_down(a, unit) + unit) - a;
-			if (end > start && start / unit != a / unit) {
-				r = told(ctx, start, end - start, err);
-				end = start;
-			}
-			if (end == start)
-				start = a;
-			end = a + n;
+		for (struct area x = { .off = at }; !r && yes && x.off < at + len; x.off += x.len) {
+			x.len = min_u64(at + len, round_down(x.off, unit) + unit) - x.off;
+			if (!a->n || !absorb(&a->v[a->n - 1], &x, unit, gap))
+				r = add(a, &x, err);
+		}
+		while (a->n > MAX_AREAS) {
+			gap *= 2;
+			close_gaps(a, unit, gap);
 		}
 	}
-	return !r && end > start ? told(ctx, start, end - start, err) : r;
+	return r;
+}
+
+int areas_note(json_t *list, struct snap_disk *d, areas_wanted *wanted, range_told *told, void *ctx, struct err *err)
+{
+	AREAS_AUTO struct areas a = { 0 };
+	int r = find_wanted(&a, snap_disk_bytes(d), wanted, ctx, err);
+
+	if (!r)
+		r = areas_read(&a, d, told, ctx, err);
+	for (size_t i = 0; i < a.n && !r; i++)
+		r = append(list, &a.v[i], err);
+	return r;
 }
 
 static int by_place(const void *x, const void *y)
@@ -139,7 +165,8 @@ static int cut(const struct areas *a, size_t *i, const struct area *x, struct ar
 	return r;
 }
 
-int areas_add_older(struct areas *a, const json_t *disk, struct snap_disk *older, uint64_t *damaged, struct err *err)
+int areas_add_older(struct areas *a, const json_t *disk, struct snap_disk *older, const struct progress *progress,
+		    uint64_t *damaged, struct err *err)
 {
 	struct areas left = { 0 }, more = { 0 };
 	size_t i, at = 0;
@@ -160,6 +187,8 @@ int areas_add_older(struct areas *a, const json_t *disk, struct snap_disk *older
 			++*damaged;
 		for (size_t k = 0; k < left.n && !r; k++)
 			r = add(&more, &left.v[k], err);
+		if (!r && !progress_report(progress, "check", x.off, snap_disk_bytes(older), "bytes"))
+			r = err_set(err, ERR_INTERRUPTED, "stopped");
 		if (r)
 			break;
 	}

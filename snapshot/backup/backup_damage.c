@@ -11,9 +11,12 @@ void backup_note_damage(const struct repo *repo, uint32_t id, const char *what)
 {
 	MEM_AUTO char *path = repo_path(repo, id, BACKUP_DAMAGED), *text = str_fmt("version=1\n%s\n", what);
 	struct err err = { .msg = "out of memory" };
+	struct snap_file *empty;
 
 	if (path && text && (ss_exists(repo->s, path) || !ss_replace_file(repo->s, path, text, strlen(text), &err)))
 		return;
+	if (path && !sf_open(repo->s, path, SNAP_WRITE | SNAP_CREATE, &empty, NULL)) /* the target may be full */
+		sf_close(empty);
 	if (!backup_is_damaged(repo, id))
 		log_warn("vmdk", "cannot record that backup %u is damaged, so take the next one with --full: %s", id,
 			 err.msg);

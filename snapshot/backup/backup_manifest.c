@@ -130,6 +130,16 @@ int manifest_save(const struct repo *r, uint32_t id, const json_t *m, struct err
 	return e;
 }
 
+int manifest_note_changes(json_t *disk, const json_t *before, json_t *areas, struct err *err)
+{
+	json_t *changes;
+
+	if (json_object_get(disk, "changes"))
+		return 0;
+	changes = json_pack("{s:I, s:O}", "since_us", (json_int_t)js_num(before, "created_us"), "areas", areas);
+	return json_object_set_new(disk, "changes", changes) ? err_set(err, ERR_NOMEM, "checksums") : 0;
+}
+
 /* "dir/web-000002.vmdk" to "web.vmdk": what it is called when it's restored. */
 static char *plain_name(const char *path)
 {

@@ -129,15 +129,17 @@ static int has_itself(void *ctx, uint64_t off, uint64_t *len, bool *yes, struct 
 		return r;
 	*len = run.len;
 	*yes = (run.kind == SNAP_K_DATA || (run.kind == SNAP_K_ZERO && k->lowest)) && run.link >= k->lowest;
-	return progress_report(k->progress, "check", off, bytes, "bytes") ? 0 : err_set(err, ERR_INTERRUPTED, "stopped");
+	return progress_report(k->progress, "scan", off, bytes, "bytes") ? 0 : err_set(err, ERR_INTERRUPTED, "stopped");
 }
 
-/* An areas_told. */
-static int note_area(void *ctx, uint64_t off, uint64_t len, struct err *err)
+/* A range_told. */
+static int report_read(void *ctx, const uint8_t *data, size_t len, uint64_t off, struct err *err)
 {
 	struct remake *k = ctx;
 
-	return areas_note(k->areas, k->d, off, len, NULL, NULL, err);
+	(void)data;
+	return progress_report(k->progress, "check", off + len, snap_disk_bytes(k->d), "bytes") ? 0 :
+	       err_set(err, ERR_INTERRUPTED, "stopped");
 }
 
 /* Which links are its own, and which backup's it needs. */
@@ -187,7 +189,7 @@ static int remake_disk(struct remake *k, const char *name, struct err *err)
 	k->areas = json_array();
 	r = link_verify(disk_top(k->d), NULL, NULL, err) ?: find_lowest(k, path, err);
 	if (!r)
-		r = areas_walk(snap_disk_bytes(k->d), has_itself, note_area, k, err);
+		r = areas_note(k->areas, k->d, has_itself, report_read, k, err);
 	if (!r)
 		r = manifest_add_disk(k->manifest, k->d, &(struct manifest_disk){ .node = node, .source = source ? source : file,
 				      .file = file, .change_id = "", .full = !k->lowest, .areas = k->areas }, err);

@@ -128,7 +128,7 @@ static int open_of(const struct repo *repo, const json_t *disk, struct snap_disk
 
 /* What backup @id has; *parent: what that needs.  *more: disks need that, too. */
 static int add_backup(struct repo *repo, uint32_t id, struct merged *d, size_t n, uint32_t *parent, bool *more,
-		      uint64_t *damaged, struct err *err)
+		      const struct progress *progress, uint64_t *damaged, struct err *err)
 {
 	json_t *m;
 	int r = manifest_load(repo, id, &m, err);
@@ -144,11 +144,14 @@ static int add_backup(struct repo *repo, uint32_t id, struct merged *d, size_t n
 
 		if (d[i].full)
 			continue;
+		r = manifest_note_changes(d[i].disk, m, json_object_get(d[i].disk, "areas"), err);
+		if (r)
+			break;
 		r = disk && js_num(disk, "bytes") == js_num(d[i].disk, "bytes") ? open_of(repo, disk, &older, err) :
 		    err_set(err, ERR_CORRUPT, "backup %u has no disk %s of that size", id, node);
 		if (r)
 			break;
-		r = link_verify(disk_top(older), NULL, NULL, err) ?: areas_add_older(&d[i].areas, disk, older, damaged, err);
+		r = link_verify(disk_top(older), NULL, NULL, err) ?: areas_add_older(&d[i].areas, disk, older, progress, damaged, err);
 		(void)snap_disk_close(older, NULL);
 		d[i].full = json_is_true(json_object_get(disk, "full"));
 		*more = *more || !d[i].full;
@@ -192,7 +195,7 @@ static int make_manifest(struct repo *repo, json_t *m, struct repo_merge *g, con
 		r = areas_load(&d[n++].areas, disk, err);
 	}
 	for (; k < g->n && more && !r; k++)
-		r = add_backup(repo, g->from[k], d, n, &parent, &more, damaged, err);
+		r = add_backup(repo, g->from[k], d, n, &parent, &more, progress, damaged, err);
 	g->n = r ? g->n : k;
 	for (i = 0; i < n; i++) {
 		if (!r)

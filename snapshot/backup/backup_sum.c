@@ -32,29 +32,51 @@ int sha256_of(const void *data, size_t len, char hex[SHA256_TEXT], struct err *e
 	return 0;
 }
 
+void sha256_add(struct sha256 *h, const void *data, size_t len)
+{
+	if (!h->error && !h->state)
+		h->error = gnutls_hash_init(&h->state, GNUTLS_DIG_SHA256);
+	if (!h->error)
+		h->error = gnutls_hash(h->state, data, len);
+}
+
+int sha256_end(struct sha256 *h, char *hex, struct err *err)
+{
+	uint8_t sum[32];
+
+	sha256_add(h, "", 0);
+	if (h->error)
+		return crypto_error(h->error, err);
+	gnutls_hash_deinit(h->state, sum);
+	h->state = NULL;
+	if (hex)
+		to_hex(sum, hex);
+	return 0;
+}
+
+void sha256_drop(struct sha256 *h)
+{
+	if (h->state)
+		(void)sha256_end(h, NULL, NULL);
+}
+
 int sha256_range(struct snap_disk *d, uint64_t off, uint64_t len, range_told *told, void *ctx,
 		 char hex[SHA256_TEXT], struct err *err)
 {
 	MEM_AUTO uint8_t *buf = mem_buffer(4096, STEP);
-	gnutls_hash_hd_t h;
-	uint8_t sum[32];
-	int e = gnutls_hash_init(&h, GNUTLS_DIG_SHA256), r;
+	SHA256_AUTO struct sha256 h = { 0 };
+	int r = buf ? 0 : err_set(err, ERR_NOMEM, "checksum");
 
-	if (e)
-		return crypto_error(e, err);
-	r = buf ? 0 : err_set(err, ERR_NOMEM, "checksum");
+	*hex = '\0';
 	for (uint64_t at = 0, n; at < len && !r; at += n) {
 		n = min_u64(len - at, STEP);
 		r = snap_disk_read(d, buf, (size_t)n, off + at, err);
-		e = r ? 0 : gnutls_hash(h, buf, (size_t)n);
-		if (e)
-			r = crypto_error(e, err);
+		if (!r)
+			sha256_add(&h, buf, (size_t)n);
 		if (!r && told)
 			r = told(ctx, buf, (size_t)n, off + at, err);
 	}
-	gnutls_hash_deinit(h, sum);
-	to_hex(sum, hex);
-	return r;
+	return r ? r : sha256_end(&h, hex, err);
 }
 
 int told_zeroes(void *ctx, const uint8_t *data, size_t len, uint64_t off, struct err *err)
