@@ -945,6 +945,51 @@ struct snap_backup_remove_params {
 int snap_backup_remove(struct snap_store *s, const char *dir, const struct snap_backup_remove_params *how,
 		       uint64_t *damaged, struct err *err);
 
+/* ---- backups as immutable files, most of which one export shares with the next (doc/format/offsite.md) ---- */
+
+struct json_t;
+struct snap_export;
+#define SNAP_EXPORT_CONFIG "config"     /* begins the names of the files that are not pieces of disks */
+struct snap_export_params {
+	struct snap_store *store;
+	const char *dir;                /* must outlive the export */
+	uint32_t id;
+	const struct json_t *previous;  /* the catalog of an export whose files the receiver has; may be NULL */
+	uint64_t generation;            /* higher than that one's; new pieces are named "GENERATION-..." */
+	const struct progress *progress;
+};
+/* With neither @data nor @piece, it is a file of the previous export. */
+struct snap_export_file {
+	char *name;                     /* a relative path */
+	uint64_t bytes;
+	char *data;                     /* of a small file, whose name does not identify its contents */
+	struct export_piece *piece;
+};
+/* No backup in the directory is removed until it is closed.  -EUCLEAN: the backup is damaged. */
+int snap_export_open(const struct snap_export_params *p, struct snap_export **x, struct err *err);
+void snap_export_close(struct snap_export *x);
+/* Both results belong to @x.  The caller stores the catalog with the files, and may add members to it. */
+struct json_t *snap_export_catalog(const struct snap_export *x);
+const struct snap_export_file *snap_export_files(const struct snap_export *x, size_t *n);
+/* Any length, but in order and by one thread at a time.  A file is verified once its last byte has been read.  -EUCLEAN: the
+ * backup is damaged, which is recorded; -ESTALE: it is a file of the previous export. */
+int snap_export_read(const struct snap_export_file *file, void *buf, size_t len, uint64_t off, struct err *err);
+
+#define SNAP_BACKUP_MAX_CHAIN 30u       /* older releases read up to 32 */
+struct snap_import_params {
+	struct snap_store *store;
+	const char *dir;                /* is created */
+	const char *files;              /* the directory with the exported files; pieces are deleted as they are used */
+	const struct json_t *catalog;
+	const struct json_t *previous;  /* the catalog of the newest backup in @dir, to build on; NULL: a full backup */
+	const struct progress *progress;
+};
+/* Reports the generation of each piece that snap_import() will read. */
+void snap_import_needs(const struct snap_import_params *p, void (*found)(void *ctx, uint64_t generation), void *ctx);
+/* Adds the backup as the newest, under its old ID if that is high enough.  Durable; on failure nothing is added.  -EUCLEAN:
+ * the files do not match the backup's checksums. */
+int snap_import(const struct snap_import_params *p, uint32_t *id, struct err *err);
+
 /* ---- OVA: a machine in one file ---- */
 
 /* The machine at @vmx, which is off, in the new file @ova of this machine's: OVF, manifest with SHA-256 sums,

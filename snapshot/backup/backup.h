@@ -9,7 +9,7 @@
 #include "common/mem.h"
 #include "snapshot/chain/manage.h"
 
-#define BACKUP_MAX_LINKS 30u            /* then a full one: older releases read up to 32 */
+#define BACKUP_MAX_LINKS SNAP_BACKUP_MAX_CHAIN  /* then a full one */
 #define SHA256_TEXT 65
 #define BACKUP_VOID ".void"             /* "B0005.void": files of 5 are no backup, unless it has a manifest */
 #define BACKUP_DAMAGED ".damaged"
@@ -151,6 +151,7 @@ int sha256_of(const void *data, size_t len, char hex[SHA256_TEXT], struct err *e
 /* The same in steps, from a zeroed struct.  sha256_end() reports any failure and starts over; @hex may be NULL. */
 struct sha256 { struct hash_hd_st *state; int error; };
 void sha256_add(struct sha256 *h, const void *data, size_t len);
+void sha256_add_zeroes(struct sha256 *h, uint64_t len);
 int sha256_end(struct sha256 *h, char *hex, struct err *err);
 void sha256_drop(struct sha256 *h);
 #define SHA256_AUTO __attribute__((cleanup(sha256_drop)))
@@ -183,6 +184,12 @@ int areas_note(json_t *list, struct snap_disk *d, areas_wanted *wanted, range_to
 int areas_read(struct areas *a, struct snap_disk *d, range_told *told, void *ctx, struct err *err);
 /* One of a manifest's "areas"; len 0: it isn't one. */
 struct area area_of(const json_t *o);
+/* The index of the first area that ends after @off, or a->n. */
+size_t areas_search(const struct areas *a, uint64_t off);
+/* @x must overlap none. */
+int areas_insert(struct areas *a, const struct area *x, struct err *err);
+/* Sets @added to the parts of @x that @a lacks, and inserts them. */
+int areas_cover(struct areas *a, const struct area *x, struct areas *added, struct err *err);
 /* Of a disk in a manifest. */
 int areas_load(struct areas *a, const json_t *disk, struct err *err);
 int areas_save(const struct areas *a, json_t *disk, struct err *err);

@@ -165,6 +165,43 @@ static int cut(const struct areas *a, size_t *i, const struct area *x, struct ar
 	return r;
 }
 
+size_t areas_search(const struct areas *a, uint64_t off)
+{
+	size_t low = 0, high = a->n;
+
+	while (low < high) {
+		const size_t middle = low + (high - low) / 2;
+
+		if (a->v[middle].off + a->v[middle].len <= off)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
+int areas_insert(struct areas *a, const struct area *x, struct err *err)
+{
+	const size_t at = areas_search(a, x->off);
+	const int r = add(a, x, err);
+
+	if (r)
+		return r;
+	memmove(a->v + at + 1, a->v + at, (a->n - 1 - at) * sizeof(*a->v));
+	a->v[at] = *x;
+	return 0;
+}
+
+int areas_cover(struct areas *a, const struct area *x, struct areas *added, struct err *err)
+{
+	size_t at = areas_search(a, x->off);
+	int r = cut(a, &at, x, added, err);
+
+	for (size_t i = 0; i < added->n && !r; i++)
+		r = areas_insert(a, &added->v[i], err);
+	return r;
+}
+
 int areas_add_older(struct areas *a, const json_t *disk, struct snap_disk *older, const struct progress *progress,
 		    uint64_t *damaged, struct err *err)
 {

@@ -40,6 +40,14 @@ void sha256_add(struct sha256 *h, const void *data, size_t len)
 		h->error = gnutls_hash(h->state, data, len);
 }
 
+void sha256_add_zeroes(struct sha256 *h, uint64_t len)
+{
+	static const uint8_t zeroes[4096];
+
+	for (uint64_t at = 0; at < len; at += sizeof(zeroes))
+		sha256_add(h, zeroes, (size_t)min_u64(len - at, sizeof(zeroes)));
+}
+
 int sha256_end(struct sha256 *h, char *hex, struct err *err)
 {
 	uint8_t sum[32];

@@ -1,0 +1,229 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* A piece of an exported disk: an index of areas with their checksums, and then their data without the holes. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "snapshot/backup/export.h"
+
+#define LINE_BYTES 128u
+#define FIRST_READ 65536u
+#define MAX_INDEX (256 * MIB)
+
+static int add_part(struct export_piece *p, const struct export_part *part, struct err *err)
+{
+	if (!p->n || is_pow2(p->n)) {
+		struct export_part *more = mem_realloc(p->part, (p->n ? 2 * p->n : 1) * sizeof(*more));
+
+		if (!more)
+			return err_set(err, ERR_NOMEM, "export");
+		p->part = more;
+	}
+	p->part[p->n++] = *part;
+	return 0;
+}
+
+void export_piece_free(struct export_piece *p)
+{
+	sha256_drop(&p->hash);
+	mem_free(p->part);
+	mem_free(p->index);
+	*p = (struct export_piece){ 0 };
+}
+
+/* Returns @r.  The next backup after a damaged one is a full one. */
+static int note_damage(const struct export_source *source, int r)
+{
+	if (r == -EUCLEAN)
+		backup_note_damage(source->repo, source->id, "an export has found damage");
+	return r;
+}
+
+/* ---- creation ---- */
+
+/* Brings source->run to @off.  A filesystem searches to the next hole however little is asked, so ask for much. */
+static int map_source(struct export_source *source, uint64_t off, uint64_t end, struct err *err)
+{
+	int r = 0;
+
+	if (off >= source->run.off && off < source->run.off + source->run.len)
+		return 0;
+	if (!source->disk)
+		r = snap_disk_open(source->repo->s, source->path, 0, &source->disk, err);
+	if (r)
+		return r;
+	if (snap_disk_nlinks(source->disk) == 1)
+		end = max_u64(end, snap_disk_bytes(source->disk));
+	return snap_disk_map(source->disk, off, end - off, &source->run, err);
+}
+
+int export_piece_add(struct export_piece *p, struct export_source *source, const struct area *area, struct err *err)
+{
+	const uint64_t end = area->off + area->len;
+
+	for (uint64_t at = area->off; at < end;) {
+		struct export_part part = { .range.off = at, .source = source };
+		int r = map_source(source, at, end, err);
+
+		if (r)
+			return note_damage(source, r);
+		part.zero = source->run.kind != SNAP_K_DATA;
+		part.range.len = min_u64(end, source->run.off + source->run.len) - at;
+		if (at > area->off && p->part[p->n - 1].zero == part.zero)
+			p->part[p->n - 1].range.len += part.range.len;
+		else
+			r = add_part(p, &part, err);
+		if (r)
+			return r;
+		at += part.range.len;
+	}
+	memcpy(p->part[p->n - 1].range.sum, area->sum, SHA256_TEXT);
+	return 0;
+}
+
+int export_piece_seal(struct export_piece *p, struct export_ref *ref, struct err *err)
+{
+	char *end;
+
+	p->index = mem_calloc(p->n + 1, LINE_BYTES);
+	if (!p->index)
+		return err_set(err, ERR_NOMEM, "export");
+	ref->bytes = 0;
+	end = stpcpy(p->index, EXPORT_PIECE_HEADER);
+	for (const struct export_part *part = p->part; part < p->part + p->n; part++) {
+		const struct area *range = &part->range;
+
+		end += snprintf(end, LINE_BYTES, "%c %" PRIu64 " %" PRIu64 " %s\n", part->zero ? 'Z' : 'D', range->off,
+				range->len, *range->sum ? range->sum : "+");
+		ref->bytes += part->zero ? 0 : range->len;
+	}
+	end = stpcpy(end, "\n");
+	p->index_bytes = (size_t)(end - p->index);
+	ref->bytes += p->index_bytes;
+	return sha256_of(p->index, p->index_bytes, ref->sum, err);
+}
+
+/* ---- reading from the backup ---- */
+
+/* Goes on to the next part that has data left, and verifies the areas that end on the way. */
+static int advance(struct export_piece *p, struct err *err)
+{
+	for (; p->current < p->n; p->current++) {
+		const struct export_part *part = &p->part[p->current];
+		char sum[SHA256_TEXT];
+		int r;
+
+		if (part->zero)
+			sha256_add_zeroes(&p->hash, part->range.len);
+		else if (p->done < part->range.len)
+			break;
+		p->done = 0;
+		if (!*part->range.sum)
+			continue;
+		r = sha256_end(&p->hash, sum, err);
+		if (!r && strcasecmp(sum, part->range.sum) != 0)
+			r = err_set(err, ERR_CORRUPT, "%s has a checksum mismatch before byte %" PRIu64,
+				    part->source->path, part->range.off + part->range.len);
+		if (r)
+			return note_damage(part->source, r);
+	}
+	return 0;
+}
+
+/* Shortens *@len to what one request can read. */
+static int read_data(struct export_piece *p, uint8_t *buf, size_t *len, struct err *err)
+{
+	const struct export_part *part = &p->part[p->current];
+	const uint64_t off = part->range.off + p->done;
+	const size_t skip = off % VMDK_SECTOR;
+	uint8_t sector[VMDK_SECTOR] = { 0 };
+	int r;
+
+	if (skip || *len < VMDK_SECTOR) {
+		*len = (size_t)min_u64(*len, VMDK_SECTOR - skip);
+		r = snap_disk_read(part->source->disk, sector, VMDK_SECTOR, off - skip, err);
+		memcpy(buf, sector + skip, *len);
+	} else {
+		*len = (size_t)min_u64(round_down(*len, VMDK_SECTOR), part->range.len - p->done);
+		r = snap_disk_read(part->source->disk, buf, *len, off, err);
+	}
+	if (r)
+		return note_damage(part->source, r);
+	sha256_add(&p->hash, buf, *len);
+	p->done += *len;
+	return 0;
+}
+
+int export_piece_read(struct export_piece *p, uint8_t *buf, size_t len, struct err *err)
+{
+	int r = 0;
+
+	for (size_t at = 0, n; at < len && !r; at += n) {
+		n = len - at;
+		if (p->position < p->index_bytes) {
+			n = (size_t)min_u64(n, p->index_bytes - p->position);
+			memcpy(buf + at, p->index + p->position, n);
+		} else {
+			r = read_data(p, buf + at, &n, err);
+		}
+		p->position += n;
+		if (!r)
+			r = advance(p, err);
+	}
+	return r;
+}
+
+/* ---- reading a stored piece ---- */
+
+static int read_index(struct export_piece *p, struct snap_file *file, uint64_t file_bytes, struct err *err)
+{
+	for (uint64_t size = FIRST_READ; size <= MAX_INDEX; size *= 4) {
+		MEM_AUTO char *text = NULL;
+		size_t len;
+		const int r = sf_read_text(file, min_u64(size, file_bytes), &text, &len, err);
+		char *end;
+
+		if (r)
+			return r;
+		end = strstr(text, "\n\n");
+		if (!end)
+			continue;
+		end[2] = '\0';
+		p->index_bytes = strlen(text);
+		p->index = mem_strdup(text);
+		return p->index ? 0 : err_set(err, ERR_NOMEM, "import");
+	}
+	return err_set(err, ERR_CORRUPT, "the index has no end");
+}
+
+static int parse_part(struct export_piece *p, const char *line, struct err *err)
+{
+	struct export_part part = { .zero = *line == 'Z' };
+	struct area *range = &part.range;
+
+	if (sscanf(line, "%*1[DZ] %" SCNu64 " %" SCNu64 " %64[0-9a-fA-F]", &range->off, &range->len, range->sum) < 2 ||
+	    !range->len || (range->off | range->len) % VMDK_SECTOR)
+		return err_set(err, ERR_CORRUPT, "part %zu of the index is not valid", p->n);
+	return add_part(p, &part, err);
+}
+
+int export_piece_load(struct export_piece *p, struct snap_file *file, const struct export_ref *ref, struct err *err)
+{
+	char sum[SHA256_TEXT], *rest;
+	int r = read_index(p, file, ref->bytes, err);
+
+	if (!r)
+		r = sha256_of(p->index, p->index_bytes, sum, err);
+	if (r)
+		return r;
+	if (strcmp(sum, ref->sum) != 0 || strncmp(p->index, EXPORT_PIECE_HEADER, strlen(EXPORT_PIECE_HEADER)) != 0)
+		return err_set(err, ERR_CORRUPT, "the index has a checksum mismatch");
+	rest = p->index + strlen(EXPORT_PIECE_HEADER);
+	while (!r && *rest != '\n')
+		r = parse_part(p, strsep(&rest, "\n"), err);
+	if (!r && (!p->n || !*p->part[p->n - 1].range.sum))
+		r = err_set(err, ERR_CORRUPT, "the index does not end with a checksum");
+	p->position = p->index_bytes;
+	return r;
+}
