@@ -47,6 +47,7 @@ include vmops/module.am
 include hostd/module.am
 include cluster/module.am
 include backup/module.am
+include backup/offsite/module.am
 include monitor/module.am
 include import/module.am
 include api/module.am

@@ -61,7 +61,8 @@ static int load_levels(struct export_disk *d, struct repo *repo, const json_t *m
 	int r;
 
 	if (js_num(disk, "bytes") != js_num(d->entry, "bytes") || d->nlevels == ARRAY_LEN(d->level))
-		return err_set(err, ERR_CORRUPT, "backup %u has no disk %s of that size", id, js_text(d->entry, "node"));
+		return err_set(err, ERR_CORRUPT, "backup %u has no disk %s of that size", id,
+			       js_text(d->entry, "node"));
 	r = backup_refuse_damaged(repo, id, err);
 	if (!r)
 		r = load_source(&d->level[d->nlevels++], repo, id, disk, disk, err);

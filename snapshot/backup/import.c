@@ -115,7 +115,8 @@ static int apply_piece(struct rebuild *b, const json_t *listed, struct err *err)
 	const struct export_ref ref = export_ref_parse(listed);
 	MEM_AUTO char *name = export_ref_path(&ref, b->disk, b->region);
 	MEM_AUTO char *path = name ? str_fmt("%s/%s", b->params->files, name) : NULL;
-	int r = path ? sf_open(b->params->store, path, SNAP_NOFOLLOW, &b->file, err) : err_set(err, ERR_NOMEM, "import");
+	int r = path ? sf_open(b->params->store, path, SNAP_NOFOLLOW, &b->file, err)
+		     : err_set(err, ERR_NOMEM, "import");
 
 	if (r)
 		return r;

@@ -60,6 +60,11 @@ static int prepare_portal(struct cli *c, json_t *args)
 	return read_password(c, args, js_string(args, "user"), false);
 }
 
+static int prepare_offsite(struct cli *c, json_t *args)
+{
+	return read_password(c, args, strcmp(c->verb->name, "backup offsite add") == 0, true);
+}
+
 static int prepare_import(struct cli *c, json_t *args)
 {
 	const char *source = js_string(args, "source");
@@ -117,6 +122,8 @@ const struct hv_command hv_admin_commands[] = {
 	{ .verb = { .name = "user add", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_user },
 	{ .verb = { .name = "user set", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_user },
 	{ .verb = { .name = "storage discover", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_portal },
+	{ .verb = { .name = "backup offsite add", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_offsite },
+	{ .verb = { .name = "backup offsite set", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_offsite },
 	{ .verb = { .name = "import", .opts = HV_OPTS(PASSWORD_OPTION) },
 	  .prepare = prepare_import,
 	  .choose = choose_import,

@@ -1,0 +1,254 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The copies in a repository.  Each is described by a tag of its snapshot, so that one call lists them all. */
+#include <stdlib.h>
+
+#include "backup/offsite/offsite.h"
+
+#define TAG "lunette="
+#define MAX_TAG_BYTES 4096u
+
+/* restic's own commands group snapshots by host, so each series appears as one. */
+void offsite_copy_describe(const struct offsite_copy *copy, json_t *args)
+{
+	json_auto_t *about = json_object(), *encoded = NULL;
+	char text[MAX_TAG_BYTES];
+	size_t len;
+
+	js_u64(about, "version", OFFSITE_VERSION);
+	js_str(about, "job", copy->job);
+	js_str(about, "set", copy->set);
+	js_str(about, "owner", copy->owner);
+	js_str(about, "vm", copy->vm);
+	js_str(about, "catalog_sha256", copy->catalog_sum);
+	js_u64(about, "sequence", copy->sequence);
+	js_u64(about, "follows", copy->follows);
+	js_u64(about, "backup", copy->backup);
+	js_u64(about, "taken_us", copy->taken_us);
+	js_u64(about, "files", copy->files);
+	len = json_dumpb(about, text, sizeof(text), JSON_COMPACT);
+	encoded = base64_encode(text, (size_t)min_u64(len, sizeof(text)));
+	json_array_append_new(args, json_sprintf("--tag=" TAG "%s", json_string_value(encoded)));
+	snprintf(text, sizeof(text), "--host=%s/%s/%s", copy->job, copy->set, copy->owner);
+	json_array_append_new(args, js_utf8(text));
+}
+
+static const char *own_tag(const json_t *snapshot)
+{
+	json_t *tag;
+	size_t i;
+
+	json_array_foreach(json_object_get(snapshot, "tags"), i, tag)
+		if (strncmp(json_string_value(tag) ?: "", TAG, strlen(TAG)) == 0)
+			return json_string_value(tag) + strlen(TAG);
+	return NULL;
+}
+
+static bool is_plain_name(const char *name)
+{
+	return *name && *name != '.' && !strchr(name, '/');
+}
+
+static bool parse_copy(const json_t *snapshot, struct offsite_copy *copy)
+{
+	json_auto_t *text = base64_decode(own_tag(snapshot));
+	json_auto_t *about = json_loads(json_string_value(text) ?: "", 0, NULL);
+
+	*copy = (struct offsite_copy){ .sequence = js_number(about, "sequence"),
+				       .follows = js_number(about, "follows"),
+				       .backup = js_number(about, "backup"),
+				       .taken_us = js_number(about, "taken_us"),
+				       .files = js_number(about, "files") };
+	js_get(snapshot, "id", copy->id, sizeof(copy->id));
+	js_get(about, "job", copy->job, sizeof(copy->job));
+	js_get(about, "set", copy->set, sizeof(copy->set));
+	js_get(about, "owner", copy->owner, sizeof(copy->owner));
+	js_get(about, "vm", copy->vm, sizeof(copy->vm));
+	js_get(about, "catalog_sha256", copy->catalog_sum, sizeof(copy->catalog_sum));
+	return js_number(about, "version") == OFFSITE_VERSION && is_plain_name(copy->job) &&
+	       (is_plain_name(copy->set) || strcmp(copy->set, OFFSITE_SITE_SET) == 0);
+}
+
+static int compare_series(const struct offsite_copy *a, const struct offsite_copy *b)
+{
+	int order = strcmp(a->job, b->job);
+
+	if (!order)
+		order = strcmp(a->set, b->set);
+	if (!order)
+		order = strcmp(a->owner, b->owner);
+	return order;
+}
+
+static int compare_copies(const void *x, const void *y)
+{
+	const struct offsite_copy *a = x, *b = y;
+	const int order = compare_series(a, b);
+
+	return order ? order : (a->sequence > b->sequence) - (a->sequence < b->sequence);
+}
+
+/* An append-only server keeps an incomplete snapshot, so the next copy records that it has passed over it. */
+static void mark_passed_over(struct offsite_copies *all)
+{
+	for (size_t i = 1; i < all->n; i++) {
+		const struct offsite_copy *next = &all->copy[i];
+
+		for (size_t k = i;
+		     k-- && all->copy[k].sequence > next->follows && !compare_series(&all->copy[k], next);)
+			all->copy[k].incomplete |= all->copy[k].sequence < next->sequence;
+	}
+}
+
+int offsite_copies_load(struct offsite *o, struct offsite_copies *all)
+{
+	json_t *args = json_pack("[s, s, s]", "snapshots", "--json", "--no-lock"), *snapshot;
+	MEM_AUTO char *output = NULL;
+	json_auto_t *snapshots = NULL;
+	const int r = offsite_restic(o, (struct offsite_command){ "list the copies", args, NULL, &output });
+	size_t i, unknown = 0;
+
+	if (r)
+		return r;
+	snapshots = json_loads(output, JSON_DECODE_ANY, NULL);
+	if (!snapshots)
+		return err_set(o->c->err, ERR_CHILD, "cannot list the copies: the output of restic is not JSON");
+	all->copy = mem_calloc(json_array_size(snapshots) + 1, sizeof(*all->copy));
+	if (!all->copy)
+		return err_set(o->c->err, ERR_NOMEM, "the list of copies");
+	json_array_foreach(snapshots, i, snapshot) {
+		if (!own_tag(snapshot))
+			continue;
+		if (parse_copy(snapshot, &all->copy[all->n]))
+			all->n++;
+		else
+			unknown++;
+	}
+	if (unknown)
+		vm_warn(o->c, "%zu copies in \"%s\" have an unknown format; upgrade this host", unknown, o->name);
+	qsort(all->copy, all->n, sizeof(*all->copy), compare_copies);
+	mark_passed_over(all);
+	return 0;
+}
+
+void offsite_copies_free(struct offsite_copies *all)
+{
+	mem_free(all->copy);
+}
+
+struct offsite_copies offsite_series(const struct offsite_copies *all, const struct offsite_copy *key)
+{
+	struct offsite_copies series = { all->copy, 0 };
+
+	for (size_t i = 0; i < all->n; i++) {
+		const int order = compare_series(&all->copy[i], key);
+
+		series.copy += order < 0;
+		series.n += order == 0;
+	}
+	return series;
+}
+
+int offsite_copies_select(struct offsite *o, struct offsite_copies *all, const json_t *ids)
+{
+	for (size_t i = 0; i < json_array_size(ids); i++) {
+		const char *id = json_string_value(json_array_get(ids, i));
+		size_t found = 0;
+
+		for (size_t k = 0; k < all->n && strlen(id) >= OFFSITE_SHORT_ID; k++) {
+			if (strncmp(all->copy[k].id, id, strlen(id)) != 0)
+				continue;
+			all->copy[k].selected = true;
+			found++;
+		}
+		if (found != 1)
+			return err_set(o->c->err, ERR_NOT_FOUND,
+				       "\"%s\" has %s copy with the ID \"%s\"; see 'hv backup offsite copies'", o->name,
+				       found ? "more than one" : "no", id);
+	}
+	return 0;
+}
+
+/* restic also saves a snapshot if it could not read some files, as when this process dies. */
+static int check_complete(struct offsite *o, struct offsite_copy *copy)
+{
+	json_t *args = json_pack("[s, s, s, s]", "ls", "--json", "--no-lock", copy->id);
+	MEM_AUTO char *output = NULL;
+	const int r = offsite_restic(o, (struct offsite_command){ "examine the last copy", args, NULL, &output });
+	uint64_t files = 0;
+
+	if (r)
+		return r;
+	for (char *rest = output; rest;) {
+		json_auto_t *node = json_loads(strsep(&rest, "\n"), 0, NULL);
+
+		files += js_is(node, "type", "file");
+	}
+	copy->incomplete = files < copy->files;
+	return 0;
+}
+
+int offsite_series_newest(struct offsite *o, struct offsite_copies series, struct offsite_copy **newest)
+{
+	*newest = NULL;
+	for (size_t i = series.n; i-- && !*newest;) {
+		struct offsite_copy *copy = &series.copy[i];
+		int r = 0;
+
+		if (!copy->incomplete && !offsite_catalog_is_remembered(o, copy))
+			r = check_complete(o, copy);
+		if (r)
+			return r;
+		if (!copy->incomplete)
+			*newest = copy;
+	}
+	return 0;
+}
+
+static int work_list(struct vm_call *c)
+{
+	OFFSITE_AUTO struct offsite o = { 0 };
+	OFFSITE_COPIES_AUTO struct offsite_copies all = { 0 };
+	json_t *list = js_arr(c->result, "copies");
+	int r = offsite_open(c, &o);
+
+	o.timeout_s = min_u64(o.timeout_s, 2 * BACKUP_QUERY_LIMIT_S);
+	if (!r)
+		r = offsite_copies_load(&o, &all);
+	for (size_t i = 0; i < all.n && !r; i++) {
+		const struct offsite_copy *copy = &all.copy[i];
+		char backup[PATH_MAX];
+		json_t *item;
+
+		if (copy->incomplete)
+			continue;
+		item = js_add(list);
+		json_object_set_new(item, "id", json_sprintf("%.*s", OFFSITE_SHORT_ID, copy->id));
+		js_str(item, "job", copy->job);
+		js_str(item, "kind", copy->backup ? "vm" : "configuration");
+		js_u64(item, "time", copy->taken_us / 1000000);
+		if (!copy->backup)
+			continue;
+		js_str(item, "vm", copy->vm);
+		js_str(item, "backup", path_format(backup, "%s/%s/%" PRIu64, copy->job, copy->set, copy->backup));
+	}
+	return r;
+}
+
+static int op_list(struct vm_call *c)
+{
+	json_auto_t *repository = NULL;
+	const int r = offsite_repository_find(c, js_string(c->args, "name"), &repository);
+
+	return r ? r : offsite_work(c, "worker.offsite-list", repository, NULL, NULL);
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "backup.offsite.copies",
+	  .summary = "list the copies in an off-site repository",
+	  .args = VM_ARGS(OFFSITE_NAME_ARG),
+	  .flags = VM_OP_API | VM_OP_ADMIN | VM_OP_UNHURRIED,
+	  .output = "copies: ID=id JOB=job KIND=kind VM=vm TIME (UTC)=time BACKUP=backup",
+	  .run = op_list },
+	{ .name = "worker.offsite-list", .args = VM_ARGS(BACKUP_JOB_ARG), .run = work_list },
+};
+VM_REGISTER(operations)

@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/*
+ * Off-site copies in a restic repository; see doc/format/offsite.md.  A copy is a restic snapshot with one backup of
+ * one VM, or with a job's saved configuration.  The copies of one set are a series.  Everything that takes a struct
+ * offsite runs in a worker.
+ */
+#ifndef LUNETTE_BACKUP_OFFSITE_H
+#define LUNETTE_BACKUP_OFFSITE_H
+
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdio.h>
+
+#include "backup/private.h"
+#include "backup/worker.h"
+
+#define OFFSITE_SECTION "backup offsite"
+#define OFFSITE_VERSION 1
+#define OFFSITE_VIEW "/run/lunette-offsite" /* the directory in every snapshot */
+#define OFFSITE_CATALOG "catalog.json"
+#define OFFSITE_SITE_SET ".site"
+#define OFFSITE_DEFAULT_TIMEOUT_S 300u
+#define OFFSITE_HASH_TEXT 65
+#define OFFSITE_SHORT_ID 8
+#define OFFSITE_NAME_ARG                                       \
+	{                                                      \
+		"name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL \
+	}
+
+/* ---- repository.c, in the host daemon ---- */
+
+int offsite_repository_find(struct vm_call *c, const char *name, json_t **repository);
+/* Runs @operation in a worker, as a step of @c.  @job NULL: it needs no target.  Steals @args. */
+int offsite_work(struct vm_call *c, const char *operation, json_t *repository, const json_t *job, json_t *args);
+
+/* ---- address.c ---- */
+
+enum offsite_kind { OFFSITE_REST, OFFSITE_S3, OFFSITE_SFTP };
+struct offsite_address {
+	enum offsite_kind kind;
+	const char *scheme; /* up to the two slashes */
+	bool tls;
+	char host[256];
+	char port[6];	  /* "": the default */
+	const char *rest; /* the part of the URL after the scheme */
+	const char *path;
+};
+/* Also checks that the repository has the credentials which its kind needs, and no others. */
+int offsite_address_parse(const json_t *repository, struct offsite_address *address, struct err *err);
+
+/* ---- session.c ---- */
+
+struct offsite {
+	struct vm_call *c;
+	json_t *repository;
+	const char *name;
+	uint64_t timeout_s;
+	struct snap_backup_keep keep;
+	json_t *options;     /* for every call of restic */
+	char *url_secret;    /* as it appears in the URL that restic gets; may be NULL */
+	char work[PATH_MAX]; /* for caches; "": none */
+	struct hv_lock *lock;
+};
+/* Gets the repository from the host daemon, and puts its credentials into this process's environment. */
+int offsite_open(struct vm_call *c, struct offsite *o);
+/* Creates and locks the work directory in @parent. */
+int offsite_work_in(struct offsite *o, const char *parent);
+void offsite_close(struct offsite *o);
+#define OFFSITE_AUTO __attribute__((cleanup(offsite_close)))
+
+/* ---- view.c: files that restic reads at OFFSITE_VIEW, where only this process and its children see them ---- */
+
+struct offsite_view {
+	struct snap_export_file *file;
+	size_t n;
+	uint64_t sequence;
+	uint64_t new_bytes;
+	_Atomic uint64_t read_bytes;
+	_Atomic bool failed;
+	struct err failure;
+	int released; /* an eventfd; a failed read is answered only when it is set */
+	struct fuse *fuse;
+	pthread_t thread;
+};
+/* Takes v->file, which it sorts, v->n and v->sequence. */
+int offsite_view_mount(struct offsite_view *v, struct err *err);
+/* Call this once restic can no longer save a snapshot without the file that has failed. */
+void offsite_view_release(struct offsite_view *v);
+void offsite_view_unmount(struct offsite_view *v);
+
+/* ---- restic.c ---- */
+
+struct offsite_command {
+	const char *phase;
+	json_t *args;		   /* is stolen */
+	struct offsite_view *view; /* may be NULL */
+	char **output;		   /* may be NULL; mem_free() it in any case */
+};
+/* -EACCES: the password is wrong; -ETIMEDOUT: no progress; -EBUSY: the repository stays locked; -ENODEV: it cannot be
+ * opened.  A failure of the view is returned as it is. */
+int offsite_restic(struct offsite *o, struct offsite_command command);
+/* Would that error also stop the work on other VMs? */
+bool offsite_is_fatal(int r);
+
+/* ---- copies.c ---- */
+
+struct offsite_copy {
+	char id[OFFSITE_HASH_TEXT];
+	char job[NAME_MAX + 1], set[NAME_MAX + 1], owner[VM_UID_TEXT];
+	char vm[NAME_MAX + 1];
+	char catalog_sum[OFFSITE_HASH_TEXT];
+	uint64_t sequence; /* in its series */
+	uint64_t follows;  /* the sequence of the last complete copy before it */
+	uint64_t backup, taken_us, files;
+	bool incomplete, selected;
+};
+/* Sorted by series, and then by sequence.  The same type holds one series, as a part of such an array. */
+struct offsite_copies {
+	struct offsite_copy *copy;
+	size_t n;
+};
+int offsite_copies_load(struct offsite *o, struct offsite_copies *all);
+void offsite_copies_free(struct offsite_copies *all);
+#define OFFSITE_COPIES_AUTO __attribute__((cleanup(offsite_copies_free)))
+/* The copies with the job, set and owner of @key. */
+struct offsite_copies offsite_series(const struct offsite_copies *all, const struct offsite_copy *key);
+/* Selects those with these short or complete @ids. */
+int offsite_copies_select(struct offsite *o, struct offsite_copies *all, const json_t *ids);
+/* Appends the options that give a new snapshot the description @copy. */
+void offsite_copy_describe(const struct offsite_copy *copy, json_t *args);
+/* Finds the newest complete copy, or NULL, and marks those after it as incomplete. */
+int offsite_series_newest(struct offsite *o, struct offsite_copies series, struct offsite_copy **newest);
+
+/* ---- catalog.c ---- */
+
+/* Sets copy->catalog_sum.  free(*text). */
+int offsite_catalog_format(const json_t *catalog, struct offsite_copy *copy, char **text, struct err *err);
+/* Keeps the catalog of a complete copy in the work directory, if there is space. */
+void offsite_catalog_remember(const struct offsite *o, const struct offsite_copy *copy, const char *text);
+bool offsite_catalog_is_remembered(const struct offsite *o, const struct offsite_copy *copy);
+int offsite_catalog_load(struct offsite *o, const struct offsite_copy *copy, json_t **catalog);
+
+/* ---- local.c: the target's side ---- */
+
+struct offsite_backups {
+	struct offsite_backup {
+		uint32_t id;
+		uint64_t taken_us;
+		bool broken; /* it is damaged, or needs one that is */
+	} * backup;
+	size_t n;
+	struct err problem; /* with a manifest after the last good backup; errnum 0: none */
+};
+int offsite_backups_load(struct vm_call *c, const char *dir, struct offsite_backups *list);
+void offsite_backups_free(struct offsite_backups *list);
+#define OFFSITE_BACKUPS_AUTO __attribute__((cleanup(offsite_backups_free)))
+/* The newest complete copy of @backup, or NULL. */
+struct offsite_copy *offsite_copy_of(struct offsite_copies series, const struct offsite_backup *backup);
+/* Between the saved configuration in @dir and a catalog.  Files that are newer than @taken_us are not replaced. */
+int offsite_site_pack(const char *dir, json_t **catalog, struct err *err);
+int offsite_site_unpack(const char *dir, const json_t *catalog, uint64_t taken_us, struct err *err);
+
+/* ---- retention.c ---- */
+
+bool offsite_has_rules(const struct snap_backup_keep *keep);
+/* Selects the copies that no rule keeps.  The last one must be complete. */
+void offsite_select_expired(struct offsite_copies series, const struct snap_backup_keep *keep, uint64_t now_us);
+/* Removes the selected copies, and sets the result "removed".  To free space, it moves up to @repack_bytes. */
+int offsite_remove_selected(struct offsite *o, const struct offsite_copies *all, uint64_t repack_bytes);
+
+#endif

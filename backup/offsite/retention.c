@@ -1,0 +1,173 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/*
+ * Removes copies.  The clock may have been wrong for any of them, so a copy stays if a rule keeps it either in the
+ * order of sending or in the order of time.  Times in the future, and the latest period, use up no rule.
+ */
+#include <stdlib.h>
+#include <time.h>
+
+#include "backup/offsite/offsite.h"
+
+#define DAY_S 86400u
+#define IDS_PER_CALL 1000u
+
+enum rule { RULE_LAST, RULE_DAILY, RULE_WEEKLY, RULE_MONTHLY };
+
+/* In UTC.  Weeks begin on Monday, and 1970 began on a Thursday. */
+static uint64_t period_of(const struct offsite_copy *copy, enum rule rule)
+{
+	const time_t seconds = (time_t)(copy->taken_us / 1000000);
+	struct tm tm = { 0 };
+
+	switch (rule) {
+	case RULE_DAILY:
+		return (uint64_t)seconds / DAY_S;
+	case RULE_WEEKLY:
+		return ((uint64_t)seconds / DAY_S + 3) / 7;
+	case RULE_MONTHLY:
+		gmtime_r(&seconds, &tm);
+		return (uint64_t)tm.tm_year * 12 + (uint64_t)tm.tm_mon;
+	default:
+		return copy->taken_us;
+	}
+}
+
+static void keep_by_rule(struct offsite_copy **copies, size_t n, enum rule rule, uint64_t count)
+{
+	uint64_t last = UINT64_MAX;
+
+	if (count && rule != RULE_LAST)
+		count++;
+	while (n-- && count) {
+		const uint64_t period = period_of(copies[n], rule);
+
+		if (period == last)
+			continue;
+		copies[n]->selected = false;
+		last = period;
+		count--;
+	}
+}
+
+static void keep_by_rules(struct offsite_copy **copies, size_t n, const struct snap_backup_keep *keep)
+{
+	keep_by_rule(copies, n, RULE_LAST, keep->last);
+	keep_by_rule(copies, n, RULE_DAILY, keep->daily);
+	keep_by_rule(copies, n, RULE_WEEKLY, keep->weekly);
+	keep_by_rule(copies, n, RULE_MONTHLY, keep->monthly);
+}
+
+static int by_time(const void *x, const void *y)
+{
+	const struct offsite_copy *a = *(struct offsite_copy *const *)x, *b = *(struct offsite_copy *const *)y;
+
+	if (a->taken_us != b->taken_us)
+		return a->taken_us < b->taken_us ? -1 : 1;
+	return (a->sequence > b->sequence) - (a->sequence < b->sequence);
+}
+
+bool offsite_has_rules(const struct snap_backup_keep *keep)
+{
+	return keep->last || keep->daily || keep->weekly || keep->monthly;
+}
+
+void offsite_select_expired(struct offsite_copies series, const struct snap_backup_keep *keep, uint64_t now_us)
+{
+	MEM_AUTO struct offsite_copy **judged = mem_calloc(series.n + 1, sizeof(*judged));
+	size_t n = 0;
+
+	if (!judged || !offsite_has_rules(keep))
+		return;
+	for (struct offsite_copy *copy = series.copy; copy < series.copy + series.n; copy++) {
+		copy->selected = !copy->incomplete && copy->taken_us <= now_us;
+		if (copy->selected)
+			judged[n++] = copy;
+	}
+	keep_by_rules(judged, n, keep);
+	qsort(judged, n, sizeof(*judged), by_time);
+	keep_by_rules(judged, n, keep);
+}
+
+/* Incomplete snapshots go first, because only the copies after them tell what they are. */
+static int forget(struct offsite *o, const struct offsite_copies *all, bool incomplete)
+{
+	int r = 0;
+
+	for (size_t i = 0; i < all->n && !r;) {
+		json_auto_t *args = json_pack("[s]", "forget");
+
+		for (; i < all->n && json_array_size(args) <= IDS_PER_CALL; i++)
+			if (all->copy[i].incomplete == incomplete && (incomplete || all->copy[i].selected))
+				json_array_append_new(args, json_string(all->copy[i].id));
+		if (json_array_size(args) > 1)
+			r = offsite_restic(o, (struct offsite_command){ .phase = "remove", .args = json_incref(args) });
+	}
+	if (r == -EIO)
+		err_wrap(o->c->err, "if the server is append-only, remove copies there and set no retention here");
+	return r;
+}
+
+int offsite_remove_selected(struct offsite *o, const struct offsite_copies *all, uint64_t repack_bytes)
+{
+	uint64_t n = 0;
+	json_t *args;
+	int r;
+
+	for (size_t i = 0; i < all->n; i++)
+		n += all->copy[i].selected;
+	if (!n)
+		return 0;
+	r = forget(o, all, true);
+	if (!r)
+		r = forget(o, all, false);
+	if (r)
+		return r;
+	js_u64(o->c->result, "removed", n);
+	args = json_pack("[s, s, o]", "prune", "--max-unused=20%",
+			 json_sprintf("--max-repack-size=%" PRIu64, repack_bytes));
+	r = offsite_restic(o, (struct offsite_command){ .phase = "reclaim space", .args = args });
+	if (r)
+		err_wrap(o->c->err, "%" PRIu64 " copies were removed, but their space was not reclaimed", n);
+	return r;
+}
+
+static int work_delete(struct vm_call *c)
+{
+	OFFSITE_AUTO struct offsite o = { 0 };
+	OFFSITE_COPIES_AUTO struct offsite_copies all = { 0 };
+	int r = offsite_open(c, &o);
+
+	js_u64(c->result, "removed", 0);
+	if (!r)
+		r = offsite_copies_load(&o, &all);
+	if (!r)
+		r = offsite_copies_select(&o, &all, json_object_get(c->args, "ids"));
+	if (!r)
+		r = offsite_remove_selected(&o, &all, GIB);
+	return r;
+}
+
+static int op_delete(struct vm_call *c)
+{
+	json_auto_t *repository = NULL;
+	const int r = offsite_repository_find(c, js_string(c->args, "name"), &repository);
+
+	if (r)
+		return r;
+	return offsite_work(c, "worker.offsite-delete", repository, NULL,
+			    json_pack("{s:O}", "ids", json_object_get(c->args, "ids")));
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "backup.offsite.delete",
+	  .summary = "delete copies from an off-site repository",
+	  .args = VM_ARGS(OFFSITE_NAME_ARG, { "ids", VM_ARG_NAMES, VM_ARG_MAIN, "ID...", NULL }),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .output = "Removed=removed",
+	  .run = op_delete },
+	{ .name = "worker.offsite-delete",
+	  .args = VM_ARGS(BACKUP_JOB_ARG, VM_ARG("ids", VM_ARG_NAMES, VM_ARG_REQUIRED)),
+	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED,
+	  .run = work_delete },
+};
+VM_REGISTER(operations)

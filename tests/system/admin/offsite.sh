@@ -1,0 +1,35 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# Off-site copies to an append-only REST server stay small although every run merges, and come back intact.
+# shellcheck source=tests/system/admin/offsite-lib.sh
+. "$(dirname "$0")/offsite-lib.sh"
+
+URL=rest:http://127.0.0.1:8000/site
+serve_rest 8000 --append-only
+start_site 32 --keep 1
+
+refused 1 'S3 needs the access key' hv backup offsite add s3 s3:http://127.0.0.1:9/b --password-file "$T/password"
+refused 1 'separately' hv backup offsite add vault rest:http://me:hidden@127.0.0.1:8000/ --password-file "$T/password"
+expect .created backup offsite add vault $URL --password-file "$T/password"
+refused 1 'wrong password' hv backup offsite add again $URL --password-file - <<<'another password'
+
+echo "== the first copy skips the holes"
+expect '.read_bytes > 32 * 1048576 and .read_bytes < 33 * 1048576' backup offsite send vault nightly
+cp "$T/db.img" "$T/first.img"
+
+echo "== 1% of scattered changes"
+night 0 15 200 300 511
+before=$(du -sb "$T/remote" | cut -f1)
+expect '.read_bytes < 0.03 * 32 * 1048576' backup offsite send vault nightly
+[ $(($(du -sb "$T/remote" | cut -f1) - before)) -lt $((3 * 32 * 1048576 / 100)) ] || fail "too much was sent"
+
+echo "== the history comes back without the target"
+rm -r "$T/nas"
+expect '[.backups[].vm] == ["db", "db"]' backup offsite fetch vault "$T/fetched" --all
+holds "$T/fetched" 1 "$T/first.img"
+holds "$T/fetched" 2 "$T/db.img"
+
+hv backup offsite list --json >"$T/list"
+! grep -rlE 'repository password|hidden' --exclude host.json "$T/state" "$T/hostd.log" "$T/list" "$T/fetched" ||
+	fail "a secret was recorded"
+! grep -rl displayName "$T/remote" || fail "the repository is not encrypted"
