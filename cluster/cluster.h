@@ -29,6 +29,12 @@ json_t *peer_ask_all(const char *operation, json_t *args);
 json_t *cluster_reports(void);
 /* The name of the first live host.  Unlike the coordinator, it is known while no datastore answers. */
 json_t *cluster_first_host(void);
+/* A copy of the configuration, with its "directory" and the name of this "host".  NULL outside a cluster. */
+json_t *cluster_configuration(void);
+/* The settings of a new cluster, other than its CPU model. */
+json_t *cluster_default_settings(void);
+/* Checks the argument "address" as "cluster.create" does. */
+int cluster_check_address(struct vm_call *c);
 
 #define CLUSTER_BACKUP_DOCUMENT "backup" /* goes into a new cluster, like the jobs that it describes */
 /* A document is a JSON object on the cluster's datastore, or in the state directory of a single host. */

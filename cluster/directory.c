@@ -2,8 +2,6 @@
 /* Moves the cluster's directory to another datastore.  The old one need not be available. */
 #include "cluster/private.h"
 
-#define LOST_EDITS 1000u
-
 static int check_hosts(struct vm_call *c, const json_t *member, const char *dir)
 {
 	json_auto_t *reports = reports_live();
@@ -67,7 +65,7 @@ static int move(struct vm_call *c, const json_t *member, const json_t *moved, js
 		*config = json_deep_copy(json_object_get(member, "config"));
 		/* An edit may have reached the old datastore and no host. */
 		js_u64(*config, "generation",
-		       max_u64(js_number(*config, "generation"), js_number(other, "generation")) + LOST_EDITS);
+		       max_u64(js_number(*config, "generation"), js_number(other, "generation")) + CLUSTER_LOST_EDITS);
 	}
 	js_str(*config, "directory", js_string(moved, "dir"));
 	json_object_clear(json_object_get(*config, "tokens"));

@@ -52,6 +52,16 @@ int document_bring_along(const json_t *member, const char *name, struct err *err
 	return vm_json_write(document_path(path, member, name), document, err);
 }
 
+json_t *cluster_configuration(void)
+{
+	json_auto_t *member = shared_get(&cluster_state.member);
+	json_t *config = json_deep_copy(json_object_get(member, "config"));
+
+	json_object_set(config, "directory", json_object_get(member, "dir"));
+	json_object_set(config, "host", json_object_get(member, "host"));
+	return config;
+}
+
 json_t *document_shared_read(void)
 {
 	json_auto_t *member = shared_get(&cluster_state.member);

@@ -19,6 +19,8 @@
 #define CLUSTER_LEVEL 2u
 #define CLUSTER_PORT "8182"
 #define CLUSTER_DIRECTORY ".lunette-cluster"
+/* Added to a generation that must exceed those of copies which cannot be read. */
+#define CLUSTER_LOST_EDITS 1000u
 #define DIGEST_TEXT 65 /* SHA-256 in hex */
 
 /* The JSON members are replaced, never changed: use shared_get() and shared_set(). */
@@ -43,6 +45,11 @@ extern struct cluster_state cluster_state;
 json_t *shared_get(json_t *const *slot);
 /* Steals @value. */
 void shared_set(json_t **slot, json_t *value);
+
+/* ---- adopt.c ---- */
+
+/* Locks the configuration in the "dir" of @member, and reads it into its "config".  Fails if a host is alive. */
+int adoption_open(struct vm_call *c, json_t *member, struct hv_lock **lock);
 
 /* ---- config.c ---- */
 

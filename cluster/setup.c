@@ -58,6 +58,13 @@ static int choose_address(struct vm_call *c, json_t *host)
 		       : err_set(c->err, ERR_INVALID, "\"%s\" is not an IP address of this host", given ?: text);
 }
 
+int cluster_check_address(struct vm_call *c)
+{
+	json_auto_t *host = json_object();
+
+	return choose_address(c, host);
+}
+
 static int check_cpu_model(struct vm_call *c, const char *model)
 {
 	struct hv_cpu_support cpu;
@@ -172,6 +179,19 @@ static int save_authkey(const char *key, struct err *err)
 	return hv_replace_file(path, key, strlen(key), 0600, path, err);
 }
 
+static int create_authkey(struct err *err)
+{
+	char key[AUTHKEY_BYTES + 1];
+
+	for (size_t at = 0; at < AUTHKEY_BYTES; at += DIGEST_TEXT - 1) {
+		const int r = random_text(key + at, err);
+
+		if (r)
+			return r;
+	}
+	return save_authkey(key, err);
+}
+
 /* @enter sets "dir" and "config" of @member. */
 static int become_member(struct vm_call *c, int (*enter)(struct vm_call *c, json_t *host, json_t *member))
 {
@@ -232,9 +252,9 @@ static int write_first_config(struct vm_call *c, const json_t *member)
 		return r;
 	r = vm_json_read(shared_path(path, member, "config.json"), CLUSTER_VERSION, &old, c->err);
 	if (json_object_size(json_object_get(old, "hosts")))
-		return err_set(c->err, ERR_EXISTS,
-			       "this datastore already has a cluster; join it, or remove %s if its hosts are gone",
-			       js_string(member, "dir"));
+		return err_set(
+			c->err, ERR_EXISTS,
+			"this datastore already has a cluster; join it, or use 'hv cluster adopt' if its hosts are gone");
 	if (r && r != -ENOENT)
 		return r;
 	r = document_bring_along(member, CLUSTER_BACKUP_DOCUMENT, c->err);
@@ -243,10 +263,16 @@ static int write_first_config(struct vm_call *c, const json_t *member)
 	return vm_json_write(path, json_object_get(member, "config"), c->err);
 }
 
+json_t *cluster_default_settings(void)
+{
+	return json_pack("{s:i, s:s, s:i, s:i}", "host_failures", 1, "drs", "manual", "drs_interval", 300,
+			 "drs_threshold", 20);
+}
+
 static int create(struct vm_call *c, json_t *host, json_t *member)
 {
 	const char *name = js_string(c->args, "name") ?: "cluster";
-	char model[64], root[PATH_MAX], dir[PATH_MAX], id[DIGEST_TEXT], key[AUTHKEY_BYTES + 1];
+	char model[64], root[PATH_MAX], dir[PATH_MAX], id[DIGEST_TEXT];
 	json_t *config;
 	int r = check_name(name, c->err);
 
@@ -258,22 +284,19 @@ static int create(struct vm_call *c, json_t *host, json_t *member)
 		r = check_mounted(path_format(dir, "%s/" CLUSTER_DIRECTORY, root), c->err);
 	if (!r)
 		r = random_text(id, c->err);
-	for (size_t at = 0; at < AUTHKEY_BYTES && !r; at += DIGEST_TEXT - 1)
-		r = random_text(key + at, c->err);
 	if (r)
 		return r;
 	config = json_pack("{s:i, s:s, s:s, s:i, s:i, s:{}, s:{}, s:{}, s:{}}", "version", CLUSTER_VERSION, "id", id,
 			   "name", name, "generation", 1, "last_vm_id", CLUSTER_FIRST_VM_ID, "hosts", "vms", "rules",
 			   "tokens");
-	json_object_set_new(config, "settings",
-			    json_pack("{s:s, s:i, s:s, s:i, s:i}", "cpu_model", model, "host_failures", 1, "drs",
-				      "manual", "drs_interval", 300, "drs_threshold", 20));
+	json_object_set_new(config, "settings", cluster_default_settings());
+	js_str(json_object_get(config, "settings"), "cpu_model", model);
 	json_object_set_new(config, "shared", host_state_member(c->env, "shared"));
 	js_str(member, "dir", dir);
 	json_object_set_new(member, "config", config);
 	r = add_host(config, host, c->err);
 	if (!r)
-		r = save_authkey(key, c->err);
+		r = create_authkey(c->err);
 	if (!r)
 		r = write_first_config(c, member);
 	return r;
@@ -445,6 +468,49 @@ static int op_join(struct vm_call *c)
 	return vm_run_step(c, "cluster.status", NULL);
 }
 
+/* ---- adopting ---- */
+
+/* A former host that returns finds that it was removed. */
+static int adopt(struct vm_call *c, json_t *host, json_t *member)
+{
+	LOCK_AUTO struct hv_lock *lock = NULL;
+	char root[PATH_MAX], path[PATH_MAX];
+	json_t *config;
+	int r = vm_resolve_dir(c, js_string(c->args, "dir"), root);
+
+	if (r)
+		return r;
+	js_str(member, "dir", path_format(path, "%s/" CLUSTER_DIRECTORY, root));
+	r = check_mounted(path, c->err);
+	if (!r)
+		r = adoption_open(c, member, &lock);
+	if (r)
+		return r;
+	config = json_object_get(member, "config");
+	if (check_baseline(config, NULL))
+		vm_warn(c, "this host cannot run the cluster's CPU model; change it with 'hv cluster set --cpu-model'");
+	js_obj(config, "hosts");
+	js_obj(config, "tokens");
+	json_object_del(config, "restored");
+	js_u64(config, "generation", js_number(config, "generation") + CLUSTER_LOST_EDITS);
+	r = add_host(config, host, c->err);
+	if (!r)
+		r = create_authkey(c->err);
+	if (r)
+		return r;
+	return vm_json_write(shared_path(path, member, "config.json"), config, c->err);
+}
+
+static int op_adopt(struct vm_call *c)
+{
+	const int r = become_member(c, adopt);
+
+	if (r)
+		return r;
+	warn_about_own_settings(c);
+	return vm_run_step(c, "cluster.status", NULL);
+}
+
 /* ---- leaving ---- */
 
 static int remove_host(struct vm_call *c, json_t *config)
@@ -580,6 +646,11 @@ static const struct vm_op operations[] = {
 			    "QEMU CPU model that all hosts support (default: the newest that this host supports)" }),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_create },
+	{ .name = "cluster.adopt",
+	  .summary = "take over the cluster on DATASTORE after the loss of all its hosts",
+	  .args = VM_ARGS({ "dir", VM_ARG_DIRECTORY, VM_ARG_MAIN | VM_ARG_WRITTEN, "DATASTORE", NULL }, HOST_OPTIONS),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .run = op_adopt },
 	{ .name = "cluster.token",
 	  .summary = "print a token with which one host can join",
 	  .args = VM_ARGS({ "expires", VM_ARG_NUMBER, 0, "SECONDS", "lifetime (default: 900)" }),

@@ -50,6 +50,7 @@ static int read_token(struct cli *c, json_t *args)
 }
 
 const struct hv_command hv_cluster_commands[] = {
+	{ .verb.name = "cluster adopt", .print = print_cluster },
 	{ .verb.name = "cluster create", .print = print_cluster },
 	{ .verb.name = "cluster join", .prepare = read_token, .print = print_cluster },
 	{ .verb.name = "cluster status", .print = print_cluster },
