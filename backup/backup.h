@@ -7,6 +7,8 @@
 
 /* Starts the scheduler.  Call this after cluster_start(). */
 int backup_start(struct hostd *h, struct err *err);
+/* Starts the thread that keeps the NFS and SMB targets mounted. */
+int backup_mounts_start(const struct vm_env *env, struct err *err);
 /* The main function of lunette-backup-worker. */
 int backup_worker_main(const struct vm_env *env);
 

@@ -2,7 +2,7 @@
 /* Lists, verifies and removes the backups of jobs.  The target itself is the catalog. */
 #include <stdio.h>
 
-#include "backup/private.h"
+#include "backup/target/target.h"
 
 struct listing {
 	struct vm_call *c;
@@ -23,7 +23,7 @@ int backup_locate(struct vm_call *c, char dir[PATH_MAX], uint32_t *id)
 	    !hv_parse_u64(number, 1, UINT32_MAX, &n))
 		return err_set(c->err, ERR_INVALID,
 			       "\"%s\" is not a backup: expected JOB/SET/NUMBER; see 'hv backup list'", text);
-	r = backup_job_find(c, job_name, &job);
+	r = backup_source_find(c, job_name, &job);
 	if (!r)
 		r = backup_target_open(c->env, job, parent, c->err);
 	if (r)
@@ -131,16 +131,17 @@ static void list_job(struct listing *l, const json_t *job)
 
 static int op_list(struct vm_call *c)
 {
-	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION), *vms = host_state_member(c->env, "vms"),
-		    *only = NULL;
-	const int r = js_string(c->args, "job") ? backup_job_find(c, js_string(c->args, "job"), &only) : 0;
+	json_auto_t *jobs = NULL, *vms = host_state_member(c->env, "vms"), *only = NULL;
+	const int r = js_string(c->args, "job") ? backup_source_find(c, js_string(c->args, "job"), &only) : 0;
 	struct listing l = { .c = c, .vms = vms };
 	json_t *job;
 
 	js_arr(c->result, "backups");
-	json_object_foreach(r ? NULL : jobs, l.job, job)
-		if (!only || js_is(only, "name", l.job))
-			list_job(&l, job);
+	if (r)
+		return r;
+	jobs = only ? json_pack("{s:O}", js_string(only, "name"), only) : backup_sources(c->env);
+	json_object_foreach(jobs, l.job, job)
+		list_job(&l, job);
 	return r;
 }
 

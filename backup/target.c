@@ -1,12 +1,18 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The target directory of a job.  A marker with a random ID shows that it is mounted, and the same on each host. */
+#include <linux/magic.h>
 #include <mntent.h>
 #include <stdio.h>
+#include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 
-#include "backup/private.h"
+#include "backup/target/target.h"
+#include "backup/worker.h"
 
 #define MARKER ".lunette-backup-target"
+#define MAX_STATE_BYTES (1ull << 30)
+#define MARK_LIMIT_S 60u
 
 static bool is_at_or_below(const char *path, const char *dir)
 {
@@ -33,6 +39,15 @@ static char *mount_above(const char *table, const char *path, char found[PATH_MA
 	return found;
 }
 
+/* The appliance lays its small state partition over /etc, /var and /root. */
+static bool is_appliance_state(const char *mounted)
+{
+	struct statfs fs;
+
+	return !statfs(mounted, &fs) && fs.f_type == OVERLAYFS_SUPER_MAGIC &&
+	       fs.f_blocks * (uint64_t)fs.f_bsize < MAX_STATE_BYTES;
+}
+
 static int check_mounted(struct vm_call *c, const char *target)
 {
 	char listed[PATH_MAX], mounted[PATH_MAX];
@@ -42,6 +57,14 @@ static int check_mounted(struct vm_call *c, const char *target)
 		return err_set(c->err, ERR_REFUSED,
 			       "cannot back up to %s: %s is in /etc/fstab, but is not mounted; mount it", target,
 			       listed);
+	if (is_at_or_below(target, BACKUP_SHARE_ROOT) && !backup_mounts_name(mounted))
+		return err_set(c->err, ERR_GONE,
+			       "cannot back up to %s: no share is mounted there; see 'hv backup target list'", target);
+	if (is_appliance_state(mounted))
+		return err_set(c->err, ERR_REFUSED,
+			       "cannot back up to %s: that would fill the partition with the host's settings; "
+			       "use a share or a datastore",
+			       target);
 	if (*mounted || js_flag(c->args, "local"))
 		return 0;
 	if (is_at_or_below(target, "/mnt") || is_at_or_below(target, "/media") || is_at_or_below(target, "/vmfs"))
@@ -96,63 +119,175 @@ static int resolve(struct vm_call *c, const char *given, char target[PATH_MAX])
 	return r;
 }
 
-static void ask_other_hosts(struct vm_call *c, json_t *job)
+/* Mounts a share that is not mounted yet.  The secrets of @owner stay in the daemon. */
+static int reach(struct vm_call *c, const json_t *owner)
 {
-	json_auto_t *calls = peer_ask_all("peer.backup-target", json_pack("{s:O}", "job", job));
-	json_t *call;
+	json_auto_t *place = backup_target_place(owner);
+	struct backup_work work = { .operation = "worker.backup-target-probe",
+				    .job = place,
+				    .limit_s = BACKUP_QUERY_LIMIT_S };
+	const char *share = backup_mounts_name(js_string(owner, "target") ?: "");
+	const int r = share ? backup_mounts_update(c->env, share, c->err) : 0;
+
+	if (r)
+		return r;
+	return backup_work_run(c->env, &work, NULL, NULL, c->err);
+}
+
+json_t *backup_target_place(const json_t *owner)
+{
+	return json_pack("{s:s, s:s, s:s*}", "name", js_string(owner, "name") ?: "", "target",
+			 js_string(owner, "target") ?: "", "target_id", js_string(owner, "target_id"));
+}
+
+int backup_target_directory(struct vm_call *c, const char *given, char path[PATH_MAX])
+{
+	json_auto_t *targets = vm_shared_read(c->env, BACKUP_TARGET_SECTION);
+	const json_t *target = json_object_get(targets, given);
+
+	if (!target)
+		return resolve(c, given, path);
+	path_format(path, "%s", js_string(target, "target"));
+	return reach(c, target);
+}
+
+int backup_target_mark(struct vm_call *c, const char *path, json_t *owner)
+{
+	json_auto_t *place = NULL, *marker = NULL;
+	struct backup_work work = { .operation = "worker.backup-target-mark",
+				    .progress = c->progress,
+				    .limit_s = MARK_LIMIT_S };
+	int r;
+
+	js_str(owner, "target", path);
+	place = backup_target_place(owner);
+	work.job = place;
+	r = backup_work_run(c->env, &work, NULL, &marker, c->err);
+	if (r == -EACCES)
+		return err_set(
+			c->err, ERR_ACCESS,
+			"cannot write to the target: permission denied; give the hosts write access on its server");
+	if (!r)
+		js_str(owner, "target_id", js_string(marker, "id") ?: "");
+	return r;
+}
+
+static void ask_host(json_t *call, void *owner)
+{
+	json_t *args = json_pack("{s:o}", "job", backup_target_place(owner));
+	struct err err;
+
+	if (peer_call(js_string(call, "host"), "peer.backup-target", args, NULL, NULL, &err))
+		js_str(call, "error", err.msg);
+}
+
+/* Mounting a share takes longer than peer_ask_all() waits. */
+static void ask_hosts(struct vm_call *c, json_t *owner)
+{
+	json_auto_t *reports = cluster_reports(), *calls = json_array();
+	const char *name;
+	json_t *item;
 	size_t i;
 
-	json_array_foreach(calls, i, call)
-		if (!json_object_get(call, "result"))
-			vm_warn(c, "host %s does not have %s, so its backups will fail; mount the same storage there",
-				js_string(call, "host"), js_string(job, "target"));
+	json_object_foreach(reports, name, item)
+		if (vm_is_clustered(c->env) && !is_local_host(name))
+			js_str(js_add(calls), "host", name);
+	if (reach(c, owner))
+		vm_warn(c, "%s", c->err->msg);
+	vm_for_each_parallel(calls, json_array_size(calls), ask_host, owner);
+	json_array_foreach(calls, i, item)
+		if (js_string(item, "error"))
+			vm_warn(c, "host %s does not have %s, so its backups will fail: %s", js_string(item, "host"),
+				js_string(owner, "target"), js_string(item, "error"));
+}
+
+static void warn_about_datastore(struct vm_call *c, const char *path)
+{
+	json_auto_t *survey = vm_datastore_survey(c->env, path), *vms = host_state_member(c->env, "vms");
+	const char *datastore = vm_datastore_of(survey, path), *name;
+	bool has_vms = json_object_size(survey) == 1; /* future VMs have no other */
+	json_t *vm;
+
+	if (!datastore)
+		return;
+	json_object_foreach(vms, name, vm)
+		has_vms |= is_at_or_below(js_string(vm, "vmx") ?: "", datastore);
+	if (has_vms)
+		vm_warn(c,
+			"the target is on the same datastore as VMs, so one failure can destroy them and their backups; "
+			"prefer a share or other storage");
+}
+
+void backup_target_review(struct vm_call *c, json_t *owner)
+{
+	ask_hosts(c, owner);
+	warn_about_datastore(c, js_string(owner, "target"));
 }
 
 int backup_target_prepare(struct vm_call *c, json_t *job)
 {
-	json_auto_t *marker = NULL;
 	char target[PATH_MAX];
-	int r = resolve(c, js_string(job, "target"), target);
+	int r = backup_target_directory(c, js_string(job, "target"), target);
 
 	if (!r)
-		r = mark(target, &marker, c->err);
-	if (r)
-		return r;
-	js_str(job, "target", target);
-	js_str(job, "target_id", js_string(marker, "id") ?: "");
-	ask_other_hosts(c, job);
-	return 0;
+		r = backup_target_mark(c, target, job);
+	if (!r)
+		backup_target_review(c, job);
+	return r;
 }
 
-int backup_target_open(const struct vm_env *env, const json_t *job, char dir[PATH_MAX], struct err *err)
+int backup_target_check(const struct vm_env *env, const json_t *owner, struct err *err)
 {
-	const char *target = js_string(job, "target") ?: "";
+	const char *target = js_string(owner, "target") ?: "", *share = backup_mounts_name(target);
 	json_auto_t *marker = NULL;
-	int r = vm_datastore_require(env, target, err);
+	int r;
 
+	if (js_string(owner, "unavailable"))
+		return err_set(err, ERR_GONE, "%s", js_string(owner, "unavailable"));
+	r = share ? backup_mounts_check(share, err) : vm_datastore_require(env, target, err);
 	if (!r)
 		r = vm_job_needs_datastore(target, err);
 	if (!r)
 		r = read_marker(target, &marker, err);
-	if (r == -ENOENT || (!r && !js_is(job, "target_id", js_string(marker, "id") ?: "")))
+	/* A server that was set up again does not know this mount.  The daemon replaces it. */
+	if (r == -ESTALE && share)
+		(void)umount2(target, MNT_DETACH | UMOUNT_NOFOLLOW);
+	if (r == -ENOENT || (!r && !js_is(owner, "target_id", js_string(marker, "id") ?: "")))
 		r = err_set(err, ERR_GONE,
 			    "the backup target %s is not mounted on this host, or holds other storage; "
-			    "mount it, or set the job's target again",
+			    "mount it, or set its location again",
 			    target);
-	path_format(dir, "%s/%s", target, js_string(job, "name"));
 	return r;
+}
+
+int backup_target_open(const struct vm_env *env, const json_t *job, char dir[PATH_MAX], struct err *err)
+{
+	path_format(dir, "%s/%s", js_string(job, "target") ?: "",
+		    js_string(job, "directory") ?: js_string(job, "name"));
+	return backup_target_check(env, job, err);
 }
 
 static int op_check(struct vm_call *c)
 {
-	char dir[PATH_MAX];
+	return reach(c, json_object_get(c->args, "job"));
+}
 
-	return backup_target_open(c->env, json_object_get(c->args, "job"), dir, c->err);
+static int op_mark(struct vm_call *c)
+{
+	json_auto_t *marker = NULL;
+	const int r = mark(js_string(json_object_get(c->args, "job"), "target") ?: "", &marker, c->err);
+
+	if (r == -EBUSY)
+		return err_set(c->err, ERR_BUSY, "another command is preparing this target; try again");
+	json_object_set(c->result, "id", json_object_get(marker, "id"));
+	return r;
 }
 
 static const struct vm_op operations[] = {
-	{ .name = "peer.backup-target",
-	  .args = VM_ARGS(VM_ARG("job", VM_ARG_OBJECT, VM_ARG_REQUIRED)),
-	  .run = op_check },
+	{ .name = "peer.backup-target", .args = VM_ARGS(BACKUP_JOB_ARG), .run = op_check },
+	{ .name = "worker.backup-target-mark",
+	  .args = VM_ARGS(BACKUP_JOB_ARG),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_mark },
 };
 VM_REGISTER(operations)

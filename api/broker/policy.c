@@ -113,6 +113,15 @@ static int check_mount_options(struct channel *c, const char *options)
 	return 0;
 }
 
+static bool names_target_or_share(struct channel *c, const struct vm_arg *arg, const char *text)
+{
+	json_auto_t *targets = vm_shared_read(hostd_env(c->h), "backup targets");
+
+	if (arg->flags & VM_ARG_SHARE)
+		return !fnmatch("+([a-zA-Z])://*", text, FNM_EXTMATCH);
+	return arg->flags & VM_ARG_MOUNTED && json_object_get(targets, text);
+}
+
 static int check_argument(struct channel *c, const struct vm_arg *arg, json_t *value)
 {
 	const char *text = json_string_value(value) ?: "";
@@ -135,6 +144,8 @@ static int check_argument(struct channel *c, const struct vm_arg *arg, json_t *v
 	case VM_ARG_MOUNT_OPTIONS:
 		return check_mount_options(c, text);
 	case VM_ARG_DIRECTORY:
+		if (names_target_or_share(c, arg, text))
+			return 0;
 		return arg->flags & VM_ARG_MOUNTED && *text == '/' ? check_mounted(c, text) : translate(c, value, text);
 	case VM_ARG_PATH:
 	case VM_ARG_PROGRAM:

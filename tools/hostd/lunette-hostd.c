@@ -111,7 +111,7 @@ static int run(struct cli *c)
 	import_start();
 	if (hostd_create(&params, &h, &err) || (!cli_has(c, 'f') && proc_detach(&ready_fd, &err)) ||
 	    cluster_start(h, &err) || update_start(h, &err) || backup_start(h, &err) || monitor_start(h, &err) ||
-	    start_api(c, h, &err) || hostd_start(h, &err))
+	    backup_mounts_start(hostd_env(h), &err) || start_api(c, h, &err) || hostd_start(h, &err))
 		_exit(cli_fail(c, &err));
 	report_ready(ready_fd);
 	while (!sigwait(&stop, &sig) && sig == SIGHUP)

@@ -13,25 +13,24 @@ enum { PASSWORD_FILE = HV_FIRST_OPTION + HV_MAX_OPTIONS };
 			"read the password from the first line of FILE; - is the standard input" \
 	}
 
-static int put_password(json_t *args, char *text)
+int hv_put_secret(json_t *args, const char *key, const char *text)
 {
-	text[strcspn(text, "\r\n")] = '\0';
-	return json_object_set_new(args, "password", json_string(text))
+	return json_object_set_new(args, key, json_stringn(text, strcspn(text, "\r\n")))
 		       ? hv_usage_error("the password is not valid UTF-8")
 		       : EXIT_OK;
 }
 
-static int read_password_file(const char *path, json_t *args)
+int hv_read_secret(const char *path, json_t *args, const char *key)
 {
 	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
-	char line[1024] = "";
+	char line[1024] = "", option[PATH_MAX];
 
 	if (!file)
-		return hv_usage_error("--password-file %s: %m", path);
+		return hv_usage_error("--%s-file %s: %m", hv_respell(option, key, '_', '-'), path);
 	(void)!fgets(line, sizeof(line), file);
 	if (file != stdin)
 		fclose(file);
-	return put_password(args, line + (strncmp(line, "\xef\xbb\xbf", 3) == 0 ? 3 : 0));
+	return hv_put_secret(args, key, line + (strncmp(line, "\xef\xbb\xbf", 3) == 0 ? 3 : 0));
 }
 
 static int read_password(struct cli *c, json_t *args, bool needed, bool twice)
@@ -39,12 +38,12 @@ static int read_password(struct cli *c, json_t *args, bool needed, bool twice)
 	char *text;
 
 	if (cli_has(c, PASSWORD_FILE))
-		return read_password_file(c->value[PASSWORD_FILE], args);
+		return hv_read_secret(c->value[PASSWORD_FILE], args, "password");
 	if (!needed)
 		return EXIT_OK;
 	if (!isatty(STDIN_FILENO) || !(text = getpass("Password: ")))
 		return hv_usage_error("a password is needed; give --password-file");
-	if (put_password(args, text))
+	if (hv_put_secret(args, "password", text))
 		return EXIT_USAGE;
 	return !twice || js_is(args, "password", getpass("Again: ") ?: "") ? EXIT_OK
 									   : hv_usage_error("the passwords differ");

@@ -29,7 +29,7 @@ static void collect_commands(void)
 {
 	static const struct hv_command *const tables[] = { hv_list_commands, hv_create_commands, hv_vm_commands,
 		hv_run_commands, hv_console_commands, hv_snapshot_commands, hv_host_commands, hv_cluster_commands, hv_update_commands,
-		hv_admin_commands };
+		hv_admin_commands, hv_site_commands };
 	static char names[MAX_COMMANDS][64];
 	const struct vm_op *op;
 	char name[PATH_MAX];

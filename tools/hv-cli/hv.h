@@ -27,7 +27,7 @@ struct hv_command {
 /* Each ends with an entry without a name. */
 extern const struct hv_command hv_create_commands[], hv_list_commands[], hv_run_commands[], hv_snapshot_commands[],
 	hv_vm_commands[], hv_console_commands[], hv_host_commands[], hv_cluster_commands[], hv_update_commands[],
-	hv_admin_commands[];
+	hv_admin_commands[], hv_site_commands[];
 
 /* arguments.c */
 #define HV_MAX_OPTIONS 40u
@@ -52,6 +52,10 @@ const struct vm_op *hv_operation(const char *subcommand);
 /* Runs an operation in the host daemon or in this process, and prints its error or warnings.  Steals @args. */
 int hv_call(struct cli *c, const char *operation, json_t *args, json_t **result);
 int hv_usage_error(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+
+/* cmd_admin.c: these set the argument @key to the first line of @text or of a file, and return an exit status. */
+int hv_put_secret(json_t *args, const char *key, const char *text);
+int hv_read_secret(const char *path, json_t *args, const char *key);
 
 /* help.c */
 bool hv_is_in_group(const char *name, const char *group);

@@ -1,0 +1,271 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Brings back the VMs of a saved site: from their own files if those have survived, or from their newest backups. */
+#include <time.h>
+
+#include "backup/site/recover.h"
+
+enum vm_plan { PLAN_PRESENT, PLAN_UNWANTED, PLAN_NAME_TAKEN, PLAN_REGISTER, PLAN_NO_BACKUP, PLAN_RESTORE };
+
+struct saved_vm {
+	const char *name, *uid, *vmx;
+	char survivor[PATH_MAX]; /* with PLAN_REGISTER: where its .vmx now is */
+};
+
+static const char *former_datastore(const struct recovery *r, const char *path)
+{
+	const char *name;
+	json_t *entry;
+
+	json_object_foreach(json_object_get(r->settings, "datastores"), name, entry)
+		if (js_string(entry, "mountpoint") && path_below(path, js_string(entry, "mountpoint")))
+			return name;
+	return NULL;
+}
+
+int recovery_destination(const struct recovery *r, const char *path, const char **dir)
+{
+	const char *former = former_datastore(r, path);
+	char resolved[PATH_MAX];
+
+	*dir = js_string(r->datastores, former) ?: js_string(r->c->args, "dir");
+	if (*dir)
+		return vm_resolve_dir(r->c, *dir, resolved);
+	if (!former)
+		return err_set(r->c->err, ERR_NOT_FOUND, "%s was not on a datastore; choose one with --dir", path);
+	return err_set(r->c->err, ERR_NOT_FOUND,
+		       "this host has no datastore \"%s\"; add it, or choose another with --map-datastore %s=NEW",
+		       former, former);
+}
+
+/* Files on the very same volume are newer than any backup. */
+static bool find_survivor(const struct recovery *r, struct saved_vm *vm)
+{
+	json_auto_t *present = host_state_member(r->c->env, "datastores");
+	const char *former = former_datastore(r, vm->vmx);
+	const json_t *old = json_object_get(json_object_get(r->settings, "datastores"), former);
+	const json_t *now = json_object_get(present, js_string(r->datastores, former));
+
+	if (!js_is(now, "uuid", js_string(old, "uuid") ?: ""))
+		return false;
+	path_format(vm->survivor, "%s%s", js_string(now, "mountpoint"),
+		    path_below(vm->vmx, js_string(old, "mountpoint")));
+	if (vm_datastore_require(r->c->env, vm->survivor, NULL))
+		return false;
+	return !access(vm->survivor, F_OK) || errno != ENOENT;
+}
+
+/* A VM that is not on a datastore is registered only on its own host. */
+static enum vm_plan plan_vm(const struct recovery *r, const json_t *registered, struct saved_vm *vm)
+{
+	const json_t *entry = json_object_get(json_object_get(r->settings, "vms"), vm->name);
+	const json_t *wanted = json_object_get(r->c->args, "vms");
+
+	vm->uid = js_string(entry, "uid") ?: "";
+	vm->vmx = js_string(entry, "vmx") ?: "";
+	if (vm_name_of_uid(registered, vm->uid) ||
+	    !vm_run_anywhere(r->c, "peer.resolve", json_pack("{s:s}", "vm", vm->uid), NULL))
+		return PLAN_PRESENT;
+	if (js_flag(r->c->args, "no_vms") || (wanted && string_index(wanted, vm->name) < 0))
+		return PLAN_UNWANTED;
+	if (json_object_get(registered, vm->name))
+		return PLAN_NAME_TAKEN;
+	if (find_survivor(r, vm))
+		return PLAN_REGISTER;
+	return json_object_get(r->backups, vm->uid) ? PLAN_RESTORE : PLAN_NO_BACKUP;
+}
+
+/* ---- choosing the backups ---- */
+
+static bool in_same_set(const char *a, const char *b)
+{
+	return strncmp(a, b, (size_t)(path_basename(a) - a)) == 0;
+}
+
+/* A set is listed in the order of its backups, which is right even if the clock was not. */
+static bool is_better(const json_t *row, const json_t *best)
+{
+	if (!best)
+		return true;
+	if (js_flag(row, "damaged") != js_flag(best, "damaged"))
+		return js_flag(best, "damaged");
+	return in_same_set(js_string(row, "backup"), js_string(best, "backup")) ||
+	       js_number(row, "time") > js_number(best, "time");
+}
+
+static int choose_in(struct recovery *r, const char *directory)
+{
+	json_auto_t *list = NULL;
+	json_t *args = json_pack("{s:s++}", "job", directory, "@", js_string(r->target, "name")), *item;
+	const int status = vm_run(r->c->env, "backup.list", args, NULL, &list, r->c->err);
+	size_t i;
+
+	json_array_foreach(json_object_get(list, "warnings"), i, item)
+		vm_warn(r->c, "%s", json_string_value(item));
+	if (js_flag(list, "incomplete"))
+		recovery_report(r, (struct recovery_item){ "backups", directory }, RECOVERY_FAILED,
+				"some cannot be read, so a VM may get an older one or none");
+	json_array_foreach(json_object_get(list, "backups"), i, item)
+		if (is_better(item, json_object_get(r->backups, js_string(item, "uid"))))
+			json_object_set(r->backups, js_string(item, "uid"), item);
+	return status;
+}
+
+static int choose_backups(struct recovery *r)
+{
+	json_auto_t *survey = backup_target_survey(r->c->env, js_string(r->target, "name"));
+	const json_t *target = json_array_get(survey, 0);
+	json_t *directory;
+	int status = 0;
+	size_t i;
+
+	if (js_string(target, "error"))
+		return err_set(r->c->err, ERR_GONE, "%s", js_string(target, "error"));
+	json_array_foreach(json_object_get(target, "directories"), i, directory)
+		if (!status)
+			status = choose_in(r, json_string_value(directory));
+	return status;
+}
+
+int recovery_plan_vms(struct recovery *r)
+{
+	json_auto_t *registered = host_state_member(r->c->env, "vms");
+	json_t *vms = json_object_get(r->settings, "vms"), *item;
+	struct saved_vm vm;
+	const char *dir;
+	size_t i;
+	int status;
+
+	if (js_flag(r->c->args, "no_vms") && json_object_get(r->c->args, "vms"))
+		return err_set(r->c->err, ERR_INVALID, "give either --vms or --no-vms");
+	json_array_foreach(json_object_get(r->c->args, "vms"), i, item)
+		if (!json_object_get(vms, json_string_value(item)))
+			return err_set(r->c->err, ERR_NOT_FOUND, "the saved site has no VM \"%s\"; check the name",
+				       json_string_value(item));
+	status = choose_backups(r);
+	json_object_foreach(vms, vm.name, item)
+		if (!status && plan_vm(r, registered, &vm) == PLAN_RESTORE)
+			status = recovery_destination(r, vm.vmx, &dir);
+	return status;
+}
+
+/* ---- restoring ---- */
+
+static json_t *datastore_map(const struct recovery *r)
+{
+	json_t *map = json_array(), *old;
+	const char *name;
+
+	json_object_foreach(json_object_get(r->settings, "datastores"), name, old)
+		if (js_string(r->datastores, name))
+			json_array_append_new(map, json_pack("s++", js_string(old, "mountpoint"), "=",
+							     js_string(r->datastores, name)));
+	return map;
+}
+
+static char *describe_restore(const json_t *backup, const char *dir, char note[PATH_MAX])
+{
+	const time_t taken = (time_t)js_number(backup, "time");
+	char date[32] = "";
+	struct tm fields;
+
+	if (gmtime_r(&taken, &fields))
+		strftime(date, sizeof(date), "%F %R", &fields);
+	return path_format(
+		note, "%s of %s UTC, to %s%s", js_string(backup, "backup"), date, dir,
+		json_array_size(json_object_get(backup, "left_out")) ? "; the backup lacks some disks or files" : "");
+}
+
+/* A set has the name that its VM had at the last backup. */
+static int restore_named(struct recovery *r, struct recovery_item item, const json_t *backup, const char *dir)
+{
+	json_t *args = json_pack("{s:s, s:b, s:s}", "backup", js_string(backup, "backup"), "replace", true, "dir", dir);
+	int status;
+
+	if (json_object_size(json_object_get(r->settings, "datastores")) > 1)
+		json_object_set_new(args, "map_datastore", datastore_map(r));
+	status = recovery_call(r, item, "backup.restore", args);
+	if (status || js_is(backup, "name", item.name))
+		return status;
+	return recovery_call(r, item, "rename",
+			     json_pack("{s:s, s:s}", "vm", js_string(backup, "uid"), "name", item.name));
+}
+
+static bool restore_backup(struct recovery *r, struct recovery_item item, const struct saved_vm *vm)
+{
+	const json_t *backup = json_object_get(r->backups, vm->uid);
+	char note[PATH_MAX];
+	const char *dir;
+	int status = recovery_destination(r, vm->vmx, &dir);
+
+	if (!status)
+		status = restore_named(r, item, backup, dir);
+	if (status)
+		recovery_report(r, item, RECOVERY_FAILED, r->c->err->msg);
+	else
+		recovery_report(r, item, RECOVERY_RESTORED, describe_restore(backup, dir, note));
+	return !status;
+}
+
+static void report_present(struct recovery *r, struct recovery_item item, const char *vmx)
+{
+	if (vmx && (vm_datastore_check(r->c->env, vmx, NULL) || access(vmx, F_OK)))
+		recovery_report(
+			r, item, RECOVERY_FAILED,
+			"it is registered, but this host cannot read it; if it is lost, restore a backup in its place");
+	else
+		recovery_report(r, item, RECOVERY_PRESENT, NULL);
+}
+
+static void recover_vm(struct recovery *r, struct saved_vm *vm)
+{
+	json_auto_t *registered = host_state_member(r->c->env, "vms");
+	const enum vm_plan plan = plan_vm(r, registered, vm);
+	const struct recovery_item item = { "VMs", vm_name_of_uid(registered, vm->uid) ?: vm->name };
+	bool is_back = false;
+
+	switch (plan) {
+	case PLAN_PRESENT:
+		report_present(r, item, js_string(json_object_get(registered, item.name), "vmx"));
+		is_back = true;
+		break;
+	case PLAN_UNWANTED:
+		recovery_report(r, item, RECOVERY_SKIPPED, "not selected");
+		break;
+	case PLAN_NAME_TAKEN:
+		recovery_report(r, item, RECOVERY_FAILED, "another VM has this name; rename that one");
+		break;
+	case PLAN_NO_BACKUP:
+		recovery_report(r, item, RECOVERY_SKIPPED, "this target has no backup of it");
+		break;
+	case PLAN_REGISTER:
+		is_back = recovery_apply(
+			r, item, "register",
+			json_pack("{s:s, s:s, s:s}", "vm", vm->survivor, "name", vm->name, "uid", vm->uid),
+			"its files have survived, so no backup is used");
+		break;
+	case PLAN_RESTORE:
+		is_back = restore_backup(r, item, vm);
+		break;
+	}
+	if (is_back)
+		js_str(r->names, vm->name, item.name);
+}
+
+int recovery_restore_vms(struct recovery *r)
+{
+	json_t *vms = json_object_get(r->settings, "vms"), *entry;
+	struct saved_vm vm;
+	uint64_t done = 0;
+	const char *uid;
+
+	json_object_foreach(vms, vm.name, entry) {
+		recover_vm(r, &vm);
+		if (!progress_report(r->c->progress, "restore the VMs", ++done, json_object_size(vms), ""))
+			return err_set(r->c->err, ERR_INTERRUPTED, "cancelled at %s", vm.name);
+	}
+	json_object_foreach(r->backups, uid, entry)
+		if (!vm_name_of_uid(vms, uid))
+			recovery_report(r, (struct recovery_item){ "backups", js_string(entry, "backup") },
+					RECOVERY_SKIPPED, "its VM is not in the saved configuration");
+	return 0;
+}

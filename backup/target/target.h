@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/*
+ * Named backup targets.  Each is an entry of the shared settings with the members "target" (its path) and "target_id",
+ * as a job has them.  See doc/format/site.md.
+ */
+#ifndef LUNETTE_BACKUP_TARGET_H
+#define LUNETTE_BACKUP_TARGET_H
+
+#include "backup/private.h"
+
+#define BACKUP_TARGET_SECTION "backup targets"
+/* Shares are mounted here, because /run is also writable on the appliance. */
+#define BACKUP_SHARE_ROOT "/run/lunette-targets"
+
+/* ---- backup/target.c ---- */
+
+/* Returns the members of a job or a target that say where it is, and so none of its secrets. */
+json_t *backup_target_place(const json_t *owner);
+/* Resolves the name of a target, a datastore or a directory, whose last component is created if it is missing. */
+int backup_target_directory(struct vm_call *c, const char *given, char path[PATH_MAX]);
+/* Marks the directory @path unless it has a marker, and sets "target" and "target_id" of @owner. */
+int backup_target_mark(struct vm_call *c, const char *path, json_t *owner);
+/* Checks that this host has the marked directory of @owner, a job or a target. */
+int backup_target_check(const struct vm_env *env, const json_t *owner, struct err *err);
+/* Warns about hosts that lack the directory of @owner, and about VMs that are on the same datastore. */
+void backup_target_review(struct vm_call *c, json_t *owner);
+
+/* ---- sources.c ---- */
+
+int backup_target_find(struct vm_call *c, const char *name, json_t **target);
+/* Do two jobs or targets have the same directory? */
+bool backup_target_same(const json_t *a, const json_t *b);
+/* Returns an array of all targets, or of @only, without their secrets.  Each has an "error", or its space and the job
+ * "directories" in it.  A target that does not answer delays this by BACKUP_QUERY_LIMIT_S. */
+json_t *backup_target_survey(const struct vm_env *env, const char *only);
+/* Returns, by name, the jobs and a job-like JOB@TARGET for each other job directory in a target.  A target that cannot
+ * be read gives a source for which backup_target_open() fails at once. */
+json_t *backup_sources(const struct vm_env *env);
+/* Finds one of those without accessing a target. */
+int backup_source_find(struct vm_call *c, const char *name, json_t **source);
+
+/* ---- share.c ---- */
+
+bool backup_is_share(const json_t *target);
+/* Checks the settings of the share @target, and mounts it on the directory @path. */
+int backup_share_mount(const json_t *target, const char *path, struct err *err);
+
+/* ---- mounts.c ---- */
+
+/* Brings this host's mount of the target @name in step with the settings. */
+int backup_mounts_update(const struct vm_env *env, const char *name, struct err *err);
+/* Mounts the share @target at a temporary path, and calls @use with that. */
+int backup_mounts_try(struct vm_call *c, json_t *target,
+		      int (*use)(struct vm_call *c, const char *path, json_t *target));
+/* The name of the target whose mount point is @path, or NULL. */
+const char *backup_mounts_name(const char *path);
+/* Fails with the reason if the share @name is not mounted.  Never waits for its server. */
+int backup_mounts_check(const char *name, struct err *err);
+
+#endif
