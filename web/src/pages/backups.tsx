@@ -7,7 +7,9 @@ import { ago, count, link, MIB, names, time } from "../format";
 import { datastoreOptions, type Inventory, type PageProps } from "../inventory";
 import { Action, Card, Heading, Loaded, matches, Search, State, Table, Tabs } from "../widgets";
 import { reword } from "../wording";
+import { Targets } from "./backup-targets";
 import { type Backup, BackupTable } from "./restore";
+import { SiteRecovery } from "./site-recovery";
 
 export interface Job {
   name: string;
@@ -209,7 +211,12 @@ export function BackupsPage({ inventory, path: [tab, name] }: PageProps) {
       <Tabs
         base={["backups"]}
         current={tab}
-        tabs={{ Jobs: <Jobs inventory={inventory} />, Restore: <Stored inventory={inventory} name={name} /> }}
+        tabs={{
+          Jobs: <Jobs inventory={inventory} />,
+          Restore: <Stored inventory={inventory} name={name} />,
+          Targets: <Targets />,
+          "Site recovery": <SiteRecovery inventory={inventory} />,
+        }}
       />
     </>
   );
