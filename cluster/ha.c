@@ -360,7 +360,7 @@ static void tick(json_t *reports, bool cold)
 		if (!vm->priority || vm->phase != HA_FAILED)
 			continue;
 		if (cold) {
-			set_problem(vm, "waiting for the other hosts to start");
+			snprintf(vm->problem, sizeof(vm->problem), "waiting for the other hosts to start");
 			vm->failed_ns = clock_boot_ns();
 		} else if (!must_yield(vm)) {
 			launch(vm, HA_RESTARTING, restart);
