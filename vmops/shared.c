@@ -63,7 +63,8 @@ static void replace_name(json_t *names, const char *old, const char *name)
 		json_array_remove(names, (size_t)at);
 }
 
-/* Access ends with the VM.  A backup job keeps the name, so that it reports the missing VM. */
+/* Access ends with the VM.  A backup job keeps the name, so that it reports the missing VM, or excludes its successor.
+ */
 void vm_shared_follow_vm(json_t *owner, const char *old, const char *name)
 {
 	const char *section_name, *key;
@@ -78,7 +79,8 @@ void vm_shared_follow_vm(json_t *owner, const char *old, const char *name)
 			json_object_del(uids, old);
 			if (name || js_string(entry, "role"))
 				replace_name(json_object_get(entry, "vms"), old, name);
-			replace_name(json_object_get(entry, "exclude"), old, name);
+			if (name)
+				replace_name(json_object_get(entry, "exclude"), old, name);
 		}
 	}
 }
