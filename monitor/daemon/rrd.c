@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The history of one object is a round-robin database of fixed size. */
+#include <fcntl.h>
 #include <math.h>
 #include <rrd.h>
 #include <stdio.h>
@@ -8,7 +9,8 @@
 #include "monitor/daemon/daemon.h"
 
 #define SPARE_ROWS 4u
-#define MAX_AHEAD_S 86400
+#define MAX_STEP_S 86400 /* a longer one may be a jump of the clock */
+#define SKEW_S 600
 
 /* librrd's file locks do not keep the threads of a process apart. */
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -52,14 +54,51 @@ static int update(const char *path, uint64_t time, const double *values)
 	return rrd_update_r(path, NULL, 1, argv);
 }
 
-/* A file that is damaged, or from a clock that was far ahead, starts again. */
+static char *aside_path(char aside[PATH_MAX], const char *path)
+{
+	return path_format(aside, "%s.aside", path);
+}
+
+/* Has the clock returned to where it was before a jump?  @last is the end of the current history. */
+static bool has_returned(const char *aside, time_t last, time_t now)
+{
+	const time_t before = last >= 0 && labs(now - last) > MAX_STEP_S ? rrd_last_r(aside) : -1;
+
+	rrd_clear_error();
+	return before >= 0 && before <= now + SKEW_S && now - before < labs(now - last);
+}
+
+static void exchange(const char *aside, const char *path)
+{
+	if (renameat2(AT_FDCWD, aside, AT_FDCWD, path, RENAME_EXCHANGE))
+		(void)rename(aside, path);
+}
+
+/* A jump in either direction would erase the history, so it is set aside.  Returns the time of the last sample. */
+static time_t follow_clock(const char *path, time_t now)
+{
+	const time_t last = rrd_last_r(path);
+	char aside[PATH_MAX];
+
+	if (last < 0 || labs(now - last) <= MAX_STEP_S)
+		return last;
+	if (has_returned(aside_path(aside, path), last, now))
+		exchange(aside, path);
+	else if (last > now)
+		(void)rename(path, aside);
+	else
+		(void)copy_file(path, aside, NULL, NULL);
+	return rrd_last_r(path);
+}
+
+/* A file that is damaged starts again. */
 static int store(const char *path, uint64_t time, const double *values)
 {
 	const uint64_t previous = time - monitor_ranges[0].step_s;
-	const time_t last = rrd_last_r(path);
+	const time_t last = follow_clock(path, (time_t)time);
 	int r;
 
-	if (last < 0 || last > (time_t)time + MAX_AHEAD_S) {
+	if (last < 0) {
 		r = create(path, previous);
 		if (r)
 			return r;
@@ -90,10 +129,12 @@ int monitor_rrd_fetch(const char *path, const struct monitor_range *range, uint6
 	time_t first = wanted, last = (time_t)end - 1;
 	unsigned long step = range->step_s, n = 0;
 	rrd_value_t *data = NULL;
-	char **names = NULL;
+	char **names = NULL, aside[PATH_MAX];
 	int r;
 
 	pthread_mutex_lock(&mutex);
+	if (has_returned(aside_path(aside, path), rrd_last_r(path), clock_wall_s()))
+		path = aside;
 	r = rrd_fetch_r(path, "AVERAGE", &first, &last, &step, &n, &names, &data) ? failure("read", path, err) : 0;
 	pthread_mutex_unlock(&mutex);
 	if (r)
