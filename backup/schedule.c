@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Schedules: "manual", "hourly", "every 15m", or days and times of the local clock, such as "mon-fri 02:00,14:00". */
+/* Schedules: "manual", "hourly", "every 15m", or days and times of the local clock, such as "mon-fri 22:00, sat 10:00".
+ */
 #include <ctype.h>
 #include <stdio.h>
 #include <strings.h>
@@ -8,15 +9,22 @@
 #include "backup/private.h"
 
 #define MAX_TIMES 24u
+#define MAX_CLAUSES 16u
 #define MAX_PERIOD_S 86400u
 #define ALL_DAYS 0x7fu
 #define DEFAULT_MINUTE (2 * 60)
 
+/* Some days with their times. */
+struct clause {
+	unsigned days; /* a bit for each tm_wday */
+	bool daily, weekly, monthly;
+	unsigned minutes[MAX_TIMES];
+	size_t n;
+};
+
 struct schedule {
 	unsigned period_s;
-	unsigned days; /* a bit for each tm_wday */
-	bool monthly;
-	unsigned minutes[MAX_TIMES];
+	struct clause clause[MAX_CLAUSES];
 	size_t n;
 };
 
@@ -32,7 +40,7 @@ static int parse_day(const char *text, size_t len)
 }
 
 /* "mon", "mon-fri" or "mon..fri" */
-static bool add_days(struct schedule *s, const char *word)
+static bool add_days(struct clause *s, const char *word)
 {
 	const size_t n = strcspn(word, "-.");
 	const char *rest = word + n + strspn(word + n, "-.");
@@ -45,7 +53,7 @@ static bool add_days(struct schedule *s, const char *word)
 	return true;
 }
 
-static bool add_time(struct schedule *s, const char *word)
+static bool add_time(struct clause *s, const char *word)
 {
 	unsigned hour, minute;
 	int used = 0;
@@ -57,18 +65,18 @@ static bool add_time(struct schedule *s, const char *word)
 	return true;
 }
 
-static bool add_word(struct schedule *s, const char *word)
+static bool add_word(struct clause *s, const char *word)
 {
 	if (isdigit((unsigned char)*word))
 		return add_time(s, word);
 	if (strcasecmp(word, "daily") == 0)
-		s->days = ALL_DAYS;
+		s->daily = true;
 	else if (strcasecmp(word, "weekly") == 0)
-		s->days |= 1;
+		s->weekly = true;
 	else if (strcasecmp(word, "monthly") == 0)
 		s->monthly = true;
 	else
-		return strcasecmp(word, "at") == 0 || add_days(s, word);
+		return add_days(s, word);
 	return true;
 }
 
@@ -86,29 +94,71 @@ static bool parse_period(struct schedule *s, const char *text)
 	return s->period_s && s->period_s <= MAX_PERIOD_S;
 }
 
+static bool has_days(const struct clause *c)
+{
+	return c->days || c->daily || c->weekly || c->monthly;
+}
+
+/* "daily" and "weekly" give the days only if none are named. */
+static bool complete(struct clause *c)
+{
+	if (c->monthly ? c->days || c->daily || c->weekly : !has_days(c) && !c->n)
+		return false;
+	if (!c->days)
+		c->days = c->weekly && !c->daily ? 1 : ALL_DAYS;
+	if (!c->n)
+		c->minutes[c->n++] = DEFAULT_MINUTE;
+	return true;
+}
+
+/* The days come before their times or after them, in the same order throughout. */
+static bool parse_clauses(struct schedule *s, char *text)
+{
+	struct clause *c = s->clause;
+	bool times_first = false;
+	char *state;
+
+	for (char *word = strtok_r(text, " \t,", &state); word; word = strtok_r(NULL, " \t,", &state)) {
+		const bool is_time = isdigit((unsigned char)*word);
+
+		if (strcasecmp(word, "at") == 0)
+			continue;
+		if (!has_days(c) && !c->n)
+			times_first = is_time;
+		if (has_days(c) && c->n && is_time == times_first)
+			c++;
+		if (c == s->clause + MAX_CLAUSES || !add_word(c, word))
+			return false;
+	}
+	s->n = (size_t)(c - s->clause) + 1;
+	/* A last clause that lacks one half takes it from the one before. */
+	if (s->n > 1 && !c->n) {
+		memcpy(c->minutes, c[-1].minutes, sizeof(c->minutes));
+		c->n = c[-1].n;
+	} else if (s->n > 1 && !has_days(c)) {
+		c->days = c[-1].days;
+		c->weekly = c[-1].weekly;
+		c->monthly = c[-1].monthly;
+	}
+	for (size_t i = 0; i < s->n; i++)
+		if (!complete(&s->clause[i]))
+			return false;
+	return true;
+}
+
 static bool parse(struct schedule *s, const char *text)
 {
-	char copy[256], *state;
+	char copy[256];
 
 	if (strcasecmp(text, "hourly") == 0)
 		return parse_period(s, "1h");
 	if (strncasecmp(text, "every ", 6) == 0)
 		return parse_period(s, text + 6);
-	if (strlen(text) >= sizeof(copy))
-		return false;
-	for (char *word = strtok_r(strcpy(copy, text), " \t,", &state); word; word = strtok_r(NULL, " \t,", &state))
-		if (!add_word(s, word))
-			return false;
-	if (s->monthly ? s->days != 0 : !s->days && !s->n)
-		return false;
-	s->days = s->days ?: ALL_DAYS;
-	if (!s->n)
-		s->minutes[s->n++] = DEFAULT_MINUTE;
-	return true;
+	return strlen(text) < sizeof(copy) && parse_clauses(s, strcpy(copy, text));
 }
 
 /* A time that the end of daylight saving repeats counts once, because it is compared by the clock's reading. */
-static uint64_t next_of_day(const struct schedule *s, const struct tm *from, int days, uint64_t after)
+static uint64_t next_of_day(const struct clause *s, const struct tm *from, int days, uint64_t after)
 {
 	uint64_t best = 0;
 
@@ -137,6 +187,7 @@ int backup_schedule_next(const char *text, uint64_t after, uint64_t *next, struc
 	*next = 0;
 	if (strcasecmp(text, "manual") == 0)
 		return 0;
+	tzset(); /* unlike mktime(), localtime_r() does not notice a new time zone */
 	if (!parse(&s, text) || !localtime_r(&start, &from))
 		return err_set(
 			err, ERR_INVALID,
@@ -145,7 +196,13 @@ int backup_schedule_next(const char *text, uint64_t after, uint64_t *next, struc
 			text);
 	if (s.period_s)
 		*next = (after / s.period_s + 1) * s.period_s;
-	for (int days = 0; !*next && days <= 32; days++)
-		*next = next_of_day(&s, &from, days, after);
+	for (int days = 0; !*next && days <= 32; days++) {
+		for (size_t i = 0; i < s.n; i++) {
+			const uint64_t at = next_of_day(&s.clause[i], &from, days, after);
+
+			if (at && (!*next || at < *next))
+				*next = at;
+		}
+	}
 	return 0;
 }
