@@ -59,32 +59,61 @@ static uint64_t period(const struct item *b, int rule)
 	}
 }
 
-static void keep_by_rules(struct plan *p, const struct snap_backup_keep *keep, bool only_good)
+static bool counts(const struct item *b, bool only_good)
 {
-	const uint32_t many[RULES] = { keep->last, keep->daily, keep->weekly, keep->monthly };
+	return !b->unknown && !(only_good && b->broken);
+}
 
-	for (int rule = 0; rule < RULES; rule++) {
-		uint64_t last = UINT64_MAX, now;
-		uint32_t n = 0;
+static bool is_last_of_period(const struct plan *p, size_t i, int rule, bool only_good)
+{
+	const struct item *b = &p->v[i];
 
-		for (size_t i = p->n; i-- > 0 && n < many[rule];) {
-			now = period(&p->v[i], rule);
-			if (p->v[i].unknown || (only_good && p->v[i].broken) || now == last)
-				continue;
-			p->v[i].goes = false;
-			last = now;
-			n++;
-		}
+	for (const struct item *next = b + 1; next < p->v + p->n; next++)
+		if (counts(next, only_good))
+			return period(next, rule) != period(b, rule) || next->created_us < b->created_us;
+	return true;
+}
+
+/*
+ * Do the backups after @i cover @many later periods?  The clock may have been wrong for some of them.  A period
+ * therefore counts once, not if it is after @horizon, and not if the clock went back to reach it.
+ */
+static bool is_displaced(const struct plan *p, size_t i, int rule, bool only_good, uint32_t many, uint64_t horizon)
+{
+	uint64_t later = horizon + 1;
+	uint32_t n = 0;
+
+	for (size_t k = p->n - 1; k > i && n < many; k--) {
+		const uint64_t now = period(&p->v[k], rule);
+
+		if (!counts(&p->v[k], only_good) || now >= later || now <= period(&p->v[i], rule) ||
+		    now < period(&p->v[k - 1], rule))
+			continue;
+		later = now;
+		n++;
 	}
+	return n == many;
+}
+
+static void keep_by_rules(struct plan *p, const struct snap_backup_remove_params *how, bool only_good)
+{
+	const uint32_t many[RULES] = { how->keep.last, how->keep.daily, how->keep.weekly, how->keep.monthly };
+	const struct item trusted = { .id = UINT32_MAX, .created_us = how->trusted_us ?: p->v[p->n - 1].created_us };
+
+	for (int rule = 0; rule < RULES; rule++)
+		for (size_t i = 0; i < p->n; i++)
+			if (counts(&p->v[i], only_good) && is_last_of_period(p, i, rule, only_good) &&
+			    !is_displaced(p, i, rule, only_good, many[rule], period(&trusted, rule)))
+				p->v[i].goes = false;
 }
 
 /* A broken backup does not take the place of a good one, and nothing is merged into it. */
-static void choose(struct plan *p, const struct snap_backup_keep *keep)
+static void choose(struct plan *p, const struct snap_backup_remove_params *how)
 {
 	for (size_t i = 0; i < p->n; i++)
-		p->v[i].goes = !p->v[i].unknown;
-	keep_by_rules(p, keep, false);
-	keep_by_rules(p, keep, true);
+		p->v[i].goes = !p->v[i].unknown && p->v[i].id > how->keep_through;
+	keep_by_rules(p, how, false);
+	keep_by_rules(p, how, true);
 	for (size_t i = 0; i < p->n; i++)
 		if (p->v[i].broken && !p->v[i].goes)
 			for (struct item *x = find(p, p->v[i].parent); x; x = find(p, x->parent))
@@ -159,6 +188,10 @@ static int make_plan(struct repo *repo, const struct snap_backup_remove_params *
 	const struct snap_backup_keep *k = &how->keep;
 	int r = load(repo, p, err);
 
+	for (size_t i = 0; how->all && i < p->n; i++)
+		p->v[i].goes = true;
+	if (how->all)
+		return r;
 	for (size_t i = 0; i < how->n && !r; i++) {
 		struct item *b = find(p, how->id[i]);
 
@@ -172,8 +205,8 @@ static int make_plan(struct repo *repo, const struct snap_backup_remove_params *
 	for (bool again = true; again && !r;) {
 		again = false;
 		find_broken(repo, p);
-		if (!how->n)
-			choose(p, k);
+		if (!how->n && p->n)
+			choose(p, how);
 		r = find_needed(repo, p, err);
 		if (!r && !how->dry_run)
 			r = verify_successors(repo, p, how, &again, err);
@@ -304,8 +337,8 @@ int snap_backup_remove(struct snap_store *s, const char *dir, const struct snap_
 
 	*damaged = 0;
 	if (r)
-		return r;
-	if (!repo.n)
+		return r == -ENOENT && how->all ? 0 : r;
+	if (!repo.n && !how->all)
 		r = err_set(err, ERR_NOT_FOUND, "%s: there are no backups", dir);
 	if (!r && !how->dry_run)
 		r = mend_marks(&repo, err);
