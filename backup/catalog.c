@@ -1,38 +1,57 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Lists, verifies and removes the backups of jobs.  The target itself is the catalog. */
+/* Lists and verifies the backups of jobs.  The target itself is the catalog. */
 #include <stdio.h>
 
+#include "backup/runs.h"
 #include "backup/target/target.h"
+
+#define THREADS 32u
 
 struct listing {
 	struct vm_call *c;
 	const json_t *vms;
 	const char *job;
 	const struct backup_set *set;
+	struct backup_health *health;
 };
 
-int backup_locate(struct vm_call *c, char dir[PATH_MAX], uint32_t *id)
+int backup_job_of(struct vm_call *c, const char *key, json_t **job)
+{
+	const char *text = js_string(c->args, key), *slash = strchr(text, '/');
+	char name[PATH_MAX];
+
+	if (!slash || slash == text)
+		return err_set(c->err, ERR_INVALID,
+			       "\"%s\" is not a %s: it must begin with JOB/SET; see 'hv backup list'", text, key);
+	return backup_source_find(c, path_format(name, "%.*s", (int)(slash - text), text), job);
+}
+
+int backup_locate_in(struct vm_call *c, const json_t *job, char dir[PATH_MAX], uint32_t *id)
 {
 	const char *text = js_string(c->args, "backup");
-	char job_name[256], set_name[256], number[16], parent[PATH_MAX], path[PATH_MAX], extra;
-	json_auto_t *job = NULL;
+	char set_name[256], number[16], parent[PATH_MAX], path[PATH_MAX], extra;
 	uint64_t n = 0;
 	int r;
 
-	if (sscanf(text, "%255[^/]/%255[^/]/%15[0-9]%c", job_name, set_name, number, &extra) != 3 || *set_name == '.' ||
+	if (sscanf(text, "%*[^/]/%255[^/]/%15[0-9]%c", set_name, number, &extra) != 2 || *set_name == '.' ||
 	    !hv_parse_u64(number, 1, UINT32_MAX, &n))
 		return err_set(c->err, ERR_INVALID,
 			       "\"%s\" is not a backup: expected JOB/SET/NUMBER; see 'hv backup list'", text);
-	r = backup_source_find(c, job_name, &job);
-	if (!r)
-		r = backup_target_open(c->env, job, parent, c->err);
+	r = backup_target_open(c->env, job, parent, c->err);
 	if (r)
 		return r;
 	*id = (uint32_t)n;
 	if (access(path_format(path, "%s/B%04u.json", path_format(dir, "%s/%s", parent, set_name), *id), F_OK))
 		return err_set(c->err, ERR_NOT_FOUND, "there is no backup %s; see 'hv backup list'", text);
-
 	return 0;
+}
+
+int backup_locate(struct vm_call *c, char dir[PATH_MAX], uint32_t *id)
+{
+	json_auto_t *job = NULL;
+	const int r = backup_job_of(c, "backup", &job);
+
+	return r ? r : backup_locate_in(c, job, dir, id);
 }
 
 static json_t *add_row(const struct listing *l, uint64_t id, uint64_t time, const char *place)
@@ -57,12 +76,15 @@ static json_t *add_row(const struct listing *l, uint64_t id, uint64_t time, cons
 
 static bool add_backup(void *ctx, const struct snap_backup_info *info)
 {
-	json_t *row = add_row(ctx, info->id, info->created_us / 1000000, info->place),
+	const struct listing *l = ctx;
+	const bool restorable = backup_health_add(l->health, info);
+	json_t *row = add_row(l, info->id, info->created_us / 1000000, info->place),
 	       *left_out = js_arr(row, "left_out");
 
 	js_u64(row, "bytes", info->bytes);
 	js_bool(row, "full", !info->parent);
-	js_bool(row, "damaged", info->damaged);
+	js_bool(row, "damaged", !restorable);
+	js_bool(row, "needs_damaged", !restorable && !info->damaged);
 	for (size_t i = 0; i < info->nleft_out; i++)
 		json_array_append_new(left_out, js_utf8(info->left_out[i]));
 	return true;
@@ -97,10 +119,12 @@ static bool is_wanted(const struct listing *l)
 static void list_set(struct listing l, const char *dir)
 {
 	BACKUP_SET_AUTO struct backup_set set = { 0 };
+	BACKUP_HEALTH_AUTO struct backup_health health = { 0 };
 	struct vm_call *c = l.c;
 
 	backup_set_read(c, l.vms, dir, &set);
 	l.set = &set;
+	l.health = &health;
 	if (!is_wanted(&l))
 		return;
 	if (set.mixed)
@@ -113,36 +137,63 @@ static void list_set(struct listing l, const char *dir)
 	}
 }
 
-static void list_job(struct listing *l, const json_t *job)
+static int op_list_job(struct vm_call *c)
 {
+	json_auto_t *vms = host_state_member(c->env, "vms");
+	const json_t *job = json_object_get(c->args, "job");
+	const struct listing l = { .c = c, .vms = vms, .job = js_string(c->args, "source") };
 	char parent[PATH_MAX], dir[PATH_MAX];
-	json_auto_t *names = NULL;
+	const int r = backup_target_open(c->env, job, parent, c->err);
+	json_auto_t *names = r ? NULL : list_directory(parent);
 	json_t *name;
 	size_t i;
 
-	if (backup_target_open(l->c->env, job, parent, l->c->err))
-		note_gap(l, l->c->err->msg);
-	else
-		names = list_directory(parent);
+	js_arr(c->result, "backups");
 	json_array_foreach(names, i, name)
 		if (*json_string_value(name) != '.')
-			list_set(*l, path_format(dir, "%s/%s", parent, json_string_value(name)));
+			list_set(l, path_format(dir, "%s/%s", parent, json_string_value(name)));
+	return r;
+}
+
+static void list_in_worker(json_t *call, void *ctx)
+{
+	const struct vm_call *c = ctx;
+	const json_t *job = json_object_get(call, "job");
+	struct backup_work work = { .operation = "worker.backup-list",
+				    .job = job,
+				    .limit_s = min_u64(backup_stall_limit(job), BACKUP_QUERY_LIMIT_S) };
+	json_t *args = json_pack("{s:s, s:s*, s:b}", "source", js_string(call, "source"), "name",
+				 js_string(c->args, "name"), "latest", js_flag(c->args, "latest"));
+	json_t *result = NULL;
+	struct err err;
+
+	if (backup_work_run(c->env, &work, args, &result, &err))
+		result = json_pack("{s:b, s:[o]}", "incomplete", true, "warnings", js_utf8(err.msg));
+	json_object_set_new(call, "result", result);
 }
 
 static int op_list(struct vm_call *c)
 {
-	json_auto_t *jobs = NULL, *vms = host_state_member(c->env, "vms"), *only = NULL;
-	const int r = js_string(c->args, "job") ? backup_source_find(c, js_string(c->args, "job"), &only) : 0;
-	struct listing l = { .c = c, .vms = vms };
-	json_t *job;
+	json_auto_t *jobs = NULL, *only = NULL, *calls = json_array();
+	const char *name = js_string(c->args, "job");
+	const int r = name ? backup_source_find(c, name, &only) : 0;
+	json_t *list = js_arr(c->result, "backups"), *item;
+	size_t i;
 
-	js_arr(c->result, "backups");
 	if (r)
 		return r;
-	jobs = only ? json_pack("{s:O}", js_string(only, "name"), only) : backup_sources(c->env);
-	json_object_foreach(jobs, l.job, job)
-		list_job(&l, job);
-	return r;
+	jobs = only ? json_pack("{s:O}", name, only) : backup_sources(c->env);
+	json_object_foreach(jobs, name, item)
+		json_array_append_new(calls, json_pack("{s:s, s:O}", "source", name, "job", item));
+	vm_for_each_parallel(calls, THREADS, list_in_worker, c);
+	json_array_foreach(calls, i, item) {
+		json_t *result = json_object_get(item, "result");
+
+		json_array_extend(list, json_object_get(result, "backups"));
+		json_object_del(result, "backups");
+		vm_merge_result(c, result);
+	}
+	return 0;
 }
 
 static void keep_first(void *err, const char *what)
@@ -151,36 +202,25 @@ static void keep_first(void *err, const char *what)
 		err_set(err, ERR_CORRUPT, "the backup is damaged: %s", what);
 }
 
-static int op_verify(struct vm_call *c)
+static int op_verify_here(struct vm_call *c)
 {
 	struct err first = { 0 };
 	uint64_t problems = 0;
 	char dir[PATH_MAX];
 	uint32_t id = 0;
-	int r = backup_locate(c, dir, &id);
+	int r = backup_locate_in(c, json_object_get(c->args, "job"), dir, &id);
 
 	if (!r)
 		r = snap_backup_verify(c->store, dir, id, c->progress, keep_first, &first, &problems, c->err);
-	return r || !problems ? r : err_set(c->err, ERR_CORRUPT, "%s; the next backup is a full one", first.msg);
+	if (r || !problems)
+		return r;
+	backup_health_update(c, dir, true);
+	return err_set(c->err, ERR_CORRUPT, "%s; the next backup is a full one", first.msg);
 }
 
-static int op_remove(struct vm_call *c)
+static int op_verify(struct vm_call *c)
 {
-	uint32_t id = 0;
-	const struct snap_backup_remove_params p = { .id = &id, .n = 1, .progress = c->progress };
-	BACKUP_SET_AUTO struct backup_set set = { 0 };
-	char dir[PATH_MAX];
-	uint64_t damaged;
-	const int r = backup_locate(c, dir, &id);
-
-	if (r)
-		return r;
-	backup_set_read(c, NULL, dir, &set);
-	if (id == js_number(set.description, "id"))
-		return err_set(
-			c->err, ERR_REFUSED,
-			"cannot remove the newest backup of a VM; take another first, or delete the directory %s", dir);
-	return snap_backup_remove(c->store, dir, &p, &damaged, c->err);
+	return backup_health_work(c, "worker.backup-verify", "backup");
 }
 
 static const struct vm_op operations[] = {
@@ -198,10 +238,10 @@ static const struct vm_op operations[] = {
 	  .args = VM_ARGS(BACKUP_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_verify },
-	{ .name = "backup.remove",
-	  .summary = "remove a backup; later ones stay complete",
-	  .args = VM_ARGS(BACKUP_ARG),
-	  .flags = VM_OP_CHANGES | VM_OP_API,
-	  .run = op_remove },
+	{ .name = "worker.backup-list",
+	  .args = VM_ARGS(BACKUP_JOB_ARG, VM_ARG("source", VM_ARG_TEXT, VM_ARG_REQUIRED),
+			  VM_ARG("name", VM_ARG_TEXT, 0), VM_ARG("latest", VM_ARG_FLAG, 0)),
+	  .run = op_list_job },
+	{ .name = "worker.backup-verify", .args = VM_ARGS(BACKUP_ARG, BACKUP_JOB_ARG), .run = op_verify_here },
 };
 VM_REGISTER(operations)

@@ -2,10 +2,11 @@
 /* The definitions of backup jobs. */
 #include <fnmatch.h>
 
-#include "backup/private.h"
+#include "backup/runs.h"
 
 #define DEFAULT_KEEP 7u
 #define DEFAULT_VERIFY_DAYS 7u
+#define MAX_STALL_S BACKUP_DAY_S
 #define MIN_RATE (64u << 10)
 
 int backup_job_find(struct vm_call *c, const char *name, json_t **job)
@@ -29,17 +30,32 @@ static bool matches(const json_t *patterns, const char *name)
 	return string_index(patterns, name) >= 0;
 }
 
-json_t *backup_job_select(const struct vm_env *env, const json_t *job)
+json_t *backup_own_vms(const json_t *state)
 {
-	json_auto_t *vms = host_state_member(env, "vms"), *reports = cluster_reports();
-	json_t *selected = json_array(), *item, *own;
+	json_auto_t *reports = cluster_reports();
+	json_t *hosts = json_object(), *item, *vm;
 	const char *name;
 	size_t i;
 
-	vms = vms ?: json_object();
+	if (json_object_get(reports, ""))
+		return hosts; /* this host is in no cluster */
+	json_object_foreach(json_object_get(state, "own_vms"), name, item)
+		if (!json_object_get(reports, json_string_value(item)))
+			json_object_set(hosts, name, item);
 	json_object_foreach(reports, name, item)
-		json_array_foreach(json_object_get(item, "own_vms"), i, own)
-			json_object_set(vms, json_string_value(own), own);
+		json_array_foreach(json_object_get(item, "own_vms"), i, vm)
+			js_str(hosts, json_string_value(vm), name);
+	return hosts;
+}
+
+json_t *backup_job_select(const struct vm_env *env, const json_t *job, const json_t *state)
+{
+	json_auto_t *vms = host_state_member(env, "vms") ?: json_object();
+	json_t *selected = json_array(), *item;
+	const char *name;
+	size_t i;
+
+	json_object_update_new(vms, backup_own_vms(state));
 	json_array_foreach(json_object_get(job, "vms"), i, item)
 		if (!strpbrk(json_string_value(item), "*?"))
 			json_object_set(vms, json_string_value(item), item);
@@ -59,15 +75,58 @@ json_t *backup_job_state(const json_t *document, const json_t *job)
 
 uint64_t backup_job_next(const json_t *job, const json_t *state, const char *key)
 {
-	/* A start in the future is from a clock that was wrong. */
-	const uint64_t last = js_number(state, key) <= clock_wall_s() + 3600u ? js_number(state, key) : 0;
+	const uint64_t last = js_number(state, key);
 	/* Release 0.1.0 stored no "since" with the default schedule. */
 	const uint64_t since = js_number(job, "since") ?: js_number(job, "created_us") / 1000000;
+	const uint64_t after = max_u64(backup_is_future(last) ? 0 : last, backup_is_future(since) ? 0 : since);
 	uint64_t next = 0;
 
 	if (js_flag(job, "enabled"))
-		(void)backup_schedule_next(js_string(job, "schedule") ?: "", max_u64(last, since), &next, NULL);
-	return next;
+		(void)backup_schedule_next(js_string(job, "schedule") ?: "", after, &next, NULL);
+	return next && !after ? clock_wall_s() : next; /* no stored time can be trusted */
+}
+
+static void warn_of_unmatched(struct vm_call *c, const char *key)
+{
+	json_auto_t *all = json_pack("{s:[s]}", "vms", "*"), *names = backup_job_select(c->env, all, NULL);
+	json_t *pattern;
+	size_t i;
+
+	json_array_foreach(json_object_get(json_object_get(c->result, "job"), key), i, pattern) {
+		json_auto_t *one = json_pack("[O]", pattern);
+		bool found = strcmp(json_string_value(pattern), "*") == 0;
+
+		for (size_t k = 0; k < json_array_size(names) && !found; k++)
+			found = matches(one, json_string_value(json_array_get(names, k)));
+		if (!found)
+			vm_warn(c, "\"%s\" matches no VM at present; check its spelling and case",
+				json_string_value(pattern));
+	}
+}
+
+static void warn_of_idle_settings(struct vm_call *c, const json_t *job)
+{
+	uint64_t next = 0;
+
+	warn_of_unmatched(c, "vms");
+	warn_of_unmatched(c, "exclude");
+	(void)backup_schedule_next(js_string(job, "schedule"), clock_wall_s(), &next, NULL);
+	if (!next && js_number(job, "keep_deleted"))
+		vm_warn(c, "without a schedule, the backups of deleted VMs age only while the job is run every day");
+}
+
+static int check_options(struct vm_call *c)
+{
+	json_auto_t *repositories = vm_shared_read(c->env, "backup offsite");
+	const char *offsite = js_string(c->args, "offsite") ?: "";
+	const uint64_t stall = js_number(c->args, "stall_timeout");
+
+	if (*offsite && !json_object_get(repositories, offsite))
+		return err_set(c->err, ERR_NOT_FOUND,
+			       "there is no off-site repository \"%s\"; see 'hv backup offsite list'", offsite);
+	if (json_object_get(c->args, "stall_timeout") && (!stall || stall > MAX_STALL_S))
+		return err_set(c->err, ERR_RANGE, "the stall timeout must be from 1 to %u seconds", MAX_STALL_S);
+	return 0;
 }
 
 static int check_names(struct vm_call *c)
@@ -106,6 +165,8 @@ static int apply_changes(struct vm_call *c, json_t *job)
 	json_auto_t *before = json_copy(job);
 
 	json_object_update_new(job, json_deep_copy(json_object_get(c->result, "job")));
+	if (js_is(job, "offsite", ""))
+		json_object_del(job, "offsite");
 	if (!js_is(before, "schedule", js_string(job, "schedule")) || !js_flag(before, "enabled"))
 		js_u64(job, "since", clock_wall_s());
 	return check_job(c, job);
@@ -122,12 +183,13 @@ static int store_job(struct vm_call *c, json_t *jobs)
 			       name);
 	if (!adding && !job)
 		return err_set(c->err, ERR_NOT_FOUND, "there is no backup job \"%s\"; see 'hv backup job list'", name);
-	if (adding)
-		json_object_set_new(
-			jobs, name,
-			job = json_pack("{s:I, s:I, s:s, s:b, s:[], s:i, s:i}", "since", (json_int_t)clock_wall_s(),
-					"created_us", (json_int_t)clock_wall_us(), "schedule", "02:00", "enabled", true,
-					"exclude", "keep", DEFAULT_KEEP, "verify_days", DEFAULT_VERIFY_DAYS));
+	if (adding) {
+		job = json_pack("{s:s, s:b, s:[], s:i, s:i, s:b}", "schedule", "02:00", "enabled", true, "exclude",
+				"keep", DEFAULT_KEEP, "verify_days", DEFAULT_VERIFY_DAYS, "prune_inherited", false);
+		js_u64(job, "since", clock_wall_s());
+		js_u64(job, "created_us", clock_wall_us());
+		json_object_set_new(jobs, name, job);
+	}
 	return apply_changes(c, job);
 }
 
@@ -150,6 +212,8 @@ static int op_store(struct vm_call *c)
 	if (!r)
 		r = check_names(c);
 	if (!r)
+		r = check_options(c);
+	if (!r)
 		r = store_job(c, trial);
 	if (!r && json_object_size(changes) == 1)
 		r = err_set(c->err, ERR_INVALID, "no setting was given; see 'hv backup job set --help'");
@@ -157,6 +221,7 @@ static int op_store(struct vm_call *c)
 		r = backup_target_prepare(c, changes);
 	if (r)
 		return r;
+	warn_of_idle_settings(c, json_object_get(trial, js_string(c->args, "name")));
 	return vm_shared_edit(c, BACKUP_SECTION, store_job);
 }
 
@@ -167,8 +232,8 @@ static int op_remove(struct vm_call *c)
 
 static void describe_job(struct vm_call *c, const json_t *job, const json_t *state, json_t *out)
 {
-	static const char *const copied[] = { "state", "started", "ended", "error", "host", "last_good_time" };
-	json_auto_t *selected = backup_job_select(c->env, job);
+	static const char *const copied[] = { "state", "started", "ended", "error", "cause", "host", "last_good_time" };
+	json_auto_t *selected = backup_job_select(c->env, job, state);
 	const uint64_t next = backup_job_next(job, state, "started"),
 		       due = backup_job_next(job, state, "last_good_time");
 
@@ -212,6 +277,11 @@ static int op_list(struct vm_call *c)
 	{ "keep_daily", VM_ARG_NUMBER, 0, "N", "also keep the newest of each of N days" }, \
 	{ "keep_weekly", VM_ARG_NUMBER, 0, "N", "also keep the newest of each of N weeks" }, \
 	{ "keep_monthly", VM_ARG_NUMBER, 0, "N", "also keep the newest of each of N months" }, \
+	{ "keep_deleted", VM_ARG_NUMBER, 0, "DAYS", "remove a deleted VM's backups after DAYS; 0: never (default)" }, \
+	{ "prune_inherited", VM_ARG_BOOLEAN, 0, "on|off", "also remove backups of an earlier job (default: off)" }, \
+	{ "offsite", VM_ARG_TEXT, 0, "NAME", "copy the backups to this off-site repository; '': none (default)" }, \
+	{ "boot_test_days", VM_ARG_NUMBER, 0, "N", "boot each VM's backup every N days; 0: never (default)" }, \
+	{ "stall_timeout", VM_ARG_NUMBER, 0, "SECONDS", "give up on a target that does not respond (default: 300)" }, \
 	{ "verify_days", VM_ARG_NUMBER, 0, "N", "verify a VM's backups every N days; 0: never (default: 7)" }, \
 	{ "rate", VM_ARG_BYTES, 0, "SIZE", "copy at most this much per second; 0: no limit (default)" }, \
 	{ "enabled", VM_ARG_BOOLEAN, 0, "on|off", "whether the job runs on its schedule (default: on)" }, \

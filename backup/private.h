@@ -45,6 +45,8 @@ struct backup_set {
 #define BACKUP_MIXED_TEXT "%s seems to hold backups of more than one VM; restore them as new VMs to see which is which"
 
 void backup_set_read(struct vm_call *c, const json_t *vms, const char *dir, struct backup_set *set);
+/* The same under its lock. */
+int backup_set_lock(struct vm_call *c, const char *dir, struct backup_set *set);
 /* Finds or creates the set of c->vmx in the job's directory @parent, and locks it. */
 int backup_set_open(struct vm_call *c, const char *parent, struct backup_set *set);
 /* Records that all its backups are of set->owner. */
@@ -67,7 +69,7 @@ bool backup_set_ends_with_other(struct vm_call *c, const char *dir, const char *
 
 int backup_job_find(struct vm_call *c, const char *name, json_t **job);
 /* Returns the names of the VMs that @job selects, and of those that it names but that are not registered. */
-json_t *backup_job_select(const struct vm_env *env, const json_t *job);
+json_t *backup_job_select(const struct vm_env *env, const json_t *job, const json_t *state);
 /* The job's entry in the document; NULL if there is none yet. */
 json_t *backup_job_state(const json_t *document, const json_t *job);
 /* The first scheduled time after the start that the member @key of @state gives; 0: none. */
@@ -77,11 +79,15 @@ uint64_t backup_job_next(const json_t *job, const json_t *state, const char *key
 
 enum backup_need { BACKUP_NOTHING, BACKUP_NEW_RUN, BACKUP_REST_OF_RUN };
 enum backup_need backup_run_need(const json_t *job, const json_t *state);
-/* One host at a time runs a job. */
-int backup_run_lock(const struct vm_env *env, const json_t *job, struct hv_lock **lock, struct err *err);
+/* Could a run lock the job now?  -EBUSY: one is in progress.  -ETIMEDOUT: the target does not respond. */
+int backup_run_probe(const struct vm_env *env, const json_t *job, struct err *err);
 
 /* ---- catalog.c ---- */
 
+/* Finds the job that the argument @key begins with, without access to its target. */
+int backup_job_of(struct vm_call *c, const char *key, json_t **job);
+/* As backup_locate(), for a known @job. */
+int backup_locate_in(struct vm_call *c, const json_t *job, char dir[PATH_MAX], uint32_t *id);
 /* Resolves the argument "backup", JOB/SET/ID.  */
 int backup_locate(struct vm_call *c, char dir[PATH_MAX], uint32_t *id);
 

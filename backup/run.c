@@ -1,242 +1,140 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* A run of a job.  It has an ID that each set records, so that a run which is continued repeats no VM. */
-#include <stdio.h>
-#include <sys/stat.h>
-
-#include "backup/private.h"
+#include "backup/runs.h"
 
 #define FIRST_RETRY_S 30u
 #define MAX_ATTEMPTS 9u /* with doubling pauses: two hours */
-
-struct run {
-	struct vm_call *c;
-	json_t *job, *vms;
-	const json_t *registered; /* at the start, so that a rename during the run does no harm */
-	uint64_t id;
-	size_t at, failures;
-	struct err first; /* of the failures */
-	bool unrecorded;  /* the cluster's datastore is unavailable */
-
-	/* For edit_state(). */
-	json_t *changes;
-	const char *vm; /* NULL: the changes are the job's */
-};
+#define UNLOCK_LIMIT_S 3u
 
 enum backup_need backup_run_need(const json_t *job, const json_t *state)
 {
 	const uint64_t next = backup_job_next(job, state, "started"), attempts = js_number(state, "attempts");
+	const uint64_t ended = js_number(state, "ended");
 
 	if (next && next <= clock_wall_s())
 		return BACKUP_NEW_RUN;
 	if (!js_flag(job, "enabled"))
 		return BACKUP_NOTHING;
-	if (js_is(state, "state", "running") ||
-	    (js_is(state, "state", "failed") && attempts < MAX_ATTEMPTS &&
-	     clock_wall_s() >= js_number(state, "ended") + ((FIRST_RETRY_S << attempts) >> 1)))
+	if (js_is(state, "state", "running"))
+		return BACKUP_REST_OF_RUN;
+	if (!js_is(state, "state", "failed") || attempts >= MAX_ATTEMPTS)
+		return BACKUP_NOTHING;
+	if (backup_is_future(ended) || clock_wall_s() >= ended + ((FIRST_RETRY_S << attempts) >> 1))
 		return BACKUP_REST_OF_RUN;
 	return BACKUP_NOTHING;
 }
 
-int backup_run_lock(const struct vm_env *env, const json_t *job, struct hv_lock **lock, struct err *err)
+static size_t count_vms(const struct backup_run *run, enum backup_vm_state state)
 {
-	char dir[PATH_MAX], path[PATH_MAX];
-	int r = backup_target_open(env, job, dir, err);
+	size_t n = 0;
 
-	if (!r)
-		r = vm_make_private_dir(dir, err);
-	if (!r)
-		r = hv_lock_take(path_format(path, "%s/.run", dir), lock, err);
-	return r == -EBUSY
-		       ? err_set(err, ERR_BUSY, "the backup job \"%s\" is already running; see 'hv backup job list'",
-				 js_string(job, "name"))
-		       : r;
+	for (size_t i = 0; i < run->n; i++)
+		n += run->vm[i].state == state;
+	return n;
 }
 
-static void forget_removed(const struct run *run, json_t *states, json_t *state)
-{
-	json_auto_t *jobs = vm_shared_read(run->c->env, BACKUP_SECTION), *vms = host_state_member(run->c->env, "vms");
-	const char *name;
-	json_t *entry;
-	void *next;
-
-	json_object_foreach_safe(json_object_get(state, "vms"), next, name, entry)
-		if (string_index(run->vms, name) < 0 && (!json_object_get(vms, name) || js_string(entry, "error")))
-			json_object_del(json_object_get(state, "vms"), name);
-	json_object_foreach_safe(states, next, name, entry)
-		if (!json_object_get(jobs, name))
-			json_object_del(states, name);
-}
-
-/* The results are stored by name, as release 0.1.0 expects.  They follow their VMs' IDs. */
-static void follow_renames(const struct run *run, json_t *results)
-{
-	json_auto_t *renamed = json_object();
-	const char *name;
-	json_t *result;
-	void *next;
-
-	json_object_foreach_safe(results, next, name, result) {
-		const char *now = vm_name_of_uid(run->registered, js_string(result, "uid"));
-
-		if (!now || strcmp(now, name) == 0)
-			continue;
-		if (!js_is(json_object_get(results, now), "uid", js_string(result, "uid")))
-			json_object_set(renamed, now, result);
-		json_object_del(results, name);
-	}
-	json_object_update(results, renamed);
-}
-
-static int edit_state(json_t *document, void *ctx, struct err *err)
-{
-	const struct run *run = ctx;
-	json_t *states = json_object_get(document, "jobs") ?: js_obj(document, "jobs");
-	json_t *state = backup_job_state(document, run->job) ?: js_obj(states, js_string(run->job, "name"));
-	json_t *vms = json_object_get(state, "vms") ?: js_obj(state, "vms");
-	json_t *entry = state;
-
-	(void)err;
-	follow_renames(run, vms);
-	if (run->vm)
-		entry = json_object_get(vms, run->vm) ?: js_obj(vms, run->vm);
-	js_u64(state, "created_us", js_number(run->job, "created_us"));
-	json_object_del(entry, "error");
-	json_object_update(entry, run->changes);
-	if (js_number(run->changes, "ended"))
-		forget_removed(run, states, state);
-	return 0;
-}
-
-/* Steals @changes. */
-static int record(struct run *run, const char *vm, json_t *changes, struct err *err)
-{
-	int r;
-
-	run->changes = changes;
-	run->vm = vm;
-	r = run->unrecorded ? 0 : cluster_document_edit(CLUSTER_BACKUP_DOCUMENT, edit_state, run, err);
-	json_decref(changes);
-	return r;
-}
-
-static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, const char *unit)
-{
-	const struct run *run = ctx;
-	char phase[PATH_MAX];
-
-	(void)unit;
-	path_format(phase, "%s: %s", json_string_value(json_array_get(run->vms, run->at)), what);
-	return progress_report(run->c->progress, phase, run->at * 100 + (total ? min_u64(done, total) * 99 / total : 0),
-			       json_array_size(run->vms) * 100, "");
-}
-
-/* A host of release 0.1.0 skips a copy of a VM, and answers with the backup of the original. */
-static int check_unidentified(const struct run *run, json_t *result, const char *uid, struct err *err)
-{
-	MEM_AUTO char *set = path_dirname(js_string(result, "backup") ?: "");
-	char dir[PATH_MAX];
-
-	path_format(dir, "%s/%s", js_string(run->job, "target"), set ?: "");
-	if (backup_set_ends_with_other(run->c, dir, js_string(result, "vmx") ?: ""))
-		return err_set(
-			err, ERR_REFUSED,
-			"its host takes it for another VM with the same UUID; upgrade that host, or migrate the VM");
-	if (uid)
-		js_str(result, "uid", uid);
-	return 0;
-}
-
-/* Each VM is a job of its own, so a datastore that stalls holds up only its VMs. */
-static int back_up(struct run *run, const char *name)
-{
-	const char *uid = js_string(json_object_get(run->registered, name), "uid");
-	json_auto_t *args = json_pack("{s:s, s:O, s:I}", "vm", uid ?: name, "job", run->job, "run",
-				      (json_int_t)run->id),
-		    *result = NULL;
-	struct vm_call *c = run->c;
-	struct err err;
-	json_t *warning;
-	size_t i;
-	int r = report(run, "start", 0, 0, "") ? 0 : err_set(&err, ERR_INTERRUPTED, "cancelled");
-
-	if (!r)
-		r = hostd_call(hostd_of(c), "backup", "backup.vm", args, &(struct progress){ report, run }, &result,
-			       &err);
-	if (!r && !js_string(result, "uid"))
-		r = check_unidentified(run, result, uid, &err);
-	if (r && !report(run, "end", 0, 0, ""))
-		return err_set(c->err, ERR_INTERRUPTED, "the backup was cancelled at %s", name);
-	json_array_foreach(json_object_get(result, "warnings"), i, warning)
-		vm_warn(c, "%s: %s", name, json_string_value(warning));
-	json_object_del(result, "warnings");
-	if (!r)
-		json_array_append(json_object_get(c->result, "backups"), result);
-	if (r && !run->failures++) {
-		run->first = err;
-		err_wrap(&run->first, "%s", name);
-	}
-	return record(run, name, r ? json_pack("{s:o}", "error", js_utf8(err.msg)) : json_deep_copy(result), c->err);
-}
-
-static int back_up_all(struct run *run)
+static int summarize_failures(const struct backup_run *run)
 {
 	struct err *err = run->c->err;
-	int r = 0;
 
-	if (!json_array_size(run->vms))
-		return err_set(err, ERR_NOT_FOUND, "the job selects no VM; change its selection");
-	for (run->at = 0; run->at < json_array_size(run->vms) && !r; run->at++)
-		r = back_up(run, json_string_value(json_array_get(run->vms, run->at)));
-	if (r || !run->failures)
+	for (size_t i = 0; i < run->n; i++) {
+		if (run->vm[i].state != BACKUP_VM_FAILED)
+			continue;
+		*err = run->vm[i].err;
+		err_wrap(err, "%zu of %zu VMs were not backed up: %s", count_vms(run, BACKUP_VM_FAILED), run->n,
+			 run->vm[i].name);
+		return -err->errnum;
+	}
+	return 0;
+}
+
+static int back_up_all(struct backup_run *run)
+{
+	struct err *err = run->c->err;
+	int r;
+
+	backup_run_expire(run);
+	r = backup_run_dispatch(run);
+	if (r)
 		return r;
-	*err = run->first;
-	err_wrap(err, "%zu of %zu VMs were not backed up", run->failures, json_array_size(run->vms));
+	if (run->target_hung || !backup_run_steps(run, &run->steps))
+		return summarize_failures(run);
+	if (run->steps.errnum != EINTR && summarize_failures(run))
+		err_wrap(err, "%.300s; also", run->steps.msg);
+	else
+		*err = run->steps;
 	return -err->errnum;
 }
 
-/* @trouble: why the job cannot run, or NULL.  That is recorded like any other failure. */
-static int run_job(struct run *run, const json_t *state, bool is_new, const struct err *trouble)
+/* Changes with what has failed and why, but not with the details of the message. */
+static uint32_t cause_of(const struct backup_run *run, int r)
 {
-	struct vm_call *c = run->c;
-	json_auto_t *host = vm_host_capacity();
-	const uint64_t started = is_new ? clock_wall_s() : js_number(state, "started");
-	struct err problem;
-	json_t *end;
-	int r;
+	uint64_t sum = (uint64_t)-r + ((uint64_t)run->steps.errnum << 8);
 
-	run->id = is_new ? run->id : js_number(state, "run");
-	r = record(run, NULL,
-		   json_pack("{s:s, s:I, s:I, s:I, s:s}", "state", "running", "run", (json_int_t)run->id, "started",
-			     (json_int_t)started, "attempts",
-			     (json_int_t)(is_new ? 1 : js_number(state, "attempts") + 1), "host",
-			     js_string(host, "name")),
-		   c->err);
-	if (r)
+	for (size_t i = 0; i < run->n; i++)
+		if (run->vm[i].state == BACKUP_VM_FAILED)
+			sum += (uint64_t)vm_path_hash(run->vm[i].name) * (uint64_t)run->vm[i].err.errnum;
+	return (uint32_t)sum;
+}
+
+static void send_report(const struct backup_run *run, int r, uint64_t seconds)
+{
+	const struct vm_call *c = run->c;
+	const json_t *warnings = json_object_get(c->result, "warnings");
+	const char *detail = r ? c->err->msg : json_string_value(json_array_get(warnings, 0));
+	uint64_t bytes = 0;
+
+	for (size_t i = 0; i < run->n; i++)
+		bytes += js_number(run->vm[i].result, "read_bytes");
+	hostd_event(hostd_of(c), "backup.report", js_string(run->job, "name"),
+		    "%s: %zu of %zu VMs backed up, %.1f MiB copied in %u s, warnings: %zu%s%s",
+		    r ? "incomplete" : "complete", count_vms(run, BACKUP_VM_DONE), json_array_size(run->names),
+		    (double)bytes / (1 << 20), (unsigned)seconds, json_array_size(warnings), detail ? "; " : "",
+		    detail ?: "");
+}
+
+static int record_start(struct backup_run *run, uint64_t attempt)
+{
+	json_auto_t *host = vm_host_capacity();
+	json_t *changes =
+		json_pack("{s:s, s:n, s:o}", "state", "running", "error", "own_vms", backup_own_vms(run->state));
+
+	js_u64(changes, "run", run->id);
+	js_u64(changes, "started", run->started);
+	js_u64(changes, "attempts", attempt);
+	js_str(changes, "host", js_string(host, "name"));
+	return backup_results_record(run, NULL, changes, run->c->err);
+}
+
+static int record_end(const struct backup_run *run, int r)
+{
+	json_t *changes = json_object();
+	struct err problem;
+
+	js_u64(changes, "ended", clock_wall_s());
+	if (r) {
+		js_str(changes, "state", r == -EINTR ? "cancelled" : "failed");
+		json_object_set_new(changes, "error", js_utf8(run->c->err->msg));
+		js_u64(changes, "cause", cause_of(run, r));
+	} else {
+		js_str(changes, "state", "done");
+		js_u64(changes, "last_good_time", run->started);
+	}
+	if (!backup_results_record(run, NULL, changes, &problem) || r)
 		return r;
-	if (trouble)
-		*c->err = *trouble;
-	r = trouble ? -trouble->errnum : back_up_all(run);
-	end = json_pack("{s:s, s:I}", "state",
-			!r	      ? "done"
-			: r == -EINTR ? "cancelled"
-				      : "failed",
-			"ended", (json_int_t)clock_wall_s());
-	if (r)
-		json_object_set_new(end, "error", js_utf8(c->err->msg));
-	else
-		js_u64(end, "last_good_time", started);
-	if (record(run, NULL, end, &problem) && !r)
-		r = err_set(c->err, problem.cause, "the backups are complete, but that was not recorded: %s",
-			    problem.msg);
-	return r;
+	return err_set(run->c->err, problem.cause, "the backups are complete, but that was not recorded: %s",
+		       problem.msg);
 }
 
 /* Only a scheduled run depends on the results of the last one. */
-static int read_results(struct run *run, json_t **document)
+static int read_results(struct backup_run *run)
 {
 	struct vm_call *c = run->c;
-	const int r = cluster_document_read(CLUSTER_BACKUP_DOCUMENT, document, c->err);
+	json_auto_t *document = NULL;
+	const int r = cluster_document_read(CLUSTER_BACKUP_DOCUMENT, &document, c->err);
 
+	run->state = json_incref(backup_job_state(document, run->job));
+	run->registered = host_state_member(c->env, "vms");
 	if (!r || c->err->cause != ERR_GONE || js_flag(c->args, "scheduled"))
 		return r;
 	vm_warn(c, "the job's status will not show this run: %s", c->err->msg);
@@ -244,33 +142,147 @@ static int read_results(struct run *run, json_t **document)
 	return 0;
 }
 
+static void forget_removed_hosts(const struct backup_run *run)
+{
+	json_t *own_vms = json_object_get(run->state, "own_vms"), *host;
+	json_auto_t *status = NULL, *members = json_object();
+	const char *name;
+	void *next;
+	size_t i;
+
+	if (!json_object_size(own_vms))
+		return;
+	status = hostd_query(hostd_of(run->c), "cluster.status", json_pack("{s:b}", "cached", true));
+	json_array_foreach(json_object_get(status, "hosts"), i, host)
+		js_bool(members, js_string(host, "name"), true);
+	json_object_foreach_safe(own_vms, next, name, host)
+		if (status && !js_flag(members, json_string_value(host)))
+			json_object_del(own_vms, name);
+}
+
+/* @trouble: why the job cannot run, or NULL.  That is recorded like any other failure. */
+static int run_job(struct backup_run *run, const struct err *trouble)
+{
+	const uint64_t begun_ns = clock_boot_ns();
+	struct vm_call *c = run->c;
+	enum backup_need need = BACKUP_NEW_RUN;
+	uint64_t attempt = 1;
+	int r = read_results(run);
+
+	if (js_flag(c->args, "scheduled"))
+		need = backup_run_need(run->job, run->state);
+	if (r || need == BACKUP_NOTHING)
+		return r;
+	if (need == BACKUP_REST_OF_RUN) {
+		run->id = js_number(run->state, "run");
+		run->started = js_number(run->state, "started");
+		attempt += js_number(run->state, "attempts");
+	}
+	forget_removed_hosts(run);
+	run->names = backup_job_select(c->env, run->job, run->state);
+	r = record_start(run, attempt);
+	if (r)
+		return r;
+	if (trouble)
+		*c->err = *trouble;
+	r = trouble ? -trouble->errnum : back_up_all(run);
+	r = record_end(run, r);
+	if (!r || attempt == 1 || attempt == MAX_ATTEMPTS || js_is(run->state, "state", "running"))
+		send_report(run, r, (clock_boot_ns() - begun_ns) / NS_PER_S);
+	return r;
+}
+
+/* ---- One host at a time runs a job.  The lock is in the target, so a worker holds it. ---- */
+
+static int op_hold_lock(struct vm_call *c)
+{
+	const json_t *job = json_object_get(c->args, "job");
+	LOCK_AUTO struct hv_lock *lock = NULL;
+	char dir[PATH_MAX], path[PATH_MAX];
+	int r = backup_target_open(c->env, job, dir, c->err);
+
+	if (!r)
+		r = vm_make_private_dir(dir, c->err);
+	if (!r)
+		r = hv_lock_take(path_format(path, "%s/.run", dir), &lock, c->err);
+	if (r == -EBUSY)
+		return err_set(c->err, ERR_BUSY, "the backup job \"%s\" is already running; see 'hv backup job list'",
+			       js_string(job, "name"));
+	if (!r)
+		(void)backup_worker_ask("run", NULL, NULL, NULL);
+	return r;
+}
+
+int backup_run_probe(const struct vm_env *env, const json_t *job, struct err *err)
+{
+	struct backup_work work = { .operation = "worker.backup-lock", .job = job, .limit_s = BACKUP_QUERY_LIMIT_S };
+
+	return backup_work_run(env, &work, NULL, NULL, err);
+}
+
+struct locked_run {
+	struct backup_run *run;
+	bool has_run;
+	int result;
+};
+
+static int on_locked(struct backup_work *work, const char *request, json_t *args, json_t *reply, struct err *err)
+{
+	struct locked_run *locked = work->ctx;
+
+	(void)request, (void)args, (void)reply, (void)err;
+	locked->result = run_job(locked->run, NULL);
+	locked->has_run = true;
+	work->progress = NULL;
+	work->limit_s = UNLOCK_LIMIT_S;
+	return 0;
+}
+
+static int run_under_lock(struct backup_run *run)
+{
+	struct locked_run locked = { .run = run };
+	struct backup_work work = { .operation = "worker.backup-lock",
+				    .job = run->job,
+				    .progress = run->c->progress,
+				    .answer = on_locked,
+				    .ctx = &locked };
+	struct err trouble;
+	const int r = backup_work_run(run->c->env, &work, NULL, NULL, &trouble);
+
+	if (locked.has_run)
+		return locked.result;
+	if (r == -EBUSY)
+		return err_set(run->c->err, ERR_BUSY, "%s", trouble.msg);
+	return run_job(run, &trouble);
+}
+
+static int run_given_vms(struct backup_run *run)
+{
+	int r = read_results(run);
+
+	run->names = vm_registered_names(run->registered, json_object_get(run->c->args, "vms"));
+	if (!r)
+		r = backup_run_dispatch(run);
+	return r ? r : summarize_failures(run);
+}
+
 static int op_run(struct vm_call *c)
 {
-	json_auto_t *job = NULL, *vms = NULL, *document = NULL, *registered = host_state_member(c->env, "vms");
-	json_auto_t *given = vm_registered_names(registered, json_object_get(c->args, "vms"));
-	LOCK_AUTO struct hv_lock *lock = NULL;
-	struct run run = { .c = c, .registered = registered, .id = clock_wall_us() };
-	enum backup_need need;
-	struct err trouble;
-	int r = backup_job_find(c, js_string(c->args, "name"), &job);
+	struct backup_run run = { .c = c, .id = clock_wall_us(), .started = clock_wall_s() };
+	int r = backup_job_find(c, js_string(c->args, "name"), &run.job);
 
 	if (r)
 		return r;
 	js_arr(c->result, "backups");
-	run.job = job;
-	run.vms = given;
-	if (json_array_size(run.vms)) {
-		r = read_results(&run, &document);
-		return r ? r : back_up_all(&run);
-	}
-	run.vms = vms = backup_job_select(c->env, job);
-	if (backup_run_lock(c->env, job, &lock, &trouble) == -EBUSY)
-		return err_set(c->err, ERR_BUSY, "%s", trouble.msg);
-	r = read_results(&run, &document);
-	need = js_flag(c->args, "scheduled") ? backup_run_need(job, backup_job_state(document, job)) : BACKUP_NEW_RUN;
-	return r || !need
-		       ? r
-		       : run_job(&run, backup_job_state(document, job), need == BACKUP_NEW_RUN, lock ? NULL : &trouble);
+	r = json_array_size(json_object_get(c->args, "vms")) ? run_given_vms(&run) : run_under_lock(&run);
+	for (size_t i = 0; i < run.n; i++)
+		json_decref(run.vm[i].result);
+	mem_free(run.vm);
+	json_decref(run.job);
+	json_decref(run.names);
+	json_decref(run.registered);
+	json_decref(run.state);
+	return r;
 }
 
 static const struct vm_op operations[] = {
@@ -282,5 +294,6 @@ static const struct vm_op operations[] = {
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .output = "backups: BACKUP=backup FULL=full COPIED=read_bytes",
 	  .run = op_run },
+	{ .name = "worker.backup-lock", .args = VM_ARGS(BACKUP_JOB_ARG), .run = op_hold_lock },
 };
 VM_REGISTER(operations)

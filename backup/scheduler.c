@@ -23,14 +23,26 @@ static bool set_busy(const char *name, bool on)
 	return changed;
 }
 
+/* While the target does not respond, a run that is recorded as running may still be waiting for it. */
+static bool is_in_progress(const json_t *job, struct err *err)
+{
+	json_auto_t *document = NULL;
+	const json_t *state;
+	const int r = backup_run_probe(hostd_env(hostd), job, err);
+
+	if (r != -ETIMEDOUT)
+		return r == -EBUSY;
+	(void)cluster_document_read(CLUSTER_BACKUP_DOCUMENT, &document, NULL);
+	state = backup_job_state(document, job);
+	return js_is(state, "state", "running") && backup_run_need(job, state) != BACKUP_NEW_RUN;
+}
+
 static int start_run(void *job, struct err *err)
 {
 	json_auto_t *args = json_pack("{s:s, s:b}", "name", js_string(job, "name"), "scheduled", true);
-	struct hv_lock *lock = NULL;
 
-	if (backup_run_lock(hostd_env(hostd), job, &lock, err) == -EBUSY)
+	if (is_in_progress(job, err))
 		return 0;
-	hv_lock_release(lock);
 	return hostd_call(hostd, "schedule", "backup.run", args, NULL, NULL, err);
 }
 

@@ -2,7 +2,7 @@
 /* A set is the directory with one job's backups of one VM.  It belongs to the VM's ID, whatever its own name is. */
 #include <sys/stat.h>
 
-#include "backup/private.h"
+#include "backup/runs.h"
 
 static char *description_path(char path[PATH_MAX], const char *dir)
 {
@@ -43,15 +43,23 @@ void backup_set_close(struct backup_set *set)
 	hv_lock_release(set->vm_lock);
 }
 
+int backup_set_lock(struct vm_call *c, const char *dir, struct backup_set *set)
+{
+	char path[PATH_MAX];
+	const int r = hv_lock_take(description_path(path, dir), &set->lock, c->err);
+
+	if (r == -EBUSY)
+		return err_set(c->err, ERR_BUSY, "the backups in %s are being changed; try again later", dir);
+	if (!r)
+		backup_set_read(c, NULL, dir, set);
+	return r;
+}
+
 void backup_set_assign(struct vm_call *c, const char *dir, const char *uid)
 {
 	BACKUP_SET_AUTO struct backup_set set = { 0 };
-	char path[PATH_MAX];
 
-	if (!vm_uid_is_valid(uid) || hv_lock_take(description_path(path, dir), &set.lock, NULL))
-		return;
-	backup_set_read(c, NULL, dir, &set);
-	if (*set.owner)
+	if (!vm_uid_is_valid(uid) || backup_set_lock(c, dir, &set) || *set.owner)
 		return;
 	memcpy(set.owner, uid, VM_UID_TEXT);
 	(void)backup_set_save(&set, NULL);
@@ -130,12 +138,12 @@ static void report_usual_set(const struct search *s)
 		if (!other && js_number(set.description, "id"))
 			vm_warn(c,
 				"%s is kept, because it is of a VM that is not registered; "
-				"delete it when you no longer need it",
+				"remove the set when you no longer need it",
 				dir);
 		return;
 	}
 	vm_warn(c, "%s", text);
-	hostd_event(hostd_of(c), "backup.mixed", c->vmx, "%s", text);
+	(void)backup_worker_ask(BACKUP_TELL_MIXED, json_pack("{s:o}", "message", js_utf8(text)), NULL, NULL);
 }
 
 /* The usual name is preferred, so that a host of release 0.1.0 continues the same set. */

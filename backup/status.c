@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The last good backup of each VM, from the recorded results of the jobs. */
-#include "backup/private.h"
+#include <pthread.h>
+
+#include "backup/runs.h"
 
 /* Returns the present name of the VM that had the @result under @name, or NULL.  Release 0.1.0 recorded no ID. */
 static const char *owner_of(json_t *vms, const char *name, const json_t *result)
@@ -34,61 +36,145 @@ static const char *rival_of(json_t *results, const json_t *result)
 	return NULL;
 }
 
-static void add_results(json_t *rows, json_t *vms, const char *job, const json_t *state)
+/* Returns the results that stand for a backup of their VM, or for its absence, by the VM's present name. */
+static json_t *add_results(json_t *rows, json_t *vms, const char *job, const json_t *state)
 {
-	json_t *results = json_object_get(state, "vms"), *result;
+	json_t *results = json_object_get(state, "vms"), *result, *valid = json_object();
 	const char *name;
 
 	json_object_foreach(results, name, result) {
-		json_t *row = json_object_get(rows, owner_of(vms, name, result));
-		const char *rival = rival_of(results, result);
+		const char *owner = owner_of(vms, name, result), *rival = rival_of(results, result);
+		json_t *row;
 
+		if (!owner &&
+		    (!json_object_get(vms, name) || (!js_string(result, "uid") && !js_string(result, "backup"))))
+			owner = name;
+		row = json_object_get(rows, owner);
+		if (js_string(result, "error"))
+			json_object_set_new(row, "error", json_sprintf("%s: %s", job, js_string(result, "error")));
 		if (rival && row != json_object_get(rows, owner_of(vms, rival, json_object_get(results, rival)))) {
-			json_object_set_new(
-				row, "error",
-				json_sprintf("%s: its backups are shared with %s, and may be of that VM; run the job",
-					     job, rival));
-		} else if (js_number(result, "time") > js_number(row, "time")) {
+			if (!js_string(result, "error"))
+				json_object_set_new(
+					row, "error",
+					json_sprintf(
+						"%s: its backups are shared with %s, and may be of that VM; run the job",
+						job, rival));
+			continue;
+		}
+		json_object_set(valid, owner, result);
+		if (js_number(result, "time") > js_number(row, "time")) {
 			json_object_set(row, "time", json_object_get(result, "time"));
 			json_object_set(row, "backup", json_object_get(result, "backup"));
 		}
-		if (!row)
-			row = json_object_get(rows, name);
-		if (js_string(result, "error"))
-			json_object_set_new(row, "error", json_sprintf("%s: %s", job, js_string(result, "error")));
 	}
+	return valid;
+}
+
+/* When @job has to take the VM's next backup.  One that is dated in the future counts as very old. */
+static uint64_t due_time(const json_t *job, const json_t *state, const json_t *result)
+{
+	/* The clock of the VM's host may be a little behind the scheduler's. */
+	const uint64_t taken = max_u64(js_number(result, "time"), js_number(result, "run_started"));
+	const uint64_t next_run = backup_job_next(job, state, "started");
+	uint64_t due = 0;
+
+	if (!next_run)
+		return 0;
+	if (!taken)
+		return min_u64(js_number(result, "missed") ?: UINT64_MAX, next_run);
+	(void)backup_schedule_next(js_string(job, "schedule"), backup_is_future(taken) ? 0 : taken, &due, NULL);
+	return due;
+}
+
+static void add_duties(json_t *row, const json_t *job, const json_t *state, const json_t *result)
+{
+	const uint64_t due = due_time(job, state, result);
+	const char *name = js_string(job, "name");
+	uint64_t following = 0;
+
+	json_array_append_new(json_object_get(row, "jobs"), json_string(name));
+	if (js_is(state, "state", "failed") && !js_string(row, "error") &&
+	    max_u64(js_number(result, "time"), js_number(result, "run_started")) < js_number(state, "started"))
+		json_object_set_new(row, "error", json_sprintf("%s: %s", name, js_string(state, "error") ?: ""));
+	if (js_number(job, "boot_test_days")) {
+		json_object_set(row, "test_error", json_object_get(result, "test_error"));
+		json_object_set(row, "tested_time", json_object_get(result, "tested_time"));
+	}
+	if (!due || due >= (js_number(row, "due_time") ?: UINT64_MAX))
+		return;
+	(void)backup_schedule_next(js_string(job, "schedule"), due, &following, NULL);
+	js_str(row, "due_job", name);
+	js_u64(row, "due_time", due);
+	js_u64(row, "interval_s", following - due);
+}
+
+static void add_row(json_t *rows, const char *name, const char *uid)
+{
+	if (!json_object_get(rows, name))
+		json_object_set_new(rows, name, json_pack("{s:s, s:s*, s:[]}", "name", name, "uid", uid, "jobs"));
+}
+
+static void add_job(struct vm_call *c, json_t *rows, json_t *vms, const json_t *job, const json_t *state)
+{
+	json_auto_t *selected = backup_job_select(c->env, job, state), *results = NULL;
+	json_t *item;
+	size_t i;
+
+	json_array_foreach(selected, i, item)
+		add_row(rows, json_string_value(item), NULL);
+	results = add_results(rows, vms, js_string(job, "name"), state);
+	json_array_foreach(selected, i, item) {
+		const char *name = json_string_value(item);
+
+		add_duties(json_object_get(rows, name), job, state, json_object_get(results, name));
+	}
+}
+
+/* Backups grow old while the cluster's datastore is lost, too.  The alarms then use the last results that were read. */
+static int read_results(struct vm_call *c, json_t **document)
+{
+	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+	static json_t *last;
+	const int r = cluster_document_read(CLUSTER_BACKUP_DOCUMENT, document, c->err);
+
+	if (!js_flag(c->args, "last_known"))
+		return r;
+	pthread_mutex_lock(&mutex);
+	if (r) {
+		*document = json_deep_copy(last);
+		js_bool(c->result, "incomplete", true);
+		js_bool(c->result, "never_read", !last);
+	} else {
+		json_decref(last);
+		last = json_deep_copy(*document);
+	}
+	pthread_mutex_unlock(&mutex);
+	return 0;
 }
 
 static int op_status(struct vm_call *c)
 {
-	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION), *vms = host_state_member(c->env, "vms"),
-		    *document = NULL;
-	json_auto_t *rows = json_object();
-	const int r = json_object_size(jobs) ? cluster_document_read(CLUSTER_BACKUP_DOCUMENT, &document, c->err) : 0;
-	json_t *list = js_arr(c->result, "vms"), *entry, *item;
+	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION), *vms = host_state_member(c->env, "vms");
+	json_auto_t *rows = json_object(), *own_vms = backup_own_vms(NULL), *document = NULL;
+	const int r = json_object_size(jobs) ? read_results(c, &document) : 0;
+	json_t *list = js_arr(c->result, "vms"), *entry;
 	const char *name;
-	size_t i;
 
-	json_object_foreach(vms, name, entry) {
-		json_object_set_new(
-			rows, name,
-			json_pack("{s:s, s:s, s:[]}", "name", name, "uid", js_string(entry, "uid"), "jobs"));
-		json_array_append(list, json_object_get(rows, name));
-	}
-	json_object_foreach(jobs, name, entry) {
-		json_auto_t *selected = backup_job_select(c->env, entry);
-
-		json_array_foreach(selected, i, item)
-			json_array_append_new(json_object_get(json_object_get(rows, json_string_value(item)), "jobs"),
-					      json_string(name));
-		add_results(rows, vms, name, backup_job_state(document, entry));
-	}
+	json_object_foreach(vms, name, entry)
+		add_row(rows, name, js_string(entry, "uid"));
+	json_object_foreach(own_vms, name, entry)
+		add_row(rows, name, NULL);
+	json_object_foreach(jobs, name, entry)
+		add_job(c, rows, vms, entry, backup_job_state(document, entry));
+	json_object_foreach(rows, name, entry)
+		json_array_append(list, entry);
 	return r;
 }
 
 static const struct vm_op operations[] = {
 	{ .name = "backup.status",
 	  .summary = "show the last good backup of each VM",
+	  .args = VM_ARGS(VM_ARG("last_known", VM_ARG_FLAG, VM_ARG_LOCAL)),
 	  .flags = VM_OP_API,
 	  .output = "vms: VM=name JOBS=jobs LAST GOOD (UTC)=time BACKUP=backup ERROR=error",
 	  .run = op_status },

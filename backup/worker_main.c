@@ -117,7 +117,7 @@ int backup_worker_main(const struct vm_env *env)
 		return r;
 	args = json_object_get(request, "arguments");
 	job = json_object_get(args, "job");
-	path_format(job_dir, "%s/%s", js_string(job, "target") ?: "", js_string(job, "name") ?: "");
+	path_format(job_dir, "%s/%s", js_string(job, "target") ?: "", js_string(job, "directory") ?: js_string(job, "name") ?: "");
 	r = thread_start(obey_daemon, NULL, &err);
 	if (!r)
 		r = vm_run(env, js_string(request, "execute") ?: "", json_incref(args), &progress, &result, &err);

@@ -67,8 +67,9 @@ static char *place_of(const struct cli *c, const struct vd *v)
 }
 
 /* An exit status, or -EAGAIN as from snap_backup(). */
-static int copy(struct cli *c, uint32_t uid, uint32_t same_as)
+static int copy(void *cli, uint32_t uid, uint32_t same_as)
 {
+	struct cli *c = cli;
 	struct left_out left = { c, json_array() };
 	struct snap_backup_params p = { .vmx = c->args[1], .dir = c->args[2], .uid = uid, .same_as = same_as,
 					.full = cli_has(c, OPT_FULL), .progress = &c->progress,
@@ -125,40 +126,29 @@ static int snapshot_option(struct cli *c, uint32_t *uid)
 	return EXIT_OK;
 }
 
-static int copy_since(struct cli *c, uint32_t last, json_t *ids)
+static int take_snapshot(void *cli, json_t *ids, uint32_t *uid)
 {
-	uint32_t uid;
-	int r = backup_take_snapshot(c, cli_has(c, VD_VOLUME) ? BACKUP_OFFLINE : VM_BACKUP_TEMPORARY, ids, &uid);
+	return backup_take_snapshot(cli, cli_has(cli, VD_VOLUME) ? BACKUP_OFFLINE : VM_BACKUP_TEMPORARY, ids, uid);
+}
 
-	if (r)
-		return r;
-	if (!uid)
-		return copy(c, 0, last);
-	r = copy(c, uid, 0);
-	if (!r)
-		return backup_drop_ours(c, uid);
-	(void)backup_drop_snapshot(c, uid);
-	return r;
+static int delete_snapshot(void *cli, uint32_t uid, int copied)
+{
+	if (!copied)
+		return backup_drop_ours(cli, uid);
+	(void)backup_drop_snapshot(cli, uid);
+	return copied;
 }
 
 static int do_run(struct cli *c)
 {
-	json_auto_t *ids = NULL;
-	struct snap_store *host;
-	uint32_t uid, last = 0;
+	const struct vm_backup_steps steps = { take_snapshot, copy, delete_snapshot, c };
+	uint32_t uid;
 	int r = snapshot_option(c, &uid);
 
 	if (r || uid)
 		return r ? r : copy(c, uid, 0);
 	r = backup_drop_left(c);
-	if (r)
-		return r;
-	if (!cli_has(c, OPT_FULL) && !snap_store_host(&host, NULL)) {
-		last = vm_backup_change_ids(host, c->args[2], &ids);
-		snap_store_close(host);
-	}
-	r = copy_since(c, last, ids);
-	return r == -EAGAIN ? copy_since(c, 0, NULL) : r;
+	return r ? r : vm_backup_run(&steps, c->args[2], cli_has(c, OPT_FULL));
 }
 
 static int do_begin(struct cli *c)

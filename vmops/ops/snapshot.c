@@ -154,17 +154,6 @@ static int save_state_files(struct vm_call *c, const char *state, uint32_t id)
 	return r;
 }
 
-static void add_change_id(void *ids, const char *node, const char *change_id)
-{
-	js_str(ids, node, change_id);
-}
-
-uint32_t vm_backup_change_ids(struct snap_store *s, const char *dir, json_t **ids)
-{
-	*ids = json_object();
-	return snap_backup_change_ids(s, dir, add_change_id, *ids);
-}
-
 /* The disks are asked in turn.  If none has changed, none had when the first was asked. */
 static bool is_unchanged(const struct session *s)
 {

@@ -24,6 +24,12 @@ static const struct {
 	{ " tuesday, thu  18:00, 6:00", "2026-01-02 00:00", "2026-01-06 05:00" },
 	{ "weekly", "2026-01-02 00:00", "2026-01-04 01:00" },
 	{ "monthly 23:00", "2026-01-01 22:00", "2026-02-01 22:00" },
+	{ "mon-fri 22:00, sat 10:00", "2026-01-02 00:00", "2026-01-02 21:00" },
+	{ "mon-fri 22:00, sat 10:00", "2026-01-02 21:00", "2026-01-03 09:00" },
+	{ "22:00 mon-fri, 10:00 sat", "2026-01-03 09:00", "2026-01-05 21:00" },
+	{ "mon 22:00, sat", "2026-01-02 00:00", "2026-01-03 21:00" },
+	{ "weekly sat 03:00", "2026-01-03 08:00", "2026-01-10 02:00" },
+	{ "monthly 01:00, sat 03:00", "2026-01-31 08:00", "2026-02-01 00:00" },
 	{ "hourly", "2026-01-02 10:00", "2026-01-02 11:00" },
 	{ "every 15 minutes", "2026-01-02 10:16", "2026-01-02 10:30" },
 	{ "every 4h", "2026-01-02 23:00", "2026-01-03 00:00" },
@@ -77,6 +83,8 @@ static enum backup_need need(const char *schedule, const char *result, int attem
 START_TEST(missed_and_failed_runs_are_due)
 {
 	ck_assert_int_eq(need("daily", "done", 1, 2 * 86400), BACKUP_NEW_RUN);
+	ck_assert_int_eq(need("daily", "done", 1, -365 * 86400), BACKUP_NEW_RUN);
+	ck_assert_int_eq(need("manual", "failed", 1, -365 * 86400), BACKUP_REST_OF_RUN);
 	ck_assert_int_eq(need("manual", "done", 1, 2 * 86400), BACKUP_NOTHING);
 	ck_assert_int_eq(need("manual", "running", 1, 0), BACKUP_REST_OF_RUN);
 	ck_assert_int_eq(need("manual", "cancelled", 1, 86400), BACKUP_NOTHING);

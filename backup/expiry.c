@@ -1,0 +1,104 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/*
+ * Removes the sets of deleted VMs after --keep-deleted days.  The days are added up from run to run, so that a jump of
+ * the clock does not count.
+ */
+#include "backup/runs.h"
+
+/* A VM outside the datastores may be registered on a host that is down. */
+static bool is_orphan(struct vm_call *c, const struct backup_set *set)
+{
+	json_auto_t *vms = host_state_member(c->env, "vms"), *datastores = NULL;
+	const char *vmx = js_string(set->description, "vmx") ?: "";
+
+	if (!vms || !*set->owner || set->mixed || vm_name_of_uid(vms, set->owner))
+		return false;
+	if (!vm_is_clustered(c->env))
+		return true;
+	if (json_object_get(json_object_get(c->args, "own_vms"), js_string(set->description, "name")))
+		return false;
+	datastores = vm_datastore_survey(c->env, vmx);
+	return vm_datastore_of(datastores, vmx) != NULL;
+}
+
+static bool may_expire(struct vm_call *c, const char *dir)
+{
+	BACKUP_SET_AUTO struct backup_set set = { 0 };
+
+	backup_set_read(c, NULL, dir, &set);
+	return is_orphan(c, &set) && !backup_has_inherited(json_object_get(c->args, "job"), &set);
+}
+
+static int age_set(struct vm_call *c, const char *dir)
+{
+	BACKUP_SET_AUTO struct backup_set set = { 0 };
+	const json_t *job = json_object_get(c->args, "job");
+	const uint64_t now = js_number(c->args, "time");
+	uint64_t last, absent_s;
+	int r = backup_set_lock(c, dir, &set);
+
+	if (r)
+		return r;
+	last = js_number(set.description, "absent_time");
+	absent_s = js_number(set.description, "absent_s");
+	if (last && now < last)
+		absent_s -= min_u64(absent_s, last - now);
+	else if (last && !backup_is_gap(job, last, now))
+		absent_s += now - last;
+	if (absent_s / BACKUP_DAY_S < js_number(job, "keep_deleted")) {
+		js_u64(set.description, "absent_time", now);
+		js_u64(set.description, "absent_s", absent_s);
+		return backup_set_save(&set, c->err);
+	}
+	r = backup_set_remove(c, &set);
+	if (!r)
+		json_array_append_new(json_object_get(c->result, "expired"), js_utf8(path_basename(dir)));
+	return r;
+}
+
+static int op_expire(struct vm_call *c)
+{
+	char parent[PATH_MAX], dir[PATH_MAX];
+	const int r = backup_target_open(c->env, json_object_get(c->args, "job"), parent, c->err);
+	json_auto_t *names = r ? NULL : list_directory(parent);
+	json_t *item;
+	size_t i;
+
+	js_arr(c->result, "expired");
+	json_array_foreach(names, i, item) {
+		const char *name = json_string_value(item);
+
+		path_format(dir, "%s/%s", parent, name);
+		if (*name != '.' && may_expire(c, dir) && age_set(c, dir))
+			vm_warn(c, "cannot expire %s: %s", name, c->err->msg);
+	}
+	return r;
+}
+
+void backup_run_expire(const struct backup_run *run)
+{
+	struct backup_work work = { .operation = "worker.backup-expire", .job = run->job };
+	struct vm_call *c = run->c;
+	json_t *args, *set;
+	size_t i;
+
+	if (!js_number(run->job, "keep_deleted") || run->unrecorded)
+		return;
+	args = json_pack("{s:o}", "own_vms", backup_own_vms(run->state));
+	js_u64(args, "time", clock_wall_s());
+	if (backup_work_step(c, &work, args))
+		vm_warn(c, "cannot expire the backups of deleted VMs: %s", c->err->msg);
+	json_array_foreach(json_object_get(c->result, "expired"), i, set) {
+		(void)backup_results_revise(run->job, json_string_value(set), 0, 0, NULL);
+		hostd_event(hostd_of(c), "backup.expired", js_string(run->job, "name"),
+			    "the backups in %s were removed, because their VM was deleted", json_string_value(set));
+	}
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "worker.backup-expire",
+	  .args = VM_ARGS(BACKUP_JOB_ARG, VM_ARG("own_vms", VM_ARG_OBJECT, VM_ARG_REQUIRED),
+			  VM_ARG("time", VM_ARG_NUMBER, VM_ARG_REQUIRED)),
+	  .run = op_expire },
+};
+VM_REGISTER(operations)

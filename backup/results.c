@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The results of the jobs, in the cluster document "backup". */
+#include "backup/runs.h"
+
+struct edit {
+	const struct backup_run *run;
+	const char *vm; /* NULL: the changes are the job's */
+	json_t *changes;
+};
+
+static void forget_removed(const struct backup_run *run, json_t *states, json_t *state)
+{
+	json_auto_t *jobs = vm_shared_read(run->c->env, BACKUP_SECTION), *vms = host_state_member(run->c->env, "vms");
+	const char *name;
+	json_t *entry;
+	void *next;
+
+	json_object_foreach_safe(json_object_get(state, "vms"), next, name, entry)
+		if (string_index(run->names, name) < 0 && (!json_object_get(vms, name) || js_string(entry, "error")))
+			json_object_del(json_object_get(state, "vms"), name);
+	json_object_foreach_safe(states, next, name, entry)
+		if (!json_object_get(jobs, name))
+			json_object_del(states, name);
+}
+
+/* The results are stored by name, as release 0.1.0 expects.  They follow their VMs' IDs. */
+static void follow_renames(const struct backup_run *run, json_t *results)
+{
+	json_auto_t *renamed = json_object();
+	const char *name;
+	json_t *result;
+	void *next;
+
+	json_object_foreach_safe(results, next, name, result) {
+		const char *now = vm_name_of_uid(run->registered, js_string(result, "uid"));
+
+		if (!now || strcmp(now, name) == 0)
+			continue;
+		if (!js_is(json_object_get(results, now), "uid", js_string(result, "uid")))
+			json_object_set(renamed, now, result);
+		json_object_del(results, name);
+	}
+	json_object_update(results, renamed);
+}
+
+/* A new VM inherits nothing from a deleted one of the same name. */
+static json_t *result_of(const struct backup_run *run, json_t *results, const char *name)
+{
+	const char *uid = js_string(json_object_get(run->registered, name), "uid");
+	json_t *result = json_object_get(results, name);
+
+	if (result && (!uid || !js_string(result, "uid") || js_is(result, "uid", uid)))
+		return result;
+	result = js_obj(results, name);
+	if (uid)
+		js_str(result, "uid", uid);
+	return result;
+}
+
+/* Until a VM has a backup, the first run that selected it says since when one is due. */
+static void note_selected(const struct backup_run *run, json_t *results)
+{
+	json_t *name;
+	size_t i;
+
+	json_array_foreach(run->names, i, name) {
+		json_t *result = result_of(run, results, json_string_value(name));
+
+		if (!js_number(result, "time"))
+			js_u64(result, "missed", min_u64(js_number(result, "missed") ?: UINT64_MAX, run->started));
+	}
+}
+
+static int edit_state(json_t *document, void *ctx, struct err *err)
+{
+	const struct edit *edit = ctx;
+	const struct backup_run *run = edit->run;
+	json_t *states = json_object_get(document, "jobs") ?: js_obj(document, "jobs");
+	json_t *state = backup_job_state(document, run->job) ?: js_obj(states, js_string(run->job, "name"));
+	json_t *results = json_object_get(state, "vms") ?: js_obj(state, "vms");
+	json_t *entry, *value;
+	const char *key;
+
+	(void)err;
+	follow_renames(run, results);
+	entry = edit->vm ? result_of(run, results, edit->vm) : state;
+	js_u64(state, "created_us", js_number(run->job, "created_us"));
+	json_object_update(entry, edit->changes);
+	json_object_foreach(edit->changes, key, value)
+		if (json_is_null(value))
+			json_object_del(entry, key);
+	if (js_number(edit->changes, "started"))
+		note_selected(run, results);
+	if (js_number(edit->changes, "ended"))
+		forget_removed(run, states, state);
+	return 0;
+}
+
+int backup_results_record(const struct backup_run *run, const char *vm, json_t *changes, struct err *err)
+{
+	json_auto_t *owned = changes;
+	struct edit edit = { run, vm, owned };
+
+	return run->unrecorded ? 0 : cluster_document_edit(CLUSTER_BACKUP_DOCUMENT, edit_state, &edit, err);
+}
+
+struct revision {
+	const json_t *job;
+	char prefix[PATH_MAX]; /* of the set's backups */
+	uint64_t id, time;
+};
+
+static void revise_result(json_t *result, const struct revision *revision)
+{
+	char backup[PATH_MAX];
+
+	if (js_is(result, "backup", path_format(backup, "%s%u", revision->prefix, (unsigned)revision->id)))
+		return;
+	json_object_del(result, "run_started");
+	if (revision->id) {
+		js_str(result, "backup", backup);
+		js_u64(result, "time", revision->time);
+		return;
+	}
+	js_u64(result, "missed", js_number(result, "time"));
+	json_object_del(result, "backup");
+	json_object_del(result, "time");
+}
+
+static int revise_results(json_t *document, void *ctx, struct err *err)
+{
+	const struct revision *revision = ctx;
+	const char *name;
+	json_t *result;
+
+	(void)err;
+	json_object_foreach(json_object_get(backup_job_state(document, revision->job), "vms"), name, result)
+		if (strncmp(js_string(result, "backup") ?: "", revision->prefix, strlen(revision->prefix)) == 0)
+			revise_result(result, revision);
+	return 0;
+}
+
+int backup_results_revise(const json_t *job, const char *set, uint64_t id, uint64_t time, struct err *err)
+{
+	struct revision revision = { .job = job, .id = id, .time = time };
+
+	path_format(revision.prefix, "%s/%s/", js_string(job, "name"), set);
+	return cluster_document_edit(CLUSTER_BACKUP_DOCUMENT, revise_results, &revision, err);
+}
