@@ -13,6 +13,8 @@
 #define SETTLE_S 15u /* after a start, for the other hosts to appear */
 #define SAME_RESTART_S 60u
 #define ABSENCE_S 8u /* until an alarm ends */
+#define REPEAT_S 86400u
+#define SKEW_S 60u /* between the clocks of hosts */
 #define KEPT_S (7u * 86400)
 #define MAX_ALARMS 2000u
 
@@ -151,13 +153,45 @@ static bool is_same_restart(const json_t *alarm)
 	return js_is(alarm, "type", "ha-restart") && clock_wall_s() - js_number(alarm, "time") < SAME_RESTART_S;
 }
 
+/* An incident that is dated in the future must not hide the later ones. */
+static bool is_new_incident(const json_t *alarm, uint64_t occurred)
+{
+	const uint64_t known = js_number(alarm, "occurred"), latest = clock_wall_s() + SKEW_S;
+
+	return occurred > known || (known > latest && occurred <= latest);
+}
+
+static bool is_new_condition(const json_t *alarm, const json_t *condition)
+{
+	const uint64_t before = js_number(alarm, "cause"), now = js_number(condition, "cause");
+
+	if (!js_is(alarm, "state", "active") || (before && now && before != now))
+		return true;
+	return js_is(condition, "severity", "critical") && js_is(alarm, "severity", "warning");
+}
+
+/* A new notice is sent to all targets again. */
+static void repeat_if_due(json_t *alarm)
+{
+	const uint64_t last = js_number(alarm, "repeated_time") ?: js_number(alarm, "time"), now = clock_wall_s();
+
+	if (!js_is(alarm, "severity", "critical") || js_string(alarm, "acknowledged_by"))
+		return;
+	if (max_u64(now, last) - min_u64(now, last) < REPEAT_S)
+		return;
+	js_u64(alarm, "repeated_time", now);
+	js_u64(alarm, "repeats", js_number(alarm, "repeats") + 1);
+	json_object_del(alarm, "sent");
+	touch(alarm);
+	js_u64(alarm, "notice", js_number(alarm, "revision"));
+}
+
 static void update_alarm(json_t *alarms, const char *key, json_t *condition)
 {
 	json_t *alarm = json_object_get(alarms, key);
 	const bool active = js_is(alarm, "state", "active");
-	const bool worse = js_is(condition, "severity", "critical") && js_is(alarm, "severity", "warning");
 	const uint64_t occurred = js_number(condition, "occurred");
-	const bool news = occurred ? occurred > js_number(alarm, "occurred") : !active || worse;
+	const bool news = occurred ? is_new_incident(alarm, occurred) : is_new_condition(alarm, condition);
 
 	if (news && active && is_same_restart(alarm)) {
 		json_object_update(alarm, condition);
@@ -168,6 +202,7 @@ static void update_alarm(json_t *alarms, const char *key, json_t *condition)
 		json_auto_t *before = json_copy(alarm);
 
 		json_object_set(alarm, "message", json_object_get(condition, "message"));
+		json_object_set(alarm, "cause", json_object_get(condition, "cause"));
 		json_object_set(alarm, "hosts", json_object_get(condition, "hosts"));
 		if (!json_equal(before, alarm))
 			touch(alarm);
@@ -196,11 +231,13 @@ static void add_condition(json_t *reported, const char *host, const char *type, 
 	if (!js_string(entry, "type") || js_number(condition, "occurred") > js_number(entry, "occurred"))
 		json_object_update_new(
 			entry,
-			json_pack("{s:s, s:s, s:s, s:s, s:O*, s:[]}", "type", type, "subject", subject, "severity",
+			json_pack("{s:s, s:s, s:s, s:s, s:O*, s:O*, s:[]}", "type", type, "subject", subject,
+				  "severity",
 				  (critical ? json_is_true(critical) : monitor_type_named(type)->critical) ? "critical"
 													   : "warning",
 				  "message", js_string(condition, "message"), "occurred",
-				  json_object_get(condition, "occurred"), "hosts"));
+				  json_object_get(condition, "occurred"), "cause", json_object_get(condition, "cause"),
+				  "hosts"));
 	if (monitor_type_named(type)->kind != MONITOR_SHARED)
 		json_array_append_new(json_object_get(entry, "hosts"), json_string(host));
 }
@@ -259,6 +296,8 @@ static void evaluate(json_t *alarms, json_t *answers)
 			js_u64(absent, key, js_number(before, key) ?: clock_boot_ns());
 			if (clock_boot_ns() - js_number(absent, key) >= ABSENCE_S * NS_PER_S)
 				end_alarm(item, "resolved");
+		} else {
+			repeat_if_due(item);
 		}
 	}
 }
@@ -353,6 +392,7 @@ json_t *monitor_alarm_describe(const json_t *alarm)
 	json_object_del(out, "revision");
 	json_object_del(out, "notice");
 	json_object_del(out, "occurred");
+	json_object_del(out, "cause");
 	json_object_del(out, "sent");
 	return out;
 }

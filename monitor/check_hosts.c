@@ -4,6 +4,7 @@
 
 #define DAY_S 86400
 #define INCIDENT_S 3600u
+#define COLLECT_S 30u /* for the notifier to see an incident, even if the clock jumps */
 #define JOIN_GRACE_S 30u
 #define MAINTENANCE_GRACE_S 1800u
 
@@ -118,7 +119,7 @@ void monitor_check_certificate(json_t *found)
 		"critical", left < 7 * DAY_S);
 }
 
-static void add_incident(json_t *incidents, const json_t *event)
+static void add_incident(json_t *incidents, const json_t *event, uint64_t until_ns)
 {
 	static const char *const types[][3] = { { "backup.damaged", "backup-damaged", "" },
 						{ "backup.mixed", "backup-mixed", "" },
@@ -131,11 +132,23 @@ static void add_incident(json_t *incidents, const json_t *event)
 
 	if (*subject == '/')
 		subject = vm_name_of_vmx(json_object_get(state, "vms"), subject) ?: path_basename(subject);
-	for (size_t i = 0; i < ARRAY_LEN(types); i++)
-		if (js_is(event, "type", types[i][0]))
-			js_u64(monitor_report(incidents, types[i][1], subject, "%s%s", types[i][2],
-					      js_string(event, "message")),
-			       "occurred", js_number(event, "time"));
+	for (size_t i = 0; i < ARRAY_LEN(types); i++) {
+		json_t *incident;
+
+		if (!js_is(event, "type", types[i][0]))
+			continue;
+		incident = monitor_report(incidents, types[i][1], subject, "%s%s", types[i][2],
+					  js_string(event, "message"));
+		js_u64(incident, "occurred", js_number(event, "time"));
+		js_u64(incident, "until_ns", until_ns);
+	}
+}
+
+static bool is_over(const json_t *incident)
+{
+	const uint64_t occurred = js_number(incident, "occurred"), now = clock_wall_s();
+
+	return clock_boot_ns() > js_number(incident, "until_ns") && (occurred + INCIDENT_S < now || occurred > now);
 }
 
 /* An incident is reported for a while, so that it survives a restart and a change of the notifier. */
@@ -144,6 +157,7 @@ void monitor_check_events(json_t *found)
 	static json_t *incidents;
 	static uint64_t seen;
 	json_auto_t *reply = hostd_query(monitor.hostd, "events", json_pack("{s:I}", "since", (json_int_t)seen));
+	const uint64_t until_ns = seen ? clock_boot_ns() + COLLECT_S * NS_PER_S : 0;
 	json_t *item, *subjects;
 	const char *type, *subject;
 	void *next;
@@ -152,10 +166,10 @@ void monitor_check_events(json_t *found)
 	incidents = incidents ?: json_object();
 	seen = js_number(reply, "last") ?: seen;
 	json_array_foreach(json_object_get(reply, "events"), i, item)
-		add_incident(incidents, item);
+		add_incident(incidents, item, until_ns);
 	json_object_foreach(incidents, type, subjects)
 		json_object_foreach_safe(subjects, next, subject, item)
-			if (js_number(item, "occurred") + INCIDENT_S < clock_wall_s())
+			if (is_over(item))
 				json_object_del(subjects, subject);
 	json_object_update_new(found, json_deep_copy(incidents));
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Checks the VMs, their snapshots and their backups. */
+/* Checks the VMs and their snapshots. */
 #include "monitor/private.h"
 
 #define DAY_S 86400u
@@ -52,31 +52,4 @@ void monitor_check_snapshots(json_t *found)
 	list = vm_table_list(monitor.env->vms);
 	for (size_t i = 0; i < list.n; i++)
 		monitor_judge_snapshots(found, &list.vm[i], max_days, clock_wall_us());
-}
-
-void monitor_check_backups(json_t *found)
-{
-	json_auto_t *reply = hostd_query(monitor.hostd, "backup.job.list", NULL);
-	json_t *job;
-	size_t i;
-
-	if (!reply || js_flag(reply, "incomplete"))
-		return;
-	js_obj(found, "backup-failed");
-	js_obj(found, "backup-overdue");
-	json_array_foreach(json_object_get(reply, "jobs"), i, job) {
-		const uint64_t due = js_number(job, "due_time"), now = clock_wall_s();
-		const char *name = js_string(job, "name");
-
-		if (!js_flag(job, "enabled"))
-			continue;
-		if (js_is(job, "state", "failed"))
-			monitor_report(found, "backup-failed", name, "%s", js_string(job, "error"));
-		else if (js_is(job, "state", "running"))
-			monitor_report_unknown(found, "backup-failed", name);
-		if (due && now > due + monitor_threshold("backup-overdue") * 3600)
-			monitor_report(found, "backup-overdue", name,
-				       "a backup that was due %u hours ago is not complete; check the job's tasks",
-				       (unsigned)((now - due) / 3600));
-	}
 }

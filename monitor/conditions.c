@@ -8,10 +8,11 @@ static const struct check {
 	monitor_check *run;
 	unsigned interval_s;
 } checks[] = {
-	{ monitor_check_datastores, 2 }, { monitor_check_paused, 2 },	    { monitor_check_hosts, 2 },
-	{ monitor_check_events, 2 },	 { monitor_check_delivery, 5 },	    { monitor_check_space, 10 },
-	{ monitor_check_backups, 10 },	 { monitor_check_capacity, 30 },    { monitor_check_commitment, 60 },
-	{ monitor_check_snapshots, 30 }, { monitor_check_certificate, 30 }, { monitor_check_system_disk, 6 },
+	{ monitor_check_datastores, 2 },    { monitor_check_paused, 2 },       { monitor_check_hosts, 2 },
+	{ monitor_check_events, 2 },	    { monitor_check_delivery, 5 },     { monitor_check_space, 10 },
+	{ monitor_check_backups, 10 },	    { monitor_check_capacity, 30 },    { monitor_check_commitment, 60 },
+	{ monitor_check_snapshots, 30 },    { monitor_check_certificate, 30 }, { monitor_check_system_disk, 6 },
+	{ monitor_check_backup_space, 20 },
 };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;

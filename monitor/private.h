@@ -77,7 +77,8 @@ uint64_t monitor_rules_version(void);
 
 /* ---- conditions.c.  A set of conditions has an object for each type that was checked, keyed by subject. ---- */
 
-/* Adds a condition to @found, and returns it.  Its member "critical" overrides that of the type. */
+/* Adds a condition to @found, and returns it.  Its member "critical" overrides that of the type.  When its number
+ * "cause" changes, the alarm is raised again. */
 json_t *monitor_report(json_t *found, const char *type, const char *subject, const char *fmt, ...)
 	__attribute__((format(printf, 4, 5)));
 /* Notes that @type cannot be checked for @subject now.  That raises no alarm, and ends none. */
@@ -89,11 +90,12 @@ int monitor_conditions_start(struct err *err);
 void monitor_judge_pause(json_t *found, const struct vm_record *vm);
 void monitor_judge_snapshots(json_t *found, const struct vm_record *vm, uint64_t max_days, uint64_t now_us);
 
-/* The checks, in check_storage.c, check_vms.c and check_hosts.c.  Each has a thread of its own. */
+/* The checks, in check_*.c.  Each has a thread of its own. */
 typedef void monitor_check(json_t *found);
 monitor_check monitor_check_datastores, monitor_check_space, monitor_check_commitment, monitor_check_paused,
 	monitor_check_snapshots, monitor_check_backups, monitor_check_hosts, monitor_check_capacity,
-	monitor_check_certificate, monitor_check_events, monitor_check_delivery, monitor_check_system_disk;
+	monitor_check_certificate, monitor_check_events, monitor_check_delivery, monitor_check_system_disk,
+	monitor_check_backup_space;
 
 /* ---- alarms.c ---- */
 
