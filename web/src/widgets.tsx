@@ -248,10 +248,10 @@ export function Table<T>({ rows, empty, columns, order, essential, selection, ac
             {page * PAGE_ROWS + 1} to {Math.min((page + 1) * PAGE_ROWS, rows.length)} of {rows.length}
           </small>
           <div class="actions">
-            <button disabled={!page} onClick={() => setPage(page - 1)}>
+            <button type="button" disabled={!page} onClick={() => setPage(page - 1)}>
               Previous
             </button>
-            <button disabled={page === last} onClick={() => setPage(page + 1)}>
+            <button type="button" disabled={page === last} onClick={() => setPage(page + 1)}>
               Next
             </button>
           </div>

@@ -4,10 +4,10 @@ import { useState } from "preact/hooks";
 import { run, useQuery } from "../api";
 import { ask, Check, Choice, chosen, confirmRun, Count, filled, Several, Text } from "../dialog";
 import { ago, count, link, MIB, names, time } from "../format";
-import { datastoreOptions, type Inventory, type PageProps } from "../inventory";
+import type { Inventory, PageProps } from "../inventory";
 import { Action, Card, Heading, Loaded, matches, Search, State, Table, Tabs } from "../widgets";
 import { reword } from "../wording";
-import { Targets } from "./backup-targets";
+import { TargetField, Targets } from "./backup-targets";
 import { type Backup, BackupTable } from "./restore";
 import { SiteRecovery } from "./site-recovery";
 
@@ -74,7 +74,6 @@ function Selection({ inventory, job }: { inventory: Inventory; job?: Job }) {
 }
 
 function editJob(inventory: Inventory, job?: Job): void {
-  const example = datastoreOptions(inventory).at(-1)?.[0];
   ask({
     title: job ? `Edit ${job.name}` : "New backup job",
     button: "Save",
@@ -85,12 +84,7 @@ function editJob(inventory: Inventory, job?: Job): void {
           <Text label="Schedule" name="schedule" value={job?.schedule ?? "02:00"} />
         </div>
         <small>For example “02:00”, “mon-fri 12:00,22:00”, “every 4h” or “manual”, in the host's time zone.</small>
-        <Text
-          label="Target directory"
-          name="target"
-          value={job?.target}
-          hint={example ? `/mnt/nas/vms, or ${example} backups` : "/mnt/nas/vms"}
-        />
+        <TargetField value={job?.target} />
         <Selection inventory={inventory} job={job} />
         <div class="fields four">
           <Count label="Keep last" name="keep" value={job?.keep ?? 7} min={0} />

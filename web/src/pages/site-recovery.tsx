@@ -209,7 +209,7 @@ export function SiteRecovery({ inventory }: { inventory: Inventory }) {
           </>
         }
       >
-        <p>
+        <p class="empty">
           Add the target that has the backups, and recover a configuration from it. If a cluster has lost only its
           hosts, add its datastores and adopt it.
         </p>
