@@ -49,13 +49,14 @@ int offsite_work(struct vm_call *c, const char *operation, json_t *repository, c
 
 /* ---- in the worker ---- */
 
-/* restic refuses to initialize a repository that exists. */
+/* Only after the server has said that there is none: restic would also initialize one that it has failed to read. */
 static int create(struct offsite *o)
 {
-	if (strlen(js_string(o->repository, "password")) < MIN_PASSWORD) {
-		err_wrap(o->c->err, "a new repository needs a password of at least %u characters", MIN_PASSWORD);
-		return -o->c->err->errnum;
-	}
+	if (strlen(js_string(o->repository, "password")) < MIN_PASSWORD)
+		return err_set(
+			o->c->err, ERR_INVALID,
+			"there is no repository at this URL, and a new one needs a password of at least %u characters",
+			MIN_PASSWORD);
 	js_bool(o->c->result, "created", true);
 	vm_warn(o->c, "the repository is new; keep its URL, password and credentials outside this site");
 	return offsite_restic(
@@ -75,7 +76,7 @@ static int work_open(struct vm_call *c)
 		return r;
 	args = json_pack("[s, s, s]", "cat", "config", "--no-lock");
 	r = offsite_restic(&o, (struct offsite_command){ "open", args, NULL, &output });
-	if (r == -ENODEV && js_flag(c->args, "create"))
+	if (r == -ENODEV && js_flag(c->args, "create") && strstr(c->err->msg, "does not exist"))
 		return create(&o);
 	if (r)
 		return r;

@@ -17,7 +17,7 @@
 #define LOCK_RENEWAL_S 360u /* restic replaces the file of a lock every 5 minutes */
 #define LOCK_PATIENCE_S 400u
 #define MESSAGE_BYTES 8192u
-#define QUOTED_BYTES 400u
+#define QUOTED_BYTES 300u
 
 struct child {
 	pid_t pid;
@@ -117,7 +117,7 @@ static void cut_at(char *text, const char *mark)
 		*at = '\0';
 }
 
-/* Leaves out the repository's location and a stack trace, and makes one line of the end. */
+/* Leaves out the repository's location and a stack trace, and makes one line of the last ones. */
 static const char *quote(const struct offsite *o, char *text)
 {
 	size_t len;
@@ -127,6 +127,8 @@ static const char *quote(const struct offsite *o, char *text)
 	cut_at(text, "\nmain.");
 	for (char *at = text; o->url_secret && (at = strstr(at, o->url_secret)) != NULL;)
 		memset(at, '*', strlen(o->url_secret));
+	while (strlen(text) > QUOTED_BYTES && strcspn(text, "\n") + 2 < strlen(text))
+		text = strchr(text, '\n') + 1;
 	for (char *at = text; *at; at++)
 		if (*at < ' ' || *at > '~')
 			*at = ' ';
