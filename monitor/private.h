@@ -47,9 +47,8 @@ struct monitor_state {
 	/* Fills @values, which has range->rows of those, for the steps up to @end. */
 	int (*fetch)(const char *path, const struct monitor_range *range, uint64_t end, double *values,
 		     struct err *err);
-	/* Sends @notices in one mail, or the first one to a webhook.  Returns how many were sent, or a negative errno.
-	 */
-	int (*send)(const char *address, const json_t *notices, struct err *err);
+	/* Sends as many of @notices as one message holds.  Returns their number, or a negative errno. */
+	int (*send)(const json_t *target, const json_t *notices, struct err *err);
 };
 extern struct monitor_state monitor;
 

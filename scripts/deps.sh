@@ -25,7 +25,7 @@ DEPS_DEB=(build-essential debhelper libaudit-dev lintian)
 DEPS_APPLIANCE=(mmdebstrap squashfs-tools rauc grub-pc-bin grub-efi-amd64-bin mtools fdisk e2fsprogs openssl)
 DEPS_RUN+=(openssl)
 DEPS_CHECK+=(chromium python3-pyvmomi strace)
-DEPS_CHECK+=(restic rclone openssh-client)
+DEPS_CHECK+=(restic rclone openssh-client python3-aiosmtpd)
 # Node.js from another source includes npm, and conflicts with Debian's package.
 command -v npm >/dev/null || DEPS_BUILD+=(npm)
 

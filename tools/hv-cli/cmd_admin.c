@@ -118,6 +118,7 @@ static int name_file(struct cli *c, json_t *args)
 }
 
 const struct hv_command hv_admin_commands[] = {
+	{ .verb = { .name = "alarm target add", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_portal },
 	{ .verb = { .name = "user add", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_user },
 	{ .verb = { .name = "user set", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_user },
 	{ .verb = { .name = "storage discover", .opts = HV_OPTS(PASSWORD_OPTION) }, .prepare = prepare_portal },
