@@ -196,7 +196,7 @@ static int fetch_site(struct fetch *f, const struct offsite_copy *copy)
 	if (!r)
 		r = vm_make_private_dir(path_format(dir, "%s/%s/%s", f->target, copy->job, copy->set), f->o->c->err);
 	if (!r)
-		r = offsite_site_unpack(dir, catalog, copy->taken_us, f->o->c->err);
+		r = offsite_site_unpack(dir, catalog, f->o->c->err);
 	return r;
 }
 

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* What a target holds: the backups of a set, and a job's saved configuration. */
-#include <fcntl.h>
 #include <fnmatch.h>
-#include <sys/stat.h>
 
 #include "backup/offsite/offsite.h"
 
@@ -96,26 +94,23 @@ int offsite_site_pack(const char *dir, json_t **catalog, struct err *err)
 	return r;
 }
 
-int offsite_site_unpack(const char *dir, const json_t *catalog, uint64_t taken_us, struct err *err)
+int offsite_site_unpack(const char *dir, const json_t *catalog, struct err *err)
 {
-	const struct timespec taken = { .tv_sec = (time_t)(taken_us / 1000000) };
 	const char *name;
 	json_t *text;
 
 	json_object_foreach(json_object_get(catalog, "files"), name, text) {
 		char path[PATH_MAX];
-		struct stat st;
 		int r;
 
 		if (!is_site_file(name) || !json_is_string(text))
 			return err_set(err, ERR_CORRUPT,
 				       "the copy of the configuration is not valid; use another copy");
-		if (!stat(path_format(path, "%s/%s", dir, name), &st) && st.st_mtime > taken.tv_sec)
+		if (!access(path_format(path, "%s/%s", dir, name), F_OK))
 			continue;
 		r = hv_replace_file(path, json_string_value(text), json_string_length(text), 0600, path, err);
 		if (r)
 			return r;
-		(void)utimensat(AT_FDCWD, path, (struct timespec[]){ taken, taken }, 0);
 	}
 	return 0;
 }

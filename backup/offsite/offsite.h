@@ -156,9 +156,9 @@ void offsite_backups_free(struct offsite_backups *list);
 #define OFFSITE_BACKUPS_AUTO __attribute__((cleanup(offsite_backups_free)))
 /* The newest complete copy of @backup, or NULL. */
 struct offsite_copy *offsite_copy_of(struct offsite_copies series, const struct offsite_backup *backup);
-/* Between the saved configuration in @dir and a catalog.  Files that are newer than @taken_us are not replaced. */
+/* Between the saved configuration in @dir and a catalog.  Existing files stay. */
 int offsite_site_pack(const char *dir, json_t **catalog, struct err *err);
-int offsite_site_unpack(const char *dir, const json_t *catalog, uint64_t taken_us, struct err *err);
+int offsite_site_unpack(const char *dir, const json_t *catalog, struct err *err);
 
 /* ---- retention.c ---- */
 
