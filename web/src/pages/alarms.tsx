@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // Alarms, their rules, and where they are sent.
+import { useState } from "preact/hooks";
 import { notify, run, useQuery } from "../api";
-import { ask, Check, Choice, confirmRun, Count, filled, Text } from "../dialog";
+import { ask, Check, Choice, confirmRun, Count, filled, Lines, Text, type Values } from "../dialog";
 import { ago, link, time } from "../format";
 import type { Alarm, Inventory, PageProps } from "../inventory";
 import { Action, Card, Heading, Loaded, State, Table, Tabs } from "../widgets";
@@ -19,6 +20,9 @@ interface Target {
   kind: string;
   address: string;
   severity: string;
+  format: string;
+  smtp?: string;
+  reports: boolean;
   waiting: number;
 }
 
@@ -29,7 +33,7 @@ const isIncident = ({ type }: Alarm): boolean =>
 
 function subjectOf({ type, subject }: Alarm, { vms }: Inventory) {
   if (/^(datastore-|path-|host-fenced)/.test(type)) return <a href={link("datastore", subject)}>{subject}</a>;
-  if (/^backup-(failed|overdue)/.test(type)) return <a href={link("backups")}>{subject}</a>;
+  if (/^backup-(failed|overdue|space)/.test(type)) return <a href={link("backups")}>{subject}</a>;
   if (/^(host-|failover-)/.test(type)) return <a href={link("cluster")}>{subject}</a>;
   return /^(vm|ha|snapshot|backup)-/.test(type) && vms.some((vm) => vm.registered === subject) ? (
     <a href={link("vm", subject)}>{subject}</a>
@@ -126,14 +130,39 @@ function Rules() {
   );
 }
 
-function addTarget(): void {
-  ask({
-    title: "Send alarms to",
-    button: "Add",
-    body: (
-      <>
-        <Text label="Name" name="name" />
-        <Text label="Mail address or webhook URL" name="address" hint="ops@example.com" />
+const KINDS: [string, string][] = [
+  ["plain", "Webhook with JSON, or mail through the host's sendmail"],
+  ["smtp", "Mail through an SMTP server"],
+  ["slack", "Slack"],
+  ["teams", "Microsoft Teams"],
+  ["alertmanager", "Prometheus Alertmanager"],
+  ["ping", "Pings for a dead man's switch"],
+];
+
+function SmtpFields() {
+  return (
+    <>
+      <Text label="Mail address" name="address" hint="ops@example.com" />
+      <Text label="SMTP server" name="server" hint="mail.example.com:587" />
+      <Choice label="Encryption" name="encryption" options={["STARTTLS", "TLS", "None"]} />
+      <Text label="User" name="user" optional />
+      <Text label="Password" name="password" secret optional />
+      <Text label="Sender" name="from" optional hint="The user, or the recipient" />
+    </>
+  );
+}
+
+function TargetFields() {
+  const [kind, setKind] = useState("plain");
+  const example = kind === "alertmanager" ? "http://alerts.example.com:9093/api/v2/alerts" : "https://…";
+  return (
+    <>
+      <Text label="Name" name="name" />
+      <Choice label="Kind" name="kind" options={KINDS} change={setKind} />
+      {kind === "plain" && <Text label="Mail address or webhook URL" name="address" hint="ops@example.com" />}
+      {kind === "smtp" && <SmtpFields />}
+      {kind !== "plain" && kind !== "smtp" && <Text label="URL" name="address" hint={example} />}
+      {kind !== "ping" && (
         <Choice
           label="Send"
           name="severity"
@@ -142,10 +171,36 @@ function addTarget(): void {
             ["critical", "Critical alarms"],
           ]}
         />
-      </>
-    ),
-    submit: (values) => run("alarm.target.add", { ...values, address: values.address.trim() }),
+      )}
+      {kind === "ping" || kind === "alertmanager" ? (
+        <Count label="Interval (seconds)" name="interval" value={60} />
+      ) : (
+        <Check label="Also send a report of each backup run" name="reports" />
+      )}
+      <Lines label="CA certificate" name="ca" hint="The system's" rows={2} />
+    </>
+  );
+}
+
+function targetArguments({ kind, server, encryption, reports, ...values }: Values): object {
+  const args = { ...filled(values, "interval"), address: values.address.trim(), reports: !!reports };
+  if (kind === "plain") return args;
+  if (kind !== "smtp") return { ...args, format: kind };
+  return { ...args, smtp: `${encryption === "TLS" ? "smtps" : "smtp"}://${server.trim()}`, tls: encryption !== "None" };
+}
+
+function addTarget(): void {
+  ask({
+    title: "Send alarms to",
+    button: "Add",
+    body: <TargetFields />,
+    submit: (values) => run("alarm.target.add", targetArguments(values)),
   });
+}
+
+function contentOf({ format, severity, reports }: Target): string {
+  if (format === "ping") return "Pings";
+  return `${severity === "critical" ? "Critical" : "All"} alarms${reports ? ", backup reports" : ""}`;
 }
 
 function Targets({ targets }: { targets: Target[] }) {
@@ -159,7 +214,8 @@ function Targets({ targets }: { targets: Target[] }) {
         columns={{
           Name: (t) => t.name,
           Address: (t) => t.address,
-          Sends: (t) => (t.severity === "critical" ? "Critical alarms" : "All alarms"),
+          Via: (t) => t.smtp ?? sentence(t.format === "json" ? t.kind : t.format),
+          Sends: contentOf,
           Waiting: (t) => t.waiting,
         }}
         actions={(t) => (
@@ -185,7 +241,7 @@ export function AlarmsPage({ inventory, path: [tab] }: PageProps) {
   return (
     <>
       <Heading title="Alarms" />
-      {query.data?.targets.length === 0 && tab !== "Notifications" && (
+      {query.data?.targets.every((target) => target.format === "ping") && tab !== "Notifications" && (
         <p class="notice warning">
           Alarms are shown here, but are not sent anywhere.<Action run={addTarget}>Add target</Action>
         </p>

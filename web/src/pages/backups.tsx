@@ -8,6 +8,7 @@ import type { Inventory, PageProps } from "../inventory";
 import { Action, Card, Heading, Loaded, matches, Search, State, Table, Tabs } from "../widgets";
 import { reword } from "../wording";
 import { TargetField, Targets } from "./backup-targets";
+import { Offsite } from "./offsite";
 import { type Backup, BackupTable } from "./restore";
 import { SiteRecovery } from "./site-recovery";
 
@@ -209,6 +210,7 @@ export function BackupsPage({ inventory, path: [tab, name] }: PageProps) {
           Jobs: <Jobs inventory={inventory} />,
           Restore: <Stored inventory={inventory} name={name} />,
           Targets: <Targets />,
+          "Off-site": <Offsite />,
           "Site recovery": <SiteRecovery inventory={inventory} />,
         }}
       />
