@@ -21,12 +21,14 @@ static bool is_orphan(struct vm_call *c, const struct backup_set *set)
 	return vm_datastore_of(datastores, vmx) != NULL;
 }
 
-static bool may_expire(struct vm_call *c, const char *dir)
+static bool needs_ageing(struct vm_call *c, const char *dir)
 {
 	BACKUP_SET_AUTO struct backup_set set = { 0 };
 
 	backup_set_read(c, NULL, dir, &set);
-	return is_orphan(c, &set) && !backup_has_inherited(json_object_get(c->args, "job"), &set);
+	if (!is_orphan(c, &set))
+		return js_number(set.description, "absent_time") != 0;
+	return !backup_has_inherited(json_object_get(c->args, "job"), &set);
 }
 
 static int age_set(struct vm_call *c, const char *dir)
@@ -39,6 +41,10 @@ static int age_set(struct vm_call *c, const char *dir)
 
 	if (r)
 		return r;
+	if (!is_orphan(c, &set) || backup_has_inherited(job, &set)) {
+		backup_retention_note_present(&set);
+		return backup_set_save(&set, c->err);
+	}
 	last = js_number(set.description, "absent_time");
 	absent_s = js_number(set.description, "absent_s");
 	if (last && now < last)
@@ -69,7 +75,7 @@ static int op_expire(struct vm_call *c)
 		const char *name = json_string_value(item);
 
 		path_format(dir, "%s/%s", parent, name);
-		if (*name != '.' && may_expire(c, dir) && age_set(c, dir))
+		if (*name != '.' && needs_ageing(c, dir) && age_set(c, dir))
 			vm_warn(c, "cannot expire %s: %s", name, c->err->msg);
 	}
 	return r;

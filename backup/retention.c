@@ -47,6 +47,12 @@ int backup_retention_adopt(struct vm_call *c, const json_t *job, struct backup_s
 	return 0;
 }
 
+void backup_retention_note_present(struct backup_set *set)
+{
+	json_object_del(set->description, "absent_s");
+	json_object_del(set->description, "absent_time");
+}
+
 void backup_retention_note(struct backup_set *set, uint64_t time)
 {
 	json_t *description = set->description;
@@ -56,8 +62,7 @@ void backup_retention_note(struct backup_set *set, uint64_t time)
 	if (json_array_size(earlier) > CONFIRMING_BACKUPS)
 		json_array_remove(earlier, 0);
 	js_u64(description, "time", time);
-	json_object_del(description, "absent_s");
-	json_object_del(description, "absent_time");
+	backup_retention_note_present(set);
 }
 
 /* After a gap, the date is trusted only once several backups have confirmed it. */

@@ -24,6 +24,8 @@ static inline bool backup_is_future(uint64_t time)
 
 /* ---- jobs.c ---- */
 
+/* Does a live host run release 0.1.0? */
+bool backup_has_old_host(void);
 /* Returns the host of each VM that is not in the cluster's inventory, by name.  The job's @state remembers those of
  * hosts that are down. */
 json_t *backup_own_vms(const json_t *state);
@@ -82,6 +84,8 @@ bool backup_is_gap(const json_t *job, uint64_t before, uint64_t after);
 /* Has an earlier job left backups in @set that @job must not remove? */
 bool backup_has_inherited(const json_t *job, const struct backup_set *set);
 int backup_retention_adopt(struct vm_call *c, const json_t *job, struct backup_set *set);
+/* Starts the count of --keep-deleted again. */
+void backup_retention_note_present(struct backup_set *set);
 /* Records the time of a new backup. */
 void backup_retention_note(struct backup_set *set, uint64_t time);
 struct snap_backup_remove_params backup_retention_rules(const json_t *job, const struct backup_set *set);
