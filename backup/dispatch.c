@@ -244,7 +244,8 @@ int backup_run_dispatch(struct backup_run *run)
 				.limits = backup_limits_read(run->c->env),
 				.mutex = PTHREAD_MUTEX_INITIALIZER,
 				.ended = PTHREAD_COND_INITIALIZER };
-	const size_t lanes = js_number(job, "rate") ? 1 : d.limits.per_target; /* the rate is that of the whole job */
+	/* The rate is that of the whole job, and hosts of release 0.1.0 know no limits. */
+	const size_t lanes = js_number(job, "rate") || backup_has_old_host() ? 1 : d.limits.per_target;
 	const int r = list_vms(run);
 
 	if (r)

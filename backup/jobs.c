@@ -30,6 +30,18 @@ static bool matches(const json_t *patterns, const char *name)
 	return string_index(patterns, name) >= 0;
 }
 
+bool backup_has_old_host(void)
+{
+	json_auto_t *reports = cluster_reports();
+	const char *name;
+	json_t *report;
+
+	json_object_foreach(reports, name, report)
+		if (js_is(report, "version", "0.1.0"))
+			return true;
+	return false;
+}
+
 json_t *backup_own_vms(const json_t *state)
 {
 	json_auto_t *reports = cluster_reports();
@@ -111,6 +123,10 @@ static void warn_of_idle_settings(struct vm_call *c, const json_t *job)
 	warn_of_unmatched(c, "vms");
 	warn_of_unmatched(c, "exclude");
 	(void)backup_schedule_next(js_string(job, "schedule"), clock_wall_s(), &next, NULL);
+	if (backup_has_old_host() &&
+	    (js_string(job, "offsite") || js_number(job, "boot_test_days") || js_number(job, "keep_deleted")))
+		vm_warn(c, "a run that a host of release 0.1.0 starts has no off-site copy, boot test or expiry; "
+			   "finish the upgrade");
 	if (!next && js_number(job, "keep_deleted"))
 		vm_warn(c, "without a schedule, the backups of deleted VMs age only while the job is run every day");
 }
@@ -193,6 +209,25 @@ static int store_job(struct vm_call *c, json_t *jobs)
 	return apply_changes(c, job);
 }
 
+/* A coordinator of release 0.1.0 would prune them. */
+static int check_inherited(struct vm_call *c, const json_t *before, const json_t *changes)
+{
+	struct backup_work work = { .operation = "worker.backup-list", .job = changes, .progress = c->progress };
+	json_auto_t *found = NULL;
+	int r;
+
+	if (!backup_has_old_host() || js_flag(changes, "prune_inherited") ||
+	    js_is(before, "target_id", js_string(changes, "target_id")))
+		return 0;
+	r = backup_work_run(c->env, &work, json_pack("{s:s, s:b}", "source", "", "latest", true), &found, c->err);
+	if (r || !json_array_size(json_object_get(found, "backups")))
+		return r;
+	return err_set(
+		c->err, ERR_REFUSED,
+		"the target has backups of an earlier job of this name, which a host of release 0.1.0 would prune; "
+		"finish the upgrade, or choose another name");
+}
+
 /* The trial finds errors before the target is marked. */
 static int op_store(struct vm_call *c)
 {
@@ -219,6 +254,8 @@ static int op_store(struct vm_call *c)
 		r = err_set(c->err, ERR_INVALID, "no setting was given; see 'hv backup job set --help'");
 	if (!r && js_string(changes, "target"))
 		r = backup_target_prepare(c, changes);
+	if (!r && js_string(changes, "target"))
+		r = check_inherited(c, json_object_get(jobs, js_string(c->args, "name")), changes);
 	if (r)
 		return r;
 	warn_of_idle_settings(c, json_object_get(trial, js_string(c->args, "name")));

@@ -45,22 +45,23 @@ static json_t *add_results(json_t *rows, json_t *vms, const char *job, const jso
 	json_object_foreach(results, name, result) {
 		const char *owner = owner_of(vms, name, result), *rival = rival_of(results, result);
 		json_t *row;
+		bool shared;
 
+		/* The VM of another host, or an error that release 0.1.0 has recorded. */
 		if (!owner &&
 		    (!json_object_get(vms, name) || (!js_string(result, "uid") && !js_string(result, "backup"))))
 			owner = name;
 		row = json_object_get(rows, owner);
+		shared = rival && row != json_object_get(rows, owner_of(vms, rival, json_object_get(results, rival)));
 		if (js_string(result, "error"))
 			json_object_set_new(row, "error", json_sprintf("%s: %s", job, js_string(result, "error")));
-		if (rival && row != json_object_get(rows, owner_of(vms, rival, json_object_get(results, rival)))) {
-			if (!js_string(result, "error"))
-				json_object_set_new(
-					row, "error",
-					json_sprintf(
-						"%s: its backups are shared with %s, and may be of that VM; run the job",
-						job, rival));
+		else if (shared)
+			json_object_set_new(
+				row, "error",
+				json_sprintf("%s: its backups are shared with %s, and may be of that VM; run the job",
+					     job, rival));
+		if (shared)
 			continue;
-		}
 		json_object_set(valid, owner, result);
 		if (js_number(result, "time") > js_number(row, "time")) {
 			json_object_set(row, "time", json_object_get(result, "time"));

@@ -107,6 +107,7 @@ int backup_worker_main(const struct vm_env *env)
 	json_auto_t *request = NULL, *result = NULL, *reply = NULL;
 	const struct progress progress = { report, NULL };
 	FD_AUTO int unused = -1;
+	const char *directory;
 	json_t *args, *job;
 	struct err err;
 	int r;
@@ -117,7 +118,8 @@ int backup_worker_main(const struct vm_env *env)
 		return r;
 	args = json_object_get(request, "arguments");
 	job = json_object_get(args, "job");
-	path_format(job_dir, "%s/%s", js_string(job, "target") ?: "", js_string(job, "directory") ?: js_string(job, "name") ?: "");
+	directory = js_string(job, "directory") ?: js_string(job, "name");
+	path_format(job_dir, "%s/%s", js_string(job, "target") ?: "", directory ?: "");
 	r = thread_start(obey_daemon, NULL, &err);
 	if (!r)
 		r = vm_run(env, js_string(request, "execute") ?: "", json_incref(args), &progress, &result, &err);

@@ -72,6 +72,12 @@ step "an old host's backup of the wrong VM is not a success"
 on 1 hv start twin2 --host host3
 refused 1 'twin2: its host takes it for another VM' backup run twins
 
+step "an old host gets no chance to prune the backups of an earlier job"
+on 1 hv backup job add again "$LAB/nas" --vms new --schedule manual
+on 1 hv backup run again
+on 1 hv backup job remove again
+refused 1 'would prune' backup job add again "$LAB/nas" --vms new
+
 step "an old host that cannot save the configuration raises an alarm"
 mkdir "$LAB/host3/cluster/member.json~"
 on 1 hv ha enable new
