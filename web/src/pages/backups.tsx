@@ -25,6 +25,11 @@ export interface Job {
   keep_weekly?: number;
   keep_monthly?: number;
   verify_days: number;
+  keep_deleted?: number;
+  prune_inherited?: boolean;
+  offsite?: string;
+  boot_test_days?: number;
+  stall_timeout?: number;
   rate?: number;
   state?: string;
   error?: string;
@@ -32,7 +37,16 @@ export interface Job {
   next_time?: number;
 }
 
-const NUMBERS = ["keep", "keep_daily", "keep_weekly", "keep_monthly", "verify_days"];
+const NUMBERS = [
+  "keep",
+  "keep_daily",
+  "keep_weekly",
+  "keep_monthly",
+  "keep_deleted",
+  "verify_days",
+  "boot_test_days",
+  "stall_timeout",
+];
 const isPattern = (name: string): boolean => /[*?]/.test(name);
 export const vmNames = ({ vms }: Inventory): string[] => vms.flatMap((vm) => vm.registered ?? []);
 
@@ -74,6 +88,19 @@ function Selection({ inventory, job }: { inventory: Inventory; job?: Job }) {
   );
 }
 
+function OffsiteChoice({ job }: { job?: Job }) {
+  const repositories = useQuery<{ repositories: { name: string }[] }>("backup.offsite.list").data?.repositories ?? [];
+  return (
+    <Choice
+      label="Off-site copy"
+      name="offsite"
+      value={job?.offsite}
+      options={[["", "None"], ...repositories.map((r) => r.name)]}
+      optional
+    />
+  );
+}
+
 function editJob(inventory: Inventory, job?: Job): void {
   ask({
     title: job ? `Edit ${job.name}` : "New backup job",
@@ -97,12 +124,37 @@ function editJob(inventory: Inventory, job?: Job): void {
           <Count label="Verify every (days)" name="verify_days" value={job?.verify_days ?? 7} min={0} />
           <Text label="Limit (MiB/s)" name="rate" value={job?.rate ? job.rate / MIB : ""} hint="none" optional />
         </div>
+        <div class="fields">
+          <OffsiteChoice job={job} />
+          <Count
+            label="Boot test every (days)"
+            name="boot_test_days"
+            value={job?.boot_test_days || ""}
+            hint="never"
+            optional
+          />
+        </div>
+        <div class="fields">
+          <Count
+            label="Keep after deletion (days)"
+            name="keep_deleted"
+            value={job?.keep_deleted || ""}
+            hint="always"
+            optional
+          />
+          <Count label="Stall timeout (seconds)" name="stall_timeout" value={job?.stall_timeout ?? 300} />
+        </div>
+        <Check label="Also prune the backups of an earlier job" name="prune_inherited" checked={job?.prune_inherited} />
         <Check label="Run on this schedule" name="enabled" checked={job?.enabled ?? true} />
       </>
     ),
-    submit: ({ scope, vms, patterns, exclude, rate, target, enabled, ...values }) =>
+    submit: ({ scope, vms, patterns, exclude, rate, target, enabled, offsite, prune_inherited, ...values }) =>
       run(job ? "backup.job.set" : "backup.job.add", {
         name: job?.name,
+        offsite,
+        keep_deleted: 0,
+        boot_test_days: 0,
+        ...(!!prune_inherited !== !!job?.prune_inherited && { prune_inherited: !!prune_inherited }),
         ...filled(values, ...NUMBERS),
         ...(target !== job?.target && { target }),
         vms: scope === "all" ? ["*"] : [...chosen(vms), ...names(patterns)],
@@ -111,6 +163,26 @@ function editJob(inventory: Inventory, job?: Job): void {
         enabled: !!enabled,
       }),
   });
+}
+
+function Limits() {
+  const limits = useQuery<{ per_host: number; per_target: number }>("backup.limits.show").data;
+  const edit = () =>
+    ask({
+      title: "Parallel backups",
+      button: "Save",
+      body: (
+        <>
+          <p>How many VMs are backed up at once, by all jobs together.</p>
+          <div class="fields">
+            <Count label="On each host" name="per_host" value={limits?.per_host} />
+            <Count label="To each target" name="per_target" value={limits?.per_target} />
+          </div>
+        </>
+      ),
+      submit: (values) => run("backup.limits.set", filled(values, "per_host", "per_target")),
+    });
+  return limits ? <Action run={edit}>Parallel backups</Action> : null;
 }
 
 function Jobs({ inventory }: { inventory: Inventory }) {
@@ -124,7 +196,7 @@ function Jobs({ inventory }: { inventory: Inventory }) {
       { name },
     );
   return (
-    <Card title="Jobs">
+    <Card title="Jobs" actions={<Limits />}>
       <Loaded query={query}>
         {({ jobs }) => (
           <Table
@@ -171,6 +243,22 @@ function Jobs({ inventory }: { inventory: Inventory }) {
   );
 }
 
+function removeSet(backups: Backup[]): void {
+  const sets = new Set(backups.map(({ backup }) => backup.slice(0, backup.lastIndexOf("/"))));
+  ask({
+    title: `Delete all backups of ${backups[0].name}?`,
+    button: "Delete",
+    danger: true,
+    body: (
+      <>
+        <Choice label="Job and set" name="set" options={[...sets]} />
+        <p>All backups in this set are deleted permanently.</p>
+      </>
+    ),
+    submit: ({ set }) => run("backup.remove-set", { set, yes: true }),
+  });
+}
+
 /** Also has the backups of VMs that no longer exist. */
 function Stored({ inventory, name }: { inventory: Inventory; name?: string }) {
   const query = useQuery<{ backups: Backup[] }>("backup.list", name ? { name } : { latest: true });
@@ -179,7 +267,20 @@ function Stored({ inventory, name }: { inventory: Inventory; name?: string }) {
     <Card
       title={name ? `Backups of ${query.data?.backups[0]?.name ?? name}` : "The newest backup of each VM"}
       actions={
-        name ? <a href={link("backups", "Restore")}>All VMs</a> : <Search label="Filter backups" change={setFilter} />
+        name ? (
+          <>
+            <a href={link("backups", "Restore")}>All VMs</a>
+            <Action
+              kind="danger"
+              disabled={!query.data?.backups.length && "There are no backups"}
+              run={() => removeSet(query.data!.backups)}
+            >
+              Delete all
+            </Action>
+          </>
+        ) : (
+          <Search label="Filter backups" change={setFilter} />
+        )
       }
     >
       <Loaded query={query}>
