@@ -16,7 +16,7 @@ DEPS_CLUSTER=(corosync jq python3)
 # shellcheck disable=SC2034
 DEPS_CHECK=("${DEPS_CLUSTER[@]}" clang libclang-rt-dev valgrind fio shellcheck vmfs-tools vmfs6-tools python3
 	dbench stress-ng libvirt-clients libvirt-daemon-system qemu-system-common jq spin istgt tgt
-	libnbd-bin open-iscsi multipath-tools kpartx dmsetup udev sg3-utils
+	libnbd-bin open-iscsi multipath-tools kpartx dmsetup udev sg3-utils bindfs tzdata
 	clang-format clang-tidy flake8 mypy mmdebstrap xorriso isolinux gvncviewer iputils-ping grub-efi-amd64-bin)
 
 # shellcheck disable=SC2034

@@ -124,3 +124,24 @@ iscsi_datastore()
 			-o rw,shared,fence=time,force_time,lease_ms=16000 >/dev/null
 	done
 }
+
+# lab_clock, before the hosts start: their daemons add the 64-bit number in $LAB/clock to the time.
+lab_clock()
+{
+	${CC:-cc} -O2 -shared -fPIC -D_GNU_SOURCE -o "$LAB/clock.so" "$SRC/tests/lib/shifted_clock.c"
+	truncate -s 8 "$LAB/clock"
+	export LUNETTE_TEST_CLOCK=$LAB/clock
+	LAB_PRELOAD=$LAB/clock.so
+}
+
+# lab_serve FD: runs the commands of tests/torture/cluster/lab.py, and answers on FD.
+lab_serve()
+{
+	local command hosts n
+
+	while read -r command; do
+		eval "$command" </dev/null
+		hosts=$(for n in "${!LAB_INIT[@]}"; do echo "$n=${LAB_INIT[n]}"; done)
+		echo "$LAB ${hosts//$'\n'/ }" >&"$1"
+	done
+}

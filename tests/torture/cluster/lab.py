@@ -38,14 +38,14 @@ class Outcome:
 
 
 class Lab:
-    def __init__(self, hosts):
+    def __init__(self, hosts, directory=os.path.dirname(__file__)):
         self.hosts = list(range(1, hosts + 1))
         self.impaired = set()  # hosts whose daemon may not answer
         self.fault = None
         self.history = []
         self.begun = time.monotonic()
         self.mutex = threading.Lock()
-        self.shell = subprocess.Popen([os.path.join(os.path.dirname(__file__), "lab.sh"), str(hosts)],
+        self.shell = subprocess.Popen([os.path.join(directory, "lab.sh"), str(hosts)],
                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
         self.do(":")
 

@@ -60,8 +60,4 @@ check_datastores()
 	vmfs-fsck -n "$LAB/lun2.img"
 }
 
-while read -r command; do
-	eval "$command" </dev/null
-	hosts=$(for n in "${!LAB_INIT[@]}"; do echo "$n=${LAB_INIT[n]}"; done)
-	echo "$LAB ${hosts//$'\n'/ }" >&"$answers"
-done
+lab_serve "$answers"

@@ -221,6 +221,23 @@ def backup_and_restore(c):
 
 
 @operation(1)
+def backup_limits(c):
+    limit = c.rnd.randint(1, 4)
+    c.either(("backup", "limits", "set", "--per-host", str(limit)), "backup.limits.set", per_host=limit)
+
+
+@operation(1)
+def remove_backup_set(c):
+    if not c.vm.backup:
+        return
+    backup, c.vm.backup = c.vm.backup, None
+    name = backup.rsplit("/", 1)[0]
+    outcome = c.either(("backup", "remove-set", name, "--yes"), "backup.remove-set", set=name, yes=True)
+    if outcome.ok and glob.glob(f"{c.lab.dir}/jobs/{name}/B*"):
+        raise Violation("M2", f"{name} was removed, but still has backups", c.vm.letter)
+
+
+@operation(1)
 def token(c):
     name = next((name for name, exists in c.vm.tokens.items() if exists), None)
     if name:

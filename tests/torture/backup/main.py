@@ -1,0 +1,82 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Simulates a year for each seed, or a few weeks outside the slow tier.  doc/HACKING.md lists the variables."""
+import os
+import sys
+from datetime import timedelta
+
+import weeks
+from lab import Lab, Violation
+from ledger import KEEP_DELETED
+from world import START, World
+
+SLOW = bool(os.environ.get("LUNETTE_SLOW"))
+CALM_WEEKS = 9  # after these, retention trusts the clock again
+
+
+def plan(w: World) -> list:
+    if kinds := os.environ.get("LUNETTE_TORTURE_KINDS"):
+        return [getattr(weeks, kind) for kind in kinds.split()]
+    if not SLOW:
+        return [weeks.copy, weeks.rename, weeks.deletion, weeks.wrong_clock, weeks.cancelled_hang, weeks.damage]
+    year = weeks.FAULTS + weeks.CHANGES + w.rnd.choices(weeks.CHANGES, k=7) + [weeks.ordinary] * 21
+    w.rnd.shuffle(year)
+    return year + [weeks.ordinary] * CALM_WEEKS
+
+
+def check_pruned(w: World) -> None:
+    """Keeping everything would satisfy B2.  Each damaged or misdated backup may keep a few others."""
+    for vm in w.all_vms:
+        backups = w.main.of(vm)
+        kept = [b.name for b in backups if b.kept]
+        if vm.deleted and kept and w.now - vm.deleted > KEEP_DELETED + timedelta(weeks=2):
+            raise Violation("B2", f"the backups of the deleted {vm.name} have not expired")
+        allowed = w.main.keep + w.main.weekly + w.main.monthly + 3 * sum(b.misdated for b in backups)
+        if not vm.deleted and not any(b.kept and b.damaged for b in backups) and len(kept) > allowed:
+            raise Violation("B2", f"too many backups are kept: {kept}")
+
+
+def restore_elsewhere(w: World) -> int:
+    w.lab.do("replace_site")
+    restored = 0
+    for job in w.jobs:
+        w.hv("backup", "target", "add", job.name, job.target)
+        for backup in (b for b in job.backups.values() if b.kept):
+            w.check_restore(backup, f"{job.name}@{backup.name}")
+            restored += 1
+    return restored
+
+
+def simulate(w: World) -> str:
+    w.advance(0)
+    w.create()
+    w.create()
+    for job in w.jobs:
+        w.add_job(job)
+    w.finish_jobs()
+    for week in plan(w):
+        w.lab.note(f"{w.now:%F} {week.__name__}")
+        week(w)
+    days = (w.now - START).days
+    if days >= 364:
+        check_pruned(w)
+        weeks.expect_no_alarms(w)
+    taken = sum(len(job.backups) for job in w.jobs)
+    return f"{days} days, {len(w.all_vms)} VMs, {taken} backups, {restore_elsewhere(w)} kept and checked"
+
+
+def run_seed(seed: int) -> None:
+    lab = Lab(2, os.path.dirname(__file__))
+    try:
+        print(f"seed {seed}: {simulate(World(lab, seed))}", flush=True)
+    except Violation as violation:
+        for seconds, _, text in lab.history:
+            print(f"[{seconds:.0f} s] {text}", flush=True)
+        lab.do('tail -n 25 "$LAB"/host[12].log')
+        sys.exit(f"{violation}\nrepeat with: {'LUNETTE_SLOW=1 ' * SLOW}LUNETTE_SEED={seed} torture-backup.sh")
+    finally:
+        lab.close()
+
+
+first = int(os.environ.get("LUNETTE_SEED", 1))
+for number in range(first, first + int(os.environ.get("LUNETTE_SEEDS", 1))):
+    run_seed(number)
