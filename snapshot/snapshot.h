@@ -898,6 +898,10 @@ struct snap_backup_restore_params {
 	bool damaged;                   /* salvage: restore what is readable, even if it isn't what was copied */
 	snap_found *found;              /* what isn't as it was; may be NULL */
 	void *ctx;
+	bool instant;                   /* copy nothing: the disks are read-only, and read from the backup */
+	const char *only_disk;          /* restore just the disk at this node, and return its path in *vmx */
+	/* The existing directory for the disk at @node, which the caller must then enter in the .vmx.  NULL: to_dir. */
+	const char *(*disk_dir)(void *ctx, const char *node);
 };
 /* Make a machine of it.  What it shows is compared first with what was copied: *problems.  Disks that it doesn't have aren't present any more: @found is told.
  * *vmx: mem_free(), may be NULL.  Disks that are there and show what the backup has are kept: so one that was interrupted is
@@ -905,6 +909,11 @@ struct snap_backup_restore_params {
 int snap_backup_restore(struct snap_store *s, const char *dir, uint32_t id,
 			const struct snap_backup_restore_params *p, char **vmx, uint64_t *problems,
 			struct err *err);
+/* Reports the disks of backup @id.  @path is where each was when it was backed up. */
+int snap_backup_disks(struct snap_store *s, const char *dir, uint32_t id,
+		      void (*found)(void *ctx, const char *node, const char *path, uint64_t bytes), void *ctx, struct err *err);
+/* Serves a disk of an instant restore on the socket at standard input, in a child process. */
+int snap_backup_serve(struct err *err);
 /* Reads the disk @path of a backup, and returns only data that matches its checksums.  No backup there is removed
  * while it is open.  One thread at a time. */
 struct snap_backup_reader;

@@ -135,6 +135,7 @@ void vmfs_refuse_waits(struct vmfs_fs *fs, bool refuse);
 void vmfs_quit_flag(struct vmfs_fs *fs, const _Atomic bool *flag);
 /* This thread's waits end with -EINTR when *@flag gets true; NULL: they don't. */
 void vmfs_cancel_flag(const _Atomic bool *flag);
+bool vmfs_is_cancelled(void);
 /* So many writes by the caller's own queue will be sent, or (negative) have come back or won't be sent after all.
  * Before vmfs_lease() is asked whether they may. */
 void vmfs_note_writes(struct vmfs_fs *fs, int n);

@@ -15,6 +15,7 @@
 #include "vmops/identity.h"
 #include "vmops/inventory.h"
 #include "vmops/op.h"
+#include "vmops/restore.h"
 #include "vmops/state_file.h"
 #include "vmops/util.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Restores a VM from the backup of a job. */
-#include "backup/private.h"
+#include "backup/restore/restore.h"
 
 /* A VM that is not on a datastore is registered only on its own host. */
 static bool is_registered(struct vm_call *c, const json_t *vms, const char *uid)
@@ -10,18 +10,28 @@ static bool is_registered(struct vm_call *c, const json_t *vms, const char *uid)
 	return *uid && !vm_run_anywhere(c, "peer.resolve", json_pack("{s:s}", "vm", uid), NULL);
 }
 
-static int restore_new(struct vm_call *c, const struct backup_set *set, json_t *args)
+static int restore_new(struct vm_call *c, const struct backup_point *source, json_t *args)
 {
-	MEM_AUTO char *folder = path_dirname(js_string(set->description, "vmx") ?: "/");
 	char home[PATH_MAX];
+	const int r = backup_choose_home(c, source, js_string(args, "dir"), home);
 
-	if (!js_string(args, "dir"))
-		js_str(args, "dir", path_beside(home, folder ?: "", "."));
+	if (r)
+		return r;
+	js_str(args, "dir", home);
 	return vm_run_step(c, "restore.new", json_incref(args));
 }
 
-static int restore_original(struct vm_call *c, const json_t *vms, const struct backup_set *set, json_t *args)
+static int restore_copy(struct vm_call *c, const struct backup_point *source, json_t *args)
 {
+	js_str(args, "name", js_string(c->args, "name"));
+	js_bool(args, "new_identity", true);
+	return restore_new(c, source, args);
+}
+
+static int restore_original(struct vm_call *c, const struct backup_point *source, json_t *args)
+{
+	const struct backup_set *set = &source->set;
+	const json_t *vms = source->vms;
 	const char *name = vm_name_of_uid(vms, set->owner) ?: js_string(set->description, "name");
 	json_auto_t *result = NULL;
 	int r;
@@ -41,34 +51,54 @@ static int restore_original(struct vm_call *c, const json_t *vms, const struct b
 	} else {
 		if (*set->owner)
 			js_str(args, "uid", set->owner);
-		r = restore_new(c, set, args);
+		r = restore_new(c, source, args);
 	}
 	if (!r && set->inferred)
 		backup_set_assign(c, set->dir, js_string(c->result, "uid") ?: set->owner);
 	return r;
 }
 
+static int check_options(struct vm_call *c)
+{
+	const bool instant = js_flag(c->args, "instant");
+
+	if (!js_string(c->args, "name") == !js_flag(c->args, "replace"))
+		return err_set(c->err, ERR_INVALID, "give either --name for a new VM, or --replace");
+	if (instant && js_flag(c->args, "salvage"))
+		return err_set(c->err, ERR_INVALID, "a VM cannot run from a damaged backup; omit --instant");
+	if (!instant && js_flag(c->args, "no_move"))
+		return err_set(c->err, ERR_INVALID, "--no-move needs --instant");
+	return 0;
+}
+
 static int op_restore(struct vm_call *c)
 {
-	json_auto_t *vms = host_state_member(c->env, "vms"), *args = NULL;
-	BACKUP_SET_AUTO struct backup_set set = { 0 };
-	const char *name = js_string(c->args, "name");
-	char dir[PATH_MAX];
-	uint32_t id = 0;
-	int r;
+	BACKUP_POINT_AUTO struct backup_point source = { 0 };
+	const bool instant = js_flag(c->args, "instant");
+	json_auto_t *args = NULL;
+	int r = check_options(c);
 
-	if (!name == !js_flag(c->args, "replace"))
-		return err_set(c->err, ERR_INVALID, "give either --name for a new VM, or --replace");
-	r = backup_locate(c, dir, &id);
+	if (!r)
+		r = backup_point_open(c, &source);
 	if (r)
 		return r;
-	backup_set_read(c, vms, dir, &set);
-	args = json_pack("{s:s, s:I, s:s*}", "from", dir, "id", (json_int_t)id, "dir", js_string(c->args, "dir"));
-	if (!name)
-		return restore_original(c, vms, &set, args);
-	js_str(args, "name", name);
-	js_bool(args, "new_identity", true);
-	return restore_new(c, &set, args);
+	args = json_pack("{s:s, s:I, s:s*}", "from", source.set.dir, "id", (json_int_t)source.id, "dir",
+			 js_string(c->args, "dir"));
+	/* A host of release 0.1.0 refuses these arguments, even if they are false. */
+	if (instant)
+		js_bool(args, "instant", true);
+	if (js_flag(c->args, "salvage"))
+		js_bool(args, "salvage", true);
+	r = backup_map_datastores(c, &source, args);
+	if (r)
+		return r;
+	if (js_flag(c->args, "replace"))
+		r = restore_original(c, &source, args);
+	else
+		r = restore_copy(c, &source, args);
+	if (!r && instant)
+		r = backup_instant_start(c);
+	return r;
 }
 
 static const struct vm_op operations[] = {
@@ -78,8 +108,12 @@ static const struct vm_op operations[] = {
 		  BACKUP_ARG,
 		  { "name", VM_ARG_TEXT, 0, "NAME", "create a VM with this name, a new UUID and new MAC addresses" },
 		  { "replace", VM_ARG_FLAG, 0, NULL, "keep the identity, and replace the original if it exists" },
-		  { "dir", VM_ARG_DIRECTORY, VM_ARG_SHORT | VM_ARG_WRITTEN, "DATASTORE",
-		    "datastore or directory (default: that of the original)" }),
+		  BACKUP_DIR_ARG, VM_ARG("site_map", VM_ARG_FLAG, VM_ARG_LOCAL),
+		  { "map_datastore", VM_ARG_NAMES, 0, "OLD=NEW,...",
+		    "put the files that were on OLD on the datastore NEW" },
+		  { "instant", VM_ARG_FLAG, 0, NULL, "start the VM from the backup, and move it while it runs" },
+		  { "no_move", VM_ARG_FLAG, 0, NULL, "with --instant: leave the move to 'hv backup finish'" },
+		  BACKUP_SALVAGE_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_INVENTORY,
 	  .output = "=vmx",
 	  .run = op_restore,

@@ -181,8 +181,10 @@ static int restore_named(struct recovery *r, struct recovery_item item, const js
 	json_t *args = json_pack("{s:s, s:b, s:s}", "backup", js_string(backup, "backup"), "replace", true, "dir", dir);
 	int status;
 
-	if (json_object_size(json_object_get(r->settings, "datastores")) > 1)
+	if (json_object_size(json_object_get(r->settings, "datastores")) > 1) {
 		json_object_set_new(args, "map_datastore", datastore_map(r));
+		js_bool(args, "site_map", true);
+	}
 	status = recovery_call(r, item, "backup.restore", args);
 	if (status || js_is(backup, "name", item.name))
 		return status;

@@ -45,6 +45,7 @@ static uint64_t patience(const struct file_disk *f, struct work *w, const struct
 	switch (w->result) {
 	case -EINPROGRESS:              /* it isn't known which link the disk is now: who opens it next will */
 	case -ENOTCONN:                 /* links on another volume, whose process has ended */
+	case -EHOSTDOWN:                /* the backup of an instant restore is unavailable */
 		return RETRY_NS;
 	case -ENOSPC:
 	case -EDQUOT:

@@ -5,10 +5,11 @@
 
 #include "common/checked.h"
 #include "common/str.h"
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/instant.h"
 
 struct level {
 	uint32_t id;
+	uint64_t created_us;
 	struct snap_disk *disk;
 	struct areas areas; /* the checksum of a verified one is empty */
 };
@@ -46,6 +47,7 @@ static int add_levels(struct snap_backup_reader *b, uint32_t id, const char *key
 	}
 	b->n++;
 	l->id = id;
+	l->created_us = js_num(manifest, "created_us");
 	path = str_fmt("%s/%s", b->dir, js_text(disk, "file"));
 	r = path ? snap_disk_open(b->repo.s, path, 0, &l->disk, err) : err_set(err, ERR_NOMEM, "%s", b->dir);
 	if (!r)
@@ -125,24 +127,57 @@ static int verify(struct snap_backup_reader *b, const struct level *l, struct ar
 	return r;
 }
 
-/* Shortens *@len to the part that one backup has. */
-static int read_part(struct snap_backup_reader *b, uint8_t *buf, uint64_t *len, uint64_t off, struct err *err)
+/* Shortens *@len to the part that one backup has, and verifies that.  *@disk is NULL where none has data. */
+static int find_part(struct snap_backup_reader *b, uint64_t off, uint64_t *len, struct snap_disk **disk,
+		     struct err *err)
 {
+	*disk = NULL;
 	for (const struct level *l = b->level; l < b->level + b->n; l++) {
 		struct area *area = next_area(&l->areas, off);
-		int r;
 
 		if (area)
 			*len = min_u64(*len, (area->off > off ? area->off : area->off + area->len) - off);
 		if (area && area->off <= off) {
-			r = *area->sum ? verify(b, l, area, err) : 0;
-			if (r)
-				return r;
-			return snap_disk_read(l->disk, buf, (size_t)*len, off, err);
+			*disk = l->disk;
+			return *area->sum ? verify(b, l, area, err) : 0;
 		}
 	}
+	return 0;
+}
+
+static int read_part(struct snap_backup_reader *b, uint8_t *buf, uint64_t *len, uint64_t off, struct err *err)
+{
+	struct snap_disk *disk;
+	const int r = find_part(b, off, len, &disk, err);
+
+	if (r)
+		return r;
+	if (disk)
+		return snap_disk_read(disk, buf, (size_t)*len, off, err);
 	memset(buf, 0, (size_t)*len);
 	return 0;
+}
+
+int backup_reader_map(struct snap_backup_reader *b, uint64_t off, uint64_t *len, bool *is_data, struct err *err)
+{
+	struct snap_disk *disk;
+	struct snap_run run;
+	int r = find_part(b, off, len, &disk, err);
+
+	*is_data = false;
+	if (r || !disk)
+		return r;
+	r = snap_disk_map(disk, off, *len, &run, err);
+	if (r)
+		return r;
+	*len = run.len;
+	*is_data = run.kind == SNAP_K_DATA;
+	return 0;
+}
+
+uint64_t backup_reader_created_us(const struct snap_backup_reader *b)
+{
+	return b->level[0].created_us;
 }
 
 int snap_backup_reader_read(struct snap_backup_reader *b, void *buf, size_t size, uint64_t off, struct err *err)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/instant.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -134,6 +134,8 @@ static int take_to_write(struct repo *r, enum repo_use use, struct err *err)
 		return err_set(err, ERR_BUSY, "%s: another process is creating or removing backups; try again later", r->dir);
 	if (!e)                         /* made with the directory: who reads may not be allowed to */
 		e = take(r, READ_LOCK_NAME, use == REPO_REMOVE, &r->read_lock, err);
+	if (!e && use == REPO_REMOVE)
+		return instant_check_pins(r, err);
 	if (use != REPO_REMOVE) {
 		sf_close(r->read_lock);
 		r->read_lock = NULL;

@@ -54,9 +54,19 @@ static bool may_track(const struct snap_backup_restore_params *p, const char *pa
 	return false;
 }
 
-int traits_give(const struct snap_backup_restore_params *p, const char *path, const json_t *disk, struct err *err)
+int traits_set(struct vmdk_desc *desc, const json_t *disk, struct err *err)
 {
 	const json_t *o = json_object_get(disk, "descriptor");
+	int r = 0;
+
+	for (size_t i = 0; i < ARRAY_LEN(keys) && !r; i++)
+		if (*js_text(o, keys[i]))
+			r = vmdk_desc_set(desc, keys[i], js_text(o, keys[i]), err);
+	return r;
+}
+
+int traits_give(const struct snap_backup_restore_params *p, const char *path, const json_t *disk, struct err *err)
+{
 	struct link *l;
 	int r, c;
 
@@ -65,9 +75,7 @@ int traits_give(const struct snap_backup_restore_params *p, const char *path, co
 	r = link_open(p->to, path, LINK_WRITE, &l, err);
 	if (r)
 		return r;
-	for (size_t i = 0; i < ARRAY_LEN(keys) && !r; i++)
-		if (*js_text(o, keys[i]))
-			r = vmdk_desc_set(&l->desc, keys[i], js_text(o, keys[i]), err);
+	r = traits_set(&l->desc, disk, err);
 	if (!r)
 		r = link_write_desc(l, err);
 	if (!r && json_is_true(json_object_get(disk, "tracked")) && may_track(p, path, disk))

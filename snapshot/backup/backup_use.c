@@ -7,7 +7,7 @@
 
 #include "common/checked.h"
 #include "common/dict.h"
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/instant.h"
 
 /* ---- list ---- */
 
@@ -64,6 +64,22 @@ int snap_backup_list(struct snap_store *s, const char *dir,
 	}
 	repo_close(&repo);
 	return r;
+}
+
+int snap_backup_disks(struct snap_store *s, const char *dir, uint32_t id,
+		      void (*found)(void *ctx, const char *node, const char *path, uint64_t bytes), void *ctx, struct err *err)
+{
+	const struct repo repo = { .s = s, .dir = dir };
+	json_t *m, *disk;
+	size_t i;
+	const int r = manifest_load(&repo, id, &m, err);
+
+	if (r)
+		return r;
+	json_array_foreach(json_object_get(m, "disks"), i, disk)
+		found(ctx, js_text(disk, "node"), js_text(disk, "source"), js_num(disk, "bytes"));
+	json_decref(m);
+	return 0;
 }
 
 /* ---- verify ---- */
@@ -361,13 +377,53 @@ static int make_distinct(json_t *disks, struct err *err)
 	return 0;
 }
 
+static char *disk_path(const struct snap_backup_restore_params *p, const json_t *disk)
+{
+	const char *dir = p->disk_dir ? p->disk_dir(p->ctx, js_text(disk, "node")) : p->to_dir;
+
+	return str_fmt("%s/%s", dir, js_text(disk, "name"));
+}
+
+/* Removes the other disks from the manifest @m. */
+static int select_disk(json_t *m, const char *node, struct err *err)
+{
+	json_t *disk = disk_at(json_object_get(m, "disks"), node);
+
+	if (!disk)
+		return err_set(err, ERR_NOT_FOUND, "the backup has no disk %s; see 'hv backup disks'", node);
+	if (json_object_set_new(m, "disks", json_pack("[O]", disk)))
+		return err_set(err, ERR_NOMEM, "restore");
+	return 0;
+}
+
+/* An instant restore verifies data when it is read.  It must not begin if it is known that it cannot finish. */
+static int refuse_known_damage(const struct repo *repo, uint32_t id, struct err *err)
+{
+	bool any = false;
+	int r = 0;
+
+	for (size_t i = 0; i < repo->n && repo->id[i] <= id; i++)
+		any = any || backup_is_damaged(repo, repo->id[i]);
+	while (any && id && !r) {
+		json_auto_t *m = NULL;
+
+		if (backup_is_damaged(repo, id))
+			return err_set(err, ERR_CORRUPT, "%s: backup %u is damaged; restore without --instant, or an earlier one",
+				       repo->dir, id);
+		r = manifest_load(repo, id, &m, err);
+		id = r ? 0 : (uint32_t)js_num(m, "parent");
+	}
+	return r;
+}
+
 static int restore(struct repo *repo, uint32_t id, const json_t *m, const struct snap_backup_restore_params *p,
 		   char **vmx, struct err *err)
 {
 	struct snap_store *to = p->to;
 	const char *dir = p->to_dir;
 	json_t *disks = json_object_get(m, "disks"), *disk;
-	MEM_AUTO char *config = str_fmt("%s/%s.vmx", dir, js_text(m, "machine"));
+	MEM_AUTO char *config = p->only_disk ? disk_path(p, json_array_get(disks, 0)) :
+					       str_fmt("%s/%s.vmx", dir, js_text(m, "machine"));
 	MEM_AUTO bool *made = mem_calloc(json_array_size(disks) + 1, sizeof(*made));
 	size_t i;
 	int r = config && made ? make_distinct(disks, err) : err_set(err, ERR_NOMEM, "restore");
@@ -377,17 +433,21 @@ static int restore(struct repo *repo, uint32_t id, const json_t *m, const struct
 	if (r == -EEXIST)
 		r = name_is_free(to, config, err);
 	json_array_foreach(disks, i, disk) {
-		MEM_AUTO char *path = str_fmt("%s/%s", dir, js_text(disk, "name"));
+		MEM_AUTO char *path = disk_path(p, disk);
 
 		if (!r && !path)
 			r = err_set(err, ERR_NOMEM, "restore");
-		if (!r)
+		if (!r && p->instant) {
+			r = instant_create_disk(repo, m, disk, to, path, err);
+			made[i] = !r;
+		} else if (!r) {
 			r = restore_disk(repo, disk, p, path, &made[i], err);
+		}
 	}
-	if (!r)
+	if (!r && !p->only_disk)
 		r = config_restore(repo, id, m, p, config, err);
 	json_array_foreach(disks, i, disk) {
-		MEM_AUTO char *path = r && made && made[i] ? str_fmt("%s/%s", dir, js_text(disk, "name")) : NULL;
+		MEM_AUTO char *path = r && made && made[i] ? disk_path(p, disk) : NULL;
 
 		if (path)
 			(void)snap_disk_delete(to, path, NULL);
@@ -414,9 +474,9 @@ int snap_backup_restore(struct snap_store *s, const char *dir, uint32_t id,
 	if (!r)
 		r = manifest_load(&repo, id, &m, err);
 	if (!r)
-		r = verify_config(&v, m, err);
+		r = p->only_disk ? select_disk(m, p->only_disk, err) : verify_config(&v, m, err);
 	if (!r)
-		r = backup_look(&repo, id, m, p, &v.problems, err);
+		r = p->instant ? refuse_known_damage(&repo, id, err) : backup_look(&repo, id, m, p, &v.problems, err);
 	if (!r && v.problems && !p->damaged)
 		r = err_set(err, ERR_CORRUPT, "%s: backup %u is damaged, or one that it needs; --salvage restores what is readable",
 			    dir, id);

@@ -32,6 +32,7 @@ static const struct { const char *name; enum vmdk_ext_type type; } ext_types[] =
 	{ "FLAT", VMDK_X_FLAT }, { "SPARSE", VMDK_X_SPARSE }, { "ZERO", VMDK_X_ZERO },
 	{ "VMFS", VMDK_X_VMFS }, { "VMFSSPARSE", VMDK_X_VMFS_SPARSE },
 	{ "SESPARSE", VMDK_X_SESPARSE }, { "VMFSRDM", VMDK_X_RDM }, { "VMFSRAW", VMDK_X_RAW },
+	{ "LUNETTEBACKUP", VMDK_X_BACKUP },
 };
 
 const char *const vmdk_access_names[3] = { "RW", "RDONLY", "NOACCESS" };

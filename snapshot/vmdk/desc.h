@@ -26,6 +26,7 @@ enum vmdk_type {
 enum vmdk_ext_type {
 	VMDK_X_FLAT, VMDK_X_SPARSE, VMDK_X_ZERO, VMDK_X_VMFS, VMDK_X_VMFS_SPARSE, VMDK_X_SESPARSE,
 	VMDK_X_RDM, VMDK_X_RAW,
+	VMDK_X_BACKUP,                  /* Lunette's own: store/backup_link.h */
 };
 enum vmdk_access { VMDK_RW, VMDK_RDONLY, VMDK_NOACCESS };
 

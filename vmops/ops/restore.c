@@ -6,89 +6,15 @@
 
 #include "vmops/private.h"
 
-#define MAX_FOLDERS 1000u
-
-static void warn(void *c, const char *what)
-{
-	vm_warn(c, "%s", what);
-}
-
-/* The backup has the settings of a VM that was running, and HA must not take the copy for one that has crashed. */
-static int adjust_settings(struct vm_call *c, const char *vmx)
-{
-	json_auto_t *settings = json_pack("{s:n, s:n}", KEY_POWER, KEY_RUN);
-	MACHINE_AUTO struct hv_machine *m = NULL;
-	DICT_AUTO struct dict *config = NULL;
-	const char *name = js_string(c->args, "name");
-	int r = hv_dict_read(vmx, &config, c->err);
-	char mac[18];
-
-	if (!r)
-		r = hv_machine_from_dict(config, vmx, c->store, &m, c->err);
-	settings_set(settings, "", "displayName", name);
-	if (!r && js_flag(c->args, "new_identity"))
-		r = vm_new_identity(c, m, config, name, settings, mac);
-	else if (!r)
-		settings_new_genid(settings, config);
-	if (r)
-		return r;
-	return settings_save(settings, c->store, vmx, c->err);
-}
-
-/* @file receives the name of the .vmx. */
-static int fill(struct vm_call *c, const char *staged, void *file)
-{
-	const struct snap_backup_restore_params p = { .to = c->store,
-						      .to_dir = staged,
-						      .format = SNAP_F_THIN,
-						      .progress = c->progress,
-						      .found = warn,
-						      .ctx = c };
-	MEM_AUTO char *vmx = NULL;
-	uint64_t problems = 0;
-	const int r = snap_backup_restore(c->store, js_string(c->args, "from"), (uint32_t)js_number(c->args, "id"), &p,
-					  &vmx, &problems, c->err);
-
-	if (r)
-		return r;
-	if (problems)
-		return err_set(c->err, ERR_CORRUPT, "the backup is damaged; restore an earlier one");
-	path_format(file, "%s", path_basename(vmx));
-	return adjust_settings(c, vmx);
-}
-
-static int restore_into(struct vm_call *c, const char *parent, const char *folder, char vmx[PATH_MAX])
-{
-	char file[PATH_MAX] = "";
-	const int r = vm_create_directory(c, parent, folder, fill, file);
-
-	js_str(c->result, "name", js_string(c->args, "name"));
-	js_str(c->result, "vmx", path_format(vmx, "%s/%s/%s", parent, folder, file));
-	return r;
-}
-
-/* @wanted, or that with a number if it exists. */
-static char *free_folder(char folder[PATH_MAX], const char *parent, const char *wanted)
-{
-	char path[PATH_MAX];
-
-	path_format(folder, "%s", wanted);
-	for (unsigned n = 1; n < MAX_FOLDERS && !access(path_format(path, "%s/%s", parent, folder), F_OK); n++)
-		path_format(folder, "%s_%u", wanted, n);
-	return folder;
-}
-
 static int op_new(struct vm_call *c)
 {
 	const char *name = js_string(c->args, "name");
-	char parent[PATH_MAX], folder[PATH_MAX], vmx[PATH_MAX];
+	const enum vm_restore_kind kind = js_flag(c->args, "new_identity") ? VM_RESTORE_COPY : VM_RESTORE_ORIGINAL;
+	char vmx[PATH_MAX];
 	int r = vm_check_new_name(c, name);
 
 	if (!r)
-		r = vm_resolve_dir(c, js_string(c->args, "dir"), parent);
-	if (!r)
-		r = restore_into(c, parent, js_flag(c->args, "new_identity") ? name : free_folder(folder, parent, name),
-				 vmx);
+		r = vm_restore_files(c, kind, name, vmx);
 	if (r)
 		return r;
 	r = vm_run_step(c, "register",
@@ -98,6 +24,13 @@ static int op_new(struct vm_call *c)
 	return r;
 }
 
+static int op_isolated(struct vm_call *c)
+{
+	char vmx[PATH_MAX];
+
+	return vm_restore_files(c, VM_RESTORE_ISOLATED, js_string(c->args, "name"), vmx);
+}
+
 static int refuse_running(struct vm_call *c)
 {
 	return err_set(c->err, ERR_BUSY, "cannot replace %s: the VM is running; power it off first", c->vmx);
@@ -105,13 +38,9 @@ static int refuse_running(struct vm_call *c)
 
 static int restore_successor(struct vm_call *c, char vmx[PATH_MAX])
 {
-	char parent[PATH_MAX], folder[PATH_MAX], stem[PATH_MAX];
-	const int r = vm_resolve_dir(c, js_string(c->args, "dir"), parent);
+	char stem[PATH_MAX];
 
-	if (r)
-		return r;
-	free_folder(folder, parent, vm_file(stem, path_basename(c->vmx), 0, ""));
-	return restore_into(c, parent, folder, vmx);
+	return vm_restore_files(c, VM_RESTORE_ORIGINAL, vm_file(stem, path_basename(c->vmx), 0, ""), vmx);
 }
 
 /* The restored VM gets a directory of its own, and takes over the inventory entry as after a move.  The original's
@@ -197,14 +126,13 @@ static int op_over_entry(struct vm_call *c)
 static int op_replace(struct vm_call *c)
 {
 	json_auto_t *args = json_deep_copy(c->args);
-	MEM_AUTO char *folder = path_dirname(c->vmx);
 	const bool unavailable = vm_datastore_check(c->env, c->vmx, NULL);
 	char parent[PATH_MAX];
 
 	if (vm_is_supervised(c->env, c->vmx))
 		return refuse_running(c);
 	if (!js_string(args, "dir")) {
-		js_str(args, "dir", path_beside(parent, folder ?: "", "."));
+		js_str(args, "dir", vm_restore_home(c->vmx, parent));
 		if (unavailable || access(parent, F_OK))
 			return err_set(
 				c->err, ERR_GONE,
@@ -219,13 +147,18 @@ static int op_replace(struct vm_call *c)
 #define DESTINATION VM_ARG("dir", VM_ARG_DIRECTORY, VM_ARG_REQUIRED | VM_ARG_WRITTEN)
 #define SOURCE                                                                                      \
 	VM_ARG("from", VM_ARG_PATH, VM_ARG_REQUIRED), VM_ARG("id", VM_ARG_NUMBER, VM_ARG_REQUIRED), \
-		VM_ARG("name", VM_ARG_TEXT, VM_ARG_REQUIRED)
+		VM_ARG("name", VM_ARG_TEXT, VM_ARG_REQUIRED), VM_ARG("salvage", VM_ARG_FLAG, 0),    \
+		VM_ARG("instant", VM_ARG_FLAG, 0), VM_ARG("disk_dirs", VM_ARG_OBJECT, 0)
 
 static const struct vm_op operations[] = {
 	{ .name = "restore.new",
 	  .args = VM_ARGS(SOURCE, DESTINATION, VM_ARG("new_identity", VM_ARG_FLAG, 0), VM_ARG("uid", VM_ARG_TEXT, 0)),
 	  .flags = VM_OP_CHANGES,
 	  .run = op_new },
+	{ .name = "restore.isolated",
+	  .args = VM_ARGS(SOURCE, DESTINATION),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_isolated },
 	{ .name = "restore.replace",
 	  .args = VM_ARGS(VM_TARGET, SOURCE, VM_ARG("dir", VM_ARG_DIRECTORY, VM_ARG_WRITTEN)),
 	  .flags = VM_OP_CHANGES | VM_OP_OFFLINE,

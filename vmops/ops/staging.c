@@ -53,6 +53,8 @@ static void discard_unfinished(struct vm_call *c, const char *parent)
 		struct hv_lock *lock = NULL;
 
 		path_format(hidden, "%s/%s", parent, name);
+		if (strcmp(name, VM_INSTANT_DIR) == 0)
+			discard_unfinished(c, hidden);
 		if (strncmp(name, ".new-", 5) != 0 ||
 		    hv_lock_take(path_format(staged, "%s/%s", hidden, name + 5), &lock, NULL))
 			continue;

@@ -162,7 +162,8 @@ bool snap_disk_is_plain(struct snap_disk *d, const char **file)
 	uint64_t size;
 
 	if (d->n != 1 || l->n != 1 || l->embedded || l->ctk || l->desc.version != 1 || !l->ext[0]->flat ||
-	    l->desc.ext[0].type == VMDK_X_RDM || !l->ext[0]->file || (d->write && !l->ext[0]->write))
+	    l->desc.ext[0].type == VMDK_X_RDM || l->desc.ext[0].type == VMDK_X_BACKUP ||
+	    !l->ext[0]->file || (d->write && !l->ext[0]->write))
 		return false;
 	*file = l->ext[0]->path;
 	return !l->ext[0]->ops->find(l->ext[0], 0, d->sectors, &run, NULL) && run.kind == EXT_DATA &&

@@ -6,6 +6,7 @@
 #include "common/mem.h"
 #include "snapshot/chain/io/ctk.h"
 #include "snapshot/chain/manage.h"
+#include "snapshot/store/backup_link.h"
 
 /* A file that is no descriptor: is there one that names it? */
 static int no_descriptor(struct snap_store *s, const char *path, struct err *err)
@@ -118,6 +119,7 @@ static int open_by_type(struct link *l, struct snap_file *f, const struct vmdk_e
 	const unsigned flags = (write ? EXT_WRITE : 0u) | (l->unclean ? EXT_UNCLEAN : 0u) | (l->salvage ? EXT_SALVAGE : 0u);
 
 	switch (x->type) {
+	case VMDK_X_BACKUP:
 	case VMDK_X_FLAT: case VMDK_X_VMFS: case VMDK_X_RDM: return ext_flat_open(f, x, flags, e, err);
 	case VMDK_X_VMFS_SPARSE: return ext_cowd_open(f, x, flags, e, err);
 	case VMDK_X_SESPARSE: return ext_se_open(f, x, flags, e, err);
@@ -145,6 +147,14 @@ static int skip_extent(struct link *l, const struct vmdk_extent *x, bool missing
 	return r;
 }
 
+static int open_file(struct link *l, const struct vmdk_extent *x, const char *path, unsigned flags, struct snap_file **f,
+		     struct err *err)
+{
+	if (x->type == VMDK_X_BACKUP)
+		return backup_link_open(l->store, path, flags, x->sectors * VMDK_SECTOR, f, err);
+	return sf_open(l->store, path, flags, f, err);
+}
+
 static int open_extent(struct link *l, const struct vmdk_extent *x, struct ext **e, struct err *err)
 {
 	bool write = l->write && x->access == VMDK_RW;
@@ -158,7 +168,7 @@ static int open_extent(struct link *l, const struct vmdk_extent *x, struct ext *
 		return err_set(err, ERR_UNSUPPORTED, "%s: extent with access NOACCESS", l->path);
 	if (x->type != VMDK_X_ZERO && x->type != VMDK_X_RAW) {
 		path = l->embedded ? mem_strdup(l->path) : snap_resolve(l->store, l->path, x->file);
-		r = path ? sf_open(l->store, path, flags, &f, err) :
+		r = path ? open_file(l, x, path, flags, &f, err) :
 			   err_set(err, ERR_NOMEM, "%s", l->path);
 		if (r == -ENOENT && !l->embedded) {
 			char *moved = renamed_extent(l->store, l->path, x->file);
@@ -166,7 +176,7 @@ static int open_extent(struct link *l, const struct vmdk_extent *x, struct ext *
 			if (moved) {
 				mem_free(path);
 				path = moved;
-				r = sf_open(l->store, path, flags, &f, err);
+				r = open_file(l, x, path, flags, &f, err);
 			}
 		}
 	}

@@ -66,7 +66,7 @@ int waits_for(struct vmfs_fs *fs, unsigned ms, struct err *err)
 {
 	int rc = waits_until_out(fs, ms, err);
 
-	if (!rc && (atomic_load(&fs->waits.refused) || (cancel && atomic_load(cancel))))
+	if (!rc && (atomic_load(&fs->waits.refused) || vmfs_is_cancelled()))
 		rc = err_set(err, ERR_INTERRUPTED, "the wait for another host was given up");
 	return rc;
 }
@@ -230,4 +230,9 @@ void vmfs_quit_flag(struct vmfs_fs *fs, const _Atomic bool *flag)
 void vmfs_cancel_flag(const _Atomic bool *flag)
 {
 	cancel = flag;
+}
+
+bool vmfs_is_cancelled(void)
+{
+	return cancel && atomic_load(cancel);
 }

@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Lists the disks of a backup, and restores one of them. */
+#include "backup/restore/restore.h"
+
+struct disk_restore {
+	const struct backup_point *source;
+	char file[PATH_MAX]; /* the descriptor's name */
+};
+
+static int op_disks(struct vm_call *c)
+{
+	BACKUP_POINT_AUTO struct backup_point source = { 0 };
+	const int r = backup_point_open(c, &source);
+
+	if (r)
+		return r;
+	return backup_point_disks(c, &source, js_arr(c->result, "disks"));
+}
+
+static void warn(void *c, const char *what)
+{
+	vm_warn(c, "%s", what);
+}
+
+static int fill(struct vm_call *c, const char *staged, void *ctx)
+{
+	struct disk_restore *d = ctx;
+	const struct snap_backup_restore_params p = { .to = c->store,
+						      .to_dir = staged,
+						      .format = SNAP_F_THIN,
+						      .progress = c->progress,
+						      .damaged = js_flag(c->args, "salvage"),
+						      .only_disk = js_string(c->args, "node"),
+						      .found = warn,
+						      .ctx = c };
+	MEM_AUTO char *path = NULL;
+	uint64_t problems = 0;
+	const int r = snap_backup_restore(c->store, d->source->set.dir, d->source->id, &p, &path, &problems, c->err);
+
+	if (r)
+		return r;
+	js_bool(c->result, "damaged", problems);
+	path_format(d->file, "%s", path_basename(path));
+	return 0;
+}
+
+static char *default_folder(const struct backup_point *source, const char *node, char folder[PATH_MAX])
+{
+	path_format(folder, "%s-%u-%s", path_basename(source->set.dir), source->id, node);
+	for (char *odd = strpbrk(folder, ":/"); odd; odd = strpbrk(odd, ":/"))
+		*odd = '-';
+	return folder;
+}
+
+static int op_restore_disk(struct vm_call *c)
+{
+	BACKUP_POINT_AUTO struct backup_point source = { 0 };
+	struct disk_restore d = { .source = &source };
+	const char *folder = js_string(c->args, "name");
+	char home[PATH_MAX], usual[PATH_MAX], path[PATH_MAX];
+	int r = folder ? hv_check_name(folder, c->err) : 0;
+
+	if (!r)
+		r = backup_point_open(c, &source);
+	if (!r)
+		r = backup_choose_home(c, &source, js_string(c->args, "dir"), home);
+	if (!r)
+		r = hostd_check_writable(hostd_of(c), home, c->err);
+	if (r)
+		return r;
+	if (!folder)
+		folder = default_folder(&source, js_string(c->args, "node"), usual);
+	r = vm_create_directory(c, home, folder, fill, &d);
+	if (!r)
+		js_str(c->result, "path", path_format(path, "%s/%s/%s", home, folder, d.file));
+	return r;
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "backup.disks",
+	  .summary = "list the disks in a backup",
+	  .args = VM_ARGS(BACKUP_ARG),
+	  .flags = VM_OP_API,
+	  .output = "disks: NODE=node SIZE=bytes TAKEN FROM=path",
+	  .run = op_disks },
+	{ .name = "backup.restore-disk",
+	  .summary = "restore one disk of a backup into a new folder",
+	  .args = VM_ARGS(BACKUP_ARG, { "node", VM_ARG_TEXT, VM_ARG_MAIN, "NODE", NULL },
+			  { "name", VM_ARG_TEXT, 0, "NAME", "name of the folder (default: SET-NUMBER-NODE)" },
+			  BACKUP_DIR_ARG, BACKUP_SALVAGE_ARG),
+	  .flags = VM_OP_CHANGES | VM_OP_API,
+	  .output = "=path",
+	  .run = op_restore_disk,
+	  .recover = vm_recover_creation },
+};
+VM_REGISTER(operations)

@@ -1,0 +1,133 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Where the files of a backup came from, and where a restore puts them. */
+#include "backup/restore/restore.h"
+
+int backup_point_open(struct vm_call *c, struct backup_point *source)
+{
+	char dir[PATH_MAX];
+	const int r = backup_locate(c, dir, &source->id);
+
+	if (r)
+		return r;
+	source->vms = host_state_member(c->env, "vms");
+	backup_set_read(c, source->vms, dir, &source->set);
+	return 0;
+}
+
+void backup_point_close(struct backup_point *source)
+{
+	backup_set_close(&source->set);
+	json_decref(source->vms);
+}
+
+static void add_disk(void *disks, const char *node, const char *path, uint64_t bytes)
+{
+	json_t *disk = js_add(disks);
+
+	js_str(disk, "node", node);
+	js_str(disk, "path", path);
+	js_u64(disk, "bytes", bytes);
+}
+
+int backup_point_disks(struct vm_call *c, const struct backup_point *source, json_t *disks)
+{
+	return snap_backup_disks(c->store, source->set.dir, source->id, add_disk, disks, c->err);
+}
+
+static const char *original_vmx(const struct backup_point *source)
+{
+	return js_string(source->set.description, "vmx") ?: "";
+}
+
+int backup_choose_home(struct vm_call *c, const struct backup_point *source, const char *wanted, char home[PATH_MAX])
+{
+	char former[PATH_MAX];
+	int r;
+
+	if (wanted)
+		return vm_resolve_dir(c, wanted, home);
+	r = vm_resolve_dir(c, vm_restore_home(original_vmx(source), former), home);
+	if (r)
+		err_wrap(c->err, "cannot restore beside the original, so choose a datastore with --dir");
+	return r;
+}
+
+/* The datastore @old may no longer exist, so only names are compared. */
+static bool was_on(struct vm_call *c, const char *path, const char *old)
+{
+	json_auto_t *datastores = host_state_member(c->env, "datastores");
+	const char *mountpoint = js_string(json_object_get(datastores, old), "mountpoint");
+	char dir[PATH_MAX];
+
+	if (*old == '/')
+		return path_below(path, old);
+	if (mountpoint && path_below(path, mountpoint))
+		return true;
+	return path_below(path, path_format(dir, "/vmfs/volumes/%s", old));
+}
+
+struct mapping {
+	char old[PATH_MAX];
+	char new[PATH_MAX]; /* a mount point */
+};
+
+static int parse_mapping(struct vm_call *c, const char *text, struct mapping *m)
+{
+	const char *equals = strchr(text, '=');
+	size_t len = equals ? (size_t)(equals - text) : 0;
+	int r;
+
+	while (len && text[len - 1] == '/')
+		len--;
+	if (!len || !equals[1] || strchr(equals, '/'))
+		return err_set(c->err, ERR_INVALID,
+			       "\"%s\" is not a mapping: expected OLD=NEW, with a datastore as NEW", text);
+	path_format(m->old, "%.*s", (int)len, text);
+	r = vm_resolve_dir(c, equals + 1, m->new);
+	if (r)
+		return r;
+	return hostd_check_writable(hostd_of(c), m->new, c->err);
+}
+
+/* @files have a "node" and a "path".  @dirs receives their new datastores by node. */
+static int apply_mapping(struct vm_call *c, const struct mapping *m, const json_t *files, json_t *dirs)
+{
+	const size_t before = json_object_size(dirs);
+	json_t *file;
+	size_t i;
+
+	json_array_foreach(files, i, file) {
+		if (!was_on(c, js_string(file, "path"), m->old))
+			continue;
+		if (json_object_get(dirs, js_string(file, "node")))
+			return err_set(c->err, ERR_INVALID, "%s is mapped twice; give one destination", m->old);
+		js_str(dirs, js_string(file, "node"), m->new);
+	}
+	if (json_object_size(dirs) == before && !js_flag(c->args, "site_map"))
+		vm_warn(c, "the VM had no file on %s; see 'hv backup disks'", m->old);
+	return 0;
+}
+
+int backup_map_datastores(struct vm_call *c, const struct backup_point *source, json_t *args)
+{
+	const json_t *texts = json_object_get(c->args, "map_datastore");
+	json_auto_t *files = json_array(), *dirs = json_object();
+	int r;
+
+	if (!json_array_size(texts))
+		return 0;
+	add_disk(files, "vmx", original_vmx(source), 0);
+	r = backup_point_disks(c, source, files);
+	for (size_t i = 0; i < json_array_size(texts) && !r; i++) {
+		struct mapping m = { 0 };
+
+		r = parse_mapping(c, json_string_value(json_array_get(texts, i)), &m);
+		if (!r)
+			r = apply_mapping(c, &m, files, dirs);
+	}
+	if (js_string(dirs, "vmx") && !js_string(args, "dir"))
+		js_str(args, "dir", js_string(dirs, "vmx"));
+	json_object_del(dirs, "vmx");
+	json_object_set(args, "disk_dirs", dirs);
+	return r;
+}

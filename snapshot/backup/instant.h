@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Disks that read from a backup until they are moved; see doc/format/disks.md. */
+#ifndef LUNETTE_SNAPSHOT_INSTANT_H
+#define LUNETTE_SNAPSHOT_INSTANT_H
+
+#include "snapshot/backup/backup.h"
+
+/* Creates a read-only disk at @path for the entry @disk of @manifest. */
+int instant_create_disk(const struct repo *repo, const json_t *manifest, const json_t *disk, struct snap_store *to,
+			const char *path, struct err *err);
+/* Keeps the backups in @dir for as long as the file @link exists.  The caller has them open for reading. */
+int instant_pin(struct snap_store *s, const char *dir, const char *link, struct err *err);
+/* -EBUSY: a pin keeps the backups.  Removes the pins whose links are gone. */
+int instant_check_pins(const struct repo *repo, struct err *err);
+
+/* ---- backup_reader.c ---- */
+
+uint64_t backup_reader_created_us(const struct snap_backup_reader *b);
+/* Shortens *@len to a range that is all data or all zeroes. */
+int backup_reader_map(struct snap_backup_reader *b, uint64_t off, uint64_t *len, bool *is_data, struct err *err);
+
+#endif

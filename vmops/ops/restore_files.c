@@ -1,0 +1,294 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Creates the folders of a restored VM: its own, and one on each other datastore that gets a disk. */
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "vmops/private.h"
+
+#define MAX_NUMBER 1000u
+#define MAX_DATASTORES 16u
+
+struct folder {
+	const char *parent;
+	char name[PATH_MAX];
+	const char *staged; /* while it is being created */
+};
+
+struct restore {
+	struct vm_call *c;
+	enum vm_restore_kind kind;
+	bool instant;
+	json_t *disk_dirs;		      /* the parent directories of disks, by node */
+	struct folder folder[MAX_DATASTORES]; /* the VM's own is the first */
+	unsigned n, n_staged;
+	char file[PATH_MAX]; /* the name of the .vmx */
+};
+
+/* ---- names ---- */
+
+static void go_up(char *path)
+{
+	char *slash = strrchr(path, '/');
+
+	if (slash)
+		slash[slash == path] = '\0';
+}
+
+static char *above_folder(const char *vmx, char dir[PATH_MAX])
+{
+	path_format(dir, "%s", vmx);
+	go_up(dir);
+	go_up(dir);
+	return dir;
+}
+
+bool vm_is_instant(const char *vmx)
+{
+	char dir[PATH_MAX];
+
+	return strcmp(path_basename(above_folder(vmx, dir)), VM_INSTANT_DIR) == 0;
+}
+
+char *vm_restore_home(const char *vmx, char home[PATH_MAX])
+{
+	above_folder(vmx, home);
+	if (vm_is_instant(vmx))
+		go_up(home);
+	return home;
+}
+
+int vm_instant_dir(struct vm_call *c, const char *home, char dir[PATH_MAX])
+{
+	path_format(dir, "%s/" VM_INSTANT_DIR, home);
+	if (!c->store->ops->on_volume(c->store, dir))
+		return err_set(
+			c->err, ERR_REFUSED,
+			"cannot run a VM from its backup in %s, which is not on VMFS; choose a datastore with --dir",
+			home);
+	if (c->env->cluster && c->env->cluster->is_mixed())
+		return err_set(c->err, ERR_REFUSED, "cannot run a VM from its backup before all hosts are upgraded");
+	if (mkdir(dir, 0755) && errno != EEXIST)
+		return err_sys(c->err, errno, "cannot create %s", dir);
+	return 0;
+}
+
+static bool is_taken(const char *parent, const char *name)
+{
+	char path[PATH_MAX];
+
+	return !access(path_format(path, "%s/%s", parent, name), F_OK) ||
+	       !access(path_format(path, "%s/" VM_INSTANT_DIR "/%s", parent, name), F_OK);
+}
+
+/* Its name is @wanted, with a number if that is taken. */
+static void add_folder(struct restore *s, const char *parent, const char *wanted)
+{
+	struct folder *f = &s->folder[s->n++];
+
+	f->parent = parent;
+	path_format(f->name, "%s", wanted);
+	for (unsigned n = 1; n < MAX_NUMBER && is_taken(parent, f->name); n++)
+		path_format(f->name, "%s_%u", wanted, n);
+}
+
+static const struct folder *find_folder(const struct restore *s, const char *parent)
+{
+	for (unsigned i = 0; parent && i < s->n; i++)
+		if (strcmp(s->folder[i].parent, parent) == 0)
+			return &s->folder[i];
+	return NULL;
+}
+
+static const struct folder *folder_of_disk(const struct restore *s, const char *node)
+{
+	return find_folder(s, js_string(s->disk_dirs, node)) ?: s->folder;
+}
+
+static int add_disk_folders(struct restore *s, const char *wanted)
+{
+	struct vm_call *c = s->c;
+	const char *node;
+	json_t *dir;
+
+	json_object_foreach(s->disk_dirs, node, dir) {
+		const char *parent = json_string_value(dir) ?: "";
+		int r;
+
+		if (find_folder(s, parent))
+			continue;
+		if (s->instant)
+			return err_set(c->err, ERR_INVALID,
+				       "an instant restore uses one datastore; name it with --dir");
+		if (s->n == MAX_DATASTORES)
+			return err_set(c->err, ERR_RANGE, "a restore can use at most %u datastores", MAX_DATASTORES);
+		r = vm_datastore_require(c->env, parent, c->err);
+		if (r)
+			return r;
+		add_folder(s, parent, wanted);
+	}
+	return 0;
+}
+
+/* ---- settings ---- */
+
+static int name_other_disks(const struct restore *s, const struct hv_machine *m, json_t *settings)
+{
+	for (const struct hv_drive *d = m->drives; d < m->drives + m->n_drives; d++) {
+		const struct folder *f = folder_of_disk(s, d->node);
+		MEM_AUTO char *parent = NULL;
+		char path[PATH_MAX];
+
+		if (f == s->folder)
+			continue;
+		/* The directory of the path must exist. */
+		parent = snap_full_name(s->c->store, path_format(path, "%s/%s", f->parent, f->name));
+		if (!parent)
+			return err_set(s->c->err, ERR_NOMEM, "restore");
+		settings_set(settings, d->node, ".fileName",
+			     path_format(path, "%s/%s", parent, path_basename(d->path)));
+	}
+	return 0;
+}
+
+/* The original may be using the same files, ports and host devices. */
+static void isolate(const struct hv_machine *m, const struct dict *config, json_t *settings)
+{
+	static const char *const outward[] = { "serial",      "parallel",	"floppy",
+					       "pciPassthru", "RemoteDisplay.", KEY_TEMPLATE };
+	char prefix[PATH_MAX];
+
+	for (size_t i = 0; i < ARRAY_LEN(outward); i++)
+		settings_remove(settings, config, outward[i]);
+	for (const struct hv_drive *d = m->drives; d < m->drives + m->n_drives; d++)
+		if (d->kind != HV_DRIVE_DISK)
+			settings_set(settings, d->node, ".present", "FALSE");
+	for (size_t i = 0; i < m->n_nics; i++)
+		settings_set(settings, path_format(prefix, "ethernet%u.", m->nics[i].index), "startConnected", "FALSE");
+}
+
+/* The backup has the settings of a VM that was running, and HA must not take the copy for one that has crashed. */
+static int adjust_settings(const struct restore *s, const char *vmx)
+{
+	json_auto_t *settings = json_pack("{s:n, s:n}", KEY_POWER, KEY_RUN);
+	MACHINE_AUTO struct hv_machine *m = NULL;
+	DICT_AUTO struct dict *config = NULL;
+	struct vm_call *c = s->c;
+	const char *name = js_string(c->args, "name");
+	char mac[18];
+	int r = hv_dict_read(vmx, &config, c->err);
+
+	if (!r)
+		r = hv_machine_from_dict(config, vmx, c->store, &m, c->err);
+	if (r)
+		return r;
+	settings_set(settings, "", "displayName", name);
+	if (s->instant)
+		settings_remove(settings, config, "workingDir");
+	if (s->kind == VM_RESTORE_ISOLATED)
+		isolate(m, config, settings);
+	if (s->kind == VM_RESTORE_COPY)
+		r = vm_new_identity(c, m, config, name, settings, mac);
+	else
+		settings_new_genid(settings, config);
+	if (!r)
+		r = name_other_disks(s, m, settings);
+	if (r)
+		return r;
+	return settings_save(settings, c->store, vmx, c->err);
+}
+
+/* ---- files ---- */
+
+static void warn(void *restore, const char *what)
+{
+	const struct restore *s = restore;
+
+	vm_warn(s->c, "%s", what);
+}
+
+static const char *disk_dir(void *restore, const char *node)
+{
+	return folder_of_disk(restore, node)->staged;
+}
+
+static int add_snapshot(struct vm_call *c, const char *vmx)
+{
+	const struct snap_vm_params p = { .name = VM_INSTANT_SNAPSHOT, .description = VM_INSTANT_DESCRIPTION };
+	struct snap_vm *vm = NULL;
+	int r = snap_vm_open(c->store, vmx, SNAP_OPEN_WRITE, &vm, c->err);
+
+	if (!r)
+		r = snap_vm_snapshot(vm, &p, NULL, c->err);
+	snap_vm_close(vm);
+	return r;
+}
+
+static int write_files(struct restore *s)
+{
+	struct vm_call *c = s->c;
+	const struct snap_backup_restore_params p = { .to = c->store,
+						      .to_dir = s->folder[0].staged,
+						      .format = SNAP_F_THIN,
+						      .progress = c->progress,
+						      .damaged = js_flag(c->args, "salvage"),
+						      .instant = s->instant,
+						      .disk_dir = disk_dir,
+						      .found = warn,
+						      .ctx = s };
+	const uint32_t id = (uint32_t)js_number(c->args, "id");
+	MEM_AUTO char *vmx = NULL;
+	uint64_t problems = 0;
+	int r = snap_backup_restore(c->store, js_string(c->args, "from"), id, &p, &vmx, &problems, c->err);
+
+	if (r)
+		return r;
+	js_bool(c->result, "damaged", problems);
+	path_format(s->file, "%s", path_basename(vmx));
+	r = adjust_settings(s, vmx);
+	if (!r && s->instant)
+		r = add_snapshot(c, vmx);
+	return r;
+}
+
+/* Each folder is created while the one before it is filled, so all are hidden until every disk is complete. */
+static int fill(struct vm_call *c, const char *staged, void *restore)
+{
+	struct restore *s = restore;
+	const struct folder *next;
+
+	if (mkdir(staged, 0755) && errno != EEXIST)
+		return err_sys(c->err, errno, "cannot create %s", staged);
+	s->folder[s->n_staged++].staged = staged;
+	if (s->n_staged == s->n)
+		return write_files(s);
+	next = &s->folder[s->n_staged];
+	return vm_create_directory(c, next->parent, next->name, fill, s);
+}
+
+int vm_restore_files(struct vm_call *c, enum vm_restore_kind kind, const char *folder, char vmx[PATH_MAX])
+{
+	struct restore s = { .c = c,
+			     .kind = kind,
+			     .instant = js_flag(c->args, "instant"),
+			     .disk_dirs = json_object_get(c->args, "disk_dirs") };
+	char home[PATH_MAX], instant_dir[PATH_MAX];
+	const char *parent = s.instant ? instant_dir : home;
+	int r = vm_resolve_dir(c, js_string(c->args, "dir"), home);
+
+	if (r)
+		return r;
+	add_folder(&s, home, folder);
+	if (kind != VM_RESTORE_ORIGINAL && strcmp(s.folder[0].name, folder) != 0)
+		return err_sys(c->err, EEXIST, "cannot create %s/%s", home, folder);
+	r = add_disk_folders(&s, folder);
+	if (!r && s.instant)
+		r = vm_instant_dir(c, home, instant_dir);
+	if (!r)
+		r = vm_create_directory(c, parent, s.folder[0].name, fill, &s);
+	if (r)
+		return r;
+	js_str(c->result, "name", js_string(c->args, "name"));
+	js_str(c->result, "vmx", path_format(vmx, "%s/%s/%s", parent, s.folder[0].name, s.file));
+	return 0;
+}

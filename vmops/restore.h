@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The files of a VM that is restored from a backup.  Included by vmops.h. */
+#ifndef LUNETTE_VMOPS_RESTORE_H
+#define LUNETTE_VMOPS_RESTORE_H
+
+#include <limits.h>
+#include <stdbool.h>
+
+struct vm_call;
+
+/* Holds the folders of the VMs that still read from their backups.  It is in the directory to which they will move. */
+#define VM_INSTANT_DIR "instant-restores"
+#define VM_INSTANT_SNAPSHOT "Instant restore"
+#define VM_INSTANT_DESCRIPTION "Deleted by 'hv backup finish'"
+
+bool vm_is_instant(const char *vmx);
+/* The directory that has the folder of @vmx, or will have it after an instant restore. */
+char *vm_restore_home(const char *vmx, char home[PATH_MAX]);
+/* Creates VM_INSTANT_DIR in @home, if VMs can run from backups there. */
+int vm_instant_dir(struct vm_call *c, const char *home, char dir[PATH_MAX]);
+
+enum vm_restore_kind {
+	VM_RESTORE_ORIGINAL, /* the folder gets a number if its name is taken */
+	VM_RESTORE_COPY,     /* with a new identity */
+	VM_RESTORE_ISOLATED, /* without the devices that lead out of the VM */
+};
+/* Creates @folder by the arguments of "restore.new", complete or not at all. */
+int vm_restore_files(struct vm_call *c, enum vm_restore_kind kind, const char *folder, char vmx[PATH_MAX]);
+
+#endif
