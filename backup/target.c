@@ -119,19 +119,15 @@ static int resolve(struct vm_call *c, const char *given, char target[PATH_MAX])
 	return r;
 }
 
-/* Mounts a share that is not mounted yet.  The secrets of @owner stay in the daemon. */
+/* Mounts a share that is not mounted yet. */
 static int reach(struct vm_call *c, const json_t *owner)
 {
-	json_auto_t *place = backup_target_place(owner);
-	struct backup_work work = { .operation = "worker.backup-target-probe",
-				    .job = place,
-				    .limit_s = BACKUP_QUERY_LIMIT_S };
 	const char *share = backup_mounts_name(js_string(owner, "target") ?: "");
 	const int r = share ? backup_mounts_update(c->env, share, c->err) : 0;
 
 	if (r)
 		return r;
-	return backup_work_run(c->env, &work, NULL, NULL, c->err);
+	return backup_target_query(c->env, owner, "worker.backup-target-probe", NULL, NULL, c->err);
 }
 
 json_t *backup_target_place(const json_t *owner)

@@ -5,7 +5,7 @@
 #include "backup/site/site.h"
 
 /* All other sections, including those of later releases, are saved only in encrypted form. */
-static const char *const public_sections[] = { BACKUP_SECTION, "alarm rules" };
+static const char *const public_sections[] = { BACKUP_SECTION, "backup limits", "alarm rules" };
 
 char *backup_site_id(const struct vm_env *env, char id[BACKUP_SITE_ID_TEXT])
 {

@@ -221,9 +221,8 @@ int backup_site_store(struct vm_call *c, json_t *job, json_t *saved)
 static int query(struct vm_call *c, const json_t *target, const char *operation, json_t *args, const char *key,
 		 json_t **value)
 {
-	json_auto_t *place = backup_target_place(target), *result = NULL;
-	struct backup_work work = { .operation = operation, .job = place, .limit_s = BACKUP_QUERY_LIMIT_S };
-	const int r = backup_work_run(c->env, &work, args, &result, c->err);
+	json_auto_t *result = NULL;
+	const int r = backup_target_query(c->env, target, operation, args, &result, c->err);
 	json_t *warning;
 	size_t i;
 

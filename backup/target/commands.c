@@ -188,6 +188,8 @@ static int op_set(struct vm_call *c)
 		return r;
 	if (json_object_size(c->args) == 1)
 		return err_set(c->err, ERR_INVALID, "no setting was given; see 'hv backup target set --help'");
+	if (js_flag(c->args, "local") && !js_string(c->args, "location"))
+		return err_set(c->err, ERR_INVALID, "--local applies only to a new location; give --location too");
 	if (js_string(c->args, "password") && js_string(before, "password"))
 		vm_warn(c, "saved configurations keep their password; the next run saves one with the new password");
 	return change_target(c, before);

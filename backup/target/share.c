@@ -27,7 +27,7 @@ static const struct protocol {
 	  false },
 	{ "smb://", "/sbin/mount.cifs", "cifs-utils",
 	  "soft,actimeo=0,nolease,nosharesock,iocharset=utf8,file_mode=0600,dir_mode=0700",
-	  "@(ro|hard|seal|@(vers|sec|domain)=" WORD "|@(echo_interval|rsize|wsize)=" NUMBER ")", true },
+	  "@(ro|seal|@(vers|sec|domain)=" WORD "|@(echo_interval|rsize|wsize)=" NUMBER ")", true },
 };
 
 struct share {

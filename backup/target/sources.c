@@ -65,15 +65,36 @@ static int op_probe(struct vm_call *c)
 	return 0;
 }
 
+static bool is_in_time(void *deadline_ns, const char *what, uint64_t done, uint64_t total, const char *unit)
+{
+	(void)what, (void)done, (void)total, (void)unit;
+	return clock_boot_ns() < *(const uint64_t *)deadline_ns;
+}
+
+/* The SMB client wakes a waiting process every few seconds, so the worker's own limit is not enough. */
+int backup_target_query(const struct vm_env *env, const json_t *owner, const char *operation, json_t *args,
+			json_t **result, struct err *err)
+{
+	json_auto_t *place = backup_target_place(owner);
+	uint64_t deadline_ns = clock_boot_ns() + BACKUP_QUERY_LIMIT_S * NS_PER_S;
+	const struct progress limit = { is_in_time, &deadline_ns };
+	struct backup_work work = {
+		.operation = operation, .job = place, .progress = &limit, .limit_s = BACKUP_QUERY_LIMIT_S
+	};
+	const int r = backup_work_run(env, &work, args, result, err);
+
+	if (r == -EINTR)
+		return err_set(err, ERR_GONE, "the backup target %s does not respond; check its server and network",
+			       js_string(place, "target"));
+	return r;
+}
+
 static void probe(json_t *row, void *env)
 {
-	struct backup_work work = { .operation = "worker.backup-target-probe",
-				    .job = row,
-				    .limit_s = BACKUP_QUERY_LIMIT_S };
 	json_auto_t *found = NULL;
 	struct err err;
 
-	if (backup_work_run(env, &work, NULL, &found, &err))
+	if (backup_target_query(env, row, "worker.backup-target-probe", NULL, &found, &err))
 		js_str(row, "error", err.msg);
 	else
 		json_object_update(row, found);

@@ -30,6 +30,9 @@ void backup_target_review(struct vm_call *c, json_t *owner);
 int backup_target_find(struct vm_call *c, const char *name, json_t **target);
 /* Do two jobs or targets have the same directory? */
 bool backup_target_same(const json_t *a, const json_t *b);
+/* Runs a short @operation on the target of @owner in a worker.  Steals @args; they and @result may be NULL. */
+int backup_target_query(const struct vm_env *env, const json_t *owner, const char *operation, json_t *args,
+			json_t **result, struct err *err);
 /* Returns an array of all targets, or of @only, without their secrets.  Each has an "error", or its space and the job
  * "directories" in it.  A target that does not answer delays this by BACKUP_QUERY_LIMIT_S. */
 json_t *backup_target_survey(const struct vm_env *env, const char *only);
