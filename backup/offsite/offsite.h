@@ -163,8 +163,8 @@ int offsite_site_unpack(const char *dir, const json_t *catalog, struct err *err)
 /* ---- retention.c ---- */
 
 bool offsite_has_rules(const struct snap_backup_keep *keep);
-/* Selects the copies that no rule keeps.  The last one must be complete. */
-void offsite_select_expired(struct offsite_copies series, const struct snap_backup_keep *keep, uint64_t now_us);
+/* Selects the copies that no rule keeps.  Those dated after @trusted_us stay.  The last one must be complete. */
+void offsite_select_expired(struct offsite_copies series, const struct snap_backup_keep *keep, uint64_t trusted_us);
 /* Removes the selected copies, and sets the result "removed".  To free space, it moves up to @repack_bytes. */
 int offsite_remove_selected(struct offsite *o, const struct offsite_copies *all, uint64_t repack_bytes);
 

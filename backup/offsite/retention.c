@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
  * Removes copies.  The clock may have been wrong for any of them, so a copy stays if a rule keeps it either in the
- * order of sending or in the order of time.  Times in the future, and the latest period, use up no rule.
+ * order of sending or in the order of time.  Doubtful times, and the latest period, use up no rule.
  */
 #include <stdlib.h>
 #include <time.h>
@@ -71,7 +71,7 @@ bool offsite_has_rules(const struct snap_backup_keep *keep)
 	return keep->last || keep->daily || keep->weekly || keep->monthly;
 }
 
-void offsite_select_expired(struct offsite_copies series, const struct snap_backup_keep *keep, uint64_t now_us)
+void offsite_select_expired(struct offsite_copies series, const struct snap_backup_keep *keep, uint64_t trusted_us)
 {
 	MEM_AUTO struct offsite_copy **judged = mem_calloc(series.n + 1, sizeof(*judged));
 	size_t n = 0;
@@ -79,7 +79,7 @@ void offsite_select_expired(struct offsite_copies series, const struct snap_back
 	if (!judged || !offsite_has_rules(keep))
 		return;
 	for (struct offsite_copy *copy = series.copy; copy < series.copy + series.n; copy++) {
-		copy->selected = !copy->incomplete && copy->taken_us <= now_us;
+		copy->selected = !copy->incomplete && copy->taken_us <= trusted_us;
 		if (copy->selected)
 			judged[n++] = copy;
 	}

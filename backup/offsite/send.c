@@ -3,15 +3,23 @@
 #include <stdlib.h>
 
 #include "backup/offsite/offsite.h"
+#include "backup/runs.h"
 
 #define MIN_REPACK_BYTES (32 * MIB) /* two of restic's pack files */
+
+/* A series whose newest backup is off-site. */
+struct current {
+	struct offsite_copy next;
+	uint64_t trusted_us;
+};
 
 struct run {
 	struct offsite *o;
 	const char *job;
 	char dir[PATH_MAX];
-	struct offsite_copies before;  /* the repository at the start */
-	struct offsite_copies current; /* the key of each series whose newest backup is off-site */
+	struct offsite_copies before; /* the repository at the start */
+	struct current *current;
+	size_t ncurrent;
 	bool full;
 	uint64_t copied, read_bytes, sent_bytes;
 	size_t failures;
@@ -208,11 +216,15 @@ static int send_backups(struct sending *s)
 	return -list.problem.errnum;
 }
 
-static void note_current(const struct sending *s)
+static void note_current(const struct sending *s, uint64_t trusted_us)
 {
-	struct offsite_copies *current = &s->run->current;
+	s->run->current[s->run->ncurrent++] = (struct current){ s->next, min_u64(trusted_us, clock_wall_us()) };
+}
 
-	current->copy[current->n++] = s->next;
+/* As for the job's own retention, which has it in whole seconds. */
+static uint64_t trusted_time(const struct vm_call *c, const struct backup_set *set)
+{
+	return backup_retention_rules(json_object_get(c->args, "job"), set).trusted_us + 1000000;
 }
 
 static int send_vm(struct sending *s)
@@ -226,7 +238,7 @@ static int send_vm(struct sending *s)
 	js_get(set.description, "name", s->next.vm, sizeof(s->next.vm));
 	r = send_backups(s);
 	if (!r && !set.mixed)
-		note_current(s);
+		note_current(s, trusted_time(s->run->o->c, &set));
 	return r;
 }
 
@@ -250,7 +262,7 @@ static int send_site(struct sending *s)
 	if (!r && strcmp(s->next.catalog_sum, s->parent.catalog_sum) != 0)
 		r = upload(s, catalog, NULL, 0);
 	if (!r)
-		note_current(s);
+		note_current(s, s->next.taken_us);
 	return r;
 }
 
@@ -286,12 +298,12 @@ static int apply_retention(struct run *run)
 	OFFSITE_COPIES_AUTO struct offsite_copies all = { 0 };
 	int r = offsite_copies_load(o, &all);
 
-	for (size_t i = 0; i < run->current.n && !r; i++) {
-		const struct offsite_copy *key = &run->current.copy[i];
+	for (size_t i = 0; i < run->ncurrent && !r; i++) {
+		const struct offsite_copy *key = &run->current[i].next;
 		const struct offsite_copies series = offsite_series(&all, key);
 
 		if (series.n && series.copy[series.n - 1].sequence == key->follows)
-			offsite_select_expired(series, &o->keep, clock_wall_us());
+			offsite_select_expired(series, &o->keep, run->current[i].trusted_us);
 	}
 	if (!r)
 		r = offsite_remove_selected(o, &all, max_u64(run->sent_bytes / 4, MIN_REPACK_BYTES));
@@ -312,8 +324,8 @@ static int send_job(struct run *run)
 
 	if (!names)
 		return err_sys(err, errno, "cannot read the job's backups in %s", run->dir);
-	run->current.copy = mem_calloc(json_array_size(names) + 1, sizeof(*run->current.copy));
-	r = run->current.copy ? offsite_work_in(run->o, run->dir) : err_set(err, ERR_NOMEM, "the off-site copy");
+	run->current = mem_calloc(json_array_size(names) + 1, sizeof(*run->current));
+	r = run->current ? offsite_work_in(run->o, run->dir) : err_set(err, ERR_NOMEM, "the off-site copy");
 	if (!r)
 		r = offsite_copies_load(run->o, &run->before);
 	for (size_t i = 0; i < json_array_size(names) && !r; i++)
@@ -325,7 +337,7 @@ static int send_job(struct run *run)
 	if (!run->failures)
 		return r;
 	*err = run->first_failure;
-	err_wrap(err, "%zu of %zu sets were not copied off-site", run->failures, run->failures + run->current.n);
+	err_wrap(err, "%zu of %zu sets were not copied off-site", run->failures, run->failures + run->ncurrent);
 	return -err->errnum;
 }
 
@@ -345,7 +357,7 @@ static int work_send(struct vm_call *c)
 	js_u64(c->result, "read_bytes", run.read_bytes);
 	js_u64(c->result, "sent_bytes", run.sent_bytes);
 	offsite_copies_free(&run.before);
-	offsite_copies_free(&run.current);
+	mem_free(run.current);
 	return r;
 }
 

@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Which off-site copies the retention rules remove, also with wrong clocks. */
+#include <check.h>
+
+#include "backup/offsite/offsite.h"
+
+#define DAY_US 86400000000ull
+#define MAX_COPIES 8
+
+/* Days count from Thursday, 1 January 1970. */
+static const struct {
+	struct snap_backup_keep keep;
+	unsigned today, day[MAX_COPIES];
+	const char *fate; /* k: kept; -: removed; i: incomplete */
+} cases[] = {
+	{ { 0 }, 9, { 1, 2, 3 }, "kkk" },
+	{ { .last = 2 }, 900, { 1, 2, 3, 4 }, "--kk" },
+	{ { .last = 2 }, 9, { 1, 2, 3, 4 }, "-kik" },
+	{ { .daily = 1 }, 9, { 1, 2, 2, 3, 3 }, "--k-k" },
+	{ { .weekly = 2 }, 20, { 2, 3, 4, 10, 11 }, "-k-kk" },
+	{ { .monthly = 1 }, 70, { 30, 31, 58, 59 }, "--kk" },
+	/* The clock was ahead, was behind, is ahead, and is behind. */
+	{ { .daily = 2 }, 53, { 50, 51, 900, 901, 52, 53 }, "-kkkkk" },
+	{ { .daily = 2 }, 53, { 50, 51, 52, 1, 2, 53 }, "-kkkkk" },
+	{ { .monthly = 2 }, 900, { 1, 40, 70, 900 }, "-kkk" },
+	{ { .last = 1 }, 2, { 50, 51, 2 }, "kkk" },
+	/* An old target was attached again, and its backups were sent last. */
+	{ { .last = 2 }, 60, { 50, 51, 52, 10, 11 }, "-kkkk" },
+};
+
+START_TEST(rules)
+{
+	struct offsite_copy copy[MAX_COPIES] = { 0 };
+	const struct offsite_copies series = { copy, strlen(cases[_i].fate) };
+
+	for (size_t i = 0; i < series.n; i++) {
+		copy[i].sequence = i + 1;
+		copy[i].taken_us = cases[_i].day[i] * DAY_US + i;
+		copy[i].incomplete = cases[_i].fate[i] == 'i';
+	}
+	offsite_select_expired(series, &cases[_i].keep, (cases[_i].today + 1) * DAY_US - 1);
+	for (size_t i = 0; i < series.n; i++)
+		ck_assert_msg(copy[i].selected == (cases[_i].fate[i] == '-'), "copy %zu", i);
+}
+END_TEST
+
+int main(void)
+{
+	Suite *suite = suite_create("off-site retention");
+	TCase *all = tcase_create("all");
+	SRunner *runner = srunner_create(suite);
+	int failed;
+
+	tcase_add_loop_test(all, rules, 0, ARRAY_LEN(cases));
+	tcase_set_timeout(all, 0);
+	suite_add_tcase(suite, all);
+	srunner_run_all(runner, CK_NORMAL);
+	failed = srunner_ntests_failed(runner);
+	srunner_free(runner);
+	return failed != 0;
+}
