@@ -209,9 +209,9 @@ static void warn_about_datastore(struct vm_call *c, const char *path)
 	json_object_foreach(vms, name, vm)
 		has_vms |= is_at_or_below(js_string(vm, "vmx") ?: "", datastore);
 	if (has_vms)
-		vm_warn(c,
-			"the target is on the same datastore as VMs, so one failure can destroy them and their backups; "
-			"prefer a share or other storage");
+		vm_warn(c, "the target is on the same datastore as VMs, so one failure can destroy them "
+			   "and their backups; "
+			   "prefer a share or other storage");
 }
 
 void backup_target_review(struct vm_call *c, json_t *owner)

@@ -41,10 +41,10 @@ static int check_mount_point(struct vm_call *c, const json_t *member)
 			continue;
 		relative = vmx + (path_basename(folder) - folder);
 		if (!access(path_beside(path, js_string(member, "dir"), relative), F_OK))
-			return err_set(
-				c->err, ERR_INVALID,
-				"cannot adopt the cluster: it expects %s at %s; add the datastores with their former mount points",
-				name, vmx);
+			return err_set(c->err, ERR_INVALID,
+				       "cannot adopt the cluster: it expects %s at %s; "
+				       "add the datastores with their former mount points",
+				       name, vmx);
 		vm_warn(c, "this host does not have the datastore of %s yet (%s)", name, vmx);
 	}
 	return 0;

@@ -252,9 +252,9 @@ static int write_first_config(struct vm_call *c, const json_t *member)
 		return r;
 	r = vm_json_read(shared_path(path, member, "config.json"), CLUSTER_VERSION, &old, c->err);
 	if (json_object_size(json_object_get(old, "hosts")))
-		return err_set(
-			c->err, ERR_EXISTS,
-			"this datastore already has a cluster; join it, or use 'hv cluster adopt' if its hosts are gone");
+		return err_set(c->err, ERR_EXISTS,
+			       "this datastore already has a cluster; "
+			       "join it, or use 'hv cluster adopt' if its hosts are gone");
 	if (r && r != -ENOENT)
 		return r;
 	r = document_bring_along(member, CLUSTER_BACKUP_DOCUMENT, c->err);

@@ -98,7 +98,8 @@ static const char *problem_of(const json_t *target)
 	const uint64_t interval = js_number(target, "interval");
 
 	if (!matches(target, "address", format == MONITOR_MAIL ? LOCAL_PART "?(@" DOMAIN_NAME ")" : "*://[!/]*"))
-		return "the target must be one mail address, such as ops@example.com, or an http or https URL without spaces";
+		return "the target must be one mail address, such as ops@example.com, "
+		       "or an http or https URL without spaces";
 	if (format == MONITOR_MAIL && has(target, "format"))
 		return "a format applies only to a URL";
 	if (has(target, "interval") && (!periodic || !interval || interval > MAX_INTERVAL_S))
@@ -275,8 +276,8 @@ static const struct vm_op operations[] = {
 	{ .name = "alarm.target.list",
 	  .summary = "list the targets of alarms",
 	  .flags = VM_OP_API,
-	  .output =
-		  "targets: NAME=name KIND=kind SEVERITY=severity WAITING=waiting ADDRESS=address FORMAT=format REPORTS=reports",
+	  .output = "targets: NAME=name KIND=kind SEVERITY=severity WAITING=waiting ADDRESS=address "
+		    "FORMAT=format REPORTS=reports",
 	  .run = op_list },
 	{ .name = "alarm.target.test",
 	  .summary = "send a test notification",

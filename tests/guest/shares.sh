@@ -11,7 +11,8 @@ OUT=$PWD/guest
 lacking() { skip "$@"; }
 
 [ "$(id -u)" = 0 ] || skip "this needs root"
-for program in qemu-system-x86_64 /usr/lib/qemu/virtiofsd busybox cpio mount.nfs mount.cifs rpc.nfsd smbd restic rclone; do
+for program in qemu-system-x86_64 /usr/lib/qemu/virtiofsd busybox cpio mount.nfs mount.cifs rpc.nfsd smbd \
+	restic rclone; do
 	command -v $program >/dev/null || skip "no $program"
 done
 mkdir -p "$OUT" "$T"/initrd/root "$T"/root/{usr,build,kernel,etc,var,run,tmp,srv,proc,sys,dev}

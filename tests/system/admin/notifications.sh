@@ -24,7 +24,8 @@ undeliverable()
 
 start_alertmanager()
 {
-	echo '{global: {resolve_timeout: 1h}, route: {receiver: none}, receivers: [{name: none}]}' >"$T/alertmanager.yml"
+	echo '{global: {resolve_timeout: 1h}, route: {receiver: none}, receivers: [{name: none}]}' \
+		>"$T/alertmanager.yml"
 	prometheus-alertmanager --config.file "$T/alertmanager.yml" --storage.path "$T/alertmanager" --log.level warn \
 		--web.listen-address 127.0.0.1:9093 --cluster.listen-address '' &
 	ALERTMANAGER=$!
