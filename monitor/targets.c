@@ -276,8 +276,7 @@ static const struct vm_op operations[] = {
 	{ .name = "alarm.target.list",
 	  .summary = "list the targets of alarms",
 	  .flags = VM_OP_API,
-	  .output = "targets: NAME=name KIND=kind SEVERITY=severity WAITING=waiting ADDRESS=address "
-		    "FORMAT=format REPORTS=reports",
+	  .output = "targets: NAME=name KIND=kind SEVERITY=severity WAITING=waiting ADDRESS=address",
 	  .run = op_list },
 	{ .name = "alarm.target.test",
 	  .summary = "send a test notification",
