@@ -91,6 +91,8 @@ struct snap_file_ops {
 	/* @seal: first move times that are less than SNAP_SEAL_S old back by that much, if permitted, so that any later write
 	 * changes them.  NULL: files have no times. */
 	int (*stamp)(struct snap_file *f, bool seal, struct snap_stamp *st, struct err *err);
+	/* A hint before large concurrent reads or writes of data that is not needed again.  May be NULL. */
+	void (*uncache)(struct snap_file *f, bool write);
 };
 struct snap_file {
 	const struct snap_file_ops *ops;

@@ -43,14 +43,12 @@ static int tell_progress(const struct moving *m, uint64_t done, struct err *err)
 	       err_set(err, ERR_INTERRUPTED, "stopped");
 }
 
-/* A range_told.  Without a target, only the checksums are wanted. */
-static int put(void *ctx, const uint8_t *data, size_t len, uint64_t off, struct err *err)
+static int report_read(void *ctx, uint64_t len, uint64_t position, struct err *err)
 {
 	struct moving *m = ctx;
-	const int r = m->to.disk ? backup_writer_put(&m->to, data, len, off, err) : 0;
 
 	m->j->res->read_bytes += len;
-	return r ? r : tell_progress(m, off + len, err);
+	return tell_progress(m, position, err);
 }
 
 /* An areas_wanted. */
@@ -75,7 +73,8 @@ static int wanted(void *ctx, uint64_t off, uint64_t *len, bool *yes, struct err 
 
 static int copy_disk(struct moving *m, struct err *err)
 {
-	int r = m->unchanged ? tell_progress(m, 0, err) : areas_note(m->areas, m->from, wanted, put, m, err);
+	const struct areas_copy copy = { m->from, &m->to, wanted, report_read, m };
+	int r = m->unchanged ? tell_progress(m, 0, err) : areas_note(m->areas, &copy, err);
 
 	return r ? r : snap_disk_flush(m->to.disk, err);
 }
@@ -85,7 +84,7 @@ static int note_changes(const struct moving *full, json_t *disk, struct err *err
 {
 	struct moving m = { .j = full->j, .from = full->from, .since = full->known_since, .bytes = full->bytes };
 	json_auto_t *areas = json_array();
-	const int r = areas_note(areas, m.from, wanted, put, &m, err);
+	const int r = areas_note(areas, &(struct areas_copy){ m.from, NULL, wanted, report_read, &m }, err);
 
 	return r ? r : manifest_note_changes(disk, m.j->last, areas, err);
 }

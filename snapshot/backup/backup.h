@@ -178,11 +178,19 @@ typedef int areas_wanted(void *ctx, uint64_t off, uint64_t *len, bool *yes, stru
 struct areas { struct area *v; size_t n, cap; };       /* in order, apart from each other; mem_free(v) */
 static inline void areas_free(struct areas *a) { mem_free(a->v); }
 #define AREAS_AUTO __attribute__((cleanup(areas_free)))
-/* Appends the ranges of @d that are wanted to a manifest's @list, with their checksums.  @told gets their data.  No area
- * crosses a unit.  Short gaps are included, and longer ones if there would be too many areas. */
-int areas_note(json_t *list, struct snap_disk *d, areas_wanted *wanted, range_told *told, void *ctx, struct err *err);
-/* backup_stream.c: sets the checksums of @a, and passes the data to @told. */
-int areas_read(struct areas *a, struct snap_disk *d, range_told *told, void *ctx, struct err *err);
+struct areas_copy {
+	struct snap_disk *from;
+	struct backup_writer *to;       /* NULL: only the checksums are wanted */
+	areas_wanted *wanted;
+	/* @len more bytes are done, about up to @position on the disk.  Called in the caller's thread. */
+	int (*report)(void *ctx, uint64_t len, uint64_t position, struct err *err);
+	void *ctx;
+};
+/* Copies the ranges that are wanted, and appends them to a manifest's @list.  No area crosses a unit.  Short gaps are
+ * included, and longer ones if there would be too many areas. */
+int areas_note(json_t *list, const struct areas_copy *copy, struct err *err);
+/* backup_stream.c: copies @a, and sets its checksums. */
+int areas_read(struct areas *a, const struct areas_copy *copy, struct err *err);
 /* One of a manifest's "areas"; len 0: it isn't one. */
 struct area area_of(const json_t *o);
 /* The index of the first area that ends after @off, or a->n. */
@@ -204,11 +212,11 @@ int areas_join(struct areas *a, struct snap_disk *now, bool full, const struct p
 	       struct err *err);
 
 /* ---- backup_write.c ---- */
-struct backup_writer { struct snap_disk *disk; bool full; uint64_t dirty_bytes; };
+struct backup_writer { struct snap_disk *disk; bool full; _Atomic uint64_t dirty_bytes; };
 /* Creates a child of @parent, or a full disk if that is NULL.  The caller closes w->disk. */
 int backup_writer_open(struct backup_writer *w, struct snap_store *s, const char *path, const char *parent, uint64_t bytes,
 		       struct err *err);
-/* Zeroes take no space.  Each range may be written only once. */
+/* Zeroes take no space.  Each range may be written only once.  Any thread. */
 int backup_writer_put(struct backup_writer *w, const uint8_t *data, size_t len, uint64_t off, struct err *err);
 
 /* ---- backup_merge.c ---- */

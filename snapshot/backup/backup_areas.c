@@ -126,13 +126,13 @@ static int find_wanted(struct areas *a, uint64_t bytes, areas_wanted *wanted, vo
 	return r;
 }
 
-int areas_note(json_t *list, struct snap_disk *d, areas_wanted *wanted, range_told *told, void *ctx, struct err *err)
+int areas_note(json_t *list, const struct areas_copy *copy, struct err *err)
 {
 	AREAS_AUTO struct areas a = { 0 };
-	int r = find_wanted(&a, snap_disk_bytes(d), wanted, ctx, err);
+	int r = find_wanted(&a, snap_disk_bytes(copy->from), copy->wanted, copy->ctx, err);
 
 	if (!r)
-		r = areas_read(&a, d, told, ctx, err);
+		r = areas_read(&a, copy, err);
 	for (size_t i = 0; i < a.n && !r; i++)
 		r = append(list, &a.v[i], err);
 	return r;

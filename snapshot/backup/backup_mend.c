@@ -132,13 +132,12 @@ static int has_itself(void *ctx, uint64_t off, uint64_t *len, bool *yes, struct 
 	return progress_report(k->progress, "scan", off, bytes, "bytes") ? 0 : err_set(err, ERR_INTERRUPTED, "stopped");
 }
 
-/* A range_told. */
-static int report_read(void *ctx, const uint8_t *data, size_t len, uint64_t off, struct err *err)
+static int report_read(void *ctx, uint64_t len, uint64_t position, struct err *err)
 {
 	struct remake *k = ctx;
 
-	(void)data;
-	return progress_report(k->progress, "check", off + len, snap_disk_bytes(k->d), "bytes") ? 0 :
+	(void)len;
+	return progress_report(k->progress, "check", position, snap_disk_bytes(k->d), "bytes") ? 0 :
 	       err_set(err, ERR_INTERRUPTED, "stopped");
 }
 
@@ -189,7 +188,7 @@ static int remake_disk(struct remake *k, const char *name, struct err *err)
 	k->areas = json_array();
 	r = link_verify(disk_top(k->d), NULL, NULL, err) ?: find_lowest(k, path, err);
 	if (!r)
-		r = areas_note(k->areas, k->d, has_itself, report_read, k, err);
+		r = areas_note(k->areas, &(struct areas_copy){ k->d, NULL, has_itself, report_read, k }, err);
 	if (!r)
 		r = manifest_add_disk(k->manifest, k->d, &(struct manifest_disk){ .node = node, .source = source ? source : file,
 				      .file = file, .change_id = "", .full = !k->lowest, .areas = k->areas }, err);

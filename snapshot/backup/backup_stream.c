@@ -1,167 +1,195 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Reads the areas of a disk in order, while other threads compute their checksums.  Only the caller does I/O. */
+/*
+ * Reads, hashes and writes several areas of a disk at a time, which hides the latency of both storages.  The caller's
+ * thread reports the progress.  The others wait while it is behind, so a slow report limits the rate.
+ */
+#include <sys/mman.h>
+
 #include "common/checked.h"
+#include "common/huge.h"
 #include "common/thread.h"
 #include "snapshot/backup/backup.h"
 
-#define HASHERS 4u
-#define BUFFERS 48u /* three areas of a 1 TiB disk, which can then be hashed at the same time */
-
-struct buffer {
-	uint8_t *data;
-	size_t len;
-	struct area *ends; /* the area whose last bytes these are, or NULL */
-	struct buffer *next;
-};
-
-struct hasher {
-	struct stream *stream;
-	pthread_t thread;
-	pthread_cond_t wake;
-	struct sha256 hash;
-	struct buffer *first, *last;
-};
+#define MAX_LANES 8u
+#define AREAS_PER_LANE 4u
 
 struct stream {
-	pthread_mutex_t mutex;
-	pthread_cond_t freed;
-	struct buffer buffer[BUFFERS];
-	struct buffer *free; /* a stack, so that few are used while the hashers keep up */
-	struct hasher hasher[HASHERS];
-	size_t nhashers;
-	bool ended;
+	struct areas *areas;
+	const struct areas_copy *copy;
+	size_t nlanes;
+	size_t reported_areas;	 /* progress is reported as if the areas were copied in order */
+	uint64_t reported_bytes; /* of the next one */
+
+	pthread_mutex_t mutex; /* protects the rest */
+	pthread_cond_t copied, reported;
+	size_t next, running;
+	uint64_t unreported_bytes;
+	int result;
+	struct err failure;
 };
 
-/* Returns NULL at the end of the stream. */
-static struct buffer *take_filled(struct hasher *h)
-{
-	struct buffer *b;
+struct lane {
+	struct stream *stream;
+	pthread_t thread;
+	uint8_t *buffer; /* of 1 MiB */
+};
 
-	pthread_mutex_lock(&h->stream->mutex);
-	while (!h->first && !h->stream->ended)
-		pthread_cond_wait(&h->wake, &h->stream->mutex);
-	b = h->first;
-	if (b)
-		h->first = b->next;
-	pthread_mutex_unlock(&h->stream->mutex);
-	return b;
+/* Under the mutex. */
+static void note_result(struct stream *s, int r, const struct err *err)
+{
+	if (!r || s->result)
+		return;
+	s->result = r;
+	s->failure = *err;
+	pthread_cond_broadcast(&s->reported);
 }
 
-static void put_filled(struct hasher *h, struct buffer *b)
+static struct area *take_area(struct stream *s)
 {
-	pthread_mutex_lock(&h->stream->mutex);
-	b->next = NULL;
-	if (h->first)
-		h->last->next = b;
-	else
-		h->first = b;
-	h->last = b;
-	pthread_mutex_unlock(&h->stream->mutex);
-	pthread_cond_signal(&h->wake);
-}
-
-static struct buffer *take_free(struct stream *s)
-{
-	struct buffer *b;
+	struct area *area = NULL;
 
 	pthread_mutex_lock(&s->mutex);
-	while (!s->free)
-		pthread_cond_wait(&s->freed, &s->mutex);
-	b = s->free;
-	s->free = b->next;
+	if (!s->result && s->next < s->areas->n)
+		area = &s->areas->v[s->next++];
 	pthread_mutex_unlock(&s->mutex);
-	return b;
+	return area;
 }
 
-static void put_free(struct stream *s, struct buffer *b)
+/* Returns the failure of any other thread. */
+static int note_copied(struct stream *s, uint64_t len)
 {
+	int r;
+
 	pthread_mutex_lock(&s->mutex);
-	b->next = s->free;
-	s->free = b;
+	s->unreported_bytes += len;
+	pthread_cond_signal(&s->copied);
+	while (!s->result && s->unreported_bytes >= s->nlanes * MIB)
+		pthread_cond_wait(&s->reported, &s->mutex);
+	r = s->result;
 	pthread_mutex_unlock(&s->mutex);
-	pthread_cond_signal(&s->freed);
+	return r;
 }
 
-static void *hash_buffers(void *arg)
+static int copy_area(const struct lane *lane, struct area *area, struct err *err)
 {
-	struct hasher *h = arg;
-	struct buffer *b;
+	const struct areas_copy *copy = lane->stream->copy;
+	const uint64_t end = area->off + area->len;
+	SHA256_AUTO struct sha256 hash = { 0 };
 
-	while ((b = take_filled(h)) != NULL) {
-		sha256_add(&h->hash, b->data, b->len);
-		if (b->ends)
-			(void)sha256_end(&h->hash, b->ends->sum, NULL);
-		put_free(h->stream, b);
+	for (uint64_t off = area->off; off < end; off += MIB) {
+		const size_t len = (size_t)min_u64(end - off, MIB);
+		int r = snap_disk_read(copy->from, lane->buffer, len, off, err);
+
+		if (r)
+			return r;
+		sha256_add(&hash, lane->buffer, len);
+		if (copy->to)
+			r = backup_writer_put(copy->to, lane->buffer, len, off, err);
+		if (!r)
+			r = note_copied(lane->stream, len);
+		if (r)
+			return r;
 	}
+	return sha256_end(&hash, area->sum, err);
+}
+
+static void *run_lane(void *arg)
+{
+	const struct lane *lane = arg;
+	struct stream *s = lane->stream;
+	struct err err = { 0 };
+	struct area *area;
+	int r = 0;
+
+	while (!r && (area = take_area(s)) != NULL)
+		r = copy_area(lane, area, &err);
+	pthread_mutex_lock(&s->mutex);
+	note_result(s, r, &err);
+	s->running--;
+	pthread_cond_signal(&s->copied);
+	pthread_mutex_unlock(&s->mutex);
 	return NULL;
 }
 
-static int start_hasher(struct stream *s, struct err *err)
+/* Under the mutex, which it releases meanwhile. */
+static void report_step(struct stream *s)
 {
-	struct hasher *h = &s->hasher[s->nhashers];
-	int e;
+	const struct area *area = &s->areas->v[s->reported_areas];
+	const uint64_t len = min_u64(min_u64(s->unreported_bytes, MIB), area->len - s->reported_bytes);
+	struct err err = { 0 };
+	int r;
 
-	*h = (struct hasher){ .stream = s, .wake = PTHREAD_COND_INITIALIZER };
-	e = thread_create_masked(&h->thread, hash_buffers, h);
-	if (e)
-		return err_sys(err, e, "cannot start a thread for checksums");
-	s->nhashers++;
-	return 0;
-}
-
-/* Returns @r, or else the failure of a hasher. */
-static int end_hashers(struct stream *s, int r, struct err *err)
-{
-	pthread_mutex_lock(&s->mutex);
-	s->ended = true;
 	pthread_mutex_unlock(&s->mutex);
-	for (struct hasher *h = s->hasher; h < s->hasher + s->nhashers; h++) {
-		pthread_cond_signal(&h->wake);
-		pthread_join(h->thread, NULL);
-		if (r)
-			sha256_drop(&h->hash);
+	s->reported_bytes += len;
+	r = s->copy->report(s->copy->ctx, len, area->off + s->reported_bytes, &err);
+	if (s->reported_bytes == area->len) {
+		s->reported_areas++;
+		s->reported_bytes = 0;
+	}
+	pthread_mutex_lock(&s->mutex);
+	note_result(s, r, &err);
+	s->unreported_bytes -= len;
+	pthread_cond_broadcast(&s->reported);
+}
+
+static void run_lanes(struct stream *s, uint8_t *memory)
+{
+	struct lane lane[MAX_LANES];
+	size_t started = 0;
+
+	pthread_mutex_lock(&s->mutex);
+	while (started < s->nlanes && !s->result) {
+		int e;
+
+		lane[started] = (struct lane){ .stream = s, .buffer = memory + started * MIB };
+		e = thread_create_masked(&lane[started].thread, run_lane, &lane[started]);
+		if (e)
+			s->result = err_sys(&s->failure, e, "cannot start a thread for the backup");
 		else
-			r = sha256_end(&h->hash, NULL, err);
+			started++;
 	}
-	return r;
+	s->running = started;
+	while (!s->result && (s->running || s->unreported_bytes)) {
+		if (s->unreported_bytes)
+			report_step(s);
+		else
+			pthread_cond_wait(&s->copied, &s->mutex);
+	}
+	pthread_mutex_unlock(&s->mutex);
+	for (size_t i = 0; i < started; i++)
+		pthread_join(lane[i].thread, NULL);
 }
 
-/* A buffer is filled again only by this thread, so @told can use it while it is being hashed. */
-static int read_area(struct hasher *h, struct snap_disk *d, struct area *a, range_told *told, void *ctx,
-		     struct err *err)
+/* The page cache would cost more CPU time than the checksums, and displace data that is used again. */
+static void bypass_cache(const struct link *link, bool write)
 {
-	int r = 0;
+	for (size_t i = 0; i < link->n; i++) {
+		struct snap_file *file = link->ext[i]->file;
 
-	for (uint64_t at = 0; at < a->len && !r; at += MIB) {
-		struct buffer *b = take_free(h->stream);
-
-		b->len = (size_t)min_u64(a->len - at, MIB);
-		b->ends = at + b->len == a->len ? a : NULL;
-		r = snap_disk_read(d, b->data, b->len, a->off + at, err);
-		if (r)
-			return r;
-		put_filled(h, b);
-		r = told(ctx, b->data, b->len, a->off + at, err);
+		if (link->ext[i]->flat && file->ops->uncache)
+			file->ops->uncache(file, write);
 	}
-	return r;
 }
 
-int areas_read(struct areas *a, struct snap_disk *d, range_told *told, void *ctx, struct err *err)
+int areas_read(struct areas *a, const struct areas_copy *copy, struct err *err)
 {
-	struct stream s = { .mutex = PTHREAD_MUTEX_INITIALIZER, .freed = PTHREAD_COND_INITIALIZER };
-	const size_t buffers = (size_t)min_u64(BUFFERS, 2 * HASHERS * backup_unit(snap_disk_bytes(d)) / MIB);
-	MEM_AUTO uint8_t *memory = mem_buffer(4096, buffers * MIB);
-	int r = 0;
+	struct stream s = { .areas = a,
+			    .copy = copy,
+			    .nlanes = (size_t)min_u64(div_up(a->n, AREAS_PER_LANE), MAX_LANES),
+			    .mutex = PTHREAD_MUTEX_INITIALIZER,
+			    .copied = PTHREAD_COND_INITIALIZER,
+			    .reported = PTHREAD_COND_INITIALIZER };
+	uint8_t *memory = huge_map(MAX_LANES * MIB);
 
 	if (!memory)
 		return err_set(err, ERR_NOMEM, "backup");
-	for (size_t i = 0; i < buffers; i++) {
-		s.buffer[i].data = memory + i * MIB;
-		put_free(&s, &s.buffer[i]);
-	}
-	while (!r && s.nhashers < min_u64(a->n, HASHERS))
-		r = start_hasher(&s, err);
-	for (size_t i = 0; i < a->n && !r; i++)
-		r = read_area(&s.hasher[i % HASHERS], d, &a->v[i], told, ctx, err);
-	return end_hashers(&s, r, err);
+	if (s.nlanes > 1)
+		bypass_cache(copy->from->link[0], false);
+	if (s.nlanes > 1 && copy->to)
+		bypass_cache(disk_top(copy->to->disk), true);
+	run_lanes(&s, memory);
+	munmap(memory, MAX_LANES * MIB);
+	if (s.result && err)
+		*err = s.failure;
+	return s.result;
 }

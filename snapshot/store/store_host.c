@@ -44,6 +44,7 @@ struct host_file {
 #define NOT_ASKED -1
 #define NOT_ON_VOLUME -2
 	atomic_bool no_copy;            /* it can't */
+	atomic_bool direct;             /* fd has O_DIRECT */
 	char *path;
 };
 
@@ -52,14 +53,35 @@ static struct host_file *host(struct snap_file *f)
 	return (struct host_file *)f;
 }
 
+/* Writes bypass the cache only on a local disk: a file server would make each one durable by itself. */
+static void host_uncache(struct snap_file *f, bool write)
+{
+	struct host_file *h = host(f);
+
+	if (!write || major(h->device))
+		h->direct = !fcntl(h->fd, F_SETFL, fcntl(h->fd, F_GETFL) | O_DIRECT);
+}
+
+/* Is a failed request to be repeated?  One that is not aligned for direct I/O ends that mode. */
+static bool may_retry(struct host_file *h, bool was_direct)
+{
+	if (errno != EINVAL || !was_direct)
+		return errno == EINTR;
+	if (fcntl(h->fd, F_SETFL, fcntl(h->fd, F_GETFL) & ~O_DIRECT))
+		return false;
+	h->direct = false;
+	return true;
+}
+
 static int host_read(struct snap_file *f, void *buf, size_t len, uint64_t off, struct err *err)
 {
 	struct host_file *h = host(f);
 
 	for (size_t at = 0; at < len;) {
+		const bool direct = h->direct;
 		ssize_t n = pread(h->fd, (uint8_t *)buf + at, len - at, (off_t)(off + at));
 
-		if (n < 0 && errno == EINTR)
+		if (n < 0 && may_retry(h, direct))
 			continue;
 		if (n < 0)
 			return err_sys(err, errno, "read %s at %llu", h->path,
@@ -91,9 +113,10 @@ static int host_write(struct snap_file *f, const void *buf, size_t len, uint64_t
 	const int fd = write_fd(h, buf, len, off);
 
 	for (size_t at = 0; at < len;) {
+		const bool direct = h->direct;
 		ssize_t n = pwrite(fd, (const uint8_t *)buf + at, len - at, (off_t)(off + at));
 
-		if (n < 0 && errno == EINTR)
+		if (n < 0 && may_retry(h, direct))
 			continue;
 		if (n <= 0)
 			return err_sys(err, n ? errno : EIO, "write %s at %llu", h->path,
@@ -326,7 +349,7 @@ static void host_close(struct snap_file *f)
 static const struct snap_file_ops file_ops = {
 	.read = host_read, .write = host_write, .flush = host_flush, .size = host_size,
 	.truncate = host_truncate, .allocate = host_allocate, .map = host_map, .share = host_share, .copy = host_copy,
-	.write_back = host_write_back, .commit = host_commit,
+	.write_back = host_write_back, .commit = host_commit, .uncache = host_uncache,
 	.room = host_room, .close = host_close, .verify = host_verify, .stamp = host_stamp,
 };
 

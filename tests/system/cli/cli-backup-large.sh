@@ -16,7 +16,9 @@ write_at()
 mkdir "$T/mnt-source" "$T/mnt-target"
 mount -t tmpfs source "$T/mnt-source"
 mkfs.ext4 -q -b 4096 "$T/target.img" 1G
-mount -o loop "$T/target.img" "$T/mnt-target" || skip "cannot mount ext4"
+loop=$(losetup --find --show --sector-size 4096 "$T/target.img") || skip "no loop device"
+mount "$loop" "$T/mnt-target"
+losetup --detach "$loop" # takes effect with the unmount
 SET=$T/mnt-target/set
 cd "$T/mnt-source"
 mkdir vm
@@ -39,3 +41,20 @@ grep -q '^virtual size: 40 TiB' "$T/info"
 vmfs backup run vm/vm.vmx "$SET" --full
 vmfs backup prune "$SET" --keep 1
 ! compgen -G "$SET/B000[123]*" || fail "files of removed backups are left"
+
+echo "== a disk whose end is not aligned for direct I/O"
+cd "$T/mnt-target"
+mkdir odd
+head -c $((40 * 1048576 + 512)) /dev/urandom >odd.img
+vdisk convert --as thin odd.img odd/vm.vmdk
+cp "$T/mnt-source/vm/vm.vmx" odd
+vmfs backup run odd/vm.vmx odd-set
+vmfs backup verify odd-set
+same odd.img odd-set/B0001-scsi0-0-flat.vmdk
+
+echo "== a source and a target without direct I/O"
+mkdir "$T/mnt-ram"
+mount -t ramfs ram "$T/mnt-ram"
+cp -r odd "$T/mnt-ram"
+vmfs backup run "$T/mnt-ram/odd/vm.vmx" "$T/mnt-ram/set"
+same odd.img "$T/mnt-ram/set/B0001-scsi0-0-flat.vmdk"
