@@ -41,7 +41,7 @@ space_alerts()
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=server \
 	-addext subjectAltName=IP:127.0.0.1 -keyout "$T/tls.key" -out "$T/tls.crt" 2>/dev/null
 /usr/bin/python3 "$SRC/tests/system/admin/notification_servers.py" "$T" 2>"$T/servers.log" &
-start_api
+start_api 2G
 await curl -so /dev/null $HOOK
 echo 'mail secret' >"$T/password"
 login=(--user me@example.org --password-file "$T/password")

@@ -14,8 +14,13 @@ direct()
 # running COMMAND: sets WORKER and RESTIC.
 running()
 {
-	WORKER=$(pgrep -d, -P "$HOSTD" lunette-backup) && RESTIC=$(pgrep -P "$WORKER" -f "^restic .* $1 ") &&
+	WORKER=$(pgrep -d, -P "$HOSTD" lunette-backup) && RESTIC=$(pgrep -P "$WORKER" -f "^restic .* $1") &&
 		WORKER=$(ps -o ppid= -p "$RESTIC" | tr -d ' ')
+}
+
+uploading()
+{
+	[ -n "$(find "$T/remote/site/data" -type f -size +64k)" ]
 }
 
 # begin HV-ARGUMENT...: starts the command; failed_with PATTERN waits for it.
@@ -45,8 +50,8 @@ refused 1 'has no copies' hv backup offsite fetch vault "$T/fetched"
 
 echo "== twice at once, and killed halfway"
 begin backup offsite send vault nightly
-await running backup
-await compgen -G "$T/remote/site/data/*/*" >/dev/null
+await running 'backup .*/db-.*'
+await uploading
 refused 3 'another off-site transfer' hv backup offsite send vault nightly
 kill -KILL "$WORKER"
 failed_with 'ended unexpectedly'
@@ -55,18 +60,21 @@ expect "$NUMBERS == []" backup offsite copies vault
 
 echo "== a server that hangs during the upload"
 hv backup offsite verify vault
-hv backup offsite set vault --timeout 8
+find "$T/remote/site/data" -type f -size +64k -delete
+hv backup offsite set vault --timeout 8 --rate 512K
 begin backup offsite send vault nightly
-await running backup
+await running 'backup .*/db-.*'
+await uploading
 kill -STOP "$SERVER"
 night 3
-hv task cancel "$(hv task list --json | jq '[.tasks[] | select(.operation == "backup.offsite.send").id] | max')"
-failed_with 'cancelled|has not responded'
-await gone "$RESTIC"
-begin backup offsite send vault nightly
 failed_with 'has not responded for 8 seconds'
-kill -CONT "$SERVER"
+await gone "$RESTIC"
 hv backup offsite set vault --timeout 300 --rate 0
+begin backup offsite send vault nightly
+await running snapshots
+hv task cancel "$(hv task list --json | jq '[.tasks[] | select(.operation == "backup.offsite.send").id] | max')"
+failed_with cancelled
+kill -CONT "$SERVER"
 hv backup offsite send vault nightly
 expect '.copied == 0' backup offsite send vault nightly
 
@@ -134,10 +142,41 @@ refused 0 'is read completely' hv backup offsite send vault nightly
 expect '.read_bytes > 24 * 1048576 and .sent_bytes < 1048576' backup offsite send vault nightly --full
 fetches_newest 7
 
-echo "== a new target numbers its backups from 1"
+echo "== the job sends by itself, from a new target that numbers its backups from 1"
 hv backup job set nightly --target "$T/new"
+hv backup job set nightly --offsite vault
+refused 3 'change the job first' hv backup offsite remove vault
 night 17
-hv backup offsite send vault nightly
 ids=$(hv backup offsite copies vault --json | jq -r '[.copies[] | select(.vm).id][-2:] | join(",")')
 expect '[.backups[].backup | split("/")[2]] == ["7", "8"]' backup offsite fetch vault "$T/third" --ids "$ids"
 holds "$T/third" 8 "$T/db.img"
+
+echo "== a thin disk of 40 TiB, and a datastore as the target"
+"$MKFS" --size 2G -L big "$T/big.img" >/dev/null
+hv datastore add big "$T/big.img" --mountpoint "$T/mnt-big"
+hv create huge --dir big --disk 40T:thin -m 16 --register
+dd if="$T/db.img" of="$T/mnt-big/huge/huge-flat.vmdk" bs=1M seek=$((39 << 20)) count=8 conv=notrunc status=none
+hv backup job add huge ds --vms huge --schedule manual
+hv backup run huge
+hv backup offsite add other rest:http://127.0.0.1:8000/other --password-file "$T/password"
+expect '.read_bytes < 9 * 1048576' backup offsite send other huge
+hv backup offsite fetch other "$T/mnt-big/fetched"
+vmfs backup verify "$T"/mnt-big/fetched/huge/huge-*/
+hv backup offsite fetch other "$T/fourth"
+vmfs backup restore "$T"/fourth/huge/huge-* 1 "$MNT/restored"
+cmp -n 8M "$T/db.img" "$MNT/restored/huge-flat.vmdk" 0 39T
+
+echo "== a target that hangs during the upload"
+dd if=/dev/urandom of="$T/mnt-big/huge/huge-flat.vmdk" bs=1M count=300 conv=notrunc status=none
+hv backup run huge
+hv backup job set huge --stall-timeout 10
+hv backup offsite set other --timeout 8 --rate 8M
+begin backup offsite send other huge
+await running 'backup .*/huge-.*'
+STOPPED=("$(hv datastore list --json | jq '.datastores[] | select(.name == "ds").pid')")
+kill -STOP "${STOPPED[@]}"
+failed_with 'respond'
+hv backup offsite copies other
+kill -CONT "${STOPPED[@]}"
+await gone "$RESTIC"
+await gone "$WORKER"

@@ -33,7 +33,7 @@ serve_rest()
 # start_site MIB [JOB-OPTION...]: the VM db with that much data, which $T/db.img mirrors, and the job nightly.
 start_site()
 {
-	start_api
+	start_api 2G
 	head -c "$1"M /dev/urandom >"$T/db.img"
 	truncate -s +32M "$T/db.img"
 	hv create db --dir ds -i "$T/db.img" -m 16 --register >/dev/null

@@ -7,7 +7,7 @@
 . "$(dirname "$0")/../../system/cluster/lib.sh"
 exec {answers}>&1 1>&2
 
-lab_require tgtd openssl curl
+lab_require tgtd openssl curl restic rclone
 echo "admin:admin:$(openssl passwd -6 secret)" >"$LAB/users"
 LAB_OPTIONS=(--users "$LAB/users")
 prepare_host()
@@ -25,6 +25,11 @@ for n in $(seq "$HOSTS"); do
 done
 lab_cluster "$HOSTS"
 iscsi_datastore
+on 0 setsid -f rclone --config /dev/null serve restic --append-only --addr 198.51.100.254:8000 "$LAB/remote" \
+	</dev/null >"$LAB/rclone.log" 2>&1
+echo 'off-site password' >"$LAB/password"
+await on 1 hv backup offsite add vault rest:http://198.51.100.254:8000/ --password-file "$LAB/password" --timeout 20
+on 1 hv backup job add offsite "$LAB/jobs" --vms 'vm-*' --schedule manual --keep 1
 vmfs format --size 2G -L spare "$LAB/spare.img" >/dev/null
 ${CC:-cc} -c -o "$LAB/guest.o" "$SRC/tests/torture/cluster/guest.S"
 objcopy -O binary -j .text "$LAB/guest.o" "$LAB/guest.img"

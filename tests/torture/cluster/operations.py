@@ -238,6 +238,24 @@ def remove_backup_set(c):
 
 
 @operation(1)
+def send_and_fetch(c):
+    """Any host continues the off-site copies of another, and what was sent comes back."""
+    outcome = c.hv("backup", "run", "offsite", c.name)
+    if not outcome.ok or not c.hv("backup", "offsite", "send", "vault", "offsite").ok:
+        return
+    backup, directory = outcome.json["backups"][0]["backup"], f"fetched{next(serial)}"
+    listed = c.either(("backup", "offsite", "copies", "vault"), "backup.offsite.copies", name="vault")
+    if not listed.ok:
+        return
+    ids = [copy["id"] for copy in listed.json["copies"] if copy.get("backup") == backup]
+    if not ids:
+        raise Violation("M2", f"{backup} was sent, but is not off-site", c.vm.letter)
+    fetched = c.hv("backup", "offsite", "fetch", "vault", f"{c.lab.dir}/{directory}", "--ids", ids[-1])
+    if "checksum" in fetched.error or (fetched.ok and not check_stamp(c, f"../{directory}/{backup}", c.vm.letter)):
+        raise Violation("M2", f"the off-site copy of {backup} cannot be read", c.vm.letter)
+
+
+@operation(1)
 def token(c):
     name = next((name for name, exists in c.vm.tokens.items() if exists), None)
     if name:
