@@ -99,17 +99,9 @@ void snap_backup_reader_close(struct snap_backup_reader *b)
 /* The first area that ends after @off, or NULL. */
 static struct area *next_area(const struct areas *a, uint64_t off)
 {
-	size_t low = 0, high = a->n;
+	const size_t i = areas_search(a, off);
 
-	while (low < high) {
-		const size_t middle = low + (high - low) / 2;
-
-		if (a->v[middle].off + a->v[middle].len <= off)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return low < a->n ? &a->v[low] : NULL;
+	return i < a->n ? &a->v[i] : NULL;
 }
 
 static int verify(struct snap_backup_reader *b, const struct level *l, struct area *area, struct err *err)

@@ -1,0 +1,178 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Backups of VMs.  Included by snapshot.h. */
+#ifndef LUNETTE_SNAPSHOT_BACKUPS_H
+#define LUNETTE_SNAPSHOT_BACKUPS_H
+
+/*
+ * A directory has the backups of one machine: "B0001.json" says what there is of one, and makes it one;
+ * "B0001.vmx" is its configuration; "B0001-scsi0-0.vmdk" a disk, which for an incremental backup is a child of
+ * the one before's, so that what reads VMDK chains reads backups.  Files without their "B0001.json" are of an
+ * interrupted one, and go with the next, or are about to be merged ("B0002.merge").  One process at a time changes a
+ * directory (-EBUSY).
+ */
+struct snap_backup_params {
+	struct snap_store *from; /* read only */
+	const char *vmx;
+	uint32_t uid; /* of the snapshot that froze what is read */
+	struct snap_store *to;
+	const char *dir; /* is made */
+	bool full;	 /* even if what changed is known */
+	const struct progress *progress;
+	/* A disk that the configuration names, and the snapshot didn't freeze: it isn't in the backup.  NULL: nobody
+	 * asks. */
+	void (*left_out)(void *ctx, const char *node, const char *file);
+	snap_found *anew; /* why it's a full one though there are others: what it would need is damaged; may be NULL */
+	void *ctx;
+	const char *place; /* tells machines of one name apart that have no UUIDs: "UUID:/vm/vm.vmx"; NULL: @vmx */
+	const char *owner; /* the VM's ID; the caller vouches for earlier backups without one.  May be NULL */
+	/* In place of @uid: the caller has found all disks unchanged since this backup, so no data is read.  -EAGAIN:
+	 * the new one cannot build on it; take a snapshot. */
+	uint32_t same_as;
+	uint64_t created_us; /* the time to record; 0: now */
+};
+struct snap_backup_result {
+	uint32_t id;
+	bool full; /* of at least one disk */
+	uint64_t read_bytes, total_bytes;
+};
+/* Durable on return; on failure nothing is left. */
+int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *res, struct err *err);
+/* Reports the change IDs of the newest backup in @dir, and returns its ID; 0 if none can be read. */
+uint32_t snap_backup_change_ids(struct snap_store *s, const char *dir,
+				void (*found)(void *ctx, const char *node, const char *change_id), void *ctx);
+
+struct snap_backup_info {
+	uint32_t id, parent;	    /* parent 0: none; it needs that one */
+	uint64_t created_us, bytes; /* bytes that it has by itself */
+	size_t ndisks;
+	const char *const *left_out; /* nodes of disks that aren't in it */
+	size_t nleft_out;
+	const char *machine;
+	bool damaged;		   /* it has failed verification */
+	const char *place, *owner; /* as in snap_backup_params; "": unknown */
+};
+/* In the order of their ids; @found returning false ends it.  Those that nothing is known of, since what says it is
+ * damaged, are told to @damaged. */
+int snap_backup_list(struct snap_store *s, const char *dir,
+		     bool (*found)(void *ctx, const struct snap_backup_info *info), snap_found *damaged, void *ctx,
+		     struct err *err);
+/* Read a backup and what it needs (@id 0: all), and compare.  0, even with problems.  The result is recorded, and
+ * no new backup builds on a damaged one. */
+int snap_backup_verify(struct snap_store *s, const char *dir, uint32_t id, const struct progress *progress,
+		       snap_found *found, void *ctx, uint64_t *problems, struct err *err);
+struct snap_backup_restore_params {
+	struct snap_store *to;
+	const char *to_dir;	 /* is made */
+	enum snap_format format; /* of its disks */
+	const struct progress *progress;
+	bool damaged;	   /* salvage: restore what is readable, even if it isn't what was copied */
+	snap_found *found; /* what isn't as it was; may be NULL */
+	void *ctx;
+	bool instant;	       /* copy nothing: the disks are read-only, and read from the backup */
+	const char *only_disk; /* restore just the disk at this node, and return its path in *vmx */
+	/* The existing directory for the disk at @node, which the caller must then enter in the .vmx.  NULL: to_dir. */
+	const char *(*disk_dir)(void *ctx, const char *node);
+};
+/* Make a machine of it.  What it shows is compared first with what was copied: *problems.  Disks that it doesn't have
+ * aren't present any more: @found is told. *vmx: mem_free(), may be NULL.  Disks that are there and show what the
+ * backup has are kept: so one that was interrupted is gone on with.  -EEXIST: something else is there.  On failure
+ * nothing is left but that, and perhaps the directory. */
+int snap_backup_restore(struct snap_store *s, const char *dir, uint32_t id, const struct snap_backup_restore_params *p,
+			char **vmx, uint64_t *problems, struct err *err);
+/* Reports the disks of backup @id.  @path is where each was when it was backed up. */
+int snap_backup_disks(struct snap_store *s, const char *dir, uint32_t id,
+		      void (*found)(void *ctx, const char *node, const char *path, uint64_t bytes), void *ctx,
+		      struct err *err);
+/* Serves a disk of an instant restore on the socket at standard input, in a child process. */
+int snap_backup_serve(struct err *err);
+/* Reads the disk @path of a backup, and returns only data that matches its checksums.  No backup there is removed
+ * while it is open.  One thread at a time. */
+struct snap_backup_reader;
+int snap_backup_reader_open(struct snap_store *s, const char *path, struct snap_backup_reader **b, uint64_t *bytes,
+			    struct err *err);
+int snap_backup_reader_read(struct snap_backup_reader *b, void *buf, size_t size, uint64_t off, struct err *err);
+void snap_backup_reader_close(struct snap_backup_reader *b);
+/* Is the disk part of a backup?  Whoever changes it spoils that one, and those that need it. */
+bool snap_is_backup(struct snap_store *s, const char *disk);
+/* Remove what an interrupted backup has left, end a removal that was interrupted, and make anew, from the disks as they
+ * are, what says what backups have where that is lost or damaged: @found, which may be NULL, is told; *problems: where
+ * that can't be. */
+int snap_backup_clean(struct snap_store *s, const char *dir, const struct progress *progress, snap_found *found,
+		      void *ctx, uint64_t *problems, struct err *err);
+
+/* Of each kind so many: the newest ones, and the newest of the last days, weeks and months (of UTC) that have any. */
+struct snap_backup_keep {
+	uint32_t last, daily, weekly, monthly;
+};
+struct snap_backup_gone {
+	uint32_t id;
+	uint32_t into; /* the backup that has what it needs of this one; 0: none needs any */
+	uint64_t created_us;
+};
+struct snap_backup_remove_params {
+	const uint32_t *id; /* these @n; n 0: all but those to @keep */
+	size_t n;
+	struct snap_backup_keep keep;
+	bool dry_run; /* only tell */
+	const struct progress *progress;
+	void (*gone)(void *ctx, const struct snap_backup_gone *g); /* each one, when it has gone; may be NULL */
+	void *ctx;
+	snap_found *problem;   /* damage in the backups that stay; may be NULL */
+	bool all;	       /* in place of @id and @keep; it is no error if there are none */
+	uint32_t keep_through; /* @keep removes no backup up to this ID */
+	uint64_t trusted_us;   /* later days, weeks and months displace no backup; 0: the newest backup's time */
+};
+/* Remove backups.  What others need of them is merged into these, which show what they did at any time; that takes room
+ * only for what the older ones' disks don't have yet (-ENOSPC: there isn't enough; nothing of it has been begun).
+ * Stopped or cut off in the middle it is gone on with by the next removal or snap_backup_clean(), and all that remain
+ * can be read until then.  Damaged backups are never merged (-EUCLEAN), and do not count for @keep; *damaged: how many
+ * of them @keep has left.  -EBUSY: somebody reads backups there. */
+int snap_backup_remove(struct snap_store *s, const char *dir, const struct snap_backup_remove_params *how,
+		       uint64_t *damaged, struct err *err);
+
+/* ---- backups as immutable files, most of which one export shares with the next (doc/format/offsite.md) ---- */
+
+struct json_t;
+struct snap_export;
+#define SNAP_EXPORT_CONFIG "config" /* begins the names of the files that are not pieces of disks */
+struct snap_export_params {
+	struct snap_store *store;
+	const char *dir; /* must outlive the export */
+	uint32_t id;
+	const struct json_t *previous; /* the catalog of an export whose files the receiver has; may be NULL */
+	uint64_t generation;	       /* higher than that one's; new pieces are named "GENERATION-..." */
+	const struct progress *progress;
+};
+/* With neither @data nor @piece, it is a file of the previous export. */
+struct snap_export_file {
+	char *name; /* a relative path */
+	uint64_t bytes;
+	char *data; /* of a small file, whose name does not identify its contents */
+	struct export_piece *piece;
+};
+/* No backup in the directory is removed until it is closed.  -EUCLEAN: the backup is damaged. */
+int snap_export_open(const struct snap_export_params *p, struct snap_export **x, struct err *err);
+void snap_export_close(struct snap_export *x);
+/* Both results belong to @x.  The caller stores the catalog with the files, and may add members to it. */
+struct json_t *snap_export_catalog(const struct snap_export *x);
+const struct snap_export_file *snap_export_files(const struct snap_export *x, size_t *n);
+/* Any length, but in order and by one thread at a time.  A file is verified once its last byte has been read. -EUCLEAN:
+ * the backup is damaged, which is recorded; -ESTALE: it is a file of the previous export. */
+int snap_export_read(const struct snap_export_file *file, void *buf, size_t len, uint64_t off, struct err *err);
+
+#define SNAP_BACKUP_MAX_CHAIN 30u /* older releases read up to 32 */
+struct snap_import_params {
+	struct snap_store *store;
+	const char *dir;   /* is created */
+	const char *files; /* the directory with the exported files; pieces are deleted as they are used */
+	const struct json_t *catalog;
+	const struct json_t *previous; /* the catalog of the newest backup in @dir, to build on; NULL: a full backup */
+	const struct progress *progress;
+};
+/* Reports the generation of each piece that snap_import() will read. */
+void snap_import_needs(const struct snap_import_params *p, void (*found)(void *ctx, uint64_t generation), void *ctx);
+/* Adds the backup as the newest, under its old ID if that is high enough.  Durable; on failure nothing is added.
+ * -EUCLEAN: the files do not match the backup's checksums. */
+int snap_import(const struct snap_import_params *p, uint32_t *id, struct err *err);
+
+#endif
