@@ -245,14 +245,25 @@ static int keep_progress(struct job *j, struct err *err)
 	return r;
 }
 
-static bool take_piece(struct job *j, unsigned me, uint64_t *off, uint64_t *len)
+/* A range without data is one piece, however long it is.  do_piece() reports a failure to map it. */
+static uint64_t piece_bytes(const struct job *j, bool in_hole)
+{
+	const uint64_t rest = j->bytes - j->next;
+	struct snap_run run;
+
+	if (in_hole && !map_source(j, j->next, rest, &run, NULL) && run.kind != SNAP_K_DATA && run.len > PIECE)
+		return round_down(run.len, PIECE);
+	return min_u64(PIECE, rest);
+}
+
+static bool take_piece(struct job *j, unsigned me, bool in_hole, uint64_t *off, uint64_t *len)
 {
 	bool more;
 
 	pthread_mutex_lock(&j->mtx);
 	more = !j->result && j->next < j->bytes;
 	*off = j->next;
-	*len = more ? min_u64(PIECE, j->bytes - j->next) : 0;
+	*len = more ? piece_bytes(j, in_hole) : 0;
 	j->next += *len;
 	j->busy[me] = more ? *off : UINT64_MAX;
 	pthread_mutex_unlock(&j->mtx);
@@ -304,13 +315,14 @@ static void *work(void *arg)
 	MEM_AUTO uint8_t *buf = mem_buffer(4096, (j->verify ? 2 : 1) * j->step);
 	uint64_t off, len;
 	struct err err;
+	bool in_hole = false;
 	unsigned me;
 
 	pthread_mutex_lock(&j->mtx);
 	me = j->nthreads++;
 	j->busy[me] = UINT64_MAX;
 	pthread_mutex_unlock(&j->mtx);
-	while (take_piece(j, me, &off, &len)) {
+	while (take_piece(j, me, in_hole, &off, &len)) {
 		struct snap_clone_result res = { 0 };
 		int r;
 
@@ -320,6 +332,7 @@ static void *work(void *arg)
 		if (!r && !j->verify && res.copied_bytes)
 			write_back(j, off, len);
 		piece_done(j, me, len, &res, r, &err);
+		in_hole = j->to.fresh && !res.copied_bytes && res.zero_bytes == len;
 	}
 	return NULL;
 }

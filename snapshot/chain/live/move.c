@@ -241,9 +241,15 @@ static int copy_frozen(struct snap_job *j, unsigned i, const struct progress *pr
 
 	if (!r)
 		r = snap_disk_open(j->to_store, j->made[i], SNAP_OPEN_WRITE, &to, err);
-	for (uint64_t at = 0; at < bytes && !r; at += run.len) {
-		r = snap_disk_map(from, at, min_u64(bytes - at, FOLD_COPY_BYTES), &run, err);
-		if (!r && (run.kind == SNAP_K_DATA || (run.kind == SNAP_K_ZERO && i > 0)))
+	for (uint64_t at = 0, step = FOLD_COPY_BYTES; at < bytes && !r; at += run.len) {
+		bool in_hole;
+
+		r = snap_disk_map(from, at, min_u64(bytes - at, step), &run, err);
+		in_hole = run.kind == SNAP_K_HOLE || (run.kind == SNAP_K_ZERO && i == 0);
+		step = in_hole ? min_u64(2 * step, bytes) : FOLD_COPY_BYTES;
+		if (!in_hole)
+			run.len = min_u64(run.len, FOLD_COPY_BYTES);
+		if (!r && !in_hole)
 			r = fold_copy_run(from, to, &run, buf, err);
 		if (!r && run.kind == SNAP_K_DATA)
 			atomic_fetch_add(&j->copied, run.len);
