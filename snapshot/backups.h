@@ -83,6 +83,8 @@ int snap_backup_restore(struct snap_store *s, const char *dir, uint32_t id, cons
 int snap_backup_disks(struct snap_store *s, const char *dir, uint32_t id,
 		      void (*found)(void *ctx, const char *node, const char *path, uint64_t bytes), void *ctx,
 		      struct err *err);
+/* Is @disk the base disk of an instant restore, whose data is still in the backup? */
+bool snap_disk_is_instant(struct snap_store *s, const char *disk);
 /* Serves a disk of an instant restore on the socket at standard input, in a child process. */
 int snap_backup_serve(struct err *err);
 /* Reads the disk @path of a backup, and returns only data that matches its checksums.  No backup there is removed

@@ -7,15 +7,15 @@
 #include <stdbool.h>
 
 struct vm_call;
+struct vm_env;
 
 /* Holds the folders of the VMs that still read from their backups.  It is in the directory to which they will move. */
 #define VM_INSTANT_DIR "instant-restores"
 #define VM_INSTANT_SNAPSHOT "Instant restore"
 #define VM_INSTANT_DESCRIPTION "Deleted by 'hv backup finish'"
 
-bool vm_is_instant(const char *vmx);
-/* The directory that has the folder of @vmx, or will have it after an instant restore. */
-char *vm_restore_home(const char *vmx, char home[PATH_MAX]);
+/* Finds the directory that has the folder of @vmx.  Returns true if it has skipped a datastore's VM_INSTANT_DIR. */
+bool vm_restore_home(const struct vm_env *env, const char *vmx, char home[PATH_MAX]);
 /* Creates VM_INSTANT_DIR in @home, if VMs can run from backups there. */
 int vm_instant_dir(struct vm_call *c, const char *home, char dir[PATH_MAX]);
 

@@ -72,22 +72,35 @@ static int find_snapshot(struct vm_call *c, json_int_t *id)
 	return r;
 }
 
-static int move_home(struct vm_call *c)
+int backup_instant_disks(struct vm_call *c, json_t *paths)
 {
-	char home[PATH_MAX];
-	const char *dir = js_string(c->args, "dir") ?: vm_restore_home(c->vmx, home);
+	VM_FILES_AUTO struct vm_files files = { 0 };
+	const int r = vm_files_read(c, c->vmx, NULL, &files);
 
-	return vm_run_step(c, "move", json_pack("{s:s, s:s}", "vm", c->vmx, "dir", dir));
+	for (size_t i = 0; !r && i < files.n; i++) {
+		const struct vm_file_entry *f = &files.entry[i];
+
+		if (f->kind == VM_FILE_DISK && !f->borrowed && snap_disk_is_instant(c->store, f->path))
+			json_array_append_new(paths, js_utf8(f->path));
+	}
+	return r;
 }
 
 static int op_finish(struct vm_call *c)
 {
+	json_auto_t *disks = json_array();
+	char home[PATH_MAX];
+	const bool away = vm_restore_home(c->env, c->vmx, home);
+	const char *dir = js_string(c->args, "dir") ?: home;
 	json_int_t id;
 	int r = find_snapshot(c, &id);
 
 	js_str(c->result, "vmx", c->vmx);
-	if (!r && vm_is_instant(c->vmx))
-		r = move_home(c);
+	if (!r)
+		r = backup_instant_disks(c, disks);
+	/* After an interruption, only the configuration may be left to move. */
+	if (!r && (json_array_size(disks) || (id && away)))
+		r = vm_run_step(c, "move", json_pack("{s:s, s:s}", "vm", js_string(c->args, "vm"), "dir", dir));
 	else if (!r && js_string(c->args, "dir"))
 		vm_warn(c, "the VM stays where it is, because it does not run from a backup; see 'hv move'");
 	if (r || !id)

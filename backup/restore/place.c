@@ -46,7 +46,8 @@ int backup_choose_home(struct vm_call *c, const struct backup_point *source, con
 
 	if (wanted)
 		return vm_resolve_dir(c, wanted, home);
-	r = vm_resolve_dir(c, vm_restore_home(original_vmx(source), former), home);
+	vm_restore_home(c->env, original_vmx(source), former);
+	r = vm_resolve_dir(c, former, home);
 	if (r)
 		err_wrap(c->err, "cannot restore beside the original, so choose a datastore with --dir");
 	return r;

@@ -37,6 +37,8 @@ int backup_map_datastores(struct vm_call *c, const struct backup_point *source, 
 
 /* ---- instant.c ---- */
 
+/* Appends the base disks of c->vmx that still read from a backup. */
+int backup_instant_disks(struct vm_call *c, json_t *paths);
 /* Starts the VM in c->result, and then its move. */
 int backup_instant_start(struct vm_call *c);
 

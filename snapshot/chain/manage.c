@@ -67,6 +67,18 @@ int link_parent(struct snap_store *s, const char *path, char **parent, struct er
 	return r;
 }
 
+bool snap_disk_is_instant(struct snap_store *s, const char *disk)
+{
+	struct vmdk_desc d;
+	bool embedded, is;
+
+	if (desc_load(s, disk, &d, &embedded, NULL))
+		return false;
+	is = d.next == 1 && d.ext[0].type == VMDK_X_BACKUP;
+	vmdk_desc_fini(&d);
+	return is;
+}
+
 /* *parent, *uuid: of the link at @path; NULL: it has none. */
 static int read_link(struct snap_store *s, const char *path, char **parent, char **uuid, struct err *err)
 {

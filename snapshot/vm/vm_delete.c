@@ -78,6 +78,23 @@ static int report_unmerged(struct snap_vm *vm, struct err *err)
 	return err_set(err, ERR_CORRUPT, "the snapshot is deleted, but one disk was not consolidated: %s", vm->unmerged.msg);
 }
 
+/* Nothing can be merged into a backup. */
+static int refuse_instant(struct snap_vm *vm, size_t at, size_t ndisks, struct err *err)
+{
+	int r = 0;
+
+	for (size_t k = 0; k < ndisks && !r; k++) {
+		MEM_AUTO char *path = NULL;
+		const char *node;
+
+		r = snap_vm_info_disk(vm, at, k, &node, &path, err);
+		if (!r && snap_disk_is_instant(vm->store, path))
+			r = err_set(err, ERR_REFUSED,
+				    "cannot delete the snapshot: the VM still reads its backup; run 'hv backup finish'");
+	}
+	return r;
+}
+
 int snap_vm_delete(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params *p,
 		   struct err *err)
 {
@@ -101,7 +118,9 @@ int snap_vm_delete(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params
 		if (!ss_exists(vm->store, vm->disk[i].path))
 			return err_set(err, ERR_NOT_FOUND, "%s is missing", vm->disk[i].path);
 	snap_vm_info(vm, at, &info);
-	r = vm_find_clones(vm, err);
+	r = refuse_instant(vm, at, info.ndisks, err);
+	if (!r)
+		r = vm_find_clones(vm, err);
 	if (!r)
 		r = vm_pending_set(vm, "delete", uid, err);
 	for (size_t k = 0; k < info.ndisks && !r; k++)

@@ -132,7 +132,8 @@ static int op_replace(struct vm_call *c)
 	if (vm_is_supervised(c->env, c->vmx))
 		return refuse_running(c);
 	if (!js_string(args, "dir")) {
-		js_str(args, "dir", vm_restore_home(c->vmx, parent));
+		vm_restore_home(c->env, c->vmx, parent);
+		js_str(args, "dir", parent);
 		if (unavailable || access(parent, F_OK))
 			return err_set(
 				c->err, ERR_GONE,

@@ -35,27 +35,20 @@ static void go_up(char *path)
 		slash[slash == path] = '\0';
 }
 
-static char *above_folder(const char *vmx, char dir[PATH_MAX])
+bool vm_restore_home(const struct vm_env *env, const char *vmx, char home[PATH_MAX])
 {
-	path_format(dir, "%s", vmx);
-	go_up(dir);
-	go_up(dir);
-	return dir;
-}
+	json_auto_t *datastores = NULL;
 
-bool vm_is_instant(const char *vmx)
-{
-	char dir[PATH_MAX];
-
-	return strcmp(path_basename(above_folder(vmx, dir)), VM_INSTANT_DIR) == 0;
-}
-
-char *vm_restore_home(const char *vmx, char home[PATH_MAX])
-{
-	above_folder(vmx, home);
-	if (vm_is_instant(vmx))
-		go_up(home);
-	return home;
+	path_format(home, "%s", vmx);
+	go_up(home);
+	go_up(home);
+	if (strcmp(path_basename(home), VM_INSTANT_DIR) != 0)
+		return false;
+	datastores = vm_datastore_survey(env, home);
+	if (!vm_datastore_of(datastores, home) || json_object_get(datastores, home))
+		return false;
+	go_up(home);
+	return true;
 }
 
 int vm_instant_dir(struct vm_call *c, const char *home, char dir[PATH_MAX])

@@ -318,18 +318,6 @@ static int op_rename(struct vm_call *c)
 
 /* ---- delete ---- */
 
-static int delete_snapshot(struct session *s, uint32_t id)
-{
-	struct snap_vm_info oldest = { 0 };
-
-	if (vm_is_instant(s->c->vmx) && snap_vm_count(s->vm))
-		snap_vm_info(s->vm, 0, &oldest);
-	if (oldest.uid && oldest.uid == id)
-		return err_set(s->c->err, ERR_REFUSED,
-			       "cannot delete the snapshot: the VM still reads its backup; run 'hv backup finish'");
-	return snap_vm_delete(s->vm, id, &s->p, s->c->err);
-}
-
 static int op_delete(struct vm_call *c)
 {
 	struct session s;
@@ -339,7 +327,7 @@ static int op_delete(struct vm_call *c)
 	r = open_vm(&s, false);
 	s.p.may_be_gone = js_flag(c->args, "if_there");
 	if (!r)
-		r = delete_snapshot(&s, wanted_id(c));
+		r = snap_vm_delete(s.vm, wanted_id(c), &s.p, c->err);
 	return finish(&s, r);
 }
 
@@ -387,7 +375,7 @@ static int op_delete_all(struct vm_call *c)
 	/* The oldest first, so that only the base disk grows. */
 	while (!r && snap_vm_count(s.vm)) {
 		snap_vm_info(s.vm, 0, &info);
-		r = delete_snapshot(&s, info.uid);
+		r = snap_vm_delete(s.vm, info.uid, &s.p, c->err);
 	}
 	if (!r)
 		r = consolidate(&s, false);
