@@ -68,7 +68,8 @@ struct snap_backup_restore_params {
 	bool damaged;	   /* salvage: restore what is readable, even if it isn't what was copied */
 	snap_found *found; /* what isn't as it was; may be NULL */
 	void *ctx;
-	bool instant;	       /* copy nothing: the disks are read-only, and read from the backup */
+	/* Copy nothing: the disks are read-only, and read from the backup.  The caller renames to_dir to this. */
+	const char *instant_dir;
 	const char *only_disk; /* restore just the disk at this node, and return its path in *vmx */
 	/* The existing directory for the disk at @node, which the caller must then enter in the .vmx.  NULL: to_dir. */
 	const char *(*disk_dir)(void *ctx, const char *node);

@@ -408,7 +408,7 @@ static int refuse_known_damage(const struct repo *repo, uint32_t id, struct err 
 		json_auto_t *m = NULL;
 
 		if (backup_is_damaged(repo, id))
-			return err_set(err, ERR_CORRUPT, "%s: backup %u is damaged; restore without --instant, or an earlier one",
+			return err_set(err, ERR_CORRUPT, "%s: backup %u is damaged; use an earlier one, or an ordinary restore",
 				       repo->dir, id);
 		r = manifest_load(repo, id, &m, err);
 		id = r ? 0 : (uint32_t)js_num(m, "parent");
@@ -437,8 +437,8 @@ static int restore(struct repo *repo, uint32_t id, const json_t *m, const struct
 
 		if (!r && !path)
 			r = err_set(err, ERR_NOMEM, "restore");
-		if (!r && p->instant) {
-			r = instant_create_disk(repo, m, disk, to, path, err);
+		if (!r && p->instant_dir) {
+			r = instant_create_disk(repo, m, disk, p, path, err);
 			made[i] = !r;
 		} else if (!r) {
 			r = restore_disk(repo, disk, p, path, &made[i], err);
@@ -476,7 +476,7 @@ int snap_backup_restore(struct snap_store *s, const char *dir, uint32_t id,
 	if (!r)
 		r = p->only_disk ? select_disk(m, p->only_disk, err) : verify_config(&v, m, err);
 	if (!r)
-		r = p->instant ? refuse_known_damage(&repo, id, err) : backup_look(&repo, id, m, p, &v.problems, err);
+		r = p->instant_dir ? refuse_known_damage(&repo, id, err) : backup_look(&repo, id, m, p, &v.problems, err);
 	if (!r && v.problems && !p->damaged)
 		r = err_set(err, ERR_CORRUPT, "%s: backup %u is damaged, or one that it needs; --salvage restores what is readable",
 			    dir, id);

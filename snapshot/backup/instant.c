@@ -36,9 +36,21 @@ static int write_descriptor(const json_t *disk, struct snap_store *to, const cha
 	return r;
 }
 
-int instant_create_disk(const struct repo *repo, const json_t *manifest, const json_t *disk, struct snap_store *to,
-			const char *path, struct err *err)
+static int pin_new_link(const struct repo *repo, const struct snap_backup_restore_params *p, const char *link,
+			struct err *err)
 {
+	MEM_AUTO char *staged = snap_full_name(p->to, link), *dir = snap_full_name(p->to, p->instant_dir);
+	MEM_AUTO char *renamed = dir ? str_fmt("%s/%s", dir, path_basename(link)) : NULL;
+
+	if (!staged || !renamed)
+		return err_set(err, ERR_NOMEM, "%s", link);
+	return instant_pin(repo->s, repo->dir, renamed, staged, err);
+}
+
+int instant_create_disk(const struct repo *repo, const json_t *manifest, const json_t *disk,
+			const struct snap_backup_restore_params *p, const char *path, struct err *err)
+{
+	struct snap_store *to = p->to;
 	MEM_AUTO char *source = str_fmt("%s/%s", repo->dir, js_text(disk, "file"));
 	MEM_AUTO char *link = name_with(path, "-flat.vmdk");
 	int r = source && link ? name_is_free(to, path, err) : err_set(err, ERR_NOMEM, "%s", path);
@@ -49,7 +61,9 @@ int instant_create_disk(const struct repo *repo, const json_t *manifest, const j
 		r = backup_link_create(to, link, source, js_num(manifest, "created_us"), err);
 	if (r)
 		return r;
-	r = write_descriptor(disk, to, path, link, err);
+	r = pin_new_link(repo, p, link, err);
+	if (!r)
+		r = write_descriptor(disk, to, path, link, err);
 	if (r)
 		(void)to->ops->unlink(to, link, NULL);
 	return r;
@@ -57,9 +71,9 @@ int instant_create_disk(const struct repo *repo, const json_t *manifest, const j
 
 /* ---- pins ---- */
 
-int instant_pin(struct snap_store *s, const char *dir, const char *link, struct err *err)
+int instant_pin(struct snap_store *s, const char *dir, const char *link, const char *staged, struct err *err)
 {
-	MEM_AUTO char *text = str_fmt(PIN_FIRST_LINE "%s", link), *path = NULL;
+	MEM_AUTO char *text = str_fmt(PIN_FIRST_LINE "%s%c%s", staged, 0, link), *path = NULL;
 	char hash[SHA256_TEXT];
 	int r = sha256_of(link, strlen(link), hash, err);
 
@@ -70,7 +84,7 @@ int instant_pin(struct snap_store *s, const char *dir, const char *link, struct 
 		return err_set(err, ERR_NOMEM, "%s", dir);
 	if (ss_exists(s, path))
 		return 0;
-	r = ss_replace_file(s, path, text, strlen(text), err);
+	r = ss_replace_file(s, path, text, strlen(text) + 1 + strlen(link), err);
 	/* Another reader of the same link may have been faster. */
 	if (!r || r == -EROFS || ss_exists(s, path))
 		return 0;
@@ -84,17 +98,26 @@ struct pin_search {
 	struct err *err;
 };
 
+static bool is_gone(struct snap_store *s, const char *pin, const char *name)
+{
+	MEM_AUTO char *link = snap_resolve(s, pin, name);
+
+	return link && !ss_is_unmounted(s, link) && !ss_exists(s, link);
+}
+
 static int check_pin(struct snap_store *s, const char *path, struct err *err)
 {
-	MEM_AUTO char *text = NULL, *link = NULL;
+	MEM_AUTO char *text = NULL;
+	const char *link = NULL;
 	size_t len;
-	const int r = ss_read_file(s, path, PATH_MAX + sizeof(PIN_FIRST_LINE), &text, &len, err);
+	const int r = ss_read_file(s, path, PATH_MAX + PATH_MAX + sizeof(PIN_FIRST_LINE), &text, &len, err);
 
 	if (r)
 		return r;
-	if (strncmp(text, PIN_FIRST_LINE, strlen(PIN_FIRST_LINE)) == 0)
-		link = snap_resolve(s, path, text + strlen(PIN_FIRST_LINE));
-	if (link && !ss_is_unmounted(s, link) && !ss_exists(s, link))
+	if (strncmp(text, PIN_FIRST_LINE, strlen(PIN_FIRST_LINE)) == 0 && strlen(text) < len)
+		link = text + strlen(text) + 1;
+	/* In this order, a concurrent rename cannot hide the file. */
+	if (link && is_gone(s, path, text + strlen(PIN_FIRST_LINE)) && is_gone(s, path, link))
 		return s->ops->unlink(s, path, err);
 	return err_set(err, ERR_BUSY,
 		       "%s still reads from these backups; run 'hv backup finish' for its VM, or delete the VM; "

@@ -56,7 +56,7 @@ static int open_backup(struct server *s, struct err *err)
 		return r;
 	if (bytes != wanted->bytes || backup_reader_created_us(s->reader) != wanted->created_us)
 		return err_set(err, ERR_STALE, "another backup has taken its place; mount the right target");
-	return instant_pin(s->store, dir, wanted->link, err);
+	return instant_pin(s->store, dir, wanted->link, wanted->link, err);
 }
 
 static int execute(struct server *s, const struct backup_link_request *request, struct backup_link_reply *reply,

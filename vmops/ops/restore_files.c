@@ -22,6 +22,7 @@ struct restore {
 	json_t *disk_dirs;		      /* the parent directories of disks, by node */
 	struct folder folder[MAX_DATASTORES]; /* the VM's own is the first */
 	unsigned n, n_staged;
+	char dir[PATH_MAX];  /* the final path of the first folder */
 	char file[PATH_MAX]; /* the name of the .vmx */
 };
 
@@ -225,7 +226,7 @@ static int write_files(struct restore *s)
 						      .format = SNAP_F_THIN,
 						      .progress = c->progress,
 						      .damaged = js_flag(c->args, "salvage"),
-						      .instant = s->instant,
+						      .instant_dir = s->instant ? s->dir : NULL,
 						      .disk_dir = disk_dir,
 						      .found = warn,
 						      .ctx = s };
@@ -277,11 +278,13 @@ int vm_restore_files(struct vm_call *c, enum vm_restore_kind kind, const char *f
 	r = add_disk_folders(&s, folder);
 	if (!r && s.instant)
 		r = vm_instant_dir(c, home, instant_dir);
-	if (!r)
-		r = vm_create_directory(c, parent, s.folder[0].name, fill, &s);
+	if (r)
+		return r;
+	path_format(s.dir, "%s/%s", parent, s.folder[0].name);
+	r = vm_create_directory(c, parent, s.folder[0].name, fill, &s);
 	if (r)
 		return r;
 	js_str(c->result, "name", js_string(c->args, "name"));
-	js_str(c->result, "vmx", path_format(vmx, "%s/%s/%s", parent, s.folder[0].name, s.file));
+	js_str(c->result, "vmx", path_format(vmx, "%s/%s", s.dir, s.file));
 	return 0;
 }
