@@ -46,14 +46,6 @@ int backup_locate_in(struct vm_call *c, const json_t *job, char dir[PATH_MAX], u
 	return 0;
 }
 
-int backup_locate(struct vm_call *c, char dir[PATH_MAX], uint32_t *id)
-{
-	json_auto_t *job = NULL;
-	const int r = backup_job_of(c, "backup", &job);
-
-	return r ? r : backup_locate_in(c, job, dir, id);
-}
-
 static json_t *add_row(const struct listing *l, uint64_t id, uint64_t time, const char *place)
 {
 	json_t *row = js_add(json_object_get(l->c->result, "backups"));

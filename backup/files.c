@@ -9,7 +9,8 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
-#include "backup/private.h"
+#include "backup/restore/restore.h"
+#include "backup/worker.h"
 #include "config.h"
 
 #define START_TIMEOUT_S 600u
@@ -20,20 +21,17 @@ struct view {
 	char resolved[PATH_MAX]; /* the argument "path" on this host */
 };
 
-static int start_helper(struct vm_call *c, struct view *v)
+static int start_helper(struct vm_call *c, const struct backup_point *source, struct view *v)
 {
 	MEM_AUTO char *program = proc_find_helper("lunette-backup-files", LUNETTE_LIBEXECDIR);
-	char set[PATH_MAX], plugin[PATH_MAX], prefix[PATH_MAX], views[PATH_MAX];
+	char plugin[PATH_MAX], prefix[PATH_MAX], views[PATH_MAX];
 	const char *const argv[] = {
 		program ?: "", v->dir, plugin, prefix, hv_kvm_probe(&(struct err){ 0 }) ? "tcg" : "kvm", NULL
 	};
-	uint32_t id = 0;
-	int r = backup_locate(c, set, &id);
+	int r;
 
-	if (r)
-		return r;
 	path_format(v->dir, "%s/%016llx", path_format(views, "%s/files", c->env->control_dirs[0]),
-		    vm_path_hash(path_format(prefix, "%s/B%04u", set, id)));
+		    vm_path_hash(path_format(prefix, "%s/B%04u", source->set.dir, source->id)));
 	plugin_find("lunette-chain", plugin, sizeof(plugin));
 	r = vm_make_private_dir(views, c->err);
 	if (r)
@@ -49,10 +47,8 @@ static int open_path(struct vm_call *c, struct view *v, int *fd)
 	const int first = (int)strcspn(path, "/");
 	FD_AUTO int root = -1;
 	char name[PATH_MAX];
-	const int r = start_helper(c, v);
 
-	if (r)
-		return r;
+	path_format(v->dir, "%s", js_string(c->args, "view"));
 	root = open(path_format(name, "%s/mount/%.*s", v->dir, *path == '.' ? 0 : first, path),
 		    O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 	*fd = root < 0 ? -1 : (int)syscall(SYS_openat2, root, path[first] ? path + first : "/", &how, sizeof(how));
@@ -81,7 +77,7 @@ static void add_entry(json_t *list, int dir, const char *name)
 	js_u64(entry, "time", (uint64_t)st.st_mtime);
 }
 
-static int op_files(struct vm_call *c)
+static int op_files_here(struct vm_call *c)
 {
 	json_t *list = js_arr(c->result, "files"), *name;
 	json_auto_t *names = NULL, *skipped = NULL;
@@ -107,7 +103,7 @@ static int op_files(struct vm_call *c)
 	return 0;
 }
 
-static int op_extract(struct vm_call *c)
+static int op_extract_here(struct vm_call *c)
 {
 	const char *file = js_string(c->args, "file");
 	FD_AUTO int fd = -1;
@@ -124,6 +120,35 @@ static int op_extract(struct vm_call *c)
 	return r || !file ? r : copy_file(v.resolved, file, c->progress, c->err);
 }
 
+/* An access to the view blocks while the target does. */
+static int work_in_view(struct vm_call *c, const char *operation)
+{
+	BACKUP_POINT_AUTO struct backup_point source = { 0 };
+	struct view v;
+	json_t *args;
+	int r = backup_point_open(c, &source);
+
+	if (!r)
+		r = start_helper(c, &source, &v);
+	if (r)
+		return r;
+	args = json_pack("{s:s, s:s*, s:s*}", "view", v.dir, "path", js_string(c->args, "path"), "file",
+			 js_string(c->args, "file"));
+	return backup_work_on_set(c, source.set.dir, operation, args);
+}
+
+static int op_files(struct vm_call *c)
+{
+	return work_in_view(c, "worker.backup-files");
+}
+
+static int op_extract(struct vm_call *c)
+{
+	return work_in_view(c, "worker.backup-extract");
+}
+
+#define VIEW_ARGS BACKUP_JOB_ARG, VM_ARG("view", VM_ARG_TEXT, VM_ARG_REQUIRED), VM_ARG("path", VM_ARG_TEXT, 0)
+
 static const struct vm_op operations[] = {
 	{ .name = "backup.files",
 	  .summary = "list the guest's filesystems in a backup, or a directory of one",
@@ -137,5 +162,9 @@ static const struct vm_op operations[] = {
 	  .flags = VM_OP_API | VM_OP_ADMIN | VM_OP_UNHURRIED | VM_OP_DOWNLOAD,
 	  .output = "=file",
 	  .run = op_extract },
+	{ .name = "worker.backup-files", .args = VM_ARGS(VIEW_ARGS), .run = op_files_here },
+	{ .name = "worker.backup-extract",
+	  .args = VM_ARGS(VIEW_ARGS, VM_ARG("file", VM_ARG_TEXT, 0)),
+	  .run = op_extract_here },
 };
 VM_REGISTER(operations)

@@ -86,9 +86,7 @@ int backup_run_probe(const struct vm_env *env, const json_t *job, struct err *er
 
 /* Finds the job that the argument @key begins with, without access to its target. */
 int backup_job_of(struct vm_call *c, const char *key, json_t **job);
-/* As backup_locate(), for a known @job. */
+/* Resolves the argument "backup", JOB/SET/ID, in a worker. */
 int backup_locate_in(struct vm_call *c, const json_t *job, char dir[PATH_MAX], uint32_t *id);
-/* Resolves the argument "backup", JOB/SET/ID.  */
-int backup_locate(struct vm_call *c, char dir[PATH_MAX], uint32_t *id);
 
 #endif

@@ -2,46 +2,26 @@
 /* Lists the disks of a backup, and restores one of them. */
 #include "backup/restore/restore.h"
 
-struct disk_restore {
-	const struct backup_point *source;
-	char file[PATH_MAX]; /* the descriptor's name */
-};
-
 static int op_disks(struct vm_call *c)
 {
-	BACKUP_POINT_AUTO struct backup_point source = { 0 };
+	BACKUP_POINT_AUTO struct backup_point source = { .with_disks = true };
 	const int r = backup_point_open(c, &source);
 
-	if (r)
-		return r;
-	return backup_point_disks(c, &source, js_arr(c->result, "disks"));
-}
-
-static void warn(void *c, const char *what)
-{
-	vm_warn(c, "%s", what);
+	json_object_set(c->result, "disks", source.disks);
+	return r;
 }
 
 static int fill(struct vm_call *c, const char *staged, void *ctx)
 {
-	struct disk_restore *d = ctx;
-	const struct snap_backup_restore_params p = { .to = c->store,
-						      .to_dir = staged,
-						      .format = SNAP_F_THIN,
-						      .progress = c->progress,
-						      .damaged = js_flag(c->args, "salvage"),
-						      .only_disk = js_string(c->args, "node"),
-						      .found = warn,
-						      .ctx = c };
-	MEM_AUTO char *path = NULL;
-	uint64_t problems = 0;
-	const int r = snap_backup_restore(c->store, d->source->set.dir, d->source->id, &p, &path, &problems, c->err);
+	const struct backup_point *source = ctx;
+	json_t *args = json_object();
 
-	if (r)
-		return r;
-	js_bool(c->result, "damaged", problems);
-	path_format(d->file, "%s", path_basename(path));
-	return 0;
+	js_str(args, "from", source->set.dir);
+	js_u64(args, "id", source->id);
+	js_str(args, "node", js_string(c->args, "node"));
+	js_bool(args, "salvage", js_flag(c->args, "salvage"));
+	js_str(args, "to", staged);
+	return vm_run_step(c, "restore.copy", args);
 }
 
 static char *default_folder(const struct backup_point *source, const char *node, char folder[PATH_MAX])
@@ -55,7 +35,6 @@ static char *default_folder(const struct backup_point *source, const char *node,
 static int op_restore_disk(struct vm_call *c)
 {
 	BACKUP_POINT_AUTO struct backup_point source = { 0 };
-	struct disk_restore d = { .source = &source };
 	const char *folder = js_string(c->args, "name");
 	char home[PATH_MAX], usual[PATH_MAX], path[PATH_MAX];
 	int r = folder ? hv_check_name(folder, c->err) : 0;
@@ -70,10 +49,12 @@ static int op_restore_disk(struct vm_call *c)
 		return r;
 	if (!folder)
 		folder = default_folder(&source, js_string(c->args, "node"), usual);
-	r = vm_create_directory(c, home, folder, fill, &d);
-	if (!r)
-		js_str(c->result, "path", path_format(path, "%s/%s/%s", home, folder, d.file));
-	return r;
+	r = vm_create_directory(c, home, folder, fill, &source);
+	if (r)
+		return r;
+	path_format(path, "%s/%s/%s", home, folder, path_basename(js_string(c->result, "path")));
+	js_str(c->result, "path", path);
+	return 0;
 }
 
 static const struct vm_op operations[] = {

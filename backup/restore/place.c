@@ -2,38 +2,6 @@
 /* Where the files of a backup came from, and where a restore puts them. */
 #include "backup/restore/restore.h"
 
-int backup_point_open(struct vm_call *c, struct backup_point *source)
-{
-	char dir[PATH_MAX];
-	const int r = backup_locate(c, dir, &source->id);
-
-	if (r)
-		return r;
-	source->vms = host_state_member(c->env, "vms");
-	backup_set_read(c, source->vms, dir, &source->set);
-	return 0;
-}
-
-void backup_point_close(struct backup_point *source)
-{
-	backup_set_close(&source->set);
-	json_decref(source->vms);
-}
-
-static void add_disk(void *disks, const char *node, const char *path, uint64_t bytes)
-{
-	json_t *disk = js_add(disks);
-
-	js_str(disk, "node", node);
-	js_str(disk, "path", path);
-	js_u64(disk, "bytes", bytes);
-}
-
-int backup_point_disks(struct vm_call *c, const struct backup_point *source, json_t *disks)
-{
-	return snap_backup_disks(c->store, source->set.dir, source->id, add_disk, disks, c->err);
-}
-
 static const char *original_vmx(const struct backup_point *source)
 {
 	return js_string(source->set.description, "vmx") ?: "";
@@ -113,12 +81,12 @@ int backup_map_datastores(struct vm_call *c, const struct backup_point *source, 
 {
 	const json_t *texts = json_object_get(c->args, "map_datastore");
 	json_auto_t *files = json_array(), *dirs = json_object();
-	int r;
+	int r = 0;
 
 	if (!json_array_size(texts))
 		return 0;
-	add_disk(files, "vmx", original_vmx(source), 0);
-	r = backup_point_disks(c, source, files);
+	json_array_append_new(files, json_pack("{s:s, s:s}", "node", "vmx", "path", original_vmx(source)));
+	json_array_extend(files, source->disks);
 	for (size_t i = 0; i < json_array_size(texts) && !r; i++) {
 		struct mapping m = { 0 };
 

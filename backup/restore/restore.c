@@ -31,7 +31,7 @@ static int restore_copy(struct vm_call *c, const struct backup_point *source, js
 static int restore_original(struct vm_call *c, const struct backup_point *source, json_t *args)
 {
 	const struct backup_set *set = &source->set;
-	const json_t *vms = source->vms;
+	json_auto_t *vms = host_state_member(c->env, "vms");
 	const char *name = vm_name_of_uid(vms, set->owner) ?: js_string(set->description, "name");
 	json_auto_t *result = NULL;
 	int r;
@@ -54,7 +54,9 @@ static int restore_original(struct vm_call *c, const struct backup_point *source
 		r = restore_new(c, source, args);
 	}
 	if (!r && set->inferred)
-		backup_set_assign(c, set->dir, js_string(c->result, "uid") ?: set->owner);
+		(void)backup_work_on_set(
+			c, set->dir, "worker.backup-assign",
+			json_pack("{s:s, s:s}", "set", set->dir, "uid", js_string(c->result, "uid") ?: set->owner));
 	return r;
 }
 
@@ -73,7 +75,7 @@ static int check_options(struct vm_call *c)
 
 static int op_restore(struct vm_call *c)
 {
-	BACKUP_POINT_AUTO struct backup_point source = { 0 };
+	BACKUP_POINT_AUTO struct backup_point source = { .with_disks = json_object_get(c->args, "map_datastore") };
 	const bool instant = js_flag(c->args, "instant");
 	json_auto_t *args = NULL;
 	int r = check_options(c);

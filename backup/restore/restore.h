@@ -17,19 +17,23 @@
 
 /* The backup that the argument "backup" names. */
 struct backup_point {
-	json_t *vms; /* the inventory */
+	bool with_disks; /* set by the caller */
+	json_t *disks;	 /* then "node", "path" and "bytes" of each */
 	struct backup_set set;
 	uint32_t id;
 };
 
-/* ---- place.c ---- */
+/* ---- source.c ---- */
 
 /* Close @source in any case. */
 int backup_point_open(struct vm_call *c, struct backup_point *source);
 void backup_point_close(struct backup_point *source);
 #define BACKUP_POINT_AUTO __attribute__((cleanup(backup_point_close)))
-/* Appends "node", "path" and "bytes" of each disk to @disks. */
-int backup_point_disks(struct vm_call *c, const struct backup_point *source, json_t *disks);
+/* As backup_work_step(), where only the directory of the set is known. */
+int backup_work_on_set(struct vm_call *c, const char *dir, const char *operation, json_t *args);
+
+/* ---- place.c ---- */
+
 /* Resolves @wanted, or else the home of the original. */
 int backup_choose_home(struct vm_call *c, const struct backup_point *source, const char *wanted, char home[PATH_MAX]);
 /* Sets "dir" and "disk_dirs" in @args as the argument "map_datastore" says. */

@@ -194,18 +194,6 @@ static int adjust_settings(const struct restore *s, const char *vmx)
 
 /* ---- files ---- */
 
-static void warn(void *restore, const char *what)
-{
-	const struct restore *s = restore;
-
-	vm_warn(s->c, "%s", what);
-}
-
-static const char *disk_dir(void *restore, const char *node)
-{
-	return folder_of_disk(restore, node)->staged;
-}
-
 static int add_snapshot(struct vm_call *c, const char *vmx)
 {
 	const struct snap_vm_params p = { .name = VM_INSTANT_SNAPSHOT, .description = VM_INSTANT_DESCRIPTION };
@@ -218,26 +206,33 @@ static int add_snapshot(struct vm_call *c, const char *vmx)
 	return r;
 }
 
+static json_t *copy_arguments(const struct restore *s)
+{
+	const json_t *given = s->c->args;
+	json_t *args = json_object(), *dirs = js_obj(args, "disk_dirs"), *unused;
+	const char *node;
+
+	js_str(args, "from", js_string(given, "from"));
+	js_u64(args, "id", js_number(given, "id"));
+	js_bool(args, "salvage", js_flag(given, "salvage"));
+	js_str(args, "to", s->folder[0].staged);
+	if (s->instant)
+		js_str(args, "instant_dir", s->dir);
+	json_object_foreach(s->disk_dirs, node, unused)
+		js_str(dirs, node, folder_of_disk(s, node)->staged);
+	return args;
+}
+
 static int write_files(struct restore *s)
 {
 	struct vm_call *c = s->c;
-	const struct snap_backup_restore_params p = { .to = c->store,
-						      .to_dir = s->folder[0].staged,
-						      .format = SNAP_F_THIN,
-						      .progress = c->progress,
-						      .damaged = js_flag(c->args, "salvage"),
-						      .instant_dir = s->instant ? s->dir : NULL,
-						      .disk_dir = disk_dir,
-						      .found = warn,
-						      .ctx = s };
-	const uint32_t id = (uint32_t)js_number(c->args, "id");
-	MEM_AUTO char *vmx = NULL;
-	uint64_t problems = 0;
-	int r = snap_backup_restore(c->store, js_string(c->args, "from"), id, &p, &vmx, &problems, c->err);
+	char vmx[PATH_MAX];
+	int r = vm_run_step(c, "restore.copy", copy_arguments(s));
 
 	if (r)
 		return r;
-	js_bool(c->result, "damaged", problems);
+	path_format(vmx, "%s", js_string(c->result, "path"));
+	json_object_del(c->result, "path");
 	path_format(s->file, "%s", path_basename(vmx));
 	r = adjust_settings(s, vmx);
 	if (!r && s->instant)

@@ -1,0 +1,155 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Reads the backup that is restored.  Only workers access its target. */
+#include "backup/restore/restore.h"
+#include "backup/worker.h"
+
+/* ---- in the worker ---- */
+
+static void add_disk(void *disks, const char *node, const char *path, uint64_t bytes)
+{
+	json_t *disk = js_add(disks);
+
+	js_str(disk, "node", node);
+	js_str(disk, "path", path);
+	js_u64(disk, "bytes", bytes);
+}
+
+static int op_describe(struct vm_call *c)
+{
+	json_auto_t *vms = host_state_member(c->env, "vms");
+	BACKUP_SET_AUTO struct backup_set set = { 0 };
+	char dir[PATH_MAX];
+	uint32_t id = 0;
+	const int r = backup_locate_in(c, json_object_get(c->args, "job"), dir, &id);
+
+	if (r)
+		return r;
+	backup_set_read(c, vms, dir, &set);
+	js_str(c->result, "dir", dir);
+	js_u64(c->result, "id", id);
+	json_object_set(c->result, "description", set.description);
+	js_str(c->result, "owner", set.owner);
+	js_bool(c->result, "inferred", set.inferred);
+	js_bool(c->result, "mixed", set.mixed);
+	if (!js_flag(c->args, "disks"))
+		return 0;
+	return snap_backup_disks(c->store, dir, id, add_disk, js_arr(c->result, "disks"), c->err);
+}
+
+static int op_assign(struct vm_call *c)
+{
+	backup_set_assign(c, js_string(c->args, "set"), js_string(c->args, "uid"));
+	return 0;
+}
+
+static void warn(void *c, const char *what)
+{
+	vm_warn(c, "%s", what);
+}
+
+static const char *disk_dir(void *call, const char *node)
+{
+	const struct vm_call *c = call;
+
+	return js_string(json_object_get(c->args, "disk_dirs"), node) ?: js_string(c->args, "to");
+}
+
+static int op_copy_here(struct vm_call *c)
+{
+	const struct snap_backup_restore_params p = { .to = c->store,
+						      .to_dir = js_string(c->args, "to"),
+						      .format = SNAP_F_THIN,
+						      .progress = c->progress,
+						      .damaged = js_flag(c->args, "salvage"),
+						      .instant_dir = js_string(c->args, "instant_dir"),
+						      .only_disk = js_string(c->args, "node"),
+						      .disk_dir = disk_dir,
+						      .found = warn,
+						      .ctx = c };
+	const uint32_t id = (uint32_t)js_number(c->args, "id");
+	MEM_AUTO char *path = NULL;
+	uint64_t problems = 0;
+	const int r = snap_backup_restore(c->store, js_string(c->args, "from"), id, &p, &path, &problems, c->err);
+
+	if (r)
+		return r;
+	js_bool(c->result, "damaged", problems);
+	js_str(c->result, "path", path);
+	return 0;
+}
+
+/* ---- in the host daemon ---- */
+
+int backup_point_open(struct vm_call *c, struct backup_point *source)
+{
+	struct backup_work work = { .operation = "worker.backup-describe", .progress = c->progress };
+	json_auto_t *job = NULL, *found = NULL;
+	struct backup_set *set = &source->set;
+	json_t *args;
+	int r = backup_job_of(c, "backup", &job);
+
+	if (r)
+		return r;
+	work.job = job;
+	if (!(c->op->flags & VM_OP_CHANGES))
+		work.limit_s = min_u64(backup_stall_limit(job), BACKUP_QUERY_LIMIT_S);
+	args = json_pack("{s:s, s:b}", "backup", js_string(c->args, "backup"), "disks", source->with_disks);
+	r = backup_work_run(c->env, &work, args, &found, c->err);
+	if (r)
+		return r;
+	source->id = (uint32_t)js_number(found, "id");
+	source->disks = json_incref(json_object_get(found, "disks"));
+	set->description = json_incref(json_object_get(found, "description"));
+	set->inferred = js_flag(found, "inferred");
+	set->mixed = js_flag(found, "mixed");
+	js_get(found, "dir", set->dir, sizeof(set->dir));
+	js_get(found, "owner", set->owner, sizeof(set->owner));
+	return 0;
+}
+
+void backup_point_close(struct backup_point *source)
+{
+	backup_set_close(&source->set);
+	json_decref(source->disks);
+}
+
+int backup_work_on_set(struct vm_call *c, const char *dir, const char *operation, json_t *args)
+{
+	MEM_AUTO char *parent = path_dirname(dir), *target = parent ? path_dirname(parent) : NULL;
+	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION), *job = json_object(), *owned = args;
+	struct backup_work work = { .operation = operation, .job = job };
+
+	if (!target)
+		return err_set(c->err, ERR_NOMEM, "%s", dir);
+	js_str(job, "target", target);
+	js_str(job, "name", path_basename(parent));
+	work.limit_s = backup_stall_limit(json_object_get(jobs, path_basename(parent)));
+	return backup_work_step(c, &work, json_incref(owned));
+}
+
+static int op_copy(struct vm_call *c)
+{
+	return backup_work_on_set(c, js_string(c->args, "from"), "worker.backup-restore", json_deep_copy(c->args));
+}
+
+#define COPY_ARGS                                                                                   \
+	VM_ARG("from", VM_ARG_PATH, VM_ARG_REQUIRED), VM_ARG("id", VM_ARG_NUMBER, VM_ARG_REQUIRED), \
+		VM_ARG("to", VM_ARG_TEXT, VM_ARG_REQUIRED), VM_ARG("salvage", VM_ARG_FLAG, 0),      \
+		VM_ARG("instant_dir", VM_ARG_TEXT, 0), VM_ARG("node", VM_ARG_TEXT, 0),              \
+		VM_ARG("disk_dirs", VM_ARG_OBJECT, 0)
+
+static const struct vm_op operations[] = {
+	{ .name = "restore.copy", .args = VM_ARGS(COPY_ARGS), .flags = VM_OP_CHANGES, .run = op_copy },
+	{ .name = "worker.backup-restore",
+	  .args = VM_ARGS(COPY_ARGS, BACKUP_JOB_ARG),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_copy_here },
+	{ .name = "worker.backup-describe",
+	  .args = VM_ARGS(BACKUP_ARG, BACKUP_JOB_ARG, VM_ARG("disks", VM_ARG_FLAG, 0)),
+	  .run = op_describe },
+	{ .name = "worker.backup-assign",
+	  .args = VM_ARGS(BACKUP_JOB_ARG, VM_ARG("set", VM_ARG_TEXT, VM_ARG_REQUIRED), VM_ARG("uid", VM_ARG_TEXT, 0)),
+	  .flags = VM_OP_CHANGES,
+	  .run = op_assign },
+};
+VM_REGISTER(operations)
