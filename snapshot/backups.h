@@ -86,6 +86,12 @@ int snap_backup_disks(struct snap_store *s, const char *dir, uint32_t id,
 		      struct err *err);
 /* Is @disk the base disk of an instant restore, whose data is still in the backup? */
 bool snap_disk_is_instant(struct snap_store *s, const char *disk);
+/* The directory of the backup from which such a disk reads; mem_free() it. */
+int snap_instant_source(struct snap_store *s, const char *disk, char **dir, struct err *err);
+/* Gives such a disk, which must not be in use, its own copy of what is readable.  The ranges that may be wrong are
+ * first appended to the text file @report. */
+int snap_instant_salvage(struct snap_store *s, const char *disk, const char *report, const struct progress *progress,
+			 struct err *err);
 /* Serves a disk of an instant restore on the socket at standard input, in a child process. */
 int snap_backup_serve(struct err *err);
 /* Reads the disk @path of a backup, and returns only data that matches its checksums.  No backup there is removed

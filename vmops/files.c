@@ -53,7 +53,7 @@ bool is_vm_file(const char *vmx, const char *name)
 	return !fnmatch("vmware?(-+([0-9])).log", name, FNM_EXTMATCH) ||
 	       (strncmp(name, stem, n) == 0 &&
 		!fnmatch("?(-Snapshot+([0-9])|-[0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f]+([0-9a-f]))."
-			 "@(vmsd|vmsn|vmss|vmem|vmxf|nvram|hlog|vmstate|efivars|secure.efivars|tpm)",
+			 "@(vmsd|vmsn|vmss|vmem|vmxf|nvram|hlog|vmstate|efivars|secure.efivars|tpm|salvaged)",
 			 name + n, FNM_EXTMATCH));
 }
 

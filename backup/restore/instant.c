@@ -98,11 +98,15 @@ static int op_finish(struct vm_call *c)
 	js_str(c->result, "vmx", c->vmx);
 	if (!r)
 		r = backup_instant_disks(c, disks);
+	if (!r && js_flag(c->args, "salvage"))
+		r = vm_run_step(c, "restore.salvage", json_pack("{s:s}", "vm", c->vmx));
 	/* After an interruption, only the configuration may be left to move. */
 	if (!r && (json_array_size(disks) || (id && away)))
 		r = vm_run_step(c, "move", json_pack("{s:s, s:s}", "vm", js_string(c->args, "vm"), "dir", dir));
 	else if (!r && js_string(c->args, "dir"))
 		vm_warn(c, "the VM stays where it is, because it does not run from a backup; see 'hv move'");
+	if (!r)
+		backup_salvage_report(c, js_string(c->result, "vmx"));
 	if (r || !id)
 		return r;
 	return vm_run_anywhere(c, "snapshot.delete",
@@ -123,8 +127,10 @@ static int recover(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "backup.finish",
 	  .summary = "move an instantly restored VM from its backup to a datastore",
-	  .args = VM_ARGS(VM_TARGET, { "dir", VM_ARG_DIRECTORY, VM_ARG_SHORT | VM_ARG_WRITTEN, "DATASTORE",
-				       "datastore (default: the one that has its changes)" }),
+	  .args = VM_ARGS(VM_TARGET,
+			  { "dir", VM_ARG_DIRECTORY, VM_ARG_SHORT | VM_ARG_WRITTEN, "DATASTORE",
+			    "datastore (default: the one that has its changes)" },
+			  BACKUP_SALVAGE_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_API | VM_OP_CONFINED,
 	  .output = "=vmx",
 	  .run = op_finish,

@@ -46,4 +46,9 @@ int backup_instant_disks(struct vm_call *c, json_t *paths);
 /* Starts the VM in c->result, and then its move. */
 int backup_instant_start(struct vm_call *c);
 
+/* ---- salvage.c ---- */
+
+/* Sets "damaged" in the result, and warns of the ranges that a salvage has listed for @vmx. */
+void backup_salvage_report(struct vm_call *c, const char *vmx);
+
 #endif

@@ -21,7 +21,7 @@ struct snap_backup_reader {
 	size_t n;
 };
 
-static const json_t *find_disk(const json_t *manifest, const char *key, const char *value)
+const json_t *backup_find_disk(const json_t *manifest, const char *key, const char *value)
 {
 	json_t *disk;
 	size_t i;
@@ -37,7 +37,7 @@ static int add_levels(struct snap_backup_reader *b, uint32_t id, const char *key
 	json_auto_t *manifest = NULL;
 	MEM_AUTO char *path = NULL;
 	int r = manifest_load(&b->repo, id, &manifest, err);
-	const json_t *disk = r ? NULL : find_disk(manifest, key, value);
+	const json_t *disk = r ? NULL : backup_find_disk(manifest, key, value);
 	struct level *l = &b->level[b->n];
 
 	if (!disk || b->n == ARRAY_LEN(b->level)) {

@@ -16,6 +16,7 @@ int instant_check_pins(const struct repo *repo, struct err *err);
 
 /* ---- backup_reader.c ---- */
 
+const json_t *backup_find_disk(const json_t *manifest, const char *key, const char *value);
 uint64_t backup_reader_created_us(const struct snap_backup_reader *b);
 /* Shortens *@len to a range that is all data or all zeroes. */
 int backup_reader_map(struct snap_backup_reader *b, uint64_t off, uint64_t *len, bool *is_data, struct err *err);

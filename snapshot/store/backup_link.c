@@ -20,6 +20,7 @@
 
 #define FIRST_LINE "Lunette backup link 1\n"
 #define READER "lunette-backup-reader"
+#define SALVAGE_REMEDY "to keep the VM's changes, power it off and run 'hv backup finish --salvage'"
 #define CANCEL_MS 100
 #define TIMEOUT_S 60u
 #define TIMEOUT_S_PER_TIB 4u /* the reader verifies larger areas of a larger disk */
@@ -137,7 +138,7 @@ static int call(const struct backup_link *l, struct channel *c, const struct bac
 {
 	if (clock_boot_ns() >= c->retry_ns) {
 		if (!exchange(l, c, request, reply, data, &c->failure))
-			return reply->errnum ? err_set(err, ERR_IO, "%s", reply->message) : 0;
+			return reply->errnum ? err_set(err, ERR_IO, "%s; " SALVAGE_REMEDY, reply->message) : 0;
 		fd_close(&c->fd);
 		c->retry_ns = clock_boot_ns() + NS_PER_S;
 	}
@@ -214,7 +215,7 @@ static const struct snap_file_ops link_ops = {
 	.read = link_read, .map = link_map, .size = link_size, .flush = link_flush, .close = link_close
 };
 
-static int load(struct snap_store *s, const char *path, struct backup_link_greeting *greeting, struct err *err)
+int backup_link_load(struct snap_store *s, const char *path, struct backup_link_greeting *greeting, struct err *err)
 {
 	MEM_AUTO char *text = NULL, *name = snap_full_name(s, path);
 	char *end = NULL;
@@ -252,7 +253,7 @@ int backup_link_open(struct snap_store *s, const char *path, unsigned flags, uin
 				   .greeting = { .protocol = BACKUP_LINK_PROTOCOL, .bytes = bytes },
 				   .guest = idle,
 				   .bulk = idle };
-	r = load(s, path, &l->greeting, err);
+	r = backup_link_load(s, path, &l->greeting, err);
 	if (!r)
 		r = sf_open(s, path, flags, &l->file, err);
 	if (r) {

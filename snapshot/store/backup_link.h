@@ -30,6 +30,9 @@ struct backup_link_greeting {
 	char link[PATH_MAX]; /* as every host names it */
 };
 
+/* Sets the members that the link file determines. */
+int backup_link_load(struct snap_store *s, const char *path, struct backup_link_greeting *greeting, struct err *err);
+
 enum backup_link_command {
 	BACKUP_LINK_READ,
 	BACKUP_LINK_MAP,
