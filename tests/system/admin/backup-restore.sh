@@ -1,28 +1,13 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # Instant restores, boot tests, single disks and datastore mappings.
-# shellcheck source=tests/system/api/lib.sh
-. "$(dirname "$0")/../api/lib.sh"
-
-same_disk()
-{
-	vdisk convert --as raw "$1" "$T/restored.raw" >/dev/null
-	cmp "$T/restored.raw" "$2"
-	rm "$T/restored.raw"
-}
-
-first_backup() { hv backup list "$1" --json | jq -r '.backups[0].backup'; }
-has_no_snapshot() { hv snapshot list "$1" --json | jq -e '.snapshots == []' >/dev/null; }
+# shellcheck source=tests/system/admin/restore-lib.sh
+. "$(dirname "$0")/restore-lib.sh"
 
 start_api
 "$MKFS" --size 1G -L other "$T/other.img" >/dev/null
 hv datastore add other "$T/other.img" --mountpoint "$T/mnt-other"
-# Copies its boot sector to the next one: mov ax,301; mov bx,7c00; mov cx,2; mov dh,0; int 13; 1: hlt; jmp 1
-boot_sector "$T/db.img" '\xb8\x01\x03\xbb\x00\x7c\xb9\x02\x00\xb6\x00\xcd\x13\xf4\xeb\xfd'
-head -c 5M /dev/urandom >>"$T/db.img"
-cp "$T/db.img" "$T/written.img"
-dd if="$T/db.img" of="$T/written.img" count=1 seek=1 conv=notrunc status=none
-hv create db --dir ds -i "$T/db.img" -m 16 --register
+create_db 5
 hv backup job add job "$T/nas" --vms web,db --schedule manual
 hv backup run job
 hv backup run job
@@ -44,8 +29,7 @@ await console_shows web A
 counts web B
 
 echo "== the backup and the snapshot stay until the move, also while the VM is off"
-hv backup restore "$db" --name early --instant --no-move
-await has early '.usage.disk_written_bytes > 0' true
+run_instantly "$db" early
 refused 3 'backup finish' hv snapshot delete early 'Instant restore'
 hv stop --hard early
 refused 3 'backup finish' hv snapshot delete early 'Instant restore'
@@ -66,3 +50,32 @@ equal "$(find "$MNT/instant-restores" -name '*.vmdk')" ''
 equal "$(cat "$T"/nas/job/*/B* | sha256sum)" "$before"
 hv backup remove "$db"
 hv stop --hard web
+
+echo "== the name of its directory does not make a VM an instant restore"
+hv create own --dir "$MNT/instant-restores" --disk 1M -m 16 --register
+hv snapshot create own --name first
+equal "$(hv backup finish own)" "$MNT/instant-restores/own/own.vmx"
+hv snapshot delete own first
+
+echo "== damage that the move finds"
+db=$(first_backup db)
+run_instantly "$db" hurt
+for file in "$T"/nas/job/db-*/B*-flat.vmdk "$T/db.img" "$T/written.img"; do
+	printf damage | dd of="$file" bs=1M seek=3 conv=notrunc,nocreat status=none
+done
+refused 1 'is damaged.*finish --salvage' hv backup finish hurt
+refused 3 'power it off' hv backup finish hurt --salvage
+hv stop --hard hurt
+range='1048576 bytes at 3145728 do not match'
+shows "$range" hv backup finish hurt --salvage --json
+grep "$range" "$MNT/hurt/db.salvaged"
+has_no_snapshot hurt
+same_disk "$MNT/hurt/db.vmdk" "$T/written.img"
+test ! -e "$MNT/instant-restores/hurt"
+
+echo "== a backup that is known to be damaged"
+refused 1 'is damaged' hv backup restore "$db" --name rest --instant
+refused 1 'is damaged.*--salvage' hv backup restore "$db" --name rest
+shows "$range" hv backup restore "$db" --name rest --salvage --json
+jq -e .damaged "$T/shown"
+same_disk "$MNT/rest/db.vmdk" "$T/db.img"
