@@ -14,6 +14,19 @@ static char *reserve_path(char path[PATH_MAX], const json_t *job)
 	return path_format(path, "%s/.lunette-reserve", js_string(job, "target"));
 }
 
+/* Where fallocate() is missing, as on NFS 3, posix_fallocate() would send a request for each block. */
+static bool fill(int fd, size_t bytes)
+{
+	MEM_AUTO char *zeroes = NULL;
+
+	if (!fallocate(fd, 0, 0, (off_t)bytes))
+		return true;
+	if (errno != EOPNOTSUPP)
+		return false;
+	zeroes = mem_calloc(1, bytes);
+	return zeroes && !hv_write_all(fd, zeroes, bytes) && !fsync(fd);
+}
+
 void backup_reserve_create(const json_t *job)
 {
 	char path[PATH_MAX];
@@ -22,8 +35,7 @@ void backup_reserve_create(const json_t *job)
 
 	if (fd < 0)
 		return;
-	if (fstatvfs(fd, &fs) ||
-	    posix_fallocate(fd, 0, (off_t)min_u64(fs.f_blocks * fs.f_frsize / RESERVE_FRACTION, MAX_RESERVE_BYTES)))
+	if (fstatvfs(fd, &fs) || !fill(fd, (size_t)min_u64(fs.f_blocks * fs.f_frsize / RESERVE_FRACTION, MAX_RESERVE_BYTES)))
 		(void)unlink(path);
 }
 
