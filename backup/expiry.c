@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * Removes the sets of deleted VMs after --keep-deleted days.  The days are added up from run to run, so that a jump of
- * the clock does not count.
+ * Removes the sets of deleted VMs after --keep-deleted days.  The days are added up from run to run.  Gaps in the
+ * schedule and the longest other step do not count, because they may be jumps of the clock.
  */
 #include "backup/runs.h"
 
@@ -31,12 +31,29 @@ static bool needs_ageing(struct vm_call *c, const char *dir)
 	return !backup_has_inherited(json_object_get(c->args, "job"), &set);
 }
 
+/* Returns for how long the VM has certainly been absent. */
+static uint64_t note_absent(const json_t *job, json_t *description, uint64_t now)
+{
+	const uint64_t last = js_number(description, "absent_time") ?: now;
+	uint64_t absent_s = js_number(description, "absent_s"), longest_s = js_number(description, "absent_step_s");
+
+	if (now < last) {
+		absent_s -= min_u64(absent_s, last - now);
+	} else if (!backup_is_gap(job, last, now)) {
+		absent_s += min_u64(longest_s, now - last);
+		longest_s = max_u64(longest_s, now - last);
+	}
+	js_u64(description, "absent_time", now);
+	js_u64(description, "absent_s", absent_s);
+	js_u64(description, "absent_step_s", longest_s);
+	return absent_s;
+}
+
 static int age_set(struct vm_call *c, const char *dir)
 {
 	BACKUP_SET_AUTO struct backup_set set = { 0 };
 	const json_t *job = json_object_get(c->args, "job");
-	const uint64_t now = js_number(c->args, "time");
-	uint64_t last, absent_s;
+	uint64_t absent_s;
 	int r = backup_set_lock(c, dir, &set);
 
 	if (r)
@@ -45,17 +62,9 @@ static int age_set(struct vm_call *c, const char *dir)
 		backup_retention_note_present(&set);
 		return backup_set_save(&set, c->err);
 	}
-	last = js_number(set.description, "absent_time");
-	absent_s = js_number(set.description, "absent_s");
-	if (last && now < last)
-		absent_s -= min_u64(absent_s, last - now);
-	else if (last && !backup_is_gap(job, last, now))
-		absent_s += now - last;
-	if (absent_s / BACKUP_DAY_S < js_number(job, "keep_deleted")) {
-		js_u64(set.description, "absent_time", now);
-		js_u64(set.description, "absent_s", absent_s);
+	absent_s = note_absent(job, set.description, js_number(c->args, "time"));
+	if (absent_s / BACKUP_DAY_S < js_number(job, "keep_deleted"))
 		return backup_set_save(&set, c->err);
-	}
 	r = backup_set_remove(c, &set);
 	if (!r)
 		json_array_append_new(json_object_get(c->result, "expired"), js_utf8(path_basename(dir)));

@@ -50,14 +50,19 @@ int backup_retention_adopt(struct vm_call *c, const json_t *job, struct backup_s
 void backup_retention_note_present(struct backup_set *set)
 {
 	json_object_del(set->description, "absent_s");
+	json_object_del(set->description, "absent_step_s");
 	json_object_del(set->description, "absent_time");
 }
 
+/* Any step from one backup to the next may have been a jump of the clock. */
 void backup_retention_note(struct backup_set *set, uint64_t time)
 {
 	json_t *description = set->description;
 	json_t *earlier = json_object_get(description, "earlier_times") ?: js_arr(description, "earlier_times");
+	const uint64_t last = js_number(description, "time");
 
+	if (last && time > last + js_number(description, "longest_step_s"))
+		js_u64(description, "longest_step_s", time - last);
 	json_array_append(earlier, json_object_get(description, "time"));
 	if (json_array_size(earlier) > CONFIRMING_BACKUPS)
 		json_array_remove(earlier, 0);
@@ -95,6 +100,7 @@ struct snap_backup_remove_params backup_retention_rules(const json_t *job, const
 			  .monthly = count_of(job, "keep_monthly") },
 		.keep_through = backup_has_inherited(job, set) ? count_of(set->description, "inherited_id") : 0,
 		.trusted_us = trusted_time(job, set->description) * 1000000,
+		.jump_us = js_number(set->description, "longest_step_s") * 1000000,
 	};
 }
 

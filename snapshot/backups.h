@@ -118,6 +118,8 @@ struct snap_backup_gone {
 	uint32_t into; /* the backup that has what it needs of this one; 0: none needs any */
 	uint64_t created_us;
 };
+/* A jump of the clock adds at most two days, weeks or months: it begins one, and makes that end early. */
+#define SNAP_BACKUP_SPARE_PERIODS 2u
 struct snap_backup_remove_params {
 	const uint32_t *id; /* these @n; n 0: all but those to @keep */
 	size_t n;
@@ -130,6 +132,7 @@ struct snap_backup_remove_params {
 	bool all;	       /* in place of @id and @keep; it is no error if there are none */
 	uint32_t keep_through; /* @keep removes no backup up to this ID */
 	uint64_t trusted_us;   /* later days, weeks and months displace no backup; 0: the newest backup's time */
+	uint64_t jump_us;               /* the clock may have jumped ahead by this much since any backup */
 };
 /* Remove backups.  What others need of them is merged into these, which show what they did at any time; that takes room
  * only for what the older ones' disks don't have yet (-ENOSPC: there isn't enough; nothing of it has been begun).

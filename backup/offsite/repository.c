@@ -276,7 +276,7 @@ static int op_verify(struct vm_call *c)
 	{ "ca", VM_ARG_CONTENT, 0, "FILE", "the CA certificate of an https server (default: the system's)" }, \
 	{ "region", VM_ARG_TEXT, 0, "REGION", "the S3 region (default: ask the server)" }, \
 	{ "keep", VM_ARG_NUMBER, 0, "N", "keep the newest N copies of each VM (default: no rule, so all stay)" }, \
-	{ "keep_daily", VM_ARG_NUMBER, 0, "N", "keep the newest of the latest day, and of N days before it" }, \
+	{ "keep_daily", VM_ARG_NUMBER, 0, "N", "keep the newest of the latest two days, and of N days more" }, \
 	{ "keep_weekly", VM_ARG_NUMBER, 0, "N", "the same for weeks" }, \
 	{ "keep_monthly", VM_ARG_NUMBER, 0, "N", "the same for months" }, \
 	{ "rate", VM_ARG_BYTES, 0, "SIZE", "send at most this much per second; 0: no limit (default)" }, \

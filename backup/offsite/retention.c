@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
  * Removes copies.  The clock may have been wrong for any of them, so a copy stays if a rule keeps it either in the
- * order of sending or in the order of time.  Doubtful times, and the latest period, use up no rule.
+ * order of sending or in the order of time.  Doubtful times, and the latest two periods, use up no rule.
  */
 #include <stdlib.h>
 #include <time.h>
@@ -37,7 +37,7 @@ static void keep_by_rule(struct offsite_copy **copies, size_t n, enum rule rule,
 	uint64_t last = UINT64_MAX;
 
 	if (count && rule != RULE_LAST)
-		count++;
+		count += SNAP_BACKUP_SPARE_PERIODS;
 	while (n-- && count) {
 		const uint64_t period = period_of(copies[n], rule);
 

@@ -78,10 +78,10 @@ static bool is_last_of_period(const struct plan *p, size_t i, int rule, bool onl
  * Do the backups after @i cover @many later periods?  The clock may have been wrong for some of them.  A period
  * therefore counts once, not if it is after @horizon, and not if the clock went back to reach it.
  */
-static bool is_displaced(const struct plan *p, size_t i, int rule, bool only_good, uint32_t many, uint64_t horizon)
+static bool is_displaced(const struct plan *p, size_t i, int rule, bool only_good, uint64_t many, uint64_t horizon)
 {
 	uint64_t later = horizon + 1;
-	uint32_t n = 0;
+	uint64_t n = 0;
 
 	for (size_t k = p->n - 1; k > i && n < many; k--) {
 		const uint64_t now = period(&p->v[k], rule);
@@ -97,13 +97,17 @@ static bool is_displaced(const struct plan *p, size_t i, int rule, bool only_goo
 
 static void keep_by_rules(struct plan *p, const struct snap_backup_remove_params *how, bool only_good)
 {
-	const uint32_t many[RULES] = { how->keep.last, how->keep.daily, how->keep.weekly, how->keep.monthly };
-	const struct item trusted = { .id = UINT32_MAX, .created_us = how->trusted_us ?: p->v[p->n - 1].created_us };
+	const uint64_t many[RULES] = { how->keep.last, how->keep.daily, how->keep.weekly, how->keep.monthly };
+	const uint64_t now_us = how->trusted_us ?: p->v[p->n - 1].created_us;
+	const struct item trusted = { .id = UINT32_MAX, .created_us = now_us };
+	const struct item certain = { .id = UINT32_MAX, .created_us = now_us - min_u64(now_us, how->jump_us) };
 
 	for (int rule = 0; rule < RULES; rule++)
 		for (size_t i = 0; i < p->n; i++)
 			if (counts(&p->v[i], only_good) && is_last_of_period(p, i, rule, only_good) &&
-			    !is_displaced(p, i, rule, only_good, many[rule], period(&trusted, rule)))
+			    !is_displaced(p, i, rule, only_good, many[rule], period(&certain, rule)) &&
+			    !is_displaced(p, i, rule, only_good, many[rule] + SNAP_BACKUP_SPARE_PERIODS,
+					  period(&trusted, rule)))
 				p->v[i].goes = false;
 }
 

@@ -10,6 +10,7 @@ from ledger import KEEP_DELETED
 from world import START, World
 
 SLOW = bool(os.environ.get("LUNETTE_SLOW"))
+SPARE_PERIODS = 2
 CALM_WEEKS = 9  # after these, retention trusts the clock again
 
 
@@ -18,19 +19,20 @@ def plan(w: World) -> list:
         return [getattr(weeks, kind) for kind in kinds.split()]
     if not SLOW:
         return [weeks.copy, weeks.rename, weeks.deletion, weeks.wrong_clock, weeks.cancelled_hang, weeks.damage]
-    year = weeks.FAULTS + weeks.CHANGES + w.rnd.choices(weeks.CHANGES, k=7) + [weeks.ordinary] * 21
+    year = weeks.FAULTS + weeks.CHANGES + w.rnd.choices(weeks.CHANGES, k=7) + [weeks.ordinary] * 10
     w.rnd.shuffle(year)
     return year + [weeks.ordinary] * CALM_WEEKS
 
 
 def check_pruned(w: World) -> None:
-    """Keeping everything would satisfy B2.  Each damaged or misdated backup may keep a few others."""
+    """Keeping everything would satisfy B2.  Damage, and each error of the clock, may keep a few more backups."""
     for vm in w.all_vms:
         backups = w.main.of(vm)
-        kept = [b.name for b in backups if b.kept]
-        if vm.deleted and kept and w.now - vm.deleted > KEEP_DELETED + timedelta(weeks=2):
+        kept = [b.name for b in backups if b.kept and not b.misdated]
+        if vm.deleted and kept and w.now - vm.deleted > KEEP_DELETED + timedelta(weeks=3):
             raise Violation("B2", f"the backups of the deleted {vm.name} have not expired")
-        allowed = w.main.keep + w.main.weekly + w.main.monthly + 3 * sum(b.misdated for b in backups)
+        errors = sum(a.misdated and not b.misdated for a, b in zip(backups, backups[1:]))
+        allowed = w.main.keep + w.main.weekly + w.main.monthly + 2 * SPARE_PERIODS + 2 * errors
         if not vm.deleted and not any(b.kept and b.damaged for b in backups) and len(kept) > allowed:
             raise Violation("B2", f"too many backups are kept: {kept}")
 

@@ -73,13 +73,30 @@ def time_zone(w: World) -> None:
     w.finish_jobs()
 
 
-def wrong_clock(w: World) -> None:
-    w.error = timedelta(weeks=w.rnd.choice([-1, 1]) * w.rnd.choice([7, 60, 520]))
+def with_clock(w: World, weeks_ahead: int, runs: int) -> None:
+    w.error = timedelta(weeks=weeks_ahead)
     w.lab.note(f"the clock is wrong by {w.error.days} days")
-    for _ in range(w.rnd.randint(1, 2)):
+    for _ in range(runs):
         ordinary(w)
     w.error = timedelta()
     ordinary(w)
+
+
+def wrong_clock(w: World) -> None:
+    with_clock(w, w.rnd.choice([-1, 1]) * w.rnd.choice([7, 60, 520]), w.rnd.randint(1, 2))
+
+
+def lasting_wrong_clock(w: World) -> None:
+    with_clock(w, w.rnd.choice([7, 60, 520]), 9)
+
+
+def early_clock(w: World) -> None:
+    """A jump to the next scheduled time leaves no gap."""
+    ordinary(w)
+    for weeks_ahead in (1, 0):
+        w.error = timedelta(weeks=weeks_ahead)
+        w.advance(0)
+        w.finish_jobs()
 
 
 def spoil(directory: Path, block: bytes) -> None:
@@ -235,4 +252,5 @@ def host_death(w: World) -> None:
 
 
 CHANGES = [copy, rename, deletion, wrong_clock, time_zone, damage]
-FAULTS = [cancelled_hang, unnoticed_hang, full_target, host_death, new_job, unattended]
+FAULTS = [cancelled_hang, unnoticed_hang, full_target, host_death, new_job, unattended, lasting_wrong_clock,
+          early_clock]

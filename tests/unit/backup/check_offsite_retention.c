@@ -16,14 +16,16 @@ static const struct {
 	{ { 0 }, 9, { 1, 2, 3 }, "kkk" },
 	{ { .last = 2 }, 900, { 1, 2, 3, 4 }, "--kk" },
 	{ { .last = 2 }, 9, { 1, 2, 3, 4 }, "-kik" },
-	{ { .daily = 1 }, 9, { 1, 2, 2, 3, 3 }, "--k-k" },
-	{ { .weekly = 2 }, 20, { 2, 3, 4, 10, 11 }, "-k-kk" },
-	{ { .monthly = 1 }, 70, { 30, 31, 58, 59 }, "--kk" },
+	{ { .daily = 1 }, 9, { 1, 2, 3, 3, 4, 4 }, "-k-k-k" },
+	{ { .weekly = 1 }, 20, { 2, 3, 4, 10, 11 }, "-k-kk" },
+	{ { .monthly = 1 }, 99, { 30, 31, 58, 59, 90 }, "--kkk" },
 	/* The clock was ahead, was behind, is ahead, and is behind. */
-	{ { .daily = 2 }, 53, { 50, 51, 900, 901, 52, 53 }, "-kkkkk" },
-	{ { .daily = 2 }, 53, { 50, 51, 52, 1, 2, 53 }, "-kkkkk" },
-	{ { .monthly = 2 }, 900, { 1, 40, 70, 900 }, "-kkk" },
+	{ { .daily = 1 }, 53, { 50, 51, 900, 901, 52, 53 }, "-kkkkk" },
+	{ { .daily = 1 }, 53, { 50, 51, 52, 1, 2, 53 }, "-kkkkk" },
+	{ { .monthly = 1 }, 900, { 1, 40, 70, 900 }, "-kkk" },
 	{ { .last = 1 }, 2, { 50, 51, 2 }, "kkk" },
+	/* It has jumped on 3 January, and has reached a new month on the next day. */
+	{ { .monthly = 1 }, 365, { 1, 2, 364, 365 }, "-kkk" },
 	/* An old target was attached again, and its backups were sent last. */
 	{ { .last = 2 }, 60, { 50, 51, 52, 10, 11 }, "-kkkk" },
 };

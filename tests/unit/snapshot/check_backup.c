@@ -576,6 +576,44 @@ START_TEST(the_newest_of_each_period_stays)
 }
 END_TEST
 
+/* Returns the IDs that the rules remove, as bits. */
+static uint32_t pruned_at(const unsigned *hour, unsigned n, struct snap_backup_keep keep, unsigned jump_hours)
+{
+	const struct snap_backup_remove_params p = { .keep = keep, .dry_run = true, .gone = on_gone,
+						     .jump_us = jump_hours * 3600000000ull };
+	uint64_t damaged;
+	uint32_t ids = 0;
+
+	ok(snap_mem_store(&s, &err));
+	made_at(hour, n);
+	gone[0] = '\0';
+	ok(snap_backup_remove(s, "b", &p, &damaged, &err));
+	snap_store_close(s);
+	for (const char *at = gone; *at; at = strchr(at, ' ') + 1)
+		ids |= 1u << atoi(at);
+	return ids;
+}
+
+/* Six backups have the right time.  The clock then jumps, and stays ahead. */
+START_TEST(a_jump_of_the_clock_removes_nothing_early)
+{
+	static const struct snap_backup_keep keep[] = { { .daily = 5 }, { .weekly = 3 }, { .monthly = 2 } };
+	static const unsigned jumps[] = { 3, 13, 24, 100, 700, 9000 };
+	const unsigned jump = jumps[_i / 3], step = (unsigned[]){ 7, 24, 72 }[_i % 3];
+	const uint32_t before = 0x7e;
+	unsigned right[30], wrong[30];
+	uint32_t removed = 0;
+
+	for (unsigned i = 0; i < ARRAY_LEN(right); i++) {
+		right[i] = 22 + i * step;
+		wrong[i] = right[i] + (i < 6 ? 0 : jump);
+		removed = pruned_at(wrong, i + 1, keep[_i % 3], jump + step) & before;
+		ck_assert_uint_eq(removed & ~pruned_at(right, i + 1, keep[_i % 3], 0), 0);
+	}
+	ck_assert(removed & 1u << 1);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("backup");
@@ -592,5 +630,6 @@ int main(void)
 	tcase_add_test(suite_case(suite, "twins"), machines_of_one_name_are_told_apart);
 	tcase_add_test(suite_case(suite, "names"), only_our_own_files_go);
 	tcase_add_test(suite_case(suite, "prune"), the_newest_of_each_period_stays);
+	tcase_add_loop_test(suite_case(suite, "clock"), a_jump_of_the_clock_removes_nothing_early, 0, 18);
 	return suite_run(suite);
 }
