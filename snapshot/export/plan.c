@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "snapshot/backup/export.h"
+#include "snapshot/export/export.h"
 
 #define MAX_GROWTH 2.0
 #define GROWTH_PER_PIECE (1.0 / 64) /* so that tiny pieces do not pile up either */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Presents a backup as the files of its exported form, without storing them. */
-#include "snapshot/backup/export.h"
+#include "snapshot/export/export.h"
 
 #include <string.h>
 

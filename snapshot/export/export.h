@@ -13,7 +13,7 @@
 #define EXPORT_PIECE_HEADER "Lunette piece 1\n"
 #define EXPORT_CONFIG_FILES (1u + SNAP_FIRMWARE_KINDS)
 
-/* ---- export_catalog.c ---- */
+/* ---- catalog.c ---- */
 
 /* A piece as a catalog lists it. */
 struct export_ref {
@@ -41,7 +41,7 @@ struct export_config export_config_at(const json_t *manifest, unsigned i);
 int export_config_read(struct snap_store *s, const char *path, const char *sum, char **data, size_t *len,
 		       struct err *err);
 
-/* ---- export_piece.c ---- */
+/* ---- piece.c ---- */
 
 /* Areas, and the disk of the backup @id for which their checksums hold. */
 struct export_source {
@@ -80,7 +80,7 @@ int export_piece_read(struct export_piece *p, uint8_t *buf, size_t len, struct e
 int export_piece_load(struct export_piece *p, struct snap_file *file, const struct export_ref *ref, struct err *err);
 void export_piece_free(struct export_piece *p);
 
-/* ---- export_plan.c ---- */
+/* ---- plan.c ---- */
 
 struct export_disk {
 	json_t *entry;				    /* in the new catalog */

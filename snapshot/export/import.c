@@ -7,7 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "snapshot/backup/export.h"
+#include "snapshot/export/export.h"
 
 struct rebuild {
 	const struct snap_import_params *params;

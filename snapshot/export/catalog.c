@@ -5,7 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "snapshot/backup/export.h"
+#include "snapshot/export/export.h"
 
 #define MIN_REGION (16 * MIB) /* restic finds duplicates in chunks of about 1 MiB */
 #define MAX_REGIONS 1024u

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "snapshot/backup/export.h"
+#include "snapshot/export/export.h"
 
 #define LINE_BYTES 128u
 #define FIRST_READ 65536u
