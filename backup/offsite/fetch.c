@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Rebuilds a backup target from a repository.  A second call continues with the backups that are still missing. */
-#include <ftw.h>
-
 #include "backup/offsite/offsite.h"
+#include "common/tree.h"
 
 struct fetch {
 	struct offsite *o;
@@ -20,19 +19,6 @@ struct receiving {
 	json_t *previous; /* the catalog of the backup that was just added */
 	unsigned added;
 };
-
-static int remove_entry(const char *path, const struct stat *st, int type, struct FTW *position)
-{
-	(void)st;
-	(void)type;
-	(void)position;
-	return remove(path);
-}
-
-static void remove_tree(const char *dir)
-{
-	(void)nftw(dir, remove_entry, 8, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
-}
 
 /* ---- one backup ---- */
 
@@ -100,7 +86,7 @@ static int fetch_backup(struct receiving *v, const struct offsite_copy *copy)
 	params.previous = v->added % SNAP_BACKUP_MAX_CHAIN ? v->previous : NULL;
 	path_format(staging, "%s/download", v->o->work);
 	path_format(files, "%s" OFFSITE_VIEW, staging);
-	remove_tree(staging);
+	(void)tree_remove(staging);
 	if (!r)
 		r = download(v->o, copy, &params, staging);
 	if (!r)
@@ -310,7 +296,7 @@ static int work_fetch(struct vm_call *c)
 	js_str(c->result, "dir", f.target);
 	js_arr(c->result, "backups");
 	r = fetch_all(&f);
-	remove_tree(o.work);
+	(void)tree_remove(o.work);
 	offsite_copies_free(&f.all);
 	return r;
 }

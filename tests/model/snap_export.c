@@ -3,7 +3,6 @@
  * Nightly backups with 1% of scattered changes are pruned, exported and imported.  Each export must stay under 3% of
  * the data, also across merges and forced full backups, and each import must have the disk's contents.
  */
-#include <ftw.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,6 +14,7 @@
 #include "common/json.h"
 #include "common/mem.h"
 #include "common/str.h"
+#include "common/tree.h"
 #include "snapshot/snapshot.h"
 #include "tests/lib/env.h"
 #include "tests/lib/rnd.h"
@@ -43,19 +43,6 @@ static void check(bool ok, const char *what)
 		return;
 	printf("LUNETTE_SEED=%" PRIu64 ", night %u: %s: %s\n", m.seed, m.night, what, m.err.msg);
 	exit(1);
-}
-
-static int remove_entry(const char *path, const struct stat *st, int type, struct FTW *position)
-{
-	(void)st;
-	(void)type;
-	(void)position;
-	return remove(path);
-}
-
-static void remove_tree(const char *dir)
-{
-	(void)nftw(dir, remove_entry, 8, FTW_DEPTH | FTW_PHYS);
 }
 
 /* Also creates the directories. */
@@ -162,7 +149,7 @@ static char *download(const struct snap_export *x, const struct snap_import_para
 	size_t n;
 	const struct snap_export_file *file = snap_export_files(x, &n);
 
-	remove_tree(params->files);
+	(void)tree_remove(params->files);
 	snap_import_needs(params, note_generation, needed);
 	for (size_t i = 0; i < n; i++) {
 		if (file[i].data || needed[strtoul(path_basename(file[i].name), NULL, 10)]) {
@@ -316,7 +303,7 @@ int main(void)
 		MUST(chdir(dir));
 		run(first + i, (unsigned)by_tier(34, 200));
 		MUST(chdir(".."));
-		remove_tree(dir);
+		(void)tree_remove(dir);
 	}
 	return 0;
 }
