@@ -102,6 +102,21 @@ static int fetch_backup(struct receiving *v, const struct offsite_copy *copy)
 	return describe_set(v, catalog, copy, id);
 }
 
+/* An interrupted fetch may have added backup @id without recording it.  The lists of newest backups would lack it. */
+static int accept_present(const struct receiving *v, const struct offsite_copy *copy, uint32_t id)
+{
+	BACKUP_SET_AUTO struct backup_set set = { 0 };
+	json_auto_t *catalog = NULL;
+	int r;
+
+	report_backup(v, copy, id);
+	backup_set_read(v->o->c, NULL, v->dir, &set);
+	if (js_number(set.description, "id") >= id)
+		return 0;
+	r = offsite_catalog_load(v->o, copy, &catalog);
+	return r ? r : describe_set(v, catalog, copy, id);
+}
+
 /* ---- one set ---- */
 
 /* Returns only the errors that end the fetch: one damaged copy must not keep back the others. */
@@ -121,12 +136,9 @@ static int fetch_if_missing(struct receiving *v, struct offsite_copies series, c
 {
 	const struct offsite_copy *last = present->n ? offsite_copy_of(series, &present->backup[present->n - 1]) : NULL;
 
-	for (size_t i = 0; i < present->n; i++) {
-		if (present->backup[i].taken_us == copy->taken_us && !present->backup[i].broken) {
-			report_backup(v, copy, present->backup[i].id);
-			return 0;
-		}
-	}
+	for (size_t i = 0; i < present->n; i++)
+		if (present->backup[i].taken_us == copy->taken_us && !present->backup[i].broken)
+			return accept_present(v, copy, present->backup[i].id);
 	if (present->problem.errnum || (present->n && (!last || last->sequence > copy->sequence)))
 		return err_set(v->o->c->err, ERR_REFUSED,
 			       "%s has newer or other backups; fetch into an empty directory", v->dir);

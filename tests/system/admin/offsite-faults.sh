@@ -119,6 +119,11 @@ kill -KILL "$WORKER"
 failed_with 'ended unexpectedly'
 await gone "$WORKER"
 expect '.backups | length == 2' backup offsite fetch vault "$T/second" --all
+description=$(echo "$T"/second/nightly/db-*/vm.json)
+jq '.id = 0 | .owned_id = 0 | .time = 0' "$description" >"$T/unrecorded"
+mv "$T/unrecorded" "$description"
+hv backup offsite fetch vault "$T/second"
+jq -e '.id == 5' "$description" || fail "a backup that was fetched but not recorded stays so"
 rm -r "$T/nas"
 begin backup offsite send vault nightly
 failed_with 'not mounted'
