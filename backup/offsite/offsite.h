@@ -60,6 +60,7 @@ struct offsite {
 	char *url_secret;    /* as it appears in the URL that restic gets; may be NULL */
 	char work[PATH_MAX]; /* for caches; "": none */
 	struct hv_lock *lock;
+	bool locked_out; /* the last call of restic has waited in vain for the repository */
 };
 /* Gets the repository from the host daemon, and puts its credentials into this process's environment. */
 int offsite_open(struct vm_call *c, struct offsite *o);

@@ -268,6 +268,7 @@ int offsite_restic(struct offsite *o, struct offsite_command command)
 		if (!r)
 			r = run_once(o, &command);
 	}
+	o->locked_out = r == -EBUSY;
 	mem_free(locks.locks);
 	json_decref(command.args);
 	return r;

@@ -282,7 +282,7 @@ static int send_set(struct run *run, const char *name)
 		r = send_vm(&s);
 	if (!r || r == -ENOTDIR)
 		return 0;
-	if (offsite_is_fatal(r))
+	if (offsite_is_fatal(r) || run->o->locked_out)
 		return r;
 	err_wrap(c->err, "%s", s.next.vm);
 	if (!run->failures++)
