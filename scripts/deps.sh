@@ -26,6 +26,9 @@ DEPS_APPLIANCE=(mmdebstrap squashfs-tools rauc grub-pc-bin grub-efi-amd64-bin mt
 DEPS_RUN+=(openssl)
 DEPS_CHECK+=(chromium python3-pyvmomi strace)
 DEPS_CHECK+=(restic rclone openssh-client python3-aiosmtpd)
+# shellcheck disable=SC2034
+DEPS_FULL=(curl guestfish libguestfs-xfs dbus cifs-utils nfs-kernel-server samba
+	openssh-server prometheus-alertmanager)
 # Node.js from another source includes npm, and conflicts with Debian's package.
 command -v npm >/dev/null || DEPS_BUILD+=(npm)
 
@@ -63,6 +66,13 @@ deps_install()
 	deps_apt_install "${missing[@]}" && return 0
 	# lists that are there, but old, name packages that the archive has replaced
 	apt-get -qq -o Acquire::Retries=3 update && deps_apt_install "${missing[@]}"
+}
+
+# deps_install_s3_server DIR: Debian's rclone cannot serve S3, but that of conda-forge can.
+deps_install_s3_server()
+{
+	[ -x "$1/bin/rclone" ] || micromamba create -q -y -p "$1" -c conda-forge 'rclone>=1.65' ||
+		echo "the test of S3 needs micromamba, or rclone 1.65 or later" >&2
 }
 
 deps_apt_install()

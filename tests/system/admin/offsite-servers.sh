@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Off-site copies to a REST server with TLS and a login, to OpenSSH, and to MinIO if that is installed.
+# Off-site copies to a REST server with TLS and a login, to OpenSSH, and to rclone's S3 server.
 # shellcheck source=tests/system/admin/offsite-lib.sh
 . "$(dirname "$0")/offsite-lib.sh"
 command -v sshd >/dev/null || skip "no sshd"
@@ -58,14 +58,13 @@ cannot 'Host key verification failed' add "${sftp[@]}" --host-key "$T/client.pub
 round_trip "${sftp[@]}" --host-key "$T/host.pub" --keep 1
 ssh-keyscan -p 2222 127.0.0.1 2>/dev/null | hv backup offsite set sftp --host-key -
 
-if ! command -v minio >/dev/null; then
-	echo "S3 is not tested: no minio"
-	exit 0
-fi
 echo "== S3"
-HOME=$T MINIO_ROOT_USER=access MINIO_ROOT_PASSWORD=$SECRET MINIO_UPDATE=off MINIO_BROWSER=off \
-	minio server --quiet --address 127.0.0.1:9000 "$T/remote-s3" >"$T/minio.log" 2>&1 &
-await curl -sf http://127.0.0.1:9000/minio/health/cluster
+rclone=$(PATH=$PWD/rclone/bin:$PATH command -v rclone)
+[[ $("$rclone" serve s3 --help 2>&1) = *--auth-key* ]] || skip "REST and SFTP have passed; S3 needs rclone 1.65 or later"
+mkdir "$T/remote-s3"
+HOME=$T "$rclone" --config /dev/null serve s3 --addr 127.0.0.1:9000 --auth-key "access,$SECRET" "$T/remote-s3" \
+	2>"$T/s3.log" &
+await listens 9000
 round_trip s3 s3:http://127.0.0.1:9000/bucket/site --user access --secret "$T/secret" --keep 1
 cannot 'S3 needs the access key' hv backup offsite set s3 --secret /dev/null
-cannot 'Access Key' hv backup offsite set s3 --user another
+cannot '[Aa]ccess [Kk]ey' hv backup offsite set s3 --user another
