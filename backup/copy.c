@@ -5,7 +5,7 @@
  */
 #include "backup/runs.h"
 
-#define BUSY_ATTEMPTS 6u
+#define BUSY_ATTEMPTS 8u /* 25 seconds, after which a silent host counts as disconnected */
 
 struct copy {
 	struct vm_call *c;
@@ -34,8 +34,8 @@ static void track_changes(struct vm_call *c)
 }
 
 /*
- * A step is refused as busy while the report of the VM's host is late, so that it reaches another host, and while the
- * files of a worker are being closed.  Steals @args.
+ * A host that has answered late gets no operations until its next report.  A step then runs on another host, and is
+ * refused as busy.  So it is while the files of a worker are being closed.  Steals @args.
  */
 static int run_patiently(struct vm_call *c, const char *operation, json_t *args)
 {

@@ -101,6 +101,16 @@ echo "$(grep -c 'ended unexpectedly' "$LAB/killed" || true) backups were killed"
 expect 1 '.backups | length == 2' backup list c --job all
 restores "$(last_good c)"
 
+step "the VM's host answers late"
+daemon=$(on 2 cat /run/hostd.pid)
+on 2 kill -STOP "$daemon"
+await shows 1 'any(.hosts[]; .state != "online")' cluster status
+refused 1 'running on host' snapshot create c
+attempt 1 backup run all c &
+sleep 2
+on 2 kill -CONT "$daemon"
+wait $!
+
 step "a new job prunes the backups of an earlier one only on request"
 on 1 hv backup job remove all
 on 1 hv backup job add all "$LAB/nas" --all --keep 1 --schedule manual 2>/dev/null
