@@ -95,7 +95,9 @@ uint64_t backup_job_next(const json_t *job, const json_t *state, const char *key
 
 	if (js_flag(job, "enabled"))
 		(void)backup_schedule_next(js_string(job, "schedule") ?: "", after, &next, NULL);
-	return next && !after ? clock_wall_s() : next; /* no stored time can be trusted */
+	if (next && !after) /* no stored time can be trusted */
+		return clock_wall_s();
+	return backup_is_future(last) ? min_u64(next, clock_wall_s()) : next;
 }
 
 static void warn_of_unmatched(struct vm_call *c, const char *key)
