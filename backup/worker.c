@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
  * Starts and watches a worker.  It counts as blocked while it uses no CPU time: a long flush reports no progress, but
- * wakes for each page that is written.
+ * wakes for each page that is written.  A rare wake-up, as while an SMB client reconnects, earns only a little time.
  */
 #include <pthread.h>
 #include <signal.h>
@@ -14,6 +14,7 @@
 
 #define PROGRAM "lunette-backup-worker"
 #define TICK_MS 100
+#define WAKE_CREDIT_MS 2000u
 #define CANCEL_GRACE_MS 3000u
 #define RELEASE_WAIT_MS 10000
 #define MAX_STUCK 32u /* for each target */
@@ -124,7 +125,10 @@ static int receive(struct worker *w, json_t **message, struct err *err)
 
 	while (!w->conn.len && !fd_wait(w->conn.sock, TICK_MS)) {
 		forward_progress(w);
-		work->blocked_ms = has_run(w) ? 0 : work->blocked_ms + TICK_MS;
+		if (has_run(w))
+			work->blocked_ms -= min_u64(work->blocked_ms, WAKE_CREDIT_MS);
+		else
+			work->blocked_ms += TICK_MS;
 		if (w->cancelled && work->blocked_ms >= CANCEL_GRACE_MS)
 			return err_set(err, ERR_INTERRUPTED, "cancelled while waiting for %s", w->target);
 		if (work->blocked_ms / 1000 >= (work->limit_s ?: backup_stall_limit(work->job)))
