@@ -112,6 +112,16 @@ static json_t *chat_message(const json_t *notice, json_t *(*compose)(const char 
 	return message;
 }
 
+/* Many chat services accept any object that has a "text". */
+static json_t *with_text(json_t *notice)
+{
+	json_auto_t *message = chat_message(notice, slack_message);
+	json_t *request = json_copy(notice);
+
+	json_object_set(request, "text", json_object_get(message, "text"));
+	return request;
+}
+
 /* The labels identify an alert, so they have nothing that changes when another host takes over. */
 static json_t *alert_of(const json_t *target, const json_t *notice)
 {
@@ -151,7 +161,7 @@ json_t *monitor_format_request(const json_t *target, const json_t *notices, size
 			json_array_append_new(alerts, alert_of(target, json_array_get(notices, i)));
 		return alerts;
 	default:
-		return json_incref(first);
+		return with_text(first);
 	}
 }
 

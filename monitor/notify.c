@@ -11,8 +11,7 @@
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static _Atomic bool stopping;
 static _Atomic unsigned sending; /* threads between a delivery and its record */
-/* By target: "busy", "periodic_ns" of the last periodic delivery, and after a failure "error", "pause_s", "retry_ns".
- */
+/* By target: "busy", "periodic_ns" of the last repetition, and after a failure "error", "pause_s" and "retry_ns". */
 static json_t *deliveries;
 
 static bool concerns(const json_t *alarm, const json_t *target)

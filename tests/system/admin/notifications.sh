@@ -57,7 +57,7 @@ undeliverable 'CA certificate' x@example.org --smtp smtp://127.0.0.1:587 "${logi
 undeliverable 'user and the password' x@example.org --smtp smtp://127.0.0.1:587 --ca "$T/tls.crt" \
 	--user another --password-file "$T/password"
 undeliverable 'port with TLS' x@example.org --smtp smtp://127.0.0.1
-undeliverable 'status 400' $HOOK/slack
+undeliverable 'status 400' $HOOK/slack --format teams
 if ! command -v sendmail >/dev/null; then
 	refused 0 'no mail will arrive' hv alarm target add x x@example.org
 	hv alarm target remove x
@@ -78,6 +78,7 @@ await received ops "any(.sender == \"me@example.org\" and .Date and (.body | con
 await received tls 'any(.From == "Lunette <site@example.org>")'
 await received relay 'any(.body | contains("vm-crashed"))'
 await received slack 'any(.mrkdwn == false and (.text | contains("&lt;!here&gt; &amp; ü")))'
+await received json 'any(.type == "vm-crashed" and (.text | contains("&lt;!here&gt;")))'
 await received teams "any(.attachments[0].content.body[0].inlines[0].text | endswith(\"$VM\"))"
 await received ping 'length >= 3 and all(.event == "ping")'
 hv alarm target list --json >"$T/list"
