@@ -48,6 +48,13 @@ static bool is_appliance_state(const char *mounted)
 	       fs.f_blocks * (uint64_t)fs.f_bsize < MAX_STATE_BYTES;
 }
 
+static bool is_in_memory(const char *mounted)
+{
+	struct statfs fs;
+
+	return !statfs(mounted, &fs) && fs.f_type == TMPFS_MAGIC;
+}
+
 static int check_mounted(struct vm_call *c, const char *target)
 {
 	char listed[PATH_MAX], mounted[PATH_MAX];
@@ -65,6 +72,8 @@ static int check_mounted(struct vm_call *c, const char *target)
 			       "cannot back up to %s: that would fill the partition with the host's settings; "
 			       "use a share or a datastore",
 			       target);
+	if (is_in_memory(mounted))
+		vm_warn(c, "%s is in the host's memory, so a reboot destroys its backups", target);
 	if (*mounted || js_flag(c->args, "local"))
 		return 0;
 	if (is_at_or_below(target, "/mnt") || is_at_or_below(target, "/media") || is_at_or_below(target, "/vmfs"))
