@@ -136,7 +136,7 @@ static int reach(struct vm_call *c, const json_t *owner)
 
 	if (r)
 		return r;
-	return backup_target_query(c->env, owner, "worker.backup-target-probe", NULL, NULL, c->err);
+	return backup_target_probe(c->env, owner, NULL, c->err);
 }
 
 json_t *backup_target_place(const json_t *owner)

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The command that recovers a site: chooses and opens a saved configuration, checks the mappings, and runs the steps.
- */
+/* Recovers a site: chooses and opens a saved configuration, checks the mappings, and runs the steps. */
 #include "backup/site/recover.h"
 
 void recovery_report(struct recovery *r, struct recovery_item item, enum recovery_state state, const char *note)
@@ -301,7 +300,7 @@ static const struct vm_op operations[] = {
 		  { "map_datastore", VM_ARG_NAMES, 0, "OLD=NEW",
 		    "restore the files of a datastore to another (default: the same name)" },
 		  { "dir", VM_ARG_DIRECTORY, VM_ARG_SHORT | VM_ARG_WRITTEN, "DATASTORE",
-		    "for everything that has no other datastore" },
+		    "for the VMs and the cluster whose datastore is not mapped" },
 		  { "map_bridge", VM_ARG_NAMES, 0, "OLD=NEW", "connect the networks of a bridge to another" },
 		  { "vms", VM_ARG_NAMES, 0, "VM,...", "only these VMs (default: all)" },
 		  { "no_vms", VM_ARG_FLAG, 0, NULL, "only the settings" },

@@ -56,7 +56,7 @@ void recovery_restore_policies(struct recovery *r);
 int recovery_destination(const struct recovery *r, const char *path, const char **dir);
 /* Chooses the backups, and checks that each VM has a destination. */
 int recovery_plan_vms(struct recovery *r);
-/* Fails only if it is cancelled. */
+/* Fails only if it is cancelled, or the target is lost. */
 int recovery_restore_vms(struct recovery *r);
 
 #endif

@@ -112,15 +112,12 @@ static int choose_in(struct recovery *r, const char *directory)
 
 static int choose_backups(struct recovery *r)
 {
-	json_auto_t *survey = backup_target_survey(r->c->env, js_string(r->target, "name"));
-	const json_t *target = json_array_get(survey, 0);
+	json_auto_t *found = NULL;
+	int status = backup_target_probe(r->c->env, r->target, &found, r->c->err);
 	json_t *directory;
-	int status = 0;
 	size_t i;
 
-	if (js_string(target, "error"))
-		return err_set(r->c->err, ERR_GONE, "%s", js_string(target, "error"));
-	json_array_foreach(json_object_get(target, "directories"), i, directory)
+	json_array_foreach(json_object_get(found, "directories"), i, directory)
 		if (!status)
 			status = choose_in(r, json_string_value(directory));
 	return status;
@@ -150,16 +147,30 @@ int recovery_plan_vms(struct recovery *r)
 
 /* ---- restoring ---- */
 
-static json_t *datastore_map(const struct recovery *r)
+/* Only the datastores of the backup's disks are mapped: any other one may be read-only or offline. */
+static int map_disks(const struct recovery *r, const struct saved_vm *vm, const json_t *backup, json_t *map)
 {
-	json_t *map = json_array(), *old;
-	const char *name;
+	const json_t *datastores = json_object_get(r->settings, "datastores");
+	json_t *args = json_pack("{s:s}", "backup", js_string(backup, "backup")), *disk;
+	json_auto_t *list = NULL;
+	const int status = vm_run(r->c->env, "backup.disks", args, NULL, &list, r->c->err);
+	size_t i;
 
-	json_object_foreach(json_object_get(r->settings, "datastores"), name, old)
-		if (js_string(r->datastores, name))
-			json_array_append_new(map, json_pack("s++", js_string(old, "mountpoint"), "=",
-							     js_string(r->datastores, name)));
-	return map;
+	json_array_foreach(json_object_get(list, "disks"), i, disk) {
+		const char *former = former_datastore(r, js_string(disk, "path"));
+		const char *to = js_string(r->datastores, former);
+		char word[PATH_MAX];
+
+		if (former && !to && former != former_datastore(r, vm->vmx))
+			vm_warn(r->c, "%s: the datastore \"%s\" is not mapped, so disk %s goes into the VM's folder",
+				vm->name, former, js_string(disk, "node"));
+		if (!to)
+			continue;
+		path_format(word, "%s=%s", js_string(json_object_get(datastores, former), "mountpoint"), to);
+		if (string_index(map, word) < 0)
+			json_array_append_new(map, json_string(word));
+	}
+	return status;
 }
 
 static char *describe_restore(const json_t *backup, const char *dir, char note[PATH_MAX])
@@ -176,16 +187,15 @@ static char *describe_restore(const json_t *backup, const char *dir, char note[P
 }
 
 /* A set has the name that its VM had at the last backup. */
-static int restore_named(struct recovery *r, struct recovery_item item, const json_t *backup, const char *dir)
+static int restore_named(struct recovery *r, const struct saved_vm *vm, const json_t *backup, const char *dir)
 {
-	json_t *args = json_pack("{s:s, s:b, s:s}", "backup", js_string(backup, "backup"), "replace", true, "dir", dir);
-	int status;
+	const struct recovery_item item = { "VMs", vm->name };
+	json_auto_t *args =
+		json_pack("{s:s, s:b, s:s}", "backup", js_string(backup, "backup"), "replace", true, "dir", dir);
+	int status = map_disks(r, vm, backup, js_arr(args, "map_datastore"));
 
-	if (json_object_size(json_object_get(r->settings, "datastores")) > 1) {
-		json_object_set_new(args, "map_datastore", datastore_map(r));
-		js_bool(args, "site_map", true);
-	}
-	status = recovery_call(r, item, "backup.restore", args);
+	if (!status)
+		status = recovery_call(r, item, "backup.restore", json_incref(args));
 	if (status || js_is(backup, "name", item.name))
 		return status;
 	return recovery_call(r, item, "rename",
@@ -200,7 +210,7 @@ static bool restore_backup(struct recovery *r, struct recovery_item item, const 
 	int status = recovery_destination(r, vm->vmx, &dir);
 
 	if (!status)
-		status = restore_named(r, item, backup, dir);
+		status = restore_named(r, vm, backup, dir);
 	if (status)
 		recovery_report(r, item, RECOVERY_FAILED, r->c->err->msg);
 	else
@@ -208,17 +218,52 @@ static bool restore_backup(struct recovery *r, struct recovery_item item, const 
 	return !status;
 }
 
-static void report_present(struct recovery *r, struct recovery_item item, const char *vmx)
+/* A .vmx can survive the datastore of its disks. */
+static int check_files(struct vm_call *c, const char *vmx)
 {
-	if (vmx && (vm_datastore_check(r->c->env, vmx, NULL) || access(vmx, F_OK)))
-		recovery_report(
-			r, item, RECOVERY_FAILED,
-			"it is registered, but this host cannot read it; if it is lost, restore a backup in its place");
-	else
-		recovery_report(r, item, RECOVERY_PRESENT, NULL);
+	VM_FILES_AUTO struct vm_files files = { 0 };
+	int status = vm_files_read(c, vmx, NULL, &files);
+
+	for (size_t i = 0; i < files.n && !status; i++) {
+		const struct vm_file_entry *file = &files.entry[i];
+
+		if (file->kind != VM_FILE_DISK)
+			continue;
+		status = vm_datastore_check(c->env, file->path, c->err);
+		if (!status && access(file->path, F_OK))
+			status = err_sys(c->err, errno, "%s", file->path);
+	}
+	return status;
 }
 
-static void recover_vm(struct recovery *r, struct saved_vm *vm)
+/* Reports @state, unless the registered @vmx lacks files.  @vmx is NULL for a VM that only another host knows. */
+static void report_registered(struct recovery *r, struct recovery_item item, const char *vmx, enum recovery_state state)
+{
+	const char *note = state == RECOVERY_RESTORED ? "its files have survived, so no backup is used" : NULL;
+	char problem[PATH_MAX];
+
+	if (vmx && check_files(r->c, vmx)) {
+		state = RECOVERY_FAILED;
+		note = path_format(problem, "%s; add its datastore, or restore a backup in place of the VM",
+				   r->c->err->msg);
+	}
+	recovery_report(r, item, state, note);
+}
+
+static bool register_survivor(struct recovery *r, struct recovery_item item, const struct saved_vm *vm)
+{
+	json_t *args = json_pack("{s:s, s:s, s:s}", "vm", vm->survivor, "name", vm->name, "uid", vm->uid);
+	const int status = recovery_call(r, item, "register", args);
+
+	if (status)
+		recovery_report(r, item, RECOVERY_FAILED, r->c->err->msg);
+	else
+		report_registered(r, item, vm->survivor, RECOVERY_RESTORED);
+	return !status;
+}
+
+/* Fails if the target is lost, for which each further VM would wait again. */
+static int recover_vm(struct recovery *r, struct saved_vm *vm)
 {
 	json_auto_t *registered = host_state_member(r->c->env, "vms");
 	const enum vm_plan plan = plan_vm(r, registered, vm);
@@ -227,7 +272,7 @@ static void recover_vm(struct recovery *r, struct saved_vm *vm)
 
 	switch (plan) {
 	case PLAN_PRESENT:
-		report_present(r, item, js_string(json_object_get(registered, item.name), "vmx"));
+		report_registered(r, item, js_string(json_object_get(registered, item.name), "vmx"), RECOVERY_PRESENT);
 		is_back = true;
 		break;
 	case PLAN_UNWANTED:
@@ -240,10 +285,7 @@ static void recover_vm(struct recovery *r, struct saved_vm *vm)
 		recovery_report(r, item, RECOVERY_SKIPPED, "this target has no backup of it");
 		break;
 	case PLAN_REGISTER:
-		is_back = recovery_apply(
-			r, item, "register",
-			json_pack("{s:s, s:s, s:s}", "vm", vm->survivor, "name", vm->name, "uid", vm->uid),
-			"its files have survived, so no backup is used");
+		is_back = register_survivor(r, item, vm);
 		break;
 	case PLAN_RESTORE:
 		is_back = restore_backup(r, item, vm);
@@ -251,6 +293,9 @@ static void recover_vm(struct recovery *r, struct saved_vm *vm)
 	}
 	if (is_back)
 		js_str(r->names, vm->name, item.name);
+	else if (plan == PLAN_RESTORE)
+		return backup_target_probe(r->c->env, r->target, NULL, r->c->err);
+	return 0;
 }
 
 int recovery_restore_vms(struct recovery *r)
@@ -261,7 +306,10 @@ int recovery_restore_vms(struct recovery *r)
 	const char *uid;
 
 	json_object_foreach(vms, vm.name, entry) {
-		recover_vm(r, &vm);
+		const int status = recover_vm(r, &vm);
+
+		if (status)
+			return status;
 		if (!progress_report(r->c->progress, "restore the VMs", ++done, json_object_size(vms), ""))
 			return err_set(r->c->err, ERR_INTERRUPTED, "cancelled at %s", vm.name);
 	}

@@ -241,7 +241,7 @@ static void add_host_problem(json_t *row, const json_t *calls)
 
 static int op_list(struct vm_call *c)
 {
-	json_auto_t *rows = backup_target_survey(c->env, NULL), *calls = peer_ask_all("peer.backup-mounts", NULL);
+	json_auto_t *rows = backup_target_survey(c->env), *calls = peer_ask_all("peer.backup-mounts", NULL);
 	json_t *row;
 	size_t i;
 

@@ -89,18 +89,23 @@ int backup_target_query(const struct vm_env *env, const json_t *owner, const cha
 	return r;
 }
 
+int backup_target_probe(const struct vm_env *env, const json_t *owner, json_t **found, struct err *err)
+{
+	return backup_target_query(env, owner, "worker.backup-target-probe", NULL, found, err);
+}
+
 static void probe(json_t *row, void *env)
 {
 	json_auto_t *found = NULL;
 	struct err err;
 
-	if (backup_target_query(env, row, "worker.backup-target-probe", NULL, &found, &err))
+	if (backup_target_probe(env, row, &found, &err))
 		js_str(row, "error", err.msg);
 	else
 		json_object_update(row, found);
 }
 
-json_t *backup_target_survey(const struct vm_env *env, const char *only)
+json_t *backup_target_survey(const struct vm_env *env)
 {
 	static const char *const shown[] = { "name", "location", "user", "options", "target", "target_id" };
 	json_auto_t *targets = vm_shared_read(env, BACKUP_TARGET_SECTION);
@@ -109,8 +114,6 @@ json_t *backup_target_survey(const struct vm_env *env, const char *only)
 	const char *name;
 
 	json_object_foreach(targets, name, target) {
-		if (only && strcmp(name, only) != 0)
-			continue;
 		row = js_add(rows);
 		for (size_t i = 0; i < ARRAY_LEN(shown); i++)
 			json_object_set(row, shown[i], json_object_get(target, shown[i]));
@@ -154,7 +157,7 @@ static void add_unavailable(json_t *sources, const json_t *target)
 
 json_t *backup_sources(const struct vm_env *env)
 {
-	json_auto_t *jobs = vm_shared_read(env, BACKUP_SECTION), *targets = backup_target_survey(env, NULL);
+	json_auto_t *jobs = vm_shared_read(env, BACKUP_SECTION), *targets = backup_target_survey(env);
 	json_t *sources = json_deep_copy(jobs), *target, *directory;
 	size_t i, k;
 

@@ -33,9 +33,11 @@ bool backup_target_same(const json_t *a, const json_t *b);
 /* Runs a short @operation on the target of @owner in a worker.  Steals @args; they and @result may be NULL. */
 int backup_target_query(const struct vm_env *env, const json_t *owner, const char *operation, json_t *args,
 			json_t **result, struct err *err);
-/* Returns an array of all targets, or of @only, without their secrets.  Each has an "error", or its space and the job
- * "directories" in it.  A target that does not answer delays this by BACKUP_QUERY_LIMIT_S. */
-json_t *backup_target_survey(const struct vm_env *env, const char *only);
+/* *@found receives the space of the target of @owner, and the job "directories" in it.  @found may be NULL. */
+int backup_target_probe(const struct vm_env *env, const json_t *owner, json_t **found, struct err *err);
+/* Returns an array of all targets without their secrets.  Each has an "error", or what the probe has found.
+ * A target that does not answer delays this by BACKUP_QUERY_LIMIT_S. */
+json_t *backup_target_survey(const struct vm_env *env);
 /* Returns, by name, the jobs and a job-like JOB@TARGET for each other job directory in a target.  A target that cannot
  * be read gives a source for which backup_target_open() fails at once. */
 json_t *backup_sources(const struct vm_env *env);

@@ -1,32 +1,14 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # Backup targets in directories, and the recovery of a single host from one.
-# shellcheck source=tests/system/api/lib.sh
-. "$(dirname "$0")/../api/lib.sh"
-
-expect()
-{
-	hv "${@:2}" --json >"$T/result" && jq -e "$1" "$T/result" >/dev/null ||
-		fail "hv ${*:2}: expected $1 in: $(cat "$T/result")"
-}
-
-# item KIND NAME STATE: a condition on the result of a recovery.
-item() { echo "any(.items[]; [.kind, .name, .state] == [\"$1\", \"$2\", \"$3\"])"; }
+# shellcheck source=tests/system/admin/site-lib.sh
+. "$(dirname "$0")/site-lib.sh"
 
 # api OPERATION ARGUMENTS
 api()
 {
 	curl -sSk -H "Authorization: Bearer $TOKEN" -H 'Content-Type: application/json' -d "$2" \
 		"https://127.0.0.1:8443/api/call/$1"
-}
-
-reinstall()
-{
-	kill "$HOSTD"
-	wait "$HOSTD" || true
-	vmfs-fuse -u "$MNT"
-	rm -r "$T/state"
-	start_hostd --users "$T/users"
 }
 
 start_api
@@ -101,8 +83,7 @@ expect "$(item VMs web restored) and $(item VMs scratch skipped) and $(item auto
 shows '"olga".*"web"' api user.list '{}'
 expect '.jobs[0] | .keep_monthly == 24 and .enabled == false' backup job list
 expect '[.items[].state] | unique == ["present", "skipped"]' backup site recover old
-vdisk convert --as raw "$(field web '.drives[0].path')" "$T/restored.raw" >/dev/null
-cmp "$T/restored.raw" "$T/counter.img"
+same_disk "$(field web '.drives[0].path')" "$T/counter.img"
 
 echo "== a new site removes only its own configurations"
 former=$(hv backup site list old --json | jq -r '.configs[0].site')
