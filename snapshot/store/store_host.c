@@ -5,6 +5,7 @@
 #include <limits.h>
 #include <stdatomic.h>
 #include <linux/falloc.h>
+#include <linux/fiemap.h>
 #include <linux/fs.h>
 #include <linux/magic.h>
 #include <stdio.h>
@@ -27,6 +28,7 @@
 #define ZERO_STEP ((uint64_t)16 << 20)
 #define FUSE_REQUEST_BYTES (1u << 20)
 #define DIRECT_ALIGN 4096u
+#define SMB_MAP_BYTES ((uint64_t)64 << 20)      /* one reply has at most 1024 ranges */
 #define VMFS_LAZY_STEP ((uint64_t)256 << 30)    /* the daemon takes the cluster locks of one request together */
 
 struct host_store {
@@ -45,6 +47,7 @@ struct host_file {
 #define NOT_ON_VOLUME -2
 	atomic_bool no_copy;            /* it can't */
 	atomic_bool direct;             /* fd has O_DIRECT */
+	atomic_bool no_seek;            /* its SMB server has refused SEEK_DATA */
 	char *path;
 };
 
@@ -202,8 +205,8 @@ static int host_allocate(struct snap_file *f, enum snap_alloc how, uint64_t off,
 	return r;
 }
 
-static int host_map(struct snap_file *f, uint64_t off, uint64_t len, enum snap_range *kind,
-		    uint64_t *run, struct err *err)
+static int map_by_seeking(struct snap_file *f, uint64_t off, uint64_t len, enum snap_range *kind,
+			  uint64_t *run, struct err *err)
 {
 	int fd = host(f)->fd;
 	off_t data = lseek(fd, (off_t)off, SEEK_DATA), end;
@@ -232,6 +235,45 @@ static int host_map(struct snap_file *f, uint64_t off, uint64_t len, enum snap_r
 		return err_sys(err, errno, "map %s", host(f)->path);
 	*kind = SNAP_DATA;
 	*run = (uint64_t)end > off ? min_u64(len, (uint64_t)end - off) : len;
+	return 0;
+}
+
+/* Returns the length of the run at @off.  What the server does not describe counts as data. */
+static uint64_t map_by_extent(int fd, uint64_t off, uint64_t len, enum snap_range *kind)
+{
+	MEM_AUTO struct fiemap *map = mem_calloc(1, sizeof(*map) + sizeof(struct fiemap_extent));
+	uint64_t start, end;
+
+	*kind = SNAP_DATA;
+	if (!map)
+		return len;
+	*map = (struct fiemap){ .fm_start = off, .fm_length = len, .fm_extent_count = 1 };
+	if (ioctl(fd, FS_IOC_FIEMAP, map))
+		return len;
+	start = map->fm_mapped_extents ? map->fm_extents[0].fe_logical : off + len;
+	if (start > off) {
+		*kind = SNAP_HOLE;
+		return min_u64(len, start - off);
+	}
+	end = start + map->fm_extents[0].fe_length;
+	return end > off ? min_u64(len, end - off) : len;
+}
+
+/* With Samba 4.17, SEEK_DATA fails if more than one range of data follows. */
+static int host_map(struct snap_file *f, uint64_t off, uint64_t len, enum snap_range *kind,
+		    uint64_t *run, struct err *err)
+{
+	struct host_file *h = host(f);
+
+	if (!h->no_seek) {
+		const int r = map_by_seeking(f, off, len, kind, run, err);
+		struct statfs fs;
+
+		if (!r || fstatfs(h->fd, &fs) || fs.f_type != SMB2_SUPER_MAGIC)
+			return r;
+		h->no_seek = true;
+	}
+	*run = map_by_extent(h->fd, off, min_u64(len, SMB_MAP_BYTES), kind);
 	return 0;
 }
 
