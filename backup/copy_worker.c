@@ -117,6 +117,22 @@ static int copy_vm(struct copy *k)
 	return vm_backup_run(&steps, k->set->dir, k->full);
 }
 
+/* A target that has damaged one backup may do the same to the next. */
+static int replace_damaged(struct copy *k)
+{
+	struct vm_call *c = k->c;
+	uint64_t problems = 0;
+	int r = copy_vm(k);
+
+	if (!r)
+		r = snap_backup_verify(c->store, k->set->dir, k->result.id, c->progress, NULL, NULL, &problems, c->err);
+	if (r || !problems)
+		return r;
+	backup_health_update(c, k->set->dir, true);
+	return err_set(c->err, ERR_CORRUPT, "the new backup in %s is damaged too; check the target's storage",
+		       k->set->dir);
+}
+
 static bool has_new_damage(const struct copy *k, const struct backup_health *health)
 {
 	const json_t *reported = json_object_get(k->set->description, "reported_damage");
@@ -143,7 +159,9 @@ static int protect(struct copy *k, bool found)
 		json_object_set(k->set->description, "reported_damage", health.damaged);
 		(void)backup_set_save(k->set, NULL);
 	}
-	if (!k->full && health.newest_restorable == js_number(k->set->description, "id") &&
+	if (k->full || health.newest_restorable != health.newest)
+		return replace_damaged(k);
+	if (health.newest == js_number(k->set->description, "id") &&
 	    js_number(k->set->description, "run") == js_number(k->c->args, "run"))
 		return 0;
 	return copy_vm(k);

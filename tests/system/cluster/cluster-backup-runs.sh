@@ -130,6 +130,14 @@ on 1 hv backup run all c
 refused 1 damaged backup verify "$(last_good c)"
 expect 1 '[.backups[] | .damaged, .needs_damaged] == [true, false, true, true]' backup list c --job all
 [ "$(last_good c)" = null ] || fail "a damaged backup counts as good"
+next=$(printf '%s/nas/%s/B%04u' "$LAB" "$set" "$(jq '.id + 1' "$LAB/nas/$set/vm.json")")
+has_begun() { cmp -n 512 "$next"-*-flat.vmdk "$LAB/disk.img"; }
+on 1 hv backup job set all --rate 1M
+refused 1 'is damaged too' backup run all c &
+await has_begun
+printf damage 1<>"$(echo "$next"-*-flat.vmdk)"
+wait $!
+on 1 hv backup job set all --rate 0
 expect 1 '.backups[0].full' backup run all c
 on 1 hv backup run all c
 echo '# damage' >>"$(printf '%s/nas/%s/B%04u.vmx' "$LAB" "$set" "$(basename "$(last_good c)")")"
