@@ -408,6 +408,8 @@ int onlook_hold(struct vmfs_inode *inode, struct err *err);
 /* After something was read of it: -ESTALE, or -EBUSY: another host has changed a file that is held for reading. */
 int onlook_check(struct vmfs_inode *inode, struct err *err);
 int fd_voff_of(const struct vmfs_fs *fs, uint32_t fd_addr, uint64_t *voff, struct err *err);
+/* Reads the lock of the descriptor at @voff from the device. */
+int fd_read_lock(struct vmfs_fs *fs, uint64_t voff, struct lock_rec *lock, struct err *err);
 /* Volume offset of byte @off of the FD's data area. */
 static inline uint64_t fd_data_voff(const struct vmfs_inode *inode, uint64_t off)
 {

@@ -17,6 +17,16 @@ int fd_voff_of(const struct vmfs_fs *fs, uint32_t fd_addr, uint64_t *voff, struc
 	return res_voff(fs, &fs->res[VMFS_RES_FD], cluster, resource, voff, err);
 }
 
+int fd_read_lock(struct vmfs_fs *fs, uint64_t voff, struct lock_rec *lock, struct err *err)
+{
+	_Alignas(4096) uint8_t sector[4096];
+	const int rc = fs_read(fs, sector, vmfs_volume_sector(fs->vol), voff, err);
+
+	if (rc)
+		return rc;
+	return lock_decode(sector, LOCK_BYTES, LOCK_TYPE_FD, voff, lock, err);
+}
+
 void inode_fd(struct vmfs_inode *inode, struct vmfs_fd *fd)
 {
 	pthread_mutex_lock(&inode->mtx);

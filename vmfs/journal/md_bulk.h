@@ -12,7 +12,7 @@ struct md_bulk_lock {
 	uint32_t type;
 };
 
-/* The number of threads for a wave of independent requests. */
+/* The number of threads for a wave of independent requests.  Without a commit thread, md starts no thread at all. */
 size_t md_bulk_width(const struct md *md);
 /*
  * Takes up to MD_BULK_MAX different locks together, and caches the bytes [@from, @end) that follow the start of each

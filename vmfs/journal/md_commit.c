@@ -156,7 +156,7 @@ static int write_inplace(struct md *md, struct md_batch *b, struct err *err)
 	for (size_t n; w.start[0] < b->nentries && !r; w.start[0] = w.start[n]) {
 		for (n = 0; n < INPLACE_RUNS && w.start[n] < b->nentries; n++)
 			w.start[n + 1] = w.start[n] + (uint32_t)run_length(md, b, w.start[n]);
-		r = parallel_for(n, md_width(md), write_run, &w, err);
+		r = parallel_for(n, md_bulk_width(md), write_run, &w, err);
 	}
 	if (r)
 		err_wrap(err, "batch %llu in place", (unsigned long long)b->seq);

@@ -144,7 +144,7 @@ int md_locks_release_some(struct md *md, unsigned idle_ms, enum md_release which
 	pthread_mutex_unlock(&md->mtx);
 	r = flush ? md_flush_place(md, &e) : 0;
 	all.failed = r != 0;
-	r = parallel_for(n, md_width(md), release_next, &all, &e) ?: r;
+	r = parallel_for(n, md_bulk_width(md), release_next, &all, &e) ?: r;
 	pthread_mutex_unlock(&md->commit_mtx);
 	if (r < 0) {
 		r = md_die(md, &e);

@@ -374,7 +374,7 @@ static int publish_kept(struct md *md, struct err *err)
 	pthread_mutex_unlock(&md->mtx);
 	if (d.flush)
 		d.flush_result = md_flush_place(md, err);
-	r = parallel_for(d.n, md_width(md), publish_one, &d, d.flush_result ? NULL : err);
+	r = parallel_for(d.n, md_bulk_width(md), publish_one, &d, d.flush_result ? NULL : err);
 	pthread_mutex_unlock(&md->commit_mtx);
 	return r ? r : (int)d.n;
 }

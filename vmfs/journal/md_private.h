@@ -9,6 +9,7 @@
 
 #include "vmfs/ondisk/fmt_journal.h"
 #include "vmfs/journal/md.h"
+#include "vmfs/journal/md_bulk.h"
 
 #define MODULE "md"
 
@@ -342,12 +343,6 @@ void md_lock_end_txn(struct md *md, struct md_txn *t, bool committed);  /* mtx h
 void md_lock_remove(struct md *md, struct md_lock *l);
 /* Tenths of a period (params.poll_ms). */
 static inline uint64_t md_tenths(const struct md *md, unsigned n) { return md->poll_ns * n / 10; }
-/* Independent requests that are in flight together.  Without a commit thread, md starts no thread at all. */
-static inline size_t md_width(const struct md *md)
-{
-	return md->use_thread ? 64 : 1;
-}
-
 #define MD_GIVEN_10 10u         /* who was given a lock needs as long to notice */
 
 /* md_lock_release.c */

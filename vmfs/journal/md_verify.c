@@ -93,7 +93,7 @@ static int check_locks(struct check *c, struct err *err)
 	if (!locks)
 		return err_set(err, ERR_NOMEM, "list of locks");
 	c->locks = locks;
-	return parallel_for(n, md_width(md), check_lock, c, err);
+	return parallel_for(n, md_bulk_width(md), check_lock, c, err);
 }
 
 static struct md_commit_mark last_commit(struct md *md)

@@ -36,19 +36,6 @@ int vmfs_handover_address(struct vmfs_fs *fs, uint64_t *slot, uint64_t *generati
 	return rc;
 }
 
-static int read_lock(const struct vmfs_inode *inode, struct lock_rec *lock, struct err *err)
-{
-	int r;
-
-	_Alignas(4096) uint8_t sector[4096];
-	const int rc = fs_read(inode->fs, sector, vmfs_volume_sector(inode->fs->vol), inode->fd_voff, err);
-
-	r = rc;
-	if (r)
-		return r;
-	return lock_decode(sector, LOCK_BYTES, LOCK_TYPE_FD, inode->fd_voff, lock, err);
-}
-
 static int add_file(struct vmfs_handover *h, struct vmfs_inode *inode, enum file_state state, struct err *err)
 {
 	struct vmfs_handover_file *f = mem_alloc(sizeof(*f));
@@ -83,7 +70,7 @@ int vmfs_handover_share(struct vmfs_handover *h, struct vmfs_inode *inode, struc
 	struct lock_rec lock;
 	int rc = add_file(h, inode, FILE_SHARED, err);
 
-	if (rc || (!read_lock(inode, &lock, NULL) && lock.mode == LOCK_READ_ONLY))
+	if (rc || (!fd_read_lock(inode->fs, inode->fd_voff, &lock, NULL) && lock.mode == LOCK_READ_ONLY))
 		return rc;
 	/* A disk that became a parent while it was open can still have a writer's lock. */
 	rc = vmfs_hold(inode, err);
@@ -162,7 +149,7 @@ static void withdraw(struct vmfs_inode *inode)
 
 	if (md_lock_offer(inode->fs->md, inode->fd_voff, NULL))
 		return;
-	if (!read_lock(inode, &lock, NULL) &&
+	if (!fd_read_lock(inode->fs, inode->fd_voff, &lock, NULL) &&
 	    (!lock_is_offered(&lock) || lock.holders[0].hb_addr != lkm_slot_voff(inode->fs->host)))
 		return;
 	if (!vmfs_hold(inode, NULL))

@@ -31,15 +31,12 @@ int vmfs_hold_record(struct vmfs_inode *inode, struct vmfs_hold_record *record, 
 
 static int read_lock(struct vmfs_fs *fs, uint32_t id, struct lock_rec *lock, struct err *err)
 {
-	_Alignas(4096) uint8_t sector[4096];
 	uint64_t voff;
-	int rc = fd_voff_of(fs, id, &voff, err);
+	const int rc = fd_voff_of(fs, id, &voff, err);
 
-	if (!rc)
-		rc = fs_read(fs, sector, vmfs_volume_sector(fs->vol), voff, err);
 	if (rc)
 		return rc;
-	return lock_decode(sector, LOCK_BYTES, LOCK_TYPE_FD, voff, lock, err);
+	return fd_read_lock(fs, voff, lock, err);
 }
 
 static bool names_writer(const struct lock_rec *lock, const struct vmfs_hold_record *record)

@@ -57,14 +57,6 @@ int onlook_hosts(struct vmfs_fs *fs, struct err *err)
 	return 0;
 }
 
-static int read_lock(struct vmfs_inode *inode, struct lock_rec *rec, struct err *err)
-{
-	_Alignas(4096) uint8_t buf[4096];
-	int rc = fs_read(inode->fs, buf, vmfs_volume_sector(inode->fs->vol), inode->fd_voff, err);
-
-	return rc ? rc : lock_decode(buf, LOCK_BYTES, LOCK_TYPE_FD, inode->fd_voff, rec, err);
-}
-
 enum writer { NOBODY, SOMEBODY, UNKNOWN };
 
 /* Has a host the lock that may write? */
@@ -119,7 +111,7 @@ int onlook_hold(struct vmfs_inode *inode, struct err *err)
 		return 0;
 	}
 	for (;;) {
-		rc = read_lock(inode, &rec, err);
+		rc = fd_read_lock(inode->fs, inode->fd_voff, &rec, err);
 		if (!rc)
 			rc = find_writer(inode->fs, &rec, &who, err);
 		if (rc || who == NOBODY)
@@ -156,7 +148,7 @@ int onlook_check(struct vmfs_inode *inode, struct err *err)
 
 	if (inode->fs->host || !atomic_load(&inode->shared))
 		return 0;
-	rc = read_lock(inode, &rec, err);
+	rc = fd_read_lock(inode->fs, inode->fd_voff, &rec, err);
 	pthread_mutex_lock(&inode->mtx);
 	was = inode->seen;
 	pthread_mutex_unlock(&inode->mtx);
