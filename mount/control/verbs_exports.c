@@ -208,14 +208,15 @@ static struct export *find(struct exports *e, const char *name)
 	return x && x->socket ? x : NULL;
 }
 
-int verb_unexport(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
+typedef int export_fn(struct exports *e, struct export *x, struct err *err);
+
+static int with_export(struct verb_env *env, const json_t *args, export_fn *act, json_t *res, struct err *err)
 {
 	struct exports *e = of(env, err);
 	char name[ARG_PATH_MAX];
 	struct export *x;
 	int r;
 
-	(void)fd;
 	if (!e)
 		return -EINVAL;
 	r = arg_str(args, "path", true, name, sizeof(name), err);
@@ -230,31 +231,22 @@ int verb_unexport(struct verb_env *env, const json_t *args, int fd, json_t *res,
 	} else {
 		js_str(res, "path", x->path);
 		js_str(res, "socket", x->socket);
-		r = export_end(e, x, err);
+		r = act(e, x, err);
 	}
 	pthread_mutex_unlock(&e->mtx);
 	return r;
 }
 
+int verb_unexport(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
+{
+	(void)fd;
+	return with_export(env, args, export_end, res, err);
+}
+
 int verb_export_settle(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
 {
-	struct exports *e = of(env, err);
-	char name[ARG_PATH_MAX];
-	struct export *x;
-	int r;
-
 	(void)fd;
-	(void)res;
-	if (!e)
-		return -EINVAL;
-	r = arg_str(args, "path", true, name, sizeof(name), err);
-	if (r)
-		return r;
-	pthread_mutex_lock(&e->mtx);
-	x = find(e, name);
-	r = x ? vdisk_log_settle(x->disk, err) : err_set(err, ERR_NOT_FOUND, "%s: isn't exported", name);
-	pthread_mutex_unlock(&e->mtx);
-	return r;
+	return with_export(env, args, export_settle, res, err);
 }
 
 int verb_exports(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)

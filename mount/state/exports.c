@@ -359,16 +359,32 @@ bool exports_is_ending(const struct exports_use *use)
 	return atomic_load(&use->x->stop);
 }
 
-void exports_unuse(struct exports *e, struct exports_use *use)
+/* e->mtx held. */
+static void drop_user(struct exports *e, struct export *x)
 {
-	struct export *x = use->x;
-
-	vdisk_live_each(use->disk, forget_pages, e);
-	pthread_mutex_lock(&e->mtx);
 	if (!--x->users && !x->socket) {
 		take_out(e, x);
 		export_free(e, x);
 	}
 	pthread_cond_broadcast(&e->cond);
+}
+
+void exports_unuse(struct exports *e, struct exports_use *use)
+{
+	vdisk_live_each(use->disk, forget_pages, e);
+	pthread_mutex_lock(&e->mtx);
+	drop_user(e, use->x);
 	pthread_mutex_unlock(&e->mtx);
+}
+
+int export_settle(struct exports *e, struct export *x, struct err *err)
+{
+	int r;
+
+	x->users++;
+	pthread_mutex_unlock(&e->mtx);
+	r = vdisk_log_settle(x->disk, err);
+	pthread_mutex_lock(&e->mtx);
+	drop_user(e, x);
+	return r;
 }

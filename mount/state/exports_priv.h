@@ -43,5 +43,7 @@ struct export *exports_find(const struct exports *e, const char *path, bool part
 int export_serve(struct exports *e, struct export *x, struct err *err);
 /* It is nobody's any more, also after an error. */
 int export_end(struct exports *e, struct export *x, struct err *err);
+/* Stores the disk's write log.  e->mtx is held, and released meanwhile. */
+int export_settle(struct exports *e, struct export *x, struct err *err);
 
 #endif
