@@ -160,6 +160,10 @@ for version in 5 6; do
 		costs 1000 --seq --block 16384 --depth 1 --requests 2000
 	done
 
+	echo "$SECONDS s: VMFS-$version: a delta disk takes flushed writes in order as overwrites"
+	new_disk delta
+	costs 900 --seq --block 16384 --flush-each --requests 300
+
 	echo "$SECONDS s: VMFS-$version: the LUN is full for a while"
 	new_disk delta
 	start_guest

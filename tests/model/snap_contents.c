@@ -166,6 +166,44 @@ void do_write_many(void)
 			must(snap_disk_write(m.d, data[i], w[i].len, w[i].off, &m.err));
 }
 
+static void ignore_change(void *ctx, uint64_t off, uint64_t len)
+{
+	(void)ctx;
+	(void)off;
+	(void)len;
+}
+
+/* A guest writes in order, so that a delta disk copies ahead.  Each batch also has a write in the way of that copy. */
+void do_write_stream(void)
+{
+	enum { STEP = 256, STEPS = 4, STRAY = 8, REACH = 2048 };
+	static const struct snap_watch watch = { .changed = ignore_change };
+	static uint8_t data[2][STEP * 512];
+	uint64_t start;
+
+	m.doing = "write a stream";
+	if (m.sectors <= REACH)
+		return;
+	start = round_down(below(m.sectors - REACH), 8);
+	snap_disk_watch(m.d, &watch);
+	for (uint64_t step = 0; step < STEPS; step++) {
+		const uint64_t at[2] = { start + step * STEP, start + REACH - (step + 1) * 100 };
+		const uint64_t len[2] = { STEP, STRAY };
+		const uint32_t v = m.next++;
+		struct snap_piece pieces[2];
+
+		for (unsigned i = 0; i < 2; i++) {
+			for (uint64_t k = 0; k < len[i]; k++) {
+				fill_sector(data[i] + k * 512, (uint32_t)(at[i] + k), v);
+				note((uint32_t)(at[i] + k), v);
+			}
+			pieces[i] = (struct snap_piece){ data[i], len[i] * 512, at[i] * 512 };
+		}
+		must(snap_disk_write_many(m.d, pieces, 2, &m.err));
+	}
+	snap_disk_watch(m.d, NULL);
+}
+
 /* What is committed doesn't need this process any more. */
 void do_commit(void)
 {

@@ -18,6 +18,7 @@
 #include "tests/model/snap_model.h"
 
 static const struct { void (*run)(void); unsigned weight; } steps[] = {
+	{ do_write_stream, 3 },
 	{ do_write, 30 }, { do_write_many, 10 }, { do_commit, 4 }, { do_zero, 8 }, { do_read, 20 }, { do_flush, 5 }, { do_check, 2 },
 	{ do_snapshot, 2 }, { do_fold, 1 }, { do_revert, 1 }, { do_reopen, 3 }, { do_clone, 1 }, { do_grow, 1 },
 	{ do_live_snapshot, 3 }, { do_live_fold, 3 }, { do_live_move, 1 }, { do_live_extend, 1 },

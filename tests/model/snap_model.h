@@ -50,6 +50,7 @@ void close_top(void);
 void all_safe(void);
 void do_write(void);
 void do_write_many(void);
+void do_write_stream(void);
 void do_commit(void);
 void do_zero(void);
 void do_read(void);

@@ -104,6 +104,11 @@ int disk_read(struct snap_disk *d, void *buf, uint64_t sector, uint64_t n, struc
 	return read_some(d, buf, sector, n, false, err);
 }
 
+int disk_read_locked(struct snap_disk *d, void *buf, uint64_t sector, uint64_t n, struct err *err)
+{
+	return read_some(d, buf, sector, n, true, err);
+}
+
 int disk_check_range(const struct snap_disk *d, uint64_t off, uint64_t len, struct err *err)
 {
 	if (off % VMDK_SECTOR || len % VMDK_SECTOR || !range_ok(off, len, snap_disk_bytes(d)))

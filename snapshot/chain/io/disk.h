@@ -163,6 +163,11 @@ int disk_write(struct snap_disk *d, const void *buf, uint64_t sector, uint64_t n
 int disk_zero(struct snap_disk *d, uint64_t sector, uint64_t n, struct err *err);
 /* Of a disk in use: loads the tables for the start of each range, in the links from @first_link on.  Under swap. */
 void disk_load_tables(struct snap_disk *d, unsigned first_link, const struct snap_piece *p, unsigned n);
+/* disk_read() for a caller that holds mtx. */
+int disk_read_locked(struct snap_disk *d, void *buf, uint64_t sector, uint64_t n, struct err *err);
+/* disk_ahead.c: @pieces are about to be added to the top link's only extent.  If more grains should go with them, sets
+ * *@ahead and returns its data, which the caller frees.  mtx must be held until they are added. */
+void *disk_copy_ahead(struct snap_disk *d, const struct ext_piece *pieces, unsigned n, struct ext_piece *ahead);
 /* What has to be on disk before contents change. */
 int disk_before_write(struct snap_disk *d, uint64_t sector, uint64_t n, struct err *err);
 /* Have the device copy the beginning of @run, which snap_disk_map() has told of, to the same place of @to.  Bytes;

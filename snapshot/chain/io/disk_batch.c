@@ -1,16 +1,17 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Writes many ranges of a disk together: one batch for those that have a place, and one for the new grains. */
 #include "common/checked.h"
+#include "common/mem.h"
 #include "snapshot/chain/io/disk.h"
 
-#define MAX_PIECES 128u
+#define MAX_PIECES 1024u
 
 struct batch {
 	struct snap_disk *d;
 	struct ext *e;
 	struct snap_piece placed[MAX_PIECES]; /* by offset in the extent's file */
 	unsigned nplaced;
-	struct ext_piece grains[MAX_PIECES];
+	struct ext_piece grains[MAX_PIECES + 1]; /* one for disk_copy_ahead() */
 	unsigned ngrains;
 };
 
@@ -30,17 +31,29 @@ static int write_placed(struct batch *b, struct err *err)
 	return r;
 }
 
+/* Under mtx. */
+static int put_grains(struct batch *b, unsigned n, struct err *err)
+{
+	const int r = b->e->ops->put_many(b->e, b->grains, n, err);
+
+	atomic_fetch_add(&b->d->changes, 1);
+	for (unsigned i = 0; i < n; i++)
+		map_update(b->d, b->grains[i].sector, b->grains[i].n);
+	return r;
+}
+
 static int write_grains(struct batch *b, struct err *err)
 {
+	MEM_AUTO void *ahead = NULL;
 	int r;
 
 	if (!b->ngrains)
 		return 0;
 	pthread_mutex_lock(b->d->mtx);
-	r = b->e->ops->put_many(b->e, b->grains, b->ngrains, err);
-	atomic_fetch_add(&b->d->changes, 1);
-	for (unsigned i = 0; i < b->ngrains; i++)
-		map_update(b->d, b->grains[i].sector, b->grains[i].n);
+	ahead = disk_copy_ahead(b->d, b->grains, b->ngrains, &b->grains[b->ngrains]);
+	r = put_grains(b, ahead ? b->ngrains + 1 : b->ngrains, err);
+	if (ahead && (r == -ENOSPC || r == -EFBIG))
+		r = put_grains(b, b->ngrains, err);
 	pthread_mutex_unlock(b->d->mtx);
 	b->ngrains = 0;
 	return r;

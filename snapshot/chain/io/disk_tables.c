@@ -3,6 +3,7 @@
  * Loads the grain tables that a guest's request will need, all at once and without the disk's mutex.  A lookup reads
  * them one by one with the mutex held, which stalls all other requests.  Errors are left for the lookup to find.
  */
+#include "common/checked.h"
 #include "common/mem.h"
 #include "common/parallel.h"
 #include "snapshot/chain/io/disk.h"
@@ -52,13 +53,11 @@ static int load_table(void *ctx, size_t i, struct err *err)
 	return 0;
 }
 
-void disk_load_tables(struct snap_disk *d, unsigned first_link, const struct snap_piece *p, unsigned n)
+static void load_tables(struct snap_disk *d, unsigned first_link, const struct snap_piece *p, unsigned n)
 {
 	struct tables t = { .d = d };
 	struct hit hit;
 
-	if (!d->watch)
-		return;
 	pthread_mutex_lock(d->mtx);
 	for (unsigned i = 0; i < n; i++) {
 		const uint64_t sector = p[i].off / VMDK_SECTOR;
@@ -70,4 +69,10 @@ void disk_load_tables(struct snap_disk *d, unsigned first_link, const struct sna
 	}
 	pthread_mutex_unlock(d->mtx);
 	(void)parallel_for(t.n, IN_FLIGHT, load_table, &t, NULL);
+}
+
+void disk_load_tables(struct snap_disk *d, unsigned first_link, const struct snap_piece *p, unsigned n)
+{
+	for (unsigned i = 0; d->watch && i < n; i += MAX_TABLES)
+		load_tables(d, first_link, p + i, (unsigned)min_u64(n - i, MAX_TABLES));
 }
