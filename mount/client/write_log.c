@@ -20,7 +20,7 @@
 #define MAGIC "LntWLOG"
 #define FORMAT_VERSION 1
 #define SUFFIX ".wlog"
-#define HEADER_BYTES 16384u
+#define HEADER_BYTES 40960u
 #define FILE_BYTES (HEADER_BYTES + WLOG_HALVES * WLOG_HALF_BYTES)
 #define MIN_FREE_BYTES (128u << 20)
 

@@ -15,7 +15,7 @@
 #include "vmfs/vmfs.h"
 
 #define WLOG_HALVES 2u
-#define WLOG_HALF_WRITES 128u
+#define WLOG_HALF_WRITES 1024u
 #define WLOG_HALF_BYTES (16u << 20)
 
 struct wlog_subject {

@@ -177,6 +177,8 @@ bool file_gather(const struct vdisk_req *r, uint8_t *buf);
 /* ---- vdisk_file_threads.c ---- */
 void file_workers_stop(struct file_disk *f);
 void file_to_worker(struct file_queue *fq, struct work *w);
+/* In a worker.  True: the write is in the write log, and may be acknowledged. */
+bool file_log_write(struct file_disk *f, struct work *w);
 /* Those of this queue that wait don't any longer: -ECANCELED. */
 void file_abandon(struct file_queue *fq);
 

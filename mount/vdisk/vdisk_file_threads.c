@@ -186,12 +186,17 @@ static void sleep_until_work(struct file_disk *f)
 	f->has_timer = false;
 }
 
+bool file_log_write(struct file_disk *f, struct work *w)
+{
+	/* A write that has failed before is not logged, so that its guest gets the error. */
+	return !w->result && behind_add(&f->behind, w->r, &w->fq->abandoned);
+}
+
 static int execute(struct file_disk *f, struct work *w, uint8_t *buf, struct err *err)
 {
 	const int rc = behind_wait(&f->behind, w->r, &w->fq->abandoned, err);
 
-	/* A write that has failed before is not logged, so that its guest gets the error. */
-	if (rc || (!w->result && behind_add(&f->behind, w->r, &w->fq->abandoned)))
+	if (rc || file_log_write(f, w))
 		return rc;
 	return f->src->work(f, w, buf, err);
 }

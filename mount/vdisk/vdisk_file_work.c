@@ -137,8 +137,13 @@ static int do_write(struct file_disk *f, struct work *w, uint8_t *buf, struct er
 
 	if (!is_there(f, r))
 		count_pending(f, w, true);
-	if (w->pending && !(r->flags & VDISK_FUA) && needs_block(f, r))
+	if (w->pending && !(r->flags & VDISK_FUA) && needs_block(f, r)) {
 		behind_note_allocation(&f->behind);
+		if (file_log_write(f, w)) {
+			count_pending(f, w, false);
+			return 0;
+		}
+	}
 
 	if (file_gather(r, buf)) {      /* one write of a new block, instead of many to parts of it */
 		rc = put(f, buf, (size_t)r->len, off, err);

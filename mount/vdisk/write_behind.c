@@ -12,8 +12,16 @@
 #define LINGER_NS 100000000ull /* a batch that nobody waits for collects writes for this long */
 #define IDLE_NS 5000000000ull  /* without first writes, which ends a burst */
 #define CANCEL_NS 100000000ull /* until a waiter notices that it is cancelled */
-/* Twice what a full log can allocate.  With less, a guest hears of a full datastore from the write itself. */
-#define MIN_FREE_BYTES (512ull << 20)
+/*
+ * A large batch costs less for each write, but a flush or a read may have to wait for it.  So batches grow only while
+ * the guest does nothing but write, and only as far as the LUN stores them within BATCH_NS.
+ */
+#define BATCH_NS 500000000ull
+#define MIN_RANGES 16u
+#define USUAL_RANGES 128u
+#define SMALL_BATCHES 16u /* follow any other request */
+/* Twice what a range in each half can allocate.  With less, a guest hears of a full datastore from the write itself. */
+#define FREE_BYTES_PER_RANGE (4ull << 20)
 
 static unsigned half_of(uint64_t batch)
 {
@@ -22,9 +30,22 @@ static unsigned half_of(uint64_t batch)
 
 /* ---- the thread; it holds the mutex except during I/O ---- */
 
-static bool has_room(const struct behind_params *p)
+static unsigned find_room(const struct behind_params *p)
 {
-	return vmfs_free_bytes_hint(p->fs) >= MIN_FREE_BYTES && wlog_has_memory(p->dir);
+	const uint64_t ranges = vmfs_free_bytes_hint(p->fs) / FREE_BYTES_PER_RANGE;
+
+	if (ranges < USUAL_RANGES || !wlog_has_memory(p->dir))
+		return 0;
+	return (unsigned)min_u64(ranges, WLOG_HALF_WRITES);
+}
+
+/* A batch of @ranges has taken @ns. */
+static void adjust_limit(struct behind *b, unsigned ranges, uint64_t ns)
+{
+	const uint64_t in_time = ranges * BATCH_NS / max_u64(ns, 1);
+
+	if (ns > BATCH_NS || in_time > b->limit)
+		b->limit = (unsigned)max_u64(MIN_RANGES, min_u64(in_time, WLOG_HALF_WRITES));
 }
 
 static int create_log(const struct behind_params *p, struct wlog **log, struct err *err)
@@ -33,7 +54,7 @@ static int create_log(const struct behind_params *p, struct wlog **log, struct e
 	struct vmfs_fs_info info;
 	int r;
 
-	if (!has_room(p))
+	if (!find_room(p))
 		return err_set(err, ERR_NO_SPACE, "the datastore or %s is nearly full", p->dir);
 	if (!proc_id_read(*p->client, &subject.client))
 		return err_set(err, ERR_NOT_FOUND, "the client's process is not visible");
@@ -60,8 +81,12 @@ static void begin_burst(struct behind *b)
 		log_info("vdisk", "%s: first writes are committed one by one: %s", b->p.disk, err.msg);
 	b->warned = r != 0;
 	b->log = log;
-	b->has_room = true;
+	b->room = USUAL_RANGES;
+	b->limit = USUAL_RANGES;
+	b->small_until = 0;
 	b->active = log != NULL;
+	b->starting = false;
+	pthread_cond_broadcast(&b->progress);
 }
 
 static void store_batch(struct behind *b)
@@ -69,9 +94,10 @@ static void store_batch(struct behind *b)
 	const unsigned half = half_of(b->stored + 1);
 	struct vmfs_piece pieces[WLOG_HALF_WRITES];
 	const unsigned n = wlog_pieces(b->log, half, pieces);
+	const uint64_t begun_ns = clock_boot_ns();
 	struct vmfs_hold_record file;
 	struct err err;
-	bool room;
+	unsigned room;
 	int r;
 
 	b->filling = b->stored + 2;
@@ -80,7 +106,7 @@ static void store_batch(struct behind *b)
 	r = b->store(b->ctx, pieces, n, &err);
 	if (!r)
 		r = vmfs_hold_record(b->p.extent, &file, &err);
-	room = has_room(&b->p);
+	room = find_room(&b->p);
 	pthread_mutex_lock(&b->mutex);
 	if (r) {
 		if (!b->failed)
@@ -93,9 +119,10 @@ static void store_batch(struct behind *b)
 		wlog_subject(b->log)->file.mtime = file.mtime;
 		wlog_clear(b->log, half);
 		b->stored++;
+		adjust_limit(b, n, clock_boot_ns() - begun_ns);
 	}
 	b->failed = r != 0;
-	b->has_room = room;
+	b->room = room;
 	pthread_cond_broadcast(&b->progress);
 }
 
@@ -156,6 +183,7 @@ void behind_note_allocation(struct behind *b)
 	pthread_mutex_lock(&b->mutex);
 	if (b->enabled && !b->running && now - b->allocation_ns < IDLE_NS) {
 		b->running = !thread_create_masked(&thread, thread_main, b);
+		b->starting = b->running;
 		if (b->running)
 			pthread_detach(thread);
 	}
@@ -230,6 +258,8 @@ int behind_wait(struct behind *b, const struct vdisk_req *r, const _Atomic bool 
 	if (!b->active)
 		return 0;
 	pthread_mutex_lock(&b->mutex);
+	if (r->op != VDISK_WRITE)
+		b->small_until = max_u64(b->small_until, b->filling + SMALL_BATCHES);
 	rc = await_batch(b, batch_before(b, r), cancel, err);
 	pthread_mutex_unlock(&b->mutex);
 	return rc;
@@ -250,9 +280,16 @@ static bool note_client(struct behind *b)
 
 static bool takes_writes(const struct behind *b)
 {
-	if (!b->log || !b->enabled || b->failed || !b->has_room)
+	if (!b->log || !b->enabled || b->failed || !b->room)
 		return false;
 	return vmfs_lease(b->p.fs) == VMFS_LEASE_OK && !vmfs_volume_full_since(vmfs_get_volume(b->p.fs));
+}
+
+static uint64_t batch_limit(const struct behind *b)
+{
+	const bool small = b->filling <= b->small_until;
+
+	return min_u64(b->limit, small ? USUAL_RANGES : b->room);
 }
 
 /* -EAGAIN: the batch is full. */
@@ -262,6 +299,8 @@ static int append(struct behind *b, const struct vdisk_req *r)
 
 	if (!takes_writes(b) || batch_before(b, r) || !note_client(b))
 		return -EPERM;
+	if (wlog_count(b->log, half) >= batch_limit(b))
+		return -EAGAIN;
 	if (!wlog_count(b->log, half)) {
 		b->due_ns = clock_boot_ns() + LINGER_NS;
 		pthread_cond_signal(&b->work);
@@ -273,9 +312,11 @@ bool behind_add(struct behind *b, const struct vdisk_req *r, const _Atomic bool 
 {
 	int rc;
 
-	if (!b->active || r->op != VDISK_WRITE || r->flags & VDISK_FUA || !r->len)
+	if ((!b->active && !cancel) || r->op != VDISK_WRITE || r->flags & VDISK_FUA || !r->len)
 		return false;
 	pthread_mutex_lock(&b->mutex);
+	while (b->starting && cancel && !*cancel)
+		clock_cond_wait(&b->progress, &b->mutex, clock_boot_ns() + CANCEL_NS);
 	rc = append(b, r);
 	while (rc == -EAGAIN && cancel && !*cancel) {
 		urge(b, b->filling);
@@ -311,6 +352,7 @@ int behind_settle(struct behind *b, struct err *err)
 	int r;
 
 	pthread_mutex_lock(&b->mutex);
+	b->small_until = UINT64_MAX;
 	r = await_batch(b, last_batch(b), NULL, err);
 	pthread_mutex_unlock(&b->mutex);
 	return r;

@@ -33,11 +33,14 @@ struct behind {
 	struct wlog *log;
 	bool enabled, closing;
 	bool running;  /* the thread */
-	bool has_room; /* on the datastore and for the log, when the thread last looked */
+	bool starting; /* it is creating the log */
 	bool warned;
+	unsigned room;	/* ranges of a batch for which there was space when the thread last looked */
+	unsigned limit; /* ranges of a batch that can be stored in good time */
 	/* Batches have numbers from 1, and batch n is in half n % 2. */
 	uint64_t filling, stored;
 	uint64_t wanted;	/* somebody waits for this batch */
+	uint64_t small_until;	/* batches up to this one do not grow */
 	uint64_t due_ns;	/* of the batch that is being filled */
 	uint64_t allocation_ns; /* the last one without the log */
 	uint64_t failures;
@@ -51,7 +54,7 @@ void behind_fini(struct behind *b);
 void behind_enable(struct behind *b, const struct behind_params *params);
 /* Stores all writes and removes the log.  Changes nothing if that fails. */
 int behind_disable(struct behind *b, struct err *err);
-/* Stores the writes that have been acknowledged so far. */
+/* Stores the writes that have been acknowledged so far.  Later batches of this burst stay small. */
 int behind_settle(struct behind *b, struct err *err);
 
 /* A write had to be committed by itself.  Several of them start a log. */
@@ -60,7 +63,7 @@ void behind_note_allocation(struct behind *b);
 bool behind_blocks(struct behind *b, const struct vdisk_req *r);
 /* Waits until the writes that must precede @r are stored.  -EINTR: *@cancel was set. */
 int behind_wait(struct behind *b, const struct vdisk_req *r, const _Atomic bool *cancel, struct err *err);
-/* True: @r is in the log, and may be acknowledged.  Waits for room unless @cancel is NULL. */
+/* True: @r is in the log, and may be acknowledged.  Waits for the log and for room unless @cancel is NULL. */
 bool behind_add(struct behind *b, const struct vdisk_req *r, const _Atomic bool *cancel);
 
 #endif

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "common/parallel.h"
+#include "vmfs/fs/bulk.h"
 #include "vmfs/fs/file_write.h"
 
 #define IN_FLIGHT 32u
@@ -149,6 +150,22 @@ static void add_zeroes(struct plan *p)
 	}
 }
 
+/* Locks the clusters of many new blocks together. */
+static void prepare_clusters(struct plan *p, const struct vmfs_piece *pieces, size_t n)
+{
+	uint64_t holes = 0, previous = UINT64_MAX, raw;
+
+	for (size_t i = 0; i < n; i++) {
+		const uint64_t block = pieces[i].off >> p->fd.block_shift;
+
+		if (block != previous && !bmap_get(p->inode, NULL, &p->fd, block, &raw, NULL) && !raw)
+			holes++;
+		previous = block;
+	}
+	if (holes > p->inode->fs->res[VMFS_RES_FB].h.r_per_c)
+		bulk_prepare_alloc(p->inode->fs, UINT64_MAX, holes);
+}
+
 static int make_plan(struct plan *p, const struct vmfs_piece *pieces, size_t n, struct err *err)
 {
 	size_t most = 0;
@@ -161,6 +178,7 @@ static int make_plan(struct plan *p, const struct vmfs_piece *pieces, size_t n, 
 	p->writes = (struct wave){ .fs = p->inode->fs, .request = mem_calloc(most, sizeof(struct request)) };
 	if (!p->block || !p->zeroes.request || !p->writes.request)
 		return err_set(err, ERR_NOMEM, "list of writes");
+	prepare_clusters(p, pieces, n);
 	for (size_t i = 0; i < n && !rc; i++)
 		rc = add_piece(p, &pieces[i], err);
 	if (!rc && n <= FEW_PIECES)

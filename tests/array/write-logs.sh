@@ -1,0 +1,78 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# Many guests fill their write logs at once, and the daemon is killed.  Every acknowledged write must reach its disk.
+# shellcheck source=tests/system/fuse-lib.sh
+. "$(dirname "$0")/../system/fuse-lib.sh"
+# shellcheck source=tests/system/san-lib.sh
+. "$SRC/tests/system/san-lib.sh"
+# shellcheck source=tests/array/array-lib.sh
+. "$SRC/tests/array/array-lib.sh"
+need_fuse
+DISK_CLIENT=$PWD/tests/torture/storage/disk-client
+FORMATS=(thin zeroedthick thin) # the third gets a snapshot
+CELLS=$((1 << 19))		# of 4 KiB
+
+join() { host_mount a "$(array_url a)" beat_ms=500,unmap=off; }
+on_host() { "$VMFS" "$1" --control-dir "$T/ctl-a" "$T/mnt-a" "${@:2}"; }
+serve() { on_host export "${disks[$1]}" --vhost-user "$T/socket$1"; }
+answers() { grep -cx 0 "$T/answers$1" || true; }
+
+# requests w|r COUNT: scattered over the disk; each has its number as the value.
+requests()
+{
+	seq "$2" | awk -v op="$1" -v cells=$CELLS '{ printf "%s %.0f %d\n", op, $1 * 40503 % cells * 4096, $1 }'
+}
+
+new_disk()
+{
+	disks[$1]=/d$1.vmdk
+	tools/vdisk create --format "${FORMATS[$1 % 3]}" "$T/mnt-a/d$1.vmdk" 2G >"$T/out"
+	serve "$1"
+	[ $(($1 % 3)) = 2 ] || return 0
+	on_host disk snapshot "/d$1.vmdk" >"$T/out"
+	disks[$1]=/d$1-000001.vmdk
+}
+
+check_disk()
+{
+	local written=$(($(answers "$1") - 1))
+
+	serve "$1"
+	requests r $written | "$DISK_CLIENT" export "$T/socket$1" | tail -n +2 >"$T/read"
+	seq $written | sed 's/.*/0 & & & & & & & &/' | cmp - "$T/read" || fail "${disks[$1]} has lost a write"
+	on_host unexport "$T/socket$1"
+	status 0 tools/vdisk check "$T/mnt-a${disks[$1]}"
+}
+
+# run VERSION DISKS WRITES: the daemon is killed when each guest has written that often.
+run()
+{
+	local disks=() guests=() i
+
+	rm -f "$IMG"
+	"$MKFS" --version "$1" --size 100G "$IMG" >"$T/out"
+	start_array "$IMG"
+	join
+	for ((i = 0; i < $2; i++)); do new_disk $i; done
+	requests w 10000 >"$T/requests"
+	for i in "${!disks[@]}"; do
+		: >"$T/answers$i"
+		"$DISK_CLIENT" export "$T/socket$i" <"$T/requests" >"$T/answers$i" &
+		guests+=($!)
+	done
+	for i in "${!disks[@]}"; do
+		until [ "$(answers "$i")" -gt "$3" ]; do sleep 0.1; done
+	done
+	killed a
+	kill "${guests[@]}" 2>"$T/err" || true
+	wait "${guests[@]}" || true
+	join
+	grep -c "stored the unflushed writes" "$T/log-a" || fail "no log was replayed"
+	for i in "${!disks[@]}"; do check_disk "$i"; done
+	host_unmount a
+	status 0 "$FSCK" -n "$IMG"
+	kill "$ARRAY"
+}
+
+run 5 3 1500 # few disks have large batches
+run 6 24 150
