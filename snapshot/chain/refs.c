@@ -162,6 +162,41 @@ static bool is_plain_root(const struct snap_refs *refs, const char *full_name)
 	return found;
 }
 
+struct listing {
+	struct snap_store *store;
+	const char *dir;
+	bool plain;
+};
+
+static bool check_plain_file(void *listing, const char *name)
+{
+	struct listing *l = listing;
+	MEM_AUTO char *path = str_fmt("%s/%s", l->dir, name);
+	struct snap_file *f;
+
+	if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
+		return true;
+	l->plain = path && !sf_open(l->store, path, SNAP_LOOK | SNAP_NOFOLLOW, &f, NULL);
+	if (l->plain)
+		sf_close(f);
+	return l->plain;
+}
+
+/*
+ * The top-level directory right above @dir, unless a file in @dir may be another name for one elsewhere.  The index
+ * does not cover @dir itself, so whatever refers to it is searched.
+ */
+static struct directory *find_parent(const struct snap_refs *refs, const char *dir, const char *full_name)
+{
+	MEM_AUTO char *parent = path_dirname(full_name);
+	struct directory *d = parent ? find(refs, parent) : NULL;
+	struct listing l = { refs->store, dir, true };
+
+	if (!d || refs->store->ops->list(refs->store, dir, check_plain_file, &l, NULL))
+		return NULL;
+	return l.plain ? d : NULL;
+}
+
 void snap_refs_add_target(struct snap_refs *refs, const char *dir)
 {
 	MEM_AUTO char *full_name = NULL;
@@ -176,6 +211,8 @@ void snap_refs_add_target(struct snap_refs *refs, const char *dir)
 		return;
 	}
 	d = full_name ? find(refs, full_name) : NULL;
+	if (!d && full_name)
+		d = find_parent(refs, dir, full_name);
 	/* Such a directory, or a file in it, may be another name for one that the index would exclude. */
 	if (!d || d->unknown) {
 		refs->unusable = true;

@@ -116,6 +116,17 @@ opened_by()
 	END
 }
 
+# A VM one directory further down, as an instant restore is.
+check_nested()
+{
+	mkdir "$A/group"
+	hv create low --dir "$A/group" --disk 1M:thin --memory 32 >/dev/null
+	clone_in "$B/clone" ../group/low/low.vmdk
+	refused 3 'linked clone' hv delete "$A/group/low/low.vmx"
+	rm -r "$B/clone"
+	equal "$(opened_by hv delete "$A/group/low/low.vmx")" '' "the other VMs that were read"
+}
+
 mkdir "$A" "$B" "$RUN/ctl-b"
 new_volume far
 for version in 5 6; do
@@ -131,6 +142,7 @@ for version in 5 6; do
 	echo 'ide1:1.fileName = "/srv/install.iso"' >>"$A/bystander/bystander.vmx"
 	check_edits
 	check_names
+	check_nested
 	check_merge "$B"
 	check_merge "$FAR"
 
