@@ -20,7 +20,7 @@ export interface Task {
   percent?: number;
   cancel_requested?: boolean;
   error?: { desc: string };
-  result?: { warnings?: string[]; vmx?: string; name?: string };
+  result?: { warnings?: string[]; vmx?: string; name?: string; path?: string };
 }
 
 /** A value that components can follow. */

@@ -2,10 +2,11 @@
 // The backups of a VM, their restore, and the files in them.
 import { useState } from "preact/hooks";
 import { downloadUrl, isAdmin, notify, run, useQuery } from "../api";
-import { ask, Choice, confirmRun, Text } from "../dialog";
+import { ask, Check, Choice, confirmRun, Count, filled, Text, type Values } from "../dialog";
 import { link, size, time } from "../format";
 import { datastoreOptions, idOf, type Inventory, nameOf, type PageProps, type VmProps } from "../inventory";
 import { Action, Card, Heading, Loaded, Problem, State, Table } from "../widgets";
+import { reword } from "../wording";
 import { showVm } from "./create";
 
 export interface Backup {
@@ -26,8 +27,71 @@ interface GuestFile {
   bytes?: number;
   time?: number;
 }
+interface Disk {
+  node: string;
+  path: string;
+  bytes: number;
+}
+interface BackupProps {
+  backup: Backup;
+  inventory: Inventory;
+}
 
-function RestoreFields({ backup, inventory }: { backup: Backup; inventory: Inventory }) {
+const INSTANT_SNAPSHOT = "Deleted by 'hv backup finish'";
+const MAPPING = "map:";
+const METHODS: Record<string, [string, object]> = {
+  copy: ["Copy the disks", {}],
+  instant: ["Instant: start the VM now, and move it while it runs", { instant: true }],
+  stay: ["Instant: start the VM now, and finish later", { instant: true, no_move: true }],
+  salvage: ["Salvage what is readable of a damaged backup", { salvage: true }],
+};
+
+const useDisks = ({ backup }: Backup) => useQuery<{ disks: Disk[] }>("backup.disks", { backup }, Infinity);
+
+/** The datastore may no longer exist. */
+function formerDatastore({ path }: Disk): string[] {
+  const found = /^\[(.+?)\]|^\/vmfs\/volumes\/([^/]+)/.exec(reword(path));
+  return found ? [found[1] ?? found[2]] : [];
+}
+
+function Destination({ inventory, usual = "That of the original" }: { inventory: Inventory; usual?: string }) {
+  return <Choice label="Datastore" name="dir" optional options={[["", usual], ...datastoreOptions(inventory)]} />;
+}
+
+const Salvage = () => <Check label="Salvage what is readable of a damaged backup" name="salvage" />;
+
+function Mappings({ backup, inventory }: BackupProps) {
+  const targets = datastoreOptions(inventory).map(([, name]) => name);
+  return (
+    <Loaded query={useDisks(backup)}>
+      {({ disks }) =>
+        [...new Set(disks.flatMap(formerDatastore))].map((old) => (
+          <Choice
+            label={`Disks that were on ${old}`}
+            name={MAPPING + old}
+            optional
+            options={[["", "With the VM"], ...targets]}
+          />
+        ))
+      }
+    </Loaded>
+  );
+}
+
+function restoreArguments({ name, dir, method, ...rest }: Values): object {
+  const mappings = Object.entries(rest)
+    .filter(([key, target]) => key.startsWith(MAPPING) && target)
+    .map(([key, target]) => `${key.slice(MAPPING.length)}=${target}`);
+  return {
+    ...(name ? { name } : { replace: true }),
+    ...(dir && { dir }),
+    ...(mappings.length > 0 && { map_datastore: mappings }),
+    ...METHODS[method][1],
+  };
+}
+
+function RestoreFields({ backup, inventory }: BackupProps) {
+  const [method, setMethod] = useState("copy");
   const [mode, setMode] = useState("new");
   return (
     <>
@@ -49,12 +113,94 @@ function RestoreFields({ backup, inventory }: { backup: Backup; inventory: Inven
         </p>
       )}
       <Choice
-        label="Datastore"
-        name="dir"
-        optional
-        options={[["", "That of the original"], ...datastoreOptions(inventory)]}
+        label="Method"
+        name="method"
+        change={setMethod}
+        options={Object.entries(METHODS).map(([name, [text]]): [string, string] => [name, text])}
       />
+      <Destination inventory={inventory} />
+      {!("instant" in METHODS[method][1]) && datastoreOptions(inventory).length > 1 && (
+        <Mappings backup={backup} inventory={inventory} />
+      )}
     </>
+  );
+}
+
+function DiskFields({ backup, inventory }: BackupProps) {
+  const option = (d: Disk): [string, string] => [d.node, `${d.node}, ${size(d.bytes)}`];
+  return (
+    <>
+      <Loaded query={useDisks(backup)}>
+        {({ disks }) => <Choice label="Disk" name="node" options={disks.map(option)} />}
+      </Loaded>
+      <Destination inventory={inventory} />
+      <Text label="Folder" name="name" optional hint="Named after the backup" />
+      <Salvage />
+    </>
+  );
+}
+
+function restoreDisk(backup: Backup, inventory: Inventory): void {
+  ask({
+    title: `Restore a disk of ${backup.name} as of ${time(backup.time)}`,
+    button: "Restore",
+    body: <DiskFields backup={backup} inventory={inventory} />,
+    submit: async (values) => {
+      const result = await run("backup.restore-disk", {
+        ...filled(values),
+        backup: backup.backup,
+        salvage: !!values.salvage,
+      });
+      notify(`Restored ${reword(result!.path!)}. Attach it in a VM's settings.`, "success");
+    },
+  });
+}
+
+function testBoot(backup: Backup, inventory: Inventory): void {
+  ask({
+    title: `Test ${backup.name} as of ${time(backup.time)}`,
+    button: "Test",
+    body: (
+      <>
+        <p>A temporary VM boots from the backup without a network, and is then deleted.</p>
+        <Count label="Time to boot (seconds)" name="timeout" optional hint="300" />
+        <Destination inventory={inventory} />
+        <Check label="Require the guest agent" name="agent" />
+      </>
+    ),
+    submit: async (values) => {
+      await run("backup.test", { ...filled(values, "timeout"), backup: backup.backup, agent: !!values.agent });
+      notify("The guest has booted from the backup.", "success");
+    },
+  });
+}
+
+function UnfinishedRestore({ vm, inventory }: VmProps) {
+  const query = useQuery<{ snapshots: { description?: string }[] }>("snapshot.list", { vm: idOf(vm), partial: true });
+  if (!query.data?.snapshots.some((snapshot) => snapshot.description === INSTANT_SNAPSHOT)) return null;
+  const finish = () =>
+    ask({
+      title: `Finish the restore of ${nameOf(vm)}`,
+      button: "Finish",
+      body: (
+        <>
+          <Destination inventory={inventory} usual="The one that has its changes" />
+          <Salvage />
+        </>
+      ),
+      submit: (values) => run("backup.finish", { ...filled(values), vm: idOf(vm), salvage: !!values.salvage }),
+    });
+  return (
+    <Card
+      title="Instant restore"
+      actions={
+        <Action kind="primary" run={finish}>
+          Finish
+        </Action>
+      }
+    >
+      <p class="empty">This VM needs its backup until the restore has finished.</p>
+    </Card>
   );
 }
 
@@ -72,9 +218,9 @@ export function BackupTable({
       title: `Restore ${b.name} as of ${time(b.time)}`,
       button: "Restore",
       body: <RestoreFields backup={b} inventory={inventory} />,
-      submit: ({ name, dir }) =>
-        run("backup.restore", { backup: b.backup, ...(name ? { name } : { replace: true }), ...(dir && { dir }) }).then(
-          (result) => showVm(result!.name!),
+      submit: (values) =>
+        run("backup.restore", { backup: b.backup, ...restoreArguments(values) }).then((result) =>
+          showVm(result!.name!),
         ),
     });
   const verify = ({ backup }: Backup) =>
@@ -105,6 +251,8 @@ export function BackupTable({
         <>
           <Action run={() => restore(b)}>Restore</Action>
           <Action run={() => (location.hash = link("backup", b.backup))}>Files</Action>
+          {!overview && <Action run={() => restoreDisk(b, inventory)}>Disk</Action>}
+          {!overview && <Action run={() => testBoot(b, inventory)}>Boot test</Action>}
           {!overview && <Action run={() => verify(b)}>Verify</Action>}
           {!overview && (
             <Action kind="danger" run={() => remove(b)}>
@@ -133,6 +281,7 @@ export function VmBackups({ vm, inventory }: VmProps) {
   return (
     <>
       <Problem text={last?.error} />
+      <UnfinishedRestore vm={vm} inventory={inventory} />
       <Card
         title={last?.jobs.length ? `Backed up by ${last.jobs.join(", ")}` : "In no backup job"}
         actions={
