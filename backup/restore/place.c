@@ -72,7 +72,7 @@ static int apply_mapping(struct vm_call *c, const struct mapping *m, const json_
 			return err_set(c->err, ERR_INVALID, "%s is mapped twice; give one destination", m->old);
 		js_str(dirs, js_string(file, "node"), m->new);
 	}
-	if (json_object_size(dirs) == before && !js_flag(c->args, "site_map"))
+	if (json_object_size(dirs) == before)
 		vm_warn(c, "the VM had no file on %s; see 'hv backup disks'", m->old);
 	return 0;
 }

@@ -110,7 +110,7 @@ static const struct vm_op operations[] = {
 		  BACKUP_ARG,
 		  { "name", VM_ARG_TEXT, 0, "NAME", "create a VM with this name, a new UUID and new MAC addresses" },
 		  { "replace", VM_ARG_FLAG, 0, NULL, "keep the identity, and replace the original if it exists" },
-		  BACKUP_DIR_ARG, VM_ARG("site_map", VM_ARG_FLAG, VM_ARG_LOCAL),
+		  BACKUP_DIR_ARG,
 		  { "map_datastore", VM_ARG_NAMES, 0, "OLD=NEW,...",
 		    "put the files that were on OLD on the datastore NEW" },
 		  { "instant", VM_ARG_FLAG, 0, NULL, "start the VM from the backup, and move it while it runs" },
