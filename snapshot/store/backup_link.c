@@ -137,7 +137,14 @@ static int call(const struct backup_link *l, struct channel *c, const struct bac
 		struct backup_link_reply *reply, void *data, struct err *err)
 {
 	if (clock_boot_ns() >= c->retry_ns) {
-		if (!exchange(l, c, request, reply, data, &c->failure))
+		int r = exchange(l, c, request, reply, data, &c->failure);
+
+		/* A reader that was killed must not fail a long move. */
+		if (r && c->failure.cause == ERR_CHILD) {
+			fd_close(&c->fd);
+			r = exchange(l, c, request, reply, data, &c->failure);
+		}
+		if (!r)
 			return reply->errnum ? err_set(err, ERR_IO, "%s; " SALVAGE_REMEDY, reply->message) : 0;
 		fd_close(&c->fd);
 		c->retry_ns = clock_boot_ns() + NS_PER_S;
