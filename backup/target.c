@@ -241,6 +241,14 @@ int backup_target_prepare(struct vm_call *c, json_t *job)
 	return r;
 }
 
+/* A file in a stale directory can also be reported as missing. */
+static bool is_stale(const char *target, int error)
+{
+	struct statfs fs;
+
+	return error == -ESTALE || (error == -ENOENT && statfs(target, &fs) && errno == ESTALE);
+}
+
 int backup_target_check(const struct vm_env *env, const json_t *owner, struct err *err)
 {
 	const char *target = js_string(owner, "target") ?: "", *share = backup_mounts_name(target);
@@ -255,7 +263,7 @@ int backup_target_check(const struct vm_env *env, const json_t *owner, struct er
 	if (!r)
 		r = read_marker(target, &marker, err);
 	/* A server that was set up again does not know this mount.  The daemon replaces it. */
-	if (r == -ESTALE && share)
+	if (share && is_stale(target, r))
 		(void)umount2(target, MNT_DETACH | UMOUNT_NOFOLLOW);
 	if (r == -ENOENT || (!r && !js_is(owner, "target_id", js_string(marker, "id") ?: "")))
 		r = err_set(err, ERR_GONE,
