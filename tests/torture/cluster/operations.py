@@ -256,6 +256,30 @@ def send_and_fetch(c):
 
 
 @operation(1)
+def save_site(c):
+    """Attaches a target, saves the site in it, plans a recovery from it, and detaches it.
+
+    Returns whether no fault has cut that short."""
+    name = f"site{next(serial)}"
+    directory, password = f"{c.lab.dir}/{name}", f"{c.lab.dir}/{name}.password"
+    with open(password, "w") as file:
+        file.write(f"password of {name}")
+    complete = c.hv("backup", "target", "add", name, directory, "--password-file", password).ok and \
+        c.hv("backup", "job", "add", name, directory, "--vms", c.name, "--schedule", "manual").ok and \
+        c.hv("backup", "run", name).ok
+    if complete:
+        if not glob.glob(f"{directory}/{name}/.site/*.json"):
+            raise Violation("M2", f"the run of {name} has saved no configuration", c.vm.letter)
+        plan = c.either(("backup", "site", "recover", name, "--dry-run", "--no-vms"),
+                        "backup.site.recover", name=name, dry_run=True, no_vms=True)
+        if "no intact" in plan.error or "decrypt" in plan.error:
+            raise Violation("M2", f"the configuration in {name} cannot be opened", c.vm.letter)
+        complete = plan.ok
+    c.hv("backup", "job", "remove", name)
+    return c.either(("backup", "target", "remove", name), "backup.target.remove", name=name).ok and complete
+
+
+@operation(1)
 def token(c):
     name = next((name for name, exists in c.vm.tokens.items() if exists), None)
     if name:
