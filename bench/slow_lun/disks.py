@@ -24,7 +24,6 @@ WRITES = {
     "64 KiB sequential, each flushed": f"{SEQUENTIAL} --flush-each",
     "4 KiB random, each flushed": f"{RANDOM} --flush-each",
 }
-ROWS_PER_LUN = 4    # istgt does not release the space of deleted disks
 GUEST_DISKS = ("thin", "delta", "qcow2", "overlay")
 # The loads of guest-load.c
 GUEST_WRITES = {"first: sequential, depth 1": "64 KiB sequential, depth 1",
@@ -62,19 +61,17 @@ def writes(args: Namespace) -> None:
     peers: dict[tuple[float, str], list[float]] = {}
     table.head("First writes", "Raw LUN (IOPS)", "qcow2 (IOPS)", "Overlay (IOPS)", "Thin / qcow2",
                "Lazy-zeroed / qcow2", "Delta / overlay", "Slowest / raw")
-    names = list(filter(args.rows.search, WRITES))
-    for delay, version, first in itertools.product(args.delay, args.vmfs, range(0, len(names), ROWS_PER_LUN)):
-        with Lab(args, version) as lab:
-            for name in names[first:first + ROWS_PER_LUN]:
-                options = f"--rw write --flush-end {WRITES[name]}"
-                if (delay, options) not in peers:
-                    peers[delay, options] = [qemu.retried(lambda: peer_writes(args, lab, delay, options, kind))
-                                             for kind in ("raw", "qcow2", "overlay")]
-                raw, qcow2, overlay = peers[delay, options]
-                thin, lazy, delta = (our_writes(args, lab, delay, options, kind, "CBT" in name)
-                                     for kind in ("thin", "zeroedthick", "delta"))
-                table.row(name, version, delay, *map(table.whole, (raw, qcow2, overlay)), thin / qcow2, lazy / qcow2,
-                          delta / overlay, min(thin, lazy, delta) / raw)
+    for delay, version, name in itertools.product(args.delay, args.vmfs, filter(args.rows.search, WRITES)):
+        with Lab(args, version) as lab:     # istgt does not release the space of deleted disks
+            options = f"--rw write --flush-end {WRITES[name]}"
+            if (delay, options) not in peers:
+                peers[delay, options] = [qemu.retried(lambda: peer_writes(args, lab, delay, options, kind))
+                                         for kind in ("raw", "qcow2", "overlay")]
+            raw, qcow2, overlay = peers[delay, options]
+            thin, lazy, delta = (our_writes(args, lab, delay, options, kind, "CBT" in name)
+                                 for kind in ("thin", "zeroedthick", "delta"))
+            table.row(name, version, delay, *map(table.whole, (raw, qcow2, overlay)), thin / qcow2, lazy / qcow2,
+                      delta / overlay, min(thin, lazy, delta) / raw)
 
 
 def guest_with_disks(args: Namespace, lab: Lab) -> None:
