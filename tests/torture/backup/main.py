@@ -58,6 +58,8 @@ def simulate(w: World) -> str:
     for week in plan(w):
         w.lab.note(f"{w.now:%F} {week.__name__}")
         week(w)
+    if SLOW and (w.now - START).days < 364:  # the shortest plan has 51 weeks
+        weeks.ordinary(w)
     days = (w.now - START).days
     if days >= 364:
         check_pruned(w)
