@@ -6,7 +6,7 @@ from datetime import timedelta
 from pathlib import Path
 
 from lab import Violation
-from ledger import Vm
+from ledger import KEEP_DELETED, Vm
 from world import BLOCK, DISK_BYTES, World
 
 MAX_VMS = 3
@@ -174,6 +174,7 @@ def full_target(w: World) -> None:
     expect_no_alarms(w)
     for vm in w.vms:
         w.write(vm, 64)
+    w.set_main("--keep-deleted", 9999)  # an expiry would free enough space
     filler = w.path(f"{w.dir}/server/filler")
     with open(filler, "wb") as file:
         os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(filler).free - w.rnd.choice([0, 4, 32]) * BLOCK)
@@ -186,7 +187,7 @@ def full_target(w: World) -> None:
     w.set_main("--enabled", "off")
     expect_end(w, "failed")
     filler.unlink()
-    w.set_main("--enabled", "on")
+    w.set_main("--enabled", "on", "--keep-deleted", KEEP_DELETED.days)
     w.finish_jobs()
 
 
