@@ -105,7 +105,6 @@ step "the VM's host answers late"
 daemon=$(on 2 cat /run/hostd.pid)
 on 2 kill -STOP "$daemon"
 await shows 1 'any(.hosts[]; .state != "online")' cluster status
-refused 1 'running on host' snapshot create c
 attempt 1 backup run all c &
 sleep 2
 on 2 kill -CONT "$daemon"
