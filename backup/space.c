@@ -35,7 +35,8 @@ void backup_reserve_create(const json_t *job)
 
 	if (fd < 0)
 		return;
-	if (fstatvfs(fd, &fs) || !fill(fd, (size_t)min_u64(fs.f_blocks * fs.f_frsize / RESERVE_FRACTION, MAX_RESERVE_BYTES)))
+	if (fstatvfs(fd, &fs) ||
+	    !fill(fd, (size_t)min_u64(fs.f_blocks * fs.f_frsize / RESERVE_FRACTION, MAX_RESERVE_BYTES)))
 		(void)unlink(path);
 }
 

@@ -132,7 +132,7 @@ struct snap_backup_remove_params {
 	bool all;	       /* in place of @id and @keep; it is no error if there are none */
 	uint32_t keep_through; /* @keep removes no backup up to this ID */
 	uint64_t trusted_us;   /* later days, weeks and months displace no backup; 0: the newest backup's time */
-	uint64_t jump_us;               /* the clock may have jumped ahead by this much since any backup */
+	uint64_t jump_us;      /* the clock may have jumped ahead by this much since any backup */
 };
 /* Remove backups.  What others need of them is merged into these, which show what they did at any time; that takes room
  * only for what the older ones' disks don't have yet (-ENOSPC: there isn't enough; nothing of it has been begun).

@@ -60,7 +60,7 @@ ssh-keyscan -p 2222 127.0.0.1 2>/dev/null | hv backup offsite set sftp --host-ke
 
 echo "== S3"
 rclone=$(PATH=$PWD/rclone/bin:$PATH command -v rclone)
-[[ $("$rclone" serve s3 --help 2>&1) = *--auth-key* ]] || skip "REST and SFTP have passed; S3 needs rclone 1.65 or later"
+[[ $("$rclone" serve s3 --help 2>&1) = *--auth-key* ]] || skip "S3 needs rclone 1.65; REST and SFTP have passed"
 mkdir "$T/remote-s3"
 HOME=$T "$rclone" --config /dev/null serve s3 --addr 127.0.0.1:9000 --auth-key "access,$SECRET" "$T/remote-s3" \
 	2>"$T/s3.log" &
