@@ -19,15 +19,29 @@ ls "$T"/fetched/nightly/.site/*.json
 grep 'backup.report nightly: complete: 1 of 1' "$T/hostd.log"
 
 echo "== a guest that does not boot raises an alarm, but does not fail the run"
+# mov dx,604; mov ax,2000; out; hlt
+boot_sector "$T/off.img" '\xba\x04\x06\xb8\x00\x20\xef\xf4'
+dd if="$T/off.img" of="$T/db.img" conv=notrunc status=none
 hv backup job set nightly --offsite '' --boot-test-days 7
-expect 'any(.warnings[]; startswith("boot test of db"))' backup run nightly
+night 2>"$T/warnings"
+grep 'boot test of db.*the guest has stopped' "$T/warnings"
 await alarms 'any(.alarms[]; .type == "backup-test" and .subject == "db")'
+
+echo "== the next run repeats the test, and a pass ends the alarm"
+# mov ax,301; mov bx,7c00; mov cx,2; mov dh,0; int 13; 1: hlt; jmp 1
+boot_sector "$T/writes.img" '\xb8\x01\x03\xbb\x00\x7c\xb9\x02\x00\xb6\x00\xcd\x13\xf4\xeb\xfd'
+dd if="$T/writes.img" of="$T/db.img" conv=notrunc status=none
+night
+await alarms 'all(.alarms[]; .type != "backup-test")'
+night 1
+expect '[.tasks[] | select(.operation == "backup.test")] | length == 2' task list
+equal "$(ls -A "$MNT/instant-restores")" ''
 
 echo "== a failed VM hides no failure of the off-site copy"
 hv backup job set nightly --offsite vault --boot-test-days 0 --vms db,web
 hv delete -y web
 kill "$SERVER"
 refused 1 'off-site copy.*web: no VM is registered' hv backup run nightly
-expect '.vms[] | select(.name == "db") | .error == null and (.backup | endswith("/4"))' backup status
+expect '.vms[] | select(.name == "db") | .error == null and (.backup | endswith("/6"))' backup status
 await alarms 'any(.alarms[]; .type == "backup-failed" and (.message | contains("off-site")))'
 grep 'backup.report nightly: incomplete: 1 of 2' "$T/hostd.log"
