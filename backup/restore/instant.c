@@ -47,7 +47,9 @@ int backup_instant_start(struct vm_call *c)
 	int r = c->env->cluster->publish(c);
 
 	if (!r)
-		r = vm_run_anywhere(c, "start", json_pack("{s:s, s:b}", "vm", name, "lenient", true), &started);
+		r = vm_run_anywhere(c, "start",
+				    json_pack("{s:s, s:b, s:b}", "vm", name, "lenient", true, "just_restored", true),
+				    &started);
 	json_array_foreach(json_object_get(started, "warnings"), i, warning)
 		vm_warn(c, "%s", json_string_value(warning));
 	if (!r && !js_flag(c->args, "no_move"))

@@ -122,6 +122,16 @@ kill -CONT $server
 await hv backup finish hung
 is_finished hung
 
+step "a guest that waits for its target can be powered off"
+run_instantly "$db" waiting
+mv "$T/server/job" "$T/server/away"
+readers | xargs kill -KILL
+hv reset waiting
+sleep 5
+hv stop --hard waiting
+hv delete -y waiting
+mv "$T/server/away" "$T/server/job"
+
 step "a boot test outlives its daemon"
 mkdir "$MNT/below"
 attempt backup test "$db" --agent --dir "$MNT/below" &

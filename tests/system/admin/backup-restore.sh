@@ -36,6 +36,7 @@ refused 3 'backup finish' hv snapshot delete early 'Instant restore'
 refused 3 'still reads from' hv backup remove "$db"
 mv "$T/nas" "$T/away"
 refused 1 'cannot read the backup' hv backup finish early
+refused 1 'cannot read the backup' hv start early
 mv "$T/away" "$T/nas"
 hv backup finish early
 has_no_snapshot early
