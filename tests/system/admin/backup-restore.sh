@@ -4,7 +4,7 @@
 # shellcheck source=tests/system/admin/restore-lib.sh
 . "$(dirname "$0")/restore-lib.sh"
 
-start_api
+start_api 2G
 "$MKFS" --size 1G -L other "$T/other.img" >/dev/null
 hv datastore add other "$T/other.img" --mountpoint "$T/mnt-other"
 create_db 5

@@ -5,7 +5,7 @@
 . "$(dirname "$0")/../admin/restore-lib.sh"
 command -v chromium >/dev/null || skip "no chromium"
 [ -f tools/console/main.js ] || skip "the console is not built"
-start_api
+start_api 2G
 "$MKFS" --size 1G -L other "$T/other.img" >/dev/null
 hv datastore add other "$T/other.img" --mountpoint "$T/mnt-other"
 create_db 3

@@ -10,7 +10,7 @@ import traceback
 from checker import APART, VM, Checker
 from faults import FAULTS, some_vm
 from lab import Lab, Violation
-from operations import OPERATIONS, STAMP_OFFSET, Client, copy_and_recreate, save_site
+from operations import OPERATIONS, STAMP_OFFSET, Client, copy_and_recreate, save_site, restore_instantly
 
 CLIENTS = 3
 # These faults must last until the other hosts notice them.
@@ -131,6 +131,8 @@ class Round:
             raise Violation("M2", "copying and re-creating a VM has failed without a fault", vm.letter)
         if not save_site(Client(lab, self.checker, rnd, vm)):
             raise Violation("M2", "saving the site has failed without a fault", vm.letter)
+        if not restore_instantly(Client(lab, self.checker, rnd, vm)):
+            raise Violation("M2", "a restore has failed without a fault", vm.letter)
         self.await_guest(vm, "does not run", lambda boot, host: True)
         lab.must(1, "migrate", vm.name, "host3")
         self.await_guest(vm, "does not continue after its migration", lambda boot, host: (boot, host) == (1, 3))

@@ -220,6 +220,39 @@ def backup_and_restore(c):
         c.hv("delete", "--yes", restored.json["vmx"])
 
 
+@operation(2)
+def restore_instantly(c):
+    """It has a VM of its own, because a running copy of a guest would count as a violation of M1.
+
+    Returns whether no fault has cut it short."""
+    name = f"restored-source{next(serial)}"
+    copy, image = f"{name}-copy", f"{c.lab.dir}/{name}.img"
+    with open(image, "wb") as disk:
+        disk.write(b"\xfa\xf4".ljust(510) + b"\x55\xaa" + c.rnd.randbytes((1 << 20) - 512))  # cli; hlt
+
+    def has_data(outcome, folder):
+        flat = f"/run/ds/{folder}/{name}-flat.vmdk"
+        if outcome.ok and "differ" in c.log(f"cmp {flat}", lambda host: c.lab.run(host, "cmp", flat, image)).output:
+            raise Violation("M2", f"{flat} differs from the disk that was backed up", c.vm.letter)
+        return outcome.ok
+
+    def restore(backup):
+        tested = c.hv("backup", "test", backup, "--timeout", "1")
+        single = has_data(c.hv("backup", "restore-disk", backup, "ide0:0", "--name", f"{name}-disk"), f"{name}-disk")
+        c.either(("backup", "restore", backup, "--name", copy, "--instant", "--no-move"),
+                 "backup.restore", backup=backup, name=copy, instant=True, no_move=True)
+        finished = c.either(("backup", "finish", copy), "backup.finish", vm=copy)
+        c.hv("stop", "--hard", copy)
+        return has_data(finished, copy) and single and "has not written" in tested.error
+
+    c.hv("create", name, "-d", "ds", "-m", "16", "-i", image, "--disk-bus", "ide", "--register")
+    saved = c.hv("backup", "run", "manual", name)
+    complete = saved.ok and restore(saved.json["backups"][0]["backup"])
+    for vm in name, copy:
+        c.hv("delete", "--yes", vm)
+    return complete
+
+
 @operation(1)
 def backup_limits(c):
     limit = c.rnd.randint(1, 4)
