@@ -81,10 +81,21 @@ start_hostd()
 	await hv host status >/dev/null 2>&1
 }
 
-# restores JOB: its newest backup has the bytes of the disk.
+# scatter BYTES: writes enough separate areas for a backup to copy them in parallel.
+scatter()
+{
+	local mib
+
+	for mib in 0 2 4 6 8 10; do
+		dd if=/dev/urandom of=/tmp/disk.img bs="$1" count=1 seek=${mib}M oflag=seek_bytes \
+			conv=notrunc status=none
+	done
+}
+
+# restores JOB [VM]: the newest backup has the bytes of the disk.
 restores()
 {
-	hv backup restore "$(hv backup list --job "$1" --json | jq -r '.backups[-1].backup')" --name copy
+	hv backup restore "$(hv backup list --job "$@" --json | jq -r '.backups[-1].backup')" --name copy
 	cmp /srv/vms/copy/*-flat.vmdk /tmp/disk.img
 	hv delete --yes copy
 }
@@ -95,7 +106,8 @@ start_servers
 start_hostd
 vmfs format --size 2G -L ds /srv/lun.img >/dev/null
 hv datastore add ds /srv/lun.img --mountpoint /srv/vms -o rw,exclusive
-head -c 4M /dev/urandom >/tmp/disk.img
+truncate -s 12M /tmp/disk.img
+scatter 512K
 hv create web --dir /srv/vms -i /tmp/disk.img -m 16 --register
 
 step "what a server refuses leaves nothing behind"
@@ -111,14 +123,13 @@ refused 'Permission denied' backup target set smb --share-password-file <(echo n
 grep lunette-targets /proc/mounts
 for name in smb nfs4 nfs3; do
 	step "$name: backups, a merge and a restore"
-	hv backup job add $name $name --all --schedule manual --keep 2
-	for block in 1 20 40; do
-		dd if=/dev/urandom of=/tmp/disk.img bs=64K seek=$block count=1 conv=notrunc status=none
-		snapwrite /tmp/disk.img /srv/vms/web/web.vmdk
-		hv backup run $name
-	done
-	shows '[.backups[].full] == [true, false]' backup list --job $name
-	shows '.configs[0].number == 3' backup site list $name
+	hv backup job add $name $name --all --schedule manual --keep 1
+	hv backup run $name
+	scatter 64K
+	snapwrite /tmp/disk.img /srv/vms/web/web.vmdk
+	shows '.backups[0].full == false' backup run $name
+	shows '[.backups[].full] == [true]' backup list --job $name
+	shows '.configs[0].number == 2' backup site list $name
 	restores $name
 done
 ! grep -rF "$SECRET" /srv/{smb,nfs3,nfs4} /var/lib/lunette/*.log /tmp/hostd.log || false
@@ -142,7 +153,7 @@ hv backup job add local /srv/local --all --schedule manual
 runs=()
 for name in smb nfs4; do
 	hv create $name --dir /srv/vms -i /tmp/disk.img -m 16 --register
-	hv backup job set $name --rate 64K --stall-timeout 20
+	hv backup job set $name --rate 256K --stall-timeout 20
 done
 for name in smb nfs4; do
 	hv backup run $name $name &
@@ -156,14 +167,15 @@ for pid in "${runs[@]}"; do ! wait "$pid" || false; done
 for name in smb nfs4; do await shows '.snapshots == []' snapshot list $name; done
 shows 'all(.targets[]; .state == "offline")' backup target list
 shows '.incomplete and [.backups[].job] == ["local"]' backup list web
+shows '.incomplete and .backups == []' backup list --job smb
 
 step "it answers again"
 server_answers
 await all_online
 for name in smb nfs4; do
 	hv backup job set $name --rate 0 --stall-timeout 300
-	await hv backup run $name
-	restores $name
+	await hv backup run $name $name
+	restores $name $name
 done
 
 step "the host starts while the server is down"
@@ -182,7 +194,7 @@ for name in smb nfs4 nfs3; do
 	hv backup job remove $name
 	hv backup target set $name --options "ro$([ $name != nfs3 ] || echo ,vers=3)"
 	grep -q "lunette-targets/$name [a-z4]* ro," /proc/mounts
-	restores $name@$name
+	restores $name@$name ${name/nfs3/web} # the VM with the last content of the disk
 	hv backup target remove $name
 done
 await none_mounted

@@ -44,11 +44,14 @@ until [ -S fs ]; do
 	kill -0 $!
 	sleep 0.1
 done
-qemu-system-x86_64 -machine pc,accel=tcg,memory-backend=ram -cpu max -m 1G -nodefaults -display none -no-reboot \
-	-object memory-backend-memfd,id=ram,size=1G,share=on -serial stdio \
+# With norandmaps, the emulator translates a program once, not at each start.  With -icount, the guest's clock
+# follows its instructions, so timers and timeouts do not depend on this host's load.
+qemu-system-x86_64 -machine pc,accel=tcg,memory-backend=ram -cpu Westmere -m 1G -nodefaults -display none -no-reboot \
+	-object memory-backend-memfd,id=ram,size=1G,share=on -serial stdio -icount 1 \
 	-chardev socket,id=fs,path=fs -device vhost-user-fs-pci,chardev=fs,tag=root \
 	-drive file=server.img,if=virtio,format=raw,cache=unsafe \
 	-kernel root/kernel/boot/vmlinuz-* -initrd initrd.cpio \
-	-append 'console=ttyS0 panic=-1 quiet mitigations=off cryptomgr.notests no_timer_check' </dev/null | tee console
+	-append 'console=ttyS0 panic=-1 quiet mitigations=off cryptomgr.notests no_timer_check norandmaps' \
+	</dev/null | tee console
 cd "$OLDPWD"
 grep -q '^all steps passed' "$T/console" || fail "in the emulated host"
