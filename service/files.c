@@ -66,14 +66,27 @@ json_t *list_directory(const char *dir)
 	return names;
 }
 
+/* Advances *@at past a hole, unless the filesystem cannot tell, as with some SMB servers.  False: no data follows. */
+static bool seek_data(int fd, off_t size, off_t *at)
+{
+	const off_t data = lseek(fd, *at, SEEK_DATA);
+
+	if (data < 0)
+		return errno != ENXIO && *at < size;
+	*at = data;
+	return true;
+}
+
 /* Returns 0 or a negative errno. */
 static int copy_data(int in, int out, off_t size, const struct progress *progress)
 {
 	MEM_AUTO char *buf = mem_alloc(MIB);
 	off_t at = 0;
 
-	while (buf && (at = lseek(in, at, SEEK_DATA)) >= 0) {
-		const ssize_t n = read(in, buf, MIB);
+	if (!buf)
+		return -ENOMEM;
+	while (seek_data(in, size, &at)) {
+		const ssize_t n = pread(in, buf, MIB, at);
 		int r;
 
 		if (n <= 0 || lseek(out, at, SEEK_SET) < 0)
@@ -85,9 +98,7 @@ static int copy_data(int in, int out, off_t size, const struct progress *progres
 		if (!progress_report(progress, "copy", (uint64_t)at, (uint64_t)size, "bytes"))
 			return -EINTR;
 	}
-	if (!buf)
-		return -ENOMEM;
-	return errno != ENXIO || ftruncate(out, size) || fsync(out) ? -errno : 0;
+	return ftruncate(out, size) || fsync(out) ? -errno : 0;
 }
 
 int copy_file(const char *from, const char *to, const struct progress *progress, struct err *err)
