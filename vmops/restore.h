@@ -18,6 +18,8 @@ struct vm_env;
 bool vm_restore_home(const struct vm_env *env, const char *vmx, char home[PATH_MAX]);
 /* Creates VM_INSTANT_DIR in @home, if VMs can run from backups there. */
 int vm_instant_dir(struct vm_call *c, const char *home, char dir[PATH_MAX]);
+/* Fails if c->vmx runs from a backup that this host cannot reach. */
+int vm_instant_check(struct vm_call *c);
 
 enum vm_restore_kind {
 	VM_RESTORE_ORIGINAL, /* the folder gets a number if its name is taken */

@@ -145,6 +145,8 @@ int vm_migrate_prepare(struct vm_call *c)
 	if (!r)
 		r = vm_check_memory(js_number(description, "memory_bytes") / MIB, c->err);
 	if (!r)
+		r = vm_instant_check(c);
+	if (!r)
 		r = vm_admit(c->env, m, &admission, c->err);
 	if (!r)
 		r = supervisor_spawn(c, &sv);

@@ -43,32 +43,6 @@ static int await_change(struct vm_call *c, const struct hv_machine *m)
 	return r;
 }
 
-/* QEMU reads each disk as it starts, and cannot be stopped while it waits for a backup target. */
-static int check_backups(struct vm_call *c)
-{
-	VM_FILES_AUTO struct vm_files files = { 0 };
-	char home[PATH_MAX], sector[512];
-	int r;
-
-	if (js_flag(c->args, "just_restored") || !vm_restore_home(c->env, c->vmx, home))
-		return 0;
-	(void)vm_files_read(c, c->vmx, NULL, &files);
-	for (size_t i = 0; i < files.n; i++) {
-		const struct vm_file_entry *f = &files.entry[i];
-		struct snap_disk *d;
-
-		if (f->kind != VM_FILE_DISK || !snap_disk_is_instant(c->store, f->path))
-			continue;
-		if (snap_disk_open(c->store, f->path, 0, &d, NULL))
-			continue;
-		r = snap_disk_read(d, sector, sizeof(sector), 0, c->err);
-		(void)snap_disk_close(d, NULL);
-		if (r == -EHOSTDOWN)
-			return r;
-	}
-	return 0;
-}
-
 static int check_start(struct vm_call *c, const struct hv_machine *m)
 {
 	int r = 0;
@@ -81,8 +55,9 @@ static int check_start(struct vm_call *c, const struct hv_machine *m)
 	for (size_t i = 0; i < m->n_drives && !r; i++)
 		if (m->drives[i].kind == HV_DRIVE_DISK && !same_directory(m->drives[i].path, c->vmx))
 			r = vm_datastore_require(c->env, m->drives[i].path, c->err);
-	if (!r)
-		r = check_backups(c);
+	/* QEMU reads each disk as it starts, and cannot be stopped while it waits for a backup target. */
+	if (!r && !js_flag(c->args, "just_restored"))
+		r = vm_instant_check(c);
 	if (!r && !progress_report(c->progress, "start", 0, 0, ""))
 		r = err_set(c->err, ERR_INTERRUPTED, "cancelled");
 	if (r)

@@ -67,6 +67,31 @@ int vm_instant_dir(struct vm_call *c, const char *home, char dir[PATH_MAX])
 	return 0;
 }
 
+int vm_instant_check(struct vm_call *c)
+{
+	VM_FILES_AUTO struct vm_files files = { 0 };
+	char home[PATH_MAX], sector[512];
+	int r;
+
+	if (!vm_restore_home(c->env, c->vmx, home))
+		return 0;
+	(void)vm_files_read(c, c->vmx, NULL, &files);
+	for (size_t i = 0; i < files.n; i++) {
+		const struct vm_file_entry *f = &files.entry[i];
+		struct snap_disk *d;
+
+		if (f->kind != VM_FILE_DISK || !snap_disk_is_instant(c->store, f->path))
+			continue;
+		if (snap_disk_open(c->store, f->path, 0, &d, NULL))
+			continue;
+		r = snap_disk_read(d, sector, sizeof(sector), 0, c->err);
+		(void)snap_disk_close(d, NULL);
+		if (r == -EHOSTDOWN)
+			return r;
+	}
+	return 0;
+}
+
 static bool is_taken(const char *parent, const char *name)
 {
 	char path[PATH_MAX];

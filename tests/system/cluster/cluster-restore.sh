@@ -26,6 +26,9 @@ on 2 hv backup restore "$backup" --replace --instant --no-move
 await has_written 2
 second=$(($(host_of 2 db) % 3 + 1))
 third=$((second % 3 + 1))
+mv "$LAB/nas" "$LAB/away"
+refused 2 'cannot read the backup' migrate db host$second
+mv "$LAB/away" "$LAB/nas"
 on 2 hv migrate db host$second
 refused $third 'still reads from|being restored' backup remove "$backup"
 
