@@ -188,6 +188,20 @@ static const struct hv_drive *first_in_hdd_order(const struct hv_machine *m)
 	return first;
 }
 
+static const struct hv_drive *only_disk(const struct hv_machine *m)
+{
+	const struct hv_drive *found = NULL;
+
+	for (size_t i = 0; i < m->n_drives; i++) {
+		if (m->drives[i].kind != HV_DRIVE_DISK)
+			continue;
+		if (found)
+			return NULL;
+		found = &m->drives[i];
+	}
+	return found;
+}
+
 void hv_machine_find_boot_disk(struct hv_machine *m)
 {
 	const struct hv_drive *wanted = m->n_drives ? first_in_hdd_order(m) : NULL;
@@ -195,6 +209,13 @@ void hv_machine_find_boot_disk(struct hv_machine *m)
 	int best = -1;
 
 	m->layout.boot_disk[0] = '\0';
+	if (!wanted)
+		wanted = only_disk(m);
+	/* A BIOS needs no list of loaders, so there is nothing to read. */
+	if (wanted && m->firmware != HV_FIRMWARE_EFI) {
+		strcpy(m->layout.boot_disk, wanted->node);
+		return;
+	}
 	if (!store && snap_store_host(&store, NULL))
 		return;
 	for (size_t i = 0; i < m->n_drives && best < 2; i++) {

@@ -16,6 +16,7 @@
 #include "common/clock.h"
 #include "common/mem.h"
 #include "common/process.h"
+#include "common/thread.h"
 #include "vmfs/vmfs.h"
 
 #define FIRST_LINE "Lunette backup link 1\n"
@@ -39,6 +40,9 @@ struct backup_link {
 	struct backup_link_greeting greeting;
 	struct channel guest, bulk; /* so that a guest does not queue behind the copy of its disk */
 	uint64_t hole, hole_end;    /* the last one that was mapped; under the mutex of bulk */
+	pthread_t prefetcher;
+	bool has_prefetcher;
+	_Atomic bool closing;
 };
 
 static struct backup_link *link_of(struct snap_file *f)
@@ -211,6 +215,9 @@ static void link_close(struct snap_file *f)
 {
 	struct backup_link *l = link_of(f);
 
+	l->closing = true;
+	if (l->has_prefetcher)
+		pthread_join(l->prefetcher, NULL);
 	fd_close(&l->guest.fd);
 	fd_close(&l->bulk.fd);
 	sf_close(l->file);
@@ -221,6 +228,24 @@ static void link_close(struct snap_file *f)
 static const struct snap_file_ops link_ops = {
 	.read = link_read, .map = link_map, .size = link_size, .flush = link_flush, .close = link_close
 };
+
+static void *read_first_sector(void *link)
+{
+	struct backup_link *l = link;
+	char sector[512];
+
+	vmfs_cancel_flag(&l->closing);
+	(void)link_read(&l->f, sector, sizeof(sector), 0, NULL);
+	return NULL;
+}
+
+void backup_link_prefetch(struct snap_file *f)
+{
+	struct backup_link *l = link_of(f);
+
+	if (f && f->ops == &link_ops && !l->has_prefetcher)
+		l->has_prefetcher = !thread_create_masked(&l->prefetcher, read_first_sector, l);
+}
 
 int backup_link_load(struct snap_store *s, const char *path, struct backup_link_greeting *greeting, struct err *err)
 {

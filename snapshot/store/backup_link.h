@@ -18,6 +18,8 @@ int backup_link_create(struct snap_store *s, const char *path, const char *disk,
  */
 int backup_link_open(struct snap_store *s, const char *path, unsigned flags, uint64_t bytes, struct snap_file **f,
 		     struct err *err);
+/* If @f is a backup link, starts its reader in the background, so that it is ready for a guest that boots. */
+void backup_link_prefetch(struct snap_file *f);
 
 /* ---- the protocol of lunette-backup-reader: a greeting, then requests and their replies in turns ---- */
 

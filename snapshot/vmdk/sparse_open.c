@@ -52,6 +52,11 @@ static int read_dir(struct sparse *s, uint64_t dir_off, uint64_t *offs, struct e
 		if (at % DIR_STEP == 0)
 			r = sf_read_padded(s->e.file, buf, (size_t)min_u64(DIR_STEP, s->ntables * eb - at),
 					   dir_off + at, err);
+		if (!r && at % VMDK_SECTOR == 0 && at + VMDK_SECTOR <= s->ntables * eb &&
+		    sparse_is_zero(buf + at % DIR_STEP, VMDK_SECTOR)) {
+			i += VMDK_SECTOR / eb - 1;
+			continue;
+		}
 		if (!r)
 			r = s->fmt->dir_get(s, buf + at % DIR_STEP, &off, err);
 		if (s->salvage && (r == -EUCLEAN || (!r && off && !range_ok(off, tb, size)))) {

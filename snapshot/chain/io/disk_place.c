@@ -5,6 +5,7 @@
 #include "common/checked.h"
 #include "snapshot/chain/io/ctk.h"
 #include "snapshot/chain/live/job.h"
+#include "snapshot/store/backup_link.h"
 
 #define AHEAD_REGIONS 8u                /* 16 MiB */
 
@@ -12,6 +13,8 @@ void snap_disk_watch(struct snap_disk *d, const struct snap_watch *w)
 {
 	pthread_rwlock_wrlock(&d->swap);
 	d->watch = w;
+	if (w && !d->broken)
+		backup_link_prefetch(d->link[0]->ext[0]->file);
 	pthread_rwlock_unlock(&d->swap);
 }
 
