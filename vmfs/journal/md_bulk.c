@@ -9,7 +9,6 @@
 #include "common/parallel.h"
 #include "vmfs/journal/md_private.h"
 
-#define WIDTH 64u /* fills a queue of 32 while half of the threads wait for a flush */
 #define MAX_READ_BYTES (256u << 10)
 
 struct wave {
@@ -23,11 +22,6 @@ struct wave {
 	} run[MD_BULK_MAX]; /* adjacent records */
 	size_t nruns;
 };
-
-size_t md_bulk_width(const struct md *md)
-{
-	return md->use_thread ? WIDTH : 1;
-}
 
 static int by_address(const void *left, const void *right)
 {

@@ -20,10 +20,16 @@
 #include "common/thread.h"
 #include "vmfs/journal/md_private.h"
 
+#define WIDTH 64u /* fills a queue of 32 while half of the threads wait for a flush */
 #define INPLACE_IOV 128
 #define INPLACE_RUNS 1024
 #define SLOW_INPLACE_NS 300000u         /* far more than a change of threads */
 #define IDLE_CHECK_NS 1000000000u
+
+size_t md_bulk_width(const struct md *md)
+{
+	return md->use_thread ? WIDTH : 1;
+}
 
 /* Take the running batch, or NULL if it has nothing.  mtx held; waits for the open transaction. */
 static struct md_batch *seal(struct md *md)
