@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * Copies the parent's data into a delta disk ahead of a guest that writes in order and flushes often, as a database does
- * with its log.  Its next writes are then overwrites, which take two round trips with their flush instead of four.
+ * Copies the parent's data into a delta disk ahead of a guest that writes in order and flushes often, as a database
+ * does with its log.  Its next writes are then overwrites, which take two round trips with their flush, not four.
  */
 #include "common/checked.h"
 #include "common/mem.h"

@@ -7,7 +7,7 @@ RECOVER=(backup site recover nas --map-datastore 'ds=fast,data=slow')
 
 attach() { hv datastore add "$1" "$T/$1.lun" --mountpoint "$T/mnt-$1" "${@:2}"; }
 format() { "$MKFS" --size 2G -L "$1" "$T/$1.lun" >/dev/null; }
-waits_for_settings() { hv task list --running | grep -q network.add; }
+waits_for_settings() { hv task list --running | grep network.add >/dev/null; }
 no_tasks() { hv task list --running --json | jq -e '.tasks == []' >/dev/null; }
 
 new_host()
