@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Backups of VMs.  Included by snapshot.h. */
+/* Backups of VMs.  snapshot.h includes this file, for programs that expect these functions there. */
 #ifndef LUNETTE_SNAPSHOT_BACKUPS_H
 #define LUNETTE_SNAPSHOT_BACKUPS_H
+
+#include "snapshot/snapshot.h"
 
 /*
  * A directory has the backups of one machine: "B0001.json" says what there is of one, and makes it one;
