@@ -75,6 +75,7 @@ static bool add_backup(void *ctx, const struct snap_backup_info *info)
 
 	js_u64(row, "bytes", info->bytes);
 	js_bool(row, "full", !info->parent);
+	js_str(row, "consistency", snap_consistency_name(info->consistency));
 	js_bool(row, "damaged", !restorable);
 	js_bool(row, "needs_damaged", !restorable && !info->damaged);
 	for (size_t i = 0; i < info->nleft_out; i++)
@@ -223,7 +224,7 @@ static const struct vm_op operations[] = {
 			  { "latest", VM_ARG_FLAG, 0, NULL, "only the newest of each VM, without details" }),
 	  .flags = VM_OP_API,
 	  .output = "backups: BACKUP=backup VM=name TIME (UTC)=time SIZE=bytes FULL=full VERIFIED "
-		    "(UTC)=verified_time DAMAGED=damaged WITHOUT=left_out",
+		    "(UTC)=verified_time DAMAGED=damaged CONSISTENCY=consistency WITHOUT=left_out",
 	  .run = op_list },
 	{ .name = "backup.verify",
 	  .summary = "read a backup and compare it with its checksums",

@@ -57,6 +57,7 @@ static int op_snapshot(struct vm_call *c)
 				 VM_BACKUP_TEMPORARY, "wait", true);
 
 	json_object_set(args, "if_changed", json_object_get(c->args, "if_changed"));
+	json_object_set(args, "require_quiesce", json_object_get(c->args, "require_quiesce"));
 	track_changes(c);
 	return run_patiently(c, "snapshot.create", args);
 }
@@ -75,12 +76,16 @@ static int take_snapshot(struct copy *k, json_t *ids, json_t *reply, struct err 
 {
 	struct vm_call *c = k->c;
 	json_auto_t *args = json_pack("{s:s, s:O*}", "vm", c->vmx, "if_changed", ids), *taken = NULL;
-	const int r = hostd_call(hostd_of(c), "backup", "backup.vm-snapshot", args, c->progress, &taken, err);
+	int r;
 
+	if (js_flag(json_object_get(c->args, "job"), "require_quiesce"))
+		js_bool(args, "require_quiesce", true);
+	r = hostd_call(hostd_of(c), "backup", "backup.vm-snapshot", args, c->progress, &taken, err);
 	if (r)
 		return r;
 	json_array_extend(json_object_get(c->result, "warnings"), json_object_get(taken, "warnings"));
 	k->snapshot = js_number(taken, "id");
+	json_object_set(reply, "consistency", json_object_get(taken, "consistency"));
 	js_u64(reply, "id", k->snapshot);
 	return 0;
 }
@@ -143,7 +148,7 @@ static const struct vm_op operations[] = {
 	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED | VM_OP_WRITES,
 	  .run = op_copy },
 	{ .name = "backup.vm-snapshot",
-	  .args = VM_ARGS(VM_TARGET, VM_ARG("if_changed", VM_ARG_OBJECT, 0)),
+	  .args = VM_ARGS(VM_TARGET, VM_ARG("if_changed", VM_ARG_OBJECT, 0), VM_ARG("require_quiesce", VM_ARG_FLAG, 0)),
 	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED,
 	  .host = VM_HOST_CALLER,
 	  .run = op_snapshot },

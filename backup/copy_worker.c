@@ -10,7 +10,8 @@ struct copy {
 	struct backup_set *set;
 	struct snap_backup_result result;
 	uint64_t begun_ns;
-	uint64_t time_us; /* of the daemon's last answer */
+	uint64_t time_us;		   /* of the daemon's last answer */
+	enum snap_consistency consistency; /* of the newest backup */
 	bool full;
 };
 
@@ -66,9 +67,11 @@ static void on_unusable_chain(void *ctx, const char *what)
 
 static int take_snapshot(void *ctx, json_t *ids, uint32_t *snapshot)
 {
+	struct copy *k = ctx;
 	json_auto_t *reply = NULL;
-	const int r = ask(ctx, BACKUP_ASK_SNAPSHOT, json_pack("{s:O*}", "if_changed", ids), &reply);
+	const int r = ask(k, BACKUP_ASK_SNAPSHOT, json_pack("{s:O*}", "if_changed", ids), &reply);
 
+	k->consistency = snap_consistency_named(js_string(reply, "consistency"));
 	*snapshot = (uint32_t)js_number(reply, "id");
 	return r == -EINVAL && ids ? -EAGAIN : r; /* a host of release 0.1.0 refuses "if_changed" */
 }
@@ -87,6 +90,7 @@ static int copy_disks(void *ctx, uint32_t snapshot, uint32_t same_as)
 					      .owner = k->set->owner,
 					      .full = k->full,
 					      .created_us = k->time_us,
+					      .consistency = k->consistency,
 					      .progress = &paced,
 					      .left_out = on_left_out,
 					      .anew = on_unusable_chain,
@@ -153,6 +157,7 @@ static int protect(struct copy *k, bool found)
 
 	if (r)
 		return r;
+	k->consistency = health.consistency;
 	k->full = found && !json_object_size(health.damaged) && !health.unreadable; /* it could not be recorded */
 	if (k->full || (found && health.unreadable) || has_new_damage(k, &health)) {
 		backup_health_send(k->set, &health, true);
@@ -250,6 +255,7 @@ static void describe_result(const struct copy *k)
 	js_str(result, "uid", set->owner);
 	js_str(result, "vmx", k->c->vmx);
 	js_u64(result, "time", js_number(set->description, "time"));
+	js_str(result, "consistency", snap_consistency_name(k->consistency));
 	js_bool(result, "full", k->result.full);
 	js_u64(result, "read_bytes", k->result.read_bytes);
 }

@@ -50,9 +50,14 @@ static int op_check_place(struct vm_call *c)
 static int check_unidentified(struct backup_run_vm *vm, const struct progress *progress)
 {
 	struct backup_work work = { .operation = "worker.backup-place", .job = vm->run->job, .progress = progress };
-	json_t *args = json_pack("{s:s*, s:s*}", "backup", js_string(vm->result, "backup"), "vmx",
-				 js_string(vm->result, "vmx"));
+	json_t *args;
 
+	if (js_flag(vm->run->job, "require_quiesce"))
+		return err_set(&vm->err, ERR_UNSUPPORTED,
+			       "its host does not report whether the backup is quiesced; upgrade that host");
+	args = json_pack("{s:s*, s:s*}", "backup", js_string(vm->result, "backup"), "vmx",
+			 js_string(vm->result, "vmx"));
+	js_str(vm->result, "consistency", snap_consistency_name(SNAP_CONSISTENCY_UNKNOWN));
 	if (vm->uid)
 		js_str(vm->result, "uid", vm->uid);
 	return backup_work_run(vm->run->c->env, &work, args, NULL, &vm->err);

@@ -19,6 +19,7 @@ bool backup_health_add(struct backup_health *health, const struct snap_backup_in
 		return false;
 	js_bool(health->restorable, id, true);
 	health->newest_restorable = info->id;
+	health->consistency = info->consistency;
 	health->time = info->created_us / 1000000;
 	return true;
 }

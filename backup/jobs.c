@@ -129,6 +129,8 @@ static void warn_of_idle_settings(struct vm_call *c, const json_t *job)
 	    (js_string(job, "offsite") || js_number(job, "boot_test_days") || js_number(job, "keep_deleted")))
 		vm_warn(c, "a run that a host of release 0.1.0 starts has no off-site copy, boot test or expiry; "
 			   "finish the upgrade");
+	if (backup_has_old_host() && js_flag(job, "require_quiesce"))
+		vm_warn(c, "a host of release 0.1.0 cannot require quiescing; finish the upgrade");
 	if (!next && js_number(job, "keep_deleted"))
 		vm_warn(c, "without a schedule, the backups of deleted VMs age only while the job is run every day");
 }
@@ -318,6 +320,7 @@ static int op_list(struct vm_call *c)
 	{ "keep_monthly", VM_ARG_NUMBER, 0, "N", "also keep the newest of each of N months" }, \
 	{ "keep_deleted", VM_ARG_NUMBER, 0, "DAYS", "remove a deleted VM's backups after DAYS; 0: never (default)" }, \
 	{ "prune_inherited", VM_ARG_BOOLEAN, 0, "on|off", "also remove backups of an earlier job (default: off)" }, \
+	{ "require_quiesce", VM_ARG_BOOLEAN, 0, "on|off", "fail for a guest that is not frozen (default: off)" }, \
 	{ "offsite", VM_ARG_TEXT, 0, "NAME", "copy the backups to this off-site repository; '': none (default)" }, \
 	{ "boot_test_days", VM_ARG_NUMBER, 0, "N", "boot each VM's backup every N days; 0: never (default)" }, \
 	{ "stall_timeout", VM_ARG_NUMBER, 0, "SECONDS", "give up on a target that does not respond (default: 300)" }, \

@@ -117,6 +117,7 @@ static void revise_result(json_t *result, const struct revision *revision)
 	if (js_is(result, "backup", path_format(backup, "%s%u", revision->prefix, (unsigned)revision->id)))
 		return;
 	json_object_del(result, "run_started");
+	json_object_del(result, "consistency");
 	if (revision->id) {
 		js_str(result, "backup", backup);
 		js_u64(result, "time", revision->time);

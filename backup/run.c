@@ -292,7 +292,7 @@ static const struct vm_op operations[] = {
 			  { "vms", VM_ARG_NAMES, VM_ARG_OPERAND, "VM...", NULL },
 			  VM_ARG("scheduled", VM_ARG_FLAG, VM_ARG_LOCAL)),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
-	  .output = "backups: BACKUP=backup FULL=full COPIED=read_bytes",
+	  .output = "backups: BACKUP=backup FULL=full COPIED=read_bytes CONSISTENCY=consistency",
 	  .run = op_run },
 	{ .name = "worker.backup-lock", .args = VM_ARGS(BACKUP_JOB_ARG), .run = op_hold_lock },
 };

@@ -62,7 +62,8 @@ struct backup_health {
 	json_t *restorable, *damaged; /* the numbers of backups, as keys */
 	unsigned unreadable;	      /* manifests */
 	uint32_t newest, newest_restorable;
-	uint64_t time; /* of the latter */
+	uint64_t time;			   /* of the latter */
+	enum snap_consistency consistency; /* likewise */
 };
 /* Takes the backups of a set in their order.  Returns whether this one can be restored, as far as is known. */
 bool backup_health_add(struct backup_health *health, const struct snap_backup_info *info);

@@ -66,6 +66,7 @@ static json_t *add_results(json_t *rows, json_t *vms, const char *job, const jso
 		if (js_number(result, "time") > js_number(row, "time")) {
 			json_object_set(row, "time", json_object_get(result, "time"));
 			json_object_set(row, "backup", json_object_get(result, "backup"));
+			js_str(row, "consistency", js_string(result, "consistency") ?: "unknown");
 		}
 	}
 	return valid;
@@ -177,7 +178,7 @@ static const struct vm_op operations[] = {
 	  .summary = "show the last good backup of each VM",
 	  .args = VM_ARGS(VM_ARG("last_known", VM_ARG_FLAG, VM_ARG_LOCAL)),
 	  .flags = VM_OP_API,
-	  .output = "vms: VM=name JOBS=jobs LAST GOOD (UTC)=time BACKUP=backup ERROR=error",
+	  .output = "vms: VM=name JOBS=jobs LAST GOOD (UTC)=time BACKUP=backup CONSISTENCY=consistency ERROR=error",
 	  .run = op_status },
 };
 VM_REGISTER(operations)

@@ -31,6 +31,8 @@ struct snap_backup_params {
 	 * the new one cannot build on it; take a snapshot. */
 	uint32_t same_as;
 	uint64_t created_us; /* the time to record; 0: now */
+	/* To record.  If it is unknown, that of the snapshot, or of the backup @same_as. */
+	enum snap_consistency consistency;
 };
 struct snap_backup_result {
 	uint32_t id;
@@ -52,6 +54,7 @@ struct snap_backup_info {
 	const char *machine;
 	bool damaged;		   /* it has failed verification */
 	const char *place, *owner; /* as in snap_backup_params; "": unknown */
+	enum snap_consistency consistency;
 };
 /* In the order of their ids; @found returning false ends it.  Those that nothing is known of, since what says it is
  * damaged, are told to @damaged. */

@@ -652,6 +652,20 @@ struct snap_vm_disk {
 size_t snap_vm_ndisks(const struct snap_vm *vm);
 const struct snap_vm_disk *snap_vm_disk(const struct snap_vm *vm, size_t i);
 
+/* The state of the guest when a snapshot or backup was taken. */
+enum snap_consistency {
+	SNAP_CONSISTENCY_UNKNOWN,
+	SNAP_CONSISTENCY_CRASH,         /* as after a power cut */
+	SNAP_CONSISTENCY_QUIESCED,
+	SNAP_CONSISTENCY_OFFLINE,
+	SNAP_CONSISTENCY_MEMORY,        /* a snapshot that includes the memory */
+};
+const char *snap_consistency_name(enum snap_consistency consistency);
+/* NULL and any other text are SNAP_CONSISTENCY_UNKNOWN. */
+enum snap_consistency snap_consistency_named(const char *name);
+/* That of the disks of a VM which is off or suspended. */
+enum snap_consistency snap_vm_consistency_at_rest(const struct snap_vm *vm);
+
 struct snap_vm_info {
 	uint32_t uid, parent;           /* parent 0: none */
 	const char *name, *description; /* "": none */
@@ -659,6 +673,7 @@ struct snap_vm_info {
 	uint64_t created_us;            /* since 1970 UTC */
 	size_t ndisks;
 	bool current;                   /* what the machine has now began with it */
+	enum snap_consistency consistency;
 };
 /* Snapshots in the order of the dictionary; @info's strings live until the next change. */
 size_t snap_vm_count(const struct snap_vm *vm);
@@ -700,6 +715,7 @@ struct snap_vm_params {
 	const struct snap_vm_ops *ops;  /* NULL: the machine is off */
 	const struct progress *progress;
 	bool may_be_gone;               /* delete: 0, not -ENOENT, if there is no such snapshot */
+	enum snap_consistency consistency; /* to record for a new snapshot */
 };
 /* Freeze all disks: each gets a child, which the .vmx names.  *uid may be NULL.  Durable on return. */
 int snap_vm_snapshot(struct snap_vm *vm, const struct snap_vm_params *p, uint32_t *uid,

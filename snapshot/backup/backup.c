@@ -240,6 +240,19 @@ static int open_source(struct job *j, struct err *err)
 	return r ? r : snap_vm_keep(j->vm, j->p->uid, &j->keep, err);
 }
 
+static enum snap_consistency consistency_of(const struct job *j)
+{
+	struct snap_vm_info info;
+
+	if (j->p->consistency)
+		return j->p->consistency;
+	if (j->p->same_as)
+		return snap_consistency_named(js_text(j->last, "consistency"));
+	snap_vm_info(j->vm, j->at, &info);
+	/* A backup has no memory. */
+	return info.consistency == SNAP_CONSISTENCY_MEMORY ? SNAP_CONSISTENCY_CRASH : info.consistency;
+}
+
 static int start_manifest(struct job *j, struct err *err)
 {
 	struct err why;
@@ -254,6 +267,8 @@ static int start_manifest(struct job *j, struct err *err)
 	if (j->p->owner)
 		json_object_set_new(j->manifest, "owner", json_string(j->p->owner));
 	r = last_load(&j->repo, j->p->from, j->manifest, &j->last, &why, err);
+	if (consistency_of(j))
+		json_object_set_new(j->manifest, "consistency", json_string(snap_consistency_name(consistency_of(j))));
 	if (j->last)
 		j->parent = j->repo.id[j->repo.n - 1];
 	if (!r && j->p->same_as && j->p->same_as != j->parent)

@@ -48,6 +48,7 @@ int snap_backup_list(struct snap_store *s, const char *dir,
 			.created_us = js_num(m, "created_us"), .machine = js_text(m, "machine"),
 			.ndisks = json_array_size(json_object_get(m, "disks")),
 			.place = js_text(m, "place"), .owner = js_text(m, "owner"),
+			.consistency = snap_consistency_named(js_text(m, "consistency")),
 			.left_out = without, .nleft_out = n, .damaged = backup_is_damaged(&repo, repo.id[i]),
 		};
 		json_array_foreach(json_object_get(m, "disks"), k, d)

@@ -318,6 +318,7 @@ void snap_vm_info(const struct snap_vm *vm, size_t i, struct snap_vm_info *info)
 		.created_us = (uint64_t)dict_u32(d, "createTimeHigh") << 32 |
 			      (uint32_t)strtoll(low ? low : "0", NULL, 10),
 		.ndisks = min_u64(dict_u32(d, "numDisks"), VM_DISKS_MAX),
+		.consistency = snap_consistency_named(dict_get(d, "lunette.consistency")),
 		.current = dict_u32(d, "uid") == dict_u32(vm->vmsd, "snapshot.current"),
 	};
 }

@@ -25,6 +25,8 @@ static int make_entry(struct snap_vm *vm, const struct snap_vm_params *p, uint32
 		r = dict_set(d, "displayName", p->name ? p->name : "", err);
 	if (!r && p->description)
 		r = dict_set(d, "description", p->description, err);
+	if (!r && p->consistency)
+		r = dict_set(d, "lunette.consistency", snap_consistency_name(p->consistency), err);
 	if (!r)
 		r = dict_set(d, "type", "1", err);      /* without the machine's memory */
 	if (!r)

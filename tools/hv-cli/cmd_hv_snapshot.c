@@ -31,6 +31,15 @@ static void print_change(const json_t *result)
 		fprintf(stderr, "hv: VM disk I/O was paused for %.1f ms\n", (double)js_number(result, "paused_us") / 1000);
 }
 
+static const char *remark_on(const json_t *snapshot)
+{
+	if (js_flag(snapshot, "memory"))
+		return " (with memory)";
+	if (js_is(snapshot, "consistency", "quiesced"))
+		return " (quiesced)";
+	return js_is(snapshot, "consistency", "crash-consistent") ? " (crash-consistent)" : "";
+}
+
 static void print_list(const json_t *result)
 {
 	char when[32];
@@ -41,7 +50,7 @@ static void print_list(const json_t *result)
 	json_array_foreach(json_object_get(result, "snapshots"), i, s) {
 		hv_format_time(js_number(s, "created_us") / 1000000, when);
 		printf("%c%5u %6u  %s  %s%s\n", js_flag(s, "current") ? '*' : ' ', (unsigned)js_number(s, "id"),
-		       (unsigned)js_number(s, "parent"), when, js_string(s, "name"), js_flag(s, "memory") ? " (with memory)" : "");
+		       (unsigned)js_number(s, "parent"), when, js_string(s, "name"), remark_on(s));
 	}
 }
 

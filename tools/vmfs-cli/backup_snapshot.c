@@ -24,8 +24,10 @@ static int run_operation(struct cli *c, const char *name, json_t *args, uint32_t
 	js_bool(args, "wait", true);
 	/* The snapshot of an interrupted backup is still deleted. */
 	r = vm_client_call(&env, name, json_deep_copy(owned), progress, &result, &err);
-	/* A host of release 0.1.0 refuses this argument. */
-	if (r == -EINVAL && !json_object_del(owned, "if_changed")) {
+	/* A host of release 0.1.0 refuses these arguments. */
+	if (r == -EINVAL && (json_object_get(owned, "if_changed") || js_flag(owned, "frozen_by_caller"))) {
+		json_object_del(owned, "if_changed");
+		json_object_del(owned, "frozen_by_caller");
 		json_decref(result);
 		result = NULL;
 		r = vm_client_call(&env, name, json_incref(owned), progress, &result, &err);
@@ -48,13 +50,17 @@ static int take_snapshot(struct cli *c, const char *why, json_t *ids, uint32_t *
 
 	if (!cli_has(c, VD_VOLUME))
 		return run_operation(c, "snapshot.create",
-				     json_pack("{s:s, s:s, s:b, s:O*}", "name", VM_BACKUP_SNAPSHOT, "description", why,
-					       "no_quiesce", cli_has(c, OPT_QUIESCE), "if_changed", ids), uid);
+				     json_pack("{s:s, s:s, s:b, s:O*, s:o*}", "name", VM_BACKUP_SNAPSHOT, "description", why,
+					       "no_quiesce", cli_has(c, OPT_QUIESCE), "if_changed", ids,
+					       "frozen_by_caller", cli_has(c, OPT_QUIESCE) ? json_true() : NULL), uid);
 	r = vd_open(c, true, &v);
 	err_clear(&err);
 	if (!r && (snap_vm_lock(v.s, c->args[1], c->prog, &c->progress, &v.lock, &err) ||
-		   snap_vm_open(v.s, c->args[1], SNAP_OPEN_WRITE, &vm, &err) ||
-		   snap_vm_snapshot(vm, &p, uid, &err)))
+		   snap_vm_open(v.s, c->args[1], SNAP_OPEN_WRITE, &vm, &err)))
+		r = cli_fail(c, &err);
+	if (!r)
+		p.consistency = snap_vm_consistency_at_rest(vm);
+	if (!r && snap_vm_snapshot(vm, &p, uid, &err))
 		r = cli_fail(c, &err);
 	snap_vm_close(vm);
 	return vd_close(c, &v, r);

@@ -47,6 +47,8 @@ static bool show(void *ctx, const struct snap_backup_info *i)
 		       (unsigned long long)i->bytes, i->machine);
 		for (size_t k = 0; k < i->nleft_out; k++)
 			printf("%s%s", k ? ", " : ", without ", i->left_out[k]);
+		if (i->consistency == SNAP_CONSISTENCY_CRASH || i->consistency == SNAP_CONSISTENCY_QUIESCED)
+			printf(", %s", snap_consistency_name(i->consistency));
 		puts(i->damaged ? ", damaged" : "");
 		return true;
 	}
@@ -60,6 +62,7 @@ static bool show(void *ctx, const struct snap_backup_info *i)
 	vd_json_u64(o, "created_us", i->created_us);
 	vd_json_u64(o, "bytes", i->bytes);
 	vd_json_u64(o, "disks", i->ndisks);
+	vd_json_str(o, "consistency", snap_consistency_name(i->consistency));
 	vd_json_str(o, "machine", i->machine);
 	json_object_set_new(o, "left_out", without);
 	json_object_set_new(o, "damaged", json_boolean(i->damaged));

@@ -140,6 +140,42 @@ static int prepare_guest(struct session *s, const char *state)
 		       "cannot save memory: the VM was not started by 'hv start'; start it, or omit --memory");
 }
 
+static enum snap_consistency consistency_of(const struct session *s)
+{
+	if (js_flag(s->c->args, "memory"))
+		return SNAP_CONSISTENCY_MEMORY;
+	if (!s->live.runs)
+		return snap_vm_consistency_at_rest(s->vm);
+	if (js_flag(s->c->result, "quiesced") || js_flag(s->c->args, "frozen_by_caller"))
+		return SNAP_CONSISTENCY_QUIESCED;
+	return SNAP_CONSISTENCY_CRASH;
+}
+
+static const char *why_not_quiesced(const struct session *s)
+{
+	if (!s->live.runs)
+		return "the VM is suspended; resume it first";
+	if (!s->guard.sv)
+		return "the VM was not started by Lunette; freeze its filesystems by other means";
+	return "the guest did not freeze its filesystems; check that it is running VMware Tools or qemu-guest-agent, "
+	       "and that its freeze scripts succeed";
+}
+
+static int note_consistency(struct session *s)
+{
+	struct vm_call *c = s->c;
+
+	s->p.consistency = consistency_of(s);
+	js_str(c->result, "consistency", snap_consistency_name(s->p.consistency));
+	if (s->p.consistency != SNAP_CONSISTENCY_CRASH || js_flag(c->args, "no_quiesce"))
+		return 0;
+	if (js_flag(c->args, "require_quiesce"))
+		return err_set(c->err, ERR_REFUSED, "cannot take a quiesced snapshot: %s", why_not_quiesced(s));
+	vm_warn(c, "the %s is only crash-consistent: %s",
+		js_is(c->args, "name", VM_BACKUP_SNAPSHOT) ? "backup" : "snapshot", why_not_quiesced(s));
+	return 0;
+}
+
 static int save_state_files(struct vm_call *c, const char *state, uint32_t id)
 {
 	char path[PATH_MAX];
@@ -179,6 +215,9 @@ static int op_create(struct vm_call *c)
 	uint32_t id = 0;
 	int r;
 
+	if (js_flag(c->args, "require_quiesce") && (js_flag(c->args, "no_quiesce") || js_flag(c->args, "memory")))
+		return err_set(c->err, ERR_INVALID,
+			       "--require-quiesce cannot be combined with --no-quiesce or --memory");
 	open_session(&s, c);
 	r = open_vm(&s, false);
 	if (r)
@@ -186,6 +225,8 @@ static int op_create(struct vm_call *c)
 	s.p.name = js_string(c->args, "name");
 	s.p.description = js_string(c->args, "description");
 	r = prepare_guest(&s, vm_file(state, c->vmx, 0, "-Snapshot0" VMSTATE_SUFFIX));
+	if (!r)
+		r = note_consistency(&s);
 	if (!r && !is_unchanged(&s))
 		r = snap_vm_snapshot(s.vm, &s.p, &id, c->err);
 	if (!r && id)
@@ -401,7 +442,9 @@ static const struct vm_op operations[] = {
 		  VM_TARGET, { "name", VM_ARG_TEXT, 0, "NAME", "name of the snapshot" },
 		  { "description", VM_ARG_TEXT, 0, "TEXT", "description of the snapshot" },
 		  { "memory", VM_ARG_FLAG, 0, NULL, "include the memory of the running VM" },
-		  { "no_quiesce", VM_ARG_FLAG, 0, NULL, "do not freeze the guest's filesystems through the agent" },
+		  { "no_quiesce", VM_ARG_FLAG, 0, NULL, "do not freeze the guest's filesystems" },
+		  { "require_quiesce", VM_ARG_FLAG, 0, NULL, "fail if the snapshot would be only crash-consistent" },
+		  VM_ARG("frozen_by_caller", VM_ARG_FLAG, VM_ARG_LOCAL),
 		  { "if_changed", VM_ARG_OBJECT, VM_ARG_LOCAL, NULL, NULL }, WAIT),
 	  .flags = CHANGE,
 	  .lock = VM_LOCK_VM,

@@ -37,6 +37,12 @@ static int describe_snapshot(struct vm_call *c, struct snap_vm *vm, size_t i, js
 	js_u64(out, "created_us", info.created_us);
 	js_bool(out, "current", info.current);
 	js_bool(out, "memory", !access(vm_file(state, c->vmx, info.uid, VMSTATE_SUFFIX), F_OK));
+	/* Older snapshots have no record, and the memory of others may not have been saved or imported. */
+	if (js_flag(out, "memory"))
+		info.consistency = SNAP_CONSISTENCY_MEMORY;
+	else if (info.consistency == SNAP_CONSISTENCY_MEMORY)
+		info.consistency = SNAP_CONSISTENCY_CRASH;
+	js_str(out, "consistency", snap_consistency_name(info.consistency));
 	if (info.parent)
 		js_u64(out, "parent", info.parent);
 	disks = js_arr(out, "disks");

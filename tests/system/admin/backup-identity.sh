@@ -129,7 +129,7 @@ cp "$T/edited" "$T/state/host.json"
 start_hostd
 hv rename shared renamed
 hv backup job set job --keep 1
-expect '.warnings[0] | contains("shared by two VMs")' backup run job a-twin
+expect 'any(.warnings[]; contains("shared by two VMs"))' backup run job a-twin
 expect ".backups[0] | .backup == \"$shared/2\" and .full == false" backup run job renamed
 expect '[.warnings[] | select(contains("more than one VM"))] | length == 2' backup run job intruder mixed
 refused 3 'more than one VM' hv backup restore "$mixed/1" --replace

@@ -113,7 +113,7 @@ wait $!
 step "a new job prunes the backups of an earlier one only on request"
 on 1 hv backup job remove all
 on 1 hv backup job add all "$LAB/nas" --all --keep 1 --schedule manual 2>/dev/null
-expect 1 '.warnings[0] | contains("--prune-inherited")' backup run all c
+expect 1 'any(.warnings[]; contains("--prune-inherited"))' backup run all c
 on 1 hv backup run all c
 expect 1 '.backups | length == 3' backup list c --job all
 on 1 hv backup job set all --prune-inherited on

@@ -92,7 +92,8 @@ check_guest()
 echo "snapshots"
 write_disks before
 sleeper=$(hv guest debian guest-exec '{"path": "/bin/sleep", "arg": ["infinity"]}' | jq .pid)
-equal "$(hv snapshot create --json debian | jq .quiesced)" true
+equal "$(hv snapshot create --require-quiesce --json debian | jq .quiesced)" true
+equal "$(hv snapshot list --json debian | jq -r '.snapshots[-1].consistency')" quiesced
 id=$(hv snapshot create --memory debian)
 write_disks after
 guest_sh debian "kill $sleeper"

@@ -27,6 +27,7 @@ export interface Job {
   verify_days: number;
   keep_deleted?: number;
   prune_inherited?: boolean;
+  require_quiesce?: boolean;
   offsite?: string;
   boot_test_days?: number;
   stall_timeout?: number;
@@ -144,11 +145,24 @@ function editJob(inventory: Inventory, job?: Job): void {
           />
           <Count label="Stall timeout (seconds)" name="stall_timeout" value={job?.stall_timeout ?? 300} />
         </div>
+        <Check label="Fail for a guest that is not quiesced" name="require_quiesce" checked={job?.require_quiesce} />
         <Check label="Also prune the backups of an earlier job" name="prune_inherited" checked={job?.prune_inherited} />
         <Check label="Run on this schedule" name="enabled" checked={job?.enabled ?? true} />
       </>
     ),
-    submit: ({ scope, vms, patterns, exclude, rate, target, enabled, offsite, prune_inherited, ...values }) =>
+    submit: ({
+      scope,
+      vms,
+      patterns,
+      exclude,
+      rate,
+      target,
+      enabled,
+      offsite,
+      require_quiesce,
+      prune_inherited,
+      ...values
+    }) =>
       run(job ? "backup.job.set" : "backup.job.add", {
         name: job?.name,
         offsite,
@@ -160,6 +174,7 @@ function editJob(inventory: Inventory, job?: Job): void {
         vms: scope === "all" ? ["*"] : [...chosen(vms), ...names(patterns)],
         exclude: names(exclude),
         rate: rate ? `${rate}M` : 0,
+        require_quiesce: !!require_quiesce,
         enabled: !!enabled,
       }),
   });

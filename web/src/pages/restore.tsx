@@ -16,6 +16,7 @@ export interface Backup {
   time: number;
   bytes?: number;
   full?: boolean;
+  consistency?: string;
   damaged?: boolean;
   verified_time?: number;
   left_out?: string[];
@@ -244,6 +245,7 @@ export function BackupTable({
             (b.left_out?.length ? `, without ${b.left_out.join(", ")}` : ""),
         }),
         ...(!overview && {
+          Consistency: (b: Backup) => b.consistency,
           State: (b: Backup) => <State value={b.damaged ? "damaged" : b.verified_time ? "verified" : "done"} />,
         }),
       }}

@@ -13,6 +13,7 @@ interface Snapshot {
   created_us: number;
   current: boolean;
   memory: boolean;
+  consistency?: string;
 }
 
 function Branch({ vm, all, parent }: { vm: string; all: Snapshot[]; parent?: number }) {
@@ -31,7 +32,13 @@ function Branch({ vm, all, parent }: { vm: string; all: Snapshot[]; parent?: num
                 <b>{s.name}</b> {s.current && <State value="current" />}
                 <br />
                 <small>
-                  {[time(s.created_us / 1e6), s.memory && "with memory", s.description].filter(Boolean).join(" · ")}
+                  {[
+                    time(s.created_us / 1e6),
+                    s.memory ? "with memory" : s.consistency !== "unknown" && s.consistency,
+                    s.description,
+                  ]
+                    .filter(Boolean)
+                    .join(" · ")}
                 </small>
               </div>
               <div class="actions">
@@ -63,9 +70,11 @@ export function Snapshots(props: VmProps) {
           <Text label="Name" name="name" />
           <Text label="Description" name="description" optional />
           {isRunning(props.vm) && <Check label="Include memory" name="memory" />}
+          {isRunning(props.vm) && <Check label="Fail unless the guest is quiesced" name="require_quiesce" />}
         </>
       ),
-      submit: (values) => run("snapshot.create", { vm, ...values, memory: "memory" in values }),
+      submit: ({ memory, require_quiesce, ...values }) =>
+        run("snapshot.create", { vm, ...values, memory: !!memory, ...(require_quiesce && { require_quiesce: true }) }),
     });
   const removeAll = () =>
     confirmRun("Delete", "all snapshots", "The VM keeps its current state.", "snapshot.delete-all", { vm });

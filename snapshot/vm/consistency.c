@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Whether a snapshot or backup was quiesced.  The names are stored, and are part of the JSON results. */
+#include <string.h>
+
+#include "common/checked.h"
+#include "snapshot/vm/vm.h"
+
+static const char *const names[] = {
+	[SNAP_CONSISTENCY_UNKNOWN] = "unknown",	  [SNAP_CONSISTENCY_CRASH] = "crash-consistent",
+	[SNAP_CONSISTENCY_QUIESCED] = "quiesced", [SNAP_CONSISTENCY_OFFLINE] = "offline",
+	[SNAP_CONSISTENCY_MEMORY] = "memory",
+};
+
+const char *snap_consistency_name(enum snap_consistency consistency)
+{
+	return names[consistency];
+}
+
+enum snap_consistency snap_consistency_named(const char *name)
+{
+	for (size_t i = 0; name && i < ARRAY_LEN(names); i++)
+		if (strcmp(name, names[i]) == 0)
+			return (enum snap_consistency)i;
+	return SNAP_CONSISTENCY_UNKNOWN;
+}
+
+enum snap_consistency snap_vm_consistency_at_rest(const struct snap_vm *vm)
+{
+	const char *suspended = dict_get(vm->vmx, "checkpoint.vmState");
+
+	return suspended && *suspended ? SNAP_CONSISTENCY_CRASH : SNAP_CONSISTENCY_OFFLINE;
+}

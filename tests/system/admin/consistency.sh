@@ -1,0 +1,46 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# Snapshots and backups record whether they were quiesced.  The guest here cannot freeze its filesystems.
+# shellcheck source=tests/system/api/lib.sh
+. "$(dirname "$0")/../api/lib.sh"
+
+expect()
+{
+	hv "${@:2}" --json >"$T/result"
+	jq -e "$1" "$T/result" >/dev/null || fail "hv ${*:2}: expected $1 in: $(cat "$T/result")"
+}
+WARNS='any(.warnings[]?; contains("only crash-consistent"))'
+
+start_api
+mkdir "$T/target"
+hv backup job add job "$T/target" --vms web --schedule manual --require-quiesce on
+
+echo "== a VM that is off needs no quiescing"
+expect "$WARNS | not" snapshot create web --require-quiesce
+expect "$WARNS | not" backup run job
+
+echo "== a running guest that does not answer"
+hv start web
+refused 3 'VMware Tools or qemu-guest-agent' hv snapshot create web --require-quiesce
+refused 3 'cannot take a quiesced snapshot' hv backup run job
+refused 1 'cannot be combined' hv snapshot create web --require-quiesce --no-quiesce
+hv backup job set job --require-quiesce off
+expect "$WARNS and .backups[0].read_bytes == 0" backup run job
+expect '[.backups[].consistency] == ["offline", "crash-consistent"]' backup list
+expect '.vms[0].consistency == "crash-consistent"' backup status
+expect "$WARNS" snapshot create web
+expect "$WARNS | not" snapshot create web --no-quiesce
+expect "$WARNS | not" snapshot create web --memory
+expect '[.snapshots[].consistency] == ["offline", "crash-consistent", "crash-consistent", "memory"]' snapshot list web
+
+echo "== a program of the user freezes the guest"
+vmx=$(field web .vmx)
+vmfs backup run "$vmx" "$T/own"
+vmfs backup run --full --quiesce true "$vmx" "$T/own"
+equal "$(vmfs backup list --json "$T/own" | jq -c '[.backups[].consistency]')" '["crash-consistent","quiesced"]'
+
+echo "== a suspended VM, and snapshots without a record"
+hv suspend web
+refused 3 suspended hv snapshot create web --require-quiesce
+sed -i /lunette.consistency/d "${vmx%x}sd"
+expect '[.snapshots[].consistency] == ["unknown", "unknown", "unknown", "memory"]' snapshot list web
