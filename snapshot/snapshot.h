@@ -307,6 +307,7 @@ struct snap_extent_info {
 	const char *parent, *uuid, *adapter;    /* of the disk; each may be NULL */
 	uint64_t disk_bytes;
 	bool thin, tracked;
+	bool filtered;                  /* has VMware I/O filters, so it cannot be written */
 };
 /* Calls @found for each extent.  Also reads only the descriptor. */
 int snap_disk_read_extents(struct snap_store *s, const char *path,

@@ -68,5 +68,7 @@ enum vm_verdict { VM_VERDICT_OK, VM_VERDICT_WARNING, VM_VERDICT_ERROR };
 /* Adds to the array "checks", and counts in "errors".  @remedy may be NULL. */
 void vm_finding(struct vm_call *c, enum vm_verdict verdict, const char *topic, const char *remedy, const char *fmt, ...)
 	__attribute__((format(printf, 5, 6)));
+/* ops/check.c: "hv check" for the settings of c->vmx.  Without @has_disks, none of its files need exist. */
+int vm_check_config(struct vm_call *c, const struct dict *config, bool has_disks);
 
 #endif

@@ -11,7 +11,8 @@ struct check {
 	struct hv_machine *m;
 	const struct dict *config;
 	const json_t *host;
-	bool arriving; /* it comes from ESXi, and has not run here */
+	bool has_disks; /* false before an import */
+	bool arriving;	/* it comes from ESXi, and has not run here */
 };
 
 static void check_settings(const struct check *k)
@@ -97,7 +98,8 @@ static void check_drive(const struct check *k, const struct hv_drive *d)
 	const char *reason = hv_drive_relocation_reason(k->m, d);
 	const bool disk = d->kind == HV_DRIVE_DISK;
 
-	if (!disk && d->path && (vm_datastore_require(k->c->env, d->path, NULL) || access(d->path, R_OK)))
+	if (!disk && k->has_disks && d->path &&
+	    (vm_datastore_require(k->c->env, d->path, NULL) || access(d->path, R_OK)))
 		vm_finding(k->c, VM_VERDICT_ERROR, d->node,
 			   "restore it, or eject it with 'hv set --device NODE --cdrom none'",
 			   "cannot read the CD image %s", d->path);
@@ -130,12 +132,12 @@ static void check_drives(const struct check *k)
 
 	for (size_t i = 0; i < m->n_drives && !r; i++)
 		r = m->drives[i].kind == HV_DRIVE_DISK ? vm_datastore_require(k->c->env, m->drives[i].path, &err) : 0;
-	if (!r)
+	if (!r && k->has_disks)
 		r = hv_machine_open_disks(m, &err);
 	if (r && r != -EBUSY)
 		vm_finding(k->c, VM_VERDICT_ERROR, "disks",
 			   "mount the datastore, or examine the disk with 'vdisk check'", "%s", err.msg);
-	if (!r && !m->suspended)
+	if (!r && k->has_disks && !m->suspended)
 		hv_machine_find_boot_disk(m);
 	hv_layout_choose(m);
 	for (size_t i = 0; i < m->n_drives; i++)
@@ -171,16 +173,13 @@ static void check_nic(const struct check *k, const struct hv_nic *n)
 		vm_finding(k->c, VM_VERDICT_OK, topic, NULL, "keeps its MAC address and the name ens%u", n->slot_name);
 }
 
-static int op_check(struct vm_call *c)
+int vm_check_config(struct vm_call *c, const struct dict *config, bool has_disks)
 {
 	MACHINE_AUTO struct hv_machine *m = NULL;
-	DICT_AUTO struct dict *config = NULL;
 	json_auto_t *host = NULL;
 	struct check k;
 	int r = host_state_read(c->env, &host, c->err);
 
-	if (!r)
-		r = hv_dict_read(c->vmx, &config, c->err);
 	js_str(c->result, "vmx", c->vmx);
 	if (r)
 		return r;
@@ -189,7 +188,7 @@ static int op_check(struct vm_call *c)
 			   c->err->msg);
 		return 0;
 	}
-	k = (struct check){ c, m, config, host, m->from_esxi && !*m->layout.machine_type };
+	k = (struct check){ c, m, config, host, has_disks, m->from_esxi && !*m->layout.machine_type };
 	check_settings(&k);
 	check_cpu(&k);
 	check_drives(&k);
@@ -200,6 +199,14 @@ static int op_check(struct vm_call *c)
 		vm_finding(c, VM_VERDICT_WARNING, "guest agent", "install qemu-guest-agent in the guest",
 			   "VMware Tools cannot shut the guest down, freeze it or report its addresses here");
 	return 0;
+}
+
+static int op_check(struct vm_call *c)
+{
+	DICT_AUTO struct dict *config = NULL;
+	const int r = hv_dict_read(c->vmx, &config, c->err);
+
+	return r ? r : vm_check_config(c, config, true);
 }
 
 static const struct vm_op operations[] = {

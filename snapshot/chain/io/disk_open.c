@@ -261,7 +261,7 @@ int snap_disk_read_extents(struct snap_store *s, const char *path,
 			.path = embedded && d.next == 1 ? path : file, .parent = parent,
 			.uuid = vmdk_desc_get(&d, "ddb.uuid"), .adapter = vmdk_desc_get(&d, "ddb.adapterType"),
 			.disk_bytes = d.sectors * VMDK_SECTOR, .thin = d.thin,
-			.tracked = vmdk_desc_get(&d, "changeTrackPath") != NULL,
+			.tracked = vmdk_desc_get(&d, "changeTrackPath") != NULL, .filtered = d.filtered,
 		};
 
 		found(ctx, &x);
