@@ -77,6 +77,7 @@ void events_add(struct hostd *h, const char *type, const char *subject, const js
 	pthread_mutex_unlock(&mutex);
 	pthread_mutex_unlock(&writer_mutex);
 	vm_table_advance(h->env.vms);
+	vm_news_post(h->env.vms, VM_TOPIC_ACTIVITY);
 }
 
 /* Returns the events after "since", and waits up to "wait" seconds for the first one. */

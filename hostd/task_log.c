@@ -218,6 +218,7 @@ int task_log_begin(struct hostd_task *t, const char *user, const char *operation
 		return err_set(err, ERR_BUSY, "the host daemon is stopping or already runs %u tasks; try again",
 			       MAX_RUNNING);
 	vm_table_advance(t->h->env.vms);
+	vm_news_post(t->h->env.vms, VM_TOPIC_ACTIVITY);
 	if (vm_json_write(running_path(path, t->h, hostd_task_id(t)), saved, &problem))
 		log_warn("hostd", "%s", problem.msg);
 	return 0;
@@ -277,12 +278,14 @@ void task_log_end(struct hostd_task *t, int r, const struct err *err, json_t *de
 	}
 	n_running--;
 	pthread_mutex_unlock(&mutex);
+	vm_news_post(t->h->env.vms, VM_TOPIC_ACTIVITY);
 }
 
 bool hostd_task_report(void *task, const char *what, uint64_t done, uint64_t total, const char *unit)
 {
 	struct hostd_task *t = task;
-	bool go_on;
+	const uint64_t percent = total ? min_u64(done, total) * 100 / total : 0;
+	bool go_on, advanced = false;
 
 	pthread_mutex_lock(&mutex);
 	snprintf(t->phase, sizeof(t->phase), "%s", what);
@@ -291,10 +294,13 @@ bool hostd_task_report(void *task, const char *what, uint64_t done, uint64_t tot
 	t->total = total;
 	if (t->record) {
 		js_str(t->record, "phase", what);
-		js_u64(t->record, "percent", total ? min_u64(done, total) * 100 / total : 0);
+		advanced = percent != js_number(t->record, "percent");
+		js_u64(t->record, "percent", percent);
 	}
 	go_on = !t->cancelled;
 	pthread_mutex_unlock(&mutex);
+	if (advanced)
+		vm_news_post(t->h->env.vms, VM_TOPIC_ACTIVITY);
 	return go_on;
 }
 

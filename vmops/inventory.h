@@ -40,6 +40,27 @@ uint64_t vm_table_wait(struct vm_table *t, uint64_t seen, uint64_t deadline_ns);
 /* Starts a new generation, for something that the same readers show beside the VMs. */
 uint64_t vm_table_advance(struct vm_table *t);
 
+/*
+ * News says what to read again, to a reader that shows more than the records.  Unlike generations, it covers every
+ * change of a VM's files and the progress of tasks, and there is none while the host is idle.
+ */
+enum vm_topic {
+	VM_TOPIC_MEMBERS,  /* which VMs there are */
+	VM_TOPIC_SETTINGS, /* datastores and networks */
+	VM_TOPIC_ACTIVITY, /* tasks and events */
+	VM_TOPIC_ANY_VM,
+	VM_TOPICS
+};
+struct vm_news {
+	uint64_t cursor;
+	unsigned topics; /* a bit for each */
+	json_t *numbers; /* of the VMs that may have changed; the caller owns the array */
+};
+void vm_news_post(struct vm_table *t, enum vm_topic topic);
+struct vm_news vm_news_since(struct vm_table *t, uint64_t cursor);
+/* Returns the new cursor, or @cursor at the deadline. */
+uint64_t vm_news_wait(struct vm_table *t, uint64_t cursor, uint64_t deadline_ns);
+
 /* Adds a VM whether or not it is registered.  @known supplies what other hosts and earlier reads have said. */
 void vm_table_add(struct vm_table *t, const char *vmx, const struct vm_record *known);
 /* Takes the registered VMs from host.json. */

@@ -79,12 +79,29 @@ static int cmd_authorize(struct channel *c)
 	return 0;
 }
 
-/* Waits until the inventory has left the generation "seen".  The server itself asks, for all its waiting clients. */
+/* Waits until the inventory has news after the cursor "seen".  The server itself asks, for all its waiting clients. */
 static int cmd_wait_change(struct channel *c)
 {
 	const uint64_t deadline_ns = clock_boot_ns() + MAX_WAIT_S * NS_PER_S;
 
-	js_u64(c->result, "seen", vm_table_wait(hostd_env(c->h)->vms, js_number(c->args, "seen"), deadline_ns));
+	js_u64(c->result, "seen", vm_news_wait(hostd_env(c->h)->vms, js_number(c->args, "seen"), deadline_ns));
+	return 0;
+}
+
+/* The news after "cursor", including that of every command that has ended. */
+static int cmd_news(struct channel *c)
+{
+	const struct vm_env *env = hostd_env(c->h);
+	struct vm_news news;
+
+	vm_inventory_sync(env, false);
+	news = vm_news_since(env->vms, js_number(c->args, "cursor"));
+	js_u64(c->result, "cursor", news.cursor);
+	js_u64(c->result, "topics", news.topics);
+	json_object_set_new(c->result, "numbers", news.numbers);
+	/* A waiting client keeps its channel for hours. */
+	json_decref(c->datastores);
+	c->datastores = NULL;
 	return 0;
 }
 
@@ -132,6 +149,7 @@ static int run_command(struct channel *c, const char *name)
 		{ "resume", ANYONE, cmd_resume },
 		{ "redeem", ANYONE, cmd_redeem },
 		{ "wait-change", ANYONE, cmd_wait_change },
+		{ "news", USER, cmd_news },
 		{ "ticket", USER, cmd_ticket },
 		{ "sessions", USER, cmd_sessions },
 		{ "terminate", ADMIN, cmd_terminate },

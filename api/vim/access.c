@@ -13,6 +13,14 @@ static const struct role {
 	{ -100, "Operator", "operator", "[" VIEW ", \"Lunette.Operator\"]" },
 };
 
+int vim_check_role(struct vim_call *v)
+{
+	if (js_is(v->client->identity, "role", "operator"))
+		return err_set(&v->client->err, ERR_NOT_PERMITTED,
+			       "an operator cannot use the vSphere API; use the console or the JSON API");
+	return 0;
+}
+
 GETTER(vim_get_roles)
 {
 	json_t *list = vim_array("AuthorizationRole");

@@ -68,9 +68,9 @@ bool vim_grant_change(const char *id, const char *state, json_t *changes)
 	if (grant) {
 		json_object_update_recursive(grant, copy);
 		js_u64(grant, "used_ns", clock_boot_ns());
+		vim_updates_notify(js_string(grant, "session"));
 	}
 	pthread_mutex_unlock(&mutex);
-	vim_updates_notify();
 	return grant;
 }
 

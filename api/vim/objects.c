@@ -23,7 +23,7 @@ GETTER(vim_get_about)
 GETTER(vim_get_content)
 {
 	return DATA("ServiceContent", REF("rootFolder", "Folder", ID_ROOT),
-		    REF("propertyCollector", "PropertyCollector", "ha-property-collector"),
+		    REF("propertyCollector", "PropertyCollector", ID_COLLECTOR),
 		    REF("viewManager", "ViewManager", "ViewManager"), VAL("about", vim_get_about(v, o)),
 		    REF("setting", "OptionManager", "HostAgentSettings"),
 		    REF("sessionManager", "SessionManager", "ha-sessionmgr"),
@@ -260,24 +260,75 @@ static json_t *evaluate(struct vim_call *v, const struct object *o, const struct
 }
 
 /* The longest prefix of @path that is in a table wins, so a table can offer a cheap part of a costly property. */
+static const struct property *find_prefix(const struct object *o, const char *path, char name[PATH_MAX])
+{
+	const struct property *p;
+
+	path_format(name, "%.*s", (int)min_u64(strcspn(path, "["), 256), path);
+	while (!(p = find_property(o->type->properties, name) ?: find_property(inherited(o), name))) {
+		if (!strchr(name, '.'))
+			return NULL;
+		*strrchr(name, '.') = '\0';
+	}
+	return p;
+}
+
+static json_t *element_with_key(const json_t *array, const char *key)
+{
+	json_t *element;
+
+	EACH(element, items(array)) {
+		const json_t *own = json_object_get(element, "key") ?: element;
+		const char *text = text_of(own);
+		char number[PATH_MAX];
+
+		if (json_is_integer(own))
+			text = path_format(number, "%lld", json_integer_value(own));
+		if (text && strcmp(text, key) == 0)
+			return element;
+	}
+	return NULL;
+}
+
+/* Follows steps such as .member, [4000] and ["key"] from *@value, which may be NULL.  Returns false for others. */
+static bool descend(json_t **value, const char *steps)
+{
+	while (*steps) {
+		char word[1024];
+		int used = 0;
+
+		if (sscanf(steps, ".%1023[^.[]%n", word, &used) == 1)
+			*value = vim_arg(*value, word);
+		else if (sscanf(steps, "[\"%1023[^\"]\"]%n", word, &used) == 1 ||
+			 sscanf(steps, "[%20[-0-9]]%n", word, &used) == 1)
+			*value = element_with_key(*value, word);
+		if (!used)
+			return false;
+		steps += used;
+	}
+	return true;
+}
+
+bool vim_object_has(const struct object *o, const char *path)
+{
+	json_t *nothing = NULL;
+	char name[PATH_MAX];
+
+	return strlen(path) < PATH_MAX && find_prefix(o, path, name) && descend(&nothing, path + strlen(name));
+}
+
 bool vim_object_get(struct vim_call *v, const struct object *o, const char *path, json_t **value)
 {
 	char name[PATH_MAX], key[PATH_MAX];
-	const struct property *p;
+	const struct property *p = find_prefix(o, path, name);
 
 	*value = NULL;
-	path_format(name, "%.256s", path);
-	while (!(p = find_property(o->type->properties, name) ?: find_property(inherited(o), name))) {
-		if (!strchr(name, '.'))
-			return false;
-		*strrchr(name, '.') = '\0';
-	}
+	if (!p || strlen(path) >= PATH_MAX)
+		return false;
 	if (!json_object_get(v->cache, path_format(key, "%s %s %s", o->type->name, name, o->id)))
 		json_object_set_new(v->cache, key, evaluate(v, o, p));
 	*value = json_object_get(v->cache, key);
-	if (path[strlen(name)])
-		*value = vim_arg(*value, path + strlen(name) + 1);
-	return !strchr(path, '[');
+	return descend(value, path + strlen(name));
 }
 
 json_t *vim_object_property_names(const struct object *o)

@@ -94,7 +94,6 @@ int vim_do_list_view(struct vim_call *v)
 	if (!v->self.data)
 		return vim_store_create(v, "ListView", view, &v->result);
 	vim_store_replace(v, v->self.id, view);
-	vim_updates_notify();
 	v->result = json_incref(missing);
 	return 0;
 }

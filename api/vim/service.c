@@ -71,6 +71,8 @@ void vim_forget(struct vim_call *v)
 	json_t *before = v->cache;
 
 	v->cache = json_object();
+	json_object_set(v->cache, "kept", json_object_get(before, "kept"));
+	json_object_del(before, "kept");
 	vim_keep(v, before);
 }
 
@@ -171,12 +173,8 @@ static int dispatch(struct vim_call *v)
 	const char *name = js_string(v->args, "#name");
 	const struct method *m = v->method = vim_method_find(name);
 	const json_t *self = vim_arg(v->args, "_this");
-	char token[64];
-	int r = client_resume(v->client, request_cookie(v->request, SOAP_COOKIE, token));
+	int r = vim_session_resume(v);
 
-	if (!r && js_is(v->client->identity, "role", "operator"))
-		return err_set(&v->client->err, ERR_NOT_PERMITTED,
-			       "an operator cannot use the vSphere API; use the console or the JSON API");
 	if (r && !(m && m->flags & ANONYMOUS && vim_type_is(js_string(self, "#kind"), m->type)))
 		return r == -EACCES && answer_without_session(v) ? 0 : r;
 	if (!m)

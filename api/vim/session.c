@@ -11,16 +11,29 @@
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static json_t *stores; /* by session key, then by ID */
 
-static const char *session_key(const struct vim_call *v)
+const char *vim_session_key(const struct vim_call *v)
 {
-	return js_string(v->client->identity, "key");
+	return js_string(v->client->identity, "key") ?: "";
 }
 
+int vim_session_resume(struct vim_call *v)
+{
+	char token[64];
+	const int r = client_resume(v->client, request_cookie(v->request, SOAP_COOKIE, token));
+
+	return r ? r : vim_check_role(v);
+}
+
+/* Returns NULL without a session. */
 static json_t *lock_store(const struct vim_call *v)
 {
+	const char *key = vim_session_key(v);
+
 	pthread_mutex_lock(&mutex);
+	if (!*key)
+		return NULL;
 	stores = stores ?: json_object();
-	return json_object_get(stores, session_key(v)) ?: js_obj(stores, session_key(v));
+	return json_object_get(stores, key) ?: js_obj(stores, key);
 }
 
 /* Pages are large, and clients often abandon them. */
@@ -45,7 +58,7 @@ int vim_store_create(struct vim_call *v, const char *kind, json_t *data, json_t 
 	char id[64];
 	int r;
 
-	snprintf(id, sizeof(id), "session[%.8s]%u", session_key(v), ++last);
+	snprintf(id, sizeof(id), "session[%.8s]%u", vim_session_key(v), ++last);
 	js_str(data, "#kind", kind);
 	r = json_object_set_new(json_object_size(store) < MAX_OBJECTS ? store : NULL, id, data);
 	drop_old_page(store);
@@ -69,6 +82,9 @@ void vim_store_replace(struct vim_call *v, const char *id, json_t *data)
 	if (json_object_get(store, id) || strncmp(id, "session[", 8) != 0)
 		json_object_set(store, id, data);
 	pthread_mutex_unlock(&mutex);
+	if (!data)
+		vim_updates_end(vim_session_key(v), id);
+	vim_updates_notify(vim_session_key(v));
 	json_decref(data);
 }
 
@@ -99,7 +115,8 @@ GETTER(vim_get_session)
 {
 	const json_t *identity = v->client->identity;
 
-	return DATA("UserSession", STR("key", session_key(v)), STR("userName fullName", js_string(identity, "user")),
+	return DATA("UserSession", STR("key", vim_session_key(v)),
+		    STR("userName fullName", js_string(identity, "user")),
 		    TIME("loginTime", js_number(identity, "login_time")), TIME("lastActiveTime", clock_wall_s()),
 		    STR("locale messageLocale", "en"));
 }
@@ -126,9 +143,14 @@ static void drop_ended_sessions(struct vim_call *v)
 	void *next;
 
 	pthread_mutex_lock(&mutex);
-	json_object_foreach_safe(stores, next, key, store)
-		if (!json_object_size(store) || !client_session_exists(v->client, key))
+	json_object_foreach_safe(stores, next, key, store) {
+		if (!json_object_size(store)) {
 			json_object_del(stores, key);
+		} else if (!client_session_exists(v->client, key)) {
+			vim_updates_end(key, NULL);
+			json_object_del(stores, key);
+		}
+	}
 	pthread_mutex_unlock(&mutex);
 }
 
@@ -143,10 +165,10 @@ int vim_do_login(struct vim_call *v)
 				 false);
 	if (r)
 		return vim_fail(v, EMPTY("InvalidLogin"), "%s", v->client->err.msg);
-	if (js_is(v->client->identity, "role", "operator")) {
+	r = vim_check_role(v);
+	if (r) {
 		(void)client_command(v->client, "logout", NULL, NULL, NULL);
-		return err_set(&v->client->err, ERR_NOT_PERMITTED,
-			       "an operator cannot use the vSphere API; use the console or the JSON API");
+		return r;
 	}
 	drop_ended_sessions(v);
 	reply_cookie(v->request, SOAP_COOKIE, js_string(v->client->identity, "token"));
@@ -158,6 +180,7 @@ int vim_do_logout(struct vim_call *v)
 {
 	json_object_clear(lock_store(v));
 	pthread_mutex_unlock(&mutex);
+	vim_updates_end(vim_session_key(v), NULL);
 	return client_command(v->client, "logout", NULL, NULL, NULL);
 }
 
@@ -175,6 +198,8 @@ int vim_do_terminate(struct vim_call *v)
 	EACH(key, vim_arg_list(v->args, "sessionId")) {
 		if (!r)
 			r = client_command(v->client, "terminate", DATA(NULL, STR("key", text_of(key))), NULL, NULL);
+		if (!r)
+			vim_updates_end(text_of(key), NULL);
 	}
 	return r;
 }

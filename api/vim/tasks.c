@@ -102,7 +102,6 @@ static void finish(struct task *t, int r)
 	json_object_set_new(args, "details", t->details);
 	running--;
 	(void)client_command(t->call.client, "task-close", args, NULL, NULL);
-	vim_updates_notify();
 	client_close(t->call.client);
 	vim_release(&t->call);
 	mem_free(t);

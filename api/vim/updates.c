@@ -1,52 +1,166 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Property filters.  A waiting call evaluates them when the inventory changes, and reports the differences. */
+/* Waiting for updates.  Any number of calls can wait on one collector; the first to wake refreshes its filters. */
+#include <poll.h>
 #include <pthread.h>
+#include <stdatomic.h>
+#include <sys/eventfd.h>
 #include <unistd.h>
 
-#include "api/vim/vim.h"
-#include "common/deadline.h"
+#include "api/vim/collector.h"
+#include "common/clock.h"
 
-#define BATCH_US 250000
-#define FIGURES_S 5u /* usage, free space and progress change without a new generation */
+#define BATCH_US 100000
+#define SAMPLE_NS (20 * NS_PER_S) /* the real-time interval of the API */
 
-static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
-static _Atomic unsigned generation;
+struct waiter {
+	struct waiter *next;
+	int wakeup; /* an eventfd */
+	_Atomic bool cancelled;
+};
 
-void vim_updates_notify(void)
+struct collector {
+	struct collector *next;
+	char session[64], id[64];
+	struct waiter *waiters;
+	bool destroyed;		  /* its last waiter frees it */
+	_Atomic unsigned pending; /* sources that have changed */
+
+	pthread_mutex_t refreshing; /* protects the rest, and is held during queries */
+	struct vim_filters filters;
+	uint64_t cursor, sample;
+	json_t *identity; /* whose view the filters have */
+};
+
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER; /* taken last */
+static struct collector *collectors;
+
+/* NULL matches any. */
+static bool is_meant(const struct collector *c, const char *session, const char *id)
+{
+	return !c->destroyed && (!session || strcmp(c->session, session) == 0) && (!id || strcmp(c->id, id) == 0);
+}
+
+static void wake(const struct collector *c, bool cancel)
+{
+	for (struct waiter *w = c->waiters; w; w = w->next) {
+		if (cancel)
+			w->cancelled = true;
+		(void)eventfd_write(w->wakeup, 1);
+	}
+}
+
+static void free_destroyed(void)
+{
+	for (struct collector **link = &collectors; *link;) {
+		struct collector *c = *link;
+
+		if (!c->destroyed || c->waiters) {
+			link = &c->next;
+			continue;
+		}
+		*link = c->next;
+		vim_filters_free(&c->filters);
+		json_decref(c->identity);
+		mem_free(c);
+	}
+}
+
+static void announce(const char *session, unsigned sources)
 {
 	pthread_mutex_lock(&mutex);
-	generation++;
-	pthread_cond_broadcast(&changed);
+	for (struct collector *c = collectors; c; c = c->next) {
+		if (!is_meant(c, session, NULL))
+			continue;
+		c->pending |= sources;
+		wake(c, false);
+	}
 	pthread_mutex_unlock(&mutex);
 }
 
-static void *follow_inventory(void *unused)
+void vim_updates_notify(const char *session)
 {
-	json_t *seen = NULL;
+	announce(session, FROM_SESSION);
+}
 
+static void cancel(const char *session, const char *id, bool destroy)
+{
+	pthread_mutex_lock(&mutex);
+	for (struct collector *c = collectors; c; c = c->next) {
+		if (!is_meant(c, session, id))
+			continue;
+		c->destroyed = destroy;
+		wake(c, true);
+	}
+	free_destroyed();
+	pthread_mutex_unlock(&mutex);
+}
+
+void vim_updates_end(const char *session, const char *id)
+{
+	cancel(session, id, true);
+}
+
+static void *follow_news(void *unused)
+{
 	for (;; sleep(1)) {
 		struct client *client = client_open("");
+		json_t *seen = NULL;
 
 		while (client && !client_command(client, "wait-change", seen, &seen, NULL)) {
-			vim_updates_notify();
+			announce(NULL, 0);
 			usleep(BATCH_US);
 		}
-		seen = NULL;
 		client_close(client);
 	}
 	return unused;
 }
 
-static void wait_for_change(unsigned seen, uint64_t deadline_ns)
+static struct collector *find_or_add(const char *session, const char *id)
+{
+	struct collector *c;
+
+	for (c = collectors; c; c = c->next)
+		if (is_meant(c, session, id))
+			return c;
+	c = mem_zalloc(sizeof(*c));
+	if (!c)
+		return NULL;
+	snprintf(c->session, sizeof(c->session), "%s", session);
+	snprintf(c->id, sizeof(c->id), "%s", id);
+	pthread_mutex_init(&c->refreshing, NULL);
+	c->filters.version = 1;
+	c->next = collectors;
+	collectors = c;
+	return c;
+}
+
+static struct collector *join(struct vim_call *v, struct waiter *w)
 {
 	static bool following;
+	struct collector *c = NULL;
 
 	pthread_mutex_lock(&mutex);
 	if (!following)
-		following = !thread_start(follow_inventory, NULL, NULL);
-	while (generation == seen && clock_boot_ns() < deadline_ns)
-		clock_cond_wait(&changed, &mutex, deadline_ns);
+		following = !thread_start(follow_news, NULL, NULL);
+	if (following)
+		c = find_or_add(vim_session_key(v), v->self.id);
+	if (c) {
+		w->next = c->waiters;
+		c->waiters = w;
+	}
+	pthread_mutex_unlock(&mutex);
+	return c;
+}
+
+static void leave(struct collector *c, const struct waiter *w)
+{
+	struct waiter **link = &c->waiters;
+
+	pthread_mutex_lock(&mutex);
+	while (*link != w)
+		link = &(*link)->next;
+	*link = w->next;
+	free_destroyed();
 	pthread_mutex_unlock(&mutex);
 }
 
@@ -54,7 +168,7 @@ json_t *vim_find_collector(struct vim_call *v, const char *id)
 {
 	json_t *stored = vim_store_find(v, id);
 
-	if (!stored && strcmp(id, "ha-property-collector") == 0)
+	if (!stored && strcmp(id, ID_COLLECTOR) == 0)
 		return vim_keep(v, json_object());
 	return stored;
 }
@@ -78,147 +192,112 @@ int vim_do_create_collector(struct vim_call *v)
 int vim_do_create_filter(struct vim_call *v)
 {
 	json_t *spec = vim_arg(v->args, "spec");
-	int r = vim_collect(v, spec, false, NULL);
+	struct vim_selection unused;
+	int r = vim_select(v, spec, false, &unused);
 
 	if (r)
 		return r;
-	return vim_store_create(v, "PropertyFilter", json_pack("{s:s, s:O}", "collector", v->self.id, "spec", spec),
-				&v->result);
-}
-
-static uint64_t increment(struct vim_call *v, const char *counter)
-{
-	json_t *collector = json_copy(vim_find_collector(v, v->self.id)) ?: json_object();
-	const uint64_t n = js_number(collector, counter) + 1;
-
-	js_u64(collector, counter, n);
-	vim_store_replace(v, v->self.id, collector);
-	return n;
+	r = vim_store_create(v, "PropertyFilter", json_pack("{s:s, s:O}", "collector", v->self.id, "spec", spec),
+			     &v->result);
+	vim_updates_notify(vim_session_key(v));
+	return r;
 }
 
 int vim_do_cancel_wait(struct vim_call *v)
 {
-	increment(v, "cancels");
-	vim_updates_notify();
+	cancel(vim_session_key(v), v->self.id, false);
 	return 0;
 }
 
-static json_t *values_of(const json_t *content)
+static int refresh(struct collector *c, struct vim_call *v)
 {
-	json_t *values = json_object(), *property;
+	const uint64_t sample = clock_boot_ns() / SAMPLE_NS;
+	json_auto_t *news = NULL;
+	struct vim_changes changes;
+	int r = client_command(v->client, "news", json_pack("{s:I}", "cursor", (json_int_t)c->cursor), &news, NULL);
 
-	EACH(property, items(vim_arg(content, "propSet")))
-		json_object_set(values, vim_arg_text(property, "name"), vim_arg(property, "val"));
-	return values;
-}
-
-/* Compares two ObjectContents, of which one may be NULL.  Returns NULL if they are the same. */
-static json_t *object_update(const json_t *old, const json_t *new)
-{
-	json_auto_t *before = values_of(old), *after = values_of(new), *changes = vim_array("PropertyChange");
-	json_auto_t *both = vim_extend(json_copy(before), json_incref(after));
-	const char *name;
-	json_t *unused;
-
-	json_object_foreach(both, name, unused)
-		if (new && !json_equal(json_object_get(before, name), json_object_get(after, name)))
-			vim_add(changes, DATA("PropertyChange", STR("name", name), STR("op", "assign"),
-					      VAL("val", json_incref(json_object_get(after, name)))));
-	if (old && new && !json_array_size(items(changes)))
-		return NULL;
-	return DATA("ObjectUpdate",
-		    STR("kind", !old  ? "enter"
-				: new ? "modify"
-				      : "leave"),
-		    VAL("obj", json_incref(vim_arg(new ?: old, "obj"))), VAL("changeSet", json_incref(changes)));
-}
-
-/* Updates the filter's "seen".  *@budget becomes negative if updates were held back. */
-static int compare(struct vim_call *v, json_t *filter, json_t *updates, int64_t *budget)
-{
-	json_auto_t *contents = vim_array("ObjectContent"), *now = json_object(), *both = NULL;
-	json_t *seen = json_copy(json_object_get(filter, "seen")) ?: json_object(), *content;
-	const int r = vim_collect(v, json_object_get(filter, "spec"), true, contents);
-	char name[PATH_MAX];
-	const char *key;
-
-	EACH(content, items(contents))
-		json_object_set(now,
-				path_format(name, "%s %s", js_string(vim_arg(content, "obj"), "#kind"),
-					    vim_arg_text(content, "obj")),
-				content);
-	both = vim_extend(json_copy(seen), json_incref(now));
-	json_object_foreach(both, key, content) {
-		json_auto_t *update = object_update(json_object_get(seen, key), json_object_get(now, key));
-
-		if (!update || --*budget < 0)
-			continue;
-		vim_add(updates, json_incref(update));
-		if (json_object_set(seen, key, json_object_get(now, key)))
-			json_object_del(seen, key);
+	if (r)
+		return r;
+	changes.vms = json_object_get(news, "numbers");
+	changes.sources = atomic_exchange(&c->pending, 0) | (unsigned)js_number(news, "topics");
+	if (sample != c->sample)
+		changes.sources |= FROM_SAMPLE;
+	if (!json_equal(c->identity, v->client->identity))
+		changes.sources = FROM_ANYTHING;
+	r = vim_filters_refresh(&c->filters, v, &changes);
+	if (r) {
+		c->pending |= changes.sources;
+		return r;
 	}
-	json_object_set_new(filter, "seen", seen);
-	return r ?: -v->failed.errnum;
+	c->cursor = js_number(news, "cursor");
+	c->sample = sample;
+	json_decref(c->identity);
+	c->identity = json_incref(v->client->identity);
+	return 0;
 }
 
-/* Sets the result if anything has changed. */
-static int check_filters(struct vim_call *v, bool from_start, int64_t budget)
+/* Sets the result if there are updates. */
+static int check(struct collector *c, struct vim_call *v, size_t limit)
 {
-	json_auto_t *set = vim_array("PropertyFilterUpdate"), *advanced = json_object();
-	json_t *all = vim_store_all(v), *filter;
-	const char *id;
+	uint64_t since = 0;
 	int r;
 
-	json_object_foreach(all, id, filter) {
-		json_auto_t *updates = vim_array("ObjectUpdate");
+	pthread_mutex_lock(&c->refreshing);
+	r = refresh(c, v);
+	if (!r && !vim_filters_parse_version(&c->filters, vim_arg_text(v->args, "version") ?: "", &since))
+		r = vim_fail(v, EMPTY("InvalidCollectorVersion"),
+			     "the version is unknown or too old; start again without one");
+	if (!r)
+		vim_filters_report(&c->filters, v, since, limit);
+	pthread_mutex_unlock(&c->refreshing);
+	v->self.data = NULL;
+	json_object_clear(v->cache);
+	return r;
+}
 
-		if (!js_is(filter, "collector", v->self.id))
-			continue;
-		json_object_set(advanced, id, filter = vim_keep(v, json_copy(filter)));
-		if (from_start)
-			json_object_del(filter, "seen");
-		r = compare(v, filter, updates, &budget);
-		if (r)
-			return r;
-		if (json_array_size(items(updates)))
-			vim_add(set, DATA("PropertyFilterUpdate", REF("filter", "PropertyFilter", id),
-					  VAL("objectSet", json_incref(updates))));
-	}
-	json_object_foreach(advanced, id, filter)
-		vim_store_replace(v, id, json_incref(filter));
-	if (json_array_size(items(set)))
-		v->result = DATA("UpdateSet", LONG("version", increment(v, "version")),
-				 VAL("filterSet", json_incref(set)), VAL("truncated", budget < 0 ? json_true() : NULL));
-	return 0;
+/* Also wakes for each sample, which keeps the session alive. */
+static int wait_for_news(struct vim_call *v, struct waiter *w, uint64_t deadline_ns)
+{
+	struct pollfd fds[] = { { .fd = w->wakeup, .events = POLLIN }, { .fd = v->request->fd } };
+	const uint64_t now = clock_boot_ns();
+	const uint64_t wait_ns = min_u64(deadline_ns - min_u64(now, deadline_ns), SAMPLE_NS - now % SAMPLE_NS);
+	eventfd_t count;
+
+	(void)poll(fds, ARRAY_LEN(fds), (int)(wait_ns / 1000000) + 1);
+	(void)eventfd_read(w->wakeup, &count);
+	if (w->cancelled || request_is_abandoned(v->request))
+		return err_set(&v->client->err, ERR_INTERRUPTED, "the wait was cancelled");
+	return vim_session_resume(v);
 }
 
 int vim_do_wait(struct vim_call *v)
 {
 	const int64_t wait_s = v->method->operation ? 0 : vim_arg_number(v->args, "options.maxWaitSeconds", INT32_MAX);
-	const int64_t budget = vim_arg_number(v->args, "options.maxObjectUpdates", INT32_MAX);
+	const int64_t limit = vim_arg_number(v->args, "options.maxObjectUpdates", INT32_MAX);
 	const uint64_t deadline_ns = clock_boot_ns() + min_u64((uint64_t)wait_s, INT32_MAX) * NS_PER_S;
-	const uint64_t cancels = js_number(v->self.data, "cancels");
-	const bool from_start = !*(vim_arg_text(v->args, "version") ?: "");
-	char token[64];
+	FD_AUTO int wakeup = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+	struct waiter w = { .wakeup = wakeup };
+	struct collector *c;
+	int r;
 
-	if (wait_s < 0 || budget <= 0)
+	if (wakeup < 0)
+		return err_sys(&v->client->err, errno, "cannot wait for updates");
+	if (wait_s < 0 || limit <= 0)
 		return vim_invalid(v, "options");
-	if (!from_start && (uint64_t)vim_arg_number(v->args, "version", 0) != js_number(v->self.data, "version"))
-		return vim_fail(v, EMPTY("InvalidCollectorVersion"),
-				"the version is not the latest; start again without one");
-	for (;;) {
-		const unsigned seen = generation;
-		int r = check_filters(v, from_start, budget);
-
-		if (r || v->result || clock_boot_ns() >= deadline_ns)
-			return r;
-		json_object_clear(v->cache);
-		wait_for_change(seen, min_u64(deadline_ns, clock_boot_ns() + FIGURES_S * NS_PER_S));
-		v->self.data = vim_find_collector(v, v->self.id);
-		if (!v->self.data || js_number(v->self.data, "cancels") != cancels || request_is_abandoned(v->request))
-			return err_set(&v->client->err, ERR_INTERRUPTED, "the wait was cancelled");
-		r = client_resume(v->client, request_cookie(v->request, SOAP_COOKIE, token));
-		if (r)
-			return r;
+	if (!*vim_session_key(v))
+		return err_set(&v->client->err, ERR_ACCESS, "waiting for updates needs a session; log in");
+	c = join(v, &w);
+	if (!c)
+		return err_set(&v->client->err, ERR_NOMEM, "property collector");
+	/* The default collector becomes an object of the session, and ends with it.  Another was just destroyed. */
+	if (!vim_store_find(v, v->self.id))
+		vim_store_replace(v, v->self.id, strcmp(v->self.id, ID_COLLECTOR) == 0 ? json_object() : NULL);
+	r = check(c, v, (size_t)limit);
+	while (!r && !v->result && clock_boot_ns() < deadline_ns) {
+		r = wait_for_news(v, &w, deadline_ns);
+		if (!r)
+			r = check(c, v, (size_t)limit);
 	}
+	leave(c, &w);
+	return r;
 }

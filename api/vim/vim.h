@@ -16,6 +16,7 @@
 #define ID_HOST "ha-host"
 #define ID_COMPUTE "ha-compute-res"
 #define ID_POOL "ha-root-pool"
+#define ID_COLLECTOR "ha-property-collector"
 #define ID_BROWSER "ha-env-browser"
 
 #define PCI_KEY 100
@@ -109,6 +110,10 @@ const struct method *vim_method_find(const char *name);
 vim_getter vim_get_task_descriptions;
 
 /* session.c */
+/* Empty for an API token. */
+const char *vim_session_key(const struct vim_call *v);
+/* Gives the call the present identity of its request. */
+int vim_session_resume(struct vim_call *v);
 /* Objects of a session: views, collectors, filters and pages.  They are replaced, never modified. */
 int vim_store_create(struct vim_call *v, const char *kind, json_t *data, json_t **ref);
 void vim_store_replace(struct vim_call *v, const char *id, json_t *data);
@@ -159,6 +164,7 @@ bool vim_object_find(struct vim_call *v, const json_t *ref, struct object *o);
 int vim_object_need(struct vim_call *v, const json_t *ref, const char *type, struct object *o);
 /* *@value is borrowed, and NULL if unset.  Returns false if the type has no such property. */
 bool vim_object_get(struct vim_call *v, const struct object *o, const char *path, json_t **value);
+bool vim_object_has(const struct object *o, const char *path);
 json_t *vim_object_property_names(const struct object *o);
 vim_getter vim_get_about, vim_get_content, vim_get_compute_resource, vim_get_status;
 
@@ -172,6 +178,8 @@ vim_getter vim_get_autostart, vim_get_network_info, vim_get_network_config, vim_
 vim_handler vim_do_maintenance, vim_do_host_power, vim_do_autostart, vim_do_add_switch, vim_do_remove_switch,
 	vim_do_port_group, vim_do_remove_port_group, vim_do_query_options, vim_do_update_options, vim_do_rescan,
 	vim_do_list_logs, vim_do_browse_log, vim_do_permissions, vim_do_set_permissions, vim_do_user;
+/* May the caller use this API, and the call's method? */
+int vim_check_role(struct vim_call *v);
 /* Its "mountInfo" and "volume". */
 json_t *vim_datastore_mount(struct vim_call *v, json_t *datastore);
 bool vim_host_has_datastore(const json_t *host, const json_t *datastore);
@@ -306,12 +314,13 @@ vim_handler vim_do_start_program, vim_do_list_processes, vim_do_kill_process, vi
 	vim_do_guest_download, vim_do_guest_upload;
 
 /* collector.c */
-/* Appends the ObjectContents that a PropertyFilterSpec selects.  With @lenient, missing objects are skipped. */
-int vim_collect(struct vim_call *v, const json_t *spec, bool lenient, json_t *contents);
 vim_handler vim_do_retrieve, vim_do_retrieve_paged, vim_do_continue, vim_do_cancel_retrieve, vim_do_fetch;
 
 /* updates.c */
-void vim_updates_notify(void);
+/* An object of the session with this key has changed. */
+void vim_updates_notify(const char *session);
+/* Cancels the waits on a collector, and frees it.  @id NULL: on all of the session. */
+void vim_updates_end(const char *session, const char *id);
 json_t *vim_find_collector(struct vim_call *v, const char *id);
 vim_getter vim_get_filters;
 vim_handler vim_do_create_collector, vim_do_create_filter, vim_do_wait, vim_do_cancel_wait;

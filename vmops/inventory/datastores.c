@@ -31,6 +31,7 @@ static void set_usable(struct vm_table *t, struct daemon *d, bool usable)
 	d->usable = usable;
 	vm_watch_changed(t, d->mountpoint, 0);
 	vm_table_advance(t);
+	vm_news_post(t, VM_TOPIC_SETTINGS);
 }
 
 static void receive(struct vm_table *t, struct daemon *d)

@@ -128,6 +128,17 @@ struct probe {
 
 static _Atomic unsigned probes;
 
+static void recheck(struct vm_table *t, const char *vmx)
+{
+	struct vm_entry *e;
+
+	pthread_mutex_lock(&t->mutex);
+	e = vm_entry_find(t, vmx);
+	if (e)
+		vm_entry_recheck(t, e);
+	pthread_mutex_unlock(&t->mutex);
+}
+
 static int probe(void *ctx, struct err *err)
 {
 	const struct probe *p = ctx;
@@ -135,7 +146,7 @@ static int probe(void *ctx, struct err *err)
 
 	if (vm_datastore_check(p->env, p->vm.vmx, err) || clock_boot_ns() - files->read_ns > MAX_AGE_S * NS_PER_S ||
 	    vm_summary_stamp(p->vm.vmx) != files->stamp)
-		vm_table_expire(p->t, p->vm.vmx);
+		recheck(p->t, p->vm.vmx);
 	return 0;
 }
 

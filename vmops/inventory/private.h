@@ -21,6 +21,7 @@ struct vm_entry {
 	uint64_t expired, read; /* generations; the files must be read while the first is later */
 	uint64_t reading;	/* the generation at which a job began to read them; 0: none does */
 	uint64_t expired_ns, probed_ns;
+	uint64_t news; /* the cursor of its last news */
 	uint64_t own_change, own_change_ns;
 	bool changed_here; /* since it was read, so its last description is known to be wrong */
 	bool unwatched;	   /* inotify does not cover all its directories */
@@ -45,10 +46,11 @@ struct vm_table {
 	int inotify; /* -1: the table is temporary */
 
 	pthread_mutex_t mutex;
-	pthread_cond_t changed, progress;
+	pthread_cond_t changed, progress, posted;
 	struct vm_entry **entry; /* sorted by path */
 	size_t n, capacity;
 	uint64_t generation, oldest, own_changes;
+	uint64_t news, topic_news[VM_TOPICS]; /* cursors */
 	struct vm_removal {
 		json_t *vmx;
 		uint64_t generation;
@@ -64,8 +66,15 @@ struct vm_entry *vm_entry_find(struct vm_table *t, const char *vmx);
 void vm_entry_expire(struct vm_table *t, struct vm_entry *e);
 /* The same for a change that other hosts must learn of. */
 void vm_entry_announce(struct vm_table *t, struct vm_entry *e);
+/* The same without a sign of a change, so it is no news. */
+void vm_entry_recheck(struct vm_table *t, struct vm_entry *e);
 /* Takes over @files. */
 void vm_entry_set_files(struct vm_table *t, struct vm_entry *e, const struct vm_summary *files);
+
+/* ---- news.c.  The caller holds the table's mutex. ---- */
+
+void vm_news_add(struct vm_table *t, enum vm_topic topic);
+void vm_news_add_entry(struct vm_table *t, struct vm_entry *e);
 
 /* ---- describe.c ---- */
 

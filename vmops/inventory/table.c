@@ -18,6 +18,7 @@ int vm_table_create(unsigned flags, struct vm_table **out, struct err *err)
 	pthread_mutex_init(&t->mutex, NULL);
 	pthread_cond_init(&t->changed, NULL);
 	pthread_cond_init(&t->progress, NULL);
+	pthread_cond_init(&t->posted, NULL);
 	t->generation = t->oldest = clock_wall_us(); /* a client may have one from before a restart */
 	*out = t;
 	return 0;
@@ -59,6 +60,12 @@ static uint64_t advance(struct vm_table *t)
 	return ++t->generation;
 }
 
+static void note_change(struct vm_table *t, struct vm_entry *e)
+{
+	e->vm.generation = advance(t);
+	vm_news_add_entry(t, e);
+}
+
 /* The position of the first entry that is not before @vmx. */
 static size_t position(const struct vm_table *t, const char *vmx)
 {
@@ -87,12 +94,18 @@ static bool has_local_files(const struct vm_entry *e)
 	return e->added || e->vm.name || e->vm.local.state;
 }
 
-void vm_entry_expire(struct vm_table *t, struct vm_entry *e)
+void vm_entry_recheck(struct vm_table *t, struct vm_entry *e)
 {
 	if (!has_local_files(e))
 		return;
 	e->expired = advance(t);
 	e->expired_ns = clock_boot_ns();
+}
+
+void vm_entry_expire(struct vm_table *t, struct vm_entry *e)
+{
+	vm_entry_recheck(t, e);
+	vm_news_add_entry(t, e);
 }
 
 void vm_entry_announce(struct vm_table *t, struct vm_entry *e)
@@ -137,6 +150,7 @@ static struct vm_entry *find_or_add(struct vm_table *t, const char *vmx)
 	memmove(t->entry + at + 1, t->entry + at, (t->n - at) * sizeof(struct vm_entry *));
 	t->entry[at] = e;
 	t->n++;
+	vm_news_add(t, VM_TOPIC_MEMBERS);
 	return e;
 }
 
@@ -148,6 +162,7 @@ static void note_removal(struct vm_table *t, json_t *vmx)
 	json_decref(slot->vmx);
 	slot->vmx = json_incref(vmx);
 	slot->generation = advance(t);
+	vm_news_add(t, VM_TOPIC_MEMBERS);
 }
 
 static void remove_if_unused(struct vm_table *t, struct vm_entry *e, json_t *shown_path)
@@ -175,7 +190,9 @@ void vm_entry_set_files(struct vm_table *t, struct vm_entry *e, const struct vm_
 	struct vm_summary *old = &e->vm.files;
 
 	if (old->state != files->state || old->outdated != files->outdated || !is_same(old->details, files->details))
-		e->vm.generation = advance(t);
+		note_change(t, e);
+	else if (old->stamp != files->stamp)
+		vm_news_add_entry(t, e);
 	if (old->outdated != files->outdated)
 		t->own_changes++;
 	json_decref(old->details);
@@ -207,7 +224,7 @@ static void set_registration(struct vm_table *t, struct vm_entry *e, json_t *reg
 	const bool same_vm = e->vm.name && js_number(registration, "id") == e->vm.number;
 
 	if (!is_same(registration, e->vm.registration) || shared != e->vm.shared) {
-		e->vm.generation = advance(t);
+		note_change(t, e);
 		t->own_changes++;
 	}
 	json_decref(e->vm.registration);
@@ -247,11 +264,19 @@ static void register_all(struct vm_table *t, json_t *state)
 	}
 }
 
+static bool differ_in(const json_t *a, const json_t *b, const char *member)
+{
+	return !is_same(json_object_get(a, member), json_object_get(b, member));
+}
+
 void vm_table_register(struct vm_table *t, json_t *state)
 {
 	pthread_mutex_lock(&t->mutex);
 	if (state != t->state) {
 		register_all(t, state);
+		vm_news_add(t, VM_TOPIC_MEMBERS);
+		if (differ_in(state, t->state, "datastores") || differ_in(state, t->state, "networks"))
+			vm_news_add(t, VM_TOPIC_SETTINGS);
 		json_decref(t->state);
 		t->state = json_incref(state);
 		advance(t);
@@ -268,7 +293,7 @@ static bool set_status(struct vm_table *t, struct vm_entry *e, struct vm_status 
 	vm_status_free(slot);
 	*slot = vm_status_copy(status);
 	if (changed)
-		e->vm.generation = advance(t);
+		note_change(t, e);
 	if (other_run)
 		vm_entry_expire(t, e);
 	return changed;
@@ -291,7 +316,7 @@ void vm_table_set_local(struct vm_table *t, const char *vmx, const struct vm_sta
 static void set_remote(struct vm_table *t, struct vm_entry *e, const struct vm_record *from)
 {
 	if (strcmp(e->vm.remote_host, from->remote_host) != 0 || !is_same(e->vm.foreign, from->foreign))
-		e->vm.generation = advance(t);
+		note_change(t, e);
 	strcpy(e->vm.remote_host, from->remote_host);
 	json_decref(e->vm.foreign);
 	e->vm.foreign = json_incref(from->foreign);

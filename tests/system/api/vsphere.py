@@ -6,10 +6,15 @@ import os
 import subprocess
 import unittest
 from concurrent.futures import ThreadPoolExecutor, wait
+from typing import Any
 
 from client import soap, soap_login
 from inventory import MNT, PC, Device, content, create, disk_of, done, folder, select, web
 from pyVmomi import vim, vmodl
+
+
+def changes_of(updates: Any) -> dict[str, Any]:
+    return {change.name: change.val for update in updates.filterSet[0].objectSet for change in update.changeSet}
 
 
 class Collector(unittest.TestCase):
@@ -42,6 +47,76 @@ class Collector(unittest.TestCase):
                 collector.CancelWaitForUpdates()
             self.assertIsInstance(waiting.exception(), vmodl.fault.RequestCanceled)
         self.assertRaises(vmodl.query.InvalidCollectorVersion, collector.WaitForUpdatesEx, "1")
+
+    def watch(self, spec: Any) -> Any:
+        collector = content.propertyCollector.CreatePropertyCollector()
+        self.addCleanup(collector.Destroy)
+        collector.CreateFilter(spec, False)
+        return collector
+
+    def test_several_waiters_and_older_versions(self) -> None:
+        one, two = (f'config.extraConfig["guestinfo.{key}"].value' for key in ("one", "two"))
+        collector = self.watch(select(vim.VirtualMachine, one, two))
+        first = collector.WaitForUpdatesEx("").version
+        with ThreadPoolExecutor(4) as pool:
+            waiters = [pool.submit(collector.WaitForUpdatesEx, first) for _ in range(4)]
+            subprocess.run(["hv", "set", "web", "guestinfo.one=1"], check=True)
+        self.assertEqual([changes_of(w.result()) for w in waiters], [{one: "1"}] * 4)
+        subprocess.run(["hv", "set", "web", "guestinfo.two=2"], check=True)
+        latest = collector.CheckForUpdates(waiters[0].result().version)
+        self.assertEqual(changes_of(latest), {two: "2"})
+        self.assertEqual(changes_of(collector.CheckForUpdates(first)), {one: "1", two: "2"})
+        done(web.Reconfigure(vim.vm.ConfigSpec(extraConfig=[vim.option.OptionValue(key="guestinfo.one", value="")])))
+        self.assertEqual(changes_of(collector.CheckForUpdates(latest.version)), {one: None})
+
+    def test_truncated_updates(self) -> None:
+        spec, options = select(vim.ManagedEntity, "name"), PC.WaitOptions(maxObjectUpdates=3)
+        collector = self.watch(spec)
+        pages = [collector.WaitForUpdatesEx("", options)]
+        while pages[-1].truncated:
+            self.assertEqual(len(pages[-1].filterSet[0].objectSet), 3)
+            pages.append(collector.WaitForUpdatesEx(pages[-1].version, options))
+        self.assertGreater(len(pages), 2)
+        self.assertEqual([update.obj for page in pages for update in page.filterSet[0].objectSet],
+                         [found.obj for found in collector.RetrieveProperties([spec])])
+
+    def test_updates_agree_with_retrieval(self) -> None:
+        spec = select(vim.ManagedEntity, "name")
+        spec.propSet += [PC.PropertySpec(type=vim.Network, pathSet=["vm"]), PC.PropertySpec(
+            type=vim.VirtualMachine, pathSet=["config", "snapshot", "network", "runtime.powerState"])]
+        collector, version, known = self.watch(spec), "", {}
+        for command in ("create mirror --dir ds -m 16 --register", "network add lab --user",
+                        "set mirror ethernet0.present=TRUE ethernet0.networkName=lab", "start mirror",
+                        "stop mirror --hard", "rename mirror other", "network remove lab --force", "delete other",
+                        "snapshot create web --name one", "snapshot delete-all web"):
+            subprocess.run(["hv", *command.split()], check=True)
+            updates = collector.CheckForUpdates(version)
+            version = updates.version
+            for update in updates.filterSet[0].objectSet:
+                values = known.pop(update.obj, {}) | {c.name: str(c.val) for c in update.changeSet}
+                if update.kind != "leave":
+                    known[update.obj] = {name: value for name, value in values.items() if value != "None"}
+            self.assertEqual(known, {found.obj: {p.name: str(p.val) for p in found.propSet}
+                                     for found in collector.RetrieveProperties([spec])}, command)
+
+    def test_keyed_paths(self) -> None:
+        def read(kind: Any, path: str) -> list[Any]:
+            return [p.val for p in content.propertyCollector.RetrieveProperties([select(kind, path)])[0].propSet]
+
+        self.assertEqual(read(vim.Datastore, 'host["ha-host"].mountInfo.accessible'), [True])
+        self.assertEqual(read(vim.Datastore, 'host["other"].mountInfo'), [])
+        self.assertEqual(read(vim.VirtualMachine, "config.hardware.device[500].deviceInfo.label"), ["Video card"])
+        for path in ('host["ha-host', "host[]", "host[1]x", "host."):
+            self.assertRaises(vmodl.query.InvalidProperty, read, vim.Datastore, path)
+
+    def test_missing_objects(self) -> None:
+        gone, spec = vim.VirtualMachine("999"), select(vim.VirtualMachine, "name")
+        spec.objectSet = [PC.ObjectSpec(obj=gone)]
+        self.assertRaises(vmodl.fault.ManagedObjectNotFound, self.watch, spec)
+        spec.reportMissingObjectsInResults = True
+        collector = self.watch(spec)
+        self.assertEqual(collector.WaitForUpdatesEx("").filterSet[0].missingSet[0].obj, gone)
+        self.assertEqual(collector.RetrieveProperties([spec])[0].missingSet[0].fault.obj, gone)
 
     def test_fetch(self) -> None:
         reply = soap(soap_login("viewer"), "Fetch", "VirtualMachine", web._moId, "<prop>name</prop>")
