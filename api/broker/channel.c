@@ -72,13 +72,6 @@ static int cmd_call(struct channel *c)
 	return r;
 }
 
-/* Lets the server refuse a request before it does any work, with an entry in the audit log. */
-static int cmd_authorize(struct channel *c)
-{
-	(void)c;
-	return 0;
-}
-
 /* Waits until the inventory has news after the cursor "seen".  The server itself asks, for all its waiting clients. */
 static int cmd_wait_change(struct channel *c)
 {
@@ -115,7 +108,7 @@ static json_t *details_of(const struct channel *c)
 /* The record of a vSphere task, which outlasts a restart.  The operations of the channel are its steps. */
 static int cmd_task_open(struct channel *c)
 {
-	int r = require_admin(c);
+	int r = roles_check_method(c);
 
 	if (!r && c->task)
 		r = err_set(&c->err, ERR_BUSY, "the request already has a task");
@@ -159,7 +152,7 @@ static int run_command(struct channel *c, const char *name)
 		{ "call", USER, cmd_call },
 		{ "task-open", USER, cmd_task_open },
 		{ "task-close", USER, cmd_task_close },
-		{ "authorize", ADMIN, cmd_authorize },
+		{ "authorize", AUDITED_USER, roles_check_method },
 		{ "console", AUDITED_USER, cmd_console },
 		{ "download-result", ADMIN, cmd_download_result },
 		{ "download", ADMIN, cmd_download },

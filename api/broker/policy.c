@@ -220,7 +220,7 @@ int cmd_operations(struct channel *c)
 		entry = js_obj(list, op->name);
 		js_bool(entry, "changes", op->flags & VM_OP_CHANGES);
 		js_str(entry, "role", op->flags & (VM_OP_CHANGES | VM_OP_ADMIN) ? "admin" : "read-only");
-		js_bool(entry, "operator", op->flags & VM_OP_OPERATOR);
+		js_bool(entry, "operator", roles_allow_operator(c, op));
 		args = js_obj(entry, "arguments");
 		for (const struct vm_arg *arg = op->args; arg && arg->name; arg++) {
 			const int letter = (unsigned char)vm_arg_letter(arg);

@@ -1,15 +1,35 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* What each role may do and see.  An operator has only the VMs that the identity's "vms" name. */
+#include <fnmatch.h>
 #include <string.h>
 
 #include "api/broker/broker.h"
+
+#define POWER_OPERATIONS "@(start|stop|reset|reboot|resume|status|list|watch|task.list)"
+#define POWER_METHODS "@(PowerOnVM_Task|PowerOffVM_Task|ResetVM_Task|ShutdownGuest|RebootGuest)"
 
 int require_admin(struct channel *c)
 {
 	if (js_is(c->identity, "role", "admin"))
 		return 0;
 	return err_set(&c->err, ERR_NOT_PERMITTED, "this needs the administrator role; your role is %s",
-		       js_string(c->identity, "role"));
+		       js_flag(c->identity, "power_only") ? "power" : js_string(c->identity, "role"));
+}
+
+int roles_check_method(struct channel *c)
+{
+	const char *method = js_string(c->args, "method") ?: "";
+
+	if (js_flag(c->identity, "power_only") && fnmatch(POWER_METHODS, method, FNM_EXTMATCH) == 0)
+		return 0;
+	return require_admin(c);
+}
+
+bool roles_allow_operator(const struct channel *c, const struct vm_op *op)
+{
+	if (js_flag(c->identity, "power_only"))
+		return fnmatch(POWER_OPERATIONS, op->name, FNM_EXTMATCH) == 0;
+	return op->flags & VM_OP_OPERATOR;
 }
 
 /* A VM that only another host knows is asked for by the ID that was granted, since its name may have passed on. */
@@ -31,7 +51,7 @@ static int check_operator(struct channel *c, const struct vm_op *op, json_t *arg
 {
 	static const char *const refused[] = { "host", "datastore", "dirs" };
 
-	if (!(op->flags & VM_OP_OPERATOR) || js_flag(args, "config") ||
+	if (!roles_allow_operator(c, op) || js_flag(args, "config") ||
 	    (op == vm_op_named("log") && !js_flag(args, "serial")))
 		return require_admin(c);
 	for (size_t i = 0; i < ARRAY_LEN(refused); i++)

@@ -99,6 +99,8 @@ void loop_run(void);
 void vim_init(void);
 int vim_serve_soap(struct request *q);
 int vim_serve_versions(struct request *q);
+/* ../vim/wsdl.c */
+int vim_serve_wsdl(struct request *q);
 /* ../vim/: the URLs that methods hand out.  The last two have a secret that stands for the session. */
 int vim_serve_screen(struct request *q);
 int vim_serve_lease_file(struct request *q);

@@ -142,6 +142,7 @@ static const struct route {
 	{ "GET", "/guestFile", PUBLIC, vim_serve_guest_file },
 	{ "PUT", "/guestFile", PUBLIC, vim_serve_guest_file },
 	{ "GET", "/sdk/vimServiceVersions.xml", PUBLIC, vim_serve_versions },
+	{ "GET", "/sdk/vimService.wsdl", PUBLIC, vim_serve_wsdl },
 	{ "POST", "/sdk*", PUBLIC, vim_serve_soap }, /* checks the session for each method */
 };
 
@@ -187,6 +188,8 @@ void route_request(struct request *q)
 /* Only the broker can tell which VM has an ID. */
 static bool may_open_console(struct client *c, const char *vm)
 {
+	if (js_flag(c->identity, "power_only"))
+		return false;
 	if (js_is(c->identity, "role", "operator") && vm_uid_is_valid(vm))
 		return client_call(c, "status", json_pack("{s:s}", "vm", vm), NULL) == 0;
 	return js_is(c->identity, "role", "admin") || string_index(json_object_get(c->identity, "vms"), vm) >= 0;

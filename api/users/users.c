@@ -15,6 +15,7 @@
 #define HEX_TEXT (2 * TOKEN_BYTES + 1)
 #define MIN_PASSWORD 8u
 #define MAX_PASSWORD 256u
+#define MAX_DESCRIPTION 256u
 #define MAX_ENTRIES 1000u
 #define MAX_DAYS 3650u
 
@@ -68,14 +69,23 @@ static json_t *granted_vms(const struct vm_env *env, const json_t *entry)
 	return names;
 }
 
+/* The power role is stored as a limited operator, because release 0.1.0 lets an unknown role read everything. */
+static bool is_power_only(const json_t *entry)
+{
+	return js_is(entry, "role", "operator") && js_flag(entry, "power_only");
+}
+
 /* Clients see their identity, so it has a stamp in place of the hash. */
 static json_t *identity_of(const struct vm_env *env, const char *section, const json_t *entry)
 {
-	return json_pack("{s:s+, s:s, s:o*, s:o*, s:{s:s, s:s, s:I}}", "user",
-			 strcmp(section, TOKENS_SECTION) == 0 ? "token:" : "", js_string(entry, "name"), "role",
-			 js_string(entry, "role"), "vms", granted_vms(env, entry), "vm_uids",
-			 json_deep_copy(json_object_get(entry, "vm_uids")), "account", "section", section, "name",
-			 js_string(entry, "name"), "stamp", (json_int_t)js_number(entry, "stamp"));
+	json_t *identity = json_pack("{s:s+, s:s, s:o*, s:o*, s:{s:s, s:s, s:I}}", "user",
+				     strcmp(section, TOKENS_SECTION) == 0 ? "token:" : "", js_string(entry, "name"),
+				     "role", js_string(entry, "role"), "vms", granted_vms(env, entry), "vm_uids",
+				     json_deep_copy(json_object_get(entry, "vm_uids")), "account", "section", section,
+				     "name", js_string(entry, "name"), "stamp", (json_int_t)js_number(entry, "stamp"));
+
+	js_bool(identity, "power_only", is_power_only(entry));
+	return identity;
 }
 
 json_t *users_log_in(const struct vm_env *env, const char *name, const char *password)
@@ -147,19 +157,24 @@ static int set_role(struct vm_call *c, json_t *entry)
 	const bool has_vms = json_object_get(c->args, "vms");
 	int r = 0;
 
-	if (js_string(c->args, "role"))
+	if (js_is(c->args, "role", "power")) {
+		js_str(entry, "role", "operator");
+		js_bool(entry, "power_only", true);
+	} else if (js_string(c->args, "role")) {
 		js_str(entry, "role", js_string(c->args, "role"));
-	else if (!js_string(entry, "role"))
+		json_object_del(entry, "power_only");
+	} else if (!js_string(entry, "role")) {
 		js_str(entry, "role", has_vms ? "operator" : "read-only");
+	}
 	if (has_vms && !js_is(entry, "role", "operator"))
-		return err_set(c->err, ERR_INVALID, "only the operator role is limited to some VMs");
+		return err_set(c->err, ERR_INVALID, "only the operator and power roles are limited to some VMs");
 	if (has_vms)
 		r = grant_vms(c, entry);
 	if (!js_is(entry, "role", "operator")) {
 		json_object_del(entry, "vms");
 		json_object_del(entry, "vm_uids");
 	} else if (!json_array_size(json_object_get(entry, "vms"))) {
-		vm_warn(c, "the operator has no VM yet");
+		vm_warn(c, "the account has no VM yet");
 	}
 	return r;
 }
@@ -183,6 +198,7 @@ static int store_entry(struct vm_call *c, json_t *entries)
 			entry = json_pack("{s:s, s:I}", "name", name, "created_time", (json_int_t)clock_wall_s()));
 	if (!json_object_set(entry, "hash", json_object_get(c->result, "hash")))
 		js_u64(entry, "stamp", clock_wall_us());
+	json_object_set(entry, "description", json_object_get(c->args, "description"));
 	if (js_number(c->args, "days"))
 		js_u64(entry, "expiry_time", clock_wall_s() + js_number(c->args, "days") * 86400);
 	return set_role(c, entry);
@@ -206,6 +222,8 @@ static int op_store_user(struct vm_call *c)
 
 	if (json_object_size(c->args) == 1)
 		return err_set(c->err, ERR_INVALID, "no setting was given; see 'hv user set --help'");
+	if (strlen(js_string(c->args, "description") ?: "") > MAX_DESCRIPTION)
+		return err_set(c->err, ERR_RANGE, "a description can have at most %u bytes", MAX_DESCRIPTION);
 	if (!password)
 		return store(c, "user");
 	if (strlen(password) < MIN_PASSWORD || strlen(password) > MAX_PASSWORD)
@@ -250,6 +268,9 @@ static int op_list(struct vm_call *c)
 		json_object_del(shown, "hash");
 		json_object_del(shown, "stamp");
 		json_object_del(shown, "vm_uids");
+		json_object_del(shown, "power_only");
+		if (is_power_only(entry))
+			js_str(shown, "role", "power");
 		json_object_set_new(shown, "vms", granted_vms(c->env, entry));
 		json_array_append_new(list, shown);
 	}
@@ -262,24 +283,29 @@ static int op_list(struct vm_call *c)
 	}
 #define ROLE                                                                  \
 	{                                                                     \
-		"role", VM_ARG_CHOICE, 0, "admin|operator|read-only",         \
+		"role", VM_ARG_CHOICE, 0, "admin|operator|power|read-only",   \
 			"the role (default: read-only; with --vms, operator)" \
 	}
-#define VMS                                                                                              \
-	{                                                                                                \
-		"vms", VM_ARG_NAMES, 0, "VM,...", "the VMs whose power and console an operator controls" \
+#define VMS                                                                                          \
+	{                                                                                            \
+		"vms", VM_ARG_NAMES, 0, "VM,...", "the VMs that the operator or power role controls" \
+	}
+#define DESCRIPTION                                                                   \
+	{                                                                             \
+		"description", VM_ARG_TEXT, 0, "TEXT", "who or what uses the account" \
 	}
 #define CHANGE (VM_OP_CHANGES | VM_OP_API)
 
 static const struct vm_op operations[] = {
 	{ .name = "user.add",
 	  .summary = "create an account for the console and the APIs",
-	  .args = VM_ARGS(NAME, ROLE, VMS, VM_ARG("password", VM_ARG_TEXT, VM_ARG_REQUIRED | VM_ARG_SECRET)),
+	  .args = VM_ARGS(NAME, ROLE, VMS, DESCRIPTION,
+			  VM_ARG("password", VM_ARG_TEXT, VM_ARG_REQUIRED | VM_ARG_SECRET)),
 	  .flags = CHANGE,
 	  .run = op_store_user },
 	{ .name = "user.set",
 	  .summary = "change the role, the VMs or the password of an account",
-	  .args = VM_ARGS(NAME, ROLE, VMS, VM_ARG("password", VM_ARG_TEXT, VM_ARG_SECRET)),
+	  .args = VM_ARGS(NAME, ROLE, VMS, DESCRIPTION, VM_ARG("password", VM_ARG_TEXT, VM_ARG_SECRET)),
 	  .flags = CHANGE,
 	  .run = op_store_user },
 	{ .name = "user.remove",
@@ -290,7 +316,7 @@ static const struct vm_op operations[] = {
 	{ .name = "user.list",
 	  .summary = "list the accounts, without those of PAM or --users",
 	  .flags = VM_OP_API | VM_OP_ADMIN,
-	  .output = "users: NAME=name ROLE=role VMS=vms",
+	  .output = "users: NAME=name ROLE=role VMS=vms DESCRIPTION=description",
 	  .run = op_list },
 	{ .name = "token.create",
 	  .summary = "create an API token, and print it this once",

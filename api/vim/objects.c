@@ -26,6 +26,7 @@ GETTER(vim_get_content)
 		    REF("propertyCollector", "PropertyCollector", ID_COLLECTOR),
 		    REF("viewManager", "ViewManager", "ViewManager"), VAL("about", vim_get_about(v, o)),
 		    REF("setting", "OptionManager", "HostAgentSettings"),
+		    REF("userDirectory", "UserDirectory", "ha-user-directory"),
 		    REF("sessionManager", "SessionManager", "ha-sessionmgr"),
 		    REF("authorizationManager", "AuthorizationManager", "ha-authmgr"),
 		    REF("perfManager", "PerformanceManager", "ha-perfmgr"),
@@ -188,6 +189,7 @@ static const struct vim_type types[] = {
 	{ "LicenseManager", "", "ha-license-manager", NULL,
 	  PROPERTIES({ "licenses", .get = vim_get_licenses }, { .names = "licenseAssignmentManager" }) },
 	{ "AuthorizationManager", "", "ha-authmgr", NULL, PROPERTIES({ "roleList", .get = vim_get_roles }) },
+	{ "UserDirectory", "", "ha-user-directory", NULL, PROPERTIES({ "domainList", .empty = "string" }) },
 	{ "HostLocalAccountManager", "", "ha-localacctmgr", NULL, NULL },
 	{ "EventManager", "", "ha-eventmgr", NULL, event_manager_properties },
 	{ "EventHistoryCollector", "", NULL, vim_store_find, event_collector_properties },
@@ -219,6 +221,8 @@ bool vim_object_find(struct vim_call *v, const json_t *ref, struct object *o)
 	for (const struct vim_type *t = types; id && t < types + ARRAY_LEN(types); t++) {
 		if (!js_is(ref, "#kind", t->name) || (t->id && strcmp(t->id, id) != 0))
 			continue;
+		if (!vim_may_see(v, t))
+			return false;
 		*o = (struct object){ t, id, t->find ? t->find(v, id) : NULL };
 		return t->id || (o->data && strcmp(js_string(o->data, "#kind") ?: t->name, t->name) == 0);
 	}

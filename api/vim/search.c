@@ -104,10 +104,10 @@ static bool matches(struct vim_call *v, const struct object *o)
 	json_t *value;
 
 	if (vim_arg(v->args, "uuid")) {
+		vim_getter *get = vim_arg_flag(v->args, "instanceUuid") ? vim_get_instance_uuid : vim_get_vm_uuid;
+
 		if (!vim_object_get(v, o, "hardware.systemInfo.uuid", &value))
-			vim_object_get(v, o,
-				       vim_arg_flag(v->args, "instanceUuid") ? "config.instanceUuid" : "config.uuid",
-				       &value);
+			value = vim_keep(v, get(v, o));
 		return json_equal(value, vim_keep(v, vim_uuid(vim_arg_text(v->args, "uuid"))));
 	}
 	EACH(value, json_object_get(o->data, "ip_addresses"))

@@ -178,8 +178,11 @@ vim_getter vim_get_autostart, vim_get_network_info, vim_get_network_config, vim_
 vim_handler vim_do_maintenance, vim_do_host_power, vim_do_autostart, vim_do_add_switch, vim_do_remove_switch,
 	vim_do_port_group, vim_do_remove_port_group, vim_do_query_options, vim_do_update_options, vim_do_rescan,
 	vim_do_list_logs, vim_do_browse_log, vim_do_permissions, vim_do_set_permissions, vim_do_user;
-/* May the caller use this API, and the call's method? */
+/* May the caller use this API? */
 int vim_check_role(struct vim_call *v);
+bool vim_is_power_only(const struct vim_call *v);
+bool vim_may_see(const struct vim_call *v, const struct vim_type *type);
+vim_handler vim_do_all_permissions, vim_do_find_users;
 /* Its "mountInfo" and "volume". */
 json_t *vim_datastore_mount(struct vim_call *v, json_t *datastore);
 bool vim_host_has_datastore(const json_t *host, const json_t *datastore);

@@ -40,6 +40,28 @@ GETTER(vim_get_instance_uuid)
 	return vim_uuid(js_string(o->data, "instance_uuid")) ?: vim_get_vm_uuid(v, o);
 }
 
+/* Fence agents take a VM with a UUID that is not "poweredOn" for stopped, but one that cannot be read may run. */
+static GETTER(get_config_uuid)
+{
+	const enum vm_state state = vm_state_of(o->data);
+
+	return state == VM_STATE_INACCESSIBLE || state == VM_STATE_INVALID ? NULL : vim_get_vm_uuid(v, o);
+}
+
+/* The inventory learns late of a start by a host that is cut off, so for fencing the VM's lock must confirm it. */
+static GETTER(get_power_state)
+{
+	const char *state = vim_power_state(o->data);
+
+	if (vim_is_power_only(v) && strcmp(state, "poweredOn") != 0) {
+		const json_t *fresh = vim_try_query(v, "status", vim_vm_args(o->data, NULL));
+
+		if (js_flag(fresh, "stale") || vm_state_of(fresh) != vm_state_of(o->data))
+			state = "poweredOn";
+	}
+	return vim_scalar("VirtualMachinePowerState", state);
+}
+
 static GETTER(get_template)
 {
 	return json_boolean(js_flag(o->data, "template"));
@@ -62,7 +84,7 @@ static GETTER(get_runtime)
 {
 	return DATA("VirtualMachineRuntimeInfo", VAL("host", vim_host_of(v, o->data)),
 		    ENUM("connectionState", "VirtualMachineConnectionState", connection_state(o->data)),
-		    ENUM("powerState", "VirtualMachinePowerState", vim_power_state(o->data)),
+		    VAL("powerState", get_power_state(v, o)),
 		    ENUM("faultToleranceState", "VirtualMachineFaultToleranceState", "notConfigured"),
 		    BOOL("toolsInstallerMounted", false), TIME("bootTime", js_number(o->data, "started")),
 		    INT("maxCpuUsage",
@@ -171,11 +193,12 @@ const struct property vm_properties[] = {
 	{ "resourcePool", .ref = { "ResourcePool", ID_POOL } },
 	{ "config", .get = get_config },
 	{ "config.name", .get = vim_get_name },
-	{ "config.uuid", .get = vim_get_vm_uuid },
+	{ "config.uuid", .get = get_config_uuid },
 	{ "config.instanceUuid", .get = vim_get_instance_uuid },
 	{ "config.template", .get = get_template },
 	{ "config.files", .get = vim_get_vm_files },
 	{ "runtime summary.runtime", .get = get_runtime },
+	{ "runtime.powerState summary.runtime.powerState", .get = get_power_state },
 	{ "summary", .get = get_summary },
 	{ "summary.config", .get = get_config_summary },
 	{ "summary.quickStats", .get = get_stats },

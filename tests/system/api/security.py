@@ -19,7 +19,7 @@ SRC, MNT, T = (Path(os.environ[name]) for name in ("SRC", "MNT", "T"))
 UPGRADE = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13",
            "Sec-WebSocket-Key": "AAAAAAAAAAAAAAAAAAAAAA=="}
 PUBLIC = {("GET", "/"), ("GET", "/ui*"), ("POST", "/api/session"), ("GET", "/sdk/vimServiceVersions.xml"),
-          ("POST", "/sdk*")}
+          ("GET", "/sdk/vimService.wsdl"), ("POST", "/sdk*")}
 QUERIES = r"check|.*(status|list)|metrics|events|top|datastore\.(heartbeats|locks)|disk\.(info|changes)|drs\.plan"
 QUERIES = rf"(?!(user|token|storage|import)\.list)({QUERIES}|history|watch|host\.certificate)"
 QUERIES += r"|backup\.(disks|limits\.show)"

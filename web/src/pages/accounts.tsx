@@ -18,20 +18,22 @@ interface Account {
 
 const roles: [string, string][] = [
   ["read-only", "Read-only"],
+  ["power", "Power control"],
   ["operator", "Operator"],
   ["admin", "Administrator"],
 ];
+const hasVms = (role: string): boolean => role === "operator" || role === "power";
 const describe = ({ role, vms }: Account): string =>
-  roles.find(([name]) => name === role)![1] + (role === "operator" ? ` of ${vms?.join(", ") || "no VM"}` : "");
+  roles.find(([name]) => name === role)![1] + (hasVms(role) ? ` of ${vms?.join(", ") || "no VM"}` : "");
 
 function RoleFields({ inventory, account }: { inventory: Inventory; account?: Account }) {
   const [role, setRole] = useState(account?.role ?? "read-only");
   return (
     <>
       <Choice label="Role" name="role" options={roles} value={role} change={setRole} />
-      {role === "operator" && (
+      {hasVms(role) && (
         <Several
-          label="VMs whose power and console the operator controls"
+          label={role === "power" ? "VMs that it can start and stop" : "VMs whose power and console the operator controls"}
           name="vms"
           options={vmNames(inventory)}
           values={account?.vms}

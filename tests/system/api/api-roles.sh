@@ -1,0 +1,8 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# Every method, object and operation with each role.
+# shellcheck source=tests/system/api/lib.sh
+. "$(dirname "$0")/lib.sh"
+
+start_api
+python3 "$HERE/roles.py" -v

@@ -1,0 +1,143 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Run by api-roles.sh.  The limited accounts have the VM web; nothing that they receive may name the VM payroll."""
+import os
+import re
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from client import Headers, Reply, call, login, request, soap, try_login
+
+VIM = Path(os.environ["SRC"]) / "api/vim"
+METHODS = re.findall(r'^\t\{ "(\w+)", (\S+), (\w+)', (VIM / "methods.c").read_text(), re.M)
+MACROS = dict(re.findall(r'#define (\w+) "(.*)"', (VIM / "methods.c").read_text() + (VIM / "vim.h").read_text()))
+POWER_METHODS = {"PowerOnVM_Task", "PowerOffVM_Task", "ResetVM_Task", "ShutdownGuest", "RebootGuest"}
+POWER_OPERATIONS = {"start", "stop", "reset", "reboot", "resume", "status", "list", "watch", "task.list"}
+COLLECTOR = ("PropertyCollector", "ha-property-collector")
+ALL_VMS = ("<propSet><type>VirtualMachine</type><pathSet>name</pathSet></propSet><objectSet><obj type='Folder'>"
+           "ha-folder-vm</obj><selectSet><type>Folder</type><path>childEntity</path></selectSet></objectSet>")
+admin = login("admin")
+
+
+def must(reply: Reply) -> Reply:
+    assert reply.status == 200, reply.body
+    return reply
+
+
+def account(name: str, role: str, **more: object) -> Headers:
+    """Returns the headers of a session for both APIs."""
+    must(call(admin, "user.add", name=name, role=role, password="long enough", **more))
+    return {"Cookie": "vmware_soap_session=" + try_login(name, "long enough").json["token"]}
+
+
+def references(reply: Reply) -> set[tuple[str, str]]:
+    return set(re.findall(r' type="(\w+)"[^>]*>([^<]+)<', reply.body.decode()))
+
+
+def read_all(who: Headers, kind: str, moid: str) -> Reply:
+    return soap(who, "RetrieveProperties", *COLLECTOR, f"<specSet><propSet><type>{kind}</type><all>true</all></propSet>"
+                f"<objectSet><obj type='{kind}'>{moid}</obj></objectSet></specSet>")
+
+
+def reachable(who: Headers) -> dict[tuple[str, str], Reply]:
+    found, pending = {}, {("ServiceInstance", "ServiceInstance")}
+    while pending:
+        ref = pending.pop()
+        found[ref] = read_all(who, *ref)
+        pending |= references(found[ref]) - found.keys()
+    return found
+
+
+ROLES = {role: account("a-" + role, role) for role in ("admin", "read-only")}
+ROLES |= {role: account("a-" + role, role, vms=["web"]) for role in ("operator", "power")}
+must(call(admin, "create", name="payroll", dir="[ds]", memory=16, register=True))
+must(call(admin, "snapshot.create", vm="payroll", name="payroll"))
+PAYROLL = call(admin, "status", vm="payroll").json
+HIDDEN = ("VirtualMachine", str(PAYROLL["id"]))
+must(soap(ROLES["admin"], "PowerOffVM_Task", *HIDDEN))
+OBJECTS = reachable(ROLES["admin"])
+
+
+class Roles(unittest.TestCase):
+    def assert_hidden(self, reply: Reply) -> None:
+        self.assertNotIn(b"payroll", reply.body)
+        if reply.status == 200:
+            self.assertNotIn(HIDDEN, references(reply))
+
+    def test_objects(self) -> None:
+        self.assertLessEqual({"VirtualMachine", "VirtualMachineSnapshot", "Task", "EventManager"},
+                             {kind for (kind, _), reply in OBJECTS.items() if b"payroll" in reply.body})
+        for ref, reply in OBJECTS.items():
+            with self.subTest(ref):
+                self.assertNotIn(b"missingSet", reply.body)
+                seen = read_all(ROLES["read-only"], *ref)
+                self.assertEqual(seen.status, reply.status)
+                self.assertNotRegex(seen.body, b"missingSet|a-power")
+                self.assertIn(b"NoPermissionFault", read_all(ROLES["operator"], *ref).body)
+                self.assert_hidden(read_all(ROLES["power"], *ref))
+
+    def test_methods(self) -> None:
+        self.assertGreater(len(METHODS), 130)
+        for name, kind, flags in METHODS:
+            if name == "Logout" or flags == "ANONYMOUS":
+                continue
+            query = flags == "QUERY"
+            allowed = {"admin": True, "read-only": query, "operator": False, "power": query or name in POWER_METHODS}
+            for role, who in ROLES.items():
+                with self.subTest(f"{name} as {role}"):
+                    self.assertIn(b"ManagedObjectNotFoundFault" if allowed[role] else b"NoPermissionFault",
+                                  soap(who, name, "VirtualMachine", "999").body)
+            for ref in OBJECTS:
+                if ref[0] == MACROS.get(kind, kind.strip('"')) and "WaitFor" not in name and name not in POWER_METHODS:
+                    with self.subTest(f"{name} on {ref}"):
+                        self.assert_hidden(soap(ROLES["power"], name, *ref))
+        for name in POWER_METHODS:
+            self.assertIn(b"ManagedObjectNotFoundFault", soap(ROLES["power"], name, *HIDDEN).body)
+
+    def test_searches_and_events(self) -> None:
+        index = ("SearchIndex", "ha-searchindex")
+        for search in (("FindByUuid", *index, f"<uuid>{PAYROLL['uuid']}</uuid><vmSearch>true</vmSearch>"),
+                       ("FindByDatastorePath", *index, f"<path>{PAYROLL['vmx']}</path>"),
+                       ("FindByInventoryPath", *index, "<inventoryPath>ha-datacenter/vm/payroll</inventoryPath>"),
+                       ("FindChild", *index, "<entity type='Folder'>ha-folder-vm</entity><name>payroll</name>"),
+                       ("RetrieveProperties", *COLLECTOR, f"<specSet>{ALL_VMS}</specSet>"),
+                       ("QueryEvents", "EventManager", "ha-eventmgr", "<filter/>")):
+            with self.subTest(search[0]):
+                self.assertIn(HIDDEN, references(must(soap(ROLES["read-only"], *search))))
+                self.assert_hidden(soap(ROLES["power"], *search))
+
+    def test_operations(self) -> None:
+        """An unknown argument is refused after the role check, so nothing runs."""
+        for name, operation in request("GET", "/api/operations", admin).json["operations"].items():
+            allowed = {"admin": True, "read-only": operation["role"] == "read-only", "operator": operation["operator"],
+                       "power": name in POWER_OPERATIONS}
+            for role, who in ROLES.items():
+                with self.subTest(f"{name} as {role}"):
+                    reply = call(who, name, unknown=1, vm="web", serial=True)
+                    self.assertEqual(reply.status, 400 if allowed[role] else 403)
+        for name in POWER_OPERATIONS:
+            if name in ("list", "watch", "task.list"):
+                self.assert_hidden(must(call(ROLES["power"], name)))
+            else:
+                self.assertEqual(call(ROLES["power"], name, vm="payroll").status, 403)
+
+    def test_the_power_role_has_no_console(self) -> None:
+        upgrade = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13",
+                   "Sec-WebSocket-Key": "AAAAAAAAAAAAAAAAAAAAAA=="}
+        for url in ("/api/screen?vm=web", "/api/serial?vm=web"):
+            self.assertEqual(request("GET", url, upgrade | ROLES["power"]).status, 403)
+        for url in ("/screen?id=1", "/metrics", "/folder/web/web.vmx?dsName=ds"):
+            self.assertEqual(request("GET", url, ROLES["power"]).status, 403)
+
+    def test_a_filter_follows_the_role(self) -> None:
+        who = account("demoted", "read-only")
+        must(soap(who, "CreateFilter", *COLLECTOR, f"<spec>{ALL_VMS}</spec>"))
+        version, = re.findall("<version>.*</version>", soap(who, "WaitForUpdates", *COLLECTOR).body.decode())
+        with ThreadPoolExecutor() as pool:
+            waiting = pool.submit(soap, who, "WaitForUpdates", *COLLECTOR, version)
+            must(call(admin, "user.set", name="demoted", role="power", vms=["web"]))
+        self.assertIn(b"<kind>leave<", waiting.result().body)
+        self.assert_hidden(must(soap(who, "WaitForUpdates", *COLLECTOR)))
+
+
+unittest.main()
