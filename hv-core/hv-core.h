@@ -38,6 +38,7 @@ int hv_dict_set(const char *path, const char *key, const char *value, struct err
 #define HV_MAX_FLOPPIES 2u
 #define HV_MAX_CPUS 255u
 #define HV_PCI_SLOTS 32u
+#define HV_FIRST_SLOT 3u
 #define HV_FIRST_PORT 16u       /* with HV_LAYOUT_PORTS, the slots from here on are PCI Express ports */
 #define HV_NET_QUEUES_MAX 8u
 #define HV_MAX_DIMMS 16u
@@ -81,6 +82,7 @@ struct hv_drive {
 	int nbd_fd;             /* likewise, over NBD; 0 as well: it's opened as a file */
 	char node[HV_NODE_MAX]; /* "scsi0:0" */
 	uint64_t iops_limit, bps_limit; /* 0: none */
+	unsigned pci_rank;      /* sorts by the place of its controller on ESXi; 0: unknown */
 };
 
 struct hv_nic {
@@ -90,6 +92,7 @@ struct hv_nic {
 	bool connected;
 	char *network;          /* networkName; may be empty */
 	unsigned slot_name;     /* on ESXi: 192 for ens192; 0: unknown */
+	unsigned pci_rank;      /* sorts by its place on ESXi; 0: unknown */
 	/* One for each queue.  Set and owned by the caller; 0: QEMU's user network, no vhost-net. */
 	int tap_fd[HV_NET_QUEUES_MAX], vhost_fd[HV_NET_QUEUES_MAX];
 	int nat_fd[2];          /* likewise: a datagram socket pair from the NIC to the user network; 0: none */
@@ -136,12 +139,21 @@ enum {
 	HV_LAYOUT_PVSCSI_BOOT = 1u << 2,        /* pvscsi adapters have a UEFI driver */
 };
 
+#define HV_KEY_PCI_ORDER "lunette.pciOrder"
+enum hv_pci_order {
+	HV_ORDER_UNSET,                         /* devices stay in their slots */
+	HV_ORDER_KEEP,                          /* the same, by the user's choice */
+	HV_ORDER_ESXI,                          /* each power-on sorts them */
+	HV_ORDER_ARRIVING,                      /* the same, for the first start of a VM from ESXi */
+};
+
 /* Choices that must stay the same for a VM to resume or migrate.  Empty members are chosen at the start. */
 struct hv_layout {
 	char machine_type[48];                  /* "pc-i440fx-7.2" */
 	char boot_disk[HV_NODE_MAX];
 	char slot[HV_PCI_SLOTS][HV_NODE_MAX];   /* the device in each PCI slot */
 	unsigned features;
+	enum hv_pci_order order;
 	unsigned port_name[HV_PCI_SLOTS];       /* the physical slot number of a port; 0: its index */
 };
 
@@ -172,6 +184,7 @@ struct hv_machine {
 	uint8_t uuid[16];
 	bool adapter_present[HV_MAX_CONTROLLERS];       /* SCSI */
 	enum hv_adapter adapter[HV_MAX_CONTROLLERS];
+	unsigned adapter_pci_rank[HV_MAX_CONTROLLERS];
 	struct hv_drive *drives;                /* by bus, controller, unit */
 	size_t n_drives;
 	struct hv_nic nics[HV_MAX_NICS];
@@ -224,6 +237,10 @@ struct hv_drive *hv_machine_drive(const struct hv_machine *m, const char *node);
 void hv_layout_save(const struct hv_layout *layout, json_t *settings);
 /* Completes the layout for a power-on.  A VM that has none yet gets the one that is closest to ESXi's. */
 void hv_layout_choose(struct hv_machine *m);
+/* The first slot from @first on that has the device @id, or is free if @id is empty.  0: there is none. */
+unsigned hv_layout_find(const struct hv_layout *l, const char *id, unsigned first);
+/* Writes the layout of @m with its devices in ESXi's order.  Returns whether that order is another. */
+bool hv_layout_sort(const struct hv_machine *m, struct hv_layout *sorted);
 /* Says why NIC @n does not get the name that it had on ESXi.  NULL: it does, or that name is unknown. */
 const char *hv_layout_rename_reason(const struct hv_machine *m, const struct hv_nic *n);
 /* The option ROM for HV_LAYOUT_PVSCSI_BOOT, or NULL if it is not installed; mem_free() it. */
@@ -392,6 +409,8 @@ void hv_format_smbios_uuid(const struct hv_machine *m, char text[37]);
 #define HV_EVENT_TPM_ENDED "TPM_ENDED"
 /* Says why @d cannot stay on its bus.  NULL: it can. */
 const char *hv_drive_relocation_reason(const struct hv_machine *m, const struct hv_drive *d);
+/* Writes the layout's ID for the PCI device that @d is attached to.  False: it is on the chipset's IDE controller. */
+bool hv_drive_pci_device(const struct hv_machine *m, const struct hv_drive *d, char id[HV_NODE_MAX]);
 /* Checks that the programs and files for the VM's firmware and TPM are installed. */
 int hv_firmware_check(const struct hv_machine *m, struct err *err);
 

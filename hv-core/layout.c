@@ -54,6 +54,8 @@ void hv_layout_save(const struct hv_layout *l, json_t *settings)
 	json_object_set_new(settings, KEY_FEATURES, *list ? json_string(list) : json_null());
 	json_object_set_new(settings, "lunette.machineType", json_string(l->machine_type));
 	json_object_set_new(settings, "lunette.bootDisk", json_string(l->boot_disk));
+	if (l->order == HV_ORDER_ARRIVING)
+		json_object_set_new(settings, HV_KEY_PCI_ORDER, json_string("esxi"));
 	for (unsigned i = 0; i < HV_PCI_SLOTS; i++) {
 		snprintf(key, sizeof(key), "lunette.pciSlot%u", i);
 		json_object_set_new(settings, key, *l->slot[i] ? json_string(l->slot[i]) : json_null());
@@ -96,16 +98,21 @@ static unsigned first_features(const struct hv_machine *m)
 	return chosen;
 }
 
+unsigned hv_layout_find(const struct hv_layout *l, const char *id, unsigned first)
+{
+	for (unsigned i = first; i < HV_PCI_SLOTS; i++)
+		if (strcmp(l->slot[i], id) == 0)
+			return i;
+	return 0;
+}
+
 /* Returns 0 if the NIC is on no port. */
 static unsigned port_of(const struct hv_layout *l, const struct hv_nic *n)
 {
 	char id[HV_NODE_MAX];
 
 	snprintf(id, sizeof(id), "net%u", n->index);
-	for (unsigned i = HV_FIRST_PORT; i < HV_PCI_SLOTS; i++)
-		if (strcmp(l->slot[i], id) == 0)
-			return i;
-	return 0;
+	return hv_layout_find(l, id, HV_FIRST_PORT);
 }
 
 /* A name that is also the index of a port belongs to that port. */
@@ -152,12 +159,25 @@ static void name_ports(struct hv_machine *m)
 	memcpy(l->port_name, names, sizeof(names));
 }
 
+static void apply_order(struct hv_machine *m)
+{
+	struct hv_layout sorted;
+
+	if (m->layout.order != HV_ORDER_ESXI && m->layout.order != HV_ORDER_ARRIVING)
+		return;
+	(void)hv_layout_sort(m, &sorted);
+	m->layout = sorted;
+	if (m->layout.features & HV_LAYOUT_PORTS)
+		name_ports(m);
+}
+
 void hv_layout_choose(struct hv_machine *m)
 {
 	if (!*m->layout.machine_type)
 		m->layout.features = first_features(m);
 	if (m->layout.features & HV_LAYOUT_PORTS)
 		name_ports(m);
+	apply_order(m);
 	for (size_t i = 0; i < m->n_nics && !*m->layout.machine_type; i++)
 		if (hv_layout_rename_reason(m, &m->nics[i]))
 			log_warn("hv",

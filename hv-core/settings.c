@@ -237,6 +237,7 @@ int model_settings(const struct model *x)
 	read_vnc(x);
 	read_resources(x);
 	model_layout(x);
+	model_pci_order(x);
 	read_hardware_options(x);
 	read_io_limits(x);
 	m->boot_order = mem_strdup(dict_get(x->d, "bios.bootOrder") ?: "");

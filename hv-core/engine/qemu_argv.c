@@ -382,6 +382,7 @@ int qemu_argv(const struct hv_machine *m, const struct hv_run_opts *opts,
 	add_system(&b);
 	strcpy(b.used->boot_disk, m->layout.boot_disk);
 	b.used->features = m->layout.features;
+	b.used->order = m->layout.order;
 	memcpy(b.used->port_name, m->layout.port_name, sizeof(m->layout.port_name));
 	add_firmware(&b);
 	add_boot_delays(&b);

@@ -31,7 +31,13 @@ static const struct {
 	[HV_ADAPTER_PVSCSI] = { "pvscsi", 64 },
 };
 
-/* Adds the controller unless it exists.  @extra counts the controllers that are added for high unit numbers. */
+/* @extra counts the controllers that are added for high unit numbers. */
+static void controller_id(const char *bus, unsigned number, unsigned extra, char id[HV_NODE_MAX])
+{
+	snprintf(id, HV_NODE_MAX, extra ? "%s%u-x%u" : "%s%u", bus, number, extra);
+}
+
+/* Adds the controller unless it exists. */
 static int add_controller(struct builder *b, const char *device, const char *bus, unsigned number, unsigned extra,
 			  char id[HV_NODE_MAX])
 {
@@ -39,7 +45,7 @@ static int add_controller(struct builder *b, const char *device, const char *bus
 
 	if (b->rom_fd && device == adapters[HV_ADAPTER_PVSCSI].device)
 		snprintf(rom, sizeof(rom), ",romfile=/proc/self/fd/%d", b->rom_fd);
-	snprintf(id, HV_NODE_MAX, extra ? "%s%u-x%u" : "%s%u", bus, number, extra);
+	controller_id(bus, number, extra, id);
 	return qemu_has_pci(b, id) ? 0 : qemu_add_pci(b, id, "%s,id=%s%s", device, id, rom);
 }
 
@@ -286,6 +292,21 @@ const char *hv_drive_relocation_reason(const struct hv_machine *m, const struct 
 	return NULL;
 }
 
+bool hv_drive_pci_device(const struct hv_machine *m, const struct hv_drive *d, char id[HV_NODE_MAX])
+{
+	if (hv_drive_relocation_reason(m, d)) {
+		controller_id("sata", HV_MAX_CONTROLLERS, 0, id);
+		return m->firmware == HV_FIRMWARE_EFI || qemu_is_q35(m);
+	}
+	if (d->bus == HV_BUS_SCSI)
+		controller_id("scsi", d->ctrl, d->unit / adapters[m->adapter[d->ctrl]].units, id);
+	else if (d->bus == HV_BUS_SATA)
+		controller_id("sata", d->ctrl, d->unit / AHCI_PORTS, id);
+	else
+		qemu_node_name(d, id);
+	return d->bus != HV_BUS_IDE;
+}
+
 /* An additional controller would stay, and the VM's next QEMU would lack it. */
 bool qemu_drive_is_removable(const struct hv_machine *m, const struct hv_drive *d)
 {
@@ -298,7 +319,7 @@ bool qemu_drive_pvscsi(const struct hv_machine *m, const struct hv_drive *d, cha
 {
 	const unsigned extra = d->unit / adapters[HV_ADAPTER_PVSCSI].units;
 
-	snprintf(id, HV_NODE_MAX, extra ? "scsi%u-x%u" : "scsi%u", d->ctrl, extra);
+	controller_id("scsi", d->ctrl, extra, id);
 	return d->bus == HV_BUS_SCSI && m->adapter[d->ctrl] == HV_ADAPTER_PVSCSI && !hv_drive_relocation_reason(m, d);
 }
 

@@ -8,7 +8,6 @@
 
 #include "hv-core/engine/engine.h"
 
-#define FIRST_SLOT 3u
 #define FUNCTIONS 8u
 
 static bool has_ports(const struct hv_machine *m)
@@ -44,10 +43,7 @@ void qemu_add_buses(struct builder *b)
 /* Returns 0 if @id has no slot. */
 static unsigned find_slot(const struct hv_layout *l, const char *id)
 {
-	for (unsigned i = FIRST_SLOT; i < HV_PCI_SLOTS; i++)
-		if (strcmp(l->slot[i], id) == 0)
-			return i;
-	return 0;
+	return hv_layout_find(l, id, HV_FIRST_SLOT);
 }
 
 bool qemu_has_pci(const struct builder *b, const char *id)
@@ -82,7 +78,7 @@ static unsigned take_slot(struct builder *b, const char *id, bool removable)
 	if (!slot && has_ports(b->m) && (removable || b->hotplug))
 		slot = free_port(b, id);
 	if (!slot && !(has_ports(b->m) && b->hotplug))
-		slot = free_slot(b, FIRST_SLOT);
+		slot = free_slot(b, HV_FIRST_SLOT);
 	if (slot)
 		snprintf(b->used->slot[slot], HV_NODE_MAX, "%s", id);
 	return slot;
@@ -107,11 +103,12 @@ __attribute__((format(printf, 4, 0))) static int add_device(struct builder *b, c
 	if (!slot)
 		return err_set(b->err, ERR_RANGE,
 			       "cannot add %s: a VM has at most %u PCI devices; put disks on a SCSI adapter", id,
-			       HV_PCI_SLOTS - FIRST_SLOT);
+			       HV_PCI_SLOTS - HV_FIRST_SLOT);
 	vsnprintf(device, sizeof(device), fmt, ap);
 	if (has_ports(b->m) && slot >= HV_FIRST_PORT)
 		snprintf(address, sizeof(address), ",bus=port%u,addr=0x0", slot);
-	else if (b->opts->managed || *b->m->layout.machine_type || qemu_is_q35(b->m))
+	else if (b->opts->managed || *b->m->layout.machine_type || qemu_is_q35(b->m) ||
+		 b->m->layout.order == HV_ORDER_ESXI)
 		snprintf(address, sizeof(address), "%s,addr=0x%x",
 			 b->m->secure_boot && !has_ports(b->m) ? ",bus=bridge" : "", slot);
 	argv_add(b->a, "-device");

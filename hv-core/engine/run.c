@@ -81,6 +81,18 @@ static int run_locked(struct hv_machine *m, const struct hv_engine_ops *eng,
 	return rc;
 }
 
+/* A foreground run leaves no record, so it is unknown whether the guest has run here and was adapted. */
+static void choose_layout(struct hv_machine *m)
+{
+	struct hv_layout sorted;
+
+	if (m->layout.order == HV_ORDER_ARRIVING)
+		m->layout.order = HV_ORDER_UNSET;
+	hv_layout_choose(m);
+	if (m->layout.order == HV_ORDER_UNSET && hv_layout_sort(m, &sorted))
+		log_warn("hv", "NICs or storage controllers are not in ESXi's order; set " HV_KEY_PCI_ORDER " to esxi or keep");
+}
+
 int hv_run(const char *vmx_path, const struct hv_engine_ops *eng, const struct hv_run_opts *opts,
 	   void (*on_start)(void *ctx, const struct hv_machine *m, const char *accel,
 			    const char *why), void *ctx, struct hv_exit *out, struct err *err)
@@ -113,7 +125,7 @@ int hv_run(const char *vmx_path, const struct hv_engine_ops *eng, const struct h
 		warn_about_managed_settings(m);
 		hv_machine_check_media(m);
 		hv_machine_find_boot_disk(m);
-		hv_layout_choose(m);
+		choose_layout(m);
 	}
 	if (!rc)
 		rc = run_locked(m, eng, opts, lock, on_start, ctx, out, err);

@@ -173,6 +173,17 @@ static void check_nic(const struct check *k, const struct hv_nic *n)
 		vm_finding(k->c, VM_VERDICT_OK, topic, NULL, "keeps its MAC address and the name ens%u", n->slot_name);
 }
 
+static void check_order(const struct check *k)
+{
+	struct hv_layout sorted;
+
+	if (k->m->from_esxi && k->m->layout.order == HV_ORDER_UNSET && hv_layout_sort(k->m, &sorted))
+		vm_finding(k->c, VM_VERDICT_WARNING, "device order",
+			   "if the guest mixes up NICs or disks, power it off and set " HV_KEY_PCI_ORDER
+			   "=esxi; otherwise set it to keep",
+			   "NICs or storage controllers keep the order of the first start here, which is not ESXi's");
+}
+
 int vm_check_config(struct vm_call *c, const struct dict *config, bool has_disks)
 {
 	MACHINE_AUTO struct hv_machine *m = NULL;
@@ -192,6 +203,7 @@ int vm_check_config(struct vm_call *c, const struct dict *config, bool has_disks
 	check_settings(&k);
 	check_cpu(&k);
 	check_drives(&k);
+	check_order(&k);
 	check_firmware(&k);
 	for (size_t i = 0; i < m->n_nics; i++)
 		check_nic(&k, &m->nics[i]);
