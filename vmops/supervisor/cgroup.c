@@ -21,6 +21,7 @@
 #define SLICE "lunette.slice"
 #define PERIOD_US 100000u
 #define QEMU_OVERHEAD_MB 256u
+#define PAGE_TABLE_FRACTION 512u
 #define STALE_AFTER_S 600
 
 enum { CPU, MEMORY };
@@ -177,10 +178,29 @@ static int protect(const struct cgroups *g, const char *file, const char *proper
 	return put(all, file, sum, "0", err);
 }
 
+/* Once QEMU has read all of the guest's memory, it has page tables for all of it.  0: no limit. */
+static uint64_t limit_bytes(const struct hv_machine *m)
+{
+	return m->memory.limit ? (m->memory.limit + QEMU_OVERHEAD_MB + m->memory_mb / PAGE_TABLE_FRACTION) * MIB : 0;
+}
+
+static int put_limit(const struct cgroups *g, uint64_t bytes, struct err *err)
+{
+	if (g->v2)
+		return put(g->dir[CPU], "memory.high", bytes, "max", err);
+	return put(g->dir[MEMORY], "memory.limit_in_bytes", bytes, "-1", err);
+}
+
+int cgroups_limit_memory(const struct cgroups *g, const struct hv_machine *m, bool on, struct err *err)
+{
+	if (!m->memory.limit || !g->dir[g->v2 ? CPU : MEMORY])
+		return 0;
+	return put_limit(g, on ? limit_bytes(m) : 0, err);
+}
+
 /* Shares decide how much is protected from reclaim: a quarter for low, half for normal, all for high. */
 static int apply_memory(const struct cgroups *g, const struct hv_machine *m, struct err *err)
 {
-	const uint64_t limit = m->memory.limit ? (m->memory.limit + QEMU_OVERHEAD_MB) * MIB : 0;
 	const uint64_t share = min_u64((m->memory.shares ?: 10 * m->memory_mb) / 20, m->memory_mb) * MIB;
 	const uint64_t reserved = m->memory.reservation * MIB;
 	const char *dir = g->dir[g->v2 ? CPU : MEMORY];
@@ -189,12 +209,12 @@ static int apply_memory(const struct cgroups *g, const struct hv_machine *m, str
 	if (!g->v2) { /* at the limit the VM waits for memory; it is not killed */
 		r = put_text(dir, "memory.oom_control", "1", err);
 		if (!r)
-			r = put(dir, "memory.limit_in_bytes", limit, "-1", err);
+			r = put_limit(g, limit_bytes(m), err);
 		if (!r)
 			r = put(dir, "memory.soft_limit_in_bytes", max_u64(share, reserved), "0", err);
 		return r;
 	}
-	r = put(dir, "memory.high", limit, "max", err);
+	r = put_limit(g, limit_bytes(m), err);
 	if (!r)
 		r = protect(g, "memory.min", "MemoryMin", reserved, err);
 	if (!r)

@@ -85,6 +85,8 @@ int sv_migrate_receive(struct supervisor *s, struct rpc_request *req)
 	/* The placeholders go before the guest's state arrives, so they never answer one of its requests. */
 	hv_disks_suspend(&s->disks);
 	r = handover_query(s, "address", req->result, req->err);
+	if (!r)
+		r = transfer_begin(s, req->err);
 	if (r)
 		return r;
 	if (channels < 2 || !multifd_is_usable(s))
@@ -131,5 +133,6 @@ void sv_migrate_abandon(struct supervisor *s)
 	pthread_mutex_lock(&s->command_mutex);
 	if (s->incoming)
 		sv_kill(s, VM_REASON_MIGRATION_FAILED);
+	transfer_end(s);
 	pthread_mutex_unlock(&s->command_mutex);
 }

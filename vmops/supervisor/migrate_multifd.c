@@ -29,8 +29,10 @@ static char *socket_path(struct supervisor *s, const char *name, char path[PATH_
 static int start(struct supervisor *s, const char *command, const char *name, unsigned channels, struct err *err)
 {
 	char path[PATH_MAX], uri[PATH_MAX];
-	int r = hv_instance_call(s->qemu, "migrate-set-parameters",
-				 json_pack("{s:i}", "multifd-channels", (int)channels), NULL, err);
+	/* The destination does not touch the zero pages that a channel reports.  Older machine types turn that off. */
+	json_t *parameters =
+		json_pack("{s:i, s:s}", "multifd-channels", (int)channels, "zero-page-detection", "multifd");
+	int r = hv_instance_call(s->qemu, "migrate-set-parameters", parameters, NULL, err);
 
 	if (r)
 		return r;
@@ -50,10 +52,14 @@ int multifd_receive(struct supervisor *s, unsigned channels, struct err *err)
 static int connect_channel(struct supervisor *s, int listener, const char *host, struct err *err)
 {
 	FD_AUTO int channel = fd_wait(listener, CONNECT_TIMEOUT_MS) ? accept4(listener, NULL, NULL, SOCK_CLOEXEC) : -1;
+	FD_AUTO int paced = -1;
 
 	if (channel < 0)
 		return err_set(err, ERR_CHILD, "QEMU did not open all channels of the migration; try --channels 1");
-	return vm_tunnel(s->env, host, s->vmx, "migration", channel, err);
+	paced = transfer_pace(s, channel, TRANSFER_READ, err);
+	if (paced < 0)
+		return paced;
+	return vm_tunnel(s->env, host, s->vmx, "migration", paced, err);
 }
 
 int multifd_send(struct supervisor *s, const char *host, unsigned channels, struct err *err)

@@ -102,16 +102,6 @@ static int call_destination(struct ctl_client *destination, const char *command,
 	return r;
 }
 
-static bool is_ending(struct supervisor *s)
-{
-	bool ending;
-
-	pthread_mutex_lock(&s->mutex);
-	ending = s->end_reason != VM_REASON_NONE;
-	pthread_mutex_unlock(&s->mutex);
-	return ending;
-}
-
 /* Waits until one of the hosts has the VM's lock.  Returns true if it is this one. */
 static bool take_back(struct supervisor *s, json_t *commit)
 {
@@ -119,7 +109,7 @@ static bool take_back(struct supervisor *s, json_t *commit)
 
 	(void)handover_apply(s, "accept", json_object_get(commit, "files"), NULL);
 	while (handover_inherit(s, js_string(commit, "token"), &err)) {
-		if (err.cause == ERR_STALE || is_ending(s))
+		if (err.cause == ERR_STALE || migration_vm_is_ending(s))
 			return false;
 		usleep(RETRY_US);
 	}
@@ -144,7 +134,7 @@ static int switch_over(struct supervisor *s, struct ctl_client **destination, js
 	pthread_mutex_unlock(&s->home_mutex);
 	hv_disks_suspend(&s->disks);
 	r = handover_apply(s, "offer", addresses, err);
-	if (!r && is_ending(s))
+	if (!r && migration_vm_is_ending(s))
 		r = err_set(err, ERR_INTERRUPTED, "the VM was powered off");
 	if (!r)
 		r = call_destination(*destination, "migrate.commit", commit, &reply, err);
@@ -196,6 +186,8 @@ int sv_migrate(struct supervisor *s, struct rpc_request *req)
 	if (!r)
 		r = hv_disks_settle(&s->disks, err); /* which leaves less to store in the pause */
 	if (!r)
+		r = transfer_begin(s, err);
+	if (!r)
 		r = copy_memory(s, req, &stream);
 	copied = clock_boot_ns();
 	if (!r)
@@ -211,7 +203,7 @@ int sv_migrate(struct supervisor *s, struct rpc_request *req)
 		js_u64(req->result, "handover_ms", (ended - copied) / NS_PER_MS);
 		js_u64(req->result, "total_ms", (ended - begun) / NS_PER_MS);
 		sv_kill(s, VM_REASON_MIGRATED);
-	} else if (!is_ending(s)) {
+	} else if (!migration_vm_is_ending(s)) {
 		(void)migration_capability(s, "pause-before-switchover", false, NULL); /* suspend does not expect it */
 		/* Setting the reason first sends "cont" even if QEMU stopped the guest by itself. */
 		sv_pause(s, PAUSE_MIGRATION, true);
@@ -219,5 +211,6 @@ int sv_migrate(struct supervisor *s, struct rpc_request *req)
 		migration_announce(s);
 		err_wrap(err, "the VM stays on its host");
 	}
+	transfer_end(s);
 	return r;
 }

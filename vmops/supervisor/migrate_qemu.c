@@ -8,6 +8,16 @@
 
 #define PROGRESS_NS 200000000
 
+bool migration_vm_is_ending(struct supervisor *s)
+{
+	bool ending;
+
+	pthread_mutex_lock(&s->mutex);
+	ending = s->end_reason != VM_REASON_NONE;
+	pthread_mutex_unlock(&s->mutex);
+	return ending;
+}
+
 int migration_cpu_features(struct supervisor *s, json_t **features, struct err *err)
 {
 	json_auto_t *cpus = NULL, *words = NULL;
@@ -73,7 +83,8 @@ int migration_start_uri(struct supervisor *s, const char *command, const char *u
 
 int migration_start(struct supervisor *s, const char *command, int fd, struct err *err)
 {
-	int r = hv_instance_pass_fd(s->qemu, "migration", fd, err);
+	FD_AUTO int paced = transfer_pace(s, fd, strcmp(command, "migrate") == 0 ? TRANSFER_WRITE : TRANSFER_READ, err);
+	const int r = paced < 0 ? paced : hv_instance_pass_fd(s->qemu, "migration", paced, err);
 
 	if (r)
 		return r;

@@ -16,16 +16,29 @@
 	"|time.synchronize.*|tools.*|bios.*|?(*.)ctkEnabled"                   \
 	"|ethernet?.@(startConnected|networkName|wakeOnPcktRcv|allowGuest*|upt*))"
 
-int sv_set_balloon(struct supervisor *s, const struct hv_machine *m, struct err *err)
+static uint64_t balloon_target_mb(const struct hv_machine *m)
 {
 	const uint64_t all = m->memory_mb + 1; /* QEMU rounds it down to the size of the memory */
-	const uint64_t mb = min_u64(m->balloon_mb ?: all, m->memory.limit ?: all);
+
+	return min_u64(m->balloon_mb ?: all, m->memory.limit ?: all);
+}
+
+/* To form huge pages, the kernel would fill the balloon's holes again. */
+int sv_set_page_size(struct supervisor *s, const struct hv_machine *m, struct err *err)
+{
 	const int tmpfs = hv_instance_tmpfs(s->qemu);
-	/* To form huge pages, the kernel would fill the balloon's holes again. */
-	const int r = tmpfs > 0 ? huge_tmpfs_enable(tmpfs, mb >= m->memory_mb) : 0;
+	const int r = tmpfs > 0 ? huge_tmpfs_enable(tmpfs, balloon_target_mb(m) >= m->memory_mb) : 0;
+
+	return r ? err_sys(err, -r, "cannot set the page size of the VM's memory") : 0;
+}
+
+int sv_set_balloon(struct supervisor *s, const struct hv_machine *m, struct err *err)
+{
+	const uint64_t mb = balloon_target_mb(m);
+	const int r = sv_set_page_size(s, m, err);
 
 	if (r)
-		return err_sys(err, -r, "cannot set the page size of the VM's memory");
+		return r;
 	return hv_instance_call(s->qemu, "balloon", json_pack("{s:I}", "value", (json_int_t)mb << 20), NULL, err);
 }
 

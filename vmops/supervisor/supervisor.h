@@ -47,6 +47,13 @@ struct handover {
 	size_t n;
 };
 
+/* A save, load or migration of the VM's memory. */
+struct transfer {
+	bool begun;
+	struct zero_pages *zero_pages; /* NULL: they cannot be freed */
+	struct relay *relays;
+};
+
 /* Of all disks on datastores. */
 struct sv_traffic {
 	uint64_t requests, read_bytes, written_bytes, wait_ns;
@@ -69,6 +76,7 @@ struct supervisor {
 	struct hv_instance *qemu;
 	struct guest_agent agent;
 	struct handover handover;
+	struct transfer transfer;
 	uint64_t quiet_requests;	    /* the count of hv_instance_fragile_io() when no request was pending */
 	char tap[HV_MAX_NICS][VM_TAP_NAME]; /* by the NIC's index; see network_connect() */
 	json_t *incoming;		    /* the source's description, until a migration to this host is committed */
@@ -161,6 +169,7 @@ void sv_connection_closed(void *ctx, const json_t *session);
 /* reconfigure.c */
 int sv_reconfigure(struct supervisor *s, struct rpc_request *req);
 int sv_relocate(struct supervisor *s, struct rpc_request *req);
+int sv_set_page_size(struct supervisor *s, const struct hv_machine *m, struct err *err);
 int sv_set_balloon(struct supervisor *s, const struct hv_machine *m, struct err *err);
 /* Shows the guest the new sizes of the disks that have grown. */
 int sv_resize_disks(struct supervisor *s, struct err *err);
@@ -196,7 +205,17 @@ void handover_close(struct supervisor *s);
 /* Takes the VM's lock from the holder with @token: see hv_lock_inherit(). */
 int handover_inherit(struct supervisor *s, const char *token, struct err *err);
 
+/* transfer.c */
+/* Lifts the VM's memory limit.  Call transfer_end() even if it fails. */
+int transfer_begin(struct supervisor *s, struct err *err);
+enum transfer_use { TRANSFER_READ, TRANSFER_WRITE };
+/* Returns a socket to read or write in place of the blocking socket @fd, or -errno.  The caller closes both. */
+int transfer_pace(struct supervisor *s, int fd, enum transfer_use use, struct err *err);
+/* Cuts the streams, frees the last zero pages and restores the limit.  Without a transfer, it does nothing. */
+void transfer_end(struct supervisor *s);
+
 /* migrate_qemu.c */
+bool migration_vm_is_ending(struct supervisor *s);
 int migration_cpu_features(struct supervisor *s, json_t **features, struct err *err);
 int migration_check_devices(struct supervisor *s, struct err *err);
 int migration_capability(struct supervisor *s, const char *name, bool on, struct err *err);
@@ -220,7 +239,7 @@ int sv_migrate(struct supervisor *s, struct rpc_request *req);
 int sv_await_migration(struct supervisor *s, struct rpc_request *req);
 int sv_migrate_receive(struct supervisor *s, struct rpc_request *req);
 int sv_migrate_commit(struct supervisor *s, struct rpc_request *req);
-/* Ends a destination whose migration was not committed. */
+/* Ends the transfer on the destination, and also its QEMU if the migration was not committed. */
 void sv_migrate_abandon(struct supervisor *s);
 
 /* agent.c.  Steals @args.  With @timeout_s 0, no reply is expected. */
@@ -244,6 +263,8 @@ void sv_flush_serial(void);
 void cgroups_enter_scope(struct cgroups *g, const char *vmx);
 /* Creates the cgroups if need be, and applies the sched.* settings. */
 int cgroups_apply(struct cgroups *g, const struct hv_machine *m, struct err *err);
+/* Restores or lifts the limit of sched.mem.max, if there is one. */
+int cgroups_limit_memory(const struct cgroups *g, const struct hv_machine *m, bool on, struct err *err);
 /* Opens the files to which a process writes to enter them. */
 int cgroups_open(const struct cgroups *g, int fd[2], struct err *err);
 int cgroups_add(const struct cgroups *g, pid_t pid, struct err *err);

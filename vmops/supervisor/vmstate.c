@@ -51,6 +51,8 @@ static int begin(struct supervisor *s, const char *command, int *ours, struct er
 	int r = fd_socketpair(ours, &theirs, err);
 
 	if (!r)
+		r = transfer_begin(s, err);
+	if (!r)
 		r = hv_instance_call(s->qemu, "migrate-set-parameters",
 				     json_pack("{s:I}", "max-bandwidth", (json_int_t)1 << 40), NULL, err);
 	if (r)
@@ -106,6 +108,7 @@ int vmstate_save(struct supervisor *s, const char *path, const struct progress *
 			r = hv_sync_parent(path, err);
 	}
 	fd_close(&t.in);
+	transfer_end(s);
 	if (r)
 		(void)unlink(path);
 	return r;
@@ -166,9 +169,10 @@ int vmstate_load(struct supervisor *s, int fd, const struct progress *progress, 
 		r = copy_stream(&t, "load memory", progress, err);
 	fd_close(&t.out);
 	if (!r && (t.bytes != t.total || t.crc != js_number(header, "crc32c")))
-		return err_set(err, ERR_CORRUPT, "cannot resume: the saved state is damaged; " DISCARD_HINT);
+		r = err_set(err, ERR_CORRUPT, "cannot resume: the saved state is damaged; " DISCARD_HINT);
 	if (!r)
 		r = wait_for_end(s, err);
+	transfer_end(s);
 	if (!r)
 		r = sv_find_agent(s, err);
 	if (r != -EPIPE && r != -ECONNRESET && r != -ENODEV)
