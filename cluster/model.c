@@ -45,7 +45,7 @@ static bool provides(const json_t *report, const json_t *needs)
 /* A CD image that is on no datastore is known to exist only on @home. */
 static bool has_extras(const struct loader *l, int host, int home, const char *vmx, const json_t *needs)
 {
-	bool all = true;
+	bool all = js_number(needs, "host_cpus") <= js_number(l->report[host], "cpus");
 	json_t *item;
 	size_t i;
 

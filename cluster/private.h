@@ -207,7 +207,7 @@ void list_name_host(const json_t *member, json_t *vm, const char *fallback);
 struct model_vm {
 	const char *vmx, *name;
 	const char *pinned; /* why it cannot migrate; NULL: it can */
-	uint64_t preferred; /* the hosts that also have its CD images and free console ports */
+	uint64_t preferred; /* the hosts that also have its CD images, pinned CPUs and free console ports */
 	bool arriving;	    /* stands for a reservation */
 };
 

@@ -10,6 +10,7 @@
 #define LUNETTE_HV_CORE_H
 
 #include <jansson.h>
+#include <sched.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -110,6 +111,11 @@ struct hv_allocation {
 	uint64_t shares, reservation, limit;
 };
 
+/* CPUs and NUMA nodes of the host.  An empty set: any. */
+struct hv_affinity {
+	cpu_set_t cpus, nodes;
+};
+
 /* A VNC server on TCP. */
 struct hv_vnc {
 	unsigned port;          /* 0: none */
@@ -207,6 +213,7 @@ struct hv_machine {
 	char *boot_order, *hdd_order;           /* comma-separated; may be empty */
 	struct hv_vnc vnc;
 	struct hv_allocation cpu, memory;
+	struct hv_affinity affinity;
 	uint64_t balloon_mb;                    /* memory that the balloon leaves to the guest; 0: all */
 	struct hv_layout layout;
 	struct hv_hardware hardware;
@@ -328,6 +335,13 @@ unsigned hv_hardware_dimms(const struct hv_hardware *h);
 uint64_t hv_hardware_memory_mb(const struct hv_hardware *h);
 /* Does @d have an I/O limit in this run?  Its requests must then pass through QEMU. */
 bool hv_drive_is_limited(const struct hv_machine *m, const struct hv_drive *d);
+
+/* The affinity of @m on this host.  It is empty, with an error, if the host lacks one of its CPUs or nodes. */
+int hv_affinity_resolve(const struct hv_machine *m, struct hv_affinity *here, struct err *err);
+/* The number of CPUs that a host needs for it. */
+unsigned hv_affinity_host_cpus(const struct hv_machine *m);
+/* Pins or releases the threads of QEMU.  A failure is only a warning. */
+void hv_affinity_apply(const struct hv_machine *m, pid_t pid);
 
 /* QEMU's CPU models on this host. */
 struct hv_cpu_support {

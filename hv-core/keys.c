@@ -42,6 +42,8 @@ static const char *const applied[] = { ".encoding",
 				       "sched.???.min*",
 				       "sched.???.max",
 				       "sched.cpu.units",
+				       "sched.cpu.affinity",
+				       "numa.nodeaffinity",
 				       "sched.mem.pin",
 				       "sched.*#:#.throughputcap",
 				       "sched.*#:#.bandwidthcap",
@@ -162,8 +164,10 @@ static bool is_known(const char *key)
 }
 
 /* A feature that is switched off or left at its default needs no support. */
-static bool is_neutral(const char *value)
+static bool is_neutral(const char *key, const char *value)
 {
+	if (value && strcmp(value, "0") == 0 && strcasestr(key, "affinity"))
+		return false;
 	return !value || !*value || list_position("false,no,0,off,none,normal,all,default,automatic", value) >= 0;
 }
 
@@ -177,7 +181,7 @@ void model_check_keys(const struct model *x)
 	if (!out)
 		return;
 	for (size_t i = 0; (key = dict_name(x->d, i)) != NULL; i++)
-		if (*key && !is_known(key) && !is_neutral(dict_get(x->d, key)))
+		if (*key && !is_known(key) && !is_neutral(key, dict_get(x->d, key)))
 			fprintf(out, "%s%s", ftell(out) ? ", " : "", key);
 	fclose(out);
 	/* Several warnings, because a log line has a limited length. */

@@ -27,6 +27,7 @@ int model_devices(const struct model *x);
 int model_settings(const struct model *x);
 /* The layout that an earlier start has recorded. */
 void model_layout(const struct model *x);
+void model_affinity(const struct model *x);
 void model_pci_order(const struct model *x);
 /* Reads a value that is safe in a QEMU option list; warns about another. */
 void model_name(const struct model *x, const char *key, char *out, size_t size);

@@ -236,6 +236,7 @@ int model_settings(const struct model *x)
 			 dict_bool(dict_get(x->d, "time.synchronize.resume.disk")) == 0;
 	read_vnc(x);
 	read_resources(x);
+	model_affinity(x);
 	model_layout(x);
 	model_pci_order(x);
 	read_hardware_options(x);

@@ -354,6 +354,8 @@ static int configure(struct hv_instance *i, const struct hv_machine *m, struct e
 			rc = hv_instance_limit_disk(i, &m->drives[k], err);
 	if (!rc && *m->vnc.password)
 		rc = hv_instance_call(i, "change-vnc-password", json_pack("{s:s}", "password", m->vnc.password), NULL, err);
+	if (!rc)
+		hv_affinity_apply(m, i->pid);
 	if (!rc && !i->opts.managed)
 		hv_instance_send(i, "cont");
 	return rc;

@@ -38,15 +38,39 @@ void qemu_add_cpus(struct builder *b)
 		  cores);
 }
 
+/* With either policy a full node spills over to the others, where "bind" would have the VM killed. */
+static const char *numa_policy(const struct hv_machine *m, json_t *nodes)
+{
+	struct hv_affinity here;
+
+	(void)hv_affinity_resolve(m, &here, NULL);
+	for (unsigned i = 0; i < CPU_SETSIZE; i++)
+		if (CPU_ISSET(i, &here.nodes))
+			json_array_append_new(nodes, json_integer(i));
+	if (!json_array_size(nodes))
+		return NULL;
+	return json_array_size(nodes) == 1 ? "preferred" : "interleave";
+}
+
 /* Both backends give the same migration stream, so a VM can continue on either. */
 static void add_backend(struct builder *b, const char *id, unsigned long long kib)
 {
+	json_auto_t *nodes = json_array();
+	const char *policy = numa_policy(b->m, nodes);
+	char numa[32 + CPU_SETSIZE * sizeof(",host-nodes=1023")] = "", *end = numa;
+	json_t *node;
+	size_t i;
+
+	if (policy)
+		end += sprintf(end, ",policy=%s", policy);
+	json_array_foreach(nodes, i, node)
+		end += sprintf(end, ",host-nodes=%d", (int)json_integer_value(node));
 	argv_add(b->a, "-object");
 	if (b->host->tmpfs > 0)
-		argv_addf(b->a, "memory-backend-file,id=%s,size=%lluk,share=on,mem-path=/proc/self/fd/%d,align=%zu", id,
-			  kib, b->host->tmpfs, HUGE_PAGE_BYTES);
+		argv_addf(b->a, "memory-backend-file,id=%s,size=%lluk,share=on,mem-path=/proc/self/fd/%d,align=%zu%s",
+			  id, kib, b->host->tmpfs, HUGE_PAGE_BYTES, numa);
 	else
-		argv_addf(b->a, "memory-backend-memfd,id=%s,size=%lluk,share=on", id, kib);
+		argv_addf(b->a, "memory-backend-memfd,id=%s,size=%lluk,share=on%s", id, kib, numa);
 }
 
 void qemu_add_memory(struct builder *b, bool shared)
@@ -140,13 +164,16 @@ static int add_cpu(struct hv_instance *i, const struct hv_machine *m, struct err
 				NULL, err);
 }
 
-static int add_dimm(struct hv_instance *i, unsigned index, uint64_t mb, struct err *err)
+static int add_dimm(struct hv_instance *i, const struct hv_machine *m, unsigned index, uint64_t mb, struct err *err)
 {
-	json_auto_t *id = json_sprintf("ram%u", index);
+	json_auto_t *id = json_sprintf("ram%u", index), *nodes = json_array();
+	const char *policy = numa_policy(m, nodes);
 	json_t *backend = json_pack("{s:s, s:O, s:I, s:b}", "qom-type", "memory-backend-memfd", "id", id, "size",
 				    (json_int_t)mb << 20, "share", true);
 	int r;
 
+	if (policy)
+		json_object_update_new(backend, json_pack("{s:s, s:O}", "policy", policy, "host-nodes", nodes));
 	if (hv_instance_tmpfs(i) > 0)
 		json_object_update_new(backend,
 				       json_pack("{s:s, s:o, s:I}", "qom-type", "memory-backend-file", "mem-path",
@@ -171,7 +198,7 @@ int hv_instance_grow(struct hv_instance *i, struct hv_machine *m, struct err *er
 	const unsigned dimms = hv_hardware_dimms(h);
 	int r = 0;
 
-	if (h->max_mb && m->memory_mb > present && (r = add_dimm(i, dimms, m->memory_mb - present, err)) == 0)
+	if (h->max_mb && m->memory_mb > present && (r = add_dimm(i, m, dimms, m->memory_mb - present, err)) == 0)
 		h->dimm_mb[dimms] = m->memory_mb - present;
 	while (!r && h->max_cpus && h->cpus < m->cpus && (r = add_cpu(i, m, err)) == 0)
 		h->cpus++;

@@ -74,6 +74,19 @@ static void check_cpu(const struct check *k)
 		vm_finding(k->c, VM_VERDICT_OK, "CPU", NULL, "model %s, x86-64-v%u", model, cpu.level);
 }
 
+static void check_affinity(const struct check *k)
+{
+	struct hv_affinity here;
+	struct err why;
+
+	if (hv_affinity_resolve(k->m, &here, &why))
+		vm_finding(k->c, VM_VERDICT_WARNING, "affinity", "correct or remove the setting",
+			   "the VM runs without it: %s", why.msg);
+	else if (k->arriving && CPU_COUNT(&k->m->affinity.cpus))
+		vm_finding(k->c, VM_VERDICT_WARNING, "affinity", "compare sched.cpu.affinity with 'lscpu -e'",
+			   "Linux may number the host's CPUs differently from ESXi");
+}
+
 static void check_firmware(const struct check *k)
 {
 	const unsigned needs = k->m->profile->flags;
@@ -202,6 +215,7 @@ int vm_check_config(struct vm_call *c, const struct dict *config, bool has_disks
 	k = (struct check){ c, m, config, host, has_disks, m->from_esxi && !*m->layout.machine_type };
 	check_settings(&k);
 	check_cpu(&k);
+	check_affinity(&k);
 	check_drives(&k);
 	check_order(&k);
 	check_firmware(&k);

@@ -56,6 +56,8 @@ json_t *vm_needs(const struct hv_machine *m, const char *net)
 		if (d->bus == HV_BUS_NVME)
 			json_object_set_new(needs, "pinned", json_sprintf("QEMU cannot migrate %s", d->node));
 	}
+	if (hv_affinity_host_cpus(m))
+		js_u64(needs, "host_cpus", hv_affinity_host_cpus(m));
 	if (m->vnc.port)
 		json_array_append_new(ports, json_sprintf("%u", m->vnc.port));
 	for (const struct hv_serial *s = m->serials; s < m->serials + HV_MAX_SERIALS; s++)

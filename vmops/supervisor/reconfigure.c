@@ -216,6 +216,8 @@ static int apply_changes(struct supervisor *s, struct hv_machine *from, struct h
 
 	if (!r)
 		r = cgroups_add(&s->cgroups, hv_instance_pid(s->qemu), err);
+	if (!r && !CPU_EQUAL(&from->affinity.cpus, &to->affinity.cpus))
+		hv_affinity_apply(to, hv_instance_pid(s->qemu));
 	for (size_t i = 0; i < to->n_drives && !r; i++) {
 		const struct hv_drive *d = &to->drives[i], *was = hv_machine_drive(from, d->node);
 

@@ -1,0 +1,145 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/*
+ * sched.cpu.affinity and numa.nodeAffinity.  They name parts of one host, and a VM must be able to restart on any, so a
+ * host that lacks one of those parts applies neither.
+ */
+#include <ctype.h>
+#include <dirent.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/log.h"
+#include "common/process.h"
+#include "hv-core/machine.h"
+
+#define SYSTEM "/sys/devices/system"
+#define KEY_CPUS "sched.cpu.affinity"
+#define KEY_NODES "numa.nodeAffinity"
+#define SEPARATORS ", \n"
+
+/* Adds a list such as "0,2-5" to @set. */
+static bool parse_list(const char *text, cpu_set_t *set)
+{
+	while (*(text += strspn(text, SEPARATORS))) {
+		char *end;
+		const unsigned long first = strtoul(text, &end, 10);
+		const unsigned long last =
+			*end == '-' && isdigit((unsigned char)end[1]) ? strtoul(end + 1, &end, 10) : first;
+
+		if (!isdigit((unsigned char)*text) || last < first || last >= CPU_SETSIZE)
+			return false;
+		for (unsigned long i = first; i <= last; i++)
+			CPU_SET(i, set);
+		text = end;
+	}
+	return true;
+}
+
+static void read_setting(const struct model *x, const char *key, cpu_set_t *set)
+{
+	const char *text = dict_get(x->d, key) ?: "";
+
+	if (list_position("all,none", text) >= 0 || parse_list(text, set))
+		return;
+	CPU_ZERO(set);
+	model_warn(x, "%s = \"%s\" is not applied: expected all, or numbers below %d such as 0,2-5", key, text,
+		   CPU_SETSIZE);
+}
+
+void model_affinity(const struct model *x)
+{
+	read_setting(x, KEY_CPUS, &x->m->affinity.cpus);
+	read_setting(x, KEY_NODES, &x->m->affinity.nodes);
+}
+
+static void add_host_list(const char *path, cpu_set_t *set)
+{
+	FD_AUTO int fd = open(path, O_RDONLY | O_CLOEXEC);
+	char text[4096] = "";
+
+	if (fd >= 0 && read(fd, text, sizeof(text) - 1) > 0)
+		(void)parse_list(text, set);
+}
+
+static int check_present(const cpu_set_t *wanted, const char *path, const char *what, const char *key, struct err *err)
+{
+	cpu_set_t present;
+
+	CPU_ZERO(&present);
+	if (CPU_COUNT(wanted))
+		add_host_list(path, &present);
+	for (unsigned i = 0; i < CPU_SETSIZE; i++)
+		if (CPU_ISSET(i, wanted) && !CPU_ISSET(i, &present))
+			return err_set(err, ERR_NOT_FOUND, "this host has no %s %u, which %s names", what, i, key);
+	return 0;
+}
+
+int hv_affinity_resolve(const struct hv_machine *m, struct hv_affinity *here, struct err *err)
+{
+	int r = check_present(&m->affinity.cpus, SYSTEM "/cpu/online", "CPU", KEY_CPUS, err);
+	char path[64];
+
+	if (!r)
+		r = check_present(&m->affinity.nodes, SYSTEM "/node/has_memory", "NUMA node", KEY_NODES, err);
+	memset(here, 0, sizeof(*here));
+	if (r)
+		return r;
+	*here = m->affinity;
+	if (CPU_COUNT(&here->cpus))
+		return 0;
+	for (unsigned i = 0; i < CPU_SETSIZE; i++) {
+		if (!CPU_ISSET(i, &here->nodes))
+			continue;
+		snprintf(path, sizeof(path), SYSTEM "/node/node%u/cpulist", i);
+		add_host_list(path, &here->cpus);
+	}
+	return 0;
+}
+
+unsigned hv_affinity_host_cpus(const struct hv_machine *m)
+{
+	unsigned n = CPU_SETSIZE;
+
+	while (n && !CPU_ISSET(n - 1, &m->affinity.cpus))
+		n--;
+	return n;
+}
+
+/* Later threads inherit the affinity. */
+static int pin_threads(pid_t pid, const cpu_set_t *cpus, struct err *err)
+{
+	const struct dirent *thread;
+	char path[32];
+	DIR *threads;
+	int r = 0;
+
+	snprintf(path, sizeof(path), "/proc/%d/task", (int)pid);
+	threads = opendir(path);
+	if (!threads)
+		return err_sys(err, errno, "cannot read %s", path);
+	while (!r && (thread = readdir(threads)) != NULL) {
+		const pid_t id = atoi(thread->d_name);
+
+		if (id && sched_setaffinity(id, sizeof(*cpus), cpus) && errno != ESRCH)
+			r = err_sys(err, errno, "cannot use these CPUs");
+	}
+	closedir(threads);
+	return r;
+}
+
+void hv_affinity_apply(const struct hv_machine *m, pid_t pid)
+{
+	struct hv_affinity here;
+	struct err why;
+	int r = hv_affinity_resolve(m, &here, &why);
+
+	if (!r && CPU_COUNT(&here.cpus))
+		r = pin_threads(pid, &here.cpus, &why);
+	if (r)
+		log_warn("hv", "the VM runs without its affinity: %s", why.msg);
+	if ((r || !CPU_COUNT(&here.cpus)) && !sched_getaffinity(0, sizeof(here.cpus), &here.cpus))
+		(void)pin_threads(pid, &here.cpus, NULL);
+}
