@@ -120,6 +120,7 @@ void hv_hardware_choose(struct hv_machine *m, enum hv_accel accel, unsigned flag
 	struct hv_hardware *h = &m->hardware;
 
 	*h = (struct hv_hardware){ 0 };
+	m->cores_per_socket = m->assigned_cores ?: m->cores_per_socket;
 	if (flags & HV_HARDWARE_COMPATIBLE && !needs_record(m)) {
 		if (m->profile->flags & HV_PROFILE_WINDOWS)
 			log_warn("hv", "the VM runs without its Windows settings, because a host of the cluster lacks "
@@ -142,6 +143,13 @@ void hv_hardware_choose(struct hv_machine *m, enum hv_accel accel, unsigned flag
 	h->net_queues = min_u64(m->cpus, HV_NET_QUEUES_MAX);
 	h->page_reporting = m->memory.reservation < m->memory_mb;
 	h->seed = m->has_cloud_init ? seed_place(m) : HV_SEED_NONE;
+}
+
+/* In the .vmx rather than the record, so that hosts of all releases create the same CPUs. */
+void hv_hardware_save_cores(const struct hv_machine *m, json_t *settings)
+{
+	if (m->assigned_cores == m->cores_per_socket)
+		json_object_set_new(settings, "cpuid.coresPerSocket", json_sprintf("%u", m->cores_per_socket));
 }
 
 json_t *hv_hardware_to_json(const struct hv_hardware *h)

@@ -185,6 +185,7 @@ struct hv_machine {
 	char *guest_os;                         /* may be empty */
 	uint64_t memory_mb;
 	unsigned cpus, cores_per_socket;
+	unsigned assigned_cores;                /* what a power-on sets cores_per_socket to and saves; 0: nothing */
 	enum hv_firmware firmware;
 	bool has_uuid, disk_uuids, clean_shutdown, suspended, vga;
 	uint8_t uuid[16];
@@ -327,6 +328,8 @@ enum {
 };
 /* Sets m->hardware for a power-on.  The layout has been chosen. */
 void hv_hardware_choose(struct hv_machine *m, enum hv_accel accel, unsigned flags);
+/* Adds the .vmx key for the cores per socket to @settings, if the power-on has assigned them. */
+void hv_hardware_save_cores(const struct hv_machine *m, json_t *settings);
 /* NULL if there is no record. */
 json_t *hv_hardware_to_json(const struct hv_hardware *h);
 /* Sets m->hardware for a VM that resumes or migrates.  @record may be NULL. */

@@ -166,6 +166,18 @@ static void read_firmware_features(const struct model *x)
 	m->has_rtc_offset = *(dict_get(x->d, "rtc.diffFromUTC") ?: "");
 }
 
+/* ESXi 8 notes its choice in the cookie.  The value 0 means one socket, which must not grow when CPUs are added. */
+static unsigned assigned_cores(const struct model *x)
+{
+	const char *given = dict_get(x->d, "cpuid.coresPerSocket");
+	const char *cookie = dict_get(x->d, "cpuid.coresPerSocket.cookie") ?: "";
+	uint64_t cores;
+
+	if (given)
+		return strcmp(given, "0") == 0 && x->m->cpu_hot_add ? x->m->cpus : 0;
+	return hv_parse_u64(cookie, 2, HV_MAX_CPUS, &cores) && x->m->cpus % cores == 0 ? (unsigned)cores : 0;
+}
+
 static void read_hardware_options(const struct model *x)
 {
 	struct hv_machine *m = x->m;
@@ -174,6 +186,7 @@ static void read_hardware_options(const struct model *x)
 	m->is_template |= read_flag(x, "lunette.template");
 	m->is_incomplete = read_flag(x, "lunette.incomplete");
 	m->cpu_hot_add = read_flag(x, "vcpu.hotadd");
+	m->assigned_cores = assigned_cores(x);
 	m->memory_hot_add = read_flag(x, "mem.hotadd");
 	m->max_cpus = (unsigned)read_number(x, "maxvcpus", 1, HV_MAX_CPUS);
 	m->nested = read_flag(x, "vhv.enable");

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* hv check: what keeps a VM from starting on this host, and what its guest finds different from ESXi. */
+#include <fnmatch.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -72,6 +73,15 @@ static void check_cpu(const struct check *k)
 			   "this host lacks features of the model %s: %s", model, cpu.missing);
 	else
 		vm_finding(k->c, VM_VERDICT_OK, "CPU", NULL, "model %s, x86-64-v%u", model, cpu.level);
+}
+
+static void check_sockets(const struct check *k)
+{
+	const unsigned sockets = k->m->cpus / (k->m->assigned_cores ?: k->m->cores_per_socket);
+
+	if (sockets > 2 && !fnmatch("@(windows+([0-9])|winvista|winxp*)?(-64)", k->m->guest_os, FNM_EXTMATCH | FNM_CASEFOLD))
+		vm_finding(k->c, VM_VERDICT_WARNING, "CPU", "raise the cores per socket with 'hv set --cores'",
+			   "the VM has %u sockets, but Windows Pro uses only two", sockets);
 }
 
 static void check_affinity(const struct check *k)
@@ -215,6 +225,7 @@ int vm_check_config(struct vm_call *c, const struct dict *config, bool has_disks
 	k = (struct check){ c, m, config, host, has_disks, m->from_esxi && !*m->layout.machine_type };
 	check_settings(&k);
 	check_cpu(&k);
+	check_sockets(&k);
 	check_affinity(&k);
 	check_drives(&k);
 	check_order(&k);

@@ -156,6 +156,18 @@ static int move_disks_to_bus(struct change *x, const char *bus)
 	return r;
 }
 
+/* The user's own choice of cores replaces this. */
+static void keep_one_socket(struct change *x)
+{
+	const uint64_t cpus = js_number(x->c->args, "cpus");
+	const struct hv_machine *m = x->m;
+
+	if (!cpus || x->guard.sv || (m->assigned_cores ?: m->cores_per_socket) != m->cpus)
+		return;
+	if (m->profile->flags & HV_PROFILE_WINDOWS || dict_get(x->config, "cpuid.coresPerSocket.cookie"))
+		settings_number(x->settings, "cpuid.coresPerSocket", cpus);
+}
+
 static void set_plain_values(struct change *x)
 {
 	static const char *const keys[][2] = { { "memory", "memSize" },
@@ -168,6 +180,7 @@ static void set_plain_values(struct change *x)
 	const char *model = js_string(x->c->args, "add_nic") ? NULL : js_string(x->c->args, "nic_model");
 	char nic[PATH_MAX];
 
+	keep_one_socket(x);
 	for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
 		const json_t *value = json_object_get(x->c->args, keys[i][0]);
 

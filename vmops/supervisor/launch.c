@@ -260,6 +260,7 @@ static int record_start(struct supervisor *s, json_t *settings, struct err *err)
 	json_object_set(settings, KEY_RUN, run);
 	s->m->layout = *hv_instance_layout(s->qemu);
 	hv_layout_save(&s->m->layout, settings);
+	hv_hardware_save_cores(s->m, settings);
 	settings_set(settings, "", "cleanShutdown", "FALSE");
 	settings_set(settings, "", KEY_POWER, "on");
 	settings_set(settings, "", KEY_START_NET, js_string(s->options, "net"));
