@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Chooses the virtual hardware of a run, and converts it to and from its record. */
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -11,7 +12,8 @@
 #define MAX_MB (16u << 20)
 #define MEMORY_GROWTH 16u
 #define MIN_ROOM_MB 4096u
-#define SMALL_MAX_MB (512u << 10) /* fits 40 address bits, which every host has */
+#define SMALL_MAX_MB (512u << 10)	/* fits the 40 address bits of a named CPU model */
+#define OTHER_ADDRESSES_MB (128u << 10) /* for 64-bit PCI windows and the alignment of DIMMs */
 #define MIN_MAX_CPUS 8u
 
 #define MEMBER(name, max)                                      \
@@ -78,9 +80,33 @@ static uint64_t most_cpus(const struct hv_machine *m)
 		       min_u64((m->max_cpus ?: usual) / m->cores_per_socket, HV_MAX_CPUS / ids) * m->cores_per_socket);
 }
 
+static unsigned host_address_bits(void)
+{
+	FILE *cpuinfo = fopen("/proc/cpuinfo", "re");
+	unsigned bits = 40;
+	char line[256];
+
+	if (!cpuinfo)
+		return bits;
+	while (fgets(line, sizeof(line), cpuinfo))
+		if (sscanf(line, "address sizes : %u", &bits) == 1)
+			break;
+	fclose(cpuinfo);
+	return bits;
+}
+
+/* Returns 0 if no memory can be added. */
 static uint64_t most_memory(uint64_t mb)
 {
-	return max_u64(min_u64(max_u64(MEMORY_GROWTH * mb, mb + MIN_ROOM_MB), SMALL_MAX_MB), 2 * mb);
+	const uint64_t wanted = max_u64(min_u64(max_u64(MEMORY_GROWTH * mb, mb + MIN_ROOM_MB), SMALL_MAX_MB), 2 * mb);
+	const unsigned bits = host_address_bits();
+	const uint64_t addresses_mb = 1ull << bits >> 20;
+	const uint64_t usable_mb = addresses_mb - min_u64(OTHER_ADDRESSES_MB, addresses_mb / 8 * 7);
+
+	if (usable_mb > mb)
+		return min_u64(wanted, usable_mb);
+	log_warn("hv", "mem.hotadd is not applied: this host's CPU has only %u address bits", bits);
+	return 0;
 }
 
 /* The guest has the driver of its boot disk's adapter from the start. */
