@@ -12,6 +12,7 @@
 #define MAX_TOKEN_LIFETIME_S 86400u
 #define JOIN_WAIT_S 60u
 #define JOIN_TIMEOUT_MS 60000u
+#define MODEL_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._,+-"
 #define AUTHKEY_BYTES (4 * (DIGEST_TEXT - 1))
 
 static pthread_mutex_t setup_mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -68,10 +69,12 @@ int cluster_check_address(struct vm_call *c)
 static int check_cpu_model(struct vm_call *c, const char *model)
 {
 	struct hv_cpu_support cpu;
-	int r = check_name(model, c->err);
+	int r;
 
-	if (!r)
-		r = hv_cpu_examine(HV_ACCEL_AUTO, NULL, model, &cpu, c->err);
+	if (strlen(model) >= HV_CPU_MODEL_MAX || model[strspn(model, MODEL_CHARS)])
+		return err_set(c->err, ERR_INVALID, "\"%s\" is not a CPU model; use NAME[,+FEATURE][,-FEATURE]...",
+			       model);
+	r = hv_cpu_examine(HV_ACCEL_AUTO, NULL, model, &cpu, c->err);
 	if (!r && !cpu.level)
 		return err_set(c->err, ERR_INVALID, "QEMU has no CPU model \"%s\"; see 'qemu-system-x86_64 -cpu help'",
 			       model);
@@ -80,13 +83,13 @@ static int check_cpu_model(struct vm_call *c, const char *model)
 	return r;
 }
 
-static int choose_cpu_model(struct vm_call *c, char model[64])
+static int choose_cpu_model(struct vm_call *c, char model[HV_CPU_MODEL_MAX])
 {
 	const char *given = js_string(c->args, "cpu_model");
 	int r;
 
 	if (given) {
-		snprintf(model, 64, "%s", given);
+		snprintf(model, HV_CPU_MODEL_MAX, "%s", given);
 		return check_cpu_model(c, given);
 	}
 	r = hv_cpu_newest(HV_ACCEL_AUTO, NULL, model, c->err);
@@ -102,7 +105,7 @@ static int check_baseline(const json_t *config, struct err *err)
 {
 	const char *model = js_string(json_object_get(config, "settings"), "cpu_model") ?: "";
 	struct hv_cpu_support cpu;
-	char lower[64];
+	char lower[HV_CPU_MODEL_MAX];
 	int r = hv_cpu_examine(HV_ACCEL_AUTO, NULL, model, &cpu, err);
 
 	if (r || (cpu.level && !*cpu.missing))
@@ -272,7 +275,7 @@ json_t *cluster_default_settings(void)
 static int create(struct vm_call *c, json_t *host, json_t *member)
 {
 	const char *name = js_string(c->args, "name") ?: "cluster";
-	char model[64], root[PATH_MAX], dir[PATH_MAX], id[DIGEST_TEXT];
+	char model[HV_CPU_MODEL_MAX], root[PATH_MAX], dir[PATH_MAX], id[DIGEST_TEXT];
 	json_t *config;
 	int r = check_name(name, c->err);
 

@@ -22,7 +22,7 @@ static char *read_line(const char *path, char text[256])
 
 static void check_kvm(struct vm_call *c)
 {
-	char model[64];
+	char model[HV_CPU_MODEL_MAX];
 	struct err err;
 
 	if (hv_kvm_probe(&err))

@@ -346,16 +346,17 @@ unsigned hv_affinity_host_cpus(const struct hv_machine *m);
 /* Pins or releases the threads of QEMU.  A failure is only a warning. */
 void hv_affinity_apply(const struct hv_machine *m, pid_t pid);
 
-/* QEMU's CPU models on this host. */
+/* QEMU's CPU models on this host.  A model is a name, which may be followed by ",+FEATURE" and ",-FEATURE". */
+#define HV_CPU_MODEL_MAX 256
 struct hv_cpu_support {
-	unsigned level;                 /* of x86-64; 0: QEMU does not know the model */
+	unsigned level;                 /* of x86-64; 0: QEMU does not know the model or a feature */
 	char missing[400];              /* the features that the host lacks */
 };
 int hv_cpu_examine(enum hv_accel accel, const char *program, const char *model, struct hv_cpu_support *out,
 		   struct err *err);
-/* Finds the model with the most features that this host supports in full, and that can migrate.  With @within, it has
- * no feature that this model lacks. */
-int hv_cpu_newest(enum hv_accel accel, const char *within, char model[64], struct err *err);
+/* Finds the model with the most features that this host supports in full, and that can migrate, and adds the host's
+ * mitigation features.  With @within, it has no feature that this model lacks. */
+int hv_cpu_newest(enum hv_accel accel, const char *within, char model[HV_CPU_MODEL_MAX], struct err *err);
 
 /* Options for a VM that has a supervisor.  It starts paused, and has fixed PCI addresses, a balloon, a guest agent
  * channel and a VNC server that accepts connections by add_client. */

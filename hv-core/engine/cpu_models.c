@@ -9,6 +9,10 @@
 #include "common/process.h"
 #include "hv-core/engine/engine.h"
 
+/* What a guest needs against Spectre, Meltdown and MDS.  QEMU's manual says to add them to its named models. */
+static const char *const mitigations[] = { "spec-ctrl", "stibp",     "ssbd",	 "md-clear", "pcid",
+					   "ibpb",	"amd-stibp", "amd-ssbd", "virt-ssbd" };
+
 struct catalog {
 	pid_t pid;
 	struct qmp *qmp;
@@ -65,7 +69,24 @@ static int catalog_open(struct catalog *c, enum hv_accel accel, const char *prog
 	return r;
 }
 
-/* Returns an object whose keys are the model's features, without those of nested virtualization. */
+/* The form that QMP takes. */
+static json_t *parse_model(const char *model)
+{
+	size_t length = strcspn(model, ",");
+	json_t *props = json_object(), *parsed = json_pack("{s:s%, s:O}", "name", model, length, "props", props);
+
+	for (const char *item = model + length; *item; item += length) {
+		item++;
+		item += *item == '+' || *item == '-';
+		length = strcspn(item, ",");
+		json_object_setn_new(props, item, length, json_boolean(item[-1] != '-'));
+	}
+	json_decref(props);
+	return parsed;
+}
+
+/* Returns an object whose keys are the model's features, without those of nested virtualization.  It is empty if QEMU
+ * does not know the model. */
 static json_t *features_of(struct catalog *c, const char *model)
 {
 	json_t *features = json_object(), *value;
@@ -73,7 +94,7 @@ static json_t *features_of(struct catalog *c, const char *model)
 	const char *name;
 
 	(void)qmp_call(c->qmp, "query-cpu-model-expansion",
-		       json_pack("{s:s, s:{s:s}}", "type", "static", "model", "name", model), -1, &reply, NULL);
+		       json_pack("{s:s, s:o}", "type", "static", "model", parse_model(model)), -1, &reply, NULL);
 	json_object_foreach(json_object_get(json_object_get(reply, "model"), "props"), name, value)
 		if (json_is_true(value) && strncmp(name, "vmx", 3) != 0)
 			json_object_set(features, name, value);
@@ -102,19 +123,32 @@ static unsigned level_of(const json_t *features)
 	return 3;
 }
 
-static void describe(struct catalog *c, const json_t *model, struct hv_cpu_support *out)
+static void note_missing(const char *name, json_t *features, struct hv_cpu_support *out)
 {
-	json_auto_t *features = features_of(c, name_of(model));
-	json_t *missing;
+	const size_t used = strlen(out->missing);
+
+	snprintf(out->missing + used, sizeof(out->missing) - used, "%s%s", used ? ", " : "", name);
+	json_object_del(features, name);
+}
+
+static void describe(struct catalog *c, const json_t *entry, const char *model, struct hv_cpu_support *out)
+{
+	json_auto_t *features = features_of(c, model), *plain = features_of(c, name_of(entry));
+	json_auto_t *host = features_of(c, "max"), *wanted = json_copy(features);
+	const char *name;
+	json_t *value;
 	size_t i;
 
-	json_array_foreach(json_object_get(model, "unavailable-features"), i, missing) {
-		const size_t used = strlen(out->missing);
-
-		json_object_del(features, json_string_value(missing));
-		snprintf(out->missing + used, sizeof(out->missing) - used, "%s%s", i ? ", " : "",
-			 json_string_value(missing) ?: "");
+	if (!json_object_size(features))
+		return;
+	json_array_foreach(json_object_get(entry, "unavailable-features"), i, value) {
+		name = json_string_value(value) ?: "";
+		if (json_object_get(wanted, name) || !json_object_get(plain, name))
+			note_missing(name, features, out);
 	}
+	json_object_foreach(wanted, name, value)
+		if (!json_object_get(plain, name) && !json_object_get(host, name))
+			note_missing(name, features, out);
 	out->level = level_of(features);
 }
 
@@ -123,13 +157,14 @@ int hv_cpu_examine(enum hv_accel accel, const char *program, const char *model, 
 {
 	struct catalog c = { 0 };
 	const int r = catalog_open(&c, accel, program, err);
+	const size_t length = strcspn(model, ",");
 	json_t *entry;
 	size_t i;
 
 	*out = (struct hv_cpu_support){ 0 };
 	json_array_foreach(c.models, i, entry)
-		if (strcmp(name_of(entry), model) == 0)
-			describe(&c, entry, out);
+		if (strlen(name_of(entry)) == length && strncmp(name_of(entry), model, length) == 0)
+			describe(&c, entry, model, out);
 	catalog_close(&c);
 	return r;
 }
@@ -152,7 +187,31 @@ static bool is_subset(json_t *features, const json_t *all)
 	return true;
 }
 
-int hv_cpu_newest(enum hv_accel accel, const char *within, char model[64], struct err *err)
+/* Of two models with as many features, the one with more mitigations wins. */
+static size_t score_of(const json_t *features)
+{
+	size_t score = (size_t)level_of(features) << 24 | json_object_size(features) << 8;
+
+	for (size_t i = 0; i < ARRAY_LEN(mitigations); i++)
+		score += json_object_get(features, mitigations[i]) != NULL;
+	return score;
+}
+
+static void add_mitigations(struct catalog *c, const json_t *limit, char model[HV_CPU_MODEL_MAX])
+{
+	json_auto_t *own = features_of(c, model), *host = features_of(c, "max");
+
+	for (size_t i = 0; i < ARRAY_LEN(mitigations); i++) {
+		const char *name = mitigations[i];
+		const size_t used = strlen(model);
+
+		if (json_object_get(host, name) && !json_object_get(own, name) &&
+		    (!limit || json_object_get(limit, name)))
+			snprintf(model + used, HV_CPU_MODEL_MAX - used, ",+%s", name);
+	}
+}
+
+int hv_cpu_newest(enum hv_accel accel, const char *within, char model[HV_CPU_MODEL_MAX], struct err *err)
 {
 	struct catalog c = { 0 };
 	int r = catalog_open(&c, accel, NULL, err);
@@ -162,15 +221,17 @@ int hv_cpu_newest(enum hv_accel accel, const char *within, char model[64], struc
 
 	json_array_foreach(c.models, i, entry) {
 		json_auto_t *features = is_candidate(entry) ? features_of(&c, name_of(entry)) : NULL;
-		const size_t score = (size_t)level_of(features) << 16 | json_object_size(features);
+		const size_t score = score_of(features);
 
 		if (!json_object_get(features, "lm") || (limit && !is_subset(features, limit)))
 			continue;
 		if (score > best || (score == best && strlen(name_of(entry)) < strlen(model))) {
 			best = score;
-			snprintf(model, 64, "%s", name_of(entry));
+			snprintf(model, HV_CPU_MODEL_MAX, "%s", name_of(entry));
 		}
 	}
+	if (best)
+		add_mitigations(&c, limit, model);
 	catalog_close(&c);
 	if (!r && !best)
 		r = err_set(err, ERR_UNSUPPORTED,

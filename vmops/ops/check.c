@@ -59,7 +59,7 @@ static void check_cpu(const struct check *k)
 	if (hv_cpu_examine(accel, NULL, model, &cpu, &err))
 		vm_finding(k->c, VM_VERDICT_ERROR, "CPU", "install the package qemu-system-x86", "%s", err.msg);
 	else if (!cpu.level)
-		vm_finding(k->c, strchr(model, ',') ? VM_VERDICT_WARNING : VM_VERDICT_ERROR, "CPU",
+		vm_finding(k->c, strchr(model, '=') ? VM_VERDICT_WARNING : VM_VERDICT_ERROR, "CPU",
 			   "set lunette.cpuModel to a name from 'qemu-system-x86_64 -cpu help'",
 			   "QEMU has no CPU model \"%s\"", model);
 	else if (cpu.level < needed)

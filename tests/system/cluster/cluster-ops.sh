@@ -26,6 +26,9 @@ sleep 1
 model=$(on 1 hv cluster status --json | jq -r .cpu_model)
 on 1 hv cluster set --cpu-model KnightsMill
 refused 2 'cannot run.*KnightsMill.*hv cluster set --cpu-model [A-Z]' cluster join "$token" --address 192.0.2.2
+refused 1 'no CPU model' cluster set --cpu-model "$model,+typo"
+on 1 hv cluster set --cpu-model "$model,+avx512-4fmaps"
+refused 2 "cpu-model ${model%%,*}.*missing features: avx512-4fmaps" cluster join "$token" --address 192.0.2.2
 on 1 hv cluster set --cpu-model "$model"
 refused 2 'expired' cluster join "$old" --address 192.0.2.2
 refused 2 'not a complete token' cluster join "${token:0:80}" --address 192.0.2.2
