@@ -13,6 +13,8 @@
 #include "hv-core/util.h"
 #include "snapshot/snapshot.h"
 
+#define SHARING_REMEDY "connect the guests to a LUN by iSCSI, or set it to none if no other VM uses the data"
+
 static const char *const bus_names[] = {
 	[HV_BUS_SCSI] = "scsi", [HV_BUS_SATA] = "sata", [HV_BUS_IDE] = "ide", [HV_BUS_NVME] = "nvme",
 	[HV_BUS_VIRTIO] = "virtio"
@@ -105,7 +107,9 @@ static int read_adapters(const struct model *x)
 				   "another guest driver (Linux: sym53c8xx)", c);
 		v = model_get(x, "scsi%u.sharedBus", c);
 		if (v && strcasecmp(v, "none") != 0)
-			return err_set(x->err, ERR_UNSUPPORTED, "scsi%u.sharedBus = \"%.60s\"", c, v);
+			return err_set(x->err, ERR_UNSUPPORTED,
+				       "scsi%u.sharedBus = \"%.60s\": VMs cannot share a SCSI bus, because virtual disks "
+				       "have no SCSI reservations; " SHARING_REMEDY, c, v);
 	}
 	return 0;
 }
@@ -126,7 +130,8 @@ static int drive_kind(const struct model *x, const char *id, enum hv_drive_kind 
 		*host = strcasecmp(v, "cdrom-image") != 0;
 		return 0;
 	}
-	return err_set(x->err, ERR_UNSUPPORTED, "%s.deviceType = \"%.60s\"", id, v);
+	return err_set(x->err, ERR_UNSUPPORTED,
+		       "%s.deviceType = \"%.60s\": only virtual disks and CD drives are supported; remove the device", id, v);
 }
 
 static int drive_mode(const struct model *x, const char *id, enum hv_disk_mode *mode)
@@ -135,7 +140,8 @@ static int drive_mode(const struct model *x, const char *id, enum hv_disk_mode *
 	int i = v ? lookup(v, mode_names, ARRAY_LEN(mode_names)) : HV_MODE_PERSISTENT;
 
 	if (i < 0)
-		return err_set(x->err, ERR_UNSUPPORTED, "%s.mode = \"%.60s\"", id, v);
+		return err_set(x->err, ERR_UNSUPPORTED,
+			       "%s.mode = \"%.60s\": expected persistent or independent-persistent", id, v);
 	*mode = (enum hv_disk_mode)i;
 	return 0;
 }
@@ -163,7 +169,9 @@ static int drive_file(const struct model *x, const char *id, bool host, struct h
 				       v ? v : "missing");
 		sharing = model_get(x, "%s.sharing", id);
 		if (sharing && *sharing && strcasecmp(sharing, "none") != 0)
-			return err_set(x->err, ERR_UNSUPPORTED, "%s.sharing = \"%.60s\"", id, sharing);
+			return err_set(x->err, ERR_UNSUPPORTED,
+				       "%s.sharing = \"%.60s\": only one VM at a time can write to a virtual disk; "
+				       SHARING_REMEDY, id, sharing);
 	}
 	drive->file = mem_strdup(v);
 	if (connected)

@@ -1,11 +1,16 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* hv check: what keeps a VM from starting on this host, and what its guest finds different from ESXi. */
 #include <fnmatch.h>
+#include <net/if.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "vmops/private.h"
+
+#define VMXNET3_SAFE_MTU 3000
 
 struct check {
 	struct vm_call *c;
@@ -79,7 +84,8 @@ static void check_sockets(const struct check *k)
 {
 	const unsigned sockets = k->m->cpus / (k->m->assigned_cores ?: k->m->cores_per_socket);
 
-	if (sockets > 2 && !fnmatch("@(windows+([0-9])|winvista|winxp*)?(-64)", k->m->guest_os, FNM_EXTMATCH | FNM_CASEFOLD))
+	if (sockets > 2 &&
+	    !fnmatch("@(windows+([0-9])|winvista|winxp*)?(-64)", k->m->guest_os, FNM_EXTMATCH | FNM_CASEFOLD))
 		vm_finding(k->c, VM_VERDICT_WARNING, "CPU", "raise the cores per socket with 'hv set --cores'",
 			   "the VM has %u sockets, but Windows Pro uses only two", sockets);
 }
@@ -167,6 +173,22 @@ static void check_drives(const struct check *k)
 		check_drive(k, &m->drives[i]);
 }
 
+/* Without LRO, Linux's driver announces no scatter-gather, and QEMU then uses only one buffer for a frame. */
+static void check_jumbo_frames(const struct check *k, const char *topic, const char *bridge)
+{
+	FD_AUTO int sock = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	struct ifreq link = { 0 };
+
+	snprintf(link.ifr_name, sizeof(link.ifr_name), "%s", bridge);
+	if (!ioctl(sock, SIOCGIFMTU, &link) && link.ifr_mtu > VMXNET3_SAFE_MTU)
+		vm_finding(
+			k->c, VM_VERDICT_WARNING, topic,
+			"if the guest uses jumbo frames, change the NIC with 'hv set --nic-model virtio'",
+			"%s has an MTU of %d, but QEMU's vmxnet3 drops jumbo frames if a Linux guest forwards packets "
+			"or has a VLAN interface",
+			bridge, link.ifr_mtu);
+}
+
 static void check_nic(const struct check *k, const struct hv_nic *n)
 {
 	const json_t *network = json_object_get(json_object_get(k->host, "networks"), n->network);
@@ -181,6 +203,8 @@ static void check_nic(const struct check *k, const struct hv_nic *n)
 			   "this host has no network \"%s\"", n->network);
 	else if (network_check(network, &err))
 		vm_finding(k->c, VM_VERDICT_ERROR, topic, "correct the bridge", "%s", err.msg);
+	else if (n->model == HV_NIC_VMXNET3 && js_string(network, "bridge"))
+		check_jumbo_frames(k, topic, js_string(network, "bridge"));
 	if (k->arriving && k->m->profile->flags & HV_PROFILE_WINDOWS)
 		vm_finding(k->c, VM_VERDICT_WARNING, topic,
 			   "note its static address before the move, and enter it again afterwards",

@@ -57,7 +57,15 @@ hv start old
 [[ $(argv old) != *@(q35|VMware,)* ]] || fail "the recorded layout has changed"
 hv stop --hard old
 
+echo "jumbo frames on vmxnet3"
+ip link add jumbo mtu 9000 up type bridge
+hv network add jumbo --bridge jumbo
+hv set old ethernet0.networkName=jumbo
+finds 0 warning 'MTU of 9000' hv check old
+
 echo "what keeps a VM from starting"
+refused 1 'one VM at a time.*iSCSI' hv set old scsi0:0.sharing=multi-writer
+refused 1 'no SCSI reservations.*iSCSI' hv set old scsi0.sharedBus=physical
 hv set old guestOS=rhel10-64 lunette.cpuModel=Westmere
 finds 1 error 'needs x86-64-v3' hv check old
 status 0 hv start old
