@@ -238,6 +238,8 @@ void hv_machine_check_media(struct hv_machine *m);
 void hv_machine_free(struct hv_machine *m);
 /* Sets layout.boot_disk: the first disk of bios.hddOrder, else the first one with a boot loader, else the first. */
 void hv_machine_find_boot_disk(struct hv_machine *m);
+/* Does the .vmx key leave the devices and files of a VM as they are?  A migration then works with any value. */
+bool hv_key_is_passive(const char *key);
 void hv_machine_log_warnings(const struct hv_machine *m);
 /* Returns the drive called @node, or NULL. */
 struct hv_drive *hv_machine_drive(const struct hv_machine *m, const char *node);

@@ -9,6 +9,8 @@
 #include "common/checked.h"
 #include "hv-core/machine.h"
 
+#define SHAPE_MAX 128
+
 /* Patterns are in lower case.  "#" stands for a number. */
 static const char *const applied[] = { ".encoding",
 				       "config.version",
@@ -148,18 +150,35 @@ static bool matches(const char *key, const char *const *patterns, size_t n)
 	return false;
 }
 
-static bool is_known(const char *key)
+/* The key as the patterns have it. */
+static void shape_of(const char *key, char shape[SHAPE_MAX])
 {
-	char shape[128];
 	size_t n = 0;
 
-	for (; *key && n + 1 < sizeof(shape); key++) {
+	for (; *key && n + 1 < SHAPE_MAX; key++) {
 		if (!isdigit((unsigned char)*key))
 			shape[n++] = (char)tolower((unsigned char)*key);
 		else if (!n || shape[n - 1] != '#')
 			shape[n++] = '#';
 	}
 	shape[n] = '\0';
+}
+
+bool hv_key_is_passive(const char *key)
+{
+	static const char *const structural[] = { "*.pcislotnumber", "*.present",	   "*.filename", "ethernet#.*",
+						  "nvram",	     "extendedconfigfile", "uuid.*",	 "vc.uuid" };
+	char shape[SHAPE_MAX];
+
+	shape_of(key, shape);
+	return !matches(shape, applied, ARRAY_LEN(applied)) && !matches(shape, structural, ARRAY_LEN(structural));
+}
+
+static bool is_known(const char *key)
+{
+	char shape[SHAPE_MAX];
+
+	shape_of(key, shape);
 	return matches(shape, applied, ARRAY_LEN(applied)) || matches(shape, bookkeeping, ARRAY_LEN(bookkeeping));
 }
 

@@ -13,7 +13,7 @@
 
 #define LIVE_KEYS                                                              \
 	"@(displayName|annotation|sched.*|snapshot.*|guestinfo.*|" KEY_BALLOON \
-	"|time.synchronize.*|tools.*|bios.*|?(*.)ctkEnabled"                   \
+	"|time.synchronize.*|tools.*|isolation.*|bios.*|?(*.)ctkEnabled"       \
 	"|ethernet?.@(startConnected|networkName|wakeOnPcktRcv|allowGuest*|upt*))"
 
 static uint64_t balloon_target_mb(const struct hv_machine *m)
@@ -101,7 +101,7 @@ static bool is_live_key(struct hv_machine *old, struct hv_machine *new, const ch
 	char device[HV_NODE_MAX];
 	unsigned index;
 
-	if (!fnmatch(LIVE_KEYS, key, FNM_EXTMATCH | FNM_CASEFOLD))
+	if (!fnmatch(LIVE_KEYS, key, FNM_EXTMATCH | FNM_CASEFOLD) || hv_key_is_passive(key))
 		return true;
 	if (strcasecmp(key, "numvcpus") == 0 || strcasecmp(key, "memSize") == 0)
 		return strcasecmp(key, "numvcpus") == 0 ? old->hardware.max_cpus : old->hardware.max_mb;
