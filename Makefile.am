@@ -39,6 +39,7 @@ include vmfs/module.am
 include fsck/module.am
 include snapshot/module.am
 include mount/module.am
+include vmtools/module.am
 include hv-core/module.am
 include qualify/module.am
 include san/module.am

@@ -64,6 +64,16 @@ static int keep_off(struct vm_call *c)
 	return r == -EBUSY ? 0 : r; /* it is being started */
 }
 
+static const json_t *reported_vm(json_t *reports, const char *vmx)
+{
+	return json_object_get(json_object_get(json_object_get(reports, report_owner(reports, vmx)), "vms"), vmx);
+}
+
+static bool is_unmonitored(const json_t *ha, const json_t *running)
+{
+	return js_number(ha, "agent_timeout") && js_flag(running, "unmonitored");
+}
+
 static int op_enable(struct vm_call *c)
 {
 	MODEL_AUTO struct model m = { 0 };
@@ -71,6 +81,7 @@ static int op_enable(struct vm_call *c)
 	json_t *vms = config_part(m.member, "vms"), *ha = js_obj(c->result, "ha");
 	json_t *entry = json_object_get(vms, vm_name_of_vmx(vms, c->vmx));
 	const int running = model_find(&m, c->vmx);
+	json_auto_t *reports = reports_live();
 
 	if (r)
 		return r;
@@ -94,6 +105,8 @@ static int op_enable(struct vm_call *c)
 		r = running < 0 ? keep_off(c) : admit(&m, running, c->err);
 	if (r)
 		return r;
+	if (is_unmonitored(ha, reported_vm(reports, c->vmx)))
+		vm_warn(c, "the guest is not monitored until it runs VMware Tools or qemu-guest-agent");
 	return config_edit(c, true, store_protection);
 }
 
@@ -109,12 +122,14 @@ static int op_history(struct vm_call *c)
 }
 
 /* HA leaves a VM alone that a host still has, so it says here why that one does not run. */
-static json_t *problem_of(const json_t *record, const json_t *running, bool has_history)
+static json_t *problem_of(const json_t *ha, const json_t *record, const json_t *running, bool has_history)
 {
 	const enum vm_reason reason = vm_reason_of(running);
 
 	if (vm_reason_is_fault(reason))
 		return json_string(vm_reason_text(reason));
+	if (has_history && !js_string(record, "problem") && is_unmonitored(ha, running))
+		return json_string("not monitored: no VMware Tools or guest agent");
 	return json_string(has_history ? js_string(record, "problem") : "no coordinator is watching it");
 }
 
@@ -136,11 +151,11 @@ static int op_status(struct vm_call *c)
 	json_object_foreach(config_part(member, "vms"), name, entry) {
 		const char *vmx = js_string(entry, "vmx"), *host = report_owner(reports, vmx);
 		const json_t *record = json_object_get(records, vmx);
-		const json_t *running = json_object_get(json_object_get(json_object_get(reports, host), "vms"), vmx);
-		json_auto_t *vm =
-			json_pack("{s:s, s:s, s:s*, s:I, s:o*}", "vm", name, "vmx", vmx, "host", host, "restarts",
-				  (json_int_t)js_number(record, "restarts"), "problem",
-				  problem_of(record, running, json_object_size(records) || coordinator_is_seen()));
+		const json_t *running = reported_vm(reports, vmx);
+		json_auto_t *vm = json_pack("{s:s, s:s, s:s*, s:I, s:o*}", "vm", name, "vmx", vmx, "host", host,
+					    "restarts", (json_int_t)js_number(record, "restarts"), "problem",
+					    problem_of(json_object_get(entry, "ha"), record, running,
+						       json_object_size(records) || coordinator_is_seen()));
 
 		json_object_set(vm, "uid", json_object_get(entry, "uid"));
 		if (!json_object_update(vm, json_object_get(entry, "ha")))
@@ -153,7 +168,7 @@ static int op_status(struct vm_call *c)
 	{ "restart_on_panic", VM_ARG_BOOLEAN, 0, "on|off", "also restart a guest that panics (default: off)" }, \
 	{                                                                                                       \
 		"agent_timeout", VM_ARG_NUMBER, 0, "SECONDS",                                                   \
-			"also restart a guest whose agent is silent this long (default: 0, never)"              \
+			"also restart a guest whose Tools or agent are silent this long (default: 0, never)"    \
 	}
 
 static const struct vm_op operations[] = {

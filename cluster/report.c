@@ -87,6 +87,8 @@ static void add_vm(json_t *out, const struct vm_status *status, uint64_t demand_
 	for (size_t i = 0; i < ARRAY_LEN(copied); i++)
 		json_object_set(out, copied[i], json_object_get(status->details, copied[i]));
 	vm_state_put(out, status->state, status->reason);
+	if (status->state == VM_STATE_ON && !vm_guest_service(status->details))
+		js_bool(out, "unmonitored", true);
 	if (status->agent_silent_s)
 		js_u64(out, "agent_silent_s", status->agent_silent_s);
 	js_u64(out, "cpu_percent", status->usage.cpu_percent);
@@ -120,6 +122,7 @@ json_t *report_create(void)
 
 	js_u64(report, "protocol", CLUSTER_VERSION);
 	js_u64(report, "level", CLUSTER_LEVEL);
+	js_u64(report, "hardware", HV_HARDWARE_VERSION);
 	json_object_set(report, "generation", config_part(member, "generation"));
 	js_str(report, "version", PACKAGE_VERSION);
 	js_u64(report, "sequence", clock_boot_ns());

@@ -30,6 +30,9 @@ static void exec_child(const struct proc_params *p, pid_t parent)
 	sigemptyset(&none);
 	sigprocmask(SIG_SETMASK, &none, NULL);
 	unsetenv("NOTIFY_SOCKET"); /* systemd accepts notifications only from the main process of a service */
+	for (size_t i = 0; p->environment && p->environment[i]; i++)
+		if (putenv(p->environment[i]))
+			return;
 	if (p->own_group && setpgid(0, 0))
 		return;
 	for (int fd = 0; fd < 3; fd++)

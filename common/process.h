@@ -14,8 +14,9 @@ struct proc_params {
 	int stdio[3];		 /* replacements for descriptors 0 to 2; 0: inherited */
 	const int *keep_fds;	 /* stay open under the same numbers; entries <= 0 are skipped */
 	size_t n_keep_fds;
-	bool own_group;	  /* does not receive the terminal's signals */
-	int death_signal; /* sent when the calling thread ends; 0: none */
+	char *const *environment; /* NAME=VALUE entries to add, up to a NULL; may be NULL */
+	bool own_group;		  /* does not receive the terminal's signals */
+	int death_signal;	  /* sent when the calling thread ends; 0: none */
 	/* Runs in the child before exec, so it must be async-signal-safe.  Returns 0, or -1 with errno set. */
 	int (*setup)(const void *ctx);
 	const void *ctx;

@@ -20,12 +20,27 @@ static char *read_line(const char *path, char text[256])
 	return text;
 }
 
+static void check_tools(struct vm_call *c, enum hv_accel accel)
+{
+	struct err err;
+
+	if (hv_vmport_check_kvm(accel, NULL))
+		vm_finding(c, VM_VERDICT_WARNING, "VMware Tools", HV_VMPORT_KVM_REMEDY,
+			   "cannot reach this host through KVM");
+	else if (hv_vmport_probe(&err))
+		vm_finding(c, VM_VERDICT_WARNING, "VMware Tools", "until then, guests need qemu-guest-agent", "%s",
+			   err.msg);
+	else if (accel == HV_ACCEL_KVM)
+		vm_finding(c, VM_VERDICT_OK, "VMware Tools", NULL, "are answered");
+}
+
 static void check_kvm(struct vm_call *c)
 {
 	char model[HV_CPU_MODEL_MAX];
 	struct err err;
+	const bool has_kvm = !hv_kvm_probe(&err);
 
-	if (hv_kvm_probe(&err))
+	if (!has_kvm)
 		vm_finding(c, VM_VERDICT_ERROR, "KVM",
 			   "enable VT-x or AMD-V in the firmware and load kvm_intel or kvm_amd; "
 			   "in a VM, enable nested virtualization",
@@ -36,6 +51,7 @@ static void check_kvm(struct vm_call *c)
 		vm_finding(c, VM_VERDICT_ERROR, "QEMU", "install the package qemu-system-x86", "%s", err.msg);
 	else
 		vm_finding(c, VM_VERDICT_OK, "QEMU", NULL, "the newest CPU model that this host supports is %s", model);
+	check_tools(c, has_kvm ? HV_ACCEL_KVM : HV_ACCEL_TCG);
 	if (access("/dev/vhost-net", F_OK))
 		vm_finding(c, VM_VERDICT_WARNING, "vhost-net", "run 'modprobe vhost_net'",
 			   "is missing, so virtio NICs are slower");

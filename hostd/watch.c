@@ -71,6 +71,9 @@ static void report_change(struct hostd *h, const struct vm_transition *t)
 			hostd_event(h, now->state == VM_STATE_UNKNOWN ? "vm.unknown" : "vm.paused", t->vmx, "%s",
 				    vm_reason_text(now->reason));
 	}
+	if (js_string(now->details, "customization") &&
+	    !js_is(before->details, "customization", js_string(now->details, "customization")))
+		hostd_event(h, "vm.customization", t->vmx, "%s", js_string(now->details, "customization"));
 	if (now->alert && (now->alert_s != before->alert_s || strcmp(now->alert, before->alert ?: "") != 0))
 		hostd_event(h, "vm.alert", t->vmx, "%s", now->alert);
 }

@@ -8,7 +8,6 @@
 #include "common/log.h"
 #include "hv-core/hv-core.h"
 
-#define VERSION 1u
 #define MAX_MB (16u << 20)
 #define MEMORY_GROWTH 16u
 #define MIN_ROOM_MB 4096u
@@ -25,7 +24,8 @@ static const struct member {
 	size_t offset;
 	uint64_t max;
 } members[] = {
-	MEMBER(version, VERSION),
+	MEMBER(version, HV_HARDWARE_VERSION),
+	MEMBER(vmware, 1),
 	MEMBER(windows_clock, 1),
 	MEMBER(hyperv, 1),
 	MEMBER(nested, HV_NESTED_SVM),
@@ -141,6 +141,20 @@ static uint64_t choose_nesting(const struct hv_machine *m, enum hv_accel accel)
 	return HV_NESTED_AS_MODEL;
 }
 
+/* The Tools for Windows accept Hyper-V's signature, and a new SMBIOS vendor could void an activation. */
+static bool poses_as_vmware(const struct hv_machine *m, unsigned flags)
+{
+	if (!m->tools || !(flags & HV_HARDWARE_VMPORT) || m->profile->flags & HV_PROFILE_WINDOWS)
+		return false;
+	/* A guest that uses cloud-init's VMware datasource would lose its address without them. */
+	if (!(flags & HV_HARDWARE_VERSION_1) || (m->from_esxi && m->has_cloud_init))
+		return true;
+	if (m->from_esxi)
+		log_warn("hv", "the VM runs without VMware Tools, because a host of the cluster lacks them; "
+			       "update all hosts, then power the VM off and on");
+	return false;
+}
+
 void hv_hardware_choose(struct hv_machine *m, enum hv_accel accel, unsigned flags)
 {
 	struct hv_hardware *h = &m->hardware;
@@ -153,7 +167,7 @@ void hv_hardware_choose(struct hv_machine *m, enum hv_accel accel, unsigned flag
 				       "them; update all hosts, then power the VM off and on");
 		return;
 	}
-	h->version = VERSION;
+	h->version = 1;
 	h->windows_clock = !!(m->profile->flags & HV_PROFILE_WINDOWS);
 	h->hyperv = m->profile->flags & HV_PROFILE_HYPERV && accel == HV_ACCEL_KVM;
 	h->nested = choose_nesting(m, accel);
@@ -169,6 +183,9 @@ void hv_hardware_choose(struct hv_machine *m, enum hv_accel accel, unsigned flag
 	h->net_queues = min_u64(m->cpus, HV_NET_QUEUES_MAX);
 	h->page_reporting = m->memory.reservation < m->memory_mb;
 	h->seed = m->has_cloud_init ? seed_place(m) : HV_SEED_NONE;
+	h->vmware = poses_as_vmware(m, flags);
+	if (h->vmware)
+		h->version = 2;
 }
 
 /* In the .vmx rather than the record, so that hosts of all releases create the same CPUs. */

@@ -176,7 +176,9 @@ struct hv_hardware {
 	uint64_t disk_queues, net_queues;
 	uint64_t page_reporting, seed;
 	uint64_t floppies;                      /* a bit for each drive */
+	uint64_t vmware;                        /* CPUID and SMBIOS name VMware, so that its Tools start */
 };
+#define HV_HARDWARE_VERSION 2u
 
 struct hv_machine {
 	char *name;                             /* displayName, else the file's */
@@ -208,6 +210,7 @@ struct hv_machine {
 	bool from_esxi;                         /* VMware has assigned PCI slots */
 	bool cpu_hot_add, memory_hot_add, nested, has_cloud_init;
 	unsigned max_cpus;                      /* for hot add; 0: automatic */
+	bool tools;                             /* VMware Tools are answered */
 	bool syncs_clock;                       /* the guest's clock is set every minute */
 	bool is_incomplete;                     /* its disks are still being imported */
 	bool keeps_clock;                       /* the guest's clock is not set after a pause */
@@ -327,6 +330,8 @@ unsigned hv_vhost_queues(const struct hv_machine *m);
 enum {
 	HV_HARDWARE_MANAGED = 1u << 0,          /* the VM has a supervisor */
 	HV_HARDWARE_COMPATIBLE = 1u << 1,       /* unless its settings need more, hosts without the record can run it */
+	HV_HARDWARE_VERSION_1 = 1u << 2,        /* likewise, hosts that know only its first version */
+	HV_HARDWARE_VMPORT = 1u << 3,           /* this host can serve VMware Tools */
 };
 /* Sets m->hardware for a power-on.  The layout has been chosen. */
 void hv_hardware_choose(struct hv_machine *m, enum hv_accel accel, unsigned flags);
@@ -360,11 +365,29 @@ int hv_cpu_examine(enum hv_accel accel, const char *program, const char *model, 
  * mitigation features.  With @within, it has no feature that this model lacks. */
 int hv_cpu_newest(enum hv_accel accel, const char *within, char model[HV_CPU_MODEL_MAX], struct err *err);
 
+/* What a QEMU needs to carry the messages of VMware Tools.  All zero: it does not. */
+struct hv_vmport {
+	int fds[2];                     /* the library, and its end of the link */
+	char *environment[3];
+};
+#define HV_VMPORT_KVM_REMEDY \
+	"run \"echo options kvm enable_vmware_backdoor=1 >/etc/modprobe.d/lunette.conf\" and reboot the host"
+/* Fails if @accel is KVM, and that lacks the parameter. */
+int hv_vmport_check_kvm(enum hv_accel accel, struct err *err);
+/* *@link receives the other end of the link. */
+int hv_vmport_open(struct hv_vmport *v, int *link, struct err *err);
+void hv_vmport_close(struct hv_vmport *v);
+/* After QEMU has started: fails if the library could not attach itself. */
+int hv_vmport_check_link(int link, struct err *err);
+/* The same for the installed QEMU, without a VM. */
+int hv_vmport_probe(struct err *err);
+
 /* Options for a VM that has a supervisor.  It starts paused, and has fixed PCI addresses, a balloon, a guest agent
  * channel and a VNC server that accepts connections by add_client. */
 struct hv_managed {
 	uid_t uid;                      /* QEMU and swtpm are confined and run as this user; 0: not confined */
 	int agent_fd;                   /* QEMU's end of the guest agent channel */
+	struct hv_vmport vmport;
 	int seed_fd;                    /* the cloud-init image, if the hardware has one */
 	int cgroup_fd[2];               /* cgroup.procs of the cgroups that QEMU and swtpm enter; 0: none */
 	bool incoming;                  /* wait for migrate-incoming */

@@ -239,6 +239,7 @@ int model_settings(const struct model *x)
 	m->hw_version = (unsigned)read_number(x, "virtualHW.version", 1, 999);
 	m->usb = read_flag(x, "usb.present") || read_flag(x, "ehci.present") || read_flag(x, "usb_xhci.present");
 	read_firmware_features(x);
+	m->tools = !dict_get(x->d, "lunette.tools") || read_flag(x, "lunette.tools");
 	m->syncs_clock = read_flag(x, "tools.syncTime");
 	m->boot_delay_ms = read_delay(x, "bios.bootDelay", 0);
 	m->boot_retry_ms = 0;

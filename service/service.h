@@ -52,6 +52,8 @@ json_t *base64_decode(const char *text);
 
 /* Makes the process unprivileged, with @empty_dir as its root directory. */
 int vm_drop_privileges(const char *empty_dir, struct err *err);
+/* The same with IDs that need no account.  Only root changes its user and root directory. */
+int vm_become_user(uid_t uid, gid_t gid, const char *empty_dir, struct err *err);
 /* Starts a program that calls vm_drop_privileges(), with a socket as its descriptor @stdio, and waits for its first
  * message.  @failure begins the error. */
 int vm_spawn_unprivileged(struct proc_params *p, int stdio, const char *failure, struct ctl_conn *conn,

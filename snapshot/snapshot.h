@@ -684,6 +684,7 @@ int snap_vm_info_disk(const struct snap_vm *vm, size_t i, size_t k, const char *
 		      struct err *err);
 /* Changes the name and the description of a snapshot; NULL keeps one. */
 int snap_vm_rename(struct snap_vm *vm, uint32_t uid, const char *name, const char *description, struct err *err);
+int snap_vm_set_consistency(struct snap_vm *vm, uint32_t uid, enum snap_consistency consistency, struct err *err);
 bool snap_vm_needs_consolidation(const struct snap_vm *vm);
 /* Whether a change of the snapshots is under way, or was interrupted. */
 bool snap_vm_is_pending(const struct snap_vm *vm);
@@ -880,6 +881,8 @@ int snap_ova_import(const struct snap_ova_params *p, char **vmx, struct err *err
  * dict_free(*config) in any case; mem_free(*text). */
 int snap_ovf_read(const char *text, struct dict **config, struct err *err);
 int snap_ovf_write(const struct dict *config, char **text, struct err *err);
+/* In a .vmx, before the key of an OVF property. */
+#define SNAP_OVF_PROPERTY "guestinfo.ovfProperty."
 
 /* ---- seSparse files without a store ---- */
 

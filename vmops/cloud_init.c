@@ -115,6 +115,15 @@ static void set_default(json_t *metadata, const char *key, json_t *value)
 		json_object_set(metadata, key, value);
 }
 
+/* VMware's datasource reads three more spellings. */
+static void translate_ssh_keys(json_t *metadata)
+{
+	static const char *const spellings[] = { "public-keys-data", "public_keys_data", "public_keys" };
+
+	for (size_t i = 0; i < ARRAY_LEN(spellings); i++)
+		set_default(metadata, "public-keys", json_object_get(metadata, spellings[i]));
+}
+
 /* As with VMware's datasource, the instance is identified by the SMBIOS UUID unless the metadata has an ID. */
 static void translate_keys(json_t *metadata, const struct hv_machine *m)
 {
@@ -125,7 +134,7 @@ static void translate_keys(json_t *metadata, const struct hv_machine *m)
 	id = json_string(uuid);
 	set_default(metadata, "instance-id", json_object_get(metadata, "instance_id") ?: id);
 	set_default(metadata, "local-hostname", json_object_get(metadata, "hostname"));
-	set_default(metadata, "public-keys", json_object_get(metadata, "public_keys_data"));
+	translate_ssh_keys(metadata);
 }
 
 static int collect_files(const struct dict *config, const struct hv_machine *m, json_t *files, struct err *err)

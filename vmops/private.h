@@ -11,6 +11,9 @@
 #define KEY_RUN "lunette.runId"
 /* The "net" option of the last start, which a restart by HA repeats. */
 #define KEY_START_NET "lunette.startNet"
+/* The name and addresses that VMware Tools have yet to give to the guest, as JSON. */
+#define KEY_CUSTOMIZATION "lunette.customization"
+#define VM_CUSTOMIZATION_VERSION 1
 #define KEY_CHECKPOINT "checkpoint.vmState"
 #define KEY_BALLOON "lunette.balloon"
 #define KEY_TEMPLATE "lunette.template"
@@ -138,10 +141,9 @@ void vm_add_parents(struct vm_call *c, json_t *disks);
 void vm_delete_disks(struct vm_call *c, json_t *disks);
 /* Empties the directory of a VM whose creation was interrupted, except for its lock and CLONE_MARKER. */
 void vm_delete_unfinished(struct vm_call *c, const char *dir);
-/* Adds the @settings that give a copy of @m the @name, and a UUID and MAC addresses of its own.  @first_mac receives
- * that of the first NIC, or "". */
+/* Adds the @settings that give a copy of @m the @name, and a UUID and MAC addresses of its own. */
 int vm_new_identity(struct vm_call *c, const struct hv_machine *m, const struct dict *config, const char *name,
-		    json_t *settings, char first_mac[18]);
+		    json_t *settings);
 /* Deletes the VM's other files, and its directory if that is then empty. */
 void vm_delete_files(struct vm_call *c);
 /* Warns if the argument "memory" looks like a number of GB. */
@@ -178,21 +180,40 @@ int cloud_init_metadata(const struct dict *config, json_t **metadata, struct err
 /* Builds a NoCloud image in memory.  @config may be NULL. */
 int cloud_init_image(const struct dict *config, const struct hv_machine *m, int *fd, struct err *err);
 
+/* ---- ovf_environment.c ---- */
+
+/* Returns the text of guestinfo.ovfEnv for the OVF properties among @settings; NULL if there is none. */
+json_t *vm_ovf_environment(json_t *settings);
+
 /* ---- ops/customize.c ---- */
 
-#define VM_CLOUD_INIT_ARGS                                                                                       \
-	{ "hostname", VM_ARG_TEXT, 0, "NAME", "cloud-init: the guest's host name" },                             \
-		{ "ssh_key", VM_ARG_CONTENT, 0, "FILE", "cloud-init: public SSH keys for the default user" },    \
-		{ "ip", VM_ARG_TEXT, 0, "ADDRESS/PREFIX", "cloud-init: the address of the first NIC, or dhcp" }, \
-		{ "gateway", VM_ARG_TEXT, 0, "IP", "cloud-init: the default gateway" },                          \
-		{ "dns", VM_ARG_NAMES, 0, "IP,...", "cloud-init: name servers" },                                \
-	{                                                                                                        \
-		"user_data", VM_ARG_CONTENT, 0, "FILE", "cloud-init: user data, such as a #cloud-config file"    \
+#define VM_CLOUD_INIT_ARGS                                                                                    \
+	{ "hostname", VM_ARG_TEXT, 0, "NAME", "the guest's host name" },                                      \
+		{ "ssh_key", VM_ARG_CONTENT, 0, "FILE", "cloud-init: public SSH keys for the default user" }, \
+		{ "ip", VM_ARG_TEXT, 0, "ADDRESS/PREFIX", "the address of the guest's first NIC, or dhcp" },  \
+		{ "gateway", VM_ARG_TEXT, 0, "IP", "the guest's default gateway" },                           \
+		{ "dns", VM_ARG_NAMES, 0, "IP,...", "the guest's name servers" },                             \
+	{                                                                                                     \
+		"user_data", VM_ARG_CONTENT, 0, "FILE", "cloud-init: user data, such as a #cloud-config file" \
 	}
 bool vm_wants_cloud_init(const json_t *args);
 /* Adds the guestinfo keys for those arguments to @settings.  @clone, the name of a new copy, also replaces what
- * identified its source.  @mac is that of the first NIC, or NULL. */
-int vm_customize(struct vm_call *c, const struct dict *config, const char *clone, const char *mac, json_t *settings);
+ * identified its source. */
+int vm_customize(struct vm_call *c, const struct hv_machine *m, const struct dict *config, const char *clone,
+		 json_t *settings);
+
+/* One customization, on its way into the two forms that guests read. */
+struct vm_customization {
+	struct vm_call *c;
+	const struct hv_machine *m;
+	const json_t *wanted;	/* as the argument "customization" of the operation "set" */
+	const json_t *settings; /* may have new MAC addresses */
+	json_t *metadata;	/* for cloud-init */
+	json_t *script;		/* the variables of lunette-customize-guest */
+};
+/* In customize_network.c. */
+int vm_customize_network(const struct vm_customization *k);
+bool vm_is_host_name(const char *name);
 
 /* ---- tap.c ---- */
 

@@ -83,6 +83,8 @@ struct vm_status {
 
 /* Decodes the reply to "status", or a VM of a cluster report.  @reply may be NULL. */
 struct vm_status vm_status_decode(const json_t *reply);
+/* What answers in the guest: "agent", "tools" or NULL. */
+const char *vm_guest_service(const json_t *status);
 /* Takes a message with only "usage" and "agent_silent_s". */
 void vm_status_update_usage(struct vm_status *s, const json_t *message);
 json_t *vm_status_encode(const struct vm_status *s);

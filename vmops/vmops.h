@@ -43,9 +43,10 @@ struct vm_cluster {
 	json_t *(*shared_read)(void);		  /* the cluster's shared settings; NULL outside a cluster */
 	/* As vm_shared_edit(); returns 1 outside a cluster. */
 	int (*shared_edit)(struct vm_call *c, const char *section, vm_section_editor *edit);
-	bool (*leads)(void);	  /* does this host do the work that the cluster needs only once? */
-	bool (*is_mixed)(void);	  /* does a host run a release without hardware records? */
-	bool (*is_current)(void); /* has this host seen the current configuration? */
+	bool (*leads)(void);		  /* does this host do the work that the cluster needs only once? */
+	bool (*is_mixed)(void);		  /* does a host run a release without hardware records? */
+	bool (*has_older_hardware)(void); /* or one that does not know their current version? */
+	bool (*is_current)(void);	  /* has this host seen the current configuration? */
 };
 
 /* Where this host keeps its sockets and its settings. */

@@ -146,9 +146,11 @@ static json_t *allocation(struct vim_call *v, const json_t *vm, const char *pref
 
 static json_t *extra_config(struct vim_call *v, const json_t *vm)
 {
-	json_t *list = vim_array("OptionValue"), *settings = vim_vm_settings(v, vm), *value;
+	json_t *list = vim_array("OptionValue"), *value;
+	json_auto_t *settings = json_copy(vim_vm_settings(v, vm));
 	const char *key;
 
+	json_object_update(settings, json_object_get(details(v, vm), "guestinfo"));
 	json_object_foreach(settings, key, value)
 		if (fnmatch(NOT_EXTRA, key, FNM_EXTMATCH | FNM_CASEFOLD) || str_ends_nocase(key, ".ctkEnabled"))
 			vim_add(list, DATA("OptionValue", STR("key", key), VAL("value", json_incref(value))));

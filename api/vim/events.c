@@ -27,6 +27,9 @@ static const struct rule {
 	{ "task.done", "@(set|ReconfigVM_Task)", "VmReconfiguredEvent", "was reconfigured", NULL },
 	{ "task.done", "@(reset|ResetVM_Task)", "VmResettingEvent", "was reset", NULL },
 	{ "task.done", "reboot", "VmGuestRebootEvent", "was asked to reboot", NULL },
+	{ "vm.customization", "running", "CustomizationStartedEvent", "is being customized", NULL },
+	{ "vm.customization", "done", "CustomizationSucceeded", "was customized", NULL },
+	{ "vm.customization", "failed", "CustomizationFailed", "could not be customized", NULL },
 	{ "task.done", "EnterMaintenanceMode_Task", "EnteredMaintenanceModeEvent", "has entered maintenance mode",
 	  NULL },
 	{ "task.done", "ExitMaintenanceMode_Task", "ExitMaintenanceModeEvent", "has left maintenance mode", NULL },
@@ -96,7 +99,7 @@ static void convert(struct vim_call *v, const json_t *e, const json_t *vm, json_
 	unsigned matches = 0;
 
 	for (const struct rule *r = rules; r < rules + ARRAY_LEN(rules); r++) {
-		const bool of_vm = strncmp(r->type, "Vm", 2) == 0;
+		const bool of_vm = !strstr(r->type, "MaintenanceMode");
 		json_t *last = json_object_get(power, id), *event;
 
 		if (!applies(r, e) || (r->power && matches))

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The guest's state and processes.  The QEMU guest agent stands in for VMware Tools. */
+/* The guest's state and processes.  Processes need the QEMU guest agent. */
 #include <pthread.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -12,15 +12,18 @@
 
 static json_t *guest_state(const char *type, const json_t *vm, bool summary)
 {
-	const bool agent = js_flag(vm, "agent");
+	const bool running = vm_guest_service(vm) != NULL;
 	const json_t *info = json_object_get(vm, "guest_info");
-	const char *guest_os = agent ? js_string(vm, "guest_os") : NULL;
-	json_t *tools = DATA(
-		NULL, ENUM("toolsStatus", "VirtualMachineToolsStatus", agent ? "toolsOk" : "toolsNotRunning"),
-		STR("toolsVersionStatus toolsVersionStatus2", agent ? "guestToolsUnmanaged" : "guestToolsNotInstalled"),
-		STR("toolsRunningStatus", agent ? "guestToolsRunning" : "guestToolsNotRunning"));
+	const unsigned version = (unsigned)js_number(info, "tools_version");
+	const char *guest_os = running ? js_string(vm, "guest_os") : NULL;
+	json_t *tools =
+		DATA(NULL, ENUM("toolsStatus", "VirtualMachineToolsStatus", running ? "toolsOk" : "toolsNotRunning"),
+		     STR("toolsVersionStatus toolsVersionStatus2",
+			 running ? "guestToolsUnmanaged" : "guestToolsNotInstalled"),
+		     STR("toolsRunningStatus", running ? "guestToolsRunning" : "guestToolsNotRunning"),
+		     VAL("toolsVersion", version && !summary ? json_sprintf("%u", version) : NULL));
 	json_t *system = DATA(NULL, VAL("guestId", guest_os ? vim_guest_id_from_vmx(guest_os) : NULL),
-			      STR("guestFamily", summary || !agent		     ? NULL
+			      STR("guestFamily", summary || !running		     ? NULL
 						 : js_is(info, "os_id", "mswindows") ? "windowsGuest"
 						 : js_string(info, "os_id")	     ? "linuxGuest"
 										     : vim_guest_family(guest_os)),
@@ -53,13 +56,45 @@ static json_t *describe_nic(const json_t *nic, const json_t *info)
 		    VAL("ipConfig", DATA("NetIpConfigInfo", VAL("ipAddress", detailed))));
 }
 
+/* The position in guest.net, or NULL. */
+static json_t *device_of(const json_t *vm, const char *mac)
+{
+	json_t *nic;
+
+	EACH(nic, json_object_get(vm, "nics"))
+		if (mac && strcasecmp(mac, js_string(nic, "mac") ?: "") == 0)
+			return json_sprintf("%zu", nic_index);
+	return NULL;
+}
+
+/* Only the default routes, for which Terraform waits. */
+static json_t *describe_stack(const json_t *vm, const json_t *info)
+{
+	json_t *routes, *gateway;
+
+	if (!json_object_get(info, "gateways"))
+		return NULL;
+	routes = vim_array("NetIpRouteConfigInfoIpRoute");
+	EACH(gateway, json_object_get(info, "gateways")) {
+		const char *ip = js_string(gateway, "ip") ?: "";
+		json_t *hop = DATA("NetIpRouteConfigInfoGateway", STR("ipAddress", ip),
+				   VAL("device", device_of(vm, js_string(gateway, "mac"))));
+
+		vim_add(routes, DATA("NetIpRouteConfigInfoIpRoute", STR("network", strchr(ip, ':') ? "::" : "0.0.0.0"),
+				     INT("prefixLength", 0), VAL("gateway", hop)));
+	}
+	return vim_add(
+		vim_array("GuestStackInfo"),
+		DATA("GuestStackInfo", VAL("ipRouteConfig", DATA("NetIpRouteConfigInfo", VAL("ipRoute", routes)))));
+}
+
 GETTER(vim_get_guest)
 {
 	const json_t *info = json_object_get(o->data, "guest_info");
 	json_t *nics = vim_array("GuestNicInfo"), *disks = vim_array("GuestDiskInfo"), *item;
-	const bool agent = js_flag(o->data, "agent");
+	const bool running = vm_guest_service(o->data) != NULL;
 
-	EACH(item, agent ? json_object_get(o->data, "nics") : NULL)
+	EACH(item, running ? json_object_get(o->data, "nics") : NULL)
 		vim_add(nics, describe_nic(item, info));
 	EACH(item, json_object_get(info, "filesystems"))
 		vim_add(disks, DATA("GuestDiskInfo", STR("diskPath", js_string(item, "mountpoint")),
@@ -67,10 +102,11 @@ GETTER(vim_get_guest)
 				    LONG("freeSpace", js_number(item, "bytes") - min_u64(js_number(item, "used_bytes"),
 											 js_number(item, "bytes")))));
 	return vim_extend(guest_state("GuestInfo", o->data, false),
-			  DATA(NULL, VAL("net", nics), VAL("disk", disks),
-			       STR("guestState", agent ? "running" : "notRunning"), BOOL("guestOperationsReady", agent),
+			  DATA(NULL, VAL("net", nics), VAL("ipStack", describe_stack(o->data, info)),
+			       VAL("disk", disks), STR("guestState", running ? "running" : "notRunning"),
+			       BOOL("guestOperationsReady", js_flag(o->data, "agent")),
 			       BOOL("interactiveGuestOperationsReady", false),
-			       BOOL("guestStateChangeSupported", agent)));
+			       BOOL("guestStateChangeSupported", running)));
 }
 
 int vim_guest_begin(struct vim_call *v)

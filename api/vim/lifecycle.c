@@ -27,12 +27,12 @@ int vim_do_vm_operation(struct vim_call *v)
 	return vim_vm_operation(v, v->method->operation, json_loads(v->method->arguments ?: "{}", 0, NULL), NULL);
 }
 
-/* A request to a guest that has no agent could be ignored, and the caller would never know. */
+/* A request to a guest without Tools or an agent could be ignored, and the caller would never know. */
 int vim_do_guest_power(struct vim_call *v)
 {
-	if (vm_state_of(v->self.data) == VM_STATE_ON && !js_flag(v->self.data, "agent"))
+	if (vm_state_of(v->self.data) == VM_STATE_ON && !vm_guest_service(v->self.data))
 		return vim_fail(v, EMPTY("ToolsUnavailable"),
-				"%s needs the guest agent; install qemu-guest-agent in the guest", v->method->name);
+				"%s needs VMware Tools or the guest agent; install one in the guest", v->method->name);
 	return vim_do_vm_operation(v);
 }
 
@@ -89,9 +89,8 @@ static int add_vm(struct vim_call *v, const char *operation, json_t *args)
 	return 0;
 }
 
-static int configure_or_delete(struct vim_call *v, const json_t *spec, bool is_new, json_t *files)
+static int delete_on_failure(struct vim_call *v, int r)
 {
-	const int r = vim_reconfigure(v, spec, is_new, files);
 	const struct err cause = v->client->err;
 
 	if (r) {
@@ -167,7 +166,7 @@ int vim_create_vm(struct vim_call *v, json_t *spec, json_t *files)
 				BOOL("register", true), BOOL("incomplete", files)));
 	if (r)
 		return r;
-	return configure_or_delete(v, rest, true, files);
+	return delete_on_failure(v, vim_reconfigure(v, rest, true, files));
 }
 
 int vim_do_create(struct vim_call *v)
@@ -264,10 +263,10 @@ int vim_do_clone(struct vim_call *v)
 	const json_t *spec = vim_arg(v->args, "spec"), *location = vim_arg(spec, "location");
 	const bool linked = vim_has_word("createNewChildDiskBacking moveChildMostDiskBacking",
 					 vim_arg_text(location, "diskMoveType"));
-	json_t *snapshot = NULL, *args;
+	json_t *snapshot = NULL, *customization = NULL, *args;
 	struct place p = { 0 };
 	char name[PATH_MAX];
-	int r = vim_only(v, spec, "location config powerOn snapshot template");
+	int r = vim_only(v, spec, "location config customization powerOn snapshot template");
 
 	if (!r)
 		r = vim_only(v, location, "folder datastore pool host diskMoveType deviceChange");
@@ -277,6 +276,9 @@ int vim_do_clone(struct vim_call *v)
 		r = read_place(v, location, &p);
 	if (!r)
 		r = vim_snapshot_of_vm(v, vim_arg(spec, "snapshot"), &snapshot);
+	if (!r && vim_arg(spec, "customization"))
+		r = vim_read_customization(v, vim_arg(spec, "customization"), vim_arg_text(v->args, "name"),
+					   &customization);
 	if (r)
 		return r;
 	args = DATA(NULL, STR("name", vim_unescape(vim_arg_text(v->args, "name"), name)),
@@ -287,7 +289,9 @@ int vim_do_clone(struct vim_call *v)
 	json_array_extend(vim_arg_list(args, "deviceChange") ?: js_arr(args, "deviceChange"),
 			  vim_arg_list(location, "deviceChange"));
 	if (!r)
-		r = configure_or_delete(v, args, false, NULL);
+		r = delete_on_failure(v, vim_reconfigure(v, args, false, NULL));
+	if (!r && customization)
+		r = delete_on_failure(v, vim_vm_operation(v, "set", json_incref(customization), NULL));
 	if (!r && vim_arg_flag(spec, "template"))
 		return vim_vm_operation(v, "template", NULL, NULL);
 	return r || !vim_arg_flag(spec, "powerOn")

@@ -101,6 +101,7 @@ static const struct method methods[] = {
 	{ "CloneVM_Task", VM, CHANGE, "folder name spec", .run = vim_do_clone },
 	{ "MigrateVM_Task", VM, CHANGE, "pool host priority state", .run = vim_do_migrate },
 	{ "RelocateVM_Task", VM, CHANGE, "spec priority", .run = vim_do_relocate },
+	{ "CustomizeVM_Task", VM, CHANGE, "spec", vim_do_customize, .power_states = "off" },
 	{ "UpgradeVM_Task", VM, CHANGE, "version", vim_do_upgrade, .power_states = "off" },
 	{ "MarkAsTemplate", VM, CHANGE, "", vim_do_vm_operation, "template", NULL, "off" },
 	{ "MarkAsVirtualMachine", VM, CHANGE, "pool host", vim_do_vm_operation, "template", "{\"undo\": true}", "off" },

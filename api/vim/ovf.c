@@ -217,15 +217,15 @@ static int add_nic(struct importer *x, unsigned n)
 
 static json_t *config_spec(struct importer *x, const char *name)
 {
-	static const char *const extra[] = { "bios.bootOrder", "bios.hddOrder", "uefi.secureBoot.enabled" };
 	const struct dict *config = x->package.config;
 	const json_t *guest = vim_keep(x->v, vim_guest_id_from_vmx(dict_get(config, "guestOS")));
 	json_t *options = vim_array("OptionValue");
+	const char *key;
 
-	for (size_t i = 0; i < ARRAY_LEN(extra); i++)
-		if (dict_get(config, extra[i]))
-			vim_add(options,
-				DATA("OptionValue", STR("key", extra[i]), STR("value", dict_get(config, extra[i]))));
+	for (size_t i = 0; (key = dict_name(config, i)) != NULL; i++)
+		if (vim_has_word("bios.bootOrder bios.hddOrder uefi.secureBoot.enabled", key) ||
+		    strncmp(key, SNAP_OVF_PROPERTY, strlen(SNAP_OVF_PROPERTY)) == 0)
+			vim_add(options, DATA("OptionValue", STR("key", key), STR("value", dict_get(config, key))));
 	return DATA("VirtualMachineConfigSpec", STR("name", name),
 		    STR("guestId",
 			vim_keep(x->v, vim_guest_id_to_vmx(text_of(guest) ?: "")) ? text_of(guest) : "otherGuest64"),
@@ -238,13 +238,27 @@ static json_t *config_spec(struct importer *x, const char *name)
 		    STR("firmware", dict_get(config, "firmware") ?: "bios"));
 }
 
-static int check_import_params(struct vim_call *v, const json_t *params)
+static int map_properties(struct vim_call *v, const json_t *params, struct dict *config)
 {
+	char key[PATH_MAX];
 	json_t *property;
 
-	EACH(property, vim_arg_list(params, "propertyMapping"))
-		if (*(vim_arg_text(property, "value") ?: ""))
-			return vim_unsupported(v, "OVF properties; use guestinfo settings or cloud-init");
+	EACH(property, vim_arg_list(params, "propertyMapping")) {
+		const char *name = vim_arg_text(property, "key") ?: "", *value = vim_arg_text(property, "value") ?: "";
+		int r = 0;
+
+		if (dict_get(config, path_format(key, SNAP_OVF_PROPERTY "%s", name)))
+			r = dict_set(config, key, value, &v->client->err);
+		else if (*value)
+			r = vim_fail(v, EMPTY("InvalidArgument"), "the descriptor has no property \"%s\"", name);
+		if (r)
+			return r;
+	}
+	return 0;
+}
+
+static int check_import_params(struct vim_call *v, const json_t *params)
+{
 	if (*(vim_arg_text(params, "diskProvisioning") ?: "") &&
 	    !vim_has_word("thin sparse thick flat eagerZeroedThick", vim_arg_text(params, "diskProvisioning")))
 		return vim_unsupported(v, "this diskProvisioning; use thin, thick or eagerZeroedThick");
@@ -275,6 +289,8 @@ int vim_do_import_spec(struct vim_call *v)
 	if (!r)
 		r = read_package(v, params, &x.package);
 	config = x.package.config;
+	if (!r && !count(x.package.errors))
+		r = map_properties(v, params, config);
 	if (r)
 		return r;
 	name = *name ? name : text_of(vim_keep(v, vim_escape(dict_get(config, "displayName"))));

@@ -302,6 +302,10 @@ vim_handler vim_do_query_events, vim_do_event_collector, vim_do_read_events, vim
 vim_handler vim_do_scan_codes, vim_do_acquire_ticket, vim_do_screenshot, vim_do_config_option,
 	vim_do_config_descriptors, vim_do_config_target;
 
+/* guest_customize.c.  *@args, for the operation "set", lives as long as the call. */
+int vim_read_customization(struct vim_call *v, const json_t *spec, const char *vm_name, json_t **args);
+int vim_do_customize(struct vim_call *v);
+
 /* guest.c, guest_files.c: through the agent. */
 vim_getter vim_get_guest, vim_get_guest_summary;
 /* Makes the parameter "vm" the subject of the call, and checks that its agent runs. */

@@ -95,7 +95,9 @@ static GETTER(get_runtime)
 
 static GETTER(get_heartbeat)
 {
-	return vim_scalar("ManagedEntityStatus", js_flag(o->data, "agent") ? "green" : "gray");
+	if (!vm_guest_service(o->data))
+		return vim_scalar("ManagedEntityStatus", "gray");
+	return vim_scalar("ManagedEntityStatus", js_number(o->data, "agent_silent_s") ? "red" : "green");
 }
 
 static GETTER(get_stats)

@@ -69,7 +69,7 @@ static int watch(struct vm_call *c, const char *vmx)
 			return r;
 		if (js_is(status, "state", "off") || (since_write && !js_is(status, "state", "on")))
 			return err_set(c->err, ERR_CHILD, "the guest has stopped");
-		if (js_flag(status, "agent"))
+		if (vm_guest_service(status))
 			return pass(c, "agent", seconds);
 		if (since_write || (!needs_agent && js_number(json_object_get(status, "usage"), "disk_written_bytes")))
 			since_write++;
@@ -153,7 +153,8 @@ static const struct vm_op operations[] = {
 	  .summary = "boot a backup without a network, and discard the VM",
 	  .args = VM_ARGS(BACKUP_ARG,
 			  { "timeout", VM_ARG_NUMBER, 0, "SECONDS", "time for the guest to boot (default: 300)" },
-			  { "agent", VM_ARG_FLAG, 0, NULL, "require the guest agent; writes to a disk are not enough" },
+			  { "agent", VM_ARG_FLAG, 0, NULL,
+			    "require VMware Tools or the guest agent; writes to a disk are not enough" },
 			  BACKUP_DIR_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .output = "Evidence=evidence Seconds=seconds",

@@ -21,7 +21,7 @@
 
 #define GRACE_S 90u
 #define TICK_MS 1000
-#define MAX_FDS (HV_MAX_DRIVES + 2 * HV_NET_QUEUES_MAX * HV_MAX_NICS + HV_MAX_SERIALS + 11)
+#define MAX_FDS (HV_MAX_DRIVES + 2 * HV_NET_QUEUES_MAX * HV_MAX_NICS + HV_MAX_SERIALS + 13)
 
 struct hv_instance {
 	pid_t pid;
@@ -122,6 +122,11 @@ static int spawn(struct hv_instance *i, const struct hv_machine *m, char *const 
 		return rc;
 	keep_open(&keep, i->opts.managed ? i->opts.managed->agent_fd : hv_lock_fd(lock));
 	keep_open(&keep, i->opts.managed ? i->opts.managed->seed_fd : 0);
+	if (i->opts.managed) {
+		keep_open(&keep, i->opts.managed->vmport.fds[0]);
+		keep_open(&keep, i->opts.managed->vmport.fds[1]);
+		p.environment = i->opts.managed->vmport.environment;
+	}
 	keep_open(&keep, i->tmpfs);
 	keep_open(&keep, i->firmware.vars.fd);
 	keep_open(&keep, i->firmware.rom_fd);

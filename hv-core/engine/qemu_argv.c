@@ -127,6 +127,11 @@ static void add_identity(struct builder *b)
 		argv_add(b->a, "-smbios");
 		argv_addf(b->a, "type=1,serial=VMware-%s", text);
 	}
+	if (m->hardware.vmware) {
+		argv_add(b->a, "-smbios");
+		argv_addf(b->a, "type=1,manufacturer=VMware,, Inc.,product=%s",
+			  m->firmware == HV_FIRMWARE_EFI ? "VMware7,,1" : "VMware Virtual Platform");
+	}
 	if (m->has_genid) {
 		le64_put(genid, m->genid[0]);
 		le64_put(genid + 8, m->genid[1]);

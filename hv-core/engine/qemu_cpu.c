@@ -24,6 +24,8 @@ void qemu_add_cpus(struct builder *b)
 	const char *model = b->opts->managed ? b->opts->managed->cpu_model : NULL;
 	const unsigned cpus = (unsigned)h->cpus ?: b->m->cpus, cores = b->m->cores_per_socket;
 	const bool kvm = b->host->accel == HV_ACCEL_KVM;
+	/* With Hyper-V's leaves in front, KVM's move up, where Linux still finds them. */
+	const char *signature = kvm ? ",hv-relaxed=on,hv-vendor-id=VMwareVMware" : ",tcg-cpuid=off";
 	char most[24] = "";
 
 	if (h->max_cpus)
@@ -31,7 +33,7 @@ void qemu_add_cpus(struct builder *b)
 	if (!model)
 		model = kvm ? "host" : "max";
 	argv_add(b->a, "-cpu");
-	argv_addf(b->a, "%s%s%s%s", model, nesting[h->nested], h->hyperv ? HYPERV : "",
+	argv_addf(b->a, "%s%s%s%s%s", model, nesting[h->nested], h->hyperv ? HYPERV : "", h->vmware ? signature : "",
 		  kvm && max_u64(h->base_mb, h->max_mb) > LARGE_MB ? ",host-phys-bits=on" : "");
 	argv_add(b->a, "-smp");
 	argv_addf(b->a, "%u%s,sockets=%u,cores=%u,threads=1", cpus, most, ((unsigned)h->max_cpus ?: cpus) / cores,

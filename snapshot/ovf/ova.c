@@ -17,6 +17,8 @@ void ova_vm_fini(struct ova_vm *vm)
 	mem_free(vm->name);
 	mem_free(vm->guest_os);
 	mem_free(vm->annotation);
+	dict_free(vm->properties);
+	vm->properties = NULL;
 	for (size_t i = 0; i < vm->nnics; i++)
 		mem_free(vm->nic[i].network);
 	for (size_t i = 0; i < vm->ndisks; i++)
@@ -205,6 +207,8 @@ int ova_to_vmx(const struct ova_vm *vm, struct dict **out, struct err *err)
 		r = set(d, r, err, "bios.bootOrder=%s", vm->boot_order);
 	if (*vm->hdd_order)
 		r = set(d, r, err, "bios.hddOrder=%s", vm->hdd_order);
+	for (size_t i = 0; !r && vm->properties && dict_name(vm->properties, i); i++)
+		r = dict_set(d, dict_name(vm->properties, i), dict_get(vm->properties, dict_name(vm->properties, i)), err);
 	r = set(d, r, err, "uuid.action=create");
 	r = set(d, r, err, "pciBridge0.present=TRUE");
 	r = set(d, r, err, "floppy0.present=FALSE");

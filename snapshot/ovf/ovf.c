@@ -236,6 +236,26 @@ static char *expand(const xmlNode *scope, const xmlNode *root, char *text)
 	return text;
 }
 
+/* A property whose key is no valid name in a .vmx stays unmarked. */
+static void read_properties(const struct reader *rd, xmlNode *section)
+{
+	MEM_AUTO char *class = get_attr(section, "class"), *instance = get_attr(section, "instance");
+
+	for (xmlNode *n = section->children; n; n = n->next) {
+		MEM_AUTO char *key = is(n, "Property") ? get_attr(n, "key") : NULL, *name = NULL, *value = NULL;
+
+		if (!key)
+			continue;
+		if (!rd->vm->properties)
+			rd->vm->properties = dict_new();
+		name = str_fmt(SNAP_OVF_PROPERTY "%s%s%s%s%s", class ?: "", class ? "." : "", key, instance ? "." : "",
+			       instance ?: "");
+		value = expand(rd->vs->parent, rd->root, property_default(n, rd->root));
+		if (name && rd->vm->properties && !dict_set(rd->vm->properties, name, value ?: "", NULL))
+			mark_used(n);
+	}
+}
+
 /* The File element with @id. */
 static int read_file(xmlNode *root, const char *id, struct ova_disk *d, struct err *err)
 {
@@ -704,6 +724,9 @@ static int read_system(struct reader *rd, struct err *err)
 		return r;
 	read_settings(rd, rd->hw);
 	read_settings(rd, vs);
+	for (xmlNode *n = vs->children; n; n = n->next)
+		if (is(n, "ProductSection"))
+			read_properties(rd, n);
 	if (vm->cores && vm->cpus % vm->cores) {
 		log_warn("ovf", "not imported: CoresPerSocket %llu, which does not divide the CPU count", (unsigned long long)vm->cores);
 		vm->cores = 0;

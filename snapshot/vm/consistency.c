@@ -30,3 +30,15 @@ enum snap_consistency snap_vm_consistency_at_rest(const struct snap_vm *vm)
 
 	return suspended && *suspended ? SNAP_CONSISTENCY_CRASH : SNAP_CONSISTENCY_OFFLINE;
 }
+
+int snap_vm_set_consistency(struct snap_vm *vm, uint32_t uid, enum snap_consistency consistency, struct err *err)
+{
+	size_t at;
+	struct dict *snapshot = vm_find(vm, uid, &at);
+	int r;
+
+	if (!snapshot)
+		return err_set(err, ERR_NOT_FOUND, "%s: no snapshot %u", vm->vmsd_path, uid);
+	r = dict_set(snapshot, "lunette.consistency", names[consistency], err);
+	return r ? r : vm_save_vmsd(vm, err);
+}

@@ -93,7 +93,8 @@ static void print_status(const json_t *vm)
 	hv_print_fields(vm, "Name=name Configuration=vmx State=state Reason=reason Host=host Error=error "
 			"Last exit=last_exit.reason Exit detail=last_exit.detail Started (UTC)=started CPUs=cpus "
 			"Memory=memory_bytes After balloon=balloon_bytes Firmware=firmware Accelerator=options.accel "
-			"Guest panic=panicked Last alert=alert.message Guest agent=agent IP addresses=ip_addresses VNC socket=vnc_socket VNC address=vnc_address "
+			"Guest panic=panicked Last alert=alert.message Guest agent=agent Guest service=guest_service "
+			"Customization=customization Guest name=guest_info.host_name IP addresses=ip_addresses VNC socket=vnc_socket VNC address=vnc_address "
 			"Serial log=serial_log Log=log Autostart order=autostart.order");
 	if (json_array_size(json_object_get(vm, "drives"))) {
 		putchar('\n');

@@ -94,12 +94,11 @@ static bool has_instance(const struct dict *config)
 }
 
 int vm_new_identity(struct vm_call *c, const struct hv_machine *m, const struct dict *config, const char *name,
-		    json_t *settings, char first_mac[18])
+		    json_t *settings)
 {
 	char uuid[48], mac[18], prefix[PATH_MAX];
 	int r = hv_new_identity(uuid, mac, c->err);
 
-	*first_mac = '\0';
 	if (r)
 		return r;
 	settings_remove(settings, config, "uuid.location");
@@ -114,20 +113,16 @@ int vm_new_identity(struct vm_call *c, const struct hv_machine *m, const struct 
 		settings_set(settings, prefix, "address", NULL);
 		settings_set(settings, prefix, "addressType", "generated");
 		settings_set(settings, prefix, "generatedAddress", mac);
-		if (!i)
-			strcpy(first_mac, mac);
 	}
 	return r;
 }
 
 static int new_identity(struct copy *k, const struct hv_machine *m, const struct dict *config)
 {
-	char first_mac[18];
-	int r = vm_new_identity(k->c, m, config, js_string(k->c->args, "name"), k->settings, first_mac);
+	int r = vm_new_identity(k->c, m, config, js_string(k->c->args, "name"), k->settings);
 
 	if (!r && (vm_wants_cloud_init(k->c->args) || has_instance(config)))
-		r = vm_customize(k->c, config, js_string(k->c->args, "name"), *first_mac ? first_mac : NULL,
-				 k->settings);
+		r = vm_customize(k->c, m, config, js_string(k->c->args, "name"), k->settings);
 	return r;
 }
 

@@ -1,15 +1,13 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Turns the cloud-init options of set, create and clone into guestinfo keys. */
-#include <arpa/inet.h>
+/* Turns the guest settings of set, create and clone into keys for cloud-init and VMware Tools. */
 #include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #include "common/clock.h"
 #include "vmops/private.h"
 
-#define MAX_HOSTNAME 253u
+#define MAX_SCRIPT_BYTES (16u << 10)
 #define MAX_LABEL 63u
 
 bool vm_wants_cloud_init(const json_t *args)
@@ -19,37 +17,31 @@ bool vm_wants_cloud_init(const json_t *args)
 	for (size_t i = 0; i < ARRAY_LEN(options); i++)
 		if (json_object_get(args, options[i].name))
 			return true;
-	return false;
+	return json_object_get(args, "customization") != NULL;
 }
 
-/* 0: it is not an address. */
-static int family_of(const char *text)
+static int put_hostname(const struct vm_customization *k, const char *clone)
 {
-	struct in6_addr parsed;
-	const int family = strchr(text, ':') ? AF_INET6 : AF_INET;
-
-	return inet_pton(family, text, &parsed) == 1 ? family : 0;
-}
-
-static int put_hostname(struct vm_call *c, const char *clone, json_t *metadata)
-{
-	const char *given = js_string(c->args, "hostname");
-	char name[MAX_LABEL + 1];
+	const char *given = js_string(k->wanted, "hostname"), *domain = js_string(k->wanted, "domain") ?: "";
+	char name[MAX_LABEL + 1], full[PATH_MAX], *dot;
 	size_t n = 0;
 
-	if (given && (strlen(given) > MAX_HOSTNAME ||
-		      given[strspn(given, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-")] ||
-		      !isalnum((unsigned char)*given)))
-		return err_set(c->err, ERR_INVALID,
-			       "\"%s\" is not a valid host name; use letters, digits, hyphens and dots", given);
 	for (const char *p = clone ?: ""; *p && n < MAX_LABEL; p++)
 		if (isascii(*p) && isalnum(*p))
 			name[n++] = *p;
 		else if (n && name[n - 1] != '-')
 			name[n++] = '-';
 	name[n - (n && name[n - 1] == '-')] = '\0';
-	if (given || *name)
-		js_str(metadata, "local-hostname", given ?: name);
+	if (!given && !*name && !*domain)
+		return 0;
+	if (!vm_is_host_name(path_format(full, "%s%s%s", given ?: name, *domain ? "." : "", domain)))
+		return err_set(k->c->err, ERR_INVALID,
+			       "\"%s\" is not a valid host name; use letters, digits, hyphens and dots", full);
+	js_str(k->metadata, "local-hostname", full);
+	dot = strchrnul(full, '.');
+	js_str(k->script, "domain", *dot ? dot + 1 : "");
+	*dot = '\0';
+	js_str(k->script, "hostname", full);
 	return 0;
 }
 
@@ -60,6 +52,9 @@ static int put_keys(struct vm_call *c, json_t *metadata)
 
 	if (!text)
 		return 0;
+	/* VMware's datasource would prefer these. */
+	json_object_del(metadata, "public-keys-data");
+	json_object_del(metadata, "public_keys_data");
 	for (size_t n; *(text += strspn(text, " \t\r\n")); text += n) {
 		n = strcspn(text, "\r\n");
 		if (*text != '#' && !memmem(text, n, " AAAA", 5))
@@ -73,52 +68,53 @@ static int put_keys(struct vm_call *c, json_t *metadata)
 		       : 0;
 }
 
-static int put_address(struct vm_call *c, const char *ip, json_t *nic)
+static int put_time(const struct vm_customization *k)
 {
-	const char *gateway = js_string(c->args, "gateway"), *slash = strchr(ip, '/');
-	char address[PATH_MAX];
-	const int family = slash ? family_of(path_format(address, "%.*s", (int)(slash - ip), ip)) : 0;
-	uint64_t prefix;
+	const char *zone = js_string(k->wanted, "timezone") ?: "";
 
-	if (strcasecmp(ip, "dhcp") == 0) {
-		js_bool(nic, "dhcp4", true);
-		return gateway ? err_set(c->err, ERR_INVALID, "--gateway needs a static address in --ip") : 0;
-	}
-	if (!family || !hv_parse_u64(slash + 1, 1, family == AF_INET ? 32 : 128, &prefix))
-		return err_set(
-			c->err, ERR_INVALID,
-			"--ip %s is not valid: expected dhcp, or an address with its prefix such as 192.0.2.10/24", ip);
-	if (gateway && family_of(gateway) != family)
-		return err_set(c->err, ERR_INVALID, "--gateway %s is not an address of the same IP version as --ip",
-			       gateway);
-	json_object_set_new(nic, "addresses", json_pack("[s]", ip));
-	if (gateway)
-		js_str(nic, family == AF_INET ? "gateway4" : "gateway6", gateway);
+	for (const char *p = zone; *p; p++)
+		if (!isalnum((unsigned char)*p) && !strchr("/_+-", *p))
+			return err_set(k->c->err, ERR_INVALID,
+				       "\"%s\" is not a time zone; use a name such as Europe/Paris", zone);
+	if (*zone)
+		js_str(k->script, "timezone", zone);
+	if (json_object_get(k->wanted, "utc"))
+		js_str(k->script, "clock", js_flag(k->wanted, "utc") ? "UTC" : "LOCAL");
 	return 0;
 }
 
-static int put_network(struct vm_call *c, const char *mac, json_t *metadata)
+/* The options of hv, in the form of the argument "customization". */
+static json_t *wanted_by_options(const json_t *args)
 {
-	json_t *servers = json_object_get(c->args, "dns"), *server;
-	const char *ip = js_string(c->args, "ip");
-	json_auto_t *nic = NULL;
-	size_t i;
+	json_t *wanted =
+		json_pack("{s:s*, s:O*}", "hostname", js_string(args, "hostname"), "dns", json_object_get(args, "dns"));
 
-	if (!ip)
-		return servers || js_string(c->args, "gateway")
-			       ? err_set(c->err, ERR_INVALID, "--gateway and --dns need --ip")
-			       : 0;
-	if (!mac)
-		return err_set(c->err, ERR_INVALID, "--ip needs a NIC with a MAC address; add one with --add-nic");
-	json_array_foreach(servers, i, server)
-		if (!family_of(json_string_value(server) ?: ""))
-			return err_set(c->err, ERR_INVALID, "--dns %s is not an IP address",
-				       json_string_value(server) ?: "");
-	nic = json_pack("{s:{s:s}}", "match", "macaddress", mac);
-	if (servers)
-		json_object_set(js_obj(nic, "nameservers"), "addresses", servers);
-	json_object_set_new(metadata, "network", json_pack("{s:i, s:{s:O}}", "version", 2, "ethernets", "nic0", nic));
-	return put_address(c, ip, nic);
+	if (js_string(args, "ip"))
+		json_object_set_new(wanted, "nics",
+				    json_pack("[{s:[s], s:[s*]}]", "addresses", js_string(args, "ip"), "gateways",
+					      js_string(args, "gateway")));
+	return wanted;
+}
+
+static int check_arguments(struct vm_call *c)
+{
+	json_t *given = json_object_get(c->args, "customization");
+	json_error_t error;
+
+	if (strlen(js_string(c->args, "user_data") ?: "") + strlen(js_string(c->args, "ssh_key") ?: "") >
+	    VM_CONTENT_MAX)
+		return err_set(c->err, ERR_RANGE, "user data and SSH keys may have %u KiB; use #include for more",
+			       VM_CONTENT_MAX >> 10);
+	if (!js_string(c->args, "ip") && (js_string(c->args, "gateway") || json_object_get(c->args, "dns")))
+		return err_set(c->err, ERR_INVALID, "--gateway and --dns need --ip");
+	if (!given)
+		return 0;
+	if (js_string(c->args, "ip") || js_string(c->args, "hostname"))
+		return err_set(c->err, ERR_INVALID, "give either a customization, or a host name and an address");
+	if (json_unpack_ex(given, &error, JSON_VALIDATE_ONLY, "{s?s, s?s, s?s, s?b, s?[*], s?[*], s?[*]!}", "hostname",
+			   "domain", "timezone", "utc", "dns", "search", "nics"))
+		return err_set(c->err, ERR_INVALID, "the customization is not valid: %s", error.text);
+	return 0;
 }
 
 static void store(json_t *settings, const char *key, const char *text)
@@ -141,38 +137,65 @@ static int check_user_data(struct vm_call *c, const char *text)
 	return err_set(c->err, ERR_INVALID, "cannot use the user data: %s; correct it", err.msg);
 }
 
-int vm_customize(struct vm_call *c, const struct dict *config, const char *clone, const char *mac, json_t *settings)
+static int store_documents(const struct vm_customization *k, bool for_tools, json_t *settings)
 {
-	const char *user_data = js_string(c->args, "user_data");
-	json_auto_t *metadata = NULL;
-	char *text;
-	int r = cloud_init_metadata(config, &metadata, c->err);
+	/* cloud-init applies most settings only to a new instance. */
+	json_auto_t *instance = json_sprintf("iid-%llx", (unsigned long long)clock_wall_us());
+	char *metadata, *script;
+	int r = 0;
 
+	json_object_set(k->metadata, "instance-id", instance);
+	json_object_set(k->script, "instance", instance);
+	js_u64(k->script, "version", VM_CUSTOMIZATION_VERSION);
+	metadata = json_dumps(k->metadata, JSON_COMPACT);
+	script = json_dumps(k->script, JSON_COMPACT);
+	if (!metadata || !script) {
+		r = err_set(k->c->err, ERR_NOMEM, "customization");
+	} else if (strlen(script) > MAX_SCRIPT_BYTES) {
+		r = err_set(k->c->err, ERR_RANGE, "a customization may have %u KiB", MAX_SCRIPT_BYTES >> 10);
+	} else {
+		store(settings, "guestinfo.metadata", metadata);
+		settings_set(settings, "", KEY_CUSTOMIZATION, for_tools ? script : NULL);
+	}
+	free(metadata);
+	free(script);
+	return r;
+}
+
+int vm_customize(struct vm_call *c, const struct hv_machine *m, const struct dict *config, const char *clone,
+		 json_t *settings)
+{
+	/* A customization that the guest has not taken yet is extended. */
+	const char *pending = clone ? NULL : dict_get(config, KEY_CUSTOMIZATION);
+	json_auto_t *wanted = json_incref(json_object_get(c->args, "customization")) ?: wanted_by_options(c->args);
+	json_auto_t *script = json_loads(pending ?: "", 0, NULL) ?: json_object(), *metadata = NULL;
+	struct vm_customization k = { .c = c, .m = m, .wanted = wanted, .settings = settings, .script = script };
+	const char *user_data = js_string(c->args, "user_data");
+	const bool windows = m->profile->flags & HV_PROFILE_WINDOWS;
+	int r = check_arguments(c);
+
+	if (!r)
+		r = cloud_init_metadata(config, &metadata, c->err);
 	if (r)
 		return r;
-	if (strlen(user_data ?: "") + strlen(js_string(c->args, "ssh_key") ?: "") > VM_CONTENT_MAX)
-		return err_set(c->err, ERR_RANGE, "user data and SSH keys may have %u KiB; use #include for more",
-			       VM_CONTENT_MAX >> 10);
+	k.metadata = metadata;
+	if (windows)
+		vm_warn(c, "Windows takes these settings only if Cloudbase-Init is installed; otherwise use Sysprep");
 	if (clone && !json_object_del(metadata, "network") && !js_string(c->args, "ip"))
-		vm_warn(c,
-			"the clone uses DHCP in place of its source's network settings; use --ip for a static address");
+		vm_warn(c, "with cloud-init, the clone uses DHCP in place of its source's network settings; "
+			   "use --ip for a static address");
 	r = check_user_data(c, user_data ?: "");
 	if (!r)
-		r = put_hostname(c, clone, metadata);
+		r = put_hostname(&k, clone);
 	if (!r)
 		r = put_keys(c, metadata);
 	if (!r)
-		r = put_network(c, mac, metadata);
-	if (r)
-		return r;
-	/* cloud-init applies most settings only to a new instance. */
-	json_object_set_new(metadata, "instance-id", json_sprintf("iid-%llx", (unsigned long long)clock_wall_us()));
-	text = json_dumps(metadata, JSON_COMPACT);
-	if (!text)
-		return err_set(c->err, ERR_NOMEM, "cloud-init metadata");
-	store(settings, "guestinfo.metadata", text);
-	free(text);
-	if (user_data)
+		r = put_time(&k);
+	if (!r)
+		r = vm_customize_network(&k);
+	if (!r)
+		r = store_documents(&k, !windows && (pending || json_object_size(wanted)), settings);
+	if (!r && user_data)
 		store(settings, "guestinfo.userdata", user_data);
-	return 0;
+	return r;
 }

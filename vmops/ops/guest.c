@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The keyboard, screen and agent of a running guest, for the APIs.  They are called too often to be tasks. */
+/* The keyboard, screen, agent and variables of a guest.  They are called too often to be tasks. */
 #include <fcntl.h>
+#include <string.h>
+#include <strings.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 
@@ -52,6 +54,29 @@ static int op_screen(struct vm_call *c)
 	return r;
 }
 
+static void add_variables(json_t *list, json_t *settings, const json_t *hidden, const char *source)
+{
+	const char *key;
+	json_t *value;
+
+	json_object_foreach(settings, key, value)
+		if (strncasecmp(key, "guestinfo.", strlen("guestinfo.")) == 0 && !json_object_get(hidden, key))
+			json_array_append_new(
+				list, json_pack("{s:s, s:O, s:s}", "key", key, "value", value, "source", source));
+}
+
+static int op_guestinfo(struct vm_call *c)
+{
+	json_t *list = js_arr(c->result, "variables");
+	json_auto_t *status = NULL;
+	const int r =
+		vm_run(c->env, "status", json_pack("{s:s, s:b}", "vm", c->vmx, "config", true), NULL, &status, c->err);
+
+	add_variables(list, json_object_get(status, "config"), json_object_get(status, "guestinfo"), "host");
+	add_variables(list, json_object_get(status, "guestinfo"), NULL, "guest");
+	return r;
+}
+
 #define INPUT (VM_OP_CHANGES | VM_OP_UNRECORDED | VM_OP_RUNTIME | VM_OP_API)
 
 static const struct vm_op operations[] = {
@@ -66,6 +91,12 @@ static const struct vm_op operations[] = {
 	  .flags = INPUT | VM_OP_PRIVATE,
 	  .secret = "reply",
 	  .run = op_agent },
+	{ .name = "guestinfo",
+	  .summary = "list the guestinfo variables, with those that the guest has set",
+	  .args = VM_ARGS(VM_TARGET),
+	  .flags = VM_OP_STANDALONE | VM_OP_API | VM_OP_ADMIN,
+	  .output = "variables: KEY=key SET-BY=source VALUE=value",
+	  .run = op_guestinfo },
 	{ .name = "screen",
 	  .args = VM_ARGS(VM_TARGET),
 	  .flags = VM_OP_RUNTIME | VM_OP_API | VM_OP_ADMIN,

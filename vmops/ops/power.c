@@ -96,6 +96,8 @@ static int op_start(struct vm_call *c)
 	json_object_del(options, "just_restored");
 	if (c->env->cluster && c->env->cluster->is_mixed())
 		js_bool(options, "compatible", true);
+	if (c->env->cluster && c->env->cluster->has_older_hardware())
+		js_bool(options, "older_hardware", true);
 	pidfd = ctl_pidfd(sv);
 	r = supervisor_call(c, sv, "start", json_incref(options));
 	if (!r)

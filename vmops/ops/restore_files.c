@@ -194,7 +194,6 @@ static int adjust_settings(const struct restore *s, const char *vmx)
 	DICT_AUTO struct dict *config = NULL;
 	struct vm_call *c = s->c;
 	const char *name = js_string(c->args, "name");
-	char mac[18];
 	int r = hv_dict_read(vmx, &config, c->err);
 
 	if (!r)
@@ -207,7 +206,7 @@ static int adjust_settings(const struct restore *s, const char *vmx)
 	if (s->kind == VM_RESTORE_ISOLATED)
 		isolate(m, config, settings);
 	if (s->kind == VM_RESTORE_COPY)
-		r = vm_new_identity(c, m, config, name, settings, mac);
+		r = vm_new_identity(c, m, config, name, settings);
 	else
 		settings_new_genid(settings, config);
 	if (!r)

@@ -303,16 +303,11 @@ static int step_nic(struct change *x)
 
 static int step_cloud_init(struct change *x)
 {
-	static const uint8_t none[6];
-	const uint8_t *a = x->m->nics[0].mac;
-	char mac[18];
-
 	if (!vm_wants_cloud_init(x->c->args))
 		return 0;
-	snprintf(mac, sizeof(mac), "%02x:%02x:%02x:%02x:%02x:%02x", a[0], a[1], a[2], a[3], a[4], a[5]);
 	if (x->guard.sv)
 		vm_warn(x->c, "the guest gets the cloud-init settings after the VM is powered off and on");
-	return vm_customize(x->c, x->config, NULL, memcmp(a, none, sizeof(none)) != 0 ? mac : NULL, x->settings);
+	return vm_customize(x->c, x->m, x->config, NULL, x->settings);
 }
 
 static void report_new_warnings(struct change *x, const struct hv_machine *changed)
@@ -552,7 +547,7 @@ static const struct vm_op operations[] = {
 			  { "add_nic", VM_ARG_TEXT, 0, "NETWORK", "* add a NIC" },
 			  { "nic_model", VM_ARG_TEXT, 0, "MODEL",
 			    "  of the added NIC, else of all: vmxnet3, virtio, e1000, e1000e, vlance" },
-			  VM_CLOUD_INIT_ARGS,
+			  VM_CLOUD_INIT_ARGS, VM_ARG("customization", VM_ARG_OBJECT, 0),
 			  /* Keys with the values that they must still have; null: absent. */
 			  { "expect", VM_ARG_OBJECT, 0, NULL, NULL }),
 	  .flags = EDIT,

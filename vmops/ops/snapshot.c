@@ -208,6 +208,27 @@ static bool is_unchanged(const struct session *s)
 	return true;
 }
 
+/* Only now does the supervisor know whether the guest has stayed frozen.  @id is 0 if no snapshot was needed. */
+static int release_guest(struct session *s, uint32_t id)
+{
+	struct vm_call *c = s->c;
+	int r;
+
+	(void)supervisor_call(c, s->guard.sv, "release", NULL);
+	if (consistency_of(s) == s->p.consistency)
+		return 0;
+	r = id ? snap_vm_set_consistency(s->vm, id, SNAP_CONSISTENCY_CRASH, c->err) : 0;
+	if (r)
+		return r;
+	js_str(c->result, "consistency", snap_consistency_name(SNAP_CONSISTENCY_CRASH));
+	if (js_flag(c->args, "require_quiesce"))
+		return err_set(
+			c->err, ERR_REFUSED,
+			"the snapshot is only crash-consistent, because the guest thawed too early; take another");
+	vm_warn(c, "the snapshot is only crash-consistent, because the guest thawed too early");
+	return 0;
+}
+
 static int op_create(struct vm_call *c)
 {
 	struct session s;
@@ -232,7 +253,7 @@ static int op_create(struct vm_call *c)
 	if (!r && id)
 		r = save_state_files(c, state, id);
 	if (!r && s.guard.sv)
-		(void)supervisor_call(c, s.guard.sv, "release", NULL);
+		r = release_guest(&s, id);
 	if (r)
 		(void)unlink(state);
 	for (size_t i = 0; !r && id && i < snap_vm_ndisks(s.vm); i++) {

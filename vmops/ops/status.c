@@ -52,11 +52,13 @@ static void correct_inventory(const struct vm_env *env, const struct vm_record *
 static json_t *ask_supervisor(struct vm_call *c)
 {
 	json_t *status = vm_supervisor_status(c->env, c->vmx), *fresh;
-	json_auto_t *args = json_pack("{s:b}", "guest", true);
+	const bool guest = js_flag(c->args, "guest") && vm_state_of(status) == VM_STATE_ON;
+	const bool guestinfo = js_flag(c->args, "config") && js_number(status, "guestinfo_generation");
+	json_auto_t *args = json_pack("{s:b, s:b}", "guest", guest, "config", guestinfo);
 	CTL_AUTO struct ctl_client *sv = NULL;
 	char path[PATH_MAX];
 
-	if (!js_flag(c->args, "guest") || vm_state_of(status) != VM_STATE_ON ||
+	if ((!guest && !guestinfo) ||
 	    ctl_connect_within(run_path(path, c->env, c->vmx, "control"), AGENT_TIMEOUT_MS, &sv, NULL) ||
 	    ctl_call(sv, "status", args, -1, NULL, &fresh, NULL))
 		return status;

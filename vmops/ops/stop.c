@@ -355,7 +355,7 @@ static int op_record_stop(struct vm_call *c)
 
 static const struct vm_op operations[] = {
 	{ .name = "stop",
-	  .summary = "shut down the guest, through its agent or by ACPI",
+	  .summary = "shut down the guest, through its Tools or agent, or by ACPI",
 	  .args = VM_ARGS(VM_TARGET, STOP_OPTIONS, { "host_shutdown", VM_ARG_FLAG, VM_ARG_LOCAL, NULL, NULL }),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_RUNTIME | VM_OP_OFFLINE | VM_OP_STANDALONE | VM_OP_API |
 		   VM_OP_OPERATOR,

@@ -9,14 +9,15 @@
 #include "vmops/supervisor/supervisor.h"
 
 #define SCREENSHOT_FDSET 1
-#define FREEZE_TIMEOUT_S 60
 #define KEY_MS 20
 
 static int do_status(struct supervisor *s, struct rpc_request *req)
 {
 	if (js_flag(req->args, "guest") && sv_phase(s) == SV_STARTED)
-		sv_refresh_guest(s);
+		sv_guest_refresh(s);
 	sv_subscribe(s, req);
+	if (js_flag(req->args, "config") && sv_phase(s) == SV_STARTED)
+		json_object_set_new(req->result, "guestinfo", sv_guestinfo_written());
 	return 0;
 }
 
@@ -70,30 +71,29 @@ static int do_pause(struct supervisor *s, struct rpc_request *req)
 	return r;
 }
 
-/* Without an agent, a shutdown is the ACPI power button and a reboot is Ctrl-Alt-Del. */
+/* Without a guest service, a shutdown is the ACPI power button and a reboot is Ctrl-Alt-Del. */
 static int do_shutdown(struct supervisor *s, struct rpc_request *req)
 {
 	const bool reboot = strcmp(req->command, "reboot") == 0;
-	bool by_agent;
+	const char *method;
 
 	s->keep_wanted = js_flag(req->args, "keep_wanted");
 	sv_pause(s, PAUSE_USER, false);
 	(void)wake_up(s, NULL);
-	by_agent = !agent_call(&s->agent, "guest-shutdown", json_pack("{s:s}", "mode", reboot ? "reboot" : "powerdown"),
-			       0, NULL, NULL);
-	js_str(req->result, "method", by_agent ? "agent" : reboot ? "keyboard" : "acpi");
-	if (by_agent)
+	method = sv_guest_shut_down(reboot);
+	js_str(req->result, "method", method ?: reboot ? "keyboard" : "acpi");
+	if (method)
 		return 0;
 	if (!reboot)
 		return hv_instance_call(s->qemu, "system_powerdown", NULL, NULL, req->err);
-	log_warn("hv", "the guest agent is not available; sent Ctrl-Alt-Del instead");
+	log_warn("hv", "neither VMware Tools nor the guest agent is available; sent Ctrl-Alt-Del instead");
 	return hv_instance_call(s->qemu, "human-monitor-command",
 				json_pack("{s:s}", "command-line", "sendkey ctrl-alt-delete"), NULL, req->err);
 }
 
 static int do_reset(struct supervisor *s, struct rpc_request *req)
 {
-	s->agent.connected = false;
+	sv_guest_event("RESET", NULL); /* QEMU may send it after its reply */
 	return hv_instance_call(s->qemu, "system_reset", NULL, NULL, req->err);
 }
 
@@ -137,29 +137,29 @@ static int do_keys(struct supervisor *s, struct rpc_request *req)
 static int do_guest(struct supervisor *s, struct rpc_request *req)
 {
 	json_t *reply = NULL;
-	int r = agent_call(&s->agent, js_string(req->args, "command") ?: "",
-			   json_incref(json_object_get(req->args, "arguments")),
-			   (unsigned)min_u64(js_number(req->args, "timeout") ?: 60, 86400), &reply, req->err);
+	int r = sv_agent_call(js_string(req->args, "command") ?: "",
+			      json_incref(json_object_get(req->args, "arguments")),
+			      (unsigned)min_u64(js_number(req->args, "timeout") ?: 60, 86400), &reply, req->err);
 
+	(void)s;
 	json_object_set_new(req->result, "reply", reply);
 	return r;
 }
 
-/* Ends what "freeze" and "save" began.  Closing the connection does the same. */
-static int release(struct supervisor *s, const json_t *session, struct err *err)
+/* Ends what "freeze" and "save" began.  Closing the connection does the same.  False: a freeze has ended early. */
+static bool release(struct supervisor *s, const json_t *session)
 {
+	const unsigned ticket = (unsigned)js_number(session, "freeze");
+
 	if (js_flag(session, "paused"))
 		sv_pause(s, PAUSE_OPERATION, false);
-	if (js_flag(session, "frozen"))
-		s->agent.thaw_pending = true;
-	return agent_thaw(&s->agent, err);
+	return !ticket || sv_guest_thaw(s, ticket);
 }
 
 static int do_release(struct supervisor *s, struct rpc_request *req)
 {
-	if (release(s, req->session, req->err))
-		log_warn("hv", "the guest's filesystems are still frozen, retrying in the background: %s",
-			 req->err->msg);
+	if (!release(s, req->session))
+		js_bool(req->result, "quiesced", false);
 	json_object_clear(req->session);
 	return 0;
 }
@@ -169,25 +169,20 @@ void sv_connection_closed(void *ctx, const json_t *session)
 	if (js_flag(session, "incoming"))
 		sv_migrate_abandon(ctx);
 	else if (json_object_size(session))
-		(void)release(ctx, session, NULL);
+		(void)release(ctx, session);
 }
 
-/* Freezes the guest's filesystems if it has an agent and is not paused. */
+/* Freezes the guest's filesystems if it can, and is not paused. */
 static int do_freeze(struct supervisor *s, struct rpc_request *req)
 {
-	json_auto_t *status = json_object();
-	bool frozen;
+	const bool wanted = js_flag(req->args, "quiesce") && sv_guest_is_running() && sv_is_running(s);
+	const unsigned ticket = wanted ? sv_guest_freeze(s, req->err) : 0;
 
-	sv_status(s, status);
-	frozen = js_flag(req->args, "quiesce") && s->agent.connected && vm_state_of(status) == VM_STATE_ON;
-	js_bool(req->session, "frozen", frozen);
-	if (frozen && agent_call(&s->agent, "guest-fsfreeze-freeze", NULL, FREEZE_TIMEOUT_S, NULL, req->err)) {
-		log_warn("hv", "the snapshot is only crash-consistent: %s", req->err->msg);
-		/* An agent that reports an error has frozen nothing. */
-		js_bool(req->session, "frozen", req->err->cause != ERR_CHILD);
-		frozen = false;
-	}
-	js_bool(req->result, "quiesced", frozen);
+	if (ticket)
+		js_u64(req->session, "freeze", ticket);
+	else if (wanted)
+		log_warn("hv", "%s", req->err->msg);
+	js_bool(req->result, "quiesced", ticket != 0);
 	return sv_save_firmware(s, req->err);
 }
 

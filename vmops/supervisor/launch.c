@@ -182,9 +182,14 @@ static int create_seed(struct supervisor *s, const struct dict *config, struct e
 
 static int choose_hardware(struct supervisor *s, struct err *err)
 {
-	const unsigned flags = HV_HARDWARE_MANAGED | (js_flag(s->options, "compatible") ? HV_HARDWARE_COMPATIBLE : 0);
+	unsigned flags = HV_HARDWARE_MANAGED | (js_flag(s->options, "compatible") ? HV_HARDWARE_COMPATIBLE : 0);
 
+	if (js_flag(s->options, "older_hardware"))
+		flags |= HV_HARDWARE_VERSION_1;
+	if (!hv_vmport_check_kvm(s->run.accel, NULL))
+		flags |= HV_HARDWARE_VMPORT;
 	json_object_del(s->options, "compatible");
+	json_object_del(s->options, "older_hardware");
 	if (s->managed.incoming)
 		return hv_hardware_restore(s->m, json_object_get(s->options, "hardware"), err);
 	hv_machine_find_boot_disk(s->m);
@@ -220,7 +225,7 @@ static int attach_disks(struct supervisor *s, struct err *err)
 
 static int prepare_host(struct supervisor *s, struct err *err)
 {
-	int agent_fd, r = 0;
+	int r = 0;
 
 	for (size_t i = 0; i < s->m->n_nics && !r; i++)
 		r = sv_connect_nic(s, &s->m->nics[i], err);
@@ -230,12 +235,7 @@ static int prepare_host(struct supervisor *s, struct err *err)
 		r = cgroups_open(&s->cgroups, s->managed.cgroup_fd, err);
 	if (!r)
 		r = sv_start_serial(s, err);
-	if (!r)
-		r = fd_socketpair(&agent_fd, &s->managed.agent_fd, err);
-	if (r)
-		return r;
-	agent_open(&s->agent, agent_fd);
-	return 0;
+	return r;
 }
 
 /* QEMU has its own copies, so taps disappear and channels close when it ends. */
@@ -247,6 +247,7 @@ static void close_passed_fds(struct supervisor *s)
 		fd_close(&s->m->serials[i].fd);
 	fd_close(&s->managed.agent_fd);
 	fd_close(&s->managed.seed_fd);
+	hv_vmport_close(&s->managed.vmport);
 	for (size_t i = 0; i < ARRAY_LEN(s->managed.cgroup_fd); i++)
 		fd_close(&s->managed.cgroup_fd[i]);
 }
@@ -316,6 +317,8 @@ static int load_config(struct supervisor *s, char state_path[PATH_MAX], int *sta
 		r = choose_hardware(s, err);
 	if (!r)
 		r = create_seed(s, config, err);
+	if (!r)
+		r = sv_guest_open(s, config, err);
 	return r;
 }
 
@@ -351,7 +354,8 @@ static int launch(struct supervisor *s, const struct progress *progress, struct 
 	if (r)
 		return r;
 	rank_for_oom_killer(s);
-	if (s->m->suspended)
+	r = sv_guest_start(s, err);
+	if (!r && s->m->suspended)
 		r = vmstate_load(s, state_fd, progress, err);
 	if (!r)
 		r = sv_set_balloon(s, s->m, err);

@@ -121,7 +121,6 @@ int vm_supervise(const struct vm_env *env, const char *vmx, struct err *err)
 				       .home_mutex = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP,
 				       .mutex = PTHREAD_MUTEX_INITIALIZER,
 				       .changed = PTHREAD_COND_INITIALIZER,
-				       .agent.mutex = PTHREAD_MUTEX_INITIALIZER,
 				       .paused = PAUSE_STARTING };
 	char path[PATH_MAX];
 	const struct rpc_params params = {

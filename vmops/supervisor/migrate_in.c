@@ -110,7 +110,7 @@ int sv_migrate_commit(struct supervisor *s, struct rpc_request *req)
 	if (!r)
 		r = migration_wait(s, NULL, NULL, err);
 	if (!r)
-		r = sv_find_agent(s, err);
+		r = sv_guest_restore(s, json_object_get(req->args, "guest"), err);
 	if (!r)
 		r = handover_inherit(s, js_string(req->args, "token") ?: "", err);
 	if (r) {

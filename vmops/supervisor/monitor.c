@@ -177,21 +177,10 @@ static void wait_for_work(struct supervisor *s)
 
 	pthread_mutex_lock(&s->mutex);
 	if (s->has_firmware_state || s->paused || s->remounts || s->check_state || s->check_sizes ||
-	    (s->clock_behind && s->agent.connected))
+	    (s->clock_behind && sv_guest_is_running()))
 		ns = NS_PER_S / 4;
 	clock_cond_wait(&s->changed, &s->mutex, clock_boot_ns() + ns);
 	pthread_mutex_unlock(&s->mutex);
-}
-
-static void ask_guest(struct supervisor *s)
-{
-	const bool was_frozen = s->agent.thaw_pending;
-
-	if (agent_thaw(&s->agent, NULL))
-		return;
-	sv_refresh_guest(s);
-	if (was_frozen)
-		sv_push(s);
 }
 
 static void *housekeeper(void *arg)
@@ -231,9 +220,9 @@ static void *housekeeper(void *arg)
 			resize_failed = s->check_sizes;
 			pthread_mutex_unlock(&s->command_mutex);
 		}
-		sv_set_guest_clock(s);
+		sv_guest_set_clock(s);
 		if (guest_due) {
-			ask_guest(s);
+			sv_guest_tend(s);
 			asked_ns = clock_boot_ns();
 		}
 	}

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The run state of the VM, which all threads of the supervisor share. */
+#include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
@@ -58,6 +59,9 @@ void sv_pause(struct supervisor *s, unsigned reason, bool on)
 	pthread_mutex_lock(&s->mutex);
 	before = s->paused;
 	s->paused = on ? before | reason : before & ~reason;
+	/* QEMU's event comes later, and the guest must not seem silent until then. */
+	if (before && !s->paused)
+		s->resumed_ns = clock_boot_ns();
 	if (before != s->paused)
 		announce(s);
 	if (!before != !s->paused && !s->end_reason) {
@@ -145,6 +149,8 @@ void sv_check_stopped(struct supervisor *s)
 {
 	const bool stopped = proc_is_stopped((pid_t)js_number(s->status, "pid"));
 
+	if (s->qemu_stopped && !stopped)
+		s->resumed_ns = clock_boot_ns();
 	if (stopped != s->qemu_stopped)
 		announce(s);
 	s->qemu_stopped = stopped;
@@ -158,14 +164,6 @@ bool sv_is_running(struct supervisor *s)
 	running = s->phase == SV_STARTED && !s->paused && !s->asleep && !s->qemu_stopped;
 	pthread_mutex_unlock(&s->mutex);
 	return running;
-}
-
-void sv_put_agent_silence(struct supervisor *s, json_t *out)
-{
-	const uint64_t silent_ns = s->agent.silent_ns;
-
-	if (silent_ns)
-		js_u64(out, "agent_silent_s", (clock_boot_ns() - silent_ns) / NS_PER_S);
 }
 
 void sv_status(struct supervisor *s, json_t *out)
@@ -185,13 +183,11 @@ void sv_status(struct supervisor *s, json_t *out)
 		reason = VM_REASON_QEMU_STOPPED;
 	vm_state_put(out, reason ? VM_STATE_PAUSED : VM_STATE_ON, reason);
 	js_u64(out, "supervisor_pid", (uint64_t)getpid());
-	js_bool(out, "agent", s->agent.connected);
-	if (s->agent.thaw_pending)
-		js_bool(out, "frozen", true);
+	sv_guest_status(out);
 	if (s->panicked)
 		js_bool(out, "panicked", true);
 	if (!reason)
-		sv_put_agent_silence(s, out);
+		sv_guest_put_silence(s, out);
 	js_str(out, "vnc_socket", run_path(path, s->env, s->vmx, "vnc"));
 	if (!faccessat(s->run_dir, "serial", F_OK, 0))
 		js_str(out, "serial_socket", run_path(path, s->env, s->vmx, "serial"));
@@ -209,6 +205,25 @@ void sv_save_status(struct supervisor *s)
 }
 
 /* The host daemon turns each alert into an event. */
+static void publish_alert(struct supervisor *s, const char *message)
+{
+	sv_publish(s, "alert",
+		   json_pack("{s:o, s:I}", "message", js_utf8(message), "time", (json_int_t)clock_wall_s()));
+}
+
+void sv_alert(struct supervisor *s, const char *fmt, ...)
+{
+	char message[ERR_MSG_MAX];
+	va_list args;
+
+	va_start(args, fmt);
+	vsnprintf(message, sizeof(message), fmt, args);
+	va_end(args);
+	message[strcspn(message, "\r\n")] = '\0'; /* a part may come from the guest */
+	log_error("hv", "%s", message);
+	publish_alert(s, message);
+}
+
 static void note_health(struct supervisor *s, const char *name)
 {
 	static const char *const alerts[][2] = {
@@ -223,13 +238,10 @@ static void note_health(struct supervisor *s, const char *name)
 			continue;
 		if (strcmp(name, HV_EVENT_TPM_ENDED) != 0)
 			log_error("hv", "%s", alerts[i][1]);
-		sv_publish(s, "alert",
-			   json_pack("{s:s, s:I}", "message", alerts[i][1], "time", (json_int_t)clock_wall_s()));
+		publish_alert(s, alerts[i][1]);
 	}
 	if (strcmp(name, "GUEST_PANICKED") == 0 || strcmp(name, "RESET") == 0)
 		s->panicked = strcmp(name, "RESET") != 0;
-	if (strcmp(name, "RESET") == 0 || strcmp(name, "RESUME") == 0 || strcmp(name, "VSERPORT_CHANGE") == 0)
-		s->agent.silent_ns = 0;
 }
 
 void sv_on_event(void *ctx, const char *name, const json_t *data)
@@ -237,12 +249,13 @@ void sv_on_event(void *ctx, const char *name, const json_t *data)
 	struct supervisor *s = ctx;
 
 	note_health(s, name);
+	sv_guest_event(name, data);
 	if (strcmp(name, "SUSPEND") == 0 || strcmp(name, "WAKEUP") == 0 || strcmp(name, "RESET") == 0)
 		s->asleep = strcmp(name, "SUSPEND") == 0;
-	if (strcmp(name, "RESET") == 0)
-		s->agent.thaw_pending = s->clock_behind = false;
-	if (strcmp(name, "VSERPORT_CHANGE") == 0 || strcmp(name, "RESET") == 0) {
-		s->agent.connected = js_flag(data, "open");
+	if (strcmp(name, "RESET") == 0) {
+		s->clock_behind = false;
+	} else if (strcmp(name, "WAKEUP") == 0) {
+		s->resumed_ns = clock_boot_ns();
 	} else if (strcmp(name, "BALLOON_CHANGE") == 0) {
 		sv_publish(s, "balloon_bytes", json_copy(json_object_get(data, "actual")));
 	} else if (strcmp(name, "MIGRATION") == 0) {
@@ -260,7 +273,7 @@ void sv_on_event(void *ctx, const char *name, const json_t *data)
 			s->clock_behind = true;
 	} else if (js_flag(data, "nospace")) {
 		s->file_full = true;
-	} else if (strcmp(name, "SUSPEND") != 0 && strcmp(name, "WAKEUP") != 0 && !s->panicked) {
+	} else if (strcmp(name, "SUSPEND") != 0 && strcmp(name, "VSERPORT_CHANGE") != 0 && !s->panicked) {
 		return;
 	}
 	pthread_mutex_lock(&s->mutex);
@@ -284,6 +297,33 @@ bool sv_check_lock(void *ctx)
 		sv_kill(s, VM_REASON_LOCK_LOST);
 	}
 	return held;
+}
+
+static int remove_unchanged(const void *expected, struct dict *config, struct err *err)
+{
+	const char *key;
+	json_t *value;
+
+	(void)err;
+	json_object_foreach((json_t *)expected, key, value)
+		if (strcmp(json_string_value(value), dict_get(config, key) ?: "") == 0)
+			dict_unset(config, key);
+	return 0;
+}
+
+int sv_remove_settings(struct supervisor *s, const json_t *expected, struct err *err)
+{
+	int r;
+
+	pthread_mutex_lock(&s->home_mutex);
+	if (sv_check_lock(s))
+		r = snap_vmx_edit(s->store, s->vmx, remove_unchanged, expected, err);
+	else
+		r = err_set(err, ERR_BUSY, "cannot change %s: this host does not hold the VM's lock", s->vmx);
+	if (!r)
+		vm_note_change(s->env, s->vmx);
+	pthread_mutex_unlock(&s->home_mutex);
+	return r;
 }
 
 void sv_writes_in_doubt(void *ctx)

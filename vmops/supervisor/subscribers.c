@@ -112,7 +112,7 @@ void sv_push_usage(struct supervisor *s)
 	pthread_mutex_unlock(&s->mutex);
 	json_object_set(message, "usage", usage);
 	if (sv_is_running(s))
-		sv_put_agent_silence(s, message);
+		sv_guest_put_silence(s, message);
 	send_to_all(message);
 	pthread_mutex_unlock(&mutex);
 }

@@ -4,7 +4,7 @@
  *
  * Threads: the main thread waits for QEMU; control connections run commands; the monitor watches the datastores and
  * never touches their files; the housekeeper does periodic work that may block; the publisher tells the host
- * daemon; consoles copy serial and VNC traffic.
+ * daemon; consoles copy serial and VNC traffic; two more serve VMware Tools.
  * Lock order: command_mutex, home_mutex, mutex.
  */
 #ifndef LUNETTE_VMOPS_SUPERVISOR_H
@@ -14,6 +14,7 @@
 
 #include "common/scope.h"
 #include "vmops/private.h"
+#include "vmops/supervisor/guest/guest.h"
 
 /* The guest runs when none of these is set. */
 enum pause_reason {
@@ -27,13 +28,6 @@ enum pause_reason {
 };
 
 enum supervisor_phase { SV_WAITING, SV_STARTING, SV_STARTED, SV_ENDING };
-
-struct guest_agent {
-	pthread_mutex_t mutex;
-	struct ctl_conn conn;
-	_Atomic bool connected, thaw_pending;
-	_Atomic uint64_t silent_ns; /* when it first failed to answer; 0: it answers */
-};
 
 struct cgroups {
 	bool v2;
@@ -74,7 +68,6 @@ struct supervisor {
 	struct hv_disks disks;
 	struct cgroups cgroups;
 	struct hv_instance *qemu;
-	struct guest_agent agent;
 	struct handover handover;
 	struct transfer transfer;
 	uint64_t quiet_requests;	    /* the count of hv_instance_fragile_io() when no request was pending */
@@ -137,7 +130,10 @@ void sv_check_stopped(struct supervisor *s);
 /* Is the guest running, as far as QEMU was told? */
 bool sv_is_running(struct supervisor *s);
 void sv_status(struct supervisor *s, json_t *out);
-void sv_put_agent_silence(struct supervisor *s, json_t *out);
+/* Logs an error, which the host daemon also turns into an event. */
+void sv_alert(struct supervisor *s, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Removes those keys of @expected from the .vmx that still have the same value. */
+int sv_remove_settings(struct supervisor *s, const json_t *expected, struct err *err);
 void sv_on_event(void *ctx, const char *name, const json_t *data);
 /* Is the lock still held?  Takes it again after a remount, and ends the VM if it was lost. */
 bool sv_check_lock(void *ctx);
@@ -186,7 +182,6 @@ int vmstate_save(struct supervisor *s, const char *path, const struct progress *
 /* Opens a saved state, and sets the start options that it needs. */
 int vmstate_open(struct supervisor *s, const char *path, int *fd, struct err *err);
 int vmstate_load(struct supervisor *s, int fd, const struct progress *progress, struct err *err);
-int sv_find_agent(struct supervisor *s, struct err *err);
 
 /* quiesce.c: each fails with -EPERM while a disk on an lsilogic adapter is too busy for a save. */
 /* Sets PAUSE_OPERATION, unless it fails. */
@@ -241,16 +236,6 @@ int sv_migrate_receive(struct supervisor *s, struct rpc_request *req);
 int sv_migrate_commit(struct supervisor *s, struct rpc_request *req);
 /* Ends the transfer on the destination, and also its QEMU if the migration was not committed. */
 void sv_migrate_abandon(struct supervisor *s);
-
-/* agent.c.  Steals @args.  With @timeout_s 0, no reply is expected. */
-int agent_call(struct guest_agent *a, const char *command, json_t *args, unsigned timeout_s, json_t **result,
-	       struct err *err);
-void agent_open(struct guest_agent *a, int sock);
-/* Thaws the filesystems if that is pending. */
-int agent_thaw(struct guest_agent *a, struct err *err);
-/* Sets the guest's clock if it is behind. */
-void sv_set_guest_clock(struct supervisor *s);
-void sv_refresh_guest(struct supervisor *s);
 
 /* console.c */
 int sv_start_serial(struct supervisor *s, struct err *err);

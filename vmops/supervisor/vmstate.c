@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
  * Saved memory and device state.  A .vmstate file has a header of 4096 bytes, which is a JSON object padded with
- * NULs, followed by QEMU's migration stream.  doc/format/vm-state.md describes the members.
+ * NULs, followed by the state of the guest interface, if any, and QEMU's migration stream.
+ * doc/format/vm-state.md describes the members.
  */
 #include <fcntl.h>
 #include <string.h>
@@ -12,13 +13,14 @@
 #include "vmops/supervisor/supervisor.h"
 
 #define FORMAT "lunette-vmstate"
-#define VERSION 1
+#define VERSION 2 /* a file without guest state has version 1 */
+#define MAX_GUEST_BYTES (4u << 20)
 #define HEADER_BYTES 4096
 #define DISCARD_HINT "discard the saved state with 'hv stop --hard'"
 
 struct stream {
 	int in, out;
-	uint64_t bytes, total;
+	uint64_t bytes, total, guest_bytes;
 	uint32_t crc;
 };
 
@@ -76,15 +78,33 @@ static int wait_for_end(struct supervisor *s, struct err *err)
 
 static int write_header(struct supervisor *s, const struct stream *t, struct err *err)
 {
-	json_auto_t *header = json_pack("{s:s, s:i, s:I, s:I, s:O}", "format", FORMAT, "version", VERSION, "bytes",
-					(json_int_t)t->bytes, "crc32c", (json_int_t)t->crc, "options", s->options);
+	json_auto_t *header =
+		json_pack("{s:s, s:i, s:I, s:I, s:O}", "format", FORMAT, "version", t->guest_bytes ? VERSION : 1,
+			  "bytes", (json_int_t)t->bytes, "crc32c", (json_int_t)t->crc, "options", s->options);
 	char text[HEADER_BYTES] = "";
 
+	if (t->guest_bytes)
+		js_u64(header, "guest_bytes", t->guest_bytes);
 	if (json_dumpb(header, text, sizeof(text), JSON_COMPACT) >= sizeof(text))
 		return err_set(err, ERR_RANGE, "cannot save memory: the start options are too long");
 	if (pwrite(t->out, text, sizeof(text), 0) != sizeof(text) || fsync(t->out))
 		return err_sys(err, errno, "cannot save memory");
 	return 0;
+}
+
+static int write_guest_state(struct stream *t, struct err *err)
+{
+	json_auto_t *state = sv_guest_save();
+	const size_t len = json_dumpb(state, NULL, 0, JSON_COMPACT);
+	MEM_AUTO char *text = mem_alloc(len + 1);
+	int r;
+
+	if (!text)
+		return err_set(err, ERR_NOMEM, "save memory");
+	t->guest_bytes = json_dumpb(state, text, len, JSON_COMPACT);
+	t->crc = crc32c(0, text, len);
+	r = hv_write_all(t->out, text, len);
+	return r ? err_sys(err, -r, "cannot save memory") : 0;
 }
 
 int vmstate_save(struct supervisor *s, const char *path, const struct progress *progress, struct err *err)
@@ -95,7 +115,9 @@ int vmstate_save(struct supervisor *s, const char *path, const struct progress *
 
 	if (file < 0 || lseek(file, HEADER_BYTES, SEEK_SET) < 0)
 		return err_sys(err, errno, "cannot create %s", path);
-	r = begin(s, "migrate", &t.in, err);
+	r = write_guest_state(&t, err);
+	if (!r)
+		r = begin(s, "migrate", &t.in, err);
 	if (!r) {
 		r = copy_stream(&t, "save memory", progress, err);
 		fd_close(&t.in);
@@ -131,7 +153,7 @@ int vmstate_open(struct supervisor *s, const char *path, int *fd, struct err *er
 		return err_set(err, ERR_NOT_FOUND, "cannot resume from %s: %m; restore the file, or " DISCARD_HINT,
 			       path);
 	header = read_header(*fd);
-	if (!js_is(header, "format", FORMAT) || js_number(header, "version") != VERSION)
+	if (!js_is(header, "format", FORMAT) || !js_number(header, "version") || js_number(header, "version") > VERSION)
 		return err_set(err, ERR_UNSUPPORTED,
 			       "cannot resume from %s: it was saved by VMware or a later release, or is "
 			       "damaged; resume the VM there, or " DISCARD_HINT,
@@ -143,28 +165,26 @@ int vmstate_open(struct supervisor *s, const char *path, int *fd, struct err *er
 	return 0;
 }
 
-/* QEMU sends no event for an agent that was connected when the state was saved. */
-int sv_find_agent(struct supervisor *s, struct err *err)
+/* Leaves the file at the start of QEMU's stream.  Damage shows in the checksum. */
+static json_t *read_guest_state(const json_t *header, struct stream *t)
 {
-	json_auto_t *devices = NULL;
-	int r = hv_instance_call(s->qemu, "query-chardev", NULL, &devices, err);
-	json_t *device;
-	size_t i;
+	const size_t len = min_u64(js_number(header, "guest_bytes"), MAX_GUEST_BYTES);
+	MEM_AUTO char *text = len ? mem_alloc(len) : NULL;
 
-	json_array_foreach(devices, i, device)
-		if (js_is(device, "label", "agent") && js_flag(device, "frontend-open"))
-			s->agent.connected = true;
-	return r;
+	if (lseek(t->in, HEADER_BYTES, SEEK_SET) < 0 || !text || read(t->in, text, len) != (ssize_t)len)
+		return NULL;
+	t->crc = crc32c(0, text, len);
+	return json_loadb(text, len, 0, NULL);
 }
 
 int vmstate_load(struct supervisor *s, int fd, const struct progress *progress, struct err *err)
 {
 	json_auto_t *header = read_header(fd);
 	struct stream t = { .in = fd, .total = js_number(header, "bytes") };
+	json_auto_t *guest = read_guest_state(header, &t);
 	int r = begin(s, "migrate-incoming", &t.out, err);
 	struct hv_exit end;
 
-	(void)lseek(fd, HEADER_BYTES, SEEK_SET);
 	if (!r)
 		r = copy_stream(&t, "load memory", progress, err);
 	fd_close(&t.out);
@@ -174,7 +194,7 @@ int vmstate_load(struct supervisor *s, int fd, const struct progress *progress, 
 		r = wait_for_end(s, err);
 	transfer_end(s);
 	if (!r)
-		r = sv_find_agent(s, err);
+		r = sv_guest_restore(s, guest, err);
 	if (r != -EPIPE && r != -ECONNRESET && r != -ENODEV)
 		return r;
 	hv_instance_kill(s->qemu);

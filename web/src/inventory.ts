@@ -48,6 +48,7 @@ export interface VmDetails extends Vm {
   firmware?: string;
   annotation?: string;
   agent?: boolean;
+  guest_service?: "agent" | "tools";
   serial_socket?: string;
   last_exit?: { reason: string; detail: string };
   config?: Record<string, string>;

@@ -268,7 +268,7 @@ async function newVm() {
     assert(status("base").template);
   });
   await task(20, "clone a VM", async () => {
-    await dialog.getByText("Customize with cloud-init").click();
+    await dialog.getByText("Customize the guest").click();
     await submit("Create", { Name: "clone", Datastore: "[ds]", Linked: true, "Host name": "clone1" });
     assert.notEqual(status("clone").uuid, status("base").uuid);
   });

@@ -382,6 +382,13 @@ def import_and_delete(c):
 
 
 @operation(1)
+def customize(c):
+    name = f"guest{next(serial)}"
+    c.either(("set", c.name, "--hostname", name), "set", vm=c.name, customization={"hostname": name})
+    c.either(("guestinfo", c.name), "guestinfo", vm=c.name)
+
+
+@operation(1)
 def send_key(c):
     c.either(("sendkey", c.name, "shift"), "sendkey", vm=c.name, keys=["shift"])
 

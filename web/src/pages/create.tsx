@@ -199,7 +199,7 @@ export function cloneVm(vm: Vm, inventory: Inventory): void {
         </div>
         <Check label="Linked clone: share the disks of a snapshot" name="linked" />
         <details>
-          <summary>Customize with cloud-init</summary>
+          <summary>Customize the guest</summary>
           <div class="stack">
             <CloudInitFields />
           </div>

@@ -166,7 +166,7 @@ function testBoot(backup: Backup, inventory: Inventory): void {
         <p>A temporary VM boots from the backup without a network, and is then deleted.</p>
         <Count label="Time to boot (seconds)" name="timeout" optional hint="300" />
         <Destination inventory={inventory} />
-        <Check label="Require the guest agent" name="agent" />
+        <Check label="Require VMware Tools or the guest agent" name="agent" />
       </>
     ),
     submit: async (values) => {

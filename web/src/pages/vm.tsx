@@ -106,6 +106,9 @@ function Summary({ vm, inventory }: VmProps) {
             Disks: disks.map((disk) => size(disk.bytes)).join(", "),
             Networks: vm.nics?.map((nic) => nic.network + (nic.connected ? "" : " (disconnected)")).join(", "),
             "IP addresses": vm.ip_addresses?.join(", "),
+            "Guest service":
+              isRunning(vm) &&
+              (vm.agent ? "QEMU guest agent" : vm.guest_service ? "VMware Tools" : "None: backups are not quiesced"),
             "Running since": time(vm.started),
             "Last exit": vm.last_exit && [vm.last_exit.reason, vm.last_exit.detail].filter(Boolean).join(": "),
             Snapshots: snapshots && tab("Snapshots", String(snapshots.length || "None")),

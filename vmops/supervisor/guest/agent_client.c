@@ -1,24 +1,70 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The client of qemu-guest-agent.  The guest is not trusted: replies are limited in size and time. */
-#include <stdatomic.h>
 #include <string.h>
 #include <sys/socket.h>
 
 #include "common/clock.h"
-#include "common/log.h"
-#include "vmops/supervisor/supervisor.h"
+#include "vmops/supervisor/guest/private.h"
 
 #define SYNC_TIMEOUT_S 20u
 #define QUERY_TIMEOUT_S 5u
-#define CLOCK_INTERVAL_S 60u
 #define MAX_REPLY_BYTES (1u << 20)
 #define MAX_DATA_BYTES (32u << 20) /* of the output and the files that an administrator asks for */
 #define MAX_VALUES 50000u	   /* a parsed value takes up to 300 bytes */
 
-void agent_open(struct guest_agent *a, int sock)
+static struct guest_agent {
+	pthread_mutex_t mutex;
+	struct ctl_conn conn;
+	_Atomic bool connected;
+	_Atomic uint64_t silent_ns; /* when it first failed to answer; 0: it answers */
+} agent = { .mutex = PTHREAD_MUTEX_INITIALIZER };
+
+int sv_agent_open(int *qemu_fd, struct err *err)
 {
-	ctl_conn_init(&a->conn, sock, MAX_REPLY_BYTES);
-	a->conn.max_values = MAX_VALUES;
+	int sock;
+	const int r = fd_socketpair(&sock, qemu_fd, err);
+
+	if (r)
+		return r;
+	ctl_conn_init(&agent.conn, sock, MAX_REPLY_BYTES);
+	agent.conn.max_values = MAX_VALUES;
+	return 0;
+}
+
+void sv_agent_event(const char *name, const json_t *data)
+{
+	const bool port_changed = strcmp(name, "VSERPORT_CHANGE") == 0 || strcmp(name, "RESET") == 0;
+
+	if (port_changed || strcmp(name, "RESUME") == 0)
+		agent.silent_ns = 0;
+	if (port_changed)
+		agent.connected = js_flag(data, "open");
+}
+
+int sv_agent_find(struct supervisor *s, struct err *err)
+{
+	json_auto_t *devices = NULL;
+	const int r = hv_instance_call(s->qemu, "query-chardev", NULL, &devices, err);
+	json_t *device;
+	size_t i;
+
+	json_array_foreach(devices, i, device)
+		if (js_is(device, "label", "agent") && js_flag(device, "frontend-open"))
+			agent.connected = true;
+	return r;
+}
+
+bool sv_agent_is_running(void)
+{
+	return agent.connected;
+}
+
+uint64_t sv_agent_silence_ns(const struct supervisor *s)
+{
+	const uint64_t since_ns = agent.silent_ns;
+
+	(void)s;
+	return since_ns ? clock_boot_ns() - since_ns : 0;
 }
 
 static void limit_reply(struct guest_agent *a, const char *command)
@@ -87,9 +133,9 @@ static bool synchronize(struct guest_agent *a, uint64_t deadline_ns)
 	}
 }
 
-int agent_call(struct guest_agent *a, const char *command, json_t *args, unsigned timeout_s, json_t **result,
-	       struct err *err)
+int sv_agent_call(const char *command, json_t *args, unsigned timeout_s, json_t **result, struct err *err)
 {
+	struct guest_agent *a = &agent;
 	const uint64_t deadline_ns = clock_boot_ns() + (timeout_s ?: QUERY_TIMEOUT_S) * NS_PER_S;
 	const struct timespec limit = { .tv_sec = time(NULL) + (timeout_s ?: QUERY_TIMEOUT_S) };
 	json_auto_t *reply = NULL;
@@ -120,43 +166,4 @@ int agent_call(struct guest_agent *a, const char *command, json_t *args, unsigne
 	if (result)
 		*result = json_incref(json_object_get(reply, "return"));
 	return 0;
-}
-
-int agent_thaw(struct guest_agent *a, struct err *err)
-{
-	const int r = a->thaw_pending ? agent_call(a, "guest-fsfreeze-thaw", NULL, SYNC_TIMEOUT_S, NULL, err) : 0;
-
-	if (!r)
-		a->thaw_pending = false;
-	return r;
-}
-
-void sv_set_guest_clock(struct supervisor *s)
-{
-	struct err err;
-	int r;
-
-	if (s->syncs_clock && clock_boot_ns() - s->synced_ns > CLOCK_INTERVAL_S * NS_PER_S) {
-		s->synced_ns = clock_boot_ns();
-		s->clock_behind = true;
-	}
-	if ((s->keeps_clock && !s->syncs_clock) || !s->agent.connected || s->agent.thaw_pending ||
-	    !atomic_exchange(&s->clock_behind, false))
-		return;
-	/* The time is read only once the agent answers. */
-	r = agent_call(&s->agent, "guest-ping", NULL, QUERY_TIMEOUT_S, NULL, &err);
-	if (r != -ETIMEDOUT)
-		r = agent_call(&s->agent, "guest-set-time",
-			       json_pack("{s:I}", "time", (json_int_t)clock_wall_us() * 1000), QUERY_TIMEOUT_S, NULL,
-			       &err);
-	/* The agent refuses that in a guest without hwclock. */
-	if (r && err.cause == ERR_CHILD)
-		r = agent_call(&s->agent, "guest-exec",
-			       json_pack("{s:s, s:[s, s, o]}", "path", "/bin/date", "arg", "-u", "-s",
-					 json_sprintf("@%llu", (unsigned long long)clock_wall_s())),
-			       QUERY_TIMEOUT_S, NULL, &err);
-	if (r == -ETIMEDOUT)
-		s->clock_behind = true;
-	else if (r)
-		log_warn("hv", "the guest's clock may be behind: %s", err.msg);
 }

@@ -1,0 +1,23 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# The host's side of VMware Tools, against a scripted guest: see protocol.py.
+# shellcheck source=tests/system/vm-lib.sh
+. "$(dirname "$0")/../vm-lib.sh"
+
+${CC:-cc} -c -o "$T/port.o" "$SRC/tests/system/vmtools/port.S"
+${CC:-cc} -nostdlib -static -Wl,--oformat=binary,-Ttext=0,-e0,--build-id=none -o "$T/port.img" "$T/port.o"
+truncate -s 1M "$T/port.img"
+"$MKFS" --size 2G --version 6 -L ds "$IMG" >/dev/null
+start_hostd
+hv datastore add ds "$IMG" --mountpoint "$MNT"
+hv create vm --dir ds -i "$T/port.img" -m 16 --register
+hv set vm serial0.present=TRUE serial0.fileType=network serial0.fileName=tcp://127.0.0.1:7000
+python3 -B "$SRC/tests/system/vmtools/protocol.py" "$@"
+
+echo "a QEMU that does not take the library runs without the Tools"
+chmod 755 "$RUN"
+printf '#!/bin/sh\nunset LD_PRELOAD\nexec %s "$@"\n' "$(command -v qemu-system-x86_64)" |
+	install /dev/stdin "$RUN/qemu-system-x86_64"
+status 0 hv start vm --qemu "$RUN/qemu-system-x86_64"
+grep 'runs without VMware Tools.*lacks the symbols' "$T/err"
+has vm .state on

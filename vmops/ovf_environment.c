@@ -1,0 +1,66 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Builds the document from which an appliance reads its OVF properties: DMTF DSP0243, "OVF Environment". */
+#include <libxml/tree.h>
+#include <string.h>
+#include <strings.h>
+
+#include "config.h"
+#include "vmops/private.h"
+
+#define NAMESPACE "http://schemas.dmtf.org/ovf/environment/1"
+#define XML(text) ((const xmlChar *)(text))
+
+static void add_platform(xmlNode *root)
+{
+	xmlNode *platform = xmlNewChild(root, NULL, XML("PlatformSection"), NULL);
+
+	xmlNewTextChild(platform, NULL, XML("Kind"), XML("Lunette"));
+	xmlNewTextChild(platform, NULL, XML("Version"), XML(PACKAGE_VERSION));
+	xmlNewTextChild(platform, NULL, XML("Vendor"), XML("Lunette"));
+	xmlNewTextChild(platform, NULL, XML("Locale"), XML("en"));
+}
+
+/* Returns whether there is any. */
+static bool add_properties(xmlNode *root, xmlNs *prefix, json_t *settings)
+{
+	xmlNode *section = xmlNewChild(root, NULL, XML("PropertySection"), NULL);
+	const size_t skipped = strlen(SNAP_OVF_PROPERTY);
+	const char *key;
+	json_t *value;
+
+	json_object_foreach(settings, key, value) {
+		xmlNode *property;
+
+		if (strncasecmp(key, SNAP_OVF_PROPERTY, skipped) != 0)
+			continue;
+		property = xmlNewChild(section, NULL, XML("Property"), NULL);
+		xmlSetNsProp(property, prefix, XML("key"), XML(key + skipped));
+		xmlSetNsProp(property, prefix, XML("value"), XML(json_string_value(value)));
+	}
+	return section && section->children;
+}
+
+/* Many appliances read it with grep, so it has VMware's prefix "oe", and a line for each property. */
+json_t *vm_ovf_environment(json_t *settings)
+{
+	xmlDoc *doc = xmlNewDoc(XML("1.0"));
+	xmlNode *root = doc ? xmlNewDocNode(doc, NULL, XML("Environment"), NULL) : NULL;
+	xmlChar *text = NULL;
+	json_t *result;
+	xmlNs *prefix;
+	int len;
+
+	if (root) {
+		xmlDocSetRootElement(doc, root);
+		xmlSetNs(root, xmlNewNs(root, XML(NAMESPACE), NULL));
+		prefix = xmlNewNs(root, XML(NAMESPACE), XML("oe"));
+		xmlSetNsProp(root, prefix, XML("id"), XML(""));
+		add_platform(root);
+		if (add_properties(root, prefix, settings))
+			xmlDocDumpFormatMemoryEnc(doc, &text, &len, "UTF-8", 1);
+	}
+	result = json_string_nocheck((const char *)text);
+	xmlFree(text);
+	xmlFreeDoc(doc);
+	return result;
+}
