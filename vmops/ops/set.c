@@ -74,9 +74,10 @@ static int set_cdrom(struct change *x, const char *image)
 		if (x->m->drives[i].kind == HV_DRIVE_CDROM &&
 		    (!device || strcasecmp(device, x->m->drives[i].node) == 0))
 			strcpy(node, x->m->drives[i].node);
-	if (!*node && (device || x->guard.sv))
-		return err_set(x->c->err, ERR_NOT_FOUND,
-			       "the VM has no such CD drive; add one with --cdrom while the VM is off");
+	if (!*node && ((device && strcmp(device, "new") != 0) || x->guard.sv))
+		return err_set(
+			x->c->err, ERR_NOT_FOUND,
+			"the VM has no such CD drive; add one with --cdrom and --device new while the VM is off");
 	if (!eject && (!realpath(image, real) || stat(real, &st) || !S_ISREG(st.st_mode)))
 		return err_set(x->c->err, ERR_NOT_FOUND,
 			       "the CD image %s does not exist or is not a file; check the path", image);
@@ -521,9 +522,10 @@ static int op_template(struct vm_call *c)
 
 static const struct vm_op operations[] = {
 	{ .name = "set",
-	  .summary = "change the hardware or settings of a VM\n\n"
-		     "KEY=VALUE sets a .vmx key, and KEY= removes it.  Options marked *, the sched.* keys and\n"
-		     "ethernetN.networkName also work while the VM runs.",
+	  .summary =
+		  "change the hardware or settings of a VM\n\n"
+		  "KEY=VALUE sets a .vmx key, and KEY= removes it.  Options marked *, ethernetN.networkName and the keys\n"
+		  "sched.*, guestinfo.* and isolation.* also work while the VM runs.",
 	  .args = VM_ARGS(VM_TARGET, { "settings", VM_ARG_SETTINGS, VM_ARG_OPERAND, "KEY=VALUE...", NULL },
 			  { "memory", VM_ARG_MIB, VM_ARG_SHORT, "MB",
 			    "memory, in MB or as a size such as 4G (* with mem.hotadd)" },
@@ -539,7 +541,8 @@ static const struct vm_op operations[] = {
 			    "* remove a device, such as scsi0:1 or ethernet1; its files stay" },
 			  { "balloon", VM_ARG_MIB, 0, "MB", "* memory that the balloon leaves to the guest; 0: all" },
 			  { "cdrom", VM_ARG_MEDIA, 0, "ISO", "* insert a CD image, or eject it with none" },
-			  { "device", VM_ARG_TEXT, 0, "NODE", "  the drive for --cdrom (default: the first)" },
+			  { "device", VM_ARG_TEXT, 0, "NODE",
+			    "  the drive for --cdrom, or new to add one (default: the first)" },
 			  { "add_disk", VM_ARG_BYTES, 0, "SIZE", "* create and attach a thin disk" },
 			  { "thick", VM_ARG_FLAG, 0, NULL, "  allocate the new disk in full" },
 			  { "attach_disk", VM_ARG_DISK, VM_ARG_WRITTEN, "FILE", "* attach an existing VMDK" },

@@ -32,6 +32,7 @@ function Remove({ vm, node, disabled }: { vm: Vm; node: string; disabled?: strin
 function Drives({ vm, inventory }: VmProps) {
   const usable = isRunning(vm) ? buses.slice(0, 2) : buses;
   const usual = vm.drives?.find((drive) => drive.kind === "disk")?.node.replace(/\d.*/, "");
+  const hasCd = vm.drives?.some((drive) => drive.kind === "cdrom");
   const bus = <Choice label="Bus" name="bus" options={usable} value={usable.find(([name]) => name === usual)?.[0]} />;
   const add = () =>
     ask({
@@ -111,11 +112,9 @@ function Drives({ vm, inventory }: VmProps) {
       title="Drives"
       actions={
         <>
-          {!vm.drives?.some((d) => d.kind === "cdrom") && (
-            <Action disabled={isRunning(vm) && POWER_OFF} run={() => insert()}>
-              Add CD drive
-            </Action>
-          )}
+          <Action disabled={isRunning(vm) && POWER_OFF} run={() => insert(hasCd ? "new" : undefined)}>
+            Add CD drive
+          </Action>
           <Action disabled={isRunning(vm) && POWER_OFF} run={moveAll}>
             Change bus
           </Action>
