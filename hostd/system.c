@@ -146,6 +146,8 @@ static void put_services(json_t *list)
 
 static int op_system(struct vm_call *c)
 {
+	struct err why;
+
 	put_firmware(c->result);
 	put_processors(c->result);
 	put_time(c->result);
@@ -155,6 +157,8 @@ static int op_system(struct vm_call *c)
 	add_words(js_arr(c->result, "search_domains"), "/etc/resolv.conf", " \t", "search");
 	if (js_flag(c->args, "services"))
 		put_services(js_arr(c->result, "services"));
+	if (js_flag(c->args, "services") && hv_kvm_probe(&why))
+		js_str(c->result, "kvm_problem", why.msg);
 	return 0;
 }
 

@@ -17,6 +17,7 @@ export interface Task {
   user: string;
   state: string;
   started: number;
+  ended?: number;
   percent?: number;
   cancel_requested?: boolean;
   error?: { desc: string };

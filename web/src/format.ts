@@ -28,6 +28,14 @@ export function duration(seconds: number): string {
   return count(Math.floor(amount), unit);
 }
 
+/** More exact than duration(). */
+export function timeTaken(seconds: number): string {
+  const minutes = Math.floor(seconds / 60);
+  if (minutes >= 60) return `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
+  if (minutes >= 1) return `${minutes} min ${Math.floor(seconds % 60)} s`;
+  return seconds < 1 ? "< 1 s" : `${Math.floor(seconds)} s`;
+}
+
 export function ago(seconds?: number): string {
   const elapsed = Date.now() / 1000 - (seconds ?? 0);
   return !seconds ? "" : elapsed < 60 ? "just now" : `${duration(elapsed)} ago`;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // The host words its messages for the command line.  These functions put them in the terms of the console.
+import { MIB, size } from "./format";
 
 let mountpoints: [string, string][] = [];
 
@@ -37,6 +38,35 @@ export function reword(text: string): string {
     COMMAND.test(clause) ? remedies.find(([pattern]) => pattern.test(clause))?.[1] : clause,
   );
   return [cause, ...new Set(kept.filter(Boolean))].join("; ");
+}
+
+const argumentLabels: Record<string, string> = {
+  cdrom: "CD image",
+  dir: "Location",
+  hard: "Power off",
+};
+const argumentUnits: Record<string, number> = { add_disk: 1, size: 1, bytes: 1, memory: MIB, balloon: MIB };
+/** Arguments that tell the user nothing: internal ones, and rules that are off. */
+const UNINFORMATIVE = /^(set .*|register|device new|keep_\w+ 0)$/;
+
+function describeArgument(text: string): string {
+  if (text === "user") return "NAT";
+  const [name, ...rest] = text.split(" ");
+  const words = name
+    .replaceAll("_", " ")
+    .replace(/\b(cpu|dns|drs|ip|nic|os|ssh|tpm|url|vlan|vm)(?=s?\b)/g, (word) => word.toUpperCase());
+  const label = argumentLabels[name] ?? words.charAt(0).toUpperCase() + words.slice(1);
+  const bytes = Number(rest[0]) * argumentUnits[name];
+  return rest.length ? `${label}: ${bytes ? size(bytes) : reword(`${rest.join(" ")} `).trim()}` : label;
+}
+
+/** A task's summary "add_disk 1073741824, thick" is "Add disk: 1 GiB, Thick". */
+export function describeArguments(summary = ""): string {
+  return summary
+    .split(", ")
+    .filter((text) => !UNINFORMATIVE.test(text))
+    .map(describeArgument)
+    .join(", ");
 }
 
 export const guestSystems: [string, string][] = [

@@ -2,10 +2,10 @@
 // Tasks and events.
 import { useState } from "preact/hooks";
 import { call, refresh, type Task, useQuery } from "../api";
-import { link, time } from "../format";
+import { link, time, timeTaken } from "../format";
 import { idOf, type Inventory, nameOf, type PageProps } from "../inventory";
 import { Action, Card, Heading, Loaded, matches, Meter, Search, Select, State, Table } from "../widgets";
-import { reword } from "../wording";
+import { describeArguments, reword } from "../wording";
 
 interface HostEvent {
   time: number;
@@ -17,6 +17,7 @@ interface HostEvent {
 }
 
 const titles: Record<string, string> = {
+  create: "Create VM",
   set: "Change settings",
   start: "Power on",
   stop: "Stop",
@@ -67,12 +68,13 @@ function TaskTable({ tasks, inventory, args }: { tasks: Task[]; inventory: Inven
       columns={{
         Task: (t) => (
           <>
-            {titleOf(t.operation)} <small>{reword(t.summary ?? "")}</small>
+            {titleOf(t.operation)} <small>{describeArguments(t.summary)}</small>
           </>
         ),
         Target: (t) => subject.link(t.target),
         User: (t) => t.user,
         Started: (t) => time(t.started),
+        Duration: (t) => <span class="nowrap">{timeTaken((t.ended ?? Date.now() / 1000) - t.started)}</span>,
         Status: (t) =>
           t.state === "running" ? (
             <Meter part={(t.percent ?? 0) / 100} plain>{`${t.percent ?? 0}% ${t.phase ?? ""}`}</Meter>
@@ -115,7 +117,15 @@ export function TasksPage({ inventory }: PageProps) {
   const [filter, setFilter] = useState("");
   const subject = subjects(inventory);
   const wanted = (t: Task) =>
-    matches(filter, titleOf(t.operation), subject.text(t.target), t.user, t.state, t.summary, t.error?.desc);
+    matches(
+      filter,
+      titleOf(t.operation),
+      subject.text(t.target),
+      t.user,
+      t.state,
+      describeArguments(t.summary),
+      t.error?.desc,
+    );
   return (
     <>
       <Heading title="Tasks">{host.chooser}</Heading>
@@ -131,7 +141,8 @@ export function TasksPage({ inventory }: PageProps) {
 function describe({ type, message, summary }: HostEvent): string {
   if (!type.startsWith("task.")) return reword(message);
   const [operation, ...error] = message.split(": ");
-  return reword([titleOf(operation) + (summary ? ` (${summary})` : ""), ...error].join(": "));
+  const details = describeArguments(summary);
+  return reword([titleOf(operation) + (details ? ` (${details})` : ""), ...error].join(": "));
 }
 
 export function EventsPage({ inventory }: PageProps) {

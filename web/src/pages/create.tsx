@@ -21,6 +21,7 @@ export const buses: [string, string][] = [
   ["nvme", "NVMe"],
   ["ide", "IDE"],
 ];
+const FIRST_NETWORK = "NAT";
 const datastoreOf = (dir: string): string => dir.slice(1, -1);
 
 export async function networkNames(): Promise<string[]> {
@@ -68,6 +69,7 @@ function SystemFields() {
 
 async function createVm(inventory: Inventory): Promise<void> {
   const [images, networks] = await Promise.all([findFiles(inventory.datastores, /\.iso$/i), networkNames()]);
+  const offered: (string | [string, string])[] = networks.length ? networks : [[FIRST_NETWORK, "New NAT network"]];
   let uploaded = "";
   ask({
     title: "Create a VM",
@@ -85,9 +87,15 @@ async function createVm(inventory: Inventory): Promise<void> {
           <Count label="Thin disk (GiB)" name="disk" value={16} />
         </div>
         <div class="fields">
-          <Choice label="Network" name="network" optional options={[...networks, ["", "None"]]} />
+          <Choice label="Network" name="network" optional options={[...offered, ["", "None"]]} />
           <Choice label="Installation image" name="image" optional options={[["none", "None"], ...images]} />
         </div>
+        {!networks.length && (
+          <small>
+            This host has no network yet. With NAT, a guest can connect out but cannot be reached; to put it on your
+            LAN, add a network on the Networks page first.
+          </small>
+        )}
         <Upload label="Or upload an ISO image" accept=".iso" />
       </>
     ),
@@ -96,6 +104,13 @@ async function createVm(inventory: Inventory): Promise<void> {
       const cdrom = file ? `${dir} ${file.name}` : values.image;
       if (file && uploaded !== cdrom) await uploadNew(datastoreOf(dir), [], file, transfer);
       uploaded = cdrom;
+      if (values.network && !networks.length) {
+        await run(inventory.cluster.clustered ? "cluster.network.add" : "network.add", {
+          name: FIRST_NETWORK,
+          user: true,
+        });
+        networks.push(FIRST_NETWORK);
+      }
       const nic = values.network && {
         add_nic: values.network,
         nic_model: isParavirtual(guest_os) ? "vmxnet3" : "e1000e",

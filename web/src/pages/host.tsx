@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
-// One host: its load, its logs and its power.
+// One host: its load, its system, its logs and its power.
 import { useState } from "preact/hooks";
 import { downloadUrl, isAdmin, notify, run, useQuery } from "../api";
 import { ask } from "../dialog";
@@ -8,6 +8,7 @@ import { isRunning, type PageProps } from "../inventory";
 import { Action, Card, Facts, Heading, Loaded, matches, Search, Select, Tabs } from "../widgets";
 import { useHost } from "./activity";
 import { Charts, plots } from "./charts";
+import { HostSystem, KvmWarning } from "./host-system";
 
 function Logs({ args }: { args: object }) {
   const [source, setSource] = useState("daemon");
@@ -82,6 +83,7 @@ export function HostPage({ inventory, path: [tab] }: PageProps) {
           Shut down
         </Action>
       </Heading>
+      <KvmWarning args={args} />
       <section class="card">
         <Facts
           of={{
@@ -110,6 +112,7 @@ export function HostPage({ inventory, path: [tab] }: PageProps) {
               ]}
             />
           ),
+          System: <HostSystem args={args} />,
           ...(isAdmin() && { Logs: <Logs args={args} /> }),
         }}
       />

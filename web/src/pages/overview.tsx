@@ -6,6 +6,7 @@ import { Capacity, Card, Facts, Heading, Meter, State } from "../widgets";
 import { AlarmTable } from "./alarms";
 import { Charts, plots } from "./charts";
 import { CreateActions } from "./create";
+import { KvmWarning } from "./host-system";
 import { DatastoreTable } from "./storage";
 import { VmTable } from "./vms";
 
@@ -27,6 +28,7 @@ export function OverviewPage({ inventory }: PageProps) {
         {!alarms.length && <State value="no alarms" />}
         <CreateActions inventory={inventory} />
       </Heading>
+      <KvmWarning args={{}} />
       {alarms.length > 0 && (
         <Card title={count(alarms.length, "alarm")} actions={<a href={link("alarms")}>All alarms</a>}>
           <AlarmTable alarms={worst.slice(0, SHOWN_ALARMS)} inventory={inventory} />
