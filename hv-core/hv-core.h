@@ -478,6 +478,7 @@ int hv_instance_save_firmware(struct hv_instance *i, const char *vmx_path, struc
 /* The caller serializes the following functions. */
 const struct hv_layout *hv_instance_layout(const struct hv_instance *i);
 int hv_instance_add_disk(struct hv_instance *i, const struct hv_machine *m, const struct hv_drive *d, struct err *err);
+int hv_instance_add_adapter(struct hv_instance *i, const struct hv_machine *m, unsigned ctrl, struct err *err);
 int hv_instance_add_nic(struct hv_instance *i, const struct hv_machine *m, const struct hv_nic *n, struct err *err);
 /* These also succeed for a device that has gone already.  @err must not be NULL. */
 int hv_instance_remove_disk(struct hv_instance *i, const struct hv_machine *m, const struct hv_drive *d, struct err *err);

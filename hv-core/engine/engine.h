@@ -65,6 +65,7 @@ void qemu_release_slot(struct hv_layout *l, const char *id);
 
 /* qemu_devices.c */
 int qemu_add_seed(struct builder *b);
+int qemu_add_adapter(struct builder *b, unsigned ctrl);
 int qemu_add_drives(struct builder *b);
 int qemu_add_drive(struct builder *b, const struct hv_drive *d);
 int qemu_add_nic(struct builder *b, const struct hv_nic *n);

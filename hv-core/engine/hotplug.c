@@ -207,6 +207,21 @@ int hv_instance_add_disk(struct hv_instance *i, const struct hv_machine *m, cons
 	return r;
 }
 
+int hv_instance_add_adapter(struct hv_instance *i, const struct hv_machine *m, unsigned ctrl, struct err *err)
+{
+	struct argv a = { 0 };
+	struct builder b = qemu_hotplug_builder(i, m, &a, err);
+	const struct hv_layout before = *b.used;
+	int r = qemu_add_adapter(&b, ctrl);
+
+	if (!r)
+		r = add_devices(i, &a, err);
+	if (r)
+		*b.used = before;
+	argv_free(&a);
+	return r;
+}
+
 static int add_socket_netdev(struct hv_instance *i, const char *id, int fd, struct err *err)
 {
 	int r = hv_instance_pass_fd(i, id, fd, err);

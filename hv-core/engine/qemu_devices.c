@@ -394,9 +394,17 @@ int qemu_add_drive(struct builder *b, const struct hv_drive *d)
 	return add_frontend(b, d, node, options);
 }
 
+/* A BusLogic adapter has no device. */
+int qemu_add_adapter(struct builder *b, unsigned ctrl)
+{
+	const char *device = adapters[b->m->adapter[ctrl]].device;
+	char id[HV_NODE_MAX];
+
+	return device ? add_controller(b, device, "scsi", ctrl, 0, id) : 0;
+}
+
 int qemu_add_drives(struct builder *b)
 {
-	char id[HV_NODE_MAX];
 	int r = 0;
 
 	for (size_t i = 0; i < b->m->n_drives && !r; i++)
@@ -407,8 +415,8 @@ int qemu_add_drives(struct builder *b)
 	}
 	/* Empty adapters too, for disks that are added later. */
 	for (unsigned c = 0; b->opts->managed && c < HV_MAX_CONTROLLERS && !r; c++)
-		if (b->m->adapter_present[c] && adapters[b->m->adapter[c]].device)
-			r = add_controller(b, adapters[b->m->adapter[c]].device, "scsi", c, 0, id);
+		if (b->m->adapter_present[c])
+			r = qemu_add_adapter(b, c);
 	return r;
 }
 

@@ -107,6 +107,8 @@ static bool is_live_key(struct hv_machine *old, struct hv_machine *new, const ch
 		return strcasecmp(key, "numvcpus") == 0 ? old->hardware.max_cpus : old->hardware.max_mb;
 	if (sscanf(key, "ethernet%u.", &index) == 1)
 		return !find_nic(old, index) || !find_nic(new, index);
+	if (!fnmatch("scsi[0-3].*", key, FNM_CASEFOLD))
+		return !old->adapter_present[key[4] - '0'];
 	snprintf(device, sizeof(device), "%.*s", (int)strcspn(key, "."), key);
 	before = hv_machine_drive(old, device);
 	after = hv_machine_drive(new, device);
@@ -121,6 +123,8 @@ static unsigned count_own_devices(const struct hv_machine *a, struct hv_machine 
 {
 	unsigned n = 0;
 
+	for (unsigned c = 0; c < HV_MAX_CONTROLLERS; c++)
+		n += a->adapter_present[c] && !b->adapter_present[c];
 	for (size_t i = 0; i < a->n_drives; i++)
 		n += !hv_machine_drive(b, a->drives[i].node);
 	for (size_t i = 0; i < a->n_nics; i++)
@@ -244,6 +248,9 @@ static int apply_changes(struct supervisor *s, struct hv_machine *from, struct h
 
 static int add_new_device(struct supervisor *s, struct hv_machine *new, struct err *err)
 {
+	for (unsigned c = 0; c < HV_MAX_CONTROLLERS; c++)
+		if (new->adapter_present[c] && !s->m->adapter_present[c])
+			return hv_instance_add_adapter(s->qemu, new, c, err);
 	for (size_t i = 0; i < new->n_drives; i++)
 		if (!hv_machine_drive(s->m, new->drives[i].node))
 			return add_disk(s, new, &new->drives[i], err);

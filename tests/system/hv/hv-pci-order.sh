@@ -76,3 +76,13 @@ hv snapshot revert old before
 has old .state on || hv start old
 equal "$(devices old)" "$BY_NUMBER"
 counts old B
+
+echo "an adapter that is added while the VM runs comes last"
+hv set old scsi3.present=TRUE scsi3.virtualDev=pvscsi
+vdisk create "$MNT/old/a.vmdk" 1M
+hv set old scsi3:0.present=TRUE scsi3:0.fileName=a.vmdk
+refused 3 'power it off first' hv set old scsi3.virtualDev=lsilogic
+hv suspend old
+hv resume old
+equal "$(order old 'scsi.')" 'scsi0 scsi1 scsi2 scsi3'
+counts old C
