@@ -287,6 +287,8 @@ static int read_nic(const struct model *x, unsigned n)
 		nic.slot_name = (unsigned)((slot & 1023) + (slot >> 10));
 	/* A port of a distributed switch has no network name. */
 	v = model_get(x, "ethernet%u.networkName", n);
+	if (!(v && *v) && model_get(x, "ethernet%u.opaqueNetwork.id", n))
+		model_warn(x, "ethernet%u was on an NSX network; choose its network here with ethernet%u.networkName", n, n);
 	nic.network = mem_strdup(v && *v ? v : model_get(x, "ethernet%u.dvs.portgroupId", n) ?: "VM Network");
 	x->m->nics[x->m->n_nics++] = nic;
 	return nic.network ? 0 : err_set(x->err, ERR_NOMEM, "machine");

@@ -129,6 +129,8 @@ json_t *vm_needs(const struct hv_machine *m, const char *net);
 void vm_needs_add_files(const struct vm_env *env, const struct hv_machine *m, json_t *needs);
 /* Refuses if a running VM cannot have @mb more on this host now. */
 int vm_check_memory(uint64_t mb, struct err *err);
+/* Refuses a VM that is larger than this host's memory and swap. */
+int vm_check_size(const struct hv_machine *m, struct err *err);
 /* Refuses a VM that does not fit this host.  Keep *@claim_fd open until the VM has its reservations. */
 int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *claim_fd, struct err *err);
 /* Creates, or finds again, a VM in @dir whose disks are deltas on those of c->vmx. */

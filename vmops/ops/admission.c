@@ -129,7 +129,7 @@ int vm_check_memory(uint64_t mb, struct err *err)
 	return 0;
 }
 
-int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *claim_fd, struct err *err)
+int vm_check_size(const struct hv_machine *m, struct err *err)
 {
 	json_auto_t *host = vm_host_capacity();
 	const uint64_t most_mb = js_number(host, "memory_bytes") / MIB + js_number(host, "swap_bytes") / MIB;
@@ -139,12 +139,21 @@ int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *claim_fd
 			       "the VM has %llu MB of memory, but this host has only %llu MB with swap; lower it "
 			       "with 'hv set --memory'",
 			       (unsigned long long)m->memory_mb, (unsigned long long)most_mb);
-	if (!m->cpu.reservation && !m->memory.reservation)
-		return 0;
+	return 0;
+}
+
+int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *claim_fd, struct err *err)
+{
+	json_auto_t *host = NULL;
+	const int r = vm_check_size(m, err);
+
+	if (r || (!m->cpu.reservation && !m->memory.reservation))
+		return r;
 	if ((m->cpu.limit && m->cpu.limit < m->cpu.reservation) ||
 	    (m->memory.limit && m->memory.limit < m->memory.reservation))
 		return err_set(
 			err, ERR_INVALID,
 			"a reservation of the VM exceeds its limit; correct the sched.*.min and sched.*.max settings");
+	host = vm_host_capacity();
 	return claim_reservations(env, m, host, claim_fd, err);
 }

@@ -35,6 +35,9 @@ static void check_settings(const struct check *k)
 	if (k->m->has_cloud_init && cloud_init_image(k->config, k->m, &seed, &err))
 		vm_finding(k->c, VM_VERDICT_WARNING, "cloud-init",
 			   "correct the key; until then the guest gets no cloud-init data", "%s", err.msg);
+	if (vm_check_size(k->m, &err))
+		vm_finding(k->c, vm_is_clustered(k->c->env) ? VM_VERDICT_WARNING : VM_VERDICT_ERROR, "memory",
+			   "unless you lower it, start the VM on a larger host", "%s", err.msg);
 	if (k->m->is_incomplete)
 		vm_finding(k->c, VM_VERDICT_ERROR, "state", "wait, or delete the VM", "its import has not finished");
 	if (k->m->is_template)
@@ -122,6 +125,22 @@ static void check_firmware(const struct check *k)
 			   "the guest gets a new TPM, without the keys in VMware's");
 }
 
+static void note_filters(void *filtered, const struct snap_extent_info *extent)
+{
+	*(bool *)filtered |= extent->filtered;
+}
+
+static void check_filters(const struct check *k, const struct hv_drive *d)
+{
+	bool filtered = false;
+
+	if (d->kind == HV_DRIVE_DISK && !snap_disk_read_extents(k->c->store, d->path, note_filters, &filtered, NULL) &&
+	    filtered)
+		vm_finding(k->c, VM_VERDICT_ERROR, d->node,
+			   "remove the filters on ESXi, or attach a copy from 'vdisk clone'",
+			   "has VMware I/O filters, so it cannot be written");
+}
+
 static void check_drive(const struct check *k, const struct hv_drive *d)
 {
 	const char *reason = hv_drive_relocation_reason(k->m, d);
@@ -168,6 +187,8 @@ static void check_drives(const struct check *k)
 			   "mount the datastore, or examine the disk with 'vdisk check'", "%s", err.msg);
 	if (!r && k->has_disks && !m->suspended)
 		hv_machine_find_boot_disk(m);
+	for (size_t i = 0; i < m->n_drives && !r && k->has_disks; i++)
+		check_filters(k, &m->drives[i]);
 	hv_layout_choose(m);
 	for (size_t i = 0; i < m->n_drives; i++)
 		check_drive(k, &m->drives[i]);

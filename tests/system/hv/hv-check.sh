@@ -73,6 +73,10 @@ grep -q 'needs x86-64-v3' err || fail "the start does not warn about the CPU"
 hv stop --hard old
 hv set old guestOS=rhel9-64
 finds 0 ok 'x86-64-v2' hv check old
+refused 0 'NSX network' hv set old ethernet0.networkName= ethernet0.opaqueNetwork.id=1234 --memory 6000G
+echo 'ddb.iofilters = "spm"' >>old/old.vmdk
+finds 1 error 'scsi0:0.*I/O filters' hv check old
+grep 'this host has only' out
 hv set old ethernet0.networkName=typo
 rm old/old-flat.vmdk
 finds 1 error 'no network "typo"' hv check old
