@@ -84,6 +84,11 @@ hv set win lunette.cpuModel=qemu64,+typo
 status 1 hv check win
 grep 'no CPU model' out
 
+echo "the default model of a cluster has the host's mitigations"
+install -D "$SRC/tests/system/hv/skylake_qemu.py" bin/qemu-system-x86_64
+REAL_QEMU=$(command -v qemu-system-x86_64) PATH=$T/bin:$PATH hv host check >out || true
+grep 'is Skylake-Server-v2,+stibp,+ssbd,+md-clear$' out || fail "$(<out)"
+
 echo "the room for added memory fits the host's address bits"
 sed -E 's/^(MemTotal|MemAvailable):.*/\1: 67108864 kB/' /proc/meminfo >meminfo
 sed -E 's/[0-9]+ bits physical/39 bits physical/' /proc/cpuinfo >cpuinfo
