@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/str.h"
+#include "common/str.h"
 #include "snapshot/ovf/ova.h"
 
 static char *key_of(char key[64], const struct ova_disk *k, const char *name)
@@ -55,6 +56,7 @@ int snap_ovf_read(const char *text, struct dict **config, struct err *err)
 static int take_disk(const struct dict *config, const struct snap_vmx_drive *drive, struct ova_vm *vm, struct err *err)
 {
 	struct ova_disk *k = &vm->disk[vm->ndisks];
+	const char *file;
 	char key[64];
 
 	if (vm->ndisks == OVA_MAX_DISKS || drive->ctrl >= OVA_MAX_CTRL)
@@ -65,9 +67,10 @@ static int take_disk(const struct dict *config, const struct snap_vmx_drive *dri
 	k->bytes = strtoull(dict_get(config, key_of(key, k, "bytes")) ?: "0", NULL, 10);
 	k->file_bytes = strtoull(dict_get(config, key_of(key, k, "fileBytes")) ?: "0", NULL, 10);
 	vm->ndisks++;
-	if (dict_get(config, key_of(key, k, "file")) && !(k->file = mem_strdup(dict_get(config, key))))
-		return err_set(err, ERR_NOMEM, "OVF");
-	return 0;
+	/* A client may ask for the descriptor before it has exported the files. */
+	file = dict_get(config, key_of(key, k, "file"));
+	k->file = file ? mem_strdup(file) : str_fmt("disk-%zu.vmdk", vm->ndisks - 1);
+	return k->file ? 0 : err_set(err, ERR_NOMEM, "OVF");
 }
 
 int snap_ovf_write(const struct dict *config, char **text, struct err *err)
