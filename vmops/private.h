@@ -173,6 +173,12 @@ int vm_complete_move(struct vm_call *c, const char *target);
 /* If the VM has moved, completes that move and updates @vmx, the buffer of c->vmx. */
 int vm_follow_move(struct vm_call *c, char vmx[PATH_MAX]);
 
+/* ---- ops/check_tools.c ---- */
+
+/* Adds the findings about VMware Tools and the agent. */
+void vm_check_tools(struct vm_call *c, const struct hv_machine *m);
+void vm_warn_about_datasource(struct vm_call *c, const struct hv_machine *m);
+
 /* ---- cloud_init.c ---- */
 
 /* Decodes the document of guestinfo.@name.  *@text is NULL if there is none. */

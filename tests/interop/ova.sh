@@ -299,10 +299,11 @@ ovf 'ovf:href="./disks/box.vmdk"/><File ovf:id="iso" ovf:href="setup.iso"' \
 	sed 's,</VirtualSystem>,<BootOrderSection type="cdrom"/><BootOrderSection type="disk" instanceId="9"/>\
 	<ProductSection><Property key="size" value="1048576"/></ProductSection>&,' >app/box.ovf
 vd ova import app box 2>err
-for word in spare BusLogic "above unit 7" ne2000 sound serial0.fileName "properties size"; do
+for word in spare BusLogic "above unit 7" ne2000 sound serial0.fileName; do
 	grep -q "$word" err || die "no warning about $word: $(cat err)"
 done
 has box/box.vmx 'sata0:1.fileName = "box-cd0.iso"'
+has box/box.vmx 'guestinfo.ovfProperty.size = "1048576"'
 has box/box.vmx 'bios.bootOrder = "cdrom,hdd"'
 has box/box.vmx 'bios.hddOrder = "sata0:0"'
 cmp second.img box/box-cd0.iso

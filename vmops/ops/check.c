@@ -210,51 +210,6 @@ static void check_jumbo_frames(const struct check *k, const char *topic, const c
 			bridge, link.ifr_mtu);
 }
 
-/* Returns the remedy, or NULL if this host serves the VM's Tools. */
-static const char *find_tools_obstacle(const struct hv_machine *m, struct err *why)
-{
-	if (!m->tools) {
-		err_set(why, ERR_REFUSED, "lunette.tools turns them off");
-		return "remove that setting, or install qemu-guest-agent in the guest";
-	}
-	if (hv_kvm_probe(NULL)) {
-		err_set(why, ERR_UNSUPPORTED, "they cannot reach the host from an emulated VM");
-		return "use a host with KVM, or install qemu-guest-agent in the guest";
-	}
-	if (hv_vmport_check_kvm(HV_ACCEL_KVM, NULL)) {
-		err_set(why, ERR_UNSUPPORTED, "they cannot reach this host through KVM");
-		return HV_VMPORT_KVM_REMEDY;
-	}
-	return hv_vmport_probe(why) ? "install qemu-guest-agent in the guest" : NULL;
-}
-
-static void check_tools(const struct check *k)
-{
-	json_auto_t *status = vm_supervisor_status(k->c->env, k->m->vmx_path);
-	const char *service = vm_guest_service(status), *remedy;
-	struct err why;
-
-	if (service) {
-		vm_finding(k->c, VM_VERDICT_OK, "guest service", NULL, "the guest runs %s",
-			   js_flag(status, "agent") ? "qemu-guest-agent" : "VMware Tools");
-		return;
-	}
-	remedy = find_tools_obstacle(k->m, &why);
-	if (remedy && (k->m->from_esxi || k->m->tools))
-		vm_finding(k->c, VM_VERDICT_WARNING, "VMware Tools", remedy,
-			   "cannot shut the guest down, freeze it or report its addresses: %s", why.msg);
-	else if (status)
-		vm_finding(k->c, VM_VERDICT_WARNING, "guest service",
-			   "install open-vm-tools or qemu-guest-agent in the guest",
-			   "none runs, so backups are crash-consistent and HA cannot see a hang");
-	else if (!remedy)
-		vm_finding(k->c, VM_VERDICT_OK, "VMware Tools", NULL, "are answered by this host");
-	if (remedy && k->m->from_esxi && (k->m->has_cloud_init || dict_get(k->config, "guestinfo.ovfEnv")))
-		vm_finding(k->c, VM_VERDICT_WARNING, "cloud-init",
-			   "before the first start, make the Tools work, or add NoCloud to the guest's datasource_list",
-			   "finds no VMware or OVF datasource, so the guest may lose its address and SSH host keys");
-}
-
 static void check_nic(const struct check *k, const struct hv_nic *n)
 {
 	const json_t *network = json_object_get(json_object_get(k->host, "networks"), n->network);
@@ -322,7 +277,7 @@ int vm_check_config(struct vm_call *c, const struct dict *config, bool has_disks
 	check_firmware(&k);
 	for (size_t i = 0; i < m->n_nics; i++)
 		check_nic(&k, &m->nics[i]);
-	check_tools(&k);
+	vm_check_tools(c, m);
 	return 0;
 }
 

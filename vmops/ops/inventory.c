@@ -131,6 +131,7 @@ static int op_register(struct vm_call *c)
 		return err_set(c->err, ERR_INVALID,
 			       "cannot register the VM as \"%s\", which looks like a path; choose a name with --name",
 			       name);
+	vm_warn_about_datasource(c, m);
 	return host_state_edit(c, add_vm);
 }
 

@@ -54,7 +54,7 @@ hv stop --hard old
 hv set old ethernet0.pciSlotNumber=192
 finds 0 warning 'not called ens192.*first start' hv check old
 hv start old
-[[ $(argv old) != *@(q35|VMware,)* ]] || fail "the recorded layout has changed"
+[[ $(argv old) != *@(q35|vendor=VMware)* ]] || fail "the recorded layout has changed"
 hv stop --hard old
 
 echo "jumbo frames on vmxnet3"
@@ -142,11 +142,24 @@ same user.yaml seed/user-data
 equal "$(jq -c .ethernets seed/network-config)" \
 	'{"ens192":{"dhcp4":true,"mtu":9000,"match":{"macaddress":"00:50:56:00:00:01"}}}'
 equal "$(jq -r '."local-hostname", ."public-keys"' seed/meta-data)" "vsphere"$'\n'"$KEY"
+hv set esx lunette.tools=FALSE
+finds 0 warning 'no VMware datasource' hv check esx
 hv set esx guestinfo.metadata.encoding=
 finds 0 warning 'guestinfo.metadata' hv check esx
 status 0 hv start esx
 grep -q 'no cloud-init data' err || fail "no warning about the metadata"
 hv stop --hard esx
+
+echo "--ip keeps the other NICs, and Windows is warned about"
+hv set base --add-nic 'VM Network' guestinfo.metadata.encoding= 'guestinfo.metadata=public-keys-data: key
+network: {version: 2, ethernets: {lan: {dhcp4: true}, dmz: {addresses: [198.51.100.5/24]}}}'
+hv set base --ip 192.0.2.7/24
+seed base
+equal "$(jq -r '.ethernets | .lan."set-name", .[].addresses[]' seed/network-config | xargs)" \
+	'lan 192.0.2.7/24 198.51.100.5/24'
+equal "$(jq -r '."public-keys"' seed/meta-data)" key
+status 0 hv set win --hostname app
+grep -q Cloudbase-Init err || fail "no warning for Windows"
 
 echo "hv host check writes only to a blank spare LUN"
 # shellcheck disable=SC2120  # finds() passes arguments

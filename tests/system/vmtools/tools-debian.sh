@@ -87,6 +87,7 @@ await on 1 sh -c '! grep guestinfo.userdata /run/ds/debian/debian.vmx'
 key=$(guest 'md5sum /etc/ssh/ssh_host_ed25519_key')
 
 step "guestinfo goes both ways"
+prints 'vmware-rpctool "info-get guestinfo.ip"' 203.0.113.7
 govc vm.change -vm debian -e guestinfo.role=web
 prints 'vmware-rpctool "info-get guestinfo.role"; vmtoolsd --cmd "info-set guestinfo.ready yes"' web
 
@@ -97,6 +98,9 @@ refused 1 'cannot take a quiesced' snapshot create debian --require-quiesce
 prints 'rm /run/fail; touch /probe; sync' ''
 
 step "it keeps all that after a migration"
+on 2 mount --bind /etc/hostname "$PWD/tools/lunette-vmport.so"
+refused 1 'would lose its VMware Tools' migrate debian host2
+on 2 umount "$PWD/tools/lunette-vmport.so"
 on 1 hv migrate debian host2
 expect 1 '.guest_service == "tools" and .ip_addresses == ["203.0.113.7"]' status debian
 backs_up
@@ -119,6 +123,7 @@ expect 1 '.vms[0].problem == null' ha status
 run=$(field 1 debian .run)
 echo 'echo c >/proc/sysrq-trigger' | console >/dev/null
 await shows 1 ".state == \"on\" and .run != \"$run\"" status debian
+await shows 1 '.vms[0].problem // "" | test("not monitored")' ha status
 on 1 hv ha disable debian
 has_address 203.0.113.7
 await console_has 'Cloud-init .* finished .*DataSourceVMware'
@@ -136,11 +141,10 @@ govc vm.customize -vm app -name app02 -domain example.org -ip 203.0.113.9 -netma
 	-gateway 203.0.113.254 -dns-server 203.0.113.53 -tz Asia/Tokyo
 on 1 hv start app --host host1
 await has_status '.customization | . == "done" or . == "failed"'
-expect 1 '.customization == "done"' status app
+expect 1 '.customization == "done" and (.alert.message | test("no time zone"))' status app
 has_address 203.0.113.9
 await on 0 ping -c 1 -W 2 203.0.113.9
-prints 'hostname -f; date +%Z; cat /etc/resolv.conf; head -1 /hooks' \
-	'app02.example.org JST nameserver 203.0.113.53 hook poweroff'
+prints 'hostname -f; cat /etc/resolv.conf; head -1 /hooks' 'app02.example.org nameserver 203.0.113.53 hook poweroff'
 govc events -type CustomizationSucceeded vm/app | grep customized
 ! on 1 grep lunette.customization /run/ds/app/app.vmx || fail "the customization is still pending"
 

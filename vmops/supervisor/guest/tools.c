@@ -93,6 +93,17 @@ static void update_info(const json_t *members)
 	pthread_mutex_unlock(&mutex);
 }
 
+static json_t *read_variable(const char *key)
+{
+	json_t *value = sv_guestinfo_get(key);
+	json_auto_t *reported = NULL;
+
+	if (value || strcasecmp(key, "guestinfo.ip") != 0)
+		return value;
+	reported = describe();
+	return json_incref(json_object_get(json_array_get(json_object_get(reported, "addresses"), 0), "ip"));
+}
+
 /* Returns NULL, or the reason for a refusal. */
 static const char *obey(struct supervisor *s, const json_t *request, json_t **value)
 {
@@ -103,7 +114,7 @@ static const char *obey(struct supervisor *s, const json_t *request, json_t **va
 	case VMTOOLS_NOTICE:
 		return NULL;
 	case VMTOOLS_GET:
-		*value = sv_guestinfo_get(key);
+		*value = read_variable(key);
 		return *value ? NULL : "No value found"; /* cloud-init looks for these words */
 	case VMTOOLS_SET:
 		return sv_guestinfo_set(key, js_string(request, "value") ?: "");

@@ -167,7 +167,7 @@ static void consume(struct supervisor *s)
 
 void sv_customize_run(struct supervisor *s)
 {
-	json_auto_t *outcome = NULL;
+	json_auto_t *outcome = NULL, *warning = NULL;
 	struct err err;
 	int r;
 
@@ -182,8 +182,11 @@ void sv_customize_run(struct supervisor *s)
 	outcome = sv_guestinfo_get(OUTCOME_KEY);
 	if (!r && strcmp(json_string_value(outcome) ?: "", "applied") != 0 && !sv_guest_shut_down(true))
 		r = err_set(&err, ERR_CHILD, "the settings are stored, but the guest did not reboot; reboot it");
+	warning = sv_guestinfo_get(OUTCOME_KEY ".warning");
 	if (r)
 		sv_alert(s, "cannot customize the guest: %s", err.msg);
+	else if (warning)
+		sv_alert(s, "the customization is incomplete: %.200s", json_string_value(warning));
 	sv_publish(s, "customization", json_string(r ? "failed" : "done"));
 }
 
