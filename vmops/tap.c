@@ -12,7 +12,17 @@
 
 #define IP_TIMEOUT_S 30u
 
-static int inspect_bridge(const json_t *network, uint64_t *mtu, uint64_t *default_vlan, struct err *err)
+struct bridge_settings {
+	uint64_t mtu, default_vlan;
+	bool filters; /* otherwise, each port is a trunk with all VLANs */
+};
+
+static bool needs_filtering(const json_t *network)
+{
+	return js_number(network, "vlan") || (js_string(network, "trunk") && !js_is(network, "trunk", "all"));
+}
+
+static int inspect_bridge(const json_t *network, struct bridge_settings *settings, struct err *err)
 {
 	const char *bridge = js_string(network, "bridge");
 	const char *const argv[] = { "ip", "-json", "-details", "link", "show", "dev", bridge, NULL };
@@ -22,7 +32,7 @@ static int inspect_bridge(const json_t *network, uint64_t *mtu, uint64_t *defaul
 	int r = if_nametoindex(bridge)
 			? proc_run_within(argv, IP_TIMEOUT_S, text, sizeof(text), err)
 			: err_set(err, ERR_NOT_FOUND,
-				  "bridge %s does not exist; create it with 'ip link add %s up type bridge'", bridge,
+				  "bridge %s does not exist; create it with 'hv host interface add bridge %s'", bridge,
 				  bridge);
 
 	if (r)
@@ -32,21 +42,22 @@ static int inspect_bridge(const json_t *network, uint64_t *mtu, uint64_t *defaul
 	if (!js_is(info, "info_kind", "bridge"))
 		return err_set(err, ERR_INVALID, "%s is not a Linux bridge; add it to a bridge and name that", bridge);
 	info = json_object_get(info, "info_data");
-	if (js_number(network, "vlan") && !js_number(info, "vlan_filtering"))
+	settings->filters = js_number(info, "vlan_filtering");
+	if (needs_filtering(network) && !settings->filters)
 		return err_set(err, ERR_UNSUPPORTED,
-			       "bridge %s does not filter VLANs; enable that with 'ip link set %s type "
-			       "bridge vlan_filtering 1'",
-			       bridge, bridge);
-	*mtu = js_number(json_array_get(links, 0), "mtu");
-	*default_vlan = js_number(info, "vlan_default_pvid");
+			       "bridge %s does not filter VLANs; create it again, or turn that on in the host's "
+			       "network configuration (VLANFiltering=yes or bridge-vlan-aware yes)",
+			       bridge);
+	settings->mtu = js_number(json_array_get(links, 0), "mtu");
+	settings->default_vlan = js_number(info, "vlan_default_pvid");
 	return 0;
 }
 
 int network_check(const json_t *network, struct err *err)
 {
-	uint64_t mtu, default_vlan;
+	struct bridge_settings bridge;
 
-	return js_string(network, "bridge") ? inspect_bridge(network, &mtu, &default_vlan, err) : 0;
+	return js_string(network, "bridge") ? inspect_bridge(network, &bridge, err) : 0;
 }
 
 static int set_vlan(const char *tap, bool add, uint64_t vlan, struct err *err)
@@ -59,6 +70,25 @@ static int set_vlan(const char *tap, bool add, uint64_t vlan, struct err *err)
 	return vlan ? proc_run_within(argv, IP_TIMEOUT_S, NULL, 0, err) : 0;
 }
 
+/* A new port has the bridge's default VLAN untagged.  It keeps that if the trunk includes it. */
+static int set_trunk(const char *tap, const char *trunk, uint64_t default_vlan, struct err *err)
+{
+	char range[VM_VLAN_RANGE_TEXT];
+	const char *const argv[] = { "bridge", "vlan", "add", "dev", tap, "vid", range, NULL };
+	struct vm_vlans vlans;
+	int r = vm_vlans_parse(trunk, &vlans, err);
+
+	if (r)
+		return r;
+	if (default_vlan <= VM_VLAN_MAX && vlans.has[default_vlan])
+		vlans.has[default_vlan] = false;
+	else
+		r = set_vlan(tap, false, default_vlan, err);
+	for (unsigned at = 0; !r && vm_vlans_next(&vlans, &at, range);)
+		r = proc_run_within(argv, IP_TIMEOUT_S, NULL, 0, err);
+	return r;
+}
+
 /* The port stays down until it is in its VLAN. */
 static int add_port(const char *tap, const json_t *network, struct err *err)
 {
@@ -69,21 +99,23 @@ static int add_port(const char *tap, const json_t *network, struct err *err)
 		NULL
 	};
 	const char *const up[] = { "ip", "link", "set", "dev", tap, "up", NULL };
-	uint64_t mtu = 0, default_vlan = 0;
+	struct bridge_settings bridge = { 0 };
 	uint8_t a[4] = { 0 };
-	int r = inspect_bridge(network, &mtu, &default_vlan, err);
+	int r = inspect_bridge(network, &bridge, err);
 
 	/* A bridge takes the lowest address of its ports, so a high one leaves the host's address alone. */
 	(void)!getrandom(a, sizeof(a), 0);
 	snprintf(mac, sizeof(mac), "fe:ff:%02x:%02x:%02x:%02x", a[0], a[1], a[2], a[3]);
-	snprintf(size, sizeof(size), "%llu", (unsigned long long)mtu);
+	snprintf(size, sizeof(size), "%llu", (unsigned long long)bridge.mtu);
 	if (!r)
 		r = proc_run_within(join, IP_TIMEOUT_S, NULL, 0, err);
 	if (!r && vlan) {
-		r = set_vlan(tap, false, default_vlan, err);
+		r = set_vlan(tap, false, bridge.default_vlan, err);
 		if (!r)
 			r = set_vlan(tap, true, vlan, err);
 	}
+	if (!r && bridge.filters && js_string(network, "trunk"))
+		r = set_trunk(tap, js_string(network, "trunk"), bridge.default_vlan, err);
 	if (r)
 		return r;
 	return proc_run_within(up, IP_TIMEOUT_S, NULL, 0, err);

@@ -5,6 +5,9 @@
 
 #include "vmops/private.h"
 
+#define VLAN_TRUNK 4095u /* as on ESXi */
+
+/* The settings are in c->result. */
 static int add_network(struct vm_call *c, json_t *state)
 {
 	json_t *networks = json_object_get(state, "networks"), *entry;
@@ -14,12 +17,26 @@ static int add_network(struct vm_call *c, json_t *state)
 		return err_set(c->err, ERR_NOT_FOUND, "this host has no network \"%s\"; see 'hv network list'", name);
 	if (json_object_get(networks, name) && c->op != vm_op_named("network.set"))
 		return err_set(c->err, ERR_EXISTS, "network \"%s\" already exists; remove it first", name);
-	entry = json_deep_copy(c->args);
+	entry = json_deep_copy(c->result);
 	json_object_del(entry, "name");
-	json_object_update(c->result, (json_t *)c->args);
 	return json_object_set_new(networks, name, entry)
 		       ? err_set(c->err, ERR_INVALID, "the network name is not valid UTF-8")
 		       : 0;
+}
+
+static int normalize_trunk(json_t *network, struct err *err)
+{
+	const char *trunk = js_number(network, "vlan") == VLAN_TRUNK ? "all" : js_string(network, "trunk");
+	struct vm_vlans vlans;
+	int r;
+
+	if (!trunk)
+		return 0;
+	json_object_del(network, "vlan");
+	r = vm_vlans_parse(trunk, &vlans, err);
+	if (!r && vm_vlans_are_all(&vlans))
+		js_str(network, "trunk", "all");
+	return r;
 }
 
 static int op_network_add(struct vm_call *c)
@@ -32,9 +49,14 @@ static int op_network_add(struct vm_call *c)
 		return err_set(c->err, ERR_INVALID, "a network needs either --bridge or --user");
 	if (bridged && js_flag(c->args, "host_access"))
 		return err_set(c->err, ERR_INVALID, "--host-access needs --user");
-	if (vlan > 4094 || (vlan && !bridged))
-		return err_set(c->err, ERR_INVALID, "a VLAN needs a bridge and an ID from 1 to 4094");
-	r = network_check(c->args, c->err);
+	if (vlan > VLAN_TRUNK || (vlan && !bridged))
+		return err_set(c->err, ERR_INVALID, "a VLAN needs a bridge and an ID from 1 to 4094, or 4095 for all");
+	if (js_string(c->args, "trunk") && (vlan || !bridged))
+		return err_set(c->err, ERR_INVALID, "a trunk needs a bridge, and cannot be combined with a VLAN");
+	json_object_update(c->result, (json_t *)c->args);
+	r = normalize_trunk(c->result, c->err);
+	if (!r)
+		r = network_check(c->result, c->err);
 	if (r)
 		return r;
 	return host_state_edit(c, add_network);
@@ -106,6 +128,7 @@ const struct vm_arg vm_network_args[] = {
 	{ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL },
 	{ "bridge", VM_ARG_TEXT, 0, "BRIDGE", "connect NICs to this Linux bridge" },
 	{ "vlan", VM_ARG_NUMBER, 0, "N", "put them in this VLAN; the bridge must filter VLANs" },
+	{ "trunk", VM_ARG_TEXT, 0, "VLANS", "pass these VLANs with their tags, such as 10,20-30, or all" },
 	{ "user", VM_ARG_FLAG, 0, NULL, "use QEMU's user network (NAT) instead of a bridge" },
 	{ "host_access", VM_ARG_FLAG, VM_ARG_LOCAL, NULL,
 	  "with --user: let guests reach the host's loopback at 10.0.2.2" },
@@ -132,7 +155,7 @@ static const struct vm_op operations[] = {
 	{ .name = "network.list",
 	  .summary = "list the networks",
 	  .flags = VM_OP_STANDALONE | VM_OP_API,
-	  .output = "networks: NAME=name TYPE=type BRIDGE=bridge VLAN=vlan HOST-ACCESS=host_access",
+	  .output = "networks: NAME=name TYPE=type BRIDGE=bridge VLAN=vlan HOST-ACCESS=host_access TRUNK=trunk",
 	  .run = op_network_list },
 	{ .name = "network.remove",
 	  .summary = "remove a network; running VMs stay connected",

@@ -23,6 +23,13 @@ echo "bad input leaves nothing behind"
 refused 1 'no network "VM Network".*hv network add' hv start vm
 refused 1 'bridge nosuch does not exist' hv network add x --bridge nosuch
 refused 1 'does not filter VLANs' hv network add x --bridge br0 --vlan 5
+refused 1 'does not filter VLANs' hv network add x --bridge br0 --trunk '10, 20-30'
+refused 1 'cannot be combined' hv network add x --bridge br0 --trunk 10 --vlan 5
+for trunk in '' 0 30-20 10- 1-4095 1-2-3 ten; do
+	refused 1 'not a trunk' hv network add x --bridge br0 --trunk "$trunk"
+done
+equal "$(hv network add x --bridge br0 --vlan 4095 --json | jq -c '[.vlan, .trunk]')" '[null,"all"]'
+hv network remove x
 hv network add "VM Network" --bridge br0
 refused 1 'nosuch.iso does not exist' hv create x --dir a --disk 1M --cdrom "$T/nosuch.iso"
 [ ! -e "$T/mnt-a/x" ] || fail "a failed create left its directory"
