@@ -15,7 +15,7 @@
 #define DEFAULT_CONFIRM_S 60u
 #define MAX_CONFIRM_S 3600u
 #define APPEAR_TIMEOUT_S 15u
-#define MAX_VLAN 4094u
+#define DEFAULT_MTU 1500u
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER; /* held for a whole change */
 static _Atomic uint64_t deadline_ns;			  /* 0 after a restart, which therefore reverts */
@@ -231,10 +231,11 @@ static int check_entry(struct vm_call *c, const json_t *links)
 			       name);
 	if (json_object_get(links, name) || strcmp(name, "lo") == 0)
 		return err_set(c->err, ERR_EXISTS, "the host has an interface %s; choose another name", name);
-	if (vlan ? ports != 1 || !js_number(c->args, "vlan") || js_number(c->args, "vlan") > MAX_VLAN
+	if (vlan ? ports != 1 || !js_number(c->args, "vlan") || js_number(c->args, "vlan") > VM_VLAN_MAX
 		 : json_object_get(c->args, "vlan") != NULL)
 		return err_set(c->err, ERR_INVALID,
-			       "a VLAN interface, and no other, needs one port and a VLAN ID from 1 to %u", MAX_VLAN);
+			       "a VLAN interface, and no other, needs one port and a VLAN ID from 1 to %u",
+			       VM_VLAN_MAX);
 	if (bond ? !ports : js_string(c->args, "mode") != NULL)
 		return err_set(c->err, ERR_INVALID, "a bond needs ports, and only a bond has a mode");
 	if (js_string(c->args, "address") && !is_address(js_string(c->args, "address")))
@@ -243,34 +244,114 @@ static int check_entry(struct vm_call *c, const json_t *links)
 	return 0;
 }
 
+static const json_t *details_of(const json_t *link)
+{
+	return json_object_get(json_object_get(link, "linkinfo"), "info_data");
+}
+
+static int check_parent(struct vm_call *c, const json_t *parent, uint64_t vlan)
+{
+	const char *trunk = js_string(parent, "trunk");
+	struct vm_vlans vlans;
+
+	if (!trunk || vm_vlans_parse(trunk, &vlans, NULL) || vlans.has[vlan])
+		return 0;
+	return err_set(c->err, ERR_INVALID, "the ports of %s carry only the VLANs %s; choose one of them",
+		       js_string(parent, "name"), trunk);
+}
+
+/* The VLAN interfaces of a port move to its bridge, which must let their frames in. */
+static void note_host_vlans(const json_t *links, json_t *entry)
+{
+	const char *name, *port = js_string(entry, "takes_over");
+	json_t *link;
+
+	json_object_foreach((json_t *)links, name, link)
+		if (port && js_is(link, "link", port) && strcmp(type_of(link), "vlan") == 0)
+			json_object_set_new(entry, "host_vlans",
+					    json_sprintf("%s%u,", js_string(entry, "host_vlans") ?: "",
+							 (unsigned)js_number(details_of(link), "id")));
+}
+
+static void take_over(const json_t *link, const struct networkd_link *known, json_t *entry)
+{
+	js_str(entry, "takes_over", js_string(link, "ifname"));
+	js_str(entry, "mac", js_string(link, "address") ?: "");
+	if (js_number(link, "mtu") != DEFAULT_MTU)
+		js_u64(entry, "mtu", js_number(link, "mtu"));
+	if (known->iaid4 >= 0)
+		js_u64(entry, "iaid4", (uint64_t)known->iaid4);
+	if (known->iaid6 >= 0)
+		js_u64(entry, "iaid6", (uint64_t)known->iaid6);
+}
+
+static int refuse_port(struct vm_call *c, const char *name)
+{
+	return err_set(c->err, ERR_BUSY,
+		       "%s already has an address or a master that cannot be taken over; choose another port", name);
+}
+
 /* A bond or bridge takes over the settings of a port that has some, such as the host's address. */
 static int add_port(struct vm_call *c, const json_t *interfaces, const json_t *link, json_t *entry)
 {
-	const char *name = js_string(link, "ifname");
+	const char *name = js_string(link, "ifname"), *master = js_string(link, "master");
+	const json_t *managed = json_object_get(interfaces, name);
 	json_auto_t *addresses = addresses_of(link);
-	char file[PATH_MAX];
-	const bool is_ours = strncmp(networkd_file_of(js_number(link, "ifindex"), file), NETWORKD_PREFIX,
-				     strlen(NETWORKD_PREFIX)) == 0;
-	const bool in_use = json_array_size(addresses) || js_string(link, "master");
+	const bool in_use = json_array_size(addresses) || master;
+	struct networkd_link known;
 
+	networkd_inspect(js_number(link, "ifindex"), &known);
 	if (js_is(entry, "type", "vlan")) {
-		js_bool(entry, "on_bridge",
-			js_number(json_object_get(json_object_get(link, "linkinfo"), "info_data"), "vlan_filtering"));
-		if (*file && !is_ours)
-			js_str(entry, "parent_file", file);
-		if (*file || !in_use)
-			return 0;
-	} else if (strcmp(type_of(link), "bridge") == 0) {
+		js_bool(entry, "on_bridge", js_number(details_of(link), "vlan_filtering"));
+		if (known.foreign)
+			js_str(entry, "parent_file", known.file);
+		if (!*known.file && in_use)
+			return refuse_port(c, name);
+		return check_parent(c, managed, js_number(entry, "vlan"));
+	}
+	if (strcmp(type_of(link), "bridge") == 0)
 		return err_set(c->err, ERR_INVALID, "%s is a bridge, so it cannot be a port", name);
-	} else if (*file && !is_ours && !js_string(entry, "inherits") && !json_object_get(interfaces, name)) {
-		js_str(entry, "inherits", file);
-		js_str(entry, "mac", js_string(link, "address") ?: "");
-		return 0;
-	} else if (!in_use && (!*file || is_ours)) {
+	/* Only a bond can take the place of a NIC in another's bridge. */
+	if (master && (managed || js_is(entry, "type", "bridge")))
+		return refuse_port(c, name);
+	if (known.has_sr_iov)
+		return err_set(c->err, ERR_UNSUPPORTED,
+			       "cannot take over the SR-IOV settings of %s; move them from %s to a .link file", name,
+			       known.file);
+	if ((managed || known.foreign) && !js_string(entry, "takes_over")) {
+		take_over(link, &known, entry);
+		if (!managed)
+			js_str(entry, "inherits", known.file);
 		return 0;
 	}
-	return err_set(c->err, ERR_BUSY,
-		       "%s already has an address or a master that cannot be taken over; choose another port", name);
+	if (js_is(entry, "inherits", known.file))
+		return 0;
+	return in_use || known.foreign || js_string(managed, "takes_over") ? refuse_port(c, name) : 0;
+}
+
+/* systemd-networkd gives up on a port whose VLANs it cannot set, so the kernel is asked first. */
+static int choose_filtering(struct vm_call *c, json_t *entry)
+{
+	static const char *const probe[] = { "unshare", "--net",	  "ip", "link", "add", "type",
+					     "bridge",	"vlan_filtering", "1",	NULL };
+	const char *trunk = js_string(entry, "trunk");
+	const bool bridge = js_is(entry, "type", "bridge");
+	struct vm_vlans vlans;
+	struct err why;
+
+	if (trunk && (!bridge || !json_array_size(json_object_get(entry, "ports"))))
+		return err_set(c->err, ERR_INVALID, "only a bridge with ports has a trunk");
+	if (trunk && vm_vlans_parse(trunk, &vlans, c->err))
+		return -EINVAL;
+	if (!bridge)
+		return 0;
+	js_bool(entry, "filters", !ip_link(probe, &why));
+	if (js_flag(entry, "filters"))
+		return 0;
+	if (trunk)
+		return err_set(c->err, ERR_UNSUPPORTED, "this host cannot filter VLANs; omit the trunk: %s", why.msg);
+	vm_warn(c, "this host cannot filter VLANs, so the bridge carries no network with a VLAN: %s", why.msg);
+	return 0;
 }
 
 static int add_entry(struct vm_call *c, const json_t *links, json_t *interfaces)
@@ -290,6 +371,9 @@ static int add_entry(struct vm_call *c, const json_t *links, json_t *interfaces)
 				 : err_set(c->err, ERR_NOT_FOUND, "the host has no interface \"%s\"",
 					   json_string_value(port));
 	}
+	if (!r)
+		r = choose_filtering(c, entry);
+	note_host_vlans(links, entry);
 	json_object_set(interfaces, js_string(entry, "name"), entry);
 	return r;
 }
@@ -408,6 +492,7 @@ static const struct vm_op operations[] = {
 		  { "type", VM_ARG_CHOICE, VM_ARG_MAIN, "bridge|bond|vlan", NULL }, NAME,
 		  { "ports", VM_ARG_NAMES, VM_ARG_OPERAND, "PORT...", NULL },
 		  { "vlan", VM_ARG_NUMBER, 0, "ID", "the ID of a VLAN interface" },
+		  { "trunk", VM_ARG_TEXT, 0, "VLANS", "the tagged VLANs on the ports of a bridge (default: all)" },
 		  { "mode", VM_ARG_CHOICE, 0, "active-backup|802.3ad|balance-xor",
 		    "the mode of a bond (default: active-backup)" },
 		  { "address", VM_ARG_TEXT, 0, "ADDRESS/PREFIX", "an address for the host, or dhcp (default: none)" },

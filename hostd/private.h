@@ -79,9 +79,14 @@ int logs_read(const struct vm_env *env, const char *source, unsigned lines, json
 
 /* Changes systemd-networkd's files and the kernel's links from @before to @interfaces. */
 int networkd_apply(const json_t *before, const json_t *interfaces, struct err *err);
-/* The name of the .network file that configures the link with @index, or "". */
-char *networkd_file_of(uint64_t index, char name[PATH_MAX]);
-#define NETWORKD_PREFIX "40-lunette-"
+/* What systemd-networkd knows about a link. */
+struct networkd_link {
+	char file[PATH_MAX]; /* the name of its .network file, or "" */
+	bool foreign;	     /* that file is not the daemon's */
+	bool has_sr_iov;
+	int64_t iaid4, iaid6; /* the part of its DHCP client IDs that depends on the link; -1: none */
+};
+void networkd_inspect(uint64_t index, struct networkd_link *link);
 
 /* ---- thread functions; the argument is the daemon ---- */
 

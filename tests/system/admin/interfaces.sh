@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# The interfaces of a host, with systemd-networkd.  Bonds and VLANs are tried if the kernel has them.
+# The interfaces of a host, with systemd-networkd.  tests/guest/vlans.sh has bonds and VLANs.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/../cluster/lib.sh"
 lab_require dbus-daemon /lib/systemd/systemd-networkd ping
@@ -27,6 +27,7 @@ step "bad input"
 refused 1 'not a valid interface name' host interface add bridge $'a\n[Match]'
 refused 1 'no interface' host interface add bridge br1 eth9
 refused 1 'with a prefix length' host interface add bridge br1 --address 192.0.2.7
+refused 1 'not a trunk' host interface add bridge br1 san --trunk 0
 refused 1 'needs one port' host interface add vlan v5 san
 refused 1 'cannot be taken over' host interface add bridge br1 guests
 refused 1 'was added here' host interface remove mgmt
@@ -65,26 +66,32 @@ hv remove br2
 hv confirm
 await has san '.master == null'
 
-if on 0 ip link add link san san.5 up type vlan id 5 && on 0 ip link add probe type bond; then
-	step "a bond takes over the address, and carries a VLAN"
-	on 0 ip link del san.5
-	on 0 ip link add link mgmt mgmt.5 up type vlan id 5
-	on 0 ip address add 10.5.0.254/24 dev mgmt.5
-	on 0 ip link set san1 master mgmt
-	hv add bond bond0 mgmt san
-	await has bond0 '.addresses == ["192.0.2.1/24"]'
-	await has san '.master == "bond0"'
-	hv confirm
-	hv add vlan bond0.5 bond0 --vlan 5 --address 10.5.0.1/24
-	await reachable 10.5.0.1
-	hv confirm
-	on 0 ip link set mgmt1 down
-	await reachable 192.0.2.1
-	on 0 ip link set mgmt1 up
-	refused 1 'remove that first' host interface remove bond0
-	for name in bond0.5 bond0; do hv remove $name && hv confirm; done
-	await has mgmt '.master == null and .addresses == ["192.0.2.1/24"]'
-	await reachable 192.0.2.1
-else
-	step "the kernel has no bonds or VLANs"
-fi
+step "a file that matches two NICs still serves the other, and the bridge keeps the DHCP lease and the drop-ins"
+on 1 sh -e <<'END'
+cd /etc/systemd/network
+mkdir 10-nics.network.d
+printf '[Match]\nName=nic*\nDriver=veth\n[Network]\nDHCP=ipv4\n' >10-nics.network
+printf '[Link]\nMTUBytes=9000\n[DHCPv4]\nRouteMetric=77\n' >10-nics.network.d/more.conf
+for i in 1 2; do
+	printf '[Match]\nName=dhcp%s\n[Network]\nAddress=10.0.%s.1/24\nDHCPServer=yes\n' $i $i >10-dhcp$i.network
+	ip link add nic$i type veth peer dhcp$i
+done
+networkctl reload
+END
+client_id() { on 1 sh -c "grep CLIENTID /run/systemd/netif/leases/\$(cat /sys/class/net/$1/ifindex)"; }
+await client_id nic1
+id=$(client_id nic1)
+hv add bridge br3 nic1
+await client_id br3
+[ "$(client_id br3)" = "$id" ] || fail "the client ID has changed"
+# A veth has no persistent name, so its ID would be the same anyway.
+on 1 grep -x "IAID=$((0x${id:11:8}))" /etc/systemd/network/0-lunette-br3.network.d/lunette.conf
+await eval "on 1 ip route show dev br3 | grep 'metric 77'"
+on 1 ip link set nic1 mtu 1500
+on 1 ip address flush nic2
+on 1 networkctl reconfigure nic1 nic2
+await has nic1 '.master == "br3" and .mtu == 9000'
+await has nic2 .dhcp
+hv revert
+await has nic1 .dhcp
+[ -z "$(on 1 find /etc/systemd/network -type l)" ] || fail "links are left"

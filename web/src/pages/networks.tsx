@@ -11,6 +11,7 @@ interface Network {
   name: string;
   bridge?: string;
   vlan?: number;
+  trunk?: string;
 }
 interface Interface {
   name: string;
@@ -55,6 +56,7 @@ function InterfaceFields({ interfaces }: Interfaces) {
       ) : (
         <Several label="Ports" name="ports" options={names((link) => link.type !== "bridge")} />
       )}
+      {type === "bridge" && <Text label="Tagged VLANs" name="trunk" hint="all, or 10,20-30" optional />}
       {type === "bond" && (
         <Choice
           label="Mode"
@@ -173,6 +175,7 @@ export function NetworksPage({ inventory }: PageProps) {
             <Choice label="Connection" name="bridge" options={[...bridges, ["", "NAT"]]} optional />
             <Count label="VLAN (optional)" name="vlan" optional />
           </div>
+          <Text label="Trunk to the guest" name="trunk" hint="none, all, or 10,20-30" optional />
           {cluster.clustered && <Check label="Add it to all hosts of the cluster" name="everywhere" checked />}
         </>
       ),
@@ -206,7 +209,7 @@ export function NetworksPage({ inventory }: PageProps) {
               columns={{
                 Name: (n) => n.name,
                 Connection: (n) => (n.bridge ? `Bridge ${n.bridge}` : "NAT"),
-                VLAN: (n) => n.vlan,
+                VLAN: (n) => (n.trunk ? `Trunk: ${n.trunk}` : n.vlan),
               }}
               actions={(n) => (
                 <Action kind="danger" run={() => remove(n)}>

@@ -1,0 +1,7 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# Bonds, VLANs and trunks, in an emulated host that runs vlans-host.sh.
+HOST_SCRIPT=$(dirname "$0")/vlans-host.sh
+HOST_PROGRAMS=(dbus-daemon /lib/systemd/systemd-networkd ping)
+# shellcheck source=tests/guest/emulated-host.sh
+. "$(dirname "$0")/emulated-host.sh"
