@@ -25,6 +25,7 @@ mount -t proc proc /proc
 mount -t sysfs sys /sys
 mount -t devtmpfs dev /dev
 ln -s /proc/self/fd /dev/fd
+exec > >(cat) 2>&1 # no progress bars
 for dir in run tmp var; do mount -t tmpfs -o mode=755 $dir /$dir; done
 mkdir /var/lib /dev/shm /run/ds
 modprobe -d /kernel -a bridge tun kvm_amd
@@ -41,7 +42,7 @@ grep enable_vmware_backdoor=1 /tmp/vm.log
 grep enable_vmware_backdoor=1 /tmp/host.log
 grep datasource /tmp/vm.log
 rmmod kvm_amd kvm
-modprobe -d /kernel kvm enable_vmware_backdoor=1
+modprobe -d /kernel kvm enable_vmware_backdoor=1 halt_poll_ns=0 # polling is slow in the emulator
 modprobe -d /kernel kvm_amd
 chown :36 /dev/kvm
 chmod 660 /dev/kvm

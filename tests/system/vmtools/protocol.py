@@ -62,7 +62,7 @@ class Case(unittest.TestCase):
 
 class Variables(Case):
     def test_both_directions(self):
-        hv("set", "vm", "guestinfo.Role=a \"b\"\nü", "guestinfo.metadata={}")
+        hv("set", "vm", "guestinfo.Role=a \"b\"\nü", "--hostname", "later")
         before = self.vmx.read_text()
         self.answers("info-get guestinfo.role", '1 a "b"\nü')
         self.answers("info-get displayName", "0 No value found")
@@ -191,6 +191,32 @@ class Services(Case):
             self.assertEqual(self.recorded(begin("snapshot", "create", "vm")), "crash-consistent")
         self.service.expect("vmbackup.snapshotDone")
         self.service.event("req.done")
+
+    @slow
+    def test_an_interrupted_customization_is_repeated(self):
+        self.power_cycle("--hostname", "app")
+        Service(self.port).expect("deployPkg.begin", "OK /run/x/")
+        hv("reset", "vm")
+        self.port.await_boot()
+        self.assertIn("lunette.customization", self.vmx.read_text())
+        Service(self.port).expect("deployPkg.begin", "ERROR Unknown Command")
+        until(lambda: "Unknown Command" in status().get("alert", {}).get("message", ""))
+        self.assertNotIn("lunette.customization", self.vmx.read_text())
+
+    @slow
+    def test_the_datastore_stalls_during_a_freeze(self):
+        daemon = hv("datastore", "list")["datastores"][0]["pid"]
+        snapshot = self.freeze()
+        os.kill(daemon, signal.SIGSTOP)
+        try:
+            until(lambda: hv("top")["machines"][0]["state"] == "paused")
+        finally:
+            os.kill(daemon, signal.SIGCONT)
+        self.service.event("prov.snapshotCommit")
+        self.service.expect("vmbackup.snapshotDone")
+        self.service.event("req.done")
+        snapshot.communicate(timeout=guest.PATIENCE)
+        self.assertNotIn("frozen", status())
 
     @slow
     def test_silence(self):

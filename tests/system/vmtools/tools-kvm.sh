@@ -6,7 +6,7 @@
 . "$(dirname "$0")/guest-lib.sh"
 HOST_SCRIPT=$(dirname "$0")/kvm-host.sh
 HOST_PROGRAMS=(debugfs jq ping)
-HOST_CPU=Westmere,vendor=AuthenticAMD,+svm,+npt
+HOST_CPU=(-cpu 'Westmere,vendor=AuthenticAMD,+svm,+npt')
 
 # The host's disk becomes a datastore.  OVMF can abort the emulator, so the guest's own kernel is booted directly.
 prepare_host()
@@ -20,7 +20,7 @@ prepare_host()
 		#!/bin/sh
 		exec qemu-system-x86_64 "$@" -kernel /boot/vmlinuz -initrd /boot/initrd.img -append 'root=LABEL=root rw
 			console=ttyS0 quiet mitigations=off cryptomgr.notests no_timer_check norandmaps
-			systemd.default_timeout_start_sec=1800'
+			systemd.default_timeout_start_sec=1800 systemd.show_status=1'
 	END
 	rm "$T/server.img"
 	"$MKFS" --size 4G --version 6 -L ds "$T/server.img" >/dev/null
