@@ -337,8 +337,7 @@ static int fill_vmx(struct maker *k, struct dict *d)
 			{ "scsi0.sharedBus", "none" }, { "disk.EnableUUID", "TRUE" },
 			{ "snapshot.action", "keep" }, { "cleanShutdown", "TRUE" },
 		}, 16, k->err);
-	/* Its desktop editions use two sockets at most. */
-	if (!rc && r->cpus && hv_profile_find(r->guest_os ?: "")->flags & HV_PROFILE_WINDOWS)
+	if (!rc && r->cpus && hv_is_windows_desktop(r->guest_os ?: ""))
 		rc = setf(d, k->err, "cpuid.coresPerSocket", "%u", r->cpus);
 	return rc ? rc : set_identity(k, d);
 }

@@ -137,6 +137,8 @@ enum {
 };
 /* Never NULL. */
 const struct hv_profile *hv_profile_find(const char *guest_os);
+/* Such a guest uses two CPU sockets at most. */
+bool hv_is_windows_desktop(const char *guest_os);
 
 /* Chosen at a VM's first start, and kept from then on. */
 enum {

@@ -25,3 +25,8 @@ const struct hv_profile *hv_profile_find(const char *guest_os)
 		p++;
 	return p;
 }
+
+bool hv_is_windows_desktop(const char *guest_os)
+{
+	return !fnmatch("@(windows+([0-9])|winvista|winxp*)?(-64)", guest_os, FNM_EXTMATCH | FNM_CASEFOLD);
+}

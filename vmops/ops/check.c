@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* hv check: what keeps a VM from starting on this host, and what its guest finds different from ESXi. */
-#include <fnmatch.h>
 #include <net/if.h>
 #include <stdio.h>
 #include <string.h>
@@ -87,8 +86,7 @@ static void check_sockets(const struct check *k)
 {
 	const unsigned sockets = k->m->cpus / (k->m->assigned_cores ?: k->m->cores_per_socket);
 
-	if (sockets > 2 &&
-	    !fnmatch("@(windows+([0-9])|winvista|winxp*)?(-64)", k->m->guest_os, FNM_EXTMATCH | FNM_CASEFOLD))
+	if (sockets > 2 && hv_is_windows_desktop(k->m->guest_os))
 		vm_finding(k->c, VM_VERDICT_WARNING, "CPU", "raise the cores per socket with 'hv set --cores'",
 			   "the VM has %u sockets, but Windows Pro uses only two", sockets);
 }

@@ -165,7 +165,7 @@ static void keep_one_socket(struct change *x)
 
 	if (!cpus || x->guard.sv || (m->assigned_cores ?: m->cores_per_socket) != m->cpus)
 		return;
-	if (m->profile->flags & HV_PROFILE_WINDOWS || dict_get(x->config, "cpuid.coresPerSocket.cookie"))
+	if (hv_is_windows_desktop(m->guest_os) || dict_get(x->config, "cpuid.coresPerSocket.cookie"))
 		settings_number(x->settings, "cpuid.coresPerSocket", cpus);
 }
 
@@ -522,10 +522,9 @@ static int op_template(struct vm_call *c)
 
 static const struct vm_op operations[] = {
 	{ .name = "set",
-	  .summary =
-		  "change the hardware or settings of a VM\n\n"
-		  "KEY=VALUE sets a .vmx key, and KEY= removes it.  Options marked *, ethernetN.networkName and the keys\n"
-		  "sched.*, guestinfo.* and isolation.* also work while the VM runs.",
+	  .summary = "change the hardware or settings of a VM\n\n"
+		     "KEY=VALUE sets a .vmx key, and KEY= removes it.  Options marked *, ethernetN.networkName\n"
+		     "and the keys sched.*, guestinfo.* and isolation.* also work while the VM runs.",
 	  .args = VM_ARGS(VM_TARGET, { "settings", VM_ARG_SETTINGS, VM_ARG_OPERAND, "KEY=VALUE...", NULL },
 			  { "memory", VM_ARG_MIB, VM_ARG_SHORT, "MB",
 			    "memory, in MB or as a size such as 4G (* with mem.hotadd)" },

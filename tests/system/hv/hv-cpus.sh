@@ -69,13 +69,15 @@ for cores in '' 0; do
 	hv stop --hard vm
 done
 
-echo "Windows gets one socket"
+echo "a Windows desktop gets one socket"
 hv create win -d . --cpus 8 -g windows9-64 --register
 equal "$(setting win cpuid.coresPerSocket)" 8
 hv set win --cpus 6
 equal "$(setting win cpuid.coresPerSocket)" 6
 hv set win --cores 1
 hv check win | grep 'has 6 sockets'
+hv create server -d . --cpus 8 -g windows2019srv-64
+equal "$(setting server cpuid.coresPerSocket)" 1
 
 echo "a model with features"
 hv set win lunette.cpuModel=qemu64,+aes,+md-clear,-pni

@@ -13,7 +13,8 @@ order()
 
 	argv "$1" | sed -nE "s/.*,id=($2)(,.*)?,bus=port([0-9]+),addr=.*/\1 \3 0/p
 		s/.*,id=($2)(,.*)?,addr=(0x[0-9a-f]+)$/\1 0 \3/p" |
-		while read -r id port address; do echo "$((port + address)) $id"; done | sort -n | cut -d ' ' -f 2 | xargs
+		while read -r id port address; do echo "$((port + address)) $id"; done |
+		sort -n | cut -d ' ' -f 2 | xargs
 }
 devices() { echo "$(order "$1" 'nic.') / $(order "$1" 'scsi.|sata.') / $(order "$1" 'nvme.-.')"; }
 name_of() { argv "$1" | sed -n "s/.*id=$(argv "$1" | grep -oP "id=$2,bus=\K\w+"),.*slot=\([0-9]*\).*/ens\1/p"; }
