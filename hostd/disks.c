@@ -64,7 +64,10 @@ static int op_info(struct vm_call *c)
 	const json_t *extents = js_arr(c->result, "extents");
 	const int r = snap_disk_read_extents(c->store, disk_path(c), put_extent, c->result, c->err);
 	const char *first = js_string(json_array_get(extents, 0), "path");
+	struct stat st;
 
+	if (!r && first && strcmp(first, disk_path(c)) != 0 && !stat(disk_path(c), &st))
+		js_u64(c->result, "descriptor_bytes", (uint64_t)st.st_size);
 	if (!r && js_flag(c->args, "format"))
 		js_str(c->result, "format",
 		       js_string(c->result, "parent")

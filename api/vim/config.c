@@ -33,7 +33,7 @@ const struct setting vm_setting_table[] = {
 	{ "tools.beforeGuestStandby", 'b', "toolScripts.beforeSuspend", "TRUE" },
 	{ "tools.beforeGuestShutdown", 'b', "toolScripts.beforePowerOff", "TRUE" },
 	{ "tools.beforeGuestReboot", 'b', "toolScripts.beforeReset", "FALSE" },
-	{ "tools.toolsUpgradePolicy", 's', NULL, "manual" },
+	{ "tools.toolsUpgradePolicy", 's', "tools.upgrade.policy", "manual" },
 	{ "tools.syncTimeWithHost", 'b', "tools.syncTime", "FALSE" },
 	{ "flags.enableLogging", 'b', "logging", "TRUE" },
 	{ "flags.diskUuidEnabled", 'b', "disk.EnableUUID", "FALSE" },

@@ -181,8 +181,8 @@ static int plan_video(struct plan *p, const char *node, const json_t *device, co
 	const int64_t kb = vim_arg_number(device, "videoRamSizeInKB", 0);
 	char text[PATH_MAX];
 
-	if (kb < 0 || kb > VIDEO_KB || vim_arg_number(device, "numDisplays", 1) > 1)
-		return vim_unsupported(p->v, "more than 16 MiB of video memory, or several displays");
+	if (kb < 0 || kb > MAX_VIDEO_KB || vim_arg_number(device, "numDisplays", 1) > 1)
+		return vim_unsupported(p->v, "more than 128 MiB of video memory, or several displays");
 	if (kb && kb != vim_arg_number(old, "videoRamSizeInKB", 0))
 		vim_plan_set(p, node, ".vramSize", path_format(text, "%lld", (long long)kb * 1024));
 	return vim_only(p->v, device, COMMON "videoRamSizeInKB numDisplays");
@@ -374,11 +374,6 @@ static int choose_node(struct plan *p, const json_t *device, const struct kind *
 
 static int plan_removal(struct plan *p, const json_t *change, json_t *old)
 {
-	json_t *key;
-
-	EACH(key, items(vim_arg(old, "device")))
-		if (vim_find_device(p->devices, json_integer_value(key)))
-			return vim_unsupported(p->v, "removing a controller that has drives");
 	if (vim_has_word("VirtualIDEController VirtualPCIController VirtualSIOController VirtualMachineVideoCard",
 			 js_string(old, "#type")))
 		return vim_unsupported(p->v, "removing this device");
@@ -400,6 +395,35 @@ static bool changes(const json_t *device, const json_t *old, const char *member)
 	       vim_arg_number(device, member, 0) != json_integer_value(vim_arg(old, member));
 }
 
+static char *bus_of(const json_t *drive, char bus[PATH_MAX])
+{
+	const char *node = js_string(drive, "#node");
+
+	return path_format(bus, "%.*s", (int)strcspn(node, ":"), node);
+}
+
+/* A drive keeps its address if it moves to the replacement of its controller. */
+static bool changes_address(const struct plan *p, const json_t *device, const json_t *old)
+{
+	const json_t *controller = vim_find_device(p->devices, vim_arg_number(device, "controllerKey", 0));
+	char bus[PATH_MAX];
+
+	if (changes(device, old, "unitNumber"))
+		return true;
+	return changes(device, old, "controllerKey") && !js_is(controller, "#node", bus_of(old, bus));
+}
+
+int vim_plan_check_controllers(struct plan *p)
+{
+	char bus[PATH_MAX];
+	json_t *d;
+
+	EACH(d, items(p->devices))
+		if (strchr(js_string(d, "#node") ?: "", ':') && !is_taken(p, bus_of(d, bus)))
+			return vim_unsupported(p->v, "removing a controller that has drives");
+	return 0;
+}
+
 int vim_plan_device(struct plan *p, const json_t *change, size_t index)
 {
 	const json_t *device = vim_arg(change, "device");
@@ -419,8 +443,7 @@ int vim_plan_device(struct plan *p, const json_t *change, size_t index)
 		return plan_removal(p, change, old);
 	if (!k.plan)
 		return vim_unsupported(p->v, type);
-	if (old && (!js_is(old, "#type", type) ||
-		    (!k.prefix && (changes(device, old, "controllerKey") || changes(device, old, "unitNumber")))))
+	if (old && (!js_is(old, "#type", type) || (!k.prefix && changes_address(p, device, old))))
 		return vim_unsupported(p->v, "changing the type or the address of a device");
 	if (old)
 		return k.plan(p, path_format(node, "%s", js_string(old, "#node")), device, old);

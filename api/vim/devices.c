@@ -291,11 +291,10 @@ static void add_other_devices(struct vim_call *v, const json_t *vm, json_t *devi
 					BOOL("autoConnectDevices", vim_vm_flag(v, vm, "usb_xhci", ".autoConnect")))));
 	if (vim_vm_flag(v, vm, "vtpm", ".present"))
 		vim_add(devices, vim_extend(new_device("vtpm", 11000, "Virtual TPM", -1, NULL), EMPTY("VirtualTPM")));
-	vim_add(devices,
-		vim_extend(new_device("svga", 500, "Video card", -1, NULL),
-			   DATA("VirtualMachineVideoCard", INT("controllerKey", PCI_KEY), INT("unitNumber", 0),
-				LONG("videoRamSizeInKB", video_kb > 0 && video_kb < VIDEO_KB ? video_kb : VIDEO_KB),
-				INT("numDisplays", 1), BOOL("useAutoDetect enable3DSupport", false))));
+	vim_add(devices, vim_extend(new_device("svga", 500, "Video card", -1, NULL),
+				    DATA("VirtualMachineVideoCard", INT("controllerKey", PCI_KEY), INT("unitNumber", 0),
+					 LONG("videoRamSizeInKB", video_kb > 0 ? video_kb : VIDEO_KB),
+					 INT("numDisplays", 1), BOOL("useAutoDetect enable3DSupport", false))));
 }
 
 /* A bus that is always there. */

@@ -5,30 +5,59 @@
 #include "api/vim/vim.h"
 
 #define OLDEST_HARDWARE 4
+#define OF_VM "-envmgr" /* follows the ID of a VM */
+
+/* The data of a VM's browser has the VM in "#vm". */
+json_t *vim_find_browser(struct vim_call *v, const char *id)
+{
+	char vm_id[16];
+	json_t *vm = NULL;
+
+	if (sscanf(id, "%15[0-9]", vm_id) == 1 && strcmp(id + strlen(vm_id), OF_VM) == 0)
+		vm = vim_find_vm(v, vm_id);
+	if (!vm && strcmp(id, ID_BROWSER) != 0)
+		return NULL;
+	return vim_keep(v, json_pack("{s:O*}", "#vm", vm));
+}
+
+GETTER(vim_get_browser)
+{
+	char id[PATH_MAX];
+
+	return vim_ref("EnvironmentBrowser", path_format(id, "%s" OF_VM, o->id));
+}
+
+static int default_version(struct vim_call *v)
+{
+	const json_t *vm = json_object_get(v->self.data, "#vm");
+
+	return vm ? atoi(vim_vm_setting(v, vm, "", "virtualHW.version") ?: "4") : DEFAULT_HARDWARE;
+}
 
 static json_t *describe_guest(struct vim_call *v, const char *id)
 {
 	const char *guest_os = text_of(vim_keep(v, vim_guest_id_to_vmx(id)));
 
 	return guest_os ? DATA("GuestOsDescriptor", STR("id", id), STR("family", vim_guest_family(guest_os)),
-			       VAL("fullName", vim_guest_full_name(guest_os)))
+			       VAL("fullName", vim_guest_full_name(guest_os)),
+			       VAL("vRAMSizeInKB", DATA("IntOption", INT("min", 1), INT("max", MAX_VIDEO_KB),
+							INT("defaultValue", VIDEO_KB))))
 			: NULL;
 }
 
-/* Any guest can have any hardware, so only the guests that the caller names are described. */
+/* Any guest can have any hardware. */
 int vim_do_config_option(struct vim_call *v)
 {
 	const char *key = vim_arg_text(v->args, "key") ?: vim_arg_text(v->args, "spec.key") ?: "";
-	const int version = !*key ? DEFAULT_HARDWARE : strncmp(key, "vmx-", 4) == 0 ? atoi(key + 4) : 0;
+	const int version = !*key ? default_version(v) : strncmp(key, "vmx-", 4) == 0 ? atoi(key + 4) : 0;
+	const json_t *ids = vim_arg_list(v->args, "spec.guestId") ?: vim_keep(v, vim_guest_ids());
 	json_t *guests, *id;
 
-	if (version < OLDEST_HARDWARE || version > NEWEST_HARDWARE)
+	if (*key && (version < OLDEST_HARDWARE || version > NEWEST_HARDWARE))
 		return vim_invalid(v, "key");
 	guests = vim_array("GuestOsDescriptor");
-	EACH(id, vim_arg_list(v->args, "spec.guestId"))
+	EACH(id, ids)
 		vim_add(guests, describe_guest(v, text_of(id) ?: ""));
-	if (!vim_arg(v->args, "spec.guestId"))
-		vim_add(guests, describe_guest(v, "otherGuest64"));
 	v->result = DATA("VirtualMachineConfigOption", VAL("version description", json_sprintf("vmx-%02d", version)),
 			 VAL("guestOSDescriptor", guests), INT("guestOSDefaultIndex", 0),
 			 VAL("hardwareOptions", DATA("VirtualHardwareOption", INT("hwVersion", version))),
@@ -44,7 +73,7 @@ int vim_do_config_descriptors(struct vim_call *v)
 		vim_add(v->result, DATA("VirtualMachineConfigOptionDescriptor",
 					VAL("key description", json_sprintf("vmx-%02d", version)),
 					VAL("host", vim_get_hosts(v, NULL)), BOOL("createSupported", true),
-					BOOL("defaultConfigOption", version == DEFAULT_HARDWARE),
+					BOOL("defaultConfigOption", version == default_version(v)),
 					BOOL("runSupported upgradeSupported", true)));
 	return 0;
 }

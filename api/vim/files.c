@@ -136,12 +136,17 @@ static json_t *path_args(const struct vim_call *v)
 		    VAL("replace", vim_arg_flag(v->args, "force") ? json_true() : NULL));
 }
 
+/* With its parents, the directory may exist, as for "mkdir -p". */
 int vim_do_make_directory(struct vim_call *v)
 {
-	return client_call(
-		v->client, "file.mkdir",
-		vim_extend(path_args(v), DATA(NULL, BOOL("parents", vim_arg_flag(v->args, "createParentDirectories")))),
-		NULL);
+	const bool parents = vim_arg_flag(v->args, "createParentDirectories");
+	const int r = vim_call(v, "file.mkdir", vim_extend(path_args(v), DATA(NULL, BOOL("parents", parents))));
+	const struct err cause = v->client->err;
+
+	if (r == -EEXIST && parents && vim_try_query(v, "file.list", path_args(v)))
+		return 0;
+	v->client->err = cause;
+	return r;
 }
 
 int vim_do_file_operation(struct vim_call *v)

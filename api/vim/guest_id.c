@@ -18,6 +18,8 @@ static const char *const names[][2] = {
 	{ "other5xlinux-64", "other5xLinux64Guest" },
 	{ "other6xlinux-64", "other6xLinux64Guest" },
 	{ "windows2022srvnext-64", "windows2022srvNext_64Guest" },
+	{ "almalinux-64", "almalinux_64Guest" },
+	{ "rockylinux-64", "rockylinux_64Guest" },
 	{ "vmware-photon-64", "vmwarePhoton64Guest" },
 	{ "winxppro", "winXPProGuest" },
 	{ "winnetstandard", "winNetStandardGuest" },
@@ -124,4 +126,26 @@ json_t *vim_guest_id_to_vmx(const char *guest_id)
 			return json_sprintf("%.*s%s", (int)(strlen(guest_id) - strlen(endings[i][0])), guest_id,
 					    endings[i][1]);
 	return NULL;
+}
+
+json_t *vim_guest_ids(void)
+{
+	static const struct {
+		const char *stem;
+		unsigned first, last;
+	} series[] = { { "centos", 6, 9 },  { "debian", 6, 12 },  { "freebsd", 11, 14 }, { "oracleLinux", 6, 9 },
+		       { "rhel", 5, 9 },    { "sles", 11, 12 },	  { "sles", 15, 16 },	 { "solaris", 10, 11 },
+		       { "windows", 7, 9 }, { "windows", 11, 11 } };
+	static const char *const others[] = { "otherGuest",	 "coreos64Guest", "dosGuest",	  "fedora64Guest",
+					      "opensuse64Guest", "ubuntuGuest",	  "ubuntu64Guest" };
+	json_t *ids = json_array();
+
+	for (size_t i = 0; i < ARRAY_LEN(names); i++)
+		json_array_append_new(ids, json_string(names[i][1]));
+	for (size_t i = 0; i < ARRAY_LEN(others); i++)
+		json_array_append_new(ids, json_string(others[i]));
+	for (size_t i = 0; i < ARRAY_LEN(series); i++)
+		for (unsigned version = series[i].first; version <= series[i].last; version++)
+			json_array_append_new(ids, json_sprintf("%s%u_64Guest", series[i].stem, version));
+	return ids;
 }

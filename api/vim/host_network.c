@@ -2,12 +2,14 @@
 /* The HostNetworkSystem.  A switch is a bridge, a port group is a network, and a VMkernel NIC is an interface with an
  * address. */
 #include <arpa/inet.h>
+#include <pthread.h>
 #include <stdlib.h>
 
 #include "api/vim/vim.h"
 
 #define NAT_SWITCH "User NAT" /* holds the networks without a bridge; no interface can have this name */
 #define BRIDGE_PORTS 1024
+#define TRUNK_VLAN 4095
 #define DEFAULT_MTU 1500
 
 static json_t *interfaces(struct vim_call *v)
@@ -35,31 +37,19 @@ static const char *switch_of(const json_t *network)
 	return js_string(network, "bridge") ?: NAT_SWITCH;
 }
 
-/* A bridge sends a port only its own traffic, and lets it use any address. */
-static json_t *policy(void)
+static int64_t vlan_of(const json_t *network)
 {
-	return DATA("HostNetworkPolicy",
-		    VAL("security", DATA("HostNetworkSecurityPolicy", BOOL("allowPromiscuous", false),
-					 BOOL("macChanges forgedTransmits", true))),
-		    VAL("nicTeaming", DATA("HostNicTeamingPolicy", STR("policy", "failover_explicit"),
-					   VAL("nicOrder", EMPTY("HostNicOrderPolicy")))),
-		    VAL("shapingPolicy", DATA("HostNetworkTrafficShapingPolicy", BOOL("enabled", false))));
+	return js_string(network, "trunk") ? TRUNK_VLAN : (int64_t)js_number(network, "vlan");
 }
 
-static int check_policy(struct vim_call *v, const json_t *p)
+static const char *uplink_of(struct vim_call *v, const char *bridge)
 {
-	const json_t *s = vim_arg(p, "security");
-	int r;
+	json_t *link;
 
-	if (vim_arg_flag(s, "allowPromiscuous") || (vim_arg(s, "macChanges") && !vim_arg_flag(s, "macChanges")) ||
-	    (vim_arg(s, "forgedTransmits") && !vim_arg_flag(s, "forgedTransmits")))
-		return vim_unsupported(v, "promiscuous mode, or refusing MAC changes or forged transmits");
-	if (vim_arg(p, "nicTeaming.policy") && !vim_arg_is(p, "nicTeaming.policy", "failover_explicit"))
-		return vim_unsupported(v, "a teaming policy; use a bond as the uplink");
-	r = vim_only(v, p, "security nicTeaming");
-	if (r)
-		return r;
-	return vim_only(v, vim_arg(p, "nicTeaming"), "policy");
+	EACH(link, interfaces(v))
+		if (js_is(link, "master", bridge))
+			return js_string(link, "name");
+	return NULL;
 }
 
 static json_t *describe_switch(struct vim_call *v, const char *name, const json_t *link)
@@ -67,6 +57,7 @@ static json_t *describe_switch(struct vim_call *v, const char *name, const json_
 	json_t *groups = vim_array("string"), *keys = vim_array("string"), *devices = vim_array("string"),
 	       *networks = vim_all_networks(v), *item, *spec;
 	const uint64_t mtu = js_number(link, "mtu") ?: DEFAULT_MTU;
+	const json_t *options = vim_policy_of_switch(v, name, uplink_of(v, name));
 	const char *id;
 
 	json_object_foreach(networks, id, item)
@@ -78,11 +69,9 @@ static json_t *describe_switch(struct vim_call *v, const char *name, const json_
 			vim_add(devices, json_string(js_string(item, "name")));
 		}
 	vim_keep(v, devices);
-	spec = DATA("HostVirtualSwitchSpec", INT("numPorts", BRIDGE_PORTS),
-		    VAL("bridge", json_array_size(items(devices))
-					  ? DATA("HostVirtualSwitchBondBridge", VAL("nicDevice", json_incref(devices)))
-					  : NULL),
-		    VAL("policy", policy()), INT("mtu", mtu));
+	spec = DATA("HostVirtualSwitchSpec", INT("numPorts", js_number(options, "numPorts") ?: BRIDGE_PORTS),
+		    VAL("bridge", vim_policy_describe_bridge(options, devices)),
+		    VAL("policy", vim_policy_describe(options)), INT("mtu", mtu));
 	return DATA("HostVirtualSwitch", STR("name", name), VAL("key", key_of("VirtualSwitch", name)),
 		    INT("numPorts", BRIDGE_PORTS),
 		    INT("numPortsAvailable", BRIDGE_PORTS - json_array_size(items(keys))), INT("mtu", mtu),
@@ -113,13 +102,16 @@ static json_t *port_groups(struct vim_call *v)
 	const char *id;
 
 	json_object_foreach(networks, id, n) {
+		json_t *own = vim_policy_stored(v, POLICY_GROUP, js_string(n, "name"));
+		json_t *computed = vim_policy_of_switch(v, switch_of(n), uplink_of(v, switch_of(n)));
 		json_t *spec = DATA("HostPortGroupSpec", VAL("name", vim_escape(js_string(n, "name"))),
-				    INT("vlanId", js_number(n, "vlan")), STR("vswitchName", switch_of(n)),
-				    VAL("policy", EMPTY("HostNetworkPolicy")));
+				    INT("vlanId", vlan_of(n)), STR("vswitchName", switch_of(n)),
+				    VAL("policy", vim_policy_describe(own)));
 
+		json_object_update(computed, own);
 		vim_add(groups, DATA("HostPortGroup", VAL("key", key_of("PortGroup", js_string(n, "name"))),
 				     VAL("vswitch", key_of("VirtualSwitch", switch_of(n))),
-				     VAL("computedPolicy", policy()), VAL("spec", spec)));
+				     VAL("computedPolicy", vim_policy_describe(computed)), VAL("spec", spec)));
 	}
 	return groups;
 }
@@ -169,7 +161,7 @@ static json_t *host_nics(struct vim_call *v)
 		const char *name = js_string(link, "name"), *group = "";
 
 		json_object_foreach(networks, id, n)
-			if (js_is(n, "bridge", name) && !js_number(n, "vlan"))
+			if (js_is(n, "bridge", name) && !vlan_of(n))
 				group = js_string(n, "name");
 		if (json_array_size(json_object_get(link, "addresses")))
 			vim_add(list, DATA("HostVirtualNic", STR("device", name),
@@ -242,35 +234,74 @@ static int not_found(struct vim_call *v, const char *kind, const char *name)
 	return vim_fail(v, EMPTY("NotFound"), "the host has no %s \"%s\"", kind, name);
 }
 
+/* Only one change of the interfaces can await its confirmation.  Steals @args. */
+static int change_interfaces(struct vim_call *v, const char *operation, json_t *args)
+{
+	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+	int r;
+
+	pthread_mutex_lock(&mutex);
+	r = vim_call(v, operation, args);
+	if (!r)
+		r = vim_call(v, "host.interface.confirm", NULL);
+	pthread_mutex_unlock(&mutex);
+	return r;
+}
+
+static int read_switch_spec(struct vim_call *v, uint64_t mtu, json_t *change)
+{
+	const json_t *spec = vim_arg(v->args, "spec");
+	const int r = vim_only(v, vim_arg(spec, "bridge"), "nicDevice beacon linkDiscoveryProtocolConfig");
+
+	if (r)
+		return r;
+	if (((uint64_t)vim_arg_number(spec, "mtu", 0) ?: mtu) != mtu ||
+	    vim_arg_number(spec, "numPorts", 0) > BRIDGE_PORTS)
+		return vim_unsupported(v, "changing the MTU, or more than 1024 ports");
+	if (json_array_size(vim_arg_list(spec, "bridge.nicDevice")) > 1)
+		return vim_unsupported(v, "several uplinks; create a bond with 'hv host interface add'");
+	return vim_policy_read(v, spec, vim_arg_text(spec, "bridge.nicDevice"), change);
+}
+
 /* Nothing can confirm the change from outside, so an uplink must not carry an address of the host. */
 int vim_do_add_switch(struct vim_call *v)
 {
 	const char *name = vim_arg_text(v->args, "vswitchName") ?: "",
 		   *uplink = vim_arg_text(v->args, "spec.bridge.nicDevice");
-	const json_t *spec = vim_arg(v->args, "spec");
+	json_auto_t *change = vim_policy_reset(POLICY_SWITCH, name);
 	json_t *link;
 	int r;
 
 	if (find_bridge(v, name))
 		return already_exists(v, "switch", name);
-	if ((vim_arg_number(spec, "mtu", 0) ?: DEFAULT_MTU) != DEFAULT_MTU ||
-	    vim_arg_number(spec, "numPorts", 0) > BRIDGE_PORTS)
-		return vim_unsupported(v, "an MTU other than 1500, or more than 1024 ports");
-	if (json_array_size(vim_arg_list(spec, "bridge.nicDevice")) > 1)
-		return vim_unsupported(v, "several uplinks; create a bond with 'hv host interface add'");
 	EACH(link, interfaces(v))
 		if (uplink && js_is(link, "name", uplink) && json_array_size(json_object_get(link, "addresses")))
 			return vim_unsupported(v, "an uplink that has an address; use 'hv host interface add'");
-	r = check_policy(v, vim_arg(spec, "policy"));
+	r = read_switch_spec(v, DEFAULT_MTU, change);
 	if (!r)
-		r = vim_only(v, vim_arg(spec, "bridge"), "nicDevice");
-	if (!r)
-		r = vim_call(v, "host.interface.add",
-			     DATA(NULL, STR("type", "bridge"), STR("name", name),
-				  VAL("ports", uplink ? json_pack("[s]", uplink) : NULL)));
-	if (!r)
-		r = vim_call(v, "host.interface.confirm", NULL);
-	return r;
+		r = change_interfaces(v, "host.interface.add",
+				      DATA(NULL, STR("type", "bridge"), STR("name", name),
+					   VAL("ports", uplink ? json_pack("[s]", uplink) : NULL)));
+	if (r)
+		return r;
+	return vim_call(v, "network.options.set", json_incref(change));
+}
+
+int vim_do_update_switch(struct vim_call *v)
+{
+	const char *name = vim_arg_text(v->args, "vswitchName") ?: "";
+	const json_t *bridge = find_bridge(v, name);
+	json_auto_t *change = vim_policy_reset(POLICY_SWITCH, name);
+	int r;
+
+	if (!bridge)
+		return not_found(v, "switch", name);
+	if (strcmp(vim_arg_text(v->args, "spec.bridge.nicDevice") ?: "", uplink_of(v, name) ?: "") != 0)
+		return vim_unsupported(v, "changing the uplink; remove the switch and add it again");
+	r = read_switch_spec(v, js_number(bridge, "mtu"), change);
+	if (r)
+		return r;
+	return vim_call(v, "network.options.set", json_incref(change));
 }
 
 int vim_do_remove_switch(struct vim_call *v)
@@ -284,10 +315,10 @@ int vim_do_remove_switch(struct vim_call *v)
 	if (json_array_size(json_object_get(bridge, "addresses")))
 		return vim_fail(v, DATA("ResourceInUse", STR("name", name)),
 				"the host has an address on %s; use 'hv host interface remove'", name);
-	r = vim_call(v, "host.interface.remove", DATA(NULL, STR("name", name)));
+	r = change_interfaces(v, "host.interface.remove", DATA(NULL, STR("name", name)));
 	if (r)
 		return r;
-	return vim_call(v, "host.interface.confirm", NULL);
+	return vim_call(v, "network.options.set", vim_policy_reset(POLICY_SWITCH, name));
 }
 
 int vim_do_port_group(struct vim_call *v)
@@ -298,6 +329,7 @@ int vim_do_port_group(struct vim_call *v)
 	const int64_t vlan = vim_arg_number(spec, "vlanId", 0);
 	char name[PATH_MAX];
 	const json_t *old = vim_find_named(vim_all_networks(v), vim_unescape(vim_arg_text(spec, "name") ?: "", name));
+	json_auto_t *change = vim_policy_reset(POLICY_GROUP, name);
 	int r;
 
 	if (vim_arg(v->args, "pgName") && !vim_arg_is(v->args, "pgName", vim_arg_text(spec, "name") ?: ""))
@@ -306,16 +338,17 @@ int vim_do_port_group(struct vim_call *v)
 		return old ? already_exists(v, "port group", name) : not_found(v, "port group", name);
 	if (!nat && !find_bridge(v, bridge))
 		return not_found(v, "switch", bridge);
-	if (vlan < 0 || vlan > 4094)
-		return vlan == 4095 ? vim_unsupported(v, "a trunk to the guest") : vim_invalid(v, "vlanId");
-	if (old && strcmp(switch_of(old), bridge) == 0 && js_number(old, "vlan") == (uint64_t)vlan)
-		return check_policy(v, vim_arg(spec, "policy"));
-	r = check_policy(v, vim_arg(spec, "policy"));
+	if (vlan < 0 || vlan > TRUNK_VLAN)
+		return vim_invalid(v, "vlanId");
+	r = vim_policy_read(v, spec, uplink_of(v, bridge), change);
+	if (!r && (!old || strcmp(switch_of(old), bridge) != 0 || vlan_of(old) != vlan))
+		r = vim_call(v, v->method->operation,
+			     DATA(NULL, STR("name", name), STR("bridge", nat ? NULL : bridge),
+				  VAL("user", nat ? json_true() : NULL),
+				  VAL("vlan", vlan ? json_integer(vlan) : NULL)));
 	if (r)
 		return r;
-	return vim_call(v, v->method->operation,
-			DATA(NULL, STR("name", name), STR("bridge", nat ? NULL : bridge),
-			     VAL("user", nat ? json_true() : NULL), VAL("vlan", vlan ? json_integer(vlan) : NULL)));
+	return vim_call(v, "network.options.set", json_incref(change));
 }
 
 /* As on ESXi, only a running VM prevents it. */
@@ -324,6 +357,7 @@ int vim_do_remove_port_group(struct vim_call *v)
 	json_t *vms = vim_all_vms(v), *vm, *nic;
 	char name[PATH_MAX];
 	const char *id;
+	int r;
 
 	if (!vim_find_named(vim_all_networks(v), vim_unescape(vim_arg_text(v->args, "pgName") ?: "", name)))
 		return not_found(v, "port group", name);
@@ -333,5 +367,8 @@ int vim_do_remove_port_group(struct vim_call *v)
 				return vim_fail(v, DATA("ResourceInUse", STR("name", name)),
 						"the running VM \"%s\" uses the port group; move its NIC first",
 						js_string(vm, "name"));
-	return vim_call(v, "network.remove", DATA(NULL, STR("name", name), BOOL("force", true)));
+	r = vim_call(v, "network.remove", DATA(NULL, STR("name", name), BOOL("force", true)));
+	if (r)
+		return r;
+	return vim_call(v, "network.options.set", vim_policy_reset(POLICY_GROUP, name));
 }

@@ -22,6 +22,28 @@ static json_t *add_file(json_t *files, const char *path, const char *type, uint6
 	return json_integer((json_int_t)key);
 }
 
+static int directory_length(const char *path)
+{
+	const char *slash = strrchr(path, '/'), *bracket = strchr(path, ']');
+
+	if (slash)
+		return (int)(slash - path);
+	return bracket ? (int)(bracket + 1 - path) : 0;
+}
+
+/* The same for a file that is no part of a disk. */
+static json_t *add_plain_file(struct vim_call *v, json_t *files, const char *path, const char *type)
+{
+	const int n = directory_length(path);
+	const json_t *listing = vim_try_query(v, "file.list", json_pack("{s:s#}", "path", path, n));
+	json_t *file;
+
+	EACH(file, json_object_get(listing, "files"))
+		if (js_is(file, "name", path + n + !!path[n]))
+			break;
+	return add_file(files, path, type, js_number(file, "bytes"));
+}
+
 /* Adds the files of a disk and its parents.  Returns the chain, base disk first. */
 static json_t *disk_chain(struct vim_call *v, const char *path, json_t *files)
 {
@@ -29,7 +51,8 @@ static json_t *disk_chain(struct vim_call *v, const char *path, json_t *files)
 
 	for (unsigned depth = 0; path && depth < SNAP_MAX_LINKS; depth++) {
 		const json_t *info = vim_disk_info(v, path);
-		json_t *keys = vim_add(vim_array("int"), add_file(files, path, "diskDescriptor", 0));
+		json_t *keys = vim_add(vim_array("int"),
+				       add_file(files, path, "diskDescriptor", js_number(info, "descriptor_bytes")));
 
 		EACH(extent, json_object_get(info, "extents"))
 			vim_add(keys, add_file(files, js_string(extent, "path"), "diskExtent",
@@ -61,14 +84,14 @@ GETTER(vim_get_layout)
 	const json_t *all = vim_snapshots_of(v, o->data);
 	char path[PATH_MAX];
 
-	json_decref(add_file(files, vmx, "config", 0));
+	json_decref(add_plain_file(v, files, vmx, "config"));
 	disks = disk_layouts(v, o->data, files);
 	EACH(s, all) {
 		const uint32_t id = (uint32_t)js_number(s, "id");
-		json_t *data = add_file(files, vm_file(path, vmx, id, ".vmsn"), "snapshotData", 0);
-		json_t *memory = js_flag(s, "memory")
-					 ? add_file(files, vm_file(path, vmx, id, ".vmstate"), "snapshotMemory", 0)
-					 : json_integer(-1);
+		json_t *data = add_plain_file(v, files, vm_file(path, vmx, id, ".vmsn"), "snapshotData");
+		json_t *memory = js_flag(s, "memory") ? add_plain_file(v, files, vm_file(path, vmx, id, ".vmstate"),
+								       "snapshotMemory")
+						      : json_integer(-1);
 
 		vim_add(snapshots,
 			DATA("VirtualMachineFileLayoutExSnapshotLayout", VAL("key", vim_snapshot_ref(o->data, s)),
@@ -80,13 +103,31 @@ GETTER(vim_get_layout)
 }
 
 struct usage {
-	uint64_t committed, uncommitted;
+	uint64_t committed, uncommitted, unshared;
+	bool incomplete;
 };
+
+/* A parent in another directory belongs to the source of a linked clone. */
+static void add_chain(struct vim_call *v, const char *top, struct usage *u)
+{
+	const char *path = top;
+
+	for (unsigned depth = 0; path && depth < SNAP_MAX_LINKS; depth++) {
+		const json_t *info = vim_disk_info(v, path);
+		const uint64_t bytes = js_number(info, "allocated_bytes") + js_number(info, "descriptor_bytes");
+
+		u->committed += bytes;
+		if (strncmp(path, top, (size_t)directory_length(top) + 1) == 0)
+			u->unshared += bytes;
+		u->incomplete |= !info;
+		path = js_string(info, "parent");
+	}
+}
 
 /* A disk counts for the datastore of its top file.  @datastore NULL: all. */
 static struct usage usage_of(struct vim_call *v, const json_t *vm, const json_t *datastore)
 {
-	struct usage u = { 0 };
+	struct usage u = { .incomplete = !json_object_get(vm, "drives") };
 	json_t *d;
 
 	EACH(d, json_object_get(vm, "drives")) {
@@ -97,9 +138,7 @@ static struct usage usage_of(struct vim_call *v, const json_t *vm, const json_t 
 			continue;
 		u.uncommitted += js_number(d, "bytes") -
 				 min_u64(js_number(d, "bytes"), js_number(vim_disk_info(v, path), "allocated_bytes"));
-		for (unsigned depth = 0; path && depth < SNAP_MAX_LINKS;
-		     depth++, path = js_string(vim_disk_info(v, path), "parent"))
-			u.committed += js_number(vim_disk_info(v, path), "allocated_bytes");
+		add_chain(v, path, &u);
 	}
 	return u;
 }
@@ -108,8 +147,10 @@ GETTER(vim_get_storage_summary)
 {
 	const struct usage u = usage_of(v, o->data, NULL);
 
+	if (u.incomplete)
+		return NULL;
 	return DATA("VirtualMachineStorageSummary", LONG("committed", u.committed), LONG("uncommitted", u.uncommitted),
-		    LONG("unshared", u.committed), TIME("timestamp", clock_wall_s() / 60 * 60));
+		    LONG("unshared", u.unshared), TIME("timestamp", clock_wall_s() / 60 * 60));
 }
 
 GETTER(vim_get_storage)
@@ -120,10 +161,12 @@ GETTER(vim_get_storage)
 	json_object_foreach(datastores, id, d) {
 		const struct usage u = usage_of(v, o->data, d);
 
+		if (u.incomplete)
+			continue;
 		if (u.committed || u.uncommitted || vim_datastore_of(v, js_string(o->data, "vmx")) == d)
 			vim_add(list, DATA("VirtualMachineUsageOnDatastore", REF("datastore", "Datastore", id),
 					   LONG("committed", u.committed), LONG("uncommitted", u.uncommitted),
-					   LONG("unshared", u.committed)));
+					   LONG("unshared", u.unshared)));
 	}
 	return DATA("VirtualMachineStorageInfo", VAL("perDatastoreUsage", list),
 		    TIME("timestamp", clock_wall_s() / 60 * 60));

@@ -258,6 +258,29 @@ int vim_do_upgrade(struct vim_call *v)
 		v, "set", json_pack("{s:{s:o}}", "settings", "virtualHW.version", json_sprintf("%d", wanted)), NULL);
 }
 
+/* The disks of a clone are thin, and stored with it. */
+static int check_disk_locators(struct vim_call *v, const json_t *location)
+{
+	const json_t *source = vim_datastore_of(v, js_string(v->self.data, "vmx"));
+	const char *datastore = vim_arg_text(location, "datastore") ?: js_string(source, "moid");
+	json_t *disk;
+
+	EACH(disk, vim_arg_list(location, "disk")) {
+		const json_t *backing = vim_arg(disk, "diskBackingInfo");
+		int r = vim_only(v, disk, "diskId datastore diskBackingInfo");
+
+		if (r)
+			return r;
+		if (!vim_arg_is(disk, "datastore", datastore ?: "") ||
+		    (backing && !vim_arg_flag(backing, "thinProvisioned")))
+			return vim_unsupported(v, "a clone with thick disks, or with disks on several datastores");
+		r = vim_only(v, backing, "thinProvisioned");
+		if (r)
+			return r;
+	}
+	return 0;
+}
+
 int vim_do_clone(struct vim_call *v)
 {
 	const json_t *spec = vim_arg(v->args, "spec"), *location = vim_arg(spec, "location");
@@ -269,7 +292,9 @@ int vim_do_clone(struct vim_call *v)
 	int r = vim_only(v, spec, "location config customization powerOn snapshot template");
 
 	if (!r)
-		r = vim_only(v, location, "folder datastore pool host diskMoveType deviceChange");
+		r = vim_only(v, location, "folder datastore pool host diskMoveType deviceChange disk");
+	if (!r)
+		r = check_disk_locators(v, location);
 	if (!r)
 		r = read_place(v, v->args, &p);
 	if (!r)

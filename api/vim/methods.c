@@ -35,6 +35,11 @@ static int do_refresh(struct vim_call *v)
 	return 0;
 }
 
+static int do_create_folder(struct vim_call *v)
+{
+	return vim_unsupported(v, "folders, which also on ESXi need vCenter; leave the folder unset");
+}
+
 static const struct method methods[] = {
 	{ "RetrieveServiceContent", "ServiceInstance", ANONYMOUS, "", .run = do_content },
 	{ "CurrentTime", "ServiceInstance", QUERY, "", .run = do_time },
@@ -94,6 +99,7 @@ static const struct method methods[] = {
 	  "off suspended invalid inaccessible" },
 	{ "Destroy_Task", VM, CHANGE, "", vim_do_vm_operation, "delete", "{\"all_disks\": true}",
 	  "off suspended invalid" },
+	{ "CreateFolder", "Folder", CHANGE, "name", .run = do_create_folder },
 	{ "CreateVM_Task", "Folder", CHANGE, "config pool host", .run = vim_do_create },
 	{ "RegisterVM_Task", "Folder", CHANGE, "path name asTemplate pool host", .run = vim_do_register },
 	{ "ReconfigVM_Task", VM, CHANGE, "spec", .run = vim_do_reconfigure },
@@ -134,6 +140,7 @@ static const struct method methods[] = {
 	{ "RebootHost_Task", "HostSystem", CHANGE, "force", vim_do_host_power, .operation = "host.reboot" },
 	{ "ShutdownHost_Task", "HostSystem", CHANGE, "force", vim_do_host_power, .operation = "host.shutdown" },
 	{ "AddVirtualSwitch", NETWORK, CHANGE, "vswitchName spec", .run = vim_do_add_switch },
+	{ "UpdateVirtualSwitch", NETWORK, CHANGE, "vswitchName spec", .run = vim_do_update_switch },
 	{ "RemoveVirtualSwitch", NETWORK, CHANGE, "vswitchName", .run = vim_do_remove_switch },
 	{ "AddPortGroup", NETWORK, CHANGE, "portgrp", vim_do_port_group, .operation = "network.add" },
 	{ "UpdatePortGroup", NETWORK, CHANGE, "pgName portgrp", vim_do_port_group, .operation = "network.set" },

@@ -11,11 +11,11 @@
 		"parent", .ref = { "Datacenter", ID_DATACENTER } \
 	}
 
-/* libvirt accepts only VMware's product lines. */
+/* libvirt accepts only VMware's product lines.  Terraform sets Secure Boot only above 6.5.0 build 0. */
 GETTER(vim_get_about)
 {
 	return DATA("AboutInfo", STR("name", "Lunette"), STR("fullName", "Lunette " PACKAGE_VERSION),
-		    STR("vendor", "Lunette"), STR("version", "6.5.0"), STR("build", "0"), STR("osType", "linux-x64"),
+		    STR("vendor", "Lunette"), STR("version", "6.5.0"), STR("build", "1"), STR("osType", "linux-x64"),
 		    STR("productLineId", "embeddedEsx"), STR("apiType", "HostAgent"), STR("apiVersion", "6.5"));
 }
 
@@ -196,7 +196,7 @@ static const struct vim_type types[] = {
 	{ "PerformanceManager", "", "ha-perfmgr", NULL, performance_properties },
 	{ "OvfManager", "", "ha-ovf-manager", NULL, NULL },
 	{ "HttpNfcLease", "", NULL, vim_find_lease, lease_properties },
-	{ "EnvironmentBrowser", "", ID_BROWSER, NULL,
+	{ "EnvironmentBrowser", "", NULL, vim_find_browser,
 	  PROPERTIES({ "datastoreBrowser", .ref = { "HostDatastoreBrowser", "ha-browser" } }) },
 	{ "GuestOperationsManager", "", "ha-guest-operations-manager", NULL,
 	  PROPERTIES({ "fileManager", .ref = { "GuestFileManager", "ha-guest-operations-file-manager" } },

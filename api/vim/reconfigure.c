@@ -340,6 +340,8 @@ int vim_reconfigure(struct vim_call *v, const json_t *spec, bool is_new, json_t 
 		if (!r)
 			r = vim_plan_device(&p, change, change_index);
 	}
+	if (!r)
+		r = vim_plan_check_controllers(&p);
 	if (!r && name)
 		r = vim_check_name_is_free(v, name, v->self.data);
 	if (!r)

@@ -59,13 +59,13 @@ static json_t *tree(const json_t *vm, const json_t *all, uint64_t parent)
 	EACH(s, all) {
 		if (!is_child(s, parent))
 			continue;
-		vim_add(list,
-			DATA("VirtualMachineSnapshotTree", VAL("snapshot", vim_snapshot_ref(vm, s)),
-			     VAL("vm", vim_ref_to("VirtualMachine", vm)), STR("name", js_string(s, "name")),
-			     STR("description", js_string(s, "description")), INT("id", js_number(s, "id")),
-			     TIME("createTime", js_number(s, "created_us") / 1000000 ?: 1),
-			     STR("state", js_flag(s, "memory") ? "poweredOn" : "poweredOff"), BOOL("quiesced", false),
-			     VAL("childSnapshotList", tree(vm, all, js_number(s, "id")))));
+		vim_add(list, DATA("VirtualMachineSnapshotTree", VAL("snapshot", vim_snapshot_ref(vm, s)),
+				   VAL("vm", vim_ref_to("VirtualMachine", vm)), STR("name", js_string(s, "name")),
+				   STR("description", js_string(s, "description")), INT("id", js_number(s, "id")),
+				   TIME("createTime", js_number(s, "created_us") / 1000000 ?: 1),
+				   STR("state", js_flag(s, "memory") ? "poweredOn" : "poweredOff"),
+				   BOOL("quiesced", js_is(s, "consistency", "quiesced")),
+				   VAL("childSnapshotList", tree(vm, all, js_number(s, "id")))));
 	}
 	return list;
 }

@@ -23,6 +23,7 @@
 #define SIO_KEY 400
 #define FIRST_NIC_KEY 4000
 #define VIDEO_KB 16384
+#define MAX_VIDEO_KB 131072
 #define DEFAULT_HARDWARE 13
 #define NEWEST_HARDWARE 22
 
@@ -175,9 +176,9 @@ vim_getter vim_get_autostart, vim_get_network_info, vim_get_network_config, vim_
 	vim_get_nic_manager_info, vim_get_services, vim_get_time_info, vim_get_certificate_info, vim_get_options,
 	vim_get_storage_devices, vim_get_volumes, vim_get_licenses, vim_get_roles, vim_get_permissions,
 	vim_get_pool_runtime, vim_get_host_thumbprint;
-vim_handler vim_do_maintenance, vim_do_host_power, vim_do_autostart, vim_do_add_switch, vim_do_remove_switch,
-	vim_do_port_group, vim_do_remove_port_group, vim_do_query_options, vim_do_update_options, vim_do_rescan,
-	vim_do_list_logs, vim_do_browse_log, vim_do_permissions, vim_do_set_permissions, vim_do_user;
+vim_handler vim_do_maintenance, vim_do_host_power, vim_do_autostart, vim_do_add_switch, vim_do_update_switch,
+	vim_do_remove_switch, vim_do_port_group, vim_do_remove_port_group, vim_do_query_options, vim_do_update_options,
+	vim_do_rescan, vim_do_list_logs, vim_do_browse_log, vim_do_permissions, vim_do_set_permissions, vim_do_user;
 /* May the caller use this API? */
 int vim_check_role(struct vim_call *v);
 bool vim_is_power_only(const struct vim_call *v);
@@ -188,6 +189,19 @@ json_t *vim_datastore_mount(struct vim_call *v, json_t *datastore);
 bool vim_host_has_datastore(const json_t *host, const json_t *datastore);
 /* "host.system.status" of a host; NULL: of this one. */
 json_t *vim_host_system(struct vim_call *v, const json_t *host);
+
+/* network_policy.c.  A change is the arguments of "network.options.set".  Values are by their paths in a spec. */
+#define POLICY_SWITCH "switch"
+#define POLICY_GROUP "port group"
+/* Returns a new change that removes all options. */
+json_t *vim_policy_reset(const char *kind, const char *name);
+/* Checks the spec of a switch or port group, and adds its options to @change.  @uplink may be NULL. */
+int vim_policy_read(struct vim_call *v, const json_t *spec, const char *uplink, json_t *change);
+/* These two return borrowed values; the second includes the defaults. */
+json_t *vim_policy_stored(struct vim_call *v, const char *kind, const char *name);
+json_t *vim_policy_of_switch(struct vim_call *v, const char *name, const char *uplink);
+json_t *vim_policy_describe(const json_t *values);
+json_t *vim_policy_describe_bridge(const json_t *values, json_t *devices);
 
 /* vm.c, layout.c, snapshots.c */
 extern const struct property vm_properties[], snapshot_properties[];
@@ -232,6 +246,8 @@ json_t *vim_allocation_info(int64_t reservation, int64_t limit, const char *shar
 json_t *vim_guest_id_from_vmx(const char *guest_os);
 /* Returns NULL if it is not a known guestId. */
 json_t *vim_guest_id_to_vmx(const char *guest_id);
+/* Returns an array of the usual ones.  Other versions of those systems are accepted too. */
+json_t *vim_guest_ids(void);
 json_t *vim_guest_full_name(const char *guest_os);
 const char *vim_guest_family(const char *guest_os);
 
@@ -261,6 +277,8 @@ void vim_plan_set(struct plan *p, const char *prefix, const char *key, const cha
 int vim_plan_table(struct plan *p, const char *node, const struct setting *table, const json_t *value);
 void vim_plan_forget_device(struct plan *p, json_t *device);
 int vim_plan_device(struct plan *p, const json_t *change, size_t index);
+/* After all device changes: does each drive have its controller? */
+int vim_plan_check_controllers(struct plan *p);
 /* Changes the call's VM.  @files may be NULL. */
 int vim_reconfigure(struct vim_call *v, const json_t *spec, bool is_new, json_t *files);
 
@@ -299,6 +317,8 @@ vim_handler vim_do_query_events, vim_do_event_collector, vim_do_read_events, vim
 	vim_do_provider_summary, vim_do_available_metrics, vim_do_query_counters, vim_do_query_performance;
 
 /* console.c, environment.c */
+json_t *vim_find_browser(struct vim_call *v, const char *id);
+vim_getter vim_get_browser;
 vim_handler vim_do_scan_codes, vim_do_acquire_ticket, vim_do_screenshot, vim_do_config_option,
 	vim_do_config_descriptors, vim_do_config_target;
 

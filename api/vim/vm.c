@@ -214,7 +214,7 @@ const struct property vm_properties[] = {
 	{ "rootSnapshot", .get = vim_get_root_snapshots },
 	{ "storage", .get = vim_get_storage },
 	{ "resourceConfig", .get = get_resource_config },
-	{ "environmentBrowser", .ref = { "EnvironmentBrowser", ID_BROWSER } },
+	{ "environmentBrowser", .get = vim_get_browser },
 	{ .names = "parentVApp layout" },
 	{ 0 },
 };

@@ -105,6 +105,14 @@ twice()
 shows '"ansible_product_name"' module vmware_host_facts ''
 shows '"vm_tools_install_status"' module vmware_guest_tools_info name=web
 twice vmware_guest_boot_manager 'name=deployed boot_order=cdrom,disk boot_delay=2000'
+twice vmware_vswitch "esxi_hostname=$(hostname) switch=vSwitch7"
+twice vmware_portgroup "hosts=$(hostname) switch=vSwitch7 portgroup=seven"
+shows CHANGED module vmware_local_user_manager \
+	'local_user_name=ansible local_user_password=long-enough local_user_description=robot'
+shows '"description": "robot"' module vmware_local_user_info ''
+shows debian11_64Guest module vmware_vm_config_option "esxi_hostname=$(hostname) get_guest_os_ids=true"
+hv create blank --dir ds -m 16 --disk 8M:thin --register
+shows CHANGED module vmware_export_ovf "name=blank export_dir=$T/blank"
 shows CHANGED module vmware_guest_sendkey 'name=web keys_send=ENTER'
 # The module's report on the finished VM needs a newer pyvmomi than Debian's.
 module vmware_deploy_ovf "name=again ovf=$T/ovf/new/new.ovf datastore=ds power_on=false" >"$T/deployed" ||

@@ -25,6 +25,7 @@ MEMBERS = [
     ("numCPUs", [4], "hardware.numCPU"),
     ("numCoresPerSocket", [2, 1], "hardware.numCoresPerSocket"),
     ("memoryMB", [64], "hardware.memoryMB"),
+    ("tools.toolsUpgradePolicy", ["upgradeAtPowerCycle", "manual"]),
     ("firmware", ["efi"]),
     ("bootOptions.efiSecureBootEnabled", [True, False]),
     ("firmware", ["bios"]),
@@ -41,7 +42,7 @@ MEMBERS = [
 # The only value that is accepted, and one that is refused.
 FIXED = [
     ("cpuHotRemoveEnabled", False, True), ("swapPlacement", "inherit", "hostLocal"), ("vPMCEnabled", False, True),
-    ("latencySensitivity.level", "normal", "high"), ("tools.toolsUpgradePolicy", "manual", "upgradeAtPowerCycle"),
+    ("latencySensitivity.level", "normal", "high"),
     ("flags.virtualMmuUsage", "automatic", "off"), ("flags.virtualExecUsage", "hvAuto", "hvOff"),
     ("bootOptions.enterBIOSSetup", False, True), ("bootOptions.networkBootProtocol", "ipv4", "ipv6"),
 ]
@@ -121,7 +122,7 @@ class Settings(unittest.TestCase):
                 (nic, {"wakeOnLanEnabled": True, "uptCompatibilityEnabled": True}),
                 (nic, {"connectable.startConnected": False, "connectable.allowGuestControl": False}),
                 (Device.VirtualDisk, {"backing.diskMode": "independent_persistent", "capacityInKB": 16384}),
-                (Device.VirtualDisk, {"storageIOAllocation.limit": 100}), (video, {"videoRamSizeInKB": 8192})):
+                (Device.VirtualDisk, {"storageIOAllocation.limit": 100}), (video, {"videoRamSizeInKB": 32768})):
             with self.subTest(members):
                 device, = self.devices(kind)
                 for path, value in members.items():

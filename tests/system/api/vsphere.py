@@ -152,7 +152,17 @@ class Operations(unittest.TestCase):
         disk = disk_of(vm)
         disk.capacityInKB *= 2
         done(vm.Reconfigure(vim.vm.ConfigSpec(deviceChange=[Device.VirtualDeviceSpec(operation="edit", device=disk)])))
-        clone = done(vm.Clone(folder, "copy", vim.vm.CloneSpec(location=vim.vm.RelocateSpec())))
+        backing = Device.VirtualDisk.FlatVer2BackingInfo()
+        locator = vim.vm.RelocateSpec.DiskLocator(diskId=disk.key, datastore=vm.datastore[0], diskBackingInfo=backing)
+        spec = vim.vm.CloneSpec(location=vim.vm.RelocateSpec(disk=[locator]))
+        self.assertRaises(vmodl.fault.NotSupported, done, vm.Clone(folder, "copy", spec))
+        backing.thinProvisioned = True
+        clone = done(vm.Clone(folder, "copy", spec))
+        self.assertEqual([f.size for f in clone.layoutEx.file[:2]],
+                         [(MNT / "copy" / name).stat().st_size for name in ("copy.vmx", "copy.vmdk")])
+        removal = Device.VirtualDeviceSpec(operation="remove", device=Device.ParaVirtualSCSIController(
+            key=disk.controllerKey, sharedBus="noSharing"))
+        self.assertRaises(vmodl.fault.NotSupported, done, clone.Reconfigure(vim.vm.ConfigSpec(deviceChange=[removal])))
         self.assertEqual(disk_of(clone).capacityInBytes, 16 << 20)
         done(vm.PowerOff())
         clone.Unregister()

@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/*
+ * The policies of switches and port groups.  A bridge has one uplink, so teaming options make no difference.  They are
+ * stored, because Terraform and Ansible repeat a change until it reads back.
+ */
+#include "api/vim/vim.h"
+
+#define SECURITY "policy.security."
+#define TEAMING "policy.nicTeaming."
+#define SHAPING "policy.shapingPolicy."
+#define DISCOVERY "bridge.linkDiscoveryProtocolConfig."
+
+static const struct option {
+	const char *path; /* below the spec */
+	enum { FLAG, NUMBER, TEXT } type;
+	const char *accepted; /* NULL: anything */
+} options[] = {
+	{ "numPorts", NUMBER, NULL },
+	{ "bridge.beacon.interval", NUMBER, NULL },
+	{ DISCOVERY "protocol", TEXT, "cdp lldp" },
+	{ DISCOVERY "operation", TEXT, "none listen" },
+	{ SECURITY "allowPromiscuous", FLAG, "false 0" },
+	{ SECURITY "macChanges", FLAG, "true 1" },
+	{ SECURITY "forgedTransmits", FLAG, "true 1" },
+	{ TEAMING "policy", TEXT, "failover_explicit loadbalance_srcid loadbalance_srcmac loadbalance_ip" },
+	{ TEAMING "notifySwitches", FLAG, NULL },
+	{ TEAMING "rollingOrder", FLAG, NULL },
+	{ TEAMING "failureCriteria.checkBeacon", FLAG, "false 0" },
+	{ TEAMING "nicOrder.activeNic", TEXT, NULL },
+	{ SHAPING "enabled", FLAG, "false 0" },
+};
+
+/* Terraform, which is known by this deprecated member, sends false for a security flag that was not configured. */
+static bool may_mean_unset(const json_t *spec, const char *path)
+{
+	return vim_arg(spec, TEAMING "failureCriteria.checkSpeed") &&
+	       vim_has_word(SECURITY "macChanges " SECURITY "forgedTransmits", path);
+}
+
+static int read_option(struct vim_call *v, const json_t *spec, const struct option *o, json_t *change)
+{
+	const char *text = vim_arg_text(spec, o->path);
+	const int64_t number = vim_arg_number(spec, o->path, 0);
+	json_t *values = json_object_get(change, "options");
+	char what[PATH_MAX];
+
+	if (!text || !*text)
+		return 0;
+	if (o->type == NUMBER && (number < 0 || number > INT32_MAX))
+		return vim_invalid(v, o->path);
+	if (o->accepted && !vim_has_word(o->accepted, text)) {
+		if (!may_mean_unset(spec, o->path))
+			return vim_unsupported(v, path_format(what, "%s = %.100s", o->path, text));
+		js_bool(change, "unfiltered", true);
+	} else if (o->type == FLAG) {
+		js_bool(values, o->path, vim_arg_flag(spec, o->path));
+	} else if (o->type == NUMBER) {
+		js_u64(values, o->path, (uint64_t)number);
+	} else {
+		js_str(values, o->path, text);
+	}
+	return 0;
+}
+
+json_t *vim_policy_reset(const char *kind, const char *name)
+{
+	return json_pack("{s:s++, s:{}}", "name", kind, " ", name, "options");
+}
+
+int vim_policy_read(struct vim_call *v, const json_t *spec, const char *uplink, json_t *change)
+{
+	const json_t *order = vim_arg(spec, TEAMING "nicOrder");
+	const size_t active = json_array_size(vim_arg_list(order, "activeNic"));
+	int r = vim_only(v, vim_arg(spec, "policy"), "security nicTeaming shapingPolicy");
+
+	if (vim_arg(order, "standbyNic") || active > 1 || (active && !vim_arg_is(order, "activeNic", uplink ?: "")))
+		return vim_unsupported(v,
+				       "a failover order other than the switch's one uplink; use a bond as the uplink");
+	for (size_t i = 0; i < ARRAY_LEN(options) && !r; i++)
+		r = read_option(v, spec, &options[i], change);
+	return r;
+}
+
+json_t *vim_policy_stored(struct vim_call *v, const char *kind, const char *name)
+{
+	const json_t *all = json_object_get(vim_query(v, "network.options.list", NULL), "options");
+	char key[PATH_MAX];
+
+	return json_object_get(all, path_format(key, "%s %s", kind, name));
+}
+
+/* A bridge sends a port only its own traffic, and lets it use any address. */
+json_t *vim_policy_of_switch(struct vim_call *v, const char *name, const char *uplink)
+{
+	json_t *values = DATA(NULL, BOOL(SECURITY "allowPromiscuous " SHAPING "enabled", false),
+			      BOOL(SECURITY "macChanges " SECURITY "forgedTransmits", true),
+			      STR(TEAMING "policy", "failover_explicit"), STR(TEAMING "nicOrder.activeNic", uplink),
+			      BOOL("has_order", true));
+
+	json_object_update(values, vim_policy_stored(v, POLICY_SWITCH, name));
+	return vim_keep(v, values);
+}
+
+#define STORED(prefix, name) VAL(name, json_incref(json_object_get(values, prefix name)))
+
+json_t *vim_policy_describe(const json_t *values)
+{
+	const bool has_order = js_flag(values, "has_order") || js_string(values, TEAMING "nicOrder.activeNic");
+	json_t *order = has_order ? DATA("HostNicOrderPolicy", STORED(TEAMING "nicOrder.", "activeNic")) : NULL;
+	json_t *criteria = DATA("HostNicFailureCriteria", STORED(TEAMING "failureCriteria.", "checkBeacon"));
+	json_t *teaming =
+		DATA("HostNicTeamingPolicy", STORED(TEAMING, "policy"), STORED(TEAMING, "notifySwitches"),
+		     STORED(TEAMING, "rollingOrder"), VAL("failureCriteria", criteria), VAL("nicOrder", order));
+	json_t *security = DATA("HostNetworkSecurityPolicy", STORED(SECURITY, "allowPromiscuous"),
+				STORED(SECURITY, "macChanges"), STORED(SECURITY, "forgedTransmits"));
+
+	return DATA("HostNetworkPolicy", VAL("security", security), VAL("nicTeaming", teaming),
+		    VAL("shapingPolicy", DATA("HostNetworkTrafficShapingPolicy", STORED(SHAPING, "enabled"))));
+}
+
+json_t *vim_policy_describe_bridge(const json_t *values, json_t *devices)
+{
+	json_t *beacon = NULL, *discovery = NULL;
+
+	if (!json_array_size(items(devices)))
+		return NULL;
+	if (json_object_get(values, "bridge.beacon.interval"))
+		beacon = DATA("HostVirtualSwitchBeaconConfig", STORED("bridge.beacon.", "interval"));
+	if (js_string(values, DISCOVERY "protocol"))
+		discovery = DATA("LinkDiscoveryProtocolConfig", STORED(DISCOVERY, "protocol"),
+				 STORED(DISCOVERY, "operation"));
+	return DATA("HostVirtualSwitchBondBridge", VAL("nicDevice", json_incref(devices)), VAL("beacon", beacon),
+		    VAL("linkDiscoveryProtocolConfig", discovery));
+}
