@@ -2,16 +2,19 @@
 """Run by bench/api, with the process IDs of lunette-hostd, lunette-api and vmfs-fuse, and what to measure."""
 import json
 import os
+import re
 import shutil
 import statistics
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from client import call, login, request, soap, soap_login
 
-VMS, UPLOAD_MIB = 1000, 4096
+VMS, UPLOAD_MIB = int(os.environ.get("VMS", 1000)), 4096
+CLIENTS, IDLE_S = int(os.environ.get("CLIENTS", 50)), int(os.environ.get("IDLE_S", 60))
 MNT = Path(os.environ["MNT"])
 
 
@@ -71,6 +74,46 @@ def listing() -> None:
               f"CPU {(cpu_seconds() - cpu) / len(times):.2f} s, load {os.getloadavg()[0]:.1f}", flush=True)
 
 
+def report_cpu(title: str) -> None:
+    clocks = [~int(pid) << 3 | 2 for pid in sys.argv[1:4]]  # as clock_getcpuclockid() returns them
+    before = [time.clock_gettime(clock) for clock in clocks]
+    time.sleep(IDLE_S)
+    used = [(time.clock_gettime(clock) - begun) * 100 / IDLE_S for clock, begun in zip(clocks, before)]
+    print(f"{title}: {sum(used):.2f}% of a CPU (lunette-hostd {used[0]:.2f}, lunette-api {used[1]:.2f}, "
+          f"vmfs-fuse {used[2]:.2f}), RSS {memory_mib('VmRSS:'):.0f} MiB", flush=True)
+
+
+def waiting() -> None:
+    """Each client has its own session, and follows the name and summary of every VM."""
+    collector = ("PropertyCollector", "ha-property-collector")
+
+    def subscribe() -> tuple[dict[str, str], str]:
+        cookie = soap_login("viewer")
+        reply = soap(cookie, "CreateContainerView", "ViewManager", "ViewManager", "<container type='Folder'>"
+                     "ha-folder-root</container><type>VirtualMachine</type><recursive>true</recursive>")
+        view, = re.findall(">([^>]*)</returnval>", reply.body.decode())
+        soap(cookie, "CreateFilter", *collector,
+             "<spec><propSet><type>VirtualMachine</type><pathSet>name</pathSet><pathSet>summary</pathSet></propSet>"
+             f"<objectSet><obj type='ContainerView'>{view}</obj><selectSet><type>ContainerView</type><path>view</path>"
+             "</selectSet></objectSet></spec>")
+        first = soap(cookie, "WaitForUpdatesEx", *collector).body.decode()
+        assert first.count("<kind>enter<") == VMS
+        return cookie, re.findall("<version>.*?</version>", first)[0]
+
+    assert len(call(login("viewer"), "list").json["machines"]) == VMS
+    time.sleep(IDLE_S / 2)
+    report_cpu(f"{VMS} VMs, no client")
+    clients = [subscribe() for _ in range(CLIENTS)]
+    with ThreadPoolExecutor(CLIENTS) as pool:
+        waits = [pool.submit(soap, cookie, "WaitForUpdatesEx", *collector, version) for cookie, version in clients]
+        time.sleep(IDLE_S / 4)
+        report_cpu(f"{VMS} VMs, {CLIENTS} waiting clients")
+        early, begun = sum(wait.done() for wait in waits), time.monotonic()
+        subprocess.run(["hv", "set", "web", "--cpus", "2"], check=True)
+    assert not early and all(b"<numCpu>2<" in wait.result().body for wait in waits)
+    print(f"a change reaches all clients in {time.monotonic() - begun:.2f} s")
+
+
 def console() -> None:
     script = Path(os.environ["SRC"]) / "bench/console.mjs"
     subprocess.run(["node", script, shutil.which("chromium") or "chromium", *sys.argv[1:4]], check=True)
@@ -82,9 +125,11 @@ def console() -> None:
 
 if "upload" in sys.argv[4]:
     upload()
-if "list" in sys.argv[4] or "console" in sys.argv[4]:
+if sys.argv[4] != "upload":
     copy_vms()
 if "list" in sys.argv[4]:
     listing()
 if "console" in sys.argv[4]:
     console()
+if "wait" in sys.argv[4]:
+    waiting()

@@ -70,6 +70,13 @@ json_t *datastores_problem(const char *name);
 /* @name is NULL for a datastore that the daemon does not manage. */
 void datastore_describe(struct hostd *h, const char *name, const char *mountpoint, json_t *out);
 
+/* ---- counters.c ---- */
+
+/* Returns numbers by object (a .vmx; empty for the host), then by device (empty for the whole), then by name. */
+json_t *counters_read(const struct vm_env *env);
+#define COUNTERS_GAUGE "swapped_bytes" /* the others only grow */
+uint64_t counters_swap_in_use(void);
+
 /* ---- logs.c ---- */
 
 /* Returns the end of the log @source as a string: "daemon", "system" or "audit". */

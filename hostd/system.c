@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The hardware and the system settings of this host, as the kernel and the system's files give them. */
+#include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -74,6 +75,15 @@ static void put_processors(json_t *out)
 				      json_integer(atoi(thread)));
 	}
 	js_u64(out, "cores", json_object_size(cores));
+}
+
+static void put_numa_nodes(json_t *out)
+{
+	glob_t nodes = { 0 };
+
+	(void)glob("/sys/devices/system/node/node[0-9]*", GLOB_NOSORT, NULL, &nodes);
+	js_u64(out, "numa_nodes", nodes.gl_pathc ?: 1);
+	globfree(&nodes);
 }
 
 /* Adds the words after each line's @key to @list. */
@@ -151,6 +161,8 @@ static int op_system(struct vm_call *c)
 	put_firmware(c->result);
 	put_processors(c->result);
 	put_time(c->result);
+	put_numa_nodes(c->result);
+	js_u64(c->result, "swap_used_bytes", counters_swap_in_use());
 	js_u64(c->result, "uptime_s", clock_boot_ns() / NS_PER_S);
 	js_u64(c->result, "boot_time", (clock_wall_us() - clock_boot_ns() / 1000) / 1000000);
 	add_words(js_arr(c->result, "name_servers"), "/etc/resolv.conf", " \t", "nameserver");

@@ -60,7 +60,6 @@ int vim_do_acquire_ticket(struct vim_call *v)
 	const char *host = js_string(v->request->headers, "host") ?: "",
 		   *port = strrchr(strrchr(host, ']') ?: host, ':');
 	json_auto_t *reply = NULL;
-	uint64_t number = 443;
 	int r;
 
 	if (!vim_arg_is(v->args, "ticketType", "webmks"))
@@ -68,12 +67,10 @@ int vim_do_acquire_ticket(struct vim_call *v)
 	if (!vim_is_running(v->self.data))
 		return vim_wrong_power_state(v, v->self.data);
 	r = client_command(v->client, "ticket", vim_vm_args(v->self.data, NULL), &reply, NULL);
-	if (port)
-		(void)hv_parse_u64(port + 1, 1, UINT16_MAX, &number);
 	v->result = DATA("VirtualMachineTicket", STR("ticket", js_string(reply, "ticket")),
 			 STR("cfgFile", js_string(v->self.data, "vmx")),
 			 VAL("host", json_stringn(host, port ? (size_t)(port - host) : strlen(host))),
-			 INT("port", number), VAL("sslThumbprint", vim_get_host_thumbprint(v, NULL)));
+			 INT("port", vim_server_port(v)), VAL("sslThumbprint", vim_get_host_thumbprint(v, NULL)));
 	return r;
 }
 

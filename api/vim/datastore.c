@@ -20,12 +20,14 @@ static GETTER(get_url)
 
 static GETTER(get_summary)
 {
-	return DATA("DatastoreSummary", REF("datastore", "Datastore", o->id), VAL("name", vim_get_name(v, o)),
-		    VAL("url", get_url(v, o)), LONG("capacity", js_number(o->data, "capacity_bytes")),
-		    LONG("freeSpace", js_number(o->data, "free_bytes")),
-		    LONG("uncommitted", vim_uncommitted_bytes(v, o->data)),
-		    BOOL("accessible", js_is(o->data, "state", "online")), STR("type", "VMFS"),
-		    STR("maintenanceMode", "normal"));
+	const bool online = js_is(o->data, "state", "online");
+
+	return DATA(
+		"DatastoreSummary", REF("datastore", "Datastore", o->id), VAL("name", vim_get_name(v, o)),
+		VAL("url", get_url(v, o)), LONG("capacity", js_number(o->data, "capacity_bytes")),
+		LONG("freeSpace", js_number(o->data, "free_bytes")),
+		VAL("uncommitted", online ? vim_number("xsd:long", (int64_t)vim_uncommitted_bytes(v, o->data)) : NULL),
+		BOOL("accessible", online), STR("type", "VMFS"), STR("maintenanceMode", "normal"));
 }
 
 /* The device can contain a secret, so the extent has the datastore's name. */
@@ -57,6 +59,7 @@ static GETTER(get_mount)
 
 	return DATA("HostMountInfo", VAL("path", get_url(v, o)),
 		    STR("accessMode", read_only ? "readOnly" : "readWrite"),
+		    BOOL("mounted", !js_is(o->data, "state", "offline")),
 		    BOOL("accessible", js_is(o->data, "state", "online")));
 }
 
@@ -67,16 +70,18 @@ json_t *vim_datastore_mount(struct vim_call *v, json_t *datastore)
 	return DATA("HostFileSystemMountInfo", VAL("mountInfo", get_mount(v, o)), VAL("volume", get_volume(v, o)));
 }
 
+/* Another host reports only the datastores that it can use. */
 static GETTER(get_mounts)
 {
 	json_auto_t *mount = get_mount(v, o);
+	json_auto_t *usable = vim_extend(json_copy(mount), DATA(NULL, BOOL("mounted accessible", true)));
 	json_t *list = vim_array("DatastoreHostMount"), *hosts = vim_all_hosts(v), *host;
 	const char *id;
 
 	json_object_foreach(hosts, id, host)
 		if (vim_host_has_datastore(host, o->data))
 			vim_add(list, DATA("DatastoreHostMount", REF("key", "HostSystem", id),
-					   VAL("mountInfo", json_incref(mount))));
+					   VAL("mountInfo", json_incref(js_flag(host, "local") ? mount : usable))));
 	return list;
 }
 
@@ -118,6 +123,23 @@ const struct property datastore_properties[] = {
 	{ 0 },
 };
 
+bool vim_host_has_network(const json_t *host, const json_t *network)
+{
+	return js_flag(host, "local") ||
+	       string_index(json_object_get(host, "networks"), js_string(network, "name")) >= 0;
+}
+
+static GETTER(get_network_hosts)
+{
+	json_t *list = vim_array(MOREF), *hosts = vim_all_hosts(v), *host;
+	const char *id;
+
+	json_object_foreach(hosts, id, host)
+		if (vim_host_has_network(host, o->data))
+			vim_add(list, vim_ref("HostSystem", id));
+	return list;
+}
+
 static GETTER(get_network_summary)
 {
 	return DATA("NetworkSummary", REF("network", "Network", o->id), VAL("name", vim_get_name(v, o)),
@@ -127,7 +149,7 @@ static GETTER(get_network_summary)
 const struct property network_properties[] = {
 	{ "parent", .ref = { "Folder", ID_NETWORK_FOLDER } },
 	{ "summary", .get = get_network_summary },
-	{ "host", .get = vim_get_hosts },
+	{ "host", .get = get_network_hosts },
 	{ "vm", .get = get_users },
 	{ 0 },
 };

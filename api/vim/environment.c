@@ -108,7 +108,9 @@ int vim_do_config_target(struct vim_call *v)
 	EACH(ref, items(network_refs))
 		vim_add(networks, DATA("VirtualMachineNetworkInfo", VAL("name", property_of(v, ref, "name")),
 				       VAL("network", property_of(v, ref, "summary"))));
-	v->result = DATA("ConfigTarget", INT("numCpus numCpuCores", js_number(host, "cpus")), INT("numNumaNodes", 1),
+	v->result = DATA("ConfigTarget", INT("numCpus", js_number(host, "cpus")),
+			 INT("numCpuCores", js_number(vim_host_system(v, host), "cores")),
+			 INT("numNumaNodes", js_number(vim_host_system(v, host), "numa_nodes")),
 			 BOOL("smcPresent", false), VAL("datastore", datastores), VAL("network", networks),
 			 INT("maxMemMBOptimalPerf", js_number(host, "memory_bytes") / MIB),
 			 VAL("resourcePool", vim_get_pool_runtime(v, &v->self)));

@@ -109,3 +109,14 @@ json_t *vim_grant_origin(const struct vim_call *v)
 {
 	return json_sprintf("https://%s", js_string(v->request->headers, "host") ?: "*");
 }
+
+unsigned vim_server_port(const struct vim_call *v)
+{
+	const char *host = js_string(v->request ? v->request->headers : NULL, "host") ?: "";
+	const char *colon = strrchr(strrchr(host, ']') ?: host, ':');
+	uint64_t port = 443;
+
+	if (colon)
+		(void)hv_parse_u64(colon + 1, 1, UINT16_MAX, &port);
+	return (unsigned)port;
+}

@@ -30,9 +30,7 @@ json_t *vim_host_system(struct vim_call *v, const json_t *host)
 {
 	if (!host || js_flag(host, "local"))
 		return vim_query(v, "host.system.status", NULL);
-	return js_is(host, "state", "online")
-		       ? vim_try_query(v, "host.system.status", DATA(NULL, STR("host", js_string(host, "name"))))
-		       : NULL;
+	return js_is(host, "state", "online") ? vim_try_query(v, "host.system.status", vim_host_args(host)) : NULL;
 }
 
 static json_t *cpu_packages(const json_t *system, uint64_t hz)
@@ -60,14 +58,22 @@ static json_t *bios_info(const json_t *system)
 		    STR("vendor", js_string(system, "bios_vendor") ?: ""));
 }
 
+/* For members that cannot be left out. */
+static const char *firmware_text(const json_t *system, const char *key)
+{
+	const char *text = js_string(system, key);
+
+	return text && *text ? text : "Unknown";
+}
+
 #define PACKAGES(system) (json_object_size(json_object_get(system, "packages")) ?: 1)
 
 static GETTER(get_hardware)
 {
 	const json_t *s = vim_host_system(v, o->data);
-	const uint64_t hz = number(o, "cpu_mhz") * 1000000;
-	json_t *system = DATA("HostSystemInfo", STR("vendor", js_string(s, "vendor") ?: ""),
-			      STR("model", js_string(s, "model") ?: ""), VAL("uuid", get_uuid(v, o)));
+	const uint64_t hz = number(o, "cpu_mhz") * 1000000, nodes = js_number(s, "numa_nodes");
+	json_t *system = DATA("HostSystemInfo", STR("vendor", firmware_text(s, "vendor")),
+			      STR("model", firmware_text(s, "model")), VAL("uuid", get_uuid(v, o)));
 	json_t *cpu = DATA("HostCpuInfo", SHORT("numCpuPackages", PACKAGES(s)),
 			   SHORT("numCpuCores", js_number(s, "cores") ?: number(o, "cpus")),
 			   SHORT("numCpuThreads", number(o, "cpus")), LONG("hz", hz));
@@ -76,7 +82,9 @@ static GETTER(get_hardware)
 
 	return DATA("HostHardwareInfo", VAL("systemInfo", system), VAL("cpuInfo", cpu),
 		    VAL("cpuPkg", cpu_packages(s, hz)), LONG("memorySize", number(o, "memory_bytes")),
-		    VAL("numaInfo", DATA("HostNumaInfo", STR("type", "UMA"), INT("numNodes", 1))),
+		    VAL("numaInfo",
+			!nodes ? NULL
+			       : DATA("HostNumaInfo", STR("type", nodes > 1 ? "NUMA" : "UMA"), INT("numNodes", nodes))),
 		    BOOL("smcPresent", false), VAL("cpuFeature", vim_add(vim_array("HostCpuIdInfo"), features)),
 		    VAL("biosInfo", bios_info(s)));
 }
@@ -92,29 +100,36 @@ static GETTER(get_runtime)
 		    TIME("bootTime", js_number(vim_host_system(v, o->data), "boot_time")));
 }
 
+static GETTER(get_stats)
+{
+	const json_t *system = vim_host_system(v, o->data);
+	const int64_t mhz = vim_host_used_mhz(v, o->data);
+	const uint64_t used = number(o, "memory_bytes") - number(o, "memory_available_bytes");
+
+	return DATA("HostListSummaryQuickStats", INT_IF(mhz >= 0, "overallCpuUsage", mhz),
+		    INT_IF(js_is(o->data, "state", "online"), "overallMemoryUsage", used / MIB),
+		    INT_IF(system, "uptime", js_number(system, "uptime_s")));
+}
+
 static GETTER(get_summary)
 {
 	const json_t *s = vim_host_system(v, o->data),
 		     *network = js_flag(o->data, "local") ? vim_keep(v, vim_get_network_info(v, o)) : NULL;
 	json_t *hardware =
-		DATA("HostHardwareSummary", STR("vendor", js_string(s, "vendor") ?: ""),
-		     STR("model", js_string(s, "model") ?: ""), VAL("uuid", get_uuid(v, o)),
+		DATA("HostHardwareSummary", STR("vendor", firmware_text(s, "vendor")),
+		     STR("model", firmware_text(s, "model")), VAL("uuid", get_uuid(v, o)),
 		     LONG("memorySize", number(o, "memory_bytes")),
 		     STR("cpuModel", js_string(s, "cpu_model") ?: "x86-64"), INT("cpuMhz", number(o, "cpu_mhz")),
 		     SHORT("numCpuPkgs", PACKAGES(s)), SHORT("numCpuCores", js_number(s, "cores") ?: number(o, "cpus")),
 		     SHORT("numCpuThreads", number(o, "cpus")),
 		     INT("numNics", json_array_size(items(vim_arg(network, "pnic")))), INT("numHBAs", 0));
-	json_t *config = DATA("HostConfigSummary", VAL("name", vim_get_name(v, o)), INT("port", 443),
+	json_t *config = DATA("HostConfigSummary", VAL("name", vim_get_name(v, o)), INT("port", vim_server_port(v)),
 			      VAL("sslThumbprint", network ? vim_get_host_thumbprint(v, o) : NULL),
 			      VAL("product", vim_get_about(v, o)), BOOL("vmotionEnabled", vim_is_clustered(v)),
 			      BOOL("faultToleranceEnabled", false));
-	json_t *stats =
-		DATA("HostListSummaryQuickStats", INT("overallCpuUsage", number(o, "cpu_demand_mhz")),
-		     INT("overallMemoryUsage", (number(o, "memory_bytes") - number(o, "memory_available_bytes")) / MIB),
-		     INT("uptime", js_number(s, "uptime_s")));
 
 	return DATA("HostListSummary", REF("host", "HostSystem", o->id), VAL("hardware", hardware),
-		    VAL("runtime", get_runtime(v, o)), VAL("config", config), VAL("quickStats", stats),
+		    VAL("runtime", get_runtime(v, o)), VAL("config", config), VAL("quickStats", get_stats(v, o)),
 		    VAL("overallStatus", vim_get_status(v, o)), BOOL("rebootRequired", false));
 }
 
@@ -182,6 +197,17 @@ static GETTER(get_host_datastores)
 	return list;
 }
 
+static GETTER(get_host_networks)
+{
+	json_t *list = vim_array(MOREF), *networks = vim_all_networks(v), *n;
+	const char *id;
+
+	json_object_foreach(networks, id, n)
+		if (vim_host_has_network(o->data, n))
+			vim_add(list, vim_ref("Network", id));
+	return list;
+}
+
 static GETTER(get_host_capability)
 {
 	return DATA("HostCapability", BOOL("rebootSupported shutdownSupported", true),
@@ -196,6 +222,7 @@ const struct property host_properties[] = {
 	{ "hardware", .get = get_hardware },
 	{ "runtime", .get = get_runtime },
 	{ "summary", .get = get_summary },
+	{ "summary.quickStats", .get = get_stats },
 	{ "config", .get = get_config },
 	{ "config.product", .get = vim_get_about },
 	{ "config.network", .get = get_own_network },
@@ -204,7 +231,7 @@ const struct property host_properties[] = {
 	{ "capability", .get = get_host_capability },
 	{ "vm", .get = get_host_vms },
 	{ "datastore", .get = get_host_datastores },
-	{ "network", .get = vim_get_networks },
+	{ "network", .get = get_host_networks },
 	{ "datastoreBrowser", .ref = { "HostDatastoreBrowser", "ha-browser" } },
 	{ .names = "licensableResource systemResources" },
 	{ 0 },
@@ -229,7 +256,7 @@ int vim_do_host_power(struct vim_call *v)
 /* ---- all hosts together ---- */
 
 struct totals {
-	uint64_t hosts, cpus, mhz, bytes, used_mhz, used_bytes;
+	uint64_t hosts, cpus, cores, mhz, bytes;
 };
 
 static struct totals add_up(struct vim_call *v, bool usable_only)
@@ -245,8 +272,7 @@ static struct totals add_up(struct vim_call *v, bool usable_only)
 		t.cpus += js_number(h, "cpus");
 		t.mhz += js_number(h, "cpus") * js_number(h, "cpu_mhz");
 		t.bytes += js_number(h, "memory_bytes");
-		t.used_mhz += js_number(h, "cpu_demand_mhz");
-		t.used_bytes += js_number(h, "memory_demand_bytes");
+		t.cores += js_number(vim_host_system(v, h), "cores") ?: js_number(h, "cpus");
 	}
 	return t;
 }
@@ -263,8 +289,8 @@ static GETTER(get_compute_summary)
 	const struct totals all = add_up(v, false), usable = add_up(v, true);
 
 	return DATA(vim_is_clustered(v) ? "ClusterComputeResourceSummary" : "ComputeResourceSummary",
-		    INT("totalCpu", all.mhz), LONG("totalMemory", all.bytes),
-		    SHORT("numCpuCores numCpuThreads", all.cpus), INT("effectiveCpu", usable.mhz),
+		    INT("totalCpu", all.mhz), LONG("totalMemory", all.bytes), SHORT("numCpuCores", all.cores),
+		    SHORT("numCpuThreads", all.cpus), INT("effectiveCpu", usable.mhz),
 		    LONG("effectiveMemory", usable.bytes / MIB), INT("numHosts", all.hosts),
 		    INT("numEffectiveHosts", usable.hosts),
 		    ENUM("overallStatus", "ManagedEntityStatus", all.hosts == usable.hosts ? "green" : "yellow"));
@@ -292,9 +318,18 @@ static json_t *pool_usage(uint64_t total, uint64_t used)
 GETTER(vim_get_pool_runtime)
 {
 	const struct totals t = add_up(v, true);
+	json_t *vms = vim_all_vms(v), *vm;
+	uint64_t mhz = 0, bytes = 0;
+	const char *id;
 
-	return DATA("ResourcePoolRuntimeInfo", VAL("memory", pool_usage(t.bytes, t.used_bytes)),
-		    VAL("cpu", pool_usage(t.mhz, t.used_mhz)), VAL("overallStatus", vim_get_status(v, o)));
+	json_object_foreach(vms, id, vm) {
+		const json_t *usage = json_object_get(vm, "usage");
+
+		mhz += js_number(usage, "cpu_percent") * vim_vm_cpu_mhz(v, vm) / 100;
+		bytes += js_number(usage, "memory_bytes");
+	}
+	return DATA("ResourcePoolRuntimeInfo", VAL("memory", pool_usage(t.bytes, bytes)),
+		    VAL("cpu", pool_usage(t.mhz, mhz)), VAL("overallStatus", vim_get_status(v, o)));
 }
 
 static GETTER(get_pool_config)

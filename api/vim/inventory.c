@@ -123,10 +123,26 @@ json_t *vim_datastore_of(struct vim_call *v, const char *path)
 	return path && sscanf(path, "[%255[^]]", name) == 1 ? vim_find_named(vim_all_datastores(v), name) : NULL;
 }
 
+json_t *vim_remote_host(struct vim_call *v, const json_t *vm)
+{
+	return js_flag(vm, "remote") ? vim_find_named(vim_all_hosts(v), js_string(vm, "host")) : NULL;
+}
+
+uint64_t vim_vm_cpu_mhz(struct vim_call *v, const json_t *vm)
+{
+	return js_number(js_flag(vm, "remote") ? vim_remote_host(v, vm) : vim_try_query(v, "host.status", NULL),
+			 "cpu_mhz");
+}
+
+json_t *vim_host_args(const json_t *host)
+{
+	return DATA(NULL, STR("host", js_flag(host, "local") ? NULL : js_string(host, "name")));
+}
+
 json_t *vim_host_of(struct vim_call *v, const json_t *vm)
 {
 	if (js_flag(vm, "remote"))
-		return vim_ref_to("HostSystem", vim_find_named(vim_all_hosts(v), js_string(vm, "host")));
+		return vim_ref_to("HostSystem", vim_remote_host(v, vm));
 	return vim_ref("HostSystem", ID_HOST);
 }
 

@@ -177,6 +177,12 @@ static int dispatch(struct vim_call *v)
 
 	if (r && !(m && m->flags & ANONYMOUS && vim_type_is(js_string(self, "#kind"), m->type)))
 		return r == -EACCES && answer_without_session(v) ? 0 : r;
+	/* Zabbix tries vCenter's SessionManager first, and ESXi's only after this fault. */
+	if (r && !vim_object_find(v, self, &v->self))
+		return vim_fail(v,
+				DATA("NotAuthenticated", REF("object", m->type, text_of(self) ?: ""),
+				     STR("privilegeId", "System.View")),
+				"there is no session; log in at the SessionManager of the service content");
 	if (!m)
 		return vim_fail(v,
 				DATA("MethodNotFound", REF("receiver", js_string(self, "#kind"), text_of(self)),

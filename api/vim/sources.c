@@ -4,7 +4,7 @@
 
 #include "api/vim/collector.h"
 
-#define VM_FIGURES "@(summary|summary.quickStats*|summary.storage*|storage*|layoutEx*)"
+#define VM_FIGURES "@(summary|summary.quickStats*|summary.storage*|storage*|layoutEx*|guestHeartbeatStatus)"
 #define INVENTORY (FROM_MEMBERS | FROM_SETTINGS)
 
 /* The first match counts.  Anything else is a state of the host that only a new sample shows. */

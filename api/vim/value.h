@@ -23,6 +23,7 @@ struct member {
 	}
 #define STR(name, text) VAL(name, json_string(text))
 #define INT(name, n) VAL(name, json_integer((int32_t)(n)))
+#define INT_IF(known, name, n) VAL(name, (known) ? json_integer((int32_t)(n)) : NULL)
 #define LONG(name, n) VAL(name, vim_number("xsd:long", (int64_t)(n)))
 #define SHORT(name, n) VAL(name, vim_number("xsd:short", (int64_t)(n)))
 #define BOOL(name, flag) VAL(name, json_boolean(flag))

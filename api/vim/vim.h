@@ -135,6 +135,8 @@ bool vim_grant_change(const char *id, const char *state, json_t *changes);
 /* Gives the request its session, and returns a copy in *@data.  Until vim_grant_leave(), the grant is not idle. */
 int vim_grant_enter(struct request *q, const char *id, const char *kind, json_t **data);
 void vim_grant_leave(const char *id);
+/* The port at which the client has reached this server. */
+unsigned vim_server_port(const struct vim_call *v);
 /* "https://HOST:PORT", as the client names this server. */
 json_t *vim_grant_origin(const struct vim_call *v);
 
@@ -152,6 +154,12 @@ json_t *vim_find_vm(struct vim_call *v, const char *id);
 json_t *vim_find_named(json_t *objects, const char *name);
 json_t *vim_datastore_of(struct vim_call *v, const char *path);
 json_t *vim_host_of(struct vim_call *v, const json_t *vm);
+/* The host that runs a VM, if that is another one. */
+json_t *vim_remote_host(struct vim_call *v, const json_t *vm);
+/* Of one CPU of its host; 0 if unknown. */
+uint64_t vim_vm_cpu_mhz(struct vim_call *v, const json_t *vm);
+/* Returns new arguments that name the host. */
+json_t *vim_host_args(const json_t *host);
 json_t *vim_ref_to(const char *kind, const json_t *object);
 /* Returns the new arguments {"vm": ...}, with the members of @more, which it steals. */
 json_t *vim_vm_args(const json_t *vm, json_t *more);
@@ -186,6 +194,7 @@ bool vim_may_see(const struct vim_call *v, const struct vim_type *type);
 vim_handler vim_do_all_permissions, vim_do_find_users;
 /* Its "mountInfo" and "volume". */
 json_t *vim_datastore_mount(struct vim_call *v, json_t *datastore);
+bool vim_host_has_network(const json_t *host, const json_t *network);
 bool vim_host_has_datastore(const json_t *host, const json_t *datastore);
 /* "host.system.status" of a host; NULL: of this one. */
 json_t *vim_host_system(struct vim_call *v, const json_t *host);
@@ -312,6 +321,9 @@ json_t *vim_find_lease(struct vim_call *v, const char *id);
 extern const struct property lease_properties[];
 
 /* events.c, performance.c */
+/* These return -1 without a recent sample. */
+int64_t vim_host_used_mhz(struct vim_call *v, const json_t *host);
+int64_t vim_swapped_bytes(struct vim_call *v, const struct object *vm);
 extern const struct property event_manager_properties[], event_collector_properties[], performance_properties[];
 vim_handler vim_do_query_events, vim_do_event_collector, vim_do_read_events, vim_do_move_collector,
 	vim_do_provider_summary, vim_do_available_metrics, vim_do_query_counters, vim_do_query_performance;

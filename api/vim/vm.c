@@ -82,14 +82,15 @@ static GETTER(get_config)
 
 static GETTER(get_runtime)
 {
+	const uint64_t mhz = js_number(o->data, "cpus") * vim_vm_cpu_mhz(v, o->data);
+	const uint64_t mb = js_number(o->data, "memory_bytes") / MIB;
+
 	return DATA("VirtualMachineRuntimeInfo", VAL("host", vim_host_of(v, o->data)),
 		    ENUM("connectionState", "VirtualMachineConnectionState", connection_state(o->data)),
 		    VAL("powerState", get_power_state(v, o)),
 		    ENUM("faultToleranceState", "VirtualMachineFaultToleranceState", "notConfigured"),
 		    BOOL("toolsInstallerMounted", false), TIME("bootTime", js_number(o->data, "started")),
-		    INT("maxCpuUsage",
-			js_number(o->data, "cpus") * js_number(vim_query(v, "host.status", NULL), "cpu_mhz")),
-		    INT("maxMemoryUsage", js_number(o->data, "memory_bytes") / MIB), INT("numMksConnections", 0),
+		    INT_IF(mhz, "maxCpuUsage", mhz), INT_IF(mb, "maxMemoryUsage", mb), INT("numMksConnections", 0),
 		    BOOL("paused", vm_state_of(o->data) == VM_STATE_PAUSED));
 }
 
@@ -100,21 +101,32 @@ static GETTER(get_heartbeat)
 	return vim_scalar("ManagedEntityStatus", js_number(o->data, "agent_silent_s") ? "red" : "green");
 }
 
+/* The kernel merges no pages of guest memory, and compresses only what it swaps. */
 static GETTER(get_stats)
 {
-	const json_t *usage = json_object_get(o->data, "usage");
-	const uint64_t started = js_number(o->data, "started"),
-		       mhz = usage ? js_number(vim_query(v, "host.status", NULL), "cpu_mhz") : 0;
+	const json_t *vm = o->data, *usage = vim_is_running(vm) ? json_object_get(vm, "usage") : NULL;
+	const bool at_rest = vm_state_of(vm) == VM_STATE_OFF || vm_state_of(vm) == VM_STATE_SUSPENDED;
+	const bool known = usage || at_rest;
+	const uint64_t started = js_number(vm, "started"), size = js_number(vm, "memory_bytes");
+	const uint64_t resident = js_number(usage, "memory_bytes"), mhz = usage ? vim_vm_cpu_mhz(v, vm) : 0;
+	const uint64_t ballooned = size - min_u64(js_number(vm, "balloon_bytes") ?: size, size);
+	const int64_t swapped = usage ? vim_swapped_bytes(v, o) : 0;
 
-	return DATA("VirtualMachineQuickStats", INT("overallCpuUsage", js_number(usage, "cpu_percent") * mhz / 100),
-		    INT("hostMemoryUsage", js_number(usage, "memory_bytes") / MIB),
+	return DATA("VirtualMachineQuickStats",
+		    INT_IF(known, "overallCpuUsage", js_number(usage, "cpu_percent") * mhz / 100),
+		    INT_IF(at_rest, "guestMemoryUsage", 0), INT_IF(known, "hostMemoryUsage", resident / MIB),
 		    VAL("guestHeartbeatStatus", get_heartbeat(v, o)),
-		    INT("uptimeSeconds", started ? clock_wall_s() - started : 0));
+		    INT_IF(known, "privateMemory", min_u64(resident, size) / MIB), INT_IF(known, "sharedMemory", 0),
+		    INT_IF(known && swapped >= 0, "swappedMemory", (uint64_t)swapped / MIB),
+		    INT_IF(known, "balloonedMemory", ballooned / MIB),
+		    VAL("compressedMemory", known && !swapped ? vim_number("xsd:long", 0) : NULL),
+		    INT_IF(started || at_rest, "uptimeSeconds", started ? clock_wall_s() - started : 0));
 }
 
 static GETTER(get_config_summary)
 {
 	const json_t *vm = o->data;
+	const bool known = json_object_get(vm, "drives");
 	unsigned disks = 0;
 	json_t *d;
 
@@ -122,9 +134,10 @@ static GETTER(get_config_summary)
 		disks += js_is(d, "kind", "disk");
 	return DATA("VirtualMachineConfigSummary", STR("name", js_string(vm, "name") ?: js_string(vm, "registered")),
 		    VAL("template", get_template(v, o)), STR("vmPathName", js_string(vm, "vmx")),
-		    INT("memorySizeMB", js_number(vm, "memory_bytes") / MIB), INT("numCpu", js_number(vm, "cpus")),
-		    INT("numEthernetCards", json_array_size(json_object_get(vm, "nics"))),
-		    INT("numVirtualDisks", disks), VAL("uuid", vim_get_vm_uuid(v, o)),
+		    INT_IF(known, "memorySizeMB", js_number(vm, "memory_bytes") / MIB),
+		    INT_IF(known, "numCpu", js_number(vm, "cpus")),
+		    INT_IF(known, "numEthernetCards", json_array_size(json_object_get(vm, "nics"))),
+		    INT_IF(known, "numVirtualDisks", disks), VAL("uuid", vim_get_vm_uuid(v, o)),
 		    VAL("instanceUuid", vim_get_instance_uuid(v, o)),
 		    VAL("guestId", vim_guest_id_from_vmx(js_string(vm, "guest_os"))),
 		    VAL("guestFullName", vim_guest_full_name(js_string(vm, "guest_os"))),

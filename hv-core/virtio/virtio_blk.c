@@ -125,6 +125,19 @@ void vblk_queue_close(struct vblk_queue *q)
 
 /* ---- answers ---- */
 
+static void count_traffic(struct vblk_queue *q, const struct vblk_req *r, bool succeeded)
+{
+	const uint64_t ns = clock_boot_ns() - r->taken_ns;
+	const bool reads = r->type == VBLK_T_IN;
+
+	q->traffic[VBLK_WAIT_NS] += ns;
+	if (!succeeded || r->type > VBLK_T_OUT)
+		return;
+	q->traffic[reads ? VBLK_READ_BYTES : VBLK_WRITTEN_BYTES] += r->bytes;
+	q->traffic[reads ? VBLK_READS : VBLK_WRITES]++;
+	q->traffic[reads ? VBLK_READ_NS : VBLK_WRITE_NS] += ns;
+}
+
 static void answer(struct vblk_req *r, uint8_t status)
 {
 	struct vblk_queue *q = r->q;
@@ -142,9 +155,7 @@ static void answer(struct vblk_req *r, uint8_t status)
 	q->free = r;
 	q->inflight--;
 	q->answered++;
-	q->traffic[VBLK_WAIT_NS] += clock_boot_ns() - r->taken_ns;
-	if (status == VBLK_S_OK && r->type <= VBLK_T_OUT)
-		q->traffic[r->type == VBLK_T_IN ? VBLK_READ_BYTES : VBLK_WRITTEN_BYTES] += r->bytes;
+	count_traffic(q, r, status == VBLK_S_OK);
 	q->failed += status != VBLK_S_OK;
 }
 

@@ -45,7 +45,11 @@ struct vblk {
 };
 
 /* Totals of the answered requests. */
-enum { VBLK_READ_BYTES, VBLK_WRITTEN_BYTES, VBLK_WAIT_NS, VBLK_TRAFFIC };
+enum {
+	VBLK_READ_BYTES, VBLK_WRITTEN_BYTES, VBLK_WAIT_NS,
+	VBLK_READS, VBLK_WRITES, VBLK_READ_NS, VBLK_WRITE_NS,
+	VBLK_TRAFFIC
+};
 
 struct vblk_req;
 struct vblk_queue {

@@ -249,6 +249,16 @@ int verb_export_settle(struct verb_env *env, const json_t *args, int fd, json_t 
 	return with_export(env, args, export_settle, res, err);
 }
 
+static void put_traffic(json_t *o, const struct vhost_status *st)
+{
+	js_u64(o, "disk_reads", st->reads);
+	js_u64(o, "disk_writes", st->writes);
+	js_u64(o, "disk_read_bytes", st->read_bytes);
+	js_u64(o, "disk_written_bytes", st->written_bytes);
+	js_u64(o, "disk_read_ns", st->read_ns);
+	js_u64(o, "disk_write_ns", st->write_ns);
+}
+
 int verb_exports(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
 {
 	struct exports *e = of(env, err);
@@ -285,6 +295,7 @@ int verb_exports(struct verb_env *env, const json_t *args, int fd, json_t *res, 
 		js_bool(o, "connected", st.connected);
 		js_u64(o, "requests", st.answered);
 		js_u64(o, "failed", st.failed);
+		put_traffic(js_obj(o, "traffic"), &st);
 		js_u64(o, "waiting", fst.waiting);
 		js_str(o, "trouble", fst.waiting ? fst.why : st.trouble);
 	}

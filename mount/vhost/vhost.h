@@ -38,6 +38,7 @@ struct vhost_status {
 	bool connected;
 	uint64_t taken, answered, failed;       /* requests, since the start */
 	uint64_t read_bytes, written_bytes, wait_ns;    /* of those that were answered */
+	uint64_t reads, writes, read_ns, write_ns;      /* of those that succeeded */
 	char trouble[128];              /* why the last client was cut off, or a queue stopped; "" */
 };
 void vhost_get_status(struct vhost *v, struct vhost_status *st);

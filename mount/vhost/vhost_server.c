@@ -288,5 +288,9 @@ void vhost_get_status(struct vhost *v, struct vhost_status *st)
 		st->read_bytes += v->ring[i].traffic[VBLK_READ_BYTES];
 		st->written_bytes += v->ring[i].traffic[VBLK_WRITTEN_BYTES];
 		st->wait_ns += v->ring[i].traffic[VBLK_WAIT_NS];
+		st->reads += v->ring[i].traffic[VBLK_READS];
+		st->writes += v->ring[i].traffic[VBLK_WRITES];
+		st->read_ns += v->ring[i].traffic[VBLK_READ_NS];
+		st->write_ns += v->ring[i].traffic[VBLK_WRITE_NS];
 	}
 }

@@ -30,6 +30,26 @@ for host in host1 host2; do
 done
 govc snapshot.create -vm web -m=false remote
 govc snapshot.remove -vm web remote
+
+echo "a waiting client and the power role, with the VM on the other host"
+on 1 timeout 240 "$GOVC" object.collect -s -n 1 vm/web config.annotation >"$LAB/updates" &
+waiter=$!
+await test -s "$LAB/updates"
+on 2 hv set web annotation=elsewhere
+wait $waiter
+grep elsewhere "$LAB/updates"
+on 1 hv user add fence --role power --vms web --password-file - <<<long-enough
+GOVC_USERNAME=fence GOVC_PASSWORD=long-enough govc vm.power -off web
+shows 2 '.state == "off"' status web
+GOVC_USERNAME=fence GOVC_PASSWORD=long-enough govc vm.power -on web
+govc vm.migrate -host host2 web
+
+has_ready_time()
+{
+	govc metric.ls vm/web | grep cpu.ready.summation
+}
+await has_ready_time
+
 govc host.maintenance.enter host2
 runs_on host1
 govc host.info -host host2 | grep 'Maintenance Mode'

@@ -111,14 +111,15 @@ shows CHANGED module vmware_local_user_manager \
 	'local_user_name=ansible local_user_password=long-enough local_user_description=robot'
 shows '"description": "robot"' module vmware_local_user_info ''
 shows debian11_64Guest module vmware_vm_config_option "esxi_hostname=$(hostname) get_guest_os_ids=true"
-hv create blank --dir ds -m 16 --disk 8M:thin --register
-shows CHANGED module vmware_export_ovf "name=blank export_dir=$T/blank"
 shows CHANGED module vmware_guest_sendkey 'name=web keys_send=ENTER'
 # The module's report on the finished VM needs a newer pyvmomi than Debian's.
 module vmware_deploy_ovf "name=again ovf=$T/ovf/new/new.ovf datastore=ds power_on=false" >"$T/deployed" ||
 	grep -q VmomiJSONEncoder "$T/deployed"
 equal "$(field again '[.cpus, (.nics | length)] | @csv')" 2,2
 hv check again
+hv create blank --dir ds -m 16 --disk 8M:thin --register
+module vmware_export_ovf "name=blank export_dir=$T/blank" >"$T/exported" || grep -q VmomiJSONEncoder "$T/exported"
+[ -s "$T/blank/blank/blank.ovf" ] || fail "the VM with an empty disk was not exported"
 shows CHANGED module vmware_guest_snapshot "$snapshot state=present"
 shows CHANGED module vmware_guest_snapshot "$snapshot state=present new_snapshot_name=weekly"
 shows weekly hv snapshot list web
