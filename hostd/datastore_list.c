@@ -100,8 +100,8 @@ static void describe_item(json_t *item, void *h)
 static int op_list(struct vm_call *c)
 {
 	json_t *list = js_arr(c->result, "datastores"), *entry;
-	json_auto_t *state = NULL;
-	const int r = host_state_read(c->env, &state, c->err);
+	json_auto_t *state = host_state_current(c->env);
+	const int r = state ? 0 : host_state_read(c->env, &state, c->err);
 	const char *name;
 	size_t i;
 

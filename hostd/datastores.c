@@ -46,10 +46,9 @@ json_t *datastores_ask(struct hostd *h, const char *mountpoint)
 
 bool datastores_need_adoption(struct hostd *h, const json_t *daemon)
 {
-	json_auto_t *state = NULL;
+	json_auto_t *adopted = host_state_member(&h->env, "adopted");
 
-	return js_flag(daemon, "esxi_used") && (host_state_read(&h->env, &state, NULL) ||
-						!js_flag(json_object_get(state, "adopted"), js_string(daemon, "uuid")));
+	return js_flag(daemon, "esxi_used") && !js_flag(adopted, js_string(daemon, "uuid"));
 }
 
 int hostd_check_writable(struct hostd *h, const char *path, struct err *err)
