@@ -38,9 +38,10 @@ void vim_plan_forget_device(struct plan *p, json_t *device)
 static const char *connected(const struct plan *p, const json_t *device, const json_t *old)
 {
 	const json_t *now = vim_arg(device, "connectable"), *before = vim_arg(old, "connectable");
-	const bool toggled =
-		old && vim_is_running(p->vm) && vim_arg_flag(now, "connected") != js_flag(before, "connected");
-	const bool wanted = vim_arg_flag(now, toggled ? "connected" : "startConnected");
+	const bool toggled = vim_arg_flag(now, "connected") != js_flag(before, "connected");
+	const bool is_nic = vim_arg(old, "macAddress");
+	const bool live = old && vim_is_running(p->vm) && (toggled || is_nic);
+	const bool wanted = vim_arg_flag(now, live ? "connected" : "startConnected");
 
 	return !now || (old && wanted == js_flag(before, "startConnected")) ? NULL : wanted ? "TRUE" : "FALSE";
 }

@@ -146,6 +146,11 @@ class Settings(unittest.TestCase):
                        check=True)
         done(self.vm.Reconfigure(vim.vm.ConfigSpec(numCPUs=2)))
         self.assertEqual(json.loads(subprocess.check_output(["hv", "status", "--json", "table"]))["cpus"], 2)
+        for connected in (False, False, True):
+            nic, = self.devices(Device.VirtualEthernetCard)
+            nic.connectable.connected, nic.connectable.startConnected = connected, True
+            self.change("edit", nic)
+            self.assertEqual(self.devices(Device.VirtualEthernetCard)[0].connectable.connected, connected)
 
 
 unittest.main()
