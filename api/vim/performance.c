@@ -152,14 +152,13 @@ static const struct counter {
 
 /* Not measured.  Exporters look these up by name, and fail if one is unknown; no entity has a value for them. */
 static const char *const unmeasured[] = {
-	"cpu.costop.summation",	     "cpu.idle.summation",	    "cpu.used.summation",
-	    "cpu.maxlimited.summation",    "cpu.demand.average",
-	"mem.active.average",	     "mem.latency.average",	    "mem.swapin.average",
-	"mem.swapinRate.average",    "mem.swapout.average",	    "mem.swapoutRate.average",
-	"mem.vmmemctl.average",	     "disk.maxTotalLatency.latest", "net.droppedRx.summation",
-	"net.droppedTx.summation",   "net.errorsRx.summation",	    "net.errorsTx.summation",
-	"net.multicastRx.summation", "net.multicastTx.summation",   "net.broadcastRx.summation",
-	"net.broadcastTx.summation",
+	"cpu.costop.summation",	       "cpu.idle.summation",	    "cpu.used.summation",
+	"cpu.maxlimited.summation",    "cpu.demand.average",	    "mem.active.average",
+	"mem.latency.average",	       "mem.swapin.average",	    "mem.swapinRate.average",
+	"mem.swapout.average",	       "mem.swapoutRate.average",   "mem.vmmemctl.average",
+	"disk.maxTotalLatency.latest", "net.droppedRx.summation",   "net.droppedTx.summation",
+	"net.errorsRx.summation",      "net.errorsTx.summation",    "net.multicastRx.summation",
+	"net.multicastTx.summation",   "net.broadcastRx.summation", "net.broadcastTx.summation",
 };
 #define FIRST_UNMEASURED 1000u
 

@@ -146,6 +146,8 @@ class Settings(unittest.TestCase):
                        check=True)
         done(self.vm.Reconfigure(vim.vm.ConfigSpec(numCPUs=2)))
         self.assertEqual(json.loads(subprocess.check_output(["hv", "status", "--json", "table"]))["cpus"], 2)
+        self.change("add", Device.ParaVirtualSCSIController(key=-1, busNumber=1, sharedBus="noSharing"))
+        self.assertEqual(len(self.devices(Device.ParaVirtualSCSIController)), 2)
         for connected in (False, False, True):
             nic, = self.devices(Device.VirtualEthernetCard)
             nic.connectable.connected, nic.connectable.startConnected = connected, True

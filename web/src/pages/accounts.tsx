@@ -33,7 +33,9 @@ function RoleFields({ inventory, account }: { inventory: Inventory; account?: Ac
       <Choice label="Role" name="role" options={roles} value={role} change={setRole} />
       {hasVms(role) && (
         <Several
-          label={role === "power" ? "VMs that it can start and stop" : "VMs whose power and console the operator controls"}
+          label={
+            role === "power" ? "VMs that it can start and stop" : "VMs whose power and console the operator controls"
+          }
           name="vms"
           options={vmNames(inventory)}
           values={account?.vms}
