@@ -8,6 +8,8 @@
 
 #define CHECKPOINT_S 10u
 #define REPORT_NS 100000000u
+#define SAMPLES 32u
+#define SAMPLE_BYTES (128u << 10)
 
 struct span_reader {
 	char *buf;
@@ -38,6 +40,7 @@ struct copy {
 	uint64_t offset;	/* after the last byte that the writer has */
 	uint64_t before, total; /* bytes of the earlier files, and of all */
 	uint64_t saved_ns, reported_ns;
+	bool unordered;
 };
 
 static int checkpoint(struct copy *k)
@@ -65,6 +68,8 @@ static int store(void *ctx, const void *data, size_t len, uint64_t offset)
 	k->reported_ns = now;
 	if (!progress_report(k->j->c->progress, "copying", k->before + k->offset, k->total, "bytes"))
 		return err_set(k->j->c->err, ERR_INTERRUPTED, "the import was cancelled");
+	if (k->unordered)
+		return 0;
 	return now - k->saved_ns > CHECKPOINT_S * NS_PER_S && k->offset > js_number(k->record, "done") ? checkpoint(k)
 												       : 0;
 }
@@ -87,7 +92,7 @@ static int open_target(struct copy *k, const json_t *file)
 	k->record = json_object_get(records, k->target);
 	resumes = js_string(file, "stamp") && js_is(k->record, "stamp", js_string(file, "stamp")) &&
 		  js_number(k->record, "bytes") == bytes;
-	k->fd = open(k->target, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	k->fd = open(k->target, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
 	if (k->fd >= 0 && resumes && lseek(k->fd, 0, SEEK_END) == (off_t)bytes)
 		return 0;
 	k->record = js_obj(records, k->target);
@@ -134,6 +139,69 @@ static int copy_data(struct copy *k, const json_t *file)
 	return r;
 }
 
+/* An export cannot be resumed, so the file has no stamp until it is complete. */
+static int copy_export(struct copy *k, const json_t *file, const json_t *nodes)
+{
+	const struct import_export x = { k->j->vm, nodes, js_string(file, "node"), js_number(file, "bytes"), store, k };
+	int r;
+
+	k->writer = import_writer_open(k->fd);
+	if (!k->writer)
+		return err_set(k->j->c->err, ERR_NOMEM, "import");
+	json_object_clear(k->record);
+	r = import_save_state(k->j);
+	k->unordered = true;
+	if (!r)
+		r = k->j->source->ops->export_disk(k->j->source, &x);
+	k->unordered = false;
+	if (r) {
+		(void)unlink(k->target);
+		json_object_del(json_object_get(k->j->state, "files"), k->target);
+		return r;
+	}
+	js_str(k->record, "stamp", js_string(file, "stamp"));
+	js_u64(k->record, "bytes", x.bytes);
+	js_bool(k->record, "exported", true);
+	k->offset = x.bytes;
+	return checkpoint(k);
+}
+
+/* An export does not name its file.  Samples show whether it is the right one, as soon as that is readable. */
+static int compare_export(struct copy *k)
+{
+	const uint64_t bytes = js_number(k->record, "bytes"), len = min_u64(bytes, SAMPLE_BYTES);
+	MEM_AUTO char *theirs = mem_alloc(SAMPLE_BYTES), *ours = mem_alloc(SAMPLE_BYTES);
+	struct err *err = k->j->c->err;
+
+	if (!theirs || !ours)
+		return err_set(err, ERR_NOMEM, "import");
+	for (unsigned i = 0; i <= SAMPLES; i++) {
+		const uint64_t offset = (bytes - len) / SAMPLES * i;
+		const int r = import_read(k->j->source, k->source, theirs, len, offset);
+
+		if (r)
+			return r;
+		if (pread(k->fd, ours, len, (off_t)offset) != (ssize_t)len)
+			return err_set(err, ERR_IO, "cannot read %s", k->target);
+		if (memcmp(ours, theirs, len) == 0)
+			continue;
+		json_object_clear(k->record);
+		(void)import_save_state(k->j);
+		return err_set(err, ERR_CORRUPT,
+			       "the export of %s differs from that file; import the VM while it is off", k->source);
+	}
+	return 0;
+}
+
+uint64_t import_copied(const struct import_job *j, const char *target, const json_t *file)
+{
+	const json_t *record = json_object_get(json_object_get(j->state, "files"), target);
+	const char *stamp = js_string(file, "stamp");
+
+	return stamp && js_is(record, "stamp", stamp) ? min_u64(js_number(record, "done"), js_number(file, "bytes"))
+						      : 0;
+}
+
 static void remove_outdated(struct import_job *j, const json_t *all)
 {
 	json_t *records = json_object_get(j->state, "files"), *record;
@@ -152,16 +220,18 @@ static void remove_outdated(struct import_job *j, const json_t *all)
 	}
 }
 
-int import_copy(struct import_job *j, json_t *files, const json_t *all)
+int import_copy(struct import_job *j, json_t *files, const struct import_plan *p)
 {
 	struct copy k = { j, .fd = -1 };
 	uint64_t bytes = 0;
 	json_t *file;
 	int r = 0;
 
-	remove_outdated(j, all);
+	remove_outdated(j, p->files);
 	json_object_foreach(files, k.target, file) {
-		if (!r)
+		if (js_flag(file, "export"))
+			bytes = js_number(file, "capacity");
+		else if (!r)
 			r = j->source->ops->size(j->source, js_string(file, "source"), &bytes);
 		js_u64(file, "bytes", bytes);
 		k.total += bytes;
@@ -171,7 +241,9 @@ int import_copy(struct import_job *j, json_t *files, const json_t *all)
 		if (!r)
 			r = open_target(&k, file);
 		if (!r && js_number(k.record, "done") < js_number(file, "bytes"))
-			r = copy_data(&k, file);
+			r = js_flag(file, "export") ? copy_export(&k, file, p->nodes) : copy_data(&k, file);
+		else if (!r && js_flag(k.record, "exported") && !js_flag(file, "export"))
+			r = compare_export(&k);
 		import_writer_close(k.writer);
 		k.writer = NULL;
 		fd_close(&k.fd);

@@ -78,6 +78,22 @@ static int local_refresh(struct import_source *s, json_t *vm)
 	return r;
 }
 
+static int local_measure(struct import_source *s, const json_t *vm, json_t *files)
+{
+	const char *target;
+	struct stat st;
+	json_t *file;
+
+	(void)vm;
+	json_object_foreach(files, target, file) {
+		const char *path = js_string(file, "source");
+
+		if (!vm_datastore_require(s->c->env, path, NULL) && !stat(path, &st))
+			js_u64(file, "used_bytes", (uint64_t)st.st_blocks * 512);
+	}
+	return 0;
+}
+
 static void local_close(struct import_source *s)
 {
 	json_decref(s->inventory);
@@ -86,14 +102,15 @@ static void local_close(struct import_source *s)
 
 int import_open_local(struct vm_call *c, struct import_source **s)
 {
-	static const struct import_source_ops ops = { local_size,      local_read,    local_resolve,
-						      local_datastore, local_refresh, .close = local_close };
+	static const struct import_source_ops ops = { local_size,	   local_read,	  local_resolve,
+						      local_datastore,	   local_refresh, local_measure,
+						      .close = local_close };
 	json_t *vm;
 
 	if (!(*s = mem_zalloc(sizeof(**s))))
 		return err_set(c->err, ERR_NOMEM, "import");
-	**s = (struct import_source){ &ops, c, "", hostd_query(hostd_of(c), "datastore.list", NULL) ?: json_object(),
-				      true };
+	**s = (struct import_source){ &ops, c,	 "", hostd_query(hostd_of(c), "datastore.list", NULL) ?: json_object(),
+				      true, NULL };
 	vm = js_add(js_arr((*s)->inventory, "machines"));
 	js_str(vm, "vmx", c->vmx);
 	return local_refresh(*s, vm);

@@ -44,6 +44,37 @@ static int find_vm(struct import_source *s, const char *name, json_t *chosen)
 	return json_array_append(chosen, found) ? err_set(s->c->err, ERR_NOMEM, "import") : 0;
 }
 
+/* A dry run reports all obstacles.  Otherwise the first one ends the command, before any VM is touched. */
+static int check_machines(struct import_source *s, const json_t *chosen, json_t *used)
+{
+	json_auto_t *claims = json_object(), *plans = json_array();
+	struct vm_call *c = s->c;
+	uint64_t errors = 0;
+	json_t *vm;
+	size_t i;
+
+	json_array_foreach(chosen, i, vm) {
+		struct import_job j = { .c = c, .source = s, .vm = vm, .used = used, .trial = true };
+		json_t *plan = js_add(plans);
+		int r;
+
+		if (!progress_report(c->progress, "checking", i, json_array_size(chosen), "VMs"))
+			return err_set(c->err, ERR_INTERRUPTED, "the import was cancelled");
+		r = import_preflight(&j, claims, plan);
+		import_release(&j, false);
+		errors += js_number(plan, "errors");
+		if (r && (!js_flag(c->args, "dry_run") || c->err->cause == ERR_PATH_LOST)) {
+			err_wrap(c->err, "cannot import %s", js_string(vm, "name"));
+			return r;
+		}
+	}
+	if (js_flag(c->args, "dry_run")) {
+		json_object_set(c->result, "plans", plans);
+		js_u64(c->result, "errors", errors);
+	}
+	return 0;
+}
+
 static int import_machines(struct vm_call *c, json_t *used)
 {
 	SOURCE_AUTO struct import_source *s = NULL;
@@ -58,13 +89,13 @@ static int import_machines(struct vm_call *c, json_t *used)
 		if (!r)
 			r = find_vm(s, json_string_value(item), chosen);
 	}
-	for (i = 0; !r && i < json_array_size(chosen); i++) {
-		MEM_AUTO struct import_job *j = mem_zalloc(sizeof(*j));
+	if (!r)
+		r = check_machines(s, chosen, used);
+	for (i = 0; !r && !js_flag(c->args, "dry_run") && i < json_array_size(chosen); i++) {
+		struct import_job j = { .c = c, .source = s, .vm = json_array_get(chosen, i), .used = used };
 
-		if (!j)
-			return err_set(c->err, ERR_NOMEM, "import");
-		j->c = c, j->source = s, j->vm = json_array_get(chosen, i), j->used = used;
-		if ((r = import_vm(j, js_add(imported))) && i)
+		r = import_vm(&j, js_add(imported));
+		if (r && i)
 			err_wrap(c->err, "the first %zu of %zu VMs were imported", i, json_array_size(chosen));
 	}
 	return r;
@@ -106,6 +137,10 @@ static int check_arguments(struct vm_call *c)
 		return err_set(c->err, ERR_INVALID, "--name is for one VM");
 	if (json_object_get(c->args, "timeout") && (!js_flag(c->args, "warm") || !js_number(c->args, "timeout")))
 		return err_set(c->err, ERR_INVALID, "--timeout needs --warm, and at least 1 second");
+	if (js_flag(c->args, "allow_outage") && !js_flag(c->args, "warm"))
+		return err_set(c->err, ERR_INVALID, "--allow-outage needs --warm");
+	if (js_flag(c->args, "dry_run") && js_string(c->args, "file"))
+		return err_set(c->err, ERR_INVALID, "--dry-run is only for esxi://HOST or a .vmx");
 	return import_check_mappings(c);
 }
 
@@ -138,6 +173,10 @@ static int op_ova_import(struct vm_call *c)
 /* Other sources leave what the same command resumes from. */
 static int recover(struct vm_call *c)
 {
+	if (js_flag(c->args, "warm") && !js_flag(c->args, "dry_run")) /* the password is not stored */
+		return err_set(c->err, ERR_INVALID,
+			       "a VM may be off at the source; "
+			       "repeat the command, or start it there unless it is registered here");
 	return js_string(c->args, "file") ? vm_recover_creation(c) : -EINTR;
 }
 
@@ -158,18 +197,20 @@ static int recover(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "import",
 	  .summary = "list or import the VMs of an ESXi host, or import a .vmx, .ova or .ovf",
-	  .args = VM_ARGS({ "source", VM_ARG_TEXT, VM_ARG_OPERAND, "esxi://HOST|FILE", NULL },
-			  { "vms", VM_ARG_NAMES, VM_ARG_OPERAND, "VM...", NULL }, VM_ARG("vm", VM_ARG_VM, 0),
-			  VM_ARG("file", VM_ARG_PATH, 0),
-			  { "datastore", VM_ARG_DATASTORE, VM_ARG_SHORT | VM_ARG_WRITTEN, "DATASTORE",
-			    "where the files go unless they are mapped" },
-			  { "name", VM_ARG_TEXT, 0, "NAME", "another name for the VM" }, SHARED_ARGS,
-			  { "map_datastore", VM_ARG_NAMES, 0, "OLD=NEW",
-			    "put the files of the datastore OLD on NEW; can be repeated" },
-			  HOST_ARGS,
-			  { "warm", VM_ARG_FLAG, 0, NULL, "copy most of a running VM first, then shut it down" },
-			  { "timeout", VM_ARG_NUMBER, 0, "SECONDS", "time for that shutdown (default: 600)" },
-			  { "start", VM_ARG_FLAG, 0, NULL, "start each VM after its import" }),
+	  .args = VM_ARGS(
+		  { "source", VM_ARG_TEXT, VM_ARG_OPERAND, "esxi://HOST|FILE", NULL },
+		  { "vms", VM_ARG_NAMES, VM_ARG_OPERAND, "VM...", NULL }, VM_ARG("vm", VM_ARG_VM, 0),
+		  VM_ARG("file", VM_ARG_PATH, 0),
+		  { "datastore", VM_ARG_DATASTORE, VM_ARG_SHORT | VM_ARG_WRITTEN, "DATASTORE",
+		    "where the files go unless they are mapped" },
+		  { "name", VM_ARG_TEXT, 0, "NAME", "another name for the VM" }, SHARED_ARGS,
+		  { "map_datastore", VM_ARG_NAMES, 0, "OLD=NEW",
+		    "put the files of the datastore OLD on NEW; can be repeated" },
+		  HOST_ARGS, { "warm", VM_ARG_FLAG, 0, NULL, "copy most of a running VM first, then shut it down" },
+		  { "timeout", VM_ARG_NUMBER, 0, "SECONDS", "time for that shutdown (default: 600)" },
+		  { "allow_outage", VM_ARG_FLAG, 0, NULL, "if a warm copy is not possible, shut the VM down first" },
+		  { "dry_run", VM_ARG_FLAG, 0, NULL, "only check, and show the plan with the downtime" },
+		  { "start", VM_ARG_FLAG, 0, NULL, "start each VM after its import" }),
 	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_CONFINED | VM_OP_INVENTORY,
 	  .host = VM_HOST_CALLER,
 	  .run = op_import,

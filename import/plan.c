@@ -9,6 +9,9 @@
 #define MAX_TEXT_BYTES (2u << 20)
 #define MAX_FILES 20000u
 #define KNOWN_EXTENTS "@(VMFS|FLAT|VMFSSPARSE|SESPARSE|SPARSE|VMFSTHIN)"
+/* Filters for replication and rate limits leave the data as it is.  A cache may hold newer data. */
+#define PASSIVE_FILTERS "@(*repl*|*cdp*|*zerto*|*splitter*|spm|vmwarelwd)"
+#define MATCH (FNM_EXTMATCH | FNM_CASEFOLD)
 
 static int read_text_file(struct import_job *j, const char *path, char **text, size_t *len)
 {
@@ -25,7 +28,7 @@ static int read_text_file(struct import_job *j, const char *path, char **text, s
 	return *text ? import_read(j->source, path, *text, *len, 0) : err_set(j->c->err, ERR_NOMEM, "%s", path);
 }
 
-static int read_dict(struct import_job *j, const char *path, struct dict **d)
+int import_read_dict(struct import_job *j, const char *path, struct dict **d)
 {
 	MEM_AUTO char *text = NULL;
 	size_t len = 0;
@@ -67,36 +70,61 @@ int import_add_file(struct import_job *j, struct import_plan *p, const char *pat
 }
 
 struct link {
-	const char *path, *target, *text;
-	bool frozen;
+	const char *path, *text;
+	char target[PATH_MAX];
+	enum import_disk_use use;
 	unsigned depth;
+	struct snap_descriptor_facts facts;
+	bool drops_filters;
 };
 
-static int add_disk(struct import_job *j, struct import_plan *p, const char *path, bool frozen, unsigned depth,
-		    const char *user, char **name);
+static int add_link(struct import_job *j, struct import_plan *p, struct link *l, const char *user, char **name);
+
+static json_t *describe_extent(const struct link *l, const char *line, const char *type)
+{
+	const bool flat = !strstr(type, "SPARSE");
+	json_t *file = json_object();
+
+	/* The content ID is in the descriptor, and changes when the disk is first written after it was opened. */
+	json_object_set_new(file, "stamp", json_sprintf("%016llx", vm_path_hash(l->text)));
+	js_u64(file, "capacity", strtoull(line + strcspn(line, "0123456789"), NULL, 10) * 512);
+	js_bool(file, "frozen", l->use == IMPORT_DISK_FROZEN);
+	js_bool(file, "independent", l->use == IMPORT_DISK_INDEPENDENT);
+	js_bool(file, "sesparse", strcmp(type, "SESPARSE") == 0);
+	js_bool(file, "flat", flat);
+	js_bool(file, "thick", flat && fnmatch("*ddb.thinProvisioned*([ =\"])1*", l->text, MATCH));
+	return file;
+}
+
+static int add_parent(struct import_job *j, struct import_plan *p, const struct link *child, const char *path,
+		      char **name)
+{
+	struct link parent = { .path = path, .use = IMPORT_DISK_FROZEN, .depth = child->depth + 1 };
+	const int r = add_link(j, p, &parent, child->target, name);
+
+	if (!r && js_number(json_object_get(p->disks, parent.target), "cid") != child->facts.parent_cid)
+		json_array_append_new(p->defects, json_sprintf("%s has changed since its delta disk %s was created",
+							       path, child->path));
+	return r;
+}
 
 /* Writes a line that names a file between quotes, with the file's new name. */
 static int convert_reference(struct import_job *j, struct import_plan *p, const struct link *l, const char *line,
 			     const char *type, FILE *out)
 {
 	const char *begin = strchr(line, '"'), *end = begin ? strchr(begin + 1, '"') : NULL;
+	json_auto_t *extent = type ? describe_extent(l, line, type) : NULL;
 	char given[PATH_MAX], path[PATH_MAX];
 	MEM_AUTO char *name = NULL;
 	int r = end ? resolve(j, l->path, path_format(given, "%.*s", (int)(end - begin - 1), begin + 1), path)
 		    : err_set(j->c->err, ERR_CORRUPT, "%s: a file name lacks its quotes", l->path);
 
-	/* The content ID is in the descriptor, and changes when the disk is first written after it was opened. */
+	if (l->facts.is_raw)
+		json_object_set(json_object_get(p->disks, l->target), "raw", extent);
 	if (!r && type)
-		r = import_add_file(j, p, path,
-				    json_pack("{s:o, s:b, s:b, s:b}", "stamp",
-					      json_sprintf("%016llx", vm_path_hash(l->text)), "frozen", l->frozen,
-					      "sesparse", strcmp(type, "SESPARSE") == 0, "thick",
-					      (strcmp(type, "VMFS") == 0 || strcmp(type, "FLAT") == 0) &&
-						      fnmatch("*ddb.thinProvisioned*([ =\"])1*", l->text,
-							      FNM_EXTMATCH | FNM_CASEFOLD)),
-				    l->target, &name);
+		r = import_add_file(j, p, path, json_incref(extent), l->target, &name);
 	else if (!r)
-		r = add_disk(j, p, path, true, l->depth + 1, l->target, &name);
+		r = add_parent(j, p, l, path, &name);
 	if (!r)
 		fprintf(out, "%.*s%s%s\n", (int)(begin + 1 - line), line, name, end);
 	return r;
@@ -110,6 +138,10 @@ static int convert_line(struct import_job *j, struct import_plan *p, const struc
 
 	if (strncasecmp(word, "changeTrackPath", 15) == 0)
 		return 0;
+	if (l->drops_filters && !fnmatch("ddb.@(iofilters|sidecars)*([ \t])=*", word, MATCH))
+		return 0;
+	if (l->drops_filters && !fnmatch("version*([ \t])=*", word, MATCH))
+		line = "version=1";
 	if (strncasecmp(word, "parentFileNameHint", 18) == 0 && !strstr(word, "\"\""))
 		return convert_reference(j, p, l, line, NULL, out);
 	if (fnmatch("@(RW|RDONLY|NOACCESS)[ \t]*", word, FNM_EXTMATCH | FNM_CASEFOLD) ||
@@ -139,43 +171,69 @@ static int convert_descriptor(struct import_job *j, struct import_plan *p, const
 	return r;
 }
 
+static void judge_filters(struct import_plan *p, struct link *l)
+{
+	const char *filters = l->facts.filters;
+	char list[PATH_MAX], *state;
+
+	l->drops_filters = *filters || l->facts.has_sidecars;
+	path_format(list, "%s", filters);
+	for (const char *name = strtok_r(list, ":;, ", &state); name; name = strtok_r(NULL, ":;, ", &state))
+		if (fnmatch(PASSIVE_FILTERS, name, MATCH))
+			l->drops_filters = false;
+	if (l->drops_filters)
+		json_array_append_new(p->warnings,
+				      json_sprintf("%s is imported without its sidecars and I/O filters (%s)", l->path,
+						   *filters ? filters : "none"));
+	else
+		json_array_append_new(p->defects, json_sprintf("%s has I/O filters that may hold some of its data (%s)",
+							       l->path, *filters ? filters : "unnamed"));
+}
+
 /* Adds a descriptor with its extents and parents.  *@name is how the file @user names it. */
-static int add_disk(struct import_job *j, struct import_plan *p, const char *path, bool frozen, unsigned depth,
-		    const char *user, char **name)
+static int add_link(struct import_job *j, struct import_plan *p, struct link *l, const char *user, char **name)
 {
 	MEM_AUTO char *text = NULL;
-	char target[PATH_MAX];
-	size_t len;
-	int r = import_target(j, path, target);
+	struct err unusable = { 0 };
+	size_t len = 0;
+	int r = import_target(j, l->path, l->target);
 
-	if (!r && (depth >= SNAP_MAX_LINKS || !str_ends_nocase(target, ".vmdk")))
-		r = err_set(j->c->err, ERR_CORRUPT, "%s is not a disk, or has too many parents", path);
-	if (!r && !(*name = config_file_name(j->c->store, user, target)))
-		r = err_set(j->c->err, ERR_NOMEM, "%s", path);
-	if (r || json_object_get(p->texts, target) || (r = read_text_file(j, path, &text, &len)))
+	if (!r && (l->depth >= SNAP_MAX_LINKS || !str_ends_nocase(l->target, ".vmdk")))
+		r = err_set(j->c->err, ERR_CORRUPT, "%s is not a disk, or has too many parents", l->path);
+	if (!r && !(*name = config_file_name(j->c->store, user, l->target)))
+		r = err_set(j->c->err, ERR_NOMEM, "%s", l->path);
+	if (r || json_object_get(p->texts, l->target) || (r = read_text_file(j, l->path, &text, &len)))
 		return r;
 	if (!strcasestr(text, "createType") || strncmp(text, "KDMV", 4) == 0)
 		return err_set(j->c->err, ERR_UNSUPPORTED,
-			       "%s is not a text descriptor; convert the disk with vmkfstools -i", path);
-	return convert_descriptor(j, p, &(struct link){ path, target, text, frozen, depth });
-}
-
-/* Adds the disk that @key of @d names, and renames it there. */
-static int add_named_disk(struct import_job *j, struct import_plan *p, struct dict *d, const char *key, bool frozen)
-{
-	MEM_AUTO char *name = NULL;
-	char path[PATH_MAX];
-	int r = resolve(j, js_string(j->vm, "vmx"), dict_get(d, key), path);
-
-	if (!r)
-		r = add_disk(j, p, path, frozen, 0, j->vmx, &name);
-	if (!r)
-		r = dict_set(d, key, name, j->c->err);
+			       "%s is not a text descriptor; convert the disk with vmkfstools -i", l->path);
+	if (!snap_descriptor_examine(text, len, &l->facts, &unusable) && l->facts.filtered)
+		judge_filters(p, l);
+	js_u64(js_obj(p->disks, l->target), "cid", l->facts.cid);
+	l->text = text;
+	r = convert_descriptor(j, p, l); /* has better remedies than the parser */
+	if (!r && unusable.errnum)
+		r = err_set(j->c->err, unusable.cause, "%s: %s", l->path, unusable.msg);
 	return r;
 }
 
-/* Of snapshot @uid, or of the VM itself if that is 0. */
-static int add_firmware(struct import_job *j, struct import_plan *p, uint32_t uid)
+int import_add_disk(struct import_job *j, struct import_plan *p, struct dict *d, const char *key,
+		    enum import_disk_use use, json_t **raw)
+{
+	MEM_AUTO char *name = NULL;
+	char path[PATH_MAX];
+	struct link l = { .path = path, .use = use };
+	int r = resolve(j, js_string(j->vm, "vmx"), dict_get(d, key), path);
+
+	if (!r)
+		r = add_link(j, p, &l, j->vmx, &name);
+	if (!r)
+		r = dict_set(d, key, name, j->c->err);
+	*raw = json_object_get(json_object_get(p->disks, l.target), "raw");
+	return r;
+}
+
+int import_add_firmware(struct import_job *j, struct import_plan *p, uint32_t uid)
 {
 	char path[PATH_MAX];
 	uint64_t bytes;
@@ -192,27 +250,14 @@ static int add_firmware(struct import_job *j, struct import_plan *p, uint32_t ui
 	return r;
 }
 
-/* The state files of snapshots stay behind: they hold memory and settings that are valid only at the source. */
-static int add_snapshots(struct import_job *j, struct import_plan *p)
+static int add_drive(struct import_job *j, struct import_plan *p, const char *node)
 {
-	char path[PATH_MAX], key[PATH_MAX];
-	int r = read_dict(j, vm_file(path, js_string(j->vm, "vmx"), 0, ".vmsd"), &p->snapshots);
+	const bool independent = strcasestr(import_setting(p->config, node, "mode") ?: "", "independent");
+	char key[PATH_MAX];
+	json_t *raw;
 
-	for (size_t i = 0; !r && dict_name(p->snapshots, i); i++) {
-		const char *value = dict_get(p->snapshots, path_format(key, "%s", dict_name(p->snapshots, i))) ?: "";
-
-		if (!fnmatch("lunette.pending*", key, FNM_CASEFOLD))
-			r = err_set(j->c->err, ERR_BUSY, "a snapshot of the VM is being changed; try again later");
-		else if (!fnmatch("snapshot+([0-9]).disk+([0-9]).fileName", key, FNM_EXTMATCH | FNM_CASEFOLD))
-			r = add_named_disk(j, p, p->snapshots, key, true);
-		else if (!fnmatch("snapshot+([0-9]).uid", key, FNM_EXTMATCH | FNM_CASEFOLD))
-			r = add_firmware(j, p, (uint32_t)atoi(value));
-		else if (!fnmatch("snapshot+([0-9]).displayName", key, FNM_EXTMATCH | FNM_CASEFOLD))
-			p->has_own_snapshot |= strcmp(value, IMPORT_SNAPSHOT) == 0;
-	}
-	if (!r)
-		import_drop_keys(p->snapshots, "snapshot+([0-9]).@(filename|type|*clone*)");
-	return r == -ENOENT && !p->snapshots ? 0 : r;
+	return import_add_disk(j, p, p->config, path_format(key, "%s.fileName", node),
+			       independent ? IMPORT_DISK_INDEPENDENT : IMPORT_DISK_CURRENT, &raw);
 }
 
 int import_plan(struct import_job *j, struct import_plan *p)
@@ -222,21 +267,27 @@ int import_plan(struct import_job *j, struct import_plan *p)
 	char key[PATH_MAX];
 	int r;
 
-	*p = (struct import_plan){ .files = json_object(), .texts = json_object() };
+	*p = (struct import_plan){ .files = json_object(),
+				   .texts = json_object(),
+				   .disks = json_object(),
+				   .nics = json_array(),
+				   .nodes = json_object(),
+				   .warnings = json_array(),
+				   .defects = json_array() };
 	r = import_target(j, vmx, key);
 	if (!r)
-		r = read_dict(j, vmx, &p->config);
+		r = import_read_dict(j, vmx, &p->config);
 	if (!r)
 		r = snap_vmx_check(p->config, vmx, j->c->err);
 	if (!r && !dict_name(p->config, 0))
 		r = err_set(j->c->err, ERR_CORRUPT, "%s is empty", vmx);
 	for (size_t pos = 0; !r && snap_vmx_next_drive(p->config, &pos, &d);)
 		if (d.present && d.disk)
-			r = add_named_disk(j, p, p->config, path_format(key, "%s.fileName", d.node), false);
+			r = add_drive(j, p, d.node);
 	if (!r)
-		r = add_snapshots(j, p);
+		r = import_add_snapshots(j, p);
 	if (!r)
-		r = add_firmware(j, p, 0);
+		r = import_add_firmware(j, p, 0);
 	if (!r)
 		r = import_adapt_settings(j, p);
 	return r;
@@ -248,5 +299,10 @@ void import_plan_free(struct import_plan *p)
 	dict_free(p->snapshots);
 	json_decref(p->files);
 	json_decref(p->texts);
+	json_decref(p->disks);
+	json_decref(p->nics);
+	json_decref(p->nodes);
+	json_decref(p->warnings);
+	json_decref(p->defects);
 	*p = (struct import_plan){ 0 };
 }

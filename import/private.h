@@ -16,6 +16,15 @@ struct import_source;
 /* Gets the data in order; what it does not get is zeroes.  With @len 0, it only checks whether to go on. */
 typedef int import_sink(void *ctx, const void *data, size_t len, uint64_t offset);
 
+/* A disk as it was at IMPORT_SNAPSHOT. */
+struct import_export {
+	const json_t *vm, *nodes; /* the keys are all disks of the snapshot */
+	const char *node;
+	uint64_t bytes;
+	import_sink *sink; /* may get data out of order, and more than once */
+	void *ctx;
+};
+
 struct import_source_ops {
 	/* -ENOENT; -EBUSY: the file is locked. */
 	int (*size)(struct import_source *s, const char *path, uint64_t *bytes);
@@ -26,9 +35,14 @@ struct import_source_ops {
 	char *(*datastore)(struct import_source *s, const char *path, char name[PATH_MAX]);
 	/* Sets the "state" of @vm to "on", "off" or "suspended". */
 	int (*refresh)(struct import_source *s, json_t *vm);
+	/* Sets "used_bytes" of those @files of a plan whose allocated size it knows. */
+	int (*measure)(struct import_source *s, const json_t *vm, json_t *files);
 	/* These may be NULL.  The first creates or deletes IMPORT_SNAPSHOT. */
 	int (*snapshot)(struct import_source *s, const json_t *vm, bool create);
 	int (*shut_down)(struct import_source *s, const json_t *vm);
+	int (*power_on)(struct import_source *s, const json_t *vm);
+	/* -EOPNOTSUPP: the source refuses. */
+	int (*export_disk)(struct import_source *s, const struct import_export *x);
 	void (*close)(struct import_source *s);
 };
 
@@ -38,6 +52,7 @@ struct import_source {
 	const char *origin; /* tells its paths from those of other sources */
 	json_t *inventory;  /* "machines", each with "name", "vmx" and "state"; owned by the source */
 	bool waits_for_locks;
+	json_t *networks; /* the names of distributed and NSX networks by their IDs; may be NULL */
 };
 
 /* local.c: the VM c->vmx. */
@@ -60,14 +75,22 @@ struct import_job {
 	char home[PATH_MAX], vmx[PATH_MAX];
 	json_t *state; /* kept in the home directory until the import is complete */
 	struct hv_lock *lock;
+	bool trial; /* nothing is written */
+	bool took_snapshot;
+	bool stopping; /* the original ran, and was to be shut down for the import */
 };
 
 struct import_plan {
 	struct dict *config, *snapshots;
 	/* By target: "source"; "stamp", which changes with the content, if there is one; and the flags "frozen" (a
-	 * running VM does not write it), "thick" and "sesparse". */
+	 * running VM does not write it), "thick", "sesparse", "flat" and "independent".  An extent has its "capacity"
+	 * in bytes, and a "node" if that disk of IMPORT_SNAPSHOT has the same bytes. */
 	json_t *files;
-	json_t *texts; /* the descriptors, by target */
+	json_t *texts;		    /* the descriptors, by target */
+	json_t *disks;		    /* likewise: the "cid", and the "raw" extent */
+	json_t *nics;		    /* an array of "node", "source" and, unless the user has chosen none, "network" */
+	json_t *nodes;		    /* the disks of IMPORT_SNAPSHOT, as keys */
+	json_t *warnings, *defects; /* arrays of texts; a defect keeps the copy from starting */
 	bool has_own_snapshot;
 };
 
@@ -80,11 +103,12 @@ void import_warn_of_unused(struct vm_call *c, const json_t *used);
 char *import_mountpoint(struct vm_call *c, const char *name, char path[PATH_MAX]);
 
 /* state.c */
-/* Creates the home directory, or finds an interrupted import of the same VM in it. */
+/* Chooses the home directory.  Creates it, or finds an interrupted import of the same VM in it. */
 int import_claim(struct import_job *j);
 /* Where the source's file @path goes. */
 int import_target(struct import_job *j, const char *path, char target[PATH_MAX]);
 int import_save_state(struct import_job *j);
+void import_unlock(struct import_job *j);
 /* Removes what only an unfinished import needs, and the directories if they are empty.  With data to resume from and
  * without @complete, only releases the lock. */
 void import_release(struct import_job *j, bool complete);
@@ -92,21 +116,59 @@ void import_release(struct import_job *j, bool complete);
 /* plan.c.  Free the plan in any case. */
 int import_plan(struct import_job *j, struct import_plan *p);
 void import_plan_free(struct import_plan *p);
+#define IMPORT_PLAN_AUTO __attribute__((cleanup(import_plan_free)))
+int import_read_dict(struct import_job *j, const char *path, struct dict **d);
+enum import_disk_use { IMPORT_DISK_CURRENT, IMPORT_DISK_INDEPENDENT, IMPORT_DISK_FROZEN };
+/* Adds the disk that @key of @d names, and renames it there.  *@raw is its extent if that is an image of the whole
+ * disk. */
+int import_add_disk(struct import_job *j, struct import_plan *p, struct dict *d, const char *key,
+		    enum import_disk_use use, json_t **raw);
+/* Of snapshot @uid, or of the VM itself if that is 0. */
+int import_add_firmware(struct import_job *j, struct import_plan *p, uint32_t uid);
 /* Adds a file that is copied as it is.  Steals @details.  *@name is how the file @user names it; mem_free() it.  Both
  * may be NULL. */
 int import_add_file(struct import_job *j, struct import_plan *p, const char *path, json_t *details, const char *user,
 		    char **name);
 
+/* snapshots.c */
+int import_add_snapshots(struct import_job *j, struct import_plan *p);
+
+/* space.c */
+/* Sets the "bytes" to transfer and the "used_bytes" of each file, as far as they can be known. */
+int import_measure(struct import_job *j, struct import_plan *p);
+/* Adds the *@needed bytes to @claims, which has those of earlier VMs.  -ENOSPC, and *@certain unless zeroes in the
+ * disks may still make them fit. */
+int import_claim_space(struct import_job *j, const struct import_plan *p, json_t *claims, uint64_t *needed,
+		       bool *certain);
+
+/* preflight.c */
+int import_require_off(struct import_job *j);
+/* Checks all that can be known without changing the source, and describes the import in @out.  @claims is shared by the
+ * VMs of a command.  Returns the first obstacle. */
+int import_preflight(struct import_job *j, json_t *claims, json_t *out);
+
+/* warm.c */
+/* Copies what it can of a running VM, and shuts it down.  *@warm: only its changes are left. */
+int import_warm(struct import_job *j, bool *warm);
+/* After a failure, while no copy can start: restores the original, and says in @outcome what state it is in. */
+void import_restore_source(struct import_job *j, char outcome[PATH_MAX]);
+
 /* settings.c */
 /* Adapts p->config, whose disks are planned, to this host. */
 int import_adapt_settings(struct import_job *j, struct import_plan *p);
+int import_require_networks(struct import_job *j, const struct import_plan *p);
+/* The value of "NODE.KEY", or NULL if it is absent or empty. */
+const char *import_setting(const struct dict *d, const char *node, const char *key);
 /* Removes the keys that match an extended shell pattern. */
 void import_drop_keys(struct dict *d, const char *pattern);
 
 /* copy.c */
 int import_read(struct import_source *s, const char *path, void *buf, size_t len, uint64_t offset);
-/* Copies what is missing of @files, and removes earlier copies that are not among @all. */
-int import_copy(struct import_job *j, json_t *files, const json_t *all);
+/* Copies what is missing of @files, and removes earlier copies that are not in @p.  A file with the flag "export" is
+ * locked, and comes from IMPORT_SNAPSHOT. */
+int import_copy(struct import_job *j, json_t *files, const struct import_plan *p);
+/* The bytes of a file that an earlier copy has made durable. */
+uint64_t import_copied(const struct import_job *j, const char *target, const json_t *file);
 
 /* vm.c: imports j->vm, and sets j->vmx.  Adds "warm" and "downtime_ms" to @out. */
 int import_vm(struct import_job *j, json_t *out);

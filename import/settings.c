@@ -24,11 +24,12 @@ void import_drop_keys(struct dict *d, const char *pattern)
 			dict_unset(d, key);
 }
 
-static const char *setting(const struct dict *config, const char *node, const char *key)
+const char *import_setting(const struct dict *d, const char *node, const char *key)
 {
 	char name[PATH_MAX];
+	const char *value = dict_get(d, path_format(name, "%s.%s", node, key));
 
-	return dict_get(config, path_format(name, "%s.%s", node, key));
+	return value && *value ? value : NULL;
 }
 
 static int set(struct import_job *j, struct dict *config, const char *node, const char *key, const char *value)
@@ -38,21 +39,62 @@ static int set(struct import_job *j, struct dict *config, const char *node, cons
 	return dict_set(config, path_format(name, "%s.%s", node, key), value, j->c->err);
 }
 
-static int adapt_nic(struct import_job *j, struct dict *config, const char *node)
+/* A NIC can keep the keys of an earlier network, so the source's list decides.  One without any goes by its @node. */
+static const char *source_network(const struct import_job *j, const char *node, const char *name, const char *id)
+{
+	const json_t *listed = json_object_get(j->vm, "networks");
+	const char *translated;
+
+	if (!id)
+		return name ?: node;
+	translated = js_string(j->source->networks, id) ?: id;
+	if (!name || string_index(listed, translated) >= 0)
+		return translated;
+	return !listed || string_index(listed, name) >= 0 ? name : translated;
+}
+
+static int adapt_nic(struct import_job *j, struct import_plan *p, const char *node)
 {
 	json_auto_t *networks = host_state_member(j->c->env, "networks");
-	const char *old = setting(config, node, "networkName") ?: setting(config, node, "dvs.portgroupId") ?: "";
-	const char *mapped = import_mapped(j->c, j->used, "network", old);
+	const char *name = import_setting(p->config, node, "networkName");
+	const char *id = import_setting(p->config, node, "dvs.portgroupId")
+				 ?: import_setting(p->config, node, "opaqueNetwork.id");
+	const char *old = source_network(j, node, name, id), *chosen = NULL;
+	const char *const spellings[] = { old, old == name ? NULL : id };
+	json_t *nic = js_add(p->nics);
 	char pattern[PATH_MAX];
 
-	if (!mapped)
-		return !*old || json_object_get(networks, old)
-			       ? 0
-			       : err_set(j->c->err, ERR_NOT_FOUND,
-					 "this host has no network \"%s\"; add it, or give --map-network '%s=NETWORK'",
-					 old, old);
-	import_drop_keys(config, path_format(pattern, "%s.dvs.*", node));
-	return set(j, config, node, "networkName", mapped);
+	for (size_t i = 0; !chosen && i < ARRAY_LEN(spellings); i++)
+		chosen = import_mapped(j->c, j->used, "network", spellings[i]);
+	for (size_t i = 0; !chosen && i < ARRAY_LEN(spellings); i++)
+		if (old != node && json_object_get(networks, spellings[i]))
+			chosen = spellings[i];
+	js_str(nic, "node", node);
+	json_object_set_new(nic, "source", js_utf8(old));
+	if (!chosen)
+		return set(j, p->config, node, "present", "FALSE"); /* so that the rest can be checked */
+	js_str(nic, "network", chosen);
+	import_drop_keys(p->config, path_format(pattern, "%s.@(dvs.*|opaqueNetwork.*|externalId)", node));
+	return set(j, p->config, node, "networkName", js_string(nic, "network"));
+}
+
+int import_require_networks(struct import_job *j, const struct import_plan *p)
+{
+	json_t *nic;
+	size_t i;
+
+	json_array_foreach(p->nics, i, nic) {
+		const char *old = js_string(nic, "source");
+
+		if (js_string(nic, "network"))
+			continue;
+		if (js_is(nic, "node", old))
+			return err_set(j->c->err, ERR_NOT_FOUND, "%s names no network; give --map-network '%s=NETWORK'",
+				       old, old);
+		return err_set(j->c->err, ERR_NOT_FOUND,
+			       "this host has no network \"%s\"; add it, or give --map-network '%s=NETWORK'", old, old);
+	}
+	return 0;
 }
 
 static bool is_beside(const char *path, const char *vmx)
@@ -120,7 +162,7 @@ static int adapt_file_name(struct import_job *j, struct import_plan *p, const st
 	if (strchr(f->node, ':'))
 		return err_set(j->c->err, ERR_UNSUPPORTED, "%s is a device of the source host; remove it from the VM",
 			       f->node);
-	if (strcasecmp(setting(p->config, f->node, "fileType") ?: "", "network") == 0)
+	if (strcasecmp(import_setting(p->config, f->node, "fileType") ?: "", "network") == 0)
 		return 0;
 	if (fnmatch("*.@(log|txt|out)", given, FLAGS))
 		return set(j, p->config, f->node, "fileName", path_format(name, "%s.out", f->node));
@@ -145,7 +187,7 @@ int import_adapt_settings(struct import_job *j, struct import_plan *p)
 		path_format(node, "%.*s", (int)(strrchr(name, '.') ? strrchr(name, '.') - name : 0), name);
 		if (!r && !fnmatch("ethernet+([0-9]).present", name, FLAGS) &&
 		    dict_bool(dict_get(p->config, name)) == 1)
-			r = adapt_nic(j, p->config, node);
+			r = adapt_nic(j, p, node);
 		else if (!r && snap_vmx_file(p->config, name, &file))
 			r = adapt_file_name(j, p, &file);
 	}

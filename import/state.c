@@ -25,11 +25,15 @@ static int claim_directory(struct import_job *j, const char *dir, json_t **marke
 	path_format(source, "%s%s", j->source->origin, js_string(j->vm, "vmx"));
 	if (r)
 		return r;
-	if ((mkdir(dir, 0755) && errno != EEXIST) || !(names = list_directory(dir)))
+	if (j->trial || !mkdir(dir, 0755) || errno == EEXIST)
+		names = list_directory(dir);
+	if (!names && !(j->trial && errno == ENOENT))
 		return err_sys(j->c->err, errno, "cannot create %s", dir);
 	if (!json_array_size(names)) {
 		*marker = json_pack("{s:i, s:o, s:{}, s:{}, s:{}}", "version", STATE_VERSION, "source", js_utf8(source),
 				    "prefixes", "directories", "files");
+		if (j->trial)
+			return 0;
 		r = vm_json_write(marker_path(path, dir), *marker, j->c->err);
 		if (r)
 			return r;
@@ -41,13 +45,32 @@ static int claim_directory(struct import_job *j, const char *dir, json_t **marke
 	return r;
 }
 
+static int choose_place(struct import_job *j)
+{
+	json_auto_t *registered = host_state_member(j->c->env, "vms");
+	const char *given = js_string(j->c->args, "name");
+	int r = hv_check_name(
+		given ? path_format(j->name, "%s", given) : vm_file_stem(js_string(j->vm, "name"), j->name), j->c->err);
+
+	if (!r && json_object_get(registered, j->name))
+		return err_set(j->c->err, ERR_EXISTS,
+			       "a VM is already registered as \"%s\"; choose another name with --name", j->name);
+	if (!r)
+		r = import_target(j, js_string(j->vm, "vmx"), j->vmx);
+	if (!r)
+		path_format(j->home, "%.*s", (int)(path_basename(j->vmx) - j->vmx - 1), j->vmx);
+	return r;
+}
+
 int import_claim(struct import_job *j)
 {
 	json_auto_t *before_lock = NULL;
 	char path[PATH_MAX];
-	int r = claim_directory(j, j->home, &before_lock);
+	int r = choose_place(j);
 
 	if (!r)
+		r = claim_directory(j, j->home, j->trial ? &j->state : &before_lock);
+	if (!r && !j->trial)
 		r = hv_lock_take(j->vmx, &j->lock, j->c->err);
 	if (r == -EBUSY)
 		return err_set(j->c->err, ERR_BUSY, "another import is writing %s; wait for it, or cancel its task",
@@ -55,7 +78,7 @@ int import_claim(struct import_job *j)
 	if (!r && !access(j->vmx, F_OK))
 		return err_set(j->c->err, ERR_EXISTS,
 			       "%s was already imported; register it, or choose another name with --name", j->vmx);
-	if (r)
+	if (r || j->trial)
 		return r;
 	return vm_json_read(marker_path(path, j->home), STATE_VERSION, &j->state, j->c->err);
 }
@@ -121,18 +144,24 @@ static void leave_directory(const char *dir)
 	(void)rmdir(dir);
 }
 
+void import_unlock(struct import_job *j)
+{
+	hv_lock_release(j->lock);
+	j->lock = NULL;
+}
+
 void import_release(struct import_job *j, bool complete)
 {
-	const bool remove = j->state && (complete || !json_object_size(json_object_get(j->state, "files")));
+	const bool remove =
+		j->state && !j->trial && (complete || !json_object_size(json_object_get(j->state, "files")));
 	const char *dir;
 	json_t *unused;
 
-	hv_lock_release(j->lock);
+	import_unlock(j);
 	json_object_foreach(remove ? json_object_get(j->state, "directories") : NULL, dir, unused)
 		leave_directory(dir);
 	if (remove)
 		leave_directory(j->home);
 	json_decref(j->state);
 	j->state = NULL;
-	j->lock = NULL;
 }

@@ -302,6 +302,14 @@ int snap_disk_close(struct snap_disk *d, struct err *err);
 uint64_t snap_disk_bytes(const struct snap_disk *d);
 /* As the descriptor at @path says, also of a disk in use, whose other files can't be opened. */
 int snap_disk_read_bytes(struct snap_store *s, const char *path, uint64_t *bytes, struct err *err);
+struct snap_descriptor_facts {
+	uint32_t cid, parent_cid;
+	bool is_raw;                    /* its only extent is an image of the whole disk */
+	bool filtered, has_sidecars;
+	char filters[256];              /* their names, as the descriptor lists them */
+};
+/* Parses the text of a descriptor.  Fails as opening the disk would, for example if it is encrypted. */
+int snap_descriptor_examine(const char *text, size_t len, struct snap_descriptor_facts *facts, struct err *err);
 struct snap_extent_info {
 	const char *path;               /* NULL: the extent has no file */
 	const char *parent, *uuid, *adapter;    /* of the disk; each may be NULL */

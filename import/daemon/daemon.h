@@ -15,8 +15,9 @@ struct esxi {
 	char problem[CURL_ERROR_SIZE];
 	bool reached; /* it has answered, so later failures may pass */
 	xmlDoc *reply;
-	json_t *content; /* the IDs of the service's objects */
-	json_t *volumes; /* the names of the datastores by the last part of their URLs */
+	json_t *content;   /* the IDs of the service's objects */
+	json_t *volumes;   /* the names of the datastores by the last part of their URLs */
+	json_t *encodings; /* by datastore, once it is known: whether URLs have its name encoded twice */
 };
 
 /* https.c */
@@ -52,5 +53,11 @@ int esxi_call(struct esxi *e, xmlNode **reply, const char *method, const char *t
 int esxi_property(struct esxi *e, const char *type, const char *id, const char *path, xmlNode **value);
 int esxi_await_task(struct esxi *e, const char *task);
 int esxi_log_in(struct esxi *e);
+
+/* esxi.c: the ID of IMPORT_SNAPSHOT, or "". */
+int esxi_find_snapshot(struct esxi *e, const json_t *vm, char id[PATH_MAX]);
+
+/* export.c */
+int esxi_export(struct import_source *s, const struct import_export *x);
 
 #endif

@@ -8,6 +8,7 @@
 #include "import/daemon/daemon.h"
 
 #define VOLUMES "/vmfs/volumes/"
+#define LOGIN_TRIES 3u /* without progress */
 #define LOCK_PAUSE_MS 2000u
 #define LOCK_TRIES 15u /* ESXi keeps the locks of a VM for a moment after it has ended */
 
@@ -59,23 +60,54 @@ static void append_encoded(char url[PATH_MAX], const char *text, size_t len, con
 				     (unsigned char)*text);
 }
 
+static int request_once(struct esxi *e, const char *path, bool twice, struct esxi_request *q)
+{
+	const char *below = strstr(path, "] ") + 2;
+	char url[PATH_MAX] = "/folder/", name[PATH_MAX] = "";
+	int r;
+
+	append_encoded(name, path + 1, (size_t)(below - path) - 3, "-._");
+	append_encoded(url, below, strlen(below), "/-._");
+	append_encoded(url, "?dcPath=ha-datacenter&dsName=", 29, "?=&-");
+	append_encoded(url, name, strlen(name), twice ? "-._" : "-._%");
+	q->path = url;
+	r = esxi_request(e, q);
+	q->path = NULL;
+	return r;
+}
+
+/* Some servers decode the name of the datastore twice. */
+static int request_file(struct esxi *e, const char *path, struct esxi_request *q)
+{
+	char name[PATH_MAX] = "";
+	const json_t *known = json_object_get(e->encodings, esxi_datastore(&e->source, path, name));
+	bool twice = json_is_true(known);
+	int r = request_once(e, path, twice, q);
+
+	if (!r && q->status == 404 && !known && strpbrk(name, "+%&")) {
+		twice = true;
+		r = request_once(e, path, twice, q);
+	}
+	if (!r && q->status / 100 == 2)
+		js_bool(e->encodings, name, twice);
+	return r;
+}
+
 /* ESXi answers with 500 for a file that a VM has locked. */
 static int fetch(struct esxi *e, const char *path, struct esxi_request *q)
 {
-	const char *below = strstr(path, "] ") + 2;
 	struct err *err = e->source.c->err;
-	char url[PATH_MAX] = "/folder/";
 	unsigned logins = 0, locks = 0;
+	uint64_t reached = q->offset;
 	int r;
 
-	append_encoded(url, below, strlen(below), "/-._");
-	append_encoded(url, "?dcPath=ha-datacenter&dsName=", 29, "?=&-");
-	append_encoded(url, path + 1, (size_t)(below - path) - 3, "-._");
-	q->path = url;
-	while (!(r = esxi_request(e, q))) {
+	while (!(r = request_file(e, path, q))) {
 		const bool locked = q->status == 500 || q->status == 409 || q->status == 423;
 
-		if (q->status == 401 && !logins++)
+		if (q->offset > reached)
+			logins = locks = 0;
+		reached = q->offset;
+		if (q->status == 401 && logins++ < LOGIN_TRIES)
 			r = esxi_log_in(e);
 		else if (locked && e->source.waits_for_locks && ++locks < LOCK_TRIES)
 			r = esxi_pause(e, LOCK_PAUSE_MS);
@@ -131,6 +163,25 @@ static int esxi_refresh(struct import_source *s, json_t *vm)
 	return r;
 }
 
+static int esxi_measure(struct import_source *s, const json_t *vm, json_t *files)
+{
+	json_auto_t *sizes = json_object();
+	const char *target;
+	xmlNode *reply;
+	json_t *file;
+	int r = esxi_call(esxi_of(s), &reply, "RefreshStorageInfo", "VirtualMachine", js_string(vm, "id"), "");
+
+	if (!r || r == -EOPNOTSUPP)
+		r = esxi_property(esxi_of(s), "VirtualMachine", js_string(vm, "id"), "layoutEx", &reply);
+	if (r)
+		return r == -EOPNOTSUPP ? 0 : r;
+	for (xmlNode *listed = esxi_find(reply, "file"); listed; listed = esxi_next(listed))
+		js_u64(sizes, esxi_text(listed, "name"), strtoull(esxi_text(listed, "size"), NULL, 10));
+	json_object_foreach(files, target, file)
+		json_object_set(file, "used_bytes", json_object_get(sizes, js_string(file, "source")));
+	return 0;
+}
+
 static xmlNode *find_snapshot(xmlNode *tree)
 {
 	xmlNode *found = NULL;
@@ -142,9 +193,19 @@ static xmlNode *find_snapshot(xmlNode *tree)
 	return found;
 }
 
+int esxi_find_snapshot(struct esxi *e, const json_t *vm, char id[PATH_MAX])
+{
+	xmlNode *tree;
+	const int r = esxi_property(e, "VirtualMachine", js_string(vm, "id"), "snapshot", &tree);
+
+	path_format(id, "%s", esxi_text(find_snapshot(esxi_find(tree, "rootSnapshotList")), "snapshot"));
+	return r;
+}
+
 static int esxi_snapshot(struct import_source *s, const json_t *vm, bool create)
 {
 	struct esxi *e = esxi_of(s);
+	char id[PATH_MAX];
 	xmlNode *reply;
 	int r;
 
@@ -152,11 +213,10 @@ static int esxi_snapshot(struct import_source *s, const json_t *vm, bool create)
 		r = esxi_call(e, &reply, "CreateSnapshot_Task", "VirtualMachine", js_string(vm, "id"),
 			      "<name>" IMPORT_SNAPSHOT "</name><description>Temporary, "
 			      "for an import by Lunette</description><memory>false</memory><quiesce>false</quiesce>");
-	else if ((r = esxi_property(e, "VirtualMachine", js_string(vm, "id"), "snapshot", &reply)) ||
-		 !(reply = find_snapshot(esxi_find(reply, "rootSnapshotList"))))
+	else if ((r = esxi_find_snapshot(e, vm, id)) || !*id)
 		return r;
 	else
-		r = esxi_call(e, &reply, "RemoveSnapshot_Task", "VirtualMachineSnapshot", esxi_text(reply, "snapshot"),
+		r = esxi_call(e, &reply, "RemoveSnapshot_Task", "VirtualMachineSnapshot", id,
 			      "<removeChildren>false</removeChildren>");
 	if (r)
 		return r;
@@ -168,6 +228,14 @@ static int esxi_shut_down(struct import_source *s, const json_t *vm)
 	xmlNode *reply;
 
 	return esxi_call(esxi_of(s), &reply, "ShutdownGuest", "VirtualMachine", js_string(vm, "id"), "");
+}
+
+static int esxi_power_on(struct import_source *s, const json_t *vm)
+{
+	xmlNode *reply;
+	const int r = esxi_call(esxi_of(s), &reply, "PowerOnVM_Task", "VirtualMachine", js_string(vm, "id"), "");
+
+	return r ? r : esxi_await_task(esxi_of(s), esxi_text(reply, "returnval"));
 }
 
 static void esxi_close(struct import_source *s)
@@ -184,6 +252,8 @@ static void esxi_close(struct import_source *s)
 	xmlFreeDoc(e->reply);
 	json_decref(e->content);
 	json_decref(e->volumes);
+	json_decref(e->encodings);
+	json_decref(s->networks);
 	json_decref(s->inventory);
 	mem_free(e);
 }
@@ -233,6 +303,16 @@ static json_t *describe_vm(xmlNode *vm, const json_t *names)
 			 names_of(property(vm, "datastore"), names));
 }
 
+/* A .vmx has only the IDs of these networks. */
+static void note_network(json_t *networks, xmlNode *object)
+{
+	const char *id = strstr(esxi_text(object, "obj"), "dvportgroup-")
+				 ?: esxi_text(property(object, "summary"), "opaqueNetworkId");
+
+	if (*id)
+		json_object_set_new(networks, id, name_of(object));
+}
+
 static int read_inventory(struct esxi *e)
 {
 	json_t *machines = js_arr(e->source.inventory, "machines");
@@ -251,7 +331,8 @@ static int read_inventory(struct esxi *e)
 			      "<pathSet>runtime.powerState</pathSet><pathSet>network</pathSet>"
 			      "<pathSet>datastore</pathSet></propSet>"
 			      "<propSet><type>Datastore</type><pathSet>name</pathSet><pathSet>summary.url</pathSet>"
-			      "</propSet><propSet><type>Network</type><pathSet>name</pathSet></propSet>"
+			      "</propSet><propSet><type>Network</type><pathSet>name</pathSet>"
+			      "<pathSet>summary</pathSet></propSet>"
 			      "<objectSet><obj type=\"ContainerView\">%s</obj><skip>true</skip><selectSet "
 			      "xsi:type=\"TraversalSpec\"><type>ContainerView</type><path>view</path>"
 			      "</selectSet></objectSet></specSet>",
@@ -261,6 +342,7 @@ static int read_inventory(struct esxi *e)
 
 		if (!property(o, "runtime.powerState"))
 			json_object_set_new(names, esxi_text(o, "obj"), name_of(o));
+		note_network(e->source.networks, o);
 		if (url)
 			json_object_setn_new(e->volumes, url + strlen(VOLUMES), strcspn(url + strlen(VOLUMES), "/"),
 					     name_of(o));
@@ -290,16 +372,26 @@ static int read_content(struct esxi *e)
 
 static int open_esxi(struct vm_call *c, struct import_source **s)
 {
-	static const struct import_source_ops ops = { esxi_size,    esxi_read,	   esxi_resolve,   esxi_datastore,
-						      esxi_refresh, esxi_snapshot, esxi_shut_down, esxi_close };
+	static const struct import_source_ops ops = { .size = esxi_size,
+						      .read = esxi_read,
+						      .resolve = esxi_resolve,
+						      .datastore = esxi_datastore,
+						      .refresh = esxi_refresh,
+						      .measure = esxi_measure,
+						      .snapshot = esxi_snapshot,
+						      .shut_down = esxi_shut_down,
+						      .power_on = esxi_power_on,
+						      .export_disk = esxi_export,
+						      .close = esxi_close };
 	struct esxi *e = mem_zalloc(sizeof(*e));
 	int r;
 
 	if (!e)
 		return err_set(c->err, ERR_NOMEM, "import");
-	*(*s = &e->source) = (struct import_source){ &ops, c, e->url, json_object(), true };
+	*(*s = &e->source) = (struct import_source){ &ops, c, e->url, json_object(), true, json_object() };
 	e->content = json_object();
 	e->volumes = json_object();
+	e->encodings = json_object();
 	r = esxi_connect(e);
 	if (!r)
 		r = read_content(e);

@@ -531,7 +531,9 @@ static void read_nic(const struct item *it, struct ova_nic *nic)
 
 	strcpy(nic->model, pick_model(it, models, ARRAY_LEN(models)));
 	nic->network = field(it, "Connection");
-	nic->disconnected = is_disconnected(it);
+	nic->disconnected = is_disconnected(it) || !nic->network || !*nic->network;
+	if (nic->disconnected && !is_disconnected(it))
+		log_warn("ovf", "a NIC names no network, so it is disconnected; choose one, and connect it");
 	if (mac && !parse_mac(mac, nic->mac)) {
 		log_warn("ovf", "MAC address '%.40s' is invalid; generating one", mac);
 		nic->mac[0] = '\0';

@@ -92,6 +92,22 @@ static const char *choose_import(const json_t *args)
 	return js_string(args, "source") && !json_object_get(args, "vms") ? "import.list" : NULL;
 }
 
+static void print_plan(const json_t *plan)
+{
+	hv_print_fields(plan, "VM=name Ready=ready Warm=warm Target=vmx Space=space_bytes Transfer=copy_bytes");
+	if (json_object_get(plan, "copy_s"))
+		printf("At 100 MB/s, expect %u min for the copy, and %u min of downtime plus the guest's restart.\n",
+		       (unsigned)div_up(js_number(plan, "copy_s"), 60),
+		       (unsigned)div_up(js_number(plan, "downtime_s"), 60));
+	if (js_flag(plan, "warm") && js_flag(plan, "ready"))
+		puts("If the source permits no warm copy, the import stops; "
+		     "--allow-outage makes the whole copy downtime.");
+	if (json_array_size(json_object_get(plan, "nics")))
+		hv_print_result(plan, "nics: NIC=node FROM=source TO=network");
+	hv_print_checks(plan);
+	putchar('\n');
+}
+
 static void print_import(const json_t *result)
 {
 	json_t *vm;
@@ -100,6 +116,8 @@ static void print_import(const json_t *result)
 	if (json_object_get(result, "machines"))
 		hv_print_result(result, "machines: NAME=name STATE=state CPUS=cpus MEMORY=memory_bytes USED=used_bytes "
 					"NETWORKS=networks FILE=vmx");
+	json_array_foreach(json_object_get(result, "plans"), i, vm)
+		print_plan(vm);
 	json_array_foreach(json_object_get(result, "imported"), i, vm) {
 		hv_print_result(vm, "=vmx");
 		hv_print_checks(vm);

@@ -20,6 +20,8 @@ const remedies: [RegExp, string][] = [
   [/^--salvage restores/, "Salvage restores what is readable"],
   [/'hv backup /, "see Backups"],
   [/'hv snapshot /, "see the VM's snapshots"],
+  [/--allow-outage/, "allow the import to shut it down first and copy afterwards"],
+  [/or use --warm/, "shut it down, or copy it while it runs"],
   [/'hv task /, "see Tasks"],
   [/'hv update /, "see Updates"],
   [/'hv register --name/, "choose another name"],

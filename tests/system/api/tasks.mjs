@@ -240,7 +240,12 @@ async function newVm() {
   await submit("Next", { Host: "https://127.0.0.1:8443/ui/", User: "admin", Password: "secret" });
   await submit("Trust");
   await submit("Next", { imported: true });
-  await submit("Import", { "Another name": "from-esxi" });
+  await submit("Check");
+  await dialog.getByText("imported cannot be imported").waitFor();
+  await submit("Back");
+  await submit("Check", { "Another name": "from-esxi" });
+  await dialog.getByText("Downtime: 1 minute").waitFor();
+  await submit("Import");
   assert.equal(status("from-esxi").uuid, status("imported").uuid);
   hv("delete", "--yes", "from-esxi");
   await show("imported");

@@ -73,10 +73,10 @@ refused 1 'already registered' hv import "${DIRECT[@]}" "$NAME" "${TO[@]}"
 hv snapshot delete-all "$copy"
 cmp "$T/second.raw" "$T/mnt-new2/$copy/web-flat.vmdk"
 
-echo "== 503 replies, locks and cut connections"
-faults '{"busy": 19, "cut": 9000000, "locked": "flat.*old2", "locks": 1}'
+echo "== 503 replies, locks, cut connections and expired sessions"
+faults '{"busy": 19, "cut": 9000000, "expire": true, "locked": "flat.*old2", "locks": 1}'
 hv import "${PROXIED[@]}" "$NAME" "${TO[@]}" --name faulty
-for fault in 503 500 cut; do grep -q "fault $fault" "$T/faults.log"; done
+for fault in 503 500 401 cut; do grep -q "fault $fault" "$T/faults.log"; done
 same_as faulty
 
 echo "== twice at once, cancelled, and with the daemon killed"
@@ -115,7 +115,8 @@ status 1 hv status warm
 # by_hand NAME: a warm import, during which the administrator shuts the VM down.
 by_hand()
 {
-	hv import "${PROXIED[@]}" "$NAME" "${TO[@]}" --name "$1" --warm --json >"$T/result" 2>"$T/warnings" &
+	hv import "${PROXIED[@]}" "$NAME" "${TO[@]}" --name "$1" --warm --allow-outage --json \
+		>"$T/result" 2>"$T/warnings" &
 	await eval "hv events | grep -c 'import.waiting.*$1' | grep >/dev/null -x ${2:-1}"
 	faults '{}'
 	old hv stop --hard "$VMX"
@@ -128,13 +129,16 @@ by_hand()
 
 by_hand warm 2
 equal "$(jq '.imported[0].warm' "$T/result") $(fetched)" 'true 0'
-faults '{"locked": "flat"}'
-by_hand locked
-jq -r '.warnings[]' "$T/result" | grep >/dev/null 'copied while it was off.*locked'
-faults '{"refused": "Snapshot_Task|ShutdownGuest"}'
-by_hand free
-jq -r '.warnings[]' "$T/result" | grep >/dev/null 'refused a snapshot.*license'
-equal "$(jq '.imported[0].warm' "$T/result")" false
+if [ "${LUNETTE_SLOW:-}" = 1 ]; then
+	faults '{"locked": "flat"}'
+	refused 3 'allow-outage.*not shut down' hv import "${PROXIED[@]}" "$NAME" "${TO[@]}" --name locked --warm
+	by_hand locked
+	jq -r '.warnings[]' "$T/result" | grep >/dev/null 'copied while it was off.*locked'
+	faults '{"refused": "Snapshot_Task|ShutdownGuest"}'
+	by_hand free
+	jq -r '.warnings[]' "$T/result" | grep >/dev/null 'refused a snapshot.*license'
+	equal "$(jq '.imported[0].warm' "$T/result")" false
+fi
 old hv stop --hard "$VMX"
 
 echo "== an OVA, and a datastore that is read-only"

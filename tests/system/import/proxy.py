@@ -7,6 +7,11 @@ A proxy on loopback that behaves as badly as an ESXi host can.  FAULTS-FILE hold
   stall    downloads stop for good at this offset of a file
   locked   a pattern of files that get 500, each "locks" times if that is given
   refused  a pattern of methods that the licence does not allow
+  expire   the session ends with each cut
+  twice    the datastore "old" is also found as "a+b", if that is encoded twice
+  replace  pairs of a pattern and its replacement in replies of the API
+  export   streamOptimized images by device key, for ExportSnapshot; "breaks" lists where its downloads end early
+  off      ShutdownGuest powers the VM off, and these faults apply from then on
 It appends each request to FAULTS-FILE.log, with the fault or the number of bytes.
 """
 import collections
@@ -24,10 +29,16 @@ FAULT = b"""<e:Envelope xmlns:e="http://schemas.xmlsoap.org/soap/envelope/"><e:B
 </e:Fault></e:Body></e:Envelope>"""
 port, upstream, certificate, faults_file = sys.argv[1:]
 serial, locks = itertools.count(1), collections.Counter()
+expired: set[str] = set()
+
+
+def store(faults: dict) -> None:
+    with open(faults_file, "w") as file:
+        json.dump(faults, file)
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
-    def refuse(self, status, body=b""):
+    def reply_with(self, status, body=b""):
         self.note(f"fault {status}")
         self.send_response(status)
         self.send_header("Content-Length", len(body))
@@ -43,11 +54,15 @@ class Handler(http.server.BaseHTTPRequestHandler):
         server.request(self.command, self.path, body, dict(self.headers))
         reply = server.getresponse()
         self.send_response_only(reply.status)
+        whole = reply.chunked or bool(body)
         for name, value in reply.getheaders():
-            if name.lower() not in ("connection", "transfer-encoding"):
+            if name.lower() not in ("connection", "transfer-encoding", "content-length" if whole else ""):
                 self.send_header(name, value)
-        if reply.chunked:
-            reply = io.BytesIO(reply.read())
+        if whole:
+            data = reply.read()
+            for pattern, replacement in faults.get("replace", []):
+                data = re.sub(pattern.encode(), replacement.encode(), data)
+            reply = io.BytesIO(data)
             self.send_header("Content-Length", len(reply.getvalue()))
         self.end_headers()
         offset = int(re.match(r"(bytes=)?(\d+)", self.headers.get("Range", "0"))[2])
@@ -57,21 +72,57 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.wfile.write(data)
             sent += len(data)
         self.note("fault stall" if sent == stall else "fault cut" if sent == limit else sent)
+        if sent == limit and faults.get("expire"):
+            expired.add(self.headers["Cookie"])
         if sent == stall:
             self.rfile.read()
+
+    def answer(self, text: str) -> None:
+        envelope = f"<Envelope><Body><Response><returnval>{text}</returnval></Response></Body></Envelope>"
+        self.reply_with(200, envelope.encode())
+
+    def export(self, body: bytes, faults: dict) -> None:
+        if self.command == "GET" and "vmware_soap_session" not in self.headers.get("Cookie", ""):
+            self.reply_with(403)
+        elif self.command == "GET":
+            with open(faults["export"][self.path.split("/")[-1]], "rb") as image:
+                data = image.read(faults["breaks"].pop(0) if faults.get("breaks") else -1)
+            store(faults)
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(data)
+        elif b">state<" in body:
+            self.answer("<propSet><val>ready</val></propSet>")
+        elif b">info<" in body:
+            urls = "".join(f"<deviceUrl><key>/1/{key}</key><url>https://*/ha-nfc/{key}</url><disk>true</disk>"
+                           "</deviceUrl>" for key in faults["export"])
+            self.answer(f"<propSet><val>{urls}</val></propSet>")
+        else:
+            self.note(re.findall(r"Body><(\w+)", body.decode())[0])
+            self.answer("lease")
 
     def serve(self):
         with open(faults_file) as file:
             faults = json.load(file)
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         if next(serial) % faults.get("busy", 1 << 60) == 0:
-            return self.refuse(503)
+            return self.reply_with(503)
         if re.search(faults.get("refused", "^$.").encode(), body):
-            return self.refuse(500, FAULT)
+            return self.reply_with(500, FAULT)
         if re.search(faults.get("locked", "^$"), self.path):
             locks[self.path] += 1
             if locks[self.path] <= faults.get("locks", 1 << 60):
-                return self.refuse(500)
+                return self.reply_with(500)
+        if self.headers.get("Cookie") in expired and not body:
+            return self.reply_with(401)
+        if "export" in faults and re.search(b"ExportSnapshot|HttpNfcLease|^/ha-nfc/", self.path.encode() + body):
+            return self.export(body, faults)
+        if "off" in faults and b"ShutdownGuest" in body:
+            body = body.replace(b"ShutdownGuest", b"PowerOffVM_Task")
+            self.headers.replace_header("Content-Length", str(len(body)))
+            store(faults["off"])
+        if faults.get("twice"):
+            self.path = self.path.replace("dsName=a%252Bb", "dsName=old")
         return self.forward(body, faults)
 
     do_GET = do_HEAD = do_POST = serve

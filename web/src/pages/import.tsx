@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
-// The wizard that imports VMs from an ESXi host: the host, its certificate, the VMs, and where they go.
+// The wizard that imports VMs from an ESXi host: the host, its certificate, the VMs, where they go, and the plan.
 import { call, notify, run } from "../api";
 import { ask, Check, Choice, chosen, Several, Text, type Values } from "../dialog";
-import { count, size } from "../format";
+import { count, duration, size } from "../format";
 import { type Inventory, isWritable } from "../inventory";
+import { State } from "../widgets";
+import { reword } from "../wording";
 
 interface Source {
   source: string;
@@ -21,7 +23,15 @@ interface SourceVm {
 }
 interface Imported {
   name: string;
-  checks: { status: string; topic: string; detail: string }[];
+  checks: { status: string; topic: string; detail: string; remedy?: string }[];
+}
+interface Plan extends Imported {
+  ready: boolean;
+  warm: boolean;
+  nics?: { node: string; source: string; network?: string }[];
+  space_bytes?: number;
+  copy_s?: number;
+  downtime_s?: number;
 }
 
 const FINGERPRINT = /and has the fingerprint ([0-9A-F:]+)/;
@@ -31,16 +41,21 @@ function mappings(values: Values, kind: string, old: string[]): string[] {
   return old.map((name, i) => `${name}=${values[`${kind}${i}`]}`);
 }
 
-async function chooseTargets(inventory: Inventory, source: Source, vms: SourceVm[]): Promise<void> {
+async function chooseTargets(
+  inventory: Inventory,
+  source: Source,
+  vms: SourceVm[],
+  unlisted: string[] = [],
+): Promise<void> {
   const { networks } = await call<{ networks: { name: string }[] }>("network.list");
   const names = networks.map((network) => network.name);
-  const oldNetworks = distinct(vms.map((vm) => vm.networks));
+  const oldNetworks = distinct([...vms.map((vm) => vm.networks), unlisted]);
   const oldDatastores = distinct(vms.map((vm) => vm.datastores));
   const datastores = inventory.datastores.filter(isWritable).map((datastore) => datastore.name);
   const running = vms.filter((vm) => vm.state === "on");
   ask({
     title: `Import ${vms.length === 1 ? vms[0].name : count(vms.length, "VM")}`,
-    button: "Import",
+    button: "Check",
     body: (
       <>
         {vms.length === 1 && <Text label="Another name" name="name" optional />}
@@ -61,24 +76,77 @@ async function chooseTargets(inventory: Inventory, source: Source, vms: SourceVm
           <>
             <p>Running at the source: {running.map((vm) => vm.name).join(", ")}.</p>
             <Check label="Copy while running, then shut down at the source" name="warm" />
+            <Check label="If that is not possible, shut down first and copy afterwards" name="allow_outage" />
           </>
         )}
         <Check label="Power on after the import" name="start" />
       </>
     ),
     async submit(values) {
-      const result = (await run("import", {
+      const args = {
         ...source,
         vms: vms.map((vm) => vm.vmx),
         datastore: values.datastore0 ?? datastores[0],
         map_datastore: mappings(values, "datastore", oldDatastores),
         map_network: mappings(values, "network", oldNetworks),
         warm: "warm" in values,
+        allow_outage: "warm" in values && "allow_outage" in values,
         start: "start" in values,
         ...(values.name ? { name: values.name } : {}),
-      })) as { imported: Imported[] };
-      showChecks(result.imported);
+      };
+      const { plans } = (await run("import", { ...args, dry_run: true }, true)) as { plans: Plan[] };
+      const unmapped = plans.flatMap((plan) => plan.nics ?? []).filter((nic) => !nic.network);
+      if (unmapped.length)
+        await chooseTargets(inventory, source, vms, [...unlisted, ...unmapped.map((nic) => nic.source)]);
+      else confirmPlans(plans, args, () => chooseTargets(inventory, source, vms, unlisted));
     },
+  });
+}
+
+/** Rounds up. */
+const about = (seconds = 0): string => duration(seconds < 3600 ? seconds + 60 : seconds + 3599);
+
+function PlanSummary({ plan, outage }: { plan: Plan; outage: boolean }) {
+  const fallback = outage ? `the downtime is ${about(plan.copy_s)}` : "the import stops and the VM keeps running";
+  return (
+    <section aria-label={plan.name}>
+      <h3>{plan.ready ? plan.name : `${plan.name} cannot be imported`}</h3>
+      {plan.ready && (
+        <p>
+          Needs {size(plan.space_bytes)}. The copy takes {about(plan.copy_s)}.{" "}
+          <b>Downtime: {about(plan.downtime_s)}.</b>
+          {plan.warm && ` If the source permits no copy while it runs, ${fallback}.`}
+        </p>
+      )}
+      {plan.nics?.map((nic) => (
+        <small class="line" key={nic.node}>{`${nic.node}: from ${nic.source} to ${nic.network}`}</small>
+      ))}
+      {plan.checks
+        .filter(({ status }) => status !== "ok")
+        .map(({ status, topic, detail, remedy }) => (
+          <p key={topic + detail}>
+            <State value={status} /> {topic}: {reword(remedy ? `${detail}; ${remedy}` : detail)}
+          </p>
+        ))}
+    </section>
+  );
+}
+
+function confirmPlans(plans: Plan[], args: { allow_outage: boolean }, back: () => Promise<void>): void {
+  const ready = plans.every((plan) => plan.ready);
+  const start = async () => showChecks(((await run("import", args)) as { imported: Imported[] }).imported);
+  ask({
+    title: "Review the import",
+    button: ready ? "Import" : "Back",
+    body: (
+      <>
+        <small>Nothing has been changed yet. Times assume 100 MB/s, and exclude the guest's restart.</small>
+        {plans.map((plan) => (
+          <PlanSummary plan={plan} outage={args.allow_outage} />
+        ))}
+      </>
+    ),
+    submit: ready ? start : back,
   });
 }
 
@@ -86,7 +154,7 @@ function showChecks(imported: Imported[]): void {
   notify(`Imported ${imported.map((vm) => vm.name).join(", ")}.`, "success");
   for (const vm of imported)
     for (const check of vm.checks.filter(({ status }) => status !== "ok"))
-      notify(`${vm.name}, ${check.topic}: ${check.detail}`, check.status === "error" ? "error" : "warning");
+      notify(`${vm.name}, ${check.topic}: ${reword(check.detail)}`, check.status === "error" ? "error" : "warning");
 }
 
 async function chooseVms(inventory: Inventory, source: Source): Promise<void> {
