@@ -2,8 +2,9 @@
 # shellcheck shell=bash
 # Sourced by a test: runs HOST_SCRIPT, which needs HOST_PROGRAMS, as the first process of Debian's kernel.
 # The guest has no network adapter.  It reads this host's programs through virtiofs, and its root is read-only.
+# The test may set the array HOST_CPU, and define prepare_host to change $T/root and the disk $T/server.img.
 # shellcheck source=tests/system/fuse-lib.sh
-. "$(dirname "$0")/../system/fuse-lib.sh"
+. "$(dirname "${BASH_SOURCE[0]}")/../system/fuse-lib.sh"
 # shellcheck source=scripts/guest-kernel.sh
 . "$SRC/scripts/guest-kernel.sh"
 OUT=$PWD/guest
@@ -34,9 +35,11 @@ ln -s usr/{bin,sbin,lib,lib64} "$T/root"
 cp /etc/{ld.so.cache,netconfig,protocols,services,rpc} "$T/root/etc"
 cp "$HOST_SCRIPT" "$T/root/host.sh"
 mke2fs -q -t ext4 "$T/server.img" 1G
+! declare -F prepare_host >/dev/null || prepare_host
 cd "$T"
 # shellcheck disable=SC2016
 setpriv --pdeathsig KILL unshare --mount sh -ec 'mount -o bind,ro /usr root/usr; mount -o bind,ro "$1" root/build
+	mount -t tmpfs run /run # for the pid file, whose name is the same in each test
 	exec /usr/lib/qemu/virtiofsd --socket-path=fs -o "source=$PWD/root,cache=always,sandbox=chroot,log_level=err"' \
 	- "$OLDPWD" &
 until [ -S fs ]; do
@@ -45,12 +48,13 @@ until [ -S fs ]; do
 done
 # With norandmaps, the emulator translates a program once, not at each start.  With -icount, the guest's clock
 # follows its instructions, so timers and timeouts do not depend on this host's load.
-qemu-system-x86_64 -machine pc,accel=tcg,memory-backend=ram -cpu Westmere -m 1G -nodefaults -display none -no-reboot \
-	-object memory-backend-memfd,id=ram,size=1G,share=on -serial stdio -icount 1 \
+[ -v HOST_CPU ] || HOST_CPU=(-cpu Westmere -icount 1)
+qemu-system-x86_64 -machine pc,accel=tcg,memory-backend=ram "${HOST_CPU[@]}" -m 1G -nodefaults -display none -no-reboot \
+	-object memory-backend-memfd,id=ram,size=1G,share=on -serial stdio \
 	-chardev socket,id=fs,path=fs -device vhost-user-fs-pci,chardev=fs,tag=root \
 	-drive file=server.img,if=virtio,format=raw,cache=unsafe \
 	-kernel root/kernel/boot/vmlinuz-* -initrd initrd.cpio \
-	-append 'console=ttyS0 panic=-1 quiet mitigations=off cryptomgr.notests no_timer_check norandmaps' \
+	-append 'console=ttyS0 panic=-1 quiet mitigations=off cryptomgr.notests no_timer_check norandmaps tsc=reliable' \
 	</dev/null | tee console
 cd "$OLDPWD"
 grep -q '^all steps passed' "$T/console" || fail "in the emulated host"
