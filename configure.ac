@@ -95,9 +95,9 @@ lunette_probe([WARN_CFLAGS], [-fno-omit-frame-pointer])
 lunette_probe([WARN_CFLAGS], [-fstack-protector-strong])
 lunette_probe([LUNETTE_CONV_CFLAGS], [-Wconversion])
 AS_IF([test "x$enable_werror" = xyes], [WARN_CFLAGS="$WARN_CFLAGS -Werror"])
+# The link commands also get these flags.  LDFLAGS would override a target that turns the sanitizers off.
 AS_IF([test "x$enable_sanitizers" != x && test "x$enable_sanitizers" != xno], [
-	WARN_CFLAGS="$WARN_CFLAGS -fsanitize=$enable_sanitizers -fno-sanitize-recover=all"
-	LDFLAGS="$LDFLAGS -fsanitize=$enable_sanitizers"])
+	WARN_CFLAGS="$WARN_CFLAGS -fsanitize=$enable_sanitizers -fno-sanitize-recover=all"])
 # The libraries go into programs and into a plugin.
 PIC_CFLAGS="-fPIC -fvisibility=hidden"
 AC_SUBST([PIC_CFLAGS])
