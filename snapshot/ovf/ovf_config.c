@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "common/str.h"
-#include "common/str.h"
 #include "snapshot/ovf/ova.h"
 
 static char *key_of(char key[64], const struct ova_disk *k, const char *name)

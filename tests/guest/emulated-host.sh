@@ -49,12 +49,12 @@ done
 # With norandmaps, the emulator translates a program once, not at each start.  With -icount, the guest's clock
 # follows its instructions, so timers and timeouts do not depend on this host's load.
 [ -v HOST_CPU ] || HOST_CPU=(-cpu Westmere -icount 1)
-qemu-system-x86_64 -machine pc,accel=tcg,memory-backend=ram "${HOST_CPU[@]}" -m 1G -nodefaults -display none -no-reboot \
-	-object memory-backend-memfd,id=ram,size=1G,share=on -serial stdio \
+options='console=ttyS0 panic=-1 quiet mitigations=off cryptomgr.notests no_timer_check norandmaps tsc=reliable'
+qemu-system-x86_64 -machine pc,accel=tcg,memory-backend=ram "${HOST_CPU[@]}" -m 1G -nodefaults -display none \
+	-no-reboot -object memory-backend-memfd,id=ram,size=1G,share=on -serial stdio \
 	-chardev socket,id=fs,path=fs -device vhost-user-fs-pci,chardev=fs,tag=root \
 	-drive file=server.img,if=virtio,format=raw,cache=unsafe \
 	-kernel root/kernel/boot/vmlinuz-* -initrd initrd.cpio \
-	-append 'console=ttyS0 panic=-1 quiet mitigations=off cryptomgr.notests no_timer_check norandmaps tsc=reliable' \
-	</dev/null | tee console
+	-append "$options" </dev/null | tee console
 cd "$OLDPWD"
 grep -q '^all steps passed' "$T/console" || fail "in the emulated host"
