@@ -3,18 +3,29 @@
  * A boot sector for an IDE disk.  Sector 1 holds a boot count and a step count.  Twice a second the guest compares that
  * sector with its memory, increments the step, writes and flushes it, and prints "NAME BOOT STEP" in hexadecimal.
  * A wrong sector or an I/O error prints "NAME FFFF STEP".  The power button turns the VM off.
+ * The VMs a, c, e and so on also run guest_tools.c, and take no step while that has frozen them.
  */
 	.code16
-	.set STATE, 0x8000
-	.set COPY, 0x8200
+	.set STATE, 0x6000
+	.set COPY, 0x6200
+	.set TOOLS, 0x8000 /* from sector 2 */
+	.set TOOLS_SECTORS, 6
 	.set NAME, 0x7c00 + 440 /* one letter, set for each VM */
 	.set PM1_STATUS, 0x600
 
 	xor %ax, %ax
 	mov %ax, %ds
 	mov %ax, %es
+	mov %ax, %ss
+	mov $0x5000, %esp
 	cld
 	sti
+1:	mov $TOOLS, %bx
+	mov $0x200 + TOOLS_SECTORS, %ax
+	mov $3, %cx
+	mov $0x80, %dx
+	int $0x13
+	jc 1b
 	mov $PM1_STATUS + 2, %dx
 	mov $0x100, %ax
 	out %ax, %dx
@@ -34,8 +45,13 @@ step:	mov $COPY, %bx
 	call flush
 	mov STATE, %ax
 	call report
-	call rest
-	pop %bx
+1:	call rest
+	testb $1, NAME
+	jz 2f
+	calll tools_poll
+	test %al, %al
+	jnz 1b
+2:	pop %bx
 	pop %ax
 	call transfer
 	mov $STATE, %si
@@ -118,3 +134,4 @@ number:	mov $' ', %al
 
 	.org 510
 	.word 0xaa55
+	.org 1024

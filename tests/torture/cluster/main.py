@@ -125,7 +125,7 @@ class Round:
         self.lab.wait("M5", f"{vm.name} {complaint}", has_written)
 
     def tour(self):
-        """A copy, a migration and an HA restart that must succeed, then each other fault under random operations."""
+        """A few operations and an HA restart that must succeed, then each other fault under random operations."""
         lab, vm, rnd = self.lab, self.vms[0], random.Random(self.seed)
         if not copy_and_recreate(Client(lab, self.checker, rnd, vm)):
             raise Violation("M2", "copying and re-creating a VM has failed without a fault", vm.letter)
@@ -134,8 +134,11 @@ class Round:
         if not restore_instantly(Client(lab, self.checker, rnd, vm)):
             raise Violation("M2", "a restore has failed without a fault", vm.letter)
         self.await_guest(vm, "does not run", lambda boot, host: True)
+        lab.wait("M5", "the Tools do not connect", lambda: "guest_service" in lab.must(1, "status", vm.name))
         lab.must(1, "migrate", vm.name, "host3")
         self.await_guest(vm, "does not continue after its migration", lambda boot, host: (boot, host) == (1, 3))
+        lab.must(1, "snapshot", "create", vm.name, "--name", "quiesced", "--require-quiesce")
+        vm.snapshots["quiesced"] = True
         self.inject(rnd, "power_loss", 3, lambda: self.await_guest(vm, "is not restarted", lambda boot, host: boot > 1))
         threads = [self.repeat("client", self.operate, self.ending, 3),
                    self.repeat("queries", self.checker.query, self.ending, 2)]

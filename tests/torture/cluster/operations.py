@@ -389,6 +389,17 @@ def customize(c):
 
 
 @operation(1)
+def switch_options(c):
+    arguments = {"name": f"switch {c.vm.letter}", "options": {"numPorts": next(serial)}}
+    c.log("API network.options.set", lambda host: c.lab.api(host, "network.options.set", **arguments))
+
+
+@operation(1)
+def read_counters(c):
+    c.log("API counters.list", lambda host: c.lab.api(host, "counters.list"))
+
+
+@operation(1)
 def send_key(c):
     c.either(("sendkey", c.name, "shift"), "sendkey", vm=c.name, keys=["shift"])
 
