@@ -396,7 +396,8 @@ def switch_options(c):
 
 @operation(1)
 def read_counters(c):
-    c.log("API counters.list", lambda host: c.lab.api(host, "counters.list"))
+    c.log("API counters.list", lambda host: c.lab.api(host, "counters.list", vm=c.name))
+    c.log("API host.counters.list", lambda host: c.lab.api(host, "host.counters.list", host=f"host{c.host()}"))
 
 
 @operation(1)
