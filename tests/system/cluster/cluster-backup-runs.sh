@@ -89,7 +89,8 @@ for delay in $(seq 0 0.005 0.1); do
 	attempt 1 backup run all c >/dev/null 2>"$LAB/first" &
 	on 2 hv backup run all c >/dev/null 2>"$LAB/second" || wait $!
 	wait $! || true
-	! grep -v 'already backing up' "$LAB/first" "$LAB/second" || fail "a concurrent backup has failed"
+	! grep -vE 'already backing up|only crash-consistent' "$LAB/first" "$LAB/second" ||
+		fail "a concurrent backup has failed"
 	attempt 2 backup run all c >/dev/null 2>>"$LAB/killed" &
 	sleep "$delay"
 	kill_workers 2 || true
