@@ -59,6 +59,8 @@ struct offsite {
 	json_t *options;     /* for every call of restic */
 	char *url_secret;    /* as it appears in the URL that restic gets; may be NULL */
 	char work[PATH_MAX]; /* for caches; "": none */
+	/* restic and ssh both append their messages here, because restic can exit before it has relayed ssh's. */
+	char errors[PATH_MAX];
 	struct hv_lock *lock;
 	bool locked_out; /* the last call of restic has waited in vain for the repository */
 };

@@ -195,12 +195,15 @@ static int spawn(const struct offsite *o, const json_t *args, int out, int error
 static int run_once(struct offsite *o, const struct offsite_command *command)
 {
 	FD_AUTO int out = memfd_create("stdout", MFD_CLOEXEC);
-	FD_AUTO int errors = memfd_create("stderr", MFD_CLOEXEC);
+	FD_AUTO int errors = open(o->errors, O_RDWR | O_APPEND | O_TRUNC | O_CLOEXEC);
 	MEM_AUTO char *message = NULL;
 	int status = 0;
 	pid_t pid = -1;
-	int r = spawn(o, command->args, out, errors, &pid);
+	int r;
 
+	if (out < 0 || errors < 0)
+		return err_sys(o->c->err, errno, "cannot collect the output of restic");
+	r = spawn(o, command->args, out, errors, &pid);
 	if (!r)
 		r = supervise(o, command, pid, &status);
 	if (r)

@@ -15,7 +15,7 @@ static int memory_file(const char *text, char path[PATH_MAX], struct err *err)
 	const int fd = memfd_create("offsite", MFD_CLOEXEC);
 
 	if (fd < 0 || fchmod(fd, 0600) || dprintf(fd, "%s\n", text) < 0)
-		return err_sys(err, errno, "cannot pass the credentials to restic");
+		return err_sys(err, errno, "cannot create a file in memory for restic");
 	path_format(path, "/proc/%d/fd/%d", (int)getpid(), fd);
 	return 0;
 }
@@ -107,9 +107,9 @@ static int prepare_sftp(struct offsite *o, const struct offsite_address *a)
 			      json_sprintf("--option=sftp.command=ssh -F none -o BatchMode=yes -o IdentitiesOnly=yes "
 					   "-o StrictHostKeyChecking=yes -o GlobalKnownHostsFile=none "
 					   "-o ServerAliveInterval=60 -o ConnectTimeout=60 -o HostKeyAlias=" HOST_ALIAS
-					   " -o UserKnownHostsFile=%s -i %s -l %s -p %s -s %s sftp",
-					   hosts, key, js_string(o->repository, "user"), *a->port ? a->port : "22",
-					   a->host));
+					   " -o UserKnownHostsFile=%s -i %s -E %s -l %s -p %s -s %s sftp",
+					   hosts, key, o->errors, js_string(o->repository, "user"),
+					   *a->port ? a->port : "22", a->host));
 	return set_variable("RESTIC_REPOSITORY", url, o->c->err);
 }
 
@@ -122,6 +122,8 @@ static int prepare_access(struct offsite *o)
 
 	if (!r)
 		r = reset_environment(err);
+	if (!r)
+		r = memory_file("", o->errors, err);
 	if (!r)
 		r = set_variable("RESTIC_REPOSITORY", js_string(o->repository, "url"), err);
 	if (!r)
