@@ -46,7 +46,7 @@ def partition(m):
     m.sh("bio_block write %s 0x100000 5" % part)
     m.sh("bio_block count %s 0x100000 1" % part)
     equal(m.sh("bio_block number %s 0x200000" % m.dev), "6\n", "through a partition")
-    m.sh("dmsetup remove --noudevsync p1")
+    m.sh("udevadm settle && dmsetup remove --retry --noudevsync p1")  # udev opens it after a write
 
 
 def reserve(c):

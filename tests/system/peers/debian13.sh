@@ -10,6 +10,7 @@ command -v mmdebstrap >/dev/null || skip "no mmdebstrap"
 MIRROR=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
 [ -n "$MIRROR" ] || skip "this host does not use Debian's archive"
 ROOT=$T/root
+unset CC # the compiler of this host may not exist there
 
 # inside COMMAND: in a mount namespace, so that nothing stays mounted.  npm needs this host's settings and certificates.
 inside()
