@@ -3,12 +3,14 @@
 #include <stdio.h>
 
 #include "cluster/private.h"
+#include "common/deadline.h"
 
 #define LOCK_TIMEOUT_S 120u
 #define SAVE_INTERVAL_S 5u
 
 /* Orders changes of cluster_state.member and its file. */
 static pthread_mutex_t member_mutex = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
+static pthread_cond_t joined = PTHREAD_COND_INITIALIZER;
 
 char *local_path(char path[PATH_MAX], const char *name)
 {
@@ -53,10 +55,22 @@ int member_set(json_t *given, struct err *err)
 	r = vm_state_file_write(cluster_state.env, VM_CLUSTER_FILE, member, err);
 	if (!r) {
 		shared_set(&cluster_state.member, json_incref(member));
+		pthread_cond_broadcast(&joined);
 		r = inventory_apply(err);
 	}
 	pthread_mutex_unlock(&member_mutex);
 	return r;
+}
+
+void member_await(void)
+{
+	json_auto_t *member = NULL;
+
+	pthread_mutex_lock(&member_mutex);
+	member = shared_get(&cluster_state.member);
+	if (!member)
+		clock_cond_wait(&joined, &member_mutex, clock_boot_ns() + SAVE_INTERVAL_S * NS_PER_S);
+	pthread_mutex_unlock(&member_mutex);
 }
 
 static int change_nothing(struct vm_call *c, json_t *state)

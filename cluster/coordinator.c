@@ -189,6 +189,10 @@ void *coordinator_thread(void *unused)
 			    (cluster_state.quorate || json_object_size(config_part(member, "hosts")) == 1) &&
 			    js_is(member, "host", first_host(reports, true) ?: "");
 		config_catch_up();
+		if (!member) {
+			member_await();
+			filled_ns = 0;
+		}
 	}
 	return unused;
 }

@@ -260,6 +260,8 @@ void *corosync_thread(void *unused)
 		} else {
 			join_group();
 		}
+		if (!member)
+			member_await();
 	}
 	return unused;
 }

@@ -391,6 +391,8 @@ void *ha_thread(void *unused)
 		json_array_foreach(problems, i, item)
 			hostd_event(cluster_state.hostd, "ha.failed", json_string_value(json_array_get(item, 0)), "%s",
 				    json_string_value(json_array_get(item, 1)));
+		if (!member)
+			member_await();
 	}
 	return unused;
 }

@@ -66,6 +66,8 @@ int member_set(json_t *member, struct err *err);
 int member_resume(struct err *err);
 /* Forgets the cluster. */
 void member_clear(bool keep_vms);
+/* Sleeps until this host is in a cluster, for a few seconds at most. */
+void member_await(void);
 int check_host(const json_t *member, const char *name, struct err *err);
 /* Call this before an access to the cluster's directory. */
 int check_datastore(const json_t *member, struct err *err);
