@@ -272,6 +272,8 @@ static size_t count_changes(const struct vim_filters *all, uint64_t since, uint6
 {
 	size_t count = 0;
 
+	if (since == until)
+		return 0;
 	for (const struct vim_filter *f = all->first; f; f = f->next)
 		for (const struct item *item = f->items; item; item = item->next)
 			count += first_change(item, since) <= until;
