@@ -122,7 +122,7 @@ json_t *counters_read(const struct vm_env *env)
 	json_auto_t *answers = ctl_survey_volumes(&survey, env->control_dirs);
 	json_auto_t *networks = host_state_member(env, "networks");
 	json_auto_t *disks = json_object(), *taps = read_taps();
-	VM_RECORDS_AUTO struct vm_records list = vm_table_list(env->vms);
+	VM_RECORDS_AUTO struct vm_records list = vm_table_list_local(env->vms);
 	json_t *all = json_object(), *host = js_obj(all, ""), *item;
 	size_t i;
 

@@ -161,35 +161,39 @@ void monitor_check_space(json_t *found)
 	}
 }
 
-static uint64_t provisioned_on(const char *mountpoint, const json_t *vms)
+static uint64_t provisioned_on(const char *mountpoint, const struct vm_records *list)
 {
-	json_t *vm, *drive;
 	uint64_t bytes = 0;
-	size_t i, k;
 
-	json_array_foreach(vms, i, vm)
-		json_array_foreach(json_object_get(vm, "drives"), k, drive)
+	for (const struct vm_record *vm = list->vm; vm < list->vm + list->n; vm++) {
+		const json_t *drives =
+			json_object_get(vm->files.details, "drives") ?: json_object_get(vm->foreign, "drives");
+		json_t *drive;
+		size_t i;
+
+		json_array_foreach(drives, i, drive)
 			if (js_is(drive, "kind", "disk") && path_below(js_string(drive, "path") ?: "", mountpoint))
 				bytes += js_number(drive, "bytes");
+	}
 	return bytes;
 }
 
 void monitor_check_commitment(json_t *found)
 {
 	json_auto_t *reply = hostd_query(monitor.hostd, "datastore.list", NULL);
-	json_auto_t *list = hostd_query(monitor.hostd, "list", json_pack("{s:b}", "cached", true));
+	VM_RECORDS_AUTO struct vm_records list = { 0 };
 	json_t *d;
 	size_t i;
 
-	if (!reply || !list)
+	if (!reply)
 		return;
+	vm_table_refresh(monitor.env->vms, monitor.env, 0);
+	list = vm_table_list(monitor.env->vms);
 	js_obj(found, "datastore-overcommitted");
 	json_array_foreach(json_object_get(reply, "datastores"), i, d) {
 		const uint64_t capacity = js_number(d, "capacity_bytes");
-		const unsigned percent = capacity ? percent_of(provisioned_on(js_string(d, "mountpoint"),
-									      json_object_get(list, "machines")),
-							       capacity)
-						  : 0;
+		const unsigned percent =
+			capacity ? percent_of(provisioned_on(js_string(d, "mountpoint"), &list), capacity) : 0;
 
 		if (!capacity)
 			monitor_report_unknown(found, "datastore-overcommitted", js_string(d, "name"));

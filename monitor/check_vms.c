@@ -18,7 +18,7 @@ void monitor_judge_pause(json_t *found, const struct vm_record *vm)
 
 void monitor_check_paused(json_t *found)
 {
-	VM_RECORDS_AUTO struct vm_records list = vm_table_list(monitor.env->vms);
+	VM_RECORDS_AUTO struct vm_records list = vm_table_list_local(monitor.env->vms);
 
 	js_obj(found, "vm-paused");
 	for (size_t i = 0; i < list.n; i++)

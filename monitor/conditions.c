@@ -2,7 +2,10 @@
 /* Runs the checks of this host, and keeps what they have found. */
 #include <stdio.h>
 
+#include "common/deadline.h"
 #include "monitor/private.h"
+
+#define MIN_INTERVAL_S 2u
 
 static const struct check {
 	monitor_check *run;
@@ -16,6 +19,8 @@ static const struct check {
 };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static pthread_cond_t rules_changed = PTHREAD_COND_INITIALIZER;
+static _Atomic uint64_t rules_version;
 static json_t *conditions;
 
 json_t *monitor_report(json_t *found, const char *type, const char *subject, const char *fmt, ...)
@@ -71,26 +76,49 @@ static void store(json_t *found)
 	pthread_mutex_unlock(&mutex);
 }
 
+/* Another host of the cluster can change the rules, too. */
+static void *watch_rules(void *unused)
+{
+	for (;; sleep(MIN_INTERVAL_S)) {
+		const uint64_t version = monitor_rules_version();
+
+		pthread_mutex_lock(&mutex);
+		if (version != rules_version)
+			pthread_cond_broadcast(&rules_changed);
+		rules_version = version;
+		pthread_mutex_unlock(&mutex);
+	}
+	return unused;
+}
+
+static void wait_for_other_rules(uint64_t seen, unsigned timeout_s)
+{
+	const uint64_t deadline_ns = clock_boot_ns() + timeout_s * NS_PER_S;
+
+	pthread_mutex_lock(&mutex);
+	while (rules_version == seen && clock_boot_ns() < deadline_ns)
+		clock_cond_wait(&rules_changed, &mutex, deadline_ns);
+	pthread_mutex_unlock(&mutex);
+}
+
 static void *run_check(void *arg)
 {
 	const struct check *check = arg;
 
-	for (sleep(2);;) {
-		const uint64_t rules = monitor_rules_version();
+	for (sleep(MIN_INTERVAL_S);;) {
+		const uint64_t rules = rules_version;
 		json_auto_t *found = json_object();
 
 		check->run(found);
 		store(found);
-		for (unsigned waited = 0;
-		     waited < check->interval_s && (waited < 2 || rules == monitor_rules_version()); waited += 2)
-			sleep(2);
+		wait_for_other_rules(rules, check->interval_s);
 	}
 	return NULL;
 }
 
 int monitor_conditions_start(struct err *err)
 {
-	int r = 0;
+	int r = thread_start(watch_rules, NULL, err);
 
 	conditions = json_object();
 	for (size_t i = 0; i < ARRAY_LEN(checks) && !r; i++)

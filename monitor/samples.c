@@ -173,7 +173,7 @@ static void count_traffic(const struct round *r, json_t *host)
 
 static void sample_all(struct round *r, double cpu)
 {
-	VM_RECORDS_AUTO struct vm_records list = vm_table_list(monitor.env->vms);
+	VM_RECORDS_AUTO struct vm_records list = vm_table_list_local(monitor.env->vms);
 	json_auto_t *capacity = vm_host_capacity();
 	json_t *host = json_object();
 

@@ -27,6 +27,8 @@ void vm_table_put(struct vm_table **t);
 struct vm_record vm_table_get(struct vm_table *t, const char *vmx);
 /* Returns copies: the registered VMs by name, then the others. */
 struct vm_records vm_table_list(struct vm_table *t);
+/* The same, for the VMs that have a supervisor on this host. */
+struct vm_records vm_table_list_local(struct vm_table *t);
 
 struct vm_changes {
 	struct vm_records records;

@@ -137,7 +137,7 @@ static int op_top(struct vm_call *c)
 
 	if (r)
 		return r;
-	list = vm_table_list(t);
+	list = vm_table_list_local(t);
 	qsort(list.vm, list.n, sizeof(*list.vm), compare_load);
 	for (size_t i = 0; i < list.n; i++)
 		json_array_append_new(machines, vm_status_encode(&list.vm[i].local));
