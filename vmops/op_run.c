@@ -8,6 +8,8 @@
 #include "vmops/private.h"
 
 #define QUEUE_TIMEOUT_S 15u
+/* After a move, the second attempt can read the old inventory and then miss NAME.vmx.moved.  The third cannot. */
+#define FIND_ATTEMPTS 3u
 
 /* The innermost operation of this thread.  A step shares the locks of the operations around it. */
 static _Thread_local struct vm_call *innermost;
@@ -78,16 +80,26 @@ static int take_lock(struct vm_call *c, const char *disk)
 
 int vm_lock_changes(struct vm_call *c)
 {
+	int r;
+
 	for (const struct vm_call *holder = c; holder; holder = holder->outer)
 		if (holder->lock && holder->vmx && strcmp(holder->vmx, c->vmx) == 0)
 			return 0;
-	return take_lock(c, NULL);
+	r = take_lock(c, NULL);
+	c->vanished = access(c->vmx, F_OK) && (errno == ENOENT || errno == ESTALE);
+	return r;
 }
 
+/* The lock file of a queued command can keep a move or deletion from removing the VM's directory.  The last command
+ * to leave removes it. */
 void vm_unlock_changes(struct vm_call *c)
 {
+	MEM_AUTO char *abandoned = c->lock && c->vanished ? path_dirname(c->vmx) : NULL;
+
 	snap_vm_unlock(c->lock);
 	c->lock = NULL;
+	if (abandoned)
+		(void)rmdir(abandoned);
 }
 
 /* ---- the VM ---- */
@@ -143,7 +155,7 @@ static int check_paths(struct vm_call *c)
 /* The change that held the lock may have moved the VM. */
 static int prepare(struct vm_call *c, char vmx[PATH_MAX])
 {
-	for (bool again = false;; again = true) {
+	for (unsigned attempt = 1;; attempt++) {
 		int r = 0;
 
 		if (js_string(c->args, "vm"))
@@ -157,7 +169,7 @@ static int prepare(struct vm_call *c, char vmx[PATH_MAX])
 		r = vm_lock_changes(c);
 		if (r == -EROFS && !(c->op->flags & VM_OP_RUNTIME))
 			return 0; /* nothing can change there */
-		if (again || !access(vmx, F_OK))
+		if (!c->vanished || attempt == FIND_ATTEMPTS)
 			return r;
 		vm_unlock_changes(c);
 	}

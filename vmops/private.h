@@ -32,6 +32,8 @@
 #define MOVE_MARKER ".lunette-move"
 /* Added to the name of a .vmx whose VM a restore has replaced. */
 #define REPLACED_SUFFIX ".replaced"
+/* Added to the name of a .vmx by snap_vm_lock(). */
+#define CHANGE_LOCK_SUFFIX ".snapshot.lck"
 /* In the directory of a clone until it is complete. */
 #define CLONE_MARKER ".lunette-clone"
 

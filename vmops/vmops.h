@@ -75,6 +75,7 @@ struct vm_call {
 	const char *vmx; /* the argument "vm" as an absolute path; NULL if the operation has none */
 	struct snap_vm_lock *lock;
 	struct vm_call *outer; /* the operation of which this one is a step */
+	bool vanished;	       /* the .vmx was missing after the last attempt to take the change lock */
 };
 
 /* Checks the arguments, takes the lock and runs @op in this thread.  @result may be NULL. */

@@ -81,6 +81,28 @@ void vm_delete_unfinished(struct vm_call *c, const char *dir)
 			(void)unlink(path);
 }
 
+/* A directory that has only the lock file of a queued command is left to vm_unlock_changes(). */
+static void remove_directory(struct vm_call *c, const char *dir)
+{
+	const int cause = rmdir(dir) ? errno : 0;
+	json_auto_t *names = NULL;
+	char lock[PATH_MAX];
+	json_t *name;
+	size_t i;
+
+	if (cause == ENOTEMPTY)
+		names = list_directory(dir);
+	else if (cause && cause != ENOENT)
+		vm_warn(c, "%s is kept: %s", dir, strerror(cause));
+	path_format(lock, "%s" CHANGE_LOCK_SUFFIX, path_basename(c->vmx));
+	json_array_foreach(names, i, name) {
+		if (strcmp(json_string_value(name), lock) != 0) {
+			vm_warn(c, "%s is kept: it still contains %s", dir, json_string_value(name));
+			return;
+		}
+	}
+}
+
 void vm_delete_files(struct vm_call *c)
 {
 	MEM_AUTO char *dir = path_dirname(c->vmx);
@@ -92,8 +114,8 @@ void vm_delete_files(struct vm_call *c)
 	json_array_foreach(names, i, name)
 		if (is_vm_file(c->vmx, json_string_value(name)))
 			(void)unlink(path_beside(path, c->vmx, json_string_value(name)));
-	if (dir && rmdir(dir))
-		vm_warn(c, "%s is kept: %m", dir);
+	if (dir)
+		remove_directory(c, dir);
 }
 
 /* A disk in another directory may be shared or attached on purpose, so it stays unless the caller asks. */

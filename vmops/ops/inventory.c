@@ -155,6 +155,12 @@ static int update_vm(struct vm_call *c, json_t *state)
 	return 0;
 }
 
+/* Several commands can complete the same move at once. */
+static int update_if_registered(struct vm_call *c, json_t *state)
+{
+	return inventory_name(state, c->vmx) ? update_vm(c, state) : 0;
+}
+
 int inventory_update(struct vm_call *c, const char *vmx)
 {
 	json_auto_t *state = NULL, *args = json_object();
@@ -163,7 +169,7 @@ int inventory_update(struct vm_call *c, const char *vmx)
 
 	if (vmx)
 		js_str(args, "vmx", vmx);
-	return r || !inventory_name(state, c->vmx) ? r : host_state_edit(&edit, update_vm);
+	return r || !inventory_name(state, c->vmx) ? r : host_state_edit(&edit, update_if_registered);
 }
 
 int vm_publish(struct vm_call *c)

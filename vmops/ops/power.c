@@ -36,7 +36,7 @@ static int await_change(struct vm_call *c, const struct hv_machine *m)
 	char path[PATH_MAX];
 	int r = 0;
 
-	if (!access(path_format(path, "%s.snapshot.lck", c->vmx), F_OK) && !hv_power_state(m, &power, NULL) &&
+	if (!access(path_format(path, "%s" CHANGE_LOCK_SUFFIX, c->vmx), F_OK) && !hv_power_state(m, &power, NULL) &&
 	    power == HV_POWER_ON)
 		r = vm_lock_changes(c);
 	vm_unlock_changes(c);

@@ -1,0 +1,59 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# Commands that queue behind a move or a deletion follow the VM, and leave nothing at its former place.
+# shellcheck source=tests/system/vm-lib.sh
+. "$(dirname "$0")/../vm-lib.sh"
+
+# among_changes COMMAND...: runs it beside six changes to the VM, and counts those that succeed.
+among_changes()
+{
+	local pids=() pid i command
+
+	"$@" 2>"$T/warnings" &
+	command=$!
+	for i in 1 2 3 4 5 6; do
+		hv set vm "guestinfo.key$i=round-$round" >/dev/null &
+		pids+=($!)
+	done
+	wait $command || fail "$*: $(cat "$T/warnings")"
+	changed=0
+	for pid in "${pids[@]}"; do
+		if wait "$pid"; then
+			changed=$((changed + 1))
+		fi
+	done
+	equal "$(cat "$T/warnings")" '' warnings
+}
+
+new_volume a
+new_volume b
+start_hostd
+counter_image "$T/counter.img"
+
+for round in $(seq "${LUNETTE_SEEDS:-3}"); do
+	echo "round $round"
+	hv create vm --dir a -i "$T/counter.img" -m 16 --register
+	among_changes hv move vm b
+	equal $changed 6 "changes during the move"
+	equal "$(grep -c "round-$round" "$T/mnt-b/vm/vm.vmx")" 6 settings
+	[ ! -e "$T/mnt-a/vm" ] || fail "the move has left the directory"
+	among_changes hv delete -y vm
+	[ ! -e "$T/mnt-b/vm" ] || fail "the deletion has left the directory"
+done
+
+echo "a command that gets the lock after the VM is gone removes the directory, if that is empty"
+hv create vm --dir a -i "$T/counter.img" -m 16 --register
+rm "$T/mnt-a/vm/vm.vmx"
+refused 1 'No such file' hv set vm --cpus 2
+[ -e "$T/mnt-a/vm/vm.vmdk" ] || fail "the disk is gone"
+rm "$T"/mnt-a/vm/*
+refused 1 'No such file' hv set vm --cpus 2
+[ ! -e "$T/mnt-a/vm" ] || fail "the directory is left"
+
+echo "a user's file keeps the directory"
+hv create other --dir a -i "$T/counter.img" -m 16 --register
+echo text >"$T/mnt-a/other/notes.txt"
+refused 0 'is kept: it still contains notes.txt' hv delete -y other
+equal "$(ls -A "$T/mnt-a/other")" notes.txt
+unmount_and_check a
+unmount_and_check b
