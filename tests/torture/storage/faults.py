@@ -1,16 +1,18 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The faults.  None of the array's may stop a host.  They continue while dead hosts are recovered and mount again."""
+import json
 import random
 import signal
 import time
 
-from lab import BEAT, HOSTS, LEASE
+from lab import BEAT, HOSTS, LEASE, Violation
 
 WEIGHTS = {"cache_loss": 5, "lost_keys": 3, "errors": 4, "failover": 2, "portal_loss": 1, "slow_write": 1,
            "growth": 1, "kill": 1, "stop": 1, "two_deaths": 1, "late_write": 1, "late_unmap": 1}
 ERRORS = ["04/44/00", "0b/47/00", "02/04/01", "02/04/0a", "06/29/00", "busy", "task-set-full", "task-aborted"]
 WRITE_ERRORS = ["03/0c/00", "07/27/00", "deferred:03/0c/00"]
 CHANGES = "write,ats,flush,write_same,unmap"
+GROWTH_MIB = 256
 
 
 class Faults:
@@ -105,17 +107,33 @@ class Faults:
     def is_growing(self):
         return self.growing and self.growing.is_alive()
 
-    def growth(self):
-        def grow(mount):
+    def grow(self, mount):
+        """Repeats an interrupted expansion as the manual says: on the same host, unless that has died."""
+        def attempt():
+            nonlocal mount
+            if mount.doomed:
+                mount = self.choose_host()
             result = mount.vmfs("grow")
-            if result.returncode:
+            if not result.returncode:
+                if (self.lab.mib << 20) - json.loads(result.stdout)["size"] > GROWTH_MIB << 20:
+                    raise Violation(f"{mount.name} has not used the new space: {result.stdout}")
+                return True
+            self.lab.log(f"{mount.name}: {result.stderr.strip()}")
+            self.lab.counts["interrupted growths"] += 1
+            # Access to the LVM metadata does not wait for the array, and passes its errors on.
+            if not result.stderr.startswith(("vmfs grow: LVM: ", "vmfs grow: iscsi://")):
                 self.lab.report_error(mount, result.stdout + result.stderr)
+            time.sleep(BEAT)
+            return False
 
+        self.lab.wait("the expansion", attempt)
+
+    def growth(self):
         if self.is_growing():
             return False
-        self.lab.mib += 256
+        self.lab.mib += GROWTH_MIB
         self.lab.array("resize", mib=self.lab.mib)
-        self.growing = self.lab.spawn(grow, self.choose_host())
+        self.growing = self.lab.spawn(self.grow, self.choose_host())
 
     def catch(self, host, ops, by):
         """Delays a command, if the host sends one soon."""

@@ -341,6 +341,50 @@ START_TEST(volume)
 }
 END_TEST
 
+/* Fails the LVM's command after @skip others of the kind @op, and repeats the expansion without a new mount.
+ * Returns false if the LVM had no such command. */
+static bool repeat_after_error(struct version version, enum bio_op op, uint64_t skip)
+{
+	const struct bio_fault_plan plan = {
+		.op = op, .len = op == BIO_FLUSH ? 0 : LVM_DATA_OFF, .skip = skip, .count = 1, .error = -EIO,
+	};
+	struct disks d = { .n = 0 };
+	struct vmfs_grow_result res;
+	struct vmfs_fs *fs;
+	bool failed;
+
+	add_disk(&d, version, 2, 3);
+	d.bytes[0] = bytes_for(3);
+	ok(bio_fault_open(d.mem[0], &d.mem[0], &err));
+	fs = open_disks(&d, 1);
+	bio_fault_set(d.mem[0], &plan);
+	failed = grow(fs, &d, 1, 0, &res) != 0;
+	bio_fault_set(d.mem[0], NULL);
+	ok(grow(fs, &d, 1, 0, &res));
+	ck_assert_uint_eq(res.new_bytes, 3 * LVM_PE_BYTES);
+	write_file(fs, "after", 3 * MIB);
+	ok(vmfs_close(fs, &err));
+	silent_disks(&d, 1);
+	close_disks(&d);
+	return failed;
+}
+
+START_TEST(repeated)
+{
+	const uint64_t lvm_flushes = 5;
+	uint64_t reads = 0, writes = 0;
+
+	while (repeat_after_error(versions[_i], BIO_READ, reads))
+		reads++;
+	while (repeat_after_error(versions[_i], BIO_WRITE, writes))
+		writes++;
+	ck_assert_uint_gt(reads, 0);
+	ck_assert_uint_gt(writes, 0);
+	for (uint64_t skip = 0; skip < lvm_flushes; skip++)
+		ck_assert(repeat_after_error(versions[_i], BIO_FLUSH, skip));
+}
+END_TEST
+
 /* What was new can all be used: the volume is filled to the last block, then grown, and filled again. */
 START_TEST(full)
 {
@@ -557,6 +601,7 @@ int main(void)
 	tcase_add_loop_test(t, long_files, 0, 2 * (int)ARRAY_LEN(versions));
 	t = suite_case(s, "volumes");
 	tcase_add_loop_test(t, volume, 0, (int)(ARRAY_LEN(growths) * ARRAY_LEN(versions)));
+	tcase_add_loop_test(t, repeated, 0, (int)ARRAY_LEN(versions));
 	tcase_add_loop_test(t, full, 0, (int)ARRAY_LEN(versions));
 	tcase_add_loop_test(t, beside_a_reader, 0, (int)ARRAY_LEN(versions));
 	t = suite_case(s, "identity");
