@@ -81,7 +81,7 @@ stop_hostd()
 {
 	# shellcheck disable=SC2016
 	on "$1" sh -c 'kill -"$1" $(cat /run/hostd.pid)' - "${2:-TERM}"
-	await flock -n "$LAB/host$1/hostd.lock" true
+	await on "$1" flock -n "$LAB/host$1/hostd.lock" true
 }
 
 # shut_down N: runs the stop commands of the systemd units in their order, and cuts the power.
