@@ -325,12 +325,41 @@ static int finish_orphan(struct vmfs_fs *fs, const struct md_orphan *o, struct e
 	return rc;
 }
 
+/* Whether the disk shows that the orphan was removed, or that another object has its descriptor.  Both are final, so
+ * this needs no lock. */
+static bool orphan_is_gone(struct vmfs_fs *fs, const struct md_orphan *o)
+{
+	_Alignas(4096) uint8_t raw[VMFS_FD_BYTES_MAX];
+	struct lock_rec lock;
+	struct vmfs_fd fd;
+	struct err ignored;
+	uint64_t voff;
+
+	if (fd_voff_of(fs, o->fd_addr, &voff, &ignored) || fs_read(fs, raw, fs->g.fd_bytes, voff, &ignored))
+		return false;
+	if (!lock_decode(raw, LOCK_BYTES, LOCK_TYPE_FD, voff, &lock, NULL) && lock_is_gone(&lock))
+		return true;
+	return !vmfs_fd_decode(&fs->g, raw + fs->g.fd_meta_off, 512, o->fd_addr, &fd, NULL) &&
+	       fd.generation != o->generation;
+}
+
+/* If a host dies while it recovers another, both journals list the same orphans.  Once an orphan has been removed, its
+ * lock cannot be taken, or belongs to a new file that a host may keep open. */
+static int settle_orphan(struct vmfs_fs *fs, const struct md_orphan *o, struct err *err)
+{
+	const int rc = (int)COH_RUN(fs, err, finish_orphan(fs, o, err));
+
+	if ((rc == -ESTALE || rc == -EBUSY) && orphan_is_gone(fs, o))
+		return forget_orphan(fs, o, err);
+	return rc;
+}
+
 static int finish_dead(struct vmfs_fs *fs, struct dead_host *d, struct err *err)
 {
 	int rc = adopt_orphans(fs, d, err);
 
 	for (size_t i = 0; !rc && i < d->rec.norphans; i++)
-		rc = (int)COH_RUN(fs, err, finish_orphan(fs, &d->rec.orphans[i], err));
+		rc = settle_orphan(fs, &d->rec.orphans[i], err);
 	if (!rc)
 		rc = md_sync(fs->md, UINT64_MAX, err);
 	if (!rc)
