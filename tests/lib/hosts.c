@@ -83,3 +83,14 @@ void hosts_create(unsigned host, const char *prefix, unsigned n)
 		vmfs_iput(i, 1);
 	}
 }
+
+int hosts_slots_in_use(struct vmfs_fs *fs)
+{
+	MEM_AUTO struct lkm_host *hosts = NULL;
+	struct lkm_region region;
+	struct lkm_io io;
+
+	vmfs_volume_lkm_region(fs->vol, &fs->g, &region);
+	vmfs_volume_lkm_io(fs->vol, &io);
+	return lkm_scan(&io, &region, &hosts, &err);
+}

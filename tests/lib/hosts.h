@@ -26,5 +26,6 @@ void hosts_finish(void);
 struct vmfs_inode *hosts_in_root(unsigned host, const char *name, bool make);
 /* @n files in the host's directory. */
 void hosts_create(unsigned host, const char *prefix, unsigned n);
+int hosts_slots_in_use(struct vmfs_fs *fs);
 
 #endif

@@ -157,6 +157,16 @@ static int zero_data(struct vmfs_inode *inode, uint64_t off, uint64_t end, struc
 	return rc;
 }
 
+int file_zero_beyond_end(struct vmfs_inode *inode, uint64_t to, struct err *err)
+{
+	struct vmfs_fd fd;
+
+	inode_fd(inode, &fd);
+	if (fd.zla == VMFS_ZLA_RESIDENT)
+		return 0;
+	return zero_data(inode, fd.length, to, err);
+}
+
 /* Free the whole blocks [n, end). */
 static int punch_blocks(struct vmfs_inode *inode, uint64_t n, uint64_t end, struct err *err)
 {

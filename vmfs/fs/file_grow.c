@@ -220,27 +220,3 @@ int file_ensure_class(struct vmfs_inode *inode, uint64_t bytes, uint64_t gap_end
 		rc = promote(inode, bytes, false, err);
 	return rc;
 }
-
-int file_zero_beyond_end(struct vmfs_inode *inode, uint64_t to, struct err *err)
-{
-	struct vmfs_fd fd;
-	uint64_t raw, voff, end;
-	struct vmfs_addr a;
-	int rc;
-
-	inode_fd(inode, &fd);
-	if (fd.zla == VMFS_ZLA_RESIDENT || !(fd.length & (fd.block_size - 1)))
-		return 0;
-	end = min_u64(round_up(fd.length, fd.block_size), to);
-	if (end <= fd.length)
-		return 0;
-	rc = bmap_get(inode, NULL, &fd, fd.length >> fd.block_shift, &raw, err);
-	if (rc || !raw)
-		return rc;
-	rc = bmap_resolve(inode, &fd, fd.length >> fd.block_shift, raw, &a, &voff, err);
-	if (rc || a.tbz)
-		return rc;
-	if (a.cow)
-		return err_set(err, ERR_UNSUPPORTED, "object %#x: last block is shared", inode->id);
-	return data_zero(inode->fs, voff + (fd.length & (fd.block_size - 1)), end - fd.length, err);
-}

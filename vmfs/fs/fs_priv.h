@@ -389,6 +389,8 @@ int fs_close_keep(struct vmfs_fs *fs, struct err *err);
 int inode_refresh(struct vmfs_inode *inode, struct err *err);
 /* Is fd what its descriptor says? */
 bool inode_is_fresh(const struct vmfs_inode *inode);
+/* Whether this host has unlinked the object and has not freed it yet. */
+bool inode_is_unlinked_here(struct vmfs_fs *fs, uint32_t id, uint32_t generation);
 /* A copy of the descriptor. */
 void inode_fd(struct vmfs_inode *inode, struct vmfs_fd *fd);
 /* For an FD that was just created by @op. */
@@ -502,7 +504,8 @@ int inode_destroy(struct vmfs_inode *inode, struct err *err);
 int file_ensure_class(struct vmfs_inode *inode, uint64_t bytes, uint64_t gap_end, struct err *err);
 /* The map is such that blocks may become holes.  wmtx held. */
 int file_allow_holes(struct vmfs_inode *inode, struct err *err);
-/* Zero what lies between the old end and @to in an allocated last block; wmtx held. */
+/* Zero the written blocks between the end of the file and @to; wmtx held.  An interrupted write or truncation can
+ * leave whole blocks of data there. */
 int file_zero_beyond_end(struct vmfs_inode *inode, uint64_t to, struct err *err);
 
 /* rdm.c: the error that says which LUN has the content. */

@@ -117,6 +117,21 @@ int inode_new(struct vmfs_fs *fs, uint32_t id, const struct vmfs_fd *fd, uint64_
 	return 0;
 }
 
+bool inode_is_unlinked_here(struct vmfs_fs *fs, uint32_t id, uint32_t generation)
+{
+	bool found = false;
+	struct vmfs_fd fd;
+
+	pthread_mutex_lock(&fs->icache_mtx);
+	for (struct vmfs_inode *i = *bucket(fs, id); i && !found; i = i->hash_next) {
+		/* Unlike i->unlinked, the link count changes before the transaction commits. */
+		inode_fd(i, &fd);
+		found = i->id == id && fd.generation == generation && !fd.links;
+	}
+	pthread_mutex_unlock(&fs->icache_mtx);
+	return found;
+}
+
 static int read_fd(struct vmfs_fs *fs, uint32_t id, uint64_t *fd_voff, struct vmfs_fd *fd,
 		   struct err *err)
 {

@@ -91,17 +91,6 @@ static bool on_spare(struct vmfs_fs *fs)
 	return info.spare_journal;
 }
 
-static int slots_in_use(struct vmfs_fs *fs)
-{
-	MEM_AUTO struct lkm_host *hosts = NULL;
-	struct lkm_region region;
-	struct lkm_io io;
-
-	vmfs_volume_lkm_region(fs->vol, &fs->g, &region);
-	vmfs_volume_lkm_io(fs->vol, &io);
-	return lkm_scan(&io, &region, &hosts, &err);
-}
-
 /* Leaves an unlinked file in the journal's orphan table. */
 static void crash_with_orphan(struct vmfs_fs *fs)
 {
@@ -132,7 +121,7 @@ START_TEST(hosts_join_until_the_spares_run_out)
 	ck_assert(!on_spare(fs[0]) && on_spare(fs[n - 1]));
 	ck_assert_int_eq(try_join(&shared, &one_more), -ENOSPC);
 	ck_assert_ptr_nonnull(strstr(err.msg, "no unused spare journal"));
-	ck_assert_int_eq(slots_in_use(fs[0]), n);
+	ck_assert_int_eq(hosts_slots_in_use(fs[0]), n);
 	ok(vmfs_close(fs[n - 1], &err));
 	fs[n - 1] = join(&shared);
 	vmfs_iput(create(fs[n - 1], "empty"), 1);
@@ -142,7 +131,7 @@ START_TEST(hosts_join_until_the_spares_run_out)
 	for (int i = 0; i < n; i++)
 		vmfs_abandon(fs[i]);
 	fs[0] = join(&shared);
-	ck_assert_int_eq(slots_in_use(fs[0]), 1);
+	ck_assert_int_eq(hosts_slots_in_use(fs[0]), 1);
 	remove_file(fs[0], "fill");
 	remove_file(fs[0], "empty");
 	ok(vmfs_close(fs[0], &err));
@@ -203,7 +192,7 @@ START_TEST(two_hosts_mount_at_once_after_a_power_loss)
 		usleep(1000);
 	fs[1] = join_traced(NULL);
 	ck_assert(!pthread_join(thread, (void **)&fs[0]));
-	ck_assert_int_eq(slots_in_use(fs[0]), 2);
+	ck_assert_int_eq(hosts_slots_in_use(fs[0]), 2);
 	for (int i = 0; i < 2; i++)
 		ok(vmfs_close(fs[i], &err));
 	hosts_finish();
@@ -279,7 +268,7 @@ static void check_recovered(struct bio_dev *dev)
 	char why[CMP_WHY];
 
 	ok(keep_vmfs_open(dev, &exclusive, &fs, &err));
-	ck_assert_int_eq(slots_in_use(fs), 1);
+	ck_assert_int_eq(hosts_slots_in_use(fs), 1);
 	ok(vmfs_path_lookup(fs, "/last", false, &file, &err));
 	ok(vmfs_getattr(file, &attr, &err));
 	ck_assert_uint_eq(attr.uid, last_uid);

@@ -3,7 +3,6 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "tests/lib/hosts.h"
 #include "vmfs/mkfs/format.h"
@@ -183,74 +182,6 @@ START_TEST(a_dead_host_stops_only_who_needs_its_locks)
 	vmfs_iput(i, 1);
 	hosts_leave(1);
 	bio_close(hosts_mem);
-}
-END_TEST
-
-/* Leaves in the journal of host 0 what a recovery adopts from a dead host. */
-static void list_orphan(uint32_t id, uint32_t generation)
-{
-	struct op op;
-
-	ok(op_begin(hosts_fs[0], 8, &op, &err));
-	ok(op_end(&op, md_orphan_add(op.t, id, generation, &err), &err));
-	ok(md_sync(hosts_fs[0]->md, UINT64_MAX, &err));
-}
-
-static int slots_in_use(struct vmfs_fs *fs)
-{
-	MEM_AUTO struct lkm_host *hosts = NULL;
-	struct lkm_region region;
-	struct lkm_io io;
-
-	vmfs_volume_lkm_region(fs->vol, &fs->g, &region);
-	vmfs_volume_lkm_io(fs->vol, &io);
-	return lkm_scan(&io, &region, &hosts, &err);
-}
-
-/* Each survivor has removed one orphan, or holds a new file in its place, because either can do the recovery. */
-START_TEST(a_recovery_skips_orphans_that_are_gone)
-{
-	const bool reused = _i / 2;
-	struct vmfs_inode *file[3];
-	struct vmfs_fd fd;
-	char byte;
-
-	hosts_format(_i % 2 ? 6 : 5);
-	hosts_join_with_lease(0, 1, 3000);
-	for (unsigned h = 1; h <= 2; h++) {
-		hosts_join(h, 1);
-		hosts_dir[h] = hosts_in_root(h, h == 1 ? "one" : "two", true);
-		ok(vmfs_create(hosts_dir[h], "f", 0644, &nobody, &file[h], &err));
-		ck_assert_int_eq(vmfs_write(file[h], "x", 1, 0, &err), 1);
-		ok(vmfs_sync(hosts_fs[h], &err));
-	}
-	for (unsigned h = 1; h <= 2; h++) {
-		inode_fd(file[h], &fd);
-		list_orphan(file[h]->id, reused ? fd.generation - 1 : fd.generation);
-		if (reused) {
-			ok(vmfs_hold(file[h], &err));
-		} else {
-			vmfs_iput(file[h], 1);
-			ok(vmfs_unlink(hosts_dir[h], "f", &err));
-		}
-		ok(vmfs_sync(hosts_fs[h], &err));
-	}
-	ck_assert_int_eq(slots_in_use(hosts_fs[1]), 3);
-	vmfs_abandon(hosts_fs[0]);
-	for (unsigned tries = 0; slots_in_use(hosts_fs[1]) != 2; tries++) {
-		ck_assert_msg(tries < 600, "the recovery does not end");
-		usleep(100000);
-	}
-	for (unsigned h = 1; h <= 2; h++) {
-		if (reused) {
-			ck_assert_int_eq(vmfs_read(file[h], &byte, 1, 0, &err), 1);
-			ck_assert_int_eq(byte, 'x');
-			vmfs_unhold(file[h]);
-			vmfs_iput(file[h], 1);
-		}
-		hosts_leave(h);
-	}
-	hosts_finish();
 }
 END_TEST
 
@@ -639,7 +570,6 @@ int main(void)
 	tcase_add_loop_test(t, a_view_saves_reads_and_keeps_the_order_of_changes, 0, 2);
 	t = suite_case(s, "death");
 	tcase_add_loop_test(t, a_dead_host_stops_only_who_needs_its_locks, 0, 2);
-	tcase_add_loop_test(t, a_recovery_skips_orphans_that_are_gone, 0, 4);
 	t = suite_case(s, "files");
 	tcase_add_loop_test(t, who_holds_a_file_lets_others_read_it, 0, 2);
 	tcase_add_test(t, an_append_that_waits_for_a_lock_is_atomic);

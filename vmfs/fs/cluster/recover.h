@@ -39,6 +39,9 @@ int recover_free_journal(struct vmfs_fs *fs, const struct hb *hb, struct err *er
 /* recover_spare.c: recover_begin_journal() in a spare.  -ENOSPC: all are in use, or the LUN is full. */
 int recover_claim_spare(struct vmfs_fs *fs, bool provision, struct err *err);
 
+/* recover_orphans.c: move the orphans of a replayed host to our table, and complete them. */
+int recover_orphans(struct vmfs_fs *fs, const struct dead_host *d, struct err *err);
+
 /* ---- */
 
 /* The journal is dead: so is this host, once others are there that it stands in the way of. */

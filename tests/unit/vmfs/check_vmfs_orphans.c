@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Files that a dead host was truncating or removing, and that others use before the recovery reaches them. */
+#include <string.h>
+#include <unistd.h>
+
+#include "tests/lib/hosts.h"
+
+#define OLD_BYTES (4 * MIB)
+#define CUT_BYTES (MIB + 100)
+
+static const struct vmfs_cred nobody;
+static struct err err;
+static char data[OLD_BYTES];
+
+/* Leaves in the journal of host 0 what a recovery adopts from a dead host. */
+static void list_orphan(uint32_t id, uint32_t generation)
+{
+	struct op op;
+
+	ok(op_begin(hosts_fs[0], 8, &op, &err));
+	ok(op_end(&op, md_orphan_add(op.t, id, generation, &err), &err));
+	ok(md_sync(hosts_fs[0]->md, UINT64_MAX, &err));
+}
+
+/* Ends host 0, and waits until another host has freed its slot. */
+static void recover_host_0(void)
+{
+	const int before = hosts_slots_in_use(hosts_fs[1]);
+
+	vmfs_abandon(hosts_fs[0]);
+	for (unsigned tries = 0; hosts_slots_in_use(hosts_fs[1]) != before - 1; tries++) {
+		ck_assert_msg(tries < 600, "the recovery does not end");
+		usleep(100000);
+	}
+}
+
+/* Each survivor has removed one orphan, or has a new file in its place, because either can do the recovery. */
+START_TEST(a_recovery_skips_orphans_that_are_gone)
+{
+	const bool reused = _i >= 2;
+	const bool held = _i >= 4;
+	struct vmfs_inode *file[3];
+	struct vmfs_fd fd;
+	char byte;
+
+	hosts_format(_i % 2 ? 6 : 5);
+	hosts_join_with_lease(0, 1, 3000);
+	for (unsigned h = 1; h <= 2; h++) {
+		hosts_join(h, 1);
+		hosts_dir[h] = hosts_in_root(h, h == 1 ? "one" : "two", true);
+		ok(vmfs_create(hosts_dir[h], "f", 0644, &nobody, &file[h], &err));
+		ck_assert_int_eq(vmfs_write(file[h], "x", 1, 0, &err), 1);
+		ok(vmfs_sync(hosts_fs[h], &err));
+	}
+	for (unsigned h = 1; h <= 2; h++) {
+		inode_fd(file[h], &fd);
+		list_orphan(file[h]->id, reused ? fd.generation - 1 : fd.generation);
+		if (held)
+			ok(vmfs_hold(file[h], &err));
+		if (!reused) {
+			vmfs_iput(file[h], 1);
+			ok(vmfs_unlink(hosts_dir[h], "f", &err));
+		}
+		ok(vmfs_sync(hosts_fs[h], &err));
+	}
+	recover_host_0();
+	for (unsigned h = 1; h <= 2; h++) {
+		if (reused) {
+			ck_assert_int_eq(vmfs_read(file[h], &byte, 1, 0, &err), 1);
+			ck_assert_int_eq(byte, 'x');
+			ck_assert_int_eq(vmfs_write(file[h], "y", 1, 1, &err), 1);
+			if (held)
+				vmfs_unhold(file[h]);
+			vmfs_iput(file[h], 1);
+		}
+		hosts_leave(h);
+	}
+	hosts_finish();
+}
+END_TEST
+
+/* A held file as the first transaction of a long truncation leaves it: shorter, but with all its blocks. */
+static struct vmfs_inode *half_truncated_file(unsigned host)
+{
+	struct vmfs_inode *file;
+	struct vmfs_fd *fd;
+	struct op op;
+
+	hosts_dir[host] = hosts_in_root(host, host == 1 ? "one" : "two", true);
+	ok(vmfs_create(hosts_dir[host], "f", 0644, &nobody, &file, &err));
+	ok(vmfs_hold(file, &err));
+	memset(data, 'x', OLD_BYTES);
+	ck_assert_int_eq(vmfs_write(file, data, OLD_BYTES, 0, &err), OLD_BYTES);
+	ok(op_begin(hosts_fs[host], 8, &op, &err));
+	ok(op_get_fd(&op, file, &fd, &err));
+	fd->length = CUT_BYTES;
+	ok(op_end(&op, op_put_fd(&op, file, &err), &err));
+	ok(vmfs_sync(hosts_fs[host], &err));
+	return file;
+}
+
+static void check_extended_and_close(struct vmfs_inode *file)
+{
+	size_t at = 0;
+
+	ck_assert_int_eq(vmfs_read(file, data, OLD_BYTES, 0, &err), OLD_BYTES);
+	while (at < OLD_BYTES && data[at] == (at < CUT_BYTES ? 'x' : 0))
+		at++;
+	ck_assert_uint_eq(at, OLD_BYTES);
+	vmfs_unhold(file);
+	vmfs_iput(file, 1);
+}
+
+enum extension { BY_TRUNCATE, BY_WRITE, BY_WRITE_MANY, BY_FALLOCATE, BY_ZERO_RANGE, EXTENSIONS };
+
+static void extend(struct vmfs_inode *file, enum extension how)
+{
+	static const char zeroes[4096];
+	struct vmfs_piece last = { zeroes, sizeof(zeroes), OLD_BYTES - sizeof(zeroes) };
+	struct vmfs_attr attr = { .size = OLD_BYTES };
+
+	if (how == BY_TRUNCATE)
+		ok(vmfs_setattr(file, VMFS_SET_SIZE, &attr, &err));
+	else if (how == BY_WRITE)
+		ck_assert_int_eq(vmfs_write(file, last.buf, last.len, last.off, &err), sizeof(zeroes));
+	else if (how == BY_WRITE_MANY)
+		ok(vmfs_write_many(file, &last, 1, &err));
+	else
+		ok(vmfs_fallocate(file, how == BY_ZERO_RANGE ? VMFS_FALLOC_ZERO_RANGE : 0, last.off, last.len, NULL,
+				  &err));
+}
+
+START_TEST(truncated_data_does_not_come_back)
+{
+	struct vmfs_inode *file;
+
+	hosts_format(_i % 2 ? 6 : 5);
+	hosts_join(1, 1);
+	file = half_truncated_file(1);
+	extend(file, (enum extension)(_i / 2));
+	check_extended_and_close(file);
+	hosts_leave(1);
+	hosts_finish();
+}
+END_TEST
+
+/* With two survivors, one of the files is open on the host that does not do the recovery. */
+START_TEST(open_files_survive_the_recovery)
+{
+	const unsigned survivors = _i & 2 ? 2 : 1;
+	const bool unlinked = _i & 4;
+	struct vmfs_inode *file[3];
+	struct vmfs_attr attr;
+
+	hosts_format(_i & 1 ? 6 : 5);
+	for (unsigned h = 0; h <= survivors; h++)
+		hosts_join(h, 1);
+	for (unsigned h = 1; h <= survivors; h++) {
+		file[h] = half_truncated_file(h);
+		ok(vmfs_getattr(file[h], &attr, &err));
+		list_orphan(attr.id, attr.generation);
+		if (unlinked)
+			ok(vmfs_unlink(hosts_dir[h], "f", &err));
+		ok(vmfs_sync(hosts_fs[h], &err));
+	}
+	recover_host_0();
+	if (survivors == 1 && !unlinked) {
+		ok(vmfs_getattr(file[1], &attr, &err));
+		ck_assert_uint_eq(attr.allocated_bytes, 2 * MIB);
+	}
+	for (unsigned h = 1; h <= survivors; h++) {
+		extend(file[h], BY_WRITE);
+		check_extended_and_close(file[h]);
+		hosts_leave(h);
+	}
+	hosts_finish();
+}
+END_TEST
+
+int main(void)
+{
+	Suite *s = suite_create("vmfs orphans");
+	TCase *t = suite_case(s, "orphans");
+
+	tcase_add_loop_test(t, a_recovery_skips_orphans_that_are_gone, 0, 6);
+	tcase_add_loop_test(t, truncated_data_does_not_come_back, 0, 2 * EXTENSIONS);
+	tcase_add_loop_test(t, open_files_survive_the_recovery, 0, 8);
+	return suite_run_together(s);
+}
