@@ -23,12 +23,11 @@ static void list_orphan(uint32_t id, uint32_t generation)
 }
 
 /* Ends host 0, and waits until another host has freed its slot. */
-static void recover_host_0(void)
+static void recover_host_0(int survivors)
 {
-	const int before = hosts_slots_in_use(hosts_fs[1]);
-
+	ck_assert_int_eq(hosts_slots_in_use(hosts_fs[1]), survivors + 1);
 	vmfs_abandon(hosts_fs[0]);
-	for (unsigned tries = 0; hosts_slots_in_use(hosts_fs[1]) != before - 1; tries++) {
+	for (unsigned tries = 0; hosts_slots_in_use(hosts_fs[1]) != survivors; tries++) {
 		ck_assert_msg(tries < 600, "the recovery does not end");
 		usleep(100000);
 	}
@@ -63,7 +62,7 @@ START_TEST(a_recovery_skips_orphans_that_are_gone)
 		}
 		ok(vmfs_sync(hosts_fs[h], &err));
 	}
-	recover_host_0();
+	recover_host_0(2);
 	for (unsigned h = 1; h <= 2; h++) {
 		if (reused) {
 			ck_assert_int_eq(vmfs_read(file[h], &byte, 1, 0, &err), 1);
@@ -163,7 +162,7 @@ START_TEST(open_files_survive_the_recovery)
 			ok(vmfs_unlink(hosts_dir[h], "f", &err));
 		ok(vmfs_sync(hosts_fs[h], &err));
 	}
-	recover_host_0();
+	recover_host_0((int)survivors);
 	if (survivors == 1 && !unlinked) {
 		ok(vmfs_getattr(file[1], &attr, &err));
 		ck_assert_uint_eq(attr.allocated_bytes, 2 * MIB);

@@ -495,8 +495,7 @@ static int wait_readable(struct coh *c, uint64_t voff, uint32_t type, struct err
 	return rc;
 }
 
-/* Is it a file that another host holds for itself, and so won't give? */
-static bool is_held(struct vmfs_fs *fs, uint64_t voff, uint32_t type)
+bool coh_is_held(struct vmfs_fs *fs, uint64_t voff, uint32_t type)
 {
 	struct lock_rec rec;
 
@@ -538,7 +537,7 @@ static int wait_lock(struct coh *c, struct coh_lock *l, struct err *err)
 		if (p.rec.mode != LOCK_EXCLUSIVE) {
 			const bool was = held;  /* still so when tried again? */
 
-			held = is_held(c->fs, l->voff, l->type);
+			held = coh_is_held(c->fs, l->voff, l->type);
 			if (held && was) {
 				rc = is_refused_first(c, l->voff) ? 1 : rc;
 				break;

@@ -90,6 +90,8 @@ void coh_wrote(struct vmfs_fs *fs);
 void coh_keep_on(struct vmfs_fs *fs);
 /* Have hosts this descriptor's lock for reading? */
 bool coh_is_shared(struct vmfs_fs *fs, uint64_t voff);
+/* Whether a host holds the file open, and so will not release its lock on request. */
+bool coh_is_held(struct vmfs_fs *fs, uint64_t voff, uint32_t type);
 /* True for the first time in this run, and always if there are no others. */
 bool coh_once(struct vmfs_fs *fs);
 /* It met the lock at @voff, but could do without what that guards: has it waited for a moment?  Else it will. */

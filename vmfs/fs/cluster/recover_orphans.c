@@ -144,13 +144,10 @@ static bool orphan_is_gone(struct vmfs_fs *fs, const struct md_orphan *o)
  * Otherwise the file keeps the blocks beyond its end, which file_zero_beyond_end() hides. */
 static bool orphan_is_held(struct vmfs_fs *fs, const struct md_orphan *o)
 {
-	struct lock_rec lock;
 	struct err ignored;
 	uint64_t voff;
 
-	if (fd_voff_of(fs, o->fd_addr, &voff, &ignored) || fd_read_lock(fs, voff, &lock, &ignored))
-		return false;
-	return lock.mode != LOCK_FREE && lock.mode != LOCK_EXCLUSIVE;
+	return !fd_voff_of(fs, o->fd_addr, &voff, &ignored) && coh_is_held(fs, voff, LOCK_TYPE_FD);
 }
 
 /* If a host dies while it recovers another, both journals list the same orphans.  Once an orphan has been removed, its
