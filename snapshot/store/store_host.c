@@ -41,6 +41,7 @@ struct host_file {
 	const struct snap_mounts *mounts;       /* the store's */
 	int fd;
 	dev_t device;
+	bool locked;
 	bool kept;                      /* an extent on a FUSE mount, open for reading */
 	_Atomic int copy_fd;            /* the same file, to which the device copies, or nobody; or: */
 #define NOT_ASKED -1
@@ -379,11 +380,21 @@ static int host_stamp(struct snap_file *f, bool seal, struct snap_stamp *out, st
 	return 0;
 }
 
+/* close() alone keeps the lock while a child of another thread, between fork() and exec(), has the descriptor. */
+static void unlock_and_close(const struct host_file *h)
+{
+	struct flock fl = { .l_type = F_UNLCK, .l_whence = SEEK_SET };
+
+	if (h->locked)
+		(void)fcntl(h->fd, F_OFD_SETLK, &fl);
+	close(h->fd);
+}
+
 static void host_close(struct snap_file *f)
 {
 	if (atomic_load(&host(f)->copy_fd) >= 0)
 		close(atomic_load(&host(f)->copy_fd));
-	close(host(f)->fd);
+	unlock_and_close(host(f));
 	mem_free(host(f)->path);
 	mem_free(f);
 }
@@ -443,6 +454,7 @@ static int open_file(const char *path, unsigned flags, struct snap_file **f, str
 	}
 	if (!r && !(flags & SNAP_LOOK)) {
 		r = lock(h->fd, flags & SNAP_WRITE, path, err);
+		h->locked = !r;
 		h->kept = !r && (flags & (SNAP_CONTENT | SNAP_WRITE | SNAP_LUN)) == SNAP_CONTENT && is_on_fuse(h);
 		if (h->kept)
 			r = keep_hosts_off(h->fd, path, err);
@@ -451,7 +463,7 @@ static int open_file(const char *path, unsigned flags, struct snap_file **f, str
 	}
 	if (r) {
 		if (h->fd >= 0)
-			close(h->fd);
+			unlock_and_close(h);
 		mem_free(h->path);
 		mem_free(h);
 		return r;

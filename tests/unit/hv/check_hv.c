@@ -11,11 +11,13 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
+#include "common/process.h"
 #include "common/str.h"
 #include "hv-core/engine/engine.h"
 #include "hv-core/hv-core.h"
 #include "hv-core/util.h"
 #include "snapshot/snapshot.h"
+#include "snapshot/store/store.h"
 #include "tests/lib/suite.h"
 
 static struct err err;
@@ -308,6 +310,30 @@ START_TEST(esx_names_are_found_where_the_volume_is)
 }
 END_TEST
 
+/* As when another thread of the host daemon starts a program. */
+START_TEST(a_child_does_not_keep_a_closed_file_locked)
+{
+	MEM_AUTO char *path = str_fmt("%s/a.vmx", dir);
+	struct snap_store *s;
+	struct snap_file *f;
+	pid_t child;
+	int r;
+
+	ck_assert_int_eq(snap_store_host(&s, &err), 0);
+	ck_assert_int_eq(sf_open(s, path, SNAP_WRITE | SNAP_CREATE, &f, &err), 0);
+	child = fork();
+	if (child == 0)
+		_exit(pause());
+	ck_assert_int_gt(child, 0);
+	sf_close(f);
+	r = sf_open(s, path, 0, &f, &err);
+	proc_kill(child);
+	ck_assert_msg(r == 0, "%s", err.msg);
+	sf_close(f);
+	snap_store_close(s);
+}
+END_TEST
+
 START_TEST(a_failed_creation_leaves_nothing)
 {
 	char path[100];
@@ -522,6 +548,7 @@ int main(void)
 	tcase_add_checked_fixture(f, setup, teardown);
 	tcase_add_test(f, a_created_machine_loads);
 	tcase_add_test(f, esx_names_are_found_where_the_volume_is);
+	tcase_add_test(f, a_child_does_not_keep_a_closed_file_locked);
 	tcase_add_test(f, a_failed_creation_leaves_nothing);
 	tcase_add_test(f, a_cd_drive_without_its_image_is_empty);
 	tcase_add_test(f, an_extent_of_another_size_is_refused);
