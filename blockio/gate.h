@@ -51,6 +51,8 @@ void bio_gate_close(struct bio_gate *g, const char *why);
 void bio_gate_conflict(struct bio_gate *g);
 /* Whether a lost key can be registered again, which needs a heartbeat slot as evidence. */
 bool bio_gate_has_owner(const struct bio_gate *g);
+/* Whether @req reads or renews the owner's heartbeat.  @g may be NULL. */
+bool bio_gate_is_heartbeat(const struct bio_gate *g, const struct bio_req *req);
 /* If false, a command that changes the medium must end with -BIO_EHELD instead of being sent. */
 bool bio_gate_allows_changes(const struct bio_gate *g);
 

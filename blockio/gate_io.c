@@ -19,15 +19,15 @@
 #define CONTROL_TRIES 4
 #define MAX_FLUSHES 4 /* in flight */
 
-static bool is_heartbeat(const struct bio_gate *g, const struct bio_req *req)
+bool bio_gate_is_heartbeat(const struct bio_gate *g, const struct bio_req *req)
 {
-	return req->off && req->off == g->heartbeat_off && req->len == g->dev->info.sector_size &&
+	return g && req->off && req->off == g->heartbeat_off && req->len == g->dev->info.sector_size &&
 	       (req->op == BIO_READ || req->op == BIO_COMPARE_WRITE);
 }
 
 static enum bio_gate_stage stage_for(const struct bio_gate *g, const struct bio_req *req)
 {
-	return is_heartbeat(g, req) ? BIO_GATE_MEMBER : BIO_GATE_OPEN;
+	return bio_gate_is_heartbeat(g, req) ? BIO_GATE_MEMBER : BIO_GATE_OPEN;
 }
 
 static bool changes_medium(const struct bio_req *req)
@@ -286,7 +286,7 @@ static int conclude_ats(struct bio_gate *g, struct bio_req *req, int result)
 	req->flags = req->gate.flags;
 	if (is_transient(g, req, result))
 		result = -ETIMEDOUT;
-	if (is_heartbeat(g, req)) {
+	if (bio_gate_is_heartbeat(g, req)) {
 		if (!result && !durable && !is_current(g, req))
 			return -ETIMEDOUT;
 		if (!result)
@@ -355,7 +355,7 @@ static int repeat(struct bio_gate *g, struct bio_req *req, void *found, int r)
 
 	for (unsigned tries = 0; r == -BIO_EHELD || is_transient(g, req, r); tries++) {
 		/* Without a lease this is an outage, which the owner waits for without a limit. */
-		if (r != -BIO_EHELD && (is_heartbeat(g, req) || !bio_gate_has_lease(g)))
+		if (r != -BIO_EHELD && (bio_gate_is_heartbeat(g, req) || !bio_gate_has_lease(g)))
 			return lost;
 		if (tries >= CONTROL_TRIES && clock_boot_ns() > req->start_ns + patience_ns)
 			return r == -BIO_EHELD ? lost : r;
@@ -375,7 +375,7 @@ int bio_gate_exec(struct bio_gate *g, struct bio_req *req, void *found)
 
 	req->gate.deadline_ns = req->start_ns + g->lifetime_ns;
 	/* This may release a lock, after which the writes under it cannot be repeated. */
-	if (req->op == BIO_COMPARE_WRITE && !is_heartbeat(g, req) && g->retained.count) {
+	if (req->op == BIO_COMPARE_WRITE && !bio_gate_is_heartbeat(g, req) && g->retained.count) {
 		r = flush(g);
 		if (r)
 			return r;

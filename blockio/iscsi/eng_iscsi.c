@@ -223,7 +223,7 @@ static int lun_run(void *ctx, struct sc_cmd *c, unsigned flags, unsigned session
 	struct iscsi_dev *d = ctx;
 	struct icmd ic = {
 		.sc = *c, .changes = flags & SC_RUN_CHANGES, .resend = !(flags & SC_RUN_ONCE),
-		.raw = flags & SC_RUN_RAW, .session = session,
+		.raw = flags & SC_RUN_RAW, .urgent = flags & SC_RUN_URGENT, .session = session,
 	};
 	int r = isess_run(d->sess, &ic);
 

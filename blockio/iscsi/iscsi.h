@@ -48,6 +48,7 @@ struct icmd {
 	struct sc_cmd sc;
 	bool changes;                   /* something on the device, maybe */
 	bool resend;                    /* done twice is as good as done once */
+	bool urgent;                    /* a heartbeat may wait for it, so it gets no extra time */
 	bool raw;                       /* unit attentions and reservation conflicts are the
 	                                   submitter's business, see sc.status */
 	unsigned session;               /* only in this one, of isess_number(); 0: any */

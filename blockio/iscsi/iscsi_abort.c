@@ -30,7 +30,7 @@ uint64_t sess_extra_time(const struct isess *s, const struct icmd *c)
 	const bool flush = c->sc.cdb[0] == 0x35 || c->sc.cdb[0] == 0x91;
 	const uint64_t limit = (flush ? FLUSH_MS : DATA_MS) * MS;
 
-	if (s->t.strict_lifetime || (!flush && !c->resend) || (c->changes && !atomic_load(&s->key)))
+	if (s->t.strict_lifetime || c->urgent || (!flush && !c->resend) || (c->changes && !atomic_load(&s->key)))
 		return 0;
 	/* Heartbeats wait for the gate's commands, which another host's reset can drop without a status. */
 	if (!bio_gate_allows_changes(s->gate))

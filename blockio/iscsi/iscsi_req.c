@@ -133,6 +133,7 @@ static void command_done(struct icmd *c);
 static void submit(struct ireq *ir)
 {
 	ir->c.raw = false;
+	ir->c.urgent = bio_gate_is_heartbeat(ir->d->dev.gate, ir->req);
 	ir->c.session = 0;
 	ir->c.done = command_done;
 	isess_submit(ir->d->sess, &ir->c);

@@ -284,7 +284,7 @@ static int read_found(struct sc_lun *lun, uint64_t off, uint32_t sector, void *f
 	struct sc_cmd c;
 
 	read_sector(lun, &c, &v, off, found, sector);
-	return sc_lun_run(lun, &c, 0, NULL);
+	return sc_lun_run(lun, &c, SC_RUN_URGENT, NULL);
 }
 
 /* ---- a SCSI-2 reservation around read, compare, write and read again ---- */

@@ -12,6 +12,7 @@ enum sc_run_flags {
 	SC_RUN_CHANGES = 1u << 0,       /* something on the device, maybe */
 	SC_RUN_ONCE = 1u << 1,          /* never send it a second time */
 	SC_RUN_RAW = 1u << 2,           /* conflicts and unit attentions are returned as a status */
+	SC_RUN_URGENT = 1u << 3,        /* has the short timeout of an ATS */
 };
 
 struct sc_lun {

@@ -11,6 +11,7 @@
 need_fuse
 need jq
 PATIENT=beat_ms=500,lease_ms=60000
+FIRST_SLOT_LBA=$((0x1400000 / 512))
 
 # begin TITLE [SETTING=VALUE...]: a new target, with a datastore that has the file "disk".
 begin()
@@ -195,6 +196,24 @@ array_await grep -q "recovered in" "$T/log-a"
 array heal
 stops b fenced
 finish a
+
+# Another host's reset drops a command in this way.  The first read after an abort is the gate's.
+for fault in "task-aborted 1" "0e/1d/00 0"; do
+	read -r code answered <<<"$fault"
+	begin "heartbeats resume although the read after a failed one gets no answer: $code"
+	host_mount a "$(array_url a)?timeout=2" beat_ms=500,lease_ms=30000
+	array_await grep -q "is mounted" "$T/log-a"
+	slot=$(sed -n 's/.*joined: slot \([0-9]*\).*/\1/p' "$T/log-a")
+	lba=$((FIRST_SLOT_LBA + slot))
+	array delay by=0 ops=read lba=$lba count="$answered"
+	array delay by=300 ops=read lba=$lba
+	array fail code="$code" ops=ats lba=$lba count=1
+	array_await array_is ".counts.a.injected == $answered + 2"
+	array reset_counts
+	array_await array_is '.delayed == [] and .counts.a.ats_good > 1'
+	! grep suspended "$T/log-a" || fail "the lease has lapsed"
+	finish a
+done
 
 begin "the array turns its cache on" cache=0
 join a

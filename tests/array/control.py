@@ -87,14 +87,14 @@ class Control:
             elif seconds < math.inf:
                 asyncio.get_running_loop().call_later(seconds, connection.close)
 
-    def fail(self, code, host="", ops="", count=math.inf, seconds=math.inf):
+    def fail(self, code, host="", ops="", count=math.inf, seconds=math.inf, lba=None):
         """Fails commands without executing them; see status.Failure for the codes."""
         status.Failure(code)
-        self._add_rule(host, ops, count, seconds, code=code)
+        self._add_rule(host, ops, count, seconds, code=code, lba=lba)
 
-    def delay(self, by, host="", ops="write", count=1, seconds=math.inf):
+    def delay(self, by, host="", ops="write", count=1, seconds=math.inf, lba=None):
         """Keeps commands in the backing store for a number of seconds, after their reservation check."""
-        self._add_rule(host, ops, count, seconds, delay=by)
+        self._add_rule(host, ops, count, seconds, delay=by, lba=lba)
 
     def heal(self, host=""):
         """Ends the outages, and the rules of fail and delay, that name this host."""

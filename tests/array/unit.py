@@ -36,6 +36,7 @@ class Task:
         self.cdb = cdb
         self.length = length
         self.command = commands.BY_OPCODE.get(cdb[0], commands.unsupported)
+        self.lba = int.from_bytes(cdb[2:10], "big")  # of a 16-byte command
         self.data = b""
         self.timer = None  # set while it waits in the backing store
         self.delayed = False
@@ -51,8 +52,11 @@ class Rule:
     until: float
     code: str = ""
     delay: float = 0
+    lba: int | None = None
 
     def take(self, task):
+        if self.lba not in (None, task.lba):
+            return False
         if self.host not in ("", task.nexus.host) or (self.names and task.command.__name__ not in self.names):
             return False
         self.count -= 1
