@@ -38,6 +38,12 @@ runs()
 	equal "$(settings)" "$SETTINGS"
 }
 
+# During a boot, udev may handle the bridge after systemd-networkd.
+stays_in_vlan_1()
+{
+	box 'udevadm trigger --action=add --settle /sys/class/net/br0; bridge vlan show dev br0 | grep -w "1 PVID"'
+}
+
 # remediate BUNDLE PATTERN: the outcome matches PATTERN.
 remediate()
 {
@@ -149,6 +155,11 @@ box 'ip -n v10 address add 10.0.2.77/24 dev eth0
 	systemd-run -q sh -c "lunette-appliance set vlan=10; until ping -c 1 10.0.2.77; do sleep 1; done
 		lunette-appliance set vlan= && touch /run/reached"'
 await box_succeeds test -e /run/reached
+stays_in_vlan_1
+# The next boot must remove this rule of release 0.1.0.
+box 'cat >/etc/udev/rules.d/90-lunette.rules' <<'END'
+ACTION=="add", SUBSYSTEM=="net", KERNEL=="br0", RUN+="/sbin/bridge vlan del dev br0 vid 1 self"
+END
 
 step "a wrong signature"
 box hv update baseline --bundle $DS/foreign.raucb
@@ -164,6 +175,7 @@ cp /usr/share/OVMF/OVMF_VARS_4M.fd "$T/vars"
 power_on -drive if=pflash,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE_4M.fd \
 	-drive if=pflash,format=raw,file="$T/vars" -device virtio-blk,drive=medium,bootindex=0
 box test -d /sys/firmware/efi
+stays_in_vlan_1
 runs 1
 
 step "a bundle that does not boot"
