@@ -11,7 +11,9 @@
 need_fuse
 need jq
 PATIENT=beat_ms=500,lease_ms=60000
-FIRST_SLOT_LBA=$((0x1400000 / 512))
+VOLUME_LBA=$((0x1100000 / 512))
+FIRST_SLOT_LBA=$((VOLUME_LBA + 0x300000 / 512))
+SLOT_JOURNAL_FIELD=0x64
 
 # begin TITLE [SETTING=VALUE...]: a new target, with a datastore that has the file "disk".
 begin()
@@ -29,6 +31,20 @@ join() { host_mount "$1" "$(array_url "$1")" "${2:-$PATIENT}"; }
 info() { "$VMFS" info --json --control-dir "$T/ctl-$1" "$T/mnt-$1" | jq -r ".$2"; }
 has_state() { [ "$(info "$1" host_state)" = "$2" ]; }
 overwrite() { dd if="$T/new" of="$T/mnt-$1/disk" bs=4k oflag=direct conv=notrunc,fsync status=none; }
+slot_lba() { echo $((FIRST_SLOT_LBA + $(sed -n 's/.*joined: slot \([0-9]*\).*/\1/p' "$T/log-$1"))); }
+has_waited_or_ended() { grep -q "still waiting" "$T/log-$1" || ! kill -0 "$2" 2>/dev/null; }
+
+# fill FILE: allocates all free blocks, without writing to them.
+fill()
+{
+	local mib=0 step
+
+	for step in 256 16 1; do
+		while fallocate -l $((mib + step))M "$1" 2>/dev/null; do
+			mib=$((mib + step))
+		done
+	done
+}
 
 # stops HOST STATE: the host refuses to write, and says why.
 stops()
@@ -197,17 +213,39 @@ array heal
 stops b fenced
 finish a
 
+# With its header intact, a repeated recovery would free the block again, although a file has it by then.
+for code in busy 05/24/00; do
+	begin "no file gets a dead host's journal block before it is wiped: $code"
+	host_mount a "$(array_url a)?timeout=1" "$PATIENT"
+	host_mount c "$(array_url c)?timeout=1" "$PATIENT"
+	join b beat_ms=500,lease_ms=3000
+	array_await grep -q "is mounted" "$T/log-b"
+	journal=$(od -An -tu8 -N8 -j $(($(slot_lba b) * 512 + SLOT_JOURNAL_FIELD)) "$IMG")
+	array fail code=$code ops=write lba=$((VOLUME_LBA + journal / 512 + 1))
+	array outage host=b
+	array_await array_is '.counts.a.injected or .counts.c.injected'
+	if array_is .counts.a.injected; then other=c; else other=a; fi
+	fill "$T/mnt-$other/filler" &
+	filler=$!
+	array_await has_waited_or_ended $other $filler
+	array heal
+	wait $filler
+	array_await grep -q "recovered in" "$T"/log-[ac]
+	stops b fenced
+	host_unmount c
+	finish a
+done
+
 # Another host's reset drops a command in this way.  The first read after an abort is the gate's.
 for fault in "task-aborted 1" "0e/1d/00 0"; do
 	read -r code answered <<<"$fault"
 	begin "heartbeats resume although the read after a failed one gets no answer: $code"
 	host_mount a "$(array_url a)?timeout=2" beat_ms=500,lease_ms=30000
 	array_await grep -q "is mounted" "$T/log-a"
-	slot=$(sed -n 's/.*joined: slot \([0-9]*\).*/\1/p' "$T/log-a")
-	lba=$((FIRST_SLOT_LBA + slot))
-	array delay by=0 ops=read lba=$lba count="$answered"
-	array delay by=300 ops=read lba=$lba
-	array fail code="$code" ops=ats lba=$lba count=1
+	lba=$(slot_lba a)
+	array delay by=0 ops=read lba="$lba" count="$answered"
+	array delay by=300 ops=read lba="$lba"
+	array fail code="$code" ops=ats lba="$lba" count=1
 	array_await array_is ".counts.a.injected == $answered + 2"
 	array reset_counts
 	array_await array_is '.delayed == [] and .counts.a.ats_good > 1'

@@ -118,6 +118,8 @@ int md_journal_is_of(struct md *md, const struct hb *hb, uint64_t bytes, struct 
 /* End as a crash would: nothing is written any more, no I/O is under way on return.  Before the host
  * is abandoned; md_close() comes later.  Also without a journal. */
 void md_abandon(struct md *md);
+/* Stops all writing because of @err, and leaves the locks to a recovery.  Returns the error that later calls get. */
+int md_die(struct md *md, const struct err *err);
 
 /* ---- reading: any offset and length; from @t's shadows (if not NULL), cache, or disk ----
  *

@@ -304,8 +304,6 @@ bool md_path_lost(const struct err *err);
 bool md_space_again(const struct md *md, bool commit, struct err *err);
 /* The same for what somebody reads, who may give it up. */
 bool md_read_again(const struct md *md, struct err *err);
-/* The end of this journal: @err says why.  Returns what callers get. */
-int md_die(struct md *md, const struct err *err);
 int md_dead_error(struct md *md, struct err *err);      /* mtx held */
 
 /* md_journal.c */

@@ -456,6 +456,33 @@ static int forget_note(struct vmfs_fs *fs, const struct res_place *p, const stru
 	return op_end(&op, rc, err);
 }
 
+/* Allocates the block again, because it may still have its header.  If a file got it, the next attempt would take it
+ * for the journal and free it.  A host that cannot do this must never release the cluster's lock. */
+static void undo_note(struct vmfs_fs *fs, const struct res_place *p, const struct hb *hb)
+{
+	struct err err;
+	struct op op;
+	int rc = op_begin(fs, FREE_SECTORS, &op, &err);
+
+	if (!rc)
+		rc = md_orphan_del(op.t, address_of(fs, p), (uint32_t)hb->gen, &err);
+	if (!rc)
+		rc = res_take(&op, p->r, NULL, p->cluster, p->resource, 1, &err);
+	if (op_end(&op, rc, &err))
+		md_die(fs->md, &err);
+}
+
+/* Waits for the end of an outage. */
+static int wipe_patiently(struct vmfs_fs *fs, const struct res_place *p, struct err *err)
+{
+	int rc;
+
+	do
+		rc = wipe(fs, p, err);
+	while (rc && fs_again(fs, &rc, err));
+	return rc;
+}
+
 /* Its cluster's lock is pinned. */
 static int free_pinned(struct vmfs_fs *fs, const struct res_place *p, const struct hb *hb,
 		       struct err *err)
@@ -465,17 +492,22 @@ static int free_pinned(struct vmfs_fs *fs, const struct res_place *p, const stru
 
 	if (rc <= 0 || taken < 0)       /* done before */
 		return rc <= 0 ? rc : taken;
-	/* nobody here gets it either before it's wiped; what fails behind the note leaves it at that */
-	if (taken && res_set_aside(p->r, p->cluster, p->resource))
+	if (!taken)
+		return wipe_patiently(fs, p, err);
+	/* No thread of this host may get the block either before it is wiped. */
+	if (res_set_aside(p->r, p->cluster, p->resource))
 		return err_set(err, ERR_NOMEM, "reservation");
-	rc = taken ? note(fs, p, hb, err) : 0;
+	rc = note(fs, p, hb, err);
 	if (rc) {
 		res_unreserve(p->r, p->cluster, p->resource, 1);
 		return rc;
 	}
-	rc = wipe(fs, p, err);
-	if (!rc)
-		rc = forget_note(fs, p, hb, err);
+	rc = wipe_patiently(fs, p, err);
+	if (rc) {
+		undo_note(fs, p, hb);
+		return rc;
+	}
+	rc = forget_note(fs, p, hb, err);
 	if (!rc)
 		res_unreserve(p->r, p->cluster, p->resource, 1);
 	return rc;
