@@ -70,7 +70,7 @@ ask()
 # Starts a guest whose last write is acknowledged, but cannot be stored until `array heal`.
 start_guest()
 {
-	local block=0
+	local block=0 answer
 
 	rm -f "$T/requests" "$T/answers"
 	mkfifo "$T/requests" "$T/answers"
@@ -78,14 +78,26 @@ start_guest()
 	GUEST=$!
 	exec 7>"$T/requests" 8<"$T/answers"
 	read -r _ <&8
-	until [ -e "$LINK" ]; do
-		[ $block -lt 800 ] || fail "the disk gets no log: $(cat "$T/log-a")"
-		equal "$(ask w $((block << 20)) 1)" 0 "a first write"
-		block=$((block + 1))
+	for _ in 1 2 3 4 5; do
+		until [ -e "$LINK" ]; do
+			[ $block -lt 800 ] || fail "the disk gets no log: $(cat "$T/log-a")"
+			equal "$(ask w $((block << 20)) 1)" 0 "a first write"
+			block=$((block + 1))
+		done
+		equal "$(ask f)" 0 "a flush"
+		array fail code=$LUN_FULL host=a ops=write
+		echo "w $PENDING 7" >&7
+		if read -rt 10 answer <&8; then
+			equal "$answer" 0 "the last write"
+			return
+		fi
+		# The write bypasses the log if that has ended, or if a metadata write has found the LUN full first.
+		array heal
+		read -r answer <&8
+		equal "$answer" 0 "a write that has waited for space"
+		PENDING=$((PENDING + (1 << 20)))
 	done
-	equal "$(ask f)" 0 "a flush"
-	array fail code=$LUN_FULL host=a ops=write
-	equal "$(ask w $PENDING 7)" 0 "the last write"
+	fail "the log takes no write: $(cat "$T/log-a")"
 }
 
 end_guest()
