@@ -81,6 +81,9 @@ for n in 1 2; do
 done
 for n in 1 2; do
 	await succeeds_on $n hv host status
+	# The services need over half of an emulated CPU.  With the default weight, a VM that starts takes half,
+	# and the host daemon may answer its peer too late.
+	box systemctl set-property lunette.slice CPUWeight=20
 	box "printf '%s\n' [Match] Name=enp0s16 [Network] Address=192.0.2.$n/24 >/etc/systemd/network/60-peer.network
 		networkctl reload"
 	log_in iqn.2026-01.org.lunette.guest:array 10.0.0.1 10.1.0.1
@@ -100,7 +103,8 @@ guest_counts 2 B
 
 step "a rolling update"
 on 1 "hv update baseline --bundle $DS/2.raucb; hv update remediate --no-wait"
-await succeeds_on 2 'hv update status | grep -E "^Remediation: *(idle|failed)"'
+# Each query takes CPU time from the update.  A pause in the appliance keeps the SSH connection open.
+await succeeds_on 2 'sleep 15; hv update status | grep -E "^Remediation: *(idle|failed)"'
 box hv update status
 equal "$(box hv update status --json | jq -c '[.state, .run[].phase, .hosts[].system]')" \
 	'["idle","done","done","2","2"]'

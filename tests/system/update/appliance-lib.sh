@@ -39,7 +39,8 @@ step()
 	echo "[$SECONDS s] $*"
 }
 
-# Copies the image, with kernel options that suit an emulated CPU.
+# Copies the image, with kernel options that suit an emulated CPU.  Without norandmaps, QEMU translates a program again
+# at each start.
 new_medium()
 {
 	local disk=$T/disk$BOX.img
@@ -47,7 +48,7 @@ new_medium()
 	cp --sparse=always "$LUNETTE_APPLIANCE/lunette-appliance.img" "$disk"
 	mcopy -ni "$disk@@1M" ::grub/grubenv "$T"
 	grub-editenv "$T/grubenv" set \
-		KERNEL_OPTIONS="$(echo console=ttyS0 mitigations=off cryptomgr.notests no_timer_check \
+		KERNEL_OPTIONS="$(echo console=ttyS0 mitigations=off cryptomgr.notests no_timer_check norandmaps \
 			systemd.default_timeout_start_sec=600)"
 	mcopy -oi "$disk@@1M" "$T/grubenv" ::grub/
 	mkfifo "$T/keyboard$BOX"
