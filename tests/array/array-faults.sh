@@ -32,6 +32,7 @@ info() { "$VMFS" info --json --control-dir "$T/ctl-$1" "$T/mnt-$1" | jq -r ".$2"
 has_state() { [ "$(info "$1" host_state)" = "$2" ]; }
 overwrite() { dd if="$T/new" of="$T/mnt-$1/disk" bs=4k oflag=direct conv=notrunc,fsync status=none; }
 slot_lba() { echo $((FIRST_SLOT_LBA + $(sed -n 's/.*joined: slot \([0-9]*\).*/\1/p' "$T/log-$1"))); }
+has_recovered() { [ "$(grep -c "recovered in" "$T/log-$1")" = "$2" ]; }
 has_waited_or_ended() { grep -q "still waiting" "$T/log-$1" || ! kill -0 "$2" 2>/dev/null; }
 
 # fill FILE: allocates all free blocks, without writing to them.
@@ -44,6 +45,24 @@ fill()
 			mib=$((mib + step))
 		done
 	done
+}
+
+# fail_wipe CODE OPTIONS: host b dies, and the wipe of its journal fails.  Sets $wiper and $other to the hosts a and c.
+fail_wipe()
+{
+	local journal host
+
+	host_mount a "$(array_url a)?timeout=1" "$2"
+	host_mount c "$(array_url c)?timeout=1" "$2"
+	join b beat_ms=500,lease_ms=3000
+	array_await grep -q "is mounted" "$T/log-b"
+	journal=$(od -An -tu8 -N8 -j $(($(slot_lba b) * 512 + SLOT_JOURNAL_FIELD)) "$IMG")
+	for host in a c; do
+		array fail host=$host code="$1" ops=write lba=$((VOLUME_LBA + journal / 512 + 1))
+	done
+	array outage host=b
+	array_await array_is '.counts.a.injected or .counts.c.injected'
+	if array_is .counts.a.injected; then wiper=a other=c; else wiper=c other=a; fi
 }
 
 # stops HOST STATE: the host refuses to write, and says why.
@@ -216,15 +235,7 @@ finish a
 # With its header intact, a repeated recovery would free the block again, although a file has it by then.
 for code in busy 05/24/00; do
 	begin "no file gets a dead host's journal block before it is wiped: $code"
-	host_mount a "$(array_url a)?timeout=1" "$PATIENT"
-	host_mount c "$(array_url c)?timeout=1" "$PATIENT"
-	join b beat_ms=500,lease_ms=3000
-	array_await grep -q "is mounted" "$T/log-b"
-	journal=$(od -An -tu8 -N8 -j $(($(slot_lba b) * 512 + SLOT_JOURNAL_FIELD)) "$IMG")
-	array fail code=$code ops=write lba=$((VOLUME_LBA + journal / 512 + 1))
-	array outage host=b
-	array_await array_is '.counts.a.injected or .counts.c.injected'
-	if array_is .counts.a.injected; then other=c; else other=a; fi
+	fail_wipe $code "$PATIENT"
 	fill "$T/mnt-$other/filler" &
 	filler=$!
 	array_await has_waited_or_ended $other $filler
@@ -235,6 +246,22 @@ for code in busy 05/24/00; do
 	host_unmount c
 	finish a
 done
+
+if [ -n "${LUNETTE_SLOW:-}" ]; then
+	begin "a host that can neither wipe that block nor allocate it again leaves it to the next recovery"
+	fail_wipe busy beat_ms=500,lease_ms=10000
+	# The first rule that matches applies, so only the writes of $wiper fail permanently.
+	array fail host="$other" code=busy ops=write
+	array fail code=05/24/00 ops=write
+	array heal host="$wiper"
+	array_await has_state $wiper fenced
+	array heal
+	fill "$T/mnt-$other/filler"
+	array_await has_recovered $other 2
+	stops b fenced
+	stops $wiper fenced
+	finish $other
+fi
 
 # Another host's reset drops a command in this way.  The first read after an abort is the gate's.
 for fault in "task-aborted 1" "0e/1d/00 0"; do
