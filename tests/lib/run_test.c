@@ -3,8 +3,8 @@
  * Runs a test for make check: run-test END-HUNG TEST
  *
  * Appends a line to ./test-times: seconds, those of a CPU (of all its processes that have ended, also those that had
- * left it), the test.  One that is still running after LUNETTE_TEST_HANG_S seconds (1500) hangs: END-HUNG says what its
- * processes are doing, and kills them.
+ * left it), the test.  One that is still running after hang_limit() hangs: END-HUNG says what its processes are doing,
+ * and kills them.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -118,10 +118,19 @@ static void isolate_mounts(void)
 		perror("run-test: cannot stop mount propagation");
 }
 
+/* In seconds.  A test of the slow tier can take over half an hour. */
+static unsigned hang_limit(void)
+{
+	const char *setting = getenv("LUNETTE_TEST_HANG_S");
+
+	if (setting)
+		return (unsigned)atoi(setting);
+	return getenv("LUNETTE_SLOW") ? 7200 : 1500;
+}
+
 int main(int argc, char **argv)
 {
 	const struct sigaction act = { .sa_handler = on_alarm };
-	const char *hang_s = getenv("LUNETTE_TEST_HANG_S");
 	struct timespec begun;
 	int code;
 
@@ -142,7 +151,7 @@ int main(int argc, char **argv)
 		setenv("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=16777216:"
 		       "glibc.malloc.trim_threshold=" MUCH ":glibc.malloc.mmap_threshold=" MUCH, 0);
 	sigaction(SIGALRM, &act, NULL);
-	alarm(hang_s ? (unsigned)atoi(hang_s) : 1500);
+	alarm(hang_limit());
 	code = wait_for(start(argv[2], NULL), argv[1]);
 	note(argv[2], &begun);
 	return code;
