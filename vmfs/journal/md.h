@@ -222,7 +222,7 @@ struct md_held {
 size_t md_locks_due(struct md *md, struct md_held *held, size_t max);
 /* When to ask again. */
 unsigned md_locks_look_ms(struct md *md);
-/* While no lock is wanted or in heavy use, waits until all are due, or until md_locks_stir(). */
+/* While no lock is wanted or in heavy use, waits until all are due, md_locks_stir() or md_set_guarded(). */
 void md_locks_rest(struct md *md);
 void md_locks_stir(struct md *md);
 /* Another host wants this one. */

@@ -115,6 +115,7 @@ void md_set_guarded(struct md *md, bool guarded)
 	drop_some(md, true);
 	atomic_store(&md->epoch, ++md->last_epoch);
 	atomic_store(&md->guarded, guarded);
+	pthread_cond_signal(&md->stirred);
 	pthread_mutex_unlock(&md->mtx);
 }
 

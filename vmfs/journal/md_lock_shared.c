@@ -123,6 +123,7 @@ bool md_lock_is_lent(struct md *md, uint64_t voff, uint64_t who)
 #define SOON_NS 1000000000ull   /* just now: very often */
 #define FEW 256u                /* all of them, if one was wanted lately */
 #define COLD_POLLS 25u
+#define ALONE_REST_NS 30000000000ull /* without other hosts, no lock needs polling */
 #define BUSY_USES 16u
 #define PUBLISH_AT_ONCE 16u     /* per hold of commit_mtx */
 
@@ -216,13 +217,13 @@ unsigned md_locks_look_ms(struct md *md)
 
 void md_locks_rest(struct md *md)
 {
-	uint64_t now;
+	uint64_t now, until;
 
 	pthread_mutex_lock(&md->mtx);
 	now = md_now_ns();
-	if (md->guarded && !md->nwanted && now < md->look_all_ns &&
-	    now > max_u64(md->wanted_ns, md->busy_ns) + MD_WANTED_NS)
-		clock_cond_wait(&md->stirred, &md->mtx, clock_boot_ns() + (md->look_all_ns - now));
+	until = md->guarded ? md->look_all_ns : now + ALONE_REST_NS;
+	if (!md->nwanted && now < until && now > max_u64(md->wanted_ns, md->busy_ns) + MD_WANTED_NS)
+		clock_cond_wait(&md->stirred, &md->mtx, clock_boot_ns() + (until - now));
 	pthread_mutex_unlock(&md->mtx);
 }
 
