@@ -197,7 +197,8 @@ static void locate(struct backup_run_vm *vm, json_t *own_vms, const char *here)
 
 static int list_vms(struct backup_run *run)
 {
-	json_auto_t *host = vm_host_capacity(), *own_vms = backup_own_vms(run->state);
+	json_auto_t *own_vms = backup_own_vms(run->state);
+	char host[HOST_NAME_MAX + 1];
 
 	if (!json_array_size(run->names))
 		return err_set(run->c->err, ERR_NOT_FOUND, "the job selects no VM; change its selection");
@@ -211,7 +212,7 @@ static int list_vms(struct backup_run *run)
 		vm->name = json_string_value(json_array_get(run->names, i));
 		if (string_index(run->names, vm->name) < (int)i)
 			continue;
-		locate(vm, own_vms, js_string(host, "name"));
+		locate(vm, own_vms, vm_host_name(host));
 		run->n++;
 	}
 	return 0;

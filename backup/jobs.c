@@ -44,13 +44,13 @@ bool backup_has_old_host(void)
 
 json_t *backup_own_vms(const json_t *state)
 {
-	json_auto_t *reports = cluster_reports();
+	json_auto_t *reports = cluster_member_reports();
 	json_t *hosts = json_object(), *item, *vm;
 	const char *name;
 	size_t i;
 
-	if (json_object_get(reports, ""))
-		return hosts; /* this host is in no cluster */
+	if (!reports)
+		return hosts;
 	json_object_foreach(json_object_get(state, "own_vms"), name, item)
 		if (!json_object_get(reports, json_string_value(item)))
 			json_object_set(hosts, name, item);

@@ -95,14 +95,14 @@ static void send_report(const struct backup_run *run, int r, uint64_t seconds)
 
 static int record_start(struct backup_run *run, uint64_t attempt)
 {
-	json_auto_t *host = vm_host_capacity();
+	char host[HOST_NAME_MAX + 1];
 	json_t *changes =
 		json_pack("{s:s, s:n, s:o}", "state", "running", "error", "own_vms", backup_own_vms(run->state));
 
 	js_u64(changes, "run", run->id);
 	js_u64(changes, "started", run->started);
 	js_u64(changes, "attempts", attempt);
-	js_str(changes, "host", js_string(host, "name"));
+	js_str(changes, "host", vm_host_name(host));
 	return backup_results_record(run, NULL, changes, run->c->err);
 }
 

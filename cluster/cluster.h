@@ -27,6 +27,8 @@ int peer_call(const char *host, const char *operation, json_t *args, const struc
 json_t *peer_ask_all(const char *operation, json_t *args);
 /* The last reports of the live hosts, which must not be changed.  Uses neither the network nor a datastore. */
 json_t *cluster_reports(void);
+/* The same, but NULL outside a cluster. */
+json_t *cluster_member_reports(void);
 /* The name of the first live host.  Unlike the coordinator, it is known while no datastore answers. */
 json_t *cluster_first_host(void);
 /* A copy of the configuration, with its "directory" and the name of this "host".  NULL outside a cluster. */

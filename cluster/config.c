@@ -143,9 +143,12 @@ void member_clear(bool keep_vms)
 
 bool is_local_host(const char *name)
 {
-	json_auto_t *member = shared_get(&cluster_state.member), *host = member ? NULL : vm_host_capacity();
+	json_auto_t *member = shared_get(&cluster_state.member);
+	char own[HOST_NAME_MAX + 1];
 
-	return js_is(member, "host", name) || js_is(host, "name", name);
+	if (member)
+		return js_is(member, "host", name);
+	return name && strcmp(name, vm_host_name(own)) == 0;
 }
 
 int check_host(const json_t *member, const char *name, struct err *err)

@@ -199,9 +199,10 @@ void *coordinator_thread(void *unused)
 
 json_t *cluster_first_host(void)
 {
-	json_auto_t *member = shared_get(&cluster_state.member), *reports = reports_live(), *self = vm_host_capacity();
+	json_auto_t *member = shared_get(&cluster_state.member), *reports = reports_live();
+	char own[HOST_NAME_MAX + 1];
 
 	if (!member)
-		return json_string(js_string(self, "name"));
+		return js_utf8(vm_host_name(own));
 	return json_string(first_host(reports, true) ?: js_string(member, "host"));
 }

@@ -22,13 +22,15 @@ void list_name_host(const json_t *member, json_t *vm, const char *fallback)
 /* A VM that is off is shown on this host. */
 void list_complete(struct vm_call *c)
 {
-	json_auto_t *member = shared_get(&cluster_state.member), *self = vm_host_capacity();
+	json_auto_t *member = shared_get(&cluster_state.member);
 	json_t *machines = json_object_get(c->result, "machines"), *entry;
+	char own[HOST_NAME_MAX + 1];
+	const char *here = js_string(member, "host") ?: vm_host_name(own);
 	size_t i;
 
 	js_bool(c->result, "clustered", member != NULL);
 	json_array_foreach(machines, i, entry) {
 		js_bool(entry, "remote", js_string(entry, "host") != NULL);
-		list_name_host(member, entry, js_string(member, "host") ?: js_string(self, "name"));
+		list_name_host(member, entry, here);
 	}
 }

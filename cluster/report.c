@@ -98,18 +98,21 @@ static void add_vm(json_t *out, const struct vm_status *status, uint64_t demand_
 	js_u64(out, "memory_demand_bytes", status->usage.memory_bytes);
 }
 
+static bool runs_here(const struct vm_record *vm)
+{
+	return !vm->local.incoming && (vm->local.cpus || vm->local.state == VM_STATE_UNKNOWN);
+}
+
 static void add_vms(json_t *report)
 {
-	VM_RECORDS_AUTO struct vm_records list = vm_table_list(cluster_state.env->vms);
+	VM_RECORDS_AUTO struct vm_records list = vm_table_select(cluster_state.env->vms, runs_here);
 	json_auto_t *samples = shared_get(&demand);
 	json_t *vms = js_obj(report, "vms");
 
 	for (const struct vm_record *vm = list.vm; vm < list.vm + list.n; vm++) {
 		const double cores = json_real_value(json_object_get(json_object_get(samples, vm->vmx), "cores"));
 
-		if (!vm->local.incoming && (vm->local.cpus || vm->local.state == VM_STATE_UNKNOWN))
-			add_vm(js_obj(vms, vm->vmx), &vm->local,
-			       (uint64_t)(cores * (double)js_number(report, "cpu_mhz")));
+		add_vm(js_obj(vms, vm->vmx), &vm->local, (uint64_t)(cores * (double)js_number(report, "cpu_mhz")));
 	}
 }
 
@@ -397,11 +400,16 @@ static const struct vm_op operations[] = {
 };
 VM_REGISTER(operations)
 
-json_t *cluster_reports(void)
+json_t *cluster_member_reports(void)
 {
 	json_auto_t *member = shared_get(&cluster_state.member);
 
-	return member ? reports_live() : json_pack("{s:o}", "", report_create());
+	return member ? reports_live() : NULL;
+}
+
+json_t *cluster_reports(void)
+{
+	return cluster_member_reports() ?: json_pack("{s:o}", "", report_create());
 }
 
 bool report_of_earlier_release(struct err *err)

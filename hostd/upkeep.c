@@ -72,13 +72,18 @@ static bool is_ours(const struct vm_record *vm, bool leads)
 	return vm->local.state || (vm->name && (leads || !vm->shared));
 }
 
+static bool has_snapshots(const struct vm_record *vm)
+{
+	return vm->files.snapshots != 0;
+}
+
 /* A VM without a temporary snapshot is looked at again only when its files have changed. */
 void *upkeep_snapshots(void *arg)
 {
 	json_auto_t *swept = NULL;
 
 	for (struct hostd *h = arg; !h->stopping; sleep(SWEEP_INTERVAL_S)) {
-		VM_RECORDS_AUTO struct vm_records list = vm_table_list(h->env.vms);
+		VM_RECORDS_AUTO struct vm_records list = vm_table_select(h->env.vms, has_snapshots);
 		json_auto_t *before = swept, *due = json_array();
 		const bool leads = !h->env.cluster || h->env.cluster->leads();
 
@@ -86,7 +91,7 @@ void *upkeep_snapshots(void *arg)
 		for (const struct vm_record *vm = list.vm; vm < list.vm + list.n; vm++) {
 			json_t *last, *ids;
 
-			if (!vm->files.snapshots || !is_ours(vm, leads))
+			if (!is_ours(vm, leads))
 				continue;
 			last = js_obj(swept, vm->vmx);
 			json_object_update(last, json_object_get(before, vm->vmx));

@@ -247,10 +247,14 @@ static json_t *collect(json_t *answers)
 	json_t *reported = json_object(), *conditions, *subjects, *condition;
 	const char *host, *type, *subject;
 
-	json_object_foreach(answers, host, conditions)
-		json_object_foreach(conditions, type, subjects)
-			json_object_foreach(monitor_is_enabled(type) ? subjects : NULL, subject, condition)
+	json_object_foreach(answers, host, conditions) {
+		json_object_foreach(conditions, type, subjects) {
+			if (!json_object_size(subjects) || !monitor_is_enabled(type))
+				continue;
+			json_object_foreach(subjects, subject, condition)
 				add_condition(reported, host, type, subject, condition);
+		}
+	}
 	return reported;
 }
 

@@ -36,7 +36,7 @@ static void check_host(json_t *found, const json_t *host)
 static void check_generations(json_t *found)
 {
 	static uint64_t newest;
-	json_auto_t *reports = vm_is_clustered(monitor.env) ? cluster_reports() : NULL;
+	json_auto_t *reports = cluster_member_reports();
 	const uint64_t expected = newest;
 	const char *name;
 	json_t *report;
@@ -54,7 +54,7 @@ static void check_generations(json_t *found)
 
 void monitor_check_system_disk(json_t *found)
 {
-	json_auto_t *host = NULL;
+	char host[HOST_NAME_MAX + 1];
 	struct vm_state_disk disk;
 	json_t *condition;
 
@@ -63,9 +63,8 @@ void monitor_check_system_disk(json_t *found)
 	js_obj(found, "system-disk");
 	if (!disk.low && !disk.failing)
 		return;
-	host = vm_host_capacity();
 	condition = monitor_report(
-		found, "system-disk", js_string(host, "name"), "the system disk is %u%% full%s", disk.used_percent,
+		found, "system-disk", vm_host_name(host), "the system disk is %u%% full%s", disk.used_percent,
 		disk.failing ? ", and settings cannot be saved; free space, or repair it" : "; free space on it");
 	js_bool(condition, "critical", disk.failing);
 }
@@ -106,13 +105,14 @@ void monitor_check_capacity(json_t *found)
 
 void monitor_check_certificate(json_t *found)
 {
-	json_auto_t *reply = hostd_query(monitor.hostd, "host.certificate", NULL), *host = vm_host_capacity();
+	json_auto_t *reply = hostd_query(monitor.hostd, "host.certificate", NULL);
 	const long long left = (long long)js_number(reply, "expires") - clock_wall_s();
+	char host[HOST_NAME_MAX + 1];
 
 	js_obj(found, "certificate");
 	if (!js_number(reply, "expires") || left > (long long)monitor_threshold("certificate") * DAY_S)
 		return;
-	js_bool(monitor_report(found, "certificate", js_string(host, "name"),
+	js_bool(monitor_report(found, "certificate", vm_host_name(host),
 			       "the HTTPS certificate %s %lld days%s; renew it, and reload the host daemon",
 			       left < 0 ? "expired" : "expires in", (left < 0 ? -left : left) / DAY_S,
 			       left < 0 ? " ago" : ""),

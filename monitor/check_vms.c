@@ -25,6 +25,18 @@ void monitor_check_paused(json_t *found)
 		monitor_judge_pause(found, &list.vm[i]);
 }
 
+static bool is_unread(const struct vm_record *vm)
+{
+	const struct vm_summary *files = &vm->files;
+
+	return !files->read_ns || files->outdated || (files->has_error && !vm->foreign);
+}
+
+static bool may_have_snapshots(const struct vm_record *vm)
+{
+	return vm->files.oldest_snapshot_us || is_unread(vm);
+}
+
 void monitor_judge_snapshots(json_t *found, const struct vm_record *vm, uint64_t max_days, uint64_t now_us)
 {
 	const struct vm_summary *files = &vm->files;
@@ -36,7 +48,7 @@ void monitor_judge_snapshots(json_t *found, const struct vm_record *vm, uint64_t
 		monitor_report(found, "snapshot-old", vm->name,
 			       "the snapshot \"%s\" is %u days old, and its delta disks keep growing; delete it",
 			       files->oldest_snapshot, (unsigned)days);
-	else if (!files->read_ns || files->outdated || (files->has_error && !vm->foreign))
+	else if (is_unread(vm))
 		monitor_report_unknown(found, "snapshot-old", vm->name);
 }
 
@@ -49,7 +61,7 @@ void monitor_check_snapshots(json_t *found)
 	if (!monitor_is_enabled("snapshot-old"))
 		return;
 	vm_table_refresh(monitor.env->vms, monitor.env, 0);
-	list = vm_table_list(monitor.env->vms);
+	list = vm_table_select(monitor.env->vms, may_have_snapshots);
 	for (size_t i = 0; i < list.n; i++)
 		monitor_judge_snapshots(found, &list.vm[i], max_days, clock_wall_us());
 }

@@ -52,18 +52,20 @@ static void put_query(const char *section, const char *operation, json_t *args, 
 	put(section, json_incref(member ? json_object_get(reply, member) : reply));
 }
 
+static bool has_status(const struct vm_record *vm)
+{
+	return vm_record_status(vm)->state != 0;
+}
+
 static json_t *read_usage(void)
 {
-	VM_RECORDS_AUTO struct vm_records list = vm_table_list(monitor.env->vms);
+	VM_RECORDS_AUTO struct vm_records list = vm_table_select(monitor.env->vms, has_status);
 	json_t *usage = json_array();
 
 	for (size_t i = 0; i < list.n; i++) {
 		const struct vm_status *status = vm_record_status(&list.vm[i]);
-		json_t *row;
+		json_t *row = js_add(usage);
 
-		if (!status->state)
-			continue;
-		row = js_add(usage);
 		js_str(row, "vmx", list.vm[i].vmx);
 		js_u64(row, "cpu_percent", status->usage.cpu_percent);
 		js_u64(row, "memory_bytes", status->usage.memory_bytes);
@@ -107,7 +109,7 @@ static bool is_due(uint64_t last_ns, unsigned seconds)
 /* The sections count as generations too, but are no news for each other. */
 static uint64_t count_news(void)
 {
-	json_auto_t *reports = vm_is_clustered(monitor.env) ? cluster_reports() : NULL;
+	json_auto_t *reports = cluster_member_reports();
 	uint64_t count = vm_table_wait(monitor.env->vms, 0, 0) - section_changes;
 	const char *name;
 	json_t *report;

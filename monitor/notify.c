@@ -39,12 +39,12 @@ static const char *next_event(const json_t *alarm, const json_t *target)
 /* Steals @alarm. */
 static json_t *notice_of(json_t *alarm, const char *event, uint64_t number)
 {
-	json_auto_t *host = vm_host_capacity();
+	char host[HOST_NAME_MAX + 1];
 
 	js_u64(alarm, "version", MONITOR_VERSION);
 	js_str(alarm, "event", event);
 	js_u64(alarm, "notice", number);
-	js_str(alarm, "sender", js_string(host, "name"));
+	js_str(alarm, "sender", vm_host_name(host));
 	json_object_del(alarm, "state");
 	return alarm;
 }

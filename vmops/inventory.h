@@ -27,6 +27,8 @@ void vm_table_put(struct vm_table **t);
 struct vm_record vm_table_get(struct vm_table *t, const char *vmx);
 /* Returns copies: the registered VMs by name, then the others. */
 struct vm_records vm_table_list(struct vm_table *t);
+/* The same, for some of the VMs.  @is_wanted runs with the table locked. */
+struct vm_records vm_table_select(struct vm_table *t, bool (*is_wanted)(const struct vm_record *vm));
 /* The same, for the VMs that have a supervisor on this host. */
 struct vm_records vm_table_list_local(struct vm_table *t);
 

@@ -178,6 +178,7 @@ int vm_check_new_name(struct vm_call *c, const char *name);
 int vm_register_new(struct vm_call *c, const char *vmx, const char *name);
 /* The "recover" function of operations that create a VM: deletes the unfinished ones on all datastores. */
 int vm_recover_creation(struct vm_call *c);
+char *vm_host_name(char name[HOST_NAME_MAX + 1]);
 /* Returns "name", "cpus", "cpu_mhz" (of one CPU), "memory_bytes", "memory_available_bytes" and "swap_bytes". */
 json_t *vm_host_capacity(void);
 

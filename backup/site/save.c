@@ -91,8 +91,9 @@ static void add_cluster(struct vm_call *c, json_t *settings, const json_t *confi
 
 static int collect(struct vm_call *c, json_t *settings)
 {
-	json_auto_t *config = cluster_configuration(), *state = host_state_current(c->env), *host = vm_host_capacity();
-	const char *name = js_string(config, "host") ?: js_string(host, "name");
+	json_auto_t *config = cluster_configuration(), *state = host_state_current(c->env);
+	char host[HOST_NAME_MAX + 1];
+	const char *name = js_string(config, "host") ?: vm_host_name(host);
 	json_auto_t *own = NULL;
 	const int r = vm_run(c->env, "peer.backup-site", NULL, NULL, &own, c->err);
 

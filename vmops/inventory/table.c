@@ -455,19 +455,29 @@ struct vm_records vm_table_list(struct vm_table *t)
 	return vm_table_changes(t, 0).records;
 }
 
-struct vm_records vm_table_list_local(struct vm_table *t)
+struct vm_records vm_table_select(struct vm_table *t, bool (*is_wanted)(const struct vm_record *vm))
 {
 	struct vm_records list = { 0 };
 
 	pthread_mutex_lock(&t->mutex);
 	list.vm = mem_alloc((t->n + 1) * sizeof(*list.vm));
 	for (size_t i = 0; list.vm && i < t->n; i++)
-		if (t->entry[i]->vm.local.state)
+		if (is_wanted(&t->entry[i]->vm))
 			list.vm[list.n++] = vm_record_copy(&t->entry[i]->vm);
 	pthread_mutex_unlock(&t->mutex);
 	if (list.n)
 		qsort(list.vm, list.n, sizeof(*list.vm), compare_names);
 	return list;
+}
+
+static bool is_local(const struct vm_record *vm)
+{
+	return vm->local.state != 0;
+}
+
+struct vm_records vm_table_list_local(struct vm_table *t)
+{
+	return vm_table_select(t, is_local);
 }
 
 uint64_t vm_table_wait(struct vm_table *t, uint64_t seen, uint64_t deadline_ns)

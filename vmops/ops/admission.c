@@ -20,15 +20,21 @@ static uint64_t proc_value(const char *path, const char *name)
 	return line && strchr(line, ':') ? strtoull(strchr(line, ':') + 1, NULL, 10) : 0;
 }
 
+char *vm_host_name(char name[HOST_NAME_MAX + 1])
+{
+	if (gethostname(name, HOST_NAME_MAX + 1))
+		*name = '\0';
+	return name;
+}
+
 json_t *vm_host_capacity(void)
 {
-	char name[HOST_NAME_MAX + 1] = "", khz[32];
+	char name[HOST_NAME_MAX + 1], khz[32];
 	uint64_t mhz;
 	json_t *host = json_object();
 
-	(void)gethostname(name, sizeof(name) - 1);
 	read_text("/sys/devices/system/cpu/cpu0/cpufreq/cpuinfo_max_freq", khz, sizeof(khz));
-	js_str(host, "name", name);
+	js_str(host, "name", vm_host_name(name));
 	js_u64(host, "cpus", (uint64_t)sysconf(_SC_NPROCESSORS_ONLN));
 	mhz = strtoull(khz, NULL, 10) / 1000 ?: proc_value("/proc/cpuinfo", "cpu MHz");
 	js_u64(host, "cpu_mhz", mhz ?: UNKNOWN_CPU_MHZ);
