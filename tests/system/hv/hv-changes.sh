@@ -75,6 +75,8 @@ equal "$(field sizer '.drives[0].bytes')" $((6 << 20))
 
 echo "a delta disk that has outgrown its parent delta does not block later snapshots"
 hv start sizer
+# QEMU does not resize an IDE device that the firmware has yet to identify.
+await reports 6
 for name in lower upper; do hv snapshot create sizer --name $name; done
 hv extend sizer ide0:0 7M
 hv snapshot delete sizer upper
