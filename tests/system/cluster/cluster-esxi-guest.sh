@@ -53,10 +53,12 @@ root=$(in_guest debian 'lsblk -no pkname /dev/disk/by-label/root')
 other=$(tr ab ba <<<"$root")
 
 step "it gains a CPU, memory and disk space"
+total_kb="awk '/MemTotal/ { print \$2 }' /proc/meminfo"
+before=$(in_guest debian "$total_kb")
 on 1 hv set debian --cpus 2 --memory 768
-await in_guest debian 'echo 1 >/sys/devices/system/cpu/cpu1/online; chmem -e 256M || true'
+await in_guest debian 'echo 1 >/sys/devices/system/cpu/cpu1/online'
 sees 'lscpu -p=cpu --online | grep -c ^[0-9]' 2
-await in_guest debian "awk '/MemTotal/ { exit \$2 < 650000 }' /proc/meminfo"
+sees "chmem -e 256M >/dev/null 2>&1 || true; $total_kb" $((before + (256 << 10)))
 in_guest debian \
 	'mount -t tmpfs -o size=400M none /mnt; yes memory | head -c 400M >/mnt/file; md5sum /mnt/file >/root/sums'
 on 1 hv extend debian scsi0:0 2G
