@@ -1,7 +1,8 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # The builds that aren't the default one: clang, sanitizers, distcheck; and shellcheck.
-# Usage: ci/build.sh [clang | asan | distcheck | shell | lint]...   (all of them without arguments)
+# Usage: ci/build.sh [clang | asan | distcheck | shell | lint]...
+# Without arguments, all but clang run: distcheck also builds with clang.
 # asan and lint need "./quickstart build" first.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
@@ -68,11 +69,11 @@ step_asan()
 	return $rc
 }
 
-# Builds every program and test from the tarball, and runs two: the other steps have run the rest.
+# Builds every program and test from the tarball with clang, and runs the unit tests.
 step_distcheck()
 {
-	configured dist && make -s -j"$JOBS" distcheck DISTCHECK_CONFIGURE_FLAGS=CFLAGS=-O0 \
-		TESTS='tests/unit/common/check_common tests/unit/hv/check_hv'
+	configured dist && make -s -j"$JOBS" distcheck TESTS="$(unit_tests)" \
+		DISTCHECK_CONFIGURE_FLAGS='CC=clang CFLAGS=-O1 --enable-werror'
 }
 
 step_lint()
@@ -108,7 +109,7 @@ run()
 }
 
 mkdir -p "$OUT"
-[ $# -gt 0 ] || set -- shell lint clang asan distcheck
+[ $# -gt 0 ] || set -- shell lint asan distcheck
 for s in "$@"; do
 	case $s in
 	shell | lint | clang | asan | distcheck) run "$s" ;;
