@@ -219,8 +219,8 @@ static int run_scenario(const struct options *o, const struct scenario *sc, unsi
 	rc = trial_prepare(&t);
 	if (rc)
 		printf("%s: FAILED: %s\n", sc->name, t.why);
-	/* the quick run leaves out more and more of long ones */
-	for (; !rc && !t.over; n += o->slow ? 1 : 1 + n / 30) {
+	/* The standard tier takes a sample, which thins out in long scenarios. */
+	for (; !rc && !t.over; n += o->slow ? 1 : 3 + n / 10) {
 		for (uint64_t s = 0; !rc && s < seeds; s++) {
 			t.cut = n;
 			t.seed = o->first_seed + s + n * (o->seeds > 1);
@@ -361,7 +361,7 @@ int main(int argc, char **argv)
 	};
 	struct options o = {
 		.seeds = env_number("LUNETTE_CRASH_SEEDS", by_tier(1, 2)), .cut = NEVER,
-		.random = env_number("LUNETTE_CRASH_RANDOM", by_tier(24, 60)),
+		.random = env_number("LUNETTE_CRASH_RANDOM", by_tier(24, 60)), .slow = by_tier(false, true),
 	};
 	int c;
 

@@ -16,6 +16,7 @@
 
 #include "common/mem.h"
 #include "tests/crash/trial.h"
+#include "tests/lib/env.h"
 
 /* Rows of tables leave out what is zero. */
 #pragma GCC diagnostic ignored "-Wmissing-field-initializers"
@@ -150,6 +151,7 @@ static int sweep(enum trouble what, unsigned version, uint64_t only, unsigned st
 		printf("%s\n", t.why);
 	/* more than one: heartbeats take their share of the numbers */
 	for (; !failed && good < 3; n += stride) {
+		t.cut = n;
 		rc = one_trial(&t, what);
 		good = t.over ? good + 1 : 0;
 		count++;
@@ -160,7 +162,6 @@ static int sweep(enum trouble what, unsigned version, uint64_t only, unsigned st
 			       (unsigned long long)n);
 			failed = 1;
 		}
-		t.cut = n + stride;
 		if (only != UINT64_MAX)
 			break;
 	}
@@ -178,8 +179,7 @@ int main(int argc, char **argv)
 		{ "version", 1, NULL, 'V' }, { NULL, 0, NULL, 0 },
 	};
 	const char *env = getenv("LUNETTE_FAULT_STRIDE");
-	unsigned stride = env && *env ? (unsigned)strtoul(env, NULL, 0) :
-			  2 * TRIAL_VERSIONS;
+	unsigned stride = env && *env ? (unsigned)strtoul(env, NULL, 0) : (unsigned)by_tier(11, 1);
 	unsigned version = 0;
 	uint64_t nth = UINT64_MAX;
 	int kind = -1, c, failed = 0, status;

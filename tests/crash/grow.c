@@ -26,7 +26,7 @@
 #define MAX_DISKS 3
 #define FILE_BYTES (2 * MIB)
 #define NEVER UINT64_MAX
-#define SEEDS by_tier(2, 6)
+#define SEEDS by_tier(1, 6)
 
 enum what { GROW, RESOURCES, RESIGNATURE };
 
@@ -389,7 +389,7 @@ static int run_scenario(const struct scenario *sc, unsigned version, bool all, u
 int main(int argc, char **argv)
 {
 	const unsigned versions[] = { 5, 6 };
-	const bool all = getenv("LUNETTE_SEEDS") != NULL;
+	const bool all = getenv("LUNETTE_SEEDS") || getenv("LUNETTE_SLOW");
 	int failed = 0, status;
 	unsigned trials = 0;
 
