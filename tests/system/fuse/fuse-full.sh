@@ -88,6 +88,7 @@ consume()
 }
 has_grown() { [ "$(du -sm "$A/vm" | cut -f1)" -ge "$1" ]; }
 is_drained() { [ "$(info a .unmap.queued_bytes)" = 0 ]; }
+pool_has_mib() { [ $(($(stat -f -c '%a * %S' "$POOL") >> 20)) -ge "$1" ]; }
 
 # delete_when_full HOST [COMMAND...]: the writer on host a gets the space of a file that HOST deletes.
 delete_when_full()
@@ -109,6 +110,8 @@ delete_when_full()
 	touch "$T/stop"
 	wait "$writer"
 	rm -r "$A/vm" "$POOL/ballast"
+	# The queue is also empty before the freed blocks enter it, and while they are being unmapped.
+	eventually pool_has_mib 24
 	eventually is_drained
 }
 
