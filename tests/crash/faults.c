@@ -178,8 +178,7 @@ int main(int argc, char **argv)
 		{ "kind", 1, NULL, 'k' }, { "nth", 1, NULL, 'n' }, { "stride", 1, NULL, 's' },
 		{ "version", 1, NULL, 'V' }, { NULL, 0, NULL, 0 },
 	};
-	const char *env = getenv("LUNETTE_FAULT_STRIDE");
-	unsigned stride = env && *env ? (unsigned)strtoul(env, NULL, 0) : (unsigned)by_tier(11, 1);
+	unsigned stride = (unsigned)env_number("LUNETTE_FAULT_STRIDE", by_tier(11, 1));
 	unsigned version = 0;
 	uint64_t nth = UINT64_MAX;
 	int kind = -1, c, failed = 0, status;
