@@ -42,7 +42,6 @@ struct mnt_params {
 	bool qemu_locks;                /* on-disk locks follow QEMU's image locks; needs a shared mount */
 	uint32_t handover_wait_s;       /* with it: how long a writer waits for another host's file */
 	bool yield_locks;               /* with it: an idle file that QEMU has not locked goes to the next writer */
-	bool no_write_log;              /* for any exported disk */
 	bool rdm;                       /* reading an RDM reads its LUN */
 	const char *sysroot;            /* where LUNs are looked for; NULL: this machine */
 	bool debug;                     /* libfuse's trace of requests on stderr */

@@ -141,7 +141,6 @@ static int export(struct mnt_disk *d, struct err *err)
 	js_bool(args, "handed_over", d->incoming);
 	d->incoming = false;
 	js_bool(args, "replace", true);
-	js_bool(args, "write_log", true);
 	js_u64(args, "queues", d->queues);
 	for (int i = 0; i < BUSY_TRIES; i++) {
 		const struct timespec pause = { .tv_nsec = RETRY_MS * 1000000L };

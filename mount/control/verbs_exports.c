@@ -85,7 +85,6 @@ static int parse(struct export *x, const json_t *args, struct err *err)
 	x->vhost.mode = (uint32_t)mode;
 	x->file.read_only = arg_bool(args, "read_only");
 	x->handed_over = arg_bool(args, "handed_over");
-	x->write_log = arg_bool(args, "write_log");
 	x->also = arg_bool(args, "also");
 	return r;
 }

@@ -299,8 +299,6 @@ int export_serve(struct exports *e, struct export *x, struct err *err)
 	p.path = x->socket;
 	p.disk = x->disk;
 	p.client = &x->client;
-	if (x->write_log && !x->also && !e->m->p.no_write_log)
-		vdisk_log_allow(x->disk, e->m->p.control_dir, x->socket, &x->client);
 	r = vhost_start(&p, &x->v, err);
 	if (r) {
 		err_wrap(err, "%s", x->path);

@@ -17,7 +17,6 @@ struct export {
 	struct vhost_params vhost;
 	bool handed_over;               /* as in struct vdisk_live_names */
 	bool also;                      /* of a disk that is exported already */
-	bool write_log;                 /* the disk may keep one */
 	_Atomic pid_t client;
 	struct vdisk *disk;             /* perhaps of several */
 	struct vhost *v;

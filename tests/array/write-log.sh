@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Writes that are only in a disk's write log reach the disk, or their client is kept from continuing.
+# Writes that release 0.2.0 has left in a write log reach the disk, or their client is kept from continuing.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../system/fuse-lib.sh"
 # shellcheck source=tests/system/san-lib.sh
@@ -10,7 +10,7 @@
 need_fuse
 need jq
 DISK_CLIENT=$PWD/tests/torture/storage/disk-client
-LOAD=$PWD/bench/vhost-load
+OLD=$("$SRC/scripts/build-release" 66986379)
 VDISK=$PWD/tools/vdisk
 SOCKET=$T/socket
 LINK=$SOCKET.wlog-link
@@ -43,15 +43,17 @@ finish()
 	status 0 "$FSCK" -n "$IMG"
 }
 
-# new_disk thin|zeroedthick|delta [OPTION...]: serves it on host a.
+# new_disk thin|zeroedthick|delta: the old release serves it on host a.
 new_disk()
 {
+	host_unmount a
+	FUSE=$OLD/vmfs-fuse join a
 	rm -rf "$T/mnt-a/d"
 	mkdir "$T/mnt-a/d"
 	DISK=/d/d.vmdk
 	"$VDISK" create --format "${1/delta/thin}" "$T/mnt-a$DISK" 1G >"$T/out"
 	[ "$1" != delta ] || "$VDISK" track on "$T/mnt-a$DISK" >"$T/out"
-	serve a "${@:2}"
+	VMFS=$OLD/vmfs serve a
 	[ "$1" = delta ] || return 0
 	on a disk snapshot $DISK >"$T/out"
 	DISK=/d/d-000001.vmdk
@@ -138,25 +140,6 @@ is_refused()
 	serve a
 }
 
-gets_no_log()
-{
-	"$LOAD" --rw write --seconds 600 --requests 20 "$SOCKET" >"$T/out"
-	no_logs || fail "there is a log"
-}
-
-# costs LIMIT OPTION...: of the commands that vhost-load causes, apart from heartbeats and lock polling.
-costs()
-{
-	local sent
-
-	array reset_counts
-	"$LOAD" --rw write --seconds 600 "${@:2}" "$SOCKET" >"$T/out"
-	on a unexport "$SOCKET"
-	sent=$(array state | jq '.counts.a | [.write, .write_same, .flush] | add')
-	echo "$sent commands for ${*:2}"
-	[ "$sent" -le "$1" ] || fail "more than $1 commands"
-}
-
 for version in 5 6; do
 	begin $version
 	for kind in thin zeroedthick delta; do
@@ -168,24 +151,7 @@ for version in 5 6; do
 		grep -q "stored the unflushed writes" "$T/log-a" || fail "$(cat "$T/log-a")"
 		serve a
 		end_disk a 7
-		new_disk $kind
-		costs 1000 --seq --block 16384 --depth 1 --requests 2000
 	done
-
-	echo "$SECONDS s: VMFS-$version: a delta disk takes flushed writes in order as overwrites"
-	new_disk delta
-	costs 900 --seq --block 16384 --flush-each --requests 300
-
-	echo "$SECONDS s: VMFS-$version: the LUN is full for a while"
-	new_disk delta
-	start_guest
-	! on a disk snapshot $DISK 2>"$T/err" || fail "a snapshot lacks an acknowledged write"
-	echo f >&7
-	! read -r -t 2 _ <&8 || fail "a flush has passed a write"
-	array heal
-	read -r result <&8
-	equal "$result" 0 "the flush"
-	end_disk a 7
 	finish a
 done
 
@@ -225,23 +191,4 @@ grep -q "earlier state" "$T/log-a" || fail "$(cat "$T/log-a")"
 is_refused
 holds $PENDING 0
 on a unexport "$SOCKET"
-
-echo "$SECONDS s: the export ends while the LUN is full"
-new_disk thin --on-enospc error
-start_guest
-[ "$(ask f)" != 0 ] || fail "the flush has succeeded"
-on a unexport "$SOCKET" 2>"$T/unexport" &
-array_await grep -q "unflushed writes are lost" "$T/log-a"
-array heal
-! wait $! || fail "the loss was not reported"
-serve a
-end_disk a 0
-
-echo "$SECONDS s: without a log"
-new_disk thin --no-write-log
-gets_no_log
-host_unmount a
-join a no_write_log
-new_disk thin
-gets_no_log
 finish a

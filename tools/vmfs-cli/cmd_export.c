@@ -20,7 +20,7 @@ static const struct cli_opt export_opts[] = {
 	{ KEY_ENOSPC, "on-enospc", "error|pause", "fail or pause writes when the datastore is full (default: pause)" },
 	{ KEY_ERROR, "on-error", "error|pause", "fail or pause requests on other errors (default: error)" },
 	{ KEY_ALSO, "also", NULL, "add a socket to a disk that is already exported" },
-	{ KEY_NO_LOG, "no-write-log", NULL, "commit each first write before it is acknowledged" },
+	{ KEY_NO_LOG, "no-write-log", NULL, "obsolete: writes are always stored before they are acknowledged" },
 	{ KEY_VMX, "vmx", "FILE", "the VM's .vmx on the volume (default: search the disk's directory)" },
 	{ KEY_VMX_ELSEWHERE, "vmx-elsewhere", "FILE", "like --vmx, for a host path outside the volume" },
 	{ KEY_OWNER, "socket-owner", "USER[:GROUP]", "owner of the socket" },
@@ -171,7 +171,6 @@ static int run_export(struct cli *c)
 	js_str(args, "socket", sock);
 	json_object_set_new(args, "read_only", json_boolean(cli_has(c, 'r')));
 	json_object_set_new(args, "also", json_boolean(cli_has(c, KEY_ALSO)));
-	js_bool(args, "write_log", !cli_has(c, KEY_NO_LOG));
 	json_object_set_new(args, "queues", json_integer((json_int_t)n));
 	return do_call(c, "export", args);
 }

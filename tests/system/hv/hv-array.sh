@@ -47,21 +47,6 @@ does_rounds
 echo "write-through"
 cut_power
 
-echo "the daemon dies, and the writes in its log are lost"
-has_log() { log=$(compgen -G "$LUNETTE_CONTROL_DIR/*.wlog"); }
-daemon=$(datastore pid)
-hv snapshot create vm
-await has_log
-kill -STOP "$daemon"
-printf '\1' | dd of="${log%%$'\n'*}" bs=1 seek=12 conv=notrunc,nocreat status=none
-kill -KILL "$daemon"
-await has vm .last_exit.reason 'writes in doubt'
-await is_online
-await has vm .state off
-hv snapshot delete-all vm
-hv start vm
-does_rounds
-
 echo "the daemon dies with the array, which returns without FUA"
 daemon=$(datastore pid)
 array outage

@@ -133,7 +133,7 @@ class Workload:
         ledger.synced(client.mount)
 
     def allocate_all(self, client, ledger):
-        """A burst of first writes, which start the export's write log."""
+        """A burst of first writes."""
         for change, index in itertools.product((self.zero, self.write), range(BLOCKS)):
             change(client, ledger, index)
 

@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Many guests fill their write logs at once, and the daemon is killed.  Every acknowledged write must reach its disk.
+# Many guests make first writes at once, and the daemon is killed.  Every acknowledged write must reach its disk.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../system/fuse-lib.sh"
 # shellcheck source=tests/system/san-lib.sh
@@ -67,23 +67,11 @@ run()
 	kill "${guests[@]}" 2>"$T/err" || true
 	wait "${guests[@]}" || true
 	join
-	replayed=$(grep -c "stored the unflushed writes" "$T/log-a" || true)
-	echo "VMFS-$1: $(answers 0) writes to the first disk, $replayed of $2 logs replayed"
 	for i in "${!disks[@]}"; do check_disk "$i"; done
 	host_unmount a
 	status 0 "$FSCK" -n "$IMG"
 	kill "$ARRAY"
 }
 
-# The kill can come at a moment when all logs are empty.
-run_until_replayed()
-{
-	for _ in 1 2 3 4 5; do
-		run "$@"
-		[ "$replayed" = 0 ] || return 0
-	done
-	fail "no log was replayed"
-}
-
-run_until_replayed 5 3 1500 # few disks have large batches
-run_until_replayed 6 24 150
+run 5 3 300
+run 6 12 50
