@@ -97,11 +97,11 @@ static int make_extent(struct snap_store *s, const char *path, bool se, uint64_t
 }
 
 /* The parent tracks changes: so does the child. */
-static int make_tracking(struct snap_store *s, const char *path, uint32_t seq, struct vmdk_desc *d,
+static int make_tracking(struct snap_store *s, const char *path, const struct ctk *parent, struct vmdk_desc *d,
 			 struct err *err)
 {
 	MEM_AUTO char *ctk = ctk_name(path);
-	int r = ctk ? ctk_make(s, ctk, d, seq, err) : err_set(err, ERR_NOMEM, "%s", path);
+	int r = ctk ? ctk_make(s, ctk, d, parent, err) : err_set(err, ERR_NOMEM, "%s", path);
 
 	if (!r)
 		r = vmdk_desc_set(d, "version", "3", err);
@@ -143,7 +143,6 @@ int snap_make_child(struct snap_store *s, const char *parent, struct link *pl, c
 	struct vmdk_desc d = { 0 };
 	uint8_t random[32];
 	struct begun b;
-	struct ctk_id id;
 	int r = hint && ext ? snap_random(random, sizeof(random), err) :
 			      err_set(err, ERR_NOMEM, "%s", path);
 
@@ -165,10 +164,8 @@ int snap_make_child(struct snap_store *s, const char *parent, struct link *pl, c
 		return r;
 	}
 	r = make_extent(s, ext, se, d.sectors, err);
-	if (!r && pl->ctk) {
-		ctk_id(pl->ctk, &id);
-		r = make_tracking(s, path, id.seq, &d, err);
-	}
+	if (!r && pl->ctk)
+		r = make_tracking(s, path, pl->ctk, &d, err);
 	if (!r)
 		r = stage_descriptor(&b, &d, err);
 	vmdk_desc_fini(&d);

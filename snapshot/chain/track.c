@@ -19,7 +19,7 @@ static int switch_on(struct snap_store *s, struct link *l, struct err *err)
 		r = r == -ENOENT ? 0 : r;
 	}
 	if (!r)
-		r = ctk_make(s, path, &l->desc, 0, err);
+		r = ctk_make(s, path, &l->desc, NULL, err);
 	if (!r)
 		r = vmdk_desc_set(&l->desc, "version", "3", err);
 	if (!r)
@@ -28,15 +28,6 @@ static int switch_on(struct snap_store *s, struct link *l, struct err *err)
 		r = link_write_desc(l, err);
 	if (!r)
 		r = ctk_restamp(s, l->path, &l->desc, l->embedded, err);
-	/* What a child has changed before is told by nobody: all of it counts. */
-	if (!r && l->desc.has_parent) {
-		r = ctk_open(l, err);
-		if (!r && l->ctk)
-			r = ctk_mark(l->ctk, 0, l->desc.sectors, err);
-		if (!r)
-			r = ctk_close(l->ctk, true, err);
-		l->ctk = NULL;
-	}
 	return r;
 }
 
@@ -161,8 +152,8 @@ static int find_since(struct snap_disk *d, const struct ctk_id *id, unsigned *fr
 				       d->link[i]->path, now.seq);
 		}
 	}
-	return err_set(err, ERR_STALE, "the change id does not belong to %s, or the disk was modified outside CBT; "
-		       "take a full backup", disk_top(d)->path);
+	return err_set(err, ERR_STALE, "the change id does not belong to %s, or CBT was reset, or the disk was "
+		       "modified outside CBT; take a full backup", disk_top(d)->path);
 }
 
 static int in_use(struct snap_disk *d, uint64_t off, uint64_t *len, bool *changed, struct err *err)

@@ -54,6 +54,7 @@ struct ctk {
 	uint32_t block;
 	uint64_t sectors, nblocks, area;        /* area: blocks of an intent */
 	uint8_t intent[CTK_PAGE];
+	uint32_t merge_seq;             /* the lowest number for marks of the child being merged; 0: no merge */
 	uint32_t span;                  /* areas that the next intent covers, a power of two */
 	bool unsaved;                   /* the header or the intents must be written before the disk is */
 	uint8_t *mark;                  /* le32 each; NULL: not loaded */
@@ -430,11 +431,13 @@ int ctk_grow(struct ctk *c, uint64_t was, uint64_t sectors, struct err *err)
 static void merge_block(struct ctk *parent, const struct ctk *child, uint64_t b)
 {
 	const uint64_t end = min_u64(div_up((b + 1) * child->block, parent->block), parent->nblocks);
+	const uint32_t seq = (uint32_t)max_u64(min_u64(mark_of(child, b), child->seq), parent->merge_seq);
 
+	parent->seq = (uint32_t)max_u64(parent->seq, seq);
 	for (uint64_t p = b * child->block / parent->block; p < end; p++) {
-		if (mark_of(parent, p) >= mark_of(child, b))
+		if (mark_of(parent, p) >= seq)
 			continue;
-		set_mark(parent, p, mark_of(child, b));
+		set_mark(parent, p, seq);
 		set_intents(parent, p, 1);
 		parent->named = false;
 	}
@@ -448,6 +451,9 @@ int ctk_merge(struct ctk *parent, struct ctk *child, struct err *err)
 		r = load(child, err);
 	if (r)
 		return r;
+	/* The child's changes are newer than every ID of the parent, even if its own numbers are lower. */
+	if (!parent->merge_seq)
+		parent->merge_seq = parent->seq + 1;
 	for (uint64_t b = 0; b < child->nblocks; b++)
 		if (mark_of(child, b))
 			merge_block(parent, child, b);
@@ -474,6 +480,7 @@ int ctk_fold(struct ctk *parent, struct ctk *child, struct err *err)
 	for (unsigned i = child->nids; i-- > 0;)
 		add_id(parent, child->id[i]);
 	parent->salt += child->salt;
+	parent->merge_seq = 0;
 	parent->named = false;
 	parent->advanced = false;
 	set_cid(parent, child->cid[0]);
@@ -723,9 +730,10 @@ int ctk_close(struct ctk *c, bool flushed, struct err *err)
 	return r;
 }
 
-int ctk_make(struct snap_store *s, const char *path, const struct vmdk_desc *d, uint32_t seq, struct err *err)
+int ctk_make(struct snap_store *s, const char *path, const struct vmdk_desc *d, const struct ctk *parent,
+	     struct err *err)
 {
-	struct ctk c = { .nids = 1, .named = true, .seq = seq, .cid = { d->cid, d->cid } };
+	struct ctk c = { .nids = 1, .named = true, .seq = parent ? parent->seq : 0, .cid = { d->cid, d->cid } };
 	uint64_t sectors = d->sectors;
 	uint64_t block = CTK_BLOCK_MIN;
 	int r;
@@ -734,6 +742,8 @@ int ctk_make(struct snap_store *s, const char *path, const struct vmdk_desc *d, 
 		block *= 2;
 	set_geometry(&c, sectors, (uint32_t)block);
 	r = snap_random(c.id[0], sizeof(c.id[0]), err);
+	if (!r && !parent)
+		r = snap_random(&c.salt, sizeof(c.salt), err);
 	if (!r)
 		r = sf_open(s, path, SNAP_WRITE | SNAP_CREATE, &c.f, err);
 	if (r)

@@ -1,0 +1,215 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* CBT reports every change since an ID, or rejects that ID. */
+#include <string.h>
+
+#include "common/checked.h"
+#include "common/mem.h"
+#include "snapshot/snapshot.h"
+#include "tests/lib/fake/snap_mem.h"
+#include "tests/lib/rnd.h"
+#include "tests/lib/suite.h"
+
+#define BLOCK 65536u
+#define BLOCKS 8u
+#define STEPS 60u
+
+#define OK(call) ck_assert_msg((call) == 0, "%s", err.msg)
+
+struct state {
+	char id[SNAP_CHANGE_ID];
+	unsigned writes[BLOCKS];
+};
+
+static struct err err;
+static struct snap_store *store;
+static struct snap_disk *disk;
+static char top[256];
+static struct state now, earlier[STEPS];
+static unsigned n_earlier;
+
+static int on_moved(void *ctx, const char *path, struct err *e)
+{
+	(void)ctx, (void)e;
+	snprintf(top, sizeof(top), "%s", path);
+	return 0;
+}
+
+static const struct snap_fold_moved moved = { on_moved, NULL };
+
+static void open_disk(void)
+{
+	OK(snap_disk_take(store, top, &err));
+	OK(snap_disk_open(store, top, SNAP_OPEN_WRITE, &disk, &err));
+}
+
+static void begin(void)
+{
+	n_earlier = 0;
+	strcpy(top, "a/d.vmdk");
+	OK(snap_mem_store(&store, &err));
+	OK(snap_disk_create(store, top, &(struct snap_create_params){ .bytes = BLOCKS * BLOCK }, &err));
+	OK(snap_track(store, top, true, &err));
+	open_disk();
+}
+
+static void end(void)
+{
+	OK(snap_disk_close(disk, &err));
+	snap_store_close(store);
+}
+
+static void write_block(unsigned block)
+{
+	const unsigned sector[128] = { ++now.writes[block] };
+
+	OK(snap_disk_write(disk, sector, sizeof(sector), block * BLOCK, &err));
+	OK(snap_disk_flush(disk, &err));
+}
+
+static void take_id(void)
+{
+	if (!snap_change_id(disk, now.id, &err))
+		earlier[n_earlier++] = now;
+}
+
+/* Returns the number of changed blocks, or -1 if the ID is rejected. */
+static int check_since(const struct state *then)
+{
+	int count = 0;
+
+	for (unsigned block = 0; block < BLOCKS; block++) {
+		uint64_t len = BLOCK;
+		bool changed;
+		const int r = snap_changed(disk, then->id, block * BLOCK, &len, &changed, &err);
+
+		if (r == -ESTALE || r == -ENOENT)
+			return -1;
+		OK(r);
+		ck_assert_msg(changed || then->writes[block] == now.writes[block], "block %u is not reported", block);
+		count += changed;
+	}
+	return count;
+}
+
+static void snapshot(void)
+{
+	OK(snap_live_snapshot(disk, &(struct snap_snapshot_params){ 0 }, &moved, NULL, NULL, &err));
+}
+
+static void run_job(struct snap_job *job, bool finish)
+{
+	while (snap_job_step(job, &err) > 0)
+		write_block(0);
+	if (finish)
+		OK(snap_job_end(job, &moved, NULL, &err));
+	else
+		snap_job_abort(job);
+}
+
+static void merge_live(unsigned link, bool finish)
+{
+	struct snap_job *job;
+
+	OK(snap_fold_begin(disk, link, &job, &err));
+	run_job(job, finish);
+}
+
+static void merge_offline(void)
+{
+	MEM_AUTO char *base = NULL;
+
+	OK(snap_disk_close(disk, &err));
+	OK(snap_consolidate(store, top, &base, NULL, &err));
+	on_moved(NULL, base, NULL);
+	open_disk();
+}
+
+static void move(void)
+{
+	struct snap_job *job;
+
+	OK(snap_move_begin(disk, store, *top == 'a' ? "b" : "a", NULL, &job, &err));
+	run_job(job, true);
+}
+
+static void crash(uint64_t seed)
+{
+	snap_mem_kill(store, true);
+	(void)snap_disk_close(disk, NULL);
+	snap_mem_cut(store, seed);
+	open_disk();
+}
+
+static void random_step(uint64_t *seed)
+{
+	const unsigned deltas = snap_disk_nlinks(disk) - 1;
+	const uint64_t choice = rnd(seed) % 24;
+
+	if (choice < 3)
+		snapshot();
+	else if (choice < 7 && deltas)
+		merge_live(1 + (unsigned)(rnd(seed) % deltas), choice != 3);
+	else if (choice < 8)
+		merge_offline();
+	else if (choice < 13)
+		OK(snap_live_track(disk, choice != 8, &err));
+	else if (choice == 13)
+		move();
+	else if (choice == 14)
+		crash(rnd(seed));
+	else if (choice < 19)
+		take_id();
+	else
+		write_block((unsigned)(rnd(seed) % BLOCKS));
+}
+
+START_TEST(no_sequence_of_operations_hides_a_change)
+{
+	uint64_t seed = (uint64_t)_i;
+
+	begin();
+	for (unsigned step = 0; step < STEPS; step++) {
+		random_step(&seed);
+		for (unsigned i = 0; i < n_earlier; i++)
+			check_since(&earlier[i]);
+	}
+	end();
+}
+END_TEST
+
+START_TEST(only_a_reset_invalidates_ids)
+{
+	const bool reset = _i & 1, live = _i & 2;
+
+	begin();
+	for (unsigned block = 0; block < 4; block++) {
+		write_block(block);
+		take_id();
+	}
+	snapshot();
+	OK(snap_live_track(disk, !reset, &err));
+	write_block(5);
+	OK(snap_live_track(disk, true, &err));
+	write_block(0);
+	ck_assert_int_eq(check_since(&earlier[3]), reset ? -1 : 2);
+	if (live)
+		merge_live(1, true);
+	else
+		merge_offline();
+	ck_assert_int_eq(check_since(&earlier[3]), reset ? -1 : 2);
+	take_id();
+	write_block(6);
+	ck_assert_int_eq(check_since(&earlier[4]), 1);
+	end();
+}
+END_TEST
+
+int main(void)
+{
+	Suite *suite = suite_create("CBT");
+	TCase *tc = suite_case(suite, "changes");
+
+	tcase_add_loop_test(tc, no_sequence_of_operations_hides_a_change, 1, 100);
+	tcase_add_loop_test(tc, only_a_reset_invalidates_ids, 0, 4);
+	return suite_run(suite);
+}
