@@ -86,6 +86,15 @@ static void set_geometry(struct ctk *c, uint64_t sectors, uint32_t block)
 	c->area = max_u64(div_up(c->nblocks, CTK_INTENTS), div_up(8192, block));
 }
 
+static uint32_t smallest_block(uint64_t sectors)
+{
+	uint32_t block = CTK_BLOCK_MIN;
+
+	while (div_up(sectors, block) > CTK_BLOCKS_MAX)
+		block *= 2;
+	return block;
+}
+
 static uint64_t marks_bytes(const struct ctk *c)
 {
 	return round_up(c->nblocks * 4, CTK_PAGE);
@@ -158,6 +167,11 @@ static void set_intents(struct ctk *c, uint64_t block, uint32_t span)
 	c->unsaved = true;
 }
 
+static void set_all_intents(struct ctk *c)
+{
+	set_intents(c, 0, CTK_INTENTS);
+}
+
 /* ---- marks ---- */
 
 static uint32_t mark_of(const struct ctk *c, uint64_t block)
@@ -206,6 +220,21 @@ static int check_sum(struct ctk *c, struct err *err)
 	return 0;
 }
 
+/* If the file is too short or unreadable, all blocks count as changed. */
+static int read_marks(struct ctk *c, struct err *err)
+{
+	int r = sf_read(c->f, c->mark, (size_t)marks_bytes(c), CTK_TABLE_OFF, err);
+
+	if (!r)
+		r = check_sum(c, err);
+	if (r != -EUCLEAN && r != -EIO)
+		return r;
+	log_warn("snapshot", "a change tracking file is damaged, so the whole disk counts as changed");
+	memset(c->mark, 0, (size_t)marks_bytes(c));
+	set_all_intents(c);
+	return 0;
+}
+
 /* Marks in memory; areas with an intent count as changed. */
 static int load(struct ctk *c, struct err *err)
 {
@@ -215,10 +244,7 @@ static int load(struct ctk *c, struct err *err)
 		return 0;
 	c->mark = mem_alloc((size_t)marks_bytes(c));
 	c->dirty = mem_calloc((size_t)(marks_bytes(c) / CTK_PAGE / 8 + 1), 1);
-	r = c->mark && c->dirty ? sf_read(c->f, c->mark, (size_t)marks_bytes(c), CTK_TABLE_OFF, err) :
-				  err_set(err, ERR_NOMEM, "change tracking");
-	if (!r)
-		r = check_sum(c, err);
+	r = c->mark && c->dirty ? read_marks(c, err) : err_set(err, ERR_NOMEM, "change tracking");
 	if (r) {
 		mem_free(c->mark);
 		mem_free(c->dirty);
@@ -387,45 +413,45 @@ int ctk_next(struct ctk *c, struct err *err)
 	return r;
 }
 
-/* All pages are to be written. */
-static void all_dirty(struct ctk *c)
+/* Replaces the marks in memory with those for @sectors, in larger blocks if there would be too many. */
+static int resize_marks(struct ctk *c, uint64_t sectors, struct err *err)
 {
-	memset(c->dirty, 0xff, (size_t)(marks_bytes(c) / CTK_PAGE / 8 + 1));
-	c->changed = true;
+	const uint32_t block = (uint32_t)max_u64(c->block, smallest_block(sectors)), ratio = block / c->block;
+	const size_t pages = (size_t)div_up(div_up(sectors, block) * 4, CTK_PAGE);
+	uint8_t *mark = mem_calloc(pages, CTK_PAGE), *dirty = mem_alloc(pages / 8 + 1);
+
+	if (!mark || !dirty) {
+		mem_free(mark);
+		mem_free(dirty);
+		return err_set(err, ERR_NOMEM, "change tracking");
+	}
+	for (uint64_t b = 0; b < c->nblocks; b++)
+		if (mark_of(c, b) > le32_at(mark + b / ratio * 4))
+			le32_put(mark + b / ratio * 4, mark_of(c, b));
+	memset(dirty, 0xff, pages / 8 + 1);
+	mem_free(c->mark);
+	mem_free(c->dirty);
+	c->mark = mark;
+	c->dirty = dirty;
+	set_geometry(c, sectors, block);
+	return 0;
 }
 
-/* The file is longer before the disk is; a power cut in between leaves it so. */
+/* While all intents are set, the marks in the file do not count, so their layout can change in place. */
 int ctk_grow(struct ctk *c, uint64_t was, uint64_t sectors, struct err *err)
 {
-	uint64_t old = was / c->block, old_bytes = marks_bytes(c), bytes;
-	void *mark, *dirty;
 	int r = load(c, err);
 
-	if (!r && div_up(sectors, c->block) > CTK_BLOCKS_MAX)
-		r = err_set(err, ERR_UNSUPPORTED, "change tracking: the disk would be too large for blocks of %u sectors: "
-			    "switch it off and on", c->block);
-	if (!r)
-		r = write_marks(c, err);        /* and no intents, whose areas change */
 	if (r)
 		return r;
-	sectors = max_u64(sectors, c->sectors);
-	bytes = round_up(div_up(sectors, c->block) * 4, CTK_PAGE);
-	mark = mem_realloc(c->mark, (size_t)bytes);
-	c->mark = mark ? mark : c->mark;
-	dirty = mem_realloc(c->dirty, (size_t)(bytes / CTK_PAGE / 8 + 1));
-	c->dirty = dirty ? dirty : c->dirty;
-	if (!mark || !dirty)
-		return err_set(err, ERR_NOMEM, "change tracking");
-	memset(c->mark + old_bytes, 0, (size_t)(bytes - old_bytes));
-	set_geometry(c, sectors, c->block);
-	all_dirty(c);
-	c->seq += !c->advanced;
-	c->advanced = true;
-	c->named = false;
-	for (uint64_t b = old; b < c->nblocks; b++)
-		set_mark(c, b, c->seq);
-	r = sf_truncate(c->f, CTK_TABLE_OFF + bytes, err);
-	return r ? r : write_marks(c, err);
+	set_all_intents(c);
+	r = ctk_mark(c, 0, 0, err);
+	if (!r)
+		r = resize_marks(c, max_u64(sectors, c->sectors), err);
+	if (!r)
+		r = ctk_mark(c, was, c->sectors - was, err);
+	c->changed = true;
+	return r ? r : ctk_next(c, err);
 }
 
 static void merge_block(struct ctk *parent, const struct ctk *child, uint64_t b)
@@ -646,7 +672,6 @@ static int open_file(struct link *l, const char *path, struct ctk *c, struct err
 	uint32_t cid = l->desc.cid;
 	struct ctk_front front;
 	struct ctk_hdr h;
-	uint64_t size;
 	int r = sf_open(l->store, path, l->write ? SNAP_WRITE : 0, &c->f, err);
 
 	if (r)
@@ -658,14 +683,9 @@ static int open_file(struct link *l, const char *path, struct ctk *c, struct err
 	memcpy(c->intent, front.intent, sizeof(c->intent));
 	c->span = 1;
 	r = check_header(&h, l, err);
-	if (!r)
-		r = sf_size(c->f, &size, err);
 	if (r)
 		return r;
 	set_geometry(c, le64_get(h.sectors), le32_get(h.block));
-	if (size < CTK_TABLE_OFF + marks_bytes(c))
-		return err_set(err, ERR_TRUNCATED, "change tracking: %llu bytes",
-			       (unsigned long long)size);
 	memcpy(c->id, h.id, sizeof(h.id));
 	c->nids = le32_get(h.nids);
 	c->seq = le32_get(h.seq);
@@ -734,13 +754,9 @@ int ctk_make(struct snap_store *s, const char *path, const struct vmdk_desc *d, 
 	     struct err *err)
 {
 	struct ctk c = { .nids = 1, .named = true, .seq = parent ? parent->seq : 0, .cid = { d->cid, d->cid } };
-	uint64_t sectors = d->sectors;
-	uint64_t block = CTK_BLOCK_MIN;
 	int r;
 
-	while (div_up(sectors, block) > CTK_BLOCKS_MAX)
-		block *= 2;
-	set_geometry(&c, sectors, (uint32_t)block);
+	set_geometry(&c, d->sectors, smallest_block(d->sectors));
 	r = snap_random(c.id[0], sizeof(c.id[0]), err);
 	if (!r && !parent)
 		r = snap_random(&c.salt, sizeof(c.salt), err);

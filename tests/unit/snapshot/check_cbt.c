@@ -93,13 +93,16 @@ static int check_since(const struct state *then)
 
 static void snapshot(void)
 {
-	OK(snap_live_snapshot(disk, &(struct snap_snapshot_params){ 0 }, &moved, NULL, NULL, &err));
+	const struct snap_snapshot_params p = { .format = snap_disk_bytes(disk) < GIB ? SNAP_F_COWD : SNAP_F_SESPARSE };
+
+	OK(snap_live_snapshot(disk, &p, &moved, NULL, NULL, &err));
 }
 
 static void run_job(struct snap_job *job, bool finish)
 {
 	while (snap_job_step(job, &err) > 0)
-		write_block(0);
+		;
+	write_block(0);
 	if (finish)
 		OK(snap_job_end(job, &moved, NULL, &err));
 	else
@@ -204,6 +207,62 @@ START_TEST(only_a_reset_invalidates_ids)
 }
 END_TEST
 
+static bool has_changed(uint64_t off)
+{
+	uint64_t len = BLOCK;
+	bool changed;
+
+	OK(snap_changed(disk, earlier[0].id, off, &len, &changed, &err));
+	return changed;
+}
+
+START_TEST(ids_survive_growth_to_any_size)
+{
+	static const uint64_t sizes[] = { 200 * GIB, 300 * GIB, 1025 * GIB, 62 * TIB };
+	const bool live = _i & 1, below_snapshot = _i & 2;
+
+	begin();
+	OK(snap_live_extend(disk, GIB, &moved, NULL, &err));
+	take_id();
+	for (unsigned i = 0; i < ARRAY_LEN(sizes); i++) {
+		write_block(2 * i + 1);
+		if (below_snapshot)
+			snapshot();
+		if (live) {
+			OK(snap_live_extend(disk, sizes[i], &moved, NULL, &err));
+		} else {
+			OK(snap_disk_close(disk, &err));
+			OK(snap_disk_extend(store, top, sizes[i], false, NULL, &err));
+			open_disk();
+		}
+		while (live && snap_disk_nlinks(disk) > 1)
+			merge_live(1, true);
+		merge_offline();
+		ck_assert_int_gt(check_since(&earlier[0]), 0);
+		ck_assert(!has_changed(GIB / 2));
+		ck_assert(has_changed(sizes[i] - BLOCK));
+	}
+	end();
+}
+END_TEST
+
+START_TEST(a_crash_during_growth_hides_no_change)
+{
+	int r = -EIO;
+
+	for (unsigned moment = 1; r; moment++) {
+		begin();
+		take_id();
+		write_block(5);
+		snap_mem_cut_after(store, moment);
+		r = snap_live_extend(disk, 257 * GIB, &moved, NULL, &err);
+		crash(moment);
+		ck_assert_int_gt(check_since(&earlier[0]), 0);
+		end();
+	}
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("CBT");
@@ -211,5 +270,7 @@ int main(void)
 
 	tcase_add_loop_test(tc, no_sequence_of_operations_hides_a_change, 1, 100);
 	tcase_add_loop_test(tc, only_a_reset_invalidates_ids, 0, 4);
+	tcase_add_loop_test(tc, ids_survive_growth_to_any_size, 0, 4);
+	tcase_add_test(tc, a_crash_during_growth_hides_no_change);
 	return suite_run(suite);
 }
