@@ -175,7 +175,7 @@ static void on_done(struct vdisk_req *d, int result)
 
 	if (!result && ++r->at < r->nranges)
 		submit(r);
-	else if (result == -ECANCELED && r->q->vq.keep && !r->q->answer_all)
+	else if (result == -ECANCELED)
 		leave(r);
 	else
 		answer(r, result == -EOPNOTSUPP ? VBLK_S_UNSUPP : result ? VBLK_S_IOERR : VBLK_S_OK);
@@ -189,6 +189,7 @@ static void submit(struct vblk_req *r)
 
 		r->d.off = le64_get(g->sector) * SECTOR;
 		r->d.len = (uint64_t)le32_get(g->num) * SECTOR;
+		r->d.flags &= ~(unsigned)VDISK_UNMAP;
 		if (le32_get(g->flags) & RANGE_UNMAP)
 			r->d.flags |= VDISK_UNMAP;
 	}

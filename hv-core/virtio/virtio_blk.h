@@ -59,7 +59,6 @@ struct vblk_queue {
 	struct vblk_req *reqs, *free;
 	uint8_t *privs;
 	unsigned inflight;              /* taken, and not given back or left */
-	bool answer_all;                /* nobody will take again what is left: it fails instead */
 	uint64_t taken, answered, failed;       /* since it was opened */
 	uint64_t traffic[VBLK_TRAFFIC];         /* since its owner last reset them */
 };
@@ -78,8 +77,7 @@ void vblk_queue_close(struct vblk_queue *q);
 int vblk_queue_run(struct vblk_queue *q);
 /* Completions.  Returns how many, or -errno. */
 int vblk_queue_poll(struct vblk_queue *q);
-/* Nothing is to wait any more: what can't be done soon isn't given back but left in the in-flight region, to
- * be taken again by who starts the queue next; without such a region (or with `answer_all`) it fails. */
+/* Requests that wait for space or a lease end without an answer.  virtq_stop() passes them on. */
 void vblk_queue_abandon(struct vblk_queue *q);
 bool vblk_queue_should_signal(struct vblk_queue *q);
 

@@ -83,6 +83,7 @@ static void recover(struct virtq *vq)
 
 	if (k->version != 1 || k->desc_num != vq->size) {       /* a new one: nothing was taken yet */
 		memset(k, 0, sizeof(*k) + vq->size * sizeof(k->desc[0]));
+		k->dropped = (uint16_t)(vq->next_avail - vq->next_used);
 		k->version = 1;
 		k->desc_num = (uint16_t)vq->size;
 		k->used_idx = vq->next_used;
@@ -103,7 +104,7 @@ static void recover(struct virtq *vq)
 		vq->again[i] = before[i].head;
 	if (vq->n_again)
 		vq->counter = before[vq->n_again - 1].counter;
-	vq->next_avail = (uint16_t)(vq->next_used + vq->n_again);
+	vq->next_avail = (uint16_t)(vq->next_used + vq->n_again + k->dropped);
 }
 
 int virtq_start(struct virtq *vq, uint16_t base)
@@ -123,6 +124,29 @@ int virtq_start(struct virtq *vq, uint16_t base)
 	if (vq->keep)
 		recover(vq);
 	return 0;
+}
+
+/* The driver cannot reuse the entry, because it has at most as many requests outstanding as the ring has entries. */
+static void put_back(struct virtq *vq, uint16_t head)
+{
+	uint8_t *entry;
+
+	vq->next_avail--;
+	entry = vq->avail + AVAIL_RING + 2 * (vq->next_avail & (vq->size - 1));
+	le16_put(entry, head);
+	gmem_dirty_host(vq->mem, entry, 2);
+}
+
+uint16_t virtq_stop(struct virtq *vq)
+{
+	if (vq->broken)
+		return vq->next_avail;
+	while (vq->n_again > vq->at_again)
+		put_back(vq, vq->again[--vq->n_again]);
+	for (uint16_t head = 0; head < vq->size; head++)
+		if (vq->busy[head])
+			put_back(vq, head);
+	return vq->next_avail;
 }
 
 /* ---- taking ---- */

@@ -22,7 +22,7 @@ struct virtq_keep_desc {
 	uint64_t counter;               /* order of being taken */
 };
 struct virtq_keep {
-	uint64_t features;
+	uint64_t dropped;               /* requests that release 0.2.0 lost before this region was created */
 	uint16_t version, desc_num, last_batch_head, used_idx;
 	struct virtq_keep_desc desc[];
 };
@@ -59,6 +59,9 @@ size_t virtq_used_bytes(unsigned size, bool event_idx);
 /* Begin at @base (of the available ring).  With `keep`, what was in flight there is taken again first,
  * in its order, and @base is what it says.  -EINVAL: size or alignment. */
 int virtq_start(struct virtq *vq, uint16_t base);
+/* Returns the unanswered requests to the available ring, and the base at which the next virtq_start() finds them.  They
+ * are then part of the guest's memory, which is migrated and saved, unlike `keep`.  None may still be executing. */
+uint16_t virtq_stop(struct virtq *vq);
 
 struct virtq_chain {
 	uint16_t head;

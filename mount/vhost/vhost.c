@@ -156,10 +156,7 @@ static int get_base(struct vhost *v, struct vhost_msg *msg)
 
 	if (!r)
 		return -EPROTO;
-	/* while a machine moves away, what is in flight doesn't move with it */
-	atomic_store(&r->last, v->mem.log != NULL);
 	vring_stop(r);
-	atomic_store(&r->last, false);
 	r->started = false;
 	forget_fd(&r->kick);
 	vhost_unclaim(v);

@@ -108,7 +108,7 @@ struct vring_state {
 	int wake;
 	pthread_t thread;
 	bool running;
-	_Atomic bool stop, last;        /* to end; nobody starts it again with the same in-flight region */
+	_Atomic bool stop;
 	_Atomic uint64_t taken, answered, failed;       /* written by the thread only */
 	_Atomic uint64_t traffic[VBLK_TRAFFIC];
 	_Atomic bool park, parked;      /* to end if it is idle; it has, and a kick starts it again */

@@ -156,8 +156,7 @@ static void *queue_main(void *arg)
 	virtq_ask_kicks(&q->vq, false);
 	for (;;) {
 		bool stop = atomic_load(&r->stop), was_broken = q->vq.broken;
-		/* what another process had taken isn't left to a third */
-		bool take = !was_broken && (!stop || q->vq.at_again < q->vq.n_again);
+		bool take = !was_broken && !stop;
 		int n = take ? vblk_queue_run(q) : 0;
 		const unsigned depth = q->inflight;
 		int done = vblk_queue_poll(q);
@@ -168,10 +167,9 @@ static void *queue_main(void *arg)
 		note(r);
 		if (q->vq.broken && !was_broken)
 			breaks(r);
-		q->answer_all = stop && atomic_load(&r->last);
 		if (stop && q->inflight)
 			vblk_queue_abandon(q);
-		if (stop && !q->inflight && (q->vq.broken || q->vq.at_again == q->vq.n_again))
+		if (stop && !q->inflight)
 			break;
 		if (n > 0 && idle)
 			look_learn(&look, clock_boot_ns() - idle);
@@ -329,7 +327,7 @@ void vring_stop(struct vring_state *r)
 	tell(r->wake);
 	join_thread(r);
 	r->running = false;
-	r->base = r->q.vq.next_avail;
+	r->base = virtq_stop(&r->q.vq);
 	vblk_queue_close(&r->q);
 }
 

@@ -232,42 +232,73 @@ static bool asks(const struct vhost_msg *msg)
 	return false;
 }
 
-/* Where queue @ring stands in the machine's memory: so many requests have been answered.  False: it isn't known. */
-static bool read_used(struct vhost_relay *r, uint32_t ring, uint16_t *used)
+/* Maps @len bytes of the guest's memory at the client's address @user.  NULL: there are none. */
+static uint8_t *map_guest(struct vhost_relay *r, uint64_t user, size_t len, struct vhost_map *map)
 {
-	const struct vhost_msg *mem = place_of(r, VHOST_SET_MEM_TABLE, 0), *addr = place_of(r, VHOST_SET_VRING_ADDR, ring);
-	const uint64_t user = addr && addr->request ? le64_at(addr->payload + 16) : 0;
-	struct vhost_map map;
+	const struct vhost_msg *mem = place_of(r, VHOST_SET_MEM_TABLE, 0);
 
-	for (int i = 0; user && mem->request && i < mem->nfds; i++) {
+	for (int i = 0; mem->request && i < mem->nfds; i++) {
 		const uint8_t *region = mem->payload + 8 + 32 * i;
 		const uint64_t in = user - le64_at(region + 16), at = le64_at(region + 24) + in;
 
-		if (!range_ok(in, 4, le64_at(region + 8)) || vhost_map(mem->fd[i], at + 4, &map))
-			continue;
-		*used = le16_at(map.p + at + 2);
-		vhost_unmap(&map);
-		return true;
+		if (range_ok(in, len, le64_at(region + 8)) && at + len > at && !vhost_map(mem->fd[i], at + len, map))
+			return map->p + at;
 	}
-	return false;
+	return NULL;
 }
 
-/* Without a server: else a machine whose storage is gone couldn't even be ended.  What is in flight is in its region; a machine
- * that moves away doesn't take that along, and waits. */
+/* Maps the part of the in-flight region for a ring with @size entries.  NULL: there is none. */
+static struct virtq_keep *map_inflight(struct vhost_relay *r, uint32_t ring, unsigned size, struct vhost_map *map)
+{
+	const struct vhost_msg *region = place_of(r, VHOST_SET_INFLIGHT_FD, 0);
+	const unsigned most = le16_at(region->payload + 18);
+	const size_t bytes = virtq_keep_bytes(most);
+
+	if (!region->nfds || size > most || vhost_map(region->fd[0], (ring + 1) * bytes, map))
+		return NULL;
+	return (void *)(map->p + ring * bytes);
+}
+
+/* Stops a ring in place of the server that has died.  False: the ring has not been set up. */
+static bool stop_ring(struct vhost_relay *r, uint32_t ring, uint16_t *base)
+{
+	static const struct gmem unlogged;
+	const struct vhost_msg *addr = place_of(r, VHOST_SET_VRING_ADDR, ring);
+	struct virtq vq = { .mem = &unlogged };
+	struct vhost_map maps[4] = { 0 };
+	bool valid;
+
+	if (!addr || !addr->request)
+		return false;
+	vq.size = le32_at(place_of(r, VHOST_SET_VRING_NUM, ring)->payload + 4);
+	vq.desc = map_guest(r, le64_at(addr->payload + 8), virtq_desc_bytes(vq.size), &maps[0]);
+	vq.used = map_guest(r, le64_at(addr->payload + 16), virtq_used_bytes(vq.size, false), &maps[1]);
+	vq.avail = map_guest(r, le64_at(addr->payload + 24), virtq_avail_bytes(vq.size, false), &maps[2]);
+	vq.keep = map_inflight(r, ring, vq.size, &maps[3]);
+	valid = vq.used && !virtq_start(&vq, le16_at(vq.used + 2));
+	if (valid)
+		*base = virtq_stop(&vq);
+	for (size_t i = 0; i < ARRAY_LEN(maps); i++)
+		vhost_unmap(&maps[i]);
+	return valid;
+}
+
+/* Without a server: else a machine whose storage is gone couldn't even be ended.  A migration waits for the next
+ * server, which keeps the dirty log. */
 static bool answer_alone(struct vhost_relay *r, const struct vhost_msg *msg, struct vhost_msg *answer)
 {
 	const struct vhost_msg *f = place_of(r, VHOST_SET_FEATURES, 0);
-	uint16_t used;
+	uint16_t base;
 
 	*answer = *msg;
 	answer->nfds = 0;
 	if (msg->request == VHOST_GET_INFLIGHT_FD)
 		return !vhost_new_inflight(answer, VBLK_QUEUES_MAX);
 	if (msg->request != VHOST_GET_VRING_BASE || le64_at(f->payload) & VHOST_F_LOG_ALL ||
-	    !read_used(r, le32_at(msg->payload), &used))
+	    !stop_ring(r, le32_at(msg->payload), &base))
 		return false;
 	answer->flags = VHOST_VERSION | VHOST_REPLY;
-	le32_put(answer->payload + 4, used);
+	le32_put(answer->payload + 4, base);
 	return true;
 }
 

@@ -577,6 +577,68 @@ END_TEST
 
 /* ---- another process goes on ---- */
 
+static uint16_t pop_head(void)
+{
+	struct iovec iov[VIRTQ_SEGS_MAX];
+	struct virtq_chain c = { .iov = iov };
+
+	return virtq_pop(&q.vq, &c) == 1 ? c.head : RING;
+}
+
+/* Each bit of _i is a variant. */
+START_TEST(unanswered_requests_move_with_the_memory)
+{
+	const bool same_region = _i & 1, daemon_dies = _i & 2;
+	const unsigned answered = 0x5a3c;
+	struct virtq_keep *keep = mem_aligned(64, virtq_keep_bytes(RING));
+	static uint8_t log[(GPA + MEM) / GMEM_LOG_PAGE / 8];
+	const uint64_t page = vr.avail / GMEM_LOG_PAGE;
+	unsigned seen = answered;
+	uint16_t base;
+
+	ring_start(keep, false);
+	for (uint16_t head = 0; head < RING; head++) {
+		vring_desc(&vr, vr.desc, head, guest_alloc(16), 16, 0, 0);
+		vring_offer(&vr, head);
+	}
+	for (uint16_t head = 0; head < RING - 1; head++) {
+		ck_assert_uint_eq(pop_head(), head);
+		if (answered >> head & 1)
+			virtq_push(&q.vq, head, 0);
+	}
+	if (daemon_dies)
+		ck_assert_int_eq(virtq_start(&q.vq, 0), 0);
+	gm.log = memset(log, 0, sizeof(log));
+	gm.log_bytes = sizeof(log);
+	base = virtq_stop(&q.vq);
+	ck_assert_uint_eq(base, q.vq.next_used);
+	ck_assert(log[page / 8] >> page % 8 & 1);
+	if (!same_region)
+		memset(keep, 0, virtq_keep_bytes(RING));
+	ck_assert_int_eq(virtq_start(&q.vq, base), 0);
+	for (uint16_t head = pop_head(); head < RING; head = pop_head()) {
+		ck_assert_msg(!(seen >> head & 1), "request %u runs twice", head);
+		seen |= 1u << head;
+	}
+	ck_assert_uint_eq(seen, (1u << RING) - 1);
+	mem_free(keep);
+}
+END_TEST
+
+START_TEST(a_request_lost_by_an_old_release_repeats_no_other)
+{
+	struct virtq_keep *keep = mem_aligned(64, virtq_keep_bytes(RING));
+
+	offer(VBLK_T_FLUSH, 0, 0, 0, false);
+	q.vq.keep = keep;
+	ck_assert_int_eq(virtq_start(&q.vq, 1), 0);
+	ck_assert_int_eq(ask(VBLK_T_FLUSH, 0, 0, 0, false), VBLK_S_OK);
+	ck_assert_int_eq(virtq_start(&q.vq, virtq_stop(&q.vq)), 0);
+	ck_assert_int_eq(vblk_queue_run(&q), 0);
+	mem_free(keep);
+}
+END_TEST
+
 START_TEST(what_was_in_flight_is_taken_again_in_its_order)
 {
 	struct virtq_keep *keep = mem_aligned(64, virtq_keep_bytes(RING));
@@ -670,6 +732,8 @@ int main(void)
 	tcase_add_test(t, a_chain_of_too_many_pieces);
 	tcase_add_test(t, a_chain_that_is_in_use);
 	tcase_add_test(t, what_was_in_flight_is_taken_again_in_its_order);
+	tcase_add_loop_test(t, unanswered_requests_move_with_the_memory, 0, 4);
+	tcase_add_test(t, a_request_lost_by_an_old_release_repeats_no_other);
 	suite_add_tcase(s, t);
 	srunner_run_all(r, CK_ENV);
 	failed = srunner_ntests_failed(r);
