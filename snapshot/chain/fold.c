@@ -20,7 +20,7 @@
 #include "common/mem.h"
 #include "snapshot/chain/fold_batch.h"
 #include "snapshot/chain/io/ctk.h"
-#include "snapshot/chain/manage.h"
+#include "snapshot/chain/live/live.h"
 
 #define MARKER_MAX 4096u
 
@@ -425,8 +425,10 @@ static int fold_content(struct snap_store *s, const char *path, const char *abov
 		r = fold_copy(c, p, "fold", progress, err);
 		disk_top(p)->ctk = ctk;
 	}
-	if (!r)
-		r = fold_tracking(c, ctk, err);
+	if (!r) {
+		track_inherit(disk_top(p), disk_top(c));
+		r = fold_tracking(c, disk_top(p)->ctk, err);
+	}
 	if (!r)
 		r = fold_adopt(p, disk_top(c), err);
 	if (!r && above)

@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "common/checked.h"
+#include "common/log.h"
 #include "common/mem.h"
 #include "snapshot/chain/io/ctk.h"
 #include "snapshot/chain/live/live.h"
@@ -103,6 +104,10 @@ static int make_tracking(struct snap_store *s, const char *path, const struct ct
 	MEM_AUTO char *ctk = ctk_name(path);
 	int r = ctk ? ctk_make(s, ctk, d, parent, err) : err_set(err, ERR_NOMEM, "%s", path);
 
+	if (r == -ENOSPC) {
+		log_warn("vmdk", "%s: CBT is off, because the datastore has no space for its file", path);
+		return 0;
+	}
 	if (!r)
 		r = vmdk_desc_set(d, "version", "3", err);
 	if (!r)
@@ -172,20 +177,28 @@ int snap_make_child(struct snap_store *s, const char *parent, struct link *pl, c
 	return begun_end(&b, r, false, err);
 }
 
+static bool has_usable_id(struct ctk *c)
+{
+	struct ctk_id id;
+	bool trusted;
+
+	return ctk_id(c, &id) && !ctk_trusts(c, id.seq, &trusted, NULL) && trusted;
+}
+
 /* After a crash what the disk holds gets a change id when it's opened for writing: once it's frozen, nobody does. */
 static int open_parent(struct snap_store *s, const char *path, struct snap_disk **d, struct err *err)
 {
-	struct ctk_id id;
 	struct link *l;
 	int r = snap_disk_open(s, path, 0, d, err);
 
-	if (r || !disk_top(*d)->ctk || ctk_id(disk_top(*d)->ctk, &id))
+	if (r || !disk_top(*d)->ctk || has_usable_id(disk_top(*d)->ctk))
 		return r;
 	(void)snap_disk_close(*d, NULL);
-	r = link_open(s, path, LINK_WRITE, &l, err);
-	if (!r)
-		r = link_close(l, err);
-	return r ? r : snap_disk_open(s, path, 0, d, err);
+	if (!link_open(s, path, LINK_WRITE, &l, NULL)) {        /* otherwise the next backup is a full one */
+		ctk_preload(l->ctk);
+		(void)link_close(l, NULL);
+	}
+	return snap_disk_open(s, path, 0, d, err);
 }
 
 char *snap_chain_warning(struct snap_store *s, const char *path)

@@ -59,6 +59,12 @@ int track_switch(struct snap_store *s, struct link *l, bool on, struct err *err)
 	return !on && (l->ctk || l->desc.version == 3) ? switch_off(s, l, err) : 0;
 }
 
+void track_inherit(struct link *parent, const struct link *child)
+{
+	if (child->ctk && !parent->ctk && !switch_on(parent->store, parent, NULL))
+		(void)ctk_open(parent, NULL);
+}
+
 int snap_track(struct snap_store *s, const char *path, bool on, struct err *err)
 {
 	struct link *l;
@@ -96,8 +102,10 @@ int snap_change_id(struct snap_disk *d, char text[SNAP_CHANGE_ID], struct err *e
 	if (d->write)                   /* what comes later has another number */
 		live_stop(d);
 	pthread_mutex_lock(d->mtx);
-	if (d->write)
+	if (d->write) {
+		ctk_preload(top->ctk);
 		r = link_flush(top, err);
+	}
 	if (!r && d->write)
 		r = ctk_next(top->ctk, err);
 	named = ctk_id(top->ctk, &id);
@@ -168,14 +176,15 @@ static int in_use(struct snap_disk *d, uint64_t off, uint64_t *len, bool *change
 	return r;
 }
 
-int snap_changed(struct snap_disk *d, const char *text, uint64_t off, uint64_t *len, bool *changed,
-		 struct err *err)
+int track_changed(struct snap_disk *d, const char *text, uint64_t off, uint64_t *len, bool *changed, bool *trusted,
+		  struct err *err)
 {
 	uint64_t sector = off / VMDK_SECTOR, n;
 	struct ctk_id id;
 	unsigned from = 0;
 	int r = 0;
 
+	*trusted = true;
 	if (off % VMDK_SECTOR || !*len || !range_ok(off, *len, snap_disk_bytes(d)))
 		return err_set(err, ERR_RANGE, "changes at %llu", (unsigned long long)off);
 	if (strcmp(text, "*") == 0)
@@ -188,6 +197,8 @@ int snap_changed(struct snap_disk *d, const char *text, uint64_t off, uint64_t *
 	pthread_mutex_lock(d->mtx);
 	apply_salts(d, &id);
 	r = find_since(d, &id, &from, err);
+	if (!r)
+		r = ctk_trusts(d->link[from]->ctk, id.seq, trusted, err);
 	for (unsigned i = d->n; i-- > from && !r && !*changed;) {
 		uint64_t m = n;
 
@@ -198,4 +209,16 @@ int snap_changed(struct snap_disk *d, const char *text, uint64_t off, uint64_t *
 	pthread_rwlock_unlock(&d->swap);
 	*len = min_u64(*len, n * VMDK_SECTOR);
 	return r;
+}
+
+int snap_changed(struct snap_disk *d, const char *text, uint64_t off, uint64_t *len, bool *changed,
+		 struct err *err)
+{
+	bool trusted;
+	const int r = track_changed(d, text, off, len, changed, &trusted, err);
+
+	if (r || trusted)
+		return r;
+	return err_set(err, ERR_STALE, "cannot list the changes of %s: a CBT reset by an earlier release may hide some; "
+		       "take a full backup", disk_top(d)->path);
 }

@@ -17,6 +17,8 @@
 #define CTK_BLOCK_MIN 128u              /* sectors */
 #define CTK_WRITE_PAGES 256u            /* of marks, in one request */
 #define CTK_SPAN_GROWTH 4u
+#define CTK_SEQ_MAX 0x7fffffffu         /* a file with a higher one is damaged */
+#define CTK_NAMED_WITH_SUM 2u
 
 struct ctk_hdr {
 	uint8_t magic[8];
@@ -26,7 +28,7 @@ struct ctk_hdr {
 	le32 seq;                       /* number of the last changes */
 	le32 nids;
 	le32 cid[2];                    /* content ids that the disk may have: as it is, as it was */
-	le32 named;                     /* 0: what it holds now has no id */
+	le32 named;                     /* 0: what it holds now has no id; CTK_NAMED_WITH_SUM: the sum must exist */
 	struct ctk_hdr_stamp {
 		le32 version;           /* 1; 0: none */
 		le32 content, identity, home;
@@ -42,7 +44,9 @@ struct ctk_sum {
 	uint8_t magic[8];
 	le32 version;                   /* 1 */
 	le32 crc;                       /* of the marks */
-	uint8_t pad[496];
+	le32 trust_version;             /* 1; 0: written by a release whose merges could hide changes */
+	le32 trusted_seq;
+	uint8_t pad[488];
 };
 
 struct ctk {
@@ -55,11 +59,12 @@ struct ctk {
 	uint64_t sectors, nblocks, area;        /* area: blocks of an intent */
 	uint8_t intent[CTK_PAGE];
 	uint32_t merge_seq;             /* the lowest number for marks of the child being merged; 0: no merge */
+	uint32_t trusted_seq;           /* changes since an ID with a lower number may be missing; set by load() */
 	uint32_t span;                  /* areas that the next intent covers, a power of two */
 	bool unsaved;                   /* the header or the intents must be written before the disk is */
 	uint8_t *mark;                  /* le32 each; NULL: not loaded */
 	uint8_t *dirty;                 /* a bit for each page of marks */
-	bool write, advanced, changed, named, restamped;
+	bool write, advanced, changed, named, restamped, has_sum;
 };
 
 char *ctk_file(struct snap_store *s, const struct link *l)
@@ -112,6 +117,8 @@ static struct ctk_hdr header_of(const struct ctk *c)
 	h.sectors = le64_of(c->sectors);
 	h.seq = le32_of(c->seq);
 	h.stamp = c->stamp;
+	if (c->named && c->has_sum)
+		h.named = le32_of(CTK_NAMED_WITH_SUM);
 	h.salt = le32_of(c->salt);
 	return h;
 }
@@ -131,14 +138,19 @@ struct ctk_front {
 	uint8_t intent[CTK_PAGE];
 };
 
-/* Writes the header and the intents with one request.  Durable on return. */
-static int save_intents(struct ctk *c, struct err *err)
+/* Writes the header and the intents with one request. */
+static int write_front(struct ctk *c, struct err *err)
 {
 	struct ctk_front front = { .h = header_of(c) };
-	int r;
 
 	memcpy(front.intent, c->intent, sizeof(front.intent));
-	r = sf_write(c->f, &front, sizeof(front), 0, err);
+	return sf_write(c->f, &front, sizeof(front), 0, err);
+}
+
+static int save_intents(struct ctk *c, struct err *err)
+{
+	int r = write_front(c, err);
+
 	if (!r)
 		r = sf_flush(c->f, err);
 	c->unsaved = r != 0;
@@ -189,7 +201,8 @@ static void set_mark(struct ctk *c, uint64_t block, uint32_t seq)
 static struct ctk_sum sum_of(const struct ctk *c)
 {
 	return (struct ctk_sum){ .magic = { 'L', 'n', 't', 'S', 'U', 'M', '\n', 0x1a }, .version = le32_of(1),
-				 .crc = le32_of(crc32c(0, c->mark, (size_t)marks_bytes(c))) };
+				 .crc = le32_of(crc32c(0, c->mark, (size_t)marks_bytes(c))),
+				 .trust_version = le32_of(1), .trusted_seq = le32_of(c->trusted_seq) };
 }
 
 static int write_sum(struct ctk *c, struct err *err)
@@ -198,40 +211,60 @@ static int write_sum(struct ctk *c, struct err *err)
 	const uint64_t off = CTK_TABLE_OFF + marks_bytes(c);
 	int r = sf_write(c->f, &sum, sizeof(sum), off, err);
 
-	/* On a full datastore the file does without one.  An old one that stays only causes a larger backup. */
-	return r == -ENOSPC ? 0 : r;
+	c->has_sum = !r;
+	return r;
 }
 
-/* If the marks are damaged, all blocks count as changed.  While an intent is set they may be half written. */
-static int check_sum(struct ctk *c, struct err *err)
+/* While an intent is set, the marks may be half written. */
+static bool fails_sum(const struct ctk *c, const struct ctk_sum *found)
 {
 	const struct ctk_sum want = sum_of(c);
-	struct ctk_sum found;
-	int r;
 
 	if (!is_empty_page(c->intent))
-		return 0;
-	r = sf_read_padded(c->f, &found, sizeof(found), CTK_TABLE_OFF + marks_bytes(c), err);
-	if (r || memcmp(&found, &want, offsetof(struct ctk_sum, crc)) != 0 || le32_get(found.crc) == le32_get(want.crc))
-		return r;
-	log_warn("snapshot", "a change tracking file fails its checksum, so the whole disk counts as changed");
-	for (uint64_t b = 0; b < c->nblocks; b++)
-		set_mark(c, b, c->seq);
-	return 0;
+		return false;
+	if (memcmp(found, &want, offsetof(struct ctk_sum, crc)) != 0)
+		return c->has_sum;
+	return le32_get(found->crc) != le32_get(want.crc);
 }
 
-/* If the file is too short or unreadable, all blocks count as changed. */
+/* Earlier releases marked every block of a delta disk at a reset, and merged those marks with numbers that were too low. */
+static bool may_hide_reset(const struct ctk *c)
+{
+	for (uint64_t b = 0; b < c->nblocks; b++)
+		if (!mark_of(c, b))
+			return false;
+	return c->nids > 1;
+}
+
+static void distrust_ids(struct ctk *c)
+{
+	c->trusted_seq = c->seq + 1;
+	if (!c->write)
+		return;
+	c->seq++;
+	c->named = false;
+	c->changed = true;
+}
+
+/* If the marks are damaged, cut off or unreadable, all blocks count as changed. */
 static int read_marks(struct ctk *c, struct err *err)
 {
+	struct ctk_sum sum;
 	int r = sf_read(c->f, c->mark, (size_t)marks_bytes(c), CTK_TABLE_OFF, err);
 
 	if (!r)
-		r = check_sum(c, err);
-	if (r != -EUCLEAN && r != -EIO)
+		r = sf_read_padded(c->f, &sum, sizeof(sum), CTK_TABLE_OFF + marks_bytes(c), err);
+	if (r && r != -EUCLEAN && r != -EIO)
 		return r;
-	log_warn("snapshot", "a change tracking file is damaged, so the whole disk counts as changed");
-	memset(c->mark, 0, (size_t)marks_bytes(c));
-	set_all_intents(c);
+	if (r || fails_sum(c, &sum)) {
+		log_warn("snapshot", "a change tracking file is damaged, so the whole disk counts as changed");
+		memset(c->mark, 0, (size_t)marks_bytes(c));
+		set_all_intents(c);
+	} else if (le32_get(sum.trust_version) == 1) {
+		c->trusted_seq = (uint32_t)min_u64(le32_get(sum.trusted_seq), c->seq);
+	} else if (may_hide_reset(c)) {
+		distrust_ids(c);
+	}
 	return 0;
 }
 
@@ -264,6 +297,14 @@ void ctk_preload(struct ctk *c)
 {
 	if (c)
 		(void)load(c, NULL);
+}
+
+int ctk_trusts(struct ctk *c, uint32_t seq, bool *trusted, struct err *err)
+{
+	const int r = load(c, err);
+
+	*trusted = seq >= c->trusted_seq;
+	return r;
 }
 
 /* @id, if it's new, becomes the last one. */
@@ -309,10 +350,14 @@ static int write_marks(struct ctk *c, struct err *err)
 		return 0;
 	if (!r)
 		r = name_it(c, err);
+	if (r)
+		return r;
 	for (uint64_t p = 0; p < marks_bytes(c) / CTK_PAGE && !r; p += CTK_WRITE_PAGES)
 		r = write_pages(c, p, err);
 	if (!r && c->changed)
 		r = write_sum(c, err);
+	if (r == -ENOSPC || r == -EDQUOT || r == -EIO)  /* the intents cover the marks, and have their space */
+		return save_intents(c, err);
 	if (!r)
 		r = write_header(c, err);
 	if (!r)
@@ -350,9 +395,6 @@ int ctk_mark(struct ctk *c, uint64_t sector, uint64_t n, struct err *err)
 	if (r)
 		return r;
 	if (!c->advanced) {
-		if (c->seq == UINT32_MAX)
-			return err_set(err, ERR_RANGE, "change tracking: sequence numbers are exhausted; switch "
-				       "it off and on");
 		c->seq++;
 		c->advanced = true;
 		c->named = false;
@@ -507,6 +549,8 @@ int ctk_fold(struct ctk *parent, struct ctk *child, struct err *err)
 		add_id(parent, child->id[i]);
 	parent->salt += child->salt;
 	parent->merge_seq = 0;
+	parent->trusted_seq = (uint32_t)max_u64(parent->trusted_seq, child->trusted_seq);
+	parent->seq = (uint32_t)max_u64(parent->seq, parent->trusted_seq);
 	parent->named = false;
 	parent->advanced = false;
 	set_cid(parent, child->cid[0]);
@@ -533,6 +577,8 @@ static int check_header(const struct ctk_hdr *h, const struct link *l, struct er
 		return err_set(err, ERR_BAD_MAGIC, "change tracking: the file is not in Lunette's format");
 	if (!le32_get(h->nids) || le32_get(h->nids) > CTK_IDS)
 		return err_set(err, ERR_CORRUPT, "change tracking: %u ids", le32_get(h->nids));
+	if (le32_get(h->seq) > CTK_SEQ_MAX)
+		return err_set(err, ERR_CORRUPT, "change tracking: sequence number %u", le32_get(h->seq));
 	if (!is_pow2(block) || block < CTK_BLOCK_MIN || le64_get(h->sectors) < l->desc.sectors ||
 	    le64_get(h->sectors) > VMDK_MAX_SECTORS || div_up(le64_get(h->sectors), block) > CTK_BLOCKS_MAX)
 		return err_set(err, ERR_CORRUPT, "change tracking: for %llu sectors in blocks of %u, the "
@@ -552,7 +598,7 @@ static int start_anew(struct ctk *c, const char *path, struct err *err)
 		 "counts as changed", path);
 	c->nids = 1;
 	c->named = c->write;
-	c->seq += c->seq != UINT32_MAX;
+	c->seq++;
 	memset(c->intent, 0xff, sizeof(c->intent));
 	if (!c->write)
 		return 0;
@@ -591,7 +637,8 @@ static int check_stamp(struct link *l, struct ctk *c, struct err *err)
 		return 0;
 	if (!c->named) {
 		/* After a crash its writer's changes look like anybody's.  Ids stay valid, and all has changed. */
-		memset(c->intent, 0xff, sizeof(c->intent));
+		c->seq++;
+		set_all_intents(c);
 		return 0;
 	}
 	if (now.racy && !c->write) {
@@ -690,6 +737,7 @@ static int open_file(struct link *l, const char *path, struct ctk *c, struct err
 	c->nids = le32_get(h.nids);
 	c->seq = le32_get(h.seq);
 	c->named = le32_get(h.named);
+	c->has_sum = le32_get(h.named) == CTK_NAMED_WITH_SUM;
 	c->write = l->write;
 	c->cid[0] = c->cid[1] = cid;
 	c->stamp = h.stamp;
@@ -730,7 +778,13 @@ int ctk_open(struct link *l, struct err *err)
 		return 0;
 	}
 	(void)ctk_close(c, false, NULL);
-	return r == -EBUSY || r == -ENOMEM || r == -EIO ? r : drop(l, err);
+	if (r == -EBUSY || r == -ENOMEM)
+		return r;
+	if (r != -EIO || !l->write)
+		return drop(l, err);
+	/* The file may become readable again, and must not count then. */
+	r = drop(l, err);
+	return r ? r : link_write_desc(l, err);
 }
 
 int ctk_close(struct ctk *c, bool flushed, struct err *err)
@@ -766,9 +820,11 @@ int ctk_make(struct snap_store *s, const char *path, const struct vmdk_desc *d, 
 		return r;
 	r = sf_truncate(c.f, CTK_TABLE_OFF + marks_bytes(&c), err);
 	if (!r)
-		r = write_header(&c, err);
+		r = write_front(&c, err);
 	if (!r)
 		r = sf_order(c.f, err);
 	sf_close(c.f);
+	if (r)
+		(void)s->ops->unlink(s, path, NULL);
 	return r;
 }

@@ -43,6 +43,8 @@ int ctk_renew(struct ctk *c, uint32_t cid, struct err *err);
  * when a crash came. */
 bool ctk_id(const struct ctk *c, struct ctk_id *id);
 bool ctk_knows(const struct ctk *c, const uint8_t uuid[16]);
+/* *trusted is false if a reset by an earlier release may hide changes since the ID with the number @seq. */
+int ctk_trusts(struct ctk *c, uint32_t seq, bool *trusted, struct err *err);
 /* What changes from now on has another number.  Contents are on disk.  NULL is allowed. */
 int ctk_next(struct ctk *c, struct err *err);
 /* Has a block at @sector changed after @since?  *n: sectors for which that holds, at most as given. */

@@ -173,6 +173,8 @@ static int commit(struct snap_job *j, const struct snap_fold_moved *moved, struc
 	uint32_t before = p->desc.cid;
 	int r = link_flush(p, err);
 
+	if (!r)
+		track_inherit(p, c);
 	if (!r && p->ctk && c->ctk)
 		r = ctk_fold(p->ctk, c->ctk, err);
 	if (!r) {

@@ -46,5 +46,10 @@ int manage_grow_flat(struct link *l, uint64_t bytes, bool eager, const struct pr
 
 /* ---- track.c ---- */
 int track_switch(struct snap_store *s, struct link *l, bool on, struct err *err);
+/* Before @child is merged: if only it has CBT, tries to switch it on in @parent, which is open for writing. */
+void track_inherit(struct link *parent, const struct link *child);
+/* As snap_changed(), but accepts an ID that ctk_trusts() doubts, and sets *trusted. */
+int track_changed(struct snap_disk *d, const char *id, uint64_t off, uint64_t *len, bool *changed, bool *trusted,
+		  struct err *err);
 
 #endif

@@ -209,7 +209,7 @@ static int make_base(struct snap_job *j, struct err *err)
 	int r = snap_disk_create(j->to_store, j->made[0], &cp, err);
 
 	j->nours = !r;
-	return r || !l->ctk ? r : snap_track(j->to_store, j->made[0], true, err);
+	return r || !disk_top(j->d)->ctk ? r : snap_track(j->to_store, j->made[0], true, err);
 }
 
 static int make_link(struct snap_job *j, unsigned i, struct err *err)

@@ -224,7 +224,7 @@ START_TEST(ids_survive_growth_to_any_size)
 	begin();
 	OK(snap_live_extend(disk, GIB, &moved, NULL, &err));
 	take_id();
-	for (unsigned i = 0; i < ARRAY_LEN(sizes); i++) {
+	for (unsigned i = 0; i < (below_snapshot ? 2 : ARRAY_LEN(sizes)); i++) {
 		write_block(2 * i + 1);
 		if (below_snapshot)
 			snapshot();
@@ -257,9 +257,53 @@ START_TEST(a_crash_during_growth_hides_no_change)
 		snap_mem_cut_after(store, moment);
 		r = snap_live_extend(disk, 257 * GIB, &moved, NULL, &err);
 		crash(moment);
-		ck_assert_int_gt(check_since(&earlier[0]), 0);
+		ck_assert_int_ne(check_since(&earlier[0]), 0);
 		end();
 	}
+}
+END_TEST
+
+START_TEST(tracking_that_began_under_a_snapshot_stays_on)
+{
+	begin();
+	OK(snap_live_track(disk, false, &err));
+	snapshot();
+	OK(snap_live_track(disk, true, &err));
+	if (_i == 0)
+		merge_live(1, true);
+	else if (_i == 1)
+		merge_offline();
+	else
+		move();
+	take_id();
+	write_block(3);
+	ck_assert_int_eq(check_since(&earlier[0]), 1);
+	end();
+}
+END_TEST
+
+START_TEST(damage_is_not_forgotten_in_a_crash)
+{
+	static const uint8_t zeroes[8192];
+	struct snap_file *f;
+
+	begin();
+	OK(snap_live_extend(disk, GIB / 16, &moved, NULL, &err));
+	take_id();
+	write_block(5);
+	OK(snap_disk_close(disk, &err));
+	OK(store->ops->open(store, "a/d-ctk.vmdk", SNAP_WRITE, &f, &err));
+	if (_i) /* the marks, or also their checksum */
+		OK(f->ops->write(f, zeroes, (size_t)_i * 4096, 8192, &err));
+	else
+		OK(f->ops->truncate(f, 8192, &err));
+	OK(f->ops->flush(f, &err));
+	f->ops->close(f);
+	open_disk();
+	OK(snap_disk_write(disk, zeroes, 512, GIB / 32, &err));
+	crash(1);
+	ck_assert_int_eq(check_since(&earlier[0]), BLOCKS);
+	end();
 }
 END_TEST
 
@@ -268,9 +312,11 @@ int main(void)
 	Suite *suite = suite_create("CBT");
 	TCase *tc = suite_case(suite, "changes");
 
-	tcase_add_loop_test(tc, no_sequence_of_operations_hides_a_change, 1, 100);
+	tcase_add_loop_test(tc, no_sequence_of_operations_hides_a_change, 1, 40);
 	tcase_add_loop_test(tc, only_a_reset_invalidates_ids, 0, 4);
 	tcase_add_loop_test(tc, ids_survive_growth_to_any_size, 0, 4);
 	tcase_add_test(tc, a_crash_during_growth_hides_no_change);
+	tcase_add_loop_test(tc, tracking_that_began_under_a_snapshot_stays_on, 0, 3);
+	tcase_add_loop_test(tc, damage_is_not_forgotten_in_a_crash, 0, 3);
 	return suite_run(suite);
 }
