@@ -192,7 +192,7 @@ static int op_list(struct vm_call *c)
 static void keep_first(void *err, const char *what)
 {
 	if (!((struct err *)err)->errnum)
-		err_set(err, ERR_CORRUPT, "the backup is damaged: %s", what);
+		err_set(err, ERR_CORRUPT, "%s", what);
 }
 
 static int op_verify_here(struct vm_call *c)
@@ -205,10 +205,12 @@ static int op_verify_here(struct vm_call *c)
 
 	if (!r)
 		r = snap_backup_verify(c->store, dir, id, c->progress, keep_first, &first, &problems, c->err);
+	if (!problems && first.errnum)
+		vm_warn(c, "%s", first.msg);
 	if (r || !problems)
 		return r;
 	backup_health_update(c, dir, true);
-	return err_set(c->err, ERR_CORRUPT, "%s; the next backup is a full one", first.msg);
+	return err_set(c->err, ERR_CORRUPT, "the backup is damaged: %s; the next backup is a full one", first.msg);
 }
 
 static int op_verify(struct vm_call *c)

@@ -99,6 +99,8 @@ static int copy_disks(void *ctx, uint32_t snapshot, uint32_t same_as)
 
 	k->begun_ns = clock_boot_ns();
 	r = snap_backup(&p, &k->result, c->err);
+	if (k->result.found_suspects)
+		backup_health_update(c, k->set->dir, true);
 	if (r)
 		return r;
 	backup_retention_note(k->set, k->time_us / 1000000);

@@ -38,6 +38,7 @@ struct snap_backup_result {
 	uint32_t id;
 	bool full; /* of at least one disk */
 	uint64_t read_bytes, total_bytes;
+	bool found_suspects; /* earlier backups may lack data; anew was told which */
 };
 /* Durable on return; on failure nothing is left. */
 int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *res, struct err *err);

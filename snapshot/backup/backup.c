@@ -9,6 +9,7 @@
 #include "common/checked.h"
 #include "common/clock.h"
 #include "common/log.h"
+#include "snapshot/chain/live/live.h"
 #include "snapshot/vm/vm.h"
 
 struct job {
@@ -29,6 +30,7 @@ struct moving {
 	struct backup_writer to;
 	const char *since;              /* NULL: all of it */
 	const char *known_since;        /* a full one only because the chain is long: what @since would be */
+	bool trusted;                   /* as in track_changed() */
 	bool unchanged;                 /* since then, so nothing is read */
 	uint64_t bytes;
 	json_t *areas;
@@ -62,7 +64,7 @@ static int wanted(void *ctx, uint64_t off, uint64_t *len, bool *yes, struct err 
 	if (r)
 		return r;
 	if (m->since)
-		return snap_changed(m->from, m->since, off, len, yes, err);
+		return track_changed(m->from, m->since, off, len, yes, &m->trusted, err);
 	r = snap_disk_map(m->from, off, *len, &run, err);
 	if (!r) {
 		*len = run.len;
@@ -91,6 +93,31 @@ static int note_changes(const struct moving *full, json_t *disk, struct err *err
 
 /* ---- a disk ---- */
 
+/* Fails if the disk differs from the @last backup where CBT reports no change since @id. */
+static int compare_with_last(const struct moving *disk, struct snap_disk *last, const char *node, const char *id,
+			     struct err *err)
+{
+	struct job *j = disk->j;
+	struct moving m = { .j = j, .from = disk->from, .since = id, .bytes = disk->bytes };
+	uint32_t first;
+	bool same;
+	int r;
+
+	if (j->p->same_as)
+		return err_set(err, ERR_STALE, "%s must be compared with its backup", node);
+	r = snap_disk_verify(m.from, j->p->progress, err);
+	if (!r)
+		r = backup_compare(&(struct areas_copy){ m.from, NULL, wanted, report_read, &m }, last, &same, err);
+	if (r || same)
+		return r;
+	first = backup_mark_suspects(&j->repo, j->parent, node);
+	if (!first)
+		return err_set(err, ERR_STALE, "%s differs from backup %u where CBT reports no change", node, j->parent);
+	j->res->found_suspects = true;
+	return err_set(err, ERR_STALE, "%s: backups %u to %u and their off-site copies " BACKUP_SUSPECT_TEXT, node, first,
+		       j->parent);
+}
+
 /* Is what changed since the backup before known?  *since: the id; else NULL. */
 static int find_since(struct moving *m, const char *node, const char **since, char **parent,
 		      struct err *err)
@@ -108,9 +135,10 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 	if (m->j->p->full || !*id || js_num(old, "bytes") != m->bytes)
 		return 0;
 	if (!m->j->p->same_as)
-		r = snap_changed(m->from, id, 0, &len, &changed, err);
+		r = track_changed(m->from, id, 0, &len, &changed, &m->trusted, err);
 	if (r == -ESTALE)
-		log_warn("vmdk", "%s: taking a full backup: the disk was reverted, replaced or modified outside CBT", node);
+		log_warn("vmdk", "%s: taking a full backup: the disk was reverted, replaced or modified outside CBT, "
+			 "or CBT was reset", node);
 	if (!r && changed && len == m->bytes)   /* a full one skips the holes */
 		return 0;
 	if (r)
@@ -119,7 +147,9 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 	if (!*parent)
 		return err_set(err, ERR_NOMEM, "backup");
 	r = snap_disk_open(m->j->repo.s, *parent, 0, &d, &why) ?: snap_disk_verify(d, NULL, &why);
-	if (r && m->j->p->anew && !m->j->p->same_as)
+	if (!r && !(m->trusted && js_num(old, BACKUP_CBT_VERSION)))
+		r = compare_with_last(m, d, node, id, &why);
+	if (r && r != -EINTR && m->j->p->anew && !m->j->p->same_as)
 		m->j->p->anew(m->j->p->ctx, why.msg);
 	if (!r && snap_disk_nlinks(d) < BACKUP_MAX_LINKS)
 		*since = id;
@@ -127,7 +157,7 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 		m->known_since = id;
 	m->unchanged = *since && !changed && len == m->bytes;
 	(void)snap_disk_close(d, NULL);
-	return 0;
+	return r == -EINTR ? err_set(err, ERR_INTERRUPTED, "stopped") : 0;
 }
 
 static char *target_name(const struct job *j, const char *node)
@@ -178,7 +208,7 @@ static int source_disk(const struct job *j, size_t k, const char **node, char **
 
 static int backup_disk(struct job *j, size_t k, struct err *err)
 {
-	struct moving m = { .j = j, .areas = json_array() };
+	struct moving m = { .j = j, .trusted = true, .areas = json_array() };
 	MEM_AUTO char *parent = NULL;
 	char change_id[SNAP_CHANGE_ID] = "", *from = NULL, *path = NULL;
 	const char *node;

@@ -121,6 +121,16 @@ int backup_refuse_damaged(const struct repo *repo, uint32_t id, struct err *err)
 int backup_verify_one(struct repo *repo, uint32_t id, const struct progress *progress, snap_found *found, void *ctx,
 		      struct err *err);
 
+/* ---- backup_compare.c ---- */
+#define BACKUP_CBT_VERSION "cbt_version"        /* of a manifest's disk: 1, or absent if a CBT reset may have spoiled it */
+#define BACKUP_SUSPECT "may_lack_data"          /* of a manifest */
+#define BACKUP_SUSPECT_TEXT "may lack data, because CBT missed changes; prefer a later backup"
+struct areas_copy;
+/* Compares the ranges of @copy->from that @copy does not want with @backup, up to the first difference. */
+int backup_compare(const struct areas_copy *copy, struct snap_disk *backup, bool *same, struct err *err);
+/* Marks backup @id and those that it needs, as far as their disk @node was copied by CBT.  Returns the lowest, or 0. */
+uint32_t backup_mark_suspects(const struct repo *repo, uint32_t id, const char *node);
+
 /* ---- backup_firmware.c ---- */
 /* For each kind of state file: its name in "left_out", the manifest key of its checksum, and its name in messages. */
 extern const struct backup_firmware { const char *node, *key, *what; } backup_firmware[SNAP_FIRMWARE_KINDS];

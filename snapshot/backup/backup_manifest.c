@@ -163,8 +163,10 @@ int manifest_add_disk(json_t *m, struct snap_disk *d, const struct manifest_disk
 	o = name ? json_pack("{s:s, s:s, s:s, s:s, s:I, s:b, s:O}", "node", how->node, "name", name, "source", how->source,
 			     "file", how->file, "bytes", (json_int_t)snap_disk_bytes(d), "full", how->full, "areas", how->areas) :
 		   NULL;
-	if (o && *how->change_id)
+	if (o && *how->change_id) {
 		json_object_set_new(o, "change_id", json_string(how->change_id));
+		json_object_set_new(o, BACKUP_CBT_VERSION, json_integer(1));
+	}
 	if (o && info.adapter)
 		json_object_set_new(o, "adapter", json_string(info.adapter));
 	return o && !json_array_append_new(json_object_get(m, "disks"), o) ? 0 :

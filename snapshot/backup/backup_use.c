@@ -92,6 +92,7 @@ struct verify {
 	snap_found *found;
 	void *ctx;
 	uint64_t problems;
+	uint32_t suspect;               /* the newest backup that has BACKUP_SUSPECT */
 	bool record;                    /* what is found is damage to backup @id, not to its manifest */
 };
 
@@ -109,6 +110,22 @@ static void tell(struct verify *v, const char *fmt, ...)
 	if (v->record)
 		backup_note_damage(v->repo, v->id, text);
 	if (v->found)
+		v->found(v->ctx, text);
+}
+
+static void note_suspect(struct verify *v, const json_t *manifest)
+{
+	if (json_is_true(json_object_get(manifest, BACKUP_SUSPECT)))
+		v->suspect = (uint32_t)max_u64(v->suspect, v->id);
+}
+
+/* This does not count as a problem: the backup may be right, and stays restorable. */
+static void warn_of_suspect(const struct verify *v)
+{
+	char text[ERR_MSG_MAX];
+
+	snprintf(text, sizeof(text), "backup %u and earlier incremental ones " BACKUP_SUSPECT_TEXT, v->suspect);
+	if (v->suspect && v->found)
 		v->found(v->ctx, text);
 }
 
@@ -245,6 +262,7 @@ static int verify_one(struct verify *v, uint32_t id, uint32_t *parent, struct er
 		return 0;
 	}
 	*parent = (uint32_t)js_num(m, "parent");
+	note_suspect(v, m);
 	v->record = true;
 	r = verify_config(v, m, err);
 	json_array_foreach(json_object_get(m, "disks"), i, d)
@@ -294,6 +312,7 @@ int snap_backup_verify(struct snap_store *s, const char *dir, uint32_t id,
 	r = !repo.n ? err_set(err, ERR_NOT_FOUND, "%s: there are no backups", dir) :
 	    id && !repo_has(&repo, id) ? err_set(err, ERR_NOT_FOUND, "%s: no backup %u", dir, id) :
 	    verify(&v, id, err);
+	warn_of_suspect(&v);
 	*problems = v.problems;
 	repo_close(&repo);
 	return r;
@@ -483,6 +502,8 @@ int snap_backup_restore(struct snap_store *s, const char *dir, uint32_t id,
 			    dir, id);
 	if (!r)
 		r = restore(&repo, id, m, p, vmx, err);
+	note_suspect(&v, m);
+	warn_of_suspect(&v);
 	*problems = v.problems;
 	json_decref(m);
 	repo_close(&repo);

@@ -81,7 +81,9 @@ static int load_sources(const struct plan *p, struct repo *repo, const json_t *m
 	struct export_disk *d = p->disk;
 	const json_t *changes = json_object_get(d->entry, "changes");
 	const json_t *previous = json_object_get(p->params->previous, "manifest");
-	const uint64_t since_us = p->before ? js_num(previous, "created_us") : 0;
+	/* A copy by an earlier release may lack changes that a later full backup has. */
+	const bool builds_on = p->before && js_num(p->before, BACKUP_CBT_VERSION) >= js_num(d->entry, BACKUP_CBT_VERSION);
+	const uint64_t since_us = builds_on ? js_num(previous, "created_us") : 0;
 	const int r = load_levels(d, repo, manifest, since_us, err);
 
 	if (r || d->changes.path || !since_us || js_num(changes, "since_us") != since_us)
