@@ -726,6 +726,7 @@ struct snap_vm_params {
 	const struct progress *progress;
 	bool may_be_gone;               /* delete: 0, not -ENOENT, if there is no such snapshot */
 	enum snap_consistency consistency; /* to record for a new snapshot */
+	bool off;                       /* the VM is off, although @ops has freeze */
 };
 /* Freeze all disks: each gets a child, which the .vmx names.  *uid may be NULL.  Durable on return. */
 int snap_vm_snapshot(struct snap_vm *vm, const struct snap_vm_params *p, uint32_t *uid,

@@ -295,6 +295,9 @@ static int grow_parent(struct snap_store *s, const char *parent, uint64_t sector
 		return r;
 	if (d.sectors < sectors)
 		r = link_extend(s, parent, sectors, false, NULL, err);
+	if (r == -EFBIG && d.type == VMDK_T_VMFS_SPARSE)
+		r = err_set(err, ERR_REFUSED, "cannot merge into %s: a vmfsSparse disk cannot grow to 2 TiB; delete the "
+			    "earlier snapshots first", parent);
 	vmdk_desc_fini(&d);
 	return r;
 }

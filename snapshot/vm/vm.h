@@ -27,6 +27,7 @@ struct snap_vm {
 	size_t ndisks;
 	struct err unmerged;            /* errnum not 0: a deletion has ended, but left a damaged link */
 	struct err refused;             /* why the last merge was refused */
+	unsigned merges;                /* that have succeeded */
 };
 
 /* Load both; forget what was loaded before. */

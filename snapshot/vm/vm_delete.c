@@ -203,6 +203,8 @@ int snap_vm_consolidate(struct snap_vm *vm, const struct snap_vm_params *p, bool
 		return r;
 	r = vm_find_clones(vm, err);
 	for (unsigned k = 0; k < SNAP_MAX_LINKS && !r && pend.n; k++) {
+		const unsigned merges = vm->merges;
+
 		mem_free(*held);
 		*held = NULL;
 		r = vm_pending_set(vm, "delete", 0, err);
@@ -213,6 +215,8 @@ int snap_vm_consolidate(struct snap_vm *vm, const struct snap_vm_params *p, bool
 			r = vm_save_vmsd(vm, err);
 		if (!r && pend.n)
 			r = vm_settle(vm, p, err);
+		if (vm->merges == merges)
+			break;
 	}
 	vm_pending_clear(vm);
 	if (!r && pend.n)

@@ -31,7 +31,7 @@ static int fold_link(struct snap_vm *vm, const char *node, const char *link, con
 	if (!r && live) {
 		r = p->ops->fold(p->ops->ctx, node, link, above, !clone, moved, err);
 		/* Only an offline fold can grow a sparse parent.  Until then the link stays. */
-		if (r == -EOPNOTSUPP && !vm_is_running(p)) {
+		if (r == -EOPNOTSUPP && (p->off || !vm_is_running(p))) {
 			live = false;
 			r = 0;
 		} else if (r == -EOPNOTSUPP && err) {
@@ -140,6 +140,7 @@ int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const st
 		if (from && to) {
 			err_clear(&why);
 			r = fold_one(vm, node, from, to, p, &why);
+			vm->merges += !r;
 			/* somebody else lives on it since that was planned */
 			stays[i] = r && why.cause == ERR_REFUSED && ss_exists(vm->store, from);
 			if (r == -ENOSPC || (r == -EUCLEAN && ss_exists(vm->store, from))) {

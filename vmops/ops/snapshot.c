@@ -72,6 +72,7 @@ static int open_vm(struct session *s, bool reverting)
 	s->live.runs = runs || (mounted && hv_live_runs(&s->live));
 	if (mounted && (s->live.runs || (!reverting && hv_live_has_all(&s->live) && !snap_vm_is_spread(s->vm))))
 		s->p.ops = &s->live.ops;
+	s->p.off = !s->live.runs;
 	return 0;
 }
 
