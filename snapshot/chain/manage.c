@@ -188,6 +188,17 @@ bool is_zero(const uint8_t *p, uint64_t n)
 	return n == 0 || (p[0] == 0 && memcmp(p, p + 1, (size_t)n - 1) == 0);
 }
 
+/* Where the store may report lazy-zeroed blocks as data, whatever has a page of zeroes is written again. */
+static int rewrite_zeroes(struct snap_file *f, uint64_t at, uint64_t n, uint8_t *buf, struct err *err)
+{
+	const int r = sf_read(f, buf, (size_t)n, at, err);
+
+	for (uint64_t i = 0; i < n && !r; i += 4096)
+		if (is_zero(buf + i, min_u64(4096, n - i)))
+			return sf_write(f, buf, (size_t)n, at, err);
+	return r;
+}
+
 /* [at, at+n) of a file: what is there has to become as @how says. */
 static int fill_run(struct snap_file *f, enum snap_fill how, enum snap_range kind, uint64_t at,
 		    uint64_t n, uint8_t *buf, struct err *err)
@@ -196,6 +207,8 @@ static int fill_run(struct snap_file *f, enum snap_fill how, enum snap_range kin
 
 	if (how == SNAP_WRITE_ZEROES || (how != SNAP_PUNCH && kind != SNAP_DATA))
 		return f->ops->allocate(f, SNAP_ALLOC_ZERO, at, n, NULL, err);
+	if (how != SNAP_PUNCH && !f->served && !f->ops->place)
+		return rewrite_zeroes(f, at, n, buf, err);
 	if (how != SNAP_PUNCH || kind == SNAP_HOLE)
 		return 0;
 	if (kind == SNAP_DATA) {
@@ -239,6 +252,8 @@ static int fill_link(struct link *l, enum snap_fill how, const struct progress *
 		r = vmdk_desc_set(&l->desc, "ddb.thinProvisioned", "1", err);
 	else if (how == SNAP_INFLATE || how == SNAP_EAGER_ZERO)
 		r = vmdk_desc_set(&l->desc, "ddb.thinProvisioned", NULL, err);
+	if (!r && how == SNAP_PUNCH)            /* it is thin from the first hole on */
+		r = link_write_desc(l, err);
 	for (size_t i = 0; i < l->n && !r; i++) {
 		if (!l->ext[i]->file)
 			continue;

@@ -42,7 +42,6 @@ struct host_file {
 	int fd;
 	dev_t device;
 	bool locked;
-	bool kept;                      /* an extent on a FUSE mount, open for reading */
 	_Atomic int copy_fd;            /* the same file, to which the device copies, or nobody; or: */
 #define NOT_ASKED -1
 #define NOT_ON_VOLUME -2
@@ -225,8 +224,9 @@ static int map_by_seeking(struct snap_file *f, uint64_t off, uint64_t len, enum 
 		*run = data < 0 ? len : min_u64(len, (uint64_t)data - off);
 		return 0;
 	}
-	/* A hole here is one that the daemon does not trust, so it must be read. */
-	if (host(f)->kept && !ioctl(fd, SNAP_IOC_MAP, &m) && m.kind != SNAP_HOLE) {
+	/* Seeking takes a lazy-zeroed block of VMFS for data.
+	 * A hole here is one that the daemon does not trust, so it must be read. */
+	if (!ioctl(fd, SNAP_IOC_MAP, &m) && m.kind != SNAP_HOLE) {
 		*kind = (enum snap_range)m.kind;
 		*run = m.len;
 		return 0;
@@ -455,8 +455,7 @@ static int open_file(const char *path, unsigned flags, struct snap_file **f, str
 	if (!r && !(flags & SNAP_LOOK)) {
 		r = lock(h->fd, flags & SNAP_WRITE, path, err);
 		h->locked = !r;
-		h->kept = !r && (flags & (SNAP_CONTENT | SNAP_WRITE | SNAP_LUN)) == SNAP_CONTENT && is_on_fuse(h);
-		if (h->kept)
+		if (!r && (flags & (SNAP_CONTENT | SNAP_WRITE | SNAP_LUN)) == SNAP_CONTENT && is_on_fuse(h))
 			r = keep_hosts_off(h->fd, path, err);
 		h->f.served = !r && flags & SNAP_CONTENT && flags & SNAP_WRITE && is_on_fuse(h) && !ioctl(h->fd, SNAP_IOC_COMMIT);
 		h->f.ordered = !r && flags & SNAP_CREATE && mounts_have_device(h->device) && !ioctl(h->fd, SNAP_IOC_ORDERED);
