@@ -41,12 +41,6 @@ static int read_start_time(pid_t pid, uint64_t *start)
 	return 0;
 }
 
-bool proc_id_read(pid_t pid, struct proc_id *id)
-{
-	id->pid = pid;
-	return !read_start_time(pid, &id->start) && !read_start_of(BOOT_ID_PATH, id->boot, sizeof(id->boot));
-}
-
 bool proc_id_is_of_this_boot(const struct proc_id *id)
 {
 	char boot[sizeof(id->boot)] = "";

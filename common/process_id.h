@@ -13,8 +13,6 @@ struct proc_id {
 	uint64_t start; /* clock ticks since the boot */
 };
 
-/* False: the process has ended, or cannot be seen. */
-bool proc_id_read(pid_t pid, struct proc_id *id);
 /* Both answer false only if that is certain. */
 bool proc_id_is_of_this_boot(const struct proc_id *id);
 bool proc_id_is_alive(const struct proc_id *id);

@@ -76,6 +76,7 @@ struct hv_drive {
 	char *path;             /* resolved against the .vmx's directory; NULL as above, or: not connected */
 	/* from the descriptor, by hv_machine_open_disks() */
 	char *extent_path;      /* all of it lies in this file as it is; NULL: it has to be served */
+	uint32_t sector_bytes;  /* of a disk: 4096, or else 512 */
 	uint64_t capacity_bytes;
 	bool read_only;
 	char uuid[33];          /* ddb.uuid as hex digits; empty: none */

@@ -293,6 +293,8 @@ static int look_at(struct hv_drive *drive, struct snap_disk *d, struct err *err)
 		if (i == snap_disk_nlinks(d) - 1)
 			drive->read_only = info.read_only;
 	}
+	if (!rc)
+		rc = snap_disk_sector_size(d, &drive->sector_bytes, err);
 	if (rc)
 		return rc;
 	drive->uuid[0] = '\0';

@@ -230,6 +230,7 @@ struct mnt_disk_params {
 	/* From mnt_disk_describe() on the host that has the disk open; NULL: none has.  The disk is not opened before
 	 * mnt_disk_resume().  Until mnt_disk_suspend(), a placeholder of its size answers a starting QEMU. */
 	const json_t *incoming;
+	uint32_t sector_bytes;          /* that the guest already has; 0: the disk's own */
 };
 /* Have the process of the volume that @path lies on export it over vhost-user, and should that process
  * end and another one serve the volume, that one.  1: it doesn't lie on a volume that is mounted here. */
@@ -238,8 +239,8 @@ int mnt_disk_attach(const struct mnt_disk_params *params, struct mnt_disk **d, s
 int mnt_disk_fd(const struct mnt_disk *d);
 /* Adds "size", "block" and "read_only" to @out. */
 int mnt_disk_describe(const struct mnt_disk *d, json_t *out, struct err *err);
-/* Has the acknowledged writes stored on the datastore, before a paused guest leaves this host or process. */
-int mnt_disk_settle(const struct mnt_disk *d, struct err *err);
+/* The sector size that the guest sees; 0 if the daemon is too old to tell. */
+uint32_t mnt_disk_sector_bytes(const struct mnt_disk *d);
 /* End the export but keep the VM's connection: requests wait. */
 void mnt_disk_suspend(struct mnt_disk *d);
 /* Export it again, wherever it is now, for the VM @vmx.  After a failure this is retried in the background. */

@@ -45,7 +45,7 @@ enum snap_file_flags {
 	SNAP_NOFOLLOW = 1u << 5,        /* -ELOOP if the last component is a symbolic link */
 };
 
-struct snap_piece { const void *buf; size_t len; uint64_t off; };
+struct snap_piece { const void *buf; size_t len; uint64_t off; };      /* buf NULL: zeroes */
 /* A range of a file, in bytes, that may not read as it was written. */
 typedef void snap_damaged(void *ctx, uint64_t off, uint64_t len);
 /* What changes when a file is written or replaced. */
@@ -101,6 +101,7 @@ struct snap_file {
 	/* A new file on VMFS.  What is appended to it, or written to a hole, becomes durable no later than any subsequent
 	 * change of a name on that volume, and those changes become durable in order. */
 	bool ordered;
+	uint32_t block_bytes;           /* the unit of allocation, if there is a place() */
 };
 
 /* What an entry in the root directory of a volume refers to outside itself. */
@@ -321,13 +322,24 @@ struct snap_extent_info {
 int snap_disk_read_extents(struct snap_store *s, const char *path,
 			   void (*found)(void *ctx, const struct snap_extent_info *x), void *ctx, struct err *err);
 
+/* A file without a descriptor as a disk.  It counts as thin if it has holes. */
+int snap_disk_open_raw(struct vmfs_fs *fs, struct vmfs_inode *inode, bool write, struct snap_disk **d, struct err *err);
+int snap_disk_resize_raw(struct snap_disk *d, uint64_t bytes, struct err *err);
+
+/* The size of the sectors that a guest sees: 512, unless a descriptor of the chain says 4096. */
+#define SNAP_KEY_SECTOR_SIZE "ddb.lunette.sectorSize"
+int snap_disk_sector_size(struct snap_disk *d, uint32_t *bytes, struct err *err);
+/* The same, for a disk that release 0.2.0 may have shown with the 4 KiB sectors of its LUN.  If its partition table
+ * counts in such sectors, they are recorded in the descriptor.  Call it before the first request. */
+int snap_disk_detect_sector_size(struct snap_disk *d, uint32_t *bytes, struct err *err);
+
 /* Any thread.  What overlaps in time has no order. */
 int snap_disk_read(struct snap_disk *d, void *buf, size_t len, uint64_t off, struct err *err);
 int snap_disk_write(struct snap_disk *d, const void *buf, size_t len, uint64_t off,
 		    struct err *err);
-/* Several writes that don't know of each other.  Those for which the disk has to make place are done together, as
- * one; the others, and all if that fails, are left for snap_disk_write().  @buf: @size bytes, aligned to 4096, for
- * the data of what is done together. */
+/* Writes and commits several requests together.  Those that overlap another or do not fit in @buf, and all after an
+ * error, are left for snap_disk_write().  @buf: @size bytes, aligned to 4096. */
+#define SNAP_WRITES_MAX 64u
 struct snap_write {
 	uint64_t off;
 	const struct iovec *iov;        /* of `len` bytes */
@@ -336,13 +348,23 @@ struct snap_write {
 	bool done;                      /* result */
 };
 void snap_disk_write_new(struct snap_disk *d, struct snap_write *w, unsigned n, void *buf, size_t size);
+/* Whether a write to the range would wait for an allocation, and so gains from snap_disk_write_new(). */
+bool snap_disk_is_first_write(struct snap_disk *d, uint64_t off, uint64_t len);
+/* Allocates and commits the start of a range without changing its contents, so that writes to it are overwrites.  CBT
+ * does not count it.  Returns the bytes that are now ready, or 0 if it allocated nothing. */
+uint64_t snap_disk_allocate_ahead(struct snap_disk *d, uint64_t off, uint64_t len);
 /* snap_disk_write() of ranges that do not overlap, with their commands in flight together. */
 int snap_disk_write_many(struct snap_disk *d, const struct snap_piece *p, unsigned n, struct err *err);
-/* Reads as zeroes afterwards; space is given back where that can be. */
+/* Reads as zeroes afterwards.  A thin disk releases the space, and a thick one keeps it. */
 int snap_disk_zero(struct snap_disk *d, uint64_t off, uint64_t len, struct err *err);
+/* The same, but a thin disk keeps its blocks too. */
+int snap_disk_zero_in_place(struct snap_disk *d, uint64_t off, uint64_t len, struct err *err);
+/* Each sector then reads as before or as zeroes.  Takes no space, and releases none of a thick disk. */
+int snap_disk_discard(struct snap_disk *d, uint64_t off, uint64_t len, struct err *err);
 /* What was written before is durable. */
 int snap_disk_flush(struct snap_disk *d, struct err *err);
-/* The same with one write less: it does not advance the allocation record, up to which checks compare after a crash. */
+/* The same, but it neither waits for allocations nor advances the allocation record, up to which
+ * checks compare after a crash. */
 int snap_disk_flush_data(struct snap_disk *d, struct err *err);
 /* What was written before survives the end of this process, if not that of the machine. */
 int snap_disk_commit(struct snap_disk *d, struct err *err);
@@ -375,6 +397,8 @@ struct snap_place {
  * them is under way; nothing else has to be noted.  -EAGAIN: there is no such place, or it isn't known;
  * snap_disk_read() or snap_disk_write(). */
 int snap_disk_place(struct snap_disk *d, uint64_t off, size_t len, bool write, struct snap_place *p);
+/* Whether the top link is written through a file of this host, such as one in another datastore's mount. */
+bool snap_disk_is_buffered(struct snap_disk *d);
 /* Have as many places known as can be; may wait.  Cheap when there is nothing to do. */
 void snap_disk_keep(struct snap_disk *d);
 /* The same for the MiBs that follow @off, which is read or written in order. */

@@ -452,7 +452,7 @@ ssize_t vmfs_copy(struct vmfs_inode *inode, uint64_t off, struct vmfs_inode *fro
 		  struct err *err);
 struct vmfs_piece { const void *buf; size_t len; uint64_t off; };
 /* Writes ranges that do not overlap, with their commands in flight together, also where they need new blocks.  Sorts
- * @pieces.  After an error, any part of them may have been written. */
+ * @pieces.  A piece without a buffer is zeroes.  After an error, any part of them may have been written. */
 int vmfs_write_many(struct vmfs_inode *inode, struct vmfs_piece *pieces, size_t n, struct err *err);
 /* Append atomically at the end; *off is where it went. */
 ssize_t vmfs_append(struct vmfs_inode *inode, const void *buf, size_t len, uint64_t *off,

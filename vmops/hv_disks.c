@@ -82,6 +82,14 @@ static struct hv_disk *find_disk(struct hv_disks *all, const char *node)
 	return n;
 }
 
+/* A source with release 0.2.0 showed the daemon's sector size only to a guest with a @direct connection. */
+static uint32_t incoming_sector_bytes(const json_t *incoming, bool direct)
+{
+	if (!incoming)
+		return 0;
+	return (uint32_t)js_number(incoming, direct ? "block" : "sector_size") ?: 512;
+}
+
 int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_drive *d, enum hv_accel accel,
 		 struct err *err)
 {
@@ -93,6 +101,7 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 	const struct mnt_disk_params p = { .path = d->path, .vmx = m->vmx_path, .path_now = path_now,
 					   .may_reconnect = may_reconnect, .writes_in_doubt = writes_in_doubt,
 					   .ctx = n, .incoming = incoming,
+					   .sector_bytes = incoming_sector_bytes(incoming, direct),
 					   .read_only = d->read_only || js_flag(incoming, "read_only"),
 					   .queues = hv_vhost_queues(m), .control_dirs = all->control_dirs };
 	int r;
@@ -123,6 +132,9 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 	else if (!r)
 		r = hv_bridge_start(mnt_disk_fd(n->disk), &n->bridge, err);
 	d->nbd_fd = n->bridge.fd;
+	if (n->disk && mnt_disk_sector_bytes(n->disk))
+		d->sector_bytes = mnt_disk_sector_bytes(n->disk);
+	n->sector_bytes = d->sector_bytes;
 	return r;
 }
 
@@ -163,6 +175,7 @@ int hv_disks_describe(const struct hv_disks *all, const struct hv_machine *m, js
 	for (const struct hv_disk *n = all->disk; n < all->disk + all->n && !r; n++) {
 		if (n->disk) {
 			js_str(js_obj(out, n->node), "uuid", n->uuid);
+			js_u64(json_object_get(out, n->node), "sector_size", n->sector_bytes);
 			r = mnt_disk_describe(n->disk, json_object_get(out, n->node), err);
 		}
 	}
@@ -170,18 +183,6 @@ int hv_disks_describe(const struct hv_disks *all, const struct hv_machine *m, js
 		if (d->kind == HV_DRIVE_DISK && !json_object_get(out, d->node))
 			r = err_set(err, ERR_REFUSED, "%s is not on a datastore; move it there with 'hv move'", d->node);
 	return r;
-}
-
-static int settle_disk(void *all, size_t i, struct err *err)
-{
-	const struct hv_disk *n = &((struct hv_disks *)all)->disk[i];
-
-	return n->disk ? mnt_disk_settle(n->disk, err) : 0;
-}
-
-int hv_disks_settle(struct hv_disks *all, struct err *err)
-{
-	return parallel_for(all->n, PARALLEL_DISKS, settle_disk, all, err);
 }
 
 static int suspend_disk(void *all, size_t i, struct err *err)

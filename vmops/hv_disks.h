@@ -21,7 +21,8 @@ struct hv_disks {
 		char *vmx;
 		char node[HV_NODE_MAX];
 		char uuid[33];
-		uint64_t bytes;         /* as the guest knows it */
+		uint32_t sector_bytes;
+	uint64_t bytes;         /* as the guest knows it */
 		struct mnt_disk *disk;  /* NULL: not on a datastore */
 		struct hv_bridge bridge;
 	} disk[HV_MAX_DRIVES];
@@ -40,8 +41,6 @@ void hv_disks_remove(struct hv_disks *all, const char *node);
 int hv_disks_reattach(struct hv_disks *all, const char *vmx, struct err *err);
 /* Describes each disk of @m in @out, by node, for the destination of a migration. */
 int hv_disks_describe(const struct hv_disks *all, const struct hv_machine *m, json_t *out, struct err *err);
-/* mnt_disk_settle() of each disk. */
-int hv_disks_settle(struct hv_disks *all, struct err *err);
 /* Closes the disks, and opens them again.  Requests wait in between. */
 void hv_disks_suspend(struct hv_disks *all);
 int hv_disks_resume(struct hv_disks *all, struct err *err);

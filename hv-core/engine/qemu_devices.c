@@ -355,6 +355,10 @@ static int add_frontend(struct builder *b, const struct hv_drive *d, const char 
 					      hv_vhost_queues(b->m), options);
 	if (d->kind == HV_DRIVE_DISK && (d->bus == HV_BUS_VIRTIO || b->opts->disk_bus == HV_DISK_BUS_VIRTIO))
 		return qemu_add_removable_pci(b, node, "virtio-blk-pci%s", options);
+	if (d->sector_bytes == 4096 && (reason || d->bus == HV_BUS_SATA || d->bus == HV_BUS_IDE))
+		return err_set(b->err, ERR_REFUSED,
+			       "cannot attach %s: IDE and SATA do not support its 4 KiB sectors; use virtio or pvscsi",
+			       d->node);
 	if (b->hotplug && (reason || d->bus == HV_BUS_SATA || d->bus == HV_BUS_IDE))
 		return err_set(b->err, ERR_REFUSED,
 			       "cannot add %s while the VM runs: its bus has no hot plug; use virtio "
@@ -374,7 +378,7 @@ static int add_frontend(struct builder *b, const struct hv_drive *d, const char 
 
 int qemu_add_drive(struct builder *b, const struct hv_drive *d)
 {
-	char node[HV_NODE_MAX], options[128], *end = options;
+	char node[HV_NODE_MAX], options[192], *end = options;
 	int r;
 
 	if (d->mode == HV_MODE_INDEP_NONPERSISTENT)
@@ -388,6 +392,8 @@ int qemu_add_drive(struct builder *b, const struct hv_drive *d)
 		end += sprintf(end, ",drive=%s", node);
 	if (b->opts->managed && (d->bus != HV_BUS_NVME || d->kind == HV_DRIVE_CDROM || d->vhost_fd))
 		end += sprintf(end, ",id=%s", node);
+	if (d->sector_bytes == 4096 && !d->vhost_fd)
+		end += sprintf(end, ",logical_block_size=4096,physical_block_size=4096");
 	sprintf(end, ",bootindex=%d", boot_index(b, drive_rank(b->m, d)));
 	if (r)
 		return r;

@@ -152,8 +152,6 @@ void vdisk_complete(struct vdisk_req *r, int result)
 	bool resized = r->op == VDISK_RESIZE && !result;
 
 	q->inflight--;
-	if (q->outer)
-		q->outer->inflight--;
 	r->done(r, result);
 	if (resized)
 		tell_size(d);
@@ -182,13 +180,7 @@ static void say_quiet(struct vdisk_queue *q)
 	struct vdisk *d = q->d;
 	void (*done)(void *ctx) = NULL;
 	void *ctx;
-	bool quiet;
 
-	pthread_mutex_lock(&d->mtx);
-	quiet = q->quiet;
-	pthread_mutex_unlock(&d->mtx);
-	if (!quiet && d->ops->parked)
-		d->ops->parked(q);
 	pthread_mutex_lock(&d->mtx);
 	ctx = d->frozen_ctx;
 	if (atomic_load(&d->frozen) && !q->quiet) {

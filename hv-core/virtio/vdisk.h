@@ -75,8 +75,6 @@ struct vdisk_ops {
 	 * complete with -ECANCELED; they may have had some effect, and may be done anew.  NULL: none ever
 	 * wait. */
 	void (*abandon)(struct vdisk_queue *q);
-	/* The disk is frozen, and nothing of this queue is in flight; on its thread.  May be NULL. */
-	void (*parked)(struct vdisk_queue *q);
 	void (*close)(struct vdisk *d);
 };
 
@@ -99,7 +97,6 @@ struct vdisk {
 struct vdisk_queue {
 	struct vdisk *d;
 	void *impl;
-	struct vdisk_queue *outer;      /* of the disk whose requests are handed on to this one; NULL */
 	unsigned depth, inflight;       /* at the implementation */
 	struct vdisk_req *waiting, **waiting_tail;      /* while frozen */
 	void (*wake)(void *ctx);        /* any thread: have vdisk_poll() called; may be NULL */

@@ -66,7 +66,7 @@ uint64_t vblk_features(const struct vblk *b)
 
 void vblk_config(const struct vblk *b, uint8_t *out)
 {
-	uint32_t block = b->disk->block, phys = b->physical_block ? b->physical_block : block;
+	uint32_t block = b->logical_block ?: b->disk->block, phys = (uint32_t)max_u64(b->physical_block, block);
 	struct config_disk c = {
 		.capacity = le64_of(atomic_load(&b->disk->bytes) / SECTOR),
 		/* pages of a request may be split where two regions of memory meet */

@@ -40,6 +40,7 @@ struct vblk {
 	struct vdisk *disk;             /* not owned */
 	unsigned nqueues;
 	uint32_t physical_block;        /* bytes; 0: as the disk's */
+	uint32_t logical_block;         /* likewise; requests need only be aligned to the disk's */
 	char id[VBLK_ID_BYTES];         /* padded with zeroes */
 	uint64_t features;              /* negotiated */
 };

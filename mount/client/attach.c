@@ -39,6 +39,7 @@ struct mnt_disk {
 	bool write_back;                /* the daemon retains writes (BIO_CACHE_WRITE_BACK) */
 	bool read_only, suspended, exported, incoming;
 	unsigned queues;
+	_Atomic uint32_t sector_bytes;  /* that the guest has; 0: not known */
 	char *dirs[4];
 	char socket[256];
 	char control[128];              /* of the process that exports it: the disk may lie elsewhere by now, or have another name */
@@ -51,6 +52,11 @@ struct mnt_disk {
 int mnt_disk_fd(const struct mnt_disk *d)
 {
 	return vhost_relay_fd(d->relay);
+}
+
+uint32_t mnt_disk_sector_bytes(const struct mnt_disk *d)
+{
+	return d->sector_bytes;
 }
 
 /* ---- which process ---- */
@@ -141,6 +147,7 @@ static int export(struct mnt_disk *d, struct err *err)
 	js_bool(args, "handed_over", d->incoming);
 	d->incoming = false;
 	js_bool(args, "replace", true);
+	js_u64(args, "block", d->sector_bytes);
 	js_u64(args, "queues", d->queues);
 	for (int i = 0; i < BUSY_TRIES; i++) {
 		const struct timespec pause = { .tv_nsec = RETRY_MS * 1000000L };
@@ -153,6 +160,8 @@ static int export(struct mnt_disk *d, struct err *err)
 	json_decref(args);
 	if (!r) {
 		js_get(res, "socket", d->socket, sizeof(d->socket));
+		if (!d->sector_bytes)
+			d->sector_bytes = (uint32_t)js_number(res, "block");
 		d->write_back = js_flag(res, "write_back") && !d->read_only;
 		json_decref(res);
 		d->exported = true;
@@ -267,6 +276,7 @@ static struct mnt_disk *new_disk(const struct mnt_disk_params *p)
 	d->ctx = p->ctx;
 	d->read_only = p->read_only;
 	d->queues = p->queues;
+	d->sector_bytes = p->sector_bytes;
 	d->pidfd = -1;
 	d->end = eventfd(0, EFD_CLOEXEC);
 	for (unsigned i = 0; i + 1 < 4 && p->control_dirs[i]; i++)
@@ -350,25 +360,6 @@ int mnt_disk_describe(const struct mnt_disk *d, json_t *out, struct err *err)
 		}
 	}
 	return r ?: err_set(err, ERR_BUSY, "the disk is waiting for its datastore; try again");
-}
-
-int mnt_disk_settle(const struct mnt_disk *d, struct err *err)
-{
-	json_auto_t *args = json_object(), *reply = NULL;
-	struct ctl_client *c;
-	int r;
-
-	if (wlog_state_at(d->socket, NULL) == WLOG_NONE)
-		return 0;
-	js_str(args, "path", d->socket);
-	r = ctl_connect_path(d->control, &c, err);
-	if (!r) {
-		r = ctl_call(c, "export-settle", args, -1, NULL, &reply, err);
-		ctl_close(c);
-	}
-	if (r)
-		err_wrap(err, "cannot store the guest's last writes");
-	return r;
 }
 
 void mnt_disk_suspend(struct mnt_disk *d)

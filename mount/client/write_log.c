@@ -10,7 +10,6 @@
 #include <sys/file.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "common/mem.h"
@@ -22,9 +21,7 @@
 #define SUFFIX ".wlog"
 #define HEADER_BYTES 40960u
 #define FILE_BYTES (HEADER_BYTES + WLOG_HALVES * WLOG_HALF_BYTES)
-#define MIN_FREE_BYTES (128u << 20)
 
-/* The daemon can be killed between any two stores.  A write becomes part of the log by one store, to count or len. */
 struct entry {
 	uint64_t off;
 	uint32_t at; /* in the data of the half */
@@ -64,39 +61,7 @@ struct wlog_subject *wlog_subject(struct wlog *log)
 	return &log->header->subject;
 }
 
-int wlog_append(struct wlog *log, unsigned half, const struct iovec *iov, int iovcnt, uint64_t off, uint64_t len)
-{
-	struct half *h = &log->header->half[half];
-	struct entry *last = h->count ? &h->entry[h->count - 1] : NULL;
-	const uint32_t at = last ? last->at + last->len : 0;
-
-	if (len > WLOG_HALF_BYTES)
-		return -EFBIG;
-	if (h->count == WLOG_HALF_WRITES || len > WLOG_HALF_BYTES - at)
-		return -EAGAIN;
-	/* Not through the mapping, where a full filesystem or truncated guest memory would raise SIGBUS. */
-	if (pwritev(log->fd, iov, iovcnt, (off_t)data_offset(half, at)) != (ssize_t)len)
-		return -EIO;
-	if (last && last->off + last->len == off) {
-		last->len += (uint32_t)len;
-		return 0;
-	}
-	h->entry[h->count] = (struct entry){ off, at, (uint32_t)len };
-	h->count++;
-	return 0;
-}
-
-bool wlog_overlaps(const struct wlog *log, unsigned half, uint64_t off, uint64_t len)
-{
-	const struct half *h = &log->header->half[half];
-
-	for (const struct entry *e = h->entry, *end = e + h->count; e < end; e++)
-		if (e->off < off + len && off < e->off + e->len)
-			return true;
-	return false;
-}
-
-unsigned wlog_count(const struct wlog *log, unsigned half)
+static unsigned wlog_count(const struct wlog *log, unsigned half)
 {
 	return log->header->half[half].count;
 }
@@ -106,14 +71,14 @@ bool wlog_is_empty(const struct wlog *log)
 	return log->header->lost || (!wlog_count(log, 0) && !wlog_count(log, 1));
 }
 
-unsigned wlog_pieces(const struct wlog *log, unsigned half, struct vmfs_piece pieces[WLOG_HALF_WRITES])
+unsigned wlog_pieces(const struct wlog *log, unsigned half, struct snap_piece pieces[WLOG_HALF_WRITES])
 {
 	const unsigned n = wlog_count(log, half);
 
 	for (unsigned i = 0; i < n; i++) {
 		const struct entry *e = &log->header->half[half].entry[i];
 
-		pieces[i] = (struct vmfs_piece){ (uint8_t *)log->header + data_offset(half, e->at), e->len, e->off };
+		pieces[i] = (struct snap_piece){ (uint8_t *)log->header + data_offset(half, e->at), e->len, e->off };
 	}
 	return n;
 }
@@ -137,13 +102,6 @@ const char *wlog_link_path(char path[PATH_MAX], const char *socket)
 	return path;
 }
 
-bool wlog_has_memory(const char *dir)
-{
-	struct statvfs st;
-
-	return !statvfs(dir, &st) && (uint64_t)st.f_bavail * st.f_frsize >= MIN_FREE_BYTES;
-}
-
 static void free_log(struct wlog *log)
 {
 	if (log->header)
@@ -163,49 +121,6 @@ static int map_file(struct wlog *log, const char *path, struct err *err)
 		return err_sys(err, errno, "cannot map %s", path);
 	log->header = map;
 	return 0;
-}
-
-static int set_up_file(struct wlog *log, const char *path, const struct wlog_subject *subject, struct err *err)
-{
-	const struct header header = { .magic = MAGIC, .version = FORMAT_VERSION, .subject = *subject };
-	char link[PATH_MAX], target[PATH_MAX];
-	int r;
-
-	if (flock(log->fd, LOCK_EX) || write(log->fd, &header, sizeof(header)) != sizeof(header) ||
-	    ftruncate(log->fd, FILE_BYTES))
-		return err_sys(err, errno, "cannot write %s", path);
-	r = map_file(log, path, err);
-	if (r)
-		return r;
-	wlog_link_path(link, subject->socket);
-	if (!realpath(link, target) && errno == ENOENT)
-		(void)unlink(link); /* its log ended with a reboot */
-	if (symlink(log->path, link))
-		return err_sys(err, errno, "cannot create %s", link);
-	return 0;
-}
-
-int wlog_create(const char *dir, const struct wlog_subject *subject, struct wlog **out, struct err *err)
-{
-	MEM_AUTO char *path = str_fmt("%s/%s.XXXXXX" SUFFIX, dir, subject->volume);
-	struct wlog *log = path ? mem_zalloc(sizeof(*log)) : NULL;
-	int r;
-
-	if (!log)
-		return err_set(err, ERR_NOMEM, "write log");
-	log->fd = mkostemps(path, sizeof(SUFFIX) - 1, O_CLOEXEC);
-	if (log->fd < 0)
-		r = err_sys(err, errno, "cannot create a file in %s", dir);
-	else
-		r = set_up_file(log, path, subject, err);
-	if (!r) {
-		*out = log;
-		return 0;
-	}
-	if (log->fd >= 0)
-		(void)unlink(path);
-	free_log(log);
-	return r;
 }
 
 static bool is_valid(const struct header *header)

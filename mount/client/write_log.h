@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * The write log of a served disk: a file in the control directory with the writes that were acknowledged but are not
- * yet committed.  It outlives the daemon, but not the host.  doc/format/write-log.md has the format and its rules.
+ * Reads a write log of release 0.2.0: a file in the control directory with writes that its daemon had acknowledged but
+ * not committed.  doc/format/write-log.md has the format and its rules.
  *
  * The process that has a log open holds a lock on it.  Threads need a mutex of their own.
  */
@@ -9,9 +9,9 @@
 #define LUNETTE_MOUNT_WRITE_LOG_H
 
 #include <limits.h>
-#include <sys/uio.h>
 
 #include "common/process_id.h"
+#include "snapshot/snapshot.h"
 #include "vmfs/vmfs.h"
 
 #define WLOG_HALVES 2u
@@ -28,7 +28,6 @@ struct wlog_subject {
 
 struct wlog;
 
-int wlog_create(const char *dir, const struct wlog_subject *subject, struct wlog **log, struct err *err);
 /* Opens a log that its daemon has left.  -EBUSY: it is in use.  -ENOENT: there is none. */
 int wlog_open(const char *path, struct wlog **log, struct err *err);
 /* Removes the log unless it has writes, or has lost those of a client that is still alive.  NULL is allowed. */
@@ -36,15 +35,9 @@ void wlog_close(struct wlog *log);
 /* Changes to the result are stored. */
 struct wlog_subject *wlog_subject(struct wlog *log);
 
-/* Whether a log can be filled without filling the filesystem of @dir. */
-bool wlog_has_memory(const char *dir);
-/* The range must not overlap one that is in the log.  -EAGAIN: the half is full. */
-int wlog_append(struct wlog *log, unsigned half, const struct iovec *iov, int iovcnt, uint64_t off, uint64_t len);
-bool wlog_overlaps(const struct wlog *log, unsigned half, uint64_t off, uint64_t len);
-unsigned wlog_count(const struct wlog *log, unsigned half);
 bool wlog_is_empty(const struct wlog *log);
 /* Returns the number of writes.  Their data stays valid until wlog_clear(). */
-unsigned wlog_pieces(const struct wlog *log, unsigned half, struct vmfs_piece pieces[WLOG_HALF_WRITES]);
+unsigned wlog_pieces(const struct wlog *log, unsigned half, struct snap_piece pieces[WLOG_HALF_WRITES]);
 void wlog_clear(struct wlog *log, unsigned half);
 /* Gives up the writes.  The log remains as a note that its client must not continue. */
 void wlog_mark_lost(struct wlog *log);

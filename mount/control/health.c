@@ -92,7 +92,7 @@ static struct disks count_disks(struct exports *e, const char *vmx, const struct
 		if (!x->socket || strcmp(x->vmx.path, vmx) != 0)
 			continue;
 		vhost_get_status(x->v, &st);
-		vdisk_live_get_status(x->disk, &file);
+		vdisk_file_get_status(x->disk, &file);
 		d.requests += st.answered;
 		d.read_bytes += st.read_bytes;
 		d.written_bytes += st.written_bytes;

@@ -61,6 +61,18 @@ static int default_socket(const struct mnt *m, uint32_t id, char *sock, size_t s
 	return n < 0 || (size_t)n >= size ? err_set(err, ERR_NAME_TOO_LONG, "%s", m->p.control_dir) : 0;
 }
 
+static int arg_known_sector(const json_t *args, uint32_t *known, struct err *err)
+{
+	const bool reconnects = arg_bool(args, "replace") && arg_has(args, "socket");
+	uint64_t bytes = 0;
+	const int r = arg_u64(args, "block", false, &bytes, err);
+
+	if (!r && bytes && (arg_bool(args, "also") || (bytes != 512 && bytes != 4096)))
+		return err_set(err, ERR_INVALID, "invalid sector size: use 512 or 4096, and only for a disk's first export");
+	*known = reconnects && !bytes ? VDISK_SECTOR_AS_IN_0_2 : (uint32_t)bytes;
+	return r;
+}
+
 static int parse(struct export *x, const json_t *args, struct err *err)
 {
 	uint64_t queues = VBLK_QUEUES_MAX, mode = 0;
@@ -81,6 +93,8 @@ static int parse(struct export *x, const json_t *args, struct err *err)
 		r = arg_id(args, "uid", &x->vhost.set_uid, &x->vhost.uid, err);
 	if (!r)
 		r = arg_id(args, "gid", &x->vhost.set_gid, &x->vhost.gid, err);
+	if (!r)
+		r = arg_known_sector(args, &x->known_sector, err);
 	x->vhost.nqueues = (unsigned)queues;
 	x->vhost.mode = (uint32_t)mode;
 	x->file.read_only = arg_bool(args, "read_only");
@@ -141,7 +155,7 @@ static void replace(struct exports *e, const struct export *x)
 			continue;
 		vhost_get_status(o->v, &st);
 		if (!st.connected && !o->users && !atomic_load(&o->stop))
-			(void)export_end(e, o, NULL);
+			export_end(e, o);
 		return;
 	}
 }
@@ -171,6 +185,7 @@ static int export_path(struct verb_env *env, const json_t *args, json_t *res, st
 	if (!r) {
 		js_str(res, "path", x->path);
 		js_str(res, "socket", x->socket);
+		js_u64(res, "block", x->vhost.logical_block);
 		js_u64(res, "size", atomic_load(&x->disk->bytes));
 	} else if (x) {
 		export_free(e, x);
@@ -207,9 +222,7 @@ static struct export *find(struct exports *e, const char *name)
 	return x && x->socket ? x : NULL;
 }
 
-typedef int export_fn(struct exports *e, struct export *x, struct err *err);
-
-static int with_export(struct verb_env *env, const json_t *args, export_fn *act, json_t *res, struct err *err)
+static int with_export(struct verb_env *env, const json_t *args, bool end, json_t *res, struct err *err)
 {
 	struct exports *e = of(env, err);
 	char name[ARG_PATH_MAX];
@@ -230,7 +243,8 @@ static int with_export(struct verb_env *env, const json_t *args, export_fn *act,
 	} else {
 		js_str(res, "path", x->path);
 		js_str(res, "socket", x->socket);
-		r = act(e, x, err);
+		if (end)
+			export_end(e, x);
 	}
 	pthread_mutex_unlock(&e->mtx);
 	return r;
@@ -239,13 +253,14 @@ static int with_export(struct verb_env *env, const json_t *args, export_fn *act,
 int verb_unexport(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
 {
 	(void)fd;
-	return with_export(env, args, export_end, res, err);
+	return with_export(env, args, true, res, err);
 }
 
+/* For supervisors of release 0.2.0.  Acknowledged writes are stored already. */
 int verb_export_settle(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
 {
 	(void)fd;
-	return with_export(env, args, export_settle, res, err);
+	return with_export(env, args, false, res, err);
 }
 
 static void put_traffic(json_t *o, const struct vhost_status *st)
@@ -279,7 +294,7 @@ int verb_exports(struct verb_env *env, const json_t *args, int fd, json_t *res, 
 			continue;
 		o = js_add(list);
 		vhost_get_status(x->v, &st);
-		vdisk_live_get_status(x->disk, &fst);
+		vdisk_file_get_status(x->disk, &fst);
 		js_bool(o, "elsewhere", vdisk_live_path(x->disk, now, sizeof(now)));
 		js_str(o, "path", x->path);
 		js_str(o, "disk", now);
@@ -290,7 +305,7 @@ int verb_exports(struct verb_env *env, const json_t *args, int fd, json_t *res, 
 		js_str(o, "on_enospc", vdisk_policy_to_str(x->file.on_enospc));
 		js_str(o, "on_error", vdisk_policy_to_str(x->file.on_error));
 		js_u64(o, "size", atomic_load(&x->disk->bytes));
-		js_u64(o, "block", x->disk->block);
+		js_u64(o, "block", x->vhost.logical_block);
 		js_bool(o, "connected", st.connected);
 		js_u64(o, "requests", st.answered);
 		js_u64(o, "failed", st.failed);

@@ -153,6 +153,7 @@ static int find_same(struct exports *e, struct export *x, struct err *err)
 	if (!x->also || o->file.read_only != x->file.read_only || atomic_load(&o->stop))
 		return busy(o, x->path, err);
 	x->disk = o->disk;
+	x->vhost.logical_block = o->vhost.logical_block;
 	return 0;
 }
 
@@ -217,22 +218,16 @@ static void changed(void *ctx, uint32_t dir_id, const char *name)
 	fuse_lowlevel_notify_inval_inode(e->m->se, ino, 0, 0);
 }
 
-int export_end(struct exports *e, struct export *x, struct err *err)
+void export_end(struct exports *e, struct export *x)
 {
-	int r;
-
 	atomic_store(&x->stop, true);
 	while (x->users)
 		pthread_cond_wait(&e->cond, &e->mtx);
 	vhost_stop(x->v);
 	x->v = NULL;
-	r = vdisk_log_settle(x->disk, err);
-	if (r)
-		err_wrap(err, "%s: the export has ended, but unflushed writes may be lost, so restart its VM", x->path);
 	vdisk_live_each(x->disk, forget_pages, e);
 	take_out(e, x);
 	export_free(e, x);
-	return r;
 }
 
 /* Opens the disk and adds @x to the list.  Each retry reopens the disk, because a program that still had one of its
@@ -276,8 +271,6 @@ static int begin(struct exports *e, struct export *x, struct err *err)
 
 	if (!r)
 		r = recover_logs(e, x, err);
-	if (!r && x->disk)
-		r = vdisk_log_forbid(x->disk, err);     /* a log names one socket and one client */
 	if (!r)
 		r = x->disk ? put_in(e, x, err) : open_and_add(e, x, err);
 	if (r)
@@ -298,8 +291,11 @@ int export_serve(struct exports *e, struct export *x, struct err *err)
 	p.id = id;
 	p.path = x->socket;
 	p.disk = x->disk;
-	p.client = &x->client;
-	r = vhost_start(&p, &x->v, err);
+	if (!x->also)
+		r = vdisk_live_sector_size(x->disk, x->known_sector, &x->vhost.logical_block, err);
+	p.logical_block = x->vhost.logical_block;
+	if (!r)
+		r = vhost_start(&p, &x->v, err);
 	if (r) {
 		err_wrap(err, "%s", x->path);
 		take_out(e, x);
@@ -373,16 +369,4 @@ void exports_unuse(struct exports *e, struct exports_use *use)
 	pthread_mutex_lock(&e->mtx);
 	drop_user(e, use->x);
 	pthread_mutex_unlock(&e->mtx);
-}
-
-int export_settle(struct exports *e, struct export *x, struct err *err)
-{
-	int r;
-
-	x->users++;
-	pthread_mutex_unlock(&e->mtx);
-	r = vdisk_log_settle(x->disk, err);
-	pthread_mutex_lock(&e->mtx);
-	drop_user(e, x);
-	return r;
 }

@@ -17,7 +17,7 @@ struct export {
 	struct vhost_params vhost;
 	bool handed_over;               /* as in struct vdisk_live_names */
 	bool also;                      /* of a disk that is exported already */
-	_Atomic pid_t client;
+	uint32_t known_sector;          /* for vdisk_live_sector_size() */
 	struct vdisk *disk;             /* perhaps of several */
 	struct vhost *v;
 	unsigned users;                 /* of the disk, besides the machine; protected by exports->mtx */
@@ -40,9 +40,7 @@ void export_free(struct exports *e, struct export *x);
 struct export *exports_find(const struct exports *e, const char *path, bool part);
 /* Into the list, and its socket is there. */
 int export_serve(struct exports *e, struct export *x, struct err *err);
-/* It is nobody's any more, also after an error. */
-int export_end(struct exports *e, struct export *x, struct err *err);
-/* Stores the disk's write log.  e->mtx is held, and released meanwhile. */
-int export_settle(struct exports *e, struct export *x, struct err *err);
+/* It is nobody's any more. */
+void export_end(struct exports *e, struct export *x);
 
 #endif

@@ -4,13 +4,8 @@
 #include <string.h>
 
 #include "common/log.h"
-#include "mount/vdisk/vdisk_file_priv.h"
+#include "mount/client/write_log.h"
 #include "mount/vdisk/vdisk_live_priv.h"
-
-static struct behind *behind_of(struct live *l)
-{
-	return &disk_of(l->inner)->behind;
-}
 
 /*
  * The file whose lock stands for the whole disk.  There is none if the top link has several extents, or if a replay
@@ -18,78 +13,20 @@ static struct behind *behind_of(struct live *l)
  */
 static struct vmfs_inode *written_extent(struct live *l)
 {
-	const unsigned links = l->disk ? snap_disk_nlinks(l->disk) : 1;
+	const unsigned links = snap_disk_nlinks(l->disk);
 	struct vmfs_inode *extent = NULL;
 	unsigned found = 0;
 
-	if (l->p.read_only || l->away || l->host || l->unnoted)
-		return NULL;
 	for (size_t i = 0; i < l->nfiles; i++) {
 		if (l->file[i].inode && l->file[i].link == found) {
 			extent = l->file[i].inode;
 			found++;
 		}
 	}
-	if (found != links || (l->disk && snap_disk_top_extents(l->disk) != 1))
+	if (found != links || snap_disk_top_extents(l->disk) != 1)
 		return NULL;
 	return extent && vmfs_is_held(extent) ? extent : NULL;
 }
-
-void live_log_resume(struct live *l)
-{
-	pthread_mutex_lock(&l->log_mtx);
-	l->log_paused = false;
-	l->log.disk = l->path;
-	l->log.extent = l->log.dir ? written_extent(l) : NULL;
-	if (l->log.extent)
-		behind_enable(behind_of(l), &l->log);
-	pthread_mutex_unlock(&l->log_mtx);
-}
-
-int live_log_pause(struct live *l, struct err *err)
-{
-	int r;
-
-	pthread_mutex_lock(&l->log_mtx);
-	r = behind_disable(behind_of(l), err);
-	l->log_paused = !r;
-	pthread_mutex_unlock(&l->log_mtx);
-	return r;
-}
-
-void vdisk_log_allow(struct vdisk *d, const char *dir, const char *socket, const _Atomic pid_t *client)
-{
-	struct live *l = live_of(d);
-
-	l->log = (struct behind_params){ .fs = l->fs, .dir = dir, .socket = socket, .client = client };
-	live_log_resume(l);
-}
-
-int vdisk_log_forbid(struct vdisk *d, struct err *err)
-{
-	struct live *l = live_of(d);
-	int r;
-
-	pthread_mutex_lock(&l->log_mtx);
-	r = l->log_paused ? 0 : behind_disable(behind_of(l), err);
-	if (!r)
-		l->log.dir = NULL;
-	pthread_mutex_unlock(&l->log_mtx);
-	return r;
-}
-
-int vdisk_log_settle(struct vdisk *d, struct err *err)
-{
-	struct live *l = live_of(d);
-	int r;
-
-	pthread_mutex_lock(&l->log_mtx);
-	r = l->log_paused ? 0 : behind_settle(behind_of(l), err);
-	pthread_mutex_unlock(&l->log_mtx);
-	return r;
-}
-
-/* ---- recovery ---- */
 
 struct recovery {
 	struct vmfs_fs *fs;
@@ -99,13 +36,14 @@ struct recovery {
 
 static int store_all(struct live *l, struct wlog *log, struct err *err)
 {
-	const struct behind *b = behind_of(l);
-	struct vmfs_piece pieces[WLOG_HALF_WRITES];
+	struct snap_piece pieces[WLOG_HALF_WRITES];
 
 	for (unsigned half = 0; half < WLOG_HALVES; half++) {
 		const unsigned n = wlog_pieces(log, half, pieces);
-		const int r = b->store(b->ctx, pieces, n, err);
+		int r = snap_disk_write_many(l->disk, pieces, n, err);
 
+		if (!r)
+			r = snap_disk_flush(l->disk, err);
 		if (r)
 			return r;
 		wlog_clear(log, half);

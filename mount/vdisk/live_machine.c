@@ -93,7 +93,7 @@ int vdisk_live_snapshot_all(struct vdisk_live_child *c, size_t n, const struct v
 
 	while (begun < n && !r) {
 		c[begun].res = (struct vdisk_live_result){ .links = 0 };
-		r = live_begin(live_of(c[begun].disk), &c[begun].res.paused_ns, err);
+		r = live_begin(live_of(c[begun].disk), err);
 		begun += !r;
 	}
 	if (!r)

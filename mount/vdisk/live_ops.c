@@ -14,7 +14,7 @@
 
 #define COPIERS 4                       /* threads of one copy */
 
-int live_begin(struct live *l, uint64_t *paused_ns, struct err *err)
+int live_begin(struct live *l, struct err *err)
 {
 	int r;
 
@@ -24,7 +24,9 @@ int live_begin(struct live *l, uint64_t *paused_ns, struct err *err)
 		return err_set(err, ERR_READ_ONLY, "%s: exported to be read", l->path);
 	if (pthread_mutex_trylock(&l->op))
 		return err_set(err, ERR_BUSY, "%s: is being changed already", l->path);
-	r = live_to_chain(l, paused_ns, err);
+	r = snap_disk_is_cut_off(l->disk) ? snap_disk_again(l->disk, err) : 0;
+	if (!r)
+		r = l->unnoted ? live_note_files(l, l->disk, err) : live_check_same(l, l->disk, err);
 	if (r)
 		pthread_mutex_unlock(&l->op);
 	return r;
@@ -41,9 +43,7 @@ int live_end(struct live *l, struct vdisk_live_result *res, int r)
 		log_warn("vdisk", "%s: %s", l->path, why.msg);
 	l->unnoted = e != 0;
 	res->links = snap_disk_nlinks(l->disk);
-	if (!e && r != -EINPROGRESS)    /* else nothing may be done to it */
-		live_to_best(l, &res->paused_ns);
-	vdisk_live_path(&l->d, res->path, sizeof(res->path));
+	vdisk_live_path(l->d, res->path, sizeof(res->path));
 	pthread_mutex_unlock(&l->op);
 	return r;
 }
@@ -96,7 +96,7 @@ int vdisk_live_snapshot(struct vdisk *d, enum snap_format format, const char *ch
 	*res = (struct vdisk_live_result){ .links = 0 };
 	if (child && !name)
 		return err_set(err, ERR_NOMEM, "%s", child);
-	r = live_begin(l, &res->paused_ns, err);
+	r = live_begin(l, err);
 	if (r)
 		return r;
 	r = live_find_vmx(l, err);
@@ -117,18 +117,16 @@ int vdisk_live_extend(struct vdisk *d, uint64_t bytes, struct vdisk_live_result 
 	int r;
 
 	*res = (struct vdisk_live_result){ .links = 0 };
-	r = live_begin(l, &res->paused_ns, err);
+	r = live_begin(l, err);
 	if (r)
 		return r;
 	r = live_find_vmx(l, err);
 	if (!r)
 		r = snap_live_extend(l->disk, bytes, &moved, &ns, err);
 	res->paused_ns = max_u64(res->paused_ns, ns);
-	if (!r)
-		atomic_store(&l->inner->bytes, bytes);
 	r = live_end(l, res, r);
 	if (!r)
-		vdisk_set_bytes(&l->d, bytes);
+		vdisk_set_bytes(l->d, bytes);
 	return r;
 }
 
@@ -138,7 +136,7 @@ int vdisk_live_track(struct vdisk *d, bool on, struct vdisk_live_result *res, st
 	int r;
 
 	*res = (struct vdisk_live_result){ .links = 0 };
-	r = live_begin(l, &res->paused_ns, err);
+	r = live_begin(l, err);
 	if (r)
 		return r;
 	if (!on)
@@ -153,7 +151,7 @@ int vdisk_live_changes(struct vdisk *d, const char *since, char id[SNAP_CHANGE_I
 	struct vdisk_live_result res = { .links = 0 };
 	uint64_t bytes, len;
 	bool changed;
-	int r = live_begin(l, &res.paused_ns, err);
+	int r = live_begin(l, err);
 
 	if (r)
 		return r;
@@ -288,7 +286,7 @@ int vdisk_live_fold(struct vdisk *d, const char *link, bool own, const struct pr
 	int r;
 
 	*res = (struct vdisk_live_result){ .links = 0 };
-	r = live_begin(l, &res->paused_ns, err);
+	r = live_begin(l, err);
 	if (r)
 		return r;
 	r = live_find_vmx(l, err);
@@ -318,7 +316,7 @@ int vdisk_live_move(struct vdisk *d, const char *dir, bool host, const struct pr
 	int r;
 
 	*res = (struct vdisk_live_result){ .links = 0 };
-	r = live_begin(l, &res->paused_ns, err);
+	r = live_begin(l, err);
 	if (r)
 		return r;
 	if (l->away && !l->host)

@@ -15,13 +15,12 @@ struct vdisk_chain_params {
 };
 
 /*
- * What links have, and the top has to be written to, goes by the queue's own ring, as in vdisk_file; places are
+ * What links have, and the top has to be written to, goes by the queue's own ring, in the guest's pages; places are
  * looked up once, however many links there are.  All else (what comes to be in the top, zeroes, flushes), and all of
- * disks on no volume, is done by a few threads.  What a request has changed of where data is survives this process
+ * disks on no volume, is done by a few threads.  What a request has changed survives a crash of this host
  * when it completes.  @disk and, if it isn't NULL, @store are taken over on success: they are closed with it.
  */
 int vdisk_chain_open(struct snap_disk *disk, struct snap_store *store, const struct vdisk_chain_params *params,
 		     struct vdisk **d, struct err *err);
-void vdisk_chain_get_status(struct vdisk *d, struct vdisk_file_status *st);
 
 #endif

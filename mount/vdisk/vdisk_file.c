@@ -13,6 +13,7 @@
 #include "common/mem.h"
 #include "vmfs/lvm/volume.h"
 
+#define GEN_BYTES (1u << 20)
 #define BATCH 4                         /* so many are sent at once: the device has begun when the rest is ready */
 
 static const char *const policies[] = { [VDISK_REPORT] = "error", [VDISK_WAIT] = "pause" };
@@ -44,18 +45,18 @@ static void send_full(struct file_queue *fq)
 
 static void file_submit(struct vdisk_queue *q, struct vdisk_req *r)
 {
-	struct behind *behind = &disk_of(q->d)->behind;
+	struct file_disk *f = disk_of(q->d);
 	struct work *w = r->priv;
 
 	w->r = r;
 	w->fq = q->impl;
 	w->left = w->result = 0;
 	w->fenced = 0;
-	w->pending = false;
-	if ((r->op == VDISK_READ || r->op == VDISK_WRITE) && !behind_blocks(behind, r) && file_try_ring(w->fq, w))
+	w->alone = false;
+	if (r->op == VDISK_WRITE && streams_note_write(&f->streams, r->off, r->len))
+		file_look_ahead(f);
+	if ((r->op == VDISK_READ || r->op == VDISK_WRITE) && file_try_ring(w->fq, w))
 		send_full(w->fq);
-	else if (behind_add(behind, r, NULL))
-		vdisk_complete(r, 0);
 	else
 		file_to_worker(w->fq, w);
 }
@@ -134,6 +135,7 @@ static void file_queue_close(struct vdisk_queue *q)
 {
 	struct file_queue *fq = q->impl;
 	struct file_disk *f = fq->f;
+	bool closing = false;
 
 	while (atomic_load(&fq->at_workers))
 		sched_yield();          /* one is just leaving */
@@ -144,6 +146,9 @@ static void file_queue_close(struct vdisk_queue *q)
 			break;
 		}
 	}
+	for (const struct file_queue *other = f->queues; other; other = other->next)
+		closing |= atomic_load(&other->abandoned);
+	atomic_store(&f->cancel, closing);
 	pthread_mutex_unlock(&f->mtx);
 	queue_free(fq);
 }
@@ -223,7 +228,8 @@ static int file_queue_open(struct vdisk *d, struct vdisk_queue *q, unsigned dept
 
 void file_fini(struct file_disk *f)
 {
-	file_workers_stop(f);
+	pthread_mutex_destroy(&f->streams.mutex);
+	pthread_cond_destroy(&f->first.complete);
 	pthread_mutex_destroy(&f->mtx);
 	pthread_cond_destroy(&f->work);
 	pthread_cond_destroy(&f->quiet);
@@ -231,37 +237,11 @@ void file_fini(struct file_disk *f)
 	mem_free(f);
 }
 
-static void file_close(struct vdisk *d)
-{
-	struct file_disk *f = disk_of(d);
-
-	file_workers_stop(f);
-	behind_fini(&f->behind);
-	f->src->close(f);
-	file_fini(f);
-}
-
 const struct vdisk_ops file_ops = { .req_bytes = sizeof(struct work),
 				    .queue_open = file_queue_open, .queue_close = file_queue_close,
 				    .submit = file_submit, .poll = file_poll,
 				    .fd = file_fd, .wait = file_wait, .abandon = queue_abandon,
 				    .close = file_close };
-
-static int check_file(struct vmfs_fs *fs, bool read_only, const struct vmfs_attr *a,
-		      struct err *err)
-{
-	struct vmfs_fs_info info;
-
-	vmfs_get_info(fs, &info);
-	if (a->type != VMFS_T_FILE)
-		return err_set(err, ERR_INVALID, "object %#x is not a regular file", a->id);
-	if (a->size < 4096)
-		return err_set(err, ERR_INVALID, "a file of %llu bytes cannot be used as a disk",
-			       (unsigned long long)a->size);
-	if (!read_only && info.read_only)
-		return err_set(err, ERR_READ_ONLY, "the volume is open read-only");
-	return 0;
-}
 
 int file_dev_number(const struct file_disk *f, const struct bio_dev *dev)
 {
@@ -271,69 +251,40 @@ int file_dev_number(const struct file_disk *f, const struct bio_dev *dev)
 	return -1;
 }
 
-void file_init(struct file_disk *f, const struct file_src *src, struct vmfs_fs *fs, uint32_t block)
+/* An array's cache outlives this host.  That of an image file, or of a local disk, which has no reservations, does not. */
+static bool has_host_cache(const struct bio_info *info)
+{
+	return info->write_cache == BIO_CACHE_UNKNOWN ||
+	       (info->write_cache == BIO_CACHE_WRITE_BACK && info->is_block_device && !info->can_fence);
+}
+
+void file_init(struct file_disk *f, struct vmfs_fs *fs, uint32_t block)
 {
 	struct vmfs_volume *vol = fs ? vmfs_get_volume(fs) : NULL;
 	pthread_condattr_t attr;
 
-	f->src = src;
 	f->fs = fs;
-	behind_init(&f->behind, src->store, f);
 	f->mem_align = f->sector = 1;
 	for (int i = 0; vol && i < vmfs_volume_ndevs(vol) && f->ndevs < FILE_DEVS; i++) {
 		struct bio_dev *dev = vmfs_volume_dev(vol, i);
 
 		f->dev[f->ndevs++] = dev;
+		f->host_cache |= has_host_cache(bio_info(dev));
 		f->mem_align = (uint32_t)max_u64(f->mem_align, bio_info(dev)->mem_align);
 		f->sector = (uint32_t)max_u64(f->sector, bio_info(dev)->sector_size);
 	}
 	f->file_block = block;
-	f->block_shift = f->gen_shift = log2_u64(block);
-	f->request_blocks = 3;
+	f->block_shift = log2_u64(block);
+	f->gen_shift = log2_u64(max_u64(block, GEN_BYTES));
+	f->request_blocks = 3u << (f->gen_shift - f->block_shift);
 	f->tail = &f->head;
-	f->writes_tail = &f->writes;
+	f->first.tail = &f->first.head;
+	pthread_mutex_init(&f->streams.mutex, NULL);
 	pthread_mutex_init(&f->mtx, NULL);
 	pthread_condattr_init(&attr);
 	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
 	pthread_cond_init(&f->work, &attr);
 	pthread_cond_init(&f->quiet, &attr);
+	pthread_cond_init(&f->first.complete, &attr);
 	pthread_condattr_destroy(&attr);
-}
-
-int vdisk_file_open(struct vmfs_fs *fs, struct vmfs_inode *inode,
-		    const struct vdisk_file_params *params, struct vdisk **d, struct err *err)
-{
-	struct vmfs_volume *vol = vmfs_get_volume(fs);
-	struct file_disk *f;
-	struct vmfs_attr a;
-	int r = vmfs_getattr(inode, &a, err);
-
-	if (!r)
-		r = check_file(fs, params->read_only, &a, err);
-	if (r)
-		return r;
-	f = mem_zalloc(sizeof(*f));
-	if (!f)
-		return err_set(err, ERR_NOMEM, "disk");
-	r = params->read_only ? vmfs_hold_shared(inode, err) : vmfs_hold(inode, err);
-	/* that it is there isn't to be lost with this process */
-	if (!r && !params->read_only) {
-		r = vmfs_commit(inode, err);
-		if (r)
-			vmfs_unhold(inode);
-	}
-	if (r) {
-		mem_free(f);
-		return r;
-	}
-	file_init(f, &file_src_inode, fs, a.block_bytes);
-	f->p = *params;
-	f->inode = vmfs_igrab(inode);
-	vmfs_pin(inode);
-	f->thin = a.allocated_bytes < a.size;
-	f->pins = params->read_only;
-	vdisk_init(&f->d, &file_ops, round_down(a.size, vmfs_volume_sector(vol)),
-		   (uint32_t)vmfs_volume_sector(vol), params->read_only);
-	*d = &f->d;
-	return 0;
 }

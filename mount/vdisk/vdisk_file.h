@@ -24,8 +24,7 @@ struct vdisk_file_params {
 };
 
 /*
- * What is allocated is read and written by the queue's own ring, in the guest's pages; holes are read
- * without I/O; all else (first writes, zeroes, flushes) is done by a few threads meanwhile.
+ * vdisk_chain_open() for a file that has no descriptor.
  * @inode: a reference is taken, it is pinned, and it is held (vmfs_hold(); read-only: vmfs_hold_shared():
  * -EBUSY).  Its length, in whole sectors, is the disk's.
  * A disk of a file with holes gives back space that is discarded; another one keeps its blocks.

@@ -14,17 +14,6 @@
 #include "common/checked.h"
 #include "common/mem.h"
 
-bool file_is_committed(const struct file_disk *f, uint64_t off, uint64_t len)
-{
-	uint64_t first, n;
-
-	file_gens(f, off, len, &first, &n);
-	for (uint64_t i = 0; i < n; i++)
-		if (atomic_load(&f->pending[(first + i) % FILE_GENS]))
-			return false;
-	return true;
-}
-
 void file_moved(struct file_disk *f, uint64_t off, uint64_t len)
 {
 	uint64_t first, n;
@@ -86,7 +75,7 @@ static void ask_run(struct file_queue *fq, struct place *run, uint64_t part, uin
 
 	if (same && block - run->block >= run->n)
 		return;                 /* single blocks */
-	n = fq->f->src->ask(fq->f, now.block, (unsigned)(((part + 1) << shift) - now.block), write, &now.off);
+	n = file_ask(fq->f, now.block, (unsigned)(((part + 1) << shift) - now.block), write, &now.off);
 	if (n > 0 && (!same || (uint32_t)n >= run->n)) {
 		now.n = (uint32_t)n;
 		*run = now;
@@ -98,7 +87,7 @@ static int ask_blocks(struct file_queue *fq, uint32_t gen, uint64_t block, uint6
 {
 	struct place *all = fq->place ? fq->place : fq->run;
 	uint64_t mask = (fq->place ? fq->nplaces : fq->nruns) - 1;
-	int rc = fq->f->src->ask(fq->f, block, (unsigned)n, write, off);
+	int rc = file_ask(fq->f, block, (unsigned)n, write, off);
 
 	for (int i = 0; i < rc; i++) {
 		uint64_t b = block + (unsigned)i;

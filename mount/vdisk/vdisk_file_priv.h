@@ -1,17 +1,14 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/*
- * What vdisk_file and vdisk_chain share: queues with rings, and workers.  What is behind them is a struct
- * file_src: it knows where blocks are, and does what isn't for the ring.
- */
+/* A served disk: its queues with their rings, and the workers that do the rest on its snap_disk. */
 #ifndef LUNETTE_MOUNT_VDISK_FILE_PRIV_H
 #define LUNETTE_MOUNT_VDISK_FILE_PRIV_H
 
 #include "blockio/blockio.h"
-#include "mount/vdisk/vdisk_file.h"
+#include "mount/vdisk/streams.h"
+#include "mount/vdisk/vdisk_chain.h"
 #include "mount/vdisk/workers.h"
-#include "mount/vdisk/write_behind.h"
 
-#define FILE_WORKERS 32                 /* so many first writes share a commit */
+#define FILE_WORKERS 32
 #define FILE_PARTS 6                    /* places that one request may touch, to go by the ring */
 #define FILE_GENS 1024u                 /* power of two */
 #define FILE_RUNS_MAX 65536u            /* that a queue remembers; 24 bytes each */
@@ -22,26 +19,12 @@ struct file_disk;
 struct file_queue;
 struct work;
 
-struct file_src {
-	/* Where @block, and what follows it, up to @n blocks of the same generation, is on the device, as one piece:
-	 * *off, with its flags.  On a queue's thread; never waits.  Returns how many; 0: that one, now, but not
-	 * later; -EAGAIN: work(). */
-	int (*ask)(struct file_disk *f, uint64_t block, unsigned n, bool write, uint64_t *off);
-	/* A request, by a worker; @buf: GATHER_BYTES. */
-	int (*work)(struct file_disk *f, struct work *w, uint8_t *buf, struct err *err);
-	/* Up to GATHER_MAX writes that cost less together; by one worker at a time.  Returns how many are done, and puts
-	 * them first; work() gets the others.  NULL: each by itself. */
-	unsigned (*work_many)(struct file_disk *f, struct work **w, unsigned n, uint8_t *buf);
-	behind_store_fn *store;                 /* for the write log; its context is the file_disk */
-	void (*close)(struct file_disk *f);     /* last, but for file_fini() */
-};
-
 /* One request, while it is here. */
 struct work {
 	struct vdisk_req *r;
 	struct file_queue *fq;
 	int left, result;               /* parts on the ring; of all of them */
-	bool pending;                   /* counted in file_disk.pending */
+	bool alone;                     /* it has had its chance to join a batch */
 	unsigned fenced;                /* how often it failed for want of a lease that holds */
 	struct work *next;              /* to do, waiting, or done */
 	struct bio_req bio[FILE_PARTS];
@@ -59,11 +42,24 @@ enum place_flags { PLACE_KNOWN = 1u, PLACE_HOLE = 2u, PLACE_WRITE = 4u };
 #define PLACE_DEV_SHIFT 3
 #define PLACE_BITS 511u
 
+/* The writes that wait for the next batch. */
+struct first_writes {
+	struct work *head, **tail;
+	unsigned n, expected;
+	uint64_t linger_until_ns;
+	pthread_cond_t complete;        /* n has reached `expected` */
+	bool running;                   /* a worker is in first_writes_run() */
+	bool look_ahead;                /* a stream may need an allocation */
+};
+
 struct file_disk {
 	struct vdisk d;
-	const struct file_src *src;
+	struct snap_disk *disk;
+	void *owner;                    /* gets closed(), if that is set */
+	void (*closed)(void *owner);
+	bool host_cache;                /* a device has a write cache that a crash of this host would lose */
 	struct vmfs_fs *fs;             /* NULL: no volume, and no lease */
-	struct vmfs_inode *inode;       /* NULL: not one file */
+	struct vmfs_inode *inode;       /* of vdisk_file_open(); NULL */
 	bool pins;                      /* others may move blocks: each is pinned until its I/O is done */
 	struct vdisk_file_params p;
 	struct bio_dev *dev[FILE_DEVS]; /* the volume's, when the disk was opened */
@@ -73,22 +69,17 @@ struct file_disk {
 	unsigned block_shift;
 	unsigned gen_shift;             /* bytes that have a generation together: one block or more */
 	unsigned request_blocks;        /* of a request for the ring, at most */
-	bool thin;
-	_Atomic bool written;           /* in place: the modification time is old */
 	/* Blocks are about to move: stay off the ring. */
 	_Atomic int moving;
 	/* Of blocks by number, modulo: grows after a change of where the block is. */
 	_Atomic uint32_t gen[FILE_GENS];
-	/* Of the same: writes under way that may put a block where there was none, and have not committed it.
-	 * Who finds such a block must not rely on its being there when this process has been killed. */
-	_Atomic uint32_t pending[FILE_GENS];
-	struct behind behind;
+	struct streams streams;
+	_Atomic bool cancel;            /* a queue or the disk is closing, so no worker may wait for the lease */
 	pthread_mutex_t mtx;            /* protects what follows */
 	pthread_cond_t work, quiet;     /* for workers; a queue has nothing on its ring any more */
 	struct file_queue *queues;
 	struct work *head, **tail;
-	struct work *writes, **writes_tail;     /* for src->work_many() */
-	bool gathering;                 /* a worker is at some */
+	struct first_writes first;
 	struct work *waiting;           /* until retry_ns */
 	uint64_t retry_ns;
 	unsigned nwaiting;
@@ -142,7 +133,7 @@ static inline void file_gens(const struct file_disk *f, uint64_t off, uint64_t l
 /* ---- vdisk_file.c ---- */
 extern const struct vdisk_ops file_ops;
 /* A disk without anything behind it; devices are those of f->fs. */
-void file_init(struct file_disk *f, const struct file_src *src, struct vmfs_fs *fs, uint32_t block);
+void file_init(struct file_disk *f, struct vmfs_fs *fs, uint32_t block);
 void file_fini(struct file_disk *f);
 /* The number of a device; -1: it has come later. */
 int file_dev_number(const struct file_disk *f, const struct bio_dev *dev);
@@ -150,6 +141,8 @@ int file_dev_number(const struct file_disk *f, const struct bio_dev *dev);
 /* ---- vdisk_file_ring.c ---- */
 /* False: it isn't for the ring, and nothing of it has begun. */
 bool file_try_ring(struct file_queue *fq, struct work *w);
+/* Bytes [from, from+len) of the request's buffers, as pieces at @out.  Returns how many. */
+int file_cut(const struct vdisk_req *r, uint64_t from, uint64_t len, struct iovec *out);
 void file_send_batch(struct file_queue *fq, struct file_ring *g);
 /* From now on nothing goes by a ring, and nothing is there any more; counted. */
 void file_move_begin(struct file_disk *f);
@@ -162,23 +155,36 @@ void file_places_free(struct file_queue *fq);
 /* Where @block, and what follows it, up to @n of them, is, as one piece: *off with its flags, which mayn't be what
  * a write needs (PLACE_HOLE).  Returns how many, at least 1; -EAGAIN: a worker has to see.  Hot. */
 int file_find(struct file_queue *fq, uint64_t block, uint64_t n, bool write, uint64_t *off);
-/* Are all blocks that [off, off+len) touches committed?  Asked after they were found. */
-bool file_is_committed(const struct file_disk *f, uint64_t off, uint64_t len);
 /* Where [off, off+len) lies has changed. */
 void file_moved(struct file_disk *f, uint64_t off, uint64_t len);
 
-/* ---- vdisk_file_work.c ---- */
-#define GATHER_BYTES WORKER_BUFFER_BYTES
-#define GATHER_MAX 64u
-extern const struct file_src file_src_inode;
-/* What a write has in pieces, in one; false: it is one piece, or too long. */
-bool file_gather(const struct vdisk_req *r, uint8_t *buf);
+/* ---- vdisk_chain.c ---- */
+/* Where @block, and what follows it, up to @n blocks of the same generation, is on the device, as one piece:
+ * *off, with its flags.  On a queue's thread; never waits.  Returns how many; 0: that one, now, but not
+ * later; -EAGAIN: file_execute(). */
+int file_ask(struct file_disk *f, uint64_t block, unsigned n, bool write, uint64_t *off);
+/* The next three run in a worker.  @buf: WORKER_BUFFER_BYTES. */
+int file_execute(struct file_disk *f, struct work *w, uint8_t *buf, struct err *err);
+bool file_wants_batch(struct file_disk *f, const struct vdisk_req *r);
+/* @buf has the @bytes of all writes.  Returns how many are stored, and puts them first. */
+unsigned file_execute_batch(struct file_disk *f, struct work **w, unsigned n, uint8_t *buf, size_t bytes);
+void file_close(struct vdisk *d);
+
+/* ---- first_writes.c; mtx is held, and released during I/O ---- */
+void first_writes_add(struct file_disk *f, struct work *w);
+bool first_writes_are_due(const struct file_disk *f);
+void first_writes_run(struct file_disk *f, uint8_t *buf);
 
 /* ---- vdisk_file_threads.c ---- */
 void file_workers_stop(struct file_disk *f);
 void file_to_worker(struct file_queue *fq, struct work *w);
-/* In a worker.  True: the write is in the write log, and may be acknowledged. */
-bool file_log_write(struct file_disk *f, struct work *w);
+/* Has a worker allocate ahead of a stream. */
+void file_look_ahead(struct file_disk *f);
+/* Workers have finished these requests. */
+void file_hand_back(struct work **w, unsigned n);
+/* These two need mtx.  The deadline is a time of clock_boot_ns(). */
+void file_add_work(struct file_disk *f, struct work *w);
+void file_wait_until(struct file_disk *f, pthread_cond_t *cond, uint64_t deadline_ns);
 /* Those of this queue that wait don't any longer: -ECANCELED. */
 void file_abandon(struct file_queue *fq);
 

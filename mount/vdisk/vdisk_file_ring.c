@@ -47,13 +47,21 @@ static bool ring_enter(struct file_queue *fq, unsigned n)
 	return false;
 }
 
+/* mtx held */
+static bool is_on_any_ring(const struct file_disk *f)
+{
+	for (const struct file_queue *q = f->queues; q; q = q->next)
+		if (atomic_load(&q->on_ring))
+			return true;
+	return false;
+}
+
 void file_move_begin(struct file_disk *f)
 {
 	atomic_fetch_add(&f->moving, 1);
 	pthread_mutex_lock(&f->mtx);
-	for (struct file_queue *q = f->queues; q; q = q->next)
-		while (atomic_load(&q->on_ring))
-			pthread_cond_wait(&f->quiet, &f->mtx);
+	while (is_on_any_ring(f))
+		pthread_cond_wait(&f->quiet, &f->mtx);
 	pthread_mutex_unlock(&f->mtx);
 }
 
@@ -91,8 +99,7 @@ static void on_bio_done(struct bio_req *req, int result)
 	part_done(req->user, result);
 }
 
-/* Bytes [from, from+len) of the request's buffers, as pieces at @out.  Returns how many. */
-static int cut(const struct vdisk_req *r, uint64_t from, uint64_t len, struct iovec *out)
+int file_cut(const struct vdisk_req *r, uint64_t from, uint64_t len, struct iovec *out)
 {
 	int n = 0;
 
@@ -197,7 +204,7 @@ static int part_begin(struct file_queue *fq, struct work *w, uint64_t off, uint6
 		iov = r->iov;
 		*niov = r->iovcnt;
 	} else {
-		*niov = cut(r, off - r->off, len, iov);
+		*niov = file_cut(r, off - r->off, len, iov);
 	}
 	if (rc) {
 		for (int i = 0; i < *niov; i++)
@@ -206,6 +213,7 @@ static int part_begin(struct file_queue *fq, struct work *w, uint64_t off, uint6
 	}
 	w->dev[w->left] = number;
 	w->bio[w->left++] = (struct bio_req){ .op = write ? BIO_WRITE : BIO_READ, .off = dev_off,
+					      .flags = write && fq->f->host_cache ? BIO_FUA : 0,
 					      .len = len, .iov = iov, .iovcnt = *niov,
 					      .done = on_bio_done, .user = w };
 	return 0;
@@ -262,11 +270,7 @@ bool file_try_ring(struct file_queue *fq, struct work *w)
 	if (!fq->nrings || (r->flags & VDISK_FUA && r->op == VDISK_WRITE) || !aligned(f, r))
 		return false;
 	blocks = ((r->off + r->len - 1) >> f->block_shift) - (r->off >> f->block_shift) + 1;
-	if (blocks > f->request_blocks || !begin(fq, w))
-		return false;
-	if (r->op == VDISK_WRITE && !atomic_load_explicit(&f->written, memory_order_relaxed))
-		atomic_store(&f->written, true);
-	return true;
+	return blocks <= f->request_blocks && begin(fq, w);
 }
 
 /* Writes are sent while the lease holds, or done by one who may wait for it. */

@@ -6,6 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/checked.h"
 #include "common/clock.h"
 #include "common/log.h"
 
@@ -43,6 +44,8 @@ static uint64_t patience(const struct file_disk *f, struct work *w, const struct
 	if (lease == VMFS_LEASE_LAPSED || (err->cause == ERR_FENCED && w->fenced++ < FENCED_TRIES))
 		return RETRY_LEASE_NS;
 	switch (w->result) {
+	case -EINTR:                    /* another queue is closing */
+		return RETRY_LEASE_NS;
 	case -EINPROGRESS:              /* it isn't known which link the disk is now: who opens it next will */
 	case -ENOTCONN:                 /* links on another volume, whose process has ended */
 	case -EHOSTDOWN:                /* the backup of an instant restore is unavailable */
@@ -78,6 +81,15 @@ static void hand_back_all(struct work **w, unsigned n)
 static void hand_back(struct work *w)
 {
 	hand_back_all(&w, 1);
+}
+
+void file_hand_back(struct work **w, unsigned n)
+{
+	for (unsigned first = 0, end = 0; first < n; first = end) {
+		while (end < n && w[end]->fq == w[first]->fq)
+			end++;
+		hand_back_all(w + first, end - first);
+	}
 }
 
 /* mtx held.  False: it isn't to wait. */
@@ -132,6 +144,7 @@ void file_abandon(struct file_queue *fq)
 
 	atomic_store(&fq->abandoned, true);
 	pthread_mutex_lock(&f->mtx);
+	atomic_store(&f->cancel, true);
 	for (p = &f->waiting; *p;) {
 		struct work *w = *p;
 
@@ -167,38 +180,28 @@ void vdisk_file_get_status(struct vdisk *d, struct vdisk_file_status *st)
 
 /* ---- threads ---- */
 
+void file_wait_until(struct file_disk *f, pthread_cond_t *cond, uint64_t deadline_ns)
+{
+	uint64_t left = deadline_ns - min_u64(clock_boot_ns(), deadline_ns);
+	struct timespec ts;
+
+	clock_gettime(CLOCK_MONOTONIC, &ts);
+	left += (uint64_t)ts.tv_nsec;
+	ts.tv_sec += (time_t)(left / 1000000000u);
+	ts.tv_nsec = (long)(left % 1000000000u);
+	pthread_cond_timedwait(cond, &f->mtx, &ts);
+}
+
 /* mtx held on entry and return */
 static void sleep_until_work(struct file_disk *f)
 {
-	uint64_t now = clock_boot_ns(), left;
-	struct timespec ts;
-
-	if (now >= f->retry_ns) {
+	if (clock_boot_ns() >= f->retry_ns) {
 		retry_all(f);
 		return;
 	}
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	left = f->retry_ns - now + (uint64_t)ts.tv_nsec;
-	ts.tv_sec += (time_t)(left / 1000000000u);
-	ts.tv_nsec = (long)(left % 1000000000u);
 	f->has_timer = true;
-	pthread_cond_timedwait(&f->work, &f->mtx, &ts);
+	file_wait_until(f, &f->work, f->retry_ns);
 	f->has_timer = false;
-}
-
-bool file_log_write(struct file_disk *f, struct work *w)
-{
-	/* A write that has failed before is not logged, so that its guest gets the error. */
-	return !w->result && behind_add(&f->behind, w->r, &w->fq->abandoned);
-}
-
-static int execute(struct file_disk *f, struct work *w, uint8_t *buf, struct err *err)
-{
-	const int rc = behind_wait(&f->behind, w->r, &w->fq->abandoned, err);
-
-	if (rc || file_log_write(f, w))
-		return rc;
-	return f->src->work(f, w, buf, err);
 }
 
 /* mtx held on entry and return */
@@ -208,10 +211,14 @@ static void work_at(struct file_disk *f, struct work *w, uint8_t *buf)
 	bool waits;
 
 	pthread_mutex_unlock(&f->mtx);
+	if (!w->alone && file_wants_batch(f, w->r)) {
+		w->alone = true;
+		pthread_mutex_lock(&f->mtx);
+		first_writes_add(f, w);
+		return;
+	}
 	err_clear(&err);
-	vmfs_cancel_flag(&w->fq->abandoned);
-	w->result = buf ? execute(f, w, buf, &err) : -ENOMEM;
-	vmfs_cancel_flag(NULL);
+	w->result = buf ? file_execute(f, w, buf, &err) : -ENOMEM;
 	pthread_mutex_lock(&f->mtx);
 	waits = w->result && wait_with(f, w, &err);
 	pthread_mutex_unlock(&f->mtx);
@@ -222,8 +229,7 @@ static void work_at(struct file_disk *f, struct work *w, uint8_t *buf)
 	pthread_mutex_lock(&f->mtx);
 }
 
-/* mtx held */
-static void add_work(struct file_disk *f, struct work *w)
+void file_add_work(struct file_disk *f, struct work *w)
 {
 	w->next = NULL;
 	*f->tail = w;
@@ -231,42 +237,11 @@ static void add_work(struct file_disk *f, struct work *w)
 	call_worker(f);
 }
 
-/*
- * Writes are gathered while those before them are under way: the more there are, the less each costs.  What the source
- * leaves is done one by one.  mtx held on entry and return.
- */
-static void gather(struct file_disk *f, uint8_t *buf)
-{
-	struct work *w[GATHER_MAX], *first = f->writes;
-	unsigned n = 0, done = 0;
-
-	f->gathering = true;
-	while (f->writes && n < GATHER_MAX && f->writes->fq == first->fq) {
-		w[n++] = f->writes;
-		f->writes = f->writes->next;
-	}
-	if (!f->writes)
-		f->writes_tail = &f->writes;
-	pthread_mutex_unlock(&f->mtx);
-	vmfs_cancel_flag(&first->fq->abandoned);
-	if (buf)
-		done = f->src->work_many(f, w, n, buf);
-	vmfs_cancel_flag(NULL);
-	if (done)
-		hand_back_all(w, done);
-	pthread_mutex_lock(&f->mtx);
-	for (unsigned i = done; i < n; i++)
-		add_work(f, w[i]);
-	f->gathering = false;
-}
-
 /* mtx held */
 static struct work *take_work(struct file_disk *f)
 {
 	struct work *w = f->head;
 
-	if (!w)
-		return NULL;
 	f->head = w->next;
 	if (!f->head)
 		f->tail = &f->head;
@@ -277,19 +252,19 @@ static void worker_main(void *arg, uint8_t *buf)
 {
 	struct file_disk *f = arg;
 
+	vmfs_cancel_flag(&f->cancel);
 	pthread_mutex_lock(&f->mtx);
 	for (;;) {
-		struct work *w = f->gathering || !f->writes ? take_work(f) : NULL;
-
-		if (w)
-			work_at(f, w, buf);
-		else if (f->writes && !f->gathering)
-			gather(f, buf);
+		if (first_writes_are_due(f))
+			first_writes_run(f, buf);
+		else if (f->head)
+			work_at(f, take_work(f), buf);
 		else if (f->waiting && !f->has_timer && !f->stop)
 			sleep_until_work(f);
 		else
 			break;
 	}
+	vmfs_cancel_flag(NULL);
 	if (!--f->nworkers)
 		pthread_cond_broadcast(&f->quiet);
 	pthread_mutex_unlock(&f->mtx);
@@ -301,14 +276,16 @@ void file_to_worker(struct file_queue *fq, struct work *w)
 
 	atomic_fetch_add(&fq->at_workers, 1);
 	pthread_mutex_lock(&f->mtx);
-	if (f->src->work_many && w->r->op == VDISK_WRITE && !(w->r->flags & VDISK_FUA) && !f->behind.active) {
-		w->next = NULL;
-		*f->writes_tail = w;
-		f->writes_tail = &w->next;
-		if (!f->gathering && f->writes == w)
-			call_worker(f);
-	} else {
-		add_work(f, w);
+	file_add_work(f, w);
+	pthread_mutex_unlock(&f->mtx);
+}
+
+void file_look_ahead(struct file_disk *f)
+{
+	pthread_mutex_lock(&f->mtx);
+	if (!f->first.running && !f->first.look_ahead) {
+		f->first.look_ahead = true;
+		call_worker(f);
 	}
 	pthread_mutex_unlock(&f->mtx);
 }
@@ -317,6 +294,7 @@ void file_workers_stop(struct file_disk *f)
 {
 	pthread_mutex_lock(&f->mtx);
 	f->stop = true;
+	atomic_store(&f->cancel, true);
 	pthread_cond_broadcast(&f->work);
 	while (f->nworkers)
 		pthread_cond_wait(&f->quiet, &f->mtx);

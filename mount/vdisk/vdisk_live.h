@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/*
- * A disk of a volume that changes while a machine uses it: one flat file goes by vdisk_file, all else by
- * vdisk_chain, and it is exchanged with no request under way.
- */
+/* A vdisk_chain that knows its files and its .vmx, so that it can be changed while a VM uses it. */
 #ifndef LUNETTE_MOUNT_VDISK_LIVE_H
 #define LUNETTE_MOUNT_VDISK_LIVE_H
 
@@ -33,7 +30,10 @@ int vdisk_live_open(struct vmfs_fs *fs, const char *path, const struct vdisk_fil
 		    const char *vmx, const struct vdisk_live_names *names, struct vdisk **d,
 		    struct err *err);
 bool vdisk_live_is_descriptor(const char *path);
-void vdisk_live_get_status(struct vdisk *d, struct vdisk_file_status *st);
+/* The sector size to announce to the guest; smaller requests work all the same.  Call it before the first request.
+ * @known: the size that a running guest has, 0 at power-on, or VDISK_SECTOR_AS_IN_0_2. */
+#define VDISK_SECTOR_AS_IN_0_2 UINT32_MAX
+int vdisk_live_sector_size(struct vdisk *d, uint32_t known, uint32_t *bytes, struct err *err);
 /* Are there contents of the disk in the file of this number; do they change? */
 bool vdisk_live_has(struct vdisk *d, uint32_t id, bool *written);
 /* Call @fn for each of those files. */

@@ -6,7 +6,6 @@
 #include <pthread.h>
 
 #include "mount/vdisk/vdisk_live.h"
-#include "mount/vdisk/write_behind.h"
 
 struct live_paths { char **path; size_t n; };
 
@@ -21,7 +20,7 @@ struct live_file {
 };
 
 struct live {
-	struct vdisk d;
+	struct vdisk *d;
 	struct vmfs_fs *fs;
 	struct vdisk_file_params p;
 	struct vdisk_live_names names;
@@ -29,17 +28,9 @@ struct live {
 	struct snap_store *host;        /* of this machine, if it has moved there; folded into a parent elsewhere it stays in `store` */
 	bool raw;                       /* no descriptor */
 	pthread_mutex_t op;             /* one change at a time; taken first */
-	pthread_mutex_t log_mtx;        /* after the op lock; protects the next two */
-	struct behind_params log;       /* dir NULL: the disk keeps no write log */
-	bool log_paused;                /* for a change; only then can `inner` be exchanged */
-	/* Changed with the op lock and the disk frozen, read by queues */
-	struct vdisk *inner;
-	bool by_file;                   /* inner is a vdisk_file */
-	struct snap_disk *disk;         /* of a vdisk_chain, which owns it; op lock */
+	struct snap_disk *disk;         /* that of `d` */
 	bool unnoted;                   /* `file` isn't what `disk` lies in now: that couldn't be found out; op lock */
 	pthread_mutex_t mtx;            /* protects what follows; taken last */
-	pthread_cond_t cond;
-	bool quiet;                     /* frozen */
 	char *path;                     /* of the top */
 	bool away;                      /* it's a path of this machine: on another volume */
 	char *place;                    /* of that: vdisk_live_place(); NULL: not on this volume */
@@ -50,10 +41,7 @@ struct live {
 	size_t nfiles;
 };
 
-static inline struct live *live_of(struct vdisk *d)
-{
-	return (struct live *)d;
-}
+struct live *live_of(struct vdisk *d);
 
 /* ---- store_told.c ---- */
 /* Files of this machine, as @names lets them be found. */
@@ -67,11 +55,6 @@ int live_find_elsewhere(struct snap_store *s, const char *path, char **at, struc
 char *live_known_as(struct snap_store *s, const char *path);
 
 /* ---- vdisk_live.c; the op lock is held ---- */
-/* Have the disk be a chain, so that it can be changed; *paused_ns grows to how long requests waited. */
-int live_to_chain(struct live *l, uint64_t *paused_ns, struct err *err);
-/* The fastest that can be for what the disk is now.  What fails is logged: it works as it is. */
-void live_to_best(struct live *l, uint64_t *paused_ns);
-
 /* Before who names the disk is told: it is going to be what is at @path.  NULL: nothing comes of it. */
 int live_expect(struct live *l, const char *path, struct err *err);
 /* What the disk's store calls @path, as l->path is named: mem_free(); *away: it's one of this machine. */
@@ -80,11 +63,6 @@ int live_called(struct live *l, const char *path, char **name, bool *away, struc
 char *live_meant(struct live *l, const char *path);
 /* It has come true.  Takes over @path; @away: see there. */
 void live_is_called(struct live *l, char *path, bool away);
-
-/* ---- live_log.c; the op lock is held ---- */
-/* The disk has all acknowledged writes, and no write log until live_log_resume(). */
-int live_log_pause(struct live *l, struct err *err);
-void live_log_resume(struct live *l);
 
 /* ---- live_files.c; the op lock is held ---- */
 /* The disk lies in other files now. */
@@ -98,8 +76,8 @@ void live_unpin(struct live *l, int link);
 void live_free_files(struct live_file *file, size_t n);
 
 /* ---- live_ops.c ---- */
-/* A change begins: the disk is a chain, the op lock is held; and ends.  @r: how it went, which is returned. */
-int live_begin(struct live *l, uint64_t *paused_ns, struct err *err);
+/* A change begins: the op lock is held; and ends.  @r: how it went, which is returned. */
+int live_begin(struct live *l, struct err *err);
 int live_end(struct live *l, struct vdisk_live_result *res, int r);
 
 /* ---- live_hold.c ---- */

@@ -27,7 +27,7 @@ struct vhost_params {
 	uint32_t mode;                  /* of the socket; 0: 0600.  Whoever may write to it may use the disk */
 	bool set_uid, set_gid;          /* who owns the socket; else who runs this process */
 	uint32_t uid, gid;
-	_Atomic pid_t *client;          /* receives the process that connects; may be NULL */
+	uint32_t logical_block;         /* as in struct vblk */
 };
 /* Listen.  One client at a time; when it has gone another one may come. */
 int vhost_start(const struct vhost_params *params, struct vhost **v, struct err *err);

@@ -118,7 +118,6 @@ struct vring_state {
 
 struct vhost {
 	struct vdisk *disk;
-	_Atomic pid_t *client;
 	struct vblk blk;
 	char path[sizeof(((struct sockaddr_un *)0)->sun_path)];
 	struct stat st;                 /* of our socket: nobody else's is removed */

@@ -54,8 +54,6 @@ static void go_with_client(const struct vhost *v)
 		if (errno)              /* gone, or hidden */
 			nice = 0;
 	}
-	if (v->client)
-		*v->client = cr.pid;
 	if (setpriority(PRIO_PROCESS, 0, nice))
 		log_debug("vhost", "%s: priority %d: %s", v->path, nice, strerror(errno));
 }
@@ -233,9 +231,8 @@ int vhost_start(const struct vhost_params *params, struct vhost **out, struct er
 	if (!v)
 		return err_set(err, ERR_NOMEM, "vhost");
 	v->disk = params->disk;
-	v->client = params->client;
 	v->blk = (struct vblk){ .disk = params->disk, .nqueues = params->nqueues,
-				.physical_block = params->physical_block };
+				.physical_block = params->physical_block, .logical_block = params->logical_block };
 	memcpy(v->blk.id, params->id, strnlen(params->id, sizeof(v->blk.id)));
 	v->listener = v->sock = v->backend = -1;
 	pthread_mutex_init(&v->mtx, NULL);

@@ -92,8 +92,9 @@ static int copy_grains(struct ext *from, struct ext *to, const struct progress *
 		} else if (run.kind == EXT_DATA) {
 			memset(buf + n * VMDK_SECTOR, 0, (size_t)((whole - n) * VMDK_SECTOR));
 			r = sf_read_padded(from->file, buf, (size_t)(n * VMDK_SECTOR), run.place, err);
+			whole = min_u64(whole, round_up(to->sectors, to->grain) - at);
 			if (!r)
-				r = to->ops->put(to, at, min_u64(whole, to->sectors - at), buf, err);
+				r = to->ops->put(to, &(struct ext_piece){ at, whole, buf }, 1, err);
 		}
 		if (!r && !progress_report(progress, "grow", at + n, from->sectors, "sectors"))
 			r = err_set(err, ERR_INTERRUPTED, "stopped");

@@ -76,10 +76,7 @@ uint64_t offload_run(struct snap_disk *from, const struct snap_run *run, struct 
 	if (!e->write || !e->file || !e->file->ops->copy || disk_before_write(to, sector, len / VMDK_SECTOR, NULL) ||
 	    e->ops->find(e, sector - start, len / VMDK_SECTOR, &at, NULL) || at.kind != EXT_DATA)
 		return 0;
-	/* as with other writes, who finds its blocks knows that they may not be committed */
-	atomic_fetch_add(&to->allocating, 1);
 	n = offload(from, run, len, e->file, at.place, top->desc.thin);
 	atomic_fetch_add(&to->changes, 1);
-	atomic_fetch_sub(&to->allocating, 1);
 	return n;
 }

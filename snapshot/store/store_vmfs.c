@@ -200,6 +200,8 @@ static int vol_place(struct snap_file *f, bool write, uint64_t off, size_t *len,
 	if (atomic_load(&v->keep) != VOL_KEPT || (write && !v->held))
 		return -EAGAIN;
 	r = block_place(v, write, off, len, dev, dev_off);
+	if (!r && write)
+		(void)vmfs_write_touch(v->inode);
 	while (!r && *len < want) {
 		more = want - *len;
 		if (block_place(v, write, off + *len, &more, &dev2, &next) || dev2 != *dev || next != *dev_off + *len)
@@ -285,6 +287,39 @@ static const struct snap_file_ops file_ops = {
 	.copy = vol_copy, .room = vol_room, .close = vol_close, .verify = vol_verify, .stamp = vol_stamp,
 };
 
+static struct vol_file *new_file(struct vmfs_fs *fs)
+{
+	struct vol_file *v = mem_zalloc(sizeof(*v));
+	struct vmfs_fs_info info;
+
+	if (!v)
+		return NULL;
+	vmfs_get_info(fs, &info);
+	v->f.ops = &file_ops;
+	v->f.block_bytes = (uint32_t)info.block_bytes;
+	v->fs = fs;
+	return v;
+}
+
+int sf_of_inode(struct vmfs_fs *fs, struct vmfs_inode *inode, bool write, struct snap_file **f, struct err *err)
+{
+	struct vol_file *v = new_file(fs);
+	int r;
+
+	if (!v)
+		return err_set(err, ERR_NOMEM, "file");
+	r = write ? vmfs_hold(inode, err) : vmfs_hold_shared(inode, err);
+	if (r) {
+		mem_free(v);
+		return r;
+	}
+	v->inode = vmfs_igrab(inode);
+	v->write = v->held = write;
+	v->held_shared = !write;
+	*f = &v->f;
+	return 0;
+}
+
 /* ---- names ---- */
 
 /* The library names damage by its address on the volume only. */
@@ -316,15 +351,13 @@ static int find(struct vol_store *v, const char *path, unsigned flags, struct vm
 static int vol_open(struct snap_store *s, const char *path, unsigned flags, struct snap_file **f,
 		    struct err *err)
 {
-	struct vol_file *v = mem_zalloc(sizeof(*v));
+	struct vol_file *v = new_file(store_of(s)->fs);
 	struct vmfs_attr attr;
 	char device[512];
 	int r;
 
 	if (!v)
 		return err_set(err, ERR_NOMEM, "%s", path);
-	v->f.ops = &file_ops;
-	v->fs = store_of(s)->fs;
 	r = find(store_of(s), path, flags, &v->inode, err);
 	if (r) {
 		err_wrap(err, "%s", path);

@@ -8,6 +8,8 @@
 #ifndef LUNETTE_SNAPSHOT_EXT_H
 #define LUNETTE_SNAPSHOT_EXT_H
 
+#include <pthread.h>
+
 #include "snapshot/vmdk/damage.h"
 #include "snapshot/vmdk/desc.h"
 #include "snapshot/store/store.h"
@@ -24,7 +26,7 @@ struct ext_run {
 	uint64_t place;                 /* bytes of the file; DATA: contiguous for all of n */
 };
 
-/* Sectors [sector, sector+n), and their data. */
+/* Sectors [sector, sector+n), and their data; NULL: zeroes. */
 struct ext_piece { uint64_t sector, n; const uint8_t *data; };
 
 struct ext;
@@ -32,11 +34,8 @@ struct ext_ops {
 	/* What is at @sector, and how far, at most @max. */
 	int (*find)(struct ext *e, uint64_t sector, uint64_t max, struct ext_run *run,
 		    struct err *err);
-	/* Contents of whole grains (or up to the end) that find() doesn't call DATA, or of any
-	 * that it does. */
-	int (*put)(struct ext *e, uint64_t sector, uint64_t n, const void *buf, struct err *err);
-	/* Whole grains at @n places that don't overlap.  NULL: put() them. */
-	int (*put_many)(struct ext *e, const struct ext_piece *p, unsigned n, struct err *err);
+	/* Whole grains at @n places that don't overlap; the last grain may reach beyond the end.  NULL: it has no grains. */
+	int (*put)(struct ext *e, const struct ext_piece *p, unsigned n, struct err *err);
 	/* The same with zeroes: nothing of a parent shows through.  -EOPNOTSUPP: not without data. */
 	int (*zero)(struct ext *e, uint64_t sector, uint64_t n, struct err *err);
 	/* Whole grains read as absent.  NULL: can't. */
@@ -61,9 +60,33 @@ struct ext {
 	uint32_t grain;                 /* sectors */
 	bool flat;
 	bool write;
-	bool skip_record;               /* flush() leaves the allocation record to the next one */
+	/* Of a guest's disk: its mutex, which the operations that change it release during I/O.  The caller keeps other
+	 * changes out. */
+	pthread_mutex_t *yield;
 	char *path;
 };
+
+static inline void ext_io_begin(struct ext *e)
+{
+	if (e->yield)
+		pthread_mutex_unlock(e->yield);
+}
+
+static inline void ext_io_end(struct ext *e)
+{
+	if (e->yield)
+		pthread_mutex_lock(e->yield);
+}
+
+static inline int ext_flush_file(struct ext *e, struct err *err)
+{
+	int r;
+
+	ext_io_begin(e);
+	r = sf_flush(e->file, err);
+	ext_io_end(e);
+	return r;
+}
 
 enum ext_flags {
 	EXT_WRITE = 1u << 0,

@@ -20,27 +20,25 @@ static int flat_find(struct ext *e, uint64_t sector, uint64_t max, struct ext_ru
 	return 0;
 }
 
-static int flat_put(struct ext *e, uint64_t sector, uint64_t n, const void *buf, struct err *err)
-{
-	return sf_write(e->file, buf, (size_t)(n * VMDK_SECTOR),
-			((struct flat *)e)->off + sector * VMDK_SECTOR, err);
-}
-
 static int flat_zero(struct ext *e, uint64_t sector, uint64_t n, struct err *err)
 {
-	return e->file->ops->allocate(e->file, SNAP_ALLOC_PUNCH,
-				      ((struct flat *)e)->off + sector * VMDK_SECTOR,
-				      n * VMDK_SECTOR, NULL, err);
-}
+	const uint64_t off = ((struct flat *)e)->off + sector * VMDK_SECTOR;
+	int r;
 
-static int flat_flush(struct ext *e, struct err *err)
-{
-	return sf_flush(e->file, err);
+	ext_io_begin(e);
+	r = e->file->ops->allocate(e->file, SNAP_ALLOC_PUNCH, off, n * VMDK_SECTOR, NULL, err);
+	ext_io_end(e);
+	return r;
 }
 
 static int flat_commit(struct ext *e, struct err *err)
 {
-	return e->file->served ? sf_commit(e->file, err) : sf_flush(e->file, err);
+	int r;
+
+	ext_io_begin(e);
+	r = e->file->served || e->file->ops->place ? sf_commit(e->file, err) : sf_flush(e->file, err);
+	ext_io_end(e);
+	return r;
 }
 
 static int flat_close(struct ext *e, struct err *err)
@@ -67,7 +65,7 @@ static int flat_check(struct ext *e, const struct ext_check *c, struct err *err)
 }
 
 static const struct ext_ops flat_ops = {
-	.find = flat_find, .put = flat_put, .zero = flat_zero, .flush = flat_flush,
+	.find = flat_find, .zero = flat_zero, .flush = ext_flush_file,
 	.commit = flat_commit, .check = flat_check, .close = flat_close,
 };
 
@@ -106,14 +104,6 @@ static int zero_find(struct ext *e, uint64_t sector, uint64_t max, struct ext_ru
 	return 0;
 }
 
-static int zero_put(struct ext *e, uint64_t sector, uint64_t n, const void *buf, struct err *err)
-{
-	(void)e;
-	(void)n;
-	(void)buf;
-	return err_set(err, ERR_READ_ONLY, "ZERO extent, sector %llu", (unsigned long long)sector);
-}
-
 static int zero_zero(struct ext *e, uint64_t sector, uint64_t n, struct err *err)
 {
 	(void)e;
@@ -139,7 +129,7 @@ static int zero_close(struct ext *e, struct err *err)
 }
 
 static const struct ext_ops zero_ops = {
-	.find = zero_find, .put = zero_put, .zero = zero_zero, .flush = zero_flush,
+	.find = zero_find, .zero = zero_zero, .flush = zero_flush,
 	.close = zero_close,
 };
 

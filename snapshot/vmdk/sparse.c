@@ -293,20 +293,6 @@ static void touch(struct sparse *s, uint64_t grain)
 	t->hi = (uint32_t)max_u64(t->hi, at + 1u);
 }
 
-/* Write data of [sector, sector+n) of one grain; short only at the end of the extent. */
-static int write_grain(struct sparse *s, uint64_t place, uint64_t in, uint64_t n, const void *buf,
-		       struct err *err)
-{
-	static const uint8_t zero[VMDK_SECTOR];
-	int r = sf_write(s->e.file, buf, (size_t)(n * VMDK_SECTOR), place + in * VMDK_SECTOR, err);
-
-	/* A file ends with a whole grain. */
-	if (!r && in == 0 && n < s->e.grain)
-		r = sf_write(s->e.file, zero, VMDK_SECTOR,
-			     place + sparse_grain_bytes(s) - VMDK_SECTOR, err);
-	return r;
-}
-
 static int sparse_flush(struct ext *e, struct err *err);
 
 /* The writes for the grains from @grain of @piece on, in their order. */
@@ -315,7 +301,6 @@ struct batch {
 	uint64_t grain;
 	struct snap_piece write[PIECES + SPARSE_MAP_PIECES];
 	unsigned n;
-	bool commit_follows;
 	uint64_t free;                  /* of the file, after the last grain that has its entry */
 };
 
@@ -330,10 +315,12 @@ static int write_batch(struct sparse *s, struct batch *b, struct err *err)
 	uint64_t gb = sparse_grain_bytes(s);
 	int r;
 
-	if (b->commit_follows && s->fmt->write_grains)
+	ext_io_begin(&s->e);
+	if (s->e.yield && s->fmt->write_grains)
 		r = s->fmt->write_grains(s, b->write, b->n, err);
 	else
 		r = sf_write_many(s->e.file, b->write, b->n, err);
+	ext_io_end(&s->e);
 	for (const struct snap_piece *w = b->write; w < b->write + b->n && !r; w++) {
 		for (uint64_t at = 0; at < w->len; at += gb) {
 			if (b->grain == end_grain(s, b->piece))
@@ -372,7 +359,7 @@ static int add_grain(struct sparse *s, struct batch *b, const struct ext_piece *
 {
 	const uint64_t gb = sparse_grain_bytes(s), first = p->sector / s->e.grain;
 	struct snap_piece *last = b->n ? &b->write[b->n - 1] : NULL;
-	const uint8_t *data = p->data + (g - first) * gb;
+	const uint8_t *data = p->data ? p->data + (g - first) * gb : NULL;
 	enum ext_kind kind;
 	uint64_t place;
 	int r = decode(s, g, &kind, &place, err);
@@ -383,7 +370,7 @@ static int add_grain(struct sparse *s, struct batch *b, const struct ext_piece *
 		r = s->fmt->take(s, g, entry_of(s, g), &place, err);
 	if (r)
 		return r;
-	if (last && last->off + last->len == place && (const uint8_t *)last->buf + last->len == data)
+	if (last && last->off + last->len == place && (last->buf ? (const uint8_t *)last->buf + last->len : NULL) == data)
 		last->len += (size_t)gb;
 	else
 		b->write[b->n++] = (struct snap_piece){ data, (size_t)gb, place };
@@ -391,9 +378,9 @@ static int add_grain(struct sparse *s, struct batch *b, const struct ext_piece *
 }
 
 /* Places first, then the data in few writes, then the entries.  Tables stay in memory meanwhile: they have changed. */
-static int put_grains(struct sparse *s, const struct ext_piece *p, unsigned n, bool commit_follows, struct err *err)
+static int put_grains(struct sparse *s, const struct ext_piece *p, unsigned n, struct err *err)
 {
-	struct batch b = { .piece = p, .grain = p->sector / s->e.grain, .commit_follows = commit_follows };
+	struct batch b = { .piece = p, .grain = p->sector / s->e.grain };
 	int r = tables_for_write(s, p, n, err);
 
 	s->settled = b.free = s->free;
@@ -411,64 +398,16 @@ static int put_grains(struct sparse *s, const struct ext_piece *p, unsigned n, b
 	return r;
 }
 
-static int put_part(struct sparse *s, uint64_t sector, uint64_t n, const void *buf, struct err *err)
-{
-	uint64_t g = sector / s->e.grain, place;
-	enum ext_kind kind;
-	int r = table_for_write(s, g, err);
-
-	if (!r)
-		r = decode(s, g, &kind, &place, err);
-	if (r || kind == EXT_DATA)
-		return r ? r : write_grain(s, place, sector % s->e.grain, n, buf, err);
-	if (sector % s->e.grain || sector + n != s->e.sectors)
-		return err_set(err, ERR_INVALID, "%s: part of a new grain", s->fmt->name);
-	s->settled = s->free;
-	r = s->fmt->take(s, g, entry_of(s, g), &place, err);
-	if (!r)
-		r = write_grain(s, place, 0, n, buf, err);
-	if (!r) {
-		s->fmt->set(s, entry_of(s, g), place);
-		touch(s, g);
-	}
-	return r;
-}
-
-static int sparse_put(struct ext *e, uint64_t sector, uint64_t n, const void *buf, struct err *err)
-{
-	struct sparse *s = sp(e);
-	uint64_t table = (uint64_t)s->per_table * e->grain;
-	int r = begin(s, err);
-
-	while (n && !r) {
-		uint64_t in = sector % e->grain, now;
-
-		if (in || n < e->grain) {
-			now = min_u64(n, e->grain - in);
-			r = put_part(s, sector, now, buf, err);
-		} else {
-			struct ext_piece p = { sector, 0, buf };
-
-			p.n = now = round_down(min_u64(n, table - sector % table), e->grain);
-			r = put_grains(s, &p, 1, false, err);
-		}
-		buf = (const uint8_t *)buf + now * VMDK_SECTOR;
-		sector += now;
-		n -= now;
-		if (!r && s->dirty_bytes > SPARSE_DIRTY_MAX)
-			r = sparse_flush(e, err);
-	}
-	s->leaky = s->leaky || (r && s->writing);
-	return r;
-}
-
-static int sparse_put_many(struct ext *e, const struct ext_piece *p, unsigned n, struct err *err)
+static int sparse_put(struct ext *e, const struct ext_piece *p, unsigned n, struct err *err)
 {
 	struct sparse *s = sp(e);
 	int r = begin(s, err);
 
+	for (unsigned i = 0; i < n && !r; i++)
+		if ((p[i].sector | p[i].n) % e->grain)
+			return err_set(err, ERR_INVALID, "%s: part of a new grain", s->fmt->name);
 	if (!r)
-		r = put_grains(s, p, n, true, err);
+		r = put_grains(s, p, n, err);
 	s->leaky = s->leaky || (r && s->writing);
 	return !r && s->dirty_bytes > SPARSE_DIRTY_MAX ? sparse_flush(e, err) : r;
 }
@@ -505,11 +444,27 @@ static int change(struct ext *e, uint64_t sector, uint64_t n, bool zero, struct 
 	return r;
 }
 
-static int sparse_zero(struct ext *e, uint64_t sector, uint64_t n, struct err *err)
+static bool has_zero_entries(const struct sparse *s)
 {
 	uint8_t probe[8] = { 0 };
 
-	if (!sp(e)->fmt->set_zero || !sp(e)->fmt->set_zero(sp(e), probe))
+	return s->fmt->set_zero && s->fmt->set_zero(s, probe);
+}
+
+bool sparse_zero_is_free(struct ext *e, uint64_t sector, bool has_parent, uint64_t *n)
+{
+	const struct sparse *s = sp(e);
+	const uint64_t span = (uint64_t)s->per_table * e->grain;
+
+	if (has_parent && !has_zero_entries(s))
+		return false;
+	*n = min_u64(*n, span - sector % span);
+	return s->table_off[sector / span] != 0;
+}
+
+static int sparse_zero(struct ext *e, uint64_t sector, uint64_t n, struct err *err)
+{
+	if (!has_zero_entries(sp(e)))
 		return err_set(err, ERR_UNSUPPORTED, "%s has no entries for zeroes",
 			       sp(e)->fmt->name);
 	return change(e, sector, n, true, err);
@@ -532,24 +487,21 @@ static struct snap_piece changed_part(const struct sparse *s, uint64_t i, uint64
 	return (struct snap_piece){ t->raw + lo, (size_t)(hi - lo), off + lo };
 }
 
-static int write_tables(struct sparse *s, struct err *err)
+/* The changed tables that the directory does not have yet, or the others.  @p has room for two pieces of each. */
+static unsigned list_tables(const struct sparse *s, bool new, struct snap_piece *p)
 {
-	struct snap_piece p[PIECES];
 	unsigned n = 0;
-	int r = 0;
 
-	for (size_t k = 0; k < s->nchanged && !r; k++) {
+	for (size_t k = 0; k < s->nchanged; k++) {
 		uint64_t i = s->changed[k];
 
+		if (s->table[i].is_new != new)
+			continue;
 		p[n++] = changed_part(s, i, s->table_off[i]);
 		if (s->table2_off && s->table2_off[i])
 			p[n++] = changed_part(s, i, s->table2_off[i]);
-		if (n < PIECES - 1 && k < s->nchanged - 1)
-			continue;
-		r = sf_write_many(s->e.file, p, n, err);
-		n = 0;
 	}
-	return r;
+	return n;
 }
 
 static int by_number(const void *left, const void *right)
@@ -559,17 +511,12 @@ static int by_number(const void *left, const void *right)
 	return (*a > *b) - (*a < *b);
 }
 
-/* The sectors of the directory that have entries of new tables. */
-static int write_dir(struct sparse *s, uint64_t dir_off, const uint64_t *offs, struct err *err)
+/* The sectors of the directory that have entries of new tables.  They are built at @sector. */
+static unsigned list_dir(struct sparse *s, uint64_t dir_off, const uint64_t *offs, uint8_t *sector, struct snap_piece *p)
 {
-	MEM_AUTO uint8_t *sectors = mem_aligned(TABLE_ALIGN, s->nchanged * VMDK_SECTOR);
-	MEM_AUTO struct snap_piece *p = mem_calloc(s->nchanged, sizeof(*p));
 	unsigned eb = s->fmt->entry_bytes, per = VMDK_SECTOR / eb, n = 0;
-	uint8_t *sector = sectors;
 	uint64_t end = 0;
 
-	if (!sectors || !p)
-		return err_set(err, ERR_NOMEM, "grain directory");
 	qsort(s->changed, s->nchanged, sizeof(*s->changed), by_number);
 	for (size_t c = 0; c < s->nchanged; c++) {
 		uint64_t first = round_down(s->changed[c], per);
@@ -585,25 +532,34 @@ static int write_dir(struct sparse *s, uint64_t dir_off, const uint64_t *offs, s
 		sector += VMDK_SECTOR;
 		end = first + per;
 	}
-	return sf_write_many(s->e.file, p, n, err);
+	return n;
 }
 
 /* What has changed in memory, after all that it points to. */
 static int write_changes(struct sparse *s, struct err *err)
 {
-	bool dir = false;
-	int r = write_tables(s, err);
+	const size_t dir_bytes = s->nchanged * VMDK_SECTOR;
+	MEM_AUTO uint8_t *dir = mem_aligned(TABLE_ALIGN, 2 * dir_bytes);
+	MEM_AUTO struct snap_piece *p = mem_calloc(2 * s->nchanged, sizeof(*p));
+	unsigned n;
+	int r = 0;
 
-	for (size_t k = 0; k < s->nchanged && !dir; k++)
-		dir = s->table[s->changed[k]].is_new;
-	if (!r && dir) {
+	if (!dir || !p)
+		return err_set(err, ERR_NOMEM, "grain tables");
+	if (s->fmt->write_maps)
+		r = s->fmt->write_maps(s, err);
+	if (!r)
+		r = sf_write_many(s->e.file, p, list_tables(s, true, p), err);
+	if (!r)
 		r = sf_flush(s->e.file, err);
-		if (!r)
-			r = write_dir(s, s->dir_off, s->table_off, err);
-		if (!r && s->dir2_off && s->table2_off)
-			r = write_dir(s, s->dir2_off, s->table2_off, err);
-	}
-	return r;
+	if (r)
+		return r;
+	n = list_tables(s, false, p);
+	n += list_dir(s, s->dir_off, s->table_off, dir, p + n);
+	if (s->dir2_off && s->table2_off)
+		n += list_dir(s, s->dir2_off, s->table2_off, dir + dir_bytes, p + n);
+	r = sf_write_many(s->e.file, p, n, err);
+	return r ? r : sf_commit(s->e.file, err);
 }
 
 static int sparse_commit(struct ext *e, struct err *err)
@@ -613,14 +569,9 @@ static int sparse_commit(struct ext *e, struct err *err)
 
 	if (!s->dirty_bytes)
 		return 0;
-	if (s->fmt->write_maps)
-		r = s->fmt->write_maps(s, err);
-	if (!r)
-		r = sf_flush(e->file, err);
-	if (!r)
-		r = write_changes(s, err);
-	if (!r)
-		r = sf_commit(e->file, err);
+	ext_io_begin(e);
+	r = write_changes(s, err);
+	ext_io_end(e);
 	if (r)
 		return r;
 	for (size_t k = 0; k < s->nchanged; k++) {
@@ -655,9 +606,7 @@ static int sparse_flush(struct ext *e, struct err *err)
 	if (!r && s->dirty && s->fmt->write_header)
 		r = s->fmt->write_header(s, err);
 	if (!r)
-		r = sf_flush(e->file, err);
-	if (e->skip_record)
-		return r;
+		r = ext_flush_file(e, err);
 	if (!r && s->dirty)
 		advance_sure(s);
 	s->dirty = s->dirty && r;
@@ -688,7 +637,7 @@ static int sparse_unpack(struct ext *e, uint64_t sector, uint64_t place, void *g
 }
 
 const struct ext_ops sparse_ops = {
-	.find = sparse_find, .put = sparse_put, .put_many = sparse_put_many, .zero = sparse_zero, .forget = sparse_forget,
+	.find = sparse_find, .put = sparse_put, .zero = sparse_zero, .forget = sparse_forget,
 	.unpack = sparse_unpack, 
 	.flush = sparse_flush, .commit = sparse_commit, .check = sparse_check, .close = sparse_close,
 };

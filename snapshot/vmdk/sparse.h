@@ -6,7 +6,7 @@
  * Tables are changed in memory and written by commit() and flush(), in the order that a power cut at any write
  * leaves what was there at the last flush or later, never something else:
  *
- *	grains (at once)  |  flush  |  tables  |  flush, directory entries, if tables are new  |  header  |  flush
+ *	grains (at once), new tables  |  flush  |  other tables, directory entries  |  header  |  flush
  *
  * After that the file records how far all places have their entries (`sure`), so that a check can tell a lost entry from
  * a place that a crash has leaked.  commit() ends in front of the header, which may lag behind in a file that is open.
@@ -126,6 +126,8 @@ bool sparse_fetch_begin(struct ext *e, uint64_t sector, struct sparse_fetch *fet
 void sparse_fetch_end(const struct sparse_fetch *fetch, uint8_t *raw);
 /* For a file without a directory (dir_off 0), which is only read. */
 int sparse_set_in_memory(struct sparse *s, uint64_t grain, uint64_t place, struct err *err);
+/* Whether grains from @sector on can become zeroes without new space.  Shortens *@n to the sectors for which that holds. */
+bool sparse_zero_is_free(struct ext *e, uint64_t sector, bool has_parent, uint64_t *n);
 bool sparse_is_zero(const void *p, size_t n);
 /* Fills what follows from e.sectors, e.grain, per_table, dir_off and fmt; reads the directory. */
 int sparse_init(struct sparse *s, struct err *err);

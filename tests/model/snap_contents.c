@@ -200,6 +200,7 @@ void do_write_stream(void)
 			pieces[i] = (struct snap_piece){ data[i], len[i] * 512, at[i] * 512 };
 		}
 		must(snap_disk_write_many(m.d, pieces, 2, &m.err));
+		(void)snap_disk_allocate_ahead(m.d, (at[0] + STEP) * 512, below(REACH) * 512);
 	}
 	snap_disk_watch(m.d, NULL);
 }

@@ -11,7 +11,7 @@
 #include "tools/lib/cli.h"
 
 enum { KEY_SOCKET = 260, KEY_QUEUES, KEY_ENOSPC, KEY_ERROR, KEY_OWNER, KEY_MODE, KEY_ALSO, KEY_VMX,
-       KEY_VMX_ELSEWHERE, KEY_NO_LOG };
+       KEY_VMX_ELSEWHERE, KEY_NO_LOG, KEY_SECTOR };
 
 static const struct cli_opt export_opts[] = {
 	{ KEY_SOCKET, "vhost-user", "SOCKET", "Unix socket on which to serve the disk (required)" },
@@ -19,6 +19,7 @@ static const struct cli_opt export_opts[] = {
 	{ KEY_QUEUES, "queues", "N", "maximum number of virtqueues, 1 to 16 (default: 16)" },
 	{ KEY_ENOSPC, "on-enospc", "error|pause", "fail or pause writes when the datastore is full (default: pause)" },
 	{ KEY_ERROR, "on-error", "error|pause", "fail or pause requests on other errors (default: error)" },
+	{ KEY_SECTOR, "sector-size", "512|4096", "the sector size that the guest sees (default: the disk's own)" },
 	{ KEY_ALSO, "also", NULL, "add a socket to a disk that is already exported" },
 	{ KEY_NO_LOG, "no-write-log", NULL, "obsolete: writes are always stored before they are acknowledged" },
 	{ KEY_VMX, "vmx", "FILE", "the VM's .vmx on the volume (default: search the disk's directory)" },
@@ -137,6 +138,7 @@ static int run_export(struct cli *c)
 	char sock[PATH_MAX];
 	uint64_t n = 16;
 	json_t *args;
+	uint64_t sector = 0;
 	int r;
 
 	if (!cli_has(c, KEY_SOCKET)) {
@@ -145,6 +147,10 @@ static int run_export(struct cli *c)
 	}
 	if (queues && (cli_parse_u64(queues, &n) || n < 1 || n > 16)) {
 		cli_error(c, "--queues %s: expected 1 to 16", queues);
+		return EXIT_USAGE;
+	}
+	if (cli_has(c, KEY_SECTOR) && (cli_parse_u64(c->value[KEY_SECTOR], &sector) || (sector != 512 && sector != 4096))) {
+		cli_error(c, "--sector-size %s: expected 512 or 4096", c->value[KEY_SECTOR]);
 		return EXIT_USAGE;
 	}
 	if (!absolute(c->value[KEY_SOCKET], sock, sizeof(sock))) {
@@ -172,6 +178,7 @@ static int run_export(struct cli *c)
 	json_object_set_new(args, "read_only", json_boolean(cli_has(c, 'r')));
 	json_object_set_new(args, "also", json_boolean(cli_has(c, KEY_ALSO)));
 	json_object_set_new(args, "queues", json_integer((json_int_t)n));
+	js_u64(args, "block", sector);
 	return do_call(c, "export", args);
 }
 

@@ -99,14 +99,14 @@ static int add_piece(struct plan *p, const struct vmfs_piece *piece, struct err 
 		const uint64_t skew = (piece->off + done) % p->fd.block_size;
 		const bool known = p->nblocks && p->block[p->nblocks - 1].n == n;
 		const int rc = known ? 0 : add_block(p, n, err);
+		const uint8_t *data = piece->buf ? (const uint8_t *)piece->buf + done : NULL;
 		struct block *b = &p->block[p->nblocks - 1];
 
 		if (rc)
 			return rc;
 		len = min_u64(piece->len - done, MAX_WRITE_BYTES - skew % MAX_WRITE_BYTES);
 		b->covered += len;
-		p->writes.request[p->writes.n++] =
-			(struct request){ (const uint8_t *)piece->buf + done, b->voff + skew, len };
+		p->writes.request[p->writes.n++] = (struct request){ data, b->voff + skew, len };
 	}
 	return 0;
 }
@@ -150,6 +150,19 @@ static void add_zeroes(struct plan *p)
 	}
 }
 
+static void merge_zeroes(struct wave *wave)
+{
+	struct request *last = wave->request;
+
+	for (const struct request *r = last + 1; r < wave->request + wave->n; r++) {
+		if (!last->data && !r->data && last->voff + last->len == r->voff && last->len < MAX_ZERO_BYTES)
+			last->len += r->len;
+		else
+			*++last = *r;
+	}
+	wave->n = (size_t)(last - wave->request) + 1;
+}
+
 /* Locks the clusters of many new blocks together. */
 static void prepare_clusters(struct plan *p, const struct vmfs_piece *pieces, size_t n)
 {
@@ -181,11 +194,14 @@ static int make_plan(struct plan *p, const struct vmfs_piece *pieces, size_t n, 
 	prepare_clusters(p, pieces, n);
 	for (size_t i = 0; i < n && !rc; i++)
 		rc = add_piece(p, &pieces[i], err);
-	if (!rc && n <= FEW_PIECES)
+	if (rc)
+		return rc;
+	if (n <= FEW_PIECES)
 		add_gaps(p);
-	else if (!rc)
+	else
 		add_zeroes(p);
-	return rc;
+	merge_zeroes(&p->writes);
+	return 0;
 }
 
 static void free_plan(struct plan *p)
@@ -293,10 +309,13 @@ static int write_sorted(struct vmfs_inode *inode, const struct vmfs_piece *piece
 
 static int write_singly(struct vmfs_inode *inode, const struct vmfs_piece *pieces, size_t n, struct err *err)
 {
+	static uint8_t zeroes[MAX_WRITE_BYTES];
+
 	for (const struct vmfs_piece *p = pieces; p < pieces + n; p++) {
 		for (size_t done = 0; done < p->len;) {
-			const ssize_t len =
-				vmfs_write(inode, (const uint8_t *)p->buf + done, p->len - done, p->off + done, err);
+			const uint8_t *data = p->buf ? (const uint8_t *)p->buf + done : zeroes;
+			const size_t most = p->buf ? p->len : sizeof(zeroes);
+			const ssize_t len = vmfs_write(inode, data, min_u64(p->len - done, most), p->off + done, err);
 
 			if (len < 0)
 				return (int)len;

@@ -194,9 +194,7 @@ static int save(struct supervisor *s, struct rpc_request *req, const char *path)
 	if (r)
 		return r;
 	s->saved = true;
-	r = hv_disks_settle(&s->disks, req->err);
-	if (!r)
-		r = sv_save_firmware(s, req->err);
+	r = sv_save_firmware(s, req->err);
 	if (!r)
 		r = vmstate_save(s, path, req->progress, req->err);
 	js_bool(req->session, "paused", !r);

@@ -185,14 +185,10 @@ int sv_migrate(struct supervisor *s, struct rpc_request *req)
 	if (!r)
 		r = handover_query(s, "begin", js_obj(commit, "files"), err);
 	if (!r)
-		r = hv_disks_settle(&s->disks, err); /* which leaves less to store in the pause */
-	if (!r)
 		r = transfer_begin(s, err);
 	if (!r)
 		r = copy_memory(s, req, &stream);
 	copied = clock_boot_ns();
-	if (!r)
-		r = hv_disks_settle(&s->disks, err);
 	if (!r)
 		r = sv_save_firmware(s, err);
 	if (!r)

@@ -4,6 +4,7 @@
  *
  * Locks: `swap` is held for reading by every request and for writing while links come and go; `mtx` inside
  * it protects tables and the map; contents are read, and written where they have a place, without it.
+ * `commit_mtx` lies between the two, and admits one thread at a time to change or commit the top link's allocation.
  */
 #ifndef LUNETTE_SNAPSHOT_DISK_H
 #define LUNETTE_SNAPSHOT_DISK_H
@@ -57,6 +58,7 @@ int link_commit(struct link *l, struct err *err);
 struct ext *link_ext(const struct link *l, uint64_t sector, uint64_t *start);
 int link_find(struct link *l, uint64_t sector, uint64_t max, struct ext_run *run, struct err *err);
 bool link_is_flat(const struct link *l);
+bool link_is_buffered(const struct link *l);    /* as snap_disk_is_buffered() */
 /* Smallest unit that an extent begins, ends and is mapped in, in sectors: a power of two. */
 uint32_t link_unit(const struct link *l);
 /* Put the changed descriptor in the place of the old one; durable. */
@@ -111,17 +113,16 @@ struct snap_disk {
 	_Atomic unsigned epoch;         /* changed with swap: snap_disk_epoch() */
 	_Atomic uint64_t changes;       /* of what says where data is */
 	_Atomic uint64_t committed;     /* so many of them are on disk */
-	_Atomic unsigned allocating;    /* writes that may change where a flat file's data is */
 	const struct snap_watch *watch; /* protected by swap */
 	_Atomic bool loose;             /* a place was asked for in a file that isn't kept */
-	pthread_mutex_t commit_mtx;     /* one commits, for all who wait; one keeps files */
+	pthread_mutex_t commit_mtx, keep_mtx;
+	const struct snap_piece *claim; /* protected by mtx: the ranges that are being allocated */
+	unsigned nclaims;
 	pthread_mutex_t turn_mtx;       /* protects begun and ended, taken last */
 	pthread_cond_t turn;
 	uint64_t begun, ended;          /* requests that change contents */
 	_Atomic uint64_t lookups;       /* in tables of links */
 	struct map map;
-	uint8_t *bounce;                /* protected by mtx: one grain */
-	uint32_t bounce_sectors;
 	pthread_mutex_t packed_mtx;     /* protects the last unpacked grain */
 	uint8_t *packed;
 	struct ext *packed_ext;
@@ -163,11 +164,19 @@ int disk_write(struct snap_disk *d, const void *buf, uint64_t sector, uint64_t n
 int disk_zero(struct snap_disk *d, uint64_t sector, uint64_t n, struct err *err);
 /* Of a disk in use: loads the tables for the start of each range, in the links from @first_link on.  Under swap. */
 void disk_load_tables(struct snap_disk *d, unsigned first_link, const struct snap_piece *p, unsigned n);
-/* disk_read() for a caller that holds mtx. */
-int disk_read_locked(struct snap_disk *d, void *buf, uint64_t sector, uint64_t n, struct err *err);
-/* disk_ahead.c: @pieces are about to be added to the top link's only extent.  If more grains should go with them, sets
- * *@ahead and returns its data, which the caller frees.  mtx must be held until they are added. */
-void *disk_copy_ahead(struct snap_disk *d, const struct ext_piece *pieces, unsigned n, struct ext_piece *ahead);
+/* snap_disk_map() under swap. */
+int disk_map(struct snap_disk *d, uint64_t off, uint64_t len, struct snap_run *run, struct err *err);
+/* The value of a descriptor key in the highest link that has it, or NULL. */
+const char *disk_desc_get(const struct snap_disk *d, const char *key);
+/* Lock and unlock mtx around an operation that changes an extent of the top link.  Under commit_mtx. */
+void disk_lock_top(struct snap_disk *d);
+void disk_unlock_top(struct snap_disk *d);
+/* Under commit_mtx. */
+int disk_commit(struct snap_disk *d, struct err *err);
+/* Writes ranges that do not overlap, and allocates what they need.  Under commit_mtx; it marks nothing in CBT. */
+int disk_allocate(struct snap_disk *d, const struct snap_piece *p, unsigned n, bool commit, struct err *err);
+/* Whether disk_allocate() is working on a grain or block of these sectors, which the top link has at @place.  Under mtx. */
+bool disk_is_claimed(const struct snap_disk *d, uint64_t sector, uint64_t n, uint64_t place);
 /* What has to be on disk before contents change. */
 int disk_before_write(struct snap_disk *d, uint64_t sector, uint64_t n, struct err *err);
 /* Have the device copy the beginning of @run, which snap_disk_map() has told of, to the same place of @to.  Bytes;

@@ -1,65 +1,120 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * Copies the parent's data into a delta disk ahead of a guest that writes in order and flushes often, as a database
- * does with its log.  Its next writes are then overwrites, which take two round trips with their flush, not four.
+ * Allocates a range that a guest is about to write, by writing to it what it already reads as: zeroes, which the array
+ * can offload, or the data of a parent disk.  The guest's writes are then overwrites, and need no commit.
  */
 #include "common/checked.h"
 #include "common/mem.h"
+#include "common/parallel.h"
 #include "snapshot/chain/io/disk.h"
+#include "snapshot/chain/live/job.h"
 
-#define FEW_PIECES 4u
-/* A stream has written this much.  If it does so between two commits, these cost it little. */
-#define STREAM_SECTORS ((256u << 10) / VMDK_SECTOR)
+#define MAX_PIECES 128u
+#define MAX_COPY_BYTES (8u << 20)
+#define READ_BYTES (256u << 10)
+#define PARALLEL_READS 16u
 
-static bool continues_stream(struct ext *e, const struct ext_piece *p)
+struct plan {
+	struct snap_disk *d;
+	struct snap_piece piece[MAX_PIECES];
+	unsigned n;
+	uint8_t *copy;
+	size_t copy_bytes;
+};
+
+/* A parent on another datastore or in a backup could hang, and first writes would wait for it. */
+static bool is_possible(const struct snap_disk *d)
 {
-	struct ext_run run;
-
-	if (p->n > STREAM_SECTORS || p->sector < STREAM_SECTORS)
+	if (!d->watch || job_mirrors(d) || disk_top(d)->n != 1 || !disk_top(d)->ext[0]->write)
 		return false;
-	for (uint64_t sector = p->sector - STREAM_SECTORS; sector < p->sector; sector += run.n)
-		if (e->ops->find(e, sector, p->sector - sector, &run, NULL) || run.kind != EXT_DATA)
+	for (unsigned i = 0; i < d->n; i++) {
+		const struct link *l = d->link[i];
+
+		if (link_is_buffered(l) || (l->desc.next && l->desc.ext[0].type == VMDK_X_BACKUP))
 			return false;
+	}
 	return true;
 }
 
-/* The number of sectors from @start that no piece has, and that one read gets from the parents. */
-static uint64_t sectors_ahead(struct snap_disk *d, const struct ext_piece *pieces, unsigned n, uint64_t start)
+static void add_zeroes(struct plan *p, const struct snap_run *run)
 {
-	uint64_t end = min_u64(round_up(start, MAP_REGION), d->sectors);
-	struct hit hit;
+	struct snap_piece *last = p->n ? &p->piece[p->n - 1] : NULL;
 
-	for (unsigned i = 0; i < n; i++)
-		if (pieces[i].sector >= start)
-			end = min_u64(end, pieces[i].sector);
-	if (start >= end || map_find(d, start, end - start, &hit, NULL))
-		return 0;
-	if (hit.link == d->n - 1 || hit.kind == EXT_PACKED || d->link[hit.link]->salvage)
-		return 0;
-	return hit.n;
+	if (last && !last->buf && last->off + last->len == run->off)
+		last->len += run->len;
+	else
+		p->piece[p->n++] = (struct snap_piece){ NULL, run->len, run->off };
 }
 
-void *disk_copy_ahead(struct snap_disk *d, const struct ext_piece *pieces, unsigned n, struct ext_piece *ahead)
+/* Shortens @run to what was added. */
+static int add_copy(struct plan *p, struct snap_run *run)
 {
-	struct ext *e = disk_top(d)->ext[0];
-	const struct ext_piece *p = pieces;
-	uint8_t *data;
+	if (!p->copy)
+		p->copy = mem_buffer(4096, MAX_COPY_BYTES);
+	if (!p->copy)
+		return -ENOMEM;
+	run->len = min_u64(run->len, READ_BYTES);
+	p->piece[p->n++] = (struct snap_piece){ p->copy + p->copy_bytes, run->len, run->off };
+	p->copy_bytes += run->len;
+	return 0;
+}
 
-	if (!d->watch || d->n < 2 || n > FEW_PIECES)
-		return NULL;
-	while (p < pieces + n && !continues_stream(e, p))
-		p++;
-	if (p == pieces + n)
-		return NULL;
-	ahead->sector = p->sector + p->n;
-	ahead->n = round_down(sectors_ahead(d, pieces, n, ahead->sector), e->grain);
-	if (!ahead->n)
-		return NULL;
-	data = mem_buffer(4096, (size_t)ahead->n * VMDK_SECTOR);
-	if (!data || disk_read_locked(d, data, ahead->sector, ahead->n, NULL)) {
-		mem_free(data);
-		return NULL;
+/* Lowers *@end to where the plan ends. */
+static int make_plan(struct plan *p, uint64_t at, uint64_t *end)
+{
+	while (at < *end && p->n < MAX_PIECES && p->copy_bytes + READ_BYTES <= MAX_COPY_BYTES) {
+		struct snap_run run;
+		int r;
+
+		disk_load_tables(p->d, 0, &(struct snap_piece){ .len = VMDK_SECTOR, .off = at }, 1);
+		r = disk_map(p->d, at, *end - at, &run, NULL);
+		if (!r && run.kind != SNAP_K_DATA)
+			add_zeroes(p, &run);
+		else if (!r && run.link != p->d->n - 1)
+			r = add_copy(p, &run);
+		if (r)
+			return r;
+		at += run.len;
 	}
-	ahead->data = data;
-	return data;
+	*end = at;
+	return 0;
+}
+
+static int read_piece(void *ctx, size_t i, struct err *err)
+{
+	const struct plan *p = ctx;
+	const struct snap_piece *x = &p->piece[i];
+
+	if (!x->buf)
+		return 0;
+	return disk_read(p->d, (void *)(uintptr_t)x->buf, x->off / VMDK_SECTOR, x->len / VMDK_SECTOR, err);
+}
+
+/* commit_mtx keeps the guest's first writes out from the plan to the commit. */
+static uint64_t allocate(struct snap_disk *d, uint64_t off, uint64_t end)
+{
+	struct plan p = { .d = d };
+	int r;
+
+	pthread_mutex_lock(&d->commit_mtx);
+	r = make_plan(&p, off, &end);
+	if (!r && p.copy)
+		r = parallel_for(p.n, PARALLEL_READS, read_piece, &p, NULL);
+	if (!r && p.n)
+		r = disk_allocate(d, p.piece, p.n, true, NULL);
+	pthread_mutex_unlock(&d->commit_mtx);
+	mem_free(p.copy);
+	return r || !p.n ? 0 : end - off;
+}
+
+uint64_t snap_disk_allocate_ahead(struct snap_disk *d, uint64_t off, uint64_t len)
+{
+	uint64_t ready = 0;
+
+	if (!disk_enter(d, NULL) && is_possible(d))
+		ready = allocate(d, off, min_u64(off + len, snap_disk_bytes(d)));
+	pthread_rwlock_unlock(&d->swap);
+	if (ready)
+		snap_disk_keep_ahead(d, off);
+	return ready;
 }

@@ -9,24 +9,17 @@
 
 #define MAX_MAP (UINT64_C(1) << 40)
 
-int snap_disk_map(struct snap_disk *d, uint64_t off, uint64_t len, struct snap_run *run,
-		  struct err *err)
+int disk_map(struct snap_disk *d, uint64_t off, uint64_t len, struct snap_run *run, struct err *err)
 {
 	uint64_t start, fit;
 	enum snap_range kind;
 	struct hit hit;
 	struct link *l;
 	struct ext *e;
-	int r = disk_check_range(d, off, len, err);
+	int r;
 
-	if (!r && !len)
-		r = err_set(err, ERR_INVALID, "cannot map an empty range");
-	if (r)
-		return r;
-	r = disk_enter(d, err);
 	pthread_mutex_lock(d->mtx);
-	if (!r)
-		r = map_walk(d, off / VMDK_SECTOR, min_u64(len, MAX_MAP) / VMDK_SECTOR, &hit, err);
+	r = map_walk(d, off / VMDK_SECTOR, min_u64(len, MAX_MAP) / VMDK_SECTOR, &hit, err);
 	pthread_mutex_unlock(d->mtx);
 	if (!r) {
 		*run = (struct snap_run){ .kind = hit.kind == EXT_ABSENT ? SNAP_K_HOLE :
@@ -54,8 +47,32 @@ int snap_disk_map(struct snap_disk *d, uint64_t off, uint64_t len, struct snap_r
 			run->has_place = run->kind == SNAP_K_DATA;
 		}
 	}
+	return r;
+}
+
+int snap_disk_map(struct snap_disk *d, uint64_t off, uint64_t len, struct snap_run *run,
+		  struct err *err)
+{
+	int r = disk_check_range(d, off, len, err);
+
+	if (!r && !len)
+		r = err_set(err, ERR_INVALID, "cannot map an empty range");
+	if (r)
+		return r;
+	r = disk_enter(d, err);
+	if (!r)
+		r = disk_map(d, off, len, run, err);
 	pthread_rwlock_unlock(&d->swap);
 	return r;
+}
+
+const char *disk_desc_get(const struct snap_disk *d, const char *key)
+{
+	const char *value = NULL;
+
+	for (unsigned i = d->n; i-- > 0 && !value;)
+		value = vmdk_desc_get(&d->link[i]->desc, key);
+	return value;
 }
 
 unsigned snap_disk_nlinks(const struct snap_disk *d)

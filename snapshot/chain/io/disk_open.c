@@ -105,6 +105,7 @@ struct snap_disk *disk_new(struct snap_store *s)
 	pthread_rwlockattr_destroy(&attr);
 	pthread_mutex_init(&d->mtx_own, NULL);
 	pthread_mutex_init(&d->commit_mtx, NULL);
+	pthread_mutex_init(&d->keep_mtx, NULL);
 	pthread_mutex_init(&d->turn_mtx, NULL);
 	pthread_cond_init(&d->turn, NULL);
 	pthread_mutex_init(&d->packed_mtx, NULL);
@@ -199,11 +200,11 @@ int snap_disk_close(struct snap_disk *d, struct err *err)
 		r = r ? r : one;
 	}
 	map_fini(d);
-	mem_free(d->bounce);
 	mem_free(d->packed);
 	pthread_rwlock_destroy(&d->swap);
 	pthread_mutex_destroy(&d->mtx_own);
 	pthread_mutex_destroy(&d->commit_mtx);
+	pthread_mutex_destroy(&d->keep_mtx);
 	pthread_mutex_destroy(&d->turn_mtx);
 	pthread_cond_destroy(&d->turn);
 	pthread_mutex_destroy(&d->packed_mtx);

@@ -13,6 +13,9 @@ void snap_disk_watch(struct snap_disk *d, const struct snap_watch *w)
 {
 	pthread_rwlock_wrlock(&d->swap);
 	d->watch = w;
+	/* The last writer of the files may have left blocks that are not committed. */
+	if (w && d->write)
+		atomic_fetch_add(&d->changes, 1);
 	if (w && !d->broken)
 		backup_link_prefetch(d->link[0]->ext[0]->file);
 	pthread_rwlock_unlock(&d->swap);
@@ -25,7 +28,7 @@ void snap_disk_keep(struct snap_disk *d)
 	if (!atomic_exchange(&d->loose, false))
 		return;
 	pthread_rwlock_rdlock(&d->swap);
-	pthread_mutex_lock(&d->commit_mtx);
+	pthread_mutex_lock(&d->keep_mtx);
 	for (unsigned i = 0; i < d->n; i++) {
 		for (size_t k = 0; k < d->link[i]->n; k++) {
 			struct snap_file *f = d->link[i]->ext[k]->file;
@@ -35,7 +38,7 @@ void snap_disk_keep(struct snap_disk *d)
 				(void)f->ops->keep(f, &err);
 		}
 	}
-	pthread_mutex_unlock(&d->commit_mtx);
+	pthread_mutex_unlock(&d->keep_mtx);
 	pthread_rwlock_unlock(&d->swap);
 }
 
@@ -61,17 +64,24 @@ static bool is_noted(const struct snap_disk *d, uint64_t sector, uint64_t n)
 	const struct link *top = disk_top(d);
 
 	return d->write && top->renewed && (!top->ctk || ctk_is_marked(top->ctk, sector, n)) &&
-	       !(d->job && d->job->mirror);
+	       !job_mirrors(d);
 }
 
 bool snap_disk_is_committed(const struct snap_disk *d)
 {
-	uint64_t changes;
+	const uint64_t changes = atomic_load(&d->changes);
 
-	if (atomic_load(&d->allocating))
-		return false;
-	changes = atomic_load(&d->changes);
 	return atomic_load(&d->committed) >= changes;
+}
+
+bool snap_disk_is_buffered(struct snap_disk *d)
+{
+	bool buffered;
+
+	pthread_rwlock_rdlock(&d->swap);
+	buffered = link_is_buffered(disk_top(d));
+	pthread_rwlock_unlock(&d->swap);
+	return buffered;
 }
 
 /* Under mtx. */
@@ -90,7 +100,7 @@ static int find_place(struct snap_disk *d, uint64_t sector, uint64_t n, bool wri
 	if (hit.kind != EXT_DATA || (write && hit.link != d->n - 1))
 		return -EAGAIN;
 	e = link_ext(d->link[hit.link], sector, &start);
-	if (!e->file->ops->place || (write && !e->write))
+	if (!e->file->ops->place || (write && (!e->write || disk_is_claimed(d, sector, hit.n, hit.place))))
 		return -EAGAIN;
 	r = e->file->ops->place(e->file, write, hit.place, &p->len, &p->dev, &p->off);
 	if (r < 0) {

@@ -355,6 +355,14 @@ bool link_is_flat(const struct link *l)
 	return true;
 }
 
+bool link_is_buffered(const struct link *l)
+{
+	for (size_t i = 0; i < l->n; i++)
+		if (l->ext[i]->file && l->ext[i]->file->ops->write_back)
+			return true;
+	return false;
+}
+
 uint32_t link_unit(const struct link *l)
 {
 	uint64_t bits = l->skipped.n ? 1 : MAP_REGION;

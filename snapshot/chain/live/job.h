@@ -37,6 +37,12 @@ struct snap_job {
 	_Atomic uint64_t done, copied, mirrored;        /* bytes */
 };
 
+/* Whether writes to @d must go through job_write().  Under swap. */
+static inline bool job_mirrors(const struct snap_disk *d)
+{
+	return d->job && d->job->mirror;
+}
+
 int job_new(struct snap_disk *d, struct snap_job **out, struct err *err);
 void job_free(struct snap_job *j);
 /* Requests see it from now on, or no more (swap is taken here). */
