@@ -38,9 +38,9 @@ def rate(args: Namespace, lab: Lab, delay: float, options: str, patience: float 
     return result["requests"] / result["seconds"]
 
 
-def peer_writes(args: Namespace, lab: Lab, delay: float, options: str, kind: str) -> float:
-    qemu.create_qcow2(lab, 2, "raw" if kind == "overlay" else "")
-    with qemu.served(lab, 2, "raw" if kind == "raw" else "qcow2"):
+def peer_writes(args: Namespace, lab: Lab, delay: float, options: str, kind: str, size: str = "32G") -> float:
+    qemu.create_qcow2(lab, 2, "raw" if kind == "overlay" else "", size)
+    with qemu.served(lab, 2, "raw" if kind == "raw" else "qcow2", kind in ("qcow2", "overlay")):
         return rate(args, lab, delay, options, qemu.PATIENCE_S)
 
 
@@ -57,21 +57,44 @@ def our_writes(args: Namespace, lab: Lab, delay: float, options: str, kind: str,
 
 
 def writes(args: Namespace) -> None:
-    """First writes to a new disk of 32 GiB.  The time includes a final flush."""
+    """First writes to a new disk of 32 GiB, in IOPS.  The time includes a final flush."""
     peers: dict[tuple[float, str], list[float]] = {}
-    table.head("First writes", "Raw LUN (IOPS)", "qcow2 (IOPS)", "Overlay (IOPS)", "Thin / qcow2",
-               "Lazy-zeroed / qcow2", "Delta / overlay", "Slowest / raw")
+    table.head("First writes", "Raw LUN", "Write-back qcow2", "Write-through qcow2", "Write-through overlay", "Thin",
+               "Lazy-zeroed", "Delta", "Worst / raw", "Worst / write-through")
     for delay, version, name in itertools.product(args.delay, args.vmfs, filter(args.rows.search, WRITES)):
+        options = f"--rw write --flush-end {WRITES[name]}"
         with Lab(args, version) as lab:     # istgt does not release the space of deleted disks
-            options = f"--rw write --flush-end {WRITES[name]}"
             if (delay, options) not in peers:
                 peers[delay, options] = [qemu.retried(lambda: peer_writes(args, lab, delay, options, kind))
-                                         for kind in ("raw", "qcow2", "overlay")]
-            raw, qcow2, overlay = peers[delay, options]
+                                         for kind in ("raw", "write-back", "qcow2", "overlay")]
+                qemu.erase(2)
             thin, lazy, delta = (our_writes(args, lab, delay, options, kind, "CBT" in name)
                                  for kind in ("thin", "zeroedthick", "delta"))
-            table.row(name, version, delay, *map(table.whole, (raw, qcow2, overlay)), thin / qcow2, lazy / qcow2,
-                      delta / overlay, min(thin, lazy, delta) / raw)
+        raw, _, qcow2, overlay = peers[delay, options]
+        table.row(name, version, delay, *map(table.whole, (*peers[delay, options], thin, lazy, delta)),
+                  min(thin, lazy, delta) / raw, min(thin / qcow2, lazy / qcow2, delta / overlay))
+
+
+def rewrites(args: Namespace) -> None:
+    """Writes to a disk of 2 GiB that is full of data, without and with a new snapshot, in IOPS."""
+    table.head("Writes over data", "Raw LUN", "Write-through overlay", "Overwrites / raw", "Delta / raw",
+               "Delta / overlay")
+    for delay, version, name in itertools.product(args.delay, args.vmfs, filter(args.rows.search, WRITES)):
+        if "CBT" in name:
+            continue
+        options = f"--rw write --flush-end {WRITES[name]}"
+        one_pass = f"{options} --requests {(2 << 30) // 65536}"
+        with Lab(args, version) as lab:
+            sh("yes | head -c 2G >peer1.img; vdisk convert peer1.img a/d.vmdk; truncate -s 32G peer1.img")
+            with qemu.served(lab, 1, f"raw,size={2 << 30}"):
+                raw = rate(args, lab, delay, options)
+            overlay = qemu.retried(lambda: peer_writes(args, lab, delay, one_pass, "overlay", "2G"))
+            with exported("/d.vmdk"):
+                flat = rate(args, lab, delay, options)
+                sh("vmfs disk a snapshot /d.vmdk")
+                delta = rate(args, lab, delay, one_pass)
+        table.row(name, version, delay, table.whole(raw), table.whole(overlay), flat / raw, delta / raw,
+                  delta / overlay)
 
 
 def guest_with_disks(args: Namespace, lab: Lab) -> None:
@@ -90,14 +113,14 @@ def guest_with_disks(args: Namespace, lab: Lab) -> None:
         vmfs disk a snapshot /vm/delta.vmdk
         for disk in thin delta-000001; do hv set a/vm/vm.vmx --attach-disk a/vm/$disk.vmdk --bus scsi; done""")
     qemu.create_qcow2(lab, 2, "raw")
-    drives = " ".join(f"-drive file={lab.url('peer', lun)},format=qcow2,if=none,cache=none,id=peer{lun} "
+    drives = " ".join(f"-drive file={lab.url('peer', lun)},format=qcow2,if=none,cache=directsync,id=peer{lun} "
                       f"-device scsi-hd,bus=peer.0,drive=peer{lun}" for lun in (2, 3))
     Path("qemu").write_text(f'#!/bin/sh\nexec qemu-system-x86_64 "$@" -device pvscsi,id=peer {drives}\n')
     Path("qemu").chmod(0o755)
 
 
 def pvscsi(args: Namespace) -> None:
-    """The same in a Linux guest that has all disks on pvscsi adapters."""
+    """First writes of a Linux guest that has all disks on pvscsi adapters.  The peers are write-through."""
     table.head("First writes through pvscsi", "qcow2 (IOPS)", "Overlay (IOPS)", "Thin / qcow2", "Delta / overlay")
     for delay, version in itertools.product(args.delay, args.vmfs):
         rates = {}

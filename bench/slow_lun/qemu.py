@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The peers: raw LUNs and qcow2 images on LUNs, through QEMU's iSCSI driver with its write cache on."""
+"""The peers: raw LUNs and qcow2 images on LUNs, through QEMU's iSCSI driver."""
 import contextlib
 import math
 import sys
@@ -37,13 +37,13 @@ def create_qcow2(lab: Lab, lun: int, parent_format: str = "", size: str = "32G")
 
 
 @contextlib.contextmanager
-def served(lab: Lab, lun: int, driver: str) -> Iterator[None]:
+def served(lab: Lab, lun: int, driver: str, write_through: bool = False) -> Iterator[None]:
     """Serves the LUN on ./socket."""
     try:
         with background(
                 f"exec qemu-storage-daemon --blockdev driver={driver},node-name=n,{iscsi_options(lab, lun, 'file')} "
-                "--export type=vhost-user-blk,id=e,node-name=n,addr.type=unix,addr.path=socket,writable=on "
-                "--pidfile ready &>qemu.log"):
+                "--export type=vhost-user-blk,id=e,node-name=n,addr.type=unix,addr.path=socket,writable=on,"
+                f"writethrough={'on' if write_through else 'off'} --pidfile ready &>qemu.log"):
             wait_for("[ -e ready ]")
             yield
     finally:
