@@ -267,6 +267,7 @@ struct snap_create_params {
 	const char *adapter;            /* NULL: "lsilogic" */
 	const char *uuid;               /* its name in SCSI, as another disk's descriptor has it; NULL: a new one */
 	const struct progress *progress;
+	const char *sector_size;        /* the value of SNAP_KEY_SECTOR_SIZE; NULL: none */
 };
 /* Make an empty disk.  Durable on return; on failure nothing is left.  STREAM can't be made empty. */
 int snap_disk_create(struct snap_store *s, const char *path, const struct snap_create_params *p,

@@ -8,18 +8,8 @@
 
 static const char *const keys[] = {
 	"ddb.geometry.cylinders", "ddb.geometry.heads", "ddb.geometry.sectors", "ddb.uuid", "ddb.virtualHWVersion",
-	"ddb.toolsVersion", "ddb.toolsInstallType",
+	"ddb.toolsVersion", "ddb.toolsInstallType", SNAP_KEY_SECTOR_SIZE,
 };
-
-/* Of a chain: the first link from the top that says. */
-static const char *trait(const struct snap_disk *d, const char *key)
-{
-	const char *value = NULL;
-
-	for (unsigned i = d->n; i-- > 0 && !value;)
-		value = vmdk_desc_get(&d->link[i]->desc, key);
-	return value;
-}
 
 static bool on_volume(struct snap_store *s, const char *path)
 {
@@ -32,7 +22,7 @@ int traits_note(const struct snap_disk *d, json_t *disk, struct err *err)
 	const char *value;
 
 	for (size_t i = 0; i < ARRAY_LEN(keys); i++)
-		if ((value = trait(d, keys[i])) != NULL)
+		if ((value = disk_desc_get(d, keys[i])) != NULL)
 			json_object_set_new(o, keys[i], json_string(value));    /* what isn't UTF-8 is left out */
 	return json_object_set_new(disk, "descriptor", o) ||
 	       json_object_set_new(disk, "tracked", json_boolean(disk_top(d)->ctk || *js_text(disk, "change_id"))) ||

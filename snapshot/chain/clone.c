@@ -418,23 +418,12 @@ static int copy_raw(struct snap_disk *d, const struct begun *b, const struct kee
 	return r;
 }
 
-/* Adapter of a chain: the first link from the top that says. */
-static const char *adapter_of(const struct snap_disk *d)
-{
-	for (unsigned i = d->n; i-- > 0;) {
-		const char *a = vmdk_desc_get(&d->link[i]->desc, "ddb.adapterType");
-
-		if (a)
-			return a;
-	}
-	return NULL;
-}
-
 static int create_target(struct snap_disk *d, const struct begun *b, const struct snap_clone_params *p,
 			 const char *adapter, struct err *err)
 {
 	const struct snap_create_params cp = { .bytes = snap_disk_bytes(d), .format = p->format, .adapter = adapter,
-					       .progress = p->progress };
+					       .progress = p->progress,
+					       .sector_size = disk_desc_get(d, SNAP_KEY_SECTOR_SIZE) };
 	struct snap_rdm_params rdm;
 
 	if (!p->rdm)
@@ -483,7 +472,7 @@ int snap_disk_clone(struct snap_disk *d, struct snap_store *to, const char *path
 		    const struct snap_clone_params *p, struct snap_clone_result *res,
 		    struct err *err)
 {
-	const char *adapter = p->adapter ? p->adapter : adapter_of(d);
+	const char *adapter = p->adapter ? p->adapter : disk_desc_get(d, "ddb.adapterType");
 	bool stream = p->format == SNAP_F_STREAM && !p->rdm && !p->raw;
 	struct keep keep = { .cid = disk_top(d)->desc.cid, .bytes = snap_disk_bytes(d) };
 	struct snap_clone_result dummy;

@@ -219,6 +219,8 @@ int disk_make(struct snap_store *s, const char *path, const char *desc, const st
 	n.random = random;
 	if (!r)
 		r = vmdk_desc_make(&n, &d, err);
+	if (!r && cp->sector_size)
+		r = vmdk_desc_set(&d, SNAP_KEY_SECTOR_SIZE, cp->sector_size, err);
 	if (!r)
 		r = vmdk_desc_text(&d, &text, &len, err);
 	if (!r)

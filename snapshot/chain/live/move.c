@@ -205,7 +205,7 @@ static int make_base(struct snap_job *j, struct err *err)
 	const struct snap_create_params cp = { .bytes = l->desc.sectors * VMDK_SECTOR,
 					       .format = format_of(l),
 					       .adapter = vmdk_desc_get(&l->desc, "ddb.adapterType"),
-					       .uuid = j->uuid };
+					       .uuid = j->uuid, .sector_size = disk_desc_get(j->d, SNAP_KEY_SECTOR_SIZE) };
 	int r = snap_disk_create(j->to_store, j->made[0], &cp, err);
 
 	j->nours = !r;
