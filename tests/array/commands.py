@@ -4,7 +4,6 @@ import struct
 
 import reservations
 import status
-from medium import BLOCK
 from status import Failure
 
 MAX_TRANSFER_BLOCKS = 8192
@@ -12,9 +11,9 @@ MAX_ZERO_BLOCKS = 1 << 20
 
 
 def byte_range(unit, lba, blocks):
-    if (lba + blocks) * BLOCK > unit.medium.size:
+    if (lba + blocks) * unit.medium.block > unit.medium.size:
         raise Failure(status.OUT_OF_RANGE)
-    return lba * BLOCK, blocks * BLOCK
+    return lba * unit.medium.block, blocks * unit.medium.block
 
 
 def addressed_range(unit, cdb):
@@ -67,7 +66,7 @@ def mode_sense(unit, task):
 def read_capacity(unit, task):
     if task.cdb[1] & 0x1f != 0x10:
         raise Failure(status.INVALID_FIELD)
-    return struct.pack(">QI2xB17x", unit.medium.size // BLOCK - 1, BLOCK, 0xc0)
+    return struct.pack(">QI2xB17x", unit.medium.size // unit.medium.block - 1, unit.medium.block, 0xc0)
 
 
 def read(unit, task):
@@ -81,7 +80,7 @@ def write(unit, task):
 
 def ats(unit, task):
     offset, length = addressed_range(unit, task.cdb)
-    if length != BLOCK:
+    if length != unit.medium.block:
         raise Failure(status.INVALID_FIELD)
     if unit.medium.read(offset, length) != task.data[:length]:
         raise Failure(status.MISCOMPARE)
@@ -91,7 +90,7 @@ def ats(unit, task):
 def write_same(unit, task):
     offset, length = addressed_range(unit, task.cdb)
     if any(task.data):
-        unit.medium.write(offset, task.data * (length // BLOCK), not unit.cache)
+        unit.medium.write(offset, task.data * (length // unit.medium.block), not unit.cache)
     else:
         unit.medium.zero(offset, length, not unit.cache)
 

@@ -96,8 +96,12 @@ class Control:
         """Keeps commands in the backing store for a number of seconds, after their reservation check."""
         self._add_rule(host, ops, count, seconds, delay=by, lba=lba)
 
+    def stall(self, seconds, host="", ops=""):
+        """Keeps all commands that arrive in the next seconds in the backing store, until that time has passed."""
+        self._add_rule(host, ops, math.inf, seconds, delay=None)
+
     def heal(self, host=""):
-        """Ends the outages, and the rules of fail and delay, that name this host."""
+        """Ends the outages, and the rules of fail, delay and stall, that name this host."""
         self.unit.rules = [rule for rule in self.unit.rules if host not in ("", rule.host)]
         self.network.outages = [outage for outage in self.network.outages if host not in ("", outage[0])]
         for connection in list(self.network.connections):
@@ -113,7 +117,7 @@ class Control:
 
     def remap(self, path, attention=status.LUNS_CHANGED):
         """Presents another image, which has another identifier and no reservation."""
-        self.unit.medium = Medium(path)
+        self.unit.medium = Medium(path, self.unit.medium.block)
         self.unit.reservations = Reservations()
         self._interrupt(attention)
 

@@ -16,7 +16,8 @@ LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 class Medium:
-    def __init__(self, path):
+    def __init__(self, path, block=BLOCK):
+        self.block = block
         self.path = os.path.abspath(path)
         self.fd = os.open(path, os.O_RDWR)
         self.size = os.fstat(self.fd).st_size
@@ -75,9 +76,9 @@ class Medium:
         old = self.read(offset, len(new))
         if old == new:
             return
-        for at in range(0, len(old), BLOCK):
-            if old[at:at + BLOCK] != new[at:at + BLOCK]:
-                self.earlier.setdefault(offset + at, []).append(old[at:at + BLOCK])
+        for at in range(0, len(old), self.block):
+            if old[at:at + self.block] != new[at:at + self.block]:
+                self.earlier.setdefault(offset + at, []).append(old[at:at + self.block])
 
     def _allocated(self, start, end):
         while start < end:

@@ -1,21 +1,21 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """An iSCSI target that injects the array faults of doc/locking.md 2.9.
 
-usage: target.py IMAGE
-
-Serves IMAGE as LUN 0 of any target name, and prints three loopback ports: two portals and the control port.
+Serves IMAGE as LUN 0 of any target name, and prints three ports: two portals and the control port.
 A control request is a line "METHOD [NAME=VALUE...]" (see control.py).  The reply is "ok JSON" or "error TEXT".
 """
+import argparse
 import asyncio
 import functools
 import json
 import shlex
-import sys
 
 from control import Control, Network
 from iscsi import Connection
-from medium import Medium
+from medium import BLOCK, Medium
 from unit import Unit
+
+LOOPBACK = "127.0.0.1"
 
 
 def parse_argument(word):
@@ -36,18 +36,24 @@ async def answer(control, reader, writer):
     writer.close()
 
 
-async def main(image):
+async def main(image, address=LOOPBACK, block=BLOCK, control=None):
     loop = asyncio.get_running_loop()
-    unit = Unit(Medium(image))
+    unit = Unit(Medium(image, block))
     network = Network()
-    servers = [await loop.create_server(functools.partial(Connection, unit, network, portal), "127.0.0.1", 0)
+    servers = [await loop.create_server(functools.partial(Connection, unit, network, portal), address, 0)
                for portal in range(2)]
-    servers.append(await asyncio.start_server(functools.partial(answer, Control(unit, network)), "127.0.0.1", 0))
+    handler = functools.partial(answer, Control(unit, network))
+    servers.append(await asyncio.start_server(handler, LOOPBACK, 0))
+    if control:
+        await asyncio.start_unix_server(handler, control)
     print(*(server.sockets[0].getsockname()[1] for server in servers), flush=True)
     await loop.create_future()
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 2:
-        sys.exit(__doc__)
-    asyncio.run(main(sys.argv[1]))
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("image", metavar="IMAGE")
+    parser.add_argument("--address", default=LOOPBACK, help="address of the portals (default: %(default)s)")
+    parser.add_argument("--block", type=int, default=BLOCK, help="sector size in bytes (default: %(default)s)")
+    parser.add_argument("--control", metavar="PATH", help="also take control requests on this Unix socket")
+    asyncio.run(main(**vars(parser.parse_args())))

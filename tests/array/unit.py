@@ -51,7 +51,7 @@ class Rule:
     count: float
     until: float
     code: str = ""
-    delay: float = 0
+    delay: float | None = 0  # None: until the rule ends
     lba: int | None = None
 
     def take(self, task):
@@ -140,7 +140,7 @@ class Unit:
             if rule.code:
                 raise Failure(rule.code)
             task.delayed = True
-            return rule.delay
+            return rule.until - time.monotonic() if rule.delay is None else rule.delay
         return self.latency
 
     def _execute(self, task):
