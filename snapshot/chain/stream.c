@@ -24,6 +24,7 @@ struct stream {
 	uint8_t table[TABLE_BYTES];
 	bool used;                      /* the table has entries */
 	uint64_t sectors, ntables;
+	struct snap_run run;            /* of the source, at the current grain */
 };
 
 static int put(struct stream *st, const void *buf, size_t len, struct err *err)
@@ -80,11 +81,13 @@ static int put_table(struct stream *st, uint64_t t, struct err *err)
 static int read_grain(struct snap_disk *d, struct stream *st, uint64_t first, uint64_t n, bool *any,
 		      struct err *err)
 {
-	struct snap_run run;
-	int r = snap_disk_map(d, first * VMDK_SECTOR, n * VMDK_SECTOR, &run, err);
+	struct snap_run *run = &st->run;
+	int r = 0;
 
 	*any = false;
-	if (r || (run.kind != SNAP_K_DATA && run.len == n * VMDK_SECTOR))
+	if (first * VMDK_SECTOR >= run->off + run->len)
+		r = snap_disk_map(d, first * VMDK_SECTOR, (st->sectors - first) * VMDK_SECTOR, run, err);
+	if (r || (run->kind != SNAP_K_DATA && run->off + run->len >= (first + n) * VMDK_SECTOR))
 		return r;
 	memset(st->grain, 0, GRAIN_BYTES);
 	r = snap_disk_read(d, st->grain, (size_t)(n * VMDK_SECTOR), first * VMDK_SECTOR, err);
