@@ -96,12 +96,12 @@ class Lab:
             reply.status, reply.error = 3 if error["class"] in ("BUSY", "REFUSED") else 1, error["desc"]
         return reply
 
-    def wait(self, invariant, complaint, condition):
+    def wait(self, invariant, complaint, condition, pause=0.3):
         deadline = time.monotonic() + COMMAND_LIMIT
         while not condition():
             if time.monotonic() > deadline:
                 raise Violation(invariant, complaint)
-            time.sleep(0.3)
+            time.sleep(pause)
 
     def must(self, host, *args):
         outcome = self.hv(host, *args)

@@ -1,0 +1,103 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The faults.  prepare() precedes an operation, strike() comes while it runs, and heal() follows."""
+import errno
+import os
+import signal
+import time
+
+from hosts import LEASE_SECONDS
+
+
+class Fault:
+    precedes_operation = False
+
+    def __init__(self, world, hosts, datastores):
+        """hosts and datastores are those that the operation uses."""
+        self.world = world
+        self.lab = world.lab
+        self.host = world.rnd.choice(hosts)
+        self.datastore = world.rnd.choice(datastores)
+        self.datastores = datastores
+
+    def prepare(self):
+        pass
+
+    def strike(self):
+        pass
+
+    def heal(self, call):
+        raise NotImplementedError
+
+
+class DaemonKilled(Fault):
+    def prepare(self):
+        self.process = self.lab.daemon_of(self.host, self.datastore)
+
+    def strike(self):
+        descriptor = os.open(self.process, os.O_RDONLY)
+        signal.pidfd_send_signal(descriptor, signal.SIGKILL)
+        os.close(descriptor)
+
+    def heal(self, call):
+        """The host daemon mounts the datastore again."""
+        self.lab.wait("M7", f"{self.datastore} is not mounted again", self._is_mounted)
+
+    def _is_mounted(self):
+        return not self.process.exists() and os.path.ismount(self.lab.path(self.host, f"/run/{self.datastore}"))
+
+
+class HostCrashed(Fault):
+    """All processes of the host end, and its /run is lost."""
+
+    def strike(self):
+        self.lab.do(f"power_off {self.host}")
+
+    def heal(self, call):
+        self.lab.do(f"power_on {self.host}")
+
+
+class ArrayStalled(Fault):
+    """Either only the writes wait, or all commands do, for so long that the leases lapse."""
+
+    def strike(self):
+        self.seconds, commands = self.world.rnd.choice([(1.5, "write"), (LEASE_SECONDS, "")])
+        self.lab.array(self.datastore, f"stall seconds={self.seconds} ops={commands}")
+
+    def heal(self, call):
+        time.sleep(self.seconds)
+
+
+class DatastoreFull(Fault):
+    """A few MiB may stay free, so that the space ends in the middle of the operation."""
+    precedes_operation = True
+
+    def prepare(self):
+        for datastore in self.datastores:
+            with open(self._filler(datastore), "wb") as filler:
+                size = self._fill(filler.fileno())
+                filler.truncate(size - (self.world.rnd.choice([0, 0, 1, 4]) << 20))
+
+    def _filler(self, datastore):
+        return self.lab.path(self.host, f"/run/{datastore}/filler")
+
+    def _fill(self, descriptor):
+        size = 0
+        for mib in 1024, 128, 16, 1:
+            try:
+                while True:
+                    os.posix_fallocate(descriptor, size, mib << 20)
+                    size += mib << 20
+            except OSError as error:
+                if error.errno != errno.ENOSPC:
+                    raise
+        return size
+
+    def heal(self, call):
+        time.sleep(0.5)
+        call.ends_within(4)
+        for datastore in self.datastores:
+            self._filler(datastore).unlink()
+
+
+FAULTS = {"daemon_killed": DaemonKilled, "host_crashed": HostCrashed, "array_stalled": ArrayStalled,
+          "datastore_full": DatastoreFull}

@@ -1,0 +1,115 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Checks the disk contract, D1 to D5 of doc/design.md, under a guest that keeps writing.
+
+A seed fixes the choices, not the timing.
+"""
+import argparse
+import os
+import sys
+import traceback
+
+import checks
+import plan
+import table
+from hosts import Hosts
+from lab import Violation
+from steps import STEPS, Step, fence
+from world import LAYOUTS, World
+
+SHORT = ["backup", "backup", "snapshot", "reset_cbt", "delete_snapshot", "backup", "migrate", "extend",
+         "move:move:datastore_full", "memory_snapshot", "suspend:suspend:array_stalled", "revert",
+         "delete_all:snapshot.delete-all:daemon_killed", "snapshot:snapshot.create:host_crashed", "backup"]
+FAULT_ATTEMPTS = 10
+
+
+def parse_arguments():
+    parser = argparse.ArgumentParser(prog="torture-disks.sh", description=__doc__,
+                                     epilog=f"steps: {' '.join(STEPS)} fence; faults: {' '.join(plan.FAULTS)}")
+    parser.add_argument("entries", nargs="*", default=SHORT, metavar="STEP[:OPERATION:FAULT]",
+                        help="what to run (default: a short sequence)")
+    parser.add_argument("--seed", type=int, default=os.environ.get("LUNETTE_SEED", 1),
+                        help="default: LUNETTE_SEED, or 1")
+    parser.add_argument("--layout", type=int, choices=range(len(LAYOUTS)),
+                        help="LUNs and disks; see world.py (default: by the seed and the part)")
+    parser.add_argument("--part", type=int, choices=range(1, plan.PARTS + 1), help="run a part of the full coverage")
+    parser.add_argument("--record", default=os.devnull, metavar="FILE",
+                        help="append what has passed to this file; a part skips what is already there")
+    parser.add_argument("--report", action="store_true", help="only print the coverage, and fail if it is incomplete")
+    parser.add_argument("--ignore-space", action="store_true", help="do not check provisioning and allocation")
+    parser.add_argument("--hold", action="store_true", help="after a failure, keep the hosts until the input ends")
+    return parser.parse_args()
+
+
+def run_step(w, name):
+    step = STEPS[name] if name != "fence" else Step(fence, ())
+    w.begin_step(step.operations)
+    step.function(w)
+    omitted = set(step.operations) - w.operations_run
+    if omitted and not w.struck:
+        raise Violation("coverage", f"{name} has not run {omitted}")
+    w.end_step()
+    checks.after_step(w)
+
+
+def run_entry(w, entry):
+    """Repeats the step until its fault has struck while the operation was running."""
+    name, *w.armed = entry.split(":")
+    for _ in range(FAULT_ATTEMPTS):
+        w.lab.note(entry)
+        run_step(w, name)
+        if not w.armed:
+            return
+    raise Violation("coverage", f"{entry}: the operation always ended before the fault")
+
+
+def run(lab, options, record, begun):
+    w = World(lab, options.seed, LAYOUTS[options.layout], not options.ignore_space)
+    for entry in options.entries:
+        begun.append(entry)
+        run_entry(w, entry)
+        record.add(entry)
+        record.add(",".join(map(plan.step_of, begun[-2:])))
+    w.guest.read_back(share=1)
+    w.stop()
+    w.guest.check()
+    lab.check_datastores()
+    if options.part:
+        record.add(f"part{options.part}")
+    lab.note(f"passed: {len(begun)} steps, {w.guest.answers} requests, {dict(w.counts)}")
+
+
+def main():
+    options = parse_arguments()
+    record = plan.Record(options.record)
+    if problems := table.problems():
+        sys.exit("\n".join(problems))
+    if options.report:
+        return 0 if record.report() else 1
+    if options.part:
+        if f"part{options.part}" in record.passed():
+            return 0
+        options.entries = plan.part(options.seed, options.part, record.passed()) + ["fence", "backup"]
+        options.seed += options.part - 1
+    if options.layout is None:
+        options.layout = (options.seed - 1) % len(LAYOUTS)
+    lab = Hosts()
+    lab.note(LAYOUTS[options.layout])
+    begun = []
+    try:
+        run(lab, options, record, begun)
+    except Exception as error:
+        traceback.print_exc(file=sys.stdout)
+        lab.print_logs()
+        print(f"FAILED: {error}")
+        print(f"to repeat: torture-disks.sh --seed {options.seed} --layout {options.layout}", *begun, flush=True)
+        if options.hold:
+            lab.note(f"holding {lab.dir}; the first processes of the hosts are {lab.init}")
+            sys.stdin.read()
+        return 1
+    finally:
+        lab.close()
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

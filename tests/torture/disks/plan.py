@@ -1,0 +1,83 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What the full run must cover, its division into parts, and the record of what has passed.
+
+An item is "FIRST,SECOND" for two consecutive steps, or "STEP:OPERATION:FAULT".
+"""
+import itertools
+import random
+
+from faults import FAULTS
+from steps import STEPS
+
+PARTS = 8
+
+
+def all_pairs():
+    return [f"{first},{second}" for first, second in itertools.product(STEPS, STEPS)]
+
+
+def all_faults():
+    return [f"{name}:{operation}:{fault}" for name, step in STEPS.items() for operation in step.operations
+            for fault in FAULTS]
+
+
+def eulerian_walk(rnd):
+    """A sequence of steps that has each ordered pair once (Hierholzer's algorithm)."""
+    successors = {name: rnd.sample(list(STEPS), len(STEPS)) for name in STEPS}
+    stack = [rnd.choice(list(STEPS))]
+    walk = []
+    while stack:
+        if successors[stack[-1]]:
+            stack.append(successors[stack[-1]].pop())
+        else:
+            walk.append(stack.pop())
+    return walk
+
+
+def step_of(entry):
+    return entry.partition(":")[0]
+
+
+def part(seed, number, passed):
+    """The entries, "STEP" or "STEP:OPERATION:FAULT", that cover what is left of a part.  The first part is 1."""
+    rnd = random.Random(seed)
+    walk = eulerian_walk(rnd)
+    for fault in all_faults():
+        places = [index for index in range(1, len(walk)) if walk[index] == step_of(fault)]
+        walk[rnd.choice(places)] = fault
+    pairs = list(itertools.pairwise(walk))
+    entries = []
+    for previous, entry in pairs[len(pairs) * (number - 1) // PARTS:len(pairs) * number // PARTS]:
+        first, second = step_of(previous), step_of(entry)
+        if f"{first},{second}" in passed and (entry == second or entry in passed):
+            continue
+        if not entries or step_of(entries[-1]) != first:
+            entries.append(first)
+        entries.append(entry)
+    return entries
+
+
+class Record:
+    """A file with a line for each item that has passed.  Several processes can append to it."""
+
+    def __init__(self, path):
+        self.file = open(path, "a+", buffering=1)
+
+    def add(self, item):
+        self.file.write(item + "\n")
+
+    def passed(self):
+        self.file.seek(0)
+        return set(self.file.read().split())
+
+    def report(self):
+        """Prints the coverage, and returns whether it is complete."""
+        passed = self.passed()
+        missing = []
+        for title, items in (("ordered pairs of steps", all_pairs()), ("operations with a fault", all_faults()),
+                             ("parts with a clean fsck", [f"part{number + 1}" for number in range(PARTS)])):
+            print(f"{len(passed.intersection(items))} of {len(items)} {title}")
+            missing += [item for item in items if item not in passed]
+        if missing:
+            print("missing:", *missing[:30], "..." if missing[30:] else "")
+        return not missing
