@@ -10,6 +10,7 @@
 
 #define TABLE_ALIGN 512u                /* in memory: parts of them are written as they are */
 #define PIECES 130u
+#define DIR_GAP_SECTORS 15u             /* unchanged ones that are rewritten to save a command */
 #define GAP_TABLES 1024u                /* that are looked for behind each other, each time */
 
 static struct sparse *sp(struct ext *e)
@@ -504,11 +505,41 @@ static unsigned list_tables(const struct sparse *s, bool new, struct snap_piece 
 	return n;
 }
 
+/* They are neighbours in the file, so a copy makes them one write. */
+static int write_new_tables(struct sparse *s, struct snap_piece *p, struct err *err)
+{
+	const unsigned tables = list_tables(s, true, p);
+	const size_t bytes = sparse_table_bytes(s);
+	MEM_AUTO uint8_t *copy = tables ? mem_buffer(4096, tables * bytes) : NULL;
+	unsigned n = 0;
+
+	if (tables && !copy)
+		return err_set(err, ERR_NOMEM, "grain tables");
+	for (unsigned i = 0; i < tables; i++) {
+		memcpy(copy + i * bytes, p[i].buf, bytes);
+		if (n && p[n - 1].off + p[n - 1].len == p[i].off)
+			p[n - 1].len += bytes;
+		else
+			p[n++] = (struct snap_piece){ copy + i * bytes, bytes, p[i].off };
+	}
+	return sf_write_many(s->e.file, p, n, err);
+}
+
 static int by_number(const void *left, const void *right)
 {
 	const uint64_t *a = left, *b = right;
 
 	return (*a > *b) - (*a < *b);
+}
+
+static void encode_dir_sector(const struct sparse *s, const uint64_t *offs, uint64_t first, uint8_t *sector)
+{
+	const unsigned eb = s->fmt->entry_bytes;
+
+	memset(sector, 0, VMDK_SECTOR);
+	for (uint64_t k = 0; k < VMDK_SECTOR / eb && first + k < s->ntables; k++)
+		if (offs[first + k])
+			s->fmt->dir_set(s, sector + k * eb, offs[first + k]);
 }
 
 /* The sectors of the directory that have entries of new tables.  They are built at @sector. */
@@ -523,14 +554,14 @@ static unsigned list_dir(struct sparse *s, uint64_t dir_off, const uint64_t *off
 
 		if (!s->table[s->changed[c]].is_new || first < end)
 			continue;
-		for (uint64_t k = 0; k < per && first + k < s->ntables; k++)
-			if (offs[first + k])
-				s->fmt->dir_set(s, sector + k * eb, offs[first + k]);
-		if (!n || first != end)
+		if (!n || first - end > DIR_GAP_SECTORS * per) {
 			p[n++] = (struct snap_piece){ sector, 0, dir_off + first * eb };
-		p[n - 1].len += VMDK_SECTOR;
-		sector += VMDK_SECTOR;
-		end = first + per;
+			end = first;
+		}
+		for (; end <= first; end += per, sector += VMDK_SECTOR) {
+			encode_dir_sector(s, offs, end, sector);
+			p[n - 1].len += VMDK_SECTOR;
+		}
 	}
 	return n;
 }
@@ -538,8 +569,8 @@ static unsigned list_dir(struct sparse *s, uint64_t dir_off, const uint64_t *off
 /* What has changed in memory, after all that it points to. */
 static int write_changes(struct sparse *s, struct err *err)
 {
-	const size_t dir_bytes = s->nchanged * VMDK_SECTOR;
-	MEM_AUTO uint8_t *dir = mem_aligned(TABLE_ALIGN, 2 * dir_bytes);
+	const size_t dir_bytes = s->nchanged * (1 + DIR_GAP_SECTORS) * VMDK_SECTOR;
+	MEM_AUTO uint8_t *dir = mem_buffer(TABLE_ALIGN, 2 * dir_bytes);
 	MEM_AUTO struct snap_piece *p = mem_calloc(2 * s->nchanged, sizeof(*p));
 	unsigned n;
 	int r = 0;
@@ -549,7 +580,7 @@ static int write_changes(struct sparse *s, struct err *err)
 	if (s->fmt->write_maps)
 		r = s->fmt->write_maps(s, err);
 	if (!r)
-		r = sf_write_many(s->e.file, p, list_tables(s, true, p), err);
+		r = write_new_tables(s, p, err);
 	if (!r)
 		r = sf_flush(s->e.file, err);
 	if (r)
