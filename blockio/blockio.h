@@ -310,6 +310,12 @@ int bio_fence_kill(struct bio_dev *dev, uint64_t victim_key, struct err *err);
 /* The keys registered, one for each path of each host.  Returns how many there are; at most @max are
  * stored. */
 int bio_fence_keys(struct bio_dev *dev, uint64_t *keys, int max, struct err *err);
+/* 1 if the LUN reports that it can keep registrations through a restart (APTPL), 0 if not, or -errno. */
+int bio_fence_has_aptpl(struct bio_dev *dev, struct err *err);
+/* Whether @dev was opened with BIO_OPEN_VOLATILE_PR. */
+bool bio_fence_may_be_volatile(const struct bio_dev *dev);
+/* As bio_info.far, for an open file or directory. */
+const char *bio_network_filesystem(int fd);
 
 /*
  * The host of the volume on a SCSI LUN.  After a discontinuity, such as a new session or a unit attention, requests wait

@@ -16,7 +16,7 @@
 enum presence_verb { PRESENCE_LOCK, PRESENCE_UNLOCK, PRESENCE_TEST, PRESENCE_CLAIM };
 
 struct fence_arg {
-	enum { FENCE_REGISTER, FENCE_UNREGISTER, FENCE_KILL, FENCE_KEYS, FENCE_LIST, FENCE_MINE } verb;
+	enum { FENCE_REGISTER, FENCE_UNREGISTER, FENCE_KILL, FENCE_KEYS, FENCE_LIST, FENCE_MINE, FENCE_APTPL } verb;
 	uint64_t key;                   /* register, kill */
 	uint64_t *keys;                 /* keys; mine: one */
 	struct bio_registrant *list;    /* list */

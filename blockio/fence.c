@@ -85,3 +85,15 @@ int bio_fence_mine(struct bio_dev *dev, uint64_t *key, struct err *err)
 	*key = 0;
 	return fence(dev, &arg, err);
 }
+
+int bio_fence_has_aptpl(struct bio_dev *dev, struct err *err)
+{
+	const struct fence_arg arg = { .verb = FENCE_APTPL };
+
+	return fence(dev, &arg, err);
+}
+
+bool bio_fence_may_be_volatile(const struct bio_dev *dev)
+{
+	return dev->how.flags & BIO_OPEN_VOLATILE_PR;
+}

@@ -64,6 +64,40 @@ static int keep_off(struct vm_call *c)
 	return r == -EBUSY ? 0 : r; /* it is being started */
 }
 
+static int op_fencing(struct vm_call *c)
+{
+	struct hv_machine *m;
+	struct err why;
+	int r = hv_machine_load(c->vmx, c->store, &m, c->err);
+
+	if (r)
+		return r;
+	for (size_t i = 0; i < m->n_drives && !r; i++)
+		if (m->drives[i].kind == HV_DRIVE_DISK)
+			r = vm_datastore_require(c->env, m->drives[i].path, c->err);
+	if (!r && vm_fencing_check(c->env->control_dirs, m, &why) == -EPERM)
+		json_object_set_new(c->result, "problem", js_utf8(why.msg));
+	hv_machine_free(m);
+	return r;
+}
+
+/* Only some hosts may have the LUN or share.  One that gives no answer checks again before it restarts the VM. */
+static int check_fencing(struct vm_call *c)
+{
+	json_auto_t *calls = peer_ask_all("peer.fencing", json_pack("{s:s}", "vm", c->vmx));
+	json_t *call;
+	size_t i;
+
+	json_array_foreach(calls, i, call) {
+		const char *problem = js_string(json_object_get(call, "result"), "problem");
+
+		if (problem)
+			return err_set(c->err, ERR_REFUSED, "cannot enable HA: %s; copy that disk to a datastore",
+				       problem);
+	}
+	return 0;
+}
+
 static const json_t *reported_vm(json_t *reports, const char *vmx)
 {
 	return json_object_get(json_object_get(json_object_get(reports, report_owner(reports, vmx)), "vms"), vmx);
@@ -101,7 +135,8 @@ static int op_enable(struct vm_call *c)
 	if ((js_flag(c->args, "restart_on_panic") || js_number(c->args, "agent_timeout")) &&
 	    report_of_earlier_release(c->err))
 		return -c->err->errnum;
-	if (!json_object_get(entry, "ha"))
+	r = check_fencing(c);
+	if (!r && !json_object_get(entry, "ha"))
 		r = running < 0 ? keep_off(c) : admit(&m, running, c->err);
 	if (r)
 		return r;
@@ -195,6 +230,7 @@ static const struct vm_op operations[] = {
 		    "ON-PANIC=restart_on_panic AGENT-TIMEOUT=agent_timeout PROBLEM=problem",
 	  .run = op_status },
 	{ .name = "peer.ha-state", .run = op_history },
+	{ .name = "peer.fencing", .args = VM_ARGS(VM_TARGET), .host = VM_HOST_CALLER, .run = op_fencing },
 	{ .name = "peer.end-failed",
 	  .args = VM_ARGS(VM_TARGET, MONITORING),
 	  .flags = PEER_CHANGE | VM_OP_RUNTIME,

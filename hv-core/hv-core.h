@@ -215,6 +215,7 @@ struct hv_machine {
 	unsigned max_cpus;                      /* for hot add; 0: automatic */
 	bool tools;                             /* VMware Tools are answered */
 	bool syncs_clock;                       /* the guest's clock is set every minute */
+	char single_host[65];                   /* SNAP_KEY_SINGLE_HOST; empty: not set */
 	bool is_incomplete;                     /* its disks are still being imported */
 	bool keeps_clock;                       /* the guest's clock is not set after a pause */
 	char *boot_order, *hdd_order;           /* comma-separated; may be empty */

@@ -11,6 +11,7 @@
 #include "common/mem.h"
 #include "common/str.h"
 #include "hv-core/machine.h"
+#include "snapshot/snapshot.h"
 
 #define VNC_FIRST_PORT 5900
 #define MAX_CAP (1ull << 48)
@@ -185,6 +186,7 @@ static void read_hardware_options(const struct model *x)
 	m->profile = hv_profile_find(m->guest_os);
 	m->is_template |= read_flag(x, "lunette.template");
 	m->is_incomplete = read_flag(x, "lunette.incomplete");
+	snprintf(m->single_host, sizeof(m->single_host), "%s", model_get(x, "%s", SNAP_KEY_SINGLE_HOST) ?: "");
 	m->cpu_hot_add = read_flag(x, "vcpu.hotadd");
 	m->assigned_cores = assigned_cores(x);
 	m->memory_hot_add = read_flag(x, "mem.hotadd");

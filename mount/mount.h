@@ -207,6 +207,8 @@ struct snap_store;
 /* As snap_store_host(); raw device mappings on volumes that are mounted here are made, and read and written
  * through, with the help of those volumes' processes.  @control_dirs lives as long. */
 int mnt_store_host(const char *const *control_dirs, struct snap_store **s, struct err *err);
+/* snap_vmfs_check_fencing() for the mapping file at @path, which may be in use.  -ENOENT: this host lacks the LUN. */
+int mnt_rdm_check_fencing(const char *const *control_dirs, const char *path, struct err *err);
 /* As snap_store_volumes(); links on other volumes, as linked clones' parents, are read if those are mounted here. */
 int mnt_store_volumes(struct vmfs_fs *const *fs, size_t n, const char *root, const char *const *control_dirs,
 		      struct snap_store **s, struct err *err);

@@ -213,6 +213,32 @@ struct snap_ioc_map { uint64_t off, len, kind; };
 int snap_vmfs_map(struct vmfs_inode *inode, uint64_t off, uint64_t len, enum snap_range *kind, uint64_t *run,
 		  struct err *err);
 int snap_vmfs_stamp(struct vmfs_inode *inode, bool seal, struct snap_stamp *st, struct err *err);
+/* What fencing needs to know of a raw device mapping and its datastore. */
+struct snap_mapping {
+	uint32_t id;                    /* the same on all hosts */
+	bool locks;                     /* this mount takes on-disk locks */
+	bool volatile_pr;               /* it has the option allow_volatile_pr */
+};
+void snap_vmfs_mapping(struct vmfs_fs *fs, struct vmfs_inode *inode, struct snap_mapping *mapping);
+/* -EPERM, with the reason: a host that has lost its locks on @fs could still write to the mapped LUN @device. */
+int snap_vmfs_check_fencing(struct vmfs_fs *fs, const char *device, struct err *err);
+/* 0: the lease is valid.  -ESTALE: it is lost.  -EAGAIN: it has lapsed, and @wait is false. */
+int snap_vmfs_lease(struct vmfs_fs *fs, bool wait, struct err *err);
+/* The ioctls for these.  The first includes SNAP_IOC_KEEP for a reader; the argument of the second is @wait. */
+#define SNAP_IOC_MAPPING _IOR('L', 0xE0, struct snap_mapping)
+#define SNAP_IOC_LEASE _IO('L', 0xE1)
+
+/* The .vmx key that names the only host to use storage which cannot keep a second writer out. */
+#define SNAP_KEY_SINGLE_HOST "lunette.singleHost"
+/* Whether that key, which may be NULL, names this host. */
+bool snap_share_is_this_host(const char *name);
+/* Whether @path is on a network or FUSE filesystem other than VMFS. */
+bool snap_share_contains(const char *path);
+/* -EPERM, with the reason: a lock on @path is not known to exclude other hosts. */
+int snap_share_check_locks(const char *path, struct err *err);
+/* -EPERM: @path, which need not exist, is a VM's file in a directory that has lock files of ESXi or of another host. */
+int snap_share_check_users(const char *path, struct err *err);
+
 /* Have @s, which is of snap_store_host(), ask it.  Without one a mapping reads as the mount has it read. */
 void snap_store_host_mounts(struct snap_store *s, const struct snap_mounts *m);
 /* Files of an open volume, which stays the caller's; paths begin with its root.  @root: where LUNs are looked for,
@@ -317,6 +343,7 @@ struct snap_extent_info {
 	const char *parent, *uuid, *adapter;    /* of the disk; each may be NULL */
 	uint64_t disk_bytes;
 	bool thin, tracked;
+	bool mapping;                   /* @path is the file of a raw device mapping */
 	bool filtered;                  /* has VMware I/O filters, so it cannot be written */
 };
 /* Calls @found for each extent.  Also reads only the descriptor. */

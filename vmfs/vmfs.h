@@ -500,6 +500,10 @@ void vmfs_verify_holes(struct vmfs_inode *inode);
 /* ---- raw device mappings ---- */
 
 struct lvm_scsi_id;                     /* see vmfs/ondisk/fmt_lvm.h */
+/* Whether the volume is on a device that only this host can lock. */
+bool vmfs_is_local(struct vmfs_fs *fs);
+/* Whether it was opened with allow_volatile_pr, which also applies to its mapped LUNs. */
+bool vmfs_allows_volatile_pr(struct vmfs_fs *fs);
 /* Which LUN an object of type VMFS_T_RDM stands for. */
 int vmfs_rdm_identity(struct vmfs_inode *inode, struct lvm_scsi_id *id, struct err *err);
 /* The block device that it is here.  @root: of dev/, proc/ and sys/; NULL: this machine's. */

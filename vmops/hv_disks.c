@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/log.h"
 #include "common/parallel.h"
 #include "vmops/hv_live.h"
 #include "vmops/private.h"
@@ -53,7 +54,7 @@ void hv_disks_clean(void *ctx, const char *vmx)
 	free(real);
 }
 
-/* QEMU writes to a plain flat file itself, so do here what the daemon and nbdkit do before a VM gets a disk. */
+/* Returns 1 if the user may write only to the flat file, and not to its descriptor. */
 static int take_plain(const struct hv_disks *all, const char *path, struct err *err)
 {
 	struct snap_disk *disk = NULL;
@@ -65,11 +66,25 @@ static int take_plain(const struct hv_disks *all, const char *path, struct err *
 	r = snap_disk_take(s, path, err) ?: snap_disk_open(s, path, SNAP_OPEN_WRITE, &disk, err);
 	if (!r)
 		r = snap_disk_renew(disk, err);
-	if (disk && r == -EACCES)       /* the user may write only to the flat file */
-		r = 0;
+	if (disk && r == -EACCES)
+		r = 1;
 	c = snap_disk_close(disk, r ? NULL : err);
 	snap_store_close(s);
 	return r ?: c;
+}
+
+/* QEMU could open a plain flat file itself, but a guest can turn its write cache on.  nbdkit has none. */
+static int serve_file(struct hv_disk *n, const struct hv_drive *d, struct err *err)
+{
+	int r = 0;
+
+	if (d->extent_path ? d->read_only : !n->all->any_filesystem)
+		return 0;
+	if (d->extent_path)
+		r = take_plain(n->all, d->path, err);
+	if (r)
+		return r == 1 ? 0 : r;
+	return hv_bridge_start_chain(d->path, d->read_only, n->all->control_dirs[0], &n->bridge, err);
 }
 
 /* An entry cannot move, because its threads point to it.  The @node "" finds a free one. */
@@ -88,6 +103,14 @@ static uint32_t incoming_sector_bytes(const json_t *incoming, bool direct)
 	if (!incoming)
 		return 0;
 	return (uint32_t)js_number(incoming, direct ? "block" : "sector_size") ?: 512;
+}
+
+bool hv_disks_is_physical(const struct hv_machine *m, const struct hv_drive *d)
+{
+	MEM_AUTO char *map = NULL;
+	bool physical;
+
+	return !snap_disk_is_rdm(m->store, d->path, &map, &physical, NULL) && physical;
 }
 
 int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_drive *d, enum hv_accel accel,
@@ -115,6 +138,8 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 	}
 	if (d->mode == HV_MODE_INDEP_NONPERSISTENT)
 		return 0;
+	if (!incoming && !d->extent_path && hv_disks_is_physical(m, d))
+		log_warn("hv", "%s " HV_DISKS_PHYSICAL_WARNING, d->node);
 	*n = (struct hv_disk){ .all = all, .vmx = mem_strdup(m->vmx_path), .bytes = d->capacity_bytes };
 	strcpy(n->node, d->node);
 	strcpy(n->uuid, d->uuid);
@@ -122,11 +147,8 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 	r = n->vmx ? mnt_disk_attach(&p, &n->disk, err) : err_set(err, ERR_NOMEM, "drive");
 	if (r == 1 && all->needed)
 		return err_set(err, ERR_NOT_FOUND, "%s: is on no volume that is mounted on this host by vmfs-fuse", d->path);
-	if (r == 1 && d->extent_path)
-		r = d->read_only || incoming ? 0 : take_plain(all, d->path, err);
-	else if (r == 1)
-		r = !all->any_filesystem ? 0 :
-		    hv_bridge_start_chain(d->path, d->read_only, all->control_dirs[0], &n->bridge, err);
+	if (r == 1)
+		r = serve_file(n, d, err);
 	else if (!r && direct)
 		d->vhost_fd = mnt_disk_fd(n->disk);
 	else if (!r)

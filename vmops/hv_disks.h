@@ -32,6 +32,10 @@ struct hv_disks {
 void hv_disks_clean(void *ctx, const char *vmx);
 int hv_disks_attach(void *ctx, struct hv_machine *m, enum hv_accel accel, struct err *err);
 void hv_disks_detach(void *ctx);
+#define HV_DISKS_PHYSICAL_WARNING \
+	"is a physical-mode raw device mapping, but the guest gets an emulated disk, without the LUN's identity, " \
+	"reservations and other SCSI commands"
+bool hv_disks_is_physical(const struct hv_machine *m, const struct hv_drive *d);
 /* Attaches one more disk. */
 int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_drive *d, enum hv_accel accel,
 		 struct err *err);

@@ -242,6 +242,11 @@ int vm_migrate(struct vm_call *c, int (*prepare)(struct vm_call *c, json_t *args
 int vm_migrate_prepare(struct vm_call *c);
 /* Returns what a host must provide for c->vmx.  "failed": the VM was not powered off, yet no host has its lock. */
 int vm_requirements(struct vm_call *c);
+/* -EPERM, with the reason: a host without the VM's locks could write to its storage.  -EBUSY: another host uses it. */
+int vm_fencing_check(const char *const *control_dirs, const struct hv_machine *m, struct err *err);
+/* The same before a start, or before the disk @only is added.  SNAP_KEY_SINGLE_HOST overrides -EPERM. */
+int vm_fencing_require(const char *const *control_dirs, const struct hv_machine *m, const struct hv_drive *only,
+		       struct err *err);
 
 /* ---- host settings: host.json in the state directory ---- */
 

@@ -117,6 +117,11 @@ const char *file_far(int fd)
 	return name;
 }
 
+const char *bio_network_filesystem(int fd)
+{
+	return file_far(fd);
+}
+
 /* One byte for each way to a file, locked by all who take it: itself, or each of the loop devices over it. */
 #define WAY_BASE (((off_t)1 << 62) + ((off_t)1 << 33))
 #define WAY_BYTES ((off_t)1 << 21)

@@ -518,6 +518,22 @@ static int do_mine(struct sc_lun *lun, uint64_t *mine, struct err *err)
 	return n < 0 ? n : 0;
 }
 
+static int has_aptpl(struct sc_lun *lun, struct err *err)
+{
+	uint8_t buf[8] = { 0 };
+	struct sc_pr_caps caps;
+	struct sc_cmd c;
+	struct iovec v;
+	int r;
+
+	sc_pr_in(&c, SC_PR_CAPABILITIES, sizeof(buf));
+	sc_data(&c, &v, buf);
+	r = sc_lun_run(lun, &c, 0, NULL);
+	if (r && r != -EOPNOTSUPP)
+		return err_sys(err, -r, "%s: REPORT CAPABILITIES", lun->name);
+	return !r && !sc_pr_caps_parse(buf, c.moved, &caps) && caps.aptpl;
+}
+
 int sc_lun_fence(struct sc_lun *lun, const struct fence_arg *arg, struct err *err)
 {
 	int r = -EINVAL;
@@ -530,6 +546,7 @@ int sc_lun_fence(struct sc_lun *lun, const struct fence_arg *arg, struct err *er
 	case FENCE_KEYS: r = do_keys(lun, arg->keys, arg->max, err); break;
 	case FENCE_LIST: r = do_list(lun, arg->list, arg->max, arg->type, err); break;
 	case FENCE_MINE: r = do_mine(lun, arg->keys, err); break;
+	case FENCE_APTPL: r = has_aptpl(lun, err); break;
 	}
 	pthread_mutex_unlock(&lun->mtx);
 	return r;

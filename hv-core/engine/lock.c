@@ -12,6 +12,7 @@
 
 #include "common/clock.h"
 #include "common/mem.h"
+#include "common/mounts.h"
 #include "common/process.h"
 #include "common/str.h"
 #include "hv-core/engine/engine.h"
@@ -80,11 +81,14 @@ static int write_token(struct hv_lock *lock)
 
 int hv_lock_take(const char *vmx_path, struct hv_lock **out, struct err *err)
 {
-	struct hv_lock *lock = mem_zalloc(sizeof(*lock));
+	struct hv_lock *lock;
 	unsigned races = 0;
-	int rc;
+	int rc = snap_share_check_users(vmx_path, err);
 
 	*out = NULL;
+	if (rc)
+		return rc;
+	lock = mem_zalloc(sizeof(*lock));
 	if (lock)
 		lock->path = str_fmt("%s.lck", vmx_path);
 	if (!lock || !lock->path) {
@@ -118,7 +122,7 @@ static int check_token(const struct hv_lock *lock, struct err *err)
 	int rc = hv_read_file(lock->path, sizeof(lock->token), &token, &len, err);
 
 	if (rc == -ENOENT || (!rc && strcmp(token, lock->token) != 0))
-		return err_set(err, ERR_STALE, "%s was taken by another process while the datastore was unavailable",
+		return err_set(err, ERR_STALE, "%s was taken by another process while its storage was unavailable",
 			       lock->path);
 	return rc;
 }
@@ -130,8 +134,12 @@ int hv_lock_renew(struct hv_lock *lock, struct err *err)
 	int rc;
 
 	if (!fstat(lock->fd, &held) && !stat(lock->path, &named) && held.st_dev == named.st_dev &&
-	    held.st_ino == named.st_ino)
-		return 0;
+	    held.st_ino == named.st_ino) {
+		/* A file server can give the same file to another host.  A mandatory lock makes it unreadable. */
+		if (mounts_have_device(held.st_dev) || !*lock->token)
+			return 0;
+		return check_token(lock, err) == -ESTALE ? -ESTALE : 0;
+	}
 	rc = check_token(lock, err);    /* first, because a file that another host holds cannot be opened for writing */
 	if (rc)
 		return rc;

@@ -390,6 +390,8 @@ int qemu_add_drive(struct builder *b, const struct hv_drive *d)
 	r = d->path && !b->hotplug ? add_backend(b, d, node) : 0;
 	if (d->path && !d->vhost_fd)
 		end += sprintf(end, ",drive=%s", node);
+	if (!is_read_only(d) && !d->vhost_fd && !d->nbd_fd)
+		end += sprintf(end, ",write-cache=off");
 	if (b->opts->managed && (d->bus != HV_BUS_NVME || d->kind == HV_DRIVE_CDROM || d->vhost_fd))
 		end += sprintf(end, ",id=%s", node);
 	if (d->sector_bytes == 4096 && !d->vhost_fd)

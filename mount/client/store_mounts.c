@@ -79,6 +79,22 @@ static int find_lun(void *ctx, const char *path, char *device, size_t size, stru
 	return r;
 }
 
+int mnt_rdm_check_fencing(const char *const *control_dirs, const char *path, struct err *err)
+{
+	json_auto_t *res = NULL;
+	const int r = ask(control_dirs, path, "stat", NULL, &res, err);
+	const json_t *rdm = json_object_get(res, "rdm");
+
+	if (r < 0)
+		return r;
+	if (!rdm || js_flag(rdm, "fenced"))
+		return 0;
+	if (!js_string(rdm, "device"))
+		return err_set(err, ERR_NOT_FOUND, "%s: %s", path, js_string(rdm, "problem") ?: "its LUN is unknown");
+	return err_set(err, ERR_REFUSED, "the raw device mapping %s cannot be fenced: %s", path_basename(path),
+		       js_string(rdm, "why_unfenced") ?: "the datastore was mounted before the upgrade");
+}
+
 static int map_lun(void *ctx, const char *path, const char *device, uint64_t *bytes, struct err *err)
 {
 	MEM_AUTO char *full = bio_url_with_secret(device);

@@ -368,6 +368,7 @@ int verb_stat(struct verb_env *env, const json_t *args, int fd, json_t *res, str
 			rdm_describe(inode, env->root, true, res);
 		else if (arg_bool(args, "extents"))
 			r = stat_extents(inode, &a, res, err);
+		mnt_rdm_describe_fencing(env->fs, res);
 	}
 	vmfs_iput(inode, 1);
 	return r;

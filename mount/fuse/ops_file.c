@@ -423,6 +423,21 @@ static void reply_stamp(fuse_req_t req, struct handle *h, bool seal)
 		fuse_reply_ioctl(req, 0, &st, sizeof(st));
 }
 
+static void reply_mapping(fuse_req_t req, struct handle *h)
+{
+	struct mnt *m = req_mnt(req);
+	struct snap_mapping mapping;
+	int r = 0;
+
+	snap_vmfs_mapping(m->fs, h->node->inode, &mapping);
+	if (!h->writable && (m->shared || m->info.read_only))
+		r = keep(h);
+	if (r)
+		fuse_reply_err(req, -r);
+	else
+		fuse_reply_ioctl(req, 0, &mapping, sizeof(mapping));
+}
+
 static void reply_map(fuse_req_t req, struct handle *h, const void *in)
 {
 	enum snap_range kind = SNAP_HOLE;
@@ -445,7 +460,6 @@ static void op_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg, st
 	int r = -ENOTTY;
 
 	(void)ino;
-	(void)arg;
 	(void)out_size;
 	if (h && cmd == SNAP_IOC_VERIFY) {
 		reply_verify(req, h);
@@ -459,6 +473,12 @@ static void op_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg, st
 		reply_map(req, h, in);
 		return;
 	}
+	if (h && cmd == SNAP_IOC_MAPPING) {
+		reply_mapping(req, h);
+		return;
+	}
+	if (h && cmd == SNAP_IOC_LEASE)
+		r = snap_vmfs_lease(req_mnt(req)->fs, arg != NULL, mnt_err());
 	if (h && cmd == SNAP_IOC_ORDERED && !req_mnt(req)->p.writeback_cache)
 		r = 0;
 	if (h && cmd == SNAP_IOC_OFFLOAD) {

@@ -35,6 +35,21 @@ void rdm_describe(struct vmfs_inode *inode, const char *root, bool resolve, json
 		js_str(o, "problem", err.msg);
 }
 
+void mnt_rdm_describe_fencing(struct vmfs_fs *fs, json_t *res)
+{
+	json_t *rdm = json_object_get(res, "rdm");
+	const char *device = js_string(rdm, "device");
+	struct err why;
+	int r;
+
+	if (!device)
+		return;
+	r = snap_vmfs_check_fencing(fs, device, &why);
+	js_bool(rdm, "fenced", !r);
+	if (r)
+		js_str(rdm, "why_unfenced", why.msg);
+}
+
 int rdm_open(struct vmfs_inode *inode, const char *root, struct rdm *lun, struct err *err)
 {
 	const struct bio_open_params p = { .engine = BIO_ENGINE_SYNC };

@@ -13,6 +13,8 @@ struct rdm {
 
 /* "rdm" of @res: which LUN @inode maps; @resolve: and as which device it is here. */
 void rdm_describe(struct vmfs_inode *inode, const char *root, bool resolve, json_t *res);
+/* Adds "fenced" to that description and, if it is false, "why_unfenced". */
+void mnt_rdm_describe_fencing(struct vmfs_fs *fs, json_t *res);
 /* @root as for vmfs_find_lun().  bio_close(lun->dev) ends it. */
 int rdm_open(struct vmfs_inode *inode, const char *root, struct rdm *lun, struct err *err);
 /* As vmfs_read(). */

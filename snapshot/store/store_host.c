@@ -10,6 +10,7 @@
 #include <linux/magic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -41,7 +42,7 @@ struct host_file {
 	const struct snap_mounts *mounts;       /* the store's */
 	int fd;
 	dev_t device;
-	bool locked;
+	bool locked, flocked;
 	_Atomic int copy_fd;            /* the same file, to which the device copies, or nobody; or: */
 #define NOT_ASKED -1
 #define NOT_ON_VOLUME -2
@@ -387,6 +388,8 @@ static void unlock_and_close(const struct host_file *h)
 
 	if (h->locked)
 		(void)fcntl(h->fd, F_OFD_SETLK, &fl);
+	if (h->flocked)
+		(void)flock(h->fd, LOCK_UN);
 	close(h->fd);
 }
 
@@ -476,14 +479,41 @@ static const struct snap_mounts *mounts_of(struct snap_store *s)
 	return &((struct host_store *)s)->mounts;
 }
 
+static int host_lease(struct snap_file *f, bool wait, struct err *err)
+{
+	if (ioctl(host(f)->fd, SNAP_IOC_LEASE, (unsigned long)wait))
+		return err_sys(err, errno, "cannot confirm the lock of %s", host(f)->path);
+	return 0;
+}
+
+/* Nothing is written to a mapping file, so opening it takes no on-disk lock.  An older daemon lacks the ioctl. */
+static int open_lun(struct host_file *map, const char *device, unsigned flags, struct snap_file **f, struct err *err)
+{
+	struct snap_lun_lock lock = { .file = &map->f, .lease = host_lease };
+	int r = 0;
+
+	map->flocked = flags & SNAP_WRITE;
+	if (map->flocked)
+		r = flock(map->fd, LOCK_EX | LOCK_NB);
+	if (!r && !(flags & SNAP_LOOK))
+		r = ioctl(map->fd, SNAP_IOC_MAPPING, &lock.mapping);
+	if (r && (errno == EAGAIN || errno == EBUSY))
+		return err_set(err, ERR_BUSY, "%s is in use by another host", map->path);
+	if (r && errno != ENOTTY)
+		return err_sys(err, errno, "cannot lock %s", map->path);
+	return lun_open(device, &lock, flags, f, err);
+}
+
 static int host_open(struct snap_store *s, const char *path, unsigned flags, struct snap_file **f,
 		     struct err *err)
 {
 	const struct snap_mounts *m = mounts_of(s);
 	struct snap_file *map;
 	char device[512];
-	int r = open_file(path, flags, f, err);
+	int r = flags & SNAP_WRITE ? snap_share_check_users(path, err) : 0;
 
+	if (!r)
+		r = open_file(path, flags, f, err);
 	if (!r)
 		host(*f)->mounts = m;
 	if (r || !(flags & SNAP_LUN) || !m->find_lun)
@@ -494,7 +524,7 @@ static int host_open(struct snap_store *s, const char *path, unsigned flags, str
 	if (r == 1)
 		return 0;
 	if (!r)
-		r = lun_open(device, map, flags & SNAP_WRITE, f, err);
+		r = open_lun(host(map), device, flags, f, err);
 	if (r)
 		host_close(map);
 	return r;

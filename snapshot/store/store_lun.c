@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 #include "snapshot/store/store_lun.h"
 
+#include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -13,8 +14,10 @@
 
 struct lun {
 	struct snap_file f;
-	struct snap_file *map;          /* keeps other hosts off while it is written to */
+	struct snap_lun_fence fence;    /* keeps other hosts off while it is written to */
 	struct bio_dev *dev;
+	int lock_fd;                    /* keeps this host's other mappings of the LUN off; -1: none */
+	_Atomic bool write_failed;      /* that write may still arrive */
 	uint64_t bytes;                 /* as the mapping has it, or as there are */
 };
 
@@ -34,19 +37,39 @@ static int lun_read(struct snap_file *f, void *buf, size_t len, uint64_t off, st
 {
 	int r = check_end(lun_of(f), off, len, err);
 
-	return r ? r : bio_pread(lun_of(f)->dev, buf, len, off, err);
+	if (!r)
+		r = bio_pread(lun_of(f)->dev, buf, len, off, err);
+	return r ? r : snap_lun_check_lease(&lun_of(f)->fence.lock, true, err);
+}
+
+/* Durable on return.  @buf NULL: zeroes. */
+static int store(struct lun *l, const void *buf, size_t len, uint64_t off, struct err *err)
+{
+	int r = snap_lun_check_lease(&l->fence.lock, true, err);
+
+	if (r)
+		return r;
+	if (buf)
+		r = bio_pwrite(l->dev, buf, len, off, BIO_FUA, err);
+	else
+		r = bio_write_zeroes(l->dev, off, len, BIO_FUA, err);
+	if (r)
+		l->write_failed = true;
+	return r;
 }
 
 static int lun_write(struct snap_file *f, const void *buf, size_t len, uint64_t off, struct err *err)
 {
 	int r = check_end(lun_of(f), off, len, err);
 
-	return r ? r : bio_pwrite(lun_of(f)->dev, buf, len, off, 0, err);
+	return r ? r : store(lun_of(f), buf, len, off, err);
 }
 
 static int lun_flush(struct snap_file *f, struct err *err)
 {
-	return bio_info(lun_of(f)->dev)->read_only ? 0 : bio_flush(lun_of(f)->dev, err);
+	struct bio_dev *dev = lun_of(f)->dev;
+
+	return bio_info(dev)->read_only || !bio_needs_flush(dev) ? 0 : bio_flush(dev, err);
 }
 
 static int lun_size(struct snap_file *f, uint64_t *bytes, struct err *err)
@@ -70,7 +93,7 @@ static int lun_allocate(struct snap_file *f, enum snap_alloc how, uint64_t off, 
 
 	for (uint64_t at = 0, n; how != SNAP_ALLOC_LAZY && at < len && !r; at += n) {
 		n = min_u64(len - at, ZERO_STEP);
-		r = bio_write_zeroes(lun_of(f)->dev, off + at, n, 0, err);
+		r = store(lun_of(f), NULL, (size_t)n, off + at, err);
 		if (!r && !progress_report(progress, "zero", at + n, len, "bytes"))
 			r = err_set(err, ERR_INTERRUPTED, "stopped");
 	}
@@ -88,11 +111,26 @@ static int lun_map_range(struct snap_file *f, uint64_t off, uint64_t len, enum s
 	return 0;
 }
 
+static void lun_free(struct lun *l)
+{
+	struct flock unlock = { .l_type = F_UNLCK, .l_whence = SEEK_SET };
+
+	if (l->fence.dev)
+		snap_lun_release(&l->fence, !l->write_failed);
+	bio_close(l->dev);
+	if (l->lock_fd >= 0) {
+		(void)fcntl(l->lock_fd, F_OFD_SETLK, &unlock);  /* a child before its exec() may have the descriptor */
+		close(l->lock_fd);
+	}
+	mem_free(l);
+}
+
 static void lun_close(struct snap_file *f)
 {
-	bio_close(lun_of(f)->dev);
-	lun_of(f)->map->ops->close(lun_of(f)->map);
-	mem_free(f);
+	struct snap_file *map = lun_of(f)->fence.lock.file;
+
+	lun_free(lun_of(f));
+	map->ops->close(map);
 }
 
 static const struct snap_file_ops lun_ops = {
@@ -102,7 +140,7 @@ static const struct snap_file_ops lun_ops = {
 
 static int open_device(const char *path, bool write, struct bio_dev **dev, struct err *err)
 {
-	const struct bio_open_params p = { .flags = write ? BIO_OPEN_RDWR | BIO_OPEN_EXCL : 0,
+	const struct bio_open_params p = { .flags = write ? BIO_OPEN_RDWR | BIO_OPEN_EXCL | BIO_OPEN_VOLATILE_PR : 0,
 					   .engine = BIO_ENGINE_SYNC };
 	int r = bio_open(path, &p, dev, err);
 
@@ -110,24 +148,58 @@ static int open_device(const char *path, bool write, struct bio_dev **dev, struc
 		r = err_set(err, ERR_UNSUPPORTED, "%s has sectors of %u bytes, a disk has 512", path,
 			    bio_info(*dev)->sector_size);
 		bio_close(*dev);
+		*dev = NULL;
 	}
 	return r;
 }
 
-int lun_open(const char *device, struct snap_file *map, bool write, struct snap_file **f, struct err *err)
+static int lock_device(struct lun *l, const char *device, bool write, struct err *err)
+{
+	struct flock lock = { .l_type = write ? F_WRLCK : F_RDLCK, .l_whence = SEEK_SET };
+
+	l->lock_fd = open(device, (write ? O_RDWR : O_RDONLY) | O_CLOEXEC);
+	if (l->lock_fd < 0)
+		return err_sys(err, errno, "cannot open %s", device);
+	if (!fcntl(l->lock_fd, F_OFD_SETLK, &lock))
+		return 0;
+	if (errno != EAGAIN && errno != EACCES)
+		return err_sys(err, errno, "cannot lock %s", device);
+	return err_set(err, ERR_BUSY, "the LUN %s is in use on this host; stop the VM or program that has it open", device);
+}
+
+static int exclude_writers(struct lun *l, const char *device, bool write, struct err *err)
+{
+	int r = lock_device(l, device, write, err);
+
+	if (r)
+		return r;
+	if (!write)
+		return snap_lun_evict(&l->fence.lock, device, err);
+	l->fence.dev = l->dev;
+	return snap_lun_claim(&l->fence, err);
+}
+
+int lun_open(const char *device, const struct snap_lun_lock *lock, unsigned flags, struct snap_file **f,
+	     struct err *err)
 {
 	struct lun *l = mem_zalloc(sizeof(*l));
 	uint64_t bytes;
-	int r = l ? sf_size(map, &bytes, err) : err_set(err, ERR_NOMEM, "LUN");
+	int r;
 
+	if (!l)
+		return err_set(err, ERR_NOMEM, "LUN");
+	l->fence.lock = *lock;
+	l->lock_fd = -1;
+	r = sf_size(lock->file, &bytes, err);
 	if (!r)
-		r = open_device(device, write, &l->dev, err);
+		r = open_device(device, flags & SNAP_WRITE, &l->dev, err);
+	if (!r && flags & (SNAP_WRITE | SNAP_CONTENT))
+		r = exclude_writers(l, device, flags & SNAP_WRITE, err);
 	if (r) {
-		mem_free(l);
+		lun_free(l);
 		return r;
 	}
-	l->f = (struct snap_file){ .ops = &lun_ops, .store = map->store };
-	l->map = map;
+	l->f = (struct snap_file){ .ops = &lun_ops, .store = lock->file->store };
 	l->bytes = min_u64(bytes, bio_info(l->dev)->size_bytes);
 	*f = &l->f;
 	return 0;

@@ -348,12 +348,26 @@ static int find(struct vol_store *v, const char *path, unsigned flags, struct vm
 	return r;
 }
 
+static int vol_lease(struct snap_file *f, bool wait, struct err *err)
+{
+	return snap_vmfs_lease(((struct vol_file *)f)->fs, wait, err);
+}
+
+static int open_lun(struct vol_file *map, const char *root, unsigned flags, struct snap_file **f, struct err *err)
+{
+	struct snap_lun_lock lock = { .file = &map->f, .lease = vol_lease };
+	char device[512];
+	int r = vmfs_rdm_device(map->inode, root, device, sizeof(device), err);
+
+	snap_vmfs_mapping(map->fs, map->inode, &lock.mapping);
+	return r ? r : lun_open(device, &lock, flags, f, err);
+}
+
 static int vol_open(struct snap_store *s, const char *path, unsigned flags, struct snap_file **f,
 		    struct err *err)
 {
 	struct vol_file *v = new_file(store_of(s)->fs);
 	struct vmfs_attr attr;
-	char device[512];
 	int r;
 
 	if (!v)
@@ -382,7 +396,7 @@ static int vol_open(struct snap_store *s, const char *path, unsigned flags, stru
 	if (!r && flags & SNAP_WRITE) {
 		r = vmfs_hold(v->inode, err);
 		v->held = !r;
-	} else if (!r && flags & SNAP_CONTENT && attr.type == VMFS_T_FILE) {
+	} else if (!r && flags & SNAP_CONTENT) {
 		r = vmfs_hold_shared(v->inode, err);
 		v->held_shared = !r;
 		if (r)
@@ -398,9 +412,7 @@ static int vol_open(struct snap_store *s, const char *path, unsigned flags, stru
 	*f = &v->f;
 	if (attr.type != VMFS_T_RDM)
 		return 0;
-	r = vmfs_rdm_device(v->inode, store_of(s)->root, device, sizeof(device), err);
-	if (!r)
-		r = lun_open(device, &v->f, flags & SNAP_WRITE, f, err);
+	r = open_lun(v, store_of(s)->root, flags, f, err);
 	if (r) {
 		err_wrap(err, "%s", path);
 		vol_close(&v->f);

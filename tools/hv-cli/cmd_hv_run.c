@@ -129,6 +129,19 @@ static int stop_signals(void)
 	return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
 }
 
+/* hv_run() reports a configuration that cannot be read. */
+static int check_storage(const struct cli *c, struct snap_store *store, struct err *err)
+{
+	struct hv_machine *m;
+	int rc;
+
+	if (hv_machine_load(c->args[0], store, &m, NULL))
+		return 0;
+	rc = vm_fencing_require(c->control_dirs, m, NULL, err);
+	hv_machine_free(m);
+	return rc;
+}
+
 static int run(struct cli *c)
 {
 	struct hv_run_opts o = { .stop_fd = -1 };
@@ -155,7 +168,9 @@ static int run(struct cli *c)
 		return cli_fail(c, &err);
 	o.stop_fd = stop_signals();
 	have_tty = tcgetattr(STDIN_FILENO, &tty) == 0;
-	rc = hv_run(c->args[0], hv_engine_qemu(), &o, on_start, &json, &end, &err);
+	rc = check_storage(c, o.store, &err);
+	if (!rc)
+		rc = hv_run(c->args[0], hv_engine_qemu(), &o, on_start, &json, &end, &err);
 	snap_store_close(o.store);
 	if (have_tty)
 		tcsetattr(STDIN_FILENO, TCSADRAIN, &tty);       /* a killed QEMU leaves it raw */

@@ -15,6 +15,7 @@ static int writable;
 static struct snap_store *store;
 static struct snap_disk *disk;
 static uint64_t bytes;
+static _Atomic unsigned failed_flushes;
 
 /* In place of the disk, if that is of a backup. */
 static bool is_backup;
@@ -108,28 +109,56 @@ static int read_disk(void *handle, void *buf, uint32_t count, uint64_t off, uint
 	return done(r, &err);
 }
 
+/* Makes a completed change durable before it is acknowledged.  Concurrent changes share a flush. */
+static int make_durable(struct err *err)
+{
+	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+	static _Atomic uint64_t changes;
+	static uint64_t flushed;
+	const uint64_t mine = ++changes;
+	int r = 0;
+
+	pthread_mutex_lock(&mutex);
+	if (flushed < mine) {
+		const uint64_t covered = changes;
+
+		r = snap_disk_flush(disk, err);
+		if (r)
+			failed_flushes++;
+		else
+			flushed = covered;
+	}
+	pthread_mutex_unlock(&mutex);
+	return r;
+}
+
+/* @buf NULL: zeroes.  The kernel reports lost writes to only one flush, so the other requests write again. */
 static int write_disk(void *handle, const void *buf, uint32_t count, uint64_t off, uint32_t flags)
 {
+	unsigned failures;
 	struct err err;
+	int r;
 
 	(void)flags;
-	return done(snap_disk_write(handle, buf, count, off, &err), &err);
+	do {
+		failures = failed_flushes;
+		r = buf ? snap_disk_write(handle, buf, count, off, &err) : snap_disk_zero(handle, off, count, &err);
+		if (!r)
+			r = make_durable(&err);
+	} while (!r && failures != failed_flushes);
+	return done(r, &err);
 }
 
 static int zero(void *handle, uint32_t count, uint64_t off, uint32_t flags)
 {
-	struct err err;
-
-	(void)flags;
-	return done(snap_disk_zero(handle, off, count, &err), &err);
+	return write_disk(handle, NULL, count, off, flags);
 }
 
 static int flush(void *handle, uint32_t flags)
 {
-	struct err err;
-
+	(void)handle;
 	(void)flags;
-	return is_backup ? 0 : done(snap_disk_flush(handle, &err), &err);
+	return 0;
 }
 
 static struct nbdkit_plugin plugin = {

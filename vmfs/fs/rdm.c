@@ -49,6 +49,16 @@ int vmfs_rdm_device(struct vmfs_inode *inode, const char *root, char *path, size
 	return rc ? rc : vmfs_find_lun(&id, root, path, size, err);
 }
 
+bool vmfs_is_local(struct vmfs_fs *fs)
+{
+	return vmfs_volume_fence_mode(vmfs_get_volume(fs)) == LKM_FENCE_FILE;
+}
+
+bool vmfs_allows_volatile_pr(struct vmfs_fs *fs)
+{
+	return bio_fence_may_be_volatile(vmfs_volume_dev(vmfs_get_volume(fs), 0));
+}
+
 /* Who writes to the disk would write to the volume. */
 static int refuse_volume(const char *device, const char *root, struct err *err)
 {

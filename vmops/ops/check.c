@@ -7,6 +7,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "vmops/hv_disks.h"
 #include "vmops/private.h"
 
 #define VMXNET3_SAFE_MTU 3000
@@ -152,6 +153,10 @@ static void check_drive(const struct check *k, const struct hv_drive *d)
 	if (d->mode == HV_MODE_INDEP_NONPERSISTENT)
 		vm_finding(k->c, VM_VERDICT_ERROR, d->node, "use a snapshot, or 'hv start --overlay'",
 			   "the mode independent-nonpersistent is not supported");
+	if (disk && k->has_disks && !vm_datastore_require(k->c->env, d->path, NULL) && hv_disks_is_physical(k->m, d))
+		vm_finding(k->c, VM_VERDICT_WARNING, d->node,
+			   "if the guest needs these, connect it to the LUN by iSCSI itself",
+			   HV_DISKS_PHYSICAL_WARNING);
 	if (reason)
 		vm_finding(k->c, disk ? VM_VERDICT_WARNING : VM_VERDICT_OK, d->node,
 			   "before the move, add the drivers ahci and ata_piix to the guest's initramfs; "
@@ -169,6 +174,19 @@ static void check_drive(const struct check *k, const struct hv_drive *d)
 			   "gets a controller of its own and new IDs, and QEMU cannot save its state");
 }
 
+static void check_fencing(const struct check *k)
+{
+	const char *const *dirs = k->c->env->control_dirs;
+	struct err err;
+
+	if (vm_fencing_require(dirs, k->m, NULL, &err))
+		vm_finding(k->c, VM_VERDICT_ERROR, "locking", "see \"Storage without fencing\" in hv(1)", "%s",
+			   err.msg);
+	else if (*k->m->single_host && vm_fencing_check(dirs, k->m, &err))
+		vm_finding(k->c, VM_VERDICT_WARNING, "locking", "keep all other hosts away from this storage",
+			   "the VM has no HA or migration: %s", err.msg);
+}
+
 /* Opening them all finds damage, but fails while the VM runs. */
 static void check_drives(const struct check *k)
 {
@@ -183,6 +201,8 @@ static void check_drives(const struct check *k)
 	if (r && r != -EBUSY)
 		vm_finding(k->c, VM_VERDICT_ERROR, "disks",
 			   "mount the datastore, or examine the disk with 'vdisk check'", "%s", err.msg);
+	else if (k->has_disks)
+		check_fencing(k);
 	if (!r && k->has_disks && !m->suspended)
 		hv_machine_find_boot_disk(m);
 	for (size_t i = 0; i < m->n_drives && !r && k->has_disks; i++)

@@ -83,6 +83,9 @@ void vm_needs_add_files(const struct vm_env *env, const struct hv_machine *m, js
 		if (f->kind <= VM_FILE_MEDIA && !path_below(f->path, m->dir) && string_index(list, f->path) < 0)
 			json_array_append_new(list, js_utf8(f->path));
 	}
+	if (*m->single_host && vm_fencing_check(env->control_dirs, m, &ignored) == -EPERM)
+		js_str(needs, "pinned",
+		       "its storage cannot be fenced, so " SNAP_KEY_SINGLE_HOST " keeps it on its host");
 }
 
 /* The lock is read first: a VM that powers off records that before it releases the lock. */

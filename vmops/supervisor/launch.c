@@ -205,6 +205,8 @@ static int open_disks(struct supervisor *s, struct err *err)
 
 	hv_live_forget(s->env->control_dirs, s->vmx);
 	r = check_media(s, err);
+	if (!r)
+		r = vm_fencing_require(s->env->control_dirs, s->m, NULL, err);
 	if (r)
 		return r;
 	return (s->incoming ? hv_machine_measure_disks : hv_machine_open_disks)(s->m, err);

@@ -53,6 +53,7 @@ void sv_find_datastores(struct supervisor *s)
 
 	pthread_mutex_lock(&s->home_mutex);
 	s->on_datastore = add_datastore(s, datastores, s->vmx);
+	s->on_share = !s->on_datastore && snap_share_contains(s->vmx);
 	pthread_mutex_unlock(&s->home_mutex);
 	for (size_t i = 0; i < s->m->n_drives; i++)
 		if (s->m->drives[i].kind == HV_DRIVE_DISK)
@@ -200,6 +201,8 @@ static void *housekeeper(void *arg)
 			s->remounts -= remounts;
 			stale_media = true;
 		}
+		if (s->on_share && !sv_check_lock(s))
+			continue;
 		if (!sv_is_running(s))
 			continue;
 		sv_check_run_state(s);

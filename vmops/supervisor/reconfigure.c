@@ -13,7 +13,7 @@
 
 #define LIVE_KEYS                                                                                               \
 	"@(displayName|annotation|sched.*|snapshot.*|guestinfo.*|" KEY_BALLOON "|machine.id|" KEY_CUSTOMIZATION \
-	"|time.synchronize.*|tools.*|isolation.*|bios.*|?(*.)ctkEnabled"                                        \
+	"|time.synchronize.*|tools.*|isolation.*|bios.*|?(*.)ctkEnabled|" SNAP_KEY_SINGLE_HOST                  \
 	"|ethernet?.@(startConnected|networkName|wakeOnPcktRcv|allowGuest*|upt*))"
 
 static uint64_t balloon_target_mb(const struct hv_machine *m)
@@ -192,8 +192,10 @@ static int check_live(struct supervisor *s, struct hv_machine *new, json_t *sett
 static int add_disk(struct supervisor *s, struct hv_machine *m, struct hv_drive *d, struct err *err)
 {
 	struct hv_machine only = { .store = s->store, .drives = d, .n_drives = 1 };
-	int r = hv_machine_open_disks(&only, err);
+	int r = vm_fencing_require(s->env->control_dirs, m, d, err);
 
+	if (!r)
+		r = hv_machine_open_disks(&only, err);
 	if (!r)
 		r = hv_disks_add(&s->disks, m, d, s->run.accel, err);
 	if (!r)

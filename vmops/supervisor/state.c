@@ -281,16 +281,27 @@ void sv_on_event(void *ctx, const char *name, const json_t *data)
 	pthread_mutex_unlock(&s->mutex);
 }
 
-bool sv_check_lock(void *ctx)
+static bool holds_lock(struct supervisor *s, struct err *err)
 {
 	CTL_AUTO struct ctl_client *daemon = NULL;
+	char path[PATH_MAX];
+
+	if (s->on_datastore && mnt_find(s->vmx, s->env->control_dirs, &daemon))
+		return false;
+	/* A local directory may have been renamed, and a share detached.  Neither gives the lock away. */
+	if (!s->on_datastore && access(path_format(path, s->on_share ? "%s" : "%s.lck", s->vmx), F_OK))
+		return true;
+	return !hv_lock_renew(s->lock, err);
+}
+
+bool sv_check_lock(void *ctx)
+{
 	struct supervisor *s = ctx;
 	struct err err = { 0 };
 	bool held;
 
 	pthread_mutex_lock(&s->home_mutex);
-	held = s->lock && (!s->on_datastore ||
-			   (!mnt_find(s->vmx, s->env->control_dirs, &daemon) && !hv_lock_renew(s->lock, &err)));
+	held = s->lock && holds_lock(s, &err);
 	pthread_mutex_unlock(&s->home_mutex);
 	if (!held && err.cause == ERR_STALE) {
 		log_error("hv", "%s", err.msg);

@@ -97,9 +97,9 @@ START_TEST(command_line_of_a_machine)
 	ck_assert_uint_eq(has(&a, "-uuid", "564d1234-5678-9abc-def0-123456789abc"), 1);
 	ck_assert_uint_eq(has(&a, "-chardev", "socket,id=qmp,fd=7"), 1);
 	ck_assert_uint_eq(has(&a, "-device", "pvscsi,id=scsi0"), 1);
-	ck_assert_uint_eq(has(&a, "-device", "scsi-hd,bus=scsi0.0,scsi-id=0,lun=0,drive=scsi0-0,"
+	ck_assert_uint_eq(has(&a, "-device", "scsi-hd,bus=scsi0.0,scsi-id=0,lun=0,drive=scsi0-0,write-cache=off,"
 			      "bootindex=1,serial=6000c2937ba03a039f2256c52993b727,device_id=6000c2937ba03a039f22"), 1);
-	ck_assert_uint_eq(has(&a, "-device", "scsi-hd,bus=scsi0.0,scsi-id=1,lun=0,drive=scsi0-1,"
+	ck_assert_uint_eq(has(&a, "-device", "scsi-hd,bus=scsi0.0,scsi-id=1,lun=0,drive=scsi0-1,write-cache=off,"
 			      "bootindex=2,serial=6000c2937ba03a039f2256c52993b727,device_id=6000c2937ba03a039f22"), 1);
 	ck_assert_uint_eq(has(&a, "-device", "ide-cd,bus=ide.1,unit=0,drive=ide1-0,bootindex=3"), 1);
 	ck_assert_uint_eq(has(&a, "-device",
@@ -173,9 +173,9 @@ static const struct { const char *name, *value, *device; int rc; } buses[] = {
 	{ "scsi0.virtualDev", "lsilogic", "lsi53c895a,id=scsi0", 0 },
 	{ "scsi0.virtualDev", "lsisas1068", "mptsas1068,id=scsi0", 0 },
 	{ "scsi0.virtualDev", "lsisas1068",
-	  "scsi-hd,bus=scsi0.0,scsi-id=0,lun=0,drive=scsi0-0,"
+	  "scsi-hd,bus=scsi0.0,scsi-id=0,lun=0,drive=scsi0-0,write-cache=off,"
 	  "bootindex=1,serial=6000c2937ba03a039f2256c52993b727,device_id=6000c2937ba03a039f22,wwn=0x3000000000010000", 0 },
-	{ "scsi0.virtualDev", "buslogic", "ide-hd,bus=ide.0,unit=1,drive=scsi0-1,bootindex=2", 0 },
+	{ "scsi0.virtualDev", "buslogic", "ide-hd,bus=ide.0,unit=1,drive=scsi0-1,write-cache=off,bootindex=2", 0 },
 	{ "scsi0:0.mode", "independent-nonpersistent", NULL, -EOPNOTSUPP },
 };
 
@@ -203,7 +203,7 @@ START_TEST(virtio_override_and_options)
 	struct argv a;
 
 	ck_assert_int_eq(build(m, &o, HV_ACCEL_TCG, &a), 0);
-	ck_assert_uint_eq(has(&a, "-device", "virtio-blk-pci,drive=scsi0-0,bootindex=1"), 1);
+	ck_assert_uint_eq(has(&a, "-device", "virtio-blk-pci,drive=scsi0-0,write-cache=off,bootindex=1"), 1);
 	ck_assert_uint_eq(has(&a, "-chardev", "socket,id=ser0,path=/r/a,,b,server=on,wait=off"), 1);
 	ck_assert_uint_eq(has(&a, "-netdev", NULL), 0);
 	argv_free(&a);

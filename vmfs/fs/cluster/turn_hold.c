@@ -117,7 +117,7 @@ int vmfs_hold_shared(struct vmfs_inode *inode, struct err *err)
 	defer_pin(&pin, fs);
 	if (!fs->journaling && fs->host)
 		return 0;
-	if (inode->type != VMFS_FD_FILE)
+	if (inode->type != VMFS_FD_FILE && inode->type != VMFS_FD_RDM)
 		return err_set(err, ERR_INVALID, "object %#x is not a regular file", inode->id);
 	if (!fs->host)
 		return onlook_hold(inode, err);
