@@ -225,6 +225,7 @@ static int get_config(struct vhost *v, struct vhost_msg *msg)
 	if (msg->size < CONFIG_HEAD || size > msg->size - CONFIG_HEAD ||
 	    !range_ok(off, size, sizeof(config)))
 		return reply(v, msg, 0);        /* an error, as the protocol has it */
+	v->known_bytes = v->disk->bytes;
 	vblk_config(&v->blk, config);
 	memcpy(msg->payload + CONFIG_HEAD, config + off, size);
 	return reply(v, msg, CONFIG_HEAD + size);

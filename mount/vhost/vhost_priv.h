@@ -128,6 +128,7 @@ struct vhost {
 	sem_t ended;
 	/* the client's */
 	uint64_t protocol;
+	uint64_t known_bytes;           /* the size of the disk when it last read the configuration */
 	struct gmem mem;
 	struct vhost_map map[GMEM_REGIONS_MAX]; /* of mem.region[i] */
 	struct vhost_map log, keep;

@@ -259,6 +259,9 @@ static int claim(struct vhost *v)
 	if (!v->disk->read_only && !vdisk_claim(v->disk, v))
 		return vhost_fault(v, "the disk is in use at another socket");
 	vdisk_on_resize(v->disk, vhost_resized, v);
+	/* The disk may have grown while the VM was paused.  QEMU ignores a notification in that state. */
+	if (v->known_bytes != v->disk->bytes)
+		vhost_resized(v);
 	return 0;
 }
 
