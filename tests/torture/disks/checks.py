@@ -8,7 +8,7 @@ from hosts import Failed
 from lab import Violation
 from memory import DISKS, NO_STAMP
 from model import DISK_SPAN, MIB, Image, describe, differences
-from workload import AHEAD_MIB, UNUSED
+from workload import AHEAD_MIB, BOOT_DISK, UNUSED
 
 SECTOR = 512
 BOOT_SECTORS = 16
@@ -42,7 +42,7 @@ def read_image(w, paths):
         with open(w.path(raw), "rb") as file:
             for sector, data in data_sectors(file.fileno()):
                 stamp = int.from_bytes(data[:4], "little") if data[4:] == data[:-4] else NO_STAMP
-                if stamp and (disk or sector >= BOOT_SECTORS):
+                if stamp and (disk != BOOT_DISK or sector >= BOOT_SECTORS):
                     image.contents[disk * DISK_SPAN + sector] = stamp
         w.path(raw).unlink()
     return image
@@ -69,13 +69,18 @@ def geometry(w):
         raise Violation("D3", f"the guest sees the sector counts and sizes {found} instead of {expected}")
 
 
+def allocated_bytes(w, info):
+    """The kernel's cached attributes can be older than the guest's last request."""
+    return int(w.lab.output(w.host, "stat", "--cached=never", "--format=%b", info["extents"][0]["path"])) * SECTOR
+
+
 def provisioning(w, paths):
     for disk, top in enumerate(paths):
         path, base = chain(w, top)[-1]
         if base["thin"] == (disk in w.thick):
             raise Violation("D3", f"{path} has become {'thin' if base['thin'] else 'thick'}")
-        if disk in w.thick and base["allocated_bytes"] < base["bytes"]:
-            raise Violation("D3", f"the thick disk {path} keeps {base['allocated_bytes']} of its {base['bytes']} bytes")
+        if disk in w.thick and (allocated := allocated_bytes(w, base)) < base["bytes"]:
+            raise Violation("D3", f"the thick disk {path} keeps {allocated} of its {base['bytes']} bytes")
 
 
 def discards_take_no_space(w, path):
@@ -93,6 +98,14 @@ def stays_sparse(w, top):
     for path, info in chain(w, top):
         if info["allocated_bytes"] >> 20 > len(blocks) + groups * AHEAD_MIB + TABLES_MIB:
             raise Violation("D3", f"the sparse disk {path} takes {info['allocated_bytes'] >> 20} MiB")
+
+
+def space(w):
+    if w.thick:
+        w.guest.discard_block(w.rnd.choice(sorted(w.thick)))
+    paths = w.disks()
+    provisioning(w, paths)
+    stays_sparse(w, paths[0])
 
 
 def can_write(w, host, path):
@@ -150,9 +163,7 @@ def reports_changes(w, path, change_id, sectors):
 
 def after_step(w):
     w.guest.read_back(share=0.25)
-    paths = w.disks()
     geometry(w)
     if w.checks_space:
-        provisioning(w, paths)
-        stays_sparse(w, paths[0])
-    single_writer(w, w.rnd.choice(paths))
+        space(w)
+    single_writer(w, w.rnd.choice(w.disks()))

@@ -296,7 +296,7 @@ void guest_main(void)
 
 	for (u32 i = 0; i < sizeof(*DRIVER); i++)
 		((volatile u8 *)DRIVER)[i] = 0;
-	for (u32 device = 0; device < 32 && found < DISKS; device++)
+	for (u32 device = 31; device > 0 && found < DISKS; device--)
 		if (pci_read(device, 0) == VIRTIO_BLK_ID)
 			start_disk(&DRIVER->disk[found++], device);
 	STATE->booted = true;

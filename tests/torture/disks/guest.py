@@ -8,7 +8,7 @@ from typing import NamedTuple
 from lab import Violation
 from memory import BOOTED, CURRENT, IN_FLIGHT, NOT_SENT, OK, SLOTS, STRAY_ANSWERS, Batch
 from model import Image, Model
-from workload import Workload
+from workload import Workload, discard_block
 
 POSTED_BATCHES = 4
 BUSY, STEADY, SLOW = 0, 25, 100  # the pause between batches, in ticks of 2 ms
@@ -131,6 +131,13 @@ class Guest:
     def read_back(self, share):
         with self.mutex:
             self.planned.extend(self.workload.sweep(self.model.sizes, writing=True, share=share))
+        self._drain()
+
+    def discard_block(self, disk):
+        """Chooses one that the guest will not write to again in this step."""
+        with self.mutex:
+            idle = set(self.workload.blocks(disk, self.model.sizes)) - set(self.workload.focus[disk])
+            self.planned.append(discard_block(disk, min(idle)))
         self._drain()
 
     def _drain(self):

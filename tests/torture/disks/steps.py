@@ -124,10 +124,12 @@ def revert(w):
     w.running = False
     w.run("snapshot.revert", vm=VM, id=number)
     w.guest.go_back(moment)
-    if moment.batches:
-        w.follow()
-    else:
+    if not moment.batches:
         w.start()
+        return
+    if w.struck and w.state() == "suspended":
+        w.run("resume", vm=VM)
+    w.follow()
 
 
 # ---- power and location ----
@@ -188,11 +190,16 @@ def move(w):
 def extend(w):
     sizes = w.guest.model.sizes
     disk = w.rnd.randrange(1, DISKS)
+    paused = sizes[0] // MIB % 2 == 0 and not w.armed  # every other time
 
     def has_grown(number):
         return w.call("disk.info", path=w.disks()[number])["bytes"] > sizes[number] * 512
 
+    if paused:
+        w.run("pause", vm=VM)
     w.run("extend", vm=VM, disk=node(0), size=(sizes[0] + MIB) * 512, done=lambda: has_grown(0))
+    if paused:
+        w.run("resume", vm=VM)
     sizes[0] += MIB
     w.run("disk.extend", path=w.disks()[disk], bytes=(sizes[disk] + MIB) * 512, done=lambda: has_grown(disk))
     sizes[disk] += MIB
@@ -307,7 +314,7 @@ def backup(w):
     """Restores every new backup, also that of an interrupted run, and the one that retention has merged into."""
     w.run("backup.run", name=JOB)
     if w.checks_space:
-        checks.provisioning(w, w.disks())
+        checks.space(w)
     listed = listed_backups(w)
     known = w.backups
     if listed.keys() <= known.keys():

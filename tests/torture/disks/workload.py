@@ -3,6 +3,7 @@
 from memory import BATCH_REQUESTS, DISCARD, DISKS, FLUSH, READ, WRITE, ZEROES, Request
 from model import MIB
 
+BOOT_DISK = DISKS - 1  # its first MiB has the guest's code
 FOCUS_BLOCKS = 2
 WINDOW = 256  # sectors of each of those blocks that get the small requests
 AHEAD_MIB = 32  # how far the product may allocate in front of a sequential writer
@@ -22,6 +23,11 @@ def read_back(discard):
     return discard._replace(kind=READ, barrier=True)
 
 
+def discard_block(disk, block):
+    discard = Request(DISCARD, disk, block, MIB)
+    return [discard, read_back(discard)]
+
+
 class Workload:
     def __init__(self, rnd, sizes):
         self.rnd = rnd
@@ -32,12 +38,12 @@ class Workload:
     def blocks(self, disk, sizes):
         """The first sector of each MiB that the guest uses.
 
-        On the sparse disk 0, they follow the boot code, surround 4 GiB and 2 TiB, and end the disk.
+        On the sparse disk 0, they are at both ends, and around 4 GiB and 2 TiB.
         """
         if disk:
-            return list(range(0, sizes[disk], MIB))
+            return list(range(MIB if disk == BOOT_DISK else 0, sizes[disk], MIB))
         last = self.first_sizes[0] - MIB
-        starts = [MIB, 2 * MIB, 3 * MIB, 4 * MIB, 2**23 - MIB, 2**23, 2**32 - MIB, 2**32]
+        starts = [0, MIB, 2 * MIB, 3 * MIB, 2**23 - MIB, 2**23, 2**32 - MIB, 2**32]
         return [start for start in starts if start < last] + list(range(last, sizes[0], MIB))
 
     def refocus(self, sizes):
@@ -94,8 +100,7 @@ class Workload:
         """Makes the next write to a block a first write, if the disk can release space."""
         if self.rnd.random() < 0.4:
             return [Request(ZEROES, disk, block, MIB, unmap=self.rnd.random() < 0.7)]
-        discard = Request(DISCARD, disk, block, MIB)
-        return [discard, read_back(discard)]
+        return discard_block(disk, block)
 
     def _release(self, disk):
         yield self._clear(disk, self.rnd.choice(self.focus[disk]))
@@ -140,4 +145,4 @@ class Workload:
     def _unused(self, _):
         """Discards space that was never written, and reads some that may have been allocated ahead."""
         yield [Request(DISCARD, 0, self.rnd.choice(UNUSED), 16 * MIB),
-               Request(READ, 0, 5 * MIB + self.rnd.randrange(AHEAD_MIB * MIB), 64)]
+               Request(READ, 0, 4 * MIB + self.rnd.randrange(AHEAD_MIB * MIB), 64)]

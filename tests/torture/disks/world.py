@@ -12,6 +12,7 @@ from hosts import DATASTORES, Call, Failed
 from lab import Violation
 from memory import BOOTED, CURRENT, DISKS, MEMORY_MIB, Memory
 from model import MIB
+from workload import BOOT_DISK
 
 VM = "vm"
 JOB = "job"
@@ -27,19 +28,20 @@ class Layout(NamedTuple):
     latency: float  # seconds per command
     sparse_mib: int  # the size of disk 0
     thick: tuple  # the numbers of the thick disks
-    relayed: int  # the disk that is served through QEMU and NBD, as on an emulated adapter
+    relayed: tuple  # those served through QEMU and NBD, as on an emulated adapter; under TCG, the boot disk always is
 
 
 LAYOUTS = [
-    Layout(((5, 512), (6, 4096)), 0.001, 256 << 10, (1,), 2),
-    Layout(((6, 512), (5, 512)), 0.002, 8 << 10, (), 2),
-    Layout(((6, 4096), (6, 512)), 0.001, 1 << 10, (1, 2), 1),
-    Layout(((6, 512), (5, 512)), 0.001, 4 << 20, (2,), 0),
+    Layout(((5, 512), (6, 4096)), 0.001, 256 << 10, (1,), (2,)),
+    Layout(((6, 512), (5, 512)), 0.002, 8 << 10, (), (2,)),
+    Layout(((6, 4096), (6, 512)), 0.001, 1 << 10, (1, 2), (0, 2)),
+    Layout(((6, 512), (5, 512)), 0.001, 4 << 20, (2,), (2,)),
 ]
 
 
 def node(disk):
-    return f"virtio0:{disk}"
+    """The numbers count down, as in guest.c, because the firmware boots from the first node."""
+    return f"virtio0:{BOOT_DISK - disk}"
 
 
 class World:
@@ -70,11 +72,13 @@ class World:
     def _create_vm(self):
         self.lab.must(1, "create", VM, "--dir", DATASTORES[0], "--memory", str(MEMORY_MIB), "--disk-bus", "virtio",
                       "--system-image", f"{self.lab.dir}/guest.img", "--register")
-        self.call("extend", vm=VM, disk=node(0), size=self.layout.sparse_mib << 20)
-        for disk in range(1, DISKS):
-            self.call("set", vm=VM, add_disk=SMALL_MIB << 20, bus="virtio", thick=disk in self.thick)
-        self.call("set", vm=VM, settings={f"sched.{node(self.layout.relayed)}.throughputCap": "1000000",
-                                          "scsi0.present": "TRUE", "scsi0.virtualDev": "pvscsi"})
+        self.call("extend", vm=VM, disk=node(BOOT_DISK), size=SMALL_MIB << 20)
+        for disk in reversed(range(BOOT_DISK)):
+            self.call("set", vm=VM, add_disk=self.guest.model.sizes[disk] * 512, bus="virtio", thick=disk in self.thick)
+        if BOOT_DISK in self.thick:
+            self.call("disk.fill", path=self.disks()[BOOT_DISK], how="inflate")
+        limits = {f"sched.{node(disk)}.throughputCap": "1000000" for disk in self.layout.relayed}
+        self.call("set", vm=VM, settings={"scsi0.present": "TRUE", "scsi0.virtualDev": "pvscsi", **limits})
         self.call("backup.job.add", name=JOB, target=f"{self.lab.dir}/target", vms=[VM], schedule="manual",
                   keep=KEPT_BACKUPS)
         self.start()
@@ -138,7 +142,7 @@ class World:
         if self.rnd.random() < chance and not self.armed:
             self.guest.workload.commit_only()
             self.guest.advance(6)
-            self.lab.array(datastore, f"delay by={SLOW_WRITE_SECONDS} ops=write count=1000000")
+            self.lab.array(datastore, f"delay by={SLOW_WRITE_SECONDS} ops=write count=1000000 seconds=15")
         yield
         self.lab.array(datastore, "heal")
 
