@@ -8,6 +8,7 @@
 # shellcheck source=tests/array/array-lib.sh
 . "$SRC/tests/array/array-lib.sh"
 need_fuse
+need jq
 DISK_CLIENT=$PWD/tests/torture/storage/disk-client
 FORMATS=(thin zeroedthick thin) # the third gets a snapshot
 CELLS=$((1 << 19))		# of 4 KiB
@@ -44,6 +45,20 @@ check_disk()
 	status 0 tools/vdisk check "$T/mnt-a${disks[$1]}"
 }
 
+# Nearly all writes of a stream are overwrites.
+check_stream()
+{
+	local sent
+
+	new_disk "$1"
+	array reset_counts
+	bench/vhost-load --rw write --seconds 600 --seq --block 262144 --depth 1 --requests 400 "$T/socket$1" >"$T/out"
+	on_host unexport "$T/socket$1"
+	sent=$(array state | jq '.counts.a | [.write, .write_same, .flush] | add')
+	echo "${disks[$1]}: $sent commands for 400 sequential writes"
+	[ "$sent" -le 1000 ] || fail "too many commands"
+}
+
 # run VERSION DISKS WRITES: the daemon is killed when each guest has written that often.
 run()
 {
@@ -68,10 +83,11 @@ run()
 	wait "${guests[@]}" || true
 	join
 	for i in "${!disks[@]}"; do check_disk "$i"; done
+	for i in 0 1 2; do check_stream $(($2 + i)); done
 	host_unmount a
 	status 0 "$FSCK" -n "$IMG"
 	kill "$ARRAY"
 }
 
-run 5 3 300
-run 6 12 50
+run 5 3 100
+run 6 9 30

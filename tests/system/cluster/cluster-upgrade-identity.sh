@@ -7,11 +7,6 @@
 OLD=$("$SRC/scripts/build-release" cbbbaaf)
 
 # Each host finds its programs in /run/bin, as it would in /usr.
-install_on()
-{
-	on "$1" mkdir -p /run/bin
-	on "$1" find "$2/" -maxdepth 1 ! -type d -exec cp -a --remove-destination -t /run/bin {} +
-}
 prepare_host() { install_on "$1" "$OLD"; }
 upgrade()
 {

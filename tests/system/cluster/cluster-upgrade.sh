@@ -7,12 +7,6 @@
 OLD=$("$SRC/scripts/build-release" a07fbe8)
 NEW=$PWD/tools
 
-# Each host finds its programs in /run/bin, as it would in /usr.
-install_on()
-{
-	on "$1" sh -c \
-		"mkdir -p /run/bin && for p in '$2'/*; do [ -d \$p ] || cp -a --remove-destination \$p /run/bin; done"
-}
 prepare_host() { install_on "$1" "$RELEASE"; }
 upgrade()
 {

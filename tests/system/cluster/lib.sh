@@ -76,6 +76,13 @@ set_memory()
 	on "$1" mount --bind "$LAB/meminfo$1" /proc/meminfo
 }
 
+# install_on N DIR: each host finds its programs in /run/bin, as it would in /usr.
+install_on()
+{
+	on "$1" sh -c \
+		"mkdir -p /run/bin && for p in '$2'/*; do [ -d \$p ] || cp -a --remove-destination \$p /run/bin; done"
+}
+
 # stop_hostd N [SIGNAL]
 stop_hostd()
 {
