@@ -92,9 +92,10 @@ class Control:
         status.Failure(code)
         self._add_rule(host, ops, count, seconds, code=code, lba=lba)
 
-    def delay(self, by, host="", ops="write", count=1, seconds=math.inf, lba=None):
-        """Keeps commands in the backing store for a number of seconds, after their reservation check."""
-        self._add_rule(host, ops, count, seconds, delay=by, lba=lba)
+    def delay(self, by, host="", ops="write", count=1, seconds=math.inf, lba=None, text=""):
+        """Keeps commands in the backing store for a number of seconds, after their reservation check.
+        With text, it applies only to commands whose data contains that."""
+        self._add_rule(host, ops, count, seconds, delay=by, lba=lba, text=text)
 
     def stall(self, seconds, host="", ops=""):
         """Keeps all commands that arrive in the next seconds in the backing store, until that time has passed."""

@@ -53,9 +53,10 @@ class Rule:
     code: str = ""
     delay: float | None = 0  # None: until the rule ends
     lba: int | None = None
+    text: str = ""
 
     def take(self, task):
-        if self.lba not in (None, task.lba):
+        if self.lba not in (None, task.lba) or self.text.encode() not in task.data:
             return False
         if self.host not in ("", task.nexus.host) or (self.names and task.command.__name__ not in self.names):
             return False

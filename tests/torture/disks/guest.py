@@ -12,7 +12,7 @@ from workload import Workload, discard_block
 
 POSTED_BATCHES = 4
 BUSY, STEADY, SLOW = 0, 25, 100  # the pause between batches, in ticks of 2 ms
-ANSWER_SECONDS = 90
+ANSWER_SECONDS = 60
 
 
 class Moment(NamedTuple):

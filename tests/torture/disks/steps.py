@@ -57,7 +57,7 @@ def create_snapshot(w, memory):
     def created():
         return [entry for entry in w.listed_snapshots().values() if entry["name"] == name]
 
-    with w.slow_commits(chance=0.2 if memory else 0):
+    with w.slow_commits(chance=0.7 if memory else 0):
         w.run("snapshot.create", vm=VM, name=name, memory=memory, done=created)
     entry, = created()
     if entry["memory"] != memory and not w.struck:
@@ -146,7 +146,7 @@ def pause(w):
 @step("suspend", "resume")
 def suspend(w):
     w.running = False
-    with w.slow_commits(chance=0.3):
+    with w.slow_commits(chance=0.7):
         w.run("suspend", vm=VM, done=lambda: w.state() in ("suspended", "off"))
     if w.state() != "off":
         w.guest.in_transit = True

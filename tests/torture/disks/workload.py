@@ -4,6 +4,8 @@ from memory import BATCH_REQUESTS, DISCARD, DISKS, FLUSH, READ, WRITE, ZEROES, R
 from model import MIB
 
 BOOT_DISK = DISKS - 1  # its first MiB has the guest's code
+FRONT_BLOCKS = 4  # used at the start of the sparse disk
+SLOW_MARK = "SLOW"  # the stamp by which the array knows the writes to delay
 FOCUS_BLOCKS = 2
 WINDOW = 256  # sectors of each of those blocks that get the small requests
 AHEAD_MIB = 32  # how far the product may allocate in front of a sequential writer
@@ -43,7 +45,7 @@ class Workload:
         if disk:
             return list(range(MIB if disk == BOOT_DISK else 0, sizes[disk], MIB))
         last = self.first_sizes[0] - MIB
-        starts = [0, MIB, 2 * MIB, 3 * MIB, 2**23 - MIB, 2**23, 2**32 - MIB, 2**32]
+        starts = [*range(0, FRONT_BLOCKS * MIB, MIB), 2**23 - MIB, 2**23, 2**32 - MIB, 2**32]
         return [start for start in starts if start < last] + list(range(last, sizes[0], MIB))
 
     def refocus(self, sizes):
@@ -123,10 +125,12 @@ class Workload:
         yield without_overlaps(writes) + flushes
 
     def _commit(self, _):
-        """First writes to all disks, and flushes that wait for them."""
-        yield [Request(ZEROES, disk, self.focus[disk][0], MIB, unmap=True) for disk in range(DISKS)]
-        writes = without_overlaps(self._somewhere(WRITE, i % DISKS, 8) for i in range(BATCH_REQUESTS - DISKS))
-        yield writes + [Request(FLUSH, disk, barrier=disk == 0) for disk in range(DISKS)]
+        """First writes to the sparse disk, and flushes that wait for them."""
+        yield [Request(ZEROES, 0, 0, FRONT_BLOCKS * MIB, unmap=True)]
+        for block in self.rnd.sample(range(FRONT_BLOCKS), FRONT_BLOCKS):
+            writes = [self._write(0, block * MIB + offset, 8) for offset in self.rnd.sample(range(0, MIB, 8), 4)]
+            writes[0] = writes[0]._replace(count=1, stamp=int.from_bytes(SLOW_MARK.encode(), "little"))
+            yield writes + [Request(FLUSH, 0, barrier=True)]
 
     def _neighbours(self, disk):
         """Concurrent writes that share grains, and the sectors of a 4 KiB LUN."""
@@ -145,4 +149,4 @@ class Workload:
     def _unused(self, _):
         """Discards space that was never written, and reads some that may have been allocated ahead."""
         yield [Request(DISCARD, 0, self.rnd.choice(UNUSED), 16 * MIB),
-               Request(READ, 0, 4 * MIB + self.rnd.randrange(AHEAD_MIB * MIB), 64)]
+               Request(READ, 0, FRONT_BLOCKS * MIB + self.rnd.randrange(AHEAD_MIB * MIB), 64)]

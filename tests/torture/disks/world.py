@@ -7,18 +7,18 @@ import time
 from typing import NamedTuple
 
 from faults import FAULTS, HostCrashed
-from guest import BUSY, SLOW, STEADY, Guest
+from guest import BUSY, POSTED_BATCHES, SLOW, STEADY, Guest
 from hosts import DATASTORES, Call, Failed
 from lab import Violation
 from memory import BOOTED, CURRENT, DISKS, MEMORY_MIB, Memory
 from model import MIB
-from workload import BOOT_DISK
+from workload import BOOT_DISK, SLOW_MARK
 
 VM = "vm"
 JOB = "job"
 SMALL_MIB = 4
 KEPT_BACKUPS = 3
-SLOW_WRITE_SECONDS = 0.11
+SLOW_WRITE_SECONDS = 0.5
 # These stop the guest's queues at one instant, at which requests should be in flight.
 STOPS_QUEUES = {"migrate", "suspend", "snapshot.create", "pause", "reset", "stop"}
 
@@ -141,8 +141,8 @@ class World:
         datastore = self.home()
         if self.rnd.random() < chance and not self.armed:
             self.guest.workload.commit_only()
-            self.guest.advance(6)
-            self.lab.array(datastore, f"delay by={SLOW_WRITE_SECONDS} ops=write count=1000000 seconds=15")
+            self.lab.array(datastore, f"delay by={SLOW_WRITE_SECONDS} text={SLOW_MARK * 4} count=1000000")
+            self.guest.advance(POSTED_BATCHES + 1)
         yield
         self.lab.array(datastore, "heal")
 
