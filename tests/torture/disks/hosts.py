@@ -87,14 +87,14 @@ class Hosts(Lab):
         for name in DATASTORES:
             self.do(f"check_lun {name}")
 
-    def insist(self, action):
-        """Repeats an action that may fail for a while."""
+    def insist(self, action, kind=None):
+        """Repeats an action that may fail for a while, with any error or with one kind."""
         deadline = time.monotonic() + RECOVERY_SECONDS
         while True:
             try:
                 return action()
             except Failed as failure:
-                if time.monotonic() > deadline:
+                if time.monotonic() > deadline or kind not in (None, failure.kind):
                     raise
                 self.note(f"  {failure}")
             time.sleep(1)

@@ -2,6 +2,7 @@
 """The VM under test, what is known about it, and how an operation runs on it, with or without a fault."""
 import collections
 import contextlib
+import functools
 import random
 import time
 from typing import NamedTuple
@@ -86,7 +87,9 @@ class World:
     # ---- queries ----
 
     def call(self, operation, /, **arguments):
-        return self.lab.call(self.host, operation, **arguments)
+        """After a fault, the host daemon can hold the VM's lock for a moment to complete its records."""
+        call = functools.partial(self.lab.call, self.host, operation, **arguments)
+        return self.lab.insist(call, "BUSY") if self.struck else call()
 
     def path(self, path):
         return self.lab.path(self.host, path)
