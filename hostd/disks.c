@@ -50,13 +50,13 @@ static void put_extent(void *ctx, const struct snap_extent_info *x)
 		js_u64(out, "allocated_bytes", js_number(out, "allocated_bytes") + (uint64_t)st.st_blocks * 512);
 }
 
-/* Blocks that are allocated but not yet zeroed count as holes. */
-static bool is_fully_written(const char *extent)
+static const char *format_name(struct vm_call *c, const char *extent)
 {
-	FD_AUTO int fd = open(extent ?: "", O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-	struct stat st;
-
-	return fd >= 0 && !fstat(fd, &st) && lseek(fd, 0, SEEK_HOLE) == st.st_size;
+	if (js_string(c->result, "parent"))
+		return str_ends_nocase(extent ?: "", "-sesparse.vmdk") ? "sesparse" : "vmfssparse";
+	if (js_flag(c->result, "thin"))
+		return "thin";
+	return snap_disk_is_eager(c->store, disk_path(c)) ? "eagerzeroedthick" : "zeroedthick";
 }
 
 static int op_info(struct vm_call *c)
@@ -69,12 +69,7 @@ static int op_info(struct vm_call *c)
 	if (!r && first && strcmp(first, disk_path(c)) != 0 && !stat(disk_path(c), &st))
 		js_u64(c->result, "descriptor_bytes", (uint64_t)st.st_size);
 	if (!r && js_flag(c->args, "format"))
-		js_str(c->result, "format",
-		       js_string(c->result, "parent")
-			       ? str_ends_nocase(first ?: "", "-sesparse.vmdk") ? "sesparse" : "vmfssparse"
-		       : js_flag(c->result, "thin") ? "thin"
-		       : is_fully_written(first)    ? "eagerzeroedthick"
-						    : "zeroedthick");
+		js_str(c->result, "format", format_name(c, first));
 	return r;
 }
 
@@ -154,6 +149,8 @@ static int op_copy_disk(struct vm_call *c)
 
 	if (!r)
 		r = snap_disk_open(c->store, disk_path(c), 0, &d, c->err);
+	if (!r && !js_string(c->args, "format"))
+		p.format = snap_disk_provisioning(d);
 	if (!r)
 		r = make_way(c);
 	if (!r)

@@ -79,6 +79,7 @@ struct snap_backup_restore_params {
 	const char *only_disk; /* restore just the disk at this node, and return its path in *vmx */
 	/* The existing directory for the disk at @node, which the caller must then enter in the .vmx.  NULL: to_dir. */
 	const char *(*disk_dir)(void *ctx, const char *node);
+	bool keep_provisioning; /* in place of @format: as each disk was, or thin if the backup does not say */
 };
 /* Make a machine of it.  What it shows is compared first with what was copied: *problems.  Disks that it doesn't have
  * aren't present any more: @found is told. *vmx: mem_free(), may be NULL.  Disks that are there and show what the

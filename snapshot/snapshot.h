@@ -900,6 +900,13 @@ unsigned snap_disk_epoch(const struct snap_disk *d);
 /* How often tables of links were looked into. */
 uint64_t snap_disk_lookups(const struct snap_disk *d);
 
+/* ---- provisioning ---- */
+
+/* That of the base disk: SNAP_F_ZEROEDTHICK or SNAP_F_EAGERZEROEDTHICK for a thick VMFS disk, otherwise SNAP_F_THIN. */
+enum snap_format snap_disk_provisioning(const struct snap_disk *d);
+/* Is the base disk at @path eager-zeroed?  False if it cannot be read, as while a VM writes to it. */
+bool snap_disk_is_eager(struct snap_store *s, const char *path);
+
 /* ---- changed blocks ---- */
 
 #define SNAP_CHANGE_ID 64

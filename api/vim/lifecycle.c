@@ -259,7 +259,7 @@ int vim_do_upgrade(struct vim_call *v)
 }
 
 /* The disks of a clone are thin, and stored with it. */
-static int check_disk_locators(struct vim_call *v, const json_t *location)
+static int check_disk_locators(struct vim_call *v, const json_t *location, bool *thin)
 {
 	const json_t *source = vim_datastore_of(v, js_string(v->self.data, "vmx"));
 	const char *datastore = vim_arg_text(location, "datastore") ?: js_string(source, "moid");
@@ -274,6 +274,7 @@ static int check_disk_locators(struct vim_call *v, const json_t *location)
 		if (!vim_arg_is(disk, "datastore", datastore ?: "") ||
 		    (backing && !vim_arg_flag(backing, "thinProvisioned")))
 			return vim_unsupported(v, "a clone with thick disks, or with disks on several datastores");
+		*thin = *thin || backing;
 		r = vim_only(v, backing, "thinProvisioned");
 		if (r)
 			return r;
@@ -289,12 +290,13 @@ int vim_do_clone(struct vim_call *v)
 	json_t *snapshot = NULL, *customization = NULL, *args;
 	struct place p = { 0 };
 	char name[PATH_MAX];
+	bool thin = false;
 	int r = vim_only(v, spec, "location config customization powerOn snapshot template");
 
 	if (!r)
 		r = vim_only(v, location, "folder datastore pool host diskMoveType deviceChange disk");
 	if (!r)
-		r = check_disk_locators(v, location);
+		r = check_disk_locators(v, location, &thin);
 	if (!r)
 		r = read_place(v, v->args, &p);
 	if (!r)
@@ -309,6 +311,8 @@ int vim_do_clone(struct vim_call *v)
 	args = DATA(NULL, STR("name", vim_unescape(vim_arg_text(v->args, "name"), name)),
 		    VAL("dir", json_incref(p.dir)), BOOL("linked", linked),
 		    VAL("snapshot", json_incref(vim_arg(snapshot, "id"))), BOOL("register", true));
+	if (thin)
+		js_bool(args, "thin", true);
 	r = add_vm(v, "clone", vim_vm_args(v->self.data, args));
 	args = vim_keep(v, json_deep_copy(vim_arg(spec, "config")) ?: json_object());
 	json_array_extend(vim_arg_list(args, "deviceChange") ?: js_arr(args, "deviceChange"),

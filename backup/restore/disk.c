@@ -20,6 +20,7 @@ static int fill(struct vm_call *c, const char *staged, void *ctx)
 	js_u64(args, "id", source->id);
 	js_str(args, "node", js_string(c->args, "node"));
 	js_bool(args, "salvage", js_flag(c->args, "salvage"));
+	js_bool(args, "thin", js_flag(c->args, "thin"));
 	js_str(args, "to", staged);
 	return vm_run_step(c, "restore.copy", args);
 }
@@ -68,7 +69,7 @@ static const struct vm_op operations[] = {
 	  .summary = "restore one disk of a backup into a new folder",
 	  .args = VM_ARGS(BACKUP_ARG, { "node", VM_ARG_TEXT, VM_ARG_MAIN, "NODE", NULL },
 			  { "name", VM_ARG_TEXT, 0, "NAME", "name of the folder (default: SET-NUMBER-NODE)" },
-			  BACKUP_DIR_ARG, BACKUP_SALVAGE_ARG),
+			  BACKUP_DIR_ARG, BACKUP_SALVAGE_ARG, BACKUP_THIN_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .output = "=path",
 	  .run = op_restore_disk,

@@ -91,6 +91,8 @@ static int op_restore(struct vm_call *c)
 		js_bool(args, "instant", true);
 	if (js_flag(c->args, "salvage"))
 		js_bool(args, "salvage", true);
+	if (js_flag(c->args, "thin"))
+		js_bool(args, "thin", true);
 	r = backup_map_datastores(c, &source, args);
 	if (r)
 		return r;
@@ -115,7 +117,7 @@ static const struct vm_op operations[] = {
 		    "put the files that were on OLD on the datastore NEW" },
 		  { "instant", VM_ARG_FLAG, 0, NULL, "start the VM from the backup, and move it while it runs" },
 		  { "no_move", VM_ARG_FLAG, 0, NULL, "with --instant: leave the move to 'hv backup finish'" },
-		  BACKUP_SALVAGE_ARG),
+		  BACKUP_SALVAGE_ARG, BACKUP_THIN_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_INVENTORY,
 	  .output = "=vmx",
 	  .run = op_restore,

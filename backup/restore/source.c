@@ -59,6 +59,7 @@ static int op_copy_here(struct vm_call *c)
 	const struct snap_backup_restore_params p = { .to = c->store,
 						      .to_dir = js_string(c->args, "to"),
 						      .format = SNAP_F_THIN,
+						      .keep_provisioning = !js_flag(c->args, "thin"),
 						      .progress = c->progress,
 						      .damaged = js_flag(c->args, "salvage"),
 						      .instant_dir = js_string(c->args, "instant_dir"),
@@ -136,7 +137,7 @@ static int op_copy(struct vm_call *c)
 	VM_ARG("from", VM_ARG_PATH, VM_ARG_REQUIRED), VM_ARG("id", VM_ARG_NUMBER, VM_ARG_REQUIRED), \
 		VM_ARG("to", VM_ARG_TEXT, VM_ARG_REQUIRED), VM_ARG("salvage", VM_ARG_FLAG, 0),      \
 		VM_ARG("instant_dir", VM_ARG_TEXT, 0), VM_ARG("node", VM_ARG_TEXT, 0),              \
-		VM_ARG("disk_dirs", VM_ARG_OBJECT, 0)
+		VM_ARG("disk_dirs", VM_ARG_OBJECT, 0), VM_ARG("thin", VM_ARG_FLAG, 0)
 
 static const struct vm_op operations[] = {
 	{ .name = "restore.copy", .args = VM_ARGS(COPY_ARGS), .flags = VM_OP_CHANGES, .run = op_copy },

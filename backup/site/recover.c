@@ -303,6 +303,7 @@ static const struct vm_op operations[] = {
 		    "for the VMs and the cluster whose datastore is not mapped" },
 		  { "map_bridge", VM_ARG_NAMES, 0, "OLD=NEW", "connect the networks of a bridge to another" },
 		  { "vms", VM_ARG_NAMES, 0, "VM,...", "only these VMs (default: all)" },
+		  { "thin", VM_ARG_FLAG, 0, NULL, "restore thick disks as thin ones" },
 		  { "no_vms", VM_ARG_FLAG, 0, NULL, "only the settings" },
 		  { "no_secrets", VM_ARG_FLAG, 0, NULL, "leave out the settings that need the password" },
 		  { "no_cluster", VM_ARG_FLAG, 0, NULL, "create no cluster, and leave out HA and rules" },

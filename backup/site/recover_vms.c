@@ -194,6 +194,7 @@ static int restore_named(struct recovery *r, const struct saved_vm *vm, const js
 		json_pack("{s:s, s:b, s:s}", "backup", js_string(backup, "backup"), "replace", true, "dir", dir);
 	int status = map_disks(r, vm, backup, js_arr(args, "map_datastore"));
 
+	js_bool(args, "thin", js_flag(r->c->args, "thin"));
 	if (!status)
 		status = recovery_call(r, item, "backup.restore", json_incref(args));
 	if (status || js_is(backup, "name", item.name))

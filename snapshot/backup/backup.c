@@ -206,6 +206,17 @@ static int source_disk(const struct job *j, size_t k, const char **node, char **
 	return *path ? 0 : err_set(err, ERR_NOMEM, "backup");
 }
 
+/* Without a snapshot, the blocks of a disk in use cannot be examined, so every thick one looks lazy-zeroed. */
+static void keep_eager(const struct job *j, const char *node)
+{
+	const json_t *old = disk_at(json_object_get(j->last, "disks"), node);
+	json_t *disk = disk_at(json_object_get(j->manifest, "disks"), node);
+
+	if (provision_parse(js_text(old, "provisioning")) == SNAP_F_EAGERZEROEDTHICK &&
+	    provision_parse(js_text(disk, "provisioning")) == SNAP_F_ZEROEDTHICK)
+		json_object_set(disk, "provisioning", json_object_get(old, "provisioning"));
+}
+
 static int backup_disk(struct job *j, size_t k, struct err *err)
 {
 	struct moving m = { .j = j, .trusted = true, .areas = json_array() };
@@ -248,6 +259,8 @@ static int backup_disk(struct job *j, size_t k, struct err *err)
 				      .file = path_basename(path), .change_id = change_id, .full = !m.since, .areas = m.areas }, err);
 	if (!r)
 		r = traits_note(m.from, disk_at(json_object_get(j->manifest, "disks"), node), err);
+	if (!r && j->p->same_as)
+		keep_eager(j, node);
 	if (!r && m.known_since)
 		r = note_changes(&m, disk_at(json_object_get(j->manifest, "disks"), node), err);
 	(void)snap_disk_close(m.from, NULL);

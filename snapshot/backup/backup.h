@@ -143,6 +143,7 @@ int backup_firmware_note(struct repo *repo, uint32_t id, json_t *manifest, struc
 /* What guests and other programs know a disk by (geometry, UUID, ...), and whether changes are tracked: into what a manifest
  * says of it; and to the disk restored at @path.  Durable. */
 int traits_note(const struct snap_disk *d, json_t *disk, struct err *err);
+enum snap_format traits_format(const struct snap_backup_restore_params *p, const json_t *disk);
 int traits_set(struct vmdk_desc *desc, const json_t *disk, struct err *err);
 int traits_give(const struct snap_backup_restore_params *p, const char *path, const json_t *disk, struct err *err);
 

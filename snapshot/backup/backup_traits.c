@@ -25,6 +25,7 @@ int traits_note(const struct snap_disk *d, json_t *disk, struct err *err)
 		if ((value = disk_desc_get(d, keys[i])) != NULL)
 			json_object_set_new(o, keys[i], json_string(value));    /* what isn't UTF-8 is left out */
 	return json_object_set_new(disk, "descriptor", o) ||
+	       json_object_set_new(disk, "provisioning", json_string(snap_format_to_str(snap_disk_provisioning(d)))) ||
 	       json_object_set_new(disk, "tracked", json_boolean(disk_top(d)->ctk || *js_text(disk, "change_id"))) ||
 	       json_object_set_new(disk, "on_volume", json_boolean(on_volume(d->store, disk_top(d)->path))) ?
 	       err_set(err, ERR_NOMEM, "backup") : 0;
@@ -42,6 +43,11 @@ static bool may_track(const struct snap_backup_restore_params *p, const char *pa
 	if (told && p->found)
 		p->found(p->ctx, told);
 	return false;
+}
+
+enum snap_format traits_format(const struct snap_backup_restore_params *p, const json_t *disk)
+{
+	return p->keep_provisioning ? provision_parse(js_text(disk, "provisioning")) : p->format;
 }
 
 int traits_set(struct vmdk_desc *desc, const json_t *disk, struct err *err)

@@ -349,7 +349,7 @@ static int restore_disk(struct repo *repo, const json_t *disk, const struct snap
 {
 	MEM_AUTO char *from = str_fmt("%s/%s", repo->dir, js_text(disk, "file"));
 	const char *adapter = js_text(disk, "adapter");
-	struct snap_clone_params cp = { .format = p->format, .adapter = *adapter ? adapter : NULL,
+	struct snap_clone_params cp = { .format = traits_format(p, disk), .adapter = *adapter ? adapter : NULL,
 					.progress = p->progress, .unchecked = true /* its checksums have been compared */ };
 	struct snap_disk *d;
 	int r = from ? snap_disk_open(repo->s, from, p->damaged ? SNAP_OPEN_SALVAGE : 0, &d, err) :
@@ -361,6 +361,8 @@ static int restore_disk(struct repo *repo, const json_t *disk, const struct snap
 	r = *made ? orphans_set_aside(p, path, err) : keep_disk(d, p->to, path, p->progress, err);
 	if (!r && *made)
 		r = snap_disk_clone(d, p->to, path, &cp, NULL, err);
+	if (r == -ENOSPC && cp.format != p->format)
+		err_wrap(err, "cannot restore a thick disk; free space, or restore it as a thin one");
 	(void)snap_disk_close(d, NULL);
 	if (!r)
 		r = traits_give(p, path, disk, err);

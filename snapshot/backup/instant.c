@@ -9,9 +9,10 @@
 #define PIN_NAME_DIGITS 16
 #define PIN_FIRST_LINE "version=1\n"
 
-static int write_descriptor(const json_t *disk, struct snap_store *to, const char *path, const char *link,
-			    struct err *err)
+static int write_descriptor(const json_t *disk, const struct snap_backup_restore_params *p, const char *path,
+			    const char *link, struct err *err)
 {
+	const enum snap_format format = traits_format(p, disk);
 	MEM_AUTO char *name = mem_strdup(path_basename(link));
 	const struct vmdk_extent extent = { .type = VMDK_X_BACKUP,
 					    .sectors = js_num(disk, "bytes") / VMDK_SECTOR,
@@ -20,7 +21,7 @@ static int write_descriptor(const json_t *disk, struct snap_store *to, const cha
 	const struct vmdk_desc_new params = { .type = VMDK_T_VMFS,
 					      .ext = &extent,
 					      .next = 1,
-					      .thin = true,
+					      .thin = format == SNAP_F_THIN,
 					      .adapter = json_string_value(json_object_get(disk, "adapter")),
 					      .random = random };
 	struct vmdk_desc desc = { 0 };
@@ -30,8 +31,10 @@ static int write_descriptor(const json_t *disk, struct snap_store *to, const cha
 		r = vmdk_desc_make(&params, &desc, err);
 	if (!r)
 		r = traits_set(&desc, disk, err);
+	if (!r && !params.thin)
+		r = vmdk_desc_set(&desc, PROVISION_KEY, snap_format_to_str(format), err);
 	if (!r)
-		r = desc_store(to, path, &desc, false, err);
+		r = desc_store(p->to, path, &desc, false, err);
 	vmdk_desc_fini(&desc);
 	return r;
 }
@@ -63,7 +66,7 @@ int instant_create_disk(const struct repo *repo, const json_t *manifest, const j
 		return r;
 	r = pin_new_link(repo, p, link, err);
 	if (!r)
-		r = write_descriptor(disk, to, path, link, err);
+		r = write_descriptor(disk, p, path, link, err);
 	if (r)
 		(void)to->ops->unlink(to, link, NULL);
 	return r;

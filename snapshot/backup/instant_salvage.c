@@ -76,7 +76,8 @@ static void note_loss(void *salvage, const struct snap_lost_range *range)
 
 static int copy_data(struct salvage *v, struct err *err)
 {
-	const struct snap_clone_params p = { .raw = true, .progress = v->progress };
+	const enum snap_format format = provision_parse(vmdk_desc_get(&v->desc, PROVISION_KEY));
+	const struct snap_clone_params p = { .raw = true, .format = format, .progress = v->progress };
 	struct snap_disk *d = NULL;
 	int r = snap_disk_open(v->store, v->source.disk, SNAP_OPEN_SALVAGE, &d, err);
 
@@ -155,6 +156,8 @@ static int switch_extent(struct salvage *v, const char *disk, struct err *err)
 					    .file = (char *)path_basename(v->copy) };
 	int r = vmdk_desc_set_extents(&v->desc, &extent, 1, err);
 
+	if (!r)
+		r = vmdk_desc_set(&v->desc, PROVISION_KEY, NULL, err);
 	if (!r)
 		r = desc_store(v->store, disk, &v->desc, false, err);
 	if (!r)

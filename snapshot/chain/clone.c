@@ -410,8 +410,8 @@ static int copy_raw(struct snap_disk *d, const struct begun *b, const struct kee
 
 	if (r)
 		return r;
-	to.share = to.raw;
-	r = sf_truncate(to.raw, snap_disk_bytes(d), err);
+	to.share = p->format == SNAP_F_THIN ? to.raw : NULL;
+	r = provision_file(to.raw, snap_disk_bytes(d), b->left ? SNAP_F_THIN : p->format, p->progress, err);
 	if (!r)
 		r = copy_and_verify(d, &to, keep, p, res, err);
 	sf_close(to.raw);

@@ -68,10 +68,7 @@ int make_flat(struct snap_store *s, const char *path, uint64_t bytes, enum snap_
 
 	if (r)
 		return r;
-	r = sf_truncate(f, bytes, err);
-	if (!r && (format == SNAP_F_ZEROEDTHICK || format == SNAP_F_EAGERZEROEDTHICK))
-		r = f->ops->allocate(f, format == SNAP_F_ZEROEDTHICK ? SNAP_ALLOC_LAZY :
-				     SNAP_ALLOC_ZERO, 0, bytes, progress, err);
+	r = provision_file(f, bytes, format, progress, err);
 	if (!r)
 		r = format == SNAP_F_THIN ? sf_order(f, err) : sf_flush(f, err);
 	sf_close(f);

@@ -253,9 +253,9 @@ int fold_copy_run(struct snap_disk *from, struct snap_disk *to, const struct sna
 	if (!to->job && !to->view)
 		n = offload_run(from, run, to);
 	for (uint64_t at = n; at < run->len && !r; at += n) {
-		n = min_u64(run->len - at, FOLD_COPY_BYTES);
+		n = min_u64(run->len - at, FOLD_COPY_BYTES - (run->off + at) % FOLD_COPY_BYTES);
 		r = snap_disk_read(from, buf, (size_t)n, run->off + at, err);
-		if (!r)
+		if (!r && !fold_can_skip(to, &(struct snap_piece){ buf, (size_t)n, run->off + at }))
 			r = snap_disk_write(to, buf, (size_t)n, run->off + at, err);
 	}
 	return r;

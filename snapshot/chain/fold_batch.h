@@ -18,5 +18,7 @@ struct fold_batch {
 /* @run is data or zeroes.  It may not be copied before fold_batch_send(). */
 int fold_batch_add(struct fold_batch *b, const struct snap_run *run, struct err *err);
 int fold_batch_send(struct fold_batch *b, struct err *err);
+/* True if @p is all zeroes, and the flat disk @to has no data there: writing it would only allocate or zero blocks. */
+bool fold_can_skip(struct snap_disk *to, const struct snap_piece *p);
 
 #endif

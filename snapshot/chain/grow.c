@@ -12,6 +12,7 @@
 #include "snapshot/chain/live/live.h"
 
 #define STEP ((size_t)1 << 20)
+#define ZERO_STEP ((uint64_t)64 << 20)
 
 /* The last extent is @more sectors longer, in the descriptor. */
 static int set_length(struct link *l, uint64_t more, const char *file, struct err *err)
@@ -47,24 +48,44 @@ static int set_geometry(struct link *l, struct err *err)
 	return keep ? vmdk_desc_set_adapter(&l->desc, keep, err) : err_set(err, ERR_NOMEM, "%s", l->path);
 }
 
+/* Makes the file of the last extent long enough for a disk of @bytes.  A failure releases the added space. */
+static int grow_file(struct link *l, uint64_t bytes, bool eager, const struct progress *progress, struct err *err)
+{
+	struct snap_file *f = l->ext[l->n - 1]->file;
+	const struct vmdk_extent *x = &l->desc.ext[l->n - 1];
+	const uint64_t size = (x->offset + x->sectors) * VMDK_SECTOR, more = bytes - l->desc.sectors * VMDK_SECTOR;
+	int r;
+
+	if (!f)
+		return err_set(err, ERR_UNSUPPORTED, "%s: its last extent has no file", l->path);
+	r = sf_truncate(f, size + more, err);
+	if (!r && !l->desc.thin)
+		r = f->ops->allocate(f, SNAP_ALLOC_LAZY, size, more, progress, err);
+	/* In steps, so that a guest's requests to the file do not wait for all of it. */
+	for (uint64_t at = 0; eager && !l->desc.thin && at < more && !r; at += ZERO_STEP) {
+		const uint64_t n = min_u64(more - at, ZERO_STEP);
+
+		r = f->ops->allocate(f, SNAP_ALLOC_ZERO, size + at, n, NULL, err);
+		if (!r && !progress_report(progress, "allocate", at + n, more, "bytes"))
+			r = err_set(err, ERR_INTERRUPTED, "stopped");
+	}
+	if (r)
+		(void)sf_truncate(f, size, NULL);
+	return r ? r : sf_flush(f, err);
+}
+
+int manage_grow_ahead(struct link *l, uint64_t bytes, struct err *err)
+{
+	return provision_of(l) == SNAP_F_EAGERZEROEDTHICK ? grow_file(l, bytes, true, NULL, err) : 0;
+}
+
 int manage_grow_flat(struct link *l, uint64_t bytes, bool eager, const struct progress *progress,
 		     struct err *err)
 {
-	struct ext *e = l->ext[l->n - 1];
-	const struct vmdk_extent *x = &l->desc.ext[l->n - 1];
-	uint64_t size = (x->offset + x->sectors) * VMDK_SECTOR, more = bytes - l->desc.sectors * VMDK_SECTOR;
-	int r;
+	int r = grow_file(l, bytes, eager, progress, err);
 
-	if (!e->file)
-		return err_set(err, ERR_UNSUPPORTED, "%s: its last extent has no file", l->path);
-	r = sf_truncate(e->file, size + more, err);
-	if (!r && !l->desc.thin)
-		r = e->file->ops->allocate(e->file, eager ? SNAP_ALLOC_ZERO : SNAP_ALLOC_LAZY, size, more,
-					   progress, err);
 	if (!r)
-		r = sf_flush(e->file, err);
-	if (!r)
-		r = set_length(l, more / VMDK_SECTOR, NULL, err);
+		r = set_length(l, bytes / VMDK_SECTOR - l->desc.sectors, NULL, err);
 	return r ? r : set_geometry(l, err);
 }
 
@@ -212,6 +233,7 @@ static int extend_open(struct link *l, uint64_t sectors, bool eager, const struc
 	if (r)
 		return r;
 	if (l->ext[l->n - 1]->flat && !l->embedded) {
+		eager = eager || provision_of(l) == SNAP_F_EAGERZEROEDTHICK;
 		r = manage_grow_flat(l, sectors * VMDK_SECTOR, eager, progress, err);
 		return r ? r : link_write_desc(l, err);
 	}

@@ -145,6 +145,15 @@ int fold_check_whole(const char *path, const struct vmdk_desc *d, struct err *er
 int no_children(struct snap_store *s, const char *path, const char *but, struct err *err);
 /* The same, also of linked clones elsewhere that nobody has noted (clones_find()): before what @path shows changes. */
 int no_readers(struct snap_store *s, const char *path, const char *but, struct err *err);
+/* ---- provision.c ---- */
+#define PROVISION_KEY "ddb.lunette.provisioning"        /* of a disk that still reads from its backup */
+/* As snap_disk_provisioning().  The extents of @l need not be open. */
+enum snap_format provision_of(const struct link *l);
+/* SNAP_F_THIN unless @name, which may be NULL, is that of a thick format. */
+enum snap_format provision_parse(const char *name);
+/* Gives an empty file its size, and the blocks that @format asks for. */
+int provision_file(struct snap_file *f, uint64_t bytes, enum snap_format format, const struct progress *progress,
+		   struct err *err);
 /* ---- room.c ---- */
 /* True if the link @from is known to have neither data nor zeroes. */
 bool fold_is_empty(struct snap_disk *from);

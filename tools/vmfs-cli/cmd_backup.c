@@ -26,7 +26,7 @@ static const struct cli_opt opts[] = {
 	{ OPT_KEEP_WEEKLY, "keep-weekly", "N", "prune: likewise for N weeks" },
 	{ OPT_KEEP_MONTHLY, "keep-monthly", "N", "prune: likewise for N months" },
 	{ OPT_DRY_RUN, "dry-run", NULL, "prune, remove: only list the backups that would be removed" },
-	{ VD_FORMAT, "format", "FORMAT", "restore: disk format: thin (default), zeroedthick, ..." },
+	{ VD_FORMAT, "format", "FORMAT", "restore: disk format: thin, zeroedthick, ... (default: as it was)" },
 	{ 0, NULL, NULL, NULL },
 };
 

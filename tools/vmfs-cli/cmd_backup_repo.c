@@ -159,6 +159,7 @@ int backup_restore(struct cli *c, struct snap_store *s, struct err *err)
 		return r;
 	r = vd_open(c, true, &v);
 	p.to = v.s;
+	p.keep_provisioning = !cli_has(c, VD_FORMAT);
 	if (!r && snap_backup_restore(s, c->args[1], id, &p, &vmx, &problems, err)) {
 		cli_progress_end(c);
 		r = cli_fail(c, err);

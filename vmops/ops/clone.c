@@ -35,10 +35,12 @@ static int link_disk(struct copy *k, const char *source, const char *target)
 
 static int clone_disk(struct vm_call *c, const char *source, const char *target)
 {
-	const struct snap_clone_params p = { .format = SNAP_F_THIN, .progress = c->progress };
+	struct snap_clone_params p = { .format = SNAP_F_THIN, .progress = c->progress };
 	struct snap_disk *d = NULL;
 	int r = snap_disk_open(c->store, source, 0, &d, c->err);
 
+	if (!r && !js_flag(c->args, "thin"))
+		p.format = snap_disk_provisioning(d);
 	if (!r)
 		r = snap_disk_clone(d, c->store, target, &p, NULL, c->err);
 	(void)snap_disk_close(d, NULL);
@@ -391,6 +393,7 @@ static const struct vm_op operations[] = {
 			  { "linked", VM_ARG_FLAG, 0, NULL, "share the disks of a snapshot instead of copying them" },
 			  { "snapshot", VM_ARG_SNAPSHOT, 0, "SNAPSHOT",
 			    "clone this snapshot, by ID or name (default: the current state)" },
+			  { "thin", VM_ARG_FLAG, 0, NULL, "copy thick disks as thin ones" },
 			  { "register", VM_ARG_FLAG, 0, NULL, "register the clone under its name" },
 			  VM_CLOUD_INIT_ARGS),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_INVENTORY,

@@ -152,6 +152,22 @@ static bool collect_file(void *files, unsigned link, const char *path, bool fixe
 	return !json_array_append_new(files, json_string_nocheck(path));
 }
 
+/* A plain copy of its extent would not keep the blocks of a thick disk as they are. */
+static int copy_disk_file(struct move *v, struct snap_disk *d, const char *file)
+{
+	struct vm_call *c = v->c;
+	struct snap_clone_params p = { .raw = true, .progress = c->progress };
+	char path[PATH_MAX];
+
+	destination(v, file, path);
+	if (snap_disk_top_extents(d) == 1 && str_ends_nocase(file, "-flat.vmdk"))
+		p.format = snap_disk_provisioning(d);
+	if (p.format == SNAP_F_THIN)
+		return copy_file(file, path, c->progress, c->err);
+	(void)unlink(path);
+	return snap_disk_clone(d, c->store, path, &p, NULL, c->err);
+}
+
 /* Copies the files of one delta disk, its descriptor last. */
 static int copy_branch_disk(struct move *v, const char *source)
 {
@@ -167,7 +183,7 @@ static int copy_branch_disk(struct move *v, const char *source)
 		const char *file = json_string_value(json_array_get(files, i));
 
 		if (strcmp(file, source) != 0)
-			r = copy_file(file, destination(v, file, path), c->progress, c->err);
+			r = copy_disk_file(v, d, file);
 	}
 	(void)snap_disk_close(d, NULL);
 	if (r)

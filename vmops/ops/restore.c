@@ -149,7 +149,8 @@ static int op_replace(struct vm_call *c)
 #define SOURCE                                                                                      \
 	VM_ARG("from", VM_ARG_PATH, VM_ARG_REQUIRED), VM_ARG("id", VM_ARG_NUMBER, VM_ARG_REQUIRED), \
 		VM_ARG("name", VM_ARG_TEXT, VM_ARG_REQUIRED), VM_ARG("salvage", VM_ARG_FLAG, 0),    \
-		VM_ARG("instant", VM_ARG_FLAG, 0), VM_ARG("disk_dirs", VM_ARG_OBJECT, 0)
+		VM_ARG("thin", VM_ARG_FLAG, 0), VM_ARG("instant", VM_ARG_FLAG, 0),                  \
+		VM_ARG("disk_dirs", VM_ARG_OBJECT, 0)
 
 static const struct vm_op operations[] = {
 	{ .name = "restore.new",

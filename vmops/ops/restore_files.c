@@ -239,6 +239,7 @@ static json_t *copy_arguments(const struct restore *s)
 	js_str(args, "from", js_string(given, "from"));
 	js_u64(args, "id", js_number(given, "id"));
 	js_bool(args, "salvage", js_flag(given, "salvage"));
+	js_bool(args, "thin", js_flag(given, "thin"));
 	js_str(args, "to", s->folder[0].staged);
 	if (s->instant)
 		js_str(args, "instant_dir", s->dir);

@@ -134,6 +134,8 @@ int fold_live_begin(struct snap_disk *d, unsigned i, bool own, fold_guard *guard
 	r = prepare(j, own, guard, err);
 	if (!r)
 		r = open_parent(j, err);
+	if (!r && d->link[i]->desc.sectors > d->link[i - 1]->desc.sectors)
+		r = manage_grow_ahead(d->link[i - 1], d->link[i]->desc.sectors * VMDK_SECTOR, err);
 	if (!r && i + 1 < d->n)
 		ctk_preload(d->link[i]->ctk);
 	live_stop(d);

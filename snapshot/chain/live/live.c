@@ -277,6 +277,11 @@ int snap_live_extend(struct snap_disk *d, uint64_t bytes, const struct snap_fold
 		r = has_room(d, err);
 		return r ? r : add_child(d, sectors, &p, moved, NULL, paused_ns, err);
 	}
+	r = snap_disk_renew(d, err);
+	if (!r)
+		r = manage_grow_ahead(disk_top(d), bytes, err);
+	if (r)
+		return r;
 	t = live_now_ns();
 	live_stop(d);
 	r = live_grow_flat(d, d->n - 1, sectors, err);

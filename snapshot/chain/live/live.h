@@ -40,6 +40,9 @@ int snap_make_child(struct snap_store *s, const char *parent, struct link *pl, c
 		    uint64_t sectors, const struct snap_snapshot_params *p, struct err *err);
 
 /* ---- grow.c ---- */
+/* Before live_grow_flat(), while requests go on: zeroes the space that an eager-zeroed @l will gain.  Its descriptor must
+ * not change meanwhile. */
+int manage_grow_ahead(struct link *l, uint64_t bytes, struct err *err);
 /* The last extent of @l, which is flat, longer, in file and description, which isn't written. */
 int manage_grow_flat(struct link *l, uint64_t bytes, bool eager, const struct progress *progress,
 		     struct err *err);

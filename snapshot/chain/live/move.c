@@ -179,8 +179,11 @@ static enum snap_format format_of(const struct link *l)
 	case VMDK_T_2GB_FLAT: return SNAP_F_2GB_FLAT;
 	case VMDK_T_VMFS_SPARSE: return SNAP_F_COWD;
 	case VMDK_T_SESPARSE: return SNAP_F_SESPARSE;
-	default: return l->desc.thin ? SNAP_F_THIN : SNAP_F_ZEROEDTHICK;
+	default: break;
 	}
+	if (l->desc.thin)
+		return SNAP_F_THIN;
+	return provision_of(l) == SNAP_F_EAGERZEROEDTHICK ? SNAP_F_EAGERZEROEDTHICK : SNAP_F_ZEROEDTHICK;
 }
 
 /* The disk stays the same for its machine: its own name in SCSI goes with it. */
@@ -199,12 +202,13 @@ static int choose_uuid(struct snap_job *j, struct err *err)
 	return r;
 }
 
-static int make_base(struct snap_job *j, struct err *err)
+static int make_base(struct snap_job *j, const struct progress *progress, struct err *err)
 {
 	const struct link *l = j->d->link[0];
 	const struct snap_create_params cp = { .bytes = l->desc.sectors * VMDK_SECTOR,
 					       .format = format_of(l),
 					       .adapter = vmdk_desc_get(&l->desc, "ddb.adapterType"),
+					       .progress = progress,
 					       .uuid = j->uuid, .sector_size = disk_desc_get(j->d, SNAP_KEY_SECTOR_SIZE) };
 	int r = snap_disk_create(j->to_store, j->made[0], &cp, err);
 
@@ -212,18 +216,19 @@ static int make_base(struct snap_job *j, struct err *err)
 	return r || !disk_top(j->d)->ctk ? r : snap_track(j->to_store, j->made[0], true, err);
 }
 
-static int make_link(struct snap_job *j, unsigned i, struct err *err)
+static int make_link(struct snap_job *j, unsigned i, const struct progress *progress, struct err *err)
 {
 	const struct link *l = j->d->link[i];
-	const struct snap_snapshot_params p = { .format = format_of(l) };
+	struct snap_snapshot_params p = { 0 };
 	struct link *pl;
 	int r;
 
 	if (i == 0)
-		return make_base(j, err);
+		return make_base(j, progress, err);
 	r = link_open(j->to_store, j->made[i - 1], 0, &pl, err);
 	if (r)
 		return r;
+	p.format = format_of(l);
 	r = snap_make_child(j->to_store, j->made[i - 1], pl, j->made[i], l->desc.sectors, &p, err);
 	(void)link_close(pl, NULL);
 	j->nours += !r;
@@ -297,7 +302,7 @@ static int prepare(struct snap_job *j, const struct progress *progress, struct e
 	if (!r)
 		r = make_room(j, err);
 	for (unsigned i = 0; i < d->n && !r; i++) {
-		r = make_link(j, i, err);
+		r = make_link(j, i, progress, err);
 		if (!r && i + 1 < d->n)
 			r = copy_frozen(j, i, progress, err);
 	}
