@@ -80,5 +80,5 @@ int snap_vm_has_moved(struct snap_store *s, const char *vmx, struct err *err)
 	if (vm->moved)
 		r = vm_save_vmsd(vm, err);
 	snap_vm_close(vm);
-	return r;
+	return r == -ENOSPC ? 0 : r;    /* readers find the disks with vm_find_moved() */
 }

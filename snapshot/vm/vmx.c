@@ -12,6 +12,7 @@
 #include "common/mem.h"
 #include "common/str.h"
 #include "snapshot/store/store.h"
+#include "snapshot/vm/vmx_patch.h"
 
 struct text {
 	char *data;
@@ -49,7 +50,9 @@ int snap_vmx_write(struct snap_store *s, const char *path, const struct dict *d,
 	size_t len;
 	int r = dict_text(d, &text, &len, err);
 
-	return r ? r : ss_replace_file(s, path, text, len, err);
+	if (!r)
+		r = ss_replace_file(s, path, text, len, err);
+	return r == -ENOSPC ? snap_vmx_patch(s, path, text, err) : r;
 }
 
 /* Fallback without an atomic exchange: an update between the check and the rename is lost. */
@@ -114,6 +117,8 @@ static int try_edit(struct snap_store *s, const char *path, snap_vmx_editor *edi
 	if (!r) {
 		r = swap_if_unchanged(s, tmp, path, &staged, &old, err);
 		(void)s->ops->unlink(s, tmp, NULL);
+	} else if (r == -ENOSPC && staged.data) {
+		r = snap_vmx_patch(s, path, staged.data, err);
 	}
 	dict_free(d);
 	mem_free(old.data);

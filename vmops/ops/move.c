@@ -15,6 +15,9 @@
 #include "vmops/hv_live.h"
 #include "vmops/private.h"
 
+#define RELOCATE_ATTEMPTS 100u
+#define RELOCATE_PAUSE_US 200000u
+
 struct move {
 	struct vm_call *c;
 	struct vm_guard guard;
@@ -299,6 +302,18 @@ static int copy_dictionary(struct move *v, const char *source)
 	return r;
 }
 
+/* A VM that has paused on a full datastore refuses commands until its writes have been repeated at the destination. */
+static int relocate(struct move *v)
+{
+	for (unsigned attempt = 1;; attempt++) {
+		const int r = supervisor_call(v->c, v->guard.sv, "relocate", json_pack("{s:s}", "vmx", v->vmx));
+
+		if (r != -EBUSY || attempt == RELOCATE_ATTEMPTS)
+			return r;
+		usleep(RELOCATE_PAUSE_US);
+	}
+}
+
 static int move_configuration(struct move *v)
 {
 	struct vm_call *c = v->c;
@@ -312,7 +327,7 @@ static int move_configuration(struct move *v)
 	if (!r)
 		r = vm_announce_move(c, v->vmx);
 	if (!r && v->guard.sv)
-		r = supervisor_call(c, v->guard.sv, "relocate", json_pack("{s:s}", "vmx", v->vmx));
+		r = relocate(v);
 	else if (!r && unlink(c->vmx))
 		r = err_sys(c->err, errno, "cannot remove %s", c->vmx);
 	if (r && !access(c->vmx, F_OK)) {

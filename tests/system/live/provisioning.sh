@@ -23,7 +23,7 @@ is()
 	local kinds
 
 	kinds=$(vdisk map --json "$2" | jq -r '[.runs[] | select(.start + .length > 1048576).kind] | unique | join(",")')
-	equal "$kinds $(grep -c 'thinProvisioned = "1"' "$2")" "${want[$1]}" "$1 disk $3"
+	equal "$kinds $(grep -c 'thinProvisioned = "1"' "$2" || true)" "${want[$1]}" "$1 disk $3"
 }
 
 # add_zeroes DISK DELTA-FORMAT: a snapshot with data, written zeroes and zero grains.
