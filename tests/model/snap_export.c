@@ -251,6 +251,23 @@ static void export_backup(uint32_t id, bool fetch)
 	snap_export_close(x);
 }
 
+/* The last export becomes one by an earlier release, which stands for a new backup but lacks its changes. */
+static void spoil_export(uint32_t keep)
+{
+	struct snap_export_params params = { .store = m.store, .dir = "set", .generation = m.night };
+	json_t *old = json_object_get(m.exported, "manifest"), *new;
+	struct snap_export *x;
+
+	change_blocks(BLOCKS / 100);
+	params.id = back_up(keep, false).id;
+	MUST(snap_export_open(&params, &x, &m.err));
+	new = json_object_get(snap_export_catalog(x), "manifest");
+	MUST(json_object_set(old, "created_us", json_object_get(new, "created_us")));
+	MUST(json_object_del(json_array_get(json_object_get(old, "disks"), 0), "cbt_version"));
+	snap_export_close(x);
+	m.imports = 0;
+}
+
 static void run(uint64_t seed, unsigned nights)
 {
 	static const uint32_t retention[] = { 3, SNAP_BACKUP_MAX_CHAIN + 1, 1 };
@@ -285,6 +302,8 @@ static void run(uint64_t seed, unsigned nights)
 		change_blocks(BLOCKS / 10);
 		export_backup(back_up(keep, full).id, true);
 	}
+	spoil_export(keep);
+	export_backup(back_up(keep, false).id, true);
 	MUST(snap_backup_verify(m.store, "fetched", 0, NULL, NULL, NULL, &problems, &m.err));
 	CHECK(problems == 0);
 	json_decref(m.exported);
