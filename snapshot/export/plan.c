@@ -82,7 +82,8 @@ static int load_sources(const struct plan *p, struct repo *repo, const json_t *m
 	const json_t *changes = json_object_get(d->entry, "changes");
 	const json_t *previous = json_object_get(p->params->previous, "manifest");
 	/* A copy by an earlier release may lack changes that a later full backup has. */
-	const bool builds_on = p->before && js_num(p->before, BACKUP_CBT_VERSION) >= js_num(d->entry, BACKUP_CBT_VERSION);
+	const bool builds_on =
+		p->before && js_num(p->before, BACKUP_CBT_VERSION) >= js_num(d->entry, BACKUP_CBT_VERSION);
 	const uint64_t since_us = builds_on ? js_num(previous, "created_us") : 0;
 	const int r = load_levels(d, repo, manifest, since_us, err);
 

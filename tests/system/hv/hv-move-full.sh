@@ -5,6 +5,7 @@ GUESTS=small
 # shellcheck source=tests/system/vm-lib.sh
 . "$(dirname "$0")/../vm-lib.sh"
 
+# shellcheck disable=SC2119
 start_hostd
 for name in one two; do
 	"$MKFS" --version 6 --size 1G -L $name "$T/$name.img" >/dev/null
@@ -26,9 +27,9 @@ touch "$FULL"/filler/{0..6000}
 used=0
 fill()
 {
-	fallocate -l $(($(stat -f -c '%a * %S' "$FULL") - (4 << 20))) "$FULL/filler/$((used++))" || true
-	head -c 64M /dev/zero >"$FULL/filler/$((used++))" || true
-	while printf '%04000d' 0 >"$FULL/filler/$((used++))"; do :; done
+	fallocate -l $(($(stat -f -c '%a * %S' "$FULL") - (4 << 20))) "$FULL/filler/$used" || true
+	head -c 64M /dev/zero >>"$FULL/filler/$used" || true
+	while ((++used)) && printf '%04000d' 0 >"$FULL/filler/$used"; do :; done
 }
 
 fill

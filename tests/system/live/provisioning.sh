@@ -22,7 +22,8 @@ is()
 	local -A want=([thin]="hole 1" [zeroedthick]="zero 0" [eagerzeroedthick]="data 0")
 	local kinds
 
-	kinds=$(vdisk map --json "$2" | jq -r '[.runs[] | select(.start + .length > 1048576).kind] | unique | join(",")')
+	kinds=$(vdisk map --json "$2" |
+		jq -r '[.runs[] | select(.start + .length > 1048576).kind] | unique | join(",")')
 	equal "$kinds $(grep -c 'thinProvisioned = "1"' "$2" || true)" "${want[$1]}" "$1 disk $3"
 }
 
@@ -115,4 +116,4 @@ unmount_and_check 5 6
 vdisk create --format zeroedthick mnt-6/cached.vmdk 4M
 vmkfstools -k mnt-6/cached.vmdk
 "$FUSE" -u mnt-6
-equal "$(vdisk map --json --volume 6.img /cached.vmdk | jq -r '.runs[].kind')" data "disk zeroed through the kernel's cache"
+equal "$(vdisk map --json --volume 6.img /cached.vmdk | jq -r '.runs[].kind')" data "with writeback_cache"
