@@ -4,7 +4,7 @@
  * then allocates ahead of a sequential writer.
  */
 #include "common/checked.h"
-#include "common/clock.h"
+#include "common/deadline.h"
 #include "common/mem.h"
 #include "mount/vdisk/vdisk_file_priv.h"
 
@@ -34,7 +34,7 @@ static void linger(struct file_disk *f)
 	struct first_writes *q = &f->first;
 
 	while (q->n < q->expected && clock_boot_ns() < q->linger_until_ns)
-		file_wait_until(f, &q->complete, q->linger_until_ns);
+		clock_cond_wait(&q->complete, &f->mtx, q->linger_until_ns);
 }
 
 static unsigned take_batch(struct first_writes *q, struct work **w, size_t *bytes)

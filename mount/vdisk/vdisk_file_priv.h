@@ -182,9 +182,8 @@ void file_to_worker(struct file_queue *fq, struct work *w);
 void file_look_ahead(struct file_disk *f);
 /* Workers have finished these requests. */
 void file_hand_back(struct work **w, unsigned n);
-/* These two need mtx.  The deadline is a time of clock_boot_ns(). */
+/* mtx held */
 void file_add_work(struct file_disk *f, struct work *w);
-void file_wait_until(struct file_disk *f, pthread_cond_t *cond, uint64_t deadline_ns);
 /* Those of this queue that wait don't any longer: -ECANCELED. */
 void file_abandon(struct file_queue *fq);
 

@@ -3,11 +3,9 @@
 #include "mount/vdisk/vdisk_file_priv.h"
 
 #include <stdio.h>
-#include <time.h>
 #include <unistd.h>
 
-#include "common/checked.h"
-#include "common/clock.h"
+#include "common/deadline.h"
 #include "common/log.h"
 
 #define SURE_WORKERS 2                  /* a disk gets these however busy the others are */
@@ -180,18 +178,6 @@ void vdisk_file_get_status(struct vdisk *d, struct vdisk_file_status *st)
 
 /* ---- threads ---- */
 
-void file_wait_until(struct file_disk *f, pthread_cond_t *cond, uint64_t deadline_ns)
-{
-	uint64_t left = deadline_ns - min_u64(clock_boot_ns(), deadline_ns);
-	struct timespec ts;
-
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	left += (uint64_t)ts.tv_nsec;
-	ts.tv_sec += (time_t)(left / 1000000000u);
-	ts.tv_nsec = (long)(left % 1000000000u);
-	pthread_cond_timedwait(cond, &f->mtx, &ts);
-}
-
 /* mtx held on entry and return */
 static void sleep_until_work(struct file_disk *f)
 {
@@ -200,7 +186,7 @@ static void sleep_until_work(struct file_disk *f)
 		return;
 	}
 	f->has_timer = true;
-	file_wait_until(f, &f->work, f->retry_ns);
+	clock_cond_wait(&f->work, &f->mtx, f->retry_ns);
 	f->has_timer = false;
 }
 
