@@ -59,6 +59,26 @@ check_stream()
 	[ "$sent" -le 1000 ] || fail "too many commands"
 }
 
+# Another host can look at a file whose writer allocates without a pause.
+check_reader()
+{
+	local guest
+
+	host_mount b "$(array_url b)" beat_ms=500,unmap=off
+	new_disk "$1"
+	array set latency=0.005
+	bench/vhost-load --rw write --seconds 600 --depth 2 "$T/socket$1" >"$T/out" &
+	guest=$!
+	for _ in 1 2 3 4 5; do
+		sleep 0.3
+		stat "$T/mnt-b/d$1-flat.vmdk" >"$T/stat"
+	done
+	[ "$(du -m "$T/mnt-a/d$1-flat.vmdk" | cut -f 1)" -lt 1500 ] || fail "the reader had to wait for the writer"
+	kill $guest
+	wait $guest || true
+	host_unmount b
+}
+
 # run VERSION DISKS WRITES: the daemon is killed when each guest has written that often.
 run()
 {
@@ -84,6 +104,7 @@ run()
 	join
 	for i in "${!disks[@]}"; do check_disk "$i"; done
 	for i in 0 1 2; do check_stream $(($2 + i)); done
+	[ "$1" = 5 ] || check_reader $(($2 + 3))
 	host_unmount a
 	status 0 "$FSCK" -n "$IMG"
 	kill "$ARRAY"

@@ -346,6 +346,7 @@ int vmfs_write_many(struct vmfs_inode *inode, struct vmfs_piece *pieces, size_t 
 		if (!pieces[i].len || (i && pieces[i - 1].off + pieces[i - 1].len > pieces[i].off))
 			return err_set(err, ERR_INVALID, "object %#x: a range is empty or overlaps another", inode->id);
 	}
+	md_lock_make_way(inode->fs->md, inode->fd_voff);
 	rc = (int)COH_RUN(inode->fs, err, write_sorted(inode, pieces, n, err));
 	/* vmfs_write() handles small files, explains unusual blocks, and knows where else to find space. */
 	if (rc == -EOPNOTSUPP || rc == -ENOSPC)

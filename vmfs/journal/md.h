@@ -231,6 +231,9 @@ void md_lock_wanted(struct md *md, uint64_t voff);
 void md_lock_moved(struct md *md, uint64_t voff, uint64_t token);
 /* Give what is to be given and can be; commits first where that takes it.  *again: something is left. */
 int md_give_locks(struct md *md, bool *again, struct err *err);
+/* Waits, for about a second at most, until a host that wants this kept lock has had time to read under it.  Writes that
+ * follow each other without a gap would starve that host.  Call it without a pin or transaction. */
+void md_lock_make_way(struct md *md, uint64_t voff);
 /* Discard [voff, voff+len), which is free and was freed durably.  Beside other hosts @guard, the lock that its
  * allocation needs, must be pinned.  On return the command has ended, or the lock will never be released. */
 int md_discard(struct md *md, uint64_t guard, uint64_t voff, uint64_t len, struct err *err);

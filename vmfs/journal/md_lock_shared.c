@@ -124,6 +124,9 @@ bool md_lock_is_lent(struct md *md, uint64_t voff, uint64_t who)
 #define FEW 256u                /* all of them, if one was wanted lately */
 #define COLD_POLLS 25u
 #define ALONE_REST_NS 30000000000ull /* without other hosts, no lock needs polling */
+#define READER_ROUND_TRIPS 6u   /* to notice a downgrade, read the object and validate it */
+#define GRACE_MAX_NS 200000000u
+#define MAKE_WAY_MAX_NS 1000000000u
 #define BUSY_USES 16u
 #define PUBLISH_AT_ONCE 16u     /* per hold of commit_mtx */
 
@@ -287,7 +290,8 @@ void md_lock_moved(struct md *md, uint64_t voff, uint64_t token)
 static void ripen(const struct md *md, struct md_lock *l, uint64_t now)
 {
 	if (l->wanted && !l->give)
-		l->give = l->keep || now - l->taken_ns >= md_tenths(md, TURN_10) ||
+		l->give = l->keep ? now - l->taken_ns >= l->grace_ns :
+			  now - l->taken_ns >= md_tenths(md, TURN_10) ||
 			  (!l->pins && now - l->used_ns >= md_tenths(md, UNUSED_10));
 }
 
@@ -307,6 +311,22 @@ static void look_wanted(const struct md *md, bool *commit, bool *kept, bool *lef
 			*kept |= l->keep;
 			*commit |= !l->pins && l->last_seq > md->inplace_seq;
 		}
+}
+
+void md_lock_make_way(struct md *md, uint64_t voff)
+{
+	const uint64_t limit = md_now_ns() + MAKE_WAY_MAX_NS;
+	const struct md_lock *l;
+
+	pthread_mutex_lock(&md->mtx);
+	while (md->guarded && !md->dead && (l = md_lock_find(md, voff)) && l->keep && (l->give || l->read_only)) {
+		const uint64_t now = md_now_ns(), until = l->read_only ? l->downgraded_ns + l->grace_ns : limit;
+
+		if (now >= until)
+			break;
+		clock_cond_wait(&md->changed, &md->mtx, clock_boot_ns() + (until - now));
+	}
+	pthread_mutex_unlock(&md->mtx);
 }
 
 /* Kept locks that are downgraded together. */
@@ -341,6 +361,7 @@ static int publish_one(void *ctx, size_t i, struct err *err)
 	const struct downgrades *d = ctx;
 	struct md_lock *l = d->lock[i];
 	struct md *md = d->md;
+	const uint64_t begun = md_now_ns();
 	uint64_t token = l->token;
 	int r = d->flush_result;
 
@@ -353,6 +374,8 @@ static int publish_one(void *ctx, size_t i, struct err *err)
 	l->state = MD_LOCK_HELD;
 	l->token = token;
 	l->read_only = !r;
+	l->downgraded_ns = md_now_ns();
+	l->grace_ns = l->parked ? 0 : min_u64(READER_ROUND_TRIPS * (l->downgraded_ns - begun) + md->poll_ns, GRACE_MAX_NS);
 	if (l->keep) {          /* otherwise its file was closed meanwhile, and it is released next */
 		md->nwanted -= l->wanted;
 		l->wanted = l->give = false;

@@ -143,6 +143,7 @@ struct md_lock {
 	bool read_only;                 /* kept, but only so that nobody else changes it */
 	bool shared;                    /* kept: then others may keep it, too */
 	bool parked;                    /* kept, and downgraded without a request */
+	uint64_t downgraded_ns, grace_ns;       /* kept: other hosts get that long to read, and then this one to write */
 	bool wanted;                    /* md_lock_wanted() */
 	bool give;                      /* ... and nobody gets in any more */
 	bool gone;                      /* md_lock_gone() */
