@@ -430,7 +430,7 @@ static int create_target(struct snap_disk *d, const struct begun *b, const struc
 		return disk_make(b->s, b->path, b->part, &cp, err);
 	rdm = *p->rdm;
 	rdm.adapter = adapter;
-	return rdm_make(b->s, b->path, b->part, &rdm, err);
+	return rdm_make(b->s, b->path, b->part, &rdm, cp.sector_size, err);
 }
 
 /* The target's content id says that it has been written. */

@@ -67,7 +67,7 @@ int delete_one(struct snap_store *s, const char *path, struct err *err);
 int disk_make(struct snap_store *s, const char *path, const char *desc, const struct snap_create_params *cp,
 	      struct err *err);
 int rdm_make(struct snap_store *s, const char *path, const char *desc, const struct snap_rdm_params *p,
-	     struct err *err);
+	     const char *sector_size, struct err *err);
 /* The file that says that the chain on @base, which a move makes, is incomplete.  NULL: out of memory. */
 char *move_marker(const char *base);
 /* REFUSED: a move was interrupted that made the disk on @base. */

@@ -4,7 +4,7 @@
 #include "snapshot/chain/manage.h"
 
 int rdm_make(struct snap_store *s, const char *path, const char *desc, const struct snap_rdm_params *p,
-	     struct err *err)
+	     const char *sector_size, struct err *err)
 {
 	MEM_AUTO char *map = name_with(path, p->physical ? "-rdmp.vmdk" : "-rdm.vmdk"), *text = NULL;
 	struct vmdk_extent x = { .type = VMDK_X_RDM, .file = map ? (char *)(uintptr_t)path_basename(map) : NULL };
@@ -25,6 +25,8 @@ int rdm_make(struct snap_store *s, const char *path, const char *desc, const str
 	x.sectors = bytes / VMDK_SECTOR;
 	n.random = random;
 	r = vmdk_desc_make(&n, &d, err);
+	if (!r && sector_size)
+		r = vmdk_desc_set(&d, SNAP_KEY_SECTOR_SIZE, sector_size, err);
 	if (!r)
 		r = vmdk_desc_text(&d, &text, &len, err);
 	if (!r)
@@ -43,7 +45,7 @@ int snap_disk_create_rdm(struct snap_store *s, const char *path, const struct sn
 
 	if (!r)
 		r = begun_take(s, path, &b, err);
-	return r ? r : begun_end(&b, rdm_make(s, path, b.part, p, err), false, err);
+	return r ? r : begun_end(&b, rdm_make(s, path, b.part, p, NULL, err), false, err);
 }
 
 int snap_disk_is_rdm(struct snap_store *s, const char *path, char **map, bool *physical, struct err *err)
