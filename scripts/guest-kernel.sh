@@ -4,16 +4,17 @@
 # Everything that's fetched is kept in $OUT.
 # shellcheck disable=SC2154  # OUT: of those who source this
 PATH=$PATH:/sbin:/usr/sbin
+KERNEL_FLAVOR=cloud-amd64
 
 kernel_package()
 {
-	apt-cache depends linux-image-cloud-amd64 2>/dev/null |
+	apt-cache depends "linux-image-$KERNEL_FLAVOR" 2>/dev/null |
 		awk '$1 == "Depends:" && $2 ~ /^linux-image-/ { print $2; exit }' || true
 }
 
 kernel_deb()
 {
-	find "$OUT" -maxdepth 1 -name 'linux-image-*-cloud-amd64_*.deb' | sort -V | tail -n 1
+	find "$OUT" -maxdepth 1 -name "linux-image-*-${KERNEL_FLAVOR}_*.deb" | sort -V | tail -n 1
 }
 
 # Sets DEB.  It is kept: a new kernel in the archive doesn't make an old image wrong.
@@ -28,7 +29,7 @@ fetch_kernel()
 		apt-get -qq -o Acquire::Retries=3 update || true
 		package=$(kernel_package)
 	fi
-	[ -n "$package" ] || lacking "apt knows no linux-image-cloud-amd64 (apt-get update?)"
+	[ -n "$package" ] || lacking "apt knows no linux-image-$KERNEL_FLAVOR (apt-get update?)"
 	(cd "$OUT" && apt-get -qq -o APT::Sandbox::User=root -o Acquire::Retries=3 download "$package" \
 		>download.log 2>&1) || lacking "download of $package failed: $(tail -n 1 "$OUT/download.log")"
 	DEB=$(kernel_deb)

@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# The first process of the guest of fencing.sh.  The hosts a and b each have a daemon, and an iSCSI session with the LUN.
+# The first process of the guest of fencing.sh.  The hosts a and b each have a daemon and an iSCSI session.
 [ $$ = 1 ] || { echo "this runs only in the guest of fencing.sh"; exit 2; }
 set -eEuo pipefail
 export PATH=/build/tools:/build/bench:/usr/sbin:/usr/bin LC_ALL=C.UTF-8

@@ -1,0 +1,3 @@
+#!/bin/sh
+# SPDX-License-Identifier: LGPL-2.1-or-later
+QEMU10=1 exec "$(dirname "$0")/cluster-ext4.sh"
