@@ -16,9 +16,9 @@ from lab import Violation
 from steps import STEPS, Step, fence
 from world import LAYOUTS, World
 
-SHORT = ["backup", "backup", "snapshot", "reset_cbt", "delete_snapshot", "backup", "migrate", "extend",
-         "move:move:datastore_full", "memory_snapshot", "suspend:suspend:array_stalled", "revert",
-         "delete_all:snapshot.delete-all:daemon_killed", "snapshot:snapshot.create:host_crashed", "backup"]
+SHORT = ["backup", "backup", "snapshot", "reset_cbt", "delete_snapshot", "backup", "suspend", "extend",
+         "move:move:datastore_full", "memory_snapshot", "revert:snapshot.revert:array_stalled",
+         "delete_all:snapshot.delete-all:daemon_killed", "backup:backup.run:host_crashed", "migrate"]
 FAULT_ATTEMPTS = 10
 
 
