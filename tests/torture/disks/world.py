@@ -20,7 +20,6 @@ JOB = "job"
 SMALL_MIB = 4
 KEPT_BACKUPS = 3
 SLOW_WRITE_SECONDS = 0.5
-SLOW_PERIOD_SECONDS = 10  # meanwhile, the destination of a migration may not get to read the disk's lock
 # These stop the guest's queues at one instant, at which requests should be in flight.
 STOPS_QUEUES = {"migrate", "suspend", "snapshot.create", "pause", "reset", "stop"}
 
@@ -145,8 +144,7 @@ class World:
         datastore = self.home()
         if self.rnd.random() < chance and not self.armed:
             self.guest.workload.commit_only()
-            self.lab.array(datastore, f"delay by={SLOW_WRITE_SECONDS} text={SLOW_MARK * 4} count=1000000 "
-                                      f"seconds={SLOW_PERIOD_SECONDS}")
+            self.lab.array(datastore, f"delay by={SLOW_WRITE_SECONDS} text={SLOW_MARK * 4} count=1000000")
             self.guest.advance(POSTED_BATCHES + 1)
         yield
         self.lab.array(datastore, "heal")
