@@ -85,7 +85,7 @@ class Vhost:
                 ["qemu-storage-daemon", "--object", "iothread,id=t0", "--blockdev",
                  "driver=%s,node-name=f0,filename=%s,cache.direct=on,aio=io_uring" % (self.driver, self.peer_file),
                  "--blockdev", "driver=raw,node-name=n0,file=f0" + self.peer_window, "--export",
-                 "type=vhost-user-blk,id=e0,node-name=n0,addr.type=unix,addr.path=%s,writable=on,"
+                 "type=vhost-user-blk,id=e0,node-name=n0,addr.type=unix,addr.path=%s,writable=on,writethrough=on,"
                  "num-queues=1,iothread=t0" % self._sock("qsd")], stdin=subprocess.DEVNULL)
         except OSError as e:
             raise Failed("qemu-storage-daemon: %s" % e)
@@ -137,7 +137,8 @@ class Vhost:
         return [("qemu-storage-daemon", lambda: self._vhost(case, "qsd", self.qsd.pid)),
                 ("our export, thick", lambda: self._vhost(case, "thick", self.pid)),
                 ("our export, thin", lambda: self._vhost(case, "thin", self.pid)),
-                ("raw file, io_uring", lambda: self._fio(case, self.fio_file, "io_uring", "--offset=%d" % self.offset)),
+                ("raw file, io_uring", lambda: self._fio(case, self.fio_file, "io_uring", "--offset=%d" % self.offset,
+                                                         "--sync=dsync")),
                 ("our mount", lambda: self._fio(case, self._in("fuse"), "libaio"))]
 
     def first_write(self):
