@@ -25,5 +25,5 @@ run_part()
 "$torture" pause >/dev/null
 export torture directory
 export -f run_part
-seq 8 | xargs -P "${LUNETTE_TORTURE_JOBS:-3}" -I{} bash -c 'run_part {}'
+seq 10 | xargs -P "${LUNETTE_TORTURE_JOBS:-3}" -I{} bash -c 'run_part {}'
 "$torture" --report --record "$directory/record"

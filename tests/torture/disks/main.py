@@ -16,8 +16,8 @@ from lab import Violation
 from steps import STEPS, Step, fence
 from world import LAYOUTS, World
 
-SHORT = ["backup", "backup", "snapshot", "reset_cbt", "delete_snapshot", "backup", "suspend", "extend",
-         "move:move:datastore_full", "memory_snapshot", "revert:snapshot.revert:array_stalled",
+SHORT = ["backup", "backup", "snapshot", "reset_cbt", "delete_snapshot", "backup", "suspend", "suspend",
+         "extend", "move:move:datastore_full", "memory_snapshot", "revert:snapshot.revert:array_stalled",
          "delete_all:snapshot.delete-all:daemon_killed", "backup:backup.run:host_crashed", "migrate"]
 FAULT_ATTEMPTS = 10
 
@@ -73,6 +73,8 @@ def run(lab, options, record, begun):
     w.stop()
     w.guest.check()
     lab.check_datastores()
+    if (options.part or 0) > plan.PAIR_PARTS and w.counts["incremental backups"] < len(STEPS) // 3:
+        raise Violation("coverage", f"too few backups were incremental: {dict(w.counts)}")
     if options.part:
         record.add(f"part{options.part}")
     lab.note(f"passed: {len(begun)} steps, {w.guest.answers} requests, {dict(w.counts)}")

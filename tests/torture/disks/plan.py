@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What the full run must cover, its division into parts, and the record of what has passed.
 
-An item is "FIRST,SECOND" for two consecutive steps, or "STEP:OPERATION:FAULT".
+An item is "FIRST,SECOND" for two consecutive steps, "STEP:OPERATION:FAULT", or "partN".
 """
 import itertools
 import random
@@ -9,7 +9,8 @@ import random
 from faults import FAULTS
 from steps import STEPS
 
-PARTS = 8
+PAIR_PARTS = 8
+PARTS = PAIR_PARTS + 2
 
 
 def all_pairs():
@@ -38,16 +39,28 @@ def step_of(entry):
     return entry.partition(":")[0]
 
 
+def between_backups(entries):
+    """In the walk, some step nearly always invalidates the change IDs before the next backup.  Here only one can."""
+    return [item for entry in entries for item in ("backup", entry)] + ["backup"]
+
+
 def part(seed, number, passed):
     """The entries, "STEP" or "STEP:OPERATION:FAULT", that cover what is left of a part.  The first part is 1."""
     rnd = random.Random(seed)
+    names = rnd.sample(list(STEPS), len(STEPS))
+    if number == PAIR_PARTS + 1:
+        return between_backups(names)
+    if number == PAIR_PARTS + 2:
+        return between_backups(rnd.choice([fault for fault in all_faults() if step_of(fault) == name])
+                               for name in names)
+    rnd.seed(seed)
     walk = eulerian_walk(rnd)
     for fault in all_faults():
         places = [index for index in range(1, len(walk)) if walk[index] == step_of(fault)]
         walk[rnd.choice(places)] = fault
     pairs = list(itertools.pairwise(walk))
     entries = []
-    for previous, entry in pairs[len(pairs) * (number - 1) // PARTS:len(pairs) * number // PARTS]:
+    for previous, entry in pairs[len(pairs) * (number - 1) // PAIR_PARTS:len(pairs) * number // PAIR_PARTS]:
         first, second = step_of(previous), step_of(entry)
         if f"{first},{second}" in passed and (entry == second or entry in passed):
             continue
