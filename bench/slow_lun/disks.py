@@ -38,8 +38,8 @@ def rate(args: Namespace, lab: Lab, delay: float, options: str, patience: float 
     return result["requests"] / result["seconds"]
 
 
-def peer_writes(args: Namespace, lab: Lab, delay: float, options: str, kind: str, size: str = "32G") -> float:
-    qemu.create_qcow2(lab, 2, "raw" if kind == "overlay" else "", size)
+def peer_writes(args: Namespace, lab: Lab, delay: float, options: str, kind: str) -> float:
+    qemu.create_qcow2(lab, 2, "raw" if kind == "overlay" else "")
     with qemu.served(lab, 2, "raw" if kind == "raw" else "qcow2", kind in ("qcow2", "overlay")):
         return rate(args, lab, delay, options, qemu.PATIENCE_S)
 
@@ -77,8 +77,7 @@ def writes(args: Namespace) -> None:
 
 def rewrites(args: Namespace) -> None:
     """Writes to a disk of 2 GiB that is full of data, without and with a new snapshot, in IOPS."""
-    table.head("Writes over data", "Raw LUN", "Write-through overlay", "Overwrites / raw", "Delta / raw",
-               "Delta / overlay")
+    table.head("Writes over data", "Raw LUN", "Overwrites / raw", "Delta / raw")
     for delay, version, name in itertools.product(args.delay, args.vmfs, filter(args.rows.search, WRITES)):
         if "CBT" in name:
             continue
@@ -88,13 +87,11 @@ def rewrites(args: Namespace) -> None:
             sh("yes | head -c 2G >peer1.img; vdisk convert peer1.img a/d.vmdk; truncate -s 32G peer1.img")
             with qemu.served(lab, 1, f"raw,size={2 << 30}"):
                 raw = rate(args, lab, delay, options)
-            overlay = qemu.retried(lambda: peer_writes(args, lab, delay, one_pass, "overlay", "2G"))
             with exported("/d.vmdk"):
                 flat = rate(args, lab, delay, options)
                 sh("vmfs disk a snapshot /d.vmdk")
                 delta = rate(args, lab, delay, one_pass)
-        table.row(name, version, delay, table.whole(raw), table.whole(overlay), flat / raw, delta / raw,
-                  delta / overlay)
+        table.row(name, version, delay, table.whole(raw), flat / raw, delta / raw)
 
 
 def guest_with_disks(args: Namespace, lab: Lab) -> None:
