@@ -108,7 +108,7 @@ class Faults:
         return self.growing and self.growing.is_alive()
 
     def grow(self, mount):
-        """Repeats an interrupted expansion as the manual says: on the same host, unless that has died."""
+        """If the host dies, repeats the expansion on another, as the manual says."""
         def attempt():
             nonlocal mount
             if mount.doomed:
@@ -120,9 +120,7 @@ class Faults:
                 return True
             self.lab.log(f"{mount.name}: {result.stderr.strip()}")
             self.lab.counts["interrupted growths"] += 1
-            # Access to the LVM metadata does not wait for the array, and passes its errors on.
-            if not result.stderr.startswith(("vmfs grow: LVM: ", "vmfs grow: iscsi://")):
-                self.lab.report_error(mount, result.stdout + result.stderr)
+            self.lab.report_error(mount, result.stdout + result.stderr)
             time.sleep(BEAT)
             return False
 

@@ -343,10 +343,10 @@ END_TEST
 
 /* Fails the LVM's command after @skip others of the kind @op, and repeats the expansion without a new mount.
  * Returns false if the LVM had no such command. */
-static bool repeat_after_error(struct version version, enum bio_op op, uint64_t skip)
+static bool repeat_after_error(struct version version, enum bio_op op, uint64_t skip, int error)
 {
 	const struct bio_fault_plan plan = {
-		.op = op, .len = op == BIO_FLUSH ? 0 : LVM_DATA_OFF, .skip = skip, .count = 1, .error = -EIO,
+		.op = op, .len = op == BIO_FLUSH ? 0 : LVM_DATA_OFF, .skip = skip, .count = 1, .error = error,
 	};
 	struct disks d = { .n = 0 };
 	struct vmfs_grow_result res;
@@ -374,14 +374,22 @@ START_TEST(repeated)
 	const uint64_t lvm_flushes = 5;
 	uint64_t reads = 0, writes = 0;
 
-	while (repeat_after_error(versions[_i], BIO_READ, reads))
+	while (repeat_after_error(versions[_i], BIO_READ, reads, -EIO))
 		reads++;
-	while (repeat_after_error(versions[_i], BIO_WRITE, writes))
+	while (repeat_after_error(versions[_i], BIO_WRITE, writes, -EIO))
 		writes++;
 	ck_assert_uint_gt(reads, 0);
 	ck_assert_uint_gt(writes, 0);
 	for (uint64_t skip = 0; skip < lvm_flushes; skip++)
-		ck_assert(repeat_after_error(versions[_i], BIO_FLUSH, skip));
+		ck_assert(repeat_after_error(versions[_i], BIO_FLUSH, skip, -EIO));
+}
+END_TEST
+
+START_TEST(waits_for_the_array)
+{
+	static const enum bio_op ops[] = { BIO_READ, BIO_WRITE, BIO_FLUSH };
+
+	ck_assert(!repeat_after_error(versions[0], ops[_i], 1, -ENOLINK));
 }
 END_TEST
 
@@ -602,6 +610,7 @@ int main(void)
 	t = suite_case(s, "volumes");
 	tcase_add_loop_test(t, volume, 0, (int)(ARRAY_LEN(growths) * ARRAY_LEN(versions)));
 	tcase_add_loop_test(t, repeated, 0, (int)ARRAY_LEN(versions));
+	tcase_add_loop_test(t, waits_for_the_array, 0, 3);
 	tcase_add_loop_test(t, full, 0, (int)ARRAY_LEN(versions));
 	tcase_add_loop_test(t, beside_a_reader, 0, (int)ARRAY_LEN(versions));
 	t = suite_case(s, "identity");

@@ -62,6 +62,18 @@ static int extend(struct vmfs_fs *fs, const struct vmfs_grow_params *p,
 	return rc;
 }
 
+static int extend_once(struct vmfs_fs *fs, const struct vmfs_grow_params *params, struct vmfs_grow_result *res,
+		       struct err *err)
+{
+	int rc;
+
+	pthread_mutex_lock(&fs->grow_mtx);
+	rc = fs->left_behind ? err_set(err, ERR_REFUSED, "the volume has extents by now that aren't in view "
+				       "here") : extend(fs, params, res, err);
+	pthread_mutex_unlock(&fs->grow_mtx);
+	return rc;
+}
+
 static int grow_run(struct vmfs_fs *fs, const struct vmfs_grow_params *params,
 		    struct vmfs_grow_result *res, struct err *err)
 {
@@ -76,10 +88,10 @@ static int grow_run(struct vmfs_fs *fs, const struct vmfs_grow_params *params,
 		return err_set(err, ERR_READ_ONLY, "the volume is open read-only");
 	if (atomic_load(&fs->crowd))
 		fs_follow_hosts(fs);
-	pthread_mutex_lock(&fs->grow_mtx);
-	rc = fs->left_behind ? err_set(err, ERR_REFUSED, "the volume has extents by now that aren't in view "
-				       "here") : extend(fs, params, res, err);
-	pthread_mutex_unlock(&fs->grow_mtx);
+	/* The heartbeats tell when the array is back.  They say nothing about a new extent's device. */
+	do
+		rc = extend_once(fs, params, res, err);
+	while (rc && !params->nextents && fs_again(fs, &rc, err));
 	if (!rc)
 		rc = sysgrow_blocks(fs, params->progress, err);
 	res->new_bytes = fs->g.volume_bytes;
