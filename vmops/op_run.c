@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The runner: does for each operation what its descriptor asks for. */
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -8,6 +9,8 @@
 #include "vmops/private.h"
 
 #define QUEUE_TIMEOUT_S 15u
+#define QUEUE_TIMEOUT_MAX_S 3600u
+#define QUEUE_TIMEOUT_VARIABLE "LUNETTE_LOCK_WAIT"
 /* After a move, the second attempt can read the old inventory and then miss NAME.vmx.moved.  The third cannot. */
 #define FIND_ATTEMPTS 3u
 
@@ -62,12 +65,18 @@ static bool keep_queueing(void *ctx, const char *what, uint64_t done, uint64_t t
 
 static int take_lock(struct vm_call *c, const char *disk)
 {
-	struct queue q = { c->progress, js_flag(c->args, "wait") ? 0 : clock_boot_ns() + QUEUE_TIMEOUT_S * NS_PER_S,
-			   false };
+	const char *setting = getenv(QUEUE_TIMEOUT_VARIABLE);
+	struct queue q = { .progress = c->progress };
 	const struct progress waiting = { keep_queueing, &q };
+	uint64_t seconds = QUEUE_TIMEOUT_S;
 	char who[PATH_MAX];
 	int r;
 
+	if (setting && !hv_parse_u64(setting, 0, QUEUE_TIMEOUT_MAX_S, &seconds))
+		return err_set(c->err, ERR_INVALID, QUEUE_TIMEOUT_VARIABLE " is \"%s\"; set it to 0 to %u seconds",
+			       setting, QUEUE_TIMEOUT_MAX_S);
+	if (!js_flag(c->args, "wait"))
+		q.deadline_ns = clock_boot_ns() + seconds * NS_PER_S;
 	for (char *p = path_format(who, "hv %s", c->op->name); (p = strchr(p, '.')) != NULL;)
 		*p = ' ';
 	/* The last attempt names the holder. */
