@@ -7,6 +7,9 @@ set -eEuo pipefail
 SRC=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 PATH=$PWD/tools:$PATH:/usr/sbin:/sbin
 LAB=$(mktemp -d "$PWD/cluster.XXXXXX")
+# shellcheck source=tests/lib/helpers.sh
+. "$SRC/tests/lib/helpers.sh"
+AWAIT_LOG=$LAB/await
 LAB_DEVICE=$LAB/lun.img
 LAB_MOUNT=rw,shared
 LAB_PRELOAD=''
@@ -46,17 +49,6 @@ lab_require()
 	[ "$(id -u)" = 0 ] && [ -w /dev/fuse ] || { echo "this needs root and /dev/fuse" >&2; exit 77; }
 	for program in corosync jq qemu-system-x86_64 "$@"; do
 		command -v "$program" >/dev/null || { echo "this needs $program" >&2; exit 77; }
-	done
-}
-
-# await COMMAND...: repeats it until it succeeds.
-await()
-{
-	local end=$((SECONDS + ${PATIENCE:-240}))
-
-	until "$@" >"$LAB/await" 2>&1; do
-		[ $SECONDS -lt $end ] || fail "timed out: $*: $(cat "$LAB/await")"
-		sleep 0.25
 	done
 }
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci, long
 # The array faults of doc/locking.md 2.9 that end a mount or change its state, and the cost of the gate.
 # torture-storage.sh has those that a host must survive.
 # shellcheck source=tests/system/fuse-lib.sh
@@ -90,8 +91,8 @@ finish()
 	status 0 "$FSCK" -n "$IMG"
 }
 
-head -c 2M /dev/urandom >"$T/data"
-head -c 256K /dev/urandom >"$T/new"
+noise 2M >"$T/data"
+noise 256K >"$T/new"
 
 begin "an unmount leaves APTPL on"
 join a
@@ -192,7 +193,7 @@ for groups in 1 2; do
 	join a
 	exec 7<>"$T/mnt-a/disk"
 	array delay by=2 host=a
-	dd if=/dev/urandom bs=4k count=1 oflag=direct status=none >&7 &
+	dd if=<(noise) iflag=fullblock bs=4k count=1 oflag=direct status=none >&7 &
 	writer=$!
 	array_await array_is '.counts.a.injected'
 	array outage host=a seconds=0
@@ -208,7 +209,7 @@ begin "LIO: I/O waits for a portal group that has closed a connection with a wri
 join a
 exec 7<>"$T/mnt-a/disk"
 array delay by=5 host=a
-dd if=/dev/urandom bs=4k count=1 oflag=direct status=none >&7 &
+dd if=<(noise) iflag=fullblock bs=4k count=1 oflag=direct status=none >&7 &
 writer=$!
 array_await array_is '.counts.a.injected'
 array outage host=a portal=0
@@ -294,7 +295,7 @@ for mode in "cache=0 rw" "fua=1 rw" "fua=0 rw" "fua=1 write_back"; do
 	join a "beat_ms=20000,lease_ms=120000,${mode#* }"
 	started=$SECONDS
 	array reset_counts
-	dd if=/dev/urandom of="$T/mnt-a/disk" bs=2k count=1000 oflag=direct conv=notrunc status=none
+	dd if=<(noise) iflag=fullblock of="$T/mnt-a/disk" bs=2k count=1000 oflag=direct conv=notrunc status=none
 	array state | jq -c '.counts.a | with_entries(select(.key | endswith("_good") | not))' | tee "$T/counts"
 	jq -e ".write >= 1000 and add <= 1020 + 20 * $((SECONDS - started))" "$T/counts" >"$T/out"
 	finish a

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A host of the release without the gate and a current one share a datastore, and recover each other.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../system/fuse-lib.sh"
@@ -20,7 +21,7 @@ recovers()
 {
 	local file=held-by-$2
 
-	head -c 3M /dev/urandom >"$T/data"
+	noise 3M >"$T/data"
 	exec 7<>"$T/mnt-$2/$file"
 	store "$2" "$file"
 	status 1 store "$1" "$file"
@@ -29,7 +30,7 @@ recovers()
 	array_await grep -q "recovered in" "$T/log-$1"
 	array heal
 	same "$T/data" "$T/mnt-$1/$file"
-	head -c 3M /dev/urandom >"$T/data"
+	noise 3M >"$T/data"
 	store "$1" "$file"
 	! dd if=/dev/zero count=1 conv=fsync status=none >&7 || fail "the fenced host $2 writes"
 	array_is ".registered == [\"$1\"]"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Large allocations, removals and copies send few commands, and send them together.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../system/fuse-lib.sh"
@@ -92,7 +93,7 @@ both_free()
 # The source has zeroes within a block, a block of zeroes, and an end that is not aligned.
 copy()
 {
-	head -c $(((40 << 20) + 512)) /dev/urandom >"$T/data.raw"
+	noise $(((40 << 20) + 512)) >"$T/data.raw"
 	dd if=/dev/zero of="$T/data.raw" bs=256k seek=13 count=8 conv=notrunc status=none
 	begin write
 	LUNETTE_CONTROL_DIR=$T/ctl-a tools/vdisk convert --as "$1" "$T/data.raw" "$A/copy.vmdk"

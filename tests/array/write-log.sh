@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Writes that release 0.2.0 has left in a write log reach the disk, or their client is kept from continuing.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../system/fuse-lib.sh"
@@ -30,7 +31,7 @@ begin()
 	"$MKFS" --version "$1" --size 8G "$IMG" >"$T/out"
 	start_array "$IMG"
 	join a
-	head -c 16M /dev/urandom >"$T/mnt-a/deleted"
+	noise 16M >"$T/mnt-a/deleted"
 	rm "$T/mnt-a/deleted"
 	host_unmount a
 	join a

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # CBT files and backups that a reset by an earlier release may have spoiled (see make-cbt-reset).
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../system/fuse-lib.sh"

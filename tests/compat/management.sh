@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci, long
 # Every subcommand, option, API argument and reply member of release a07fbe8 still exists, with its type.
 # LUNETTE_GOLDEN_UPDATE=1 writes the list; use that only with a build of the release.
 # shellcheck source=tests/system/cluster/lib.sh

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * A snapshot and a consolidation of a disk in use on VMFS, with a power cut at each write to the device.  They rely on
  * the order of the journal, which the models' store does not have.

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * vmfs-faults: the Nth request to the device fails, or the Nth allocation, for every N.
  *

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * Request decoding of the HTTPS server: SOAP, property queries, chunks, JSON, ranges and cookies.  The input is used
  * as it is, and as a list of edits to valid requests.

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * Every decoder on any bytes.  Inputs start with a byte that names the decoder and one that says which
  * structure of which version; then come changes of a good one, so that random inputs get further than

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * Damaged OVFs: some bytes of a good one are changed, or pieces of it repeated elsewhere.  It's refused, in words, or
  * becomes a configuration.  Inputs: changes of five bytes each: what, where (two), what with (two).

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * What a SCSI unit answers, with any bytes in it and cut anywhere.  Inputs start with a byte that names
  * the decoder and one that says how much of a good answer there is; then come changes of it.

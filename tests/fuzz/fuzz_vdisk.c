@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * Damaged virtual disks: each kind of extent with some bytes changed where its header and tables are.  It may
  * be refused, in words; or it is read, checked and written without harm.  Inputs: the kind, then changes

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * A client of the vhost-user server: messages, sound ones with bytes overwritten by the input, and a guest that
  * scribbles in its rings meanwhile.  Afterwards the next client must be served, by the disk that there was.

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * A guest's rings: memory with sound requests in it, which the input overwrites step by step while the device works.
  * The memory lies between pages that trap; each request is answered once; a disk that is read-only stays empty.

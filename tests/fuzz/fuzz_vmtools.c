@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /* What a guest can send through VMware's port: the parser on damaged messages, and the channels on any registers. */
 #include <stdio.h>
 #include <stdlib.h>

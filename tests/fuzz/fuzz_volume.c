@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * A volume with damaged metadata: opened read-only, everything is listed and read; opened for
  * writing, it is worked on.  Nothing may crash or hang, and reading may not write.

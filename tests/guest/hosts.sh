@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Guests as hosts: an array and two hosts with Debian's kernel, its initiator and multipath; see hosts.py.
 # LUNETTE_GUEST: names of scenarios, or "all".
 # shellcheck source=tests/system/fuse-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Bonds, VLANs and trunks, in an emulated host that runs vlans-host.sh.
 HOST_SCRIPT=$(dirname "$0")/vlans-host.sh
 HOST_PROGRAMS=(dbus-daemon /lib/systemd/systemd-networkd ping)

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * ESX's own volumes against our codecs and our formatter.  Oracle: the bytes that ESX wrote.
  */

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * Contents of ESX's own volumes, and writing on one.  Oracle: the device's bytes where
  * format/real-volumes.md 1 says that a file's data is.

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * Directories and objects of ESX's own volumes: read through the filesystem, and made again on a fresh
  * volume in the order in which ESX made them.  Oracle: the bytes that ESX wrote.

@@ -1,10 +1,14 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Descriptors, chains and .vmx files as ESXi, editors and accidents leave them: the right bytes or an error.
 set -euo pipefail
 
 PATH=$PWD/tools:$PWD/tests/interop:$PATH
 DIR=$(mktemp -d "${TMPDIR:-/tmp}/disk-inputs.XXXXXX")
+T=$DIR
+# shellcheck source=tests/lib/helpers.sh
+. "$(dirname "$0")/../lib/helpers.sh"
 trap 'rm -rf "$DIR"' EXIT
 trap 'echo "FAILED: line $LINENO"' ERR
 
@@ -86,9 +90,10 @@ fails truncated vdisk check --repair cut.vmdk
 
 echo "overwritten descriptors"
 chain 1
-for source in zero urandom; do
-	head -c 465 /dev/$source | tee junk >d.vmdk
-	head -c 300 /dev/$source >"$top"
+noise 4K >noise
+for source in /dev/zero noise; do
+	head -c 465 $source | tee junk >d.vmdk
+	head -c 300 $source >"$top"
 	vdisk check --repair "$top"
 	reads_back "$top"
 done
@@ -100,7 +105,7 @@ echo "a base disk of the wrong size"
 for format in vmfssparse sesparse; do
 	chain 1 --format $format
 	for more in 512 777; do
-		head -c $more /dev/urandom >>d-flat.vmdk
+		noise $more >>d-flat.vmdk
 		rm d.vmdk
 		vdisk check --repair "$top"
 		reads_back "$top"
@@ -146,7 +151,8 @@ fails "web.vmsd suggests" vdisk check --repair web/web-000003.vmdk
 echo "a damaged delta disk keeps its snapshot"
 hv create two --dir . --disk 1M:thin --disk 1M:thin
 id=$(hv snapshot create two/two.vmx)
-snapwrite /dev/urandom two/two_1-000001.vmdk 0 4096
+noise 4K >noise
+snapwrite noise two/two_1-000001.vmdk 0 4096
 dd if=/dev/zero of=two/two_1-000001-delta.vmdk seek=5 count=1 conv=notrunc status=none
 fails two_1-000001-delta.vmdk hv snapshot delete two/two.vmx "$id"
 [ -e two/two-000001.vmdk ] || die "the other disk was merged"

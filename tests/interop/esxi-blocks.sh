@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Large file blocks and lazy-zeroed blocks: write, punch, truncate, delete and allocate.
 # shellcheck source=tests/interop/esxi-lib.sh
 . "$(dirname "$0")/esxi-lib.sh"

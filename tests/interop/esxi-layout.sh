@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Layouts of large, expanded and old ESXi datastores.
 # shellcheck source=tests/interop/esxi-lib.sh
 . "$(dirname "$0")/esxi-lib.sh"

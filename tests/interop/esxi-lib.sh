@@ -5,7 +5,7 @@ SPARSE=1
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../system/fuse-lib.sh"
 command -v python3 >/dev/null || skip "no python3"
-head -c 3M /dev/urandom >"$T/data"
+noise 3M >"$T/data"
 
 # fresh SIZE: a new VMFS-6 volume with the file /data
 fresh()

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A plain mount of an ESXi datastore writes only on request, and never while ESXi is active.
 # shellcheck source=tests/interop/esxi-lib.sh
 . "$(dirname "$0")/esxi-lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # What we format, as others see it.  Oracles: Debian's vmfs-tools (fsck.vmfs, debugvmfs) and vmfs6-tools
 # (debugvmfs6), blkid, and sfdisk for partition tables; reader.py counts what is used.
 set -euo pipefail

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Volumes that grew, and copies with ids of their own, held against reader.py, which shares no code with
 # us: those that ESX made, and ours.
 # shellcheck source=tests/system/fuse-lib.sh
@@ -46,7 +47,7 @@ all()
 
 for version in 5 6; do
 	"$MKFS" --version "$version" --size 1200M "$IMG" >/dev/null
-	head -c 3000000 /dev/urandom >"$T/content"
+	noise 3000000 >"$T/content"
 	for i in 1 2 3; do
 		"$VMFS" mkdir "$IMG" "/d$i"
 		"$VMFS" put "$IMG" "$T/content" "/d$i/big"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # What thousands of random operations leave behind, held against every rule of the format by
 # reader.py, which shares no code with us.
 # shellcheck source=tests/system/fuse-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # OVA and OVF: what we write is what others read; what others write is imported: compressed, in pieces, with disks
 # of other formats; and what was made to do harm isn't.
 set -euo pipefail
@@ -7,6 +8,9 @@ set -euo pipefail
 VDISK=$PWD/tools/vdisk
 for p in qemu-img python3 tar gzip bzip2 split; do command -v $p >/dev/null || { echo "no $p"; exit 77; }; done
 DIR=$(mktemp -d "${TMPDIR:-/tmp}/ova.XXXXXX")
+T=$DIR
+# shellcheck source=tests/lib/helpers.sh
+. "$(dirname "$0")/../lib/helpers.sh"
 trap 'rm -rf "$DIR"' EXIT
 cd "$DIR"
 unset TMPDIR
@@ -401,7 +405,7 @@ refused p "several OVFs"
 rm p/*
 refused p "no OVF in it"
 refused missing "No such file"
-{ echo junk; head -c 100000 /dev/urandom; } >bad.ova
+{ echo junk; noise 100000; } >bad.ova
 refused bad.ova "bad.ova"
 cp whole p/box.vmdk
 ovf 'ovf:href="box.vmdk"' "$FILE" >p/box.ovf

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Volumes of both versions and every size, filled with what people put on them, held against reader.py,
 # which shares no code with us; against our checker; against blkid; and against Debian's vmfs-tools and
 # vmfs6-tools where those are right (VMFS-5: neither double indirection nor more than 16 TiB; VMFS-6: up

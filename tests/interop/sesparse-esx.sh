@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A seSparse file written by ESXi: read it, write to it, and compare the back map with ours.
 set -euo pipefail
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Virtual disks beside qemu-img: it reads what we wrote as we do, and we read what it wrote.
 set -euo pipefail
 
@@ -7,6 +8,9 @@ VDISK=$PWD/tools/vdisk HV=$PWD/tools/hv TESTS_DIR=$PWD/tests/interop
 HERE=$(realpath "$(dirname "$0")")
 for p in qemu-img qemu-io jq python3; do command -v $p >/dev/null || { echo "no $p"; exit 77; }; done
 DIR=$(mktemp -d "${TMPDIR:-/tmp}/snapshot.XXXXXX")
+T=$DIR
+# shellcheck source=tests/lib/helpers.sh
+. "$(dirname "$0")/../lib/helpers.sh"
 BIG=/dev/shm/${DIR##*/}
 trap 'rm -rf "$DIR" "$BIG"' EXIT
 cd "$DIR"
@@ -66,7 +70,7 @@ cmp raw.img back.img || die "entries of zeroes are read wrong"
 rm -f q*.vmdk back.img
 
 # files that are cut or damaged aren't read as zeroes, and a check finds them
-head -c 1M /dev/urandom >raw.img
+noise 1M >raw.img
 for sub in monolithicSparse streamOptimized; do
 	qemu-img convert -f raw -O vmdk -o subformat=$sub raw.img q.vmdk
 	case $sub in
@@ -205,7 +209,7 @@ grep -qx 'scsi0:0.fileName = "vm-000001.vmdk"' vm/vm.vmx || die "the .vmx names 
 grep -qx 'snapshot0.disk0.fileName = "vm.vmdk"' vm/vm.vmsd || die "vmsd: $(cat vm/vm.vmsd)"
 sed -i -e 's/displayName = "vm"/displayName = "renamed"/' -e 's/virtualHW.version = "8"/virtualHW.version = "9"/' vm/vm.vmx
 "$TESTS_DIR/snapwrite" raw.img vm/vm-000001.vmdk 0 1048576
-dd if=/dev/urandom of=w.img bs=1M count=16 status=none
+dd if=<(noise) iflag=fullblock of=w.img bs=1M count=16 status=none
 "$TESTS_DIR/snapwrite" w.img vm/vm-000001.vmdk 0 4194304
 "$HV" snapshot create vm/vm.vmx >/dev/null
 "$HV" snapshot list --json vm/vm.vmx | jq -e '.snapshots | length == 2 and .[1].parent == 1' >/dev/null || die list

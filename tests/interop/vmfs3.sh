@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # VMFS-3 and VMFS-L volumes made by make_vmfs3.py, which shares no code with us, are read as their
 # manifests say: by `vmfs`, by the mount, by our checker.  The maker itself is held against Debian's
 # vmfs-tools and reader.py.

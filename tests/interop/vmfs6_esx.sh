@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # What only ESX writes to VMFS-6 volumes: large file blocks, blocks to be zeroed, copy-on-write blocks,
 # mapped raw devices, flags of the descriptor, VMFS-L.  patch_vmfs6.py, which shares no code with us, puts
 # them into a volume; we read it as its manifest says, find it clean, change what may be changed, refuse
@@ -48,8 +49,8 @@ printf 'not what was there' | dd of="$TREE/large" bs=1M seek=512 conv=notrunc st
 : >"$TREE/raw-rdm.vmdk"
 mkdir "$TREE/dir"
 : >"$TREE/dir/raw-rdm.vmdk"
-head -c 5000000 /dev/urandom >"$TREE/tbz"
-head -c 5000000 /dev/urandom >"$TREE/cow"
+noise 5000000 >"$TREE/tbz"
+noise 5000000 >"$TREE/cow"
 truncate -s 3G "$IMG"
 "$VMFS" format --version 6 "$IMG" >/dev/null
 "$VMFS" put -r "$IMG" "$TREE"/* / >/dev/null

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # What hv create writes is what others read: qemu-img the disks, virt-v2v and libvirt the .vmx.
 # libvirt's reader of .vmx files is behind its VMware Player driver, which wants to see that program's
 # version; two scripts answer for it.
@@ -34,7 +35,8 @@ if command -v qemu-img >/dev/null; then
 		{ echo "FAILED: qemu-img reads other content"; bad=1; }
 fi
 
-if command -v virt-v2v >/dev/null; then
+if [ -n "${LUNETTE_SLOW:-}" ]; then
+	command -v virt-v2v >/dev/null || { echo "SKIP: no virt-v2v"; exit 77; }
 	ran=1
 	out=$(virt-v2v -i vmx 'we b01.vmx' --print-source 2>&1)
 	expect "$out" 'source name: we b01$'

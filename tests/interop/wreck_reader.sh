@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # The judge judged: reader.py accepts the volumes that ESX made, one of make_vmfs3.py, and one of ours with
 # colliding names, and rejects each of many changes to them.
 # shellcheck source=tests/system/fuse-lib.sh

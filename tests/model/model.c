@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * vmfs-model: random operations on volumes in memory, against a shadow.
  *

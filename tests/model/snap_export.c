@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * Nightly backups with 1% of scattered changes are pruned, exported and imported.  Each export must stay under 3% of
  * the data, also across merges and forced full backups, and each import must have the disk's contents.

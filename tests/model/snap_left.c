@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * Verbs that are killed at every step, lose power or see a write fail there: the next verb on the disk leaves no file
  * but those of the disk, all links show what they showed, and numbers are used again.

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * Virtual disks against a model: random contents, snapshots, reverts, folds, with and without power cuts and
  * kills.

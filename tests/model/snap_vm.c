@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * Snapshots of machines against a model, with power cuts: random programs of writes, snapshots, reverts and
  * deletions; after each cut the machine's files must say what was before or after, every disk must show it, and

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * vmfs-sim, vmfs-sim-4k, vmfs-sim-journal: many short lives of a cluster, each from a seed; and every seeded
  * defect must be found.

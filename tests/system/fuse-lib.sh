@@ -8,6 +8,8 @@ set -eEuo pipefail
 trap 'echo "FAILED: $0: line $LINENO: status $?: $BASH_COMMAND"' ERR
 
 SRC=$(cd "${srcdir:-$(dirname "${BASH_SOURCE[0]}")/../..}" && pwd)
+# shellcheck source=tests/lib/helpers.sh
+. "$SRC/tests/lib/helpers.sh"
 VMFS=$PWD/tools/vmfs
 MKFS=$PWD/tools/mkfs.vmfs
 FSCK=$PWD/tools/vmfs-fsck

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: check
 # The main job of quickstart, as a test: format, mount, create, boot from the volume, unmount, check, read
 # the guest's data off the LUN.
 set -eEuo pipefail

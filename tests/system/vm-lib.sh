@@ -42,17 +42,6 @@ vm_cleanup()
 }
 trap vm_cleanup EXIT
 
-# await COMMAND...: repeats it until it succeeds.
-await()
-{
-	local end=$((SECONDS + ${PATIENCE:-180}))
-
-	until "$@"; do
-		[ $SECONDS -lt $end ] || fail "timed out: $*"
-		sleep 0.2
-	done
-}
-
 # hv list also searches the current directory, where concurrent tests have their VMs.
 list_vms()
 {

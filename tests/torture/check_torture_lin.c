@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /* The checker of histories: what can have been is let through, what can't is found. */
 #include <stdlib.h>
 #include <string.h>

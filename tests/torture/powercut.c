@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Tier: check */
 /*
  * vmfs-powercut: several hosts at work on one volume, in this process; the power of all goes off at once.
  *

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full, exclusive
 # usage: torture-disks-long.sh [DIRECTORY]
 # All parts of torture-disks.sh: every ordered pair of steps, and each operation with each fault.
 # DIRECTORY keeps the logs and the coverage, so that a second run continues after a failure.

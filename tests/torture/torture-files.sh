@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci, long
 # Hosts that share an image file, killed, stopped and brought back at random; then everything that was
 # done must have a place in time, nothing acknowledged is lost, the checker finds nothing, and Debian's tools
 # read the volume.

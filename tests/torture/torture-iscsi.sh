@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci, long
 # The same over iSCSI: a target with COMPARE AND WRITE and persistent reservations (istgt); by hand one with
 # SCSI-2 reservations, where fencing is by time (LUNETTE_TORTURE_TARGETS="istgt tgt").  A host that stands
 # still isn't killed by the fence: it wakes up and must not write any more.

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci, long
 # Two mounts at work with fio; one is killed.  What the other does in directories and files of its own goes on
 # while the dead one is still being taken over; what the dead one held waits until then, and not for ever.
 # How long all of it takes is printed, next to lease + 2 beats.

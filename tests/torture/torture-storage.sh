@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci, long
 # Three hosts under array faults and host deaths (storage/).  No acknowledged write may be lost, no file may have two
 # writers, no healthy host may fail, and fsck must find nothing.
 # shellcheck disable=SC2034  # for fuse-lib.sh: a short path for sockets, and no waiting for a real disk

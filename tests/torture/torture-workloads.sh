@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci, long
 # What several hosts do to one volume that vmfs-torture doesn't (workloads.py); afterwards the volume is as it must be.
 # By hand all of it: LUNETTE_TORTURE_WORKLOADS=all, with more of everything: LUNETTE_TORTURE_SCALE=3.
 # shellcheck source=tests/system/fuse-lib.sh

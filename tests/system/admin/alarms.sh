@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Alarms and their notifications on one host, the history, and the support bundle.
 # shellcheck source=tests/system/api/lib.sh
 . "$(dirname "$0")/../api/lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Single files from a backup, through hv and the API.
 GUESTS=small
 # shellcheck source=tests/system/api/lib.sh
@@ -10,8 +11,8 @@ export LUNETTE_FILES_IDLE_S=10
 NAME=$'a "b" ü\n<c>.txt'
 
 # Two disks: ext4 on LVM, and XFS in a partition.
-head -c 3M /dev/urandom >"$T/first"
-head -c 1M /dev/urandom >"$T/second"
+noise 3M >"$T/first"
+noise 1M >"$T/second"
 echo 'host secret' >"$T/secret"
 truncate -s 64M "$T/lvm.img"
 truncate -s 320M "$T/xfs.img"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A VM's ID decides which backups are its own: copies, renames, moves, lost files, and the sets of release 0.1.0.
 # shellcheck source=tests/system/api/lib.sh
 . "$(dirname "$0")/../api/lib.sh"

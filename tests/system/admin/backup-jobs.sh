@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: check
 # Backup jobs on one host: selection, retention, the target, interruptions, damage and restores.
 # shellcheck source=tests/system/api/lib.sh
 . "$(dirname "$0")/../api/lib.sh"
@@ -27,7 +28,7 @@ same_disk()
 }
 
 start_api
-head -c 6M /dev/urandom >"$T/db.img"
+noise 6M >"$T/db.img"
 hv create 'db <1>' --dir ds -i "$T/db.img" -m 16 --register >/dev/null
 hv set 'db <1>' --add-nic 'VM Network' >/dev/null
 hv start web

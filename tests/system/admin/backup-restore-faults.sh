@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Restores on VMFS-6 from a slow target: twice at once, with killed processes, and while the target hangs.
 # shellcheck source=tests/system/admin/restore-lib.sh
 . "$(dirname "$0")/restore-lib.sh"

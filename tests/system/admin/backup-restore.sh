@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Instant restores, boot tests, single disks and datastore mappings.
 # shellcheck source=tests/system/admin/restore-lib.sh
 . "$(dirname "$0")/restore-lib.sh"

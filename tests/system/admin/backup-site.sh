@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Backup targets in directories, and the recovery of a single host from one.
 # shellcheck source=tests/system/admin/site-lib.sh
 . "$(dirname "$0")/site-lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # What a run does after its VMs: the site's configuration, the off-site copy, the boot test and the report.
 # shellcheck source=tests/system/admin/offsite-lib.sh
 . "$(dirname "$0")/offsite-lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # The interfaces of a host, with systemd-networkd.  tests/guest/vlans.sh has bonds and VLANs.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/../cluster/lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Off-site copies with interruptions, a hung server, damage on either side, retention and a lost target.
 # shellcheck source=tests/system/admin/offsite-lib.sh
 . "$(dirname "$0")/offsite-lib.sh"
@@ -172,7 +173,7 @@ vmfs backup restore "$T"/fourth/huge/huge-* 1 "$MNT/restored"
 cmp -n 8M "$T/db.img" "$MNT/restored/huge-flat.vmdk" 0 39T
 
 echo "== a target that hangs during the upload"
-dd if=/dev/urandom of="$T/mnt-big/huge/huge-flat.vmdk" bs=1M count=300 conv=notrunc status=none
+dd if=<(noise) iflag=fullblock of="$T/mnt-big/huge/huge-flat.vmdk" bs=1M count=300 conv=notrunc status=none
 hv backup run huge
 hv backup job set huge --stall-timeout 10
 hv backup offsite set other --timeout 8 --rate 8M

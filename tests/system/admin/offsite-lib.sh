@@ -34,7 +34,7 @@ serve_rest()
 start_site()
 {
 	start_api 2G
-	head -c "$1"M /dev/urandom >"$T/db.img"
+	noise "$1"M >"$T/db.img"
 	truncate -s +32M "$T/db.img"
 	hv create db --dir ds -i "$T/db.img" -m 16 --register >/dev/null
 	hv backup job add nightly "$T/nas" --vms db --schedule manual "${@:2}"
@@ -47,7 +47,7 @@ night()
 	local block
 
 	for block; do
-		dd if=/dev/urandom of="$T/db.img" bs=64K seek="$block" count=1 conv=notrunc status=none
+		dd if=<(noise) iflag=fullblock of="$T/db.img" bs=64K seek="$block" count=1 conv=notrunc status=none
 	done
 	tests/interop/snapwrite "$T/db.img" "$(field db '.drives[0].path')"
 	hv backup run nightly >/dev/null

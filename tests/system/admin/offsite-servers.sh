@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Off-site copies to a REST server with TLS and a login, to OpenSSH, and to rclone's S3 server.
 # shellcheck source=tests/system/admin/offsite-lib.sh
 . "$(dirname "$0")/offsite-lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: check
 # Off-site copies to an append-only REST server stay small although every run merges, and come back intact.
 # shellcheck source=tests/system/admin/offsite-lib.sh
 . "$(dirname "$0")/offsite-lib.sh"

@@ -19,7 +19,7 @@ create_db()
 {
 	# Copies its boot sector to the next one: mov ax,301; mov bx,7c00; mov cx,2; mov dh,0; int 13; 1: hlt; jmp 1
 	boot_sector "$T/db.img" '\xb8\x01\x03\xbb\x00\x7c\xb9\x02\x00\xb6\x00\xcd\x13\xf4\xeb\xfd'
-	head -c "$1"M /dev/urandom >>"$T/db.img"
+	noise "$1"M >>"$T/db.img"
 	cp "$T/db.img" "$T/written.img"
 	dd if="$T/db.img" of="$T/written.img" count=1 seek=1 conv=notrunc status=none
 	hv create db --dir ds -i "$T/db.img" -m 16 --register

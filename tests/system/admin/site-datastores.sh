@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # The recovery of a host with several datastores, of which all or some are lost.
 # shellcheck source=tests/system/admin/site-lib.sh
 . "$(dirname "$0")/site-lib.sh"
@@ -46,7 +47,7 @@ start_api
 for name in data images fast slow; do format $name; done
 attach data
 attach images -o ro
-head -c 2M /dev/urandom >"$T/data.img"
+noise 2M >"$T/data.img"
 mkdir "$T/mnt-data/web"
 vdisk convert --as thin "$T/data.img" "$T/mnt-data/web/data.vmdk" >/dev/null
 hv set web --attach-disk "$T/mnt-data/web/data.vmdk"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # The device of a discovered LUN also has the announced portals.  tgt announces the address that it was reached at.
 # shellcheck source=tests/system/api/lib.sh
 . "$(dirname "$0")/../api/lib.sh"

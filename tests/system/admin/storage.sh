@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: check
 # Storage set-up with an iSCSI target and a loop device, OVA files, and the power of the host.
 # shellcheck source=tests/system/api/lib.sh
 . "$(dirname "$0")/../api/lib.sh"

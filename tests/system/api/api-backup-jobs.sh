@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # The options of a backup job, the limits, and the removal of a set in the web console.
 # shellcheck source=tests/system/admin/offsite-lib.sh
 . "$(dirname "$0")/../admin/offsite-lib.sh"

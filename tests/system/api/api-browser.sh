@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # The web console in Chromium.
 # shellcheck source=tests/system/api/lib.sh
 . "$(dirname "$0")/lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A cluster through the vSphere API: its hosts, VMotion and maintenance mode.
 GOVC=$("$(dirname "$0")/../../../scripts/build-govc") || exit 77
 # shellcheck source=scripts/cluster-lab.sh

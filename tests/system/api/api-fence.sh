@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Pacemaker's fence_vmware_soap, with an account that can only power one VM.
 # shellcheck source=scripts/deps.sh
 . "$(dirname "$0")/../../../scripts/deps.sh"

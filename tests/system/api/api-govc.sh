@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # The vSphere API with govc and Ansible.
 # shellcheck source=scripts/deps.sh
 . "$(dirname "$0")/../../../scripts/deps.sh"
@@ -24,7 +25,7 @@ shows 'Virtual Machines: +1' govc datacenter.info
 shows Resources govc pool.info '*/Resources'
 shows admin govc session.ls
 
-head -c 3000320 /dev/urandom >"$T/data"
+noise 3000320 >"$T/data"
 govc datastore.mkdir -p iso/new
 govc datastore.upload "$T/data" 'iso/a b.iso'
 govc datastore.upload - iso/piped.iso <"$T/data"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # The guest operations of the vSphere API, with govc and Ansible's vmware_vm_shell, in the Debian guest.
 # shellcheck source=scripts/deps.sh
 . "$(dirname "$0")/../../../scripts/deps.sh"
@@ -25,7 +26,7 @@ GOVC_URL=${GOVC_URL/admin/viewer} refused 1 'administrator' govc guest.ls /
 
 echo "== files"
 dir="/tmp/a b'\$(x)"
-head -c 1500000 /dev/urandom >"$T/data"
+noise 1500000 >"$T/data"
 govc guest.mkdir -p "$dir/sub"
 refused 1 exists govc guest.mkdir "$dir"
 govc guest.upload -perm 0640 "$T/data" "$dir/-file"

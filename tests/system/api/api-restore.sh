@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # The kinds of restore in Chromium.
 # shellcheck source=tests/system/admin/restore-lib.sh
 . "$(dirname "$0")/../admin/restore-lib.sh"

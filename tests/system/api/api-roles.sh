@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Every method, object and operation with each role.
 # shellcheck source=tests/system/api/lib.sh
 . "$(dirname "$0")/lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # The HTTPS port: roles, paths, limits, transfers, PAM and the unprivileged process.
 # shellcheck source=tests/system/api/lib.sh
 . "$(dirname "$0")/lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Backup targets and the recovery of a site in Chromium.
 # shellcheck source=tests/system/api/lib.sh
 . "$(dirname "$0")/lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Forty everyday tasks in Chromium, on two hosts.  LUNETTE_BULK VMs are powered on at once (default: 20).
 # With LUNETTE_SCREENSHOTS=DIRECTORY, it saves a picture of every page and dialog.
 # shellcheck source=tests/system/cluster/lib.sh

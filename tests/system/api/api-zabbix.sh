@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A Zabbix proxy discovers the host and its VMs, and collects their items.
 # shellcheck source=scripts/deps.sh
 . "$(dirname "$0")/../../../scripts/deps.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A thin disk of 40 TiB is backed up to ext4, whose files end at 16 TiB, and is merged and restored.
 # shellcheck source=tests/system/vm-lib.sh
 . "$(dirname "$0")/../vm-lib.sh"
@@ -9,7 +10,7 @@ WRITE=$PWD/tests/interop/snapwrite
 # write_at OFFSET: 128 KiB around it.
 write_at()
 {
-	dd if=/dev/urandom of=disk.img bs=64K seek=$(($1 / 65536 - 1)) count=2 conv=notrunc status=none
+	dd if=<(noise) iflag=fullblock of=disk.img bs=64K seek=$(($1 / 65536 - 1)) count=2 conv=notrunc status=none
 	"$WRITE" disk.img vm/vm.vmdk $(($1 - 65536)) 131072
 }
 
@@ -45,7 +46,7 @@ vmfs backup prune "$SET" --keep 1
 echo "== a disk whose end is not aligned for direct I/O"
 cd "$T/mnt-target"
 mkdir odd
-head -c $((40 * 1048576 + 512)) /dev/urandom >odd.img
+noise $((40 * 1048576 + 512)) >odd.img
 vdisk convert --as thin odd.img odd/vm.vmdk
 cp "$T/mnt-source/vm/vm.vmx" odd
 vmfs backup run odd/vm.vmx odd-set

@@ -1,11 +1,15 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # vmfs backup: full, incremental, interrupted, damaged, restored; from a volume that another host has in use.
 set -euo pipefail
 
 TOOLS=$PWD/tools WRITE=$PWD/tests/interop/snapwrite
 for p in qemu-img jq; do command -v $p >/dev/null || { echo "no $p"; exit 77; }; done
 DIR=$(mktemp -d "${TMPDIR:-/tmp}/cli-backup.XXXXXX")
+T=$DIR
+# shellcheck source=tests/lib/helpers.sh
+. "$(dirname "$0")/../../lib/helpers.sh"
 trap 'umount "$DIR/small" 2>/dev/null || :; rm -rf "$DIR"' EXIT
 export LUNETTE_CONTROL_DIR=$DIR
 cd "$DIR"
@@ -17,7 +21,7 @@ is() { [ "$2" = "$3" ] || die "$1: '$2', expected '$3'"; }
 # What a machine writes: $1 bytes of it at $2.
 guest_write()
 {
-	dd if=/dev/urandom of=now.img bs=4096 seek=$(($2 / 4096)) count=$(($1 / 4096)) conv=notrunc status=none
+	dd if=<(noise) iflag=fullblock of=now.img bs=4096 seek=$(($2 / 4096)) count=$(($1 / 4096)) conv=notrunc status=none
 	"$WRITE" now.img "vm/$(sed -n 's/scsi0:0.fileName = "\(.*\)"/\1/p' vm/vm.vmx)" || die write
 }
 

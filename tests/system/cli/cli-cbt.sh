@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A backup is a full one after any write that bypasses CBT, and copies no other files of the host.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -22,7 +23,7 @@ backs_up()
 
 change()
 {
-	head -c 512 /dev/urandom | dd of=want.raw seek="$1" conv=notrunc status=none
+	noise 512 | dd of=want.raw seek="$1" conv=notrunc status=none
 }
 
 # bypass SECTOR

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # vmfs convert: from VMFS-5 to VMFS-6, on images; no root needed.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -15,7 +16,7 @@ fresh()
 "$MKFS" --size 3G -L old "$IMG" >/dev/null
 mkdir -p "$T/tree/machine/deep"
 for n in 0 1 1024 1025 8193 65537 5000000; do
-	head -c "$n" /dev/urandom >"$T/tree/machine/f$n"
+	noise "$n" >"$T/tree/machine/f$n"
 done
 truncate -s 400M "$T/tree/machine/sparse.vmdk"
 printf data | dd of="$T/tree/machine/sparse.vmdk" bs=1 seek=390000000 conv=notrunc status=none
@@ -24,7 +25,7 @@ seq 100000 >"$T/tree/machine/deep/seq"
 ln -s ../f1 "$T/tree/machine/deep/link"
 chmod 640 "$T/tree/machine/f1024"
 touch -d '2010-01-01 UTC' "$T/tree/machine/deep" "$T/tree/machine/f1024"
-head -c 120M /dev/urandom >"$T/tree/big"
+noise 120M >"$T/tree/big"
 for i in $(seq 300); do
 	echo "$i" >"$T/tree/small$i"
 done
@@ -86,7 +87,7 @@ diff -r --no-dereference "$T/tree" "$T/back" || fail "trees differ after going o
 # too small: refused before anything is written
 rm -f "$NEW"
 "$MKFS" --version 6 --size 1100M "$NEW" >/dev/null 2>&1
-head -c 600M /dev/urandom | "$VMFS" put "$IMG" - /fills
+noise 600M | "$VMFS" put "$IMG" - /fills
 status 1 "$VMFS" convert "$IMG" "$NEW"
 equal "$("$VMFS" ls "$NEW" /)" "" "nothing was written"
 

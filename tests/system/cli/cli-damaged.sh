@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Copying files whose block maps or directories are damaged: refusals, listed ranges and partial copies.
 SPARSE=1
 . "${srcdir:-.}/tests/system/fuse-lib.sh"
@@ -53,7 +54,7 @@ refused()
 }
 
 mkdir vm
-head -c 5000 /dev/urandom >vm/vm.efivars
+noise 5000 >vm/vm.efivars
 printf '%s\n' 'config.version = "8"' 'firmware = "efi"' >vm/vm.vmx
 
 for version in 6 5; do
@@ -61,7 +62,7 @@ for version in 6 5; do
 	mib=$((version == 6 ? 400 : 16))
 	rm -f good.img vm/*.vmdk
 	"$VDISK" create vm/vm.vmdk ${mib}M
-	head -c 4M /dev/urandom | dd of=vm/vm-flat.vmdk conv=notrunc status=none
+	noise 4M | dd of=vm/vm-flat.vmdk conv=notrunc status=none
 	"$MKFS" --version $version --size 300M good.img >/dev/null 2>&1
 	"$VMFS" put -r good.img vm /
 	status 0 "$VMFS" get --salvage --json good.img /vm/vm-flat.vmdk copy

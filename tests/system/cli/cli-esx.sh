@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # What ESX wrote is read right: against what is known of the volume, and against Debian's reader.
 # shellcheck disable=SC2119
 # shellcheck source=tests/system/fuse-lib.sh
@@ -55,7 +56,7 @@ fsck=${VMFS%/*}/vmfs-fsck
 # and a free slot is destroyed
 slot=5
 at=$(($("$VMFS" info --json "$IMG" | jq '.devices[0].partition_offset') + 0x1400000 + slot * 512))
-head -c 512 /dev/urandom | dd of="$IMG" bs=512 seek=$((at / 512)) conv=notrunc status=none
+noise 512 | dd of="$IMG" bs=512 seek=$((at / 512)) conv=notrunc status=none
 status 16 "$fsck" --accept-lost-journals "$IMG"
 status 0 "$fsck" --release-hosts "$IMG"
 grep -q "heartbeat slot at 0x300a00: state .*; slot 5 is rebuilt: .* nothing is lost" "$T/err" ||

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Who uses a volume and who holds what: heartbeats, hosts, locks, as the mount's observer sees it and by
 # reading the slots; one host is killed, one stopped; what ESX left.
 # shellcheck disable=SC2119

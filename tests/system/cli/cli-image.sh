@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # The verbs of vmfs on an image that isn't mounted; no root needed.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -9,7 +10,7 @@ command -v jq >/dev/null || skip "no jq"
 
 # content of every size class, and holes
 for n in 0 1 1024 1025 8192 8193 1048576 5000000; do
-	head -c "$n" /dev/urandom >"$T/f$n"
+	noise "$n" >"$T/f$n"
 	"$VMFS" put "$IMG" "$T/f$n" /
 	"$VMFS" cat "$IMG" "/f$n" | cmp - "$T/f$n" || fail "cat of $n bytes"
 	equal "$("$VMFS" stat --json "$IMG" "/f$n" | jq .size)" "$n" "size"
@@ -126,7 +127,7 @@ status 1 "$VMFS" put "$IMG" "$T/m" /no/such/dir
 status 1 "$VMFS" info "$T/nothing"
 if [ -s "$T/out" ] || [ ! -s "$T/err" ]; then fail "where errors go"; fi
 status 1 "$VMFS" info /dev/null
-head -c 100000 /dev/urandom >"$T/noise"
+noise 100000 >"$T/noise"
 status 1 "$VMFS" ls "$T/noise"
 truncate -s 40M "$IMG"
 status 1 "$VMFS" ls "$IMG"

@@ -1,10 +1,14 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # vdisk and vmkfstools on volumes that aren't mounted: what they do, print and refuse; then fsck.
 set -euo pipefail
 
 TOOLS=$PWD/tools
 DIR=$(mktemp -d "${TMPDIR:-/tmp}/cli-vdisk.XXXXXX")
+T=$DIR
+# shellcheck source=tests/lib/helpers.sh
+. "$(dirname "$0")/../../lib/helpers.sh"
 trap 'rm -rf "$DIR"' EXIT
 export LUNETTE_CONTROL_DIR=$DIR
 cd "$DIR"
@@ -23,7 +27,7 @@ for version in 5 6; do
 	is "an object where there is nothing to report" "$(vd create --json /m/j.vmdk 1M | tr -d ' \n')" '{"schema":1}'
 	vd delete /m/j.vmdk
 	is "map of thin" "$(vk -t0 /m/a-flat.vmdk | grep -c NOMP)" 1
-	head -c 30M /dev/urandom >raw.img
+	noise 30M >raw.img
 	dd if=/dev/zero of=raw.img bs=1M seek=5 count=10 conv=notrunc status=none
 	vd convert raw.img /m/b.vmdk --verify || die "import"
 	is "thin import" "$(vk -t0 /m/b-flat.vmdk | grep -c 'NOMP')" 1
@@ -187,7 +191,7 @@ mkdir "$xfs"
 truncate -s 320M xfs.img
 if command -v mkfs.xfs >/dev/null && mkfs.xfs -q -m reflink=1 xfs.img && mount -o loop xfs.img "$xfs" 2>/dev/null; then
 	trap 'umount "$xfs"; rm -rf "$DIR"' EXIT
-	head -c 10M /dev/urandom >"$xfs/raw.img"
+	noise 10M >"$xfs/raw.img"
 	"$TOOLS/vdisk" convert "$xfs/raw.img" "$xfs/a.vmdk"
 	is shared "$("$TOOLS/vdisk" clone --verify --json "$xfs/a.vmdk" "$xfs/b.vmdk" | jq -c '[.data_bytes, .shared_bytes]')" \
 		"[0,$((10 << 20))]"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Volumes on several devices, in partitions, at offsets, copied and cut off; no root needed.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -18,7 +19,7 @@ truncate -s 600M "$S/a.img"
 truncate -s 600M "$S/b.img"
 truncate -s 300M "$S/c.img"
 "$MKFS" -L wide "$S/a.img" "$S/b.img" "$S/c.img" >/dev/null
-head -c 200000 /dev/urandom >"$T/f"
+noise 200000 >"$T/f"
 "$VMFS" put "$S/b.img" "$T/f" /
 for x in a b c; do
 	"$VMFS" cat "$S/$x.img" /f | cmp - "$T/f" || fail "cat through $x.img"
@@ -129,7 +130,7 @@ mv "$T/keep.sdb" "$R/dev/sdb"
 
 # raw device mappings: named, found, and read through when asked
 "$MKFS" --size 1G -L rdm "$T/rdm.img" >/dev/null
-head -c 3000001 /dev/urandom >"$R/dev/sda"
+noise 3000001 >"$R/dev/sda"
 truncate -s 3000320 "$R/dev/sda"
 echo naa.60014050000000000000000000000020 >"$R/sys/class/block/sda/device/wwid"
 make_rdm "$T/rdm.img" /here 3000320 2 600140500000000000000000000000206469736b2020
@@ -174,18 +175,18 @@ vk -U /lun.vmdk
 vk -U /raw.vmdk
 
 # a copy that is a LUN: the source's bytes, its holes as zeroes, and zeroes up to the end
-head -c 3M /dev/urandom >"$T/disk.raw"
+noise 3M >"$T/disk.raw"
 dd if=/dev/zero of="$T/disk.raw" bs=1M seek=1 count=1 conv=notrunc status=none
 vd convert "$T/disk.raw" /small.vmdk
 for how in rdm rdmp; do
-	head -c 5M /dev/urandom >"$R/dev/sda"
+	noise 5M >"$R/dev/sda"
 	vk -i /small.vmdk -d "$how:$R/dev/sda" /copy.vmdk | grep >/dev/null 'Clone: 100% done' || fail "a copy to a LUN"
 	truncate -s 5M "$T/disk.raw"
 	same "$T/disk.raw" "$R/dev/sda"
 	"$VMFS" stat "$T/rdm.img" "/copy-$how.vmdk" >/dev/null
 	vk -U /copy.vmdk
 done
-head -c 5M /dev/urandom >"$R/dev/sda"
+noise 5M >"$R/dev/sda"
 vd clone --verify --lun "$R/dev/sda" /small.vmdk /copy.vmdk
 same "$T/disk.raw" "$R/dev/sda"
 vk -U /copy.vmdk

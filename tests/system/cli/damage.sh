@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # One damaged metadata sector in a volume, a delta disk or a backup: see damage.py.
 SPARSE=1
 . "${srcdir:-.}/tests/system/fuse-lib.sh"

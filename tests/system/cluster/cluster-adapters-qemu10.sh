@@ -1,3 +1,4 @@
 #!/bin/sh
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 QEMU10=1 exec "$(dirname "$0")/cluster-adapters.sh"

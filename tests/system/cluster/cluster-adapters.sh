@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # On every adapter, Linux writes without flushes, with FUA, and with its cache off.  Every request gets its answer
 # across LUNETTE_MIGRATIONS migrations and LUNETTE_SUSPENDS suspends, and every acknowledged write survives a crash.
 # shellcheck source=tests/system/cluster/busy-lib.sh

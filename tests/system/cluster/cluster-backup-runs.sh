@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Runs of backup jobs: limits, killed workers, a full target, damage, and a host's own VMs.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -38,7 +39,7 @@ restores()
 
 lab_clock
 lab_cluster 2
-{ printf '\xfa\xf4%508s\x55\xaa'  ''; head -c $(((12 << 20) - 512)) /dev/urandom; } >"$LAB/disk.img"
+{ printf '\xfa\xf4%508s\x55\xaa'  ''; noise $(((12 << 20) - 512)); } >"$LAB/disk.img"
 for vm in a b c; do
 	on 1 hv create $vm -d ds -m 16 -i "$LAB/disk.img" --register >/dev/null
 	on 1 hv backup job add $vm "$LAB/nas" --vms $vm --rate 64K --enabled off 2>/dev/null

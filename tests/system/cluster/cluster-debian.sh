@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Migrates a Debian guest with UEFI, a TPM, a SATA disk, vmxnet3, and a hot-added disk on a second datastore.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/lib.sh"

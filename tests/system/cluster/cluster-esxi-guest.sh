@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full, exclusive
 # A Debian guest as ESXi leaves it keeps its address, grows and migrates without a reboot, and is
 # cloned with cloud-init.
 # shellcheck source=tests/system/cluster/lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Linux with a busy ext4 on a virtio disk survives LUNETTE_MIGRATIONS migrations and LUNETTE_SUSPENDS suspends.
 # shellcheck source=tests/system/cluster/busy-lib.sh
 . "$(dirname "$0")/busy-lib.sh"

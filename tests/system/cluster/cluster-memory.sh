@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Unused guest memory stays free while a VM is saved, resumed and migrated, on the system's QEMU and on QEMU 10.
 QEMU10=$("$(dirname "$0")/../../../scripts/fetch-qemu10") || exit
 # shellcheck source=tests/system/cluster/lib.sh

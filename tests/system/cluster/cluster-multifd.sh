@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Migrations over several channels and over a migration network, with QEMU 10.
 QEMU10=$("$(dirname "$0")/../../../scripts/fetch-qemu10") || exit
 # shellcheck source=tests/system/cluster/lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A VM that runs from its backup migrates, and is restarted by HA.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -9,7 +10,7 @@ has_written() { shows "$1" '.usage.disk_written_bytes > 0' status db; }
 lab_cluster 3
 # Copies its boot sector to the next one: mov ax,301; mov bx,7c00; mov cx,2; mov dh,0; int 13; 1: hlt; jmp 1
 printf '\xb8\x01\x03\xbb\x00\x7c\xb9\x02\x00\xb6\x00\xcd\x13\xf4\xeb\xfd%494s\x55\xaa' '' >"$LAB/disk.img"
-head -c $(((4 << 20) - 512)) /dev/urandom >>"$LAB/disk.img"
+noise $(((4 << 20) - 512)) >>"$LAB/disk.img"
 on 1 hv create db -d ds -m 16 -i "$LAB/disk.img" --register
 dd if="$LAB/disk.img" of="$LAB/disk.img" count=1 seek=1 conv=notrunc status=none
 on 1 hv ha enable db

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A cluster of release cbbbaaf, which has no VM IDs, is upgraded one host at a time under running VMs.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/sh
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # vmfs-fsck --repair and --undo, vmfs recover and vmfs image on overwritten devices.
 . "${srcdir:-.}/tests/system/fsck-lib.sh"
 vmfs=$here/tools/vmfs

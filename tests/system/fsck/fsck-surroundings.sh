@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Check, repair and recover when the trouble is around the volume: image formats, other file systems,
 # partition tables and lost extent headers.
 SPARSE=1
@@ -59,7 +60,7 @@ new_filled()
 	"$VMFS" put "$3" data /
 }
 
-head -c 2500000 /dev/urandom >data
+noise 2500000 >data
 version=5
 new_filled 600M 310 good.img
 

@@ -1,5 +1,6 @@
 #!/bin/sh
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: quick
 # vmfs-fsck as a program: exit statuses, what goes where, options of fsck(8)'s callers.
 # shellcheck source=tests/system/fsck-lib.sh
 . "$(dirname "$0")/../fsck-lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/sh
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # vmfs-fsck over every kind of volume: VMFS-3 and VMFS-L made by an independent program, VMFS-5 and VMFS-6
 # of every size, on several devices, and with some of them missing.
 command -v python3 > /dev/null || { echo "skipped: no python3"; exit 77; }

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: quick
 # Every verb on a mounted volume goes to its process.
 # shellcheck disable=SC2119
 # shellcheck source=tests/system/fuse-lib.sh
@@ -16,7 +17,7 @@ equal "$("$VMFS" heartbeats --json "$IMG" | jq -r '.heartbeats[0].lunette.pid')"
 	"$(server_pid)" "the process that beats"
 
 # both ways, and at once
-head -c 3000000 /dev/urandom >"$T/a"
+noise 3000000 >"$T/a"
 [ ! -e "$MNT/a" ]               # the kernel now remembers that there is none
 "$VMFS" put "$IMG" "$T/a" /a
 same "$T/a" "$MNT/a"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Volumes on what is not one device of 512-byte sectors: several devices, sectors of 4096 bytes.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -17,7 +18,7 @@ use()
 	"$FUSE" --pidfile "$T/pid" "$@" "$MNT"
 	mkdir "$MNT/dir"
 	for n in 0 1 700 4000 70000 3000000; do
-		head -c "$n" /dev/urandom >"$MNT/dir/$n"
+		noise "$n" >"$MNT/dir/$n"
 	done
 	head -c "${mib}M" /dev/zero >"$MNT/wide"
 	for i in $(seq 40); do

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A file of a mounted volume is the disk of a machine, over vhost-user: a Linux guest fills it and finds
 # it intact, also when the volume's process was killed in between; meanwhile nobody else opens it.
 # shellcheck source=tests/system/fuse-lib.sh

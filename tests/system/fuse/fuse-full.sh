@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A datastore without a free block, and an image whose storage is full, through the programs.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -11,7 +12,7 @@ need jq
 A=$T/mnt-a B=$T/mnt-b
 info() { "$VMFS" info --control-dir "$T/ctl-$1" --json "$T/mnt-$1" | jq -r "$2"; }
 metric() { "$VMFS" stats --control-dir "$T/ctl-a" --prometheus "$A" | awk -v m="$1" '$0 ~ m && !/^#/ { print $NF }'; }
-until_state() { until [ "$(info a .host_state 2>/dev/null)" = "$1" ]; do sleep 0.1; done; }
+has_state() { [ "$(info a .host_state 2>/dev/null)" = "$1" ]; }
 
 fill()
 {
@@ -63,23 +64,13 @@ mount -t tmpfs -o size=64M pool "$POOL"
 IMG=$POOL/lun.img
 fill_pool() { cat /dev/zero >"$POOL/ballast" 2>"$T/err" || true; }
 
-eventually()
-{
-	local end=$((SECONDS + 120))
-
-	until "$@"; do
-		[ "$SECONDS" -lt "$end" ] || fail "timed out: $*: $(cat "$T"/log-?)"
-		sleep 0.1
-	done
-}
-
 # Competes for every free page, with data, descriptors, directories and pointer blocks.
 consume()
 {
 	local n=0
 
 	while [ ! -e "$T/stop" ]; do
-		dd if=/dev/urandom of="$A/vm/disk" bs=1M count=8 oflag=append conv=notrunc,fsync || touch "$T/refused"
+		dd if=<(noise) iflag=fullblock of="$A/vm/disk" bs=1M count=8 oflag=append conv=notrunc,fsync || touch "$T/refused"
 		mkdir "$A/vm/dir$((++n))" || true
 		touch "$A/vm/file$n"-{1..8} || true
 		echo x | dd of="$A/vm/sparse" bs=1M seek=$((n * 600)) conv=notrunc,fsync || true
@@ -97,22 +88,22 @@ delete_when_full()
 
 	rm -f "$T/stop" "$T/refused"
 	mkdir "$A/vm"
-	head -c 20M /dev/urandom >"$A/old"
+	noise 20M >"$A/old"
 	echo end | dd of="$A/old" bs=1G seek=7 conv=notrunc,fsync status=none
 	consume &
 	writer=$!
-	eventually test -e "$T/refused"
+	await test -e "$T/refused"
 	fill_pool
 	before=$(du -sm "$A/vm" | cut -f1)
 	rm "$T/mnt-$1/old"
 	[ $# = 1 ] || LUNETTE_CONTROL_DIR=$T/ctl-$1 "${@:2}"
-	eventually has_grown $((before + 12))
+	await has_grown $((before + 12))
 	touch "$T/stop"
 	wait "$writer"
 	rm -r "$A/vm" "$POOL/ballast"
 	# The queue is also empty before the freed blocks enter it, and while they are being unmapped.
-	eventually pool_has_mib 24
-	eventually is_drained
+	await pool_has_mib 24
+	await is_drained
 }
 
 for version in 5 6; do
@@ -149,7 +140,7 @@ for version in 5 6; do
 	fill_pool
 	kill -CONT "$(host_pid a)"
 	{ chmod 600 "$A/new" && sync "$A/new" || true; } 2>"$T/err" &
-	until_state suspended
+	await has_state suspended
 	equal "$(metric lun_full)" 1 "metric"
 	pid=$(host_pid a)
 	while kill "$pid" 2>/dev/null; do sleep 0.1; done

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A host that cannot access the new space of a datastore works in the old space, and catches up by itself.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -11,7 +12,7 @@ A=$T/mnt-a B=$T/mnt-b
 free_blocks() { stat -f -c %f "$1"; }
 
 mkdir "$T/visible" "$T/hidden"
-head -c 3M /dev/urandom >"$T/data"
+noise 3M >"$T/data"
 for version in 5 6; do
 	status 0 "$MKFS" --version $version --size 2200M "$T/visible/first"
 	truncate -s 2G "$T/hidden/second"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Volumes that grow while they are written to, get other labels, and are copied while they are mounted.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -18,7 +19,7 @@ for version in 5 6; do
 	mount_volume
 	mkdir "$MNT/d"
 	for i in 1 2 3 4 5 6 7 8; do
-		head -c $((i * 30000)) /dev/urandom >"$MNT/d/$i"
+		noise $((i * 30000)) >"$MNT/d/$i"
 	done
 	tree "$MNT/d" >"$T/sums"
 

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Mounting and ending: options, read-only, refusals, signals, crashes.
 # shellcheck disable=SC2119
 # shellcheck source=tests/system/fuse-lib.sh
@@ -51,7 +52,7 @@ equal "$("$VMFS" heartbeats --json "$IMG" | jq '.heartbeats | length')" 0 "heart
 
 # a crash: what was synced is there, the dead host's slot is recovered
 mount_volume
-dd if=/dev/urandom of="$MNT/synced" bs=1M count=5 conv=fsync status=none
+dd if=<(noise) iflag=fullblock of="$MNT/synced" bs=1M count=5 conv=fsync status=none
 cp "$MNT/synced" "$T/synced"
 for i in $(seq 100); do echo "$i" >"$MNT/n$i"; done
 pid=$(server_pid)

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: quick
 # What programs expect of a filesystem, through the mount.
 # shellcheck disable=SC2119
 # shellcheck source=tests/system/fuse-lib.sh

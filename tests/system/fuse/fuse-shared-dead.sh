@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A host dies that had changed a file in a directory which it didn't have: who wants that file waits for the takeover, and
 # nobody else in that directory does.
 # shellcheck source=tests/system/fuse-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Where file locks don't order all who may write, sharing is refused: filesystems of other machines, also beneath
 # loop devices; the file beneath a loop device while that is in use, and the other way round.
 # shellcheck source=tests/system/fuse-lib.sh

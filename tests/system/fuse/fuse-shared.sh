@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Several mounts of one image that write: what one does the others see at once; files that are held; one
 # is killed and the others go on.
 # shellcheck source=tests/system/fuse-lib.sh
@@ -133,7 +134,7 @@ print("%o" % (os.fstat(known).st_mode & 0o777))' "$A/made/f$i" "$B/made/f$i")" 6
 				mv "load-$h/f$i" "load-$h/g$i"
 				[ $((i % 3)) != 0 ] || rm "load-$h/g$i"
 			done
-			head -c 3000000 /dev/urandom >"$T/data-$h"
+			noise 3000000 >"$T/data-$h"
 			cp "$T/data-$h" "data-$h"
 		) &
 		jobs+=($!)

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Counters of a mount: as text, JSON, and for Prometheus' collectors; what they say when a host is suspended,
 # and when it takes over for another.
 # shellcheck source=tests/system/fuse-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Freed space returns to a sparse image, and to a thin LUN of a SCSI target. A LUN that is full pauses its hosts.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -9,24 +10,16 @@ need_fuse
 need jq
 
 A=$T/mnt-a B=$T/mnt-b
-head -c 16M /dev/urandom >"$T/data"
+noise 16M >"$T/data"
 info() { "$VMFS" info --control-dir "$T/ctl-$1" --json "$T/mnt-$1" | jq -r "$2"; }
 used() { sync "$IMG" && du -m "$IMG" | cut -f1; }
 put() { cp "$T/data" "$1" && sync "$1" && before=$(used); }
 shrank() { [ "$(used)" -le $((before - 14)) ]; }
-until_info()
-{
-	local end=$((SECONDS + 60))
-
-	until [ "$(info "$1" "$2")" = true ]; do
-		[ "$SECONDS" -lt "$end" ] || fail "$2: $(info "$1" .unmap) $(cat "$T/log-$1")"
-		sleep 0.1
-	done
-}
+shows() { [ "$(info "$1" "$2")" = true ]; }
 # returned HOST MIB: the host has unmapped that much since it mounted, and the image shows it
 returned()
 {
-	until_info "$1" ".unmap.unmapped_bytes >= $2 * 1048576" && { shrank || fail "the image did not shrink"; }
+	await shows "$1" ".unmap.unmapped_bytes >= $2 * 1048576" && { shrank || fail "the image did not shrink"; }
 }
 
 status 0 "$MKFS" --size 1G --version 6 "$IMG"
@@ -85,14 +78,14 @@ mkdir "$A/dir"
 touch "$T/full"
 { chmod 700 "$A/dir" && sync "$A/dir"; } &
 writer=$!
-until_info a '.lun_full and .host_state == "suspended"'
+await shows a '.lun_full and .host_state == "suspended"'
 "$VMFS" stats --control-dir "$T/ctl-a" --prometheus "$A" >"$T/out"
 grep -q 'host_state.*suspended.* 1$' "$T/out" || fail "$(grep host_state "$T/out")"
 "$VMFS" info --control-dir "$T/ctl-a" "$A" >"$T/out"
 grep -q "the LUN is full" "$T/out" || fail "$(cat "$T/out")"
 rm "$T/full"
 wait "$writer"
-until_info a '.host_state == "ok"'
+await shows a '.host_state == "ok"'
 cmp "$T/data" "$A/kept"
 equal "$(stat -c %a "$B/dir")" 700 "the change that waited"
 host_unmount a

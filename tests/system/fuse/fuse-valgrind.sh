@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A short life of a volume's process under valgrind: it starts, serves, ends, and errs nowhere.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -16,7 +17,7 @@ until grep -q "is mounted on" "$T/err"; do
 	sleep 0.1
 done
 mkdir -p "$MNT/a/b"
-for n in 0 100 5000 3000000; do head -c "$n" /dev/urandom >"$MNT/a/$n"; done
+for n in 0 100 5000 3000000; do noise "$n" >"$MNT/a/$n"; done
 mv "$MNT/a/5000" "$MNT/a/b"
 truncate -s 50 "$MNT/a/3000000"
 fallocate -l 2M "$MNT/a/b/fallocated"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # vmfs-fuse --volumes, and volumes that can only be mounted read-only.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -84,7 +85,7 @@ R=$(realpath "$T")/root
 mkdir -p "$R/proc" "$R/dev" "$R/sys/class/block/sda/device"
 echo "8 0 1 sda" >"$R/proc/partitions"
 echo naa.60014050000000000000000000000020 >"$R/sys/class/block/sda/device/wwid"
-head -c 5000192 /dev/urandom >"$R/dev/sda"
+noise 5000192 >"$R/dev/sda"
 "$MKFS" --force --size 1G -L rdm "$T/rdm.img" >/dev/null
 make_rdm "$T/rdm.img" /here 5000192 2 600140500000000000000000000000206469736b2020
 export LUNETTE_SYSROOT=$R

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Linked clones whose parent lies on another datastore, as View and vCloud make them: they run, get and lose snapshots, are
 # backed up, and never change what they lie on.  Directories and disks are called the same on both datastores.
 # shellcheck source=tests/system/fuse-lib.sh
@@ -37,7 +38,7 @@ shows()
 # Into the disk of the machine that is off.
 guest_write()
 {
-	dd if=/dev/urandom of="$T/now" bs=4096 seek="$1" count=16 conv=notrunc status=none
+	dd if=<(noise) iflag=fullblock of="$T/now" bs=4096 seek="$1" count=16 conv=notrunc status=none
 	"$WRITE" "$T/now" "$(disk)" || fail "writing"
 }
 
@@ -70,7 +71,7 @@ for v in one two; do
 	new_volume $v
 done
 "$VDISK" create "$TWO/web/web.vmdk" 8M --format thin >/dev/null
-head -c $((6 * MIB)) /dev/urandom >"$T/now"
+noise $((6 * MIB)) >"$T/now"
 truncate -s 8M "$T/now"
 "$WRITE" "$T/now" "$TWO/web/web.vmdk"
 cp "$T/now" "$T/base"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # fio writes patterns with checksums through the mount and reads them back: at once, and after a remount.
 # LUNETTE_STOCK_SCALE=N: files N times as big.
 # shellcheck source=tests/system/fuse-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # The stressors of stress-ng that work on files, some at a time, on the mount, with their own
 # verification on; then the whole volume is checked.
 # LUNETTE_STOCK_SECONDS: for how long each (default 3).

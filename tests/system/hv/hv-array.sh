@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A VM outlasts a power cut of the array.  It outlasts its daemon too, unless that had the only safe copy of its writes.
 GUESTS=small
 # shellcheck source=tests/system/vm-lib.sh

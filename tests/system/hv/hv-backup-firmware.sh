@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A restored VM has the secret that its guest stored in the TPM, and the boot entry that it added.
 # The guest is the UEFI shell, which talks to the TPM through the registers of its FIFO interface.
 # shellcheck source=tests/system/vm-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full, exclusive
 # A real Debian guest, as ESXi 7 leaves it, driven by hv alone.
 GUESTS=debian
 # shellcheck source=tests/system/vm-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # VMs survive the end of lunette-hostd and vmfs-fuse, a full datastore and a stalled one, and never run twice.
 GUESTS=small
 # shellcheck source=tests/system/vm-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Clone, restore, move and delete account for each kind of file that a VM has.
 # Both imports of an OVF take the same options.
 # shellcheck source=tests/system/vm-lib.sh

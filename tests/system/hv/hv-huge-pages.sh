@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Guest memory is eligible for huge pages, and a VM continues with or without them.
 GUESTS=small
 # shellcheck source=tests/system/vm-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A VM that has paused on a datastore without any free block or sub-block moves to another one, and continues.
 GUESTS=small
 # shellcheck source=tests/system/vm-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A NAT network reaches other addresses, but the host's loopback only with --host-access.
 GUESTS=debian
 # shellcheck source=tests/system/vm-lib.sh

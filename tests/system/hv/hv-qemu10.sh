@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # VMs run on QEMU 10, and one that the system's QEMU suspended resumes on it.
 QEMU10=$("$(dirname "$0")/../../../scripts/fetch-qemu10") || exit
 GUESTS=small

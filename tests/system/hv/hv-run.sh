@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A machine created by hv boots from its own disk, fills its data disk, and finds it intact on the next
 # boot; while it runs nobody else can run it; it can be stopped from outside.
 set -eEuo pipefail

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Fifty snapshots with memory, under read and write load on each adapter, end no VM and lose no write.
 GUESTS=debian
 # shellcheck source=tests/system/vm-lib.sh

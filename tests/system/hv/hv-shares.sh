@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # VMs outside a datastore have one writer, and their acknowledged writes survive a crash of the host.
 # Each bindfs mount keeps its locks to itself, as NFS does with "nolock".
 # shellcheck source=tests/system/vm-lib.sh

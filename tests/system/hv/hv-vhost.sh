@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # hv run on a mounted volume: virtio disks are served by the volume's process, whose end a running machine
 # survives; nothing is left exported afterwards.
 # shellcheck source=tests/system/fuse-lib.sh

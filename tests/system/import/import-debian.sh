@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # The Debian guest is imported warm and cold from a second host, and cold from vcsim through a proxy with faults.
 GOVC=$("$(dirname "$0")/../../../scripts/build-govc") || exit 77
 GUESTS=debian

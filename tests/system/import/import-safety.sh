@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # What hv import finds before it touches the source, and that a warm import leaves exactly one VM running.
 # shellcheck source=tests/system/import/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -44,7 +45,7 @@ for disk in boot data; do
 	# mov dx,3f8; mov al,'A'; out; 1: hlt; jmp 1
 	code='\xb8\x01\x02\xbb\x00\x80\xb9\x02\x00\xb6\x00\xcd\x13\xfe\x07\xb8\x01\x03\xcd\x13'
 	boot_sector "$T/$disk.img" "$code"'\xba\xf8\x03\xb0A\xee\xf4\xeb\xfd'
-	head -c 9M /dev/urandom >>"$T/$disk.img"
+	noise 9M >>"$T/$disk.img"
 	truncate -s 16M "$T/$disk.img"
 done
 old hv create db --dir old -i "$T/boot.img" -m 16 --register

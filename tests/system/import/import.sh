@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # hv import from a second host, also through a proxy with faults; from a read-only datastore; and from an OVA.
 # shellcheck source=tests/system/import/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -29,12 +30,12 @@ fetched()
 start_hosts 2G
 start_proxy 8444
 counter_image "$T/counter.img"
-head -c 24M /dev/urandom >>"$T/counter.img"
+noise 24M >>"$T/counter.img"
 truncate -s 64M "$T/counter.img"
 old hv create web --dir old -i "$T/counter.img" -m 16 --register
 VMX=$T/mnt-old/web/web.vmx
 mkdir "$T/mnt-old2/web"
-head -c 2M /dev/urandom >"$T/second.raw"
+noise 2M >"$T/second.raw"
 old vdisk convert --as zeroedthick "$T/second.raw" "$T/mnt-old2/web/web.vmdk"
 old hv set web --add-nic 'VM Network' scsi0.present=TRUE scsi0:1.present=TRUE \
 	scsi0:1.fileName=/vmfs/volumes/old2/web/web.vmdk

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: check
 # Runs the commands of the guides, and checks what they copy.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -16,7 +17,7 @@ follow()
 	bash -eux guide.sh || fail "$1"
 }
 
-head -c 2M /dev/urandom >data
+noise 2M >data
 hv create web --dir . --disk 2M:thin
 hv snapshot create web/web.vmx
 snapwrite data web/web-000001.vmdk

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full, exclusive
 # The Debian packages under systemd and KVM.  QEMU's emulator provides AMD SVM to a Debian host, which runs
 # in-kvm-host.sh at each boot.  Builds the packages, or takes them from the directory $LUNETTE_DEBS.
 # shellcheck source=tests/system/fuse-lib.sh
@@ -71,6 +72,7 @@ fi
 cp "${LUNETTE_DEBS:-$T}"/lunette-{storage,hypervisor}_*.deb \
 	"$SRC"/tests/system/install/{in-kvm-host,kvm-migration}.sh "$JOB"
 cp "$SRC/scripts/cluster-lab.sh" "$JOB/scripts"
+install -D -t "$JOB/tests/lib" "$SRC/tests/lib/helpers.sh"
 prepare_guest
 install_host
 timeout --foreground 5400 qemu-system-x86_64 -accel tcg -cpu max -m 3072 -nodefaults -display none \

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # blockio's contract over iSCSI: the rows of check_bio_engines on a target with COMPARE AND WRITE and on
 # one that has only SCSI-2 reservations.
 # shellcheck source=tests/system/fuse-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci, long
 # Two mounts of one LUN, and how a dead one is kept from writing: by persistent reservations, by time with a
 # watchdog, and what is refused.
 # shellcheck source=tests/system/fuse-lib.sh

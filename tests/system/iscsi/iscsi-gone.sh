@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A LUN that is gone for good, under a mount: what is under way fails and says why, the mount can be ended. One that
 # is only away while its target starts anew is waited for.
 # shellcheck source=tests/system/fuse-lib.sh

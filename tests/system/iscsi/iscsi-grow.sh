@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A volume that hosts share grows by another LUN: it's reserved, with all hosts registered, before it holds
 # anything, and the others find it by themselves.
 # shellcheck source=tests/system/fuse-lib.sh
@@ -35,7 +36,7 @@ status 1 "$VMFS" grow --control-dir "$T/ctl-a" "$URL/0" --extent "$T/out"
 equal "$(jq .devices "$T/out")" 2 "devices"
 equal "$(keys 1 | jq -c .[1])" 7 "the new LUN is reserved"
 # more than the first LUN has room for, by the other host
-head -c 5000000 /dev/urandom >"$T/f"
+noise 5000000 >"$T/f"
 fallocate -l 450M "$T/mnt-b/f"
 fallocate -l 300M "$T/mnt-b/space"
 cp "$T/f" "$T/mnt-b/g"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # What an administrator sees when a LUN's target stops answering: at once, with the reason, by the mount point;
 # and that it heals.
 # shellcheck source=tests/system/fuse-lib.sh

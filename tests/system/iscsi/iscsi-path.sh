@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A target that stands still for longer than a command lives: the mount waits, and nothing has failed.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -18,7 +19,7 @@ until mountpoint -q "$MNT"; do
 	kill -0 "$SERVER" 2>/dev/null || fail "no mount: $(cat "$T/log")"
 	sleep 0.05
 done
-head -c 3000000 /dev/urandom >"$T/f"
+noise 3000000 >"$T/f"
 cp "$T/f" "$MNT/before"
 sync "$MNT/before"
 # Many small requests at once take another path through the daemon.

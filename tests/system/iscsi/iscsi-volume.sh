@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Volumes on iSCSI LUNs: the tools, the mount, CHAP, units that aren't there, a target that goes away.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -12,7 +13,7 @@ says()
 	grep -qF -- "$1" "$T/err" || fail "no \"$1\" in: $(cat "$T/err")"
 }
 
-head -c 3000000 /dev/urandom >"$T/f"
+noise 3000000 >"$T/f"
 
 # on a device with COMPARE AND WRITE, with CHAP
 truncate -s 1500M "$T/a.img"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci, long
 # vmfs-qualify passes a correct array, fails one that lies, and writes only to a blank LUN.
 # shellcheck source=tests/system/iscsi/qualify-lib.sh
 . "$(dirname "$0")/qualify-lib.sh"

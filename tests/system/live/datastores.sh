@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A machine as ESX makes it, with disks on two datastores: both lie in a directory of the machine's name, are called the
 # same, and the .vmx names the second one by its volume's label.
 # shellcheck source=tests/system/fuse-lib.sh
@@ -28,7 +29,7 @@ disk()
 
 guest_write()
 {
-	dd if=/dev/urandom of="$T/now$1" bs=4096 seek="$2" count=16 conv=notrunc status=none
+	dd if=<(noise) iflag=fullblock of="$T/now$1" bs=4096 seek="$2" count=16 conv=notrunc status=none
 	"$WRITE" "$T/now$1" "$(disk "$1")" || fail "writing to scsi0:$1"
 }
 
@@ -110,7 +111,7 @@ for v in left right third; do
 	"$FUSE" "$T/$v.img" "$T/mnt-$v"
 	mkdir "$T/mnt-$v/web" "$T/mnt-$v/app"
 	"$VDISK" create "$T/mnt-$v/web/web.vmdk" 1M
-	head -c 1M /dev/urandom >"$T/is-$v"
+	noise 1M >"$T/is-$v"
 	"$WRITE" "$T/is-$v" "$T/mnt-$v/web/web.vmdk"
 	"$VDISK" clone --linked "$T/mnt-$v/web/web.vmdk" "$T/mnt-$v/app/clone.vmdk"
 	sed -i 's,^parentFileNameHint=.*,parentFileNameHint="/vmfs/volumes/datastore1/web/web.vmdk",' "$T/mnt-$v/app/clone.vmdk"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A linked clone on another datastore keeps its parent as it is, also while that datastore isn't mounted, until it's deleted.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -22,8 +23,8 @@ for v in gold clones; do
 	printf '%s\n' 'config.version = "8"' 'scsi0.present = "TRUE"' 'scsi0:0.present = "TRUE"' 'scsi0:0.fileName = "web.vmdk"' \
 		>"$T/mnt-$v/web/web.vmx"
 done
-head -c 1M /dev/urandom >"$T/base"
-head -c 1M /dev/urandom >"$T/later"
+noise 1M >"$T/base"
+noise 1M >"$T/later"
 "$VDISK" create "$GOLD/web.vmdk" 1M
 "$WRITE" "$T/base" "$GOLD/web.vmdk"
 "$HV" snapshot create "$GOLD/web.vmx" >/dev/null

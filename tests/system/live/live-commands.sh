@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci, long
 # Bounds the SCSI commands of snapshots and backups on a shared datastore.  A backup without a snapshot must restore
 # like any other, and a single write must bring the snapshot back.
 # shellcheck source=tests/system/vm-lib.sh

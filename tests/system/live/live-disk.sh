@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: quick
 # A disk changes while a client reads and writes it and checks every block: snapshots, links folded, a longer
 # disk, a move, changed blocks; then the volume's process is killed at a random time in each of these, and the
 # .vmx names a disk that has all that was written.  LUNETTE_LIVE_KILLS: how often (default 4).
@@ -182,7 +183,7 @@ done_with /other/linked.vmdk
 echo "exported while it is being changed"
 make_volume 6
 "$VDISK" create "$MNT/vm/big.vmdk" 96M --format thin >/dev/null
-head -c 96M /dev/urandom >"$T/big"
+noise 96M >"$T/big"
 dd if="$T/big" of="$MNT/vm/big-flat.vmdk" bs=1M conv=notrunc status=none
 sed -i s/disk.vmdk/big.vmdk/ "$MNT/vm/vm.vmx"
 kept=0

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A volume runs full while a snapshot grows.  Removing the snapshot is refused before anything is changed, the machine
 # running or off, so that a revert still works; what fits exactly is done.  A disk whose requests wait for room moves to
 # another volume, and they go on.
@@ -13,18 +14,8 @@ SOCK=$T/disk.sock
 VMX=$MNT/vm/vm.vmx
 mkdir "$MNT2"
 
-until_true()
-{
-	local i
-
-	for ((i = 0; i < 1200; i++)); do
-		! "$@" 2>/dev/null || return 0
-		kill -0 "$PID" 2>/dev/null || { cat "$T/load"; fail "the client has ended"; }
-		sleep 0.05
-	done
-	"$VMFS" exports "$IMG"
-	fail "never true: $*"
-}
+AWAIT_PAUSE=0.05
+while_waiting() { kill -0 "$PID" 2>/dev/null || fail "the client has ended: $(cat "$T/load")"; }
 
 exported() { "$VMFS" exports --json "$IMG" | jq ".exports[0].$1"; }
 waits() { [ "$(exported waiting)" -gt 0 ]; }
@@ -72,13 +63,13 @@ machine $(($(df -m --output=avail "$MNT" | tail -n 1)))M
 fallocate -l $(($(df -m --output=avail "$MNT" | tail -n 1) - 32))M "$MNT/fill"
 "$LOAD" --verify --rw mix --depth 4 --block 65536 --seconds 100000 "$SOCK" >"$T/load" 2>&1 &
 PID=$!
-until_true waits
+await waits
 refused 1 "$HV" snapshot delete-all "$VMX"
 equal "$("$HV" snapshot list --json "$VMX" | jq '.snapshots | length')" 1 "snapshots"
 
 echo "its disk moves to another volume, and its requests go on"
 "$VMFS" disk "$IMG" move --host "/vm/$(top)" "$MNT2/to"
-until_true answered_more $(($(exported requests) + 500))
+await answered_more $(($(exported requests) + 500))
 "$HV" snapshot delete-all "$VMX"
 kill -TERM "$PID"
 wait "$PID" || { cat "$T/load"; fail "the client"; }
@@ -104,13 +95,13 @@ rm "$MNT"/c*.vmdk
 
 echo "off: refused while a block is missing, done when it is there"
 machine 64M
-head -c 1M /dev/urandom >"$T/frozen"
+noise 1M >"$T/frozen"
 truncate -s 64M "$T/frozen"
 "$WRITE" "$T/frozen" "$MNT/vm/a.vmdk"
 "$HV" snapshot create "$VMX" >/dev/null
 cp "$T/frozen" "$T/now"
 for i in 0 1 8 9 20 40 63; do           # one that is there, and six that aren't; some bytes of each
-	head -c 4096 /dev/urandom | dd of="$T/now" bs=4096 seek=$((i * 256 + 3)) conv=notrunc status=none
+	noise 4096 | dd of="$T/now" bs=4096 seek=$((i * 256 + 3)) conv=notrunc status=none
 done
 "$WRITE" "$T/now" "$MNT/vm/$(top)"
 fallocate -l $(($(df -m --output=avail "$MNT" | tail -n 1) - 5))M "$MNT/fill"
@@ -128,7 +119,7 @@ echo "a deletion that was interrupted, and that there is no room for any more: o
 rm "$MNT/fill"
 "$HV" snapshot create "$VMX" >/dev/null
 for i in 30 31 32 33 34 35; do
-	head -c 4096 /dev/urandom | dd of="$T/now" bs=4096 seek=$((i * 256 + 3)) conv=notrunc status=none
+	noise 4096 | dd of="$T/now" bs=4096 seek=$((i * 256 + 3)) conv=notrunc status=none
 done
 "$WRITE" "$T/now" "$MNT/vm/$(top)"
 "$HV" snapshot create "$VMX" >/dev/null
@@ -152,7 +143,7 @@ mkdir "$T/mnt3"
 mount -t tmpfs -o size=8M none "$T/mnt3"
 "$VDISK" create "$T/mnt3/b.vmdk" 64M --format thin >/dev/null
 "$VDISK" snapshot create "$T/mnt3/b.vmdk" >/dev/null
-head -c 5M /dev/urandom >"$T/now"
+noise 5M >"$T/now"
 truncate -s 64M "$T/now"
 "$WRITE" "$T/now" "$T/mnt3/b-000001.vmdk"
 for how in consolidate delete; do

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # One change of a machine at a time, whichever tool makes it and on whichever host; with --wait the next one waits.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
@@ -10,6 +11,7 @@ VMKFSTOOLS=$PWD/tools/vmkfstools
 HV=$PWD/tools/hv
 VMX=$MNT/vm/vm.vmx
 MNT2=$T/mnt2
+export LUNETTE_LOCK_WAIT=1
 
 on_host2()
 {

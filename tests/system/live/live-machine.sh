@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: quick
 # Snapshots and backups of a machine while clients read and write its two disks and check every block: all disks
 # are frozen at one moment, .vmx and .vmsd agree with them, also after the volume's process was killed.
 # shellcheck source=tests/system/fuse-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A disk in use has moved to another volume, whose process is killed: requests wait for the next one, and no write that was
 # answered is lost, though nothing was flushed.  LUNETTE_LIVE_KILLS: how often (default 4).
 # shellcheck source=tests/system/fuse-lib.sh

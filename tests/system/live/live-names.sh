@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Disks change whose machines lie elsewhere, or are several: each .vmx goes on naming its disk, or the change fails and
 # all name the old one.
 # shellcheck source=tests/system/fuse-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Several clients at once change the disks of machines, by seeds: live_storm.py has what they do and what must come of it.
 # LUNETTE_SEEDS: how many (default 4), LUNETTE_SEED: the first one; LUNETTE_OPS: what each client does (default 25).
 # shellcheck source=tests/system/fuse-lib.sh

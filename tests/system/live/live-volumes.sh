@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Snapshots of a machine whose two disks lie on two volumes.  Its clients write in turns, and what is frozen must be what was
 # on both disks at one moment: no write misses that had been answered before one that is there.  Whoever is killed meanwhile,
 # callers and volumes' processes, all disks have the snapshot, or none, and the .vmx and .vmsd agree with them.

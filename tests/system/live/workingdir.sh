@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # A machine whose snapshots lie in its workingDir, on another datastore and in a directory that's called as its own: they are
 # made there, and are its own, while a linked clone with the same names is none.
 # shellcheck source=tests/system/fuse-lib.sh
@@ -32,7 +33,7 @@ disk()
 
 guest_write()
 {
-	dd if=/dev/urandom of="$T/now" bs=4096 seek="$1" count=16 conv=notrunc status=none
+	dd if=<(noise) iflag=fullblock of="$T/now" bs=4096 seek="$1" count=16 conv=notrunc status=none
 	"$WRITE" "$T/now" "$(disk)" || fail "writing"
 }
 
@@ -228,8 +229,8 @@ VMX=$TWO/both/web.vmx
 mkdir "$ONE/both" "$TWO/both"
 "$VDISK" create "$ONE/both/web.vmdk" 1M >/dev/null
 "$VDISK" create "$TWO/both/web.vmdk" 1M >/dev/null
-head -c 1M /dev/urandom >"$T/a"
-head -c 1M /dev/urandom >"$T/b"
+noise 1M >"$T/a"
+noise 1M >"$T/b"
 "$WRITE" "$T/a" "$ONE/both/web.vmdk"
 "$WRITE" "$T/b" "$TWO/both/web.vmdk"
 printf '%s\n' 'config.version = "8"' 'snapshot.redoNotWithParent = "TRUE"' 'scsi0.present = "TRUE"' 'scsi0:0.present = "TRUE"' \

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # The packages build on Debian 13, the base of Proxmox VE 9.
 # lunette-storage installs there alone, and serves its libvirt.
 # shellcheck source=tests/system/fuse-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Two libvirt daemons, set up as in doc/libvirt.md, migrate a guest between two mounts.
 [ -n "${OWN_NETWORK:-}" ] || [ "$(id -u)" != 0 ] || OWN_NETWORK=1 exec unshare --net "$0"
 # shellcheck source=tests/system/peers/lib.sh
@@ -36,12 +37,7 @@ root_of() { echo "/proc/${DAEMON[$1]}/root"; }
 uri() { echo "qemu+unix:///system?socket=$(root_of "$1")/run/libvirt/libvirt-sock"; }
 virsh_on() { timeout 300 virsh -q -c "$(uri "$1")" "${@:2}"; }
 
-await()
-{
-	local end=$((SECONDS + ${PATIENCE:-180}))
-
-	until "$@" >"$T/out" 2>&1; do
-		[ $SECONDS -lt $end ] || { cat "$T/out" "$T"/libvirtd-*.log "$T"/log-*; fail "timed out: $*"; }
+AWAIT_LOG=$T/out
 		sleep 0.1
 	done
 }

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # The qemu_locks mount option, without QEMU.
 # shellcheck source=tests/system/peers/lib.sh
 . "$(dirname "$0")/lib.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Plain QEMU migrates a guest between two mounts with qemu_locks, and either side is killed at the switchover.
 # shellcheck source=tests/system/peers/lib.sh
 . "$(dirname "$0")/lib.sh"

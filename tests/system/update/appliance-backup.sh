@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full, exclusive
 # The appliance backs up to Samba and off-site, sends mail, and starts a VM from the share.
 PATH=$PATH:/usr/sbin hash smbd rclone || exit 77
 # shellcheck source=tests/system/update/appliance-lib.sh
@@ -36,7 +37,7 @@ HARDWARE=(-device "virtio-blk,drive=medium,bootindex=0" -drive "file=$T/ds.img,f
 start_qemu
 await box_succeeds hv host status
 counter_image "$T/web.img"
-dd if=/dev/urandom of="$T/web.img" bs=1M seek=3 count=1 status=none
+dd if=<(noise) iflag=fullblock of="$T/web.img" bs=1M seek=3 count=1 status=none
 tar -C "$T" -c password tls.crt web.img | box tar -x
 box "hv datastore add ds /dev/disk/by-id/virtio-ds -o rw,exclusive
 	hv create web --dir ds -i web.img -m 16 --register"

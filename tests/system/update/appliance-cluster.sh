@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full, exclusive
 # Two appliances share a multipath LUN and update each other with real reboots, while a VM keeps running.
 # shellcheck disable=SC2016
 export GUESTS=small

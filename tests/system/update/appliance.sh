@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full, exclusive
 # The appliance in QEMU: first boot, iSCSI, a nested guest, and updates that succeed and fail.
 # shellcheck disable=SC2016
 GUESTS=small

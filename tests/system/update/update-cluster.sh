@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A rolling update of three hosts, while a guest checks its disk and memory.
 # shellcheck source=tests/system/update/hosts.sh
 . "$(dirname "$0")/hosts.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Update Manager patches a real Debian guest from a test repository, and rolls bad patches back.
 GUESTS=debian
 # shellcheck source=tests/system/vm-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # Update Manager on a single apt host: baseline, scan, failures, and resuming.
 # shellcheck source=tests/system/update/hosts.sh
 . "$(dirname "$0")/hosts.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # Two guests, each with a file of the same volume as its disk, read and write and check what they read, past their
 # caches, while the volume's process is killed and started again: no record is lost, repeated or stale.
 # LUNETTE_GUEST_KILLS: how often.

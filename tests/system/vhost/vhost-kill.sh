@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # The volume's process is killed and started again, many times, while a client reads and writes an exported
 # file: no request is lost or answered twice, and nothing that is read is stale.  LUNETTE_KILLS: how often.
 # shellcheck source=tests/system/fuse-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # The libvirt domain of doc/libvirt-domain.xml, as an ordinary user: its disk is a file of a mounted volume.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"

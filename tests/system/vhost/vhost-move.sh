@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full
 # A machine moves from one QEMU to another while its disk, which one process serves to both, is written and
 # read: what the device wrote to the machine's memory moves with it.
 # shellcheck source=tests/system/fuse-lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
 # An exported file in trouble: no space left, a lease that lapses, a host that stands still and is taken over
 # by another one.  The client, which checks what it reads, gets the error or waits, and nothing else is hurt.
 # shellcheck source=tests/system/fuse-lib.sh
@@ -31,18 +32,8 @@ exported()
 }
 
 # Until COMMAND says so.
-until_true()
-{
-	local i
-
-	for ((i = 0; i < 600; i++)); do
-		! "$@" 2>/dev/null || return 0
-		kill -0 "$PID" 2>/dev/null || { cat "$T/load"; fail "the client has ended"; }
-		sleep 0.05
-	done
-	"$VMFS" exports "$IMG"
-	fail "never true: $*"
-}
+AWAIT_PAUSE=0.05
+while_waiting() { kill -0 "$PID" 2>/dev/null || fail "the client has ended: $(cat "$T/load")"; }
 
 waits() { [ "$(exported waiting)" -gt 0 ]; }
 answered_more() { [ "$(exported requests)" -gt "$1" ]; }
@@ -72,7 +63,7 @@ echo "no space left: who needs it waits; what is refused meanwhile"
 "$VMFS" locks "$IMG" | grep >/dev/null "file $("$VMFS" stat --json "$IMG" /disk | jq -r .id): exclusive" ||
 	{ "$VMFS" locks "$IMG"; fail "its lock isn't shown"; }
 load --requests 3000
-until_true waits
+await waits
 for try in "rm $MNT/disk" "mv $MNT/all $MNT/disk" "truncate -s 1M $MNT/disk"; do
 	status 1 $try
 	grep -qi 'busy' "$T/err" || fail "$try: $(cat "$T/err")"
@@ -92,12 +83,12 @@ mount_volume -o shared,beat_ms=200,lease_ms=1800
 truncate -s 64M "$MNT/disk"
 "$VMFS" export "$IMG" /disk --vhost-user "$SOCK" --queues 2
 load --reconnect --seconds 100000
-until_true answered_more 500
+await answered_more 500
 for i in 1 2 3; do
 	stop_process "$(server_pid)"
 	sleep 1.6
 	kill -CONT "$(server_pid)"
-	until_true answered_more $(($(exported requests) + 300))
+	await answered_more $(($(exported requests) + 300))
 done
 
 echo "another host: it can't have the file"
@@ -159,12 +150,12 @@ python3 - "$MNT2/own-flat.vmdk" <<-'END' &
 	signal.pause()
 END
 reader=$!
-until_true test -e "$MNT/own-flat.vmdk.kept"
+await test -e "$MNT/own-flat.vmdk.kept"
 refused ctl /own.vmdk
 "$VDISK" clone "$MNT/own.vmdk" "$MNT/copy.vmdk" >/dev/null      # others may read, too
 kill "$reader"
 wait "$reader" || true
-until_true on ctl export "$IMG" /own.vmdk --vhost-user "$SOCK.ctl"
+await on ctl export "$IMG" /own.vmdk --vhost-user "$SOCK.ctl"
 on ctl unexport "$IMG" /own.vmdk
 
 echo "the host stands still, and is taken over"
@@ -172,10 +163,10 @@ export LUNETTE_CONTROL_DIR=$T/ctl2
 pid=$(server_pid)
 stop_process "$pid"
 export2() { "$VMFS" export "$IMG" /disk --vhost-user "$SOCK" --queues 2; }
-until_true export2
+await export2
 [ "$(awk '/^State/ { print $2 }' "/proc/$pid/status" 2>/dev/null || echo Z)" != T ] || fail "the other host lives"
 umount -l "$MNT" || true
-until_true answered_more 500
+await answered_more 500
 kill -TERM "$PID"
 load_ended
 equal "$(jq .connects "$T/load")" 2 "connections"

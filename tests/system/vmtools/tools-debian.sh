@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full, exclusive
 # A Debian guest with stock open-vm-tools and no agent, in a cluster.  With QEMU10=1 it runs on QEMU 10.
 GOVC=$("$(dirname "$0")/../../../scripts/build-govc") || exit 77
 # shellcheck source=tests/system/cluster/lib.sh

@@ -1,5 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: full, exclusive
 # The Debian guest with open-vm-tools under KVM, in an emulated AMD host that runs kvm-host.sh.
 # Nothing is added to the guest.
 # shellcheck source=tests/system/vmtools/guest-lib.sh

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Simulates a year for each seed, or a few weeks outside the slow tier.  doc/HACKING.md lists the variables."""
+"""Simulates a year for each seed, or a few weeks outside the full tier.  doc/HACKING.md lists the variables."""
 import os
 import sys
 from datetime import timedelta

@@ -1,0 +1,30 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# shellcheck shell=bash
+# Waiting and test data, for every shell test.  It has a scratch directory in $LAB or $T, and defines fail().
+
+# A test can replace this, to fail when waiting is pointless: for example, when a client has ended.
+while_waiting() { :; }
+
+# await COMMAND...: repeats it until it succeeds, for PATIENCE seconds.  If AWAIT_LOG names a file, the output goes
+# there, and only that of the last attempt is shown after a timeout.
+await()
+{
+	local await_end=$((SECONDS + ${PATIENCE:-240}))
+
+	until if [ -n "${AWAIT_LOG:-}" ]; then "$@" >"$AWAIT_LOG" 2>&1; else "$@"; fi; do
+		while_waiting
+		[ $SECONDS -lt $await_end ] || fail "timed out: $*${AWAIT_LOG:+: $(cat "$AWAIT_LOG")}"
+		sleep "${AWAIT_PAUSE:-0.2}"
+	done
+}
+
+# noise [BYTES]: incompressible data, endless without BYTES.  It differs for each call, and is the same in each run with
+# the same LUNETTE_SEED.
+noise()
+{
+	local calls=${LAB:-$T}/.noise-calls key
+
+	key=$(flock "$calls" sh -c 'echo >>"$0"; wc -c <"$0"' "$calls")
+	key=$(printf %016x%016x "${LUNETTE_SEED:-1}" "$key")
+	head -c "${1:-1P}" /dev/zero | openssl enc -aes-128-ctr -K "$key" -iv "${key//?/0}" 2>/dev/null || [ $# = 0 ]
+}
