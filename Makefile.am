@@ -13,19 +13,16 @@ check_PROGRAMS =
 check_LIBRARIES =
 dist_check_SCRIPTS = scripts/check-deps scripts/check-headers
 dist_man_MANS =
-# Those that take longest, and mostly wait: first, so that others have the time meanwhile.
-LONG_TESTS =
-SLOW_TESTS =
-# Slow tests that must not share a CPU.  They run last, one at a time.
-EXCLUSIVE_TESTS =
-TESTS = $(LONG_TESTS) scripts/check-deps scripts/check-headers
+# Each test names its tier; scripts/list-tests selects by that.
+TESTS = scripts/check-deps scripts/check-headers
 LOG_COMPILER = tests/lib/run-test
 AM_LOG_FLAGS = $(top_srcdir)/tests/lib/end-hung
 AM_TESTS_ENVIRONMENT = CC='$(CC)'; HEADER_CFLAGS='$(FUSE_CFLAGS) $(JANSSON_CFLAGS) $(URING_CFLAGS)'; \
 	PATH="$(PYTHON_PATH)$$PATH"; export CC HEADER_CFLAGS PATH;
 EXTRA_DIST = autogen.sh LICENSE README.md doc/HACKING.md quickstart ci/build.sh .ci/run \
 	.clang-format .clang-tidy biome.jsonc scripts/lint scripts/bootstrap-debian scripts/build-debian-guest \
-	scripts/build-guest-image scripts/deps.sh scripts/guest-init scripts/guest-kernel.sh scripts/main-job.sh
+	scripts/build-guest-image scripts/deps.sh scripts/guest-init scripts/guest-kernel.sh scripts/main-job.sh \
+	scripts/list-tests
 EXTRA_DIST += NEWS doc/api-results.md doc/format/esxi-journal.md doc/host-procedures.md doc/windows.md
 CLEANFILES = test-times
 # Second names of programs, NAME:PROGRAM (both without tools/); they go to sbin, where the system
@@ -38,11 +35,20 @@ include lockmgr/module.am
 include vmfs/module.am
 include fsck/module.am
 include snapshot/module.am
+include virtio/module.am
 include mount/module.am
-include vmtools/module.am
-include hv-core/module.am
 include qualify/module.am
 include san/module.am
+include tools/module.am
+include tools/version.am
+include tools/install.am
+include tests/module.am
+include tests/array/module.am
+include bench/module.am
+
+if HYPERVISOR
+include vmtools/module.am
+include hv-core/module.am
 include service/module.am
 include vmops/module.am
 include hostd/module.am
@@ -55,22 +61,13 @@ include api/module.am
 include web/module.am
 include update/module.am
 include appliance/module.am
-include tools/module.am
-include tests/module.am
-include tests/array/module.am
+include tools/hypervisor.am
 include tests/fuzz/module.am
 include tests/system/admin/module.am
 include tests/system/import/module.am
 include tests/system/api/module.am
 include tests/torture/module.am
-include bench/module.am
-include tools/install.am
-include tools/version.am
-
-# The runner reports a slow test as skipped unless LUNETTE_SLOW is set.
-TESTS += $(SLOW_TESTS) $(EXCLUSIVE_TESTS)
-AM_TESTS_ENVIRONMENT += LUNETTE_SLOW_TESTS=' $(SLOW_TESTS) $(EXCLUSIVE_TESTS) '; \
-	LUNETTE_EXCLUSIVE_TESTS=' $(EXCLUSIVE_TESTS) '; export LUNETTE_SLOW_TESTS LUNETTE_EXCLUSIVE_TESTS;
+endif
 
 all-local:
 	@$(MKDIR_P) tools

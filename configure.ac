@@ -7,6 +7,7 @@ AC_CONFIG_MACRO_DIRS([m4])
 AC_CONFIG_HEADERS([config.h])
 AM_INIT_AUTOMAKE([1.16 foreign subdir-objects parallel-tests dist-xz no-dist-gzip tar-pax -Wall])
 AM_SILENT_RULES([yes])
+AC_CANONICAL_HOST
 AC_USE_SYSTEM_EXTENSIONS
 AC_SYS_LARGEFILE
 AC_PROG_CC
@@ -20,42 +21,69 @@ AC_ARG_ENABLE([sanitizers],
 AC_ARG_WITH([systemd],
 	[AS_HELP_STRING([--without-systemd], [no readiness notification and no scopes])], [], [with_systemd=check])
 
-PKG_CHECK_MODULES([URING], [liburing >= 2.2])
-PKG_CHECK_MODULES([FUSE], [fuse3 >= 3.13])
-PKG_CHECK_MODULES([JANSSON], [jansson >= 2.14])
-PKG_CHECK_MODULES([LIBMOUNT], [mount >= 2.36])
-PKG_CHECK_MODULES([BLKID], [blkid >= 2.36])
-PKG_CHECK_MODULES([ISCSI], [libiscsi >= 1.19])
-PKG_CHECK_MODULES([GNUTLS], [gnutls >= 3.7])
-PKG_CHECK_MODULES([COROSYNC], [libcpg >= 3.1 libquorum >= 3.1])
-PKG_CHECK_MODULES([ARCHIVE], [libarchive >= 3.6])
-PKG_CHECK_MODULES([YAML], [yaml-0.1 >= 0.2])
-PKG_CHECK_MODULES([XML], [libxml-2.0 >= 2.9])
-PKG_CHECK_MODULES([LWS], [libwebsockets >= 4.1 libssl])
-PKG_CHECK_MODULES([RRD], [librrd >= 1.7])
-PKG_CHECK_MODULES([CURL], [libcurl >= 7.74])
-PKG_CHECK_MODULES([CRYPT], [libcrypt])
-PKG_CHECK_MODULES([LOGIN], [pam libcrypt])
+AC_ARG_ENABLE([hypervisor],
+	[AS_HELP_STRING([--disable-hypervisor], [build only the storage programs])], [], [enable_hypervisor=yes])
+AC_ARG_ENABLE([static-programs],
+	[AS_HELP_STRING([--enable-static-programs], [link the storage programs statically, for a rescue system])],
+	[], [enable_static_programs=no])
 AC_ARG_WITH([web], [AS_HELP_STRING([--without-web], [no web console; builds without Node.js])], [], [with_web=yes])
-AC_PATH_PROG([NPM], [npm])
-AS_IF([test "x$with_web" != xno && test "x$NPM" = x],
-	[AC_MSG_ERROR([npm not found; install it, or configure --without-web])])
-AM_CONDITIONAL([HAVE_WEB], [test "x$with_web" != xno])
-PKG_CHECK_MODULES([ISAL], [libisal >= 2.30])
 AC_ARG_WITH([nbdkit], [AS_HELP_STRING([--without-nbdkit], [no plugin for nbdkit])], [], [with_nbdkit=check])
+AS_IF([test "x$enable_static_programs" = xyes], [
+	enable_hypervisor=no with_nbdkit=no with_systemd=no
+	PKG_CONFIG="$PKG_CONFIG --static"])
+AS_IF([test "x$enable_hypervisor" = xno], [with_web=no])
+AM_CONDITIONAL([HYPERVISOR], [test "x$enable_hypervisor" != xno])
+AM_CONDITIONAL([STATIC_PROGRAMS], [test "x$enable_static_programs" = xyes])
+AM_CONDITIONAL([HAVE_WEB], [test "x$with_web" != xno])
+
+# LUNETTE_MISSING(WHAT, DEBIAN-PACKAGE): all that is missing is reported together.
+lunette_missing=
+m4_define([LUNETTE_MISSING], [lunette_missing="$lunette_missing
+  $1 (Debian: $2)"])
+# LUNETTE_NEED(VARIABLE, MODULES, DEBIAN-PACKAGE)
+m4_define([LUNETTE_NEED], [PKG_CHECK_MODULES([$1], [$2], [], [LUNETTE_MISSING([$2], [$3])])])
+
+LUNETTE_NEED([URING], [liburing >= 2.2], [liburing-dev])
+LUNETTE_NEED([FUSE], [fuse3 >= 3.10], [libfuse3-dev])
+LUNETTE_NEED([JANSSON], [jansson >= 2.14], [libjansson-dev])
+LUNETTE_NEED([BLKID], [blkid >= 2.36], [libblkid-dev])
+AC_CHECK_LIB([aio], [io_setup], [AIO_LIBS=-laio], [LUNETTE_MISSING([libaio], [libaio-dev])])
+AC_SUBST([AIO_LIBS])
+AS_IF([test "x$enable_static_programs" = xyes], [
+	LUNETTE_NEED([ZLIB], [zlib], [zlib1g-dev])
+	LUNETTE_NEED([NETTLE], [nettle], [nettle-dev])
+], [
+	LUNETTE_NEED([ISAL], [libisal >= 2.30], [libisal-dev])
+	LUNETTE_NEED([ISCSI], [libiscsi >= 1.19], [libiscsi-dev])
+	LUNETTE_NEED([GNUTLS], [gnutls >= 3.7], [libgnutls28-dev])
+	LUNETTE_NEED([ARCHIVE], [libarchive >= 3.6], [libarchive-dev])
+	LUNETTE_NEED([XML], [libxml-2.0 >= 2.9], [libxml2-dev])
+])
+AS_IF([test "x$enable_hypervisor" != xno], [
+	AS_CASE([$host_cpu], [x86_64], [],
+		[AC_MSG_ERROR([the hypervisor needs x86-64; configure with --disable-hypervisor])])
+	LUNETTE_NEED([COROSYNC], [libcpg >= 3.1 libquorum >= 3.1], [libcpg-dev libquorum-dev])
+	LUNETTE_NEED([YAML], [yaml-0.1 >= 0.2], [libyaml-dev])
+	LUNETTE_NEED([LWS], [libwebsockets >= 4.1 libssl], [libwebsockets-dev libssl-dev])
+	LUNETTE_NEED([RRD], [librrd >= 1.7], [librrd-dev])
+	LUNETTE_NEED([CURL], [libcurl >= 7.74], [libcurl4-gnutls-dev])
+	LUNETTE_NEED([CRYPT], [libcrypt], [libcrypt-dev])
+	LUNETTE_NEED([LOGIN], [pam libcrypt], [libpam0g-dev libcrypt-dev])
+])
+AC_PATH_PROG([NPM], [npm])
+AS_IF([test "x$with_web" != xno && test "x$NPM" = x], [LUNETTE_MISSING([npm, unless --without-web], [npm])])
 AS_IF([test "x$with_nbdkit" != xno],
 	[PKG_CHECK_MODULES([NBDKIT], [nbdkit >= 1.32], [with_nbdkit=yes],
-		[AS_IF([test "x$with_nbdkit" = xyes], [AC_MSG_ERROR([nbdkit not found (nbdkit-plugin-dev)])])
+		[AS_IF([test "x$with_nbdkit" = xyes], [LUNETTE_MISSING([nbdkit >= 1.32], [nbdkit-plugin-dev])])
 		with_nbdkit=no])])
 AM_CONDITIONAL([HAVE_NBDKIT], [test "x$with_nbdkit" = xyes])
 AC_SUBST([NBDKIT_PLUGINDIR], ['$(libdir)/nbdkit/plugins'])
-AC_CHECK_HEADER([libaio.h], [], [AC_MSG_ERROR([libaio.h not found (libaio-dev)])])
-AC_CHECK_LIB([aio], [io_setup], [AIO_LIBS=-laio], [AC_MSG_ERROR([libaio not found])])
-AC_SUBST([AIO_LIBS])
 AS_IF([test "x$with_systemd" != xno],
 	[PKG_CHECK_MODULES([SYSTEMD], [libsystemd],
 		[AC_DEFINE([HAVE_SYSTEMD], [1], [libsystemd is there])],
-		[AS_IF([test "x$with_systemd" = xyes], [AC_MSG_ERROR([libsystemd not found])])])])
+		[AS_IF([test "x$with_systemd" = xyes], [LUNETTE_MISSING([libsystemd], [libsystemd-dev])])])])
+AS_IF([test "x$lunette_missing" != x],
+	[AC_MSG_ERROR([these are missing or too old; doc/building.md lists the packages:$lunette_missing])])
 PKG_CHECK_MODULES([CHECK], [check >= 0.15], [have_check=yes], [have_check=no])
 AM_CONDITIONAL([HAVE_CHECK], [test "x$have_check" = xyes])
 
@@ -105,6 +133,8 @@ AC_SUBST([WARN_CFLAGS])
 AC_SUBST([LUNETTE_CONV_CFLAGS])
 AS_IF([test "x$enable_sanitizers" = x], [LDFLAGS="$LDFLAGS -Wl,-z,relro,-z,now"])
 
+AS_IF([test "x$enable_static_programs" = xyes], [LDFLAGS="$LDFLAGS -static"])
+
 # Where the installed programs find each other.
 lunette_expand() (
 	test "x$prefix" != xNONE || prefix=$ac_default_prefix
@@ -122,6 +152,8 @@ AC_OUTPUT
 AS_ECHO(["
 lunette $PACKAGE_VERSION
   compiler     $CC
+  hypervisor   ${enable_hypervisor}
+  static       ${enable_static_programs}
   sanitizers   ${enable_sanitizers:-no}
   systemd      ${with_systemd}
   nbdkit       ${with_nbdkit}

@@ -53,8 +53,8 @@ static int run_patiently(struct vm_call *c, const char *operation, json_t *args)
 
 static int op_snapshot(struct vm_call *c)
 {
-	json_t *args = json_pack("{s:s, s:s, s:s, s:b}", "vm", c->vmx, "name", VM_BACKUP_SNAPSHOT, "description",
-				 VM_BACKUP_TEMPORARY, "wait", true);
+	json_t *args = json_pack("{s:s, s:s, s:s, s:b}", "vm", c->vmx, "name", SNAP_BACKUP_SNAPSHOT, "description",
+				 SNAP_BACKUP_TEMPORARY, "wait", true);
 
 	json_object_set(args, "if_changed", json_object_get(c->args, "if_changed"));
 	json_object_set(args, "require_quiesce", json_object_get(c->args, "require_quiesce"));

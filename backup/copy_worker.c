@@ -118,9 +118,9 @@ static int delete_snapshot(void *ctx, uint32_t snapshot, int copied)
 
 static int copy_vm(struct copy *k)
 {
-	const struct vm_backup_steps steps = { take_snapshot, copy_disks, delete_snapshot, k };
+	const struct snap_backup_steps steps = { take_snapshot, copy_disks, delete_snapshot, k };
 
-	return vm_backup_run(&steps, k->set->dir, k->full);
+	return snap_backup_run(&steps, k->set->dir, k->full);
 }
 
 /* A target that has damaged one backup may do the same to the next. */

@@ -32,7 +32,7 @@ static int start_helper(struct vm_call *c, const struct backup_point *source, st
 
 	path_format(v->dir, "%s/%016llx", path_format(views, "%s/files", c->env->control_dirs[0]),
 		    vm_path_hash(path_format(prefix, "%s/B%04u", source->set.dir, source->id)));
-	plugin_find("lunette-chain", plugin, sizeof(plugin));
+	proc_find_plugin("lunette-chain", plugin, sizeof(plugin));
 	r = vm_make_private_dir(views, c->err);
 	if (r)
 		return r;

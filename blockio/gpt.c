@@ -2,15 +2,15 @@
 #include "blockio/gpt.h"
 
 #include <inttypes.h>
-#include <isa-l/crc.h>
 #include <stdbool.h>
 #include <stdio.h>
 
+#include "common/crc.h"
 #include "common/checked.h"
 
 uint32_t gpt_crc(const void *buf, size_t len)
 {
-	return crc32_gzip_refl(0, buf, len);
+	return crc_gzip(buf, len);
 }
 
 /* Position of each text byte pair in the 16 bytes. */

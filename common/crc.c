@@ -17,3 +17,8 @@ uint32_t crc32c(uint32_t crc, const void *buf, size_t len)
 	}
 	return ~crc;
 }
+
+uint32_t crc_gzip(const void *buf, size_t len)
+{
+	return crc32_gzip_refl(0, buf, len);
+}

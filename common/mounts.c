@@ -1,21 +1,69 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Reads /proc/self/mountinfo as proc(5) describes it.  libmount has no static build. */
 #include "common/mounts.h"
 
-#include <libmount/libmount.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/sysmacros.h>
 
-static bool any(const char *types, bool (*match)(struct libmnt_fs *fs, const void *ctx), const void *ctx)
-{
-	struct libmnt_table *table = mnt_new_table_from_file("/proc/self/mountinfo");
-	struct libmnt_iter *iter = mnt_new_iter(MNT_ITER_FORWARD);
-	struct libmnt_fs *fs;
-	bool found = false;
+#define VMFS_TYPE "fuse.vmfs"
 
-	while (!found && table && iter && mnt_table_next_fs(table, iter, &fs) == 0)
-		found = mnt_fs_match_fstype(fs, types) && match(fs, ctx);
-	mnt_free_iter(iter);
-	mnt_unref_table(table);
+struct mount_entry {
+	dev_t device;
+	const char *target, *type, *source, *options;
+};
+
+/* Takes the next field from *@line, and decodes its octal escapes in place. */
+static const char *take_field(char **line)
+{
+	char *field = strsep(line, " \n"), *to = field;
+
+	if (!field)
+		return "";
+	for (const char *from = field; *from; to++) {
+		if (*from == '\\' && strspn(from + 1, "01234567") >= 3) {
+			*to = (char)((from[1] - '0') << 6 | (from[2] - '0') << 3 | (from[3] - '0'));
+			from += 4;
+		} else {
+			*to = *from++;
+		}
+	}
+	*to = '\0';
+	return field;
+}
+
+static bool parse_entry(char *line, struct mount_entry *entry)
+{
+	char *rest = strstr(line, " - ");
+	unsigned major, minor;
+
+	if (!rest || sscanf(line, "%*u %*u %u:%u", &major, &minor) != 2)
+		return false;
+	rest += strlen(" - ");
+	entry->device = makedev(major, minor);
+	for (int field = 1; field <= 5; field++)
+		entry->target = take_field(&line);
+	entry->type = take_field(&rest);
+	entry->source = take_field(&rest);
+	entry->options = take_field(&rest);
+	return true;
+}
+
+static bool any(bool (*match)(const struct mount_entry *entry, const void *ctx), const void *ctx)
+{
+	FILE *table = fopen("/proc/self/mountinfo", "re");
+	struct mount_entry entry;
+	char *line = NULL;
+	bool found = false;
+	size_t size = 0;
+
+	if (!table)
+		return false;
+	while (!found && getline(&line, &size, table) > 0)
+		found = parse_entry(line, &entry) && match(&entry, ctx);
+	free(line);
+	fclose(table);
 	return found;
 }
 
@@ -24,37 +72,38 @@ struct name_filter {
 	const void *ctx;
 };
 
-static bool has_names(struct libmnt_fs *fs, const void *ctx)
+static bool has_names(const struct mount_entry *entry, const void *ctx)
 {
 	const struct name_filter *filter = ctx;
 
-	return filter->match(mnt_fs_get_source(fs) ?: "", mnt_fs_get_target(fs), filter->ctx);
+	return !strcmp(entry->type, VMFS_TYPE) && filter->match(entry->source, entry->target, filter->ctx);
 }
 
 bool mounts_any(bool (*match)(const char *source, const char *target, const void *ctx), const void *ctx)
 {
-	return any("fuse.vmfs", has_names, &(struct name_filter){ match, ctx });
+	return any(has_names, &(struct name_filter){ match, ctx });
 }
 
-static bool has_device(struct libmnt_fs *fs, const void *device)
+static bool has_device(const struct mount_entry *entry, const void *device)
 {
-	return mnt_fs_get_devno(fs) == *(const dev_t *)device;
+	return !strcmp(entry->type, VMFS_TYPE) && entry->device == *(const dev_t *)device;
 }
 
 bool mounts_have_device(dev_t device)
 {
-	return major(device) == 0 && any("fuse.vmfs", has_device, &device);
+	return major(device) == 0 && any(has_device, &device);
 }
 
 /* The kernel shows "nolock" as local_lock=all. */
-static bool has_server_locks(struct libmnt_fs *fs, const void *device)
+static bool has_server_locks(const struct mount_entry *entry, const void *device)
 {
-	const char *options = mnt_fs_get_fs_options(fs) ?: "";
+	const bool is_nfs = !strcmp(entry->type, "nfs") || !strcmp(entry->type, "nfs4");
 
-	return has_device(fs, device) && (strstr(options, "local_lock=none") || strstr(options, "local_lock=flock"));
+	return is_nfs && entry->device == *(const dev_t *)device &&
+	       (strstr(entry->options, "local_lock=none") || strstr(entry->options, "local_lock=flock"));
 }
 
 bool mounts_have_nfs_locks(dev_t device)
 {
-	return any("nfs,nfs4", has_server_locks, &device);
+	return any(has_server_locks, &device);
 }

@@ -19,6 +19,7 @@
 #include "common/clock.h"
 #include "common/mem.h"
 #include "common/str.h"
+#include "config.h"
 
 #define POLL_MS 50
 
@@ -276,4 +277,12 @@ int fd_socketpair(int *a, int *b, struct err *err)
 	*a = pair[0];
 	*b = pair[1];
 	return 0;
+}
+
+void proc_find_plugin(const char *name, char *buf, size_t size)
+{
+	MEM_AUTO char *file = str_fmt("nbdkit-%s-plugin.so", name);
+	MEM_AUTO char *path = file ? proc_find_helper(file, LUNETTE_PLUGINDIR) : NULL;
+
+	(void)snprintf(buf, size, "%s", path ?: name);
 }

@@ -56,6 +56,8 @@ char *proc_which(const char *name);
 /* Looks for @name in the directory of the running program, then under its prefix (for an installation that was moved),
  * then in @installed_dir.  mem_free() the path. */
 char *proc_find_helper(const char *name, const char *installed_dir);
+/* The path of the nbdkit plugin @name ("lunette"), in the build directory or where it is installed. */
+void proc_find_plugin(const char *name, char *buf, size_t size);
 
 /* Closes *@fd if it is positive, and sets it to -1.  Keeps errno. */
 void fd_close(int *fd);

@@ -157,7 +157,7 @@ int hostd_start(struct hostd *h, struct err *err)
 	r = rpc_start(&params, &h->server, err);
 	if (r)
 		return r;
-	(void)unlink(path_format(path, "%s/" VM_STATE_LINK, dir));
+	(void)unlink(path_format(path, "%s/" MNT_STATE_LINK, dir));
 	if (symlink(h->env.state_dir, path))
 		return err_sys(err, errno, "cannot create %s", path);
 	hostd_event(h, "host.started", NULL, "lunette-hostd %s started", PACKAGE_VERSION);

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
  * Machines: their files (.vmx), the model made of them, and engines
- * that run the model.  Nothing here knows what filesystem the files lie on.  Virtual disks (vdisk.h) and
- * virtio-blk on them (virtio_blk.h) come with this header.
+ * that run the model.  Nothing here knows what filesystem the files lie on.
  *
  * Threads: no function keeps global state; one object must not be used from two threads at once.
  */
@@ -10,6 +9,7 @@
 #define LUNETTE_HV_CORE_H
 
 #include <jansson.h>
+#include <limits.h>
 #include <sched.h>
 #include <stdbool.h>
 #include <stddef.h>
@@ -19,7 +19,7 @@
 #include "common/err.h"
 #include "common/progress.h"
 #include "hv-core/util.h"
-#include "hv-core/virtio/virtio_blk.h"
+#include "virtio/virtio.h"
 
 struct snap_store;                      /* snapshot/snapshot.h */
 
@@ -43,8 +43,6 @@ int hv_dict_set(const char *path, const char *key, const char *value, struct err
 #define HV_FIRST_PORT 16u       /* with HV_LAYOUT_PORTS, the slots from here on are PCI Express ports */
 #define HV_NET_QUEUES_MAX 8u
 #define HV_MAX_DIMMS 16u
-/* NBD cannot announce a new size, so a datastore's disk is exported with this one, and QEMU is told the real one. */
-#define HV_NBD_EXPORT_BYTES (1ull << 60)
 #define HV_NODE_MAX 24          /* "scsi0:0" and similar names, with the NUL */
 
 enum hv_bus { HV_BUS_SCSI, HV_BUS_SATA, HV_BUS_IDE, HV_BUS_NVME, HV_BUS_VIRTIO };
@@ -508,6 +506,14 @@ int hv_instance_change_cd(struct hv_instance *i, const struct hv_drive *d, struc
 int hv_run(const char *vmx_path, const struct hv_engine_ops *eng, const struct hv_run_opts *opts,
 	   void (*on_start)(void *ctx, const struct hv_machine *m, const char *accel,
 			    const char *why), void *ctx, struct hv_exit *out, struct err *err);
+
+/* The first of QEMU's usual names that is installed, or else the most usual one. */
+const char *hv_qemu_program(void);
+struct hv_efi_files {
+	char code[PATH_MAX], template[PATH_MAX];        /* the firmware, and its initial variable store */
+};
+/* Follows QEMU's firmware descriptors below @root, which is "" for this host. */
+int hv_efi_find_files(const char *root, bool secure_boot, struct hv_efi_files *files, struct err *err);
 
 /* Does KVM run guest code here, and not only emulate a part of it?  Runs a protected-mode guest of
  * a few bytes.  0; -ENODEV, -EACCES or -EOPNOTSUPP with the reason. */

@@ -279,4 +279,7 @@ void vhost_driver_serve_nbd(struct vhost_driver *d, int sock);
 int mnt_unmount(const char *mountpoint, bool lazy, const char *const *control_dirs,
 		struct err *err);
 
+/* In the control directory: a link to the host daemon's state directory. */
+#define MNT_STATE_LINK "state"
+
 #endif

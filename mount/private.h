@@ -4,6 +4,10 @@
 
 #define FUSE_USE_VERSION 312
 #include <fuse3/fuse_lowlevel.h>
+
+/* Older versions of libfuse send each reply by themselves, on the session's channel.  A mount then has no reader
+ * thread, no stale_mmap, no parallel direct writes, and no error counts. */
+#define MNT_SENDS_REPLIES (FUSE_MINOR_VERSION >= 13)
 #include <pthread.h>
 #include <stdatomic.h>
 #include <sys/stat.h>

@@ -1,13 +1,17 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# The Debian 12 packages, and how to install the missing ones.  Sourced, not run.
+# The packages of Debian 12 and 13, and how to install the missing ones.  Sourced, not run.
 
+DEPS_COMMON=(gcc make libc6-dev autoconf automake pkg-config
+	libfuse3-dev liburing-dev libaio-dev libjansson-dev libblkid-dev)
 # shellcheck disable=SC2034  # used by those who source this
-DEPS_BUILD=(gcc make libc6-dev autoconf automake pkg-config xz-utils
-	libfuse3-dev liburing-dev libaio-dev libjansson-dev libblkid-dev libisal-dev
-	libcpg-dev libquorum-dev libiscsi-dev libsystemd-dev libgnutls28-dev libarchive-dev libxml2-dev nbdkit-plugin-dev check
-	libmount-dev libyaml-dev libwebsockets-dev libssl-dev libpam0g-dev libcrypt-dev librrd-dev libcurl4-gnutls-dev
-	dpkg-dev nasm python3 python3-distutils uuid-dev)
+DEPS_STATIC=("${DEPS_COMMON[@]}" zlib1g-dev nettle-dev)
+DEPS_STORAGE=("${DEPS_COMMON[@]}" libisal-dev libiscsi-dev libgnutls28-dev libarchive-dev libxml2-dev)
+DEPS_BUILD=("${DEPS_STORAGE[@]}" xz-utils libcpg-dev libquorum-dev libsystemd-dev nbdkit-plugin-dev check
+	libyaml-dev libwebsockets-dev libssl-dev libpam0g-dev libcrypt-dev librrd-dev libcurl4-gnutls-dev
+	ca-certificates dpkg-dev g++ nasm python3 uuid-dev)
+# For Debian 12's edk2.  Later releases do not have it.
+! grep -qsx 'VERSION_CODENAME=bookworm' /etc/os-release || DEPS_BUILD+=(python3-distutils)
 # shellcheck disable=SC2034
 DEPS_RUN=(fuse3 nbdkit qemu-system-x86 qemu-utils busybox-static cpio kmod mtools syslinux syslinux-common
 	fdisk util-linux e2fsprogs ovmf swtpm swtpm-tools iproute2)
@@ -23,12 +27,13 @@ DEPS_CHECK=("${DEPS_CLUSTER[@]}" clang libclang-rt-dev valgrind fio shellcheck v
 DEPS_DEB=(build-essential debhelper libaudit-dev lintian)
 # shellcheck disable=SC2034
 DEPS_APPLIANCE=(mmdebstrap squashfs-tools rauc grub-pc-bin grub-efi-amd64-bin mtools fdisk e2fsprogs openssl)
-DEPS_RUN+=(openssl)
+DEPS_RUN+=(openssl procps)
 DEPS_CHECK+=(chromium python3-pyvmomi strace)
+DEPS_CHECK+=(git zlib1g-dev nettle-dev)
 DEPS_CHECK+=(restic rclone openssh-client python3-aiosmtpd)
 # shellcheck disable=SC2034
-DEPS_FULL=(curl guestfish libguestfs-xfs dbus cifs-utils nfs-kernel-server samba
-	openssh-server prometheus-alertmanager)
+DEPS_FULL=(curl virt-v2v guestfish libguestfs-xfs dbus cifs-utils nfs-kernel-server samba
+	openssh-server prometheus-alertmanager gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static)
 # Node.js from another source includes npm, and conflicts with Debian's package.
 command -v npm >/dev/null || DEPS_BUILD+=(npm)
 
@@ -52,8 +57,12 @@ deps_install()
 
 	mapfile -t missing < <(deps_missing "$@")
 	[ "${#missing[@]}" -gt 0 ] || return 0
+	if ! command -v apt-get >/dev/null; then
+		echo "this system has no apt-get; doc/building.md lists the packages to install" >&2
+		return 0
+	fi
 	if [ "$(id -u)" -ne 0 ]; then
-		echo "these packages are missing, and installing them takes root: ${missing[*]}" >&2
+		echo "these packages are missing, and installing them takes root or sudo: ${missing[*]}" >&2
 		return 1
 	fi
 	echo "installing ${missing[*]}"

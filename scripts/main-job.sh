@@ -93,7 +93,7 @@ cleanup()
 		wait "$FUSE_PID" 2>/dev/null
 	fi
 	if [ -n "$WORK" ]; then
-		rm -f "$WORK/data.img" "$WORK/payload" "$WORK/step.log"
+		rm -f "$WORK/data.img" "$WORK/data.raw" "$WORK/payload" "$WORK/step.log"
 		rmdir "$MNT" 2>/dev/null
 		[ "$KEEP" = 1 ] || rm -f "$WORK/lun.img"
 	fi
@@ -237,8 +237,25 @@ step_compare()
 	done_step
 }
 
+step_copy()
+{
+	step "copy a virtual disk to the volume"
+	head -c 8M /dev/urandom >"$WORK/data.raw"
+	show "$BUILD/vdisk" convert "$WORK/data.raw" "$MNT/$NAME.vmdk"
+	show ls -ls "$MNT"
+	done_step
+}
+
+step_read_back()
+{
+	step "read the disk from the unmounted LUN"
+	show "$BUILD/vdisk" convert --from-volume "$LUN" "/$NAME.vmdk" "$WORK/data.img"
+	show cmp "$WORK/data.raw" "$WORK/data.img"
+	done_step
+}
+
 # Works in the directory $1.
-main_job()
+begin_job()
 {
 	WORK=$1
 	MNT=$WORK/mnt
@@ -252,6 +269,31 @@ main_job()
 	trap 'exit 130' INT
 	trap 'exit 143' TERM
 	JOB_START=$(now_ms)
+}
+
+end_job()
+{
+	printf '\nAll of it worked, in %s.\n' "$(seconds $(($(now_ms) - JOB_START)))"
+	if [ "$KEEP" = 1 ]; then
+		echo "The volume is kept: $LUN"
+	fi
+}
+
+storage_job()
+{
+	begin_job "$1"
+	step_format
+	step_mount
+	step_copy
+	step_unmount
+	step_fsck
+	step_read_back
+	end_job
+}
+
+main_job()
+{
+	begin_job "$1"
 	if [ -z "${GUEST_READY:-}" ]; then
 		step "assemble the guest from Debian's packages (cached)"
 		show "$SRC/scripts/build-guest-image" "$OBJ/guest"
@@ -264,8 +306,5 @@ main_job()
 	step_unmount
 	step_fsck
 	step_compare
-	printf '\nAll of it worked, in %s.\n' "$(seconds $(($(now_ms) - JOB_START)))"
-	if [ "$KEEP" = 1 ]; then
-		echo "The volume is kept: $LUN"
-	fi
+	end_job
 }

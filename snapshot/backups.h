@@ -194,4 +194,19 @@ void snap_import_needs(const struct snap_import_params *p, void (*found)(void *c
  * -EUCLEAN: the files do not match the backup's checksums. */
 int snap_import(const struct snap_import_params *p, uint32_t *id, struct err *err);
 
+/* The name and description of the snapshot of a backup.  The host daemon deletes one that a backup has left. */
+#define SNAP_BACKUP_SNAPSHOT "_VCB-BACKUP_" /* as VMware's consolidated backup calls it */
+#define SNAP_BACKUP_TEMPORARY "for 'vmfs backup run'"
+/* Any result of a step but 0 and -EAGAIN is passed on. */
+struct snap_backup_steps {
+	/* Given @ids as "if_changed", snapshot.create takes no snapshot of unchanged disks, and returns the ID 0. */
+	int (*take_snapshot)(void *ctx, struct json_t *ids, uint32_t *snapshot);
+	int (*copy)(void *ctx, uint32_t snapshot, uint32_t same_as); /* as snap_backup() */
+	/* Returns the result of the backup, given that of the copy. */
+	int (*delete_snapshot)(void *ctx, uint32_t snapshot, int copied);
+	void *ctx;
+};
+/* Adds a backup to @dir, without a snapshot if no disk has changed.  After -EAGAIN, starts again with one. */
+int snap_backup_run(const struct snap_backup_steps *steps, const char *dir, bool full);
+
 #endif

@@ -13,16 +13,7 @@
 
 #include "common/log.h"
 #include "common/thread.h"
-#include "config.h"
 #include "vmops/private.h"
-
-void plugin_find(const char *name, char *buf, size_t size)
-{
-	char file[PATH_MAX];
-	MEM_AUTO char *path = proc_find_helper(path_format(file, "nbdkit-%s-plugin.so", name), LUNETTE_PLUGINDIR);
-
-	(void)snprintf(buf, size, "%s", path ?: name);
-}
 
 /* Opening waits for the daemon, which may not serve the disk before a migration ends. */
 static void *serve(void *arg)
@@ -78,7 +69,7 @@ int hv_bridge_start_chain(const char *path, bool read_only, const char *control_
 
 	if (r)
 		return r;
-	plugin_find("lunette-chain", plugin, sizeof(plugin));
+	proc_find_plugin("lunette-chain", plugin, sizeof(plugin));
 	p.stdio[STDOUT_FILENO] = p.stdio[STDIN_FILENO];
 	r = proc_spawn(&p, &b->pid, err);
 	close(p.stdio[STDIN_FILENO]);

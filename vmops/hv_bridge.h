@@ -24,8 +24,6 @@ int hv_bridge_start(int vhost_fd, struct hv_bridge *b, struct err *err);
 /* Serves a virtual disk that is not on a datastore. */
 int hv_bridge_start_chain(const char *path, bool read_only, const char *control_dir, struct hv_bridge *b,
 			  struct err *err);
-/* The path of the nbdkit plugin @name ("lunette"), in the build directory or where it is installed. */
-void plugin_find(const char *name, char *buf, size_t size);
 /* The machine has ended. */
 void hv_bridge_stop(struct hv_bridge *b);
 

@@ -26,7 +26,7 @@ static int find_daemon(const struct vm_env *env, struct ctl_client **daemon, str
 {
 	char path[PATH_MAX], ours[PATH_MAX];
 
-	if (!same_directory(path_format(path, "%s/" VM_STATE_LINK "/", env->control_dirs[0]),
+	if (!same_directory(path_format(path, "%s/" MNT_STATE_LINK "/", env->control_dirs[0]),
 			    path_format(ours, "%s/", env->state_dir)) ||
 	    ctl_connect_path(path_format(path, "%s/" VM_DAEMON_SOCKET, env->control_dirs[0]), daemon, NULL) != -EBUSY)
 		return 0;

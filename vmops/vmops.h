@@ -19,9 +19,8 @@
 #include "vmops/state_file.h"
 #include "vmops/util.h"
 
-/* In the control directory: the host daemon's socket, and a link to its state directory. */
+/* In the control directory: the host daemon's socket. */
 #define VM_DAEMON_SOCKET "hostd"
-#define VM_STATE_LINK "state"
 /* In the state directory: the VMs whose power the last shutdown has cut. */
 #define VM_POWER_CUT_FILE "power-cut.json"
 
@@ -128,21 +127,6 @@ int vm_datastore_enter(const json_t *survey, const char *path, struct err *err);
 int vm_datastore_require(const struct vm_env *env, const char *path, struct err *err);
 
 /* ---- VMs ---- */
-
-/* The name and description of the snapshot of a backup.  The host daemon deletes one that a backup has left. */
-#define VM_BACKUP_SNAPSHOT "_VCB-BACKUP_" /* as VMware's consolidated backup calls it */
-#define VM_BACKUP_TEMPORARY "for 'vmfs backup run'"
-/* Any result of a step but 0 and -EAGAIN is passed on. */
-struct vm_backup_steps {
-	/* Given @ids as "if_changed", snapshot.create takes no snapshot of unchanged disks, and returns the ID 0. */
-	int (*take_snapshot)(void *ctx, json_t *ids, uint32_t *snapshot);
-	int (*copy)(void *ctx, uint32_t snapshot, uint32_t same_as); /* as snap_backup() */
-	/* Returns the result of the backup, given that of the copy. */
-	int (*delete_snapshot)(void *ctx, uint32_t snapshot, int copied);
-	void *ctx;
-};
-/* Adds a backup to @dir, without a snapshot if no disk has changed.  After -EAGAIN, starts again with one. */
-int vm_backup_run(const struct vm_backup_steps *steps, const char *dir, bool full);
 
 /* A hash that never changes, because it names files. */
 unsigned long long vm_path_hash(const char *vmx);

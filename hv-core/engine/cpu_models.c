@@ -37,7 +37,7 @@ static int catalog_open(struct catalog *c, enum hv_accel accel, const char *prog
 {
 	FD_AUTO int fd = -1;
 	char chardev[48];
-	const char *argv[] = { program ?: "qemu-system-x86_64",
+	const char *argv[] = { program ?: hv_qemu_program(),
 			       "-accel",
 			       NULL,
 			       "-machine",

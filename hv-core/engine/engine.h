@@ -120,6 +120,7 @@ struct state_file {
 };
 struct firmware {
 	pthread_mutex_t mutex;
+	struct hv_efi_files efi;
 	struct state_file vars, tpm;
 	pid_t swtpm;
 	int rom_fd, floppy_fd[HV_MAX_FLOPPIES];

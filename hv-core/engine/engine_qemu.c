@@ -369,7 +369,7 @@ static int configure(struct hv_instance *i, const struct hv_machine *m, struct e
 /* Only a serial port that is a TCP client depends on the version, so other VMs start without this probe. */
 static unsigned qemu_version(const struct hv_machine *m, const struct hv_run_opts *opts)
 {
-	const char *const argv[] = { opts->program ?: "qemu-system-x86_64", "--version", NULL };
+	const char *const argv[] = { opts->program ?: hv_qemu_program(), "--version", NULL };
 	unsigned major, minor;
 	char text[64];
 

@@ -14,7 +14,6 @@
 #include "common/process.h"
 #include "hv-core/engine/engine.h"
 
-#define OVMF_DIR "/usr/share/OVMF/"
 #define MAX_STATE_BYTES (16u << 20)
 #define MAX_FLOPPY_BYTES (4u << 20)
 
@@ -37,9 +36,9 @@ static int read_state(const struct hv_machine *m, const char *suffix, char **dat
 	return path ? hv_read_file(path, MAX_STATE_BYTES, data, len, err) : err_set(err, ERR_NOMEM, "%s", m->vmx_path);
 }
 
-static int new_variable_store(const struct hv_machine *m, char **data, size_t *len, struct err *err)
+static int new_variable_store(const struct hv_machine *m, const char *template, char **data, size_t *len,
+			      struct err *err)
 {
-	const char *template = m->secure_boot ? OVMF_DIR "OVMF_VARS_4M.ms.fd" : OVMF_DIR "OVMF_VARS_4M.fd";
 	const char *loader = json_string_value(json_array_get(m->efi_loaders, 0));
 	int r = hv_read_file(template, MAX_STATE_BYTES, data, len, err);
 
@@ -55,11 +54,6 @@ static int new_variable_store(const struct hv_machine *m, char **data, size_t *l
 	return 0;
 }
 
-static const char *efi_code(const struct hv_machine *m)
-{
-	return m->secure_boot ? OVMF_DIR "OVMF_CODE_4M.secboot.fd" : OVMF_DIR "OVMF_CODE_4M.fd";
-}
-
 static bool needs_rom(const struct hv_machine *m)
 {
 	return m->firmware == HV_FIRMWARE_EFI && m->layout.features & HV_LAYOUT_PVSCSI_BOOT;
@@ -68,9 +62,11 @@ static bool needs_rom(const struct hv_machine *m)
 int hv_firmware_check(const struct hv_machine *m, struct err *err)
 {
 	MEM_AUTO char *rom = needs_rom(m) ? hv_pvscsi_rom() : NULL, *swtpm = m->tpm ? proc_which("swtpm") : NULL;
+	struct hv_efi_files files;
+	const int r = m->firmware == HV_FIRMWARE_EFI ? hv_efi_find_files("", m->secure_boot, &files, err) : 0;
 
-	if (m->firmware == HV_FIRMWARE_EFI && access(efi_code(m), R_OK))
-		return err_sys(err, errno, "firmware = \"efi\" needs the package ovmf: %s", efi_code(m));
+	if (r)
+		return r;
 	if (needs_rom(m) && !rom)
 		return err_set(
 			err, ERR_NOT_FOUND,
@@ -117,12 +113,14 @@ static int start_efi(struct firmware *f, const struct hv_machine *m, const struc
 	const char *suffix = m->secure_boot ? HV_SECURE_VARS_SUFFIX : HV_EFI_VARS_SUFFIX;
 	MEM_AUTO char *data = NULL;
 	size_t len = 0;
-	int r;
+	int r = hv_efi_find_files("", m->secure_boot, &f->efi, err);
 
-	host->efi_code = efi_code(m);
+	if (r)
+		return r;
+	host->efi_code = f->efi.code;
 	r = read_state(m, suffix, &data, &len, err);
 	if (r == -ENOENT)
-		r = new_variable_store(m, &data, &len, err);
+		r = new_variable_store(m, f->efi.template, &data, &len, err);
 	if (!r)
 		r = create_copy(&f->vars, suffix, data, len, managed, err);
 	host->efi_vars_fd = f->vars.fd;

@@ -362,7 +362,7 @@ static int set_size(struct hv_instance *i, const struct hv_drive *d, uint64_t by
 	json_object_set(node, "file", json_object_get(json_object_get(node, "file"), "node-name"));
 	json_object_del(node, "size");
 	json_object_set_new(node, by_offset ? "offset" : "size",
-			    json_integer((json_int_t)(by_offset ? HV_NBD_EXPORT_BYTES - bytes : bytes)));
+			    json_integer((json_int_t)(by_offset ? VDISK_NBD_EXPORT_BYTES - bytes : bytes)));
 	return hv_instance_call(i, "blockdev-reopen", json_pack("{s:[o]}", "options", node), NULL, err);
 }
 

@@ -383,7 +383,7 @@ int qemu_argv(const struct hv_machine *m, const struct hv_run_opts *opts,
 	size_t i;
 	int rc;
 
-	argv_add(out, opts->program ? opts->program : "qemu-system-x86_64");
+	argv_add(out, opts->program ?: hv_qemu_program());
 	add_system(&b);
 	strcpy(b.used->boot_disk, m->layout.boot_disk);
 	b.used->features = m->layout.features;

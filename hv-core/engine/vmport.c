@@ -80,7 +80,7 @@ int hv_vmport_check_link(int link, struct err *err)
 
 int hv_vmport_probe(struct err *err)
 {
-	const char *const argv[] = { "qemu-system-x86_64", "--version", NULL };
+	const char *const argv[] = { hv_qemu_program(), "--version", NULL };
 	FD_AUTO int link = -1, null = open("/dev/null", O_RDWR | O_CLOEXEC);
 	struct hv_vmport v = { 0 };
 	const struct proc_params p = { .argv = argv,

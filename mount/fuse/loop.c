@@ -282,12 +282,15 @@ static __thread bool reply_allows_parallel_writes;
 
 static bool kernel_allows_mmap(const struct fuse_buf *init)
 {
+#if MNT_SENDS_REPLIES
 	const struct fuse_in_header *h = init->mem;
 	const struct fuse_init_in *in = (const void *)(h + 1);
 
 	if (init->size >= sizeof(*h) + sizeof(*in) && in->flags2 & ALLOW_MMAP_FLAG2)
 		return true;
-	log_warn("mount", "stale_mmap has no effect: it needs Linux 6.6 or later");
+#endif
+	(void)init;
+	log_warn("mount", "stale_mmap has no effect: it needs Linux 6.6 and libfuse 3.13, or later");
 	return false;
 }
 
@@ -330,6 +333,7 @@ static void serve_one(struct worker *w)
 			      memory_order_relaxed);
 }
 
+#if MNT_SENDS_REPLIES
 /* How libfuse sends: an answer goes where its request came from. */
 static ssize_t send_iov(int fd, struct iovec *iov, int count, void *userdata)
 {
@@ -357,6 +361,20 @@ static ssize_t receive(int fd, void *buf, size_t len, void *userdata)
 	(void)userdata;
 	return read(fd, buf, len);
 }
+
+static int take_over_replies(struct mnt *m)
+{
+	static const struct fuse_custom_io io = { .writev = send_iov, .read = receive };
+
+	return fuse_session_custom_io(m->se, &io, fuse_session_fd(m->se));
+}
+#else
+static int take_over_replies(struct mnt *m)
+{
+	(void)m;
+	return 0;
+}
+#endif
 
 /* Interrupt those that wait for a request.  Called with the mutex held. */
 static void kick(struct mnt *m)
@@ -434,10 +452,8 @@ static void *worker_main(void *arg)
 
 int mnt_loop_start(struct mnt *m, struct err *err)
 {
-	static const struct fuse_custom_io io = { .writev = send_iov, .read = receive };
-	int r;
+	int r = take_over_replies(m);
 
-	r = fuse_session_custom_io(m->se, &io, fuse_session_fd(m->se));
 	if (r)
 		return err_sys(err, -r, "mount: channel");
 	m->max_workers = m->p.max_threads ? m->p.max_threads : 32;

@@ -58,7 +58,9 @@ static int open_handle(struct mnt *m, struct node *n, enum mnt_made made, struct
 	}
 	vmfs_verify_holes(n->inode);
 	fi->fh = (uint64_t)(uintptr_t)h;
+#if FUSE_MINOR_VERSION >= 11
 	fi->noflush = !m->p.writeback_cache && !m->p.qemu_locks;        /* nothing waits for close */
+#endif
 	return 0;
 }
 

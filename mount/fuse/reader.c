@@ -430,7 +430,7 @@ int reader_start(struct mnt *m, struct err *err)
 	struct vmfs_volume *vol = vmfs_get_volume(m->fs);
 	struct reader *rd;
 
-	if (vmfs_volume_ndevs(vol) != 1)
+	if (!MNT_SENDS_REPLIES || vmfs_volume_ndevs(vol) != 1)
 		return 0;
 	rd = mem_zalloc(sizeof(*rd));
 	if (!rd)

@@ -3,7 +3,7 @@
 #ifndef LUNETTE_MOUNT_EXPORTS_H
 #define LUNETTE_MOUNT_EXPORTS_H
 
-#include "hv-core/hv-core.h"
+#include "virtio/virtio.h"
 #include "mount/private.h"
 
 struct exports;

@@ -3,7 +3,7 @@
 #ifndef LUNETTE_MOUNT_VDISK_CHAIN_H
 #define LUNETTE_MOUNT_VDISK_CHAIN_H
 
-#include "hv-core/hv-core.h"
+#include "virtio/virtio.h"
 #include "mount/vdisk/vdisk_file.h"
 #include "snapshot/snapshot.h"
 

@@ -6,7 +6,7 @@
 #include <stdbool.h>
 
 #include "common/err.h"
-#include "hv-core/hv-core.h"
+#include "virtio/virtio.h"
 #include "vmfs/vmfs.h"
 
 /* What becomes of a request that can't be done. */

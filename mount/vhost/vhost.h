@@ -12,7 +12,7 @@
 #include <stdint.h>
 
 #include "common/err.h"
-#include "hv-core/hv-core.h"
+#include "virtio/virtio.h"
 
 #define VHOST_DEPTH 128u                /* requests under way, per queue */
 

@@ -12,7 +12,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
-#include "hv-core/hv-core.h"
+#include "virtio/virtio.h"
 #include "mount/mount.h"
 #include "mount/vhost/vhost_priv.h"
 
@@ -110,7 +110,7 @@ static bool describe_disk(struct bridge *b)
 		uint16_t type;
 		uint64_t bytes;
 		uint16_t flags;
-	} __attribute__((packed)) export = { 0, htobe64(HV_NBD_EXPORT_BYTES), htobe16(HAS_FLAGS | flags) };
+	} __attribute__((packed)) export = { 0, htobe64(VDISK_NBD_EXPORT_BYTES), htobe16(HAS_FLAGS | flags) };
 	struct {
 		uint16_t type;
 		uint32_t min, preferred, max;

@@ -161,8 +161,10 @@ static inline const char *backup_data_file(const struct snap_disk *d)
 /* SHA-256 of a text, as hex digits. */
 int sha256_of(const void *data, size_t len, char hex[SHA256_TEXT], struct err *err);
 /* The same in steps, from a zeroed struct.  sha256_end() reports any failure and starts over; @hex may be NULL. */
-struct sha256 { struct hash_hd_st *state; int error; };
+struct sha256 { void *state; int error; };
 void sha256_add(struct sha256 *h, const void *data, size_t len);
+/* For sha256_end(), after at least one sha256_add().  Releases the state. */
+int sha256_digest(struct sha256 *h, uint8_t sum[32], struct err *err);
 void sha256_add_zeroes(struct sha256 *h, uint64_t len);
 int sha256_end(struct sha256 *h, char *hex, struct err *err);
 void sha256_drop(struct sha256 *h);

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Checksums of backups. */
-#include <gnutls/crypto.h>
-#include <gnutls/gnutls.h>
 #include <stdio.h>
 
 #include "common/checked.h"
@@ -16,28 +14,12 @@ static void to_hex(const uint8_t sum[32], char hex[SHA256_TEXT])
 		snprintf(hex + 2 * i, 3, "%02x", sum[i]);
 }
 
-static int crypto_error(int e, struct err *err)
-{
-	return err_set(err, ERR_IO, "SHA-256: %s", gnutls_strerror(e));
-}
-
 int sha256_of(const void *data, size_t len, char hex[SHA256_TEXT], struct err *err)
 {
-	uint8_t sum[32];
-	int e = gnutls_hash_fast(GNUTLS_DIG_SHA256, data, len, sum);
+	SHA256_AUTO struct sha256 h = { 0 };
 
-	if (e)
-		return crypto_error(e, err);
-	to_hex(sum, hex);
-	return 0;
-}
-
-void sha256_add(struct sha256 *h, const void *data, size_t len)
-{
-	if (!h->error && !h->state)
-		h->error = gnutls_hash_init(&h->state, GNUTLS_DIG_SHA256);
-	if (!h->error)
-		h->error = gnutls_hash(h->state, data, len);
+	sha256_add(&h, data, len);
+	return sha256_end(&h, hex, err);
 }
 
 void sha256_add_zeroes(struct sha256 *h, uint64_t len)
@@ -51,15 +33,13 @@ void sha256_add_zeroes(struct sha256 *h, uint64_t len)
 int sha256_end(struct sha256 *h, char *hex, struct err *err)
 {
 	uint8_t sum[32];
+	int r;
 
 	sha256_add(h, "", 0);
-	if (h->error)
-		return crypto_error(h->error, err);
-	gnutls_hash_deinit(h->state, sum);
-	h->state = NULL;
-	if (hex)
+	r = sha256_digest(h, sum, err);
+	if (!r && hex)
 		to_hex(sum, hex);
-	return 0;
+	return r;
 }
 
 void sha256_drop(struct sha256 *h)
@@ -99,29 +79,20 @@ int told_zeroes(void *ctx, const uint8_t *data, size_t len, uint64_t off, struct
 struct parts {
 	struct area *v;
 	size_t n;
-	gnutls_hash_hd_t h;
-	bool begun, zero_between;
+	struct sha256 h;
+	bool zero_between;
 };
 
 static int add_to_part(struct parts *p, const uint8_t *data, uint64_t off, uint64_t n, struct err *err)
 {
 	struct area *a = p->v;
-	uint8_t sum[32];
-	int e = p->begun ? 0 : gnutls_hash_init(&p->h, GNUTLS_DIG_SHA256);
 
-	p->begun = !e;
-	if (!e)
-		e = gnutls_hash(p->h, data, (size_t)n);
-	if (e)
-		return crypto_error(e, err);
+	sha256_add(&p->h, data, (size_t)n);
 	if (off + n < a->off + a->len)
 		return 0;
-	gnutls_hash_deinit(p->h, sum);
-	p->begun = false;
-	to_hex(sum, a->sum);
 	p->v++;
 	p->n--;
-	return 0;
+	return sha256_end(&p->h, a->sum, err);
 }
 
 static int told_parts(void *ctx, const uint8_t *data, size_t len, uint64_t off, struct err *err)
@@ -150,8 +121,7 @@ int sha256_parts(struct snap_disk *d, uint64_t off, uint64_t len, struct area *p
 	struct parts p = { .v = part, .n = n, .zero_between = true };
 	int r = sha256_range(d, off, len, told_parts, &p, hex, err);
 
-	if (p.begun)
-		gnutls_hash_deinit(p.h, NULL);
+	sha256_drop(&p.h);
 	*zero_between = p.zero_between;
 	return r;
 }

@@ -92,21 +92,36 @@ static void note(const char *test, const struct timespec *begun)
 	fclose(out);
 }
 
-static bool is_listed(const char *variable, const char *test)
+/* The line "# Tier: ..." of a script, or "".  Programs are neither in the full tier nor exclusive. */
+static const char *tier_line(const char *test)
 {
-	const char *list = getenv(variable), *name = strrchr(test, '/');
-	char word[256];
+	static char top[512];
+	const int fd = open(test, O_RDONLY | O_CLOEXEC);
+	char *line = fd >= 0 && read(fd, top, sizeof(top) - 1) > 0 ? strstr(top, "\n# Tier: ") : NULL;
 
-	snprintf(word, sizeof(word), "%s ", name ? name : test);
-	return list && strstr(list, word);
+	if (fd >= 0)
+		close(fd);
+	return line ? strtok(line, "\n") : "";
+}
+
+/* So that an interrupted run can continue. */
+static void note_passed(const char *test)
+{
+	const char *path = getenv("LUNETTE_PASSED");
+	FILE *out = path ? fopen(path, "a") : NULL;
+
+	if (!out)
+		return;
+	fprintf(out, "/%s\n", test);
+	fclose(out);
 }
 
 /* An exclusive test runs only while no other test does.  The lock on the build directory lasts until exit. */
-static void lock_directory(const char *test)
+static void lock_directory(bool exclusive)
 {
 	const int fd = open(".", O_RDONLY | O_CLOEXEC);
 
-	if (fd < 0 || flock(fd, is_listed("LUNETTE_EXCLUSIVE_TESTS", test) ? LOCK_EX : LOCK_SH))
+	if (fd < 0 || flock(fd, exclusive ? LOCK_EX : LOCK_SH))
 		perror("run-test: cannot lock the build directory");
 }
 
@@ -118,7 +133,7 @@ static void isolate_mounts(void)
 		perror("run-test: cannot stop mount propagation");
 }
 
-/* In seconds.  A test of the slow tier can take over half an hour. */
+/* In seconds.  A test of the full tier can take over half an hour. */
 static unsigned hang_limit(void)
 {
 	const char *setting = getenv("LUNETTE_TEST_HANG_S");
@@ -132,17 +147,19 @@ int main(int argc, char **argv)
 {
 	const struct sigaction act = { .sa_handler = on_alarm };
 	struct timespec begun;
+	const char *tier;
 	int code;
 
 	if (argc != 3) {
 		fprintf(stderr, "usage: run-test END-HUNG TEST\n");
 		return 99;
 	}
-	if (is_listed("LUNETTE_SLOW_TESTS", argv[2]) && !getenv("LUNETTE_SLOW")) {
-		puts("SKIP: slow tier; run ./quickstart check --full, or set LUNETTE_SLOW=1");
+	tier = tier_line(argv[2]);
+	if (strstr(tier, "full") && !getenv("LUNETTE_SLOW")) {
+		puts("SKIP: full tier; run ./quickstart check --full, or set LUNETTE_SLOW=1");
 		return 77;
 	}
-	lock_directory(argv[2]);
+	lock_directory(strstr(tier, "exclusive"));
 	isolate_mounts();
 	clock_gettime(CLOCK_MONOTONIC, &begun);
 	prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0);
@@ -154,5 +171,7 @@ int main(int argc, char **argv)
 	alarm(hang_limit());
 	code = wait_for(start(argv[2], NULL), argv[1]);
 	note(argv[2], &begun);
+	if (code == 0)
+		note_passed(argv[2]);
 	return code;
 }

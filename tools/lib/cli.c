@@ -15,8 +15,9 @@
 
 #include "common/checked.h"
 #include "common/clock.h"
+#include "common/json.h"
 #include "common/log.h"
-#include "vmops/vmops.h"
+#include "mount/mount.h"
 
 enum { KEY_PROGRESS = 256, KEY_CONTROL_DIR, KEY_STATE_DIR };
 #define FIRST_OWN_KEY 260       /* verbs number their long-only options from here */
@@ -157,7 +158,7 @@ static const char *state_dir(const struct cli *c)
 
 	if (given && *given)
 		return given;
-	snprintf(path, sizeof(path), "%s/" VM_STATE_LINK, c->control_dirs[0]);
+	snprintf(path, sizeof(path), "%s/" MNT_STATE_LINK, c->control_dirs[0]);
 	if (realpath(path, real))
 		return real;
 	snprintf(path, sizeof(path), "%s/.local/state/lunette", getenv("HOME") ?: "");

@@ -1,21 +1,17 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Lets the storage programs take the names of VMs and datastores that hv uses.  A file of the same name comes first. */
+#include <limits.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "tools/lib/cli.h"
-#include "vmops/vmops.h"
+#include "mount/mount.h"
+#include "snapshot/snapshot.h"
+#include "tools/lib/hypervisor.h"
 
-/* Returns the member @key of the entry @name in this host's settings, or NULL.  The result stays valid. */
 static char *look_up(const struct cli *c, const char *section, const char *name, const char *key)
 {
-	const struct vm_env env = { .control_dirs = c->control_dirs, .state_dir = c->state_dir };
-	static json_t *state;
-
-	if (strchr(name, '/') || (!state && host_state_read(&env, &state, NULL)))
-		return NULL;
-	return (char *)js_string(json_object_get(json_object_get(state, section), name), key);
+	return strchr(name, '/') ? NULL : (char *)hypervisor_setting(c, section, name, key);
 }
 
 /* Does not touch a mount point, which blocks while its datastore is suspended. */

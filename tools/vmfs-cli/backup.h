@@ -12,7 +12,7 @@ enum {
 };
 
 /* ---- backup_snapshot.c: snapshots of the machine c->args[1]; exit statuses ---- */
-/* Descriptions besides VM_BACKUP_TEMPORARY.  A host daemon cannot see who reads these snapshots, so it keeps them. */
+/* Descriptions besides SNAP_BACKUP_TEMPORARY.  A host daemon cannot see who reads these snapshots, so it keeps them. */
 #define BACKUP_OFFLINE "for 'vmfs backup run --volume'"
 #define BACKUP_BEGUN "by 'vmfs backup begin'"
 /* @ids: of vm_backup_change_ids(), or NULL.  *uid is 0 if no disk has changed since. */

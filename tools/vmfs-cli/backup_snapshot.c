@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* vmfs backup: the snapshots that freeze what is copied. */
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "tools/vmfs-cli/backup.h"
+#include "tools/lib/hypervisor.h"
 #include "tools/lib/program.h"
 #include "tools/lib/vdisk.h"
-#include "vmops/vmops.h"
 
 /* For a VM on a mounted datastore, which may be running.  Steals @args.  Returns an exit status. */
 static int run_operation(struct cli *c, const char *name, json_t *args, uint32_t *uid)
 {
-	const struct vm_env env = { .control_dirs = c->control_dirs, .state_dir = c->state_dir };
 	const struct progress *progress = cli_is_interrupted() ? NULL : &c->progress;
 	json_auto_t *result = NULL, *owned = args;
 	char real[PATH_MAX];
@@ -23,14 +23,14 @@ static int run_operation(struct cli *c, const char *name, json_t *args, uint32_t
 	json_object_set_new(args, "vm", json_string_nocheck(realpath(c->args[1], real) ?: c->args[1]));
 	js_bool(args, "wait", true);
 	/* The snapshot of an interrupted backup is still deleted. */
-	r = vm_client_call(&env, name, json_deep_copy(owned), progress, &result, &err);
+	r = hypervisor_call(c, name, json_deep_copy(owned), progress, &result, &err);
 	/* A host of release 0.1.0 refuses these arguments. */
 	if (r == -EINVAL && (json_object_get(owned, "if_changed") || js_flag(owned, "frozen_by_caller"))) {
 		json_object_del(owned, "if_changed");
 		json_object_del(owned, "frozen_by_caller");
 		json_decref(result);
 		result = NULL;
-		r = vm_client_call(&env, name, json_incref(owned), progress, &result, &err);
+		r = hypervisor_call(c, name, json_incref(owned), progress, &result, &err);
 	}
 	if (r)
 		return cli_fail(c, &err);
@@ -42,7 +42,7 @@ static int run_operation(struct cli *c, const char *name, json_t *args, uint32_t
 
 static int take_snapshot(struct cli *c, const char *why, json_t *ids, uint32_t *uid)
 {
-	struct snap_vm_params p = { .name = VM_BACKUP_SNAPSHOT, .description = why };
+	struct snap_vm_params p = { .name = SNAP_BACKUP_SNAPSHOT, .description = why };
 	struct snap_vm *vm = NULL;
 	struct err err;
 	struct vd v;
@@ -50,7 +50,7 @@ static int take_snapshot(struct cli *c, const char *why, json_t *ids, uint32_t *
 
 	if (!cli_has(c, VD_VOLUME))
 		return run_operation(c, "snapshot.create",
-				     json_pack("{s:s, s:s, s:b, s:O*, s:o*}", "name", VM_BACKUP_SNAPSHOT, "description", why,
+				     json_pack("{s:s, s:s, s:b, s:O*, s:o*}", "name", SNAP_BACKUP_SNAPSHOT, "description", why,
 					       "no_quiesce", cli_has(c, OPT_QUIESCE), "if_changed", ids,
 					       "frozen_by_caller", cli_has(c, OPT_QUIESCE) ? json_true() : NULL), uid);
 	r = vd_open(c, true, &v);
@@ -89,7 +89,7 @@ int backup_drop_snapshot(struct cli *c, uint32_t uid)
 
 static bool is_left(const struct snap_vm *vm, size_t i, const char *description)
 {
-	return (strcmp(description, VM_BACKUP_TEMPORARY) == 0 || strcmp(description, BACKUP_OFFLINE) == 0) &&
+	return (strcmp(description, SNAP_BACKUP_TEMPORARY) == 0 || strcmp(description, BACKUP_OFFLINE) == 0) &&
 	       !snap_vm_is_read(vm, i, NULL);
 }
 
@@ -108,7 +108,7 @@ int backup_find_snapshots(struct cli *c, const char *why, uint32_t *uid, size_t 
 		r = cli_fail(c, &err);
 	for (size_t i = 0; vm && i < snap_vm_count(vm); i++) {
 		snap_vm_info(vm, i, &info);
-		if (strcmp(info.name, VM_BACKUP_SNAPSHOT) != 0)
+		if (strcmp(info.name, SNAP_BACKUP_SNAPSHOT) != 0)
 			continue;
 		if (why ? strcmp(info.description, why) != 0 : !is_left(vm, i, info.description))
 			continue;

@@ -7,8 +7,8 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
+#include "common/process.h"
 #include "tools/vmfs-cli/backup.h"
-#include "vmops/vmops.h"
 #include "tools/lib/program.h"
 #include "tools/lib/vdisk.h"
 
@@ -128,7 +128,7 @@ static int snapshot_option(struct cli *c, uint32_t *uid)
 
 static int take_snapshot(void *cli, json_t *ids, uint32_t *uid)
 {
-	return backup_take_snapshot(cli, cli_has(cli, VD_VOLUME) ? BACKUP_OFFLINE : VM_BACKUP_TEMPORARY, ids, uid);
+	return backup_take_snapshot(cli, cli_has(cli, VD_VOLUME) ? BACKUP_OFFLINE : SNAP_BACKUP_TEMPORARY, ids, uid);
 }
 
 static int delete_snapshot(void *cli, uint32_t uid, int copied)
@@ -141,14 +141,14 @@ static int delete_snapshot(void *cli, uint32_t uid, int copied)
 
 static int do_run(struct cli *c)
 {
-	const struct vm_backup_steps steps = { take_snapshot, copy, delete_snapshot, c };
+	const struct snap_backup_steps steps = { take_snapshot, copy, delete_snapshot, c };
 	uint32_t uid;
 	int r = snapshot_option(c, &uid);
 
 	if (r || uid)
 		return r ? r : copy(c, uid, 0);
 	r = backup_drop_left(c);
-	return r ? r : vm_backup_run(&steps, c->args[2], cli_has(c, OPT_FULL));
+	return r ? r : snap_backup_run(&steps, c->args[2], cli_has(c, OPT_FULL));
 }
 
 static int do_begin(struct cli *c)
@@ -255,7 +255,7 @@ static int do_serve(struct cli *c)
 	}
 	if (r)
 		return r;
-	plugin_find("lunette", plugin, sizeof(plugin));
+	proc_find_plugin("lunette", plugin, sizeof(plugin));
 	argv[at++] = plugin;
 	while (n < volumes && asprintf(&args[n], "volume=%s", device[n]) > 0)
 		n++;

@@ -173,7 +173,7 @@ static int note_consistency(struct session *s)
 	if (js_flag(c->args, "require_quiesce"))
 		return err_set(c->err, ERR_REFUSED, "cannot take a quiesced snapshot: %s", why_not_quiesced(s));
 	vm_warn(c, "the %s is only crash-consistent: %s",
-		js_is(c->args, "name", VM_BACKUP_SNAPSHOT) ? "backup" : "snapshot", why_not_quiesced(s));
+		js_is(c->args, "name", SNAP_BACKUP_SNAPSHOT) ? "backup" : "snapshot", why_not_quiesced(s));
 	return 0;
 }
 

@@ -129,8 +129,8 @@ static int op_temporary(struct vm_call *c)
 	for (size_t i = 0; !r && i < snap_vm_count(vm); i++) {
 		snap_vm_info(vm, i, &info);
 		if ((strcmp(info.description, CLONE_SNAPSHOT) == 0 ||
-		     (strcmp(info.name, VM_BACKUP_SNAPSHOT) == 0 &&
-		      strcmp(info.description, VM_BACKUP_TEMPORARY) == 0)) &&
+		     (strcmp(info.name, SNAP_BACKUP_SNAPSHOT) == 0 &&
+		      strcmp(info.description, SNAP_BACKUP_TEMPORARY) == 0)) &&
 		    !(js_flag(c->args, "unused") && snap_vm_is_read(vm, i, NULL)))
 			json_array_append_new(ids, json_integer(info.uid));
 	}

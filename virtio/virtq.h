@@ -9,7 +9,7 @@
 #ifndef LUNETTE_HV_VIRTQ_H
 #define LUNETTE_HV_VIRTQ_H
 
-#include "hv-core/virtio/guest_mem.h"
+#include "virtio/guest_mem.h"
 
 #define VIRTQ_SIZE_MAX 1024u
 #define VIRTQ_SEGS_MAX 256              /* pieces of memory in one chain */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The boundary of virtual disks: what is checked, counted and held back for all of them. */
-#include "hv-core/virtio/vdisk.h"
+#include "virtio/vdisk.h"
 
 #include "common/checked.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "hv-core/virtio/virtio_blk.h"
+#include "virtio/virtio_blk.h"
 
 #include <string.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "hv-core/virtio/vdisk.h"
+#include "virtio/vdisk.h"
 
 #include <string.h>
 

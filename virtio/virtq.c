@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "hv-core/virtio/virtq.h"
+#include "virtio/virtq.h"
 
 #include <errno.h>
 #include <stdatomic.h>

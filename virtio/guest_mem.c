@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "hv-core/virtio/guest_mem.h"
+#include "virtio/guest_mem.h"
 
 #include <errno.h>
 

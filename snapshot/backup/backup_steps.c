@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The sequence of one backup, for 'vmfs backup run' and for jobs. */
-#include "vmops/private.h"
+#include "common/json.h"
+#include "snapshot/snapshot.h"
 
 static void add_change_id(void *ids, const char *node, const char *change_id)
 {
 	js_str(ids, node, change_id);
 }
 
-static int copy_since(const struct vm_backup_steps *steps, uint32_t last, json_t *ids)
+static int copy_since(const struct snap_backup_steps *steps, uint32_t last, json_t *ids)
 {
 	uint32_t snapshot = 0;
 	int r = steps->take_snapshot(steps->ctx, ids, &snapshot);
@@ -20,7 +21,7 @@ static int copy_since(const struct vm_backup_steps *steps, uint32_t last, json_t
 	return steps->delete_snapshot(steps->ctx, snapshot, r);
 }
 
-int vm_backup_run(const struct vm_backup_steps *steps, const char *dir, bool full)
+int snap_backup_run(const struct snap_backup_steps *steps, const char *dir, bool full)
 {
 	json_auto_t *ids = json_object();
 	struct snap_store *store;

@@ -10,8 +10,8 @@
 #ifndef LUNETTE_HV_VIRTIO_BLK_H
 #define LUNETTE_HV_VIRTIO_BLK_H
 
-#include "hv-core/virtio/vdisk.h"
-#include "hv-core/virtio/virtq.h"
+#include "virtio/vdisk.h"
+#include "virtio/virtq.h"
 
 #define VBLK_QUEUES_MAX 16u
 #define VBLK_CONFIG_BYTES 60u
