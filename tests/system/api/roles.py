@@ -13,6 +13,15 @@ METHODS = re.findall(r'^\t\{ "(\w+)", (\S+), (\w+)', (VIM / "methods.c").read_te
 MACROS = dict(re.findall(r'#define (\w+) "(.*)"', (VIM / "methods.c").read_text() + (VIM / "vim.h").read_text()))
 POWER_METHODS = {"PowerOnVM_Task", "PowerOffVM_Task", "ResetVM_Task", "ShutdownGuest", "RebootGuest"}
 POWER_OPERATIONS = {"start", "stop", "reset", "reboot", "resume", "status", "list", "watch", "task.list"}
+# Not taken from the product, so that a wrong flag of an operation fails the test.
+READ_ONLY_OPERATIONS = set("""
+    alarm.list alarm.rule.list alarm.target.list backup.disks backup.job.list backup.limits.show backup.list
+    backup.offsite.list backup.site.list backup.status backup.target.list check cluster.status counters.list
+    datastore.heartbeats datastore.list datastore.locks disk.changes disk.info drs.plan drs.rule.list events file.list
+    ha.status history host.autostart.status host.counters.list host.interface.list host.status host.system.status list
+    metrics network.list network.options.list snapshot.list status task.list top update.status watch
+""".split())
+OPERATOR_OPERATIONS = POWER_OPERATIONS | {"history", "log", "pause", "suspend"}
 COLLECTOR = ("PropertyCollector", "ha-property-collector")
 ALL_VMS = ("<propSet><type>VirtualMachine</type><pathSet>name</pathSet></propSet><objectSet><obj type='Folder'>"
            "ha-folder-vm</obj><selectSet><type>Folder</type><path>childEntity</path></selectSet></objectSet>")
@@ -109,8 +118,10 @@ class Roles(unittest.TestCase):
     def test_operations(self) -> None:
         """An unknown argument is refused after the role check, so nothing runs."""
         for name, operation in request("GET", "/api/operations", admin).json["operations"].items():
-            allowed = {"admin": True, "read-only": operation["role"] == "read-only", "operator": operation["operator"],
-                       "power": name in POWER_OPERATIONS}
+            allowed = {"admin": True, "read-only": name in READ_ONLY_OPERATIONS,
+                       "operator": name in OPERATOR_OPERATIONS, "power": name in POWER_OPERATIONS}
+            self.assertEqual(operation["role"], "read-only" if allowed["read-only"] else "admin", name)
+            self.assertEqual(operation["operator"], allowed["operator"], name)
             for role, who in ROLES.items():
                 with self.subTest(f"{name} as {role}"):
                     reply = call(who, name, unknown=1, vm="web", serial=True)
