@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Tier: check */
+/* Tier: ci */
 /*
  * A disk in use changes, and its store fails: once, or from some moment on until the change has given up.  At each of the moments
  * that there are, the disk goes on afterwards, and the name that its machine was told last has all that was written.

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Tier: check */
+/* Tier: ci */
 /*
  * vmfs-crash: the power goes off at every write of every kind of operation.
  *

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Tier: check */
+/* Tier: ci */
 /*
  * vmfs-grow-crash: the power goes off at every write while a volume grows, while a resource file does,
  * and while a copy gets its own ids.

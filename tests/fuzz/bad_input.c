@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Tier: check */
+/* Tier: ci */
 /*
  * Bad input, one thing at a time: every 32-bit field of every structure of a volume set to 0, 1 and
  * all ones; images cut short; random bytes.  Opening, reading all and checking end, errors name a

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Tier: check */
+/* Tier: ci */
 /*
  * Backups against a model, with power cuts and writes that fail: random programs of writes, disks that come, go, grow and
  * change their names and places, backups, removals of any of them, pruning.  After each step, and after each cut before

@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Tier: quick
+# Tier: ci
 # A disk changes while a client reads and writes it and checks every block: snapshots, links folded, a longer
 # disk, a move, changed blocks; then the volume's process is killed at a random time in each of these, and the
 # .vmx names a disk that has all that was written.  LUNETTE_LIVE_KILLS: how often (default 4).
