@@ -40,7 +40,7 @@ quickstart_in_root()
 	git -C "$SRC" rev-parse HEAD >/dev/null || skip "not a git clone"
 	create_root "$1"
 	echo force-unsafe-io >"$ROOT/etc/dpkg/dpkg.cfg.d/test"
-	inside 'apt-get -qq update; apt-get -qq -y install sudo >/dev/null; useradd --create-home user
+	inside 'apt-get -qq update; apt-get -qq -y install sudo passwd >/dev/null; useradd --create-home user
 		echo "user ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/user'
 	git clone -q --no-hardlinks "$SRC" "$ROOT/home/user/lunette"
 	inside 'chown -R user: /home/user; cd /home/user/lunette
