@@ -68,7 +68,7 @@ AS_IF([test "x$enable_hypervisor" != xno], [
 	LUNETTE_NEED([RRD], [librrd >= 1.7], [librrd-dev])
 	LUNETTE_NEED([CURL], [libcurl >= 7.74], [libcurl4-gnutls-dev])
 	LUNETTE_NEED([CRYPT], [libcrypt], [libcrypt-dev])
-	LUNETTE_NEED([LOGIN], [pam libcrypt], [libpam0g-dev libcrypt-dev])
+	LUNETTE_NEED([LOGIN], [pam libcrypt], [libpam0g-dev libaudit-dev libcrypt-dev])
 ])
 AC_PATH_PROG([NPM], [npm])
 AS_IF([test "x$with_web" != xno && test "x$NPM" = x], [LUNETTE_MISSING([npm, unless --without-web], [npm])])

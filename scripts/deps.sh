@@ -9,7 +9,7 @@ DEPS_STATIC=("${DEPS_COMMON[@]}" zlib1g-dev nettle-dev)
 DEPS_STORAGE=("${DEPS_COMMON[@]}" libisal-dev libiscsi-dev libgnutls28-dev libarchive-dev libxml2-dev)
 DEPS_BUILD=("${DEPS_STORAGE[@]}" xz-utils libcpg-dev libquorum-dev libsystemd-dev nbdkit-plugin-dev check
 	libyaml-dev libwebsockets-dev libssl-dev libpam0g-dev libcrypt-dev librrd-dev libcurl4-gnutls-dev
-	ca-certificates dpkg-dev g++ nasm python3 uuid-dev)
+	libaudit-dev ca-certificates dpkg-dev g++ nasm python3 uuid-dev)
 # For Debian 12's edk2.  Later releases do not have it.
 ! grep -qsx 'VERSION_CODENAME=bookworm' /etc/os-release || DEPS_BUILD+=(python3-distutils)
 # shellcheck disable=SC2034
@@ -24,7 +24,7 @@ DEPS_CHECK=("${DEPS_CLUSTER[@]}" clang libclang-rt-dev valgrind fio shellcheck v
 	clang-format clang-tidy flake8 mypy mmdebstrap xorriso isolinux gvncviewer iputils-ping grub-efi-amd64-bin)
 
 # shellcheck disable=SC2034
-DEPS_DEB=(build-essential debhelper libaudit-dev lintian)
+DEPS_DEB=(build-essential debhelper lintian)
 # shellcheck disable=SC2034
 DEPS_APPLIANCE=(mmdebstrap squashfs-tools rauc grub-pc-bin grub-efi-amd64-bin mtools fdisk e2fsprogs openssl)
 DEPS_RUN+=(openssl procps)
