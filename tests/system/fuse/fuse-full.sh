@@ -70,7 +70,8 @@ consume()
 	local n=0
 
 	while [ ! -e "$T/stop" ]; do
-		dd if=<(noise) iflag=fullblock of="$A/vm/disk" bs=1M count=8 oflag=append conv=notrunc,fsync || touch "$T/refused"
+		dd if=<(noise) iflag=fullblock of="$A/vm/disk" bs=1M count=8 oflag=append conv=notrunc,fsync ||
+			touch "$T/refused"
 		mkdir "$A/vm/dir$((++n))" || true
 		touch "$A/vm/file$n"-{1..8} || true
 		echo x | dd of="$A/vm/sparse" bs=1M seek=$((n * 600)) conv=notrunc,fsync || true

@@ -30,7 +30,7 @@ cannot_start()
 
 	for command in check start run; do
 		! hv $command "$2" >"$T/out" 2>&1 || fail "hv $command $2 succeeded"
-		tr -s ' \n' ' ' <"$T/out" | grep -qE "$1" || fail "hv $command: $(cat "$T/out")"
+		tr -s ' \n' ' ' <"$T/out" | grep -E "$1" >/dev/null || fail "hv $command: $(cat "$T/out")"
 	done
 }
 

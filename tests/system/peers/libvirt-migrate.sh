@@ -38,9 +38,6 @@ uri() { echo "qemu+unix:///system?socket=$(root_of "$1")/run/libvirt/libvirt-soc
 virsh_on() { timeout 300 virsh -q -c "$(uri "$1")" "${@:2}"; }
 
 AWAIT_LOG=$T/out
-		sleep 0.1
-	done
-}
 
 # guest HOST NAME EXPRESSION: evaluates it with the guest's last write as "count".
 guest()
