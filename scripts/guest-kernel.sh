@@ -39,19 +39,22 @@ fetch_kernel()
 # needs, nearest first; the file names get the order of loading.
 add_modules()
 {
-	local root=$1 to=$2 version m line path n=100
+	local root=$1 to=$2 version m line path name n=100
 
 	shift 2
+	[ -e "$root/lib" ] || ln -s usr/lib "$root/lib"
 	version=$(basename "$(find "$root/lib/modules" -mindepth 1 -maxdepth 1)")
 	depmod -b "$root" "$version"
 	mkdir -p "$to"
 	for m; do
-		line=$(grep -E "/$m\.ko:" "$root/lib/modules/$version/modules.dep") ||
+		! grep -q "/$m\.ko$" "$root/lib/modules/$version/modules.builtin" || continue
+		line=$(grep -E "/$m\.ko(\.xz)?:" "$root/lib/modules/$version/modules.dep") ||
 			{ echo "kernel $version has no module $m" >&2; exit 1; }
 		for path in $(tac -s ' ' <<<"${line/:/}" | tr '\n' ' '); do
-			compgen -G "$to/*-$(basename "$path")" >/dev/null && continue
+			name=$(basename "$path" .xz)
+			compgen -G "$to/*-$name" >/dev/null && continue
 			n=$((n + 1))
-			cp "$root/lib/modules/$version/$path" "$to/$n-$(basename "$path")"
+			xz -dcf "$root/lib/modules/$version/$path" >"$to/$n-$name"
 		done
 	done
 }
