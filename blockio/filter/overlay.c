@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "blockio/dev.h"
@@ -188,6 +189,18 @@ static void overlay_close(struct bio_dev *dev)
 	mem_free(o);
 }
 
+/* Returns a file without a name, or -1 with errno.  A bare rescue root has no /tmp, so memory stands in for that. */
+static int create_store(char *template, bool is_default)
+{
+	const int fd = mkostemp(template, O_CLOEXEC);
+
+	if (fd < 0 && errno == ENOENT && is_default)
+		return memfd_create("lunette-overlay", MFD_CLOEXEC);
+	if (fd >= 0)
+		(void)unlink(template);
+	return fd;
+}
+
 int bio_overlay_open(struct bio_dev *lower, const struct bio_overlay_params *params, struct bio_dev **dev,
 		     struct err *err)
 {
@@ -213,8 +226,8 @@ int bio_overlay_open(struct bio_dev *lower, const struct bio_overlay_params *par
 	o->lower = lower;
 	o->params = *params;
 	pthread_mutex_init(&o->mutex, NULL);
-	o->fd = mkostemp(path, O_CLOEXEC);
-	if (o->fd < 0 || unlink(path) || grow(o)) {
+	o->fd = create_store(path, !tmpdir);
+	if (o->fd < 0 || grow(o)) {
 		rc = err_sys(err, errno, "cannot create %s (set TMPDIR to a writable directory)", path);
 		overlay_close(&o->dev);
 		return rc;

@@ -171,6 +171,17 @@ static int scan_all(const struct lkm_io *io, const struct lkm_region *rg,
 	return 0;
 }
 
+/* Without /proc, as in a bare rescue root, every slot counts as another host's.  Taking a slot still fails there. */
+static int identity_for_reading(struct lkm_identity *id, struct err *err)
+{
+	const int r = lkm_identity_get(id, err);
+
+	if (r != -ENOENT)
+		return r;
+	*id = (struct lkm_identity){ 0 };
+	return 0;
+}
+
 int lkm_scan(const struct lkm_io *io, const struct lkm_region *rg, struct lkm_host **hosts,
 	     struct err *err)
 {
@@ -183,7 +194,7 @@ int lkm_scan(const struct lkm_io *io, const struct lkm_region *rg, struct lkm_ho
 	*hosts = NULL;
 	r = lkm_region_check(rg, err);
 	if (!r)
-		r = lkm_identity_get(&id, err);
+		r = identity_for_reading(&id, err);
 	if (r)
 		return r;
 	buf = mem_aligned(4096, (size_t)per_chunk * rg->stride);

@@ -25,7 +25,7 @@ prepare_cross_build()
 	packages=$(printf '%s\n' "${DEPS_STATIC[@]}" | grep -e -dev$)
 	"$SRC/scripts/bootstrap-debian" "$sysroot" --quiet --variant=extract --arch=arm64 --include="$packages"
 	export PKG_CONFIG_SYSROOT_DIR=$sysroot PKG_CONFIG_LIBDIR=$lib/pkgconfig
-	CONFIGURE+=(--host=aarch64-linux-gnu "CPPFLAGS=-idirafter $sysroot/usr/include" "LDFLAGS=-L$lib")
+	CONFIGURE+=(--host=aarch64-linux-gnu "CPPFLAGS=-idirafter $sysroot/usr/include" "LDFLAGS=-static -L$lib")
 }
 
 static() { chroot --userspec=65534:65534 "$ROOT" "${EMULATOR[@]}" "/$1" "${@:2}"; }
@@ -61,10 +61,10 @@ chown 65534 "$ROOT/work"
 
 echo "a volume of the usual build, with a snapshot, a compressed disk and a backup"
 mkdir "$T/vms"
-noise 3M >"$T/data"
-hv create web --dir "$T/vms" --system-image "$T/data"
+noise 3M >"$T/data.raw"
+hv create web --dir "$T/vms" --system-image "$T/data.raw"
 hv snapshot create "$T/vms/web/web.vmx"
-vdisk convert --as streamoptimized "$T/data" "$ROOT/stream.vmdk"
+vdisk convert --as streamoptimized "$T/data.raw" "$ROOT/stream.vmdk"
 vmfs backup run "$T/vms/web/web.vmx" "$ROOT/work/backup"
 mkfs.vmfs --version 6 --size 2G "$ROOT/own.img"
 vmfs put -r "$ROOT/own.img" "$T/vms/web" /web
@@ -72,11 +72,11 @@ chmod a+r "$ROOT/own.img" "$ROOT/stream.vmdk"
 chown -R 65534 "$ROOT/work"
 reads own.img
 static vdisk convert --from-volume /own.img /web/web-000001.vmdk /work/chain.raw
-same "$T/data" "$ROOT/work/chain.raw"
+same "$T/data.raw" "$ROOT/work/chain.raw"
 static vdisk convert /stream.vmdk /work/stream.raw
-same "$T/data" "$ROOT/work/stream.raw"
+same "$T/data.raw" "$ROOT/work/stream.raw"
 static vdisk convert --as streamoptimized /work/stream.raw /work/packed.vmdk
-qemu-img compare "$T/data" "$ROOT/work/packed.vmdk"
+qemu-img compare "$T/data.raw" "$ROOT/work/packed.vmdk"
 static vmfs backup verify /work/backup
 left_out "the iSCSI" vmfs ls iscsi://127.0.0.1/iqn.2026-01.org.lunette.test:none/0 /
 left_out OVA vdisk ova import /web.ova /work
