@@ -85,7 +85,8 @@ refused 2 'cannot migrate nvme0:0' migrate b host2 --check
 refused 2 'nvme0:0' host maintenance enter host1
 runs_on 1 b
 on 2 hv stop --hard b
-on 2 hv set b --disk-bus sata
+# QEMU 10 sends at least 32 KiB in each 0.1 s, whatever the limit.  Announcing this many zero pages takes seconds.
+on 2 hv set b --disk-bus sata --memory 384
 on 1 hv start b
 refused 2 'no longer start.*: b$' network remove 'VM Network'
 on 2 hv network remove --force 'VM Network'
