@@ -18,8 +18,9 @@ READ_ONLY_OPERATIONS = set("""
     alarm.list alarm.rule.list alarm.target.list backup.disks backup.job.list backup.limits.show backup.list
     backup.offsite.list backup.site.list backup.status backup.target.list check cluster.status counters.list
     datastore.heartbeats datastore.list datastore.locks disk.changes disk.info drs.plan drs.rule.list events file.list
-    ha.status history host.autostart.status host.counters.list host.interface.list host.status host.system.status list
-    metrics network.list network.options.list snapshot.list status task.list top update.status watch
+    ha.status history host.autostart.status host.certificate host.counters.list host.interface.list host.status
+    host.system.status list metrics network.list network.options.list snapshot.list status task.list top update.status
+    watch
 """.split())
 OPERATOR_OPERATIONS = POWER_OPERATIONS | {"history", "log", "pause", "suspend"}
 COLLECTOR = ("PropertyCollector", "ha-property-collector")
