@@ -8,6 +8,9 @@
 
 #include "vmops/private.h"
 
+#define CLOSE_ATTEMPTS 10u
+#define CLOSE_PAUSE_US 100000u
+
 static void add_vms_in(json_t *vms, const struct snap_refs *refs, const char *dir, bool descend)
 {
 	json_auto_t *names = snap_refs_exclude(refs, dir) ? NULL : list_directory(dir);
@@ -156,13 +159,22 @@ int vm_file_users(struct vm_call *c, json_t *paths, json_t *users)
 	return 0;
 }
 
-int vm_file_check_closed(const char *path, struct err *err)
+static bool is_open(const char *path)
 {
 	FD_AUTO int fd = open(path, O_WRONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC);
 	struct flock lock = { .l_type = F_WRLCK, .l_whence = SEEK_SET };
 
-	if (fd < 0 ? errno == EBUSY : !fcntl(fd, F_OFD_GETLK, &lock) && lock.l_type != F_UNLCK)
-		return err_set(err, ERR_BUSY, "%s is in use by a VM or another program; end that first", path);
+	return fd < 0 ? errno == EBUSY : !fcntl(fd, F_OFD_GETLK, &lock) && lock.l_type != F_UNLCK;
+}
+
+/* After any change of a VM, the inventory of each host reads its descriptors.  Such a reader is no reason to refuse. */
+int vm_file_check_closed(const char *path, struct err *err)
+{
+	for (unsigned attempt = 1; is_open(path); attempt++) {
+		if (attempt == CLOSE_ATTEMPTS)
+			return err_set(err, ERR_BUSY, "%s is in use by a VM or another program; end that first", path);
+		usleep(CLOSE_PAUSE_US);
+	}
 	return 0;
 }
 
