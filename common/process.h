@@ -59,6 +59,8 @@ char *proc_find_helper(const char *name, const char *installed_dir);
 /* The path of the nbdkit plugin @name ("lunette"), in the build directory or where it is installed. */
 void proc_find_plugin(const char *name, char *buf, size_t size);
 
+/* Raises the limit of open files, which is usually 1024, as far as it goes. */
+void fd_raise_limit(void);
 /* Closes *@fd if it is positive, and sets it to -1.  Keeps errno. */
 void fd_close(int *fd);
 #define FD_AUTO __attribute__((cleanup(fd_close)))

@@ -2,7 +2,6 @@
 /* Prepares the environment and the options of restic.  Secrets are in neither its arguments nor a file on a disk. */
 #include <stdlib.h>
 #include <sys/mman.h>
-#include <sys/resource.h>
 #include <sys/stat.h>
 
 #include "backup/offsite/offsite.h"
@@ -139,17 +138,6 @@ static int prepare_access(struct offsite *o)
 	return address.kind == OFFSITE_SFTP ? prepare_sftp(o, &address) : prepare_rest(o, &address);
 }
 
-/* An export opens each backup of a chain with all its parents. */
-static void allow_many_files(void)
-{
-	struct rlimit limit;
-
-	if (getrlimit(RLIMIT_NOFILE, &limit))
-		return;
-	limit.rlim_cur = limit.rlim_max;
-	(void)setrlimit(RLIMIT_NOFILE, &limit);
-}
-
 static uint32_t count_of(const struct offsite *o, const char *key)
 {
 	return (uint32_t)min_u64(js_number(o->repository, key), UINT32_MAX);
@@ -161,8 +149,8 @@ int offsite_open(struct vm_call *c, struct offsite *o)
 
 	if (r)
 		return r;
-	(void)setsid(); /* restic would give the daemon's terminal to ssh */
-	allow_many_files();
+	(void)setsid();	  /* restic would give the daemon's terminal to ssh */
+	fd_raise_limit(); /* an export opens each backup of a chain with all its parents */
 	o->c = c;
 	o->name = js_string(o->repository, "name");
 	o->timeout_s = js_number(o->repository, "timeout") ?: OFFSITE_DEFAULT_TIMEOUT_S;

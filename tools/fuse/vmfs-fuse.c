@@ -144,18 +144,6 @@ static void let_quit(struct vmfs_fs *fs)
 	pthread_sigmask(SIG_UNBLOCK, &set, NULL);
 }
 
-/* Each exported disk needs about 20 descriptors, and the usual soft limit is 1024. */
-static void raise_descriptor_limit(void)
-{
-	struct rlimit limit;
-
-	if (getrlimit(RLIMIT_NOFILE, &limit))
-		return;
-	limit.rlim_cur = limit.rlim_max;
-	if (setrlimit(RLIMIT_NOFILE, &limit))
-		log_warn("mount", "cannot raise the limit of open files: %s", strerror(errno));
-}
-
 static int serve(struct fuse_cli *c)
 {
 	char unit[SCOPE_NAME_MAX];
@@ -165,7 +153,7 @@ static int serve(struct fuse_cli *c)
 
 	err_clear(&err);
 	log_init(sink, c, c->level);
-	raise_descriptor_limit();
+	fd_raise_limit();               /* each exported disk needs about 20 */
 	if (c->scope && scope_is_available() &&
 	    scope_enter("datastore", path_basename(c->mountpoint), "system.slice", unit, &err))
 		log_warn("mount", "%s", err.msg);

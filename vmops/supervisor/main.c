@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
-#include <sys/resource.h>
 #include <sys/signalfd.h>
 #include <unistd.h>
 
@@ -75,16 +74,12 @@ static void report_ready(struct supervisor *s, int ready_fd)
 /* SIGTERM and SIGINT ask the guest to shut down, as with hv run. */
 static void prepare_process(struct supervisor *s)
 {
-	struct rlimit files;
 	sigset_t set;
 
 	close_range(3, ~0u, 0);
 	mallopt(M_ARENA_MAX, 1);
 	mallopt(M_MMAP_THRESHOLD, 128 << 10);
-	if (!getrlimit(RLIMIT_NOFILE, &files)) {
-		files.rlim_cur = files.rlim_max;
-		(void)setrlimit(RLIMIT_NOFILE, &files);
-	}
+	fd_raise_limit();
 	signal(SIGPIPE, SIG_IGN);
 	signal(SIGCHLD, SIG_DFL);
 	sigemptyset(&set);
