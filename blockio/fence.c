@@ -41,10 +41,15 @@ static int fence(struct bio_dev *dev, const struct fence_arg *arg, struct err *e
 int bio_fence_register(struct bio_dev *dev, uint64_t key, struct err *err)
 {
 	const struct fence_arg arg = { .verb = FENCE_REGISTER, .key = key };
+	int r;
 
 	if (!key)
 		return err_set(err, ERR_INVALID, "%s: a reservation key of 0", dev->name);
-	return fence(dev, &arg, err);
+	r = fence(dev, &arg, err);
+	if (r == -EUSERS)
+		return err_set(err, ERR_IO, "%s: the array has reached its limit of reservation keys for this LUN; "
+			       "use fewer hosts or paths", dev->name);
+	return r;
 }
 
 int bio_fence_unregister(struct bio_dev *dev, struct err *err)

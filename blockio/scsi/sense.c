@@ -35,6 +35,7 @@ static const struct rule {
 	{ 0x05, 0x25, ANY, SC_GONE },                   /* logical unit not supported */
 	{ 0x05, 0x26, 0x04, SC_PREEMPTED },             /* release of a reservation not held */
 	{ 0x05, 0x26, ANY, SC_UNSUPPORTED },            /* field in the parameters */
+	{ 0x05, 0x55, 0x04, SC_TOO_MANY_KEYS },         /* insufficient registration resources */
 	{ 0x05, 0x68, 0x00, SC_GONE },                  /* logical unit not configured */
 	{ 0x06, 0x28, ANY, SC_AGAIN_RESET },            /* medium may have changed */
 	{ 0x06, 0x29, ANY, SC_AGAIN_RESET },            /* power on, reset */
@@ -104,6 +105,7 @@ static const struct {
 	[SC_MEDIUM] = { EIO, "medium error" },
 	[SC_UNSUPPORTED] = { EOPNOTSUPP, "not supported" },
 	[SC_OUT_OF_RANGE] = { ERANGE, "block address out of range" },
+	[SC_TOO_MANY_KEYS] = { EUSERS, "no room for another reservation key" },
 	[SC_FAILED] = { EIO, "failed" },
 };
 

@@ -43,6 +43,7 @@ enum sc_verdict {
 	SC_MEDIUM,                      /* these blocks can't be read or written */
 	SC_UNSUPPORTED,                 /* no such command, field or page */
 	SC_OUT_OF_RANGE,
+	SC_TOO_MANY_KEYS,
 	SC_FAILED,                      /* anything else */
 };
 enum sc_verdict sc_judge(uint8_t status, const struct sc_sense *s);
