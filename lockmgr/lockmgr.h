@@ -242,6 +242,9 @@ struct lkm_host {
  * (mem_free()).  Returns the number, or -errno. */
 int lkm_scan(const struct lkm_io *io, const struct lkm_region *rg, struct lkm_host **hosts,
 	     struct err *err);
+/* The same, and in *departures how often any slot has ever been freed. */
+int lkm_census(const struct lkm_io *io, const struct lkm_region *rg, struct lkm_host **hosts, uint64_t *departures,
+	       struct err *err);
 const char *lkm_host_kind_to_str(enum lkm_host_kind kind);
 /* Is incarnation (slot at @hb_addr, @hb_gen, @owner) finished (2.4): 1 yes, its locks are stale; 0 no;
  * -errno: can't be told (slot outside the region, undecodable, contradictory). */
@@ -414,6 +417,8 @@ int lkm_recover_replayed(struct lkm *lkm, const struct lkm_host *h, struct err *
 int lkm_recover_end(struct lkm *lkm, const struct lkm_host *h, struct err *err);
 /* The replay of what on_dead told did not succeed: on_dead comes again. */
 void lkm_recover_failed(struct lkm *lkm, const struct lkm_host *h);
+/* How often the recovery of one dead host has failed here, if it keeps failing; else 0.  *slot is that host's. */
+unsigned lkm_recovery_failures(struct lkm *lkm, unsigned *slot);
 
 /* ---- what the observer knows ---- */
 
@@ -438,6 +443,8 @@ const char *lkm_view_to_str(enum lkm_view view);
 /* All slots that are not free, as of the last sample.  *views is allocated (mem_free()).  Number, or
  * -errno; 0 with an exclusive host, which does not look. */
 int lkm_hosts(struct lkm *lkm, struct lkm_host_view **views, struct err *err);
+/* Does this host change only one lock at a time, because the array's ATS is not atomic?  @lkm may be NULL. */
+bool lkm_changes_take_turns(const struct lkm *lkm);
 
 /* ---- locks ---- */
 

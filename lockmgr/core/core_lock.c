@@ -276,8 +276,11 @@ static struct core_out judged(struct lock_core *c, const struct core_in *in)
 		n->mode = LOCK_FREE;
 	if (MUTATED(MODES_MIXED) && c->mode != LOCK_EXCLUSIVE && n->num_holders)
 		n->mode = c->mode;
-	if (n->mode != LOCK_FREE && (n->mode != c->mode || n->num_holders == LOCK_MAX_HOLDERS ||
-				     is_ours(c, n, &index)))
+	if (n->mode == c->mode && n->num_holders == LOCK_MAX_HOLDERS && !is_ours(c, n, &index))
+		return core_done(err_set(c->err, ERR_LOCK_HELD,
+					 "the file is held by %d other hosts, which is the limit "
+					 "of VMFS; use one of those hosts, or a copy of the file", LOCK_MAX_HOLDERS));
+	if (n->mode != LOCK_FREE && (n->mode != c->mode || is_ours(c, n, &index)))
 		return core_done(held_by(c, n));
 	if (c->mode == LOCK_EXCLUSIVE) {
 		make_exclusive(c, n);

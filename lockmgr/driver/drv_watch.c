@@ -17,6 +17,8 @@
 #define WINDOW_BYTES (256u << 10)
 #define MAX_KEYS 512
 #define STUCK_NS 1000000000ull
+#define PROMPT_ATTEMPTS 3u              /* of a recovery; then the pauses double */
+#define MAX_BACKOFF_MS 60000u
 
 const char *lkm_view_to_str(enum lkm_view view)
 {
@@ -47,9 +49,46 @@ static struct lkm_job *find_job(struct lkm *lkm, unsigned slot)
 static struct lkm_job *new_job(struct lkm *lkm)
 {
 	for (unsigned i = 0; i < LKM_MAX_JOBS; i++)
-		if (lkm->jobs[i].state == JOB_NONE)
+		if (lkm->jobs[i].state == JOB_NONE) {
+			lkm->jobs[i].failures = 0;
 			return &lkm->jobs[i];
+		}
 	return NULL;
+}
+
+/* An attempt can reset the LUN, which disturbs every host.  watch_mtx held. */
+static void fail_job(struct lkm *lkm, struct lkm_job *j)
+{
+	j->state = JOB_FAILED;
+	j->retry_ns = clock_boot_ns();
+	if (++j->failures >= PROMPT_ATTEMPTS)
+		j->retry_ns += min_u64((uint64_t)lkm->beat_ms << min_u64(j->failures - PROMPT_ATTEMPTS, 16),
+				       MAX_BACKOFF_MS) * 1000000;
+}
+
+/* Another host has recovered it, or it lives after all.  watch_mtx held. */
+static void forget_failures(struct lkm *lkm)
+{
+	for (struct lkm_job *j = lkm->jobs; j < lkm->jobs + LKM_MAX_JOBS; j++) {
+		const struct obs_slot *s = &lkm->observe.slots[j->slot];
+
+		if (j->state == JOB_FAILED && (s->gen != j->gen || s->view == LKM_VIEW_LIVE))
+			j->state = JOB_NONE;
+	}
+}
+
+unsigned lkm_recovery_failures(struct lkm *lkm, unsigned *slot)
+{
+	unsigned most = 0;
+
+	pthread_mutex_lock(&lkm->watch_mtx);
+	for (const struct lkm_job *j = lkm->jobs; j < lkm->jobs + LKM_MAX_JOBS; j++)
+		if (j->state != JOB_NONE && j->failures >= PROMPT_ATTEMPTS && j->failures > most) {
+			most = j->failures;
+			*slot = j->slot;
+		}
+	pthread_mutex_unlock(&lkm->watch_mtx);
+	return most;
 }
 
 /* watch_mtx held */
@@ -59,10 +98,11 @@ static void queue_dead(struct lkm *lkm)
 
 	if (!lkm->on_dead || !lkm_lease_ok(lkm))
 		return;
+	forget_failures(lkm);
 	for (uint32_t i = observe_dead(o, 0); i != UINT32_MAX; i = observe_dead(o, i + 1)) {
-		struct lkm_job *j = find_job(lkm, i) ? NULL : new_job(lkm);
+		struct lkm_job *j = find_job(lkm, i) ?: new_job(lkm);
 
-		if (!j)
+		if (!j || (j->state != JOB_NONE && (j->state != JOB_FAILED || clock_boot_ns() < j->retry_ns)))
 			continue;       /* under way, or too many: the next round finds it again */
 		j->state = JOB_QUEUED;
 		j->slot = i;
@@ -235,7 +275,7 @@ void lkm_recover_failed(struct lkm *lkm, const struct lkm_host *h)
 	pthread_mutex_lock(&lkm->watch_mtx);
 	j = find_job(lkm, h->slot);
 	if (j && (j->state == JOB_TOLD || j->state == JOB_CLAIMED))
-		j->state = JOB_NONE;    /* the next round finds it again */
+		fail_job(lkm, j);
 	lkm_count(&lkm->counters, COUNT_TAKEOVERS_FAILED, 1);
 	pthread_mutex_unlock(&lkm->watch_mtx);
 }
@@ -282,6 +322,8 @@ static void run_job(struct lkm *lkm, struct lkm_job *j)
 		r = lkm_recover_elect(lkm, &h, &err);
 	pthread_mutex_lock(&lkm->watch_mtx);
 	j->state = r ? JOB_NONE : JOB_TOLD;
+	if (r && r != -EILSEQ)
+		fail_job(lkm, j);
 	pthread_mutex_unlock(&lkm->watch_mtx);
 	if (!r) {
 		say_dead(&h.hb, h.slot, age_ms, begun);

@@ -271,6 +271,7 @@ int lkm_join(const struct lkm_params *params, struct lkm **out, struct err *err)
 		r = err_set(err, ERR_NOMEM, "lock manager");
 	else
 		r = lkm_watch_alloc(lkm, err);
+	lkm->mutex.readers = LKM_MUTEX_READERS;
 	if (!r)
 		r = lkm_mutex_init(lkm, err);
 	if (!r) {

@@ -14,6 +14,7 @@
 #include "common/crc.h"
 #include "common/log.h"
 #include "common/mem.h"
+#include "common/parallel.h"
 #include "lockmgr/core/core_mutex.h"
 
 #define MEET_NS 100000000u
@@ -28,7 +29,7 @@ int lkm_mutex_init(struct lkm *lkm, struct err *err)
 
 	m->needed = lkm->io.caw_fragile && !lkm->exclusive && !MUTATED(NO_MUTEX);
 	for (int w = 0; w < HB_REGISTERS; w++) {
-		pthread_mutex_init(&m->mtx[w], NULL);
+		fair_mutex_init(&m->mtx[w]);
 		if (m->needed && !(m->mem[w] = mem_aligned(4096, sector + lkm->rg.slots * sizeof(uint32_t))))
 			return err_set(err, ERR_NOMEM, "lock manager");
 	}
@@ -37,10 +38,13 @@ int lkm_mutex_init(struct lkm *lkm, struct err *err)
 
 void lkm_mutex_fini(struct lkm *lkm)
 {
-	for (int w = 0; w < HB_REGISTERS; w++) {
+	for (int w = 0; w < HB_REGISTERS; w++)
 		mem_free(lkm->mutex.mem[w]);
-		pthread_mutex_destroy(&lkm->mutex.mtx[w]);
-	}
+}
+
+bool lkm_changes_take_turns(const struct lkm *lkm)
+{
+	return lkm && lkm->mutex.needed && atomic_load(&lkm->mutex.beside);
 }
 
 /* ---- what others are told ---- */
@@ -74,13 +78,13 @@ static void forget_late(struct lkm *lkm)
 	struct lkm_mutex *m = &lkm->mutex;
 
 	for (unsigned w = 0; w < HB_REGISTERS; w++) {
-		if (pthread_mutex_trylock(&m->mtx[w]))
+		if (!fair_mutex_try(&m->mtx[w]))
 			continue;
 		if (m->late_ns[w] && clock_boot_ns() >= m->late_ns[w]) {
 			m->late_ns[w] = 0;
 			say(lkm, w, 0, false, NULL);
 		}
-		pthread_mutex_unlock(&m->mtx[w]);
+		fair_mutex_unlock(&m->mtx[w]);
 	}
 }
 
@@ -199,6 +203,33 @@ int lkm_mutex_meet(struct lkm *lkm, struct err *err)
 
 /* ---- one after the other ---- */
 
+struct glance {
+	const struct lkm_io *io;
+	const struct mutex_core *c;
+};
+
+static int check_other(void *ctx, size_t i, struct err *err)
+{
+	const struct glance *g = ctx;
+	const uint64_t voff = region_slot_voff(g->c->rg, g->c->others[i]);
+	_Alignas(4096) uint8_t sector[4096];
+	const struct core_out read = core_read(voff, sector, region_sector(g->c->rg));
+	struct hb hb;
+	int r = lkm_io_do(g->io, &read, err);
+
+	if (!r)
+		r = hb_decode(sector, HB_BYTES, voff, &hb, err);
+	return !r && hb.has_ext && hb.ext.says[g->c->which] == g->c->value ? -EBUSY : r;
+}
+
+/* After our announcement is on disk.  The order of the slots matters only if another host names the same sector. */
+static bool is_uncontested(struct lkm *lkm, const struct mutex_core *c)
+{
+	struct glance g = { &lkm->io, c };
+
+	return c->n > 1 && !parallel_for(c->n, lkm->mutex.readers, check_other, &g, NULL);
+}
+
 static int enter(struct lkm *lkm, enum hb_register which, uint64_t value, struct err *err)
 {
 	const size_t sector = region_sector(&lkm->rg);
@@ -225,6 +256,8 @@ static int enter(struct lkm *lkm, enum hb_register which, uint64_t value, struct
 		if (!in.result && out.act == CORE_SAY) {
 			in.result = say(lkm, out.slot, out.key, true, err);
 			c.n = list_others(lkm, others);
+			if (!in.result && out.key && is_uncontested(lkm, &c))
+				return lkm_gate(lkm, err);
 		} else if (!in.result) {
 			in.result = lkm_io_do(&lkm->io, &out, err);
 		}
@@ -262,14 +295,14 @@ static int begin(struct lkm *lkm, const struct core_out *out, struct lkm_turn *t
 	int r;
 
 	turn->which = slot ? HB_AT_SLOT : HB_AT_SECTOR;
-	pthread_mutex_lock(&lkm->mutex.mtx[turn->which]);
+	fair_mutex_lock(&lkm->mutex.mtx[turn->which]);
 	lkm->mutex.late_ns[turn->which] = 0;
 	r = enter(lkm, turn->which, slot ? (out->voff - rg->off) / rg->stride + 1 : out->voff, err);
 	turn->inside = !r;
 	if (!r)
 		return 0;
 	say(lkm, turn->which, 0, false, NULL);
-	pthread_mutex_unlock(&lkm->mutex.mtx[turn->which]);
+	fair_mutex_unlock(&lkm->mutex.mtx[turn->which]);
 	return r;
 }
 
@@ -283,7 +316,7 @@ void lkm_turn_end(struct lkm *lkm, struct lkm_turn *turn)
 	else
 		say(lkm, turn->which, 0, false, NULL);
 	turn->inside = false;
-	pthread_mutex_unlock(&lkm->mutex.mtx[turn->which]);
+	fair_mutex_unlock(&lkm->mutex.mtx[turn->which]);
 }
 
 int lkm_do(struct lkm *lkm, const struct core_out *out, struct lkm_turn *turn, struct err *err)

@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "common/fair_mutex.h"
 #include "lockmgr/core/core_beat.h"
 #include "lockmgr/core/core_contest.h"
 #include "lockmgr/core/core_join.h"
@@ -155,19 +156,23 @@ void lkm_count_caw(struct lkm_counters *c, uint64_t ns, int result);
 struct lkm_recovery { uint64_t hb_addr, hb_gen; bool replayed; };
 
 /* A host to recover while we run. */
-enum job_state { JOB_NONE, JOB_QUEUED, JOB_RUNNING, JOB_TOLD, JOB_CLAIMED };
+enum job_state { JOB_NONE, JOB_QUEUED, JOB_RUNNING, JOB_TOLD, JOB_CLAIMED, JOB_FAILED };
 struct lkm_job {
 	enum job_state state;
 	unsigned slot;
 	uint64_t gen, begun_ns;
 	uint64_t age_ms;                        /* for so long its slot had not changed */
 	uint8_t image[HB_BYTES];
+	unsigned failures;                      /* of this generation */
+	uint64_t retry_ns;                      /* JOB_FAILED */
 };
 
 /* mutex.c */
+#define LKM_MUTEX_READERS 16u
 struct lkm_mutex {
 	bool needed;
-	pthread_mutex_t mtx[HB_REGISTERS];      /* one of this host at a time */
+	unsigned readers;                       /* threads for the other slots; 0 in the simulator, which has none */
+	struct fair_mutex mtx[HB_REGISTERS];    /* one of this host at a time */
 	uint8_t *mem[HB_REGISTERS];             /* a sector, then a list of slots; its mtx */
 	uint64_t late_ns[HB_REGISTERS];         /* its mtx: until then a change may still land; 0: none */
 	atomic_bool beside;                     /* others may be there */

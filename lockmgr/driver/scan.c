@@ -128,6 +128,7 @@ int lkm_scan_slot(const struct lkm_io *io, const struct lkm_region *rg, unsigned
 struct host_list {
 	struct lkm_host *v;
 	size_t n, room;
+	uint64_t departures;
 };
 
 static int append(struct host_list *l, const struct lkm_host *h, struct err *err)
@@ -159,9 +160,10 @@ static int scan_all(const struct lkm_io *io, const struct lkm_region *rg,
 		}
 		for (uint32_t i = 0; i < n; i++) {
 			struct lkm_host h;
+			const bool listed = lkm_scan_image(io, rg, id, first + i, buf + (size_t)i * rg->stride, &h);
 
-			if (!lkm_scan_image(io, rg, id, first + i, buf + (size_t)i * rg->stride,
-					    &h))
+			list->departures += h.hb.gen / 2;
+			if (!listed)
 				continue;
 			r = append(list, &h, err);
 			if (r)
@@ -185,6 +187,14 @@ static int identity_for_reading(struct lkm_identity *id, struct err *err)
 int lkm_scan(const struct lkm_io *io, const struct lkm_region *rg, struct lkm_host **hosts,
 	     struct err *err)
 {
+	uint64_t departures;
+
+	return lkm_census(io, rg, hosts, &departures, err);
+}
+
+int lkm_census(const struct lkm_io *io, const struct lkm_region *rg, struct lkm_host **hosts, uint64_t *departures,
+	       struct err *err)
+{
 	uint32_t per_chunk = rg->stride < LKM_SCAN_BYTES && rg->stride ? LKM_SCAN_BYTES / rg->stride : 1;
 	struct host_list list = { 0 };
 	struct lkm_identity id;
@@ -207,6 +217,7 @@ int lkm_scan(const struct lkm_io *io, const struct lkm_region *rg, struct lkm_ho
 		return r;
 	}
 	*hosts = list.v;
+	*departures = list.departures;
 	return (int)list.n;
 }
 
