@@ -49,7 +49,7 @@ enum vmfs_open_flags {
 struct vmfs_open_params {
 	unsigned flags;
 	unsigned commit_interval_ms;    /* 0: 1000 */
-	size_t cache_bytes;             /* metadata cache; 0: 16 MiB */
+	size_t cache_bytes;             /* metadata cache; 0: 16 MiB, and room for all block maps */
 	uint64_t first_serial;          /* of lock writes; 0: 1 */
 	unsigned beat_ms;               /* 0: default */
 	unsigned lease_ms;              /* 0: default */
@@ -165,6 +165,13 @@ int vmfs_file_holder(struct vmfs_fs *fs, const char *path, bool (*open_here)(voi
 		     void *ctx, struct vmfs_holder *holder, struct err *err);
 /* Likewise, to explain an -EBUSY: another host that has the lock of @inode, in any mode. */
 int vmfs_other_holder(struct vmfs_inode *inode, struct vmfs_holder *holder, struct err *err);
+#define VMFS_MAX_READERS 8u             /* hosts under vmfs_hold_shared() for one file */
+struct vmfs_readers {
+	unsigned hosts;
+	bool local;                     /* this one is among them */
+};
+/* Likewise, the hosts that share the lock of the file at @path. */
+int vmfs_file_readers(struct vmfs_fs *fs, const char *path, struct vmfs_readers *readers, struct err *err);
 /* Who holds a file for writing, and its durable modification time. */
 struct vmfs_hold_record {
 	uint64_t slot, slot_generation;
@@ -214,7 +221,7 @@ void vmfs_view_begin(struct vmfs_view *view, struct vmfs_fs *fs);
 void vmfs_view_end(void);
 /* Reads the locks of many objects with few requests.  Until vmfs_sweep_end(), this thread reads those that are unchanged
  * from the cache: it may miss what other hosts change after this call, but nothing from before.  Only for reading.
- * Sweeps do not nest.  After a failure, each lock is read by itself as usual. */
+ * A sweep inside another reads only the locks that it adds.  After a failure, each lock is read by itself as usual. */
 void vmfs_sweep_begin(struct vmfs_fs *fs, const uint32_t *ids, size_t n);
 void vmfs_sweep_end(void);
 
@@ -274,6 +281,8 @@ struct vmfs_fs_info {
 	bool lun_full;                  /* a device is refusing writes for lack of space... */
 	uint64_t lun_full_ms;           /* ...and has been for so long */
 	bool waits_for_space;           /* a metadata write is waiting for it, so other changes wait too */
+	unsigned recovery_failures;     /* attempts, if the recovery of a dead host keeps failing */
+	unsigned recovery_slot;         /* of that host */
 };
 void vmfs_get_info(const struct vmfs_fs *fs, struct vmfs_fs_info *info);
 struct vmfs_volume *vmfs_get_volume(struct vmfs_fs *fs);        /* see vmfs/lvm/volume.h */
@@ -286,6 +295,7 @@ struct vmfs_statfs {
 	uint64_t pointer_blocks, pointer_blocks_free;
 	uint32_t name_max;
 };
+/* The changes of other hosts show after a delay: see doc/format/sharing.md. */
 int vmfs_statfs(struct vmfs_fs *fs, struct vmfs_statfs *st, struct err *err);
 /* The free bytes as last counted, without reading anything.  UINT64_MAX: they have not been counted. */
 uint64_t vmfs_free_bytes_hint(struct vmfs_fs *fs);

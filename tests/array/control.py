@@ -50,7 +50,8 @@ class Control:
 
     def state(self):
         """counts has, by host: commands as NAME and NAME_good, and login, register, reset and injected.
-        peaks has the most commands of each name that were in flight together."""
+        peaks has the most commands of each name that were in flight together.
+        traffic has all commands and bytes since the start."""
         reservations = self.unit.reservations
         return {
             "registered": sorted({nexus.host for nexus in reservations.keys}),
@@ -60,6 +61,7 @@ class Control:
             "delayed": [task.nexus.host for task in self.unit.tasks if task.delayed],
             "counts": self.unit.counts,
             "peaks": self.unit.peaks,
+            "traffic": self.unit.traffic,
         }
 
     def reset_counts(self):
@@ -87,10 +89,10 @@ class Control:
             elif seconds < math.inf:
                 asyncio.get_running_loop().call_later(seconds, connection.close)
 
-    def fail(self, code, host="", ops="", count=math.inf, seconds=math.inf, lba=None):
+    def fail(self, code, host="", ops="", count=math.inf, seconds=math.inf, lba=None, text=""):
         """Fails commands without executing them; see status.Failure for the codes."""
         status.Failure(code)
-        self._add_rule(host, ops, count, seconds, code=code, lba=lba)
+        self._add_rule(host, ops, count, seconds, code=code, lba=lba, text=text)
 
     def delay(self, by, host="", ops="write", count=1, seconds=math.inf, lba=None, text=""):
         """Keeps commands in the backing store for a number of seconds, after their reservation check.

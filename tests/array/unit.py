@@ -79,6 +79,7 @@ class Unit:
         self.waiters = []
         self.counts = collections.defaultdict(collections.Counter)
         self.peaks = collections.defaultdict(collections.Counter)
+        self.traffic = collections.defaultdict(collections.Counter)
 
     def notify(self, sense):
         for nexus in self.nexuses.values():
@@ -88,6 +89,7 @@ class Unit:
         """Runs a task that has all its data.  The reservation is checked now, not after a delay."""
         host, name = task.nexus.host, task.command.__name__
         self.counts[host][name] += 1
+        self.traffic[host]["commands"] += 1
         together = sum(other.nexus is task.nexus and other.command is task.command for other in self.tasks)
         self.peaks[host][name] = max(self.peaks[host][name], together)
         try:
@@ -151,6 +153,7 @@ class Unit:
             self._finish(task, failure=failure)
             return
         self.counts[task.nexus.host][task.command.__name__ + "_good"] += 1
+        self.traffic[task.nexus.host]["bytes"] += len(task.data) + len(data or b"")
         self._finish(task, data or b"")
 
     def _finish(self, task, data=b"", failure=None):

@@ -20,7 +20,7 @@ static int has_free_blocks(struct vmfs_fs *fs, uint64_t cluster, struct err *err
 	if (rc)
 		return rc;
 	pthread_mutex_lock(&r->mtx);
-	rc = res_summary(fs, r, err) ?: r->free[cluster] != 0;
+	rc = r->count[cluster].free != 0;
 	pthread_mutex_unlock(&r->mtx);
 	return rc;
 }
@@ -45,7 +45,6 @@ int vmfs_reclaim(struct vmfs_fs *fs, unsigned unit, const struct progress *progr
 		 struct err *err)
 {
 	struct res *r = &fs->res[VMFS_RES_FB];
-	struct vmfs_statfs counted;
 	int rc;
 
 	*bytes = 0;
@@ -56,7 +55,7 @@ int vmfs_reclaim(struct vmfs_fs *fs, unsigned unit, const struct progress *progr
 			       bio_info(vmfs_volume_dev(fs->vol, 0))->name);
 	rc = vmfs_sync(fs, err);                /* what was removed is free then */
 	if (!rc)                                /* also by other hosts */
-		rc = vmfs_statfs(fs, &counted, err);
+		rc = (int)COH_RUN(fs, err, res_recount(r, err));
 	for (uint64_t c = 0; !rc && c < r->h.num_clusters; c++) {
 		rc = reclaim_cluster(fs, c, unit ? unit : UNIT_BLOCKS, bytes, err);
 		if (!rc && !progress_report(progress, "reclaim", c + 1, r->h.num_clusters, "clusters"))

@@ -219,7 +219,7 @@ int bmap_check_free(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint64_t
 	int rc = 0;
 
 	/* only where such blocks are is the map worth a walk */
-	if (bmap_levels(fd->zla) < 0 || (!fd->num_cow && !inode->fs->lfb_used))
+	if (bmap_levels(fd->zla) < 0 || (!fd->num_cow && !inode->fs->lfbs[RES_LFB_USED]))
 		return 0;
 	for (uint64_t n = from; !rc; n++) {
 		uint64_t raw, voff;

@@ -4,20 +4,26 @@
 #include "common/parallel.h"
 #include "vmfs/journal/md_bulk.h"
 
-#define MAX_TABLE_CLUSTERS 16u
+#define TABLE_SHARE 16u /* one in so many clusters is for pointer blocks */
 #define READ_AHEAD_TABLES 32u
 #define MAX_TABLE_BYTES (4u << 20) /* of one bulk_prepare_free(), so that they stay in the cache */
 
 struct clusters {
 	struct md_bulk_lock lock[MD_BULK_MAX];
-	size_t n;
+	size_t n, most;
 };
+
+/* They must be taken well before the first is released for being idle. */
+static size_t most_clusters(const struct vmfs_fs *fs)
+{
+	return min_u64(TABLE_SHARE * md_locks_at_once(fs->md), MD_BULK_MAX);
+}
 
 static void add_cluster(struct clusters *set, const struct res *r, uint64_t cluster)
 {
 	uint64_t voff;
 
-	if (set->n == MD_BULK_MAX || res_cluster_voff(r->fs, r, cluster, &voff, NULL))
+	if (set->n == set->most || res_cluster_voff(r->fs, r, cluster, &voff, NULL))
 		return;
 	for (size_t i = set->n; i-- > 0;)
 		if (set->lock[i].voff == voff)
@@ -37,17 +43,17 @@ static uint64_t add_free(struct clusters *set, size_t limit, struct res *r, uint
 {
 	uint64_t found = 0;
 
-	if (!r->present || !want || res_load_summary(r->fs, r, NULL))
+	if (!r->present || !want || res_count_once(r, NULL))
 		return 0;
 	pthread_mutex_lock(&r->mtx);
 	if (goal >= r->h.num_clusters)
 		goal = r->cursor;
-	for (uint64_t i = 0; r->summary_loaded && i < r->h.num_clusters && found < want && set->n < limit; i++) {
+	for (uint64_t i = 0; i < r->h.num_clusters && found < want && set->n < limit; i++) {
 		const uint64_t cluster = (goal + i) % r->h.num_clusters;
 
-		if (r->free[cluster])
+		if (r->count[cluster].free)
 			add_cluster(set, r, cluster);
-		found += r->free[cluster];
+		found += r->count[cluster].free;
 	}
 	pthread_mutex_unlock(&r->mtx);
 	return found;
@@ -56,11 +62,11 @@ static uint64_t add_free(struct clusters *set, size_t limit, struct res *r, uint
 uint64_t bulk_prepare_alloc(struct vmfs_fs *fs, uint64_t goal_cluster, uint64_t blocks)
 {
 	struct res *tables = &fs->res[fs->g.pb_type[1] == VMFS_ADDR_SB ? VMFS_RES_SB : VMFS_RES_PB];
-	struct clusters set = { .n = 0 };
-	uint64_t found = add_free(&set, MD_BULK_MAX - MAX_TABLE_CLUSTERS, &fs->res[VMFS_RES_FB], goal_cluster, blocks);
+	struct clusters set = { .most = most_clusters(fs) };
+	uint64_t found = add_free(&set, set.most - set.most / TABLE_SHARE, &fs->res[VMFS_RES_FB], goal_cluster, blocks);
 
 	found = min_u64(found, blocks);
-	add_free(&set, MD_BULK_MAX, tables, UINT64_MAX, found / fs->g.pb_len);
+	add_free(&set, set.most, tables, UINT64_MAX, found / fs->g.pb_len);
 	take_clusters(fs, &set);
 	return found ?: blocks;
 }
@@ -153,7 +159,7 @@ static int walk_table(struct walk *w, uint64_t voff, uint64_t count, uint64_t fi
 			rc = walk_table(w, child.voff, fs->g.pb_len, block, span / fs->g.pb_len);
 			w->table_bytes += fs->g.pb_bytes;
 		}
-		if (w->set.n == MD_BULK_MAX || w->table_bytes >= MAX_TABLE_BYTES)
+		if (w->set.n == w->set.most || w->table_bytes >= MAX_TABLE_BYTES)
 			w->stop = max_u64(w->stop, block);
 	}
 	return rc;
@@ -162,7 +168,7 @@ static int walk_table(struct walk *w, uint64_t voff, uint64_t count, uint64_t fi
 uint64_t bulk_prepare_free(struct vmfs_inode *inode, uint64_t from)
 {
 	const struct vmfs_geom *g = &inode->fs->g;
-	struct walk w = { .inode = inode, .from = from, .stop = from };
+	struct walk w = { .inode = inode, .from = from, .stop = from, .set.most = most_clusters(inode->fs) };
 	uint32_t cluster, resource;
 	struct vmfs_fd fd;
 

@@ -96,6 +96,7 @@ static void free_fs(struct vmfs_fs *fs)
 		md_close(fs->md);
 	esxi_replay_close(fs);
 	turn_fini(fs);
+	space_fini(fs);
 	waits_fini(&fs->waits);
 	pthread_mutex_destroy(&fs->refresh_mtx);
 	pthread_mutex_destroy(&fs->onlook.mtx);
@@ -161,7 +162,17 @@ int fs_start_host(struct vmfs_fs *fs, const struct vmfs_open_params *params, str
 		rc = esxi_watch_start(fs, err);
 	if (!rc)
 		rc = turn_start(fs, err);
+	if (!rc && fs->turn.shared && !(params->flags & VMFS_OPEN_NO_COMMIT_THREAD))
+		rc = space_start(fs, err);
 	return rc ? rc : unmap_start(fs, err);
+}
+
+/* Enough for the block maps of a full volume.  The cache grows only as it is used. */
+static size_t default_cache_bytes(const struct vmfs_geom *g)
+{
+	const uint64_t maps = min_u64(g->blocks * g->addr_bytes, 512 * MIB);
+
+	return 16 * MIB + maps + maps / 16;
 }
 
 int vmfs_open_volume(struct vmfs_volume *vol, const struct vmfs_open_params *params,
@@ -186,12 +197,13 @@ int vmfs_open_volume(struct vmfs_volume *vol, const struct vmfs_open_params *par
 	pthread_cond_init(&fs->recover_cond, NULL);
 	waits_init(&fs->waits);
 	turn_init(fs);
+	space_init(fs);
 	fs->vol = vol;
 	rc = vmfs_volume_read_desc(fs->vol, &fs->desc, &fs->g, err);
 	if (!rc) {
 		const struct md_params mp = {
 			.vol = fs->vol,
-			.cache_bytes = params->cache_bytes ? params->cache_bytes : 16 * MIB,
+			.cache_bytes = params->cache_bytes ? params->cache_bytes : default_cache_bytes(&fs->g),
 			.volume_uuid = fs->desc.volume_uuid,
 			.commit_interval_ms = params->commit_interval_ms ?
 					      params->commit_interval_ms : 1000,
@@ -214,6 +226,8 @@ int vmfs_open_volume(struct vmfs_volume *vol, const struct vmfs_open_params *par
 		rc = params->flags & VMFS_OPEN_RDWR ? open_writable(fs, params, err) : open_read_only(fs, err);
 	if (!rc)
 		rc = load_resources(fs, err);
+	if (!rc)
+		rc = space_meet_peers(fs, err);
 	/* Only now: as long as others may write, counts and states need not agree. */
 	if (!rc && (params->flags & VMFS_OPEN_RDWR))
 		rc = res_check_writable(fs, err);
@@ -224,6 +238,7 @@ int vmfs_open_volume(struct vmfs_volume *vol, const struct vmfs_open_params *par
 		recover_stop(fs, NULL);
 	if (rc) {
 		vmfs_give_up(fs);
+		space_stop(fs);
 		coh_watch_stop(fs);
 		recover_give_up(fs);
 		free_fs(fs);
@@ -271,6 +286,7 @@ int fs_close_keep(struct vmfs_fs *fs, struct err *err)
 {
 	int rc, rc2;
 
+	space_stop(fs);
 	unmap_stop(fs, true);
 	rc = turn_keep(fs, err);
 	drop_inodes(fs);
@@ -299,6 +315,7 @@ void vmfs_abandon(struct vmfs_fs *fs)
 	fs->journaling = false;
 	vmfs_give_up(fs);
 	unmap_stop(fs, false);
+	space_stop(fs);
 	coh_watch_stop(fs);
 	drop_inodes(fs);
 	recover_give_up(fs);
@@ -386,32 +403,27 @@ void vmfs_get_info(const struct vmfs_fs *fs, struct vmfs_fs_info *info)
 		lkm_owner(fs->host, &info->owner);
 		info_fencing(fs, info);
 		info_space(fs, info);
+		info->recovery_failures = lkm_recovery_failures(fs->host, &info->recovery_slot);
 	}
 }
 
 struct vmfs_volume *vmfs_get_volume(struct vmfs_fs *fs) { return fs->vol; }
 const struct vmfs_geom *vmfs_get_geom(const struct vmfs_fs *fs) { return &fs->g; }
 
-#define COUNT_NS 1000000000u            /* beside other hosts it's not counted more often */
+#define POLL_NS 1000000000u             /* beside other hosts their notes aren't read more often */
+#define POLL_PEERS 16u                  /* those of more hosts are left to the thread */
 
-static int count(struct vmfs_fs *fs, enum vmfs_res_kind kind, uint64_t *total, uint64_t *free,
+/* @thorough: doubted headers are read first. */
+static int count(struct vmfs_fs *fs, enum vmfs_res_kind kind, bool thorough, uint64_t *total, uint64_t *free,
 		 struct err *err)
 {
 	struct res *r = &fs->res[kind];
-	bool stale;
 	int rc;
 
 	*total = *free = 0;
 	if (!r->present)
 		return 0;
-	fs_follow_growth(fs, false);
-	stale = atomic_load(&r->stale) && (!atomic_load(&fs->crowd) ||
-					   clock_boot_ns() - r->counted_ns > COUNT_NS);
-	if (stale && md_settle(fs->md, err))
-		return -EIO;
-	if (atomic_load(&fs->shared) || stale)
-		res_forget_summary(r);
-	rc = res_load_summary(fs, r, err);
+	rc = thorough ? res_count_doubted(r, err) : res_count_once(r, err);
 	if (rc)
 		return rc;
 	pthread_mutex_lock(&r->mtx);
@@ -425,19 +437,25 @@ static int statfs_once(struct vmfs_fs *fs, struct vmfs_statfs *st, struct err *e
 {
 	TURN_AUTO use = { 0 };
 	int rc = turn_enter(&use, fs, err);
+	bool thorough;
 
 	if (rc)
 		return rc;
+	fs_follow_growth(fs, false);
+	space_follow_peers(fs, fs->space.running && fs->space.npeers > POLL_PEERS ? UINT64_MAX : POLL_NS);
+	thorough = !fs->space.running || space_doubted_bytes(fs) <= SPACE_CHEAP_BYTES;
+	if (!thorough || fs->space.may_have_grown)
+		space_wake(fs);
 	*st = (struct vmfs_statfs){ .block_bytes = fs->g.bs, .name_max = VMFS_NAME_MAX };
-	rc = count(fs, VMFS_RES_FB, &st->blocks, &st->blocks_free, err);
+	rc = count(fs, VMFS_RES_FB, thorough, &st->blocks, &st->blocks_free, err);
 	if (!rc)
-		rc = count(fs, VMFS_RES_SB, &st->sub_blocks, &st->sub_blocks_free, err);
+		rc = count(fs, VMFS_RES_SB, thorough, &st->sub_blocks, &st->sub_blocks_free, err);
 	if (!rc)
-		rc = count(fs, VMFS_RES_FD, &st->files, &st->files_free, err);
+		rc = count(fs, VMFS_RES_FD, thorough, &st->files, &st->files_free, err);
 	if (!rc)
-		rc = count(fs, VMFS_RES_PB, &st->pointer_blocks, &st->pointer_blocks_free, err);
+		rc = count(fs, VMFS_RES_PB, thorough, &st->pointer_blocks, &st->pointer_blocks_free, err);
 	if (!rc)
-		st->blocks_free += fs->lfb_free * fs->res[VMFS_RES_FB].h.r_per_c;
+		st->blocks_free += fs->lfbs[RES_LFB_FREE] * fs->res[VMFS_RES_FB].h.r_per_c;
 	return rc;
 }
 
@@ -452,8 +470,8 @@ uint64_t vmfs_free_bytes_hint(struct vmfs_fs *fs)
 	uint64_t bytes = UINT64_MAX;
 
 	pthread_mutex_lock(&r->mtx);
-	if (r->summary_loaded)
-		bytes = (r->free_total + fs->lfb_free * r->h.r_per_c) * fs->g.bs;
+	if (r->count)
+		bytes = (r->free_total + fs->lfbs[RES_LFB_FREE] * r->h.r_per_c) * fs->g.bs;
 	pthread_mutex_unlock(&r->mtx);
 	return bytes;
 }

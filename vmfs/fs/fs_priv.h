@@ -13,7 +13,8 @@
  *   4. inode->names       a directory's index and its entries, two by ascending id
  *   5. fs->icache_mtx
  *   6. inode->mtx         the decoded descriptor
- *   7. res->mtx           reservations
+ *   7. res->count_mtx     headers are read for their free counts
+ *   8. res->mtx           reservations
  * wmtx and io of two inodes are never held at once, but by data_copy(), which only tries for the second
  * io, and waits for nothing but the device while it has it.
  */
@@ -37,6 +38,8 @@
 #include "vmfs/journal/md_provision.h"
 #include "vmfs/fs/cluster/coh.h"
 #include "vmfs/fs/cluster/turn.h"
+#include "vmfs/fs/space/counts.h"
+#include "vmfs/fs/space/space.h"
 #include "vmfs/vmfs.h"
 #include "vmfs/lvm/volume.h"
 
@@ -85,17 +88,15 @@ struct res {
 	struct sysfile *file;
 	uint64_t hdr_off;               /* of the header in the file */
 	pthread_mutex_t mtx;
+	struct fair_mutex count_mtx;
+	atomic_bool counted;            /* false: the next allocation first reads the doubted headers */
 	/* protected by mtx: */
-	bool summary_loaded;
-	bool uncounted;                 /* something was taken or given while it wasn't */
-	uint16_t *free;                 /* free resources per cluster; a hint for the search */
-	uint8_t *split;                 /* FB with LFB parents: bit per cluster that is in use as
-	                                   file blocks; NULL: all are */
+	struct res_count *count;        /* by cluster; NULL until they are needed */
+	uint64_t count_room;
+	_Atomic uint64_t doubted, unpublished;  /* how many of them are */
 	uint64_t free_total;
 	uint64_t cursor;                /* cluster where the search starts */
-	atomic_bool stale;              /* counts are hints: other hosts take and give */
 	atomic_bool ignore_keys;        /* only clusters with a full affinity list have free space */
-	uint64_t counted_ns;            /* when they were read */
 	struct res_mask *masks[RES_MASK_BUCKETS];
 	unsigned npending;              /* masks that wait for a batch */
 	unsigned unmapping;             /* reservations of res_unmap_begin() */
@@ -110,9 +111,6 @@ int res_open(struct vmfs_fs *fs, enum vmfs_res_kind kind, struct sysfile *file, 
 void res_close(struct res *r);
 /* Beside other hosts each looks for free resources somewhere else. */
 void res_start_apart(struct vmfs_fs *fs, struct res *r);
-/* Free counts of all clusters, read once. */
-int res_load_summary(struct vmfs_fs *fs, struct res *r, struct err *err);
-void res_forget_summary(struct res *r);
 /* May anything be allocated?  The counts of all clusters of file blocks agree with their states on VMFS-6
  * (vmfs.md 5.6, rule 2); every sub-block is in one piece.  -EROFS with the reason. */
 int res_check_writable(struct vmfs_fs *fs, struct err *err);
@@ -171,11 +169,9 @@ int res_alloc_block(struct op *op, enum vmfs_addr_type type, struct vmfs_inode *
 int res_free(struct op *op, struct res *r, const struct vmfs_fd *owner, uint64_t cluster,
 	     uint32_t first, uint32_t n, struct err *err);
 /* Within res*.c.  mtx held. */
-int res_summary(struct vmfs_fs *fs, struct res *r, struct err *err);
 void res_drop_masks(struct res *r);
-/* For op.c: mask what batch @seq frees; account for what a committed operation took or freed. */
+/* For op.c: mask what batch @seq frees. */
 int res_mask_freed(struct res *r, uint64_t seq, uint64_t cluster, uint32_t first, uint32_t n);
-void res_settle(struct res *r, uint64_t cluster, uint32_t n, bool taken);
 /* Are there freed resources that wait for a batch? */
 bool res_has_pending(struct res *r);
 
@@ -188,6 +184,7 @@ struct op_res {
 	uint64_t cluster;
 	uint32_t first, n;
 	bool taken;                     /* else freed */
+	uint32_t left;                  /* free resources of the cluster afterwards */
 };
 struct op_inode {
 	struct vmfs_inode *inode;
@@ -229,9 +226,9 @@ int op_dir_changed(struct op *op, const struct dir_change *c, struct err *err);
 /* If an operation failed for lack of space: make freed resources that wait durable, or let the
  * resource file grow that had none left.  True: worth one more try. */
 bool op_retry_space(struct vmfs_fs *fs, int rc, bool *tried);
-/* What this thread's next op_retry_space() is told: there was none left of @kind, by counts that may be @stale; a
+/* What this thread's next op_retry_space() is told: there was none left of @kind; a
  * reservation failed that is worth another try. */
-void op_no_room(enum vmfs_res_kind kind, bool stale);
+void op_no_room(enum vmfs_res_kind kind);
 void op_lost_room(void);
 
 /* ---- objects ---- */
@@ -338,7 +335,8 @@ struct vmfs_fs {
 	struct res_place journal;       /* ours; r is NULL for a spare */
 	bool journal_named;             /* our slot may name it */
 	uint8_t mac[6];                 /* of this host, for change stamps */
-	_Atomic uint64_t lfb_split, lfb_free, lfb_used; /* large file blocks; known with FB's summary */
+	_Atomic uint64_t lfbs[RES_LFB_STATES];  /* large file blocks in each state; known with FB's counts */
+	struct space space;
 	pthread_mutex_t recover_mtx;    /* one dead host is replayed at a time.  Protects: */
 	atomic_bool leaving;            /* set with the mutex held */
 	pthread_cond_t recover_cond;

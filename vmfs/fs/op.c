@@ -22,13 +22,23 @@ static int mask_freed(struct op *op, uint64_t seq)
 	return 0;
 }
 
+/* Also before the commit, so that the counts of a cluster are stored in the order of its transactions. */
+static void store_counts(struct op *op, uint64_t seq)
+{
+	for (const struct op_res *o = op->res; op->nres && o < op->res + op->nres; o++) {
+		pthread_mutex_lock(&o->r->mtx);
+		res_count_changed(o->r, o->cluster, o->left, seq);
+		if (!o->taken)
+			atomic_store(&o->r->ignore_keys, false);
+		pthread_mutex_unlock(&o->r->mtx);
+	}
+}
+
 static void settle(struct op *op, bool committed)
 {
 	for (size_t i = 0; i < op->nres; i++) {
 		struct op_res *o = &op->res[i];
 
-		if (committed)
-			res_settle(o->r, o->cluster, o->n, o->taken);
 		if (o->taken)
 			res_unreserve(o->r, o->cluster, o->first, o->n);
 		else if (committed && o->r->kind == VMFS_RES_FB)
@@ -67,8 +77,9 @@ int op_end(struct op *op, int rc, struct err *err)
 			pthread_mutex_unlock(&inode->mtx);
 			atomic_store(&inode->seq, seq);
 		}
+		store_counts(op, seq);
 		if (op->grown)
-			sysgrow_publish(op->grown);
+			sysgrow_publish(op->grown, seq);
 		coh_wrote(op->fs);
 		rc = md_txn_commit(op->t, err);
 		if (op->grown)
@@ -85,14 +96,12 @@ int op_end(struct op *op, int rc, struct err *err)
 /* Why this thread found no room. */
 static THREAD_LOCAL struct {
 	enum vmfs_res_kind kind;        /* that there was none left of; 0: none */
-	bool stale;                     /* by counts that were */
 	bool lost;                      /* a reservation failed that is worth another try */
 } room;
 
-void op_no_room(enum vmfs_res_kind kind, bool stale)
+void op_no_room(enum vmfs_res_kind kind)
 {
 	room.kind = kind;
-	room.stale |= stale;
 }
 
 void op_lost_room(void)
@@ -103,7 +112,7 @@ void op_lost_room(void)
 bool op_retry_space(struct vmfs_fs *fs, int rc, bool *tried)
 {
 	const enum vmfs_res_kind kind = room.kind;
-	const bool stale = room.stale, lost = room.lost;
+	const bool lost = room.lost, can_split = kind == VMFS_RES_FB && fs->lfbs[RES_LFB_FREE];
 	bool pending = false;
 
 	if (rc != -ENOSPC)
@@ -111,12 +120,8 @@ bool op_retry_space(struct vmfs_fs *fs, int rc, bool *tried)
 	memset(&room, 0, sizeof(room));
 	if (lost)
 		return true;
-	if (stale && coh_once(fs) && md_settle(fs->md, NULL) == 0) {
-		for (int k = 0; k < VMFS_RES_KINDS; k++)
-			if (fs->res[k].present && atomic_load(&fs->res[k].stale))
-				res_forget_summary(&fs->res[k]);
+	if (kind && !can_split && space_seek(fs, kind))
 		return true;
-	}
 	for (int k = 0; k < VMFS_RES_KINDS && !*tried; k++)
 		if (fs->res[k].present)
 			pending |= res_has_pending(&fs->res[k]);
@@ -124,7 +129,7 @@ bool op_retry_space(struct vmfs_fs *fs, int rc, bool *tried)
 	if (pending && md_sync(fs->md, UINT64_MAX, NULL) == 0)
 		return true;
 	if (kind == VMFS_RES_FB)
-		return lfb_split_free(fs);
+		return lfb_split_free(fs) || (can_split && !coh_has_conflict(fs) && space_seek(fs, kind));
 	return kind && sysgrow_resources(fs, kind, NULL) == 0;
 }
 

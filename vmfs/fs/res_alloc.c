@@ -190,6 +190,7 @@ static bool find_run_in(struct vmfs_fs *fs, struct res *r, const struct vmfs_fd 
 			uint64_t c, uint32_t from, uint32_t want, uint32_t *first, uint32_t *got,
 			int *rc, struct err *err)
 {
+	const uint64_t inplace_seq = md_inplace_seq(fs->md);
 	struct vmfs_cluster cl;
 	uint8_t raw[META_MAX];
 	uint64_t voff;
@@ -198,8 +199,7 @@ static bool find_run_in(struct vmfs_fs *fs, struct res *r, const struct vmfs_fd 
 	if (*rc)
 		return false;
 	fs_hide_unreachable(r, &cl);
-	if (atomic_load(&r->stale))     /* others took and gave since it was counted */
-		r->free[c] = (uint16_t)cl.free;
+	res_count_seen(r, c, cl.free, inplace_seq);
 	mask_apply(r, c, md_durable_seq(fs->md), cl.bitmap);
 	if (!(from && find_run(&cl, from, want, first, got)) && !find_run(&cl, 0, want, first, got))
 		return false;
@@ -273,57 +273,154 @@ static void wait_for_unmap(struct res *r)
 	pthread_cond_broadcast(&r->unmapped);
 }
 
+#define MAX_MISSES 3u                   /* clusters that were counted as free, before the search goes elsewhere */
+#define MAX_JUMPS 4u
+#define PROBE_CLUSTERS 16u
+#define PROBE_STRIDE 2654435761u        /* a prime, so the probes reach every part once */
+
+struct search {
+	struct res *r;
+	const struct vmfs_fd *owner;
+	uint32_t want;
+	uint64_t cluster;               /* where to start, and the result */
+	uint32_t first, got;            /* likewise */
+	uint64_t busy;                  /* a lock that another host has */
+	bool complete;                  /* all clusters were tried */
+};
+
+/* 1: reserved; 0: nothing was found within @max_misses; -errno.  mtx held. */
+static int search_in_order(struct search *s, uint64_t max_misses, struct err *err)
+{
+	struct res *r = s->r;
+	const uint64_t clusters = r->h.num_clusters;
+	const uint32_t from = s->first;
+	uint64_t n = 0, misses = 0;
+	bool pinned;
+	int rc = 0;
+
+	s->busy = 0;
+	for (uint64_t c = s->cluster; !rc && n < clusters && misses < max_misses; n++, c = (c + 1) % clusters) {
+		if (!r->count[c].free)
+			continue;
+		if (find_in_cluster(r->fs, r, s->owner, c, n ? 0 : from, s->want, &s->first, &s->got, &s->busy, &pinned,
+				    &rc, err)) {
+			s->cluster = r->cursor = c;
+			return reserve(r, c, s->first, s->got, pinned) ? err_set(err, ERR_NOMEM, "reservation") : 1;
+		}
+		misses++;
+	}
+	s->first = 0;
+	s->complete = n == clusters;
+	return rc;
+}
+
+static bool seems_free(const struct res *r, uint64_t first, uint64_t end)
+{
+	for (uint64_t c = first; c < min_u64(end, r->h.num_clusters); c++)
+		if (r->count[c].free)
+			return true;
+	return false;
+}
+
+/* Reads scattered groups of headers without their locks, until one has free resources.  mtx held, but not meanwhile. */
+static int jump(struct search *s, struct err *err)
+{
+	struct res *r = s->r;
+	const uint64_t groups = div_up(r->h.num_clusters, PROBE_CLUSTERS), start = clock_boot_ns() / 1000;
+	int rc = 0;
+
+	for (uint64_t i = 0; i < groups && !rc; i++) {
+		const uint64_t first = (start + i * PROBE_STRIDE) % groups * PROBE_CLUSTERS;
+		const uint64_t end = first + PROBE_CLUSTERS;
+		uint64_t at = first;
+
+		if (!seems_free(r, first, end))
+			continue;
+		res_doubt_locked(r, first, end);
+		pthread_mutex_unlock(&r->mtx);
+		rc = res_count_some(r, &at, end, PROBE_CLUSTERS * r->fs->g.cluster_hdr_bytes, err);
+		pthread_mutex_lock(&r->mtx);
+		s->cluster = first;
+		if (seems_free(r, first, end))
+			break;
+	}
+	return rc;
+}
+
+/* Beside other hosts each miss costs a lock, and thousands of adjacent counts can be wrong.  As search_in_order(). */
+static int search(struct search *s, struct err *err)
+{
+	struct res *r = s->r;
+	const bool costly = atomic_load(&r->fs->crowd) && r->fs->journaling && r->h.num_clusters > PROBE_CLUSTERS;
+	int rc = search_in_order(s, costly ? MAX_MISSES : UINT64_MAX, err);
+
+	for (unsigned jumps = 0; !rc && !s->complete; jumps++) {
+		if (!jumps && s->cluster != r->cursor)
+			s->cluster = r->cursor;
+		else
+			rc = jump(s, err);
+		if (!rc)
+			rc = search_in_order(s, jumps < MAX_JUMPS ? MAX_MISSES : UINT64_MAX, err);
+	}
+	return rc;
+}
+
+/* Also takes what is being unmapped, and clusters whose affinity list is full. */
+static int search_everywhere(struct search *s, struct err *err)
+{
+	struct res *r = s->r;
+	int rc = search(s, err);
+
+	while (!rc) {
+		if (r->unmapping) {
+			wait_for_unmap(r);
+		} else if (s->busy || !res_has_lfbs(r) || !r->free_total) {
+			break;
+		} else if (atomic_exchange(&r->ignore_keys, true)) {
+			atomic_store(&r->ignore_keys, false);
+			break;
+		}
+		rc = search_in_order(s, UINT64_MAX, err);
+	}
+	return rc;
+}
+
 int res_reserve(struct vmfs_fs *fs, struct res *r, const struct vmfs_fd *owner,
 		uint64_t goal_cluster, uint32_t goal_resource, uint32_t want, uint64_t *cluster,
 		uint32_t *first, uint32_t *got, struct err *err)
 {
-	uint64_t n, c, clusters, busy = 0;
-	bool pinned;
+	struct search s = { .r = r, .owner = owner, .want = want, .cluster = goal_cluster, .first = goal_resource };
 	int rc;
 
 	if (!r->present || !r->h.num_clusters)
 		return err_set(err, ERR_NO_SPACE, "the volume has no %ss",
 			       vmfs_res_kind_to_str(r->kind));
+	rc = res_count_once(r, err);
+	if (rc)
+		return rc;
 	pthread_mutex_lock(&r->mtx);
-unmapped:
-	rc = res_summary(fs, r, err);
-	clusters = r->h.num_clusters;
-	if (goal_cluster >= clusters) {
-		goal_cluster = r->cursor;
-		goal_resource = 0;
+	if (goal_cluster >= r->h.num_clusters) {
+		s.cluster = r->cursor;
+		s.first = 0;
 	}
-again:
-	for (n = 0, c = goal_cluster; !rc && n < clusters; n++, c = c + 1 == clusters ? 0 : c + 1) {
-		if (!r->free[c] ||
-		    !find_in_cluster(fs, r, owner, c, c == goal_cluster ? goal_resource : 0, want,
-				     first, got, &busy, &pinned, &rc, err))
-			continue;
-		if (reserve(r, c, *first, *got, pinned))
-			rc = err_set(err, ERR_NOMEM, "reservation");
-		*cluster = r->cursor = c;
-		break;
-	}
-	if (!rc && n == clusters && r->unmapping) {
-		wait_for_unmap(r);
-		goto unmapped;
-	}
-	if (!rc && n == clusters && !busy && r->split && r->free_total) {
-		if (!atomic_exchange(&r->ignore_keys, true))
-			goto again;
-		atomic_store(&r->ignore_keys, false);
-	}
-	if (!rc && n == clusters && busy) {
-		coh_conflict(fs, busy, vmfs_res_lock_type(r->kind));
-		rc = err_set(err, ERR_LOCK_HELD, "free %ss are in clusters that other hosts have",
-			     vmfs_res_kind_to_str(r->kind));
-	} else if (!rc && n == clusters) {
-		op_no_room(r->kind, atomic_load(&r->stale));
-		rc = err_set(err, ERR_NO_SPACE, "the volume is full: no free %s, all %llu are in use",
-			     vmfs_res_kind_to_str(r->kind),
-			     (unsigned long long)r->h.num_resources);
-	}
+	rc = search_everywhere(&s, err);
 	pthread_mutex_unlock(&r->mtx);
-	return rc;
+	if (rc < 0)
+		return rc;
+	if (rc) {
+		*cluster = s.cluster;
+		*first = s.first;
+		*got = s.got;
+		return 0;
+	}
+	if (s.busy) {
+		coh_conflict(fs, s.busy, vmfs_res_lock_type(r->kind));
+		return err_set(err, ERR_LOCK_HELD, "free %ss are in clusters that other hosts have",
+			       vmfs_res_kind_to_str(r->kind));
+	}
+	op_no_room(r->kind);
+	return err_set(err, ERR_NO_SPACE, "the volume is full: no free %s, all %llu are in use",
+		       vmfs_res_kind_to_str(r->kind), (unsigned long long)r->h.num_resources);
 }
 
 /* mtx held, and beside other hosts the cluster's lock. */
@@ -396,7 +493,7 @@ static int op_note(struct op *op, struct res *r, uint64_t cluster, uint32_t firs
 		op->res = p;
 		op->cres = c;
 	}
-	op->res[op->nres++] = (struct op_res){ r, cluster, first, n, taken };
+	op->res[op->nres++] = (struct op_res){ r, cluster, first, n, taken, 0 };
 	return 0;
 }
 
@@ -427,6 +524,7 @@ static int change_states(struct op *op, struct res *r, const struct vmfs_fd *own
 		return err_set(err, ERR_NO_SPACE, "the affinity list of cluster %llu is full",
 			       (unsigned long long)cl->num);
 	}
+	cl->free = take ? cl->free - n : cl->free + n;
 	vmfs_cluster_encode(&fs->g, r->kind, cl, raw);
 	vmfs_cluster_stamp(&fs->g, raw, n, fs->mac, op->now);
 	return 0;
@@ -437,7 +535,7 @@ static bool known_split(struct res *r, uint64_t cluster)
 	bool split;
 
 	pthread_mutex_lock(&r->mtx);
-	split = !r->split || (r->split[cluster / 8] >> (cluster % 8) & 1);
+	split = !res_has_lfbs(r) || r->count[cluster].lfb == RES_LFB_SPLIT;
 	pthread_mutex_unlock(&r->mtx);
 	return split;
 }
@@ -454,6 +552,7 @@ static int write_header_whole(struct op *op, uint64_t voff, const uint8_t *old, 
 	return md_write(op->t, voff, voff + op->fs->g.cluster_meta_off, raw, len, err);
 }
 
+/* After op_note(). */
 static int cluster_change(struct op *op, struct res *r, const struct vmfs_fd *owner,
 			  uint64_t cluster, uint32_t first, uint32_t n, bool take, uint32_t *fd_gen,
 			  struct err *err)
@@ -482,6 +581,8 @@ static int cluster_change(struct op *op, struct res *r, const struct vmfs_fd *ow
 	rc = change_states(op, r, owner, first, n, take, &cl, raw, err);
 	if (rc)
 		return rc;
+	fs_hide_unreachable(r, &cl);
+	op->res[op->nres - 1].left = cl.free;
 	if (n >= MANY_RESOURCES)
 		return write_header_whole(op, voff, old, raw, err);
 	return op_write_changed(op, voff, voff, voff + fs->g.cluster_meta_off, old, raw,
@@ -595,12 +696,12 @@ int res_alloc_block(struct op *op, enum vmfs_addr_type type, struct vmfs_inode *
 int res_free(struct op *op, struct res *r, const struct vmfs_fd *owner, uint64_t cluster,
 	     uint32_t first, uint32_t n, struct err *err)
 {
-	int rc = res_load_summary(op->fs, r, err);
+	int rc = res_count_once(r, err);
 
 	if (!rc)
-		rc = cluster_change(op, r, owner, cluster, first, n, false, NULL, err);
-	if (!rc)
 		rc = op_note(op, r, cluster, first, n, false, err);
+	if (!rc)
+		rc = cluster_change(op, r, owner, cluster, first, n, false, NULL, err);
 	return rc;
 }
 
@@ -634,20 +735,4 @@ int res_mask_freed(struct res *r, uint64_t seq, uint64_t cluster, uint32_t first
 	rc = mask_add(r, cluster, seq, first, n);
 	pthread_mutex_unlock(&r->mtx);
 	return rc;
-}
-
-void res_settle(struct res *r, uint64_t cluster, uint32_t n, bool taken)
-{
-	pthread_mutex_lock(&r->mtx);
-	if (!r->summary_loaded) {       /* forgotten meanwhile; what is read from the disk next lacks this */
-		r->uncounted = true;
-	} else if (taken) {
-		r->free[cluster] = (uint16_t)(r->free[cluster] - n);
-		r->free_total -= n;
-	} else {
-		r->free[cluster] = (uint16_t)(r->free[cluster] + n);
-		r->free_total += n;
-		atomic_store(&r->ignore_keys, false);
-	}
-	pthread_mutex_unlock(&r->mtx);
 }

@@ -153,7 +153,7 @@ static void init_sync(struct md *md)
 	pthread_condattr_t attr;
 
 	pthread_mutex_init(&md->mtx, NULL);
-	pthread_mutex_init(&md->commit_mtx, NULL);
+	fair_mutex_init(&md->commit_mtx);
 	pthread_condattr_init(&attr);
 	pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
 	pthread_cond_init(&md->changed, &attr);
@@ -226,7 +226,6 @@ void md_close(struct md *md)
 		mem_free(md->txn.shadow[i].image);
 	pthread_cond_destroy(&md->work);
 	pthread_cond_destroy(&md->changed);
-	pthread_mutex_destroy(&md->commit_mtx);
 	pthread_mutex_destroy(&md->mtx);
 	mem_free(md);
 }
@@ -240,6 +239,6 @@ void md_abandon(struct md *md)
 	err_set(&why, ERR_FENCED, "this host has given up the volume");
 	md_die(md, &why);
 	md_thread_stop(md);
-	pthread_mutex_lock(&md->commit_mtx);    /* commits of other threads */
-	pthread_mutex_unlock(&md->commit_mtx);
+	fair_mutex_lock(&md->commit_mtx);    /* commits of other threads */
+	fair_mutex_unlock(&md->commit_mtx);
 }

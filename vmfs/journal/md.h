@@ -151,8 +151,6 @@ void md_inherit(struct md *md, uint64_t guard, uint64_t from, uint64_t voff, uin
 uint64_t md_guard_fetches(struct md *md, uint64_t guard);
 /* The newest epoch of any lock. */
 uint64_t md_last_epoch(struct md *md);
-/* Everything so far is in its place: reads past the cache see it.  Not from inside a transaction. */
-int md_settle(struct md *md, struct err *err);
 /* Drop clean cached sectors of a range (blocks that become file data). */
 void md_forget(struct md *md, uint64_t voff, uint64_t len);
 
@@ -263,6 +261,8 @@ unsigned md_txn_most(const struct md *md);
  * newest durable one. */
 uint64_t md_running_seq(struct md *md);
 uint64_t md_durable_seq(struct md *md);
+/* The newest batch whose changes a read of the device shows. */
+uint64_t md_inplace_seq(struct md *md);
 /* Make everything up to batch @seq durable (UINT64_MAX: all).  Not from inside a transaction. */
 int md_sync(struct md *md, uint64_t seq, struct err *err);
 /* Release cached locks that no transaction used for @idle_ms (0: commits first, then all that no

@@ -118,7 +118,7 @@ void md_bulk_take(struct md *md, struct md_bulk_lock *locks, size_t n, uint32_t 
 	for (size_t i = 0; i < n; i++)
 		add_to_runs(&w, i);
 	parallel_for(w.nruns, md_bulk_width(md), read_locks, &w, NULL);
-	parallel_for(n, md_bulk_width(md), pin, &w, NULL);
+	parallel_for(n, min_u64(md_bulk_width(md), md_locks_at_once(md)), pin, &w, NULL);
 	w.nruns = 0;
 	for (size_t i = 0; i < n && !w.failed; i++)
 		if (w.pinned[i] && !is_cached(&w, i))

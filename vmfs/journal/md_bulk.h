@@ -14,6 +14,8 @@ struct md_bulk_lock {
 
 /* The number of threads for a wave of independent requests.  Without a commit thread, md starts no thread at all. */
 size_t md_bulk_width(const struct md *md);
+/* How many lock changes take about as long as one.  Bulk work queues no more, because a guest's write may be next. */
+size_t md_locks_at_once(const struct md *md);
 /*
  * Takes up to MD_BULK_MAX different locks together, and caches the bytes [@from, @end) that follow the start of each
  * and that it guards.  This is only a hint: it skips the locks of other hosts, ignores errors, and leaves nothing

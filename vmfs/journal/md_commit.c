@@ -31,6 +31,11 @@ size_t md_bulk_width(const struct md *md)
 	return md->use_thread ? WIDTH : 1;
 }
 
+size_t md_locks_at_once(const struct md *md)
+{
+	return lkm_changes_take_turns(md->host) ? 1 : WIDTH;
+}
+
 /* Take the running batch, or NULL if it has nothing.  mtx held; waits for the open transaction. */
 static struct md_batch *seal(struct md *md)
 {
@@ -232,7 +237,7 @@ static int commit_unless(struct md *md, uint64_t seq, struct err *err)
 	uint64_t begun;
 	int r = 0;
 
-	pthread_mutex_lock(&md->commit_mtx);
+	fair_mutex_lock(&md->commit_mtx);
 	pthread_mutex_lock(&md->mtx);
 	b = md->durable_seq >= seq ? NULL : seal(md);
 	if (!b && md->dead)
@@ -258,7 +263,7 @@ static int commit_unless(struct md *md, uint64_t seq, struct err *err)
 			r = md_dead_error(md, err);
 		}
 	}
-	pthread_mutex_unlock(&md->commit_mtx);
+	fair_mutex_unlock(&md->commit_mtx);
 	return r;
 }
 
@@ -307,21 +312,22 @@ int md_sync(struct md *md, uint64_t seq, struct err *err)
 	return r;
 }
 
-int md_settle(struct md *md, struct err *err)
-{
-	int r = md_sync(md, UINT64_MAX, err);
-
-	pthread_mutex_lock(&md->commit_mtx);    /* who committed writes in place before he lets go */
-	pthread_mutex_unlock(&md->commit_mtx);
-	return r;
-}
-
 uint64_t md_running_seq(struct md *md)
 {
 	uint64_t seq;
 
 	pthread_mutex_lock(&md->mtx);
 	seq = md->running ? md->running->seq : 0;
+	pthread_mutex_unlock(&md->mtx);
+	return seq;
+}
+
+uint64_t md_inplace_seq(struct md *md)
+{
+	uint64_t seq;
+
+	pthread_mutex_lock(&md->mtx);
+	seq = md->inplace_seq;
 	pthread_mutex_unlock(&md->mtx);
 	return seq;
 }

@@ -225,9 +225,9 @@ static int flush_all(struct md *md, struct err *err)
 {
 	int r;
 
-	pthread_mutex_lock(&md->commit_mtx);
+	fair_mutex_lock(&md->commit_mtx);
 	r = md_flush_place(md, err);
-	pthread_mutex_unlock(&md->commit_mtx);
+	fair_mutex_unlock(&md->commit_mtx);
 	return r;
 }
 

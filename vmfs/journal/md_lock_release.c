@@ -6,8 +6,6 @@
 #include "common/parallel.h"
 #include "vmfs/journal/md_private.h"
 
-#define RELEASE_AT_ONCE 256     /* per hold of commit_mtx: commits come in between */
-
 /* Has nobody used @l for long enough?  Taking one again and giving it back costs more than most of what is done under
  * it: a host at work, while no other asks for any of its locks, keeps those of objects for longer, but not so many
  * that it takes long to give all of them.  mtx held. */
@@ -40,11 +38,12 @@ static bool releasable(const struct md *md, const struct md_lock *l, unsigned id
 static struct md_lock *choose(struct md *md, unsigned idle_ms, enum md_release which, bool *flush)
 {
 	const uint64_t now = md_now_ns();
+	const size_t most = md_locks_at_once(md);       /* per hold of commit_mtx: commits come in between */
 	struct md_lock *list = NULL;
 	unsigned n = 0;
 
 	*flush = false;
-	for (unsigned b = 0; b < MD_LOCK_BUCKETS && n < RELEASE_AT_ONCE; b++)
+	for (unsigned b = 0; b < MD_LOCK_BUCKETS && n < most; b++)
 		for (struct md_lock *l = md->lock_bucket[b]; l; l = l->next) {
 			if (!releasable(md, l, idle_ms, which, now))
 				continue;
@@ -136,7 +135,7 @@ int md_locks_release_some(struct md *md, unsigned idle_ms, enum md_release which
 	size_t n = 0;
 	int r;
 
-	pthread_mutex_lock(&md->commit_mtx);
+	fair_mutex_lock(&md->commit_mtx);
 	pthread_mutex_lock(&md->mtx);
 	all.list = md->dead ? NULL : choose(md, idle_ms, which, &flush);
 	for (const struct md_lock *l = all.list; l; l = l->rel_next)
@@ -145,7 +144,7 @@ int md_locks_release_some(struct md *md, unsigned idle_ms, enum md_release which
 	r = flush ? md_flush_place(md, &e) : 0;
 	all.failed = r != 0;
 	r = parallel_for(n, md_bulk_width(md), release_next, &all, &e) ?: r;
-	pthread_mutex_unlock(&md->commit_mtx);
+	fair_mutex_unlock(&md->commit_mtx);
 	if (r < 0) {
 		r = md_die(md, &e);
 		if (err) {

@@ -342,7 +342,7 @@ struct downgrades {
 /* mtx held */
 static void choose_kept(struct md *md, struct downgrades *d)
 {
-	for (unsigned b = 0; b < MD_LOCK_BUCKETS && md->nwanted && !md->dead; b++)
+	for (unsigned b = 0; b < MD_LOCK_BUCKETS && md->nwanted && !md->dead && d->n < md_locks_at_once(md); b++)
 		for (struct md_lock *l = md->lock_bucket[b]; l && d->n < PUBLISH_AT_ONCE; l = l->next) {
 			if (!l->give || !l->keep || l->read_only || l->state != MD_LOCK_HELD || l->pins ||
 			    (md->txn_active && l->txn_id == md->txn.id) || l->last_seq > md->inplace_seq)
@@ -392,14 +392,14 @@ static int publish_kept(struct md *md, struct err *err)
 	struct downgrades d = { .md = md };
 	int r;
 
-	pthread_mutex_lock(&md->commit_mtx);
+	fair_mutex_lock(&md->commit_mtx);
 	pthread_mutex_lock(&md->mtx);
 	choose_kept(md, &d);
 	pthread_mutex_unlock(&md->mtx);
 	if (d.flush)
 		d.flush_result = md_flush_place(md, err);
 	r = parallel_for(d.n, md_bulk_width(md), publish_one, &d, d.flush_result ? NULL : err);
-	pthread_mutex_unlock(&md->commit_mtx);
+	fair_mutex_unlock(&md->commit_mtx);
 	return r ? r : (int)d.n;
 }
 

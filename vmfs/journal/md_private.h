@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 #include <sys/queue.h>
 
+#include "common/fair_mutex.h"
 #include "vmfs/ondisk/fmt_journal.h"
 #include "vmfs/journal/md.h"
 #include "vmfs/journal/md_bulk.h"
@@ -253,6 +254,7 @@ struct md {
 	/* transaction */
 	bool txn_active;
 	unsigned seal_wanted;           /* who wants to seal goes before who wants to begin */
+	unsigned txn_next, txn_serving; /* tickets, so that a series of transactions starves no other thread */
 	struct md_txn txn;              /* contents: the thread that began it */
 
 	/* journal; set while no other thread is there */
@@ -269,7 +271,7 @@ struct md {
 	atomic_bool dead;
 	struct err dead_err;
 
-	pthread_mutex_t commit_mtx;     /* one commit or release at a time; taken before mtx */
+	struct fair_mutex commit_mtx;   /* one commit or release at a time; taken before mtx */
 	uint8_t *desc_buf, *commit_buf; /* commit_mtx */
 	uint32_t *order;                /* commit_mtx: entries by address */
 	pthread_t thread;

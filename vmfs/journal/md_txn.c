@@ -44,8 +44,12 @@ static int trim_locks(struct md *md, struct err *err)
 /* 1: began; 0: the batch has no room, or too many locks are held; -errno.  mtx held. */
 static int try_begin(struct md *md, unsigned max_sectors, struct err *err)
 {
-	while (!md->dead && (md->txn_active || md->seal_wanted))
+	const unsigned ticket = md->txn_next++;
+
+	while (!md->dead && (md->txn_active || md->seal_wanted || md->txn_serving != ticket))
 		pthread_cond_wait(&md->changed, &md->mtx);
+	if (++md->txn_serving != md->txn_next)
+		pthread_cond_broadcast(&md->changed);
 	if (md->dead)
 		return md_dead_error(md, err);
 	if (!md_batch_room(md, md->running, max_sectors)) {

@@ -67,6 +67,7 @@ void fake_slot(const struct lkm *host, uint64_t journal_voff, struct hb *hb)
 bool lkm_lease_ok(const struct lkm *lkm) { return lkm->lease; }
 uint64_t lkm_slot_voff(const struct lkm *lkm) { return lkm->slot_voff; }
 uint64_t lkm_gen(const struct lkm *lkm) { return lkm->gen; }
+bool lkm_changes_take_turns(const struct lkm *lkm) { (void)lkm; return false; }
 void lkm_owner(const struct lkm *lkm, struct vuuid *owner) { *owner = lkm->owner; }
 
 static bool holds(const struct lkm *lkm, const struct lock_rec *rec)

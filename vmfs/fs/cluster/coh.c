@@ -360,10 +360,12 @@ static bool is_time_to_judge(const struct patience *p)
 	return p->looks % JUDGE_EVERY == JUDGE_EVERY - 1;
 }
 
-/* As often as they are given, but hosts not in step. */
+#define HOSTS_PER_NAP 4u
+
+/* As often as they are given, but hosts not in step.  All hosts together poll no faster than a few do. */
 static unsigned nap_ms(const struct coh *c, const struct patience *p)
 {
-	const unsigned poll = c->fs->turn.poll_ms, soon = poll / 5;
+	const unsigned poll = c->fs->turn.poll_ms * (1 + c->fs->space.npeers / HOSTS_PER_NAP), soon = poll / 5;
 	const uint64_t now = clock_boot_ns();
 
 	if (p->looks < 4)

@@ -34,17 +34,14 @@ static bool has_journal(const struct lkm_host *host)
 
 int full_note_write(struct vmfs_fs *fs, bool full, struct err *err)
 {
-	MEM_AUTO struct lkm_host *hosts = NULL;
-	const int n = scan_slots(fs, &hosts, err);
+	const struct hb self = { .addr = lkm_slot_voff(fs->host), .gen = lkm_gen(fs->host) };
+	const struct note note = full ? note_of(&self) : (struct note){ 0 };
+	int rc;
 
-	for (int i = 0; i < n; i++) {
-		const struct hb *hb = &hosts[i].hb;
-		const struct note note = full ? note_of(hb) : (struct note){ 0 };
-
-		if (has_journal(&hosts[i]) && hb->addr == lkm_slot_voff(fs->host) && hb->gen == lkm_gen(fs->host))
-			return data_write(fs, &note, sizeof(note), hb->journal_voff + NOTE_OFF, err);
-	}
-	return n < 0 ? n : 0;
+	pthread_mutex_lock(&fs->space.notes_mtx);
+	rc = data_write(fs, &note, sizeof(note), fs->journal.voff + NOTE_OFF, err);
+	pthread_mutex_unlock(&fs->space.notes_mtx);
+	return rc;
 }
 
 int full_note_find(struct vmfs_fs *fs, struct err *err)

@@ -32,6 +32,19 @@ static int locate(struct vmfs_inode *dir, const char *name, struct file_place *a
 	return fd_voff_of(dir->fs, entry.fd_addr, &at->lock_voff, err);
 }
 
+static int locate_path(struct vmfs_fs *fs, const char *path, struct file_place *at, struct err *err)
+{
+	struct vmfs_inode *dir;
+	char name[256];
+	int rc = vmfs_path_parent(fs, path, &dir, name, err);
+
+	if (rc)
+		return rc;
+	rc = (int)COH_RUN(fs, err, locate(dir, name, at, err));
+	vmfs_iput(dir, 1);
+	return rc;
+}
+
 static bool is_held_here(struct vmfs_fs *fs, uint32_t id)
 {
 	bool held = false;
@@ -95,14 +108,8 @@ int vmfs_file_holder(struct vmfs_fs *fs, const char *path, bool (*open_here)(voi
 		     struct vmfs_holder *holder, struct err *err)
 {
 	struct file_place at = { 0 };
-	struct vmfs_inode *dir;
-	char name[256];
-	int rc = vmfs_path_parent(fs, path, &dir, name, err);
+	int rc = locate_path(fs, path, &at, err);
 
-	if (rc)
-		return rc;
-	rc = (int)COH_RUN(fs, err, locate(dir, name, &at, err));
-	vmfs_iput(dir, 1);
 	if (rc)
 		return rc;
 	/* The lock of a file that this host has just created is not on disk yet. */
@@ -113,6 +120,31 @@ int vmfs_file_holder(struct vmfs_fs *fs, const char *path, bool (*open_here)(voi
 	if (!rc && fs->host && ((open_here && open_here(ctx, at.id)) || is_held_here(fs, at.id)))
 		rc = describe(fs, lkm_slot_voff(fs->host), lkm_gen(fs->host), holder, err);
 	return turn_check(fs, rc, err);
+}
+
+_Static_assert(VMFS_MAX_READERS == LOCK_MAX_HOLDERS, "readers are the holders of a read-only lock");
+
+int vmfs_file_readers(struct vmfs_fs *fs, const char *path, struct vmfs_readers *readers, struct err *err)
+{
+	struct file_place at = { 0 };
+	struct lock_rec lock;
+	int rc = locate_path(fs, path, &at, err);
+
+	*readers = (struct vmfs_readers){ 0 };
+	if (!rc)
+		rc = fd_read_lock(fs, at.lock_voff, &lock, err);
+	if (rc || lock.mode != LOCK_READ_ONLY)
+		return rc;
+	for (uint32_t i = 0; i < lock.num_holders; i++) {
+		struct vmfs_holder holder = { 0 };
+
+		rc = describe(fs, lock.holders[i].hb_addr, lock.holders[i].hb_gen, &holder, err);
+		if (rc < 0)
+			return rc;
+		readers->hosts += (unsigned)rc;
+		readers->local |= holder.local;
+	}
+	return 0;
 }
 
 int vmfs_other_holder(struct vmfs_inode *inode, struct vmfs_holder *holder, struct err *err)

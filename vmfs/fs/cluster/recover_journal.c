@@ -105,7 +105,6 @@ static int find_free(struct vmfs_fs *fs, struct res_place *p, uint64_t *lock, ui
 		if (taken < 0 || !atomic_load(&fs->crowd) || i == CLAIM_TRIES)
 			break;
 		res_unreserve(p->r, p->cluster, p->resource, 1);
-		res_forget_summary(p->r);
 	}
 	res_unreserve(p->r, p->cluster, p->resource, 1);
 	return rc;

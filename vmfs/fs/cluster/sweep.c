@@ -9,12 +9,15 @@
 #define NOT_SEEN 0u /* no lock has this epoch */
 
 struct sweep {
+	struct sweep *outer;
+	unsigned depth;
 	struct vmfs_fs *fs;
 	size_t n;
 	struct vmfs_lock_seen lock[]; /* sorted by address */
 };
 
 static THREAD_LOCAL struct sweep *current;
+static THREAD_LOCAL unsigned depth; /* also counts the sweeps that have failed */
 
 static int by_address(const void *a, const void *b)
 {
@@ -44,20 +47,33 @@ static void observe(struct vmfs_fs *fs, struct vmfs_lock_seen *lock, size_t n)
 	}
 }
 
+static const struct vmfs_lock_seen *find(const struct vmfs_fs *fs, uint64_t voff)
+{
+	const struct vmfs_lock_seen key = { .voff = voff }, *found = NULL;
+
+	for (const struct sweep *s = current; s && !found; s = s->outer)
+		if (s->fs == fs)
+			found = bsearch(&key, s->lock, s->n, sizeof(key), by_address);
+	return found;
+}
+
 void vmfs_sweep_begin(struct vmfs_fs *fs, const uint32_t *ids, size_t n)
 {
 	TURN_AUTO use = { 0 };
 	struct err ignored;
 	struct sweep *s;
 
+	depth++;
 	if (turn_enter(&use, fs, &ignored) || !atomic_load(&fs->crowd))
 		return;
 	s = mem_zalloc(sizeof(*s) + n * sizeof(s->lock[0]));
 	if (!s)
 		return;
+	s->outer = current;
+	s->depth = depth;
 	s->fs = fs;
 	for (size_t i = 0; i < n; i++)
-		if (!fd_voff_of(fs, ids[i], &s->lock[s->n].voff, NULL))
+		if (!fd_voff_of(fs, ids[i], &s->lock[s->n].voff, NULL) && !find(fs, s->lock[s->n].voff))
 			s->n++;
 	qsort(s->lock, s->n, sizeof(s->lock[0]), by_address);
 	for (size_t first = 0, end = 0; first < s->n; first = end) {
@@ -70,18 +86,19 @@ void vmfs_sweep_begin(struct vmfs_fs *fs, const uint32_t *ids, size_t n)
 
 void vmfs_sweep_end(void)
 {
-	mem_free(current);
-	current = NULL;
+	struct sweep *s = current;
+
+	if (s && s->depth == depth) {
+		current = s->outer;
+		mem_free(s);
+	}
+	depth--;
 }
 
 bool coh_sweep_find(struct vmfs_fs *fs, uint64_t voff, struct vmfs_lock_seen *seen)
 {
-	const struct vmfs_lock_seen key = { .voff = voff }, *found;
-	const struct sweep *s = current;
+	const struct vmfs_lock_seen *found = find(fs, voff);
 
-	if (!s || s->fs != fs)
-		return false;
-	found = bsearch(&key, s->lock, s->n, sizeof(key), by_address);
 	if (!found || found->epoch == NOT_SEEN || found->epoch != md_guard_epoch(fs->md, voff))
 		return false;
 	*seen = *found;

@@ -264,13 +264,12 @@ static void forget_all(struct vmfs_fs *fs, bool crowd)
 {
 	atomic_store(&fs->crowd, crowd);
 	md_set_guarded(fs->md, crowd);
-	for (int k = 0; k < VMFS_RES_KINDS; k++)
-		if (fs->res[k].present) {
-			atomic_store(&fs->res[k].stale, true);
-			if (crowd)
-				res_start_apart(fs, &fs->res[k]);
-		}
+	for (int k = 0; k < VMFS_RES_KINDS && crowd; k++)
+		if (fs->res[k].present)
+			res_start_apart(fs, &fs->res[k]);
 	fs_follow_hosts(fs);
+	atomic_store(&fs->space.mode_changed, true);
+	space_wake(fs);
 }
 
 static int try_take(struct vmfs_fs *fs, uint64_t *token, struct err *err)

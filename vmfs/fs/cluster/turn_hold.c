@@ -132,6 +132,8 @@ int vmfs_hold_shared(struct vmfs_inode *inode, struct err *err)
 				turn_leave(&use);
 				return is_there(inode, err);
 			}
+			if (i == SHARE_TRIES - 1)       /* this error names the limit of readers */
+				break;
 		}
 		turn_leave(&use);
 		if (!rc && atomic_load(&inode->shared)) {

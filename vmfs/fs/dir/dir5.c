@@ -377,7 +377,7 @@ static bool should_move_up(struct vmfs_fs *fs, const struct vmfs_fd *fd)
 	bool room;
 
 	if (fd->zla != VMFS_ZLA_SB || fd->num_blocks != MANY_SUB_BLOCKS ||
-	    res_load_summary(fs, fb, NULL))
+	    res_count_once(fb, NULL))
 		return false;
 	pthread_mutex_lock(&fb->mtx);
 	room = fb->free_total != 0;

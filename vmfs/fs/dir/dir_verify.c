@@ -68,7 +68,7 @@ static int count_unnamed(struct vmfs_fs *fs, uint64_t *unnamed, struct err *err)
 	MEM_AUTO uint8_t *named = mem_calloc(hdr.num_resources, 1);
 	MEM_AUTO uint32_t *dirs = mem_calloc(hdr.num_resources, sizeof(*dirs));
 	struct census c = { .fs = fs, .hdr = &hdr, .named = named, .dirs = dirs };
-	struct vmfs_statfs st;
+	struct res *files = &fs->res[VMFS_RES_FD];
 
 	*unnamed = 0;
 	if (!named || !dirs)
@@ -76,7 +76,7 @@ static int count_unnamed(struct vmfs_fs *fs, uint64_t *unnamed, struct err *err)
 	note_name(&c, VMFS_ROOT_ID, true);
 	for (uint64_t i = 0; i < c.ndirs; i++)
 		note_entries(&c, dirs[i]);
-	if (!vmfs_statfs(fs, &st, NULL) && st.files - st.files_free == c.nnamed)
+	if (!res_recount(files, NULL) && files->h.num_resources - files->free_total == c.nnamed)
 		return 0;
 	for (uint64_t i = 0; i < hdr.num_resources; i++)
 		if (!named[i])

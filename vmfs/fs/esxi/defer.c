@@ -75,9 +75,10 @@ static void reload(struct vmfs_fs *fs)
 	md_set_cached(fs->md);
 	md_set_guarded(fs->md, atomic_load(&fs->crowd));
 	fs_follow_hosts(fs);
-	for (int k = 0; k < VMFS_RES_KINDS; k++)
-		if (fs->res[k].present)
-			res_forget_summary(&fs->res[k]);
+	for (int k = 0; k < VMFS_RES_KINDS; k++) {
+		res_doubt(&fs->res[k], 0, UINT64_MAX);
+		fs->res[k].counted = false;
+	}
 }
 
 static int join(struct vmfs_fs *fs, struct err *err)
@@ -100,8 +101,10 @@ static int join(struct vmfs_fs *fs, struct err *err)
 		rc = turn_take(fs, err);
 	if (!rc) {
 		reload(fs);
-		rc = res_check_writable(fs, err);
+		rc = space_meet_peers(fs, err);
 	}
+	if (!rc)
+		rc = res_check_writable(fs, err);
 	if (!rc)
 		rc = fs_start_host(fs, &fs->defer.params, err);
 	if (!rc)

@@ -196,24 +196,13 @@ static int commit_split(struct op *op, int rc, const struct split *s, struct err
 {
 	struct vmfs_fs *fs = op->fs;
 	struct res *fb = &fs->res[VMFS_RES_FB];
-	const uint64_t n = s->child.num;
+	const uint64_t n = s->child.num, seq = md_running_seq(fs->md);
 
 	rc = op_end(op, rc ? rc : write_split(op, s, err), err);
 	if (rc)
 		return rc;
 	pthread_mutex_lock(&fb->mtx);
-	if (!fb->summary_loaded) {
-		fb->uncounted = true;
-	} else if (!(fb->split[n / 8] >> (n % 8) & 1)) {
-		fb->split[n / 8] |= (uint8_t)(1u << (n % 8));
-		fb->free[n] = (uint16_t)s->child.free;
-		fb->free_total += s->child.free;
-		fs->lfb_split++;
-		if (s->owner)
-			fs->lfb_used--;
-		else
-			fs->lfb_free--;
-	}
+	res_count_changed(fb, n, fb->count[n].lfb == RES_LFB_SPLIT ? fb->count[n].free : s->child.free, seq);
 	pthread_mutex_unlock(&fb->mtx);
 	return 0;
 }
@@ -298,7 +287,7 @@ bool lfb_split_free(struct vmfs_fs *fs)
 	uint64_t total, start;
 
 	pthread_mutex_lock(&fb->mtx);
-	total = fs->lfb_free ? lfb->h.num_resources : 0;
+	total = fs->lfbs[RES_LFB_FREE] ? lfb->h.num_resources : 0;
 	start = fb->cursor;
 	pthread_mutex_unlock(&fb->mtx);
 	for (uint64_t i = 0; i < total; i++) {
@@ -335,7 +324,7 @@ void lfb_ensure_free(struct vmfs_fs *fs, uint64_t blocks)
 	bool low;
 
 	pthread_mutex_lock(&fb->mtx);
-	low = fs->lfb_free && !res_summary(fs, fb, NULL) && fb->free_total < blocks;
+	low = fs->lfbs[RES_LFB_FREE] && fb->free_total < blocks;
 	pthread_mutex_unlock(&fb->mtx);
 	if (low)
 		(void)lfb_split_free(fs);

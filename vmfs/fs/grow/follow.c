@@ -84,8 +84,8 @@ static void follow_volume(struct vmfs_fs *fs)
 		stay_behind(fs, now.vol.logical_size, refresh.cause ? &refresh : &err);
 		return;
 	}
-	for (int kind = 0; kind < VMFS_RES_KINDS && fs->left_behind; kind++)
-		atomic_store(&fs->res[kind].stale, true);
+	if (fs->left_behind)
+		atomic_store(&fs->space.outdated, true);
 	fs->left_behind = false;
 	fs_volume_grew(fs);
 	log_info("vmfs", "the volume has grown to %llu bytes on %d devices",
@@ -105,43 +105,74 @@ static int extend(struct sysfile *sf, const struct sysfile *fresh)
 	return 0;
 }
 
+static bool has_grown(struct vmfs_fs *fs, const struct res *r, struct vmfs_res_hdr *h)
+{
+	uint8_t raw[512];
+	uint64_t voff;
+
+	return r->present && r->h.r_per_c && !sysfile_voff(fs, r->file, r->hdr_off, sizeof(raw), &voff, NULL) &&
+	       !md_read(fs->md, NULL, MD_UNGUARDED, voff, raw, sizeof(raw), NULL) &&
+	       !vmfs_res_hdr_decode(&fs->g, r->kind, raw, sizeof(raw), h, NULL) &&
+	       h->num_resources > r->h.num_resources;
+}
+
+static void adopt_header(struct res *r, const struct vmfs_res_hdr *h)
+{
+	const uint64_t first_changed = r->h.num_resources / r->h.r_per_c;
+
+	pthread_mutex_lock(&r->mtx);
+	if (!r->count || !res_counts_extend(r, h->num_clusters, NULL)) {
+		r->h = *h;
+		res_doubt_locked(r, first_changed, UINT64_MAX);
+		r->counted = false;
+	}
+	pthread_mutex_unlock(&r->mtx);
+}
+
 /* Header and descriptor are written at once but not read at once: the new counts are believed when the
  * file is long enough for them, else the next time. */
 static void follow_resources(struct vmfs_fs *fs, struct res *r)
 {
 	struct sysfile fresh = { 0 };
 	struct vmfs_res_hdr h;
-	uint8_t raw[512];
-	uint64_t voff;
 
-	if (sysfile_voff(fs, r->file, r->hdr_off, sizeof(raw), &voff, NULL) ||
-	    md_read(fs->md, NULL, MD_UNGUARDED, voff, raw, sizeof(raw), NULL) ||
-	    vmfs_res_hdr_decode(&fs->g, r->kind, raw, sizeof(raw), &h, NULL) ||
-	    h.num_resources <= r->h.num_resources)
-		return;
-	if (!sysfile_load(fs, r->file->fd_addr, r->file->fd_voff, &fresh, NULL) &&
+	if (has_grown(fs, r, &h) && !sysfile_load(fs, r->file->fd_addr, r->file->fd_voff, &fresh, NULL) &&
 	    fresh.nblocks >= r->file->nblocks && vmfs_res_file_length(&fs->g, &h) <= fresh.length &&
-	    !extend(r->file, &fresh)) {
-		pthread_mutex_lock(&r->mtx);
-		mem_free(r->free);
-		r->free = NULL;
-		r->summary_loaded = false;
-		r->h = h;
-		pthread_mutex_unlock(&r->mtx);
-	}
+	    !extend(r->file, &fresh))
+		adopt_header(r, &h);
 	sysfile_free(&fresh);
 }
 
+/* Each may need those before it. */
+static const enum vmfs_res_kind kinds[] = {
+	VMFS_RES_PB2, VMFS_RES_PB, VMFS_RES_SB, VMFS_RES_LFB, VMFS_RES_FB, VMFS_RES_FD,
+};
+
 static void follow_all(struct vmfs_fs *fs)
 {
-	static const enum vmfs_res_kind kinds[] = {
-		VMFS_RES_PB2, VMFS_RES_PB, VMFS_RES_SB, VMFS_RES_LFB, VMFS_RES_FB, VMFS_RES_FD,
-	};
-
 	follow_volume(fs);
 	for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
-		if (fs->res[kinds[i]].present && fs->res[kinds[i]].h.r_per_c)
-			follow_resources(fs, &fs->res[kinds[i]]);
+		follow_resources(fs, &fs->res[kinds[i]]);
+}
+
+int fs_follow_resources(struct vmfs_fs *fs, struct err *err)
+{
+	for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
+		struct res *r = &fs->res[kinds[i]];
+		struct vmfs_res_hdr h;
+		int rc;
+
+		if (!has_grown(fs, r, &h))
+			continue;
+		rc = coh_write(fs, r->file->fd_voff, LOCK_TYPE_FD, err);
+		if (rc)
+			return rc;
+		pthread_mutex_lock(&fs->grow_mtx);
+		follow_volume(fs);
+		follow_resources(fs, r);
+		pthread_mutex_unlock(&fs->grow_mtx);
+	}
+	return 0;
 }
 
 void fs_follow_hosts(struct vmfs_fs *fs)

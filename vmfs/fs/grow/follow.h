@@ -12,6 +12,8 @@ bool fs_follow_growth(struct vmfs_fs *fs, bool now);
 void fs_follow_volume(struct vmfs_fs *fs);
 /* Another host had the turn. */
 void fs_follow_hosts(struct vmfs_fs *fs);
+/* The same inside a scope, for the resource files that have grown.  It reads them under their locks. */
+int fs_follow_resources(struct vmfs_fs *fs, struct err *err);
 
 /* ---- while this host cannot access the space that another has added ---- */
 

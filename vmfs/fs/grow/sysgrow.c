@@ -50,38 +50,23 @@ static int commit(struct sysgrow *g, struct err *err)
 	return op_end(&op, rc, err);
 }
 
-void sysgrow_publish(struct sysgrow *g)
+void sysgrow_publish(struct sysgrow *g, uint64_t seq)
 {
 	struct res *r = g->r;
 
 	pthread_mutex_lock(&r->mtx);
-	g->old_free = r->free;
-	if (r->summary_loaded) {
-		memcpy(g->free, r->free, g->old.num_clusters * sizeof(*g->free));
-		for (uint64_t c = g->old.num_clusters; c < g->h.num_clusters; c++)
-			g->free[c] = (uint16_t)vmfs_res_cluster_total(&g->h, c);
-		if (g->old.num_resources % g->old.r_per_c) {
-			uint64_t c = g->old.num_clusters - 1;
+	for (uint64_t c = g->old.num_resources / g->old.r_per_c; c < g->h.num_clusters; c++) {
+		uint32_t free = vmfs_res_cluster_total(&g->h, c);
 
-			g->free[c] = (uint16_t)(g->free[c] + vmfs_res_cluster_total(&g->h, c) -
-						vmfs_res_cluster_total(&g->old, c));
-		}
-		g->free[g->old.num_clusters] = (uint16_t)(g->free[g->old.num_clusters] - g->self);
-		r->free_total += g->h.num_resources - g->old.num_resources - g->self;
-		r->free = g->free;
+		if (c < g->old.num_clusters)
+			free = g->last_free;
+		else if (c == g->old.num_clusters)
+			free -= g->self;
+		res_count_changed(r, c, free, seq);
 	}
 	sysfile_extend(g->sf, g->nblocks, g->length);
-	if (g->lfb) {
+	if (g->lfb)
 		g->lfb->h = g->lfb_h;
-		if (r->split) {
-			memcpy(g->split, r->split, g->old.num_clusters / 8 + 1);
-			for (uint64_t c = g->old.num_clusters; c < g->h.num_clusters; c++)
-				g->split[c / 8] = (uint8_t)(g->split[c / 8] | 1u << (c % 8));
-			g->old_split = r->split;
-			r->split = g->split;
-		}
-		g->fs->lfb_split += g->h.num_clusters - g->old.num_clusters;
-	}
 	r->h = g->h;
 }
 
@@ -89,18 +74,9 @@ void sysgrow_settle(struct sysgrow *g, bool committed)
 {
 	struct res *r = g->r;
 
-	/* What others may still look at stays until the end of the step, and nobody who reserves does
-	 * without the mutex. */
-	if (g->old_split)
-		g->split = g->old_split;        /* to be freed */
 	if (!committed) {               /* the journal died: nobody will write again */
 		r->h = g->old;
-		if (r->summary_loaded) {
-			r->free_total -= g->h.num_resources - g->old.num_resources - g->self;
-			r->free = g->old_free;
-		}
-	} else if (r->summary_loaded) {
-		g->free = g->old_free;  /* to be freed */
+		r->free_total -= min_u64(r->free_total, g->h.num_resources - g->old.num_resources - g->self);
 	}
 	pthread_mutex_unlock(&r->mtx);
 }
@@ -140,7 +116,7 @@ static int grow_step(struct vmfs_fs *fs, enum vmfs_res_kind kind, uint64_t limit
 		g.lfb_h = g.lfb_old = g.lfb->h;
 	}
 	/* read from the disk, so before there are headers that are not there yet */
-	rc = res_load_summary(fs, r, err);
+	rc = res_count_once(r, err);
 	lfb_ensure_free(fs, SYSGROW_BLOCKS);
 	if (!rc && fs->left_behind && g.inode->fd.length > g.sf->length)        /* mapped in the new space */
 		rc = fs_reach(fs, fs->g.volume_bytes - 1, err);
@@ -150,11 +126,9 @@ static int grow_step(struct vmfs_fs *fs, enum vmfs_res_kind kind, uint64_t limit
 		rc = sysfile_room(g.sf, g.nblocks, err);
 	if (!rc) {
 		sysgrow_append_blocks(&g);
-		g.free = mem_calloc(g.h.num_clusters + 1, sizeof(*g.free));
-		g.split = mem_calloc(g.h.num_clusters / 8 + 1, 1);
-		if (!g.free || !g.split)
-			rc = err_set(err, ERR_NOMEM, "free counts of %llu clusters",
-				     (unsigned long long)g.h.num_clusters);
+		pthread_mutex_lock(&r->mtx);
+		rc = res_counts_extend(r, g.h.num_clusters, err);
+		pthread_mutex_unlock(&r->mtx);
 	}
 	if (!rc)
 		rc = ensure_pointer_blocks(&g, err);
@@ -163,8 +137,6 @@ static int grow_step(struct vmfs_fs *fs, enum vmfs_res_kind kind, uint64_t limit
 	if (!rc)
 		rc = commit(&g, err);
 	sysgrow_drop_runs(&g);
-	mem_free(g.free);
-	mem_free(g.split);
 	vmfs_iput(g.inode, 1);
 	if (rc)
 		err_wrap(err, "more %ss", vmfs_res_kind_to_str(kind));

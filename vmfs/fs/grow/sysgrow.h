@@ -21,7 +21,7 @@ int sysgrow_blocks(struct vmfs_fs *fs, const struct progress *progress, struct e
 
 /* For op_end(): what becomes true in memory with the commit of @g's operation.  Between both calls
  * nobody can reserve resources of this kind. */
-void sysgrow_publish(struct sysgrow *g);
+void sysgrow_publish(struct sysgrow *g, uint64_t seq);
 void sysgrow_settle(struct sysgrow *g, bool committed);
 
 #endif

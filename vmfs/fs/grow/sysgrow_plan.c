@@ -139,7 +139,7 @@ static uint64_t allowed_blocks(struct sysgrow *g)
 	struct res *fb = &g->fs->res[VMFS_RES_FB];
 	uint64_t free;
 
-	if (res_load_summary(g->fs, fb, NULL))
+	if (res_count_once(fb, NULL))
 		return 0;
 	pthread_mutex_lock(&fb->mtx);
 	free = fb->free_total;

@@ -24,13 +24,11 @@ struct sysgrow {
 	/* file blocks that large ones are split into: a cluster for each (vmfs.md 5.6); else NULL */
 	struct res *lfb;
 	struct vmfs_res_hdr lfb_h, lfb_old;
-	uint8_t *split, *old_split;     /* bit per cluster; owned */
 	uint64_t nblocks, length;       /* of the file, after */
 	struct sysgrow_run runs[SYSGROW_RUNS];     /* new file blocks */
 	unsigned nruns;
 	uint32_t self;                  /* more new blocks: the first of those that this step adds to the volume */
-	uint16_t *free;                 /* for all clusters after it; owned */
-	uint16_t *old_free;
+	uint32_t last_free;             /* resources of the former last cluster, if that has grown */
 };
 
 /* sysgrow_plan.c */

@@ -93,6 +93,8 @@ static int fill_cluster(struct sysgrow *g, struct op *op, const struct counts *n
 					 vmfs_res_cluster_total(n->old, c), &cl, err);
 	if (rc)
 		return rc;
+	if (n->kind == g->r->kind)
+		g->last_free = cl.free + total - cl.total;
 	add_resources(n, &cl, cl.total, total);
 	cl.total = total;
 	vmfs_cluster_encode(geom, n->kind, &cl, raw);
