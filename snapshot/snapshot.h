@@ -157,6 +157,9 @@ struct snap_store_ops {
 	void (*references)(struct snap_store *s, const char *root, const struct snap_ref_query *q);
 	/* The file or directory is about to change: take its on-disk lock now, by updating its change time.  May be NULL. */
 	void (*claim)(struct snap_store *s, const char *path);
+	/* As list(), for a @found that only reads the small files there, as they are now.  May be NULL. */
+	int (*scan)(struct snap_store *s, const char *dir, bool (*found)(void *ctx, const char *name), void *ctx,
+		    struct err *err);
 };
 struct snap_store {
 	const struct snap_store_ops *ops;

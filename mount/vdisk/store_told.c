@@ -142,6 +142,17 @@ static int told_mkdir(struct snap_store *s, const char *path, struct err *err)
 	return r;
 }
 
+static int told_scan(struct snap_store *s, const char *dir, bool (*found)(void *ctx, const char *name),
+		     void *ctx, struct err *err)
+{
+	MEM_AUTO char *own = NULL;
+	struct snap_store *of;
+	const char *at;
+	int r = find(told(s), dir, &of, &at, &own, err);
+
+	return r ? r : (of->ops->scan ?: of->ops->list)(of, at, found, ctx, err);
+}
+
 static int told_list(struct snap_store *s, const char *dir, bool (*found)(void *ctx, const char *name),
 		     void *ctx, struct err *err)
 {
@@ -319,7 +330,7 @@ static int wrap(struct vmfs_fs *const *fs, size_t n, const struct vdisk_live_nam
 {
 	static const struct snap_store_ops ops = {
 		.open = told_open, .unlink = told_unlink, .rename = told_rename, .mkdir = told_mkdir,
-		.list = told_list, .sync = told_sync, .map_lun = told_map_lun, .same = told_same,
+		.list = told_list, .scan = told_scan, .sync = told_sync, .map_lun = told_map_lun, .same = told_same,
 		.local = told_local, .volume = told_volume, .full_name = told_full_name, .volumes = told_volumes, .close = told_close,
 		.copy_owner = told_copy_owner, .vmfs_version = told_vmfs_version, .references = told_references,
 		.claim = told_claim,

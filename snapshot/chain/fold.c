@@ -142,6 +142,7 @@ static bool is_left_over(struct snap_store *s, const char *child, const char *pa
 {
 	struct vmdk_desc c, p;
 	struct marker m;
+	struct memo *memo;
 	bool embedded, used = false;
 
 	if (read_marker(s, child, &m) || !(m.above[0] || all) || desc_load(s, child, &c, &embedded, NULL))
@@ -152,7 +153,10 @@ static bool is_left_over(struct snap_store *s, const char *child, const char *pa
 		return false;
 	used = p.cid != m.after;
 	vmdk_desc_fini(&p);
-	return !used && !snap_children(s, child, any, &used, NULL) && !used;
+	memo = memo_use(NULL);
+	used = used || snap_children(s, child, any, &used, NULL) || used;
+	memo_use(memo);
+	return !used;
 }
 
 struct sweep { struct snap_store *s; const char *parent, *but; bool all; char *found; };
@@ -173,7 +177,12 @@ static int sweep(struct snap_store *s, const char *parent, const char *but, bool
 	int r = snap_children(s, parent, look_left_over, &w, err);
 
 	if (!r && w.found) {
+		struct memo *memo = memo_use(NULL);
+
 		r = delete_one(s, w.found, err);
+		if (memo)
+			memo_forget(memo, w.found);
+		memo_use(memo);
 	}
 	mem_free(w.found);
 	return r;

@@ -48,7 +48,7 @@ static bool look(void *ctx, const char *name)
 	return !l->ended;
 }
 
-int link_parent(struct snap_store *s, const char *path, char **parent, struct err *err)
+static int read_parent(struct snap_store *s, const char *path, char **parent, struct err *err)
 {
 	const char *hint;
 	struct vmdk_desc d;
@@ -65,6 +65,19 @@ int link_parent(struct snap_store *s, const char *path, char **parent, struct er
 		r = err_set(err, ERR_NOMEM, "%s", path);
 	vmdk_desc_fini(&d);
 	return r;
+}
+
+int link_parent(struct snap_store *s, const char *path, char **parent, struct err *err)
+{
+	struct memo_file *known = memo_file(path);
+	int r;
+
+	if (!known)
+		return read_parent(s, path, parent, err);
+	r = known->parent_known ? 0 : read_parent(s, path, &known->parent, err);
+	known->parent_known = !r;
+	*parent = known->parent ? mem_strdup(known->parent) : NULL;
+	return known->parent && !*parent ? err_set(err, ERR_NOMEM, "%s", path) : r;
 }
 
 bool snap_disk_is_instant(struct snap_store *s, const char *disk)
@@ -127,7 +140,7 @@ int snap_children(struct snap_store *s, const char *path,
 	struct lister l = { s, same, dir, found, ctx, false };
 	MEM_AUTO char *clones = NULL;
 	char *rest, *name;
-	int r = dir && same ? s->ops->list(s, dir, look, &l, err) : err_set(err, ERR_NOMEM, "%s", path);
+	int r = dir && same ? ss_scan(s, dir, look, &l, err) : err_set(err, ERR_NOMEM, "%s", path);
 
 	if (!r && !l.ended)
 		r = clones_read(s, path, &clones, err);

@@ -179,6 +179,41 @@ int ss_read_file(struct snap_store *s, const char *path, size_t max, char **data
 	return r;
 }
 
+int ss_scan(struct snap_store *s, const char *dir, bool (*found)(void *ctx, const char *name), void *ctx,
+	    struct err *err)
+{
+	return (s->ops->scan ?: s->ops->list)(s, dir, found, ctx, err);
+}
+
+struct examination {
+	int (*examine)(void *ctx, struct err *err);
+	void *ctx;
+	struct err *err;
+	bool done;
+	int result;
+};
+
+static bool examine_once(void *ctx, const char *name)
+{
+	struct examination *e = ctx;
+
+	(void)name;
+	e->result = e->examine(e->ctx, e->err);
+	e->done = true;
+	return false;
+}
+
+int ss_examine(struct snap_store *s, const char *file, int (*examine)(void *ctx, struct err *err), void *ctx,
+	       struct err *err)
+{
+	MEM_AUTO char *dir = s->ops->scan ? path_dirname(file) : NULL;
+	struct examination e = { .examine = examine, .ctx = ctx, .err = err };
+
+	if (dir)
+		(void)s->ops->scan(s, dir, examine_once, &e, NULL);
+	return e.done ? e.result : examine(ctx, err);
+}
+
 bool ss_same(struct snap_store *s, const char *a, const char *b)
 {
 	return strcmp(a, b) == 0 || (s->ops->same && s->ops->same(s, a, b));

@@ -5,6 +5,7 @@
 
 #include "common/str.h"
 #include "snapshot/snapshot.h"
+#include "snapshot/store/memo.h"
 
 #define VMDK_SECTOR 512u
 
@@ -52,6 +53,12 @@ bool ss_same(struct snap_store *s, const char *a, const char *b);
 bool ss_same_dir(struct snap_store *s, const char *a, const char *b);
 /* Do both name one link, however they spell its directory, and whether it's there or not? */
 bool ss_is_link(struct snap_store *s, const char *a, const char *b);
+/* The store's scan(), or else its list(). */
+int ss_scan(struct snap_store *s, const char *dir, bool (*found)(void *ctx, const char *name), void *ctx,
+	    struct err *err);
+/* Calls @examine once, within a scan() of the directory of @file if the store has that. */
+int ss_examine(struct snap_store *s, const char *file, int (*examine)(void *ctx, struct err *err), void *ctx,
+	       struct err *err);
 int ss_sync_dir_of(struct snap_store *s, const char *path, struct err *err);
 /* Directories that machines lie in, until @found returns false: roots of volumes, and what is right below them, also files; the
  * same for the directory that @near, a directory, lies in. */

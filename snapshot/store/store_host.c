@@ -335,7 +335,7 @@ static int host_room(struct snap_file *f, uint64_t *free, uint64_t *unit, struct
 	return 0;
 }
 
-/* On a shared VMFS volume, statfs() reads every cluster header, so it is the last resort. */
+/* On a shared VMFS volume, statfs() may read from the LUN, so it is the last resort. */
 static bool is_on_fuse(const struct host_file *h)
 {
 	struct statfs fs;
@@ -596,11 +596,30 @@ static int host_sync(struct snap_store *s, const char *dir, struct err *err)
 	return r;
 }
 
+/* False also without a memo, because the answer would cost as much as it saves. */
+static bool has_one_name(const char *path)
+{
+	struct memo_file *known = memo_file(path);
+	struct anchor_path at;
+	struct stat st;
+
+	if (!known || known->one_name)
+		return known;
+	at = anchor_resolve(path);
+	if (fstatat(at.fd, at.name, &st, AT_SYMLINK_NOFOLLOW))
+		known->one_name = errno == ENOENT;
+	else
+		known->one_name = S_ISREG(st.st_mode) && st.st_nlink == 1;
+	return known->one_name;
+}
+
 static bool host_same(struct snap_store *s, const char *a, const char *b)
 {
 	struct stat x, y;
 
 	(void)s;
+	if (strcasecmp(path_basename(a), path_basename(b)) != 0 && has_one_name(a) && has_one_name(b))
+		return false;
 	return anchor_stat(a, &x) == 0 && anchor_stat(b, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
 }
 

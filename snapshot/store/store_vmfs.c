@@ -467,8 +467,23 @@ static int vol_mkdir(struct snap_store *s, const char *path, struct err *err)
 	return r;
 }
 
-static int vol_list(struct snap_store *s, const char *path,
-		    bool (*found)(void *ctx, const char *name), void *ctx, struct err *err)
+/* Includes the root, "." and "..", through which the paths of the entries lead. */
+static void sweep_listing(struct vmfs_fs *fs, const struct vmfs_dirlist *list)
+{
+	const size_t n = vmfs_dirlist_count(list);
+	MEM_AUTO uint32_t *ids = mem_calloc(n + 1, sizeof(*ids));
+	struct vmfs_dirlist_entry e = { .id = VMFS_ROOT_ID };
+
+	for (size_t i = 0; ids && i <= n; i++) {
+		if (i)
+			vmfs_dirlist_get(list, i - 1, &e);
+		ids[i] = e.id;
+	}
+	vmfs_sweep_begin(fs, ids, ids ? n + 1 : 0);
+}
+
+static int each_name(struct snap_store *s, const char *path, bool sweep,
+		     bool (*found)(void *ctx, const char *name), void *ctx, struct err *err)
 {
 	struct vmfs_inode *dir;
 	struct vmfs_dirlist *list;
@@ -480,6 +495,8 @@ static int vol_list(struct snap_store *s, const char *path,
 	vmfs_iput(dir, 1);
 	if (r)
 		return r;
+	if (sweep)
+		sweep_listing(store_of(s)->fs, list);
 	for (size_t i = 2; i < vmfs_dirlist_count(list); i++) {
 		struct vmfs_dirlist_entry e;
 
@@ -487,8 +504,22 @@ static int vol_list(struct snap_store *s, const char *path,
 		if (!found(ctx, e.name))
 			break;
 	}
+	if (sweep)
+		vmfs_sweep_end();
 	vmfs_dirlist_free(list);
 	return 0;
+}
+
+static int vol_list(struct snap_store *s, const char *path, bool (*found)(void *ctx, const char *name), void *ctx,
+		    struct err *err)
+{
+	return each_name(s, path, false, found, ctx, err);
+}
+
+static int vol_scan(struct snap_store *s, const char *path, bool (*found)(void *ctx, const char *name), void *ctx,
+		    struct err *err)
+{
+	return each_name(s, path, true, found, ctx, err);
 }
 
 static int vol_map_lun(struct snap_store *s, const char *path, const char *device, uint64_t *bytes,
@@ -615,7 +646,8 @@ static void vol_references(struct snap_store *s, const char *root, const struct 
 
 static const struct snap_store_ops store_ops = {
 	.open = vol_open, .unlink = vol_unlink, .rename = vol_rename, .mkdir = vol_mkdir,
-	.list = vol_list, .sync = vol_sync, .map_lun = vol_map_lun, .same = vol_same, .local = vol_local,
+	.list = vol_list, .scan = vol_scan, .sync = vol_sync, .map_lun = vol_map_lun, .same = vol_same,
+	.local = vol_local,
 	.full_name = vol_full_name, .volumes = vol_volumes, .close = vol_store_close,
 	.references = vol_references, .claim = vol_claim,
 	.copy_owner = vol_copy_owner, .vmfs_version = vol_vmfs_version,

@@ -114,6 +114,14 @@ static int volumes_mkdir(struct snap_store *s, const char *path, struct err *err
 	return of ? of->ops->mkdir(of, path, err) : not_here(path, err);
 }
 
+static int volumes_scan(struct snap_store *s, const char *dir, bool (*found)(void *ctx, const char *name), void *ctx,
+			struct err *err)
+{
+	struct snap_store *of = find(s, dir, &dir);
+
+	return of ? ss_scan(of, dir, found, ctx, err) : not_here(dir, err);
+}
+
 static int volumes_list(struct snap_store *s, const char *dir, bool (*found)(void *ctx, const char *name), void *ctx,
 			struct err *err)
 {
@@ -203,7 +211,8 @@ static void volumes_references(struct snap_store *s, const char *root, const str
 
 static const struct snap_store_ops store_ops = {
 	.open = volumes_open, .unlink = volumes_unlink, .rename = volumes_rename, .mkdir = volumes_mkdir,
-	.list = volumes_list, .sync = volumes_sync, .map_lun = volumes_map_lun, .same = volumes_same,
+	.list = volumes_list, .scan = volumes_scan, .sync = volumes_sync, .map_lun = volumes_map_lun,
+	.same = volumes_same,
 	.local = volumes_local, .volume = volumes_volume, .full_name = volumes_full_name, .volumes = volumes_each, .close = volumes_close,
 	.references = volumes_references,
 	.copy_owner = volumes_copy_owner, .vmfs_version = volumes_vmfs_version,

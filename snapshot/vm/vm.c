@@ -236,6 +236,11 @@ int vm_save_vmsd(struct snap_vm *vm, struct err *err)
 	return r;
 }
 
+static int load(void *vm, struct err *err)
+{
+	return vm_load(vm, err);
+}
+
 int snap_vm_open(struct snap_store *s, const char *vmx, unsigned flags, struct snap_vm **out,
 		 struct err *err)
 {
@@ -253,7 +258,7 @@ int snap_vm_open(struct snap_store *s, const char *vmx, unsigned flags, struct s
 	vm->path = mem_strdup(vmx);
 	vm->vmsd_path = str_fmt("%.*s.vmsd", (int)n, vmx);
 	vm->stem = str_fmt("%.*s", (int)(n - (size_t)(path_basename(vmx) - vmx)), path_basename(vmx));
-	r = vm->path && vm->vmsd_path && vm->stem ? vm_load(vm, err) :
+	r = vm->path && vm->vmsd_path && vm->stem ? ss_examine(s, vmx, load, vm, err) :
 						    err_set(err, ERR_NOMEM, "%s", vmx);
 	/* Its text is of the same kind, and it would be a machine without disks. */
 	if (!r && dict_get(vm->vmx, "createType") && dict_get(vm->vmx, "parentCID"))

@@ -98,6 +98,7 @@ static int refuse_instant(struct snap_vm *vm, size_t at, size_t ndisks, struct e
 int snap_vm_delete(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params *p,
 		   struct err *err)
 {
+	MEMO_AUTO struct memo memo = { 0 };
 	struct snap_vm_info info;
 	bool left = false;
 	size_t at = 0;
@@ -123,8 +124,10 @@ int snap_vm_delete(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params
 		r = vm_find_clones(vm, err);
 	if (!r)
 		r = vm_pending_set(vm, "delete", uid, err);
+	memo_use(&memo);
 	for (size_t k = 0; k < info.ndisks && !r; k++)
 		r = plan_delete_disk(vm, at, k, p, &left, err);
+	memo_use(NULL);
 	if (!r && left)
 		r = dict_set(vm->vmsd, "snapshot.needConsolidate", "TRUE", err);
 	if (!r)
@@ -204,12 +207,15 @@ int snap_vm_consolidate(struct snap_vm *vm, const struct snap_vm_params *p, bool
 	r = vm_find_clones(vm, err);
 	for (unsigned k = 0; k < SNAP_MAX_LINKS && !r && pend.n; k++) {
 		const unsigned merges = vm->merges;
+		MEMO_AUTO struct memo memo = { 0 };
 
 		mem_free(*held);
 		*held = NULL;
 		r = vm_pending_set(vm, "delete", 0, err);
+		memo_use(&memo);
 		for (size_t i = 0; i < vm->ndisks && !r; i++)
 			r = plan_spare(vm, &vm->disk[i], held, err);
+		memo_use(NULL);
 		vm_pending(vm, &pend);
 		if (!r && pend.n)
 			r = vm_save_vmsd(vm, err);

@@ -15,7 +15,7 @@ static int on_moved(void *ctx, const char *parent, struct err *err)
 	return r ? r : vm_save_vmx(f->vm, err);
 }
 
-static int fold_link(struct snap_vm *vm, const char *node, const char *link, const char *above,
+static int fold_link(struct snap_vm *vm, struct memo *memo, const char *node, const char *link, const char *above,
 		     const struct snap_fold_moved *moved, const struct snap_vm_params *p, struct err *err)
 {
 	bool live = p->ops && p->ops->fold, clone = false;
@@ -40,34 +40,43 @@ static int fold_link(struct snap_vm *vm, const char *node, const char *link, con
 	}
 	if (!r && !live)
 		r = fold_known(vm->store, link, above, !clone, vm_may_fold, moved, p->progress, err);
+	memo_use(memo);
 	if (!r && vm_is_running(p))
 		r = vm_load_vmx(vm, err);
+	memo_use(NULL);
 	return r;
 }
 
 /* Fold @link, unless nobody needs it: then that has been done. */
-static int fold_one(struct snap_vm *vm, const char *node, const char *link, const char *parent,
+static int fold_one(struct snap_vm *vm, struct memo *memo, const char *node, const char *link, const char *parent,
 		    const struct snap_vm_params *p, struct err *err)
 {
 	struct folding f = { vm, node };
-	const struct snap_fold_moved told = { on_moved, &f }, *moved = vm_is_used(vm, link) ? &told : NULL;
+	const struct snap_fold_moved told = { on_moved, &f }, *moved;
 	struct vm_kids k = { 0 };
 	bool there, frozen = false;
-	/* What an interrupted fold has only left to be removed.  A disk in use: who has it has done that. */
-	int r = vm_is_running(p) ? 0 : fold_sweep(vm->store, parent, NULL, err);
+	int r;
 
+	memo_use(memo);
+	moved = vm_is_used(vm, link) ? &told : NULL;
+	/* What an interrupted fold has only left to be removed.  A disk in use: who has it has done that. */
+	r = vm_is_running(p) ? 0 : fold_sweep(vm->store, parent, NULL, err);
 	there = ss_exists(vm->store, link);
 	if (!r)
 		r = vm_is_frozen(vm, link, 0, &frozen, err);
 
 	if (!r && there)
 		r = vm_count_kids(vm, link, &k, err);
+	memo_use(NULL);
+	memo_forget(memo, link);
+	if (!r && there && !k.n && !moved && !frozen)   /* unlike a fold, a removal makes no check of its own */
+		r = vm_count_kids(vm, link, &k, err);
 	if (!r && (!there || (!k.n && !moved && !frozen)))
 		r = vm_remove_remains(vm->store, link, err) ?: clones_forget(vm->store, parent, link, err);
 	else if (!r && moved && k.n)
 		r = err_set(err, ERR_REFUSED, "%s is the parent of %s", link, k.first);
 	else if (!r)
-		r = fold_link(vm, node, link, k.first, moved, p, err);
+		r = fold_link(vm, memo, node, link, k.first, moved, p, err);
 	mem_free(k.first);
 	return r;
 }
@@ -121,6 +130,7 @@ static int check_merged(struct snap_vm *vm, size_t i, struct err *err)
 int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const struct snap_vm_params *p, struct err *err)
 {
 	const struct dict *d;
+	MEMO_AUTO struct memo memo = { 0 };
 	MEM_AUTO bool *stays = mem_calloc(pend->n + 1, sizeof(*stays));
 	struct err why;
 	const char *node;
@@ -139,7 +149,7 @@ int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const st
 			break;
 		if (from && to) {
 			err_clear(&why);
-			r = fold_one(vm, node, from, to, p, &why);
+			r = fold_one(vm, &memo, node, from, to, p, &why);
 			vm->merges += !r;
 			/* somebody else lives on it since that was planned */
 			stays[i] = r && why.cause == ERR_REFUSED && ss_exists(vm->store, from);
@@ -157,8 +167,10 @@ int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const st
 				r = check_merged(vm, i, err);
 			else if (err)
 				*err = why;
-		} else if (from)
+		} else if (from) {
 			r = vm_remove_remains(vm->store, from, err);
+			memo_forget(&memo, from);
+		}
 		mem_free(from);
 		mem_free(to);
 	}
@@ -167,6 +179,7 @@ int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const st
 		r = vm_remove_state(vm, d, err);
 	if (!r)
 		r = vm_drop(vm, pend->uid, err);
+	memo_use(&memo);
 	for (size_t i = 0; i < pend->n && !r; i++) {
 		r = vm_pending_get(vm, i, &node, &from, &to, err);
 		if (r)

@@ -94,9 +94,18 @@ static int may_fold(struct snap_store *s, const char *vmx, const char *link, con
 	return r;
 }
 
+struct question { struct snap_store *s; const char *vmx, *link, *parent; bool top; };
+
+static int answer(void *ctx, struct err *err)
+{
+	const struct question *q = ctx;
+
+	return may_fold(q->s, q->vmx, q->link, q->parent, q->top, true, err);
+}
+
 int snap_vm_may_fold(struct snap_store *s, const char *vmx, const char *link, const char *parent, bool top, struct err *err)
 {
-	return may_fold(s, vmx, link, parent, top, true, err);
+	return ss_examine(s, vmx, answer, &(struct question){ s, vmx, link, parent, top }, err);
 }
 
 struct finder {
@@ -145,7 +154,7 @@ int vm_may_fold(struct snap_store *s, const char *link, bool top, struct err *er
 	if (r || !parent)               /* there is nothing to fold it into */
 		return r;
 	f.parent = parent;
-	r = s->ops->list(s, dir, ask, &f, err);
+	r = ss_scan(s, dir, ask, &f, err);
 	if (!r && !f.r)
 		refs_each_dir(s, dir, ask_dir, &f);
 	return r ? r : f.r;

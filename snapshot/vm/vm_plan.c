@@ -7,6 +7,7 @@
 
 int vm_check(const struct snap_vm *vm, struct err *err)
 {
+	MEMO_AUTO struct memo memo = { 0 };
 	char key[64];
 	const char *v;
 
@@ -18,6 +19,7 @@ int vm_check(const struct snap_vm *vm, struct err *err)
 			return err_set(err, ERR_REFUSED, "%s: scsi%zu is shared with other VMs",
 				       vm->path, i);
 	}
+	memo_use(&memo);
 	for (size_t i = 1; i < vm->ndisks; i++)         /* one of them is on a volume that isn't there */
 		for (size_t k = 0; k < i; k++)
 			if (ss_is_link(vm->store, vm->disk[i].path, vm->disk[k].path))
@@ -37,7 +39,7 @@ int vm_check(const struct snap_vm *vm, struct err *err)
 static bool is_taken(const struct snap_vm *vm, const char *from, const char *to, const char *path)
 {
 	(void)from;
-	return to && ss_is_link(vm->store, to, path);
+	return to && strcasecmp(path_basename(to), path_basename(path)) == 0 && ss_is_link(vm->store, to, path);
 }
 
 static bool is_none(struct snap_store *s, const char *at, const char *link)

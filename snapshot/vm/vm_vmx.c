@@ -56,9 +56,15 @@ static int add_disk(struct snap_vm *vm, const char *node, const char *file, stru
 static bool is_physical(const struct snap_vm *vm, const char *file)
 {
 	MEM_AUTO char *path = snap_resolve(vm->store, vm->path, file), *map = NULL;
+	struct memo_file *known = path ? memo_file(path) : NULL;
 	bool physical;
 
-	return path && !snap_disk_is_rdm(vm->store, path, &map, &physical, NULL) && physical;
+	if (known && known->is_virtual)
+		return false;
+	physical = path && !snap_disk_is_rdm(vm->store, path, &map, &physical, NULL) && physical;
+	if (known)
+		known->is_virtual = !physical;
+	return physical;
 }
 
 int vm_find_disks(struct snap_vm *vm, struct err *err)
