@@ -198,6 +198,8 @@ const char *mnt_below(const struct ctl_client *c, const char *path);
  * daemon is reachable in @control_dirs; or another -errno. */
 int mnt_file_holder(const char *path, const char *const *control_dirs, struct vmfs_holder *holder,
 		    struct err *err);
+/* vmfs_file_readers() for a real path on a mounted volume.  It reports no hosts if it cannot tell. */
+struct vmfs_readers mnt_file_readers(const char *path, const char *const *control_dirs);
 /* A descriptor of the process, readable when it has ended; the caller's.  -1. */
 int ctl_pidfd(const struct ctl_client *c);
 

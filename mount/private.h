@@ -352,6 +352,7 @@ int verb_heartbeats(struct verb_env *, const json_t *, int, json_t *, struct err
 int verb_hosts(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_locks(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_handover(struct verb_env *, const json_t *, int, json_t *, struct err *);
+int verb_readers(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_holder(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_references(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_stats(struct verb_env *, const json_t *, int, json_t *, struct err *);

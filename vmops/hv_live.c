@@ -50,28 +50,34 @@ static void end_part(struct part *p)
 
 /* ---- which process ---- */
 
-static bool is_new(void *seen, const json_t *greeting)
-{
-	for (size_t i = 0; i < json_array_size(seen); i++)
-		if (json_equal(json_array_get(seen, i), greeting))
-			return false;
-	json_array_append(seen, (json_t *)(uintptr_t)greeting);
-	return true;
-}
-
-/* Connects to a daemon whose greeting is not in @seen yet, and adds it.  Returns false if there are no more. */
-static bool next_process(const char *const *dirs, json_t *seen, struct ctl_client **c)
+/* Connects to one of @sockets, and removes it from them.  Returns false if there are no more. */
+static bool next_process(json_t *sockets, struct ctl_client **c)
 {
 	bool found = false;
 
-	for (unsigned i = 0; dirs[i] && !found; i++)
-		found = !ctl_search(dirs[i], is_new, seen, c);
+	while (!found && json_array_size(sockets)) {
+		found = !ctl_connect_path(json_string_value(json_array_get(sockets, 0)), c, NULL);
+		json_array_remove(sockets, 0);
+	}
 	return found;
 }
 
 static const char *vmx_for(const struct hv_live *l, const struct ctl_client *c)
 {
 	return json_equal(ctl_greeting(c), ctl_greeting(l->c)) ? l->vmx : l->real;
+}
+
+/* Spares the search a realpath() for each other disk. */
+static void put_namesakes_first(json_t *exports, const char *real)
+{
+	char disk[PATH_MAX];
+	json_t *x;
+	size_t i;
+
+	json_array_foreach(exports, i, x)
+		if (strcmp(path_basename(js_get(x, "disk", disk, sizeof(disk))), path_basename(real)) == 0 &&
+		    !json_array_insert(exports, 0, x))
+			json_array_remove(exports, i + 1);
 }
 
 /* Does the process serve a disk of the machine, that at @real if it isn't NULL?  *away: as in struct part. */
@@ -86,6 +92,8 @@ static bool serves(const struct hv_live *l, struct ctl_client *c, const char *re
 
 	json_decref(args);
 	js_get(ctl_greeting(c), "mountpoint", mp, sizeof(mp));
+	if (real)
+		put_namesakes_first(json_object_get(res, "exports"), real);
 	json_array_foreach(json_object_get(res, "exports"), i, x) {
 		const bool elsewhere = json_is_true(json_object_get(x, "elsewhere"));
 		char text[PATH_MAX], disk[PATH_MAX];
@@ -109,12 +117,12 @@ static bool serves(const struct hv_live *l, struct ctl_client *c, const char *re
 /* A disk that has moved while the machine runs is still served by the process of the volume where it was. */
 static void find_server(const struct hv_live *l, const char *real, struct part *p)
 {
-	json_auto_t *seen = json_array();
+	json_auto_t *sockets = ctl_volume_sockets(l->control_dirs);
 	struct ctl_client *c;
 
 	if (serves(l, p->c, real, &p->away))
 		return;
-	while (next_process(l->control_dirs, seen, &c)) {
+	while (next_process(sockets, &c)) {
 		if (!serves(l, c, real, &p->away)) {
 			ctl_close(c);
 			continue;
@@ -422,11 +430,11 @@ bool hv_live_has_all(const struct hv_live *l)
 
 bool hv_live_runs(const struct hv_live *l)
 {
-	json_auto_t *seen = json_array();
+	json_auto_t *sockets = ctl_volume_sockets(l->control_dirs);
 	struct ctl_client *c;
 	bool runs = serves(l, l->c, NULL, NULL);
 
-	while (!runs && next_process(l->control_dirs, seen, &c)) {
+	while (!runs && next_process(sockets, &c)) {
 		runs = serves(l, c, NULL, NULL);
 		ctl_close(c);
 	}
@@ -460,10 +468,21 @@ static void forget_at(struct ctl_client *c, const char *vmx)
 
 void hv_live_forget(const char *const *dirs, const char *vmx)
 {
-	json_auto_t *seen = json_array();
+	const struct ctl_survey survey = { .command = "exports", .timeout_ms = CTL_GREETING_MS };
+	json_auto_t *answers = ctl_survey_volumes(&survey, dirs), *sockets = json_array();
 	struct ctl_client *c;
+	json_t *answer, *x;
+	size_t i, k;
 
-	while (next_process(dirs, seen, &c)) {
+	json_array_foreach(answers, i, answer) {
+		bool unused = false;
+
+		json_array_foreach(json_object_get(json_object_get(answer, "reply"), "exports"), k, x)
+			unused |= !js_flag(x, "connected");
+		if (unused)
+			json_array_append(sockets, json_object_get(answer, "path"));
+	}
+	while (next_process(sockets, &c)) {
 		forget_at(c, vmx);
 		ctl_close(c);
 	}

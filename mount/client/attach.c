@@ -87,8 +87,11 @@ static bool contains(const char *source, const char *target, const void *path)
 /* Only the daemon of @path's own volume is worth waiting for. */
 int mnt_find(const char *path, const char *const *control_dirs, struct ctl_client **c)
 {
-	const int r = ctl_search_all(control_dirs, false, serves, (void *)(uintptr_t)path, c);
+	json_auto_t *hinted = ctl_hinted_sockets(control_dirs, path);
+	int r = ctl_search_among(hinted, false, serves, (void *)(uintptr_t)path, c);
 
+	if (r)
+		r = ctl_search_all(control_dirs, false, serves, (void *)(uintptr_t)path, c);
 	return r && mounts_any(contains, path) ? ctl_search_all(control_dirs, true, serves, (void *)(uintptr_t)path, c) : r;
 }
 

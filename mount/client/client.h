@@ -64,8 +64,16 @@ json_t *ctl_survey(const struct ctl_survey *s, const json_t *paths);
 /* The sockets of the vmfs-fuse daemons in @control_dirs, and a survey of them. */
 json_t *ctl_volume_sockets(const char *const *control_dirs);
 json_t *ctl_survey_volumes(const struct ctl_survey *s, const char *const *control_dirs);
+typedef bool ctl_greeting_test(void *ctx, const json_t *greeting);
 /* Connects to the first of those daemons whose greeting @is_it accepts.  -ENOENT. */
-int ctl_search_all(const char *const *control_dirs, bool patient, bool (*is_it)(void *ctx, const json_t *greeting),
-		   void *ctx, struct ctl_client **c);
+int ctl_search_all(const char *const *control_dirs, bool patient, ctl_greeting_test *is_it, void *ctx,
+		   struct ctl_client **c);
+int ctl_search_among(const json_t *sockets, bool patient, ctl_greeting_test *is_it, void *ctx, struct ctl_client **c);
+
+/* A symbolic link beside @socket leads from @mountpoint to it.  It is only a hint, so errors are ignored. */
+void ctl_hint_create(const char *socket, const char *mountpoint);
+void ctl_hint_remove(const char *socket, const char *mountpoint);
+/* The sockets that such links give for the mounts above @path. */
+json_t *ctl_hinted_sockets(const char *const *control_dirs, const char *path);
 
 #endif

@@ -168,7 +168,7 @@ json_t *ctl_survey_volumes(const struct ctl_survey *s, const char *const *contro
 }
 
 struct search {
-	bool (*is_it)(void *ctx, const json_t *greeting);
+	ctl_greeting_test *is_it;
 	void *ctx;
 	struct ctl_client **found;
 };
@@ -181,8 +181,7 @@ static bool connect_if_wanted(void *ctx, const json_t *answer)
 	       !ctl_connect_path(js_string(answer, "path"), s->found, NULL);
 }
 
-int ctl_search_all(const char *const *control_dirs, bool patient, bool (*is_it)(void *ctx, const json_t *greeting),
-		   void *ctx, struct ctl_client **c)
+int ctl_search_among(const json_t *sockets, bool patient, ctl_greeting_test *is_it, void *ctx, struct ctl_client **c)
 {
 	struct search search = { is_it, ctx, c };
 	const struct ctl_survey survey = {
@@ -190,6 +189,14 @@ int ctl_search_all(const char *const *control_dirs, bool patient, bool (*is_it)(
 	};
 
 	*c = NULL;
-	json_decref(ctl_survey_volumes(&survey, control_dirs));
+	json_decref(ctl_survey(&survey, sockets));
 	return *c ? 0 : -ENOENT;
+}
+
+int ctl_search_all(const char *const *control_dirs, bool patient, ctl_greeting_test *is_it, void *ctx,
+		   struct ctl_client **c)
+{
+	json_auto_t *sockets = ctl_volume_sockets(control_dirs);
+
+	return ctl_search_among(sockets, patient, is_it, ctx, c);
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Client side of the "holder" control command. */
+/* Client side of the control commands "holder" and "readers". */
 #include <libgen.h>
 #include <limits.h>
 #include <stdlib.h>
@@ -51,4 +51,17 @@ int mnt_file_holder(const char *path, const char *const *control_dirs, struct vm
 	json_decref(args);
 	ctl_close(client);
 	return r == -ENOENT ? -ENODATA : r;
+}
+
+struct vmfs_readers mnt_file_readers(const char *path, const char *const *control_dirs)
+{
+	json_auto_t *args = json_object(), *reply = NULL;
+	struct ctl_client *client;
+
+	if (!mnt_find(path, control_dirs, &client)) {
+		js_str(args, "path", mnt_below(client, path));
+		(void)ctl_call(client, "readers", args, -1, NULL, &reply, NULL);
+		ctl_close(client);
+	}
+	return (struct vmfs_readers){ (unsigned)js_number(reply, "hosts"), js_flag(reply, "local") };
 }

@@ -170,11 +170,22 @@ static bool has_name(void *ctx, const json_t *greeting)
 	return is_it || v->n == 2;
 }
 
+/* A socket is named after its volume's UUID, so only a label needs the greetings of all daemons. */
 static void look_for(const char *const *dirs, struct named *v)
 {
+	json_auto_t *all = ctl_volume_sockets(dirs), *named = json_array();
+	const size_t len = strlen(v->name);
 	struct ctl_client *c;
+	json_t *socket;
+	size_t i;
 
-	if (!ctl_search_all(dirs, false, has_name, v, &c))
+	json_array_foreach(all, i, socket) {
+		const char *file = path_basename(json_string_value(socket) ?: "");
+
+		if (strcspn(file, ".") == len && strncmp(file, v->name, len) == 0)
+			json_array_append(named, socket);
+	}
+	if (!ctl_search_among(json_array_size(named) ? named : all, false, has_name, v, &c))
 		ctl_close(c);
 }
 

@@ -404,6 +404,7 @@ int ctl_server_listen(struct mnt *m, struct ctl_server **out, struct err *err)
 int ctl_server_start(struct ctl_server *s, struct err *err)
 {
 	s->m->health = mnt_health_create(s->m);
+	ctl_hint_create(s->path, s->m->p.mountpoint);
 	s->started = !pthread_create(&s->thread, NULL, accept_main, s);
 	return s->started ? 0 : err_set(err, ERR_NOMEM, "control socket: thread");
 }
@@ -415,8 +416,10 @@ void ctl_server_stop(struct ctl_server *s)
 	if (!s)
 		return;
 	atomic_store(&s->stop, true);
-	if (lstat(s->path, &st) == 0 && st.st_ino == s->st.st_ino && st.st_dev == s->st.st_dev)
+	if (lstat(s->path, &st) == 0 && st.st_ino == s->st.st_ino && st.st_dev == s->st.st_dev) {
+		ctl_hint_remove(s->path, s->m->p.mountpoint);
 		unlink(s->path);
+	}
 	shutdown(s->sock, SHUT_RDWR);
 	if (s->started)
 		pthread_join(s->thread, NULL);

@@ -133,6 +133,8 @@ static void put_volume(json_t *res, const struct vmfs_fs_info *info)
 	js_u64(res, "block_bytes", info->block_bytes);
 	js_u64(res, "max_file_bytes", info->max_file_bytes);
 	js_bool(res, "lun_full", info->lun_full);
+	if (info->recovery_failures)
+		js_u64(res, "unrecovered_slot", info->recovery_slot);
 }
 
 /* ---- subscribers, under the mutex ---- */

@@ -24,6 +24,7 @@ static const struct verb verbs[] = {
 	{ "hosts", false, verb_hosts },
 	{ "locks", false, verb_locks },
 	{ "holder", false, verb_holder },
+	{ "readers", false, verb_readers },
 	{ "references", false, verb_references },
 	{ "stats", false, verb_stats },
 	{ "sync", false, verb_sync },

@@ -247,6 +247,22 @@ static bool is_open_for_writing(void *ctx, uint32_t id)
 	return found;
 }
 
+int verb_readers(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
+{
+	struct vmfs_readers readers;
+	char path[ARG_PATH_MAX];
+	int r = arg_str(args, "path", true, path, sizeof(path), err);
+
+	(void)fd;
+	if (!r)
+		r = vmfs_file_readers(env->fs, path, &readers, err);
+	if (r)
+		return r;
+	js_u64(res, "hosts", readers.hosts);
+	js_bool(res, "local", readers.local);
+	return 0;
+}
+
 /* The result is empty if no host holds the file. */
 int verb_holder(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
 {
