@@ -5,7 +5,8 @@
 #include "backup/private.h"
 
 #define INTERVAL_S 5u
-#define SETTLE_S 10u /* after a boot, for the datastores to be mounted */
+#define REREAD_ROUNDS 4u /* while no job is due; another host may have left a run unfinished */
+#define SETTLE_S 10u	 /* after a boot, for the datastores to be mounted */
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static json_t *busy; /* the names of the jobs that have a thread */
@@ -52,15 +53,31 @@ static void end_run(void *job)
 	json_decref(job);
 }
 
+static bool any_is_due(json_t *jobs, const json_t *document)
+{
+	const char *name;
+	json_t *job;
+
+	json_object_foreach(jobs, name, job)
+		if (backup_run_need(job, backup_job_state(document, job)))
+			return true;
+	return false;
+}
+
 static void *schedule(void *unused)
 {
 	const struct vm_env *env = hostd_env(hostd);
+	json_t *document = NULL;
 
-	for (sleep(SETTLE_S);; sleep(INTERVAL_S)) {
-		json_auto_t *jobs = vm_shared_read(env, BACKUP_SECTION), *document = NULL;
+	sleep(SETTLE_S);
+	for (unsigned round = 0;; round++, sleep(INTERVAL_S)) {
+		json_auto_t *jobs = vm_shared_read(env, BACKUP_SECTION);
 		const char *name;
 		json_t *job;
 
+		if (document && round % REREAD_ROUNDS && !any_is_due(jobs, document))
+			continue;
+		json_decrefp(&document);
 		if (!json_object_size(jobs) || !env->cluster->leads() || vm_host_is_shutting_down(env) ||
 		    cluster_document_read(CLUSTER_BACKUP_DOCUMENT, &document, NULL))
 			continue;

@@ -350,7 +350,7 @@ int config_reload(struct err *err)
 		r = check_datastore(member, err);
 	if (r)
 		return r;
-	r = vm_json_read(shared_path(path, member, "config.json"), CLUSTER_VERSION, &config, err);
+	r = document_read_cached(shared_path(path, member, "config.json"), &config, err);
 	if (r == -ENOENT || (r && err->cause == ERR_CORRUPT))
 		return config_open(member, NULL, &lock, &unused, err);
 	if (!r)

@@ -11,6 +11,10 @@
 #define UNSEEN_TICKS 12u
 #define YIELD_S 5u
 #define VACANCY_S 5u
+#define PRESENCE_US 2000000
+#define FRESH_S 3u	 /* a host with such a report needs no other sign of life */
+#define RENEWAL_S 60u	 /* of a lock, while nothing suggests that it is lost */
+#define RELOAD_ROUNDS 8u /* the hosts also send each other the configuration */
 #define REQUEST_FILE "coordinator.wanted"
 
 static _Atomic bool stands_in;
@@ -63,21 +67,65 @@ static bool has_live_holder(const json_t *member, const char *prefix, const char
 	       holder->alive;
 }
 
-/* Takes or checks the lock.  Without a @member, releases it. */
-static void keep_lock(const json_t *member, const char *name, struct hv_lock **lock)
+struct kept_lock {
+	struct hv_lock *lock;
+	uint64_t renewed_ns;
+	uint64_t daemon; /* of the datastore, at that time */
+};
+
+/* The process ID of the datastore's daemon, or 0 if that has no lease.  This costs no I/O. */
+static uint64_t usable_daemon(const json_t *member)
 {
+	json_auto_t *survey = vm_datastore_survey(cluster_state.env, js_string(member, "dir"));
+	const json_t *daemon = json_object_get(survey, vm_datastore_of(survey, js_string(member, "dir")));
+
+	return js_is(daemon, "lease", "ok") ? js_number(daemon, "pid") : 0;
+}
+
+static void drop_lock(struct kept_lock *k)
+{
+	if (k->lock)
+		hv_lock_abandon(k->lock);
+	k->lock = NULL;
+}
+
+/* Takes or checks the lock, and returns whether that was due.  A lock ends only with its mount or its file. */
+static bool keep_lock(const json_t *member, const char *name, bool in_doubt, struct kept_lock *k)
+{
+	const uint64_t daemon = usable_daemon(member);
 	struct vmfs_holder holder;
 	char path[PATH_MAX];
 
-	if (member && !*lock && check_datastore(member, NULL))
-		return;
-	if (*lock && (!member || hv_lock_renew(*lock, NULL))) {
-		hv_lock_abandon(*lock);
-		*lock = NULL;
-	}
+	if (k->lock && !in_doubt && daemon && daemon == k->daemon &&
+	    clock_boot_ns() - k->renewed_ns < RENEWAL_S * NS_PER_S)
+		return false;
+	if (!k->lock && check_datastore(member, NULL))
+		return true;
+	k->daemon = daemon;
+	k->renewed_ns = clock_boot_ns();
+	if (k->lock && hv_lock_renew(k->lock, NULL))
+		drop_lock(k);
 	/* An attempt on a held lock polls the LUN for a while before it fails. */
-	if (!*lock && member && (!has_live_holder(member, "", name, &holder) || holder.local))
-		(void)hv_lock_take(shared_path(path, member, name), lock, NULL);
+	if (!k->lock && (!has_live_holder(member, "", name, &holder) || holder.local))
+		(void)hv_lock_take(shared_path(path, member, name), &k->lock, NULL);
+	return true;
+}
+
+static bool is_fresh(const json_t *report)
+{
+	return report && clock_boot_ns() - js_number(report, "received") < FRESH_S * NS_PER_S;
+}
+
+static bool another_coordinates(void)
+{
+	json_auto_t *reports = reports_live();
+	const char *name;
+	json_t *report;
+
+	json_object_foreach(reports, name, report)
+		if (js_flag(report, "coordinator") && is_fresh(report) && !is_local_host(name))
+			return true;
+	return false;
 }
 
 bool coordinator_is_seen(void)
@@ -91,65 +139,91 @@ bool coordinator_is_seen(void)
 static void *election_thread(void *arg)
 {
 	MEM_AUTO char *dir = arg;
-	struct hv_lock *lock = NULL;
+	struct kept_lock k = { 0 };
 	char path[PATH_MAX];
 
 	for (unsigned unseen = 0;; usleep(ELECTION_US)) {
 		json_auto_t *member = member_at(dir), *still = NULL;
-		const bool was = lock != NULL, has_majority = json_object_size(config_part(member, "hosts")) > 2;
+		const bool was = k.lock != NULL, has_majority = json_object_size(config_part(member, "hosts")) > 2;
+		const bool rival = another_coordinates();
+		bool checked = false;
 
-		keep_lock(member, "coordinator", &lock);
 		if (!member)
-			return NULL;
+			break;
+		if (k.lock || !rival)
+			checked =
+				keep_lock(member, "coordinator", rival || (has_majority && !cluster_state.quorate), &k);
 		if (!(still = member_at(dir)))
 			continue;
-		cluster_state.has_lock = lock != NULL;
-		if (lock && !was)
+		cluster_state.has_lock = k.lock != NULL;
+		if (k.lock && !was)
 			hostd_event(cluster_state.hostd, "cluster.coordinator", js_string(member, "host"),
 				    "this host is now the coordinator");
-		unseen = has_majority && !lock && cluster_state.quorate && !coordinator_is_seen() ? unseen + 1 : 0;
+		unseen = has_majority && !k.lock && cluster_state.quorate && !coordinator_is_seen() ? unseen + 1 : 0;
 		if (unseen && unseen % UNSEEN_TICKS == 0 && !check_datastore(member, NULL))
 			(void)hv_write_new(shared_path(path, member, REQUEST_FILE), "", 0, 0600, NULL);
-		if (lock && !access(shared_path(path, member, REQUEST_FILE), F_OK) && !unlink(path) && was &&
-		    !cluster_state.quorate) {
+		if (k.lock && checked && !access(shared_path(path, member, REQUEST_FILE), F_OK) && !unlink(path) &&
+		    was && !cluster_state.quorate) {
 			cluster_state.has_lock = false;
-			keep_lock(NULL, NULL, &lock);
+			drop_lock(&k);
 			sleep(YIELD_S);
 		}
 	}
+	drop_lock(&k);
+	return NULL;
 }
 
-static void find_beating_hosts(const json_t *member)
+/* Reads the lock of a host only if the network disagrees with the last result, or if it is down and @thorough. */
+static void find_beating_hosts(const json_t *member, bool thorough)
 {
+	json_auto_t *before = shared_get(&cluster_state.beating), *reports = reports_live();
 	json_t *beating = json_object(), *host;
 	json_t *hosts = check_datastore(member, NULL) ? NULL : config_part(member, "hosts");
 	struct vmfs_holder holder;
 	const char *name;
 
-	json_object_foreach(hosts, name, host)
-		if (has_live_holder(member, "host-", name, &holder))
+	json_object_foreach(hosts, name, host) {
+		json_t *address = json_object_get(before, name);
+		const bool online = is_fresh(json_object_get(reports, name));
+
+		if (address && online)
+			json_object_set(beating, name, address);
+		else if ((address || online || thorough) && has_live_holder(member, "host-", name, &holder))
 			js_str(beating, name, holder.host);
+	}
 	shared_set(&cluster_state.beating, beating);
 }
 
 static void *presence_thread(void *arg)
 {
 	MEM_AUTO char *dir = arg;
-	struct hv_lock *lock = NULL;
+	json_auto_t *published = NULL;
+	struct kept_lock k = { 0 };
 	char name[PATH_MAX];
 	struct err err;
 
-	for (unsigned failures = 0;; usleep(cluster_state.is_current ? 2000000 : ELECTION_US)) {
-		json_auto_t *member = member_at(dir);
+	for (unsigned round = 0, failures = 0;; round++, usleep(cluster_state.is_current ? PRESENCE_US : ELECTION_US)) {
+		json_auto_t *member = member_at(dir), *state = host_state_current(cluster_state.env),
+			    *reports = reports_live();
+		const bool cut_off = json_object_size(reports) * 2 <= json_object_size(config_part(member, "hosts"));
+		const bool thorough = failures || cut_off || !cluster_state.is_current || round % RELOAD_ROUNDS == 0;
+		int r = 0;
 
-		keep_lock(member, path_format(name, "host-%s", js_string(member, "host") ?: ""), &lock);
 		if (!member)
-			return NULL;
-		find_beating_hosts(member);
-		failures = config_reload(&err) || inventory_publish(&err) ? failures + 1 : 0;
+			break;
+		keep_lock(member, path_format(name, "host-%s", js_string(member, "host") ?: ""), false, &k);
+		find_beating_hosts(member, thorough);
+		if (thorough || !k.daemon)
+			r = config_reload(&err);
+		if (!r && (thorough || state != published))
+			r = inventory_publish(&err);
+		shared_set(&published, json_incref(state));
+		failures = r ? failures + 1 : 0;
 		if (failures == (cluster_state.is_current ? 10 : 100)) /* not while the datastore is being mounted */
 			hostd_event(cluster_state.hostd, "cluster.error", NULL, "%s", err.msg);
 	}
+	drop_lock(&k);
+	return NULL;
 }
 
 static void start_threads(const char *dir)

@@ -8,6 +8,7 @@
 #include <sys/wait.h>
 
 #include "cluster/private.h"
+#include "cluster/report_delta.h"
 
 #define TICK_MS 100
 #define RESTART_S 3u
@@ -22,8 +23,10 @@ static struct {
 	bool connected, failed;
 	cpg_handle_t cpg;
 	quorum_handle_t quorum;
-	json_t *hosts; /* as in its configuration file */
-	json_t *sent;  /* the last report */
+	json_t *hosts;	  /* as in its configuration file */
+	json_t *sent;	  /* the last report, as its receivers have it */
+	json_t *received; /* likewise, by node ID: this host may not know the name yet */
+	size_t broadcasts;
 } corosync;
 
 static const char *program(void)
@@ -130,10 +133,17 @@ static const char *host_name(uint32_t node)
 static void on_message(cpg_handle_t cpg, const struct cpg_name *group, uint32_t node, uint32_t pid, void *data,
 		       size_t len)
 {
-	json_auto_t *report = host_name(node) ? json_loadb(data, len, 0, NULL) : NULL;
+	json_auto_t *message = json_loadb(data, len, 0, NULL), *report = NULL;
+	char id[16];
 
 	(void)cpg, (void)group, (void)pid;
-	if (js_number(report, "protocol") == CLUSTER_VERSION)
+	snprintf(id, sizeof(id), "%u", node);
+	corosync.received = corosync.received ?: json_object();
+	report = report_delta_apply(json_object_get(corosync.received, id), message);
+	if (js_number(report, "protocol") != CLUSTER_VERSION)
+		return;
+	json_object_set(corosync.received, id, report);
+	if (host_name(node))
 		report_store(host_name(node), report);
 }
 
@@ -225,16 +235,40 @@ static bool is_due(const json_t *report)
 	return js_number(report, "sequence") - js_number(corosync.sent, "sequence") > NS_PER_S / 2;
 }
 
+static bool all_read_deltas(json_t *reports)
+{
+	const char *name;
+	json_t *report;
+
+	json_object_foreach(reports, name, report)
+		if (!js_flag(report, "reads_deltas"))
+			return false;
+	return true;
+}
+
+/* Corosync delivers messages in order and without gaps, and a change of the membership clears corosync.sent. */
+static void broadcast(json_t *own, json_t *reports)
+{
+	const bool brief = corosync.sent && corosync.broadcasts % REPORT_FULL_EVERY && all_read_deltas(reports);
+	json_auto_t *message = brief ? report_delta_create(corosync.sent, own, corosync.broadcasts) : json_incref(own);
+	char *text = json_dumps(message, JSON_COMPACT);
+
+	if (text &&
+	    cpg_mcast_joined(corosync.cpg, CPG_TYPE_AGREED, &(struct iovec){ text, strlen(text) }, 1) == CS_OK) {
+		shared_set(&corosync.sent, report_delta_apply(corosync.sent, message));
+		corosync.broadcasts++;
+	}
+	free(text);
+}
+
 static void exchange(const json_t *member)
 {
 	json_auto_t *reports = shared_get(&cluster_state.reports);
 	json_t *own = json_object_get(reports, js_string(member, "host"));
-	char *text = own && is_due(own) ? json_dumps(own, JSON_COMPACT) : NULL;
 	int quorate;
 
-	if (text && cpg_mcast_joined(corosync.cpg, CPG_TYPE_AGREED, &(struct iovec){ text, strlen(text) }, 1) == CS_OK)
-		shared_set(&corosync.sent, json_incref(own));
-	free(text);
+	if (own && is_due(own))
+		broadcast(own, reports);
 	if (quorum_getquorate(corosync.quorum, &quorate) == CS_OK)
 		cluster_state.quorate = quorate;
 	if (cpg_dispatch(corosync.cpg, CS_DISPATCH_ALL) != CS_OK)

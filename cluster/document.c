@@ -2,23 +2,67 @@
 /* What higher layers share between hosts: JSON files on the datastore, and settings in the configuration. */
 #include "cluster/private.h"
 
+#define SETTLED_NS (2 * NS_PER_S) /* the times of files are in seconds */
+
+/* The cache has, by path: a "stamp", "since" when the file has had it, and once that has settled, the "content". */
+int document_read_cached(const char *path, json_t **content, struct err *err)
+{
+	static json_t *cache;
+	const uint64_t stamp = vm_file_stamp(path) >> 1;
+	const bool missing = !stamp && errno == ENOENT;
+	const uint64_t now = clock_boot_ns();
+	json_auto_t *before = shared_get(&cache);
+	const json_t *known = json_object_get(before, path);
+	const uint64_t since = stamp && stamp == js_number(known, "stamp") ? js_number(known, "since") : now;
+	const bool settled = now > since + SETTLED_NS;
+	json_t *after, *entry;
+	int r;
+
+	*content = settled ? json_incref(json_object_get(known, "content")) : NULL;
+	if (*content)
+		return 0;
+	if (missing)
+		return err_sys(err, ENOENT, "%s", path);
+	r = vm_json_read(path, CLUSTER_VERSION, content, err);
+	if (r)
+		return r;
+	after = json_copy(before) ?: json_object();
+	entry = js_obj(after, path);
+	js_u64(entry, "stamp", stamp);
+	js_u64(entry, "since", since);
+	if (settled)
+		json_object_set(entry, "content", *content);
+	shared_set(&cache, after);
+	return 0;
+}
+
 static char *document_path(char path[PATH_MAX], const json_t *member, const char *name)
 {
 	return path_format(path, "%s/%s.json", js_string(member, "dir") ?: cluster_state.env->state_dir, name);
 }
 
-int cluster_document_read(const char *name, json_t **document, struct err *err)
+static int read_document(const char *name, bool for_edit, json_t **document, struct err *err)
 {
-	json_auto_t *member = shared_get(&cluster_state.member);
+	json_auto_t *member = shared_get(&cluster_state.member), *cached = NULL;
 	char path[PATH_MAX];
 	int r = member ? check_datastore(member, err) : 0;
 
-	if (!r)
-		r = vm_json_read(document_path(path, member, name), CLUSTER_VERSION, document, err);
+	document_path(path, member, name);
+	if (!r && for_edit)
+		r = vm_json_read(path, CLUSTER_VERSION, document, err);
+	else if (!r)
+		r = document_read_cached(path, &cached, err);
+	if (!r && cached)
+		*document = json_deep_copy(cached);
 	if (r != -ENOENT)
 		return r;
 	*document = json_pack("{s:i}", "version", CLUSTER_VERSION);
 	return 0;
+}
+
+int cluster_document_read(const char *name, json_t **document, struct err *err)
+{
+	return read_document(name, false, document, err);
 }
 
 int cluster_document_edit(const char *name, int (*edit)(json_t *document, void *ctx, struct err *err), void *ctx,
@@ -33,7 +77,7 @@ int cluster_document_edit(const char *name, int (*edit)(json_t *document, void *
 	if (r)
 		return r;
 	pthread_mutex_lock(&mutex);
-	r = cluster_document_read(name, &document, err);
+	r = read_document(name, true, &document, err);
 	if (!r)
 		r = edit(document, ctx, err);
 	if (!r)

@@ -1,19 +1,18 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 #include "cluster/ha_policy.h"
 
-#define FRESH_REPORT_S 4u
 #define FIRST_BACKOFF_S 5ull
 #define MAX_BACKOFF_S 300u
 #define STABLE_S 600u
 
 /* A VM that is only starting may still fail to. */
-static bool is_known_to_run(const struct vm_record *vm, uint64_t now_ns)
+bool ha_is_known_to_run(const struct vm_record *vm, uint64_t now_ns)
 {
 	const struct vm_status *status = vm_record_status(vm);
 
 	if (!vm_status_is_active(status) || !status->pid)
 		return false;
-	return status == &vm->local || now_ns < status->heard_ns + FRESH_REPORT_S * NS_PER_S;
+	return status == &vm->local || now_ns < status->heard_ns + HA_FRESH_REPORT_S * NS_PER_S;
 }
 
 enum ha_action ha_decide(const struct vm_record *vm, const struct ha_policy *policy, const struct ha_history *history,
@@ -21,7 +20,7 @@ enum ha_action ha_decide(const struct vm_record *vm, const struct ha_policy *pol
 {
 	const bool due = now_ns >= history->check_at_ns;
 
-	if (!is_known_to_run(vm, now_ns))
+	if (!ha_is_known_to_run(vm, now_ns))
 		return due ? HA_ACTION_CHECK : HA_ACTION_WAIT;
 	if (!vm_guest_failure(vm_record_status(vm), &policy->monitoring))
 		return HA_ACTION_NONE;
@@ -32,7 +31,7 @@ enum ha_action ha_decide(const struct vm_record *vm, const struct ha_policy *pol
 
 bool ha_is_stable(const struct vm_record *vm, const struct ha_history *history, uint64_t now_ns)
 {
-	return is_known_to_run(vm, now_ns) && now_ns > history->restarted_ns + STABLE_S * NS_PER_S;
+	return ha_is_known_to_run(vm, now_ns) && now_ns > history->restarted_ns + STABLE_S * NS_PER_S;
 }
 
 void ha_count_restart(struct ha_history *history, uint64_t now_ns)

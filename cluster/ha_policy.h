@@ -5,6 +5,8 @@
 
 #include "hostd/hostd.h"
 
+#define HA_FRESH_REPORT_S 4u
+
 struct ha_policy {
 	struct vm_monitoring monitoring;
 	uint64_t max_restarts;
@@ -24,6 +26,7 @@ enum ha_action {
 	HA_ACTION_GIVE_UP,   /* the guest has failed at the restart limit, and is left for inspection */
 };
 
+bool ha_is_known_to_run(const struct vm_record *vm, uint64_t now_ns);
 enum ha_action ha_decide(const struct vm_record *vm, const struct ha_policy *policy, const struct ha_history *history,
 			 uint64_t now_ns);
 /* Has the VM run long enough to start with a new count? */

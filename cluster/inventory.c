@@ -285,12 +285,21 @@ static int enter_changes(struct vm_call *c, json_t *config)
 	return r;
 }
 
+static bool has_pending(const json_t *member)
+{
+	json_auto_t *state = host_state_current(cluster_state.env);
+	json_auto_t *names = pending_names(json_object_get(state, "vms"), json_object_get(state, "cluster_vms"),
+					   config_part(member, "vms"));
+
+	return !state || json_object_size(names);
+}
+
 int inventory_publish(struct err *err)
 {
-	json_auto_t *member = shared_get(&cluster_state.member),
-		    *trial = json_deep_copy(json_object_get(member, "config"));
+	json_auto_t *member = shared_get(&cluster_state.member);
+	json_auto_t *trial = member && has_pending(member) ? json_deep_copy(json_object_get(member, "config")) : NULL;
 	struct vm_call c = { .env = cluster_state.env, .err = err };
-	int r = member ? enter_changes(&c, trial) : UNCHANGED;
+	int r = trial ? enter_changes(&c, trial) : UNCHANGED;
 
 	if (!r)
 		r = config_edit(&c, false, enter_changes);

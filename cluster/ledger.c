@@ -35,9 +35,11 @@ static bool plans_on(struct model *m, uint64_t hosts)
 static int refuse(const struct model *m, struct err *err)
 {
 	json_auto_t *move = model_describe(m, &m->moves[0]);
+	const bool by_rule =
+		m->moves[0].reason == PLAN_FORBIDDEN && m->in.rules[m->moves[0].rule].type != PLAN_FEW_HOSTS;
 
 	return err_set(err, ERR_REFUSED, "%s; see 'hv %s'", js_string(move, "reason"),
-		       m->moves[0].reason == PLAN_FORBIDDEN ? "drs rule list" : "cluster status");
+		       by_rule ? "drs rule list" : "cluster status");
 }
 
 /* The host checks its datastores and networks by itself, with better messages. */

@@ -12,6 +12,7 @@ struct loader {
 	const json_t *excluded;
 	json_t *registered; /* .vmx: name */
 	json_t *index;	    /* registered name: an array of the planner's indexes */
+	json_t *users;	    /* likewise, by the path of each disk that is outside its VM's folder */
 };
 
 static const char *text_at(const json_t *array, int i)
@@ -82,6 +83,11 @@ static const char *registered_name(const struct loader *l, const char *vmx)
 	return NULL;
 }
 
+static void add_index(json_t *map, const char *key, size_t index)
+{
+	json_array_append_new(json_object_get(map, key) ?: js_arr(map, key), json_integer((json_int_t)index));
+}
+
 static void add_vm(struct loader *l, const char *vmx, const json_t *vm, int host, bool arriving)
 {
 	struct model *m = l->m;
@@ -112,8 +118,9 @@ static void add_vm(struct loader *l, const char *vmx, const json_t *vm, int host
 		v->preferred |= (uint64_t)has_extras(l, h, home, vmx, needs) << h;
 	}
 	if (name)
-		json_array_append_new(json_object_get(l->index, name) ?: js_arr(l->index, name),
-				      json_integer((json_int_t)m->in.n_vms));
+		add_index(l->index, name, m->in.n_vms);
+	for (size_t i = 1; i < json_array_size(json_object_get(needs, "paths")); i++) /* the first is the .vmx */
+		add_index(l->users, text_at(json_object_get(needs, "paths"), (int)i), m->in.n_vms);
 	m->in.n_vms++;
 }
 
@@ -191,6 +198,61 @@ static int add_rule(struct loader *l, const char *name, const json_t *rule, stru
 	return 0;
 }
 
+static bool is_full_base(json_t *to_place, const char *path)
+{
+	json_t *requirements;
+	const char *vmx;
+
+	json_object_foreach(to_place, vmx, requirements)
+		if (string_index(json_object_get(requirements, "full_bases"), path) >= 0)
+			return true;
+	return false;
+}
+
+/* A base disk that is @full may also be open on hosts outside the cluster. */
+static int add_base_limit(struct model *m, const char *path, const json_t *users, bool full, struct err *err)
+{
+	struct plan_rule *p = &m->in.rules[m->in.n_rules];
+	uint64_t hosts = 0;
+
+	if (!full && json_array_size(users) < VMFS_MAX_READERS)
+		return 0;
+	p->vms = mem_calloc(json_array_size(users), sizeof(int));
+	if (!p->vms)
+		return err_set(err, ERR_NOMEM, "plan");
+	m->in.n_rules++;
+	json_array_append_new(m->rules, json_string(path));
+	for (; p->n_vms < json_array_size(users); p->n_vms++) {
+		const int vm = (int)json_integer_value(json_array_get(users, p->n_vms));
+
+		p->vms[p->n_vms] = vm;
+		if (m->in.vms[vm].host != PLAN_NONE)
+			hosts |= 1ull << m->in.vms[vm].host;
+	}
+	p->type = PLAN_FEW_HOSTS;
+	p->max_hosts = full ? __builtin_popcountll(hosts) : (int)VMFS_MAX_READERS;
+	return 0;
+}
+
+static int add_rules(struct loader *l, json_t *to_place, struct err *err)
+{
+	struct model *m = l->m;
+	json_t *rules = config_part(m->member, "rules"), *entry;
+	const char *key;
+	int r = 0;
+
+	m->in.rules = mem_calloc(json_object_size(rules) + json_object_size(l->users) + 1, sizeof(*m->in.rules));
+	if (!m->in.rules)
+		return err_set(err, ERR_NOMEM, "plan");
+	json_object_foreach(rules, key, entry)
+		if (!r)
+			r = add_rule(l, key, entry, err);
+	json_object_foreach(l->users, key, entry)
+		if (!r)
+			r = add_base_limit(m, key, entry, is_full_base(to_place, key), err);
+	return r;
+}
+
 static void note_ports(struct loader *l, int host, const char *vmx, const json_t *vm)
 {
 	json_t *port;
@@ -237,7 +299,6 @@ static int load(struct loader *l, const struct model_request *request, struct er
 	size_t n = add_hosts(l, m->reports);
 	const char *key;
 	json_t *entry;
-	int r = 0;
 
 	json_object_update(m->reservations, request->granted);
 	n += json_object_size(m->reservations) + json_object_size(request->to_place) + 1;
@@ -245,8 +306,7 @@ static int load(struct loader *l, const struct model_request *request, struct er
 	m->in.vms = mem_calloc(n, sizeof(*m->in.vms));
 	m->vms = mem_calloc(n, sizeof(*m->vms));
 	m->moves = mem_calloc(n, sizeof(*m->moves));
-	m->in.rules = mem_calloc(json_object_size(config_part(m->member, "rules")) + 1, sizeof(*m->in.rules));
-	if (!m->in.vms || !m->vms || !m->moves || !m->in.rules)
+	if (!m->in.vms || !m->vms || !m->moves)
 		return err_set(err, ERR_NOMEM, "plan");
 	json_object_foreach(config_part(m->member, "vms"), key, entry)
 		json_object_set_new(l->registered, js_string(entry, "vmx"), json_string(key));
@@ -261,17 +321,13 @@ static int load(struct loader *l, const struct model_request *request, struct er
 				add_running(l, key, entry, h);
 	json_object_foreach(m->reservations, key, entry)
 		add_reservation(l, entry, request->to_place);
-	json_object_foreach(config_part(m->member, "rules"), key, entry) {
-		if (!r)
-			r = add_rule(l, key, entry, err);
-	}
-	return r;
+	return add_rules(l, request->to_place, err);
 }
 
 int model_load(struct model *m, const struct model_request *request, struct err *err)
 {
-	json_auto_t *index = json_object();
-	struct loader l = { .m = m, .excluded = request->excluded, .index = index };
+	json_auto_t *index = json_object(), *users = json_object();
+	struct loader l = { .m = m, .excluded = request->excluded, .index = index, .users = users };
 	int r;
 
 	*m = (struct model){ .hosts = json_array(),
@@ -335,6 +391,8 @@ static json_t *explain(const struct model *m, const struct plan_move *move)
 			return json_string(m->vms[move->vm].pinned);
 		return json_string("no available host has its datastores and networks");
 	case PLAN_FORBIDDEN:
+		if (m->in.rules[move->rule].type == PLAN_FEW_HOSTS)
+			return json_sprintf(VM_FULL_BASE_TEXT, text_at(m->rules, move->rule), VMFS_MAX_READERS);
 		return json_sprintf("rule \"%s\" forbids it", text_at(m->rules, move->rule));
 	default:
 		return json_string("not enough free memory or unreserved CPU");

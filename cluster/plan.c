@@ -33,7 +33,7 @@ struct rule_link {
 };
 
 struct rule_state {
-	int total, on_host[PLAN_MAX_HOSTS];
+	int total, hosts, on_host[PLAN_MAX_HOSTS];
 };
 
 struct planner {
@@ -71,8 +71,12 @@ static void account(struct planner *p, int vm, int host, int sign)
 		return;
 	add_usage(&p->used[host], &p->in->vms[vm], sign);
 	for (int l = p->vms[vm].first_rule; l != PLAN_NONE; l = p->links[l].next) {
-		p->rules[p->links[l].rule].total += sign;
-		p->rules[p->links[l].rule].on_host[host] += sign;
+		struct rule_state *state = &p->rules[p->links[l].rule];
+
+		state->total += sign;
+		state->hosts -= state->on_host[host] != 0;
+		state->on_host[host] += sign;
+		state->hosts += state->on_host[host] != 0;
 	}
 }
 
@@ -117,14 +121,26 @@ static void record(struct planner *p, struct plan_move move)
 	}
 }
 
+static int violations_of(const struct plan_rule *rule, const struct rule_state *state, int from, int to)
+{
+	switch (rule->type) {
+	case PLAN_APART:
+		return state->on_host[to];
+	case PLAN_TOGETHER:
+		return state->total - state->on_host[to];
+	case PLAN_FEW_HOSTS: /* a migration needs both hosts at once */
+		return to != from && !state->on_host[to] &&
+		       state->hosts + (from != PLAN_NONE && !state->on_host[from]) >= rule->max_hosts;
+	default:
+		return !(rule->hosts >> to & 1);
+	}
+}
+
 static void count_violations(const struct planner *p, int vm, int host, struct score *s)
 {
 	for (int l = p->vms[vm].first_rule; l != PLAN_NONE; l = p->links[l].next) {
 		const struct plan_rule *rule = &p->in->rules[p->links[l].rule];
-		const struct rule_state *state = &p->rules[p->links[l].rule];
-		const int n = rule->type == PLAN_APART	    ? state->on_host[host]
-			      : rule->type == PLAN_TOGETHER ? state->total - state->on_host[host]
-							    : !(rule->hosts >> host & 1);
+		const int n = violations_of(rule, &p->rules[p->links[l].rule], p->vms[vm].host, host);
 
 		if (n && !s->hard)
 			s->rule = p->links[l].rule;

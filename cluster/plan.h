@@ -27,7 +27,7 @@ struct plan_vm {
 	bool is_protected;
 };
 
-enum plan_rule_type { PLAN_TOGETHER, PLAN_APART, PLAN_ON_HOSTS };
+enum plan_rule_type { PLAN_TOGETHER, PLAN_APART, PLAN_ON_HOSTS, PLAN_FEW_HOSTS };
 
 struct plan_rule {
 	enum plan_rule_type type;
@@ -35,6 +35,7 @@ struct plan_rule {
 	uint64_t hosts;
 	int *vms;
 	size_t n_vms;
+	int max_hosts; /* PLAN_FEW_HOSTS */
 };
 
 struct plan_input {

@@ -104,6 +104,8 @@ int inventory_rename_shared(struct vm_call *c, const char *name);
 
 /* ---- document.c: for struct vm_cluster ---- */
 
+/* As vm_json_read(), but an unchanged file costs only a stat().  *@content must not be changed. */
+int document_read_cached(const char *path, json_t **content, struct err *err);
 /* Copies a document of this single host to the cluster that it is creating. */
 int document_bring_along(const json_t *member, const char *name, struct err *err);
 json_t *document_shared_read(void);

@@ -10,38 +10,49 @@
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t outdated = PTHREAD_COND_INITIALIZER;
 static json_t *fetched;	 /* by host: its last reply to "peer.vms" */
-static uint64_t version; /* a hash of the hosts, their counts and their datastores */
+static json_t *to_fetch; /* an object whose keys are hosts */
+/* The reports and replies of the other live hosts that the inventory shows, and its members at that time. */
+static json_t *shown_reports, *shown_replies;
+static uint64_t shown_members;
 
 /* ---- what this host tells others ---- */
 
-static bool is_missing_elsewhere(json_t *reports, const char *vmx)
+/* This host's datastores that another host lacks. */
+static json_t *missing_elsewhere(const json_t *own_report)
 {
+	json_auto_t *reports = reports_live();
+	json_t *missing = json_array(), *mountpoint, *report;
 	const char *host;
-	json_t *report;
+	size_t i;
 
-	json_object_foreach(reports, host, report)
-		if (!datastore_above(json_object_get(report, "datastores"), vmx))
-			return true;
-	return false;
+	json_array_foreach(json_object_get(own_report, "datastores"), i, mountpoint) {
+		bool everywhere = true;
+
+		json_object_foreach(reports, host, report)
+			everywhere &=
+				string_index(json_object_get(report, "datastores"), json_string_value(mountpoint)) >= 0;
+		if (!everywhere)
+			json_array_append(missing, mountpoint);
+	}
+	return missing;
 }
 
-static bool needs_description(const struct vm_record *vm, const json_t *own_report, json_t *reports)
+static bool needs_description(const struct vm_record *vm, const json_t *missing)
 {
 	if (vm->local.incoming || (!vm->name && !vm->local.state))
 		return false;
 	if (!vm->shared)
 		return true;
-	return !vm->remote.state && datastore_above(json_object_get(own_report, "datastores"), vm->vmx) &&
-	       is_missing_elsewhere(reports, vm->vmx);
+	return !vm->remote.state && datastore_above(missing, vm->vmx);
 }
 
 /* Reads files only if that is needed, because every migration causes a request. */
-static struct vm_records own_records(const struct vm_env *env, const json_t *own_report, json_t *reports)
+static struct vm_records own_records(const struct vm_env *env, const json_t *missing)
 {
 	struct vm_records list = vm_table_list(env->vms);
 
 	for (size_t i = 0; i < list.n; i++) {
-		if (needs_description(&list.vm[i], own_report, reports)) {
+		if (needs_description(&list.vm[i], missing)) {
 			vm_records_free(&list);
 			vm_table_refresh(env->vms, env, VM_REFRESH_BRIEF);
 			return vm_table_list(env->vms);
@@ -58,19 +69,20 @@ static int op_own_vms(struct vm_call *c)
 {
 	json_t *running = js_obj(c->result, "running"), *others = js_arr(c->result, "others");
 	json_t *described = js_obj(c->result, "described");
-	json_auto_t *reports = reports_live(), *report = NULL;
+	json_auto_t *missing = NULL, *report = NULL;
 	VM_RECORDS_AUTO struct vm_records list = { 0 };
 
 	vm_inventory_sync(c->env, true);
 	report = report_create();
 	json_object_set(c->result, "report", report);
-	list = own_records(c->env, report, reports);
+	missing = missing_elsewhere(report);
+	list = own_records(c->env, missing);
 	for (const struct vm_record *vm = list.vm; vm < list.vm + list.n; vm++) {
 		json_t *row;
 
 		if (vm->shared && !vm->local.incoming)
 			json_object_set_new(running, vm->vmx, vm_status_encode(&vm->local));
-		if (!needs_description(vm, report, reports))
+		if (!needs_description(vm, missing))
 			continue;
 		row = vm_record_encode(vm);
 		if (vm->shared) {
@@ -90,109 +102,117 @@ VM_REGISTER(operations)
 
 /* ---- what they tell it ---- */
 
-/* Steals @key. */
-static struct vm_record *add_record(struct vm_records *list, json_t *key)
+static json_t *part_of(const json_t *by_host, const char *host, const char *part)
 {
-	struct vm_record *vm = &list->vm[list->n];
-
-	vm->key = key;
-	vm->vmx = json_string_value(key) ?: "";
-	list->n++;
-	return vm;
+	return json_object_get(json_object_get(by_host, host), part);
 }
 
 /* The report has the state, which can be newer than the fetched status. */
-static void add_running(struct vm_records *list, const char *host, const json_t *report, const char *vmx)
+static struct vm_status status_on(const char *host, const char *vmx)
 {
-	const json_t *reply = json_object_get(fetched, host);
-	const json_t *brief = json_object_get(json_object_get(report, "vms"), vmx);
-	const json_t *full = json_object_get(json_object_get(reply, "running"), vmx);
-	struct vm_record *vm = add_record(list, json_string(vmx));
-	json_auto_t *status = json_object();
 	static const char *const reported[] = { "pid", "reason", "panicked", "agent_silent_s" };
+	const json_t *brief = json_object_get(part_of(shown_reports, host, "vms"), vmx);
+	json_t *full = json_object_get(part_of(shown_replies, host, "running"), vmx);
+	json_auto_t *merged = json_object();
+	struct vm_status status;
 
 	if (js_number(full, "pid") == js_number(brief, "pid"))
-		json_object_update(status, (json_t *)full);
+		json_object_update(merged, full);
 	for (size_t i = 0; i < ARRAY_LEN(reported); i++) {
-		json_object_del(status, reported[i]);
-		json_object_set(status, reported[i], json_object_get(brief, reported[i]));
+		json_object_del(merged, reported[i]);
+		json_object_set(merged, reported[i], json_object_get(brief, reported[i]));
 	}
-	vm->remote = vm_status_decode(status);
-	vm->remote.usage.cpu_percent = js_number(brief, "cpu_percent");
-	vm->remote.usage.memory_bytes = js_number(brief, "memory_demand_bytes");
-	vm->remote.heard_ns = js_number(report, "received");
-	snprintf(vm->remote_host, sizeof(vm->remote_host), "%s", host);
-	vm->foreign = json_incref(json_object_get(json_object_get(reply, "described"), vmx));
+	status = vm_status_decode(merged);
+	status.usage.cpu_percent = js_number(brief, "cpu_percent");
+	status.usage.memory_bytes = js_number(brief, "memory_demand_bytes");
+	return status;
 }
 
-/* Two hosts can have different VMs at one path outside the datastores, so the key of those includes the host. */
-static void add_foreign(struct vm_records *list, const char *host)
+static void show_vm(const char *key)
 {
-	const json_t *reply = json_object_get(fetched, host);
-	const char *vmx;
-	json_t *row;
-	size_t i;
+	const char *owner = report_owner(shown_reports, key), *host;
+	VM_RECORD_AUTO struct vm_record vm = { .vmx = key };
+	json_t *reply;
 
-	json_object_foreach(json_object_get(reply, "described"), vmx, row)
-		add_record(list, json_string(vmx))->foreign = json_incref(row);
-	json_array_foreach(json_object_get(reply, "others"), i, row)
-		add_record(list, json_sprintf("%s:%s", host, js_string(row, "vmx") ?: ""))->foreign = json_incref(row);
+	if (owner) {
+		vm.remote = status_on(owner, key);
+		snprintf(vm.remote_host, sizeof(vm.remote_host), "%s", owner);
+		vm.foreign = json_incref(json_object_get(part_of(shown_replies, owner, "described"), key));
+	}
+	json_object_foreach(owner ? NULL : shown_replies, host, reply)
+		if (!vm.foreign)
+			vm.foreign = json_incref(json_object_get(json_object_get(reply, "described"), key));
+	vm_table_set_remote(cluster_state.env->vms, &vm);
 }
 
-static size_t count_records(json_t *reports)
+/* Adds to @keys the VMs in which @part of any host differs between @before and @now, or with @all, every VM. */
+static void find_changes(json_t *keys, json_t *before, json_t *now, const char *part, bool all)
 {
+	const char *host, *key;
+	json_t *message, *vm;
+
+	json_object_foreach(before, host, message) {
+		const json_t *current = json_object_get(now, host), *vms = json_object_get(current, part);
+
+		json_object_foreach(message == current ? NULL : json_object_get(message, part), key, vm)
+			if (!json_object_get(vms, key))
+				json_object_set_nocheck(keys, key, json_true());
+	}
+	json_object_foreach(now, host, message) {
+		const json_t *former = all ? NULL : json_object_get(before, host), *vms = json_object_get(former, part);
+
+		json_object_foreach(message == former ? NULL : json_object_get(message, part), key, vm)
+			if (!json_equal(vm, json_object_get(vms, key)))
+				json_object_set_nocheck(keys, key, json_true());
+	}
+}
+
+/* What a host describes also depends on the datastores of the others. */
+static void request_fetches(json_t *before, json_t *now)
+{
+	bool all = json_object_size(before) != json_object_size(now);
 	const char *host;
 	json_t *report;
-	size_t n = 0;
 
-	json_object_foreach(reports, host, report) {
-		const json_t *reply = json_object_get(fetched, host);
-
-		n += json_object_size(json_object_get(report, "vms"));
-		n += json_object_size(json_object_get(reply, "described"));
-		n += json_array_size(json_object_get(reply, "others"));
+	to_fetch = to_fetch ?: json_object();
+	json_object_foreach(now, host, report) {
+		if (report == json_object_get(before, host))
+			continue;
+		all |= !json_equal(json_object_get(report, "datastores"), part_of(before, host, "datastores"));
+		if (js_number(json_object_get(report, "changes"), "count") !=
+		    js_number(part_of(before, host, "changes"), "count"))
+			js_bool(to_fetch, host, true);
 	}
-	return n;
-}
-
-static uint64_t version_of(json_t *reports)
-{
-	const char *host;
-	json_t *report;
-	uint64_t sum = 0;
-
-	json_object_foreach(reports, host, report) {
-		const uint64_t count = js_number(json_object_get(report, "changes"), "count");
-		const uint64_t datastores = json_array_size(json_object_get(report, "datastores"));
-
-		sum += vm_path_hash(host) * (1 + count + (datastores << 32));
-	}
-	return sum;
+	if (all)
+		json_object_update(to_fetch, now);
+	if (json_object_size(to_fetch))
+		pthread_cond_signal(&outdated);
 }
 
 void remote_vms_update(void)
 {
-	json_auto_t *member = shared_get(&cluster_state.member), *reports = NULL;
-	VM_RECORDS_AUTO struct vm_records list = { 0 };
-	const char *host, *vmx;
-	json_t *report, *unused;
+	json_auto_t *keys = json_object(), *member = NULL, *reports = NULL, *replies = NULL;
+	const char *key;
+	json_t *unused;
+	uint64_t members;
 
 	pthread_mutex_lock(&mutex);
-	reports = reports_live();
-	json_object_del(reports, js_string(member, "host") ?: "");
-	list.vm = mem_calloc(count_records(reports) + 1, sizeof(*list.vm));
-	if (list.vm) {
-		json_object_foreach(reports, host, report)
-			json_object_foreach(json_object_get(report, "vms"), vmx, unused)
-				if (strcmp(report_owner(reports, vmx), host) == 0)
-					add_running(&list, host, report, vmx);
-		json_object_foreach(reports, host, report)
-			add_foreign(&list, host);
-		vm_table_set_remote(cluster_state.env->vms, &list);
-	}
-	if (version != version_of(reports))
-		pthread_cond_signal(&outdated);
-	version = version_of(reports);
+	member = shared_get(&cluster_state.member);
+	members = vm_news_latest(cluster_state.env->vms, VM_TOPIC_MEMBERS);
+	reports = shown_reports;
+	replies = shown_replies;
+	shown_reports = member ? reports_live() : json_object();
+	shown_replies = json_object();
+	json_object_del(shown_reports, js_string(member, "host") ?: "");
+	json_object_foreach(shown_reports, key, unused)
+		json_object_set(shown_replies, key, json_object_get(fetched, key));
+	find_changes(keys, reports, shown_reports, "vms", members != shown_members);
+	find_changes(keys, replies, shown_replies, "running", false);
+	find_changes(keys, replies, shown_replies, "described", members != shown_members);
+	shown_members = members;
+	json_object_foreach(keys, key, unused)
+		show_vm(key);
+	request_fetches(reports, shown_reports);
 	pthread_mutex_unlock(&mutex);
 }
 
@@ -203,14 +223,16 @@ static uint64_t sequence_of(const json_t *reply)
 
 static void store_reply(const char *host, json_t *reply, uint64_t asked_ns)
 {
+	json_t *described = json_object_get(reply, "described") ?: js_obj(reply, "described"), *row;
+	char key[PATH_MAX];
 	const json_t *old;
 	const char *vmx;
-	json_t *row;
 	size_t i;
 
-	json_object_foreach(json_object_get(reply, "described"), vmx, row)
-		js_str(row, "host", host);
+	/* Two hosts can have different VMs at one path outside the datastores, so those keys include the host. */
 	json_array_foreach(json_object_get(reply, "others"), i, row)
+		json_object_set(described, path_format(key, "%s:%s", host, js_string(row, "vmx") ?: ""), row);
+	json_object_foreach(described, vmx, row)
 		js_str(row, "host", host);
 	pthread_mutex_lock(&mutex);
 	if (!fetched)
@@ -262,15 +284,35 @@ json_t *remote_vms_registrar(const char *vmx)
 	return found;
 }
 
+/* A host that does not answer is no longer live, and is asked again when it returns. */
+static void fetch_from(json_t *host, void *unused)
+{
+	const uint64_t asked_ns = clock_boot_ns();
+	json_auto_t *reply = NULL;
+
+	(void)unused;
+	if (!peer_ask(json_string_value(host), "peer.vms", NULL, &reply, NULL))
+		store_reply(json_string_value(host), reply, asked_ns);
+	else
+		remote_vms_update();
+}
+
 void *remote_vms_thread(void *unused)
 {
-	for (uint64_t seen = 0;; usleep(250000)) {
+	for (;; usleep(250000)) {
+		json_auto_t *hosts = json_array();
+		const char *host;
+		json_t *value;
+
 		pthread_mutex_lock(&mutex);
-		while (version == seen)
+		while (!json_object_size(to_fetch))
 			pthread_cond_wait(&outdated, &mutex);
-		seen = version;
+		json_object_foreach(to_fetch, host, value)
+			if (json_object_get(shown_reports, host))
+				json_array_append_new(hosts, json_string(host));
+		json_object_clear(to_fetch);
 		pthread_mutex_unlock(&mutex);
-		remote_vms_fetch();
+		vm_for_each_parallel(hosts, PLAN_MAX_HOSTS, fetch_from, NULL);
 	}
 	return unused;
 }

@@ -125,6 +125,7 @@ json_t *report_create(void)
 
 	js_u64(report, "protocol", CLUSTER_VERSION);
 	js_u64(report, "level", CLUSTER_LEVEL);
+	js_bool(report, "reads_deltas", true);
 	js_u64(report, "hardware", HV_HARDWARE_VERSION);
 	json_object_set(report, "generation", config_part(member, "generation"));
 	js_str(report, "version", PACKAGE_VERSION);
@@ -158,6 +159,17 @@ static int op_report(struct vm_call *c)
 }
 
 /* A fetched report can overtake a broadcast one. */
+/* What was followed outlasts a disconnection, unless the host (0.2.0) does not tell when its count starts again. */
+static void follow_changes(const char *host, json_t *changes, bool was_connected)
+{
+	static json_t *followed;
+	const bool continues = was_connected || js_number(changes, "series");
+
+	followed = followed ?: json_object();
+	vm_table_follow_changes(cluster_state.env->vms, continues ? json_object_get(followed, host) : NULL, changes);
+	json_object_set(followed, host, changes);
+}
+
 void report_store(const char *host, json_t *report)
 {
 	json_auto_t *before = NULL;
@@ -172,8 +184,7 @@ void report_store(const char *host, json_t *report)
 		json_object_del(after, host);
 	} else if (js_number(report, "sequence") > js_number(old, "sequence")) {
 		if (!is_local_host(host))
-			vm_table_follow_changes(cluster_state.env->vms, json_object_get(old, "changes"),
-						json_object_get(report, "changes"));
+			follow_changes(host, json_object_get(report, "changes"), old != NULL);
 		js_u64(report, "received", clock_boot_ns());
 		json_object_set(after, host, report);
 	}

@@ -86,8 +86,15 @@ static void check_datastore(json_t *found, const char *name, const json_t *daemo
 	json_t *device;
 	size_t i;
 
-	if (outage)
+	if (outage) {
 		monitor_report_unknown(found, "path-lost", name);
+		monitor_report_unknown(found, "recovery-failed", name);
+	} else if (json_object_get(daemon, "unrecovered_slot")) {
+		monitor_report(found, "recovery-failed", name,
+			       "the dead host in heartbeat slot %u cannot be recovered, so its VMs stay locked; "
+			       "the datastore's log has the cause",
+			       (unsigned)js_number(daemon, "unrecovered_slot"));
+	}
 	if (outage && !js_flag(daemon, "mounted") && clock_boot_ns() - monitor.started_ns < BOOT_GRACE_S * NS_PER_S)
 		monitor_report_unknown(found, "datastore-lost", name);
 	else if (outage)
@@ -114,6 +121,7 @@ void monitor_check_datastores(json_t *found)
 	history = history ?: json_object();
 	js_obj(found, "datastore-lost");
 	js_obj(found, "path-lost");
+	js_obj(found, "recovery-failed");
 	json_object_foreach(managed, name, entry) {
 		if (!js_flag(entry, "adding") && json_object_get(survey, js_string(entry, "mountpoint")))
 			check_datastore(found, name, json_object_get(survey, js_string(entry, "mountpoint")));
@@ -187,7 +195,7 @@ void monitor_check_commitment(json_t *found)
 
 	if (!reply)
 		return;
-	vm_table_refresh(monitor.env->vms, monitor.env, 0);
+	vm_table_refresh(monitor.env->vms, monitor.env, VM_REFRESH_ROUTINE);
 	list = vm_table_list(monitor.env->vms);
 	js_obj(found, "datastore-overcommitted");
 	json_array_foreach(json_object_get(reply, "datastores"), i, d) {

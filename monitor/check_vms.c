@@ -60,7 +60,7 @@ void monitor_check_snapshots(json_t *found)
 	js_obj(found, "snapshot-old");
 	if (!monitor_is_enabled("snapshot-old"))
 		return;
-	vm_table_refresh(monitor.env->vms, monitor.env, 0);
+	vm_table_refresh(monitor.env->vms, monitor.env, VM_REFRESH_ROUTINE);
 	list = vm_table_select(monitor.env->vms, may_have_snapshots);
 	for (size_t i = 0; i < list.n; i++)
 		monitor_judge_snapshots(found, &list.vm[i], max_days, clock_wall_us());

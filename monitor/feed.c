@@ -134,7 +134,7 @@ static void read_changes(struct reader *r)
 	if (alarms != r->alarms)
 		put_query("alarms", "alarm.list", NULL, "alarms");
 	if (is_due(r->unsure_ns, UNSURE_S)) {
-		vm_table_refresh(monitor.env->vms, monitor.env, VM_REFRESH_UNSURE);
+		vm_table_refresh(monitor.env->vms, monitor.env, VM_REFRESH_UNSURE | VM_REFRESH_ROUTINE);
 		r->unsure_ns = clock_boot_ns();
 	}
 	if (news || is_due(r->storage_ns, STORAGE_S)) {
@@ -249,7 +249,7 @@ static int op_watch(struct vm_call *c)
 	for (;;) {
 		const uint64_t generation = vm_table_wait(t, 0, 0);
 
-		vm_table_refresh(t, c->env, VM_REFRESH_BRIEF);
+		vm_table_refresh(t, c->env, VM_REFRESH_BRIEF | VM_REFRESH_ROUTINE);
 		if (put_changes(c, since) || clock_boot_ns() >= deadline_ns)
 			break;
 		if (vm_table_wait(t, generation, deadline_ns) != generation)

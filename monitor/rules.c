@@ -28,6 +28,7 @@ static const struct monitor_type types[] = {
 	{ "host-outdated", "a host does not follow the cluster's settings", MONITOR_SHARED, true, 10, 0, 0, NULL },
 	{ "notification-failed", "alarms cannot be sent to a target", MONITOR_SHARED, false, 60, 0, 0, NULL },
 	{ "path-lost", "a datastore has lost one of its paths", MONITOR_LOCAL, false, 6, 0, 0, NULL },
+	{ "recovery-failed", "the locks of a dead host cannot be released", MONITOR_LOCAL, true, 0, 0, 0, NULL },
 	{ "snapshot-old", "a VM has an old snapshot", MONITOR_SHARED, false, 0, 7, 3650, "days" },
 	{ "system-disk", "a host's system disk is nearly full, or cannot be written", MONITOR_LOCAL, false, 0,
 	  VM_STATE_DISK_PERCENT, 100, "percent" },

@@ -2,6 +2,7 @@
 /* The files of a VM: names and copies. */
 #include <fnmatch.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "vmops/private.h"
@@ -77,4 +78,15 @@ char *vm_file_stem(const char *name, char stem[PATH_MAX])
 		    ((!i || i == n - 1) && strchr(". ", stem[i])))
 			stem[i] = '_';
 	return stem;
+}
+
+uint64_t vm_file_stamp(const char *path)
+{
+	char text[PATH_MAX];
+	struct stat st;
+
+	if (stat(path, &st))
+		return 0;
+	return vm_path_hash(path_format(text, "%ju %jd %jd.%ld", (uintmax_t)st.st_ino, (intmax_t)st.st_size,
+					(intmax_t)st.st_ctim.tv_sec, st.st_ctim.tv_nsec));
 }

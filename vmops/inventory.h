@@ -61,6 +61,8 @@ struct vm_news {
 	json_t *numbers; /* of the VMs that may have changed; the caller owns the array */
 };
 void vm_news_post(struct vm_table *t, enum vm_topic topic);
+/* The cursor of the latest news of @topic. */
+uint64_t vm_news_latest(struct vm_table *t, enum vm_topic topic);
 struct vm_news vm_news_since(struct vm_table *t, uint64_t cursor);
 /* Returns the new cursor, or @cursor at the deadline. */
 uint64_t vm_news_wait(struct vm_table *t, uint64_t cursor, uint64_t deadline_ns);
@@ -71,8 +73,8 @@ void vm_table_add(struct vm_table *t, const char *vmx, const struct vm_record *k
 void vm_table_register(struct vm_table *t, json_t *state);
 /* A @status without a state removes the supervisor. */
 void vm_table_set_local(struct vm_table *t, const char *vmx, const struct vm_status *status);
-/* Replaces what other hosts say with the members vmx, remote, remote_host and foreign of @list. */
-void vm_table_set_remote(struct vm_table *t, const struct vm_records *list);
+/* Replaces what other hosts say about one VM with the members remote, remote_host and foreign of @from. */
+void vm_table_set_remote(struct vm_table *t, const struct vm_record *from);
 /* The files of @vmx must be read again; NULL: those of all VMs. */
 void vm_table_expire(struct vm_table *t, const char *vmx);
 /* The changes that began on this host, for its report: their "count", and that of the last ones by path in "vms". */
@@ -83,8 +85,9 @@ void vm_table_follow_changes(struct vm_table *t, const json_t *before, const jso
 /* ---- inventory/refresh.c ---- */
 
 enum vm_refresh_flags {
-	VM_REFRESH_UNSURE = 1u << 0, /* also the records whose changes no source would report */
-	VM_REFRESH_BRIEF = 1u << 1,  /* wait for half a second at most */
+	VM_REFRESH_UNSURE = 1u << 0,  /* also the records whose changes no source would report */
+	VM_REFRESH_BRIEF = 1u << 1,   /* wait for half a second at most */
+	VM_REFRESH_ROUTINE = 1u << 2, /* no command waits for it, so a VM with many disks may settle first */
 };
 /* Reads the files of the expired records.  Never blocks on a datastore: the records of one that stalls become
  * outdated. */

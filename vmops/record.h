@@ -77,7 +77,7 @@ struct vm_status {
 	const char *alert; /* the last one; may be NULL */
 	uint64_t alert_s;
 	struct vm_usage usage;
-	uint64_t heard_ns;
+	uint64_t heard_ns; /* the table does not keep that of another host's VM */
 	json_t *details, *usage_details;
 };
 
@@ -127,6 +127,7 @@ struct vm_record {
 	struct vm_summary files;
 	struct vm_status local, remote;
 	char remote_host[VM_HOST_NAME_BYTES];
+	uint64_t ran_ns;     /* when a status last ended; 0: this table has seen none */
 	uint64_t generation; /* of its last change, other than in usage */
 	json_t *key;	     /* owns @vmx */
 	json_t *registration;

@@ -130,6 +130,8 @@ int vm_datastore_require(const struct vm_env *env, const char *path, struct err 
 
 /* A hash that never changes, because it names files. */
 unsigned long long vm_path_hash(const char *vmx);
+/* Changes when the file is replaced, or is written in another second.  0: it cannot be examined. */
+uint64_t vm_file_stamp(const char *path);
 /* Resolves a registered name, an ID or a path to the absolute path of a .vmx; mem_free() it. */
 int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err *err);
 /* Resolves a datastore's name, label or UUID, or a directory, to an absolute path. */
@@ -226,6 +228,8 @@ int vm_migrate(struct vm_call *c, int (*prepare)(struct vm_call *c, json_t *args
 int vm_migrate_prepare(struct vm_call *c);
 /* Returns what a host must provide for c->vmx.  "failed": the VM was not powered off, yet no host has its lock. */
 int vm_requirements(struct vm_call *c);
+/* Describes an entry of its "full_bases". */
+#define VM_FULL_BASE_TEXT "its base disk %s is open on %u other hosts, which is the limit of VMFS"
 /* -EPERM, with the reason: a host without the VM's locks could write to its storage.  -EBUSY: another host uses it. */
 int vm_fencing_check(const char *const *control_dirs, const struct hv_machine *m, struct err *err);
 /* The same before a start, or before the disk @only is added.  SNAP_KEY_SINGLE_HOST overrides -EPERM. */

@@ -199,17 +199,6 @@ static int read_vm(const struct vm_reading *from, const char *vmx, bool running,
 	return 0;
 }
 
-uint64_t vm_summary_stamp(const char *vmx)
-{
-	char text[PATH_MAX];
-	struct stat st;
-
-	if (stat(vmx, &st))
-		return 0;
-	return vm_path_hash(path_format(text, "%ju %jd %jd.%ld", (uintmax_t)st.st_ino, (intmax_t)st.st_size,
-					(intmax_t)st.st_ctim.tv_sec, st.st_ctim.tv_nsec));
-}
-
 struct vm_summary vm_summary_of_error(int r, const struct err *err)
 {
 	return (struct vm_summary){
@@ -222,9 +211,7 @@ struct vm_summary vm_summary_of_error(int r, const struct err *err)
 
 struct vm_summary vm_summary_read(const struct vm_reading *from, const char *vmx, bool running)
 {
-	struct vm_summary out = { .stamp = vm_summary_stamp(vmx),
-				  .read_ns = clock_boot_ns(),
-				  .details = json_object() };
+	struct vm_summary out = { .stamp = vm_file_stamp(vmx), .read_ns = clock_boot_ns(), .details = json_object() };
 	struct err err;
 	const int r = read_vm(from, vmx, running, &out, &err);
 

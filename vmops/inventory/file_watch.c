@@ -142,10 +142,8 @@ static void recheck(struct vm_table *t, const char *vmx)
 static int probe(void *ctx, struct err *err)
 {
 	const struct probe *p = ctx;
-	const struct vm_summary *files = &p->vm.files;
 
-	if (vm_datastore_check(p->env, p->vm.vmx, err) || clock_boot_ns() - files->read_ns > MAX_AGE_S * NS_PER_S ||
-	    vm_summary_stamp(p->vm.vmx) != files->stamp)
+	if (vm_datastore_check(p->env, p->vm.vmx, err) || vm_file_stamp(p->vm.vmx) != p->vm.files.stamp)
 		recheck(p->t, p->vm.vmx);
 	return 0;
 }
@@ -168,7 +166,7 @@ static struct vm_entry *next_to_probe(struct vm_table *t)
 		struct vm_entry *e = t->entry[i];
 
 		/* Other hosts refuse to change a VM that runs here. */
-		if (e->vm.local.state && clock_boot_ns() - e->vm.files.read_ns <= MAX_AGE_S * NS_PER_S)
+		if (e->vm.local.state)
 			continue;
 		if (e->vm.name && e->expired <= e->read && e->probed_ns < before_ns) {
 			oldest = e;
@@ -195,4 +193,21 @@ void vm_watch_probe(struct vm_table *t, const struct vm_env *env)
 	pthread_mutex_unlock(&t->mutex);
 	if (p)
 		(void)vm_job_start(env, probe, end_probe, p, NULL, NULL);
+}
+
+void vm_watch_renew_oldest(struct vm_table *t)
+{
+	struct vm_entry *oldest = NULL;
+
+	pthread_mutex_lock(&t->mutex);
+	for (size_t i = 0; i < t->n; i++) {
+		struct vm_entry *e = t->entry[i];
+
+		if (e->vm.name && e->vm.files.read_ns && e->expired <= e->read &&
+		    (!oldest || e->vm.files.read_ns < oldest->vm.files.read_ns))
+			oldest = e;
+	}
+	if (oldest && clock_boot_ns() - oldest->vm.files.read_ns > MAX_AGE_S * NS_PER_S)
+		vm_entry_recheck(t, oldest);
+	pthread_mutex_unlock(&t->mutex);
 }

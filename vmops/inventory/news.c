@@ -21,6 +21,16 @@ void vm_news_post(struct vm_table *t, enum vm_topic topic)
 	pthread_mutex_unlock(&t->mutex);
 }
 
+uint64_t vm_news_latest(struct vm_table *t, enum vm_topic topic)
+{
+	uint64_t cursor;
+
+	pthread_mutex_lock(&t->mutex);
+	cursor = t->topic_news[topic];
+	pthread_mutex_unlock(&t->mutex);
+	return cursor;
+}
+
 struct vm_news vm_news_since(struct vm_table *t, uint64_t cursor)
 {
 	struct vm_news news = { .numbers = json_array() };

@@ -50,6 +50,7 @@ struct vm_table {
 	struct vm_entry **entry; /* sorted by path */
 	size_t n, capacity;
 	uint64_t generation, oldest, own_changes;
+	uint64_t series;		      /* tells own_changes from those of an earlier daemon */
 	uint64_t news, topic_news[VM_TOPICS]; /* cursors */
 	struct vm_removal {
 		json_t *vmx;
@@ -88,7 +89,6 @@ struct vm_reading {
 struct vm_summary vm_summary_read(const struct vm_reading *from, const char *vmx, bool running);
 /* For a VM that cannot be read. */
 struct vm_summary vm_summary_of_error(int r, const struct err *err);
-uint64_t vm_summary_stamp(const char *vmx);
 
 /* ---- refresh.c ---- */
 
@@ -107,6 +107,8 @@ bool vm_watch_collect(struct vm_table *t);
 void vm_watch_changed(struct vm_table *t, const char *mountpoint, ino_t inode);
 /* Starts to check one VM for a change by a host outside the cluster. */
 void vm_watch_probe(struct vm_table *t, const struct vm_env *env);
+/* Has the record that was read longest ago read again, if that was over an hour ago. */
+void vm_watch_renew_oldest(struct vm_table *t);
 
 /* ---- supervisors.c, under the mutex of sources.c ---- */
 

@@ -3,15 +3,20 @@
 #include "vmops/inventory/private.h"
 
 #define MAX_JOBS 8u /* for each datastore */
+#define ROUTINE_JOBS 2u
 #define SLOW_NS (NS_PER_S / 2)
 #define CHECK_NS (NS_PER_S / 10)
 #define DEADLINE_S 20u /* without progress; longer than a dead host's lease */
 #define SETTLE_S 3u    /* background reads start this long after the last change */
+#define MANY_DRIVES 8u
+#define MANY_SETTLE_S 10u
+#define MANY_MAX_AGE_S 120u
 
 /* The records that have expired up to a generation and a time. */
 struct wanted {
 	uint64_t generation, expired_ns;
 	uint64_t number; /* 0: any VM */
+	bool routine;
 };
 
 struct reader {
@@ -23,12 +28,23 @@ struct reader {
 	json_t *datastores;
 };
 
+/* An operation changes a VM once for each disk, so reading all disks after each change would cost their square. */
+static bool is_large_and_busy(const struct vm_entry *e)
+{
+	const uint64_t now = clock_boot_ns();
+
+	return json_array_size(json_object_get(e->vm.files.details, "drives")) > MANY_DRIVES &&
+	       now - e->expired_ns < MANY_SETTLE_S * NS_PER_S && now - e->vm.files.read_ns < MANY_MAX_AGE_S * NS_PER_S;
+}
+
 /* A read that began later than the request will do, so a VM that keeps changing holds nobody up. */
 static bool is_wanted(const struct vm_entry *e, const struct wanted *w)
 {
 	if (w->number && w->number != e->vm.number)
 		return false;
-	return e->expired > e->read && e->read < w->generation && e->expired_ns <= w->expired_ns;
+	if (e->expired <= e->read || e->read >= w->generation || e->expired_ns > w->expired_ns)
+		return false;
+	return !w->routine || !is_large_and_busy(e);
 }
 
 static const char *mountpoint_of(const json_t *datastores, const struct vm_entry *e)
@@ -176,6 +192,8 @@ static void mark_outdated(struct vm_table *t, struct vm_entry *e, const struct e
 {
 	struct vm_summary files = e->vm.files;
 
+	if (files.outdated && !trouble && files.state != VM_STATE_INACCESSIBLE)
+		return;
 	files.details = json_object();
 	json_object_update(files.details, e->vm.files.details);
 	json_object_del(files.details, "host");
@@ -204,7 +222,7 @@ static bool attend(const struct reader *request, struct vm_entry *e)
 		mark_outdated(request->t, e, &trouble);
 		return false;
 	}
-	if (!e->reading && group->jobs < MAX_JOBS) {
+	if (!e->reading && group->jobs < (request->wanted.routine ? ROUTINE_JOBS : MAX_JOBS)) {
 		start_reader(request, group);
 		return true;
 	}
@@ -274,7 +292,7 @@ void vm_table_refresh_one(struct vm_table *t, const struct vm_env *env, unsigned
 	for (size_t i = 0; flags & VM_REFRESH_UNSURE && i < t->n; i++)
 		if (is_unsure(t->entry[i]))
 			t->entry[i]->read = 0; /* a new generation would make every waiting reader ask again */
-	request.wanted = (struct wanted){ t->generation, UINT64_MAX, number };
+	request.wanted = (struct wanted){ t->generation, UINT64_MAX, number, flags & VM_REFRESH_ROUTINE };
 	while (has_work(&request)) {
 		if (clock_boot_ns() - surveyed_ns > SLOW_NS) {
 			survey(&request);
@@ -294,7 +312,7 @@ void vm_table_catch_up(struct vm_table *t, const struct vm_env *env)
 	struct reader request = { .env = *env, .t = t };
 
 	pthread_mutex_lock(&t->mutex);
-	request.wanted = (struct wanted){ t->generation, clock_boot_ns() - SETTLE_S * NS_PER_S, 0 };
+	request.wanted = (struct wanted){ t->generation, clock_boot_ns() - SETTLE_S * NS_PER_S, 0, true };
 	if (has_work(&request)) {
 		survey(&request);
 		attend_all(&request);

@@ -11,6 +11,9 @@
 #define BATCH_US 10000 /* the supervisors send their usage at the same time */
 #define UPKEEP_S 2u
 #define PROBE_ROUNDS 4u /* probes run together, so that the datastore can release its locks in between */
+#define PROBES 4u
+#define CLUSTER_PROBES 1u /* the other hosts report their changes */
+#define RENEWAL_ROUNDS 60u
 #define SCAN_ROUNDS 5u
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -95,6 +98,8 @@ static void *inventory_upkeep(void *arg)
 	const struct vm_env *env = arg;
 
 	for (unsigned round = 1;; round++) {
+		const unsigned probes = vm_is_clustered(env) ? CLUSTER_PROBES : PROBES;
+
 		pthread_mutex_lock(&mutex);
 		collect_notes(env);
 		vm_supervisors_collect_ends(env);
@@ -102,8 +107,10 @@ static void *inventory_upkeep(void *arg)
 			vm_supervisors_find(env, NULL, false);
 		pthread_mutex_unlock(&mutex);
 		vm_table_catch_up(env->vms, env);
-		for (unsigned i = 0; i < PROBE_ROUNDS && round % PROBE_ROUNDS == 0; i++)
+		for (unsigned i = 0; i < probes && round % PROBE_ROUNDS == 0; i++)
 			vm_watch_probe(env->vms, env);
+		if (round % RENEWAL_ROUNDS == 0)
+			vm_watch_renew_oldest(env->vms);
 		sleep(UPKEEP_S);
 	}
 	return NULL;
@@ -126,6 +133,7 @@ int vm_inventory_open(struct vm_env *env, struct err *err)
 
 	if (r)
 		return r;
+	fd_raise_limit(); /* each running VM needs one */
 	new_sockets = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	if (new_sockets < 0)
 		return err_sys(err, errno, "cannot start the inventory");

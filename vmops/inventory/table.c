@@ -5,6 +5,7 @@
 #include "vmops/inventory/private.h"
 
 #define OWN_CHANGES_KEPT_S 10u
+#define OWN_CHANGES_KEPT 32u /* whatever their age, so that a host that was cut off need not read all VMs */
 
 int vm_table_create(unsigned flags, struct vm_table **out, struct err *err)
 {
@@ -290,6 +291,8 @@ static bool set_status(struct vm_table *t, struct vm_entry *e, struct vm_status 
 	const bool changed = !vm_status_equal(slot, status);
 	const bool other_run = !slot->state != !status->state || slot->pid != status->pid;
 
+	if (slot->state && other_run)
+		e->vm.ran_ns = clock_boot_ns();
 	vm_status_free(slot);
 	*slot = vm_status_copy(status);
 	if (changed)
@@ -323,28 +326,18 @@ static void set_remote(struct vm_table *t, struct vm_entry *e, const struct vm_r
 	set_status(t, e, &e->vm.remote, &from->remote);
 }
 
-void vm_table_set_remote(struct vm_table *t, const struct vm_records *list)
+void vm_table_set_remote(struct vm_table *t, const struct vm_record *from)
 {
 	static const struct vm_record nothing;
+	struct vm_entry *e;
 
 	pthread_mutex_lock(&t->mutex);
-	for (size_t i = 0; i < list->n; i++) {
-		const struct vm_record *from = &list->vm[i];
-		struct vm_entry *e = from->foreign ? find_or_add(t, from->vmx) : vm_entry_find(t, from->vmx);
-
-		/* Outside the datastores, another host can have another VM at the same path. */
-		if (!e || e->mentioned || (has_local_files(e) && !e->vm.shared))
-			continue;
-		set_remote(t, e, from);
-		e->mentioned = true;
-	}
-	for (size_t i = t->n; i-- > 0;) {
-		struct vm_entry *e = t->entry[i];
+	e = from->foreign ? find_or_add(t, from->vmx) : vm_entry_find(t, from->vmx);
+	if (e) {
 		json_auto_t *shown_path = json_incref(json_object_get(e->vm.foreign, "vmx"));
 
-		if (!e->mentioned)
-			set_remote(t, e, &nothing);
-		e->mentioned = false;
+		/* Outside the datastores, another host can have another VM at the same path. */
+		set_remote(t, e, has_local_files(e) && !e->vm.shared ? &nothing : from);
 		remove_if_unused(t, e, shown_path);
 	}
 	pthread_mutex_unlock(&t->mutex);
@@ -352,24 +345,49 @@ void vm_table_set_remote(struct vm_table *t, const struct vm_records *list)
 
 void vm_table_expire(struct vm_table *t, const char *vmx)
 {
+	struct vm_entry *e;
+
 	pthread_mutex_lock(&t->mutex);
-	for (size_t i = 0; i < t->n; i++)
-		if (!vmx || strcmp(t->entry[i]->vm.vmx, vmx) == 0)
-			vm_entry_expire(t, t->entry[i]);
+	e = vmx ? vm_entry_find(t, vmx) : NULL;
+	if (e)
+		vm_entry_expire(t, e);
+	for (size_t i = 0; !vmx && i < t->n; i++)
+		vm_entry_expire(t, t->entry[i]);
 	pthread_mutex_unlock(&t->mutex);
+}
+
+static uint64_t oldest_kept_change(const struct vm_table *t)
+{
+	uint64_t latest[OWN_CHANGES_KEPT] = { 0 }; /* in ascending order */
+
+	for (size_t i = 0; i < t->n; i++) {
+		const uint64_t change = t->entry[i]->own_change;
+		size_t at = 0;
+
+		if (change <= latest[0])
+			continue;
+		for (; at + 1 < OWN_CHANGES_KEPT && latest[at + 1] < change; at++)
+			latest[at] = latest[at + 1];
+		latest[at] = change;
+	}
+	return latest[0];
 }
 
 json_t *vm_table_own_changes(struct vm_table *t)
 {
 	json_t *changes = json_object(), *vms = js_obj(changes, "vms");
-	uint64_t dropped = 0, now;
+	uint64_t dropped = 0, now, oldest;
 
 	pthread_mutex_lock(&t->mutex);
+	t->series = t->series ?: clock_wall_us();
+	js_u64(changes, "series", t->series);
+	oldest = oldest_kept_change(t);
 	now = clock_boot_ns();
 	for (size_t i = 0; i < t->n; i++) {
 		const struct vm_entry *e = t->entry[i];
 
-		if (e->own_change && now - e->own_change_ns < OWN_CHANGES_KEPT_S * NS_PER_S)
+		if (e->own_change &&
+		    (e->own_change >= oldest || now - e->own_change_ns < OWN_CHANGES_KEPT_S * NS_PER_S))
 			js_u64(vms, e->vm.vmx, e->own_change);
 		else
 			dropped = max_u64(dropped, e->own_change);
@@ -382,10 +400,13 @@ json_t *vm_table_own_changes(struct vm_table *t)
 
 void vm_table_follow_changes(struct vm_table *t, const json_t *before, const json_t *now)
 {
-	const uint64_t seen = js_number(before, "count");
+	const bool restarted = js_number(before, "series") != js_number(now, "series");
+	const uint64_t seen = restarted ? 0 : js_number(before, "count");
 	const char *vmx;
 	json_t *change;
 
+	if (js_number(now, "series") && js_number(now, "count") <= seen) /* no news, or a late message */
+		return;
 	if (js_number(now, "dropped") > seen || js_number(now, "count") < seen)
 		vm_table_expire(t, NULL);
 	json_object_foreach(json_object_get(now, "vms"), vmx, change)

@@ -88,6 +88,34 @@ void vm_needs_add_files(const struct vm_env *env, const struct hv_machine *m, js
 		       "its storage cannot be fenced, so " SNAP_KEY_SINGLE_HOST " keeps it on its host");
 }
 
+/* The base disks among @needs that no more hosts can open.  With @here, only those that this host cannot. */
+static json_t *find_full_bases(const struct vm_env *env, const json_t *needs, bool here)
+{
+	json_t *full = json_array(), *path;
+	size_t i;
+
+	json_array_foreach(json_object_get(needs, "paths"), i, path) {
+		struct vmfs_readers readers;
+
+		if (!json_is_string(path) || vm_is_config(json_string_value(path)))
+			continue;
+		readers = mnt_file_readers(json_string_value(path), env->control_dirs);
+		if (readers.hosts == VMFS_MAX_READERS && !(here && readers.local))
+			json_array_append(full, path);
+	}
+	return full;
+}
+
+static int check_bases(struct vm_call *c, const json_t *needs)
+{
+	json_auto_t *full = find_full_bases(c->env, needs, true);
+
+	if (!json_array_size(full))
+		return 0;
+	return err_set(c->err, ERR_REFUSED, VM_FULL_BASE_TEXT "; choose one of them",
+		       json_string_value(json_array_get(full, 0)), VMFS_MAX_READERS);
+}
+
 /* The lock is read first: a VM that powers off records that before it releases the lock. */
 int vm_requirements(struct vm_call *c)
 {
@@ -117,6 +145,8 @@ int vm_requirements(struct vm_call *c)
 	js_u64(c->result, "memory_reservation_mb", m->memory.reservation);
 	json_object_set_new(c->result, "needs", vm_needs(m, js_string(c->args, "net") ?: js_string(c->result, "net")));
 	vm_needs_add_files(c->env, m, json_object_get(c->result, "needs"));
+	json_object_set_new(c->result, "full_bases",
+			    find_full_bases(c->env, json_object_get(c->result, "needs"), false));
 	return 0;
 }
 
@@ -151,6 +181,8 @@ int vm_migrate_prepare(struct vm_call *c)
 		r = vm_check_memory(js_number(description, "memory_bytes") / MIB, c->err);
 	if (!r)
 		r = vm_instant_check(c);
+	if (!r)
+		r = check_bases(c, json_object_get(description, "needs"));
 	if (!r)
 		r = vm_admit(c->env, m, &admission, c->err);
 	if (!r)

@@ -207,6 +207,23 @@ START_TEST(admission_sees_fragmentation)
 }
 END_TEST
 
+START_TEST(linked_clones_stay_on_few_hosts)
+{
+	add_hosts(4, 10000, 10000);
+	for (int i = 0; i < 3; i++)
+		add_vm(PLAN_NONE, 4000, 1000);
+	add_rule(PLAN_FEW_HOSTS, 0, 3)->max_hosts = 2;
+	ck_assert_int_eq(step(), 3);
+	ck_assert_int_eq(vms[2].host, vms[0].host);
+	ck_assert_int_eq(step(), 0);
+	/* Its migration to an empty host would need three hosts at once. */
+	in.hosts[vms[1].host] = (struct plan_host){ { 10000, 10000 }, false, true };
+	in.max_moves = 0;
+	ck_assert_int_eq(step(), 1);
+	ck_assert_int_eq(vms[1].host, vms[0].host);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("plan");
@@ -217,6 +234,7 @@ int main(void)
 	tcase_add_test(t, priority_and_reservations_decide_what_starts);
 	tcase_add_test(t, only_a_soft_rule_yields_to_maintenance);
 	tcase_add_test(t, admission_sees_fragmentation);
+	tcase_add_test(t, linked_clones_stay_on_few_hosts);
 	tcase_add_loop_test(t, large_cluster, 0, 3);
 	return suite_run(s);
 }

@@ -132,7 +132,8 @@ START_TEST(a_cursor_sees_each_change_once)
 	assert_ok(vm_table_create(0, &t, &err));
 	vm_table_register(t, two);
 	expect_changes(t, &cursor, 2, 0);
-	vm_table_set_remote(t, &(struct vm_records){ elsewhere, 2 });
+	vm_table_set_remote(t, &elsewhere[0]);
+	vm_table_set_remote(t, &elsewhere[1]);
 	expect_changes(t, &cursor, 1, 0); /* the other host's /b is another VM */
 	vm_table_set_local(t, "/b", &(struct vm_status){ RUNNING });
 	expect_changes(t, &cursor, 1, 0);
