@@ -30,6 +30,7 @@ DEPS_APPLIANCE=(mmdebstrap squashfs-tools rauc grub-pc-bin grub-efi-amd64-bin mt
 DEPS_RUN+=(openssl procps)
 DEPS_CHECK+=(chromium python3-pyvmomi strace)
 DEPS_CHECK+=(git zlib1g-dev nettle-dev)
+DEPS_CHECK+=(libmount-dev) # for build-release
 DEPS_CHECK+=(restic rclone openssh-client python3-aiosmtpd)
 # shellcheck disable=SC2034
 DEPS_FULL=(curl virt-v2v guestfish libguestfs-xfs dbus cifs-utils nfs-kernel-server samba
