@@ -175,9 +175,15 @@ lab_settle()
 # lab_cluster COUNT
 lab_cluster()
 {
+	lab_hosts "$1"
+	lab_join "$1"
+}
+
+# lab_join COUNT: forms a cluster of hosts that have the datastore.
+lab_join()
+{
 	local n
 
-	lab_hosts "$1"
 	on 1 hv cluster create ds --address 192.0.2.1 >/dev/null
 	for n in $(seq 2 "$1"); do
 		on 1 hv cluster token | on "$n" hv cluster join - --address "192.0.2.$n" >/dev/null

@@ -9,7 +9,8 @@ import time
 from lab import Violation
 
 QUERY_DEADLINE = 45
-HOST_MEMORY = 1024 << 20
+ON_SITE = bool(os.environ.get("LUNETTE_TORTURE_SITE"))
+HOST_MEMORY = (1280 if ON_SITE else 1024) << 20
 APART = ("a", "b")
 
 
@@ -35,6 +36,7 @@ class Checker:
         self.lab, self.vms = lab, {vm.letter: vm for vm in vms}
         self.logs, self.networks, self.addresses, self.spare_datastore = {}, {}, {}, False
         self.mutex, self.changing_hosts = threading.Lock(), threading.Lock()
+        self.first_site_states = self.site_states()
 
     def read_guests(self):
         """M1 and M5.  A step is printed after its flush, so no other boot or copy may print it again."""
@@ -153,6 +155,15 @@ class Checker:
             for name, expected in self.networks.items():
                 if expected not in (None, name in present):
                     raise Violation("M2", f"network {name} should be {'on' if expected else 'off'} host{host}")
+
+    def site_states(self):
+        return {m["name"]: m["state"] for m in self.lab.must(1, "list")["machines"] if "/site-" in m["vmx"]}
+
+    def check_site(self):
+        """M5, for the VMs of the reference site, which no operation names."""
+        changed = self.site_states().items() ^ self.first_site_states.items()
+        if changed:
+            raise Violation("M5", f"VMs of the site have changed their state: {sorted(changed)}")
 
     def check_leftovers(self):
         """M7."""

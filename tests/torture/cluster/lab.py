@@ -38,7 +38,7 @@ class Outcome:
 
 
 class Lab:
-    def __init__(self, hosts, directory=os.path.dirname(__file__)):
+    def __init__(self, hosts, directory=os.path.dirname(__file__), settings=None):
         self.hosts = list(range(1, hosts + 1))
         self.impaired = set()  # hosts whose daemon may not answer
         self.fault = None
@@ -46,6 +46,7 @@ class Lab:
         self.begun = time.monotonic()
         self.mutex = threading.Lock()
         self.shell = subprocess.Popen([os.path.join(directory, "lab.sh"), str(hosts)],
+                                      env=os.environ | (settings or {}),
                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
         self.do(":")
 

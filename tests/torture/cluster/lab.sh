@@ -3,6 +3,7 @@
 # usage: lab.sh HOSTS   (as root, in the build directory)
 # A cluster with the image datastore "ds" and the iSCSI datastore "ds2".  Runs each line of the standard input as a
 # shell command, and answers with the lab's directory and each host's number and init process.
+# With LUNETTE_TORTURE_SITE=1, the cluster is the reference site.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/../../system/cluster/lib.sh"
 exec {answers}>&1 1>&2
@@ -10,21 +11,32 @@ exec {answers}>&1 1>&2
 lab_require tgtd openssl curl restic rclone
 echo "admin:admin:$(openssl passwd -6 secret)" >"$LAB/users"
 LAB_OPTIONS=(--users "$LAB/users")
+ON_SITE=${LUNETTE_TORTURE_SITE:-}
+if [ "$ON_SITE" ]; then
+	export SITE_RESTARTS=100
+	# shellcheck source=tests/site/site-lib.sh
+	. "$SRC/tests/site/site-lib.sh"
+fi
+
 prepare_host()
 {
-	set_memory "$1" 1024 1024
-	name_initiator "$1"
+	set_memory "$1" "$HOST_MEMORY_MB" "$HOST_MEMORY_MB"
+	if [ "$ON_SITE" ]; then site_prepare_host "$1"; else name_initiator "$1"; fi
 }
 
 HOSTS=$1
 # The system disks are small enough to fill, and outlast a power loss.
-lab_ended() { umount -l "$LAB"/host*/; }
+lab_ended() { umount -l "$LAB"/host*/; [ -z "$ON_SITE" ] || site_ended; }
 for n in $(seq "$HOSTS"); do
 	mkdir "$LAB/host$n"
-	mount -t tmpfs -o size=32M,mode=755 system "$LAB/host$n"
+	mount -t tmpfs -o size=$((ON_SITE ? 96 : 32))M,mode=755 system "$LAB/host$n"
 done
-lab_cluster "$HOSTS"
-iscsi_datastore
+if [ "$ON_SITE" ]; then
+	site_up "$HOSTS"
+else
+	lab_cluster "$HOSTS"
+	iscsi_datastore
+fi
 on 0 setsid -f rclone --config /dev/null serve restic --append-only --addr 198.51.100.254:8000 "$LAB/remote" \
 	</dev/null >"$LAB/rclone.log" 2>&1
 echo 'off-site password' >"$LAB/password"

@@ -7,7 +7,7 @@ import threading
 import time
 import traceback
 
-from checker import APART, VM, Checker
+from checker import APART, HOST_MEMORY, ON_SITE, VM, Checker
 from faults import FAULTS, some_vm
 from lab import Lab, Violation
 from operations import OPERATIONS, STAMP_OFFSET, Client, copy_and_recreate, save_site, restore_instantly
@@ -114,6 +114,7 @@ class Round:
         self.lab.hv(1, "backup", "job", "remove", "scheduled")
         self.checker.check_leftovers()
         self.checker.check_settings()
+        self.checker.check_site()
         for vm in self.vms:
             self.checker.check_promises(vm)
 
@@ -177,7 +178,7 @@ class Round:
         guests.join()
         if self.failures:
             raise self.failures[0]
-        self.lab.do("check_datastores")
+        self.lab.do("site_check" if ON_SITE else "check_datastores")
 
 
 def print_history(lab, subject):
@@ -188,7 +189,7 @@ def print_history(lab, subject):
 
 def run_seed(seed, seconds):
     """With 0 seconds, runs the tour."""
-    lab = Lab(int(setting("TORTURE_HOSTS", 4)) if seconds else 3)
+    lab = Lab(int(setting("TORTURE_HOSTS", 4)) if seconds else 3, settings={"HOST_MEMORY_MB": str(HOST_MEMORY >> 20)})
     test = Round(lab, seed, "abcdefghijkl" if seconds else "abcd")
     try:
         test.run(seconds)

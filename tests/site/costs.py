@@ -1,0 +1,106 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Run by costs.sh, optionally with the names of dimensions.  A slow machine only widens the bounds."""
+import contextlib
+import sys
+
+from meter import IDLE_BYTES, IDLE_COMMANDS, Site
+
+BASE = {"hosts": 2, "datastores": 1, "gib": 400, "vms": 10, "running": 1}
+SITES = {"capacity": {"gib": 4000}, "vms": {"vms": 100}, "datastores": {"datastores": 10}, "hosts": {"hosts": 8}}
+VMS = {"disks": {"disks": 10}, "snapshots": {"snapshots": 10}}
+IDLE_S = 20
+IDLE_THREADS = 25  # that a host creates in a second
+MARGIN = 2
+SLACK = {"commands": 100, "bytes": 2 << 20, "threads": 100}
+
+# The costs that may grow, and by how much.  doc/maximums.md has the reasons.
+ON_THE_VM = ("start", "snapshot", "delete snapshot", "migrate", "restart", "stop")
+GROWTH = {
+    "disks": {(operation, unit): 10 for operation in ON_THE_VM for unit in SLACK},
+    "snapshots": {(operation, unit): 5 for operation in ON_THE_VM for unit in SLACK},
+    "vms": {("delete snapshot", "bytes"): 10},
+    "datastores": {("delete snapshot", "threads"): 2, ("delete snapshot", "bytes"): 2},
+}
+
+
+def run_operations(site, name, disks=1, snapshots=1):
+    """Returns the cost of each."""
+    costs = {}
+
+    def hv(operation, *args):
+        with site.measure() as costs[operation]:
+            return site.must(1, *args)
+
+    site.create_vm(name, disks)
+    for _ in range(snapshots + 1):
+        last = site.must(1, "snapshot", "create", name)["id"]
+    site.must(1, "snapshot", "delete", name, str(last))  # a host's first deletion reads all descriptors
+    site.must(1, "ha", "enable", name)
+    site.calm_down()
+    hv("list", "list")
+    with site.measure() as costs["df"]:
+        site.output(1, "df", "/run/ds")
+    hv("start", "start", name, "--host", "host1")
+    last = hv("snapshot", "snapshot", "create", name)["id"]
+    hv("delete snapshot", "snapshot", "delete", name, str(last))
+    hv("migrate", "migrate", name, "host2")
+    with site.measure() as costs["restart"]:
+        site.crash(2, name)
+    hv("stop", "stop", "--hard", name)
+    return costs
+
+
+def busiest(cost, unit):
+    """The most that one host has used, on all its datastores."""
+    if unit == "threads":
+        return max(cost.threads.values())
+    return max(sum(value for (at, _), value in getattr(cost, unit).items() if at == host) for host in cost.threads)
+
+
+def idle_rates(site):
+    """For each host and datastore.  A host reads the heartbeat and the space note of each other one."""
+    return {"commands": IDLE_COMMANDS + len(site.hosts), "bytes": IDLE_BYTES, "threads": IDLE_THREADS}
+
+
+def verdict(dimension, what, value, bound):
+    print(f"{dimension}: {what}: {value:.0f} of at most {bound:.0f}{'' if value <= bound else ': FAILED'}", flush=True)
+    return value <= bound
+
+
+def check_idle(dimension, site):
+    site.calm_down()
+    cost = site.idle(IDLE_S)
+    return [verdict(dimension, f"idle {unit}", max(getattr(cost, unit).values()), rate * cost.seconds + SLACK[unit] / 2)
+            for unit, rate in idle_rates(site).items()]
+
+
+def check_operations(dimension, site, costs, base):
+    """A host rereads a VM's files some seconds after a change, so that cost can fall into any later operation."""
+    verdicts = []
+    for operation, cost in costs.items():
+        for unit, rate in idle_rates(site).items():
+            growth = GROWTH.get(dimension, {}).get((operation, unit), 1)
+            idle = rate * (cost.seconds + 1) * (1 if unit == "threads" else len(site.datastores))
+            bound = growth * (MARGIN * busiest(base[operation], unit) + SLACK[unit]) + idle
+            verdicts.append(verdict(dimension, f"{operation}, {unit}", busiest(cost, unit), bound))
+    return verdicts
+
+
+def main():
+    wanted = sys.argv[1:] or [*VMS, *SITES]
+    with contextlib.closing(Site(**BASE)) as site:
+        base = run_operations(site, "base")
+        verdicts = []
+        for dimension in filter(VMS.get, wanted):
+            verdicts += check_operations(dimension, site, run_operations(site, dimension, **VMS[dimension]), base)
+            site.must(1, "start", dimension)
+        verdicts += check_idle("disks and snapshots", site)
+        site.do("site_check")
+    for dimension in filter(SITES.get, wanted):
+        with contextlib.closing(Site(**BASE | SITES[dimension])) as site:
+            verdicts += check_operations(dimension, site, run_operations(site, "base"), base)
+            verdicts += check_idle(dimension, site)
+    return all(verdicts)
+
+
+sys.exit(0 if main() else 1)
