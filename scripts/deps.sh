@@ -54,7 +54,7 @@ deps_missing()
 # Installs those of its arguments that aren't installed; fast and silent when there are none.
 deps_install()
 {
-	local missing p update=0
+	local missing
 
 	mapfile -t missing < <(deps_missing "$@")
 	[ "${#missing[@]}" -gt 0 ] || return 0
@@ -67,10 +67,7 @@ deps_install()
 		return 1
 	fi
 	echo "installing ${missing[*]}"
-	for p in "${missing[@]}"; do
-		apt-cache show "$p" >/dev/null 2>&1 || update=1
-	done
-	if [ "$update" = 1 ]; then
+	if ! apt-get --simulate --no-install-recommends install "${missing[@]}" >/dev/null 2>&1; then
 		apt-get -qq -o Acquire::Retries=3 update || return 1
 	fi
 	deps_apt_install "${missing[@]}" && return 0
