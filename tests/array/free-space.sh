@@ -23,17 +23,38 @@ sent() { array state | jq "$1"; }
 # A new mount reads every header.
 is_exact() { [ "$(counts "$A")" = "$(counts "$C")" ] && agree; }
 
-follows_cheaply()
+is_idle()
 {
-	local bytes begun=$SECONDS
+	local bytes
 
 	bytes=$(sent .traffic.a.bytes)
-	for n in 1 2 3; do
-		fallocate -l 5G "$B/small$n"
+	sleep 1
+	[ $(($(sent .traffic.a.bytes) - bytes)) -lt $((512 << 10)) ]
+}
+
+# follow NAME...
+follow()
+{
+	local name
+
+	for name; do
+		fallocate -l 4G "$B/$name"
 		await agree
 	done
+}
+
+# All headers have 17 MiB.  In the seconds after a host has joined, the others also read all heartbeats: 4 MiB.
+follows_cheaply()
+{
+	local bytes begun
+
+	follow early{1,2}
+	bytes=$(sent .traffic.a.bytes)
+	begun=$SECONDS
+	follow small{1,2,3}
 	bytes=$(($(sent .traffic.a.bytes) - bytes))
-	[ $bytes -lt $(((SECONDS - begun + 8) << 18)) ] || fail "host a read $bytes bytes in $((SECONDS - begun)) s"
+	[ $bytes -lt $(((10 << 20) + ((SECONDS - begun) << 18))) ] ||
+		fail "host a read $bytes bytes in $((SECONDS - begun)) s"
 }
 
 # Host b cannot write its note, so host a takes nearly all clusters for free.
@@ -76,12 +97,17 @@ recounts_after_a_death()
 	await has_free -lt 70
 }
 
+# A host of 0.2.0 writes no note.  The recounts for it are rationed, so this case precedes those that run out of space.
 follows_an_old_host()
 {
 	FUSE=$OLD/vmfs-fuse join c
-	rm "$C/unannounced"
-	await has_free -gt 90
+	fallocate -l 100G "$C/old"
+	await has_free -lt 950
+	rm "$C/old"
 	host_unmount c
+	await has_free -gt 990
+	await agree
+	await is_idle
 }
 
 for version in 6 ${LUNETTE_SLOW:+5}; do
@@ -92,10 +118,10 @@ for version in 6 ${LUNETTE_SLOW:+5}; do
 	join b
 	await agree
 	follows_cheaply
+	follows_an_old_host
 	jumps_over_wrong_counts
 	finds_freed_space
 	recounts_after_a_death
-	follows_an_old_host
 	join c
 	await is_exact
 	for host in a b c; do host_unmount $host; done
