@@ -59,14 +59,18 @@ static void add_job(struct tick *t, const char *host, struct job job)
 		t->jobs[t->n_jobs++] = job;
 }
 
+/* A lost datastore has an alarm of its own.  Only the VMs that are known to be wanted on add theirs. */
 static void add_check(struct tick *t, struct ha_vm *vm)
 {
+	static const char unreachable[] = "no host can reach its datastore";
 	const char *reader = report_reader(t->reports, vm->vmx);
 
 	if (reader)
 		add_job(t, reader, (struct job){ vm, vm->queue, ha_check });
+	else if (vm->queue == HA_QUEUE_UNKNOWN)
+		put_off(vm, unreachable);
 	else if (vm->queue != HA_QUEUE_OFF)
-		ha_set_problem(vm, "no host can reach its datastore");
+		ha_set_problem(vm, unreachable);
 }
 
 static void request_check(struct ha_vm *vm, enum ha_queue queue)

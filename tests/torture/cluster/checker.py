@@ -164,6 +164,10 @@ class Checker:
         changed = self.site_states().items() ^ self.first_site_states.items()
         if changed:
             raise Violation("M5", f"VMs of the site have changed their state: {sorted(changed)}")
+        false_alarms = [alarm for alarm in self.lab.must(1, "alarm", "list")["alarms"]
+                        if alarm["type"] == "ha-failed" and self.first_site_states.get(alarm["subject"]) == "off"]
+        if false_alarms:
+            raise Violation("M7", f"{len(false_alarms)} VMs that are off have an alarm of HA: {false_alarms[0]}")
 
     def check_leftovers(self):
         """M7."""
