@@ -17,6 +17,7 @@
 #define SKEW_S 60u /* between the clocks of hosts */
 #define KEPT_S (7u * 86400)
 #define MAX_ALARMS 2000u
+#define ASSURED_PER_TYPE 100u /* also in a full table, so that a flood of one type hides no other */
 
 static pthread_mutex_t writer_mutex = PTHREAD_MUTEX_INITIALIZER; /* held from reading the table to replacing it */
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -131,11 +132,14 @@ static void raise_alarm(json_t *alarms, const char *key, json_t *condition)
 	uint64_t id = js_is(alarm, "state", "active") ? js_number(alarm, "id") : 0, last = 0;
 	const uint64_t revision = js_number(alarm, "revision");
 	const char *unused;
+	size_t of_type = 0;
 
-	if (!alarm && json_object_size(alarms) >= MAX_ALARMS)
-		return;
-	json_object_foreach(alarms, unused, other)
+	json_object_foreach(alarms, unused, other) {
 		last = max_u64(last, js_number(other, "id"));
+		of_type += js_is(other, "type", js_string(condition, "type"));
+		if (!alarm && of_type >= ASSURED_PER_TYPE && json_object_size(alarms) >= MAX_ALARMS)
+			return;
+	}
 	json_object_set_new(alarms, key, alarm = json_deep_copy(condition));
 	js_u64(alarm, "id", id ?: last + 1);
 	js_str(alarm, "state", "active");
@@ -401,6 +405,16 @@ json_t *monitor_alarm_describe(const json_t *alarm)
 	return out;
 }
 
+/* The order of the table differs between hosts, so it must not decide. */
+static bool is_newer(const json_t *a, const json_t *b)
+{
+	const char *key = js_number(a, "time") != js_number(b, "time") ? "time" : "id";
+
+	if (js_number(a, key) != js_number(b, key))
+		return js_number(a, key) > js_number(b, key);
+	return digest_of(a) > digest_of(b); /* of two notifiers that could not see each other */
+}
+
 /* The newest first. */
 static int op_list(struct vm_call *c)
 {
@@ -409,12 +423,15 @@ static int op_list(struct vm_call *c)
 	const char *key;
 
 	json_object_foreach(alarms, key, alarm) {
+		json_t *shown;
 		size_t at = 0;
 
-		while (js_number(json_array_get(list, at), "time") > js_number(alarm, "time"))
+		if (!js_is(alarm, "state", "active") && !js_flag(c->args, "all"))
+			continue;
+		shown = monitor_alarm_describe(alarm);
+		while (at < json_array_size(list) && is_newer(json_array_get(list, at), shown))
 			at++;
-		if (js_is(alarm, "state", "active") || js_flag(c->args, "all"))
-			json_array_insert_new(list, at, monitor_alarm_describe(alarm));
+		json_array_insert_new(list, at, shown);
 	}
 	return 0;
 }
