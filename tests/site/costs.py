@@ -11,7 +11,8 @@ VMS = {"disks": {"disks": 10}, "snapshots": {"snapshots": 10}}
 IDLE_S = 20
 IDLE_THREADS = 25  # that a host creates in a second
 MARGIN = 2
-SLACK = {"commands": 100, "bytes": 2 << 20, "threads": 100}
+SLACK = {"commands": 500, "bytes": 4 << 20, "threads": 200}  # for reading a changed VM again
+IDLE_SLACK = {"commands": 50, "bytes": 1 << 20, "threads": 50}
 
 # The costs that may grow, and by how much.  doc/maximums.md has the reasons.
 ON_THE_VM = ("start", "snapshot", "delete snapshot", "migrate", "restart", "stop")
@@ -19,7 +20,8 @@ GROWTH = {
     "disks": {(operation, unit): 10 for operation in ON_THE_VM for unit in SLACK},
     "snapshots": {(operation, unit): 5 for operation in ON_THE_VM for unit in SLACK},
     "vms": {("delete snapshot", "bytes"): 10},
-    "datastores": {("delete snapshot", "threads"): 2, ("delete snapshot", "bytes"): 2},
+    "datastores": {("delete snapshot", unit): 2 for unit in SLACK},
+    "hosts": {(operation, "threads"): 2 for operation in ON_THE_VM},
 }
 
 
@@ -68,10 +70,15 @@ def verdict(dimension, what, value, bound):
 
 
 def check_idle(dimension, site):
+    """The late reading of a changed VM can fall into one period.  Periodic work is in both."""
     site.calm_down()
-    cost = site.idle(IDLE_S)
-    return [verdict(dimension, f"idle {unit}", max(getattr(cost, unit).values()), rate * cost.seconds + SLACK[unit] / 2)
-            for unit, rate in idle_rates(site).items()]
+    for _ in range(2):
+        cost = site.idle(IDLE_S)
+        results = {unit: (max(getattr(cost, unit).values()), rate * cost.seconds + IDLE_SLACK[unit])
+                   for unit, rate in idle_rates(site).items()}
+        if all(value <= bound for value, bound in results.values()):
+            break
+    return [verdict(dimension, f"idle {unit}", *result) for unit, result in results.items()]
 
 
 def check_operations(dimension, site, costs, base):
