@@ -17,7 +17,7 @@ A=$T/mnt-a B=$T/mnt-b C=$T/mnt-c
 join() { host_mount "$1" "$(array_url "$1")" unmap=off; }
 counts() { stat -f -c '%b %f %d' "$1"; }
 agree() { [ "$(counts "$A")" = "$(counts "$B")" ]; }
-has_free() { [ "$(stat -f -c %f "$A")" "$1" $(($2 << 10)) ]; }
+has_free() { test "$(stat -f -c %f "$A")" "$1" $(($2 << 10)); }
 sent() { array state | jq "$1"; }
 
 # A new mount reads every header.
