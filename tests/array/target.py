@@ -46,7 +46,8 @@ async def main(image, address=LOOPBACK, block=BLOCK, control=None):
     servers.append(await asyncio.start_server(handler, LOOPBACK, 0))
     if control:
         await asyncio.start_unix_server(handler, control)
-    print(*(server.sockets[0].getsockname()[1] for server in servers), flush=True)
+    line = " ".join(str(server.sockets[0].getsockname()[1]) for server in servers) + "\n"
+    print(line, end="", flush=True)  # in one write, because a test may read the file at any moment
     await loop.create_future()
 
 

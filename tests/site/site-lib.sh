@@ -73,8 +73,6 @@ site_luns()
 	done
 }
 
-has_line() { read -r _ <"$1"; }
-
 # site_array NAME
 site_array()
 {
@@ -83,7 +81,7 @@ site_array()
 	[ "$1" != ds2 ] || address=198.51.100.254
 	on 0 setsid -f python3 -B "$SRC/tests/array/target.py" --address $address --control "/run/$1.array" \
 		"$LAB/luns/$1.img" </dev/null >"$LAB/ports"
-	await has_line "$LAB/ports"
+	await test -s "$LAB/ports"
 	read -r port _ control <"$LAB/ports"
 	rm "$LAB/ports"
 	SITE_PORTAL[$1]=$address:$port
