@@ -79,7 +79,7 @@ on 1 hv migrate large host1
 has_sectors 1 big large '[4096, 4096]'
 upgrade 2
 await shows 2 '.state == "on"' status web
-guest_runs 2
+guest_runs 1
 on 1 hv migrate web host1
 guest_runs 1
 
