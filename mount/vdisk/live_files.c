@@ -3,6 +3,7 @@
 #include "mount/vdisk/vdisk_live_priv.h"
 
 #include "common/mem.h"
+#include "common/str.h"
 
 struct files { struct live *l; struct live_file *file; size_t n; int r; struct err *err; };
 
@@ -97,8 +98,10 @@ void live_unpin(struct live *l, int link)
 {
 	for (size_t i = 0; i < l->nfiles; i++) {
 		struct live_file *f = &l->file[i];
+		/* Merging a link without CBT ends the tracking of its parent. */
+		const bool parents_cbt = (int)f->link + 1 == link && f->place && str_ends_nocase(f->place, "-ctk.vmdk");
 
-		if (f->pinned && (link < 0 || f->link == (unsigned)link)) {
+		if (f->pinned && (link < 0 || f->link == (unsigned)link || parents_cbt)) {
 			f->pinned = false;
 			vmfs_unpin(f->inode);
 		}

@@ -71,7 +71,7 @@ int live_note_files(struct live *l, struct snap_disk *disk, struct err *err);
 int live_note_raw(struct live *l, struct err *err);
 /* A directory above the disk may have got another name, and there may be another disk by the old one: -EBUSY. */
 int live_check_same(struct live *l, struct snap_disk *disk, struct err *err);
-/* Those of @link may be removed; -1: all. */
+/* Those of @link, and its parent's CBT file, may be removed; -1: all. */
 void live_unpin(struct live *l, int link);
 void live_free_files(struct live_file *file, size_t n);
 
