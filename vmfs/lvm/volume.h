@@ -130,6 +130,8 @@ int vmfs_volume_flush(struct vmfs_volume *vol, struct err *err);        /* all d
 /* Is a device refusing writes for lack of space, as a full thin LUN does?  Returns the clock_boot_ns() of the first
  * refusal, or 0.  The condition ends when the last refused write succeeds, or a few seconds after it. */
 uint64_t vmfs_volume_full_since(const struct vmfs_volume *vol);
+/* Refused writes of the calling thread no longer count for that.  For a thread that writes only hints. */
+void vmfs_volume_ignore_refusals(void);
 /* From now on whoever writes (compare-writes excepted) asks first, and fails with ERR_FENCED if he may not.  NULL:
  * no longer.  While no other thread uses the volume. */
 void vmfs_volume_set_gate(struct vmfs_volume *vol, bool (*may_write)(void *ctx), void *ctx);

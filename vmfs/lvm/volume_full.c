@@ -5,9 +5,17 @@
 
 #include "common/clock.h"
 #include "common/log.h"
+#include "common/tls.h"
 #include "vmfs/lvm/volume_priv.h"
 
 #define FORGET_NS 5000000000ull /* longer than any interval between retries */
+
+static THREAD_LOCAL bool ignores_refusals;
+
+void vmfs_volume_ignore_refusals(void)
+{
+	ignores_refusals = true;
+}
 
 uint64_t vmfs_volume_full_since(const struct vmfs_volume *vol)
 {
@@ -29,7 +37,7 @@ static void note_refusal(struct vmfs_volume *vol, uint64_t voff)
 
 int volume_note_write(struct vmfs_volume *vol, uint64_t voff, int rc)
 {
-	if (rc == -ENOSPC)
+	if (rc == -ENOSPC && !ignores_refusals)
 		note_refusal(vol, voff);
 	/* A full LUN still accepts writes to the sectors that it has provisioned, so other successes prove nothing. */
 	else if (!rc && atomic_load(&vol->full_since_ns) && atomic_load(&vol->refused_voff) == voff &&

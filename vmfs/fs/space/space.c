@@ -130,6 +130,7 @@ static void *space_main(void *arg)
 	w.note.slot_voff = lkm_slot_voff(fs->host);
 	w.note.gen = lkm_gen(fs->host);
 	vmfs_cancel_flag(&s->stop);
+	vmfs_volume_ignore_refusals(); /* a note is repeated late, and guests would stay paused until then */
 	while (!s->stop && !md_is_dead(fs->md)) {
 		const uint64_t next_ns = work(&w);
 		const bool had_news = has_news(&w);
