@@ -63,6 +63,7 @@ AS_IF([test "x$enable_hypervisor" != xno], [
 	AS_CASE([$host_cpu], [x86_64], [],
 		[AC_MSG_ERROR([the hypervisor needs x86-64; configure with --disable-hypervisor])])
 	LUNETTE_NEED([COROSYNC], [libcpg >= 3.1 libquorum >= 3.1], [libcpg-dev libquorum-dev])
+	LUNETTE_NEED([GLIB], [glib-2.0 >= 2.68], [libglib2.0-dev])
 	LUNETTE_NEED([YAML], [yaml-0.1 >= 0.2], [libyaml-dev])
 	LUNETTE_NEED([LWS], [libwebsockets >= 4.1 libssl], [libwebsockets-dev libssl-dev])
 	LUNETTE_NEED([RRD], [librrd >= 1.7], [librrd-dev])

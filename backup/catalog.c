@@ -15,7 +15,7 @@ struct listing {
 	struct backup_health *health;
 };
 
-int backup_job_of(struct vm_call *c, const char *key, json_t **job)
+int backup_job_of(struct vm_call *c, const char *key, struct backup_job *job)
 {
 	const char *text = js_string(c->args, key), *slash = strchr(text, '/');
 	char name[PATH_MAX];
@@ -26,7 +26,7 @@ int backup_job_of(struct vm_call *c, const char *key, json_t **job)
 	return backup_source_find(c, path_format(name, "%.*s", (int)(slash - text), text), job);
 }
 
-int backup_locate_in(struct vm_call *c, const json_t *job, char dir[PATH_MAX], uint32_t *id)
+int backup_locate_in(struct vm_call *c, const struct backup_job *job, char dir[PATH_MAX], uint32_t *id)
 {
 	const char *text = js_string(c->args, "backup");
 	char set_name[256], number[16], parent[PATH_MAX], path[PATH_MAX], extra;
@@ -50,7 +50,7 @@ static json_t *add_row(const struct listing *l, uint64_t id, uint64_t time, cons
 {
 	json_t *row = js_add(json_object_get(l->c->result, "backups"));
 	const struct backup_set *set = l->set;
-	const char *name = vm_name_of_uid(l->vms, set->owner) ?: js_string(set->description, "name");
+	const char *name = vm_name_of_uid(l->vms, set->owner) ?: set->description.name;
 
 	json_object_set_new(row, "backup", json_sprintf("%s/%s/%u", l->job, path_basename(set->dir), (unsigned)id));
 	js_str(row, "job", l->job);
@@ -58,11 +58,13 @@ static json_t *add_row(const struct listing *l, uint64_t id, uint64_t time, cons
 	js_bool(row, "mixed", set->mixed);
 	if (*set->owner && !set->mixed)
 		js_str(row, "uid", set->owner);
+	if (set->description.site)
+		js_str(row, "site", set->description.site);
 	if (place)
 		js_str(row, "vmx", place);
 	js_u64(row, "time", time);
-	if (js_number(set->description, "verified_time") >= time)
-		js_u64(row, "verified_time", js_number(set->description, "verified_time"));
+	if (set->description.verified_time >= time)
+		js_u64(row, "verified_time", set->description.verified_time);
 	return row;
 }
 
@@ -77,6 +79,7 @@ static bool add_backup(void *ctx, const struct snap_backup_info *info)
 	js_bool(row, "full", !info->parent);
 	js_str(row, "consistency", snap_consistency_name(info->consistency));
 	js_bool(row, "damaged", !restorable);
+	js_bool(row, "salvaged", info->salvaged);
 	js_bool(row, "needs_damaged", !restorable && !info->damaged);
 	for (size_t i = 0; i < info->nleft_out; i++)
 		json_array_append_new(left_out, js_utf8(info->left_out[i]));
@@ -102,7 +105,7 @@ static bool is_wanted(const struct listing *l)
 		return true;
 	if (strcmp(js_string(vm, "uid") ?: wanted, set->owner) == 0)
 		return true;
-	if (!js_is(set->description, "name", wanted) || vm_name_of_uid(l->vms, set->owner))
+	if (!str_equal(set->description.name, wanted) || vm_name_of_uid(l->vms, set->owner))
 		return false;
 	if (vm)
 		vm_warn(l->c, "a former VM of this name has backups too; list them as %s", path_basename(set->dir));
@@ -125,18 +128,18 @@ static void list_set(struct listing l, const char *dir)
 	if (!js_flag(c->args, "latest")) {
 		if (snap_backup_list(c->store, dir, add_backup, note_gap, &l, c->err))
 			note_gap(&l, c->err->msg);
-	} else if (js_number(set.description, "id")) {
-		add_row(&l, js_number(set.description, "id"), js_number(set.description, "time"), NULL);
+	} else if (set.description.id) {
+		add_row(&l, set.description.id, set.description.time, NULL);
 	}
 }
 
 static int op_list_job(struct vm_call *c)
 {
-	json_auto_t *vms = host_state_member(c->env, "vms");
-	const json_t *job = json_object_get(c->args, "job");
+	json_auto_t *vms = vm_host_vms(c->env);
+	const struct backup_job job = backup_job_given(c);
 	const struct listing l = { .c = c, .vms = vms, .job = js_string(c->args, "source") };
 	char parent[PATH_MAX], dir[PATH_MAX];
-	const int r = backup_target_open(c->env, job, parent, c->err);
+	const int r = backup_target_open(c->env, &job, parent, c->err);
 	json_auto_t *names = r ? NULL : list_directory(parent);
 	json_t *name;
 	size_t i;
@@ -151,10 +154,10 @@ static int op_list_job(struct vm_call *c)
 static void list_in_worker(json_t *call, void *ctx)
 {
 	const struct vm_call *c = ctx;
-	const json_t *job = json_object_get(call, "job");
+	const struct backup_job job = backup_job_view(json_object_get(call, "job"));
 	struct backup_work work = { .operation = "worker.backup-list",
-				    .job = job,
-				    .limit_s = min_u64(backup_stall_limit(job), BACKUP_QUERY_LIMIT_S) };
+				    .job = &job,
+				    .limit_s = min_u64(backup_stall_limit(&job), BACKUP_QUERY_LIMIT_S) };
 	json_t *args = json_pack("{s:s, s:s*, s:b}", "source", js_string(call, "source"), "name",
 				 js_string(c->args, "name"), "latest", js_flag(c->args, "latest"));
 	json_t *result = NULL;
@@ -167,7 +170,8 @@ static void list_in_worker(json_t *call, void *ctx)
 
 static int op_list(struct vm_call *c)
 {
-	json_auto_t *jobs = NULL, *only = NULL, *calls = json_array();
+	CODEC_AUTO struct backup_job only = { 0 };
+	json_auto_t *jobs = NULL, *calls = json_array();
 	const char *name = js_string(c->args, "job");
 	const int r = name ? backup_source_find(c, name, &only) : 0;
 	json_t *list = js_arr(c->result, "backups"), *item;
@@ -175,7 +179,7 @@ static int op_list(struct vm_call *c)
 
 	if (r)
 		return r;
-	jobs = only ? json_pack("{s:O}", name, only) : backup_sources(c->env);
+	jobs = name ? json_pack("{s:o}", name, backup_job_encode(&only)) : backup_sources(c->env);
 	json_object_foreach(jobs, name, item)
 		json_array_append_new(calls, json_pack("{s:s, s:O}", "source", name, "job", item));
 	vm_for_each_parallel(calls, THREADS, list_in_worker, c);
@@ -197,11 +201,12 @@ static void keep_first(void *err, const char *what)
 
 static int op_verify_here(struct vm_call *c)
 {
+	const struct backup_job job = backup_job_given(c);
 	struct err first = { 0 };
 	uint64_t problems = 0;
 	char dir[PATH_MAX];
 	uint32_t id = 0;
-	int r = backup_locate_in(c, json_object_get(c->args, "job"), dir, &id);
+	int r = backup_locate_in(c, &job, dir, &id);
 
 	if (!r)
 		r = snap_backup_verify(c->store, dir, id, c->progress, keep_first, &first, &problems, c->err);

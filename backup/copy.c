@@ -75,10 +75,12 @@ static int op_release(struct vm_call *c)
 static int take_snapshot(struct copy *k, json_t *ids, json_t *reply, struct err *err)
 {
 	struct vm_call *c = k->c;
-	json_auto_t *args = json_pack("{s:s, s:O*}", "vm", c->vmx, "if_changed", ids), *taken = NULL;
+	json_auto_t *args = json_pack("{s:s}", "vm", c->vmx), *taken = NULL;
 	int r;
 
-	if (js_flag(json_object_get(c->args, "job"), "require_quiesce"))
+	if (vm_capability_everywhere(c->env, VM_CAP_BACKUP_RUNS))
+		json_object_set(args, "if_changed", ids);
+	if (backup_job_given(c).require_quiesce)
 		js_bool(args, "require_quiesce", true);
 	r = hostd_call(hostd_of(c), "backup", "backup.vm-snapshot", args, c->progress, &taken, err);
 	if (r)
@@ -93,7 +95,7 @@ static int take_snapshot(struct copy *k, json_t *ids, json_t *reply, struct err 
 /* Also after a cancellation. */
 static void delete_snapshot(struct copy *k)
 {
-	json_auto_t *vms = host_state_member(k->c->env, "vms");
+	json_auto_t *vms = vm_host_vms(k->c->env);
 	json_auto_t *args = json_pack("{s:s}", "vm", vm_name_of_uid(vms, k->uid) ? k->uid : k->c->vmx);
 	struct err err;
 
@@ -120,21 +122,23 @@ static int answer(struct backup_work *work, const char *request, json_t *args, j
 	else
 		backup_health_receive(c, work->job, args);
 	js_u64(reply, "time_us", clock_wall_us());
+	json_object_set_new(reply, "utc_offset_s",
+			    json_integer(time_zone_offset(work->job->time_zone, clock_wall_s())));
 	return r;
 }
 
 static int op_copy(struct vm_call *c)
 {
-	json_auto_t *vms = host_state_member(c->env, "vms");
+	const struct backup_job job = backup_job_given(c);
+	json_auto_t *vms = vm_host_vms(c->env);
 	struct copy k = { .c = c };
-	struct backup_work work = {
-		.operation = "worker.backup-vm", .job = json_object_get(c->args, "job"), .answer = answer, .ctx = &k
-	};
+	struct backup_work work = { .operation = "worker.backup-vm", .job = &job, .answer = answer, .ctx = &k };
 	json_t *args = json_pack("{s:s, s:O}", "vm", c->vmx, "run", json_object_get(c->args, "run"));
 	int r;
 
 	js_get(json_object_get(vms, vm_name_of_vmx(vms, c->vmx)), "uid", k.uid, sizeof(k.uid));
 	js_u64(args, "slots", backup_limits_read(c->env).per_target);
+	js_bool(args, "schema_2", !vm_capability_everywhere(c->env, VM_CAP_BACKUP_SCHEMA_3));
 	js_arr(c->result, "warnings");
 	r = backup_work_step(c, &work, args);
 	backup_host_slot_release(&k.slot);

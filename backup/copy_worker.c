@@ -3,14 +3,16 @@
 #include "backup/runs.h"
 
 #define MAX_PAUSE_US 100000u
+#define COMPARE_PERIOD_US (30ull * BACKUP_DAY_S * 1000000)
 
 struct copy {
 	struct vm_call *c;
-	const json_t *job;
+	const struct backup_job *job;
 	struct backup_set *set;
 	struct snap_backup_result result;
-	uint64_t begun_ns;
+	uint64_t run, begun_ns;
 	uint64_t time_us;		   /* of the daemon's last answer */
+	int32_t utc_offset_s;		   /* likewise */
 	enum snap_consistency consistency; /* of the newest backup */
 	bool full;
 };
@@ -19,16 +21,18 @@ static int ask(struct copy *k, const char *request, json_t *args, json_t **reply
 {
 	const int r = backup_worker_ask(request, args, reply, k->c->err);
 
-	if (!r)
-		k->time_us = js_number(*reply, "time_us");
-	return r;
+	if (r)
+		return r;
+	k->time_us = js_number(*reply, "time_us");
+	k->utc_offset_s = (int32_t)js_number(*reply, "utc_offset_s");
+	return 0;
 }
 
 static bool pace(void *ctx, const char *what, uint64_t done, uint64_t total, const char *unit)
 {
 	const struct copy *k = ctx;
-	const uint64_t rate = js_number(k->job, "rate");
-	const double seconds = rate ? (double)k->result.read_bytes / (double)rate : 0;
+	const uint64_t rate = k->job->rate;
+	const double seconds = rate ? (double)(k->result.read_bytes + k->result.compared_bytes) / (double)rate : 0;
 	const uint64_t due_ns = k->begun_ns + (uint64_t)(seconds * 1e9);
 
 	while (progress_report(k->c->progress, what, done, total, unit)) {
@@ -61,8 +65,8 @@ static void on_unusable_chain(void *ctx, const char *what)
 	const struct copy *k = ctx;
 
 	on_problem(ctx, what);
-	if (js_number(k->set->description, "run") != js_number(k->c->args, "run"))
-		json_object_del(k->set->description, "verified_time");
+	if (k->set->description.run != k->run)
+		k->set->description.verified_time = 0;
 }
 
 static int take_snapshot(void *ctx, json_t *ids, uint32_t *snapshot)
@@ -73,7 +77,7 @@ static int take_snapshot(void *ctx, json_t *ids, uint32_t *snapshot)
 
 	k->consistency = snap_consistency_named(js_string(reply, "consistency"));
 	*snapshot = (uint32_t)js_number(reply, "id");
-	return r == -EINVAL && ids ? -EAGAIN : r; /* a host of release 0.1.0 refuses "if_changed" */
+	return r;
 }
 
 static int copy_disks(void *ctx, uint32_t snapshot, uint32_t same_as)
@@ -90,6 +94,9 @@ static int copy_disks(void *ctx, uint32_t snapshot, uint32_t same_as)
 					      .owner = k->set->owner,
 					      .full = k->full,
 					      .created_us = k->time_us,
+					      .utc_offset_s = k->utc_offset_s,
+					      .schema_2 = js_flag(c->args, "schema_2"),
+					      .compare_period_us = k->job->compare == CODEC_OFF ? 0 : COMPARE_PERIOD_US,
 					      .consistency = k->consistency,
 					      .progress = &paced,
 					      .left_out = on_left_out,
@@ -104,8 +111,8 @@ static int copy_disks(void *ctx, uint32_t snapshot, uint32_t same_as)
 	if (r)
 		return r;
 	backup_retention_note(k->set, k->time_us / 1000000);
-	js_u64(k->set->description, "run", js_number(c->args, "run"));
-	js_u64(k->set->description, "id", k->result.id);
+	k->set->description.run = k->run;
+	k->set->description.id = k->result.id;
 	return backup_set_save(k->set, c->err);
 }
 
@@ -141,7 +148,7 @@ static int replace_damaged(struct copy *k)
 
 static bool has_new_damage(const struct copy *k, const struct backup_health *health)
 {
-	const json_t *reported = json_object_get(k->set->description, "reported_damage");
+	const json_t *reported = k->set->description.reported_damage;
 	const char *id;
 	json_t *unused;
 
@@ -163,21 +170,20 @@ static int protect(struct copy *k, bool found)
 	k->full = found && !json_object_size(health.damaged) && !health.unreadable; /* it could not be recorded */
 	if (k->full || (found && health.unreadable) || has_new_damage(k, &health)) {
 		backup_health_send(k->set, &health, true);
-		json_object_set(k->set->description, "reported_damage", health.damaged);
+		k->set->description.reported_damage = health.damaged;
 		(void)backup_set_save(k->set, NULL);
 	}
 	if (k->full || health.newest_restorable != health.newest)
 		return replace_damaged(k);
-	if (health.newest == js_number(k->set->description, "id") &&
-	    js_number(k->set->description, "run") == js_number(k->c->args, "run"))
+	if (health.newest == k->set->description.id && k->set->description.run == k->run)
 		return 0;
 	return copy_vm(k);
 }
 
 static int verify_if_due(struct copy *k)
 {
-	const uint64_t days = js_number(k->job, "verify_days"), now = k->time_us / 1000000;
-	const uint64_t last = js_number(k->set->description, "verified_time");
+	const uint64_t days = k->job->verify_days, now = k->time_us / 1000000;
+	const uint64_t last = k->set->description.verified_time;
 	struct vm_call *c = k->c;
 	uint64_t problems = 0;
 	int r;
@@ -189,7 +195,7 @@ static int verify_if_due(struct copy *k)
 		r = protect(k, true);
 	if (r)
 		return r;
-	js_u64(k->set->description, "verified_time", now);
+	k->set->description.verified_time = now;
 	return backup_set_save(k->set, c->err);
 }
 
@@ -236,7 +242,7 @@ static int update_set(struct copy *k)
 
 	if (r)
 		return r;
-	if (js_number(k->set->description, "id") && prune(k, &damage) == -EINTR)
+	if (k->set->description.id && prune(k, &damage) == -EINTR)
 		return -EINTR;
 	r = protect(k, damage);
 	if (!r)
@@ -251,28 +257,30 @@ static void describe_result(const struct copy *k)
 	const struct backup_set *set = k->set;
 	json_t *result = k->c->result;
 
-	json_object_set_new(result, "backup",
-			    json_sprintf("%s/%s/%u", js_string(k->job, "name"), path_basename(set->dir),
-					 (unsigned)js_number(set->description, "id")));
+	json_object_set_new(
+		result, "backup",
+		json_sprintf("%s/%s/%u", k->job->name, path_basename(set->dir), (unsigned)set->description.id));
 	js_str(result, "uid", set->owner);
 	js_str(result, "vmx", k->c->vmx);
-	js_u64(result, "time", js_number(set->description, "time"));
+	js_u64(result, "time", set->description.time);
 	js_str(result, "consistency", snap_consistency_name(k->consistency));
 	js_bool(result, "full", k->result.full);
 	js_u64(result, "read_bytes", k->result.read_bytes);
+	js_u64(result, "compared_bytes", k->result.compared_bytes);
 }
 
 static int op_copy(struct vm_call *c)
 {
+	const struct backup_job job = backup_job_given(c);
 	LOCK_AUTO struct hv_lock *slot = NULL;
 	BACKUP_SET_AUTO struct backup_set set = { 0 };
-	struct copy k = { .c = c, .job = json_object_get(c->args, "job"), .set = &set };
+	struct copy k = { .c = c, .job = &job, .set = &set, .run = js_number(c->args, "run") };
 	json_auto_t *granted = NULL;
 	char parent[PATH_MAX];
 	int r = backup_target_open(c->env, k.job, parent, c->err);
 
 	if (!r)
-		r = backup_target_slot_take(c, js_string(k.job, "target"), js_number(c->args, "slots"), &slot);
+		r = backup_target_slot_take(c, k.job->target, js_number(c->args, "slots"), &slot);
 	if (!r)
 		r = ask(&k, BACKUP_ASK_SLOT, NULL, &granted);
 	if (!r)
@@ -291,7 +299,7 @@ static int op_copy(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "worker.backup-vm",
 	  .args = VM_ARGS(VM_TARGET, BACKUP_JOB_ARG, VM_ARG("run", VM_ARG_NUMBER, VM_ARG_REQUIRED),
-			  VM_ARG("slots", VM_ARG_NUMBER, VM_ARG_REQUIRED)),
+			  VM_ARG("slots", VM_ARG_NUMBER, VM_ARG_REQUIRED), VM_ARG("schema_2", VM_ARG_FLAG, 0)),
 	  .run = op_copy },
 };
 VM_REGISTER(operations)

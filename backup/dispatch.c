@@ -38,7 +38,7 @@ static int op_check_place(struct vm_call *c)
 	MEM_AUTO char *set = path_dirname(js_string(c->args, "backup") ?: "");
 	char dir[PATH_MAX];
 
-	path_format(dir, "%s/%s", js_string(json_object_get(c->args, "job"), "target"), set ?: "");
+	path_format(dir, "%s/%s", backup_job_given(c).target, set ?: "");
 	if (backup_set_ends_with_other(c, dir, js_string(c->args, "vmx") ?: ""))
 		return err_set(
 			c->err, ERR_REFUSED,
@@ -52,29 +52,29 @@ static int check_unidentified(struct backup_run_vm *vm, const struct progress *p
 	struct backup_work work = { .operation = "worker.backup-place", .job = vm->run->job, .progress = progress };
 	json_t *args;
 
-	if (js_flag(vm->run->job, "require_quiesce"))
+	if (vm->run->job->require_quiesce)
 		return err_set(&vm->err, ERR_UNSUPPORTED,
 			       "its host does not report whether the backup is quiesced; upgrade that host");
-	args = json_pack("{s:s*, s:s*}", "backup", js_string(vm->result, "backup"), "vmx",
-			 js_string(vm->result, "vmx"));
-	js_str(vm->result, "consistency", snap_consistency_name(SNAP_CONSISTENCY_UNKNOWN));
+	args = json_pack("{s:s*, s:s*}", "backup", vm->result.backup, "vmx", vm->result.vmx);
+	vm->result.consistency = snap_consistency_name(SNAP_CONSISTENCY_UNKNOWN);
 	if (vm->uid)
-		js_str(vm->result, "uid", vm->uid);
+		vm->result.uid = vm->uid;
 	return backup_work_run(vm->run->c->env, &work, args, NULL, &vm->err);
 }
 
 /* Each VM is a job of its own, so a datastore that stalls holds up only its VMs. */
 static int back_up(const struct dispatcher *d, struct backup_run_vm *vm)
 {
-	json_auto_t *args = json_pack("{s:s, s:O}", "vm", vm->uid ?: vm->name, "job", d->job);
+	json_auto_t *args = json_pack("{s:s, s:O}", "vm", vm->uid ?: vm->name, "job", d->job), *result = NULL;
 	const struct progress progress = { report, vm };
 	int r;
 
 	if (!report(vm, "start", 0, 0, ""))
 		return err_set(&vm->err, ERR_INTERRUPTED, "cancelled");
 	js_u64(args, "run", d->run->id);
-	r = hostd_call(hostd_of(d->run->c), "backup", "backup.vm", args, &progress, &vm->result, &vm->err);
-	if (!r && !js_string(vm->result, "uid"))
+	r = hostd_call(hostd_of(d->run->c), "backup", "backup.vm", args, &progress, &result, &vm->err);
+	codec_decode(&backup_result_codec, result, &vm->result);
+	if (!r && !vm->result.uid)
 		r = check_unidentified(vm, &progress);
 	return r;
 }
@@ -114,7 +114,8 @@ static struct backup_run_vm *choose(struct dispatcher *d)
 
 static void finish(struct dispatcher *d, struct backup_run_vm *vm, bool failed)
 {
-	json_t *changes = failed ? json_pack("{s:o}", "error", js_utf8(vm->err.msg)) : json_deep_copy(vm->result);
+	json_t *changes = failed ? json_pack("{s:o}", "error", js_utf8(vm->err.msg))
+				 : codec_encode(&backup_result_codec, &vm->result);
 	struct err err;
 
 	vm->state = failed ? BACKUP_VM_FAILED : BACKUP_VM_DONE;
@@ -197,7 +198,7 @@ static void locate(struct backup_run_vm *vm, json_t *own_vms, const char *here)
 
 static int list_vms(struct backup_run *run)
 {
-	json_auto_t *own_vms = backup_own_vms(run->state);
+	json_auto_t *own_vms = backup_own_vms(&run->state);
 	char host[HOST_NAME_MAX + 1];
 
 	if (!json_array_size(run->names))
@@ -235,11 +236,12 @@ static void collect_result(struct vm_call *c, const struct backup_run_vm *vm)
 	json_t *warning;
 	size_t i;
 
-	json_array_foreach(json_object_get(vm->result, "warnings"), i, warning)
+	json_array_foreach(json_object_get(vm->result.json, "warnings"), i, warning)
 		vm_warn(c, "%s: %s", vm->name, json_string_value(warning));
-	json_object_del(vm->result, "warnings");
+	json_object_del(vm->result.json, "warnings");
 	if (vm->state == BACKUP_VM_DONE)
-		json_array_append(json_object_get(c->result, "backups"), vm->result);
+		json_array_append_new(json_object_get(c->result, "backups"),
+				      codec_encode(&backup_result_codec, &vm->result));
 }
 
 int backup_run_dispatch(struct backup_run *run)
@@ -251,7 +253,8 @@ int backup_run_dispatch(struct backup_run *run)
 				.mutex = PTHREAD_MUTEX_INITIALIZER,
 				.ended = PTHREAD_COND_INITIALIZER };
 	/* The rate is that of the whole job, and hosts of release 0.1.0 know no limits. */
-	const size_t lanes = js_number(job, "rate") || backup_has_old_host() ? 1 : d.limits.per_target;
+	const bool is_serial = run->job->rate || !vm_capability_everywhere(run->c->env, VM_CAP_BACKUP_RUNS);
+	const size_t lanes = is_serial ? 1 : d.limits.per_target;
 	const int r = list_vms(run);
 
 	if (r)

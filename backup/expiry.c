@@ -8,14 +8,14 @@
 /* A VM outside the datastores may be registered on a host that is down. */
 static bool is_orphan(struct vm_call *c, const struct backup_set *set)
 {
-	json_auto_t *vms = host_state_member(c->env, "vms"), *datastores = NULL;
-	const char *vmx = js_string(set->description, "vmx") ?: "";
+	json_auto_t *vms = vm_host_vms(c->env), *datastores = NULL;
+	const char *vmx = set->description.vmx ?: "";
 
 	if (!vms || !*set->owner || set->mixed || vm_name_of_uid(vms, set->owner))
 		return false;
 	if (!vm_is_clustered(c->env))
 		return true;
-	if (json_object_get(json_object_get(c->args, "own_vms"), js_string(set->description, "name")))
+	if (json_object_get(json_object_get(c->args, "own_vms"), set->description.name))
 		return false;
 	datastores = vm_datastore_survey(c->env, vmx);
 	return vm_datastore_of(datastores, vmx) != NULL;
@@ -23,19 +23,22 @@ static bool is_orphan(struct vm_call *c, const struct backup_set *set)
 
 static bool needs_ageing(struct vm_call *c, const char *dir)
 {
+	const struct backup_job job = backup_job_given(c);
 	BACKUP_SET_AUTO struct backup_set set = { 0 };
 
 	backup_set_read(c, NULL, dir, &set);
+	if (backup_set_check_writer(&job, &set, NULL))
+		return false;
 	if (!is_orphan(c, &set))
-		return js_number(set.description, "absent_time") != 0;
-	return !backup_has_inherited(json_object_get(c->args, "job"), &set);
+		return set.description.absent_time != 0;
+	return !backup_has_inherited(&job, &set);
 }
 
 /* Returns for how long the VM has certainly been absent. */
-static uint64_t note_absent(const json_t *job, json_t *description, uint64_t now)
+static uint64_t note_absent(const struct backup_job *job, struct backup_set_file *description, uint64_t now)
 {
-	const uint64_t last = js_number(description, "absent_time") ?: now;
-	uint64_t absent_s = js_number(description, "absent_s"), longest_s = js_number(description, "absent_step_s");
+	const uint64_t last = description->absent_time ?: now;
+	uint64_t absent_s = description->absent_s, longest_s = description->absent_step_s;
 
 	if (now < last) {
 		absent_s -= min_u64(absent_s, last - now);
@@ -43,27 +46,29 @@ static uint64_t note_absent(const json_t *job, json_t *description, uint64_t now
 		absent_s += min_u64(longest_s, now - last);
 		longest_s = max_u64(longest_s, now - last);
 	}
-	js_u64(description, "absent_time", now);
-	js_u64(description, "absent_s", absent_s);
-	js_u64(description, "absent_step_s", longest_s);
+	description->absent_time = now;
+	description->absent_s = absent_s;
+	description->absent_step_s = longest_s;
 	return absent_s;
 }
 
 static int age_set(struct vm_call *c, const char *dir)
 {
 	BACKUP_SET_AUTO struct backup_set set = { 0 };
-	const json_t *job = json_object_get(c->args, "job");
+	const struct backup_job job = backup_job_given(c);
 	uint64_t absent_s;
 	int r = backup_set_lock(c, dir, &set);
 
+	if (!r)
+		r = backup_set_check_writer(&job, &set, c->err);
 	if (r)
 		return r;
-	if (!is_orphan(c, &set) || backup_has_inherited(job, &set)) {
+	if (!is_orphan(c, &set) || backup_has_inherited(&job, &set)) {
 		backup_retention_note_present(&set);
 		return backup_set_save(&set, c->err);
 	}
-	absent_s = note_absent(job, set.description, js_number(c->args, "time"));
-	if (absent_s / BACKUP_DAY_S < js_number(job, "keep_deleted"))
+	absent_s = note_absent(&job, &set.description, js_number(c->args, "time"));
+	if (absent_s / BACKUP_DAY_S < job.keep_deleted)
 		return backup_set_save(&set, c->err);
 	r = backup_set_remove(c, &set);
 	if (!r)
@@ -73,8 +78,9 @@ static int age_set(struct vm_call *c, const char *dir)
 
 static int op_expire(struct vm_call *c)
 {
+	const struct backup_job job = backup_job_given(c);
 	char parent[PATH_MAX], dir[PATH_MAX];
-	const int r = backup_target_open(c->env, json_object_get(c->args, "job"), parent, c->err);
+	const int r = backup_target_open(c->env, &job, parent, c->err);
 	json_auto_t *names = r ? NULL : list_directory(parent);
 	json_t *item;
 	size_t i;
@@ -97,15 +103,15 @@ void backup_run_expire(const struct backup_run *run)
 	json_t *args, *set;
 	size_t i;
 
-	if (!js_number(run->job, "keep_deleted") || run->unrecorded)
+	if (!run->job->keep_deleted || run->unrecorded)
 		return;
-	args = json_pack("{s:o}", "own_vms", backup_own_vms(run->state));
+	args = json_pack("{s:o}", "own_vms", backup_own_vms(&run->state));
 	js_u64(args, "time", clock_wall_s());
 	if (backup_work_step(c, &work, args))
 		vm_warn(c, "cannot expire the backups of deleted VMs: %s", c->err->msg);
 	json_array_foreach(json_object_get(c->result, "expired"), i, set) {
 		(void)backup_results_revise(run->job, json_string_value(set), 0, 0, NULL);
-		hostd_event(hostd_of(c), "backup.expired", js_string(run->job, "name"),
+		hostd_event(hostd_of(c), "backup.expired", run->job->name,
 			    "the backups in %s were removed, because their VM was deleted", json_string_value(set));
 	}
 }

@@ -72,9 +72,9 @@ void backup_health_update(const struct vm_call *c, const char *dir, bool alarm)
 		backup_health_send(&set, &health, alarm);
 }
 
-void backup_health_receive(struct vm_call *c, const json_t *job, const json_t *message)
+void backup_health_receive(struct vm_call *c, const struct backup_job *job, const json_t *message)
 {
-	json_auto_t *vms = host_state_member(c->env, "vms");
+	json_auto_t *vms = vm_host_vms(c->env);
 	const char *dir = js_string(message, "dir") ?: "", *set = path_basename(dir);
 	const char *vm = vm_name_of_uid(vms, js_string(message, "uid"));
 	struct err err;
@@ -95,9 +95,9 @@ static int on_news(struct backup_work *work, const char *request, json_t *args, 
 
 int backup_health_work(struct vm_call *c, const char *operation, const char *key)
 {
-	json_auto_t *job = NULL;
+	CODEC_AUTO struct backup_job job = { 0 };
 	const int r = backup_job_of(c, key, &job);
-	struct backup_work work = { .operation = operation, .job = job, .answer = on_news, .ctx = c };
+	struct backup_work work = { .operation = operation, .job = &job, .answer = on_news, .ctx = c };
 
 	return r ? r : backup_work_step(c, &work, json_deep_copy(c->args));
 }

@@ -5,7 +5,6 @@
 
 #include "backup/runs.h"
 
-#define SECTION "backup limits"
 #define ENTRY "all"
 #define DEFAULT_PER_HOST 2u
 #define DEFAULT_PER_TARGET 4u
@@ -18,13 +17,32 @@ static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t released = PTHREAD_COND_INITIALIZER;
 static struct backup_host_slot *slots; /* in the order of their arrival */
 
+struct stored_limits {
+	json_t *json;
+	uint64_t per_host, per_target;
+};
+
+static const struct codec_field limit_fields[] = {
+	CODEC_FIELD(struct stored_limits, per_host, 0),
+	CODEC_FIELD(struct stored_limits, per_target, 0),
+};
+static const struct codec stored_limits_codec = CODEC(struct stored_limits, limit_fields);
+
+static const struct vm_section limit_section = {
+	.name = "backup limits",
+	.noun = "backup limit",
+	.listing = "backup limits show",
+	.codec = &stored_limits_codec,
+};
+VM_REGISTER_SECTION(limit_section)
+
 struct backup_limits backup_limits_read(const struct vm_env *env)
 {
-	json_auto_t *section = vm_shared_read(env, SECTION);
-	const json_t *entry = json_object_get(section, ENTRY);
+	CODEC_AUTO struct stored_limits stored = { 0 };
 
-	return (struct backup_limits){ .per_host = (unsigned)js_number(entry, "per_host") ?: DEFAULT_PER_HOST,
-				       .per_target = (unsigned)js_number(entry, "per_target") ?: DEFAULT_PER_TARGET };
+	vm_settings_get(env, &limit_section, ENTRY, &stored);
+	return (struct backup_limits){ .per_host = (unsigned)stored.per_host ?: DEFAULT_PER_HOST,
+				       .per_target = (unsigned)stored.per_target ?: DEFAULT_PER_TARGET };
 }
 
 /* A copy whose storage hangs puts no load on the host, and must not delay others. */
@@ -120,14 +138,18 @@ static int op_show(struct vm_call *c)
 	return 0;
 }
 
-static int store_limits(struct vm_call *c, json_t *section)
+static int edit_limits(struct vm_call *c, void *record, void *unused)
 {
-	json_object_update_new(json_object_get(section, ENTRY) ?: js_obj(section, ENTRY), json_deep_copy(c->args));
+	(void)unused;
+	codec_update(&stored_limits_codec, record, c->args);
 	return 0;
 }
 
 static int op_set(struct vm_call *c)
 {
+	const struct vm_settings_change change = {
+		.section = &limit_section, .name = ENTRY, .mode = VM_SETTINGS_ADD_OR_CHANGE, .edit = edit_limits
+	};
 	const char *name;
 	json_t *value;
 
@@ -136,7 +158,7 @@ static int op_set(struct vm_call *c)
 	json_object_foreach((json_t *)c->args, name, value)
 		if (json_integer_value(value) < 1 || json_integer_value(value) > MAX_LIMIT)
 			return err_set(c->err, ERR_RANGE, "a limit of backups must be from 1 to %u", MAX_LIMIT);
-	return vm_shared_edit(c, SECTION, store_limits);
+	return vm_settings_change(c, &change);
 }
 
 static const struct vm_op operations[] = {

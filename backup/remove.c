@@ -4,17 +4,18 @@
 
 static int op_remove_here(struct vm_call *c)
 {
+	const struct backup_job job = backup_job_given(c);
 	uint32_t id = 0;
 	const struct snap_backup_remove_params p = { .id = &id, .n = 1, .progress = c->progress };
 	BACKUP_SET_AUTO struct backup_set set = { 0 };
 	char dir[PATH_MAX];
 	uint64_t damaged;
-	int r = backup_locate_in(c, json_object_get(c->args, "job"), dir, &id);
+	int r = backup_locate_in(c, &job, dir, &id);
 
 	if (r)
 		return r;
 	backup_set_read(c, NULL, dir, &set);
-	if (id == js_number(set.description, "id"))
+	if (id == set.description.id)
 		return err_set(c->err, ERR_REFUSED,
 			       "cannot remove the newest backup of a VM; take another first, or remove the whole set; "
 			       "see 'hv backup remove-set'");
@@ -46,6 +47,7 @@ int backup_set_remove(struct vm_call *c, struct backup_set *set)
 
 static int locate_set(struct vm_call *c, char dir[PATH_MAX])
 {
+	const struct backup_job job = backup_job_given(c);
 	const char *text = js_string(c->args, "set"), *slash = strchr(text, '/');
 	char parent[PATH_MAX];
 	int r;
@@ -53,7 +55,7 @@ static int locate_set(struct vm_call *c, char dir[PATH_MAX])
 	if (!slash || !slash[1] || slash[1] == '.' || strchr(slash + 1, '/'))
 		return err_set(c->err, ERR_INVALID, "\"%s\" is not a set: expected JOB/SET; see 'hv backup list'",
 			       text);
-	r = backup_target_open(c->env, json_object_get(c->args, "job"), parent, c->err);
+	r = backup_target_open(c->env, &job, parent, c->err);
 	if (!r && access(path_format(dir, "%s%s", parent, slash), F_OK))
 		r = err_set(c->err, ERR_NOT_FOUND, "there is no set %s; see 'hv backup list'", text);
 	return r;
@@ -72,7 +74,7 @@ static int op_remove_set_here(struct vm_call *c)
 	if (!js_flag(c->args, "yes"))
 		return err_set(c->err, ERR_REFUSED,
 			       "this permanently removes all backups of \"%s\" in %s; confirm with --yes",
-			       js_string(set.description, "name") ?: "", dir);
+			       set.description.name ?: "", dir);
 	r = backup_set_remove(c, &set);
 	backup_health_update(c, dir, false);
 	return r;
@@ -80,12 +82,16 @@ static int op_remove_set_here(struct vm_call *c)
 
 static int op_remove(struct vm_call *c)
 {
-	return backup_health_work(c, "worker.backup-remove", "backup");
+	const int r = backup_refuse_in_rehearsal(c);
+
+	return r ? r : backup_health_work(c, "worker.backup-remove", "backup");
 }
 
 static int op_remove_set(struct vm_call *c)
 {
-	return backup_health_work(c, "worker.backup-remove-set", "set");
+	const int r = backup_refuse_in_rehearsal(c);
+
+	return r ? r : backup_health_work(c, "worker.backup-remove-set", "set");
 }
 
 static const struct vm_op operations[] = {

@@ -8,18 +8,18 @@ struct edit {
 	json_t *changes;
 };
 
-static void forget_removed(const struct backup_run *run, json_t *states, json_t *state)
+static void forget_removed(const struct backup_run *run, json_t *states, json_t *results)
 {
-	json_auto_t *jobs = vm_shared_read(run->c->env, BACKUP_SECTION), *vms = host_state_member(run->c->env, "vms");
+	json_auto_t *vms = vm_host_vms(run->c->env);
 	const char *name;
 	json_t *entry;
 	void *next;
 
-	json_object_foreach_safe(json_object_get(state, "vms"), next, name, entry)
+	json_object_foreach_safe(results, next, name, entry)
 		if (string_index(run->names, name) < 0 && (!json_object_get(vms, name) || js_string(entry, "error")))
-			json_object_del(json_object_get(state, "vms"), name);
+			json_object_del(results, name);
 	json_object_foreach_safe(states, next, name, entry)
-		if (!json_object_get(jobs, name))
+		if (!vm_settings_get(run->c->env, &backup_job_section, name, NULL))
 			json_object_del(states, name);
 }
 
@@ -32,11 +32,12 @@ static void follow_renames(const struct backup_run *run, json_t *results)
 	void *next;
 
 	json_object_foreach_safe(results, next, name, result) {
-		const char *now = vm_name_of_uid(run->registered, js_string(result, "uid"));
+		const char *uid = backup_result_view(result).uid;
+		const char *now = vm_name_of_uid(run->registered, uid);
 
 		if (!now || strcmp(now, name) == 0)
 			continue;
-		if (!js_is(json_object_get(results, now), "uid", js_string(result, "uid")))
+		if (!js_is(json_object_get(results, now), "uid", uid))
 			json_object_set(renamed, now, result);
 		json_object_del(results, name);
 	}
@@ -76,7 +77,7 @@ static int edit_state(json_t *document, void *ctx, struct err *err)
 	const struct edit *edit = ctx;
 	const struct backup_run *run = edit->run;
 	json_t *states = json_object_get(document, "jobs") ?: js_obj(document, "jobs");
-	json_t *state = backup_job_state(document, run->job) ?: js_obj(states, js_string(run->job, "name"));
+	json_t *state = backup_job_state(document, run->job).json ?: js_obj(states, run->job->name);
 	json_t *results = json_object_get(state, "vms") ?: js_obj(state, "vms");
 	json_t *entry, *value;
 	const char *key;
@@ -84,7 +85,7 @@ static int edit_state(json_t *document, void *ctx, struct err *err)
 	(void)err;
 	follow_renames(run, results);
 	entry = edit->vm ? result_of(run, results, edit->vm) : state;
-	js_u64(state, "created_us", js_number(run->job, "created_us"));
+	js_u64(state, "created_us", run->job->created_us);
 	json_object_update(entry, edit->changes);
 	json_object_foreach(edit->changes, key, value)
 		if (json_is_null(value))
@@ -92,7 +93,7 @@ static int edit_state(json_t *document, void *ctx, struct err *err)
 	if (js_number(edit->changes, "started"))
 		note_selected(run, results);
 	if (js_number(edit->changes, "ended"))
-		forget_removed(run, states, state);
+		forget_removed(run, states, results);
 	return 0;
 }
 
@@ -105,7 +106,7 @@ int backup_results_record(const struct backup_run *run, const char *vm, json_t *
 }
 
 struct revision {
-	const json_t *job;
+	const struct backup_job *job;
 	char prefix[PATH_MAX]; /* of the set's backups */
 	uint64_t id, time;
 };
@@ -135,16 +136,47 @@ static int revise_results(json_t *document, void *ctx, struct err *err)
 	json_t *result;
 
 	(void)err;
-	json_object_foreach(json_object_get(backup_job_state(document, revision->job), "vms"), name, result)
+	json_object_foreach(backup_job_state(document, revision->job).vms, name, result)
 		if (strncmp(js_string(result, "backup") ?: "", revision->prefix, strlen(revision->prefix)) == 0)
 			revise_result(result, revision);
 	return 0;
 }
 
-int backup_results_revise(const json_t *job, const char *set, uint64_t id, uint64_t time, struct err *err)
+int backup_results_revise(const struct backup_job *job, const char *set, uint64_t id, uint64_t time, struct err *err)
 {
 	struct revision revision = { .job = job, .id = id, .time = time };
 
-	path_format(revision.prefix, "%s/%s/", js_string(job, "name"), set);
+	path_format(revision.prefix, "%s/%s/", job->name, set);
 	return cluster_document_edit(CLUSTER_BACKUP_DOCUMENT, revise_results, &revision, err);
+}
+
+static void add_expected(json_t *list, const struct backup_job *job, const json_t *document)
+{
+	const struct backup_state state = backup_job_state(document, job);
+	const char *name;
+	json_t *entry;
+
+	json_object_foreach(state.vms, name, entry) {
+		const struct backup_result last = backup_result_view(entry);
+
+		if (last.uid && last.backup)
+			json_array_append_new(list,
+					      json_pack("{s:s, s:s, s:I, s:s*}", "uid", last.uid, "backup", last.backup,
+							"time", (json_int_t)last.time, "target_id", job->target_id));
+	}
+}
+
+json_t *backup_results_expected(struct vm_call *c)
+{
+	VM_SETTINGS_AUTO struct vm_settings jobs = vm_settings_read(c->env, &backup_job_section);
+	CODEC_AUTO struct backup_job job = { 0 };
+	json_auto_t *document = NULL;
+	json_t *list = json_array();
+
+	if (cluster_document_read(CLUSTER_BACKUP_DOCUMENT, &document, c->err))
+		vm_warn(c, "the saved configuration does not say which backups a recovery should find: %s",
+			c->err->msg);
+	while (vm_settings_next(&jobs, &job))
+		add_expected(list, &job, document);
+	return list;
 }

@@ -6,18 +6,18 @@
 #define MAX_ATTEMPTS 9u /* with doubling pauses: two hours */
 #define UNLOCK_LIMIT_S 3u
 
-enum backup_need backup_run_need(const json_t *job, const json_t *state)
+enum backup_need backup_run_need(const struct backup_job *job, const struct backup_state *state)
 {
-	const uint64_t next = backup_job_next(job, state, "started"), attempts = js_number(state, "attempts");
-	const uint64_t ended = js_number(state, "ended");
+	const uint64_t next = backup_job_next(job, state->started), attempts = state->attempts;
+	const uint64_t ended = state->ended;
 
 	if (next && next <= clock_wall_s())
 		return BACKUP_NEW_RUN;
-	if (!js_flag(job, "enabled"))
+	if (!job->enabled)
 		return BACKUP_NOTHING;
-	if (js_is(state, "state", "running"))
+	if (str_equal(state->state, "running"))
 		return BACKUP_REST_OF_RUN;
-	if (!js_is(state, "state", "failed") || attempts >= MAX_ATTEMPTS)
+	if (!str_equal(state->state, "failed") || attempts >= MAX_ATTEMPTS)
 		return BACKUP_NOTHING;
 	if (backup_is_future(ended) || clock_wall_s() >= ended + ((FIRST_RETRY_S << attempts) >> 1))
 		return BACKUP_REST_OF_RUN;
@@ -85,8 +85,8 @@ static void send_report(const struct backup_run *run, int r, uint64_t seconds)
 	uint64_t bytes = 0;
 
 	for (size_t i = 0; i < run->n; i++)
-		bytes += js_number(run->vm[i].result, "read_bytes");
-	hostd_event(hostd_of(c), "backup.report", js_string(run->job, "name"),
+		bytes += run->vm[i].result.read_bytes;
+	hostd_event(hostd_of(c), "backup.report", run->job->name,
 		    "%s: %zu of %zu VMs backed up, %.1f MiB copied in %u s, warnings: %zu%s%s",
 		    r ? "incomplete" : "complete", count_vms(run, BACKUP_VM_DONE), json_array_size(run->names),
 		    (double)bytes / (1 << 20), (unsigned)seconds, json_array_size(warnings), detail ? "; " : "",
@@ -97,7 +97,7 @@ static int record_start(struct backup_run *run, uint64_t attempt)
 {
 	char host[HOST_NAME_MAX + 1];
 	json_t *changes =
-		json_pack("{s:s, s:n, s:o}", "state", "running", "error", "own_vms", backup_own_vms(run->state));
+		json_pack("{s:s, s:n, s:o}", "state", "running", "error", "own_vms", backup_own_vms(&run->state));
 
 	js_u64(changes, "run", run->id);
 	js_u64(changes, "started", run->started);
@@ -133,8 +133,8 @@ static int read_results(struct backup_run *run)
 	json_auto_t *document = NULL;
 	const int r = cluster_document_read(CLUSTER_BACKUP_DOCUMENT, &document, c->err);
 
-	run->state = json_incref(backup_job_state(document, run->job));
-	run->registered = host_state_member(c->env, "vms");
+	codec_decode(&backup_state_codec, backup_job_state(document, run->job).json, &run->state);
+	run->registered = vm_host_vms(c->env);
 	if (!r || c->err->cause != ERR_GONE || js_flag(c->args, "scheduled"))
 		return r;
 	vm_warn(c, "the job's status will not show this run: %s", c->err->msg);
@@ -144,7 +144,7 @@ static int read_results(struct backup_run *run)
 
 static void forget_removed_hosts(const struct backup_run *run)
 {
-	json_t *own_vms = json_object_get(run->state, "own_vms"), *host;
+	json_t *own_vms = run->state.own_vms, *host;
 	json_auto_t *status = NULL, *members = json_object();
 	const char *name;
 	void *next;
@@ -170,16 +170,16 @@ static int run_job(struct backup_run *run, const struct err *trouble)
 	int r = read_results(run);
 
 	if (js_flag(c->args, "scheduled"))
-		need = backup_run_need(run->job, run->state);
+		need = backup_run_need(run->job, &run->state);
 	if (r || need == BACKUP_NOTHING)
 		return r;
 	if (need == BACKUP_REST_OF_RUN) {
-		run->id = js_number(run->state, "run");
-		run->started = js_number(run->state, "started");
-		attempt += js_number(run->state, "attempts");
+		run->id = run->state.run;
+		run->started = run->state.started;
+		attempt += run->state.attempts;
 	}
 	forget_removed_hosts(run);
-	run->names = backup_job_select(c->env, run->job, run->state);
+	run->names = backup_job_select(c->env, run->job, &run->state);
 	r = record_start(run, attempt);
 	if (r)
 		return r;
@@ -187,7 +187,7 @@ static int run_job(struct backup_run *run, const struct err *trouble)
 		*c->err = *trouble;
 	r = trouble ? -trouble->errnum : back_up_all(run);
 	r = record_end(run, r);
-	if (!r || attempt == 1 || attempt == MAX_ATTEMPTS || js_is(run->state, "state", "running"))
+	if (!r || attempt == 1 || attempt == MAX_ATTEMPTS || str_equal(run->state.state, "running"))
 		send_report(run, r, (clock_boot_ns() - begun_ns) / NS_PER_S);
 	return r;
 }
@@ -196,10 +196,10 @@ static int run_job(struct backup_run *run, const struct err *trouble)
 
 static int op_hold_lock(struct vm_call *c)
 {
-	const json_t *job = json_object_get(c->args, "job");
+	const struct backup_job job = backup_job_given(c);
 	LOCK_AUTO struct hv_lock *lock = NULL;
 	char dir[PATH_MAX], path[PATH_MAX];
-	int r = backup_target_open(c->env, job, dir, c->err);
+	int r = backup_target_open(c->env, &job, dir, c->err);
 
 	if (!r)
 		r = vm_make_private_dir(dir, c->err);
@@ -207,13 +207,13 @@ static int op_hold_lock(struct vm_call *c)
 		r = hv_lock_take(path_format(path, "%s/.run", dir), &lock, c->err);
 	if (r == -EBUSY)
 		return err_set(c->err, ERR_BUSY, "the backup job \"%s\" is already running; see 'hv backup job list'",
-			       js_string(job, "name"));
+			       job.name);
 	if (!r)
 		(void)backup_worker_ask("run", NULL, NULL, NULL);
 	return r;
 }
 
-int backup_run_probe(const struct vm_env *env, const json_t *job, struct err *err)
+int backup_run_probe(const struct vm_env *env, const struct backup_job *job, struct err *err)
 {
 	struct backup_work work = { .operation = "worker.backup-lock", .job = job, .limit_s = BACKUP_QUERY_LIMIT_S };
 
@@ -268,20 +268,22 @@ static int run_given_vms(struct backup_run *run)
 
 static int op_run(struct vm_call *c)
 {
-	struct backup_run run = { .c = c, .id = clock_wall_us(), .started = clock_wall_s() };
-	int r = backup_job_find(c, js_string(c->args, "name"), &run.job);
+	CODEC_AUTO struct backup_job job = { 0 };
+	struct backup_run run = { .c = c, .job = &job, .id = clock_wall_us(), .started = clock_wall_s() };
+	int r = backup_job_find(c, js_string(c->args, "name"), &job);
 
+	if (!r)
+		r = backup_refuse_in_rehearsal(c);
 	if (r)
 		return r;
 	js_arr(c->result, "backups");
 	r = json_array_size(json_object_get(c->args, "vms")) ? run_given_vms(&run) : run_under_lock(&run);
 	for (size_t i = 0; i < run.n; i++)
-		json_decref(run.vm[i].result);
+		codec_release(&run.vm[i].result);
 	mem_free(run.vm);
-	json_decref(run.job);
 	json_decref(run.names);
 	json_decref(run.registered);
-	json_decref(run.state);
+	codec_release(&run.state);
 	return r;
 }
 

@@ -96,12 +96,12 @@ static int run_step(struct vm_call *c, const char *operation, json_t *args, cons
 
 static bool is_test_due(const struct backup_run_vm *vm)
 {
-	const json_t *last = json_object_get(json_object_get(vm->run->state, "vms"), vm->name);
-	const uint64_t days = js_number(vm->run->job, "boot_test_days"), tested = js_number(last, "tested_time");
+	const struct backup_result last = backup_result_view(json_object_get(vm->run->state.vms, vm->name));
+	const uint64_t days = vm->run->job->boot_test_days, tested = last.tested_time;
 
-	if (!days || vm->state != BACKUP_VM_DONE || js_is(last, "tested_backup", js_string(vm->result, "backup") ?: ""))
+	if (!days || vm->state != BACKUP_VM_DONE || str_equal(last.tested_backup, vm->result.backup ?: ""))
 		return false;
-	if (js_string(last, "test_error") || !js_is(last, "uid", js_string(vm->result, "uid") ?: ""))
+	if (last.test_error || !str_equal(last.uid, vm->result.uid ?: ""))
 		return true;
 	return tested > vm->run->started || (vm->run->started - tested + BACKUP_HOUR_S) / BACKUP_DAY_S >= days;
 }
@@ -110,13 +110,15 @@ static bool is_test_due(const struct backup_run_vm *vm)
 static int test_boot(const struct backup_run_vm *vm, uint64_t limit_s, struct err *err)
 {
 	const struct backup_run *run = vm->run;
-	const char *backup = js_string(vm->result, "backup");
+	const char *backup = vm->result.backup;
 	char title[PATH_MAX];
 	json_t *changes;
 	int r;
 
 	path_format(title, "boot test of %s", vm->name);
-	r = run_step(run->c, "backup.test", json_pack("{s:s}", "backup", backup), title, limit_s, err);
+	r = run_step(run->c, "backup.test",
+		     json_pack("{s:s, s:b}", "backup", backup, "agent", run->job->boot_test_agent), title, limit_s,
+		     err);
 	if (r == -EINTR)
 		return r;
 	changes = json_pack("{s:s, s:o}", "tested_backup", backup, "test_error", r ? js_utf8(err->msg) : json_null());
@@ -138,13 +140,13 @@ static void add_failure(struct err *all, struct err *latest)
 int backup_run_steps(struct backup_run *run, struct err *err)
 {
 	const uint64_t limit_s = max_u64(backup_stall_limit(run->job), MIN_LIMIT_S);
-	json_auto_t *args = json_pack("{s:O}", "job", run->job);
+	json_auto_t *args = json_pack("{s:o}", "job", backup_job_encode(run->job));
 	struct err latest;
 
 	err_clear(err);
 	if (run_step(run->c, "backup.site.save", json_incref(args), "site configuration", limit_s, &latest))
 		add_failure(err, &latest);
-	if (err->errnum != EINTR && js_string(run->job, "offsite") &&
+	if (err->errnum != EINTR && run->job->offsite &&
 	    run_step(run->c, "backup.offsite.run", json_incref(args), "off-site copy", OWN_LIMIT, &latest))
 		add_failure(err, &latest);
 	for (size_t i = 0; i < run->n && err->errnum != EINTR; i++)

@@ -24,11 +24,9 @@ static inline bool backup_is_future(uint64_t time)
 
 /* ---- jobs.c ---- */
 
-/* Does a live host run release 0.1.0? */
-bool backup_has_old_host(void);
 /* Returns the host of each VM that is not in the cluster's inventory, by name.  The job's @state remembers those of
  * hosts that are down. */
-json_t *backup_own_vms(const json_t *state);
+json_t *backup_own_vms(const struct backup_state *state);
 
 /* ---- limits.c ---- */
 
@@ -51,7 +49,7 @@ int backup_target_slot_take(struct vm_call *c, const char *target, uint64_t n, s
 /* ---- space.c, in a worker ---- */
 
 /* Sets a little space aside, because merging backups needs some. */
-void backup_reserve_create(const json_t *job);
+void backup_reserve_create(const struct backup_job *job);
 /* As snap_backup_remove(), but uses that space if necessary. */
 int backup_remove_with_reserve(struct vm_call *c, const char *dir, const struct snap_backup_remove_params *p,
 			       uint64_t *damaged);
@@ -74,24 +72,25 @@ void backup_health_free(struct backup_health *health);
 void backup_health_send(const struct backup_set *set, const struct backup_health *health, bool alarm);
 /* The same for the present state of @dir, which may be gone.  Leaves c->err alone. */
 void backup_health_update(const struct vm_call *c, const char *dir, bool alarm);
-void backup_health_receive(struct vm_call *c, const json_t *job, const json_t *message);
+void backup_health_receive(struct vm_call *c, const struct backup_job *job, const json_t *message);
 /* Passes the arguments of @c to a worker that may send such news.  The argument @key names the job. */
 int backup_health_work(struct vm_call *c, const char *operation, const char *key);
 
 /* ---- retention.c.  The caller saves the set. ---- */
 
 /* Do two runs at these times lie further apart than the schedule explains?  The clock may then have jumped. */
-bool backup_is_gap(const json_t *job, uint64_t before, uint64_t after);
+bool backup_is_gap(const struct backup_job *job, uint64_t before, uint64_t after);
 /* Has an earlier job left backups in @set that @job must not remove? */
-bool backup_has_inherited(const json_t *job, const struct backup_set *set);
-int backup_retention_adopt(struct vm_call *c, const json_t *job, struct backup_set *set);
+bool backup_has_inherited(const struct backup_job *job, const struct backup_set *set);
+int backup_retention_adopt(struct vm_call *c, const struct backup_job *job, struct backup_set *set);
 /* Starts the count of --keep-deleted again. */
 void backup_retention_note_present(struct backup_set *set);
 /* Records the time of a new backup. */
 void backup_retention_note(struct backup_set *set, uint64_t time);
-struct snap_backup_remove_params backup_retention_rules(const json_t *job, const struct backup_set *set);
+struct snap_backup_keep backup_keep_rules(uint64_t last, uint64_t daily, uint64_t weekly, uint64_t monthly);
+struct snap_backup_remove_params backup_retention_rules(const struct backup_job *job, const struct backup_set *set);
 /* Returns @job as the hosts of its VMs get it. */
-json_t *backup_retention_guard(const json_t *job);
+json_t *backup_retention_guard(const struct backup_job *job);
 
 /* ---- remove.c, in a worker ---- */
 
@@ -108,15 +107,16 @@ struct backup_run_vm {
 	char host[VM_HOST_NAME_BYTES];
 	enum backup_vm_state state;
 	_Atomic unsigned percent;
-	json_t *result;
+	struct backup_result result;
 	struct err err;
 };
 
 struct backup_run {
 	struct vm_call *c;
-	json_t *job, *names;
-	json_t *registered; /* at the start, so that a rename during the run does no harm */
-	json_t *state;	    /* the job's results before the run; may be NULL */
+	const struct backup_job *job;
+	json_t *names;
+	json_t *registered;	   /* at the start, so that a rename during the run does no harm */
+	struct backup_state state; /* before the run */
 	uint64_t id, started;
 	bool unrecorded;  /* the cluster's datastore is unavailable */
 	bool target_hung; /* for at least one host */
@@ -136,7 +136,9 @@ void backup_run_expire(const struct backup_run *run);
 
 /* Updates the results of the job, or of its @vm.  Steals @changes, in which null removes a member. */
 int backup_results_record(const struct backup_run *run, const char *vm, json_t *changes, struct err *err);
+/* Returns the "uid", "backup", "time" and "target_id" of the last good backup that each job has of each VM. */
+json_t *backup_results_expected(struct vm_call *c);
 /* Backup @id, taken at @time, is now the newest of @set that can be restored; 0: there is none. */
-int backup_results_revise(const json_t *job, const char *set, uint64_t id, uint64_t time, struct err *err);
+int backup_results_revise(const struct backup_job *job, const char *set, uint64_t id, uint64_t time, struct err *err);
 
 #endif

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Schedules: "manual", "hourly", "every 15m", or days and times of the local clock, such as "mon-fri 22:00, sat 10:00".
+/* Schedules: "manual", "hourly", "every 15m", or days and times in the job's time zone, such as "mon-fri 22:00, sat
+ * 10:00".
  */
 #include <ctype.h>
 #include <stdio.h>
@@ -158,7 +159,7 @@ static bool parse(struct schedule *s, const char *text)
 }
 
 /* A time that the end of daylight saving repeats counts once, because it is compared by the clock's reading. */
-static uint64_t next_of_day(const struct clause *s, const struct tm *from, int days, uint64_t after)
+static uint64_t next_of_day(const struct clause *s, const char *zone, const struct tm *from, int days, uint64_t after)
 {
 	uint64_t best = 0;
 
@@ -167,9 +168,8 @@ static uint64_t next_of_day(const struct clause *s, const struct tm *from, int d
 				 .tm_mon = from->tm_mon,
 				 .tm_mday = from->tm_mday + days,
 				 .tm_hour = (int)s->minutes[i] / 60,
-				 .tm_min = (int)s->minutes[i] % 60,
-				 .tm_isdst = -1 };
-		const uint64_t at = (uint64_t)mktime(&tm);
+				 .tm_min = (int)s->minutes[i] % 60 };
+		const uint64_t at = (uint64_t)time_zone_to_utc(zone, timegm(&tm));
 
 		if ((days || (int)s->minutes[i] > from->tm_hour * 60 + from->tm_min) && at > after &&
 		    (s->monthly ? tm.tm_mday == 1 : s->days >> tm.tm_wday & 1) && (!best || at < best))
@@ -178,17 +178,17 @@ static uint64_t next_of_day(const struct clause *s, const struct tm *from, int d
 	return best;
 }
 
-int backup_schedule_next(const char *text, uint64_t after, uint64_t *next, struct err *err)
+int backup_schedule_next(const struct backup_job *job, uint64_t after, uint64_t *next, struct err *err)
 {
 	struct schedule s = { 0 };
-	const time_t start = (time_t)after;
+	const char *text = job->schedule ?: "";
+	const time_t start = (time_t)after + time_zone_offset(job->time_zone, (int64_t)after);
 	struct tm from;
 
 	*next = 0;
 	if (strcasecmp(text, "manual") == 0)
 		return 0;
-	tzset(); /* unlike mktime(), localtime_r() does not notice a new time zone */
-	if (!parse(&s, text) || !localtime_r(&start, &from))
+	if (!parse(&s, text) || !gmtime_r(&start, &from))
 		return err_set(
 			err, ERR_INVALID,
 			"\"%s\" is not a schedule; write one like \"02:00\", \"mon-fri 12:00,22:30\", \"weekly\", "
@@ -198,11 +198,36 @@ int backup_schedule_next(const char *text, uint64_t after, uint64_t *next, struc
 		*next = (after / s.period_s + 1) * s.period_s;
 	for (int days = 0; !*next && days <= 32; days++) {
 		for (size_t i = 0; i < s.n; i++) {
-			const uint64_t at = next_of_day(&s.clause[i], &from, days, after);
+			const uint64_t at = next_of_day(&s.clause[i], job->time_zone, &from, days, after);
 
 			if (at && (!*next || at < *next))
 				*next = at;
 		}
 	}
 	return 0;
+}
+
+static bool parse_time(const char *text, const char *format, uint64_t *time)
+{
+	struct tm fields = { .tm_hour = 23, .tm_min = 59, .tm_sec = 59 };
+	const char *rest = strptime(text, format, &fields);
+	const int day = fields.tm_mday;
+
+	if (!rest || (*rest && strcasecmp(rest, "Z") != 0 && strcasecmp(rest, " UTC") != 0) || fields.tm_year < 70)
+		return false;
+	*time = (uint64_t)timegm(&fields);
+	return fields.tm_mday == day;
+}
+
+int backup_parse_at(struct vm_call *c, uint64_t *time)
+{
+	static const char *const formats[] = { "%F", "%F %R", "%F %T", "%FT%R", "%FT%T" };
+	const char *text = js_string(c->args, "at");
+
+	*time = UINT64_MAX;
+	for (size_t i = 0; i < ARRAY_LEN(formats); i++)
+		if (!text || parse_time(text, formats[i], time))
+			return 0;
+	return err_set(c->err, ERR_INVALID,
+		       "\"%s\" is not a time; write one like 2026-03-01 or '2026-03-01 22:00', in UTC", text);
 }

@@ -12,17 +12,18 @@ static char *description_path(char path[PATH_MAX], const char *dir)
 /* A host of release 0.1.0 that adds a backup changes "id", but not "owned_id". */
 void backup_set_read(struct vm_call *c, const json_t *vms, const char *dir, struct backup_set *set)
 {
-	json_t *description = NULL;
+	const struct backup_set_file *description = &set->description;
+	json_auto_t *content = NULL;
 	char path[PATH_MAX];
 
-	if (vm_json_read(description_path(path, dir), BACKUP_VERSION, &description, NULL))
-		description = json_pack("{s:i, s:o}", "version", BACKUP_VERSION, "name", js_utf8(path_basename(dir)));
+	if (vm_json_read(description_path(path, dir), BACKUP_VERSION, &content, NULL))
+		content = json_pack("{s:i, s:o}", "version", BACKUP_VERSION, "name", js_utf8(path_basename(dir)));
 	path_format(set->dir, "%s", dir);
-	set->description = description;
-	set->mixed = js_flag(description, "mixed");
-	if (vm_uid_is_valid(js_string(description, "uid")))
-		memcpy(set->owner, js_string(description, "uid"), VM_UID_TEXT);
-	if (!*set->owner || js_number(description, "owned_id") != js_number(description, "id"))
+	codec_decode(&backup_set_file_codec, content, &set->description);
+	set->mixed = description->mixed;
+	if (vm_uid_is_valid(description->uid))
+		memcpy(set->owner, description->uid, VM_UID_TEXT);
+	if (!*set->owner || description->owned_id != description->id)
 		backup_set_examine(c, vms, set);
 }
 
@@ -30,15 +31,16 @@ int backup_set_save(struct backup_set *set, struct err *err)
 {
 	char path[PATH_MAX];
 
-	js_str(set->description, "uid", set->owner);
-	js_u64(set->description, "owned_id", js_number(set->description, "id"));
-	js_bool(set->description, "mixed", set->mixed);
-	return vm_json_write(description_path(path, set->dir), set->description, err);
+	set->description.uid = set->owner;
+	set->description.owned_id = set->description.id;
+	set->description.mixed = set->mixed;
+	codec_keep(&backup_set_file_codec, &set->description);
+	return vm_json_write(description_path(path, set->dir), set->description.json, err);
 }
 
 void backup_set_close(struct backup_set *set)
 {
-	json_decref(set->description);
+	codec_release(&set->description);
 	hv_lock_release(set->lock);
 	hv_lock_release(set->vm_lock);
 }
@@ -129,13 +131,13 @@ static void report_usual_set(const struct search *s)
 		path_format(text, BACKUP_MIXED_TEXT, dir);
 		(void)backup_set_save(&set, NULL);
 	} else if (other && js_string(json_object_get(s->vms, s->name), "upgraded_vmx") &&
-		   !js_flag(set.description, "created_for_uid")) {
+		   !set.description.created_for_uid) {
 		path_format(
 			text,
 			"%s was shared by two VMs, and holds only the backups of %s; do not restore this VM from it",
 			dir, other);
 	} else {
-		if (!other && js_number(set.description, "id"))
+		if (!other && set.description.id)
 			vm_warn(c,
 				"%s is kept, because it is of a VM that is not registered; "
 				"remove the set when you no longer need it",
@@ -181,6 +183,8 @@ static int enter_set(const struct search *s, bool is_new, struct backup_set *set
 {
 	struct vm_call *c = s->c;
 	char path[PATH_MAX];
+	const struct backup_job job = backup_job_given(c);
+	bool changes_site;
 	const int r = take_lock(description_path(path, s->found), &set->lock, c->err);
 
 	if (r)
@@ -188,18 +192,24 @@ static int enter_set(const struct search *s, bool is_new, struct backup_set *set
 	backup_set_read(c, s->vms, s->found, set);
 	if (is_new && !*set->owner) {
 		memcpy(set->owner, s->uid, VM_UID_TEXT);
-		js_bool(set->description, "created_for_uid", true);
+		set->description.created_for_uid = true;
+	} else if (backup_set_check_writer(&job, set, c->err)) {
+		return -c->err->errnum;
 	}
 	if (!is_own(s, set))
 		return err_set(c->err, ERR_BUSY, "another VM was just backed up to %s; try again", set->dir);
-	js_str(set->description, "name", s->name);
-	js_str(set->description, "vmx", c->vmx);
-	return js_is(set->description, "uid", s->uid) ? 0 : backup_set_save(set, c->err);
+	set->description.name = s->name;
+	set->description.vmx = c->vmx;
+	changes_site = set->description.site && !str_equal(set->description.site, job.site);
+	set->description.site = job.site;
+	set->description.claimed_us = job.claimed_us ?: set->description.claimed_us;
+	codec_keep(&backup_set_file_codec, &set->description);
+	return str_equal(set->description.uid, s->uid) && !changes_site ? 0 : backup_set_save(set, c->err);
 }
 
 int backup_set_open(struct vm_call *c, const char *parent, struct backup_set *set)
 {
-	json_auto_t *vms = host_state_member(c->env, "vms") ?: json_object();
+	json_auto_t *vms = vm_host_vms(c->env) ?: json_object();
 	struct search s = { .c = c, .parent = parent, .vms = vms };
 	DICT_AUTO struct dict *config = NULL;
 	char path[PATH_MAX];

@@ -38,13 +38,13 @@ static bool may_use_set(const struct inquiry *q, const char *vmx)
 
 static enum evidence evidence_for(const struct inquiry *q, const char *name, const json_t *vm, const char *place)
 {
-	const json_t *description = q->set->description;
+	const struct backup_set_file *description = &q->set->description;
 
 	if (js_is(vm, "upgraded_vmx", place))
 		return SAME_PATH_AT_UPGRADE;
 	if (js_is(vm, "vmx", place))
 		return SAME_PATH;
-	if (js_string(vm, "upgraded_vmx") && js_is(description, "vmx", place) && js_is(description, "name", name))
+	if (js_string(vm, "upgraded_vmx") && str_equal(description->vmx, place) && str_equal(description->name, name))
 		return SAME_NAME;
 	return NO_EVIDENCE;
 }
@@ -128,7 +128,7 @@ static bool note_backup(void *ctx, const struct snap_backup_info *info)
 
 	path_format(q->newest, "%s", info->place);
 	note_owner(q->set, info->owner);
-	if (!*info->owner && *info->place && info->id > js_number(q->set->description, "owned_id"))
+	if (!*info->owner && *info->place && info->id > q->set->description.owned_id)
 		js_bool(q->places, info->place, true);
 	return true;
 }
@@ -148,7 +148,7 @@ void backup_set_examine(struct vm_call *c, const json_t *vms, struct backup_set 
 
 	(void)snap_backup_list(c->store, set->dir, note_backup, ignore_damage, &q, NULL);
 	if (!*q.newest)
-		path_format(q.newest, "%s", js_string(set->description, "vmx") ?: "");
+		path_format(q.newest, "%s", set->description.vmx ?: "");
 	set->inferred = !*set->owner;
 	if (set->inferred)
 		note_owner(set, vm_at(&q, q.newest));

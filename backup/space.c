@@ -9,9 +9,9 @@
 #define RESERVE_FRACTION 200u
 #define THREADS 16u
 
-static char *reserve_path(char path[PATH_MAX], const json_t *job)
+static char *reserve_path(char path[PATH_MAX], const struct backup_job *job)
 {
-	return path_format(path, "%s/.lunette-reserve", js_string(job, "target"));
+	return path_format(path, "%s/.lunette-reserve", job->target);
 }
 
 /* Where fallocate() is missing, as on NFS 3, posix_fallocate() would send a request for each block. */
@@ -27,7 +27,7 @@ static bool fill(int fd, size_t bytes)
 	return zeroes && !hv_write_all(fd, zeroes, bytes) && !fsync(fd);
 }
 
-void backup_reserve_create(const json_t *job)
+void backup_reserve_create(const struct backup_job *job)
 {
 	char path[PATH_MAX];
 	FD_AUTO int fd = open(reserve_path(path, job), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
@@ -43,25 +43,25 @@ void backup_reserve_create(const json_t *job)
 int backup_remove_with_reserve(struct vm_call *c, const char *dir, const struct snap_backup_remove_params *p,
 			       uint64_t *damaged)
 {
-	const json_t *job = json_object_get(c->args, "job");
+	const struct backup_job job = backup_job_given(c);
 	char path[PATH_MAX];
 	int r = snap_backup_remove(c->store, dir, p, damaged, c->err);
 
 	if (r != -ENOSPC && r != -EDQUOT)
 		return r;
-	(void)unlink(reserve_path(path, job));
+	(void)unlink(reserve_path(path, &job));
 	r = snap_backup_remove(c->store, dir, p, damaged, c->err);
-	backup_reserve_create(job);
+	backup_reserve_create(&job);
 	return r;
 }
 
 static int op_measure(struct vm_call *c)
 {
-	const json_t *job = json_object_get(c->args, "job");
-	const char *target = js_string(job, "target") ?: "";
+	const struct backup_job job = backup_job_given(c);
+	const char *target = job.target ?: "";
 	char dir[PATH_MAX];
 	struct statvfs fs;
-	const int r = backup_target_open(c->env, job, dir, c->err);
+	const int r = backup_target_open(c->env, &job, dir, c->err);
 
 	if (r)
 		return r;
@@ -72,7 +72,7 @@ static int op_measure(struct vm_call *c)
 	return 0;
 }
 
-static int measure(const struct vm_env *env, const json_t *job, json_t **result, struct err *err)
+static int measure(const struct vm_env *env, const struct backup_job *job, json_t **result, struct err *err)
 {
 	struct backup_work work = { .operation = "worker.backup-space",
 				    .job = job,
@@ -83,16 +83,19 @@ static int measure(const struct vm_env *env, const json_t *job, json_t **result,
 
 static int op_probe(struct vm_call *c)
 {
-	js_bool(c->result, "hung", measure(c->env, json_object_get(c->args, "job"), NULL, c->err) == -ETIMEDOUT);
+	const struct backup_job job = backup_job_given(c);
+
+	js_bool(c->result, "hung", measure(c->env, &job, NULL, c->err) == -ETIMEDOUT);
 	return 0;
 }
 
 static void measure_row(json_t *row, void *ctx)
 {
 	const struct vm_call *c = ctx;
+	const struct backup_job job = backup_job_view(json_object_get(row, "job"));
 	json_t *result = NULL;
 
-	if (!measure(c->env, json_object_get(row, "job"), &result, NULL))
+	if (!measure(c->env, &job, &result, NULL))
 		json_object_update_new(row, result);
 	json_object_del(row, "job");
 }
@@ -100,17 +103,18 @@ static void measure_row(json_t *row, void *ctx)
 /* Returns the "targets" of the enabled jobs.  One that does not answer has no sizes. */
 static int op_space(struct vm_call *c)
 {
-	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION), *seen = json_object();
-	json_t *rows = js_arr(c->result, "targets"), *job;
-	const char *name;
+	VM_SETTINGS_AUTO struct vm_settings jobs = vm_settings_read(c->env, &backup_job_section);
+	CODEC_AUTO struct backup_job job = { 0 };
+	json_auto_t *seen = json_object();
+	json_t *rows = js_arr(c->result, "targets");
 
-	json_object_foreach(jobs, name, job) {
-		const char *target = js_string(job, "target") ?: "";
+	while (vm_settings_next(&jobs, &job)) {
+		const char *target = job.target ?: "";
 
-		if (!js_flag(job, "enabled") || js_flag(seen, target))
+		if (!job.enabled || js_flag(seen, target))
 			continue;
 		js_bool(seen, target, true);
-		json_array_append_new(rows, json_pack("{s:s, s:O}", "target", target, "job", job));
+		json_array_append_new(rows, json_pack("{s:s, s:O}", "target", target, "job", job.json));
 	}
 	vm_for_each_parallel(rows, THREADS, measure_row, c);
 	return 0;

@@ -5,13 +5,13 @@
 #include "backup/runs.h"
 
 /* Returns the present name of the VM that had the @result under @name, or NULL.  Release 0.1.0 recorded no ID. */
-static const char *owner_of(json_t *vms, const char *name, const json_t *result)
+static const char *owner_of(json_t *vms, const char *name, const struct backup_result *result)
 {
-	const char *vmx = js_string(result, "vmx") ?: "", *now;
+	const char *vmx = result->vmx ?: "", *now;
 	json_t *vm;
 
-	if (js_string(result, "uid"))
-		return vm_name_of_uid(vms, js_string(result, "uid"));
+	if (result->uid)
+		return vm_name_of_uid(vms, result->uid);
 	json_object_foreach(vms, now, vm)
 		if (js_is(vm, "upgraded_vmx", vmx))
 			return now;
@@ -19,42 +19,43 @@ static const char *owner_of(json_t *vms, const char *name, const json_t *result)
 }
 
 /* Release 0.1.0 recorded one backup for both a VM and its copy.  Returns the other one's name, or NULL. */
-static const char *rival_of(json_t *results, const json_t *result)
+static const char *rival_of(json_t *results, const struct backup_result *result)
 {
-	const char *backup = js_string(result, "backup") ?: "", *number = strrchr(backup, '/'), *name;
-	json_t *other;
+	const char *backup = result->backup ?: "", *number = strrchr(backup, '/'), *name;
+	json_t *entry;
 
-	json_object_foreach(number ? results : NULL, name, other) {
-		const bool same_set =
-			strncmp(js_string(other, "backup") ?: "", backup, (size_t)(number - backup) + 1) == 0;
+	json_object_foreach(number ? results : NULL, name, entry) {
+		const struct backup_result other = backup_result_view(entry);
+		const bool same_set = strncmp(other.backup ?: "", backup, (size_t)(number - backup) + 1) == 0;
 
-		if (!same_set || js_is(other, "vmx", js_string(result, "vmx") ?: ""))
+		if (!same_set || str_equal(other.vmx, result->vmx ?: ""))
 			continue;
-		if (!js_string(result, "uid") || js_is(other, "backup", backup))
+		if (!result->uid || str_equal(other.backup, backup))
 			return name;
 	}
 	return NULL;
 }
 
 /* Returns the results that stand for a backup of their VM, or for its absence, by the VM's present name. */
-static json_t *add_results(json_t *rows, json_t *vms, const char *job, const json_t *state)
+static json_t *add_results(json_t *rows, json_t *vms, const char *job, const struct backup_state *state)
 {
-	json_t *results = json_object_get(state, "vms"), *result, *valid = json_object();
+	json_t *results = state->vms, *entry, *valid = json_object();
 	const char *name;
 
-	json_object_foreach(results, name, result) {
-		const char *owner = owner_of(vms, name, result), *rival = rival_of(results, result);
+	json_object_foreach(results, name, entry) {
+		const struct backup_result result = backup_result_view(entry);
+		const char *owner = owner_of(vms, name, &result), *rival = rival_of(results, &result);
+		const struct backup_result of_rival = backup_result_view(json_object_get(results, rival));
 		json_t *row;
 		bool shared;
 
 		/* The VM of another host, or an error that release 0.1.0 has recorded. */
-		if (!owner &&
-		    (!json_object_get(vms, name) || (!js_string(result, "uid") && !js_string(result, "backup"))))
+		if (!owner && (!json_object_get(vms, name) || (!result.uid && !result.backup)))
 			owner = name;
 		row = json_object_get(rows, owner);
-		shared = rival && row != json_object_get(rows, owner_of(vms, rival, json_object_get(results, rival)));
-		if (js_string(result, "error"))
-			json_object_set_new(row, "error", json_sprintf("%s: %s", job, js_string(result, "error")));
+		shared = rival && row != json_object_get(rows, owner_of(vms, rival, &of_rival));
+		if (result.error)
+			json_object_set_new(row, "error", json_sprintf("%s: %s", job, result.error));
 		else if (shared)
 			json_object_set_new(
 				row, "error",
@@ -62,49 +63,51 @@ static json_t *add_results(json_t *rows, json_t *vms, const char *job, const jso
 					     job, rival));
 		if (shared)
 			continue;
-		json_object_set(valid, owner, result);
-		if (js_number(result, "time") > js_number(row, "time")) {
-			json_object_set(row, "time", json_object_get(result, "time"));
-			json_object_set(row, "backup", json_object_get(result, "backup"));
-			js_str(row, "consistency", js_string(result, "consistency") ?: "unknown");
+		json_object_set(valid, owner, entry);
+		if (result.time > js_number(row, "time")) {
+			js_u64(row, "time", result.time);
+			json_object_set_new(row, "backup", json_string(result.backup));
+			js_str(row, "consistency", result.consistency ?: "unknown");
 		}
 	}
 	return valid;
 }
 
 /* When @job has to take the VM's next backup.  One that is dated in the future counts as very old. */
-static uint64_t due_time(const json_t *job, const json_t *state, const json_t *result)
+static uint64_t due_time(const struct backup_job *job, const struct backup_state *state,
+			 const struct backup_result *result)
 {
 	/* The clock of the VM's host may be a little behind the scheduler's. */
-	const uint64_t taken = max_u64(js_number(result, "time"), js_number(result, "run_started"));
-	const uint64_t next_run = backup_job_next(job, state, "started");
+	const uint64_t taken = max_u64(result->time, result->run_started);
+	const uint64_t next_run = backup_job_next(job, state->started);
 	uint64_t due = 0;
 
 	if (!next_run)
 		return 0;
 	if (!taken)
-		return min_u64(js_number(result, "missed") ?: UINT64_MAX, next_run);
-	(void)backup_schedule_next(js_string(job, "schedule"), backup_is_future(taken) ? 0 : taken, &due, NULL);
+		return min_u64(result->missed ?: UINT64_MAX, next_run);
+	(void)backup_schedule_next(job, backup_is_future(taken) ? 0 : taken, &due, NULL);
 	return due;
 }
 
-static void add_duties(json_t *row, const json_t *job, const json_t *state, const json_t *result)
+static void add_duties(json_t *row, const struct backup_job *job, const struct backup_state *state,
+		       const struct backup_result *result)
 {
 	const uint64_t due = due_time(job, state, result);
-	const char *name = js_string(job, "name");
+	const char *name = job->name;
 	uint64_t following = 0;
 
 	json_array_append_new(json_object_get(row, "jobs"), json_string(name));
-	if (js_is(state, "state", "failed") && !js_string(row, "error") &&
-	    max_u64(js_number(result, "time"), js_number(result, "run_started")) < js_number(state, "started"))
-		json_object_set_new(row, "error", json_sprintf("%s: %s", name, js_string(state, "error") ?: ""));
-	if (js_number(job, "boot_test_days")) {
-		json_object_set(row, "test_error", json_object_get(result, "test_error"));
-		json_object_set(row, "tested_time", json_object_get(result, "tested_time"));
-	}
+	if (str_equal(state->state, "failed") && !js_string(row, "error") &&
+	    max_u64(result->time, result->run_started) < state->started)
+		json_object_set_new(row, "error", json_sprintf("%s: %s", name, state->error ?: ""));
+	if (job->boot_test_days && result->test_error)
+		js_str(row, "test_error", result->test_error);
+	if (job->boot_test_days && result->tested_time)
+		js_u64(row, "tested_time", result->tested_time);
 	if (!due || due >= (js_number(row, "due_time") ?: UINT64_MAX))
 		return;
-	(void)backup_schedule_next(js_string(job, "schedule"), due, &following, NULL);
+	(void)backup_schedule_next(job, due, &following, NULL);
 	js_str(row, "due_job", name);
 	js_u64(row, "due_time", due);
 	js_u64(row, "interval_s", following - due);
@@ -116,7 +119,8 @@ static void add_row(json_t *rows, const char *name, const char *uid)
 		json_object_set_new(rows, name, json_pack("{s:s, s:s*, s:[]}", "name", name, "uid", uid, "jobs"));
 }
 
-static void add_job(struct vm_call *c, json_t *rows, json_t *vms, const json_t *job, const json_t *state)
+static void add_job(struct vm_call *c, json_t *rows, json_t *vms, const struct backup_job *job,
+		    const struct backup_state *state)
 {
 	json_auto_t *selected = backup_job_select(c->env, job, state), *results = NULL;
 	json_t *item;
@@ -124,11 +128,12 @@ static void add_job(struct vm_call *c, json_t *rows, json_t *vms, const json_t *
 
 	json_array_foreach(selected, i, item)
 		add_row(rows, json_string_value(item), NULL);
-	results = add_results(rows, vms, js_string(job, "name"), state);
+	results = add_results(rows, vms, job->name, state);
 	json_array_foreach(selected, i, item) {
 		const char *name = json_string_value(item);
+		const struct backup_result result = backup_result_view(json_object_get(results, name));
 
-		add_duties(json_object_get(rows, name), job, state, json_object_get(results, name));
+		add_duties(json_object_get(rows, name), job, state, &result);
 	}
 }
 
@@ -156,9 +161,11 @@ static int read_results(struct vm_call *c, json_t **document)
 
 static int op_status(struct vm_call *c)
 {
-	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION), *vms = host_state_member(c->env, "vms");
+	VM_SETTINGS_AUTO struct vm_settings jobs = vm_settings_read(c->env, &backup_job_section);
+	CODEC_AUTO struct backup_job job = { 0 };
+	json_auto_t *vms = vm_host_vms(c->env);
 	json_auto_t *rows = json_object(), *own_vms = backup_own_vms(NULL), *document = NULL;
-	const int r = json_object_size(jobs) ? read_results(c, &document) : 0;
+	const int r = json_object_size(jobs.entries) ? read_results(c, &document) : 0;
 	json_t *list = js_arr(c->result, "vms"), *entry;
 	const char *name;
 
@@ -166,8 +173,11 @@ static int op_status(struct vm_call *c)
 		add_row(rows, name, js_string(entry, "uid"));
 	json_object_foreach(own_vms, name, entry)
 		add_row(rows, name, NULL);
-	json_object_foreach(jobs, name, entry)
-		add_job(c, rows, vms, entry, backup_job_state(document, entry));
+	while (vm_settings_next(&jobs, &job)) {
+		const struct backup_state state = backup_job_state(document, &job);
+
+		add_job(c, rows, vms, &job, &state);
+	}
 	json_object_foreach(rows, name, entry)
 		json_array_append(list, entry);
 	return r;

@@ -129,57 +129,56 @@ static int resolve(struct vm_call *c, const char *given, char target[PATH_MAX])
 }
 
 /* Mounts a share that is not mounted yet. */
-static int reach(struct vm_call *c, const json_t *owner)
+static int reach(struct vm_call *c, const struct backup_job *place)
 {
-	const char *share = backup_mounts_name(js_string(owner, "target") ?: "");
+	const char *share = backup_mounts_name(place->target ?: "");
 	const int r = share ? backup_mounts_update(c->env, share, c->err) : 0;
 
 	if (r)
 		return r;
-	return backup_target_probe(c->env, owner, NULL, c->err);
+	return backup_target_probe(c->env, place, NULL, c->err);
 }
 
-json_t *backup_target_place(const json_t *owner)
+struct backup_job backup_target_place(const struct backup_target *target)
 {
-	return json_pack("{s:s, s:s, s:s*}", "name", js_string(owner, "name") ?: "", "target",
-			 js_string(owner, "target") ?: "", "target_id", js_string(owner, "target_id"));
+	return (struct backup_job){ .name = target->name, .target = target->target, .target_id = target->target_id };
 }
 
 int backup_target_directory(struct vm_call *c, const char *given, char path[PATH_MAX])
 {
-	json_auto_t *targets = vm_shared_read(c->env, BACKUP_TARGET_SECTION);
-	const json_t *target = json_object_get(targets, given);
+	CODEC_AUTO struct backup_target target = { 0 };
+	struct backup_job place;
 
-	if (!target)
+	if (!vm_settings_get(c->env, &backup_target_section, given, &target))
 		return resolve(c, given, path);
-	path_format(path, "%s", js_string(target, "target"));
-	return reach(c, target);
+	place = backup_target_place(&target);
+	path_format(path, "%s", target.target);
+	return reach(c, &place);
 }
 
-int backup_target_mark(struct vm_call *c, const char *path, json_t *owner)
+int backup_target_mark(struct vm_call *c, const char *path, struct backup_job *place)
 {
-	json_auto_t *place = NULL, *marker = NULL;
-	struct backup_work work = { .operation = "worker.backup-target-mark",
-				    .progress = c->progress,
-				    .limit_s = MARK_LIMIT_S };
+	json_auto_t *marker = NULL;
+	struct backup_work work = {
+		.operation = "worker.backup-target-mark", .job = place, .progress = c->progress, .limit_s = MARK_LIMIT_S
+	};
 	int r;
 
-	js_str(owner, "target", path);
-	place = backup_target_place(owner);
-	work.job = place;
+	place->target = path;
 	r = backup_work_run(c->env, &work, NULL, &marker, c->err);
 	if (r == -EACCES)
 		return err_set(
 			c->err, ERR_ACCESS,
 			"cannot write to the target: permission denied; give the hosts write access on its server");
 	if (!r)
-		js_str(owner, "target_id", js_string(marker, "id") ?: "");
+		place->target_id = js_string(marker, "id") ?: "";
+	codec_keep(&backup_job_codec, place);
 	return r;
 }
 
-static void ask_host(json_t *call, void *owner)
+static void ask_host(json_t *call, void *place)
 {
-	json_t *args = json_pack("{s:o}", "job", backup_target_place(owner));
+	json_t *args = json_pack("{s:o}", "job", backup_job_encode(place));
 	struct err err;
 
 	if (peer_call(js_string(call, "host"), "peer.backup-target", args, NULL, NULL, &err))
@@ -187,7 +186,7 @@ static void ask_host(json_t *call, void *owner)
 }
 
 /* Mounting a share takes longer than peer_ask_all() waits. */
-static void ask_hosts(struct vm_call *c, json_t *owner)
+static void ask_hosts(struct vm_call *c, const struct backup_job *place)
 {
 	json_auto_t *reports = cluster_reports(), *calls = json_array();
 	const char *name;
@@ -197,18 +196,18 @@ static void ask_hosts(struct vm_call *c, json_t *owner)
 	json_object_foreach(reports, name, item)
 		if (vm_is_clustered(c->env) && !is_local_host(name))
 			js_str(js_add(calls), "host", name);
-	if (reach(c, owner))
+	if (reach(c, place))
 		vm_warn(c, "%s", c->err->msg);
-	vm_for_each_parallel(calls, json_array_size(calls), ask_host, owner);
+	vm_for_each_parallel(calls, json_array_size(calls), ask_host, (void *)place);
 	json_array_foreach(calls, i, item)
 		if (js_string(item, "error"))
 			vm_warn(c, "host %s does not have %s, so its backups will fail: %s", js_string(item, "host"),
-				js_string(owner, "target"), js_string(item, "error"));
+				place->target, js_string(item, "error"));
 }
 
 static void warn_about_datastore(struct vm_call *c, const char *path)
 {
-	json_auto_t *survey = vm_datastore_survey(c->env, path), *vms = host_state_member(c->env, "vms");
+	json_auto_t *survey = vm_datastore_survey(c->env, path), *vms = vm_host_vms(c->env);
 	const char *datastore = vm_datastore_of(survey, path), *name;
 	bool has_vms = json_object_size(survey) == 1; /* future VMs have no other */
 	json_t *vm;
@@ -223,16 +222,16 @@ static void warn_about_datastore(struct vm_call *c, const char *path)
 			   "prefer a share or other storage");
 }
 
-void backup_target_review(struct vm_call *c, json_t *owner)
+void backup_target_review(struct vm_call *c, const struct backup_job *place)
 {
-	ask_hosts(c, owner);
-	warn_about_datastore(c, js_string(owner, "target"));
+	ask_hosts(c, place);
+	warn_about_datastore(c, place->target);
 }
 
-int backup_target_prepare(struct vm_call *c, json_t *job)
+int backup_target_prepare(struct vm_call *c, struct backup_job *job)
 {
 	char target[PATH_MAX];
-	int r = backup_target_directory(c, js_string(job, "target"), target);
+	int r = backup_target_directory(c, job->target, target);
 
 	if (!r)
 		r = backup_target_mark(c, target, job);
@@ -249,14 +248,14 @@ static bool is_stale(const char *target, int error)
 	return error == -ESTALE || (error == -ENOENT && statfs(target, &fs) && errno == ESTALE);
 }
 
-int backup_target_check(const struct vm_env *env, const json_t *owner, struct err *err)
+int backup_target_check(const struct vm_env *env, const struct backup_job *place, struct err *err)
 {
-	const char *target = js_string(owner, "target") ?: "", *share = backup_mounts_name(target);
+	const char *target = place->target ?: "", *share = backup_mounts_name(target);
 	json_auto_t *marker = NULL;
 	int r;
 
-	if (js_string(owner, "unavailable"))
-		return err_set(err, ERR_GONE, "%s", js_string(owner, "unavailable"));
+	if (place->unavailable)
+		return err_set(err, ERR_GONE, "%s", place->unavailable);
 	r = share ? backup_mounts_check(share, err) : vm_datastore_require(env, target, err);
 	if (!r)
 		r = vm_job_needs_datastore(target, err);
@@ -265,7 +264,7 @@ int backup_target_check(const struct vm_env *env, const json_t *owner, struct er
 	/* A server that was set up again does not know this mount.  The daemon replaces it. */
 	if (share && is_stale(target, r))
 		(void)umount2(target, MNT_DETACH | UMOUNT_NOFOLLOW);
-	if (r == -ENOENT || (!r && !js_is(owner, "target_id", js_string(marker, "id") ?: "")))
+	if (r == -ENOENT || (!r && !str_equal(place->target_id, js_string(marker, "id") ?: "")))
 		r = err_set(err, ERR_GONE,
 			    "the backup target %s is not mounted on this host, or holds other storage; "
 			    "mount it, or set its location again",
@@ -273,22 +272,23 @@ int backup_target_check(const struct vm_env *env, const json_t *owner, struct er
 	return r;
 }
 
-int backup_target_open(const struct vm_env *env, const json_t *job, char dir[PATH_MAX], struct err *err)
+int backup_target_open(const struct vm_env *env, const struct backup_job *job, char dir[PATH_MAX], struct err *err)
 {
-	path_format(dir, "%s/%s", js_string(job, "target") ?: "",
-		    js_string(job, "directory") ?: js_string(job, "name"));
+	path_format(dir, "%s/%s", job->target ?: "", job->directory ?: job->name);
 	return backup_target_check(env, job, err);
 }
 
 static int op_check(struct vm_call *c)
 {
-	return reach(c, json_object_get(c->args, "job"));
+	const struct backup_job job = backup_job_given(c);
+
+	return reach(c, &job);
 }
 
 static int op_mark(struct vm_call *c)
 {
 	json_auto_t *marker = NULL;
-	const int r = mark(js_string(json_object_get(c->args, "job"), "target") ?: "", &marker, c->err);
+	const int r = mark(backup_job_given(c).target ?: "", &marker, c->err);
 
 	if (r == -EBUSY)
 		return err_set(c->err, ERR_BUSY, "another command is preparing this target; try again");

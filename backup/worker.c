@@ -34,9 +34,9 @@ struct worker {
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static json_t *stuck; /* by target: the number of killed workers that the kernel still holds */
 
-uint64_t backup_stall_limit(const json_t *job)
+uint64_t backup_stall_limit(const struct backup_job *job)
 {
-	return js_number(job, "stall_timeout") ?: BACKUP_DEFAULT_STALL_S;
+	return job->stall_timeout ?: BACKUP_DEFAULT_STALL_S;
 }
 
 static uint64_t count_stuck(const char *target, int change)
@@ -197,12 +197,15 @@ static int converse(struct worker *w, const json_t *request, json_t **result, st
 int backup_work_run(const struct vm_env *env, struct backup_work *work, json_t *args, json_t **result, struct err *err)
 {
 	json_auto_t *request = json_pack("{s:s, s:o}", "execute", work->operation, "arguments", args ?: json_object());
-	struct worker w = { .work = work, .target = js_string(work->job, "target") ?: "", .control = -1 };
+	struct worker w = { .work = work, .target = work->job->target ?: "", .control = -1 };
+	struct backup_job job = *work->job;
+	char site[VM_SITE_ID_TEXT];
 	int r;
 
+	job.site = vm_site_id(env, site);
 	if (count_stuck(w.target, 0) >= MAX_STUCK)
 		return refuse_hung(&w, err);
-	json_object_set_new(json_object_get(request, "arguments"), "job", json_deep_copy(work->job));
+	json_object_set_new(json_object_get(request, "arguments"), "job", backup_job_encode(&job));
 	ctl_conn_init(&w.conn, -1, CTL_MAX_REPLY);
 	r = spawn(env, &w, err);
 	if (!r)

@@ -16,7 +16,7 @@
 
 struct backup_work {
 	const char *operation;
-	const json_t *job; /* becomes the argument "job"; it needs "target" */
+	const struct backup_job *job; /* becomes the argument "job"; it needs "target" */
 	const struct progress *progress;
 	uint64_t limit_s; /* how long the worker may be blocked; 0: the job's limit.  answer() may change it. */
 	/* Answers backup_worker_ask().  May be NULL. */
@@ -31,7 +31,7 @@ struct backup_work {
 int backup_work_run(const struct vm_env *env, struct backup_work *work, json_t *args, json_t **result, struct err *err);
 /* The same as a step of @c, whose result it adds to. */
 int backup_work_step(struct vm_call *c, struct backup_work *work, json_t *args);
-uint64_t backup_stall_limit(const json_t *job);
+uint64_t backup_stall_limit(const struct backup_job *job);
 
 /* ---- worker_main.c: in the worker, which has neither the daemon nor the cluster ---- */
 

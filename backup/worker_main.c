@@ -108,7 +108,8 @@ int backup_worker_main(const struct vm_env *env)
 	const struct progress progress = { report, NULL };
 	FD_AUTO int unused = -1;
 	const char *directory;
-	json_t *args, *job;
+	struct backup_job job;
+	json_t *args;
 	struct err err;
 	int r;
 
@@ -117,9 +118,9 @@ int backup_worker_main(const struct vm_env *env)
 	if (r)
 		return r;
 	args = json_object_get(request, "arguments");
-	job = json_object_get(args, "job");
-	directory = js_string(job, "directory") ?: js_string(job, "name");
-	path_format(job_dir, "%s/%s", js_string(job, "target") ?: "", directory ?: "");
+	job = backup_job_view(json_object_get(args, "job"));
+	directory = job.directory ?: job.name;
+	path_format(job_dir, "%s/%s", job.target ?: "", directory ?: "");
 	r = thread_start(obey_daemon, NULL, &err);
 	if (!r)
 		r = vm_run(env, js_string(request, "execute") ?: "", json_incref(args), &progress, &result, &err);

@@ -125,7 +125,9 @@ int main(void)
 	cluster_state.env = &env;
 	cluster_state.member = json_pack("{s:s, s:{s:O}}", "host", "receiver", "config", "hosts", hosts);
 	state = json_pack("{s:O, s:O}", "vms", inventory, "cluster_vms", inventory);
-	vm_table_register(env.vms, state);
+	vm_table_register(env.vms, &(struct vm_host_settings){ .json = state,
+							       .vms = json_object_get(state, "vms"),
+							       .cluster_vms = json_object_get(state, "cluster_vms") });
 	remote_vms_fetch();
 	for (int second = 1; second <= (int)REPORT_FULL_EVERY; second++)
 		for (int host = 0; host < HOSTS; host++)

@@ -166,6 +166,8 @@ int bio_url_name(const char *url, char *name, size_t size);
 void bio_hide_secrets(int argc, char **argv);
 /* The same for an argument of bio_iscsi_discover(). */
 void bio_hide_portal_secret(char *portals);
+/* Removes the secret from @url.  Returns it as NAME=VALUE for the environment of a child, or NULL; mem_free() it. */
+char *bio_url_take_secret(char *url);
 /* @url with its hidden secret put back, for another process.  mem_free() it; NULL: no memory. */
 char *bio_url_with_secret(const char *url);
 /* A device in memory, zero-filled, with compare-and-write; for tests and ceilings. */

@@ -38,23 +38,6 @@ static bool leads(void)
 	return !member || coordinator_is_local();
 }
 
-static bool is_mixed(void)
-{
-	return report_of_earlier_release(NULL);
-}
-
-static bool has_older_hardware(void)
-{
-	json_auto_t *reports = reports_live();
-	const char *name;
-	json_t *report;
-
-	json_object_foreach(reports, name, report)
-		if (js_number(report, "hardware") < HV_HARDWARE_VERSION)
-			return true;
-	return false;
-}
-
 int cluster_start(struct hostd *h, struct err *err)
 {
 	static const struct vm_cluster hooks = { .route = route_operation,
@@ -63,11 +46,10 @@ int cluster_start(struct hostd *h, struct err *err)
 						 .rename = inventory_rename_shared,
 						 .fetch_vms = remote_vms_fetch,
 						 .complete_list = list_complete,
-						 .shared_read = document_shared_read,
-						 .shared_edit = document_shared_edit,
+						 .config = config_current,
+						 .reports = cluster_member_reports,
+						 .edit_config = config_edit_settings,
 						 .leads = leads,
-						 .is_mixed = is_mixed,
-						 .has_older_hardware = has_older_hardware,
 						 .is_current = is_current };
 	const struct thread_entry threads[] = {
 		THREAD_ENTRY(corosync_thread),	 THREAD_ENTRY(report_thread), THREAD_ENTRY(coordinator_thread),

@@ -73,17 +73,6 @@ void member_await(void)
 	pthread_mutex_unlock(&member_mutex);
 }
 
-static int change_nothing(struct vm_call *c, json_t *state)
-{
-	(void)c, (void)state;
-	return 0;
-}
-
-static void save_host_state(void)
-{
-	(void)host_state_edit(&(struct vm_call){ .env = cluster_state.env }, change_nothing);
-}
-
 /* Repeats the writes that a full system disk has refused. */
 static void save_unsaved(void)
 {
@@ -96,8 +85,7 @@ static void save_unsaved(void)
 		due_ns = clock_boot_ns() + SAVE_INTERVAL_S * NS_PER_S;
 		if (member && vm_state_file_is_unsaved(cluster_state.env, VM_CLUSTER_FILE))
 			(void)member_set(member, NULL);
-		if (vm_state_file_is_unsaved(cluster_state.env, VM_HOST_FILE))
-			save_host_state();
+		vm_host_settings_flush(cluster_state.env);
 	}
 	pthread_mutex_unlock(&member_mutex);
 }
@@ -109,13 +97,16 @@ int member_resume(struct err *err)
 	int r = vm_state_file_read(cluster_state.env, VM_CLUSTER_FILE, CLUSTER_VERSION, &member, err);
 	const json_t *self = json_object_get(config_part(member, "hosts"), js_string(member, "host"));
 
-	save_host_state(); /* makes the IDs permanent that are derived when it is read */
+	(void)vm_settings_prepare(cluster_state.env, NULL);
 	if (r)
 		return r == -ENOENT ? 0 : r;
 	if (!self || !js_string(member, "dir"))
 		return err_set(err, ERR_CORRUPT,
 			       "%s is incomplete; restore it, or remove it and join the cluster again",
 			       local_path(path, "member.json"));
+	/* Release 0.2.0 left the host's own copies in place.  Leaving removes them too, so a full disk does no harm. */
+	(void)vm_settings_enter_cluster(&(struct vm_call){ .env = cluster_state.env },
+					json_object_get(member, "config"));
 	r = member_set(member, err);
 	if (!r)
 		r = tls_identity(fingerprint, err);
@@ -124,7 +115,7 @@ int member_resume(struct err *err)
 	return r;
 }
 
-void member_clear(bool keep_vms)
+void member_clear(enum vm_departure departure)
 {
 	json_auto_t *member = NULL;
 	char path[PATH_MAX];
@@ -133,7 +124,8 @@ void member_clear(bool keep_vms)
 	member = shared_get(&cluster_state.member);
 	shared_set(&cluster_state.member, NULL);
 	shared_set(&cluster_state.reports, NULL);
-	inventory_leave(member, keep_vms);
+	if (member)
+		(void)vm_settings_leave_cluster(cluster_state.env, json_object_get(member, "config"), departure, NULL);
 	vm_state_file_remove(cluster_state.env, VM_CLUSTER_FILE);
 	(void)unlink(local_path(path, "authkey"));
 	(void)peer_listen(NULL, false, NULL);
@@ -188,6 +180,15 @@ int cluster_lock(const json_t *member, const char *name, const struct progress *
 	return r;
 }
 
+/* A host that was removed while it was off can also find the cluster empty. */
+static enum vm_departure departure_from(const json_t *member, const json_t *config)
+{
+	const bool is_empty = !json_object_size(json_object_get(config, "hosts"));
+
+	return is_empty && js_is(config, "last_removed", js_string(member, "host")) ? VM_DEPARTURE_LAST
+										    : VM_DEPARTURE_PLAIN;
+}
+
 /* Takes @config if it is a later version of this cluster's. */
 static int adopt(json_t *config, struct err *err)
 {
@@ -210,7 +211,7 @@ static int adopt(json_t *config, struct err *err)
 			if (!r && !json_equal(now, self))
 				r = peer_listen(now, true, err);
 		} else
-			member_clear(json_object_size(hosts) == 0);
+			member_clear(departure_from(current, config));
 	}
 	pthread_mutex_unlock(&member_mutex);
 	return r;
@@ -337,6 +338,33 @@ int config_edit(struct vm_call *c, bool quorum, int (*edit)(struct vm_call *c, j
 	if (r)
 		err_wrap(c->err, "the cluster has the change, but this host cannot apply it");
 	return r;
+}
+
+json_t *config_current(void)
+{
+	json_auto_t *member = shared_get(&cluster_state.member);
+
+	return json_incref(json_object_get(member, "config"));
+}
+
+struct settings_edit {
+	struct vm_call call; /* first */
+	vm_settings_editor *edit;
+	void *ctx;
+};
+
+static int edit_settings(struct vm_call *call, json_t *config)
+{
+	const struct settings_edit *e = (struct settings_edit *)call;
+
+	return e->edit(call, config, e->ctx);
+}
+
+int config_edit_settings(struct vm_call *c, vm_settings_editor *edit, void *ctx)
+{
+	struct settings_edit e = { *c, edit, ctx };
+
+	return config_edit(&e.call, true, edit_settings);
 }
 
 int config_reload(struct err *err)

@@ -26,7 +26,7 @@ static const char *first_host(json_t *reports, bool any)
 	json_t *report;
 
 	json_object_foreach(reports, name, report)
-		if ((any ? js_number(report, "level") >= CLUSTER_LEVEL : js_flag(report, "coordinator")) &&
+		if ((any ? vm_capability_in(report, VM_CAP_RESERVATIONS) : js_flag(report, "coordinator")) &&
 		    (!first || strcmp(name, first) < 0))
 			first = name;
 	return first;
@@ -45,7 +45,7 @@ json_t *coordinator_of_ledger(void)
 	json_auto_t *member = shared_get(&cluster_state.member), *reports = reports_live();
 	const char *name = first_host(reports, false);
 
-	if (js_number(json_object_get(reports, name), "level") < CLUSTER_LEVEL)
+	if (!vm_capability_in(json_object_get(reports, name), VM_CAP_RESERVATIONS))
 		name = first_host(reports, true);
 	return json_string(name ?: js_string(member, "host"));
 }
@@ -203,8 +203,8 @@ static void *presence_thread(void *arg)
 	struct err err;
 
 	for (unsigned round = 0, failures = 0;; round++, usleep(cluster_state.is_current ? PRESENCE_US : ELECTION_US)) {
-		json_auto_t *member = member_at(dir), *state = host_state_current(cluster_state.env),
-			    *reports = reports_live();
+		CODEC_AUTO struct vm_host_settings state = vm_host_settings(cluster_state.env);
+		json_auto_t *member = member_at(dir), *reports = reports_live();
 		const bool cut_off = json_object_size(reports) * 2 <= json_object_size(config_part(member, "hosts"));
 		const bool thorough = failures || cut_off || !cluster_state.is_current || round % RELOAD_ROUNDS == 0;
 		int r = 0;
@@ -215,9 +215,9 @@ static void *presence_thread(void *arg)
 		find_beating_hosts(member, thorough);
 		if (thorough || !k.daemon)
 			r = config_reload(&err);
-		if (!r && (thorough || state != published))
+		if (!r && (thorough || state.json != published))
 			r = inventory_publish(&err);
-		shared_set(&published, json_incref(state));
+		shared_set(&published, json_incref(state.json));
 		failures = r ? failures + 1 : 0;
 		if (failures == (cluster_state.is_current ? 10 : 100)) /* not while the datastore is being mounted */
 			hostd_event(cluster_state.hostd, "cluster.error", NULL, "%s", err.msg);

@@ -241,7 +241,7 @@ static bool all_read_deltas(json_t *reports)
 	json_t *report;
 
 	json_object_foreach(reports, name, report)
-		if (!js_flag(report, "reads_deltas"))
+		if (!vm_capability_in(report, VM_CAP_REPORT_DELTAS))
 			return false;
 	return true;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* What higher layers share between hosts: JSON files on the datastore, and settings in the configuration. */
+/* What higher layers share between hosts: JSON files on the datastore. */
 #include "cluster/private.h"
 
 #define SETTLED_NS (2 * NS_PER_S) /* the times of files are in seconds */
@@ -104,35 +104,4 @@ json_t *cluster_configuration(void)
 	json_object_set(config, "directory", json_object_get(member, "dir"));
 	json_object_set(config, "host", json_object_get(member, "host"));
 	return config;
-}
-
-json_t *document_shared_read(void)
-{
-	json_auto_t *member = shared_get(&cluster_state.member);
-
-	if (!member)
-		return NULL;
-	return json_incref(config_part(member, "shared")) ?: json_object();
-}
-
-struct shared_edit {
-	struct vm_call call; /* first */
-	struct vm_call *c;
-	const char *section;
-	vm_section_editor *edit;
-};
-
-static int edit_section(struct vm_call *call, json_t *config)
-{
-	const struct shared_edit *e = (struct shared_edit *)call;
-
-	return e->edit(e->c, vm_shared_section(config, e->section));
-}
-
-int document_shared_edit(struct vm_call *c, const char *section, vm_section_editor *edit)
-{
-	json_auto_t *member = shared_get(&cluster_state.member);
-	struct shared_edit e = { *c, c, section, edit };
-
-	return member ? config_edit(&e.call, true, edit_section) : 1;
 }

@@ -5,10 +5,6 @@
  */
 #include "cluster/private.h"
 
-#define FIRST_HOST_ID 1u /* IDs are not reused */
-
-#define UNCHANGED 1
-
 static const char *vmx_of(const json_t *vms, const char *name)
 {
 	return js_string(json_object_get(vms, name), "vmx") ?: "";
@@ -52,11 +48,10 @@ static bool has_number(const json_t *vms, uint64_t number)
 	return false;
 }
 
-/* @owner is host.json or the configuration. */
-static uint64_t next_number(json_t *owner)
+static uint64_t next_number(json_t *config)
 {
-	js_u64(owner, "last_vm_id", js_number(owner, "last_vm_id") + 1);
-	return js_number(owner, "last_vm_id");
+	js_u64(config, "last_vm_id", js_number(config, "last_vm_id") + 1);
+	return js_number(config, "last_vm_id");
 }
 
 /* ---- from the cluster to this host ---- */
@@ -128,37 +123,36 @@ static void follow_renames(const json_t *member, json_t *local, json_t *base)
 }
 
 /* A number is a vSphere reference, so this host's own VMs must not share one with a VM of the cluster. */
-static void separate_numbers(json_t *state, json_t *shared)
+static void separate_numbers(struct vm_host_settings *state, json_t *shared)
 {
-	const json_t *base = json_object_get(state, "cluster_vms");
+	const json_t *base = state->cluster_vms;
 	const char *name;
 	json_t *entry;
 
 	json_object_foreach(shared, name, entry)
-		if (js_number(entry, "id") < CLUSTER_FIRST_VM_ID &&
-		    js_number(entry, "id") > js_number(state, "last_vm_id"))
-			js_u64(state, "last_vm_id", js_number(entry, "id"));
-	json_object_foreach(json_object_get(state, "vms"), name, entry) {
+		if (js_number(entry, "id") < CLUSTER_FIRST_VM_ID && js_number(entry, "id") > state->last_vm_id)
+			state->last_vm_id = js_number(entry, "id");
+	json_object_foreach(state->vms, name, entry) {
 		if (json_object_get(base, name) || !has_number(shared, js_number(entry, "id")))
 			continue;
-		js_u64(entry, "id", next_number(state));
+		js_u64(entry, "id", ++state->last_vm_id);
 		json_object_del(entry, "joining");
 	}
 }
 
-static int merge(struct vm_call *c, json_t *state)
+static int merge(struct vm_call *c, struct vm_host_settings *state)
 {
-	json_auto_t *member = shared_get(&cluster_state.member), *before = json_deep_copy(state),
+	json_auto_t *member = shared_get(&cluster_state.member), *before = json_deep_copy(state->json),
 		    *names = json_object();
-	json_t *local = json_object_get(state, "vms"), *entry;
-	json_t *base = json_object_get(state, "cluster_vms");
+	json_t *local = state->vms, *entry;
+	json_t *base = state->cluster_vms;
 	const char *name;
 
 	(void)c;
 	if (!member)
-		return UNCHANGED;
+		return VM_SETTINGS_UNCHANGED;
 	if (!base) {
-		base = js_obj(state, "cluster_vms");
+		base = vm_host_settings_object(state, &state->cluster_vms);
 		json_object_foreach(local, name, entry)
 			js_bool(entry, "joining", true);
 	}
@@ -169,15 +163,14 @@ static int merge(struct vm_call *c, json_t *state)
 	json_object_foreach(names, name, entry)
 		merge_entry(member, local, base, name);
 	separate_numbers(state, config_part(member, "vms"));
-	json_object_set(state, "cpu_model", json_object_get(config_part(member, "settings"), "cpu_model"));
-	return json_equal(before, state) ? UNCHANGED : 0;
+	state->cpu_model = js_string(config_part(member, "settings"), "cpu_model");
+	codec_keep(&vm_host_settings_codec, state);
+	return json_equal(before, state->json) ? VM_SETTINGS_UNCHANGED : 0;
 }
 
 int inventory_apply(struct err *err)
 {
-	const int r = host_state_edit(&(struct vm_call){ .env = cluster_state.env, .err = err }, merge);
-
-	return r < 0 ? r : 0;
+	return vm_host_settings_edit(&(struct vm_call){ .env = cluster_state.env, .err = err }, merge);
 }
 
 /* ---- from this host to the cluster ---- */
@@ -187,7 +180,7 @@ static void remove_vm(json_t *config, const char *name)
 	const char *key;
 	json_t *rule;
 
-	vm_shared_follow_vm(config, name, NULL);
+	vm_settings_follow_vm(config, name, NULL);
 	json_object_del(json_object_get(config, "vms"), name);
 	json_object_foreach(json_object_get(config, "rules"), key, rule)
 		json_array_remove(json_object_get(rule, "vms"),
@@ -251,16 +244,17 @@ static json_t *pending_names(json_t *local, json_t *base, const json_t *shared)
 /* Removals come first, because a new VM can have the name or the path of a former one. */
 static int enter_changes(struct vm_call *c, json_t *config)
 {
-	json_auto_t *state = NULL, *datastores = NULL, *names = NULL;
-	int r = host_state_read(cluster_state.env, &state, c->err);
-	json_t *local = json_object_get(state, "vms"), *base = json_object_get(state, "cluster_vms");
+	CODEC_AUTO struct vm_host_settings state = { 0 };
+	json_auto_t *datastores = NULL, *names = NULL;
+	int r = vm_host_settings_read(cluster_state.env, &state, c->err);
+	json_t *local = state.vms, *base = state.cluster_vms;
 	json_t *shared = json_object_get(config, "vms"), *entry;
 	const uint64_t last_given = js_number(config, "last_vm_id");
 	const char *name;
 
 	if (r)
 		return r;
-	r = UNCHANGED;
+	r = VM_SETTINGS_UNCHANGED;
 	names = pending_names(local, base, shared);
 	if (json_object_size(names))
 		datastores = usable_datastores();
@@ -289,11 +283,10 @@ static int enter_changes(struct vm_call *c, json_t *config)
 
 static bool has_pending(const json_t *member)
 {
-	json_auto_t *state = host_state_current(cluster_state.env);
-	json_auto_t *names = pending_names(json_object_get(state, "vms"), json_object_get(state, "cluster_vms"),
-					   config_part(member, "vms"));
+	CODEC_AUTO struct vm_host_settings state = vm_host_settings(cluster_state.env);
+	json_auto_t *names = pending_names(state.vms, state.cluster_vms, config_part(member, "vms"));
 
-	return !state || json_object_size(names);
+	return !state.json || json_object_size(names);
 }
 
 int inventory_publish(struct err *err)
@@ -301,7 +294,7 @@ int inventory_publish(struct err *err)
 	json_auto_t *member = shared_get(&cluster_state.member);
 	json_auto_t *trial = member && has_pending(member) ? json_deep_copy(json_object_get(member, "config")) : NULL;
 	struct vm_call c = { .env = cluster_state.env, .err = err };
-	int r = trial ? enter_changes(&c, trial) : UNCHANGED;
+	int r = trial ? enter_changes(&c, trial) : VM_SETTINGS_UNCHANGED;
 
 	if (!r)
 		r = config_edit(&c, false, enter_changes);
@@ -339,7 +332,7 @@ static int rename_vm(struct vm_call *c, json_t *config)
 	json_object_foreach(json_object_get(config, "rules"), key, rule)
 		json_array_set_new(json_object_get(rule, "vms"),
 				   (size_t)string_index(json_object_get(rule, "vms"), old), json_string(name));
-	vm_shared_follow_vm(config, old, name);
+	vm_settings_follow_vm(config, old, name);
 	json_object_set(vms, name, json_object_get(vms, old));
 	json_object_del(vms, old);
 	return 0;
@@ -351,46 +344,4 @@ int inventory_rename_shared(struct vm_call *c, const char *name)
 	struct vm_call edit = { .env = c->env, .vmx = c->vmx, .args = args, .progress = c->progress, .err = c->err };
 
 	return vm_name_of_vmx(config_part(member, "vms"), c->vmx) ? config_edit(&edit, false, rename_vm) : 1;
-}
-
-static int forget(struct vm_call *c, json_t *state)
-{
-	json_t *local = json_object_get(state, "vms"), *entry;
-	const char *name;
-
-	json_object_foreach(json_object_get(state, "cluster_vms"), name, entry) {
-		json_object_del(json_object_get(local, name), "ha");
-		if (!js_flag(c->args, "keep"))
-			json_object_del(local, name);
-	}
-	json_object_set(state, "shared", json_object_get(c->args, "shared"));
-	json_object_del(state, "cluster_vms");
-	json_object_del(state, "cluster_datastores");
-	json_object_del(state, "cluster_networks");
-	json_object_del(state, "cpu_model");
-	return 0;
-}
-
-/*
- * The shared settings that replace those in host.json, or NULL if those stay.  The first host's became the cluster's,
- * so its copy is out of date.  It keeps only the logins, without which its datastores would not mount.
- */
-static json_t *settings_after_leaving(const json_t *member, bool keep_vms)
-{
-	const json_t *self = json_object_get(config_part(member, "hosts"), js_string(member, "host"));
-	json_t *shared = config_part(member, "shared");
-
-	if (keep_vms)
-		return json_incref(shared);
-	if (js_number(self, "id") != FIRST_HOST_ID)
-		return NULL;
-	return json_pack("{s:O*}", VM_PORTALS_SECTION, json_object_get(shared, VM_PORTALS_SECTION));
-}
-
-void inventory_leave(const json_t *member, bool keep_vms)
-{
-	json_auto_t *args =
-		json_pack("{s:b, s:o*}", "keep", keep_vms, "shared", settings_after_leaving(member, keep_vms));
-
-	(void)host_state_edit(&(struct vm_call){ .env = cluster_state.env, .args = args }, forget);
 }

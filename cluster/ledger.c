@@ -146,7 +146,7 @@ static bool is_informed(struct vm_call *c)
 	json_t *report;
 
 	json_object_foreach(reports, name, report)
-		if (js_number(report, "level") < CLUSTER_LEVEL)
+		if (!vm_capability_in(report, VM_CAP_RESERVATIONS))
 			return false;
 	return js_number(c->args, "generation") <= js_number(json_object_get(member, "config"), "generation") &&
 	       vm_name_of_vmx(config_part(member, "vms"), js_string(c->args, "vmx"));

@@ -18,10 +18,9 @@ struct evacuation {
 
 static pthread_mutex_t change_mutex = PTHREAD_MUTEX_INITIALIZER;
 
-static int store_mode(struct vm_call *c, json_t *state)
+static int store_mode(struct vm_call *c, struct vm_host_settings *state)
 {
-	json_object_del(state, "maintenance");
-	json_object_update(state, (json_t *)c->args);
+	state->maintenance = js_string(c->args, "maintenance");
 	return 0;
 }
 
@@ -29,14 +28,15 @@ static int set_mode(const char *mode, struct err *err)
 {
 	json_auto_t *args = json_pack("{s:s*}", "maintenance", mode);
 
-	return host_state_edit(&(struct vm_call){ .env = cluster_state.env, .args = args, .err = err }, store_mode);
+	return vm_host_settings_edit(&(struct vm_call){ .env = cluster_state.env, .args = args, .err = err },
+				     store_mode);
 }
 
 void maintenance_recover(void)
 {
-	json_auto_t *state = NULL;
+	CODEC_AUTO struct vm_host_settings state = { 0 };
 
-	if (!host_state_read(cluster_state.env, &state, NULL) && js_is(state, "maintenance", "entering") &&
+	if (!vm_host_settings_read(cluster_state.env, &state, NULL) && str_equal(state.maintenance, "entering") &&
 	    !set_mode(NULL, NULL))
 		hostd_event(cluster_state.hostd, "maintenance.interrupted", NULL,
 			    "the daemon ended during an evacuation, so the host is back in service");

@@ -15,8 +15,6 @@
 #include "common/clock.h"
 
 #define CLUSTER_VERSION 1 /* of its files and messages */
-/* In a report: what the host can do within that version.  Release a07fbe8 reports none. */
-#define CLUSTER_LEVEL 2u
 #define CLUSTER_PORT "8182"
 #define CLUSTER_DIRECTORY ".lunette-cluster"
 /* Added to a generation that must exceed those of copies which cannot be read. */
@@ -65,7 +63,7 @@ int member_set(json_t *member, struct err *err);
 /* At the daemon's start: enters the cluster that this host was in, if any. */
 int member_resume(struct err *err);
 /* Forgets the cluster. */
-void member_clear(bool keep_vms);
+void member_clear(enum vm_departure departure);
 /* Sleeps until this host is in a cluster, for a few seconds at most. */
 void member_await(void);
 int check_host(const json_t *member, const char *name, struct err *err);
@@ -81,6 +79,9 @@ int config_open(const json_t *member, const struct progress *progress, struct hv
 int config_distribute(const json_t *member, json_t *config, struct err *err);
 /* Changes the configuration on the datastore, and distributes it. */
 int config_edit(struct vm_call *c, bool quorum, int (*edit)(struct vm_call *c, json_t *config));
+/* For struct vm_cluster. */
+json_t *config_current(void);
+int config_edit_settings(struct vm_call *c, vm_settings_editor *edit, void *ctx);
 int config_reload(struct err *err);
 /* Adopts the configuration of a host that has a later one. */
 void config_catch_up(void);
@@ -96,20 +97,16 @@ void *resources_thread(void *unused);
 int inventory_apply(struct err *err);
 /* Enters this host's changes to its inventory in the configuration. */
 int inventory_publish(struct err *err);
-/* With @keep_vms, the host also keeps the shared settings. */
-void inventory_leave(const json_t *member, bool keep_vms);
 /* For struct vm_cluster. */
 int inventory_publish_result(struct vm_call *c);
 int inventory_rename_shared(struct vm_call *c, const char *name);
 
-/* ---- document.c: for struct vm_cluster ---- */
+/* ---- document.c ---- */
 
 /* As vm_json_read(), but an unchanged file costs only a stat().  *@content must not be changed. */
 int document_read_cached(const char *path, json_t **content, struct err *err);
 /* Copies a document of this single host to the cluster that it is creating. */
 int document_bring_along(const json_t *member, const char *name, struct err *err);
-json_t *document_shared_read(void);
-int document_shared_edit(struct vm_call *c, const char *section, vm_section_editor *edit);
 
 /* ---- gate.c ---- */
 
@@ -172,8 +169,6 @@ void report_doubt(const char *host);
 bool report_is_live(const json_t *report);
 /* Returns the reports of the hosts that are live, by name. */
 json_t *reports_live(void);
-/* Is there one from a host below CLUSTER_LEVEL?  Then @err (may be NULL) says so. */
-bool report_of_earlier_release(struct err *err);
 /* Fetches the report of @host, or of all live hosts if that is NULL. */
 void reports_refresh(const char *host);
 /* Does this entry of a report stand for a VM that can run there? */

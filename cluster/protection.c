@@ -133,7 +133,7 @@ static int op_enable(struct vm_call *c)
 		return err_set(c->err, ERR_RANGE, "the agent timeout must be 0, or at least %u seconds",
 			       MIN_AGENT_TIMEOUT_S);
 	if ((js_flag(c->args, "restart_on_panic") || js_number(c->args, "agent_timeout")) &&
-	    report_of_earlier_release(c->err))
+	    vm_capability_require(c->env, VM_CAP_GUEST_MONITORING, "monitoring a guest", c->err))
 		return -c->err->errnum;
 	r = check_fencing(c);
 	if (!r && !json_object_get(entry, "ha"))

@@ -120,26 +120,25 @@ json_t *report_create(void)
 {
 	json_t *report = vm_host_capacity(), *networks = js_arr(report, "networks"), *own = js_arr(report, "own_vms"),
 	       *entry;
-	json_auto_t *member = shared_get(&cluster_state.member), *state = NULL;
+	CODEC_AUTO struct vm_host_settings state = { 0 };
+	json_auto_t *member = shared_get(&cluster_state.member);
 	const char *name;
 
 	js_u64(report, "protocol", CLUSTER_VERSION);
-	js_u64(report, "level", CLUSTER_LEVEL);
-	js_bool(report, "reads_deltas", true);
-	js_u64(report, "hardware", HV_HARDWARE_VERSION);
+	vm_capabilities_announce(report);
 	json_object_set(report, "generation", config_part(member, "generation"));
 	js_str(report, "version", PACKAGE_VERSION);
 	js_u64(report, "sequence", clock_boot_ns());
 	/* Before the VMs: a start whose reservation has ended is then among them. */
 	json_object_set_new(report, "reservations", ledger_held());
-	state = host_state_current(cluster_state.env);
-	json_object_set(report, "maintenance", json_object_get(state, "maintenance"));
+	state = vm_host_settings(cluster_state.env);
+	json_object_set_new(report, "maintenance", json_string(state.maintenance));
 	if (vm_host_is_shutting_down(cluster_state.env) && !js_string(report, "maintenance"))
 		js_str(report, "maintenance", "shutdown");
-	json_object_foreach(json_object_get(state, "networks"), name, entry)
+	json_object_foreach(state.networks, name, entry)
 		json_array_append_new(networks, json_string(name));
-	json_object_foreach(json_object_get(state, "vms"), name, entry)
-		if (!json_object_get(json_object_get(state, "cluster_vms"), name))
+	json_object_foreach(state.vms, name, entry)
+		if (!json_object_get(state.cluster_vms, name))
 			json_array_append_new(own, json_string(name));
 	json_object_set_new(report, "datastores", usable_datastores());
 	js_bool(report, "coordinator",
@@ -421,16 +420,4 @@ json_t *cluster_member_reports(void)
 json_t *cluster_reports(void)
 {
 	return cluster_member_reports() ?: json_pack("{s:o}", "", report_create());
-}
-
-bool report_of_earlier_release(struct err *err)
-{
-	json_auto_t *reports = reports_live();
-	const char *name;
-	json_t *report;
-
-	json_object_foreach(reports, name, report)
-		if (js_number(report, "level") < CLUSTER_LEVEL)
-			return err_set(err, ERR_REFUSED, "host %s runs an earlier release; update it first", name);
-	return false;
 }

@@ -8,14 +8,13 @@
 #define RETRY_S 30u
 
 struct kind {
-	const char *section; /* of the configuration and of the host's settings */
-	const char *applied; /* in the host's settings */
-	const char *noun, *add, *remove;
+	const struct vm_section *section; /* its name is also that in the configuration */
+	const char *add, *remove;
 };
 
 static const struct kind kinds[] = {
-	{ "datastores", "cluster_datastores", "datastore", "datastore.add", "datastore.remove" },
-	{ "networks", "cluster_networks", "network", "network.add", "network.remove" },
+	{ &vm_datastore_section, "datastore.add", "datastore.remove" },
+	{ &vm_network_section, "network.add", "network.remove" },
 };
 
 /* Keeps apply() from adopting what add_first() may still remove again. */
@@ -23,7 +22,7 @@ static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 
 static const struct kind *kind_of(const struct vm_call *c)
 {
-	return strstr(c->op->name, kinds[0].noun) ? &kinds[0] : &kinds[1];
+	return strstr(c->op->name, kinds[0].section->noun) ? &kinds[0] : &kinds[1];
 }
 
 static int call(const char *operation, json_t *args, json_t **result, struct err *err)
@@ -41,10 +40,15 @@ static json_t *removal(const struct kind *k, const char *name)
 
 /* ---- on each host ---- */
 
-static int store_applied(struct vm_call *c, json_t *state)
+static json_t **applied_in(struct vm_host_settings *host, const char *section)
 {
-	const char *section = js_string(c->args, "section"), *name = js_string(c->args, "name");
-	json_t *applied = json_object_get(state, section) ?: js_obj(state, section);
+	return str_equal(section, vm_datastore_section.name) ? &host->cluster_datastores : &host->cluster_networks;
+}
+
+static int store_applied(struct vm_call *c, struct vm_host_settings *host)
+{
+	const char *name = js_string(c->args, "name");
+	json_t *applied = vm_host_settings_object(host, applied_in(host, js_string(c->args, "section")));
 
 	if (json_object_set(applied, name, json_object_get(c->args, "id")))
 		json_object_del(applied, name);
@@ -53,16 +57,20 @@ static int store_applied(struct vm_call *c, json_t *state)
 
 static int note_applied(const struct kind *k, const char *name, json_t *id, struct err *err)
 {
-	json_auto_t *args = json_pack("{s:s, s:s, s:O*}", "section", k->applied, "name", name, "id", id);
+	json_auto_t *args = json_pack("{s:s, s:s, s:O*}", "section", k->section->name, "name", name, "id", id);
 
-	return host_state_edit(&(struct vm_call){ .env = cluster_state.env, .args = args, .err = err }, store_applied);
+	return vm_host_settings_edit(&(struct vm_call){ .env = cluster_state.env, .args = args, .err = err },
+				     store_applied);
 }
 
-static int remove_here(const struct kind *k, const json_t *state, const char *name, struct err *err)
+static bool has_own(const struct kind *k, const char *name)
 {
-	const int r = json_object_get(json_object_get(state, k->section), name)
-			      ? call(k->remove, removal(k, name), NULL, err)
-			      : 0;
+	return vm_settings_get(cluster_state.env, k->section, name, NULL);
+}
+
+static int remove_here(const struct kind *k, const char *name, struct err *err)
+{
+	const int r = has_own(k, name) ? call(k->remove, removal(k, name), NULL, err) : 0;
 
 	if (r)
 		return r;
@@ -70,9 +78,10 @@ static int remove_here(const struct kind *k, const json_t *state, const char *na
 }
 
 /* A host keeps what it already has under that name.  A device name can mean another volume on another host. */
-static int add_here(const struct kind *k, const json_t *state, const char *name, const json_t *wanted, struct err *err)
+static int add_here(const struct kind *k, const char *name, const json_t *wanted, struct err *err)
 {
-	const json_t *own = json_object_get(json_object_get(state, k->section), name);
+	VM_SETTINGS_AUTO struct vm_settings present = vm_settings_read(cluster_state.env, k->section);
+	const json_t *own = json_object_get(present.entries, name);
 	json_auto_t *added = NULL;
 	int r = own ? 0 : call(k->add, json_deep_copy(json_object_get(wanted, "arguments")), &added, err);
 
@@ -90,28 +99,27 @@ static int add_here(const struct kind *k, const json_t *state, const char *name,
 /* Appends to @problems. */
 static void apply(const struct kind *k, json_t *problems)
 {
-	json_auto_t *member = shared_get(&cluster_state.member), *state = NULL;
-	json_t *wanted = config_part(member, k->section), *applied, *entry;
+	CODEC_AUTO struct vm_host_settings state = { 0 };
+	json_auto_t *member = shared_get(&cluster_state.member);
+	json_t *wanted = config_part(member, k->section->name), *applied, *entry;
 	const char *name;
 	struct err err;
 
-	if (!member || host_state_read(cluster_state.env, &state, NULL))
+	if (!member || vm_host_settings_read(cluster_state.env, &state, NULL))
 		return;
-	applied = json_object_get(state, k->applied);
+	applied = *applied_in(&state, k->section->name);
 	json_object_foreach(applied, name, entry) {
 		if (json_equal(entry, json_object_get(json_object_get(wanted, name), "id")))
 			continue;
-		if (remove_here(k, state, name, &err))
+		if (remove_here(k, name, &err))
 			json_array_append_new(problems,
-					      json_sprintf("cannot remove %s %s: %s", k->noun, name, err.msg));
-		else
-			json_object_del(json_object_get(state, k->section), name);
+					      json_sprintf("cannot remove %s %s: %s", k->section->noun, name, err.msg));
 	}
 	json_object_foreach(wanted, name, entry)
 		if (!json_equal(json_object_get(applied, name), json_object_get(entry, "id")) &&
-		    !(json_object_get(applied, name) && json_object_get(json_object_get(state, k->section), name)) &&
-		    add_here(k, state, name, entry, &err))
-			json_array_append_new(problems, json_sprintf("cannot add %s %s: %s", k->noun, name, err.msg));
+		    !(json_object_get(applied, name) && has_own(k, name)) && add_here(k, name, entry, &err))
+			json_array_append_new(problems,
+					      json_sprintf("cannot add %s %s: %s", k->section->noun, name, err.msg));
 }
 
 static void apply_all(json_t *problems)
@@ -128,8 +136,8 @@ void *resources_thread(void *unused)
 
 	for (unsigned tick = 0;; tick++, sleep(1)) {
 		json_auto_t *member = shared_get(&cluster_state.member), *problems = json_array();
-		json_auto_t *wanted = json_pack("[O?, O?]", config_part(member, kinds[0].section),
-						config_part(member, kinds[1].section));
+		json_auto_t *wanted = json_pack("[O?, O?]", config_part(member, kinds[0].section->name),
+						config_part(member, kinds[1].section->name));
 		size_t i;
 
 		if (json_equal(wanted, seen) && (!json_array_size(reported) || tick % RETRY_S))
@@ -173,7 +181,7 @@ static int apply_everywhere(struct vm_call *c)
 	size_t i, k;
 
 	json_object_foreach(config_part(member, "hosts"), name, entry)
-		if (js_number(json_object_get(reports, name), "level") >= CLUSTER_LEVEL || is_local_host(name))
+		if (vm_capability_in(json_object_get(reports, name), VM_CAP_CLUSTER_RESOURCES) || is_local_host(name))
 			json_array_append_new(calls, json_pack("{s:s}", "host", name));
 		else
 			vm_warn(c, "host %s follows when it is online and runs this release", name);
@@ -193,15 +201,15 @@ static int check_new(struct vm_call *c, const json_t *config)
 {
 	const struct kind *k = kind_of(c);
 
-	if (json_object_get(json_object_get(config, k->section), js_string(c->args, "name")))
-		return err_set(c->err, ERR_EXISTS, "the cluster already has the %s \"%s\"; remove it first", k->noun,
-			       js_string(c->args, "name"));
+	if (json_object_get(json_object_get(config, k->section->name), js_string(c->args, "name")))
+		return err_set(c->err, ERR_EXISTS, "the cluster already has the %s \"%s\"; remove it first",
+			       k->section->noun, js_string(c->args, "name"));
 	return 0;
 }
 
 static int store_new(struct vm_call *c, json_t *config)
 {
-	const char *section = kind_of(c)->section;
+	const char *section = kind_of(c)->section->name;
 	const int r = check_new(c, config);
 
 	json_object_set_new(json_object_get(config, section) ?: js_obj(config, section), js_string(c->args, "name"),
@@ -213,22 +221,21 @@ static int store_new(struct vm_call *c, json_t *config)
 /* This host adds it first, which checks the arguments. */
 static int add_first(struct vm_call *c)
 {
-	json_auto_t *member = NULL, *state = NULL;
+	json_auto_t *member = NULL;
 	const struct kind *k = kind_of(c);
+	VM_SETTINGS_AUTO struct vm_settings present = vm_settings_read(c->env, k->section);
 	const json_t *own, *value;
 	const char *key;
 	int r = member_require(true, &member, c->err);
 
 	if (!r)
 		r = check_new(c, json_object_get(member, "config"));
-	if (!r)
-		r = host_state_read(c->env, &state, c->err);
-	own = json_object_get(json_object_get(state, k->section), js_string(c->args, "name"));
+	own = json_object_get(present.entries, js_string(c->args, "name"));
 	json_object_foreach(own ? (json_t *)c->args : NULL, key, value)
 		if (!r && strcmp(key, "name") != 0 && !json_equal(value, json_object_get(own, key)))
 			r = err_set(c->err, ERR_EXISTS,
-				    "this host has the %s with another %s; give the same, or remove it first", k->noun,
-				    key);
+				    "this host has the %s with another %s; give the same, or remove it first",
+				    k->section->noun, key);
 	if (r)
 		return r;
 	json_object_set(c->result, "uuid", json_object_get(own, "uuid"));
@@ -252,18 +259,19 @@ static int op_add(struct vm_call *c)
 
 static int delete_entry(struct vm_call *c, json_t *config)
 {
-	json_auto_t *member = shared_get(&cluster_state.member), *state = NULL;
-	const char *name = js_string(c->args, "name"), *mountpoint;
+	json_auto_t *member = shared_get(&cluster_state.member);
+	CODEC_AUTO struct vm_datastore datastore = { 0 };
+	const char *name = js_string(c->args, "name");
 	const struct kind *k = kind_of(c);
 
-	(void)host_state_read(c->env, &state, NULL);
-	mountpoint = js_string(json_object_get(json_object_get(state, k->section), name), "mountpoint");
-	if (mountpoint && path_below(js_string(member, "dir") ?: "", mountpoint))
+	if (k->section == &vm_datastore_section)
+		vm_settings_get(c->env, k->section, name, &datastore);
+	if (datastore.mountpoint && path_below(js_string(member, "dir") ?: "", datastore.mountpoint))
 		return err_set(c->err, ERR_REFUSED,
 			       "the cluster's state is on %s; move it with 'hv cluster move' first", name);
-	if (json_object_del(json_object_get(config, k->section), name))
-		return err_set(c->err, ERR_NOT_FOUND, "the cluster has no %s \"%s\"; see 'hv cluster status'", k->noun,
-			       name);
+	if (json_object_del(json_object_get(config, k->section->name), name))
+		return err_set(c->err, ERR_NOT_FOUND, "the cluster has no %s \"%s\"; see 'hv cluster status'",
+			       k->section->noun, name);
 	return 0;
 }
 

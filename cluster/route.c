@@ -95,9 +95,9 @@ static json_t *host_of_vm(const json_t *member, const char *vm, bool thorough)
 
 static bool is_unregistered_path(const char *vm)
 {
-	json_auto_t *state = host_state_current(cluster_state.env);
+	CODEC_AUTO struct vm_host_settings state = vm_host_settings(cluster_state.env);
 
-	return *vm == '/' && !vm_name_of_vmx(json_object_get(state, "vms"), vm);
+	return *vm == '/' && !vm_name_of_vmx(state.vms, vm);
 }
 
 static json_t *find_host(const struct vm_op *op, const json_t *args, bool thorough)

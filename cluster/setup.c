@@ -222,6 +222,8 @@ static int become_member(struct vm_call *c, int (*enter)(struct vm_call *c, json
 		r = enter(c, host, member);
 	if (!r)
 		r = member_set(member, c->err);
+	if (!r && vm_settings_enter_cluster(c, json_object_get(member, "config")))
+		vm_warn(c, "this host's own settings are removed when its daemon next starts: %s", c->err->msg);
 	if (r && !current)
 		(void)peer_listen(NULL, false, NULL);
 	pthread_mutex_unlock(&setup_mutex);
@@ -294,7 +296,7 @@ static int create(struct vm_call *c, json_t *host, json_t *member)
 			   "tokens");
 	json_object_set_new(config, "settings", cluster_default_settings());
 	js_str(json_object_get(config, "settings"), "cpu_model", model);
-	json_object_set_new(config, "shared", host_state_member(c->env, "shared"));
+	vm_settings_found_cluster(c->env, config);
 	js_str(member, "dir", dir);
 	json_object_set_new(member, "config", config);
 	r = add_host(config, host, c->err);
@@ -435,24 +437,10 @@ static int join(struct vm_call *c, json_t *host, json_t *member)
 	return save_authkey(js_string(reply, "authkey") ?: "", c->err);
 }
 
-static void warn_about_own_settings(struct vm_call *c)
-{
-	json_auto_t *own = host_state_member(c->env, "shared");
-	const char *section;
-	json_t *entries;
-
-	json_object_foreach(own, section, entries)
-		if (json_object_size(entries))
-			vm_warn(c, "this host's own %s are not used in the cluster; add those that you need again",
-				section);
-}
-
 static int op_join(struct vm_call *c)
 {
 	const int r = become_member(c, join);
 
-	if (!r)
-		warn_about_own_settings(c);
 	for (unsigned waited = 0; !r; waited++) {
 		json_auto_t *reports = shared_get(&cluster_state.reports);
 
@@ -510,7 +498,6 @@ static int op_adopt(struct vm_call *c)
 
 	if (r)
 		return r;
-	warn_about_own_settings(c);
 	return vm_run_step(c, "cluster.status", NULL);
 }
 
@@ -519,6 +506,7 @@ static int op_adopt(struct vm_call *c)
 static int remove_host(struct vm_call *c, json_t *config)
 {
 	json_object_del(json_object_get(config, "hosts"), js_string(c->result, "host"));
+	js_str(config, "last_removed", js_string(c->result, "host"));
 	return 0;
 }
 
@@ -534,7 +522,7 @@ static int op_leave(struct vm_call *c)
 		return r;
 	js_str(c->result, "host", js_string(member, "host"));
 	if (js_flag(c->args, "force")) {
-		member_clear(true);
+		member_clear(VM_DEPARTURE_FORCED);
 		vm_warn(c, "the cluster still lists this host; run 'hv cluster remove %s' on a member",
 			js_string(member, "host"));
 		return 0;
@@ -628,7 +616,9 @@ static int change_address(struct vm_call *c, json_t *config)
 /* Needs no quorum, because a host whose address has changed may be what is missing for one. */
 static int op_address(struct vm_call *c)
 {
-	return report_of_earlier_release(c->err) ? -c->err->errnum : config_edit(c, false, change_address);
+	const int r = vm_capability_require(c->env, VM_CAP_CLUSTER_RESOURCES, "changing an address", c->err);
+
+	return r ? r : config_edit(c, false, change_address);
 }
 
 #define HOST_OPTIONS                                                                                           \

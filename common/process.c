@@ -166,7 +166,10 @@ int proc_capture(const char *const *argv, const struct proc_limits *limits, char
 {
 	FD_AUTO int in_fd = memfd_create("stdin", MFD_CLOEXEC), out_fd = memfd_create("stdout", MFD_CLOEXEC),
 		    err_fd = memfd_create("stderr", MFD_CLOEXEC);
-	const struct proc_params p = { .argv = argv, .stdio = { in_fd, out_fd, err_fd }, .own_group = true };
+	char *const environment[] = { limits->variable, NULL };
+	const struct proc_params p = {
+		.argv = argv, .stdio = { in_fd, out_fd, err_fd }, .environment = environment, .own_group = true
+	};
 	const char *input = limits->input ?: "", *name = path_basename(argv[0]);
 	char message[ERR_MSG_MAX];
 	int status = -1, r;

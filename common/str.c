@@ -84,3 +84,8 @@ char *path_relative(const char *dir, const char *path)
 	strcpy(out + 3 * ups, path + same);
 	return out;
 }
+
+bool str_equal(const char *a, const char *b)
+{
+	return a && b && strcmp(a, b) == 0;
+}

@@ -24,4 +24,7 @@ const char *path_below(const char *path, const char *dir);
  * mem_free(). */
 char *path_relative(const char *dir, const char *path);
 
+/* False if either is NULL. */
+bool str_equal(const char *a, const char *b);
+
 #endif

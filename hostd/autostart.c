@@ -9,29 +9,17 @@
 #define GIVE_UP_S 600u
 #define RETRY_S 60u /* for a VM with a disk on a datastore that is missing */
 
-static bool has_all_datastores(const json_t *survey)
-{
-	const char *mountpoint;
-	json_t *unused;
-
-	json_object_foreach((json_t *)survey, mountpoint, unused)
-		if (vm_datastore_error(survey, mountpoint, NULL))
-			return false;
-	return true;
-}
-
 /* This host may have been removed from its cluster while it was off. */
-static bool is_ready(struct hostd *h, const json_t *state, const json_t *survey, const char *name)
+static bool is_ready(struct hostd *h, const struct vm_host_settings *state, const json_t *survey, const char *name)
 {
-	const char *vmx = js_string(json_object_get(json_object_get(state, "vms"), name), "vmx") ?: "";
+	const char *vmx = js_string(json_object_get(state->vms, name), "vmx") ?: "";
 
 	return !vm_datastore_error(survey, vmx, NULL) &&
-	       (!json_object_get(json_object_get(state, "cluster_vms"), name) || !h->env.cluster ||
-		h->env.cluster->is_current());
+	       (!json_object_get(state->cluster_vms, name) || !h->env.cluster || h->env.cluster->is_current());
 }
 
 /* Returns the waiting VM with the lowest order, or NULL.  @waiting has the earliest time for each. */
-static const char *next_to_start(struct hostd *h, const json_t *state, json_t *waiting, bool in_order)
+static const char *next_to_start(struct hostd *h, const struct vm_host_settings *state, json_t *waiting, bool in_order)
 {
 	json_auto_t *survey = vm_datastore_survey(&h->env, NULL);
 	uint64_t lowest = UINT64_MAX;
@@ -51,12 +39,13 @@ static const char *next_to_start(struct hostd *h, const json_t *state, json_t *w
 			next = name;
 		}
 	}
-	return next && (!in_order || (has_all_datastores(survey) && is_ready(h, state, survey, next))) ? next : NULL;
+	return next && (!in_order || (vm_datastores_are_available(survey) && is_ready(h, state, survey, next))) ? next
+														: NULL;
 }
 
-static void start(struct hostd *h, const json_t *state, json_t *waiting, const char *name)
+static void start(struct hostd *h, const struct vm_host_settings *state, json_t *waiting, const char *name)
 {
-	const json_t *entry = json_object_get(json_object_get(state, "vms"), name);
+	const json_t *entry = json_object_get(state->vms, name);
 	json_auto_t *args = json_pack("{s:s}", "vm", name), *settings = vm_autostart_of(state, name);
 	const int r = vm_is_supervised(&h->env, js_string(entry, "vmx") ?: "")
 			      ? -EBUSY
@@ -79,20 +68,22 @@ void *autostart_vms(void *arg)
 	const char *name;
 	json_t *entry;
 
-	if (!access(path_format(marker, "%s/autostart.done", h->env.control_dirs[0]), F_OK) ||
-	    host_state_read(&h->env, &first, NULL))
+	if (!access(path_format(marker, "%s/autostart.done", h->env.control_dirs[0]), F_OK))
 		return NULL;
-	json_object_foreach(json_object_get(first, "vms"), name, entry)
+	first = vm_host_vms(&h->env);
+	if (!first)
+		return NULL;
+	json_object_foreach(first, name, entry)
 		if (json_object_get(entry, "autostart"))
 			js_u64(waiting, name, 0);
 	while (json_object_size(waiting) && !h->stopping) {
-		json_auto_t *state = NULL;
+		CODEC_AUTO struct vm_host_settings state = { 0 };
 
-		name = host_state_read(&h->env, &state, NULL)
+		name = vm_host_settings_read(&h->env, &state, NULL)
 			       ? NULL
-			       : next_to_start(h, state, waiting, clock_boot_ns() - begun < ORDER_WAIT_S * NS_PER_S);
+			       : next_to_start(h, &state, waiting, clock_boot_ns() - begun < ORDER_WAIT_S * NS_PER_S);
 		if (name)
-			start(h, state, waiting, name);
+			start(h, &state, waiting, name);
 		else if (clock_boot_ns() - begun > GIVE_UP_S * NS_PER_S)
 			break;
 		else

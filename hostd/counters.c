@@ -120,7 +120,7 @@ json_t *counters_read(const struct vm_env *env)
 {
 	const struct ctl_survey survey = { .command = "exports", .timeout_ms = ANSWER_MS };
 	json_auto_t *answers = ctl_survey_volumes(&survey, env->control_dirs);
-	json_auto_t *networks = host_state_member(env, "networks");
+	json_auto_t *networks = vm_host_networks(env);
 	json_auto_t *disks = json_object(), *taps = read_taps();
 	VM_RECORDS_AUTO struct vm_records list = vm_table_list_local(env->vms);
 	json_t *all = json_object(), *host = js_obj(all, ""), *item;

@@ -100,12 +100,12 @@ static void describe_item(json_t *item, void *h)
 static int op_list(struct vm_call *c)
 {
 	json_t *list = js_arr(c->result, "datastores"), *entry;
-	json_auto_t *state = host_state_current(c->env);
-	const int r = state ? 0 : host_state_read(c->env, &state, c->err);
+	CODEC_AUTO struct vm_host_settings state = { 0 };
+	const int r = vm_host_settings_read(c->env, &state, c->err);
 	const char *name;
 	size_t i;
 
-	json_object_foreach(json_object_get(state, "datastores"), name, entry)
+	json_object_foreach(state.datastores, name, entry)
 		json_array_append_new(
 			list, json_pack("{s:s, s:s*}", "name", name, "mountpoint", js_string(entry, "mountpoint")));
 	json_array_foreach(hostd_of(c)->mountpoints, i, entry)

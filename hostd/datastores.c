@@ -44,11 +44,16 @@ json_t *datastores_ask(struct hostd *h, const char *mountpoint)
 	return js_string(daemon, "lease") ? json_incref(daemon) : NULL;
 }
 
+static bool is_adopted(struct hostd *h, const char *uuid)
+{
+	CODEC_AUTO struct vm_host_settings host = vm_host_settings(&h->env);
+
+	return js_flag(host.adopted, uuid);
+}
+
 bool datastores_need_adoption(struct hostd *h, const json_t *daemon)
 {
-	json_auto_t *adopted = host_state_member(&h->env, "adopted");
-
-	return js_flag(daemon, "esxi_used") && !js_flag(adopted, js_string(daemon, "uuid"));
+	return js_flag(daemon, "esxi_used") && !is_adopted(h, js_string(daemon, "uuid"));
 }
 
 int hostd_check_writable(struct hostd *h, const char *path, struct err *err)
@@ -147,10 +152,10 @@ static void release(struct datastore *d, const char *problem)
 }
 
 /* @mode is appended to the entry's mount options. */
-static int run_daemon(struct hostd *h, const json_t *entry, const char *mode, struct err *err)
+static int run_daemon(struct hostd *h, const struct vm_datastore *entry, const char *mode, struct err *err)
 {
 	MEM_AUTO char *program = proc_find_helper("vmfs-fuse", LUNETTE_BINDIR);
-	const char *mountpoint = js_string(entry, "mountpoint") ?: "", *extra = js_string(entry, "options") ?: "nodev";
+	const char *mountpoint = entry->mountpoint ?: "", *extra = entry->options ?: "nodev";
 	char options[PATH_MAX], device[PATH_MAX];
 	const char *const argv[] = { program ?: "vmfs-fuse",
 				     "--control-dir",
@@ -158,22 +163,23 @@ static int run_daemon(struct hostd *h, const json_t *entry, const char *mode, st
 				     "-o",
 				     path_format(options, "%s,scope%s", extra, mode),
 				     "--",
-				     vm_device_with_secret(&h->env, js_string(entry, "device") ?: "", device),
+				     vm_device_with_secret(&h->env, entry->device ?: "", device),
 				     mountpoint,
 				     NULL };
+	MEM_AUTO char *secret = bio_url_take_secret(device);
 	int r = vm_make_private_dir(mountpoint, err);
 
 	if (r)
 		return r;
-	return proc_run(argv, NULL, 0, err);
+	return proc_capture(argv, &(struct proc_limits){ .timeout_s = PROC_TIMEOUT_S, .variable = secret }, NULL, err);
 }
 
-static int unmount(struct hostd *h, const json_t *entry, struct err *err)
+static int unmount(struct hostd *h, const struct vm_datastore *entry, struct err *err)
 {
 	char mountpoint[PATH_MAX];
 	json_auto_t *daemon = NULL;
 
-	if (!mnt_point_name(js_string(entry, "mountpoint") ?: "", mountpoint))
+	if (!mnt_point_name(entry->mountpoint ?: "", mountpoint))
 		return 0;
 	daemon = datastores_ask(h, mountpoint);
 	if (js_number(daemon, "exports"))
@@ -188,30 +194,31 @@ static int unmount(struct hostd *h, const json_t *entry, struct err *err)
 }
 
 /* Looks at the volume through a read-only mount first.  Sets the entry's "uuid" and "esxi_used". */
-static int probe(struct hostd *h, json_t *entry, struct err *err)
+static int probe(struct hostd *h, struct vm_datastore *entry, struct err *err)
 {
 	json_auto_t *daemon = NULL;
 	int r = run_daemon(h, entry, ",ro", err);
 
 	if (r)
 		return r;
-	daemon = datastores_ask(h, js_string(entry, "mountpoint"));
-	json_object_set(entry, "uuid", json_object_get(daemon, "uuid"));
-	js_bool(entry, "esxi_used", !daemon || js_flag(daemon, "esxi_used"));
+	daemon = datastores_ask(h, entry->mountpoint);
+	entry->uuid = js_string(daemon, "uuid");
+	entry->esxi_used = !daemon || js_flag(daemon, "esxi_used");
+	codec_keep(&vm_datastore_codec, entry);
 	return unmount(h, entry, err);
 }
 
-static bool has_ro_option(const json_t *entry)
+static bool has_ro_option(const struct vm_datastore *entry)
 {
 	char options[PATH_MAX];
 
-	path_format(options, "%s", js_string(entry, "options") ?: "");
+	path_format(options, "%s", entry->options ?: "");
 	return hasmntopt(&(struct mntent){ .mnt_opts = options }, "ro");
 }
 
 /* Without "rw", vmfs-fuse leaves the LUN untouched until the first write, but may fall back to read-only.  With it,
  * vmfs-fuse fails and gives the cause. */
-static int remount_writable(struct hostd *h, const json_t *entry, struct err *err)
+static int remount_writable(struct hostd *h, const struct vm_datastore *entry, struct err *err)
 {
 	int r = unmount(h, entry, err);
 
@@ -223,16 +230,16 @@ static int remount_writable(struct hostd *h, const json_t *entry, struct err *er
 }
 
 /* Device names can change, so the volume must be the one that was added. */
-static int mount_datastore(struct hostd *h, const char *name, const json_t *entry, struct err *err)
+static int mount_datastore(struct hostd *h, const char *name, const struct vm_datastore *entry, struct err *err)
 {
-	const bool read_only = datastores_need_adoption(h, entry);
+	const bool read_only = entry->esxi_used && !is_adopted(h, entry->uuid);
 	json_auto_t *daemon = NULL;
 	int r = run_daemon(h, entry, read_only ? ",ro" : "", err);
 
 	if (r)
 		return r;
-	daemon = datastores_ask(h, js_string(entry, "mountpoint"));
-	if (daemon && !js_is(entry, "uuid", js_string(daemon, "uuid") ?: "")) {
+	daemon = datastores_ask(h, entry->mountpoint);
+	if (daemon && !str_equal(entry->uuid, js_string(daemon, "uuid") ?: "")) {
 		(void)unmount(h, entry, err);
 		return err_set(
 			err, ERR_REFUSED,
@@ -243,39 +250,30 @@ static int mount_datastore(struct hostd *h, const char *name, const json_t *entr
 		r = remount_writable(h, entry, err);
 	if (r)
 		return r;
-	hostd_event(h, "datastore.mounted", name, "mounted on %s%s", js_string(entry, "mountpoint"),
+	hostd_event(h, "datastore.mounted", name, "mounted on %s%s", entry->mountpoint,
 		    read_only ? ", read-only until it is adopted" : "");
 	return 0;
 }
 
-static int store_entry(struct vm_call *c, json_t *state)
+static int save_entry(struct hostd *h, const char *name, const struct vm_datastore *entry, struct err *err)
 {
-	json_t *datastores = json_object_get(state, "datastores");
+	const struct vm_settings_change change = {
+		.section = &vm_datastore_section, .name = name, .mode = VM_SETTINGS_ADD_OR_CHANGE, .record = entry
+	};
 
-	json_object_del(datastores, js_string(c->args, "name"));
-	json_object_set_new(datastores, js_string(c->args, "name"), json_copy(json_object_get(c->args, "entry")));
-	return 0;
-}
-
-/* Without an @entry, removes the datastore from the host's settings. */
-static int save_entry(struct hostd *h, const char *name, json_t *entry, struct err *err)
-{
-	json_auto_t *args = json_pack("{s:s, s:O*}", "name", name, "entry", entry);
-
-	return host_state_edit(&(struct vm_call){ .env = &h->env, .args = args, .err = err }, store_entry);
+	return vm_settings_change(&(struct vm_call){ .env = &h->env, .err = err }, &change);
 }
 
 /* The entry is saved first, with the flag "adding", so that a new daemon completes what the last one began. */
-static int complete_addition(struct hostd *h, const char *name, const json_t *saved, struct err *err)
+static int complete_addition(struct hostd *h, const char *name, struct vm_datastore *entry, struct err *err)
 {
-	json_auto_t *entry = json_deep_copy(saved);
 	int r = unmount(h, entry, err);
 
 	if (!r)
 		r = probe(h, entry, err);
 	if (!r)
 		r = mount_datastore(h, name, entry, err);
-	json_object_del(entry, "adding");
+	entry->adding = false;
 	if (r)
 		return r;
 	return save_entry(h, name, entry, err);
@@ -295,7 +293,7 @@ static void note_availability(struct datastore *d, const json_t *daemon)
 }
 
 /* A daemon that is only slow is left alone. */
-static int keep_mounted(struct datastore *d, const json_t *entry, struct err *err)
+static int keep_mounted(struct datastore *d, struct vm_datastore *entry, struct err *err)
 {
 	json_auto_t *daemon = NULL;
 	struct hostd *h = d->h;
@@ -303,9 +301,9 @@ static int keep_mounted(struct datastore *d, const json_t *entry, struct err *er
 	struct statvfs st;
 	int r;
 
-	if (js_flag(entry, "adding"))
+	if (entry->adding)
 		return complete_addition(h, d->name, entry, err);
-	if (!mnt_point_name(js_string(entry, "mountpoint") ?: "", mountpoint))
+	if (!mnt_point_name(entry->mountpoint ?: "", mountpoint))
 		return mount_datastore(h, d->name, entry, err);
 	daemon = datastores_ask(h, mountpoint);
 	if (daemon)
@@ -328,21 +326,14 @@ static int keep_mounted(struct datastore *d, const json_t *entry, struct err *er
 	return mount_datastore(h, d->name, entry, err);
 }
 
-/* Returns a new reference, or NULL. */
-static json_t *find_entry(struct hostd *h, const char *name)
-{
-	json_auto_t *state = host_state_current(&h->env);
-
-	return json_deep_copy(json_object_get(json_object_get(state, "datastores"), name));
-}
-
 static void *check_one(void *arg)
 {
 	struct datastore *d = arg;
-	json_auto_t *entry = find_entry(d->h, d->name);
+	CODEC_AUTO struct vm_datastore entry = { 0 };
+	const bool exists = vm_settings_get(&d->h->env, &vm_datastore_section, d->name, &entry);
 	struct err err;
 
-	release(d, entry && keep_mounted(d, entry, &err) ? err.msg : NULL);
+	release(d, exists && keep_mounted(d, &entry, &err) ? err.msg : NULL);
 	return NULL;
 }
 
@@ -359,11 +350,11 @@ bool datastores_are_quiet(void)
 
 void datastores_check(struct hostd *h)
 {
-	json_auto_t *state = host_state_current(&h->env);
+	CODEC_AUTO struct vm_host_settings state = vm_host_settings(&h->env);
 	const char *name;
 	json_t *entry;
 
-	json_object_foreach(json_object_get(state, "datastores"), name, entry) {
+	json_object_foreach(state.datastores, name, entry) {
 		struct datastore *d = claim(h, name, NULL);
 
 		if (d && thread_start(check_one, d, NULL))
@@ -378,10 +369,10 @@ static int add_datastore(struct vm_call *c, const char *name)
 	struct hostd *h = hostd_of(c);
 	char standard[PATH_MAX], mountpoint[PATH_MAX];
 	const char *wanted = js_string(c->args, "mountpoint") ?: path_format(standard, "/vmfs/volumes/%s", name);
-	json_auto_t *existing = find_entry(h, name), *entry = json_deep_copy(c->args);
+	CODEC_AUTO struct vm_datastore entry = { 0 };
 	int r;
 
-	if (existing || mnt_point_name(wanted, mountpoint))
+	if (vm_settings_get(c->env, &vm_datastore_section, name, NULL) || mnt_point_name(wanted, mountpoint))
 		return err_set(c->err, ERR_EXISTS, "the name %s or the mount point %s is in use; choose another", name,
 			       wanted);
 	r = vm_make_private_dir(wanted, c->err);
@@ -389,16 +380,17 @@ static int add_datastore(struct vm_call *c, const char *name)
 		r = vm_resolve_dir(c, wanted, mountpoint);
 	if (r)
 		return r;
-	js_str(entry, "mountpoint", mountpoint);
-	js_bool(entry, "adding", true);
-	r = save_entry(h, name, entry, c->err);
+	codec_update(&vm_datastore_codec, &entry, c->args);
+	entry.mountpoint = mountpoint;
+	entry.adding = true;
+	r = save_entry(h, name, &entry, c->err);
 	if (!r)
-		r = complete_addition(h, name, entry, c->err);
+		r = complete_addition(h, name, &entry, c->err);
 	if (r) {
 		struct err ignored;
 
-		(void)unmount(h, entry, &ignored);
-		(void)save_entry(h, name, NULL, &ignored);
+		(void)unmount(h, &entry, &ignored);
+		(void)vm_settings_remove(&(struct vm_call){ .env = c->env }, &vm_datastore_section, name);
 		return r;
 	}
 	datastore_describe(h, name, mountpoint, c->result);
@@ -426,35 +418,29 @@ static int op_add(struct vm_call *c)
 	return r;
 }
 
-static int no_such_datastore(struct vm_call *c)
-{
-	return err_set(c->err, ERR_NOT_FOUND, "this host has no datastore \"%s\"; see 'hv datastore list'",
-		       js_string(c->args, "name"));
-}
-
 static int op_remove(struct vm_call *c)
 {
 	const char *name = js_string(c->args, "name");
 	struct hostd *h = hostd_of(c);
-	json_auto_t *entry = find_entry(h, name);
+	CODEC_AUTO struct vm_datastore entry = { 0 };
 	struct datastore *d;
-	int r;
+	int r = vm_settings_find(c, &vm_datastore_section, name, &entry);
 
-	if (!entry)
-		return no_such_datastore(c);
+	if (r)
+		return r;
 	d = claim(h, name, c->err);
 	if (!d)
 		return -EBUSY;
-	r = unmount(h, entry, c->err);
+	r = unmount(h, &entry, c->err);
 	if (!r)
-		r = save_entry(h, name, NULL, c->err);
+		r = vm_settings_remove(c, &vm_datastore_section, name);
 	release(d, NULL);
 	return r;
 }
 
-static int save_adoption(struct vm_call *c, json_t *state)
+static int save_adoption(struct vm_call *c, struct vm_host_settings *state)
 {
-	js_bool(json_object_get(state, "adopted") ?: js_obj(state, "adopted"), js_string(c->result, "uuid"), true);
+	js_bool(vm_host_settings_object(state, &state->adopted), js_string(c->result, "uuid"), true);
 	return 0;
 }
 
@@ -462,23 +448,23 @@ static int adopt(struct vm_call *c, const json_t *datastore)
 {
 	const char *name = js_string(datastore, "name");
 	struct hostd *h = hostd_of(c);
-	json_auto_t *entry =
-		js_flag(datastore, "managed") && js_flag(datastore, "read_only") ? find_entry(h, name) : NULL;
+	CODEC_AUTO struct vm_datastore entry = { 0 };
 	struct datastore *d;
 	int r;
 
 	if (json_object_set(c->result, "uuid", json_object_get(datastore, "uuid")))
 		return err_set(c->err, ERR_GONE, "cannot adopt %s: it is not mounted; see 'hv datastore list'", name);
-	if (!entry)
-		return host_state_edit(c, save_adoption);
+	if (!js_flag(datastore, "managed") || !js_flag(datastore, "read_only") ||
+	    !vm_settings_get(c->env, &vm_datastore_section, name, &entry))
+		return vm_host_settings_edit(c, save_adoption);
 	d = claim(h, name, c->err);
 	if (!d)
 		return -EBUSY;
-	r = unmount(h, entry, c->err);
+	r = unmount(h, &entry, c->err);
 	if (!r)
-		r = host_state_edit(c, save_adoption);
+		r = vm_host_settings_edit(c, save_adoption);
 	if (!r)
-		r = mount_datastore(h, name, entry, c->err);
+		r = mount_datastore(h, name, &entry, c->err);
 	release(d, NULL);
 	return r;
 }
@@ -486,17 +472,18 @@ static int adopt(struct vm_call *c, const json_t *datastore)
 /* Takes a name, or the mount point, label or UUID of any mounted datastore. */
 static int op_adopt(struct vm_call *c)
 {
-	json_auto_t *datastore = json_object(), *state = NULL;
+	CODEC_AUTO struct vm_host_settings state = { 0 };
+	json_auto_t *datastore = json_object();
 	const char *name, *managed = NULL;
 	char mountpoint[PATH_MAX];
 	json_t *entry;
-	int r = host_state_read(c->env, &state, c->err);
+	int r = vm_host_settings_read(c->env, &state, c->err);
 
 	if (!r)
 		r = vm_resolve_dir(c, js_string(c->args, "name"), mountpoint);
 	if (r)
 		return r;
-	json_object_foreach(json_object_get(state, "datastores"), name, entry)
+	json_object_foreach(state.datastores, name, entry)
 		if (js_is(entry, "mountpoint", mountpoint))
 			managed = name;
 	datastore_describe(hostd_of(c), managed, mountpoint, datastore);

@@ -112,14 +112,14 @@ int hostd_create(const struct hostd_params *p, struct hostd **out, struct err *e
 {
 	static struct hostd h;
 	static char state_dir[PATH_MAX];
-	json_auto_t *state = NULL;
+	CODEC_AUTO struct vm_host_settings state = { 0 };
 	char path[PATH_MAX];
 	int r = vm_make_private_dir(p->env.state_dir, err);
 
 	if (!r)
 		r = lock_state(&p->env, err);
 	if (!r)
-		r = host_state_read(&p->env, &state, err);
+		r = vm_host_settings_read(&p->env, &state, err);
 	if (r)
 		return r;
 	if (!realpath(p->env.state_dir, state_dir))

@@ -25,7 +25,8 @@ static int read_links(json_t **links, struct err *err)
 {
 	static const char *const argv[] = { "ip", "-json", "-details", "address", NULL };
 	MEM_AUTO char *output = NULL;
-	const int r = proc_capture(argv, &(struct proc_limits){ NULL, 10, 16u << 20 }, &output, err);
+	const int r =
+		proc_capture(argv, &(struct proc_limits){ .timeout_s = 10, .max_output = 16u << 20 }, &output, err);
 	json_auto_t *list = json_loads(output ?: "", 0, NULL);
 	json_t *link;
 	size_t i;
@@ -59,12 +60,25 @@ static bool is_configurable(void)
 	return !access("/run/systemd/netif/state", F_OK);
 }
 
+static json_t *pending_interfaces(const struct vm_env *env)
+{
+	CODEC_AUTO struct vm_host_settings host = vm_host_settings(env);
+
+	return json_copy(host.pending_interfaces);
+}
+
+static json_t *confirmed_interfaces(const struct vm_env *env)
+{
+	CODEC_AUTO struct vm_host_settings host = vm_host_settings(env);
+
+	return json_copy(host.interfaces);
+}
+
 static json_t *current_interfaces(const struct vm_env *env)
 {
-	json_auto_t *state = host_state_current(env);
+	CODEC_AUTO struct vm_host_settings state = vm_host_settings(env);
 
-	return json_deep_copy(json_object_get(state, "pending_interfaces") ?: json_object_get(state, "interfaces"))
-		       ?: json_object();
+	return json_deep_copy(state.pending_interfaces ?: state.interfaces) ?: json_object();
 }
 
 static void describe_link(json_t *out, const json_t *link)
@@ -86,8 +100,7 @@ static void describe_link(json_t *out, const json_t *link)
 
 static int op_list(struct vm_call *c)
 {
-	json_auto_t *links = NULL, *managed = current_interfaces(c->env),
-		    *pending = host_state_member(c->env, "pending_interfaces");
+	json_auto_t *links = NULL, *managed = current_interfaces(c->env), *pending = pending_interfaces(c->env);
 	const int r = read_links(&links, c->err);
 	json_t *list = js_arr(c->result, "interfaces"), *link;
 	const uint64_t now = clock_boot_ns();
@@ -110,24 +123,20 @@ static int op_list(struct vm_call *c)
 }
 
 /* Stores the members of the arguments in host.json; null removes one. */
-static int store_members(struct vm_call *c, json_t *state)
+static int store_members(struct vm_call *c, struct vm_host_settings *host)
 {
-	const char *key;
-	json_t *value;
-
-	json_object_foreach((json_t *)c->args, key, value)
-		if (json_is_null(value))
-			json_object_del(state, key);
-		else
-			json_object_set(state, key, value);
+	host->pending_interfaces = json_object_get(c->args, "pending");
+	if (json_object_get(c->args, "confirmed"))
+		host->interfaces = json_object_get(c->args, "confirmed");
 	return 0;
 }
 
-static int store(const struct vm_env *env, json_t *members, struct err *err)
+/* Without @confirmed, the confirmed interfaces stay. */
+static int store(const struct vm_env *env, json_t *confirmed, json_t *pending, struct err *err)
 {
-	json_auto_t *owned = members;
+	json_auto_t *args = json_pack("{s:O*, s:O*}", "confirmed", confirmed, "pending", pending);
 
-	return host_state_edit(&(struct vm_call){ .env = env, .args = owned, .err = err }, store_members);
+	return vm_host_settings_edit(&(struct vm_call){ .env = env, .args = args, .err = err }, store_members);
 }
 
 static bool is_internal_bridge(const json_t *entry)
@@ -166,7 +175,7 @@ static int apply(json_t *before, json_t *after, struct err *err)
 
 void interfaces_restore(struct hostd *h)
 {
-	json_auto_t *confirmed = host_state_member(&h->env, "interfaces");
+	json_auto_t *confirmed = confirmed_interfaces(&h->env);
 	struct err err;
 
 	if (!is_configurable() && apply(NULL, confirmed, &err))
@@ -175,14 +184,13 @@ void interfaces_restore(struct hostd *h)
 
 static int revert(struct hostd *h, const char *why, struct err *err)
 {
-	json_auto_t *pending = host_state_member(&h->env, "pending_interfaces"),
-		    *confirmed = host_state_member(&h->env, "interfaces");
+	json_auto_t *pending = pending_interfaces(&h->env), *confirmed = confirmed_interfaces(&h->env);
 	int r;
 
 	if (pending) {
 		r = apply(pending, confirmed, err);
 		if (!r)
-			r = store(&h->env, json_pack("{s:n}", "pending_interfaces"), err);
+			r = store(&h->env, NULL, NULL, err);
 	} else {
 		r = err_set(err, ERR_NOT_FOUND, "no change of the interfaces is waiting for confirmation");
 	}
@@ -194,7 +202,7 @@ static int revert(struct hostd *h, const char *why, struct err *err)
 void *watch_interfaces(void *arg)
 {
 	for (struct hostd *h = arg; !h->stopping; sleep(1)) {
-		json_auto_t *pending = host_state_member(&h->env, "pending_interfaces");
+		json_auto_t *pending = pending_interfaces(&h->env);
 
 		pthread_mutex_lock(&mutex);
 		if (pending && clock_boot_ns() > deadline_ns)
@@ -380,7 +388,7 @@ static int add_entry(struct vm_call *c, const json_t *links, json_t *interfaces)
 
 static int remove_entry(struct vm_call *c, json_t *interfaces)
 {
-	json_auto_t *networks = host_state_member(c->env, "networks");
+	json_auto_t *networks = vm_host_networks(c->env);
 	const char *name = js_string(c->args, "name"), *user;
 	json_t *entry;
 
@@ -409,7 +417,7 @@ static int change(struct vm_call *c, bool adding)
 	const uint64_t timeout =
 		json_object_get(c->args, "timeout") ? js_number(c->args, "timeout") : DEFAULT_CONFIRM_S;
 	json_auto_t *before = current_interfaces(c->env), *after = json_deep_copy(before), *links = NULL;
-	json_auto_t *pending = host_state_member(c->env, "pending_interfaces");
+	json_auto_t *pending = pending_interfaces(c->env);
 	int r;
 
 	if (!is_configurable() &&
@@ -426,7 +434,7 @@ static int change(struct vm_call *c, bool adding)
 	if (!r)
 		r = adding ? add_entry(c, links, after) : remove_entry(c, after);
 	if (!r)
-		r = store(c->env, json_pack("{s:O}", "pending_interfaces", after), c->err);
+		r = store(c->env, NULL, after, c->err);
 	if (r)
 		return r;
 	r = apply(before, after, c->err);
@@ -444,12 +452,12 @@ static int change(struct vm_call *c, bool adding)
 
 static int confirm(struct vm_call *c)
 {
-	json_auto_t *pending = host_state_member(c->env, "pending_interfaces");
+	json_auto_t *pending = pending_interfaces(c->env);
 
 	if (!pending || clock_boot_ns() > deadline_ns)
 		return err_set(c->err, ERR_NOT_FOUND,
 			       "no change of the interfaces is waiting for confirmation; it may have been reverted");
-	return store(c->env, json_pack("{s:O, s:n}", "interfaces", pending, "pending_interfaces"), c->err);
+	return store(c->env, pending, NULL, c->err);
 }
 
 static int op_change(struct vm_call *c)

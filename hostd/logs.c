@@ -65,7 +65,8 @@ static int read_journal(unsigned lines, json_t **text, struct err *err)
 	int r;
 
 	snprintf(count, sizeof(count), "--lines=%u", lines);
-	r = proc_capture(argv, &(struct proc_limits){ NULL, JOURNAL_TIMEOUT_S, MAX_BYTES }, &output, err);
+	r = proc_capture(argv, &(struct proc_limits){ .timeout_s = JOURNAL_TIMEOUT_S, .max_output = MAX_BYTES },
+			 &output, err);
 	*text = js_utf8(output ?: "");
 	return r;
 }

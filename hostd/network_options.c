@@ -2,12 +2,11 @@
 /* Keeps the options that vSphere clients give a switch or port group, and expect to read back.  They have no effect. */
 #include "hostd/private.h"
 
-#define SECTION "network_options"
 #define MAX_BYTES 4096u
 
-static int store(struct vm_call *c, json_t *state)
+static int store(struct vm_call *c, struct vm_host_settings *state)
 {
-	json_t *all = json_object_get(state, SECTION) ?: js_obj(state, SECTION);
+	json_t *all = vm_host_settings_object(state, &state->network_options);
 	json_t *options = json_object_get(c->args, "options");
 
 	if (json_object_size(options))
@@ -23,7 +22,7 @@ static int op_set(struct vm_call *c)
 
 	if (json_dumpb(c->args, NULL, 0, JSON_COMPACT) > MAX_BYTES)
 		return err_set(c->err, ERR_RANGE, "the options of a switch or port group can have %u bytes", MAX_BYTES);
-	r = host_state_edit(c, store);
+	r = vm_host_settings_edit(c, store);
 	if (!r && js_flag(c->args, "unfiltered"))
 		hostd_event(hostd_of(c), "network.alert", js_string(c->args, "name"),
 			    "MAC changes and forged transmits stay allowed, although the client's policy rejects them");
@@ -32,9 +31,9 @@ static int op_set(struct vm_call *c)
 
 static int op_list(struct vm_call *c)
 {
-	json_auto_t *all = host_state_member(c->env, SECTION);
+	CODEC_AUTO struct vm_host_settings state = vm_host_settings(c->env);
 
-	json_object_update_new(js_obj(c->result, "options"), json_deep_copy(all));
+	json_object_update_new(js_obj(c->result, "options"), json_deep_copy(state.network_options));
 	return 0;
 }
 

@@ -141,7 +141,8 @@ static void put_services(json_t *list)
 	json_array_append_new(list,
 			      json_pack("{s:s, s:s, s:s, s:s}", "Id", "lunette-hostd.service", "Description",
 					"Lunette host daemon", "ActiveState", "active", "UnitFileState", "enabled"));
-	if (proc_capture(argv, &(struct proc_limits){ NULL, SERVICE_TIMEOUT_S, 1u << 16 }, &text, NULL))
+	if (proc_capture(argv, &(struct proc_limits){ .timeout_s = SERVICE_TIMEOUT_S, .max_output = 1u << 16 }, &text,
+			 NULL))
 		return;
 	for (rest = text; (line = strsep(&rest, "\n")) != NULL;) {
 		const char *key = strsep(&line, "=");

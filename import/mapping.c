@@ -23,43 +23,47 @@ char *import_mountpoint(struct vm_call *c, const char *name, char path[PATH_MAX]
 	return NULL;
 }
 
-int import_check_mappings(struct vm_call *c)
+static int check_mappings(struct vm_call *c, const char *kind)
 {
-	json_auto_t *networks = host_state_member(c->env, "networks");
+	json_auto_t *map = json_object();
+	const int r = mapping_parse(list_of(c, kind), kind, map, c->err);
 	char path[PATH_MAX];
+	const char *old;
 	json_t *item;
-	size_t i;
 
-	for (size_t k = 0; k < ARRAY_LEN(kinds); k++) {
-		json_array_foreach(list_of(c, kinds[k]), i, item) {
-			const char *text = json_string_value(item) ?: "", *to = strrchr(text, '=');
+	if (r)
+		return r;
+	json_object_foreach(map, old, item) {
+		const char *name = json_string_value(item);
 
-			if (!to || to == text)
-				return err_set(c->err, ERR_INVALID, "the mapping \"%s\" must have the form OLD=NEW",
-					       text);
-			if (k ? !import_mountpoint(c, to + 1, path) : !json_object_get(networks, to + 1))
-				return err_set(c->err, ERR_NOT_FOUND, "this host has no %s \"%s\"; see 'hv %s list'",
-					       kinds[k], to + 1, kinds[k]);
-		}
+		if (str_equal(kind, "network") ? !vm_settings_get(c->env, &vm_network_section, name, NULL)
+					       : !import_mountpoint(c, name, path))
+			return err_set(c->err, ERR_NOT_FOUND, "this host has no %s \"%s\"; see 'hv %s list'", kind,
+				       name, kind);
 	}
 	return 0;
 }
 
+int import_check_mappings(struct vm_call *c)
+{
+	int r = 0;
+
+	for (size_t k = 0; k < ARRAY_LEN(kinds) && !r; k++)
+		r = check_mappings(c, kinds[k]);
+	return r;
+}
+
 const char *import_mapped(struct vm_call *c, json_t *used, const char *kind, const char *name)
 {
+	json_auto_t *map = json_object();
 	char key[PATH_MAX];
-	json_t *item;
-	size_t i;
 
-	json_array_foreach(list_of(c, kind), i, item) {
-		const char *text = json_string_value(item), *to = strrchr(text, '=');
-
-		if (name && strlen(name) == (size_t)(to - text) && strncmp(text, name, strlen(name)) == 0) {
-			js_bool(used, path_format(key, "%s %s", kind, text), true);
-			return to + 1;
-		}
-	}
-	return NULL;
+	if (mapping_parse(list_of(c, kind), kind, map, NULL) || !js_string(map, name))
+		return NULL;
+	path_format(key, "%s %s=%s", kind, name, js_string(map, name));
+	if (!js_string(used, key))
+		js_str(used, key, js_string(map, name));
+	return js_string(used, key);
 }
 
 void import_warn_of_unused(struct vm_call *c, const json_t *used)
@@ -70,7 +74,7 @@ void import_warn_of_unused(struct vm_call *c, const json_t *used)
 
 	for (size_t k = 0; k < ARRAY_LEN(kinds); k++)
 		json_array_foreach(list_of(c, kinds[k]), i, item)
-			if (!js_flag(used, path_format(key, "%s %s", kinds[k], json_string_value(item))))
+			if (!js_string(used, path_format(key, "%s %s", kinds[k], json_string_value(item))))
 				vm_warn(c, "the mapping \"%s\" had no effect: no imported VM uses that %s",
 					json_string_value(item), kinds[k]);
 }

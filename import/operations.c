@@ -180,11 +180,12 @@ static int recover(struct vm_call *c)
 	return js_string(c->args, "file") ? vm_recover_creation(c) : -EINTR;
 }
 
-#define SHARED_ARGS                                                                                                   \
-	{ "map_network", VM_ARG_NAMES, 0, "OLD=NEW", "connect the NICs of the network OLD to NEW; can be repeated" }, \
-		{ "thick", VM_ARG_FLAG, 0, NULL, "allocate the disks of an OVA or OVF in full" },                     \
-	{                                                                                                             \
-		"system", VM_ARG_TEXT, 0, "ID", "the VM to take from an OVA or OVF that has several"                  \
+#define SHARED_ARGS                                                                                  \
+	{ "map_network", VM_ARG_NAMES, VM_ARG_MAPPING, "OLD=NEW",                                    \
+	  "connect the NICs of the network OLD to NEW; can be repeated" },                           \
+		{ "thick", VM_ARG_FLAG, 0, NULL, "allocate the disks of an OVA or OVF in full" },    \
+	{                                                                                            \
+		"system", VM_ARG_TEXT, 0, "ID", "the VM to take from an OVA or OVF that has several" \
 	}
 
 #define HOST_ARGS                                                                                                    \
@@ -204,7 +205,7 @@ static const struct vm_op operations[] = {
 		  { "datastore", VM_ARG_DATASTORE, VM_ARG_SHORT | VM_ARG_WRITTEN, "DATASTORE",
 		    "where the files go unless they are mapped" },
 		  { "name", VM_ARG_TEXT, 0, "NAME", "another name for the VM" }, SHARED_ARGS,
-		  { "map_datastore", VM_ARG_NAMES, 0, "OLD=NEW",
+		  { "map_datastore", VM_ARG_NAMES, VM_ARG_MAPPING, "OLD=NEW",
 		    "put the files of the datastore OLD on NEW; can be repeated" },
 		  HOST_ARGS, { "warm", VM_ARG_FLAG, 0, NULL, "copy most of a running VM first, then shut it down" },
 		  { "timeout", VM_ARG_NUMBER, 0, "SECONDS", "time for that shutdown (default: 600)" },

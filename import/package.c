@@ -60,6 +60,8 @@ int import_package(struct vm_call *c, json_t *used, const char *name, const char
 	int r = vm_check_new_name(c, name);
 
 	if (!r)
+		r = hv_check_name(name, c->err);
+	if (!r)
 		r = vm_resolve_dir(c, where, parent);
 	if (!r)
 		r = vm_create_directory(c, parent, name, fill, &package);

@@ -55,7 +55,7 @@ static const char *source_network(const struct import_job *j, const char *node, 
 
 static int adapt_nic(struct import_job *j, struct import_plan *p, const char *node)
 {
-	json_auto_t *networks = host_state_member(j->c->env, "networks");
+	json_auto_t *networks = vm_host_networks(j->c->env);
 	const char *name = import_setting(p->config, node, "networkName");
 	const char *id = import_setting(p->config, node, "dvs.portgroupId")
 				 ?: import_setting(p->config, node, "opaqueNetwork.id");

@@ -47,7 +47,7 @@ static int claim_directory(struct import_job *j, const char *dir, json_t **marke
 
 static int choose_place(struct import_job *j)
 {
-	json_auto_t *registered = host_state_member(j->c->env, "vms");
+	json_auto_t *registered = vm_host_vms(j->c->env);
 	const char *given = js_string(j->c->args, "name");
 	int r = hv_check_name(
 		given ? path_format(j->name, "%s", given) : vm_file_stem(js_string(j->vm, "name"), j->name), j->c->err);

@@ -128,10 +128,10 @@ static void add_incident(json_t *incidents, const json_t *event, uint64_t until_
 						{ "vm.crashed", "vm-crashed", "the VM has ended unexpectedly: " },
 						{ "datastore.fenced", "host-fenced", "" } };
 	const char *subject = js_string(event, "subject") ?: "";
-	json_auto_t *state = host_state_current(monitor.env);
+	CODEC_AUTO struct vm_host_settings state = vm_host_settings(monitor.env);
 
 	if (*subject == '/')
-		subject = vm_name_of_vmx(json_object_get(state, "vms"), subject) ?: path_basename(subject);
+		subject = vm_name_of_vmx(state.vms, subject) ?: path_basename(subject);
 	for (size_t i = 0; i < ARRAY_LEN(types); i++) {
 		json_t *incident;
 

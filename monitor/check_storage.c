@@ -41,7 +41,7 @@ static void check_map(json_t *found, const char *name, const char *device, json_
 
 	if (!path_below(device, "/dev") || !realpath(device, real) || strncmp(path_basename(real), "dm-", 3) != 0)
 		return;
-	(void)proc_capture(argv, &(struct proc_limits){ NULL, 3, 1u << 20 }, &p.map_states, NULL);
+	(void)proc_capture(argv, &(struct proc_limits){ .timeout_s = 3, .max_output = 1u << 20 }, &p.map_states, NULL);
 	count_paths(path_basename(real), 0, &p);
 	mem_free(p.map_states);
 	js_u64(seen, "most", max_u64(js_number(seen, "most"), p.all));
@@ -113,8 +113,7 @@ static void check_datastore(json_t *found, const char *name, const json_t *daemo
 
 void monitor_check_datastores(json_t *found)
 {
-	json_auto_t *survey = vm_datastore_survey(monitor.env, NULL),
-		    *managed = host_state_member(monitor.env, "datastores");
+	json_auto_t *survey = vm_datastore_survey(monitor.env, NULL), *managed = vm_host_datastores(monitor.env);
 	const char *name;
 	json_t *entry;
 

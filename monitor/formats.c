@@ -123,7 +123,7 @@ static json_t *with_text(json_t *notice)
 }
 
 /* The labels identify an alert, so they have nothing that changes when another host takes over. */
-static json_t *alert_of(const json_t *target, const json_t *notice)
+static json_t *alert_of(const struct monitor_target *target, const json_t *notice)
 {
 	const time_t ended = (time_t)js_number(notice, "ended");
 	json_t *alert = json_object();
@@ -136,7 +136,7 @@ static json_t *alert_of(const json_t *target, const json_t *notice)
 	js_str(labels, "subject", js_string(notice, "subject"));
 	js_str(labels, "severity", js_string(notice, "severity"));
 	js_str(labels, "service", "lunette");
-	js_str(labels, "target", js_string(target, "name"));
+	js_str(labels, "target", target->name);
 	js_str(annotations, "summary", title_of(notice, "", text));
 	js_str(annotations, "description", js_string(notice, "message"));
 	if (js_is(notice, "event", "resolved") && strftime(text, sizeof(text), "%FT%TZ", gmtime_r(&ended, &tm)))
@@ -144,7 +144,7 @@ static json_t *alert_of(const json_t *target, const json_t *notice)
 	return alert;
 }
 
-json_t *monitor_format_request(const json_t *target, const json_t *notices, size_t *n)
+json_t *monitor_format_request(const struct monitor_target *target, const json_t *notices, size_t *n)
 {
 	json_t *first = json_array_get(notices, 0), *alerts;
 
@@ -212,20 +212,20 @@ static void print_origin(FILE *out, const char *from)
 	fprintf(out, "Message-ID: <%" PRIx64 ".%" PRIx64 ".%s>\r\n", clock_wall_us(), clock_boot_ns(), from);
 }
 
-char *monitor_format_mail(const json_t *target, const json_t *notices)
+char *monitor_format_mail(const struct monitor_target *target, const json_t *notices)
 {
 	static const char *const headers[] = { "Auto-Submitted: auto-generated", "MIME-Version: 1.0",
 					       "Content-Type: text/plain; charset=UTF-8",
 					       "Content-Transfer-Encoding: base64" };
-	const char *newline = js_string(target, "smtp") ? "\r\n" : "\n";
+	const char *newline = target->smtp ? "\r\n" : "\n";
 	char *body = body_of(notices), *mail = NULL, subject[PATH_MAX];
 	size_t size;
 	FILE *out = body ? open_memstream(&mail, &size) : NULL;
 
 	if (out) {
-		if (js_string(target, "smtp"))
-			print_origin(out, js_string(target, "from"));
-		fprintf(out, "To: %s%s", js_string(target, "address"), newline);
+		if (target->smtp)
+			print_origin(out, target->from);
+		fprintf(out, "To: %s%s", target->address, newline);
 		for (size_t i = 0; i < ARRAY_LEN(headers); i++)
 			fprintf(out, "%s%s", headers[i], newline);
 		fputs("Subject:", out);

@@ -23,7 +23,7 @@ static const struct monitor_range *range_of(const struct vm_call *c)
 /* Hosts ask for a VM by its number, which release 0.1.0 understands too. */
 static char *file_of(struct vm_call *c, char path[PATH_MAX])
 {
-	json_auto_t *vms = host_state_member(c->env, "vms");
+	json_auto_t *vms = vm_host_vms(c->env);
 	char object[PATH_MAX];
 	const char *name;
 	json_t *entry;
@@ -80,8 +80,7 @@ static void merge_step(const json_t *calls, size_t row, bool is_datastore, json_
 
 static int name_datastore(struct vm_call *c, char object[PATH_MAX])
 {
-	json_auto_t *reply = hostd_query(hostd_of(c), "datastore.list", NULL),
-		    *managed = host_state_member(c->env, "datastores");
+	json_auto_t *reply = hostd_query(hostd_of(c), "datastore.list", NULL), *managed = vm_host_datastores(c->env);
 	const char *name = js_string(c->args, "datastore"), *uuid = js_string(json_object_get(managed, name), "uuid");
 	json_t *d;
 	size_t i;
@@ -98,13 +97,13 @@ static int name_datastore(struct vm_call *c, char object[PATH_MAX])
 /* *@shared: other hosts can have a part of the history. */
 static int name_vm(struct vm_call *c, char object[PATH_MAX], bool *shared)
 {
-	json_auto_t *state = host_state_current(c->env);
-	const json_t *vms = json_object_get(state, "vms");
+	CODEC_AUTO struct vm_host_settings state = vm_host_settings(c->env);
+	const json_t *vms = state.vms;
 	const char *name = vm_name_of_vmx(vms, c->vmx);
 
 	if (!name)
 		return err_set(c->err, ERR_NOT_FOUND, "only a registered VM has a history; see 'hv register'");
-	*shared = json_object_get(json_object_get(state, "cluster_vms"), name);
+	*shared = json_object_get(state.cluster_vms, name);
 	path_format(object, "vm-%llu", (unsigned long long)js_number(json_object_get(vms, name), "id"));
 	return 0;
 }

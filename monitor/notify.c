@@ -14,20 +14,20 @@ static _Atomic unsigned sending; /* threads between a delivery and its record */
 /* By target: "busy", "periodic_ns" of the last repetition, and after a failure "error", "pause_s" and "retry_ns". */
 static json_t *deliveries;
 
-static bool concerns(const json_t *alarm, const json_t *target)
+static bool concerns(const json_t *alarm, const struct monitor_target *target)
 {
 	if (monitor_format_of(target) == MONITOR_PING || js_is(alarm, "state", "cleared"))
 		return false;
-	if (js_is(target, "severity", "critical") && !js_is(alarm, "severity", "critical"))
+	if (str_equal(target->severity, "critical") && !js_is(alarm, "severity", "critical"))
 		return false;
 	if (js_number(alarm, "ended") && monitor_predates(js_number(alarm, "ended"), target))
 		return false;
-	return !js_is(alarm, "type", "notification-failed") || !js_is(alarm, "subject", js_string(target, "name"));
+	return !js_is(alarm, "type", "notification-failed") || !js_is(alarm, "subject", target->name);
 }
 
-static const char *next_event(const json_t *alarm, const json_t *target)
+static const char *next_event(const json_t *alarm, const struct monitor_target *target)
 {
-	const char *sent = js_string(json_object_get(alarm, "sent"), js_string(target, "name"));
+	const char *sent = js_string(json_object_get(alarm, "sent"), target->name);
 
 	if (!concerns(alarm, target))
 		return NULL;
@@ -58,7 +58,7 @@ json_t *monitor_notice(const char *event, const char *type, const char *subject,
 	return notice_of(notice, event, clock_wall_us());
 }
 
-static json_t *pending_alarms(const json_t *target)
+static json_t *pending_alarms(const struct monitor_target *target)
 {
 	json_auto_t *alarms = monitor_alarms();
 	json_t *notices = json_array(), *alarm;
@@ -71,7 +71,7 @@ static json_t *pending_alarms(const json_t *target)
 	return notices;
 }
 
-size_t monitor_count_waiting(const json_t *target)
+size_t monitor_count_waiting(const struct monitor_target *target)
 {
 	json_auto_t *notices = pending_alarms(target);
 
@@ -79,7 +79,7 @@ size_t monitor_count_waiting(const json_t *target)
 	return json_array_size(notices);
 }
 
-static json_t *pending_here(const json_t *target)
+static json_t *pending_here(const struct monitor_target *target)
 {
 	json_t *notices = monitor_is_notifier() ? pending_alarms(target) : json_array();
 
@@ -87,26 +87,26 @@ static json_t *pending_here(const json_t *target)
 	return notices;
 }
 
-static bool is_periodic_due(const json_t *target)
+static bool is_periodic_due(const struct monitor_target *target)
 {
 	const enum monitor_format format = monitor_format_of(target);
-	const uint64_t interval_s = js_number(target, "interval") ?: DEFAULT_INTERVAL_S;
+	const uint64_t interval_s = target->interval ?: DEFAULT_INTERVAL_S;
 	uint64_t last_ns;
 
 	if (!monitor_is_notifier() || (format != MONITOR_PING && format != MONITOR_ALERTMANAGER))
 		return false;
 	pthread_mutex_lock(&mutex);
-	last_ns = js_number(json_object_get(deliveries, js_string(target, "name")), "periodic_ns");
+	last_ns = js_number(json_object_get(deliveries, target->name), "periodic_ns");
 	pthread_mutex_unlock(&mutex);
 	return !last_ns || clock_boot_ns() - last_ns >= interval_s * NS_PER_S;
 }
 
 /* A ping, or the active alarms: Alertmanager ends an alert that is not repeated. */
-static int send_periodic(const json_t *target, struct err *err)
+static int send_periodic(const struct monitor_target *target, struct err *err)
 {
 	json_auto_t *alarms = monitor_alarms(), *notices = json_array();
 	const uint64_t begun_ns = clock_boot_ns();
-	const char *name = js_string(target, "name"), *key;
+	const char *name = target->name, *key;
 	json_t *alarm;
 	int r;
 
@@ -156,10 +156,9 @@ static void record_sent(const json_t *notice, const char *target)
 		monitor_alarm_sent(notice, target);
 }
 
-static void *deliver(void *arg)
+static void deliver_to(const struct monitor_target *target)
 {
-	json_auto_t *target = arg;
-	const char *name = js_string(target, "name");
+	const char *name = target->name;
 	struct err err;
 	int sent = 1;
 
@@ -175,6 +174,15 @@ static void *deliver(void *arg)
 	if (!sent && is_periodic_due(target))
 		sent = send_periodic(target, &err);
 	end_delivery(name, sent < 0 ? err.msg : NULL);
+}
+
+static void *deliver(void *arg)
+{
+	json_auto_t *entry = arg;
+	struct monitor_target target;
+
+	codec_view(&monitor_target_codec, entry, &target);
+	deliver_to(&target);
 	return NULL;
 }
 
@@ -188,11 +196,11 @@ void monitor_stop(void)
 }
 
 /* Each target has its own thread, so one that hangs delays no other. */
-static void start_delivery(json_t *target)
+static void start_delivery(const struct monitor_target *target)
 {
 	json_auto_t *notices = pending_here(target);
 	const bool due = json_array_size(notices) || is_periodic_due(target);
-	const char *name = js_string(target, "name");
+	const char *name = target->name;
 	json_t *state;
 
 	pthread_mutex_lock(&mutex);
@@ -200,9 +208,9 @@ static void start_delivery(json_t *target)
 	if (!js_flag(state, "busy") && !due) {
 		forget_failure(state);
 	} else if (!js_flag(state, "busy") && clock_boot_ns() >= js_number(state, "retry_ns")) {
-		js_bool(state, "busy", !thread_start(deliver, json_incref(target), NULL));
+		js_bool(state, "busy", !thread_start(deliver, json_incref(target->json), NULL));
 		if (!js_flag(state, "busy"))
-			json_decref(target);
+			json_decref(target->json);
 	}
 	pthread_mutex_unlock(&mutex);
 }
@@ -213,27 +221,25 @@ void *monitor_notify_thread(void *unused)
 	deliveries = json_object();
 	pthread_mutex_unlock(&mutex);
 	for (;; sleep(1)) {
-		json_auto_t *targets = vm_shared_read(monitor.env, MONITOR_TARGETS);
-		const char *name;
-		json_t *target;
+		VM_SETTINGS_AUTO struct vm_settings targets = vm_settings_read(monitor.env, &monitor_target_section);
+		CODEC_AUTO struct monitor_target target = { 0 };
 
 		monitor_reports_update();
-		json_object_foreach(targets, name, target)
-			start_delivery(target);
+		while (vm_settings_next(&targets, &target))
+			start_delivery(&target);
 	}
 	return unused;
 }
 
 void monitor_check_delivery(json_t *found)
 {
-	json_auto_t *targets = vm_shared_read(monitor.env, MONITOR_TARGETS);
 	const char *name;
 	json_t *state;
 
 	js_obj(found, "notification-failed");
 	pthread_mutex_lock(&mutex);
 	json_object_foreach(deliveries, name, state)
-		if (js_string(state, "error") && json_object_get(targets, name))
+		if (js_string(state, "error") && vm_settings_get(monitor.env, &monitor_target_section, name, NULL))
 			monitor_report(found, "notification-failed", name,
 				       "alarms do not reach the target, and are sent again later: %s",
 				       js_string(state, "error"));

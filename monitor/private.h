@@ -15,7 +15,6 @@
 #include "monitor/monitor.h"
 
 #define MONITOR_VERSION 1
-#define MONITOR_TARGETS "alarm targets"
 
 /* The series of the history. */
 enum {
@@ -38,6 +37,18 @@ struct monitor_range {
 extern const struct monitor_range monitor_ranges[MONITOR_RANGES];
 
 /* What needs librrd or libcurl is in daemon/, so that hv, which has the operations, does not load them. */
+struct monitor_target {
+	json_t *json;
+	const char *name, *address, *severity, *format;
+	const char *smtp, *from, *user, *password, *ca;
+	enum codec_switch tls;
+	uint64_t interval, created;
+	bool reports;
+};
+
+extern const struct codec monitor_target_codec;
+extern const struct vm_section monitor_target_section;
+
 struct monitor_state {
 	struct hostd *hostd;
 	const struct vm_env *env;
@@ -48,7 +59,7 @@ struct monitor_state {
 	int (*fetch)(const char *path, const struct monitor_range *range, uint64_t end, double *values,
 		     struct err *err);
 	/* Sends as many of @notices as one message holds.  Returns their number, or a negative errno. */
-	int (*send)(const json_t *target, const json_t *notices, struct err *err);
+	int (*send)(const struct monitor_target *target, const json_t *notices, struct err *err);
 };
 extern struct monitor_state monitor;
 

@@ -54,13 +54,13 @@ void monitor_reports_update(void)
 	pthread_mutex_unlock(&mutex);
 }
 
-static bool is_pending(const json_t *event, const json_t *target)
+static bool is_pending(const json_t *event, const struct monitor_target *target)
 {
-	return js_flag(target, "reports") && js_number(event, "id") > js_number(sent, js_string(target, "name")) &&
+	return target->reports && js_number(event, "id") > js_number(sent, target->name) &&
 	       !monitor_predates(js_number(event, "time"), target);
 }
 
-void monitor_reports_add_pending(const json_t *target, json_t *notices)
+void monitor_reports_add_pending(const struct monitor_target *target, json_t *notices)
 {
 	json_t *event, *notice;
 	size_t i;

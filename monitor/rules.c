@@ -2,7 +2,29 @@
 /* The types of alarms, and their settings. */
 #include "monitor/private.h"
 
-#define SECTION "alarm rules"
+struct rule {
+	json_t *json;
+	const char *name;
+	enum codec_switch enabled;
+	json_t *threshold; /* NULL: the default */
+	uint64_t changes;
+};
+
+static const struct codec_field rule_fields[] = {
+	CODEC_FIELD(struct rule, name, 0),
+	CODEC_FIELD(struct rule, enabled, 0),
+	CODEC_FIELD(struct rule, threshold, 0),
+	CODEC_FIELD(struct rule, changes, 0),
+};
+static const struct codec rule_codec = CODEC(struct rule, rule_fields);
+
+static const struct vm_section rule_section = {
+	.name = "alarm rules",
+	.noun = "alarm rule",
+	.listing = "alarm rule list",
+	.codec = &rule_codec,
+};
+VM_REGISTER_SECTION(rule_section)
 
 struct monitor_state monitor;
 
@@ -46,28 +68,28 @@ const struct monitor_type *monitor_type_named(const char *name)
 
 bool monitor_is_enabled(const char *type)
 {
-	json_auto_t *rules = vm_shared_read(monitor.env, SECTION);
+	CODEC_AUTO struct rule rule = { 0 };
 
-	return monitor_type_named(type) && !json_is_false(json_object_get(json_object_get(rules, type), "enabled"));
+	vm_settings_get(monitor.env, &rule_section, type, &rule);
+	return monitor_type_named(type) && rule.enabled != CODEC_OFF;
 }
 
 uint64_t monitor_threshold(const char *type)
 {
-	json_auto_t *rules = vm_shared_read(monitor.env, SECTION);
-	const json_t *value = json_object_get(json_object_get(rules, type), "threshold");
+	CODEC_AUTO struct rule rule = { 0 };
 
-	return value ? (uint64_t)json_integer_value(value) : monitor_type_named(type)->threshold;
+	vm_settings_get(monitor.env, &rule_section, type, &rule);
+	return rule.threshold ? (uint64_t)json_integer_value(rule.threshold) : monitor_type_named(type)->threshold;
 }
 
 uint64_t monitor_rules_version(void)
 {
-	json_auto_t *rules = vm_shared_read(monitor.env, SECTION);
+	VM_SETTINGS_AUTO struct vm_settings rules = vm_settings_read(monitor.env, &rule_section);
+	CODEC_AUTO struct rule rule = { 0 };
 	uint64_t sum = 0;
-	const char *name;
-	json_t *rule;
 
-	json_object_foreach(rules, name, rule)
-		sum += js_number(rule, "changes");
+	while (vm_settings_next(&rules, &rule))
+		sum += rule.changes;
 	return sum;
 }
 
@@ -84,18 +106,23 @@ static int op_list(struct vm_call *c)
 	return 0;
 }
 
-static int store_rule(struct vm_call *c, json_t *rules)
+static int edit_rule(struct vm_call *c, void *record, void *unused)
 {
-	json_t *rule = json_object_get(rules, js_string(c->args, "name")) ?: js_obj(rules, js_string(c->args, "name"));
+	struct rule *rule = record;
 
-	json_object_update_new(rule, json_deep_copy(c->args));
-	js_u64(rule, "changes", js_number(rule, "changes") + 1);
+	(void)unused;
+	codec_update(&rule_codec, rule, c->args);
+	rule->changes++;
 	return 0;
 }
 
 static int op_set(struct vm_call *c)
 {
-	const struct monitor_type *t = monitor_type_named(js_string(c->args, "name"));
+	const struct vm_settings_change change = { .section = &rule_section,
+						   .name = js_string(c->args, "name"),
+						   .mode = VM_SETTINGS_ADD_OR_CHANGE,
+						   .edit = edit_rule };
+	const struct monitor_type *t = monitor_type_named(change.name);
 
 	if (!t)
 		return err_set(c->err, ERR_NOT_FOUND, "there is no alarm type \"%s\"; see 'hv alarm rule list'",
@@ -107,7 +134,7 @@ static int op_set(struct vm_call *c)
 	if (js_number(c->args, "threshold") > t->max_threshold)
 		return err_set(c->err, ERR_RANGE, "the threshold of %s is at most %u %s", t->name, t->max_threshold,
 			       t->unit);
-	return vm_shared_edit(c, SECTION, store_rule);
+	return vm_settings_change(c, &change);
 }
 
 static const struct vm_op operations[] = {

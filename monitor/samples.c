@@ -100,7 +100,7 @@ static void sample(struct round *r, const char *object, json_t *counters, double
 /* Release 0.1.0 named the files after the VMs' numbers. */
 static void upgrade_files(void)
 {
-	json_auto_t *vms = host_state_member(monitor.env, "vms");
+	json_auto_t *vms = vm_host_vms(monitor.env);
 	char from[PATH_MAX], to[PATH_MAX], object[PATH_MAX];
 	const char *name;
 	json_t *entry;

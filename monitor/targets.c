@@ -24,19 +24,19 @@ static bool is_webhook(const char *address)
 	return strncasecmp(address, "http://", 7) == 0 || strncasecmp(address, "https://", 8) == 0;
 }
 
-enum monitor_format monitor_format_of(const json_t *target)
+enum monitor_format monitor_format_of(const struct monitor_target *target)
 {
-	if (!is_webhook(js_string(target, "address") ?: ""))
+	if (!is_webhook(target->address ?: ""))
 		return MONITOR_MAIL;
 	for (enum monitor_format format = 0; format < MONITOR_MAIL; format++)
-		if (js_is(target, "format", format_names[format]))
+		if (str_equal(target->format, format_names[format]))
 			return format;
 	return MONITOR_JSON;
 }
 
-bool monitor_predates(uint64_t time, const json_t *target)
+bool monitor_predates(uint64_t time, const struct monitor_target *target)
 {
-	const uint64_t created = js_number(target, "created");
+	const uint64_t created = target->created;
 
 	return time < created && created <= (uint64_t)clock_wall_s() + CLOCK_SKEW_S;
 }
@@ -62,91 +62,69 @@ static json_t *shown_address(const char *address)
 			    at ? at + 1 : host, host[n] ? "/..." : "");
 }
 
-static bool matches(const json_t *target, const char *key, const char *pattern)
+static bool matches(const char *text, const char *pattern)
 {
-	const char *text = js_string(target, key) ?: "";
-
-	return strlen(text) <= MAX_ADDRESS && !strpbrk(text, " \t\r\n") &&
+	return text && strlen(text) <= MAX_ADDRESS && !strpbrk(text, " \t\r\n") &&
 	       !fnmatch(pattern, text, FNM_EXTMATCH | FNM_CASEFOLD);
 }
 
-static bool has(const json_t *target, const char *key)
+static const char *smtp_problem(const struct monitor_target *target)
 {
-	return json_object_get(target, key) != NULL;
-}
+	const bool plain = target->tls == CODEC_OFF;
 
-static const char *smtp_problem(const json_t *target)
-{
-	const bool plain = json_is_false(json_object_get(target, "tls"));
-
-	if (!matches(target, "smtp", "smtp?(s)://@(" DOMAIN_NAME "|[[]+([0-9a-f:])[]])?(:+([0-9]))?(/)"))
+	if (!matches(target->smtp,
+		     "smtp?(s)://@(" DOMAIN_NAME "|[[]+([0-9a-f:])[]])?(:+([0-9]))?(/?(" DOMAIN_NAME "))"))
 		return "the SMTP server must be smtp://HOST:PORT for STARTTLS, or smtps://HOST:PORT for TLS";
-	if (!matches(target, "address", LOCAL_PART "@" DOMAIN_NAME) ||
-	    !matches(target, "from", LOCAL_PART "@" DOMAIN_NAME))
+	if (!matches(target->address, LOCAL_PART "@" DOMAIN_NAME) || !matches(target->from, LOCAL_PART "@" DOMAIN_NAME))
 		return "with an SMTP server, the target and the sender must be mail addresses with a domain";
-	if (has(target, "user") != has(target, "password"))
+	if (!target->user != !target->password)
 		return "a login needs both a user and a password";
-	if (plain && (has(target, "user") || has(target, "ca") || matches(target, "smtp", "smtps:*")))
+	if (plain && (target->user || target->ca || matches(target->smtp, "smtps:*")))
 		return "a login, a CA certificate and smtps:// need TLS";
 	return NULL;
 }
 
-static const char *problem_of(const json_t *target)
+static const char *problem_of(const struct monitor_target *target)
 {
 	const enum monitor_format format = monitor_format_of(target);
 	const bool periodic = format == MONITOR_PING || format == MONITOR_ALERTMANAGER;
-	const uint64_t interval = js_number(target, "interval");
+	const uint64_t interval = target->interval;
 
-	if (!matches(target, "address", format == MONITOR_MAIL ? LOCAL_PART "?(@" DOMAIN_NAME ")" : "*://[!/]*"))
+	if (!matches(target->address, format == MONITOR_MAIL ? LOCAL_PART "?(@" DOMAIN_NAME ")" : "*://[!/]*"))
 		return "the target must be one mail address, such as ops@example.com, "
 		       "or an http or https URL without spaces";
-	if (format == MONITOR_MAIL && has(target, "format"))
+	if (format == MONITOR_MAIL && target->format)
 		return "a format applies only to a URL";
-	if (has(target, "interval") && (!periodic || !interval || interval > MAX_INTERVAL_S))
+	if (json_object_get(target->json, "interval") && (!periodic || !interval || interval > MAX_INTERVAL_S))
 		return "an interval is from 1 to 86400 seconds, and applies only to pings and Alertmanager";
-	if (periodic && js_flag(target, "reports"))
+	if (periodic && target->reports)
 		return "pings and Alertmanager take no reports; add another target for them";
-	if (format == MONITOR_PING && js_is(target, "severity", "critical"))
+	if (format == MONITOR_PING && str_equal(target->severity, "critical"))
 		return "a target of pings gets no alarms, so it has no severity";
-	if (has(target, "ca") && !strstr(js_string(target, "ca"), "-----BEGIN CERTIFICATE-----"))
+	if (target->ca && !strstr(target->ca, "-----BEGIN CERTIFICATE-----"))
 		return "the CA certificate must be in PEM format";
-	if (has(target, "smtp"))
+	if (target->smtp)
 		return smtp_problem(target);
-	if (has(target, "from") || has(target, "user") || has(target, "password") || has(target, "tls"))
+	if (target->from || target->user || target->password || target->tls != CODEC_UNSET)
 		return "a sender, a login and the TLS setting apply only to an SMTP server";
-	if (has(target, "ca") && !matches(target, "address", "https:*"))
+	if (target->ca && !matches(target->address, "https:*"))
 		return "a CA certificate applies only to an SMTP server or an https URL";
 	return NULL;
 }
 
-static json_t *target_from(const json_t *args)
+static void read_arguments(const json_t *args, struct monitor_target *target)
 {
-	json_t *target = json_deep_copy(args);
-	const char *address = js_string(args, "address");
-
-	address += strncasecmp(address, "mailto:", 7) == 0 ? 7 : 0;
-	js_str(target, "address", address);
-	js_str(target, "severity", js_string(args, "severity") ?: "warning");
-	js_u64(target, "created", clock_wall_s());
-	if (has(args, "smtp") && !has(args, "from"))
-		js_str(target, "from", matches(args, "user", "*@*") ? js_string(args, "user") : address);
-	return target;
-}
-
-static int store_target(struct vm_call *c, json_t *targets)
-{
-	const char *name = js_string(c->args, "name");
-
-	if (json_object_get(targets, name))
-		return err_set(c->err, ERR_EXISTS, "the alarm target \"%s\" exists; remove it first", name);
-	if (json_object_size(targets) == MAX_TARGETS)
-		return err_set(c->err, ERR_RANGE, "there can be %u alarm targets; remove one", MAX_TARGETS);
-	json_object_set_new(targets, name, target_from(c->args));
-	return 0;
+	codec_update(&monitor_target_codec, target, args);
+	if (strncasecmp(target->address, "mailto:", 7) == 0)
+		target->address += 7;
+	target->severity = target->severity ?: "warning";
+	target->created = clock_wall_s();
+	if (target->smtp && !target->from)
+		target->from = matches(target->user, "*@*") ? target->user : target->address;
 }
 
 /* Teams accepts any request, and then drops it, so a test would not show a wrong format. */
-static void warn_if_undeliverable(struct vm_call *c, const json_t *target)
+static void warn_if_undeliverable(struct vm_call *c, const struct monitor_target *target)
 {
 	static const char *const usual_urls[] = {
 		[MONITOR_SLACK] = "https://hooks.slack.com/services/*",
@@ -156,80 +134,105 @@ static void warn_if_undeliverable(struct vm_call *c, const json_t *target)
 	const enum monitor_format format = monitor_format_of(target);
 	MEM_AUTO char *sendmail = monitor_find_sendmail();
 
-	if (format == MONITOR_MAIL && !has(target, "smtp") && !sendmail)
+	if (format == MONITOR_MAIL && !target->smtp && !sendmail)
 		vm_warn(c, "no mail will arrive: " MONITOR_NO_SENDMAIL);
 	for (size_t i = 0; i < ARRAY_LEN(usual_urls); i++)
-		if (i != format && usual_urls[i] && matches(target, "address", usual_urls[i]))
+		if (i != format && usual_urls[i] && matches(target->address, usual_urls[i]))
 			vm_warn(c, "this URL probably needs the format %s; if so, add the target again",
 				format_names[i]);
 }
 
-/* A host of release 0.1.0 would ignore these settings when it sends for the cluster. */
-static bool needs_current_hosts(const json_t *target)
+static enum vm_capability needs(const void *record)
 {
-	return has(target, "smtp") || has(target, "ca") || js_flag(target, "reports") ||
-	       (has(target, "format") && monitor_format_of(target) != MONITOR_JSON);
+	const struct monitor_target *target = record;
+
+	if (target->smtp || target->ca || target->reports ||
+	    (target->format && monitor_format_of(target) != MONITOR_JSON))
+		return VM_CAP_ALARM_FORMATS;
+	return VM_CAP_NONE;
 }
+
+static const struct codec_field target_fields[] = {
+	CODEC_FIELD(struct monitor_target, name, 0),	 CODEC_FIELD(struct monitor_target, address, CODEC_SECRET),
+	CODEC_FIELD(struct monitor_target, severity, 0), CODEC_FIELD(struct monitor_target, format, 0),
+	CODEC_FIELD(struct monitor_target, smtp, 0),	 CODEC_FIELD(struct monitor_target, from, 0),
+	CODEC_FIELD(struct monitor_target, user, 0),	 CODEC_FIELD(struct monitor_target, password, CODEC_SECRET),
+	CODEC_FIELD(struct monitor_target, ca, 0),	 CODEC_FIELD(struct monitor_target, tls, 0),
+	CODEC_FIELD(struct monitor_target, interval, 0), CODEC_FIELD(struct monitor_target, created, 0),
+	CODEC_FIELD(struct monitor_target, reports, 0),
+};
+const struct codec monitor_target_codec = CODEC(struct monitor_target, target_fields);
+
+const struct vm_section monitor_target_section = {
+	.name = "alarm targets",
+	.noun = "alarm target",
+	.listing = "alarm target list",
+	.codec = &monitor_target_codec,
+	.outward = true,
+	.max_entries = MAX_TARGETS,
+	.needs = needs,
+};
+VM_REGISTER_SECTION(monitor_target_section)
 
 static int op_add(struct vm_call *c)
 {
-	json_auto_t *target = target_from(c->args);
-	const char *problem = problem_of(target);
-	const int r = vm_shared_check_name(c, "target");
+	CODEC_AUTO struct monitor_target target = { 0 };
+	const struct vm_settings_change change = { .section = &monitor_target_section,
+						   .name = js_string(c->args, "name"),
+						   .record = &target };
+	const int r = vm_settings_check_name(c, change.section, change.name);
+	const char *problem;
 
 	if (r)
 		return r;
+	read_arguments(c->args, &target);
+	problem = problem_of(&target);
 	if (problem)
 		return err_set(c->err, ERR_INVALID, "%s", problem);
-	if (needs_current_hosts(target) && c->env->cluster && c->env->cluster->is_mixed())
-		return err_set(c->err, ERR_REFUSED,
-			       "a host of the cluster cannot send to such a target; upgrade all hosts");
-	warn_if_undeliverable(c, target);
-	return vm_shared_edit(c, MONITOR_TARGETS, store_target);
+	warn_if_undeliverable(c, &target);
+	return vm_settings_change(c, &change);
 }
 
 static int op_remove(struct vm_call *c)
 {
-	return vm_shared_edit(c, MONITOR_TARGETS, vm_shared_remove);
+	return vm_settings_remove(c, &monitor_target_section, js_string(c->args, "name"));
 }
 
 static int op_list(struct vm_call *c)
 {
-	json_auto_t *targets = vm_shared_read(c->env, MONITOR_TARGETS);
-	json_t *list = js_arr(c->result, "targets"), *target;
-	const char *name;
+	VM_SETTINGS_AUTO struct vm_settings targets = vm_settings_read(c->env, &monitor_target_section);
+	CODEC_AUTO struct monitor_target target = { 0 };
+	json_t *list = js_arr(c->result, "targets");
 
-	json_object_foreach(targets, name, target) {
-		const char *address = js_string(target, "address") ?: "";
+	while (vm_settings_next(&targets, &target)) {
+		const char *address = target.address ?: "";
 		json_t *item = js_add(list);
 
-		js_str(item, "name", name);
+		js_str(item, "name", target.name);
 		js_str(item, "kind", is_webhook(address) ? "webhook" : "mail");
-		js_str(item, "format", format_names[monitor_format_of(target)]);
+		js_str(item, "format", format_names[monitor_format_of(&target)]);
 		json_object_set_new(item, "address", shown_address(address));
-		json_object_set(item, "smtp", json_object_get(target, "smtp"));
-		json_object_set(item, "severity", json_object_get(target, "severity"));
-		js_bool(item, "reports", js_flag(target, "reports"));
-		js_u64(item, "waiting", monitor_count_waiting(target));
+		json_object_set_new(item, "smtp", json_string(target.smtp));
+		json_object_set_new(item, "severity", json_string(target.severity));
+		js_bool(item, "reports", target.reports);
+		js_u64(item, "waiting", monitor_count_waiting(&target));
 	}
 	return 0;
 }
 
 static int op_test_here(struct vm_call *c)
 {
-	json_auto_t *targets = vm_shared_read(c->env, MONITOR_TARGETS), *notices = json_array();
-	const char *name = js_string(c->args, "name");
-	const json_t *target = json_object_get(targets, name);
+	CODEC_AUTO struct monitor_target target = { 0 };
+	json_auto_t *notices = json_array();
 	json_t *notice;
-	int r;
+	int r = vm_settings_find(c, &monitor_target_section, js_string(c->args, "name"), &target);
 
-	if (!target)
-		return err_set(c->err, ERR_NOT_FOUND, "there is no alarm target \"%s\"; see 'hv alarm target list'",
-			       name);
-	notice = monitor_notice("test", "test", name, "this is a test of the notifications");
+	if (r)
+		return r;
+	notice = monitor_notice("test", "test", target.name, "this is a test of the notifications");
 	js_str(notice, "severity", "warning");
 	json_array_append_new(notices, notice);
-	r = monitor.send(target, notices, c->err);
+	r = monitor.send(&target, notices, c->err);
 	return r < 0 ? r : 0;
 }
 

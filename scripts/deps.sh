@@ -8,7 +8,7 @@ DEPS_COMMON=(gcc make libc6-dev autoconf automake pkg-config
 DEPS_STATIC=("${DEPS_COMMON[@]}" zlib1g-dev nettle-dev)
 DEPS_STORAGE=("${DEPS_COMMON[@]}" libisal-dev libiscsi-dev libgnutls28-dev libarchive-dev libxml2-dev)
 DEPS_BUILD=("${DEPS_STORAGE[@]}" xz-utils libcpg-dev libquorum-dev libsystemd-dev nbdkit-plugin-dev check
-	libyaml-dev libwebsockets-dev libssl-dev libpam0g-dev libcrypt-dev librrd-dev libcurl4-gnutls-dev
+	libyaml-dev libglib2.0-dev libwebsockets-dev libssl-dev libpam0g-dev libcrypt-dev librrd-dev libcurl4-gnutls-dev
 	libaudit-dev ca-certificates dpkg-dev g++ nasm python3 uuid-dev)
 # For Debian 12's edk2.  Later releases do not have it.
 ! grep -qsx 'VERSION_CODENAME=bookworm' /etc/os-release || DEPS_BUILD+=(python3-distutils)

@@ -148,3 +148,12 @@ json_t *read_tail(const char *path, size_t max_bytes)
 		start++;
 	return js_utf8(start);
 }
+
+int vm_make_private_dir(const char *path, struct err *err)
+{
+	char parent[PATH_MAX];
+
+	for (const char *slash = path; *slash && (slash = strchr(slash + 1, '/')) != NULL && slash[1];)
+		(void)mkdir(path_format(parent, "%.*s", (int)(slash - path), path), 0755);
+	return mkdir(path, 0700) && errno != EEXIST ? err_sys(err, errno, "cannot create %s", path) : 0;
+}

@@ -11,6 +11,7 @@
 #include "common/str.h"
 #include "hv-core/hv-core.h"
 #include "mount/mount.h"
+#include "service/codec.h"
 #include "service/rpc.h"
 
 /* ---- files.c ---- */
@@ -20,6 +21,8 @@ char *path_format(char path[PATH_MAX], const char *fmt, ...) __attribute__((form
 /* The path of @name in the directory of @file. */
 char *path_beside(char path[PATH_MAX], const char *file, const char *name);
 bool same_directory(const char *a, const char *b);
+/* Creates a directory that only its owner can enter, and its missing parents. */
+int vm_make_private_dir(const char *path, struct err *err);
 /* The sorted names in @dir, without "." and "..".  NULL with errno set on failure. */
 json_t *list_directory(const char *dir);
 /* Copies a file with its holes, owner and mode.  @to is replaced atomically. */
@@ -64,6 +67,21 @@ void vm_end_unprivileged(struct ctl_conn *conn, pid_t *pid);
 
 /* Calls @run for each element of @items, in up to @threads threads, and waits for them. */
 void vm_for_each_parallel(json_t *items, size_t threads, void (*run)(json_t *item, void *ctx), void *ctx);
+
+/* ---- time_zone.c.  Times are seconds since 1970; a local one counts them on the zone's clock. ---- */
+
+int time_zone_check(const char *zone, struct err *err);
+/* Seconds east of UTC.  NULL or an unknown @zone is that of the host. */
+int time_zone_offset(const char *zone, int64_t utc);
+/* A time that summer time repeats is the first one.  One that it skips is an hour later. */
+int64_t time_zone_to_utc(const char *zone, int64_t local);
+
+/* ---- words.c ---- */
+
+/* The position of the string @text in @array, or -1. */
+int string_index(const json_t *array, const char *text);
+/* Adds each word OLD=NEW to the object @map.  @noun says what they name. */
+int mapping_parse(const json_t *words, const char *noun, json_t *map, struct err *err);
 
 /* ---- yaml.c ---- */
 

@@ -33,12 +33,17 @@ struct snap_backup_params {
 	uint64_t created_us; /* the time to record; 0: now */
 	/* To record.  If it is unknown, that of the snapshot, or of the backup @same_as. */
 	enum snap_consistency consistency;
+	int32_t utc_offset_s; /* to record, for the retention */
+	bool schema_2;	      /* write what releases up to 0.2.0 can read */
+	/* Compares a share of the unchanged data with the last backup, so that all of it is in this time.  0: none. */
+	uint64_t compare_period_us;
 };
 struct snap_backup_result {
 	uint32_t id;
 	bool full; /* of at least one disk */
 	uint64_t read_bytes, total_bytes;
 	bool found_suspects; /* earlier backups may lack data; anew was told which */
+	uint64_t compared_bytes;
 };
 /* Durable on return; on failure nothing is left. */
 int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *res, struct err *err);
@@ -56,6 +61,8 @@ struct snap_backup_info {
 	bool damaged;		   /* it has failed verification */
 	const char *place, *owner; /* as in snap_backup_params; "": unknown */
 	enum snap_consistency consistency;
+	int32_t utc_offset_s;
+	bool salvaged; /* imported from damaged files */
 };
 /* In the order of their ids; @found returning false ends it.  Those that nothing is known of, since what says it is
  * damaged, are told to @damaged. */
@@ -116,7 +123,7 @@ bool snap_is_backup(struct snap_store *s, const char *disk);
 int snap_backup_clean(struct snap_store *s, const char *dir, const struct progress *progress, snap_found *found,
 		      void *ctx, uint64_t *problems, struct err *err);
 
-/* Of each kind so many: the newest ones, and the newest of the last days, weeks and months (of UTC) that have any. */
+/* Of each kind so many: the newest ones, and the newest of the last days, weeks and months that have any. */
 struct snap_backup_keep {
 	uint32_t last, daily, weekly, monthly;
 };
@@ -127,6 +134,21 @@ struct snap_backup_gone {
 };
 /* A jump of the clock adds at most two days, weeks or months: it begins one, and makes that end early. */
 #define SNAP_BACKUP_SPARE_PERIODS 2u
+struct snap_retention {
+	struct snap_backup_keep keep;
+	uint64_t trusted_us, jump_us; /* as in snap_backup_remove_params */
+};
+
+struct snap_retention_item {
+	uint32_t number; /* ascending; items with the same number count once */
+	uint64_t created_us;
+	int32_t utc_offset_s; /* of the time zone in which its day counts */
+	bool ignored, kept;
+};
+
+/* Sets "kept" in the items, oldest first, that a rule keeps. */
+void snap_retention_apply(const struct snap_retention *rules, struct snap_retention_item *items, size_t n);
+
 struct snap_backup_remove_params {
 	const uint32_t *id; /* these @n; n 0: all but those to @keep */
 	size_t n;

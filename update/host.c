@@ -69,13 +69,14 @@ static int list_problems(struct step *s, json_t **problems)
 /* Records what the update will not be blamed for. */
 static int prepare(struct step *s)
 {
-	json_auto_t *problems = NULL, *state = NULL;
+	CODEC_AUTO struct vm_host_settings state = { 0 };
+	json_auto_t *problems = NULL;
 	int r = list_problems(s, &problems);
 
 	if (!r)
-		r = host_state_read(hostd_env(s->h), &state, &s->err);
+		r = vm_host_settings_read(hostd_env(s->h), &state, &s->err);
 	json_object_set(s->entry, "known_problems", problems);
-	js_bool(s->entry, "was_in_maintenance", js_is(state, "maintenance", "on"));
+	js_bool(s->entry, "was_in_maintenance", str_equal(state.maintenance, "on"));
 	return r;
 }
 

@@ -68,7 +68,7 @@ static void ask_daemons(const struct vm_env *env, json_t *survey, const char *on
 json_t *vm_datastore_survey(const struct vm_env *env, const char *path)
 {
 	json_t *survey = json_object(), *entry;
-	json_auto_t *managed = host_state_member(env, "datastores");
+	json_auto_t *managed = vm_host_datastores(env);
 	const char *name;
 
 	json_object_foreach(managed, name, entry)
@@ -127,4 +127,15 @@ int vm_datastore_require(const struct vm_env *env, const char *path, struct err 
 	json_auto_t *survey = vm_datastore_survey(env, path);
 
 	return vm_datastore_enter(survey, path, err);
+}
+
+bool vm_datastores_are_available(const json_t *survey)
+{
+	const char *mountpoint;
+	json_t *unused;
+
+	json_object_foreach((json_t *)survey, mountpoint, unused)
+		if (vm_datastore_error(survey, mountpoint, NULL))
+			return false;
+	return true;
 }

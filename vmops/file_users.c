@@ -58,13 +58,14 @@ static bool has_media(json_t *paths)
  * Leaves out those that the index of references excludes. */
 static json_t *find_vms(struct vm_call *c, json_t *datastores, json_t *paths)
 {
-	json_auto_t *state = NULL, *dirs = json_object();
+	CODEC_AUTO struct vm_host_settings state = { 0 };
+	json_auto_t *dirs = json_object();
 	json_t *vms = vm_running(c->env), *entry;
 	struct snap_refs *refs;
 	const char *key;
 
-	(void)host_state_read(c->env, &state, NULL);
-	json_object_foreach(json_object_get(state, "vms"), key, entry)
+	(void)vm_host_settings_read(c->env, &state, NULL);
+	json_object_foreach(state.vms, key, entry)
 		json_object_set(vms, js_string(entry, "vmx"), json_true());
 	json_object_foreach(paths, key, entry) {
 		MEM_AUTO char *dir = path_dirname(key);

@@ -7,6 +7,7 @@
 #define LUNETTE_VMOPS_INVENTORY_H
 
 #include "vmops/record.h"
+#include "vmops/settings/host.h"
 
 struct err;
 struct vm_env;
@@ -70,7 +71,7 @@ uint64_t vm_news_wait(struct vm_table *t, uint64_t cursor, uint64_t deadline_ns)
 /* Adds a VM whether or not it is registered.  @known supplies what other hosts and earlier reads have said. */
 void vm_table_add(struct vm_table *t, const char *vmx, const struct vm_record *known);
 /* Takes the registered VMs from host.json. */
-void vm_table_register(struct vm_table *t, json_t *state);
+void vm_table_register(struct vm_table *t, const struct vm_host_settings *state);
 /* A @status without a state removes the supervisor. */
 void vm_table_set_local(struct vm_table *t, const char *vmx, const struct vm_status *status);
 /* Replaces what other hosts say about one VM with the members remote, remote_host and foreign of @from. */

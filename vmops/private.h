@@ -159,7 +159,6 @@ int vm_snapshot_named(struct vm_call *c, const char *name, uint32_t *id);
 /* Gives the registered VM c->vmx the path @vmx, or unregisters it if that is NULL. */
 int inventory_update(struct vm_call *c, const char *vmx);
 int inventory_refuse_unregistered(struct vm_call *c);
-const char *inventory_name(const json_t *state, const char *vmx);
 /* Checks that @name can stand for a VM in commands. */
 int inventory_check_name(const char *name, struct err *err);
 /* Renames c->vmx if it is registered.  @old receives its former name, or "". */

@@ -123,10 +123,10 @@ static int add_port(const char *tap, const json_t *network, struct err *err)
 
 static int find_network(const struct vm_env *env, const struct hv_nic *nic, json_t **network, struct err *err)
 {
-	json_auto_t *state = NULL;
-	const int r = host_state_read(env, &state, err);
+	CODEC_AUTO struct vm_host_settings state = { 0 };
+	const int r = vm_host_settings_read(env, &state, err);
 
-	*network = json_incref(json_object_get(json_object_get(state, "networks"), nic->network));
+	*network = json_deep_copy(json_object_get(state.networks, nic->network));
 	if (!r && !*network)
 		return err_set(err, ERR_NOT_FOUND,
 			       "ethernet%u: this host has no network \"%s\"; define it with 'hv network "

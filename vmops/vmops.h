@@ -16,7 +16,8 @@
 #include "vmops/inventory.h"
 #include "vmops/op.h"
 #include "vmops/restore.h"
-#include "vmops/state_file.h"
+#include "vmops/settings/host.h"
+#include "vmops/settings/state_file.h"
 #include "vmops/util.h"
 
 /* In the control directory: the host daemon's socket. */
@@ -28,7 +29,7 @@ struct vm_env;
 typedef int vm_op_runner(const struct vm_env *env, const struct vm_op *op, const json_t *args,
 			 const struct progress *progress, json_t **result, struct err *err);
 
-typedef int vm_section_editor(struct vm_call *c, json_t *section);
+typedef int vm_settings_editor(struct vm_call *c, json_t *owner, void *ctx);
 
 /* What the cluster layer adds to operations.  Each also works on a host that is in no cluster. */
 struct vm_cluster {
@@ -39,13 +40,12 @@ struct vm_cluster {
 	int (*rename)(struct vm_call *c, const char *name);
 	void (*fetch_vms)(void);		  /* brings the records of other hosts up to date */
 	void (*complete_list)(struct vm_call *c); /* names the hosts in the result of "list" */
-	json_t *(*shared_read)(void);		  /* the cluster's shared settings; NULL outside a cluster */
-	/* As vm_shared_edit(); returns 1 outside a cluster. */
-	int (*shared_edit)(struct vm_call *c, const char *section, vm_section_editor *edit);
-	bool (*leads)(void);		  /* does this host do the work that the cluster needs only once? */
-	bool (*is_mixed)(void);		  /* does a host run a release without hardware records? */
-	bool (*has_older_hardware)(void); /* or one that does not know their current version? */
-	bool (*is_current)(void);	  /* has this host seen the current configuration? */
+	/* For the settings store.  The configuration and the live hosts' reports are NULL outside a cluster. */
+	json_t *(*config)(void);
+	json_t *(*reports)(void);
+	int (*edit_config)(struct vm_call *c, vm_settings_editor *edit, void *ctx);
+	bool (*leads)(void);	  /* does this host do the work that the cluster needs only once? */
+	bool (*is_current)(void); /* has this host seen the current configuration? */
 };
 
 /* Where this host keeps its sockets and its settings. */
@@ -119,6 +119,7 @@ void vm_job_put(struct vm_job *job);
 json_t *vm_datastore_survey(const struct vm_env *env, const char *path);
 /* The mount point above @path, or NULL. */
 const char *vm_datastore_of(const json_t *survey, const char *path);
+bool vm_datastores_are_available(const json_t *survey);
 /* Fail with ERR_GONE if @path is on a datastore that is unavailable. */
 int vm_datastore_error(const json_t *survey, const char *path, struct err *err);
 int vm_datastore_check(const struct vm_env *env, const char *path, struct err *err);
@@ -134,7 +135,11 @@ unsigned long long vm_path_hash(const char *vmx);
 uint64_t vm_file_stamp(const char *path);
 /* Resolves a registered name, an ID or a path to the absolute path of a .vmx; mem_free() it. */
 int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err *err);
-#define VM_PORTALS_SECTION "iSCSI portals" /* of the shared settings */
+#define VM_TARGET_SECTION "backup targets"
+/* Is @text, as the value of @arg, the name of a backup target? */
+bool vm_arg_names_target(const struct vm_env *env, const struct vm_arg *arg, const char *text);
+/* Or the name, label or UUID of a datastore?  Then it is not a path, whatever the current directory has. */
+bool vm_arg_names_place(const struct vm_env *env, const struct vm_arg *arg, const char *text);
 /* Resolves a datastore's name, label or UUID, or a directory, to an absolute path. */
 int vm_resolve_dir(struct vm_call *c, const char *where, char dir[PATH_MAX]);
 /* Asks every supervisor of this host for its status, and returns those by .vmx path.  One that does not answer within
@@ -160,7 +165,7 @@ void vm_clean_up(const struct vm_env *env, const char *vmx);
 typedef int vm_directory_filler(struct vm_call *c, const char *staged, void *ctx);
 /* Creates @parent/@name, complete or not at all. */
 int vm_create_directory(struct vm_call *c, const char *parent, const char *name, vm_directory_filler *fill, void *ctx);
-/* Can a new VM be created and registered as @name? */
+/* Can a new VM be registered as @name?  vm_file_stem() gives any such name a folder. */
 int vm_check_new_name(struct vm_call *c, const char *name);
 int vm_register_new(struct vm_call *c, const char *vmx, const char *name);
 /* The "recover" function of operations that create a VM: deletes the unfinished ones on all datastores. */
@@ -237,42 +242,14 @@ int vm_fencing_check(const char *const *control_dirs, const struct hv_machine *m
 int vm_fencing_require(const char *const *control_dirs, const struct hv_machine *m, const struct hv_drive *only,
 		       struct err *err);
 
-/* ---- host settings: host.json in the state directory ---- */
+/* ---- this host ---- */
 
-/* The result always has the objects "vms", "networks" and "datastores", keyed by name. */
-int host_state_read(const struct vm_env *env, json_t **state, struct err *err);
-/* A shallow copy of one member.  The file is parsed again only when it has changed.  NULL: there is none, or an error.
- */
-json_t *host_state_member(const struct vm_env *env, const char *key);
-/* The whole state from the same cache, which must not be changed.  It is another object after each change. */
-json_t *host_state_current(const struct vm_env *env);
-/* Calls @edit under a lock, and saves the state if it returns 0. */
-int host_state_edit(struct vm_call *c, int (*edit)(struct vm_call *c, json_t *state));
 /* The autostart settings of the VM @name with the host's defaults, or NULL if it does not start with the host. */
-json_t *vm_autostart_of(const json_t *state, const char *name);
+json_t *vm_autostart_of(const struct vm_host_settings *host, const char *name);
 bool vm_is_clustered(const struct vm_env *env);
 /* No VM starts on a host that is shutting down.  A reboot clears this. */
 int vm_host_set_shutdown(const struct vm_env *env, bool on, struct err *err);
 bool vm_host_is_shutting_down(const struct vm_env *env);
-/* Creates a directory that only its owner can enter, and its missing parents. */
-int vm_make_private_dir(const char *path, struct err *err);
-
-/* ---- shared settings: users, backup jobs and the like.  In a cluster, all hosts have the same. ---- */
-
-/* Returns the entries of @section by name, which must not be changed.  Never waits for a datastore. */
-json_t *vm_shared_read(const struct vm_env *env, const char *section);
-/* Calls @edit under a lock, and saves the section if it returns 0. */
-int vm_shared_edit(struct vm_call *c, const char *section, vm_section_editor *edit);
-/* The member "shared" of @owner, which is host.json or the cluster's configuration, has the sections. */
-json_t *vm_shared_section(json_t *owner, const char *section);
-/* Keeps the entries that name the VM @old in step with the inventory.  @name NULL: it was unregistered. */
-void vm_shared_follow_vm(json_t *owner, const char *old, const char *name);
-/* Checks the argument "name" of a new entry of the kind @noun. */
-int vm_shared_check_name(struct vm_call *c, const char *noun);
-/* An editor that removes the entry "name". */
-vm_section_editor vm_shared_remove;
-/* The position of the string @text in @array, or -1. */
-int string_index(const json_t *array, const char *text);
 
 /* ---- the supervisor process ---- */
 

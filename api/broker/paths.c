@@ -209,12 +209,12 @@ static int check_files_elsewhere(struct channel *c, const char *vmx, json_t *arg
 int check_vm_files(struct channel *c, const char *vm, json_t *settings)
 {
 	json_auto_t *args = json_pack("{s:s, s:O*}", "vm", vm, "settings", settings);
-	json_auto_t *state = host_state_current(hostd_env(c->h));
-	const json_t *vms = json_object_get(state, "vms");
+	CODEC_AUTO struct vm_host_settings state = vm_host_settings(hostd_env(c->h));
+	const json_t *vms = state.vms;
 	const char *name = vm_registered_name(vms, vm), *vmx = js_string(json_object_get(vms, name), "vmx"), *relative;
 	int r;
 
-	if (vmx && json_object_get(json_object_get(state, "cluster_vms"), name) &&
+	if (vmx && json_object_get(state.cluster_vms, name) &&
 	    !js_is(datastore_of(c, vmx, &relative), "state", "online"))
 		return check_files_elsewhere(c, vmx, args);
 	r = check_files(c, json_incref(args));

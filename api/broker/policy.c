@@ -115,11 +115,9 @@ static int check_mount_options(struct channel *c, const char *options)
 
 static bool names_target_or_share(struct channel *c, const struct vm_arg *arg, const char *text)
 {
-	json_auto_t *targets = vm_shared_read(hostd_env(c->h), "backup targets");
-
 	if (arg->flags & VM_ARG_SHARE)
 		return !fnmatch("+([a-zA-Z])://*", text, FNM_EXTMATCH);
-	return arg->flags & VM_ARG_MOUNTED && json_object_get(targets, text);
+	return vm_arg_names_target(hostd_env(c->h), arg, text);
 }
 
 static int check_argument(struct channel *c, const struct vm_arg *arg, json_t *value)

@@ -35,9 +35,8 @@ bool roles_allow_operator(const struct channel *c, const struct vm_op *op)
 /* A VM that only another host knows is asked for by the ID that was granted, since its name may have passed on. */
 static bool admit_vm(const struct channel *c, json_t *args)
 {
-	json_auto_t *state = host_state_current(hostd_env(c->h));
-	const char *vm = js_string(args, "vm") ?: "", *name = vm_registered_name(json_object_get(state, "vms"), vm),
-		   *granted;
+	CODEC_AUTO struct vm_host_settings state = vm_host_settings(hostd_env(c->h));
+	const char *vm = js_string(args, "vm") ?: "", *name = vm_registered_name(state.vms, vm), *granted;
 	json_t *uids = json_object_get(c->identity, "vm_uids"), *uid;
 
 	json_object_foreach(name ? NULL : uids, granted, uid)

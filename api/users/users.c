@@ -9,8 +9,6 @@
 
 #include "common/clock.h"
 
-#define USERS_SECTION "users"
-#define TOKENS_SECTION "API tokens"
 #define TOKEN_BYTES 32u
 #define HEX_TEXT (2 * TOKEN_BYTES + 1)
 #define MIN_PASSWORD 8u
@@ -18,6 +16,48 @@
 #define MAX_DESCRIPTION 256u
 #define MAX_ENTRIES 1000u
 #define MAX_DAYS 3650u
+
+/* A user or an API token. */
+struct account {
+	json_t *json;
+	const char *name, *role, *description, *hash;
+	json_t *vms, *vm_uids; /* of an operator: an array of names, and the IDs by name */
+	uint64_t created_time, expiry_time;
+	uint64_t stamp; /* changes with the hash */
+	bool power_only;
+};
+
+static const struct codec_field account_fields[] = {
+	CODEC_FIELD(struct account, name, 0),
+	CODEC_FIELD(struct account, role, 0),
+	CODEC_FIELD(struct account, description, 0),
+	CODEC_FIELD(struct account, hash, CODEC_SECRET),
+	CODEC_FIELD(struct account, vms, 0),
+	CODEC_FIELD(struct account, vm_uids, CODEC_SECRET),
+	CODEC_FIELD(struct account, created_time, 0),
+	CODEC_FIELD(struct account, expiry_time, 0),
+	CODEC_FIELD(struct account, stamp, CODEC_SECRET),
+	CODEC_FIELD(struct account, power_only, 0),
+};
+static const struct codec account_codec = CODEC(struct account, account_fields);
+
+static const struct vm_section user_section = {
+	.name = "users",
+	.noun = "user",
+	.listing = "user list",
+	.codec = &account_codec,
+	.max_entries = MAX_ENTRIES,
+};
+VM_REGISTER_SECTION(user_section)
+
+static const struct vm_section token_section = {
+	.name = "API tokens",
+	.noun = "token",
+	.listing = "token list",
+	.codec = &account_codec,
+	.max_entries = MAX_ENTRIES,
+};
+VM_REGISTER_SECTION(token_section)
 
 bool users_check_password(json_t *accounts, const char *name, const char *password)
 {
@@ -45,20 +85,20 @@ static char *digest_of(const char *secret, char text[HEX_TEXT])
 	return hex_of(digest, text);
 }
 
-static bool has_expired(const json_t *entry)
+static bool has_expired(const struct account *entry)
 {
-	return js_number(entry, "expiry_time") && js_number(entry, "expiry_time") <= clock_wall_s();
+	return entry->expiry_time && entry->expiry_time <= clock_wall_s();
 }
 
 /* Returns the present names of an operator's VMs.  Access stays with the ID, whichever VM has the name now. */
-static json_t *granted_vms(const struct vm_env *env, const json_t *entry)
+static json_t *granted_vms(const struct vm_env *env, const struct account *entry)
 {
-	json_auto_t *registered = host_state_member(env, "vms");
-	json_t *names = json_deep_copy(json_object_get(entry, "vms"));
+	json_auto_t *registered = vm_host_vms(env);
+	json_t *names = json_deep_copy(entry->vms);
 
 	for (size_t i = json_array_size(names); i-- > 0;) {
 		const char *name = json_string_value(json_array_get(names, i));
-		const char *uid = js_string(json_object_get(entry, "vm_uids"), name);
+		const char *uid = js_string(entry->vm_uids, name);
 		const char *now = vm_name_of_uid(registered, uid);
 
 		if (now)
@@ -70,19 +110,18 @@ static json_t *granted_vms(const struct vm_env *env, const json_t *entry)
 }
 
 /* The power role is stored as a limited operator, because release 0.1.0 lets an unknown role read everything. */
-static bool is_power_only(const json_t *entry)
+static bool is_power_only(const struct account *entry)
 {
-	return js_is(entry, "role", "operator") && js_flag(entry, "power_only");
+	return str_equal(entry->role, "operator") && entry->power_only;
 }
 
 /* Clients see their identity, so it has a stamp in place of the hash. */
-static json_t *identity_of(const struct vm_env *env, const char *section, const json_t *entry)
+static json_t *identity_of(const struct vm_env *env, const struct vm_section *section, const struct account *entry)
 {
 	json_t *identity = json_pack("{s:s+, s:s, s:o*, s:o*, s:{s:s, s:s, s:I}}", "user",
-				     strcmp(section, TOKENS_SECTION) == 0 ? "token:" : "", js_string(entry, "name"),
-				     "role", js_string(entry, "role"), "vms", granted_vms(env, entry), "vm_uids",
-				     json_deep_copy(json_object_get(entry, "vm_uids")), "account", "section", section,
-				     "name", js_string(entry, "name"), "stamp", (json_int_t)js_number(entry, "stamp"));
+				     section == &token_section ? "token:" : "", entry->name, "role", entry->role, "vms",
+				     granted_vms(env, entry), "vm_uids", json_deep_copy(entry->vm_uids), "account",
+				     "section", section->name, "name", entry->name, "stamp", (json_int_t)entry->stamp);
 
 	js_bool(identity, "power_only", is_power_only(entry));
 	return identity;
@@ -90,52 +129,58 @@ static json_t *identity_of(const struct vm_env *env, const char *section, const 
 
 json_t *users_log_in(const struct vm_env *env, const char *name, const char *password)
 {
-	json_auto_t *users = vm_shared_read(env, USERS_SECTION);
+	VM_SETTINGS_AUTO struct vm_settings users = vm_settings_read(env, &user_section);
+	struct account user;
 
-	return users_check_password(users, name, password)
-		       ? identity_of(env, USERS_SECTION, json_object_get(users, name))
-		       : NULL;
+	if (!users_check_password(users.entries, name, password))
+		return NULL;
+	codec_view(&account_codec, json_object_get(users.entries, name), &user);
+	return identity_of(env, &user_section, &user);
 }
 
 json_t *users_find_token(const struct vm_env *env, const char *token)
 {
-	json_auto_t *tokens = vm_shared_read(env, TOKENS_SECTION);
+	VM_SETTINGS_AUTO struct vm_settings tokens = vm_settings_read(env, &token_section);
+	CODEC_AUTO struct account entry = { 0 };
 	char digest[HEX_TEXT];
-	const char *name;
-	json_t *entry;
 
 	digest_of(token, digest);
-	json_object_foreach(tokens, name, entry)
-		if (js_is(entry, "hash", digest) && !has_expired(entry))
-			return identity_of(env, TOKENS_SECTION, entry);
+	while (vm_settings_next(&tokens, &entry))
+		if (str_equal(entry.hash, digest) && !has_expired(&entry))
+			return identity_of(env, &token_section, &entry);
 	return NULL;
 }
 
 bool users_refresh(const struct vm_env *env, json_t *identity)
 {
-	const json_t *account = json_object_get(identity, "account"), *entry;
-	json_auto_t *entries = account ? vm_shared_read(env, js_string(account, "section")) : NULL;
+	const json_t *account = json_object_get(identity, "account");
+	const struct vm_section *section =
+		js_is(account, "section", token_section.name) ? &token_section : &user_section;
+	CODEC_AUTO struct account entry = { 0 };
 
-	entry = json_object_get(entries, js_string(account, "name"));
-	if (!account || !entry || has_expired(entry) || js_number(entry, "stamp") != js_number(account, "stamp"))
-		return !account;
+	if (!account)
+		return true;
+	if (!vm_settings_get(env, section, js_string(account, "name"), &entry) || has_expired(&entry) ||
+	    entry.stamp != js_number(account, "stamp"))
+		return false;
 	json_object_del(identity, "vms");
 	json_object_del(identity, "vm_uids");
-	json_object_update_new(identity, identity_of(env, js_string(account, "section"), entry));
+	json_object_update_new(identity, identity_of(env, section, &entry));
 	return true;
 }
 
 /* ---- operations ---- */
 
-static const char *section_of(const struct vm_call *c)
+static const struct vm_section *section_of(const struct vm_call *c)
 {
-	return strncmp(c->op->name, "user.", 5) == 0 ? USERS_SECTION : TOKENS_SECTION;
+	return strncmp(c->op->name, "user.", 5) == 0 ? &user_section : &token_section;
 }
 
-static int grant_vms(struct vm_call *c, json_t *entry)
+static int grant_vms(struct vm_call *c, struct account *entry)
 {
-	json_auto_t *registered = host_state_member(c->env, "vms");
-	json_t *names = js_arr(entry, "vms"), *uids = js_obj(entry, "vm_uids"), *given;
+	json_auto_t *registered = vm_host_vms(c->env);
+	json_auto_t *names = json_array(), *uids = json_object();
+	json_t *given;
 	size_t i;
 
 	json_array_foreach(json_object_get(c->args, "vms"), i, given) {
@@ -149,69 +194,70 @@ static int grant_vms(struct vm_call *c, json_t *entry)
 		json_array_append_new(names, json_string(name));
 		json_object_set(uids, name, json_object_get(json_object_get(registered, name), "uid"));
 	}
+	entry->vms = names;
+	entry->vm_uids = uids;
+	codec_keep(&account_codec, entry);
 	return 0;
 }
 
-static int set_role(struct vm_call *c, json_t *entry)
+static int set_role(struct vm_call *c, struct account *entry)
 {
 	const bool has_vms = json_object_get(c->args, "vms");
 	int r = 0;
 
 	if (js_is(c->args, "role", "power")) {
-		js_str(entry, "role", "operator");
-		js_bool(entry, "power_only", true);
+		entry->role = "operator";
+		entry->power_only = true;
 	} else if (js_string(c->args, "role")) {
-		js_str(entry, "role", js_string(c->args, "role"));
-		json_object_del(entry, "power_only");
-	} else if (!js_string(entry, "role")) {
-		js_str(entry, "role", has_vms ? "operator" : "read-only");
+		entry->role = js_string(c->args, "role");
+		entry->power_only = false;
+	} else if (!entry->role) {
+		entry->role = has_vms ? "operator" : "read-only";
 	}
-	if (has_vms && !js_is(entry, "role", "operator"))
+	if (has_vms && !str_equal(entry->role, "operator"))
 		return err_set(c->err, ERR_INVALID, "only the operator and power roles are limited to some VMs");
 	if (has_vms)
 		r = grant_vms(c, entry);
-	if (!js_is(entry, "role", "operator")) {
-		json_object_del(entry, "vms");
-		json_object_del(entry, "vm_uids");
-	} else if (!json_array_size(json_object_get(entry, "vms"))) {
+	if (!str_equal(entry->role, "operator")) {
+		entry->vms = NULL;
+		entry->vm_uids = NULL;
+	} else if (!json_array_size(entry->vms)) {
 		vm_warn(c, "the account has no VM yet");
 	}
 	return r;
 }
 
-/* c->result has the new "hash", if there is one. */
-static int store_entry(struct vm_call *c, json_t *entries)
+static int edit_account(struct vm_call *c, void *record, void *hash)
 {
-	const char *name = js_string(c->args, "name");
-	const bool adding = c->op != vm_op_named("user.set");
-	json_t *entry = json_object_get(entries, name);
+	struct account *entry = record;
 
-	if (adding && entry)
-		return err_set(c->err, ERR_EXISTS, "\"%s\" exists; choose another name", name);
-	if (!adding && !entry)
-		return err_set(c->err, ERR_NOT_FOUND, "there is no user \"%s\"; see 'hv user list'", name);
-	if (adding && json_object_size(entries) == MAX_ENTRIES)
-		return err_set(c->err, ERR_RANGE, "there can be %u %s; remove one", MAX_ENTRIES, section_of(c));
-	if (adding)
-		json_object_set_new(
-			entries, name,
-			entry = json_pack("{s:s, s:I}", "name", name, "created_time", (json_int_t)clock_wall_s()));
-	if (!json_object_set(entry, "hash", json_object_get(c->result, "hash")))
-		js_u64(entry, "stamp", clock_wall_us());
-	json_object_set(entry, "description", json_object_get(c->args, "description"));
+	if (!entry->name) {
+		entry->name = js_string(c->args, "name");
+		entry->created_time = clock_wall_s();
+	}
+	if (hash) {
+		entry->hash = hash;
+		entry->stamp = clock_wall_us();
+	}
+	entry->description = js_string(c->args, "description") ?: entry->description;
 	if (js_number(c->args, "days"))
-		js_u64(entry, "expiry_time", clock_wall_s() + js_number(c->args, "days") * 86400);
+		entry->expiry_time = clock_wall_s() + js_number(c->args, "days") * 86400;
 	return set_role(c, entry);
 }
 
-static int store(struct vm_call *c, const char *noun)
+/* @hash NULL: it stays. */
+static int store(struct vm_call *c, const char *hash)
 {
-	int r = vm_shared_check_name(c, noun);
+	const struct vm_settings_change change = {
+		.section = section_of(c),
+		.name = js_string(c->args, "name"),
+		.mode = c->op == vm_op_named("user.set") ? VM_SETTINGS_CHANGE : VM_SETTINGS_ADD,
+		.edit = edit_account,
+		.ctx = (void *)hash,
+	};
+	const int r = vm_settings_check_name(c, change.section, change.name);
 
-	if (!r)
-		r = vm_shared_edit(c, section_of(c), store_entry);
-	json_object_del(c->result, "hash");
-	return r;
+	return r ? r : vm_settings_change(c, &change);
 }
 
 static int op_store_user(struct vm_call *c)
@@ -225,7 +271,7 @@ static int op_store_user(struct vm_call *c)
 	if (strlen(js_string(c->args, "description") ?: "") > MAX_DESCRIPTION)
 		return err_set(c->err, ERR_RANGE, "a description can have at most %u bytes", MAX_DESCRIPTION);
 	if (!password)
-		return store(c, "user");
+		return store(c, NULL);
 	if (strlen(password) < MIN_PASSWORD || strlen(password) > MAX_PASSWORD)
 		return err_set(c->err, ERR_RANGE, "a password must have %u to %u bytes", MIN_PASSWORD, MAX_PASSWORD);
 	hash = data && crypt_gensalt_rn(NULL, 0, NULL, 0, salt, sizeof(salt))
@@ -233,8 +279,7 @@ static int op_store_user(struct vm_call *c)
 		       : NULL;
 	if (!hash)
 		return err_sys(c->err, errno, "cannot hash the password");
-	js_str(c->result, "hash", hash);
-	return store(c, "user");
+	return store(c, hash);
 }
 
 static int op_create_token(struct vm_call *c)
@@ -247,31 +292,27 @@ static int op_create_token(struct vm_call *c)
 	if (gnutls_rnd(GNUTLS_RND_KEY, bytes, sizeof(bytes)))
 		return err_set(c->err, ERR_SYSTEM, "cannot get random bytes for the token");
 	json_object_set_new(c->result, "token", json_sprintf(USERS_TOKEN_START "%s", hex_of(bytes, text)));
-	js_str(c->result, "hash", digest_of(js_string(c->result, "token") ?: "", text));
-	return store(c, "token");
+	return store(c, digest_of(js_string(c->result, "token") ?: "", text));
 }
 
 static int op_remove(struct vm_call *c)
 {
-	return vm_shared_edit(c, section_of(c), vm_shared_remove);
+	return vm_settings_remove(c, section_of(c), js_string(c->args, "name"));
 }
 
 static int op_list(struct vm_call *c)
 {
-	json_auto_t *entries = vm_shared_read(c->env, section_of(c));
-	json_t *list = js_arr(c->result, c->op == vm_op_named("user.list") ? "users" : "tokens"), *entry;
-	const char *name;
+	VM_SETTINGS_AUTO struct vm_settings all = vm_settings_read(c->env, section_of(c));
+	json_t *list = js_arr(c->result, all.section == &user_section ? "users" : "tokens");
+	CODEC_AUTO struct account entry = { 0 };
 
-	json_object_foreach(entries, name, entry) {
-		json_t *shown = json_deep_copy(entry);
+	while (vm_settings_next(&all, &entry)) {
+		json_t *shown = codec_encode_public(&account_codec, &entry);
 
-		json_object_del(shown, "hash");
-		json_object_del(shown, "stamp");
-		json_object_del(shown, "vm_uids");
 		json_object_del(shown, "power_only");
-		if (is_power_only(entry))
+		if (is_power_only(&entry))
 			js_str(shown, "role", "power");
-		json_object_set_new(shown, "vms", granted_vms(c->env, entry));
+		json_object_set_new(shown, "vms", granted_vms(c->env, &entry));
 		json_array_append_new(list, shown);
 	}
 	return 0;

@@ -43,15 +43,15 @@ static bool split_url(const char *url, struct offsite_address *a)
 }
 
 /* Without its own credentials for S3, restic would ask the metadata service of a cloud for some. */
-static const char *credential_problem(const json_t *repository, const struct offsite_address *a)
+static const char *credential_problem(const struct offsite_repository *repository, const struct offsite_address *a)
 {
-	const char *user = js_string(repository, "user") ?: "";
-	const char *secret = js_string(repository, "secret") ?: "";
-	const char *host_key = js_string(repository, "host_key");
+	const char *user = repository->user ?: "";
+	const char *secret = repository->secret ?: "";
+	const char *host_key = repository->host_key;
 
-	if (js_string(repository, "ca") && !a->tls)
+	if (repository->ca && !a->tls)
 		return "a CA certificate applies only to an https URL";
-	if (js_string(repository, "region") && a->kind != OFFSITE_S3)
+	if (repository->region && a->kind != OFFSITE_S3)
 		return "a region applies only to S3";
 	if (host_key && a->kind != OFFSITE_SFTP)
 		return "a host key applies only to SFTP";
@@ -70,11 +70,11 @@ static const char *credential_problem(const json_t *repository, const struct off
 	return NULL;
 }
 
-int offsite_address_parse(const json_t *repository, struct offsite_address *address, struct err *err)
+int offsite_address_parse(const struct offsite_repository *repository, struct offsite_address *address, struct err *err)
 {
 	const char *problem;
 
-	if (!split_url(js_string(repository, "url") ?: "", address))
+	if (!split_url(repository->url ?: "", address))
 		return err_set(err, ERR_INVALID,
 			       "the repository's URL must be rest:https://HOST/PATH, s3:https://HOST/BUCKET or "
 			       "sftp://HOST/PATH; give the user and the secret separately");

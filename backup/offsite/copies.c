@@ -28,6 +28,9 @@ void offsite_copy_describe(const struct offsite_copy *copy, json_t *args)
 	js_u64(about, "backup", copy->backup);
 	js_u64(about, "taken_us", copy->taken_us);
 	js_u64(about, "files", copy->files);
+	js_str(about, "site", copy->site);
+	js_u64(about, "claimed_us", copy->claimed_us);
+	json_object_set_new(about, "utc_offset_s", json_integer(copy->utc_offset_s));
 	len = json_dumpb(about, text, sizeof(text), JSON_COMPACT);
 	encoded = base64_encode(text, (size_t)min_u64(len, sizeof(text)));
 	json_array_append_new(args, json_sprintf("--tag=" TAG "%s", json_string_value(encoded)));
@@ -63,7 +66,10 @@ static bool parse_copy(const json_t *snapshot, struct offsite_copy *copy)
 				       .follows = js_number(about, "follows"),
 				       .backup = js_number(about, "backup"),
 				       .taken_us = js_number(about, "taken_us"),
+				       .claimed_us = js_number(about, "claimed_us"),
+				       .utc_offset_s = (int32_t)js_number(about, "utc_offset_s"),
 				       .files = js_number(about, "files") };
+	js_get(about, "site", copy->site, sizeof(copy->site));
 	js_get(snapshot, "id", copy->id, sizeof(copy->id));
 	js_get(about, "job", copy->job, sizeof(copy->job));
 	js_get(about, "set", copy->set, sizeof(copy->set));
@@ -236,6 +242,8 @@ static int work_list(struct vm_call *c)
 		js_str(item, "job", copy->job);
 		js_str(item, "kind", copy->backup ? "vm" : "configuration");
 		js_u64(item, "time", copy->taken_us / 1000000);
+		if (*copy->site)
+			js_str(item, "site", copy->site);
 		if (!copy->backup)
 			continue;
 		js_str(item, "vm", copy->vm);
@@ -246,10 +254,10 @@ static int work_list(struct vm_call *c)
 
 static int op_list(struct vm_call *c)
 {
-	json_auto_t *repository = NULL;
+	CODEC_AUTO struct offsite_repository repository = { 0 };
 	const int r = offsite_repository_find(c, js_string(c->args, "name"), &repository);
 
-	return r ? r : offsite_work(c, "worker.offsite-list", repository, NULL, NULL);
+	return r ? r : offsite_work(c, "worker.offsite-list", &repository, NULL, NULL);
 }
 
 static const struct vm_op operations[] = {
@@ -257,7 +265,7 @@ static const struct vm_op operations[] = {
 	  .summary = "list the copies in an off-site repository",
 	  .args = VM_ARGS(OFFSITE_NAME_ARG),
 	  .flags = VM_OP_API | VM_OP_ADMIN | VM_OP_UNHURRIED,
-	  .output = "copies: ID=id JOB=job KIND=kind VM=vm TIME (UTC)=time BACKUP=backup",
+	  .output = "copies: ID=id JOB=job KIND=kind VM=vm TIME (UTC)=time BACKUP=backup SITE=site",
 	  .run = op_list },
 	{ .name = "worker.offsite-list", .args = VM_ARGS(BACKUP_JOB_ARG), .run = work_list },
 };

@@ -7,6 +7,7 @@ struct fetch {
 	struct offsite *o;
 	const char *target;
 	struct offsite_copies all;
+	uint64_t at; /* later copies are not taken */
 	size_t sets, failures;
 	struct err first_failure;
 };
@@ -111,7 +112,7 @@ static int accept_present(const struct receiving *v, const struct offsite_copy *
 
 	report_backup(v, copy, id);
 	backup_set_read(v->o->c, NULL, v->dir, &set);
-	if (js_number(set.description, "id") >= id)
+	if (set.description.id >= id)
 		return 0;
 	r = offsite_catalog_load(v->o, copy, &catalog);
 	return r ? r : describe_set(v, catalog, copy, id);
@@ -207,6 +208,17 @@ static bool is_wanted(const json_t *args, const struct offsite_copy *last)
 	       (!json_array_size(vms) || !last->backup || string_index(vms, last->vm) >= 0);
 }
 
+/* A copy of the configuration also has the earlier ones, so the first one after the time is taken. */
+static struct offsite_copies series_until(struct offsite_copies series, uint64_t at)
+{
+	const size_t all = series.n;
+
+	while (series.n && series.copy[series.n - 1].taken_us / 1000000 > at)
+		series.n--;
+	series.n += series.n < all && !series.copy->backup;
+	return series;
+}
+
 static int select_copies(struct fetch *f, struct offsite_copies series)
 {
 	struct offsite_copy *newest;
@@ -228,7 +240,7 @@ static int fetch_series(struct fetch *f, struct offsite_copies series)
 	int r = 0;
 
 	if (is_wanted(f->o->c->args, last))
-		r = note_failure(f, last, select_copies(f, series));
+		r = note_failure(f, last, select_copies(f, series_until(series, f->at)));
 	for (size_t i = 0; i < series.n; i++)
 		if (series.copy[i].selected)
 			chosen = &series.copy[i];
@@ -298,12 +310,14 @@ static int fetch_all(struct fetch *f)
 
 static int work_fetch(struct vm_call *c)
 {
-	const json_t *job = json_object_get(c->args, "job");
+	const struct backup_job job = backup_job_given(c);
 	OFFSITE_AUTO struct offsite o = { 0 };
-	struct fetch f = { .o = &o, .target = js_string(job, "target") };
+	struct fetch f = { .o = &o, .target = job.target };
 	char unused[PATH_MAX];
-	int r = backup_target_open(c->env, job, unused, c->err);
+	int r = backup_target_open(c->env, &job, unused, c->err);
 
+	if (!r)
+		r = backup_parse_at(c, &f.at);
 	if (!r)
 		r = offsite_open(c, &o);
 	if (!r)
@@ -320,18 +334,22 @@ static int work_fetch(struct vm_call *c)
 
 static int op_fetch(struct vm_call *c)
 {
-	json_auto_t *job = json_pack("{s:s, s:O}", "name", "", "target", json_object_get(c->args, "dir"));
-	json_auto_t *repository = NULL;
+	CODEC_AUTO struct backup_job job = { .name = "", .target = js_string(c->args, "dir") };
+	uint64_t unused;
+	CODEC_AUTO struct offsite_repository repository = { 0 };
 	int r = offsite_repository_find(c, js_string(c->args, "name"), &repository);
 
 	if (!r && json_array_size(json_object_get(c->args, "ids")) &&
-	    (js_flag(c->args, "all") || json_object_get(c->args, "jobs") || json_object_get(c->args, "vms")))
+	    (js_flag(c->args, "all") || js_string(c->args, "at") || json_object_get(c->args, "jobs") ||
+	     json_object_get(c->args, "vms")))
 		r = err_set(c->err, ERR_INVALID, "select the copies either by their IDs, or by job, VM and age");
 	if (!r)
-		r = backup_target_prepare(c, job);
+		r = backup_parse_at(c, &unused);
+	if (!r)
+		r = backup_target_prepare(c, &job);
 	if (r)
 		return r;
-	return offsite_work(c, "worker.offsite-fetch", repository, job, json_deep_copy(c->args));
+	return offsite_work(c, "worker.offsite-fetch", &repository, &job, json_deep_copy(c->args));
 }
 
 /* clang-format off */
@@ -339,6 +357,7 @@ static int op_fetch(struct vm_call *c)
 	OFFSITE_NAME_ARG, \
 	{ "dir", VM_ARG_DIRECTORY, VM_ARG_MAIN | VM_ARG_MOUNTED, "DIR", NULL }, \
 	{ "all", VM_ARG_FLAG, 0, NULL, "also the older backups (default: the newest of each VM)" }, \
+	{ "at", VM_ARG_TEXT, 0, "TIME", "the newest up to this date or time in UTC" }, \
 	{ "jobs", VM_ARG_NAMES, 0, "JOB,...", "only the copies of these jobs" }, \
 	{ "vms", VM_ARG_NAMES, 0, "VM,...", "only the copies of these VMs" }, \
 	{ "ids", VM_ARG_NAMES, 0, "ID,...", "exactly these copies" }, \

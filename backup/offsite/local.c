@@ -33,7 +33,7 @@ static bool add_backup(void *ctx, const struct snap_backup_info *info)
 		return false;
 	}
 	list->backup = all;
-	all[list->n++] = (struct offsite_backup){ info->id, info->created_us, broken };
+	all[list->n++] = (struct offsite_backup){ info->id, info->created_us, broken, info->utc_offset_s };
 	if (!broken)
 		err_clear(&list->problem);
 	return true;

@@ -14,7 +14,6 @@
 #include "backup/private.h"
 #include "backup/worker.h"
 
-#define OFFSITE_SECTION "backup offsite"
 #define OFFSITE_VERSION 1
 #define OFFSITE_VIEW "/run/lunette-offsite" /* the directory in every snapshot */
 #define OFFSITE_CATALOG "catalog.json"
@@ -29,9 +28,10 @@
 
 /* ---- repository.c, in the host daemon ---- */
 
-int offsite_repository_find(struct vm_call *c, const char *name, json_t **repository);
+int offsite_repository_find(struct vm_call *c, const char *name, struct offsite_repository *repository);
 /* Runs @operation in a worker, as a step of @c.  @job NULL: it needs no target.  Steals @args. */
-int offsite_work(struct vm_call *c, const char *operation, json_t *repository, const json_t *job, json_t *args);
+int offsite_work(struct vm_call *c, const char *operation, const struct offsite_repository *repository,
+		 const struct backup_job *job, json_t *args);
 
 /* ---- address.c ---- */
 
@@ -46,13 +46,14 @@ struct offsite_address {
 	const char *path;
 };
 /* Also checks that the repository has the credentials which its kind needs, and no others. */
-int offsite_address_parse(const json_t *repository, struct offsite_address *address, struct err *err);
+int offsite_address_parse(const struct offsite_repository *repository, struct offsite_address *address,
+			  struct err *err);
 
 /* ---- session.c ---- */
 
 struct offsite {
 	struct vm_call *c;
-	json_t *repository;
+	struct offsite_repository repository;
 	const char *name;
 	uint64_t timeout_s;
 	struct snap_backup_keep keep;
@@ -104,6 +105,8 @@ struct offsite_command {
 int offsite_restic(struct offsite *o, struct offsite_command command);
 /* Whether the last call printed @text as an error.  restic exits with 0 after some errors. */
 bool offsite_restic_said(const struct offsite *o, const char *text);
+/* The errors of the last call, or NULL; mem_free() them. */
+char *offsite_restic_errors(const struct offsite *o);
 /* Would that error also stop the work on other VMs? */
 bool offsite_is_fatal(int r);
 
@@ -117,6 +120,9 @@ struct offsite_copy {
 	uint64_t sequence; /* in its series */
 	uint64_t follows;  /* the sequence of the last complete copy before it */
 	uint64_t backup, taken_us, files;
+	int32_t utc_offset_s;
+	char site[VM_SITE_ID_TEXT]; /* that wrote it; "": unknown */
+	uint64_t claimed_us;
 	bool incomplete, selected;
 };
 /* Sorted by series, and then by sequence.  The same type holds one series, as a part of such an array. */
@@ -153,6 +159,7 @@ struct offsite_backups {
 		uint32_t id;
 		uint64_t taken_us;
 		bool broken; /* it is damaged, or needs one that is */
+		int32_t utc_offset_s;
 	} * backup;
 	size_t n;
 	struct err problem; /* with a manifest after the last good backup; errnum 0: none */
@@ -165,6 +172,11 @@ struct offsite_copy *offsite_copy_of(struct offsite_copies series, const struct 
 /* Between the saved configuration in @dir and a catalog.  Existing files stay. */
 int offsite_site_pack(const char *dir, json_t **catalog, struct err *err);
 int offsite_site_unpack(const char *dir, const json_t *catalog, struct err *err);
+
+/* ---- verify.c ---- */
+
+/* Reads the parts of the repository that are due.  Damage is not an error, but sets the result "damage". */
+int offsite_verify_due(struct offsite *o);
 
 /* ---- retention.c ---- */
 

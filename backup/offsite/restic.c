@@ -159,10 +159,16 @@ static int explain(const struct offsite *o, const struct offsite_command *comman
 		       json_string_value(json_array_get(command->args, 0)), o->name, quote(o, text));
 }
 
-bool offsite_restic_said(const struct offsite *o, const char *text)
+char *offsite_restic_errors(const struct offsite *o)
 {
 	FD_AUTO int errors = open(o->errors, O_RDONLY | O_CLOEXEC);
-	MEM_AUTO char *message = errors < 0 ? NULL : read_end(errors, MIB);
+
+	return errors < 0 ? NULL : read_end(errors, MIB);
+}
+
+bool offsite_restic_said(const struct offsite *o, const char *text)
+{
+	MEM_AUTO char *message = offsite_restic_errors(o);
 
 	return message && strstr(message, text);
 }

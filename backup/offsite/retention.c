@@ -4,57 +4,30 @@
  * order of sending or in the order of time.  Doubtful times, and the latest two periods, use up no rule.
  */
 #include <stdlib.h>
-#include <time.h>
 
 #include "backup/offsite/offsite.h"
 
-#define DAY_S 86400u
 #define IDS_PER_CALL 1000u
 
-enum rule { RULE_LAST, RULE_DAILY, RULE_WEEKLY, RULE_MONTHLY };
-
-/* In UTC.  Weeks begin on Monday, and 1970 began on a Thursday. */
-static uint64_t period_of(const struct offsite_copy *copy, enum rule rule)
+/* A copy does not record the longest step of the clock, so any jump is allowed for. */
+static void keep_by_rules(struct offsite_copy **copies, size_t n, const struct snap_backup_keep *keep,
+			  uint64_t trusted_us)
 {
-	const time_t seconds = (time_t)(copy->taken_us / 1000000);
-	struct tm tm = { 0 };
+	MEM_AUTO struct snap_retention_item *items = mem_calloc(n + 1, sizeof(*items));
+	const struct snap_retention rules = { *keep, trusted_us, UINT64_MAX };
+	uint32_t number = 0;
 
-	switch (rule) {
-	case RULE_DAILY:
-		return (uint64_t)seconds / DAY_S;
-	case RULE_WEEKLY:
-		return ((uint64_t)seconds / DAY_S + 3) / 7;
-	case RULE_MONTHLY:
-		gmtime_r(&seconds, &tm);
-		return (uint64_t)tm.tm_year * 12 + (uint64_t)tm.tm_mon;
-	default:
-		return copy->taken_us;
+	for (size_t i = 0; items && i < n; i++) {
+		number += !i || copies[i]->taken_us != copies[i - 1]->taken_us;
+		items[i] = (struct snap_retention_item){ .number = number,
+							 .created_us = copies[i]->taken_us,
+							 .utc_offset_s = copies[i]->utc_offset_s };
 	}
-}
-
-static void keep_by_rule(struct offsite_copy **copies, size_t n, enum rule rule, uint64_t count)
-{
-	uint64_t last = UINT64_MAX;
-
-	if (count && rule != RULE_LAST)
-		count += SNAP_BACKUP_SPARE_PERIODS;
-	while (n-- && count) {
-		const uint64_t period = period_of(copies[n], rule);
-
-		if (period == last)
-			continue;
-		copies[n]->selected = false;
-		last = period;
-		count--;
-	}
-}
-
-static void keep_by_rules(struct offsite_copy **copies, size_t n, const struct snap_backup_keep *keep)
-{
-	keep_by_rule(copies, n, RULE_LAST, keep->last);
-	keep_by_rule(copies, n, RULE_DAILY, keep->daily);
-	keep_by_rule(copies, n, RULE_WEEKLY, keep->weekly);
-	keep_by_rule(copies, n, RULE_MONTHLY, keep->monthly);
+	if (items)
+		snap_retention_apply(&rules, items, n);
+	for (size_t i = 0; i < n; i++)
+		if (!items || items[i].kept)
+			copies[i]->selected = false;
 }
 
 static int by_time(const void *x, const void *y)
@@ -83,9 +56,9 @@ void offsite_select_expired(struct offsite_copies series, const struct snap_back
 		if (copy->selected)
 			judged[n++] = copy;
 	}
-	keep_by_rules(judged, n, keep);
+	keep_by_rules(judged, n, keep, trusted_us);
 	qsort(judged, n, sizeof(*judged), by_time);
-	keep_by_rules(judged, n, keep);
+	keep_by_rules(judged, n, keep, trusted_us);
 }
 
 /* Incomplete snapshots go first, because only the copies after them tell what they are. */
@@ -99,8 +72,11 @@ static int forget(struct offsite *o, const struct offsite_copies *all, bool inco
 		for (; i < all->n && json_array_size(args) <= IDS_PER_CALL; i++)
 			if (all->copy[i].incomplete == incomplete && (incomplete || all->copy[i].selected))
 				json_array_append_new(args, json_string(all->copy[i].id));
-		if (json_array_size(args) > 1)
-			r = offsite_restic(o, (struct offsite_command){ .phase = "remove", .args = json_incref(args) });
+		if (json_array_size(args) == 1)
+			break;
+		r = offsite_restic(o, (struct offsite_command){ .phase = "remove", .args = json_incref(args) });
+		if (!r && offsite_restic_said(o, "unable to remove"))
+			r = err_set(o->c->err, ERR_CHILD, "the server of \"%s\" has refused to remove copies", o->name);
 	}
 	if (r == -EIO)
 		err_wrap(o->c->err, "if the server is append-only, remove copies there and set no retention here");
@@ -149,12 +125,14 @@ static int work_delete(struct vm_call *c)
 
 static int op_delete(struct vm_call *c)
 {
-	json_auto_t *repository = NULL;
-	const int r = offsite_repository_find(c, js_string(c->args, "name"), &repository);
+	CODEC_AUTO struct offsite_repository repository = { 0 };
+	int r = offsite_repository_find(c, js_string(c->args, "name"), &repository);
 
+	if (!r)
+		r = backup_refuse_in_rehearsal(c);
 	if (r)
 		return r;
-	return offsite_work(c, "worker.offsite-delete", repository, NULL,
+	return offsite_work(c, "worker.offsite-delete", &repository, NULL,
 			    json_pack("{s:O}", "ids", json_object_get(c->args, "ids")));
 }
 

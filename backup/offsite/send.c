@@ -4,6 +4,7 @@
 
 #include "backup/offsite/offsite.h"
 #include "backup/runs.h"
+#include "backup/site/site.h"
 
 #define MIN_REPACK_BYTES (32 * MIB) /* two of restic's pack files */
 
@@ -15,7 +16,7 @@ struct current {
 
 struct run {
 	struct offsite *o;
-	const char *job;
+	const struct backup_job *job;
 	char dir[PATH_MAX];
 	struct offsite_copies before; /* the repository at the start */
 	struct current *current;
@@ -127,6 +128,7 @@ static int export_backup(struct sending *s, const struct offsite_backup *backup)
 	json_object_set(snap_export_catalog(export), "set", s->description);
 	s->next.backup = backup->id;
 	s->next.taken_us = backup->taken_us;
+	s->next.utc_offset_s = backup->utc_offset_s;
 	files = snap_export_files(export, &n);
 	r = upload(s, snap_export_catalog(export), files, n);
 	snap_export_close(export);
@@ -160,11 +162,22 @@ static int send_backup(struct sending *s, const struct offsite_backup *backup)
 /* Needs the key in s->next.  A last copy that cannot be read is not built on, but not declared incomplete either. */
 static int continue_series(struct sending *s)
 {
+	const struct backup_job *job = s->run->job;
 	struct offsite_copy *newest;
 	int r;
 
 	s->series = offsite_series(&s->run->before, &s->next);
-	s->next.sequence = s->series.n ? s->series.copy[s->series.n - 1].sequence + 1 : 1;
+	s->next.sequence = 1;
+	s->next.claimed_us = job->claimed_us;
+	if (s->series.n) {
+		const struct offsite_copy *last = &s->series.copy[s->series.n - 1];
+
+		r = backup_check_writer(job, last->site, last->claimed_us, "its off-site copies", s->run->o->c->err);
+		if (r)
+			return r;
+		s->next.sequence += last->sequence;
+		s->next.claimed_us = job->claimed_us ?: last->claimed_us;
+	}
 	r = offsite_series_newest(s->run->o, s->series, &newest);
 	if (offsite_is_fatal(r))
 		return r;
@@ -222,23 +235,28 @@ static void note_current(const struct sending *s, uint64_t trusted_us)
 }
 
 /* As for the job's own retention, which has it in whole seconds. */
-static uint64_t trusted_time(const struct vm_call *c, const struct backup_set *set)
+static uint64_t trusted_time(const struct backup_job *job, const struct backup_set *set)
 {
-	return backup_retention_rules(json_object_get(c->args, "job"), set).trusted_us + 1000000;
+	return backup_retention_rules(job, set).trusted_us + 1000000;
 }
 
 static int send_vm(struct sending *s)
 {
 	BACKUP_SET_AUTO struct backup_set set = { 0 };
+	struct vm_call *c = s->run->o->c;
 	int r;
 
-	backup_set_read(s->run->o->c, NULL, s->dir, &set);
-	s->description = set.description;
+	backup_set_read(c, NULL, s->dir, &set);
+	if (backup_set_check_writer(s->run->job, &set, c->err)) {
+		vm_warn(c, "%s", c->err->msg);
+		return 0;
+	}
+	s->description = set.description.json;
 	memcpy(s->next.owner, set.owner, VM_UID_TEXT);
-	js_get(set.description, "name", s->next.vm, sizeof(s->next.vm));
+	js_get(set.description.json, "name", s->next.vm, sizeof(s->next.vm));
 	r = send_backups(s);
 	if (!r && !set.mixed)
-		note_current(s, trusted_time(s->run->o->c, &set));
+		note_current(s, trusted_time(s->run->job, &set));
 	return r;
 }
 
@@ -250,7 +268,7 @@ static int send_site(struct sending *s)
 	char *text = NULL;
 	int r = offsite_site_pack(s->dir, &catalog, c->err);
 
-	snprintf(s->next.owner, VM_UID_TEXT, "%" PRIu64, js_number(json_object_get(c->args, "job"), "created_us"));
+	snprintf(s->next.owner, VM_UID_TEXT, "%" PRIu64, s->run->job->created_us);
 	snprintf(s->next.vm, sizeof(s->next.vm), "the configuration");
 	s->next.taken_us = clock_wall_us();
 	if (r || !json_object_size(json_object_get(catalog, "files")))
@@ -274,7 +292,8 @@ static int send_set(struct run *run, const char *name)
 	int r = 0;
 
 	path_format(s.dir, "%s/%s", run->dir, name);
-	snprintf(s.next.job, sizeof(s.next.job), "%s", run->job);
+	snprintf(s.next.job, sizeof(s.next.job), "%s", run->job->name);
+	snprintf(s.next.site, sizeof(s.next.site), "%s", run->job->site);
 	snprintf(s.next.set, sizeof(s.next.set), "%s", name);
 	if (strcmp(name, OFFSITE_SITE_SET) == 0)
 		r = send_site(&s);
@@ -334,6 +353,8 @@ static int send_job(struct run *run)
 		return r;
 	if (offsite_has_rules(&run->o->keep))
 		r = apply_retention(run);
+	if (!r && !run->failures)
+		r = offsite_verify_due(run->o);
 	if (!run->failures)
 		return r;
 	*err = run->first_failure;
@@ -343,10 +364,10 @@ static int send_job(struct run *run)
 
 static int work_send(struct vm_call *c)
 {
-	const json_t *job = json_object_get(c->args, "job");
+	const struct backup_job job = backup_job_given(c);
 	OFFSITE_AUTO struct offsite o = { 0 };
-	struct run run = { .o = &o, .job = js_string(job, "name"), .full = js_flag(c->args, "full") };
-	int r = backup_target_open(c->env, job, run.dir, c->err);
+	struct run run = { .o = &o, .job = &job, .full = js_flag(c->args, "full") };
+	int r = backup_target_open(c->env, &job, run.dir, c->err);
 
 	js_u64(c->result, "removed", 0);
 	if (!r)
@@ -361,30 +382,41 @@ static int work_send(struct vm_call *c)
 	return r;
 }
 
-static int start_worker(struct vm_call *c, const json_t *job, const char *name)
+static int start_worker(struct vm_call *c, const struct backup_job *job, const char *name)
 {
-	json_auto_t *repository = NULL;
-	const int r = offsite_repository_find(c, name, &repository);
+	CODEC_AUTO struct offsite_repository repository = { 0 };
+	int r = offsite_repository_find(c, name, &repository);
+	const char *damage;
 
-	if (r)
-		return r;
-	return offsite_work(c, "worker.offsite-send", repository, job,
-			    json_pack("{s:b}", "full", js_flag(c->args, "full")));
+	if (!r)
+		r = backup_refuse_in_rehearsal(c);
+	if (!r && c->op == vm_op_named("backup.offsite.send"))
+		r = backup_site_seal_for(c, job, repository.password);
+	if (!r)
+		r = offsite_work(
+			c, "worker.offsite-send", &repository, job,
+			json_pack("{s:b, s:I}", "full", js_flag(c->args, "full"), "time", (json_int_t)clock_wall_s()));
+	damage = js_string(c->result, "damage");
+	if (damage) {
+		vm_warn(c, "%s", damage);
+		hostd_event(hostd_of(c), "backup.damaged", name, "%s", damage);
+	}
+	return r;
 }
 
 static int op_run(struct vm_call *c)
 {
-	const json_t *job = json_object_get(c->args, "job");
+	const struct backup_job job = backup_job_given(c);
 
-	return start_worker(c, job, js_string(job, "offsite") ?: "");
+	return start_worker(c, &job, job.offsite ?: "");
 }
 
 static int op_send(struct vm_call *c)
 {
-	json_auto_t *job = NULL;
+	CODEC_AUTO struct backup_job job = { 0 };
 	const int r = backup_job_find(c, js_string(c->args, "job"), &job);
 
-	return r ? r : start_worker(c, job, js_string(c->args, "name"));
+	return r ? r : start_worker(c, &job, js_string(c->args, "name"));
 }
 
 static const struct vm_op operations[] = {
@@ -400,7 +432,7 @@ static const struct vm_op operations[] = {
 	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED,
 	  .run = op_run },
 	{ .name = "worker.offsite-send",
-	  .args = VM_ARGS(BACKUP_JOB_ARG, VM_ARG("full", VM_ARG_FLAG, 0)),
+	  .args = VM_ARGS(BACKUP_JOB_ARG, VM_ARG("full", VM_ARG_FLAG, 0), VM_ARG("time", VM_ARG_NUMBER, 0)),
 	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED,
 	  .run = work_send },
 };

@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "backup/offsite/offsite.h"
+#include "backup/runs.h"
 
 #define HOST_ALIAS "offsite"
 
@@ -57,10 +58,10 @@ static int prepare_rest(struct offsite *o, const struct offsite_address *a)
 {
 	MEM_AUTO char *user = NULL, *url = NULL;
 
-	if (!js_string(o->repository, "user"))
+	if (!o->repository.user)
 		return 0;
-	user = percent_encoded(js_string(o->repository, "user"));
-	o->url_secret = percent_encoded(js_string(o->repository, "secret"));
+	user = percent_encoded(o->repository.user);
+	o->url_secret = percent_encoded(o->repository.secret);
 	if (user && o->url_secret)
 		url = str_fmt("%s%s:%s@%s", a->scheme, user, o->url_secret, a->rest);
 	return set_variable("RESTIC_REPOSITORY", url, o->c->err);
@@ -68,12 +69,12 @@ static int prepare_rest(struct offsite *o, const struct offsite_address *a)
 
 static int prepare_s3(struct offsite *o)
 {
-	int r = set_variable("AWS_ACCESS_KEY_ID", js_string(o->repository, "user"), o->c->err);
+	int r = set_variable("AWS_ACCESS_KEY_ID", o->repository.user, o->c->err);
 
 	if (!r)
-		r = set_variable("AWS_SECRET_ACCESS_KEY", js_string(o->repository, "secret"), o->c->err);
+		r = set_variable("AWS_SECRET_ACCESS_KEY", o->repository.secret, o->c->err);
 	if (!r)
-		r = set_variable("AWS_DEFAULT_REGION", js_string(o->repository, "region") ?: "", o->c->err);
+		r = set_variable("AWS_DEFAULT_REGION", o->repository.region ?: "", o->c->err);
 	return r;
 }
 
@@ -98,10 +99,10 @@ static int prepare_sftp(struct offsite *o, const struct offsite_address *a)
 {
 	MEM_AUTO char *url = str_fmt("sftp:" HOST_ALIAS ":%s", a->path + (strncmp(a->path, "/~/", 3) == 0 ? 3 : 0));
 	char key[PATH_MAX], hosts[PATH_MAX];
-	int r = memory_file(js_string(o->repository, "secret"), key, o->c->err);
+	int r = memory_file(o->repository.secret, key, o->c->err);
 
 	if (!r)
-		r = known_hosts_file(js_string(o->repository, "host_key"), hosts, o->c->err);
+		r = known_hosts_file(o->repository.host_key, hosts, o->c->err);
 	if (r)
 		return r;
 	json_array_append_new(o->options,
@@ -109,8 +110,8 @@ static int prepare_sftp(struct offsite *o, const struct offsite_address *a)
 					   "-o StrictHostKeyChecking=yes -o GlobalKnownHostsFile=none "
 					   "-o ServerAliveInterval=60 -o ConnectTimeout=60 -o HostKeyAlias=" HOST_ALIAS
 					   " -o UserKnownHostsFile=%s -i %s -E %s -l %s -p %s -s %s sftp",
-					   hosts, key, o->errors, js_string(o->repository, "user"),
-					   *a->port ? a->port : "22", a->host));
+					   hosts, key, o->errors, o->repository.user, *a->port ? a->port : "22",
+					   a->host));
 	return set_variable("RESTIC_REPOSITORY", url, o->c->err);
 }
 
@@ -119,18 +120,18 @@ static int prepare_access(struct offsite *o)
 	struct err *err = o->c->err;
 	struct offsite_address address;
 	char ca[PATH_MAX] = "";
-	int r = offsite_address_parse(o->repository, &address, err);
+	int r = offsite_address_parse(&o->repository, &address, err);
 
 	if (!r)
 		r = reset_environment(err);
 	if (!r)
 		r = memory_file("", o->errors, err);
 	if (!r)
-		r = set_variable("RESTIC_REPOSITORY", js_string(o->repository, "url"), err);
+		r = set_variable("RESTIC_REPOSITORY", o->repository.url, err);
 	if (!r)
-		r = set_variable("RESTIC_PASSWORD", js_string(o->repository, "password"), err);
-	if (!r && js_string(o->repository, "ca"))
-		r = memory_file(js_string(o->repository, "ca"), ca, err);
+		r = set_variable("RESTIC_PASSWORD", o->repository.password, err);
+	if (!r && o->repository.ca)
+		r = memory_file(o->repository.ca, ca, err);
 	if (r)
 		return r;
 	if (*ca)
@@ -140,28 +141,22 @@ static int prepare_access(struct offsite *o)
 	return address.kind == OFFSITE_SFTP ? prepare_sftp(o, &address) : prepare_rest(o, &address);
 }
 
-static uint32_t count_of(const struct offsite *o, const char *key)
-{
-	return (uint32_t)min_u64(js_number(o->repository, key), UINT32_MAX);
-}
-
 int offsite_open(struct vm_call *c, struct offsite *o)
 {
-	const int r = backup_worker_ask("repository", NULL, &o->repository, c->err);
+	json_auto_t *reply = NULL;
+	const int r = backup_worker_ask("repository", NULL, &reply, c->err);
 
 	if (r)
 		return r;
 	(void)setsid();	  /* restic would give the daemon's terminal to ssh */
 	fd_raise_limit(); /* an export opens each backup of a chain with all its parents */
+	codec_decode(&offsite_repository_codec, reply, &o->repository);
 	o->c = c;
-	o->name = js_string(o->repository, "name");
-	o->timeout_s = js_number(o->repository, "timeout") ?: OFFSITE_DEFAULT_TIMEOUT_S;
-	o->keep = (struct snap_backup_keep){ .last = count_of(o, "keep"),
-					     .daily = count_of(o, "keep_daily"),
-					     .weekly = count_of(o, "keep_weekly"),
-					     .monthly = count_of(o, "keep_monthly") };
-	o->options = json_pack("[s, o]", "--quiet",
-			       json_sprintf("--limit-upload=%" PRIu64, js_number(o->repository, "rate") >> 10));
+	o->name = o->repository.name;
+	o->timeout_s = o->repository.timeout ?: OFFSITE_DEFAULT_TIMEOUT_S;
+	o->keep = backup_keep_rules(o->repository.keep, o->repository.keep_daily, o->repository.keep_weekly,
+				    o->repository.keep_monthly);
+	o->options = json_pack("[s, o]", "--quiet", json_sprintf("--limit-upload=%" PRIu64, o->repository.rate >> 10));
 	return prepare_access(o);
 }
 
@@ -181,5 +176,5 @@ void offsite_close(struct offsite *o)
 	hv_lock_release(o->lock);
 	mem_free(o->url_secret);
 	json_decref(o->options);
-	json_decref(o->repository);
+	codec_release(&o->repository);
 }

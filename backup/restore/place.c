@@ -4,7 +4,7 @@
 
 static const char *original_vmx(const struct backup_point *source)
 {
-	return js_string(source->set.description, "vmx") ?: "";
+	return source->set.description.vmx ?: "";
 }
 
 int backup_choose_home(struct vm_call *c, const struct backup_point *source, const char *wanted, char home[PATH_MAX])
@@ -24,13 +24,12 @@ int backup_choose_home(struct vm_call *c, const struct backup_point *source, con
 /* The datastore @old may no longer exist, so only names are compared. */
 static bool was_on(struct vm_call *c, const char *path, const char *old)
 {
-	json_auto_t *datastores = host_state_member(c->env, "datastores");
-	const char *mountpoint = js_string(json_object_get(datastores, old), "mountpoint");
+	CODEC_AUTO struct vm_datastore datastore = { 0 };
 	char dir[PATH_MAX];
 
 	if (*old == '/')
 		return path_below(path, old);
-	if (mountpoint && path_below(path, mountpoint))
+	if (vm_settings_get(c->env, &vm_datastore_section, old, &datastore) && path_below(path, datastore.mountpoint))
 		return true;
 	return path_below(path, path_format(dir, "/vmfs/volumes/%s", old));
 }
@@ -40,19 +39,18 @@ struct mapping {
 	char new[PATH_MAX]; /* a mount point */
 };
 
-static int parse_mapping(struct vm_call *c, const char *text, struct mapping *m)
+static int resolve_mapping(struct vm_call *c, const char *old, const char *datastore, struct mapping *m)
 {
-	const char *equals = strchr(text, '=');
-	size_t len = equals ? (size_t)(equals - text) : 0;
+	size_t len = strlen(old);
 	int r;
 
-	while (len && text[len - 1] == '/')
+	while (len && old[len - 1] == '/')
 		len--;
-	if (!len || !equals[1] || strchr(equals, '/'))
+	if (!len || strchr(datastore, '/'))
 		return err_set(c->err, ERR_INVALID,
-			       "\"%s\" is not a mapping: expected OLD=NEW, with a datastore as NEW", text);
-	path_format(m->old, "%.*s", (int)len, text);
-	r = vm_resolve_dir(c, equals + 1, m->new);
+			       "\"%s=%s\" is not a mapping: expected OLD=NEW, with a datastore as NEW", old, datastore);
+	path_format(m->old, "%.*s", (int)len, old);
+	r = vm_resolve_dir(c, datastore, m->new);
 	if (r)
 		return r;
 	return hostd_check_writable(hostd_of(c), m->new, c->err);
@@ -79,18 +77,20 @@ static int apply_mapping(struct vm_call *c, const struct mapping *m, const json_
 
 int backup_map_datastores(struct vm_call *c, const struct backup_point *source, json_t *args)
 {
-	const json_t *texts = json_object_get(c->args, "map_datastore");
-	json_auto_t *files = json_array(), *dirs = json_object();
-	int r = 0;
+	json_auto_t *map = json_object(), *files = json_array(), *dirs = json_object();
+	int r = mapping_parse(json_object_get(c->args, "map_datastore"), "datastore", map, c->err);
+	const char *old;
+	json_t *datastore;
 
-	if (!json_array_size(texts))
-		return 0;
+	if (r || !json_object_size(map))
+		return r;
 	json_array_append_new(files, json_pack("{s:s, s:s}", "node", "vmx", "path", original_vmx(source)));
 	json_array_extend(files, source->disks);
-	for (size_t i = 0; i < json_array_size(texts) && !r; i++) {
+	json_object_foreach(map, old, datastore) {
 		struct mapping m = { 0 };
 
-		r = parse_mapping(c, json_string_value(json_array_get(texts, i)), &m);
+		if (!r)
+			r = resolve_mapping(c, old, json_string_value(datastore), &m);
 		if (!r)
 			r = apply_mapping(c, &m, files, dirs);
 	}

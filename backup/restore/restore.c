@@ -31,8 +31,8 @@ static int restore_copy(struct vm_call *c, const struct backup_point *source, js
 static int restore_original(struct vm_call *c, const struct backup_point *source, json_t *args)
 {
 	const struct backup_set *set = &source->set;
-	json_auto_t *vms = host_state_member(c->env, "vms");
-	const char *name = vm_name_of_uid(vms, set->owner) ?: js_string(set->description, "name");
+	json_auto_t *vms = vm_host_vms(c->env);
+	const char *name = vm_name_of_uid(vms, set->owner) ?: set->description.name;
 	json_auto_t *result = NULL;
 	int r;
 
@@ -53,7 +53,7 @@ static int restore_original(struct vm_call *c, const struct backup_point *source
 			js_str(args, "uid", set->owner);
 		r = restore_new(c, source, args);
 	}
-	if (!r && set->inferred)
+	if (!r && set->inferred && !backup_is_rehearsal(c->env))
 		(void)backup_work_on_set(
 			c, set->dir, "worker.backup-assign",
 			json_pack("{s:s, s:s}", "set", set->dir, "uid", js_string(c->result, "uid") ?: set->owner));
@@ -113,7 +113,7 @@ static const struct vm_op operations[] = {
 		  { "name", VM_ARG_TEXT, 0, "NAME", "create a VM with this name, a new UUID and new MAC addresses" },
 		  { "replace", VM_ARG_FLAG, 0, NULL, "keep the identity, and replace the original if it exists" },
 		  BACKUP_DIR_ARG,
-		  { "map_datastore", VM_ARG_NAMES, 0, "OLD=NEW,...",
+		  { "map_datastore", VM_ARG_NAMES, VM_ARG_MAPPING, "OLD=NEW,...",
 		    "put the files that were on OLD on the datastore NEW" },
 		  { "instant", VM_ARG_FLAG, 0, NULL, "start the VM from the backup, and move it while it runs" },
 		  { "no_move", VM_ARG_FLAG, 0, NULL, "with --instant: leave the move to 'hv backup finish'" },

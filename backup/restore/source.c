@@ -16,18 +16,19 @@ static void add_disk(void *disks, const char *node, const char *path, uint64_t b
 
 static int op_describe(struct vm_call *c)
 {
-	json_auto_t *vms = host_state_member(c->env, "vms");
+	const struct backup_job job = backup_job_given(c);
+	json_auto_t *vms = vm_host_vms(c->env);
 	BACKUP_SET_AUTO struct backup_set set = { 0 };
 	char dir[PATH_MAX];
 	uint32_t id = 0;
-	const int r = backup_locate_in(c, json_object_get(c->args, "job"), dir, &id);
+	const int r = backup_locate_in(c, &job, dir, &id);
 
 	if (r)
 		return r;
 	backup_set_read(c, vms, dir, &set);
 	js_str(c->result, "dir", dir);
 	js_u64(c->result, "id", id);
-	json_object_set(c->result, "description", set.description);
+	json_object_set(c->result, "description", set.description.json);
 	js_str(c->result, "owner", set.owner);
 	js_bool(c->result, "inferred", set.inferred);
 	js_bool(c->result, "mixed", set.mixed);
@@ -84,23 +85,24 @@ static int op_copy_here(struct vm_call *c)
 int backup_point_open(struct vm_call *c, struct backup_point *source)
 {
 	struct backup_work work = { .operation = "worker.backup-describe", .progress = c->progress };
-	json_auto_t *job = NULL, *found = NULL;
+	CODEC_AUTO struct backup_job job = { 0 };
+	json_auto_t *found = NULL;
 	struct backup_set *set = &source->set;
 	json_t *args;
 	int r = backup_job_of(c, "backup", &job);
 
 	if (r)
 		return r;
-	work.job = job;
+	work.job = &job;
 	if (!(c->op->flags & VM_OP_CHANGES))
-		work.limit_s = min_u64(backup_stall_limit(job), BACKUP_QUERY_LIMIT_S);
+		work.limit_s = min_u64(backup_stall_limit(&job), BACKUP_QUERY_LIMIT_S);
 	args = json_pack("{s:s, s:b}", "backup", js_string(c->args, "backup"), "disks", source->with_disks);
 	r = backup_work_run(c->env, &work, args, &found, c->err);
 	if (r)
 		return r;
 	source->id = (uint32_t)js_number(found, "id");
 	source->disks = json_incref(json_object_get(found, "disks"));
-	set->description = json_incref(json_object_get(found, "description"));
+	codec_decode(&backup_set_file_codec, json_object_get(found, "description"), &set->description);
 	set->inferred = js_flag(found, "inferred");
 	set->mixed = js_flag(found, "mixed");
 	js_get(found, "dir", set->dir, sizeof(set->dir));
@@ -117,19 +119,23 @@ void backup_point_close(struct backup_point *source)
 int backup_work_on_set(struct vm_call *c, const char *dir, const char *operation, json_t *args)
 {
 	MEM_AUTO char *parent = path_dirname(dir), *target = parent ? path_dirname(parent) : NULL;
-	json_auto_t *jobs = vm_shared_read(c->env, BACKUP_SECTION), *job = json_object(), *owned = args;
-	struct backup_work work = { .operation = operation, .job = job };
+	CODEC_AUTO struct backup_job job = { 0 };
+	json_auto_t *owned = args;
+	struct backup_work work = { .operation = operation, .job = &job };
 
 	if (!target)
 		return err_set(c->err, ERR_NOMEM, "%s", dir);
-	js_str(job, "target", target);
-	js_str(job, "name", path_basename(parent));
-	work.limit_s = backup_stall_limit(json_object_get(jobs, path_basename(parent)));
+	vm_settings_get(c->env, &backup_job_section, path_basename(parent), &job); /* for its stall limit */
+	job.target = target;
+	job.name = path_basename(parent);
 	return backup_work_step(c, &work, json_incref(owned));
 }
 
+/* A VM that runs from a backup keeps the real site from pruning its set. */
 static int op_copy(struct vm_call *c)
 {
+	if (js_string(c->args, "instant_dir") && backup_refuse_in_rehearsal(c))
+		return -c->err->errnum;
 	return backup_work_on_set(c, js_string(c->args, "from"), "worker.backup-restore", json_deep_copy(c->args));
 }
 

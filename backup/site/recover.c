@@ -2,6 +2,25 @@
 /* Recovers a site: chooses and opens a saved configuration, checks the mappings, and runs the steps. */
 #include "backup/site/recover.h"
 
+static const struct codec_field option_fields[] = {
+	CODEC_FIELD(struct recovery_options, name, 0),
+	CODEC_FIELD(struct recovery_options, config, 0),
+	CODEC_FIELD(struct recovery_options, dir, 0),
+	CODEC_FIELD(struct recovery_options, address, 0),
+	CODEC_FIELD(struct recovery_options, password, CODEC_SECRET),
+	CODEC_FIELD(struct recovery_options, vms, 0),
+	CODEC_FIELD(struct recovery_options, map_datastore, 0),
+	CODEC_FIELD(struct recovery_options, map_bridge, 0),
+	CODEC_FIELD(struct recovery_options, dry_run, 0),
+	CODEC_FIELD(struct recovery_options, rehearsal, 0),
+	CODEC_FIELD(struct recovery_options, allow_older, 0),
+	CODEC_FIELD(struct recovery_options, thin, 0),
+	CODEC_FIELD(struct recovery_options, no_vms, 0),
+	CODEC_FIELD(struct recovery_options, no_secrets, 0),
+	CODEC_FIELD(struct recovery_options, no_cluster, 0),
+};
+static const struct codec recovery_options_codec = CODEC(struct recovery_options, option_fields);
+
 void recovery_report(struct recovery *r, struct recovery_item item, enum recovery_state state, const char *note)
 {
 	static const char *const states[] = { [RECOVERY_RESTORED] = "restored",
@@ -12,7 +31,7 @@ void recovery_report(struct recovery *r, struct recovery_item item, enum recover
 
 	js_str(row, "kind", item.kind);
 	js_str(row, "name", item.name);
-	js_str(row, "state", state == RECOVERY_RESTORED && r->dry_run ? "planned" : states[state]);
+	js_str(row, "state", state == RECOVERY_RESTORED && r->options.dry_run ? "planned" : states[state]);
 	if (note)
 		js_str(row, "note", note);
 	if (state == RECOVERY_FAILED)
@@ -41,7 +60,7 @@ int recovery_call(struct recovery *r, struct recovery_item item, const char *ope
 	size_t i;
 	int status;
 
-	if (r->dry_run)
+	if (r->options.dry_run)
 		return 0;
 	status = hostd_call(hostd_of(r->c), hostd_user(), operation, owned, &progress, &result, r->c->err);
 	json_array_foreach(json_object_get(result, "warnings"), i, warning)
@@ -63,30 +82,43 @@ bool recovery_apply(struct recovery *r, struct recovery_item item, const char *o
 
 /* ---- the configuration ---- */
 
-static bool is_newer(const json_t *a, const json_t *b)
+static bool is_newer(const struct backup_site_row *a, const struct backup_site_row *b)
 {
-	if (js_number(a, "generation") != js_number(b, "generation"))
-		return js_number(a, "generation") > js_number(b, "generation");
-	return js_number(a, "time") > js_number(b, "time");
+	if (str_equal(a->job, b->job))
+		return a->number > b->number;
+	if (a->clustered && b->clustered && a->generation != b->generation)
+		return a->generation > b->generation;
+	return a->time > b->time;
 }
 
-static int choose_config(struct vm_call *c, const json_t *rows, const json_t **chosen)
+/* The newest up to the chosen time, or else the oldest. */
+static bool is_better(const struct recovery *r, const struct backup_site_row *row)
 {
-	const char *wanted = js_string(c->args, "config");
-	json_t *row;
-	size_t i;
+	if (!r->config.json)
+		return true;
+	if (row->time > r->at || r->config.time > r->at)
+		return row->time < r->config.time;
+	return is_newer(row, &r->config);
+}
 
-	json_array_foreach(rows, i, row) {
-		if (wanted ? !js_is(row, "config", wanted) : !js_flag(row, "latest"))
+static int choose_config(struct recovery *r, const json_t *rows)
+{
+	const char *wanted = r->options.config;
+	struct vm_call *c = r->c;
+
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		const struct backup_site_row row = backup_site_row_view(json_array_get(rows, i));
+
+		if (wanted ? !str_equal(row.config, wanted) : !row.latest && r->at == UINT64_MAX)
 			continue;
-		if (*chosen && !js_is(row, "site", js_string(*chosen, "site")))
+		if (r->config.json && !str_equal(row.site, r->config.site))
 			return err_set(c->err, ERR_INVALID,
 				       "the target has the configurations of several sites; choose one from "
 				       "'hv backup site list' with --config");
-		if (!*chosen || is_newer(row, *chosen))
-			*chosen = row;
+		if (is_better(r, &row))
+			codec_decode(&backup_site_row_codec, row.json, &r->config);
 	}
-	if (*chosen)
+	if (r->config.json)
 		return 0;
 	if (wanted)
 		return err_set(c->err, ERR_NOT_FOUND,
@@ -98,22 +130,27 @@ static int choose_config(struct vm_call *c, const json_t *rows, const json_t **c
 static int open_config(struct recovery *r, const json_t *saved)
 {
 	struct vm_call *c = r->c;
-	const char *password = js_string(c->args, "password") ?: js_string(r->target, "password");
+	const char *password = r->options.password ?: r->target.password;
 	const bool is_sealed = json_array_size(json_object_get(saved, "sealed"));
 	json_t *plain = json_object_get(saved, "settings"), *section;
+	json_auto_t *settings = NULL;
+	int status;
 	size_t i;
 
-	if (is_sealed && !js_flag(c->args, "no_secrets")) {
+	if (is_sealed && !r->options.no_secrets) {
 		if (!password)
 			return err_set(c->err, ERR_ACCESS,
 				       "the saved configuration needs its password; give --password-file, "
 				       "or leave out accounts and other secrets with --no-secrets");
-		return backup_site_decrypt(saved, password, &r->settings, c->err);
+		status = backup_site_decrypt(saved, password, &settings, c->err);
+		codec_decode(&backup_site_codec, settings, &r->settings);
+		return status;
 	}
-	if (js_string(c->args, "password"))
+	if (r->options.password)
 		vm_warn(c, "the password is not used, because no secrets are restored");
 	/* Accounts are never taken from text that anyone with access to the target can change. */
-	r->settings = backup_site_public_part(plain);
+	settings = vm_settings_without_secrets(plain);
+	codec_decode(&backup_site_codec, settings, &r->settings);
 	json_array_foreach(json_object_get(plain, "omitted"), i, section)
 		recovery_report(r, (struct recovery_item){ json_string_value(section) ?: "", "*" }, RECOVERY_SKIPPED,
 				is_sealed ? "they need the password" : "not saved, because the target had no password");
@@ -123,47 +160,46 @@ static int open_config(struct recovery *r, const json_t *saved)
 static int load_config(struct recovery *r)
 {
 	json_auto_t *rows = NULL, *saved = NULL;
-	const json_t *row = NULL;
+	char own[VM_SITE_ID_TEXT];
 	struct vm_call *c = r->c;
-	int status = backup_target_find(c, js_string(c->args, "name"), &r->target);
+	int status = backup_target_find(c, r->options.name, &r->target);
 
+	r->place = backup_target_place(&r->target);
 	if (!status)
-		status = backup_site_list(c, r->target, &rows);
+		status = backup_parse_at(c, &r->at);
 	if (!status)
-		status = choose_config(c, rows, &row);
+		status = backup_site_list(c, &r->place, &rows);
 	if (!status)
-		status = backup_site_load(c, r->target, row, &saved);
+		status = choose_config(r, rows);
+	if (!status)
+		status = backup_site_load(c, &r->place, &r->config, &saved);
 	if (status)
 		return status;
-	js_str(c->result, "config", js_string(row, "config"));
-	js_str(c->result, "site", js_string(row, "name"));
-	js_u64(c->result, "time", js_number(row, "time"));
+	js_str(c->result, "config", r->config.config);
+	js_str(c->result, "site", r->config.name);
+	js_u64(c->result, "time", r->config.time);
+	r->same_site = str_equal(r->config.site, vm_site_id(c->env, own));
+	if (r->config.time > r->at)
+		vm_warn(c, "the settings and the list of VMs are newer than the chosen time");
+	if (r->at == UINT64_MAX && !r->config.latest)
+		r->at = r->config.time;
 	return open_config(r, saved);
 }
 
 /* ---- mappings ---- */
 
-/* Adds the words OLD=NEW of the argument map_@noun to @map.  OLD must be a key of @known. */
-static int parse_map(struct vm_call *c, const char *noun, const json_t *known, json_t *map)
+/* Each former name must be a key of @known. */
+static int parse_map(struct vm_call *c, const json_t *words, const char *noun, const json_t *known, json_t *map)
 {
-	char key[PATH_MAX], old[PATH_MAX];
-	json_t *word;
-	size_t i;
+	const int status = mapping_parse(words, noun, map, c->err);
+	const char *old;
+	json_t *unused;
 
-	json_array_foreach(json_object_get(c->args, path_format(key, "map_%s", noun)), i, word) {
-		const char *text = json_string_value(word), *equals = strchr(text, '=');
-
-		if (!equals || !equals[1])
-			return err_set(c->err, ERR_INVALID, "\"%s\" does not map a %s; write OLD=NEW", text, noun);
-		path_format(old, "%.*s", (int)(equals - text), text);
+	json_object_foreach(status ? NULL : map, old, unused)
 		if (!json_object_get(known, old))
 			return err_set(c->err, ERR_NOT_FOUND, "the saved site has no %s \"%s\"; check the name", noun,
 				       old);
-		if (json_object_get(map, old))
-			return err_set(c->err, ERR_INVALID, "the %s \"%s\" is mapped twice; map it once", noun, old);
-		js_str(map, old, equals + 1);
-	}
-	return 0;
+	return status;
 }
 
 static int map_bridges(struct recovery *r)
@@ -172,9 +208,9 @@ static int map_bridges(struct recovery *r)
 	const char *name;
 	json_t *network;
 
-	json_object_foreach(json_object_get(r->settings, "networks"), name, network)
+	json_object_foreach(r->settings.networks, name, network)
 		json_object_set(known, js_string(network, "bridge"), json_true());
-	return parse_map(r->c, "bridge", known, r->bridges);
+	return parse_map(r->c, r->options.map_bridge, "bridge", known, r->bridges);
 }
 
 /* The same volume, or else the datastore with the same name. */
@@ -191,9 +227,9 @@ static const char *successor(json_t *datastores, const char *old_name, const jso
 
 static int map_datastores(struct recovery *r)
 {
-	json_auto_t *present = host_state_member(r->c->env, "datastores");
-	json_t *saved = json_object_get(r->settings, "datastores"), *old;
-	const int status = parse_map(r->c, "datastore", saved, r->datastores);
+	json_auto_t *present = vm_host_datastores(r->c->env);
+	json_t *saved = r->settings.datastores, *old;
+	const int status = parse_map(r->c, r->options.map_datastore, "datastore", saved, r->datastores);
 	const char *name;
 
 	if (status)
@@ -213,8 +249,11 @@ static int map_datastores(struct recovery *r)
 
 static void recovery_free(struct recovery *r)
 {
-	json_decref(r->target);
-	json_decref(r->settings);
+	codec_release(&r->target);
+	codec_release(&r->config);
+	codec_release(&r->settings);
+	json_decref(r->directories);
+	json_decref(r->intact);
 	json_decref(r->bridges);
 	json_decref(r->datastores);
 	json_decref(r->backups);
@@ -227,7 +266,7 @@ static int take_lock(struct recovery *r, const char *dir, struct hv_lock **lock)
 	char path[PATH_MAX];
 	int status;
 
-	if (r->dry_run || !dir)
+	if (r->options.dry_run || !dir)
 		return 0;
 	status = vm_datastore_require(r->c->env, dir, r->c->err);
 	if (!status)
@@ -235,6 +274,26 @@ static int take_lock(struct recovery *r, const char *dir, struct hv_lock **lock)
 	if (status == -EBUSY)
 		return err_set(r->c->err, ERR_BUSY, "a recovery is already running; wait for it");
 	return status;
+}
+
+/* It would stop the backups of a working site, and must stay off the datastores of the real one. */
+static int begin_rehearsal(struct recovery *r)
+{
+	VM_SETTINGS_AUTO struct vm_settings jobs = vm_settings_read(r->c->env, &backup_job_section);
+	json_auto_t *present = vm_host_datastores(r->c->env);
+	const char *name;
+	json_t *old;
+
+	if (r->same_site || (json_object_size(jobs.entries) && !backup_is_rehearsal(r->c->env)))
+		return err_set(r->c->err, ERR_REFUSED,
+			       "cannot rehearse on a site that has its own backups; use a spare host");
+	json_object_foreach(r->settings.datastores, name, old)
+		if (successor(present, NULL, old))
+			return err_set(
+				r->c->err, ERR_REFUSED,
+				"cannot rehearse: this host has the real site's datastore \"%s\"; remove it here",
+				name);
+	return r->options.dry_run ? 0 : backup_begin_rehearsal(r->c, r->config.config);
 }
 
 /* Accounts and alarms work while the VMs are still being copied. */
@@ -250,7 +309,7 @@ static int restore_all(struct recovery *r)
 	status = recovery_restore_shared(r);
 	if (!status)
 		status = recovery_restore_vms(r);
-	if (!status)
+	if (!status && !r->options.rehearsal)
 		status = recovery_restore_autostart(r);
 	if (status)
 		err_wrap(r->c->err, "the recovery is incomplete, and continues when you repeat it");
@@ -267,15 +326,19 @@ static int op_recover(struct vm_call *c)
 		.datastores = json_object(),
 		.backups = json_object(),
 		.names = json_object(),
-		.dry_run = js_flag(c->args, "dry_run"),
+		.intact = json_object(),
 		.clustered = vm_is_clustered(c->env),
 	};
 	LOCK_AUTO struct hv_lock *lock = NULL;
-	int status = take_lock(&r, c->env->control_dirs[0], &lock);
+	int status;
 
+	codec_view(&recovery_options_codec, c->args, &r.options);
+	r.options.rehearsal |= backup_is_rehearsal(c->env);
+	status = take_lock(&r, c->env->control_dirs[0], &lock);
 	js_arr(c->result, "items");
 	js_u64(c->result, "errors", 0);
-	js_bool(c->result, "dry_run", r.dry_run);
+	js_bool(c->result, "dry_run", r.options.dry_run);
+	js_bool(c->result, "rehearsal", r.options.rehearsal);
 	if (!status)
 		status = load_config(&r);
 	if (!status)
@@ -284,6 +347,8 @@ static int op_recover(struct vm_call *c)
 		status = map_datastores(&r);
 	if (!status)
 		status = recovery_plan_vms(&r);
+	if (!status && r.options.rehearsal)
+		status = begin_rehearsal(&r);
 	if (!status)
 		status = recovery_create_cluster(&r);
 	if (status)
@@ -298,11 +363,15 @@ static const struct vm_op operations[] = {
 		  { "name", VM_ARG_TEXT, VM_ARG_MAIN, "TARGET", NULL },
 		  { "dry_run", VM_ARG_FLAG, 0, NULL, "show the plan, and change nothing" },
 		  { "config", VM_ARG_TEXT, 0, "CONFIG", "one from 'hv backup site list' (default: the newest)" },
-		  { "map_datastore", VM_ARG_NAMES, 0, "OLD=NEW",
+		  { "at", VM_ARG_TEXT, 0, "TIME", "recover the site as it was at this date or time in UTC" },
+		  { "allow_older", VM_ARG_FLAG, 0, NULL, "take an older backup where the expected one is lost" },
+		  { "rehearsal", VM_ARG_FLAG, 0, NULL, "make this a test site, which changes nothing of the real one" },
+		  { "map_datastore", VM_ARG_NAMES, VM_ARG_MAPPING, "OLD=NEW",
 		    "restore the files of a datastore to another (default: the same name)" },
 		  { "dir", VM_ARG_DIRECTORY, VM_ARG_SHORT | VM_ARG_WRITTEN, "DATASTORE",
 		    "for the VMs and the cluster whose datastore is not mapped" },
-		  { "map_bridge", VM_ARG_NAMES, 0, "OLD=NEW", "connect the networks of a bridge to another" },
+		  { "map_bridge", VM_ARG_NAMES, VM_ARG_MAPPING, "OLD=NEW",
+		    "connect the networks of a bridge to another" },
 		  { "vms", VM_ARG_NAMES, 0, "VM,...", "only these VMs (default: all)" },
 		  { "thin", VM_ARG_FLAG, 0, NULL, "restore thick disks as thin ones" },
 		  { "no_vms", VM_ARG_FLAG, 0, NULL, "only the settings" },

@@ -5,16 +5,31 @@
 
 #include "backup/site/site.h"
 
+/* The arguments of the command. */
+struct recovery_options {
+	json_t *json;
+	const char *name, *config, *dir, *address, *password;
+	json_t *vms, *map_datastore, *map_bridge;
+	bool dry_run, rehearsal, allow_older, thin, no_vms, no_secrets, no_cluster;
+};
+
 struct recovery {
 	struct vm_call *c;
-	json_t *target, *settings;
-	json_t *bridges;    /* the new name for a former one */
-	json_t *datastores; /* likewise */
-	json_t *backups;    /* the row of "backup.list" to restore, by VM ID */
-	json_t *names;	    /* by saved name: the name of each VM that is back, or would be after a dry run */
-	json_t *strays;	    /* the .vmx files on surviving datastores that the saved site does not list */
-	bool dry_run;
-	bool clustered; /* this host is in a cluster, or would be */
+	struct recovery_options options;
+	struct backup_target target;
+	struct backup_job place; /* of the target */
+	struct backup_site_row config;
+	struct backup_site settings;
+	uint64_t at;	     /* later backups are not used; UINT64_MAX: the newest are */
+	json_t *directories; /* of the jobs in the target */
+	json_t *intact;	     /* as keys: "UID TIME" of each backup that can be restored */
+	json_t *bridges;     /* the new name for a former one */
+	json_t *datastores;  /* likewise */
+	json_t *backups;     /* the row of "backup.list" to restore, by VM ID */
+	json_t *names;	     /* by saved name: the name of each VM that is back, or would be after a dry run */
+	json_t *strays;	     /* the .vmx files on surviving datastores that the saved site does not list */
+	bool same_site;	     /* it has saved the configuration itself */
+	bool clustered;	     /* this host is in a cluster, or would be */
 };
 
 enum recovery_state {
@@ -50,6 +65,15 @@ int recovery_restore_autostart(struct recovery *r);
 int recovery_create_cluster(struct recovery *r);
 /* The cluster's settings, HA and rules. */
 void recovery_restore_policies(struct recovery *r);
+
+/* ---- recover_backups.c ---- */
+
+int recovery_choose_backups(struct recovery *r);
+/* Compares the chosen backup of the VM @uid with the saved configuration.  RECOVERY_RESTORED: it is to be restored.
+ * Otherwise @note says why not. */
+enum recovery_state recovery_judge_backup(const struct recovery *r, const char *uid, char note[PATH_MAX]);
+/* "JOB/SET/NUMBER of DATE" */
+char *recovery_name_backup(const char *backup, uint64_t time, char text[PATH_MAX]);
 
 /* ---- recover_vms.c ---- */
 

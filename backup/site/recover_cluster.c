@@ -4,16 +4,16 @@
 
 static json_t *saved_part(const struct recovery *r, const char *key)
 {
-	return json_object_get(json_object_get(r->settings, "cluster"), key);
+	return json_object_get(r->settings.cluster, key);
 }
 
 /* The CPU model is chosen again, because the hardware is new. */
 int recovery_create_cluster(struct recovery *r)
 {
-	const struct recovery_item item = { "cluster", js_string(r->settings, "name") ?: "cluster" };
+	const struct recovery_item item = { "cluster", r->settings.name ?: "cluster" };
 	const char *former = json_string_value(saved_part(r, "directory")), *dir = NULL;
-	const char *address = js_string(r->c->args, "address");
-	const bool wanted = former && !js_flag(r->c->args, "no_cluster");
+	const char *address = r->options.address;
+	const bool wanted = former && !r->options.no_cluster;
 	int status;
 
 	if (former && r->clustered) {
@@ -71,7 +71,7 @@ static void restore_protection(struct recovery *r, const json_t *config)
 	const char *saved_name;
 	json_t *vm;
 
-	json_object_foreach(json_object_get(r->settings, "vms"), saved_name, vm) {
+	json_object_foreach(r->settings.vms, saved_name, vm) {
 		const struct recovery_item item = { "HA", js_string(r->names, saved_name) };
 		json_auto_t *args = json_deep_copy(json_object_get(vm, "ha"));
 
@@ -134,7 +134,7 @@ void recovery_restore_policies(struct recovery *r)
 {
 	json_auto_t *config = cluster_configuration();
 
-	if (!r->clustered || js_flag(r->c->args, "no_cluster"))
+	if (!r->clustered || r->options.no_cluster)
 		return;
 	restore_settings(r, config);
 	restore_protection(r, config);

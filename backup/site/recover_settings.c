@@ -7,92 +7,91 @@
 struct edit {
 	struct vm_call call; /* first, so that an editor finds the rest */
 	struct recovery *recovery;
-	const char *section;
 	json_t *saved;
 };
 
 /* The attached target is that one, or a copy of it. */
-static bool has_former_target(const struct recovery *r, const json_t *entry)
+static bool is_former_target(const struct recovery *r, const char *id)
 {
-	const char *id = js_string(entry, "target_id") ?: "";
-
-	return js_is(r->settings, "target_id", id) || js_is(r->target, "target_id", id);
+	return str_equal(r->settings.target_id, id) || str_equal(r->target.target_id, id);
 }
 
-/* A job that ran at once would prune the backups of a site that is only being tested, or is half restored. */
-static const char *adapt_job(const struct recovery *r, json_t *job)
+/* A job that ran at once would prune the backups of a site that is half restored. */
+static const char *adapt_job(const struct recovery *r, json_t *entry)
 {
-	const bool was_enabled = js_flag(job, "enabled");
+	struct backup_job job = backup_job_view(entry);
+	const bool was_enabled = job.enabled;
 
-	if (has_former_target(r, job)) {
-		js_str(job, "target", js_string(r->target, "target"));
-		js_str(job, "target_id", js_string(r->target, "target_id"));
+	if (is_former_target(r, job.target_id)) {
+		job.target = r->target.target;
+		job.target_id = r->target.target_id;
 	}
-	js_bool(job, "enabled", false);
+	job.enabled = false;
+	json_object_update_new(entry, backup_job_encode(&job));
 	return was_enabled ? "disabled; enable it when the recovery is complete" : NULL;
 }
 
-static void add_entry(const struct edit *e, json_t *section, const char *name, json_t *saved)
+/* The repository was added for the fetch, with only its address and credentials. */
+static void complete_repository(json_t *present, const json_t *saved)
 {
-	const struct recovery_item item = { e->section, name };
-	json_auto_t *entry = json_deep_copy(saved);
-	struct recovery *r = e->recovery;
-	const char *note = NULL;
+	static const char *const policy[] = { "keep", "keep_daily", "keep_weekly", "keep_monthly",
+					      "rate", "timeout",    "verify" };
 
-	if (strcmp(e->section, BACKUP_TARGET_SECTION) == 0 && has_former_target(r, entry)) {
-		json_t *attached = json_object_get(section, js_string(r->target, "name"));
-
-		if (!js_string(attached, "password"))
-			json_object_set(attached, "password", json_object_get(entry, "password"));
-		recovery_report(r, item, RECOVERY_PRESENT, "the attached target takes its place");
-		return;
-	}
-	if (json_object_get(section, name)) {
-		recovery_report(r, item, RECOVERY_PRESENT, NULL);
-		return;
-	}
-	if (strcmp(e->section, BACKUP_SECTION) == 0)
-		note = adapt_job(r, entry);
-	json_object_set(section, name, entry);
-	recovery_report(r, item, RECOVERY_RESTORED, note);
+	for (size_t i = 0; i < ARRAY_LEN(policy) && js_is(present, "url", js_string(saved, "url") ?: ""); i++)
+		if (!json_object_get(present, policy[i]))
+			json_object_set(present, policy[i], json_object_get(saved, policy[i]));
 }
 
-static int add_entries(struct vm_call *c, json_t *section)
+static bool review_entry(void *recovery, const char *section_name, const char *name, json_t *entry, json_t *entries)
 {
-	const struct edit *e = (struct edit *)c;
-	const char *name;
-	json_t *entry;
+	const struct vm_section *section = vm_section_named(section_name);
+	const struct recovery_item item = { section_name, name };
+	json_t *present = json_object_get(entries, name);
+	struct recovery *r = recovery;
 
-	json_object_foreach(e->saved, name, entry)
-		add_entry(e, section, name, entry);
-	return 0;
+	if (section == &backup_target_section && is_former_target(r, backup_target_view(entry).target_id)) {
+		if (!r->target.password)
+			json_object_set(json_object_get(entries, r->target.name), "password",
+					json_object_get(entry, "password"));
+		recovery_report(r, item, RECOVERY_PRESENT, "the attached target takes its place");
+		return false;
+	}
+	if (present) {
+		if (section == &offsite_repository_section)
+			complete_repository(present, entry);
+		recovery_report(r, item, RECOVERY_PRESENT, NULL);
+		return false;
+	}
+	if (r->options.rehearsal && (!section || section->outward)) {
+		recovery_report(r, item, RECOVERY_SKIPPED, "a rehearsal does not use the real site's servers");
+		return false;
+	}
+	recovery_report(r, item, RECOVERY_RESTORED, section == &backup_job_section ? adapt_job(r, entry) : NULL);
+	return true;
 }
 
 int recovery_restore_shared(struct recovery *r)
 {
-	struct edit e = { .call = *r->c, .recovery = r };
+	const struct vm_settings_recovery how = { r->options.dry_run, r->same_site, review_entry, r };
 
-	json_object_foreach(json_object_get(r->settings, "shared"), e.section, e.saved) {
-		json_auto_t *current = vm_shared_read(r->c->env, e.section), *trial = json_deep_copy(current);
-		const int status =
-			r->dry_run ? add_entries(&e.call, trial) : vm_shared_edit(&e.call, e.section, add_entries);
-
-		if (status)
-			return status;
-	}
-	return 0;
+	return vm_settings_recover(r->c, r->settings.json, &how);
 }
 
 /* ---- networks ---- */
 
 static void restore_network(struct recovery *r, struct recovery_item item, const json_t *saved)
 {
-	const json_t *for_all = json_object_get(json_object_get(r->settings, "cluster"), "networks");
+	const json_t *for_all = json_object_get(r->settings.cluster, "networks");
 	const char *old = js_string(saved, "bridge"), *bridge = js_string(r->bridges, old) ?: old;
 	const bool shared = r->clustered && string_index(for_all, item.name) >= 0;
 	char note[PATH_MAX];
 	json_t *args;
 
+	if (r->options.rehearsal && old && !js_string(r->bridges, old)) {
+		recovery_report(r, item, RECOVERY_SKIPPED,
+				"the VMs have the real ones' addresses; name an isolated bridge with --map-bridge");
+		return;
+	}
 	if (bridge && !if_nametoindex(bridge)) {
 		recovery_report(
 			r, item, RECOVERY_FAILED,
@@ -108,11 +107,11 @@ static void restore_network(struct recovery *r, struct recovery_item item, const
 
 void recovery_restore_networks(struct recovery *r)
 {
-	json_auto_t *present = host_state_member(r->c->env, "networks");
+	json_auto_t *present = vm_host_networks(r->c->env);
 	struct recovery_item item = { .kind = "networks" };
 	json_t *saved;
 
-	json_object_foreach(json_object_get(r->settings, "networks"), item.name, saved) {
+	json_object_foreach(r->settings.networks, item.name, saved) {
 		if (json_object_get(present, item.name))
 			recovery_report(r, item, RECOVERY_PRESENT, NULL);
 		else
@@ -122,24 +121,25 @@ void recovery_restore_networks(struct recovery *r)
 
 /* ---- autostart, which belongs to a host ---- */
 
-static int add_autostart(struct vm_call *c, json_t *state)
+static int add_autostart(struct vm_call *c, struct vm_host_settings *state)
 {
 	const struct edit *e = (struct edit *)c;
 	struct recovery *r = e->recovery;
 	json_t *autostart;
 	const char *uid;
 
-	if (!json_object_get(state, "autostart"))
-		json_object_set(state, "autostart", json_object_get(e->saved, "autostart"));
+	if (!state->autostart)
+		state->autostart = json_object_get(e->saved, "autostart");
 	json_object_foreach(json_object_get(e->saved, "autostart_vms"), uid, autostart) {
-		const char *name = js_string(r->names, vm_name_of_uid(json_object_get(r->settings, "vms"), uid));
-		json_t *vm = json_object_get(json_object_get(state, "vms"), name);
+		const char *name = js_string(r->names, vm_name_of_uid(r->settings.vms, uid));
+		json_t *vm = json_object_get(state->vms, name);
 		const struct recovery_item item = { "autostart", name };
 
 		if (json_object_get(vm, "autostart")) {
 			recovery_report(r, item, RECOVERY_PRESENT, NULL);
 		} else if (name) {
-			json_object_set(vm, "autostart", autostart);
+			if (!r->options.dry_run)
+				json_object_set(vm, "autostart", autostart);
 			recovery_report(r, item, RECOVERY_RESTORED, NULL);
 		}
 	}
@@ -148,8 +148,8 @@ static int add_autostart(struct vm_call *c, json_t *state)
 
 int recovery_restore_autostart(struct recovery *r)
 {
-	json_auto_t *state = host_state_current(r->c->env), *trial = json_deep_copy(state);
-	json_t *hosts = json_object_get(r->settings, "hosts"), *host;
+	CODEC_AUTO struct vm_host_settings trial = vm_host_settings(r->c->env);
+	json_t *hosts = r->settings.hosts, *host;
 	struct edit e = { .call = *r->c, .recovery = r };
 	struct recovery_item item = { .kind = "autostart" };
 
@@ -159,5 +159,5 @@ int recovery_restore_autostart(struct recovery *r)
 		else if (json_object_size(json_object_get(host, "autostart_vms")))
 			recovery_report(r, item, RECOVERY_SKIPPED, "repeat the recovery on the host of this name");
 	}
-	return r->dry_run ? add_autostart(&e.call, trial) : host_state_edit(&e.call, add_autostart);
+	return r->options.dry_run ? add_autostart(&e.call, &trial) : vm_host_settings_edit(&e.call, add_autostart);
 }

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Brings back the VMs of a saved site: from their own files if those have survived, or from their newest backups. */
-#include <time.h>
+/* Brings back the VMs of a saved site: from their own files if those have survived, or from their backups. */
 
 #include "backup/site/recover.h"
 
@@ -8,6 +7,8 @@ enum vm_plan { PLAN_PRESENT, PLAN_UNWANTED, PLAN_NAME_TAKEN, PLAN_REGISTER, PLAN
 
 struct saved_vm {
 	const char *name, *uid, *vmx;
+	enum recovery_state verdict; /* with PLAN_NO_BACKUP */
+	char why[PATH_MAX];
 	char survivor[PATH_MAX]; /* with PLAN_REGISTER or PLAN_MOVED: where its .vmx now is */
 };
 
@@ -16,7 +17,7 @@ static const char *former_datastore(const struct recovery *r, const char *path)
 	const char *name;
 	json_t *entry;
 
-	json_object_foreach(json_object_get(r->settings, "datastores"), name, entry)
+	json_object_foreach(r->settings.datastores, name, entry)
 		if (js_string(entry, "mountpoint") && path_below(path, js_string(entry, "mountpoint")))
 			return name;
 	return NULL;
@@ -27,7 +28,7 @@ int recovery_destination(const struct recovery *r, const char *path, const char 
 	const char *former = former_datastore(r, path);
 	char resolved[PATH_MAX];
 
-	*dir = js_string(r->datastores, former) ?: js_string(r->c->args, "dir");
+	*dir = js_string(r->datastores, former) ?: r->options.dir;
 	if (*dir)
 		return vm_resolve_dir(r->c, *dir, resolved);
 	if (!former)
@@ -40,22 +41,22 @@ int recovery_destination(const struct recovery *r, const char *path, const char 
 /* Files on the very same volume are newer than any backup. */
 static bool find_survivor(const struct recovery *r, struct saved_vm *vm)
 {
-	json_auto_t *present = host_state_member(r->c->env, "datastores");
 	const char *former = former_datastore(r, vm->vmx);
-	const json_t *old = json_object_get(json_object_get(r->settings, "datastores"), former);
-	const json_t *now = json_object_get(present, js_string(r->datastores, former));
+	CODEC_AUTO struct vm_datastore now = { 0 };
+	struct vm_datastore old;
 
-	if (!js_is(now, "uuid", js_string(old, "uuid") ?: ""))
+	codec_view(&vm_datastore_codec, json_object_get(r->settings.datastores, former), &old);
+	vm_settings_get(r->c->env, &vm_datastore_section, js_string(r->datastores, former), &now);
+	if (!str_equal(now.uuid, old.uuid))
 		return false;
-	path_format(vm->survivor, "%s%s", js_string(now, "mountpoint"),
-		    path_below(vm->vmx, js_string(old, "mountpoint")));
+	path_format(vm->survivor, "%s%s", now.mountpoint, path_below(vm->vmx, old.mountpoint));
 	if (vm_datastore_require(r->c->env, vm->survivor, NULL))
 		return false;
 	return !access(vm->survivor, F_OK) || errno != ENOENT;
 }
 
-/* Adds the VMs of a surviving datastore that the saved site does not have at that place. */
-static int list_strays_of(struct recovery *r, const json_t *old, const char *mountpoint)
+/* Adds the VMs of a datastore that the saved site, which had it at @was_at, does not have there. */
+static int list_strays_of(struct recovery *r, const char *was_at, const char *mountpoint)
 {
 	json_auto_t *list = NULL;
 	const int status = vm_run(r->c->env, "list", json_pack("{s:[s]}", "dirs", mountpoint), NULL, &list, r->c->err);
@@ -69,25 +70,37 @@ static int list_strays_of(struct recovery *r, const json_t *old, const char *mou
 	json_array_foreach(json_object_get(list, "machines"), i, row) {
 		const char *vmx = js_string(row, "vmx");
 
-		path_format(former, "%s%s", js_string(old, "mountpoint"), path_below(vmx, mountpoint));
-		if (!vm_name_of_vmx(json_object_get(r->settings, "vms"), former))
+		path_format(former, "%s%s", was_at, path_below(vmx, mountpoint));
+		if (!vm_name_of_vmx(r->settings.vms, former))
 			json_array_append_new(r->strays, json_string(vmx));
 	}
 	return status;
 }
 
+static const char *former_mountpoint(const struct recovery *r, const char *uuid)
+{
+	struct vm_datastore old;
+	const char *name;
+	json_t *entry;
+
+	json_object_foreach(r->settings.datastores, name, entry) {
+		codec_view(&vm_datastore_codec, entry, &old);
+		if (str_equal(old.uuid, uuid))
+			return old.mountpoint;
+	}
+	return NULL;
+}
+
+/* A VM can also have moved to a datastore that was added after the last run. */
 static int list_strays(struct recovery *r)
 {
-	json_auto_t *present = host_state_member(r->c->env, "datastores");
-	const char *former, *name;
-	json_t *old, *now;
+	VM_SETTINGS_AUTO struct vm_settings present = vm_settings_read(r->c->env, &vm_datastore_section);
+	CODEC_AUTO struct vm_datastore now = { 0 };
 	int status = 0;
 
 	r->strays = json_array();
-	json_object_foreach(json_object_get(r->settings, "datastores"), former, old)
-		json_object_foreach(present, name, now)
-			if (!status && js_is(now, "uuid", js_string(old, "uuid") ?: ""))
-				status = list_strays_of(r, old, js_string(now, "mountpoint"));
+	while (!status && vm_settings_next(&present, &now))
+		status = list_strays_of(r, former_mountpoint(r, now.uuid) ?: "", now.mountpoint);
 	return status;
 }
 
@@ -106,15 +119,15 @@ static bool find_moved(const struct recovery *r, const json_t *registered, struc
 /* A VM that is not on a datastore is registered only on its own host. */
 static enum vm_plan plan_vm(const struct recovery *r, const json_t *registered, struct saved_vm *vm)
 {
-	const json_t *entry = json_object_get(json_object_get(r->settings, "vms"), vm->name);
-	const json_t *wanted = json_object_get(r->c->args, "vms");
+	const json_t *entry = json_object_get(r->settings.vms, vm->name);
+	const json_t *wanted = r->options.vms;
 
 	vm->uid = js_string(entry, "uid") ?: "";
 	vm->vmx = js_string(entry, "vmx") ?: "";
 	if (vm_name_of_uid(registered, vm->uid) ||
 	    !vm_run_anywhere(r->c, "peer.resolve", json_pack("{s:s}", "vm", vm->uid), NULL))
 		return PLAN_PRESENT;
-	if (js_flag(r->c->args, "no_vms") || (wanted && string_index(wanted, vm->name) < 0))
+	if (r->options.no_vms || (wanted && string_index(wanted, vm->name) < 0))
 		return PLAN_UNWANTED;
 	if (json_object_get(registered, vm->name))
 		return PLAN_NAME_TAKEN;
@@ -122,75 +135,27 @@ static enum vm_plan plan_vm(const struct recovery *r, const json_t *registered, 
 		return PLAN_REGISTER;
 	if (find_moved(r, registered, vm))
 		return PLAN_MOVED;
-	return json_object_get(r->backups, vm->uid) ? PLAN_RESTORE : PLAN_NO_BACKUP;
-}
-
-/* ---- choosing the backups ---- */
-
-static bool in_same_set(const char *a, const char *b)
-{
-	return strncmp(a, b, (size_t)(path_basename(a) - a)) == 0;
-}
-
-/* A set is listed in the order of its backups, which is right even if the clock was not. */
-static bool is_better(const json_t *row, const json_t *best)
-{
-	if (!best)
-		return true;
-	if (js_flag(row, "damaged") != js_flag(best, "damaged"))
-		return js_flag(best, "damaged");
-	return in_same_set(js_string(row, "backup"), js_string(best, "backup")) ||
-	       js_number(row, "time") > js_number(best, "time");
-}
-
-static int choose_in(struct recovery *r, const char *directory)
-{
-	json_auto_t *list = NULL;
-	json_t *args = json_pack("{s:s++}", "job", directory, "@", js_string(r->target, "name")), *item;
-	const int status = vm_run(r->c->env, "backup.list", args, NULL, &list, r->c->err);
-	size_t i;
-
-	json_array_foreach(json_object_get(list, "warnings"), i, item)
-		vm_warn(r->c, "%s", json_string_value(item));
-	if (js_flag(list, "incomplete"))
-		recovery_report(r, (struct recovery_item){ "backups", directory }, RECOVERY_FAILED,
-				"some cannot be read, so a VM may get an older one or none");
-	json_array_foreach(json_object_get(list, "backups"), i, item)
-		if (is_better(item, json_object_get(r->backups, js_string(item, "uid"))))
-			json_object_set(r->backups, js_string(item, "uid"), item);
-	return status;
-}
-
-static int choose_backups(struct recovery *r)
-{
-	json_auto_t *found = NULL;
-	int status = backup_target_probe(r->c->env, r->target, &found, r->c->err);
-	json_t *directory;
-	size_t i;
-
-	json_array_foreach(json_object_get(found, "directories"), i, directory)
-		if (!status)
-			status = choose_in(r, json_string_value(directory));
-	return status;
+	vm->verdict = recovery_judge_backup(r, vm->uid, vm->why);
+	return vm->verdict == RECOVERY_RESTORED ? PLAN_RESTORE : PLAN_NO_BACKUP;
 }
 
 int recovery_plan_vms(struct recovery *r)
 {
-	json_auto_t *registered = host_state_member(r->c->env, "vms");
-	json_t *vms = json_object_get(r->settings, "vms"), *item;
+	json_auto_t *registered = vm_host_vms(r->c->env);
+	json_t *vms = r->settings.vms, *item;
 	struct saved_vm vm;
 	const char *dir;
 	size_t i;
 	int status;
 
-	if (js_flag(r->c->args, "no_vms") && json_object_get(r->c->args, "vms"))
+	if (r->options.no_vms && r->options.vms)
 		return err_set(r->c->err, ERR_INVALID, "give either --vms or --no-vms");
-	json_array_foreach(json_object_get(r->c->args, "vms"), i, item)
+	json_array_foreach(r->options.vms, i, item)
 		if (!json_object_get(vms, json_string_value(item)))
 			return err_set(r->c->err, ERR_NOT_FOUND, "the saved site has no VM \"%s\"; check the name",
 				       json_string_value(item));
-	status = choose_backups(r);
-	if (!status && !js_flag(r->c->args, "no_vms"))
+	status = recovery_choose_backups(r);
+	if (!status && !r->options.no_vms)
 		status = list_strays(r);
 	json_object_foreach(vms, vm.name, item)
 		if (!status && plan_vm(r, registered, &vm) == PLAN_RESTORE)
@@ -201,10 +166,10 @@ int recovery_plan_vms(struct recovery *r)
 /* ---- restoring ---- */
 
 /* Only the datastores of the backup's disks are mapped: any other one may be read-only or offline. */
-static int map_disks(const struct recovery *r, const struct saved_vm *vm, const json_t *backup, json_t *map)
+static int map_disks(const struct recovery *r, const struct saved_vm *vm, const struct backup_row *backup, json_t *map)
 {
-	const json_t *datastores = json_object_get(r->settings, "datastores");
-	json_t *args = json_pack("{s:s}", "backup", js_string(backup, "backup")), *disk;
+	const json_t *datastores = r->settings.datastores;
+	json_t *args = json_pack("{s:s}", "backup", backup->backup), *disk;
 	json_auto_t *list = NULL;
 	const int status = vm_run(r->c->env, "backup.disks", args, NULL, &list, r->c->err);
 	size_t i;
@@ -226,49 +191,47 @@ static int map_disks(const struct recovery *r, const struct saved_vm *vm, const 
 	return status;
 }
 
-static char *describe_restore(const json_t *backup, const char *dir, char note[PATH_MAX])
+static char *describe_restore(const struct backup_row *backup, const char *dir, char note[PATH_MAX])
 {
-	const time_t taken = (time_t)js_number(backup, "time");
-	char date[32] = "";
-	struct tm fields;
+	char name[PATH_MAX];
 
-	if (gmtime_r(&taken, &fields))
-		strftime(date, sizeof(date), "%F %R", &fields);
-	return path_format(
-		note, "%s of %s UTC, to %s%s", js_string(backup, "backup"), date, dir,
-		json_array_size(json_object_get(backup, "left_out")) ? "; the backup lacks some disks or files" : "");
+	return path_format(note, "%s, to %s%s", recovery_name_backup(backup->backup, backup->time, name), dir,
+			   json_array_size(backup->left_out) ? "; the backup lacks some disks or files" : "");
 }
 
 /* A set has the name that its VM had at the last backup. */
-static int restore_named(struct recovery *r, const struct saved_vm *vm, const json_t *backup, const char *dir)
+static int restore_named(struct recovery *r, const struct saved_vm *vm, const struct backup_row *backup,
+			 const char *dir)
 {
 	const struct recovery_item item = { "VMs", vm->name };
-	json_auto_t *args =
-		json_pack("{s:s, s:b, s:s}", "backup", js_string(backup, "backup"), "replace", true, "dir", dir);
+	json_auto_t *args = json_pack("{s:s, s:b, s:s}", "backup", backup->backup, "replace", true, "dir", dir);
 	int status = map_disks(r, vm, backup, js_arr(args, "map_datastore"));
 
-	js_bool(args, "thin", js_flag(r->c->args, "thin"));
+	js_bool(args, "salvage", backup->salvaged);
+	js_bool(args, "thin", r->options.thin);
 	if (!status)
 		status = recovery_call(r, item, "backup.restore", json_incref(args));
-	if (status || js_is(backup, "name", item.name))
+	if (status || str_equal(backup->name, item.name))
 		return status;
-	return recovery_call(r, item, "rename",
-			     json_pack("{s:s, s:s}", "vm", js_string(backup, "uid"), "name", item.name));
+	return recovery_call(r, item, "rename", json_pack("{s:s, s:s}", "vm", backup->uid, "name", item.name));
 }
 
 static bool restore_backup(struct recovery *r, struct recovery_item item, const struct saved_vm *vm)
 {
-	const json_t *backup = json_object_get(r->backups, vm->uid);
+	const struct backup_row backup = backup_row_view(json_object_get(r->backups, vm->uid));
 	char note[PATH_MAX];
 	const char *dir;
 	int status = recovery_destination(r, vm->vmx, &dir);
 
 	if (!status)
-		status = restore_named(r, vm, backup, dir);
+		status = restore_named(r, vm, &backup, dir);
 	if (status)
 		recovery_report(r, item, RECOVERY_FAILED, r->c->err->msg);
+	else if (backup.salvaged)
+		recovery_report(r, item, RECOVERY_FAILED,
+				"it has only what was readable of a damaged copy; the warnings list the ranges");
 	else
-		recovery_report(r, item, RECOVERY_RESTORED, describe_restore(backup, dir, note));
+		recovery_report(r, item, RECOVERY_RESTORED, describe_restore(&backup, dir, note));
 	return !status;
 }
 
@@ -311,6 +274,10 @@ static bool register_survivor(struct recovery *r, struct recovery_item item, con
 
 	if (status)
 		recovery_report(r, item, RECOVERY_FAILED, r->c->err->msg);
+	else if (r->at != UINT64_MAX)
+		recovery_report(
+			r, item, RECOVERY_FAILED,
+			"its surviving files are registered, and are newer than the chosen time; to go back, use 'hv backup restore --replace'");
 	else
 		report_registered(r, item, vm->survivor, RECOVERY_RESTORED);
 	return !status;
@@ -319,7 +286,7 @@ static bool register_survivor(struct recovery *r, struct recovery_item item, con
 /* Fails if the target is lost, for which each further VM would wait again. */
 static int recover_vm(struct recovery *r, struct saved_vm *vm)
 {
-	json_auto_t *registered = host_state_member(r->c->env, "vms");
+	json_auto_t *registered = vm_host_vms(r->c->env);
 	const enum vm_plan plan = plan_vm(r, registered, vm);
 	const struct recovery_item item = { "VMs", vm_name_of_uid(registered, vm->uid) ?: vm->name };
 	char note[PATH_MAX];
@@ -344,7 +311,7 @@ static int recover_vm(struct recovery *r, struct saved_vm *vm)
 		recovery_report(r, item, RECOVERY_FAILED, note);
 		break;
 	case PLAN_NO_BACKUP:
-		recovery_report(r, item, RECOVERY_SKIPPED, "this target has no backup of it");
+		recovery_report(r, item, vm->verdict, vm->why);
 		break;
 	case PLAN_REGISTER:
 		is_back = register_survivor(r, item, vm);
@@ -356,13 +323,13 @@ static int recover_vm(struct recovery *r, struct saved_vm *vm)
 	if (is_back)
 		js_str(r->names, vm->name, item.name);
 	else if (plan == PLAN_RESTORE)
-		return backup_target_probe(r->c->env, r->target, NULL, r->c->err);
+		return backup_target_probe(r->c->env, &r->place, NULL, r->c->err);
 	return 0;
 }
 
 int recovery_restore_vms(struct recovery *r)
 {
-	json_t *vms = json_object_get(r->settings, "vms"), *entry;
+	json_t *vms = r->settings.vms, *entry;
 	struct saved_vm vm;
 	uint64_t done = 0;
 	const char *uid;

@@ -2,42 +2,21 @@
 /* Collects the settings of a site from the hosts' own copies, so it also works without the cluster's datastore. */
 #include <stdio.h>
 
+#include "backup/runs.h"
 #include "backup/site/site.h"
-
-/* All other sections, including those of later releases, are saved only in encrypted form. */
-static const char *const public_sections[] = { BACKUP_SECTION, "backup limits", "alarm rules" };
-
-char *backup_site_id(const struct vm_env *env, char id[BACKUP_SITE_ID_TEXT])
-{
-	json_auto_t *config = cluster_configuration(), *state = host_state_current(env);
-	const char *known = config ? js_string(config, "id") : js_string(state, "site_id");
-
-	snprintf(id, BACKUP_SITE_ID_TEXT, "%s", known ?: "");
-	return id;
-}
-
-static int create_id(struct vm_call *c, json_t *state)
-{
-	char uid[VM_UID_TEXT];
-	const int r = vm_uid_create(uid, c->err);
-
-	if (!r && !js_string(state, "site_id"))
-		js_str(state, "site_id", strrchr(uid, '-') + 1);
-	return r;
-}
 
 /* The device and the options of a datastore can hold a CHAP secret. */
 static int op_host_settings(struct vm_call *c)
 {
 	json_t *datastores = js_obj(c->result, "datastores"), *entry;
-	json_auto_t *state = NULL;
-	const int r = host_state_read(c->env, &state, c->err);
+	CODEC_AUTO struct vm_host_settings state = { 0 };
+	const int r = vm_host_settings_read(c->env, &state, c->err);
 	const char *name;
 
-	json_object_set(c->result, "vms", json_object_get(state, "vms"));
-	json_object_set(c->result, "networks", json_object_get(state, "networks"));
-	json_object_set(c->result, "autostart", json_object_get(state, "autostart"));
-	json_object_foreach(json_object_get(state, "datastores"), name, entry)
+	json_object_set(c->result, "vms", state.vms);
+	json_object_set(c->result, "networks", state.networks);
+	json_object_set(c->result, "autostart", state.autostart);
+	json_object_foreach(state.datastores, name, entry)
 		json_object_set_new(datastores, name,
 				    json_pack("{s:s, s:s*}", "mountpoint", js_string(entry, "mountpoint"), "uuid",
 					      js_string(entry, "uuid")));
@@ -45,23 +24,29 @@ static int op_host_settings(struct vm_call *c)
 }
 
 /* Where hosts differ, the first one counts. */
-static void add_host(json_t *settings, const char *host, const json_t *own)
+static void add_host(json_t *settings, const char *host, const json_t *reply)
 {
-	json_t *vms = json_object_get(settings, "vms"), *entry = js_obj(json_object_get(settings, "hosts"), host);
-	json_t *autostart = js_obj(entry, "autostart_vms"), *vm;
+	struct vm_host_settings own;
+	struct backup_site site;
+	json_t *entry, *autostart, *vm;
 	char other[PATH_MAX];
 	const char *name;
 
-	json_object_update_missing(json_object_get(settings, "networks"), json_object_get(own, "networks"));
-	json_object_update_missing(json_object_get(settings, "datastores"), json_object_get(own, "datastores"));
-	json_object_set(entry, "autostart", json_object_get(own, "autostart"));
-	json_object_foreach(json_object_get(own, "vms"), name, vm) {
+	codec_view(&vm_host_settings_codec, reply, &own);
+	codec_view(&backup_site_codec, settings, &site);
+	entry = js_obj(site.hosts, host);
+	autostart = js_obj(entry, "autostart_vms");
+	json_object_update_missing(site.networks, own.networks);
+	json_object_update_missing(site.datastores, own.datastores);
+	json_object_set(entry, "autostart", own.autostart);
+	json_object_foreach(own.vms, name, vm) {
 		const char *uid = js_string(vm, "uid");
 
 		json_object_set(autostart, uid, json_object_get(vm, "autostart"));
-		if (vm_name_of_uid(vms, uid))
+		if (vm_name_of_uid(site.vms, uid))
 			continue;
-		json_object_set_new(vms, json_object_get(vms, name) ? path_format(other, "%s@%s", name, host) : name,
+		json_object_set_new(site.vms,
+				    json_object_get(site.vms, name) ? path_format(other, "%s@%s", name, host) : name,
 				    json_pack("{s:s, s:s, s:O*}", "uid", uid, "vmx", js_string(vm, "vmx"), "ha",
 					      json_object_get(vm, "ha")));
 	}
@@ -91,7 +76,7 @@ static void add_cluster(struct vm_call *c, json_t *settings, const json_t *confi
 
 static int collect(struct vm_call *c, json_t *settings)
 {
-	json_auto_t *config = cluster_configuration(), *state = host_state_current(c->env);
+	json_auto_t *config = cluster_configuration();
 	char host[HOST_NAME_MAX + 1];
 	const char *name = js_string(config, "host") ?: vm_host_name(host);
 	json_auto_t *own = NULL;
@@ -101,43 +86,31 @@ static int collect(struct vm_call *c, json_t *settings)
 		return r;
 	js_str(settings, "name", name);
 	add_host(settings, name, own);
-	json_object_set_new(settings, "shared", json_deep_copy(json_object_get(config ?: state, "shared")));
+	vm_settings_save(c->env, settings);
+	json_object_set_new(settings, "backups", backup_results_expected(c));
 	if (config)
 		add_cluster(c, settings, config);
 	return 0;
 }
 
-json_t *backup_site_public_part(json_t *settings)
+/* Those of the target and of each repository that may get a copy, as a set.  Each place then needs only its own. */
+static json_t *passwords_of(const struct vm_env *env, const struct backup_job *job)
 {
-	json_t *all = json_object_get(settings, "shared"), *part = json_copy(settings);
-	json_t *shared = js_obj(part, "shared"), *omitted = js_arr(part, "omitted"), *section;
-	const char *name;
+	VM_SETTINGS_AUTO struct vm_settings targets = vm_settings_read(env, &backup_target_section);
+	VM_SETTINGS_AUTO struct vm_settings repositories = vm_settings_read(env, &offsite_repository_section);
+	CODEC_AUTO struct backup_target target = { 0 };
+	CODEC_AUTO struct offsite_repository repository = { 0 };
+	json_t *passwords = json_object();
 
-	for (size_t i = 0; i < ARRAY_LEN(public_sections); i++)
-		json_object_set(shared, public_sections[i], json_object_get(all, public_sections[i]));
-	json_object_foreach(all, name, section)
-		if (json_object_size(section) && !json_object_get(shared, name))
-			json_array_append_new(omitted, json_string(name));
-	return part;
-}
-
-/* Those of the target and of the off-site copy, as a set.  Each place then needs only its own password. */
-static json_t *passwords_of(const struct vm_env *env, const json_t *job)
-{
-	json_auto_t *targets = vm_shared_read(env, BACKUP_TARGET_SECTION),
-		    *copies = vm_shared_read(env, "backup offsite");
-	json_t *passwords = json_object(), *target;
-	const char *name;
-
-	json_object_foreach(targets, name, target)
-		if (js_is(target, "target", js_string(job, "target") ?: ""))
-			json_object_set(passwords, js_string(target, "password"), json_true());
-	json_object_set(passwords, js_string(json_object_get(copies, js_string(job, "offsite")), "password"),
-			json_true());
+	while (vm_settings_next(&targets, &target))
+		if (str_equal(target.target, job->target))
+			json_object_set(passwords, target.password, json_true());
+	while (vm_settings_next(&repositories, &repository))
+		json_object_set(passwords, repository.password, json_true());
 	return passwords;
 }
 
-static int add_secrets(struct vm_call *c, const json_t *job, const json_t *settings, json_t *saved)
+static int add_secrets(struct vm_call *c, const struct backup_job *job, const json_t *settings, json_t *saved)
 {
 	json_auto_t *passwords = passwords_of(c->env, job);
 	const json_t *omitted = json_object_get(json_object_get(saved, "settings"), "omitted");
@@ -162,22 +135,22 @@ static int op_save(struct vm_call *c)
 {
 	json_auto_t *settings = json_pack("{s:{}, s:{}, s:{}, s:{}}", "hosts", "vms", "datastores", "networks");
 	json_auto_t *saved = json_pack("{s:i}", "version", BACKUP_SITE_VERSION);
-	json_t *job = json_object_get(c->args, "job");
-	char id[BACKUP_SITE_ID_TEXT];
+	const struct backup_job job = backup_job_given(c);
+	char id[VM_SITE_ID_TEXT];
 	int r = collect(c, settings);
 
-	if (!r && !*backup_site_id(c->env, id))
-		r = host_state_edit(c, create_id);
+	if (!r && !*vm_site_id(c->env, id))
+		r = vm_settings_prepare(c->env, c->err);
 	if (r)
 		return r;
-	json_object_set(settings, "target_id", json_object_get(job, "target_id"));
-	js_str(saved, "site", backup_site_id(c->env, id));
+	json_object_set_new(settings, "target_id", json_string(job.target_id));
+	js_str(saved, "site", vm_site_id(c->env, id));
 	js_u64(saved, "time", clock_wall_s());
-	json_object_set_new(saved, "settings", backup_site_public_part(settings));
-	r = add_secrets(c, job, settings, saved);
+	json_object_set_new(saved, "settings", vm_settings_without_secrets(settings));
+	r = add_secrets(c, &job, settings, saved);
 	if (r)
 		return r;
-	return backup_site_store(c, job, saved);
+	return backup_site_store(c, &job, saved);
 }
 
 static const struct vm_op operations[] = {

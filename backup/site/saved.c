@@ -12,9 +12,35 @@
 #define KEPT_FILES 14u
 
 struct file_name {
-	char site[BACKUP_SITE_ID_TEXT];
+	char site[VM_SITE_ID_TEXT];
 	uint64_t number;
 };
+
+static const struct codec_field site_fields[] = {
+	CODEC_FIELD(struct backup_site, name, 0),	CODEC_FIELD(struct backup_site, target_id, 0),
+	CODEC_FIELD(struct backup_site, generation, 0), CODEC_FIELD(struct backup_site, vms, 0),
+	CODEC_FIELD(struct backup_site, datastores, 0), CODEC_FIELD(struct backup_site, networks, 0),
+	CODEC_FIELD(struct backup_site, hosts, 0),	CODEC_FIELD(struct backup_site, cluster, 0),
+	CODEC_FIELD(struct backup_site, backups, 0),	CODEC_FIELD(struct backup_site, omitted, 0),
+};
+const struct codec backup_site_codec = CODEC(struct backup_site, site_fields);
+
+static const struct codec_field row_fields[] = {
+	CODEC_FIELD(struct backup_site_row, config, 0),	    CODEC_FIELD(struct backup_site_row, job, 0),
+	CODEC_FIELD(struct backup_site_row, site, 0),	    CODEC_FIELD(struct backup_site_row, name, 0),
+	CODEC_FIELD(struct backup_site_row, number, 0),	    CODEC_FIELD(struct backup_site_row, time, 0),
+	CODEC_FIELD(struct backup_site_row, generation, 0), CODEC_FIELD(struct backup_site_row, latest, 0),
+	CODEC_FIELD(struct backup_site_row, secrets, 0),    CODEC_FIELD(struct backup_site_row, clustered, 0),
+};
+const struct codec backup_site_row_codec = CODEC(struct backup_site_row, row_fields);
+
+struct backup_site_row backup_site_row_view(const json_t *object)
+{
+	struct backup_site_row view;
+
+	codec_view(&backup_site_row_codec, object, &view);
+	return view;
+}
 
 /* ---- in a worker ---- */
 
@@ -98,9 +124,10 @@ static int lock_directory(const char *dir, struct hv_lock **lock, struct err *er
 
 static int op_write(struct vm_call *c)
 {
+	const struct backup_job job = backup_job_given(c);
 	LOCK_AUTO struct hv_lock *lock = NULL;
 	char parent[PATH_MAX], dir[PATH_MAX];
-	int r = backup_target_open(c->env, json_object_get(c->args, "job"), parent, c->err);
+	int r = backup_target_open(c->env, &job, parent, c->err);
 
 	if (!r)
 		r = vm_make_private_dir(parent, c->err);
@@ -117,23 +144,24 @@ static int op_write(struct vm_call *c)
 
 static json_t *describe(const char *job, const struct file_name *name, const json_t *saved)
 {
-	const json_t *settings = json_object_get(saved, "settings");
+	struct backup_site settings;
 	json_t *row = json_object(), *datastores = json_array(), *entry;
 	const char *key;
 
+	codec_view(&backup_site_codec, json_object_get(saved, "settings"), &settings);
 	json_object_set_new(row, "config",
 			    json_sprintf("%s/%s-%llu", job, name->site, (unsigned long long)name->number));
 	js_str(row, "job", job);
 	js_str(row, "site", name->site);
 	js_u64(row, "number", name->number);
-	js_str(row, "name", js_string(settings, "name") ?: "");
+	js_str(row, "name", settings.name ?: "");
 	js_u64(row, "time", js_number(saved, "time"));
-	js_u64(row, "generation", js_number(settings, "generation"));
-	js_u64(row, "vms", json_object_size(json_object_get(settings, "vms")));
+	js_u64(row, "generation", settings.generation);
+	js_u64(row, "vms", json_object_size(settings.vms));
 	js_bool(row, "secrets", json_array_size(json_object_get(saved, "sealed")));
 	js_bool(row, "latest", false);
-	js_bool(row, "clustered", json_object_get(settings, "cluster"));
-	json_object_foreach(json_object_get(settings, "datastores"), key, entry)
+	js_bool(row, "clustered", settings.cluster);
+	json_object_foreach(settings.datastores, key, entry)
 		json_array_append_new(datastores, json_string(key));
 	json_object_set_new(row, "datastores", datastores);
 	return row;
@@ -180,9 +208,9 @@ static void list_job(struct vm_call *c, const char *root, const char *job)
 
 static int op_scan(struct vm_call *c)
 {
-	const json_t *target = json_object_get(c->args, "job");
-	const char *root = js_string(target, "target");
-	const int r = backup_target_check(c->env, target, c->err);
+	const struct backup_job place = backup_job_given(c);
+	const char *root = place.target;
+	const int r = backup_target_check(c->env, &place, c->err);
 	json_auto_t *names = NULL;
 	json_t *name;
 	size_t i;
@@ -210,7 +238,7 @@ static int op_read(struct vm_call *c)
 
 /* ---- in the daemon ---- */
 
-int backup_site_store(struct vm_call *c, json_t *job, json_t *saved)
+int backup_site_store(struct vm_call *c, const struct backup_job *job, json_t *saved)
 {
 	struct backup_work work = { .operation = "worker.backup-site-write", .job = job, .progress = c->progress };
 
@@ -218,11 +246,11 @@ int backup_site_store(struct vm_call *c, json_t *job, json_t *saved)
 }
 
 /* Steals @args.  *@value receives the member @key of the result. */
-static int query(struct vm_call *c, const json_t *target, const char *operation, json_t *args, const char *key,
-		 json_t **value)
+static int query(struct vm_call *c, const struct backup_job *place, const char *operation, json_t *args,
+		 const char *key, json_t **value)
 {
 	json_auto_t *result = NULL;
-	const int r = backup_target_query(c->env, target, operation, args, &result, c->err);
+	const int r = backup_target_query(c->env, place, operation, args, &result, c->err);
 	json_t *warning;
 	size_t i;
 
@@ -232,17 +260,18 @@ static int query(struct vm_call *c, const json_t *target, const char *operation,
 	return r;
 }
 
-int backup_site_list(struct vm_call *c, const json_t *target, json_t **rows)
+int backup_site_list(struct vm_call *c, const struct backup_job *place, json_t **rows)
 {
-	return query(c, target, "worker.backup-site-scan", NULL, "configs", rows);
+	return query(c, place, "worker.backup-site-scan", NULL, "configs", rows);
 }
 
-int backup_site_load(struct vm_call *c, const json_t *target, const json_t *row, json_t **saved)
+int backup_site_load(struct vm_call *c, const struct backup_job *place, const struct backup_site_row *row,
+		     json_t **saved)
 {
-	json_t *file = json_sprintf("%s/%s/" BACKUP_SITE_DIRECTORY "/%s.json", js_string(target, "target"),
-				    js_string(row, "job"), path_basename(js_string(row, "config") ?: ""));
+	json_t *file = json_sprintf("%s/%s/" BACKUP_SITE_DIRECTORY "/%s.json", place->target, row->job,
+				    path_basename(row->config ?: ""));
 
-	return query(c, target, "worker.backup-site-read", json_pack("{s:o}", "file", file), "saved", saved);
+	return query(c, place, "worker.backup-site-read", json_pack("{s:o}", "file", file), "saved", saved);
 }
 
 int backup_site_decrypt(const json_t *saved, const char *password, json_t **settings, struct err *err)
@@ -257,38 +286,62 @@ int backup_site_decrypt(const json_t *saved, const char *password, json_t **sett
 	return r;
 }
 
-int backup_site_check_password(struct vm_call *c, const json_t *target)
+static int try_password(struct vm_call *c, const struct backup_job *place, const struct backup_site_row *row,
+			const char *password)
+{
+	json_auto_t *saved = NULL, *settings = NULL;
+	const int r = backup_site_load(c, place, row, &saved);
+
+	return r ? r : backup_site_decrypt(saved, password, &settings, c->err);
+}
+
+int backup_site_check_password(struct vm_call *c, const struct backup_job *place, const char *password)
 {
 	json_auto_t *rows = NULL;
-	int r = backup_site_list(c, target, &rows);
-	json_t *row;
-	size_t i;
+	int r = backup_site_list(c, place, &rows);
 
-	json_array_foreach(rows, i, row) {
-		json_auto_t *saved = NULL, *settings = NULL;
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		const struct backup_site_row row = backup_site_row_view(json_array_get(rows, i));
 
-		if (!js_flag(row, "latest") || !js_flag(row, "secrets"))
+		if (!row.latest || !row.secrets)
 			continue;
-		r = backup_site_load(c, target, row, &saved);
-		if (!r)
-			r = backup_site_decrypt(saved, js_string(target, "password"), &settings, c->err);
+		r = try_password(c, place, &row, password);
 		if (!r)
 			break;
 	}
 	return r;
 }
 
+int backup_site_seal_for(struct vm_call *c, const struct backup_job *job, const char *password)
+{
+	json_auto_t *rows = NULL;
+	const int r = backup_site_list(c, job, &rows);
+	char own[VM_SITE_ID_TEXT];
+
+	vm_site_id(c->env, own);
+	for (size_t i = 0; i < json_array_size(rows); i++) {
+		const struct backup_site_row row = backup_site_row_view(json_array_get(rows, i));
+
+		if (row.latest && str_equal(row.job, job->name) && str_equal(row.site, own) &&
+		    try_password(c, job, &row, password))
+			return vm_run_step(c, "backup.site.save", json_pack("{s:o}", "job", backup_job_encode(job)));
+	}
+	return r;
+}
+
 static int op_list(struct vm_call *c)
 {
-	json_auto_t *target = NULL, *rows = NULL;
+	CODEC_AUTO struct backup_target target = { 0 };
+	json_auto_t *rows = NULL;
 	json_t *shown = js_arr(c->result, "configs"), *row;
-	char own[BACKUP_SITE_ID_TEXT];
+	char own[VM_SITE_ID_TEXT];
 	size_t i;
 	int r = backup_target_find(c, js_string(c->args, "name"), &target);
+	const struct backup_job place = backup_target_place(&target);
 
 	if (!r)
-		r = backup_site_list(c, target, &rows);
-	backup_site_id(c->env, own);
+		r = backup_site_list(c, &place, &rows);
+	vm_site_id(c->env, own);
 	json_array_foreach(rows, i, row) {
 		js_bool(row, "own", js_is(row, "site", own));
 		if (js_flag(row, "latest") || js_flag(c->args, "all"))

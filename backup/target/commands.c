@@ -4,15 +4,35 @@
 
 #define MIN_PASSWORD 8u
 
-struct change {
-	struct vm_call call;  /* first, so that an editor finds the rest */
-	const json_t *before; /* NULL: the target is new */
-	json_t *after;
-};
-
-static bool has_share_settings(const json_t *o)
+/* A job can also use a directory within a share. */
+static const char *target_of_job(const void *record, json_t *targets)
 {
-	return js_string(o, "user") || js_string(o, "share_password") || js_string(o, "options");
+	const char *path = ((const struct backup_job *)record)->target ?: "", *name;
+	json_t *entry;
+
+	json_object_foreach(targets, name, entry) {
+		const struct backup_target target = backup_target_view(entry);
+
+		if (str_equal(path, target.target) || (backup_is_share(&target) && path_below(path, target.target)))
+			return name;
+	}
+	return NULL;
+}
+
+const struct vm_section backup_target_section = {
+	.name = VM_TARGET_SECTION,
+	.noun = "backup target",
+	.listing = "backup target list",
+	.codec = &backup_target_codec,
+	.outward = true,
+	.unique = "location",
+	.used_by = { &backup_job_section, target_of_job, ERR_BUSY },
+};
+VM_REGISTER_SECTION(backup_target_section)
+
+static bool has_share_settings(const struct backup_target *target)
+{
+	return target->user || target->share_password || target->options;
 }
 
 static int check_password(struct vm_call *c)
@@ -24,34 +44,42 @@ static int check_password(struct vm_call *c)
 		return 0;
 	if (strlen(password) < MIN_PASSWORD)
 		return err_set(c->err, ERR_RANGE, "the target's password needs at least %u characters", MIN_PASSWORD);
+	backup_warn_of_spaces(c, password);
 	return backup_seal(nothing, password, &sealed, c->err);
 }
 
 /* Only a new location may be other storage than before. */
-static int examine(struct vm_call *c, const char *path, json_t *target)
+static int examine(struct vm_call *c, const char *path, struct backup_target *target)
 {
+	const struct backup_target given = backup_target_view(c->args);
+	CODEC_AUTO struct backup_job place = { .name = given.name };
 	int r;
 
-	if (!js_string(c->args, "location"))
+	if (!given.location)
 		return 0;
-	r = backup_target_mark(c, path, target);
-	if (!r && js_string(c->args, "password") && c->op == vm_op_named("backup.target.add"))
-		r = backup_site_check_password(c, target);
+	r = backup_target_mark(c, path, &place);
+	target->target = place.target;
+	target->target_id = place.target_id;
+	codec_keep(&backup_target_codec, target);
+	if (!r && given.password && c->op == vm_op_named("backup.target.add"))
+		r = backup_site_check_password(c, &place, given.password);
 	return r;
 }
 
-static int locate_share(struct vm_call *c, json_t *target)
+static int locate_share(struct vm_call *c, struct backup_target *target)
 {
 	const int r = backup_mounts_try(c, target, examine);
+	char path[PATH_MAX];
 
-	json_object_set_new(target, "target", json_sprintf(BACKUP_SHARE_ROOT "/%s", js_string(target, "name")));
-	js_u64(target, "revision", clock_wall_us());
+	target->target = path_format(path, BACKUP_SHARE_ROOT "/%s", target->name);
+	target->revision = clock_wall_us();
+	codec_keep(&backup_target_codec, target);
 	return r;
 }
 
-static int locate_directory(struct vm_call *c, json_t *target)
+static int locate_directory(struct vm_call *c, struct backup_target *target)
 {
-	const char *location = js_string(target, "location");
+	const char *location = target->location;
 	char path[PATH_MAX];
 	int r;
 
@@ -65,112 +93,106 @@ static int locate_directory(struct vm_call *c, json_t *target)
 	if (path_below(path, BACKUP_SHARE_ROOT))
 		return err_set(c->err, ERR_INVALID, "%s is on the share of a target; give the URL of the directory",
 			       path);
-	js_str(target, "location", path);
+	target->location = path;
+	codec_keep(&backup_target_codec, target);
 	return examine(c, path, target);
 }
 
 /* A login is never sent to another location than the one that it was given for.  Empty text removes a setting. */
-static void apply_arguments(const json_t *args, json_t *target)
+static void apply_arguments(const json_t *args, struct backup_target *target)
 {
 	const char *location = js_string(args, "location");
-	const bool moves = location && !js_is(target, "location", location);
+	const bool moves = location && !str_equal(target->location, location);
 
 	if (moves || js_is(args, "user", "")) {
-		json_object_del(target, "user");
-		json_object_del(target, "share_password");
+		target->user = NULL;
+		target->share_password = NULL;
 	}
 	if (moves)
-		json_object_del(target, "options");
-	json_object_update_new(target, json_deep_copy(args));
-	json_object_del(target, "local");
-	if (js_is(target, "user", ""))
-		json_object_del(target, "user");
-	if (js_is(target, "options", ""))
-		json_object_del(target, "options");
+		target->options = NULL;
+	codec_update(&backup_target_codec, target, args);
+	if (str_equal(target->user, ""))
+		target->user = NULL;
+	if (str_equal(target->options, ""))
+		target->options = NULL;
 }
 
-static int check_conflicts(const struct change *change, json_t *targets)
+static int move_job(struct vm_call *c, void *record, void *ctx)
 {
-	const char *name = js_string(change->after, "name"), *other;
-	json_t *current = json_object_get(targets, name), *entry;
-	struct err *err = change->call.err;
+	const struct backup_target *target = ctx;
+	struct backup_job *job = record;
 
-	if (current && !change->before)
-		return err_set(err, ERR_EXISTS, "the backup target \"%s\" exists; change it, or choose another name",
-			       name);
-	if (change->before && !json_equal(current, change->before))
-		return err_set(err, ERR_BUSY, "another command has changed the target \"%s\"; try again", name);
-	json_object_foreach(targets, other, entry)
-		if (entry != current && js_is(entry, "location", js_string(change->after, "location")))
-			return err_set(err, ERR_EXISTS, "this location is already the target \"%s\"; use that", other);
+	if (!str_equal(job->target_id, target->target_id))
+		vm_warn(c, "the job \"%s\" now uses other storage; its former backups are not moved", job->name);
+	job->target = target->target;
+	job->target_id = target->target_id;
 	return 0;
 }
 
-static int store_target(struct vm_call *c, json_t *targets)
+static int move_jobs(struct vm_call *c, const struct backup_target *before, struct backup_target *after)
 {
-	const struct change *change = (struct change *)c;
-	const int r = check_conflicts(change, targets);
+	VM_SETTINGS_AUTO struct vm_settings jobs = vm_settings_read(c->env, &backup_job_section);
+	CODEC_AUTO struct backup_job job = { 0 };
+	struct vm_settings_change change = {
+		.section = &backup_job_section, .mode = VM_SETTINGS_CHANGE, .edit = move_job, .ctx = after
+	};
+	int r = 0;
 
-	if (!r)
-		json_object_set_new(targets, js_string(change->after, "name"), json_deep_copy(change->after));
+	if (str_equal(before->target, after->target) && str_equal(before->target_id, after->target_id))
+		return 0;
+	while (!r && vm_settings_next(&jobs, &job)) {
+		change.name = job.name;
+		if (str_equal(job.target, before->target))
+			r = vm_settings_change(c, &change);
+	}
 	return r;
 }
 
-static int move_jobs(struct vm_call *c, json_t *jobs)
+/* The jobs move first, so that repeating an interrupted command completes it.  @before NULL: the target is new. */
+static int change_target(struct vm_call *c, const struct backup_target *before)
 {
-	const struct change *change = (struct change *)c;
-	const char *name;
-	json_t *job;
-
-	json_object_foreach(jobs, name, job) {
-		if (!js_is(job, "target", js_string(change->before, "target")))
-			continue;
-		if (!js_is(job, "target_id", js_string(change->after, "target_id")))
-			vm_warn(c, "the job \"%s\" now uses other storage; its former backups are not moved", name);
-		js_str(job, "target", js_string(change->after, "target"));
-		js_str(job, "target_id", js_string(change->after, "target_id"));
-	}
-	return 0;
-}
-
-/* The jobs move first, so that repeating an interrupted command completes it. */
-static int change_target(struct vm_call *c, const json_t *before)
-{
-	json_auto_t *targets = vm_shared_read(c->env, BACKUP_TARGET_SECTION);
-	json_auto_t *target = json_deep_copy(before) ?: json_object();
-	const bool connects = js_string(c->args, "location") || has_share_settings(c->args);
-	struct change change = { *c, before, target };
+	const struct backup_target given = backup_target_view(c->args);
+	const bool connects = given.location || has_share_settings(&given);
+	CODEC_AUTO struct backup_target target = { 0 };
+	const struct vm_settings_change change = { .section = &backup_target_section,
+						   .name = given.name,
+						   .mode = before ? VM_SETTINGS_CHANGE : VM_SETTINGS_ADD,
+						   .record = &target,
+						   .before = before };
+	struct backup_job place;
 	int r = check_password(c);
 
-	apply_arguments(c->args, target);
+	if (before)
+		codec_copy(&backup_target_codec, before, &target);
+	apply_arguments(c->args, &target);
 	if (!r)
-		r = check_conflicts(&change, targets);
+		r = vm_settings_try(c, &change);
 	if (!r && connects)
-		r = backup_is_share(target) ? locate_share(c, target) : locate_directory(c, target);
+		r = backup_is_share(&target) ? locate_share(c, &target) : locate_directory(c, &target);
 	if (!r)
-		r = check_conflicts(&change, targets);
-	if (!r && before && !backup_target_same(before, target))
-		r = vm_shared_edit(&change.call, BACKUP_SECTION, move_jobs);
+		r = vm_settings_try(c, &change);
+	if (!r && before)
+		r = move_jobs(c, before, &target);
 	if (!r)
-		r = vm_shared_edit(&change.call, BACKUP_TARGET_SECTION, store_target);
+		r = vm_settings_change(c, &change);
 	if (r)
 		return r;
+	place = backup_target_place(&target);
 	if (connects)
-		backup_target_review(c, target);
-	js_str(c->result, "name", js_string(target, "name"));
-	js_str(c->result, "target", js_string(target, "target"));
+		backup_target_review(c, &place);
+	js_str(c->result, "name", target.name);
+	js_str(c->result, "target", target.target);
 	return 0;
 }
 
 static int op_add(struct vm_call *c)
 {
-	json_auto_t *datastores = host_state_member(c->env, "datastores");
 	const char *name = js_string(c->args, "name");
-	const int r = vm_shared_check_name(c, "backup target");
+	const int r = vm_settings_check_name(c, &backup_target_section, name);
 
 	if (r)
 		return r;
-	if (strchr(name, '@') || json_object_get(datastores, name))
+	if (strchr(name, '@') || vm_settings_get(c->env, &vm_datastore_section, name, NULL))
 		return err_set(
 			c->err, ERR_INVALID,
 			"a target cannot have an @ sign in its name, or the name of a datastore; choose another");
@@ -181,7 +203,7 @@ static int op_add(struct vm_call *c)
 
 static int op_set(struct vm_call *c)
 {
-	json_auto_t *before = NULL;
+	CODEC_AUTO struct backup_target before = { 0 };
 	const int r = backup_target_find(c, js_string(c->args, "name"), &before);
 
 	if (r)
@@ -190,37 +212,18 @@ static int op_set(struct vm_call *c)
 		return err_set(c->err, ERR_INVALID, "no setting was given; see 'hv backup target set --help'");
 	if (js_flag(c->args, "local") && !js_string(c->args, "location"))
 		return err_set(c->err, ERR_INVALID, "--local applies only to a new location; give --location too");
-	if (js_string(c->args, "password") && js_string(before, "password"))
+	if (js_string(c->args, "password") && before.password)
 		vm_warn(c, "saved configurations keep their password; the next run saves one with the new password");
-	return change_target(c, before);
-}
-
-static json_t *jobs_using(const struct vm_env *env, const json_t *target)
-{
-	json_auto_t *jobs = vm_shared_read(env, BACKUP_SECTION);
-	const char *path = js_string(target, "target"), *name;
-	json_t *names = json_array(), *job;
-
-	json_object_foreach(jobs, name, job)
-		if (js_is(job, "target", path) ||
-		    (backup_is_share(target) && path_below(js_string(job, "target") ?: "", path)))
-			json_array_append_new(names, json_string(name));
-	return names;
+	return change_target(c, &before);
 }
 
 /* Each host unmounts a share in the background, because that can wait for its server. */
 static int op_remove(struct vm_call *c)
 {
-	json_auto_t *target = NULL, *jobs = NULL;
-	const int r = backup_target_find(c, js_string(c->args, "name"), &target);
+	const char *name = js_string(c->args, "name");
+	const int r = backup_target_find(c, name, NULL);
 
-	if (r)
-		return r;
-	jobs = jobs_using(c->env, target);
-	if (json_array_size(jobs))
-		return err_set(c->err, ERR_BUSY, "the job \"%s\" uses this target; remove the job, or give it another",
-			       json_string_value(json_array_get(jobs, 0)));
-	return vm_shared_edit(c, BACKUP_TARGET_SECTION, vm_shared_remove);
+	return r ? r : vm_settings_remove(c, &backup_target_section, name);
 }
 
 static void add_host_problem(json_t *row, const json_t *calls)
@@ -246,10 +249,12 @@ static int op_list(struct vm_call *c)
 	size_t i;
 
 	json_array_foreach(rows, i, row) {
+		const struct backup_target target = backup_target_view(row);
+
 		json_object_del(row, "target_id");
-		json_object_set_new(row, "jobs", jobs_using(c->env, row));
+		json_object_set_new(row, "jobs", vm_settings_users(c->env, &backup_target_section, target.name));
 		js_str(row, "state", js_string(row, "error") ? "offline" : "online");
-		if (backup_is_share(row))
+		if (backup_is_share(&target))
 			add_host_problem(row, calls);
 	}
 	json_object_set(c->result, "targets", rows);

@@ -99,7 +99,7 @@ int backup_mounts_check(const char *name, struct err *err)
 		       js_string(record, "error") ?: "the host has not connected to it yet; try again");
 }
 
-static int attach(const char *name, const json_t *target, struct err *err)
+static int attach(const char *name, const struct backup_target *target, struct err *err)
 {
 	json_auto_t *record = json_pack("{s:i, s:s}", "version", BACKUP_VERSION, "owner", host_env->state_dir);
 	char path[PATH_MAX];
@@ -114,7 +114,7 @@ static int attach(const char *name, const json_t *target, struct err *err)
 	if (r)
 		js_str(record, "error", err->msg);
 	else
-		js_u64(record, "revision", js_number(target, "revision"));
+		js_u64(record, "revision", target->revision);
 	(void)vm_json_write(record_path(path, name), record, NULL);
 	return r;
 }
@@ -132,29 +132,28 @@ static int detach(const char *name, struct err *err)
 	return 0;
 }
 
-static bool is_current(const char *name, const json_t *target)
+static bool is_current(const char *name, const struct backup_target *target)
 {
 	json_auto_t *record = read_record(name);
 
-	return backup_is_share(target) && js_number(record, "revision") == js_number(target, "revision") &&
-	       is_mounted(name);
+	return backup_is_share(target) && js_number(record, "revision") == target->revision && is_mounted(name);
 }
 
 static int update_claimed(const struct vm_env *env, const char *name, struct err *err)
 {
-	json_auto_t *targets = vm_shared_read(env, BACKUP_TARGET_SECTION);
-	const json_t *target = json_object_get(targets, name);
+	CODEC_AUTO struct backup_target target = { 0 };
 	int r = 0;
 
-	if (!backup_is_share(target))
+	vm_settings_get(env, &backup_target_section, name, &target);
+	if (!backup_is_share(&target))
 		return detach(name, err);
-	if (is_current(name, target))
+	if (is_current(name, &target))
 		return 0;
 	if (is_mounted(name))
 		r = detach(name, err);
 	if (r)
 		return r;
-	return attach(name, target, err);
+	return attach(name, &target, err);
 }
 
 int backup_mounts_update(const struct vm_env *env, const char *name, struct err *err)
@@ -168,13 +167,13 @@ int backup_mounts_update(const struct vm_env *env, const char *name, struct err 
 }
 
 /* No target has such a name, so the thread removes a mount that is left over. */
-int backup_mounts_try(struct vm_call *c, json_t *target,
-		      int (*use)(struct vm_call *c, const char *path, json_t *target))
+int backup_mounts_try(struct vm_call *c, struct backup_target *target,
+		      int (*use)(struct vm_call *c, const char *path, struct backup_target *target))
 {
 	char name[PATH_MAX], path[PATH_MAX];
 	int r;
 
-	path_format(name, "%s@%llu", js_string(target, "name"), (unsigned long long)clock_boot_ns());
+	path_format(name, "%s@%llu", target->name, (unsigned long long)clock_boot_ns());
 	claim(name, true);
 	r = attach(name, target, c->err);
 	if (!r)
@@ -206,18 +205,18 @@ static void start_update(const char *name)
 static void *keep_shares(void *unused)
 {
 	for (;; sleep(RETRY_S)) {
-		json_auto_t *targets = vm_shared_read(host_env, BACKUP_TARGET_SECTION);
+		VM_SETTINGS_AUTO struct vm_settings targets = vm_settings_read(host_env, &backup_target_section);
+		CODEC_AUTO struct backup_target target = { 0 };
 		json_auto_t *present = list_directory(BACKUP_SHARE_ROOT);
-		const char *name;
-		json_t *item;
-		size_t i;
 
-		json_object_foreach(targets, name, item)
-			if (backup_is_share(item) && !is_current(name, item))
-				start_update(name);
-		json_array_foreach(present, i, item) {
-			name = json_string_value(item);
-			if (*name != '.' && !backup_is_share(json_object_get(targets, name)) && is_own(name))
+		while (vm_settings_next(&targets, &target))
+			if (backup_is_share(&target) && !is_current(target.name, &target))
+				start_update(target.name);
+		for (size_t i = 0; i < json_array_size(present); i++) {
+			const char *name = json_string_value(json_array_get(present, i));
+
+			vm_settings_get(host_env, &backup_target_section, name, &target);
+			if (*name != '.' && !backup_is_share(&target) && is_own(name))
 				start_update(name);
 		}
 	}
@@ -232,14 +231,14 @@ int backup_mounts_start(const struct vm_env *env, struct err *err)
 
 static int op_problems(struct vm_call *c)
 {
-	json_auto_t *targets = vm_shared_read(c->env, BACKUP_TARGET_SECTION);
-	json_t *problems = js_obj(c->result, "problems"), *target;
-	const char *name;
+	VM_SETTINGS_AUTO struct vm_settings targets = vm_settings_read(c->env, &backup_target_section);
+	CODEC_AUTO struct backup_target target = { 0 };
+	json_t *problems = js_obj(c->result, "problems");
 	struct err err;
 
-	json_object_foreach(targets, name, target)
-		if (backup_is_share(target) && backup_mounts_check(name, &err))
-			js_str(problems, name, err.msg);
+	while (vm_settings_next(&targets, &target))
+		if (backup_is_share(&target) && backup_mounts_check(target.name, &err))
+			js_str(problems, target.name, err.msg);
 	return 0;
 }
 

@@ -37,9 +37,9 @@ struct share {
 	const char *path;
 };
 
-bool backup_is_share(const json_t *target)
+bool backup_is_share(const struct backup_target *target)
 {
-	const char *location = js_string(target, "location") ?: "";
+	const char *location = target->location ?: "";
 
 	return *location != '/' && strstr(location, "://");
 }
@@ -136,27 +136,27 @@ static char *format_options(const struct share *share, bool has_user, const char
 			   *extra ? "," : "", extra);
 }
 
-static int run_program(const struct share *share, const json_t *target, const char *path, struct err *err)
+static int run_program(const struct share *share, const struct backup_target *target, const char *path, struct err *err)
 {
-	const char *user = js_string(target, "user");
+	const char *user = target->user;
 	char source[PATH_MAX], options[PATH_MAX], login[PATH_MAX] = "";
 	const char *const argv[] = { share->protocol->program, source, path, "-o", options, NULL };
 	const struct proc_limits limits = { .input = login, .timeout_s = MOUNT_TIMEOUT_S };
 	struct err cause;
 
 	format_source(share, source);
-	format_options(share, user, js_string(target, "options") ?: "", options);
+	format_options(share, user, target->options ?: "", options);
 	if (user)
-		path_format(login, "username=%s\npassword=%s\n", user, js_string(target, "share_password"));
+		path_format(login, "username=%s\npassword=%s\n", user, target->share_password);
 	if (!proc_capture(argv, &limits, NULL, &cause))
 		return 0;
 	return err_set(err, ERR_GONE, "cannot mount %s: %.*s; check the server, the path and the access rights",
-		       js_string(target, "location"), (int)strcspn(cause.msg, "\n"), cause.msg);
+		       target->location, (int)strcspn(cause.msg, "\n"), cause.msg);
 }
 
-int backup_share_mount(const json_t *target, const char *path, struct err *err)
+int backup_share_mount(const struct backup_target *target, const char *path, struct err *err)
 {
-	const char *url = js_string(target, "location");
+	const char *url = target->location;
 	struct share share = { 0 };
 	int r;
 
@@ -164,9 +164,9 @@ int backup_share_mount(const json_t *target, const char *path, struct err *err)
 		return err_set(err, ERR_INVALID,
 			       "a share must be written nfs://SERVER/PATH or smb://SERVER/SHARE, "
 			       "without a login, a comma or a backslash");
-	r = check_options(share.protocol, js_string(target, "options") ?: "", err);
+	r = check_options(share.protocol, target->options ?: "", err);
 	if (!r)
-		r = check_login(share.protocol, js_string(target, "user"), js_string(target, "share_password"), err);
+		r = check_login(share.protocol, target->user, target->share_password, err);
 	if (r)
 		return r;
 	if (access(share.protocol->program, X_OK))

@@ -7,20 +7,14 @@
 
 #define MAX_THREADS 32u
 
-int backup_target_find(struct vm_call *c, const char *name, json_t **target)
+int backup_target_find(struct vm_call *c, const char *name, struct backup_target *target)
 {
-	json_auto_t *targets = vm_shared_read(c->env, BACKUP_TARGET_SECTION);
-
-	*target = json_incref(json_object_get(targets, name));
-	if (*target)
-		return 0;
-	return err_set(c->err, ERR_NOT_FOUND, "there is no backup target \"%s\"; see 'hv backup target list'", name);
+	return vm_settings_find(c, &backup_target_section, name, target);
 }
 
-bool backup_target_same(const json_t *a, const json_t *b)
+bool backup_target_holds(const struct backup_target *target, const struct backup_job *job)
 {
-	return js_is(a, "target", js_string(b, "target") ?: "") &&
-	       js_is(a, "target_id", js_string(b, "target_id") ?: "");
+	return str_equal(target->target, job->target) && str_equal(target->target_id, job->target_id);
 }
 
 static bool is_job_directory(const char *dir)
@@ -40,14 +34,14 @@ static bool is_job_directory(const char *dir)
 
 static int op_probe(struct vm_call *c)
 {
-	const json_t *target = json_object_get(c->args, "job");
-	const char *root = js_string(target, "target");
+	const struct backup_job place = backup_job_given(c);
+	const char *root = place.target;
 	json_t *directories = js_arr(c->result, "directories"), *item;
 	json_auto_t *names = NULL;
 	char dir[PATH_MAX];
 	struct statvfs space;
 	size_t i;
-	const int r = backup_target_check(c->env, target, c->err);
+	const int r = backup_target_check(c->env, &place, c->err);
 
 	if (r)
 		return r;
@@ -72,10 +66,9 @@ static bool is_in_time(void *deadline_ns, const char *what, uint64_t done, uint6
 }
 
 /* The SMB client wakes a waiting process every few seconds, so the worker's own limit is not enough. */
-int backup_target_query(const struct vm_env *env, const json_t *owner, const char *operation, json_t *args,
+int backup_target_query(const struct vm_env *env, const struct backup_job *place, const char *operation, json_t *args,
 			json_t **result, struct err *err)
 {
-	json_auto_t *place = backup_target_place(owner);
 	uint64_t deadline_ns = clock_boot_ns() + BACKUP_QUERY_LIMIT_S * NS_PER_S;
 	const struct progress limit = { is_in_time, &deadline_ns };
 	struct backup_work work = {
@@ -85,21 +78,22 @@ int backup_target_query(const struct vm_env *env, const json_t *owner, const cha
 
 	if (r == -EINTR)
 		return err_set(err, ERR_GONE, "the backup target %s does not respond; check its server and network",
-			       js_string(place, "target"));
+			       place->target);
 	return r;
 }
 
-int backup_target_probe(const struct vm_env *env, const json_t *owner, json_t **found, struct err *err)
+int backup_target_probe(const struct vm_env *env, const struct backup_job *place, json_t **found, struct err *err)
 {
-	return backup_target_query(env, owner, "worker.backup-target-probe", NULL, found, err);
+	return backup_target_query(env, place, "worker.backup-target-probe", NULL, found, err);
 }
 
 static void probe(json_t *row, void *env)
 {
 	json_auto_t *found = NULL;
+	const struct backup_job place = backup_job_view(row);
 	struct err err;
 
-	if (backup_target_probe(env, row, &found, &err))
+	if (backup_target_probe(env, &place, &found, &err))
 		js_str(row, "error", err.msg);
 	else
 		json_object_update(row, found);
@@ -107,74 +101,90 @@ static void probe(json_t *row, void *env)
 
 json_t *backup_target_survey(const struct vm_env *env)
 {
-	static const char *const shown[] = { "name", "location", "user", "options", "target", "target_id" };
-	json_auto_t *targets = vm_shared_read(env, BACKUP_TARGET_SECTION);
-	json_t *rows = json_array(), *target, *row;
+	VM_SETTINGS_AUTO struct vm_settings targets = vm_settings_read(env, &backup_target_section);
+	CODEC_AUTO struct backup_target target = { 0 };
+	json_t *rows = json_array();
 	struct vm_env context = *env;
-	const char *name;
 
-	json_object_foreach(targets, name, target) {
-		row = js_add(rows);
-		for (size_t i = 0; i < ARRAY_LEN(shown); i++)
-			json_object_set(row, shown[i], json_object_get(target, shown[i]));
-		js_bool(row, "has_password", js_string(target, "password"));
+	while (vm_settings_next(&targets, &target)) {
+		json_t *row = codec_encode_public(&backup_target_codec, &target);
+
+		json_object_del(row, "revision");
+		js_bool(row, "has_password", target.password);
+		json_array_append_new(rows, row);
 	}
 	vm_for_each_parallel(rows, MAX_THREADS, probe, &context);
 	return rows;
 }
 
-static json_t *source_in(const json_t *target, const char *directory)
+static void source_in(const struct backup_target *target, const char *directory, struct backup_job *source)
 {
-	return json_pack("{s:s++, s:s, s:s, s:s, s:s*}", "name", directory, "@", js_string(target, "name"), "directory",
-			 directory, "target", js_string(target, "target"), "target_id", js_string(target, "target_id"),
-			 "unavailable", js_string(target, "error"));
+	struct backup_job place = backup_target_place(target);
+	char name[PATH_MAX];
+
+	place.name = path_format(name, "%s@%s", directory, target->name);
+	place.directory = directory;
+	codec_copy(&backup_job_codec, &place, source);
 }
 
-static void add_source(json_t *sources, const json_t *target, const char *directory)
+/* @problem may be NULL. */
+static void add_source(json_t *sources, const struct backup_target *target, const char *directory, const char *problem)
 {
-	json_auto_t *source = source_in(target, directory);
+	CODEC_AUTO struct backup_job source = { 0 };
 
-	if (!json_object_get(sources, js_string(source, "name")))
-		json_object_set(sources, js_string(source, "name"), source);
+	source_in(target, directory, &source);
+	source.unavailable = problem;
+	if (!json_object_get(sources, source.name))
+		json_object_set_new(sources, source.name, backup_job_encode(&source));
 }
 
 /* The jobs of a target that has just failed do not wait for it again. */
-static void add_unavailable(json_t *sources, const json_t *target)
+static void add_unavailable(json_t *sources, const struct backup_target *target, const char *problem)
 {
 	bool has_job = false;
 	const char *name;
-	json_t *job;
+	json_t *entry;
 
-	json_object_foreach(sources, name, job) {
-		if (backup_target_same(job, target)) {
-			js_str(job, "unavailable", js_string(target, "error"));
+	json_object_foreach(sources, name, entry) {
+		const struct backup_job job = backup_job_view(entry);
+
+		if (backup_target_holds(target, &job)) {
+			js_str(entry, "unavailable", problem);
 			has_job = true;
 		}
 	}
 	if (!has_job)
-		add_source(sources, target, "");
+		add_source(sources, target, "", problem);
 }
 
 json_t *backup_sources(const struct vm_env *env)
 {
-	json_auto_t *jobs = vm_shared_read(env, BACKUP_SECTION), *targets = backup_target_survey(env);
-	json_t *sources = json_deep_copy(jobs), *target, *directory;
+	VM_SETTINGS_AUTO struct vm_settings jobs = vm_settings_read(env, &backup_job_section);
+	json_auto_t *rows = backup_target_survey(env);
+	json_t *sources = json_deep_copy(jobs.entries) ?: json_object(), *row, *directory;
 	size_t i, k;
 
-	json_array_foreach(targets, i, target) {
-		if (js_string(target, "error"))
-			add_unavailable(sources, target);
-		json_array_foreach(json_object_get(target, "directories"), k, directory)
-			if (!backup_target_same(json_object_get(jobs, json_string_value(directory)), target))
-				add_source(sources, target, json_string_value(directory));
+	json_array_foreach(rows, i, row) {
+		const struct backup_target target = backup_target_view(row);
+		const char *problem = js_string(row, "error");
+
+		if (problem)
+			add_unavailable(sources, &target, problem);
+		json_array_foreach(json_object_get(row, "directories"), k, directory) {
+			const char *name = json_string_value(directory);
+			const struct backup_job job = backup_job_view(json_object_get(jobs.entries, name));
+
+			if (!backup_target_holds(&target, &job))
+				add_source(sources, &target, name, NULL);
+		}
 	}
 	return sources;
 }
 
-int backup_source_find(struct vm_call *c, const char *name, json_t **source)
+int backup_source_find(struct vm_call *c, const char *name, struct backup_job *source)
 {
 	const char *at = strrchr(name, '@');
-	json_auto_t *target = NULL;
+	CODEC_AUTO struct backup_target target = { 0 };
 	char directory[PATH_MAX];
 	int r = backup_job_find(c, name, source);
 
@@ -182,7 +192,7 @@ int backup_source_find(struct vm_call *c, const char *name, json_t **source)
 		return r;
 	r = backup_target_find(c, at + 1, &target);
 	if (!r)
-		*source = source_in(target, path_format(directory, "%.*s", (int)(at - name), name));
+		source_in(&target, path_format(directory, "%.*s", (int)(at - name), name), source);
 	return r;
 }
 

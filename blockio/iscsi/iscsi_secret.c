@@ -14,11 +14,13 @@
 #include "common/crc.h"
 #include "common/log.h"
 #include "common/mem.h"
+#include "common/secret.h"
 #include "common/str.h"
 
 #define SCHEME "iscsi://"
 #define DEFAULT_DIR "/etc/lunette"
 #define VARIABLE_BYTES 32
+#define SECRET_BYTES 512
 
 /* @login: "USER@PORTALS[/TARGET/LUN]".  All LUNs of a target share one variable. */
 static void variable_name(const char *login, char name[VARIABLE_BYTES])
@@ -38,22 +40,39 @@ const char *iscsi_hidden_secret(const char *login)
 	return getenv(name);
 }
 
-static void hide(char *login, size_t len)
+/* Returns whether @login had a secret. */
+static bool take_secret(char *login, size_t len, char name[VARIABLE_BYTES], char secret[SECRET_BYTES])
 {
 	char *at = memrchr(login, '@', len);
 	char *percent = at ? memchr(login, '%', (size_t)(at - login)) : NULL;
-	char name[VARIABLE_BYTES], secret[512];
 	size_t rest;
 
 	if (!percent)
-		return;
+		return false;
 	/* A secret that is truncated here is still too long for the URL parser. */
-	snprintf(secret, sizeof(secret), "%.*s", (int)(at - percent - 1), percent + 1);
+	snprintf(secret, SECRET_BYTES, "%.*s", (int)(at - percent - 1), percent + 1);
 	rest = strlen(at);
 	memmove(percent, at, rest);
 	memset(percent + rest, 0, (size_t)(at - percent));
 	variable_name(login, name);
-	if (setenv(name, secret, 1))
+	return true;
+}
+
+char *bio_url_take_secret(char *url)
+{
+	char name[VARIABLE_BYTES], secret[SECRET_BYTES], *variable = NULL;
+
+	if (iscsi_is_url(url) && take_secret(url + strlen(SCHEME), strlen(url) - strlen(SCHEME), name, secret))
+		variable = str_fmt("%s=%s", name, secret);
+	explicit_bzero(secret, sizeof(secret));
+	return variable;
+}
+
+static void hide(char *login, size_t len)
+{
+	char name[VARIABLE_BYTES], secret[SECRET_BYTES];
+
+	if (take_secret(login, len, name, secret) && setenv(name, secret, 1))
 		log_error("blockio", "cannot store the CHAP secret: %s", strerror(errno));
 	explicit_bzero(secret, sizeof(secret));
 }
@@ -87,26 +106,21 @@ char *bio_url_with_secret(const char *url)
 static int read_secret(const char *dir, struct iscsi_target *t, struct err *err)
 {
 	MEM_AUTO char *path = str_fmt("%s/chap.%s", dir, t->user);
-	const int fd = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-	char line[sizeof(t->password) + 1] = "";
+	FILE *file = path ? fopen(path, "re") : NULL;
 	struct stat st;
-	size_t len;
-	int r = 0;
+	int r;
 
-	if (fd < 0 || fstat(fd, &st) || read(fd, line, sizeof(line) - 1) < 0)
-		r = err_sys(err, errno, "cannot read the CHAP secret %s/chap.%s", dir, t->user);
-	else if (st.st_mode & S_IRWXO)
-		r = err_set(err, ERR_INVALID, "cannot use the CHAP secret %s: all users have access; run chmod 600",
-			    path);
-	if (fd >= 0)
-		close(fd);
-	len = strcspn(line, "\r\n");
-	if (!r && (!len || len >= sizeof(t->password)))
-		r = err_set(err, ERR_INVALID, "cannot use the CHAP secret %s: its first line must have 1 to %zu bytes",
-			    path, sizeof(t->password) - 1);
-	if (!r)
-		memcpy(t->password, line, len);
-	explicit_bzero(line, sizeof(line));
+	if (!file)
+		return err_sys(err, errno, "cannot read the CHAP secret %s/chap.%s", dir, t->user);
+	if (fstat(fileno(file), &st) || st.st_mode & S_IRWXO)
+		r = err_set(err, ERR_INVALID, "all users have access; run chmod 600");
+	else
+		r = secret_read_line(file, t->password, sizeof(t->password), err);
+	fclose(file);
+	if (!r && !*t->password)
+		r = err_set(err, ERR_INVALID, "its first line must have 1 to %zu bytes", sizeof(t->password) - 1);
+	if (r)
+		err_wrap(err, "cannot use the CHAP secret %s", path);
 	return r;
 }
 

@@ -6,48 +6,76 @@
 #include "blockio/blockio.h"
 #include "hostd/storage/storage.h"
 
-#define SECTION VM_PORTALS_SECTION
 #define URL_START "iscsi://"
 #define MAX_PORTALS 32u
 #define MAX_URL_PORTALS 8u
 #define DEFAULT_PORT ":3260"
 #define LOGIN_TIMEOUT_S 180u
 
-static char *with_secret(char out[PATH_MAX], const char *start, const json_t *portal, const char *rest)
-{
-	if (!js_string(portal, "user"))
-		return path_format(out, "%s%s", start, rest);
-	return path_format(out, "%s%s%%%s@%s", start, js_string(portal, "user"), js_string(portal, "password"), rest);
-}
+struct portal {
+	json_t *json;
+	const char *name, *user, *password;
+	json_t *announced; /* as keys: the addresses of its targets */
+};
 
-/* The known portal that is the first address of the URL @device, or that has announced it.  NULL: none. */
-static const json_t *portal_of(json_t *portals, const char *device)
+/* The known portal that is the first address of a datastore's URL, or that has announced it.  NULL: none. */
+static const char *portal_of(const void *datastore, json_t *portals)
 {
-	const char *address, *name;
+	const char *device = ((const struct vm_datastore *)datastore)->device, *address, *name;
 	json_t *portal;
 	size_t len;
 
-	if (strncmp(device, URL_START, strlen(URL_START)) != 0)
+	if (!device || strncmp(device, URL_START, strlen(URL_START)) != 0)
 		return NULL;
 	address = device + strlen(URL_START);
 	len = strcspn(address, ",/");
 	portal = json_object_getn(portals, address, len);
 	if (portal)
-		return portal;
+		return js_string(portal, "name");
 	json_object_foreach(portals, name, portal)
 		if (json_object_getn(json_object_get(portal, "announced"), address, len))
-			return portal;
+			return name;
 	return NULL;
+}
+
+static const struct codec_field portal_fields[] = {
+	CODEC_FIELD(struct portal, name, 0),
+	CODEC_FIELD(struct portal, user, 0),
+	CODEC_FIELD(struct portal, password, CODEC_SECRET),
+	CODEC_FIELD(struct portal, announced, 0),
+};
+static const struct codec portal_codec = CODEC(struct portal, portal_fields);
+
+static const struct vm_section portal_section = {
+	.name = "iSCSI portals",
+	.noun = "portal",
+	.listing = "storage list",
+	.codec = &portal_codec,
+	.outward = true,
+	.scope = VM_SCOPE_STORAGE,
+	.max_entries = MAX_PORTALS,
+	.used_by = { &vm_datastore_section, portal_of, ERR_BUSY },
+};
+VM_REGISTER_SECTION(portal_section)
+
+static char *with_secret(char out[PATH_MAX], const char *start, const json_t *entry, const char *rest)
+{
+	struct portal portal;
+
+	codec_view(&portal_codec, entry, &portal);
+	if (!portal.user)
+		return path_format(out, "%s%s", start, rest);
+	return path_format(out, "%s%s%%%s@%s", start, portal.user, portal.password, rest);
 }
 
 char *vm_device_with_secret(const struct vm_env *env, const char *device, char out[PATH_MAX])
 {
-	json_auto_t *portals = vm_shared_read(env, SECTION);
-	const json_t *portal = portal_of(portals, device);
+	VM_SETTINGS_AUTO struct vm_settings portals = vm_settings_read(env, &portal_section);
+	const char *name = portal_of(&(struct vm_datastore){ .device = device }, portals.entries);
 
-	if (!portal)
+	if (!name)
 		return path_format(out, "%s", device);
-	return with_secret(out, URL_START, portal, device + strlen(URL_START));
+	return with_secret(out, URL_START, json_object_get(portals.entries, name), device + strlen(URL_START));
 }
 
 static bool is_address(const char *text)
@@ -118,12 +146,13 @@ static void append_luns(json_t *list, const json_t *portal)
 
 json_t *vm_iscsi_luns(struct vm_call *c)
 {
-	json_auto_t *known = vm_shared_read(c->env, SECTION), *portals = json_array();
+	VM_SETTINGS_AUTO struct vm_settings known = vm_settings_read(c->env, &portal_section);
+	json_auto_t *portals = json_array();
 	json_t *luns = json_array(), *shown = js_arr(c->result, "portals"), *portal;
 	const char *name;
 	size_t i;
 
-	json_object_foreach(known, name, portal)
+	json_object_foreach(known.entries, name, portal)
 		json_array_append_new(portals, json_deep_copy(portal));
 	vm_for_each_parallel(portals, MAX_PORTALS, discover, NULL);
 	json_array_foreach(portals, i, portal) {
@@ -136,45 +165,38 @@ json_t *vm_iscsi_luns(struct vm_call *c)
 	return luns;
 }
 
-/* Returns the portal of the call.  Without a login of its own, it has the stored one, which a datastore may need. */
-static json_t *portal_with_login(const struct vm_call *c, const json_t *portals)
+static bool replaces_login(const struct vm_call *c, const struct portal *known)
 {
-	json_t *portal = json_deep_copy(c->args);
-	const json_t *known = json_object_get(portals, js_string(portal, "name"));
-
-	if (!js_string(portal, "user")) {
-		json_object_set(portal, "user", json_object_get(known, "user"));
-		json_object_set(portal, "password", json_object_get(known, "password"));
-	}
-	return portal;
+	return known->user && js_string(c->args, "user") &&
+	       (!js_is(c->args, "user", known->user) || !js_is(c->args, "password", known->password));
 }
 
-static bool replaces_login(const json_t *portal, const json_t *known)
+/* A datastore may use an address that is down at the moment. */
+static int edit_portal(struct vm_call *c, void *record, void *discovered)
 {
-	return js_string(known, "user") && (!js_is(portal, "user", js_string(known, "user")) ||
-					    !js_is(portal, "password", js_string(known, "password")));
+	struct portal *portal = record;
+
+	(void)c;
+	json_object_update(json_object_get(discovered, "announced"), portal->announced);
+	codec_update(&portal_codec, portal, discovered);
+	return 0;
 }
 
-static int store_portal(struct vm_call *c, json_t *portals)
-{
-	const char *name = js_string(c->args, "name");
-	json_t *portal = portal_with_login(c, portals), *announced = js_obj(portal, "announced");
-
-	/* A datastore may use an address that is down at the moment. */
-	json_object_update(announced, json_object_get(json_object_get(portals, name), "announced"));
-	json_object_update(announced, json_object_get(c->result, "announced"));
-	json_object_set_new(portals, name, portal);
-	return json_object_size(portals) > MAX_PORTALS
-		       ? err_set(c->err, ERR_RANGE, "at most %u portals can be known; remove one", MAX_PORTALS)
-		       : 0;
-}
-
+/* Without a login of its own, the call uses the stored one, which a datastore may need. */
 static int op_discover(struct vm_call *c)
 {
-	json_auto_t *portals = vm_shared_read(c->env, SECTION), *portal = portal_with_login(c, portals);
+	json_auto_t *portal = json_deep_copy(c->args);
 	const char *name = js_string(c->args, "name");
+	const struct vm_settings_change change = { .section = &portal_section,
+						   .name = name,
+						   .mode = VM_SETTINGS_ADD_OR_CHANGE,
+						   .edit = edit_portal,
+						   .ctx = portal };
+	CODEC_AUTO struct portal known = { 0 };
 	int r;
 
+	vm_settings_get(c->env, &portal_section, name, &known);
+	json_object_update_missing(portal, known.json);
 	if (!is_address(name))
 		return err_set(c->err, ERR_INVALID, "the portal must be written HOST or HOST:PORT");
 	if (!js_string(c->args, "user") != !js_string(c->args, "password"))
@@ -184,15 +206,12 @@ static int op_discover(struct vm_call *c)
 		return err_set(c->err, ERR_GONE, "cannot discover the targets of %s: %s", name,
 			       js_string(portal, "error"));
 	append_luns(js_arr(c->result, "luns"), portal);
-	if (!json_array_size(json_object_get(c->result, "luns")) &&
-	    replaces_login(portal, json_object_get(portals, name)))
+	if (!json_array_size(json_object_get(c->result, "luns")) && replaces_login(c, &known))
 		return err_set(c->err, ERR_ACCESS,
 			       "%s offers no LUN with this login, so the stored one is kept; "
 			       "check the user name and the secret",
 			       name);
-	json_object_set(c->result, "announced", json_object_get(portal, "announced"));
-	r = vm_shared_edit(c, SECTION, store_portal);
-	json_object_del(c->result, "announced");
+	r = vm_settings_change(c, &change);
 	if (!r)
 		vm_probe_luns(c, json_object_get(c->result, "luns"));
 	if (!json_array_size(json_object_get(c->result, "luns")))
@@ -202,31 +221,24 @@ static int op_discover(struct vm_call *c)
 
 static int op_forget(struct vm_call *c)
 {
-	json_auto_t *datastores = host_state_member(c->env, "datastores"), *portals = vm_shared_read(c->env, SECTION);
-	const char *name;
-	json_t *entry;
-
-	json_object_foreach(datastores, name, entry)
-		if (js_is(portal_of(portals, js_string(entry, "device") ?: ""), "name", js_string(c->args, "name")))
-			return err_set(c->err, ERR_BUSY, "datastore %s uses this portal; remove the datastore first",
-				       name);
-	return vm_shared_edit(c, SECTION, vm_shared_remove);
+	return vm_settings_remove(c, &portal_section, js_string(c->args, "name"));
 }
 
 static int op_login(struct vm_call *c)
 {
-	json_auto_t *portals = vm_shared_read(c->env, SECTION), *reply = NULL;
+	CODEC_AUTO struct portal portal = { 0 };
+	json_auto_t *reply = NULL;
 	const char *name = js_string(c->args, "name"), *iqn = js_string(c->args, "target");
-	const json_t *portal = json_object_get(portals, name);
-	const struct proc_limits limits = { .input = js_string(portal, "password"), .timeout_s = LOGIN_TIMEOUT_S };
+	const bool known = vm_settings_get(c->env, &portal_section, name, &portal);
+	const struct proc_limits limits = { .input = portal.password, .timeout_s = LOGIN_TIMEOUT_S };
 	const char *const login[] = { "san",
 				      "login",
 				      iqn,
 				      "--boot",
 				      "--discover",
 				      name,
-				      js_string(portal, "user") ? "--user" : NULL,
-				      js_string(portal, "user"),
+				      portal.user ? "--user" : NULL,
+				      portal.user,
 				      "--password-file",
 				      "/dev/stdin",
 				      NULL };
@@ -234,7 +246,7 @@ static int op_login(struct vm_call *c)
 	size_t i;
 	int r;
 
-	if (!portal || *iqn == '-')
+	if (!known || *iqn == '-')
 		return err_set(c->err, ERR_NOT_FOUND,
 			       "the portal or the target is not known; discover the portal first");
 	r = vm_run_vmfs(c, login, &limits, &reply);

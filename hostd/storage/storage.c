@@ -27,8 +27,9 @@ int vm_run_vmfs(struct vm_call *c, const char *const *words, const struct proc_l
 
 	for (size_t i = 1; words[i]; i++)
 		argv[4 + i] = words[i];
-	r = proc_capture(argv, &(struct proc_limits){ limits->input, limits->timeout_s, MAX_OUTPUT_BYTES }, &output,
-			 c->err);
+	r = proc_capture(argv,
+			 &(struct proc_limits){ limits->input, limits->timeout_s, MAX_OUTPUT_BYTES, limits->variable },
+			 &output, c->err);
 	if (result)
 		*result = json_loads(output ?: "", 0, NULL);
 	return r;
@@ -92,8 +93,9 @@ static int find_luns(struct vm_call *c, json_t **luns)
 	};
 	json_auto_t *tree = NULL, *found = json_object();
 	MEM_AUTO char *output = NULL;
-	const int r =
-		proc_capture(argv, &(struct proc_limits){ NULL, PROBE_TIMEOUT_S, MAX_OUTPUT_BYTES }, &output, c->err);
+	const int r = proc_capture(
+		argv, &(struct proc_limits){ .timeout_s = PROBE_TIMEOUT_S, .max_output = MAX_OUTPUT_BYTES }, &output,
+		c->err);
 	const char *path;
 	json_t *item;
 	size_t i;
@@ -131,7 +133,7 @@ static int read_contents(struct bio_dev *dev, const char **contents, struct err 
 
 static void describe_volume(struct vm_call *c, const json_t *volume, json_t *lun)
 {
-	json_auto_t *datastores = host_state_member(c->env, "datastores");
+	json_auto_t *datastores = vm_host_datastores(c->env);
 	const char *name;
 	json_t *entry;
 
@@ -157,6 +159,7 @@ static void probe(json_t *lun, void *call)
 	struct vm_call c = { .env = ((struct vm_call *)call)->env, .err = &err };
 	const char *const words[] = { "volumes", vm_device_with_secret(c.env, js_string(lun, "device"), device), NULL };
 	json_auto_t *reply = NULL;
+	MEM_AUTO char *secret = NULL;
 	struct bio_dev *dev = NULL;
 	const char *contents = NULL;
 	int r;
@@ -171,8 +174,10 @@ static void probe(json_t *lun, void *call)
 	else if (r == -EOPNOTSUPP)
 		js_bool(lun, "not_a_disk", true);
 	bio_close(dev);
+	secret = bio_url_take_secret(device);
 	if (!r && contents)
-		r = vm_run_vmfs(&c, words, &(struct proc_limits){ .timeout_s = PROBE_TIMEOUT_S }, &reply);
+		r = vm_run_vmfs(&c, words, &(struct proc_limits){ .timeout_s = PROBE_TIMEOUT_S, .variable = secret },
+				&reply);
 	if (r && !reply && (!contents || err.cause != ERR_CHILD)) {
 		js_str(lun, "error", err.msg);
 		return;
@@ -237,13 +242,14 @@ static int format(struct vm_call *c, json_t *lun)
 				      vm_device_with_secret(c->env, js_string(lun, "device"), device),
 				      js_string(c->args, "confirm") ? "--force" : NULL,
 				      NULL };
+	MEM_AUTO char *secret = bio_url_take_secret(device);
 	int r;
 
 	js_str(c->result, "device", js_string(lun, "device"));
 	r = check_format(c, lun);
 	if (r)
 		return r;
-	return vm_run_vmfs(c, words, &(struct proc_limits){ 0 }, NULL);
+	return vm_run_vmfs(c, words, &(struct proc_limits){ .variable = secret }, NULL);
 }
 
 /* The URL with only the discovered portal also names a LUN. */

@@ -11,6 +11,6 @@ int monitor_rrd_fetch(const char *path, const struct monitor_range *range, uint6
 		      struct err *err);
 
 /* send.c */
-int monitor_send(const json_t *target, const json_t *notices, struct err *err);
+int monitor_send(const struct monitor_target *target, const json_t *notices, struct err *err);
 
 #endif

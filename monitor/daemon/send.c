@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Sends notifications: webhooks and SMTP through libcurl, and other mail through the system's sendmail. */
 #include <curl/curl.h>
+#include <netdb.h>
+#include <unistd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -20,9 +22,9 @@ static size_t discard(const char *data, size_t size, size_t n, void *ctx)
 }
 
 /* libcurl with GnuTLS takes certificates only from a file. */
-static CURLcode perform(CURL *curl, const json_t *target, long timeout_s, long *status)
+static CURLcode perform(CURL *curl, const struct monitor_target *target, long timeout_s, long *status)
 {
-	const char *ca = js_string(target, "ca");
+	const char *ca = target->ca;
 	FD_AUTO int ca_fd = ca ? memfd_create("ca", MFD_CLOEXEC) : -1;
 	char path[PATH_MAX];
 	CURLcode code;
@@ -43,7 +45,7 @@ static CURLcode perform(CURL *curl, const json_t *target, long timeout_s, long *
 }
 
 /* Errors do not quote the URL, which is a secret.  A redirection is not followed. */
-static int post(const json_t *target, const json_t *request, struct err *err)
+static int post(const struct monitor_target *target, const json_t *request, struct err *err)
 {
 	struct curl_slist *headers = curl_slist_append(NULL, "Content-Type: application/json");
 	char *body = json_dumps(request, JSON_COMPACT);
@@ -52,7 +54,7 @@ static int post(const json_t *target, const json_t *request, struct err *err)
 	long status = 0;
 
 	if (curl && body && headers) {
-		curl_easy_setopt(curl, CURLOPT_URL, js_string(target, "address"));
+		curl_easy_setopt(curl, CURLOPT_URL, target->address);
 		curl_easy_setopt(curl, CURLOPT_POSTFIELDS, body);
 		curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
 		curl_easy_setopt(curl, CURLOPT_USERAGENT, "Lunette/" PACKAGE_VERSION);
@@ -86,10 +88,31 @@ static const char *smtp_remedy(CURLcode code, long status)
 	}
 }
 
-static int send_smtp(const json_t *target, char *mail, struct err *err)
+/* libcurl greets with the path of the URL, or else with the host's name without its domain. */
+static char *smtp_url(const char *server, char url[PATH_MAX])
 {
-	struct curl_slist *recipients = curl_slist_append(NULL, js_string(target, "address"));
-	const bool plain = json_is_false(json_object_get(target, "tls"));
+	const struct addrinfo hints = { .ai_flags = AI_CANONNAME };
+	const char *path = strchrnul(strstr(server, "//") + 2, '/');
+	struct addrinfo *found = NULL;
+	char host[HOST_NAME_MAX + 1] = "";
+
+	if (*path && path[1])
+		return path_format(url, "%s", server);
+	(void)gethostname(host, sizeof(host));
+	if (!strchr(host, '.'))
+		(void)getaddrinfo(host, NULL, &hints, &found);
+	path_format(url, "%.*s/%s", (int)(path - server), server,
+		    found && found->ai_canonname ? found->ai_canonname : host);
+	if (found)
+		freeaddrinfo(found);
+	return url;
+}
+
+static int send_smtp(const struct monitor_target *target, char *mail, struct err *err)
+{
+	struct curl_slist *recipients = curl_slist_append(NULL, target->address);
+	const bool plain = target->tls == CODEC_OFF;
+	char url[PATH_MAX];
 	FILE *input = fmemopen(mail, strlen(mail), "r");
 	char detail[CURL_ERROR_SIZE] = "";
 	CURLcode code = CURLE_OUT_OF_MEMORY;
@@ -97,11 +120,11 @@ static int send_smtp(const json_t *target, char *mail, struct err *err)
 	long status = 0;
 
 	if (curl && recipients && input) {
-		curl_easy_setopt(curl, CURLOPT_URL, js_string(target, "smtp"));
+		curl_easy_setopt(curl, CURLOPT_URL, smtp_url(target->smtp, url));
 		curl_easy_setopt(curl, CURLOPT_USE_SSL, (long)(plain ? CURLUSESSL_NONE : CURLUSESSL_ALL));
-		curl_easy_setopt(curl, CURLOPT_USERNAME, js_string(target, "user"));
-		curl_easy_setopt(curl, CURLOPT_PASSWORD, js_string(target, "password"));
-		curl_easy_setopt(curl, CURLOPT_MAIL_FROM, js_string(target, "from"));
+		curl_easy_setopt(curl, CURLOPT_USERNAME, target->user);
+		curl_easy_setopt(curl, CURLOPT_PASSWORD, target->password);
+		curl_easy_setopt(curl, CURLOPT_MAIL_FROM, target->from);
 		curl_easy_setopt(curl, CURLOPT_MAIL_RCPT, recipients);
 		curl_easy_setopt(curl, CURLOPT_UPLOAD, 1L);
 		curl_easy_setopt(curl, CURLOPT_READDATA, input);
@@ -114,33 +137,33 @@ static int send_smtp(const json_t *target, char *mail, struct err *err)
 		fclose(input);
 	if (!code)
 		return 0;
-	return err_set(err, ERR_GONE, "cannot send mail through %s: %s; %s", js_string(target, "smtp"),
+	return err_set(err, ERR_GONE, "cannot send mail through %s: %s; %s", target->smtp,
 		       *detail ? detail : curl_easy_strerror(code), smtp_remedy(code, status));
 }
 
-static int run_sendmail(const json_t *target, const char *mail, struct err *err)
+static int run_sendmail(const struct monitor_target *target, const char *mail, struct err *err)
 {
 	MEM_AUTO char *program = monitor_find_sendmail();
-	const char *const argv[] = { program, "-i", "--", js_string(target, "address"), NULL };
+	const char *const argv[] = { program, "-i", "--", target->address, NULL };
 
 	if (!program)
 		return err_set(err, ERR_GONE, "cannot send mail: " MONITOR_NO_SENDMAIL);
 	return proc_capture(argv, &(struct proc_limits){ .input = mail, .timeout_s = MAIL_TIMEOUT_S }, NULL, err);
 }
 
-static int send_mail(const json_t *target, const json_t *notices, struct err *err)
+static int send_mail(const struct monitor_target *target, const json_t *notices, struct err *err)
 {
 	char *mail = monitor_format_mail(target, notices);
 	int r;
 
 	if (!mail)
 		return err_set(err, ERR_NOMEM, "mail");
-	r = js_string(target, "smtp") ? send_smtp(target, mail, err) : run_sendmail(target, mail, err);
+	r = target->smtp ? send_smtp(target, mail, err) : run_sendmail(target, mail, err);
 	free(mail);
 	return r;
 }
 
-int monitor_send(const json_t *target, const json_t *notices, struct err *err)
+int monitor_send(const struct monitor_target *target, const json_t *notices, struct err *err)
 {
 	size_t n = json_array_size(notices);
 	int r;

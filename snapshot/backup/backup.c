@@ -307,6 +307,8 @@ static int start_manifest(struct job *j, struct err *err)
 	if (!j->manifest)
 		return err_set(err, ERR_INVALID, "%s: its name isn't UTF-8", j->vm->stem);
 	last_note_machine(j->manifest, j->vm->vmx, j->p->place ? j->p->place : j->p->vmx);
+	if (j->p->utc_offset_s)
+		json_object_set_new(j->manifest, "utc_offset_s", json_integer(j->p->utc_offset_s));
 	if (j->p->owner)
 		json_object_set_new(j->manifest, "owner", json_string(j->p->owner));
 	r = last_load(&j->repo, j->p->from, j->manifest, &j->last, &why, err);

@@ -82,6 +82,7 @@ struct manifest_disk { const char *node, *source, *file, *change_id; bool full; 
 int manifest_add_disk(json_t *m, struct snap_disk *d, const struct manifest_disk *how, struct err *err);
 /* Records that @disk differs only in @areas from the backup whose manifest is @before, unless it has such a record. */
 int manifest_note_changes(json_t *disk, const json_t *before, json_t *areas, struct err *err);
+int32_t manifest_utc_offset(const json_t *m);
 /* The one of these at @node; NULL: none. */
 json_t *disk_at(const json_t *disks, const char *node);
 uint64_t js_num(const json_t *o, const char *key);

@@ -24,6 +24,11 @@ const char *js_text(const json_t *o, const char *key)
 	return v ? v : "";
 }
 
+int32_t manifest_utc_offset(const json_t *m)
+{
+	return (int32_t)json_integer_value(json_object_get(m, "utc_offset_s"));
+}
+
 json_t *disk_at(const json_t *disks, const char *node)
 {
 	json_t *d;

@@ -10,11 +10,12 @@ struct item {
 	uint32_t id, parent;
 	uint32_t into;                  /* of one that goes: the next that stays and needs it; 0: none */
 	uint64_t created_us;
+	int32_t utc_offset_s;
 	bool goes, unknown;             /* unknown: its manifest is damaged */
 	bool verified;                  /* by this call */
 	bool broken;                    /* it, or one that it needs, has failed verification */
 };
-struct plan { struct item *v; size_t n; };      /* in the order of their ids */
+struct plan { struct item *v; struct snap_retention_item *dated; size_t n; }; /* in the order of their ids */
 
 static struct item *find(const struct plan *p, uint32_t id)
 {
@@ -27,6 +28,7 @@ static struct item *find(const struct plan *p, uint32_t id)
 static int load(const struct repo *repo, struct plan *p, struct err *err)
 {
 	p->v = mem_calloc(repo->n + 1, sizeof(*p->v));
+	p->dated = mem_calloc(repo->n + 1, sizeof(*p->dated));
 	for (size_t i = 0; i < repo->n && p->v; i++) {
 		json_t *m = NULL;
 		int r = manifest_load(repo, repo->id[i], &m, NULL);
@@ -34,81 +36,29 @@ static int load(const struct repo *repo, struct plan *p, struct err *err)
 		if (r == -ENOENT)       /* somebody has removed it since */
 			continue;
 		p->v[p->n++] = (struct item){ .id = repo->id[i], .parent = (uint32_t)js_num(m, "parent"), .unknown = r,
-					      .created_us = js_num(m, "created_us") };
+					      .created_us = js_num(m, "created_us"), .utc_offset_s = manifest_utc_offset(m) };
 		json_decref(m);
 	}
-	return p->v ? 0 : err_set(err, ERR_NOMEM, "%s", repo->dir);
+	return p->v && p->dated ? 0 : err_set(err, ERR_NOMEM, "%s", repo->dir);
 }
 
 /* ---- which ---- */
 
-enum { LAST, DAILY, WEEKLY, MONTHLY, RULES };
-
-/* Days, weeks (from Monday on) and months of UTC have numbers. */
-static uint64_t period(const struct item *b, int rule)
-{
-	time_t t = (time_t)(b->created_us / 1000000);
-	uint64_t day = (uint64_t)t / 86400;
-	struct tm tm;
-
-	switch (rule) {
-	case DAILY: return day;
-	case WEEKLY: return (day + 3) / 7;      /* 1970 began with a Thursday */
-	case MONTHLY: return gmtime_r(&t, &tm) ? (uint64_t)tm.tm_year * 12 + (uint64_t)tm.tm_mon : 0;
-	default: return b->id;
-	}
-}
-
-static bool counts(const struct item *b, bool only_good)
-{
-	return !b->unknown && !(only_good && b->broken);
-}
-
-static bool is_last_of_period(const struct plan *p, size_t i, int rule, bool only_good)
-{
-	const struct item *b = &p->v[i];
-
-	for (const struct item *next = b + 1; next < p->v + p->n; next++)
-		if (counts(next, only_good))
-			return period(next, rule) != period(b, rule) || next->created_us < b->created_us;
-	return true;
-}
-
-/*
- * Do the backups after @i cover @many later periods?  The clock may have been wrong for some of them.  A period
- * therefore counts once, not if it is after @horizon, and not if the clock went back to reach it.
- */
-static bool is_displaced(const struct plan *p, size_t i, int rule, bool only_good, uint64_t many, uint64_t horizon)
-{
-	uint64_t later = horizon + 1;
-	uint64_t n = 0;
-
-	for (size_t k = p->n - 1; k > i && n < many; k--) {
-		const uint64_t now = period(&p->v[k], rule);
-
-		if (!counts(&p->v[k], only_good) || now >= later || now <= period(&p->v[i], rule) ||
-		    now < period(&p->v[k - 1], rule))
-			continue;
-		later = now;
-		n++;
-	}
-	return n == many;
-}
-
 static void keep_by_rules(struct plan *p, const struct snap_backup_remove_params *how, bool only_good)
 {
-	const uint64_t many[RULES] = { how->keep.last, how->keep.daily, how->keep.weekly, how->keep.monthly };
-	const uint64_t now_us = how->trusted_us ?: p->v[p->n - 1].created_us;
-	const struct item trusted = { .id = UINT32_MAX, .created_us = now_us };
-	const struct item certain = { .id = UINT32_MAX, .created_us = now_us - min_u64(now_us, how->jump_us) };
+	const struct snap_retention rules = { how->keep, how->trusted_us ?: p->v[p->n - 1].created_us, how->jump_us };
 
-	for (int rule = 0; rule < RULES; rule++)
-		for (size_t i = 0; i < p->n; i++)
-			if (counts(&p->v[i], only_good) && is_last_of_period(p, i, rule, only_good) &&
-			    !is_displaced(p, i, rule, only_good, many[rule], period(&certain, rule)) &&
-			    !is_displaced(p, i, rule, only_good, many[rule] + SNAP_BACKUP_SPARE_PERIODS,
-					  period(&trusted, rule)))
-				p->v[i].goes = false;
+	for (size_t i = 0; i < p->n; i++) {
+		const struct item *b = &p->v[i];
+
+		p->dated[i] = (struct snap_retention_item){ .number = b->id, .created_us = b->created_us,
+							    .utc_offset_s = b->utc_offset_s,
+							    .ignored = b->unknown || (only_good && b->broken) };
+	}
+	snap_retention_apply(&rules, p->dated, p->n);
+	for (size_t i = 0; i < p->n; i++)
+		if (p->dated[i].kept)
+			p->v[i].goes = false;
 }
 
 /* A broken backup does not take the place of a good one, and nothing is merged into it. */
@@ -358,6 +308,7 @@ int snap_backup_remove(struct snap_store *s, const char *dir, const struct snap_
 	if (!r && !how->n)
 		*damaged = report_damaged(&repo, how, &p);
 	mem_free(p.v);
+	mem_free(p.dated);
 	repo_close(&repo);
 	return r;
 }

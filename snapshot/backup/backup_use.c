@@ -49,6 +49,7 @@ int snap_backup_list(struct snap_store *s, const char *dir,
 			.ndisks = json_array_size(json_object_get(m, "disks")),
 			.place = js_text(m, "place"), .owner = js_text(m, "owner"),
 			.consistency = snap_consistency_named(js_text(m, "consistency")),
+			.utc_offset_s = manifest_utc_offset(m), .salvaged = json_is_true(json_object_get(m, "salvaged")),
 			.left_out = without, .nleft_out = n, .damaged = backup_is_damaged(&repo, repo.id[i]),
 		};
 		json_array_foreach(json_object_get(m, "disks"), k, d)

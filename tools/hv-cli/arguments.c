@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/secret.h"
 #include "tools/hv-cli/hv.h"
 
 char *hv_respell(char to[PATH_MAX], const char *from, char old, char new)
@@ -82,16 +83,10 @@ void hv_derive_syntax(const struct vm_op *op, struct hv_command *command, struct
 
 /* ---- values ---- */
 
-static bool is_datastore(const struct cli *c, const char *name)
-{
-	const struct vm_env env = { .control_dirs = c->control_dirs, .state_dir = c->state_dir };
-	json_auto_t *datastores = host_state_member(&env, "datastores");
-
-	return json_object_get(datastores, name) != NULL;
-}
-
 static bool is_path(const struct cli *c, const struct vm_arg *arg, const char *text)
 {
+	const struct vm_env env = { .control_dirs = c->control_dirs, .state_dir = c->state_dir };
+
 	switch (arg->type) {
 	case VM_ARG_VM:
 	case VM_ARG_PROGRAM:
@@ -103,7 +98,7 @@ static bool is_path(const struct cli *c, const struct vm_arg *arg, const char *t
 			return false; /* the name of an iSCSI LUN */
 		if (strchr(text, '/'))
 			return !strstr(text, "://");
-		return !access(text, F_OK) && (arg->type == VM_ARG_DEVICE || !is_datastore(c, text));
+		return !access(text, F_OK) && (arg->type == VM_ARG_DEVICE || !vm_arg_names_place(&env, arg, text));
 	case VM_ARG_MEDIA:
 		return strcmp(text, "none") != 0;
 	default:
@@ -133,6 +128,20 @@ static int put_names(json_t *list, const char *text, bool is_operand)
 	return EXIT_OK;
 }
 
+/* A comma separates mappings only after an equals sign, and before another one. */
+static int put_mappings(json_t *list, const char *text)
+{
+	while (*text) {
+		const char *end = strchrnul(strchrnul(text, '='), ',');
+
+		if (!strchr(end, '=') && end[strspn(end, ", ")])
+			end += strlen(end);
+		json_array_append_new(list, json_stringn_nocheck(text, (size_t)(end - text)));
+		text = end + strspn(end, ", ");
+	}
+	return EXIT_OK;
+}
+
 static int put_number(json_t *args, const struct vm_arg *arg, const char *label, const char *text)
 {
 	json_int_t size;
@@ -156,7 +165,7 @@ static int put_number(json_t *args, const struct vm_arg *arg, const char *label,
 /* A public SSH key may also be given itself. */
 static int put_content(json_t *args, const struct vm_arg *arg, const char *label, const char *path)
 {
-	MEM_AUTO char *text = mem_alloc(VM_CONTENT_MAX + 1);
+	MEM_AUTO char *text = mem_zalloc(VM_CONTENT_MAX + 2);
 	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
 	size_t len;
 
@@ -168,7 +177,7 @@ static int put_content(json_t *args, const struct vm_arg *arg, const char *label
 	if (ferror(file) | (file != stdin && fclose(file)))
 		return hv_usage_error("%s %s: %m", label, path);
 	if (len > VM_CONTENT_MAX || memchr(text, 0, len) ||
-	    json_object_set_new(args, arg->name, json_stringn(text, len)))
+	    json_object_set_new(args, arg->name, json_string(secret_plain_text(text))))
 		return hv_usage_error("%s %s: expected UTF-8 text of at most %u KiB", label, path,
 				      VM_CONTENT_MAX >> 10);
 	return EXIT_OK;
@@ -191,6 +200,8 @@ static int put_value(const struct cli *c, json_t *args, const struct vm_arg *arg
 		return put_number(args, arg, label, text);
 	else if (arg->type == VM_ARG_SETTINGS)
 		return put_setting(earlier ?: js_obj(args, arg->name), text);
+	else if (arg->flags & VM_ARG_MAPPING)
+		return put_mappings(earlier ?: js_arr(args, arg->name), text);
 	else if (arg->type == VM_ARG_NAMES)
 		return put_names(earlier ?: js_arr(args, arg->name), text, arg->flags & VM_ARG_OPERAND);
 	else if (arg->type == VM_ARG_BOOLEAN && dict_bool(text) < 0)

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/secret.h"
 #include "tools/hv-cli/hv.h"
 
 enum { PASSWORD_FILE = HV_FIRST_OPTION + HV_MAX_OPTIONS };
@@ -23,14 +24,18 @@ int hv_put_secret(json_t *args, const char *key, const char *text)
 int hv_read_secret(const char *path, json_t *args, const char *key)
 {
 	FILE *file = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
-	char line[1024] = "", option[PATH_MAX];
+	char line[1025], option[PATH_MAX];
+	struct err err;
+	int r;
 
 	if (!file)
 		return hv_usage_error("--%s-file %s: %m", hv_respell(option, key, '_', '-'), path);
-	(void)!fgets(line, sizeof(line), file);
+	r = secret_read_line(file, line, sizeof(line), &err);
 	if (file != stdin)
 		fclose(file);
-	return hv_put_secret(args, key, line + (strncmp(line, "\xef\xbb\xbf", 3) == 0 ? 3 : 0));
+	if (r)
+		return hv_usage_error("--%s-file %s: %s", hv_respell(option, key, '_', '-'), path, err.msg);
+	return hv_put_secret(args, key, line);
 }
 
 static int read_password(struct cli *c, json_t *args, bool needed, bool twice)

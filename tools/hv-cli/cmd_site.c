@@ -60,8 +60,10 @@ static void print_recovery(const json_t *result)
 		puts("\nNothing was changed.  To recover, repeat the command without --dry-run.");
 	else if (js_number(result, "errors"))
 		puts("\nThe recovery is incomplete.  Correct the failed items, and repeat the command.");
+	else if (js_flag(result, "rehearsal"))
+		puts("\nThis site is now a rehearsal.  Start the VMs to test them; no backup job runs here.");
 	else
-		puts("\nNext, start the VMs, and enable each job with 'hv backup job set JOB --enabled on'.");
+		puts("\nNext, start the VMs.  For each job, run 'hv backup job take-over JOB' and\n'hv backup job set JOB --enabled on'.");
 }
 
 const struct hv_command hv_site_commands[] = {

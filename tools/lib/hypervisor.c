@@ -6,11 +6,11 @@
 const char *hypervisor_setting(const struct cli *c, const char *section, const char *name, const char *key)
 {
 	const struct vm_env env = { .control_dirs = c->control_dirs, .state_dir = c->state_dir };
-	static json_t *state;
+	static struct vm_host_settings host;
 
-	if (!state && host_state_read(&env, &state, NULL))
+	if (!host.json && vm_host_settings_read(&env, &host, NULL))
 		return NULL;
-	return js_string(json_object_get(json_object_get(state, section), name), key);
+	return js_string(json_object_get(str_equal(section, "vms") ? host.vms : host.datastores, name), key);
 }
 
 int hypervisor_call(const struct cli *c, const char *name, json_t *args, const struct progress *progress,

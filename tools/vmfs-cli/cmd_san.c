@@ -6,6 +6,7 @@
 #include "blockio/blockio.h"
 #include "common/checked.h"
 #include "common/mem.h"
+#include "common/secret.h"
 #include "tools/lib/cli.h"
 #include "san/san.h"
 
@@ -32,15 +33,16 @@ static int get_password(struct cli *c, char *buf, size_t size)
 {
 	const char *name = c->value[OPT_PASSWORD_FILE];
 	FILE *f = name ? fopen(name, "re") : NULL;
-	bool ok = !name || (f && fgets(buf, (int)size, f));
+	struct err err;
+	int r = 0;
 
-	if (f)
+	buf[0] = 0;
+	if (f) {
+		r = secret_read_line(f, buf, size, &err);
 		fclose(f);
-	if (!name)
-		buf[0] = 0;
-	buf[strcspn(buf, "\r\n")] = 0;
-	if (!ok) {
-		cli_error(c, "%s: %s", name, f ? "is empty" : strerror(errno));
+	}
+	if (name && !buf[0]) {
+		cli_error(c, "%s: %s", name, r ? err.msg : f ? "is empty" : strerror(errno));
 		return EXIT_FAILED;
 	}
 	if (!cli_has(c, OPT_USER) != !name) {

@@ -21,13 +21,14 @@ static int new_sockets; /* an eventfd */
 
 static void collect_notes(const struct vm_env *env)
 {
-	json_auto_t *state = host_state_current(env), *notes = vm_take_change_notes(env);
+	CODEC_AUTO struct vm_host_settings state = vm_host_settings(env);
+	json_auto_t *notes = vm_take_change_notes(env);
 	struct vm_table *t = env->vms;
 	json_t *note;
 	size_t i;
 
-	if (state)
-		vm_table_register(t, state);
+	if (state.json)
+		vm_table_register(t, &state);
 	json_array_foreach(notes, i, note) {
 		const char *vmx = json_string_value(note);
 		struct vm_entry *e;

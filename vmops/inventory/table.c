@@ -238,13 +238,13 @@ static void set_registration(struct vm_table *t, struct vm_entry *e, json_t *reg
 		vm_entry_expire(t, e);
 }
 
-static void register_all(struct vm_table *t, json_t *state)
+static void register_all(struct vm_table *t, const struct vm_host_settings *state)
 {
-	const json_t *shared = json_object_get(state, "cluster_vms");
+	const json_t *shared = state->cluster_vms;
 	const char *name;
 	json_t *settings;
 
-	json_object_foreach(json_object_get(state, "vms"), name, settings) {
+	json_object_foreach(state->vms, name, settings) {
 		struct vm_entry *e = find_or_add(t, js_string(settings, "vmx") ?: "");
 		json_t *registration;
 
@@ -270,16 +270,16 @@ static bool differ_in(const json_t *a, const json_t *b, const char *member)
 	return !is_same(json_object_get(a, member), json_object_get(b, member));
 }
 
-void vm_table_register(struct vm_table *t, json_t *state)
+void vm_table_register(struct vm_table *t, const struct vm_host_settings *state)
 {
 	pthread_mutex_lock(&t->mutex);
-	if (state != t->state) {
+	if (state->json != t->state) {
 		register_all(t, state);
 		vm_news_add(t, VM_TOPIC_MEMBERS);
-		if (differ_in(state, t->state, "datastores") || differ_in(state, t->state, "networks"))
+		if (differ_in(state->json, t->state, "datastores") || differ_in(state->json, t->state, "networks"))
 			vm_news_add(t, VM_TOPIC_SETTINGS);
 		json_decref(t->state);
-		t->state = json_incref(state);
+		t->state = json_incref(state->json);
 		advance(t);
 	}
 	pthread_mutex_unlock(&t->mutex);

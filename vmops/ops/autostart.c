@@ -5,9 +5,9 @@
 #define MAX_DELAY_S 3600u
 #define DEFAULT_ORDER 100
 
-static int set_autostart(struct vm_call *c, json_t *state)
+static int set_autostart(struct vm_call *c, struct vm_host_settings *state)
 {
-	json_t *entry = json_object_get(json_object_get(state, "vms"), inventory_name(state, c->vmx)), *autostart;
+	json_t *entry = json_object_get(state->vms, vm_name_of_vmx(state->vms, c->vmx)), *autostart;
 
 	if (!entry)
 		return inventory_refuse_unregistered(c);
@@ -26,10 +26,9 @@ static int set_autostart(struct vm_call *c, json_t *state)
 	return 0;
 }
 
-static int set_defaults(struct vm_call *c, json_t *state)
+static int set_defaults(struct vm_call *c, struct vm_host_settings *state)
 {
-	return json_object_update_new(json_object_get(state, "autostart") ?: js_obj(state, "autostart"),
-				      json_deep_copy(c->args))
+	return json_object_update_new(vm_host_settings_object(state, &state->autostart), json_deep_copy(c->args))
 		       ? err_set(c->err, ERR_NOMEM, "autostart")
 		       : 0;
 }
@@ -40,22 +39,24 @@ static int op_set(struct vm_call *c)
 		return err_set(c->err, ERR_RANGE, "the autostart delay is at most %u seconds", MAX_DELAY_S);
 	if (json_object_get(c->args, "stop_timeout") && js_number(c->args, "stop_timeout") - 1 >= MAX_DELAY_S)
 		return err_set(c->err, ERR_RANGE, "the time for a shutdown must be from 1 to %u seconds", MAX_DELAY_S);
-	return host_state_edit(c, c->vmx ? set_autostart : set_defaults);
+	return vm_host_settings_edit(c, c->vmx ? set_autostart : set_defaults);
 }
 
 static int op_status(struct vm_call *c)
 {
+	CODEC_AUTO struct vm_host_settings state = vm_host_settings(c->env);
+
 	js_bool(c->result, "enabled", true);
 	js_u64(c->result, "delay", 0);
 	js_str(c->result, "stop", "shutdown");
-	json_object_update_new(c->result, host_state_member(c->env, "autostart"));
+	json_object_update(c->result, state.autostart);
 	return 0;
 }
 
-json_t *vm_autostart_of(const json_t *state, const char *name)
+json_t *vm_autostart_of(const struct vm_host_settings *state, const char *name)
 {
-	json_t *own = json_object_get(json_object_get(json_object_get(state, "vms"), name), "autostart");
-	json_t *merged = json_deep_copy(json_object_get(state, "autostart")) ?: json_object();
+	json_t *own = json_object_get(json_object_get(state->vms, name), "autostart");
+	json_t *merged = json_deep_copy(state->autostart) ?: json_object();
 
 	if (!own || json_is_false(json_object_get(merged, "enabled"))) {
 		json_decref(merged);

@@ -16,7 +16,7 @@ struct check {
 	struct vm_call *c;
 	struct hv_machine *m;
 	const struct dict *config;
-	const json_t *host;
+	const struct vm_host_settings *host;
 	bool has_disks; /* false before an import */
 	bool arriving;	/* it comes from ESXi, and has not run here */
 };
@@ -61,7 +61,7 @@ static void check_cpu(const struct check *k)
 	if (*why)
 		vm_finding(k->c, VM_VERDICT_WARNING, "CPU", "see 'hv host check'",
 			   "the VM is emulated, which is slow: %s", why);
-	model = dict_get(k->config, "lunette.cpuModel") ?: js_string(k->host, "cpu_model");
+	model = dict_get(k->config, "lunette.cpuModel") ?: k->host->cpu_model;
 	if (!model)
 		model = accel == HV_ACCEL_KVM ? "host" : "max";
 	if (hv_cpu_examine(accel, NULL, model, &cpu, &err))
@@ -235,7 +235,7 @@ static void check_jumbo_frames(const struct check *k, const char *topic, const c
 
 static void check_nic(const struct check *k, const struct hv_nic *n)
 {
-	const json_t *network = json_object_get(json_object_get(k->host, "networks"), n->network);
+	const json_t *network = json_object_get(k->host->networks, n->network);
 	const char *reason = hv_layout_rename_reason(k->m, n);
 	char topic[HV_NODE_MAX];
 	struct err err;
@@ -278,9 +278,9 @@ static void check_order(const struct check *k)
 int vm_check_config(struct vm_call *c, const struct dict *config, bool has_disks)
 {
 	MACHINE_AUTO struct hv_machine *m = NULL;
-	json_auto_t *host = NULL;
+	CODEC_AUTO struct vm_host_settings host = { 0 };
 	struct check k;
-	int r = host_state_read(c->env, &host, c->err);
+	int r = vm_host_settings_read(c->env, &host, c->err);
 
 	js_str(c->result, "vmx", c->vmx);
 	if (r)
@@ -290,7 +290,7 @@ int vm_check_config(struct vm_call *c, const struct dict *config, bool has_disks
 			   c->err->msg);
 		return 0;
 	}
-	k = (struct check){ c, m, config, host, has_disks, m->from_esxi && !*m->layout.machine_type };
+	k = (struct check){ c, m, config, &host, has_disks, m->from_esxi && !*m->layout.machine_type };
 	check_settings(&k);
 	check_cpu(&k);
 	check_sockets(&k);

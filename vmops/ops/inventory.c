@@ -11,9 +11,9 @@
 int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err *err)
 {
 	const bool is_path = strchr(vm, '/') || vm_is_config(vm);
-	json_auto_t *state = NULL;
-	int r = host_state_read(env, &state, err);
-	const json_t *vms = json_object_get(state, "vms");
+	CODEC_AUTO struct vm_host_settings state = { 0 };
+	int r = vm_host_settings_read(env, &state, err);
+	const json_t *vms = state.vms;
 	char real[PATH_MAX];
 	const char *path;
 
@@ -21,7 +21,7 @@ int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err 
 		return r;
 	if (!is_path)
 		path = js_string(json_object_get(vms, vm_registered_name(vms, vm)), "vmx");
-	else if (*vm == '/' && (inventory_name(state, vm) || !access(run_path(real, env, vm, "control"), F_OK)))
+	else if (*vm == '/' && (vm_name_of_vmx(state.vms, vm) || !access(run_path(real, env, vm, "control"), F_OK)))
 		path = vm;
 	else if ((r = vm_datastore_require(env, vm, err)) != 0)
 		return r;
@@ -36,17 +36,41 @@ int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err 
 	return *vmx ? 0 : err_set(err, ERR_NOMEM, "%s", vm);
 }
 
+bool vm_arg_names_target(const struct vm_env *env, const struct vm_arg *arg, const char *text)
+{
+	const struct vm_section *targets = vm_section_named(VM_TARGET_SECTION);
+
+	if (!(arg->flags & VM_ARG_MOUNTED) || arg->flags & VM_ARG_SHARE)
+		return false;
+	return targets && vm_settings_get(env, targets, text, NULL);
+}
+
+bool vm_arg_names_place(const struct vm_env *env, const struct vm_arg *arg, const char *text)
+{
+	json_auto_t *survey = NULL;
+	const char *mountpoint;
+	json_t *daemon;
+
+	if (vm_settings_get(env, &vm_datastore_section, text, NULL) || vm_arg_names_target(env, arg, text))
+		return true;
+	survey = vm_datastore_survey(env, NULL);
+	json_object_foreach(survey, mountpoint, daemon)
+		if (js_is(daemon, "label", text) || js_is(daemon, "uuid", text))
+			return true;
+	return false;
+}
+
 int vm_resolve_dir(struct vm_call *c, const char *where, char dir[PATH_MAX])
 {
-	json_auto_t *state = NULL;
+	CODEC_AUTO struct vm_host_settings state = { 0 };
 	MEM_AUTO char *root = NULL;
 	const char *mountpoint;
 	struct stat st;
 	int r;
 
 	if (!strchr(where, '/')) {
-		(void)host_state_read(c->env, &state, NULL);
-		mountpoint = js_string(json_object_get(json_object_get(state, "datastores"), where), "mountpoint");
+		(void)vm_host_settings_read(c->env, &state, NULL);
+		mountpoint = js_string(json_object_get(state.datastores, where), "mountpoint");
 		root = mountpoint && mnt_point_name(mountpoint, dir) ? mem_strdup(dir)
 								     : c->store->ops->volume(c->store, NULL, where);
 	}
@@ -59,17 +83,12 @@ int vm_resolve_dir(struct vm_call *c, const char *where, char dir[PATH_MAX])
 		       where);
 }
 
-const char *inventory_name(const json_t *state, const char *vmx)
+static int add_vm(struct vm_call *c, struct vm_host_settings *state)
 {
-	return vm_name_of_vmx(json_object_get(state, "vms"), vmx);
-}
-
-static int add_vm(struct vm_call *c, json_t *state)
-{
-	const char *name = js_string(c->result, "name"), *known = inventory_name(state, c->vmx);
-	json_t *vms = json_object_get(state, "vms");
+	const char *name = js_string(c->result, "name"), *known = vm_name_of_vmx(state->vms, c->vmx);
+	json_t *vms = state->vms;
 	const char *uid = js_string(c->result, "uid");
-	const uint64_t id = js_number(state, "last_vm_id") + 1;
+	const uint64_t id = state->last_vm_id + 1;
 
 	if (known)
 		return err_set(c->err, ERR_EXISTS, "%s is already registered as \"%s\"", c->vmx, known);
@@ -79,7 +98,7 @@ static int add_vm(struct vm_call *c, json_t *state)
 	if (vm_name_of_uid(vms, uid))
 		return err_set(c->err, ERR_EXISTS, "cannot register %s: \"%s\" has the ID %s; unregister that first",
 			       c->vmx, vm_name_of_uid(vms, uid), uid);
-	js_u64(state, "last_vm_id", id);
+	state->last_vm_id = id;
 	js_u64(c->result, "id", id);
 	if (json_object_set_new(vms, name,
 				json_pack("{s:s, s:s, s:I}", "vmx", c->vmx, "uid", uid, "id", (json_int_t)id)))
@@ -132,7 +151,7 @@ static int op_register(struct vm_call *c)
 			       "cannot register the VM as \"%s\", which looks like a path; choose a name with --name",
 			       name);
 	vm_warn_about_datasource(c, m);
-	return host_state_edit(c, add_vm);
+	return vm_host_settings_edit(c, add_vm);
 }
 
 int inventory_refuse_unregistered(struct vm_call *c)
@@ -141,35 +160,36 @@ int inventory_refuse_unregistered(struct vm_call *c)
 }
 
 /* The new path is the argument "vmx". */
-static int update_vm(struct vm_call *c, json_t *state)
+static int update_vm(struct vm_call *c, struct vm_host_settings *state)
 {
-	const char *name = inventory_name(state, c->vmx);
-	json_t *vms = json_object_get(state, "vms"), *moved = json_object_get(c->args, "vmx");
+	const char *name = vm_name_of_vmx(state->vms, c->vmx);
+	json_t *vms = state->vms, *moved = json_object_get(c->args, "vmx");
 
 	if (!name)
 		return inventory_refuse_unregistered(c);
 	if (moved)
 		return json_object_set(json_object_get(vms, name), "vmx", moved);
-	vm_shared_follow_vm(state, name, NULL);
+	vm_settings_follow_vm(state->json, name, NULL);
 	json_object_del(vms, name);
 	return 0;
 }
 
 /* Several commands can complete the same move at once. */
-static int update_if_registered(struct vm_call *c, json_t *state)
+static int update_if_registered(struct vm_call *c, struct vm_host_settings *state)
 {
-	return inventory_name(state, c->vmx) ? update_vm(c, state) : 0;
+	return vm_name_of_vmx(state->vms, c->vmx) ? update_vm(c, state) : 0;
 }
 
 int inventory_update(struct vm_call *c, const char *vmx)
 {
-	json_auto_t *state = NULL, *args = json_object();
+	CODEC_AUTO struct vm_host_settings state = { 0 };
+	json_auto_t *args = json_object();
 	struct vm_call edit = { .env = c->env, .vmx = c->vmx, .args = args, .err = c->err };
-	const int r = host_state_read(c->env, &state, c->err);
+	const int r = vm_host_settings_read(c->env, &state, c->err);
 
 	if (vmx)
 		js_str(args, "vmx", vmx);
-	return r || !inventory_name(state, c->vmx) ? r : host_state_edit(&edit, update_if_registered);
+	return r || !vm_name_of_vmx(state.vms, c->vmx) ? r : vm_host_settings_edit(&edit, update_if_registered);
 }
 
 int vm_publish(struct vm_call *c)
@@ -177,18 +197,18 @@ int vm_publish(struct vm_call *c)
 	return c->env->cluster ? c->env->cluster->publish(c) : 0;
 }
 
-static int rename_entry(struct vm_call *c, json_t *state)
+static int rename_entry(struct vm_call *c, struct vm_host_settings *state)
 {
-	const char *name = js_string(c->args, "name"), *old = inventory_name(state, c->vmx);
-	json_t *vms = json_object_get(state, "vms");
+	const char *name = js_string(c->args, "name"), *old = vm_name_of_vmx(state->vms, c->vmx);
+	json_t *vms = state->vms;
 
 	if (!old)
 		return inventory_refuse_unregistered(c);
 	if (json_object_get(vms, name))
 		return err_set(c->err, ERR_EXISTS, "another VM is registered as \"%s\"; choose another name", name);
-	if (json_object_get(json_object_get(state, "cluster_vms"), old))
+	if (json_object_get(state->cluster_vms, old))
 		return err_set(c->err, ERR_GONE, "renaming a VM of the cluster needs the host daemon; start it");
-	vm_shared_follow_vm(state, old, name);
+	vm_settings_follow_vm(state->json, old, name);
 	json_object_set(vms, name, json_object_get(vms, old));
 	json_object_del(vms, old);
 	return 0;
@@ -196,16 +216,16 @@ static int rename_entry(struct vm_call *c, json_t *state)
 
 int inventory_rename(struct vm_call *c, const char *name, char old[PATH_MAX])
 {
-	json_auto_t *state = NULL, *args = json_pack("{s:s}", "name", name);
+	CODEC_AUTO struct vm_host_settings state = { 0 };
+	json_auto_t *args = json_pack("{s:s}", "name", name);
 	struct vm_call edit = { .env = c->env, .vmx = c->vmx, .args = args, .err = c->err };
-	int r = host_state_read(c->env, &state, c->err);
+	int r = vm_host_settings_read(c->env, &state, c->err);
 
-	path_format(old, "%s", inventory_name(state, c->vmx) ?: "");
+	path_format(old, "%s", vm_name_of_vmx(state.vms, c->vmx) ?: "");
 	if (r || !*old || strcmp(old, name) == 0)
 		return r;
-	r = c->env->cluster && !json_object_get(json_object_get(state, "vms"), name) ? c->env->cluster->rename(c, name)
-										     : 1;
-	return r == 1 ? host_state_edit(&edit, rename_entry) : r;
+	r = c->env->cluster && !json_object_get(state.vms, name) ? c->env->cluster->rename(c, name) : 1;
+	return r == 1 ? vm_host_settings_edit(&edit, rename_entry) : r;
 }
 
 /* The VMs of a datastore that is lost can be unregistered. */
@@ -220,7 +240,7 @@ static int op_unregister(struct vm_call *c)
 	else if (vm_remote_owner(c->env, c->vmx, host, sizeof(host)))
 		return err_set(c->err, ERR_BUSY, "cannot unregister %s: the VM is running on host %s; stop it first",
 			       c->vmx, host);
-	return host_state_edit(c, update_vm);
+	return vm_host_settings_edit(c, update_vm);
 }
 
 static const struct vm_op operations[] = {

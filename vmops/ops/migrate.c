@@ -195,14 +195,13 @@ int vm_migrate_prepare(struct vm_call *c)
 static void warn_about_nat(struct vm_call *c, const json_t *description)
 {
 	bool nat = js_is(json_object_get(description, "options"), "net", "user");
-	json_auto_t *state = NULL;
+	CODEC_AUTO struct vm_host_settings state = { 0 };
 	json_t *name;
 	size_t i;
 
-	(void)host_state_read(c->env, &state, NULL);
+	(void)vm_host_settings_read(c->env, &state, NULL);
 	json_array_foreach(json_object_get(json_object_get(description, "needs"), "networks"), i, name)
-		nat |= !js_string(json_object_get(json_object_get(state, "networks"), json_string_value(name)),
-				  "bridge");
+		nat |= !js_string(json_object_get(state.networks, json_string_value(name)), "bridge");
 	if (nat)
 		vm_warn(c, "connections through QEMU's user network do not survive a migration; use a bridge");
 }

@@ -8,20 +8,18 @@
 #define VLAN_TRUNK 4095u /* as on ESXi */
 
 /* The settings are in c->result. */
-static int add_network(struct vm_call *c, json_t *state)
+static int store_network(struct vm_call *c)
 {
-	json_t *networks = json_object_get(state, "networks"), *entry;
-	const char *name = js_string(c->args, "name");
+	CODEC_AUTO struct vm_network network = { 0 };
+	const struct vm_settings_change change = {
+		.section = &vm_network_section,
+		.name = js_string(c->args, "name"),
+		.mode = c->op == vm_op_named("network.set") ? VM_SETTINGS_CHANGE : VM_SETTINGS_ADD,
+		.record = &network,
+	};
 
-	if (!json_object_get(networks, name) && c->op == vm_op_named("network.set"))
-		return err_set(c->err, ERR_NOT_FOUND, "this host has no network \"%s\"; see 'hv network list'", name);
-	if (json_object_get(networks, name) && c->op != vm_op_named("network.set"))
-		return err_set(c->err, ERR_EXISTS, "network \"%s\" already exists; remove it first", name);
-	entry = json_deep_copy(c->result);
-	json_object_del(entry, "name");
-	return json_object_set_new(networks, name, entry)
-		       ? err_set(c->err, ERR_INVALID, "the network name is not valid UTF-8")
-		       : 0;
+	codec_update(&vm_network_codec, &network, c->result);
+	return vm_settings_change(c, &change);
 }
 
 static int normalize_trunk(json_t *network, struct err *err)
@@ -59,16 +57,7 @@ static int op_network_add(struct vm_call *c)
 		r = network_check(c->result, c->err);
 	if (r)
 		return r;
-	return host_state_edit(c, add_network);
-}
-
-static int remove_network(struct vm_call *c, json_t *state)
-{
-	const char *name = js_string(c->args, "name");
-
-	if (json_object_del(json_object_get(state, "networks"), name))
-		return err_set(c->err, ERR_NOT_FOUND, "this host has no network \"%s\"; see 'hv network list'", name);
-	return 0;
+	return store_network(c);
 }
 
 int vm_network_check_unused(struct vm_call *c)
@@ -97,29 +86,29 @@ int vm_network_check_unused(struct vm_call *c)
 
 static int op_network_remove(struct vm_call *c)
 {
-	json_auto_t *state = NULL;
-	int r = host_state_read(c->env, &state, c->err);
+	const char *name = js_string(c->args, "name");
+	int r = vm_settings_find(c, &vm_network_section, name, NULL);
 
-	if (!r)
-		r = remove_network(c, state);
 	if (!r)
 		r = vm_network_check_unused(c);
 	if (!r)
-		r = host_state_edit(c, remove_network);
+		r = vm_settings_remove(c, &vm_network_section, name);
 	return r;
 }
 
 static int op_network_list(struct vm_call *c)
 {
 	json_t *list = js_arr(c->result, "networks"), *entry;
-	json_auto_t *state = NULL;
-	int r = host_state_read(c->env, &state, c->err);
+	CODEC_AUTO struct vm_host_settings state = { 0 };
+	int r = vm_host_settings_read(c->env, &state, c->err);
 	const char *name;
 
-	json_object_foreach(json_object_get(state, "networks"), name, entry) {
-		js_str(entry, "name", name);
-		js_str(entry, "type", js_string(entry, "bridge") ? "bridge" : "user");
-		json_array_append(list, entry);
+	json_object_foreach(state.networks, name, entry) {
+		json_t *row = js_add(list);
+
+		json_object_update(row, entry);
+		js_str(row, "name", name);
+		js_str(row, "type", js_string(entry, "bridge") ? "bridge" : "user");
 	}
 	return r;
 }

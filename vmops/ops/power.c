@@ -94,9 +94,9 @@ static int op_start(struct vm_call *c)
 		return r;
 	json_object_del(options, "vm");
 	json_object_del(options, "just_restored");
-	if (c->env->cluster && c->env->cluster->is_mixed())
+	if (!vm_capability_everywhere(c->env, VM_CAP_HARDWARE_RECORDS))
 		js_bool(options, "compatible", true);
-	if (c->env->cluster && c->env->cluster->has_older_hardware())
+	if (!vm_capability_everywhere(c->env, VM_CAP_HARDWARE_2))
 		js_bool(options, "older_hardware", true);
 	pidfd = ctl_pidfd(sv);
 	r = supervisor_call(c, sv, "start", json_incref(options));

@@ -10,11 +10,12 @@ static int op_new(struct vm_call *c)
 {
 	const char *name = js_string(c->args, "name");
 	const enum vm_restore_kind kind = js_flag(c->args, "new_identity") ? VM_RESTORE_COPY : VM_RESTORE_ORIGINAL;
-	char vmx[PATH_MAX];
+	char vmx[PATH_MAX], stem[PATH_MAX];
+	const char *folder = hv_check_name(name, NULL) ? vm_file_stem(name, stem) : name;
 	int r = vm_check_new_name(c, name);
 
 	if (!r)
-		r = vm_restore_files(c, kind, name, vmx);
+		r = vm_restore_files(c, kind, folder, vmx);
 	if (r)
 		return r;
 	r = vm_run_step(c, "register",
@@ -110,7 +111,7 @@ static int op_over_entry(struct vm_call *c)
 	if (r)
 		return r;
 	r = inventory_update(c, vmx);
-	vms = host_state_member(c->env, "vms");
+	vms = vm_host_vms(c->env);
 	if (!r && !vm_name_of_vmx(vms, vmx))
 		r = err_set(c->err, ERR_STALE, "another command has replaced or unregistered it; delete this copy");
 	if (r) {

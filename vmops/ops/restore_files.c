@@ -60,8 +60,8 @@ int vm_instant_dir(struct vm_call *c, const char *home, char dir[PATH_MAX])
 			c->err, ERR_REFUSED,
 			"cannot run a VM from its backup in %s, which is not on VMFS; choose a datastore with --dir",
 			home);
-	if (c->env->cluster && c->env->cluster->is_mixed())
-		return err_set(c->err, ERR_REFUSED, "cannot run a VM from its backup before all hosts are upgraded");
+	if (vm_capability_require(c->env, VM_CAP_INSTANT_RESTORE, "an instant restore", c->err))
+		return -c->err->errnum;
 	if (mkdir(dir, 0755) && errno != EEXIST)
 		return err_sys(c->err, errno, "cannot create %s", dir);
 	return 0;
@@ -280,6 +280,21 @@ static int fill(struct vm_call *c, const char *staged, void *restore)
 	return vm_create_directory(c, next->parent, next->name, fill, s);
 }
 
+static void warn_of_missing_media(struct vm_call *c, const char *vmx)
+{
+	VM_FILES_AUTO struct vm_files files = { 0 };
+
+	(void)vm_files_read(c, vmx, NULL, &files);
+	for (size_t i = 0; i < files.n; i++) {
+		const struct vm_file_entry *f = &files.entry[i];
+
+		if (f->kind == VM_FILE_MEDIA && (vm_datastore_check(c->env, f->path, NULL) || access(f->path, F_OK)))
+			vm_warn(c,
+				"the image %s is missing and in no backup; before the start, provide it or eject it from %s",
+				f->path, f->node);
+	}
+}
+
 int vm_restore_files(struct vm_call *c, enum vm_restore_kind kind, const char *folder, char vmx[PATH_MAX])
 {
 	struct restore s = { .c = c,
@@ -306,5 +321,6 @@ int vm_restore_files(struct vm_call *c, enum vm_restore_kind kind, const char *f
 		return r;
 	js_str(c->result, "name", js_string(c->args, "name"));
 	js_str(c->result, "vmx", path_format(vmx, "%s/%s", s.dir, s.file));
+	warn_of_missing_media(c, vmx);
 	return 0;
 }

@@ -328,13 +328,12 @@ static void report_new_warnings(struct change *x, const struct hv_machine *chang
 
 static void report_unknown_networks(struct change *x, const struct hv_machine *changed)
 {
-	json_auto_t *state = NULL;
+	CODEC_AUTO struct vm_host_settings state = { 0 };
 	char key[PATH_MAX];
 
 	for (const struct hv_nic *n = changed->nics; n < changed->nics + changed->n_nics; n++)
 		if (js_string(x->settings, path_format(key, "ethernet%u.networkName", n->index)) &&
-		    (state || !host_state_read(x->c->env, &state, NULL)) &&
-		    !json_object_get(json_object_get(state, "networks"), n->network))
+		    !vm_host_settings_read(x->c->env, &state, NULL) && !json_object_get(state.networks, n->network))
 			vm_warn(x->c,
 				"this host has no network \"%s\", so the VM cannot start here; see 'hv network list'",
 				n->network);
@@ -441,14 +440,14 @@ static const char *new_name(const struct vm_call *c)
 static int change_name(struct vm_call *c, char old[PATH_MAX])
 {
 	const char *name = new_name(c);
-	json_auto_t *state = NULL;
+	CODEC_AUTO struct vm_host_settings state = { 0 };
 
 	if (!name)
 		return 0;
 	if (!inventory_check_name(name, c->err))
 		return inventory_rename(c, name, old);
-	if (!host_state_read(c->env, &state, NULL) && inventory_name(state, c->vmx))
-		vm_warn(c, "the VM stays registered as \"%s\": %s", inventory_name(state, c->vmx), c->err->msg);
+	if (!vm_host_settings_read(c->env, &state, NULL) && vm_name_of_vmx(state.vms, c->vmx))
+		vm_warn(c, "the VM stays registered as \"%s\": %s", vm_name_of_vmx(state.vms, c->vmx), c->err->msg);
 	return 0;
 }
 

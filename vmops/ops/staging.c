@@ -88,14 +88,10 @@ int vm_recover_creation(struct vm_call *c)
 
 int vm_check_new_name(struct vm_call *c, const char *name)
 {
-	json_auto_t *vms = host_state_member(c->env, "vms");
-	int r;
+	json_auto_t *vms = vm_host_vms(c->env);
 
 	if (json_object_get(vms, name))
 		return err_set(c->err, ERR_EXISTS, "another VM is registered as \"%s\"; choose another name", name);
-	r = hv_check_name(name, c->err);
-	if (r)
-		return r;
 	return inventory_check_name(name, c->err);
 }
 

@@ -30,13 +30,13 @@ static void add_vm(struct vm_call *c, struct vm_table *t, const char *vmx, const
 
 static void put_registration(struct vm_call *c)
 {
-	json_auto_t *state = host_state_current(c->env);
-	const char *name = inventory_name(state, c->vmx);
+	CODEC_AUTO struct vm_host_settings state = vm_host_settings(c->env);
+	const char *name = vm_name_of_vmx(state.vms, c->vmx);
 
 	if (!name)
 		return;
 	js_str(c->result, "registered", name);
-	json_object_update_missing_new(c->result, json_deep_copy(json_object_get(json_object_get(state, "vms"), name)));
+	json_object_update_missing_new(c->result, json_deep_copy(json_object_get(state.vms, name)));
 }
 
 /* A host outside the cluster may have changed the VM.  The other views must not contradict this one. */
@@ -226,18 +226,18 @@ static int list_inventory(struct vm_call *c, json_t *machines)
 {
 	const uint64_t number = js_number(c->args, "id");
 	const bool cached = js_flag(c->args, "cached");
-	json_auto_t *state = host_state_current(c->env);
+	CODEC_AUTO struct vm_host_settings state = { 0 };
 	VM_TABLE_AUTO struct vm_table *temporary = NULL;
 	VM_RECORDS_AUTO struct vm_records list = { 0 };
 	struct vm_table *t = NULL;
-	int r = state ? 0 : host_state_read(c->env, &state, c->err);
+	int r = vm_host_settings_read(c->env, &state, c->err);
 
 	if (!r)
 		r = open_inventory(c, &t, &temporary);
 	if (r)
 		return r;
 	if (temporary)
-		vm_table_register(t, state);
+		vm_table_register(t, &state);
 	if (c->env->cluster && !cached)
 		c->env->cluster->fetch_vms();
 	vm_table_refresh_one(t, c->env, cached ? 0 : VM_REFRESH_UNSURE, number);

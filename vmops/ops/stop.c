@@ -260,8 +260,8 @@ static bool report_crowd(void *ctx, const char *what, uint64_t done, uint64_t to
 /* At a shutdown of the host, a VM that starts with it can have its own way to stop. */
 static void apply_autostart(struct vm_call *c, const char *vmx, json_t *args)
 {
-	json_auto_t *state = keeps_wanted_state(c) ? host_state_current(c->env) : NULL;
-	json_auto_t *own = vm_autostart_of(state, inventory_name(state, vmx));
+	CODEC_AUTO struct vm_host_settings state = vm_host_settings(c->env);
+	json_auto_t *own = keeps_wanted_state(c) ? vm_autostart_of(&state, vm_name_of_vmx(state.vms, vmx)) : NULL;
 
 	if (js_is(own, "stop", "poweroff"))
 		js_bool(args, "hard", true);

@@ -130,10 +130,10 @@ static void drop_missing(struct supervisor *s)
 /* The CPU model is that of the saved state, the VM, or the host, in that order. */
 static int choose_cpu(struct supervisor *s, const struct dict *config, struct err *err)
 {
-	json_auto_t *state = NULL;
+	CODEC_AUTO struct vm_host_settings state = { 0 };
 	char why[ERR_MSG_MAX] = "";
 	const char *model;
-	int r = host_state_read(s->env, &state, err);
+	int r = vm_host_settings_read(s->env, &state, err);
 
 	s->run.accel = js_is(s->options, "accel", "kvm")   ? HV_ACCEL_KVM
 		       : js_is(s->options, "accel", "tcg") ? HV_ACCEL_TCG
@@ -146,7 +146,7 @@ static int choose_cpu(struct supervisor *s, const struct dict *config, struct er
 		log_warn("hv", "the VM is emulated, which is slow, because KVM cannot be used: %s", why);
 	model = js_string(s->options, "cpu_model") ?: dict_get(config, "lunette.cpuModel");
 	if (!model)
-		model = js_string(state, "cpu_model");
+		model = state.cpu_model;
 	if (!model)
 		model = s->run.accel == HV_ACCEL_KVM ? "host" : "max";
 	js_str(s->options, "cpu_model", model);

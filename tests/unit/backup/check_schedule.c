@@ -54,7 +54,8 @@ START_TEST(the_next_time)
 
 	setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3", 1);
 	tzset();
-	assert_ok(backup_schedule_next(times[_i].schedule, utc(times[_i].after), &next, &err));
+	assert_ok(backup_schedule_next(&(struct backup_job){ .schedule = times[_i].schedule }, utc(times[_i].after),
+				       &next, &err));
 	ck_assert_uint_eq(next, utc(times[_i].next));
 }
 END_TEST
@@ -66,7 +67,8 @@ START_TEST(a_mistake_is_refused)
 {
 	uint64_t next;
 
-	assert_error(backup_schedule_next(mistakes[_i], 0, &next, &err), "is not a schedule");
+	assert_error(backup_schedule_next(&(struct backup_job){ .schedule = mistakes[_i] }, 0, &next, &err),
+		     "is not a schedule");
 }
 END_TEST
 

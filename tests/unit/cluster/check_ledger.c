@@ -23,7 +23,7 @@ static void enter_cluster(const char *rules)
 	json_object_foreach(cluster_state.reports, name, report) {
 		json_object_update_new(report, parse("{'cpus': 8, 'cpu_mhz': 2000, 'datastores': ['/ds']}"));
 		js_u64(report, "memory_bytes", 1256 * MIB);
-		js_u64(report, "level", CLUSTER_LEVEL);
+		vm_capabilities_announce(report);
 		js_u64(report, "received", clock_boot_ns());
 	}
 }

@@ -51,7 +51,10 @@ static void register_vms(void)
 	for (unsigned vm = 0; vm < VMS; vm++)
 		js_str(js_obj(vms, path_format(vmx, "/%u", vm)), "vmx", vmx);
 	json_object_set(state, "cluster_vms", vms);
-	vm_table_register(cluster_state.env->vms, state);
+	vm_table_register(cluster_state.env->vms,
+			  &(struct vm_host_settings){ .json = state,
+						      .vms = json_object_get(state, "vms"),
+						      .cluster_vms = json_object_get(state, "cluster_vms") });
 }
 
 static void check_records(unsigned lost)

@@ -130,7 +130,9 @@ START_TEST(a_cursor_sees_each_change_once)
 	uint64_t cursor = 0;
 
 	assert_ok(vm_table_create(0, &t, &err));
-	vm_table_register(t, two);
+	vm_table_register(t, &(struct vm_host_settings){ .json = two,
+							 .vms = json_object_get(two, "vms"),
+							 .cluster_vms = json_object_get(two, "cluster_vms") });
 	expect_changes(t, &cursor, 2, 0);
 	vm_table_set_remote(t, &elsewhere[0]);
 	vm_table_set_remote(t, &elsewhere[1]);
@@ -139,7 +141,9 @@ START_TEST(a_cursor_sees_each_change_once)
 	expect_changes(t, &cursor, 1, 0);
 	vm_table_set_local(t, "/b", &(struct vm_status){ RUNNING, .usage.cpu_percent = 50 });
 	expect_changes(t, &cursor, 0, 0);
-	vm_table_register(t, none);
+	vm_table_register(t, &(struct vm_host_settings){ .json = none,
+							 .vms = json_object_get(none, "vms"),
+							 .cluster_vms = json_object_get(none, "cluster_vms") });
 	expect_changes(t, &cursor, 1, 1); /* b still runs */
 	vm_table_set_local(t, "/b", &(struct vm_status){ 0 });
 	expect_changes(t, &cursor, 0, 1);

@@ -6,7 +6,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "vmops/private.h"
+#include "vmops/settings/private.h"
 
 #define AMPLE_BYTES (1ull << 30)
 

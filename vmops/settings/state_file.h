@@ -12,8 +12,6 @@
 
 #include "common/err.h"
 
-#define VM_HOST_FILE "host.json"
-
 struct vm_env;
 
 /* Opens the current content for reading, as open(2) does. */

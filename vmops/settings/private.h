@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* An owner is the object in host.json, or a cluster's configuration. */
+#ifndef LUNETTE_VMOPS_SETTINGS_PRIVATE_H
+#define LUNETTE_VMOPS_SETTINGS_PRIVATE_H
+
+#include "vmops/vmops.h"
+
+#define VM_HOST_FILE "host.json"
+/* The member of an owner that has the site's sections. */
+#define VM_SITE_SECTIONS "shared"
+
+/* Room for the record of any section. */
+union vm_any_record {
+	char bytes[512];
+	max_align_t alignment;
+};
+
+/* Calls @edit under a lock, and saves the owner if it returns 0. */
+int vm_host_file_edit(struct vm_call *c, vm_settings_editor *edit, void *ctx);
+int vm_settings_owner_edit(struct vm_call *c, enum vm_scope scope, bool dry_run, vm_settings_editor *edit, void *ctx);
+/* Returns a new reference, or NULL. */
+json_t *vm_settings_owner(const struct vm_env *env, enum vm_scope scope);
+/* Creates the section if it is missing. */
+json_t *vm_settings_site_section(json_t *owner, const char *name);
+/* Returns those of the @entries of @section that the datastores of @host use. */
+json_t *vm_settings_in_use(const struct vm_section *section, json_t *entries, const json_t *host);
+
+#endif

@@ -1,0 +1,277 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The only code that moves sections.  A site's entry has one place, so what was removed there cannot return. */
+#include <stdio.h>
+#include <string.h>
+
+#include "vmops/settings/private.h"
+
+#define FORMER_VERSION 1
+#define SITE_ID "site_id"
+
+/* ---- the site's ID ---- */
+
+/* A cluster that release 0.2.0 has created has only its own ID. */
+static char *site_of(const json_t *owner, char id[VM_SITE_ID_TEXT])
+{
+	const char *known = js_string(owner, SITE_ID) ?: js_string(owner, "id");
+
+	snprintf(id, VM_SITE_ID_TEXT, "%s", known ?: "");
+	return id;
+}
+
+char *vm_site_id(const struct vm_env *env, char id[VM_SITE_ID_TEXT])
+{
+	json_auto_t *owner = vm_settings_owner(env, VM_SCOPE_SITE);
+
+	return site_of(owner, id);
+}
+
+static int begin_site(json_t *host, struct err *err)
+{
+	char uid[VM_UID_TEXT];
+	const int r = vm_uid_create(uid, err);
+
+	if (!r)
+		js_str(host, SITE_ID, strrchr(uid, '-') + 1);
+	return r;
+}
+
+/* Saving also makes the IDs of VMs permanent that are derived when the file is read. */
+static int prepare(struct vm_call *c, json_t *host, void *unused)
+{
+	(void)unused;
+	return js_string(host, SITE_ID) || vm_is_clustered(c->env) ? 0 : begin_site(host, c->err);
+}
+
+int vm_settings_prepare(const struct vm_env *env, struct err *err)
+{
+	return vm_host_file_edit(&(struct vm_call){ .env = env, .err = err }, prepare, NULL);
+}
+
+/* ---- between a host and a cluster ---- */
+
+void vm_settings_found_cluster(const struct vm_env *env, json_t *config)
+{
+	json_auto_t *host = vm_settings_owner(env, VM_SCOPE_HOST);
+
+	vm_settings_save(env, config);
+	json_object_set(config, SITE_ID, json_object_get(host, SITE_ID));
+}
+
+/* Adds to @kept what the datastores of @host need of the sections of @owner. */
+static void keep_storage(const json_t *host, const json_t *owner, json_t *kept)
+{
+	const char *name;
+	json_t *entries;
+
+	json_object_foreach(json_object_get(owner, VM_SITE_SECTIONS), name, entries) {
+		const struct vm_section *section = vm_section_named(name);
+
+		if (section && section->scope == VM_SCOPE_STORAGE)
+			json_object_update_missing_new(json_object_get(kept, name) ?: js_obj(kept, name),
+						       vm_settings_in_use(section, entries, host));
+	}
+}
+
+/* The host may have had the only copy of a repository's password. */
+static int set_aside(struct vm_call *c, const char *section, json_t *entries)
+{
+	json_auto_t *former = NULL;
+	char path[PATH_MAX];
+
+	path_format(path, "%s/" VM_FORMER_SETTINGS_FILE, c->env->state_dir);
+	if (vm_json_read(path, FORMER_VERSION, &former, NULL))
+		former = json_pack("{s:i}", "version", FORMER_VERSION);
+	json_object_update(vm_settings_site_section(former, section), entries);
+	if (c->result)
+		vm_warn(c, "this host's own %s are not used in the cluster; add those that you need again from %s",
+			section, path);
+	return vm_json_write(path, former, c->err);
+}
+
+static int enter(struct vm_call *c, json_t *host, void *config)
+{
+	const json_t *of_cluster = json_object_get(config, VM_SITE_SECTIONS);
+	json_auto_t *kept = json_object();
+	const char *name;
+	json_t *entries;
+	int r = 0;
+
+	keep_storage(host, host, kept);
+	json_object_foreach(json_object_get(host, VM_SITE_SECTIONS), name, entries)
+		if (!r && json_object_size(entries) && !json_equal(entries, json_object_get(of_cluster, name)) &&
+		    !json_equal(entries, json_object_get(kept, name)))
+			r = set_aside(c, name, entries);
+	json_object_set(host, VM_SITE_SECTIONS, kept);
+	json_object_del(host, SITE_ID);
+	return r;
+}
+
+int vm_settings_enter_cluster(struct vm_call *c, const json_t *config)
+{
+	return vm_host_file_edit(c, enter, (void *)config);
+}
+
+/* Returns the copy of @entry for another site. */
+static json_t *clone_entry(const char *section_name, const json_t *entry)
+{
+	const struct vm_section *section = vm_section_named(section_name);
+	CODEC_AUTO union vm_any_record record = { 0 };
+
+	if (!section || !section->cloned)
+		return json_deep_copy(entry);
+	codec_decode(section->codec, entry, &record);
+	section->cloned(&record);
+	return codec_encode(section->codec, &record);
+}
+
+static json_t *copy_sections(const json_t *owner, bool same_site)
+{
+	json_t *copy = json_object(), *entries, *entry;
+	const char *section, *name;
+
+	json_object_foreach(json_object_get(owner, VM_SITE_SECTIONS), section, entries) {
+		json_t *copied = js_obj(copy, section);
+
+		json_object_foreach(entries, name, entry)
+			json_object_set_new(copied, name,
+					    same_site ? json_deep_copy(entry) : clone_entry(section, entry));
+	}
+	return copy;
+}
+
+static void forget_cluster(json_t *host, bool keep_vms)
+{
+	json_t *vms = json_object_get(host, "vms"), *entry;
+	const char *name;
+
+	json_object_foreach(json_object_get(host, "cluster_vms"), name, entry) {
+		json_object_del(json_object_get(vms, name), "ha");
+		if (!keep_vms)
+			json_object_del(vms, name);
+	}
+	json_object_del(host, "cluster_vms");
+	json_object_del(host, "cluster_datastores");
+	json_object_del(host, "cluster_networks");
+	json_object_del(host, "cpu_model");
+}
+
+struct leaving {
+	const json_t *config;
+	enum vm_departure departure;
+};
+
+static int leave(struct vm_call *c, json_t *host, void *ctx)
+{
+	const struct leaving *l = ctx;
+	const bool keeps_all = l->departure != VM_DEPARTURE_PLAIN;
+	const bool same_site = l->departure == VM_DEPARTURE_LAST;
+	json_t *kept = keeps_all ? copy_sections(l->config, same_site) : json_object();
+	char id[VM_SITE_ID_TEXT];
+
+	keep_storage(host, l->config, kept);
+	keep_storage(host, host, kept);
+	json_object_set_new(host, VM_SITE_SECTIONS, kept);
+	forget_cluster(host, keeps_all);
+	if (!same_site)
+		return begin_site(host, c->err);
+	js_str(host, SITE_ID, site_of(l->config, id));
+	return 0;
+}
+
+int vm_settings_leave_cluster(const struct vm_env *env, const json_t *config, enum vm_departure departure,
+			      struct err *err)
+{
+	struct leaving l = { config, departure };
+
+	return vm_host_file_edit(&(struct vm_call){ .env = env, .err = err }, leave, &l);
+}
+
+/* ---- the names of VMs ---- */
+
+static void replace_name(json_t *names, const char *old, const char *name)
+{
+	const int at = string_index(names, old);
+
+	if (at >= 0 && name)
+		json_array_set_new(names, (size_t)at, json_string(name));
+	else if (at >= 0)
+		json_array_remove(names, (size_t)at);
+}
+
+/* Access ends with the VM.  A backup job keeps the name, so that it reports the missing VM, or excludes its successor.
+ */
+void vm_settings_follow_vm(json_t *owner, const char *old, const char *name)
+{
+	const char *section_name, *key;
+	json_t *section, *entry;
+
+	json_object_foreach(json_object_get(owner, VM_SITE_SECTIONS), section_name, section) {
+		json_object_foreach(section, key, entry) {
+			json_t *uids = json_object_get(entry, "vm_uids");
+
+			if (name)
+				json_object_set(uids, name, json_object_get(uids, old));
+			json_object_del(uids, old);
+			if (name || js_string(entry, "role"))
+				replace_name(json_object_get(entry, "vms"), old, name);
+			if (name)
+				replace_name(json_object_get(entry, "exclude"), old, name);
+		}
+	}
+}
+
+/* ---- between sites ---- */
+
+void vm_settings_save(const struct vm_env *env, json_t *saved)
+{
+	json_auto_t *owner = vm_settings_owner(env, VM_SCOPE_SITE);
+
+	json_object_set_new(saved, VM_SITE_SECTIONS, copy_sections(owner, true));
+}
+
+json_t *vm_settings_without_secrets(json_t *saved)
+{
+	json_t *part = json_copy(saved);
+	json_t *kept = js_obj(part, VM_SITE_SECTIONS), *omitted = js_arr(part, "omitted"), *entries;
+	const char *name;
+
+	json_object_foreach(json_object_get(saved, VM_SITE_SECTIONS), name, entries) {
+		const struct vm_section *section = vm_section_named(name);
+
+		if (section && !codec_has_secrets(section->codec))
+			json_object_set(kept, name, entries);
+		else if (json_object_size(entries))
+			json_array_append_new(omitted, json_string(name));
+	}
+	return part;
+}
+
+struct recovering {
+	const json_t *saved;
+	const struct vm_settings_recovery *how;
+};
+
+static int recover(struct vm_call *c, json_t *owner, void *ctx)
+{
+	const struct recovering *r = ctx;
+	json_auto_t *sections = copy_sections(r->saved, r->how->same_site);
+	const char *section, *name;
+	json_t *saved, *entry;
+
+	(void)c;
+	json_object_foreach(sections, section, saved) {
+		json_t *entries = vm_settings_site_section(owner, section);
+
+		json_object_foreach(saved, name, entry)
+			if (r->how->review(r->how->ctx, section, name, entry, entries) &&
+			    !json_object_get(entries, name))
+				json_object_set(entries, name, entry);
+	}
+	return 0;
+}
+
+int vm_settings_recover(struct vm_call *c, const json_t *saved, const struct vm_settings_recovery *how)
+{
+	return vm_settings_owner_edit(c, VM_SCOPE_SITE, how->dry_run, recover, &(struct recovering){ saved, how });
+}
