@@ -25,6 +25,36 @@ void monitor_check_paused(json_t *found)
 		monitor_judge_pause(found, &list.vm[i]);
 }
 
+static bool is_being_moved(const struct vm_record *vm)
+{
+	json_auto_t *list = hostd_query(monitor.hostd, "task.list", json_pack("{s:b}", "running", true));
+	json_t *task;
+	size_t i;
+
+	json_array_foreach(json_object_get(list, "tasks"), i, task)
+		if ((js_is(task, "operation", "backup.finish") || js_is(task, "operation", "move")) &&
+		    (js_is(task, "target", vm->name) || js_is(task, "target", vm->vmx)))
+			return true;
+	return false;
+}
+
+/* The move is a task of one host, and ends with that. */
+void monitor_check_restores(json_t *found)
+{
+	VM_RECORDS_AUTO struct vm_records list = vm_table_list_local(monitor.env->vms);
+	char home[PATH_MAX];
+
+	js_obj(found, "restore-unfinished");
+	for (size_t i = 0; i < list.n; i++) {
+		const struct vm_record *vm = &list.vm[i];
+
+		if (vm->name && vm_restore_home(monitor.env, vm->vmx, home) && !is_being_moved(vm))
+			monitor_report(
+				found, "restore-unfinished", vm->name,
+				"the VM runs from its backup, and needs that target; move it with 'hv backup finish'");
+	}
+}
+
 static bool is_unread(const struct vm_record *vm)
 {
 	const struct vm_summary *files = &vm->files;

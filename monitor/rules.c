@@ -51,9 +51,12 @@ static const struct monitor_type types[] = {
 	{ "notification-failed", "alarms cannot be sent to a target", MONITOR_SHARED, false, 60, 0, 0, NULL },
 	{ "path-lost", "a datastore has lost one of its paths", MONITOR_LOCAL, false, 6, 0, 0, NULL },
 	{ "recovery-failed", "the locks of a dead host cannot be released", MONITOR_LOCAL, true, 0, 0, 0, NULL },
+	{ "restore-unfinished", "a VM runs from its backup, and is not being moved", MONITOR_LOCAL, false, 15, 0, 0,
+	  NULL },
 	{ "snapshot-old", "a VM has an old snapshot", MONITOR_SHARED, false, 0, 7, 3650, "days" },
 	{ "system-disk", "a host's system disk is nearly full, or cannot be written", MONITOR_LOCAL, false, 0,
 	  VM_STATE_DISK_PERCENT, 100, "percent" },
+	{ "thaw-failed", "a guest's script has failed after a snapshot", MONITOR_INCIDENT, true, 0, 0, 0, NULL },
 	{ "vm-crashed", "a VM has ended unexpectedly", MONITOR_INCIDENT, true, 0, 0, 0, NULL },
 	{ "vm-paused", "a VM is paused by a fault, or its guest has panicked", MONITOR_LOCAL, true, 4, 0, 0, NULL },
 };

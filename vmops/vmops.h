@@ -25,6 +25,9 @@
 /* In the state directory: the VMs whose power the last shutdown has cut. */
 #define VM_POWER_CUT_FILE "power-cut.json"
 
+/* The event "vm.alert" with this text raises an alarm. */
+#define VM_THAW_SCRIPT_ALERT "a post-thaw script has failed in the guest; check that its applications run"
+
 struct vm_env;
 typedef int vm_op_runner(const struct vm_env *env, const struct vm_op *op, const json_t *args,
 			 const struct progress *progress, json_t **result, struct err *err);

@@ -156,11 +156,17 @@ static json_t *parse_version(struct span s)
 	return version > INT32_MAX ? NULL : info(json_pack("{s:i}", "tools_version", (int)version));
 }
 
+#define SCRIPT_ERROR 2 /* the code of an event */
+
 static json_t *parse_freeze_event(struct span s)
 {
 	const struct span event = take_word(&s);
+	const bool of_script = take_number(&s) == SCRIPT_ERROR;
 
-	(void)take_number(&s);
+	if (equals(event, "req.genericManifest") || equals(event, "req.manifest"))
+		return plain(VMTOOLS_FREEZE_MANIFEST);
+	if (equals(event, "req.error") && of_script)
+		return json_pack("{s:i, s:o*}", "kind", VMTOOLS_FREEZE_SCRIPT_ERROR, "text", to_line(s));
 	if (equals(event, "prov.snapshotCommit"))
 		return plain(VMTOOLS_FREEZE_READY);
 	if (equals(event, "req.done"))

@@ -23,6 +23,8 @@ enum vmtools_request {
 	VMTOOLS_FREEZE_READY,
 	VMTOOLS_FREEZE_ERROR, /* "text" */
 	VMTOOLS_FREEZE_END,
+	VMTOOLS_FREEZE_SCRIPT_ERROR, /* "text" */
+	VMTOOLS_FREEZE_MANIFEST,
 	VMTOOLS_SCRIPT_FAILED, /* of a power operation */
 	VMTOOLS_DEPLOY_END,    /* "code": 0 for success */
 };

@@ -176,8 +176,10 @@ void sv_connection_closed(void *ctx, const json_t *session)
 static int do_freeze(struct supervisor *s, struct rpc_request *req)
 {
 	const bool wanted = js_flag(req->args, "quiesce") && sv_guest_is_running() && sv_is_running(s);
-	const unsigned ticket = wanted ? sv_guest_freeze(s, req->err) : 0;
+	const unsigned ticket = wanted ? sv_guest_freeze(s, req->progress, req->err) : 0;
 
+	if (wanted && !ticket && !progress_report(req->progress, "freeze", 0, 0, ""))
+		return err_set(req->err, ERR_INTERRUPTED, "cancelled while the guest was freezing");
 	if (ticket)
 		js_u64(req->session, "freeze", ticket);
 	else if (wanted)

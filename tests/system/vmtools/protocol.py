@@ -135,7 +135,7 @@ class Services(Case):
 
     def freeze(self):
         snapshot = begin("snapshot", "create", "vm")
-        self.service.expect("vmbackup.start 0")
+        self.service.expect("vmbackup.start 1")
         return snapshot
 
     def recorded(self, snapshot):
@@ -165,6 +165,7 @@ class Services(Case):
         snapshot = self.freeze()
         self.assertTrue(self.service.event("prov.snapshotCommit"))
         self.service.expect("vmbackup.snapshotDone")
+        self.service.event("req.genericManifest", "/etc/vmware-tools/quiesce_manifest.xml")
         self.service.event("req.done")
         self.assertEqual(self.recorded(snapshot), "quiesced")
         self.assertFalse(self.service.event("req.keepAlive"))
@@ -181,12 +182,34 @@ class Services(Case):
         self.assertEqual(self.recorded(snapshot), "crash-consistent")
         self.assertFalse(self.service.event("prov.snapshotCommit"))
 
+    def thaw_with(self, *events):
+        snapshot = self.freeze()
+        self.service.event("prov.snapshotCommit")
+        self.service.expect("vmbackup.snapshotDone")
+        for event in (*events, "req.done 0"):
+            self.port.request(f"vmbackup.eventSet {event} text")
+        return self.recorded(snapshot)
+
+    def test_the_end_of_a_freeze_decides(self):
+        self.assertEqual(self.thaw_with(), "crash-consistent")
+        self.assertEqual(self.thaw_with("req.genericManifest 0", "req.error 3"), "crash-consistent")
+        self.assertEqual(self.thaw_with("req.manifest 0", "req.error 2"), "quiesced")
+        until(lambda: any(alarm["type"] == "thaw-failed" for alarm in hv("alarm", "list")["alarms"]))
+
+    def test_a_freeze_is_cancelled(self):
+        snapshot = self.freeze()
+        hv("task", "cancel", str(hv("task", "list", "--running")["tasks"][0]["id"]))
+        snapshot.communicate(timeout=guest.PATIENCE)
+        self.assertNotEqual(snapshot.returncode, 0)
+        self.assertEqual(hv("snapshot", "list", "vm")["snapshots"], [])
+        self.assertFalse(self.service.event("prov.snapshotCommit"))
+
     @slow
     def test_caller_dies(self):
         with socket.socket(socket.AF_UNIX) as control:
             control.connect(str(Path(status()["log"]).with_name("control")))
             control.sendall(b'{"execute": "freeze", "arguments": {"quiesce": true}, "id": 1}\n')
-            self.service.expect("vmbackup.start 0")
+            self.service.expect("vmbackup.start 1")
             self.service.event("prov.snapshotCommit")
             self.assertEqual(self.recorded(begin("snapshot", "create", "vm")), "crash-consistent")
         self.service.expect("vmbackup.snapshotDone")

@@ -105,6 +105,7 @@ static void obey(struct channel *service, const char *command)
 	} else if (starts_with(command, "vmbackup.snapshotDone") && frozen) {
 		frozen = false;
 		send_text(service, "OK ");
+		request("vmbackup.eventSet req.genericManifest 0 manifest.xml");
 		request("vmbackup.eventSet req.done 0 ");
 	} else {
 		send_text(service, "ERROR Unknown Command");

@@ -86,12 +86,12 @@ static int set_clock(struct err *err)
 	return r;
 }
 
-static int freeze(struct supervisor *s, struct err *err)
+static int freeze(struct supervisor *s, const struct progress *progress, struct err *err)
 {
 	json_auto_t *count = NULL;
 	const int r = sv_agent_call("guest-fsfreeze-freeze", NULL, FREEZE_TIMEOUT_S, &count, err);
 
-	(void)s;
+	(void)s, (void)progress;
 	has_frozen_any = json_integer_value(count) > 0;
 	return r;
 }

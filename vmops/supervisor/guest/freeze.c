@@ -49,7 +49,7 @@ static bool thaw(struct supervisor *s)
 	return held;
 }
 
-static int freeze(struct supervisor *s, struct err *err)
+static int freeze(struct supervisor *s, const struct progress *progress, struct err *err)
 {
 	const struct sv_guest_backend *backend = sv_guest_backend();
 	int r;
@@ -63,7 +63,7 @@ static int freeze(struct supervisor *s, struct err *err)
 	sv_freeze_reset(NULL);
 	frozen_by = backend;
 	holder = ++last_ticket;
-	r = backend->freeze(s, err);
+	r = backend->freeze(s, progress, err);
 	frozen_ns = clock_boot_ns();
 	if (r && err->cause == ERR_CHILD)
 		sv_freeze_reset(NULL);
@@ -72,12 +72,12 @@ static int freeze(struct supervisor *s, struct err *err)
 	return r;
 }
 
-unsigned sv_guest_freeze(struct supervisor *s, struct err *err)
+unsigned sv_guest_freeze(struct supervisor *s, const struct progress *progress, struct err *err)
 {
 	unsigned ticket;
 
 	pthread_mutex_lock(&mutex);
-	ticket = freeze(s, err) ? 0 : last_ticket;
+	ticket = freeze(s, progress, err) ? 0 : last_ticket;
 	pthread_mutex_unlock(&mutex);
 	return ticket;
 }

@@ -37,7 +37,7 @@ const char *sv_guest_shut_down(bool reboot);
 /* Sets the guest's clock if it is behind. */
 void sv_guest_set_clock(struct supervisor *s);
 /* Returns a ticket for sv_guest_thaw(), or 0 with the reason in @err. */
-unsigned sv_guest_freeze(struct supervisor *s, struct err *err);
+unsigned sv_guest_freeze(struct supervisor *s, const struct progress *progress, struct err *err);
 /* Returns whether the guest has been frozen all the time.  If the thaw fails, sv_guest_tend() repeats it. */
 bool sv_guest_thaw(struct supervisor *s, unsigned ticket);
 /* The periodic work for a running guest. */

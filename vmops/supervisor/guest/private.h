@@ -18,7 +18,7 @@ struct sv_guest_backend {
 	/* -ETIMEDOUT: try again. */
 	int (*set_clock)(struct err *err);
 	/* Each freeze needs a thaw, unless it fails with ERR_CHILD. */
-	int (*freeze)(struct supervisor *s, struct err *err);
+	int (*freeze)(struct supervisor *s, const struct progress *progress, struct err *err);
 	/* *@held tells whether the guest was still frozen. */
 	int (*thaw)(struct supervisor *s, bool *held, struct err *err);
 };
@@ -70,7 +70,7 @@ void sv_service_take(const struct supervisor *s, const struct vmtools_frame *fra
 int sv_service_call(json_t *command, json_t **result, struct err *err);
 
 /* tools_freeze.c */
-int sv_tools_freeze(struct supervisor *s, struct err *err);
+int sv_tools_freeze(struct supervisor *s, const struct progress *progress, struct err *err);
 int sv_tools_thaw(struct supervisor *s, bool *held, struct err *err);
 /* Returns false if the event must be refused. */
 bool sv_tools_freeze_event(enum vmtools_request event, const char *text);

@@ -125,6 +125,8 @@ static const char *obey(struct supervisor *s, const json_t *request, json_t **va
 	case VMTOOLS_FREEZE_READY:
 	case VMTOOLS_FREEZE_ERROR:
 	case VMTOOLS_FREEZE_END:
+	case VMTOOLS_FREEZE_SCRIPT_ERROR:
+	case VMTOOLS_FREEZE_MANIFEST:
 		return sv_tools_freeze_event(kind, js_string(request, "text")) ? NULL : "No snapshot is being taken";
 	case VMTOOLS_SCRIPT_FAILED:
 		if (atomic_exchange(&is_shut_down, false))

@@ -21,6 +21,8 @@ static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
 static enum phase phase;
 static char failure[VMTOOLS_MAX_TEXT + 1]; /* the first that the Tools have reported */
+static bool has_manifest; /* the Tools send one at the end, and only if they have frozen a filesystem */
+static bool thaw_script_failed;
 
 static void set_phase(enum phase next)
 {
@@ -41,7 +43,10 @@ bool sv_tools_freeze_event(enum vmtools_request event, const char *text)
 
 	pthread_mutex_lock(&mutex);
 	accepted = event == VMTOOLS_FREEZE_READY ? phase == FREEZING : phase != IDLE;
-	if (event == VMTOOLS_FREEZE_ERROR && !*failure)
+	has_manifest |= event == VMTOOLS_FREEZE_MANIFEST;
+	if (event == VMTOOLS_FREEZE_SCRIPT_ERROR && phase == THAWING)
+		thaw_script_failed = true;
+	else if ((event == VMTOOLS_FREEZE_ERROR || event == VMTOOLS_FREEZE_SCRIPT_ERROR) && !*failure)
 		snprintf(failure, sizeof(failure), "%s", text && *text ? text : "no reason given");
 	/* The Tools report this once, so another program has sent one of the two. */
 	if (event == VMTOOLS_FREEZE_READY && phase == FROZEN)
@@ -54,13 +59,24 @@ bool sv_tools_freeze_event(enum vmtools_request event, const char *text)
 	return accepted;
 }
 
-/* The caller holds the mutex. */
-static void await_end_of(const struct supervisor *s, enum phase current, unsigned timeout_s)
+static bool is_cancelled(const struct progress *progress)
+{
+	bool cancelled;
+
+	pthread_mutex_unlock(&mutex);
+	cancelled = !progress_report(progress, "freeze", 0, 0, "");
+	pthread_mutex_lock(&mutex);
+	return cancelled;
+}
+
+/* The caller holds the mutex.  @progress may be NULL. */
+static void await_end_of(const struct supervisor *s, enum phase current, unsigned timeout_s,
+			 const struct progress *progress)
 {
 	const uint64_t deadline_ns = clock_boot_ns() + timeout_s * NS_PER_S;
 	const unsigned connection = sv_service_connection();
 
-	while (phase == current && clock_boot_ns() < deadline_ns && connection &&
+	while (!is_cancelled(progress) && phase == current && clock_boot_ns() < deadline_ns && connection &&
 	       connection == sv_service_connection() && sv_service_silence_ns(s) < THAW_TIMEOUT_S * NS_PER_S)
 		clock_cond_wait(&changed, &mutex, clock_boot_ns() + NS_PER_S);
 }
@@ -76,16 +92,18 @@ static int call(const char *command, struct err *err)
 	return r;
 }
 
-int sv_tools_freeze(struct supervisor *s, struct err *err)
+int sv_tools_freeze(struct supervisor *s, const struct progress *progress, struct err *err)
 {
 	int r;
 
 	pthread_mutex_lock(&mutex);
 	*failure = '\0';
+	has_manifest = false;
+	thaw_script_failed = false;
 	set_phase(FREEZING);
-	r = call("vmbackup.start 0", err);
+	r = call("vmbackup.start 1", err);
 	if (!r)
-		await_end_of(s, FREEZING, FREEZE_TIMEOUT_S);
+		await_end_of(s, FREEZING, FREEZE_TIMEOUT_S, progress);
 	if (!r && *failure)
 		r = err_set(err, ERR_CHILD, "VMware Tools cannot quiesce the guest: %s", failure);
 	if (!r && phase != FROZEN)
@@ -100,11 +118,9 @@ static int end_freeze(const struct supervisor *s, bool *held, struct err *err)
 {
 	int r;
 
-	*held = !*failure;
 	set_phase(THAWING);
 	r = call("vmbackup.snapshotDone", err);
 	if (r && err->cause == ERR_CHILD) {
-		*held = false;
 		set_phase(ABANDONED);
 		return 0;
 	}
@@ -112,20 +128,25 @@ static int end_freeze(const struct supervisor *s, bool *held, struct err *err)
 		set_phase(IDLE);
 		return r;
 	}
-	await_end_of(s, THAWING, VSS_DELAY_S);
+	await_end_of(s, THAWING, VSS_DELAY_S, NULL);
 	/* Only Windows waits for this. */
 	for (unsigned waited = 0; phase == THAWING && waited < THAW_TIMEOUT_S; waited += VSS_DELAY_S) {
 		if (call("vmbackup.snapshotCompleted", err) && err->cause != ERR_CHILD)
 			break;
-		await_end_of(s, THAWING, VSS_DELAY_S);
+		await_end_of(s, THAWING, VSS_DELAY_S, NULL);
 	}
 	if (*failure)
 		log_warn("hv", "VMware Tools report an error after the snapshot: %s", failure);
+	else if (!has_manifest)
+		log_warn("hv",
+			 "VMware Tools have not confirmed a freeze; check enableSyncDriver in the guest's tools.conf");
+	*held = has_manifest && !*failure;
 	return 0;
 }
 
 int sv_tools_thaw(struct supervisor *s, bool *held, struct err *err)
 {
+	bool alert;
 	int r = 0;
 
 	*held = false;
@@ -134,6 +155,10 @@ int sv_tools_thaw(struct supervisor *s, bool *held, struct err *err)
 		r = end_freeze(s, held, err);
 	else if (phase == IDLE && call("vmbackup.snapshotDone", err) && err->cause != ERR_CHILD)
 		r = -err->errnum;
+	alert = thaw_script_failed;
+	thaw_script_failed = false;
 	pthread_mutex_unlock(&mutex);
+	if (alert)
+		sv_alert(s, VM_THAW_SCRIPT_ALERT);
 	return r;
 }
