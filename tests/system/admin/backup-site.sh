@@ -37,10 +37,10 @@ shows '/mnt' api backup.target.add "{\"name\": \"far\", \"location\": \"$RUN/far
 [ ! -e "$RUN/far" ] || fail "the API has accepted a directory of the host"
 hv backup target remove near
 hv backup target add nas "$T/first" </dev/null
-refused 1 'already the target' hv backup target add again "$T/first/"
+refused 1 'already the backup target' hv backup target add again "$T/first/"
 shows '"job"' api backup.job.add \
 	'{"name": "nightly", "target": "nas", "vms": ["web"], "keep_monthly": 24, "schedule": "manual"}'
-refused 3 'uses this target' hv backup target remove nas
+refused 3 'uses this backup target' hv backup target remove nas
 expect 'any(.warnings[]; contains("no password"))' backup run nightly
 mv "$T/first" "$T/nas"
 expect '.targets[0].state == "offline"' backup target list
@@ -88,6 +88,8 @@ same_disk "$(field web '.drives[0].path')" "$T/counter.img"
 
 echo "== a new site removes only its own configurations"
 former=$(hv backup site list old --json | jq -r '.configs[0].site')
+refused 3 'another site writes' hv backup run nightly
+hv backup job take-over nightly
 expect '.backups[0].backup | endswith("/3")' backup run nightly
 own=$T/nas/nightly/.site/$(jq -r .site_id "$T/state/host.json")
 for n in {2..20}; do cp "$own-1.json" "$own-$n.json"; done

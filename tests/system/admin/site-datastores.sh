@@ -55,6 +55,7 @@ mkdir -p "$T/home/data"
 (cd "$T/home" && hv create db --dir data -i "$T/data.img" -m 16 --register)
 has_disk db 0 data data.img
 hv backup job add nightly "$T/nas" --all --schedule manual --local
+hv backup job take-over nightly
 hv backup run nightly
 
 echo "== the datastore of a second disk is lost"
@@ -106,6 +107,7 @@ hv start web
 hv stop --hard web
 
 echo "== a VM has moved since the last run"
+hv backup job take-over nightly
 hv backup run nightly
 hv move db fast
 moved=$(field db .vmx) uid=$(field db .uid)

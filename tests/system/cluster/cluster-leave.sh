@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # Tier: ci
-# The host that created a cluster leaves it.  What was removed meanwhile stays removed.
+# Hosts leave a cluster.  What was removed meanwhile stays removed.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/lib.sh"
 
@@ -9,6 +9,7 @@ lab_hosts 2
 on 1 hv user add former --role admin --password-file - <<<long-enough
 on 1 hv user add current --role admin --password-file - <<<long-enough
 on 1 hv backup job add nightly "$LAB/nas" --all --keep-deleted 1 --schedule manual
+on 2 hv backup job add own "$LAB/nas" --all --keep-deleted 1 --schedule manual
 on 1 hv cluster create ds --address 192.0.2.1
 on 2 hv cluster join "$(on 1 hv cluster token)" --address 192.0.2.2
 lab_settle
@@ -19,3 +20,6 @@ on 1 hv cluster leave
 expect 1 '.users == []' user list
 expect 1 '.jobs == []' backup job list
 await shows 2 '[.users[].name] == ["current"]' user list
+on 2 hv cluster leave
+expect 2 '[.users[].name] == ["current"]' user list
+expect 2 '.jobs == []' backup job list

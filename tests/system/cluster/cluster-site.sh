@@ -136,6 +136,7 @@ on 1 hv backup job set nightly --enabled on
 settings | diff "$LAB/settings" -
 on 2 curl -fsSk -H 'Content-Type: application/json' -d '{"user": "olga", "password": "password of olga"}' \
 	https://127.0.0.1:8443/api/session | grep operator
+on 2 hv backup job take-over nightly
 on 2 hv backup run nightly
 expect 1 '[.configs[].own] | sort == [false, true]' backup site list nas
 while read -r copy; do

@@ -39,9 +39,8 @@ static const struct {
 
 START_TEST(a_job_that_never_ran_waits_for_its_time)
 {
-	json_auto_t *job = json_pack("{s:b, s:s, s:I}", "enabled", true, "schedule", "02:00", "created_us",
-				     (json_int_t)1700000000000000);
-	const uint64_t next = backup_job_next(job, NULL, "started");
+	const struct backup_job job = { .enabled = true, .schedule = "02:00", .created_us = 1700000000000000 };
+	const uint64_t next = backup_job_next(&job, 0);
 
 	ck_assert_uint_gt(next, 1700000000);
 	ck_assert_uint_le(next, 1700000000 + 86400);
@@ -57,6 +56,34 @@ START_TEST(the_next_time)
 	assert_ok(backup_schedule_next(&(struct backup_job){ .schedule = times[_i].schedule }, utc(times[_i].after),
 				       &next, &err));
 	ck_assert_uint_eq(next, utc(times[_i].next));
+	setenv("TZ", "HST10", 1);
+	assert_ok(backup_schedule_next(
+		&(struct backup_job){ .schedule = times[_i].schedule, .time_zone = "Europe/Berlin" },
+		utc(times[_i].after), &next, &err));
+	ck_assert_uint_eq(next, utc(times[_i].next));
+}
+END_TEST
+
+/* Around 29 March 2026, 01:30 in Berlin is twice in one day of UTC, and 22:00 in New York is on its next day. */
+START_TEST(each_night_is_a_day_of_its_own)
+{
+	const struct backup_job job = { .schedule = _i ? "22:00" : "01:30",
+					.time_zone = _i ? "America/New_York" : "Europe/Berlin" };
+	struct snap_retention_item night[10] = { 0 };
+	uint64_t time = 1774300000;
+
+	for (uint32_t i = 0; i < ARRAY_LEN(night); i++) {
+		assert_ok(backup_schedule_next(&job, time, &time, &err));
+		night[i] = (struct snap_retention_item){ .number = i + 1, .created_us = time * 1000000 };
+		if (i > 2) /* the upgrade */
+			night[i].utc_offset_s = time_zone_offset(job.time_zone, (int64_t)time);
+	}
+	snap_retention_apply(&(struct snap_retention){ .keep.daily = 10, .trusted_us = time * 1000000 }, night,
+			     ARRAY_LEN(night));
+	for (size_t i = 0; i < ARRAY_LEN(night); i++)
+		ck_assert_msg(night[i].kept, "night %zu", i);
+	assert_error(time_zone_check("UTC+1", &err), "no time zone");
+	assert_error(time_zone_check("Europe/Nowhere", &err), "no time zone");
 }
 END_TEST
 
@@ -74,12 +101,13 @@ END_TEST
 
 static enum backup_need need(const char *schedule, const char *result, int attempts, json_int_t seconds_ago)
 {
-	const json_int_t then = clock_wall_s() - seconds_ago;
-	json_auto_t *job = json_pack("{s:s, s:b, s:I}", "schedule", schedule, "enabled", true, "since", then);
-	json_auto_t *state = json_pack("{s:s, s:i, s:I, s:I}", "state", result, "attempts", attempts, "started", then,
-				       "ended", then);
+	const uint64_t then = (uint64_t)(clock_wall_s() - seconds_ago);
+	const struct backup_job job = { .schedule = schedule, .enabled = true, .since = then };
+	const struct backup_state state = {
+		.state = result, .attempts = (uint64_t)attempts, .started = then, .ended = then
+	};
 
-	return backup_run_need(job, state);
+	return backup_run_need(&job, &state);
 }
 
 START_TEST(missed_and_failed_runs_are_due)
@@ -104,6 +132,7 @@ int main(void)
 	tcase_add_test(t, a_job_that_never_ran_waits_for_its_time);
 	tcase_add_loop_test(t, the_next_time, 0, ARRAY_LEN(times));
 	tcase_add_loop_test(t, a_mistake_is_refused, 0, ARRAY_LEN(mistakes));
+	tcase_add_loop_test(t, each_night_is_a_day_of_its_own, 0, 2);
 	tcase_add_test(t, missed_and_failed_runs_are_due);
 	return suite_run(s);
 }
