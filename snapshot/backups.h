@@ -209,9 +209,12 @@ struct snap_import_params {
 	const struct json_t *catalog;
 	const struct json_t *previous; /* the catalog of the newest backup in @dir, to build on; NULL: a full backup */
 	const struct progress *progress;
+	bool salvage; /* of damaged pieces, take what is there; the backup then counts as damaged in those ranges */
 };
 /* Reports the generation of each piece that snap_import() will read. */
 void snap_import_needs(const struct snap_import_params *p, void (*found)(void *ctx, uint64_t generation), void *ctx);
+/* Appends the relative paths of those pieces that are missing or damaged, and removes the latter. */
+int snap_import_missing(const struct snap_import_params *p, struct json_t *names, struct err *err);
 /* Adds the backup as the newest, under its old ID if that is high enough.  Durable; on failure nothing is added.
  * -EUCLEAN: the files do not match the backup's checksums. */
 int snap_import(const struct snap_import_params *p, uint32_t *id, struct err *err);

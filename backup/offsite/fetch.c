@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Rebuilds a backup target from a repository.  A second call continues with the backups that are still missing. */
+/* Rebuilds a backup target from a repository.  A second call continues with what is still missing. */
 #include "backup/offsite/offsite.h"
 #include "common/tree.h"
+
+#define PIECES_PER_CALL 2000u
 
 struct fetch {
 	struct offsite *o;
@@ -31,19 +33,56 @@ static void include_generation(void *args, uint64_t generation)
 		json_array_append_new(args, json_string(option));
 }
 
-static int download(struct offsite *o, const struct offsite_copy *copy, const struct snap_import_params *params,
-		    const char *staging)
+/* Without @includes, all files are taken.  restic goes on after damaged data. */
+static int restore_files(struct offsite *o, const struct offsite_copy *copy, const char *staging, json_t *includes)
 {
 	json_t *args = json_pack("[s, s, s, s, o]", "restore", "--no-lock", copy->id, "--target",
 				 json_string_nocheck(staging));
 	char phase[PATH_MAX];
+	int r;
 
-	if (params->previous) {
-		json_array_append_new(args, json_string("--include=" SNAP_EXPORT_CONFIG ".*"));
-		snap_import_needs(params, include_generation, args);
+	if (includes) {
+		json_array_append_new(args, json_string("--include=" OFFSITE_VIEW "/" SNAP_EXPORT_CONFIG ".*"));
+		json_array_extend(args, includes);
 	}
-	return offsite_restic(
+	r = offsite_restic(
 		o, (struct offsite_command){ .phase = path_format(phase, "%s: fetch", copy->vm), .args = args });
+	if (r == -EIO && offsite_restic_said(o, "no space left"))
+		return err_sys(o->c->err, ENOSPC, "cannot fetch %s", copy->vm);
+	if (r == -EIO && js_flag(o->c->args, "salvage"))
+		return 0;
+	if (r == -EIO)
+		err_wrap(o->c->err, "if the copy is damaged, --salvage takes what is readable");
+	return r;
+}
+
+static int continue_download(struct offsite *o, const struct offsite_copy *copy,
+			     const struct snap_import_params *params, const char *staging)
+{
+	json_auto_t *missing = json_array(), *includes = json_array();
+	int r = snap_import_missing(params, missing, o->c->err);
+
+	for (size_t i = 0; i < json_array_size(missing) && !r; i++) {
+		json_array_append_new(includes, json_sprintf("--include=" OFFSITE_VIEW "/%s",
+							     json_string_value(json_array_get(missing, i))));
+		if (json_array_size(includes) < PIECES_PER_CALL)
+			continue;
+		r = restore_files(o, copy, staging, includes);
+		json_array_clear(includes);
+	}
+	return r ? r : restore_files(o, copy, staging, includes);
+}
+
+static int download(struct offsite *o, const struct offsite_copy *copy, const struct snap_import_params *params,
+		    const char *staging)
+{
+	json_auto_t *includes = params->previous ? json_array() : NULL;
+
+	if (!access(staging, F_OK))
+		return continue_download(o, copy, params, staging);
+	if (includes)
+		snap_import_needs(params, include_generation, includes);
+	return restore_files(o, copy, staging, includes);
 }
 
 /* Written before the backup too, so that an interruption leaves no set without its VM's name. */
@@ -72,22 +111,35 @@ static void report_backup(const struct receiving *v, const struct offsite_copy *
 	js_u64(item, "time", copy->taken_us / 1000000);
 }
 
+static int check_salvaged(const struct receiving *v)
+{
+	OFFSITE_BACKUPS_AUTO struct offsite_backups list = { 0 };
+	const int r = offsite_backups_load(v->o->c, v->dir, &list);
+
+	if (r || !list.n || !list.backup[list.n - 1].broken)
+		return r;
+	return err_set(v->o->c->err, ERR_CORRUPT,
+		       "%s/%u has only what was readable; 'hv backup restore --salvage' lists the ranges", v->name,
+		       list.backup[list.n - 1].id);
+}
+
 static int fetch_backup(struct receiving *v, const struct offsite_copy *copy)
 {
 	struct vm_call *c = v->o->c;
 	char staging[PATH_MAX], files[PATH_MAX];
-	struct snap_import_params params = {
-		.store = c->store, .dir = v->dir, .files = files, .progress = c->progress
-	};
+	struct snap_import_params params = { .store = c->store,
+					     .dir = v->dir,
+					     .files = files,
+					     .progress = c->progress,
+					     .salvage = js_flag(c->args, "salvage") };
 	json_auto_t *catalog = NULL;
 	uint32_t id = 0;
 	int r = offsite_catalog_load(v->o, copy, &catalog);
 
 	params.catalog = catalog;
-	params.previous = v->added % SNAP_BACKUP_MAX_CHAIN ? v->previous : NULL;
-	path_format(staging, "%s/download", v->o->work);
+	params.previous = v->added % SNAP_BACKUP_MAX_CHAIN && !params.salvage ? v->previous : NULL;
+	path_format(staging, "%s/download-%016llx", v->o->work, vm_path_hash(v->name));
 	path_format(files, "%s" OFFSITE_VIEW, staging);
-	(void)tree_remove(staging);
 	if (!r)
 		r = download(v->o, copy, &params, staging);
 	if (!r)
@@ -96,11 +148,13 @@ static int fetch_backup(struct receiving *v, const struct offsite_copy *copy)
 		r = snap_import(&params, &id, c->err);
 	if (r)
 		return r;
+	(void)tree_remove(staging);
 	json_decref(v->previous);
 	v->previous = json_incref(catalog);
 	v->added++;
 	report_backup(v, copy, id);
-	return describe_set(v, catalog, copy, id);
+	r = describe_set(v, catalog, copy, id);
+	return r || !params.salvage ? r : check_salvaged(v);
 }
 
 /* An interrupted fetch may have added backup @id without recording it.  The lists of newest backups would lack it. */
@@ -327,7 +381,8 @@ static int work_fetch(struct vm_call *c)
 	js_str(c->result, "dir", f.target);
 	js_arr(c->result, "backups");
 	r = fetch_all(&f);
-	(void)tree_remove(o.work);
+	if (!r || !f.sets)
+		(void)tree_remove(o.work);
 	offsite_copies_free(&f.all);
 	return r;
 }
@@ -361,6 +416,7 @@ static int op_fetch(struct vm_call *c)
 	{ "jobs", VM_ARG_NAMES, 0, "JOB,...", "only the copies of these jobs" }, \
 	{ "vms", VM_ARG_NAMES, 0, "VM,...", "only the copies of these VMs" }, \
 	{ "ids", VM_ARG_NAMES, 0, "ID,...", "exactly these copies" }, \
+	{ "salvage", VM_ARG_FLAG, 0, NULL, "take what is readable of damaged copies" }, \
 	{ "local", VM_ARG_FLAG, 0, NULL, "accept a directory below /mnt or /media where nothing is mounted" }
 /* clang-format on */
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Backups: made of disks that a snapshot has frozen. */
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/areas/areas.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -33,7 +33,8 @@ struct moving {
 	bool trusted;                   /* as in track_changed() */
 	bool unchanged;                 /* since then, so nothing is read */
 	uint64_t bytes;
-	json_t *areas;
+	uint64_t position;              /* of the copy */
+	json_t *listing;
 };
 
 /* ---- copying ---- */
@@ -50,7 +51,17 @@ static int report_read(void *ctx, uint64_t len, uint64_t position, struct err *e
 	struct moving *m = ctx;
 
 	m->j->res->read_bytes += len;
+	m->position = position;
 	return tell_progress(m, position, err);
+}
+
+static int report_compared(void *ctx, uint64_t len, uint64_t position, struct err *err)
+{
+	struct moving *m = ctx;
+
+	(void)position;
+	m->j->res->compared_bytes += len;
+	return tell_progress(m, 0, err);
 }
 
 /* An areas_wanted. */
@@ -58,13 +69,15 @@ static int wanted(void *ctx, uint64_t off, uint64_t *len, bool *yes, struct err 
 {
 	struct moving *m = ctx;
 	struct snap_run run;
-	int r = tell_progress(m, 0, err);
+	int r = tell_progress(m, m->position, err);
 
 	*len = m->bytes - off;
 	if (r)
 		return r;
-	if (m->since)
+	if (m->since) {                 /* each link of the chain searches as far as it is asked */
+		*len = min_u64(*len, 64 * backup_unit(m->bytes));
 		return track_changed(m->from, m->since, off, len, yes, &m->trusted, err);
+	}
 	r = snap_disk_map(m->from, off, *len, &run, err);
 	if (!r) {
 		*len = run.len;
@@ -75,9 +88,12 @@ static int wanted(void *ctx, uint64_t off, uint64_t *len, bool *yes, struct err 
 
 static int copy_disk(struct moving *m, struct err *err)
 {
-	const struct areas_copy copy = { m->from, &m->to, wanted, report_read, m };
-	int r = m->unchanged ? tell_progress(m, 0, err) : areas_note(m->areas, &copy, err);
+	const struct areas_copy copy = { m->from, &m->to, wanted, report_read, m, m->since != NULL };
+	AREA_OUTPUT_AUTO struct area_output out = { .repo = &m->j->repo, .id = m->j->id, .additive = !m->j->p->schema_2 };
+	int r = tell_progress(m, 0, err);
 
+	if (!r)
+		r = m->unchanged ? area_output_finish(&out, m->listing, err) : areas_note(&out, m->listing, &copy, err);
 	return r ? r : snap_disk_flush(m->to.disk, err);
 }
 
@@ -85,31 +101,68 @@ static int copy_disk(struct moving *m, struct err *err)
 static int note_changes(const struct moving *full, json_t *disk, struct err *err)
 {
 	struct moving m = { .j = full->j, .from = full->from, .since = full->known_since, .bytes = full->bytes };
-	json_auto_t *areas = json_array();
-	const int r = areas_note(areas, &(struct areas_copy){ m.from, NULL, wanted, report_read, &m }, err);
+	AREA_OUTPUT_AUTO struct area_output out = { .repo = &m.j->repo, .id = m.j->id, .additive = !m.j->p->schema_2 };
+	json_auto_t *listing = json_object();
+	const int r = areas_note(&out, listing, &(struct areas_copy){ m.from, NULL, wanted, report_read, &m, true }, err);
 
-	return r ? r : manifest_note_changes(disk, m.j->last, areas, err);
+	return r ? r : manifest_note_changes(disk, m.j->last, listing, err);
 }
 
 /* ---- a disk ---- */
 
-/* Fails if the disk differs from the @last backup where CBT reports no change since @id. */
+/* The part of the disk that is compared moves with the time, and has passed over all of it after one period. */
+static uint64_t compared_up_to(const struct moving *m, uint64_t time_us)
+{
+	const uint64_t period_us = m->j->p->compare_period_us;
+
+	return round_down((uint64_t)((double)(time_us % period_us) / (double)period_us * (double)m->bytes), AREA_BLOCK);
+}
+
+static int compare_share(struct moving *m, struct snap_disk *last, bool *same, struct err *err)
+{
+	const struct areas_copy copy = { .from = m->from, .wanted = wanted, .report = report_compared, .ctx = m };
+	const uint64_t then_us = js_num(m->j->last, "created_us"), now_us = js_num(m->j->manifest, "created_us");
+	const uint64_t period_us = m->j->p->compare_period_us;
+	uint64_t off = compared_up_to(m, then_us);
+	int r = 0;
+
+	*same = true;
+	if (now_us <= then_us)
+		return 0;
+	if (now_us - then_us >= period_us)
+		return backup_compare(&copy, last, 0, m->bytes, same, err);
+	if (now_us / period_us != then_us / period_us) {
+		r = backup_compare(&copy, last, off, m->bytes, same, err);
+		off = 0;
+	}
+	return r || !*same ? r : backup_compare(&copy, last, off, compared_up_to(m, now_us), same, err);
+}
+
+/* Fails if the disk differs from the @last backup where CBT reports no change since @id.  Compares @all, or a share. */
 static int compare_with_last(const struct moving *disk, struct snap_disk *last, const char *node, const char *id,
-			     struct err *err)
+			     bool all, struct err *err)
 {
 	struct job *j = disk->j;
 	struct moving m = { .j = j, .from = disk->from, .since = id, .bytes = disk->bytes };
+	const struct areas_copy copy = { .from = m.from, .wanted = wanted, .report = report_read, .ctx = &m };
+	uint64_t problems = 0;
 	uint32_t first;
 	bool same;
 	int r;
 
 	if (j->p->same_as)
 		return err_set(err, ERR_STALE, "%s must be compared with its backup", node);
-	r = snap_disk_verify(m.from, j->p->progress, err);
-	if (!r)
-		r = backup_compare(&(struct areas_copy){ m.from, NULL, wanted, report_read, &m }, last, &same, err);
+	r = all ? snap_disk_verify(m.from, j->p->progress, err) : compare_share(&m, last, &same, err);
+	if (!r && all)
+		r = backup_compare(&copy, last, 0, m.bytes, &same, err);
 	if (r || same)
 		return r;
+	if (!all) {
+		j->res->found_suspects = true;
+		r = snap_backup_verify(j->repo.s, j->repo.dir, j->parent, j->p->progress, NULL, NULL, &problems, err);
+	}
+	if (r || problems)
+		return r ? r : err_set(err, ERR_CORRUPT, "%s: backup %u is damaged, or one that it needs", node, j->parent);
 	first = backup_mark_suspects(&j->repo, j->parent, node);
 	if (!first)
 		return err_set(err, ERR_STALE, "%s differs from backup %u where CBT reports no change", node, j->parent);
@@ -148,7 +201,9 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 		return err_set(err, ERR_NOMEM, "backup");
 	r = snap_disk_open(m->j->repo.s, *parent, 0, &d, &why) ?: snap_disk_verify(d, NULL, &why);
 	if (!r && !(m->trusted && js_num(old, BACKUP_CBT_VERSION)))
-		r = compare_with_last(m, d, node, id, &why);
+		r = compare_with_last(m, d, node, id, true, &why);
+	else if (!r && m->j->p->compare_period_us && !m->j->p->same_as)
+		r = compare_with_last(m, d, node, id, false, &why);
 	if (r && r != -EINTR && m->j->p->anew && !m->j->p->same_as)
 		m->j->p->anew(m->j->p->ctx, why.msg);
 	if (!r && snap_disk_nlinks(d) < BACKUP_MAX_LINKS)
@@ -219,7 +274,7 @@ static void keep_eager(const struct job *j, const char *node)
 
 static int backup_disk(struct job *j, size_t k, struct err *err)
 {
-	struct moving m = { .j = j, .trusted = true, .areas = json_array() };
+	struct moving m = { .j = j, .trusted = true, .listing = json_object() };
 	MEM_AUTO char *parent = NULL;
 	char change_id[SNAP_CHANGE_ID] = "", *from = NULL, *path = NULL;
 	const char *node;
@@ -227,7 +282,7 @@ static int backup_disk(struct job *j, size_t k, struct err *err)
 
 	if (!r)
 		path = target_name(j, node);
-	if (!r && (!path || !m.areas))
+	if (!r && (!path || !m.listing))
 		r = err_set(err, ERR_NOMEM, "backup");
 	if (!r)
 		r = snap_disk_open(j->p->from, from, j->p->same_as ? SNAP_OPEN_DESCRIPTORS : 0, &m.from, err);
@@ -256,7 +311,7 @@ static int backup_disk(struct job *j, size_t k, struct err *err)
 	}
 	if (!r)
 		r = manifest_add_disk(j->manifest, m.from, &(struct manifest_disk){ .node = node, .source = from,
-				      .file = path_basename(path), .change_id = change_id, .full = !m.since, .areas = m.areas }, err);
+				      .file = path_basename(path), .change_id = change_id, .full = !m.since, .listing = m.listing }, err);
 	if (!r)
 		r = traits_note(m.from, disk_at(json_object_get(j->manifest, "disks"), node), err);
 	if (!r && j->p->same_as)
@@ -264,7 +319,7 @@ static int backup_disk(struct job *j, size_t k, struct err *err)
 	if (!r && m.known_since)
 		r = note_changes(&m, disk_at(json_object_get(j->manifest, "disks"), node), err);
 	(void)snap_disk_close(m.from, NULL);
-	json_decref(m.areas);
+	json_decref(m.listing);
 	mem_free(from);
 	mem_free(path);
 	return r;
@@ -302,7 +357,8 @@ static int start_manifest(struct job *j, struct err *err)
 	int r;
 
 	j->id = j->repo.n ? j->repo.id[j->repo.n - 1] + 1 : 1;
-	j->manifest = json_pack("{s:i, s:I, s:s, s:I, s:[]}", "schema", BACKUP_SCHEMA, "id", (json_int_t)j->id,
+	j->manifest = json_pack("{s:i, s:I, s:s, s:I, s:[]}", "schema", j->p->schema_2 ? BACKUP_PLAIN_SCHEMA : BACKUP_SCHEMA,
+				"id", (json_int_t)j->id,
 				"machine", j->vm->stem, "created_us", (json_int_t)(j->p->created_us ?: clock_wall_us()), "disks");
 	if (!j->manifest)
 		return err_set(err, ERR_INVALID, "%s: its name isn't UTF-8", j->vm->stem);

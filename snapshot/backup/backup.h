@@ -13,7 +13,8 @@
 #define SHA256_TEXT 65
 #define BACKUP_VOID ".void"             /* "B0005.void": files of 5 are no backup, unless it has a manifest */
 #define BACKUP_DAMAGED ".damaged"
-#define BACKUP_SCHEMA 2                 /* of manifests; 1 had no checksum */
+#define BACKUP_SCHEMA 3                 /* of manifests; 1 had no checksum */
+#define BACKUP_PLAIN_SCHEMA 2           /* without additive checksums and files of areas */
 
 /*
  * Backups that others need are removed by merging what they have into the next one that stays.  "B0005.merge" names them
@@ -78,10 +79,10 @@ char *repo_path(const struct repo *r, uint32_t id, const char *suffix);
 int manifest_load(const struct repo *r, uint32_t id, json_t **m, struct err *err);
 int manifest_save(const struct repo *r, uint32_t id, const json_t *m, struct err *err);
 /* A disk that a backup has; @d is what it shows, or showed where it comes from. */
-struct manifest_disk { const char *node, *source, *file, *change_id; bool full; json_t *areas; };
+struct manifest_disk { const char *node, *source, *file, *change_id; bool full; json_t *listing; };
 int manifest_add_disk(json_t *m, struct snap_disk *d, const struct manifest_disk *how, struct err *err);
-/* Records that @disk differs only in @areas from the backup whose manifest is @before, unless it has such a record. */
-int manifest_note_changes(json_t *disk, const json_t *before, json_t *areas, struct err *err);
+/* Records that @disk differs only in the areas of @listing from the backup whose manifest is @before, unless it has such a record. */
+int manifest_note_changes(json_t *disk, const json_t *before, const json_t *listing, struct err *err);
 int32_t manifest_utc_offset(const json_t *m);
 /* The one of these at @node; NULL: none. */
 json_t *disk_at(const json_t *disks, const char *node);
@@ -127,8 +128,8 @@ int backup_verify_one(struct repo *repo, uint32_t id, const struct progress *pro
 #define BACKUP_SUSPECT "may_lack_data"          /* of a manifest */
 #define BACKUP_SUSPECT_TEXT "may lack data, because CBT missed changes; prefer a later backup"
 struct areas_copy;
-/* Compares the ranges of @copy->from that @copy does not want with @backup, up to the first difference. */
-int backup_compare(const struct areas_copy *copy, struct snap_disk *backup, bool *same, struct err *err);
+/* Compares the ranges of @copy->from in [@off, @end) that @copy does not want with @backup, up to the first difference. */
+int backup_compare(const struct areas_copy *copy, struct snap_disk *backup, uint64_t off, uint64_t end, bool *same, struct err *err);
 /* Marks backup @id and those that it needs, as far as their disk @node was copied by CBT.  Returns the lowest, or 0. */
 uint32_t backup_mark_suspects(const struct repo *repo, uint32_t id, const char *node);
 
@@ -170,60 +171,13 @@ void sha256_add_zeroes(struct sha256 *h, uint64_t len);
 int sha256_end(struct sha256 *h, char *hex, struct err *err);
 void sha256_drop(struct sha256 *h);
 #define SHA256_AUTO __attribute__((cleanup(sha256_drop)))
-/* What is done with a range of a disk while its checksum is made. */
-typedef int range_told(void *ctx, const uint8_t *data, size_t len, uint64_t off, struct err *err);
-int sha256_range(struct snap_disk *d, uint64_t off, uint64_t len, range_told *told, void *ctx,
-		 char hex[SHA256_TEXT], struct err *err);
-/* A range_told: *(bool *)ctx stays true as long as there are zeroes only. */
-int told_zeroes(void *ctx, const uint8_t *data, size_t len, uint64_t off, struct err *err);
-/* What a backup has copied, and the checksum of that. */
-struct area { uint64_t off, len; char sum[SHA256_TEXT]; };
-/* The checksum of a range, and those of @n parts of it, which are in order, of the same bytes: they are read once.
- * *zero_between: outside of the parts there are zeroes. */
-int sha256_parts(struct snap_disk *d, uint64_t off, uint64_t len, struct area *part, size_t n, bool *zero_between,
-		 char hex[SHA256_TEXT], struct err *err);
+void sha256_to_hex(const uint8_t sum[32], char hex[SHA256_TEXT]);
+void sha256_from_hex(const char hex[SHA256_TEXT], uint8_t sum[32]);
+/* Clears *@zero if the range has other bytes than zeroes. */
+int backup_check_zeroes(struct snap_disk *d, uint64_t off, uint64_t len, bool *zero, struct err *err);
+
 /* How a disk is divided for checksums: bytes, a power of two. */
 uint64_t backup_unit(uint64_t disk_bytes);
-
-/* ---- backup_areas.c: what a disk has ---- */
-/* Is something wanted of a disk of @bytes at @off, and how far (*len) does that hold? */
-typedef int areas_wanted(void *ctx, uint64_t off, uint64_t *len, bool *yes, struct err *err);
-
-struct areas { struct area *v; size_t n, cap; };       /* in order, apart from each other; mem_free(v) */
-static inline void areas_free(struct areas *a) { mem_free(a->v); }
-#define AREAS_AUTO __attribute__((cleanup(areas_free)))
-struct areas_copy {
-	struct snap_disk *from;
-	struct backup_writer *to;       /* NULL: only the checksums are wanted */
-	areas_wanted *wanted;
-	/* @len more bytes are done, about up to @position on the disk.  Called in the caller's thread. */
-	int (*report)(void *ctx, uint64_t len, uint64_t position, struct err *err);
-	void *ctx;
-};
-/* Copies the ranges that are wanted, and appends them to a manifest's @list.  No area crosses a unit.  Short gaps are
- * included, and longer ones if there would be too many areas. */
-int areas_note(json_t *list, const struct areas_copy *copy, struct err *err);
-/* backup_stream.c: copies @a, and sets its checksums. */
-int areas_read(struct areas *a, const struct areas_copy *copy, struct err *err);
-/* One of a manifest's "areas"; len 0: it isn't one. */
-struct area area_of(const json_t *o);
-/* The index of the first area that ends after @off, or a->n. */
-size_t areas_search(const struct areas *a, uint64_t off);
-/* @x must overlap none. */
-int areas_insert(struct areas *a, const struct area *x, struct err *err);
-/* Sets @added to the parts of @x that @a lacks, and inserts them. */
-int areas_cover(struct areas *a, const struct area *x, struct areas *added, struct err *err);
-/* Of a disk in a manifest. */
-int areas_load(struct areas *a, const json_t *disk, struct err *err);
-int areas_save(const struct areas *a, json_t *disk, struct err *err);
-/* What @a leaves of areas that an older backup of the disk has, which @older shows, gets among them.  Where only a part is
- * left, the whole is compared first: a mismatch counts in *damaged, and @a must then not be saved. */
-int areas_add_older(struct areas *a, const json_t *disk, struct snap_disk *older, const struct progress *progress,
-		    uint64_t *damaged, struct err *err);
-/* One area for each unit of @now, which shows all of them, where all that it's made of is what was copied; @full: with
- * the zeroes between them.  A mismatch counts in *damaged. */
-int areas_join(struct areas *a, struct snap_disk *now, bool full, const struct progress *progress, uint64_t *damaged,
-	       struct err *err);
 
 /* ---- backup_write.c ---- */
 struct backup_writer { struct snap_disk *disk; bool full; _Atomic uint64_t dirty_bytes; };
@@ -232,6 +186,7 @@ int backup_writer_open(struct backup_writer *w, struct snap_store *s, const char
 		       struct err *err);
 /* Zeroes take no space.  Each range may be written only once.  Any thread. */
 int backup_writer_put(struct backup_writer *w, const uint8_t *data, size_t len, uint64_t off, struct err *err);
+int backup_writer_zero(struct backup_writer *w, uint64_t off, uint64_t len, struct err *err);
 
 /* ---- backup_merge.c ---- */
 /* Backups @m->from, each the parent of the one before, aren't any more once this has returned 0, and backup @m->into needs

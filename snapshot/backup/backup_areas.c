@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
  * What a backup has after others were merged into it: their areas, without what newer ones hide.  A checksum is only made
- * of bytes that were found to be what was copied in the same reading.
+ * of bytes that were found to be what was copied in the same reading, or of additive ones, which keep any mismatch.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,12 +9,9 @@
 #include <strings.h>
 
 #include "common/checked.h"
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/areas/areas.h"
 
-#define MIN_GAP 65536u                  /* the smallest block of CBT */
-#define MAX_AREAS (3u << 15)            /* of a new disk; more than it has units */
-
-static int add(struct areas *a, const struct area *x, struct err *err)
+int areas_append(struct areas *a, const struct area *x, struct err *err)
 {
 	if (a->n == a->cap) {
 		size_t cap = a->cap * 2 + 64;
@@ -29,7 +26,7 @@ static int add(struct areas *a, const struct area *x, struct err *err)
 	return 0;
 }
 
-/* "OFFSET LENGTH SHA256": millions of them have to fit into memory. */
+/* "OFFSET LENGTH SUM", with a plus sign before an additive sum. */
 struct area area_of(const json_t *o)
 {
 	const char *text = json_string_value(o), *sum;
@@ -43,6 +40,8 @@ struct area area_of(const json_t *o)
 	} else {
 		sum = js_text(o, "sha256");
 	}
+	a.additive = *sum == '+';
+	sum += a.additive;
 	if (strlen(sum) == SHA256_TEXT - 1)
 		memcpy(a.sum, sum, SHA256_TEXT);
 	else
@@ -54,7 +53,8 @@ static int append(json_t *areas, const struct area *a, struct err *err)
 {
 	char text[48 + SHA256_TEXT];
 
-	snprintf(text, sizeof(text), "%llu %llu %s", (unsigned long long)a->off, (unsigned long long)a->len, a->sum);
+	snprintf(text, sizeof(text), "%llu %llu %s%s", (unsigned long long)a->off, (unsigned long long)a->len,
+		 a->additive ? "+" : "", a->sum);
 	return json_array_append_new(areas, json_string_nocheck(text)) ? err_set(err, ERR_NOMEM, "checksums") : 0;
 }
 
@@ -67,7 +67,7 @@ int areas_load(struct areas *a, const json_t *disk, struct err *err)
 	json_array_foreach(json_object_get(disk, "areas"), i, o) {
 		struct area x = area_of(o);
 
-		r = r ? r : add(a, &x, err);
+		r = r ? r : areas_append(a, &x, err);
 	}
 	return r;
 }
@@ -85,64 +85,17 @@ int areas_save(const struct areas *a, json_t *disk, struct err *err)
 	return r;
 }
 
-/* Extends @a over @next if they are in one unit and less than @gap apart. */
-static bool absorb(struct area *a, const struct area *next, uint64_t unit, uint64_t gap)
-{
-	if (a->off / unit != next->off / unit || next->off - (a->off + a->len) >= gap)
-		return false;
-	a->len = next->off + next->len - a->off;
-	return true;
-}
-
-static void close_gaps(struct areas *a, uint64_t unit, uint64_t gap)
-{
-	size_t n = 1;
-
-	for (size_t i = 1; i < a->n; i++)
-		if (!absorb(&a->v[n - 1], &a->v[i], unit, gap))
-			a->v[n++] = a->v[i];
-	a->n = n;
-}
-
-static int find_wanted(struct areas *a, uint64_t bytes, areas_wanted *wanted, void *ctx, struct err *err)
-{
-	const uint64_t unit = backup_unit(bytes);
-	uint64_t gap = MIN_GAP, len = 0;
-	bool yes;
-	int r = 0;
-
-	for (uint64_t at = 0; at < bytes && !r; at += len) {
-		r = wanted(ctx, at, &len, &yes, err);
-		for (struct area x = { .off = at }; !r && yes && x.off < at + len; x.off += x.len) {
-			x.len = min_u64(at + len, round_down(x.off, unit) + unit) - x.off;
-			if (!a->n || !absorb(&a->v[a->n - 1], &x, unit, gap))
-				r = add(a, &x, err);
-		}
-		while (a->n > MAX_AREAS) {
-			gap *= 2;
-			close_gaps(a, unit, gap);
-		}
-	}
-	return r;
-}
-
-int areas_note(json_t *list, const struct areas_copy *copy, struct err *err)
-{
-	AREAS_AUTO struct areas a = { 0 };
-	int r = find_wanted(&a, snap_disk_bytes(copy->from), copy->wanted, copy->ctx, err);
-
-	if (!r)
-		r = areas_read(&a, copy, err);
-	for (size_t i = 0; i < a.n && !r; i++)
-		r = append(list, &a.v[i], err);
-	return r;
-}
-
 static int by_place(const void *x, const void *y)
 {
 	const struct area *a = x, *b = y;
 
 	return a->off < b->off ? -1 : a->off > b->off;
+}
+
+void areas_sort(struct areas *a)
+{
+	if (a->n)
+		qsort(a->v, a->n, sizeof(*a->v), by_place);
 }
 
 /* What areas of @a, from *i on, leave of @x. */
@@ -159,7 +112,7 @@ static int cut(const struct areas *a, size_t *i, const struct area *x, struct ar
 		struct area part = { .off = at, .len = (n ? max_u64(n->off, at) : end) - at };
 
 		if (part.len)
-			r = add(left, &part, err);
+			r = areas_append(left, &part, err);
 		at = n ? n->off + n->len : end;
 	}
 	return r;
@@ -180,61 +133,100 @@ size_t areas_search(const struct areas *a, uint64_t off)
 	return low;
 }
 
-int areas_insert(struct areas *a, const struct area *x, struct err *err)
+/* Can the checksums be added and subtracted? */
+static bool are_additive(const struct area *a, size_t n, const struct areas_merge *m)
 {
-	const size_t at = areas_search(a, x->off);
-	const int r = add(a, x, err);
-
-	if (r)
-		return r;
-	memmove(a->v + at + 1, a->v + at, (a->n - 1 - at) * sizeof(*a->v));
-	a->v[at] = *x;
-	return 0;
+	for (size_t i = 0; i < n; i++)
+		if (!a[i].additive || a[i].off % AREA_BLOCK ||
+		    (a[i].len % AREA_BLOCK && area_end(&a[i]) != snap_disk_bytes(m->now)))
+			return false;
+	return true;
 }
 
-int areas_cover(struct areas *a, const struct area *x, struct areas *added, struct err *err)
+/* Keeps the range of @x, and takes all but the parts that are @left out of its checksum. */
+static int subtract_hidden(struct area *x, const struct areas *left, struct snap_disk *older, struct err *err)
 {
-	size_t at = areas_search(a, x->off);
-	int r = cut(a, &at, x, added, err);
+	AREA_HASH_AUTO struct area_hash hash = { 0 };
+	char hidden[SHA256_TEXT];
+	int r = 0;
 
-	for (size_t i = 0; i < added->n && !r; i++)
-		r = areas_insert(a, &added->v[i], err);
+	area_hash_begin(&hash, x);
+	for (size_t i = 0; i < left->n && !r; i++) {
+		r = area_hash_add_disk(&hash, older, left->v[i].off, err);
+		area_hash_add_zeroes(&hash, left->v[i].len);
+	}
+	if (!r)
+		r = area_hash_add_disk(&hash, older, area_end(x), err);
+	if (!r)
+		r = area_hash_end(&hash, hidden, err);
+	if (!r)
+		area_sum_add(x, hidden, -1);
 	return r;
 }
 
-int areas_add_older(struct areas *a, const json_t *disk, struct snap_disk *older, const struct progress *progress,
-		    uint64_t *damaged, struct err *err)
+/* Gives checksums to the parts that are @left of @x, which is compared meanwhile. */
+static int split(const struct area *x, struct areas *left, struct areas_merge *m, struct err *err)
 {
-	struct areas left = { 0 }, more = { 0 };
-	size_t i, at = 0;
-	json_t *o;
+	struct area found = *x;
+	bool zero;
+	int r;
+
+	for (size_t i = 0; i < left->n; i++)
+		left->v[i].additive = m->additive;
+	r = area_hash_parts(m->older, &found, left->v, left->n, &zero, err);
+	m->damaged += !r && strcasecmp(found.sum, x->sum) != 0;
+	return r;
+}
+
+static void add_up(struct area *to, const struct area *x)
+{
+	to->len = max_u64(area_end(to), area_end(x)) - to->off;
+	area_sum_add(to, x->sum, 1);
+}
+
+/* After subtract_hidden(), areas overlap, but each byte counts in one checksum. */
+static void add_up_overlaps(struct areas *a)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < a->n; i++) {
+		if (n && a->v[i].off < area_end(&a->v[n - 1]))
+			add_up(&a->v[n - 1], &a->v[i]);
+		else
+			a->v[n++] = a->v[i];
+	}
+	a->n = n;
+}
+
+int areas_add_older(struct areas *a, const struct areas *older, struct areas_merge *m, struct err *err)
+{
+	const bool additive = are_additive(a->v, a->n, m) && are_additive(older->v, older->n, m);
+	AREAS_AUTO struct areas left = { 0 }, more = { 0 };
+	size_t at = 0;
 	int r = 0;
 
-	json_array_foreach(json_object_get(disk, "areas"), i, o) {
-		struct area x = area_of(o);
-		char sum[SHA256_TEXT];
-		bool zero;
+	for (size_t i = 0; i < older->n && !r; i++) {
+		struct area x = older->v[i];
 
 		r = cut(a, &at, &x, &left, err);
-		if (!r && left.n == 1 && left.v[0].len == x.len)
+		if (r || !left.n)
+			continue;
+		if (left.v[0].len == x.len) {
 			left.v[0] = x;
-		else if (!r && left.n)
-			r = sha256_parts(older, x.off, x.len, left.v, left.n, &zero, sum, err);
-		if (!r && left.n && (left.n > 1 || left.v[0].len < x.len) && strcasecmp(sum, x.sum) != 0)
-			++*damaged;
+		} else if (additive) {
+			r = subtract_hidden(&x, &left, m->older, err);
+			left.v[0] = x;
+			left.n = 1;
+		} else {
+			r = split(&x, &left, m, err);
+		}
 		for (size_t k = 0; k < left.n && !r; k++)
-			r = add(&more, &left.v[k], err);
-		if (!r && !progress_report(progress, "check", x.off, snap_disk_bytes(older), "bytes"))
-			r = err_set(err, ERR_INTERRUPTED, "stopped");
-		if (r)
-			break;
+			r = areas_append(&more, &left.v[k], err);
 	}
 	for (size_t k = 0; k < more.n && !r; k++)
-		r = add(a, &more.v[k], err);
-	if (!r && more.n)
-		qsort(a->v, a->n, sizeof(*a->v), by_place);
-	mem_free(left.v);
-	mem_free(more.v);
+		r = areas_append(a, &more.v[k], err);
+	areas_sort(a);
+	add_up_overlaps(a);
 	return r;
 }
 
@@ -251,45 +243,45 @@ static size_t together(const struct areas *a, size_t i, uint64_t unit, bool full
 }
 
 /* *one: all of them as one. */
-static int join(const struct area *a, size_t n, struct snap_disk *now, struct area *one, bool *good, struct err *err)
+static int join(const struct area *a, size_t n, struct areas_merge *m, struct area *one, struct err *err)
 {
-	MEM_AUTO struct area *is = mem_calloc(n, sizeof(*is));
+	MEM_AUTO struct area *is = NULL;
+	bool good;
 	int r;
 
+	*one = *a;
+	if (n == 1 || are_additive(a, n, m)) {
+		for (size_t i = 1; i < n; i++)
+			add_up(one, &a[i]);
+		return 0;
+	}
+	is = mem_calloc(n, sizeof(*is));
 	if (!is)
 		return err_set(err, ERR_NOMEM, "checksums");
 	memcpy(is, a, n * sizeof(*is));
-	one->off = a->off;
-	one->len = a[n - 1].off + a[n - 1].len - a->off;
-	r = sha256_parts(now, one->off, one->len, is, n, good, one->sum, err);
+	one->len = area_end(&a[n - 1]) - a->off;
+	one->additive = m->additive;
+	r = area_hash_parts(m->now, one, is, n, &good, err);
 	for (size_t i = 0; i < n && !r; i++)
-		*good = *good && strcasecmp(is[i].sum, a[i].sum) == 0;
+		good = good && strcasecmp(is[i].sum, a[i].sum) == 0;
+	m->damaged += !r && !good;
 	return r;
 }
 
-int areas_join(struct areas *a, struct snap_disk *now, bool full, const struct progress *progress, uint64_t *damaged,
-	       struct err *err)
+int areas_join(struct areas *a, struct areas_merge *m, struct err *err)
 {
-	uint64_t bytes = snap_disk_bytes(now), unit = backup_unit(bytes);
+	const uint64_t unit = backup_unit(snap_disk_bytes(m->now));
 	size_t to = 0;
 	int r = 0;
 
 	for (size_t i = 0, n; i < a->n && !r; i += n) {
 		struct area one;
-		bool good = false;
 
-		n = together(a, i, unit, full);
-		if (n > 1)
-			r = join(a->v + i, n, now, &one, &good, err);
-		*damaged += !r && n > 1 && !good;
-		if (!r && !progress_report(progress, "check", a->v[i].off, bytes, "bytes"))
-			r = err_set(err, ERR_INTERRUPTED, "stopped");
-		if (good)
+		n = together(a, i, unit, m->full);
+		r = join(a->v + i, n, m, &one, err);
+		if (!m->full || !area_is_zero(&one))
 			a->v[to++] = one;
-		else
-			memmove(a->v + to, a->v + i, n * sizeof(*a->v));
-		to += good ? 0 : n;
 	}
-	a->n = r ? a->n : to;
+	a->n = to;
 	return r;
 }

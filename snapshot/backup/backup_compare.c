@@ -4,7 +4,7 @@
 
 #include "common/checked.h"
 #include "common/log.h"
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/areas/areas.h"
 
 #define STEP ((size_t)4 << 20)
 
@@ -56,18 +56,19 @@ static int compare_range(struct comparison *c, uint64_t off, uint64_t end, struc
 	return r;
 }
 
-int backup_compare(const struct areas_copy *copy, struct snap_disk *backup, bool *same, struct err *err)
+int backup_compare(const struct areas_copy *copy, struct snap_disk *backup, uint64_t off, uint64_t end, bool *same,
+		   struct err *err)
 {
 	MEM_AUTO uint8_t *buf = mem_aligned(4096, 2 * STEP);
 	struct comparison c = { .copy = copy, .backup = backup, .buf = buf, .same = true };
 	int r = buf ? 0 : err_set(err, ERR_NOMEM, "cannot compare the backup");
 
-	for (uint64_t off = 0, len = 0; off < snap_disk_bytes(backup) && c.same && !r; off += len) {
+	for (uint64_t len = 0; off < end && c.same && !r; off += len) {
 		bool changed;
 
 		r = copy->wanted(copy->ctx, off, &len, &changed, err);
 		if (!r && !changed)
-			r = compare_range(&c, off, off + len, err);
+			r = compare_range(&c, off, min_u64(off + len, end), err);
 	}
 	*same = c.same;
 	return r;

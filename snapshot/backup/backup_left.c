@@ -3,12 +3,13 @@
  * Files in a directory of backups: which are ours, and which of these no backup needs any more.  Disks go only if a mark
  * says that their backup is void, which goes after them, and not while another disk there reads from them.
  */
+#include <fnmatch.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/checked.h"
 #include "common/str.h"
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/areas/areas.h"
 
 #define MAX_ID 999999u
 
@@ -75,6 +76,8 @@ static bool is_ours(const char *rest)
 	static const char *const file[] = { ".json", ".vmx", ".nvram", ".efivars", ".secure.efivars", ".tpm", ".merge",
 					    BACKUP_VOID, BACKUP_DAMAGED };
 
+	if (!fnmatch(AREA_FILE_PATTERN, rest, FNM_EXTMATCH))
+		return true;
 	for (size_t i = 0; i < ARRAY_LEN(file); i++) {
 		size_t n = strlen(file[i]);
 

@@ -6,7 +6,7 @@
 #include <strings.h>
 
 #include "common/checked.h"
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/areas/areas.h"
 
 #define MANIFEST_MAX ((size_t)1 << (sizeof(size_t) > 4 ? 32 : 30))      /* 256 disks of 62 TB take 1.7 GB */
 
@@ -75,7 +75,7 @@ static int check_sum(const char *path, const char *text, size_t len, uint64_t *s
 	*schema = 1;
 	if (len < SUM_LINE || memcmp(text, SUM_BEGIN, sizeof(SUM_BEGIN) - 1) != 0)
 		return 0;
-	*schema = BACKUP_SCHEMA;
+	*schema = BACKUP_PLAIN_SCHEMA;
 	e = sha256_of(text + SUM_LINE, len - SUM_LINE, sum, err);
 	if (e)
 		return e;
@@ -104,6 +104,8 @@ int manifest_load(const struct repo *r, uint32_t id, json_t **m, struct err *err
 	*m = json_loadb(text, len, 0, &je);
 	if (!*m)
 		return err_set(err, ERR_CORRUPT, "%s, line %d: %s", path, je.line, je.text);
+	if (schema > 1 && js_num(*m, "schema") == BACKUP_SCHEMA)
+		schema = BACKUP_SCHEMA;
 	if (js_num(*m, "schema") != schema || js_num(*m, "id") != id || js_num(*m, "parent") >= id ||
 	    !json_is_array(json_object_get(*m, "disks")))
 		e = err_set(err, ERR_CORRUPT, "%s is not a valid manifest of backup %u", path, id);
@@ -111,7 +113,7 @@ int manifest_load(const struct repo *r, uint32_t id, json_t **m, struct err *err
 		if (!e && !disk_ok(d))
 			e = err_set(err, ERR_CORRUPT, "%s: disk %zu", path, i);
 	json_object_del(*m, "sha256");
-	json_object_set_new(*m, "schema", json_integer(BACKUP_SCHEMA));
+	json_object_set_new(*m, "schema", json_integer((json_int_t)max_u64(schema, BACKUP_PLAIN_SCHEMA)));
 	if (e) {
 		json_decref(*m);
 		*m = NULL;
@@ -135,13 +137,14 @@ int manifest_save(const struct repo *r, uint32_t id, const json_t *m, struct err
 	return e;
 }
 
-int manifest_note_changes(json_t *disk, const json_t *before, json_t *areas, struct err *err)
+int manifest_note_changes(json_t *disk, const json_t *before, const json_t *listing, struct err *err)
 {
 	json_t *changes;
 
 	if (json_object_get(disk, "changes"))
 		return 0;
-	changes = json_pack("{s:I, s:O}", "since_us", (json_int_t)js_num(before, "created_us"), "areas", areas);
+	changes = json_pack("{s:I}", "since_us", (json_int_t)js_num(before, "created_us"));
+	area_listing_copy(listing, changes);
 	return json_object_set_new(disk, "changes", changes) ? err_set(err, ERR_NOMEM, "checksums") : 0;
 }
 
@@ -165,9 +168,10 @@ int manifest_add_disk(json_t *m, struct snap_disk *d, const struct manifest_disk
 
 	if (r)
 		return r;
-	o = name ? json_pack("{s:s, s:s, s:s, s:s, s:I, s:b, s:O}", "node", how->node, "name", name, "source", how->source,
-			     "file", how->file, "bytes", (json_int_t)snap_disk_bytes(d), "full", how->full, "areas", how->areas) :
+	o = name ? json_pack("{s:s, s:s, s:s, s:s, s:I, s:b}", "node", how->node, "name", name, "source", how->source,
+			     "file", how->file, "bytes", (json_int_t)snap_disk_bytes(d), "full", how->full) :
 		   NULL;
+	area_listing_copy(how->listing, o);
 	if (o && *how->change_id) {
 		json_object_set_new(o, "change_id", json_string(how->change_id));
 		json_object_set_new(o, BACKUP_CBT_VERSION, json_integer(1));

@@ -9,7 +9,7 @@
 #include "common/checked.h"
 #include "common/clock.h"
 #include "common/dict.h"
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/areas/areas.h"
 
 /* ---- marks ---- */
 
@@ -104,7 +104,7 @@ struct remake {
 	json_t *nodes, *manifest;
 	struct snap_disk *d;            /* one of its disks: */
 	unsigned lowest;                /* the first link that is its own */
-	json_t *areas;
+	json_t *listing;
 };
 
 static bool see_node(void *ctx, const char *name)
@@ -175,6 +175,7 @@ static int remake_disk(struct remake *k, const char *name, struct err *err)
 {
 	MEM_AUTO char *file = str_fmt("B%04u-%s.vmdk", k->id, name), *path = str_fmt("%s/%s", k->repo->dir, file);
 	MEM_AUTO char *key = str_fmt("%s.fileName", name), *node = mem_strdup(name);
+	AREA_OUTPUT_AUTO struct area_output out = { .repo = k->repo, .id = k->id, .additive = true };
 	const char *source;
 	int r;
 
@@ -185,14 +186,14 @@ static int remake_disk(struct remake *k, const char *name, struct err *err)
 	r = snap_disk_open(k->repo->s, path, 0, &k->d, err);
 	if (r)
 		return r;
-	k->areas = json_array();
+	k->listing = json_object();
 	r = link_verify(disk_top(k->d), NULL, NULL, err) ?: find_lowest(k, path, err);
 	if (!r)
-		r = areas_note(k->areas, &(struct areas_copy){ k->d, NULL, has_itself, report_read, k }, err);
+		r = areas_note(&out, k->listing, &(struct areas_copy){ k->d, NULL, has_itself, report_read, k, true }, err);
 	if (!r)
 		r = manifest_add_disk(k->manifest, k->d, &(struct manifest_disk){ .node = node, .source = source ? source : file,
-				      .file = file, .change_id = "", .full = !k->lowest, .areas = k->areas }, err);
-	json_decref(k->areas);
+				      .file = file, .change_id = "", .full = !k->lowest, .listing = k->listing }, err);
+	json_decref(k->listing);
 	(void)snap_disk_close(k->d, NULL);
 	return r;
 }
@@ -266,6 +267,8 @@ int manifest_remake(struct repo *repo, uint32_t id, const struct progress *progr
 	k.text = text;
 	/* New checksums would hide the damage. */
 	r = backup_refuse_damaged(repo, id, err) ?: remake(&k, err);
+	if (!r)
+		area_files_tidy(repo, id);
 	dict_free(k.vmx);
 	json_decref(k.nodes);
 	json_decref(k.manifest);

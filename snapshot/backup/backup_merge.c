@@ -18,7 +18,7 @@
 #include <string.h>
 
 #include "common/checked.h"
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/areas/areas.h"
 
 int merge_end(struct repo *repo, const struct repo_merge *merge, const struct progress *progress, struct err *err)
 {
@@ -29,6 +29,8 @@ int merge_end(struct repo *repo, const struct repo_merge *merge, const struct pr
 
 	for (size_t k = 0; k < m.n && !r; k++)
 		r = repo_void(repo, m.from[k], err);
+	if (!r)
+		area_files_tidy(repo, m.into);
 	if (!r)
 		r = manifest_load(repo, m.into, &manifest, err);
 	json_array_foreach(json_object_get(manifest, "disks"), i, disk) {
@@ -117,7 +119,13 @@ int backup_is_free(struct repo *repo, uint32_t id, bool goes, uint32_t above, st
 
 /* ---- what it will have ---- */
 
-struct merged { json_t *disk; struct areas areas; bool full; };
+struct merging {
+	struct repo *repo;
+	json_t *manifest;               /* of the one that stays, as far as it's merged */
+	const struct progress *progress;
+	struct areas_merge areas;
+	bool last;                      /* no other backup is added after this one */
+};
 
 static int open_of(const struct repo *repo, const json_t *disk, struct snap_disk **d, struct err *err)
 {
@@ -126,54 +134,77 @@ static int open_of(const struct repo *repo, const json_t *disk, struct snap_disk
 	return path ? snap_disk_open(repo->s, path, 0, d, err) : err_set(err, ERR_NOMEM, "%s", repo->dir);
 }
 
-/* What backup @id has; *parent: what that needs.  *more: disks need that, too. */
-static int add_backup(struct repo *repo, uint32_t id, struct merged *d, size_t n, uint32_t *parent, bool *more,
-		      const struct progress *progress, uint64_t *damaged, struct err *err)
+static int merge_areas(struct merging *k, json_t *disk, const json_t *older, struct err *err)
 {
-	json_t *m;
-	int r = manifest_load(repo, id, &m, err);
+	const uint64_t bytes = js_num(disk, "bytes");
+	AREA_OUTPUT_AUTO struct area_output out = { .repo = k->repo, .id = (uint32_t)js_num(k->manifest, "id"),
+						    .additive = k->areas.additive };
+	AREA_LIST_AUTO struct area_list upper = { 0 }, lower = { 0 };
+	struct area_list *const lists[] = { &upper, &lower };
+	struct areas found[2] = { 0 };
+	int r = area_list_open(&upper, k->repo, disk, bytes, err);
 
-	*more = false;
-	if (r)
-		return r;
-	*parent = (uint32_t)js_num(m, "parent");
-	for (size_t i = 0; i < n && !r; i++) {
-		const char *node = js_text(d[i].disk, "node");
-		const json_t *disk = disk_at(json_object_get(m, "disks"), node);
-		struct snap_disk *older;
-
-		if (d[i].full)
-			continue;
-		r = manifest_note_changes(d[i].disk, m, json_object_get(d[i].disk, "areas"), err);
-		if (r)
-			break;
-		r = disk && js_num(disk, "bytes") == js_num(d[i].disk, "bytes") ? open_of(repo, disk, &older, err) :
-		    err_set(err, ERR_CORRUPT, "backup %u has no disk %s of that size", id, node);
-		if (r)
-			break;
-		r = link_verify(disk_top(older), NULL, NULL, err) ?: areas_add_older(&d[i].areas, disk, older, progress, damaged, err);
-		(void)snap_disk_close(older, NULL);
-		d[i].full = json_is_true(json_object_get(disk, "full"));
-		*more = *more || !d[i].full;
+	if (!r)
+		r = area_list_open(&lower, k->repo, older, bytes, err);
+	for (uint64_t at = 0; at < bytes && !r;) {
+		r = area_lists_next_unit(lists, 2, &at, bytes, found, err);
+		if (!r)
+			r = areas_add_older(&found[0], &found[1], &k->areas, err);
+		if (!r && (k->last || k->areas.full))
+			r = areas_join(&found[0], &k->areas, err);
+		if (!r)
+			r = area_output_add(&out, &found[0], err);
+		if (!r && !progress_report(k->progress, "check", at, bytes, "bytes"))
+			r = err_set(err, ERR_INTERRUPTED, "stopped");
 	}
-	json_decref(m);
+	areas_free(&found[0]);
+	areas_free(&found[1]);
+	return r ? r : area_output_finish(&out, disk, err);
+}
+
+/* What the backup with the manifest @m has of @disk. */
+static int add_disk(struct merging *k, json_t *disk, const json_t *m, struct err *err)
+{
+	const json_t *older = disk_at(json_object_get(m, "disks"), js_text(disk, "node"));
+	int r = manifest_note_changes(disk, m, disk, err);
+
+	k->areas.now = k->areas.older = NULL;
+	k->areas.full = json_is_true(json_object_get(older, "full"));
+	if (!r && js_num(older, "bytes") != js_num(disk, "bytes"))
+		r = err_set(err, ERR_CORRUPT, "backup %u has no disk %s of that size", (unsigned)js_num(m, "id"), js_text(disk, "node"));
+	if (!r)
+		r = open_of(k->repo, older, &k->areas.older, err);
+	if (!r)
+		r = link_verify(disk_top(k->areas.older), NULL, NULL, err);
+	if (!r)
+		r = open_of(k->repo, disk, &k->areas.now, err);
+	if (!r)
+		r = merge_areas(k, disk, older, err);
+	(void)snap_disk_close(k->areas.older, NULL);
+	(void)snap_disk_close(k->areas.now, NULL);
+	json_object_set_new(disk, "full", json_boolean(k->areas.full));
 	return r;
 }
 
-static int save_disk(struct repo *repo, struct merged *d, const struct progress *progress, uint64_t *damaged,
-		     struct err *err)
+/* What backup @id has; *parent: what that needs.  *more: disks need that, too. */
+static int add_backup(struct merging *k, uint32_t id, uint32_t *parent, bool *more, struct err *err)
 {
-	struct snap_disk *now;
-	int r = open_of(repo, d->disk, &now, err);
+	json_auto_t *m = NULL;
+	json_t *disk;
+	size_t i;
+	int r = manifest_load(k->repo, id, &m, err);
 
-	if (r)
-		return r;
-	r = areas_join(&d->areas, now, d->full, progress, damaged, err);
-	(void)snap_disk_close(now, NULL);
-	if (!r)
-		r = areas_save(&d->areas, d->disk, err);
-	if (!r)
-		json_object_set_new(d->disk, "full", json_boolean(d->full));
+	*more = false;
+	*parent = (uint32_t)js_num(m, "parent");
+	if (js_num(m, "schema") == BACKUP_SCHEMA)
+		json_object_set_new(k->manifest, "schema", json_integer(BACKUP_SCHEMA));
+	k->areas.additive = js_num(k->manifest, "schema") == BACKUP_SCHEMA;
+	json_array_foreach(json_object_get(k->manifest, "disks"), i, disk) {
+		if (r || json_is_true(json_object_get(disk, "full")))
+			continue;
+		r = add_disk(k, disk, m, err);
+		*more = *more || !k->areas.full;
+	}
 	return r;
 }
 
@@ -181,27 +212,18 @@ static int save_disk(struct repo *repo, struct merged *d, const struct progress 
 static int make_manifest(struct repo *repo, json_t *m, struct repo_merge *g, const struct progress *progress,
 			 uint64_t *damaged, struct err *err)
 {
-	json_t *disks = json_object_get(m, "disks"), *disk;
-	MEM_AUTO struct merged *d = mem_calloc(json_array_size(disks) + 1, sizeof(*d));
+	struct merging k = { .repo = repo, .manifest = m, .progress = progress };
 	uint32_t parent = 0;
 	bool more = true;
-	size_t i, n = 0, k = 0;
-	int r = d ? 0 : err_set(err, ERR_NOMEM, "merge");
+	size_t n = 0;
+	int r = 0;
 
-	json_array_foreach(disks, i, disk) {
-		if (r || json_is_true(json_object_get(disk, "full")))
-			continue;
-		d[n].disk = disk;
-		r = areas_load(&d[n++].areas, disk, err);
+	for (; n < g->n && more && !r; n++) {
+		k.last = n + 1 == g->n;
+		r = add_backup(&k, g->from[n], &parent, &more, err);
 	}
-	for (; k < g->n && more && !r; k++)
-		r = add_backup(repo, g->from[k], d, n, &parent, &more, progress, damaged, err);
-	g->n = r ? g->n : k;
-	for (i = 0; i < n; i++) {
-		if (!r)
-			r = save_disk(repo, &d[i], progress, damaged, err);
-		mem_free(d[i].areas.v);
-	}
+	g->n = r ? g->n : n;
+	*damaged = k.areas.damaged;
 	if (more)
 		json_object_set_new(m, "parent", json_integer((json_int_t)parent));
 	else
@@ -267,6 +289,8 @@ int merge_begin(struct repo *repo, struct repo_merge *g, const struct progress *
 		r = manifest_save(repo, g->into, m, err);
 		if (r)
 			(void)merges_settle(repo, NULL);
+	} else {
+		area_files_tidy(repo, g->into);
 	}
 	json_decref(m);
 	return r;

@@ -3,15 +3,18 @@
 #include <string.h>
 #include <strings.h>
 
+#include "common/bitmap.h"
 #include "common/checked.h"
 #include "common/str.h"
+#include "snapshot/backup/areas/areas.h"
 #include "snapshot/backup/instant.h"
 
 struct level {
 	uint32_t id;
 	uint64_t created_us;
 	struct snap_disk *disk;
-	struct areas areas; /* the checksum of a verified one is empty */
+	struct area_list areas;
+	uint64_t *verified; /* a bit for each */
 };
 
 struct snap_backup_reader {
@@ -51,7 +54,10 @@ static int add_levels(struct snap_backup_reader *b, uint32_t id, const char *key
 	path = str_fmt("%s/%s", b->dir, js_text(disk, "file"));
 	r = path ? snap_disk_open(b->repo.s, path, 0, &l->disk, err) : err_set(err, ERR_NOMEM, "%s", b->dir);
 	if (!r)
-		r = areas_load(&l->areas, disk, err);
+		r = area_list_open(&l->areas, &b->repo, disk, js_num(disk, "bytes"), err);
+	l->verified = bitmap_create(l->areas.count);
+	if (!r && !l->verified)
+		r = err_set(err, ERR_NOMEM, "%s", b->dir);
 	if (r || json_is_true(json_object_get(disk, "full")))
 		return r;
 	return add_levels(b, (uint32_t)js_num(manifest, "parent"), "node", js_text(disk, "node"), err);
@@ -88,7 +94,8 @@ void snap_backup_reader_close(struct snap_backup_reader *b)
 		return;
 	while (b->n--) {
 		(void)snap_disk_close(b->level[b->n].disk, NULL);
-		mem_free(b->level[b->n].areas.v);
+		area_list_close(&b->level[b->n].areas);
+		mem_free(b->level[b->n].verified);
 	}
 	if (b->repo.s)
 		repo_close(&b->repo);
@@ -96,26 +103,18 @@ void snap_backup_reader_close(struct snap_backup_reader *b)
 	mem_free(b);
 }
 
-/* The first area that ends after @off, or NULL. */
-static struct area *next_area(const struct areas *a, uint64_t off)
+static int verify(struct snap_backup_reader *b, const struct level *l, const struct area *area, struct err *err)
 {
-	const size_t i = areas_search(a, off);
+	bool intact;
+	const int r = area_verify(area, l->disk, &intact, err);
 
-	return i < a->n ? &a->v[i] : NULL;
-}
-
-static int verify(struct snap_backup_reader *b, const struct level *l, struct area *area, struct err *err)
-{
-	char sum[SHA256_TEXT];
-	const int r = sha256_range(l->disk, area->off, area->len, NULL, NULL, sum, err);
-
-	if (!r && strcasecmp(sum, area->sum) != 0) {
+	if (!r && !intact) {
 		backup_note_damage(&b->repo, l->id, "a read has found a checksum mismatch");
 		return err_set(err, ERR_IO, "%s: backup %u is damaged at byte %llu; use an earlier one", b->dir, l->id,
 			       (unsigned long long)area->off);
 	}
 	if (!r)
-		*area->sum = '\0';
+		bitmap_fill(l->verified, l->areas.index, l->areas.index + 1, true);
 	return r;
 }
 
@@ -124,14 +123,17 @@ static int find_part(struct snap_backup_reader *b, uint64_t off, uint64_t *len, 
 		     struct err *err)
 {
 	*disk = NULL;
-	for (const struct level *l = b->level; l < b->level + b->n; l++) {
-		struct area *area = next_area(&l->areas, off);
+	for (struct level *l = b->level; l < b->level + b->n; l++) {
+		struct area area;
+		const int r = area_list_find(&l->areas, off, &area, err);
 
-		if (area)
-			*len = min_u64(*len, (area->off > off ? area->off : area->off + area->len) - off);
-		if (area && area->off <= off) {
+		if (r)
+			return r;
+		if (area.len)
+			*len = min_u64(*len, (area.off > off ? area.off : area_end(&area)) - off);
+		if (area.len && area.off <= off) {
 			*disk = l->disk;
-			return *area->sum ? verify(b, l, area, err) : 0;
+			return bitmap_has(l->verified, l->areas.index) ? 0 : verify(b, l, &area, err);
 		}
 	}
 	return 0;

@@ -6,7 +6,10 @@
 #include <strings.h>
 
 #include "common/checked.h"
-#include "snapshot/backup/backup.h"
+#include "common/copy/ranges.h"
+#include "snapshot/backup/areas/areas.h"
+
+#define SLICE TIB                       /* is looked at by itself, so that few spans are in memory */
 
 struct span { uint64_t off, end; };
 
@@ -18,6 +21,7 @@ struct look {
 	struct snap_disk *top;          /* as the backup shows it */
 	struct snap_disk *at;           /* the same of the backup that is looked at */
 	uint32_t id;                    /* of that */
+	uint64_t start, end;            /* of the slice */
 	struct span *hidden;            /* what newer ones have: in order, apart from each other */
 	size_t n;
 	uint64_t damaged;               /* ranges */
@@ -45,18 +49,17 @@ static bool next_seen(const struct look *l, uint64_t *off, uint64_t end, uint64_
 }
 
 /* These areas hide what is below them. */
-static int hide(struct look *l, const json_t *areas, struct err *err)
+static int hide(struct look *l, const struct ranges *areas, struct err *err)
 {
-	size_t more = json_array_size(areas), i = 0, k = 0, n = 0;
+	size_t more = areas->n, i = 0, k = 0, n = 0;
 	struct span *v = mem_calloc(l->n + more + 1, sizeof(*v));
 
 	if (!v)
 		return err_set(err, ERR_NOMEM, "%s", l->node);
 	while (i < l->n || k < more) {
-		const struct area a = k < more ? area_of(json_array_get(areas, k)) : (struct area){ .len = 0 };
-		struct span s = { a.off, a.off + a.len };
+		struct span s = k < more ? (struct span){ areas->v[k].off, areas->v[k].end } : (struct span){ 0 };
 
-		if (k == more || (i < l->n && l->hidden[i].off <= a.off))
+		if (k == more || (i < l->n && l->hidden[i].off <= s.off))
 			s = l->hidden[i++];
 		else
 			k++;
@@ -101,44 +104,37 @@ static int tell_damaged(struct look *l, uint64_t off, uint64_t end, int r, const
 	return 0;
 }
 
-struct compare { const struct look *l; bool same; };
-
-/* Does the backup show what one below it has here, where nothing hides that? */
-static int is_shown(void *ctx, const uint8_t *data, size_t size, uint64_t off, struct err *err)
-{
-	struct compare *c = ctx;
-	MEM_AUTO uint8_t *buf = mem_buffer(4096, size);
-	int r = buf ? 0 : err_set(err, ERR_NOMEM, "checksum");
-
-	for (uint64_t at = off, len; !r && next_seen(c->l, &at, off + size, &len); at += len) {
-		r = snap_disk_read(c->l->top, buf, (size_t)len, at, err);
-		c->same = c->same && !r && memcmp(buf, data + (at - off), (size_t)len) == 0;
-	}
-	return r;
-}
-
+/* What is seen of it is read as the backup shows it, and the rest from the one that has copied it. */
 static int look_at_area(struct look *l, const struct area *area, struct err *err)
 {
-	uint64_t off = area->off, size = area->len, at = off, len;
-	struct compare c = { l, true };
+	const uint64_t end = area_end(area);
+	AREA_HASH_AUTO struct area_hash hash = { 0 };
+	uint64_t at = area->off, len;
 	char sum[SHA256_TEXT];
 	struct err e;
-	int r;
+	int r = 0;
 
-	if (!next_seen(l, &at, off + size, &len))
+	if (!next_seen(l, &at, end, &len))
 		return 0;
 	err_clear(&e);
-	r = len == size ? sha256_range(l->top, off, size, NULL, NULL, sum, &e) :
-			  sha256_range(l->at, off, size, is_shown, &c, sum, &e);
-	if (!r && c.same && strcasecmp(sum, area->sum) == 0)
+	area_hash_begin(&hash, area);
+	for (; !r && next_seen(l, &at, end, &len); at += len) {
+		r = area_hash_add_disk(&hash, l->at, at, &e);
+		if (!r)
+			r = area_hash_add_disk(&hash, l->top, at + len, &e);
+	}
+	if (!r)
+		r = area_hash_add_disk(&hash, l->at, end, &e);
+	if (!r)
+		r = area_hash_end(&hash, sum, &e);
+	if (!r && strcasecmp(sum, area->sum) == 0)
 		return 0;
-	return tell_damaged(l, off, off + size, r, &e, err);
+	return tell_damaged(l, area->off, end, r, &e, err);
 }
 
 /* A full backup has zeroes between its areas. */
 static int look_between(struct look *l, uint64_t off, uint64_t end, struct err *err)
 {
-	char sum[SHA256_TEXT];
 	struct snap_run run;
 	int r = 0;
 
@@ -151,7 +147,7 @@ static int look_between(struct look *l, uint64_t off, uint64_t end, struct err *
 		if (r)
 			run.len = len;
 		else if (run.kind == SNAP_K_DATA)
-			r = sha256_range(l->top, off, run.len, told_zeroes, &zero, sum, &e);
+			r = backup_check_zeroes(l->top, off, run.len, &zero, &e);
 		if (r || !zero)
 			r = tell_damaged(l, off, off + run.len, r, &e, err);
 	}
@@ -161,26 +157,34 @@ static int look_between(struct look *l, uint64_t off, uint64_t end, struct err *
 static int look_at_disk(struct look *l, const json_t *disk, struct err *err)
 {
 	bool full = json_is_true(json_object_get(disk, "full"));
-	json_t *areas = json_object_get(disk, "areas"), *a;
-	uint64_t end = 0;
-	size_t i;
-	int r = 0;
+	AREA_LIST_AUTO struct area_list list = { 0 };
+	RANGES_AUTO struct ranges copied = { 0 };
+	uint64_t end = l->start;
+	struct area x;
+	struct err e;
+	int unlisted = area_list_open(&list, l->repo, disk, js_num(disk, "bytes"), &e), r = 0;
 
-	json_array_foreach(areas, i, a) {
-		const struct area x = area_of(a);
-
+	while (!unlisted) {
+		unlisted = area_list_find(&list, end, &x, &e);
+		if (unlisted || x.off >= l->end)
+			break;
 		if (full)
 			r = look_between(l, end, x.off, err);
 		if (!r)
 			r = look_at_area(l, &x, err);
-		end = x.off + x.len;
+		end = area_end(&x);
+		if (!r)
+			r = ranges_add(&copied, x.off, end, err);
 		if (!r && !progress_report(l->p->progress, "verify", end, js_num(disk, "bytes"), "bytes"))
 			r = err_set(err, ERR_INTERRUPTED, "stopped");
 		if (r)
 			return r;
 	}
-	r = full ? look_between(l, end, js_num(disk, "bytes"), err) : 0;
-	return r ? r : hide(l, areas, err);
+	if (unlisted)                   /* then it is unknown what it hides, too */
+		r = tell_damaged(l, end, l->end, unlisted, &e, err) ?: ranges_add(&copied, end, l->end, err);
+	else if (full)
+		r = look_between(l, end, l->end, err);
+	return r ? r : hide(l, &copied, err);
 }
 
 static int open_disk(const struct look *l, const json_t *disk, struct snap_disk **d, struct err *err)
@@ -250,11 +254,13 @@ int backup_look(struct repo *repo, uint32_t id, const json_t *m, const struct sn
 	int r = 0;
 
 	json_array_foreach(json_object_get(m, "disks"), i, disk) {
-		struct look l = { .repo = repo, .p = p, .id = id, .node = js_text(disk, "node") };
+		for (uint64_t at = 0; at < js_num(disk, "bytes") && !r; at += SLICE) {
+			struct look l = { .repo = repo, .p = p, .id = id, .node = js_text(disk, "node"), .start = at,
+					  .end = min_u64(at + SLICE, js_num(disk, "bytes")) };
 
-		if (!r)
 			r = look_down(&l, m, err);
-		*damaged += l.damaged;
+			*damaged += l.damaged;
+		}
 	}
 	return r;
 }

@@ -8,7 +8,7 @@
 #include "common/checked.h"
 #include "common/huge.h"
 #include "common/thread.h"
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/areas/areas.h"
 
 #define MAX_LANES 8u
 #define AREAS_PER_LANE 4u
@@ -74,15 +74,21 @@ static int copy_area(const struct lane *lane, struct area *area, struct err *err
 {
 	const struct areas_copy *copy = lane->stream->copy;
 	const uint64_t end = area->off + area->len;
-	SHA256_AUTO struct sha256 hash = { 0 };
+	AREA_HASH_AUTO struct area_hash hash = { 0 };
 
+	area_hash_begin(&hash, area);
+	if (area->hole) {
+		const int r = copy->to ? backup_writer_zero(copy->to, area->off, area->len, err) : 0;
+
+		return r ? r : area_hash_end(&hash, area->sum, err);
+	}
 	for (uint64_t off = area->off; off < end; off += MIB) {
 		const size_t len = (size_t)min_u64(end - off, MIB);
 		int r = snap_disk_read(copy->from, lane->buffer, len, off, err);
 
 		if (r)
 			return r;
-		sha256_add(&hash, lane->buffer, len);
+		area_hash_add(&hash, lane->buffer, len);
 		if (copy->to)
 			r = backup_writer_put(copy->to, lane->buffer, len, off, err);
 		if (!r)
@@ -90,7 +96,7 @@ static int copy_area(const struct lane *lane, struct area *area, struct err *err
 		if (r)
 			return r;
 	}
-	return sha256_end(&hash, area->sum, err);
+	return area_hash_end(&hash, area->sum, err);
 }
 
 static void *run_lane(void *arg)
@@ -119,6 +125,10 @@ static void report_step(struct stream *s)
 	struct err err = { 0 };
 	int r;
 
+	if (area->hole) {
+		s->reported_areas++;
+		return;
+	}
 	pthread_mutex_unlock(&s->mutex);
 	s->reported_bytes += len;
 	r = s->copy->report(s->copy->ctx, len, area->off + s->reported_bytes, &err);

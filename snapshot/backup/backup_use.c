@@ -7,6 +7,7 @@
 
 #include "common/checked.h"
 #include "common/dict.h"
+#include "snapshot/backup/areas/areas.h"
 #include "snapshot/backup/instant.h"
 
 /* ---- list ---- */
@@ -24,7 +25,7 @@ int snap_backup_list(struct snap_store *s, const char *dir,
 	for (size_t i = 0; i < repo.n && !r && more; i++) {
 		struct snap_backup_info info;
 		const char **without;
-		json_t *m, *d, *a;
+		json_t *m, *d;
 		struct err e;
 		size_t k, n;
 
@@ -53,8 +54,7 @@ int snap_backup_list(struct snap_store *s, const char *dir,
 			.left_out = without, .nleft_out = n, .damaged = backup_is_damaged(&repo, repo.id[i]),
 		};
 		json_array_foreach(json_object_get(m, "disks"), k, d)
-			json_array_foreach(json_object_get(d, "areas"), n, a)
-				info.bytes += area_of(a).len;
+			info.bytes += area_listing_bytes(d);
 		more = !r && found(ctx, &info);
 		if (info.parent && !repo_has(&repo, info.parent)) {
 			(void)err_set(&e, ERR_NOT_FOUND, "%s/B%04u.json is missing, and backup %u needs it; 'vmfs backup "
@@ -133,7 +133,6 @@ static void warn_of_suspect(const struct verify *v)
 static int verify_gap(struct verify *v, struct snap_disk *d, const char *node, uint64_t off,
 		      uint64_t end, struct err *err)
 {
-	char sum[SHA256_TEXT];
 	struct snap_run run;
 	bool zero = true;
 	int r = 0;
@@ -141,7 +140,7 @@ static int verify_gap(struct verify *v, struct snap_disk *d, const char *node, u
 	for (; off < end && !r && zero; off += run.len) {
 		r = snap_disk_map(d, off, end - off, &run, err);
 		if (!r && run.kind == SNAP_K_DATA)
-			r = sha256_range(d, off, run.len, told_zeroes, &zero, sum, err);
+			r = backup_check_zeroes(d, off, run.len, &zero, err);
 	}
 	if (!zero)
 		tell(v, "%s has data before byte %llu that was never copied (%s)", node,
@@ -154,29 +153,28 @@ static int verify_areas(struct verify *v, struct snap_disk *d, const json_t *dis
 	bool full = json_is_true(json_object_get(disk, "full"));
 	uint64_t bytes = snap_disk_bytes(d), end = 0;
 	const char *node = js_text(disk, "node");
-	char sum[SHA256_TEXT];
-	json_t *a;
-	size_t i;
-	int r = 0;
+	AREA_LIST_AUTO struct area_list list = { 0 };
+	int r = area_list_open(&list, v->repo, disk, bytes, err);
 
-	json_array_foreach(json_object_get(disk, "areas"), i, a) {
-		const struct area x = area_of(a);
-		const uint64_t off = x.off, len = x.len;
+	while (end < bytes && !r) {
+		bool intact = true;
+		struct area x;
 
-		if (full)
-			r = verify_gap(v, d, node, end, off, err);
-		if (!r)
-			r = sha256_range(d, off, len, NULL, NULL, sum, err);
+		r = area_list_find(&list, end, &x, err);
+		if (!r && full)
+			r = verify_gap(v, d, node, end, x.off, err);
+		if (!r && x.len)
+			r = area_verify(&x, d, &intact, err);
 		if (r)
 			break;
-		if (strcasecmp(sum, x.sum) != 0)
+		if (!intact)
 			tell(v, "%s has a checksum mismatch in %llu bytes at %llu (%s)", node,
-			     (unsigned long long)len, (unsigned long long)off, backup_data_file(d));
-		end = off + len;
+			     (unsigned long long)x.len, (unsigned long long)x.off, backup_data_file(d));
+		end = area_end(&x);
 		if (!progress_report(v->progress, "verify", end, bytes, "bytes"))
 			return err_set(err, ERR_INTERRUPTED, "stopped");
 	}
-	return !r && full ? verify_gap(v, d, node, end, bytes, err) : r;
+	return r;
 }
 
 static int verify_disk(struct verify *v, const json_t *disk, struct err *err)

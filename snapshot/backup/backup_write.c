@@ -92,6 +92,11 @@ static bool unit_is_zero(const uint8_t *data, size_t at, size_t len)
 	return mem_is_zero(data + at, (size_t)min_u64(len - at, ZERO_UNIT));
 }
 
+int backup_writer_zero(struct backup_writer *w, uint64_t off, uint64_t len, struct err *err)
+{
+	return w->full ? 0 : snap_disk_zero(w->disk, off, len, err);
+}
+
 int backup_writer_put(struct backup_writer *w, const uint8_t *data, size_t len, uint64_t off, struct err *err)
 {
 	int r = 0;
@@ -104,8 +109,8 @@ int backup_writer_put(struct backup_writer *w, const uint8_t *data, size_t len, 
 		while (end < len && unit_is_zero(data, end, len) == zero);
 		if (!zero)
 			r = write_data(w, data + at, end - at, off + at, err);
-		else if (!w->full)
-			r = snap_disk_zero(w->disk, off + at, end - at, err);
+		else
+			r = backup_writer_zero(w, off + at, end - at, err);
 	}
 	return r;
 }

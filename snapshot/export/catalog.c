@@ -82,7 +82,7 @@ int export_catalog_check(const json_t *catalog, struct err *err)
 	json_t *disk;
 	size_t i;
 
-	if (js_num(catalog, "version") != EXPORT_VERSION)
+	if (js_num(catalog, "version") < EXPORT_PLAIN_VERSION || js_num(catalog, "version") > EXPORT_VERSION)
 		return err_set(err, ERR_UNSUPPORTED, "the copy was written by a newer release; upgrade this host");
 	if (!json_is_array(disks))
 		return err_set(err, ERR_CORRUPT, "the catalog of the copy has no manifest");

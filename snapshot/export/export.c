@@ -63,7 +63,7 @@ static int add_pieces(struct snap_export *x, struct export_disk *d, size_t regio
 		const struct export_ref ref = export_ref_parse(json_array_get(stack, i));
 		struct snap_export_file file = { .name = export_ref_path(&ref, d->entry, region), .bytes = ref.bytes };
 
-		if (i + 1 == json_array_size(stack) && d->fresh[region].n)
+		if (i + 1 == json_array_size(stack) && d->fresh[region].ref.bytes)
 			file.piece = &d->fresh[region];
 		r = add_file(x, &file, err);
 	}
@@ -89,6 +89,15 @@ static int add_disks(struct snap_export *x, const json_t *manifest, const struct
 	return r;
 }
 
+static int version_of(const struct snap_export *x, const json_t *manifest, const json_t *previous)
+{
+	bool additive = js_num(manifest, "schema") == BACKUP_SCHEMA || js_num(previous, "version") == EXPORT_VERSION;
+
+	for (size_t i = 0; i < x->ndisks; i++)
+		additive |= x->disk[i].additive;
+	return additive ? EXPORT_VERSION : EXPORT_PLAIN_VERSION;
+}
+
 static int prepare(struct snap_export *x, const struct snap_export_params *p, struct err *err)
 {
 	json_auto_t *manifest = NULL;
@@ -105,7 +114,7 @@ static int prepare(struct snap_export *x, const struct snap_export_params *p, st
 	if (r)
 		return r;
 	json_object_del(manifest, "parent");
-	x->catalog = json_pack("{s:i, s:O}", "version", EXPORT_VERSION, "manifest", manifest);
+	x->catalog = json_pack("{s:i, s:O}", "version", version_of(x, manifest, p->previous), "manifest", manifest);
 	if (!x->catalog)
 		return err_set(err, ERR_NOMEM, "export");
 	return export_catalog_check(x->catalog, err);

@@ -7,9 +7,10 @@
 #define LUNETTE_SNAPSHOT_EXPORT_H
 
 #include "common/checked.h"
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/areas/areas.h"
 
-#define EXPORT_VERSION 1
+#define EXPORT_VERSION 2
+#define EXPORT_PLAIN_VERSION 1 /* without additive checksums */
 #define EXPORT_PIECE_HEADER "Lunette piece 1\n"
 #define EXPORT_CONFIG_FILES (1u + SNAP_FIRMWARE_KINDS)
 
@@ -48,7 +49,7 @@ struct export_source {
 	struct repo *repo;
 	uint32_t id;
 	char *path;
-	struct areas areas;
+	struct area_list areas;
 	struct snap_disk *disk; /* opened when it is first needed */
 	struct snap_run run;	/* the last one that was mapped */
 };
@@ -60,7 +61,17 @@ struct export_part {
 	struct export_source *source;
 };
 
+/* The areas in a region that no earlier one of the @n sources hides completely. */
+struct export_selection {
+	struct export_source *sources;
+	size_t n;
+	uint64_t start, end;
+};
+
 struct export_piece {
+	/* Of a new piece.  A long index is dropped, and made again when it is read. */
+	struct export_selection from;
+	struct export_ref ref;
 	struct export_part *part;
 	size_t n;
 	char *index;
@@ -69,15 +80,21 @@ struct export_piece {
 	/* The position of the reader: in the file, and in part[current]. */
 	uint64_t position, done;
 	size_t current;
-	struct sha256 hash;
+	struct area_hash hash;
 };
-int export_piece_add(struct export_piece *p, struct export_source *source, const struct area *area, struct err *err);
-/* Creates the index, and sets ref->sum and ref->bytes. */
-int export_piece_seal(struct export_piece *p, struct export_ref *ref, struct err *err);
+int export_selection_bytes(const struct export_selection *from, uint64_t *bytes, struct err *err);
+/* Sets the sum and the size in p->ref; the size is 0 if there is no area. */
+int export_piece_create(struct export_piece *p, const struct export_selection *from, struct err *err);
 /* Reads the next @len bytes, which must exist.  The last byte of an area comes only if the area is intact. */
 int export_piece_read(struct export_piece *p, uint8_t *buf, size_t len, struct err *err);
 /* Reads and verifies the index of a stored piece. */
 int export_piece_load(struct export_piece *p, struct snap_file *file, const struct export_ref *ref, struct err *err);
+/* Reads its next data, and adds that to p->hash. */
+int export_piece_take(struct export_piece *p, struct snap_file *file, uint8_t *buf, size_t len, struct err *err);
+/* Goes on to its next part.  -EUCLEAN: an area has ended that does not match its checksum. */
+int export_piece_end_part(struct export_piece *p, struct err *err);
+/* Compares the data of a piece that was just loaded with its checksums. */
+int export_piece_verify(struct export_piece *p, struct snap_file *file, struct err *err);
 void export_piece_free(struct export_piece *p);
 
 /* ---- plan.c ---- */
@@ -87,7 +104,8 @@ struct export_disk {
 	struct export_source level[SNAP_MAX_LINKS]; /* from the backup down to the full one that it needs */
 	size_t nlevels;
 	struct export_source changes; /* since the previous export; path NULL: unknown */
-	struct export_piece *fresh;   /* for each region, its newest piece; n 0: the previous export has that */
+	struct export_piece *fresh;   /* for each region, its newest piece; ref.bytes 0: the previous export has that */
+	bool additive;		      /* some checksums may be */
 	size_t nregions;
 };
 /* Replaces the areas of d->entry, a disk of @manifest, with "regions".  Free @d in any case. */

@@ -3,23 +3,29 @@
  * Turns an exported backup into a backup again.  The pieces of a region are read newest first, so each byte is written
  * once.  The new checksums are of the same reading that is compared with the original ones.
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 #include <strings.h>
 
+#include "common/bitmap.h"
 #include "snapshot/export/export.h"
 
 struct rebuild {
 	const struct snap_import_params *params;
 	json_t *disk;	      /* in the new manifest */
 	const json_t *before; /* in the previous catalog; NULL: the disk is a full one */
+	bool additive, salvaged;
 	struct backup_writer writer;
 	uint8_t *buffer; /* of 1 MiB */
 
 	/* The current region. */
 	size_t region;
 	uint64_t start, end;
-	struct areas covered, written;
+	uint64_t *covered; /* a bit for each sector */
+	struct areas written;
+	bool damaged; /* some of those are marked so */
+	bool blind;   /* a piece is lost, which may hide anything below it */
 
 	/* The current piece. */
 	struct snap_file *file;
@@ -51,103 +57,203 @@ void snap_import_needs(const struct snap_import_params *p, void (*found)(void *c
 	}
 }
 
-/* Takes the next @range.len bytes of a part.  If they are @wanted, they become an area of the new disk. */
-static int take(struct rebuild *b, struct area range, bool zero, bool wanted, struct err *err)
+/* Close @file and free @piece in any case. */
+static int open_piece(const struct snap_import_params *p, const char *name, const struct export_ref *ref,
+		      struct snap_file **file, struct export_piece *piece, struct err *err)
 {
-	SHA256_AUTO struct sha256 hash = { 0 };
+	MEM_AUTO char *path = name ? str_fmt("%s/%s", p->files, name) : NULL;
+	int r;
+
+	*file = NULL;
+	r = path ? sf_open(p->store, path, SNAP_NOFOLLOW, file, err) : err_set(err, ERR_NOMEM, "import");
+	return r ? r : export_piece_load(piece, *file, ref, err);
+}
+
+static int remove_piece(const struct snap_import_params *p, const char *name, struct err *err)
+{
+	MEM_AUTO char *path = str_fmt("%s/%s", p->files, name);
+
+	return unlink_any(p->store, path, err);
+}
+
+static int add_if_missing(const struct snap_import_params *p, const json_t *disk, size_t region, size_t k,
+			  json_t *names, struct err *err)
+{
+	const struct export_ref ref = export_ref_parse(json_array_get(export_region(disk, region), k));
+	MEM_AUTO char *name = export_ref_path(&ref, disk, region);
+	struct export_piece piece = { 0 };
+	struct snap_file *file;
+	const bool intact = !open_piece(p, name, &ref, &file, &piece, NULL) && !export_piece_verify(&piece, file, NULL);
+
+	export_piece_free(&piece);
+	sf_close(file);
+	if (!progress_report(p->progress, "check the download", region,
+			     json_array_size(json_object_get(disk, "regions")), "regions"))
+		return err_set(err, ERR_INTERRUPTED, "stopped");
+	if (intact)
+		return 0;
+	if (json_array_append_new(names, json_string(name)))
+		return err_set(err, ERR_NOMEM, "import");
+	(void)remove_piece(p, name, NULL);
+	return 0;
+}
+
+int snap_import_missing(const struct snap_import_params *p, json_t *names, struct err *err)
+{
+	json_t *disk, *stack;
+	size_t i, region;
+	int r = export_catalog_check(p->catalog, err);
+
+	json_array_foreach(json_object_get(json_object_get(p->catalog, "manifest"), "disks"), i, disk) {
+		const json_t *before = export_same_disk(p->previous, disk);
+
+		json_array_foreach(json_object_get(disk, "regions"), region, stack)
+			for (size_t k = inherited(disk, before, region); k < json_array_size(stack) && !r; k++)
+				r = add_if_missing(p, disk, region, k, names, err);
+	}
+	return r;
+}
+
+/* ---- one region ---- */
+
+/* Marks the range from @off as covered, up to where it differs in that, or @end.  Returns whether it was not before. */
+static bool cover_next(struct rebuild *b, uint64_t off, uint64_t end, struct area *range)
+{
+	const uint64_t first = (off - b->start) / VMDK_SECTOR;
+	const bool visible = !bitmap_has(b->covered, first);
+	const uint64_t next = bitmap_find(b->covered, first, (end - b->start) / VMDK_SECTOR, visible);
+
+	bitmap_fill(b->covered, first, next, true);
+	*range = (struct area){ .off = off, .len = (next - first) * VMDK_SECTOR, .additive = b->additive };
+	return visible;
+}
+
+static int write_zeroes(struct rebuild *b, struct area range, struct err *err)
+{
+	AREA_HASH_AUTO struct area_hash hash = { 0 };
+	int r = backup_writer_zero(&b->writer, range.off, range.len, err);
+
+	area_hash_begin(&hash, &range);
+	area_hash_add_zeroes(&hash, range.len);
+	if (!r)
+		r = area_hash_end(&hash, range.sum, err);
+	return r ? r : areas_append(&b->written, &range, err);
+}
+
+/* Takes the next @range.len bytes of data.  If they are @visible, they become an area of the new disk. */
+static int take_data(struct rebuild *b, struct area range, bool visible, struct err *err)
+{
+	AREA_HASH_AUTO struct area_hash hash = { 0 };
 	int r = 0;
 
+	area_hash_begin(&hash, &range);
 	for (uint64_t at = 0; at < range.len && !r; at += MIB) {
 		const size_t len = (size_t)min_u64(range.len - at, MIB);
 
 		if (!progress_report(b->params->progress, "rebuild", b->start, js_num(b->disk, "bytes"), "bytes"))
 			return err_set(err, ERR_INTERRUPTED, "stopped");
-		if (zero)
-			memset(b->buffer, 0, len);
-		else
-			r = sf_read(b->file, b->buffer, len, b->piece.position, err);
-		if (r)
-			return r;
-		b->piece.position += zero ? 0 : len;
-		sha256_add(&b->piece.hash, b->buffer, len);
-		if (!wanted)
+		r = export_piece_take(&b->piece, b->file, b->buffer, len, err);
+		if (r || !visible)
 			continue;
-		sha256_add(&hash, b->buffer, len);
+		area_hash_add(&hash, b->buffer, len);
 		r = backup_writer_put(&b->writer, b->buffer, len, range.off + at, err);
 	}
-	if (r || !wanted)
+	if (r || !visible)
 		return r;
-	r = sha256_end(&hash, range.sum, err);
-	if (r)
-		return r;
-	return areas_insert(&b->written, &range, err);
+	r = area_hash_end(&hash, range.sum, err);
+	return r ? r : areas_append(&b->written, &range, err);
 }
 
 static int apply_part(struct rebuild *b, const struct export_part *part, struct err *err)
 {
-	AREAS_AUTO struct areas visible = { 0 };
-	const uint64_t end = part->range.off + part->range.len;
-	uint64_t at = part->range.off;
-	char sum[SHA256_TEXT];
-	int r;
+	const uint64_t end = area_end(&part->range);
+	struct area range;
+	int r = 0;
 
-	if (at < b->start || !range_ok(at, part->range.len, b->end))
-		return err_set(err, ERR_CORRUPT, "byte %" PRIu64 " is outside the region", at);
-	r = areas_cover(&b->covered, &part->range, &visible, err);
-	for (size_t i = 0; i < visible.n && !r; i++) {
-		r = take(b, (struct area){ .len = visible.v[i].off - at }, part->zero, false, err);
-		if (!r)
-			r = take(b, visible.v[i], part->zero, !part->zero || b->before, err);
-		at = visible.v[i].off + visible.v[i].len;
+	if (part->range.off < b->start || !range_ok(part->range.off, part->range.len, b->end))
+		return err_set(err, ERR_CORRUPT, "byte %" PRIu64 " is outside the region", part->range.off);
+	for (uint64_t at = part->range.off; at < end && !r; at += range.len) {
+		const bool visible = cover_next(b, at, end, &range);
+
+		if (!part->zero)
+			r = take_data(b, range, visible, err);
+		else if (visible && (b->before || b->blind))
+			r = write_zeroes(b, range, err);
 	}
-	if (!r)
-		r = take(b, (struct area){ .len = end - at }, part->zero, false, err);
-	if (r || !*part->range.sum)
-		return r;
-	r = sha256_end(&b->piece.hash, sum, err);
-	if (!r && strcasecmp(sum, part->range.sum) != 0)
-		r = err_set(err, ERR_CORRUPT, "checksum mismatch before byte %" PRIu64 " of the disk", end);
 	return r;
+}
+
+/* Gives the written areas from @first on a checksum that no data matches, so that every reader reports them. */
+static void mark_damaged(struct rebuild *b, size_t first)
+{
+	for (size_t i = first; i < b->written.n; i++) {
+		memset(b->written.v[i].sum, 'f', SHA256_TEXT - 1);
+		b->damaged = true;
+	}
+}
+
+static int apply_parts(struct rebuild *b, struct err *err)
+{
+	size_t first = b->written.n; /* of those from the current area */
+
+	while (b->piece.current < b->piece.n) {
+		const struct export_part *part = &b->piece.part[b->piece.current];
+		int r = apply_part(b, part, err);
+
+		if (r)
+			return r;
+		if (part->zero)
+			area_hash_add_zeroes(&b->piece.hash, part->range.len);
+		r = export_piece_end_part(&b->piece, err);
+		if (r && (r != -EUCLEAN || !b->params->salvage))
+			return r;
+		if (r || b->blind)
+			mark_damaged(b, first);
+		if (*part->range.sum)
+			first = b->written.n;
+	}
+	return 0;
 }
 
 static int apply_piece(struct rebuild *b, const json_t *listed, struct err *err)
 {
 	const struct export_ref ref = export_ref_parse(listed);
 	MEM_AUTO char *name = export_ref_path(&ref, b->disk, b->region);
-	MEM_AUTO char *path = name ? str_fmt("%s/%s", b->params->files, name) : NULL;
-	int r = path ? sf_open(b->params->store, path, SNAP_NOFOLLOW, &b->file, err)
-		     : err_set(err, ERR_NOMEM, "import");
+	int r = open_piece(b->params, name, &ref, &b->file, &b->piece, err);
+	const bool lost = b->params->salvage && (r == -ENOENT || r == -EUCLEAN);
 
-	if (r)
-		return r;
-	r = export_piece_load(&b->piece, b->file, &ref, err);
-	for (size_t i = 0; i < b->piece.n && !r; i++)
-		r = apply_part(b, &b->piece.part[i], err);
+	if (!r)
+		r = apply_parts(b, err);
 	export_piece_free(&b->piece);
 	sf_close(b->file);
+	b->blind |= lost;
+	if (lost)
+		return 0;
 	if (r) {
-		err_wrap(err, "piece %s", name);
+		err_wrap(err, "piece %s", name ?: "");
 		return r;
 	}
-	return unlink_any(b->params->store, path, err);
+	return remove_piece(b->params, name, err);
 }
 
-/* A region that has started over has zeroes wherever it has no area. */
-static int hide_parent(struct rebuild *b, struct err *err)
+/* A region that has started over has zeroes wherever it has no area.  After a lost piece, it may have had anything. */
+static int fill_rest(struct rebuild *b, struct err *err)
 {
 	const uint64_t unit = backup_unit(js_num(b->disk, "bytes"));
+	const size_t first = b->written.n;
 	struct snap_run run = { 0 };
 	int r = 0;
 
 	for (uint64_t at = b->start; at < b->end && !r; at += run.len) {
 		r = snap_disk_map(b->writer.disk, at, min_u64(b->end - at, unit - at % unit), &run, err);
-		if (!r && run.kind == SNAP_K_DATA) {
+		if (!r && (run.kind == SNAP_K_DATA || b->blind)) {
 			const struct export_part zeroes = { .range = { .off = at, .len = run.len }, .zero = true };
 
 			r = apply_part(b, &zeroes, err);
 		}
 	}
-	export_piece_free(&b->piece);
+	if (b->blind)
+		mark_damaged(b, first);
 	return r;
 }
 
@@ -155,37 +261,48 @@ static int hide_parent(struct rebuild *b, struct err *err)
 static int join_fragments(struct rebuild *b, struct err *err)
 {
 	const uint64_t units = div_up(b->end - b->start, backup_unit(js_num(b->disk, "bytes")));
-	uint64_t damaged = 0;
+	struct areas_merge merge = { .now = b->writer.disk, .additive = b->additive, .full = !b->before };
 	int r = 0;
 
-	if (b->written.n > 2 * units)
-		r = areas_join(&b->written, b->writer.disk, !b->before, NULL, &damaged, err);
-	if (!r && damaged)
+	areas_sort(&b->written);
+	if (b->written.n > 2 * units && !b->damaged)
+		r = areas_join(&b->written, &merge, err);
+	if (!r && merge.damaged)
 		r = err_set(err, ERR_IO, "%s does not read as it was written", backup_data_file(b->writer.disk));
 	return r;
 }
 
-static int rebuild_region(struct rebuild *b, struct areas *all, struct err *err)
+static int rebuild_region(struct rebuild *b, struct area_output *out, struct err *err)
 {
 	const json_t *stack = export_region(b->disk, b->region);
 	const size_t kept = inherited(b->disk, b->before, b->region);
+	const bool started_over = kept < json_array_size(export_region(b->before, b->region));
 	const uint64_t bytes = js_num(b->disk, "bytes");
+	MEM_AUTO uint64_t *covered = NULL;
 	int r = 0;
 
+	if (json_array_size(stack) == kept && !started_over)
+		return 0;
+	covered = bitmap_create(export_region_bytes(bytes) / VMDK_SECTOR);
+	if (!covered)
+		return err_set(err, ERR_NOMEM, "import");
 	b->start = b->region * export_region_bytes(bytes);
 	b->end = min_u64(bytes, b->start + export_region_bytes(bytes));
-	b->covered.n = 0;
+	b->covered = covered;
 	b->written.n = 0;
+	b->damaged = false;
+	b->blind = false;
 	for (size_t i = json_array_size(stack); i > kept && !r; i--)
 		r = apply_piece(b, json_array_get(stack, i - 1), err);
-	if (!r && kept < json_array_size(export_region(b->before, b->region)))
-		r = hide_parent(b, err);
+	if (!r && (started_over || b->blind))
+		r = fill_rest(b, err);
 	if (!r)
 		r = join_fragments(b, err);
-	for (size_t i = 0; i < b->written.n && !r; i++)
-		r = areas_insert(all, &b->written.v[i], err);
-	return r;
+	b->salvaged |= b->damaged;
+	return r ? r : area_output_add(out, &b->written, err);
 }
+
+/* ---- the backup ---- */
 
 static char *disk_path(const struct repo *repo, uint32_t id, const json_t *disk)
 {
@@ -200,7 +317,7 @@ static int rebuild_disk(struct rebuild *b, struct repo *repo, uint32_t id, uint3
 	MEM_AUTO char *path = disk_path(repo, id, b->disk);
 	MEM_AUTO char *parent = disk_path(repo, parent_id, b->disk);
 	MEM_AUTO uint8_t *buffer = mem_buffer(4096, MIB);
-	AREAS_AUTO struct areas all = { 0 };
+	AREA_OUTPUT_AUTO struct area_output all = { .repo = repo, .id = id, .additive = b->additive };
 	int r, closed;
 
 	if (!path || !parent || !buffer)
@@ -212,7 +329,6 @@ static int rebuild_disk(struct rebuild *b, struct repo *repo, uint32_t id, uint3
 	for (b->region = 0; export_region(b->disk, b->region) && !r; b->region++)
 		r = rebuild_region(b, &all, err);
 	closed = snap_disk_close(b->writer.disk, r ? NULL : err);
-	areas_free(&b->covered);
 	areas_free(&b->written);
 	if (r || closed)
 		return r ? r : closed;
@@ -220,7 +336,7 @@ static int rebuild_disk(struct rebuild *b, struct repo *repo, uint32_t id, uint3
 	json_object_del(b->disk, "credit");
 	if (json_object_update_new(b->disk, json_pack("{s:s, s:b}", "file", path_basename(path), "full", !b->before)))
 		return err_set(err, ERR_NOMEM, "import");
-	return areas_save(&all, b->disk, err);
+	return area_output_finish(&all, b->disk, err);
 }
 
 static int copy_config(struct repo *repo, uint32_t id, const char *files, struct export_config config, struct err *err)
@@ -264,10 +380,15 @@ static int write_backup(const struct snap_import_params *p, struct repo *repo, u
 	for (size_t i = 0; i < json_array_size(disks) && !r; i++) {
 		struct rebuild b = { .params = p, .disk = json_array_get(disks, i) };
 
+		b.additive = js_num(manifest, "schema") == BACKUP_SCHEMA;
 		b.before = export_same_disk(p->previous, b.disk);
 		if (b.before)
 			json_object_set_new(manifest, "parent", json_integer(parent));
 		r = rebuild_disk(&b, repo, id, parent, err);
+		if (b.salvaged) {
+			json_object_set_new(manifest, "salvaged", json_true());
+			backup_note_damage(repo, id, "it was salvaged from a damaged copy");
+		}
 	}
 	if (!r)
 		r = manifest_save(repo, id, manifest, err);

@@ -5,11 +5,13 @@
 #include <string.h>
 #include <strings.h>
 
+#include "common/copy/ranges.h"
 #include "snapshot/export/export.h"
 
 #define LINE_BYTES 128u
 #define FIRST_READ 65536u
 #define MAX_INDEX (256 * MIB)
+#define MAX_KEPT_PARTS 256u
 
 static int add_part(struct export_piece *p, const struct export_part *part, struct err *err)
 {
@@ -24,11 +26,19 @@ static int add_part(struct export_piece *p, const struct export_part *part, stru
 	return 0;
 }
 
-void export_piece_free(struct export_piece *p)
+static void drop_index(struct export_piece *p)
 {
-	sha256_drop(&p->hash);
 	mem_free(p->part);
 	mem_free(p->index);
+	p->part = NULL;
+	p->index = NULL;
+	p->n = 0;
+}
+
+void export_piece_free(struct export_piece *p)
+{
+	area_hash_drop(&p->hash);
+	drop_index(p);
 	*p = (struct export_piece){ 0 };
 }
 
@@ -58,12 +68,12 @@ static int map_source(struct export_source *source, uint64_t off, uint64_t end, 
 	return snap_disk_map(source->disk, off, end - off, &source->run, err);
 }
 
-int export_piece_add(struct export_piece *p, struct export_source *source, const struct area *area, struct err *err)
+static int add_area(struct export_piece *p, struct export_source *source, const struct area *area, struct err *err)
 {
 	const uint64_t end = area->off + area->len;
 
 	for (uint64_t at = area->off; at < end;) {
-		struct export_part part = { .range.off = at, .source = source };
+		struct export_part part = { .range = { .off = at, .additive = area->additive }, .source = source };
 		int r = map_source(source, at, end, err);
 
 		if (r)
@@ -82,10 +92,70 @@ int export_piece_add(struct export_piece *p, struct export_source *source, const
 	return 0;
 }
 
-int export_piece_seal(struct export_piece *p, struct export_ref *ref, struct err *err)
+static int select_in_unit(const struct export_selection *from, const struct areas *found, struct export_piece *p,
+			  uint64_t *bytes, struct err *err)
 {
+	RANGES_AUTO struct ranges covered = { 0 };
+	struct ranges_item hidden;
+	int r = 0;
+
+	for (size_t k = 0; k < from->n; k++) {
+		for (size_t i = 0; i < found[k].n && !r; i++) {
+			const struct area *a = &found[k].v[i];
+
+			if (a->off < from->start || area_end(a) > from->end)
+				return err_set(err, ERR_CORRUPT, "the manifest of backup %u has an invalid area",
+					       from->sources[k].id);
+			if (ranges_find(&covered, a->off, area_end(a), &hidden) && hidden.off <= a->off &&
+			    hidden.end >= area_end(a))
+				continue;
+			*bytes += area_is_zero(a) ? 0 : a->len;
+			r = ranges_add(&covered, a->off, area_end(a), err);
+			if (!r && p)
+				r = add_area(p, &from->sources[k], a, err);
+		}
+	}
+	return r;
+}
+
+/* Adds the areas to @p unless that is NULL, and their lengths to *@bytes. */
+static int select_areas(const struct export_selection *from, struct export_piece *p, uint64_t *bytes, struct err *err)
+{
+	struct area_list *lists[SNAP_MAX_LINKS];
+	struct areas found[SNAP_MAX_LINKS] = { 0 };
+	int r = 0;
+
+	for (size_t k = 0; k < from->n; k++)
+		lists[k] = &from->sources[k].areas;
+	for (uint64_t at = from->start; at < from->end && !r;) {
+		r = note_damage(from->sources, area_lists_next_unit(lists, from->n, &at, from->end, found, err));
+		if (!r)
+			r = select_in_unit(from, found, p, bytes, err);
+	}
+	for (size_t k = 0; k < from->n; k++)
+		areas_free(&found[k]);
+	return r;
+}
+
+int export_selection_bytes(const struct export_selection *from, uint64_t *bytes, struct err *err)
+{
+	*bytes = 0;
+	return select_areas(from, NULL, bytes, err);
+}
+
+static char letter_of(const struct export_part *part)
+{
+	return (part->range.additive ? "dz" : "DZ")[part->zero];
+}
+
+static int make_index(struct export_piece *p, struct export_ref *ref, struct err *err)
+{
+	uint64_t unused = 0;
+	const int r = select_areas(&p->from, p, &unused, err);
 	char *end;
 
+	if (r || !p->n)
+		return r;
 	p->index = mem_calloc(p->n + 1, LINE_BYTES);
 	if (!p->index)
 		return err_set(err, ERR_NOMEM, "export");
@@ -94,7 +164,7 @@ int export_piece_seal(struct export_piece *p, struct export_ref *ref, struct err
 	for (const struct export_part *part = p->part; part < p->part + p->n; part++) {
 		const struct area *range = &part->range;
 
-		end += snprintf(end, LINE_BYTES, "%c %" PRIu64 " %" PRIu64 " %s\n", part->zero ? 'Z' : 'D', range->off,
+		end += snprintf(end, LINE_BYTES, "%c %" PRIu64 " %" PRIu64 " %s\n", letter_of(part), range->off,
 				range->len, *range->sum ? range->sum : "+");
 		ref->bytes += part->zero ? 0 : range->len;
 	}
@@ -102,6 +172,17 @@ int export_piece_seal(struct export_piece *p, struct export_ref *ref, struct err
 	p->index_bytes = (size_t)(end - p->index);
 	ref->bytes += p->index_bytes;
 	return sha256_of(p->index, p->index_bytes, ref->sum, err);
+}
+
+int export_piece_create(struct export_piece *p, const struct export_selection *from, struct err *err)
+{
+	int r;
+
+	p->from = *from;
+	r = make_index(p, &p->ref, err);
+	if (p->n > MAX_KEPT_PARTS)
+		drop_index(p);
+	return r;
 }
 
 /* ---- reading from the backup ---- */
@@ -115,18 +196,20 @@ static int advance(struct export_piece *p, struct err *err)
 		int r;
 
 		if (part->zero)
-			sha256_add_zeroes(&p->hash, part->range.len);
+			area_hash_add_zeroes(&p->hash, part->range.len);
 		else if (p->done < part->range.len)
 			break;
 		p->done = 0;
 		if (!*part->range.sum)
 			continue;
-		r = sha256_end(&p->hash, sum, err);
+		r = area_hash_end(&p->hash, sum, err);
 		if (!r && strcasecmp(sum, part->range.sum) != 0)
 			r = err_set(err, ERR_CORRUPT, "%s has a checksum mismatch before byte %" PRIu64,
 				    part->source->path, part->range.off + part->range.len);
 		if (r)
 			return note_damage(part->source, r);
+		if (p->current + 1 < p->n)
+			area_hash_begin(&p->hash, &part[1].range);
 	}
 	return 0;
 }
@@ -150,14 +233,28 @@ static int read_data(struct export_piece *p, uint8_t *buf, size_t *len, struct e
 	}
 	if (r)
 		return note_damage(part->source, r);
-	sha256_add(&p->hash, buf, *len);
+	area_hash_add(&p->hash, buf, *len);
 	p->done += *len;
+	return 0;
+}
+
+static int begin_reading(struct export_piece *p, struct err *err)
+{
+	struct export_ref again = p->ref;
+	const int r = p->index ? 0 : make_index(p, &again, err);
+
+	if (r)
+		return r;
+	if (!p->n || strcmp(again.sum, p->ref.sum) != 0)
+		return err_set(err, ERR_IO, "the holes of %s have changed during the export; try again",
+			       p->from.sources->path);
+	area_hash_begin(&p->hash, &p->part->range);
 	return 0;
 }
 
 int export_piece_read(struct export_piece *p, uint8_t *buf, size_t len, struct err *err)
 {
-	int r = 0;
+	int r = p->position ? 0 : begin_reading(p, err);
 
 	for (size_t at = 0, n; at < len && !r; at += n) {
 		n = len - at;
@@ -171,6 +268,8 @@ int export_piece_read(struct export_piece *p, uint8_t *buf, size_t len, struct e
 		if (!r)
 			r = advance(p, err);
 	}
+	if (p->position == p->ref.bytes)
+		drop_index(p);
 	return r;
 }
 
@@ -199,10 +298,12 @@ static int read_index(struct export_piece *p, struct snap_file *file, uint64_t f
 
 static int parse_part(struct export_piece *p, const char *line, struct err *err)
 {
-	struct export_part part = { .zero = *line == 'Z' };
+	struct export_part part = { .zero = *line == 'Z' || *line == 'z',
+				    .range.additive = *line == 'd' || *line == 'z' };
 	struct area *range = &part.range;
 
-	if (sscanf(line, "%*1[DZ] %" SCNu64 " %" SCNu64 " %64[0-9a-fA-F]", &range->off, &range->len, range->sum) < 2 ||
+	if (sscanf(line, "%*1[DZdz] %" SCNu64 " %" SCNu64 " %64[0-9a-fA-F]", &range->off, &range->len, range->sum) <
+		    2 ||
 	    !range->len || (range->off | range->len) % VMDK_SECTOR)
 		return err_set(err, ERR_CORRUPT, "part %zu of the index is not valid", p->n);
 	return add_part(p, &part, err);
@@ -224,6 +325,52 @@ int export_piece_load(struct export_piece *p, struct snap_file *file, const stru
 		r = parse_part(p, strsep(&rest, "\n"), err);
 	if (!r && (!p->n || !*p->part[p->n - 1].range.sum))
 		r = err_set(err, ERR_CORRUPT, "the index does not end with a checksum");
+	if (!r)
+		area_hash_begin(&p->hash, &p->part->range);
 	p->position = p->index_bytes;
+	return r;
+}
+
+int export_piece_take(struct export_piece *p, struct snap_file *file, uint8_t *buf, size_t len, struct err *err)
+{
+	const int r = sf_read_padded(file, buf, len, p->position, err);
+
+	p->position += len;
+	if (!r)
+		area_hash_add(&p->hash, buf, len);
+	return r;
+}
+
+int export_piece_end_part(struct export_piece *p, struct err *err)
+{
+	const struct area *range = &p->part[p->current++].range;
+	char sum[SHA256_TEXT];
+	int r;
+
+	if (!*range->sum)
+		return 0;
+	r = area_hash_end(&p->hash, sum, err);
+	if (p->current < p->n)
+		area_hash_begin(&p->hash, &p->part[p->current].range);
+	if (!r && strcasecmp(sum, range->sum) != 0)
+		r = err_set(err, ERR_CORRUPT, "checksum mismatch before byte %" PRIu64 " of the disk", area_end(range));
+	return r;
+}
+
+int export_piece_verify(struct export_piece *p, struct snap_file *file, struct err *err)
+{
+	MEM_AUTO uint8_t *buffer = mem_buffer(AREA_BLOCK, MIB);
+	int r = buffer ? 0 : err_set(err, ERR_NOMEM, "import");
+
+	while (p->current < p->n && !r) {
+		const struct export_part *part = &p->part[p->current];
+
+		if (part->zero)
+			area_hash_add_zeroes(&p->hash, part->range.len);
+		for (uint64_t at = 0; !part->zero && at < part->range.len && !r; at += MIB)
+			r = export_piece_take(p, file, buffer, (size_t)min_u64(part->range.len - at, MIB), err);
+		if (!r)
+			r = export_piece_end_part(p, err);
+	}
 	return r;
 }

@@ -4,6 +4,7 @@
  * to twice its contents starts over with a single one.  That is paid from a credit which grows with the changes, so
  * that an export stays small even if all regions are due at once.
  */
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -32,8 +33,6 @@ struct candidate {
 static int load_source(struct export_source *source, struct repo *repo, uint32_t id, const json_t *disk,
 		       const json_t *listing, struct err *err)
 {
-	const uint64_t bytes = js_num(disk, "bytes");
-	const uint64_t region = export_region_bytes(bytes);
 	int r;
 
 	source->repo = repo;
@@ -41,13 +40,9 @@ static int load_source(struct export_source *source, struct repo *repo, uint32_t
 	source->path = str_fmt("%s/%s", repo->dir, js_text(disk, "file"));
 	if (!source->path)
 		return err_set(err, ERR_NOMEM, "export");
-	r = areas_load(&source->areas, listing, err);
-	for (size_t i = 0; i < source->areas.n && !r; i++) {
-		const struct area *a = &source->areas.v[i];
-
-		if (!a->len || !range_ok(a->off, a->len, bytes) || !range_ok(a->off % region, a->len, region))
-			r = err_set(err, ERR_CORRUPT, "the manifest of backup %u has an invalid area", id);
-	}
+	r = area_list_open(&source->areas, repo, listing, js_num(disk, "bytes"), err);
+	if (r == -EUCLEAN)
+		backup_note_damage(repo, id, "an export has found damage");
 	return r;
 }
 
@@ -63,6 +58,7 @@ static int load_levels(struct export_disk *d, struct repo *repo, const json_t *m
 	if (js_num(disk, "bytes") != js_num(d->entry, "bytes") || d->nlevels == ARRAY_LEN(d->level))
 		return err_set(err, ERR_CORRUPT, "backup %u has no disk %s of that size", id,
 			       js_text(d->entry, "node"));
+	d->additive |= js_num(manifest, "schema") == BACKUP_SCHEMA;
 	r = backup_refuse_damaged(repo, id, err);
 	if (!r)
 		r = load_source(&d->level[d->nlevels++], repo, id, disk, disk, err);
@@ -95,7 +91,7 @@ static int load_sources(const struct plan *p, struct repo *repo, const json_t *m
 static void free_source(struct export_source *source)
 {
 	(void)snap_disk_close(source->disk, NULL);
-	areas_free(&source->areas);
+	area_list_close(&source->areas);
 	mem_free(source->path);
 }
 
@@ -111,28 +107,10 @@ void export_disk_free(struct export_disk *d)
 
 /* ---- pieces ---- */
 
-/* Finds the areas of @region that no earlier one of the @n sources hides completely.  Adds them to @piece unless that
- * is NULL, and their lengths to *@bytes. */
-static int collect(const struct plan *p, size_t region, struct export_source *sources, size_t n,
-		   struct export_piece *piece, uint64_t *bytes, struct err *err)
+static struct export_selection selection_of(const struct plan *p, size_t region, struct export_source *sources,
+					    size_t n)
 {
-	AREAS_AUTO struct areas covered = { 0 }, visible = { 0 };
-	int r = 0;
-
-	for (struct export_source *source = sources; source < sources + n && !r; source++) {
-		const struct areas *all = &source->areas;
-		const size_t end = areas_search(all, (region + 1) * p->region_bytes);
-
-		for (size_t i = areas_search(all, region * p->region_bytes); i < end && !r; i++) {
-			r = areas_cover(&covered, &all->v[i], &visible, err);
-			if (r || !visible.n)
-				continue;
-			*bytes += all->v[i].len;
-			if (piece)
-				r = export_piece_add(piece, source, &all->v[i], err);
-		}
-	}
-	return r;
+	return (struct export_selection){ sources, n, region * p->region_bytes, (region + 1) * p->region_bytes };
 }
 
 /* Puts a piece with the areas of @sources on the region's stack.  *@bytes grows by the size of a new file. */
@@ -140,20 +118,19 @@ static int push_piece(const struct plan *p, size_t region, struct export_source 
 		      struct err *err)
 {
 	const struct export_ref lowest = export_ref_parse(json_array_get(export_region(p->before, region), 0));
-	struct export_ref ref = { .generation = p->params->generation };
+	const struct export_selection from = selection_of(p, region, sources, n);
 	struct export_piece *piece = &p->disk->fresh[region];
 	json_t *stack = export_region(p->disk->entry, region);
-	uint64_t area_bytes = 0;
+	struct export_ref ref;
 	int r;
 
 	if (!progress_report(p->params->progress, "prepare", region, p->disk->nregions, "regions"))
 		return err_set(err, ERR_INTERRUPTED, "stopped");
-	r = collect(p, region, sources, n, piece, &area_bytes, err);
-	if (r || !piece->n)
+	r = export_piece_create(piece, &from, err);
+	if (r || !piece->ref.bytes)
 		return r;
-	r = export_piece_seal(piece, &ref, err);
-	if (r)
-		return r;
+	ref = piece->ref;
+	ref.generation = p->params->generation;
 	if (!json_array_size(stack) && strcmp(ref.sum, lowest.sum) == 0) {
 		ref = lowest;
 		export_piece_free(piece);
@@ -176,10 +153,12 @@ static int add_changes(const struct plan *p, struct candidate *c, uint64_t *cred
 	struct export_disk *d = p->disk;
 	json_t *stack = export_region(d->entry, c->region);
 	uint64_t changed = 0, stored = 0;
-	int r = collect(p, c->region, d->level, d->nlevels, NULL, &c->bytes, err);
+	const struct export_selection all = selection_of(p, c->region, d->level, d->nlevels);
+	const struct export_selection changes = selection_of(p, c->region, &d->changes, 1);
+	int r = export_selection_bytes(&all, &c->bytes, err);
 
 	if (!r)
-		r = collect(p, c->region, &d->changes, 1, NULL, &changed, err);
+		r = export_selection_bytes(&changes, &changed, err);
 	if (r)
 		return r;
 	if (changed >= c->bytes)
@@ -235,7 +214,7 @@ static int begin_regions(struct export_disk *d, struct err *err)
 {
 	json_t *regions = json_array();
 
-	json_object_del(d->entry, "areas");
+	area_listing_copy(NULL, d->entry);
 	json_object_del(d->entry, "changes");
 	json_object_del(d->entry, "full");
 	for (size_t i = 0; i < d->nregions; i++)

@@ -9,6 +9,7 @@
 #include "common/le.h"
 #include "common/log.h"
 #include "common/mem.h"
+#include "snapshot/chain/io/ctk_log.h"
 
 #define CTK_PAGE 4096u
 #define CTK_TABLE_OFF (2u * CTK_PAGE)
@@ -46,7 +47,8 @@ struct ctk_sum {
 	le32 crc;                       /* of the marks */
 	le32 trust_version;             /* 1; 0: written by a release whose merges could hide changes */
 	le32 trusted_seq;
-	uint8_t pad[488];
+	le32 log_crc;                   /* 0: none, as after a release without the log has written */
+	uint8_t pad[484];
 };
 
 struct ctk {
@@ -64,6 +66,7 @@ struct ctk {
 	bool unsaved;                   /* the header or the intents must be written before the disk is */
 	uint8_t *mark;                  /* le32 each; NULL: not loaded */
 	uint8_t *dirty;                 /* a bit for each page of marks */
+	struct ctk_log *log;            /* loaded with the marks; may be NULL */
 	bool write, advanced, changed, named, restamped, has_sum;
 };
 
@@ -207,10 +210,11 @@ static struct ctk_sum sum_of(const struct ctk *c)
 
 static int write_sum(struct ctk *c, struct err *err)
 {
-	const struct ctk_sum sum = sum_of(c);
-	const uint64_t off = CTK_TABLE_OFF + marks_bytes(c);
-	int r = sf_write(c->f, &sum, sizeof(sum), off, err);
+	struct ctk_sum sum = sum_of(c);
+	int r;
 
+	sum.log_crc = le32_of(ctk_log_save(c->log, c->seq));
+	r = sf_write(c->f, &sum, sizeof(sum), CTK_TABLE_OFF + marks_bytes(c), err);
 	c->has_sum = !r;
 	return r;
 }
@@ -246,6 +250,14 @@ static void distrust_ids(struct ctk *c)
 	c->changed = true;
 }
 
+static void open_log(struct ctk *c, uint32_t crc)
+{
+	ctk_log_free(c->log);
+	c->log = ctk_log_create(c->f, CTK_TABLE_OFF + marks_bytes(c) + CTK_PAGE, c->sectors);
+	if (c->log)
+		ctk_log_load(c->log, crc, mem_is_zero(c->mark, (size_t)marks_bytes(c)) ? 0 : c->seq);
+}
+
 /* If the marks are damaged, cut off or unreadable, all blocks count as changed. */
 static int read_marks(struct ctk *c, struct err *err)
 {
@@ -265,6 +277,9 @@ static int read_marks(struct ctk *c, struct err *err)
 	} else if (may_hide_reset(c)) {
 		distrust_ids(c);
 	}
+	if (r || (!is_empty_page(c->intent) && le32_get(sum.crc) != le32_get(sum_of(c).crc)))
+		sum.log_crc = le32_of(0);       /* the log is of other marks */
+	open_log(c, le32_get(sum.log_crc));
 	return 0;
 }
 
@@ -289,6 +304,7 @@ static int load(struct ctk *c, struct err *err)
 			continue;
 		for (uint64_t b = a * c->area; b < min_u64((a + 1) * c->area, c->nblocks); b++)
 			set_mark(c, b, c->seq);
+		ctk_log_mark(c->log, a * c->area * c->block, (a + 1) * c->area * c->block);
 	}
 	return 0;
 }
@@ -383,7 +399,7 @@ bool ctk_is_marked(const struct ctk *c, uint64_t sector, uint64_t n)
 	for (uint64_t b = sector / c->block; b < end; b++)
 		if (!has_intent(c, b) || mark_of(c, b) != c->seq)
 			return false;
-	return true;
+	return ctk_log_is_marked(c->log, sector, sector + n);
 }
 
 int ctk_mark(struct ctk *c, uint64_t sector, uint64_t n, struct err *err)
@@ -409,13 +425,21 @@ int ctk_mark(struct ctk *c, uint64_t sector, uint64_t n, struct err *err)
 		if (mark_of(c, b) != c->seq)
 			set_mark(c, b, c->seq);
 	}
+	c->changed |= ctk_log_mark(c->log, sector, sector + n);
 	return c->unsaved ? save_intents(c, err) : 0;
+}
+
+/* The answer holds up to *end, at most that of the block. */
+static bool has_changed(struct ctk *c, uint32_t since, uint64_t sector, uint64_t *end)
+{
+	*end = (sector | (c->block - 1)) + 1;
+	return mark_of(c, sector >> __builtin_ctz(c->block)) > since && ctk_log_changed(c->log, since, sector, end);
 }
 
 int ctk_changed(struct ctk *c, uint64_t sector, uint32_t since, uint64_t *n, bool *changed,
 		struct err *err)
 {
-	uint64_t b = sector / c->block, end = sector + *n;
+	uint64_t next, end = sector + *n;
 	int r = load(c, err);
 
 	if (r)
@@ -424,10 +448,15 @@ int ctk_changed(struct ctk *c, uint64_t sector, uint32_t since, uint64_t *n, boo
 		*changed = true;
 		return 0;
 	}
-	*changed = mark_of(c, b) > since;
-	while (++b < c->nblocks && b * c->block < end && (mark_of(c, b) > since) == *changed)
-		;
-	*n = min_u64(end, b * c->block) - sector;
+	*changed = has_changed(c, since, sector, &next);
+	while (next < end && next < c->sectors) {
+		uint64_t after;
+
+		if (has_changed(c, since, next, &after) != *changed)
+			break;
+		next = after;
+	}
+	*n = min_u64(end, next) - sector;
 	return 0;
 }
 
@@ -476,6 +505,7 @@ static int resize_marks(struct ctk *c, uint64_t sectors, struct err *err)
 	c->mark = mark;
 	c->dirty = dirty;
 	set_geometry(c, sectors, block);
+	open_log(c, 0);
 	return 0;
 }
 
@@ -496,16 +526,28 @@ int ctk_grow(struct ctk *c, uint64_t was, uint64_t sectors, struct err *err)
 	return r ? r : ctk_next(c, err);
 }
 
-static void merge_block(struct ctk *parent, const struct ctk *child, uint64_t b)
+/* Returns whether the parent's log lacked any change in the child's block @b. */
+static bool merge_log(struct ctk *parent, struct ctk *child, uint64_t b)
 {
+	bool added = false;
+
+	for (uint64_t at = b * child->block, end; at < (b + 1) * child->block; at = end)
+		if (has_changed(child, 0, at, &end))
+			added |= ctk_log_mark(parent->log, at, end);
+	return added;
+}
+
+static void merge_block(struct ctk *parent, struct ctk *child, uint64_t b)
+{
+	const bool added = merge_log(parent, child, b);
 	const uint64_t end = min_u64(div_up((b + 1) * child->block, parent->block), parent->nblocks);
 	const uint32_t seq = (uint32_t)max_u64(min_u64(mark_of(child, b), child->seq), parent->merge_seq);
 
 	parent->seq = (uint32_t)max_u64(parent->seq, seq);
 	for (uint64_t p = b * child->block / parent->block; p < end; p++) {
-		if (mark_of(parent, p) >= seq)
+		if (mark_of(parent, p) >= seq && !added)
 			continue;
-		set_mark(parent, p, seq);
+		set_mark(parent, p, (uint32_t)max_u64(seq, mark_of(parent, p)));
 		set_intents(parent, p, 1);
 		parent->named = false;
 	}
@@ -798,6 +840,7 @@ int ctk_close(struct ctk *c, bool flushed, struct err *err)
 	if (!r && c->restamped && flushed)
 		r = write_header(c, err) ?: sf_flush(c->f, err);
 	sf_close(c->f);
+	ctk_log_free(c->log);
 	mem_free(c->mark);
 	mem_free(c->dirty);
 	mem_free(c);
