@@ -151,13 +151,14 @@ static int check_options(struct vm_call *c)
 
 static int check_names(struct vm_call *c)
 {
+	const struct backup_job given = backup_job_view(c->args);
 	json_auto_t *vms = vm_host_vms(c->env);
 	json_t *item;
 	size_t i;
 
-	if (js_flag(c->args, "all") && json_object_get(c->args, "vms"))
+	if (js_flag(c->args, "all") && given.vms)
 		return err_set(c->err, ERR_INVALID, "give either --all or --vms");
-	json_array_foreach(json_object_get(c->args, "vms"), i, item)
+	json_array_foreach(given.vms, i, item)
 		if (!strpbrk(json_string_value(item), "*?") && !vm_registered_name(vms, json_string_value(item)))
 			return err_set(c->err, ERR_NOT_FOUND, "no VM is registered as \"%s\"; see 'hv list'",
 				       json_string_value(item));

@@ -49,8 +49,9 @@ static json_t *result_of(const struct backup_run *run, json_t *results, const ch
 {
 	const char *uid = js_string(json_object_get(run->registered, name), "uid");
 	json_t *result = json_object_get(results, name);
+	const char *owner = backup_result_view(result).uid;
 
-	if (result && (!uid || !js_string(result, "uid") || js_is(result, "uid", uid)))
+	if (result && (!uid || !owner || str_equal(owner, uid)))
 		return result;
 	result = js_obj(results, name);
 	if (uid)
@@ -66,9 +67,10 @@ static void note_selected(const struct backup_run *run, json_t *results)
 
 	json_array_foreach(run->names, i, name) {
 		json_t *result = result_of(run, results, json_string_value(name));
+		const struct backup_result last = backup_result_view(result);
 
-		if (!js_number(result, "time"))
-			js_u64(result, "missed", min_u64(js_number(result, "missed") ?: UINT64_MAX, run->started));
+		if (!last.time)
+			js_u64(result, "missed", min_u64(last.missed ?: UINT64_MAX, run->started));
 	}
 }
 

@@ -5,7 +5,7 @@
 #include <time.h>
 
 #include "cluster/private.h"
-#include "cluster/report_delta.h"
+#include "cluster/peers/report_delta.h"
 
 #define HOSTS 64
 #define VMS_PER_HOST 125

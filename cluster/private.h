@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "cluster/cluster.h"
-#include "cluster/plan.h"
+#include "cluster/placement/plan.h"
 #include "common/clock.h"
 
 #define CLUSTER_VERSION 1 /* of its files and messages */

@@ -5,7 +5,7 @@
 
 #include <string.h>
 
-#include "api/vim/value.h"
+#include "api/vim/soap/value.h"
 
 /* The IDs that ESXi uses. */
 #define ID_ROOT "ha-folder-root"

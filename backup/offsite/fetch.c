@@ -5,10 +5,34 @@
 
 #define PIECES_PER_CALL 2000u
 
+struct fetch_options {
+	json_t *json;
+	const char *name, *dir, *at;
+	json_t *jobs, *vms, *ids;
+	bool all, salvage;
+};
+
+static const struct codec_field option_fields[] = {
+	CODEC_FIELD(struct fetch_options, name, 0), CODEC_FIELD(struct fetch_options, dir, 0),
+	CODEC_FIELD(struct fetch_options, at, 0),   CODEC_FIELD(struct fetch_options, jobs, 0),
+	CODEC_FIELD(struct fetch_options, vms, 0),  CODEC_FIELD(struct fetch_options, ids, 0),
+	CODEC_FIELD(struct fetch_options, all, 0),  CODEC_FIELD(struct fetch_options, salvage, 0),
+};
+static const struct codec fetch_options_codec = CODEC(struct fetch_options, option_fields);
+
+static struct fetch_options options_of(const struct vm_call *c)
+{
+	struct fetch_options options;
+
+	codec_view(&fetch_options_codec, c->args, &options);
+	return options;
+}
+
 struct fetch {
 	struct offsite *o;
 	const char *target;
 	struct offsite_copies all;
+	struct fetch_options options;
 	uint64_t at; /* later copies are not taken */
 	size_t sets, failures;
 	struct err first_failure;
@@ -49,7 +73,7 @@ static int restore_files(struct offsite *o, const struct offsite_copy *copy, con
 		o, (struct offsite_command){ .phase = path_format(phase, "%s: fetch", copy->vm), .args = args });
 	if (r == -EIO && offsite_restic_said(o, "no space left"))
 		return err_sys(o->c->err, ENOSPC, "cannot fetch %s", copy->vm);
-	if (r == -EIO && js_flag(o->c->args, "salvage"))
+	if (r == -EIO && options_of(o->c).salvage)
 		return 0;
 	if (r == -EIO)
 		err_wrap(o->c->err, "if the copy is damaged, --salvage takes what is readable");
@@ -131,7 +155,7 @@ static int fetch_backup(struct receiving *v, const struct offsite_copy *copy)
 					     .dir = v->dir,
 					     .files = files,
 					     .progress = c->progress,
-					     .salvage = js_flag(c->args, "salvage") };
+					     .salvage = options_of(c).salvage };
 	json_auto_t *catalog = NULL;
 	uint32_t id = 0;
 	int r = offsite_catalog_load(v->o, copy, &catalog);
@@ -253,12 +277,11 @@ static int fetch_site(struct fetch *f, const struct offsite_copy *copy)
 	return r;
 }
 
-static bool is_wanted(const json_t *args, const struct offsite_copy *last)
+static bool is_wanted(const struct fetch_options *options, const struct offsite_copy *last)
 {
-	const json_t *vms = json_object_get(args, "vms"), *jobs = json_object_get(args, "jobs");
+	const json_t *vms = options->vms, *jobs = options->jobs;
 
-	return !json_array_size(json_object_get(args, "ids")) &&
-	       (!json_array_size(jobs) || string_index(jobs, last->job) >= 0) &&
+	return !json_array_size(options->ids) && (!json_array_size(jobs) || string_index(jobs, last->job) >= 0) &&
 	       (!json_array_size(vms) || !last->backup || string_index(vms, last->vm) >= 0);
 }
 
@@ -280,7 +303,7 @@ static int select_copies(struct fetch *f, struct offsite_copies series)
 
 	if (newest)
 		newest->selected = true;
-	for (size_t i = 0; i < series.n && js_flag(f->o->c->args, "all"); i++) {
+	for (size_t i = 0; i < series.n && f->options.all; i++) {
 		const struct offsite_backup backup = { .taken_us = series.copy[i].taken_us };
 
 		series.copy[i].selected = offsite_copy_of(series, &backup) == &series.copy[i];
@@ -293,7 +316,7 @@ static int fetch_series(struct fetch *f, struct offsite_copies series)
 	const struct offsite_copy *last = &series.copy[series.n - 1], *chosen = NULL;
 	int r = 0;
 
-	if (is_wanted(f->o->c->args, last))
+	if (is_wanted(&f->options, last))
 		r = note_failure(f, last, select_copies(f, series_until(series, f->at)));
 	for (size_t i = 0; i < series.n; i++)
 		if (series.copy[i].selected)
@@ -319,7 +342,7 @@ static int check_names(const struct fetch *f, const json_t *names, bool of_jobs)
 
 			at += offsite_series(&f->all, &f->all.copy[at]).n;
 			last = &f->all.copy[at - 1];
-			found = is_wanted(f->o->c->args, last) && strcmp(of_jobs ? last->job : last->vm, name) == 0;
+			found = is_wanted(&f->options, last) && strcmp(of_jobs ? last->job : last->vm, name) == 0;
 		}
 		if (!found)
 			return err_set(f->o->c->err, ERR_NOT_FOUND,
@@ -335,11 +358,11 @@ static int fetch_all(struct fetch *f)
 	int r = offsite_copies_load(f->o, &f->all);
 
 	if (!r)
-		r = offsite_copies_select(f->o, &f->all, json_object_get(c->args, "ids"));
+		r = offsite_copies_select(f->o, &f->all, f->options.ids);
 	if (!r)
-		r = check_names(f, json_object_get(c->args, "jobs"), true);
+		r = check_names(f, f->options.jobs, true);
 	if (!r)
-		r = check_names(f, json_object_get(c->args, "vms"), false);
+		r = check_names(f, f->options.vms, false);
 	for (size_t at = 0; at < f->all.n && !r;) {
 		const struct offsite_copies series = offsite_series(&f->all, &f->all.copy[at]);
 
@@ -354,7 +377,7 @@ static int fetch_all(struct fetch *f)
 			 json_array_size(json_object_get(c->result, "backups")), f->failures);
 		return -c->err->errnum;
 	}
-	if (f->all.unreadable && !json_array_size(json_object_get(c->args, "ids")))
+	if (f->all.unreadable && !json_array_size(f->options.ids))
 		return err_set(c->err, ERR_CORRUPT,
 			       "%zu backups were fetched, but some copies in \"%s\" are unreadable, "
 			       "so a VM may be older or missing; check the dates with 'hv backup list'",
@@ -366,7 +389,7 @@ static int work_fetch(struct vm_call *c)
 {
 	const struct backup_job job = backup_job_given(c);
 	OFFSITE_AUTO struct offsite o = { 0 };
-	struct fetch f = { .o = &o, .target = job.target };
+	struct fetch f = { .o = &o, .options = options_of(c), .target = job.target };
 	char unused[PATH_MAX];
 	int r = backup_target_open(c->env, &job, unused, c->err);
 
@@ -389,14 +412,13 @@ static int work_fetch(struct vm_call *c)
 
 static int op_fetch(struct vm_call *c)
 {
-	CODEC_AUTO struct backup_job job = { .name = "", .target = js_string(c->args, "dir") };
+	const struct fetch_options options = options_of(c);
+	CODEC_AUTO struct backup_job job = { .name = "", .target = options.dir };
 	uint64_t unused;
 	CODEC_AUTO struct offsite_repository repository = { 0 };
-	int r = offsite_repository_find(c, js_string(c->args, "name"), &repository);
+	int r = offsite_repository_find(c, options.name, &repository);
 
-	if (!r && json_array_size(json_object_get(c->args, "ids")) &&
-	    (js_flag(c->args, "all") || js_string(c->args, "at") || json_object_get(c->args, "jobs") ||
-	     json_object_get(c->args, "vms")))
+	if (!r && json_array_size(options.ids) && (options.all || options.at || options.jobs || options.vms))
 		r = err_set(c->err, ERR_INVALID, "select the copies either by their IDs, or by job, VM and age");
 	if (!r)
 		r = backup_parse_at(c, &unused);

@@ -203,16 +203,17 @@ static int op_add(struct vm_call *c)
 
 static int op_set(struct vm_call *c)
 {
+	const struct backup_target given = backup_target_view(c->args);
 	CODEC_AUTO struct backup_target before = { 0 };
-	const int r = backup_target_find(c, js_string(c->args, "name"), &before);
+	const int r = backup_target_find(c, given.name, &before);
 
 	if (r)
 		return r;
 	if (json_object_size(c->args) == 1)
 		return err_set(c->err, ERR_INVALID, "no setting was given; see 'hv backup target set --help'");
-	if (js_flag(c->args, "local") && !js_string(c->args, "location"))
+	if (js_flag(c->args, "local") && !given.location)
 		return err_set(c->err, ERR_INVALID, "--local applies only to a new location; give --location too");
-	if (js_string(c->args, "password") && before.password)
+	if (given.password && before.password)
 		vm_warn(c, "saved configurations keep their password; the next run saves one with the new password");
 	return change_target(c, &before);
 }

@@ -74,7 +74,7 @@ class Settings(unittest.TestCase):
         return [d for d in self.vm.config.hardware.device if isinstance(d, kind)]
 
     def test_the_tables_are_complete(self):
-        table = (Path(os.environ["SRC"]) / "api/vim/config.c").read_text().split("nic_setting_table")[0]
+        table = (Path(os.environ["SRC"]) / "api/vim/vm/config.c").read_text().split("nic_setting_table")[0]
         self.assertLessEqual(set(re.findall(r"""\{ "([\w.]+)", '""", table)), {row[0] for row in MEMBERS + FIXED})
 
     def test_members(self):

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The budgets of HA's checks and restarts. */
-#include "cluster/ha_queue.h"
+#include "cluster/ha/ha_queue.h"
 #include "tests/lib/suite.h"
 
 #define TICKS 100

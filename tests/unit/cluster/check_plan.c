@@ -4,7 +4,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "cluster/plan.h"
+#include "cluster/placement/plan.h"
 #include "tests/lib/suite.h"
 
 #define VMS 4000

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Deltas of reports, and the records that follow from them. */
 #include "cluster/private.h"
-#include "cluster/report_delta.h"
+#include "cluster/peers/report_delta.h"
 #include "tests/unit/vmops/fixture.h"
 #include "vmops/inventory/private.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The table of records, and what HA and the alarms decide from a record. */
-#include "cluster/ha_policy.h"
+#include "cluster/ha/ha_policy.h"
 #include "monitor/private.h"
 #include "tests/unit/vmops/fixture.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "cluster/ha_queue.h"
+#include "cluster/ha/ha_queue.h"
 
 #include <string.h>
 

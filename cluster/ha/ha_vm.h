@@ -3,8 +3,8 @@
 #ifndef LUNETTE_CLUSTER_HA_VM_H
 #define LUNETTE_CLUSTER_HA_VM_H
 
-#include "cluster/ha_policy.h"
-#include "cluster/ha_queue.h"
+#include "cluster/ha/ha_policy.h"
+#include "cluster/ha/ha_queue.h"
 #include "cluster/private.h"
 
 enum ha_phase { HA_WATCHED, HA_CHECKING, HA_FAILED, HA_RESTARTING };

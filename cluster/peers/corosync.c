@@ -8,7 +8,7 @@
 #include <sys/wait.h>
 
 #include "cluster/private.h"
-#include "cluster/report_delta.h"
+#include "cluster/peers/report_delta.h"
 
 #define TICK_MS 100
 #define RESTART_S 3u

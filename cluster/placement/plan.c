@@ -4,7 +4,7 @@
  * affinity rule are one group and move together.  A balancing move lowers the sum of demand^2 / capacity over all
  * hosts by more than its cost and breaks no more rules than before, so repeated plans of a steady load end.
  */
-#include "cluster/plan.h"
+#include "cluster/placement/plan.h"
 
 #include <errno.h>
 #include <stdlib.h>

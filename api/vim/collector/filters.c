@@ -5,7 +5,7 @@
  */
 #include <stdlib.h>
 
-#include "api/vim/collector.h"
+#include "api/vim/collector/collector.h"
 
 #define KEPT_DEPARTURES 4096u /* of a filter */
 

@@ -2,7 +2,7 @@
 /* What can change each property, so that a filter reads it again only then. */
 #include <fnmatch.h>
 
-#include "api/vim/collector.h"
+#include "api/vim/collector/collector.h"
 
 #define VM_FIGURES "@(summary|summary.quickStats*|summary.storage*|storage*|layoutEx*|guestHeartbeatStatus)"
 #define INVENTORY (FROM_MEMBERS | FROM_SETTINGS)

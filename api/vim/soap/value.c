@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "api/vim/value.h"
+#include "api/vim/soap/value.h"
 
 #include <ctype.h>
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The PropertyCollector: traversal, retrieval and paging. */
-#include "api/vim/collector.h"
+#include "api/vim/collector/collector.h"
 
 #define MAX_STEPS 1000000u
 #define MAX_TRAVERSAL_DEPTH 128u

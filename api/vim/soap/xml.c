@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "api/vim/value.h"
+#include "api/vim/soap/value.h"
 
 #define MAX_ELEMENTS 20000u
 #define MAX_ATTRIBUTES 64u

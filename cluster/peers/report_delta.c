@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "cluster/report_delta.h"
+#include "cluster/peers/report_delta.h"
 
 #include <string.h>
 

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "cluster/ha_vm.h"
+#include "cluster/ha/ha_vm.h"
 
 #define TICK_US 250000
 #define PRIORITIES 3

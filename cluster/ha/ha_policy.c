@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "cluster/ha_policy.h"
+#include "cluster/ha/ha_policy.h"
 
 #define FIRST_BACKOFF_S 5ull
 #define MAX_BACKOFF_S 300u

@@ -2,7 +2,7 @@
 /* The parts of HA that wait for a host or a datastore.  Each runs in a thread of its own. */
 #include <stdio.h>
 
-#include "cluster/ha_vm.h"
+#include "cluster/ha/ha_vm.h"
 
 #define RETRY_S 3u
 #define ENDING_S 5u /* a VM's lock can outlast its status */

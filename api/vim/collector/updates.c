@@ -6,7 +6,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#include "api/vim/collector.h"
+#include "api/vim/collector/collector.h"
 #include "common/clock.h"
 
 #define BATCH_US 100000
