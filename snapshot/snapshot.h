@@ -328,6 +328,7 @@ enum snap_open_flags {
 	SNAP_OPEN_UNCLEAN = 1u << 2,    /* read seSparse files with a pending journal; their newest writes may be missing */
 	SNAP_OPEN_SALVAGE = 1u << 3,    /* read around damage; snap_disk_losses() lists what is affected */
 	SNAP_OPEN_READ_ERRORS = 1u << 4,        /* with SALVAGE: data that turns out to be unreadable is still an error */
+	SNAP_OPEN_SEQUENTIAL = 1u << 5, /* access is in ascending order, so little metadata needs to stay in memory */
 };
 int snap_disk_open(struct snap_store *s, const char *path, unsigned flags, struct snap_disk **d,
 		   struct err *err);

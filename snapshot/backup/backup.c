@@ -199,7 +199,7 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 	*parent = str_fmt("%s/%s", m->j->repo.dir, js_text(old, "file"));
 	if (!*parent)
 		return err_set(err, ERR_NOMEM, "backup");
-	r = snap_disk_open(m->j->repo.s, *parent, 0, &d, &why) ?: snap_disk_verify(d, NULL, &why);
+	r = snap_disk_open(m->j->repo.s, *parent, SNAP_OPEN_SEQUENTIAL, &d, &why) ?: snap_disk_verify(d, NULL, &why);
 	if (!r && !(m->trusted && js_num(old, BACKUP_CBT_VERSION)))
 		r = compare_with_last(m, d, node, id, true, &why);
 	else if (!r && m->j->p->compare_period_us && !m->j->p->same_as)
@@ -285,7 +285,7 @@ static int backup_disk(struct job *j, size_t k, struct err *err)
 	if (!r && (!path || !m.listing))
 		r = err_set(err, ERR_NOMEM, "backup");
 	if (!r)
-		r = snap_disk_open(j->p->from, from, j->p->same_as ? SNAP_OPEN_DESCRIPTORS : 0, &m.from, err);
+		r = snap_disk_open(j->p->from, from, j->p->same_as ? SNAP_OPEN_DESCRIPTORS : SNAP_OPEN_SEQUENTIAL, &m.from, err);
 	if (!r && !j->p->same_as)
 		r = check_files(m.from, j->p->vmx, err);
 	if (!r) {

@@ -32,7 +32,7 @@ static int find_way(struct snap_store *s, const char *top, struct below *b, stru
 	b->down = !b->base;
 	if (b->down || !b->n)
 		return 0;
-	r = snap_disk_open(s, top, 0, &d, err);
+	r = snap_disk_open(s, top, SNAP_OPEN_SEQUENTIAL, &d, err);
 	if (r)
 		return r;
 	bytes = snap_disk_bytes(d);
@@ -99,7 +99,7 @@ static int merge_down(struct snap_store *s, const char *top, const struct below 
 	struct vmdk_desc td = { 0 }, bd = { 0 };
 	struct snap_disk *from = NULL, *to = NULL;
 	bool embedded, new;
-	int r = snap_disk_open(s, base, SNAP_OPEN_WRITE | SNAP_OPEN_PART, &to, err), c;
+	int r = snap_disk_open(s, base, SNAP_OPEN_WRITE | SNAP_OPEN_SEQUENTIAL | SNAP_OPEN_PART, &to, err), c;
 
 	if (!r)
 		r = disk_open_upper(s, top, b->n, &from, err);
@@ -163,7 +163,7 @@ static int merge_up(struct snap_store *s, const char *top, const struct below *b
 	struct snap_disk *d;
 	struct vmdk_desc base;
 	bool embedded;
-	int r = snap_disk_open(s, top, SNAP_OPEN_WRITE, &d, err), c;
+	int r = snap_disk_open(s, top, SNAP_OPEN_WRITE | SNAP_OPEN_SEQUENTIAL, &d, err), c;
 
 	if (r)
 		return r;

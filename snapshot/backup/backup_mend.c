@@ -183,7 +183,7 @@ static int remake_disk(struct remake *k, const char *name, struct err *err)
 		return err_set(err, ERR_NOMEM, "%s", k->repo->dir);
 	node[strrchr(name, '-') - name] = key[strrchr(name, '-') - name] = ':';
 	source = k->vmx ? dict_get(k->vmx, key) : NULL;
-	r = snap_disk_open(k->repo->s, path, 0, &k->d, err);
+	r = snap_disk_open(k->repo->s, path, SNAP_OPEN_SEQUENTIAL, &k->d, err);
 	if (r)
 		return r;
 	k->listing = json_object();

@@ -131,7 +131,7 @@ static int open_of(const struct repo *repo, const json_t *disk, struct snap_disk
 {
 	MEM_AUTO char *path = str_fmt("%s/%s", repo->dir, js_text(disk, "file"));
 
-	return path ? snap_disk_open(repo->s, path, 0, d, err) : err_set(err, ERR_NOMEM, "%s", repo->dir);
+	return path ? snap_disk_open(repo->s, path, SNAP_OPEN_SEQUENTIAL, d, err) : err_set(err, ERR_NOMEM, "%s", repo->dir);
 }
 
 static int merge_areas(struct merging *k, json_t *disk, const json_t *older, struct err *err)

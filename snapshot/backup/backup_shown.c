@@ -190,7 +190,7 @@ static int look_at_disk(struct look *l, const json_t *disk, struct err *err)
 static int open_disk(const struct look *l, const json_t *disk, struct snap_disk **d, struct err *err)
 {
 	MEM_AUTO char *path = str_fmt("%s/%s", l->repo->dir, js_text(disk, "file"));
-	int r = path ? snap_disk_open(l->repo->s, path, l->p->damaged ? SNAP_OPEN_SALVAGE : 0, d, err) :
+	int r = path ? snap_disk_open(l->repo->s, path, l->p->damaged ? SNAP_OPEN_SALVAGE : SNAP_OPEN_SEQUENTIAL, d, err) :
 		       err_set(err, ERR_NOMEM, "verify");
 
 	if (r)

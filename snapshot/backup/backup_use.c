@@ -187,7 +187,7 @@ static int verify_disk(struct verify *v, const json_t *disk, struct err *err)
 	if (!path)
 		return err_set(err, ERR_NOMEM, "verify");
 	err_clear(&e);
-	r = snap_disk_open(v->repo->s, path, 0, &d, &e);
+	r = snap_disk_open(v->repo->s, path, SNAP_OPEN_SEQUENTIAL, &d, &e);
 	if (r) {
 		v->record = copier_is_bad_data(r) || r == -ENOENT || r == -EINVAL || r == -EOPNOTSUPP;
 		tell(v, "%s", e.msg);
@@ -333,7 +333,7 @@ static int keep_disk(struct snap_disk *d, struct snap_store *to, const char *pat
 	if (!r)                         /* the restored machine is going to write to it */
 		r = no_readers(to, path, NULL, err);
 	if (!r)
-		r = snap_disk_open(to, path, 0, &there, err);
+		r = snap_disk_open(to, path, SNAP_OPEN_SEQUENTIAL, &there, err);
 	if (r)
 		return r;
 	r = clone_verify(d, there, progress, err);
@@ -351,7 +351,7 @@ static int restore_disk(struct repo *repo, const json_t *disk, const struct snap
 	struct snap_clone_params cp = { .format = traits_format(p, disk), .adapter = *adapter ? adapter : NULL,
 					.progress = p->progress, .unchecked = true /* its checksums have been compared */ };
 	struct snap_disk *d;
-	int r = from ? snap_disk_open(repo->s, from, p->damaged ? SNAP_OPEN_SALVAGE : 0, &d, err) :
+	int r = from ? snap_disk_open(repo->s, from, p->damaged ? SNAP_OPEN_SALVAGE : SNAP_OPEN_SEQUENTIAL, &d, err) :
 		       err_set(err, ERR_NOMEM, "restore");
 
 	if (r)

@@ -69,7 +69,7 @@ int backup_writer_open(struct backup_writer *w, struct snap_store *s, const char
 	*w = (struct backup_writer){ .full = !parent };
 	if (r)
 		return r;
-	return snap_disk_open(s, path, SNAP_OPEN_WRITE, &w->disk, err);
+	return snap_disk_open(s, path, SNAP_OPEN_WRITE | SNAP_OPEN_SEQUENTIAL, &w->disk, err);
 }
 
 /* Keeps the target busy during the copy, so that the final flush is short. */

@@ -60,7 +60,7 @@ int chain_verify_link(struct snap_store *s, const char *path, struct err *err)
 int chain_verify(struct snap_store *s, const char *path, const struct progress *progress, struct err *err)
 {
 	struct snap_disk *d;
-	int r = snap_disk_open(s, path, 0, &d, err);
+	int r = snap_disk_open(s, path, SNAP_OPEN_SEQUENTIAL, &d, err);
 
 	if (r)
 		return r;

@@ -51,6 +51,7 @@ struct export_source {
 	char *path;
 	struct area_list areas;
 	struct snap_disk *disk; /* opened when it is first needed */
+	struct export_source *newest; /* whose disk shares its links with this one; NULL for itself */
 	struct snap_run run;	/* the last one that was mapped */
 };
 

@@ -52,15 +52,25 @@ static int note_damage(const struct export_source *source, int r)
 
 /* ---- creation ---- */
 
+static int open_source(struct export_source *source, struct err *err)
+{
+	struct snap_disk *chain = NULL;
+
+	if (source->disk)
+		return 0;
+	if (source->newest && open_source(source->newest, NULL) == 0)
+		chain = source->newest->disk;
+	return disk_open_within(chain, source->repo->s, source->path, SNAP_OPEN_SEQUENTIAL, &source->disk, err);
+}
+
 /* Brings source->run to @off.  A filesystem searches to the next hole however little is asked, so ask for much. */
 static int map_source(struct export_source *source, uint64_t off, uint64_t end, struct err *err)
 {
-	int r = 0;
+	int r;
 
 	if (off >= source->run.off && off < source->run.off + source->run.len)
 		return 0;
-	if (!source->disk)
-		r = snap_disk_open(source->repo->s, source->path, 0, &source->disk, err);
+	r = open_source(source, err);
 	if (r)
 		return r;
 	if (snap_disk_nlinks(source->disk) == 1)

@@ -83,6 +83,9 @@ static int load_sources(const struct plan *p, struct repo *repo, const json_t *m
 	const uint64_t since_us = builds_on ? js_num(previous, "created_us") : 0;
 	const int r = load_levels(d, repo, manifest, since_us, err);
 
+	d->changes.newest = d->level;
+	for (size_t i = 1; i < d->nlevels; i++)
+		d->level[i].newest = d->level;
 	if (r || d->changes.path || !since_us || js_num(changes, "since_us") != since_us)
 		return r;
 	return load_source(&d->changes, repo, p->params->id, d->entry, changes, err);
@@ -99,9 +102,9 @@ void export_disk_free(struct export_disk *d)
 {
 	for (size_t i = 0; d->fresh && i < d->nregions; i++)
 		export_piece_free(&d->fresh[i]);
-	for (size_t i = 0; i < d->nlevels; i++)
-		free_source(&d->level[i]);
 	free_source(&d->changes);
+	for (size_t i = d->nlevels; i-- > 0;)
+		free_source(&d->level[i]);
 	mem_free(d->fresh);
 }
 

@@ -61,6 +61,7 @@ struct ext {
 	uint32_t grain;                 /* sectors */
 	bool flat;
 	bool write;
+	bool sequential;                /* SNAP_OPEN_SEQUENTIAL */
 	/* Of a guest's disk: its mutex, which the operations that change it release during I/O.  The caller keeps other
 	 * changes out. */
 	pthread_mutex_t *yield;

@@ -8,7 +8,6 @@
 #include "common/le.h"
 #include "common/mem.h"
 
-#define TABLE_ALIGN 512u                /* in memory: parts of them are written as they are */
 #define PIECES 130u
 #define DIR_GAP_SECTORS 15u             /* unchanged ones that are rewritten to save a command */
 #define GAP_TABLES 1024u                /* that are looked for behind each other, each time */
@@ -32,7 +31,7 @@ static uint64_t table_of(const struct sparse *s, uint64_t grain)
 
 static uint8_t *entry_of(const struct sparse *s, uint64_t grain)
 {
-	return s->table[table_of(s, grain)].raw +
+	return sparse_cache_find(&s->cache, table_of(s, grain))->raw +
 	       (size_t)(grain % s->per_table) * s->fmt->entry_bytes;
 }
 
@@ -41,62 +40,52 @@ static uint8_t *entry_of(const struct sparse *s, uint64_t grain)
 /* Forget unchanged tables that weren't used lately. */
 static void make_room(struct sparse *s)
 {
-	uint64_t rounds = s->ntables * 2;
+	const uint64_t bytes = s->e.sequential ? SPARSE_TABLES_SEQUENTIAL + s->dirty_bytes : SPARSE_TABLES_MAX;
 
-	while (s->table_bytes > SPARSE_TABLES_MAX && rounds--) {
-		struct sparse_table *t = &s->table[s->hand];
-
-		s->hand = (s->hand + 1) % s->ntables;
-		if (!t->raw || t->hi > t->lo || t->is_new)
-			continue;
-		if (t->used) {
-			t->used = false;
-			continue;
-		}
-		mem_free(t->raw);
-		t->raw = NULL;
-		s->table_bytes -= sparse_table_bytes(s);
-	}
-}
-
-static void now_in_memory(struct sparse *s, struct sparse_table *t)
-{
-	s->table_bytes += sparse_table_bytes(s);
-	t->loads++;
-	if (t->listed)
-		return;
-	t->listed = true;
-	t->next = s->loaded;
-	s->loaded = t;
+	sparse_cache_trim(&s->cache, (size_t)(bytes / sparse_table_bytes(s)));
 }
 
 /* The table in memory; NULL in *out where there is none at all. */
 static int load(struct sparse *s, uint64_t i, struct sparse_table **out, struct err *err)
 {
-	struct sparse_table *t = &s->table[i];
+	struct sparse_table *t;
 	int r;
 
-	*out = s->table_off[i] ? t : NULL;
-	if (!*out)
-		return 0;
-	t->used = true;
-	if (t->raw)
+	*out = s->table_off[i] ? sparse_cache_find(&s->cache, i) : NULL;
+	if (*out)
+		(*out)->used = true;
+	if (*out || !s->table_off[i])
 		return 0;
 	make_room(s);
-	t->raw = mem_buffer(TABLE_ALIGN, sparse_table_bytes(s));
-	if (!t->raw)
+	t = sparse_table_create(i, sparse_table_bytes(s));
+	if (!t)
 		return err_set(err, ERR_NOMEM, "grain table");
 	r = sf_read(s->e.file, t->raw, sparse_table_bytes(s), s->table_off[i], err);
 	if (r) {
-		mem_free(t->raw);
-		t->raw = NULL;
+		mem_free(t);
 		err_wrap(err, "%s: grain table %llu at %llu", s->fmt->name, (unsigned long long)i,
 			 (unsigned long long)s->table_off[i]);
 		return r;
 	}
-	sparse_restore_table(s, i);
-	now_in_memory(s, t);
+	sparse_restore_table(s, t);
+	sparse_cache_add(&s->cache, t);
+	*out = t;
 	return 0;
+}
+
+/* For an index that the directory does not have.  An earlier attempt may have left the table in memory. */
+static struct sparse_table *new_table(struct sparse *s, uint64_t i)
+{
+	struct sparse_table *t = sparse_cache_find(&s->cache, i);
+
+	if (t)
+		return t;
+	t = sparse_table_create(i, sparse_table_bytes(s));
+	if (!t)
+		return NULL;
+	memset(t->raw, 0, sparse_table_bytes(s));
+	sparse_cache_add(&s->cache, t);
+	return t;
 }
 
 bool sparse_fetch_begin(struct ext *e, uint64_t sector, struct sparse_fetch *fetch)
@@ -107,22 +96,18 @@ bool sparse_fetch_begin(struct ext *e, uint64_t sector, struct sparse_fetch *fet
 	if (e->ops != &sparse_ops)
 		return false;
 	i = table_of(s, sector / e->grain);
-	*fetch = (struct sparse_fetch){ s, i, s->table_off[i], s->table[i].loads };
-	return fetch->off && !s->table[i].raw && !s->nrestored;
+	*fetch = (struct sparse_fetch){ s, i, s->table_off[i], sparse_cache_bucket(&s->cache, i)->loads };
+	return fetch->off && !sparse_cache_find(&s->cache, i) && !s->nrestored;
 }
 
-void sparse_fetch_end(const struct sparse_fetch *fetch, uint8_t *raw)
+void sparse_fetch_end(const struct sparse_fetch *fetch, struct sparse_table *table)
 {
-	struct sparse_table *t = &fetch->s->table[fetch->table];
-
-	if (t->loads != fetch->loads) {
-		mem_free(raw);
+	if (sparse_cache_bucket(&fetch->s->cache, fetch->table)->loads != fetch->loads) {
+		mem_free(table);
 		return;
 	}
 	make_room(fetch->s);
-	t->raw = raw;
-	t->used = true;
-	now_in_memory(fetch->s, t);
+	sparse_cache_add(&fetch->s->cache, table);
 }
 
 int sparse_table(struct sparse *s, uint64_t i, const uint8_t **raw, struct err *err)
@@ -137,27 +122,23 @@ int sparse_table(struct sparse *s, uint64_t i, const uint8_t **raw, struct err *
 int sparse_set_in_memory(struct sparse *s, uint64_t grain, uint64_t place, struct err *err)
 {
 	const uint64_t i = table_of(s, grain);
-	struct sparse_table *t = &s->table[i];
+	struct sparse_table *t = new_table(s, i);
 
-	if (!t->raw) {
-		t->raw = mem_aligned(TABLE_ALIGN, sparse_table_bytes(s));
-		if (!t->raw)
-			return err_set(err, ERR_NOMEM, "grain table");
-		now_in_memory(s, t);
-		t->is_new = true;       /* so it stays in memory */
-		s->table_off[i] = 1;
-		s->tables_end = max_u64(s->tables_end, i + 1);
-	}
+	if (!t)
+		return err_set(err, ERR_NOMEM, "grain table");
+	t->is_new = true;       /* so it stays in memory */
+	s->table_off[i] = 1;
+	s->tables_end = max_u64(s->tables_end, i + 1);
 	s->fmt->set(s, entry_of(s, grain), place);
 	return 0;
 }
 
-static int decode(const struct sparse *s, uint64_t grain, enum ext_kind *kind, uint64_t *place,
-		  struct err *err)
+static int decode_entry(const struct sparse *s, uint64_t grain, const uint8_t *entry, enum ext_kind *kind,
+			uint64_t *place, struct err *err)
 {
 	/* All of it that belongs to the disk is in the file. */
 	uint64_t need = min_u64(s->e.grain, s->e.sectors - grain * s->e.grain) * VMDK_SECTOR;
-	int r = s->fmt->get(s, entry_of(s, grain), kind, place, err);
+	int r = s->fmt->get(s, entry, kind, place, err);
 
 	if (!r && (*kind == EXT_DATA || *kind == EXT_PACKED) &&
 	    (*place < s->data_lo || !range_ok(*place, *kind == EXT_DATA ? need : 1, s->file_limit)))
@@ -169,12 +150,19 @@ static int decode(const struct sparse *s, uint64_t grain, enum ext_kind *kind, u
 	return r;
 }
 
+static int decode(const struct sparse *s, uint64_t grain, enum ext_kind *kind, uint64_t *place,
+		  struct err *err)
+{
+	return decode_entry(s, grain, entry_of(s, grain), kind, place, err);
+}
+
 static int sparse_find(struct ext *e, uint64_t sector, uint64_t max, struct ext_run *run,
 		       struct err *err)
 {
 	struct sparse *s = sp(e);
 	uint64_t g = sector / e->grain, in = sector % e->grain, place, next;
 	uint64_t last = (g / s->per_table + 1) * s->per_table;  /* one table at a time, if there is one */
+	const uint8_t *entry;
 	struct sparse_table *t;
 	enum ext_kind kind;
 	int r = load(s, table_of(s, g), &t, err);
@@ -192,7 +180,8 @@ static int sparse_find(struct ext *e, uint64_t sector, uint64_t max, struct ext_
 		*run = (struct ext_run){ EXT_ABSENT, min_u64(max, last * e->grain - sector), 0 };
 		return 0;
 	}
-	r = decode(s, g, &run->kind, &run->place, err);
+	entry = entry_of(s, g);
+	r = decode_entry(s, g, entry, &run->kind, &run->place, err);
 	if (r)
 		return r;
 	run->n = e->grain - in;
@@ -200,7 +189,8 @@ static int sparse_find(struct ext *e, uint64_t sector, uint64_t max, struct ext_
 	if (run->kind == EXT_DATA)
 		run->place += in * VMDK_SECTOR;
 	while (run->n < max && ++g < last && run->kind != EXT_PACKED) {
-		r = decode(s, g, &kind, &place, err);
+		entry += s->fmt->entry_bytes;
+		r = decode_entry(s, g, entry, &kind, &place, err);
 		if (r)
 			return r;
 		if (kind != run->kind || (kind == EXT_DATA && place != next))
@@ -227,19 +217,24 @@ static int begin(struct sparse *s, struct err *err)
 	return r;
 }
 
-/* From now on table @i is to be written. */
-static int mark_changed(struct sparse *s, uint64_t i, struct err *err)
+static bool must_flush(const struct sparse *s)
+{
+	return s->dirty_bytes > (s->e.sequential ? SPARSE_DIRTY_SEQUENTIAL : SPARSE_DIRTY_MAX);
+}
+
+/* From now on @t is to be written. */
+static int mark_changed(struct sparse *s, struct sparse_table *t, struct err *err)
 {
 	if (s->nchanged == s->changed_cap) {
 		size_t cap = s->changed_cap ? s->changed_cap * 2 : 64;
-		uint64_t *p = mem_realloc(s->changed, cap * sizeof(*p));
+		struct sparse_table **p = mem_realloc(s->changed, cap * sizeof(struct sparse_table *));
 
 		if (!p)
 			return err_set(err, ERR_NOMEM, "grain tables");
 		s->changed = p;
 		s->changed_cap = cap;
 	}
-	s->changed[s->nchanged++] = i;
+	s->changed[s->nchanged++] = t;
 	s->dirty_bytes += sparse_table_bytes(s);
 	return 0;
 }
@@ -252,18 +247,17 @@ static int table_for_write(struct sparse *s, uint64_t grain, struct err *err)
 	int r = load(s, i, &t, err);
 
 	if (!r && t && t->hi <= t->lo)
-		r = mark_changed(s, i, err);
+		r = mark_changed(s, t, err);
 	if (!r && t && t->hi <= t->lo) {
 		t->lo = (uint32_t)(grain % s->per_table);
 		t->hi = t->lo + 1;
 	}
 	if (r || t)
 		return r;
-	t = &s->table[i];
-	t->raw = mem_aligned(TABLE_ALIGN, sparse_table_bytes(s));
-	if (!t->raw)
+	t = new_table(s, i);
+	if (!t)
 		return err_set(err, ERR_NOMEM, "grain table");
-	r = mark_changed(s, i, err);
+	r = mark_changed(s, t, err);
 	if (!r) {
 		r = s->fmt->take_table(s, &off, err);
 		if (r) {
@@ -271,12 +265,8 @@ static int table_for_write(struct sparse *s, uint64_t grain, struct err *err)
 			s->dirty_bytes -= sparse_table_bytes(s);
 		}
 	}
-	if (r) {
-		mem_free(t->raw);
-		t->raw = NULL;
+	if (r)
 		return r;
-	}
-	now_in_memory(s, t);
 	s->table_off[i] = off;
 	s->tables_end = max_u64(s->tables_end, i + 1);
 	t->is_new = true;
@@ -288,7 +278,7 @@ static int table_for_write(struct sparse *s, uint64_t grain, struct err *err)
 /* An entry has changed, of a table that table_for_write() gave. */
 static void touch(struct sparse *s, uint64_t grain)
 {
-	struct sparse_table *t = &s->table[table_of(s, grain)];
+	struct sparse_table *t = sparse_cache_find(&s->cache, table_of(s, grain));
 	uint32_t at = (uint32_t)(grain % s->per_table);
 
 	t->lo = (uint32_t)min_u64(t->lo, at);
@@ -411,7 +401,7 @@ static int sparse_put(struct ext *e, const struct ext_piece *p, unsigned n, stru
 	if (!r)
 		r = put_grains(s, p, n, err);
 	s->leaky = s->leaky || (r && s->writing);
-	return !r && s->dirty_bytes > SPARSE_DIRTY_MAX ? sparse_flush(e, err) : r;
+	return !r && must_flush(s) ? sparse_flush(e, err) : r;
 }
 
 static int change(struct ext *e, uint64_t sector, uint64_t n, bool zero, struct err *err)
@@ -440,7 +430,7 @@ static int change(struct ext *e, uint64_t sector, uint64_t n, bool zero, struct 
 			return err_set(err, ERR_UNSUPPORTED, "%s has no entries for zeroes",
 				       s->fmt->name);
 		touch(s, g);
-		if (s->dirty_bytes > SPARSE_DIRTY_MAX)
+		if (must_flush(s))
 			r = sparse_flush(e, err);
 	}
 	return r;
@@ -479,10 +469,9 @@ static int sparse_forget(struct ext *e, uint64_t sector, uint64_t n, struct err 
 
 /* ---- flush ---- */
 
-/* What has changed of table @i, for its place in the file at @off. */
-static struct snap_piece changed_part(const struct sparse *s, uint64_t i, uint64_t off)
+/* What has changed of @t, for its place in the file at @off. */
+static struct snap_piece changed_part(const struct sparse *s, const struct sparse_table *t, uint64_t off)
 {
-	const struct sparse_table *t = &s->table[i];
 	uint64_t lo = round_down((uint64_t)t->lo * s->fmt->entry_bytes, VMDK_SECTOR);
 	uint64_t hi = min_u64(round_up((uint64_t)t->hi * s->fmt->entry_bytes, VMDK_SECTOR), sparse_table_bytes(s));
 
@@ -495,13 +484,14 @@ static unsigned list_tables(const struct sparse *s, bool new, struct snap_piece 
 	unsigned n = 0;
 
 	for (size_t k = 0; k < s->nchanged; k++) {
-		uint64_t i = s->changed[k];
+		const struct sparse_table *t = s->changed[k];
+		const uint64_t i = t->index;
 
-		if (s->table[i].is_new != new)
+		if (t->is_new != new)
 			continue;
-		p[n++] = changed_part(s, i, s->table_off[i]);
+		p[n++] = changed_part(s, t, s->table_off[i]);
 		if (s->table2_off && s->table2_off[i])
-			p[n++] = changed_part(s, i, s->table2_off[i]);
+			p[n++] = changed_part(s, t, s->table2_off[i]);
 	}
 	return n;
 }
@@ -528,9 +518,9 @@ static int write_new_tables(struct sparse *s, struct snap_piece *p, struct err *
 
 static int by_number(const void *left, const void *right)
 {
-	const uint64_t *a = left, *b = right;
+	const struct sparse_table *const *a = left, *const *b = right;
 
-	return (*a > *b) - (*a < *b);
+	return ((*a)->index > (*b)->index) - ((*a)->index < (*b)->index);
 }
 
 static void encode_dir_sector(const struct sparse *s, const uint64_t *offs, uint64_t first, uint8_t *sector)
@@ -551,9 +541,9 @@ static unsigned list_dir(struct sparse *s, uint64_t dir_off, const uint64_t *off
 
 	qsort(s->changed, s->nchanged, sizeof(*s->changed), by_number);
 	for (size_t c = 0; c < s->nchanged; c++) {
-		uint64_t first = round_down(s->changed[c], per);
+		uint64_t first = round_down(s->changed[c]->index, per);
 
-		if (!s->table[s->changed[c]].is_new || first < end)
+		if (!s->changed[c]->is_new || first < end)
 			continue;
 		if (!n || first - end > DIR_GAP_SECTORS * per) {
 			p[n++] = (struct snap_piece){ sector, 0, dir_off + first * eb };
@@ -571,7 +561,7 @@ static unsigned list_dir(struct sparse *s, uint64_t dir_off, const uint64_t *off
 static int write_changes(struct sparse *s, struct err *err)
 {
 	const size_t dir_bytes = s->nchanged * (1 + DIR_GAP_SECTORS) * VMDK_SECTOR;
-	MEM_AUTO uint8_t *dir = mem_buffer(TABLE_ALIGN, 2 * dir_bytes);
+	MEM_AUTO uint8_t *dir = mem_buffer(SPARSE_TABLE_ALIGN, 2 * dir_bytes);
 	MEM_AUTO struct snap_piece *p = mem_calloc(2 * s->nchanged, sizeof(*p));
 	unsigned n;
 	int r = 0;
@@ -607,7 +597,7 @@ static int sparse_commit(struct ext *e, struct err *err)
 	if (r)
 		return r;
 	for (size_t k = 0; k < s->nchanged; k++) {
-		struct sparse_table *t = &s->table[s->changed[k]];
+		struct sparse_table *t = s->changed[k];
 
 		t->lo = t->hi = 0;
 		t->is_new = false;

@@ -18,9 +18,13 @@
 #define LUNETTE_SNAPSHOT_SPARSE_H
 
 #include "snapshot/vmdk/ext.h"
+#include "snapshot/vmdk/sparse_cache.h"
 
 #define SPARSE_DIRTY_MAX ((uint64_t)32 << 20)   /* bytes of changed tables; then they are written */
 #define SPARSE_TABLES_MAX ((uint64_t)64 << 20)  /* bytes of tables kept in memory */
+/* The same with ext.sequential. */
+#define SPARSE_DIRTY_SEQUENTIAL ((uint64_t)4 << 20)
+#define SPARSE_TABLES_SEQUENTIAL ((uint64_t)256 << 10)
 
 #define SPARSE_MAP_PIECES 2u
 #define SPARSE_ALIGN 8u                         /* sectors: what devices write as a whole */
@@ -66,16 +70,6 @@ struct sparse_fmt {
 	void (*fini)(struct sparse *s);
 };
 
-struct sparse_table {
-	uint8_t *raw;                   /* NULL: not in memory */
-	struct sparse_table *next;      /* that has been */
-	uint32_t lo, hi;                /* changed entries [lo, hi) */
-	bool is_new;                    /* the directory doesn't have it yet */
-	bool used;                      /* lately */
-	bool listed;                    /* it has been in memory */
-	uint32_t loads;                 /* how often */
-};
-
 struct sparse {
 	struct ext e;
 	const struct sparse_fmt *fmt;
@@ -86,8 +80,7 @@ struct sparse {
 	uint64_t dir2_off;              /* KDMV: redundant directory; 0: none */
 	uint64_t *table_off;            /* bytes of the file; 0: none */
 	uint64_t *table2_off;           /* redundant ones; NULL: none */
-	struct sparse_table *table;     /* of a large disk: what isn't used isn't touched */
-	struct sparse_table *loaded;
+	struct sparse_cache cache;
 	uint64_t data_lo;               /* grains lie in [data_lo, free) */
 	uint64_t free;                  /* bytes of the file: next to hand out */
 	uint64_t settled;               /* what was handed out in front of it has its entry */
@@ -96,8 +89,8 @@ struct sparse {
 	uint64_t sure;                  /* every place handed out in front of it has a durable entry, or was swept */
 	uint64_t strict_from;           /* in front of it, a writer that does not sweep may have leaked places */
 	uint8_t *lost_tables;           /* salvage: a bit for each invalid directory entry; NULL */
-	uint64_t dirty_bytes, table_bytes, hand;
-	uint64_t *changed;              /* tables that are to be written */
+	uint64_t dirty_bytes;
+	struct sparse_table **changed;  /* tables that are to be written */
 	size_t nchanged, changed_cap;
 	bool writing;                   /* begin_write() has been done */
 	bool dirty;                     /* something since the last flush */
@@ -119,8 +112,8 @@ int sparse_table(struct sparse *s, uint64_t i, const uint8_t **raw, struct err *
 /* Salvage: notes an entry that is lost.  It appears in the tables after sparse_restore_apply(). */
 int sparse_restore_add(struct sparse *s, uint64_t grain, uint64_t place, struct err *err);
 void sparse_restore_apply(struct sparse *s);
-/* Puts those entries into table @i, which has just been read. */
-void sparse_restore_table(struct sparse *s, uint64_t i);
+/* Puts those entries into @table, which has just been read. */
+void sparse_restore_table(struct sparse *s, struct sparse_table *table);
 /* A table that is being read without the disk's mutex. */
 struct sparse_fetch {
 	struct sparse *s;
@@ -129,8 +122,8 @@ struct sparse_fetch {
 };
 /* False: @e, of any type, need not read a table for @sector. */
 bool sparse_fetch_begin(struct ext *e, uint64_t sector, struct sparse_fetch *fetch);
-/* Takes @raw over.  It is dropped if the table was loaded in between, and so may have changed. */
-void sparse_fetch_end(const struct sparse_fetch *fetch, uint8_t *raw);
+/* Takes @table over.  It is dropped if the table may have been loaded in between, and changed. */
+void sparse_fetch_end(const struct sparse_fetch *fetch, struct sparse_table *table);
 /* For a file without a directory (dir_off 0), which is only read. */
 int sparse_set_in_memory(struct sparse *s, uint64_t grain, uint64_t place, struct err *err);
 /* Whether grains from @sector on can become zeroes without new space.  Shortens *@n to the sectors for which that holds. */

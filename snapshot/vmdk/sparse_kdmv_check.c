@@ -15,10 +15,11 @@ static int compare_table(struct sparse_scan *k, uint64_t t, uint64_t off2, uint8
 {
 	struct sparse *s = k->s;
 	const uint64_t first = t * s->per_table, n = min_u64(s->per_table, div_up(s->e.sectors, s->e.grain) - first);
+	const struct sparse_table *cached = sparse_cache_find(&s->cache, t);
 	const uint8_t *raw;
 	int r;
 
-	if ((!off2 && !s->table_off[t]) || s->table[t].hi > s->table[t].lo)
+	if ((!off2 && !s->table_off[t]) || (cached && cached->hi > cached->lo))
 		return 0;
 	r = sparse_table(s, t, &raw, err);
 	if (r)

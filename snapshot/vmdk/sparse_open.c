@@ -92,9 +92,8 @@ int sparse_init(struct sparse *s, struct err *err)
 			       "file has %llu", s->fmt->name, (unsigned long long)s->dir_off,
 			       (unsigned long long)dir_bytes, (unsigned long long)size);
 	s->table_off = mem_calloc((size_t)s->ntables, sizeof(*s->table_off));
-	s->table = mem_calloc((size_t)s->ntables, sizeof(*s->table));
 	s->lost_tables = s->salvage ? mem_calloc((size_t)s->ntables / 8 + 1, 1) : NULL;
-	if (!s->table_off || !s->table || (s->salvage && !s->lost_tables))
+	if (!s->table_off || !sparse_cache_init(&s->cache, s->ntables) || (s->salvage && !s->lost_tables))
 		return err_set(err, ERR_NOMEM, "grain directory");
 	if (s->dir_off)
 		r = read_dir(s, s->dir_off, s->table_off, err);
@@ -111,9 +110,7 @@ void sparse_fini(struct sparse *s)
 {
 	if (s->fmt->fini)
 		s->fmt->fini(s);
-	for (struct sparse_table *t = s->loaded; t; t = t->next)
-		mem_free(t->raw);
-	mem_free(s->table);
+	sparse_cache_fini(&s->cache);
 	mem_free(s->table_off);
 	mem_free(s->table2_off);
 	mem_free(s->lost_tables);

@@ -19,8 +19,9 @@ int sparse_restore_add(struct sparse *s, uint64_t grain, uint64_t place, struct 
 	return 0;
 }
 
-void sparse_restore_table(struct sparse *s, uint64_t i)
+void sparse_restore_table(struct sparse *s, struct sparse_table *table)
 {
+	const uint64_t i = table->index;
 	size_t low = 0, high = s->napplied;
 
 	while (low < high) {
@@ -34,7 +35,7 @@ void sparse_restore_table(struct sparse *s, uint64_t i)
 	for (; low < s->napplied && s->restored[low].grain / s->per_table == i; low++) {
 		const struct sparse_restored *entry = &s->restored[low];
 
-		s->fmt->set(s, s->table[i].raw + entry->grain % s->per_table * s->fmt->entry_bytes, entry->place);
+		s->fmt->set(s, table->raw + entry->grain % s->per_table * s->fmt->entry_bytes, entry->place);
 	}
 }
 
@@ -54,7 +55,6 @@ void sparse_restore_apply(struct sparse *s)
 		return;
 	qsort(s->restored, s->nrestored, sizeof(*s->restored), by_grain);
 	s->napplied = s->nrestored;
-	for (uint64_t i = 0; i < s->tables_end; i++)
-		if (s->table[i].raw)
-			sparse_restore_table(s, i);
+	for (struct sparse_table *table = s->cache.oldest; table; table = table->next_in_queue)
+		sparse_restore_table(s, table);
 }

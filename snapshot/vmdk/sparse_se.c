@@ -91,19 +91,17 @@ static bool set_zero(const struct sparse *s, uint8_t *e)
 /* Slots that entries own, in a bitmap. */
 static int find_owners(struct sparse *s, uint8_t *bits, struct err *err)
 {
-	struct ext_run run;
-
 	for (uint64_t i = 0; i < s->tables_end; i++) {
+		const uint8_t *raw;
 		int r;
 
 		if (!s->table_off[i])
 			continue;
-		/* brings the table into memory */
-		r = s->e.ops->find(&s->e, i * SE_PER_TABLE * SE_GRAIN, 1, &run, err);
+		r = sparse_table(s, i, &raw, err);
 		if (r)
 			return r;
 		for (unsigned k = 0; k < SE_PER_TABLE; k++) {
-			uint64_t v = le64_at(s->table[i].raw + k * 8), slot = se_slot_of(v);
+			uint64_t v = le64_at(raw + k * 8), slot = se_slot_of(v);
 
 			if ((v >> 60 == 1 || v >> 60 == 3) && slot < s->priv[SE_SLOTS])
 				bits[slot / 8] |= (uint8_t)(1u << slot % 8);
@@ -186,7 +184,7 @@ static uint64_t table_number(const struct sparse *s, uint64_t grain)
 static int still_owns(struct sparse *s, uint64_t grain, const uint8_t *e, bool *yes, struct err *err)
 {
 	uint64_t slot = se_slot_of(le64_at(e));
-	const uint8_t *raw = s->table[grain / SE_PER_TABLE].raw;
+	const uint8_t *raw = e - grain % SE_PER_TABLE * 8;
 
 	*yes = false;
 	if (slot >= s->priv[SE_SLOTS] || se_slot_place(s, slot) + SE_GRAIN_BYTES > s->settled)

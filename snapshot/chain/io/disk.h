@@ -77,6 +77,7 @@ int desc_store(struct snap_store *s, const char *path, const struct vmdk_desc *d
 #define MAP_REGION 4096u                /* sectors that are looked up together */
 #define MAP_CHUNK 512u                  /* regions in a chunk of pointers */
 #define MAP_BYTES_MAX ((uint64_t)64 << 20)
+#define MAP_BYTES_SEQUENTIAL ((uint64_t)1 << 20)
 
 struct map_region {
 	bool used;
@@ -106,6 +107,7 @@ struct snap_disk {
 	_Atomic uint64_t sectors;       /* changed with swap */
 	bool write, alone;
 	bool quiet;                     /* what is written is a copy: no new content id, no marks */
+	bool sequential;                /* SNAP_OPEN_SEQUENTIAL */
 	bool view;                      /* of links that are another disk's, as is mtx */
 	pthread_rwlock_t swap;
 	pthread_mutex_t *mtx, mtx_own;
@@ -193,6 +195,9 @@ int job_write(struct snap_disk *d, const void *buf, uint64_t sector, uint64_t n,
  * ids and marks alone. */
 int disk_view(struct snap_disk *d, unsigned first, unsigned n, bool write, struct snap_disk **out,
 	      struct err *err);
+/* Opens @path for reading: as a view if it is a link of @chain (may be NULL), which must lie in the same directory. */
+int disk_open_within(struct snap_disk *chain, struct snap_store *s, const char *path, unsigned flags,
+		     struct snap_disk **out, struct err *err);
 struct snap_disk *disk_new(struct snap_store *s);
 
 /* A disk of one extent without a descriptor, to read.  @f is taken over in any case. */

@@ -6,6 +6,7 @@
 
 #include "common/log.h"
 #include "common/mem.h"
+#include "common/str.h"
 #include "snapshot/chain/manage.h"
 
 static void reverse(struct snap_disk *d)
@@ -50,6 +51,7 @@ static int open_links(struct snap_disk *d, const char *path, unsigned flags, uns
 	MEM_AUTO char *at = mem_strdup(path);
 	int r;
 
+	d->sequential = flags & SNAP_OPEN_SEQUENTIAL;
 	d->returns_read_errors = flags & SNAP_OPEN_READ_ERRORS;
 	for (;;) {
 		struct link *l;
@@ -72,6 +74,8 @@ static int open_links(struct snap_disk *d, const char *path, unsigned flags, uns
 		if (r)
 			return r;
 		d->link[d->n++] = l;
+		for (size_t i = 0; d->sequential && i < l->n; i++)
+			l->ext[i]->sequential = true;
 		if (d->n == 1 && !(flags & (SNAP_OPEN_ALONE | SNAP_OPEN_PART)))
 			r = fold_check_whole(l->path, &l->desc, err);
 		if (!r && d->n > 1)
@@ -186,7 +190,7 @@ int snap_disk_open(struct snap_store *s, const char *path, unsigned flags, struc
 
 int disk_open_upper(struct snap_store *s, const char *path, unsigned n, struct snap_disk **d, struct err *err)
 {
-	return open_some(s, path, SNAP_OPEN_ALONE, n, d, err);
+	return open_some(s, path, SNAP_OPEN_ALONE | SNAP_OPEN_SEQUENTIAL, n, d, err);
 }
 
 int snap_disk_close(struct snap_disk *d, struct err *err)
@@ -225,6 +229,7 @@ int disk_view(struct snap_disk *d, unsigned first, unsigned n, bool write, struc
 	memcpy(v->link, d->link + first, n * sizeof(v->link[0]));
 	v->n = n;
 	v->view = v->quiet = true;
+	v->sequential = d->sequential;
 	v->alone = first > 0;
 	v->write = write;
 	v->mtx = d->mtx;
@@ -232,6 +237,15 @@ int disk_view(struct snap_disk *d, unsigned first, unsigned n, bool write, struc
 	map_init(v);
 	*out = v;
 	return 0;
+}
+
+int disk_open_within(struct snap_disk *chain, struct snap_store *s, const char *path, unsigned flags,
+		     struct snap_disk **out, struct err *err)
+{
+	for (unsigned i = 0; chain && i < chain->n; i++)
+		if (strcmp(path_basename(chain->link[i]->path), path_basename(path)) == 0)
+			return disk_view(chain, 0, i + 1, false, out, err);
+	return snap_disk_open(s, path, flags, out, err);
 }
 
 int snap_disk_read_bytes(struct snap_store *s, const char *path, uint64_t *bytes, struct err *err)

@@ -41,14 +41,14 @@ static int load_table(void *ctx, size_t i, struct err *err)
 	const struct tables *t = ctx;
 	const struct sparse_fetch *fetch = &t->fetch[i];
 	const size_t bytes = sparse_table_bytes(fetch->s);
-	uint8_t *raw = mem_buffer(VMDK_SECTOR, bytes);
+	struct sparse_table *table = sparse_table_create(fetch->table, bytes);
 
-	if (!raw || sf_read(fetch->s->e.file, raw, bytes, fetch->off, err)) {
-		mem_free(raw);
+	if (!table || sf_read(fetch->s->e.file, table->raw, bytes, fetch->off, err)) {
+		mem_free(table);
 		return 0;
 	}
 	pthread_mutex_lock(t->d->mtx);
-	sparse_fetch_end(fetch, raw);
+	sparse_fetch_end(fetch, table);
 	pthread_mutex_unlock(t->d->mtx);
 	return 0;
 }

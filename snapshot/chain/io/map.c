@@ -28,17 +28,22 @@ static size_t region_bytes(const struct map *m)
 	return sizeof(struct map_region) + per_region(m) * sizeof(uint64_t);
 }
 
-void map_fini(struct snap_disk *d)
+static void forget_all(struct map *m)
 {
-	struct map *m = &d->map;
-
 	for (uint64_t i = 0; m->chunk && i < m->nchunks; i++) {
 		for (unsigned k = 0; m->chunk[i] && k < MAP_CHUNK; k++)
 			mem_free(m->chunk[i]->r[k]);
 		mem_free(m->chunk[i]);
 	}
 	mem_free(m->chunk);
-	memset(m, 0, sizeof(*m));
+	m->chunk = NULL;
+	m->bytes = 0;
+}
+
+void map_fini(struct snap_disk *d)
+{
+	forget_all(&d->map);
+	memset(&d->map, 0, sizeof(d->map));
 }
 
 void map_init(struct snap_disk *d)
@@ -132,6 +137,8 @@ static int load(struct snap_disk *d, uint64_t sector, struct map_region **out, s
 	*out = loaded(m, sector);
 	if (*out)
 		return 0;
+	if (d->sequential && m->bytes > MAP_BYTES_SEQUENTIAL)
+		forget_all(m);
 	make_room(m);
 	if (!m->chunk)
 		m->chunk = mem_calloc((size_t)m->nchunks, sizeof(struct map_chunk *));
