@@ -30,6 +30,9 @@ export interface Job {
   require_quiesce?: boolean;
   offsite?: string;
   boot_test_days?: number;
+  boot_test_agent?: boolean;
+  compare?: boolean;
+  time_zone?: string;
   stall_timeout?: number;
   rate?: number;
   state?: string;
@@ -111,8 +114,9 @@ function editJob(inventory: Inventory, job?: Job): void {
         <div class="fields">
           {!job && <Text label="Name" name="name" />}
           <Text label="Schedule" name="schedule" value={job?.schedule ?? "02:00"} />
+          <Text label="Time zone" name="time_zone" value={job?.time_zone} hint="the host's" optional />
         </div>
-        <small>For example “02:00”, “mon-fri 12:00,22:00”, “every 4h” or “manual”, in the host's time zone.</small>
+        <small>For example “02:00”, “mon-fri 12:00,22:00”, “every 4h” or “manual”.</small>
         <TargetField value={job?.target} />
         <Selection inventory={inventory} job={job} />
         <div class="fields four">
@@ -146,6 +150,8 @@ function editJob(inventory: Inventory, job?: Job): void {
           <Count label="Stall timeout (seconds)" name="stall_timeout" value={job?.stall_timeout ?? 300} />
         </div>
         <Check label="Fail for a guest that is not quiesced" name="require_quiesce" checked={job?.require_quiesce} />
+        <Check label="A boot test needs the Tools or the agent" name="boot_test_agent" checked={job?.boot_test_agent} />
+        <Check label="Compare disks with their backups over 30 days" name="compare" checked={job?.compare ?? true} />
         <Check label="Also prune the backups of an earlier job" name="prune_inherited" checked={job?.prune_inherited} />
         <Check label="Run on this schedule" name="enabled" checked={job?.enabled ?? true} />
       </>
@@ -161,6 +167,9 @@ function editJob(inventory: Inventory, job?: Job): void {
       offsite,
       require_quiesce,
       prune_inherited,
+      boot_test_agent,
+      compare,
+      time_zone,
       ...values
     }) =>
       run(job ? "backup.job.set" : "backup.job.add", {
@@ -169,6 +178,9 @@ function editJob(inventory: Inventory, job?: Job): void {
         keep_deleted: 0,
         boot_test_days: 0,
         ...(!!prune_inherited !== !!job?.prune_inherited && { prune_inherited: !!prune_inherited }),
+        ...(!!boot_test_agent !== !!job?.boot_test_agent && { boot_test_agent: !!boot_test_agent }),
+        ...(!!compare !== (job?.compare ?? true) && { compare: !!compare }),
+        ...(time_zone !== (job?.time_zone ?? "") && { time_zone }),
         ...filled(values, ...NUMBERS),
         ...(target !== job?.target && { target }),
         vms: scope === "all" ? ["*"] : [...chosen(vms), ...names(patterns)],
@@ -200,8 +212,19 @@ function Limits() {
   return limits ? <Action run={edit}>Parallel backups</Action> : null;
 }
 
+function takeOver({ name }: Job): void {
+  const consequence = "The job continues the backups of another site. If that site still exists, its job then fails.";
+  confirmRun("Take over", name, consequence, "backup.job.take-over", { name });
+}
+
+function EndRehearsal() {
+  const consequence = "This becomes an ordinary site, whose jobs can run. The VMs keep what was written to them.";
+  const end = () => confirmRun("End", "the rehearsal", consequence, "backup.site.end-rehearsal", {});
+  return <Action run={end}>End the rehearsal</Action>;
+}
+
 function Jobs({ inventory }: { inventory: Inventory }) {
-  const query = useQuery<{ jobs: Job[] }>("backup.job.list", {}, 30_000);
+  const query = useQuery<{ jobs: Job[]; rehearsal?: boolean }>("backup.job.list", {}, 30_000);
   const remove = ({ name }: Job) =>
     confirmRun(
       "Remove",
@@ -211,7 +234,7 @@ function Jobs({ inventory }: { inventory: Inventory }) {
       { name },
     );
   return (
-    <Card title="Jobs" actions={<Limits />}>
+    <Card title="Jobs" actions={query.data?.rehearsal ? <EndRehearsal /> : <Limits />}>
       <Loaded query={query}>
         {({ jobs }) => (
           <Table
@@ -246,6 +269,7 @@ function Jobs({ inventory }: { inventory: Inventory }) {
                   Run now
                 </Action>
                 <Action run={() => editJob(inventory, j)}>Edit</Action>
+                {j.state !== "done" && <Action run={() => takeOver(j)}>Take over</Action>}
                 <Action kind="danger" run={() => remove(j)}>
                   Remove
                 </Action>

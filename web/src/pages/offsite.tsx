@@ -28,6 +28,7 @@ interface Repository extends Partial<Record<(typeof RULES)[number][0], number>> 
   region?: string;
   rate?: number;
   timeout?: number;
+  verify?: boolean;
 }
 interface Copy {
   id: string;
@@ -78,14 +79,16 @@ function Settings({ old }: { old?: Repository }) {
         ))}
         <Count label="Upload limit (MiB/s; 0: none)" name="rate" value={rateOf(old)} min={0} />
         <Count label="Timeout without progress (seconds)" name="timeout" value={old?.timeout ?? 300} />
+        <Check label="Download and check all data over 30 days" name="verify" checked={old?.verify ?? true} />
       </details>
     </>
   );
 }
 
-async function save({ again, rate, ...values }: Values, old?: Repository): Promise<unknown> {
+async function save({ again, rate, verify, ...values }: Values, old?: Repository): Promise<unknown> {
   const args = filled({ ...values, url: values.url.trim() }, "timeout", ...RULES.map(([key]) => key));
   if (Number(rate) !== rateOf(old)) args.rate = Number(rate) * MIB;
+  if (!!verify !== (old?.verify ?? true)) Object.assign(args, { verify: !!verify });
   if (!old && again !== values.password) throw new Error("The passwords differ.");
   if (old?.user && !values.user) Object.assign(args, { user: "", secret: "" });
   if (old?.region && !values.region) args.region = "";
@@ -138,13 +141,20 @@ function fetchCopies(name: string, copy?: Copy): void {
         </p>
         <TargetField />
         {!copy && <Check label="Also the older backups" name="all" />}
+        {!copy && <Text label="Copies up to (UTC)" name="at" hint="YYYY-MM-DD HH:MM" optional />}
+        <Check label="Take what is readable of damaged copies" name="salvage" />
         <small>The backups appear under Restore if the directory is listed under Targets.</small>
       </>
     ),
     submit: (values) =>
-      run("backup.offsite.fetch", { name, dir: values.target, all: "all" in values, ids: copy && [copy.id] }).then(() =>
-        notify("The copies were fetched.", "success"),
-      ),
+      run("backup.offsite.fetch", {
+        name,
+        dir: values.target,
+        all: "all" in values,
+        at: values.at || undefined,
+        salvage: "salvage" in values,
+        ids: copy && [copy.id],
+      }).then(() => notify("The copies were fetched.", "success")),
   });
 }
 

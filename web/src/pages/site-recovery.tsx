@@ -69,7 +69,7 @@ function showResult(report: Report): void {
         <p>
           {report.errors
             ? "Correct the failed items, and recover again."
-            : "Next, power on the VMs and enable the backup jobs."}
+            : "Next, power on the VMs. Unless this is a rehearsal, let the backup jobs take over, and enable them."}
         </p>
         <Items {...report} />
       </>
@@ -88,14 +88,16 @@ async function showPlan(args: object): Promise<void> {
 }
 
 function argumentsOf(config: Config, values: Values): object {
-  const { password, address, dir, vms, bridges, no_secrets } = values;
+  const { password, address, dir, vms, bridges, no_secrets, rehearsal, allow_older, at } = values;
   return {
     config: config.config,
-    ...filled({ password, address, dir }),
+    ...filled({ password, address, dir, at }),
     ...(vms && { vms: names(vms) }),
     map_datastore: config.datastores.flatMap((old, i) => (values[`map${i}`] ? `${old}=${values[`map${i}`]}` : [])),
     map_bridge: names(bridges),
     no_secrets: !!no_secrets,
+    rehearsal: !!rehearsal,
+    allow_older: !!allow_older,
     no_cluster: address === "",
   };
 }
@@ -123,6 +125,9 @@ function choose(inventory: Inventory, target: Target, config: Config): void {
           <Text label="Only these VMs" name="vms" hint="all" optional />
           <Text label="Other bridges" name="bridges" hint="br0=br1" optional />
         </div>
+        <Text label="Backups up to (UTC)" name="at" hint="YYYY-MM-DD HH:MM" optional />
+        <Check label="Take an older backup where the expected one is lost" name="allow_older" />
+        <Check label="Rehearsal: change nothing that the real site uses" name="rehearsal" />
         {config.clustered && !inventory.cluster?.clustered && <Address optional />}
         {config.secrets && (
           <>
