@@ -122,6 +122,20 @@ static int lock_directory(const char *dir, struct hv_lock **lock, struct err *er
 	return err_set(err, ERR_BUSY, "another run is saving the configuration; try again");
 }
 
+/* Before its takeover, a recovered job must not make the recovery of the real site ambiguous. */
+static int check_writer(const struct backup_job *job, const char *dir, struct err *err)
+{
+	json_auto_t *files = job->cloned ? list_directory(dir) : NULL;
+	struct file_name name;
+	json_t *file;
+	size_t i;
+
+	json_array_foreach(files, i, file)
+		if (parse_name(json_string_value(file), &name) && !str_equal(name.site, job->site))
+			return backup_check_writer(job, NULL, 0, "the saved configurations", err);
+	return 0;
+}
+
 static int op_write(struct vm_call *c)
 {
 	const struct backup_job job = backup_job_given(c);
@@ -135,6 +149,8 @@ static int op_write(struct vm_call *c)
 		r = vm_make_private_dir(path_format(dir, "%s/" BACKUP_SITE_DIRECTORY, parent), c->err);
 	if (!r)
 		r = hv_sync_parent(dir, c->err);
+	if (!r)
+		r = check_writer(&job, dir, c->err);
 	if (!r)
 		r = lock_directory(dir, &lock, c->err);
 	if (r)

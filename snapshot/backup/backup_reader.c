@@ -52,7 +52,8 @@ static int add_levels(struct snap_backup_reader *b, uint32_t id, const char *key
 	l->id = id;
 	l->created_us = js_num(manifest, "created_us");
 	path = str_fmt("%s/%s", b->dir, js_text(disk, "file"));
-	r = path ? disk_open_within(b->level[0].disk, b->repo.s, path, 0, &l->disk, err) : err_set(err, ERR_NOMEM, "%s", b->dir);
+	r = path ? disk_open_within(b->level[0].disk, b->repo.s, path, 0, &l->disk, err)
+		 : err_set(err, ERR_NOMEM, "%s", b->dir);
 	if (!r)
 		r = area_list_open(&l->areas, &b->repo, disk, js_num(disk, "bytes"), err);
 	l->verified = bitmap_create(l->areas.count);

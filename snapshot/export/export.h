@@ -50,9 +50,9 @@ struct export_source {
 	uint32_t id;
 	char *path;
 	struct area_list areas;
-	struct snap_disk *disk; /* opened when it is first needed */
+	struct snap_disk *disk;	      /* opened when it is first needed */
 	struct export_source *newest; /* whose disk shares its links with this one; NULL for itself */
-	struct snap_run run;	/* the last one that was mapped */
+	struct snap_run run;	      /* the last one that was mapped */
 };
 
 /* A line of a piece's index: data or zeroes.  The last part of an area has the checksum of the whole area. */

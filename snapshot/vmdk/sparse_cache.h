@@ -17,8 +17,8 @@ struct sparse_table {
 	uint8_t *raw;
 	struct sparse_table *next_in_bucket, *next_in_queue;
 	uint32_t lo, hi; /* changed entries [lo, hi) */
-	bool is_new; /* the directory does not have it yet */
-	bool used; /* since it was queued */
+	bool is_new;	 /* the directory does not have it yet */
+	bool used;	 /* since it was queued */
 };
 
 struct sparse_bucket {

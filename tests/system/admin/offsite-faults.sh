@@ -46,7 +46,7 @@ fetches_newest()
 
 serve_rest 8000
 start_site 24
-hv backup offsite add vault rest:http://127.0.0.1:8000/site --password-file "$T/password" --rate 64K
+add_quick_repository vault --rate 64K
 refused 1 'has no copies' hv backup offsite fetch vault "$T/fetched"
 
 echo "== twice at once, and killed halfway"
@@ -151,7 +151,7 @@ fetches_newest 7
 echo "== the job sends by itself, from a new target that numbers its backups from 1"
 hv backup job set nightly --target "$T/new"
 hv backup job set nightly --offsite vault
-refused 3 'change the job first' hv backup offsite remove vault
+refused 3 'change or remove that first' hv backup offsite remove vault
 night 17
 ids=$(hv backup offsite copies vault --json | jq -r '[.copies[] | select(.vm).id][-2:] | join(",")')
 expect '[.backups[].backup | split("/")[2]] == ["7", "8"]' backup offsite fetch vault "$T/third" --ids "$ids"

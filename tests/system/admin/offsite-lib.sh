@@ -30,6 +30,13 @@ serve_rest()
 	await listens "$1"
 }
 
+# add_quick_repository NAME [OPTION...]: $T/remote/site, served on port 8000.
+add_quick_repository()
+{
+	"$SRC/tests/lib/quick-repository" "$T/remote/site" >"$T/password"
+	hv backup offsite add "$1" rest:http://127.0.0.1:8000/site --password-file "$T/password" "${@:2}"
+}
+
 # start_site MIB [JOB-OPTION...]: the VM db with that much data, which $T/db.img mirrors, and the job nightly.
 start_site()
 {

@@ -11,7 +11,8 @@ start_site 32 --keep 1
 
 refused 1 'S3 needs the access key' hv backup offsite add s3 s3:http://127.0.0.1:9/b --password-file "$T/password"
 refused 1 'separately' hv backup offsite add vault rest:http://me:hidden@127.0.0.1:8000/ --password-file "$T/password"
-expect .created backup offsite add vault $URL --password-file "$T/password"
+expect .created backup offsite add new $URL-new --password-file "$T/password"
+add_quick_repository vault
 refused 1 'wrong password' hv backup offsite add again $URL --password-file - <<<'another password'
 
 echo "== the first copy skips the holes"

@@ -37,8 +37,8 @@ step "a site with an off-site copy"
 echo "admin:admin:$(openssl passwd -6 secret)" >"$LAB/users"
 LAB_OPTIONS=(--users "$LAB/users")
 lab_cluster 2
-for name in cloud target olga wrong; do echo "password of $name" >"$LAB/$name.txt"; done
-mkdir "$LAB/remote"
+for name in target olga wrong; do echo "password of $name" >"$LAB/$name.txt"; done
+"$SRC/tests/lib/quick-repository" "$LAB/remote/site" >"$LAB/cloud.txt"
 on 0 ip address add 192.0.2.254/24 dev mgmt
 on 0 setsid -f rclone --config /dev/null serve restic --addr 192.0.2.254:8000 "$LAB/remote" \
 	</dev/null >"$LAB/rclone.log" 2>&1

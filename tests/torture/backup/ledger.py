@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Callable, Optional
+from zoneinfo import ZoneInfo
 
 from lab import Violation
 
@@ -40,6 +41,8 @@ class Job:
     keep: int
     weekly: int
     monthly: int
+    daily: int = 0
+    zone: Optional[ZoneInfo] = None  # otherwise that of the hosts
     backups: dict[str, Backup] = field(default_factory=dict)
 
     def of(self, vm: Vm) -> list[Backup]:
@@ -50,9 +53,10 @@ class Job:
         inherited = [b for b in backups if b.inherited]
         if vm.deleted and now - vm.deleted >= KEEP_DELETED:
             return inherited
+        days = newest_of_periods(backups, self.daily, lambda time: time.isocalendar())
         weeks = newest_of_periods(backups, self.weekly, lambda time: time.isocalendar()[:2])
         months = newest_of_periods(backups, self.monthly, lambda time: (time.year, time.month))
-        return inherited + backups[-self.keep:] + weeks + months
+        return inherited + backups[-self.keep:] + days + weeks + months
 
     def compare(self, rows: list[dict], vms: list[Vm], now: datetime, misdated: bool) -> None:
         """Takes the output of "hv backup list".  No disk has changed since the new backups were begun."""

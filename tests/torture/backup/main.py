@@ -4,6 +4,7 @@ import os
 import sys
 from datetime import timedelta
 
+import sites
 import weeks
 from lab import Lab, Violation
 from ledger import KEEP_DELETED
@@ -16,10 +17,11 @@ CALM_WEEKS = 9  # after these, retention trusts the clock again
 
 def plan(w: World) -> list:
     if kinds := os.environ.get("LUNETTE_TORTURE_KINDS"):
-        return [getattr(weeks, kind) for kind in kinds.split()]
+        return [getattr(weeks, kind, None) or getattr(sites, kind) for kind in kinds.split()]
     if not SLOW:
-        return [weeks.copy, weeks.rename, weeks.deletion, weeks.wrong_clock, weeks.cancelled_hang, weeks.damage]
-    year = weeks.FAULTS + weeks.CHANGES + w.rnd.choices(weeks.CHANGES, k=7) + [weeks.ordinary] * 10
+        return [weeks.copy, weeks.rename, weeks.deletion, weeks.wrong_clock, weeks.cancelled_hang, weeks.damage,
+                sites.rehearsal]
+    year = weeks.FAULTS + weeks.CHANGES + sites.WEEKS + w.rnd.choices(weeks.CHANGES, k=5)
     w.rnd.shuffle(year)
     return year + [weeks.ordinary] * CALM_WEEKS
 
@@ -38,7 +40,7 @@ def check_pruned(w: World) -> None:
 
 
 def restore_elsewhere(w: World) -> int:
-    w.lab.do("replace_site")
+    w.lab.do("discard 1; install_alone 1")
     restored = 0
     for job in w.jobs:
         w.hv("backup", "target", "add", job.name, job.target)
@@ -52,18 +54,18 @@ def simulate(w: World) -> str:
     w.advance(0)
     w.create()
     w.create()
-    for job in w.jobs:
-        w.add_job(job)
+    w.add_jobs()
     w.finish_jobs()
     for week in plan(w):
         w.lab.note(f"{w.now:%F} {week.__name__}")
         week(w)
-    if SLOW and (w.now - START).days < 364:  # the shortest plan has 51 weeks
+    while SLOW and (w.now - START).days < 364:
         weeks.ordinary(w)
     days = (w.now - START).days
     if days >= 364:
         check_pruned(w)
         weeks.expect_no_alarms(w)
+    sites.lose_site(w)
     taken = sum(len(job.backups) for job in w.jobs)
     return f"{days} days, {len(w.all_vms)} VMs, {taken} backups, {restore_elsewhere(w)} kept and checked"
 

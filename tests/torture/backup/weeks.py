@@ -4,6 +4,7 @@ import os
 import shutil
 from datetime import timedelta
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 from lab import Violation
 from ledger import KEEP_DELETED, Vm
@@ -68,8 +69,8 @@ def new_job(w: World) -> None:
 
 def time_zone(w: World) -> None:
     w.next_sunday()
-    zone = w.rnd.choice(["Pacific/Honolulu", "Europe/Berlin", "Pacific/Auckland"])
-    shutil.copyfile(f"/usr/share/zoneinfo/{zone}", w.dir / "localtime")
+    w.zone = ZoneInfo(w.rnd.choice(["Pacific/Honolulu", "Europe/Berlin", "Pacific/Auckland"]))
+    shutil.copyfile(f"/usr/share/zoneinfo/{w.zone}", w.dir / "localtime")
     w.finish_jobs()
 
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A site with two jobs, as its administrator sees it."""
+"""A site with three jobs, as its administrator sees it."""
 import json
 import os
 import random
@@ -7,7 +7,8 @@ import struct
 import time
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
-from typing import Any, Callable
+from typing import Any, Callable, Optional
+from zoneinfo import ZoneInfo
 
 from lab import COMMAND_LIMIT, Lab, Violation
 from ledger import KEEP_DELETED, Backup, Job, Vm
@@ -15,6 +16,7 @@ from ledger import KEEP_DELETED, Backup, Job, Vm
 DISK_BYTES = 1 << 20
 BLOCK = 4096
 HALT = b"\xfa\xf4\xeb\xfd".ljust(510, b"\0") + b"\x55\xaa"
+REPOSITORY = "rest:http://192.0.2.254:8000/"
 START = datetime(2031, 1, 5, 13, 20, tzinfo=timezone.utc)  # Sunday 02:00 has passed in all zones that are used
 
 
@@ -27,7 +29,10 @@ class World:
         self.main = Job("main", f"{lab.dir}/nas", "sun 02:00", self.rnd.randint(2, 4), self.rnd.randint(0, 5),
                         self.rnd.randint(2, 8))
         self.spare = Job("spare", f"{lab.dir}/usb", "monthly", 1, 0, 2)
-        self.jobs = [self.main, self.spare]
+        self.nightly = Job("nightly", f"{lab.dir}/night", "manual", 2, 2, 0, 3, ZoneInfo("Europe/Berlin"))
+        self.jobs = [self.main, self.spare, self.nightly]
+        self.zone = ZoneInfo("UTC")
+        self.password = ("--password-file", f"{lab.dir}/password")
 
     @property
     def vms(self) -> list[Vm]:
@@ -81,6 +86,14 @@ class World:
             self.hv("stop", "--hard", vm.name)
         vm.running = False
 
+    def move(self, vm: Vm, datastore: str) -> None:
+        self.hv("move", vm.name, datastore)
+        vm.disk = self.hv("status", vm.name)["drives"][0]["path"]
+
+    def read_disk(self, host: int, vmx: str) -> bytes:
+        disk, = Path(f"/proc/{self.lab.init[host]}/root{vmx}").parent.glob("*-flat.vmdk")
+        return disk.read_bytes()
+
     def write(self, vm: Vm, blocks: int) -> bytes:
         """As a guest would, so that the changes are tracked."""
         self.stop(vm)
@@ -97,7 +110,20 @@ class World:
     def add_job(self, job: Job) -> None:
         self.hv("backup", "job", "add", job.name, job.target, "--all", "--schedule", job.schedule, "--keep", job.keep,
                 "--keep-weekly", job.weekly, "--keep-monthly", job.monthly, "--keep-deleted", KEEP_DELETED.days,
-                "--verify-days", 90)
+                "--keep-daily", job.daily, "--verify-days", 90)
+
+    def add_jobs(self) -> None:
+        self.hv("backup", "target", "add", "night", self.nightly.target, *self.password)
+        self.hv("backup", "offsite", "add", "cloud", REPOSITORY, *self.password, "--keep", 8)
+        for job in self.jobs:
+            self.add_job(job)
+        self.hv("backup", "job", "set", "nightly", "--offsite", "cloud", "--time-zone", self.nightly.zone)
+
+    def schedule_nightly(self, schedule: str) -> None:
+        self.nightly.schedule = schedule
+        self.hv("backup", "job", "set", "nightly", "--schedule", schedule)
+        self.wait("B1", "the jobs do not complete", lambda: all(map(self.run_job, self.unfinished())))
+        self.note_backups()
 
     def set_main(self, *options: object) -> None:
         self.hv("backup", "job", "set", "main", *options)
@@ -108,7 +134,7 @@ class World:
     def unfinished(self) -> list[str]:
         soon = (self.now + self.error + timedelta(minutes=30)).timestamp()
         return [name for name, job in self.job_states().items()
-                if job.get("state") != "done" or job["next_time"] < soon]
+                if job["schedule"] != "manual" and (job.get("state") != "done" or job["next_time"] < soon)]
 
     def run_job(self, name: str) -> bool:
         """False if the scheduler was first."""
@@ -120,14 +146,14 @@ class World:
     def note_backups(self) -> None:
         rows = self.hv("backup", "list")["backups"]
         for job in self.jobs:
-            job.compare(rows, self.all_vms, self.now, bool(self.error))
+            job.compare(rows, self.all_vms, self.now.astimezone(job.zone or self.zone), bool(self.error))
 
-    def finish_jobs(self, by_hand: bool = True) -> None:
+    def finish_jobs(self, by_hand: bool = True, job: Optional[Job] = None) -> None:
         """Afterwards no run starts until the clock is moved, so the VMs can be changed."""
         self.wait("B1", "the jobs do not complete", lambda: all(by_hand and self.run_job(j) for j in self.unfinished()))
         self.note_backups()
         for vm in self.vms:
-            if not any(b.kept and not b.damaged and b.time == self.now for b in self.main.of(vm)):
+            if not any(b.kept and not b.damaged and b.time == self.now for b in (job or self.main).of(vm)):
                 raise Violation("B1", f"{vm.name} has no good backup of {self.now:%F}")
 
     def alarms(self, kind: str) -> dict[str, dict]:
@@ -148,7 +174,6 @@ class World:
             return
         if not done.ok:
             raise Violation("B3", f"cannot restore {name}: {done.error}")
-        disk, = self.path(done.json["vmx"]).parent.glob("*-flat.vmdk")
-        if disk.read_bytes() != backup.data:
+        if self.read_disk(1, done.json["vmx"]) != backup.data:
             raise Violation("B1", f"{name} is not the disk that {backup.vm.name} had on {backup.time:%F}")
         self.hv("delete", "--yes", "check")

@@ -39,7 +39,7 @@ else
 fi
 on 0 setsid -f rclone --config /dev/null serve restic --append-only --addr 198.51.100.254:8000 "$LAB/remote" \
 	</dev/null >"$LAB/rclone.log" 2>&1
-echo 'off-site password' >"$LAB/password"
+"$SRC/tests/lib/quick-repository" "$LAB/remote" >"$LAB/password"
 await on 1 hv backup offsite add vault rest:http://198.51.100.254:8000/ --password-file "$LAB/password" --timeout 20
 on 1 hv backup job add offsite "$LAB/jobs" --vms 'vm-*' --schedule manual --keep 1
 vmfs format --size 2G -L spare "$LAB/spare.img" >/dev/null

@@ -273,6 +273,8 @@ def remove_backup_set(c):
 @operation(1)
 def send_and_fetch(c):
     """Any host continues the off-site copies of another, and what was sent comes back."""
+    if c.rnd.random() < 0.3:
+        c.either(("backup", "job", "take-over", "offsite"), "backup.job.take-over", name="offsite")
     outcome = c.hv("backup", "run", "offsite", c.name)
     if not outcome.ok or not c.hv("backup", "offsite", "send", "vault", "offsite").ok:
         return

@@ -12,6 +12,7 @@ NO_DISKS = """
     alarm.target.remove alarm.target.test autostart backup.job.add backup.job.list backup.job.remove backup.job.set
     backup.limits.set backup.limits.show backup.list backup.offsite.add backup.offsite.copies backup.offsite.list
     backup.offsite.remove backup.offsite.set backup.site.list backup.site.save backup.space backup.status
+    backup.job.take-over backup.site.end-rehearsal
     backup.target.add backup.target.list backup.target.remove backup.target.set cluster.address cluster.adopt
     cluster.create cluster.datastore.add cluster.join cluster.leave cluster.move cluster.network.add
     cluster.network.remove cluster.remove cluster.set cluster.status cluster.token counters.list create.complete
