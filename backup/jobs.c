@@ -134,7 +134,8 @@ static void warn_of_idle_settings(struct vm_call *c, const struct backup_job *jo
 		vm_warn(c, "a host of release 0.1.0 cannot require quiescing; finish the upgrade");
 	if (job->enabled && job->cloned)
 		vm_warn(c,
-			"the job is from another site, whose backups it continues only after 'hv backup job take-over %s'",
+			"the job is from another site, whose backups it continues only after "
+			"'hv backup job take-over %s'",
 			job->name);
 	if (!next && job->keep_deleted)
 		vm_warn(c, "without a schedule, the backups of deleted VMs age only while the job is run every day");

@@ -80,8 +80,8 @@ static int op_end_rehearsal(struct vm_call *c)
 {
 	if (!backup_is_rehearsal(c->env))
 		return err_set(c->err, ERR_NOT_FOUND, "cannot end the rehearsal: this site is not one");
-	vm_warn(c,
-		"the VMs keep what was written to them in the rehearsal; repeat the recovery for the settings that it left out");
+	vm_warn(c, "the VMs keep what was written to them in the rehearsal; "
+		   "repeat the recovery for the settings that it left out");
 	return vm_settings_remove(c, &rehearsal_section, ENTRY);
 }
 

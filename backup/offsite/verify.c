@@ -36,7 +36,8 @@ static void name_packs(struct offsite *o)
 		snprintf(names + strlen(names), sizeof(names) - strlen(names), " %s", id);
 	if (*names)
 		err_set(o->c->err, ERR_CHILD,
-			"the off-site repository \"%s\" contains errors in %zu packs:%s; repair it as hv-backup-offsite(1) describes",
+			"the off-site repository \"%s\" contains errors in %zu packs:%s; "
+			"repair it as hv-backup-offsite(1) describes",
 			o->name, json_object_size(packs), names);
 }
 

@@ -275,9 +275,9 @@ static bool register_survivor(struct recovery *r, struct recovery_item item, con
 	if (status)
 		recovery_report(r, item, RECOVERY_FAILED, r->c->err->msg);
 	else if (r->at != UINT64_MAX)
-		recovery_report(
-			r, item, RECOVERY_FAILED,
-			"its surviving files are registered, and are newer than the chosen time; to go back, use 'hv backup restore --replace'");
+		recovery_report(r, item, RECOVERY_FAILED,
+				"its surviving files are registered, and are newer than the chosen time; "
+				"to go back, use 'hv backup restore --replace'");
 	else
 		report_registered(r, item, vm->survivor, RECOVERY_RESTORED);
 	return !status;

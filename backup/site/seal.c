@@ -28,8 +28,8 @@ static void container_free(struct container *c)
 void backup_warn_of_spaces(struct vm_call *c, const char *password)
 {
 	if (*password && (strchr(" \t", *password) || strchr(" \t", password[strlen(password) - 1])))
-		vm_warn(c,
-			"the password begins or ends with a space, which is part of it; restic's --password-file drops that");
+		vm_warn(c, "the password begins or ends with a space, which is part of it; "
+			   "restic's --password-file drops that");
 }
 
 int backup_seal(const json_t *content, const char *password, json_t **sealed, struct err *err)

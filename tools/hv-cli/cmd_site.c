@@ -63,7 +63,8 @@ static void print_recovery(const json_t *result)
 	else if (js_flag(result, "rehearsal"))
 		puts("\nThis site is now a rehearsal.  Start the VMs to test them; no backup job runs here.");
 	else
-		puts("\nNext, start the VMs.  For each job, run 'hv backup job take-over JOB' and\n'hv backup job set JOB --enabled on'.");
+		puts("\nNext, start the VMs.  For each job, run 'hv backup job take-over JOB' and\n"
+		     "'hv backup job set JOB --enabled on'.");
 }
 
 const struct hv_command hv_site_commands[] = {

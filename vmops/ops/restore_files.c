@@ -290,7 +290,8 @@ static void warn_of_missing_media(struct vm_call *c, const char *vmx)
 
 		if (f->kind == VM_FILE_MEDIA && (vm_datastore_check(c->env, f->path, NULL) || access(f->path, F_OK)))
 			vm_warn(c,
-				"the image %s is missing and in no backup; before the start, provide it or eject it from %s",
+				"the image %s is missing and in no backup; "
+				"before the start, provide it or eject it from %s",
 				f->path, f->node);
 	}
 }

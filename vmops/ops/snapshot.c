@@ -225,7 +225,8 @@ static int release_guest(struct session *s, uint32_t id)
 	if (js_flag(c->args, "require_quiesce"))
 		return err_set(
 			c->err, ERR_REFUSED,
-			"the snapshot is only crash-consistent, because the guest thawed too early or froze nothing; see the VM's log");
+			"the snapshot is only crash-consistent, because the guest thawed too early or froze nothing; "
+			"see the VM's log");
 	vm_warn(c, "the snapshot is only crash-consistent, because the guest thawed too early or froze nothing");
 	return 0;
 }

@@ -146,6 +146,7 @@ hv backup restore "$db" --replace --instant --no-move
 await has db '.usage.disk_written_bytes > 0' true
 hv backup run job
 equal "$(first_backup db)" "$db"
+await sh -c 'hv alarm list | grep restore-unfinished'
 hv backup finish db
 hv stop --hard db
 same_disk "$(field db '.drives[0].path')" "$T/written.img"

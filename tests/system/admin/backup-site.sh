@@ -30,6 +30,9 @@ done
 refused 1 'option "suid"' hv backup target add nas nfs://127.0.0.1/x --options vers=3,suid
 refused 1 'takes no login' hv backup target add nas "$T/nas" --options ro
 refused 1 'at least 8' hv backup target add nas "$T/nas" --password-file <(echo short)
+shows 'ends with a space' sh -c 'echo "long enough " | hv backup target add spaced "$0" --password-file - 2>&1' \
+	"$T/spaced"
+hv backup target remove spaced
 refused 1 'name of a datastore' hv backup target add ds "$T/nas"
 [ ! -e "$T/nas" ] || fail "a refused target was created"
 shows 'same datastore as VMs' api backup.target.add '{"name": "near", "location": "[ds] backups"}'
@@ -63,6 +66,7 @@ hv datastore add renamed "$IMG" --mountpoint "$MNT"
 hv backup target add old "$T/nas" </dev/null
 refused 1 'needs its password' hv backup site recover old
 refused 1 'password is wrong' hv backup site recover old --password-file "$T/wrong"
+refused 3 "real site.s datastore" hv backup site recover old --no-secrets --rehearsal
 expect "$(item VMs scratch restored) and $(item users '*' skipped)" backup site recover old --no-secrets
 grep -q 'memSize = "32"' -i "$(field web .vmx)" || fail "a backup has displaced the VM's own files"
 
@@ -79,6 +83,11 @@ refused 1 'map-datastore ds=NEW' hv backup site recover old
 refused 1 'no datastore "sd"' hv backup site recover old --map-datastore sd=new
 shows 'VMs +web +planned +nightly@old/web-[0-9a-f]+/2 ' hv backup site recover old --map-datastore ds=new --dry-run
 cmp "$T/state/host.json" "$T/before"
+expect "$(item 'alarm targets' hook skipped)" backup site recover old --rehearsal --no-vms
+refused 3 'is a rehearsal' hv backup job take-over nightly
+refused 3 'is a rehearsal' hv backup remove "$(hv backup list web --json | jq -r '.backups[0].backup')"
+hv backup site end-rehearsal
+expect '.rehearsal == false' backup job list
 expect "$(item VMs web restored) and $(item VMs scratch skipped) and $(item autostart web restored)" \
 	backup site recover old --map-datastore ds=new
 shows '"olga".*"web"' api user.list '{}'

@@ -29,7 +29,8 @@ class Mailbox:
         mail = email.message_from_bytes(envelope.content, policy=email.policy.strict)
         if b"\n" in envelope.content.replace(b"\r\n", b"") or any(value.defects for value in mail.values()):
             return "550 malformed message"
-        record(envelope.rcpt_tos[0].split("@")[0], {**mail, "sender": envelope.mail_from, "body": mail.get_content()})
+        record(envelope.rcpt_tos[0].split("@")[0], {**mail, "sender": envelope.mail_from, "body": mail.get_content(),
+                                                    "greeting": session.host_name})
         return "250 OK"
 
 

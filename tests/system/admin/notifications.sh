@@ -67,7 +67,7 @@ fi
 echo "== an alarm in each format"
 hv alarm target add ops ops@example.org --smtp smtp://127.0.0.1:587 --ca "$T/tls.crt" "${login[@]}" --reports
 hv alarm target add tls tls@example.org --smtp smtps://127.0.0.1 --ca "$T/tls.crt" --from site@example.org
-hv alarm target add relay relay@example.org --smtp smtp://127.0.0.1 --tls off
+hv alarm target add relay relay@example.org --smtp smtp://127.0.0.1/site.example.org --tls off
 hv alarm target add slack $HOOK/slack --format slack
 hv alarm target add teams $HOOK/teams --format teams
 hv alarm target add json $HOOK/json --reports
@@ -77,7 +77,7 @@ hv start "$VM"
 kill -KILL "$(field "$VM" .pid)"
 await received ops "any(.sender == \"me@example.org\" and .Date and (.body | contains(\"$VM\")))"
 await received tls 'any(.From == "Lunette <site@example.org>")'
-await received relay 'any(.body | contains("vm-crashed"))'
+await received relay 'any((.body | contains("vm-crashed")) and .greeting == "site.example.org")'
 await received slack 'any(.mrkdwn == false and (.text | contains("&lt;!here&gt; &amp; ü")))'
 await received json 'any(.type == "vm-crashed" and (.text | contains("&lt;!here&gt;")))'
 await received teams "any(.attachments[0].content.body[0].inlines[0].text | endswith(\"$VM\"))"

@@ -37,9 +37,9 @@ refused 1 'only what was readable' hv backup offsite fetch vault "$T/salvaged" -
 hv backup target add salvaged "$T/salvaged"
 backup=nightly@salvaged/$(basename "$T"/salvaged/nightly/db-*)/2
 refused 1 'damaged|checksum' hv backup restore "$backup" --name whole --dir ds
-expect .damaged backup restore "$backup" --name 'db (rest)' --dir ds --salvage
+expect .damaged backup restore "$backup" --name 'db #2' --dir ds --salvage
 jq -r '.warnings[] | scan("([0-9]+) bytes at ([0-9]+)") | @tsv' "$T/result" >"$T/lost"
-cp "$(disk_of 'db (rest)')" "$T/patched.img"
+cp "$(disk_of 'db #2')" "$T/patched.img"
 lost=0
 while read -r bytes offset; do
 	dd if="$T/db.img" of="$T/patched.img" bs=1M skip="${offset}B" seek="${offset}B" count="${bytes}B" \

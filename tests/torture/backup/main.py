@@ -2,6 +2,7 @@
 """Simulates a year for each seed, or a few weeks outside the full tier.  doc/HACKING.md lists the variables."""
 import os
 import sys
+from contextlib import nullcontext
 from datetime import timedelta
 
 import sites
@@ -58,7 +59,8 @@ def simulate(w: World) -> str:
     w.finish_jobs()
     for week in plan(w):
         w.lab.note(f"{w.now:%F} {week.__name__}")
-        week(w)
+        with w.repository() if week in sites.WEEKS else nullcontext():
+            week(w)
     while SLOW and (w.now - START).days < 364:
         weeks.ordinary(w)
     days = (w.now - START).days

@@ -8,7 +8,7 @@ from typing import Iterator
 
 from lab import Outcome, Violation
 from weeks import ordinary
-from world import REPOSITORY, World
+from world import BLOCK, DISK_BYTES, REPOSITORY, World
 
 TEST_HOST = 3
 FRIDAY, SATURDAY = 5, 6
@@ -120,17 +120,20 @@ def undeclared_rehearsal(w: World) -> None:
 
 def damaged_repository(w: World) -> None:
     packs = w.dir / "remote/data"
-    vm, old = w.rnd.choice(w.vms), set(packs.glob("*/*"))
-    w.write(vm, 200)
+    back_up(w)
+    old = set(packs.glob("*/*"))
+    w.write(w.rnd.choice(w.vms), DISK_BYTES // BLOCK - 1)
     disks = back_up(w)
     pack = max(set(packs.glob("*/*")) - old, key=lambda file: file.stat().st_size)
     intact = pack.read_bytes()
     middle = len(intact) // 2
     pack.write_bytes(intact[:middle] + b"damage" + intact[middle + 6:])
     with second_site(w):
-        if fetch(w, "--salvage").ok:
-            raise Violation("B7", "a damaged copy is fetched without an error")
-        check_recovered(w, TEST_HOST, recover(w, TEST_HOST, "--rehearsal"), disks, lost=vm.name)
+        fetched = fetch(w, "--salvage")
+        named = [name for name in disks if f"of {name}:" in fetched.error]
+        if fetched.ok or len(named) != 1:
+            raise Violation("B7", f"the fetch does not name one damaged copy: {fetched.error}")
+        check_recovered(w, TEST_HOST, recover(w, TEST_HOST, "--rehearsal"), disks, lost=named[0])
     for _ in range(VERIFY_WEEKS):
         ordinary(w)
         w.lab.hv(1, "backup", "run", "nightly")

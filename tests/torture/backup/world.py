@@ -5,9 +5,10 @@ import os
 import random
 import struct
 import time
+from contextlib import contextmanager
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
-from typing import Any, Callable, Optional
+from typing import Any, Callable, Iterator, Optional
 from zoneinfo import ZoneInfo
 
 from lab import COMMAND_LIMIT, Lab, Violation
@@ -114,10 +115,18 @@ class World:
 
     def add_jobs(self) -> None:
         self.hv("backup", "target", "add", "night", self.nightly.target, *self.password)
-        self.hv("backup", "offsite", "add", "cloud", REPOSITORY, *self.password, "--keep", 8)
         for job in self.jobs:
             self.add_job(job)
-        self.hv("backup", "job", "set", "nightly", "--offsite", "cloud", "--time-zone", self.nightly.zone)
+        self.hv("backup", "job", "set", "nightly", "--time-zone", self.nightly.zone)
+
+    @contextmanager
+    def repository(self) -> Iterator[None]:
+        """Only for some weeks, because every run of every job then derives a key from its password."""
+        self.hv("backup", "offsite", "add", "cloud", REPOSITORY, *self.password, "--keep", 8)
+        self.hv("backup", "job", "set", "nightly", "--offsite", "cloud")
+        yield
+        self.hv("backup", "job", "set", "nightly", "--offsite", "")
+        self.hv("backup", "offsite", "remove", "cloud")
 
     def schedule_nightly(self, schedule: str) -> None:
         self.nightly.schedule = schedule
