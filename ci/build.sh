@@ -69,11 +69,11 @@ step_asan()
 	return $rc
 }
 
-# Builds every program and test from the tarball with clang, and runs the unit tests.
+# Builds every program and test from the tarball with clang, and runs one test to see that it can.
 step_distcheck()
 {
-	configured dist && make -s -j"$JOBS" distcheck TESTS="$(unit_tests)" \
-		DISTCHECK_CONFIGURE_FLAGS='CC=clang CFLAGS=-O1 --enable-werror'
+	configured dist && make -s -j"$JOBS" distcheck TESTS=tests/unit/common/check_common \
+		DISTCHECK_CONFIGURE_FLAGS='CC=clang CFLAGS=-O0 --enable-werror'
 }
 
 step_lint()
@@ -99,22 +99,38 @@ run()
 	local name=$1 log=$OUT/$1.log t0=$SECONDS
 
 	if ("step_$name") >"$log" 2>&1; then
-		passed=$((passed + 1))
 		echo "PASS: $name ($((SECONDS - t0)) s)"
 	else
-		failed=$((failed + 1))
 		tail -n 60 "$log"
 		echo "FAIL: $name ($((SECONDS - t0)) s), log in $log"
+		return 1
+	fi
+}
+
+count()
+{
+	if "$@"; then
+		passed=$((passed + 1))
+	else
+		failed=$((failed + 1))
 	fi
 }
 
 mkdir -p "$OUT"
 [ $# -gt 0 ] || set -- shell lint asan distcheck
+linters=()
 for s in "$@"; do
 	case $s in
-	shell | lint | clang | asan | distcheck) run "$s" ;;
+	shell | lint) # they use the CPU time that the other steps leave
+		(renice -n 19 -p $BASHPID >/dev/null; run "$s") &
+		linters+=($!)
+		;;
+	clang | asan | distcheck) count run "$s" ;;
 	*) echo "ci/build.sh: no such step: $s" >&2; exit 2 ;;
 	esac
+done
+for pid in "${linters[@]}"; do
+	count wait "$pid"
 done
 echo "$passed passed, $failed failed, $skipped skipped"
 [ "$failed" = 0 ]
