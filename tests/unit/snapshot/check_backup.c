@@ -220,8 +220,10 @@ START_TEST(a_damaged_backup_is_neither_merged_nor_built_on)
 	ok(s->ops->open(s, "b/B0001-scsi0-0-flat.vmdk", SNAP_WRITE, &f, &err));
 	ok(f->ops->write(f, "x", 1, 5 * MB + 100000, &err));
 	f->ops->close(f);
-	ck_assert_int_eq(remove_one(1, &damaged), -EUCLEAN);
-	ck_assert_ptr_nonnull(strstr(err.msg, "1048576 bytes at 5242880 (b/B0001-scsi0-0-flat.vmdk)"));
+	ok(remove_one(1, &damaged));    /* a merge does not read the bytes that stay, and keeps their mismatch */
+	ck_assert_uint_eq(problems_of(2), 1);
+	ck_assert_ptr_nonnull(strstr(said, "1048576 bytes at 5242880"));
+	ck_assert_int_eq(remove_one(2, &damaged), -EUCLEAN);
 	ok(snap_backup_remove(s, "b", &prune, &damaged, &err));
 	ck_assert_str_eq(gone, "");
 	ck_assert_uint_eq(damaged, 1);
@@ -229,7 +231,7 @@ START_TEST(a_damaged_backup_is_neither_merged_nor_built_on)
 	ck_assert_uint_eq(back_up(), 4);
 	ck_assert(was_full);
 	ok(snap_backup_remove(s, "b", &prune, &damaged, &err));
-	ck_assert_str_eq(gone, "3>0 2>0 1>0 ");
+	ck_assert_str_eq(gone, "3>0 2>0 ");
 	ck_assert_uint_eq(damaged, 0);
 	ck_assert_uint_eq(problems_of(0), 0);
 	ck_assert_uint_eq(back_up(), 5);
