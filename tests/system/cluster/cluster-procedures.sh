@@ -40,6 +40,7 @@ lose_system_disk 1
 power_on 1
 add_datastore 1
 on 1 hv backup job add nightly /run/ds/backups --all --schedule manual
+on 1 hv backup job take-over nightly
 on 1 hv register /run/ds/web/web.vmx --uid "$(on 1 hv backup list --json | jq -r '.backups[0].uid')"
 expect 1 '.backups | length == 2' backup list web
 next_backup_is_incremental
