@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 AC_PREREQ([2.71])
-AC_INIT([lunette], [0.2.0])
+AC_INIT([lunette], [0.3.0])
 AC_CONFIG_SRCDIR([common/le.h])
 AC_CONFIG_AUX_DIR([.])
 AC_CONFIG_MACRO_DIRS([m4])
@@ -69,7 +69,7 @@ AS_IF([test "x$enable_hypervisor" != xno], [
 	LUNETTE_NEED([RRD], [librrd >= 1.7], [librrd-dev])
 	LUNETTE_NEED([CURL], [libcurl >= 7.74], [libcurl4-gnutls-dev])
 	LUNETTE_NEED([CRYPT], [libcrypt], [libcrypt-dev])
-	LUNETTE_NEED([LOGIN], [pam libcrypt], [libpam0g-dev libaudit-dev libcrypt-dev])
+	LUNETTE_NEED([LOGIN], [pam libcrypt liboath], [libpam0g-dev libaudit-dev libcrypt-dev liboath-dev])
 ])
 AC_PATH_PROG([NPM], [npm])
 AS_IF([test "x$with_web" != xno && test "x$NPM" = x], [LUNETTE_MISSING([npm, unless --without-web], [npm])])

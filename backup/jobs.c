@@ -69,19 +69,37 @@ json_t *backup_own_vms(const struct backup_state *state)
 	return hosts;
 }
 
+json_t *backup_own_in_folders(const struct vm_env *env, const struct backup_job *job, const struct backup_state *state)
+{
+	json_auto_t *own = backup_own_vms(state), *live = backup_own_vms(NULL);
+	json_auto_t *in_folders = vm_folders_select(env, job->folders);
+	const json_t *before = state && json_array_size(job->folders) ? state->own_in_folders : NULL;
+	json_t *names = json_array(), *host;
+	const char *name;
+
+	json_object_foreach(own, name, host)
+		if (json_object_get(in_folders, name) ||
+		    (!json_object_get(live, name) && string_index(before, name) >= 0))
+			json_array_append_new(names, json_string(name));
+	return names;
+}
+
 json_t *backup_job_select(const struct vm_env *env, const struct backup_job *job, const struct backup_state *state)
 {
 	json_auto_t *vms = vm_host_vms(env) ?: json_object();
+	json_auto_t *in_folders = vm_folders_select(env, job->folders), *own = backup_own_in_folders(env, job, state);
 	json_t *selected = json_array(), *item;
 	const char *name;
 	size_t i;
 
 	json_object_update_new(vms, backup_own_vms(state));
+	json_array_foreach(own, i, item)
+		json_object_set(in_folders, json_string_value(item), item);
 	json_array_foreach(job->vms, i, item)
 		if (!strpbrk(json_string_value(item), "*?"))
 			json_object_set(vms, json_string_value(item), item);
 	json_object_foreach(vms, name, item)
-		if (matches(job->vms, name) && !matches(job->exclude, name))
+		if ((matches(job->vms, name) || json_object_get(in_folders, name)) && !matches(job->exclude, name))
 			json_array_append_new(selected, json_string(name));
 	return selected;
 }
@@ -126,6 +144,8 @@ static void warn_of_idle_settings(struct vm_call *c, const struct backup_job *jo
 
 	warn_of_unmatched(c, "vms");
 	warn_of_unmatched(c, "exclude");
+	if (json_array_size(job->folders) && string_index(job->vms, "*") >= 0)
+		vm_warn(c, "the job selects all VMs; to limit it to its folders, give --vms ''");
 	(void)backup_schedule_next(job, clock_wall_s(), &next, NULL);
 	if (has_old_host && (job->offsite || job->boot_test_days || job->keep_deleted))
 		vm_warn(c, "a run that a host of release 0.1.0 starts has no off-site copy, boot test or expiry; "
@@ -170,8 +190,8 @@ static int check_job(struct vm_call *c, const struct backup_job *job)
 {
 	uint64_t next;
 
-	if (!json_array_size(job->vms))
-		return err_set(c->err, ERR_INVALID, "the job selects no VM; give --vms or --all");
+	if (!json_array_size(job->vms) && !json_array_size(job->folders))
+		return err_set(c->err, ERR_INVALID, "the job selects no VM; give --vms, --folders or --all");
 	if (!job->keep && !job->keep_daily && !job->keep_weekly && !job->keep_monthly)
 		return err_set(c->err, ERR_RANGE, "the job would keep no backup; keep at least one");
 	if (job->rate && job->rate < MIN_RATE)
@@ -188,6 +208,7 @@ static void set_defaults(struct backup_job *job)
 
 	*job = (struct backup_job){ .schedule = "02:00",
 				    .enabled = true,
+				    .vms = none,
 				    .exclude = none,
 				    .keep = DEFAULT_KEEP,
 				    .verify_days = DEFAULT_VERIFY_DAYS,
@@ -342,6 +363,7 @@ static int op_list(struct vm_call *c)
 /* clang-format off */
 #define JOB_OPTIONS \
 	{ "vms", VM_ARG_NAMES, 0, "VM,...", "names, or patterns with * and ? that also match future VMs" }, \
+	{ "folders", VM_ARG_NAMES, 0, "FOLDER,...", "also the VMs that are in or below these folders at each run" }, \
 	{ "all", VM_ARG_FLAG, 0, NULL, "all VMs, also future ones" }, \
 	{ "exclude", VM_ARG_NAMES, 0, "VM,...", "names or patterns to leave out" }, \
 	{ "schedule", VM_ARG_TEXT, 0, "WHEN", "such as 'mon-fri 22:00', 'every 4h' or manual (default: 02:00)" }, \

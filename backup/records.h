@@ -11,7 +11,7 @@ struct backup_job {
 	json_t *json;
 	const char *name, *target, *target_id;
 	const char *schedule, *time_zone, *offsite;
-	json_t *vms, *exclude;
+	json_t *vms, *folders, *exclude;
 	uint64_t keep, keep_daily, keep_weekly, keep_monthly, keep_deleted;
 	uint64_t verify_days, boot_test_days, stall_timeout, rate;
 	bool enabled, require_quiesce, boot_test_agent;
@@ -33,8 +33,9 @@ struct backup_state {
 	json_t *json;
 	const char *state, *error, *host;
 	uint64_t created_us, run, started, ended, attempts, cause, last_good_time;
-	json_t *vms;	 /* by name: a struct backup_result */
-	json_t *own_vms; /* see backup_own_vms() */
+	json_t *vms;		/* by name: a struct backup_result */
+	json_t *own_vms;	/* see backup_own_vms() */
+	json_t *own_in_folders; /* the names of those that its folders have selected */
 };
 
 /* A job's last good backup of a VM. */

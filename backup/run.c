@@ -99,6 +99,7 @@ static int record_start(struct backup_run *run, uint64_t attempt)
 	json_t *changes =
 		json_pack("{s:s, s:n, s:o}", "state", "running", "error", "own_vms", backup_own_vms(&run->state));
 
+	json_object_set_new(changes, "own_in_folders", backup_own_in_folders(run->c->env, run->job, &run->state));
 	js_u64(changes, "run", run->id);
 	js_u64(changes, "started", run->started);
 	js_u64(changes, "attempts", attempt);

@@ -27,6 +27,8 @@ static inline bool backup_is_future(uint64_t time)
 /* Returns the host of each VM that is not in the cluster's inventory, by name.  The job's @state remembers those of
  * hosts that are down. */
 json_t *backup_own_vms(const struct backup_state *state);
+/* The names of those that the job's folders select.  For a host that is down, the last run's selection stays. */
+json_t *backup_own_in_folders(const struct vm_env *env, const struct backup_job *job, const struct backup_state *state);
 
 /* ---- limits.c ---- */
 

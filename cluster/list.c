@@ -2,24 +2,55 @@
 /* Names the hosts in a list of VMs. */
 #include "cluster/private.h"
 
-/* For a VM on a host that is not online, only the address in its heartbeat is known. */
-void list_name_host(const json_t *member, json_t *vm, const char *fallback)
+static bool can_start(const json_t *report, const char *vmx)
 {
-	json_auto_t *beating = shared_get(&cluster_state.beating);
-	const char *address = js_string(vm, "host"), *name;
-	json_t *host;
-
-	json_object_foreach(config_part(member, "hosts"), name, host) {
-		if (address && (js_is(host, "address", address) || js_is(beating, name, address))) {
-			js_str(vm, "host", name);
-			return;
-		}
-	}
-	if (!address)
-		js_str(vm, "host", fallback);
+	return datastore_above(json_object_get(report, "datastores"), vmx) && !js_string(report, "maintenance");
 }
 
-/* A VM that is off is shown on this host. */
+/* A VM of the cluster that is off belongs to no host.  All show it on its home, or else on the first that can start it.
+ */
+static const char *resting_host(const json_t *member, const json_t *vm)
+{
+	const json_t *entry = json_object_get(config_part(member, "vms"), js_string(vm, "registered"));
+	json_auto_t *reports = shared_get(&cluster_state.reports);
+	json_t *hosts = config_part(member, "hosts"), *unused;
+	const char *vmx = js_string(vm, "vmx") ?: "", *name;
+
+	if (!js_is(entry, "vmx", vmx) || (vm_state_of(vm) != VM_STATE_OFF && vm_state_of(vm) != VM_STATE_SUSPENDED))
+		return NULL;
+	if (json_object_get(hosts, js_string(vm, "home")))
+		return js_string(vm, "home");
+	json_object_foreach(hosts, name, unused)
+		if (can_start(json_object_get(reports, name), vmx))
+			return name;
+	return NULL;
+}
+
+/* For a VM on a host that is not online, only the address in its heartbeat is known. */
+static const char *name_of_address(const json_t *member, const char *address)
+{
+	json_auto_t *beating = shared_get(&cluster_state.beating);
+	const char *name;
+	json_t *host;
+
+	json_object_foreach(config_part(member, "hosts"), name, host)
+		if (js_is(host, "address", address) || js_is(beating, name, address))
+			return name;
+	return address;
+}
+
+void list_name_host(const json_t *member, json_t *vm, const char *fallback)
+{
+	const char *name = resting_host(member, vm);
+	const json_t *host;
+
+	if (!name)
+		name = js_string(vm, "host") ? name_of_address(member, js_string(vm, "host")) : fallback;
+	host = json_object_get(config_part(member, "hosts"), name);
+	json_object_set_new(vm, "host", js_utf8(name));
+	json_object_set(vm, "host_id", json_object_get(host, "id"));
+}
+
 void list_complete(struct vm_call *c)
 {
 	json_auto_t *member = shared_get(&cluster_state.member);

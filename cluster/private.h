@@ -179,6 +179,26 @@ const char *report_owner(json_t *reports, const char *vmx);
 const char *report_reader(json_t *reports, const char *vmx);
 void *report_thread(void *unused);
 
+/* ---- activity.c ---- */
+
+/* For struct vm_cluster. */
+bool cluster_identify(char name[HOST_NAME_MAX + 1], unsigned *slot);
+void cluster_activity_fetch(const char *host);
+/* Takes the report of another host.  Does not wait. */
+void cluster_activity_follow(const char *host, const json_t *report);
+void cluster_activity_forget(void);
+
+/* ---- options.c ---- */
+
+#define CLUSTER_HA_DEFAULT_OPTION                                                          \
+	{                                                                                  \
+		"ha_default", VM_ARG_BOOLEAN, 0, "on|off",                                 \
+			"protect each VM that is added from now on with HA (default: off)" \
+	}
+int cluster_check_cpu_model(struct vm_call *c, const char *model);
+/* If new VMs get HA, warns about the present ones that have none. */
+void cluster_warn_of_unprotected(struct vm_call *c);
+
 /* ---- remote_vms.c ---- */
 
 /* Updates the inventory from the reports that this host has. */
@@ -298,6 +318,8 @@ void *coordinator_thread(void *unused);
 void *ha_thread(void *unused);
 /* Returns "restarts" and "problem" by .vmx. */
 json_t *ha_history(void);
+/* The member "ha" of a VM that is protected without any option. */
+json_t *ha_default_policy(void);
 
 /* ---- drs.c ---- */
 

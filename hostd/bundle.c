@@ -107,7 +107,7 @@ static void add_logs(struct vm_call *c, struct archive *a)
 
 	for (i = 0; i < ARRAY_LEN(sources); i++) {
 		json_auto_t *text = NULL;
-		const int r = logs_read(c->env, sources[i], LOG_LINES, &text, &err);
+		const int r = logs_read(c, sources[i], LOG_LINES, &text, &err);
 
 		add_file(a, path_format(name, "%s.log", sources[i]), r ? err.msg : json_string_value(text));
 	}

@@ -6,6 +6,7 @@
 
 #include "common/huge.h"
 #include "common/scope.h"
+#include "hostd/private.h"
 #include "hostd/storage/storage.h"
 
 static enum vm_verdict warn_unless(bool good)
@@ -120,12 +121,13 @@ static int op_check(struct vm_call *c)
 	check_clocks(c);
 	check_system_disk(c);
 	vm_check_luns(c);
+	hostd_check_setup(c);
 	return 0;
 }
 
 static const struct vm_op operations[] = {
 	{ .name = "host.check",
-	  .summary = "report on KVM, memory, cgroups, clocks, disks and LUNs\n\n"
+	  .summary = "check KVM, clocks and LUNs, and name the missing steps of the set-up\n\n"
 		     "Examines the LUNs of the mounted datastores, and DEVICE.  Writes only to the LUN of --spare.",
 	  .args = VM_ARGS({ "device", VM_ARG_DEVICE, VM_ARG_OPERAND, "DEVICE", NULL },
 			  { "spare", VM_ARG_DEVICE, 0, "DEVICE", "try ATS, reservations and UNMAP on this blank LUN" }),

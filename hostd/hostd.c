@@ -9,6 +9,7 @@
 
 #include "common/clock.h"
 #include "config.h"
+#include "hostd/activity/activity.h"
 #include "hostd/private.h"
 
 #define STOP_WAIT_S 10u
@@ -88,8 +89,11 @@ static int check_operation(struct vm_call *c, const struct vm_op *op)
 
 static int handle(void *ctx, struct rpc_request *req)
 {
+	const struct hostd_request request = { .actor = vm_actor_local(req->pid, req->uid),
+					       .operation = req->command,
+					       .args = req->args };
 	json_t *result = NULL;
-	int r = hostd_call(ctx, "local", req->command, req->args, req->progress, &result, req->err);
+	int r = hostd_run(ctx, &request, req->progress, &result, req->err);
 
 	json_object_update_new(req->result, result);
 	return r;
@@ -132,6 +136,7 @@ int hostd_create(const struct hostd_params *p, struct hostd **out, struct err *e
 		if (!mnt_point_name(*m, path) || json_array_append_new(h.mountpoints, json_string(path)))
 			return err_set(err, ERR_NOT_FOUND,
 				       "%s is not the mount point of a datastore; mount it with vmfs-fuse first", *m);
+	activity_load(&h);
 	events_load(&h);
 	task_log_load(&h);
 	*out = &h;

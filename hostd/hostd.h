@@ -31,9 +31,23 @@ const char *hostd_user(void);
 /* Runs an operation as a job, and follows it.  One that changes something is recorded as a task of @user. */
 int hostd_call(struct hostd *h, const char *user, const char *name, const json_t *args, const struct progress *progress,
 	       json_t **result, struct err *err);
-/* The same for an operation that another host has routed to this one. */
-int hostd_call_here(struct hostd *h, const char *user, const char *name, const json_t *args,
-		    const struct progress *progress, json_t **result, struct err *err);
+
+struct hostd_request {
+	struct vm_actor actor;
+	const char *operation;
+	const json_t *args;
+	const json_t *shown_args; /* for the audit log; NULL: @args */
+	const char *host;	  /* runs it there; NULL: where its descriptor says */
+	bool routed;		  /* another host has sent it to this one, */
+	uint64_t parent;	  /* and records the same operation as this task */
+};
+
+/* As hostd_call().  A change is audited by the host that the user has asked. */
+int hostd_run(struct hostd *h, const struct hostd_request *request, const struct progress *progress, json_t **result,
+	      struct err *err);
+/* Says for whom this thread sends @operation to another host, or returns NULL.  That host passes it to the next. */
+json_t *hostd_origin(const char *operation);
+void hostd_take_origin(struct hostd_request *request, const json_t *origin);
 
 /* A task that a higher layer carries out in several operations.  The record keeps its "details" for that layer. */
 struct hostd_task;
@@ -62,6 +76,13 @@ void hostd_keep_log_line(const char *level, const char *line);
 json_t *hostd_query(struct hostd *h, const char *name, json_t *args);
 /* Counts the events, and the beginnings of tasks. */
 uint64_t hostd_activity(void);
+/* Changes with this host's own tasks, events and audit log. */
+json_t *hostd_activity_stamp(const struct hostd *h);
+/* Takes the reply of @host to "peer.activity", whose "cursor" is the argument of the next call.  Calls for one host
+ * must not overlap. */
+void hostd_activity_import(struct hostd *h, const char *host, const json_t *reply);
+/* Drops what the other hosts have sent. */
+void hostd_activity_forget(struct hostd *h);
 /* Refuses @path if it is on a datastore that ESXi has used and that is not adopted. */
 int hostd_check_writable(struct hostd *h, const char *path, struct err *err);
 

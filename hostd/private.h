@@ -14,14 +14,17 @@ struct hostd {
 	_Atomic bool stopping;
 };
 
-/* ---- task_log.c: the records of tasks ---- */
+/* ---- activity/task_log.c: the records of tasks ---- */
 
 struct hostd_task {
 	struct hostd *h;
 	const struct vm_op *op; /* NULL: opened by a higher layer */
 	json_t *args, *result;
+	json_t *audited_args; /* NULL: it is not audited */
 	bool routed;
-	char user[260];
+	uint64_t parent;
+	struct vm_actor actor;
+	char host[HOST_NAME_MAX + 1];
 
 	/* Protected by the mutex of task_log.c. */
 	json_t *record; /* as "task.list" shows it; NULL: not recorded */
@@ -34,8 +37,7 @@ struct hostd_task {
 void task_log_load(struct hostd *h);
 /* Calls @recover for each task that was running when the daemon last ended.  It must end the task. */
 void task_log_recover(void (*recover)(struct hostd_task *t));
-int task_log_begin(struct hostd_task *t, const char *user, const char *operation, const char *target, json_t *details,
-		   struct err *err);
+int task_log_begin(struct hostd_task *t, const char *operation, const char *target, json_t *details, struct err *err);
 void task_log_end(struct hostd_task *t, int r, const struct err *err, json_t *details);
 /* Passes the task's progress on to @client, and the client's cancellation back. */
 void task_log_forward(struct hostd_task *t, const struct progress *client);
@@ -47,7 +49,7 @@ uint64_t task_log_last_id(void);
 
 void tasks_recover(struct hostd_task *t);
 
-/* ---- events.c ---- */
+/* ---- activity/events.c ---- */
 
 void events_load(struct hostd *h);
 /* @task, the record of the task that the event is about, may be NULL. */
@@ -77,10 +79,15 @@ json_t *counters_read(const struct vm_env *env);
 #define COUNTERS_GAUGE "swapped_bytes" /* the others only grow */
 uint64_t counters_swap_in_use(void);
 
-/* ---- logs.c ---- */
+/* ---- setup_check.c ---- */
+
+/* Adds a finding for each step of the tutorial. */
+void hostd_check_setup(struct vm_call *c);
+
+/* ---- activity/logs.c ---- */
 
 /* Returns the end of the log @source as a string: "daemon", "system" or "audit". */
-int logs_read(const struct vm_env *env, const char *source, unsigned lines, json_t **text, struct err *err);
+int logs_read(const struct vm_call *c, const char *source, unsigned lines, json_t **text, struct err *err);
 
 /* ---- networkd.c.  @interfaces describes those that the daemon manages, by name. ---- */
 

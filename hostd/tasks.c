@@ -9,13 +9,6 @@
 #define RECOVERY_TIMEOUT_S 600u
 #define RECOVERY_PAUSE_S 2u
 
-struct request {
-	struct hostd *h;
-	const char *user, *operation;
-	const json_t *args;
-	bool routed;
-};
-
 struct follower {
 	struct hostd_task *task;
 	const struct progress *client;
@@ -25,7 +18,55 @@ static _Thread_local const struct hostd_task *current;
 
 const char *hostd_user(void)
 {
-	return current ? current->user : "local";
+	return current ? current->actor.user : "local";
+}
+
+/* A step keeps the login name and the address of its task. */
+static struct vm_actor actor_for(const char *user)
+{
+	return current && strcmp(user, current->actor.user) == 0 ? current->actor : vm_actor_named(user, NULL);
+}
+
+json_t *hostd_origin(const char *operation)
+{
+	json_t *origin;
+
+	if (!current)
+		return NULL;
+	origin = json_pack("{s:s, s:s}", "user", current->actor.user, "login", current->actor.login);
+	if (current->record && strcmp(current->op->name, operation) == 0)
+		js_u64(origin, "task", hostd_task_id(current));
+	return origin;
+}
+
+void hostd_take_origin(struct hostd_request *q, const json_t *origin)
+{
+	q->actor = vm_actor_named(js_string(origin, "user") ?: "cluster", NULL);
+	if (js_string(origin, "login"))
+		snprintf(q->actor.login, sizeof(q->actor.login), "%s", js_string(origin, "login"));
+	q->parent = js_number(origin, "task");
+}
+
+/* The parts of a file transfer would push everything else out of the audit log. */
+static bool is_continuation(const struct hostd_request *q)
+{
+	return strcmp(q->operation, "agent") == 0 &&
+	       (js_is(q->args, "command", "guest-file-read") || js_is(q->args, "command", "guest-file-write") ||
+		js_is(q->args, "command", "guest-exec-status"));
+}
+
+/* Of the daemon's own work, the internal steps are left out.  "task.start" is audited as the task that it starts. */
+static bool is_audited(const struct hostd_request *q, const struct vm_op *op)
+{
+	if (!(op->flags & VM_OP_CHANGES) || q->routed || is_continuation(q) || strcmp(op->name, "task.start") == 0)
+		return false;
+	return *q->actor.address || op->summary || op->flags & VM_OP_API;
+}
+
+static void audit_task(const struct hostd_task *t, const char *outcome)
+{
+	if (t->audited_args)
+		vm_audit(&t->h->env, &t->actor, t->op->name, t->audited_args, outcome);
 }
 
 static void free_task(void *task)
@@ -33,24 +74,38 @@ static void free_task(void *task)
 	struct hostd_task *t = task;
 
 	json_decref(t->args);
+	json_decref(t->audited_args);
 	json_decref(t->result);
 	json_decref(t->record);
 	mem_free(t);
 }
 
+static int dispatch(struct hostd_task *t, struct err *err)
+{
+	const struct progress progress = { hostd_task_report, t };
+	const struct vm_env *env = &t->h->env;
+
+	if (!env->cluster)
+		return vm_op_run(env, t->op, t->args, &progress, &t->result, err);
+	if (*t->host)
+		return env->cluster->call(t->host, t->op->name, json_incref(t->args), &progress, &t->result, err);
+	if (t->routed)
+		return env->cluster->receive(env, t->op, t->args, &progress, &t->result, err);
+	return env->cluster->route(env, t->op, t->args, &progress, &t->result, err);
+}
+
 static int run_task(void *task, struct err *err)
 {
 	struct hostd_task *t = task;
-	const struct vm_env *env = &t->h->env;
 	int r;
 
 	current = t;
-	r = (!env->cluster ? vm_op_run
-	     : t->routed   ? env->cluster->receive
-			   : env->cluster->route)(env, t->op, t->args, &(struct progress){ hostd_task_report, t },
-						&t->result, err);
+	audit_task(t, "started");
+	r = dispatch(t, err);
+	audit_task(t, r ? err->msg : "ok");
 	if (t->record)
 		task_log_end(t, r, err, NULL);
+	current = NULL;
 	return r;
 }
 
@@ -70,7 +125,8 @@ static void release_task(void *task)
 	free_task(t);
 }
 
-static int create_task(const struct request *q, bool recorded, struct hostd_task **out, struct err *err)
+static int create_task(struct hostd *h, const struct hostd_request *q, bool recorded, struct hostd_task **out,
+		       struct err *err)
 {
 	const struct vm_op *op = vm_op_named(q->operation);
 	struct hostd_task *t = op ? mem_alloc(sizeof(*t)) : NULL;
@@ -79,10 +135,17 @@ static int create_task(const struct request *q, bool recorded, struct hostd_task
 	if (!t)
 		return op ? err_set(err, ERR_NOMEM, "task")
 			  : err_set(err, ERR_UNSUPPORTED, "the host daemon has no operation \"%s\"", q->operation);
-	*t = (struct hostd_task){ .h = q->h, .op = op, .args = json_deep_copy(q->args), .routed = q->routed };
-	snprintf(t->user, sizeof(t->user), "%s", q->user);
+	*t = (struct hostd_task){ .h = h,
+				  .op = op,
+				  .args = json_deep_copy(q->args),
+				  .routed = q->routed,
+				  .parent = q->parent,
+				  .actor = q->actor };
+	snprintf(t->host, sizeof(t->host), "%s", q->host ?: "");
+	if (is_audited(q, op))
+		t->audited_args = json_deep_copy(q->shown_args ?: q->args) ?: json_object();
 	if (recorded || (op->flags & (VM_OP_CHANGES | VM_OP_UNRECORDED)) == VM_OP_CHANGES)
-		r = task_log_begin(t, q->user, op->name, target_of(t->args), NULL, err);
+		r = task_log_begin(t, op->name, target_of(t->args), NULL, err);
 	if (r)
 		free_task(t);
 	else
@@ -97,14 +160,15 @@ static void tick(void *ctx)
 	task_log_forward(f->task, f->client);
 }
 
-static int call(const struct request *q, const struct progress *progress, json_t **result, struct err *err)
+int hostd_run(struct hostd *h, const struct hostd_request *q, const struct progress *progress, json_t **result,
+	      struct err *err)
 {
 	struct follower f = { .client = progress };
 	struct vm_job *job = NULL;
-	int r = create_task(q, false, &f.task, err);
+	int r = create_task(h, q, false, &f.task, err);
 
 	if (!r)
-		r = vm_job_start(&q->h->env, run_task, release_task, f.task, &job, err);
+		r = vm_job_start(&h->env, run_task, release_task, f.task, &job, err);
 	if (r)
 		return r;
 	r = vm_job_follow(job, f.task->op, tick, &f, err);
@@ -122,13 +186,9 @@ static int call(const struct request *q, const struct progress *progress, json_t
 int hostd_call(struct hostd *h, const char *user, const char *name, const json_t *args, const struct progress *progress,
 	       json_t **result, struct err *err)
 {
-	return call(&(struct request){ h, user, name, args, false }, progress, result, err);
-}
+	const struct hostd_request request = { .actor = actor_for(user), .operation = name, .args = args };
 
-int hostd_call_here(struct hostd *h, const char *user, const char *name, const json_t *args,
-		    const struct progress *progress, json_t **result, struct err *err)
-{
-	return call(&(struct request){ h, user, name, args, true }, progress, result, err);
+	return hostd_run(h, &request, progress, result, err);
 }
 
 json_t *hostd_query(struct hostd *h, const char *name, json_t *args)
@@ -142,10 +202,12 @@ json_t *hostd_query(struct hostd *h, const char *name, json_t *args)
 
 static int op_start(struct vm_call *c)
 {
-	const struct request q = { hostd_of(c), js_string(c->args, "user") ?: "local", js_string(c->args, "operation"),
-				   json_object_get(c->args, "arguments"), false };
+	const struct hostd_request q = { .actor = actor_for(js_string(c->args, "user") ?: hostd_user()),
+					 .operation = js_string(c->args, "operation"),
+					 .args = json_object_get(c->args, "arguments"),
+					 .shown_args = json_object_get(c->args, "shown") };
 	struct hostd_task *t = NULL;
-	const int r = create_task(&q, true, &t, c->err);
+	const int r = create_task(hostd_of(c), &q, true, &t, c->err);
 
 	if (r)
 		return r;
@@ -164,7 +226,8 @@ int hostd_task_open(struct hostd *h, const char *user, const char *operation, co
 	if (!t)
 		return err_set(err, ERR_NOMEM, "task");
 	t->h = h;
-	r = task_log_begin(t, user, operation, target, details, err);
+	t->actor = vm_actor_named(user, NULL);
+	r = task_log_begin(t, operation, target, details, err);
 	if (r)
 		free_task(t);
 	else
@@ -227,7 +290,8 @@ void tasks_recover(struct hostd_task *t)
 static const struct vm_op operations[] = {
 	{ .name = "task.start",
 	  .args = VM_ARGS({ "operation", VM_ARG_TEXT, VM_ARG_REQUIRED, NULL, NULL },
-			  { "arguments", VM_ARG_OBJECT, 0, NULL, NULL }, { "user", VM_ARG_TEXT, 0, NULL, NULL }),
+			  { "arguments", VM_ARG_OBJECT, 0, NULL, NULL }, { "user", VM_ARG_TEXT, 0, NULL, NULL },
+			  VM_ARG("shown", VM_ARG_OBJECT, 0)),
 	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED,
 	  .run = op_start },
 };

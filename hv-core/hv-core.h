@@ -145,6 +145,7 @@ enum {
 	HV_LAYOUT_PORTS = 1u << 0,              /* q35 with PCI Express ports, whose numbers name the NICs */
 	HV_LAYOUT_DISK_IDS = 1u << 1,           /* SCSI disks have VMware's vendor and product */
 	HV_LAYOUT_PVSCSI_BOOT = 1u << 2,        /* pvscsi adapters have a UEFI driver */
+	HV_LAYOUT_MPTSAS_BOOT = 1u << 3,        /* lsisas1068 adapters have one */
 };
 
 #define HV_KEY_PCI_ORDER "lunette.pciOrder"
@@ -161,6 +162,7 @@ struct hv_layout {
 	char boot_disk[HV_NODE_MAX];
 	char slot[HV_PCI_SLOTS][HV_NODE_MAX];   /* the device in each PCI slot */
 	unsigned features;
+	unsigned withheld;                      /* features that a first start must not choose; not recorded */
 	enum hv_pci_order order;
 	unsigned port_name[HV_PCI_SLOTS];       /* the physical slot number of a port; 0: its index */
 };
@@ -259,8 +261,16 @@ unsigned hv_layout_find(const struct hv_layout *l, const char *id, unsigned firs
 bool hv_layout_sort(const struct hv_machine *m, struct hv_layout *sorted);
 /* Says why NIC @n does not get the name that it had on ESXi.  NULL: it does, or that name is unknown. */
 const char *hv_layout_rename_reason(const struct hv_machine *m, const struct hv_nic *n);
-/* The option ROM for HV_LAYOUT_PVSCSI_BOOT, or NULL if it is not installed; mem_free() it. */
-char *hv_pvscsi_rom(void);
+/* An option ROM with the UEFI driver of a SCSI adapter. */
+struct hv_boot_rom {
+	enum hv_adapter adapter;
+	unsigned feature;
+	const char *name;                       /* of the file NAME.rom, and of the feature NAME-boot */
+};
+#define HV_BOOT_ROMS 2u
+extern const struct hv_boot_rom hv_boot_roms[HV_BOOT_ROMS];
+/* Returns NULL if it is not installed; mem_free() it. */
+char *hv_boot_rom_path(const struct hv_boot_rom *rom);
 /* Returns @vmx_path with its extension replaced by @suffix; mem_free() it. */
 char *hv_sibling_path(const char *vmx_path, const char *suffix);
 /* Suffixes of the files that hold UEFI variables and TPM state. */

@@ -16,7 +16,12 @@
 #define MAX_PORT_NAME 8191u /* the physical slot number has 13 bits */
 
 /* By bit. */
-static const char *const features[] = { "ports", "disk-ids", "pvscsi-boot" };
+static const char *const features[] = { "ports", "disk-ids", "pvscsi-boot", "mptsas-boot" };
+
+const struct hv_boot_rom hv_boot_roms[HV_BOOT_ROMS] = {
+	{ HV_ADAPTER_PVSCSI, HV_LAYOUT_PVSCSI_BOOT, "pvscsi" },
+	{ HV_ADAPTER_LSISAS1068, HV_LAYOUT_MPTSAS_BOOT, "mptsas" },
+};
 
 void model_layout(const struct model *x)
 {
@@ -64,9 +69,10 @@ void hv_layout_save(const struct hv_layout *l, json_t *settings)
 	}
 }
 
-char *hv_pvscsi_rom(void)
+char *hv_boot_rom_path(const struct hv_boot_rom *rom)
 {
-	char *path = proc_find_helper("pvscsi.rom", LUNETTE_DATADIR);
+	MEM_AUTO char *file = str_fmt("%s.rom", rom->name);
+	char *path = file ? proc_find_helper(file, LUNETTE_DATADIR) : NULL;
 
 	if (path && !access(path, R_OK))
 		return path;
@@ -84,18 +90,27 @@ static bool needs_ide(const struct hv_machine *m)
 	return false;
 }
 
+static bool can_use_rom(const struct hv_machine *m, const struct hv_boot_rom *rom)
+{
+	MEM_AUTO char *path = m->firmware == HV_FIRMWARE_EFI ? hv_boot_rom_path(rom) : NULL;
+
+	for (unsigned c = 0; path && c < HV_MAX_CONTROLLERS; c++)
+		if (m->adapter_present[c] && m->adapter[c] == rom->adapter)
+			return true;
+	return false;
+}
+
 static unsigned first_features(const struct hv_machine *m)
 {
-	MEM_AUTO char *rom = m->firmware == HV_FIRMWARE_EFI ? hv_pvscsi_rom() : NULL;
 	unsigned chosen = m->from_esxi ? HV_LAYOUT_DISK_IDS : 0;
 
 	for (size_t i = 0; i < m->n_nics; i++)
 		if (m->nics[i].slot_name && !needs_ide(m) && !(m->profile->flags & HV_PROFILE_WINDOWS))
 			chosen |= HV_LAYOUT_PORTS;
-	for (unsigned c = 0; c < HV_MAX_CONTROLLERS; c++)
-		if (rom && m->adapter_present[c] && m->adapter[c] == HV_ADAPTER_PVSCSI)
-			chosen |= HV_LAYOUT_PVSCSI_BOOT;
-	return chosen;
+	for (unsigned i = 0; i < HV_BOOT_ROMS; i++)
+		if (can_use_rom(m, &hv_boot_roms[i]))
+			chosen |= hv_boot_roms[i].feature;
+	return chosen & ~m->layout.withheld;
 }
 
 unsigned hv_layout_find(const struct hv_layout *l, const char *id, unsigned first)

@@ -159,7 +159,8 @@ void monitor_check_events(json_t *found)
 {
 	static json_t *incidents;
 	static uint64_t seen;
-	json_auto_t *reply = hostd_query(monitor.hostd, "events", json_pack("{s:I}", "since", (json_int_t)seen));
+	json_auto_t *reply =
+		hostd_query(monitor.hostd, "events", json_pack("{s:b, s:I}", "local", true, "since", (json_int_t)seen));
 	const uint64_t until_ns = seen ? clock_boot_ns() + COLLECT_S * NS_PER_S : 0;
 	json_t *item, *subjects;
 	const char *type, *subject;

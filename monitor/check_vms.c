@@ -27,7 +27,8 @@ void monitor_check_paused(json_t *found)
 
 static bool is_being_moved(const struct vm_record *vm)
 {
-	json_auto_t *list = hostd_query(monitor.hostd, "task.list", json_pack("{s:b}", "running", true));
+	json_auto_t *list =
+		hostd_query(monitor.hostd, "task.list", json_pack("{s:b, s:b}", "running", true, "local", true));
 	json_t *task;
 	size_t i;
 

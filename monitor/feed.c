@@ -126,7 +126,8 @@ static void read_changes(struct reader *r)
 	const bool news = count != r->news && is_due(r->news_ns, 1);
 
 	if (activity != r->activity || r->has_tasks || !r->news_ns) {
-		json_auto_t *reply = hostd_query(monitor.hostd, "task.list", json_pack("{s:b}", "running", true));
+		json_auto_t *reply = hostd_query(monitor.hostd, "task.list",
+						 json_pack("{s:b, s:b}", "running", true, "cached", true));
 
 		r->has_tasks = json_array_size(json_object_get(reply, "tasks"));
 		put("tasks", json_incref(json_object_get(reply, "tasks")));
@@ -178,9 +179,11 @@ void *monitor_feed_thread(void *unused)
 
 static void put_rows(struct vm_call *c, const struct vm_records *records)
 {
-	static const char *const copied[] = { "vmx",	      "uid",	 "name", "registered",	 "state",    "reason",
-					      "error",	      "host",	 "cpus", "memory_bytes", "guest_os", "template",
-					      "ip_addresses", "started", "ha",	 "autostart" };
+	static const char *const copied[] = {
+		"vmx",		"uid",	   "name", "registered",   "state",    "reason",
+		"error",	"host",	   "cpus", "memory_bytes", "guest_os", "template",
+		"ip_addresses", "started", "ha",   "autostart",	   "folder",   "wanted_on"
+	};
 	json_auto_t *list = json_object();
 	json_t *machines = js_arr(list, "machines"), *rows = js_arr(c->result, "vms"), *vm;
 	size_t i;

@@ -38,7 +38,8 @@ void monitor_reports_update(void)
 	size_t i;
 
 	if (activity != known_activity)
-		reply = hostd_query(monitor.hostd, "events", json_pack("{s:I}", "since", (json_int_t)last_event));
+		reply = hostd_query(monitor.hostd, "events",
+				    json_pack("{s:b, s:I}", "local", true, "since", (json_int_t)last_event));
 	if (!reply)
 		return;
 	known_activity = activity;

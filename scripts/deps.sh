@@ -9,7 +9,7 @@ DEPS_STATIC=("${DEPS_COMMON[@]}" zlib1g-dev nettle-dev)
 DEPS_STORAGE=("${DEPS_COMMON[@]}" libisal-dev libiscsi-dev libgnutls28-dev libarchive-dev libxml2-dev)
 DEPS_BUILD=("${DEPS_STORAGE[@]}" xz-utils libcpg-dev libquorum-dev libsystemd-dev nbdkit-plugin-dev check
 	libyaml-dev libglib2.0-dev libwebsockets-dev libssl-dev libpam0g-dev libcrypt-dev librrd-dev libcurl4-gnutls-dev
-	libaudit-dev ca-certificates dpkg-dev g++ nasm python3 uuid-dev)
+	libaudit-dev liboath-dev ca-certificates dpkg-dev g++ nasm python3 uuid-dev)
 # For Debian 12's edk2.  Later releases do not have it.
 ! grep -qsx 'VERSION_CODENAME=bookworm' /etc/os-release || DEPS_BUILD+=(python3-distutils)
 # shellcheck disable=SC2034
@@ -20,7 +20,7 @@ DEPS_CLUSTER=(corosync jq python3)
 # shellcheck disable=SC2034
 DEPS_CHECK=("${DEPS_CLUSTER[@]}" clang libclang-rt-dev valgrind fio shellcheck vmfs-tools vmfs6-tools python3
 	dbench stress-ng libvirt-clients libvirt-daemon-system qemu-system-common jq spin istgt tgt
-	libnbd-bin open-iscsi multipath-tools kpartx dmsetup udev sg3-utils bindfs tzdata
+	libnbd-bin open-iscsi multipath-tools kpartx dmsetup udev sg3-utils bindfs tzdata oathtool
 	clang-format clang-tidy flake8 mypy mmdebstrap xorriso isolinux gvncviewer iputils-ping grub-efi-amd64-bin)
 
 # shellcheck disable=SC2034

@@ -82,11 +82,15 @@ static int serve_request(struct rpc_server *s, struct connection *c, json_t *ses
 	const struct progress progress = { report, c };
 	struct err err = { 0 };
 	struct rpc_request req = { .progress = &progress, .result = result, .session = session, .err = &err };
+	struct ucred peer = { .uid = (uid_t)-1 };
 	int r = ctl_recv(&c->conn, NULL, &msg, &req.fd);
 
 	if (r)
 		return r;
 	s->requests++;
+	(void)getsockopt(c->conn.sock, SOL_SOCKET, SO_PEERCRED, &peer, &(socklen_t){ sizeof(peer) });
+	req.pid = peer.pid;
+	req.uid = peer.uid;
 	req.command = js_string(msg, "execute") ?: "";
 	req.args = json_object_get(msg, "arguments");
 	c->wants_progress = js_flag(msg, "progress");

@@ -12,6 +12,8 @@ struct rpc_request {
 	const struct progress *progress; /* reports false once the client has cancelled or gone */
 	json_t *result;			 /* an empty object to fill */
 	json_t *session;		 /* an object that lives as long as the connection */
+	pid_t pid;			 /* of the client */
+	uid_t uid;
 	struct err *err;
 };
 

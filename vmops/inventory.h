@@ -70,6 +70,8 @@ uint64_t vm_news_wait(struct vm_table *t, uint64_t cursor, uint64_t deadline_ns)
 
 /* Adds a VM whether or not it is registered.  @known supplies what other hosts and earlier reads have said. */
 void vm_table_add(struct vm_table *t, const char *vmx, const struct vm_record *known);
+/* Takes the entries of vm_place_section, which may be NULL. */
+void vm_table_set_places(struct vm_table *t, json_t *places);
 /* Takes the registered VMs from host.json. */
 void vm_table_register(struct vm_table *t, const struct vm_host_settings *state);
 /* A @status without a state removes the supervisor. */

@@ -13,6 +13,7 @@
 #define KEY_START_NET "lunette.startNet"
 /* The name and addresses that VMware Tools have yet to give to the guest, as JSON. */
 #define KEY_CUSTOMIZATION "lunette.customization"
+#define KEY_METADATA "lunette.metadata"
 #define VM_CUSTOMIZATION_VERSION 1
 #define KEY_CHECKPOINT "checkpoint.vmState"
 #define KEY_BALLOON "lunette.balloon"
@@ -130,7 +131,7 @@ json_t *vm_needs(const struct hv_machine *m, const char *net);
  * descriptors. */
 void vm_needs_add_files(const struct vm_env *env, const struct hv_machine *m, json_t *needs);
 /* Refuses if a running VM cannot have @mb more on this host now. */
-int vm_check_memory(uint64_t mb, struct err *err);
+int vm_check_memory(const struct vm_env *env, uint64_t mb, struct err *err);
 /* Refuses a VM that is larger than this host's memory and swap. */
 int vm_check_size(const struct hv_machine *m, struct err *err);
 /* Refuses a VM that does not fit this host.  Keep *@claim_fd open until the VM has its reservations. */
@@ -165,6 +166,9 @@ int inventory_check_name(const char *name, struct err *err);
 int inventory_rename(struct vm_call *c, const char *name, char old[PATH_MAX]);
 /* Sends this host's inventory to the cluster.  A failure is also a warning of @c. */
 int vm_publish(struct vm_call *c);
+/* For an operation that creates a VM: checks its "register" and "folder", and passes them on to "register". */
+int vm_check_registration(struct vm_call *c);
+json_t *vm_registration_args(const struct vm_call *c, const char *vmx);
 /* Reads where an interrupted move has taken @vmx.  Returns NULL if it has not moved. */
 char *vm_moved_to(struct snap_store *store, const char *vmx, char target[PATH_MAX]);
 /* Notes that c->vmx is about to be replaced by @target.  NULL takes that back. */
@@ -178,13 +182,17 @@ int vm_follow_move(struct vm_call *c, char vmx[PATH_MAX]);
 
 /* Adds the findings about VMware Tools and the agent. */
 void vm_check_tools(struct vm_call *c, const struct hv_machine *m);
+/* @unbootable is the verdict for a guest that is known to lack the driver. */
+void vm_check_boot_adapter(struct vm_call *c, const struct hv_machine *m, enum vm_verdict unbootable);
 void vm_warn_about_datasource(struct vm_call *c, const struct hv_machine *m);
 
 /* ---- cloud_init.c ---- */
 
 /* Decodes the document of guestinfo.@name.  *@text is NULL if there is none. */
 int cloud_init_document(const struct dict *config, const char *name, json_t **text, struct err *err);
-/* Parses guestinfo.metadata.  Without that, the object is empty. */
+/* Sets KEY_METADATA, which replaces the present guestinfo.metadata for NoCloud until that changes. */
+void cloud_init_override_metadata(const struct dict *config, json_t *metadata, json_t *settings);
+/* Parses guestinfo.metadata or its replacement.  Without those, the object is empty. */
 int cloud_init_metadata(const struct dict *config, json_t **metadata, struct err *err);
 /* Builds a NoCloud image in memory.  @config may be NULL. */
 int cloud_init_image(const struct dict *config, const struct hv_machine *m, int *fd, struct err *err);

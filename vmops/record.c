@@ -98,6 +98,7 @@ void vm_status_update_usage(struct vm_status *s, const json_t *message)
 	s->usage.cpu_percent = js_number(usage, "cpu_percent");
 	s->usage.memory_bytes = js_number(usage, "memory_bytes");
 	s->agent_silent_s = js_number(message, "agent_silent_s");
+	s->does_io = js_flag(message, "does_io");
 	s->heard_ns = clock_boot_ns();
 	json_decref(s->usage_details);
 	s->usage_details = json_incref(usage);
@@ -128,6 +129,7 @@ struct vm_status vm_status_decode(const json_t *reply)
 	vm_status_update_usage(&s, reply);
 	json_object_del(s.details, "usage");
 	json_object_del(s.details, "agent_silent_s");
+	json_object_del(s.details, "does_io");
 	return s;
 }
 
@@ -143,6 +145,8 @@ json_t *vm_status_encode(const struct vm_status *s)
 	json_object_set_new(out, "usage", json_copy(s->usage_details));
 	if (s->agent_silent_s)
 		js_u64(out, "agent_silent_s", s->agent_silent_s);
+	if (s->does_io)
+		js_bool(out, "does_io", true);
 	return out;
 }
 
@@ -182,7 +186,7 @@ enum vm_reason vm_guest_failure(const struct vm_status *s, const struct vm_monit
 		return VM_REASON_NONE;
 	if (monitoring->restart_on_panic && s->panicked)
 		return VM_REASON_PANIC;
-	if (monitoring->agent_timeout_s && s->agent_silent_s >= monitoring->agent_timeout_s)
+	if (monitoring->agent_timeout_s && s->agent_silent_s >= monitoring->agent_timeout_s && !s->does_io)
 		return VM_REASON_AGENT_SILENT;
 	return VM_REASON_NONE;
 }

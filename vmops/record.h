@@ -73,6 +73,7 @@ struct vm_status {
 	enum vm_reason reason;
 	pid_t pid, supervisor_pid; /* QEMU has no pid while the VM starts */
 	bool incoming, panicked;
+	bool does_io; /* known only while the agent is silent */
 	uint64_t cpus, started_s, agent_silent_s;
 	const char *alert; /* the last one; may be NULL */
 	uint64_t alert_s;
@@ -85,7 +86,7 @@ struct vm_status {
 struct vm_status vm_status_decode(const json_t *reply);
 /* What answers in the guest: "agent", "tools" or NULL. */
 const char *vm_guest_service(const json_t *status);
-/* Takes a message with only "usage" and "agent_silent_s". */
+/* Takes a message with only "usage", "agent_silent_s" and "does_io". */
 void vm_status_update_usage(struct vm_status *s, const json_t *message);
 json_t *vm_status_encode(const struct vm_status *s);
 /* Ignores the usage. */

@@ -11,11 +11,13 @@
 #include "hv-core/hv-core.h"
 #include "mount/mount.h"
 #include "snapshot/snapshot.h"
+#include "vmops/audit.h"
 #include "vmops/hv_disks.h"
 #include "vmops/identity.h"
 #include "vmops/inventory.h"
 #include "vmops/op.h"
 #include "vmops/restore.h"
+#include "vmops/settings/folders.h"
 #include "vmops/settings/host.h"
 #include "vmops/settings/state_file.h"
 #include "vmops/util.h"
@@ -34,6 +36,8 @@ typedef int vm_op_runner(const struct vm_env *env, const struct vm_op *op, const
 
 typedef int vm_settings_editor(struct vm_call *c, json_t *owner, void *ctx);
 
+#define VM_HOST_SLOTS 64u
+
 /* What the cluster layer adds to operations.  Each also works on a host that is in no cluster. */
 struct vm_cluster {
 	vm_op_runner *route;		   /* runs it on the host that its descriptor names */
@@ -43,6 +47,14 @@ struct vm_cluster {
 	int (*rename)(struct vm_call *c, const char *name);
 	void (*fetch_vms)(void);		  /* brings the records of other hosts up to date */
 	void (*complete_list)(struct vm_call *c); /* names the hosts in the result of "list" */
+	/* Runs any operation on that host.  Steals @args. */
+	int (*call)(const char *host, const char *operation, json_t *args, const struct progress *progress,
+		    json_t **result, struct err *err);
+	json_t *(*ask_all)(const char *operation, json_t *args); /* see peer_ask_all() */
+	/* Brings the copies of a host's tasks, events and audit log up to date; NULL: those of all. */
+	void (*fetch_activity)(const char *host);
+	/* Returns false outside a cluster.  No two hosts have the same @slot, which is below VM_HOST_SLOTS. */
+	bool (*identify)(char name[HOST_NAME_MAX + 1], unsigned *slot);
 	/* For the settings store.  The configuration and the live hosts' reports are NULL outside a cluster. */
 	json_t *(*config)(void);
 	json_t *(*reports)(void);

@@ -10,6 +10,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/random.h>
 
 #define MS 1000000ull
@@ -18,6 +19,10 @@
 #define BURST_NS (2 * SECOND)
 #define WAIT_MS 20
 #define WAIT_COST_NS (MS * 10 * WAIT_MS)
+#define BULK_WAIT_MS 2000
+#define BULK_BURST_NS (60 * SECOND)
+#define KVM_BATCH 1024u
+#define GUEST_PAGE 4096u
 #define REPLY_TIMEOUT_NS (60 * SECOND)
 #define WITH_COOKIE 0x80000000u
 #define WORD 4u
@@ -115,6 +120,8 @@ static void drain(struct vmtools_port *port, uint64_t now_ns)
 
 		if (n < (ssize_t)sizeof(*frame))
 			return;
+		if (frame->type == VMTOOLS_OPTIONS)
+			port->options = frame->sequence;
 		if (frame->type == VMTOOLS_REPLY_PART)
 			pay(&port->packets_paid_ns, PACKET_COST_NS, now_ns);
 		for (struct vmtools_channel *c = port->channels; c < port->channels + VMTOOLS_CHANNELS; c++)
@@ -239,6 +246,20 @@ static void await_reply(struct vmtools_port *port, const struct vmtools_channel 
 		drain(port, c->used_ns);
 }
 
+/* The clients of the bulk port cannot retry at all. */
+static void await_bulk_reply(struct vmtools_port *port, const struct vmtools_channel *c)
+{
+	struct pollfd link = { .fd = port->link, .events = POLLIN };
+
+	for (unsigned ms = 0; ms < BULK_WAIT_MS && c->phase == VMTOOLS_ASKED; ms++) {
+		if (!can_afford(port->waits_paid_ns, c->used_ns + BULK_BURST_NS))
+			return;
+		pay(&port->waits_paid_ns, WAIT_COST_NS / WAIT_MS, c->used_ns);
+		if (poll(&link, 1, 1) > 0)
+			drain(port, c->used_ns);
+	}
+}
+
 static bool is_pending(const struct vmtools_channel *c)
 {
 	return c->phase == VMTOOLS_QUEUED || c->phase == VMTOOLS_ASKED;
@@ -250,9 +271,11 @@ static unsigned receive_size(struct vmtools_port *port, struct vmtools_channel *
 	drain(port, c->used_ns);
 	if (c->protocol == VMTOOLS_TCLO)
 		poll_for_command(port, c);
+	else if (c->is_bulk)
+		await_bulk_reply(port, c);
 	else
 		await_reply(port, c);
-	if (is_pending(c) && c->used_ns - c->asked_ns > REPLY_TIMEOUT_NS) {
+	if (is_pending(c) && (c->is_bulk || c->used_ns - c->asked_ns > REPLY_TIMEOUT_NS)) {
 		drop_message(c);
 		return VMTOOLS_FAILED;
 	}
@@ -263,6 +286,7 @@ static unsigned receive_size(struct vmtools_port *port, struct vmtools_channel *
 	} else if (c->phase == VMTOOLS_ANSWERED || c->phase == VMTOOLS_READING) {
 		c->phase = VMTOOLS_READING;
 		c->message.at = 0;
+		c->batch_cx = 0;
 		r->bx = c->message.len;
 	}
 	return r->bx ? VMTOOLS_DONE | VMTOOLS_HAS_MESSAGE : VMTOOLS_DONE;
@@ -283,14 +307,21 @@ static unsigned receive_data(struct vmtools_channel *c, struct vmtools_registers
 	return VMTOOLS_DONE;
 }
 
+static struct vmtools_channel *find_channel(struct vmtools_port *port, uint32_t dx, uint32_t cookie0, uint32_t cookie1)
+{
+	struct vmtools_channel *c = &port->channels[(dx >> 16) % VMTOOLS_CHANNELS];
+
+	return c->id && c->cookie[0] == cookie0 && c->cookie[1] == cookie1 ? c : NULL;
+}
+
 static unsigned run_step(struct vmtools_port *port, struct vmtools_registers *r, uint64_t now_ns)
 {
-	struct vmtools_channel *c = &port->channels[(r->dx >> 16) % VMTOOLS_CHANNELS];
+	struct vmtools_channel *c = find_channel(port, r->dx, r->si, r->di);
 	const uint32_t step = r->cx >> 16;
 
 	if (step == VMTOOLS_OPEN)
 		return open_channel(port, r, now_ns);
-	if (!c->id || c->cookie[0] != r->si || c->cookie[1] != r->di)
+	if (!c)
 		return VMTOOLS_FAILED;
 	c->used_ns = now_ns;
 	switch (step) {
@@ -319,6 +350,41 @@ static unsigned run_step(struct vmtools_port *port, struct vmtools_registers *r,
 void vmtools_port_step(struct vmtools_port *port, struct vmtools_registers *r, uint64_t now_ns)
 {
 	r->cx = run_step(port, r, now_ns) << 16;
+}
+
+bool vmtools_port_put_byte(struct vmtools_port *port, const struct vmtools_registers *r, uint8_t byte)
+{
+	struct vmtools_channel *c = find_channel(port, r->dx, r->bp, r->di);
+
+	if (!c || c->phase != VMTOOLS_WRITING)
+		return false;
+	c->is_bulk = true;
+	c->message.data[c->message.at++] = byte;
+	if (c->message.at == c->message.len)
+		complete_message(port, c);
+	return true;
+}
+
+/* KVM reads a batch of bytes before it advances the registers, and reads it again if the guest's page is missing.  So
+ * the position follows from ECX, the number of bytes that remain. */
+bool vmtools_port_get_byte(struct vmtools_port *port, const struct vmtools_registers *r, uint8_t *byte)
+{
+	struct vmtools_channel *c = find_channel(port, r->dx, r->si, r->bp);
+	const uint32_t in_page = GUEST_PAGE - r->di % GUEST_PAGE;
+
+	if (!c || c->phase != VMTOOLS_READING || !r->cx || r->cx > c->message.len)
+		return false;
+	if (r->cx != c->batch_cx || c->batch_reads >= MIN(r->cx, MIN(in_page, KVM_BATCH)))
+		c->batch_reads = 0;
+	c->batch_cx = r->cx;
+	*byte = c->message.data[c->message.len - r->cx + c->batch_reads++];
+	return true;
+}
+
+uint32_t vmtools_port_options(struct vmtools_port *port, uint64_t now_ns)
+{
+	drain(port, now_ns);
+	return port->options;
 }
 
 void vmtools_port_clear(struct vmtools_port *port)

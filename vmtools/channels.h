@@ -24,7 +24,7 @@ enum vmtools_step {
 enum { VMTOOLS_FAILED = 0, VMTOOLS_DONE = 1, VMTOOLS_HAS_MESSAGE = 2, VMTOOLS_RETRY = 0x10 };
 
 struct vmtools_registers {
-	uint32_t bx, cx, dx, si, di;
+	uint32_t bx, cx, dx, si, di, bp;
 };
 
 struct vmtools_buffer {
@@ -48,6 +48,9 @@ struct vmtools_channel {
 	struct vmtools_buffer message; /* on its way from the guest, or to it */
 	uint32_t sequence;
 	uint64_t used_ns, asked_ns;
+	/* For the bulk port. */
+	bool is_bulk;
+	uint32_t batch_cx, batch_reads;
 	/* For TCLO. */
 	struct vmtools_buffer command; /* that the guest has not fetched */
 	uint32_t command_sequence;
@@ -58,14 +61,20 @@ struct vmtools_channel {
 /* Zero it, and set the link. */
 struct vmtools_port {
 	int link;
-	uint32_t last_id, service_id;
+	uint32_t last_id, service_id, options;
 	uint64_t packets_paid_ns, waits_paid_ns; /* when the use so far is within its rate again */
 	struct vmtools_channel channels[VMTOOLS_CHANNELS];
 	struct vmtools_packet received;
 };
 
-/* Runs one step.  It waits for at most 20 ms, and all steps together for a tenth of the time.  @now_ns is monotonic. */
+/* Runs one step.  It waits for at most 20 ms, or 2 s for a client of the bulk port, and all steps together for a tenth
+ * of the time.  @now_ns is monotonic. */
 void vmtools_port_step(struct vmtools_port *port, struct vmtools_registers *r, uint64_t now_ns);
+/* One byte of a REP OUTSB or REP INSB on the bulk port.  These return false if the channel expects none. */
+bool vmtools_port_put_byte(struct vmtools_port *port, const struct vmtools_registers *r, uint8_t byte);
+bool vmtools_port_get_byte(struct vmtools_port *port, const struct vmtools_registers *r, uint8_t *byte);
+/* The last VMTOOLS_OPTIONS. */
+uint32_t vmtools_port_options(struct vmtools_port *port, uint64_t now_ns);
 /* Frees the channels.  The link stays open. */
 void vmtools_port_clear(struct vmtools_port *port);
 

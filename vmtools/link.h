@@ -14,6 +14,7 @@
 #define VMTOOLS_MAX_PAYLOAD (64u << 10) /* also of a guest's message, as on ESXi */
 #define VMTOOLS_MAX_REPLY (2u << 20)
 #define VMTOOLS_HEARTBEAT_S 5u
+#define VMTOOLS_SYNCS_TIME 0x400u /* VMWARE_GUI_SYNC_TIME of open-vm-tools */
 
 enum vmtools_frame_type {
 	/* From the library. */
@@ -26,6 +27,7 @@ enum vmtools_frame_type {
 	VMTOOLS_REPLY_PART, /* more follows */
 	VMTOOLS_REPLY,	    /* to the request with the same sequence */
 	VMTOOLS_COMMAND,    /* a sequence other than 0 marks the channel as the service's */
+	VMTOOLS_OPTIONS,    /* the sequence has the bits that the guest can query */
 };
 
 struct vmtools_frame {

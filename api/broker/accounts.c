@@ -183,10 +183,32 @@ static void end_check(json_t *attempt, bool failed)
 	pthread_mutex_unlock(&mutex);
 }
 
-int accounts_login(struct channel *c, const char *user, const char *password)
+/* The console asks for a code if the message mentions one. */
+static int check_factor(struct channel *c, const char *code)
+{
+	CODEC_AUTO struct users_factor factor = { 0 };
+	char name[PATH_MAX];
+
+	if (!vm_settings_get(hostd_env(c->h), &users_factor_section, users_factor_name(c->identity, name), &factor))
+		return 0;
+	if (code && totp_accept(c->h, name, factor.secret, code)) {
+		js_u64(c->identity, "totp", factor.stamp);
+		return 0;
+	}
+	json_decref(c->identity);
+	c->identity = NULL;
+	if (!code)
+		return err_set(&c->err, ERR_ACCESS,
+			       "this account needs a one-time code; programs need an API token or another account");
+	return err_set(&c->err, ERR_ACCESS, "the one-time code is incorrect or was already used; enter the next one");
+}
+
+int accounts_login(struct channel *c, const char *user, const char *password, const char *code)
 {
 	json_auto_t *attempt = json_pack("{s:s, s:s}", "address", c->address, "user", user), *known = NULL;
 	const char *role = NULL;
+	bool asks_for_code;
+	int r;
 
 	if (!*user || strlen(user) > MAX_CREDENTIAL || strlen(password) > MAX_CREDENTIAL)
 		return err_set(&c->err, ERR_ACCESS, "give a user name and a password of at most %u bytes each",
@@ -204,10 +226,13 @@ int accounts_login(struct channel *c, const char *user, const char *password)
 		role = role_from_pam(user, password, c->address);
 	if (role)
 		c->identity = json_pack("{s:s, s:s}", "user", user, "role", role);
-	if (!c->identity)
-		audit(c, "login", attempt, "denied");
-	end_check(attempt, !c->identity);
-	return c->identity
-		       ? 0
-		       : err_set(&c->err, ERR_ACCESS, "incorrect user name or password, or the account has no role");
+	asks_for_code = c->identity && !code;
+	if (c->identity)
+		r = check_factor(c, code);
+	else
+		r = err_set(&c->err, ERR_ACCESS, "incorrect user name or password, or the account has no role");
+	if (r)
+		audit(c, "login", attempt, asks_for_code ? "needs a one-time code" : "denied");
+	end_check(attempt, r && !asks_for_code);
+	return r;
 }

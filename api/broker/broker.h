@@ -31,11 +31,17 @@ struct channel {
 /* accounts.c */
 /* Can be repeated.  On failure, the accounts stay as they were. */
 int accounts_init(const char *users_file, struct err *err);
-/* Sets the channel's identity.  -EACCES; -EAGAIN while logins are throttled. */
-int accounts_login(struct channel *c, const char *user, const char *password);
+/* Sets the channel's identity.  -EACCES; -EAGAIN while logins are throttled.  @code is for TOTP, and may be NULL. */
+int accounts_login(struct channel *c, const char *user, const char *password, const char *code);
 
-/* audit.c */
-void audit(struct channel *c, const char *action, const json_t *args, const char *outcome);
+/* totp.c */
+#define TOTP_SECRET_TEXT 33
+int totp_create_secret(char secret[TOTP_SECRET_TEXT], struct err *err);
+/* Each code is accepted once for the factor @name, on all live hosts together. */
+bool totp_accept(struct hostd *h, const char *name, const char *secret, const char *code);
+
+/* own_account.c: the "action" password, totp-secret, enable-totp or disable-totp. */
+int cmd_account(struct channel *c);
 
 /* certificate.c: creates a key with a self-signed certificate, or renews one that no longer fits the host. */
 int certificate_create(const char *path, const char *address, struct err *err);
@@ -43,9 +49,14 @@ int certificate_create(const char *path, const char *address, struct err *err);
 void certificate_note_loaded(const char *certificate);
 /* Can the server use these files? */
 int certificate_check(const char *certificate, const char *key, struct err *err);
+/* The same for a file that has both, which must also be valid now.  Describes it in the call's result. */
+int certificate_check_new(struct vm_call *c, const char *path);
 
 /* channel.c: serves and closes @sock in a new thread. */
 void channel_start(struct hostd *h, int sock);
+struct vm_actor channel_actor(const struct channel *c);
+/* For what is not an operation, or was refused.  The host daemon audits the others. */
+void audit(struct channel *c, const char *action, const json_t *args, const char *outcome);
 
 /* paths.c.  Clients name files as "[DATASTORE] PATH". */
 /* The file need not exist.  *@root, if wanted, is the mount point, and a prefix of @path. */
@@ -60,6 +71,8 @@ int check_vm_files(struct channel *c, const char *vm, json_t *settings);
 /* policy.c */
 /* Checks role and arguments, and rewrites @args for hostd_call(). */
 int policy_apply(struct channel *c, const char *operation, json_t *args);
+/* May the user have @op run on another host, as if that had been asked? */
+int policy_check_remote(struct channel *c, const struct vm_op *op, json_t *args);
 void policy_filter_result(struct channel *c, const struct vm_op *op, const json_t *args);
 int cmd_operations(struct channel *c);
 
@@ -79,6 +92,8 @@ void sessions_init(unsigned timeout_s);
 int cmd_login(struct channel *c);
 int cmd_resume(struct channel *c);
 int cmd_logout(struct channel *c);
+/* The channel's session goes on with its identity, after a change that ends the user's other sessions. */
+void sessions_renew(struct channel *c);
 int cmd_session_exists(struct channel *c);
 /* The first lists, for an administrator, all sessions.  The second ends the one with the "key". */
 int cmd_sessions(struct channel *c);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The self-signed certificate of a host that was given none. */
+/* Describes and checks a host's certificate, and creates a self-signed one. */
 #include <arpa/inet.h>
 #include <gnutls/crypto.h>
 #include <gnutls/x509.h>
@@ -111,36 +111,72 @@ static bool is_outdated(const char *path, const char *address)
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static json_t *loaded;
 
+static json_t *fingerprint(gnutls_x509_crt_t crt, gnutls_digest_algorithm_t algorithm)
+{
+	uint8_t digest[32];
+	char text[3 * sizeof(digest) + 1] = "";
+	size_t size = sizeof(digest);
+
+	if (gnutls_x509_crt_get_fingerprint(crt, algorithm, digest, &size))
+		size = 0;
+	for (size_t i = 0; i < size; i++)
+		sprintf(text + strlen(text), "%s%02X", i ? ":" : "", digest[i]);
+	return json_string(text);
+}
+
 static json_t *describe(gnutls_x509_crt_t crt)
 {
-	char subject[512] = "", issuer[512] = "", text[3 * 20 + 1] = "";
-	uint8_t digest[20];
+	char subject[512] = "", issuer[512] = "";
 
 	(void)gnutls_x509_crt_get_dn(crt, subject, &(size_t){ sizeof(subject) });
 	(void)gnutls_x509_crt_get_issuer_dn(crt, issuer, &(size_t){ sizeof(issuer) });
-	for (size_t i = 0; i < sizeof(digest) && (i || !gnutls_x509_crt_get_fingerprint(crt, GNUTLS_DIG_SHA1, digest,
-											&(size_t){ sizeof(digest) }));
-	     i++)
-		sprintf(text + strlen(text), "%s%02X", i ? ":" : "", digest[i]);
-	return json_pack("{s:o, s:o, s:s, s:I, s:I}", "issued_to", js_utf8(subject), "issuer", js_utf8(issuer), "sha1",
-			 text, "valid_from", (json_int_t)gnutls_x509_crt_get_activation_time(crt), "expires",
+	return json_pack("{s:o, s:o, s:o, s:o, s:I, s:I}", "issued_to", js_utf8(subject), "issuer", js_utf8(issuer),
+			 "sha1", fingerprint(crt, GNUTLS_DIG_SHA1), "sha256", fingerprint(crt, GNUTLS_DIG_SHA256),
+			 "valid_from", (json_int_t)gnutls_x509_crt_get_activation_time(crt), "expires",
 			 (json_int_t)gnutls_x509_crt_get_expiration_time(crt));
+}
+
+/* Returns NULL if the file has no certificate. */
+static json_t *describe_file(const char *path)
+{
+	gnutls_x509_crt_t crt = NULL;
+	gnutls_datum_t pem = { 0 };
+	json_t *description = NULL;
+
+	if (!gnutls_load_file(path, &pem) && !gnutls_x509_crt_init(&crt) &&
+	    !gnutls_x509_crt_import(crt, &pem, GNUTLS_X509_FMT_PEM))
+		description = describe(crt);
+	gnutls_x509_crt_deinit(crt);
+	gnutls_free(pem.data);
+	return description;
 }
 
 void certificate_note_loaded(const char *certificate)
 {
-	gnutls_x509_crt_t crt = NULL;
-	gnutls_datum_t pem = { 0 };
+	json_t *description = describe_file(certificate);
 
-	if (!gnutls_load_file(certificate, &pem) && !gnutls_x509_crt_init(&crt) &&
-	    !gnutls_x509_crt_import(crt, &pem, GNUTLS_X509_FMT_PEM)) {
-		pthread_mutex_lock(&mutex);
-		json_decref(loaded);
-		loaded = describe(crt);
-		pthread_mutex_unlock(&mutex);
-	}
-	gnutls_x509_crt_deinit(crt);
-	gnutls_free(pem.data);
+	if (!description)
+		return;
+	pthread_mutex_lock(&mutex);
+	json_decref(loaded);
+	loaded = description;
+	pthread_mutex_unlock(&mutex);
+}
+
+int certificate_check_new(struct vm_call *c, const char *path)
+{
+	if (json_object_update_new(c->result, describe_file(path)))
+		return err_set(c->err, ERR_INVALID,
+			       "this is not a certificate in PEM form, which begins with BEGIN CERTIFICATE");
+	if (js_number(c->result, "expires") < (uint64_t)time(NULL))
+		return err_set(c->err, ERR_INVALID, "the certificate has expired; renew it");
+	if (js_number(c->result, "valid_from") > (uint64_t)time(NULL))
+		return err_set(c->err, ERR_INVALID, "the certificate is not valid yet; check the host's clock");
+	if (certificate_check(path, path, NULL))
+		return err_set(
+			c->err, ERR_INVALID,
+			"the private key is missing, has a password, or does not belong to the first certificate");
+	return 0;
 }
 
 static int op_certificate(struct vm_call *c)
@@ -152,7 +188,11 @@ static int op_certificate(struct vm_call *c)
 }
 
 static const struct vm_op operations[] = {
-	{ .name = "host.certificate", .flags = VM_OP_API, .run = op_certificate },
+	{ .name = "host.certificate",
+	  .args = VM_ARGS(VM_HOST_OPTION),
+	  .host = VM_HOST_NAMED,
+	  .flags = VM_OP_API,
+	  .run = op_certificate },
 };
 VM_REGISTER(operations)
 

@@ -30,24 +30,40 @@ static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, c
 	return !c->cancelled && (!c->task || hostd_task_report(c->task, what, done, total, unit));
 }
 
-/* The parts of a file transfer would push everything else out of the audit log. */
-static bool is_continuation(const char *operation, const json_t *args)
+struct vm_actor channel_actor(const struct channel *c)
 {
-	return strcmp(operation, "agent") == 0 &&
-	       (js_is(args, "command", "guest-file-read") || js_is(args, "command", "guest-file-write") ||
-		js_is(args, "command", "guest-exec-status"));
+	return vm_actor_named(js_string(c->identity, "user") ?: "", *c->address ? c->address : "unknown");
+}
+
+void audit(struct channel *c, const char *action, const json_t *args, const char *outcome)
+{
+	const struct vm_actor actor = channel_actor(c);
+
+	vm_audit(hostd_env(c->h), &actor, action, args, outcome);
+}
+
+/* Clients read these before they log in. */
+static int cmd_api_settings(struct channel *c)
+{
+	api_settings_describe(hostd_env(c->h), c->result);
+	return 0;
 }
 
 static int cmd_call(struct channel *c)
 {
-	const char *name = js_string(c->args, "operation") ?: "", *user = js_string(c->identity, "user");
+	const char *name = js_string(c->args, "operation") ?: "";
 	const json_t *given = json_object_get(c->args, "arguments");
 	json_auto_t *args = json_is_object(given) ? json_deep_copy(given) : json_object(), *result = NULL;
 	const struct vm_op *op = vm_op_named(name);
 	const bool changes = op && op->flags & VM_OP_CHANGES, background = js_flag(c->args, "background");
 	const struct progress progress = { report, c };
+	struct hostd_request request = { .actor = channel_actor(c),
+					 .shown_args = given,
+					 .host = js_string(c->args, "host") };
 	int r = policy_apply(c, name, args);
 
+	if (!r && request.host)
+		r = policy_check_remote(c, op, args);
 	if (!r && op->flags & VM_OP_DOWNLOAD)
 		r = err_set(&c->err, ERR_INVALID, "%s returns a file; use GET /api/download/%s", name, name);
 	if (!r && background && op->secret)
@@ -55,17 +71,16 @@ static int cmd_call(struct channel *c)
 			    "the result of %s is a secret, which a task does not keep; use /api/call", name);
 	if (!r && background && !changes)
 		r = err_set(&c->err, ERR_INVALID, "%s is a query and cannot be a task; use /api/call", name);
-	if (changes && (r || !is_continuation(name, args)))
-		audit(c, name, given, r ? c->err.msg : "started");
+	if (r && changes)
+		audit(c, name, given, c->err.msg);
 	if (r)
 		return r;
 	if (background)
-		args = json_pack("{s:s, s:o, s:s}", "operation", name, "arguments", args, "user", user);
+		args = json_pack("{s:s, s:o, s:O*}", "operation", name, "arguments", args, "shown", given);
+	request.operation = background ? "task.start" : name;
+	request.args = args;
 	c->cancelled = false;
-	r = hostd_call(c->h, user, background ? "task.start" : name, args,
-		       js_flag(c->args, "progress") ? &progress : NULL, &result, &c->err);
-	if (changes && (r || (!background && !is_continuation(name, args))))
-		audit(c, name, given, r ? c->err.msg : "ok");
+	r = hostd_run(c->h, &request, js_flag(c->args, "progress") ? &progress : NULL, &result, &c->err);
 	json_object_update_new(c->result, json_incref(result));
 	if (!r)
 		policy_filter_result(c, op, args);
@@ -142,6 +157,8 @@ static int run_command(struct channel *c, const char *name)
 		{ "resume", ANYONE, cmd_resume },
 		{ "redeem", ANYONE, cmd_redeem },
 		{ "wait-change", ANYONE, cmd_wait_change },
+		{ "api-settings", ANYONE, cmd_api_settings },
+		{ "account", USER, cmd_account },
 		{ "news", USER, cmd_news },
 		{ "ticket", USER, cmd_ticket },
 		{ "sessions", USER, cmd_sessions },

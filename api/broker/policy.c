@@ -192,6 +192,24 @@ int policy_apply(struct channel *c, const char *operation, json_t *args)
 	return r || !vm || !(value || op->flags & VM_OP_CONFINED) ? r : check_vm_files(c, vm, value);
 }
 
+/* Files can be checked only on this host. */
+int policy_check_remote(struct channel *c, const struct vm_op *op, json_t *args)
+{
+	const char *name;
+	json_t *value;
+
+	if (js_is(c->identity, "role", "operator"))
+		return require_admin(c);
+	json_object_foreach(args, name, value) {
+		const enum vm_arg_type type = vm_arg_named(op, name)->type;
+		const bool names_vm = type == VM_ARG_VM && !strchr(json_string_value(value) ?: "", '/');
+
+		if (type >= VM_ARG_SETTINGS && !names_vm)
+			return err_set(&c->err, ERR_UNSUPPORTED, "for %s, connect to the host itself", op->name);
+	}
+	return 0;
+}
+
 void policy_filter_result(struct channel *c, const struct vm_op *op, const json_t *args)
 {
 	json_t *found = json_object_get(args, "dirs") ? json_object_get(c->result, "machines") : NULL;

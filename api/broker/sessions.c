@@ -99,7 +99,8 @@ int cmd_login(struct channel *c)
 	int r;
 
 	forget_identity(c);
-	r = accounts_login(c, js_string(c->args, "user") ?: "", js_string(c->args, "password") ?: "");
+	r = accounts_login(c, js_string(c->args, "user") ?: "", js_string(c->args, "password") ?: "",
+			   js_string(c->args, "code"));
 	if (!r && !js_flag(c->args, "once"))
 		open_session(c);
 	json_object_update(c->result, c->identity);
@@ -211,6 +212,14 @@ int cmd_resume(struct channel *c)
 	return err_set(&c->err, ERR_ACCESS,
 		       is_api_token ? "the API token is unknown, revoked or expired; create another"
 				    : "there is no session, or it has expired; log in");
+}
+
+void sessions_renew(struct channel *c)
+{
+	lock_and_expire();
+	json_object_set_new(json_object_get(sessions, js_string(c->identity, "key")), "identity",
+			    json_deep_copy(c->identity));
+	pthread_mutex_unlock(&mutex);
 }
 
 int cmd_logout(struct channel *c)

@@ -11,6 +11,8 @@
 #include "common/log.h"
 #include "config.h"
 
+#define RELOAD_DELAY_S 2u
+
 struct server {
 	struct hostd *h;
 	char certificate[PATH_MAX], key[PATH_MAX], empty_dir[PATH_MAX];
@@ -75,7 +77,8 @@ static int spawn_server(struct server *s, struct err *err)
 	const char *const argv[] = { program ?: "lunette-api", s->certificate, s->key, s->empty_dir, NULL };
 	struct proc_params p = { .argv = argv, .stdio = { s->listener }, .own_group = true };
 
-	certificate_note_loaded(s->certificate);
+	if (s == &server)
+		certificate_note_loaded(s->certificate);
 	return vm_spawn_unprivileged(&p, STDOUT_FILENO, "cannot start the HTTPS server", &s->conn, CTL_MAX_REQUEST,
 				     &s->pid, err);
 }
@@ -110,6 +113,62 @@ static void *supervise(void *arg)
 	return NULL;
 }
 
+/* The server has another TLS library, with rules of its own.  A second one is started, on a socket without clients. */
+static int try_in_server(const char *path, struct err *err)
+{
+	MEM_AUTO struct server *trial = mem_zalloc(sizeof(*trial));
+	FD_AUTO int listener = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+
+	if (!trial || listener < 0)
+		return err_sys(err, errno, "cannot try the certificate");
+	trial->listener = listener;
+	strcpy(trial->certificate, path);
+	strcpy(trial->key, path);
+	strcpy(trial->empty_dir, server.empty_dir);
+	if (spawn_server(trial, err))
+		return err_set(
+			err, ERR_INVALID,
+			"the HTTPS server refuses this certificate; use SHA-256, and RSA with at least 2048 bits or ECDSA");
+	vm_end_unprivileged(&trial->conn, &trial->pid);
+	return 0;
+}
+
+/* The reload closes all connections, so the reply has to leave first. */
+static void *reload_soon(void *unused)
+{
+	sleep(RELOAD_DELAY_S);
+	api_reload();
+	return unused;
+}
+
+static int replace_certificate(struct vm_call *c, const char *pem)
+{
+	static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+	char path[PATH_MAX], staged[PATH_MAX];
+	int r;
+
+	if (server.params.certificate)
+		return err_set(
+			c->err, ERR_REFUSED,
+			"this host's daemon was started with a certificate of its own; replace that file instead");
+	path_format(path, "%s/https.pem", c->env->state_dir);
+	pthread_mutex_lock(&mutex);
+	(void)unlink(path_format(staged, "%s.offered", path));
+	r = pem ? hv_replace_file(staged, pem, strlen(pem), 0600, staged, c->err)
+		: certificate_create(staged, server.address, c->err);
+	if (!r)
+		r = certificate_check_new(c, staged);
+	if (!r)
+		r = try_in_server(staged, c->err);
+	if (!r && rename(staged, path))
+		r = err_sys(c->err, errno, "cannot store the certificate");
+	(void)unlink(staged);
+	pthread_mutex_unlock(&mutex);
+	if (!r)
+		r = hv_sync_parent(path, c->err);
+	return r ? r : thread_start(reload_soon, NULL, c->err);
+}
+
 int api_start(struct hostd *h, const struct api_params *p, struct err *err)
 {
 	struct server *s = &server;
@@ -135,9 +194,11 @@ int api_start(struct hostd *h, const struct api_params *p, struct err *err)
 		r = spawn_server(s, err);
 	if (!r)
 		r = thread_start(supervise, s, err);
-	if (!r)
-		log_info("api", "listening on %s", s->url);
-	return r;
+	if (r)
+		return r;
+	api_listener = (struct api_listener){ s->url, replace_certificate };
+	log_info("api", "listening on %s", s->url);
+	return 0;
 }
 
 void api_reload(void)

@@ -78,10 +78,10 @@ int client_command(struct client *c, const char *command, json_t *args, json_t *
 
 int client_call(struct client *c, const char *operation, json_t *args, json_t **result)
 {
-	return client_command(
-		c, "call",
-		json_pack("{s:s, s:o*, s:b}", "operation", operation, "arguments", args, "progress", !!c->progress),
-		result, NULL);
+	return client_command(c, "call",
+			      json_pack("{s:s, s:o*, s:b, s:s*}", "operation", operation, "arguments", args, "progress",
+					!!c->progress, "host", c->host),
+			      result, NULL);
 }
 
 static int identify(struct client *c, const char *command, json_t *args)
@@ -94,6 +94,11 @@ static int identify(struct client *c, const char *command, json_t *args)
 int client_login(struct client *c, const char *user, const char *password, bool once)
 {
 	return identify(c, "login", json_pack("{s:s, s:s, s:b}", "user", user, "password", password, "once", once));
+}
+
+int client_login_with_code(struct client *c, const char *user, const char *password, const char *code)
+{
+	return identify(c, "login", json_pack("{s:s, s:s, s:s*}", "user", user, "password", password, "code", code));
 }
 
 int client_redeem(struct client *c, const char *ticket, bool screen)

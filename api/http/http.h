@@ -12,6 +12,7 @@
 #define HTTP_IDLE_S 60u
 #define HTTP_BUFFER (64u << 10)
 #define SOAP_COOKIE "vmware_soap_session"
+#define REST_SESSION "vmware-api-session-id" /* a header, or a cookie */
 
 /* ---- client.c: a channel to the broker ---- */
 
@@ -20,6 +21,7 @@ struct client {
 	char address[64];
 	json_t *identity;		 /* "user", "role", and of a session "key" and "csrf"; NULL: anonymous */
 	const struct progress *progress; /* may be NULL */
+	const char *host;		 /* runs the operations; NULL: this one */
 	int send_fd;			 /* goes with the next command; 0: none */
 	struct err err;
 };
@@ -31,6 +33,8 @@ void client_close(struct client *c);
 int client_command(struct client *c, const char *command, json_t *args, json_t **result, int *fd);
 int client_call(struct client *c, const char *operation, json_t *args, json_t **result);
 int client_login(struct client *c, const char *user, const char *password, bool once);
+/* Opens a session.  @code may be NULL. */
+int client_login_with_code(struct client *c, const char *user, const char *password, const char *code);
 /* Returns the VM of a ticket for a @screen in the identity's "vm". */
 int client_redeem(struct client *c, const char *ticket, bool screen);
 int client_resume(struct client *c, const char *token);
@@ -78,6 +82,8 @@ bool write_all(int fd, const void *data, size_t size);
 /* ---- routes.c.  A handler replies and returns 0, or returns an error for the router to send. ---- */
 
 void route_request(struct request *q);
+/* Checks the header "Authorization: Basic".  With @once, no session is opened. */
+int route_basic_login(struct request *q, bool once);
 /* Returns 0, or the status that refuses a WebSocket.  Does not wait for storage or PAM. */
 unsigned route_check_upgrade(struct request *q);
 
@@ -99,6 +105,9 @@ void loop_run(void);
 void vim_init(void);
 int vim_serve_soap(struct request *q);
 int vim_serve_versions(struct request *q);
+/* ../vim/vcenter/rest.c: these exist only in vCenter mode. */
+int vim_serve_rest(struct request *q);
+int vim_serve_policies(struct request *q);
 /* ../vim/wsdl.c */
 int vim_serve_wsdl(struct request *q);
 /* ../vim/: the URLs that methods hand out.  The last two have a secret that stands for the session. */

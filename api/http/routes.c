@@ -40,17 +40,24 @@ static int resume_session(struct request *q)
 	return 0;
 }
 
-static int authenticate(struct request *q)
+int route_basic_login(struct request *q, bool once)
 {
 	const char *authorization = js_string(q->headers, "authorization") ?: "";
 	char text[1024] = "", *password = text;
 
 	if (strncasecmp(authorization, "Basic ", 6) != 0)
-		return resume_session(q);
+		return err_set(&q->client->err, ERR_ACCESS, "give a user name and a password");
 	if (lws_b64_decode_string(authorization + 6, text, sizeof(text) - 1) < 0)
 		*text = '\0';
 	(void)strsep(&password, ":");
-	return client_login(q->client, text, password, true);
+	return client_login(q->client, text, password, once);
+}
+
+static int authenticate(struct request *q)
+{
+	if (strncasecmp(js_string(q->headers, "authorization") ?: "", "Basic ", 6) == 0)
+		return route_basic_login(q, true);
+	return resume_session(q);
 }
 
 static int get_session(struct request *q)
@@ -64,7 +71,8 @@ static int log_in(struct request *q)
 	int r = request_json(q, &body);
 
 	if (!r)
-		r = client_login(q->client, js_string(body, "user"), js_string(body, "password"), false);
+		r = client_login_with_code(q->client, js_string(body, "user"), js_string(body, "password"),
+					   js_string(body, "code"));
 	if (r)
 		return r;
 	reply_cookie(q, CONSOLE_COOKIE, js_string(q->client->identity, "token"));
@@ -85,6 +93,17 @@ static int log_out(struct request *q)
 {
 	reply_cookie(q, CONSOLE_COOKIE, NULL);
 	return forward(q, 200, "logout", NULL);
+}
+
+static int change_account(struct request *q)
+{
+	json_auto_t *args = NULL;
+	const int r = request_json(q, &args);
+
+	if (r)
+		return r;
+	js_str(args, "action", path_basename(q->path));
+	return forward(q, 200, "account", json_incref(args));
 }
 
 static int list_operations(struct request *q)
@@ -127,6 +146,7 @@ static const struct route {
 	{ "POST", "/api/session", PUBLIC, log_in },
 	{ "GET", "/api/session", PRIVATE, get_session },
 	{ "DELETE", "/api/session", PRIVATE, log_out },
+	{ "POST", "/api/account/*", PRIVATE, change_account },
 	{ "GET", "/api/operations", PRIVATE, list_operations },
 	{ "POST", "/api/call/*", PRIVATE, run_operation },
 	{ "POST", "/api/task/*", PRIVATE, run_operation },
@@ -144,6 +164,10 @@ static const struct route {
 	{ "GET", "/sdk/vimServiceVersions.xml", PUBLIC, vim_serve_versions },
 	{ "GET", "/sdk/vimService.wsdl", PUBLIC, vim_serve_wsdl },
 	{ "POST", "/sdk*", PUBLIC, vim_serve_soap }, /* checks the session for each method */
+	{ "POST", "/pbm*", PUBLIC, vim_serve_policies },
+	{ "GET", "/rest/*", PUBLIC, vim_serve_rest },
+	{ "POST", "/rest/*", PUBLIC, vim_serve_rest },
+	{ "DELETE", "/rest/*", PUBLIC, vim_serve_rest },
 };
 
 static int dispatch(struct request *q)

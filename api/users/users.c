@@ -22,21 +22,18 @@ struct account {
 	json_t *json;
 	const char *name, *role, *description, *hash;
 	json_t *vms, *vm_uids; /* of an operator: an array of names, and the IDs by name */
+	json_t *folders;
 	uint64_t created_time, expiry_time;
 	uint64_t stamp; /* changes with the hash */
 	bool power_only;
 };
 
 static const struct codec_field account_fields[] = {
-	CODEC_FIELD(struct account, name, 0),
-	CODEC_FIELD(struct account, role, 0),
-	CODEC_FIELD(struct account, description, 0),
-	CODEC_FIELD(struct account, hash, CODEC_SECRET),
-	CODEC_FIELD(struct account, vms, 0),
-	CODEC_FIELD(struct account, vm_uids, CODEC_SECRET),
-	CODEC_FIELD(struct account, created_time, 0),
-	CODEC_FIELD(struct account, expiry_time, 0),
-	CODEC_FIELD(struct account, stamp, CODEC_SECRET),
+	CODEC_FIELD(struct account, name, 0),	     CODEC_FIELD(struct account, role, 0),
+	CODEC_FIELD(struct account, description, 0), CODEC_FIELD(struct account, hash, CODEC_SECRET),
+	CODEC_FIELD(struct account, vms, 0),	     CODEC_FIELD(struct account, vm_uids, CODEC_SECRET),
+	CODEC_FIELD(struct account, folders, 0),     CODEC_FIELD(struct account, created_time, 0),
+	CODEC_FIELD(struct account, expiry_time, 0), CODEC_FIELD(struct account, stamp, CODEC_SECRET),
 	CODEC_FIELD(struct account, power_only, 0),
 };
 static const struct codec account_codec = CODEC(struct account, account_fields);
@@ -115,6 +112,18 @@ static bool is_power_only(const struct account *entry)
 	return str_equal(entry->role, "operator") && entry->power_only;
 }
 
+static void grant_folders(const struct vm_env *env, const struct account *entry, json_t *identity)
+{
+	json_auto_t *selected = vm_folders_select(env, entry->folders);
+	const char *name;
+	json_t *uid;
+
+	json_object_foreach(selected, name, uid) {
+		json_array_append_new(json_object_get(identity, "vms") ?: js_arr(identity, "vms"), json_string(name));
+		json_object_set(json_object_get(identity, "vm_uids") ?: js_obj(identity, "vm_uids"), name, uid);
+	}
+}
+
 /* Clients see their identity, so it has a stamp in place of the hash. */
 static json_t *identity_of(const struct vm_env *env, const struct vm_section *section, const struct account *entry)
 {
@@ -124,6 +133,7 @@ static json_t *identity_of(const struct vm_env *env, const struct vm_section *se
 				     "section", section->name, "name", entry->name, "stamp", (json_int_t)entry->stamp);
 
 	js_bool(identity, "power_only", is_power_only(entry));
+	grant_folders(env, entry, identity);
 	return identity;
 }
 
@@ -158,6 +168,8 @@ bool users_refresh(const struct vm_env *env, json_t *identity)
 		js_is(account, "section", token_section.name) ? &token_section : &user_section;
 	CODEC_AUTO struct account entry = { 0 };
 
+	if (!users_refresh_factor(env, identity))
+		return false;
 	if (!account)
 		return true;
 	if (!vm_settings_get(env, section, js_string(account, "name"), &entry) || has_expired(&entry) ||
@@ -202,7 +214,8 @@ static int grant_vms(struct vm_call *c, struct account *entry)
 
 static int set_role(struct vm_call *c, struct account *entry)
 {
-	const bool has_vms = json_object_get(c->args, "vms");
+	json_t *folders = json_object_get(c->args, "folders");
+	const bool has_vms = json_object_get(c->args, "vms") || folders;
 	int r = 0;
 
 	if (js_is(c->args, "role", "power")) {
@@ -216,12 +229,14 @@ static int set_role(struct vm_call *c, struct account *entry)
 	}
 	if (has_vms && !str_equal(entry->role, "operator"))
 		return err_set(c->err, ERR_INVALID, "only the operator and power roles are limited to some VMs");
-	if (has_vms)
+	entry->folders = folders ?: entry->folders;
+	if (json_object_get(c->args, "vms"))
 		r = grant_vms(c, entry);
 	if (!str_equal(entry->role, "operator")) {
 		entry->vms = NULL;
 		entry->vm_uids = NULL;
-	} else if (!json_array_size(entry->vms)) {
+		entry->folders = NULL;
+	} else if (!json_array_size(entry->vms) && !json_array_size(entry->folders)) {
 		vm_warn(c, "the account has no VM yet");
 	}
 	return r;
@@ -297,7 +312,12 @@ static int op_create_token(struct vm_call *c)
 
 static int op_remove(struct vm_call *c)
 {
-	return vm_settings_remove(c, section_of(c), js_string(c->args, "name"));
+	const char *name = js_string(c->args, "name");
+	const int r = vm_settings_remove(c, section_of(c), name);
+
+	if (r || section_of(c) != &user_section || !vm_settings_get(c->env, &users_factor_section, name, NULL))
+		return r;
+	return vm_settings_remove(c, &users_factor_section, name);
 }
 
 static int op_list(struct vm_call *c)
@@ -313,6 +333,8 @@ static int op_list(struct vm_call *c)
 		if (is_power_only(&entry))
 			js_str(shown, "role", "power");
 		json_object_set_new(shown, "vms", granted_vms(c->env, &entry));
+		if (all.section == &user_section)
+			js_bool(shown, "totp", vm_settings_get(c->env, &users_factor_section, entry.name, NULL));
 		json_array_append_new(list, shown);
 	}
 	return 0;
@@ -331,6 +353,10 @@ static int op_list(struct vm_call *c)
 	{                                                                                            \
 		"vms", VM_ARG_NAMES, 0, "VM,...", "the VMs that the operator or power role controls" \
 	}
+#define FOLDERS                                                                                                \
+	{                                                                                                      \
+		"folders", VM_ARG_NAMES, 0, "FOLDER,...", "it also controls the VMs in or below these folders" \
+	}
 #define DESCRIPTION                                                                   \
 	{                                                                             \
 		"description", VM_ARG_TEXT, 0, "TEXT", "who or what uses the account" \
@@ -340,13 +366,13 @@ static int op_list(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "user.add",
 	  .summary = "create an account for the console and the APIs",
-	  .args = VM_ARGS(NAME, ROLE, VMS, DESCRIPTION,
+	  .args = VM_ARGS(NAME, ROLE, VMS, FOLDERS, DESCRIPTION,
 			  VM_ARG("password", VM_ARG_TEXT, VM_ARG_REQUIRED | VM_ARG_SECRET)),
 	  .flags = CHANGE,
 	  .run = op_store_user },
 	{ .name = "user.set",
 	  .summary = "change the role, the VMs or the password of an account",
-	  .args = VM_ARGS(NAME, ROLE, VMS, DESCRIPTION, VM_ARG("password", VM_ARG_TEXT, VM_ARG_SECRET)),
+	  .args = VM_ARGS(NAME, ROLE, VMS, FOLDERS, DESCRIPTION, VM_ARG("password", VM_ARG_TEXT, VM_ARG_SECRET)),
 	  .flags = CHANGE,
 	  .run = op_store_user },
 	{ .name = "user.remove",
@@ -357,11 +383,11 @@ static const struct vm_op operations[] = {
 	{ .name = "user.list",
 	  .summary = "list the accounts, without those of PAM or --users",
 	  .flags = VM_OP_API | VM_OP_ADMIN,
-	  .output = "users: NAME=name ROLE=role VMS=vms DESCRIPTION=description",
+	  .output = "users: NAME=name ROLE=role VMS=vms FOLDERS=folders TOTP=totp DESCRIPTION=description",
 	  .run = op_list },
 	{ .name = "token.create",
 	  .summary = "create an API token, and print it this once",
-	  .args = VM_ARGS(NAME, ROLE, VMS,
+	  .args = VM_ARGS(NAME, ROLE, VMS, FOLDERS,
 			  { "days", VM_ARG_NUMBER, 0, "N", "let it expire after N days (default: never)" }),
 	  .flags = CHANGE,
 	  .secret = "token",
@@ -375,7 +401,8 @@ static const struct vm_op operations[] = {
 	{ .name = "token.list",
 	  .summary = "list the API tokens",
 	  .flags = VM_OP_API | VM_OP_ADMIN,
-	  .output = "tokens: NAME=name ROLE=role CREATED (UTC)=created_time EXPIRES (UTC)=expiry_time VMS=vms",
+	  .output =
+		  "tokens: NAME=name ROLE=role CREATED (UTC)=created_time EXPIRES (UTC)=expiry_time VMS=vms FOLDERS=folders",
 	  .run = op_list },
 };
 VM_REGISTER(operations)

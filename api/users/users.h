@@ -15,4 +15,33 @@ json_t *users_find_token(const struct vm_env *env, const char *token);
 /* Brings such an identity up to date.  Returns false if its account or token is gone, or has another password. */
 bool users_refresh(const struct vm_env *env, json_t *identity);
 
+/* ---- second_factor.c: also for the accounts of PAM and of a file ---- */
+
+struct users_factor {
+	json_t *json;
+	const char *secret; /* for TOTP, in Base32 */
+	uint64_t stamp;	    /* an identity that has passed this factor has it as "totp" */
+};
+
+extern const struct vm_section users_factor_section;
+
+/* The name of the entry for @identity. */
+char *users_factor_name(const json_t *identity, char name[PATH_MAX]);
+/* Returns false if the account has a factor that @identity has not passed. */
+bool users_refresh_factor(const struct vm_env *env, json_t *identity);
+
+/* ---- api_settings.c ---- */
+
+/* Adds the "mode", the "datacenter" and the "instance" UUID of the vSphere API. */
+void api_settings_describe(const struct vm_env *env, json_t *out);
+
+/* Set by the host daemon while it serves HTTPS. */
+struct api_listener {
+	const char *url;
+	/* @pem NULL: a new self-signed certificate. */
+	int (*replace_certificate)(struct vm_call *c, const char *pem);
+};
+
+extern struct api_listener api_listener;
+
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The EventManager, over the event history of this host. */
+/* The EventManager, over the events of all hosts.  Collectors follow the order in which this host has got them. */
 #include <fnmatch.h>
 
 #include "api/vim/vim.h"
@@ -18,7 +18,7 @@ static const struct rule {
 	{ "vm.on", "*", "VmPoweredOnEvent", "is powered on", "on" },
 	{ "task.done", "@(suspend|SuspendVM_Task)", "VmSuspendedEvent", "is suspended", "off" },
 	{ "vm.off", "suspended*", "VmSuspendedEvent", "is suspended", "off" },
-	{ "vm.off", "migrated*", "VmEmigratingEvent", "has left this host", "off" },
+	{ "vm.off", "migrated*", "VmEmigratingEvent", "has left its host", NULL },
 	{ "task.done", "PowerOffVM_Task", "VmPoweredOffEvent", "is powered off", "off" },
 	{ "vm.off", "*", "VmPoweredOffEvent", "is powered off", "off" },
 	{ "task.done", "@(create|CreateVM_Task)", "VmCreatedEvent", "was created", NULL },
@@ -69,10 +69,26 @@ static const json_t *datastore_in(struct vim_call *v, const json_t *e)
 	return datastore;
 }
 
+/* A host that has left the cluster has no reference. */
+static json_t *host_argument(struct vim_call *v, const json_t *e)
+{
+	json_t *host;
+
+	EACH(host, json_object_get(vim_cluster(v), "hosts")) {
+		json_auto_t *place =
+			json_pack("{s:O*}", "host_id", js_string(e, "host") ? json_object_get(host, "id") : NULL);
+
+		if (!js_string(e, "host") || js_is(e, "host", js_string(host, "name")))
+			return DATA("HostEventArgument", STR("name", js_string(host, "name")),
+				    VAL("host", vim_host_of(place)));
+	}
+	return NULL;
+}
+
 /* An event of the host daemon becomes up to two, so each has two keys. */
 static json_t *new_event(struct vim_call *v, const json_t *e, unsigned part, const char *vm_name, const json_t *vm)
 {
-	const uint64_t key = js_number(e, "id") * 2 + part;
+	const uint64_t key = (js_number(e, "id") * 2 + part) % INT32_MAX;
 	const json_t *datastore = vm_name ? NULL : datastore_in(v, e);
 
 	return DATA(NULL, INT("key chainId", key), TIME("createdTime", js_number(e, "time")),
@@ -81,14 +97,16 @@ static json_t *new_event(struct vim_call *v, const json_t *e, unsigned part, con
 			argument(v, "DatacenterEventArgument", "datacenter", vim_ref("Datacenter", ID_DATACENTER))),
 		    VAL("computeResource", argument(v, "ComputeResourceEventArgument", "computeResource",
 						    vim_get_compute_resource(v, NULL))),
-		    VAL("host", argument(v, "HostEventArgument", "host", vim_ref("HostSystem", ID_HOST))),
+		    VAL("host", host_argument(v, e)),
 		    VAL("vm", vm_name ? DATA("VmEventArgument", STR("name", vm_name),
 					     REF("vm", "VirtualMachine", js_string(vm, "moid") ?: "0"))
 				      : NULL),
 		    VAL("ds", datastore ? argument(v, "DatastoreEventArgument", "datastore",
 						   vim_ref_to("Datastore", datastore))
 					: NULL),
-		    STR("#severity", severity_of(e)), VAL("#time", json_incref(vim_arg(e, "time"))));
+		    VAL("#position", json_integer((json_int_t)js_number(e, "cursor") * 2 + part)),
+		    STR("#folder", js_string(vm, "folder")), STR("#severity", severity_of(e)),
+		    VAL("#time", json_incref(vim_arg(e, "time"))));
 }
 
 /* @power has the last power event of each VM. */
@@ -168,7 +186,9 @@ static json_t *all_events(struct vim_call *v)
 	if (list)
 		return list;
 	list = js_arr(v->cache, "all events");
-	events = json_object_get(vim_query(v, "events", NULL), "events");
+	events = json_object_get(
+		vim_query(v, "events", json_pack("{s:b, s:b}", "cursors", true, "cached", vim_is_waiting(v))),
+		"events");
 	owners = owners_of(v, events);
 	EACH(e, events)
 		convert(v, e, json_is_object(json_array_get(owners, e_index)) ? json_array_get(owners, e_index) : NULL,
@@ -176,19 +196,27 @@ static json_t *all_events(struct vim_call *v)
 	return list;
 }
 
-static bool concerns(const json_t *e, const json_t *by)
+static bool concerns(struct vim_call *v, const json_t *e, const json_t *by)
 {
 	const char *kind = js_string(vim_arg(by, "entity"), "#kind"), *id = vim_arg_text(by, "entity") ?: "";
+	const char *own_folder = js_string(e, "#folder") ?: "", *folder;
+	const bool only_self = vim_arg_is(by, "recursion", "self");
 
 	if (vim_type_is(kind, "VirtualMachine"))
 		return vim_arg_is(e, "vm.vm", id);
 	if (vim_type_is(kind, "Datastore"))
 		return vim_arg_is(e, "ds.datastore", id);
-	if (vim_has_word(ID_VM_FOLDER " " ID_POOL, id))
-		return vim_arg(e, "vm") && !vim_arg_is(by, "recursion", "self");
-	if (!vim_has_word(ID_ROOT " " ID_DATACENTER " ha-folder-host " ID_COMPUTE " " ID_HOST, id))
+	if (vim_type_is(kind, "HostSystem"))
+		return str_equal(vim_arg_text(e, "host.host"), js_string(vim_find_host(v, id), "moid")) &&
+		       !(only_self && vim_arg(e, "vm"));
+	if (only_self)
 		return false;
-	return !vim_arg_is(by, "recursion", "self") || (!vim_arg(e, "vm") && strcmp(id, ID_HOST) == 0);
+	if (vim_has_word(ID_VM_FOLDER " " ID_POOL, id))
+		return vim_arg(e, "vm");
+	folder = js_string(vim_find_folder(v, id), "path");
+	if (folder)
+		return strcmp(own_folder, folder) == 0 || path_below(own_folder, folder);
+	return vim_has_word(ID_ROOT " " ID_DATACENTER " " ID_HOST_FOLDER " " ID_COMPUTE, id);
 }
 
 static bool has_type(const json_t *e, const json_t *filter, const char *path)
@@ -198,12 +226,12 @@ static bool has_type(const json_t *e, const json_t *filter, const char *path)
 	       (vim_arg_has(filter, path, "VmEvent") && strncmp(js_string(e, "#type"), "Vm", 2) == 0);
 }
 
-static bool selects(const json_t *filter, const json_t *e)
+static bool selects(struct vim_call *v, const json_t *filter, const json_t *e)
 {
 	const int64_t time = (int64_t)js_number(e, "#time"), chain = vim_arg_number(filter, "eventChainId", 0);
 	const char *user = js_string(e, "userName");
 
-	return (!vim_arg(filter, "entity") || concerns(e, vim_arg(filter, "entity"))) &&
+	return (!vim_arg(filter, "entity") || concerns(v, e, vim_arg(filter, "entity"))) &&
 	       time >= vim_arg_time(filter, "time.beginTime", 0) &&
 	       time <= vim_arg_time(filter, "time.endTime", INT64_MAX) &&
 	       (!vim_arg(filter, "userName") || (*user ? vim_arg_has(filter, "userName.userList", user)
@@ -213,18 +241,30 @@ static bool selects(const json_t *filter, const json_t *e)
 	       has_type(e, filter, "type") && has_type(e, filter, "eventTypeId");
 }
 
-/* Up to @limit of the events whose keys lie between @after and @before: the first ones, or with @newest the last. */
+static uint64_t position_of(const json_t *event)
+{
+	return js_number(event, "#position");
+}
+
+/* Up to @limit of the events whose positions lie between @after and @before: the first ones, or with @newest the last.
+ */
 static json_t *select_events(struct vim_call *v, const json_t *filter, uint64_t after, uint64_t before, uint64_t limit,
 			     bool newest)
 {
+	const bool by_time = v->method->run == vim_do_query_events;
 	json_t *list = vim_array("Event"), *e;
 
-	EACH(e, all_events(v))
-		if (js_number(e, "key") > after && js_number(e, "key") < before && selects(filter, e) &&
-		    (newest || json_array_size(items(list)) < limit))
-			vim_add(list, json_incref(e));
+	EACH(e, all_events(v)) {
+		size_t at = json_array_size(items(list));
+
+		if (position_of(e) <= after || position_of(e) >= before || !selects(v, filter, e))
+			continue;
+		while (!by_time && at && position_of(json_array_get(items(list), at - 1)) > position_of(e))
+			at--;
+		json_array_insert(items(list), at, e);
+	}
 	while (json_array_size(items(list)) > limit)
-		json_array_remove(items(list), 0);
+		json_array_remove(items(list), newest ? 0 : limit);
 	return list;
 }
 
@@ -252,7 +292,7 @@ int vim_do_query_events(struct vim_call *v)
 	return r;
 }
 
-/* A collector stands after the event with the key "position". */
+/* A collector stands after the event at its "position". */
 int vim_do_event_collector(struct vim_call *v)
 {
 	int r = check_filter(v);
@@ -265,9 +305,21 @@ int vim_do_event_collector(struct vim_call *v)
 		&v->result);
 }
 
+/* Oldest first; borrowed. */
+static json_t *last_page(struct vim_call *v, const json_t *collector)
+{
+	return items(vim_keep(
+		v, select_events(v, vim_arg(collector, "filter"), 0, UINT64_MAX, js_number(collector, "page"), true)));
+}
+
+/* govmomi expects the newest first, and stops at the first one that it knows. */
 static GETTER(get_latest_page)
 {
-	return select_events(v, vim_arg(o->data, "filter"), 0, UINT64_MAX, js_number(o->data, "page"), true);
+	json_t *page = last_page(v, o->data), *list = vim_array("Event"), *e;
+
+	EACH(e, page)
+		json_array_insert(items(list), 0, e);
+	return list;
 }
 
 static void update_collector(struct vim_call *v, const char *member, uint64_t value)
@@ -290,24 +342,22 @@ int vim_do_read_events(struct vim_call *v)
 	v->result = select_events(v, vim_arg(v->self.data, "filter"), back ? 0 : position,
 				  back ? position + 1 : UINT64_MAX, count, back);
 	if ((n = json_array_size(items(v->result))))
-		update_collector(v, "position",
-				 js_number(json_array_get(items(v->result), back ? 0 : n - 1), "key") - back);
+		update_collector(v, "position", position_of(json_array_get(items(v->result), back ? 0 : n - 1)) - back);
 	return 0;
 }
 
 int vim_do_move_collector(struct vim_call *v)
 {
 	const uint64_t count = (uint64_t)vim_arg_number(v->args, "maxCount", 0);
-	const json_t *first = strcmp(v->method->operation, "reset") == 0
-				      ? json_array_get(items(vim_keep(v, get_latest_page(v, &v->self))), 0)
-				      : NULL;
+	const json_t *first =
+		strcmp(v->method->operation, "reset") == 0 ? json_array_get(last_page(v, v->self.data), 0) : NULL;
 
 	if (count > MAX_EVENTS)
 		return vim_invalid(v, "maxCount");
 	if (strcmp(v->method->operation, "size") == 0)
 		update_collector(v, "page", count);
 	else
-		update_collector(v, "position", first ? js_number(first, "key") - 1 : 0);
+		update_collector(v, "position", first ? position_of(first) - 1 : 0);
 	return 0;
 }
 

@@ -55,9 +55,11 @@ static json_t *vm_id(const json_t *vm)
 	return js_number(vm, "id") ? json_sprintf("%u", (unsigned)js_number(vm, "id")) : NULL;
 }
 
+/* A single host has no address in a cluster. */
 static json_t *host_id(const json_t *host)
 {
-	return js_flag(host, "local") ? json_string(ID_HOST) : json_sprintf("host-%u", (unsigned)js_number(host, "id"));
+	return js_is(host, "address", "") ? json_string(ID_HOST)
+					  : json_sprintf("host-%u", (unsigned)js_number(host, "id"));
 }
 
 static json_t *datastore_id(const json_t *datastore)
@@ -80,14 +82,93 @@ json_t *vim_all_hosts(struct vim_call *v)
 	return by_id(v, "cluster.status", "hosts", host_id);
 }
 
-json_t *vim_all_datastores(struct vim_call *v)
+json_t *vim_own_datastores(struct vim_call *v)
 {
 	return by_id(v, "datastore.list", "datastores", datastore_id);
 }
 
-json_t *vim_all_networks(struct vim_call *v)
+json_t *vim_own_networks(struct vim_call *v)
 {
 	return by_id(v, "network.list", "networks", network_id);
+}
+
+bool vim_is_waiting(const struct vim_call *v)
+{
+	return v->method->run == vim_do_wait;
+}
+
+json_t *vim_cluster(struct vim_call *v)
+{
+	return vim_try_query(v, "cluster.status", json_pack("{s:b}", "cached", true));
+}
+
+json_t *vim_find_host(struct vim_call *v, const char *id)
+{
+	json_t *hosts = vim_all_hosts(v), *host;
+	const char *own_id;
+
+	json_object_foreach(hosts, own_id, host)
+		if (str_equal(id, own_id) || (str_equal(id, ID_HOST) && js_flag(host, "local")))
+			return host;
+	return NULL;
+}
+
+/* A host reports its networks by name, and its datastores by mount point. */
+static bool has_all(json_t *objects, const json_t *reported)
+{
+	json_t *object, *item;
+	const char *id;
+
+	EACH(item, reported) {
+		bool found = false;
+
+		json_object_foreach(objects, id, object)
+			found |= js_is(object, "mountpoint", text_of(item)) || js_is(object, "name", text_of(item));
+		if (!found)
+			return false;
+	}
+	return true;
+}
+
+/* Asks only the hosts that have something more.  What they add is marked as "foreign". */
+static json_t *of_all_hosts(struct vim_call *v, const char *list, json_t *(*get_own)(struct vim_call *v))
+{
+	json_t *all, *host, *object;
+	char key[PATH_MAX];
+	const char *id;
+
+	all = json_object_get(v->cache, path_format(key, "all %s", list));
+	if (all)
+		return all;
+	all = js_obj(v->cache, key);
+	json_object_update(all, get_own(v));
+	EACH(host, json_object_get(vim_cluster(v), "hosts")) {
+		const struct err failed = v->failed;
+		struct vim_scope outer;
+		json_t *theirs;
+
+		if (js_flag(host, "local") || has_all(all, json_object_get(host, list)))
+			continue;
+		outer = vim_enter_host(v, host);
+		theirs = get_own(v);
+		vim_leave_host(v, outer);
+		v->failed = failed;
+		json_object_foreach(theirs, id, object)
+			if (!json_object_get(all, id))
+				json_object_set_new(all, id,
+						    vim_extend(json_copy(object), DATA(NULL, BOOL("foreign", true))));
+	}
+	return all;
+}
+
+json_t *vim_all_datastores(struct vim_call *v)
+{
+	return of_all_hosts(v, "datastores", vim_own_datastores);
+}
+
+json_t *vim_all_networks(struct vim_call *v)
+{
+	return of_all_hosts(v, "networks", vim_own_networks);
 }
 
 json_t *vim_find_vm(struct vim_call *v, const char *id)
@@ -120,7 +201,7 @@ json_t *vim_datastore_of(struct vim_call *v, const char *path)
 {
 	char name[256];
 
-	return path && sscanf(path, "[%255[^]]", name) == 1 ? vim_find_named(vim_all_datastores(v), name) : NULL;
+	return path && sscanf(path, "[%255[^]]", name) == 1 ? vim_find_named(vim_own_datastores(v), name) : NULL;
 }
 
 json_t *vim_remote_host(struct vim_call *v, const json_t *vm)
@@ -139,11 +220,13 @@ json_t *vim_host_args(const json_t *host)
 	return DATA(NULL, STR("host", js_flag(host, "local") ? NULL : js_string(host, "name")));
 }
 
-json_t *vim_host_of(struct vim_call *v, const json_t *vm)
+json_t *vim_host_of(const json_t *vm)
 {
-	if (js_flag(vm, "remote"))
-		return vim_ref_to("HostSystem", vim_remote_host(v, vm));
-	return vim_ref("HostSystem", ID_HOST);
+	char id[PATH_MAX];
+
+	if (js_number(vm, "host_id"))
+		return vim_ref("HostSystem", path_format(id, "host-%u", (unsigned)js_number(vm, "host_id")));
+	return js_flag(vm, "remote") ? NULL : vim_ref("HostSystem", ID_HOST);
 }
 
 json_t *vim_ref_to(const char *kind, const json_t *object)
@@ -158,7 +241,7 @@ json_t *vim_vm_args(const json_t *vm, json_t *more)
 
 bool vim_is_clustered(struct vim_call *v)
 {
-	return js_flag(vim_query(v, "cluster.status", NULL), "clustered");
+	return js_flag(vim_query(v, "cluster.status", json_pack("{s:b}", "cached", true)), "clustered");
 }
 
 /* This host comes first: libvirt takes the first one. */
@@ -168,7 +251,7 @@ static json_t *refs(const char *kind, json_t *objects)
 	const char *id;
 
 	json_object_foreach(objects, id, object)
-		json_array_insert_new(items(list), strcmp(id, ID_HOST) ? json_array_size(items(list)) : 0,
+		json_array_insert_new(items(list), js_flag(object, "local") ? 0 : json_array_size(items(list)),
 				      vim_ref(kind, id));
 	return list;
 }
@@ -186,6 +269,11 @@ GETTER(vim_get_hosts)
 GETTER(vim_get_datastores)
 {
 	return refs("Datastore", vim_all_datastores(v));
+}
+
+GETTER(vim_get_own_datastores)
+{
+	return refs("Datastore", vim_own_datastores(v));
 }
 
 GETTER(vim_get_networks)

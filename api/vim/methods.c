@@ -13,6 +13,7 @@
 #define PERF "PerformanceManager"
 #define PROCESSES "GuestProcessManager"
 #define GUEST_FILES "GuestFileManager"
+#define POLICIES "PbmProfileProfileManager"
 #define FILE_COPY "sourceName sourceDatacenter destinationName destinationDatacenter force"
 #define DISK_COPY "sourceName sourceDatacenter destName destDatacenter force"
 
@@ -33,11 +34,6 @@ static int do_refresh(struct vim_call *v)
 {
 	(void)v;
 	return 0;
-}
-
-static int do_create_folder(struct vim_call *v)
-{
-	return vim_unsupported(v, "folders, which also on ESXi need vCenter; leave the folder unset");
 }
 
 static const struct method methods[] = {
@@ -99,11 +95,15 @@ static const struct method methods[] = {
 	  "off suspended invalid inaccessible" },
 	{ "Destroy_Task", VM, CHANGE, "", vim_do_vm_operation, "delete", "{\"all_disks\": true}",
 	  "off suspended invalid" },
-	{ "CreateFolder", "Folder", CHANGE, "name", .run = do_create_folder },
+	{ "CreateFolder", "Folder", CHANGE, "name", .run = vim_do_create_folder },
+	{ "MoveIntoFolder_Task", "Folder", CHANGE, "list", .run = vim_do_move_into_folder },
+	{ "Destroy_Task", "Folder", CHANGE, "", .run = vim_do_destroy_folder },
 	{ "CreateVM_Task", "Folder", CHANGE, "config pool host", .run = vim_do_create },
 	{ "RegisterVM_Task", "Folder", CHANGE, "path name asTemplate pool host", .run = vim_do_register },
 	{ "ReconfigVM_Task", VM, CHANGE, "spec", .run = vim_do_reconfigure },
 	{ "Rename_Task", VM, CHANGE, "newName", .run = vim_do_rename },
+	{ "Rename_Task", "Folder", CHANGE, "newName", .run = vim_do_rename_folder },
+	{ "Rename_Task", "Datacenter", CHANGE, "newName", .run = vim_do_rename_datacenter },
 	{ "CloneVM_Task", VM, CHANGE, "folder name spec", .run = vim_do_clone },
 	{ "MigrateVM_Task", VM, CHANGE, "pool host priority state", .run = vim_do_migrate },
 	{ "RelocateVM_Task", VM, CHANGE, "spec priority", .run = vim_do_relocate },
@@ -236,14 +236,22 @@ static const struct method methods[] = {
 	{ "InflateVirtualDisk_Task", DISKS, CHANGE, "name datacenter", vim_do_fill_disk, .operation = "inflate" },
 	{ "EagerZeroVirtualDisk_Task", DISKS, CHANGE, "name datacenter", vim_do_fill_disk, .operation = "zero" },
 	{ "ShrinkVirtualDisk_Task", DISKS, CHANGE, "name datacenter copy", vim_do_fill_disk, .operation = "shrink" },
+
+	{ "DoesCustomizationSpecExist", "CustomizationSpecManager", QUERY, "name", .run = vim_do_spec_exists },
+	{ "GetCustomizationSpec", "CustomizationSpecManager", QUERY, "name", .run = vim_do_get_spec },
+	{ "PbmRetrieveServiceContent", "PbmServiceInstance", ANONYMOUS, "", .run = vim_do_policy_content },
+	{ "PbmQueryProfile", POLICIES, QUERY, "resourceType profileCategory", .run = vim_do_no_policies },
+	{ "PbmQueryAssociatedProfile", POLICIES, QUERY, "entity", .run = vim_do_no_policies },
 };
 
-const struct method *vim_method_find(const char *name)
+const struct method *vim_method_find(const char *name, const char *type)
 {
-	for (size_t i = 0; i < ARRAY_LEN(methods); i++)
-		if (strcmp(methods[i].name, name) == 0)
-			return &methods[i];
-	return NULL;
+	const struct method *found = NULL;
+
+	for (const struct method *m = methods; m < methods + ARRAY_LEN(methods); m++)
+		if (strcmp(m->name, name) == 0 && (!found || vim_type_is(type, m->type)))
+			found = m;
+	return found;
 }
 
 GETTER(vim_get_task_descriptions)

@@ -5,14 +5,13 @@
 #include "config.h"
 
 #define ENTITY "ManagedEntity"
-#define ID_HOST_FOLDER "ha-folder-host"
 #define IN_DATACENTER                                            \
 	{                                                        \
 		"parent", .ref = { "Datacenter", ID_DATACENTER } \
 	}
 
 /* libvirt accepts only VMware's product lines.  Terraform sets Secure Boot only above 6.5.0 build 0. */
-GETTER(vim_get_about)
+GETTER(vim_get_product)
 {
 	return DATA("AboutInfo", STR("name", "Lunette"), STR("fullName", "Lunette " PACKAGE_VERSION),
 		    STR("vendor", "Lunette"), STR("version", "6.5.0"), STR("build", "1"), STR("osType", "linux-x64"),
@@ -22,6 +21,8 @@ GETTER(vim_get_about)
 /* The last manager is not implemented: clients that find it report a fault instead of crashing. */
 GETTER(vim_get_content)
 {
+	const bool vcenter = vim_is_vcenter(v);
+
 	return DATA("ServiceContent", REF("rootFolder", "Folder", ID_ROOT),
 		    REF("propertyCollector", "PropertyCollector", ID_COLLECTOR),
 		    REF("viewManager", "ViewManager", "ViewManager"), VAL("about", vim_get_about(v, o)),
@@ -31,6 +32,9 @@ GETTER(vim_get_content)
 		    REF("authorizationManager", "AuthorizationManager", "ha-authmgr"),
 		    REF("perfManager", "PerformanceManager", "ha-perfmgr"),
 		    REF("eventManager", "EventManager", "ha-eventmgr"), REF("taskManager", "TaskManager", "ha-taskmgr"),
+		    REF("customizationSpecManager", "CustomizationSpecManager",
+			vcenter ? "CustomizationSpecManager" : NULL),
+		    REF("customFieldsManager", "CustomFieldsManager", vcenter ? "CustomFieldsManager" : NULL),
 		    REF("accountManager", "HostLocalAccountManager", "ha-localacctmgr"),
 		    REF("diagnosticManager", "DiagnosticManager", "ha-diagnosticmgr"),
 		    REF("licenseManager", "LicenseManager", "ha-license-manager"),
@@ -62,20 +66,6 @@ static GETTER(get_datacenters)
 	return vim_add(vim_array(MOREF), vim_ref("Datacenter", ID_DATACENTER));
 }
 
-static GETTER(get_child_type)
-{
-	static const char *const types[][2] = { { ID_ROOT, "Datacenter" },
-						{ ID_VM_FOLDER, "VirtualMachine" },
-						{ ID_HOST_FOLDER, "ComputeResource" },
-						{ ID_DATASTORE_FOLDER, "Datastore" },
-						{ ID_NETWORK_FOLDER, "Network" } };
-
-	for (size_t i = 0; i < ARRAY_LEN(types); i++)
-		if (strcmp(types[i][0], o->id) == 0)
-			return vim_add(vim_array("string"), json_string(types[i][1]));
-	return NULL;
-}
-
 GETTER(vim_get_status)
 {
 	return vim_scalar("ManagedEntityStatus",
@@ -83,11 +73,6 @@ GETTER(vim_get_status)
 				       js_string(o->data, "state"))
 				  ? "red"
 				  : "green");
-}
-
-static json_t *find_host(struct vim_call *v, const char *id)
-{
-	return json_object_get(vim_all_hosts(v), id);
 }
 
 static json_t *find_datastore(struct vim_call *v, const char *id)
@@ -116,7 +101,7 @@ static const struct property entity_properties[] = {
 };
 
 static const struct property datacenter_properties[] = {
-	{ "name", .text = ID_DATACENTER },
+	{ "name", .get = vim_get_datacenter_name },
 	{ "parent", .ref = { "Folder", ID_ROOT } },
 	{ "vmFolder", .ref = { "Folder", ID_VM_FOLDER } },
 	{ "hostFolder", .ref = { "Folder", ID_HOST_FOLDER } },
@@ -132,13 +117,13 @@ static const struct property datacenter_properties[] = {
 	{                                                                                            \
 		"Folder", ENTITY, id, NULL,                                                          \
 			PROPERTIES({ "name", .text = (name) }, { "childEntity", .get = (children) }, \
-				   { "childType", .get = get_child_type }, parent)                   \
+				   { "childType", .get = vim_get_child_type }, parent)               \
 	}
 
 static const struct vim_type types[] = {
 	{ "VirtualMachine", ENTITY, NULL, vim_find_vm, vm_properties },
 	{ "VirtualMachineSnapshot", "", NULL, vim_find_snapshot, snapshot_properties },
-	{ "HostSystem", ENTITY, NULL, find_host, host_properties },
+	{ "HostSystem", ENTITY, NULL, vim_find_host, host_properties },
 	{ "Datastore", ENTITY, NULL, find_datastore, datastore_properties },
 	{ "Network", ENTITY, NULL, find_network, network_properties },
 	{ "Datacenter", ENTITY, ID_DATACENTER, NULL, datacenter_properties },
@@ -146,10 +131,11 @@ static const struct vim_type types[] = {
 	{ "ClusterComputeResource", ENTITY " ComputeResource", ID_COMPUTE, NULL, compute_properties },
 	{ "ResourcePool", ENTITY, ID_POOL, NULL, pool_properties },
 	FOLDER(ID_ROOT, ID_ROOT, get_datacenters, { 0 }),
-	FOLDER(ID_VM_FOLDER, "vm", vim_get_vms, IN_DATACENTER),
+	FOLDER(ID_VM_FOLDER, "vm", vim_get_folder_children, IN_DATACENTER),
 	FOLDER(ID_HOST_FOLDER, "host", get_compute_resources, IN_DATACENTER),
 	FOLDER(ID_DATASTORE_FOLDER, "datastore", vim_get_datastores, IN_DATACENTER),
 	FOLDER(ID_NETWORK_FOLDER, "network", vim_get_networks, IN_DATACENTER),
+	{ "Folder", ENTITY, NULL, vim_find_folder, folder_properties },
 	{ "Task", "", NULL, vim_find_task, PROPERTIES({ "info", .get = vim_get_task_info }) },
 	{ "TaskManager", "", "ha-taskmgr", NULL,
 	  PROPERTIES({ "recentTask", .get = vim_get_recent_tasks },
@@ -169,21 +155,24 @@ static const struct vim_type types[] = {
 	{ "FileManager", "", "ha-nfc-file-manager", NULL, NULL },
 	{ "VirtualDiskManager", "", "ha-vdiskmanager", NULL, NULL },
 	{ "HostDatastoreBrowser", "", "ha-browser", NULL, PROPERTIES({ "datastore", .get = vim_get_datastores }) },
-	{ "HostAutoStartManager", "", "ha-autostart-mgr", NULL, PROPERTIES({ "config", .get = vim_get_autostart }) },
-	{ "HostNetworkSystem", "", "networkSystem", NULL,
+	{ "HostAutoStartManager", OF_HOST, "ha-autostart-mgr", NULL,
+	  PROPERTIES({ "config", .get = vim_get_autostart }) },
+	{ "HostNetworkSystem", OF_HOST, "networkSystem", NULL,
 	  PROPERTIES({ "networkInfo", .get = vim_get_network_info }, { "networkConfig", .get = vim_get_network_config },
 		     { "dnsConfig", .get = vim_get_dns_config }) },
-	{ "HostVirtualNicManager", "", "ha-vnic-mgr", NULL, PROPERTIES({ "info", .get = vim_get_nic_manager_info }) },
-	{ "HostStorageSystem", "", "storageSystem", NULL,
+	{ "HostVirtualNicManager", OF_HOST, "ha-vnic-mgr", NULL,
+	  PROPERTIES({ "info", .get = vim_get_nic_manager_info }) },
+	{ "HostStorageSystem", OF_HOST, "storageSystem", NULL,
 	  PROPERTIES({ "storageDeviceInfo", .get = vim_get_storage_devices },
 		     { "fileSystemVolumeInfo", .get = vim_get_volumes }) },
-	{ "HostDatastoreSystem", "", "ha-datastoresystem", NULL,
-	  PROPERTIES({ "datastore", .get = vim_get_datastores }) },
-	{ "HostServiceSystem", "", "serviceSystem", NULL, PROPERTIES({ "serviceInfo", .get = vim_get_services }) },
-	{ "HostDateTimeSystem", "", "dateTimeSystem", NULL, PROPERTIES({ "dateTimeInfo", .get = vim_get_time_info }) },
-	{ "HostCertificateManager", "", "ha-certificate-manager", NULL,
+	{ "HostDatastoreSystem", OF_HOST, "ha-datastoresystem", NULL,
+	  PROPERTIES({ "datastore", .get = vim_get_own_datastores }) },
+	{ "HostServiceSystem", OF_HOST, "serviceSystem", NULL, PROPERTIES({ "serviceInfo", .get = vim_get_services }) },
+	{ "HostDateTimeSystem", OF_HOST, "dateTimeSystem", NULL,
+	  PROPERTIES({ "dateTimeInfo", .get = vim_get_time_info }) },
+	{ "HostCertificateManager", OF_HOST, "ha-certificate-manager", NULL,
 	  PROPERTIES({ "certificateInfo", .get = vim_get_certificate_info }) },
-	{ "OptionManager", "", "HostAgentSettings", NULL,
+	{ "OptionManager", OF_HOST, "HostAgentSettings", NULL,
 	  PROPERTIES({ "setting", .get = vim_get_options }, { "supportedOption", .empty = "OptionDef" }) },
 	{ "DiagnosticManager", "", "ha-diagnosticmgr", NULL, NULL },
 	{ "LicenseManager", "", "ha-license-manager", NULL,
@@ -204,6 +193,12 @@ static const struct vim_type types[] = {
 		     { "authManager", .ref = { "GuestAuthManager", "ha-guest-operations-auth-manager" } }) },
 	{ "GuestFileManager", "", "ha-guest-operations-file-manager", NULL, NULL },
 	{ "GuestProcessManager", "", "ha-guest-operations-process-manager", NULL, NULL },
+	{ "CustomFieldsManager", OF_VCENTER, "CustomFieldsManager", NULL,
+	  PROPERTIES({ "field", .empty = "CustomFieldDef" }) },
+	{ "CustomizationSpecManager", OF_VCENTER, "CustomizationSpecManager", NULL,
+	  PROPERTIES({ "info", .empty = "CustomizationSpecInfo" }, { .names = "encryptionKey" }) },
+	{ "PbmServiceInstance", OF_VCENTER, "ServiceInstance", NULL, NULL },
+	{ "PbmProfileProfileManager", OF_VCENTER, "ProfileManager", NULL, NULL },
 };
 
 bool vim_type_is(const char *type, const char *base)
@@ -219,11 +214,15 @@ bool vim_object_find(struct vim_call *v, const json_t *ref, struct object *o)
 	const char *id = text_of(ref);
 
 	for (const struct vim_type *t = types; id && t < types + ARRAY_LEN(types); t++) {
-		if (!js_is(ref, "#kind", t->name) || (t->id && strcmp(t->id, id) != 0))
+		const json_t *host;
+
+		if (!js_is(ref, "#kind", t->name) || !vim_may_see(v, t))
 			continue;
-		if (!vim_may_see(v, t))
-			return false;
-		*o = (struct object){ t, id, t->find ? t->find(v, id) : NULL };
+		host = t->id ? vim_host_of_manager(v, t, id) : NULL;
+		if ((t->id && !host && strcmp(t->id, id) != 0) ||
+		    (vim_has_word(t->bases, OF_VCENTER) && !vim_is_vcenter(v)))
+			continue;
+		*o = (struct object){ t, id, t->find ? t->find(v, id) : NULL, host };
 		return t->id || (o->data && strcmp(js_string(o->data, "#kind") ?: t->name, t->name) == 0);
 	}
 	return false;
@@ -256,8 +255,13 @@ static const struct property *find_property(const struct property *p, const char
 
 static json_t *evaluate(struct vim_call *v, const struct object *o, const struct property *p)
 {
-	if (p->get)
-		return p->get(v, o);
+	if (p->get) {
+		const struct vim_scope outer = vim_enter_host(v, o->host);
+		json_t *value = p->get(v, o);
+
+		vim_leave_host(v, outer);
+		return value;
+	}
 	if (p->empty)
 		return vim_array(p->empty);
 	return p->text ? json_string(p->text) : vim_ref(p->ref[0], p->ref[1]);

@@ -3,7 +3,7 @@
 #include "api/vim/vim.h"
 
 /* Returns a borrowed array of references. */
-static json_t *children(struct vim_call *v, const json_t *ref, bool with_vms)
+static json_t *children(struct vim_call *v, const json_t *ref, bool with_vms, bool with_folders)
 {
 	static const char *const links[][2] = {
 		{ "Folder", "childEntity" },
@@ -21,7 +21,8 @@ static json_t *children(struct vim_call *v, const json_t *ref, bool with_vms)
 
 	for (size_t i = 0; i < ARRAY_LEN(links); i++) {
 		if (!vim_type_is(js_string(ref, "#kind"), links[i][0]) ||
-		    (!with_vms && (strcmp(links[i][1], "vm") == 0 || js_is(ref, "#text", ID_VM_FOLDER))))
+		    (!with_vms &&
+		     (strcmp(links[i][1], "vm") == 0 || (!with_folders && js_is(ref, "#text", ID_VM_FOLDER)))))
 			continue;
 		if (vim_object_find(v, ref, &o) && vim_object_get(v, &o, links[i][1], &value) &&
 		    json_array_extend(list, items(value)))
@@ -43,7 +44,7 @@ static bool view_wants(const json_t *view, const char *kind)
 /* The IDs of entities differ across types. */
 static void fill_view(struct vim_call *v, const json_t *view, const json_t *container, json_t *found)
 {
-	json_t *list = children(v, container, view_wants(view, "VirtualMachine")), *child;
+	json_t *list = children(v, container, view_wants(view, "VirtualMachine"), view_wants(view, "Folder")), *child;
 
 	EACH(child, list) {
 		if (view_wants(view, js_string(child, "#kind")))
@@ -122,6 +123,25 @@ static bool matches(struct vim_call *v, const struct object *o)
 				vim_arg_text(v->args, "dnsName") ?: ""));
 }
 
+/* Terraform takes "no such VM" to mean that it was deleted. */
+static int check_uuids_are_known(struct vim_call *v)
+{
+	json_t *vms = vim_all_vms(v), *vm;
+	const char *id;
+
+	json_object_foreach(vms, id, vm) {
+		const bool files_are_gone = vm_state_of(vm) == VM_STATE_INVALID &&
+					    js_is(vim_datastore_of(v, js_string(vm, "vmx")), "state", "online");
+
+		if (!json_object_get(vm, "drives") && !js_string(vm, "uuid") && !files_are_gone)
+			return vim_fail(v, EMPTY("HostCommunication"),
+					"cannot search by UUID while the files of %s are inaccessible; "
+					"restore its datastore, or unregister it",
+					js_string(vm, "registered"));
+	}
+	return 0;
+}
+
 int vim_do_find(struct vim_call *v)
 {
 	const bool vms = vim_arg_flag(v->args, "vmSearch") || vim_arg(v->args, "path");
@@ -133,12 +153,14 @@ int vim_do_find(struct vim_call *v)
 		if (vim_object_find(v, ref, &o) && matches(v, &o))
 			vim_add(found, json_incref(ref));
 	v->result = json_incref(v->method->operation ? found : json_array_get(items(found), 0));
+	if (vms && vim_arg(v->args, "uuid") && !json_array_size(items(found)))
+		return check_uuids_are_known(v);
 	return 0;
 }
 
 static json_t *find_child(struct vim_call *v, const json_t *parent, const char *name)
 {
-	json_t *list = children(v, parent, true), *child, *value;
+	json_t *list = children(v, parent, true, true), *child, *value;
 	struct object o;
 
 	EACH(child, list)

@@ -238,7 +238,7 @@ static json_t *recent_tasks(struct vim_call *v)
 	if (recent)
 		return recent;
 	recent = js_obj(v->cache, "recent tasks");
-	records = json_object_get(vim_query(v, "task.list", NULL), "tasks");
+	records = json_object_get(vim_query(v, "task.list", json_pack("{s:b}", "cached", vim_is_waiting(v))), "tasks");
 	EACH(record, records) {
 		json_auto_t *ref = task_ref(js_number(record, "id"));
 		const uint64_t ended = js_number(record, "ended");

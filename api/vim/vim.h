@@ -13,7 +13,8 @@
 #define ID_VM_FOLDER "ha-folder-vm"
 #define ID_DATASTORE_FOLDER "ha-folder-datastore"
 #define ID_NETWORK_FOLDER "ha-folder-network"
-#define ID_HOST "ha-host"
+#define ID_HOST_FOLDER "ha-folder-host"
+#define ID_HOST "ha-host" /* in a cluster, another name for the host that answers */
 #define ID_COMPUTE "ha-compute-res"
 #define ID_POOL "ha-root-pool"
 #define ID_COLLECTOR "ha-property-collector"
@@ -34,6 +35,7 @@ struct object {
 	const struct vim_type *type;
 	const char *id;
 	json_t *data;
+	const json_t *host; /* of a manager that belongs to one host of a cluster */
 };
 
 /* Returns a new value, or NULL if the property is unset. */
@@ -52,6 +54,10 @@ struct property {
 
 #define PROPERTIES(...) ((const struct property[]){ __VA_ARGS__, { 0 } })
 
+/* Among the bases of a type: each host has such an object; it exists only in vCenter mode. */
+#define OF_HOST "#host"
+#define OF_VCENTER "#vcenter"
+
 struct vim_type {
 	const char *name, *bases;
 	const char *id;					     /* of a singleton */
@@ -69,7 +75,7 @@ enum method_flags {
 
 typedef int vim_handler(struct vim_call *v);
 
-/* A method whose name ends with _Task runs in the background. */
+/* A method whose name ends with _Task runs in the background.  A name can have a row for each of several types. */
 struct method {
 	const char *name, *type;
 	unsigned flags;
@@ -107,7 +113,7 @@ void vim_forget(struct vim_call *v);
 void vim_release(struct vim_call *v);
 
 /* methods.c */
-const struct method *vim_method_find(const char *name);
+const struct method *vim_method_find(const char *name, const char *type);
 vim_getter vim_get_task_descriptions;
 
 /* session.c */
@@ -150,10 +156,16 @@ json_t *vim_all_vms(struct vim_call *v);
 json_t *vim_all_hosts(struct vim_call *v);
 json_t *vim_all_datastores(struct vim_call *v);
 json_t *vim_all_networks(struct vim_call *v);
+/* Without those that only other hosts have. */
+json_t *vim_own_datastores(struct vim_call *v);
+json_t *vim_own_networks(struct vim_call *v);
+json_t *vim_find_host(struct vim_call *v, const char *id);
+/* "cluster.status" from the last reports, which asks no other host. */
+json_t *vim_cluster(struct vim_call *v);
 json_t *vim_find_vm(struct vim_call *v, const char *id);
 json_t *vim_find_named(json_t *objects, const char *name);
 json_t *vim_datastore_of(struct vim_call *v, const char *path);
-json_t *vim_host_of(struct vim_call *v, const json_t *vm);
+json_t *vim_host_of(const json_t *vm);
 /* The host that runs a VM, if that is another one. */
 json_t *vim_remote_host(struct vim_call *v, const json_t *vm);
 /* Of one CPU of its host; 0 if unknown. */
@@ -163,8 +175,10 @@ json_t *vim_host_args(const json_t *host);
 json_t *vim_ref_to(const char *kind, const json_t *object);
 /* Returns the new arguments {"vm": ...}, with the members of @more, which it steals. */
 json_t *vim_vm_args(const json_t *vm, json_t *more);
+/* Such a call is woken when another host's records arrive, and need not ask for them. */
+bool vim_is_waiting(const struct vim_call *v);
 bool vim_is_clustered(struct vim_call *v);
-vim_getter vim_get_vms, vim_get_hosts, vim_get_datastores, vim_get_networks, vim_get_name;
+vim_getter vim_get_vms, vim_get_hosts, vim_get_datastores, vim_get_own_datastores, vim_get_networks, vim_get_name;
 
 /* objects.c */
 bool vim_type_is(const char *type, const char *base);
@@ -175,9 +189,34 @@ int vim_object_need(struct vim_call *v, const json_t *ref, const char *type, str
 bool vim_object_get(struct vim_call *v, const struct object *o, const char *path, json_t **value);
 bool vim_object_has(const struct object *o, const char *path);
 json_t *vim_object_property_names(const struct object *o);
-vim_getter vim_get_about, vim_get_content, vim_get_compute_resource, vim_get_status;
+vim_getter vim_get_product, vim_get_content, vim_get_compute_resource, vim_get_status;
 
-/* host.c, host_network.c, host_services.c, autostart.c, datastore.c, access.c */
+/* folders.c */
+json_t *vim_find_folder(struct vim_call *v, const char *id);
+/* The path of a VM folder; "" for the top level.  It lives as long as the call. */
+int vim_folder_path(struct vim_call *v, const json_t *ref, const char **path);
+extern const struct property folder_properties[];
+vim_getter vim_get_folder_children, vim_get_vm_parent, vim_get_child_type;
+vim_handler vim_do_create_folder, vim_do_rename_folder, vim_do_destroy_folder, vim_do_move_into_folder;
+
+/* vcenter/services.c */
+bool vim_is_vcenter(struct vim_call *v);
+vim_getter vim_get_about, vim_get_datacenter_name;
+vim_handler vim_do_rename_datacenter, vim_do_policy_content, vim_do_no_policies, vim_do_spec_exists, vim_do_get_spec;
+
+/* host_scope.c.  Between these two calls, operations run on @host.  That may be NULL, or this host. */
+struct vim_scope {
+	json_t *cache;
+	const char *host;
+};
+struct vim_scope vim_enter_host(struct vim_call *v, const json_t *host);
+void vim_leave_host(struct vim_call *v, struct vim_scope outer);
+/* In a cluster, the ID of a host's manager is ESXi's, a dot, and the host's ID. */
+json_t *vim_manager_ref(const char *kind, const char *id, const json_t *host);
+/* Returns NULL unless @id is such an ID of a manager of @type. */
+const json_t *vim_host_of_manager(struct vim_call *v, const struct vim_type *type, const char *id);
+
+/* host.c, compute.c, host_network.c, host_services.c, autostart.c, datastore.c, access.c */
 extern const struct property host_properties[], compute_properties[], pool_properties[], datastore_properties[],
 	network_properties[];
 vim_getter vim_get_autostart, vim_get_network_info, vim_get_network_config, vim_get_dns_config,
@@ -249,6 +288,7 @@ json_t *vim_setting_value(struct vim_call *v, const json_t *vm, const char *node
 json_t *vim_change_version(struct vim_call *v, const json_t *vm);
 bool vim_vm_is_tracked(struct vim_call *v, const json_t *vm);
 json_t *vim_vm_config(struct vim_call *v, json_t *vm);
+json_t *vim_shares_info(const char *shares, uint64_t normal_shares);
 json_t *vim_allocation_info(int64_t reservation, int64_t limit, const char *shares, uint64_t normal_shares);
 
 /* guest_id.c */
@@ -286,12 +326,34 @@ void vim_plan_set(struct plan *p, const char *prefix, const char *key, const cha
 int vim_plan_table(struct plan *p, const char *node, const struct setting *table, const json_t *value);
 void vim_plan_forget_device(struct plan *p, json_t *device);
 int vim_plan_device(struct plan *p, const json_t *change, size_t index);
+/* device_address.c.  Does the edit of the drive @old give it another address? */
+bool vim_plan_changes_address(const struct plan *p, const json_t *device, const json_t *old);
+/* Frees the address of a drive, which keeps it as "#from". */
+int vim_plan_vacate(struct plan *p, json_t *drive);
+/* Does so first for all drives that @changes move, so that two can trade places. */
+int vim_plan_vacate_all(struct plan *p, const json_t *changes);
+void vim_plan_move_drive(struct plan *p, json_t *drive, const char *node);
+/* After all device changes: gives new devices VMware's PCI slots, and lets the boot order follow the drives. */
+void vim_plan_addresses(struct plan *p);
+char *vim_bus_of(const json_t *drive, char bus[PATH_MAX]);
 /* After all device changes: does each drive have its controller? */
 int vim_plan_check_controllers(struct plan *p);
 /* Changes the call's VM.  @files may be NULL. */
 int vim_reconfigure(struct vim_call *v, const json_t *spec, bool is_new, json_t *files);
 
-/* lifecycle.c */
+/* lifecycle.c, clone.c */
+/* Where a VM is to be.  Members that were not given are NULL. */
+struct vim_place {
+	const char *host;   /* NULL without a cluster */
+	const char *folder; /* its path */
+	json_t *dir;	    /* "[DATASTORE]"; borrowed */
+};
+/* Takes the members pool, host, datastore and folder that @spec has. */
+int vim_read_place(struct vim_call *v, const json_t *spec, struct vim_place *p);
+/* Runs an operation that registers a VM, which becomes the subject and the result of the call.  Steals @args. */
+int vim_add_vm(struct vim_call *v, const char *operation, json_t *args, const struct vim_place *p);
+/* Deletes the call's new VM if @r is an error, and returns @r. */
+int vim_delete_on_failure(struct vim_call *v, int r);
 int vim_vm_operation(struct vim_call *v, const char *operation, json_t *args, json_t **result);
 int vim_wrong_power_state(struct vim_call *v, const json_t *vm);
 /* Refuses an escaped @name that a VM other than @own (may be NULL) has. */

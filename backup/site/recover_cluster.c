@@ -57,7 +57,7 @@ static void restore_settings(struct recovery *r, const json_t *config)
 
 		if (!saved || json_equal(saved, standard))
 			continue;
-		if (!json_equal(json_object_get(current, item.name), standard))
+		if (!json_equal(json_object_get(current, item.name) ?: standard, standard))
 			recovery_report(r, item, RECOVERY_PRESENT, NULL);
 		else if (strcmp(item.name, "host_failures") == 0 && (uint64_t)json_integer_value(saved) >= hosts)
 			recovery_report(r, item, RECOVERY_SKIPPED, "repeat the recovery when more hosts have joined");

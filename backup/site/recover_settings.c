@@ -56,6 +56,8 @@ static bool review_entry(void *recovery, const char *section_name, const char *n
 		recovery_report(r, item, RECOVERY_PRESENT, "the attached target takes its place");
 		return false;
 	}
+	if (section == &vm_place_section)
+		return !present;
 	if (present) {
 		if (section == &offsite_repository_section)
 			complete_repository(present, entry);

@@ -130,6 +130,7 @@ void member_clear(enum vm_departure departure)
 	(void)unlink(local_path(path, "authkey"));
 	(void)peer_listen(NULL, false, NULL);
 	pthread_mutex_unlock(&member_mutex);
+	cluster_activity_forget();
 	hostd_event(cluster_state.hostd, "cluster.left", NULL, "this host is no longer in a cluster");
 }
 

@@ -82,6 +82,7 @@ static void merge_entry(const json_t *member, json_t *local, json_t *base, const
 		json_t *own = json_object_get(local, name) ?: js_obj(local, name);
 
 		json_object_del(own, "ha");
+		json_object_del(own, "wants_ha");
 		json_object_del(own, "joining");
 		json_object_del(own, "upgraded_vmx");
 		json_object_update(own, entry);
@@ -216,6 +217,8 @@ static int add_vm(json_t *config, const char *name, const json_t *own, uint64_t 
 
 	js_str(entry, "vmx", js_string(own, "vmx"));
 	js_u64(entry, "id", choose_number(config, own, last_given));
+	if (js_flag(own, "wants_ha") && js_flag(json_object_get(config, "settings"), "ha_default"))
+		json_object_set_new(entry, "ha", ha_default_policy());
 	if (!vm_name_of_uid(shared, js_string(own, "uid"))) {
 		js_str(entry, "uid", js_string(own, "uid"));
 		json_object_set(entry, "upgraded_vmx", json_object_get(own, "upgraded_vmx"));

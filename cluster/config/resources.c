@@ -28,8 +28,11 @@ static const struct kind *kind_of(const struct vm_call *c)
 static int call(const char *operation, json_t *args, json_t **result, struct err *err)
 {
 	json_auto_t *owned = args;
+	const struct hostd_request request = {
+		.actor = vm_actor_named("cluster", NULL), .operation = operation, .args = owned, .routed = true
+	};
 
-	return hostd_call_here(cluster_state.hostd, "cluster", operation, owned, NULL, result, err);
+	return hostd_run(cluster_state.hostd, &request, NULL, result, err);
 }
 
 /* Whether VMs use a network is checked once, for the whole cluster. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Creating, joining, leaving and configuring a cluster. */
+/* Creating, joining and leaving a cluster, and the addresses of its hosts. */
 #include <arpa/inet.h>
 #include <fnmatch.h>
 #include <ifaddrs.h>
@@ -12,7 +12,6 @@
 #define MAX_TOKEN_LIFETIME_S 86400u
 #define JOIN_WAIT_S 60u
 #define JOIN_TIMEOUT_MS 60000u
-#define MODEL_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._,+-"
 #define AUTHKEY_BYTES (4 * (DIGEST_TEXT - 1))
 
 static pthread_mutex_t setup_mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -66,23 +65,6 @@ int cluster_check_address(struct vm_call *c)
 	return choose_address(c, host);
 }
 
-static int check_cpu_model(struct vm_call *c, const char *model)
-{
-	struct hv_cpu_support cpu;
-	int r;
-
-	if (strlen(model) >= HV_CPU_MODEL_MAX || model[strspn(model, MODEL_CHARS)])
-		return err_set(c->err, ERR_INVALID, "\"%s\" is not a CPU model; use NAME[,+FEATURE][,-FEATURE]...",
-			       model);
-	r = hv_cpu_examine(HV_ACCEL_AUTO, NULL, model, &cpu, c->err);
-	if (!r && !cpu.level)
-		return err_set(c->err, ERR_INVALID, "QEMU has no CPU model \"%s\"; see 'qemu-system-x86_64 -cpu help'",
-			       model);
-	if (!r && *cpu.missing)
-		vm_warn(c, "this host lacks features of the CPU model %s: %s", model, cpu.missing);
-	return r;
-}
-
 static int choose_cpu_model(struct vm_call *c, char model[HV_CPU_MODEL_MAX])
 {
 	const char *given = js_string(c->args, "cpu_model");
@@ -90,7 +72,7 @@ static int choose_cpu_model(struct vm_call *c, char model[HV_CPU_MODEL_MAX])
 
 	if (given) {
 		snprintf(model, HV_CPU_MODEL_MAX, "%s", given);
-		return check_cpu_model(c, given);
+		return cluster_check_cpu_model(c, given);
 	}
 	r = hv_cpu_newest(HV_ACCEL_AUTO, NULL, model, c->err);
 	if (!r)
@@ -229,7 +211,9 @@ static int become_member(struct vm_call *c, int (*enter)(struct vm_call *c, json
 	pthread_mutex_unlock(&setup_mutex);
 	if (r)
 		return r;
-	return inventory_publish(c->err);
+	r = inventory_publish(c->err);
+	cluster_warn_of_unprotected(c);
+	return r;
 }
 
 static int check_mounted(const char *dir, struct err *err)
@@ -268,12 +252,6 @@ static int write_first_config(struct vm_call *c, const json_t *member)
 	return vm_json_write(path, json_object_get(member, "config"), c->err);
 }
 
-json_t *cluster_default_settings(void)
-{
-	return json_pack("{s:i, s:s, s:i, s:i}", "host_failures", 1, "drs", "manual", "drs_interval", 300,
-			 "drs_threshold", 20);
-}
-
 static int create(struct vm_call *c, json_t *host, json_t *member)
 {
 	const char *name = js_string(c->args, "name") ?: "cluster";
@@ -296,6 +274,7 @@ static int create(struct vm_call *c, json_t *host, json_t *member)
 			   "tokens");
 	json_object_set_new(config, "settings", cluster_default_settings());
 	js_str(json_object_get(config, "settings"), "cpu_model", model);
+	js_bool(json_object_get(config, "settings"), "ha_default", js_flag(c->args, "ha_default"));
 	vm_settings_found_cluster(c->env, config);
 	js_str(member, "dir", dir);
 	json_object_set_new(member, "config", config);
@@ -553,39 +532,7 @@ static int op_remove(struct vm_call *c)
 	return config_edit(c, false, remove_host);
 }
 
-/* ---- settings ---- */
-
-static int change_settings(struct vm_call *c, json_t *config)
-{
-	json_t *s = json_object_get(config, "settings");
-
-	json_object_update(s, (json_t *)c->args);
-	json_object_update(c->result, s);
-	if (js_number(s, "drs_interval") < 5 || js_number(s, "drs_interval") > 86400)
-		return err_set(c->err, ERR_RANGE, "the DRS interval must be 5 to 86400 seconds");
-	if (js_number(s, "drs_threshold") < 1 || js_number(s, "drs_threshold") > 100)
-		return err_set(c->err, ERR_RANGE, "the DRS threshold must be 1 to 100 percent");
-	if (js_number(c->args, "host_failures") >= max_u64(2, json_object_size(json_object_get(config, "hosts"))))
-		return err_set(c->err, ERR_RANGE, "the number of host failures must be less than the number of hosts");
-	return 0;
-}
-
-static int op_set(struct vm_call *c)
-{
-	const char *model = js_string(c->args, "cpu_model");
-	int r;
-
-	if (!json_object_size(c->args))
-		return err_set(c->err, ERR_INVALID, "no setting was given; see 'hv cluster set --help'");
-	r = model ? check_cpu_model(c, model) : 0;
-	if (!r)
-		r = config_edit(c, true, change_settings);
-	if (model)
-		vm_warn(c, "running VMs keep their CPU model until they are powered off");
-	if (!r && js_number(c->args, "host_failures"))
-		admission_warn(c);
-	return r;
-}
+/* ---- addresses ---- */
 
 static int change_address(struct vm_call *c, json_t *config)
 {
@@ -635,6 +582,7 @@ static const struct vm_op operations[] = {
 	  .summary = "create a cluster whose state is on DATASTORE",
 	  .args = VM_ARGS({ "dir", VM_ARG_DIRECTORY, VM_ARG_MAIN | VM_ARG_WRITTEN, "DATASTORE", NULL }, HOST_OPTIONS,
 			  { "name", VM_ARG_TEXT, 0, "NAME", "the cluster's name (default: cluster)" },
+			  CLUSTER_HA_DEFAULT_OPTION,
 			  { "cpu_model", VM_ARG_TEXT, 0, "MODEL",
 			    "QEMU CPU model that all hosts support (default: the newest that this host supports)" }),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
@@ -667,18 +615,6 @@ static const struct vm_op operations[] = {
 	  .args = VM_ARGS({ "host", VM_ARG_TEXT, VM_ARG_MAIN, "HOST", NULL }),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_remove },
-	{ .name = "cluster.set",
-	  .summary = "change the cluster's settings",
-	  .args = VM_ARGS({ "cpu_model", VM_ARG_TEXT, 0, "MODEL", "QEMU CPU model for VMs that start from now on" },
-			  { "host_failures", VM_ARG_NUMBER, 0, "N",
-			    "keep capacity for this many failed hosts; 0: no admission control (default: 1)" },
-			  { "drs", VM_ARG_CHOICE, 0, "manual|automatic",
-			    "whether DRS places and migrates VMs by itself (default: manual)" },
-			  { "drs_interval", VM_ARG_NUMBER, 0, "SECONDS", "time between automatic runs (default: 300)" },
-			  { "drs_threshold", VM_ARG_NUMBER, 0, "N",
-			    "balance loads that differ by more than N percent of a host (default: 20)" }),
-	  .flags = VM_OP_CHANGES | VM_OP_API,
-	  .run = op_set },
 	{ .name = "cluster.address",
 	  .summary = "change the address at which the other hosts reach a host",
 	  .args = VM_ARGS(

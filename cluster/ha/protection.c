@@ -108,6 +108,12 @@ static bool is_unmonitored(const json_t *ha, const json_t *running)
 	return js_number(ha, "agent_timeout") && js_flag(running, "unmonitored");
 }
 
+json_t *ha_default_policy(void)
+{
+	return json_pack("{s:s, s:i, s:b, s:i}", "priority", "medium", "max_restarts", DEFAULT_RESTARTS,
+			 "restart_on_panic", false, "agent_timeout", 0);
+}
+
 static int op_enable(struct vm_call *c)
 {
 	MODEL_AUTO struct model m = { 0 };
@@ -121,10 +127,7 @@ static int op_enable(struct vm_call *c)
 		return r;
 	if (!entry)
 		return not_in_inventory(c);
-	js_str(ha, "priority", "medium");
-	js_u64(ha, "max_restarts", DEFAULT_RESTARTS);
-	js_bool(ha, "restart_on_panic", false);
-	js_u64(ha, "agent_timeout", 0);
+	json_object_update_new(ha, ha_default_policy());
 	json_object_update_existing(ha, json_object_get(entry, "ha"));
 	json_object_update_existing(ha, (json_t *)c->args);
 	if (!js_number(ha, "max_restarts"))
@@ -199,11 +202,11 @@ static int op_status(struct vm_call *c)
 	return 0;
 }
 
-#define MONITORING                                                                                              \
-	{ "restart_on_panic", VM_ARG_BOOLEAN, 0, "on|off", "also restart a guest that panics (default: off)" }, \
-	{                                                                                                       \
-		"agent_timeout", VM_ARG_NUMBER, 0, "SECONDS",                                                   \
-			"also restart a guest whose Tools or agent are silent this long (default: 0, never)"    \
+#define MONITORING                                                                                                    \
+	{ "restart_on_panic", VM_ARG_BOOLEAN, 0, "on|off", "also restart a guest that panics (default: off)" },       \
+	{                                                                                                             \
+		"agent_timeout", VM_ARG_NUMBER, 0, "SECONDS",                                                         \
+			"also restart a guest without I/O whose Tools or agent are silent this long (default: never)" \
 	}
 
 static const struct vm_op operations[] = {

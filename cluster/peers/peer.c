@@ -232,9 +232,12 @@ static int tunnel(const char *host, const json_t *target, int fd, unsigned timeo
 
 static int run_here(const json_t *call, const struct progress *progress, json_t **result, struct err *err)
 {
-	return (js_flag(call, "routed") ? hostd_call_here : hostd_call)(
-		cluster_state.hostd, "cluster", js_string(call, "operation") ?: "", json_object_get(call, "arguments"),
-		progress, result, err);
+	struct hostd_request request = { .operation = js_string(call, "operation") ?: "",
+					 .args = json_object_get(call, "arguments"),
+					 .routed = js_flag(call, "routed") };
+
+	hostd_take_origin(&request, json_object_get(call, "origin"));
+	return hostd_run(cluster_state.hostd, &request, progress, result, err);
 }
 
 /* TCP notices a host that is dead, but not a daemon that is stopped. */
@@ -283,7 +286,8 @@ static int run_on(const char *host, const json_t *call, unsigned timeout_ms, con
 static int call_within(const char *host, const char *operation, json_t *args, unsigned timeout_ms,
 		       const struct progress *progress, json_t **result, struct err *err)
 {
-	json_auto_t *call = json_pack("{s:s, s:o*, s:b}", "operation", operation, "arguments", args, "routed", true);
+	json_auto_t *call = json_pack("{s:s, s:o*, s:b, s:o*}", "operation", operation, "arguments", args, "routed",
+				      true, "origin", hostd_origin(operation));
 	json_auto_t *unused = NULL;
 
 	return call ? run_on(host, call, timeout_ms, progress, result ?: &unused, err)
@@ -329,8 +333,11 @@ json_t *peer_ask_all(const char *operation, json_t *args)
 static int op_host_call(struct vm_call *c)
 {
 	json_t *result = NULL;
-	const int r = run_on(js_string(c->args, "host"), c->args, 0, c->progress, &result, c->err);
+	json_auto_t *call = json_deep_copy(c->args);
+	int r;
 
+	json_object_set_new(call, "origin", hostd_origin(js_string(call, "operation")));
+	r = run_on(js_string(call, "host"), call, 0, c->progress, &result, c->err);
 	json_object_update_new(c->result, result);
 	return r;
 }

@@ -110,7 +110,7 @@ static json_t *part_of(const json_t *by_host, const char *host, const char *part
 /* The report has the state, which can be newer than the fetched status. */
 static struct vm_status status_on(const char *host, const char *vmx)
 {
-	static const char *const reported[] = { "pid", "reason", "panicked", "agent_silent_s" };
+	static const char *const reported[] = { "pid", "reason", "panicked", "agent_silent_s", "does_io" };
 	const json_t *brief = json_object_get(part_of(shown_reports, host, "vms"), vmx);
 	json_t *full = json_object_get(part_of(shown_replies, host, "running"), vmx);
 	json_auto_t *merged = json_object();

@@ -91,6 +91,8 @@ static void add_vm(json_t *out, const struct vm_status *status, uint64_t demand_
 		js_bool(out, "unmonitored", true);
 	if (status->agent_silent_s)
 		js_u64(out, "agent_silent_s", status->agent_silent_s);
+	if (status->does_io)
+		js_bool(out, "does_io", true);
 	js_u64(out, "cpu_percent", status->usage.cpu_percent);
 	js_bool(out, "young", clock_wall_s() - status->started_s < MEASURED_S);
 	js_u64(out, "cpu_ns", status->usage.cpu_ns);
@@ -137,15 +139,20 @@ json_t *report_create(void)
 		js_str(report, "maintenance", "shutdown");
 	json_object_foreach(state.networks, name, entry)
 		json_array_append_new(networks, json_string(name));
-	json_object_foreach(state.vms, name, entry)
-		if (!json_object_get(state.cluster_vms, name))
-			json_array_append_new(own, json_string(name));
+	js_obj(report, "own_uids");
+	json_object_foreach(state.vms, name, entry) {
+		if (json_object_get(state.cluster_vms, name))
+			continue;
+		json_array_append_new(own, json_string(name));
+		js_str(json_object_get(report, "own_uids"), name, js_string(entry, "uid"));
+	}
 	json_object_set_new(report, "datastores", usable_datastores());
 	js_bool(report, "coordinator",
 		cluster_state.has_lock &&
 			datastore_above(json_object_get(report, "datastores"), js_string(member, "dir")));
 	vm_inventory_sync(cluster_state.env, false);
 	json_object_set_new(report, "changes", vm_table_own_changes(cluster_state.env->vms));
+	json_object_set_new(report, "activity", hostd_activity_stamp(cluster_state.hostd));
 	add_vms(report);
 	json_object_set_new(report, "stops", vm_deferred_stops(cluster_state.env));
 	return report;
@@ -190,6 +197,8 @@ void report_store(const char *host, json_t *report)
 	shared_set(&cluster_state.reports, after);
 	pthread_mutex_unlock(&store_mutex);
 	remote_vms_update();
+	if (!is_local_host(host))
+		cluster_activity_follow(host, report);
 	if (!old != !report && !is_local_host(host))
 		hostd_event(cluster_state.hostd, report ? "host.connected" : "host.disconnected", host, "%s",
 			    report ? "online" : "not reachable over the network");
@@ -330,7 +339,8 @@ void *report_thread(void *unused)
 static void describe_host(json_t *out, const char *name, const json_t *entry, const json_t *report)
 {
 	static const char *const copied[] = {
-		"version", "cpus", "cpu_mhz", "memory_bytes", "memory_available_bytes", "datastores", "networks"
+		"version",    "cpus",	  "cpu_mhz",   "memory_bytes", "memory_available_bytes",
+		"datastores", "networks", "swap_bytes"
 	};
 	json_auto_t *beating = shared_get(&cluster_state.beating);
 	uint64_t mhz = 0, bytes = 0;
@@ -391,6 +401,7 @@ static int op_status(struct vm_call *c)
 	reports = reports_live();
 	put_names(c->result, member, "datastores");
 	put_names(c->result, member, "networks");
+	json_object_update_new(c->result, cluster_default_settings());
 	json_object_update(c->result, config_part(member, "settings"));
 	json_object_set(c->result, "name", config_part(member, "name"));
 	js_str(c->result, "directory", js_string(member, "dir"));

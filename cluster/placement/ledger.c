@@ -60,9 +60,12 @@ static int place_on(struct model *m, const char *host, struct err *err)
 	return plans_on(m, 1ull << wanted) ? 0 : refuse(m, err);
 }
 
-/* In manual mode a VM starts on the host that was asked, if it can.  So does one that fits no host. */
-static int choose(struct model *m, const char *home, struct err *err)
+/* A VM starts on the host that was chosen for it, or else in manual mode on the one that was asked, if it can.  That
+ * one also gets a VM that fits no host. */
+static int choose(struct model *m, const json_t *requirements, struct err *err)
 {
+	const int chosen = string_index(m->hosts, js_string(requirements, "chosen_host"));
+	const char *home = js_string(requirements, "home");
 	const uint64_t compatible = m->in.vms[0].compatible, preferred = m->vms[0].preferred;
 	const int index = string_index(m->hosts, home);
 	const uint64_t at_home =
@@ -70,6 +73,8 @@ static int choose(struct model *m, const char *home, struct err *err)
 
 	if (!compatible && home)
 		return place_on(m, home, err);
+	if (chosen >= 0 && plans_on(m, preferred & 1ull << chosen))
+		return 0;
 	return plans_on(m, preferred & at_home) || plans_on(m, preferred) || plans_on(m, compatible & at_home) ||
 			       plans_on(m, compatible)
 		       ? 0
@@ -107,7 +112,7 @@ static int decide(struct vm_call *c)
 	for (size_t i = 0; i < m.in.n_rules; i++)
 		m.in.rules[i].soft |=
 			m.in.rules[i].type == PLAN_TOGETHER && js_is(c->args, "purpose", purposes[LEDGER_PLANNED]);
-	r = host ? place_on(&m, host, c->err) : choose(&m, js_string(requirements, "home"), c->err);
+	r = host ? place_on(&m, host, c->err) : choose(&m, requirements, c->err);
 	if (r)
 		return r;
 	json_object_set(c->result, "host", json_array_get(m.hosts, (size_t)m.moves[0].to));

@@ -263,6 +263,19 @@ static void note_ports(struct loader *l, int host, const char *vmx, const json_t
 				    json_string(vmx));
 }
 
+/* The demand of a VM does not include the pages that are swapped out, so those are taken off here. */
+static int64_t overcommit_mb(const struct model *m, const json_t *report, int64_t capacity_mb)
+{
+	const unsigned percent =
+		vm_overcommit_percent(js_string(config_part(m->member, "settings"), "memory_overcommit") ?: "1");
+	const uint64_t swap_mb = js_number(report, "swap_bytes") / MIB;
+	const uint64_t swapped_mb = swap_mb - min_u64(swap_mb, js_number(report, "swap_free_bytes") / MIB);
+
+	if (percent <= 100)
+		return 0;
+	return (int64_t)min_u64((uint64_t)capacity_mb * (percent - 100) / 100, swap_mb) - (int64_t)swapped_mb;
+}
+
 /* Returns the number of running VMs. */
 static size_t add_hosts(struct loader *l, const json_t *reports)
 {
@@ -281,6 +294,7 @@ static size_t add_hosts(struct loader *l, const json_t *reports)
 		host->capacity[PLAN_MEMORY] =
 			(int64_t)(max_u64(js_number(report, "memory_bytes") / MIB, HOST_MEMORY_MB + 1) -
 				  HOST_MEMORY_MB);
+		host->overcommit_mb = overcommit_mb(l->m, report, host->capacity[PLAN_MEMORY]);
 		host->available = report_is_live(report) && json_array_size(json_object_get(report, "datastores")) &&
 				  !js_string(report, "maintenance");
 		json_object_foreach(json_object_get(report, "vms"), vmx, vm)

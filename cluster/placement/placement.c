@@ -27,6 +27,17 @@ static int start_placed(json_t *args, const char *host, json_t *requirements, co
 	return r;
 }
 
+static void put_home(const json_t *member, const char *vmx, json_t *requirements)
+{
+	const json_t *vms = config_part(member, "vms");
+	const char *uid = js_string(json_object_get(vms, vm_name_of_vmx(vms, vmx)), "uid");
+	CODEC_AUTO struct vm_place place = { 0 };
+
+	js_str(requirements, "home", js_string(member, "host"));
+	if (vm_settings_get(cluster_state.env, &vm_place_section, uid, &place) && place.home)
+		js_str(requirements, "chosen_host", place.home);
+}
+
 /* A VM that is not on a shared datastore, or that runs, needs no place. */
 int placement_start(const struct vm_env *env, const struct vm_op *op, const json_t *given,
 		    const struct progress *progress, json_t **result, struct err *err)
@@ -69,7 +80,7 @@ int placement_start(const struct vm_env *env, const struct vm_op *op, const json
 	}
 	if (js_flag(requirements, "running") || (only_resumes && !js_flag(requirements, "suspended")))
 		return vm_op_run(env, op, args, progress, result, err);
-	js_str(requirements, "home", js_string(member, "host"));
+	put_home(member, vmx, requirements);
 	return start_placed(args, host, requirements, progress, result, err);
 }
 

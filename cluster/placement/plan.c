@@ -170,10 +170,26 @@ static struct score score_on(struct planner *p, int host)
 
 static bool fits(const struct planner *p, int host)
 {
-	const int64_t *capacity = p->in->hosts[host].capacity;
+	const struct plan_host *h = &p->in->hosts[host];
 
-	return p->used[host].demand[PLAN_MEMORY] + p->need.demand[PLAN_MEMORY] <= capacity[PLAN_MEMORY] &&
-	       p->used[host].reserved_mhz + p->need.reserved_mhz <= capacity[PLAN_CPU];
+	return p->used[host].demand[PLAN_MEMORY] + p->need.demand[PLAN_MEMORY] <=
+		       h->capacity[PLAN_MEMORY] + h->overcommit_mb &&
+	       p->used[host].reserved_mhz + p->need.reserved_mhz <= h->capacity[PLAN_CPU];
+}
+
+static bool would_swap(const struct planner *p, int host)
+{
+	return p->used[host].demand[PLAN_MEMORY] + p->need.demand[PLAN_MEMORY] >
+	       p->in->hosts[host].capacity[PLAN_MEMORY];
+}
+
+static bool is_better(const struct planner *p, const struct score *a, const struct score *b)
+{
+	if (a->soft != b->soft)
+		return a->soft < b->soft;
+	if (would_swap(p, a->host) != would_swap(p, b->host))
+		return would_swap(p, b->host);
+	return a->load < b->load;
 }
 
 /* Finds the best of @candidates for the lifted VMs.  If there is none, @why has the reason for the closest miss. */
@@ -194,8 +210,7 @@ static struct score best_host(struct planner *p, uint64_t candidates, struct pla
 			why->reason = miss;
 			why->rule = s.rule;
 		}
-		if (miss == PLAN_NO_CAPACITY && fits(p, h) &&
-		    (best.host == PLAN_NONE || s.soft < best.soft || (s.soft == best.soft && s.load < best.load)))
+		if (miss == PLAN_NO_CAPACITY && fits(p, h) && (best.host == PLAN_NONE || is_better(p, &s, &best)))
 			best = s;
 	}
 	return best;
@@ -283,7 +298,8 @@ static void consider(struct planner *p, int vm, uint64_t targets, struct plan_mo
 	then = best_host(p, targets, &why);
 	cost = MIGRATION_MHZ * ((double)p->n_lifted + (double)p->need.demand[PLAN_MEMORY] / MIGRATION_MB_PER_S) /
 	       HORIZON_S;
-	if (then.host != PLAN_NONE && then.soft <= now.soft && now.load - then.load - cost > best->gain - best->cost)
+	if (then.host != PLAN_NONE && !would_swap(p, then.host) && then.soft <= now.soft &&
+	    now.load - then.load - cost > best->gain - best->cost)
 		*best = (struct plan_move){
 			.vm = vm, .to = then.host, .reason = PLAN_BALANCE, .gain = now.load - then.load, .cost = cost
 		};

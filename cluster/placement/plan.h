@@ -14,7 +14,8 @@ enum plan_resource { PLAN_CPU, PLAN_MEMORY, PLAN_RESOURCES }; /* in MHz and MB *
 
 struct plan_host {
 	int64_t capacity[PLAN_RESOURCES];
-	bool available; /* may receive VMs */
+	int64_t overcommit_mb; /* beyond the capacity; balancing does not use it */
+	bool available;	       /* may receive VMs */
 	bool evacuate;
 };
 

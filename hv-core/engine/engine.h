@@ -32,7 +32,7 @@ struct qemu_host {
 	int (*open_file)(void *ctx, const char *path, int flags, struct err *err);
 	unsigned version;               /* 902 for QEMU 9.2; 0: not needed */
 	const char *efi_code;
-	int efi_vars_fd, tpm_fd, rom_fd, floppy_fd[HV_MAX_FLOPPIES];
+	int efi_vars_fd, tpm_fd, rom_fd[HV_BOOT_ROMS], floppy_fd[HV_MAX_FLOPPIES];
 	struct hv_layout *layout;       /* receives the PCI slots in use; may be NULL */
 };
 
@@ -45,7 +45,7 @@ struct builder {
 	struct err *err;
 	struct hv_layout *used;         /* PCI slots taken so far */
 	bool hotplug;
-	int rom_fd;                     /* in QEMU: the option ROM of pvscsi adapters; 0: none */
+	const int *rom_fd;              /* in QEMU: each of hv_boot_roms; 0: none */
 	unsigned next_ide, next_sata;   /* ports for drives that cannot stay on their own bus */
 };
 
@@ -123,7 +123,7 @@ struct firmware {
 	struct hv_efi_files efi;
 	struct state_file vars, tpm;
 	pid_t swtpm;
-	int rom_fd, floppy_fd[HV_MAX_FLOPPIES];
+	int rom_fd[HV_BOOT_ROMS], floppy_fd[HV_MAX_FLOPPIES];
 };
 /* Sets the firmware members of @host.  The caller closes host->tpm_fd, and calls firmware_stop() in any case. */
 int firmware_start(struct firmware *f, const struct hv_machine *m, const struct hv_managed *managed,

@@ -129,7 +129,8 @@ static int spawn(struct hv_instance *i, const struct hv_machine *m, char *const 
 	}
 	keep_open(&keep, i->tmpfs);
 	keep_open(&keep, i->firmware.vars.fd);
-	keep_open(&keep, i->firmware.rom_fd);
+	for (unsigned k = 0; k < HV_BOOT_ROMS; k++)
+		keep_open(&keep, i->firmware.rom_fd[k]);
 	for (size_t k = 0; k < HV_MAX_FLOPPIES; k++)
 		keep_open(&keep, i->firmware.floppy_fd[k]);
 	for (size_t k = 0; k < m->n_drives; k++)

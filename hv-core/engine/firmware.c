@@ -54,38 +54,48 @@ static int new_variable_store(const struct hv_machine *m, const char *template, 
 	return 0;
 }
 
-static bool needs_rom(const struct hv_machine *m)
+static bool needs_rom(const struct hv_machine *m, const struct hv_boot_rom *rom)
 {
-	return m->firmware == HV_FIRMWARE_EFI && m->layout.features & HV_LAYOUT_PVSCSI_BOOT;
+	return m->firmware == HV_FIRMWARE_EFI && m->layout.features & rom->feature;
+}
+
+static int check_rom(const struct hv_boot_rom *rom, struct err *err)
+{
+	MEM_AUTO char *path = hv_boot_rom_path(rom);
+
+	if (path)
+		return 0;
+	return err_set(err, ERR_NOT_FOUND,
+		       "the VM boots from %s by UEFI, but this host lacks %s.rom; install it, or remove "
+		       "%s-boot from lunette.layout to boot from SATA",
+		       rom->name, rom->name, rom->name);
 }
 
 int hv_firmware_check(const struct hv_machine *m, struct err *err)
 {
-	MEM_AUTO char *rom = needs_rom(m) ? hv_pvscsi_rom() : NULL, *swtpm = m->tpm ? proc_which("swtpm") : NULL;
+	MEM_AUTO char *swtpm = m->tpm ? proc_which("swtpm") : NULL;
 	struct hv_efi_files files;
-	const int r = m->firmware == HV_FIRMWARE_EFI ? hv_efi_find_files("", m->secure_boot, &files, err) : 0;
+	int r = m->firmware == HV_FIRMWARE_EFI ? hv_efi_find_files("", m->secure_boot, &files, err) : 0;
 
+	for (unsigned i = 0; !r && i < HV_BOOT_ROMS; i++)
+		if (needs_rom(m, &hv_boot_roms[i]))
+			r = check_rom(&hv_boot_roms[i], err);
 	if (r)
 		return r;
-	if (needs_rom(m) && !rom)
-		return err_set(
-			err, ERR_NOT_FOUND,
-			"the VM boots from pvscsi by UEFI, but this host lacks pvscsi.rom; install it, or remove "
-			"pvscsi-boot from lunette.layout to boot from SATA");
 	return m->tpm && !swtpm ? err_set(err, ERR_NOT_FOUND, "vtpm.present needs the package swtpm") : 0;
 }
 
 /* A confined QEMU cannot open the file itself. */
-static int load_rom(struct firmware *f, struct qemu_host *host, struct err *err)
+static int load_rom(struct firmware *f, unsigned i, struct qemu_host *host, struct err *err)
 {
-	MEM_AUTO char *path = hv_pvscsi_rom(), *data = NULL;
+	MEM_AUTO char *path = hv_boot_rom_path(&hv_boot_roms[i]), *data = NULL;
 	struct state_file copy = { 0 };
 	size_t len = 0;
 	int r = hv_read_file(path ?: "", MAX_STATE_BYTES, &data, &len, err);
 
 	if (!r)
 		r = create_copy(&copy, ".rom", data, len, NULL, err);
-	host->rom_fd = f->rom_fd = copy.fd;
+	host->rom_fd[i] = f->rom_fd[i] = copy.fd;
 	return r;
 }
 
@@ -194,8 +204,9 @@ int firmware_start(struct firmware *f, const struct hv_machine *m, const struct 
 		if (m->floppies[i] && m->hardware.floppies >> i & 1)
 			load_floppy(f, m->floppies[i], i, host);
 	r = hv_firmware_check(m, err);
-	if (!r && needs_rom(m))
-		r = load_rom(f, host, err);
+	for (unsigned i = 0; !r && i < HV_BOOT_ROMS; i++)
+		if (needs_rom(m, &hv_boot_roms[i]))
+			r = load_rom(f, i, host, err);
 	if (!r && m->firmware == HV_FIRMWARE_EFI)
 		r = start_efi(f, m, managed, host, err);
 	return r || !m->tpm ? r : start_tpm(f, m, managed, host, err);
@@ -259,7 +270,8 @@ bool firmware_lost_tpm(struct firmware *f)
 
 void firmware_stop(struct firmware *f)
 {
-	fd_close(&f->rom_fd);
+	for (unsigned i = 0; i < HV_BOOT_ROMS; i++)
+		fd_close(&f->rom_fd[i]);
 	for (unsigned i = 0; i < HV_MAX_FLOPPIES; i++)
 		fd_close(&f->floppy_fd[i]);
 	proc_kill(f->swtpm);

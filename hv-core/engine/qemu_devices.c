@@ -43,8 +43,9 @@ static int add_controller(struct builder *b, const char *device, const char *bus
 {
 	char rom[40] = "";
 
-	if (b->rom_fd && device == adapters[HV_ADAPTER_PVSCSI].device)
-		snprintf(rom, sizeof(rom), ",romfile=/proc/self/fd/%d", b->rom_fd);
+	for (unsigned i = 0; i < HV_BOOT_ROMS; i++)
+		if (b->rom_fd[i] && device == adapters[hv_boot_roms[i].adapter].device)
+			snprintf(rom, sizeof(rom), ",romfile=/proc/self/fd/%d", b->rom_fd[i]);
 	controller_id(bus, number, extra, id);
 	return qemu_has_pci(b, id) ? 0 : qemu_add_pci(b, id, "%s,id=%s%s", device, id, rom);
 }
@@ -276,13 +277,20 @@ static int add_ide(struct builder *b, const struct hv_drive *d, unsigned port, c
 	return 0;
 }
 
+static bool has_uefi_driver(const struct hv_machine *m, enum hv_adapter adapter)
+{
+	for (unsigned i = 0; i < HV_BOOT_ROMS; i++)
+		if (hv_boot_roms[i].adapter == adapter)
+			return m->layout.features & hv_boot_roms[i].feature;
+	return false;
+}
+
 const char *hv_drive_relocation_reason(const struct hv_machine *m, const struct hv_drive *d)
 {
 	if (d->bus == HV_BUS_SCSI && m->adapter[d->ctrl] == HV_ADAPTER_BUSLOGIC)
 		return "QEMU has no BusLogic adapter";
 	if (d->bus == HV_BUS_SCSI && m->firmware == HV_FIRMWARE_EFI &&
-	    (d->kind == HV_DRIVE_CDROM || is_boot_disk(m, d)) &&
-	    !(m->adapter[d->ctrl] == HV_ADAPTER_PVSCSI && m->layout.features & HV_LAYOUT_PVSCSI_BOOT))
+	    (d->kind == HV_DRIVE_CDROM || is_boot_disk(m, d)) && !has_uefi_driver(m, m->adapter[d->ctrl]))
 		return "the UEFI firmware cannot boot from this SCSI adapter";
 	if (d->bus == HV_BUS_IDE && qemu_is_q35(m))
 		return m->secure_boot ? "the chipset for Secure Boot has no IDE controller"

@@ -18,7 +18,7 @@ static bool soap(const char *text, size_t size)
 {
 	struct client client = { 0 };
 	struct vim_call v = { .client = &client,
-			      .method = vim_method_find("RetrieveProperties"),
+			      .method = vim_method_find("RetrieveProperties", "PropertyCollector"),
 			      .cache = json_object() };
 	json_auto_t *echo = DATA(NULL, VAL("text", js_utf8(text))), *back = NULL;
 	bool accepted;

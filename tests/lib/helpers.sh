@@ -28,3 +28,10 @@ noise()
 	key=$(printf %016x%016x "${LUNETTE_SEED:-1}" "$key")
 	head -c "${1:-1P}" /dev/zero | openssl enc -aes-128-ctr -K "$key" -iv "${key//?/0}" 2>/dev/null || [ $# = 0 ]
 }
+
+# assemble_disk SOURCE IMAGE: assembles a disk of 1 MiB.
+assemble_disk()
+{
+	${CC:-cc} -nostdlib -static -Wl,--oformat=binary,-Ttext=0,-e0,--build-id=none -o "$2" "$1"
+	truncate -s 1M "$2"
+}

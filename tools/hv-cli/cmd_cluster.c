@@ -11,7 +11,8 @@ static void print_cluster(const json_t *result)
 		puts("This host is not in a cluster.");
 	hv_print_fields(result,
 			"Cluster=name Directory=directory Quorum=quorum CPU model=cpu_model "
-			"Host failures=host_failures DRS=drs DRS interval=drs_interval DRS threshold=drs_threshold");
+			"Host failures=host_failures HA for new VMs=ha_default Memory overcommit=memory_overcommit "
+			"DRS=drs DRS interval=drs_interval DRS threshold=drs_threshold");
 	putchar('\n');
 	hv_print_table(
 		json_object_get(result, "hosts"),

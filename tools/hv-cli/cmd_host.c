@@ -4,6 +4,8 @@
 
 #include "tools/hv-cli/hv.h"
 
+enum { EVENTS_HOST = HV_FIRST_OPTION };
+
 static void print_text(const json_t *result)
 {
 	fputs(cli_str(result, "text"), stdout);
@@ -26,14 +28,16 @@ void hv_print_checks(const json_t *result)
 
 static void print_event(const struct cli *c, const json_t *event)
 {
+	const char *host = js_string(event, "host");
 	char when[32], line[PATH_MAX];
 
 	hv_format_time(js_number(event, "time"), when);
 	if (c->json)
 		json_dumpf(event, stdout, JSON_COMPACT);
 	else
-		cli_print_name(path_format(line, "%s  %-18s %s: %s", when, cli_str(event, "type"),
-					   js_string(event, "subject") ?: "host", cli_str(event, "message")));
+		cli_print_name(path_format(line, "%s  %s%s%-18s %s: %s", when, host ?: "", host ? "  " : "",
+					   cli_str(event, "type"), js_string(event, "subject") ?: "host",
+					   cli_str(event, "message")));
 	putchar('\n');
 }
 
@@ -44,7 +48,10 @@ static int run_events(struct cli *c)
 
 	do {
 		json_auto_t *result = NULL;
-		int r = hv_call(c, "events", json_pack("{s:I, s:i}", "since", last, "wait", follow), &result);
+		int r = hv_call(
+			c, "events",
+			json_pack("{s:I, s:i, s:s*}", "since", last, "wait", follow, "host", c->value[EVENTS_HOST]),
+			&result);
 		json_t *event;
 		size_t i;
 
@@ -59,7 +66,11 @@ static int run_events(struct cli *c)
 	return EXIT_OK;
 }
 
-static const struct cli_opt events_opts[] = { { 'f', "follow", NULL, "wait for new events" }, { 0 } };
+static const struct cli_opt events_opts[] = {
+	{ 'f', "follow", NULL, "wait for new events" },
+	{ EVENTS_HOST, "host", "HOST", "only those of this host (default: of the whole cluster)" },
+	{ 0 },
+};
 
 const struct hv_command hv_host_commands[] = {
 	{ .verb = { "events", "", "show the event history", events_opts, 0, 0, run_events } },

@@ -6,7 +6,7 @@
 
 #define MAX_DISKS 15u
 
-enum { CDROM = HV_FIRST_OPTION, FIRMWARE, SECURE_BOOT, TPM, DISK_BUS, NIC, NIC_MODEL, REGISTER, HOSTNAME, SSH_KEY,
+enum { CDROM = HV_FIRST_OPTION, FIRMWARE, SECURE_BOOT, TPM, DISK_BUS, NIC, NIC_MODEL, REGISTER, FOLDER, HOSTNAME, SSH_KEY,
        IP, GATEWAY, DNS, USER_DATA };
 
 static const struct cli_opt opts[] = {
@@ -32,6 +32,7 @@ static const struct cli_opt opts[] = {
 	{ DNS, "dns", "IP,...", "cloud-init: name servers" },
 	{ USER_DATA, "user-data", "FILE", "cloud-init: user data, such as a #cloud-config file" },
 	{ REGISTER, "register", NULL, "register the VM under its name" },
+	{ FOLDER, "folder", "FOLDER", "register it in this VM folder (default: the top level)" },
 	{ 0 },
 };
 

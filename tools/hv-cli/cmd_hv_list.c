@@ -91,6 +91,7 @@ static int ask_guest(struct cli *c, json_t *args)
 static void print_status(const json_t *vm)
 {
 	hv_print_fields(vm, "Name=name Configuration=vmx State=state Reason=reason Host=host Error=error "
+			"Folder=folder Home host=home HA priority=ha.priority "
 			"Last exit=last_exit.reason Exit detail=last_exit.detail Started (UTC)=started CPUs=cpus "
 			"Memory=memory_bytes After balloon=balloon_bytes Firmware=firmware Accelerator=options.accel "
 			"Guest panic=panicked Last alert=alert.message Guest agent=agent Guest service=guest_service "

@@ -16,14 +16,14 @@ static const struct topic {
 	{ "Power and guest access", WORDS("pause", "suspend", "resume", "reset", "stop-all", "autostart", "run",
 					  "guest", "guestinfo", "screenshot", "sendkey") },
 	{ "Adding, changing and removing VMs", WORDS("import", "register", "check", "clone", "template", "ova",
-						     "rename", "extend", "move", "unregister", "delete") },
+						     "rename", "extend", "move", "unregister", "delete", "folder") },
 	{ "Backups", WORDS("backup") },
-	{ "Monitoring", WORDS("task", "events", "log", "history", "metrics", "alarm") },
+	{ "Monitoring", WORDS("task", "events", "audit", "log", "history", "metrics", "alarm") },
 	{ "Storage and networks", WORDS("datastore", "storage", "network") },
 	{ "Hosts", WORDS("host") },
 	{ "Clusters", WORDS("migrate", "cluster", "ha", "drs") },
 	{ "Updates", WORDS("update") },
-	{ "Accounts", WORDS("user", "token") },
+	{ "Accounts and APIs", WORDS("user", "token", "api") },
 };
 
 bool hv_is_in_group(const char *name, const char *group)

@@ -224,7 +224,10 @@ static int report(struct cli *c, const struct vmfs_format_params *p,
 	       (unsigned long long)plan->blocks, (unsigned long long)plan->metadata_blocks,
 	       p->label && p->label[0] ? ", label " : "", p->label ? p->label : "",
 	       p->dry_run ? "" : ", UUID ", p->dry_run ? "" : text);
-	for (const char *const *t = vmfs_format_assumptions(plan->version); *t; t++)
+	if (!p->dry_run && *vmfs_format_assumptions(plan->version))
+		printf("Parts of VMFS-%u are inferred, and ESXi may not mount this volume. --dry-run lists them.\n",
+		       plan->version);
+	for (const char *const *t = vmfs_format_assumptions(plan->version); p->dry_run && *t; t++)
 		printf("  assumed: %s\n", *t);
 	return EXIT_OK;
 }

@@ -9,6 +9,7 @@
 
 #include "vmops/private.h"
 
+#define OVERRIDE_VERSION 1
 #define MAX_DOCUMENT_BYTES (4u << 20)
 
 static json_t *gunzip(const json_t *packed)
@@ -56,6 +57,34 @@ int cloud_init_document(const struct dict *config, const char *name, json_t **te
 	return r;
 }
 
+static char *metadata_hash(const struct dict *config, char text[PATH_MAX])
+{
+	return path_format(text, "%016llx",
+			   (unsigned long long)vm_path_hash(dict_get(config, "guestinfo.metadata") ?: ""));
+}
+
+void cloud_init_override_metadata(const struct dict *config, json_t *metadata, json_t *settings)
+{
+	char hash[PATH_MAX];
+	json_auto_t *override = json_pack("{s:i, s:s, s:O}", "version", OVERRIDE_VERSION, "replaces",
+					  metadata_hash(config, hash), "metadata", metadata);
+	char *text = json_dumps(override, JSON_COMPACT);
+
+	settings_set(settings, "", KEY_METADATA, text);
+	free(text);
+}
+
+static json_t *read_override(const struct dict *config)
+{
+	json_auto_t *override = json_loads(dict_get(config, KEY_METADATA) ?: "", 0, NULL);
+	char hash[PATH_MAX];
+
+	if (js_number(override, "version") != OVERRIDE_VERSION ||
+	    !js_is(override, "replaces", metadata_hash(config, hash)))
+		return NULL;
+	return json_incref(json_object_get(override, "metadata"));
+}
+
 int cloud_init_metadata(const struct dict *config, json_t **metadata, struct err *err)
 {
 	json_auto_t *text = NULL, *value = NULL;
@@ -63,7 +92,9 @@ int cloud_init_metadata(const struct dict *config, json_t **metadata, struct err
 
 	if (r)
 		return r;
-	r = text ? vm_yaml_parse(json_string_value(text), json_string_length(text), &value, err) : 0;
+	value = text ? read_override(config) : NULL;
+	if (text && !value)
+		r = vm_yaml_parse(json_string_value(text), json_string_length(text), &value, err);
 	if (!r && value && !json_is_null(value) && !json_is_object(value))
 		r = err_set(err, ERR_INVALID,
 			    "expected lines of the form key: value; check guestinfo.metadata.encoding");

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "vmops/inventory/private.h"
+#include "vmops/private.h"
 
 /* Only the datastore's daemon knows whether another host runs a VM that was not shut down. */
 static bool is_owner_unknown(const struct vm_env *env, const struct hv_machine *m)
@@ -188,6 +189,7 @@ static int read_vm(const struct vm_reading *from, const char *vmx, bool running,
 		return r;
 	put_machine(details, m);
 	json_object_set_new(details, "annotation", json_string(dict_get(config, "annotation")));
+	js_bool(details, "wanted_on", str_equal(dict_get(config, KEY_POWER), "on"));
 	json_object_set_new(details, "instance_uuid", json_string(dict_get(config, "vc.uuid")));
 	if (from->flags & VM_TABLE_SNAPSHOTS)
 		read_snapshots(from->store, vmx, out);

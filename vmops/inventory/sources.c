@@ -42,12 +42,26 @@ static void collect_notes(const struct vm_env *env)
 	}
 }
 
+static void collect_folders(const struct vm_env *env)
+{
+	static json_t *known;
+	VM_SETTINGS_AUTO struct vm_settings places = vm_settings_read(env, &vm_place_section);
+	struct vm_settings folders = vm_settings_read(env, &vm_folder_section);
+
+	vm_table_set_places(env->vms, places.entries);
+	if (known != folders.entries && !json_equal(known, folders.entries))
+		vm_news_post(env->vms, VM_TOPIC_MEMBERS);
+	json_decref(known);
+	known = folders.entries;
+}
+
 /* Returns whether a supervisor has yet to give its first answer. */
 static bool collect(const struct vm_env *env, bool thorough)
 {
 	bool expected;
 
 	pthread_mutex_lock(&mutex);
+	collect_folders(env);
 	if (vm_watch_collect(env->vms) || thorough || env->vms->inotify < 0)
 		collect_notes(env);
 	vm_datastores_collect(env);

@@ -49,6 +49,7 @@ void vm_table_put(struct vm_table **table)
 		t->readers = next;
 	}
 	json_decref(t->state);
+	json_decref(t->places);
 	mem_free(t->entry);
 	mem_free(t);
 }
@@ -252,6 +253,8 @@ static void register_all(struct vm_table *t, const struct vm_host_settings *stat
 			continue;
 		registration = json_pack("{s:s}", "registered", name);
 		json_object_update(registration, settings);
+		json_object_del(registration, "wants_ha");
+		json_object_update(registration, json_object_get(t->places, js_string(settings, "uid")));
 		set_registration(t, e, registration, json_object_get(shared, name));
 		e->mentioned = true;
 	}
@@ -268,6 +271,22 @@ static void register_all(struct vm_table *t, const struct vm_host_settings *stat
 static bool differ_in(const json_t *a, const json_t *b, const char *member)
 {
 	return !is_same(json_object_get(a, member), json_object_get(b, member));
+}
+
+void vm_table_set_places(struct vm_table *t, json_t *places)
+{
+	struct vm_host_settings state;
+	json_auto_t *before = NULL;
+
+	pthread_mutex_lock(&t->mutex);
+	before = t->places;
+	t->places = json_incref(places);
+	if (t->state && !is_same(before, places)) {
+		codec_view(&vm_host_settings_codec, t->state, &state);
+		register_all(t, &state);
+		vm_news_add(t, VM_TOPIC_MEMBERS);
+	}
+	pthread_mutex_unlock(&t->mutex);
 }
 
 void vm_table_register(struct vm_table *t, const struct vm_host_settings *state)

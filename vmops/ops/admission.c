@@ -41,6 +41,7 @@ json_t *vm_host_capacity(void)
 	js_u64(host, "memory_bytes", proc_value("/proc/meminfo", "MemTotal") << 10);
 	js_u64(host, "memory_available_bytes", proc_value("/proc/meminfo", "MemAvailable") << 10);
 	js_u64(host, "swap_bytes", proc_value("/proc/meminfo", "SwapTotal") << 10);
+	js_u64(host, "swap_free_bytes", proc_value("/proc/meminfo", "SwapFree") << 10);
 	return host;
 }
 
@@ -123,10 +124,11 @@ static int claim_reservations(const struct vm_env *env, const struct hv_machine 
 	return write_claim(dir, m, fd, err);
 }
 
-int vm_check_memory(uint64_t mb, struct err *err)
+int vm_check_memory(const struct vm_env *env, uint64_t mb, struct err *err)
 {
 	json_auto_t *host = vm_host_capacity();
-	const unsigned long long available = js_number(host, "memory_available_bytes") / MIB;
+	const uint64_t swap = vm_cluster_options(env).overcommit_percent > 100 ? js_number(host, "swap_free_bytes") : 0;
+	const unsigned long long available = (js_number(host, "memory_available_bytes") + swap) / MIB;
 
 	if (mb > available)
 		return err_set(err, ERR_REFUSED,

@@ -166,7 +166,10 @@ static void check_drive(const struct check *k, const struct hv_drive *d)
 		vm_finding(k->c, disk ? VM_VERDICT_WARNING : VM_VERDICT_OK, d->node,
 			   "before the move, add the drivers ahci and ata_piix to the guest's initramfs; "
 			   "in Windows, enable storahci",
-			   "is attached to SATA or IDE: %s", reason);
+			   "is attached to SATA or IDE%s: %s",
+			   strcmp(k->m->layout.boot_disk, d->node) == 0 ? ", so the guest boots only with that driver"
+									: "",
+			   reason);
 	if (disk && k->arriving && k->m->disk_uuids && d->bus == HV_BUS_SCSI && !reason)
 		vm_finding(k->c, VM_VERDICT_WARNING, d->node,
 			   "before the move, use UUID= in /etc/fstab, "
@@ -208,10 +211,12 @@ static void check_drives(const struct check *k)
 			   "mount the datastore, or examine the disk with 'vdisk check'", "%s", err.msg);
 	else if (k->has_disks)
 		check_fencing(k);
-	if (!r && k->has_disks && !m->suspended)
+	if (!r && !m->suspended)
 		hv_machine_find_boot_disk(m);
 	for (size_t i = 0; i < m->n_drives && !r && k->has_disks; i++)
 		check_filters(k, &m->drives[i]);
+	if (!vm_capability_everywhere(k->c->env, VM_CAP_MPTSAS_BOOT))
+		m->layout.withheld = HV_LAYOUT_MPTSAS_BOOT;
 	hv_layout_choose(m);
 	for (size_t i = 0; i < m->n_drives; i++)
 		check_drive(k, &m->drives[i]);
@@ -296,6 +301,8 @@ int vm_check_config(struct vm_call *c, const struct dict *config, bool has_disks
 	check_sockets(&k);
 	check_affinity(&k);
 	check_drives(&k);
+	/* An error would refuse the import, after which the adapter can still be changed. */
+	vm_check_boot_adapter(c, m, k.arriving && has_disks ? VM_VERDICT_ERROR : VM_VERDICT_WARNING);
 	check_order(&k);
 	check_firmware(&k);
 	for (size_t i = 0; i < m->n_nics; i++)

@@ -1,15 +1,17 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Full clones, linked clones and overlays.  The .vmx is written last, so an unfinished copy is not a VM. */
+#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "vmops/files/clone_dir.h"
 #include "vmops/private.h"
 
 #define KEY_OVERLAY "lunette.overlayOf"
-#define MARKER_VERSION 1
+#define MAX_DATASTORES 8u
 
 enum copy_kind { FULL, LINKED, OVERLAY };
 
@@ -19,6 +21,9 @@ struct copy {
 	uint32_t snapshot; /* 0: the current disks */
 	char vmx[PATH_MAX];
 	json_t *settings, *created;
+	json_t *elsewhere; /* the directory of each disk that is not stored with the .vmx, by node */
+	struct vm_clone_dir dirs[MAX_DATASTORES]; /* the first has the .vmx */
+	size_t n_dirs;
 };
 
 /* An overlay is not recorded at its parent, whose datastore must not be written. */
@@ -34,14 +39,17 @@ static int link_disk(struct copy *k, const char *source, const char *target)
 			       : err_set(k->c->err, ERR_NOMEM, "%s", target);
 }
 
-static int clone_disk(struct vm_call *c, const char *source, const char *target)
+static int clone_disk(struct vm_call *c, const char *node, const char *source, const char *target)
 {
+	const char *format = js_string(json_object_get(json_object_get(c->args, "disks"), node), "format");
 	struct snap_clone_params p = { .format = SNAP_F_THIN, .progress = c->progress };
 	struct snap_disk *d = NULL;
 	int r = snap_disk_open(c->store, source, 0, &d, c->err);
 
 	if (!r && !js_flag(c->args, "thin"))
 		p.format = snap_disk_provisioning(d);
+	if (format)
+		(void)snap_format_parse(format, &p.format);
 	if (!r)
 		r = snap_disk_clone(d, c->store, target, &p, NULL, c->err);
 	(void)snap_disk_close(d, NULL);
@@ -52,7 +60,9 @@ static int clone_disk(struct vm_call *c, const char *source, const char *target)
 static int copy_disk(struct copy *k, const struct hv_drive *d, json_t *frozen)
 {
 	const size_t n = json_object_size(k->created);
-	char target[PATH_MAX], suffix[PATH_MAX];
+	const char *dir = js_string(k->elsewhere, d->node);
+	char target[PATH_MAX], suffix[PATH_MAX], moved[PATH_MAX];
+	MEM_AUTO char *name = NULL;
 	const char *source = NULL, *path;
 	json_t *node;
 	int r;
@@ -65,13 +75,16 @@ static int copy_disk(struct copy *k, const struct hv_drive *d, json_t *frozen)
 			       "snapshot %u does not exist or lacks the disk %s; see 'hv snapshot list'", k->snapshot,
 			       d->node);
 	vm_file(target, k->vmx, 0, n ? path_format(suffix, "_%zu.vmdk", n) : ".vmdk");
+	if (dir)
+		strcpy(target, path_format(moved, "%s/%s", dir, path_basename(target)));
 	if (k->kind == OVERLAY || (k->kind == LINKED && source))
 		r = link_disk(k, source ?: d->path, target);
 	else
-		r = clone_disk(k->c, source ?: d->path, target);
+		r = clone_disk(k->c, d->node, source ?: d->path, target);
 	if (!r)
 		json_object_set_new_nocheck(k->created, target, json_null());
-	settings_set(k->settings, d->node, ".fileName", path_basename(target));
+	name = dir ? snap_full_name(k->c->store, target) : mem_strdup(path_basename(target));
+	settings_set(k->settings, d->node, ".fileName", name);
 	if (k->kind == OVERLAY)
 		settings_set(k->settings, d->node, ".mode", NULL);
 	return r;
@@ -129,6 +142,23 @@ static int new_identity(struct copy *k, const struct hv_machine *m, const struct
 	return r;
 }
 
+/* Once the .vmx exists, no later clone may take these directories for leftovers. */
+static int unmark_other_directories(struct copy *k)
+{
+	char path[PATH_MAX];
+	const char *node;
+	json_t *dir;
+	int r = 0;
+
+	json_object_foreach(k->elsewhere, node, dir) {
+		if (unlink(path_format(path, "%s/" CLONE_MARKER, json_string_value(dir))) && errno != ENOENT)
+			return err_sys(k->c->err, errno, "cannot remove %s", path);
+		if (!r)
+			r = hv_sync_parent(path, k->c->err);
+	}
+	return r;
+}
+
 static int copy_vm(struct copy *k)
 {
 	static const char *const dropped[] = { "checkpoint.",	     "workingDir", "sched.swap.", "migrate.",
@@ -164,21 +194,12 @@ static int copy_vm(struct copy *k)
 	if (!r)
 		r = settings_apply(k->settings, config, c->err);
 	if (!r)
+		r = unmark_other_directories(k);
+	if (!r)
 		r = snap_vmx_write(c->store, k->vmx, config, c->err);
 	if (r)
 		vm_delete_disks(c, created);
 	return r;
-}
-
-/* The marker names the "source", and the "snapshot" that was taken for this clone. */
-static int write_marker(struct copy *k, uint32_t taken)
-{
-	MEM_AUTO char *source = snap_full_name(k->c->store, k->c->vmx);
-	json_auto_t *marker = json_pack("{s:i, s:o, s:I}", "version", MARKER_VERSION, "source", js_utf8(source ?: ""),
-					"snapshot", (json_int_t)taken);
-	char path[PATH_MAX];
-
-	return vm_json_write(path_beside(path, k->vmx, CLONE_MARKER), marker, k->c->err);
 }
 
 static void delete_snapshot(struct vm_call *c, uint64_t id)
@@ -230,7 +251,7 @@ static int copy_from_snapshot(struct copy *k)
 	if (r)
 		return r;
 	k->snapshot = (uint32_t)js_number(taken, "id");
-	r = write_marker(k, k->snapshot);
+	r = vm_clone_dir_mark(c, k->dirs, k->snapshot);
 	if (!r)
 		r = copy_snapshot(k);
 	if (r || k->kind == FULL)
@@ -238,111 +259,138 @@ static int copy_from_snapshot(struct copy *k)
 	return r;
 }
 
-/* Returns whether @dir holds nothing but an interrupted clone of this VM, and the snapshot that was taken for it. */
-static bool is_unfinished(struct copy *k, const char *dir, uint64_t *snapshot)
-{
-	MEM_AUTO char *source = snap_full_name(k->c->store, k->c->vmx);
-	json_auto_t *marker = NULL, *names = list_directory(dir);
-	char path[PATH_MAX];
+/* ---- the clone's directories ---- */
 
-	(void)vm_json_read(path_beside(path, k->vmx, CLONE_MARKER), MARKER_VERSION, &marker, NULL);
-	*snapshot = js_number(marker, "snapshot");
-	return names && access(k->vmx, F_OK) && (!json_array_size(names) || js_is(marker, "source", source ?: ""));
+static struct vm_clone_dir *find_directory(struct copy *k, const char *path)
+{
+	for (size_t i = 0; i < k->n_dirs; i++)
+		if (strcmp(k->dirs[i].path, path) == 0)
+			return &k->dirs[i];
+	return NULL;
 }
 
-static void remove_marker(struct copy *k)
-{
-	char path[PATH_MAX];
-
-	(void)unlink(path_beside(path, k->vmx, CLONE_MARKER));
-}
-
-/* Empties the clone's directory.  With @create, creates it if need be.  *@lock keeps another clone out of it. */
-static int take_directory(struct copy *k, bool create, char dir[PATH_MAX], struct hv_lock **lock)
+static int add_disk_directory(struct copy *k, const char *node, const char *datastore)
 {
 	struct vm_call *c = k->c;
-	const char *name = js_string(c->args, "name");
-	char parent[PATH_MAX];
-	uint64_t snapshot;
-	int r = hv_check_name(name, c->err);
+	json_auto_t *args = json_pack("{s:s}", "dir", datastore);
+	struct vm_call check = { .env = c->env, .op = c->op, .args = args, .store = c->store, .err = c->err };
+	struct vm_clone_dir wanted = { 0 };
+	int r = vm_clone_dir_locate(c, datastore, &wanted);
 
-	if (!r)
-		r = vm_resolve_dir(c, js_string(c->args, "dir") ?: path_beside(dir, c->vmx, ".."), parent);
-	if (r)
+	if (!r && c->env->check)
+		r = c->env->check(&check, c->op);
+	if (r || find_directory(k, wanted.path) == k->dirs)
 		return r;
-	path_format(k->vmx, "%s/%s.vmx", path_format(dir, "%s/%s", parent, name), name);
-	if (create && mkdir(dir, 0755) && errno != EEXIST)
-		return err_sys(c->err, errno, "cannot create %s", dir);
-	r = is_unfinished(k, dir, &snapshot) ? write_marker(k, (uint32_t)snapshot) : -EBUSY;
-	if (!r)
-		r = hv_lock_take(k->vmx, lock, c->err);
-	if (r == -EBUSY)
-		return err_sys(c->err, EEXIST, "cannot create %s", dir);
-	if (r)
-		return r;
-	vm_delete_unfinished(c, dir);
-	if (snapshot)
-		delete_snapshot(c, snapshot);
-	return hv_sync_parent(dir, c->err);
+	js_str(k->elsewhere, node, wanted.path);
+	if (find_directory(k, wanted.path))
+		return 0;
+	if (k->n_dirs == MAX_DATASTORES)
+		return err_set(c->err, ERR_RANGE, "a clone can be stored on at most %u datastores", MAX_DATASTORES);
+	k->dirs[k->n_dirs++] = wanted;
+	return 0;
 }
 
-static void remove_directory(struct copy *k, const char *dir, struct hv_lock *lock)
+/* The argument "disks" has the "datastore" and the "format" of single disks, by node. */
+static int read_disk_option(struct copy *k, const struct hv_machine *m, const char *node, json_t *option)
 {
-	if (!lock)
-		return;
-	vm_delete_unfinished(k->c, dir);
-	hv_lock_release(lock);
-	remove_marker(k);
-	(void)rmdir(dir);
+	const struct hv_drive *d = hv_machine_drive(m, node);
+	const char *datastore = NULL, *format = "thin";
+
+	if (!d || d->kind != HV_DRIVE_DISK || strcmp(d->node, node) != 0)
+		return err_set(k->c->err, ERR_NOT_FOUND, "the VM has no disk %s", node);
+	if (json_unpack(option, "{s?s, s?s!}", "datastore", &datastore, "format", &format) ||
+	    strchr(datastore ?: "", '/') || fnmatch("@(thin|?(eager)zeroedthick)", format, FNM_EXTMATCH))
+		return err_set(
+			k->c->err, ERR_INVALID,
+			"%s takes the name of a \"datastore\", and the \"format\" thin, zeroedthick or eagerzeroedthick",
+			node);
+	if (k->kind == LINKED && strcmp(format, "thin") != 0)
+		return err_set(k->c->err, ERR_INVALID, "the disks of a linked clone cannot be thick");
+	return datastore ? add_disk_directory(k, node, datastore) : 0;
+}
+
+static int locate_directories(struct copy *k)
+{
+	struct vm_call *c = k->c;
+	json_t *disks = json_object_get(c->args, "disks"), *option;
+	MACHINE_AUTO struct hv_machine *m = NULL;
+	char parent[PATH_MAX];
+	const char *node;
+	int r = vm_clone_dir_locate(c, js_string(c->args, "dir") ?: path_beside(parent, c->vmx, ".."), k->dirs);
+
+	k->n_dirs = 1;
+	vm_clone_dir_vmx(k->dirs, k->vmx);
+	if (!r && disks)
+		r = hv_machine_load(c->vmx, c->store, &m, c->err);
+	json_object_foreach(disks, node, option)
+		if (!r)
+			r = read_disk_option(k, m, node, option);
+	return r;
+}
+
+static int take_directory(struct vm_call *c, struct vm_clone_dir *dir, bool create)
+{
+	uint64_t leftover_snapshot = 0;
+	const int r = vm_clone_dir_take(c, dir, create, &leftover_snapshot);
+
+	if (!r && leftover_snapshot)
+		delete_snapshot(c, leftover_snapshot);
+	return r;
 }
 
 static int op_clone(struct vm_call *c)
 {
-	json_auto_t *settings = json_object();
+	json_auto_t *settings = json_object(), *elsewhere = json_object();
 	struct copy k = { .c = c,
 			  .kind = js_flag(c->args, "linked") ? LINKED : FULL,
 			  .settings = settings,
+			  .elsewhere = elsewhere,
 			  .snapshot = (uint32_t)min_u64(js_number(c->args, "snapshot"), UINT32_MAX) };
-	struct hv_lock *lock = NULL;
-	char dir[PATH_MAX];
-	int r = take_directory(&k, true, dir, &lock);
+	int r = vm_check_registration(c);
 
 	if (!r)
+		r = locate_directories(&k);
+	for (size_t i = 0; !r && i < k.n_dirs; i++)
+		r = take_directory(c, &k.dirs[i], true);
+	if (!r)
 		r = copy_from_snapshot(&k);
-	if (r) {
-		remove_directory(&k, dir, lock);
+	for (size_t i = 0; i < k.n_dirs; i++)
+		vm_clone_dir_release(c, &k.dirs[i], r == 0);
+	if (r)
 		return r;
-	}
-	remove_marker(&k);
-	hv_lock_release(lock);
 	js_str(c->result, "name", js_string(c->args, "name"));
 	js_str(c->result, "vmx", k.vmx);
 	if (k.kind == LINKED)
 		js_u64(c->result, "snapshot", k.snapshot);
-	r = js_flag(c->args, "register") ? vm_run_step(c, "register", json_pack("{s:s}", "vm", k.vmx)) : 0;
+	r = js_flag(c->args, "register") ? vm_run_step(c, "register", vm_registration_args(c, k.vmx)) : 0;
 	if (r)
 		err_wrap(c->err, "%s was created, but not registered", k.vmx);
 	return r;
 }
 
+/* The first directory comes last: its snapshot can be deleted only after the linked disks. */
 static int op_discard(struct vm_call *c)
 {
-	struct hv_lock *lock = NULL;
-	struct copy k = { .c = c };
-	char dir[PATH_MAX];
-	const int r = take_directory(&k, false, dir, &lock);
+	json_auto_t *elsewhere = json_object();
+	struct copy k = { .c = c, .elsewhere = elsewhere };
+	int r = locate_directories(&k);
 
-	remove_directory(&k, dir, lock);
-	return r == -EEXIST ? 0 : r;
+	for (size_t i = k.n_dirs; !r && i-- > 0;) {
+		r = take_directory(c, &k.dirs[i], false);
+		vm_clone_dir_release(c, &k.dirs[i], false);
+		if (r == -EEXIST)
+			r = 0;
+	}
+	return r;
 }
 
 static int recover(struct vm_call *c)
 {
-	return vm_run_anywhere(c, "clone.discard",
-			       json_pack("{s:s, s:s, s:s*}", "vm", js_string(c->args, "vm"), "name",
-					 js_string(c->args, "name"), "dir", js_string(c->args, "dir")),
-			       NULL)
-		       ?: -EINTR;
+	json_t *args =
+		json_pack("{s:s, s:s, s:s*, s:O*}", "vm", js_string(c->args, "vm"), "name", js_string(c->args, "name"),
+			  "dir", js_string(c->args, "dir"), "disks", json_object_get(c->args, "disks"));
+
+	return vm_run_anywhere(c, "clone.discard", args, NULL) ?: -EINTR;
 }
 
 /* Creating @dir there would already write to the datastore. */
@@ -395,8 +443,8 @@ static const struct vm_op operations[] = {
 			  { "snapshot", VM_ARG_SNAPSHOT, 0, "SNAPSHOT",
 			    "clone this snapshot, by ID or name (default: the current state)" },
 			  { "thin", VM_ARG_FLAG, 0, NULL, "copy thick disks as thin ones" },
-			  { "register", VM_ARG_FLAG, 0, NULL, "register the clone under its name" },
-			  VM_CLOUD_INIT_ARGS),
+			  { "register", VM_ARG_FLAG, 0, NULL, "register the clone under its name" }, VM_FOLDER_OPTION,
+			  VM_ARG("disks", VM_ARG_OBJECT, 0), VM_CLOUD_INIT_ARGS),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_INVENTORY,
 	  .lock = VM_LOCK_VM,
 	  .output = "=vmx",
@@ -404,7 +452,7 @@ static const struct vm_op operations[] = {
 	  .recover = recover },
 	{ .name = "clone.discard",
 	  .args = VM_ARGS(VM_TARGET, { "name", VM_ARG_TEXT, VM_ARG_REQUIRED, NULL, NULL },
-			  { "dir", VM_ARG_DIRECTORY, VM_ARG_WRITTEN, NULL, NULL }),
+			  { "dir", VM_ARG_DIRECTORY, VM_ARG_WRITTEN, NULL, NULL }, VM_ARG("disks", VM_ARG_OBJECT, 0)),
 	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED,
 	  .lock = VM_LOCK_VM,
 	  .run = op_discard },

@@ -123,8 +123,10 @@ static int op_create(struct vm_call *c)
 {
 	json_auto_t *set = json_deep_copy(json_object_get(c->args, "set")) ?: json_object();
 	char vmx[PATH_MAX];
-	int r = create_vm(c, js_string(c->args, "name"), vmx);
+	int r = vm_check_registration(c);
 
+	if (!r)
+		r = create_vm(c, js_string(c->args, "name"), vmx);
 	if (r)
 		return r;
 	if (js_flag(c->args, "incomplete"))
@@ -136,7 +138,7 @@ static int op_create(struct vm_call *c)
 		r = vm_run_step(c, "set", json_incref(set));
 	}
 	if (!r && js_flag(c->args, "register"))
-		r = vm_run_step(c, "register", json_pack("{s:s}", "vm", vmx));
+		r = vm_run_step(c, "register", vm_registration_args(c, vmx));
 	if (r)
 		(void)vm_run(c->env, "delete", json_pack("{s:s}", "vm", vmx), NULL, NULL, NULL);
 	json_object_set_new(c->result, "name", js_utf8(js_string(c->args, "name")));
@@ -163,7 +165,8 @@ static const struct vm_op operations[] = {
 			  { "cpus", VM_ARG_NUMBER, 0, NULL, NULL }, { "adapter", VM_ARG_TEXT, 0, NULL, NULL },
 			  { "guest_os", VM_ARG_TEXT, 0, NULL, NULL }, { "network", VM_ARG_FLAG, 0, NULL, NULL },
 			  { "set", VM_ARG_SET, 0, NULL, NULL }, { "register", VM_ARG_FLAG, 0, NULL, NULL },
-			  VM_ARG("path", VM_ARG_PATH, VM_ARG_WRITTEN), VM_ARG("incomplete", VM_ARG_FLAG, 0)),
+			  VM_ARG("path", VM_ARG_PATH, VM_ARG_WRITTEN), VM_ARG("incomplete", VM_ARG_FLAG, 0),
+			  VM_ARG("folder", VM_ARG_TEXT, 0)),
 	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_INVENTORY,
 	  .run = op_create },
 };

@@ -83,6 +83,16 @@ static int put_time(const struct vm_customization *k)
 	return 0;
 }
 
+static int put_script(const struct vm_customization *k)
+{
+	const char *text = js_string(k->wanted, "script") ?: "";
+
+	if (!*text)
+		return 0;
+	js_str(k->script, "script", text);
+	return vm_capability_require(k->c->env, VM_CAP_GUEST_SCRIPTS, "a customization script", k->c->err);
+}
+
 /* The options of hv, in the form of the argument "customization". */
 static json_t *wanted_by_options(const json_t *args)
 {
@@ -111,8 +121,8 @@ static int check_arguments(struct vm_call *c)
 		return 0;
 	if (js_string(c->args, "ip") || js_string(c->args, "hostname"))
 		return err_set(c->err, ERR_INVALID, "give either a customization, or a host name and an address");
-	if (json_unpack_ex(given, &error, JSON_VALIDATE_ONLY, "{s?s, s?s, s?s, s?b, s?[*], s?[*], s?[*]!}", "hostname",
-			   "domain", "timezone", "utc", "dns", "search", "nics"))
+	if (json_unpack_ex(given, &error, JSON_VALIDATE_ONLY, "{s?s, s?s, s?s, s?b, s?[*], s?[*], s?[*], s?s!}",
+			   "hostname", "domain", "timezone", "utc", "dns", "search", "nics", "script"))
 		return err_set(c->err, ERR_INVALID, "the customization is not valid: %s", error.text);
 	return 0;
 }
@@ -137,7 +147,20 @@ static int check_user_data(struct vm_call *c, const char *text)
 	return err_set(c->err, ERR_INVALID, "cannot use the user data: %s; correct it", err.msg);
 }
 
-static int store_documents(const struct vm_customization *k, bool for_tools, json_t *settings)
+/* A vSphere client that has set guestinfo.metadata expects to read it back unchanged. */
+static void store_metadata(const struct vm_customization *k, const struct dict *config, const char *text,
+			   json_t *settings)
+{
+	if (json_object_get(k->c->args, "customization") && *(dict_get(config, "guestinfo.metadata") ?: "")) {
+		cloud_init_override_metadata(config, k->metadata, settings);
+		return;
+	}
+	store(settings, "guestinfo.metadata", text);
+	settings_remove(settings, config, KEY_METADATA);
+}
+
+static int store_documents(const struct vm_customization *k, const struct dict *config, bool for_tools,
+			   json_t *settings)
 {
 	/* cloud-init applies most settings only to a new instance. */
 	json_auto_t *instance = json_sprintf("iid-%llx", (unsigned long long)clock_wall_us());
@@ -154,7 +177,7 @@ static int store_documents(const struct vm_customization *k, bool for_tools, jso
 	} else if (strlen(script) > MAX_SCRIPT_BYTES) {
 		r = err_set(k->c->err, ERR_RANGE, "a customization may have %u KiB", MAX_SCRIPT_BYTES >> 10);
 	} else {
-		store(settings, "guestinfo.metadata", metadata);
+		store_metadata(k, config, metadata, settings);
 		settings_set(settings, "", KEY_CUSTOMIZATION, for_tools ? script : NULL);
 	}
 	free(metadata);
@@ -192,9 +215,11 @@ int vm_customize(struct vm_call *c, const struct hv_machine *m, const struct dic
 	if (!r)
 		r = put_time(&k);
 	if (!r)
+		r = put_script(&k);
+	if (!r)
 		r = vm_customize_network(&k);
 	if (!r)
-		r = store_documents(&k, !windows && (pending || json_object_size(wanted)), settings);
+		r = store_documents(&k, config, !windows && (pending || json_object_size(wanted)), settings);
 	if (!r && user_data)
 		store(settings, "guestinfo.userdata", user_data);
 	return r;

@@ -104,6 +104,8 @@ static int add_vm(struct vm_call *c, struct vm_host_settings *state)
 				json_pack("{s:s, s:s, s:I}", "vmx", c->vmx, "uid", uid, "id", (json_int_t)id)))
 		return err_set(c->err, ERR_INVALID, "cannot register %s: the path is not valid UTF-8; rename it",
 			       c->vmx);
+	json_object_set(json_object_get(vms, name), "wants_ha", json_object_get(c->result, "wants_ha"));
+	json_object_del(c->result, "wants_ha");
 	return 0;
 }
 
@@ -133,6 +135,72 @@ static int choose_uid(struct vm_call *c)
 	return r;
 }
 
+int vm_check_registration(struct vm_call *c)
+{
+	const char *folder = js_string(c->args, "folder");
+	char path[PATH_MAX];
+
+	if (!folder)
+		return 0;
+	if (!js_flag(c->args, "register"))
+		return err_set(c->err, ERR_INVALID, "only a registered VM can be in a folder; add --register");
+	return vm_folder_find(c, folder, path);
+}
+
+json_t *vm_registration_args(const struct vm_call *c, const char *vmx)
+{
+	return json_pack("{s:s, s:s*}", "vm", vmx, "folder", js_string(c->args, "folder"));
+}
+
+/* A copy of a running VM is still marked as on, and HA must not start it. */
+static int prepare_for_ha(struct vm_call *c, struct hv_machine *m, struct err *err)
+{
+	DICT_AUTO struct dict *config = NULL;
+	int r = hv_dict_read(c->vmx, &config, err);
+
+	for (size_t i = 0; !r && i < m->n_drives; i++)
+		if (m->drives[i].kind == HV_DRIVE_DISK)
+			r = vm_datastore_require(c->env, m->drives[i].path, err);
+	if (!r && vm_fencing_check(c->env->control_dirs, m, err) == -EPERM)
+		r = -EPERM;
+	if (!r && str_equal(dict_get(config, KEY_POWER), "on") && !vm_is_supervised(c->env, c->vmx))
+		r = vm_run(c->env, "stop.record", json_pack("{s:s}", "vm", c->vmx), NULL, NULL, err);
+	return r;
+}
+
+/* The cluster protects the VM in the write that adds it to its inventory. */
+static void apply_ha_default(struct vm_call *c, struct hv_machine *m)
+{
+	json_auto_t *vms = vm_host_vms(c->env);
+	struct err why;
+
+	if (!vm_cluster_options(c->env).ha_default || vm_name_of_vmx(vms, c->vmx))
+		return;
+	if (prepare_for_ha(c, m, &why))
+		vm_warn(c, "the VM has no HA: %s", why.msg);
+	else
+		js_bool(c->result, "wants_ha", true);
+}
+
+/* The place comes first, so that a crash cannot leave the VM outside the folder by which a job selects it. */
+static int add_in_folder(struct vm_call *c)
+{
+	json_auto_t *uids = json_pack("[s]", js_string(c->result, "uid")), *vms = vm_host_vms(c->env);
+	struct vm_call undo = { .env = c->env, .err = &(struct err){ 0 } };
+	char path[PATH_MAX];
+	int r = vm_folder_parse(js_string(c->args, "folder") ?: "", path, c->err);
+	const bool has_folder = *path && !vm_name_of_uid(vms, js_string(c->result, "uid"));
+
+	if (!r && has_folder)
+		r = vm_place_change(c, uids, &(struct vm_place){ .folder = path });
+	if (r)
+		return r;
+	r = vm_host_settings_edit(c, add_vm);
+	if (r && has_folder)
+		(void)vm_place_change(&undo, uids, &(struct vm_place){ .folder = "" });
+	return r;
+}
+
 static int op_register(struct vm_call *c)
 {
 	MACHINE_AUTO struct hv_machine *m = NULL;
@@ -151,7 +219,8 @@ static int op_register(struct vm_call *c)
 			       "cannot register the VM as \"%s\", which looks like a path; choose a name with --name",
 			       name);
 	vm_warn_about_datasource(c, m);
-	return vm_host_settings_edit(c, add_vm);
+	apply_ha_default(c, m);
+	return add_in_folder(c);
 }
 
 int inventory_refuse_unregistered(struct vm_call *c)
@@ -248,7 +317,8 @@ static const struct vm_op operations[] = {
 	  .summary = "add a VM to this host's inventory",
 	  .args = VM_ARGS({ "vm", VM_ARG_VM, VM_ARG_MAIN, "VMX", NULL },
 			  { "name", VM_ARG_TEXT, 0, "NAME", "name (default: displayName)" },
-			  { "uid", VM_ARG_TEXT, 0, "ID", "the ID that the VM had before (default: a new one)" }),
+			  { "uid", VM_ARG_TEXT, 0, "ID", "the ID that the VM had before (default: a new one)" },
+			  VM_FOLDER_OPTION),
 	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_INVENTORY,
 	  .host = VM_HOST_CALLER,
 	  .output = "=name",

@@ -178,7 +178,7 @@ int vm_migrate_prepare(struct vm_call *c)
 	if (!r && json_object_set(options, "incoming", description))
 		r = err_set(c->err, ERR_INVALID, "the VM's description has no options");
 	if (!r)
-		r = vm_check_memory(js_number(description, "memory_bytes") / MIB, c->err);
+		r = vm_check_memory(c->env, js_number(description, "memory_bytes") / MIB, c->err);
 	if (!r)
 		r = vm_instant_check(c);
 	if (!r)

@@ -356,7 +356,7 @@ static int commit(struct change *x)
 		return settings_save(x->settings, c->store, c->vmx, c->err);
 	}
 	if (changed->memory_hot_add && changed->memory_mb > x->m->memory_mb)
-		r = vm_check_memory(changed->memory_mb - x->m->memory_mb, c->err);
+		r = vm_check_memory(c->env, changed->memory_mb - x->m->memory_mb, c->err);
 	if (!r)
 		r = vm_admit(c->env, changed, &admission, c->err);
 	if (!r)
@@ -548,7 +548,7 @@ static const struct vm_op operations[] = {
 			  { "add_nic", VM_ARG_TEXT, 0, "NETWORK", "* add a NIC" },
 			  { "nic_model", VM_ARG_TEXT, 0, "MODEL",
 			    "  of the added NIC, else of all: vmxnet3, virtio, e1000, e1000e, vlance" },
-			  VM_CLOUD_INIT_ARGS, VM_ARG("customization", VM_ARG_OBJECT, 0),
+			  VM_CLOUD_INIT_ARGS, VM_ARG("customization", VM_ARG_OBJECT, VM_ARG_SECRET),
 			  /* Keys with the values that they must still have; null: absent. */
 			  { "expect", VM_ARG_OBJECT, 0, NULL, NULL }),
 	  .flags = EDIT,

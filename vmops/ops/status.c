@@ -30,6 +30,7 @@ static void add_vm(struct vm_call *c, struct vm_table *t, const char *vmx, const
 
 static void put_registration(struct vm_call *c)
 {
+	CODEC_AUTO struct vm_place place = { 0 };
 	CODEC_AUTO struct vm_host_settings state = vm_host_settings(c->env);
 	const char *name = vm_name_of_vmx(state.vms, c->vmx);
 
@@ -37,6 +38,9 @@ static void put_registration(struct vm_call *c)
 		return;
 	js_str(c->result, "registered", name);
 	json_object_update_missing_new(c->result, json_deep_copy(json_object_get(state.vms, name)));
+	json_object_del(c->result, "wants_ha");
+	if (vm_settings_get(c->env, &vm_place_section, js_string(c->result, "uid"), &place))
+		json_object_update_new(c->result, json_deep_copy(place.json));
 }
 
 /* A host outside the cluster may have changed the VM.  The other views must not contradict this one. */
@@ -236,8 +240,12 @@ static int list_inventory(struct vm_call *c, json_t *machines)
 		r = open_inventory(c, &t, &temporary);
 	if (r)
 		return r;
-	if (temporary)
+	if (temporary) {
+		VM_SETTINGS_AUTO struct vm_settings places = vm_settings_read(c->env, &vm_place_section);
+
+		vm_table_set_places(t, places.entries);
 		vm_table_register(t, &state);
+	}
 	if (c->env->cluster && !cached)
 		c->env->cluster->fetch_vms();
 	vm_table_refresh_one(t, c->env, cached ? 0 : VM_REFRESH_UNSURE, number);

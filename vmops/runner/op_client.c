@@ -45,9 +45,17 @@ static bool daemon_is_alive(void *unused, struct ctl_client *daemon)
 
 static int run_here(void *ctx, struct err *err)
 {
+	const struct vm_actor actor = vm_actor_local(getpid(), getuid());
 	struct local_call *l = ctx;
+	const bool changes = l->op->flags & VM_OP_CHANGES;
+	int r;
 
-	return vm_op_run(&l->env, l->op, l->args, l->progress, &l->result, err);
+	if (changes)
+		vm_audit(&l->env, &actor, l->op->name, l->args, "started");
+	r = vm_op_run(&l->env, l->op, l->args, l->progress, &l->result, err);
+	if (changes)
+		vm_audit(&l->env, &actor, l->op->name, l->args, r ? err->msg : "ok");
+	return r;
 }
 
 static void release(void *ctx)

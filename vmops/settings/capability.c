@@ -19,6 +19,13 @@ static const char *const names[VM_CAPABILITIES] = {
 	[VM_CAP_REPORT_DELTAS] = "report-deltas",
 	[VM_CAP_BACKUP_SITES] = "backup-sites",
 	[VM_CAP_BACKUP_SCHEMA_3] = "backup-schema-3",
+	[VM_CAP_MPTSAS_BOOT] = "mptsas-boot",
+	[VM_CAP_ACTIVITY] = "activity",
+	[VM_CAP_FOLDERS] = "folders",
+	[VM_CAP_CLUSTER_DEFAULTS] = "cluster-defaults",
+	[VM_CAP_VCENTER_MODE] = "vcenter-mode",
+	[VM_CAP_TOTP] = "totp",
+	[VM_CAP_GUEST_SCRIPTS] = "guest-scripts",
 };
 
 void vm_capabilities_announce(json_t *report)

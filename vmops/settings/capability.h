@@ -24,6 +24,13 @@ enum vm_capability {
 	VM_CAP_REPORT_DELTAS,
 	VM_CAP_BACKUP_SITES, /* the writing site, rehearsals, and a job's time zone, comparison and agent test */
 	VM_CAP_BACKUP_SCHEMA_3,
+	VM_CAP_MPTSAS_BOOT,
+	VM_CAP_ACTIVITY, /* tasks, events and the audit log of the whole cluster */
+	VM_CAP_FOLDERS,
+	VM_CAP_CLUSTER_DEFAULTS, /* the default for HA, and memory overcommitment */
+	VM_CAP_VCENTER_MODE,
+	VM_CAP_TOTP,
+	VM_CAP_GUEST_SCRIPTS,
 	VM_CAPABILITIES
 };
 

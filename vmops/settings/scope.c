@@ -206,6 +206,9 @@ void vm_settings_follow_vm(json_t *owner, const char *old, const char *name)
 	const char *section_name, *key;
 	json_t *section, *entry;
 
+	if (!name)
+		json_object_del(json_object_get(json_object_get(owner, VM_SITE_SECTIONS), vm_place_section.name),
+				js_string(json_object_get(json_object_get(owner, "vms"), old), "uid"));
 	json_object_foreach(json_object_get(owner, VM_SITE_SECTIONS), section_name, section) {
 		json_object_foreach(section, key, entry) {
 			json_t *uids = json_object_get(entry, "vm_uids");

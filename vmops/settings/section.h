@@ -92,6 +92,17 @@ int vm_settings_remove(struct vm_call *c, const struct vm_section *section, cons
 /* The rule for the names that users choose. */
 int vm_settings_check_name(struct vm_call *c, const struct vm_section *section, const char *name);
 
+/* What the layers below the cluster need of its options.  A single host has the defaults. */
+struct vm_cluster_options {
+	bool ha_default;
+	unsigned overcommit_percent; /* 100: none */
+};
+
+struct vm_cluster_options vm_cluster_options(const struct vm_env *env);
+#define VM_MAX_OVERCOMMIT 4u
+/* Parses "1.5", "1,5", "1.5:1" or "150%".  Returns 0 if it is not valid. */
+unsigned vm_overcommit_percent(const char *ratio);
+
 /* ---- scope.c: moves sections between a host and a cluster's @config, and between sites ---- */
 
 #define VM_SITE_ID_TEXT 13 /* hex digits, and a NUL */

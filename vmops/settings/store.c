@@ -183,6 +183,31 @@ int vm_settings_find(struct vm_call *c, const struct vm_section *section, const 
 	return vm_settings_get(c->env, section, name, record) ? 0 : refuse_missing(section, name, c->err);
 }
 
+unsigned vm_overcommit_percent(const char *ratio)
+{
+	char text[PATH_MAX], *unit;
+	double percent;
+
+	if (fnmatch("+([0-9])?([.,]+([0-9]))?(?( )%|:1|x)", path_format(text, "%.16s", ratio), FNM_EXTMATCH) ||
+	    strlen(ratio) > 16)
+		return 0;
+	if (strchr(text, ','))
+		*strchr(text, ',') = '.';
+	percent = strtod(text, &unit);
+	if (!strchr(unit, '%'))
+		percent *= 100;
+	return percent >= 100 && percent <= 100 * VM_MAX_OVERCOMMIT ? (unsigned)(percent + 0.001) : 0;
+}
+
+struct vm_cluster_options vm_cluster_options(const struct vm_env *env)
+{
+	json_auto_t *config = cluster_config(env);
+	const json_t *options = json_object_get(config, "settings");
+	const unsigned percent = vm_overcommit_percent(js_string(options, "memory_overcommit") ?: "1");
+
+	return (struct vm_cluster_options){ js_flag(options, "ha_default"), percent ?: 100 };
+}
+
 /* ---- changing ---- */
 
 int vm_settings_check_name(struct vm_call *c, const struct vm_section *section, const char *name)
@@ -273,6 +298,8 @@ static int apply_change(struct vm_call *c, json_t *owner, void *ctx)
 	r = check_unique(change, entries, entry, c->err);
 	if (!r)
 		r = check_references(section, owner, current, entry, c->err);
+	if (!r)
+		r = vm_folders_check_selection(c, owner, entry);
 	if (!r)
 		r = check_capability(c, section, record);
 	if (!r && json_object_set(entries, change->name, entry))

@@ -188,6 +188,9 @@ static int choose_hardware(struct supervisor *s, struct err *err)
 		flags |= HV_HARDWARE_VERSION_1;
 	if (!hv_vmport_check_kvm(s->run.accel, NULL))
 		flags |= HV_HARDWARE_VMPORT;
+	if (js_flag(s->options, "without_mptsas_boot"))
+		s->m->layout.withheld = HV_LAYOUT_MPTSAS_BOOT;
+	json_object_del(s->options, "without_mptsas_boot");
 	json_object_del(s->options, "compatible");
 	json_object_del(s->options, "older_hardware");
 	if (s->managed.incoming)

@@ -96,7 +96,7 @@ static json_t *measure(pid_t pid, const struct sv_traffic *disks, struct sample 
 void sv_push_usage(struct supervisor *s)
 {
 	static struct sample last;
-	json_auto_t *message = json_object(), *usage = NULL;
+	json_auto_t *message = json_object(), *usage = NULL, *taps = NULL;
 	struct sv_traffic disks;
 	pid_t pid;
 
@@ -104,8 +104,10 @@ void sv_push_usage(struct supervisor *s)
 	pthread_mutex_lock(&s->mutex);
 	pid = (pid_t)js_number(s->status, "pid");
 	disks = s->traffic;
+	taps = json_incref(json_object_get(s->status, "taps"));
 	pthread_mutex_unlock(&s->mutex);
 	usage = measure(pid, &disks, &last);
+	sv_guest_note_io(s, last.requests, taps);
 	pthread_mutex_lock(&s->mutex);
 	json_object_set(s->status, "usage", usage);
 	sv_check_stopped(s);

@@ -7,6 +7,10 @@ export interface Session {
   user: string;
   role: "admin" | "operator" | "read-only";
   csrf: string;
+  /** Set for an account that Lunette keeps itself. */
+  account?: object;
+  /** Set if logins need a one-time code. */
+  totp?: number;
 }
 export interface Task {
   id: number;
@@ -15,6 +19,8 @@ export interface Task {
   summary?: string;
   phase?: string;
   user: string;
+  login?: string;
+  host?: string;
   state: string;
   started: number;
   ended?: number;
@@ -130,6 +136,12 @@ export async function logOut(): Promise<void> {
   loggingOut = true;
   await request("DELETE", "/api/session").finally(() => (loggingOut = false));
   session.set(null);
+}
+
+export const readSession = (): Promise<Session> => request("GET", "/api/session");
+
+export function changeAccount<T>(action: string, args: object = {}): Promise<T> {
+  return request("POST", `/api/account/${action}`, args);
 }
 
 export function call<T>(operation: string, args: object = {}): Promise<T> {

@@ -38,6 +38,9 @@ export interface Vm {
   memory_bytes?: number;
   guest_os?: string;
   template?: boolean;
+  folder?: string;
+  /** False after a command or the guest has powered it off. */
+  wanted_on?: boolean;
   started?: number;
   autostart?: { order: number; delay: number };
   ha?: { priority: string; max_restarts: number; restart_on_panic?: boolean };
@@ -117,6 +120,8 @@ export interface Cluster {
   networks?: string[];
   cpu_model?: string;
   host_failures?: number;
+  ha_default?: boolean;
+  memory_overcommit?: string;
   drs?: string;
   drs_interval?: number;
   drs_threshold?: number;
@@ -155,6 +160,7 @@ export const datastoreOptions = ({ datastores }: Inventory): [string, string][] 
 export function stateOf(vm: Vm, { alarms }: Inventory): string {
   if (vm.state !== "off") return vm.state;
   if (vm.template) return "template";
+  if (vm.wanted_on === false) return "off";
   return alarms.some((alarm) => alarm.type === "vm-crashed" && alarm.subject === vm.registered) ? "crashed" : "off";
 }
 

@@ -21,12 +21,15 @@ import { Navigation } from "./navigation";
 import { AccountsPage } from "./pages/accounts";
 import { EventsPage, RunningTasks, TasksPage } from "./pages/activity";
 import { AlarmsPage } from "./pages/alarms";
+import { AuditPage } from "./pages/audit";
 import { BackupsPage } from "./pages/backups";
 import { ClusterPage } from "./pages/cluster";
 import { DatastorePage } from "./pages/datastore";
+import { FoldersPage } from "./pages/folders";
 import { HostPage } from "./pages/host";
 import { NetworksPage } from "./pages/networks";
 import { OverviewPage } from "./pages/overview";
+import { OwnAccountPage } from "./pages/own-account";
 import { BackupFilesPage } from "./pages/restore";
 import { StoragePage } from "./pages/storage";
 import { UpdatesPage } from "./pages/updates";
@@ -39,6 +42,7 @@ import "./main.css";
 const pages: { id: string; title?: string; needs: string; view: ComponentType<PageProps> }[] = [
   { id: "", title: "Overview", needs: "host.status", view: OverviewPage },
   { id: "vms", title: "VMs", needs: "list", view: VmsPage },
+  { id: "folders", title: "Folders", needs: "folder.list", view: FoldersPage },
   { id: "storage", title: "Storage", needs: "datastore.list", view: StoragePage },
   { id: "networks", title: "Networks", needs: "network.list", view: NetworksPage },
   { id: "backups", title: "Backups", needs: "backup.list", view: BackupsPage },
@@ -49,6 +53,8 @@ const pages: { id: string; title?: string; needs: string; view: ComponentType<Pa
   { id: "updates", title: "Updates", needs: "update.status", view: UpdatesPage },
   { id: "tasks", title: "Tasks", needs: "task.list", view: TasksPage },
   { id: "events", title: "Events", needs: "events", view: EventsPage },
+  { id: "audit", title: "Audit log", needs: "audit", view: AuditPage },
+  { id: "account", needs: "list", view: OwnAccountPage },
   { id: "vm", needs: "status", view: VmPage },
   { id: "datastore", needs: "file.list", view: DatastorePage },
   { id: "backup", needs: "backup.files", view: BackupFilesPage },
@@ -106,6 +112,7 @@ function Frame({ user, role }: Session) {
         <span class="wide-only">
           {user} ({role === "admin" ? "administrator" : role})
         </span>
+        <button onClick={() => location.assign("#/account")}>My account</button>
         <button onClick={() => logOut().catch(report)}>Log out</button>
       </header>
       {query.data && (
@@ -129,10 +136,16 @@ function Frame({ user, role }: Session) {
 
 function Login() {
   const [error, setError] = useState("");
+  const [needsCode, setNeedsCode] = useState(false);
+  function refused({ message }: Error): void {
+    if (!needsCode && message.includes("one-time code")) setNeedsCode(true);
+    else setError(message);
+  }
+  useEffect(() => document.querySelector<HTMLElement>("[name=code]")?.focus(), [needsCode]);
   function submit(event: Event): void {
     event.preventDefault();
     setError("");
-    logIn(Object.fromEntries(new FormData(event.target as HTMLFormElement))).catch((e) => setError(e.message));
+    logIn(Object.fromEntries(new FormData(event.target as HTMLFormElement))).catch(refused);
   }
   return (
     <form class="card login" onSubmit={submit}>
@@ -148,6 +161,12 @@ function Login() {
         Password
         <input name="password" type="password" autocomplete="current-password" required />
       </label>
+      {needsCode && (
+        <label>
+          One-time code
+          <input name="code" inputMode="numeric" autocomplete="one-time-code" />
+        </label>
+      )}
       <Problem text={error} />
       <Problem kind="warning" text={logoutReason.use()} />
       <button class="primary">Log in</button>

@@ -12,6 +12,7 @@ const NO_GROUPS = "No groups";
 
 type Grouping = (vm: Vm, inventory: Inventory) => string | undefined;
 const groupings: Record<string, Grouping | undefined> = {
+  "By folder": (vm) => vm.folder,
   "By state": stateOf,
   "By host": (vm, { cluster, host }) => (cluster.clustered ? vm.host : host?.name),
   "By datastore": (vm) => /^\[(.*?)\] /.exec(vm.vmx)?.[1],

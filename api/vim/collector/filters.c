@@ -296,6 +296,17 @@ static uint64_t reachable_version(const struct vim_filters *all, uint64_t since,
 	return low;
 }
 
+/* As in vSphere.  Terraform must get guest.ipStack before guest.net. */
+static void add_by_name(json_t *changes, json_t *change)
+{
+	size_t at = json_array_size(items(changes));
+
+	while (at &&
+	       strcmp(vim_arg_text(json_array_get(items(changes), at - 1), "name"), vim_arg_text(change, "name")) > 0)
+		at--;
+	json_array_insert_new(items(changes), at, change);
+}
+
 static json_t *object_update(const struct item *item, uint64_t since)
 {
 	json_t *changes = vim_array("PropertyChange"), *missing = vim_array("MissingProperty");
@@ -312,8 +323,9 @@ static json_t *object_update(const struct item *item, uint64_t since)
 		if (vim_arg(property, "fault"))
 			vim_add(missing, json_incref(property));
 		else
-			vim_add(changes, DATA("PropertyChange", VAL("name", json_incref(value->path)),
-					      STR("op", "assign"), VAL("val", json_incref(vim_arg(property, "val")))));
+			add_by_name(changes,
+				    DATA("PropertyChange", VAL("name", json_incref(value->path)), STR("op", "assign"),
+					 VAL("val", json_incref(vim_arg(property, "val")))));
 	}
 	return DATA("ObjectUpdate", STR("kind", item->left ? "leave" : kind), VAL("obj", json_incref(item->ref)),
 		    VAL("changeSet", changes), VAL("missingSet", missing));

@@ -41,6 +41,7 @@ GETTER(vim_get_guest_summary)
 
 static json_t *describe_nic(const json_t *nic, const json_t *info)
 {
+	const char *node = js_string(nic, "node");
 	json_t *plain = vim_array("string"), *detailed = vim_array("NetIpConfigInfoIpAddress"), *a;
 
 	EACH(a, json_object_get(info, "addresses"))
@@ -52,23 +53,23 @@ static json_t *describe_nic(const json_t *nic, const json_t *info)
 	return DATA("GuestNicInfo", STR("network", js_string(nic, "network")), VAL("ipAddress", plain),
 		    STR("macAddress", js_string(nic, "mac")),
 		    BOOL("connected", !json_is_false(json_object_get(nic, "connected"))),
-		    INT("deviceConfigId", FIRST_NIC_KEY + atoi(js_string(nic, "node") + strlen("ethernet"))),
+		    INT("deviceConfigId", node ? FIRST_NIC_KEY + atoi(node + strlen("ethernet")) : -1),
 		    VAL("ipConfig", DATA("NetIpConfigInfo", VAL("ipAddress", detailed))));
 }
 
 /* The position in guest.net, or NULL. */
-static json_t *device_of(const json_t *vm, const char *mac)
+static json_t *device_of(const json_t *nics, const char *mac)
 {
 	json_t *nic;
 
-	EACH(nic, json_object_get(vm, "nics"))
+	EACH(nic, nics)
 		if (mac && strcasecmp(mac, js_string(nic, "mac") ?: "") == 0)
 			return json_sprintf("%zu", nic_index);
 	return NULL;
 }
 
 /* Only the default routes, for which Terraform waits. */
-static json_t *describe_stack(const json_t *vm, const json_t *info)
+static json_t *describe_stack(const json_t *nics, const json_t *info)
 {
 	json_t *routes, *gateway;
 
@@ -78,7 +79,7 @@ static json_t *describe_stack(const json_t *vm, const json_t *info)
 	EACH(gateway, json_object_get(info, "gateways")) {
 		const char *ip = js_string(gateway, "ip") ?: "";
 		json_t *hop = DATA("NetIpRouteConfigInfoGateway", STR("ipAddress", ip),
-				   VAL("device", device_of(vm, js_string(gateway, "mac"))));
+				   VAL("device", device_of(nics, js_string(gateway, "mac"))));
 
 		vim_add(routes, DATA("NetIpRouteConfigInfoIpRoute", STR("network", strchr(ip, ':') ? "::" : "0.0.0.0"),
 				     INT("prefixLength", 0), VAL("gateway", hop)));
@@ -88,13 +89,28 @@ static json_t *describe_stack(const json_t *vm, const json_t *info)
 		DATA("GuestStackInfo", VAL("ipRouteConfig", DATA("NetIpRouteConfigInfo", VAL("ipRoute", routes)))));
 }
 
+/* The VM's NICs, and then the guest's interfaces with another MAC address, such as bridges. */
+static json_t *list_interfaces(const json_t *vm)
+{
+	json_t *list = json_copy(json_object_get(vm, "nics")) ?: json_array(), *address;
+
+	EACH(address, json_object_get(json_object_get(vm, "guest_info"), "addresses")) {
+		json_auto_t *known = device_of(list, js_string(address, "mac"));
+
+		if (!known && js_string(address, "mac"))
+			js_str(js_add(list), "mac", js_string(address, "mac"));
+	}
+	return list;
+}
+
 GETTER(vim_get_guest)
 {
+	json_auto_t *interfaces = list_interfaces(o->data);
 	const json_t *info = json_object_get(o->data, "guest_info");
 	json_t *nics = vim_array("GuestNicInfo"), *disks = vim_array("GuestDiskInfo"), *item;
 	const bool running = vm_guest_service(o->data) != NULL;
 
-	EACH(item, running ? json_object_get(o->data, "nics") : NULL)
+	EACH(item, running ? interfaces : NULL)
 		vim_add(nics, describe_nic(item, info));
 	EACH(item, json_object_get(info, "filesystems"))
 		vim_add(disks, DATA("GuestDiskInfo", STR("diskPath", js_string(item, "mountpoint")),
@@ -102,7 +118,7 @@ GETTER(vim_get_guest)
 				    LONG("freeSpace", js_number(item, "bytes") - min_u64(js_number(item, "used_bytes"),
 											 js_number(item, "bytes")))));
 	return vim_extend(guest_state("GuestInfo", o->data, false),
-			  DATA(NULL, VAL("net", nics), VAL("ipStack", describe_stack(o->data, info)),
+			  DATA(NULL, VAL("net", nics), VAL("ipStack", describe_stack(interfaces, info)),
 			       VAL("disk", disks), STR("guestState", running ? "running" : "notRunning"),
 			       BOOL("guestOperationsReady", js_flag(o->data, "agent")),
 			       BOOL("interactiveGuestOperationsReady", false),

@@ -36,7 +36,9 @@ static int read_identity(struct vim_call *v, const json_t *identity, const char 
 	js_str(out, "timezone", vim_arg_text(identity, "timeZone") ?: "");
 	if (vim_arg(identity, "hwClockUTC"))
 		js_bool(out, "utc", vim_arg_flag(identity, "hwClockUTC"));
-	return vim_only(v, identity, "hostName domain timeZone hwClockUTC");
+	if (*(vim_arg_text(identity, "scriptText") ?: ""))
+		js_str(out, "script", vim_arg_text(identity, "scriptText"));
+	return vim_only(v, identity, "hostName domain timeZone hwClockUTC scriptText");
 }
 
 /* 0: it is not a netmask. */

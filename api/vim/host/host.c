@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Hosts, the compute resource or cluster, and its resource pool. */
+/* The properties and methods of a host. */
 #include <gnutls/crypto.h>
 #include <stdlib.h>
 #include <time.h>
@@ -111,10 +111,23 @@ static GETTER(get_stats)
 		    INT_IF(system, "uptime", js_number(system, "uptime_s")));
 }
 
+/* Unset while that host does not answer. */
+static json_t *get_there(struct vim_call *v, const struct object *o, vim_getter *get)
+{
+	struct vim_scope outer;
+	json_t *value;
+
+	if (!js_flag(o->data, "local") && !js_is(o->data, "state", "online"))
+		return NULL;
+	outer = vim_enter_host(v, o->data);
+	value = get(v, o);
+	vim_leave_host(v, outer);
+	return value;
+}
+
 static GETTER(get_summary)
 {
-	const json_t *s = vim_host_system(v, o->data),
-		     *network = js_flag(o->data, "local") ? vim_keep(v, vim_get_network_info(v, o)) : NULL;
+	const json_t *s = vim_host_system(v, o->data), *network = vim_keep(v, get_there(v, o, vim_get_network_info));
 	json_t *hardware =
 		DATA("HostHardwareSummary", STR("vendor", firmware_text(s, "vendor")),
 		     STR("model", firmware_text(s, "model")), VAL("uuid", get_uuid(v, o)),
@@ -124,8 +137,8 @@ static GETTER(get_summary)
 		     SHORT("numCpuThreads", number(o, "cpus")),
 		     INT("numNics", json_array_size(items(vim_arg(network, "pnic")))), INT("numHBAs", 0));
 	json_t *config = DATA("HostConfigSummary", VAL("name", vim_get_name(v, o)), INT("port", vim_server_port(v)),
-			      VAL("sslThumbprint", network ? vim_get_host_thumbprint(v, o) : NULL),
-			      VAL("product", vim_get_about(v, o)), BOOL("vmotionEnabled", vim_is_clustered(v)),
+			      VAL("sslThumbprint", get_there(v, o, vim_get_host_thumbprint)),
+			      VAL("product", vim_get_product(v, o)), BOOL("vmotionEnabled", vim_is_clustered(v)),
 			      BOOL("faultToleranceEnabled", false));
 
 	return DATA("HostListSummary", REF("host", "HostSystem", o->id), VAL("hardware", hardware),
@@ -133,55 +146,62 @@ static GETTER(get_summary)
 		    VAL("overallStatus", vim_get_status(v, o)), BOOL("rebootRequired", false));
 }
 
-/* The other hosts of a cluster have their managers at their own addresses. */
-#define LOCAL_GETTER(name, get)                                      \
-	static GETTER(name)                                          \
-	{                                                            \
-		return js_flag(o->data, "local") ? get(v, o) : NULL; \
-	}
+static GETTER(get_own_network)
+{
+	return get_there(v, o, vim_get_network_info);
+}
 
-LOCAL_GETTER(get_own_network, vim_get_network_info)
-LOCAL_GETTER(get_own_autostart, vim_get_autostart)
+static GETTER(get_own_autostart)
+{
+	return get_there(v, o, vim_get_autostart);
+}
+
+static GETTER(get_settings)
+{
+	return DATA(NULL, VAL("storageDevice", vim_get_storage_devices(v, o)),
+		    VAL("fileSystemVolume", vim_get_volumes(v, o)), VAL("network", vim_get_network_info(v, o)),
+		    VAL("virtualNicManagerInfo", vim_get_nic_manager_info(v, o)),
+		    VAL("service", vim_get_services(v, o)), VAL("autoStart", vim_get_autostart(v, o)),
+		    VAL("option", vim_get_options(v, o)), VAL("dateTimeInfo", vim_get_time_info(v, o)),
+		    ENUM("lockdownMode", "HostLockdownMode", "lockdownDisabled"));
+}
 
 static GETTER(get_config)
 {
-	json_t *config = DATA("HostConfigInfo", REF("host", "HostSystem", o->id), VAL("product", vim_get_about(v, o)));
+	json_t *config =
+		DATA("HostConfigInfo", REF("host", "HostSystem", o->id), VAL("product", vim_get_product(v, o)));
 
-	if (!js_flag(o->data, "local"))
-		return config;
-	return vim_extend(
-		config, DATA(NULL, VAL("storageDevice", vim_get_storage_devices(v, o)),
-			     VAL("fileSystemVolume", vim_get_volumes(v, o)), VAL("network", vim_get_network_info(v, o)),
-			     VAL("virtualNicManagerInfo", vim_get_nic_manager_info(v, o)),
-			     VAL("service", vim_get_services(v, o)), VAL("autoStart", vim_get_autostart(v, o)),
-			     VAL("option", vim_get_options(v, o)), VAL("dateTimeInfo", vim_get_time_info(v, o)),
-			     ENUM("lockdownMode", "HostLockdownMode", "lockdownDisabled")));
+	return vim_extend(config, get_there(v, o, get_settings));
 }
+
+#define MANAGER(name, kind, id) VAL(name, vim_manager_ref(kind, id, o->data))
 
 static GETTER(get_managers)
 {
-	if (!js_flag(o->data, "local"))
-		return EMPTY("HostConfigManager");
-	return DATA("HostConfigManager", REF("datastoreSystem", "HostDatastoreSystem", "ha-datastoresystem"),
-		    REF("storageSystem", "HostStorageSystem", "storageSystem"),
-		    REF("networkSystem", "HostNetworkSystem", "networkSystem"),
-		    REF("virtualNicManager", "HostVirtualNicManager", "ha-vnic-mgr"),
-		    REF("serviceSystem", "HostServiceSystem", "serviceSystem"),
-		    REF("advancedOption", "OptionManager", "HostAgentSettings"),
-		    REF("autoStartManager", "HostAutoStartManager", "ha-autostart-mgr"),
-		    REF("dateTimeSystem", "HostDateTimeSystem", "dateTimeSystem"),
+	return DATA("HostConfigManager", MANAGER("datastoreSystem", "HostDatastoreSystem", "ha-datastoresystem"),
+		    MANAGER("storageSystem", "HostStorageSystem", "storageSystem"),
+		    MANAGER("networkSystem", "HostNetworkSystem", "networkSystem"),
+		    MANAGER("virtualNicManager", "HostVirtualNicManager", "ha-vnic-mgr"),
+		    MANAGER("serviceSystem", "HostServiceSystem", "serviceSystem"),
+		    MANAGER("advancedOption", "OptionManager", "HostAgentSettings"),
+		    MANAGER("autoStartManager", "HostAutoStartManager", "ha-autostart-mgr"),
+		    MANAGER("dateTimeSystem", "HostDateTimeSystem", "dateTimeSystem"),
 		    REF("licenseManager", "LicenseManager", "ha-license-manager"),
 		    REF("accountManager", "HostLocalAccountManager", "ha-localacctmgr"),
-		    REF("certificateManager", "HostCertificateManager", "ha-certificate-manager"));
+		    MANAGER("certificateManager", "HostCertificateManager", "ha-certificate-manager"));
 }
 
+/* libvirt sees only the VMs of one host, so it also gets those that are off.  So does the reference ID_HOST. */
 static GETTER(get_host_vms)
 {
+	const bool is_libvirt = v->request && js_is(v->request->headers, "user-agent", "libvirt-esx");
+	const bool with_resting = js_flag(o->data, "local") && (is_libvirt || strcmp(o->id, ID_HOST) == 0);
 	json_t *list = vim_array(MOREF), *vms = vim_all_vms(v), *vm;
 	const char *id;
 
 	json_object_foreach(vms, id, vm)
-		if (js_is(vim_keep(v, vim_host_of(v, vm)), "#text", o->id))
+		if (with_resting ? !js_flag(vm, "remote")
+				 : js_is(vim_keep(v, vim_host_of(vm)), "#text", js_string(o->data, "moid")))
 			vim_add(list, vim_ref("VirtualMachine", id));
 	return list;
 }
@@ -224,7 +244,7 @@ const struct property host_properties[] = {
 	{ "summary", .get = get_summary },
 	{ "summary.quickStats", .get = get_stats },
 	{ "config", .get = get_config },
-	{ "config.product", .get = vim_get_about },
+	{ "config.product", .get = vim_get_product },
 	{ "config.network", .get = get_own_network },
 	{ "config.autoStart", .get = get_own_autostart },
 	{ "configManager", .get = get_managers },
@@ -252,105 +272,3 @@ int vim_do_host_power(struct vim_call *v)
 			DATA(NULL, STR("host", js_flag(v->self.data, "local") ? NULL : js_string(v->self.data, "name")),
 			     BOOL("force", vim_arg_flag(v->args, "force"))));
 }
-
-/* ---- all hosts together ---- */
-
-struct totals {
-	uint64_t hosts, cpus, cores, mhz, bytes;
-};
-
-static struct totals add_up(struct vim_call *v, bool usable_only)
-{
-	json_t *hosts = vim_all_hosts(v), *h;
-	struct totals t = { 0 };
-	const char *id;
-
-	json_object_foreach(hosts, id, h) {
-		if (usable_only && (!js_is(h, "state", "online") || js_flag(h, "maintenance")))
-			continue;
-		t.hosts++;
-		t.cpus += js_number(h, "cpus");
-		t.mhz += js_number(h, "cpus") * js_number(h, "cpu_mhz");
-		t.bytes += js_number(h, "memory_bytes");
-		t.cores += js_number(vim_host_system(v, h), "cores") ?: js_number(h, "cpus");
-	}
-	return t;
-}
-
-static GETTER(get_compute_name)
-{
-	return vim_escape(js_string(vim_is_clustered(v) ? vim_query(v, "cluster.status", NULL)
-							: json_object_get(vim_all_hosts(v), ID_HOST),
-				    "name"));
-}
-
-static GETTER(get_compute_summary)
-{
-	const struct totals all = add_up(v, false), usable = add_up(v, true);
-
-	return DATA(vim_is_clustered(v) ? "ClusterComputeResourceSummary" : "ComputeResourceSummary",
-		    INT("totalCpu", all.mhz), LONG("totalMemory", all.bytes), SHORT("numCpuCores", all.cores),
-		    SHORT("numCpuThreads", all.cpus), INT("effectiveCpu", usable.mhz),
-		    LONG("effectiveMemory", usable.bytes / MIB), INT("numHosts", all.hosts),
-		    INT("numEffectiveHosts", usable.hosts),
-		    ENUM("overallStatus", "ManagedEntityStatus", all.hosts == usable.hosts ? "green" : "yellow"));
-}
-
-const struct property compute_properties[] = {
-	{ "name", .get = get_compute_name },
-	{ "parent", .ref = { "Folder", "ha-folder-host" } },
-	{ "resourcePool", .ref = { "ResourcePool", ID_POOL } },
-	{ "host", .get = vim_get_hosts },
-	{ "datastore", .get = vim_get_datastores },
-	{ "network", .get = vim_get_networks },
-	{ "summary", .get = get_compute_summary },
-	{ "environmentBrowser", .ref = { "EnvironmentBrowser", ID_BROWSER } },
-	{ 0 },
-};
-
-static json_t *pool_usage(uint64_t total, uint64_t used)
-{
-	return DATA("ResourcePoolResourceUsage", LONG("reservationUsed reservationUsedForVm", 0),
-		    LONG("unreservedForPool unreservedForVm", total - min_u64(used, total)), LONG("overallUsage", used),
-		    LONG("maxUsage", total));
-}
-
-GETTER(vim_get_pool_runtime)
-{
-	const struct totals t = add_up(v, true);
-	json_t *vms = vim_all_vms(v), *vm;
-	uint64_t mhz = 0, bytes = 0;
-	const char *id;
-
-	json_object_foreach(vms, id, vm) {
-		const json_t *usage = json_object_get(vm, "usage");
-
-		mhz += js_number(usage, "cpu_percent") * vim_vm_cpu_mhz(v, vm) / 100;
-		bytes += js_number(usage, "memory_bytes");
-	}
-	return DATA("ResourcePoolRuntimeInfo", VAL("memory", pool_usage(t.bytes, bytes)),
-		    VAL("cpu", pool_usage(t.mhz, mhz)), VAL("overallStatus", vim_get_status(v, o)));
-}
-
-static GETTER(get_pool_config)
-{
-	return DATA("ResourceConfigSpec", REF("entity", "ResourcePool", ID_POOL),
-		    VAL("cpuAllocation memoryAllocation", vim_allocation_info(0, -1, "normal", 4000)));
-}
-
-static GETTER(get_pool_summary)
-{
-	return DATA("ResourcePoolSummary", STR("name", "Resources"), VAL("config", get_pool_config(v, o)),
-		    VAL("runtime", vim_get_pool_runtime(v, o)));
-}
-
-const struct property pool_properties[] = {
-	{ "name", .text = "Resources" },
-	{ "parent owner", .get = vim_get_compute_resource },
-	{ "vm", .get = vim_get_vms },
-	{ "resourcePool", .empty = MOREF },
-	{ "runtime", .get = vim_get_pool_runtime },
-	{ "config", .get = get_pool_config },
-	{ "summary", .get = get_pool_summary },
-	{ 0 },
-};

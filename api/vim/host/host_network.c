@@ -55,7 +55,7 @@ static const char *uplink_of(struct vim_call *v, const char *bridge)
 static json_t *describe_switch(struct vim_call *v, const char *name, const json_t *link)
 {
 	json_t *groups = vim_array("string"), *keys = vim_array("string"), *devices = vim_array("string"),
-	       *networks = vim_all_networks(v), *item, *spec;
+	       *networks = vim_own_networks(v), *item, *spec;
 	const uint64_t mtu = js_number(link, "mtu") ?: DEFAULT_MTU;
 	const json_t *options = vim_policy_of_switch(v, name, uplink_of(v, name));
 	const char *id;
@@ -81,7 +81,7 @@ static json_t *describe_switch(struct vim_call *v, const char *name, const json_
 /* A network can name a bridge that does not exist yet. */
 static json_t *switches(struct vim_call *v)
 {
-	json_t *list = vim_array("HostVirtualSwitch"), *networks = vim_all_networks(v), *item;
+	json_t *list = vim_array("HostVirtualSwitch"), *networks = vim_own_networks(v), *item;
 	json_auto_t *links = json_object();
 	const char *name;
 
@@ -98,7 +98,7 @@ static json_t *switches(struct vim_call *v)
 
 static json_t *port_groups(struct vim_call *v)
 {
-	json_t *groups = vim_array("HostPortGroup"), *networks = vim_all_networks(v), *n;
+	json_t *groups = vim_array("HostPortGroup"), *networks = vim_own_networks(v), *n;
 	const char *id;
 
 	json_object_foreach(networks, id, n) {
@@ -154,7 +154,7 @@ static json_t *ip_config(const json_t *link)
 /* The port group is that of the untagged network on the interface, if there is one. */
 static json_t *host_nics(struct vim_call *v)
 {
-	json_t *list = vim_array("HostVirtualNic"), *networks = vim_all_networks(v), *link, *n;
+	json_t *list = vim_array("HostVirtualNic"), *networks = vim_own_networks(v), *link, *n;
 	const char *id;
 
 	EACH(link, interfaces(v)) {
@@ -328,7 +328,7 @@ int vim_do_port_group(struct vim_call *v)
 	const bool nat = strcmp(bridge, NAT_SWITCH) == 0;
 	const int64_t vlan = vim_arg_number(spec, "vlanId", 0);
 	char name[PATH_MAX];
-	const json_t *old = vim_find_named(vim_all_networks(v), vim_unescape(vim_arg_text(spec, "name") ?: "", name));
+	const json_t *old = vim_find_named(vim_own_networks(v), vim_unescape(vim_arg_text(spec, "name") ?: "", name));
 	json_auto_t *change = vim_policy_reset(POLICY_GROUP, name);
 	int r;
 
@@ -359,7 +359,7 @@ int vim_do_remove_port_group(struct vim_call *v)
 	const char *id;
 	int r;
 
-	if (!vim_find_named(vim_all_networks(v), vim_unescape(vim_arg_text(v->args, "pgName") ?: "", name)))
+	if (!vim_find_named(vim_own_networks(v), vim_unescape(vim_arg_text(v->args, "pgName") ?: "", name)))
 		return not_found(v, "port group", name);
 	json_object_foreach(vms, id, vm)
 		EACH(nic, json_object_get(vm, "nics"))

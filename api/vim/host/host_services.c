@@ -36,7 +36,7 @@ int vim_do_rescan(struct vim_call *v)
 
 GETTER(vim_get_volumes)
 {
-	json_t *list = vim_array("HostFileSystemMountInfo"), *datastores = vim_all_datastores(v), *d;
+	json_t *list = vim_array("HostFileSystemMountInfo"), *datastores = vim_own_datastores(v), *d;
 	const char *id;
 
 	json_object_foreach(datastores, id, d)

@@ -171,8 +171,9 @@ static bool answer_without_session(struct vim_call *v)
 static int dispatch(struct vim_call *v)
 {
 	const char *name = js_string(v->args, "#name");
-	const struct method *m = v->method = vim_method_find(name);
 	const json_t *self = vim_arg(v->args, "_this");
+	const struct method *m = v->method = vim_method_find(name, js_string(self, "#kind"));
+	struct vim_scope outer;
 	int r = vim_session_resume(v);
 
 	if (r && !(m && m->flags & ANONYMOUS && vim_type_is(js_string(self, "#kind"), m->type)))
@@ -200,7 +201,10 @@ static int dispatch(struct vim_call *v)
 		return r;
 	if (str_ends_nocase(name, "_Task"))
 		return vim_task_start(v);
-	return m->run(v);
+	outer = vim_enter_host(v, v->self.host);
+	r = m->run(v);
+	vim_leave_host(v, outer);
+	return r;
 }
 
 static char *encode_fault(const json_t *error, size_t *size)
@@ -218,7 +222,8 @@ static char *encode_fault(const json_t *error, size_t *size)
 
 static char *encode_result(const struct vim_call *v, size_t *size)
 {
-	json_auto_t *body = DATA(NULL, STR("#xmlns", "urn:vim25"), BOOL("#any", v->method->run == vim_do_fetch),
+	const char *namespace = strncmp(v->method->name, "Pbm", 3) == 0 ? "urn:pbm" : "urn:vim25";
+	json_auto_t *body = DATA(NULL, STR("#xmlns", namespace), BOOL("#any", v->method->run == vim_do_fetch),
 				 VAL("returnval", json_incref(v->result)));
 	char name[PATH_MAX];
 

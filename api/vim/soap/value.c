@@ -139,7 +139,7 @@ bool vim_arg_is(const json_t *value, const char *path, const char *text)
 
 bool vim_arg_flag(const json_t *value, const char *path)
 {
-	return vim_arg_is(value, path, "true") || vim_arg_is(value, path, "1");
+	return json_is_true(vim_arg(value, path)) || vim_arg_is(value, path, "true") || vim_arg_is(value, path, "1");
 }
 
 int64_t vim_arg_number(const json_t *value, const char *path, int64_t absent)

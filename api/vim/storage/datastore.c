@@ -9,7 +9,7 @@ bool vim_host_has_datastore(const json_t *host, const json_t *datastore)
 	EACH(mountpoint, json_object_get(host, "datastores"))
 		if (json_equal(mountpoint, json_object_get(datastore, "mountpoint")))
 			return true;
-	return js_flag(host, "local");
+	return js_flag(host, "local") && !js_flag(datastore, "foreign");
 }
 
 /* As .vmx files name it. */
@@ -125,7 +125,7 @@ const struct property datastore_properties[] = {
 
 bool vim_host_has_network(const json_t *host, const json_t *network)
 {
-	return js_flag(host, "local") ||
+	return (js_flag(host, "local") && !js_flag(network, "foreign")) ||
 	       string_index(json_object_get(host, "networks"), js_string(network, "name")) >= 0;
 }
 

@@ -123,23 +123,16 @@ static void add_file(struct vim_call *v, json_t *files, json_t *key, const char 
 /* Only a disk that the spec creates is known to be empty, as the transfer requires. */
 static int check_import(struct vim_call *v, const json_t *spec)
 {
-	struct object o;
 	json_t *change;
-	int r;
 
 	if (!js_is(vim_arg(v->args, "spec"), "#type", "VirtualMachineImportSpec"))
 		return vim_unsupported(v, "vApps");
-	if (vim_arg(v->args, "folder") && !vim_arg_is(v->args, "folder", ID_VM_FOLDER))
-		return vim_invalid(v, "folder");
 	EACH(change, vim_arg_list(spec, "deviceChange"))
 		if (vim_arg_number(change, "device.key", 0) <= OVF_FILE_KEY &&
 		    js_is(vim_arg(change, "device"), "#type", "VirtualDisk") &&
 		    (!vim_arg_is(change, "fileOperation", "create") || vim_arg(change, "device.backing.parent")))
 			return vim_invalid(v, "fileOperation");
-	r = vim_only(v, vim_arg(v->args, "spec"), "configSpec");
-	if (!r && vim_arg(v->args, "host"))
-		r = vim_object_need(v, vim_arg(v->args, "host"), "HostSystem", &o);
-	return r;
+	return vim_only(v, vim_arg(v->args, "spec"), "configSpec");
 }
 
 int vim_do_import(struct vim_call *v)

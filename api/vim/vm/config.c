@@ -21,13 +21,13 @@ const struct setting vm_setting_table[] = {
 	{ "memoryMB", 'i', "memSize", "0" },
 	{ "memoryHotAddEnabled", 'b', "mem.hotadd", "FALSE" },
 	{ "cpuHotAddEnabled", 'b', "vcpu.hotadd", "FALSE" },
-	{ "cpuHotRemoveEnabled", 'b', NULL, "FALSE" },
+	{ "cpuHotRemoveEnabled", 'b', "vcpu.hotremove", "FALSE" },
 	{ "swapPlacement", 's', NULL, "inherit" },
 	{ "firmware", 's', "firmware", "bios" },
 	{ "memoryReservationLockedToMax", 'b', "sched.mem.pin", "FALSE" },
 	{ "nestedHVEnabled", 'b', "vhv.enable", "FALSE" },
 	{ "vPMCEnabled", 'b', NULL, "FALSE" },
-	{ "latencySensitivity.level", 's', NULL, "normal" },
+	{ "latencySensitivity.level", 's', "sched.cpu.latencySensitivity", "normal" },
 	{ "tools.afterPowerOn", 'b', "toolScripts.afterPowerOn", "TRUE" },
 	{ "tools.afterResume", 'b', "toolScripts.afterResume", "TRUE" },
 	{ "tools.beforeGuestStandby", 'b', "toolScripts.beforeSuspend", "TRUE" },
@@ -125,16 +125,19 @@ static json_t *setting_group(struct vim_call *v, const json_t *vm, const char *t
 	return group;
 }
 
-json_t *vim_allocation_info(int64_t reservation, int64_t limit, const char *shares, uint64_t normal_shares)
+json_t *vim_shares_info(const char *shares, uint64_t normal_shares)
 {
 	const int custom = atoi(shares);
 	const char *level = custom ? "custom" : vim_has_word("low high", shares) ? shares : "normal";
 	const uint64_t standard = *level == 'l' ? normal_shares / 2 : *level == 'h' ? normal_shares * 2 : normal_shares;
 
+	return DATA("SharesInfo", INT("shares", custom ?: (int)standard), ENUM("level", "SharesLevel", level));
+}
+
+json_t *vim_allocation_info(int64_t reservation, int64_t limit, const char *shares, uint64_t normal_shares)
+{
 	return DATA("ResourceAllocationInfo", LONG("reservation", reservation), BOOL("expandableReservation", false),
-		    LONG("limit", limit),
-		    VAL("shares", DATA("SharesInfo", INT("shares", custom ?: (int)standard),
-				       ENUM("level", "SharesLevel", level))));
+		    LONG("limit", limit), VAL("shares", vim_shares_info(shares, normal_shares)));
 }
 
 static json_t *allocation(struct vim_call *v, const json_t *vm, const char *prefix, uint64_t normal_shares)

@@ -284,11 +284,29 @@ static int plan_disk_edit(struct plan *p, const char *node, const json_t *device
 	return 0;
 }
 
+/* They have no effect here, and are kept for ESXi.  Clients change either of the two members. */
+static void plan_shares(struct plan *p, const char *node, const json_t *device, const json_t *old)
+{
+	static const char *const members[] = { "shares", "storageIOAllocation.shares" };
+	char prefix[PATH_MAX];
+
+	for (size_t i = 0; i < ARRAY_LEN(members); i++) {
+		const json_t *shares = vim_arg(device, members[i]);
+		const char *level = vim_arg_text(shares, "level") ?: "";
+		const bool custom = strcmp(level, "custom") == 0;
+		const bool other_count =
+			vim_arg_number(shares, "shares", 0) != (int64_t)js_number(vim_arg(old, "shares"), "shares");
+
+		if (*level &&
+		    (strcmp(level, vim_arg_text(old, "shares.level") ?: "normal") != 0 || (custom && other_count)))
+			vim_plan_set(p, path_format(prefix, "sched.%s", node), ".shares",
+				     custom ? vim_arg_text(shares, "shares") : level);
+	}
+}
+
 static int plan_disk(struct plan *p, const char *node, const json_t *device, const json_t *old)
 {
-	static const struct setting fixed[] = { { "shares.level", 's', NULL, "normal" },
-						{ "storageIOAllocation.shares.level", 's', NULL, "normal" },
-						{ "storageIOAllocation.reservation", 'i', NULL, "0" },
+	static const struct setting fixed[] = { { "storageIOAllocation.reservation", 'i', NULL, "0" },
 						{ "backing.sharing", 's', NULL, "sharingNone" },
 						{ 0 } };
 	const char *mode = vim_arg_text(device, "backing.diskMode") ?: "";
@@ -306,6 +324,7 @@ static int plan_disk(struct plan *p, const char *node, const json_t *device, con
 	if (limit != had && (limit > 0 || had > 0))
 		vim_plan_set(p, path_format(text, "sched.%s", node), ".throughputCap",
 			     limit > 0 ? vim_arg_text(device, "storageIOAllocation.limit") : "off");
+	plan_shares(p, node, device, old);
 	r = vim_plan_table(p, node, fixed, device);
 	if (!r && old)
 		r = plan_disk_edit(p, node, device, old);
@@ -390,39 +409,27 @@ static int plan_removal(struct plan *p, const json_t *change, json_t *old)
 	return 0;
 }
 
-static bool changes(const json_t *device, const json_t *old, const char *member)
-{
-	return vim_arg(device, member) && vim_arg(old, member) &&
-	       vim_arg_number(device, member, 0) != json_integer_value(vim_arg(old, member));
-}
-
-static char *bus_of(const json_t *drive, char bus[PATH_MAX])
-{
-	const char *node = js_string(drive, "#node");
-
-	return path_format(bus, "%.*s", (int)strcspn(node, ":"), node);
-}
-
-/* A drive keeps its address if it moves to the replacement of its controller. */
-static bool changes_address(const struct plan *p, const json_t *device, const json_t *old)
-{
-	const json_t *controller = vim_find_device(p->devices, vim_arg_number(device, "controllerKey", 0));
-	char bus[PATH_MAX];
-
-	if (changes(device, old, "unitNumber"))
-		return true;
-	return changes(device, old, "controllerKey") && !js_is(controller, "#node", bus_of(old, bus));
-}
-
 int vim_plan_check_controllers(struct plan *p)
 {
 	char bus[PATH_MAX];
 	json_t *d;
 
 	EACH(d, items(p->devices))
-		if (strchr(js_string(d, "#node") ?: "", ':') && !is_taken(p, bus_of(d, bus)))
+		if (strchr(js_string(d, "#node") ?: "", ':') && !is_taken(p, vim_bus_of(d, bus)))
 			return vim_unsupported(p->v, "removing a controller that has drives");
 	return 0;
+}
+
+static int move_drive(struct plan *p, const json_t *device, const struct kind *k, json_t *old)
+{
+	char node[PATH_MAX];
+	int r = vim_plan_vacate(p, old);
+
+	if (!r)
+		r = choose_node(p, device, k, node);
+	if (!r)
+		vim_plan_move_drive(p, old, node);
+	return r;
 }
 
 int vim_plan_device(struct plan *p, const json_t *change, size_t index)
@@ -444,8 +451,12 @@ int vim_plan_device(struct plan *p, const json_t *change, size_t index)
 		return plan_removal(p, change, old);
 	if (!k.plan)
 		return vim_unsupported(p->v, type);
-	if (old && (!js_is(old, "#type", type) || (!k.prefix && changes_address(p, device, old))))
-		return vim_unsupported(p->v, "changing the type or the address of a device");
+	if (old && !js_is(old, "#type", type))
+		return vim_unsupported(p->v, "changing the type of a device");
+	if (old && !k.prefix && vim_plan_changes_address(p, device, old))
+		r = move_drive(p, device, &k, old);
+	if (r)
+		return r;
 	if (old)
 		return k.plan(p, path_format(node, "%s", js_string(old, "#node")), device, old);
 	r = choose_node(p, device, &k, node);

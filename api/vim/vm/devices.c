@@ -75,9 +75,12 @@ static json_t *connection(struct vim_call *v, const json_t *vm, const char *node
 		    BOOL("connected", connected && vim_is_running(vm)));
 }
 
-static json_t *normal_shares(unsigned shares)
+static json_t *disk_shares(struct vim_call *v, const json_t *vm, const json_t *drive)
 {
-	return DATA("SharesInfo", INT("shares", shares), ENUM("level", "SharesLevel", "normal"));
+	char key[PATH_MAX];
+
+	path_format(key, "%s.shares", js_string(drive, "node"));
+	return vim_shares_info(vim_vm_setting(v, vm, "sched.", key) ?: "normal", 1000);
 }
 
 static json_t *file_backing(struct vim_call *v, const char *type, const char *path)
@@ -143,9 +146,9 @@ static json_t *disk_capacity(struct vim_call *v, const json_t *vm, const json_t 
 		vim_vm_setting(v, vm, path_format(prefix, "sched.%s", js_string(d, "node")), ".throughputCap") ?: "0");
 
 	return DATA(NULL, LONG("capacityInKB", js_number(d, "bytes") / 1024),
-		    LONG("capacityInBytes", js_number(d, "bytes")), VAL("shares", normal_shares(1000)),
+		    LONG("capacityInBytes", js_number(d, "bytes")), VAL("shares", disk_shares(v, vm, d)),
 		    VAL("storageIOAllocation", DATA("StorageIOAllocationInfo", LONG("limit", limit ?: -1),
-						    VAL("shares", normal_shares(1000)), INT("reservation", 0))));
+						    VAL("shares", disk_shares(v, vm, d)), INT("reservation", 0))));
 }
 
 static int count_type(const json_t *devices, const char *type)
@@ -227,7 +230,7 @@ static json_t *describe_nic(struct vim_call *v, const json_t *vm, const json_t *
 		     STR("macAddress", js_string(nic, "mac")),
 		     VAL("wakeOnLanEnabled", vim_setting_value(v, vm, node, nic_setting_table, "wakeOnLanEnabled")),
 		     VAL("resourceAllocation", DATA("VirtualEthernetCardResourceAllocation", LONG("reservation", 0),
-						    VAL("share", normal_shares(50)), LONG("limit", -1))),
+						    VAL("share", vim_shares_info("normal", 50)), LONG("limit", -1))),
 		     VAL("uptCompatibilityEnabled",
 			 vim_setting_value(v, vm, node, nic_setting_table, "uptCompatibilityEnabled"))));
 }

@@ -93,7 +93,7 @@ int vim_do_config_target(struct vim_call *v)
 {
 	json_t *datastores = vim_array("VirtualMachineDatastoreInfo"),
 	       *networks = vim_array("VirtualMachineNetworkInfo"), *ref;
-	const json_t *host = json_object_get(vim_all_hosts(v), vim_arg_text(v->args, "host") ?: ID_HOST);
+	const json_t *host = vim_find_host(v, vim_arg_text(v->args, "host") ?: ID_HOST);
 	json_auto_t *datastore_refs = vim_get_datastores(v, NULL), *network_refs = vim_get_networks(v, NULL);
 
 	EACH(ref, items(datastore_refs))

@@ -155,7 +155,7 @@ GETTER(vim_get_storage_summary)
 
 GETTER(vim_get_storage)
 {
-	json_t *list = vim_array("VirtualMachineUsageOnDatastore"), *datastores = vim_all_datastores(v), *d;
+	json_t *list = vim_array("VirtualMachineUsageOnDatastore"), *datastores = vim_own_datastores(v), *d;
 	const char *id;
 
 	json_object_foreach(datastores, id, d) {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Methods that power, create, clone and move VMs. */
+/* Methods that power, create and move VMs. */
 #include <pthread.h>
 #include <stdlib.h>
 
@@ -36,18 +36,13 @@ int vim_do_guest_power(struct vim_call *v)
 	return vim_do_vm_operation(v);
 }
 
-struct place {
-	const char *host; /* NULL: not given, or there is no cluster */
-	json_t *dir;	  /* "[DATASTORE]" or NULL; borrowed */
-};
-
 static int optional(struct vim_call *v, const json_t *spec, const char *name, const char *type, struct object *o)
 {
 	*o = (struct object){ 0 };
 	return vim_arg(spec, name) ? vim_object_need(v, vim_arg(spec, name), type, o) : 0;
 }
 
-static int read_place(struct vim_call *v, const json_t *spec, struct place *p)
+int vim_read_place(struct vim_call *v, const json_t *spec, struct vim_place *p)
 {
 	struct object pool, host, datastore;
 	int r = optional(v, spec, "pool", "ResourcePool", &pool);
@@ -58,38 +53,59 @@ static int read_place(struct vim_call *v, const json_t *spec, struct place *p)
 		r = optional(v, spec, "datastore", "Datastore", &datastore);
 	if (r)
 		return r;
-	p->host = host.data && vim_is_clustered(v) ? js_string(host.data, "name") : NULL;
-	p->dir = datastore.data ? vim_keep(v, json_sprintf("[%s]", js_string(datastore.data, "name"))) : NULL;
-	return !vim_arg(spec, "folder") || vim_arg_is(spec, "folder", ID_VM_FOLDER) ? 0 : vim_invalid(v, "folder");
+	if (host.data && vim_is_clustered(v))
+		p->host = js_string(host.data, "name");
+	if (datastore.data)
+		p->dir = vim_keep(v, json_sprintf("[%s]", js_string(datastore.data, "name")));
+	return vim_arg(spec, "folder") ? vim_folder_path(v, vim_arg(spec, "folder"), &p->folder) : 0;
 }
 
 int vim_do_power_on(struct vim_call *v)
 {
-	struct place p = { 0 };
+	struct vim_place p = { 0 };
 	int r;
 
 	if (vm_state_of(v->self.data) == VM_STATE_PAUSED)
 		return vim_vm_operation(v, "resume", NULL, NULL);
-	r = read_place(v, v->args, &p);
+	r = vim_read_place(v, v->args, &p);
 	if (r)
 		return r;
 	return vim_vm_operation(v, "start", DATA(NULL, STR("host", p.host)), NULL);
 }
 
-/* Runs an operation that registers a VM, which becomes the subject and the result of the call. */
-static int add_vm(struct vim_call *v, const char *operation, json_t *args)
+/* While a host of release 0.2.0 is in the cluster, that is refused, and a VM that is off stays without a host. */
+static int set_home(struct vim_call *v, const char *host)
 {
-	json_auto_t *added = NULL;
-	int r = client_call(v->client, operation, args, &added);
-	char id[PATH_MAX];
+	int r = 0;
 
-	if (r || !(v->self.data = vim_query(v, "status", DATA(NULL, STR("vm", js_string(added, "name"))))))
-		return r ?: -EIO;
-	v->result = vim_ref("VirtualMachine", path_format(id, "%u", (unsigned)js_number(added, "id")));
-	return 0;
+	if (host && !js_is(v->self.data, "home", host))
+		r = vim_call(v, "cluster.home",
+			     json_pack("{s:s, s:[s]}", "name", host, "vms", js_string(v->self.data, "uid")));
+	return r && v->client->err.cause == ERR_REFUSED ? 0 : r;
 }
 
-static int delete_on_failure(struct vim_call *v, int r)
+int vim_add_vm(struct vim_call *v, const char *operation, json_t *args, const struct vim_place *p)
+{
+	json_auto_t *added = NULL;
+	char id[PATH_MAX];
+	int r;
+
+	if (p->folder && *p->folder)
+		js_str(args, "folder", p->folder);
+	r = client_call(v->client, operation, args, &added);
+	if (r)
+		return r;
+	v->self.data = vim_query(v, "status", DATA(NULL, STR("vm", js_string(added, "name"))));
+	if (!v->self.data)
+		return -EIO;
+	v->result = vim_ref("VirtualMachine", path_format(id, "%u", (unsigned)js_number(added, "id")));
+	r = set_home(v, p->host);
+	if (r)
+		err_wrap(&v->client->err, "the VM was added, but not assigned to host %s", p->host);
+	return r;
+}
+
+int vim_delete_on_failure(struct vim_call *v, int r)
 {
 	const struct err cause = v->client->err;
 
@@ -133,11 +149,14 @@ char *vim_free_vmx_path(struct vim_call *v, const char *path, const char *name, 
 	return path_format(vmx, "%s/%s.vmx", dir, stem);
 }
 
-static int check_folder(struct vim_call *v)
+/* The method is one of a folder, or has it as a parameter. */
+static int read_new_place(struct vim_call *v, struct vim_place *p)
 {
-	struct place p;
+	const int r = vim_read_place(v, v->args, p);
 
-	return strcmp(v->self.id, ID_VM_FOLDER) ? vim_unsupported(v, "VMs in this folder") : read_place(v, v->args, &p);
+	if (r || !vim_type_is(v->self.type->name, "Folder"))
+		return r;
+	return vim_folder_path(v, vim_arg(v->args, "_this"), &p->folder);
 }
 
 int vim_create_vm(struct vim_call *v, json_t *spec, json_t *files)
@@ -145,8 +164,11 @@ int vim_create_vm(struct vim_call *v, json_t *spec, json_t *files)
 	const char *given = vim_arg_text(spec, "files.vmPathName") ?: "", *below = strchrnul(given, ']');
 	char name[PATH_MAX], stem[PATH_MAX], vmx[PATH_MAX];
 	json_t *rest = vim_keep(v, json_copy(spec));
+	struct vim_place p = { 0 };
 	int r = vim_only(v, vim_arg(spec, "files"), "vmPathName");
 
+	if (!r)
+		r = read_new_place(v, &p);
 	if (r)
 		return r;
 	if (!*vim_unescape(vim_arg_text(spec, "name") ?: "", name) || !*below)
@@ -160,21 +182,18 @@ int vim_create_vm(struct vim_call *v, json_t *spec, json_t *files)
 	json_object_del(rest, "files");
 	r = vim_check_name_is_free(v, vim_arg_text(spec, "name"), NULL);
 	if (!r)
-		r = add_vm(v, "create",
-			   DATA(NULL, STR("name", vm_file_stem(name, stem)),
-				VAL("dir", json_stringn(given, (size_t)(below - given) + 1)), STR("path", vmx),
-				BOOL("register", true), BOOL("incomplete", files)));
+		r = vim_add_vm(v, "create",
+			       DATA(NULL, STR("name", vm_file_stem(name, stem)),
+				    VAL("dir", json_stringn(given, (size_t)(below - given) + 1)), STR("path", vmx),
+				    BOOL("register", true), BOOL("incomplete", files)),
+			       &p);
 	if (r)
 		return r;
-	return delete_on_failure(v, vim_reconfigure(v, rest, true, files));
+	return vim_delete_on_failure(v, vim_reconfigure(v, rest, true, files));
 }
 
 int vim_do_create(struct vim_call *v)
 {
-	int r = check_folder(v);
-
-	if (r)
-		return r;
 	return vim_create_vm(v, vim_arg(v->args, "config"), NULL);
 }
 
@@ -187,10 +206,12 @@ int vim_do_register(struct vim_call *v)
 {
 	char text[PATH_MAX];
 	const char *name = *vim_unescape(vim_arg_text(v->args, "name") ?: "", text) ? text : NULL;
-	int r = check_folder(v);
+	struct vim_place p = { 0 };
+	int r = read_new_place(v, &p);
 
 	if (!r)
-		r = add_vm(v, "register", DATA(NULL, STR("vm", vim_arg_text(v->args, "path")), STR("name", name)));
+		r = vim_add_vm(v, "register", DATA(NULL, STR("vm", vim_arg_text(v->args, "path")), STR("name", name)),
+			       &p);
 	if (r)
 		return r;
 	r = !name || js_is(v->self.data, "name", name) ? 0 : set_name(v, name);
@@ -258,76 +279,6 @@ int vim_do_upgrade(struct vim_call *v)
 		v, "set", json_pack("{s:{s:o}}", "settings", "virtualHW.version", json_sprintf("%d", wanted)), NULL);
 }
 
-/* The disks of a clone are thin, and stored with it. */
-static int check_disk_locators(struct vim_call *v, const json_t *location, bool *thin)
-{
-	const json_t *source = vim_datastore_of(v, js_string(v->self.data, "vmx"));
-	const char *datastore = vim_arg_text(location, "datastore") ?: js_string(source, "moid");
-	json_t *disk;
-
-	EACH(disk, vim_arg_list(location, "disk")) {
-		const json_t *backing = vim_arg(disk, "diskBackingInfo");
-		int r = vim_only(v, disk, "diskId datastore diskBackingInfo");
-
-		if (r)
-			return r;
-		if (!vim_arg_is(disk, "datastore", datastore ?: "") ||
-		    (backing && !vim_arg_flag(backing, "thinProvisioned")))
-			return vim_unsupported(v, "a clone with thick disks, or with disks on several datastores");
-		*thin = *thin || backing;
-		r = vim_only(v, backing, "thinProvisioned");
-		if (r)
-			return r;
-	}
-	return 0;
-}
-
-int vim_do_clone(struct vim_call *v)
-{
-	const json_t *spec = vim_arg(v->args, "spec"), *location = vim_arg(spec, "location");
-	const bool linked = vim_has_word("createNewChildDiskBacking moveChildMostDiskBacking",
-					 vim_arg_text(location, "diskMoveType"));
-	json_t *snapshot = NULL, *customization = NULL, *args;
-	struct place p = { 0 };
-	char name[PATH_MAX];
-	bool thin = false;
-	int r = vim_only(v, spec, "location config customization powerOn snapshot template");
-
-	if (!r)
-		r = vim_only(v, location, "folder datastore pool host diskMoveType deviceChange disk");
-	if (!r)
-		r = check_disk_locators(v, location, &thin);
-	if (!r)
-		r = read_place(v, v->args, &p);
-	if (!r)
-		r = read_place(v, location, &p);
-	if (!r)
-		r = vim_snapshot_of_vm(v, vim_arg(spec, "snapshot"), &snapshot);
-	if (!r && vim_arg(spec, "customization"))
-		r = vim_read_customization(v, vim_arg(spec, "customization"), vim_arg_text(v->args, "name"),
-					   &customization);
-	if (r)
-		return r;
-	args = DATA(NULL, STR("name", vim_unescape(vim_arg_text(v->args, "name"), name)),
-		    VAL("dir", json_incref(p.dir)), BOOL("linked", linked),
-		    VAL("snapshot", json_incref(vim_arg(snapshot, "id"))), BOOL("register", true));
-	if (thin)
-		js_bool(args, "thin", true);
-	r = add_vm(v, "clone", vim_vm_args(v->self.data, args));
-	args = vim_keep(v, json_deep_copy(vim_arg(spec, "config")) ?: json_object());
-	json_array_extend(vim_arg_list(args, "deviceChange") ?: js_arr(args, "deviceChange"),
-			  vim_arg_list(location, "deviceChange"));
-	if (!r)
-		r = delete_on_failure(v, vim_reconfigure(v, args, false, NULL));
-	if (!r && customization)
-		r = delete_on_failure(v, vim_vm_operation(v, "set", json_incref(customization), NULL));
-	if (!r && vim_arg_flag(spec, "template"))
-		return vim_vm_operation(v, "template", NULL, NULL);
-	return r || !vim_arg_flag(spec, "powerOn")
-		       ? r
-		       : vim_vm_operation(v, "start", DATA(NULL, STR("host", p.host)), NULL);
-}
-
 static bool is_stored_on(const json_t *vm, const char *dir)
 {
 	json_t *d;
@@ -341,16 +292,25 @@ static bool is_stored_on(const json_t *vm, const char *dir)
 static int relocate(struct vim_call *v, const json_t *spec)
 {
 	const json_t *vm = v->self.data;
-	struct place p = { 0 };
-	int r = read_place(v, spec, &p);
-	const bool migrates = p.host && !js_is(vm, "host", p.host);
+	struct vim_place p = { 0 };
+	int r = vim_read_place(v, spec, &p);
+	json_t *disk;
 
-	/* A VM that is off belongs to no host. */
-	if (migrates && strcmp(vim_power_state(vm), "poweredOn") != 0)
-		return vim_wrong_power_state(v, vm);
+	EACH(disk, vim_arg_list(spec, "disk"))
+		if (!r && !str_equal(vim_arg_text(disk, "datastore"), vim_arg_text(spec, "datastore")))
+			r = vim_unsupported(v, "moving a single disk to another datastore");
+	EACH(disk, vim_arg_list(spec, "disk"))
+		if (!r)
+			r = vim_only(v, disk, "diskId datastore");
 	if (!r && p.dir && !is_stored_on(vm, text_of(p.dir)))
 		r = vim_vm_operation(v, "move", DATA(NULL, VAL("dir", json_incref(p.dir))), NULL);
-	return r || !migrates ? r : vim_vm_operation(v, "migrate", DATA(NULL, STR("host", p.host)), NULL);
+	if (!r && p.host && !js_is(vm, "host", p.host) && strcmp(vim_power_state(vm), "poweredOn") == 0)
+		r = vim_vm_operation(v, "migrate", DATA(NULL, STR("host", p.host)), NULL);
+	if (!r)
+		r = set_home(v, p.host);
+	if (!r && p.folder && strcmp(p.folder, js_string(vm, "folder") ?: "") != 0)
+		r = vim_call(v, "folder.put", json_pack("{s:s, s:[s]}", "name", p.folder, "vms", js_string(vm, "uid")));
+	return r;
 }
 
 int vim_do_migrate(struct vim_call *v)
@@ -362,7 +322,7 @@ int vim_do_migrate(struct vim_call *v)
 
 int vim_do_relocate(struct vim_call *v)
 {
-	int r = vim_only(v, vim_arg(v->args, "spec"), "folder datastore pool host");
+	int r = vim_only(v, vim_arg(v->args, "spec"), "folder datastore pool host disk");
 
 	if (r)
 		return r;

@@ -61,11 +61,14 @@ static int check_members(struct vim_call *v, const json_t *spec, const char *par
 static int check_spec(struct vim_call *v, const json_t *spec)
 {
 	const char *version = vim_arg_text(spec, "changeVersion");
+	const char *level = vim_arg_text(spec, "latencySensitivity.level") ?: "";
 	int r;
 
 	if (version && *version && strcmp(version, text_of(vim_keep(v, vim_change_version(v, v->self.data)))) != 0)
 		return vim_fail(v, EMPTY("ConcurrentAccess"),
 				"the VM has changed since changeVersion was read; read it again");
+	if (*level && !vim_has_word("low normal medium high", level))
+		return vim_invalid(v, "latencySensitivity.level");
 	r = check_members(v, spec, "",
 			  "changeVersion name version uuid instanceUuid guestId deviceChange "
 			  "cpuAllocation memoryAllocation extraConfig changeTrackingEnabled");
@@ -336,12 +339,16 @@ int vim_reconfigure(struct vim_call *v, const json_t *spec, bool is_new, json_t 
 	EACH(change, items(devices))
 		if (is_new && js_is(change, "#node", "scsi0"))
 			vim_plan_forget_device(&p, change);
+	if (!r)
+		r = vim_plan_vacate_all(&p, vim_arg_list(spec, "deviceChange"));
 	EACH(change, vim_arg_list(spec, "deviceChange")) {
 		if (!r)
 			r = vim_plan_device(&p, change, change_index);
 	}
 	if (!r)
 		r = vim_plan_check_controllers(&p);
+	if (!r)
+		vim_plan_addresses(&p);
 	if (!r && name)
 		r = vim_check_name_is_free(v, name, v->self.data);
 	if (!r)

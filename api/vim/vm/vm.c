@@ -29,8 +29,11 @@ static const char *connection_state(const json_t *vm)
 	}
 }
 
+/* A .vmx without a UUID gets one from the VM's number.  One that cannot be read may have any. */
 GETTER(vim_get_vm_uuid)
 {
+	if (!json_object_get(o->data, "drives"))
+		return vim_uuid(js_string(o->data, "uuid"));
 	return vim_uuid(js_string(o->data, "uuid"))
 		       ?: json_sprintf("00000000-0000-0000-0000-%012x", (unsigned)js_number(o->data, "id"));
 }
@@ -85,7 +88,7 @@ static GETTER(get_runtime)
 	const uint64_t mhz = js_number(o->data, "cpus") * vim_vm_cpu_mhz(v, o->data);
 	const uint64_t mb = js_number(o->data, "memory_bytes") / MIB;
 
-	return DATA("VirtualMachineRuntimeInfo", VAL("host", vim_host_of(v, o->data)),
+	return DATA("VirtualMachineRuntimeInfo", VAL("host", vim_host_of(o->data)),
 		    ENUM("connectionState", "VirtualMachineConnectionState", connection_state(o->data)),
 		    VAL("powerState", get_power_state(v, o)),
 		    ENUM("faultToleranceState", "VirtualMachineFaultToleranceState", "notConfigured"),
@@ -204,7 +207,7 @@ static GETTER(get_resource_config)
 }
 
 const struct property vm_properties[] = {
-	{ "parent", .ref = { "Folder", ID_VM_FOLDER } },
+	{ "parent", .get = vim_get_vm_parent },
 	{ "resourcePool", .ref = { "ResourcePool", ID_POOL } },
 	{ "config", .get = get_config },
 	{ "config.name", .get = vim_get_name },

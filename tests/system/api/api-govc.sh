@@ -63,7 +63,14 @@ govc device.remove -vm new disk-1000-1
 [ ! -e "$MNT/new/second.vmdk" ] || fail "the disk was not deleted"
 govc vm.clone -vm new -on=false copy
 govc object.rename vm/copy renamed
+govc folder.create vm/prod vm/test
+govc object.mv vm/renamed vm/test
+govc object.mv vm/test vm/prod
+govc object.rename vm/prod live
+shows /vm/live/test/renamed govc find / -type m
+refused 1 'uses it|empty' govc object.destroy vm/live/test
 govc vm.destroy renamed
+govc object.destroy vm/live/test
 govc vm.unregister new
 govc vm.register new/new.vmx
 govc vm.markastemplate new

@@ -8,7 +8,7 @@ deps_install golang-go golang-github-vmware-govmomi-dev || exit 77
 # shellcheck source=tests/system/api/lib.sh
 . "$(dirname "$0")/lib.sh"
 
-GO111MODULE=off GOPATH=/usr/share/gocode go build -o "$T/terraform" "$HERE/terraform.go"
+GO111MODULE=off GOPATH=/usr/share/gocode go build -o "$T/terraform" "$HERE"/terraform*.go
 start_api
 "$T/terraform" https://admin:secret@127.0.0.1:8443/sdk
 equal "$(hv list --json | jq -r '.machines[].name')" web

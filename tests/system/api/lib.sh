@@ -18,6 +18,7 @@ start_api()
 	hv datastore add ds "$IMG" --mountpoint "$MNT"
 	hv network add 'VM Network' --user
 	hv create web --dir ds -i "$T/counter.img" -m 16 --register
+	[ -z "${API_MODE:-}" ] || hv api set --mode "$API_MODE"
 }
 
 # shows PATTERN COMMAND...

@@ -182,7 +182,12 @@ func applyAndDestroy(name string, version int32) {
 
 func main() {
 	var running sync.WaitGroup
-	client = must(govmomi.NewClient(ctx, must(url.Parse(os.Args[1])), true))
+	server := must(url.Parse(os.Args[1]))
+	client = must(govmomi.NewClient(ctx, server, true))
+	if len(os.Args) > 2 {
+		applyClone(server.User, os.Args[2], os.Args[3])
+		return
+	}
 	if client.ServiceContent.About.Build == "0" {
 		log.Panic("the provider would not set Secure Boot")
 	}

@@ -9,7 +9,7 @@
 lab_require ping
 PATIENCE=600
 image=$("$SRC/scripts/build-debian-guest" --esxi)
-"$SRC/scripts/build-pvscsi-rom" tools
+"$SRC/scripts/build-boot-roms" tools
 KEY='ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA test'
 
 answers() { await on 0 ping -c 1 -W 2 "$1"; }

@@ -77,7 +77,13 @@ on 1 hv migrate web host2
 on 1 hv migrate large host2
 on 1 hv migrate large host1
 has_sectors 1 big large '[4096, 4096]'
+refused 1 host2 folder add prod
+refused 1 host2 cluster set --ha-default on
+expect 1 'any(.tasks[]; .operation == "migrate")' task list
 upgrade 2
+await on 1 hv folder add prod
+expect 2 '.ha_default | not' cluster status
+await shows 2 'any(.tasks[]; .host == "host1" and .operation == "snapshot.create")' task list
 await shows 2 '.state == "on"' status web
 guest_runs 1
 on 1 hv migrate web host1

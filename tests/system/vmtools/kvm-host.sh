@@ -48,6 +48,13 @@ chown :36 /dev/kvm
 chmod 660 /dev/kvm
 shows 'any(.checks[]; .topic == "VMware Tools" and .status == "ok")' check debian
 
+step "the bulk port carries a reply of several pages"
+hv create bulk --dir /run/ds --system-image /run/ds/bulk.img --memory 16 --register
+hv set bulk "guestinfo.long=$(seq -s , 2000)"
+hv start bulk --accel kvm --qemu /boot/qemu
+await console_has "1 $(seq -s , 2000)"
+hv stop --hard bulk
+
 step "the guest takes its address from the VMware datasource"
 hv start debian --accel kvm --qemu /boot/qemu
 tail -F "$(hv status --json debian | jq -r .vnc_socket | xargs dirname)/serial.log" &

@@ -108,6 +108,18 @@ dbus-daemon --system
 NetworkManager
 check
 END
+inside "the user's script runs only if the guest allows it" <<'END'
+export script=$'#!/bin/sh\r\necho $1 >>/etc/phases\r\n'
+if sh /customize; then false; fi
+grep 'scripts are off' /outcome
+printf '#!/bin/sh\necho "[deployPkg] enable-custom-scripts = true"\n' >/usr/bin/vmware-toolbox-cmd
+chmod +x /usr/bin/vmware-toolbox-cmd
+sh /customize
+unit=/etc/systemd/system/multi-user.target.wants/lunette-customization.service
+sed -n 's/^ExecStart=//p' $unit | sh -e
+[ "$(xargs </etc/phases)" = 'precustomization postcustomization' ]
+[ ! -e $unit ]
+END
 inside "a missing NIC changes no network" <<'END'
 rm -r /sys/class/net/eth2
 if sh /customize; then false; fi

@@ -10,7 +10,7 @@ GOVC=$("$(dirname "$0")/../../../scripts/build-govc") || exit 77
 
 lab_require ping debugfs
 PATIENCE=900
-"$SRC/scripts/build-pvscsi-rom" tools
+"$SRC/scripts/build-boot-roms" tools
 if [ -n "${QEMU10:-}" ]; then
 	# The unprivileged user of a VM must be able to reach the copy.
 	copy=$(mktemp -d)

@@ -26,6 +26,8 @@ prepare_host()
 	rm "$T/server.img"
 	"$MKFS" --size 4G --version 6 -L ds "$T/server.img" >/dev/null
 	tools/vmfs-fuse -o rw "$T/server.img" "$MNT"
+	assemble_disk "$SRC/tests/system/vmtools/bulk.S" "$T/bulk.img"
+	cp "$T/bulk.img" "$MNT"
 	mkdir "$MNT/debian"
 	tools/vdisk convert --as thin "$image" "$MNT/debian/debian.vmdk"
 	tools_settings | sed '/^firmware/d' "$SRC/tests/system/hv/esxi7.vmx" - >"$MNT/debian/debian.vmx"

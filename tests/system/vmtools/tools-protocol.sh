@@ -5,15 +5,22 @@
 # shellcheck source=tests/system/vm-lib.sh
 . "$(dirname "$0")/../vm-lib.sh"
 
-${CC:-cc} -c -o "$T/port.o" "$SRC/tests/system/vmtools/port.S"
-${CC:-cc} -nostdlib -static -Wl,--oformat=binary,-Ttext=0,-e0,--build-id=none -o "$T/port.img" "$T/port.o"
-truncate -s 1M "$T/port.img"
+assemble_disk "$SRC/tests/system/vmtools/port.S" "$T/port.img"
+assemble_disk "$SRC/tests/system/vmtools/bulk.S" "$T/bulk.img"
 "$MKFS" --size 2G --version 6 -L ds "$IMG" >/dev/null
 start_hostd
 hv datastore add ds "$IMG" --mountpoint "$MNT"
 hv create vm --dir ds -i "$T/port.img" -m 16 --register
 hv set vm serial0.present=TRUE serial0.fileType=network serial0.fileName=tcp://127.0.0.1:7000
 python3 -B "$SRC/tests/system/vmtools/protocol.py" "$@"
+
+echo "the bulk port carries a request and a reply of several pages"
+hv create bulk --dir ds -i "$T/bulk.img" -m 16 --register
+hv set bulk "guestinfo.long=$(seq -s , 2000)"
+hv start bulk
+has_reply() { hv console bulk --log | grep -aF "1 $(seq -s , 2000)"; }
+await has_reply
+hv stop --hard bulk
 
 echo "a QEMU that does not take the library runs without the Tools"
 chmod 755 "$RUN"

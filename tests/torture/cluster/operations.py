@@ -135,6 +135,25 @@ def add_and_remove_disk(c):
 
 
 @operation(1)
+def change_folder(c):
+    """A VM follows its folder through a rename, and keeps it from being removed."""
+    old, new = f"old{next(serial)}", f"new{next(serial)}"
+    steps = [("add", old), ("put", old, c.name), ("rename", old, new)]
+    if all(c.hv("folder", *step).ok for step in steps) and c.hv("folder", "remove", new).ok:
+        raise Violation(f"the folder {new} was removed with {c.name} in it")
+
+
+@operation(1)
+def set_home(c):
+    c.hv("cluster", "home", c.rnd.choice(["none", f"host{c.rnd.choice(c.lab.hosts)}"]), c.name)
+
+
+@operation(1)
+def read_activity(c):
+    c.hv(*c.rnd.choice([("audit",), ("events",), ("task", "list")]))
+
+
+@operation(1)
 def check(c):
     c.hv(*c.rnd.choice([("check", c.name), ("host", "check")]))
 

@@ -9,28 +9,30 @@ LIST_OPERATIONS = "tests/torture/disks/list-operations"
 # They neither open a virtual disk's data nor stop its I/O.
 NO_DISKS = """
     agent alarm.acknowledge alarm.clear alarm.list alarm.rule.list alarm.rule.set alarm.target.add alarm.target.list
-    alarm.target.remove alarm.target.test autostart backup.job.add backup.job.list backup.job.remove backup.job.set
-    backup.limits.set backup.limits.show backup.list backup.offsite.add backup.offsite.copies backup.offsite.list
-    backup.offsite.remove backup.offsite.set backup.site.list backup.site.save backup.space backup.status
-    backup.job.take-over backup.site.end-rehearsal
-    backup.target.add backup.target.list backup.target.remove backup.target.set cluster.address cluster.adopt
-    cluster.create cluster.datastore.add cluster.join cluster.leave cluster.move cluster.network.add
+    alarm.target.remove alarm.target.test api.set api.status audit autostart backup.job.add backup.job.list
+    backup.job.remove backup.job.set backup.job.take-over backup.limits.set backup.limits.show backup.list
+    backup.offsite.add backup.offsite.copies backup.offsite.list backup.offsite.remove backup.offsite.set
+    backup.site.end-rehearsal backup.site.list backup.site.save backup.space backup.status backup.target.add
+    backup.target.list backup.target.remove backup.target.set cluster.address cluster.adopt cluster.create
+    cluster.datastore.add cluster.home cluster.join cluster.leave cluster.move cluster.network.add
     cluster.network.remove cluster.remove cluster.set cluster.status cluster.token counters.list create.complete
     datastore.add datastore.heartbeats datastore.list datastore.locks drs.plan drs.rule.add drs.rule.list
-    drs.rule.remove events file.list file.mkdir file.replaceable file.resolve files guest guestinfo ha.disable ha.enable
-    ha.status history host.autostart.set host.autostart.status host.bundle host.bundle-data host.call host.check
-    host.counters.list host.interface.add host.interface.confirm host.interface.list host.interface.remove
-    host.interface.revert host.logs host.maintenance.exit host.status host.system.status import.list list log metrics
-    network.add network.list network.options.list network.options.set network.remove network.set peer.alarm-change
-    peer.alarm-table peer.alarm-test peer.alarms peer.apply peer.backup-mounts peer.backup-probe peer.backup-site
-    peer.backup-target peer.config peer.config-copy peer.fencing peer.ha-state peer.history peer.release peer.report
+    drs.rule.remove events file.list file.mkdir file.replaceable file.resolve files folder.add folder.list folder.put
+    folder.remove folder.rename guest guestinfo ha.disable ha.enable ha.status history host.autostart.set
+    host.autostart.status host.bundle host.bundle-data host.call host.certificate.set host.check host.counters.list
+    host.interface.add host.interface.confirm host.interface.list host.interface.remove host.interface.revert host.logs
+    host.maintenance.exit host.status host.system.status import.list list log metrics network.add network.list
+    network.options.list network.options.set network.remove network.set peer.activity peer.alarm-change peer.alarm-table
+    peer.alarm-test peer.alarms peer.apply peer.backup-mounts peer.backup-probe peer.backup-site peer.backup-target
+    peer.claim-code peer.config peer.config-copy peer.fencing peer.ha-state peer.history peer.release peer.report
     peer.requirements peer.reserve peer.resolve peer.screenshot peer.vms reboot register rename screen screenshot
     sendkey snapshot.list snapshot.rename snapshot.temporary status stop.record storage.discover storage.list
     storage.login storage.rescan task.cancel task.list task.start template token.create token.list token.revoke top
     unregister update.baseline update.cancel update.guest.remediate update.guest.scan update.host.scan update.host.watch
-    update.scan update.status user.add user.list user.remove user.set watch worker.backup-assign worker.backup-list
-    worker.backup-lock worker.backup-site-read worker.backup-site-scan worker.backup-site-write worker.backup-space
-    worker.backup-target-mark worker.backup-target-probe worker.offsite-list worker.offsite-open
+    update.scan update.status user.add user.disable-totp user.enable-totp user.list user.remove user.set watch
+    worker.backup-assign worker.backup-list worker.backup-lock worker.backup-site-read worker.backup-site-scan
+    worker.backup-site-write worker.backup-space worker.backup-target-mark worker.backup-target-probe
+    worker.offsite-list worker.offsite-open
 """
 
 # The checks call them between the steps.

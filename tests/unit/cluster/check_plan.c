@@ -21,7 +21,7 @@ static void add_hosts(size_t n, int64_t mhz, int64_t mb)
 {
 	in = (struct plan_input){ .vms = vms, .rules = rules, .n_hosts = n, .max_moves = VMS, .threshold = 0.2 };
 	for (size_t h = 0; h < n; h++)
-		in.hosts[h] = (struct plan_host){ { mhz, mb }, true, false };
+		in.hosts[h] = (struct plan_host){ .capacity = { mhz, mb }, .available = true };
 }
 
 static struct plan_vm *add_vm(int host, int64_t mhz, int64_t mb)
@@ -184,7 +184,7 @@ START_TEST(only_a_soft_rule_yields_to_maintenance)
 	add_vm(0, 100, 100);
 	add_vm(1, 100, 100);
 	add_rule(PLAN_APART, 0, 2);
-	in.hosts[0] = (struct plan_host){ { 4000, 4096 }, false, true };
+	in.hosts[0] = (struct plan_host){ .capacity = { 4000, 4096 }, .evacuate = true };
 	ck_assert(step() == 1 && moves[0].reason == PLAN_FORBIDDEN && moves[0].rule == 0 && vms[0].host == 0);
 	rules[0].soft = true;
 	ck_assert(step() == 1 && vms[0].host == 1);
@@ -217,7 +217,7 @@ START_TEST(linked_clones_stay_on_few_hosts)
 	ck_assert_int_eq(vms[2].host, vms[0].host);
 	ck_assert_int_eq(step(), 0);
 	/* Its migration to an empty host would need three hosts at once. */
-	in.hosts[vms[1].host] = (struct plan_host){ { 10000, 10000 }, false, true };
+	in.hosts[vms[1].host] = (struct plan_host){ .capacity = { 10000, 10000 }, .evacuate = true };
 	in.max_moves = 0;
 	ck_assert_int_eq(step(), 1);
 	ck_assert_int_eq(vms[1].host, vms[0].host);

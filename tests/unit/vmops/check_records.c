@@ -21,6 +21,8 @@ static const struct {
 	{ HA_ACTION_NONE, { .remote = { PAUSED(FULL) } }, { 0 } },
 	{ HA_ACTION_NONE, { .local = { PAUSED(DATASTORE) }, .remote = { RUNNING } }, { 0 } },
 	{ HA_ACTION_NONE, { .local = { RUNNING, .agent_silent_s = 59 } }, { 0 } },
+	{ HA_ACTION_NONE, { .remote = { RUNNING, .agent_silent_s = 600, .does_io = true } }, { 0 } },
+	{ HA_ACTION_END_GUEST, { .local = { RUNNING, .panicked = true, .does_io = true } }, { 0 } },
 	{ HA_ACTION_NONE, { .local = { PAUSED(REQUEST), .agent_silent_s = 60, .panicked = true } }, { 0 } },
 	{ HA_ACTION_CHECK, { .files.state = VM_STATE_ON }, { 0 } },
 	{ HA_ACTION_CHECK, { .remote = { PAUSED(DATASTORE) } }, { 0 } },

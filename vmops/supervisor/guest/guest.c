@@ -79,15 +79,6 @@ void sv_guest_status(json_t *out)
 		js_bool(out, "frozen", true);
 }
 
-void sv_guest_put_silence(const struct supervisor *s, json_t *out)
-{
-	const struct sv_guest_backend *backend = sv_guest_backend();
-	const uint64_t silence_ns = backend ? backend->silence_ns(s) : 0;
-
-	if (silence_ns)
-		js_u64(out, "agent_silent_s", silence_ns / NS_PER_S);
-}
-
 void sv_guest_refresh(struct supervisor *s)
 {
 	const struct sv_guest_backend *backend = sv_guest_backend();
@@ -133,6 +124,7 @@ void sv_guest_set_clock(struct supervisor *s)
 void sv_guest_tend(struct supervisor *s)
 {
 	sv_freeze_tend(s);
+	sv_tools_tend(s);
 	sv_guest_refresh(s);
 	sv_guestinfo_tend(s);
 	sv_customize_tend(s);

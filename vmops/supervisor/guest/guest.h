@@ -29,6 +29,8 @@ void sv_guest_event(const char *name, const json_t *data);
 bool sv_guest_is_running(void);
 void sv_guest_status(json_t *out);
 void sv_guest_put_silence(const struct supervisor *s, json_t *out);
+/* Takes a sample of the guest's I/O.  The caller serializes these. */
+void sv_guest_note_io(const struct supervisor *s, uint64_t disk_requests, const json_t *taps);
 
 /* Publishes the guest's addresses, name and filesystems. */
 void sv_guest_refresh(struct supervisor *s);

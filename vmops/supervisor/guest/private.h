@@ -51,6 +51,8 @@ uint64_t sv_agent_silence_ns(const struct supervisor *s);
 int sv_tools_open(struct supervisor *s, const struct dict *config, struct err *err);
 int sv_tools_start(struct supervisor *s, struct err *err);
 void sv_tools_reset(void);
+/* Tells the library of a change to tools.syncTime. */
+void sv_tools_tend(const struct supervisor *s);
 json_t *sv_tools_save(void);
 void sv_tools_restore(struct supervisor *s, const json_t *saved);
 

@@ -7,6 +7,7 @@
 #include "common/log.h"
 #include "vmops/supervisor/guest/private.h"
 
+#define KEY_CLOCK_AT_START "time.synchronize.tools.startup" /* also the name of the option in the Tools */
 #define SEND_TIMEOUT_S 20
 #define PUBLISH_INTERVAL_MS 1000
 
@@ -14,7 +15,7 @@ static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t connected = PTHREAD_COND_INITIALIZER;
 static json_t *info; /* under the mutex */
 static int link_fd = -1;
-static bool runs_power_on_script, runs_power_off_script;
+static bool runs_power_on_script, runs_power_off_script, sets_clock_at_start;
 static _Atomic bool has_booted;	  /* the power-on script is due */
 static _Atomic bool is_shut_down; /* a request of the host is under way */
 static struct err obstacle;	  /* why link_fd is not open */
@@ -60,6 +61,7 @@ static void greet(struct supervisor *s)
 	(void)sv_service_call(json_string("Capabilities_Register"), NULL, NULL);
 	(void)sv_service_call(json_sprintf("Set_Option toolScripts.beforePowerOff %d", runs_power_off_script), NULL,
 			      NULL);
+	(void)sv_service_call(json_sprintf("Set_Option " KEY_CLOCK_AT_START " %d", sets_clock_at_start), NULL, NULL);
 	if (atomic_exchange(&has_booted, false) && runs_power_on_script && !sv_customize_is_pending())
 		(void)sv_service_call(json_string("OS_PowerOn"), NULL, NULL);
 	sv_customize_run(s);
@@ -230,6 +232,7 @@ int sv_tools_open(struct supervisor *s, const struct dict *config, struct err *e
 	has_booted = !s->managed.incoming;
 	runs_power_on_script = dict_bool(dict_get(config, "toolScripts.afterPowerOn")) != 0;
 	runs_power_off_script = dict_bool(dict_get(config, "toolScripts.beforePowerOff")) != 0;
+	sets_clock_at_start = dict_bool(dict_get(config, KEY_CLOCK_AT_START)) != 0;
 	sv_guestinfo_load(config);
 	sv_customize_load(config);
 	if (!s->m->tools || hv_vmport_check_kvm(s->run.accel, &obstacle) ||
@@ -260,6 +263,15 @@ int sv_tools_start(struct supervisor *s, struct err *err)
 	if (s->m->from_esxi || s->m->hardware.vmware)
 		log_warn("hv", "the VM runs without VMware Tools: %s", obstacle.msg);
 	return 0;
+}
+
+void sv_tools_tend(const struct supervisor *s)
+{
+	static uint32_t sent;
+	const struct vmtools_frame frame = { VMTOOLS_OPTIONS, .sequence = s->syncs_clock ? VMTOOLS_SYNCS_TIME : 0 };
+
+	if (link_fd >= 0 && frame.sequence != sent && !vmtools_send(link_fd, frame, NULL, 0, MSG_DONTWAIT))
+		sent = frame.sequence;
 }
 
 void sv_tools_reset(void)

@@ -55,8 +55,8 @@ static void print_variable(FILE *script, const char *name, const char *value)
 
 static int build_package(json_t **package, struct err *err)
 {
-	static const char *const names[] = { "instance", "hostname", "domain", "timezone",
-					     "clock",	 "dns",	     "search", "nics" };
+	static const char *const names[] = { "instance", "hostname", "domain", "timezone", "clock",
+					     "dns",	 "search",   "nics",   "script" };
 	MEM_AUTO char *path = proc_find_helper(SCRIPT, LUNETTE_LIBEXECDIR), *body = NULL;
 	json_auto_t *values = json_loads(json_string_value(stored), 0, NULL);
 	char *text = NULL;

@@ -7,11 +7,14 @@ import { time } from "../format";
 import type { Inventory, PageProps } from "../inventory";
 import { Action, Card, Heading, Loaded, Table } from "../widgets";
 import { vmNames } from "./backups";
+import { FolderSelection } from "./folders";
 
 interface Account {
   name: string;
   role: string;
   vms?: string[];
+  folders?: string[];
+  totp?: boolean;
   created_time: number;
   expiry_time?: number;
 }
@@ -23,8 +26,9 @@ const roles: [string, string][] = [
   ["admin", "Administrator"],
 ];
 const hasVms = (role: string): boolean => role === "operator" || role === "power";
-const describe = ({ role, vms }: Account): string =>
-  roles.find(([name]) => name === role)![1] + (hasVms(role) ? ` of ${vms?.join(", ") || "no VM"}` : "");
+const describe = ({ role, vms = [], folders = [] }: Account): string =>
+  roles.find(([name]) => name === role)![1] +
+  (hasVms(role) ? ` of ${[...vms, ...folders.map((path) => `folder ${path}`)].join(", ") || "no VM"}` : "");
 
 function RoleFields({ inventory, account }: { inventory: Inventory; account?: Account }) {
   const [role, setRole] = useState(account?.role ?? "read-only");
@@ -41,13 +45,15 @@ function RoleFields({ inventory, account }: { inventory: Inventory; account?: Ac
           values={account?.vms}
         />
       )}
+      {hasVms(role) && <FolderSelection values={account?.folders} />}
     </>
   );
 }
 
-const argsOf = ({ vms, ...values }: Values): object => ({
+const argsOf = ({ vms, folders, ...values }: Values): object => ({
   ...filled(values, "days"),
   ...(vms && { vms: chosen(vms) }),
+  ...(folders && { folders: chosen(folders) }),
 });
 
 export function AccountsPage({ inventory }: PageProps) {
@@ -104,10 +110,25 @@ export function AccountsPage({ inventory }: PageProps) {
             <Table
               rows={data.users}
               empty="No users were added here. The host's own accounts, such as root, can also log in."
-              columns={{ Name: (u) => u.name, Role: describe }}
+              columns={{ Name: (u) => u.name, Role: describe, "One-time codes": (u) => (u.totp ? "Required" : "Off") }}
               actions={(u) => (
                 <>
                   <Action run={() => editUser(u)}>Edit</Action>
+                  {u.totp && (
+                    <Action
+                      run={() =>
+                        confirmRun(
+                          "Turn off codes",
+                          `for ${u.name}`,
+                          "The password alone is then enough to log in.",
+                          "user.disable-totp",
+                          { name: u.name },
+                        )
+                      }
+                    >
+                      Turn off codes
+                    </Action>
+                  )}
                   <Action
                     kind="danger"
                     run={() =>

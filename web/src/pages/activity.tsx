@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import { call, refresh, type Task, useQuery } from "../api";
 import { link, time, timeTaken } from "../format";
-import { idOf, type Inventory, nameOf, type PageProps } from "../inventory";
+import { idOf, type Inventory, nameOf, type PageProps, type Vm, type VmProps } from "../inventory";
 import { Action, Card, Heading, Loaded, matches, Meter, Search, Select, State, Table } from "../widgets";
 import { describeArguments, reword } from "../wording";
 
@@ -13,6 +13,8 @@ interface HostEvent {
   subject?: string;
   message: string;
   user?: string;
+  login?: string;
+  host?: string;
   summary?: string;
 }
 
@@ -25,12 +27,16 @@ const titles: Record<string, string> = {
   extend: "Extend a disk",
   template: "Convert a template",
   "backup.run": "Back up",
+  "folder.put": "Move to a folder",
+  "cluster.home": "Set the home host",
+  "user.enable-totp": "Turn on one-time codes",
+  "user.disable-totp": "Turn off one-time codes",
   "host.maintenance.enter": "Enter maintenance",
   "host.maintenance.exit": "Exit maintenance",
 };
 
 /** "snapshot.create" is "Create snapshot". */
-function titleOf(operation: string): string {
+export function titleOf(operation: string): string {
   const words = operation.split(".");
   const text = [words.pop(), ...words].join(" ").replace(/\b(ha|drs|ova)\b/, (word) => word.toUpperCase());
   return titles[operation] ?? text.charAt(0).toUpperCase() + text.slice(1);
@@ -59,7 +65,7 @@ export function useHost({ cluster }: Inventory) {
   };
 }
 
-function TaskTable({ tasks, inventory, args }: { tasks: Task[]; inventory: Inventory; args?: object }) {
+function TaskTable({ tasks, inventory }: { tasks: Task[]; inventory: Inventory }) {
   const subject = subjects(inventory);
   return (
     <Table
@@ -72,7 +78,8 @@ function TaskTable({ tasks, inventory, args }: { tasks: Task[]; inventory: Inven
           </>
         ),
         Target: (t) => subject.link(t.target),
-        User: (t) => t.user,
+        User: (t) => t.login ?? t.user,
+        ...(inventory.cluster.clustered && { Host: (t: Task) => t.host }),
         Started: (t) => time(t.started),
         Duration: (t) => <span class="nowrap">{timeTaken((t.ended ?? Date.now() / 1000) - t.started)}</span>,
         Status: (t) =>
@@ -89,7 +96,7 @@ function TaskTable({ tasks, inventory, args }: { tasks: Task[]; inventory: Inven
         t.state === "running" && (
           <Action
             disabled={t.cancel_requested && "The task is being cancelled"}
-            run={() => call("task.cancel", { id: t.id, ...args }).then(refresh)}
+            run={() => call("task.cancel", { id: t.id, host: t.host }).then(refresh)}
           >
             Cancel task
           </Action>
@@ -107,34 +114,34 @@ export function RunningTasks({ inventory }: { inventory: Inventory }) {
   ) : null;
 }
 
-export function TasksPage({ inventory }: PageProps) {
-  const host = useHost(inventory);
-  const query = useQuery<{ tasks: Task[] }>(
-    "task.list",
-    host.args,
-    inventory.tasks.length || host.args.host ? 5000 : undefined,
-  );
+interface ListProps {
+  inventory: Inventory;
+  /** Only the records of this VM. */
+  vm?: Vm;
+}
+
+const concerns = (vm?: Vm, subject?: string): boolean => !vm || subject === idOf(vm) || subject === vm.vmx;
+
+function Tasks({ inventory, vm }: ListProps) {
+  const query = useQuery<{ tasks: Task[] }>("task.list", { cached: true }, inventory.tasks.length ? 5000 : undefined);
   const [filter, setFilter] = useState("");
   const subject = subjects(inventory);
   const wanted = (t: Task) =>
+    concerns(vm, t.target) &&
     matches(
       filter,
       titleOf(t.operation),
       subject.text(t.target),
-      t.user,
+      t.login ?? t.user,
+      t.host,
       t.state,
       describeArguments(t.summary),
       t.error?.desc,
     );
   return (
-    <>
-      <Heading title="Tasks">{host.chooser}</Heading>
-      <Card title="Recent tasks" actions={<Search label="Filter tasks" change={setFilter} />}>
-        <Loaded query={query}>
-          {({ tasks }) => <TaskTable tasks={tasks.filter(wanted)} inventory={inventory} args={host.args} />}
-        </Loaded>
-      </Card>
-    </>
+    <Card title="Recent tasks" actions={<Search label="Filter tasks" change={setFilter} />}>
+      <Loaded query={query}>{({ tasks }) => <TaskTable tasks={tasks.filter(wanted)} inventory={inventory} />}</Loaded>
+    </Card>
   );
 }
 
@@ -145,37 +152,62 @@ function describe({ type, message, summary }: HostEvent): string {
   return reword([titleOf(operation) + (details ? ` (${details})` : ""), ...error].join(": "));
 }
 
-export function EventsPage({ inventory }: PageProps) {
-  const host = useHost(inventory);
-  const query = useQuery<{ events: HostEvent[] }>("events", host.args, host.args.host ? 10_000 : undefined);
+function Events({ inventory, vm }: ListProps) {
+  const query = useQuery<{ events: HostEvent[] }>("events", { cached: true });
   const [filter, setFilter] = useState("");
   const subject = subjects(inventory);
   return (
+    <Card title="Recent events" actions={<Search label="Filter events" change={setFilter} />}>
+      <Loaded query={query}>
+        {({ events }) => (
+          <Table
+            rows={events
+              .filter((e) => concerns(vm, e.subject))
+              .filter((e) => matches(filter, e.type, subject.text(e.subject), e.login ?? e.user, e.host, describe(e)))
+              .reverse()}
+            empty="No events."
+            columns={{
+              Time: (e) => time(e.time),
+              Event: (e) => (
+                <span class="nowrap">
+                  {e.type.replace(/[.-]/g, " ").replace(/^(vm|ha|drs|api)/, (word) => word.toUpperCase())}
+                </span>
+              ),
+              Subject: (e) => subject.link(e.subject),
+              User: (e) => e.login ?? e.user,
+              ...(inventory.cluster.clustered && { Host: (e: HostEvent) => e.host }),
+              Message: describe,
+            }}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+export function TasksPage({ inventory }: PageProps) {
+  return (
     <>
-      <Heading title="Events">{host.chooser}</Heading>
-      <Card title="Recent events" actions={<Search label="Filter events" change={setFilter} />}>
-        <Loaded query={query}>
-          {({ events }) => (
-            <Table
-              rows={events
-                .filter((e) => matches(filter, e.type, subject.text(e.subject), e.user, describe(e)))
-                .reverse()}
-              empty="No events."
-              columns={{
-                Time: (e) => time(e.time),
-                Event: (e) => (
-                  <span class="nowrap">
-                    {e.type.replace(/[.-]/g, " ").replace(/^(vm|ha|drs|api)/, (word) => word.toUpperCase())}
-                  </span>
-                ),
-                Subject: (e) => subject.link(e.subject),
-                User: (e) => e.user,
-                Message: describe,
-              }}
-            />
-          )}
-        </Loaded>
-      </Card>
+      <Heading title="Tasks" />
+      <Tasks inventory={inventory} />
+    </>
+  );
+}
+
+export function EventsPage({ inventory }: PageProps) {
+  return (
+    <>
+      <Heading title="Events" />
+      <Events inventory={inventory} />
+    </>
+  );
+}
+
+export function VmActivity(props: VmProps) {
+  return (
+    <>
+      <Tasks {...props} />
+      <Events {...props} />
     </>
   );
 }

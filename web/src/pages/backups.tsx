@@ -8,6 +8,7 @@ import type { Inventory, PageProps } from "../inventory";
 import { Action, Card, Heading, Loaded, matches, Search, State, Table, Tabs } from "../widgets";
 import { reword } from "../wording";
 import { TargetField, Targets } from "./backup-targets";
+import { FolderSelection } from "./folders";
 import { Offsite } from "./offsite";
 import { type Backup, BackupTable } from "./restore";
 import { SiteRecovery } from "./site-recovery";
@@ -18,6 +19,7 @@ export interface Job {
   schedule: string;
   enabled: boolean;
   vms: string[];
+  folders?: string[];
   exclude: string[];
   selected: number;
   keep: number;
@@ -79,6 +81,7 @@ function Selection({ inventory, job }: { inventory: Inventory; job?: Job }) {
             options={vmNames(inventory)}
             values={job?.vms.filter((name) => !isPattern(name))}
           />
+          <FolderSelection values={job?.folders} />
           <Text
             label="Also VMs that match"
             name="patterns"
@@ -159,6 +162,7 @@ function editJob(inventory: Inventory, job?: Job): void {
     submit: ({
       scope,
       vms,
+      folders,
       patterns,
       exclude,
       rate,
@@ -184,6 +188,7 @@ function editJob(inventory: Inventory, job?: Job): void {
         ...filled(values, ...NUMBERS),
         ...(target !== job?.target && { target }),
         vms: scope === "all" ? ["*"] : [...chosen(vms), ...names(patterns)],
+        folders: chosen(folders),
         exclude: names(exclude),
         rate: rate ? `${rate}M` : 0,
         require_quiesce: !!require_quiesce,

@@ -130,11 +130,18 @@ function Settings({ cluster }: { cluster: Cluster }) {
             <Count label="Interval (s)" name="drs_interval" value={cluster.drs_interval} />
             <Count label="Threshold (%)" name="drs_threshold" value={cluster.drs_threshold} />
           </div>
+          <Text
+            label="Memory overcommitment (ratio, within swap)"
+            name="memory_overcommit"
+            value={cluster.memory_overcommit}
+          />
+          <Check label="Protect new VMs with HA" name="ha_default" checked={cluster.ha_default} />
         </>
       ),
       submit: ({ cpu_model, ...values }) =>
         run("cluster.set", {
           ...filled(values, "host_failures", "drs_interval", "drs_threshold"),
+          ha_default: !!values.ha_default,
           ...(cpu_model !== cluster.cpu_model && { cpu_model }),
         }),
     });
@@ -143,6 +150,8 @@ function Settings({ cluster }: { cluster: Cluster }) {
       <Facts
         of={{
           "HA keeps capacity for": count(cluster.host_failures ?? 0, "host failure"),
+          "New VMs": cluster.ha_default ? "Protected by HA" : "Not protected by HA",
+          "Memory overcommitment": cluster.memory_overcommit === "1" ? "None" : cluster.memory_overcommit,
           DRS: cluster.drs === "automatic" ? `Automatic, every ${cluster.drs_interval} s` : "Manual",
           "DRS threshold": `${cluster.drs_threshold}%`,
           "CPU model": cluster.cpu_model,
@@ -251,9 +260,10 @@ function Setup({ inventory }: { inventory: Inventory }) {
           <Text label="Name" name="name" value="cluster" />
           <Choice label="Shared datastore for the cluster's state" name="dir" options={datastoreOptions(inventory)} />
           {address}
+          <Check label="Protect new VMs with HA" name="ha_default" checked />
         </>
       ),
-      submit: (values) => run("cluster.create", values),
+      submit: (values) => run("cluster.create", { ...values, ha_default: !!values.ha_default }),
     });
   const join = () =>
     ask({

@@ -8,6 +8,7 @@ import { awaitVm, datastoreOptions, idOf, type Inventory, nameOf, type Vm } from
 import { Action } from "../widgets";
 import { guestSystems } from "../wording";
 import { findFiles, uploadNew } from "./files";
+import { FolderChoice } from "./folders";
 import { importFromEsxi } from "./import";
 
 export const firmwares: [string, string][] = [
@@ -79,6 +80,7 @@ async function createVm(inventory: Inventory): Promise<void> {
         <div class="fields">
           <Text label="Name" name="name" />
           <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
+          <FolderChoice />
         </div>
         <SystemFields />
         <div class="fields">
@@ -124,6 +126,7 @@ async function createVm(inventory: Inventory): Promise<void> {
         cpus: Number(values.cpus),
         memory: Number(values.memory),
         register: true,
+        folder: values.folder || undefined,
         set,
       });
       await showVm(name);
@@ -211,6 +214,7 @@ export function cloneVm(vm: Vm, inventory: Inventory): void {
         <div class="fields">
           <Text label="Name" name="name" />
           <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
+          <FolderChoice />
         </div>
         <Check label="Linked clone: share the disks of a snapshot" name="linked" />
         <details>
@@ -228,6 +232,7 @@ export function cloneVm(vm: Vm, inventory: Inventory): void {
         dir: values.dir,
         linked: "linked" in values,
         register: true,
+        folder: values.folder || undefined,
         ...cloudInitArgs(values),
       });
       await showVm(values.name);

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // The hardware, clock, name servers, certificate and services of a host.
-import { useQuery } from "../api";
+import { call, notify, useQuery } from "../api";
+import { ask, Upload } from "../dialog";
 import { time } from "../format";
-import { Card, Facts, Loaded, Problem, State, Table } from "../widgets";
+import { Action, Card, Facts, Loaded, Problem, State, Table } from "../widgets";
 
 const REFRESH_MS = 30_000;
 
@@ -37,17 +38,42 @@ export function KvmWarning({ args }: { args: object }) {
   );
 }
 
-function Certificate() {
-  const query = useQuery<{ issued_to: string; issuer: string; sha1: string; expires: number }>("host.certificate");
+function replaceCertificate(args: object): void {
+  ask({
+    title: "Upload a certificate",
+    button: "Upload",
+    body: (
+      <>
+        <Upload label="Certificate, followed by its chain (PEM)" accept=".pem,.crt,.cer" />
+        <Upload label="Private key, unless that file has it" accept=".pem,.key" />
+        <p>The host's HTTPS server restarts, which interrupts its consoles, transfers and vSphere tasks.</p>
+      </>
+    ),
+    async submit(_values, files) {
+      if (!files.length) throw new Error("Choose the certificate's file.");
+      const [certificate, key] = await Promise.all(files.map((file) => file.text()));
+      await call("host.certificate.set", { ...args, certificate, key });
+      notify("The certificate was replaced. If the page stops updating, reload it.", "success");
+    },
+  });
+}
+
+function Certificate({ args }: { args: object }) {
+  const query = useQuery<{ issued_to: string; issuer: string; sha1: string; sha256: string; expires: number }>(
+    "host.certificate",
+    args,
+    5000,
+  );
   return (
-    <Card title="Certificate">
+    <Card title="Certificate" actions={<Action run={() => replaceCertificate(args)}>Upload certificate</Action>}>
       <Loaded query={query}>
-        {({ issued_to, issuer, sha1, expires }) => (
+        {({ issued_to, issuer, sha1, sha256, expires }) => (
           <Facts
             of={{
               "Issued to": issued_to,
               Issuer: issuer === issued_to ? "Self-signed" : issuer,
               [expires * 1000 < Date.now() ? "Expired" : "Expires"]: time(expires),
+              "SHA-256 fingerprint": sha256,
               "SHA-1 thumbprint": sha1,
             }}
           />
@@ -90,7 +116,7 @@ export function HostSystem({ args }: { args: { host?: string } }) {
               }}
             />
           </Card>
-          {!args.host && <Certificate />}
+          <Certificate args={args} />
           <Card title="Services">
             <Table
               rows={system.services}

@@ -33,7 +33,6 @@ function Logs({ args }: { args: object }) {
             options={[
               ["daemon", "Host daemon"],
               ["system", "System"],
-              ["audit", "Audit"],
             ]}
           />
         </>

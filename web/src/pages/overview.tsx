@@ -20,7 +20,10 @@ export function OverviewPage({ inventory }: PageProps) {
   const rank = new Map(
     vms.map((vm) => [vm, TROUBLE.includes(stateOf(vm, inventory)) ? 1e9 : (usage.get(vm.vmx)?.cpu_percent ?? -1)]),
   );
-  const unprotected = vms.filter((vm) => !vm.template && !backups.get(vm.registered ?? "")?.jobs.length).length;
+  const guests = vms.filter((vm) => !vm.template);
+  const inNoJob = guests.filter((vm) => !backups.get(vm.registered ?? "")?.jobs.length).length;
+  const withoutBackup = guests.filter((vm) => !backups.get(vm.registered ?? "")?.time).length;
+  const withoutHa = guests.filter((vm) => !vm.ha).length;
   const online = cluster.hosts.filter((member) => member.state === "online").length;
   return (
     <>
@@ -47,7 +50,13 @@ export function OverviewPage({ inventory }: PageProps) {
               VMs: <a href={link("vms")}>{`${vms.filter(isRunning).length} of ${vms.length} running`}</a>,
               Backups: vms.length > 0 && (
                 <a href={link("backups")}>
-                  {unprotected ? `${count(unprotected, "VM")} in no job` : "All VMs are in a job"}
+                  {inNoJob ? `${count(inNoJob, "VM")} in no job` : "All VMs are in a job"}
+                  {withoutBackup > 0 && `, ${withoutBackup} without a backup`}
+                </a>
+              ),
+              HA: guests.length > 0 && (
+                <a href={link(cluster.clustered ? "vms" : "cluster")}>
+                  {withoutHa ? `${count(withoutHa, "VM")} without HA` : "All VMs are protected"}
                 </a>
               ),
               Hosts: cluster.clustered && <a href={link("cluster")}>{`${online} of ${cluster.hosts.length} online`}</a>,

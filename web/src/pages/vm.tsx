@@ -14,11 +14,13 @@ import {
 } from "../inventory";
 import { Action, Card, Facts, Heading, Loaded, Menu, Problem, Tabs } from "../widgets";
 import { guestName } from "../wording";
+import { VmActivity } from "./activity";
 import { AlarmTable } from "./alarms";
 import { Charts, plots } from "./charts";
 import { Console } from "./console";
 import { cloneVm, exportOva, showVm } from "./create";
 import { Devices } from "./devices";
+import { moveToFolder } from "./folders";
 import { type Command, commands, inventoryCommands } from "./power";
 import { VmBackups } from "./restore";
 import { Settings } from "./settings";
@@ -78,6 +80,7 @@ function Commands({ vm, inventory }: VmProps) {
           </Action>
           <Action run={() => cloneVm(vm, inventory)}>Clone</Action>
           <Action run={rename}>Rename</Action>
+          <Action run={() => moveToFolder([vm])}>Move to folder</Action>
           <Action disabled={vm.state !== "off" && "Power off the VM first"} run={() => exportOva(vm, inventory)}>
             Export OVA
           </Action>
@@ -103,6 +106,11 @@ function Summary({ vm, inventory }: VmProps) {
             Hardware: vm.cpus && `${count(vm.cpus, "vCPU")}, ${size(vm.memory_bytes)}`,
             "CPU use": usage && `${Math.round(usage.cpu_percent / (vm.cpus ?? 1))}%`,
             Host: inventory.cluster.clustered && isRunning(vm) && vm.host,
+            Folder: vm.folder,
+            HA:
+              inventory.cluster.clustered &&
+              !vm.template &&
+              tab("Settings", vm.ha ? `Protected, ${vm.ha.priority} priority` : "Not protected"),
             Disks: disks.map((disk) => size(disk.bytes)).join(", "),
             Networks: vm.nics?.map((nic) => nic.network + (nic.connected ? "" : " (disconnected)")).join(", "),
             "IP addresses": vm.ip_addresses?.join(", "),
@@ -136,7 +144,14 @@ function Log({ vm }: { vm: VmDetails }) {
 
 function Page({ vm: row, inventory, tab }: VmProps & { tab?: string }) {
   const details = useQuery<VmDetails>("status", { vm: idOf(row), ...(!isOperator() && { config: true }) });
-  const { reason: _reason, started: _started, ha: _ha, autostart: _autostart, ...lasting } = details.data ?? row;
+  const {
+    reason: _reason,
+    started: _started,
+    ha: _ha,
+    folder: _folder,
+    autostart: _autostart,
+    ...lasting
+  } = details.data ?? row;
   const vm = { ...lasting, ...row };
   const props = { vm, inventory };
   const alarms = inventory.alarms.filter(
@@ -173,6 +188,7 @@ function Page({ vm: row, inventory, tab }: VmProps & { tab?: string }) {
             Devices: <Loaded query={{ data: details.data }}>{() => <Devices {...props} />}</Loaded>,
             Snapshots: <Snapshots {...props} />,
             Backups: <VmBackups {...props} />,
+            Activity: <VmActivity {...props} />,
           }),
           ...(mayRun("host.logs") && { Log: <Log vm={vm} /> }),
         }}

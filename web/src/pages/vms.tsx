@@ -8,9 +8,15 @@ import { idOf, type Inventory, nameOf, type PageProps, stateOf, type Vm } from "
 import { Action, Card, Heading, matches, Menu, Meter, Search, Select, State, Table } from "../widgets";
 import { guestName } from "../wording";
 import { CreateActions } from "./create";
+import { moveToFolder } from "./folders";
 import { type Command, commands, inventoryCommands } from "./power";
 
 const AT_ONCE = 4;
+const protect: Command = {
+  label: "Protect with HA",
+  operation: "ha.enable",
+  states: ["on", "off", "paused", "suspended", "crashed"],
+};
 const batch = new Store<{ label: string; done: number; total: number; stopped?: boolean } | null>(null);
 
 addEventListener("beforeunload", (event) => batch.value && event.preventDefault());
@@ -98,6 +104,8 @@ export function VmTable({
         Name: nameOf,
         State: (vm) => stateOf(vm, inventory),
         Host: (vm) => (vm.started ? (vm.host ?? "") : ""),
+        HA: (vm) => vm.ha?.priority ?? "",
+        Folder: (vm) => vm.folder ?? "",
         "Guest OS": (vm) => guestName(vm.guest_os),
         CPU: cpu,
         Memory: (vm) => vm.memory_bytes ?? 0,
@@ -107,7 +115,11 @@ export function VmTable({
       columns={{
         Name: (vm) => <a href={link("vm", idOf(vm))}>{nameOf(vm)}</a>,
         State: (vm) => <State value={stateOf(vm, inventory)} />,
-        ...(inventory.cluster.clustered && { Host: (vm: Vm) => vm.started && vm.host }),
+        ...(inventory.cluster.clustered && {
+          Host: (vm: Vm) => vm.started && vm.host,
+          HA: (vm: Vm) => !vm.template && (vm.ha?.priority ?? <span class="muted">none</span>),
+        }),
+        ...(inventory.vms.some((vm) => vm.folder) && { Folder: (vm: Vm) => vm.folder }),
         "Guest OS": (vm) => guestName(vm.guest_os),
         CPU: (vm) =>
           cpu(vm) < 0 ? (
@@ -141,7 +153,14 @@ export function VmsPage({ inventory }: PageProps) {
     (vm) =>
       (!state || stateOf(vm, inventory) === state) &&
       (!filter ||
-        matches(filter, nameOf(vm), vm.started ? vm.host : "", guestName(vm.guest_os), ...(vm.ip_addresses ?? []))),
+        matches(
+          filter,
+          nameOf(vm),
+          vm.folder,
+          vm.started ? vm.host : "",
+          guestName(vm.guest_os),
+          ...(vm.ip_addresses ?? []),
+        )),
   );
   const selected = shown.filter((vm) => chosen.has(idOf(vm)));
   const action = (command: Command) => (
@@ -169,7 +188,13 @@ export function VmsPage({ inventory }: PageProps) {
         />
         <div class="actions">
           {[commands[0], commands[2]].map(action)}
-          <Menu title="More">{[commands[1], ...commands.slice(3), ...inventoryCommands.slice(2)].map(action)}</Menu>
+          <Menu title="More">
+            {[commands[1], ...commands.slice(3), ...inventoryCommands.slice(2)].map(action)}
+            {inventory.cluster.clustered && action(protect)}
+            <Action disabled={!selected.length && "Select VMs first"} run={() => moveToFolder(selected)}>
+              Move to folder
+            </Action>
+          </Menu>
         </div>
       </div>
       <Card title={selected.length ? `${selected.length} of ${shown.length} selected` : count(shown.length, "VM")}>

@@ -9,10 +9,9 @@
 
 #include "common/clock.h"
 #include "common/log.h"
-#include "hostd/private.h"
+#include "hostd/activity/activity.h"
 
 #define RECORD_VERSION 1
-#define KEPT_TASKS 500u
 #define MAX_SUMMARY 256u
 #define MAX_RUNNING 256u
 #define MAX_LOG_BYTES (2u << 20)
@@ -23,6 +22,7 @@ static struct hostd_task *running, *interrupted;
 static unsigned n_running;
 static json_t *records; /* in the order of their IDs */
 static uint64_t last_id;
+static _Atomic uint64_t revision;
 
 static char *log_path(char path[PATH_MAX], const struct hostd *h)
 {
@@ -63,7 +63,7 @@ static bool remember(json_t *record)
 	}
 	last_id = max_u64(last_id, js_number(record, "id"));
 	json_array_insert_new(records, at, record);
-	if (json_array_size(records) > KEPT_TASKS)
+	if (json_array_size(records) > ACTIVITY_KEPT_TASKS)
 		json_array_remove(records, first_ended());
 	return true;
 }
@@ -98,7 +98,7 @@ static struct hostd_task *load_running(struct hostd *h, const char *path)
 void task_log_load(struct hostd *h)
 {
 	char path[PATH_MAX];
-	json_auto_t *ended = vm_log_read(log_path(path, h), KEPT_TASKS), *names = NULL;
+	json_auto_t *ended = vm_log_read(log_path(path, h), ACTIVITY_KEPT_TASKS), *names = NULL;
 	json_t *item;
 	size_t i;
 
@@ -181,6 +181,17 @@ static json_t *arguments_for_recovery(const struct hostd_task *t)
 	return args;
 }
 
+static void announce(const struct hostd_task *t)
+{
+	revision++;
+	vm_news_post(t->h->env.vms, VM_TOPIC_ACTIVITY);
+}
+
+uint64_t task_log_revision(void)
+{
+	return revision;
+}
+
 uint64_t task_log_last_id(void)
 {
 	uint64_t id;
@@ -191,8 +202,7 @@ uint64_t task_log_last_id(void)
 	return id;
 }
 
-int task_log_begin(struct hostd_task *t, const char *user, const char *operation, const char *target, json_t *details,
-		   struct err *err)
+int task_log_begin(struct hostd_task *t, const char *operation, const char *target, json_t *details, struct err *err)
 {
 	json_auto_t *saved = NULL;
 	char path[PATH_MAX];
@@ -200,11 +210,15 @@ int task_log_begin(struct hostd_task *t, const char *user, const char *operation
 
 	pthread_mutex_lock(&mutex);
 	if (!t->h->stopping && n_running < MAX_RUNNING)
-		t->record =
-			json_pack("{s:I, s:s, s:o*, s:s, s:s, s:I, s:o*}", "id", (json_int_t)last_id + 1, "operation",
-				  operation, "target", target ? js_utf8(target) : NULL, "user", user, "state",
-				  "running", "started", (json_int_t)clock_wall_s(), "details", json_deep_copy(details));
+		t->record = json_pack("{s:I, s:s, s:o*, s:s, s:s, s:I, s:o*}", "id",
+				      (json_int_t)activity_next_id(t->h, last_id), "operation", operation, "target",
+				      target ? js_utf8(target) : NULL, "user", t->actor.user, "state", "running",
+				      "started", (json_int_t)clock_wall_s(), "details", json_deep_copy(details));
 	if (t->record) {
+		js_str(t->record, "login", t->actor.login);
+		js_u64(t->record, "time_us", clock_wall_us());
+		if (t->parent)
+			js_u64(t->record, "parent", t->parent);
 		if (t->op && t->op->flags & VM_OP_PRIVATE)
 			js_bool(t->record, "private", true);
 		json_object_set_new(t->record, "summary", summary_of(t, target));
@@ -218,7 +232,7 @@ int task_log_begin(struct hostd_task *t, const char *user, const char *operation
 		return err_set(err, ERR_BUSY, "the host daemon is stopping or already runs %u tasks; try again",
 			       MAX_RUNNING);
 	vm_table_advance(t->h->env.vms);
-	vm_news_post(t->h->env.vms, VM_TOPIC_ACTIVITY);
+	announce(t);
 	if (vm_json_write(running_path(path, t->h, hostd_task_id(t)), saved, &problem))
 		log_warn("hostd", "%s", problem.msg);
 	return 0;
@@ -278,7 +292,7 @@ void task_log_end(struct hostd_task *t, int r, const struct err *err, json_t *de
 	}
 	n_running--;
 	pthread_mutex_unlock(&mutex);
-	vm_news_post(t->h->env.vms, VM_TOPIC_ACTIVITY);
+	announce(t);
 }
 
 bool hostd_task_report(void *task, const char *what, uint64_t done, uint64_t total, const char *unit)
@@ -300,7 +314,7 @@ bool hostd_task_report(void *task, const char *what, uint64_t done, uint64_t tot
 	go_on = !t->cancelled;
 	pthread_mutex_unlock(&mutex);
 	if (advanced)
-		vm_news_post(t->h->env.vms, VM_TOPIC_ACTIVITY);
+		announce(t);
 	return go_on;
 }
 
@@ -332,51 +346,63 @@ unsigned task_log_running(void)
 	return n;
 }
 
-static int op_list(struct vm_call *c)
-{
-	const uint64_t id = js_number(c->args, "id");
-	json_t *list = js_arr(c->result, "tasks"), *record;
-	size_t i;
-
-	pthread_mutex_lock(&mutex);
-	json_array_foreach(records, i, record)
-		if ((!id || js_number(record, "id") == id) &&
-		    (!js_flag(c->args, "running") || js_is(record, "state", "running")))
-			json_array_append_new(list, json_deep_copy(record));
-	pthread_mutex_unlock(&mutex);
-	return 0;
-}
-
-static int op_cancel(struct vm_call *c)
+bool task_log_cancel_id(uint64_t id)
 {
 	struct hostd_task *t;
 
 	pthread_mutex_lock(&mutex);
-	for (t = running; t && js_number(t->record, "id") != js_number(c->args, "id");)
+	for (t = running; t && js_number(t->record, "id") != id;)
 		t = t->next;
 	if (t) {
 		t->cancelled = true;
 		js_bool(t->record, "cancel_requested", true);
+		revision++;
 	}
 	pthread_mutex_unlock(&mutex);
-	return t ? 0 : err_set(c->err, ERR_NOT_FOUND, "no such task is running; see 'hv task list'");
+	return t != NULL;
 }
 
-static const struct vm_op operations[] = {
-	{ .name = "task.list",
-	  .summary = "list running and recent tasks",
-	  .args = VM_ARGS({ "id", VM_ARG_NUMBER, VM_ARG_OPERAND, "ID", NULL },
-			  { "running", VM_ARG_FLAG, 0, NULL, "only the running ones" }, VM_HOST_OPTION),
-	  .host = VM_HOST_NAMED,
-	  .flags = VM_OP_API | VM_OP_OPERATOR,
-	  .output = "tasks: ID=id STARTED (UTC)=started USER=user OPERATION=operation TARGET=target STATE=state "
-		    "%=percent ERROR=error.desc",
-	  .run = op_list },
-	{ .name = "task.cancel",
-	  .summary = "cancel a task",
-	  .args = VM_ARGS({ "id", VM_ARG_NUMBER, VM_ARG_MAIN, "ID", NULL }, VM_HOST_OPTION),
-	  .host = VM_HOST_NAMED,
-	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED | VM_OP_API,
-	  .run = op_cancel },
-};
-VM_REGISTER(operations)
+json_t *task_log_select(uint64_t id, bool only_running)
+{
+	json_t *list = json_array(), *record;
+	size_t i;
+
+	pthread_mutex_lock(&mutex);
+	json_array_foreach(records, i, record)
+		if ((!id || js_number(record, "id") == id) && (!only_running || js_is(record, "state", "running")))
+			json_array_append_new(list, json_deep_copy(record));
+	pthread_mutex_unlock(&mutex);
+	return list;
+}
+
+/* The cursor has the last ID, and those of the tasks that were running. */
+json_t *task_log_export(json_t *cursor)
+{
+	json_auto_t *were_running = json_incref(json_object_get(cursor, "running"));
+	json_t *list = json_array(), *still_running = js_obj(cursor, "running"), *record;
+	char id[PATH_MAX];
+	size_t i;
+
+	pthread_mutex_lock(&mutex);
+	json_array_foreach(records, i, record) {
+		path_format(id, "%llu", (unsigned long long)js_number(record, "id"));
+		if (js_number(record, "id") > js_number(cursor, "task") || js_flag(were_running, id))
+			json_array_append_new(list, json_deep_copy(record));
+		if (js_is(record, "state", "running"))
+			js_bool(still_running, id, true);
+	}
+	js_u64(cursor, "task", last_id);
+	pthread_mutex_unlock(&mutex);
+	return list;
+}
+
+void task_log_skip_past(const json_t *others)
+{
+	json_t *record;
+	size_t i;
+
+	pthread_mutex_lock(&mutex);
+	json_array_foreach(others, i, record)
+		last_id = max_u64(last_id, js_number(record, "id"));
+	pthread_mutex_unlock(&mutex);
+}

@@ -4,7 +4,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "hostd/private.h"
+#include "hostd/activity/activity.h"
 
 #define KEPT_LINES 2000u
 #define DEFAULT_LINES 200u
@@ -71,22 +71,30 @@ static int read_journal(unsigned lines, json_t **text, struct err *err)
 	return r;
 }
 
-static json_t *read_audit_log(const struct vm_env *env, unsigned lines)
+static json_t *read_audit_log(const struct vm_call *c, unsigned lines)
 {
-	char path[PATH_MAX];
-	json_auto_t *tail = read_tail(path_format(path, "%s/audit.log", env->state_dir), MAX_BYTES);
-	const char *start = json_string_value(tail) ?: "", *p = start + strlen(start);
+	json_auto_t *records = audit_log_list(c, lines);
+	json_t *record, *result;
+	char *text = NULL;
+	size_t size, i;
+	FILE *out = open_memstream(&text, &size);
 
-	for (unsigned seen = 0; p > start && (p[-1] != '\n' || seen++ < lines);)
-		p--;
-	return json_string(p);
+	if (!out)
+		return NULL;
+	json_array_foreach(records, i, record) {
+		json_dumpf(record, out, JSON_COMPACT);
+		fputc('\n', out);
+	}
+	result = fclose(out) ? NULL : json_string(text);
+	free(text);
+	return result;
 }
 
-int logs_read(const struct vm_env *env, const char *source, unsigned lines, json_t **text, struct err *err)
+int logs_read(const struct vm_call *c, const char *source, unsigned lines, json_t **text, struct err *err)
 {
 	if (strcmp(source, "system") == 0)
 		return read_journal(lines, text, err);
-	*text = strcmp(source, "audit") == 0 ? read_audit_log(env, lines) : read_daemon_log(lines);
+	*text = strcmp(source, "audit") == 0 ? read_audit_log(c, lines) : read_daemon_log(lines);
 	return 0;
 }
 
@@ -94,10 +102,9 @@ static int op_logs(struct vm_call *c)
 {
 	const uint64_t lines = json_object_get(c->args, "lines") ? js_number(c->args, "lines") : DEFAULT_LINES;
 	json_t *text = NULL;
-	const int r =
-		lines && lines <= KEPT_LINES
-			? logs_read(c->env, js_string(c->args, "source") ?: "daemon", (unsigned)lines, &text, c->err)
-			: err_set(c->err, ERR_RANGE, "the number of lines must be from 1 to %u", KEPT_LINES);
+	const int r = lines && lines <= KEPT_LINES
+			      ? logs_read(c, js_string(c->args, "source") ?: "daemon", (unsigned)lines, &text, c->err)
+			      : err_set(c->err, ERR_RANGE, "the number of lines must be from 1 to %u", KEPT_LINES);
 
 	json_object_set_new(c->result, "text", text);
 	return r;

@@ -1,0 +1,166 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Exchanges records with the other hosts, and merges them for a list. */
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/clock.h"
+#include "hostd/activity/activity.h"
+
+static _Atomic uint64_t imports; /* that brought something new */
+
+static bool identify(const struct vm_env *env, char name[HOST_NAME_MAX + 1], unsigned *slot)
+{
+	return env->cluster && env->cluster->identify(name, slot);
+}
+
+uint64_t activity_next_id(const struct hostd *h, uint64_t last)
+{
+	char name[HOST_NAME_MAX + 1];
+	uint64_t id = last + 1;
+	unsigned slot;
+
+	if (identify(&h->env, name, &slot))
+		while (id % VM_HOST_SLOTS != slot)
+			id++;
+	return id;
+}
+
+/* ---- lists ---- */
+
+bool activity_is_cluster_wide(const struct vm_call *c)
+{
+	char name[HOST_NAME_MAX + 1];
+
+	return !js_string(c->args, "host") && !js_flag(c->args, "local") && identify(c->env, name, &(unsigned){ 0 });
+}
+
+void activity_refresh(const struct vm_call *c, const char *host)
+{
+	if (activity_is_cluster_wide(c) && !js_flag(c->args, "cached"))
+		c->env->cluster->fetch_activity(host);
+}
+
+struct sorted_record {
+	uint64_t time_us;
+	size_t position;
+	json_t *record;
+};
+
+/* Records of release 0.2.0 have only seconds. */
+static uint64_t time_us_of(const json_t *record)
+{
+	const uint64_t seconds = js_number(record, "time") ?: js_number(record, "started");
+
+	return js_number(record, "time_us") ?: seconds * 1000000;
+}
+
+static int by_time(const void *first, const void *second)
+{
+	const struct sorted_record *a = first, *b = second;
+	int order;
+
+	if (a->time_us != b->time_us)
+		return a->time_us < b->time_us ? -1 : 1;
+	order = strcmp(js_string(a->record, "host") ?: "", js_string(b->record, "host") ?: "");
+	if (order)
+		return order;
+	return a->position < b->position ? -1 : 1;
+}
+
+static json_t *sort_by_time(json_t *records)
+{
+	const size_t n = json_array_size(records);
+	MEM_AUTO struct sorted_record *order = mem_calloc(n + 1, sizeof(*order));
+	json_t *sorted, *record;
+	size_t i;
+
+	if (!order)
+		return json_incref(records);
+	json_array_foreach(records, i, record)
+		order[i] = (struct sorted_record){ time_us_of(record), i, record };
+	qsort(order, n, sizeof(*order), by_time);
+	sorted = json_array();
+	for (i = 0; i < n; i++)
+		json_array_append(sorted, order[i].record);
+	return sorted;
+}
+
+json_t *activity_merge(const struct vm_call *c, enum activity_kind kind, json_t *own)
+{
+	char name[HOST_NAME_MAX + 1];
+	json_auto_t *all = NULL;
+	json_t *record;
+	size_t i;
+
+	if (!identify(c->env, name, &(unsigned){ 0 }))
+		return own;
+	json_array_foreach(own, i, record)
+		js_str(record, "host", name);
+	if (!activity_is_cluster_wide(c))
+		return own;
+	all = activity_copies(kind);
+	json_array_extend(all, own);
+	json_decref(own);
+	return sort_by_time(all);
+}
+
+/* ---- between hosts ---- */
+
+/* Differs for each start of the daemon. */
+static uint64_t series(void)
+{
+	static _Atomic uint64_t value;
+	uint64_t unset = 0;
+
+	atomic_compare_exchange_strong(&value, &unset, clock_wall_us());
+	return value;
+}
+
+uint64_t hostd_activity(void)
+{
+	return events_last_own_id() + task_log_last_id() + imports;
+}
+
+/* Commands without the daemon also write to the audit log. */
+json_t *hostd_activity_stamp(const struct hostd *h)
+{
+	char path[PATH_MAX];
+	const uint64_t audit = vm_file_stamp(path_format(path, "%s/" VM_AUDIT_FILE, h->env.state_dir));
+
+	return json_sprintf("%llx",
+			    (unsigned long long)(series() + task_log_revision() + events_last_own_id() + audit));
+}
+
+static int op_export(struct vm_call *c)
+{
+	json_t *given = json_object_get(c->args, "cursor"), *cursor = js_obj(c->result, "cursor");
+
+	if (js_number(given, "series") == series())
+		json_object_update(cursor, given);
+	js_u64(cursor, "series", series());
+	json_object_set_new(cursor, "stamp", hostd_activity_stamp(hostd_of(c)));
+	json_object_set_new(c->result, "tasks", task_log_export(cursor));
+	json_object_set_new(c->result, "events", events_export(cursor));
+	json_object_set_new(c->result, "audit", audit_log_export(c->env, cursor));
+	return 0;
+}
+
+void hostd_activity_import(struct hostd *h, const char *host, const json_t *reply)
+{
+	bool changed = events_import(h, host, json_object_get(reply, "events"));
+
+	task_log_skip_past(json_object_get(reply, "tasks"));
+	changed |= activity_store(h, ACTIVITY_TASKS, host, json_object_get(reply, "tasks"));
+	(void)activity_store(h, ACTIVITY_AUDIT, host, json_object_get(reply, "audit"));
+	if (!changed)
+		return;
+	imports++;
+	vm_table_advance(h->env.vms);
+	vm_news_post(h->env.vms, VM_TOPIC_ACTIVITY);
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "peer.activity", .args = VM_ARGS(VM_ARG("cursor", VM_ARG_OBJECT, 0)), .run = op_export },
+};
+VM_REGISTER(operations)

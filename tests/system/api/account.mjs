@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: LGPL-2.1-or-later
+// Run by api-account.sh.
+import assert from "node:assert/strict";
+import {
+  button,
+  choose,
+  dialog,
+  fill,
+  go,
+  hv,
+  logIn,
+  logOut,
+  page,
+  row,
+  see,
+  sh,
+  submit,
+  tab,
+  test,
+  until,
+  URL,
+} from "./browser-lib.mjs";
+
+const vm = (name) => hv("list").machines.find((machine) => machine.name === name);
+const codeAt = (secret, when) => sh(`oathtool --totp --base32 --now '${when}' ${secret}`).trim();
+
+function canLogIn(credentials) {
+  const body = JSON.stringify({ user: "anna", ...credentials });
+  return sh(`curl -sk -H 'Content-Type: application/json' -d '${body}' ${URL}api/session`).includes('"token"');
+}
+
+async function protectVms() {
+  await go("Cluster");
+  await button("Create cluster").click();
+  await submit("Create", { "This host's address": "192.0.2.1" });
+  await until(() => hv("cluster", "status").ha_default);
+  hv("cluster", "set", "--host-failures", "0");
+  await go("Overview");
+  await see("2 VMs without HA");
+  await see("2 without a backup");
+  await go("VMs");
+  await row("web").getByRole("checkbox").check();
+  await choose("More", "Protect with HA");
+  await submit("Protect with HA");
+  await until(() => vm("web").ha);
+  await go("Overview");
+  await see("1 VM without HA");
+}
+
+async function useFolders() {
+  await go("Folders");
+  await button("Add folder").click();
+  await submit("Save", { Path: "prod/<b>" });
+  await see("prod/<b>");
+  await go("VMs");
+  await row("web").getByRole("checkbox").check();
+  await choose("More", "Move to folder");
+  await submit("Move", { Folder: "prod/<b>" });
+  await until(() => vm("web").folder === "prod/<b>");
+  await go("Audit log");
+  await see("admin", row("prod/<b>"));
+
+  sh("hv user add anna --role operator --folders prod --password-file - <<<first-password");
+  await logOut();
+  await logIn("anna", "first-password");
+  await go("VMs");
+  await row("web").waitFor();
+  assert.equal(await row("secret").count(), 0);
+}
+
+async function changePassword() {
+  await button("My account", page).click();
+  await button("Change password").click();
+  await fill({ "Current password": "wrong", "New password": "second-password", Repeat: "second-password" });
+  await button("Change", dialog).click();
+  await dialog.getByRole("alert").waitFor();
+  await submit("Change", { "Current password": "first-password" });
+  assert(!canLogIn({ password: "first-password" }));
+  assert(canLogIn({ password: "second-password" }));
+}
+
+async function requireCodes() {
+  const password = "second-password";
+  await button("Turn on").click();
+  const secret = await dialog.locator("code").innerText();
+  await submit("Turn on", { "Current password": password, "One-time code": codeAt(secret, "now") });
+  await see("Each login needs a code");
+  await logOut();
+  assert(!canLogIn({ password }));
+  assert(!JSON.stringify([hv("audit"), hv("task", "list"), hv("user", "list")]).includes(secret));
+
+  const code = codeAt(secret, "30 seconds");
+  await logIn("anna", password);
+  await page.getByLabel("One-time code").fill(code);
+  await page.keyboard.press("Enter");
+  await logOut();
+  assert(!canLogIn({ password, code }), "a code works once");
+  hv("user", "disable-totp", "anna");
+  await until(() => canLogIn({ password }));
+}
+
+async function uploadCertificate() {
+  await logIn("admin", "secret");
+  await go("Host");
+  await tab("System");
+  await button("Upload certificate").click();
+  await submit("Upload", { Certificate: `${process.env.T}/site.pem`, "Private key": `${process.env.T}/site.key` });
+  await until(() =>
+    sh("openssl s_client -connect 127.0.0.1:8443 </dev/null 2>&1 || true").includes("site.example.org"),
+  );
+  await see("site.example.org");
+  assert(!JSON.stringify([hv("audit"), hv("task", "list")]).includes("PRIVATE KEY"));
+}
+
+await test(async () => {
+  await logIn("admin", "secret");
+  await protectVms();
+  await useFolders();
+  await changePassword();
+  await requireCodes();
+  await uploadCertificate();
+});
