@@ -41,10 +41,10 @@ static void check_resources(struct vm_call *c)
 
 	report_step(c, any_has(datastores, "state", "online"), "datastore", "add one with 'hv datastore add'",
 		    "this host has no datastore that is online");
-	report_step(
-		c, any_has(networks, "bridge", NULL), "VM network",
-		"create a bridge with 'hv host interface add', and name it with 'hv network add' or 'hv cluster network add'",
-		"no network connects VMs to a bridge");
+	report_step(c, any_has(networks, "bridge", NULL), "VM network",
+		    "create a bridge with 'hv host interface add', "
+		    "and name it with 'hv network add' or 'hv cluster network add'",
+		    "no network connects VMs to a bridge");
 }
 
 static void check_cluster(struct vm_call *c)

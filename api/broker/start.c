@@ -126,9 +126,9 @@ static int try_in_server(const char *path, struct err *err)
 	strcpy(trial->key, path);
 	strcpy(trial->empty_dir, server.empty_dir);
 	if (spawn_server(trial, err))
-		return err_set(
-			err, ERR_INVALID,
-			"the HTTPS server refuses this certificate; use SHA-256, and RSA with at least 2048 bits or ECDSA");
+		return err_set(err, ERR_INVALID,
+			       "the HTTPS server refuses this certificate; "
+			       "use SHA-256, and RSA with at least 2048 bits or ECDSA");
 	vm_end_unprivileged(&trial->conn, &trial->pid);
 	return 0;
 }

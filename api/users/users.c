@@ -401,8 +401,8 @@ static const struct vm_op operations[] = {
 	{ .name = "token.list",
 	  .summary = "list the API tokens",
 	  .flags = VM_OP_API | VM_OP_ADMIN,
-	  .output =
-		  "tokens: NAME=name ROLE=role CREATED (UTC)=created_time EXPIRES (UTC)=expiry_time VMS=vms FOLDERS=folders",
+	  .output = "tokens: NAME=name ROLE=role CREATED (UTC)=created_time "
+		    "EXPIRES (UTC)=expiry_time VMS=vms FOLDERS=folders",
 	  .run = op_list },
 };
 VM_REGISTER(operations)

@@ -94,8 +94,8 @@ static const struct vm_op operations[] = {
 	  .args = VM_ARGS({ "lines", VM_ARG_NUMBER, 0, "N", "number of records (default: 200)" }, ACTIVITY_ARGS),
 	  .flags = VM_OP_API | VM_OP_ADMIN,
 	  .host = VM_HOST_NAMED,
-	  .output =
-		  "records: TIME (UTC)=time HOST=host USER=user FROM=address ACTION=action TARGET=target OUTCOME=outcome",
+	  .output = "records: TIME (UTC)=time HOST=host USER=user FROM=address "
+		    "ACTION=action TARGET=target OUTCOME=outcome",
 	  .run = op_list },
 };
 VM_REGISTER(operations)

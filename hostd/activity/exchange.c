@@ -127,9 +127,9 @@ json_t *hostd_activity_stamp(const struct hostd *h)
 {
 	char path[PATH_MAX];
 	const uint64_t audit = vm_file_stamp(path_format(path, "%s/" VM_AUDIT_FILE, h->env.state_dir));
+	const unsigned long long stamp = series() + task_log_revision() + events_last_own_id() + audit;
 
-	return json_sprintf("%llx",
-			    (unsigned long long)(series() + task_log_revision() + events_last_own_id() + audit));
+	return json_sprintf("%llx", stamp);
 }
 
 static int op_export(struct vm_call *c)

@@ -53,6 +53,8 @@ for setup in "5 lio=1" "6 lio=0"; do
 		exec {fd}<>"$A/vm$n/open"
 		files+=("$fd")
 	done
+	# After a join, a host reads the heartbeat region once: at the next df, or else within 10 seconds.
+	df "$A"
 	array_await is_quiet true
 	is_quiet look_around || fail "another host's commands make the idle host poll"
 

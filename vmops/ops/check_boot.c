@@ -40,8 +40,8 @@ void vm_check_boot_adapter(struct vm_call *c, const struct hv_machine *m, enum v
 			   "%s will not boot: lsilogic is another chip here (53C895A), for which it has no boot driver",
 			   m->guest_os);
 	else
-		vm_finding(
-			c, VM_VERDICT_WARNING, "boot", remedy,
-			"lsilogic is another chip here (53C895A), so Linux boots only with sym53c8xx in its initramfs%s",
-			is_guest(m, WITH_DRIVER) ? ", which is the default in Debian and Ubuntu" : "");
+		vm_finding(c, VM_VERDICT_WARNING, "boot", remedy,
+			   "lsilogic is another chip here (53C895A), "
+			   "so Linux boots only with sym53c8xx in its initramfs%s",
+			   is_guest(m, WITH_DRIVER) ? ", which is the default in Debian and Ubuntu" : "");
 }

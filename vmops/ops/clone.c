@@ -300,10 +300,10 @@ static int read_disk_option(struct copy *k, const struct hv_machine *m, const ch
 		return err_set(k->c->err, ERR_NOT_FOUND, "the VM has no disk %s", node);
 	if (json_unpack(option, "{s?s, s?s!}", "datastore", &datastore, "format", &format) ||
 	    strchr(datastore ?: "", '/') || fnmatch("@(thin|?(eager)zeroedthick)", format, FNM_EXTMATCH))
-		return err_set(
-			k->c->err, ERR_INVALID,
-			"%s takes the name of a \"datastore\", and the \"format\" thin, zeroedthick or eagerzeroedthick",
-			node);
+		return err_set(k->c->err, ERR_INVALID,
+			       "%s takes the name of a \"datastore\", "
+			       "and the \"format\" thin, zeroedthick or eagerzeroedthick",
+			       node);
 	if (k->kind == LINKED && strcmp(format, "thin") != 0)
 		return err_set(k->c->err, ERR_INVALID, "the disks of a linked clone cannot be thick");
 	return datastore ? add_disk_directory(k, node, datastore) : 0;

@@ -54,10 +54,10 @@ int vm_folder_parse(const char *given, char path[PATH_MAX], struct err *err)
 		const size_t len = strcspn(name, "/");
 
 		if (depth > MAX_DEPTH || !is_valid_name(name, len))
-			return err_set(
-				err, ERR_INVALID,
-				"\"%.200s\" is not a valid folder; use up to %u names of up to %u bytes, such as prod/web",
-				given, MAX_DEPTH, MAX_NAME);
+			return err_set(err, ERR_INVALID,
+				       "\"%.200s\" is not a valid folder; "
+				       "use up to %u names of up to %u bytes, such as prod/web",
+				       given, MAX_DEPTH, MAX_NAME);
 		sprintf(path + strlen(path), "%s%.*s", *path ? "/" : "", (int)len, name);
 		name += len + strspn(name + len, "/");
 	}

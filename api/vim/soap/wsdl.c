@@ -97,9 +97,11 @@ static void put_elements(FILE *out, const struct operation *op)
 	fputs(end, out);
 }
 
-static void put_schema(FILE *out)
+static void put_schema(struct client *client, FILE *out)
 {
-	json_auto_t *content = vim_get_content(NULL, NULL);
+	json_auto_t *cache = json_object();
+	struct vim_call v = { .client = client, .cache = cache };
+	json_auto_t *content = vim_get_content(&v, NULL);
 
 	fputs("<types><xsd:schema targetNamespace='urn:vim25' elementFormDefault='qualified'>\n"
 	      "<xsd:complexType name='" MOREF "'><xsd:simpleContent><xsd:extension base='xsd:string'>"
@@ -153,7 +155,7 @@ int vim_serve_wsdl(struct request *q)
 	      " xmlns:vim25='urn:vim25' xmlns:soap='http://schemas.xmlsoap.org/wsdl/soap/'\n"
 	      " xmlns:xsd='http://www.w3.org/2001/XMLSchema'>\n",
 	      out);
-	put_schema(out);
+	put_schema(q->client, out);
 	put_operations(out);
 	fputs("<service name='VimService'><port name='VimPort' binding='vim25:VimBinding'>"
 	      "<soap:address location='https://localhost/sdk'/></port></service>\n</definitions>\n",

@@ -110,14 +110,16 @@ twice()
 	shows SUCCESS module "$@"
 }
 
-shows '"ansible_product_name"' module vmware_host_facts ''
+shows '"ansible_product_name"' module vmware_host_facts "${API_MODE:+esxi_hostname=$(hostname)}"
 shows '"vm_tools_install_status"' module vmware_guest_tools_info name=web
 twice vmware_guest_boot_manager 'name=deployed boot_order=cdrom,disk boot_delay=2000'
 twice vmware_vswitch "esxi_hostname=$(hostname) switch=vSwitch7"
 twice vmware_portgroup "hosts=$(hostname) switch=vSwitch7 portgroup=seven"
-shows CHANGED module vmware_local_user_manager \
-	'local_user_name=ansible local_user_password=long-enough local_user_description=robot'
-shows '"description": "robot"' module vmware_local_user_info ''
+if [ -z "${API_MODE:-}" ]; then # these modules refuse a vCenter
+	shows CHANGED module vmware_local_user_manager \
+		'local_user_name=ansible local_user_password=long-enough local_user_description=robot'
+	shows '"description": "robot"' module vmware_local_user_info ''
+fi
 shows debian11_64Guest module vmware_vm_config_option "esxi_hostname=$(hostname) get_guest_os_ids=true"
 shows CHANGED module vmware_guest_sendkey 'name=web keys_send=ENTER'
 # The module's report on the finished VM needs a newer pyvmomi than Debian's.

@@ -15,12 +15,12 @@ POWER_METHODS = {"PowerOnVM_Task", "PowerOffVM_Task", "ResetVM_Task", "ShutdownG
 POWER_OPERATIONS = {"start", "stop", "reset", "reboot", "resume", "status", "list", "watch", "task.list"}
 # Not taken from the product, so that a wrong flag of an operation fails the test.
 READ_ONLY_OPERATIONS = set("""
-    alarm.list alarm.rule.list alarm.target.list backup.disks backup.job.list backup.limits.show backup.list
+    alarm.list alarm.rule.list alarm.target.list api.status backup.disks backup.job.list backup.limits.show backup.list
     backup.offsite.list backup.site.list backup.status backup.target.list check cluster.status counters.list
     datastore.heartbeats datastore.list datastore.locks disk.changes disk.info drs.plan drs.rule.list events file.list
-    ha.status history host.autostart.status host.certificate host.counters.list host.interface.list host.status
-    host.system.status list metrics network.list network.options.list snapshot.list status task.list top update.status
-    watch
+    folder.list ha.status history host.autostart.status host.certificate host.counters.list host.interface.list
+    host.status host.system.status list metrics network.list network.options.list snapshot.list status task.list top
+    update.status watch
 """.split())
 OPERATOR_OPERATIONS = POWER_OPERATIONS | {"history", "log", "pause", "suspend"}
 COLLECTOR = ("PropertyCollector", "ha-property-collector")
@@ -115,6 +115,10 @@ class Roles(unittest.TestCase):
             with self.subTest(search[0]):
                 self.assertIn(HIDDEN, references(must(soap(ROLES["read-only"], *search))))
                 self.assert_hidden(soap(ROLES["power"], *search))
+
+    def test_descriptions_need_no_role(self) -> None:
+        for name in ("vimService.wsdl", "vimServiceVersions.xml"):
+            self.assertIn(b"urn:vim25", must(request("GET", "/sdk/" + name, {})).body)
 
     def test_operations(self) -> None:
         """An unknown argument is refused after the role check, so nothing runs."""

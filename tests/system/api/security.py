@@ -19,7 +19,7 @@ SRC, MNT, T = (Path(os.environ[name]) for name in ("SRC", "MNT", "T"))
 UPGRADE = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13",
            "Sec-WebSocket-Key": "AAAAAAAAAAAAAAAAAAAAAA=="}
 PUBLIC = {("GET", "/"), ("GET", "/ui*"), ("POST", "/api/session"), ("GET", "/sdk/vimServiceVersions.xml"),
-          ("GET", "/sdk/vimService.wsdl"), ("POST", "/sdk*")}
+          ("GET", "/sdk/vimService.wsdl"), ("POST", "/sdk*"), ("POST", "/pbm*")}
 QUERIES = r"check|.*(status|list)|metrics|events|top|datastore\.(heartbeats|locks)|disk\.(info|changes)|drs\.plan"
 QUERIES = rf"(?!(user|token|storage|import)\.list)({QUERIES}|history|watch|host\.certificate)"
 QUERIES += r"|backup\.(disks|limits\.show)"
@@ -27,7 +27,7 @@ OPERATORS = {"start", "stop", "reset", "reboot", "pause", "resume", "suspend", "
              "watch", "task.list"}
 SOAP_QUERIES = ".*(Retrieve|Property|Filter|Updates|View)|Log|Session|Current|Fetch|Find|Search|Query|Refresh|Reload"
 SOAP_QUERIES += "|.*(Collector|Events|Descriptor)|AcquireClone|CloneSession|Browse|ValidateHost|CreateImportSpec"
-SOAP_QUERIES += "|HttpNfcLease(Progress|GetManifest)"
+SOAP_QUERIES += "|HttpNfcLease(Progress|GetManifest)|PbmQuery|(Does|Get)CustomizationSpec"
 
 
 def wait_for(condition: Callable[[], object]) -> None:
@@ -166,6 +166,9 @@ class Access(Case):
     def test_routes(self) -> None:
         routes = re.findall(r'\{ "([A-Z]+)", "(/.*?)"', (SRC / "api/http/routes.c").read_text())
         self.assertGreater(len(routes), 10)
+        self.expect(404, request("GET", "/rest/com/vmware/cis/session", self.admin))
+        self.expect(200, call(self.admin, "api.set", mode="vcenter"))
+        self.addCleanup(call, self.admin, "api.set", mode="esxi")
         for method, pattern in set(routes) - PUBLIC:
             for who in ({}, {"Authorization": "Bearer " + "0" * 32}):
                 with self.subTest(pattern):
@@ -199,7 +202,7 @@ class Access(Case):
                 if not re.match(SOAP_QUERIES, name):
                     self.expect(500, soap(viewer, name, "VirtualMachine", "1"), "NoPermission")
         self.assertEqual(re.findall(r'"(\w+)", "\w+", ANONYMOUS', (SRC / "api/vim/methods.c").read_text()),
-                         ["RetrieveServiceContent", "Login", "CloneSession"])
+                         ["RetrieveServiceContent", "Login", "CloneSession", "PbmRetrieveServiceContent"])
 
     def test_websockets(self) -> None:
         for url in ("/api/screen?vm=web", "/api/serial?vm=web"):

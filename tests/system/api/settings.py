@@ -26,6 +26,7 @@ MEMBERS = [
     ("numCoresPerSocket", [2, 1], "hardware.numCoresPerSocket"),
     ("memoryMB", [64], "hardware.memoryMB"),
     ("tools.toolsUpgradePolicy", ["upgradeAtPowerCycle", "manual"]),
+    ("latencySensitivity.level", ["high", "normal"]),
     ("firmware", ["efi"]),
     ("bootOptions.efiSecureBootEnabled", [True, False]),
     ("firmware", ["bios"]),
@@ -38,11 +39,10 @@ MEMBERS = [
 ] + [(name, [True, False, True]) for name in """memoryHotAddEnabled cpuHotAddEnabled memoryReservationLockedToMax
     nestedHVEnabled changeTrackingEnabled tools.afterPowerOn tools.afterResume tools.beforeGuestStandby
     tools.beforeGuestShutdown tools.beforeGuestReboot tools.syncTimeWithHost flags.enableLogging flags.diskUuidEnabled
-    bootOptions.bootRetryEnabled""".split()]
+    bootOptions.bootRetryEnabled cpuHotRemoveEnabled""".split()]
 # The only value that is accepted, and one that is refused.
 FIXED = [
-    ("cpuHotRemoveEnabled", False, True), ("swapPlacement", "inherit", "hostLocal"), ("vPMCEnabled", False, True),
-    ("latencySensitivity.level", "normal", "high"),
+    ("swapPlacement", "inherit", "hostLocal"), ("vPMCEnabled", False, True),
     ("flags.virtualMmuUsage", "automatic", "off"), ("flags.virtualExecUsage", "hvAuto", "hvOff"),
     ("bootOptions.enterBIOSSetup", False, True), ("bootOptions.networkBootProtocol", "ipv4", "ipv6"),
 ]

@@ -13,6 +13,7 @@ import (
 	"github.com/vmware/govmomi/find"
 	"github.com/vmware/govmomi/object"
 	"github.com/vmware/govmomi/pbm"
+	pbmmethods "github.com/vmware/govmomi/pbm/methods"
 	pbmtypes "github.com/vmware/govmomi/pbm/types"
 	"github.com/vmware/govmomi/property"
 	"github.com/vmware/govmomi/vapi/rest"
@@ -27,7 +28,8 @@ func checkServices(user *url.Userinfo, vm *object.VirtualMachine) {
 	equal(client.ServiceContent.About.Name, "VMware vCenter Server")
 	policies := must(pbm.NewClient(ctx, client.Client))
 	entity := pbmtypes.PbmServerObjectRef{ObjectType: "virtualMachine", Key: vm.Reference().Value}
-	equal(len(must(policies.QueryAssociatedProfile(ctx, entity))), 0)
+	query := pbmtypes.PbmQueryAssociatedProfile{This: policies.ServiceContent.ProfileManager, Entity: entity}
+	equal(len(must(pbmmethods.PbmQueryAssociatedProfile(ctx, policies, &query)).Returnval), 0)
 
 	session := rest.NewClient(client.Client)
 	check(session.Login(ctx, user))

@@ -131,7 +131,7 @@ class Operations(unittest.TestCase):
                           [select(vim.VirtualMachine, "colour")])
         self.assertRaises(vim.fault.InvalidPowerState, done, web.PowerOff())
         self.assertRaises(vim.fault.InvalidLogin, content.sessionManager.Login, "admin", "wrong")
-        self.assertRaises(vmodl.fault.NotSupported, create, "refused", cpuHotRemoveEnabled=True)
+        self.assertRaises(vmodl.fault.NotSupported, create, "refused", vPMCEnabled=True)
         self.assertRaises(vmodl.MethodFault, create, "refused", firmware="other")
         self.assertFalse((MNT / "refused").exists())
 
@@ -152,11 +152,9 @@ class Operations(unittest.TestCase):
         disk = disk_of(vm)
         disk.capacityInKB *= 2
         done(vm.Reconfigure(vim.vm.ConfigSpec(deviceChange=[Device.VirtualDeviceSpec(operation="edit", device=disk)])))
-        backing = Device.VirtualDisk.FlatVer2BackingInfo()
+        backing = Device.VirtualDisk.FlatVer2BackingInfo(thinProvisioned=True)
         locator = vim.vm.RelocateSpec.DiskLocator(diskId=disk.key, datastore=vm.datastore[0], diskBackingInfo=backing)
         spec = vim.vm.CloneSpec(location=vim.vm.RelocateSpec(disk=[locator]))
-        self.assertRaises(vmodl.fault.NotSupported, done, vm.Clone(folder, "copy", spec))
-        backing.thinProvisioned = True
         clone = done(vm.Clone(folder, "copy", spec))
         self.assertEqual([f.size for f in clone.layoutEx.file[:2]],
                          [(MNT / "copy" / name).stat().st_size for name in ("copy.vmx", "copy.vmdk")])

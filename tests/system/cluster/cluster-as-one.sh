@@ -4,6 +4,7 @@
 # Every host shows the same folders, tasks, events and audit log.  Also the default for HA, and overcommitment.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/lib.sh"
+lab_require /lib/systemd/systemd-journald
 
 prepare_host()
 {
@@ -17,7 +18,19 @@ agree()
 	diff <(on 1 hv "${@:2}" --json | jq -S "$1") <(on 2 hv "${@:2}" --json | jq -S "$1")
 }
 
+# This journal is in the host's own /run, and takes nothing from the kernel.
+start_journal()
+{
+	on "$1" sh -ec 'mkdir -p /run/systemd/journal /run/systemd/journald.conf.d
+		printf "[Journal]\nStorage=volatile\nReadKMsg=no\nAudit=\n" >/run/systemd/journald.conf.d/lab.conf
+		printf "%032d\n" 1 >/run/machine-id
+		mount --bind /run/machine-id /etc/machine-id
+		setsid -f /lib/systemd/systemd-journald' </dev/null >>"$LAB/host$1.log" 2>&1
+	await on "$1" test -S /run/systemd/journal/socket
+}
+
 lab_cluster 2
+start_journal 2
 on 1 hv cluster set --host-failures 0
 
 step "only new VMs get the default for HA"
@@ -70,6 +83,7 @@ await agree .records audit
 expect 2 '[.tasks[] | select(.operation == "start")] | length == 2' task list
 expect 2 '[.records[] | select(.action == "start" and .outcome == "ok" and .user).host] == ["host1", "host1"]' audit
 expect 1 'tostring | test("long-enough") | not' audit
+await on 2 sh -c 'journalctl --directory /run/log/journal -t lunette-audit | grep folder.rename'
 
 step "the records of a dead host remain, also after a restart"
 power_off 2

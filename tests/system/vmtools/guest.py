@@ -92,6 +92,7 @@ class Service(Channel):
         self.expect("reset", "OK ATR toolbox")
         self.expect("Capabilities_Register")
         self.expect("Set_Option toolScripts.beforePowerOff 1")
+        self.expect("Set_Option time.synchronize.tools.startup 1")
 
     def expect(self, wanted, result="OK "):
         while (command := until(self.receive)) != wanted:
