@@ -28,13 +28,13 @@ DEPS_DEB=(build-essential debhelper lintian)
 # shellcheck disable=SC2034
 DEPS_APPLIANCE=(mmdebstrap squashfs-tools rauc grub-pc-bin grub-efi-amd64-bin mtools fdisk e2fsprogs openssl)
 DEPS_RUN+=(openssl procps)
-DEPS_CHECK+=(chromium python3-pyvmomi strace)
+DEPS_CHECK+=(chromium python3-pyvmomi strace systemd dbus)
 DEPS_CHECK+=(ewf-tools gddrescue ntfs-3g)
 DEPS_CHECK+=(git zlib1g-dev nettle-dev)
 DEPS_CHECK+=(libmount-dev) # for build-release
 DEPS_CHECK+=(restic rclone openssh-client python3-aiosmtpd)
 # shellcheck disable=SC2034
-DEPS_FULL=(curl virt-v2v guestfish libguestfs-xfs dbus cifs-utils nfs-kernel-server samba
+DEPS_FULL=(curl virt-v2v guestfish libguestfs-xfs cifs-utils nfs-kernel-server samba
 	openssh-server prometheus-alertmanager gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static)
 # Node.js from another source includes npm, and conflicts with Debian's package.
 command -v npm >/dev/null || DEPS_BUILD+=(npm)

@@ -17,6 +17,8 @@ export T=$LAB no_proxy='*'
 prepare_host()
 {
 	name_initiator "$1"
+	# Chromium aborts its requests when an interface gains an address, as the tap device of a new NIC would.
+	on "$1" sysctl -qe net.ipv6.conf.default.disable_ipv6=1
 	on "$1" sh -c 'mkdir -p /vmfs && mount -t tmpfs vmfs /vmfs && mkdir /vmfs/volumes'
 	on "$1" mount --bind "$LAB/nas" /srv
 }

@@ -76,7 +76,7 @@ async function survey(label, vm) {
       "Log",
     ),
   ];
-  for (const path of paths) {
+  for (const path of [...paths, "folders", "audit", "account"]) {
     await page.goto(`${URL}#/${path}`);
     await page.waitForTimeout(200);
     await until(async () => !(await page.getByText("Loading…").count()));

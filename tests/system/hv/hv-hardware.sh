@@ -102,6 +102,6 @@ mformat -i esp.img ::
 mmd -i esp.img ::EFI ::EFI/some-long-vendor
 mcopy -i esp.img /usr/lib/grub/x86_64-efi/monolithic/grubx64.efi ::EFI/some-long-vendor/
 vdisk convert esp.img esp.vmdk
-vmx firmware=efi vtpm.present=TRUE scsi0.virtualDev=lsisas1068 scsi0:0=blank.vmdk scsi0:1=esp.vmdk
+vmx firmware=efi vtpm.present=TRUE scsi0.virtualDev=lsilogic scsi0:0=blank.vmdk scsi0:1=esp.vmdk
 boots 'grub>' 'scsi0:1 is attached to SATA' 'variable store' 'new TPM'
 [ -s vm.efivars ] && [ -s vm.tpm ] || fail "the firmware state was not saved"
