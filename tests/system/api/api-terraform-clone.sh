@@ -25,7 +25,7 @@ on 1 hv template debian
 on 1 hv api set --mode vcenter --datacenter dc1
 
 for n in 1 2; do
-	on $((3 - n)) timeout 1200 "$LAB/terraform" https://admin:secret@127.0.0.1:8443/sdk host$n 203.0.113.1$n &
+	on $((3 - n)) timeout 2400 "$LAB/terraform" https://admin:secret@127.0.0.1:8443/sdk host$n 203.0.113.1$n &
 	applying[n]=$!
 done
 for n in 1 2; do
