@@ -63,6 +63,12 @@ on 2 hv backup run nightly
 expect 1 '[.vms[] | select(.time).name] | sort == ["copy", "new"]' backup status
 refused 2 'VM "new" uses it' folder remove live/web
 
+step "a VM keeps its folder through a rename and a restore"
+on 1 hv rename new newer
+on 2 hv rename newer new
+on 2 hv backup restore "$(on 2 hv backup list new | awk 'NR == 2 { print $1 }')" --replace
+expect 1 '.machines[] | select(.name == "new") | .folder == "live/web" and .ha' list
+
 step "a new VM with an old name is in no folder"
 on 1 hv delete copy
 tiny_vm copy idle
