@@ -253,6 +253,8 @@ void hv_machine_log_warnings(const struct hv_machine *m);
 struct hv_drive *hv_machine_drive(const struct hv_machine *m, const char *node);
 /* Adds the .vmx keys that store @layout to the object @settings. */
 void hv_layout_save(const struct hv_layout *layout, json_t *settings);
+/* If a change gives the boot disk another model of adapter, adds the boot ROM of that model to the layout. */
+void hv_layout_follow_adapter(const struct hv_machine *before, struct hv_machine *after, json_t *settings);
 /* Completes the layout for a power-on.  A VM that has none yet gets the one that is closest to ESXi's. */
 void hv_layout_choose(struct hv_machine *m);
 /* The first slot from @first on that has the device @id, or is free if @id is empty.  0: there is none. */

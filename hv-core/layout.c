@@ -49,14 +49,21 @@ void model_layout(const struct model *x)
 	}
 }
 
-void hv_layout_save(const struct hv_layout *l, json_t *settings)
+static void save_features(const struct hv_layout *l, json_t *settings)
 {
-	char key[KEY_MAX], list[64] = "";
+	char list[64] = "";
 
 	for (unsigned i = 0; i < ARRAY_LEN(features); i++)
 		if (l->features >> i & 1)
 			strcat(strcat(list, *list ? "," : ""), features[i]);
 	json_object_set_new(settings, KEY_FEATURES, *list ? json_string(list) : json_null());
+}
+
+void hv_layout_save(const struct hv_layout *l, json_t *settings)
+{
+	char key[KEY_MAX];
+
+	save_features(l, settings);
 	json_object_set_new(settings, "lunette.machineType", json_string(l->machine_type));
 	json_object_set_new(settings, "lunette.bootDisk", json_string(l->boot_disk));
 	if (l->order == HV_ORDER_ARRIVING)
@@ -111,6 +118,21 @@ static unsigned first_features(const struct hv_machine *m)
 		if (can_use_rom(m, &hv_boot_roms[i]))
 			chosen |= hv_boot_roms[i].feature;
 	return chosen & ~m->layout.withheld;
+}
+
+void hv_layout_follow_adapter(const struct hv_machine *before, struct hv_machine *after, json_t *settings)
+{
+	struct hv_layout *l = &after->layout;
+	const struct hv_drive *d = hv_machine_drive(after, l->boot_disk);
+
+	if (!*l->machine_type || !d || d->bus != HV_BUS_SCSI || before->adapter[d->ctrl] == after->adapter[d->ctrl])
+		return;
+	for (const struct hv_boot_rom *rom = hv_boot_roms; rom < hv_boot_roms + HV_BOOT_ROMS; rom++) {
+		if (rom->adapter != after->adapter[d->ctrl] || !can_use_rom(after, rom))
+			continue;
+		l->features |= rom->feature & ~l->withheld;
+		save_features(l, settings);
+	}
 }
 
 unsigned hv_layout_find(const struct hv_layout *l, const char *id, unsigned first)
