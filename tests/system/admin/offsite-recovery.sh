@@ -10,6 +10,57 @@ disk_of()
 	echo "$(dirname "$(field "$1" .vmx)")"/*-flat.vmdk
 }
 
+read_repository()
+{
+	restic --quiet --no-cache --no-lock --repo "$T/remote/site" --password-file "$T/password" "$@"
+}
+
+# locate_blob N: the pack and the offset of the Nth blob of a large piece.  restic packs the blobs in no fixed order.
+locate_blob()
+{
+	local blob id
+
+	for id in $(read_repository list blobs | sed -n 's/^tree //p'); do
+		read_repository cat blob "$id"
+	done >"$T/trees"
+	blob=$(jq -rs "[.[].nodes[]? | select(.size > 8388608)][0].content[$1]" "$T/trees")
+	for id in $(read_repository list index); do
+		read_repository cat index "$id"
+	done | jq -r --arg blob "$blob" '.packs[] | "\(.id) \(.blobs[] | select(.id == $blob).offset)"'
+}
+
+# damage_blob N: sets PACK, and keeps its contents in $T/pack.
+damage_blob()
+{
+	local id offset
+
+	read -r id offset < <(locate_blob "$1")
+	PACK=$T/remote/site/data/${id:0:2}/$id
+	cp "$PACK" "$T/pack"
+	echo damage | dd of="$PACK" seek="$((offset + 100))B" conv=notrunc status=none
+}
+
+# salvage NAME MIB: restores the damaged copy.  Only the listed ranges may be wrong, and they have at most that size.
+salvage()
+{
+	local backup bytes offset lost=0
+
+	refused 1 'only what was readable' hv backup offsite fetch vault "$T/$1" --salvage
+	hv backup target add "$1" "$T/$1"
+	backup=nightly@$1/$(basename "$T/$1"/nightly/db-*)/2
+	refused 1 'damaged|checksum' hv backup restore "$backup" --name whole --dir ds
+	expect .damaged backup restore "$backup" --name "db #$1" --dir ds --salvage
+	jq -r '.warnings[] | scan("([0-9]+) bytes at ([0-9]+)") | @tsv' "$T/result" >"$T/lost"
+	cp "$(disk_of "db #$1")" "$T/patched.img"
+	while read -r bytes offset; do
+		dd if="$T/db.img" of="$T/patched.img" bs=1M skip="${offset}B" seek="${offset}B" count="${bytes}B" \
+			conv=notrunc status=none
+		lost=$((lost + bytes))
+	done <"$T/lost"
+	cmp "$T/patched.img" "$T/db.img" || fail "a wrong range is not listed"
+	[ $lost -le $(($2 << 20)) ] || fail "$lost bytes are lost, but at most $2 MiB may be"
+}
+
 serve_rest 8000
 start_site 32
 add_quick_repository vault
@@ -27,29 +78,18 @@ refused 1 'allow-older' sh -c 'hv backup site recover older --no-secrets >&2'
 hv backup site recover older --no-secrets --allow-older
 cmp "$(disk_of db)" "$T/older.img"
 
-echo "== one pack is damaged"
-pack=$(find "$T/remote/site/data" -type f -size +8M | sed -n 1p)
-cp "$pack" "$T/pack"
-echo damage | dd of="$pack" bs=1M seek=4 conv=notrunc status=none
-refused 1 "$(basename "$pack" | cut -c-8)" hv backup offsite verify vault --read 100
+echo "== the index of a piece is damaged, which costs its region of 16 MiB"
+damage_blob 0
+salvage index 16
+cp "$T/pack" "$PACK"
+
+echo "== its data is damaged, which costs a blob of at most 8 MiB"
+damage_blob 1
+refused 1 "$(basename "$PACK" | cut -c-8)" hv backup offsite verify vault --read 100
 refused 1 'salvage takes what is readable' hv backup offsite fetch vault "$T/resumed"
-refused 1 'only what was readable' hv backup offsite fetch vault "$T/salvaged" --salvage
-hv backup target add salvaged "$T/salvaged"
-backup=nightly@salvaged/$(basename "$T"/salvaged/nightly/db-*)/2
-refused 1 'damaged|checksum' hv backup restore "$backup" --name whole --dir ds
-expect .damaged backup restore "$backup" --name 'db #2' --dir ds --salvage
-jq -r '.warnings[] | scan("([0-9]+) bytes at ([0-9]+)") | @tsv' "$T/result" >"$T/lost"
-cp "$(disk_of 'db #2')" "$T/patched.img"
-lost=0
-while read -r bytes offset; do
-	dd if="$T/db.img" of="$T/patched.img" bs=1M skip="${offset}B" seek="${offset}B" count="${bytes}B" \
-		conv=notrunc status=none
-	lost=$((lost + bytes))
-done <"$T/lost"
-cmp "$T/patched.img" "$T/db.img" || fail "a wrong range is not listed"
-[ $lost -le $((10 << 20)) ] || fail "$lost bytes are lost, but a blob of restic has at most 8 MiB"
+salvage data 10
 
 echo "== the failed download continues after the repair"
-cp "$T/pack" "$pack"
+cp "$T/pack" "$PACK"
 hv backup offsite fetch vault "$T/resumed"
 holds "$T/resumed" 2 "$T/db.img"
