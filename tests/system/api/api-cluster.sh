@@ -1,12 +1,12 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # Tier: full
-# A cluster through the vSphere API: its hosts, VMotion and maintenance mode.
+# A cluster through the vSphere API: its hosts, VMotion and maintenance mode.  Also one-time codes on two hosts.
 GOVC=$("$(dirname "$0")/../../../scripts/build-govc") || exit 77
 # shellcheck source=scripts/cluster-lab.sh
 . "$(dirname "$0")/../../../scripts/cluster-lab.sh"
 
-lab_require
+lab_require curl oathtool
 echo "admin:admin:$(openssl passwd -6 secret)" >"$LAB/users"
 LAB_OPTIONS=(--users "$LAB/users")
 lab_cluster 2
@@ -55,3 +55,20 @@ govc host.maintenance.enter host2
 runs_on host1
 govc host.info -host host2 | grep 'Maintenance Mode'
 govc host.maintenance.exit host2
+
+# post HOST PATH JSON
+post()
+{
+	on "$1" curl -fsSk --noproxy '*' ${TOKEN:+--oauth2-bearer "$TOKEN"} --json "$3" "https://127.0.0.1:8443/api/$2"
+}
+
+echo "a one-time code works on only one host"
+TOKEN=$(post 1 session '{"user": "admin", "password": "secret"}' | jq -r .token)
+secret=$(post 1 account/totp-secret '{}' | jq -r .secret)
+code=$(oathtool --totp --base32 "$secret")
+post 1 account/enable-totp "{\"password\": \"secret\", \"secret\": \"$secret\", \"code\": \"$code\"}"
+TOKEN=
+code=$(oathtool --totp --base32 --now '30 seconds' "$secret")
+login="{\"user\": \"admin\", \"password\": \"secret\", \"code\": \"$code\"}"
+post 2 session "$login"
+! post 1 session "$login" || fail "the code was accepted twice"

@@ -42,11 +42,18 @@ await shows 1 '.state == "off"' status far
 
 step "another host deletes a VM that its own host could not publish"
 await on 1 hv cluster move ds2
+on 3 hv folder add prod
+on 3 hv folder put prod web
 unplug 3 san
 await shows 3 'any(.datastores[]; .name == "ds2" and .state != "online")' datastore list
 on 3 hv create unpublished -d ds -m 16 --register
 on 1 hv delete --yes /run/ds/unpublished/unpublished.vmx
 expect 3 'all(.machines[]; .registered != "unpublished")' list
+
+step "that host still lists the folders, but cannot change them"
+refused 3 'datastore' folder rename prod live
+refused 3 'datastore' folder put prod cd
+for n in 1 3; do expect $n '[.folders[] | [.name, .vms]] == [["prod", ["web"]]]' folder list; done
 plug 3 san
 await shows 3 'all(.datastores[]; .state == "online")' datastore list
 await on 1 hv cluster move ds

@@ -23,6 +23,7 @@ settings()
 	on 1 hv alarm target list --json | jq -S '.targets | map({name, address})'
 	on 1 hv backup job list --json | jq -S '.jobs | map({name, vms, schedule, keep_monthly, offsite, enabled})'
 	on 1 hv list --json | jq -S '.machines | map({name, uid}) | sort'
+	on 1 hv folder list --json | jq -S .folders
 	on 1 hv status web --json | jq -S .ha
 	on 1 hv cluster status --json | jq -S '{name, drs_threshold}'
 }
@@ -47,7 +48,9 @@ tiny_vm db idle
 guest_create scsi
 on 1 hv cluster network add 'VM Network' --bridge br0
 on 1 hv cluster set --drs-threshold 35
-on 1 hv user add olga --role operator --vms web --password-file "$LAB/olga.txt"
+on 1 hv folder add prod/data
+on 1 hv folder put prod/data db
+on 1 hv user add olga --role operator --vms web --folders prod --password-file "$LAB/olga.txt"
 on 1 hv token create robot >/dev/null
 on 1 hv alarm target add hook http://192.0.2.254:8080/
 on 1 hv drs rule add apart anti-affinity web db --soft
