@@ -65,17 +65,17 @@ static int place_on(struct model *m, const char *host, struct err *err)
 static int choose(struct model *m, const json_t *requirements, struct err *err)
 {
 	const int chosen = string_index(m->hosts, js_string(requirements, "chosen_host"));
-	const char *home = js_string(requirements, "home");
+	const char *asked = js_string(requirements, "home");
 	const uint64_t compatible = m->in.vms[0].compatible, preferred = m->vms[0].preferred;
-	const int index = string_index(m->hosts, home);
-	const uint64_t at_home =
+	const int index = string_index(m->hosts, asked);
+	const uint64_t manual =
 		index >= 0 && js_is(config_part(m->member, "settings"), "drs", "manual") ? 1ull << index : 0;
 
-	if (!compatible && home)
-		return place_on(m, home, err);
+	if (!compatible && asked)
+		return place_on(m, asked, err);
 	if (chosen >= 0 && plans_on(m, preferred & 1ull << chosen))
 		return 0;
-	return plans_on(m, preferred & at_home) || plans_on(m, preferred) || plans_on(m, compatible & at_home) ||
+	return plans_on(m, preferred & manual) || plans_on(m, preferred) || plans_on(m, compatible & manual) ||
 			       plans_on(m, compatible)
 		       ? 0
 		       : refuse(m, err);

@@ -33,6 +33,7 @@ static void put_home(const json_t *member, const char *vmx, json_t *requirements
 	const char *uid = js_string(json_object_get(vms, vm_name_of_vmx(vms, vmx)), "uid");
 	CODEC_AUTO struct vm_place place = { 0 };
 
+	/* Released hosts call the host that was asked "home", so the VM's home host needs another key. */
 	js_str(requirements, "home", js_string(member, "host"));
 	if (vm_settings_get(cluster_state.env, &vm_place_section, uid, &place) && place.home)
 		js_str(requirements, "chosen_host", place.home);

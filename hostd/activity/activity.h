@@ -23,6 +23,7 @@ enum activity_kind { ACTIVITY_TASKS, ACTIVITY_EVENTS, ACTIVITY_AUDIT, ACTIVITY_K
 /* ---- copies.c ---- */
 
 void activity_load(const struct hostd *h);
+uint64_t activity_time_us(const json_t *record);
 bool activity_has_copy(enum activity_kind kind, const char *host, const json_t *record);
 /* Adds or replaces @records, which must not be changed afterwards.  Tasks include all that are running.  Returns
  * whether anything is new. */

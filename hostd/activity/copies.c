@@ -26,14 +26,21 @@ static char *file_path(char path[PATH_MAX], const struct hostd *h, const char *n
 	return path_format(path, "%s/activity/%s%s", h->env.state_dir, name, suffix);
 }
 
+/* Records of release 0.2.0 have only seconds. */
+uint64_t activity_time_us(const json_t *record)
+{
+	const uint64_t seconds = js_number(record, "time") ?: js_number(record, "started");
+
+	return js_number(record, "time_us") ?: seconds * 1000000;
+}
+
 /* A host that is reinstalled uses its IDs again.  An audit record has none. */
 static char *key_of(const json_t *record, char key[PATH_MAX])
 {
-	const unsigned long long id = js_number(record, "id"), us = js_number(record, "time_us");
-	const unsigned long long seconds = js_number(record, "time") ?: js_number(record, "started");
+	const unsigned long long id = js_number(record, "id"), us = activity_time_us(record);
 	char *text = id ? NULL : json_dumps(record, JSON_COMPACT | JSON_SORT_KEYS);
 
-	path_format(key, "%llx %llx", text ? (unsigned long long)vm_path_hash(text) : id, us ?: seconds);
+	path_format(key, "%llx %llx", text ? (unsigned long long)vm_path_hash(text) : id, us);
 	free(text);
 	return key;
 }

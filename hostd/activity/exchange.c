@@ -47,14 +47,6 @@ struct sorted_record {
 	json_t *record;
 };
 
-/* Records of release 0.2.0 have only seconds. */
-static uint64_t time_us_of(const json_t *record)
-{
-	const uint64_t seconds = js_number(record, "time") ?: js_number(record, "started");
-
-	return js_number(record, "time_us") ?: seconds * 1000000;
-}
-
 static int by_time(const void *first, const void *second)
 {
 	const struct sorted_record *a = first, *b = second;
@@ -78,7 +70,7 @@ static json_t *sort_by_time(json_t *records)
 	if (!order)
 		return json_incref(records);
 	json_array_foreach(records, i, record)
-		order[i] = (struct sorted_record){ time_us_of(record), i, record };
+		order[i] = (struct sorted_record){ activity_time_us(record), i, record };
 	qsort(order, n, sizeof(*order), by_time);
 	sorted = json_array();
 	for (i = 0; i < n; i++)
