@@ -99,6 +99,24 @@ static void forget_first_departure(struct vim_filters *all, struct vim_filter *f
 	f->departures--;
 }
 
+static struct value *find_value(const struct item *item, const char *path)
+{
+	for (size_t i = 0; i < item->n; i++)
+		if (str_equal(json_string_value(item->values[i].path), path))
+			return &item->values[i];
+	return NULL;
+}
+
+/* Terraform looks for a routable address only in an update of guest.net, but a guest can report its route later. */
+static void repeat_addresses_with_routes(struct item *item)
+{
+	const struct value *routes = find_value(item, "guest.ipStack");
+	struct value *addresses = find_value(item, "guest.net");
+
+	if (routes && addresses)
+		addresses->version = max_u64(addresses->version, routes->version);
+}
+
 /* An object always has the same paths, in the same order. */
 static bool store_values(struct vim_filters *all, struct item *item, json_t *properties)
 {
@@ -127,6 +145,7 @@ static bool store_values(struct vim_filters *all, struct item *item, json_t *pro
 		value->path = value->path ?: json_string(path);
 		value++;
 	}
+	repeat_addresses_with_routes(item);
 	return true;
 }
 

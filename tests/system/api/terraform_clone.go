@@ -77,7 +77,7 @@ func watchCustomization(vm *object.VirtualMachine, done chan<- bool) {
 		}))
 }
 
-// As the provider does, this looks at each change once, so the route must be reported before the address.
+// As the provider does, this looks at each change once, so an update of the address must follow that of the route.
 func awaitRoutableAddress(vm *object.VirtualMachine) (address string) {
 	var router net.IP
 	examine := func(changes []types.PropertyChange) bool {

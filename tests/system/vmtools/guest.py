@@ -62,7 +62,7 @@ class Channel:
         return result.cx >> 16, result.bx
 
     def send(self, text):
-        data = text.encode()
+        data = text if isinstance(text, bytes) else text.encode()
         assert self.step(SEND_SIZE, len(data))[0] == DONE
         for at in range(0, len(data), 4):
             assert self.step(SEND_DATA, int.from_bytes(data[at:at + 4], "little"))[0] == DONE
