@@ -51,7 +51,7 @@ shows 'any(.checks[]; .topic == "VMware Tools" and .status == "ok")' check debia
 step "the bulk port carries a reply of several pages"
 hv create bulk --dir /run/ds --system-image /run/ds/bulk.img --memory 16 --register
 hv set bulk "guestinfo.long=$(seq -s , 2000)"
-hv start bulk --accel kvm --qemu /boot/qemu
+hv start bulk --accel kvm
 await console_has "1 $(seq -s , 2000)"
 hv stop --hard bulk
 
