@@ -56,18 +56,17 @@ runs_on host1
 govc host.info -host host2 | grep 'Maintenance Mode'
 govc host.maintenance.exit host2
 
-# post HOST PATH JSON
+# post HOST PATH JSON [TOKEN]
 post()
 {
-	on "$1" curl -fsSk --noproxy '*' ${TOKEN:+--oauth2-bearer "$TOKEN"} --json "$3" "https://127.0.0.1:8443/api/$2"
+	on "$1" curl -fsSk --noproxy '*' ${4:+--oauth2-bearer "$4"} --json "$3" "https://127.0.0.1:8443/api/$2"
 }
 
 echo "a one-time code works on only one host"
-TOKEN=$(post 1 session '{"user": "admin", "password": "secret"}' | jq -r .token)
-secret=$(post 1 account/totp-secret '{}' | jq -r .secret)
+token=$(post 1 session '{"user": "admin", "password": "secret"}' | jq -r .token)
+secret=$(post 1 account/totp-secret '{}' "$token" | jq -r .secret)
 code=$(oathtool --totp --base32 "$secret")
-post 1 account/enable-totp "{\"password\": \"secret\", \"secret\": \"$secret\", \"code\": \"$code\"}"
-TOKEN=
+post 1 account/enable-totp "{\"password\": \"secret\", \"secret\": \"$secret\", \"code\": \"$code\"}" "$token"
 code=$(oathtool --totp --base32 --now '30 seconds' "$secret")
 login="{\"user\": \"admin\", \"password\": \"secret\", \"code\": \"$code\"}"
 post 2 session "$login"
