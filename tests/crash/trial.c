@@ -187,9 +187,25 @@ static bool can_step(const struct trial *t, const struct shadow *s, unsigned k)
 	return true;
 }
 
-/* What is left when each of two hosts has lost what it did from a step on: @end of the one that did the even
+/* The first operation that a host has lost. */
+struct position {
+	unsigned step;
+	uint64_t file; /* ST_MANY and ST_UNMANY have an operation for each file, and a commit can follow any of them */
+};
+
+static void next_position(const struct trial *t, unsigned host, struct position *p)
+{
+	const struct step *s = &t->sc->steps[p->step];
+	const bool divisible = (p->step & 1) == host && (s->kind == ST_MANY || s->kind == ST_UNMANY);
+
+	p->file++;
+	if (!divisible || p->file >= s->len)
+		*p = (struct position){ .step = p->step + 1 };
+}
+
+/* What is left when each of two hosts has lost what it did from a position on: @end of the one that did the even
  * steps, and of the other.  -1: a step that is left needs one that is not. */
-static int mixed_state(const struct trial *t, const unsigned end[2], struct shadow *s)
+static int mixed_state(const struct trial *t, const struct position end[2], struct shadow *s)
 {
 	struct script_state sh = { .shadow = s };
 	struct err err;
@@ -199,8 +215,14 @@ static int mixed_state(const struct trial *t, const unsigned end[2], struct shad
 	for (unsigned k = 0; !rc && t->sc->setup[k].kind; k++)
 		rc = step_do(&sh, &t->sc->setup[k], 10000 + k, &err);
 	for (unsigned k = 0; !rc && k < t->started; k++) {
-		if (k < end[k & 1])
-			rc = can_step(t, s, k) ? step_do(&sh, &t->sc->steps[k], k, &err) : -1;
+		const struct position *lost = &end[k & 1];
+		const bool partial = k == lost->step && lost->file;
+		struct step step = t->sc->steps[k];
+
+		if (partial)
+			step.len = lost->file;
+		if (k < lost->step || partial)
+			rc = can_step(t, s, k) ? step_do(&sh, &step, k, &err) : -1;
 		s->next_id = t->state[k + 1].next_id;   /* the same objects as in all states */
 	}
 	script_drop_held(&sh, false);
@@ -210,11 +232,12 @@ static int mixed_state(const struct trial *t, const unsigned end[2], struct shad
 /* What two hosts did to different objects gets durable in any order. */
 static bool compare_mixed(struct trial *t, struct vmfs_fs *fs)
 {
+	const struct position first = { .step = t->durable };
 	char why[CMP_WHY];
-	unsigned end[2];
+	struct position end[2];
 
-	for (end[0] = t->durable; end[0] <= t->started; end[0]++)
-		for (end[1] = t->durable; end[1] <= t->started; end[1]++) {
+	for (end[0] = first; end[0].step <= t->started; next_position(t, 0, &end[0]))
+		for (end[1] = first; end[1].step <= t->started; next_position(t, 1, &end[1])) {
 			shadow_fini(&t->mixed);
 			if (!mixed_state(t, end, &t->mixed) &&
 			    !shadow_compare_root(&t->mixed, fs, compare_content, t, why))
