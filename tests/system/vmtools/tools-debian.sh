@@ -118,6 +118,8 @@ is_on_time || fail "the guest's clock is behind"
 prints 'vmware-rpctool "info-get guestinfo.ready"; : >/hooks; sync' yes
 
 step "HA restarts it when it hangs"
+# Linux keeps the chipset's watchdog running.  Since QEMU 8.0, that would reset the guest before HA does.
+prints "echo V >/dev/\$(ls /sys/bus/platform/drivers/iTCO_wdt/iTCO*/watchdog) && echo stopped" stopped
 on 1 hv cluster set --host-failures 0
 on 1 hv ha enable debian --agent-timeout 30
 expect 1 '.vms[0].problem == null' ha status
