@@ -245,3 +245,10 @@ make_rdm()
 	printf '%b' "$(printf '\\x%02x' $(($3 & 255)) $(($3 >> 8 & 255)) $(($3 >> 16 & 255)) $(($3 >> 24)))" |
 		dd of="$1" bs=1 seek=$((at + 0x14)) conv=notrunc status=none
 }
+
+# free_now PATH...: deletes files and directories.  With rm alone, their blocks may be freed after it has returned.
+free_now()
+{
+	find "$@" -type f -exec truncate -s 0 {} +
+	rm -r "$@"
+}

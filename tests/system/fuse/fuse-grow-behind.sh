@@ -26,7 +26,7 @@ for version in 5 6; do
 	status 0 "$VMFS" grow --control-dir "$T/ctl-a" "$T/visible/first" --extent "$T/hidden/second"
 	cp "$T/data" "$A/new"
 	cp "$T/data" "$A/doomed"
-	rm "$A/spare"
+	free_now "$A/spare"
 	sync "$A/new" "$A"
 
 	status 1 cat "$B/new"

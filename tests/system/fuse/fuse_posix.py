@@ -11,6 +11,7 @@ import stat
 import random
 import sys
 import threading
+import time
 import traceback
 
 libc = ctypes.CDLL(None, use_errno=True)
@@ -48,6 +49,25 @@ def renameat2(a, b, flags):
     if libc.renameat2(-100, os.fsencode(a), -100, os.fsencode(b), flags):
         e = ctypes.get_errno()
         raise OSError(e, os.strerror(e))
+
+
+def await_free(d, blocks, files=0):
+    """A deleted file is freed when the kernel forgets it, which can be after unlink() has returned."""
+    deadline = time.monotonic() + 30
+    while (v := os.statvfs(d)).f_bavail < blocks or v.f_ffree < files:
+        assert time.monotonic() < deadline, (blocks, files, v)
+        time.sleep(0.01)
+
+
+def test_statfs(d):
+    """This must run first, so that no file of another test is freed between the two counts."""
+    v = os.statvfs(d)
+    assert v.f_bsize == MIB and v.f_namemax == 127
+    put(d + "/f", b"x" * (4 * MIB))
+    w = os.statvfs(d)
+    assert v.f_bavail - w.f_bavail == 4 and v.f_ffree - w.f_ffree == 1
+    os.unlink(d + "/f")
+    await_free(d, v.f_bavail, v.f_ffree)
 
 
 def test_shared_mmap(d):
@@ -307,17 +327,9 @@ def small_no_space(d):
     os.close(fd)
     assert os.stat(d + "/fill").st_size == n * MIB
     os.unlink(d + "/fill")
-    os.sync()
+    await_free(d, free - 1)
     put(d + "/after", b"x" * MIB)
     assert os.statvfs(d).f_bavail >= free - 2, (free, os.statvfs(d).f_bavail)
-
-
-def test_statfs(d):
-    v = os.statvfs(d)
-    assert v.f_bsize == MIB and v.f_namemax == 127
-    put(d + "/f", b"x" * (4 * MIB))
-    w = os.statvfs(d)
-    assert v.f_bavail - w.f_bavail == 4 and v.f_ffree - w.f_ffree == 1
 
 
 def test_times_and_owner(d):

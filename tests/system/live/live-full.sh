@@ -75,7 +75,7 @@ kill -TERM "$PID"
 wait "$PID" || { cat "$T/load"; fail "the client"; }
 equal "$(jq .failed "$T/load")" 0 "requests that failed"
 "$VMFS" unexport "$IMG" "$SOCK"
-rm -r "$MNT/vm" "$MNT/fill"
+free_now "$MNT/vm" "$MNT/fill"
 
 echo "a disk in use that is no machine's"
 "$VDISK" create "$MNT/c.vmdk" 32M --format thin >/dev/null
@@ -88,10 +88,10 @@ status 1 "$VMFS" disk "$IMG" consolidate /c-000001.vmdk
 grep -q '4 MB are free; nothing was changed' "$T/err" || fail "consolidate: $(<"$T/err")"
 same "$T/c.vmdk" "$MNT/c.vmdk"
 equal "$(du -m "$MNT/c-flat.vmdk" | cut -f 1)" 0 "MB of the parent"
-rm "$MNT/fill"
+free_now "$MNT/fill"
 "$VMFS" disk "$IMG" consolidate /c-000001.vmdk
 "$VMFS" unexport "$IMG" "$SOCK"
-rm "$MNT"/c*.vmdk
+free_now "$MNT"/c*.vmdk
 
 echo "off: refused while a block is missing, done when it is there"
 machine 64M
@@ -116,7 +116,7 @@ equal "$(top)" a.vmdk "its disk"
 holds "$T/now" "$MNT/vm/a.vmdk"
 
 echo "a deletion that was interrupted, and that there is no room for any more: others are reverted to"
-rm "$MNT/fill"
+free_now "$MNT/fill"
 "$HV" snapshot create "$VMX" >/dev/null
 for i in 30 31 32 33 34 35; do
 	noise 4096 | dd of="$T/now" bs=4096 seek=$((i * 256 + 3)) conv=notrunc status=none
@@ -134,7 +134,7 @@ echo 'ddb.incompleteWithout = "a-000001.vmdk"' >>"$MNT/vm/a.vmdk"
 holds "$T/now" "$MNT/vm/$(top)"
 equal "$("$HV" snapshot list --json "$VMX" | jq -c '[[.snapshots[].id], .needs_consolidation]')" "[[$second],true]" "snapshots"
 status 1 "$HV" snapshot delete-all "$VMX"
-rm "$MNT/fill"
+free_now "$MNT/fill"
 "$HV" snapshot delete-all "$VMX"
 holds "$T/now" "$MNT/vm/a.vmdk"
 
