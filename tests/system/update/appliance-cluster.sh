@@ -105,7 +105,11 @@ guest_counts 2 B
 step "a rolling update"
 on 1 "hv update baseline --bundle $DS/2.raucb; hv update remediate --no-wait"
 # Each query takes CPU time from the update.  A pause in the appliance keeps the SSH connection open.
-await succeeds_on 2 'sleep 15; hv update status | grep -E "^Remediation: *(idle|failed)"'
+for n in 1 2; do
+	await succeeds_on 2 "sleep 15; hv update status --json |
+		jq -e '.state == \"failed\" or ([.run[] | select(.phase == \"done\")] | length) >= $n'"
+done
+await succeeds_on 2 'hv update status | grep -E "^Remediation: *(idle|failed)"'
 box hv update status
 equal "$(box hv update status --json | jq -c '[.state, .run[].phase, .hosts[].system]')" \
 	'["idle","done","done","2","2"]'
