@@ -202,7 +202,9 @@ static void *presence_thread(void *arg)
 	char name[PATH_MAX];
 	struct err err;
 
-	for (unsigned round = 0, failures = 0;; round++, usleep(cluster_state.is_current ? PRESENCE_US : ELECTION_US)) {
+	for (unsigned round = 0, failures = 0;; round++) {
+		const uint64_t pause_us = cluster_state.is_current ? PRESENCE_US : ELECTION_US;
+		const uint64_t request = config_reload_next_request(round ? pause_us * 1000 : 0);
 		CODEC_AUTO struct vm_host_settings state = vm_host_settings(cluster_state.env);
 		json_auto_t *member = member_at(dir), *reports = reports_live();
 		const bool cut_off = json_object_size(reports) * 2 <= json_object_size(config_part(member, "hosts"));
@@ -213,8 +215,9 @@ static void *presence_thread(void *arg)
 			break;
 		keep_lock(member, path_format(name, "host-%s", js_string(member, "host") ?: ""), false, &k);
 		find_beating_hosts(member, thorough);
-		if (thorough || !k.daemon)
+		if (thorough || !k.daemon || request || config_may_be_stale())
 			r = config_reload(&err);
+		config_reload_answer(request);
 		if (!r && (thorough || state.json != published))
 			r = inventory_publish(&err);
 		shared_set(&published, json_incref(state.json));

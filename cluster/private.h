@@ -83,6 +83,13 @@ int config_edit(struct vm_call *c, bool quorum, int (*edit)(struct vm_call *c, j
 json_t *config_current(void);
 int config_edit_settings(struct vm_call *c, vm_settings_editor *edit, void *ctx);
 int config_reload(struct err *err);
+/* Can a live host have changed the configuration without telling this one?  This costs no I/O. */
+bool config_may_be_stale(void);
+/* If so, waits briefly for the presence thread to reload it.  Returns false if this host's copy may still be old. */
+bool config_reload_if_stale(void);
+/* For that thread: returns the number of the latest unanswered request, or 0 if none arrives in time. */
+uint64_t config_reload_next_request(uint64_t timeout_ns);
+void config_reload_answer(uint64_t request);
 /* Adopts the configuration of a host that has a later one. */
 void config_catch_up(void);
 

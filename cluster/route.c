@@ -152,8 +152,8 @@ static int remote_screenshot(const char *host, const json_t *args, json_t **resu
 	return 0;
 }
 
-int route_receive(const struct vm_env *env, const struct vm_op *op, const json_t *args, const struct progress *progress,
-		  json_t **result, struct err *err)
+static int run_here(const struct vm_env *env, const struct vm_op *op, const json_t *args,
+		    const struct progress *progress, json_t **result, struct err *err)
 {
 	json_auto_t *member = shared_get(&cluster_state.member), *out = NULL;
 	const int r = (op->host == VM_HOST_PLACED ? placement_start : vm_op_run)(env, op, args, progress, &out, err);
@@ -163,6 +163,32 @@ int route_receive(const struct vm_env *env, const struct vm_op *op, const json_t
 	if (!r && result)
 		*result = json_incref(out);
 	return r;
+}
+
+/* With an old inventory, a change could take a new VM for the deleted one that had its path. */
+static int refresh_inventory(const struct vm_op *op, const json_t *args, struct err *err)
+{
+	const char *vm = js_string(args, "vm");
+	const bool uses_inventory = vm || op->flags & (VM_OP_API | VM_OP_INVENTORY);
+	json_auto_t *config = NULL;
+
+	if (!(op->flags & VM_OP_CHANGES) || !uses_inventory || config_reload_if_stale())
+		return 0;
+	config = config_current();
+	if (op != vm_op_named("delete") || !vm_name_of_uid(json_object_get(config, "vms"), vm))
+		return 0;
+	return err_set(err, ERR_GONE,
+		       "cannot delete %s: another host may have replaced that VM, and the cluster's datastore does not "
+		       "answer; try again, or give the VM's name",
+		       vm);
+}
+
+int route_receive(const struct vm_env *env, const struct vm_op *op, const json_t *args, const struct progress *progress,
+		  json_t **result, struct err *err)
+{
+	const int r = refresh_inventory(op, args, err);
+
+	return r ? r : run_here(env, op, args, progress, result, err);
 }
 
 /* Release 0.1.0 knows no IDs. */
@@ -184,7 +210,7 @@ static int run_at(const char *host, const struct vm_op *op, const json_t *args, 
 	int r;
 
 	if (!host || is_local_host(host))
-		return route_receive(cluster_state.env, op, args, progress, result, err);
+		return run_here(cluster_state.env, op, args, progress, result, err);
 	sent = with_name(args);
 	if (op == vm_op_named("screenshot"))
 		return remote_screenshot(host, sent, result, err);
@@ -221,10 +247,14 @@ static int explain_missing_file(const json_t *args, struct err *err)
 int route_operation(const struct vm_env *env, const struct vm_op *op, const json_t *args,
 		    const struct progress *progress, json_t **result, struct err *err)
 {
-	json_auto_t *host = find_host(op, args, false), *out = NULL;
-	int r = run_at(json_string_value(host), op, args, progress, &out, err);
+	json_auto_t *host = NULL, *out = NULL;
+	int r = refresh_inventory(op, args, err);
 
 	(void)env;
+	if (r)
+		return r;
+	host = find_host(op, args, false);
+	r = run_at(json_string_value(host), op, args, progress, &out, err);
 	for (unsigned attempt = 1; attempt < MAX_ATTEMPTS && may_be_elsewhere(op, r, out); attempt++) {
 		json_auto_t *now = find_host(op, args, true);
 

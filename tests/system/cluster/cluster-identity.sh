@@ -61,6 +61,29 @@ create 1 own "$LAB"
 for vm in db own; do answers 403 1 olga status $vm; done
 answers 404 2 olga status own
 
+step "a VM that is re-created across a partition is not taken for the deleted one"
+create 1 twin ds
+on 1 hv backup job add twins "$LAB/nas" --all --schedule manual
+unplug 2 mgmt
+for here in 1 2 1 2; do
+	there=$((3 - here))
+	deleted=$(uid_of $here twin)
+	on $here hv delete -y twin
+	create $here twin ds
+	refused $there "$deleted" delete -y "$deleted"
+	on $here hv delete -y twin
+	create $here twin ds
+	expect $there ".backups[0].uid == \"$(uid_of $here twin)\"" backup run twins twin
+done
+daemon=$(on 2 hv datastore list --json | jq '.datastores[] | select(.name == "ds").pid')
+on 2 kill -STOP "$daemon"
+refused 2 'another host may have replaced that VM' delete -y "$far"
+on 2 kill -CONT "$daemon"
+plug 2 mgmt
+lab_settle
+on 1 hv delete -y twin
+on 1 hv backup job remove twins
+
 step "a VM on the other host's own datastore"
 on 1 hv backup job add job "$LAB/nas" --all --schedule manual
 expect 1 '.backups | length == 4' backup run job
