@@ -13,6 +13,7 @@
 #define EXIT_GRACE_MS 2000   /* to remove its lock */
 #define ACTIVE_BYTES 16384u  /* more than an idle restic reads and writes */
 #define ACTIVE_CPU_SHARE 10u /* a tenth of a CPU */
+#define OPEN_ATTEMPTS 3u
 #define LOCK_RETRY_S 5u
 #define LOCK_RENEWAL_S 360u /* restic replaces the file of a lock every 5 minutes */
 #define LOCK_PATIENCE_S 400u
@@ -25,74 +26,6 @@ struct child {
 	uint64_t io_bytes; /* when it was last active */
 	uint64_t cpu_ns;   /* with that of the view, at the last tick */
 };
-
-/* ---- supervision ---- */
-
-static uint64_t cpu_time_ns(pid_t pid)
-{
-	struct timespec t = { 0 };
-	clockid_t clock;
-
-	if (!clock_getcpuclockid(pid, &clock))
-		(void)clock_gettime(clock, &t);
-	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
-}
-
-static bool is_active(struct child *child)
-{
-	const uint64_t cpu_before = child->cpu_ns;
-	uint64_t in = 0, out = 0;
-	char path[PATH_MAX], text[256];
-
-	read_text(path_format(path, "/proc/%d/io", (int)child->pid), text, sizeof(text));
-	(void)sscanf(text, "rchar: %" SCNu64 " wchar: %" SCNu64, &in, &out);
-	child->cpu_ns = cpu_time_ns(child->pid) + cpu_time_ns(getpid());
-	if (in + out < child->io_bytes + ACTIVE_BYTES)
-		return child->cpu_ns > cpu_before + TICK_MS * 1000000ull / ACTIVE_CPU_SHARE;
-	child->io_bytes = in + out;
-	return true;
-}
-
-/* Returns 0 when restic has ended by itself. */
-static int watch(struct offsite *o, const struct offsite_command *command, struct child *child)
-{
-	const struct offsite_view *view = command->view;
-	uint64_t idle_ms = 0;
-
-	while (!fd_wait(child->pidfd, TICK_MS)) {
-		idle_ms = is_active(child) ? 0 : idle_ms + TICK_MS;
-		if (view && view->failed) {
-			*o->c->err = view->failure;
-			return -view->failure.errnum;
-		}
-		if (!progress_report(o->c->progress, command->phase, view ? view->read_bytes : child->io_bytes,
-				     view ? view->new_bytes : 0, "bytes"))
-			return err_set(o->c->err, ERR_INTERRUPTED, "cancelled");
-		if (idle_ms / 1000 >= o->timeout_s)
-			return err_set(o->c->err, ERR_UNKNOWN_OUTCOME,
-				       "the off-site repository \"%s\" has not responded for %" PRIu64
-				       " seconds; check its server and the network",
-				       o->name, o->timeout_s);
-	}
-	return 0;
-}
-
-static int supervise(struct offsite *o, const struct offsite_command *command, pid_t pid, int *status)
-{
-	FD_AUTO int pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
-	struct child child = { .pid = pid, .pidfd = pidfd };
-	const int r = pidfd < 0 ? err_sys(o->c->err, errno, "cannot watch restic") : watch(o, command, &child);
-
-	if (r) {
-		kill(pid, SIGINT);
-		(void)fd_wait(pidfd, EXIT_GRACE_MS);
-	}
-	kill(-pid, SIGKILL);
-	if (r && command->view)
-		offsite_view_release(command->view);
-	*status = proc_wait(pid);
-	return r;
-}
 
 /* ---- errors ---- */
 
@@ -137,6 +70,13 @@ static const char *quote(const struct offsite *o, char *text)
 	return len ? text + len - min_u64(len, QUOTED_BYTES) : "restic was killed; check the host's memory";
 }
 
+static int cannot_open(const struct offsite *o, char *text)
+{
+	return err_set(o->c->err, ERR_GONE,
+		       "cannot open the off-site repository \"%s\": %s; check its URL, credentials and server", o->name,
+		       quote(o, text));
+}
+
 static int explain(const struct offsite *o, const struct offsite_command *command, char *text)
 {
 	struct err *err = o->c->err;
@@ -152,9 +92,7 @@ static int explain(const struct offsite *o, const struct offsite_command *comman
 			       (int)strcspn(holder, "\n"), holder);
 	if (strstr(text, "unable to open config") || strstr(text, "unable to open repo") ||
 	    strstr(text, "create repository at") || strstr(text, "unable to create lock"))
-		return err_set(err, ERR_GONE,
-			       "cannot open the off-site repository \"%s\": %s; check its URL, credentials and server",
-			       o->name, quote(o, text));
+		return cannot_open(o, text);
 	return err_set(err, ERR_CHILD, "restic %s has failed on the off-site repository \"%s\": %s",
 		       json_string_value(json_array_get(command->args, 0)), o->name, quote(o, text));
 }
@@ -176,6 +114,92 @@ bool offsite_restic_said(const struct offsite *o, const char *text)
 bool offsite_is_fatal(int r)
 {
 	return r == -EINTR || r == -ETIMEDOUT || r == -ENODEV || r == -EACCES || r == -ENOSPC;
+}
+
+/* ---- supervision ---- */
+
+static uint64_t cpu_time_ns(pid_t pid)
+{
+	struct timespec t = { 0 };
+	clockid_t clock;
+
+	if (!clock_getcpuclockid(pid, &clock))
+		(void)clock_gettime(clock, &t);
+	return (uint64_t)t.tv_sec * NS_PER_S + (uint64_t)t.tv_nsec;
+}
+
+static bool is_active(struct child *child)
+{
+	const uint64_t cpu_before = child->cpu_ns;
+	uint64_t in = 0, out = 0;
+	char path[PATH_MAX], text[256];
+
+	read_text(path_format(path, "/proc/%d/io", (int)child->pid), text, sizeof(text));
+	(void)sscanf(text, "rchar: %" SCNu64 " wchar: %" SCNu64, &in, &out);
+	child->cpu_ns = cpu_time_ns(child->pid) + cpu_time_ns(getpid());
+	if (in + out < child->io_bytes + ACTIVE_BYTES)
+		return child->cpu_ns > cpu_before + TICK_MS * 1000000ull / ACTIVE_CPU_SHARE;
+	child->io_bytes = in + out;
+	return true;
+}
+
+/* restic 0.18 keeps trying to open the repository for many minutes, even with a wrong address or certificate. */
+static int check_open_attempts(const struct offsite *o)
+{
+	MEM_AUTO char *text = offsite_restic_errors(o);
+	char *at = text;
+
+	for (unsigned i = 0; at && i < OPEN_ATTEMPTS; i++) {
+		at = strstr(at, "Stat(<config/>) returned error, retrying");
+		if (at)
+			at = strstr(at, ": ");
+	}
+	return at ? cannot_open(o, at + strlen(": ")) : 0;
+}
+
+/* Returns 0 when restic has ended by itself. */
+static int watch(struct offsite *o, const struct offsite_command *command, struct child *child)
+{
+	const struct offsite_view *view = command->view;
+	uint64_t idle_ms = 0;
+
+	while (!fd_wait(child->pidfd, TICK_MS)) {
+		const int r = check_open_attempts(o);
+
+		if (r)
+			return r;
+		idle_ms = is_active(child) ? 0 : idle_ms + TICK_MS;
+		if (view && view->failed) {
+			*o->c->err = view->failure;
+			return -view->failure.errnum;
+		}
+		if (!progress_report(o->c->progress, command->phase, view ? view->read_bytes : child->io_bytes,
+				     view ? view->new_bytes : 0, "bytes"))
+			return err_set(o->c->err, ERR_INTERRUPTED, "cancelled");
+		if (idle_ms / 1000 >= o->timeout_s)
+			return err_set(o->c->err, ERR_UNKNOWN_OUTCOME,
+				       "the off-site repository \"%s\" has not responded for %" PRIu64
+				       " seconds; check its server and the network",
+				       o->name, o->timeout_s);
+	}
+	return 0;
+}
+
+static int supervise(struct offsite *o, const struct offsite_command *command, pid_t pid, int *status)
+{
+	FD_AUTO int pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
+	struct child child = { .pid = pid, .pidfd = pidfd };
+	const int r = pidfd < 0 ? err_sys(o->c->err, errno, "cannot watch restic") : watch(o, command, &child);
+
+	if (r) {
+		kill(pid, SIGINT);
+		(void)fd_wait(pidfd, EXIT_GRACE_MS);
+	}
+	kill(-pid, SIGKILL);
+	if (r && command->view)
+		offsite_view_release(command->view);
+	*status = proc_wait(pid);
+	return r;
 }
 
 /* ---- one call ---- */
