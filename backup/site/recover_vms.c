@@ -116,18 +116,22 @@ static bool find_moved(const struct recovery *r, const json_t *registered, struc
 	return false;
 }
 
+static bool is_selected(const struct recovery *r, const struct saved_vm *vm)
+{
+	return !r->options.no_vms && (!r->options.vms || string_index(r->options.vms, vm->name) >= 0);
+}
+
 /* A VM that is not on a datastore is registered only on its own host. */
 static enum vm_plan plan_vm(const struct recovery *r, const json_t *registered, struct saved_vm *vm)
 {
 	const json_t *entry = json_object_get(r->settings.vms, vm->name);
-	const json_t *wanted = r->options.vms;
 
 	vm->uid = js_string(entry, "uid") ?: "";
 	vm->vmx = js_string(entry, "vmx") ?: "";
 	if (vm_name_of_uid(registered, vm->uid) ||
 	    !vm_run_anywhere(r->c, "peer.resolve", json_pack("{s:s}", "vm", vm->uid), NULL))
 		return PLAN_PRESENT;
-	if (r->options.no_vms || (wanted && string_index(wanted, vm->name) < 0))
+	if (!is_selected(r, vm))
 		return PLAN_UNWANTED;
 	if (json_object_get(registered, vm->name))
 		return PLAN_NAME_TAKEN;
@@ -289,12 +293,16 @@ static int recover_vm(struct recovery *r, struct saved_vm *vm)
 	json_auto_t *registered = vm_host_vms(r->c->env);
 	const enum vm_plan plan = plan_vm(r, registered, vm);
 	const struct recovery_item item = { "VMs", vm_name_of_uid(registered, vm->uid) ?: vm->name };
+	const char *vmx = js_string(json_object_get(registered, item.name), "vmx");
 	char note[PATH_MAX];
 	bool is_back = false;
 
 	switch (plan) {
 	case PLAN_PRESENT:
-		report_registered(r, item, js_string(json_object_get(registered, item.name), "vmx"), RECOVERY_PRESENT);
+		if (is_selected(r, vm))
+			report_registered(r, item, vmx, RECOVERY_PRESENT);
+		else
+			recovery_report(r, item, RECOVERY_PRESENT, "not selected, so its files are not checked");
 		is_back = true;
 		break;
 	case PLAN_UNWANTED:

@@ -93,6 +93,11 @@ expect "$(item VMs web restored) and $(item VMs scratch skipped) and $(item auto
 shows '"olga".*"web"' api user.list '{}'
 expect '.jobs[0] | .keep_monthly == 24 and .enabled == false' backup job list
 expect '[.items[].state] | unique == ["present", "skipped"]' backup site recover old
+disk=$(field web '.drives[0].path')
+mv "$disk" "$disk.away"
+status 1 hv backup site recover old --vms web
+expect "$(item VMs web present)" backup site recover old --no-vms
+mv "$disk.away" "$disk"
 same_disk "$(field web '.drives[0].path')" "$T/counter.img"
 
 echo "== a new site removes only its own configurations"
