@@ -217,7 +217,7 @@ static void *presence_thread(void *arg)
 		find_beating_hosts(member, thorough);
 		if (thorough || !k.daemon || request || config_may_be_stale())
 			r = config_reload(&err);
-		config_reload_answer(request);
+		config_reload_answer(request, r == 0);
 		if (!r && (thorough || state.json != published))
 			r = inventory_publish(&err);
 		shared_set(&published, json_incref(state.json));

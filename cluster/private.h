@@ -89,7 +89,7 @@ bool config_may_be_stale(void);
 bool config_reload_if_stale(void);
 /* For that thread: returns the number of the latest unanswered request, or 0 if none arrives in time. */
 uint64_t config_reload_next_request(uint64_t timeout_ns);
-void config_reload_answer(uint64_t request);
+void config_reload_answer(uint64_t request, bool succeeded);
 /* Adopts the configuration of a host that has a later one. */
 void config_catch_up(void);
 

@@ -11,7 +11,7 @@
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
-static uint64_t last_request, last_answered;
+static uint64_t last_request, last_answered, last_succeeded;
 static uint64_t deadline_ns; /* shared, so that a blocked thread delays operations only once */
 
 bool config_may_be_stale(void)
@@ -34,11 +34,11 @@ bool config_may_be_stale(void)
 	return false;
 }
 
-/* Returns whether the request was answered in time. */
+/* Returns whether the configuration was read in time. */
 static bool request_reload(void)
 {
 	uint64_t request;
-	bool answered;
+	bool succeeded;
 
 	pthread_mutex_lock(&mutex);
 	if (last_answered == last_request)
@@ -47,20 +47,22 @@ static bool request_reload(void)
 	pthread_cond_broadcast(&changed);
 	while (last_answered < request && clock_boot_ns() < deadline_ns)
 		clock_cond_wait(&changed, &mutex, deadline_ns);
-	answered = last_answered >= request;
+	succeeded = last_succeeded >= request;
 	pthread_mutex_unlock(&mutex);
-	return answered;
+	return succeeded;
 }
 
 bool config_reload_if_stale(void)
 {
-	json_auto_t *member = NULL, *beating = NULL;
+	json_auto_t *config = config_current(), *reports = reports_live(), *beating = NULL;
 
 	if (config_may_be_stale() && !request_reload())
 		return false;
-	/* Without the datastore, no host is seen beating. */
+	/* Without the datastore, no host is seen beating, so any that does not report may be isolated. */
 	beating = shared_get(&cluster_state.beating);
-	return json_object_size(beating) || !member_require(true, &member, NULL);
+	if (json_object_size(beating))
+		return true;
+	return json_object_size(reports) >= json_object_size(json_object_get(config, "hosts"));
 }
 
 uint64_t config_reload_next_request(uint64_t timeout_ns)
@@ -75,11 +77,13 @@ uint64_t config_reload_next_request(uint64_t timeout_ns)
 	return request;
 }
 
-void config_reload_answer(uint64_t request)
+void config_reload_answer(uint64_t request, bool succeeded)
 {
 	pthread_mutex_lock(&mutex);
 	if (request > last_answered) {
 		last_answered = request;
+		if (succeeded)
+			last_succeeded = request;
 		deadline_ns = clock_boot_ns() + WAIT_NS;
 		pthread_cond_broadcast(&changed);
 	}
