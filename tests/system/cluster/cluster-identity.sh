@@ -75,8 +75,18 @@ for here in 1 2 1 2; do
 	create $here twin ds
 	expect $there ".backups[0].uid == \"$(uid_of $here twin)\"" backup run twins twin
 done
+
+step "a host that cannot read the configuration during the partition deletes no VM by its ID"
+config=/run/ds/.lunette-cluster/config.json
+on 2 cp $config $config.saved
+on 2 jq '.version = 999' $config | on 2 tee $config.new >/dev/null
+on 2 mv $config.new $config
+refused 2 'another host may have replaced that VM' delete -y "$far"
+on 2 mv $config.saved $config
 daemon=$(on 2 hv datastore list --json | jq '.datastores[] | select(.name == "ds").pid')
 on 2 kill -STOP "$daemon"
+refused 2 'another host may have replaced that VM' delete -y "$far"
+await shows 2 '.hosts[1].datastores == ["/run/local"]' cluster status
 refused 2 'another host may have replaced that VM' delete -y "$far"
 on 2 kill -CONT "$daemon"
 plug 2 mgmt
