@@ -12,6 +12,7 @@
 
 #define API_DEFAULT_LISTEN "127.0.0.1:8443"
 #define API_DEFAULT_SESSION_S 1800u
+#define API_LOGIN_S 60u /* for PAM and NSS */
 
 struct api_params {
 	const char *listen;	       /* ADDRESS:PORT or "off"; NULL: the default, if that port is free */
@@ -34,5 +35,8 @@ struct api_server_params {
 
 /* The main function of lunette-api.  Returns 0 when the broker has ended. */
 int api_serve(const struct api_server_params *p, struct err *err);
+
+/* The main function of lunette-login.  Answers one query about an account of the system, from and to a descriptor. */
+int api_answer_login(int in, int out, struct err *err);
 
 #endif

@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Checks passwords, against Lunette's own accounts and then PAM or a file of accounts, and throttles failed logins. */
-#include <grp.h>
 #include <pthread.h>
-#include <pwd.h>
-#include <security/pam_appl.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "api/broker/broker.h"
 #include "common/clock.h"
+#include "common/log.h"
 
 #define THROTTLE_S 60u
 #define QUEUE_S 30
@@ -74,63 +72,6 @@ int accounts_init(const char *users_file, struct err *err)
 	accounts = json_incref(read);
 	pthread_mutex_unlock(&mutex);
 	return 0;
-}
-
-static int converse(int n, const struct pam_message **messages, struct pam_response **out, void *password)
-{
-	*out = calloc((size_t)n, sizeof(**out));
-	for (int i = 0; *out && i < n; i++)
-		if (messages[i]->msg_style == PAM_PROMPT_ECHO_OFF)
-			(*out)[i].resp = strdup(password);
-	return *out ? PAM_SUCCESS : PAM_BUF_ERR;
-}
-
-/* Failed logins are throttled here instead. */
-static void skip_delay(int status, unsigned us, void *ctx)
-{
-	(void)status, (void)us, (void)ctx;
-}
-
-static bool is_member(const struct passwd *user, const char *name)
-{
-	char buffer[1 << 16];
-	struct group entry, *group = NULL;
-	gid_t groups[1024];
-	int n = ARRAY_LEN(groups);
-
-	if (getgrnam_r(name, &entry, buffer, sizeof(buffer), &group) || !group ||
-	    getgrouplist(user->pw_name, user->pw_gid, groups, &n) < 0)
-		return false;
-	while (n--)
-		if (groups[n] == group->gr_gid)
-			return true;
-	return false;
-}
-
-static const char *role_from_pam(const char *user, const char *password, const char *address)
-{
-	const struct pam_conv conversation = { converse, (void *)password };
-	const int flags = PAM_SILENT | PAM_DISALLOW_NULL_AUTHTOK;
-	struct passwd entry, *account = NULL;
-	pam_handle_t *pam;
-	char buffer[4096];
-	int r = pam_start("lunette", user, &conversation, &pam);
-
-	if (r)
-		return NULL;
-	r = pam_set_item(pam, PAM_RHOST, address);
-	if (!r)
-		r = pam_set_item(pam, PAM_FAIL_DELAY, skip_delay);
-	if (!r)
-		r = pam_authenticate(pam, flags);
-	if (!r)
-		r = pam_acct_mgmt(pam, flags);
-	pam_end(pam, r);
-	if (r || getpwnam_r(user, &entry, buffer, sizeof(buffer), &account) || !account)
-		return NULL;
-	if (account->pw_uid == 0 || is_member(account, "lunette-admin"))
-		return "admin";
-	return is_member(account, "lunette-readonly") ? "read-only" : NULL;
 }
 
 /* With @in_progress: could the limit be reached by the checks that have not ended? */
@@ -203,10 +144,28 @@ static int check_factor(struct channel *c, const char *code)
 	return err_set(&c->err, ERR_ACCESS, "the one-time code is incorrect or was already used; enter the next one");
 }
 
+/* Returns an identity, or NULL. */
+static json_t *check_password(struct channel *c, json_t *known, const char *user, const char *password)
+{
+	json_t *identity = users_log_in(hostd_env(c->h), user, password);
+	CODEC_AUTO struct users_system_account account = { 0 };
+	const struct users_system_query query = { .user = user, .password = password, .address = c->address };
+	struct err err;
+
+	if (identity)
+		return identity;
+	if (known && !users_check_password(known, user, password))
+		return NULL;
+	if (known)
+		return json_pack("{s:s, s:s}", "user", user, "role", js_string(json_object_get(known, user), "role"));
+	if (users_system_ask(&query, &account, &err))
+		log_warn("api", "cannot check a login: %s; check the host's PAM and NSS modules", err.msg);
+	return account.role ? codec_encode_public(&users_system_account_codec, &account) : NULL;
+}
+
 int accounts_login(struct channel *c, const char *user, const char *password, const char *code)
 {
 	json_auto_t *attempt = json_pack("{s:s, s:s}", "address", c->address, "user", user), *known = NULL;
-	const char *role = NULL;
 	bool asks_for_code;
 	int r;
 
@@ -218,14 +177,7 @@ int accounts_login(struct channel *c, const char *user, const char *password, co
 		c->err.errnum = EAGAIN;
 		return -EAGAIN;
 	}
-	c->identity = users_log_in(hostd_env(c->h), user, password);
-	if (!c->identity && known)
-		role = users_check_password(known, user, password) ? js_string(json_object_get(known, user), "role")
-								   : NULL;
-	else if (!c->identity)
-		role = role_from_pam(user, password, c->address);
-	if (role)
-		c->identity = json_pack("{s:s, s:s}", "user", user, "role", role);
+	c->identity = check_password(c, known, user, password);
 	asks_for_code = c->identity && !code;
 	if (c->identity)
 		r = check_factor(c, code);

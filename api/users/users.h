@@ -30,6 +30,25 @@ char *users_factor_name(const json_t *identity, char name[PATH_MAX]);
 /* Returns false if the account has a factor that @identity has not passed. */
 bool users_refresh_factor(const struct vm_env *env, json_t *identity);
 
+/* ---- system_accounts.c ---- */
+
+struct users_system_query {
+	json_t *json;
+	const char *user, *password;
+	const char *address; /* of the client */
+};
+
+struct users_system_account {
+	json_t *json;
+	const char *user;
+	const char *role; /* NULL: the login is refused */
+};
+
+extern const struct codec users_system_query_codec, users_system_account_codec;
+
+/* Asks PAM and NSS.  Fails if one of their modules crashes or hangs. */
+int users_system_ask(const struct users_system_query *query, struct users_system_account *account, struct err *err);
+
 /* ---- api_settings.c ---- */
 
 /* Adds the "mode", the "datacenter" and the "instance" UUID of the vSphere API. */

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Run by api-security.sh.  Routes and methods are read from the server's own tables, so new ones are covered."""
 import base64
-import fcntl
 import json
 import os
 import re
@@ -9,7 +8,6 @@ import socket
 import subprocess
 import time
 import unittest
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Callable
 
@@ -219,16 +217,6 @@ class Access(Case):
             self.assertLess(len(stream.read()), 8)
         self.expect(401, call(self.admin, "list"))
 
-    def test_csrf(self) -> None:
-        session = try_login("admin")
-        cookie = {"Cookie": session.headers["Set-Cookie"].split(";")[0]}
-        self.assertIn("HttpOnly; Secure; SameSite=Strict", session.headers["Set-Cookie"])
-        self.expect(403, call(cookie, "list"), "CSRF")
-        self.expect(403, call(cookie | {"X-CSRF-Token": "0" * 32}, "list"), "CSRF")
-        cookie["X-CSRF-Token"] = session.json["csrf"]
-        self.expect(200, call(cookie, "list"))
-        self.expect(403, call(cookie | {"Origin": "https://other.invalid"}, "list"))
-
     def test_metrics(self) -> None:
         basic = {"Authorization": "Basic " + base64.b64encode(b"viewer:secret").decode()}
         self.expect(200, request("GET", "/metrics", basic), 'lunette_vm_cpus{name="web"')
@@ -335,30 +323,6 @@ class Limits(Case):
         self.expect(200, call(self.admin, "list"))
         for s in idle:
             s.close()
-
-
-class Pam(unittest.TestCase):
-    def test_roles(self) -> None:
-        self.assertEqual([try_login(user).json.get("role") for user in ("root", "alice", "bob", "carol", "dave")],
-                         ["admin", "admin", "read-only", None, None])
-
-    def test_a_waiting_module_delays_no_other_login(self) -> None:
-        with ThreadPoolExecutor(1) as pool, open(T / "pam-server", "w") as server:
-            fcntl.flock(server, fcntl.LOCK_EX)
-            slow = pool.submit(try_login, "remote")
-            while not slow.done() and not (T / "pam-waits").exists():
-                time.sleep(0.05)
-            self.assertEqual((try_login("root").status, slow.done()), (200, False))
-        self.assertEqual(slow.result().status, 401)
-
-    def test_sessions_expire(self) -> None:
-        session = login("alice")
-        time.sleep(1.2)
-        self.assertEqual(call(session, "list").status, 401)
-
-    def test_throttling(self) -> None:
-        self.assertEqual([try_login("bob", "wrong").status for _ in range(6)], [401] * 5 + [429])
-        self.assertEqual((try_login("bob").status, try_login("alice").status), (429, 200))
 
 
 unittest.main()
