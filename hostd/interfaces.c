@@ -244,6 +244,11 @@ static int check_entry(struct vm_call *c, const json_t *links)
 		return err_set(c->err, ERR_INVALID,
 			       "a VLAN interface, and no other, needs one port and a VLAN ID from 1 to %u",
 			       VM_VLAN_MAX);
+	if (js_is(c->args, "type", "bridge") && ports > 1)
+		return err_set(c->err, ERR_INVALID,
+			       "cannot create the bridge %s: several ports could loop the network; "
+			       "join them with 'hv host interface add bond', and use the bond as the only port",
+			       name);
 	if (bond ? !ports : js_string(c->args, "mode") != NULL)
 		return err_set(c->err, ERR_INVALID, "a bond needs ports, and only a bond has a mode");
 	if (js_string(c->args, "address") && !is_address(js_string(c->args, "address")))

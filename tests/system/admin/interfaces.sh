@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Tier: full
+# Tier: ci, long
 # The interfaces of a host, with systemd-networkd.  tests/guest/vlans.sh has bonds and VLANs.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/../cluster/lib.sh"
@@ -29,6 +29,7 @@ refused 1 'not a valid interface name' host interface add bridge $'a\n[Match]'
 refused 1 'no interface' host interface add bridge br1 eth9
 refused 1 'with a prefix length' host interface add bridge br1 --address 192.0.2.7
 refused 1 'not a trunk' host interface add bridge br1 san --trunk 0
+refused 1 'could loop.*add bond' host interface add bridge br1 mgmt san
 refused 1 'needs one port' host interface add vlan v5 san
 refused 1 'cannot be taken over' host interface add bridge br1 guests
 refused 1 'was added here' host interface remove mgmt
@@ -96,3 +97,16 @@ await has nic2 .dhcp
 hv revert
 await has nic1 .dhcp
 [ -z "$(on 1 find /etc/systemd/network -type l)" ] || fail "links are left"
+
+step "a bridge with two ports, which release 0.3.0 allowed, keeps them"
+for i in 1 2; do on 1 ip link add port$i type veth peer end$i; done
+hv add bridge old port1
+hv confirm
+stop_hostd 1
+jq '.interfaces.old.ports += ["port2"]' "$LAB/host1/host.json" >"$LAB/edited"
+cp "$LAB/edited" "$LAB/host1/host.json"
+start_hostd 1
+hv add bridge br4
+hv confirm
+for i in 1 2; do await has port$i '.master == "old"'; done
+hv remove old

@@ -131,8 +131,7 @@ async function networks() {
   await task(6, "create a host bridge", async () => {
     await go("Networks");
     await button("Add interface").click();
-    await dialog.getByLabel("spare", { exact: true }).check();
-    await submit("Apply", { Name: "br1" });
+    await submit("Apply", { Name: "br1", Uplink: "spare" });
     await button("Keep the change").click();
     await until(() => hv("host", "interface", "list").revert_in_s === undefined);
     assert.match(sh("ip link show spare"), /master br1/);

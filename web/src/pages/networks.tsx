@@ -33,6 +33,7 @@ export interface Interfaces {
 function InterfaceFields({ interfaces }: Interfaces) {
   const [type, setType] = useState("bridge");
   const names = (wanted: (link: Interface) => boolean) => interfaces.filter(wanted).map((link) => link.name);
+  const ports = names((link) => link.type !== "bridge");
   return (
     <>
       <div class="fields">
@@ -48,14 +49,14 @@ function InterfaceFields({ interfaces }: Interfaces) {
         />
         <Text label="Name" name="name" />
       </div>
-      {type === "vlan" ? (
+      {type === "vlan" && (
         <div class="fields">
           <Choice label="On" name="parent" options={names((link) => !link.master)} />
           <Count label="VLAN ID" name="vlan" />
         </div>
-      ) : (
-        <Several label="Ports" name="ports" options={names((link) => link.type !== "bridge")} />
       )}
+      {type === "bond" && <Several label="Ports" name="ports" options={ports} />}
+      {type === "bridge" && <Choice label="Uplink" name="parent" options={[["", "None"], ...ports]} optional />}
       {type === "bridge" && <Text label="Tagged VLANs" name="trunk" hint="all, or 10,20-30" optional />}
       {type === "bond" && (
         <Choice
