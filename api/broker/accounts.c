@@ -94,8 +94,8 @@ static bool is_throttled(const char *address, const char *user, bool in_progress
 	return of_address >= FAILURES_PER_ADDRESS || of_user >= FAILURES_PER_USER;
 }
 
-/* Returns false if logins are throttled.  *@known receives the accounts. */
-static bool begin_check(json_t *attempt, json_t **known)
+/* Returns false if logins are throttled. */
+static bool begin_check(json_t *attempt)
 {
 	const char *address = js_string(attempt, "address") ?: "", *user = js_string(attempt, "user") ?: "";
 	const struct timespec deadline = { .tv_sec = time(NULL) + QUEUE_S };
@@ -106,7 +106,6 @@ static bool begin_check(json_t *attempt, json_t **known)
 	       !pthread_cond_timedwait(&check_ended, &mutex, &deadline))
 		;
 	allowed = allowed && !json_array_append(checks, attempt);
-	*known = json_incref(accounts);
 	pthread_mutex_unlock(&mutex);
 	return allowed;
 }
@@ -127,14 +126,19 @@ static void end_check(json_t *attempt, bool failed)
 /* The console asks for a code if the message mentions one. */
 static int check_factor(struct channel *c, const char *code)
 {
+	json_auto_t *names = users_factors_of(hostd_env(c->h), c->identity);
 	CODEC_AUTO struct users_factor factor = { 0 };
-	char name[PATH_MAX];
 
-	if (!vm_settings_get(hostd_env(c->h), &users_factor_section, users_factor_name(c->identity, name), &factor))
+	if (!json_array_size(names))
 		return 0;
-	if (code && totp_accept(c->h, name, factor.secret, code)) {
-		js_u64(c->identity, "totp", factor.stamp);
-		return 0;
+	for (size_t i = 0; code && i < json_array_size(names); i++) {
+		const char *name = json_string_value(json_array_get(names, i));
+
+		if (vm_settings_get(hostd_env(c->h), &users_factor_section, name, &factor) &&
+		    totp_accept(c->h, name, factor.secret, code)) {
+			js_u64(c->identity, "totp", factor.stamp);
+			return 0;
+		}
 	}
 	json_decref(c->identity);
 	c->identity = NULL;
@@ -144,40 +148,73 @@ static int check_factor(struct channel *c, const char *code)
 	return err_set(&c->err, ERR_ACCESS, "the one-time code is incorrect or was already used; enter the next one");
 }
 
-/* Returns an identity, or NULL. */
-static json_t *check_password(struct channel *c, json_t *known, const char *user, const char *password)
+static json_t *check_with_pam(struct channel *c, const char *user, const char *password)
+{
+	json_auto_t *names = users_system_names(hostd_env(c->h));
+	const struct users_system_query query = {
+		.user = user, .password = password, .address = c->address, .names = names
+	};
+	CODEC_AUTO struct users_system_account account = { 0 };
+	struct err err;
+
+	if (users_system_ask(&query, &account, &err))
+		log_warn("api", "cannot check a login: %s; check the host's PAM and NSS modules", err.msg);
+	return json_incref(account.json);
+}
+
+/* Returns an identity.  For a refused login, that is NULL or has no "role". */
+static json_t *check_password(struct channel *c, const char *user, const char *password)
 {
 	json_t *identity = users_log_in(hostd_env(c->h), user, password);
-	CODEC_AUTO struct users_system_account account = { 0 };
-	const struct users_system_query query = { .user = user, .password = password, .address = c->address };
-	struct err err;
+	json_auto_t *known = NULL;
 
 	if (identity)
 		return identity;
-	if (known && !users_check_password(known, user, password))
+	pthread_mutex_lock(&mutex);
+	known = json_incref(accounts);
+	pthread_mutex_unlock(&mutex);
+	if (!known)
+		return check_with_pam(c, user, password);
+	if (!users_check_password(known, user, password))
 		return NULL;
-	if (known)
-		return json_pack("{s:s, s:s}", "user", user, "role", js_string(json_object_get(known, user), "role"));
-	if (users_system_ask(&query, &account, &err))
-		log_warn("api", "cannot check a login: %s; check the host's PAM and NSS modules", err.msg);
-	return account.role ? codec_encode_public(&users_system_account_codec, &account) : NULL;
+	return json_pack("{s:s, s:s}", "user", user, "role", js_string(json_object_get(known, user), "role"));
+}
+
+/* All spellings of a name share the limit of their account @user.  Ends the check and returns false at that limit. */
+static bool continue_check_as(json_t *attempt, const char *user)
+{
+	if (!user || js_is(attempt, "user", user))
+		return true;
+	end_check(attempt, false);
+	js_str(attempt, "user", user);
+	if (begin_check(attempt))
+		return true;
+	end_check(attempt, true);
+	return false;
+}
+
+static int refuse_throttled(struct channel *c)
+{
+	err_set(&c->err, ERR_BUSY, "too many failed logins; try again in %u seconds", THROTTLE_S);
+	c->err.errnum = EAGAIN;
+	return -EAGAIN;
 }
 
 int accounts_login(struct channel *c, const char *user, const char *password, const char *code)
 {
-	json_auto_t *attempt = json_pack("{s:s, s:s}", "address", c->address, "user", user), *known = NULL;
+	json_auto_t *attempt = json_pack("{s:s, s:s}", "address", c->address, "user", user), *identity = NULL;
 	bool asks_for_code;
 	int r;
 
 	if (!*user || strlen(user) > MAX_CREDENTIAL || strlen(password) > MAX_CREDENTIAL)
 		return err_set(&c->err, ERR_ACCESS, "give a user name and a password of at most %u bytes each",
 			       MAX_CREDENTIAL);
-	if (!begin_check(attempt, &known)) {
-		err_set(&c->err, ERR_BUSY, "too many failed logins; try again in %u seconds", THROTTLE_S);
-		c->err.errnum = EAGAIN;
-		return -EAGAIN;
-	}
-	c->identity = check_password(c, known, user, password);
+	if (!begin_check(attempt))
+		return refuse_throttled(c);
+	identity = check_password(c, user, password);
+	if (!continue_check_as(attempt, js_string(identity, "user")))
+		return refuse_throttled(c);
+	c->identity = js_string(identity, "role") ? json_incref(identity) : NULL;
 	asks_for_code = c->identity && !code;
 	if (c->identity)
 		r = check_factor(c, code);

@@ -89,15 +89,15 @@ static int enable_totp(struct channel *c)
 
 static int disable_totp(struct channel *c)
 {
-	char name[PATH_MAX];
+	json_auto_t *names = users_factors_of(hostd_env(c->h), c->identity);
 	int r;
 
 	if (!js_number(c->identity, "totp"))
 		return err_set(&c->err, ERR_NOT_FOUND, "the account needs no one-time codes");
 	r = confirm_credentials(c);
-	if (r)
-		return r;
-	return change(c, "user.disable-totp", json_pack("{s:s}", "name", users_factor_name(c->identity, name)), NULL);
+	for (size_t i = 0; !r && i < json_array_size(names); i++)
+		r = change(c, "user.disable-totp", json_pack("{s:O}", "name", json_array_get(names, i)), NULL);
+	return r;
 }
 
 int cmd_account(struct channel *c)

@@ -39,10 +39,12 @@ static bool is_member(const struct passwd *user, const char *name)
 	return false;
 }
 
-static bool authenticate(const struct users_system_query *query)
+/* A module can replace the user's @name. */
+static bool authenticate(const struct users_system_query *query, char name[PATH_MAX])
 {
 	const struct pam_conv conversation = { converse, (void *)query->password };
 	const int flags = PAM_SILENT | PAM_DISALLOW_NULL_AUTHTOK;
+	const void *user = NULL;
 	pam_handle_t *pam;
 	int r = pam_start("lunette", query->user, &conversation, &pam);
 
@@ -55,6 +57,8 @@ static bool authenticate(const struct users_system_query *query)
 		r = pam_authenticate(pam, flags);
 	if (!r)
 		r = pam_acct_mgmt(pam, flags);
+	if (!pam_get_item(pam, PAM_USER, &user) && user)
+		path_format(name, "%s", (const char *)user);
 	pam_end(pam, r);
 	return r == PAM_SUCCESS;
 }
@@ -66,16 +70,58 @@ static const char *role_of(const struct passwd *user)
 	return is_member(user, "lunette-readonly") ? "read-only" : NULL;
 }
 
+/* Of DOMAIN\name and name@domain. */
+static char *without_domain(const char *name, char bare[PATH_MAX])
+{
+	const char *separator = strrchr(name, '\\'), *start = separator ? separator + 1 : name;
+
+	return path_format(bare, "%.*s", (int)strcspn(start, "@"), start);
+}
+
+/* A directory that is offline may not resolve @name.  That must not turn a second factor off. */
+static bool is_spelling_of(const char *name, const char *user)
+{
+	/* Root's login must not wait for a directory. */
+	const struct passwd *found = strcmp(user, "root") == 0 ? NULL : getpwnam(name);
+	char a[PATH_MAX], b[PATH_MAX];
+
+	if (found)
+		return strcmp(found->pw_name, user) == 0;
+	return strcasecmp(without_domain(name, a), without_domain(user, b)) == 0;
+}
+
+static json_t *find_aliases(const struct users_system_query *query, const char *user)
+{
+	json_auto_t *aliases = json_array();
+	json_t *item;
+	size_t i;
+
+	json_array_foreach(query->names, i, item) {
+		const char *name = json_string_value(item);
+
+		if (strcmp(name, user) != 0 && (strcmp(name, query->user) == 0 || is_spelling_of(name, user)))
+			json_array_append(aliases, item);
+	}
+	return json_array_size(aliases) ? json_incref(aliases) : NULL;
+}
+
 static json_t *answer(const struct users_system_query *query)
 {
-	struct users_system_account account = { .user = query->user };
+	struct users_system_account account = { 0 };
 	struct passwd entry, *user = NULL;
-	char buffer[4096];
+	char name[PATH_MAX], buffer[4096];
+	json_auto_t *aliases = NULL;
+	bool authenticated;
 
-	if (query->password && authenticate(query))
-		(void)getpwnam_r(query->user, &entry, buffer, sizeof(buffer), &user);
-	if (user)
+	path_format(name, "%s", query->user);
+	authenticated = query->password && authenticate(query, name);
+	(void)getpwnam_r(name, &entry, buffer, sizeof(buffer), &user);
+	account.user = user ? user->pw_name : query->user;
+	if (user && authenticated)
 		account.role = role_of(user);
+	if (account.role || (user && !query->password))
+		aliases = find_aliases(query, account.user);
+	account.aliases = aliases;
 	return codec_encode(&users_system_account_codec, &account);
 }
 

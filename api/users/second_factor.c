@@ -32,13 +32,47 @@ char *users_factor_name(const json_t *identity, char name[PATH_MAX])
 			   js_string(identity, "user") ?: "");
 }
 
+json_t *users_factors_of(const struct vm_env *env, const json_t *identity)
+{
+	json_t *names = json_array(), *alias;
+	char name[PATH_MAX];
+	size_t i;
+
+	if (vm_settings_get(env, &users_factor_section, users_factor_name(identity, name), NULL))
+		json_array_append_new(names, json_string(name));
+	json_array_foreach(json_object_get(identity, "aliases"), i, alias) {
+		path_format(name, SYSTEM_PREFIX "%s", json_string_value(alias));
+		if (vm_settings_get(env, &users_factor_section, name, NULL))
+			json_array_append_new(names, json_string(name));
+	}
+	return names;
+}
+
+json_t *users_system_names(const struct vm_env *env)
+{
+	VM_SETTINGS_AUTO struct vm_settings all = vm_settings_read(env, &users_factor_section);
+	json_t *names = json_array(), *unused;
+	const char *name;
+
+	json_object_foreach(all.entries, name, unused)
+		if (strncmp(name, SYSTEM_PREFIX, strlen(SYSTEM_PREFIX)) == 0)
+			json_array_append_new(names, json_string(name + strlen(SYSTEM_PREFIX)));
+	return names;
+}
+
 bool users_refresh_factor(const struct vm_env *env, json_t *identity)
 {
+	json_auto_t *names = users_factors_of(env, identity);
 	CODEC_AUTO struct users_factor factor = { 0 };
-	char name[PATH_MAX];
+	json_t *name;
+	size_t i;
 
-	if (vm_settings_get(env, &users_factor_section, users_factor_name(identity, name), &factor))
-		return factor.stamp == js_number(identity, "totp");
+	json_array_foreach(names, i, name)
+		if (vm_settings_get(env, &users_factor_section, json_string_value(name), &factor) &&
+		    factor.stamp == js_number(identity, "totp"))
+			return true;
+	if (json_array_size(names))
+		return false;
 	json_object_del(identity, "totp");
 	return true;
 }
@@ -57,16 +91,30 @@ static int op_enable(struct vm_call *c)
 	return vm_settings_change(c, &change);
 }
 
+static int disable_for_system_account(struct vm_call *c, const char *user)
+{
+	json_auto_t *stored = users_system_names(c->env), *names = NULL;
+	const struct users_system_query query = { .user = user, .names = stored };
+	CODEC_AUTO struct users_system_account account = { 0 };
+	int r = users_system_ask(&query, &account, c->err);
+
+	if (r)
+		return r;
+	names = users_factors_of(c->env, account.json);
+	if (!json_array_size(names))
+		return err_set(c->err, ERR_NOT_FOUND, "\"%s\" has no second factor", user);
+	for (size_t i = 0; !r && i < json_array_size(names); i++)
+		r = vm_settings_remove(c, &users_factor_section, json_string_value(json_array_get(names, i)));
+	return r;
+}
+
 static int op_disable(struct vm_call *c)
 {
 	const char *given = js_string(c->args, "name");
-	char name[PATH_MAX];
 
 	if (vm_settings_get(c->env, &users_factor_section, given, NULL))
 		return vm_settings_remove(c, &users_factor_section, given);
-	if (vm_settings_get(c->env, &users_factor_section, path_format(name, SYSTEM_PREFIX "%.256s", given), NULL))
-		return vm_settings_remove(c, &users_factor_section, name);
-	return err_set(c->err, ERR_NOT_FOUND, "\"%s\" has no second factor", given);
+	return disable_for_system_account(c, given);
 }
 
 static const struct vm_op operations[] = {

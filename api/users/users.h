@@ -27,6 +27,11 @@ extern const struct vm_section users_factor_section;
 
 /* The name of the entry for @identity. */
 char *users_factor_name(const json_t *identity, char name[PATH_MAX]);
+/* The names of the entries that exist for it.  Release 0.3.0 stored them under the name as it was typed, so a system
+ * account can have one for each of its "aliases". */
+json_t *users_factors_of(const struct vm_env *env, const json_t *identity);
+/* The names of the system accounts that have an entry. */
+json_t *users_system_names(const struct vm_env *env);
 /* Returns false if the account has a factor that @identity has not passed. */
 bool users_refresh_factor(const struct vm_env *env, json_t *identity);
 
@@ -34,14 +39,17 @@ bool users_refresh_factor(const struct vm_env *env, json_t *identity);
 
 struct users_system_query {
 	json_t *json;
-	const char *user, *password;
-	const char *address; /* of the client */
+	const char *user;
+	const char *password; /* NULL: only look the account up */
+	const char *address;  /* of the client */
+	json_t *names;	      /* that may be other spellings of the user */
 };
 
 struct users_system_account {
 	json_t *json;
-	const char *user;
+	const char *user; /* as the system spells it, if it knows the account */
 	const char *role; /* NULL: the login is refused */
+	json_t *aliases;  /* those of the query's names that are; NULL: none */
 };
 
 extern const struct codec users_system_query_codec, users_system_account_codec;

@@ -2,14 +2,16 @@
 """Run by api-logins.sh, with a new daemon for each class."""
 import fcntl
 import os
+import subprocess
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from client import call, login, try_login
+from client import Headers, Reply, call, login, request, try_login
 
 T = Path(os.environ["T"])
+SPELLINGS = ("alice", "Alice", "ALICE", "staff.alice@example.org", "mapped")
 
 
 class Pam(unittest.TestCase):
@@ -52,8 +54,11 @@ class Pam(unittest.TestCase):
         self.assertEqual(call(cookie | {"Origin": "https://other.invalid"}, "list").status, 403)
 
     def test_throttling(self) -> None:
-        self.assertEqual([try_login("bob", "wrong").status for _ in range(6)], [401] * 5 + [429])
-        self.assertEqual((try_login("bob").status, try_login("alice").status), (429, 200))
+        self.assertEqual([try_login(user, "wrong").status for user in ("bob", "Bob") * 3], [401] * 5 + [429])
+        self.assertEqual([try_login(user).status for user in ("bob", "BOB", "alice")], [429, 429, 200])
+
+    def test_an_account_has_one_name(self) -> None:
+        self.assertEqual({try_login(user).json.get("user") for user in SPELLINGS}, {"alice"})
 
 
 class Expiry(unittest.TestCase):
@@ -61,6 +66,66 @@ class Expiry(unittest.TestCase):
         session = login("alice")
         time.sleep(1.2)
         self.assertEqual(call(session, "list").status, 401)
+
+
+def codes(secret: str) -> list[str]:
+    """The present one and the next."""
+    return subprocess.check_output(["oathtool", "--totp", "--base32", "--window=1", secret], text=True).split()
+
+
+def try_code(user: str, code: str) -> Reply:
+    return request("POST", "/api/session", {}, {"user": user, "password": "secret", "code": code})
+
+
+class CodeCase(unittest.TestCase):
+    def expect_question(self, *users: str) -> None:
+        for user in users:
+            reply = try_login(user)
+            self.assertEqual(reply.status, 401, user)
+            self.assertIn(b"needs a one-time code", reply.body)
+
+    def open_session(self, user: str, code: str) -> Headers:
+        session = {"Authorization": "Bearer " + try_code(user, code).json["token"]}
+        self.assertEqual(call(session, "list").status, 200)
+        return session
+
+    def change(self, session: Headers, action: str, **arguments: str) -> Reply:
+        reply = request("POST", "/api/account/" + action, session, {"password": "secret", **arguments})
+        self.assertEqual(reply.status, 200, reply.body)
+        return reply
+
+    def disable(self, user: str) -> None:
+        self.assertEqual(call(login("root"), "user.disable-totp", name=user).status, 200)
+        self.assertEqual(try_login(user).status, 200)
+
+
+class Codes(CodeCase):
+    def test_every_spelling_needs_a_new_code(self) -> None:
+        session, other = login("Alice"), login("ALICE")
+        secret = self.change(session, "totp-secret").json["secret"]
+        first, second = codes(secret)
+        self.change(session, "enable-totp", secret=secret, code=first)
+        self.expect_question(*SPELLINGS)
+        self.assertEqual((call(session, "list").status, call(other, "list").status), (200, 401))
+        self.assertEqual([try_code("alice", code).status for code in (first, "", "abcdef")], [401] * 3)
+        self.open_session("ALICE", second)
+        self.disable("Alice")
+
+
+class StoredCodes(CodeCase):
+    def test_one(self) -> None:
+        self.expect_question(*SPELLINGS)
+        self.assertEqual(try_login("bob").status, 200)
+        self.open_session("alice", codes("A" * 32)[0])
+        self.disable("alice")
+
+    def test_several(self) -> None:
+        self.assertEqual(try_code("alice", codes("C" * 32)[0]).status, 401)
+        self.open_session("Alice", codes("A" * 32)[0])
+        first, second = codes("B" * 32)
+        self.change(self.open_session("alice", first), "disable-totp", code=second)
+        self.assertEqual(try_login("Alice").status, 200)
+        self.expect_question("bob")
 
 
 unittest.main()
