@@ -483,6 +483,8 @@ int vmfs_fsync(struct vmfs_inode *inode, bool data_only, struct err *err);
 /* What was written survives this process, though perhaps not a power cut.  Costs nothing if no block has come to the file
  * since the last commit. */
 int vmfs_commit(struct vmfs_inode *inode, struct err *err);
+/* Whether a device has a write cache that a crash of this host would lose.  That can change while the volume is open. */
+bool vmfs_has_host_cache(const struct vmfs_fs *fs);
 
 enum vmfs_fallocate_flags {
 	VMFS_FALLOC_KEEP_SIZE = 1u << 0,

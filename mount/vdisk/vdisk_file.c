@@ -251,25 +251,18 @@ int file_dev_number(const struct file_disk *f, const struct bio_dev *dev)
 	return -1;
 }
 
-/* An array's cache outlives this host.  That of an image file, or of a local disk, which has no reservations, does not. */
-static bool has_host_cache(const struct bio_info *info)
-{
-	return info->write_cache == BIO_CACHE_UNKNOWN ||
-	       (info->write_cache == BIO_CACHE_WRITE_BACK && info->is_block_device && !info->can_fence);
-}
-
 void file_init(struct file_disk *f, struct vmfs_fs *fs, uint32_t block)
 {
 	struct vmfs_volume *vol = fs ? vmfs_get_volume(fs) : NULL;
 	pthread_condattr_t attr;
 
 	f->fs = fs;
+	f->host_cache = fs && vmfs_has_host_cache(fs);
 	f->mem_align = f->sector = 1;
 	for (int i = 0; vol && i < vmfs_volume_ndevs(vol) && f->ndevs < FILE_DEVS; i++) {
 		struct bio_dev *dev = vmfs_volume_dev(vol, i);
 
 		f->dev[f->ndevs++] = dev;
-		f->host_cache |= has_host_cache(bio_info(dev));
 		f->mem_align = (uint32_t)max_u64(f->mem_align, bio_info(dev)->mem_align);
 		f->sector = (uint32_t)max_u64(f->sector, bio_info(dev)->sector_size);
 	}

@@ -94,6 +94,8 @@ static int vol_flush(struct snap_file *f, struct err *err)
 
 static int vol_commit(struct snap_file *f, struct err *err)
 {
+	if (vmfs_has_host_cache(((struct vol_file *)f)->fs))
+		return vol_flush(f, err);
 	return vmfs_commit(inode_of(f), err);
 }
 

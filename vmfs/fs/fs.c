@@ -367,6 +367,19 @@ void vmfs_set_shared(struct vmfs_fs *fs)
 	atomic_store(&fs->shared, true);
 }
 
+/* An array's cache outlives this host.  That of an image file, or of a local disk, which has no reservations, does not. */
+bool vmfs_has_host_cache(const struct vmfs_fs *fs)
+{
+	for (int i = 0; i < vmfs_volume_ndevs(fs->vol); i++) {
+		const struct bio_info *info = bio_info(vmfs_volume_dev(fs->vol, i));
+
+		if (info->write_cache == BIO_CACHE_UNKNOWN ||
+		    (info->write_cache == BIO_CACHE_WRITE_BACK && info->is_block_device && !info->can_fence))
+			return true;
+	}
+	return false;
+}
+
 int vmfs_sync_metadata(struct vmfs_fs *fs, struct err *err)
 {
 	return fs->journaling ? md_sync(fs->md, UINT64_MAX, err) : 0;

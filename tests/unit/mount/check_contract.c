@@ -41,7 +41,7 @@ static struct vdisk_req requests[DEPTH];
 static struct iovec iov[DEPTH];
 static sem_t woken;
 static const char *top;
-static uint8_t expected[DISK], found[DISK];
+static _Alignas(4096) uint8_t expected[DISK], found[DISK];
 static uint64_t rng = 1;
 
 static void on_wake(void *ctx)
@@ -217,6 +217,25 @@ START_TEST(allocating_ahead_is_no_change)
 }
 END_TEST
 
+/* No request waits for this allocation, and a direct write makes only its own data durable. */
+START_TEST(direct_writes_to_space_allocated_ahead_survive)
+{
+	create(&kinds[_i]);
+	for (uint64_t off = 2 * MB; off < 8 * MB; off += 2 * MB) {
+		serve();
+		for (int i = 0; i < 4; i++) /* the first overwrites set up the direct path */
+			write_stream(off, 4 * KB, 1);
+		submit(VDISK_WRITE_ZEROES, off + MB, MB); /* sets the CBT marks */
+		drain();
+		ck_assert_uint_eq(snap_disk_allocate_ahead(chain, off + MB, MB), MB);
+		ck_assert_int_eq(snap_disk_place(chain, off + MB, 64 * KB, true, &(struct snap_place){ 0 }), 0);
+		write_stream(off + MB, 64 * KB, 1);
+		crash_and_compare();
+	}
+	finish();
+}
+END_TEST
+
 START_TEST(discards_and_zeroes_keep_the_provisioning)
 {
 	const enum snap_format format = kinds[_i].top;
@@ -311,6 +330,7 @@ int main(void)
 
 	tcase_add_loop_test(c, unflushed_writes_survive_a_power_cut, 0, ARRAY_LEN(kinds));
 	tcase_add_loop_test(c, allocating_ahead_is_no_change, 0, ARRAY_LEN(kinds));
+	tcase_add_loop_test(c, direct_writes_to_space_allocated_ahead_survive, 0, ARRAY_LEN(kinds));
 	tcase_add_loop_test(c, discards_and_zeroes_keep_the_provisioning, 0, ARRAY_LEN(kinds));
 	tcase_add_loop_test(c, a_partition_table_keeps_its_sector_size, 0, ARRAY_LEN(tables));
 	tcase_add_test(c, only_a_fast_dense_stream_gets_far_ahead);
