@@ -214,7 +214,6 @@ unsigned mnt_read_note(struct handle *h, uint64_t off, size_t size, bool *alone)
 void mnt_ops_names(struct fuse_lowlevel_ops *ops);
 void mnt_ops_dir(struct fuse_lowlevel_ops *ops);
 void mnt_ops_file(struct fuse_lowlevel_ops *ops);
-void mnt_attr_to_stat(const struct mnt *m, const struct vmfs_attr *a, struct stat *st);
 double mnt_timeout(struct mnt *m);
 /* Fill @e for an object just looked up or made @at; takes over the reference. */
 int mnt_entry(struct mnt *m, struct vmfs_inode *inode, const struct place *at, struct fuse_entry_param *e);

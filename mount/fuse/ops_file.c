@@ -14,6 +14,7 @@
 #include "common/checked.h"
 #include "common/mem.h"
 #include "mount/fuse/gather.h"
+#include "vmfs/ondisk/fmt_fd.h"
 
 #define RA_MIN_STREAK 2u                /* reads in sequence before reading ahead */
 
@@ -351,6 +352,20 @@ static void op_copy_file_range(fuse_req_t req, fuse_ino_t ino, off_t off_in, str
 		fuse_reply_err(req, (int)-r);
 }
 
+/*
+ * If a file has too few blocks for its size but shows no hole, as a damaged file or an RDM does, GNU tar scans it and
+ * takes a read error for zeroes.  With an empty hole after the first sector, it reports the error.
+ */
+static uint64_t first_hole(struct vmfs_inode *inode, uint64_t found)
+{
+	struct vmfs_attr a;
+
+	vmfs_attr_known(inode, &a);
+	if (a.type == VMFS_T_FILE && a.zla == VMFS_ZLA_RESIDENT)
+		return found;
+	return found == a.size && a.allocated_bytes < a.size ? min_u64(found, 512) : found;
+}
+
 static void op_lseek(fuse_req_t req, fuse_ino_t ino, off_t off, int whence,
 		     struct fuse_file_info *fi)
 {
@@ -368,6 +383,8 @@ static void op_lseek(fuse_req_t req, fuse_ino_t ino, off_t off, int whence,
 		r = vmfs_seek_data(n->inode, (uint64_t)off, &found, NULL);
 	else if (whence == SEEK_HOLE)
 		r = vmfs_seek_hole(n->inode, (uint64_t)off, &found, NULL);
+	if (!r && !off && whence == SEEK_HOLE)
+		found = first_hole(n->inode, found);
 	if (r)
 		fuse_reply_err(req, -r);
 	else

@@ -7,8 +7,10 @@
 #include <linux/fs.h>
 #include <string.h>
 
+#include "common/checked.h"
 #include "common/clock.h"
 #include "common/mem.h"
+#include "vmfs/ondisk/fmt_fd.h"
 
 double mnt_timeout(struct mnt *m)
 {
@@ -17,7 +19,24 @@ double mnt_timeout(struct mnt *m)
 	return atomic_load_explicit(&m->uncached, memory_order_relaxed) ? 0.0 : 86400.0;
 }
 
-void mnt_attr_to_stat(const struct mnt *m, const struct vmfs_attr *a, struct stat *st)
+/*
+ * GNU tar does not read a file that has no blocks, so only a file without data may show none.  The block counter omits
+ * data in the file descriptor, in the kernel's cache and on a mapped LUN, and it may be damaged.
+ */
+static uint64_t sectors_of(const struct mnt *m, struct vmfs_inode *inode, const struct vmfs_attr *a)
+{
+	uint64_t first;
+
+	if (a->allocated_bytes >= 512 || !S_ISREG(a->mode))
+		return a->allocated_bytes / 512;
+	if (a->size && a->zla == VMFS_ZLA_RESIDENT && a->type == VMFS_T_FILE)
+		return div_up(a->size, 512);
+	if (m->p.writeback_cache)
+		return 1;
+	return a->size && vmfs_seek_data(inode, 0, &first, NULL) != -ENXIO ? 1 : 0;
+}
+
+static void attr_to_stat(const struct mnt *m, struct vmfs_inode *inode, const struct vmfs_attr *a, struct stat *st)
 {
 	memset(st, 0, sizeof(*st));
 	st->st_ino = a->id;
@@ -27,7 +46,7 @@ void mnt_attr_to_stat(const struct mnt *m, const struct vmfs_attr *a, struct sta
 	st->st_gid = m->p.set_gid ? m->p.gid : a->gid;
 	st->st_size = (off_t)a->size;
 	st->st_blksize = (blksize_t)a->block_bytes;
-	st->st_blocks = (blkcnt_t)(a->allocated_bytes / 512);
+	st->st_blocks = (blkcnt_t)sectors_of(m, inode, a);
 	st->st_atim.tv_sec = a->atime;
 	st->st_mtim.tv_sec = a->mtime;
 	st->st_ctim.tv_sec = a->ctime;
@@ -41,7 +60,7 @@ static int entry(struct mnt *m, struct vmfs_inode *inode, const struct vmfs_attr
 	memset(e, 0, sizeof(*e));
 	e->generation = a->generation;
 	e->attr_timeout = e->entry_timeout = mnt_timeout(m);
-	mnt_attr_to_stat(m, a, &e->attr);
+	attr_to_stat(m, inode, a, &e->attr);
 	n = node_learn(m, inode, a->id, a->generation, a->type == VMFS_T_DIR ? at : NULL);
 	e->ino = n ? node_ino(n) : 0;
 	return n ? 0 : -ENOMEM;
@@ -147,11 +166,11 @@ static void op_forget_multi(fuse_req_t req, size_t count, struct fuse_forget_dat
 	fuse_reply_none(req);
 }
 
-static void reply_attr(fuse_req_t req, const struct vmfs_attr *a, double timeout)
+static void reply_attr(fuse_req_t req, struct node *n, const struct vmfs_attr *a, double timeout)
 {
 	struct stat st;
 
-	mnt_attr_to_stat(req_mnt(req), a, &st);
+	attr_to_stat(req_mnt(req), n->inode, a, &st);
 	fuse_reply_attr(req, &st, timeout);
 }
 
@@ -168,9 +187,9 @@ static void op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 	if (r)
 		fuse_reply_err(req, -r);
 	else if (lent && a.type == VMFS_T_DIR)
-		reply_attr(req, &a, vmfs_lent_ms(n->inode, ino) / 1000.0);
+		reply_attr(req, n, &a, vmfs_lent_ms(n->inode, ino) / 1000.0);
 	else
-		reply_attr(req, &a, mnt_timeout(m));
+		reply_attr(req, n, &a, mnt_timeout(m));
 }
 
 static uint32_t clamp_time(time_t t)
@@ -264,7 +283,7 @@ static void op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int to_s
 	if (r)
 		fuse_reply_err(req, -r);
 	else
-		reply_attr(req, &a, mnt_timeout(m));
+		reply_attr(req, n, &a, mnt_timeout(m));
 }
 
 static void op_readlink(fuse_req_t req, fuse_ino_t ino)

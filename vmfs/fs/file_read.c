@@ -252,9 +252,9 @@ static int seek_run(struct vmfs_inode *inode, uint64_t off, bool hole, uint64_t 
 			err->errnum = ENXIO;
 		}
 		rc = -ENXIO;
-	} else if (inode->fs->catalog) {
+	} else if (inode->fs->catalog && fd.type != VMFS_FD_RDM) {
 		rc = catalog_seek(inode, off, hole, found);
-	} else if (fd.zla == VMFS_ZLA_RESIDENT || !trusts_holes(inode)) {
+	} else if (fd.zla == VMFS_ZLA_RESIDENT || fd.type == VMFS_FD_RDM || !trusts_holes(inode)) {
 		*found = hole ? fd.length : off;
 	} else {
 		end = div_up(fd.length, fd.block_size);
