@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Which site may write to a set or an off-site series.  A site in a rehearsal writes to none. */
 #include "backup/runs.h"
+#include "common/mutation.h"
 
 #define ENTRY "site"
 
@@ -38,6 +39,8 @@ int backup_check_writer(const struct backup_job *job, const char *site, uint64_t
 	const bool is_known = site && *site;
 
 	if (is_known ? str_equal(site, job->site) : !job->cloned)
+		return 0;
+	if (MUTATED(B5_TAKEOVER_UNASKED) && job->claimed_us == claimed_us)
 		return 0;
 	if (job->claimed_us > claimed_us || (job->claimed_us && backup_is_future(claimed_us / 1000000)))
 		return 0;

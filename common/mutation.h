@@ -59,6 +59,11 @@ enum mutation {
 #ifdef MUTATIONS
 extern enum mutation mutation;
 #define MUTATED(name) (mutation == MUT_##name)
+#elif defined(MUTATIONS_FROM_ENV)
+/* For whole programs.  tests/sim/seeded_bugs.py builds them, and lists their bugs, which need no entry above. */
+#include <stdlib.h>
+#include <string.h>
+#define MUTATED(name) (strcmp(getenv("LUNETTE_MUTATION") ?: "", #name) == 0)
 #else
 #define MUTATED(name) false
 #endif

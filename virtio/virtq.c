@@ -7,6 +7,7 @@
 
 #include "common/checked.h"
 #include "common/le.h"
+#include "common/mutation.h"
 
 struct desc_disk {
 	le64 addr;
@@ -144,7 +145,7 @@ uint16_t virtq_stop(struct virtq *vq)
 	while (vq->n_again > vq->at_again)
 		put_back(vq, vq->again[--vq->n_again]);
 	for (uint16_t head = 0; head < vq->size; head++)
-		if (vq->busy[head])
+		if (vq->busy[head] && !MUTATED(D2_STOP_DROPS_REQUESTS))
 			put_back(vq, head);
 	return vq->next_avail;
 }

@@ -4,6 +4,7 @@
 
 #include "backup/runs.h"
 #include "backup/site/site.h"
+#include "common/mutation.h"
 
 /* The device and the options of a datastore can hold a CHAP secret. */
 static int op_host_settings(struct vm_call *c)
@@ -147,7 +148,7 @@ static int op_save(struct vm_call *c)
 	js_str(saved, "site", vm_site_id(c->env, id));
 	js_u64(saved, "time", clock_wall_s());
 	json_object_set_new(saved, "settings", vm_settings_without_secrets(settings));
-	r = add_secrets(c, &job, settings, saved);
+	r = add_secrets(c, &job, MUTATED(B3_SECRETS_OMITTED) ? json_object_get(saved, "settings") : settings, saved);
 	if (r)
 		return r;
 	return backup_site_store(c, &job, saved);

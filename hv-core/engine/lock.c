@@ -13,6 +13,7 @@
 #include "common/clock.h"
 #include "common/mem.h"
 #include "common/mounts.h"
+#include "common/mutation.h"
 #include "common/process.h"
 #include "common/str.h"
 #include "hv-core/engine/engine.h"
@@ -41,7 +42,7 @@ int hv_lock_fd(const struct hv_lock *lock)
 /* 0, -EBUSY, or another errno; 1: the file was removed while we waited for it, try again. */
 static int lock_file(int fd, const char *path, struct err *err)
 {
-	struct flock fl = { .l_type = F_WRLCK, .l_whence = SEEK_SET };
+	struct flock fl = { .l_type = MUTATED(M1_SHARED_VM_LOCK) ? F_RDLCK : F_WRLCK, .l_whence = SEEK_SET };
 	struct stat a, b;
 
 	if (fcntl(fd, F_OFD_SETLK, &fl)) {

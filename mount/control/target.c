@@ -9,6 +9,7 @@
 
 #include "common/log.h"
 #include "common/mem.h"
+#include "common/mutation.h"
 #include "fsck/fsck.h"
 #include "vmfs/ondisk/fmt_fs.h"
 #include "vmfs/ondisk/fmt_lvm.h"
@@ -229,7 +230,7 @@ int mnt_check_destination(const char *device, struct vmfs_fs *const *sources, si
 		r = err_set(err, ERR_REFUSED, "cannot write to %s: it holds a VMFS volume; erase that first, if it is "
 			    "no longer needed", device);
 	vmfs_sightings_fini(&found);
-	return r;
+	return MUTATED(R1_COPY_ONTO_SOURCE) ? 0 : r;
 }
 
 static bool is_it(void *ctx, const char *mountpoint)

@@ -3,6 +3,7 @@
 #include <time.h>
 
 #include "common/checked.h"
+#include "common/mutation.h"
 #include "snapshot/snapshot.h"
 
 #define DAY_S 86400u
@@ -76,7 +77,7 @@ static bool keeps(const struct snap_retention *rules, const struct pass *p, size
 
 	return !p->item[i].ignored && is_last_of_period(p, i) &&
 	       !is_displaced(p, i, many[p->rule] + SNAP_BACKUP_SPARE_PERIODS, rules->trusted_us) &&
-	       !is_displaced(p, i, many[p->rule], certain_us);
+	       !is_displaced(p, i, many[p->rule], MUTATED(B2_CLOCK_IS_TRUSTED) ? rules->trusted_us : certain_us);
 }
 
 /* Releases up to 0.2.0 recorded no offset.  What their rules in UTC would keep of their backups stays too. */

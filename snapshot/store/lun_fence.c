@@ -7,6 +7,7 @@
 #include "blockio/blockio.h"
 #include "common/crc.h"
 #include "common/log.h"
+#include "common/mutation.h"
 #include "vmfs/vmfs.h"
 
 /* A key has "R" and the version 1, 28 bits of the mapping's ID, KEY_GUARD, and 23 random bits. */
@@ -270,7 +271,7 @@ int snap_vmfs_check_fencing(struct vmfs_fs *fs, const char *device, struct err *
 	if (r)
 		return r == -EROFS ? 0 : r;
 	/* Only this host can take the locks of a local datastore, and the device's file lock orders its processes. */
-	if (vmfs_is_local(fs) && !(info.shared && bio_info(dev)->far))
+	if (MUTATED(D5_RDM_NEEDS_NO_FENCE) || (vmfs_is_local(fs) && !(info.shared && bio_info(dev)->far)))
 		r = 1;
 	else
 		r = can_fence(dev, vmfs_allows_volatile_pr(fs), err);

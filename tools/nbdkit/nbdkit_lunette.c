@@ -14,6 +14,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
+#include "common/mutation.h"
 #include "fsck/fsck.h"
 #include "mount/mount.h"
 #include "snapshot/snapshot.h"
@@ -270,6 +271,8 @@ static void log_loss(void *ctx, const struct snap_lost_range *range)
 {
 	bool *any = ctx;
 
+	if (MUTATED(R3_NBD_HIDES_LOSSES))
+		return;
 	*any = true;
 	nbdkit_error("possible data loss: %s", range->text);
 }

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "common/clock.h"
+#include "common/mutation.h"
 #include "config.h"
 #include "vmops/hv_live.h"
 #include "vmops/private.h"
@@ -143,6 +144,8 @@ int supervisor_end(struct vm_call *c, struct ctl_client *sv, const char *command
 	while (!r && pidfd >= 0 && !fd_wait(pidfd, 200)) {
 		const uint64_t waited = (clock_boot_ns() - begun) / NS_PER_S;
 
+		if (waited >= timeout_s && MUTATED(M2_TIMEOUT_IS_SUCCESS))
+			break;
 		if (waited >= timeout_s)
 			r = err_set(c->err, ERR_UNKNOWN_OUTCOME,
 				    "the VM did not power off within %llu seconds; wait, or use "

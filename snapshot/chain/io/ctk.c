@@ -9,6 +9,7 @@
 #include "common/le.h"
 #include "common/log.h"
 #include "common/mem.h"
+#include "common/mutation.h"
 #include "snapshot/chain/io/ctk_log.h"
 
 #define CTK_PAGE 4096u
@@ -583,7 +584,7 @@ static bool set_cid(struct ctk *c, uint32_t cid)
 
 int ctk_fold(struct ctk *parent, struct ctk *child, struct err *err)
 {
-	int r = ctk_merge(parent, child, err);
+	int r = MUTATED(D4_MERGE_DROPS_MARKS) ? 0 : ctk_merge(parent, child, err);
 
 	if (r)
 		return r;

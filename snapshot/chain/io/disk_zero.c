@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Zeroing and discarding.  The descriptor says whether a flat disk releases space. */
 #include "common/checked.h"
+#include "common/mutation.h"
 #include "snapshot/chain/io/disk.h"
 #include "snapshot/chain/live/job.h"
 #include "snapshot/vmdk/sparse.h"
@@ -84,7 +85,7 @@ static int zero_step(struct snap_disk *d, enum zero_mode mode, uint64_t sector, 
 	if (e->file && !e->write)
 		return err_set(err, ERR_READ_ONLY, "%s: read-only extent", e->path);
 	*n = min_u64(*n, STEP_SECTORS - (sector - start) % STEP_SECTORS);
-	if (cut_to_units(e, e->grain, sector - start, n) && !keeps_blocks)
+	if (cut_to_units(e, e->grain, sector - start, n) && (!keeps_blocks || MUTATED(D3_ZEROING_THINS_DISK)))
 		r = unmap(d, sector, *n, err);
 	return r == -EOPNOTSUPP ? write_zeroes(d, e, sector, *n, err) : r;
 }
