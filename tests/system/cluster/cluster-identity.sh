@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Tier: full
+# Tier: ci, long
 # The IDs of VMs in a cluster, with a datastore that one host has, a lost datastore and a full system disk.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/lib.sh"
