@@ -1,19 +1,61 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Tier: full
-# Kills the source or the destination in each phase of a migration.
+# Tier: ci, long
+# Kills the source or the destination in each phase of a migration.  The guest is a boot sector, or Linux in the full
+# tier.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/lib.sh"
 
+create_small_guest()
+{
+	stepping_image "$LAB/guest.img"
+	printf b | dd of="$LAB/guest.img" bs=1 seek=440 conv=notrunc status=none
+	truncate -s 1M "$LAB/guest.img"
+	on 1 hv create web -d ds --memory 16 --disk-bus ide --system-image "$LAB/guest.img" --register
+}
+
+# Adds what the small guest has printed to $LAB/written, as "STEP BOOT HOST".
+collect_steps()
+{
+	local n
+
+	for n in "${!LAB_INIT[@]}"; do
+		sed -sEn "s/^b (\w{4}) (\w{4})$/\2 \1 $n\n/p" \
+			/proc/"${LAB_INIT[n]}"/root/run/lunette/vm/*/serial.log* 2>/dev/null || true
+	done >>"$LAB/written"
+	LC_ALL=C sort -uo "$LAB/written" "$LAB/written"
+}
+
+count_steps() { collect_steps && grep -c " $(printf %04X $boot) " "$LAB/written" || true; }
+has_steps() { [ "$(count_steps)" -ge "$1" ] || grep ' FFFF ' "$LAB/written"; }
+
+guest_continues()
+{
+	if [ "${LUNETTE_SLOW:-}" ]; then
+		guest_runs $boot
+		return
+	fi
+	await has_steps $(($(count_steps) + 2))
+	! grep ' FFFF ' "$LAB/written" || fail "the guest has read wrong data"
+	! uniq -Dw 4 "$LAB/written" | grep . || fail "a write was lost, or two copies have run"
+}
+
+AWAIT_PAUSE=0.5
 LAB_PRELOAD=$LAB/stop_at.so
 ${CC:-cc} -shared -fPIC -D_GNU_SOURCE -o "$LAB_PRELOAD" "$SRC/tests/system/cluster/stop_at.c"
 lab_cluster 3
-guest_create virtio
+if [ "${LUNETTE_SLOW:-}" ]; then
+	guest_create virtio
+	disk=data
+else
+	create_small_guest
+	disk=web
+fi
 on 1 hv snapshot create web
 on 1 hv ha enable web --max-restarts 100
 on 1 hv start web
 boot=1
-guest_runs $boot
+guest_continues
 declare -A host
 
 # trial SIDE MESSAGE FAULT SURVIVOR: FAULT strikes when SIDE's supervisor is about to send MESSAGE.
@@ -29,10 +71,11 @@ trial()
 	on "${host[third]}" hv migrate web "host${host[destination]}" || true &
 	job=$!
 	await on "${host[$1]}" test -e /run/stopped
-	for file in web.vmx.lck "$(on 1 sh -c 'cd /run/ds/web; echo data-000001-*.vmdk')"; do
+	for file in web.vmx.lck "$(on 1 sh -c "cd /run/ds/web; echo $disk-000001-*.vmdk")"; do
 		! on "${host[third]}" dd of="/run/ds/web/$file" count=0 conv=notrunc,nocreat 2>"$LAB/out" &&
 			grep -q busy "$LAB/out" || fail "a third host can open $file: $(cat "$LAB/out")"
 	done
+	collect_steps
 	case $3 in
 	network)
 		unplug "${host[destination]}" mgmt
@@ -45,7 +88,7 @@ trial()
 	[ "$3" = "$1" ] || on "${host[$1]}" rm /run/stop-at
 	wait $job
 	[ "$4" != restart ] || boot=$((boot + 1))
-	guest_runs $boot
+	guest_continues
 	[ "$4" = restart ] || await runs_on "${host[$4]}" web
 	[ "$3" != network ] || plug "${host[destination]}" mgmt
 	for n in 1 2 3; do
@@ -56,7 +99,7 @@ trial()
 	[ $copies = 1 ] || fail "$copies copies run"
 	lab_settle
 	on 1 hv ha disable web # forgets the back-off
-	guest_runs $boot
+	guest_continues
 	on 1 hv ha enable web
 }
 

@@ -69,6 +69,14 @@ tiny_vm()
 	on 1 hv create "$1" -d ds --memory 16 --system-image "$LAB/boot.img" --register "${@:3}" >/dev/null
 }
 
+# stepping_image FILE: the boot sector of tests/torture/cluster/guest.S, which prints each step that it has written.
+stepping_image()
+{
+	${CC:-cc} -m16 -march=i386 -Os -ffreestanding -fno-pie -fno-stack-protector -fno-asynchronous-unwind-tables \
+		-nostdlib -static -Wl,--oformat=binary,--omagic,--build-id=none,-Ttext=0x7c00,--entry=0x7c00 \
+		-o "$1" "$SRC"/tests/torture/cluster/{guest.S,guest_tools.c}
+}
+
 # set_memory N TOTAL-MB AVAILABLE-MB: what that host believes it has.
 set_memory()
 {

@@ -43,9 +43,7 @@ on 0 setsid -f rclone --config /dev/null serve restic --append-only --addr 198.5
 await on 1 hv backup offsite add vault rest:http://198.51.100.254:8000/ --password-file "$LAB/password" --timeout 20
 on 1 hv backup job add offsite "$LAB/jobs" --vms 'vm-*' --schedule manual --keep 1
 vmfs format --size 2G -L spare "$LAB/spare.img" >/dev/null
-${CC:-cc} -m16 -march=i386 -Os -ffreestanding -fno-pie -fno-stack-protector -fno-asynchronous-unwind-tables \
-	-nostdlib -static -Wl,--oformat=binary,--omagic,--build-id=none,-Ttext=0x7c00,--entry=0x7c00 \
-	-o "$LAB/guest.img" "$SRC"/tests/torture/cluster/{guest.S,guest_tools.c}
+stepping_image "$LAB/guest.img"
 
 settle_datastores()
 {
