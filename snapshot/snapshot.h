@@ -773,6 +773,8 @@ int snap_vm_set_consistency(struct snap_vm *vm, uint32_t uid, enum snap_consiste
 bool snap_vm_needs_consolidation(const struct snap_vm *vm);
 /* Whether a change of the snapshots is under way, or was interrupted. */
 bool snap_vm_is_pending(const struct snap_vm *vm);
+/* Whether that change is the deletion of snapshot @uid. */
+bool snap_vm_is_deleting(const struct snap_vm *vm, uint32_t uid);
 /* Is the parent of @link that machine's own, or can't that be told?  Else @link is a linked clone of somebody else's disk. */
 bool snap_vm_lies_on_own(struct snap_store *s, const char *vmx, const char *link);
 /* Do its disks' links lie in several directories each, or will they (workingDir)? */
@@ -795,6 +797,8 @@ struct snap_vm_ops {
 	int (*fold)(void *ctx, const char *node, const char *link, const char *above, bool own,
 		    const struct snap_fold_moved *moved, struct err *err);
 	void *ctx;
+	/* Fails if fold() would be refused now.  Changes nothing. */
+	int (*check_fold)(void *ctx, const char *node, const char *link, struct err *err);
 };
 struct snap_vm_params {
 	const char *name, *description; /* NULL: none */
@@ -812,6 +816,8 @@ int snap_vm_snapshot(struct snap_vm *vm, const struct snap_vm_params *p, uint32_
  * The machine is off. */
 int snap_vm_revert(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params *p,
 		   struct err *err);
+/* The checks of a revert that are possible while the VM still runs.  Changes nothing. */
+int snap_vm_check_revert(const struct snap_vm *vm, uint32_t uid, struct err *err);
 /* What the snapshot froze is read: until @keep is closed it isn't deleted, here or by a host that shares the volume.  *keep
  * NULL: it has no state file, which is what is kept.  -EBUSY: it's being deleted; -ENOENT: there is none. */
 int snap_vm_keep(const struct snap_vm *vm, uint32_t uid, struct snap_file **keep, struct err *err);
@@ -823,10 +829,14 @@ int snap_keep_state(struct snap_store *s, const char *path, struct snap_file **k
  * folded.  -EBUSY: somebody has it by snap_vm_keep(). */
 int snap_vm_delete(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params *p,
 		   struct err *err);
+/* Checks all snapshots before it deletes the first. */
+int snap_vm_delete_all(struct snap_vm *vm, const struct snap_vm_params *p, struct err *err);
 /* Fold links that snapshots have left since others (linked clones, branches) read what was below them, and don't any more.
  * @forgotten: also links that nothing says are spare, as ESX leaves them when a removal fails; only who is asked knows that no
  * linked clone out of sight reads what is below them.  *held: a link that others still read, so that it stays; mem_free(); NULL: none. */
 int snap_vm_consolidate(struct snap_vm *vm, const struct snap_vm_params *p, bool forgotten, char **held, struct err *err);
+/* Adds to @err what has changed before the failure, which then no longer counts as a refusal. */
+void snap_report_partial(struct err *err, const char *what);
 /* Is a file of that name a machine's configuration (.vmx), or a template's (.vmtx)?  Where a .vmx is spoken of, both are meant. */
 bool vm_is_config(const char *name);
 /* The .vmx that has the disk whose top is at @disk: beside it, or in a directory right below the root of a volume.
@@ -884,6 +894,8 @@ void snap_live_forget(struct snap_disk *d, const char *child);
 /* Longer.  A flat top grows, and so does its change tracking; another one gets a child that is longer. */
 int snap_live_extend(struct snap_disk *d, uint64_t bytes, const struct snap_fold_moved *moved,
 		     uint64_t *paused_ns, struct err *err);
+/* -EBUSY if link @i, which is below the top, has another reader, so that nothing can be merged into it. */
+int snap_live_check_unused(struct snap_disk *d, unsigned i, struct err *err);
 /* As snap_track(), for the top. */
 int snap_live_track(struct snap_disk *d, bool on, struct err *err);
 

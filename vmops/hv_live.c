@@ -354,24 +354,20 @@ static int freeze(void *ctx, const struct snap_vm_child *child, size_t n, struct
 
 /* ---- */
 
-/* The .vmx is told by the volume's process. */
-static int fold(void *ctx, const char *node, const char *link, const char *above, bool own,
-		const struct snap_fold_moved *moved, struct err *err)
+static int call_for_link(struct hv_live *l, const char *action, const char *node, const char *link, bool own,
+			 struct err *err)
 {
-	struct hv_live *l = ctx;
 	const struct snap_vm_disk *top = NULL;
 	struct part p;
 	int r;
 
-	(void)above;
-	(void)moved;
 	for (size_t i = 0; i < snap_vm_ndisks(l->vm) && !top; i++)
 		if (strcasecmp(snap_vm_disk(l->vm, i)->node, node) == 0)
 			top = snap_vm_disk(l->vm, i);
 	if (!top)
 		return err_set(err, ERR_NOT_FOUND, "%s: the VM has no such disk", node);
 	r = begin_part(l, top->path, &p, err);
-	js_str(p.args, "action", "consolidate");
+	js_str(p.args, "action", action);
 	json_object_set_new(p.args, "own", json_boolean(own));
 	if (!r)
 		r = put_path(&p, p.args, "path", top->path, err);
@@ -381,6 +377,22 @@ static int fold(void *ctx, const char *node, const char *link, const char *above
 		r = call(&p, "disk", l->progress, &l->paused_us, err);
 	end_part(&p);
 	return r;
+}
+
+/* The .vmx is told by the volume's process. */
+static int fold(void *ctx, const char *node, const char *link, const char *above, bool own,
+		const struct snap_fold_moved *moved, struct err *err)
+{
+	(void)above;
+	(void)moved;
+	return call_for_link(ctx, "consolidate", node, link, own, err);
+}
+
+static int check_fold(void *ctx, const char *node, const char *link, struct err *err)
+{
+	const int r = call_for_link(ctx, "check-merge", node, link, false, err);
+
+	return r == -EINVAL ? 0 : r;    /* a daemon of release 0.3.0 or older */
 }
 
 int hv_live_move(struct hv_live *l, const char *path, const char *dir, struct err *err)
@@ -492,7 +504,8 @@ int hv_live_open(struct hv_live *l, const char *const *dirs, const char *vmx, st
 {
 	const char *below;
 
-	*l = (struct hv_live){ .control_dirs = dirs, .ops = { .freeze = freeze, .fold = fold, .ctx = l } };
+	*l = (struct hv_live){ .control_dirs = dirs,
+			       .ops = { .freeze = freeze, .fold = fold, .check_fold = check_fold, .ctx = l } };
 	if (mnt_find(vmx, dirs, &l->c))
 		return err_set(err, ERR_NOT_FOUND, "%s: is not on a datastore that this host has mounted", vmx);
 	below = mnt_below(l->c, vmx);

@@ -51,6 +51,14 @@ static int do_consolidate(struct asked *a, struct vdisk_live_result *r, struct e
 	return rc;
 }
 
+static int do_check_merge(struct asked *a, struct vdisk_live_result *r, struct err *err)
+{
+	char link[ARG_PATH_MAX];
+	int rc = arg_str(a->args, "link", true, link, sizeof(link), err);
+
+	return rc ? rc : vdisk_live_check_fold(a->disk, link, r, err);
+}
+
 static int do_extend(struct asked *a, struct vdisk_live_result *r, struct err *err)
 {
 	uint64_t bytes = 0;
@@ -143,6 +151,7 @@ static int find_action(const json_t *args, int (**run)(struct asked *, struct vd
 	} actions[] = {
 		{ "snapshot", do_snapshot }, { "consolidate", do_consolidate }, { "extend", do_extend },
 		{ "move", do_move }, { "track", do_track }, { "changes", do_changes }, { "compare", do_compare },
+		{ "check-merge", do_check_merge },
 	};
 	char name[32];
 	int r = arg_str(args, "action", true, name, sizeof(name), err);

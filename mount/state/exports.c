@@ -177,7 +177,7 @@ static int check_files(const struct exports *e, struct vdisk *d, const char *pat
 
 		vdisk_live_has(d, vmfs_inode_id(h->node->inode), &written);
 		if (written)
-			return err_set(err, ERR_BUSY, "%s: is open through the mount", path);
+			return err_set(err, ERR_BUSY, "%s: is open through the mount; stop the VM or program that is using it", path);
 	}
 	return 0;
 }

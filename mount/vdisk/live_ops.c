@@ -305,6 +305,21 @@ int vdisk_live_fold(struct vdisk *d, const char *link, bool own, const struct pr
 	return live_end(l, res, r);
 }
 
+int vdisk_live_check_fold(struct vdisk *d, const char *link, struct vdisk_live_result *res, struct err *err)
+{
+	struct live *l = live_of(d);
+	unsigned i;
+	int r = live_begin(l, err);
+
+	*res = (struct vdisk_live_result){ .links = 0 };
+	if (r)
+		return r;
+	r = find_link(l, link, &i, err);
+	if (!r && i)
+		r = snap_live_check_unused(l->disk, i - 1, err);
+	return live_end(l, res, r);
+}
+
 int vdisk_live_move(struct vdisk *d, const char *dir, bool host, const struct progress *progress,
 		    struct vdisk_live_result *res, struct err *err)
 {

@@ -79,6 +79,8 @@ int vdisk_live_snapshot_all(struct vdisk_live_child *c, size_t n, const struct v
 /* Fold link @link (a descriptor's path) into the one below it; NULL: all into the base.  @own: as for snap_fold_begin_own(). */
 int vdisk_live_fold(struct vdisk *d, const char *link, bool own, const struct progress *progress,
 		    struct vdisk_live_result *res, struct err *err);
+/* Fails if the parent of @link has another reader.  Changes nothing. */
+int vdisk_live_check_fold(struct vdisk *d, const char *link, struct vdisk_live_result *res, struct err *err);
 int vdisk_live_extend(struct vdisk *d, uint64_t bytes, struct vdisk_live_result *res, struct err *err);
 /* To @dir, of this volume or, if @host, of this machine (another volume's mount). */
 int vdisk_live_move(struct vdisk *d, const char *dir, bool host, const struct progress *progress,

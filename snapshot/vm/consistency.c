@@ -26,7 +26,7 @@ enum snap_consistency snap_consistency_named(const char *name)
 
 enum snap_consistency snap_vm_consistency_at_rest(const struct snap_vm *vm)
 {
-	const char *suspended = dict_get(vm->vmx, "checkpoint.vmState");
+	const char *suspended = dict_get(vm->vmx, VM_KEY_SUSPENDED);
 
 	return suspended && *suspended ? SNAP_CONSISTENCY_CRASH : SNAP_CONSISTENCY_OFFLINE;
 }

@@ -8,6 +8,7 @@
 #include "snapshot/chain/manage.h"
 
 #define VM_DISKS_MAX 256u
+#define VM_KEY_SUSPENDED "checkpoint.vmState"
 struct vm_disk { char *node, *file, *path; };   /* as struct snap_vm_disk */
 
 struct snap_vm {
@@ -27,6 +28,7 @@ struct snap_vm {
 	size_t ndisks;
 	struct err unmerged;            /* errnum not 0: a deletion has ended, but left a damaged link */
 	struct err refused;             /* why the last merge was refused */
+	bool own_intent;                /* the pending deletion was recorded through this handle */
 	unsigned merges;                /* that have succeeded */
 };
 
@@ -98,11 +100,21 @@ int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const st
 int vm_look_for_room(struct snap_vm *vm, size_t n, struct err *err);
 /* -EUCLEAN: one of them, or its parent, is damaged.  The top of a disk in use is only checked when it is folded. */
 int vm_look_for_damage(struct snap_vm *vm, size_t n, struct err *err);
-/* One can't be folded because of the error @why.  @why: none of it is pending any more, and the snapshot stays; 0: it's too
- * late for that, what it froze is gone. */
-int vm_take_back(struct snap_vm *vm, const struct vm_pending *pend, int why, struct err *err);
 /* It didn't work: as much as can be is taken back, from what is on disk.  Returns @r. */
 int vm_give_up(struct snap_vm *vm, int r);
+
+/* ---- vm_intent.c: a deletion or consolidation, planned with vm_pending_set() and vm_pending_add() ---- */
+
+#define PENDING_LEAVES_DELTAS PENDING ".needConsolidate"
+/* Fails if one of its disks cannot be changed now.  Writes nothing. */
+int vm_intent_check(struct snap_vm *vm, const struct snap_vm_params *p, struct err *err);
+/* Checks that, the free space and the disks' consistency, and then saves the .vmsd. */
+int vm_intent_record(struct snap_vm *vm, const struct snap_vm_params *p, struct err *err);
+/* True if one is pending and is known to have changed nothing. */
+bool vm_intent_is_revocable(const struct snap_vm *vm);
+int vm_intent_withdraw(struct snap_vm *vm, struct err *err);
+/* It has failed with @r and @err.  Withdraws it if possible, or adds to @err that it stays.  Returns @r. */
+int vm_intent_fail(struct snap_vm *vm, int r, struct err *err);
 
 /* ---- vm_plan.c: what snapshots and reverts share ---- */
 
@@ -113,6 +125,8 @@ static inline bool vm_is_running(const struct snap_vm_params *p)
 
 /* REFUSED: others write to the machine's disks, or one of them isn't known for sure. */
 int vm_check(const struct snap_vm *vm, struct err *err);
+/* Fails unless all descriptors of the chain of @parent can be read. */
+int vm_check_parent(const struct snap_vm *vm, const char *parent, struct err *err);
 /* What is going to happen to the disk of @node, @old by now (NULL: none): a new child of @parent takes its place. */
 int vm_plan_child(struct snap_vm *vm, const char *node, const char *old, const char *parent, const struct snap_vm_params *p,
 		  struct err *err);

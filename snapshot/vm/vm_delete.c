@@ -95,25 +95,18 @@ static int refuse_instant(struct snap_vm *vm, size_t at, size_t ndisks, struct e
 	return r;
 }
 
-int snap_vm_delete(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params *p,
-		   struct err *err)
+/* Makes the deletion of the snapshot at @at pending, in memory only. */
+static int plan_delete(struct snap_vm *vm, size_t at, const struct snap_vm_params *p, struct err *err)
 {
+	const uint32_t uid = dict_u32(vm->snap[at], "uid");
 	MEMO_AUTO struct memo memo = { 0 };
 	struct snap_vm_info info;
 	bool left = false;
-	size_t at = 0;
-	bool was = vm_find(vm, uid, &at);
-	int r = vm_check(vm, err);
+	int r;
 
-	if (!r)
-		r = vm_settle(vm, p, err);
-	if (!r && !vm_find(vm, uid, &at))       /* it may have gone with what was interrupted */
-		return was || p->may_be_gone ? 0 : err_set(err, ERR_NOT_FOUND, "%s: no snapshot %u", vm->vmsd_path, uid);
-	if (!r && dict_u32(vm->snap[at], "numClones"))
-		r = err_set(err, ERR_REFUSED, "%s: snapshot %u has linked clones (%s); without them its numClones has to be 0",
-			    vm->vmsd_path, uid, or_unknown(dict_get(vm->snap[at], "clone0")));
-	if (r)
-		return r;
+	if (dict_u32(vm->snap[at], "numClones"))
+		return err_set(err, ERR_REFUSED, "%s: snapshot %u has linked clones (%s); without them its numClones has to be 0",
+			       vm->vmsd_path, uid, or_unknown(dict_get(vm->snap[at], "clone0")));
 	/* what isn't there can't be folded, and would be forgotten */
 	for (size_t i = 0; i < vm->ndisks; i++)
 		if (!ss_exists(vm->store, vm->disk[i].path))
@@ -121,7 +114,7 @@ int snap_vm_delete(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params
 	snap_vm_info(vm, at, &info);
 	r = refuse_instant(vm, at, info.ndisks, err);
 	if (!r)
-		r = vm_find_clones(vm, err);
+		r = snap_vm_is_read(vm, at, err);
 	if (!r)
 		r = vm_pending_set(vm, "delete", uid, err);
 	memo_use(&memo);
@@ -129,16 +122,59 @@ int snap_vm_delete(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params
 		r = plan_delete_disk(vm, at, k, p, &left, err);
 	memo_use(NULL);
 	if (!r && left)
-		r = dict_set(vm->vmsd, "snapshot.needConsolidate", "TRUE", err);
+		r = dict_set(vm->vmsd, PENDING_LEAVES_DELTAS, "TRUE", err);
+	return r;
+}
+
+int snap_vm_delete(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params *p,
+		   struct err *err)
+{
+	size_t at = 0;
+	bool was = vm_find(vm, uid, &at);
+	int r = vm_check(vm, err);
+
 	if (!r)
-		r = vm_save_vmsd(vm, err);
+		r = vm_settle(vm, p, err);
 	if (r)
 		return r;
-	r = snap_vm_is_read(vm, at, err);
+	if (!vm_find(vm, uid, &at))     /* it may have gone with what was interrupted */
+		return was || p->may_be_gone ? 0 : err_set(err, ERR_NOT_FOUND, "%s: no snapshot %u", vm->vmsd_path, uid);
+	r = vm_find_clones(vm, err);
 	if (!r)
-		return vm_settle(vm, p, err) ?: report_unmerged(vm, err);
-	vm_pending_clear(vm);
-	(void)vm_save_vmsd(vm, NULL);
+		r = plan_delete(vm, at, p, err);
+	if (!r)
+		r = vm_intent_record(vm, p, err);
+	if (r) {
+		vm_pending_clear(vm);
+		return r;
+	}
+	r = snap_vm_is_read(vm, at, err);       /* a reader may have come before the intent was visible */
+	if (r)
+		return vm_intent_fail(vm, r, err);
+	r = vm_settle(vm, p, err);
+	return r ? r : report_unmerged(vm, err);
+}
+
+int snap_vm_delete_all(struct snap_vm *vm, const struct snap_vm_params *p, struct err *err)
+{
+	const size_t before = vm->n;
+	int r = vm_check(vm, err);
+
+	if (!r)
+		r = vm_settle(vm, p, err);
+	if (!r && vm->n > 1)
+		r = vm_find_clones(vm, err);
+	for (size_t at = 1; at < vm->n && !r; at++) {
+		r = plan_delete(vm, at, p, err);
+		if (!r)
+			r = vm_intent_check(vm, p, err);
+		vm_pending_clear(vm);
+	}
+	/* The oldest first, so that only the base disk grows. */
+	while (!r && vm->n)
+		r = snap_vm_delete(vm, dict_u32(vm->snap[0], "uid"), p, err);
+	if (r && vm->n && vm->n < before)
+		snap_report_partial(err, "only the older snapshots were deleted");
 	return r;
 }
 
@@ -218,7 +254,7 @@ int snap_vm_consolidate(struct snap_vm *vm, const struct snap_vm_params *p, bool
 		memo_use(NULL);
 		vm_pending(vm, &pend);
 		if (!r && pend.n)
-			r = vm_save_vmsd(vm, err);
+			r = vm_intent_record(vm, p, err);
 		if (!r && pend.n)
 			r = vm_settle(vm, p, err);
 		if (vm->merges == merges)

@@ -135,14 +135,8 @@ int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const st
 	struct err why;
 	const char *node;
 	char *from, *to;
-	int r = stays ? vm_look_for_room(vm, pend->n, &why) : err_set(err, ERR_NOMEM, "%s", vm->path);
+	int r = stays ? 0 : err_set(err, ERR_NOMEM, "%s", vm->path);
 
-	if (!r && pend->n > 1)          /* before the first one is folded */
-		r = vm_look_for_damage(vm, pend->n, &why);
-	if (r == -ENOSPC || r == -EUCLEAN)
-		r = vm_take_back(vm, pend, r, err);
-	if ((r == -ENOSPC || r == -EUCLEAN) && err)
-		*err = why;
 	for (size_t i = 0; i < pend->n && !r; i++) {
 		r = pending_now(vm, i, &node, &from, &to, err);
 		if (r)
@@ -153,16 +147,14 @@ int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const st
 			vm->merges += !r;
 			/* somebody else lives on it since that was planned */
 			stays[i] = r && why.cause == ERR_REFUSED && ss_exists(vm->store, from);
-			if (r == -ENOSPC || (r == -EUCLEAN && ss_exists(vm->store, from))) {
-				r = vm_take_back(vm, pend, r, err);
-				stays[i] = !r;
-			}
+			if (r == -ENOSPC || (r == -EUCLEAN && ss_exists(vm->store, from)))
+				stays[i] = !vm_intent_is_revocable(vm);
 			if (stays[i] && why.errnum == EUCLEAN)
 				vm->unmerged = why;
 			else if (stays[i])
 				vm->refused = why;
 			if (stays[i])
-				r = dict_set(vm->vmsd, "snapshot.needConsolidate", "TRUE", err);
+				r = dict_set(vm->vmsd, PENDING_LEAVES_DELTAS, "TRUE", err);
 			else if (!r)
 				r = check_merged(vm, i, err);
 			else if (err)
@@ -177,8 +169,11 @@ int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const st
 	d = r ? NULL : vm_find(vm, pend->uid, NULL);
 	if (d)
 		r = vm_remove_state(vm, d, err);
-	if (!r)
-		r = vm_drop(vm, pend->uid, err);
+	if (r)
+		return vm_intent_fail(vm, r, err);
+	r = vm_drop(vm, pend->uid, err);
+	if (!r && dict_get(vm->vmsd, PENDING_LEAVES_DELTAS))
+		r = dict_set(vm->vmsd, "snapshot.needConsolidate", "TRUE", err);
 	memo_use(&memo);
 	for (size_t i = 0; i < pend->n && !r; i++) {
 		r = vm_pending_get(vm, i, &node, &from, &to, err);

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Locks on the VM that owns a disk, and on snapshots that are being read. */
-#include <string.h>
-
 #include "snapshot/vm/vm.h"
 
 int snap_vm_lock_of_disk(struct snap_store *s, const char *disk, const char *who, const struct progress *wait,
@@ -27,16 +25,14 @@ int snap_vm_lock_of_disk(struct snap_store *s, const char *disk, const char *who
 /* Who deletes it looks whether it's kept after saying so, and we whether somebody says so after keeping it. */
 static int is_there(const struct snap_vm *vm, uint32_t uid, struct err *err)
 {
-	struct vm_pending pend;
 	struct snap_vm *now;
 	int r = snap_vm_open(vm->store, vm->path, 0, &now, err);
 
 	if (r)
 		return r;
-	vm_pending(now, &pend);
 	if (!vm_find(now, uid, NULL))
 		r = err_set(err, ERR_NOT_FOUND, "%s: no snapshot %u", vm->vmsd_path, uid);
-	else if (pend.op && strcmp(pend.op, "delete") == 0 && pend.uid == uid)
+	else if (snap_vm_is_deleting(now, uid))
 		r = err_set(err, ERR_BUSY, "%s: snapshot %u is being deleted", vm->vmsd_path, uid);
 	snap_vm_close(now);
 	return r;

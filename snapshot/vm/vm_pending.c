@@ -72,6 +72,7 @@ int vm_pending_get(const struct snap_vm *vm, size_t i, const char **node, char *
 		return 0;
 	mem_free(*from);
 	mem_free(*to);
+	*from = *to = NULL;
 	return err_set(err, ERR_CORRUPT, "%s: invalid pending-operation record for disk %zu", vm->vmsd_path, i);
 }
 

@@ -50,20 +50,25 @@ static bool is_none(struct snap_store *s, const char *at, const char *link)
 	return false;
 }
 
+int vm_check_parent(const struct snap_vm *vm, const char *parent, struct err *err)
+{
+	MEM_AUTO char *none = NULL;
+	int r;
+
+	if (!ss_exists(vm->store, parent))      /* its volume isn't mounted: then nobody knows which names are free */
+		return err_set(err, ERR_NOT_FOUND, "%s is missing", parent);
+	r = chain_check_cycle(vm->store, parent, err);
+	return r ? r : vm_look_down(vm->store, parent, is_none, "", &none, err);
+}
+
 int vm_plan_child(struct snap_vm *vm, const char *node, const char *old, const char *parent, const struct snap_vm_params *p,
 		  struct err *err)
 {
 	MEM_AUTO char *to = NULL, *like = NULL;
 	unsigned least = 1;
 	bool taken;
-	int r;
+	int r = vm_check_parent(vm, parent, err);
 
-	if (!ss_exists(vm->store, parent))      /* its volume isn't mounted: then nobody knows which names are free */
-		return err_set(err, ERR_NOT_FOUND, "%s is missing", parent);
-	r = chain_check_cycle(vm->store, parent, err);
-	if (r)
-		return r;
-	r = vm_look_down(vm->store, parent, is_none, "", &to, err);     /* nor is it begun if something below it isn't there */
 	if (r)
 		return r;
 	/* of a disk in use it's the volume's process that makes it: beside its parent */

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* A machine becomes what it was: its disks get other children, of what a snapshot froze. */
+#include <string.h>
+
 #include "snapshot/vm/vm.h"
 
 /* The configuration that the snapshot has; one that isn't ours: what there is stays. */
-static int load_state(struct snap_vm *vm, const struct dict *d, struct dict **vmx, struct err *err)
+static int load_state(const struct snap_vm *vm, const struct dict *d, struct dict **vmx, struct err *err)
 {
 	MEM_AUTO char *path = vm_state_path(vm, d);
 	MEM_AUTO char *text = NULL;
@@ -37,6 +39,15 @@ static int plan_revert(struct snap_vm *vm, size_t at, const struct snap_vm_param
 	return r;
 }
 
+/* The memory of a suspended VM must never be resumed on the reverted disks, so the same write detaches it. */
+static void detach_memory(const struct dict *now, struct dict *reverted)
+{
+	const char *current = dict_get(now, VM_KEY_SUSPENDED), *kept = dict_get(reverted, VM_KEY_SUSPENDED);
+
+	if (current && kept && strcmp(current, kept) == 0)
+		dict_unset(reverted, VM_KEY_SUSPENDED);
+}
+
 /* Links on what the snapshot froze, and what the .vmx will be. */
 static int make_reverted(struct snap_vm *vm, size_t at, const struct snap_vm_params *p,
 			 struct err *err)
@@ -47,6 +58,8 @@ static int make_reverted(struct snap_vm *vm, size_t at, const struct snap_vm_par
 	int r = load_state(vm, vm->snap[at], &was, err);
 	struct vm_pending pend;
 
+	if (!r)
+		detach_memory(vm->vmx, was ? was : vm->vmx);
 	if (!r && was) {
 		dict_free(vm->vmx);
 		vm->vmx = was;
@@ -76,14 +89,53 @@ static int check_unused(const struct snap_vm *vm, struct err *err)
 {
 	int r = 0;
 
-	for (size_t i = 0; i < vm->ndisks && r != -EBUSY; i++) {
-		struct link *l;
-
-		r = link_open(vm->store, vm->disk[i].path, LINK_WRITE, &l, err);
-		if (!r)
-			r = link_close(l, err);
-	}
+	for (size_t i = 0; i < vm->ndisks && r != -EBUSY; i++)
+		r = link_check_unused(vm->store, vm->disk[i].path, err);
 	return r == -EBUSY ? r : 0;
+}
+
+static int check_frozen_disk(const struct snap_vm *vm, size_t at, size_t k, struct err *err)
+{
+	MEM_AUTO char *path = NULL;
+	const char *node;
+	struct link *l;
+	int r = snap_vm_info_disk(vm, at, k, &node, &path, err);
+
+	if (!r)
+		r = vm_check_parent(vm, path, err);
+	if (!r)
+		r = link_open(vm->store, path, LINK_LOOK, &l, err);
+	if (r)
+		return r;
+	r = fold_check_whole(path, &l->desc, err);
+	if (!r)
+		r = link_check_writable(l, err);
+	(void)link_close(l, NULL);
+	return r;
+}
+
+int snap_vm_check_revert(const struct snap_vm *vm, uint32_t uid, struct err *err)
+{
+	const bool unsettled = snap_vm_is_pending(vm) && !vm_intent_is_revocable(vm);
+	struct snap_vm_info info;
+	struct dict *config;
+	size_t at;
+	int r = vm_check(vm, err);
+
+	if (r)
+		return r;
+	if (!vm_find(vm, uid, &at))
+		return err_set(err, ERR_NOT_FOUND, "%s: no snapshot %u; see 'hv snapshot list'", vm->path, uid);
+	if (unsettled && snap_vm_is_deleting(vm, uid))
+		return err_set(err, ERR_REFUSED,
+			       "cannot revert to snapshot %u: its deletion has begun; delete it again to finish that", uid);
+	r = load_state(vm, vm->snap[at], &config, err);
+	dict_free(config);
+	snap_vm_info(vm, at, &info);
+	/* An interrupted merge may have moved their data to other files. */
+	for (size_t k = 0; k < info.ndisks && !r && !unsettled; k++)
+		r = check_frozen_disk(vm, at, k, err);
+	return r;
 }
 
 int snap_vm_revert(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params *p,
@@ -91,15 +143,15 @@ int snap_vm_revert(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params
 {
 	struct vm_pending pend;
 	size_t at = 0;
-	int r = vm_check(vm, err);
+	int r = snap_vm_check_revert(vm, uid, err);
 
 	if (!r && vm_is_running(p))
 		r = err_set(err, ERR_REFUSED, "%s: cannot revert a running VM; power it off first", vm->path);
 	if (!r)
 		r = check_unused(vm, err);
+	if (!r && vm_intent_is_revocable(vm))
+		r = vm_intent_withdraw(vm, err);
 	if (!r)
-		r = vm_settle(vm, p, err);
-	if (r == -ENOSPC || r == -EUCLEAN)      /* a deletion that was interrupted, and isn't pending any more */
 		r = vm_settle(vm, p, err);
 	if (!r && !vm_find(vm, uid, &at))
 		r = err_set(err, ERR_NOT_FOUND, "%s: no snapshot %u", vm->vmsd_path, uid);

@@ -2,33 +2,6 @@
 /* Folds of a machine's links for which there may be no room. */
 #include "snapshot/vm/vm.h"
 
-/* Has nothing of what is pending been done, so that the snapshot is what it was? */
-static int is_untouched(struct snap_vm *vm, size_t n, bool *is, struct err *err)
-{
-	struct vmdk_desc d;
-	const char *node;
-	bool embedded;
-	char *from, *to;
-	int r = 0;
-
-	*is = true;
-	for (size_t i = 0; i < n && !r && *is; i++) {
-		r = vm_pending_get(vm, i, &node, &from, &to, err);
-		if (r)
-			break;
-		*is = !from || ss_exists(vm->store, from);
-		if (*is && to) {
-			r = desc_load(vm->store, to, &d, &embedded, err);
-			*is = !r && !fold_check_whole(to, &d, NULL);
-			if (!r)
-				vmdk_desc_fini(&d);
-		}
-		mem_free(from);
-		mem_free(to);
-	}
-	return r;
-}
-
 int vm_look_for_room(struct snap_vm *vm, size_t n, struct err *err)
 {
 	uint64_t coming = 0;
@@ -76,16 +49,4 @@ int vm_look_for_damage(struct snap_vm *vm, size_t n, struct err *err)
 			return -EUCLEAN;
 	}
 	return 0;
-}
-
-int vm_take_back(struct snap_vm *vm, const struct vm_pending *pend, int why, struct err *err)
-{
-	bool is = true;
-	int r = pend->uid ? is_untouched(vm, pend->n, &is, err) : 0;
-
-	if (r || !is)
-		return r;
-	vm_pending_clear(vm);
-	r = vm_save_vmsd(vm, err);
-	return r ? r : why;
 }

@@ -103,7 +103,7 @@ int vm_settle_revert(struct snap_vm *vm, const struct vm_pending *p, bool decide
 int vm_settle(struct snap_vm *vm, const struct snap_vm_params *p, struct err *err)
 {
 	struct vm_pending pend;
-	bool decided;
+	bool decided = false;
 	int r;
 
 	vm_pending(vm, &pend);
@@ -112,7 +112,7 @@ int vm_settle(struct snap_vm *vm, const struct snap_vm_params *p, struct err *er
 	r = strcmp(pend.op, "create") == 0 ? snap_vm_reject(vm->store, vm->path, err) : 0;
 	if (r && r != -ENOENT)
 		return r;
-	r = is_decided(vm, pend.n, &decided, err);
+	r = strcmp(pend.op, "delete") == 0 ? 0 : is_decided(vm, pend.n, &decided, err);
 	if (!r && strcmp(pend.op, "create") == 0)
 		r = settle_create(vm, &pend, decided, err);
 	else if (!r && strcmp(pend.op, "revert") == 0)

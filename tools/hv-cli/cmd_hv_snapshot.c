@@ -33,6 +33,8 @@ static void print_change(const json_t *result)
 
 static const char *remark_on(const json_t *snapshot)
 {
+	if (js_flag(snapshot, "deleting"))
+		return " (being deleted)";
 	if (js_flag(snapshot, "memory"))
 		return " (with memory)";
 	if (js_is(snapshot, "consistency", "quiesced"))

@@ -63,7 +63,7 @@ static int open_vm(struct session *s, bool reverting)
 		return r;
 	}
 	mounted = !r;
-	r = snap_vm_open(c->store, c->vmx, SNAP_OPEN_WRITE | (mounted ? SNAP_VM_LATER : 0), &s->vm, c->err);
+	r = snap_vm_open(c->store, c->vmx, SNAP_OPEN_WRITE | SNAP_VM_LATER, &s->vm, c->err);
 	if (r)
 		return r;
 	s->live.store = c->store;
@@ -276,10 +276,10 @@ static int power_off_for_revert(struct session *s, json_t **options)
 	struct vm_call *c = s->c;
 	json_auto_t *status = NULL;
 	struct snap_vm *vm = NULL;
-	int r = snap_vm_open(c->store, c->vmx, 0, &vm, c->err);
+	int r = snap_vm_open(c->store, c->vmx, SNAP_OPEN_WRITE | SNAP_VM_LATER, &vm, c->err);
 
-	if (!r && !find_snapshot(vm, wanted_id(c)))
-		r = err_set(c->err, ERR_NOT_FOUND, "%s: no snapshot %u; see 'hv snapshot list'", c->vmx, wanted_id(c));
+	if (!r)
+		r = snap_vm_check_revert(vm, wanted_id(c), c->err);
 	snap_vm_close(vm);
 	if (!r)
 		r = ctl_call(s->guard.sv, "status", NULL, -1, NULL, &status, c->err);
@@ -317,32 +317,20 @@ static int restore_state(struct vm_call *c, const char *name)
 	return json_object_size(settings) ? settings_save(settings, c->store, c->vmx, c->err) : 0;
 }
 
-/* The VM's own saved state is detached first: it must never be resumed on the reverted disks. */
 static int revert(struct session *s)
 {
 	struct vm_call *c = s->c;
 	DICT_AUTO struct dict *config = NULL;
 	int r = open_vm(s, true);
-	const char *suspended;
 
 	if (!r)
 		r = hv_dict_read(c->vmx, &config, c->err);
-	if (r)
-		return r;
-	suspended = dict_get(config, KEY_CHECKPOINT) ?: "";
-	if (*suspended && !s->live.runs && find_snapshot(s->vm, wanted_id(c))) {
-		snap_vm_close(s->vm);
-		s->vm = NULL;
-		r = config_set(c->store, c->vmx, KEY_CHECKPOINT, NULL, c->err);
-		if (!r)
-			r = snap_vm_open(c->store, c->vmx, SNAP_OPEN_WRITE, &s->vm, c->err);
-	}
 	if (!r)
 		r = snap_vm_revert(s->vm, wanted_id(c), &s->p, c->err);
 	if (!r)
 		r = restore_state(c, dict_get(config, "displayName"));
 	if (!r)
-		remove_suspend_file(c->vmx, suspended);
+		remove_suspend_file(c->vmx, dict_get(config, KEY_CHECKPOINT) ?: "");
 	return r;
 }
 
@@ -354,8 +342,11 @@ static int op_revert(struct vm_call *c)
 
 	open_session(&s, c);
 	r = s.guard.sv ? power_off_for_revert(&s, &restart) : 0;
-	if (!r)
-		r = revert(&s);
+	if (r)
+		return finish(&s, r);
+	r = revert(&s);
+	if (r && restart)
+		snap_report_partial(c->err, "the VM was powered off, but the revert failed");
 	r = finish(&s, r);
 	if (r || !restart)
 		return r;
@@ -430,17 +421,13 @@ static int recover(struct vm_call *c)
 static int op_delete_all(struct vm_call *c)
 {
 	struct session s;
-	struct snap_vm_info info;
 	const char *spare;
 	int r;
 
 	open_session(&s, c);
 	r = open_vm(&s, false);
-	/* The oldest first, so that only the base disk grows. */
-	while (!r && snap_vm_count(s.vm)) {
-		snap_vm_info(s.vm, 0, &info);
-		r = snap_vm_delete(s.vm, info.uid, &s.p, c->err);
-	}
+	if (!r)
+		r = snap_vm_delete_all(s.vm, &s.p, c->err);
 	if (!r)
 		r = consolidate(&s, false);
 	if (!r && !snap_vm_needs_consolidation(s.vm) && (spare = vm_spare_delta(c, s.vm)) != NULL)

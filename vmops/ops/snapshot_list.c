@@ -36,6 +36,7 @@ static int describe_snapshot(struct vm_call *c, struct snap_vm *vm, size_t i, js
 	json_object_set_new(out, "description", js_utf8(info.description));
 	js_u64(out, "created_us", info.created_us);
 	js_bool(out, "current", info.current);
+	js_bool(out, "deleting", snap_vm_is_deleting(vm, info.uid));
 	js_bool(out, "memory", !access(vm_file(state, c->vmx, info.uid, VMSTATE_SUFFIX), F_OK));
 	/* Older snapshots have no record, and the memory of others may not have been saved or imported. */
 	if (js_flag(out, "memory"))

@@ -287,6 +287,32 @@ int link_close(struct link *l, struct err *err)
 	return r;
 }
 
+int link_check_unused(struct snap_store *s, const char *path, struct err *err)
+{
+	struct link *l;
+	int r = link_open(s, path, LINK_NO_EXTENTS, &l, err);
+
+	if (r)
+		return r;
+	for (size_t i = 0; i < l->desc.next && r != -EBUSY; i++) {
+		const struct vmdk_extent *x = &l->desc.ext[i];
+		MEM_AUTO char *file = NULL;
+		struct snap_file *f;
+
+		if (!x->file || x->access != VMDK_RW || x->type == VMDK_X_RAW || x->type == VMDK_X_BACKUP)
+			continue;
+		file = l->embedded ? mem_strdup(path) : snap_resolve(s, path, x->file);
+		r = file ? sf_open(s, file, SNAP_WRITE | SNAP_CONTENT | (x->type == VMDK_X_RDM ? SNAP_LUN : 0u), &f, err) : -ENOMEM;
+		if (!r)
+			sf_close(f);
+	}
+	(void)link_close(l, NULL);
+	if (r != -EBUSY)
+		return 0;
+	err_wrap(err, "stop the VM, overlay or program that is using %s", path_basename(path));
+	return r;
+}
+
 int link_flush(struct link *l, struct err *err)
 {
 	int r = 0;

@@ -62,6 +62,18 @@ int live_reopen_running(struct snap_disk *d, unsigned i, bool write, struct err 
 	return r;
 }
 
+int snap_live_check_unused(struct snap_disk *d, unsigned i, struct err *err)
+{
+	int r;
+
+	if (exchange(d, i, LINK_LOOK))  /* the merge will report why */
+		return 0;
+	r = link_check_unused(d->store, d->link[i]->path, err);
+	if (exchange(d, i, 0))
+		(void)live_reopen_running(d, i, false, NULL);
+	return r;
+}
+
 void live_part_top(struct snap_disk *d)
 {
 	struct link *top = disk_top(d);

@@ -12,6 +12,7 @@ interface Snapshot {
   description: string;
   created_us: number;
   current: boolean;
+  deleting?: boolean;
   memory: boolean;
   consistency?: string;
 }
@@ -34,6 +35,7 @@ function Branch({ vm, all, parent }: { vm: string; all: Snapshot[]; parent?: num
                 <small>
                   {[
                     time(s.created_us / 1e6),
+                    s.deleting && "being deleted",
                     s.memory ? "with memory" : s.consistency !== "unknown" && s.consistency,
                     s.description,
                   ]

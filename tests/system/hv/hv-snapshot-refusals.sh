@@ -1,0 +1,128 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
+# A refused operation on a VM's snapshots changes nothing, now or at the next operation.
+# shellcheck source=tests/system/vm-lib.sh
+. "$(dirname "$0")/../vm-lib.sh"
+
+# new_vm NAME [DIRECTORY]: it has two snapshots, and its second disk in DIRECTORY.
+new_vm()
+{
+	DIR=$MNT/$1 VMX=$MNT/$1/$1.vmx DATA=${2:-$MNT/$1}/data
+	hv create "$1" --dir "$MNT" --memory 16 --system-image "$T/counter.img"
+	vdisk create "$DATA.vmdk" 4M
+	hv set "$VMX" --attach-disk "$DATA.vmdk"
+	hv snapshot create "$VMX"
+	hv snapshot create "$VMX"
+}
+
+describe()
+{
+	field "$VMX" '.state, .pid'
+	cat "$VMX" "$DIR"/*.vmsd "$DATA.vmdk"
+	ls "$DIR"/*.vm* "$DATA"*
+}
+
+# changes_nothing STATUS PATTERN HV-ARGUMENT...
+changes_nothing()
+{
+	describe >"$T/before"
+	refused "$1" "$2" hv "${@:3}"
+	describe | diff "$T/before" - || fail "hv ${*:3} has changed the VM"
+}
+
+snapshots() { hv snapshot list --json "$VMX" | jq -c "[.snapshots[].$1]"; }
+
+reverts()
+{
+	hv snapshot revert "$VMX" 1
+	equal "$(snapshots id)" '[1,2]'
+}
+
+# read_disk VMDK: until $READER is killed.
+read_disk()
+{
+	rm -f "$RUN"/reader.*
+	nbdkit --exit-with-parent -U "$RUN/reader.sock" -P "$RUN/reader.pid" \
+		"$PWD/tools/nbdkit-lunette-chain-plugin.so" "disk=$1" &
+	READER=$!
+	await test -s "$RUN/reader.pid"
+}
+
+stop_reader()
+{
+	kill "$READER"
+	wait "$READER"
+}
+
+# As release 0.3.0 left it after a refusal.
+record_deletion()
+{
+	printf 'lunette.pending%s\n' ' = "delete"' '.uid = "1"' '.numDisks = "1"' '.disk0.node = "scsi0:1"' \
+		'.disk0.from = "data-000001.vmdk"' '.disk0.to = "data.vmdk"' >>"${VMX%x}sd"
+}
+
+counter_image "$T/counter.img"
+"$MKFS" --size 2G "$IMG" >/dev/null
+mount_volume
+
+echo "an overlay reads the disks"
+new_vm vm
+hv start --overlay "$T/overlay" "$VMX"
+changes_nothing 3 'stop the VM, overlay or program' snapshot delete "$VMX" 1
+hv stop --hard "$T/overlay/vm.vmx"
+reverts
+
+echo "a program reads the second disk of a VM that is off or suspended"
+new_vm read
+read_disk "$DATA-000001.vmdk"
+for state in off suspended; do
+	[ $state = off ] || { hv start "$VMX" && hv suspend "$VMX"; }
+	changes_nothing 3 'using data' snapshot delete "$VMX" 1
+	changes_nothing 3 'using data' snapshot delete "$VMX" 2
+	changes_nothing 3 'using data' snapshot delete-all "$VMX"
+done
+stop_reader
+
+echo "a refused revert keeps the memory"
+read_disk "$DATA-000002.vmdk"
+changes_nothing 3 'using data' snapshot revert "$VMX" 1
+stop_reader
+hv resume "$VMX"
+mv "$DIR/read-Snapshot1.vmsn" "$T/state.vmsn"
+mkdir "$DIR/read-Snapshot1.vmsn"
+changes_nothing 1 Snapshot1.vmsn snapshot revert "$VMX" 1
+rmdir "$DIR/read-Snapshot1.vmsn"
+hv suspend "$VMX"
+reverts
+equal "$(field "$VMX" .state)" off
+
+echo "only the newer snapshot cannot be deleted"
+echo 'snapshot1.numClones = "1"' >>"$DIR/read.vmsd"
+changes_nothing 3 'linked clones' snapshot delete-all "$VMX"
+
+echo "the second disk of a running VM is outside a datastore"
+mkdir "$T/plain"
+new_vm outside "$T/plain"
+hv start "$VMX"
+changes_nothing 3 'power off' snapshot delete "$VMX" 1
+reverts
+
+echo "a deletion that has not begun gives way to a revert"
+new_vm recorded
+record_deletion
+reverts
+
+echo "one that has begun is listed, and the VM keeps running"
+new_vm begun
+record_deletion
+echo 'ddb.incompleteWithout = "data-000001.vmdk"' >>"$DATA.vmdk"
+hv start "$VMX"
+equal "$(snapshots deleting)" '[true,false]'
+changes_nothing 3 'its deletion has begun' snapshot revert "$VMX" 1
+hv stop --hard "$VMX"
+read_disk "$DATA-000002.vmdk"
+refused 1 'is incomplete' hv snapshot delete "$VMX" 1
+stop_reader
+hv snapshot delete "$VMX" 1
+equal "$(snapshots id)" '[2]'
