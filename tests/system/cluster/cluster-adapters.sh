@@ -1,11 +1,13 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Tier: full
+# Tier: ci, long
 # On every adapter, Linux writes without flushes, with FUA, and with its cache off.  Every request gets its answer
 # across LUNETTE_MIGRATIONS migrations and LUNETTE_SUSPENDS suspends, and every acknowledged write survives a crash.
+# Outside the full tier, each adapter has only the disk that gets no flushes.
 # shellcheck source=tests/system/cluster/busy-lib.sh
 . "$(dirname "$0")/busy-lib.sh"
-MODES=(noflush fua nocache)
+MODES=(noflush) SUSPENDS=1 MIGRATIONS=1
+[ -z "${LUNETTE_SLOW:-}" ] || MODES=(noflush fua nocache) SUSPENDS=2 MIGRATIONS=4
 declare -A NODES=([virtio]='virtio0:0 virtio0:1 virtio0:2' [pvscsi]='scsi0:1 scsi0:2 scsi0:3'
 	[lsisas]='scsi1:0 scsi1:1 scsi1:2' [lsilogic]='scsi2:0 scsi2:1 scsi2:2' [sata]='sata0:0 sata0:1 sata0:2'
 	[ide]='ide0:0 ide0:1 ide1:0' [nvme]='nvme0:0 nvme0:1 nvme0:2')
@@ -13,15 +15,16 @@ declare -A NODES=([virtio]='virtio0:0 virtio0:1 virtio0:2' [pvscsi]='scsi0:1 scs
 # create BUS...: sets DISKS.
 create()
 {
-	local bus node mode settings=()
+	local bus node nodes mode settings=()
 
 	DISKS=()
 	on $HOST hv create busy -d ds --memory 160 --adapter pvscsi --system-image "$PWD/guest/generic/guest.img" \
 		--register
 	for bus; do
-		for node in ${NODES[$bus]}; do
-			mode=${MODES[${#DISKS[@]} % 3]}
-			program_disk "$bus-$mode" $(($# * 3)) "${#DISKS[@]} $mode $bus"
+		read -ra nodes <<<"${NODES[$bus]}"
+		for node in "${nodes[@]:0:${#MODES[@]}}"; do
+			mode=${MODES[${#DISKS[@]} % ${#MODES[@]}]}
+			program_disk "$bus-$mode" $(($# * ${#MODES[@]})) "${#DISKS[@]} $mode $bus"
 			DISKS+=("$bus-$mode")
 			settings+=("${node%:*}.present=TRUE" "$node.present=TRUE" "$node.fileName=$bus-$mode.vmdk")
 		done
@@ -85,8 +88,8 @@ busy_lab
 step "thin disks, on the adapters that can migrate"
 create virtio pvscsi lsisas lsilogic sata ide
 start
-for ((n = 0; n < ${LUNETTE_SUSPENDS:-2}; n++)); do while_busy suspend_and_resume; done
-for ((n = 0; n < ${LUNETTE_MIGRATIONS:-4}; n++)); do while_busy migrate; done
+for ((n = 0; n < ${LUNETTE_SUSPENDS:-$SUSPENDS}; n++)); do while_busy suspend_and_resume; done
+for ((n = 0; n < ${LUNETTE_MIGRATIONS:-$MIGRATIONS}; n++)); do while_busy migrate; done
 crash_and_verify
 
 step "delta disks, on all adapters"
