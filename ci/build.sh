@@ -13,7 +13,7 @@ export LUNETTE_TEST_HANG_S=600
 passed=0 failed=0 skipped=0
 
 # The tests of lunette-hostd that run under the sanitizers, whatever their tier.
-DAEMON_TESTS=(tests/system/cluster/cluster-ops.sh tests/system/api/api-{security,clients}.sh
+DAEMON_TESTS=(tests/system/cluster/cluster-ops.sh tests/system/api/api-{security,clients,logins}.sh
 	tests/system/admin/{alarms,backup-jobs,storage}.sh tests/system/hv/hv-{failures,guards,hostd}.sh
 	tests/system/import/import.sh tests/system/hv/hv-inventory.sh tests/system/update/update-host.sh)
 
@@ -62,8 +62,12 @@ step_asan()
 	rm -rf "$reports"
 	mkdir "$reports"
 	ASAN_OPTIONS=log_path=$reports/asan UBSAN_OPTIONS=log_path=$reports/ubsan:print_stacktrace=1 \
-		make -s -j4 check VERBOSE=1 TESTS="${DAEMON_TESTS[*]} $(unit_tests)" || rc=1
+		LUNETTE_ANY_TIER=1 make -s -j4 check VERBOSE=1 TESTS="${DAEMON_TESTS[*]} $(unit_tests)" || rc=1
 	if grep -rh -m 40 . "$reports"; then
+		rc=1
+	fi
+	if grep -A 8 '^SKIP: tests/' test-suite.log; then
+		echo "every test must run under the sanitizers; provide what the skipped ones need"
 		rc=1
 	fi
 	return $rc

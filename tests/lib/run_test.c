@@ -155,7 +155,7 @@ int main(int argc, char **argv)
 		return 99;
 	}
 	tier = tier_line(argv[2]);
-	if (strstr(tier, "full") && !getenv("LUNETTE_SLOW")) {
+	if (strstr(tier, "full") && !getenv("LUNETTE_SLOW") && !getenv("LUNETTE_ANY_TIER")) {
 		puts("SKIP: full tier; run ./quickstart check --full, or set LUNETTE_SLOW=1");
 		return 77;
 	}
