@@ -96,6 +96,19 @@ static int check_extents(struct snap_disk *d, const struct progress *progress, s
 	return r;
 }
 
+static void check_surplus(const struct link *base, snap_found *found, void *ctx, struct snap_check_result *res)
+{
+	char text[ERR_MSG_MAX + sizeof("; " SURPLUS_ADVICE)];
+	struct err why;
+
+	if (!link_check_surplus(base, UINT64_MAX, &why))
+		return;
+	res->problems++;
+	snprintf(text, sizeof(text), "%s; " SURPLUS_ADVICE, why.msg);
+	if (found)
+		found(ctx, text);
+}
+
 int snap_disk_check(struct snap_disk *d, const struct progress *progress, snap_found *found,
 		    void *ctx, struct snap_check_result *res, struct err *err)
 {
@@ -107,6 +120,7 @@ int snap_disk_check(struct snap_disk *d, const struct progress *progress, snap_f
 	r = check_extents(d, progress, found, ctx, res, err);
 	if (res->problems)              /* what can't be mapped has been told */
 		return r;
+	check_surplus(d->link[0], found, ctx, res);
 	for (uint64_t at = 0; at < bytes && !r; at += run.len) {
 		r = snap_disk_map(d, at, bytes - at, &run, err);
 		if (!r && run.kind == SNAP_K_DATA)

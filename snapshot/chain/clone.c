@@ -88,8 +88,8 @@ int snap_disk_clone(struct snap_disk *d, struct snap_store *to, const char *path
 	*res = (struct snap_clone_result){ 0 };
 	if (!r && p->resume && stream)
 		r = err_set(err, ERR_UNSUPPORTED, "a streamOptimized copy cannot be resumed; omit --resume");
-	if (!r && !p->unchecked && !disk_top(d)->salvage)
-		r = snap_disk_verify(d, p->progress, err);
+	if (!r && !p->unchecked)
+		r = disk_copy_check_source(d, p->progress, err);
 	if (!r)
 		r = begun_take(to, path, &b, err);
 	if (r)

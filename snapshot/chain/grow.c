@@ -48,29 +48,49 @@ static int set_geometry(struct link *l, struct err *err)
 	return keep ? vmdk_desc_set_adapter(&l->desc, keep, err) : err_set(err, ERR_NOMEM, "%s", l->path);
 }
 
-/* Makes the file of the last extent long enough for a disk of @bytes.  A failure releases the added space. */
+/* Zeroes [@off, @end) except for data below @keep_bytes.  In steps, so that a guest's requests do not wait for all. */
+static int zero_eagerly(struct snap_file *f, uint64_t off, uint64_t end, uint64_t keep_bytes,
+			const struct progress *progress, struct err *err)
+{
+	int r = 0;
+
+	for (uint64_t at = off, n; at < end && !r; at += n) {
+		enum snap_range kind = SNAP_HOLE;
+
+		n = min_u64(end - at, ZERO_STEP);
+		if (at < keep_bytes)
+			r = f->ops->map(f, at, min_u64(n, keep_bytes - at), &kind, &n, err);
+		if (!r && kind != SNAP_DATA)
+			r = f->ops->allocate(f, SNAP_ALLOC_ZERO, at, n, NULL, err);
+		if (!r && !progress_report(progress, "allocate", at + n - off, end - off, "bytes"))
+			r = err_set(err, ERR_INTERRUPTED, "stopped");
+	}
+	return r;
+}
+
+/* Makes the file of the last extent long enough for a disk of @bytes.  It may be longer than the descriptor says, and
+ * keeps every byte that it has.  A failure releases the added space. */
 static int grow_file(struct link *l, uint64_t bytes, bool eager, const struct progress *progress, struct err *err)
 {
 	struct snap_file *f = l->ext[l->n - 1]->file;
 	const struct vmdk_extent *x = &l->desc.ext[l->n - 1];
 	const uint64_t size = (x->offset + x->sectors) * VMDK_SECTOR, more = bytes - l->desc.sectors * VMDK_SECTOR;
+	uint64_t file_bytes;
 	int r;
 
 	if (!f)
 		return err_set(err, ERR_UNSUPPORTED, "%s: its last extent has no file", l->path);
-	r = sf_truncate(f, size + more, err);
+	r = sf_size(f, &file_bytes, err);
+	if (r)
+		return r;
+	if (file_bytes < size + more)
+		r = sf_truncate(f, size + more, err);
 	if (!r && !l->desc.thin)
 		r = f->ops->allocate(f, SNAP_ALLOC_LAZY, size, more, progress, err);
-	/* In steps, so that a guest's requests to the file do not wait for all of it. */
-	for (uint64_t at = 0; eager && !l->desc.thin && at < more && !r; at += ZERO_STEP) {
-		const uint64_t n = min_u64(more - at, ZERO_STEP);
-
-		r = f->ops->allocate(f, SNAP_ALLOC_ZERO, size + at, n, NULL, err);
-		if (!r && !progress_report(progress, "allocate", at + n, more, "bytes"))
-			r = err_set(err, ERR_INTERRUPTED, "stopped");
-	}
+	if (!r && eager && !l->desc.thin)
+		r = zero_eagerly(f, size, size + more, file_bytes, progress, err);
 	if (r)
-		(void)sf_truncate(f, size, NULL);
+		(void)sf_truncate(f, file_bytes, NULL);
 	return r ? r : sf_flush(f, err);
 }
 

@@ -118,16 +118,28 @@ bool fold_is_empty(struct snap_disk *from)
 	return true;
 }
 
+/* A parent grows to the length of its child, which has read zeroes there. */
+static int check_growth(struct snap_disk *from, const struct link *to, struct err *err)
+{
+	const uint64_t bytes = to->desc.sectors * VMDK_SECTOR;
+	const int r = link_check_surplus(to, max_u64(snap_disk_bytes(from), bytes) - bytes, err);
+
+	if (r)
+		err_wrap(err, "cannot merge %s over the data behind its parent; copy it with 'vdisk clone' instead",
+			 disk_top(from)->path);
+	return r;
+}
+
 int room_for_fold(struct snap_disk *from, struct link *to, uint64_t *coming, struct err *err)
 {
 	uint64_t bytes = snap_disk_bytes(from), room, none = 0;
 	struct snap_file *f = to->n ? to->ext[0]->file : NULL;
 	struct snap_run run = { .len = 0 };
 	struct tally t = { .free = 0 };
-	int r;
+	int r = check_growth(from, to, err);
 
-	if (!f || !f->ops->room || fold_is_empty(from))
-		return 0;
+	if (r || !f || !f->ops->room || fold_is_empty(from))
+		return r;
 	r = f->ops->room(f, &t.free, &t.unit, err);
 	coming = coming ? coming : &none;
 	room = t.free + *coming;

@@ -58,6 +58,7 @@ struct ext {
 	const struct ext_ops *ops;
 	struct snap_file *file;
 	uint64_t sectors;
+	uint64_t file_bytes;            /* of a flat one, when it was opened */
 	uint32_t grain;                 /* sectors */
 	bool flat;
 	bool write;

@@ -88,7 +88,7 @@ int ext_flat_open(struct snap_file *file, const struct vmdk_extent *x, unsigned 
 	if (!f)
 		return err_set(err, ERR_NOMEM, "extent");
 	f->e = (struct ext){ .ops = &flat_ops, .file = file, .sectors = x->sectors, .grain = 1,
-			     .flat = true, .write = flags & EXT_WRITE };
+			     .flat = true, .write = flags & EXT_WRITE, .file_bytes = size };
 	f->off = x->offset * VMDK_SECTOR;
 	*e = &f->e;
 	return 0;

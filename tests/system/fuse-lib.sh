@@ -30,6 +30,7 @@ cleanup()
 {
 	local rc=$? pid m ends=()
 
+	cd / # a mount cannot end while it has the current directory
 	kill -CONT "$(server_pid)" 2>/dev/null || true
 	# A stopped daemon would block the unmounts.  Its pid may be another test's by now.
 	for pid in "${STOPPED[@]}"; do

@@ -60,7 +60,7 @@ int snap_disk_write_device(struct snap_disk *d, struct snap_store *host, const s
 	struct disk_resume resume;
 	struct snap_file *mark;
 	uint64_t saved = 1;
-	int r = disk_top(d)->salvage ? 0 : snap_disk_verify(d, p->progress, err);
+	int r = disk_copy_check_source(d, p->progress, err);
 
 	if (r)
 		return r;

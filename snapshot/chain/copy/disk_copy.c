@@ -216,6 +216,14 @@ static int salvage(struct job *j, struct copier_params params, struct ranges *re
 	return copier_run(&params, remaining, counts, err);
 }
 
+int disk_copy_check_source(struct snap_disk *d, const struct progress *progress, struct err *err)
+{
+	if (!disk_top(d)->salvage)
+		return snap_disk_verify(d, progress, err);
+	disk_warn_of_source(d);
+	return 0;
+}
+
 int disk_copy(struct snap_disk *d, const struct disk_copy_target *to, struct disk_resume *resume,
 	      const struct snap_clone_params *p, struct snap_clone_result *res, struct err *err)
 {

@@ -29,6 +29,8 @@ int disk_resume_load(struct disk_resume *k, struct snap_disk *d, const struct sn
 /* Durable on return.  @remaining NULL: everything. */
 int disk_resume_save(const struct disk_resume *k, const struct ranges *remaining, struct err *err);
 
+/* Fails if @d is damaged, unless it is being salvaged. */
+int disk_copy_check_source(struct snap_disk *d, const struct progress *progress, struct err *err);
 /* Copies, flushes, and verifies if @p says so.  A longer target disk gets zeroes.  @resume may be NULL. */
 int disk_copy(struct snap_disk *d, const struct disk_copy_target *to, struct disk_resume *resume,
 	      const struct snap_clone_params *p, struct snap_clone_result *res, struct err *err);

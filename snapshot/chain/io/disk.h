@@ -216,7 +216,18 @@ int fold_recover_free(struct snap_store *s, const char *path, struct err *err);
 /* The disk at @path is being renamed: where its extent @file may be already.  NULL: it isn't. */
 char *renamed_extent(struct snap_store *s, const char *path, const char *file);
 
+/* ---- surplus.c ---- */
+#define SURPLUS_ADVICE "if the descriptor is outdated, 'vdisk extend' to that size brings the rest back"
+/* How much the file of the last extent has behind the end of the disk. */
+uint64_t link_surplus_bytes(const struct link *l);
+/* Names both sizes, and returns -EPERM. */
+int link_describe_surplus(const struct link *l, struct err *err);
+/* Does that if the first @limit of those bytes are not all zeroes. */
+int link_check_surplus(const struct link *l, uint64_t limit, struct err *err);
+
 /* ---- salvage.c ---- */
+/* Logs why a copy of @d may not be what its guest has.  snap_disk_verify() includes this. */
+void disk_warn_of_source(const struct snap_disk *d);
 #define SALVAGE_ADVICE "'vdisk convert --salvage' copies what is readable and lists the rest"
 /* Adds the damage in all extents to c.list, sorted. */
 int link_find_damage(struct link *l, struct ext_check c, struct err *err);

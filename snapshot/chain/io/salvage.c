@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/checked.h"
+#include "common/log.h"
 #include "common/mem.h"
 #include "snapshot/chain/io/disk.h"
 
@@ -116,10 +117,21 @@ int link_verify(struct link *l, pthread_mutex_t *mtx, const struct progress *pro
 	return r;
 }
 
+void disk_warn_of_source(const struct snap_disk *d)
+{
+	struct err why;
+
+	if (link_surplus_bytes(d->link[0])) {
+		(void)link_describe_surplus(d->link[0], &why);
+		log_warn("vmdk", "%s; only the disk is read; " SURPLUS_ADVICE, why.msg);
+	}
+}
+
 int snap_disk_verify(struct snap_disk *d, const struct progress *progress, struct err *err)
 {
 	int r = 0;
 
+	disk_warn_of_source(d);
 	for (unsigned i = 0; i < d->n && !r; i++)
 		r = link_verify(d->link[i], d->mtx, progress, err);
 	return r;
