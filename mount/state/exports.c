@@ -166,6 +166,18 @@ static void forget_pages(void *ctx, uint32_t id)
 		fuse_lowlevel_notify_inval_inode(e->m->se, ino, 0, 0);
 }
 
+static unsigned count_opens(void *ctx, uint32_t id)
+{
+	struct exports *e = ctx;
+	unsigned n = 0;
+
+	pthread_mutex_lock(&e->m->mtx);
+	for (const struct handle *h = e->m->handles; h; h = h->next)
+		n += vmfs_inode_id(h->node->inode) == id;
+	pthread_mutex_unlock(&e->m->mtx);
+	return n;
+}
+
 /* m->mtx held. */
 static int check_files(const struct exports *e, struct vdisk *d, const char *path, struct err *err)
 {
@@ -238,7 +250,7 @@ static int open_and_add(struct exports *e, struct export *x, struct err *err)
 	const struct vdisk_live_names names = {
 		.changed = changed, .ctx = e, .root = e->m->p.sysroot, .mountpoint = e->m->p.mountpoint,
 		.control_dirs = e->control_dirs, .vmx_elsewhere = x->vmx.elsewhere, .idle = !x->socket,
-		.handed_over = x->handed_over,
+		.handed_over = x->handed_over, .count_opens = count_opens,
 	};
 
 	for (;;) {

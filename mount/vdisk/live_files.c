@@ -2,8 +2,13 @@
 /* Which files a disk in use lies in: nobody else may write to them, or remove them. */
 #include "mount/vdisk/vdisk_live_priv.h"
 
+#include <unistd.h>
+
 #include "common/mem.h"
 #include "common/str.h"
+
+#define CLOSE_ATTEMPTS 100u
+#define CLOSE_PAUSE_US 20000u
 
 struct files { struct live *l; struct live_file *file; size_t n; int r; struct err *err; };
 
@@ -106,6 +111,32 @@ void live_unpin(struct live *l, int link)
 			vmfs_unpin(f->inode);
 		}
 	}
+}
+
+/* Of the first extent of @link. */
+static unsigned count_opens(const struct live *l, unsigned link)
+{
+	for (size_t i = 0; l->names.count_opens && i < l->nfiles; i++)
+		if (l->file[i].link == link && l->file[i].inode)
+			return l->names.count_opens(l->names.ctx, l->file[i].id);
+	return 0;
+}
+
+/* The wait is for brief readers such as the inventory, and for the kernel, which reports a close() late. */
+int live_check_readers(struct live *l, unsigned link, struct err *err)
+{
+	struct snap_link_info parent;
+	int r;
+
+	for (unsigned attempt = 0; attempt < CLOSE_ATTEMPTS; attempt++) {
+		if (count_opens(l, link - 1) <= count_opens(l, link))
+			return 0;
+		usleep(CLOSE_PAUSE_US);
+	}
+	r = snap_disk_link(l->disk, link - 1, &parent, err);
+	if (r)
+		return r;
+	return err_set(err, ERR_BUSY, "%s is being read; stop the VM, overlay or program that is using it", parent.path);
 }
 
 bool vdisk_live_has(struct vdisk *d, uint32_t id, bool *written)

@@ -256,6 +256,8 @@ static int fold(struct live *l, unsigned i, bool own, const struct progress *pro
 	if (!r && i)
 		r = snap_disk_link(l->disk, i - 1, &below, err);
 	if (!r && i)
+		r = live_check_readers(l, i, err);
+	if (!r && i)
 		r = live_may_fold(l, link.path, below.path, i + 1 == snap_disk_nlinks(l->disk), err);
 	if (!r)
 		r = (own ? snap_fold_begin_own : snap_fold_begin)(l->disk, i, &j, err);
@@ -315,6 +317,8 @@ int vdisk_live_check_fold(struct vdisk *d, const char *link, struct vdisk_live_r
 	if (r)
 		return r;
 	r = find_link(l, link, &i, err);
+	if (!r && i)
+		r = live_check_readers(l, i, err);
 	if (!r && i)
 		r = snap_live_check_unused(l->disk, i - 1, err);
 	return live_end(l, res, r);

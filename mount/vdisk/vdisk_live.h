@@ -9,6 +9,7 @@
 /* changed(): names have changed in directory @dir_id, through the library: whoever keeps them is told. */
 struct vdisk_live_names {
 	void (*changed)(void *ctx, uint32_t dir_id, const char *name);
+	unsigned (*count_opens)(void *ctx, uint32_t id);        /* of a file, through the mount; may be NULL */
 	void *ctx;
 	const char *root;               /* where LUNs are looked for, as for vmfs_find_lun(); kept by the caller */
 	const char *mountpoint;         /* of the volume; NULL: none; kept by the caller */

@@ -73,6 +73,8 @@ int live_note_raw(struct live *l, struct err *err);
 int live_check_same(struct live *l, struct snap_disk *disk, struct err *err);
 /* Those of @link, and its parent's CBT file, may be removed; -1: all. */
 void live_unpin(struct live *l, int link);
+/* -EBUSY if a program reads the parent of @link without @link, so that a merge would change the data under it. */
+int live_check_readers(struct live *l, unsigned link, struct err *err);
 void live_free_files(struct live_file *file, size_t n);
 
 /* ---- live_ops.c ---- */

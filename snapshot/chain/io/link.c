@@ -289,6 +289,7 @@ int link_close(struct link *l, struct err *err)
 
 int link_check_unused(struct snap_store *s, const char *path, struct err *err)
 {
+	struct err why;
 	struct link *l;
 	int r = link_open(s, path, LINK_NO_EXTENTS, &l, err);
 
@@ -302,15 +303,14 @@ int link_check_unused(struct snap_store *s, const char *path, struct err *err)
 		if (!x->file || x->access != VMDK_RW || x->type == VMDK_X_RAW || x->type == VMDK_X_BACKUP)
 			continue;
 		file = l->embedded ? mem_strdup(path) : snap_resolve(s, path, x->file);
-		r = file ? sf_open(s, file, SNAP_WRITE | SNAP_CONTENT | (x->type == VMDK_X_RDM ? SNAP_LUN : 0u), &f, err) : -ENOMEM;
+		r = file ? sf_open(s, file, SNAP_WRITE | SNAP_CONTENT | (x->type == VMDK_X_RDM ? SNAP_LUN : 0u), &f, &why) : -ENOMEM;
 		if (!r)
 			sf_close(f);
 	}
 	(void)link_close(l, NULL);
 	if (r != -EBUSY)
 		return 0;
-	err_wrap(err, "stop the VM, overlay or program that is using %s", path_basename(path));
-	return r;
+	return err_set(err, ERR_BUSY, "%s; stop the VM, overlay or program that is using it", why.msg);
 }
 
 int link_flush(struct link *l, struct err *err)

@@ -78,18 +78,25 @@ new_vm read
 read_disk "$DATA-000001.vmdk"
 for state in off suspended; do
 	[ $state = off ] || { hv start "$VMX" && hv suspend "$VMX"; }
-	changes_nothing 3 'using data' snapshot delete "$VMX" 1
-	changes_nothing 3 'using data' snapshot delete "$VMX" 2
-	changes_nothing 3 'using data' snapshot delete-all "$VMX"
+	changes_nothing 3 'data.* is in use' snapshot delete "$VMX" 1
+	changes_nothing 3 'data.* is in use' snapshot delete "$VMX" 2
+	changes_nothing 3 'data.* is in use' snapshot delete-all "$VMX"
 done
 stop_reader
 
 echo "a refused revert keeps the memory"
 read_disk "$DATA-000002.vmdk"
-changes_nothing 3 'using data' snapshot revert "$VMX" 1
+changes_nothing 3 'data.* is in use' snapshot revert "$VMX" 1
 stop_reader
 hv resume "$VMX"
-mv "$DIR/read-Snapshot1.vmsn" "$T/state.vmsn"
+
+echo "no merge changes a running VM's base disk under its reader"
+read_disk "$DATA.vmdk"
+changes_nothing 3 'data.vmdk is being read' snapshot delete "$VMX" 1
+stop_reader
+
+echo "a revert that cannot work leaves the VM on"
+rm "$DIR/read-Snapshot1.vmsn"
 mkdir "$DIR/read-Snapshot1.vmsn"
 changes_nothing 1 Snapshot1.vmsn snapshot revert "$VMX" 1
 rmdir "$DIR/read-Snapshot1.vmsn"
