@@ -914,6 +914,8 @@ int snap_fold_begin_own(struct snap_disk *d, unsigned i, struct snap_job **j, st
  * @to becomes the disk's store, and has to live as long. */
 int snap_move_begin(struct snap_disk *d, struct snap_store *to, const char *dir,
 		    const struct progress *progress, struct snap_job **j, struct err *err);
+/* Fails if the disk at @path cannot be moved anywhere now.  @served: its VM is running.  Changes nothing. */
+int snap_move_check(struct snap_store *s, const char *path, bool served, struct err *err);
 /* 1: there is more; 0: everything has been given to somebody. */
 int snap_job_step(struct snap_job *j, struct err *err);
 struct snap_job_status {

@@ -395,6 +395,18 @@ static int check_fold(void *ctx, const char *node, const char *link, struct err 
 	return r == -EINVAL ? 0 : r;    /* a daemon of release 0.3.0 or older */
 }
 
+int hv_live_check_disk(const struct hv_live *l, const char *path, struct err *err)
+{
+	struct hv_live idle = *l;
+	struct part p;
+	int r;
+
+	idle.runs = false;              /* it does not matter which daemon serves the disk */
+	r = begin_part(&idle, path, &p, err);
+	end_part(&p);
+	return r;
+}
+
 int hv_live_move(struct hv_live *l, const char *path, const char *dir, struct err *err)
 {
 	struct part p;

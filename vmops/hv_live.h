@@ -19,6 +19,8 @@ struct hv_live {
 };
 /* @vmx: real.  -ENOENT: it lies on no volume that is mounted here.  hv_live_close() in any case. */
 int hv_live_open(struct hv_live *l, const char *const *control_dirs, const char *vmx, struct err *err);
+/* Fails unless the disk at @path is on a mounted datastore, where it can be changed while the VM runs. */
+int hv_live_check_disk(const struct hv_live *l, const char *path, struct err *err);
 /* Moves the disk at @path into @dir, a directory of this host, while the VM runs. */
 int hv_live_move(struct hv_live *l, const char *path, const char *dir, struct err *err);
 /* True only if CBT shows that the disk at @path has not changed since the change ID @since. */

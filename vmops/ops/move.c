@@ -50,6 +50,32 @@ static int check_names(struct move *v)
 	return 0;
 }
 
+static bool has_to_move(const struct move *v, const struct hv_drive *drive)
+{
+	return drive->kind == HV_DRIVE_DISK && !same_directory(drive->path, v->vmx);
+}
+
+static int check_disks(struct move *v)
+{
+	struct vm_call *c = v->c;
+	struct hv_live live = { 0 };
+	int r = v->guard.sv ? hv_live_open(&live, c->env->control_dirs, c->vmx, c->err) : 0;
+
+	for (size_t i = 0; i < v->m->n_drives && !r; i++) {
+		const struct hv_drive *drive = &v->m->drives[i];
+
+		if (!has_to_move(v, drive))
+			continue;
+		r = snap_move_check(c->store, drive->path, v->guard.sv != NULL, c->err);
+		if (!r && v->guard.sv)
+			r = hv_live_check_disk(&live, drive->path, c->err);
+	}
+	hv_live_close(&live);
+	if (r)
+		err_wrap(c->err, "cannot move the VM");
+	return r;
+}
+
 /* The directory must be new, empty, or left by an interrupted move of this VM. */
 static int prepare_destination(struct move *v)
 {
@@ -71,6 +97,9 @@ static int prepare_destination(struct move *v)
 	if (v->guard.sv && !c->store->ops->on_volume(c->store, v->dir))
 		return err_set(c->err, ERR_REFUSED, "%s is not a VMFS datastore; power the VM off to move it there",
 			       path);
+	r = check_disks(v);
+	if (r)
+		return r;
 	if ((mkdir(v->dir, 0755) && errno != EEXIST) || !(names = list_directory(v->dir)))
 		return err_sys(c->err, errno, "cannot create %s", v->dir);
 	if (strcmp(read_text(destination(v, MOVE_MARKER, path), text, sizeof(text)), source) == 0)
@@ -350,7 +379,7 @@ static void give_up(struct move *v)
 	/* The supervisor must watch the datastore of the disks that did move. */
 	if (sv)
 		(void)ctl_call(sv, "relocate", args, -1, NULL, &reply, NULL);
-	err_wrap(v->c->err, "the move is incomplete but the VM is intact; repeat the command to continue");
+	snap_report_partial(v->c->err, "the move is incomplete but the VM is intact; repeat the command to continue");
 }
 
 static int move_vm(struct move *v)
@@ -358,7 +387,7 @@ static int move_vm(struct move *v)
 	int r = 0;
 
 	for (size_t i = 0; i < v->m->n_drives && !r; i++)
-		if (v->m->drives[i].kind == HV_DRIVE_DISK && !same_directory(v->m->drives[i].path, v->vmx))
+		if (has_to_move(v, &v->m->drives[i]))
 			r = move_disk(v, &v->m->drives[i]);
 	if (!r)
 		r = copy_branches(v);

@@ -209,6 +209,19 @@ static bool is_unchanged(const struct session *s)
 	return true;
 }
 
+static int refuse_unquiesced(struct session *s, uint32_t id)
+{
+	const int r = id ? snap_vm_delete(s->vm, id, &s->p, s->c->err) : 0;
+
+	if (r) {
+		snap_report_partial(s->c->err, "the snapshot is only crash-consistent, and could not be deleted");
+		return r;
+	}
+	remove_orphans(s);
+	return err_set(s->c->err, ERR_REFUSED,
+		       "cannot take a quiesced snapshot: the guest thawed early or froze nothing; see the VM's log");
+}
+
 /* Only now does the supervisor know whether the guest has stayed frozen.  @id is 0 if no snapshot was needed. */
 static int release_guest(struct session *s, uint32_t id)
 {
@@ -223,10 +236,7 @@ static int release_guest(struct session *s, uint32_t id)
 		return r;
 	js_str(c->result, "consistency", snap_consistency_name(SNAP_CONSISTENCY_CRASH));
 	if (js_flag(c->args, "require_quiesce"))
-		return err_set(
-			c->err, ERR_REFUSED,
-			"the snapshot is only crash-consistent, because the guest thawed too early or froze nothing; "
-			"see the VM's log");
+		return refuse_unquiesced(s, id);
 	vm_warn(c, "the snapshot is only crash-consistent, because the guest thawed too early or froze nothing");
 	return 0;
 }
@@ -243,6 +253,8 @@ static int op_create(struct vm_call *c)
 			       "--require-quiesce cannot be combined with --no-quiesce or --memory");
 	open_session(&s, c);
 	r = open_vm(&s, false);
+	for (size_t i = 0; !r && s.guard.sv && i < snap_vm_ndisks(s.vm); i++)
+		r = hv_live_check_disk(&s.live, snap_vm_disk(s.vm, i)->path, c->err);
 	if (r)
 		return finish(&s, r);
 	s.p.name = js_string(c->args, "name");

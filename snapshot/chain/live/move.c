@@ -267,13 +267,33 @@ static int copy_frozen(struct snap_job *j, unsigned i, const struct progress *pr
 	return r ? r : fold_spoil_copy(j->to_store, j->made[i], &j->d->link[i]->desc, err);
 }
 
+static int check_one_dir(const struct snap_disk *d, struct err *err)
+{
+	if (live_one_dir(d, 0, d->n))
+		return 0;
+	return err_set(err, ERR_UNSUPPORTED, "%s: cannot move a chain that spans several directories; clone it",
+		       disk_top(d)->path);
+}
+
+int snap_move_check(struct snap_store *s, const char *path, bool served, struct err *err)
+{
+	struct snap_disk *d;
+	int r = snap_disk_open(s, path, SNAP_OPEN_DESCRIPTORS, &d, err);
+
+	if (r)
+		return r;
+	r = check_one_dir(d, err);
+	(void)snap_disk_close(d, NULL);
+	return r || served ? r : link_check_unused(s, path, err);
+}
+
 static int make_names(struct snap_job *j, const char *dir, struct err *err)
 {
 	struct snap_disk *d = j->d;
+	const int r = check_one_dir(d, err);
 
-	if (!live_one_dir(d, 0, d->n))
-		return err_set(err, ERR_UNSUPPORTED, "%s: cannot move a chain that spans several directories; clone it",
-			       disk_top(d)->path);
+	if (r)
+		return r;
 	j->made = mem_calloc(d->n, sizeof(*j->made));
 	for (unsigned i = 0; j->made && i < d->n; i++) {
 		const char *base = path_basename(d->link[i]->path);

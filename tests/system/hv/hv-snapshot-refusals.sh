@@ -20,7 +20,7 @@ describe()
 {
 	field "$VMX" '.state, .pid'
 	cat "$VMX" "$DIR"/*.vmsd "$DATA.vmdk"
-	ls "$DIR"/*.vm* "$DATA"*
+	ls "$DIR"/*.vm* "$DATA"* "$MNT/other"
 }
 
 # changes_nothing STATUS PATTERN HV-ARGUMENT...
@@ -65,6 +65,7 @@ record_deletion()
 counter_image "$T/counter.img"
 "$MKFS" --size 2G "$IMG" >/dev/null
 mount_volume
+mkdir "$MNT/other"
 
 echo "an overlay reads the disks"
 new_vm vm
@@ -84,9 +85,10 @@ for state in off suspended; do
 done
 stop_reader
 
-echo "a refused revert keeps the memory"
+echo "a refused revert or move keeps the memory"
 read_disk "$DATA-000002.vmdk"
 changes_nothing 3 'data.* is in use' snapshot revert "$VMX" 1
+changes_nothing 3 'data.* is in use' move "$VMX" "$MNT/other"
 stop_reader
 hv resume "$VMX"
 
@@ -112,6 +114,8 @@ echo "the second disk of a running VM is outside a datastore"
 mkdir "$T/plain"
 new_vm outside "$T/plain"
 hv start "$VMX"
+changes_nothing 3 'power off' snapshot create "$VMX" --memory
+changes_nothing 3 'power off' move "$VMX" "$MNT/other"
 changes_nothing 3 'power off' snapshot delete "$VMX" 1
 reverts
 
