@@ -767,6 +767,9 @@ void snap_vm_info(const struct snap_vm *vm, size_t i, struct snap_vm_info *info)
 /* Disk @k of snapshot @i: the link that held its content then; mem_free(*path).  -EUCLEAN: it isn't told. */
 int snap_vm_info_disk(const struct snap_vm *vm, size_t i, size_t k, const char **node, char **path,
 		      struct err *err);
+/* The node that this disk has now.  For a detached disk it is the recorded one, or NULL if another disk of the snapshot
+ * has taken that. */
+int snap_vm_current_node(const struct snap_vm *vm, size_t i, size_t k, const char **node, struct err *err);
 /* Changes the name and the description of a snapshot; NULL keeps one. */
 int snap_vm_rename(struct snap_vm *vm, uint32_t uid, const char *name, const char *description, struct err *err);
 int snap_vm_set_consistency(struct snap_vm *vm, uint32_t uid, enum snap_consistency consistency, struct err *err);

@@ -176,7 +176,15 @@ int vm_end_frozen(struct vm_frozen *f);
 int vm_may_fold(struct snap_store *s, const char *link, bool top, struct err *err);
 /* Has a snapshot other than that with the uid @but (0: none) frozen the link at @path? */
 int vm_is_frozen(const struct snap_vm *vm, const char *path, uint32_t but, bool *frozen, struct err *err);
+/* Snapshots that froze @link name @path from now on. */
+int vm_rename_frozen(struct snap_vm *vm, const char *link, const char *path, struct err *err);
 
+/* ---- vm_chain.c ---- */
+
+/* The disk of the .vmx whose tree of delta disks has @link, which was recorded at @node.  NULL: it is detached. */
+const struct vm_disk *vm_disk_of(const struct snap_vm *vm, const char *node, const char *link);
+/* Its node, which lives until the .vmx is loaded or saved; otherwise @node. */
+const char *vm_node_of(const struct snap_vm *vm, const char *node, const char *link);
 
 /* ---- vm_own.c: what lies elsewhere, and is the machine's all the same ---- */
 

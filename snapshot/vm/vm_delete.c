@@ -41,6 +41,7 @@ static int plan_delete_disk(struct snap_vm *vm, size_t at, size_t k, const struc
 
 	if (r)
 		return r;
+	node = vm_node_of(vm, node, path);
 	r = vm_is_frozen(vm, path, dict_u32(vm->snap[at], "uid"), &needed, err);
 	needed = needed || vm_is_used(vm, path) || !ss_exists(vm->store, path);
 	if (!r && !needed && !vm_is_running(p))

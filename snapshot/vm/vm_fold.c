@@ -51,13 +51,14 @@ static int fold_link(struct snap_vm *vm, struct memo *memo, const char *node, co
 static int fold_one(struct snap_vm *vm, struct memo *memo, const char *node, const char *link, const char *parent,
 		    const struct snap_vm_params *p, struct err *err)
 {
-	struct folding f = { vm, node };
+	struct folding f = { .vm = vm };
 	const struct snap_fold_moved told = { on_moved, &f }, *moved;
 	struct vm_kids k = { 0 };
 	bool there, frozen = false;
 	int r;
 
 	memo_use(memo);
+	f.node = vm_node_of(vm, node, link);
 	moved = vm_is_used(vm, link) ? &told : NULL;
 	/* What an interrupted fold has only left to be removed.  A disk in use: who has it has done that. */
 	r = vm_is_running(p) ? 0 : fold_sweep(vm->store, parent, NULL, err);
@@ -76,22 +77,9 @@ static int fold_one(struct snap_vm *vm, struct memo *memo, const char *node, con
 	else if (!r && moved && k.n)
 		r = err_set(err, ERR_REFUSED, "%s is the parent of %s", link, k.first);
 	else if (!r)
-		r = fold_link(vm, memo, node, link, k.first, moved, p, err);
+		r = fold_link(vm, memo, f.node, link, k.first, moved, p, err);
 	mem_free(k.first);
 	return r;
-}
-
-/* What a snapshot froze in @link is in @parent now. */
-static int rename_frozen(struct snap_vm *vm, const char *link, const char *parent, struct err *err)
-{
-	MEM_AUTO char *name = vm_name_of(vm, parent);
-	struct vm_frozen f = { .r = name ? 0 : err_set(err, ERR_NOMEM, "%s", parent) };
-	char key[64];
-
-	while (vm_next_frozen(vm, &f, err))
-		if (ss_is_link(vm->store, f.path, link))
-			f.r = dict_set(vm->snap[f.i], key_of(key, "disk%zu.fileName", f.k), name, err);
-	return vm_end_frozen(&f);
 }
 
 /* The disk may be moving: it is called as it's going to be before its old links go. */
@@ -180,7 +168,7 @@ int vm_settle_delete(struct snap_vm *vm, const struct vm_pending *pend, const st
 		if (r)
 			break;
 		if (from && to && !stays[i])
-			r = rename_frozen(vm, from, to, err);
+			r = vm_rename_frozen(vm, from, to, err);
 		mem_free(from);
 		mem_free(to);
 	}

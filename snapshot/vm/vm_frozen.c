@@ -47,6 +47,18 @@ int vm_is_frozen(const struct snap_vm *vm, const char *path, uint32_t but, bool 
 	return vm_end_frozen(&f);
 }
 
+int vm_rename_frozen(struct snap_vm *vm, const char *link, const char *path, struct err *err)
+{
+	MEM_AUTO char *name = vm_name_of(vm, path);
+	struct vm_frozen f = { .lax = true, .r = name ? 0 : err_set(err, ERR_NOMEM, "%s", path) };
+	char key[64];
+
+	while (vm_next_frozen(vm, &f, err))
+		if (strcmp(f.path, link) == 0 || ss_is_link(vm->store, f.path, link))
+			f.r = dict_set(vm->snap[f.i], key_of(key, "disk%zu.fileName", f.k), name, err);
+	return vm_end_frozen(&f);
+}
+
 /* ---- who folds links of others ---- */
 
 /* Do both mean one link?  @moved: one that is gone from where the .vmsd says may have moved, and kept its name. */

@@ -33,6 +33,8 @@ static int follow_deletion(struct snap_vm *vm, bool *any, struct err *err)
 		r = vm_pending_get(vm, i, &node, &from, &to, err);
 		if (r)
 			break;
+		if (to || from)
+			node = vm_node_of(vm, node, to ? to : from);
 		r = follow_one(vm, node, from, i, "from", any, err);
 		if (!r)
 			r = follow_one(vm, node, to, i, "to", any, err);
@@ -49,20 +51,18 @@ int vm_find_moved(struct snap_vm *vm, bool *any, struct err *err)
 	*any = false;
 	f.r = vm->write ? follow_deletion(vm, any, err) : 0;
 	while (vm_next_frozen(vm, &f, err)) {
-		MEM_AUTO char *dir = NULL, *now = NULL, *name = NULL;
-		const struct vm_disk *disk = vm_disk_at(vm, f.node);
-		char key[64];
+		MEM_AUTO char *dir = NULL, *now = NULL;
+		const struct vm_disk *disk = ss_exists(vm->store, f.path) ? NULL : vm_disk_of(vm, f.node, f.path);
 
-		if (!disk || ss_exists(vm->store, f.path))
+		if (!disk)
 			continue;
 		dir = path_dirname(disk->path);
 		now = dir ? str_fmt("%s/%s", dir, path_basename(f.path)) : NULL;
-		name = now ? vm_name_of(vm, now) : NULL;
-		if (!name)
+		if (!now)
 			f.r = err_set(err, ERR_NOMEM, "%s", vm->vmsd_path);
 		/* another disk may be called the same there, if that of the .vmsd is on a volume that isn't mounted */
 		else if (strcmp(now, f.path) != 0 && vm_is_in_chain(vm, disk->path, now))
-			f.r = dict_set(vm->snap[f.i], key_of(key, "disk%zu.fileName", f.k), name, err);
+			f.r = vm_rename_frozen(vm, f.path, now, err);
 		else
 			continue;
 		*any = true;

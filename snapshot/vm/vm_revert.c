@@ -18,23 +18,39 @@ static int load_state(const struct snap_vm *vm, const struct dict *d, struct dic
 	return r ? r : dict_parse(text, len, vmx, err);
 }
 
-static int plan_revert(struct snap_vm *vm, size_t at, const struct snap_vm_params *p, struct err *err)
+/* Without the snapshot's configuration @was, the current one stays, and each disk at its current node. */
+static int find_reverted(const struct snap_vm *vm, size_t at, size_t k, const struct dict *was, const char **node,
+			 char **path, struct err *err)
 {
+	int r = snap_vm_info_disk(vm, at, k, node, path, err);
+
+	if (!r && !was)
+		r = snap_vm_current_node(vm, at, k, node, err);
+	if (!r && !*node)
+		r = err_set(err, ERR_REFUSED, "cannot revert: %s is detached, and another disk has its node; move that disk "
+			    "back first", *path);
+	return r;
+}
+
+static int plan_revert(struct snap_vm *vm, size_t at, const struct dict *was, const struct snap_vm_params *p,
+		       struct err *err)
+{
+	MEMO_AUTO struct memo memo = { 0 };
 	struct snap_vm_info info;
-	const char *node;
 	int r = 0;
 
+	memo_use(&memo);
 	snap_vm_info(vm, at, &info);
 	for (size_t k = 0; k < info.ndisks && !r; k++) {
+		MEM_AUTO char *path = NULL;
 		const struct vm_disk *now;
-		char *path;
+		const char *node;
 
-		r = snap_vm_info_disk(vm, at, k, &node, &path, err);
+		r = find_reverted(vm, at, k, was, &node, &path, err);
 		if (r)
 			break;
-		now = vm_disk_at(vm, node);
+		now = vm_disk_at(vm, vm_node_of(vm, node, path));
 		r = vm_plan_child(vm, node, now ? now->path : NULL, path, p, err);
-		mem_free(path);
 	}
 	return r;
 }
@@ -48,19 +64,17 @@ static void detach_memory(const struct dict *now, struct dict *reverted)
 		dict_unset(reverted, VM_KEY_SUSPENDED);
 }
 
-/* Links on what the snapshot froze, and what the .vmx will be. */
-static int make_reverted(struct snap_vm *vm, size_t at, const struct snap_vm_params *p,
+/* Links on what the snapshot froze, and what the .vmx will be.  Takes @was over. */
+static int make_reverted(struct snap_vm *vm, size_t at, struct dict *was, const struct snap_vm_params *p,
 			 struct err *err)
 {
-	struct dict *was = NULL;
-	const char *node, *n2;
+	const char *node;
 	char *frozen, *from, *to, key[64];
-	int r = load_state(vm, vm->snap[at], &was, err);
 	struct vm_pending pend;
+	int r = 0;
 
-	if (!r)
-		detach_memory(vm->vmx, was ? was : vm->vmx);
-	if (!r && was) {
+	detach_memory(vm->vmx, was ? was : vm->vmx);
+	if (was) {
 		dict_free(vm->vmx);
 		vm->vmx = was;
 	}
@@ -69,7 +83,7 @@ static int make_reverted(struct snap_vm *vm, size_t at, const struct snap_vm_par
 		r = snap_vm_info_disk(vm, at, i, &node, &frozen, err);
 		if (r)
 			break;
-		r = vm_pending_get(vm, i, &n2, &from, &to, err);
+		r = vm_pending_get(vm, i, &node, &from, &to, err);
 		if (!r) {
 			r = vm_make_child(vm, node, frozen, to, p, err);
 			if (!r)
@@ -94,12 +108,12 @@ static int check_unused(const struct snap_vm *vm, struct err *err)
 	return r == -EBUSY ? r : 0;
 }
 
-static int check_frozen_disk(const struct snap_vm *vm, size_t at, size_t k, struct err *err)
+static int check_frozen_disk(const struct snap_vm *vm, size_t at, size_t k, const struct dict *was, struct err *err)
 {
 	MEM_AUTO char *path = NULL;
 	const char *node;
 	struct link *l;
-	int r = snap_vm_info_disk(vm, at, k, &node, &path, err);
+	int r = find_reverted(vm, at, k, was, &node, &path, err);
 
 	if (!r)
 		r = vm_check_parent(vm, path, err);
@@ -116,9 +130,10 @@ static int check_frozen_disk(const struct snap_vm *vm, size_t at, size_t k, stru
 
 int snap_vm_check_revert(const struct snap_vm *vm, uint32_t uid, struct err *err)
 {
+	MEMO_AUTO struct memo memo = { 0 };
 	const bool unsettled = snap_vm_is_pending(vm) && !vm_intent_is_revocable(vm);
 	struct snap_vm_info info;
-	struct dict *config;
+	struct dict *was;
 	size_t at;
 	int r = vm_check(vm, err);
 
@@ -129,12 +144,13 @@ int snap_vm_check_revert(const struct snap_vm *vm, uint32_t uid, struct err *err
 	if (unsettled && snap_vm_is_deleting(vm, uid))
 		return err_set(err, ERR_REFUSED,
 			       "cannot revert to snapshot %u: its deletion has begun; delete it again to finish that", uid);
-	r = load_state(vm, vm->snap[at], &config, err);
-	dict_free(config);
+	r = load_state(vm, vm->snap[at], &was, err);
+	memo_use(&memo);
 	snap_vm_info(vm, at, &info);
 	/* An interrupted merge may have moved their data to other files. */
 	for (size_t k = 0; k < info.ndisks && !r && !unsettled; k++)
-		r = check_frozen_disk(vm, at, k, err);
+		r = check_frozen_disk(vm, at, k, was, err);
+	dict_free(was);
 	return r;
 }
 
@@ -142,6 +158,7 @@ int snap_vm_revert(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params
 		   struct err *err)
 {
 	struct vm_pending pend;
+	struct dict *was = NULL;
 	size_t at = 0;
 	int r = snap_vm_check_revert(vm, uid, err);
 
@@ -157,15 +174,19 @@ int snap_vm_revert(struct snap_vm *vm, uint32_t uid, const struct snap_vm_params
 		r = err_set(err, ERR_NOT_FOUND, "%s: no snapshot %u", vm->vmsd_path, uid);
 	if (!r)
 		r = vm_find_clones(vm, err);
+	if (!r)
+		r = load_state(vm, vm->snap[at], &was, err);
 	if (r)
 		return r;
 	r = vm_pending_set(vm, "revert", uid, err);
 	if (!r)
-		r = plan_revert(vm, at, p, err);
+		r = plan_revert(vm, at, was, p, err);
 	if (!r)
 		r = vm_save_vmsd(vm, err);
 	if (!r)
-		r = make_reverted(vm, at, p, err);
+		r = make_reverted(vm, at, was, p, err);
+	else
+		dict_free(was);
 	if (!r)
 		r = vm_save_vmx(vm, err);
 	if (r)

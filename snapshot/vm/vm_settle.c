@@ -5,6 +5,14 @@
 #include "snapshot/chain/live/live.h"
 #include "snapshot/vm/vm.h"
 
+/* The .vmx may have been edited since the interruption. */
+static const char *node_now(const struct snap_vm *vm, const char *node, const char *from, const char *to)
+{
+	if (to && ss_exists(vm->store, to))
+		return vm_node_of(vm, node, to);
+	return from ? vm_node_of(vm, node, from) : node;
+}
+
 /* Has the .vmx the new links?  All get there at once; what others have done to disks since lies above them. */
 static int is_decided(struct snap_vm *vm, size_t n, bool *decided, struct err *err)
 {
@@ -19,6 +27,7 @@ static int is_decided(struct snap_vm *vm, size_t n, bool *decided, struct err *e
 		r = vm_pending_get(vm, i, &node, &from, &to, err);
 		if (r)
 			break;
+		node = node_now(vm, node, from, to);
 		disk = vm_disk_at(vm, node);
 		if (disk && to && from && ss_is_link(vm->store, disk->path, from))
 			all = false;
@@ -63,7 +72,7 @@ static int settle_create(struct snap_vm *vm, const struct vm_pending *p, bool de
 			break;
 		/* somebody else may have given a disk a child of that name meanwhile */
 		if (to)
-			r = vm_is_below(vm, node, to, &used, err);
+			r = vm_is_below(vm, node_now(vm, node, from, to), to, &used, err);
 		if (!r && to && !used)
 			r = vm_is_frozen(vm, to, 0, &used, err);
 		if (!r && to && !used && !take_was_written(vm->store, to))

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "common/checked.h"
+#include "common/dict.h"
 #include "common/mem.h"
 #include "snapshot/snapshot.h"
 #include "tests/lib/env.h"
@@ -43,7 +44,7 @@ static struct model {
 	size_t n;
 	const char *doing;
 	struct err err;
-	bool verbose, elsewhere;
+	bool verbose, elsewhere, edits;
 } m;
 
 __attribute__((format(printf, 1, 2), noreturn))
@@ -169,13 +170,21 @@ static bool check_name(void *ctx, const char *name)
 	fail("%s is left", name);
 }
 
+/* Its place in struct state.  The name of its files tells, because the nodes change. */
+static size_t number_of(const char *path)
+{
+	return strstr(path, "m_1") != NULL;
+}
+
 static bool has_state(struct snap_vm *vm, const struct state *st)
 {
+	if (number_of(snap_vm_disk(vm, 0)->path) == number_of(snap_vm_disk(vm, 1)->path))
+		fail("a disk is attached twice");
 	for (size_t i = 0; i < DISKS; i++) {
 		uint8_t v;
 
 		must(read_disk(snap_vm_disk(vm, i)->path, &v));
-		if (v != st->v[i])
+		if (v != st->v[number_of(snap_vm_disk(vm, i)->path)])
 			return false;
 	}
 	return true;
@@ -201,9 +210,9 @@ static void check_snapshots(struct snap_vm *vm, struct names *t)
 
 			must(snap_vm_info_disk(vm, i, k, &node, &path, &m.err));
 			must(read_disk(path, &v));
-			if (v != m.snap[at].st.v[k])
+			if (v != m.snap[at].st.v[number_of(path)])
 				fail("%s of snapshot %u has %u, expected %u", path, info.uid, v,
-				     m.snap[at].st.v[k]);
+				     m.snap[at].st.v[number_of(path)]);
 			add_links(t, path);
 			mem_free(path);
 		}
@@ -240,9 +249,44 @@ static void check(void)
 static void do_write(struct snap_vm *vm)
 {
 	for (size_t i = 0; i < DISKS; i++) {
-		m.now.v[i] = (uint8_t)(1 + below(255));
-		write_disk(snap_vm_disk(vm, i)->path, m.now.v[i]);
+		const char *path = snap_vm_disk(vm, i)->path;
+
+		m.now.v[number_of(path)] = (uint8_t)(1 + below(255));
+		write_disk(path, m.now.v[number_of(path)]);
 	}
+}
+
+/* Moves or swaps the disks as an editor of the .vmx would, also while an operation is pending. */
+static void change_nodes(void)
+{
+	static const char *const nodes[] = { "scsi0:0", "scsi0:1", "sata0:3" };
+	const size_t first = below(3), second = (first + 1 + below(2)) % 3;
+	struct snap_vm *vm = open_vm(0);
+	struct dict *vmx;
+	char key[32];
+
+	must(snap_vmx_read(m.s, "/d/m.vmx", &vmx, &m.err));
+	for (size_t i = 0; i < ARRAY_LEN(nodes); i++) {
+		const bool present = i == first || i == second;
+
+		snprintf(key, sizeof(key), "%s.present", nodes[i]);
+		must(dict_set(vmx, key, present ? "TRUE" : "FALSE", &m.err));
+		snprintf(key, sizeof(key), "%s.fileName", nodes[i]);
+		must(dict_set(vmx, key, present ? snap_vm_disk(vm, i == second)->file : "", &m.err));
+	}
+	must(snap_vmx_write(m.s, "/d/m.vmx", vmx, &m.err));
+	dict_free(vmx);
+	snap_vm_close(vm);
+}
+
+/* An imported snapshot has no configuration. */
+static void remove_state_file(uint32_t uid)
+{
+	char path[64];
+
+	snprintf(path, sizeof(path), "/d/m-Snapshot%u.vmsn", uid);
+	(void)m.s->ops->unlink(m.s, path, NULL);
+	must(m.s->ops->sync(m.s, "/d", &m.err));
 }
 
 static int do_snapshot(struct snap_vm *vm)
@@ -311,6 +355,8 @@ static void one_step(bool crash)
 		snap_vm_close(vm);
 		return;
 	}
+	if (m.edits && !below(4))
+		remove_state_file(uid);
 	if (crash)
 		(power ? snap_mem_cut_after : snap_mem_fail)(m.s, 1 + below(below(2) ? 15 : 90));
 	if (what < 6 && m.n < 8) {
@@ -339,6 +385,8 @@ static void one_step(bool crash)
 		must(r);
 	if (r && power)
 		snap_mem_cut(m.s, rnd(&m.rng));
+	if (m.edits && below(2))
+		change_nodes();
 	if (r)
 		settle(reverted ? &st : NULL, deleted);
 	check();
@@ -367,6 +415,7 @@ static void run(uint64_t seed, bool verbose)
 
 	start(seed);
 	m.verbose = verbose;
+	m.edits = seed % 5 < 3;
 	m.elsewhere = seed % 3 == 0;
 	make_disk("/d/m.vmdk", below(2));
 	make_disk("/d/m_1.vmdk", false);

@@ -89,8 +89,10 @@ int vm_snapshot_disks(struct vm_call *c, uint64_t id, json_t *disks)
 			const char *node;
 
 			r = snap_vm_info_disk(vm, i, k, &node, &path, c->err);
+			if (!r && info.uid == id)
+				r = snap_vm_current_node(vm, i, k, &node, c->err);
 			if (!r && (!id || info.uid == id))
-				json_object_set_new_nocheck(disks, path, js_utf8(node));
+				json_object_set_new_nocheck(disks, path, js_utf8(node ?: ""));
 		}
 	}
 	snap_vm_close(vm);
