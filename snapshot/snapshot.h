@@ -94,6 +94,8 @@ struct snap_file_ops {
 	int (*stamp)(struct snap_file *f, bool seal, struct snap_stamp *st, struct err *err);
 	/* A hint before large concurrent reads or writes of data that is not needed again.  May be NULL. */
 	void (*uncache)(struct snap_file *f, bool write);
+	/* Whether a completed write has left this host, so that it survives a crash without flush().  NULL: no. */
+	bool (*writes_through)(struct snap_file *f);
 };
 struct snap_file {
 	const struct snap_file_ops *ops;
@@ -401,9 +403,9 @@ int snap_disk_flush(struct snap_disk *d, struct err *err);
 /* The same, but it neither waits for allocations nor advances the allocation record, up to which
  * checks compare after a crash. */
 int snap_disk_flush_data(struct snap_disk *d, struct err *err);
-/* What was written before survives the end of this process, if not that of the machine. */
+/* All earlier changes survive a crash of this host, on any storage.  It flushes only where that is needed. */
 int snap_disk_commit(struct snap_disk *d, struct err *err);
-/* Whether that has nothing to do. */
+/* Whether that has no allocation to record. */
 bool snap_disk_is_committed(const struct snap_disk *d);
 
 /*
@@ -428,12 +430,10 @@ struct snap_place {
 	bool passing;                   /* right only for I/O that begins now */
 };
 /* Where what begins at @off is, at most @len bytes of it; until changed() or stop() says otherwise.  Never waits.  For
- * writing: the bytes are this disk's own, which it will still find there after the end of this process if no write to
+ * writing: the bytes are this disk's own, which it will still find there after a crash of this host if no write to
  * them is under way; nothing else has to be noted.  -EAGAIN: there is no such place, or it isn't known;
  * snap_disk_read() or snap_disk_write(). */
 int snap_disk_place(struct snap_disk *d, uint64_t off, size_t len, bool write, struct snap_place *p);
-/* Whether the top link is written through a file of this host, such as one in another datastore's mount. */
-bool snap_disk_is_buffered(struct snap_disk *d);
 /* Have as many places known as can be; may wait.  Cheap when there is nothing to do. */
 void snap_disk_keep(struct snap_disk *d);
 /* The same for the MiBs that follow @off, which is read or written in order. */

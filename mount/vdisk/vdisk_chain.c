@@ -145,12 +145,10 @@ static void end_change(struct chain_disk *c, bool exclusive)
 	pthread_rwlock_unlock(&c->writes);
 }
 
-/* Before a change is acknowledged.  @flush: the array's cache does not suffice. */
-static int make_durable(struct file_disk *f, bool flush, struct err *err)
+/* Before a change is acknowledged.  @fua: the array's cache does not suffice. */
+static int make_durable(struct file_disk *f, bool fua, struct err *err)
 {
-	if (flush || f->host_cache || snap_disk_is_buffered(f->disk))
-		return snap_disk_flush_data(f->disk, err);
-	return snap_disk_commit(f->disk, err);
+	return fua ? snap_disk_flush_data(f->disk, err) : snap_disk_commit(f->disk, err);
 }
 
 static int do_change(struct chain_disk *c, const struct vdisk_req *r, uint8_t *buf, struct err *err)
@@ -173,8 +171,7 @@ static int do_change(struct chain_disk *c, const struct vdisk_req *r, uint8_t *b
 	end_change(c, exclusive);
 	if (rc)
 		return rc;
-	/* WRITE SAME has no FUA. */
-	return make_durable(&c->f, r->flags & VDISK_FUA || r->op == VDISK_WRITE_ZEROES, err);
+	return make_durable(&c->f, r->flags & VDISK_FUA, err);
 }
 
 static int do_map(struct chain_disk *c, struct vdisk_req *r, struct err *err)

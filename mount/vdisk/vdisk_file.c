@@ -257,7 +257,6 @@ void file_init(struct file_disk *f, struct vmfs_fs *fs, uint32_t block)
 	pthread_condattr_t attr;
 
 	f->fs = fs;
-	f->host_cache = fs && vmfs_has_host_cache(fs);
 	f->mem_align = f->sector = 1;
 	for (int i = 0; vol && i < vmfs_volume_ndevs(vol) && f->ndevs < FILE_DEVS; i++) {
 		struct bio_dev *dev = vmfs_volume_dev(vol, i);

@@ -57,7 +57,6 @@ struct file_disk {
 	struct snap_disk *disk;
 	void *owner;                    /* gets closed(), if that is set */
 	void (*closed)(void *owner);
-	bool host_cache;                /* a device has a write cache that a crash of this host would lose */
 	struct vmfs_fs *fs;             /* NULL: no volume, and no lease */
 	struct vmfs_inode *inode;       /* of vdisk_file_open(); NULL */
 	bool pins;                      /* others may move blocks: each is pinned until its I/O is done */

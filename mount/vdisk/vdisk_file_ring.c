@@ -213,7 +213,7 @@ static int part_begin(struct file_queue *fq, struct work *w, uint64_t off, uint6
 	}
 	w->dev[w->left] = number;
 	w->bio[w->left++] = (struct bio_req){ .op = write ? BIO_WRITE : BIO_READ, .off = dev_off,
-					      .flags = write && fq->f->host_cache ? BIO_FUA : 0,
+					      .flags = write && vmfs_has_host_cache(fq->f->fs) ? BIO_FUA : 0,
 					      .len = len, .iov = iov, .iovcnt = *niov,
 					      .done = on_bio_done, .user = w };
 	return 0;

@@ -89,8 +89,15 @@ int sf_order(struct snap_file *f, struct err *err)
 	return f->ordered ? 0 : sf_flush(f, err);
 }
 
+bool sf_writes_through(struct snap_file *f)
+{
+	return f->ops->writes_through && f->ops->writes_through(f);
+}
+
 int sf_commit(struct snap_file *f, struct err *err)
 {
+	if (!sf_writes_through(f))
+		return sf_flush(f, err);
 	return f->ops->commit ? f->ops->commit(f, err) : 0;
 }
 

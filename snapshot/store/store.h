@@ -25,7 +25,8 @@ int sf_write_many(struct snap_file *f, const struct snap_piece *p, unsigned n, s
 int sf_flush(struct snap_file *f, struct err *err);
 /* For a new file that has had a single write: it becomes durable no later than the next change of its directory. */
 int sf_order(struct snap_file *f, struct err *err);
-/* What was written survives this process. */
+bool sf_writes_through(struct snap_file *f);
+/* What was written survives a crash of this host. */
 int sf_commit(struct snap_file *f, struct err *err);
 int sf_size(struct snap_file *f, uint64_t *bytes, struct err *err);
 int sf_truncate(struct snap_file *f, uint64_t bytes, struct err *err);

@@ -72,6 +72,12 @@ static int lun_flush(struct snap_file *f, struct err *err)
 	return bio_info(dev)->read_only || !bio_needs_flush(dev) ? 0 : bio_flush(dev, err);
 }
 
+static bool lun_writes_through(struct snap_file *f)
+{
+	(void)f;
+	return true;
+}
+
 static int lun_size(struct snap_file *f, uint64_t *bytes, struct err *err)
 {
 	(void)err;
@@ -135,7 +141,7 @@ static void lun_close(struct snap_file *f)
 
 static const struct snap_file_ops lun_ops = {
 	.read = lun_read, .write = lun_write, .flush = lun_flush, .size = lun_size, .truncate = lun_truncate,
-	.allocate = lun_allocate, .map = lun_map_range, .close = lun_close,
+	.allocate = lun_allocate, .map = lun_map_range, .close = lun_close, .writes_through = lun_writes_through,
 };
 
 static int open_device(const char *path, bool write, struct bio_dev **dev, struct err *err)

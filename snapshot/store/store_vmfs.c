@@ -94,9 +94,12 @@ static int vol_flush(struct snap_file *f, struct err *err)
 
 static int vol_commit(struct snap_file *f, struct err *err)
 {
-	if (vmfs_has_host_cache(((struct vol_file *)f)->fs))
-		return vol_flush(f, err);
 	return vmfs_commit(inode_of(f), err);
+}
+
+static bool vol_writes_through(struct snap_file *f)
+{
+	return !vmfs_has_host_cache(((struct vol_file *)f)->fs);
 }
 
 static int vol_size(struct snap_file *f, uint64_t *bytes, struct err *err)
@@ -285,7 +288,7 @@ static void vol_close(struct snap_file *f)
 static const struct snap_file_ops file_ops = {
 	.read = vol_read, .write = vol_write, .write_many = vol_write_many, .flush = vol_flush,
 	.commit = vol_commit, .size = vol_size, .truncate = vol_truncate, .allocate = vol_allocate,
-	.map = vol_map, .keep = vol_keep, .place = vol_place,
+	.map = vol_map, .keep = vol_keep, .place = vol_place, .writes_through = vol_writes_through,
 	.copy = vol_copy, .room = vol_room, .close = vol_close, .verify = vol_verify, .stamp = vol_stamp,
 };
 

@@ -36,7 +36,7 @@ static int flat_commit(struct ext *e, struct err *err)
 	int r;
 
 	ext_io_begin(e);
-	r = e->file->served || e->file->ops->place ? sf_commit(e->file, err) : sf_flush(e->file, err);
+	r = sf_commit(e->file, err);
 	ext_io_end(e);
 	return r;
 }

@@ -580,22 +580,12 @@ static int write_changes(struct sparse *s, struct err *err)
 	n += list_dir(s, s->dir_off, s->table_off, dir, p + n);
 	if (s->dir2_off && s->table2_off)
 		n += list_dir(s, s->dir2_off, s->table2_off, dir + dir_bytes, p + n);
-	r = sf_write_many(s->e.file, p, n, err);
-	return r ? r : sf_commit(s->e.file, err);
+	return sf_write_many(s->e.file, p, n, err);
 }
 
-static int sparse_commit(struct ext *e, struct err *err)
+/* Only once they are durable: after a failed flush they must be written again. */
+static void forget_changes(struct sparse *s)
 {
-	struct sparse *s = sp(e);
-	int r = 0;
-
-	if (!s->dirty_bytes)
-		return 0;
-	ext_io_begin(e);
-	r = write_changes(s, err);
-	ext_io_end(e);
-	if (r)
-		return r;
 	for (size_t k = 0; k < s->nchanged; k++) {
 		struct sparse_table *t = s->changed[k];
 
@@ -605,7 +595,23 @@ static int sparse_commit(struct ext *e, struct err *err)
 	s->nchanged = 0;
 	s->dirty_bytes = 0;
 	make_room(s);
-	return 0;
+}
+
+static int sparse_commit(struct ext *e, struct err *err)
+{
+	struct sparse *s = sp(e);
+	int r;
+
+	if (!s->dirty_bytes)
+		return 0;
+	ext_io_begin(e);
+	r = write_changes(s, err);
+	if (!r)
+		r = sf_commit(e->file, err);
+	ext_io_end(e);
+	if (!r)
+		forget_changes(s);
+	return r;
 }
 
 /* All entries are durable.  A failure here loses nothing: the record stays behind, as after a crash. */
@@ -623,12 +629,19 @@ static void advance_sure(struct sparse *s)
 static int sparse_flush(struct ext *e, struct err *err)
 {
 	struct sparse *s = sp(e);
-	int r = sparse_commit(e, err);
+	int r = 0;
 
+	if (s->dirty_bytes) {
+		ext_io_begin(e);
+		r = write_changes(s, err);
+		ext_io_end(e);
+	}
 	if (!r && s->dirty && s->fmt->write_header)
 		r = s->fmt->write_header(s, err);
 	if (!r)
 		r = ext_flush_file(e, err);
+	if (!r && s->dirty_bytes)
+		forget_changes(s);
 	if (!r && s->dirty)
 		advance_sure(s);
 	s->dirty = s->dirty && r;

@@ -205,13 +205,14 @@ void do_write_stream(void)
 	snap_disk_watch(m.d, NULL);
 }
 
-/* What is committed doesn't need this process any more. */
+/* What is committed survives this process and a power cut. */
 void do_commit(void)
 {
 	static uint32_t got[MAX_SECTORS];
 
 	m.doing = "commit";
 	must(snap_disk_commit(m.d, &m.err));
+	all_safe();
 	if (m.job || m.crash)
 		return;
 	snap_mem_kill(m.s, true);

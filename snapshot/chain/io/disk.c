@@ -226,7 +226,7 @@ int disk_commit(struct snap_disk *d, struct err *err)
 	return r;
 }
 
-int snap_disk_commit(struct snap_disk *d, struct err *err)
+static int commit_allocations(struct snap_disk *d, struct err *err)
 {
 	const uint64_t want = atomic_load(&d->changes);
 	int r;
@@ -260,16 +260,40 @@ int snap_disk_flush(struct snap_disk *d, struct err *err)
 	return r;
 }
 
-int snap_disk_flush_data(struct snap_disk *d, struct err *err)
+static int flush_files(struct snap_disk *d, struct err *err)
 {
-	int r = snap_disk_commit(d, err);
+	int r = disk_enter(d, err);
 
-	if (r || !d->write)
-		return r;
-	r = disk_enter(d, err);
 	for (size_t i = 0; !r && i < disk_top(d)->n; i++)
 		if (disk_top(d)->ext[i]->write)
 			r = sf_flush(disk_top(d)->ext[i]->file, err);
 	pthread_rwlock_unlock(&d->swap);
+	return r;
+}
+
+int snap_disk_flush_data(struct snap_disk *d, struct err *err)
+{
+	const uint64_t covered = atomic_load(&d->cached);
+	uint64_t flushed = 0;
+	int r = commit_allocations(d, err);
+
+	if (!r && d->write)
+		r = flush_files(d, err);
+	while (!r && flushed < covered && !atomic_compare_exchange_weak(&d->flushed, &flushed, covered))
+		;
+	return r;
+}
+
+int snap_disk_commit(struct snap_disk *d, struct err *err)
+{
+	const uint64_t want = atomic_load(&d->cached);
+	int r = commit_allocations(d, err);
+
+	if (r || atomic_load(&d->flushed) >= want)
+		return r;
+	pthread_mutex_lock(&d->flush_mtx);      /* concurrent writers share a flush */
+	if (atomic_load(&d->flushed) < want)
+		r = snap_disk_flush_data(d, err);
+	pthread_mutex_unlock(&d->flush_mtx);
 	return r;
 }

@@ -5,6 +5,7 @@
  * Locks: `swap` is held for reading by every request and for writing while links come and go; `mtx` inside
  * it protects tables and the map; contents are read, and written where they have a place, without it.
  * `commit_mtx` lies between the two, and admits one thread at a time to change or commit the top link's allocation.
+ * `flush_mtx` is taken before all of them.
  */
 #ifndef LUNETTE_SNAPSHOT_DISK_H
 #define LUNETTE_SNAPSHOT_DISK_H
@@ -60,7 +61,7 @@ int link_commit(struct link *l, struct err *err);
 struct ext *link_ext(const struct link *l, uint64_t sector, uint64_t *start);
 int link_find(struct link *l, uint64_t sector, uint64_t max, struct ext_run *run, struct err *err);
 bool link_is_flat(const struct link *l);
-bool link_is_buffered(const struct link *l);    /* as snap_disk_is_buffered() */
+bool link_is_buffered(const struct link *l);    /* it is a file of this host, as in another datastore's mount */
 /* Smallest unit that an extent begins, ends and is mapped in, in sectors: a power of two. */
 uint32_t link_unit(const struct link *l);
 /* Put the changed descriptor in the place of the old one; durable. */
@@ -118,9 +119,11 @@ struct snap_disk {
 	_Atomic unsigned epoch;         /* changed with swap: snap_disk_epoch() */
 	_Atomic uint64_t changes;       /* of what says where data is */
 	_Atomic uint64_t committed;     /* so many of them are on disk */
+	_Atomic uint64_t cached;        /* completed changes that only a flush makes durable */
+	_Atomic uint64_t flushed;       /* so many of them have had one */
 	const struct snap_watch *watch; /* protected by swap */
 	_Atomic bool loose;             /* a place was asked for in a file that isn't kept */
-	pthread_mutex_t commit_mtx, keep_mtx;
+	pthread_mutex_t commit_mtx, flush_mtx, keep_mtx;
 	const struct snap_piece *claim; /* protected by mtx: the ranges that are being allocated */
 	unsigned nclaims;
 	pthread_mutex_t turn_mtx;       /* protects begun and ended, taken last */

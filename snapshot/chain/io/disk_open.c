@@ -112,6 +112,7 @@ struct snap_disk *disk_new(struct snap_store *s)
 	pthread_rwlockattr_destroy(&attr);
 	pthread_mutex_init(&d->mtx_own, NULL);
 	pthread_mutex_init(&d->commit_mtx, NULL);
+	pthread_mutex_init(&d->flush_mtx, NULL);
 	pthread_mutex_init(&d->keep_mtx, NULL);
 	pthread_mutex_init(&d->turn_mtx, NULL);
 	pthread_cond_init(&d->turn, NULL);
@@ -211,6 +212,7 @@ int snap_disk_close(struct snap_disk *d, struct err *err)
 	pthread_rwlock_destroy(&d->swap);
 	pthread_mutex_destroy(&d->mtx_own);
 	pthread_mutex_destroy(&d->commit_mtx);
+	pthread_mutex_destroy(&d->flush_mtx);
 	pthread_mutex_destroy(&d->keep_mtx);
 	pthread_mutex_destroy(&d->turn_mtx);
 	pthread_cond_destroy(&d->turn);

@@ -74,16 +74,6 @@ bool snap_disk_is_committed(const struct snap_disk *d)
 	return atomic_load(&d->committed) >= changes;
 }
 
-bool snap_disk_is_buffered(struct snap_disk *d)
-{
-	bool buffered;
-
-	pthread_rwlock_rdlock(&d->swap);
-	buffered = link_is_buffered(disk_top(d));
-	pthread_rwlock_unlock(&d->swap);
-	return buffered;
-}
-
 /* Under mtx. */
 static int find_place(struct snap_disk *d, uint64_t sector, uint64_t n, bool write, struct snap_place *p)
 {

@@ -135,8 +135,10 @@ static int write_placed(struct batch *b, struct err *err)
 		r = sf_write(f, p->buf, p->len, p->off, err);
 	else
 		r = sf_write_many(f, p, b->nplaced, err);
+	if (!sf_writes_through(f))
+		atomic_fetch_add(&b->d->cached, 1);
 	/* Only the filesystem knows whether that has allocated a block. */
-	if (b->e->flat && !has_direct_blocks(b->d, b->e) && (f->served || f->ops->place))
+	if (b->e->flat && !has_direct_blocks(b->d, b->e) && f->ops->place)
 		atomic_fetch_add(&b->d->changes, 1);
 	return r;
 }

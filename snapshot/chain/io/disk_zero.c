@@ -173,6 +173,8 @@ static int zero(struct snap_disk *d, enum zero_mode mode, uint64_t off, uint64_t
 	r = disk_enter(d, err);
 	if (!r)
 		r = zero_entered(d, mode, off / VMDK_SECTOR, len / VMDK_SECTOR, err);
+	if (mode != ZERO_DISCARD) /* WRITE SAME has no FUA */
+		atomic_fetch_add(&d->cached, 1);
 	pthread_rwlock_unlock(&d->swap);
 	return r;
 }

@@ -123,7 +123,7 @@ static bool top_is_gone(const struct snap_disk *d)
 	const struct link *top = disk_top(d);
 	struct snap_file *f = top->n ? top->ext[0]->file : NULL;
 
-	return !top->n || (f && f->served && sf_commit(f, NULL) == -ENOTCONN);
+	return !top->n || (f && f->served && f->ops->commit(f, NULL) == -ENOTCONN);
 }
 
 int snap_disk_again(struct snap_disk *d, struct err *err)
