@@ -138,7 +138,7 @@ int vm_check_size(const struct hv_machine *m, struct err *err);
 int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *claim_fd, struct err *err);
 /* Creates, or finds again, a VM in @dir whose disks are deltas on those of c->vmx. */
 int vm_overlay(struct vm_call *c, const char *dir, char vmx[PATH_MAX]);
-/* Adds the descriptors of snapshot @id (0: of all) to the object @disks, as keys whose values are the nodes. */
+/* Adds the descriptors of snapshot @id (0: of all) as keys to @disks.  With @id, their values are current nodes. */
 int vm_snapshot_disks(struct vm_call *c, uint64_t id, json_t *disks);
 /* Adds the parents of the descriptors in @disks, except those of a linked clone.  Drops missing ones. */
 void vm_add_parents(struct vm_call *c, json_t *disks);

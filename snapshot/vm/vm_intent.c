@@ -154,7 +154,7 @@ int vm_intent_withdraw(struct snap_vm *vm, struct err *err)
 int vm_intent_fail(struct snap_vm *vm, int r, struct err *err)
 {
 	/* A daemon may still be preparing the merge of a command that was killed, or that got no answer. */
-	const bool has_ended = vm->own_intent ? r != -ETIMEDOUT : r == -ENOSPC || r == -EUCLEAN;
+	const bool has_ended = vm->own_intent ? r != -EAGAIN && r != -ETIMEDOUT : r == -ENOSPC || r == -EUCLEAN;
 
 	if (has_ended && vm_intent_is_revocable(vm) && !vm_intent_withdraw(vm, NULL))
 		return r;

@@ -33,7 +33,7 @@ merges()
 }
 
 "$MKFS" --size 2G "$IMG" >/dev/null
-mount_volume
+mount_volume -o rw
 mkdir "$MNT/other"
 
 echo "a clone of the snapshot, and a merge while the VM runs, with equal file names"

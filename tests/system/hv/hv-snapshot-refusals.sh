@@ -64,7 +64,7 @@ record_deletion()
 
 counter_image "$T/counter.img"
 "$MKFS" --size 2G "$IMG" >/dev/null
-mount_volume
+mount_volume -o rw
 mkdir "$MNT/other"
 
 echo "an overlay reads the disks"
