@@ -296,6 +296,8 @@ int snap_ova_export(struct snap_store *from, const char *vmx, const char *ova,
 		r = make_texts(&e, err);
 	if (!r)
 		r = files ? write_files(&e, host, err) : write_archive(&e, err);
+	if (!r)
+		r = ss_sync_dir_of(host, ova, err);
 	for (size_t i = 0; i < e.vm.ndisks; i++) {
 		MEM_AUTO char *temp = temp_name(ova, i);
 
