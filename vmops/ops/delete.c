@@ -114,8 +114,10 @@ void vm_delete_files(struct vm_call *c)
 	json_array_foreach(names, i, name)
 		if (is_vm_file(c->vmx, json_string_value(name)))
 			(void)unlink(path_beside(path, c->vmx, json_string_value(name)));
-	if (dir)
-		remove_directory(c, dir);
+	if (!dir)
+		return;
+	remove_directory(c, dir);
+	(void)hv_sync_parent(access(dir, F_OK) ? dir : c->vmx, NULL);
 }
 
 /* A disk in another directory may be shared or attached on purpose, so it stays unless the caller asks. */

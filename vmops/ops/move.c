@@ -397,6 +397,7 @@ static int move_vm(struct move *v)
 		give_up(v);
 		return r;
 	}
+	(void)hv_sync_parent(v->c->vmx, NULL); /* or a power cut could leave two VMs with the same disks */
 	js_str(v->c->result, "vmx", v->vmx);
 	vm_delete_disks(v->c, v->branches);
 	leave_old_files(v);
