@@ -166,4 +166,5 @@ def after_step(w):
     geometry(w)
     if w.checks_space:
         space(w)
-    single_writer(w, w.rnd.choice(w.disks()))
+    if w.lab.has_vmfs:  # elsewhere, locks are advisory
+        single_writer(w, w.rnd.choice(w.disks()))

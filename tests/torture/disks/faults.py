@@ -6,6 +6,7 @@ import signal
 import time
 
 from hosts import LEASE_SECONDS
+from lab import COMMAND_LIMIT
 
 
 class Fault:
@@ -47,13 +48,30 @@ class DaemonKilled(Fault):
 
 
 class HostCrashed(Fault):
-    """All processes of the host end, and its /run is lost."""
+    """All processes of the host end, and its /run and the caches of its local storage are lost."""
 
     def strike(self):
-        self.lab.do(f"power_off {self.host}")
+        self.lab.crash(self.host, self.world.rnd.choice([0, self.world.rnd.getrandbits(32)]))
 
     def heal(self, call):
         self.lab.do(f"power_on {self.host}")
+
+
+class CrashedAfter(HostCrashed):
+    """The host crashes as soon as the operation has answered.  The guest only reads, so it flushes nothing."""
+    precedes_operation = True
+
+    def prepare(self):
+        self.world.guest.workload.read_only()
+
+    def strike(self):
+        pass
+
+    def heal(self, call):
+        if call:
+            call.ends_within(COMMAND_LIMIT)
+        self.lab.crash(self.host, 0)
+        super().heal(call)
 
 
 class ArrayStalled(Fault):
@@ -101,3 +119,4 @@ class DatastoreFull(Fault):
 
 FAULTS = {"daemon_killed": DaemonKilled, "host_crashed": HostCrashed, "array_stalled": ArrayStalled,
           "datastore_full": DatastoreFull}
+POWER_CUTS = {"host_crashed": HostCrashed, "crashed_after": CrashedAfter}

@@ -140,6 +140,13 @@ class Guest:
             self.planned.append(discard_block(disk, min(idle)))
         self._drain()
 
+    def finish_with(self, batches):
+        """Runs these batches.  For the rest of the step, the guest then only reads."""
+        with self.mutex:
+            self.workload.read_only()
+            self.planned.extend(batches)
+        self._drain()
+
     def _drain(self):
         with self.mutex:
             count = len(self.posted) + len(self.planned)

@@ -57,15 +57,26 @@ class Call:
 
 
 class Hosts(Lab):
-    def __init__(self):
-        super().__init__(2, os.path.dirname(__file__))
+    has_vmfs = True
+
+    def __init__(self, count=2):
+        super().__init__(count, os.path.dirname(__file__))
         self.mounted = set()  # the hosts that have the datastores
 
     def create(self, luns):
         self.do(f"LAB_MOUNT+=,beat_ms=700,lease_ms={LEASE_SECONDS * 1000}; lab_cluster 2 >/dev/null")
+        self.do("LAB_MOUNT+=,fence=pr")
         for name, (version, sector_size) in zip(DATASTORES, luns):
             self.do(f"create_lun {name} {version} {sector_size}")
             self.array(name, "set cache=0")
+
+    def crash(self, host, seed):
+        """The seed chooses the writes that survive in a local cache; 0: none."""
+        self.do(f"power_off {host}")
+
+    def location(self, datastore):
+        """How the "dir" of an operation names it."""
+        return datastore
 
     def mount(self, host):
         if host not in self.mounted:
@@ -127,21 +138,23 @@ class Hosts(Lab):
         return self.path(host, f"/proc/{int(pid)}")
 
     def settle(self):
-        """Waits until both hosts have their datastores, see each other, and have recovered their tasks."""
+        """Waits until all hosts have their datastores, see each other, and have recovered their tasks."""
         for host in self.hosts:
             self.wait("M7", f"host{host} does not recover", lambda: self._is_settled(host))
 
     def _is_settled(self, host):
         try:
             datastores = self.call(host, "datastore.list")["datastores"]
-            cluster = self.call(host, "cluster.status")
             tasks = self.call(host, "task.list", running=True)["tasks"]
+            return all(entry["state"] == "online" for entry in datastores) and not tasks and self._sees_cluster(host)
         except Failed:
             return False
+
+    def _sees_cluster(self, host):
+        cluster = self.call(host, "cluster.status")
         reported = {peer["name"]: len(peer.get("datastores", ())) for peer in cluster["hosts"]}
         expected = {f"host{n}": 1 + len(DATASTORES) * (n in self.mounted) for n in self.hosts}
-        return (all(datastore["state"] == "online" for datastore in datastores) and not tasks and cluster["quorum"]
-                and reported == expected)
+        return cluster["quorum"] and reported == expected
 
     def print_logs(self):
         for host in self.powered():

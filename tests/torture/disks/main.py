@@ -9,28 +9,42 @@ import sys
 import traceback
 
 import checks
+import local
 import plan
 import table
-from hosts import Hosts
+from faults import FAULTS, POWER_CUTS
 from lab import Violation
-from steps import STEPS, Step, fence
+from refusals import refuse
+from steps import STEPS, Step, cut_after_stream, cut_after_zeroes, fence
 from world import LAYOUTS, World
 
-SHORT = ["backup", "backup", "snapshot", "reset_cbt", "delete_snapshot", "backup", "suspend", "suspend",
-         "extend", "move:move:datastore_full", "memory_snapshot", "revert:snapshot.revert:array_stalled",
-         "delete_all:snapshot.delete-all:daemon_killed", "backup:backup.run:host_crashed", "migrate"]
+SHORT = {
+    "iscsi": ["backup", "backup", "snapshot", "reset_cbt", "delete_snapshot", "backup", "suspend", "suspend",
+              "extend", "move:move:datastore_full", "memory_snapshot", "revert:snapshot.revert:array_stalled",
+              "delete_all:snapshot.delete-all:daemon_killed", "backup:backup.run:host_crashed", "migrate", "fence"],
+    "image": ["cut_after_stream", "refuse", "backup", "cut_after_zeroes", "backup",
+              "delete_all:snapshot.delete-all:host_crashed"],
+    "device": ["cut_after_zeroes", "extend:extend:crashed_after", "move:move:host_crashed",
+               "export:ova.export:crashed_after"],
+    "directory": ["cut_after_zeroes", "cut_after_stream", "refuse", "move:move:crashed_after", "move"],
+}
+# The added ones take no fault, and are not part of the pairs.
+ALL_STEPS = STEPS | {step.__name__: Step(step, ()) for step in (refuse, cut_after_stream, cut_after_zeroes, fence)}
 FAULT_ATTEMPTS = 10
 
 
 def parse_arguments():
     parser = argparse.ArgumentParser(prog="torture-disks.sh", description=__doc__,
-                                     epilog=f"steps: {' '.join(STEPS)} fence; faults: {' '.join(plan.FAULTS)}")
-    parser.add_argument("entries", nargs="*", default=SHORT, metavar="STEP[:OPERATION:FAULT]",
+                                     epilog=f"steps: {' '.join(ALL_STEPS)}; faults: {' '.join(FAULTS | POWER_CUTS)}")
+    parser.add_argument("entries", nargs="*", metavar="STEP[:OPERATION:FAULT]",
                         help="what to run (default: a short sequence)")
     parser.add_argument("--seed", type=int, default=os.environ.get("LUNETTE_SEED", 1),
                         help="default: LUNETTE_SEED, or 1")
     parser.add_argument("--layout", type=int, choices=range(len(LAYOUTS)),
                         help="LUNs and disks; see world.py (default: by the seed and the part)")
+    parser.add_argument("--storage", choices=SHORT, default="iscsi",
+                        help="all but iscsi are local, with one host and a volatile cache (default: iscsi)")
+    parser.add_argument("--all-cuts", action="store_true", help="cut the power during and after each operation")
     parser.add_argument("--part", type=int, choices=range(1, plan.PARTS + 1), help="run a part of the full coverage")
     parser.add_argument("--record", default=os.devnull, metavar="FILE",
                         help="append what has passed to this file; a part skips what is already there")
@@ -41,7 +55,7 @@ def parse_arguments():
 
 
 def run_step(w, name):
-    step = STEPS[name] if name != "fence" else Step(fence, ())
+    step = ALL_STEPS[name]
     w.begin_step(step.operations)
     step.function(w)
     omitted = set(step.operations) - w.operations_run
@@ -90,11 +104,14 @@ def main():
     if options.part:
         if f"part{options.part}" in record.passed():
             return 0
-        options.entries = plan.part(options.seed, options.part, record.passed()) + ["fence", "backup"]
+        options.entries = plan.part(options.seed, options.part, record.passed()) + ["refuse", "fence", "backup"]
         options.seed += options.part - 1
+    elif options.all_cuts:
+        options.entries += plan.all_cuts(options.seed, options.storage)
+    options.entries = options.entries or SHORT[options.storage]
     if options.layout is None:
         options.layout = (options.seed - 1) % len(LAYOUTS)
-    lab = Hosts()
+    lab = local.open_lab(options.storage)
     lab.note(LAYOUTS[options.layout])
     begun = []
     try:
@@ -103,7 +120,8 @@ def main():
         traceback.print_exc(file=sys.stdout)
         lab.print_logs()
         print(f"FAILED: {error}")
-        print(f"to repeat: torture-disks.sh --seed {options.seed} --layout {options.layout}", *begun, flush=True)
+        print(f"to repeat: torture-disks.sh --storage {options.storage} --seed {options.seed}",
+              f"--layout {options.layout}", *begun, flush=True)
         if options.hold:
             lab.note(f"holding {lab.dir}; the first processes of the hosts are {lab.init}")
             sys.stdin.read()

@@ -6,11 +6,14 @@ An item is "FIRST,SECOND" for two consecutive steps, "STEP:OPERATION:FAULT", or 
 import itertools
 import random
 
-from faults import FAULTS
+from faults import FAULTS, POWER_CUTS
 from steps import STEPS
 
 PAIR_PARTS = 8
 PARTS = PAIR_PARTS + 2
+NEED_SAN = ("migrate", "grow_datastore")
+IN_DIRECTORY = ("snapshot", "delete_snapshot", "delete_all", "revert", "pause", "suspend", "reset", "restart", "move",
+                "clone", "backup")
 
 
 def all_pairs():
@@ -68,6 +71,16 @@ def part(seed, number, passed):
             entries.append(first)
         entries.append(entry)
     return entries
+
+
+def all_cuts(seed, storage):
+    """For local storage.  The backups check CBT."""
+    names = IN_DIRECTORY if storage == "directory" else [name for name in STEPS if name not in NEED_SAN]
+    entries = [f"{name}:{operation}:{cut}" for name in names for operation in STEPS[name].operations
+               for cut in POWER_CUTS]
+    entries += ["cut_after_stream", "cut_after_zeroes", "cut_after_zeroes", "backup", "backup", "refuse"] * 3
+    random.Random(seed).shuffle(entries)
+    return ["cut_after_stream"] + entries
 
 
 class Record:

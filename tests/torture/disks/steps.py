@@ -11,7 +11,7 @@ import checks
 from guest import BUSY, Moment
 from hosts import DATASTORES
 from lab import Violation
-from memory import DISKS
+from memory import DISKS, ZEROES, Request
 from model import MIB
 from world import JOB, VM, node
 
@@ -78,7 +78,7 @@ def delete_snapshots(w):
 
 def some_snapshot(w):
     if not w.snapshots:
-        create_snapshot(w, memory=w.rnd.random() < 0.3)
+        create_snapshot(w, memory=w.rnd.random() < 0.3 and w.lab.has_vmfs)
     return w.rnd.choice(sorted(w.snapshots))
 
 
@@ -118,8 +118,11 @@ def consolidate(w):
 
 @step("snapshot.revert")
 def revert(w):
+    revert_to(w, some_snapshot(w))
+
+
+def revert_to(w, number):
     """With memory, the guest must get the answers that it was waiting for at the time of the snapshot."""
-    number = some_snapshot(w)
     moment = w.snapshots[number]
     w.running = False
     w.run("snapshot.revert", vm=VM, id=number)
@@ -364,6 +367,25 @@ def instant_restore(w):
 
 
 # ---- not an operation ----
+
+def cut_after_stream(w):
+    """The guest fills a new delta disk to its end, so no allocation follows the last one and flushes it.
+
+    With CBT on, these writes do not take the direct path.
+    """
+    w.guest.finish_with([])
+    create_snapshot(w, memory=False)
+    w.guest.finish_with(w.guest.workload.fill(1, range(w.guest.model.sizes[1])))
+    w.cut_power()
+
+
+def cut_after_zeroes(w):
+    """Nothing follows a request that zeroes data, in place or by releasing it."""
+    disk = w.rnd.randrange(DISKS)
+    zeroes = Request(ZEROES, disk, MIB, w.rnd.choice([1, 8, MIB]), unmap=w.rnd.random() < 0.5)
+    w.guest.finish_with(w.guest.workload.fill(disk, range(MIB, MIB + 256)) + [[zeroes]])
+    w.cut_power()
+
 
 def fence(w):
     """The VM's host loses the SAN, and the other host takes a disk.  The guest must not write to it again."""

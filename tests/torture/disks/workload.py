@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Chooses the guest's requests.  The changes of one batch never overlap, so their order does not matter."""
+import itertools
+
 from memory import BATCH_REQUESTS, DISCARD, DISKS, FLUSH, READ, WRITE, ZEROES, Request
 from model import MIB
 
@@ -62,6 +64,14 @@ class Workload:
     def commit_only(self):
         """Until the next refocus()."""
         self.batches = self._generate([self._commit])
+
+    def read_only(self):
+        """Until the next refocus()."""
+        self.batches = itertools.repeat([Request(READ, BOOT_DISK, MIB, 1)])
+
+    def fill(self, disk, sectors):
+        """Batches that write a range in order, one request at a time."""
+        return [[self._write(disk, sector, 128)] for sector in sectors[::128]]
 
     def sweep(self, sizes, writing, share=1):
         """Batches that read the blocks in focus, and a share of the others."""

@@ -7,7 +7,7 @@ import random
 import time
 from typing import NamedTuple
 
-from faults import FAULTS, HostCrashed
+from faults import FAULTS, POWER_CUTS, CrashedAfter, HostCrashed
 from guest import BUSY, POSTED_BATCHES, SLOW, STEADY, Guest
 from hosts import DATASTORES, Call, Failed
 from lab import Violation
@@ -22,6 +22,8 @@ KEPT_BACKUPS = 3
 SLOW_WRITE_SECONDS = 0.5
 # These stop the guest's queues at one instant, at which requests should be in flight.
 STOPS_QUEUES = {"migrate", "suspend", "snapshot.create", "pause", "reset", "stop"}
+# Outside a datastore, the VM must be off for these.
+NEEDS_VMFS = {"snapshot.create", "snapshot.delete", "snapshot.delete-all", "move", "clone", "backup.run"}
 
 
 class Layout(NamedTuple):
@@ -71,8 +73,8 @@ class World:
         self._create_vm()
 
     def _create_vm(self):
-        self.lab.must(1, "create", VM, "--dir", DATASTORES[0], "--memory", str(MEMORY_MIB), "--disk-bus", "virtio",
-                      "--system-image", f"{self.lab.dir}/guest.img", "--register")
+        self.lab.must(1, "create", VM, "--dir", self.lab.location(DATASTORES[0]), "--memory", str(MEMORY_MIB),
+                      "--disk-bus", "virtio", "--system-image", f"{self.lab.dir}/guest.img", "--register")
         self.call("extend", vm=VM, disk=node(BOOT_DISK), size=SMALL_MIB << 20)
         for disk in reversed(range(BOOT_DISK)):
             self.call("set", vm=VM, add_disk=self.guest.model.sizes[disk] * 512, bus="virtio", thick=disk in self.thick)
@@ -161,6 +163,13 @@ class World:
 
         If a fault makes it fail, it is repeated until it succeeds or done() says that it has had its effect.
         """
+        if self.running and operation in NEEDS_VMFS and not self.lab.has_vmfs:
+            self.stop()
+            self.run(operation, done, **arguments)
+            self.start()
+            return
+        if arguments.get("dir") in DATASTORES:
+            arguments["dir"] = self.lab.location(arguments["dir"])
         self.lab.note(f"  {operation} {arguments}")
         if operation not in self.under_test:
             self.call(operation, **arguments)
@@ -185,7 +194,7 @@ class World:
         """The fault stays armed if the operation has ended before it could strike."""
         hosts = self.lab.hosts if operation == "migrate" else [self.host]
         datastores = sorted({self.home(), arguments.get("dir", self.home())})
-        fault = FAULTS[self.armed[1]](self, hosts, datastores)
+        fault = (FAULTS | POWER_CUTS)[self.armed[1]](self, hosts, datastores)
         delay = self.rnd.random() * self.durations.get(operation, 0.3)
         fault.prepare()
         begun = time.monotonic()
@@ -224,6 +233,11 @@ class World:
         self.running = False
         self.run("stop", vm=VM, hard=True, done=lambda: self.state() == "off")
 
+    def cut_power(self):
+        self.struck = CrashedAfter(self, [self.host], [self.home()])
+        self.struck.heal(None)
+        self._recover()
+
     def revive(self):
         """Starts the VM if a host crash has ended it.  Nothing else may end it."""
         status = self.status()
@@ -249,5 +263,5 @@ class World:
         status = self.status()
         if status["state"] != "on" or "pid" not in status:
             return False
-        self.host = int(status["host"].removeprefix("host"))
+        self.host = int(status.get("host", "host1").removeprefix("host"))
         return True
