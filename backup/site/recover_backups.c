@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "backup/site/recover.h"
+#include "common/mutation.h"
 
 /* An element of the saved "backups". */
 struct expected {
@@ -167,7 +168,7 @@ enum recovery_state recovery_judge_backup(const struct recovery *r, const char *
 		return judge_absence(r, &e, note);
 	if (whereabouts_of(r, &e) != HERE || r->options.allow_older || (r->config.time > r->at && e.time > r->at))
 		return RECOVERY_RESTORED;
-	if (best.time >= e.time || js_flag(r->intact, intact_key(uid, e.time, key)))
+	if (best.time >= e.time || js_flag(r->intact, intact_key(uid, e.time, key)) || MUTATED(B6_OLDER_BACKUP_UNASKED))
 		return RECOVERY_RESTORED;
 	path_format(note, "its backup %s is missing or damaged; --allow-older takes %s",
 		    recovery_name_backup(e.backup, e.time, wanted),

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "common/mem.h"
+#include "common/mutation.h"
 #include "common/process.h"
 #include "common/str.h"
 
@@ -25,7 +26,7 @@ static int failed(const struct output *o, const char *path, struct err *err)
 
 static const char *partial_name(const char *path, char name[PATH_MAX])
 {
-	snprintf(name, PATH_MAX, "%s" SUFFIX, path);
+	snprintf(name, PATH_MAX, "%s%s", path, MUTATED(R4_FINAL_NAME_FIRST) ? "" : SUFFIX);
 	return name;
 }
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Turns block maps into the extents of the rescue view, and lists the ranges that are lost or doubtful. */
+#include "common/mutation.h"
 #include "fsck/rescue/view.h"
 
 struct mapping {
@@ -41,6 +42,8 @@ static void add_data(struct mapping *m, const struct repair_file *f, const struc
 		run = len - at;
 		voff = locate(&m->v->rp.c, b, at, &run);
 		why = view_why_unreadable(m->v, voff, &run);
+		if (why && MUTATED(R2_LOSS_NOT_LISTED))
+			continue;
 		if (why) {
 			m->has_unreadable_part = true;
 			repair_loss(&m->v->rp, f, b->off + at, run, why);

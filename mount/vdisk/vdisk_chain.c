@@ -7,6 +7,7 @@
 #include "common/clock.h"
 #include "common/log.h"
 #include "common/mem.h"
+#include "common/mutation.h"
 #include "mount/vdisk/vdisk_file_priv.h"
 
 #define BLOCK 512u                      /* of the disk */
@@ -148,6 +149,8 @@ static void end_change(struct chain_disk *c, bool exclusive)
 /* Before a change is acknowledged.  @fua: the array's cache does not suffice. */
 static int make_durable(struct file_disk *f, bool fua, struct err *err)
 {
+	if (MUTATED(D1_ANSWER_BEFORE_COMMIT) && !fua)
+		return 0;
 	return fua ? snap_disk_flush_data(f->disk, err) : snap_disk_commit(f->disk, err);
 }
 
