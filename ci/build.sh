@@ -1,8 +1,8 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # The builds that aren't the default one: clang, sanitizers, distcheck; and shellcheck.
-# Usage: ci/build.sh [clang | asan | distcheck | shell | lint]...
-# Without arguments, all but clang run: distcheck also builds with clang.
+# Usage: ci/build.sh [clang | asan-build | asan | distcheck | shell | lint]...
+# Without arguments, all but clang run: distcheck also builds with clang.  asan includes asan-build.
 # asan and lint need "./quickstart build" first.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
@@ -12,10 +12,10 @@ JOBS=$(nproc)
 export LUNETTE_TEST_HANG_S=600
 passed=0 failed=0 skipped=0
 
-# The tests of lunette-hostd that run under the sanitizers, whatever their tier.
-DAEMON_TESTS=(tests/system/cluster/cluster-ops.sh tests/system/api/api-{security,clients,logins}.sh
-	tests/system/admin/{alarms,backup-jobs,storage}.sh tests/system/hv/hv-{failures,guards,hostd}.sh
-	tests/system/import/import.sh tests/system/hv/hv-inventory.sh tests/system/update/update-host.sh)
+# The tests of lunette-hostd that run under the sanitizers, whatever their tier.  The longest start first.
+DAEMON_TESTS=(tests/system/import/import.sh tests/system/cluster/cluster-ops.sh tests/system/hv/hv-failures.sh
+	tests/system/api/api-{clients,security,logins}.sh tests/system/admin/{alarms,backup-jobs,storage}.sh
+	tests/system/hv/hv-{guards,hostd,inventory}.sh tests/system/update/update-host.sh)
 
 unit_tests()
 {
@@ -51,13 +51,18 @@ wrap_nbdkit()
 	PATH=$PWD/wrappers:$PATH
 }
 
+step_asan_build()
+{
+	configured asan CFLAGS='-O1 -g1' --enable-werror --enable-sanitizers=address,undefined &&
+		make -s -j"$JOBS" check TESTS= && "$SRC/scripts/build-guest-image" guest
+}
+
 # Reports go to files, because a test may not notice that a daemon has failed and was restarted.
 step_asan()
 {
 	local reports=$OUT/asan-reports rc=0
 
-	configured asan CFLAGS='-O1 -g1' --enable-werror --enable-sanitizers=address,undefined &&
-		make -s -j"$JOBS" all || return
+	step_asan_build || return
 	wrap_nbdkit
 	rm -rf "$reports"
 	mkdir "$reports"
@@ -102,7 +107,7 @@ run()
 {
 	local name=$1 log=$OUT/$1.log t0=$SECONDS
 
-	if ("step_$name") >"$log" 2>&1; then
+	if ("step_${name//-/_}") >"$log" 2>&1; then
 		echo "PASS: $name ($((SECONDS - t0)) s)"
 	else
 		tail -n 60 "$log"
@@ -129,7 +134,7 @@ for s in "$@"; do
 		(renice -n 19 -p $BASHPID >/dev/null; run "$s") &
 		linters+=($!)
 		;;
-	clang | asan | distcheck) count run "$s" ;;
+	clang | asan-build | asan | distcheck) count run "$s" ;;
 	*) echo "ci/build.sh: no such step: $s" >&2; exit 2 ;;
 	esac
 done
