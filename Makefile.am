@@ -64,6 +64,7 @@ include update/module.am
 include appliance/module.am
 include tools/hypervisor.am
 include tests/fuzz/module.am
+include tests/sim/module.am
 include tests/system/admin/module.am
 include tests/system/import/module.am
 include tests/system/api/module.am
@@ -86,5 +87,5 @@ uninstall-hook:
 	@for l in $(PROGRAM_LINKS); do rm -f "$(DESTDIR)$(sbindir)/$${l%%:*}"; done
 
 clean-local:
-	rm -rf guest testdata tools/console web/work
+	rm -rf guest seeded testdata tools/console web/work
 	@for l in $(PROGRAM_LINKS); do rm -f "tools/$${l%%:*}"; done

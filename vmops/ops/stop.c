@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "common/clock.h"
+#include "common/mutation.h"
 #include "vmops/private.h"
 
 #define STOP_TIMEOUT_S 180u
@@ -193,7 +194,7 @@ static int record(struct stop *s)
 		usleep(POLL_MS * 1000 / 2);
 	if (r == -EBUSY && vm_remote_owner(c->env, c->vmx, host, sizeof(host)))
 		return err_set(c->err, ERR_BUSY, "the VM now runs on host %s; try again", host);
-	if (r == -EBUSY && vm_is_supervised(c->env, c->vmx))
+	if (r == -EBUSY && vm_is_supervised(c->env, c->vmx) && !MUTATED(M2_TIMEOUT_IS_SUCCESS))
 		return err_set(c->err, ERR_BUSY, "the VM has just been started; try again");
 	return r ? 1 : 0;
 }
