@@ -10,6 +10,7 @@
 #include "fsck/fsck.h"
 #include "fsck/problem.h"
 #include "lockmgr/lockmgr.h"
+#include "vmfs/lvm/survey.h"
 #include "vmfs/ondisk/fmt_addr.h"
 #include "vmfs/ondisk/fmt_dir.h"
 #include "vmfs/ondisk/fmt_fd.h"
@@ -141,6 +142,7 @@ struct fsck_ctx {
 	struct vmfs_geom g;
 	const struct fsck_rules *rules;
 	struct fsck_slot *slots;
+	struct vmfs_placement placement;
 	/* of slots in use; index: of fsck_journals(), once pass_journal has looked */
 	struct fsck_journal { uint32_t slot, addr; uint64_t voff, index; } *journals;
 	size_t njournals;

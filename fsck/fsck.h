@@ -72,6 +72,7 @@ struct fsck_report {
 	unsigned partition;             /* of the first extent; 0: none, or not known */
 	uint64_t offset;                /* of that extent on its device */
 	struct vmfs_suspects suspects;  /* on that device */
+	bool displaced;                 /* valid metadata is at the wrong offsets, so file data probably is too */
 	/* counters */
 	struct fsck_usage fb, sb, pb, pb2, fd, jb;
 	struct fsck_usage lfb;          /* used: as a whole */
@@ -107,7 +108,7 @@ void fsck_report_fini(struct fsck_report *report);
 /* True if nothing above a note was found. */
 bool fsck_report_clean(const struct fsck_report *report);
 /* Names the volume for a summary, with any other partition that may be a damaged one.  Returns @text. */
-#define FSCK_VOLUME_TEXT 512
+#define FSCK_VOLUME_TEXT 640
 const char *fsck_report_volume(const struct fsck_report *report, char text[FSCK_VOLUME_TEXT]);
 
 /* ---- repair (doc/recovery.md) ---- */

@@ -79,6 +79,7 @@ void fsck_check_lock(struct fsck_ctx *c, const void *buf, uint32_t type, uint64_
 	struct lock_disk d;
 	uint32_t mode, n;
 
+	vmfs_placement_note(&c->placement, buf, voff);
 	memcpy(&d, buf, sizeof(d));
 	mode = le32_get(d.mode);
 	n = le32_get(d.num_holders);

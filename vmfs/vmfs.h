@@ -366,7 +366,7 @@ struct vmfs_attr {
 	uint32_t mode;                  /* S_IFMT | permissions */
 	uint32_t nlink, uid, gid;
 	uint64_t size;                  /* bytes */
-	uint64_t allocated_bytes;       /* blocks and sub-blocks; st_blocks * 512 */
+	uint64_t allocated_bytes;       /* blocks and sub-blocks, by their counter */
 	uint32_t block_bytes;           /* of this object */
 	uint32_t atime, mtime, ctime;   /* Unix seconds */
 	uint32_t zla;                   /* enum vmfs_zla */
@@ -520,6 +520,8 @@ int vmfs_verify(struct vmfs_inode *inode, struct vmfs_damage **damage, size_t *c
 /* For readers that cannot call vmfs_verify(): count the file's blocks when a read or seek first needs a hole.  If some
  * are missing, seeks find no holes, and reading one fails with -EUCLEAN.  Lasts while the inode is referenced. */
 void vmfs_verify_holes(struct vmfs_inode *inode);
+/* Whether another file system was created over the volume.  In a read-only open, reads of that area fail. */
+bool vmfs_is_overlaid(const struct vmfs_fs *fs);
 
 /* ---- raw device mappings ---- */
 

@@ -25,6 +25,7 @@ static void check_slot(struct fsck_ctx *c, unsigned i, const uint8_t *buf)
 	struct err why = { 0 };
 	struct hb hb;
 
+	vmfs_placement_note(&c->placement, buf, addr);
 	if (hb_decode(buf, HB_BYTES, addr, &hb, &why)) {
 		if (!memcmp(buf, FSCK_MARKER_MAGIC, sizeof(FSCK_MARKER_MAGIC)))
 			err_set(&why, ERR_BUSY, "a repair is running or was interrupted; --repair completes it");

@@ -187,6 +187,21 @@ static void check_members(struct fsck_ctx *c)
 			head->vol.num_devs);
 }
 
+/* Opening the volume may have searched further than this does. */
+static void survey_device(struct fsck_ctx *c, int i)
+{
+	const struct vmfs_member *opened = vmfs_volume_member(c->vol, i);
+	struct vmfs_member m = *opened;
+	const struct vmfs_foreign *f = opened->foreign.newer_volume ? &opened->foreign : &m.foreign;
+	struct vmfs_survey survey;
+
+	vmfs_survey_member(&survey, &m, false);
+	if (i == 0 && m.off)
+		c->rep->suspects = vmfs_survey_suspects(&survey, m.off);
+	if (f->sb.what)
+		PROBLEM(c, LVM_FOREIGN, FSCK_NO_FD, FSCK_NO_VOFF, bio_info(m.dev)->name, f->sb.what, ULL(f->off));
+}
+
 int fsck_pass_lvm(struct fsck_ctx *c, struct err *err)
 {
 	struct err why = { 0 };
@@ -201,18 +216,14 @@ int fsck_pass_lvm(struct fsck_ctx *c, struct err *err)
 	}
 	c->rep->partition = vmfs_volume_member(c->vol, 0)->partition;
 	c->rep->offset = vmfs_volume_partition_off(c->vol, 0);
-	if (c->rep->offset)
-		c->rep->suspects = vmfs_find_suspects(vmfs_volume_dev(c->vol, 0), c->rep->offset);
+	for (int i = 0; i < c->ndevs; i++)
+		survey_device(c, i);
 	if (vmfs_volume_direct(c->vol))
 		return 0;               /* there is none */
 	for (int i = 0; i < c->ndevs; i++) {
 		const struct vmfs_member *m = vmfs_volume_member(c->vol, i);
 		struct fsck_dev *d = &c->devs[i];
-		struct vmfs_foreign foreign;
 
-		if (vmfs_member_find_foreign(m, false, m->lvm.init_time_us / 1000000, &foreign))
-			PROBLEM(c, LVM_FOREIGN, FSCK_NO_FD, FSCK_NO_VOFF, bio_info(m->dev)->name, foreign.sb.what,
-				ULL(foreign.off));
 		*d = (struct fsck_dev){
 			.dev = m->dev, .base = m->off, .size = m->len, .lvm = m->lvm, .vol = m->vol,
 		};

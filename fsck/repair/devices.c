@@ -200,8 +200,11 @@ static int open_devices(const struct vmfs_source *source, struct fsck_devices *d
 
 int fsck_devices_open(const struct vmfs_source *source, struct fsck_devices *devs, struct err *err)
 {
-	const int rc = open_devices(source, devs, err);
+	struct vmfs_source shallow = *source;
+	int rc;
 
+	shallow.flags |= VMFS_SOURCE_NO_SEARCH;
+	rc = open_devices(&shallow, devs, err);
 	devs->chosen = source->place.at_offset || source->place.partition;
 	for (int p = 0; !rc && p < (int)LVM_MAX_DEVS; p++) {
 		bool used = !source->mapfiles[p];

@@ -50,12 +50,12 @@ static bool search(struct repair *rp, uint64_t low, uint64_t high, struct locati
 		repair_progress(rp, "searching for the volume", off - low, end - low);
 		repair_dev_read(rp, rp->overlay[0], off, buf, MIB);
 		for (size_t at = 0; at < MIB; at += 512) {
-			uint32_t magic = le32_at(buf + at);
-			uint64_t voff = le64_at(buf + at + 4), start = off + at - LVM_DATA_OFF - voff;
+			uint64_t voff, start;
 
-			if (magic != HB_MAGIC_FREE && (magic < LOCK_TYPE_FD || magic > LOCK_TYPE_LFB_CLUSTER))
+			if (!vmfs_sector_records_offset(buf + at, &voff))
 				continue;
-			if (voff % 512 || start < low || start > high)
+			start = off + at - LVM_DATA_OFF - voff;
+			if (start < low || start > high)
 				continue;
 			if (!loc->witnesses || start != loc->start)
 				*loc = (struct location){ .start = start, .first_voff = voff, .version = 6 };
@@ -111,10 +111,11 @@ static bool locate(struct repair *rp, const struct bio_partition *parts, int npa
 		return true;
 	if (!place->partition && search(rp, 0, MAX_USUAL_START, loc)) {
 		if (is_embedded(rp, parts, nparts, loc->start))
-			REPAIR_FAIL(rp, ERR_REFUSED,
-				    "%s has a volume at the unusual offset %llu, "
-				    "so it may be an unknown image format; if it is a raw disk, use --offset %llu",
-				    name, ULL(loc->start), ULL(loc->start));
+			REPAIR_FAIL(
+				rp, ERR_REFUSED,
+				"%s has a volume at the unusual offset %llu, "
+				"so it may be an unknown image format; if it is a raw disk, use --offset %llu; " VMFS_DISPLACED_ADVICE,
+				name, ULL(loc->start), ULL(loc->start));
 		return true;
 	}
 	return search_partitions(rp, parts, nparts, false, loc);
@@ -291,23 +292,23 @@ static bool maps_to(struct repair *rp, uint64_t start)
 static unsigned rebuild_device(struct repair *rp)
 {
 	const struct bio_info *info = bio_info(rp->overlay[0]);
-	struct bio_partition parts[VMFS_MAX_PARTITIONS];
+	struct vmfs_survey survey;
+	const struct bio_partition *parts = survey.parts;
 	struct vmfs_place places[LVM_MAX_DEVS];
 	struct err why = { 0 };
 	struct location loc;
-	bool from_backup;
-	const int nparts = repair_read_partitions(rp->overlay[0], parts, &from_backup);
 	uint64_t bytes;
 	int rc;
 
-	if (!locate(rp, parts, nparts, &loc))
+	vmfs_survey_begin(&survey, rp->overlay[0], true);
+	if (!locate(rp, parts, survey.nparts, &loc))
 		return 0;
 	memcpy(places, rp->devs->place, sizeof(places));
 	places[0] = (struct vmfs_place){ .at_offset = true, .offset = loc.start };
 	rp->overwritten = loc.first_voff;
 	bytes = info->size_bytes - loc.start -
 		(loc.start ? (uint64_t)(VMFS_FORMAT_PART_LBA - 1) * info->sector_size : 0);
-	for (int i = 0; i < nparts; i++)
+	for (int i = 0; i < survey.nparts; i++)
 		if (parts[i].off == loc.start && vmfs_partition_is_vmfs(&parts[i], false) &&
 		    (rp->rescue || range_ok(parts[i].off, parts[i].len, info->size_bytes)))
 			bytes = parts[i].len;
@@ -418,7 +419,7 @@ void repair_open_volume(struct repair *rp)
 	if (rc && !version)
 		REPAIR_FAIL(rp, why.cause,
 			    "%s; no surviving VMFS metadata was found (if the volume starts elsewhere, "
-			    "find it with 'vmfs volumes --scan' and use --offset)",
+			    "find it with 'vmfs volumes --scan' and use --offset; " VMFS_DISPLACED_ADVICE ")",
 			    why.msg);
 	require_complete(rp);
 	if (!rp->rc)

@@ -4,16 +4,6 @@
 
 #define MAX_SIGNATURES 16
 
-int repair_read_partitions(struct bio_dev *dev, struct bio_partition *parts, bool *from_backup)
-{
-	int n = bio_partitions_cut(dev, parts, VMFS_MAX_PARTITIONS, NULL);
-
-	*from_backup = n <= 0;
-	if (n <= 0)
-		n = bio_gpt_salvage(dev, parts, VMFS_MAX_PARTITIONS);
-	return n > VMFS_MAX_PARTITIONS ? VMFS_MAX_PARTITIONS : n;
-}
-
 const struct vmfs_member *repair_member(struct repair *rp, int device)
 {
 	int i = 0;
@@ -42,14 +32,15 @@ static bool is_reachable(struct repair *rp, int device, uint64_t *len)
 
 static void rebuild_table(struct repair *rp, struct bio_dev *dev, uint64_t start, uint64_t bytes)
 {
-	struct bio_partition parts[VMFS_MAX_PARTITIONS], now[VMFS_MAX_PARTITIONS];
-	bool from_backup;
-	const int n = repair_read_partitions(dev, parts, &from_backup);
+	struct bio_partition now[VMFS_MAX_PARTITIONS];
+	struct vmfs_survey before;
+	const struct bio_partition *parts = before.parts;
 	int kept;
 
+	vmfs_survey_begin(&before, dev, true);
 	REPAIR_TRY(rp, bio_gpt_restore(dev, VMFS_PARTITION_GUID, start, bytes, &rp->err));
 	kept = bio_partitions(dev, now, VMFS_MAX_PARTITIONS, NULL);
-	for (int i = 0; i < n; i++) {
+	for (int i = 0; i < before.nparts; i++) {
 		bool safe = parts[i].off < start + bytes && parts[i].off + parts[i].len > start;
 
 		for (int k = 0; k < kept && k < VMFS_MAX_PARTITIONS; k++)
@@ -61,7 +52,7 @@ static void rebuild_table(struct repair *rp, struct bio_dev *dev, uint64_t start
 				    bio_info(dev)->name, parts[i].number, ULL(start));
 	}
 	repair_action(rp, "%s the partition table%s%s (VMFS partition at device offset %llu)",
-		      from_backup ? "rebuild" : "replace", rp->devs->count > 1 ? " of " : "",
+		      before.from_backup ? "rebuild" : "replace", rp->devs->count > 1 ? " of " : "",
 		      rp->devs->count > 1 ? bio_info(dev)->name : "", ULL(start));
 }
 
@@ -103,17 +94,51 @@ static void erase_signatures(struct repair *rp, const struct vmfs_member *m, uin
 	}
 }
 
+/* A volume without a partition, or one that the user has given by its offset, suggests that the disk was reused. */
+static void search_volumes(struct repair *rp, struct vmfs_survey *survey, const struct vmfs_member *m)
+{
+	const struct bio_info *info = bio_info(survey->dev);
+	const uint64_t end = rp->scan ? info->size_bytes : VMFS_SURVEY_NEAR_BYTES;
+
+	if (!rp->scan && vmfs_survey_lists(survey, m->off) && (m->partition || !rp->devs->chosen))
+		return;
+	REPAIR_TRY(rp, vmfs_survey_search(survey, m->off % MIB, end, rp->params->check.progress, &rp->err));
+	if (!rp->rescue)
+		return;
+	if (end < info->size_bytes)
+		repair_action(rp,
+			      "assume that no newer volume without a partition starts after the first %llu GiB "
+			      "of %s; --scan checks that",
+			      ULL(end / GIB), info->name);
+	for (int i = 0; i < survey->nextents; i++)
+		if (survey->extents[i].off != m->off)
+			repair_action(rp, "leave out another VMFS volume on %s; read it with --offset %llu", info->name,
+				      ULL(survey->extents[i].off));
+}
+
 static void find_foreign(struct repair *rp, int device)
 {
 	const struct vmfs_member *m = repair_member(rp, device);
 	const uint64_t since_s = rp->lvm_rebuilt ? 0 : m->lvm.init_time_us / 1000000;
 	struct vmfs_foreign *f = &rp->foreign[device];
-	struct vmfs_member original = *m;
+	struct vmfs_survey survey;
 	uint64_t len;
 	const bool searched = !is_reachable(rp, device, &len);
 
-	original.dev = rp->devs->dev[device];
-	if (f->sb.what || !vmfs_member_find_foreign(&original, searched, since_s, f))
+	if (rp->surveyed[device])
+		return;
+	rp->surveyed[device] = true;
+	vmfs_survey_begin(&survey, rp->devs->dev[device], m->off != 0);
+	search_volumes(rp, &survey, m);
+	(void)vmfs_survey_find_foreign(&survey, m, searched, since_s, f);
+	if (f->shares_sectors && !rp->rescue)
+		REPAIR_FAIL(rp, ERR_REFUSED,
+			    "cannot repair: the volume overlaps the VMFS volume at offset %llu of %s; use vmfs recover",
+			    ULL(f->volume_off), bio_info(m->dev)->name);
+	if (f->shares_sectors && !f->newer_volume)
+		repair_action(rp, "assume from its date that the overlapping VMFS volume at offset %llu is older",
+			      ULL(f->volume_off));
+	if (!f->sb.what)
 		return;
 	rp->result->overwritten = true;
 	if (rp->rescue) {

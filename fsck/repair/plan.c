@@ -58,6 +58,11 @@ static void check(struct repair *rp)
 		.params = &rp->check_params, .rep = &r->after, .vol = rp->vol, .on_problem = on_problem
 	};
 	REPAIR_TRY(rp, fsck_ctx_run(&rp->c, &rp->err));
+	/* The steps of a rescue may cover the evidence. */
+	rp->displaced |= r->after.displaced;
+	r->after.displaced = rp->displaced;
+	if (rp->displaced && !rp->rescue)
+		REPAIR_FAIL(rp, ERR_REFUSED, "cannot repair: the device's data is displaced; " VMFS_DISPLACED_ADVICE);
 	if (!rp->c.rules || rp->c.g.fd_bytes > VMFS_FD_BYTES_MAX)
 		REPAIR_FAIL(rp, ERR_UNSUPPORTED, "the volume descriptor is unreadable or has an unsupported geometry");
 	if (r->after.unreadable && !rp->rescue)

@@ -32,7 +32,8 @@ REMEDY(EXTENT, CONFIRM,
 REMEDY(FOREIGN, CONFIRM,
        "The other file system's signature is erased, every file that it overlaps is reported, "
        "and the exit status includes 4. If the volume is found through --offset or starts at offset 0, "
-       "other partitions and file systems that start elsewhere are left alone.");
+       "other partitions and file systems that start elsewhere are left alone. "
+       "If the other file system is VMFS, the repair is refused.");
 REMEDY(IDENTITY, CONFIRM,
        "The field is made consistent with the LVM of the first extent. A missing or duplicate UUID is replaced.");
 REMEDY(SLOT, CONFIRM,

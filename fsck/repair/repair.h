@@ -39,6 +39,7 @@ struct repair {
 	struct err err;
 	uint64_t changes;
 	bool rescue; /* the plan is only read from, never applied */
+	bool scan;   /* search all of each device for other volumes */
 
 	/* Results of the latest check. */
 	struct bitmap bad_fds, bad_dirs; /* by descriptor index */
@@ -52,7 +53,8 @@ struct repair {
 	uint64_t overwritten;  /* no structure survives below this volume offset */
 	uint64_t unproven;     /* from this volume offset on, the data may be on another extent; 0: none is */
 	struct vmfs_foreign foreign[LVM_MAX_DEVS];
-	bool lvm_rebuilt, audited, replayed;
+	bool surveyed[LVM_MAX_DEVS];
+	bool lvm_rebuilt, audited, replayed, displaced;
 	uint64_t rebuilt_directories;
 	struct ranges changed_clusters; /* of file blocks on VMFS-6, by number, until repair_affinity() */
 	const char *doubt;		/* a rescue: why any file may be wrong, or NULL */
@@ -152,8 +154,6 @@ uint64_t repair_bitmap_blocks(struct repair *rp);
 bool repair_bitmap_pointers(struct repair *rp, const struct repair_file *fbb, struct vmfs_addr *address);
 
 /* partitions.c: @device is an index of rp->devs. */
-/* The partition table, or else a surviving GPT copy. @parts has VMFS_MAX_PARTITIONS elements. */
-int repair_read_partitions(struct bio_dev *dev, struct bio_partition *parts, bool *from_backup);
 const struct vmfs_member *repair_member(struct repair *rp, int device);
 /* Where a plain check looks for the extent. */
 struct vmfs_place repair_plain_place(const struct repair *rp, int device);

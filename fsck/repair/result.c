@@ -138,7 +138,10 @@ const char *fsck_report_volume(const struct fsck_report *report, char text[FSCK_
 		at += (size_t)snprintf(text + at, size - at, i ? ", %u" : "; partition %u",
 				       report->suspects.partition[i]);
 	if (report->suspects.n)
-		snprintf(text + at, size - at, " may be a damaged datastore (select it with --partition)");
+		at += (size_t)snprintf(text + at, size - at,
+				       " may be a damaged datastore (select it with --partition)");
+	if (report->displaced)
+		snprintf(text + at, size - at, "; the device's data is displaced: " VMFS_DISPLACED_ADVICE);
 	return text;
 }
 

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 #include "fsck/rescue/view.h"
 
+#include "common/log.h"
+
 const char *view_why_unreadable(struct view *v, uint64_t voff, uint64_t *len)
 {
 	struct ranges_item bad;
@@ -44,6 +46,8 @@ static void report_volume(struct view *v)
 	if (v->result.overwritten)
 		repair_lost_file(rp, VMFS_FD_ROOT, NULL,
 				 "another file system or partition was created over the volume; files may be missing");
+	if (rp->displaced)
+		repair_lost_file(rp, VMFS_FD_ROOT, NULL, "the device's data is displaced; files may be missing");
 	if (v->failing.chosen)
 		return;
 	if (found->suspects.n)
@@ -82,6 +86,11 @@ static void build(struct view *v)
 	if (!rp->rc && rp->watch_ms)
 		view_replay_esxi(v);
 	repair_rounds(rp);
+	if (rp->displaced) {
+		rp->doubt = "the device's data is displaced, so any part may be wrong";
+		/* A reader that cannot find its file prints no report. */
+		log_warn("volume", "the device's data is displaced; " VMFS_DISPLACED_ADVICE);
+	}
 	for (size_t i = 0; !rp->rc && i < ARRAY_LEN(steps); i++)
 		steps[i](v);
 }
@@ -122,6 +131,7 @@ int view_open(const struct fsck_devices *devs, const struct view_params *params,
 	*rp = (struct repair){ .devs = &v->failing, .params = &v->repair_params, .result = &v->result, .rescue = true };
 	v->catalog = (struct vmfs_catalog){ .check = view_check_hosts, .close = close_view };
 	v->params = *params;
+	rp->scan = params->scan;
 	v->repair_params.check.progress = params->progress;
 	pthread_mutex_init(&v->watch.mutex, NULL);
 	v->failing = *devs;

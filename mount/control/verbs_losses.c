@@ -12,6 +12,7 @@ json_t *mnt_rescue_volume(const struct fsck_report *report)
 	js_uuid(o, "uuid", &report->uuid);
 	js_u64(o, "partition", report->partition);
 	js_u64(o, "offset", report->offset);
+	js_bool(o, "displaced", report->displaced);
 	json_object_set_new(o, "description", js_utf8(fsck_report_volume(report, text)));
 	for (unsigned i = 0; i < report->suspects.n; i++)
 		json_array_append_new(suspects, json_integer(report->suspects.partition[i]));

@@ -576,7 +576,7 @@ int main(int argc, char **argv)
 		fsck_out_text(&rep, o.devs[0], o.verbose);
 	if (r)
 		fprintf(stderr, "vmfs-fsck: %s: %s\n", o.devs[0], err.msg);
-	if (!o.json && (r ? r == -EUCLEAN : !fsck_report_clean(&rep)) && !fflush(stdout))
+	if (!o.json && !rep.displaced && (r ? r == -EUCLEAN : !fsck_report_clean(&rep)) && !fflush(stdout))
 		fprintf(stderr, "vmfs-fsck: to see what can be repaired, run: vmfs-fsck --repair -n %s\n",
 			bio_is_url(o.devs[0]) ? "URL" : o.devs[0]);
 	fsck_report_fini(&rep);

@@ -175,6 +175,7 @@ static json_t *volume_json(const struct fsck_report *rep, const char *device)
 	for (unsigned i = 0; i < rep->suspects.n; i++)
 		json_array_append_new(suspects, num(rep->suspects.partition[i]));
 	put(o, "damaged_partitions", suspects);
+	put(o, "displaced", json_boolean(rep->displaced));
 	return o;
 }
 

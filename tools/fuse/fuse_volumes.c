@@ -137,7 +137,7 @@ static int mount_volume(const struct fuse_cli *c, const struct vol *vol, int *pi
 {
 	struct fuse_cli one = *c;
 	char path[PATH_MAX], uuid[VUUID_TEXT_LEN + 1];
-	int r;
+	int r = EXIT_OK;
 
 	*pid = -1;
 	if (!vol->desc) {
@@ -172,7 +172,7 @@ static int mount_volume(const struct fuse_cli *c, const struct vol *vol, int *pi
 		r = fuse_absolute_names(&one);
 		if (!r)
 			r = fuse_start(&one, pid);
-		if (r) {
+		if (r && r != EXIT_INCOMPLETE) {
 			rmdir(path);
 			return r;
 		}
@@ -185,7 +185,7 @@ static int mount_volume(const struct fuse_cli *c, const struct vol *vol, int *pi
 	}
 	putchar('\n');
 	fflush(stdout);
-	return EXIT_OK;
+	return r;
 }
 
 static volatile sig_atomic_t stopped;
@@ -239,7 +239,7 @@ static int mount_all(const struct fuse_cli *c, const struct vols *v)
 
 	for (int i = 0; i < v->n && n < (int)ARRAY_LEN(pids) && !stopped; i++) {
 		r = mount_volume(c, &v->v[i], &pids[n]);
-		n += !r && pids[n] >= 0;
+		n += (!r || r == EXIT_INCOMPLETE) && pids[n] >= 0;
 		worst = r ? r : worst;
 	}
 	if (!c->foreground || !n)

@@ -120,6 +120,10 @@ static void report_losses(struct fuse_cli *c, struct vmfs_fs *fs)
 	json_auto_t *report = json_object();
 
 	c->mounted_status = mnt_rescue_report(fs, "/", report, NULL) ? EXIT_INCOMPLETE : rescue_out_summary(c->prog, report, 0);
+	if (c->ro && vmfs_is_overlaid(fs)) {
+		fuse_complain(c, "reads of the overlapped area fail; --salvage lists its files, and reads them");
+		c->mounted_status = EXIT_INCOMPLETE;
+	}
 }
 
 static int open_volume(struct fuse_cli *c, struct vmfs_fs **fs, struct err *err)

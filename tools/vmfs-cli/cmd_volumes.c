@@ -123,6 +123,18 @@ static void put_opened(json_t *o, const struct vol *vol, const char *root)
 	vmfs_close(fs, NULL);
 }
 
+static void put_overlap(json_t *o, const struct vmfs_sighting *s)
+{
+	char text[ERR_MSG_MAX];
+
+	if (!s->m.foreign.sb.what)
+		return;
+	snprintf(text, sizeof(text), "%s: %s overlaps the volume from byte %llu on; use vmfs recover", s->path,
+		 s->m.foreign.sb.what, (unsigned long long)s->m.foreign.off);
+	js_str(o, "state", "overlapped");
+	js_str(o, "problem", text);
+}
+
 static json_t *describe(const struct vol *vol, const char *root)
 {
 	static const char *const kinds[] = { "copy", "path", "stale" };
@@ -153,6 +165,8 @@ static json_t *describe(const struct vol *vol, const char *root)
 	}
 	json_object_set_new(o, "copies", json_boolean(vol->copies));
 	put_opened(o, vol, root);
+	for (int i = 0; i < vol->n; i++)
+		put_overlap(o, vol->ext[i]);
 	return o;
 }
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "vmfs/admin/clear_hosts.h"
+#include "vmfs/lvm/survey.h"
 #include "vmfs/fs/grow/grow_priv.h"
 
 enum { STATE_NORMAL = 1, STATE_PENDING = 2, STATE_DONE = 3 };
@@ -56,7 +57,10 @@ static int open_members(struct resig *r, struct err *err)
 	struct vmfs_member m[LVM_MAX_DEVS];
 
 	for (int i = 0; i < r->n; i++) {
+		struct vmfs_survey survey;
+
 		m[i] = r->e[i].m;
+		vmfs_survey_member(&survey, &m[i], true);
 		m[i].vol.uuid = r->e[0].m.vol.uuid;
 		m[i].vol.snap_id = r->e[0].m.vol.snap_id;
 		m[i].vol.state = STATE_NORMAL;

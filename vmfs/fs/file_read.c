@@ -81,6 +81,8 @@ static int read_mapped(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint8
 				     "have held data; %s", (unsigned long long)off, verify_remedy(inode->fs));
 		else if (!raw || a.tbz)
 			memset(p, 0, part);
+		else if (verify_not_overlaid(inode->fs, voff + skew, part, err))
+			rc = -EUCLEAN;
 		else if (fd->type == VMFS_FD_FILE)
 			rc = data_read(inode->fs, p, part, voff + skew, err);
 		else            /* a symbolic link's text is metadata, perhaps not in place yet */
@@ -178,6 +180,8 @@ static int map_cached(struct vmfs_inode *inode, bool write, size_t len, uint64_t
 	if (a.tbz)
 		return write ? -EAGAIN : 1;
 	*voff += skew;
+	if (verify_not_overlaid(inode->fs, *voff, len, NULL))
+		return -EAGAIN;
 	return write && a.cow ? -EAGAIN : 0;
 }
 

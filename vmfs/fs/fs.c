@@ -9,6 +9,7 @@
 #include "vmfs/fs/cluster/recover.h"
 #include "vmfs/fs/rescue/catalog_priv.h"
 #include "vmfs/fs/unmap.h"
+#include "vmfs/fs/verify.h"
 
 /* A system file and the resources in it. */
 struct sysres {
@@ -258,6 +259,8 @@ int vmfs_open_volume(struct vmfs_volume *vol, const struct vmfs_open_params *par
 		rc = params->flags & VMFS_OPEN_RDWR ? open_writable(fs, params, err) : open_read_only(fs, err);
 	if (!rc)
 		rc = load_resources(fs, err);
+	if (!rc)
+		rc = verify_placement(fs, err);
 	if (!rc)
 		rc = space_meet_peers(fs, err);
 	/* Only now: as long as others may write, counts and states need not agree. */

@@ -173,16 +173,42 @@ static void compare_counters(struct survey *s)
 }
 
 /* Formatting with Lunette erases old signatures. On a volume of ESXi, one without a date may be older. */
+static bool is_proven(const struct vmfs_fs *fs, const struct vmfs_foreign *f)
+{
+	return f->newer_volume || (f->sb.magic_len && (f->sb.dated || !atomic_load(&fs->esxi_used)));
+}
+
+bool vmfs_is_overlaid(const struct vmfs_fs *fs)
+{
+	for (int i = 0; i < vmfs_volume_ndevs(fs->vol); i++)
+		if (is_proven(fs, &vmfs_volume_member(fs->vol, i)->foreign))
+			return true;
+	return false;
+}
+
 static bool is_overwritten(const struct vmfs_fs *fs, const struct bio_dev *dev, uint64_t off, uint64_t len)
 {
 	for (int i = 0; i < vmfs_volume_ndevs(fs->vol); i++) {
 		const struct vmfs_member *m = vmfs_volume_member(fs->vol, i);
 
-		if (m->dev == dev && m->foreign.sb.magic_len && (m->foreign.sb.dated || !atomic_load(&fs->esxi_used)) &&
-		    vmfs_foreign_overlaps(&m->foreign, off, len))
+		if (m->dev == dev && is_proven(fs, &m->foreign) && vmfs_foreign_overlaps(&m->foreign, off, len))
 			return true;
 	}
 	return false;
+}
+
+int verify_not_overlaid(const struct vmfs_fs *fs, uint64_t voff, uint64_t len, struct err *err)
+{
+	struct bio_dev *dev;
+	uint64_t off, run;
+
+	if (fs->host || !vmfs_is_overlaid(fs))
+		return 0;
+	for (; len && !vmfs_volume_map(fs->vol, voff, len, &dev, &off, &run, NULL); voff += run, len -= run)
+		if (is_overwritten(fs, dev, off, run))
+			return err_set(err, ERR_CORRUPT,
+				       "the data may be overwritten by another file system; read it with --salvage");
+	return 0;
 }
 
 static void check_devices(struct survey *s, const struct run *r)

@@ -8,6 +8,7 @@
 #include "common/checked.h"
 #include "common/log.h"
 #include "common/mem.h"
+#include "vmfs/lvm/survey.h"
 
 struct search {
 	const struct vmfs_source *src;
@@ -261,19 +262,22 @@ static int open_member(const struct search *f, const struct vmfs_sighting *x,
 		.flags = vmfs_source_bio_flags(f->src->flags),
 		.sector_size = !x->id.file_dev ? 0 : x->m.lvm.disk_block_size == 4096 ? 4096 : 0,
 	};
+	struct vmfs_survey survey;
 	int rc;
 
 	*m = x->m;
 	rc = bio_open(x->path, &p, &m->dev, err);
 	if (!rc)
 		rc = vmfs_member_read(m, err);
-	if (!rc && !(f->src->flags & (VMFS_SOURCE_PEEK | VMFS_SOURCE_LOST_TABLES)) &&
-	    vmfs_member_find_foreign(m, false, m->lvm.init_time_us / 1000000, &m->foreign))
+	if (rc || (f->src->flags & (VMFS_SOURCE_PEEK | VMFS_SOURCE_LOST_TABLES)))
+		return rc;
+	vmfs_survey_member(&survey, m, !(f->src->flags & VMFS_SOURCE_NO_SEARCH));
+	if (m->foreign.sb.what)
 		log_warn("volume", "%s: %s overlaps the VMFS volume and may have overwritten file data; see vmfs-fsck",
 			 x->path, m->foreign.sb.what);
-	if (!rc && m->partition && !(f->src->flags & (VMFS_SOURCE_PEEK | VMFS_SOURCE_LOST_TABLES)))
-		vmfs_warn_of_suspects(m->dev, m->off);
-	return rc;
+	if (m->partition)
+		vmfs_survey_warn_of_suspects(&survey, m->off);
+	return 0;
 }
 
 static int open_members(const struct search *f, struct vmfs_volume **vol, struct err *err)

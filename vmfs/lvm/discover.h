@@ -39,7 +39,7 @@ struct vmfs_sightings {
  * @root: of dev/, proc/ and sys/, "" or that of a test. */
 int vmfs_scan_path(struct vmfs_sightings *s, const char *path, const struct vmfs_place *place,
 		   const char *root, struct err *err);
-/* Read all of @path, except the extents that are found, and add every LVM header. */
+/* Search all of @path, add every extent that is not in a virtual disk, and set m.foreign of each. */
 int vmfs_scan_headers(struct vmfs_sightings *s, const char *path, const char *root, const struct progress *progress,
 		      struct err *err);
 /* Add what lies on the files in @dir that are big enough. */
@@ -77,6 +77,7 @@ enum vmfs_source_flags {
 	VMFS_SOURCE_LATE_WRITES = 1u << 8,      /* BIO_OPEN_LATE_WRITES */
 	VMFS_SOURCE_SALVAGE = 1u << 9,  /* read through the rescue view (fsck/fsck.h) */
 	VMFS_SOURCE_SCAN = 1u << 10,    /* which searches the whole volume for lost files */
+	VMFS_SOURCE_NO_SEARCH = 1u << 11,       /* the caller searches the devices for overlapping volumes */
 };
 /* Of them, how devices are opened: enum bio_open_flags. */
 unsigned vmfs_source_bio_flags(unsigned flags);

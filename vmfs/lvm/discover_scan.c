@@ -11,6 +11,7 @@
 #include "common/log.h"
 #include "common/mem.h"
 #include "vmfs/lvm/discover.h"
+#include "vmfs/lvm/survey.h"
 #include "vmfs/lvm/volume_priv.h"
 
 /* Nothing smaller holds an LVM's tables. */
@@ -119,21 +120,50 @@ int vmfs_scan_path(struct vmfs_sightings *s, const char *path, const struct vmfs
 
 #define SCAN_BYTES ((size_t)4 << 20)
 
-/* @buf has the @len bytes at @off.  Returns in *@next where to go on. */
-static int scan_chunk(struct vmfs_sightings *s, const char *path, const struct bio_identity *id, struct bio_dev *dev,
-		      const uint8_t *buf, uint64_t off, size_t len, uint64_t *next, struct err *err)
+/*
+ * @buf has the @len bytes at @off.  Returns in *@next where to go on.  Inside an extent, a header alone may be that of
+ * a virtual disk, so the survey searches there.
+ */
+static int scan_chunk(struct vmfs_survey *survey, const uint8_t *buf, uint64_t off, size_t len, uint64_t *next,
+		      const struct progress *progress, struct err *err)
 {
-	for (size_t at = 0; at < len; at += 512) {
-		const struct vmfs_place place = { .at_offset = true, .offset = off + at - LVM_DEV_OFF };
+	int rc = 0, first = survey->nextents;
+
+	for (size_t at = 0; at < len; at += 512)
+		if (le32_at(buf + at) == LVM_MAGIC)
+			vmfs_survey_add(survey, off + at - LVM_DEV_OFF);
+	for (int i = first; !rc && i < survey->nextents; i++) {
+		const struct vmfs_survey_extent *e = &survey->extents[i];
+
+		if (e->end <= *next)
+			continue;
+		rc = vmfs_survey_search(survey, e->off, e->end + 2 * LVM_DATA_OFF, progress, err);
+		*next = round_down(e->end, 4096);
+	}
+	return rc;
+}
+
+static int add_surveyed(struct vmfs_sightings *s, const char *path, const struct bio_identity *id,
+			struct vmfs_survey *survey, struct err *err)
+{
+	int rc = 0;
+
+	for (int i = 0; i < survey->nparts; i++)
+		vmfs_survey_add(survey, survey->parts[i].off);
+	for (int i = 0; !rc && i < survey->nextents; i++) {
+		const struct vmfs_place place = { .at_offset = true, .offset = survey->extents[i].off };
 		struct vmfs_member m;
 
-		if (le32_at(buf + at) != LVM_MAGIC || vmfs_member_find(dev, &place, &m, 1, NULL) <= 0 ||
-		    vmfs_member_read(&m, NULL))
-			continue;
-		*next = max_u64(*next, round_down(m.off + min_u64(m.lvm.total_bytes, m.len), 4096));
-		return add_member(s, path, id, &m, err);
+		if (vmfs_member_find(survey->dev, &place, &m, 1, NULL) > 0)
+			rc = add_member(s, path, id, &m, err);
 	}
-	return 0;
+	for (size_t i = 0; i < s->n; i++) {
+		struct vmfs_member *m = &s->v[i].m;
+
+		if (!s->v[i].error && strcmp(s->v[i].path, path) == 0)
+			(void)vmfs_survey_find_foreign(survey, m, false, m->lvm.init_time_us / 1000000, &m->foreign);
+	}
+	return rc;
 }
 
 int vmfs_scan_headers(struct vmfs_sightings *s, const char *path, const char *root, const struct progress *progress,
@@ -143,8 +173,9 @@ int vmfs_scan_headers(struct vmfs_sightings *s, const char *path, const char *ro
 	MEM_AUTO uint8_t *buf = mem_aligned(4096, SCAN_BYTES);
 	struct bio_identity id;
 	struct bio_dev *dev;
+	struct vmfs_survey survey;
 	uint64_t size;
-	int rc;
+	int rc, added;
 
 	if (!buf)
 		return err_set(err, ERR_NOMEM, "cannot scan %s", path);
@@ -155,8 +186,12 @@ int vmfs_scan_headers(struct vmfs_sightings *s, const char *path, const char *ro
 	rc = bio_check_raw(dev, true, err);
 	if (!rc)
 		rc = bio_identity(path, root ? root : "", &id, err);
-	if (!rc)
-		vmfs_warn_of_suspects(dev, UINT64_MAX);
+	if (rc) {
+		bio_close(dev);
+		return rc;
+	}
+	vmfs_survey_begin(&survey, dev, true);
+	vmfs_survey_warn_of_suspects(&survey, UINT64_MAX);
 	for (uint64_t off = LVM_DEV_OFF, next; !rc && off < size; off = next) {
 		const size_t len = (size_t)min_u64(SCAN_BYTES, size - off);
 
@@ -165,13 +200,14 @@ int vmfs_scan_headers(struct vmfs_sightings *s, const char *path, const char *ro
 		if (rc == -EIO)
 			log_warn("volume", "%s: cannot read %zu bytes at %llu; they were not scanned", path, len,
 				 (unsigned long long)off);
-		rc = rc == -EIO ? 0 : rc ? rc : scan_chunk(s, path, &id, dev, buf, off, len, &next, err);
+		rc = rc == -EIO ? 0 : rc ? rc : scan_chunk(&survey, buf, off, len, &next, progress, err);
 		if (!rc && !progress_report(progress, path, min_u64(next, size), size, "bytes"))
 			rc = err_set(err, ERR_INTERRUPTED, "%s: the scan was stopped at byte %llu", path,
 				     (unsigned long long)next);
 	}
+	added = add_surveyed(s, path, &id, &survey, rc ? NULL : err);
 	bio_close(dev);
-	return rc;
+	return rc ? rc : added;
 }
 
 int vmfs_scan_dir(struct vmfs_sightings *s, const char *dir, const struct vmfs_place *place,

@@ -31,6 +31,9 @@ struct vmfs_place {
 struct vmfs_foreign {
 	struct bio_superblock sb;       /* `what` is NULL if there is none; a mere partition has no magic */
 	uint64_t off, end;              /* the bytes of the device that it may have overwritten */
+	bool newer_volume;              /* it is, or includes, a VMFS volume */
+	bool shares_sectors;            /* with a VMFS volume that is newer, or that has the partition; even without `what` */
+	uint64_t volume_off;            /* where that one starts */
 };
 
 /* An extent of a volume. */
@@ -41,7 +44,7 @@ struct vmfs_member {
 	bool direct;                    /* without an LVM: the file system begins at @off */
 	struct lvm_dev lvm;             /* zero with @direct */
 	struct lvm_vol vol;             /* with @direct: as if of a volume of one extent */
-	struct vmfs_foreign foreign;    /* set by vmfs_source_open() */
+	struct vmfs_foreign foreign;    /* set by vmfs_survey_member() */
 };
 
 #define VMFS_MAX_PARTITIONS 128
@@ -57,13 +60,8 @@ int vmfs_member_find(struct bio_dev *dev, const struct vmfs_place *place, struct
 int vmfs_member_find_lost(struct bio_dev *dev, bool remains, struct vmfs_member *m, struct err *err);
 /* Fill the rest of what vmfs_member_find() found; also after an error it says what was there. */
 int vmfs_member_read(struct vmfs_member *m, struct err *err);
-/* Partitions of the VMFS type without a valid LVM header, other than the one that starts at @except_off. */
+/* Partitions of the VMFS type without a valid LVM header. */
 struct vmfs_suspects { unsigned n, partition[16]; };
-struct vmfs_suspects vmfs_find_suspects(struct bio_dev *dev, uint64_t except_off);
-void vmfs_warn_of_suspects(struct bio_dev *dev, uint64_t except_off);
-/* Look for file systems written since Unix time @since_s, and for partitions, over @m.  @searched: neither the
- * partition table nor the user has said where @m is. */
-bool vmfs_member_find_foreign(const struct vmfs_member *m, bool searched, uint64_t since_s, struct vmfs_foreign *f);
 bool vmfs_foreign_overlaps(const struct vmfs_foreign *f, uint64_t off, uint64_t len);
 /* Bytes that the LVM counts on but the device does not have (a LUN or partition that was made
  * smaller, an image that is not complete). */

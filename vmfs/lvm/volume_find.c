@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "common/checked.h"
-#include "common/log.h"
 #include "common/mem.h"
 #include "vmfs/ondisk/fmt_fs.h"
 #include "vmfs/lvm/volume_priv.h"
@@ -334,33 +333,6 @@ int vmfs_member_read(struct vmfs_member *m, struct err *err)
 		return read_direct(m, err);
 	rc = read_dev(m, err);
 	return rc ? rc : read_vol(m, err);
-}
-
-struct vmfs_suspects vmfs_find_suspects(struct bio_dev *dev, uint64_t except_off)
-{
-	struct bio_partition parts[VMFS_MAX_PARTITIONS];
-	struct vmfs_suspects found = { 0 };
-	int n = read_table(&(struct finder){ .dev = dev }, parts, NULL);
-
-	if (n <= 0)
-		n = bio_gpt_salvage(dev, parts, VMFS_MAX_PARTITIONS);
-	for (int i = 0; i < n && i < VMFS_MAX_PARTITIONS && found.n < ARRAY_LEN(found.partition); i++) {
-		struct vmfs_member m;
-
-		if (parts[i].off != except_off && vmfs_partition_is_vmfs(&parts[i], false) &&
-		    (probe(&m, dev, parts[i].off, parts[i].len, NULL) <= 0 || vmfs_member_read(&m, NULL)))
-			found.partition[found.n++] = parts[i].number;
-	}
-	return found;
-}
-
-void vmfs_warn_of_suspects(struct bio_dev *dev, uint64_t except_off)
-{
-	const struct vmfs_suspects found = vmfs_find_suspects(dev, except_off);
-
-	for (unsigned i = 0; i < found.n; i++)
-		log_warn("volume", "%s: partition %u has no valid VMFS header, and may be a damaged datastore; to look at it, use "
-			 "vmfs ls --salvage --partition %u", bio_info(dev)->name, found.partition[i], found.partition[i]);
 }
 
 uint64_t vmfs_member_missing(const struct vmfs_member *m)

@@ -298,6 +298,10 @@ static int add_device(struct vmfs_volume *vol, int i, struct run_list *runs, str
 
 	if (m->direct)
 		return volume_add_run(runs, &all, err);
+	if (m->foreign.shares_sectors)
+		vmfs_volume_set_read_only(vol, ERR_REFUSED, "cannot write to %s: the volume overlaps the VMFS volume at"
+					  " offset %llu; copy its files with vmfs recover", bio_info(m->dev)->name,
+					  ULL(m->foreign.volume_off));
 	if (missing) {
 		vmfs_volume_set_read_only(vol, ERR_TRUNCATED, "%s: LVM device metadata: totalBytes"
 					  " %llu, the device has %llu: %llu bytes are missing",

@@ -74,3 +74,51 @@ commands()
 		block && section == heading { print; found = 1 }
 		END { exit !found }' "$SRC/doc/$1"
 }
+
+# serve OPTION...: copies the VM's disk to copy.raw.  With --run, a client would wait for a server that has failed.
+serve()
+{
+	local pid rc=0
+
+	rm -f nbd.sock nbd.pid
+	nbdkit -f -U nbd.sock -P nbd.pid "$BUILD/tools/nbdkit-lunette-plugin.so" "$@" disk=/web/web.vmdk &
+	pid=$!
+	while [ ! -s nbd.pid ] && kill -0 $pid 2>/dev/null; do sleep 0.01; done
+	qemu-img convert -f raw 'nbd+unix://?socket=nbd.sock' copy.raw || rc=1
+	kill $pid 2>/dev/null || true
+	wait $pid || true
+	return $rc
+}
+
+# doubted TEXT IMAGE [OFFSET]: no reader succeeds with the VM's disk, and nothing writes to the image.
+doubted()
+{
+	local text=$1 image=$2 place=(${3:+--offset "$3"}) flat=/web/web-flat.vmdk salvage want before
+
+	before=$(fingerprint "$image")
+	for salvage in '' --salvage; do
+		want=${salvage:+4}
+		rm -rf copy*
+		status "${want:-1}" vmfs get $salvage "${place[@]}" "$image" $flat copy.flat
+		says "$text"
+		status "${want:-1}" vdisk convert $salvage "${place[@]}" --from-volume "$image" /web/web.vmdk copy.raw
+		status "${want:-1}" vdisk clone $salvage "${place[@]}" --from-volume "$image" /web/web.vmdk copy.vmdk
+		command -v nbdkit >/dev/null || continue
+		status 1 serve -r volume="$image" ${3:+"offset=$3"} ${salvage:+salvage=true}
+		says "$text\|damaged disk\|accept-losses"
+	done
+	status 4 vmfs recover "${place[@]}" "$image" copy
+	says "loss: $flat"
+	status 4 vmfs-fuse --salvage "${place[@]}" "$image" mnt
+	says "loss: $flat"
+	unmount mnt
+	! vmfs-fuse "${place[@]}" "$image" mnt 2>err || fail "mounted with status 0"
+	! cat mnt$flat >/dev/null 2>&1 || fail "read through the mount"
+	! mountpoint -q mnt || unmount mnt
+	status 4 vmfs-fsck "${place[@]}" "$image"
+	says "$text"
+	! vmfs-fsck --repair -y --undo-file undo "${place[@]}" "$image" >out 2>err || fail "repaired"
+	says "cannot repair.*$text"
+	! vmfs put "${place[@]}" "$image" web/web.vmx /more 2>err || fail "put has succeeded"
+	equal "$(fingerprint "$image")" "$before" "contents"
+}

@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "common/thread.h"
+#include "vmfs/lvm/survey.h"
 
 #define SCAN_BYTES (1u << 20)
 #define VIEW_SECONDS 1
@@ -28,6 +29,7 @@ static int foreign_host(const struct hb *hb, unsigned slot, struct err *err)
 int esxi_scan(struct vmfs_fs *fs, bool for_writing, bool *idle, struct err *err)
 {
 	MEM_AUTO uint8_t *buf = mem_aligned(4096, SCAN_BYTES);
+	VMFS_PLACEMENT_AUTO struct vmfs_placement placement = { 0 };
 	struct hb hb;
 	char own_ip[sizeof(hb.ip)];
 
@@ -44,6 +46,7 @@ int esxi_scan(struct vmfs_fs *fs, bool for_writing, bool *idle, struct err *err)
 			err_wrap(err, "heartbeat region");
 			return rc;
 		}
+		vmfs_placement_note(&placement, image, VMFS_HB_VOFF + off);
 		if (hb_ever_foreign(image, own_ip))
 			atomic_store(&fs->esxi_used, true);
 		rc = hb_decode(image, HB_BYTES, VMFS_HB_VOFF + off, &hb, NULL);
@@ -52,7 +55,7 @@ int esxi_scan(struct vmfs_fs *fs, bool for_writing, bool *idle, struct err *err)
 		if (for_writing && !rc && hb.in_use && !hb.has_ext)
 			return foreign_host(&hb, slot, err);
 	}
-	return 0;
+	return fs->host ? 0 : vmfs_placement_check(&placement, fs->vol, err);
 }
 
 /* In shared mode the lock manager samples the slots already. */

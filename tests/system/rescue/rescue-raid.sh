@@ -1,0 +1,70 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
+# A misassembled RAID set is never copied with status 0, and never repaired.  Local damage is not taken for one.
+# shellcheck source=tests/system/rescue/rescue-lib.sh
+. "$(dirname "$0")/rescue-lib.sh"
+FLAT=web/web-flat.vmdk HEARTBEATS=$((21 * MIB))
+count=${LUNETTE_SLOW:+200}
+count=${LUNETTE_SEEDS:-${count:-4}}
+
+raid() { python3 "$SRC/tests/system/rescue/raid.py" "$@"; }
+
+# is_noticed ASSEMBLY...
+is_noticed()
+{
+	local rc=0
+
+	echo "VMFS-$version: $*"
+	raid disk.img bad.img "$@"
+	rm -rf copy*
+	! vmfs recover bad.img copy /web >out 2>err || fail "recover has succeeded"
+	says RAID
+	[ ! -e copy/$FLAT ] || says "loss: /$FLAT: .*displaced"
+	! vmfs get bad.img /$FLAT copy.raw 2>err || fail "get has succeeded"
+	vmfs-fsck --repair -n bad.img >out 2>err || rc=$?
+	((rc & 8)) || fail "a repair is planned"
+}
+
+# is_local OFFSET: the standard input is stored there.
+is_local()
+{
+	cp --sparse=always disk.img bad.img
+	store bad.img "$1"
+	rm -rf copy*
+	status 0 vmfs recover bad.img copy
+	same_disk $FLAT copy/$FLAT
+	status 0 vmfs get bad.img /$FLAT copy.raw
+	status 4 vmfs-fsck --repair -n bad.img
+}
+
+opens_with_few_reads()
+{
+	fails
+	vmfs ls "$BAD" /web >/dev/null
+	[ "$(wc -l <reads)" -le 80 ] || fail "$(wc -l <reads) reads"
+}
+
+new_vm 8M
+for version in 5 6; do
+	new_datastore $version 1T
+	opens_with_few_reads
+	# The heartbeats of VMFS-5 are all in place.
+	is_noticed 256 256 0 3 2 1 4 5 6 7
+	new_datastore $version 1G
+	raid disk.img bad.img 256 256 0 3 2 1
+	doubted displaced bad.img
+	is_noticed 256 256 0 1 2 3 6 5 4
+	for ((seed = ${LUNETTE_SEED:-0}; seed < ${LUNETTE_SEED:-0} + count; seed++)); do
+		read -ra assembly < <(raid $seed)
+		is_noticed "${assembly[@]}"
+	done
+	head -c 256K /dev/zero | is_local $((HEARTBEATS + 65536))
+	dd if=disk.img bs=4K skip=$((HEARTBEATS / 4096 + 9)) count=1 status=none | is_local $((HEARTBEATS + 65536))
+	esx_image $version disk.img || continue
+	chmod u+w disk.img
+	status 0 vmfs ls --scan disk.img
+	raid disk.img bad.img 256 256 0 3 2 1
+	status 4 vmfs ls --salvage --json bad.img
+	equal "$(jq .volume.displaced out)" true
+done
