@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Finding the devices of a volume whose partition tables or LVM headers may be lost. */
+#include "common/log.h"
 #include "fsck/repair/repair.h"
 
 /* @plain: the place as the user gave it. */
@@ -108,46 +109,78 @@ static int add_extents(struct fsck_devices *devs, const struct vmfs_source *sour
 		} else if (twin >= s->v + named && !bio_same_lun(&twin->id, &x->id)) {
 			rc = err_set(err, ERR_REFUSED, "%s and %s are copies of one extent; name the right one",
 				     twin->path, x->path);
+		} else if (i < named) {
+			log_warn("volume", "%s is not used: %s has the same extent", x->path, twin->path);
 		}
 	}
 	return rc;
 }
 
+/* Only a first extent has heartbeats. */
+static bool has_heartbeats(const struct vmfs_source *source, const char *path)
+{
+	_Alignas(4096) uint8_t sector[4096];
+	struct vmfs_member m = { .off = source->place.offset };
+	struct bio_dev *dev;
+	bool found = false;
+	uint64_t voff;
+
+	if (bio_open(path, &(struct bio_open_params){ 0 }, &dev, NULL))
+		return false;
+	if ((source->place.at_offset || vmfs_member_find_lost(dev, true, &m, NULL) > 0) &&
+	    !bio_pread(dev, sector, sizeof(sector), m.off + LVM_DATA_OFF + VMFS_HB_VOFF, NULL))
+		found = vmfs_sector_records_offset(sector, &voff) && voff == VMFS_HB_VOFF;
+	bio_close(dev);
+	return found;
+}
+
 /*
- * The first extent is the named device that says so, or else the first one that does not say otherwise. Other
- * damaged extents have no metadata that would identify them, and are left out. NULL: the devices make no volume.
+ * The first extent is the named device that says so, or else a damaged one with heartbeats, or the first damaged one.
+ * Sets @is_damaged for each path. NULL: the devices make no volume.
  */
-static const char *choose_head(const struct vmfs_source *source, struct vmfs_sightings *s)
+static const char *choose_head(const struct vmfs_source *source, struct vmfs_sightings *s, bool *is_damaged)
 {
 	const char *intact = NULL, *damaged = NULL;
 	int candidates = 0;
 
 	for (int p = 0; p < source->npaths; p++) {
+		const char *path = source->paths[p];
 		const size_t before = s->n;
-		const int rc = vmfs_scan_path(s, source->paths[p], &source->place, source->root, NULL);
+		const int rc = vmfs_scan_path(s, path, &source->place, source->root, NULL);
 
 		if (rc && rc != -EUCLEAN && rc != -EIO)
 			return NULL;
 		if (!rc && (s->n == before || is_further_extent(&s->v[before])))
 			continue;
 		candidates++;
-		if (rc || s->v[before].error)
-			damaged = damaged ? damaged : source->paths[p];
-		else if (intact)
+		is_damaged[p] = rc || s->v[before].error;
+		if (!is_damaged[p] && intact)
 			return NULL;
-		else
-			intact = source->paths[p];
+		if (!is_damaged[p])
+			intact = path;
+		else if (!damaged || (!has_heartbeats(source, damaged) && has_heartbeats(source, path)))
+			damaged = path;
 	}
 	if (candidates > 1 && !(source->flags & VMFS_SOURCE_PARTIAL))
 		return NULL;
 	return intact ? intact : damaged;
 }
 
+/* Only the rescue view can find the place of a damaged further extent. */
+static int add_damaged(struct fsck_devices *devs, const struct vmfs_source *source, const char *path, struct err *err)
+{
+	if ((source->flags & VMFS_SOURCE_SALVAGE) && devs->count < (int)LVM_MAX_DEVS)
+		return add_device(devs, source, path, NULL, err);
+	log_warn("volume", "%s is not used: it has no valid LVM header", path);
+	return 0;
+}
+
 /* @rc and @err say why the volume did not open. */
 static int open_damaged(const struct vmfs_source *source, struct fsck_devices *devs, int rc, struct err *err)
 {
 	struct vmfs_sightings s = { .lost_tables = true };
-	const char *head = choose_head(source, &s);
+	bool is_damaged[LVM_MAX_DEVS] = { 0 };
+	const char *head = choose_head(source, &s, is_damaged);
 	const size_t named = s.n;
 	struct vuuid uuid;
 	bool known;
@@ -159,6 +192,9 @@ static int open_damaged(const struct vmfs_source *source, struct fsck_devices *d
 		rc = look_around(source, head, &s, err);
 	if (!rc && head)
 		rc = add_extents(devs, source, &s, named, known ? &uuid : NULL, err);
+	for (int p = 0; !rc && head && p < source->npaths; p++)
+		if (is_damaged[p] && strcmp(source->paths[p], head) != 0)
+			rc = add_damaged(devs, source, source->paths[p], err);
 	vmfs_sightings_fini(&s);
 	if (rc)
 		fsck_devices_close(devs);

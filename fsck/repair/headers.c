@@ -160,17 +160,19 @@ static bool uuid_from_journal(struct repair *rp, uint64_t data, const struct vmf
 	return false;
 }
 
-static bool read_volume_entry(struct repair *rp, int device, uint64_t start, unsigned version, struct lvm_vol *v)
+bool repair_read_volume_entry(struct repair *rp, int device, uint64_t start, unsigned version, struct lvm_vol *v)
 {
 	struct lvm_layout layout;
 	uint8_t raw[512];
 
 	lvm_layout_init(&layout, version, 4096);
+	if (!range_ok(start, LVM_DATA_OFF, bio_info(rp->overlay[device])->size_bytes))
+		return false;
 	repair_dev_read(rp, rp->overlay[device], start + layout.vol_table_off, raw, sizeof(raw));
 	return !lvm_vol_decode(raw, sizeof(raw), v, NULL) && v->state;
 }
 
-static void write_volume_entry(struct repair *rp, int device, uint64_t start, unsigned version, const struct lvm_vol *v)
+void repair_write_volume_entry(struct repair *rp, int device, uint64_t start, unsigned version, const struct lvm_vol *v)
 {
 	struct lvm_layout layout;
 	uint8_t raw[512];
@@ -190,17 +192,19 @@ static uint64_t surviving_size(struct repair *rp, const struct location *loc, ui
 	const uint64_t bytes = size_from_bitmap(rp, loc);
 	uint64_t units = UINT64_MAX;
 	struct lvm_vol v;
-	const bool has_entry = read_volume_entry(rp, 0, loc->start, loc->version, &v);
+	const bool has_entry = repair_read_volume_entry(rp, 0, loc->start, loc->version, &v);
 
 	*span = (struct lvm_vol){ 0 };
 	if (has_entry && v.num_devs > 1 && v.num_pes * LVM_PE_BYTES < v.logical_size) {
 		*span = v;
 		units = v.num_pes;
 	}
-	for (int i = 1; i < rp->devs->count; i++) {
+	/* This includes the extents that a rescue has set aside. */
+	for (int i = 1; i < (int)LVM_MAX_DEVS && rp->overlay[i]; i++) {
 		struct lvm_vol other;
 
-		if (!read_volume_entry(rp, i, rp->devs->place[i].offset, loc->version, &other))
+		if (!repair_read_volume_entry(rp, i, rp->devs->place[i].offset, loc->version, &other) ||
+		    !other.first_pe || (has_entry && !vuuid_equal(&other.uuid, &v.uuid)))
 			continue;
 		*span = other;
 		units = min_u64(units, other.first_pe);
@@ -257,7 +261,7 @@ static void rebuild_lvm(struct repair *rp, const struct location *loc, uint64_t 
 	plan.ext[0].part_bytes = max_u64(part_bytes, LVM_DATA_OFF + bytes);
 	REPAIR_TRY(rp, vmfs_format_lvm(dev, &plan, &params, &rp->err));
 	if (span.state)
-		write_volume_entry(rp, 0, loc->start, loc->version, &span);
+		repair_write_volume_entry(rp, 0, loc->start, loc->version, &span);
 	else if (part_bytes > LVM_DATA_OFF && LVM_DATA_OFF + bytes > part_bytes)
 		/* Either a truncated image or the first of several extents, which would end with a whole unit. */
 		rp->unproven = round_down(part_bytes - LVM_DATA_OFF, LVM_PE_BYTES);
@@ -273,10 +277,10 @@ static void declare_missing_extent(struct repair *rp, const struct vmfs_place *p
 	for (int i = 0; i < rp->devs->count; i++) {
 		struct lvm_vol v;
 
-		if (!read_volume_entry(rp, i, places[i].offset, version, &v))
+		if (!repair_read_volume_entry(rp, i, places[i].offset, version, &v))
 			continue;
 		v.num_devs++;
-		write_volume_entry(rp, i, places[i].offset, version, &v);
+		repair_write_volume_entry(rp, i, places[i].offset, version, &v);
 	}
 }
 

@@ -142,10 +142,6 @@ void repair_begin(struct repair *rp, const struct bio_overlay_params *overlay)
 	rp->check_params.force_live = true; /* repair_inspect_hosts() decides */
 	for (int i = 0; i < rp->devs->count; i++)
 		REPAIR_TRY(rp, bio_overlay_open(rp->devs->dev[i], overlay, &rp->overlay[i], &rp->err));
-	if (!rp->rc)
-		repair_open_volume(rp);
-	if (!rp->rc)
-		repair_inspect_hosts(rp);
 }
 
 void repair_rounds(struct repair *rp)
@@ -165,6 +161,9 @@ void repair_rounds(struct repair *rp)
 void repair_plan(struct repair *rp, const struct bio_overlay_params *overlay)
 {
 	repair_begin(rp, overlay);
+	repair_open_volume(rp);
+	if (!rp->rc)
+		repair_inspect_hosts(rp);
 	repair_rounds(rp);
 }
 

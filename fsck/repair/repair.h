@@ -102,7 +102,7 @@ static inline bool repair_is_zero(const uint8_t *p, size_t len)
 
 /* plan.c */
 void repair_plan(struct repair *rp, const struct bio_overlay_params *overlay);
-/* Its two halves: opening the volume on overlays, and the rounds of checks and steps. */
+/* Its start and end: opening the overlays, and the rounds of checks and steps. */
 void repair_begin(struct repair *rp, const struct bio_overlay_params *overlay);
 void repair_rounds(struct repair *rp);
 int repair_finish(struct repair *rp, struct err *err);
@@ -138,6 +138,10 @@ void repair_name_losses(struct repair *rp);
 /* headers.c, layout.c */
 void repair_open_volume(struct repair *rp);
 void repair_close_volume(struct repair *rp);
+/* The LVM volume entry of the extent at @start of a device.  False: it is invalid. */
+bool repair_read_volume_entry(struct repair *rp, int device, uint64_t start, unsigned version, struct lvm_vol *v);
+void repair_write_volume_entry(struct repair *rp, int device, uint64_t start, unsigned version,
+			       const struct lvm_vol *v);
 int repair_plan_for_size(unsigned version, uint64_t volume_bytes, struct vmfs_format_plan *plan);
 /* Fill rp->layout. Returns whether the volume has the standard geometry of @version. */
 bool repair_find_layout(struct repair *rp, unsigned version);

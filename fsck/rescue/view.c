@@ -81,6 +81,11 @@ static void build(struct view *v)
 
 	v->building = true;
 	repair_begin(rp, &(struct bio_overlay_params){ &v->building });
+	view_set_aside_extents(v);
+	repair_open_volume(rp);
+	view_restore_extents(v);
+	if (!rp->rc)
+		repair_inspect_hosts(rp);
 	if (!rp->rc)
 		view_watch_hosts(v);
 	if (!rp->rc && rp->watch_ms)
@@ -107,11 +112,13 @@ static void close_view(struct vmfs_catalog *catalog)
 	}
 	mem_free(catalog->files);
 	ranges_free(&v->doubtful);
+	ranges_free(&v->assumed);
 	ranges_free(&v->pointer_blocks);
 	bitmap_fini(&v->claimed);
 	bio_close(v->watch.dev);
 	mem_free(v->watch.slots);
 	pthread_mutex_destroy(&v->watch.mutex);
+	v->failing.count = v->ndevices;
 	(void)repair_finish(&v->rp, NULL);
 	fsck_result_fini(&v->result);
 	fsck_devices_close(&v->failing);
@@ -135,6 +142,7 @@ int view_open(const struct fsck_devices *devs, const struct view_params *params,
 	v->repair_params.check.progress = params->progress;
 	pthread_mutex_init(&v->watch.mutex, NULL);
 	v->failing = *devs;
+	v->ndevices = devs->count;
 	memset(v->failing.dev, 0, sizeof(v->failing.dev));
 	for (int i = 0; i < devs->count; i++)
 		REPAIR_TRY(rp, bio_failing_open(devs->dev[i], devs->mapfile[i], &v->failing.dev[i], &rp->err));
@@ -156,7 +164,7 @@ int fsck_view_open(const struct vmfs_source *source, struct vmfs_fs **fs, struct
 	struct fsck_devices devs;
 	int rc;
 
-	read_only.flags = VMFS_SOURCE_PARTIAL;
+	read_only.flags = VMFS_SOURCE_PARTIAL | VMFS_SOURCE_SALVAGE;
 	rc = fsck_devices_open(&read_only, &devs, err);
 	if (rc)
 		return rc;

@@ -37,11 +37,13 @@ struct view {
 	struct fsck_result result;
 	struct fsck_devices owned;   /* closed with the view */
 	struct fsck_devices failing; /* bio_failing_open() of each device */
+	int ndevices;		     /* those from failing.count on are not part of the volume */
 	bool building;		     /* bad sectors read as zeroes */
 	struct view_watch watch;
 
 	/* Only used while it is built.  The ranges are volume offsets. */
 	struct ranges doubtful;	      /* heartbeat slots and file descriptors whose journal is incomplete */
+	struct ranges assumed;	      /* on an extent whose position is not recorded any more */
 	struct ranges pointer_blocks; /* that a scan has found, and no file has claimed yet */
 	struct bitmap claimed;	      /* after a scan: the file blocks of the files */
 	uint32_t invented_ids;
@@ -57,6 +59,10 @@ int view_open(const struct fsck_devices *devs, const struct view_params *params,
 /* Shortens *@len to bytes that are alike.  Returns why they cannot be read, or NULL. */
 const char *view_why_unreadable(struct view *v, uint64_t voff, uint64_t *len);
 bool view_is_readable(struct view *v, uint64_t voff, uint64_t len);
+
+/* view_extents.c: before and after repair_open_volume(). */
+void view_set_aside_extents(struct view *v);
+void view_restore_extents(struct view *v);
 
 /* view_hosts.c */
 void view_watch_hosts(struct view *v);

@@ -78,6 +78,8 @@ static bool map_block(struct repair *rp, struct repair_file *f, struct repair_bl
 		repair_loss(rp, f, b->off, len, "stored in the overwritten start of the device");
 	else if (rp->unproven && b->voff >= rp->unproven && !b->addr.tbz && view_is_readable(m->v, b->voff, 1))
 		repair_loss(rp, f, b->off, len, "may be on another extent; filled from the end of this device");
+	else if (!b->addr.tbz && ranges_find(&m->v->assumed, b->voff, b->voff + 1, NULL))
+		repair_loss(rp, f, b->off, len, "read from an extent whose position in the volume is assumed");
 	if (!b->level && len && b->addr.tbz)
 		append(m, &(struct vmfs_extent){ VMFS_EXT_TBZ, b->off, len, b->voff });
 	else if (!b->level)

@@ -71,7 +71,7 @@ static int run(struct cli *c)
 	int rc;
 
 	if (recover)
-		c->source.flags |= VMFS_SOURCE_PARTIAL;
+		c->source.flags |= VMFS_SOURCE_PARTIAL | VMFS_SOURCE_SALVAGE;
 	if (fsck_devices_open(&c->source, &devs, &err))
 		return cli_fail(c, &err);
 	if (recover)

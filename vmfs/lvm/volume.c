@@ -44,6 +44,16 @@ uint64_t vmfs_volume_bytes(const struct vmfs_volume *vol)
 	return current_map(vol)->bytes;
 }
 
+bool vmfs_volume_is_absent(const struct vmfs_volume *vol, uint64_t voff)
+{
+	const struct volume_map *map = current_map(vol);
+
+	for (const struct volume_run *r = map->runs; r < map->runs + map->nruns; r++)
+		if (voff < r->voff + r->len)
+			return r->dev == VOLUME_ABSENT;
+	return false;
+}
+
 uint32_t vmfs_volume_sector(const struct vmfs_volume *vol)
 {
 	return vol->sector;

@@ -98,6 +98,8 @@ void vmfs_volume_set_read_only(struct vmfs_volume *vol, enum err_cause cause, co
 	__attribute__((format(printf, 3, 4)));
 /* Are all extents there, with all their bytes?  Otherwise parts of it can't be read. */
 bool vmfs_volume_complete(const struct vmfs_volume *vol);
+/* Whether @voff is on an extent that is missing altogether. */
+bool vmfs_volume_is_absent(const struct vmfs_volume *vol, uint64_t voff);
 /* Without an LVM (lvm.md 1): its one device has neither device metadata nor a volume entry. */
 bool vmfs_volume_direct(const struct vmfs_volume *vol);
 int vmfs_volume_ndevs(const struct vmfs_volume *vol);

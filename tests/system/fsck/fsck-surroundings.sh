@@ -219,5 +219,6 @@ for version in 5 ${LUNETTE_SLOW:+6}; do
 	fresh a b c
 	zero span/b.img 0 6144
 	recover 4 --extent span/b.img span/a.img
-	says "data loss: /data: bytes 0-2499999: on a missing part"
+	says "data loss: /data: bytes 0-2499999: read from an extent whose position in the volume is assumed"
+	same data saved/data
 done
