@@ -19,6 +19,8 @@ struct fuse_cli {
 	struct vmfs_source source;
 	char *mountpoint;
 	char kernel_opts[1024];
+	const char *unknown_option;     /* the first one */
+	bool sloppy, noatime;
 	bool scope;
 	const char *pidfile, *control_dir, *metrics;
 	enum log_level level;
@@ -41,6 +43,10 @@ void fuse_complain(const struct fuse_cli *c, const char *fmt, ...)
 int fuse_start(struct fuse_cli *c, int *pid);
 /* Fill c->mp from the rest; names become absolute. */
 int fuse_absolute_names(struct fuse_cli *c);
+
+/* fuse_generic_opts.c: each mount option that is not our own, and then the end of all options.  Exit statuses. */
+int fuse_generic_option(struct fuse_cli *c, const char *option);
+int fuse_settle_generic_options(struct fuse_cli *c);
 
 /* fuse_volumes.c: exit statuses. */
 int fuse_mount_volumes(const struct fuse_cli *c);

@@ -80,7 +80,7 @@ static const char mount_options_help[] =
 	"  offset=BYTES, partition=N, partial, salvage, mapfile=FILE, scan, force_mount, allow_volatile_pr, no_caw\n"
 	"  metrics=PATH                   Prometheus metrics: a socket, a .prom file or a directory\n"
 	"  pidfile=FILE, control_dir=DIR, log_level=LEVEL, scope\n"
-	"  nosuid, nodev, noexec, noatime, ...   passed to the kernel\n";
+	"  nosuid, nodev, noexec, noatime, ...   the general options of mount(8), except nosymfollow\n";
 
 static void help(const struct fuse_cli *c)
 {
@@ -182,22 +182,6 @@ static int settle_salvage(struct fuse_cli *c)
 	return EXIT_OK;
 }
 
-/* Options that mount(8) or fstab mean for others. */
-static bool ignored(const char *o)
-{
-	static const char *const names[] = {
-		"defaults", "auto", "noauto", "user", "nouser", "users", "owner", "group",
-		"_netdev", "nofail", "default_permissions", "loop",
-	};
-
-	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
-		if (strcmp(o, names[i]) == 0)
-			return true;
-	return strncmp(o, "x-", 2) == 0 || strncmp(o, "X-", 2) == 0 ||
-	       strncmp(o, "comment=", 8) == 0 || strncmp(o, "fsname=", 7) == 0 ||
-	       strncmp(o, "subtype=", 8) == 0;
-}
-
 static int unmap_mode(struct fuse_cli *c, const char *opt, const char *value)
 {
 	c->op.unmap_rate = 0;
@@ -227,7 +211,7 @@ static int mount_option(struct fuse_cli *c, char *o)
 	int r;
 
 #define IS(name) (n == sizeof(name) - 1 && memcmp(o, name, n) == 0)
-	if (!n || ignored(o))
+	if (!n)
 		return EXIT_OK;
 	if (IS("remount")) {
 		fuse_complain(c, "a mounted volume's options can't be changed; unmount it and mount it again");
@@ -324,13 +308,7 @@ static int mount_option(struct fuse_cli *c, char *o)
 	} else if (IS("log_level") && v) {
 		return level_of(c, v);
 	} else {
-		size_t have = strlen(c->kernel_opts);
-
-		if (have + strlen(o) + 2 > sizeof(c->kernel_opts)) {
-			fuse_complain(c, "too many mount options");
-			return EXIT_USAGE;
-		}
-		sprintf(c->kernel_opts + have, "%s%s", have ? "," : "", o);
+		return fuse_generic_option(c, o);
 	}
 #undef IS
 	return EXIT_OK;
@@ -418,7 +396,10 @@ static int one_option(struct fuse_cli *c, int key)
 	case 'V':
 		printf("vmfs-fuse (lunette) %s\n", lunette_version);
 		exit(EXIT_OK);
-	case 's': case 'n': case 'v': case 'N': case 't':
+	case 's':
+		c->sloppy = true;
+		return EXIT_OK;
+	case 'n': case 'v': case 'N': case 't':
 		return EXIT_OK;         /* mount(8)'s */
 	default:
 		return EXIT_USAGE;
@@ -461,6 +442,8 @@ int fuse_parse(struct fuse_cli *c, int argc, char **argv)
 	c->sharing = VMFS_OPEN_SHARED | VMFS_OPEN_OR_ALONE;
 	while (!r && (key = getopt_long(argc, argv, letters, lo, NULL)) != -1)
 		r = one_option(c, key);
+	if (!r)
+		r = fuse_settle_generic_options(c);
 	if (!r && (c->source_flags & VMFS_SOURCE_SALVAGE))
 		r = settle_salvage(c);
 	if (!r && (c->mp.qemu_locks || c->mp.yield_locks))

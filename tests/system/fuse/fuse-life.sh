@@ -99,6 +99,16 @@ findmnt -no OPTIONS "$MNT" | grep >/dev/null noatime || fail "noatime"
 status 32 "$PWD/tools/mount.fuse.vmfs" "$IMG" "$MNT" -o rw,remount,noatime
 grep -q "can't be changed" "$T/err" || fail "remount: $(cat "$T/err")"
 "$PWD/tools/umount.vmfs" "$MNT"
+general=$(printf '%s,' {no,}{atime,diratime,relatime,strictatime,lazytime,iversion,mand} silent loud symfollow user=x)
+"$PWD/tools/mount.vmfs" "$IMG" "$MNT" -o "${general}noexec,misspelt" -s
+shown=$(findmnt -no OPTIONS "$MNT")
+[[ $shown = *noexec* && $shown != *noatime* ]] || fail "options: $shown"
+"$FUSE" -u "$MNT"
+"$PWD/tools/mount.vmfs" "$IMG" "$MNT" -o "$general$shown"
+equal "$(findmnt -no OPTIONS "$MNT")" "$shown" options
+"$FUSE" -u "$MNT"
+status 32 "$PWD/tools/mount.vmfs" "$IMG" "$MNT" -o relatim
+status 32 "$PWD/tools/mount.vmfs" "$IMG" "$MNT" -s -o nosymfollow
 status 32 "$PWD/tools/mount.vmfs" "$T/nothing" "$MNT" -o ro
 status 1 "$PWD/tools/mount.vmfs" "$IMG"
 "$PWD/tools/mount.vmfs" "$IMG" "$MNT" -f
