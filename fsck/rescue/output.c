@@ -15,16 +15,14 @@
 #include "common/process.h"
 #include "common/str.h"
 
-#define STATE ".lunette-recover"
-#define NEW_STATE STATE ".new"
 #define SUFFIX ".lunette-partial"
 
-static int failed(const struct output *o, const char *path, struct err *err)
+int output_failed(const struct output *o, const char *path, struct err *err)
 {
 	return err_sys(err, errno, "cannot write %s in the output directory %s", path, o->name);
 }
 
-static const char *partial_name(const char *path, char name[PATH_MAX])
+const char *output_partial_name(const char *path, char name[PATH_MAX])
 {
 	snprintf(name, PATH_MAX, "%s%s", path, MUTATED(R4_FINAL_NAME_FIRST) ? "" : SUFFIX);
 	return name;
@@ -43,15 +41,6 @@ static bool is_empty(const char *name)
 	return empty;
 }
 
-static bool load_state(struct output *o)
-{
-	FD_AUTO int fd = openat(o->dir, STATE, O_RDONLY | O_CLOEXEC);
-	const off_t size = fd < 0 ? 0 : lseek(fd, 0, SEEK_END);
-	MEM_AUTO char *text = size > 0 ? mem_zalloc((size_t)size + 1) : NULL;
-
-	return text && pread(fd, text, (size_t)size, 0) == size && ranges_decode(text, &o->remaining, &o->source);
-}
-
 int output_open(struct output *o, const char *name, struct err *err)
 {
 	*o = (struct output){ .name = name, .dir = -1, .fd = -1 };
@@ -61,7 +50,7 @@ int output_open(struct output *o, const char *name, struct err *err)
 		return err_sys(err, errno, "cannot create the output directory %s", name);
 	if (flock(o->dir, LOCK_EX | LOCK_NB) && errno == EWOULDBLOCK)
 		return err_set(err, ERR_BUSY, "cannot recover into %s: another recovery is writing to it", name);
-	o->resumed = load_state(o);
+	output_load(o);
 	if (!o->resumed && !is_empty(name))
 		return err_set(err, ERR_NOT_EMPTY, "cannot recover into %s: it is not empty; choose a new directory",
 			       name);
@@ -73,6 +62,12 @@ void output_close(struct output *o)
 	fd_close(&o->fd);
 	fd_close(&o->dir);
 	ranges_free(&o->remaining);
+	for (size_t i = 0; i < o->count; i++) {
+		mem_free(o->files[i].path);
+		mem_free(o->files[i].link);
+	}
+	mem_free(o->files);
+	mem_free(o->resumed);
 }
 
 static bool is_taken(const struct output *o, const char *path)
@@ -81,11 +76,11 @@ static bool is_taken(const struct output *o, const char *path)
 	struct stat st;
 
 	return !fstatat(o->dir, path, &st, AT_SYMLINK_NOFOLLOW) ||
-	       !fstatat(o->dir, partial_name(path, name), &st, AT_SYMLINK_NOFOLLOW);
+	       !fstatat(o->dir, output_partial_name(path, name), &st, AT_SYMLINK_NOFOLLOW);
 }
 
 /* Returns 0, or -1 with errno set. */
-static int create(const struct output *o, const struct output_file *file, const char *link_target)
+static int create(const struct output *o, const struct output_file *file)
 {
 	const mode_t mode = (file->source->fd.mode & 0777) | 0600;
 	char name[PATH_MAX];
@@ -94,41 +89,46 @@ static int create(const struct output *o, const struct output_file *file, const 
 	if (file->source->fd.type == VMFS_FD_DIR)
 		return mkdirat(o->dir, file->path, 0755);
 	/* Where there are no symbolic links, as on exFAT, a regular file has the target. */
-	if (link_target && !symlinkat(link_target, o->dir, file->path))
+	if (file->link && !symlinkat(file->link, o->dir, file->path))
 		return 0;
-	fd = openat(o->dir, partial_name(file->path, name), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
+	fd = openat(o->dir, output_partial_name(file->path, name), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
 	if (fd < 0)
 		return -1;
 	(void)fchmod(fd, mode);
-	if (link_target && fd_pwrite_all(fd, link_target, strlen(link_target), 0)) {
+	if (file->link && fd_pwrite_all(fd, file->link, strlen(file->link), 0)) {
 		fd_close(&fd);
 		return -1;
 	}
 	return close(fd);
 }
 
-/* Names can collide if the output ignores case.  A resumed recovery finds the name that the first one chose. */
-int output_create(struct output *o, struct output_file *file, const char *parent, const char *link_target,
-		  struct err *err)
+int output_create(struct output *o, const struct output_file *file, struct err *err)
+{
+	return create(o, file) ? output_failed(o, file->path, err) : 0;
+}
+
+/* Names can collide if the output ignores case. */
+int output_name(struct output *o, struct output_file *file, const char *parent, struct err *err)
 {
 	const char *name = path_basename(file->source->path);
-	const bool reserved = strncasecmp(name, STATE, strlen(STATE)) == 0 || str_ends_nocase(name, SUFFIX);
+	const bool reserved =
+		strncasecmp(name, OUTPUT_STATE, strlen(OUTPUT_STATE)) == 0 || str_ends_nocase(name, SUFFIX);
 	MEM_AUTO char *plain = str_fmt("%s%s%s", parent, *parent ? "/" : "", name);
 	MEM_AUTO char *tagged = plain ? str_fmt("%s~%x", plain, file->source->fd.addr) : NULL;
 
+	if (tagged && !o->has_sums)
+		file->tagged = reserved || is_taken(o, o->resumed ? tagged : plain);
 	if (tagged)
-		file->path = mem_strdup(reserved || is_taken(o, o->resumed ? tagged : plain) ? tagged : plain);
+		file->path = mem_strdup(file->tagged ? tagged : plain);
 	if (!file->path)
 		return err_set(err, ERR_NOMEM, "cannot recover %s", name);
-	if (!o->resumed && create(o, file, link_target))
-		return failed(o, file->path, err);
 	return 0;
 }
 
 /* syncfs(2) does not reach the server of a FUSE file system, so each file is flushed by itself. */
-static int close_current(struct output *o, struct err *err)
+int output_flush(struct output *o, struct err *err)
 {
-	const int r = o->current && fdatasync(o->fd) ? failed(o, o->current->path, err) : 0;
+	const int r = o->current && fdatasync(o->fd) ? output_failed(o, o->current->path, err) : 0;
 
 	o->lost_writes |= r != 0;
 	o->current = NULL;
@@ -142,40 +142,18 @@ int output_write(struct output *o, const struct output_file *file, const void *b
 	char name[PATH_MAX];
 
 	if (o->current != file) {
-		const int r = close_current(o, err);
+		const int r = output_flush(o, err);
 
 		if (r)
 			return r;
-		o->fd = openat(o->dir, partial_name(file->path, name), O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
-		/* The last step of a recovery also renames the files that have unreadable ranges. */
-		if (o->fd < 0 && errno == ENOENT)
-			o->fd = openat(o->dir, file->path, O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
+		o->fd = openat(o->dir, output_partial_name(file->path, name), O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
 		if (o->fd < 0)
-			return failed(o, name, err);
+			return output_failed(o, name, err);
 		o->current = file;
 	}
 	if (fd_pwrite_all(o->fd, buf, len, off))
-		return failed(o, file->path, err);
+		return output_failed(o, file->path, err);
 	(void)sync_file_range(o->fd, (off_t)off, (off_t)len, SYNC_FILE_RANGE_WRITE);
-	return 0;
-}
-
-int output_save(struct output *o, const struct ranges *remaining, struct err *err)
-{
-	MEM_AUTO char *text = ranges_encode(remaining, o->source);
-	FD_AUTO int fd = -1;
-	const int r = close_current(o, err);
-
-	if (r)
-		return r;
-	if (o->lost_writes)
-		return err_set(err, ERR_IO, "cannot save the state of %s after a write error", o->name);
-	if (!text)
-		return err_set(err, ERR_NOMEM, "state of the recovery");
-	fd = openat(o->dir, NEW_STATE, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
-	if (fd < 0 || fd_pwrite_all(fd, text, strlen(text), 0) || fsync(fd) ||
-	    renameat(o->dir, NEW_STATE, o->dir, STATE))
-		return failed(o, STATE, err);
 	return 0;
 }
 
@@ -184,19 +162,12 @@ int output_finish(struct output *o, const struct output_file *file, struct err *
 	const struct vmfs_fd *attributes = &file->source->fd;
 	const struct timespec times[2] = { { .tv_sec = attributes->atime }, { .tv_sec = attributes->mtime } };
 	char name[PATH_MAX];
-	FD_AUTO int fd = openat(o->dir, partial_name(file->path, name), O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
+	FD_AUTO int fd = openat(o->dir, output_partial_name(file->path, name), O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
 
-	if (fd < 0 && (errno != ENOENT || !is_taken(o, file->path)))
-		return failed(o, name, err);
+	if (fd < 0 && (errno != ENOENT || attributes->type == VMFS_FD_FILE))
+		return output_failed(o, name, err);
 	if (fd >= 0 && (ftruncate(fd, (off_t)attributes->length) || renameat(o->dir, name, o->dir, file->path)))
-		return failed(o, file->path, err);
+		return output_failed(o, file->path, err);
 	(void)utimensat(o->dir, file->path, times, AT_SYMLINK_NOFOLLOW);
 	return 0;
-}
-
-int output_complete(struct output *o, struct err *err)
-{
-	if (syncfs(o->dir))
-		return failed(o, "the files", err);
-	return unlinkat(o->dir, STATE, 0) ? failed(o, STATE, err) : 0;
 }

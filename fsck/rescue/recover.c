@@ -13,20 +13,13 @@
 #define STEP_BYTES (4 * MIB)
 #define ZERO_BYTES 65536u
 
-struct item {
-	struct output_file out;
-	uint64_t start, end; /* in the copier's disk; only regular files have a length there */
-	bool finished;
-};
-
 struct recovery {
 	struct vmfs_fs *fs;
 	struct view *v;
 	const struct vmfs_catalog_file **selected;
 	size_t nselected;
 	struct output output;
-	struct item *items; /* each directory is before its contents */
-	size_t count;
+	uint64_t read_off, read_sum; /* of the last read, until its data is known to be written */
 	uint64_t bytes;
 	uint32_t fingerprint;
 };
@@ -35,8 +28,7 @@ static int select_paths(struct recovery *r, const struct fsck_recover_params *p,
 {
 	r->nselected = p->npaths ?: 1;
 	r->selected = mem_calloc(r->nselected, sizeof(struct vmfs_catalog_file *));
-	r->items = mem_calloc(r->v->catalog.count, sizeof(*r->items));
-	if (!r->selected || !r->items)
+	if (!r->selected)
 		return err_set(err, ERR_NOMEM, "list of files");
 	for (size_t i = 0; i < r->nselected; i++) {
 		struct vmfs_inode *inode;
@@ -117,7 +109,7 @@ static bool read_link(struct recovery *r, const struct vmfs_catalog_file *file, 
 static int add_item(struct recovery *r, const struct vmfs_catalog_file *file, const char *parent, struct err *err)
 {
 	const bool is_link = file->fd.type == VMFS_FD_SYMLINK;
-	struct item *item = &r->items[r->count];
+	struct output_file *item = &r->output.files[r->output.count];
 	char target[PATH_MAX];
 	int rc;
 
@@ -129,17 +121,22 @@ static int add_item(struct recovery *r, const struct vmfs_catalog_file *file, co
 		add_loss(r, file, 0, 0, "the target of the symbolic link is damaged; not recovered");
 		return 0;
 	}
-	r->count++;
-	item->out.source = file;
+	r->output.count++;
+	item->source = file;
 	item->start = r->bytes;
 	item->end = item->start + (file->fd.type == VMFS_FD_FILE ? file->fd.length : 0);
 	if (item->end > INT64_MAX)
 		return err_set(err, ERR_TOO_BIG, "the files have more than 8 EiB in all; name some of them");
 	r->bytes = round_up(item->end, ZERO_BYTES);
 	add_to_fingerprint(r, file);
-	rc = output_create(&r->output, &item->out, parent, is_link ? target : NULL, err);
-	if (!rc && strcmp(path_basename(item->out.path), path_basename(file->path)) != 0)
-		repair_action(&r->v->rp, "%s is called %s, because its name is taken", file->path, item->out.path);
+	item->link = is_link ? mem_strdup(target) : NULL;
+	if (is_link && !item->link)
+		return err_set(err, ERR_NOMEM, "list of files");
+	rc = output_name(&r->output, item, parent, err);
+	if (!rc && !r->output.resumed)
+		rc = output_create(&r->output, item, err);
+	if (!rc && strcmp(path_basename(item->path), path_basename(file->path)) != 0)
+		repair_action(&r->v->rp, "%s is called %s, because its name is taken", file->path, item->path);
 	return rc;
 }
 
@@ -154,7 +151,7 @@ static int add_children(struct recovery *r, const struct vmfs_catalog_file *dir,
 			continue;
 		rc = add_item(r, file, path, err);
 		if (!rc && file->fd.type == VMFS_FD_DIR)
-			rc = add_children(r, file, r->items[r->count - 1].out.path, err);
+			rc = add_children(r, file, r->output.files[r->output.count - 1].path, err);
 	}
 	return rc;
 }
@@ -162,26 +159,26 @@ static int add_children(struct recovery *r, const struct vmfs_catalog_file *dir,
 /* ---- the copier's disk ---- */
 
 /* The last item that starts at or before @off. */
-static struct item *item_at(const struct recovery *r, uint64_t off)
+static struct output_file *item_at(const struct recovery *r, uint64_t off)
 {
-	size_t low = 0, high = r->count;
+	size_t low = 0, high = r->output.count;
 
 	while (high - low > 1) {
 		const size_t middle = low + (high - low) / 2;
 
-		if (r->items[middle].start <= off)
+		if (r->output.files[middle].start <= off)
 			low = middle;
 		else
 			high = middle;
 	}
-	return &r->items[low];
+	return &r->output.files[low];
 }
 
 static int map_files(void *ctx, uint64_t off, uint64_t *len, bool *is_data, struct err *err)
 {
-	const struct item *item = item_at(ctx, off);
+	const struct output_file *item = item_at(ctx, off);
 	const uint64_t rest = round_up(item->end, ZERO_BYTES) - off;
-	const struct vmfs_extent e = vmfs_catalog_extent(item->out.source, off - item->start, min_u64(*len, rest));
+	const struct vmfs_extent e = vmfs_catalog_extent(item->source, off - item->start, min_u64(*len, rest));
 
 	(void)err;
 	*len = e.len;
@@ -189,46 +186,64 @@ static int map_files(void *ctx, uint64_t off, uint64_t *len, bool *is_data, stru
 	return 0;
 }
 
+/* A file's sum covers exactly its ranges that do not remain.  The copier has one thread here. */
+static void count_last_read(struct recovery *r)
+{
+	if (r->read_sum && !ranges_find(&r->output.remaining, r->read_off, r->read_off + 1, NULL))
+		item_at(r, r->read_off)->sum += r->read_sum;
+	r->read_sum = 0;
+}
+
 static int read_files(void *ctx, void *buf, size_t len, uint64_t off, struct err *err)
 {
-	const struct recovery *r = ctx;
-	const struct item *item = item_at(r, off);
-	const int rc = vmfs_catalog_read(r->fs, item->out.source, buf, len, off - item->start, err);
+	struct recovery *r = ctx;
+	const struct output_file *item = item_at(r, off);
+	const int rc = vmfs_catalog_read(r->fs, item->source, buf, len, off - item->start, err);
 
+	count_last_read(r);
+	r->read_off = off;
 	if (rc)
-		err_wrap(err, "%s", item->out.source->path);
+		err_wrap(err, "%s", item->source->path);
+	else
+		r->read_sum = output_sum(buf, len, off - item->start);
 	return rc;
 }
 
 static int write_files(void *ctx, const void *buf, size_t len, uint64_t off, struct err *err)
 {
 	struct recovery *r = ctx;
-	const struct item *item = item_at(r, off);
+	const struct output_file *item = item_at(r, off);
 
-	return output_write(&r->output, &item->out, buf, len, off - item->start, err);
+	return output_write(&r->output, item, buf, len, off - item->start, err);
 }
 
-static int finish_item(struct recovery *r, struct item *item, struct err *err)
+static int finish_item(struct recovery *r, struct output_file *item, struct err *err)
 {
-	const int rc = item->finished ? 0 : output_finish(&r->output, &item->out, err);
+	const int rc = item->finished ? 0 : output_finish(&r->output, item, err);
 
-	item->finished = true;
+	item->finished = !rc || rc == -EFBIG;
 	if (rc != -EFBIG)
 		return rc;
-	add_loss(r, item->out.source, 0, 0, "the output file system does not support a file of this length");
+	add_loss(r, item->source, 0, 0, "the output file system does not support a file of this length");
 	return 0;
 }
 
 static int checkpoint(void *ctx, const struct ranges *remaining, struct err *err)
 {
 	struct recovery *r = ctx;
-	int rc = output_save(&r->output, remaining, err);
+	bool has_finished = false;
+	int rc;
 
-	for (struct item *item = r->items; !rc && item < r->items + r->count; item++)
-		if (!item->finished && item->out.source->fd.type != VMFS_FD_DIR &&
-		    !ranges_find(remaining, item->start, item->end, NULL))
-			rc = finish_item(r, item, err);
-	return rc;
+	count_last_read(r);
+	rc = output_save(&r->output, err);
+	for (struct output_file *item = r->output.files; !rc && item < r->output.files + r->output.count; item++) {
+		if (item->finished || item->source->fd.type == VMFS_FD_DIR ||
+		    ranges_find(remaining, item->start, item->end, NULL))
+			continue;
+		rc = finish_item(r, item, err);
+		has_finished = true;
+	}
+	return !rc && has_finished ? output_save(&r->output, err) : rc;
 }
 
 /* ---- the whole ---- */
@@ -236,24 +251,27 @@ static int checkpoint(void *ctx, const struct ranges *remaining, struct err *err
 static int prepare(struct recovery *r, struct err *err)
 {
 	struct output *o = &r->output;
-	int rc = add_children(r, vmfs_catalog_find(&r->v->catalog, VMFS_FD_ROOT), "", err);
+	int rc = output_load_files(o, r->v->catalog.count, err);
 
+	if (!rc)
+		rc = add_children(r, vmfs_catalog_find(&r->v->catalog, VMFS_FD_ROOT), "", err);
 	if (!rc && o->resumed &&
 	    (o->source != r->fingerprint || ranges_find(&o->remaining, r->bytes, UINT64_MAX, NULL)))
 		return err_set(err, ERR_REFUSED,
 			       "cannot continue the recovery in %s: the selected files, or their damage, are not the "
 			       "same; recover the incomplete files into a new directory",
 			       o->name);
-	if (rc || o->resumed)
+	if (rc)
 		return rc;
+	rc = o->resumed ? output_resume(o, r->fs, err) : ranges_add(&o->remaining, 0, r->bytes, err);
 	o->source = r->fingerprint;
-	rc = ranges_add(&o->remaining, 0, r->bytes, err);
-	return rc ? rc : output_save(o, &o->remaining, err);
+	o->stamp = output_source_stamp(r->fs);
+	return rc ? rc : output_save(o, err);
 }
 
-static void report_item(struct recovery *r, const struct item *item)
+static void report_item(struct recovery *r, const struct output_file *item)
 {
-	const struct vmfs_catalog_file *file = item->out.source;
+	const struct vmfs_catalog_file *file = item->source;
 	struct ranges_item lost = { .end = item->start };
 
 	if (file->fd.type == VMFS_FD_DIR)
@@ -281,12 +299,12 @@ static int copy_files(struct recovery *r, const struct progress *progress, struc
 	int rc = copier_run(&params, &r->output.remaining, NULL, err);
 
 	if (!rc)
-		rc = output_save(&r->output, &r->output.remaining, err);
-	for (size_t i = 0; !rc && i < r->count; i++)
-		report_item(r, &r->items[i]);
+		rc = checkpoint(r, &r->output.remaining, err);
+	for (size_t i = 0; !rc && i < r->output.count; i++)
+		report_item(r, &r->output.files[i]);
 	/* A directory gets its times after its contents. */
-	for (size_t i = r->count; !rc && i > 0; i--)
-		rc = finish_item(r, &r->items[i - 1], err);
+	for (size_t i = r->output.count; !rc && i > 0; i--)
+		rc = finish_item(r, &r->output.files[i - 1], err);
 	if (!rc && r->v->rp.rc)
 		rc = err_set(err, ERR_NOMEM, "list of losses");
 	if (!rc)
@@ -345,9 +363,6 @@ int fsck_recover_paths(const struct fsck_devices *devs, const struct fsck_recove
 		r.v->result = (struct fsck_result){ 0 };
 		(void)vmfs_close(r.fs, NULL);
 	}
-	for (size_t i = 0; i < r.count; i++)
-		mem_free(r.items[i].out.path);
-	mem_free(r.items);
 	mem_free(r.selected);
 	output_close(&r.output);
 	return rc;
