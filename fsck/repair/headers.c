@@ -111,11 +111,11 @@ static bool locate(struct repair *rp, const struct bio_partition *parts, int npa
 		return true;
 	if (!place->partition && search(rp, 0, MAX_USUAL_START, loc)) {
 		if (is_embedded(rp, parts, nparts, loc->start))
-			REPAIR_FAIL(
-				rp, ERR_REFUSED,
-				"%s has a volume at the unusual offset %llu, "
-				"so it may be an unknown image format; if it is a raw disk, use --offset %llu; " VMFS_DISPLACED_ADVICE,
-				name, ULL(loc->start), ULL(loc->start));
+			REPAIR_FAIL(rp, ERR_REFUSED,
+				    "%s has a volume at the unusual offset %llu, "
+				    "so it may be an unknown image format; "
+				    "if it is a raw disk, use --offset %llu; " VMFS_DISPLACED_ADVICE,
+				    name, ULL(loc->start), ULL(loc->start));
 		return true;
 	}
 	return search_partitions(rp, parts, nparts, false, loc);

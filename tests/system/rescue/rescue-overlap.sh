@@ -7,7 +7,7 @@
 FLAT=web/web-flat.vmdk
 TYPE=AA31E02A-400F-11DB-9590-000C2911D1B8 TYPE_L=4EB2EA39-7855-4790-A79E-FAE495E21F8D
 
-new_disk() { rm -f disk.img && truncate -s "${1:-1G}" disk.img; }
+new_disk() { rm -f disk.img && truncate -s 1G disk.img; }
 table() { echo "$1" | sfdisk -q -X gpt --no-reread --no-tell-kernel -w never -W never disk.img 2>/dev/null; }
 states() { vmfs volumes --scan --json disk.img | jq -r '[.volumes[] | .label + " " + .state] | sort | join(", ")'; }
 
@@ -24,11 +24,11 @@ splice()
 {
 	local start length
 
-	qemu-img map -f raw --output json part.img | jq -r '.[] | select(.data) | "\(.start) \(.length)"' >map
+	qemu-img map -f raw --output json part.img | jq -r '.[] | select(.data) | "\(.start) \(.length)"' >extents
 	while read -r start length; do
 		dd if=part.img of=disk.img bs=1M skip="$start" count="$length" seek=$(($1 + start)) conv=notrunc \
 			iflag=skip_bytes,count_bytes oflag=seek_bytes status=none
-	done <map
+	done <extents
 }
 
 is_intact()

@@ -40,7 +40,7 @@ is_local()
 
 opens_with_few_reads()
 {
-	fails
+	fails ''
 	vmfs ls "$BAD" /web >/dev/null
 	[ "$(wc -l <reads)" -le 80 ] || fail "$(wc -l <reads) reads"
 }
