@@ -233,6 +233,7 @@ static int plan_spare(struct snap_vm *vm, const struct vm_disk *disk, char **hel
 
 int snap_vm_consolidate(struct snap_vm *vm, const struct snap_vm_params *p, bool forgotten, char **held, struct err *err)
 {
+	const unsigned merges_before = vm->merges;
 	struct vm_pending pend = { .n = 1 };
 	int r = vm_check(vm, err);
 
@@ -265,6 +266,8 @@ int snap_vm_consolidate(struct snap_vm *vm, const struct snap_vm_params *p, bool
 	if (!r && pend.n)
 		r = err_set(err, ERR_REFUSED, "cannot consolidate %s: %s", vm->path,
 			    (vm->unmerged.errnum ? vm->unmerged : vm->refused).msg);
+	if (r && vm->merges != merges_before)
+		snap_report_partial(err, "only some delta disks were merged");
 	if (r || *held || !snap_vm_needs_consolidation(vm))
 		return r;
 	dict_unset(vm->vmsd, "snapshot.needConsolidate");

@@ -434,14 +434,19 @@ static int op_delete_all(struct vm_call *c)
 {
 	struct session s;
 	const char *spare;
+	bool had_snapshots;
 	int r;
 
 	open_session(&s, c);
 	r = open_vm(&s, false);
+	had_snapshots = !r && snap_vm_count(s.vm);
 	if (!r)
 		r = snap_vm_delete_all(s.vm, &s.p, c->err);
-	if (!r)
-		r = consolidate(&s, false);
+	if (r)
+		return finish(&s, r);
+	r = consolidate(&s, false);
+	if (r && had_snapshots)
+		snap_report_partial(c->err, "the snapshots are deleted, but the VM needs consolidation");
 	if (!r && !snap_vm_needs_consolidation(s.vm) && (spare = vm_spare_delta(c, s.vm)) != NULL)
 		vm_warn(c, "%s needs consolidation: run 'hv snapshot consolidate'", spare);
 	return finish(&s, r);

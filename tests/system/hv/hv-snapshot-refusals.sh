@@ -137,3 +137,15 @@ refused 1 'is incomplete' hv snapshot delete "$VMX" 1
 stop_reader
 hv snapshot delete "$VMX" 1
 equal "$(snapshots id)" '[2]'
+
+echo "a consolidation that fails after the deletion is no refusal"
+new_vm spare
+hv snapshot delete-all "$VMX"
+vdisk snapshot create "$DATA.vmdk"
+hv set "$VMX" scsi0:1.fileName=data-000001.vmdk
+hv snapshot create "$VMX"
+echo 'snapshot.needConsolidate = "TRUE"' >>"$DIR/spare.vmsd"
+read_disk "$DATA.vmdk"
+refused 1 'the snapshots are deleted' hv snapshot delete-all "$VMX"
+changes_nothing 3 'data.* is in use' snapshot consolidate "$VMX"
+stop_reader

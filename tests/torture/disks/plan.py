@@ -11,6 +11,7 @@ from steps import STEPS
 
 PAIR_PARTS = 8
 PARTS = PAIR_PARTS + 2
+KEEP_CHANGE_IDS = ("cut_after_stream", "cut_after_zeroes", "snapshot", "delete_snapshot", "delete_all", "extend")
 NEED_SAN = ("migrate", "grow_datastore")
 IN_DIRECTORY = ("snapshot", "delete_snapshot", "delete_all", "revert", "pause", "suspend", "reset", "restart", "move",
                 "clone", "backup")
@@ -78,9 +79,10 @@ def all_cuts(seed, storage):
     names = IN_DIRECTORY if storage == "directory" else [name for name in STEPS if name not in NEED_SAN]
     entries = [f"{name}:{operation}:{cut}" for name in names for operation in STEPS[name].operations
                for cut in POWER_CUTS]
-    entries += ["cut_after_stream", "cut_after_zeroes", "cut_after_zeroes", "backup", "backup", "refuse"] * 3
+    entries += ["cut_after_stream", "cut_after_zeroes", "cut_after_zeroes", "refuse"] * 3
     random.Random(seed).shuffle(entries)
-    return ["cut_after_stream"] + entries
+    tracked = [entry for entry in entries if step_of(entry) in KEEP_CHANGE_IDS]
+    return ["cut_after_stream"] + between_backups(tracked) + [entry for entry in entries if entry not in tracked]
 
 
 class Record:
