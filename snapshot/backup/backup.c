@@ -251,11 +251,36 @@ static int check_files(struct snap_disk *d, const char *vmx, struct err *err)
 	return 0;
 }
 
+/* Without a configuration of its own, a snapshot is saved with the current one, where the disk may have another node. */
+static int snapshot_disk(const struct job *j, size_t k, const char **node, char **path, struct err *err)
+{
+	MEM_AUTO char *state = NULL, *config = NULL;
+	const char *current;
+	size_t len;
+	int r = snap_vm_current_node(j->vm, j->at, k, &current, err);
+
+	if (!r)
+		r = snap_vm_info_disk(j->vm, j->at, k, node, path, err);
+	if (r || (current && strcmp(current, *node) == 0))
+		return r;
+	state = vm_state_path(j->vm, j->vm->snap[j->at]);
+	if (state && !vmsn_read(j->vm->store, state, &config, &len, NULL))
+		return 0;
+	if (current) {
+		*node = current;
+		return 0;
+	}
+	r = err_set(err, ERR_REFUSED, "cannot back up %s: another disk has its node; attach it again first", *path);
+	mem_free(*path);
+	*path = NULL;
+	return r;
+}
+
 /* mem_free(*path). */
 static int source_disk(const struct job *j, size_t k, const char **node, char **path, struct err *err)
 {
 	if (!j->p->same_as)
-		return snap_vm_info_disk(j->vm, j->at, k, node, path, err);
+		return snapshot_disk(j, k, node, path, err);
 	*node = j->vm->disk[k].node;
 	*path = mem_strdup(j->vm->disk[k].path);
 	return *path ? 0 : err_set(err, ERR_NOMEM, "backup");

@@ -56,5 +56,8 @@ rm "$MNT"/imported/*.vmsn
 edit '/^scsi0:1.present/s/TRUE/FALSE/'
 refused 3 'another disk has its node' hv snapshot revert "$VMX" 1
 edit '/^scsi0:1.present/s/FALSE/TRUE/'
+vmfs backup run --snapshot 1 "$VMX" "$T/backups"
+vmfs backup restore "$T/backups" 1 "$T/restored"
+equal "$(sizes "$T/restored/imported.vmx")" '4 1'
 hv snapshot revert "$VMX" 1
 merges '4 1'
