@@ -5,6 +5,7 @@
 #include <sys/mman.h>
 
 #include "common/checked.h"
+#include "common/crc.h"
 #include "common/mem.h"
 #include "common/parallel.h"
 
@@ -12,6 +13,7 @@
 #define STEPS_PER_PIECE 64u
 #define CHECKPOINT_BYTES (32 * MIB) /* with four requests in flight, a crash loses at most twice this */
 #define MAX_SKIP_BYTES (256 * MIB)
+#define SUM_UNIT 512u
 #define HUGE_PAGE_BYTES (2 * MIB)
 
 /* What a pass does after a read error. */
@@ -38,12 +40,35 @@ struct lane {
 	uint64_t at, end;
 	bool saw_data;
 	struct copier_result counts; /* since the last advance() */
+	uint64_t sum;		     /* likewise */
 	struct err *err;
 };
 
 bool copier_is_bad_data(int r)
 {
 	return r == -EUCLEAN || r == -EIO || r == -ENODATA;
+}
+
+/* The finalizer of SplitMix64. */
+static uint64_t mix(uint64_t x)
+{
+	x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9u;
+	x = (x ^ (x >> 27)) * 0x94d049bb133111ebu;
+	return x ^ (x >> 31);
+}
+
+uint64_t copier_sum(const void *data, size_t len, uint64_t off)
+{
+	uint64_t sum = 0;
+
+	for (size_t at = 0; at < len; at += SUM_UNIT) {
+		const uint8_t *unit = (const uint8_t *)data + at;
+		const size_t n = min_u64(len - at, SUM_UNIT);
+
+		if (!mem_is_zero(unit, n))
+			sum += mix(mix(off + at + 1) + crc32c(0, unit, n));
+	}
+	return sum;
 }
 
 /* The next @len bytes are in the target. */
@@ -54,6 +79,9 @@ static int advance(struct lane *l, uint64_t len, bool is_data)
 
 	pthread_mutex_lock(&c->mutex);
 	r = ranges_remove(c->remaining, l->at, l->at + len, l->err);
+	if (!r && c->p->sum)
+		*c->p->sum += l->sum;
+	l->sum = 0;
 	c->done_bytes += len;
 	c->counts.read_bytes += l->counts.read_bytes;
 	c->counts.zero_bytes += l->counts.zero_bytes;
@@ -133,6 +161,8 @@ static int copy_step(struct lane *l, size_t len)
 	if (r)
 		return r;
 	l->counts.read_bytes += len;
+	if (p->sum)
+		l->sum = copier_sum(l->buffer, len, l->at);
 	return advance(l, len, true);
 }
 

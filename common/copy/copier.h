@@ -42,6 +42,7 @@ struct copier_params {
 	const struct progress *progress;
 	const char *what;     /* for the progress */
 	uint64_t total_bytes; /* likewise; includes what an earlier run has copied */
+	uint64_t *sum;	      /* grows by the copier_sum() of what is done, unless that was offloaded; may be NULL */
 };
 
 struct copier_result {
@@ -50,6 +51,9 @@ struct copier_result {
 
 /* Copies @remaining, and removes from it what is done.  Adds to *@result unless that is NULL.  Does not flush. */
 int copier_run(const struct copier_params *p, struct ranges *remaining, struct copier_result *result, struct err *err);
+
+/* A fast checksum of the data at @off, a multiple of 512.  The sums of parts add up, and that of zeroes is 0. */
+uint64_t copier_sum(const void *data, size_t len, uint64_t off);
 
 /* Whether the error @r is about the stored data, and not about this process or its connection. */
 bool copier_is_bad_data(int r);

@@ -57,6 +57,26 @@ static int copy_disk(struct snap_disk *d, const struct begun *b, struct disk_res
 	return r ? r : c;
 }
 
+/* @keep may be NULL. */
+static int copy_any(struct snap_disk *d, const struct begun *b, struct disk_resume *keep, const struct snap_clone_params *p,
+		    const char *adapter, struct snap_clone_result *res, struct err *err)
+{
+	if (p->image_format)
+		return disk_copy_to_image(d, b->part, keep, p, res, err);
+	if (p->raw)
+		return copy_raw(d, b, keep, p, res, err);
+	if (p->format == SNAP_F_STREAM && !p->rdm)
+		return stream_write(d, b->s, b->part, path_basename(b->path), adapter, p->progress, err);
+	return copy_disk(d, b, keep, p, adapter, res, err);
+}
+
+static int start_again(struct begun *b, struct disk_resume *k, struct err *err)
+{
+	const int r = b->left || k->disproved ? begun_clear(b, err) : 0;
+
+	return r ? r : disk_resume_reset(k, err);
+}
+
 /* Go on with what there is, or begin. */
 static int start_keep(struct snap_disk *d, const struct snap_clone_params *p, struct begun *b, struct disk_resume *k,
 		      struct err *err)
@@ -65,11 +85,11 @@ static int start_keep(struct snap_disk *d, const struct snap_clone_params *p, st
 
 	if (r)
 		err_wrap(err, "%s (vdisk delete removes it)", b->path);
+	if (!r && k->continues && p->rdm)       /* the mapping may be of another LUN */
+		return begun_clear(b, err);
 	if (r || (k->continues && ss_exists(b->s, b->part)))
 		return r;
-	k->continues = false;
-	r = b->left ? begun_clear(b, err) : 0;
-	return r ? r : disk_resume_save(k, NULL, err);
+	return start_again(b, k, err);
 }
 
 int snap_disk_clone(struct snap_disk *d, struct snap_store *to, const char *path,
@@ -99,14 +119,12 @@ int snap_disk_clone(struct snap_disk *d, struct snap_store *to, const char *path
 		ranges_free(&keep.remaining);
 		return begun_end(&b, r, true, err);
 	}
-	if (p->image_format)
-		r = disk_copy_to_image(d, b.part, p->resume ? &keep : NULL, p, res, err);
-	else if (p->raw)
-		r = copy_raw(d, &b, p->resume ? &keep : NULL, p, res, err);
-	else if (stream)
-		r = stream_write(d, b.s, b.part, path_basename(b.path), adapter, p->progress, err);
-	else
-		r = copy_disk(d, &b, p->resume ? &keep : NULL, p, adapter, res, err);
+	r = copy_any(d, &b, p->resume ? &keep : NULL, p, adapter, res, err);
+	if (keep.disproved) {
+		r = start_again(&b, &keep, err);
+		if (!r)
+			r = copy_any(d, &b, &keep, p, adapter, res, err);
+	}
 	ranges_free(&keep.remaining);
 	return begun_end(&b, r, p->resume, err);
 }

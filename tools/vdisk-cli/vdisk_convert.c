@@ -195,7 +195,7 @@ static int run_convert(struct cli *c)
 	}
 	p.raw = to != TO_DISK;
 	p.image_format = to == TO_QCOW2 ? "qcow2" : NULL;
-	/* Nothing shows whether a device has been written since an interruption. */
+	/* The state of a copy to a device is a file in the current directory. */
 	p.resume = to_device(c) ? cli_has(c, VD_RESUME) : vd_resumes(c, p.format);
 	r = vd_open_pair(c, to == TO_DISK, &v);
 	if (!r)

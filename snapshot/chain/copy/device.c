@@ -73,13 +73,18 @@ int snap_disk_write_device(struct snap_disk *d, struct snap_store *host, const s
 	if (r)
 		return r;
 	r = disk_resume_load(&resume, d, p, mark, err);
-	if (r)
-		err_wrap(err, "%s", device->state_file);
-	else
+	if (!r)
 		r = write_device(d, host, device, &resume, p, err);
+	if (resume.disproved) {
+		r = disk_resume_reset(&resume, err);
+		if (!r)
+			r = write_device(d, host, device, &resume, p, err);
+	}
 	(void)sf_size(mark, &saved, NULL);
 	if (!r || !saved)
 		(void)unlink(device->state_file);
+	else
+		err_wrap(err, "the state of the copy is in %s", device->state_file);
 	ranges_free(&resume.remaining);
 	sf_close(mark);
 	return r;

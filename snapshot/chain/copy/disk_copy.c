@@ -6,6 +6,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
+#include "common/str.h"
 #include "snapshot/store/qemu_image.h"
 
 #define DEVICE_THREADS 4
@@ -19,10 +20,21 @@
 struct job {
 	struct snap_disk *from;
 	struct disk_copy_target to;
-	const struct disk_resume *resume;
+	struct disk_resume *resume;
 	bool write_many;
 	_Atomic uint64_t shared_bytes, offloaded_bytes;
 };
+
+int disk_copy_target_read(const struct disk_copy_target *to, void *buf, size_t len, uint64_t off, struct err *err)
+{
+	return to->raw ? sf_read(to->raw, buf, len, off, err) : snap_disk_read(to->disk, buf, len, off, err);
+}
+
+int disk_copy_target_write(const struct disk_copy_target *to, const void *buf, size_t len, uint64_t off,
+			   struct err *err)
+{
+	return to->raw ? sf_write(to->raw, buf, len, off, err) : snap_disk_write(to->disk, buf, len, off, err);
+}
 
 static int map_source(void *ctx, uint64_t off, uint64_t *len, bool *is_data, struct err *err)
 {
@@ -73,7 +85,7 @@ static int write_target(void *ctx, const void *buf, size_t len, uint64_t off, st
 
 	if (j->write_many)
 		return write_wave(j, buf, len, off, err);
-	return j->to.raw ? sf_write(j->to.raw, buf, len, off, err) : snap_disk_write(j->to.disk, buf, len, off, err);
+	return disk_copy_target_write(&j->to, buf, len, off, err);
 }
 
 static int zero_target(void *ctx, uint64_t off, uint64_t len, struct err *err)
@@ -98,7 +110,7 @@ static int compare_target(void *ctx, const void *buf, size_t len, uint64_t off, 
 
 	if (!copy)
 		return err_set(err, ERR_NOMEM, "verification");
-	r = j->to.raw ? sf_read(j->to.raw, copy, len, off, err) : snap_disk_read(j->to.disk, copy, len, off, err);
+	r = disk_copy_target_read(&j->to, copy, len, off, err);
 	if (r || memcmp(buf, copy, len) == 0)
 		return r;
 	return err_set(err, ERR_CORRUPT, "the copy differs, between bytes %" PRIu64 " and %" PRIu64, off, off + len);
@@ -143,6 +155,7 @@ static int checkpoint(void *ctx, const struct ranges *remaining, struct err *err
 	const struct job *j = ctx;
 	const int r = flush_target(j, err);
 
+	j->resume->has_sum = !j->shared_bytes && !j->offloaded_bytes;
 	return r ? r : disk_resume_save(j->resume, remaining, err);
 }
 
@@ -241,11 +254,15 @@ int disk_copy(struct snap_disk *d, const struct disk_copy_target *to, struct dis
 	struct copier_result counts = { 0 };
 	int r = ranges_add(remaining, continues ? resume->bytes : 0, params.total_bytes, err);
 
+	if (!r && continues)
+		r = disk_resume_prove(resume, d, to, p->progress, err);
 	if (r)
 		return r;
 	suit_target(&j, p, &params);
-	if (resume)
+	if (resume) {
 		params.ops.checkpoint = checkpoint;
+		params.sum = &resume->sum;
+	}
 	if (!p->by_hand && !p->image_format && !disk_top(d)->salvage) {
 		offload_begin(d);
 		params.ops.offload = offload;
@@ -266,10 +283,18 @@ int disk_copy_to_image(struct snap_disk *d, const char *path, struct disk_resume
 		       const struct snap_clone_params *p, struct snap_clone_result *res, struct err *err)
 {
 	struct disk_copy_target to = { .fresh = true };
-	int r = resume && resume->continues ? 0 : qemu_image_create(path, p->image_format, snap_disk_bytes(d), err);
+	const bool continues = resume && resume->continues;
+	uint64_t bytes = 0;
+	int r = continues ? 0 : qemu_image_create(path, p->image_format, snap_disk_bytes(d), err);
 
+	if (continues && !str_equal(snap_image_format_by_content(path), p->image_format))
+		return disk_resume_disprove(resume, d, err);
 	if (!r)
 		r = qemu_image_open(path, p->image_format, true, &to.raw, err);
+	if (!r)
+		r = sf_size(to.raw, &bytes, err);
+	if (!r && continues && bytes != snap_disk_bytes(d))
+		r = disk_resume_disprove(resume, d, err);
 	if (!r)
 		r = disk_copy(d, &to, resume, p, res, err);
 	sf_close(to.raw);

@@ -14,12 +14,20 @@ struct disk_copy_target {
 	bool fresh;		 /* reads as zeroes */
 };
 
+int disk_copy_target_read(const struct disk_copy_target *to, void *buf, size_t len, uint64_t off, struct err *err);
+int disk_copy_target_write(const struct disk_copy_target *to, const void *buf, size_t len, uint64_t off,
+			   struct err *err);
+
 /* The state of a copy that can be resumed, in the mark of its target (doc/format/disks.md). */
 struct disk_resume {
 	struct snap_file *mark;
 	uint32_t cid, fingerprint; /* of the source */
+	uint32_t stamp;		   /* of the IDs and exact times of its files; 0: they have none */
 	uint64_t bytes;
+	uint64_t sum; /* copier_sum() of the finished part */
+	bool has_sum; /* that is known, and was saved with the same stamp */
 	bool continues;
+	bool disproved;		 /* the copy has failed because its target lacks the finished part */
 	struct ranges remaining; /* if it continues; ranges_free() in any case */
 };
 
@@ -28,6 +36,14 @@ int disk_resume_load(struct disk_resume *k, struct snap_disk *d, const struct sn
 		     struct snap_file *mark, struct err *err);
 /* Durable on return.  @remaining NULL: everything. */
 int disk_resume_save(const struct disk_resume *k, const struct ranges *remaining, struct err *err);
+
+/* Checks that @to has the finished part of @d, and that the rest of a fresh target reads as zeroes. */
+int disk_resume_prove(struct disk_resume *k, struct snap_disk *d, const struct disk_copy_target *to,
+		      const struct progress *progress, struct err *err);
+/* Fails, and unless @d is being salvaged, sets k->disproved: the caller then starts again. */
+int disk_resume_disprove(struct disk_resume *k, const struct snap_disk *d, struct err *err);
+/* Forgets the progress.  Durable on return. */
+int disk_resume_reset(struct disk_resume *k, struct err *err);
 
 /* Fails if @d is damaged, unless it is being salvaged. */
 int disk_copy_check_source(struct snap_disk *d, const struct progress *progress, struct err *err);

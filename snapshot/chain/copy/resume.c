@@ -12,6 +12,7 @@
 
 #define LINE_BYTES 96u
 #define LINE_START "clone source="
+#define SUM_START "copied version=1 stamp=%08x sum="
 #define MAX_MARK_BYTES (256 * MIB)
 
 static uint32_t add_numbers(uint32_t crc, uint64_t a, uint64_t b)
@@ -42,6 +43,37 @@ static uint32_t fingerprint(struct snap_disk *d, const struct snap_clone_params 
 	return crc;
 }
 
+/* Unlike the fingerprint, this may change while the data does not.  The times of a block device say nothing. */
+static uint32_t exact_stamp(const struct snap_disk *d)
+{
+	uint32_t crc = 0;
+
+	for (unsigned i = 0; i < d->n; i++) {
+		for (size_t k = 0; k < d->link[i]->n; k++) {
+			struct snap_file *f = d->link[i]->ext[k]->file;
+			struct snap_stamp stamp;
+
+			if (!f)
+				continue;
+			if (!f->ops->stamp || f->ops->stamp(f, false, &stamp, NULL) || !stamp.size)
+				return 0;
+			crc = crc32c(crc, &stamp, sizeof(stamp));
+		}
+	}
+	return crc;
+}
+
+static void parse_sum(struct disk_resume *k, const char *text)
+{
+	char start[LINE_BYTES];
+	const int len = snprintf(start, sizeof(start), SUM_START, k->stamp);
+	const char *line = strstr(text, start);
+
+	k->has_sum = line && k->stamp;
+	if (k->has_sum)
+		k->sum = strtoull(line + len, NULL, 16);
+}
+
 static size_t start_line(const struct disk_resume *k, char line[LINE_BYTES])
 {
 	return (size_t)snprintf(line, LINE_BYTES, LINE_START "%08x bytes=%" PRIu64 " done=", k->cid, k->bytes);
@@ -67,6 +99,7 @@ static int parse(struct disk_resume *k, const char *text, size_t len, struct err
 		if (!ranges_decode(text + LINE_BYTES, &k->remaining, &source))
 			return 0;
 		k->continues = !k->remaining.n || k->remaining.v[0].off || k->remaining.v[0].end < k->bytes;
+		parse_sum(k, text + LINE_BYTES);
 		return k->continues && source != k->fingerprint ? other_source(err) : 0;
 	}
 	done = strtoull(text + start, NULL, 10);
@@ -85,6 +118,7 @@ int disk_resume_load(struct disk_resume *k, struct snap_disk *d, const struct sn
 	*k = (struct disk_resume){ .mark = mark,
 				   .cid = disk_top(d)->desc.cid,
 				   .fingerprint = fingerprint(d, p),
+				   .stamp = exact_stamp(d),
 				   .bytes = snap_disk_bytes(d) };
 	if (r || !size)
 		return r;
@@ -99,8 +133,8 @@ int disk_resume_save(const struct disk_resume *k, const struct ranges *remaining
 	const struct ranges all = { .v = &(struct ranges_item){ 0, k->bytes }, .n = 1 };
 	const struct ranges *set = remaining ?: &all;
 	MEM_AUTO char *list = ranges_encode(set, k->fingerprint);
-	const size_t len = list ? strlen(list) + 1 : 0;
-	MEM_AUTO char *text = mem_zalloc(LINE_BYTES + len);
+	const size_t len = list ? strlen(list) : 0, size = LINE_BYTES + len + LINE_BYTES;
+	MEM_AUTO char *text = mem_zalloc(size);
 	size_t start;
 	int r;
 
@@ -109,7 +143,17 @@ int disk_resume_save(const struct disk_resume *k, const struct ranges *remaining
 	start = start_line(k, text);
 	snprintf(text + start, LINE_BYTES - start, "%" PRIu64 "\n",
 		 min_u64(set->n ? set->v[0].off : k->bytes, k->bytes));
-	memcpy(text + LINE_BYTES, list, len);
-	r = sf_write(k->mark, text, LINE_BYTES + len, 0, err);
+	memcpy(text + LINE_BYTES, list, len + 1);
+	if (k->has_sum)
+		snprintf(text + LINE_BYTES + len, LINE_BYTES, SUM_START "%016" PRIx64 "\n", k->stamp, k->sum);
+	r = sf_write(k->mark, text, size, 0, err);
 	return r ? r : sf_flush(k->mark, err);
+}
+
+int disk_resume_reset(struct disk_resume *k, struct err *err)
+{
+	k->continues = false;
+	k->disproved = false;
+	k->sum = 0;
+	return disk_resume_save(k, NULL, err);
 }

@@ -173,6 +173,55 @@ writes_to_a_device()
 	vmfs-fsck disk.img
 }
 
+# interrupt ARGUMENT...: leaves the first 80 MiB of a copy.
+interrupt()
+{
+	fails $ENODEV "$LATE" 512
+	status 1 convert --resume "$@"
+	fails
+}
+
+proves_a_device()
+{
+	local format
+
+	for format in raw qcow2; do
+		truncate -s 512M {first,second}-$format.img
+		attach first-$format.img
+		ln -sf "$LOOP" volume
+		interrupt --as $format volume
+		says volume.begun~
+		attach second-$format.img
+		ln -sf "$LOOP" volume
+		convert --resume --as $format volume
+		same_disk $FLAT "$LOOP"
+		rm {first,second}-$format.img
+	done
+}
+
+# The file is changed in the finished part, and then in a hole of the rest.
+proves_a_file()
+{
+	local offset
+
+	for offset in $((37 * MIB + 512)) $((300 * MIB)); do
+		interrupt "$1"
+		noise 512 | store "$2" $offset
+		convert --resume "$1"
+		same_disk $FLAT "$1"
+		rm proven*
+	done
+}
+
+keeps_a_changed_salvage()
+{
+	interrupt --salvage proven.raw
+	noise 512 | store proven.raw.part~ 0
+	status 3 convert --salvage proven.raw
+	cmp -i 512 -n 32M $FLAT proven.raw.part~
+	rm proven*
+}
+
 has_files() { [ -n "$(ls "$1" 2>/dev/null)" ]; }
 
 put_stops_with_one_message()
@@ -207,5 +256,11 @@ fails
 writes_once
 ! command -v ntfs-3g >/dev/null || writes_to_ntfs
 truncate -s 512M device.img
-! attach device.img || writes_to_a_device
+if attach device.img; then
+	writes_to_a_device
+	proves_a_device
+fi
+proves_a_file proven.raw proven.raw.part~
+proves_a_file proven.vmdk proven-flat.vmdk
+keeps_a_changed_salvage
 put_stops_with_one_message
