@@ -127,16 +127,45 @@ static int answer(struct backup_work *work, const char *request, json_t *args, j
 	return r;
 }
 
+/*
+ * Either of two VMs with one ID may be the stale one, whose backups would displace the good ones.  A host also reports
+ * a new VM on a datastore as its own, until the cluster has it.
+ */
+static int check_id_is_unique(struct vm_call *c, json_t *vms, const char *uid)
+{
+	json_auto_t *reports = cluster_member_reports();
+	const char *own_name = vm_name_of_vmx(vms, c->vmx), *twin = NULL, *host, *name;
+	json_t *report, *entry;
+	char text[PATH_MAX];
+
+	json_object_foreach(vms, name, entry)
+		if (js_is(entry, "uid", uid) && !str_equal(name, own_name))
+			twin = name;
+	json_object_foreach(reports, host, report)
+		json_object_foreach(is_local_host(host) ? NULL : json_object_get(report, "own_uids"), name, entry)
+			if (str_equal(json_string_value(entry), uid) &&
+			    !(str_equal(name, own_name) && backup_is_on_datastore(c->env, c->vmx)))
+				twin = path_format(text, "%s on host %s", name, host);
+	if (!twin)
+		return 0;
+	return err_set(c->err, ERR_REFUSED, "cannot back up the VM: %s has the same ID; unregister the outdated copy",
+		       twin);
+}
+
 static int op_copy(struct vm_call *c)
 {
 	const struct backup_job job = backup_job_given(c);
 	json_auto_t *vms = vm_host_vms(c->env);
 	struct copy k = { .c = c };
 	struct backup_work work = { .operation = "worker.backup-vm", .job = &job, .answer = answer, .ctx = &k };
-	json_t *args = json_pack("{s:s, s:O}", "vm", c->vmx, "run", json_object_get(c->args, "run"));
+	json_t *args;
 	int r;
 
 	js_get(json_object_get(vms, vm_name_of_vmx(vms, c->vmx)), "uid", k.uid, sizeof(k.uid));
+	r = check_id_is_unique(c, vms, k.uid);
+	if (r)
+		return r;
+	args = json_pack("{s:s, s:O}", "vm", c->vmx, "run", json_object_get(c->args, "run"));
 	js_u64(args, "slots", backup_limits_read(c->env).per_target);
 	js_bool(args, "schema_2", !vm_capability_everywhere(c->env, VM_CAP_BACKUP_SCHEMA_3));
 	js_arr(c->result, "warnings");

@@ -169,3 +169,14 @@ bool backup_set_ends_with_other(struct vm_call *c, const char *dir, const char *
 	(void)snap_backup_list(c->store, dir, note_place, ignore_damage, place, NULL);
 	return *place && strcmp(place, vmx) != 0;
 }
+
+bool backup_is_on_datastore(const struct vm_env *env, const char *vmx)
+{
+	VM_SETTINGS_AUTO struct vm_settings all = vm_settings_read(env, &vm_datastore_section);
+	CODEC_AUTO struct vm_datastore datastore = { 0 };
+
+	while (vm_settings_next(&all, &datastore))
+		if (path_below(vmx, datastore.mountpoint))
+			return true;
+	return false;
+}

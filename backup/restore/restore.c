@@ -10,6 +10,24 @@ static bool is_registered(struct vm_call *c, const json_t *vms, const char *uid)
 	return *uid && !vm_run_anywhere(c, "peer.resolve", json_pack("{s:s}", "vm", uid), NULL);
 }
 
+/* A silent host may return with the original, which would then share its ID with the restored VM. */
+static int check_original_is_gone(struct vm_call *c, const struct backup_set *set)
+{
+	json_auto_t *config = cluster_configuration(), *reports = cluster_member_reports();
+	const char *name;
+	json_t *entry;
+
+	if (backup_is_on_datastore(c->env, set->description.vmx ?: ""))
+		return 0;
+	json_object_foreach(json_object_get(config, "hosts"), name, entry)
+		if (!json_object_get(reports, name) && !is_local_host(name))
+			return err_set(c->err, ERR_REFUSED,
+				       "cannot replace the VM: host %s does not answer, and may still have it; "
+				       "start that host, remove it from the cluster, or restore under a new name",
+				       name);
+	return 0;
+}
+
 static int restore_new(struct vm_call *c, const struct backup_point *source, json_t *args)
 {
 	char home[PATH_MAX];
@@ -51,7 +69,9 @@ static int restore_original(struct vm_call *c, const struct backup_point *source
 	} else {
 		if (*set->owner)
 			js_str(args, "uid", set->owner);
-		r = restore_new(c, source, args);
+		r = check_original_is_gone(c, set);
+		if (!r)
+			r = restore_new(c, source, args);
 	}
 	if (!r && set->inferred && !backup_is_rehearsal(c->env))
 		(void)backup_work_on_set(
