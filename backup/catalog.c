@@ -75,6 +75,8 @@ static bool add_backup(void *ctx, const struct snap_backup_info *info)
 	json_t *row = add_row(l, info->id, info->created_us / 1000000, info->place),
 	       *left_out = js_arr(row, "left_out");
 
+	js_u64(row, "time_us", info->created_us);
+	js_u64(row, "restored_us", l->set->description.restored_us);
 	js_u64(row, "bytes", info->bytes);
 	js_bool(row, "full", !info->parent);
 	js_str(row, "consistency", snap_consistency_name(info->consistency));

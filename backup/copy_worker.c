@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The worker's part of the backup of one VM: the copy, verification and retention. */
+#include "backup/restore/restore.h"
 #include "backup/runs.h"
 
 #define MAX_PAUSE_US 100000u
@@ -9,6 +10,7 @@ struct copy {
 	struct vm_call *c;
 	const struct backup_job *job;
 	struct backup_set *set;
+	struct backup_origin origin; /* of the VM */
 	struct snap_backup_result result;
 	uint64_t run, begun_ns;
 	uint64_t time_us;		   /* of the daemon's last answer */
@@ -113,6 +115,7 @@ static int copy_disks(void *ctx, uint32_t snapshot, uint32_t same_as)
 	backup_retention_note(k->set, k->time_us / 1000000);
 	k->set->description.run = k->run;
 	k->set->description.id = k->result.id;
+	k->set->description.restored_us = k->origin.restored_us;
 	return backup_set_save(k->set, c->err);
 }
 
@@ -287,6 +290,8 @@ static int op_copy(struct vm_call *c)
 		r = vm_make_private_dir(parent, c->err);
 	if (!r)
 		r = backup_set_open(c, parent, &set);
+	if (!r)
+		r = backup_origin_read(c, c->vmx, &k.origin);
 	if (!r)
 		r = update_set(&k);
 	if (r)

@@ -71,6 +71,7 @@ static const struct codec_field set_fields[] = {
 	CODEC_FIELD(struct backup_set_file, id, 0),
 	CODEC_FIELD(struct backup_set_file, run, 0),
 	CODEC_FIELD(struct backup_set_file, time, 0),
+	CODEC_FIELD(struct backup_set_file, restored_us, 0),
 	CODEC_FIELD(struct backup_set_file, owned_id, CODEC_ALWAYS),
 	CODEC_FIELD(struct backup_set_file, verified_time, 0),
 	CODEC_FIELD(struct backup_set_file, mixed, CODEC_ALWAYS),
@@ -93,6 +94,7 @@ static const struct codec_field row_fields[] = {
 	CODEC_FIELD(struct backup_row, uid, 0),	    CODEC_FIELD(struct backup_row, site, 0),
 	CODEC_FIELD(struct backup_row, time, 0),    CODEC_FIELD(struct backup_row, left_out, 0),
 	CODEC_FIELD(struct backup_row, damaged, 0), CODEC_FIELD(struct backup_row, salvaged, 0),
+	CODEC_FIELD(struct backup_row, time_us, 0), CODEC_FIELD(struct backup_row, restored_us, 0),
 };
 const struct codec backup_row_codec = CODEC(struct backup_row, row_fields);
 

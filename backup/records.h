@@ -54,6 +54,7 @@ struct backup_set_file {
 	uint64_t version;
 	const char *name, *vmx, *uid;
 	uint64_t id, run, time; /* of the last backup */
+	uint64_t restored_us;	/* of the backup_origin of its VM */
 	uint64_t owned_id, verified_time;
 	bool mixed, created_for_uid;
 	json_t *reported_damage;
@@ -68,7 +69,8 @@ struct backup_set_file {
 struct backup_row {
 	json_t *json;
 	const char *backup, *name, *uid, *site;
-	uint64_t time;
+	uint64_t time, time_us;
+	uint64_t restored_us; /* of its set */
 	json_t *left_out;
 	bool damaged, salvaged;
 };

@@ -133,12 +133,6 @@ static bool note_backup(void *ctx, const struct snap_backup_info *info)
 	return true;
 }
 
-/* Listing and verification report it. */
-static void ignore_damage(void *ctx, const char *what)
-{
-	(void)ctx, (void)what;
-}
-
 void backup_set_examine(struct vm_call *c, const json_t *vms, struct backup_set *set)
 {
 	json_auto_t *places = json_object();
@@ -146,7 +140,7 @@ void backup_set_examine(struct vm_call *c, const json_t *vms, struct backup_set 
 	const char *place;
 	json_t *unused;
 
-	(void)snap_backup_list(c->store, set->dir, note_backup, ignore_damage, &q, NULL);
+	(void)snap_backup_list(c->store, set->dir, note_backup, NULL, &q, NULL);
 	if (!*q.newest)
 		path_format(q.newest, "%s", set->description.vmx ?: "");
 	set->inferred = !*set->owner;
@@ -166,7 +160,7 @@ bool backup_set_ends_with_other(struct vm_call *c, const char *dir, const char *
 {
 	char place[PATH_MAX] = "";
 
-	(void)snap_backup_list(c->store, dir, note_place, ignore_damage, place, NULL);
+	(void)snap_backup_list(c->store, dir, note_place, NULL, place, NULL);
 	return *place && strcmp(place, vmx) != 0;
 }
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Which site may write to a set or an off-site series.  A site in a rehearsal writes to none. */
+#include "backup/restore/restore.h"
 #include "backup/runs.h"
 #include "common/mutation.h"
 
@@ -83,8 +84,9 @@ static int op_end_rehearsal(struct vm_call *c)
 {
 	if (!backup_is_rehearsal(c->env))
 		return err_set(c->err, ERR_NOT_FOUND, "cannot end the rehearsal: this site is not one");
-	vm_warn(c, "the VMs keep what was written to them in the rehearsal; "
-		   "repeat the recovery for the settings that it left out");
+	backup_origin_note_rehearsed(c);
+	vm_warn(c, "the VMs and settings are still those of the rehearsal; repeat the recovery, "
+		   "which compares them with the newest backups");
 	return vm_settings_remove(c, &rehearsal_section, ENTRY);
 }
 

@@ -120,6 +120,8 @@ static int op_restore(struct vm_call *c)
 		r = restore_original(c, &source, args);
 	else
 		r = restore_copy(c, &source, args);
+	if (!r && backup_is_rehearsal(c->env) && backup_origin_note_contents(c, js_string(c->result, "vmx")))
+		vm_warn(c, "the VM counts as changed in the rehearsal: %s", c->err->msg);
 	if (!r && instant)
 		r = backup_instant_start(c);
 	return r;

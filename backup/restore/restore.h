@@ -36,6 +36,23 @@ void backup_point_close(struct backup_point *source);
 /* As backup_work_step(), where only the directory of the set is known. */
 int backup_work_on_set(struct vm_call *c, const char *dir, const char *operation, json_t *args);
 
+/* ---- origin.c ---- */
+
+struct backup_origin {
+	uint64_t restored_us; /* identifies this copy of the VM; 0: it is the original */
+	uint64_t taken_us;    /* of the backup; 0: unknown */
+	bool damaged, rehearsal;
+	uint32_t contents; /* in a rehearsal: backup_origin_contents() after the restore */
+};
+
+int backup_origin_read(struct vm_call *c, const char *vmx, struct backup_origin *origin);
+int backup_origin_write(struct vm_call *c, const char *vmx, const struct backup_origin *origin);
+/* A checksum of the content IDs of the VM's disks, which change when they are written. */
+int backup_origin_contents(struct vm_call *c, const char *vmx, uint32_t *contents);
+int backup_origin_note_contents(struct vm_call *c, const char *vmx);
+/* Gives an origin to the VMs of a rehearsal by release 0.3.0, which recorded none. */
+void backup_origin_note_rehearsed(struct vm_call *c);
+
 /* ---- place.c ---- */
 
 /* Resolves @wanted, or else the home of the original. */

@@ -55,6 +55,27 @@ static const char *disk_dir(void *call, const char *node)
 	return js_string(json_object_get(c->args, "disk_dirs"), node) ?: js_string(c->args, "to");
 }
 
+static bool find_time(void *wanted, const struct snap_backup_info *info)
+{
+	struct snap_backup_info *backup = wanted;
+
+	if (info->id == backup->id)
+		backup->created_us = info->created_us;
+	return info->id < backup->id;
+}
+
+static int note_origin(struct vm_call *c, uint32_t id, const char *vmx, bool damaged)
+{
+	struct backup_origin origin = { .restored_us = clock_wall_us(),
+					.damaged = damaged,
+					.rehearsal = js_flag(c->args, "rehearsal") };
+	struct snap_backup_info backup = { .id = id };
+	const int r = snap_backup_list(c->store, js_string(c->args, "from"), find_time, NULL, &backup, c->err);
+
+	origin.taken_us = backup.created_us;
+	return r ? r : backup_origin_write(c, vmx, &origin);
+}
+
 static int op_copy_here(struct vm_call *c)
 {
 	const struct snap_backup_restore_params p = { .to = c->store,
@@ -77,7 +98,7 @@ static int op_copy_here(struct vm_call *c)
 		return r;
 	js_bool(c->result, "damaged", problems);
 	js_str(c->result, "path", path);
-	return 0;
+	return p.only_disk ? 0 : note_origin(c, id, path, problems != 0);
 }
 
 /* ---- in the host daemon ---- */
@@ -134,9 +155,13 @@ int backup_work_on_set(struct vm_call *c, const char *dir, const char *operation
 /* A VM that runs from a backup keeps the real site from pruning its set. */
 static int op_copy(struct vm_call *c)
 {
+	json_t *args;
+
 	if (js_string(c->args, "instant_dir") && backup_refuse_in_rehearsal(c))
 		return -c->err->errnum;
-	return backup_work_on_set(c, js_string(c->args, "from"), "worker.backup-restore", json_deep_copy(c->args));
+	args = json_deep_copy(c->args);
+	js_bool(args, "rehearsal", backup_is_rehearsal(c->env));
+	return backup_work_on_set(c, js_string(c->args, "from"), "worker.backup-restore", args);
 }
 
 #define COPY_ARGS                                                                                   \
@@ -148,7 +173,7 @@ static int op_copy(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "restore.copy", .args = VM_ARGS(COPY_ARGS), .flags = VM_OP_CHANGES, .run = op_copy },
 	{ .name = "worker.backup-restore",
-	  .args = VM_ARGS(COPY_ARGS, BACKUP_JOB_ARG),
+	  .args = VM_ARGS(COPY_ARGS, BACKUP_JOB_ARG, VM_ARG("rehearsal", VM_ARG_FLAG, 0)),
 	  .flags = VM_OP_CHANGES,
 	  .run = op_copy_here },
 	{ .name = "worker.backup-describe",

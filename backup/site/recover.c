@@ -14,6 +14,7 @@ static const struct codec_field option_fields[] = {
 	CODEC_FIELD(struct recovery_options, dry_run, 0),
 	CODEC_FIELD(struct recovery_options, rehearsal, 0),
 	CODEC_FIELD(struct recovery_options, allow_older, 0),
+	CODEC_FIELD(struct recovery_options, replace, 0),
 	CODEC_FIELD(struct recovery_options, thin, 0),
 	CODEC_FIELD(struct recovery_options, no_vms, 0),
 	CODEC_FIELD(struct recovery_options, no_secrets, 0),
@@ -29,6 +30,13 @@ void recovery_report(struct recovery *r, struct recovery_item item, enum recover
 					      [RECOVERY_FAILED] = "failed" };
 	json_t *result = r->c->result, *row = js_add(json_object_get(result, "items"));
 
+	if (state == RECOVERY_PRESENT && recovery_is_outdated(r, item)) {
+		state = RECOVERY_FAILED;
+		note = vm_section_named(item.kind)
+			       ? "a rehearsal restored another version; repeat with --replace"
+			       : "a rehearsal restored another version; remove or reset it, and repeat";
+	}
+	recovery_note_item(r, item, state);
 	js_str(row, "kind", item.kind);
 	js_str(row, "name", item.name);
 	js_str(row, "state", state == RECOVERY_RESTORED && r->options.dry_run ? "planned" : states[state]);
@@ -151,7 +159,8 @@ static int open_config(struct recovery *r, const json_t *saved)
 	/* Accounts are never taken from text that anyone with access to the target can change. */
 	settings = vm_settings_without_secrets(plain);
 	codec_decode(&backup_site_codec, settings, &r->settings);
-	json_array_foreach(json_object_get(plain, "omitted"), i, section)
+	r->omitted = json_incref(json_object_get(plain, "omitted"));
+	json_array_foreach(r->omitted, i, section)
 		recovery_report(r, (struct recovery_item){ json_string_value(section) ?: "", "*" }, RECOVERY_SKIPPED,
 				is_sealed ? "they need the password" : "not saved, because the target had no password");
 	return 0;
@@ -259,6 +268,9 @@ static void recovery_free(struct recovery *r)
 	json_decref(r->backups);
 	json_decref(r->names);
 	json_decref(r->strays);
+	json_decref(r->omitted);
+	json_decref(r->rehearsed);
+	codec_release(&r->before);
 }
 
 static int take_lock(struct recovery *r, const char *dir, struct hv_lock **lock)
@@ -308,14 +320,18 @@ static int restore_all(struct recovery *r)
 	recovery_restore_networks(r);
 	status = recovery_restore_shared(r);
 	if (!status)
+		status = recovery_save_rehearsed(r);
+	if (!status)
 		status = recovery_restore_vms(r);
 	if (!status && !r->options.rehearsal)
 		status = recovery_restore_autostart(r);
-	if (status)
+	if (status) {
 		err_wrap(r->c->err, "the recovery is incomplete, and continues when you repeat it");
-	else
-		recovery_restore_policies(r);
-	return status;
+		return status;
+	}
+	recovery_restore_policies(r);
+	recovery_report_leftovers(r);
+	return recovery_save_rehearsed(r);
 }
 
 static int op_recover(struct vm_call *c)
@@ -339,6 +355,8 @@ static int op_recover(struct vm_call *c)
 	js_u64(c->result, "errors", 0);
 	js_bool(c->result, "dry_run", r.options.dry_run);
 	js_bool(c->result, "rehearsal", r.options.rehearsal);
+	if (!status)
+		status = recovery_load_rehearsed(&r);
 	if (!status)
 		status = load_config(&r);
 	if (!status)
@@ -365,6 +383,7 @@ static const struct vm_op operations[] = {
 		  { "config", VM_ARG_TEXT, 0, "CONFIG", "one from 'hv backup site list' (default: the newest)" },
 		  { "at", VM_ARG_TEXT, 0, "TIME", "recover the site as it was at this date or time in UTC" },
 		  { "allow_older", VM_ARG_FLAG, 0, NULL, "take an older backup where the expected one is lost" },
+		  { "replace", VM_ARG_FLAG, 0, NULL, "replace VMs and settings of a rehearsal or of another date" },
 		  { "rehearsal", VM_ARG_FLAG, 0, NULL, "make this a test site, which changes nothing of the real one" },
 		  { "map_datastore", VM_ARG_NAMES, VM_ARG_MAPPING, "OLD=NEW",
 		    "restore the files of a datastore to another (default: the same name)" },

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* A recovery adds what this site lacks of a saved one, and replaces nothing.  It can therefore be repeated. */
+/* A recovery adds what this site lacks of a saved one, and compares what it has.  It can be repeated. */
 #ifndef LUNETTE_BACKUP_RECOVER_H
 #define LUNETTE_BACKUP_RECOVER_H
 
@@ -10,7 +10,7 @@ struct recovery_options {
 	json_t *json;
 	const char *name, *config, *dir, *address, *password;
 	json_t *vms, *map_datastore, *map_bridge;
-	bool dry_run, rehearsal, allow_older, thin, no_vms, no_secrets, no_cluster;
+	bool dry_run, rehearsal, allow_older, replace, thin, no_vms, no_secrets, no_cluster;
 };
 
 struct recovery {
@@ -20,16 +20,19 @@ struct recovery {
 	struct backup_job place; /* of the target */
 	struct backup_site_row config;
 	struct backup_site settings;
-	uint64_t at;	     /* later backups are not used; UINT64_MAX: the newest are */
-	json_t *directories; /* of the jobs in the target */
-	json_t *intact;	     /* as keys: "UID TIME" of each backup that can be restored */
-	json_t *bridges;     /* the new name for a former one */
-	json_t *datastores;  /* likewise */
-	json_t *backups;     /* the row of "backup.list" to restore, by VM ID */
-	json_t *names;	     /* by saved name: the name of each VM that is back, or would be after a dry run */
-	json_t *strays;	     /* the .vmx files on surviving datastores that the saved site does not list */
-	bool same_site;	     /* it has saved the configuration itself */
-	bool clustered;	     /* this host is in a cluster, or would be */
+	uint64_t at;		   /* later backups are not used; UINT64_MAX: the newest are */
+	json_t *directories;	   /* of the jobs in the target */
+	json_t *intact;		   /* as keys: "UID TIME" of each backup that can be restored */
+	json_t *bridges;	   /* the new name for a former one */
+	json_t *datastores;	   /* likewise */
+	json_t *backups;	   /* the row of "backup.list" to restore, by VM ID */
+	json_t *names;		   /* by saved name: the name of each VM that is back, or would be after a dry run */
+	json_t *strays;		   /* the .vmx files on surviving datastores that the saved site does not list */
+	json_t *omitted;	   /* the sections that the settings lack */
+	json_t *rehearsed;	   /* by kind, as keys: the items that a rehearsal has restored */
+	struct backup_site before; /* this site, if there are any */
+	bool same_site;		   /* it has saved the configuration itself */
+	bool clustered;		   /* this host is in a cluster, or would be */
 };
 
 enum recovery_state {
@@ -74,6 +77,26 @@ int recovery_choose_backups(struct recovery *r);
 enum recovery_state recovery_judge_backup(const struct recovery *r, const char *uid, char note[PATH_MAX]);
 /* "JOB/SET/NUMBER of DATE" */
 char *recovery_name_backup(const char *backup, uint64_t time, char text[PATH_MAX]);
+
+/* ---- recover_present.c ---- */
+
+enum recovery_match {
+	RECOVERY_MATCHES,
+	RECOVERY_REPLACEABLE, /* it differs from the chosen backup */
+	RECOVERY_DIFFERS,     /* and that is not to be restored over it */
+};
+/* Compares the registered VM @uid with what the recovery would restore.  @note gets the difference. */
+enum recovery_match recovery_compare_vm(const struct recovery *r, const char *uid, char note[PATH_MAX]);
+
+/* ---- recover_rehearsed.c ---- */
+
+int recovery_load_rehearsed(struct recovery *r);
+/* Has a rehearsal restored this setting, and is it not the saved one? */
+bool recovery_is_outdated(const struct recovery *r, struct recovery_item item);
+void recovery_note_item(struct recovery *r, struct recovery_item item, enum recovery_state state);
+/* Reports the items of a rehearsal that the saved site no longer has. */
+void recovery_report_leftovers(struct recovery *r);
+int recovery_save_rehearsed(struct recovery *r);
 
 /* ---- recover_vms.c ---- */
 

@@ -55,7 +55,7 @@ static void restore_settings(struct recovery *r, const json_t *config)
 	json_object_foreach(defaults, item.name, standard) {
 		json_t *saved = json_object_get(saved_part(r, "settings"), item.name);
 
-		if (!saved || json_equal(saved, standard))
+		if (!saved || (json_equal(saved, standard) && !recovery_is_outdated(r, item)))
 			continue;
 		if (!json_equal(json_object_get(current, item.name) ?: standard, standard))
 			recovery_report(r, item, RECOVERY_PRESENT, NULL);

@@ -56,8 +56,15 @@ static bool review_entry(void *recovery, const char *section_name, const char *n
 		recovery_report(r, item, RECOVERY_PRESENT, "the attached target takes its place");
 		return false;
 	}
-	if (section == &vm_place_section)
+	/* The report does not list the folder of each VM, so that is replaced without asking. */
+	if ((r->options.replace || section == &vm_place_section) && recovery_is_outdated(r, item)) {
+		json_object_del(entries, name);
+		present = NULL;
+	}
+	if (section == &vm_place_section) {
+		recovery_note_item(r, item, present ? RECOVERY_PRESENT : RECOVERY_RESTORED);
 		return !present;
+	}
 	if (present) {
 		if (section == &offsite_repository_section)
 			complete_repository(present, entry);

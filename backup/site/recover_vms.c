@@ -287,6 +287,19 @@ static bool register_survivor(struct recovery *r, struct recovery_item item, con
 	return !status;
 }
 
+static void check_present(struct recovery *r, struct recovery_item item, const struct saved_vm *vm, const char *vmx)
+{
+	char note[PATH_MAX];
+	const enum recovery_match match = recovery_compare_vm(r, vm->uid, note);
+
+	if (match == RECOVERY_MATCHES)
+		report_registered(r, item, vmx, RECOVERY_PRESENT);
+	else if (match == RECOVERY_REPLACEABLE && r->options.replace)
+		(void)restore_backup(r, item, vm);
+	else
+		recovery_report(r, item, RECOVERY_FAILED, note);
+}
+
 /* Fails if the target is lost, for which each further VM would wait again. */
 static int recover_vm(struct recovery *r, struct saved_vm *vm)
 {
@@ -300,7 +313,7 @@ static int recover_vm(struct recovery *r, struct saved_vm *vm)
 	switch (plan) {
 	case PLAN_PRESENT:
 		if (is_selected(r, vm))
-			report_registered(r, item, vmx, RECOVERY_PRESENT);
+			check_present(r, item, vm, vmx);
 		else
 			recovery_report(r, item, RECOVERY_PRESENT, "not selected, so its files are not checked");
 		is_back = true;

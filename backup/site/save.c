@@ -75,14 +75,16 @@ static void add_cluster(struct vm_call *c, json_t *settings, const json_t *confi
 	js_str(settings, "name", js_string(config, "name"));
 }
 
-static int collect(struct vm_call *c, json_t *settings)
+int backup_site_collect(struct vm_call *c, json_t **out)
 {
+	json_t *settings = json_pack("{s:{}, s:{}, s:{}, s:{}}", "hosts", "vms", "datastores", "networks");
 	json_auto_t *config = cluster_configuration();
 	char host[HOST_NAME_MAX + 1];
 	const char *name = js_string(config, "host") ?: vm_host_name(host);
 	json_auto_t *own = NULL;
 	const int r = vm_run(c->env, "peer.backup-site", NULL, NULL, &own, c->err);
 
+	*out = settings;
 	if (r)
 		return r;
 	js_str(settings, "name", name);
@@ -134,11 +136,11 @@ static int add_secrets(struct vm_call *c, const struct backup_job *job, const js
 
 static int op_save(struct vm_call *c)
 {
-	json_auto_t *settings = json_pack("{s:{}, s:{}, s:{}, s:{}}", "hosts", "vms", "datastores", "networks");
+	json_auto_t *settings = NULL;
 	json_auto_t *saved = json_pack("{s:i}", "version", BACKUP_SITE_VERSION);
 	const struct backup_job job = backup_job_given(c);
 	char id[VM_SITE_ID_TEXT];
-	int r = collect(c, settings);
+	int r = backup_site_collect(c, &settings);
 
 	if (!r && !*vm_site_id(c->env, id))
 		r = vm_settings_prepare(c->env, c->err);

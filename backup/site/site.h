@@ -38,6 +38,11 @@ int backup_seal(const json_t *content, const char *password, json_t **sealed, st
 /* -EACCES: the password is wrong. */
 int backup_unseal(const json_t *sealed, const char *password, json_t **content, struct err *err);
 
+/* ---- save.c ---- */
+
+/* The settings of this site, as a run saves them.  json_decref(*out) in any case. */
+int backup_site_collect(struct vm_call *c, json_t **out);
+
 /* ---- saved.c ---- */
 
 struct backup_site_row backup_site_row_view(const json_t *object);

@@ -34,7 +34,8 @@ int snap_backup_list(struct snap_store *s, const char *dir,
 		if (k == ENOENT)        /* somebody has removed it since */
 			continue;
 		if (k) {
-			damaged(ctx, e.msg);
+			if (damaged)
+				damaged(ctx, e.msg);
 			continue;
 		}
 		n = json_array_size(json_object_get(m, "left_out"));
@@ -56,7 +57,7 @@ int snap_backup_list(struct snap_store *s, const char *dir,
 		json_array_foreach(json_object_get(m, "disks"), k, d)
 			info.bytes += area_listing_bytes(d);
 		more = !r && found(ctx, &info);
-		if (info.parent && !repo_has(&repo, info.parent)) {
+		if (damaged && info.parent && !repo_has(&repo, info.parent)) {
 			(void)err_set(&e, ERR_NOT_FOUND, "%s/B%04u.json is missing, and backup %u needs it; 'vmfs backup "
 				      "clean' rebuilds it from its disks", dir, info.parent, info.id);
 			damaged(ctx, e.msg);

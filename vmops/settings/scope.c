@@ -233,6 +233,11 @@ void vm_settings_save(const struct vm_env *env, json_t *saved)
 	json_object_set_new(saved, VM_SITE_SECTIONS, copy_sections(owner, true));
 }
 
+json_t *vm_settings_saved_entry(const json_t *saved, const char *section, const char *name)
+{
+	return json_object_get(json_object_get(json_object_get(saved, VM_SITE_SECTIONS), section), name);
+}
+
 json_t *vm_settings_without_secrets(json_t *saved)
 {
 	json_t *part = json_copy(saved);

@@ -132,6 +132,8 @@ void vm_settings_follow_vm(json_t *owner, const char *old, const char *name);
 
 /* Adds the site's sections to the object @saved. */
 void vm_settings_save(const struct vm_env *env, json_t *saved);
+/* An entry in such an object, or NULL. */
+json_t *vm_settings_saved_entry(const json_t *saved, const char *section, const char *name);
 /* Returns @saved without the sections that are unknown or can hold secrets, and names those in "omitted". */
 json_t *vm_settings_without_secrets(json_t *saved);
 

@@ -88,7 +88,7 @@ async function showPlan(args: object): Promise<void> {
 }
 
 function argumentsOf(config: Config, values: Values): object {
-  const { password, address, dir, vms, bridges, no_secrets, rehearsal, allow_older, at } = values;
+  const { password, address, dir, vms, bridges, no_secrets, rehearsal, allow_older, replace, at } = values;
   return {
     config: config.config,
     ...filled({ password, address, dir, at }),
@@ -98,6 +98,7 @@ function argumentsOf(config: Config, values: Values): object {
     no_secrets: !!no_secrets,
     rehearsal: !!rehearsal,
     allow_older: !!allow_older,
+    replace: !!replace,
     no_cluster: address === "",
   };
 }
@@ -127,6 +128,7 @@ function choose(inventory: Inventory, target: Target, config: Config): void {
         </div>
         <Text label="Backups up to (UTC)" name="at" hint="YYYY-MM-DD HH:MM" optional />
         <Check label="Take an older backup where the expected one is lost" name="allow_older" />
+        <Check label="Replace VMs and settings of a rehearsal or of another date" name="replace" />
         <Check label="Rehearsal: change nothing that the real site uses" name="rehearsal" />
         {config.clustered && !inventory.cluster?.clustered && <Address optional />}
         {config.secrets && (

@@ -1,0 +1,92 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* A restored VM's .vmx says which backup it came from; see doc/format/site.md. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "backup/restore/restore.h"
+#include "common/crc.h"
+
+#define KEY "lunette.restoredFrom"
+#define FORMAT "version=1 taken_us=%" PRIu64 " restored_us=%" PRIu64 " damaged=%u rehearsal=%u contents=%" PRIx32
+
+int backup_origin_read(struct vm_call *c, const char *vmx, struct backup_origin *origin)
+{
+	DICT_AUTO struct dict *config = NULL;
+	unsigned damaged = 0, rehearsal = 0;
+	int r = vm_datastore_require(c->env, vmx, c->err);
+
+	*origin = (struct backup_origin){ 0 };
+	if (!r)
+		r = hv_dict_read(vmx, &config, c->err);
+	if (r || !dict_get(config, KEY))
+		return r;
+	if (sscanf(dict_get(config, KEY), FORMAT, &origin->taken_us, &origin->restored_us, &damaged, &rehearsal,
+		   &origin->contents) != 5)
+		*origin = (struct backup_origin){ .restored_us = 1 };
+	origin->damaged = damaged;
+	origin->rehearsal = rehearsal;
+	return 0;
+}
+
+int backup_origin_write(struct vm_call *c, const char *vmx, const struct backup_origin *origin)
+{
+	char text[PATH_MAX];
+
+	path_format(text, FORMAT, origin->taken_us, origin->restored_us, (unsigned)origin->damaged,
+		    (unsigned)origin->rehearsal, origin->contents);
+	return config_set(c->store, vmx, KEY, text, c->err);
+}
+
+static int add_content_id(const char *disk, uint32_t *contents, struct err *err)
+{
+	struct snap_descriptor_facts facts;
+	MEM_AUTO char *text = NULL;
+	size_t len;
+	int r = hv_read_file(disk, MIB, &text, &len, err);
+
+	if (!r)
+		r = snap_descriptor_examine(text, len, &facts, err);
+	if (!r)
+		*contents = crc32c(*contents, &facts.cid, sizeof(facts.cid));
+	return r;
+}
+
+int backup_origin_contents(struct vm_call *c, const char *vmx, uint32_t *contents)
+{
+	MACHINE_AUTO struct hv_machine *m = NULL;
+	int r = hv_machine_load(vmx, c->store, &m, c->err);
+
+	*contents = 0;
+	for (size_t i = 0; !r && i < m->n_drives; i++)
+		if (m->drives[i].kind == HV_DRIVE_DISK)
+			r = add_content_id(m->drives[i].path, contents, c->err);
+	return r;
+}
+
+int backup_origin_note_contents(struct vm_call *c, const char *vmx)
+{
+	struct backup_origin origin;
+	int r = backup_origin_read(c, vmx, &origin);
+
+	if (!r)
+		r = backup_origin_contents(c, vmx, &origin.contents);
+	return r ? r : backup_origin_write(c, vmx, &origin);
+}
+
+void backup_origin_note_rehearsed(struct vm_call *c)
+{
+	const struct backup_origin unknown = { .restored_us = clock_wall_us(), .rehearsal = true };
+	json_auto_t *vms = vm_host_vms(c->env);
+	const char *name;
+	json_t *entry;
+
+	json_object_foreach(vms, name, entry) {
+		struct backup_origin origin;
+		int r = backup_origin_read(c, js_string(entry, "vmx"), &origin);
+
+		if (!r && !origin.restored_us)
+			r = backup_origin_write(c, js_string(entry, "vmx"), &unknown);
+		if (r)
+			vm_warn(c, "cannot record that %s is from the rehearsal: %s", name, c->err->msg);
+	}
+}

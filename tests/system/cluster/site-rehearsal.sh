@@ -1,0 +1,67 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci
+# A recovery does not take the VMs and settings of an earlier rehearsal for the current ones.
+# shellcheck source=tests/system/cluster/lib.sh
+. "$(dirname "$0")/lib.sh"
+RECOVER=(backup site recover nas)
+
+disk_of() { on "$1" hv status "$2" --json | jq -r '.drives[0].path'; }
+
+# write HOST VM: also to $LAB/VM-HOST.img.
+write()
+{
+	noise 1M >"$LAB/$2-$1.img"
+	on "$1" "$PWD/tests/interop/snapwrite" "$LAB/$2-$1.img" "$(disk_of "$1" "$2")"
+}
+
+# fails_for NAMES [OPTION...]
+fails_for()
+{
+	! on 2 hv "${RECOVER[@]}" "${@:2}" --json >"$LAB/report" || fail "the recovery has succeeded"
+	[ "$(jq -r '[.items[] | select(.state == "failed").name] | sort | join(" ")' "$LAB/report")" = "$1" ] ||
+		fail "expected failures of $1: $(cat "$LAB/report")"
+}
+
+lab_switch
+for host in 1 2; do
+	power_on $host
+	vmfs format --size 2G -L ds "$LAB/lun$host.img" >/dev/null
+	on $host hv datastore add ds "$LAB/lun$host.img" --mountpoint /run/ds -o rw
+	on $host hv backup target add nas "$LAB/nas" --password-file - <<<long-enough
+done
+for vm in db idle tested; do
+	on 1 hv create $vm -d ds -m 16 --disk 1M:thin --register
+	write 1 $vm
+done
+on 1 hv user add former --role admin --password-file - <<<long-enough
+on 1 hv backup job add nightly nas --all --keep 1 --schedule manual
+on 1 hv backup run nightly
+
+step "a rehearsal can be repeated while the real site does not change"
+on 2 hv "${RECOVER[@]}" --rehearsal
+write 2 tested
+expect 2 'all(.items[]; .state == "present")' "${RECOVER[@]}"
+
+step "the real site goes on"
+write 1 db
+on 1 hv user remove former
+on 1 hv backup job set nightly --keep 2
+on 1 hv backup run nightly db
+fails_for 'db former nightly'
+on 2 hv backup site end-rehearsal
+fails_for 'db former nightly tested'
+
+step "the differences are replaced"
+on 2 hv user remove former
+expect 2 '[.items[] | select(.state == "restored").name] | sort == ["db", "nightly", "tested"]' \
+	"${RECOVER[@]}" --replace
+for vm in db idle tested; do
+	on 2 qemu-img compare -q -F raw "$(disk_of 2 $vm)" "$LAB/$vm-1.img"
+done
+expect 2 '.jobs[0].keep == 2' backup job list
+
+step "later changes are the site's own"
+write 2 db
+on 2 hv backup job set nightly --keep 1
+expect 2 'all(.items[]; .state == "present")' "${RECOVER[@]}"
