@@ -163,6 +163,8 @@ struct snap_store_ops {
 	/* As list(), for a @found that only reads the small files there, as they are now.  May be NULL. */
 	int (*scan)(struct snap_store *s, const char *dir, bool (*found)(void *ctx, const char *name), void *ctx,
 		    struct err *err);
+	/* snap_share_check_users().  NULL: the store's own locks show every user. */
+	int (*check_users)(const char *path, struct err *err);
 };
 struct snap_store {
 	const struct snap_store_ops *ops;

@@ -730,7 +730,7 @@ static const struct snap_store_ops store_ops = {
 	.list = host_list, .sync = host_sync, .map_lun = host_map_lun, .same = host_same,
 	.volume = host_volume, .on_volume = host_on_volume, .full_name = host_full_name,
 	.volumes = host_volumes, .close = host_store_close,
-	.references = host_references, .claim = host_claim,
+	.references = host_references, .claim = host_claim, .check_users = snap_share_check_users,
 	.copy_owner = host_copy_owner, .vmfs_version = host_vmfs_version, .exchange = host_exchange,
 };
 
