@@ -93,7 +93,7 @@ static bool to_device(const struct cli *c)
 
 static int pick_target(struct cli *c, enum target *t, enum snap_format *f)
 {
-	const char *as = c->value[VD_AS], *name = c->args[1];
+	const char *as = c->value[VD_AS], *name = c->args[1], *foreign = snap_image_format_by_name(name);
 
 	*f = SNAP_F_THIN;
 	*t = TO_DISK;
@@ -109,7 +109,11 @@ static int pick_target(struct cli *c, enum target *t, enum snap_format *f)
 		*t = TO_QCOW2;
 	else if (to_device(c))
 		*t = TO_RAW;
-	return EXIT_OK;
+	if (*t != TO_DISK || !foreign || !strcmp(foreign, "vmdk"))
+		return EXIT_OK;
+	cli_error(c, "cannot write %s: its format is only read; write a .qcow2 file, and convert that with "
+		  "'qemu-img convert -O %s'", name, foreign);
+	return EXIT_USAGE;
 }
 
 static int write_device(struct cli *c, const struct vd *from, struct snap_disk *d, struct snap_store *host,

@@ -24,3 +24,8 @@ for locks in 0 1; do
 		vmkfstools -i vm/d.vmdk copy.vmdk
 	END
 done
+
+for name in copy.{vhdx,VHD,vdi,qed}; do
+	status 2 vdisk convert vm/d.vmdk "$name"
+	[ ! -e "$name" ] || fail "$name was written"
+done
