@@ -96,6 +96,8 @@ struct snap_file_ops {
 	void (*uncache)(struct snap_file *f, bool write);
 	/* Whether a completed write has left this host, so that it survives a crash without flush().  NULL: no. */
 	bool (*writes_through)(struct snap_file *f);
+	/* The next reads come from the storage, not from this host's cache.  NULL: they do anyway. */
+	void (*drop_cache)(struct snap_file *f);
 };
 struct snap_file {
 	const struct snap_file_ops *ops;
@@ -566,6 +568,9 @@ struct snap_clone_params {
 					 * content goes; in place of @format.  What follows becomes zeroes */
 	const struct progress *progress;
 	const char *image_format;       /* not NULL: the target is a file of this host in this format of QEMU */
+	/* Can reject the complete copy before it gets its name.  May be NULL. */
+	int (*accept)(void *ctx, struct err *err);
+	void *ctx;
 };
 struct snap_clone_result {
 	uint64_t copied_bytes, zero_bytes, shared_bytes;

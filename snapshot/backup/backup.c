@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Backups: made of disks that a snapshot has frozen. */
-#include "snapshot/backup/areas/areas.h"
+#include "snapshot/backup/contents/contents.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -409,7 +409,7 @@ int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *r
 	struct job j = { .p = p, .res = res };
 	struct snap_vm_info info;
 	struct snap_anchor anchor;
-	bool child = false;
+	bool child = false, needs_full = false;
 	json_t *d;
 	size_t i;
 	int r = repo_open(p->to, p->dir, REPO_ADD, &j.repo, err);
@@ -435,6 +435,12 @@ int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *r
 		child = child || !json_is_true(json_object_get(d, "full"));
 	if (!r && child)
 		json_object_set_new(j.manifest, "parent", json_integer((json_int_t)j.parent));
+	if (!r && !p->schema_2) {
+		r = backup_sums_note(&j.repo, j.manifest, p->progress, err);
+		needs_full = r == -EUCLEAN || r == -EIO;
+	}
+	if (needs_full && p->anew && !p->same_as)
+		p->anew(p->ctx, err ? err->msg : "cannot read the last backup");
 	if (!r)
 		r = manifest_save(&j.repo, j.id, j.manifest, err);
 	if (!r)                         /* it means nothing any more, and goes with the next change at the latest */
@@ -451,7 +457,8 @@ int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *r
 	snap_vm_close(j.vm);
 	snap_anchor_end(&anchor);
 	repo_close(&j.repo);
-	if (r == -EFBIG && j.parent && !p->full && !p->same_as) {       /* only a full disk can be split */
+	needs_full |= r == -EFBIG;      /* only a full disk can be split */
+	if (needs_full && j.parent && !p->full && !p->same_as) {
 		struct snap_backup_params full = *p;
 
 		full.full = true;

@@ -149,11 +149,6 @@ enum snap_format traits_format(const struct snap_backup_restore_params *p, const
 int traits_set(struct vmdk_desc *desc, const json_t *disk, struct err *err);
 int traits_give(const struct snap_backup_restore_params *p, const char *path, const json_t *disk, struct err *err);
 
-/* Compare all that backup @id shows with what was copied, by it or by those below it; @m is its manifest.  What isn't the
- * same is told to @p->found; *damaged grows by the number of such ranges. */
-int backup_look(struct repo *repo, uint32_t id, const json_t *m, const struct snap_backup_restore_params *p,
-		uint64_t *damaged, struct err *err);
-
 /* The file with the data of a backup's own disk, for messages. */
 static inline const char *backup_data_file(const struct snap_disk *d)
 {
@@ -175,6 +170,16 @@ void sha256_to_hex(const uint8_t sum[32], char hex[SHA256_TEXT]);
 void sha256_from_hex(const char hex[SHA256_TEXT], uint8_t sum[32]);
 /* Clears *@zero if the range has other bytes than zeroes. */
 int backup_check_zeroes(struct snap_disk *d, uint64_t off, uint64_t len, bool *zero, struct err *err);
+
+/* Bad memory in a server can spoil a single read, so data counts as damaged only after this many. */
+#define BACKUP_READ_TRIES 3u
+void backup_drop_cache(const struct snap_disk *d);
+void backup_drop_cache_of(struct snap_store *s, const char *path);
+void backup_warn_of_wrong_read(const char *path);
+/* Returns -EIO: no two reads of @path have agreed. */
+int backup_refuse_unsteady(const char *path, struct err *err);
+/* Reads a small file.  -EUCLEAN: it does not have the SHA-256 @sum.  mem_free(*data) in any case. */
+int backup_read_file(struct snap_store *s, const char *path, const char *sum, char **data, size_t *len, struct err *err);
 
 /* How a disk is divided for checksums: bytes, a power of two. */
 uint64_t backup_unit(uint64_t disk_bytes);

@@ -137,8 +137,7 @@ size_t areas_search(const struct areas *a, uint64_t off)
 static bool are_additive(const struct area *a, size_t n, const struct areas_merge *m)
 {
 	for (size_t i = 0; i < n; i++)
-		if (!a[i].additive || a[i].off % AREA_BLOCK ||
-		    (a[i].len % AREA_BLOCK && area_end(&a[i]) != snap_disk_bytes(m->now)))
+		if (!area_adds_up(&a[i], snap_disk_bytes(m->now)))
 			return false;
 	return true;
 }

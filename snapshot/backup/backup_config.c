@@ -228,6 +228,15 @@ static int forget_snapshots(const struct back *b, struct err *err)
 	return r ? r : ss_replace_file(b->to, path, text, strlen(text), err);
 }
 
+/* @key has its checksum in the manifest.  A salvage takes it anyway; verification has reported the mismatch. */
+static int read_saved(const struct back *b, const struct repo *repo, const char *path, const char *key, char **data,
+		      size_t *len, struct err *err)
+{
+	const int r = backup_read_file(repo->s, path, js_text(b->m, key), data, len, err);
+
+	return r == -EUCLEAN && *data && b->salvage ? 0 : r;
+}
+
 /* Restores one state file under its default name.  *made: its path if this call created it, mem_free(). */
 static int firmware_restore(const struct back *b, struct repo *repo, uint32_t id, enum snap_firmware kind, char **made,
 			    struct err *err)
@@ -245,7 +254,7 @@ static int firmware_restore(const struct back *b, struct repo *repo, uint32_t id
 		tell(b, "the backup has no TPM state: the restored VM starts with an empty TPM");
 	if (r || !has)
 		return r;
-	r = ss_read_file(repo->s, from, NVRAM_MAX, &data, &len, err);
+	r = read_saved(b, repo, from, f->key, &data, &len, err);
 	if (r)                          /* verification has reported it */
 		return b->salvage && r != -ENOMEM ? 0 : r;
 	if (ss_exists(b->to, path)) {
@@ -288,7 +297,7 @@ int config_restore(struct repo *repo, uint32_t id, const json_t *m, const struct
 	char key[64];
 	json_t *disk;
 	size_t len, i;
-	int r = path ? ss_read_file(repo->s, path, DICT_MAX_BYTES, &text, &len, err) : err_set(err, ERR_NOMEM, "restore");
+	int r = path ? read_saved(&b, repo, path, "vmx_sha256", &text, &len, err) : err_set(err, ERR_NOMEM, "restore");
 
 	if (!r)
 		r = dict_parse(text, len, &b.d, err);

@@ -84,7 +84,7 @@ static int check_sum(const char *path, const char *text, size_t len, uint64_t *s
 	       err_set(err, ERR_CORRUPT, "%s is damaged: unexpected SHA-256 %s", path, sum);
 }
 
-int manifest_load(const struct repo *r, uint32_t id, json_t **m, struct err *err)
+static int load_once(const struct repo *r, uint32_t id, json_t **m, struct err *err)
 {
 	MEM_AUTO char *path = repo_path(r, id, ".json"), *text = NULL;
 	json_error_t je;
@@ -117,6 +117,20 @@ int manifest_load(const struct repo *r, uint32_t id, json_t **m, struct err *err
 	if (e) {
 		json_decref(*m);
 		*m = NULL;
+	}
+	return e;
+}
+
+int manifest_load(const struct repo *r, uint32_t id, json_t **m, struct err *err)
+{
+	int e = load_once(r, id, m, err);
+
+	for (unsigned try = 1; e == -EUCLEAN && try < BACKUP_READ_TRIES; try++) {
+		MEM_AUTO char *path = repo_path(r, id, ".json");
+
+		if (path)
+			backup_drop_cache_of(r->s, path);
+		e = load_once(r, id, m, err);
 	}
 	return e;
 }

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Checksums of backups. */
 #include <stdio.h>
+#include <strings.h>
 
 #include "common/checked.h"
+#include "common/log.h"
 #include "snapshot/backup/backup.h"
 
 #define STEP ((size_t)1 << 20)
@@ -73,6 +75,59 @@ int backup_check_zeroes(struct snap_disk *d, uint64_t off, uint64_t len, bool *z
 		*zero = r || mem_is_zero(buf, (size_t)n);
 	}
 	return r;
+}
+
+static void drop_cache(struct snap_file *f)
+{
+	if (f && f->ops->drop_cache)
+		f->ops->drop_cache(f);
+}
+
+void backup_drop_cache(const struct snap_disk *d)
+{
+	for (unsigned i = 0; i < d->n; i++)
+		for (size_t k = 0; k < d->link[i]->n; k++)
+			drop_cache(d->link[i]->ext[k]->file);
+}
+
+void backup_drop_cache_of(struct snap_store *s, const char *path)
+{
+	struct snap_file *f;
+
+	if (sf_open(s, path, 0, &f, NULL))
+		return;
+	drop_cache(f);
+	sf_close(f);
+}
+
+void backup_warn_of_wrong_read(const char *path)
+{
+	log_warn("vmdk", "two reads of %s have returned different data; check the memory and storage of its server", path);
+}
+
+int backup_refuse_unsteady(const char *path, struct err *err)
+{
+	return err_set(err, ERR_IO, "%s reads differently each time; check the memory and storage of its server", path);
+}
+
+int backup_read_file(struct snap_store *s, const char *path, const char *sum, char **data, size_t *len, struct err *err)
+{
+	char found[SHA256_TEXT];
+
+	*data = NULL;
+	for (unsigned try = 0; try < BACKUP_READ_TRIES; try++) {
+		int r;
+
+		mem_free(*data);
+		*data = NULL;
+		r = ss_read_file(s, path, NVRAM_MAX, data, len, err);
+		if (!r)
+			r = sha256_of(*data, *len, found, err);
+		if (r || strcasecmp(found, sum) == 0)
+			return r;
+		backup_drop_cache_of(s, path);
+	}
+	return err_set(err, ERR_CORRUPT, "%s has a checksum mismatch", path);
 }
 
 uint64_t backup_unit(uint64_t disk_bytes)

@@ -95,6 +95,7 @@ struct verify {
 	void *ctx;
 	uint64_t problems;
 	uint32_t suspect;               /* the newest backup that has BACKUP_SUSPECT */
+	bool sums;                      /* also check those of whole disks, which reads parts of the parent */
 	bool record;                    /* what is found is damage to backup @id, not to its manifest */
 };
 
@@ -165,7 +166,7 @@ static int verify_areas(struct verify *v, struct snap_disk *d, const json_t *dis
 		if (!r && full)
 			r = verify_gap(v, d, node, end, x.off, err);
 		if (!r && x.len)
-			r = area_verify(&x, d, &intact, err);
+			r = area_verify(&x, d, NULL, &intact, err);
 		if (r)
 			break;
 		if (!intact)
@@ -213,23 +214,31 @@ static int verify_disk(struct verify *v, const json_t *disk, struct err *err)
 	return 0;
 }
 
+/* Damage to the parent also changes the result, and is reported for that one. */
+static int verify_sum(struct verify *v, const json_t *m, const json_t *disk, struct err *err)
+{
+	char sum[SHA256_TEXT];
+	int r;
+
+	if (!v->sums || v->problems || !*js_text(disk, BACKUP_SUM))
+		return 0;
+	r = backup_sum_compute(&(struct backup_disk){ v->repo, m, disk }, v->progress, sum, err);
+	if (!r && *sum && strcmp(sum, js_text(disk, BACKUP_SUM)) != 0)
+		tell(v, "%s does not have the sum that was recorded for the whole disk", js_text(disk, "node"));
+	return r == -EINTR || r == -ENOMEM ? r : 0;
+}
+
 /* A small file, whose checksum is @expected. */
 static int verify_file(struct verify *v, const char *suffix, const char *what, const char *expected, struct err *err)
 {
 	MEM_AUTO char *path = repo_path(v->repo, v->id, suffix), *data = NULL;
-	char sum[SHA256_TEXT];
 	size_t len;
-	int r = path ? 0 : err_set(err, ERR_NOMEM, "verify");
 
-	if (!r && ss_read_file(v->repo->s, path, NVRAM_MAX, &data, &len, NULL)) {
-		tell(v, "%s can't be read (%s)", what, path);
-		return 0;
-	}
-	if (!r)
-		r = sha256_of(data, len, sum, err);
-	if (!r && strcasecmp(sum, expected) != 0)
-		tell(v, "%s has a checksum mismatch (%s)", what, path);
-	return r;
+	if (!path)
+		return err_set(err, ERR_NOMEM, "verify");
+	if (backup_read_file(v->repo->s, path, expected, &data, &len, NULL))
+		tell(v, "%s %s (%s)", what, data ? "has a checksum mismatch" : "can't be read", path);
+	return 0;
 }
 
 static int verify_config(struct verify *v, const json_t *m, struct err *err)
@@ -268,6 +277,9 @@ static int verify_one(struct verify *v, uint32_t id, uint32_t *parent, struct er
 	json_array_foreach(json_object_get(m, "disks"), i, d)
 		if (!r)
 			r = verify_disk(v, d, err);
+	json_array_foreach(json_object_get(m, "disks"), i, d)
+		if (!r)
+			r = verify_sum(v, m, d, err);
 	v->record = false;
 	if (!r && v->problems == before)
 		backup_forget_damage(v->repo, id);
@@ -284,6 +296,18 @@ int backup_verify_one(struct repo *repo, uint32_t id, const struct progress *pro
 	return verify_one(&v, id, &parent, err);
 }
 
+/* Backup @id, after those that it needs. */
+static int verify_chain(struct verify *v, uint32_t id, struct err *err)
+{
+	json_t *m;
+	uint32_t parent = manifest_load(v->repo, id, &m, NULL) ? 0 : (uint32_t)js_num(m, "parent");
+	int r;
+
+	json_decref(m);
+	r = parent ? verify_chain(v, parent, err) : 0;
+	return r ? r : verify_one(v, id, &parent, err);
+}
+
 static int verify(struct verify *v, uint32_t id, struct err *err)
 {
 	uint32_t parent;
@@ -294,9 +318,7 @@ static int verify(struct verify *v, uint32_t id, struct err *err)
 		if (!r && parent && !repo_has(v->repo, parent))
 			tell(v, "B%04u.json is missing; 'vmfs backup clean' rebuilds it", parent);
 	}
-	for (; id && !r; id = parent)
-		r = verify_one(v, id, &parent, err);
-	return r;
+	return id ? verify_chain(v, id, err) : r;
 }
 
 int snap_backup_verify(struct snap_store *s, const char *dir, uint32_t id,
@@ -304,7 +326,7 @@ int snap_backup_verify(struct snap_store *s, const char *dir, uint32_t id,
 		       uint64_t *problems, struct err *err)
 {
 	struct repo repo;
-	struct verify v = { .repo = &repo, .progress = progress, .found = found, .ctx = ctx };
+	struct verify v = { .repo = &repo, .progress = progress, .found = found, .ctx = ctx, .sums = true };
 	int r = repo_open(s, dir, REPO_READ, &repo, err);
 
 	if (r)
@@ -320,50 +342,55 @@ int snap_backup_verify(struct snap_store *s, const char *dir, uint32_t id,
 
 /* ---- restore ---- */
 
-/* There is a disk at @path, as one that was interrupted leaves them.  If it shows what @d does, it's kept. */
-static int keep_disk(struct snap_disk *d, struct snap_store *to, const char *path, const struct progress *progress,
-		     struct err *err)
+/* There is a disk at its path, as one that was interrupted leaves them.  If it shows what the backup does, it's kept. */
+static int keep_disk(struct backup_copy *copy, struct err *err)
 {
-	MEM_AUTO char *vmx = snap_vm_of_disk(to, path);
-	struct snap_disk *there;
+	MEM_AUTO char *vmx = snap_vm_of_disk(copy->to, copy->path);
 	int r;
 
 	if (vmx)
-		return err_set(err, ERR_EXISTS, "%s exists, and is the disk of %s", path, vmx);
-	r = left_sweep(to, path, err);
+		return err_set(err, ERR_EXISTS, "%s exists, and is the disk of %s", copy->path, vmx);
+	r = left_sweep(copy->to, copy->path, err);
 	if (!r)                         /* the restored machine is going to write to it */
-		r = no_readers(to, path, NULL, err);
+		r = no_readers(copy->to, copy->path, NULL, err);
 	if (!r)
-		r = snap_disk_open(to, path, SNAP_OPEN_SEQUENTIAL, &there, err);
+		r = snap_disk_open(copy->to, copy->path, SNAP_OPEN_SEQUENTIAL, &copy->existing, err);
 	if (r)
 		return r;
-	r = clone_verify(d, there, progress, err);
-	(void)snap_disk_close(there, NULL);
-	return r != -EUCLEAN ? r :
-	       err_set(err, ERR_EXISTS, "%s exists and differs from the backup; 'vdisk delete' removes it", path);
+	r = backup_copy_disk(copy, err);
+	(void)snap_disk_close(copy->existing, NULL);
+	return r;
+}
+
+struct new_disk { const struct snap_backup_restore_params *p; const char *path; };
+
+static int make_way(void *ctx, struct err *err)
+{
+	const struct new_disk *n = ctx;
+
+	return orphans_set_aside(n->p, n->path, err);
 }
 
 /* *made: it wasn't there. */
-static int restore_disk(struct repo *repo, const json_t *disk, const struct snap_backup_restore_params *p,
+static int restore_disk(struct verify *v, const json_t *m, const json_t *disk, const struct snap_backup_restore_params *p,
 			const char *path, bool *made, struct err *err)
 {
-	MEM_AUTO char *from = str_fmt("%s/%s", repo->dir, js_text(disk, "file"));
 	const char *adapter = js_text(disk, "adapter");
-	struct snap_clone_params cp = { .format = traits_format(p, disk), .adapter = *adapter ? adapter : NULL,
-					.progress = p->progress, .unchecked = true /* its checksums have been compared */ };
-	struct snap_disk *d;
-	int r = from ? snap_disk_open(repo->s, from, p->damaged ? SNAP_OPEN_SALVAGE : SNAP_OPEN_SEQUENTIAL, &d, err) :
-		       err_set(err, ERR_NOMEM, "restore");
+	struct new_disk new = { p, path };
+	struct backup_copy copy = {
+		.from = { v->repo, m, disk }, .to = p->to, .path = path,
+		.clone = { .format = traits_format(p, disk), .adapter = *adapter ? adapter : NULL, .progress = p->progress,
+			   .accept = make_way, .ctx = &new },
+		.salvage = p->damaged, .found = p->found, .ctx = p->ctx,
+	};
+	int r;
 
-	if (r)
-		return r;
 	*made = !ss_exists(p->to, path);
-	r = *made ? orphans_set_aside(p, path, err) : keep_disk(d, p->to, path, p->progress, err);
-	if (!r && *made)
-		r = snap_disk_clone(d, p->to, path, &cp, NULL, err);
-	if (r == -ENOSPC && cp.format != p->format)
+	r = *made ? backup_copy_disk(&copy, err) : keep_disk(&copy, err);
+	v->problems += copy.problems;
+	if (r == -ENOSPC && copy.clone.format != p->format)
 		err_wrap(err, "cannot restore a thick disk; free space, or restore it as a thin one");
-	(void)snap_disk_close(d, NULL);
+	*made = *made && !r;
 	if (!r)
 		r = traits_give(p, path, disk, err);
 	if (r && *made)
@@ -438,7 +465,7 @@ static int refuse_known_damage(const struct repo *repo, uint32_t id, struct err 
 	return r;
 }
 
-static int restore(struct repo *repo, uint32_t id, const json_t *m, const struct snap_backup_restore_params *p,
+static int restore(struct verify *v, const json_t *m, const struct snap_backup_restore_params *p,
 		   char **vmx, struct err *err)
 {
 	struct snap_store *to = p->to;
@@ -460,14 +487,14 @@ static int restore(struct repo *repo, uint32_t id, const json_t *m, const struct
 		if (!r && !path)
 			r = err_set(err, ERR_NOMEM, "restore");
 		if (!r && p->instant_dir) {
-			r = instant_create_disk(repo, m, disk, p, path, err);
+			r = instant_create_disk(v->repo, m, disk, p, path, err);
 			made[i] = !r;
 		} else if (!r) {
-			r = restore_disk(repo, disk, p, path, &made[i], err);
+			r = restore_disk(v, m, disk, p, path, &made[i], err);
 		}
 	}
 	if (!r && !p->only_disk)
-		r = config_restore(repo, id, m, p, config, err);
+		r = config_restore(v->repo, v->id, m, p, config, err);
 	json_array_foreach(disks, i, disk) {
 		MEM_AUTO char *path = r && made && made[i] ? disk_path(p, disk) : NULL;
 
@@ -497,13 +524,12 @@ int snap_backup_restore(struct snap_store *s, const char *dir, uint32_t id,
 		r = manifest_load(&repo, id, &m, err);
 	if (!r)
 		r = p->only_disk ? select_disk(m, p->only_disk, err) : verify_config(&v, m, err);
-	if (!r)
-		r = p->instant_dir ? refuse_known_damage(&repo, id, err) : backup_look(&repo, id, m, p, &v.problems, err);
+	if (!r && p->instant_dir)
+		r = refuse_known_damage(&repo, id, err);
 	if (!r && v.problems && !p->damaged)
-		r = err_set(err, ERR_CORRUPT, "%s: backup %u is damaged, or one that it needs; --salvage restores what is readable",
-			    dir, id);
+		r = backup_refuse_restore(&repo, id, err);
 	if (!r)
-		r = restore(&repo, id, m, p, vmx, err);
+		r = restore(&v, m, p, vmx, err);
 	note_suspect(&v, m);
 	warn_of_suspect(&v);
 	*problems = v.problems;

@@ -3,7 +3,7 @@
 #ifndef LUNETTE_SNAPSHOT_INSTANT_H
 #define LUNETTE_SNAPSHOT_INSTANT_H
 
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/contents/contents.h"
 
 /* Creates a read-only disk at @path for the entry @disk of @manifest. */
 int instant_create_disk(const struct repo *repo, const json_t *manifest, const json_t *disk,
@@ -13,12 +13,5 @@ int instant_create_disk(const struct repo *repo, const json_t *manifest, const j
 int instant_pin(struct snap_store *s, const char *dir, const char *link, const char *staged, struct err *err);
 /* -EBUSY: a pin keeps the backups.  Removes the pins whose links are gone. */
 int instant_check_pins(const struct repo *repo, struct err *err);
-
-/* ---- backup_reader.c ---- */
-
-const json_t *backup_find_disk(const json_t *manifest, const char *key, const char *value);
-uint64_t backup_reader_created_us(const struct snap_backup_reader *b);
-/* Shortens *@len to a range that is all data or all zeroes. */
-int backup_reader_map(struct snap_backup_reader *b, uint64_t off, uint64_t *len, bool *is_data, struct err *err);
 
 #endif

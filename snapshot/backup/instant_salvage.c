@@ -15,7 +15,6 @@ struct salvage {
 	struct vmdk_desc desc;
 	struct backup_link_greeting source;
 	char *link, *dir, *copy;
-	const char *node;
 	FILE *report;
 };
 
@@ -67,40 +66,27 @@ static void note_mismatch(void *salvage, const char *what)
 	fprintf(v->report, "%s\n", what);
 }
 
-static void note_loss(void *salvage, const struct snap_lost_range *range)
-{
-	const struct salvage *v = salvage;
-
-	fprintf(v->report, "%s: %s\n", v->node, range->text);
-}
-
-static int copy_data(struct salvage *v, struct err *err)
+static int copy_data(struct salvage *v, const struct backup_disk *disk, struct err *err)
 {
 	const enum snap_format format = provision_parse(vmdk_desc_get(&v->desc, PROVISION_KEY));
-	const struct snap_clone_params p = { .raw = true, .format = format, .progress = v->progress };
-	struct snap_disk *d = NULL;
-	int r = snap_disk_open(v->store, v->source.disk, SNAP_OPEN_SALVAGE, &d, err);
+	struct backup_copy copy = { .from = *disk,
+				    .to = v->store,
+				    .path = v->copy,
+				    .clone = { .raw = true, .format = format, .progress = v->progress },
+				    .salvage = true,
+				    .found = note_mismatch,
+				    .ctx = v };
 
-	if (r)
-		return r;
 	(void)v->store->ops->unlink(v->store, v->copy, NULL); /* of an interrupted attempt */
-	r = snap_disk_clone(d, v->store, v->copy, &p, NULL, err);
-	if (!r)
-		r = snap_disk_losses(d, note_loss, v, err);
-	(void)snap_disk_close(d, NULL);
-	return r;
+	return backup_copy_disk(&copy, err);
 }
 
 static int verify_and_copy(struct salvage *v, struct repo *repo, struct err *err)
 {
-	const struct snap_backup_restore_params p = {
-		.progress = v->progress, .damaged = true, .found = note_mismatch, .ctx = v
-	};
 	const char *file = path_basename(v->source.disk), *rest;
 	const uint32_t id = repo_id_of(file, &rest);
 	json_auto_t *manifest = NULL;
 	const json_t *disk;
-	uint64_t ranges = 0;
 	int r = manifest_load(repo, id, &manifest, err);
 
 	if (r)
@@ -108,11 +94,7 @@ static int verify_and_copy(struct salvage *v, struct repo *repo, struct err *err
 	disk = backup_find_disk(manifest, "file", file);
 	if (!disk || js_num(manifest, "created_us") != v->source.created_us)
 		return err_set(err, ERR_STALE, "%s is of another backup; mount the right target", v->source.disk);
-	v->node = js_text(disk, "node");
-	if (json_object_set_new(manifest, "disks", json_pack("[O]", disk)))
-		return err_set(err, ERR_NOMEM, "%s", file);
-	r = backup_look(repo, id, manifest, &p, &ranges, err);
-	return r ? r : copy_data(v, err);
+	return copy_data(v, &(struct backup_disk){ repo, manifest, disk }, err);
 }
 
 static int append_report(struct snap_store *s, const char *path, const char *lines, struct err *err)

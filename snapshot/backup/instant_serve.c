@@ -54,7 +54,7 @@ static int open_backup(struct server *s, struct err *err)
 		r = snap_backup_reader_open(s->store, wanted->disk, &s->reader, &bytes, err);
 	if (r)
 		return r;
-	if (bytes != wanted->bytes || backup_reader_created_us(s->reader) != wanted->created_us)
+	if (bytes != wanted->bytes || s->reader->created_us != wanted->created_us)
 		return err_set(err, ERR_STALE, "another backup has taken its place; mount the right target");
 	return instant_pin(s->store, dir, wanted->link, wanted->link, err);
 }
@@ -72,7 +72,7 @@ static int execute(struct server *s, const struct backup_link_request *request, 
 	if (is_read)
 		return snap_backup_reader_read(s->reader, s->data, request->len, request->off, err);
 	reply->len = request->len;
-	r = backup_reader_map(s->reader, request->off, &reply->len, &is_data, err);
+	r = backup_reader_map(&s->reader->contents, request->off, &reply->len, &is_data, err);
 	reply->is_data = is_data;
 	return r;
 }

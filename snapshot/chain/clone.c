@@ -125,6 +125,8 @@ int snap_disk_clone(struct snap_disk *d, struct snap_store *to, const char *path
 		if (!r)
 			r = copy_any(d, &b, &keep, p, adapter, res, err);
 	}
+	if (!r && p->accept)
+		r = p->accept(p->ctx, err);
 	ranges_free(&keep.remaining);
 	return begun_end(&b, r, p->resume, err);
 }

@@ -107,6 +107,8 @@ int link_parent(struct snap_store *s, const char *path, char **parent, struct er
 int is_clone(struct snap_store *s, const char *path, bool *is, struct err *err);
 /* -EUCLEAN (CORRUPT): @copy doesn't show what @d does. */
 int clone_verify(struct snap_disk *d, struct snap_disk *copy, const struct progress *progress, struct err *err);
+/* snap_disk_map() as the copier wants it: shortens *@len to a range that is all data, or has none. */
+int disk_map_data(struct snap_disk *d, uint64_t off, uint64_t *len, bool *is_data, struct err *err);
 bool is_zero(const uint8_t *p, uint64_t n);
 #define BACKUP_LOCK "lunette-backup.lock"       /* in a directory of backups: who adds or removes some has it */
 /* May a file of that name be a descriptor?  Else it's a disk's content. */

@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 
 #include "snapshot/export/export.h"
 
@@ -97,17 +96,4 @@ struct export_config export_config_at(const json_t *manifest, unsigned i)
 	if (i == SNAP_FIRMWARE_KINDS)
 		return (struct export_config){ ".vmx", js_text(manifest, "vmx_sha256") };
 	return (struct export_config){ snap_firmware_suffix(i), js_text(manifest, backup_firmware[i].key) };
-}
-
-int export_config_read(struct snap_store *s, const char *path, const char *sum, char **data, size_t *len,
-		       struct err *err)
-{
-	char found[SHA256_TEXT];
-	int r = ss_read_file(s, path, NVRAM_MAX, data, len, err);
-
-	if (!r)
-		r = sha256_of(*data, *len, found, err);
-	if (!r && strcasecmp(found, sum) != 0)
-		r = err_set(err, ERR_CORRUPT, "%s has a checksum mismatch", path);
-	return r;
 }

@@ -42,7 +42,7 @@ static int add_config(struct snap_export *x, uint32_t id, struct export_config c
 		return 0;
 	if (!path)
 		return err_set(err, ERR_NOMEM, "export");
-	r = export_config_read(x->repo.s, path, config.sum, &file.data, &len, err);
+	r = backup_read_file(x->repo.s, path, config.sum, &file.data, &len, err);
 	if (r == -EUCLEAN)
 		backup_note_damage(&x->repo, id, "an export has found damage");
 	if (r) {

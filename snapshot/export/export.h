@@ -38,9 +38,6 @@ struct export_config {
 	const char *suffix, *sum; /* sum "": the backup has none */
 };
 struct export_config export_config_at(const json_t *manifest, unsigned i);
-/* -EUCLEAN: it does not have that checksum.  mem_free(*data) in any case. */
-int export_config_read(struct snap_store *s, const char *path, const char *sum, char **data, size_t *len,
-		       struct err *err);
 
 /* ---- piece.c ---- */
 

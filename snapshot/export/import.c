@@ -351,7 +351,7 @@ static int copy_config(struct repo *repo, uint32_t id, const char *files, struct
 		return 0;
 	if (!from || !to)
 		return err_set(err, ERR_NOMEM, "import");
-	r = export_config_read(repo->s, from, config.sum, &data, &len, err);
+	r = backup_read_file(repo->s, from, config.sum, &data, &len, err);
 	if (r)
 		return r;
 	return ss_replace_file(repo->s, to, data, len, err);

@@ -405,10 +405,15 @@ static void host_close(struct snap_file *f)
 	mem_free(f);
 }
 
+static void host_drop_cache(struct snap_file *f)
+{
+	(void)posix_fadvise(host(f)->fd, 0, 0, POSIX_FADV_DONTNEED);
+}
+
 static const struct snap_file_ops file_ops = {
 	.read = host_read, .write = host_write, .flush = host_flush, .size = host_size,
 	.truncate = host_truncate, .allocate = host_allocate, .map = host_map, .share = host_share, .copy = host_copy,
-	.write_back = host_write_back, .commit = host_commit, .uncache = host_uncache,
+	.write_back = host_write_back, .commit = host_commit, .uncache = host_uncache, .drop_cache = host_drop_cache,
 	.room = host_room, .close = host_close, .verify = host_verify, .stamp = host_stamp,
 };
 

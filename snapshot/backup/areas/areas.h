@@ -39,7 +39,15 @@ static inline void areas_free(struct areas *a)
 
 /* ---- hash.c ---- */
 
+/* The copier_sum() of each chunk of an area.  Chunks are aligned on the disk. */
+struct area_chunks {
+	uint64_t bytes, first; /* their size, and the number of the one at which the area begins */
+	size_t n;
+	uint64_t sum[];
+};
+
 struct area_hash {
+	struct area_chunks *chunks; /* may be set after area_hash_begin(), if only whole sectors are added */
 	struct sha256 plain;
 	bool additive;
 	bool in_hole; /* probably, so the disk's map is asked before a read */
@@ -59,14 +67,19 @@ int area_hash_end(struct area_hash *h, char sum[SHA256_TEXT], struct err *err);
 void area_hash_drop(struct area_hash *h);
 #define AREA_HASH_AUTO __attribute__((cleanup(area_hash_drop)))
 
-/* Reads @area from @d, and compares it with its checksum. */
-int area_verify(const struct area *area, struct snap_disk *d, bool *intact, struct err *err);
+/* Reads @area from @d, and compares it with its checksum; again after a mismatch.  Fills @chunks unless NULL. */
+int area_verify(const struct area *area, struct snap_disk *d, struct area_chunks *chunks, bool *intact,
+		struct err *err);
 /* Sets the checksums of @whole and of its @n @parts from one reading.  *@zero_between: the rest is zeroes. */
 int area_hash_parts(struct snap_disk *d, struct area *whole, struct area *parts, size_t n, bool *zero_between,
 		    struct err *err);
 /* Both checksums are additive.  @sign is 1 or -1. */
 void area_sum_add(struct area *to, const char sum[SHA256_TEXT], int sign);
 bool area_is_zero(const struct area *area);
+/* Whether its checksum can be added to those of other areas. */
+bool area_adds_up(const struct area *area, uint64_t disk_bytes);
+/* An empty area, to which sums can be added. */
+struct area area_total(void);
 
 /* ---- backup_areas.c: in memory ---- */
 
@@ -142,6 +155,27 @@ void area_output_free(struct area_output *out);
 #define AREA_OUTPUT_AUTO __attribute__((cleanup(area_output_free)))
 /* Removes the files of areas that the durable manifest of backup @id does not name. */
 void area_files_tidy(struct repo *repo, uint32_t id);
+
+/* ---- reader.c: returns only data that was compared with its checksum ---- */
+
+struct area_reader {
+	struct snap_disk *disk; /* not owned */
+	struct area_list list;
+	struct area_chunks **verified; /* for each area */
+};
+
+/* Close @reader in any case. */
+int area_reader_open(struct area_reader *reader, const struct repo *repo, const json_t *listing, struct snap_disk *disk,
+		     struct err *err);
+void area_reader_close(struct area_reader *reader);
+#define AREA_READER_AUTO __attribute__((cleanup(area_reader_close)))
+/* For these, @area is the one that was last found in reader->list, and contains the range.  -EUCLEAN: a mismatch. */
+int area_reader_verify(struct area_reader *reader, const struct area *area, struct err *err);
+int area_reader_read(struct area_reader *reader, const struct area *area, uint8_t *buf, size_t len, uint64_t off,
+		     struct err *err);
+/* Shortens *@len to a range that is all zeroes, or has data in each chunk. */
+int area_reader_map(struct area_reader *reader, const struct area *area, uint64_t off, uint64_t *len, bool *is_data,
+		    struct err *err);
 
 /* ---- plan.c ---- */
 

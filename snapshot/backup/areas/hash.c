@@ -3,6 +3,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "common/copy/copier.h"
 #include "common/le.h"
 #include "snapshot/backup/areas/areas.h"
 
@@ -32,6 +33,20 @@ void area_sum_add(struct area *to, const char sum[SHA256_TEXT], int sign)
 bool area_is_zero(const struct area *area)
 {
 	return area->additive && strspn(area->sum, "0") == SHA256_TEXT - 1;
+}
+
+bool area_adds_up(const struct area *area, uint64_t disk_bytes)
+{
+	return area->additive && area->off % AREA_BLOCK == 0 &&
+	       (area->len % AREA_BLOCK == 0 || area_end(area) == disk_bytes);
+}
+
+struct area area_total(void)
+{
+	struct area total = { .additive = true };
+
+	memset(total.sum, '0', SHA256_TEXT - 1);
+	return total;
 }
 
 void area_hash_drop(struct area_hash *h)
@@ -74,8 +89,18 @@ static void advance(struct area_hash *h, uint64_t len)
 	h->position += len;
 }
 
+static void add_to_chunks(struct area_chunks *chunks, const uint8_t *data, size_t len, uint64_t off)
+{
+	for (uint64_t at = off, n; at < off + len; at += n) {
+		n = min_u64(off + len - at, chunks->bytes - at % chunks->bytes);
+		chunks->sum[at / chunks->bytes - chunks->first] += copier_sum(data + (at - off), (size_t)n, at);
+	}
+}
+
 void area_hash_add(struct area_hash *h, const uint8_t *data, size_t len)
 {
+	if (h->chunks)
+		add_to_chunks(h->chunks, data, len, h->position);
 	if (!h->additive) {
 		sha256_add(&h->plain, data, len);
 		advance(h, len);
@@ -144,17 +169,34 @@ int area_hash_add_disk(struct area_hash *h, struct snap_disk *d, uint64_t end, s
 	return r;
 }
 
-int area_verify(const struct area *area, struct snap_disk *d, bool *intact, struct err *err)
+static int verify_once(const struct area *area, struct snap_disk *d, struct area_chunks *chunks, bool *intact,
+		       struct err *err)
 {
 	AREA_HASH_AUTO struct area_hash hash = { 0 };
 	char sum[SHA256_TEXT];
 	int r;
 
 	area_hash_begin(&hash, area);
+	hash.chunks = chunks;
+	if (chunks)
+		memset(chunks->sum, 0, chunks->n * sizeof(*chunks->sum));
 	r = area_hash_add_disk(&hash, d, area_end(area), err);
 	if (!r)
 		r = area_hash_end(&hash, sum, err);
 	*intact = !r && strcasecmp(sum, area->sum) == 0;
+	return r;
+}
+
+int area_verify(const struct area *area, struct snap_disk *d, struct area_chunks *chunks, bool *intact, struct err *err)
+{
+	int r = verify_once(area, d, chunks, intact, err);
+
+	for (unsigned try = 1; !r && !*intact && try < BACKUP_READ_TRIES; try++) {
+		backup_drop_cache(d);
+		r = verify_once(area, d, chunks, intact, err);
+		if (*intact)
+			backup_warn_of_wrong_read(backup_data_file(d));
+	}
 	return r;
 }
 

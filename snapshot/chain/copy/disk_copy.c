@@ -25,6 +25,16 @@ struct job {
 	_Atomic uint64_t shared_bytes, offloaded_bytes;
 };
 
+int disk_map_data(struct snap_disk *d, uint64_t off, uint64_t *len, bool *is_data, struct err *err)
+{
+	struct snap_run run = { 0 };
+	const int r = snap_disk_map(d, off, *len, &run, err);
+
+	*len = run.len;
+	*is_data = run.kind == SNAP_K_DATA;
+	return r;
+}
+
 int disk_copy_target_read(const struct disk_copy_target *to, void *buf, size_t len, uint64_t off, struct err *err)
 {
 	return to->raw ? sf_read(to->raw, buf, len, off, err) : snap_disk_read(to->disk, buf, len, off, err);

@@ -22,16 +22,6 @@ struct proof {
 	_Atomic bool differs;
 };
 
-static int map_disk(struct snap_disk *d, uint64_t off, uint64_t *len, bool *is_data, struct err *err)
-{
-	struct snap_run run = { 0 };
-	const int r = snap_disk_map(d, off, *len, &run, err);
-
-	*len = run.len;
-	*is_data = run.kind == SNAP_K_DATA;
-	return r;
-}
-
 static int map_target(void *proof, uint64_t off, uint64_t *len, bool *is_data, struct err *err)
 {
 	const struct disk_copy_target *to = ((struct proof *)proof)->to;
@@ -39,7 +29,7 @@ static int map_target(void *proof, uint64_t off, uint64_t *len, bool *is_data, s
 	int r;
 
 	if (to->disk)
-		return map_disk(to->disk, off, len, is_data, err);
+		return disk_map_data(to->disk, off, len, is_data, err);
 	r = to->raw->ops->map(to->raw, off, *len, &kind, len, err);
 	*is_data = kind == SNAP_DATA;
 	return r;
@@ -50,7 +40,7 @@ static int map_both(void *proof, uint64_t off, uint64_t *len, bool *is_data, str
 	const struct proof *p = proof;
 	const int r = map_target(proof, off, len, is_data, err);
 
-	return r || *is_data ? r : map_disk(p->from, off, len, is_data, err);
+	return r || *is_data ? r : disk_map_data(p->from, off, len, is_data, err);
 }
 
 static int read_target(void *proof, void *buf, size_t len, uint64_t off, struct err *err)
