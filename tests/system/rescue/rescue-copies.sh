@@ -173,10 +173,10 @@ writes_to_a_device()
 	vmfs-fsck disk.img
 }
 
-# interrupt ARGUMENT...: leaves the first 80 MiB of a copy.
+# interrupt ARGUMENT...: leaves the first part of a copy.
 interrupt()
 {
-	fails $ENODEV "$LATE" 512
+	fails $ENODEV 0 0 $((95 * MIB))
 	status 1 convert --resume "$@"
 	fails
 }
