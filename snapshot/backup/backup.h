@@ -199,8 +199,8 @@ int backup_writer_zero(struct backup_writer *w, uint64_t off, uint64_t len, stru
  * -EUCLEAN: one of them is damaged, which is recorded.  @m->n may get less: of the last ones nothing is needed. */
 int merge_begin(struct repo *repo, struct repo_merge *m, const struct progress *progress, struct err *err);
 int merge_end(struct repo *repo, const struct repo_merge *m, const struct progress *progress, struct err *err);
-/* All that have begun. */
-int merges_end(struct repo *repo, const struct progress *progress, struct err *err);
+/* All that have begun; those into a damaged backup only with @all. */
+int merges_end(struct repo *repo, bool all, const struct progress *progress, struct err *err);
 /* After an interruption: those that hadn't begun are forgotten, and what the others remove isn't a backup. */
 int merges_settle(struct repo *repo, struct err *err);
 /* -EBUSY: somebody reads a disk of backup @id.  If it @goes, -EPERM (REFUSED): there is something else on one of them than
@@ -216,11 +216,14 @@ int mark_is_lost(const struct repo *repo, uint32_t id, const json_t *manifest, b
 int manifest_remake(struct repo *repo, uint32_t id, const struct progress *progress, struct err *err);
 
 /* ---- backup_disk.c ---- */
+/* Of a manifest's disk during a merge: the listing of what it has above the backup "onto", the lowest one that goes. */
+#define BACKUP_MERGING "merging"
 /* -ENOSPC: the disk at @top, of backup @m->into, can't be merged with those of @m->from below it.  *coming: bytes that the
  * disks before this one give back. */
 int merge_disk_room(struct snap_store *s, const char *top, const struct repo_merge *m, uint64_t *coming, struct err *err);
-/* Do it, or go on with it: then @top needs none of them, and those are gone. */
-int merge_disk(struct repo *repo, const char *top, const struct repo_merge *m, const struct progress *progress,
+/* Do it, or go on with it: then @top needs none of them, and those are gone.  -EUCLEAN: what was copied does not match the
+ * checksums of @entry, its disk in the manifest; it then still reads as before. */
+int merge_disk(struct repo *repo, const char *top, const json_t *entry, const struct repo_merge *m, const struct progress *progress,
 	       struct err *err);
 
 #endif

@@ -214,6 +214,7 @@ int areas_add_older(struct areas *a, const struct areas *older, struct areas_mer
 			left.v[0] = x;
 		} else if (additive) {
 			r = subtract_hidden(&x, &left, m->older, err);
+			m->subtracted = true;
 			left.v[0] = x;
 			left.n = 1;
 		} else {

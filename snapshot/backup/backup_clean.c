@@ -99,7 +99,7 @@ static int mend(struct clean *c, struct err *err)
 		r = remake_all(c, err);
 	if (!r)
 		r = merges_settle(&c->repo, err);
-	return r ? r : merges_end(&c->repo, c->progress, err);
+	return r ? r : merges_end(&c->repo, true, c->progress, err);
 }
 
 int snap_backup_clean(struct snap_store *s, const char *dir, const struct progress *progress, snap_found *found, void *ctx,

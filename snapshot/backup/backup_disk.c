@@ -4,13 +4,16 @@
 
 #include "common/checked.h"
 #include "common/str.h"
-#include "snapshot/backup/backup.h"
+#include "snapshot/backup/areas/areas.h"
+#include "snapshot/chain/fold_batch.h"
 
 /* Of those that go, below a disk that stays: the highest first. */
 struct below {
 	char *path[SNAP_MAX_LINKS];
 	unsigned n;
 	char *base;                     /* what is below them; NULL: nothing */
+	struct repo *repo;
+	const json_t *entry;            /* of the disk that stays, in its new manifest */
 	bool down;                      /* where to: less is copied so */
 };
 
@@ -91,6 +94,76 @@ int merge_disk_room(struct snap_store *s, const char *top, const struct repo_mer
 	return r;
 }
 
+static int tell_progress(const struct progress *progress, const struct area_list *list, uint64_t at, struct err *err)
+{
+	return progress_report(progress, "merge", at, list->disk_bytes, "bytes") ? 0 :
+	       err_set(err, ERR_INTERRUPTED, "stopped");
+}
+
+/* Writes only within the areas, where @from hides @to, so a wrong read of a grain table cannot spoil anything else. */
+static int copy_listed(struct snap_disk *from, struct snap_disk *to, struct area_list *list, const struct progress *progress,
+		       struct err *err)
+{
+	MEM_AUTO uint8_t *buf = mem_aligned(4096, FOLD_COPY_BYTES);
+	struct fold_batch batch = { .from = from, .to = to, .buf = buf };
+	struct snap_run run = { .len = 0 };
+	int r = buf ? 0 : err_set(err, ERR_NOMEM, "merge");
+
+	for (uint64_t at = 0; !r; at += run.len) {
+		struct area x;
+
+		r = area_list_find(list, at, &x, err);
+		if (r || !x.len)
+			break;
+		at = max_u64(at, x.off);
+		r = snap_disk_map(from, at, area_end(&x) - at, &run, err);
+		if (!r && run.kind != SNAP_K_HOLE)
+			r = fold_batch_add(&batch, &run, err);
+		if (!r)
+			r = tell_progress(progress, list, at + run.len, err);
+	}
+	if (!r)
+		r = fold_batch_send(&batch, err);
+	return r ? r : snap_disk_flush(to, err);
+}
+
+static int read_back(struct snap_disk *d, struct area_list *list, const struct progress *progress, struct err *err)
+{
+	struct area x = { 0 };
+	bool intact = true;
+	int r = 0;
+
+	backup_drop_cache(d);
+	while (area_end(&x) < list->disk_bytes && intact && !r) {
+		r = area_list_find(list, area_end(&x), &x, err);
+		if (!r && x.len)
+			r = area_verify(&x, d, NULL, &intact, err);
+		if (!r)
+			r = tell_progress(progress, list, area_end(&x), err);
+	}
+	return r || intact ? r : err_set(err, ERR_CORRUPT, "the merged data has a checksum mismatch from byte %llu",
+					 (unsigned long long)x.off);
+}
+
+/* A merge that release 0.3.0 has begun has no listing of what is copied, so the whole result is verified. */
+static int copy_down(struct snap_disk *from, struct snap_disk *to, const struct below *b, const struct progress *progress,
+		     struct err *err)
+{
+	const json_t *merging = json_object_get(b->entry, BACKUP_MERGING);
+	const char *rest;
+	const bool is_listed = js_num(merging, "onto") == repo_id_of(path_basename(b->path[b->n - 1]), &rest);
+	AREA_LIST_AUTO struct area_list list = { 0 };
+	int r = area_list_open(&list, b->repo, is_listed ? merging : b->entry, snap_disk_bytes(to), err);
+
+	if (!r)
+		r = is_listed ? copy_listed(from, to, &list, progress, err) : fold_copy(from, to, "merge", progress, err);
+	if (!r)
+		r = read_back(to, &list, progress, err);
+	if (r == -EUCLEAN)
+		backup_drop_cache(from);
+	return r;
+}
+
 /* What the disk at @top and those on the lowest have gets into that, and that in the place of @top. */
 static int merge_down(struct snap_store *s, const char *top, const struct below *b, const struct progress *progress,
 		      struct err *err)
@@ -110,7 +183,7 @@ static int merge_down(struct snap_store *s, const char *top, const struct below 
 		r = fold_spoil(disk_top(to), top, &new, err);
 	if (!r) {
 		disk_top(to)->renewed = true;   /* its children know it by that id */
-		r = fold_copy(from, to, "merge", progress, err);
+		r = copy_down(from, to, b, progress, err);
 	}
 	c = snap_disk_close(to, r ? NULL : err);
 	(void)snap_disk_close(from, NULL);
@@ -130,29 +203,43 @@ static int merge_down(struct snap_store *s, const char *top, const struct below 
 	return r;
 }
 
-/* What @d reads from links [lo, hi) gets into its top. */
-static int copy_up(struct snap_disk *d, unsigned lo, unsigned hi, const struct progress *progress, struct err *err)
+/* What the disk reads of @area from its links from @lo on gets into its top, which hides them: so it's verified first. */
+static int copy_area_up(struct area_reader *reader, const struct area *area, unsigned lo, uint8_t *buf, struct err *err)
 {
-	MEM_AUTO uint8_t *buf = mem_aligned(4096, FOLD_COPY_BYTES);
-	uint64_t bytes = snap_disk_bytes(d);
+	struct snap_disk *d = reader->disk;
 	struct snap_run run = { .len = 0 };
-	int r = buf ? 0 : err_set(err, ERR_NOMEM, "merge");
+	int r = area_reader_verify(reader, area, err);
 
-	for (uint64_t at = 0; at < bytes && !r; at += run.len) {
+	for (uint64_t at = area->off; at < area_end(area) && !r; at += run.len) {
 		bool wanted;
 
-		r = snap_disk_map(d, at, bytes - at, &run, err);
-		wanted = !r && run.kind != SNAP_K_HOLE && run.link >= lo && run.link < hi;
+		r = snap_disk_map(d, at, area_end(area) - at, &run, err);
+		wanted = !r && run.kind != SNAP_K_HOLE && run.link >= lo && run.link < d->n - 1;
 		if (wanted && run.kind == SNAP_K_DATA) {
 			run.len = min_u64(run.len, FOLD_COPY_BYTES);
-			r = snap_disk_read(d, buf, (size_t)run.len, at, err);
+			r = area_reader_read(reader, area, buf, (size_t)run.len, at, err);
 			if (!r)
 				r = snap_disk_write(d, buf, (size_t)run.len, at, err);
 		} else if (wanted) {
 			r = snap_disk_zero(d, at, run.len, err);
 		}
-		if (!r && !progress_report(progress, "merge", at + run.len, bytes, "bytes"))
-			r = err_set(err, ERR_INTERRUPTED, "stopped");
+	}
+	return r;
+}
+
+static int copy_up(struct snap_disk *d, const struct below *b, const struct progress *progress, struct err *err)
+{
+	MEM_AUTO uint8_t *buf = mem_aligned(4096, FOLD_COPY_BYTES);
+	AREA_READER_AUTO struct area_reader reader = { 0 };
+	struct area x = { 0 };
+	int r = buf ? area_reader_open(&reader, b->repo, b->entry, d, err) : err_set(err, ERR_NOMEM, "merge");
+
+	while (area_end(&x) < snap_disk_bytes(d) && !r) {
+		r = area_list_find(&reader.list, area_end(&x), &x, err);
+		if (!r && x.len)
+			r = copy_area_up(&reader, &x, d->n - 1 - b->n, buf, err);
+		if (!r)
+			r = tell_progress(progress, &reader.list, area_end(&x), err);
 	}
 	return r ? r : snap_disk_flush(d, err);
 }
@@ -168,7 +255,7 @@ static int merge_up(struct snap_store *s, const char *top, const struct below *b
 	if (r)
 		return r;
 	disk_top(d)->renewed = true;    /* it shows what it did */
-	r = copy_up(d, d->n - 1 - b->n, d->n - 1, progress, err);
+	r = copy_up(d, b, progress, err);
 	c = snap_disk_close(d, r ? NULL : err);
 	r = r ? r : c;
 	if (!r)
@@ -224,7 +311,22 @@ static int drop_spare(struct repo *repo, const char *top, struct err *err)
 	return r;
 }
 
-int merge_disk(struct repo *repo, const char *top, const struct repo_merge *m, const struct progress *progress,
+static int merge_below(const char *top, const struct below *b, const struct progress *progress, struct err *err)
+{
+	struct snap_store *s = b->repo->s;
+	int r = -EUCLEAN;
+
+	for (unsigned try = 0; r == -EUCLEAN && try < BACKUP_READ_TRIES; try++) {
+		r = chain_verify(s, top, NULL, err);
+		if (!r)
+			r = b->down ? merge_down(s, top, b, progress, err) : merge_up(s, top, b, progress, err);
+		if (!r && try)
+			backup_warn_of_wrong_read(top);
+	}
+	return r;
+}
+
+int merge_disk(struct repo *repo, const char *top, const json_t *entry, const struct repo_merge *m, const struct progress *progress,
 	       struct err *err)
 {
 	struct snap_store *s = repo->s;
@@ -233,10 +335,10 @@ int merge_disk(struct repo *repo, const char *top, const struct repo_merge *m, c
 
 	if (r)
 		return r;
+	b.repo = repo;
+	b.entry = entry;
 	if (b.n)
-		r = chain_verify(s, top, NULL, err);
-	if (b.n && !r)
-		r = b.down ? merge_down(s, top, &b, progress, err) : merge_up(s, top, &b, progress, err);
+		r = merge_below(top, &b, progress, err);
 	for (unsigned i = 0; i < b.n && !r; i++)        /* there may be no room for the next disk otherwise */
 		r = remove_begun(s, b.path[i], err);
 	below_fini(&b);

@@ -18,7 +18,7 @@
 #include <string.h>
 
 #include "common/checked.h"
-#include "snapshot/backup/areas/areas.h"
+#include "snapshot/backup/contents/contents.h"
 
 int merge_end(struct repo *repo, const struct repo_merge *merge, const struct progress *progress, struct err *err)
 {
@@ -37,24 +37,38 @@ int merge_end(struct repo *repo, const struct repo_merge *merge, const struct pr
 		MEM_AUTO char *top = str_fmt("%s/%s", repo->dir, js_text(disk, "file"));
 
 		if (!r)
-			r = top ? merge_disk(repo, top, &m, progress, err) : err_set(err, ERR_NOMEM, "merge");
+			r = top ? merge_disk(repo, top, disk, &m, progress, err) : err_set(err, ERR_NOMEM, "merge");
+		json_object_del(disk, BACKUP_MERGING);
 	}
+	if (r == -EUCLEAN && manifest)
+		backup_note_damage(repo, m.into, "a merge has found a checksum mismatch");
+	if (!r)
+		r = manifest_save(repo, m.into, manifest, err);
+	if (!r)
+		area_files_tidy(repo, m.into);
 	json_decref(manifest);
 	for (size_t k = 0; k < m.n && !r; k++)
 		r = repo_remove_files(repo, m.from[k], err);
 	if (!r)
 		return merge_forget(repo, m.into, err);
-	err_wrap(err, "%s: backup %u is intact, but a merge was interrupted; finish it with 'vmfs backup clean'",
-		 repo->dir, m.into);
+	if (r == -EUCLEAN)
+		err_wrap(err, "%s: cannot merge into backup %u; verify it, then run 'vmfs backup clean'", repo->dir, m.into);
+	else
+		err_wrap(err, "%s: backup %u is intact, but a merge was interrupted; finish it with 'vmfs backup clean'",
+			 repo->dir, m.into);
 	return r;
 }
 
-int merges_end(struct repo *repo, const struct progress *progress, struct err *err)
+int merges_end(struct repo *repo, bool all, const struct progress *progress, struct err *err)
 {
 	int r = 0;
 
-	while (repo->nmerges && !r)
-		r = merge_end(repo, &repo->merge[0], progress, err);
+	for (size_t i = 0; i < repo->nmerges && !r;) {
+		if (all || !backup_is_damaged(repo, repo->merge[i].into))
+			r = merge_end(repo, &repo->merge[i], progress, err);
+		else
+			i++;
+	}
 	return r;
 }
 
@@ -134,7 +148,9 @@ static int open_of(const struct repo *repo, const json_t *disk, struct snap_disk
 	return path ? snap_disk_open(repo->s, path, SNAP_OPEN_SEQUENTIAL, d, err) : err_set(err, ERR_NOMEM, "%s", repo->dir);
 }
 
-static int merge_areas(struct merging *k, json_t *disk, const json_t *older, struct err *err)
+/* Makes @listing of the areas of both.  @total gets the sum of their checksums, and is additive if that is the disk's. */
+static int merge_areas(struct merging *k, const json_t *disk, const json_t *older, json_t *listing, struct area *total,
+		       struct err *err)
 {
 	const uint64_t bytes = js_num(disk, "bytes");
 	AREA_OUTPUT_AUTO struct area_output out = { .repo = k->repo, .id = (uint32_t)js_num(k->manifest, "id"),
@@ -154,12 +170,55 @@ static int merge_areas(struct merging *k, json_t *disk, const json_t *older, str
 			r = areas_join(&found[0], &k->areas, err);
 		if (!r)
 			r = area_output_add(&out, &found[0], err);
+		for (size_t i = 0; i < found[0].n; i++) {
+			area_sum_add(total, found[0].v[i].sum, 1);
+			total->additive &= area_adds_up(&found[0].v[i], bytes);
+		}
 		if (!r && !progress_report(k->progress, "check", at, bytes, "bytes"))
 			r = err_set(err, ERR_INTERRUPTED, "stopped");
 	}
 	areas_free(&found[0]);
 	areas_free(&found[1]);
-	return r ? r : area_output_finish(&out, disk, err);
+	return r ? r : area_output_finish(&out, listing, err);
+}
+
+/* A wrong read would spoil the new checksums.  They count if they add up to the disk's sum, or come out the same twice. */
+static int merge_areas_surely(struct merging *k, json_t *disk, const json_t *older, struct err *err)
+{
+	const char *recorded = k->areas.full ? js_text(disk, BACKUP_SUM) : "";
+	const uint64_t damaged = k->areas.damaged;
+	struct area previous = { 0 };
+
+	for (unsigned try = 0; try <= BACKUP_READ_TRIES; try++) {
+		json_auto_t *listing = json_object();
+		struct area total = area_total();
+		bool is_compared, is_sure;
+		int r;
+
+		k->areas.damaged = damaged;
+		k->areas.subtracted = false;
+		r = merge_areas(k, disk, older, listing, &total, err);
+		if (r)
+			return r;
+		is_compared = *recorded && total.additive;
+		k->areas.damaged += is_compared && strcmp(total.sum, recorded) != 0;
+		is_sure = k->areas.damaged == damaged && (is_compared || !k->areas.subtracted);
+		if (is_sure || strcmp(total.sum, previous.sum) == 0) {
+			area_listing_copy(listing, disk);
+			return 0;
+		}
+		previous = total;
+		backup_drop_cache(k->areas.now);
+	}
+	return backup_refuse_unsteady(backup_data_file(k->areas.older), err);
+}
+
+static int note_merging(json_t *disk, const json_t *onto, struct err *err)
+{
+	json_t *listing = json_pack("{s:I}", "onto", (json_int_t)js_num(onto, "id"));
+
+	area_listing_copy(disk, listing);
+	return json_object_set_new(disk, BACKUP_MERGING, listing) ? err_set(err, ERR_NOMEM, "checksums") : 0;
 }
 
 /* What the backup with the manifest @m has of @disk. */
@@ -179,7 +238,9 @@ static int add_disk(struct merging *k, json_t *disk, const json_t *m, struct err
 	if (!r)
 		r = open_of(k->repo, disk, &k->areas.now, err);
 	if (!r)
-		r = merge_areas(k, disk, older, err);
+		r = note_merging(disk, m, err);
+	if (!r)
+		r = merge_areas_surely(k, disk, older, err);
 	(void)snap_disk_close(k->areas.older, NULL);
 	(void)snap_disk_close(k->areas.now, NULL);
 	json_object_set_new(disk, "full", json_boolean(k->areas.full));
@@ -265,6 +326,8 @@ static int refuse(struct repo *repo, const struct repo_merge *g, const struct pr
 
 	for (size_t k = 0; k < g->n && !r; k++)
 		r = backup_verify_one(repo, g->from[k], progress, keep_first, &first, err);
+	if (!r && !first.errnum)
+		backup_note_damage(repo, g->into, "its disks do not match their manifests");
 	return r ?: err_set(err, ERR_CORRUPT, "%s: cannot merge into backup %u: %s; take a new backup, then remove the "
 			    "damaged one together with those that need it", repo->dir, g->into,
 			    first.errnum ? first.msg : "its disks do not match their manifests");

@@ -126,9 +126,10 @@ static int verify_successors(struct repo *repo, struct plan *p, const struct sna
 	*again = false;
 	for (size_t i = 1; i < p->n && !r; i++) {
 		const struct item *parent = find(p, p->v[i].parent);
+		const bool is_merged_onto = parent && parent->into;
 		struct item *b = &p->v[i];
 
-		if (b->goes || b->broken || b->unknown || b->verified || !((parent && parent->goes) || (!how->n && b[-1].goes)))
+		if (b->broken || b->unknown || b->verified || !(is_merged_onto || (!b->goes && !how->n && b[-1].goes)))
 			continue;
 		r = backup_verify_one(repo, b->id, how->progress, how->problem, how->ctx, err);
 		b->verified = true;
@@ -277,7 +278,7 @@ static int carry_out(struct repo *repo, const struct plan *p, const struct snap_
 				tell(how, b);
 		}
 		if (!r && !needed)
-			r = merges_end(repo, how->progress, err);
+			r = merges_end(repo, false, how->progress, err);
 	}
 	return r;
 }

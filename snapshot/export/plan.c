@@ -219,6 +219,7 @@ static int begin_regions(struct export_disk *d, struct err *err)
 
 	area_listing_copy(NULL, d->entry);
 	json_object_del(d->entry, "changes");
+	json_object_del(d->entry, BACKUP_MERGING);
 	json_object_del(d->entry, "full");
 	for (size_t i = 0; i < d->nregions; i++)
 		json_array_append_new(regions, json_array());

@@ -99,6 +99,7 @@ struct areas_merge {
 	bool additive;	  /* the kind of new checksums */
 	bool full;	  /* the older one is, so the result has zeroes between its areas */
 	uint64_t damaged; /* counts the mismatches; the result must then not be saved */
+	bool subtracted;  /* a checksum depends on data that was read without one */
 };
 
 /* Adds what @a leaves of the @older areas. */

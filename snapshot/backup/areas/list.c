@@ -335,6 +335,7 @@ void area_files_tidy(struct repo *repo, uint32_t id)
 	json_array_foreach(json_object_get(manifest, "disks"), i, item) {
 		json_object_del(files, js_text(item, "area_file"));
 		json_object_del(files, js_text(json_object_get(item, "changes"), "area_file"));
+		json_object_del(files, js_text(json_object_get(item, BACKUP_MERGING), "area_file"));
 	}
 	json_object_foreach(files, name, item)
 		if (json_integer_value(item) == id)
