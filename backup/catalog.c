@@ -81,6 +81,11 @@ static bool add_backup(void *ctx, const struct snap_backup_info *info)
 	js_bool(row, "full", !info->parent);
 	js_str(row, "consistency", snap_consistency_name(info->consistency));
 	js_bool(row, "damaged", !restorable);
+	js_bool(row, "held", info->held != NULL);
+	if (info->held) {
+		js_str(row, "held_because", info->held);
+		vm_warn(l->c, "%s is held: %s", js_string(row, "backup"), info->held);
+	}
 	js_bool(row, "salvaged", info->salvaged);
 	js_bool(row, "needs_damaged", !restorable && !info->damaged);
 	for (size_t i = 0; i < info->nleft_out; i++)
@@ -233,7 +238,7 @@ static const struct vm_op operations[] = {
 			  { "latest", VM_ARG_FLAG, 0, NULL, "only the newest of each VM, without details" }),
 	  .flags = VM_OP_API,
 	  .output = "backups: BACKUP=backup VM=name TIME (UTC)=time SIZE=bytes FULL=full VERIFIED "
-		    "(UTC)=verified_time DAMAGED=damaged CONSISTENCY=consistency WITHOUT=left_out",
+		    "(UTC)=verified_time DAMAGED=damaged CONSISTENCY=consistency WITHOUT=left_out HELD=held",
 	  .run = op_list },
 	{ .name = "backup.verify",
 	  .summary = "read a backup and compare it with its checksums",

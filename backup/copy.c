@@ -119,6 +119,9 @@ static int answer(struct backup_work *work, const char *request, json_t *args, j
 		delete_snapshot(k);
 	else if (strcmp(request, BACKUP_TELL_MIXED) == 0)
 		hostd_event(hostd_of(c), "backup.mixed", c->vmx, "%s", js_string(args, "message"));
+	else if (strcmp(request, BACKUP_TELL_HELD) == 0)
+		hostd_event(hostd_of(c), "backup.held", c->vmx, "%s: %s", js_string(args, "dir"),
+			    js_string(args, "why"));
 	else
 		backup_health_receive(c, work->job, args);
 	js_u64(reply, "time_us", clock_wall_us());

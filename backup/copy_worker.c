@@ -67,7 +67,9 @@ static void on_unusable_chain(void *ctx, const char *what)
 	const struct copy *k = ctx;
 
 	on_problem(ctx, what);
-	if (k->set->description.run != k->run)
+	if (k->result.held)
+		backup_health_tell_held(k->set, what);
+	else if (k->set->description.run != k->run)
 		k->set->description.verified_time = 0;
 }
 
@@ -108,7 +110,7 @@ static int copy_disks(void *ctx, uint32_t snapshot, uint32_t same_as)
 
 	k->begun_ns = clock_boot_ns();
 	r = snap_backup(&p, &k->result, c->err);
-	if (k->result.found_suspects)
+	if (k->result.found_suspects && !k->result.held)
 		backup_health_update(c, k->set->dir, true);
 	if (r)
 		return r;

@@ -52,6 +52,13 @@ static uint64_t note_absent(const struct backup_job *job, struct backup_set_file
 	return absent_s;
 }
 
+static bool has_held(struct vm_call *c, const char *dir)
+{
+	BACKUP_HEALTH_AUTO struct backup_health health = { 0 };
+
+	return backup_health_read(c, dir, &health) || health.any_held;
+}
+
 static int age_set(struct vm_call *c, const char *dir)
 {
 	BACKUP_SET_AUTO struct backup_set set = { 0 };
@@ -68,7 +75,7 @@ static int age_set(struct vm_call *c, const char *dir)
 		return backup_set_save(&set, c->err);
 	}
 	absent_s = note_absent(&job, &set.description, js_number(c->args, "time"));
-	if (absent_s / BACKUP_DAY_S < job.keep_deleted)
+	if (absent_s / BACKUP_DAY_S < job.keep_deleted || has_held(c, dir))
 		return backup_set_save(&set, c->err);
 	r = backup_set_remove(c, &set);
 	if (!r)

@@ -13,6 +13,7 @@ bool backup_health_add(struct backup_health *health, const struct snap_backup_in
 	path_format(id, "%u", info->id);
 	path_format(parent, "%u", info->parent);
 	health->newest = info->id;
+	health->any_held |= info->held != NULL;
 	if (info->damaged)
 		js_bool(health->damaged, id, true);
 	if (info->damaged || (info->parent && !js_flag(health->restorable, parent)))
@@ -20,7 +21,7 @@ bool backup_health_add(struct backup_health *health, const struct snap_backup_in
 	js_bool(health->restorable, id, true);
 	health->newest_restorable = info->id;
 	health->consistency = info->consistency;
-	health->time = info->created_us / 1000000;
+	health->time_us = info->created_us;
 	return true;
 }
 
@@ -54,9 +55,18 @@ void backup_health_send(const struct backup_set *set, const struct backup_health
 	js_str(message, "dir", set->dir);
 	js_str(message, "uid", set->owner);
 	js_u64(message, "id", health->newest_restorable);
-	js_u64(message, "time", health->time);
+	js_u64(message, "time", health->time_us / 1000000);
 	js_bool(message, "alarm", alarm);
 	(void)backup_worker_ask(BACKUP_TELL_HEALTH, message, NULL, NULL);
+}
+
+void backup_health_tell_held(const struct backup_set *set, const char *why)
+{
+	json_t *message = json_object();
+
+	js_str(message, "dir", set->dir);
+	js_str(message, "why", why);
+	(void)backup_worker_ask(BACKUP_TELL_HELD, message, NULL, NULL);
 }
 
 void backup_health_update(const struct vm_call *c, const char *dir, bool alarm)

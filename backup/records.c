@@ -79,6 +79,7 @@ static const struct codec_field set_fields[] = {
 	CODEC_FIELD(struct backup_set_file, reported_damage, 0),
 	CODEC_FIELD(struct backup_set_file, site, 0),
 	CODEC_FIELD(struct backup_set_file, claimed_us, 0),
+	CODEC_FIELD(struct backup_set_file, continues_us, 0),
 	CODEC_FIELD(struct backup_set_file, job_created_us, 0),
 	CODEC_FIELD(struct backup_set_file, inherited_id, 0),
 	CODEC_FIELD(struct backup_set_file, longest_step_s, 0),

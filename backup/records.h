@@ -60,6 +60,7 @@ struct backup_set_file {
 	json_t *reported_damage;
 	const char *site; /* that writes it */
 	uint64_t claimed_us;
+	uint64_t continues_us; /* the backup that its VM came from, if it was restored before that takeover */
 	uint64_t job_created_us, inherited_id, longest_step_s;
 	json_t *earlier_times;
 	uint64_t absent_s, absent_step_s, absent_time;

@@ -14,6 +14,7 @@
 #define BACKUP_ASK_SNAPSHOT "snapshot"
 #define BACKUP_ASK_RELEASE "release"
 #define BACKUP_TELL_MIXED "mixed"
+#define BACKUP_TELL_HELD "held"
 #define BACKUP_TELL_HEALTH "health"
 
 /* A stored time in the future means that the clock was wrong then, or is now. */
@@ -62,7 +63,8 @@ struct backup_health {
 	json_t *restorable, *damaged; /* the numbers of backups, as keys */
 	unsigned unreadable;	      /* manifests */
 	uint32_t newest, newest_restorable;
-	uint64_t time;			   /* of the latter */
+	bool any_held;
+	uint64_t time_us;		   /* of the newest restorable one */
 	enum snap_consistency consistency; /* likewise */
 };
 /* Takes the backups of a set in their order.  Returns whether this one can be restored, as far as is known. */
@@ -72,6 +74,8 @@ void backup_health_free(struct backup_health *health);
 #define BACKUP_HEALTH_AUTO __attribute__((cleanup(backup_health_free)))
 /* From a worker to the daemon, which corrects the VM's last good backup and, with @alarm, reports damage. */
 void backup_health_send(const struct backup_set *set, const struct backup_health *health, bool alarm);
+/* In the worker of a VM's backup: raises the alarm for a held one. */
+void backup_health_tell_held(const struct backup_set *set, const char *why);
 /* The same for the present state of @dir, which may be gone.  Leaves c->err alone. */
 void backup_health_update(const struct vm_call *c, const char *dir, bool alarm);
 void backup_health_receive(struct vm_call *c, const struct backup_job *job, const json_t *message);

@@ -2,6 +2,7 @@
 /* A set is the directory with one job's backups of one VM.  It belongs to the VM's ID, whatever its own name is. */
 #include <sys/stat.h>
 
+#include "backup/restore/restore.h"
 #include "backup/runs.h"
 
 static char *description_path(char path[PATH_MAX], const char *dir)
@@ -179,6 +180,28 @@ static void identify_vm(struct search *s)
 	s->uid = js_string(json_object_get(s->vms, s->name), "uid");
 }
 
+/* The backups of a VM that is older than the set would displace the other site's newest data. */
+static int take_over(struct vm_call *c, struct backup_set *set)
+{
+	BACKUP_HEALTH_AUTO struct backup_health health = { 0 };
+	struct backup_origin origin;
+	char why[PATH_MAX];
+	int r = backup_origin_read(c, c->vmx, &origin);
+
+	set->description.continues_us = 0;
+	if (r || origin.restored_us == set->description.restored_us)
+		return r;
+	set->description.continues_us = origin.taken_us ?: 1;
+	r = backup_health_read(c, set->dir, &health);
+	if (r || origin.taken_us >= health.time_us)
+		return r;
+	path_format(why, "backup %u of the former site is newer than this VM's data, and is kept until you remove it",
+		    health.newest_restorable);
+	vm_warn(c, "%s", why);
+	backup_health_tell_held(set, why);
+	return snap_backup_hold(c->store, set->dir, health.newest_restorable, why, c->err);
+}
+
 static int enter_set(const struct search *s, bool is_new, struct backup_set *set)
 {
 	struct vm_call *c = s->c;
@@ -201,6 +224,8 @@ static int enter_set(const struct search *s, bool is_new, struct backup_set *set
 	set->description.name = s->name;
 	set->description.vmx = c->vmx;
 	changes_site = set->description.site && !str_equal(set->description.site, job.site);
+	if (changes_site && take_over(c, set))
+		return -c->err->errnum;
 	set->description.site = job.site;
 	set->description.claimed_us = job.claimed_us ?: set->description.claimed_us;
 	codec_keep(&backup_set_file_codec, &set->description);

@@ -122,6 +122,7 @@ void monitor_check_certificate(json_t *found)
 static void add_incident(json_t *incidents, const json_t *event, uint64_t until_ns)
 {
 	static const char *const types[][3] = { { "backup.damaged", "backup-damaged", "" },
+						{ "backup.held", "backup-held", "" },
 						{ "backup.mixed", "backup-mixed", "" },
 						{ "ha.failed", "ha-failed", "HA cannot restart the VM: " },
 						{ "ha.restart", "ha-restart", "HA is " },

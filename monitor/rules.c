@@ -31,6 +31,7 @@ struct monitor_state monitor;
 static const struct monitor_type types[] = {
 	{ "backup-damaged", "verification has found a damaged backup", MONITOR_INCIDENT, true, 0, 0, 0, NULL },
 	{ "backup-failed", "the last run of a backup job has failed", MONITOR_SHARED, true, 0, 0, 0, NULL },
+	{ "backup-held", "a backup has data that its VM does not", MONITOR_INCIDENT, true, 0, 0, 0, NULL },
 	{ "backup-mixed", "two VMs have shared one set of backups", MONITOR_INCIDENT, true, 0, 0, 0, NULL },
 	{ "backup-overdue", "a scheduled backup has not been completed", MONITOR_SHARED, false, 0, 12, 8760, "hours" },
 	{ "backup-space", "a backup target is nearly full", MONITOR_SHARED, false, 0, 90, 100, "percent" },

@@ -44,6 +44,7 @@ struct snap_backup_result {
 	uint64_t read_bytes, total_bytes;
 	bool found_suspects; /* earlier backups may lack data; anew was told which */
 	uint64_t compared_bytes;
+	uint32_t held; /* this backup differs from the disk where no write was recorded; set before anew is told */
 };
 /* Durable on return; on failure nothing is left. */
 int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *res, struct err *err);
@@ -62,10 +63,11 @@ struct snap_backup_info {
 	const char *place, *owner; /* as in snap_backup_params; "": unknown */
 	enum snap_consistency consistency;
 	int32_t utc_offset_s;
-	bool salvaged; /* imported from damaged files */
+	bool salvaged;	  /* imported from damaged files */
+	const char *held; /* why no retention rule removes it, or NULL */
 };
 /* In the order of their ids; @found returning false ends it.  Those that nothing is known of, since what says it is
- * damaged, are told to @damaged. */
+ * damaged, are told to @damaged, unless that is NULL. */
 int snap_backup_list(struct snap_store *s, const char *dir,
 		     bool (*found)(void *ctx, const struct snap_backup_info *info), snap_found *damaged, void *ctx,
 		     struct err *err);
@@ -88,7 +90,7 @@ struct snap_backup_restore_params {
 	const char *(*disk_dir)(void *ctx, const char *node);
 	bool keep_provisioning; /* in place of @format: as each disk was, or thin if the backup does not say */
 };
-/* Make a machine of it.  What it shows is compared first with what was copied: *problems.  Disks that it doesn't have
+/* Make a machine of it.  What is written is compared with the checksums: *problems.  Disks that it doesn't have
  * aren't present any more: @found is told. *vmx: mem_free(), may be NULL.  Disks that are there and show what the
  * backup has are kept: so one that was interrupted is gone on with.  -EEXIST: something else is there.  On failure
  * nothing is left but that, and perhaps the directory. */
@@ -122,6 +124,9 @@ bool snap_is_backup(struct snap_store *s, const char *disk);
  * that can't be. */
 int snap_backup_clean(struct snap_store *s, const char *dir, const struct progress *progress, snap_found *found,
 		      void *ctx, uint64_t *problems, struct err *err);
+
+/* Keeps backup @id until it is removed by its ID.  Durable. */
+int snap_backup_hold(struct snap_store *s, const char *dir, uint32_t id, const char *why, struct err *err);
 
 /* Of each kind so many: the newest ones, and the newest of the last days, weeks and months that have any. */
 struct snap_backup_keep {

@@ -33,7 +33,8 @@ static bool add_backup(void *ctx, const struct snap_backup_info *info)
 		return false;
 	}
 	list->backup = all;
-	all[list->n++] = (struct offsite_backup){ info->id, info->created_us, broken, info->utc_offset_s };
+	all[list->n++] =
+		(struct offsite_backup){ info->id, info->created_us, broken, info->utc_offset_s, info->held != NULL };
 	if (!broken)
 		err_clear(&list->problem);
 	return true;

@@ -123,6 +123,7 @@ struct offsite_copy {
 	int32_t utc_offset_s;
 	char site[VM_SITE_ID_TEXT]; /* that wrote it; "": unknown */
 	uint64_t claimed_us;
+	uint64_t holds_us; /* the taken_us of an earlier copy; retention keeps both while that exists */
 	bool incomplete, selected;
 };
 /* Sorted by series, and then by sequence.  The same type holds one series, as a part of such an array. */
@@ -160,6 +161,7 @@ struct offsite_backups {
 		uint64_t taken_us;
 		bool broken; /* it is damaged, or needs one that is */
 		int32_t utc_offset_s;
+		bool held;
 	} * backup;
 	size_t n;
 	struct err problem; /* with a manifest after the last good backup; errnum 0: none */

@@ -44,6 +44,14 @@ bool offsite_has_rules(const struct snap_backup_keep *keep)
 	return keep->last || keep->daily || keep->weekly || keep->monthly;
 }
 
+static void keep_held(struct offsite_copies series)
+{
+	for (struct offsite_copy *holder = series.copy; holder < series.copy + series.n; holder++)
+		for (struct offsite_copy *copy = series.copy; holder->holds_us && copy < holder; copy++)
+			if (!copy->incomplete && copy->taken_us == holder->holds_us)
+				copy->selected = holder->selected = false;
+}
+
 void offsite_select_expired(struct offsite_copies series, const struct snap_backup_keep *keep, uint64_t trusted_us)
 {
 	MEM_AUTO struct offsite_copy **judged = mem_calloc(series.n + 1, sizeof(*judged));
@@ -59,6 +67,7 @@ void offsite_select_expired(struct offsite_copies series, const struct snap_back
 	keep_by_rules(judged, n, keep, trusted_us);
 	qsort(judged, n, sizeof(*judged), by_time);
 	keep_by_rules(judged, n, keep, trusted_us);
+	keep_held(series);
 }
 
 /* Incomplete snapshots go first, because only the copies after them tell what they are. */

@@ -32,6 +32,7 @@ struct sending {
 	struct run *run;
 	char dir[PATH_MAX];
 	json_t *description;
+	uint64_t continues_us; /* of the set */
 	struct offsite_copies series;
 	struct offsite_copy next;
 	struct offsite_copy parent; /* id "": none */
@@ -98,6 +99,7 @@ static int upload(struct sending *s, const json_t *catalog, const struct snap_ex
 		offsite_catalog_remember(o, &s->next, text);
 		s->parent = s->next;
 		s->next.follows = s->next.sequence;
+		s->next.holds_us = 0;
 	}
 	s->next.sequence++;
 	free(text);
@@ -186,6 +188,12 @@ static int continue_series(struct sending *s)
 	for (size_t i = 0; i < s->series.n; i++)
 		if (!s->series.copy[i].incomplete)
 			s->next.follows = s->series.copy[i].sequence;
+	if (newest && s->continues_us && s->continues_us < newest->taken_us && !str_equal(newest->site, job->site)) {
+		vm_warn(s->run->o->c,
+			"copy %.*s of the former site is newer than the data of %s, and is kept until you delete it",
+			OFFSITE_SHORT_ID, newest->id, s->next.vm);
+		s->next.holds_us = newest->taken_us;
+	}
 	if (newest && !s->run->full)
 		s->parent = *newest;
 	return 0;
@@ -217,6 +225,8 @@ static int send_backups(struct sending *s)
 	if (!r)
 		r = continue_series(s);
 	for (size_t i = first_to_send(s, &list); i < list.n && !r; i++) {
+		if (i && list.backup[i - 1].held && !s->next.holds_us)
+			s->next.holds_us = list.backup[i - 1].taken_us;
 		r = send_backup(s, &list.backup[i]);
 		if ((r == -EUCLEAN || r == -ENOENT || r == -EINVAL) && i + 1 < list.n) {
 			vm_warn(c, "%s: backup %u is not copied: %s", s->next.vm, list.backup[i].id, c->err->msg);
@@ -252,6 +262,7 @@ static int send_vm(struct sending *s)
 		return 0;
 	}
 	s->description = set.description.json;
+	s->continues_us = set.description.continues_us;
 	memcpy(s->next.owner, set.owner, VM_UID_TEXT);
 	js_get(set.description.json, "name", s->next.vm, sizeof(s->next.vm));
 	r = send_backups(s);

@@ -97,17 +97,6 @@ static int copy_disk(struct moving *m, struct err *err)
 	return r ? r : snap_disk_flush(m->to.disk, err);
 }
 
-/* Records in @disk what an incremental backup would have copied, so that an export need not read the rest. */
-static int note_changes(const struct moving *full, json_t *disk, struct err *err)
-{
-	struct moving m = { .j = full->j, .from = full->from, .since = full->known_since, .bytes = full->bytes };
-	AREA_OUTPUT_AUTO struct area_output out = { .repo = &m.j->repo, .id = m.j->id, .additive = !m.j->p->schema_2 };
-	json_auto_t *listing = json_object();
-	const int r = areas_note(&out, listing, &(struct areas_copy){ m.from, NULL, wanted, report_read, &m, true }, err);
-
-	return r ? r : manifest_note_changes(disk, m.j->last, listing, err);
-}
-
 /* ---- a disk ---- */
 
 /* The part of the disk that is compared moves with the time, and has passed over all of it after one period. */
@@ -118,7 +107,7 @@ static uint64_t compared_up_to(const struct moving *m, uint64_t time_us)
 	return round_down((uint64_t)((double)(time_us % period_us) / (double)period_us * (double)m->bytes), AREA_BLOCK);
 }
 
-static int compare_share(struct moving *m, struct snap_disk *last, bool *same, struct err *err)
+static int compare_share(struct moving *m, struct snap_disk *last, struct ranges *differences, struct err *err)
 {
 	const struct areas_copy copy = { .from = m->from, .wanted = wanted, .report = report_compared, .ctx = m };
 	const uint64_t then_us = js_num(m->j->last, "created_us"), now_us = js_num(m->j->manifest, "created_us");
@@ -126,49 +115,107 @@ static int compare_share(struct moving *m, struct snap_disk *last, bool *same, s
 	uint64_t off = compared_up_to(m, then_us);
 	int r = 0;
 
-	*same = true;
 	if (now_us <= then_us)
 		return 0;
 	if (now_us - then_us >= period_us)
-		return backup_compare(&copy, last, 0, m->bytes, same, err);
+		return backup_compare(&copy, last, 0, m->bytes, differences, err);
 	if (now_us / period_us != then_us / period_us) {
-		r = backup_compare(&copy, last, off, m->bytes, same, err);
+		r = backup_compare(&copy, last, off, m->bytes, differences, err);
 		off = 0;
 	}
-	return r || !*same ? r : backup_compare(&copy, last, off, compared_up_to(m, now_us), same, err);
+	if (!r)
+		r = backup_compare(&copy, last, off, compared_up_to(m, now_us), differences, err);
+	if (r || !differences->n)
+		return r;
+	differences->n = 0;             /* the report is to have all of them */
+	return backup_compare(&copy, last, 0, m->bytes, differences, err);
 }
 
-/* Fails if the disk differs from the @last backup where CBT reports no change since @id.  Compares @all, or a share. */
-static int compare_with_last(const struct moving *disk, struct snap_disk *last, const char *node, const char *id,
-			     bool all, struct err *err)
+static void tell_anew(const struct job *j, const char *why)
 {
-	struct job *j = disk->j;
-	struct moving m = { .j = j, .from = disk->from, .since = id, .bytes = disk->bytes };
-	const struct areas_copy copy = { .from = m.from, .wanted = wanted, .report = report_read, .ctx = &m };
+	if (j->p->anew && !j->p->same_as)
+		j->p->anew(j->p->ctx, why);
+}
+
+/* The checksums may show that the last backup is the damaged side.  Otherwise it is held, or the new one fails. */
+static int settle_differences(struct job *j, const char *node, const struct ranges *differences, struct err *err)
+{
 	uint64_t problems = 0;
-	uint32_t first;
-	bool same;
+	struct err why;
+	int r = snap_backup_verify(j->repo.s, j->repo.dir, j->parent, j->p->progress, NULL, NULL, &problems, err);
+
+	if (!r && problems)
+		(void)err_set(&why, ERR_CORRUPT, "%s: backup %u is damaged, or one that it needs", node, j->parent);
+	else if (!r)
+		r = backup_hold_differing(&j->repo, j->parent, node, differences, &why, err);
+	if (r)
+		return r;
+	j->res->found_suspects = true;
+	if (!problems)
+		j->res->held = j->parent;
+	tell_anew(j, why.msg);
+	return 0;
+}
+
+/* Finds where the disk differs from the @last backup although CBT reports no change since @id.  Compares @all, or a share. */
+static int compare_with_last(const struct moving *disk, struct snap_disk *last, const char *id, bool all,
+			     struct ranges *differences, struct err *err)
+{
+	struct moving m = { .j = disk->j, .from = disk->from, .since = id, .bytes = disk->bytes };
+	const struct areas_copy copy = { .from = m.from, .wanted = wanted, .report = report_read, .ctx = &m };
 	int r;
 
-	if (j->p->same_as)
-		return err_set(err, ERR_STALE, "%s must be compared with its backup", node);
-	r = all ? snap_disk_verify(m.from, j->p->progress, err) : compare_share(&m, last, &same, err);
-	if (!r && all)
-		r = backup_compare(&copy, last, 0, m.bytes, &same, err);
-	if (r || same)
+	if (m.j->p->same_as)
+		return err_set(err, ERR_STALE, "the disk must be compared with its backup");
+	if (!all)
+		return compare_share(&m, last, differences, err);
+	r = snap_disk_verify(m.from, m.j->p->progress, err);
+	return r ? r : backup_compare(&copy, last, 0, m.bytes, differences, err);
+}
+
+/* Would an incremental backup with the areas of @listing have the sum of the full @disk? */
+static int has_only_changes(struct job *j, const json_t *disk, const json_t *listing, bool *yes, struct err *err)
+{
+	const struct backup_disk full = { &j->repo, j->manifest, disk };
+	const struct backup_disk last = { &j->repo, j->last, disk_at(json_object_get(j->last, "disks"), js_text(disk, "node")) };
+	char expected[SHA256_TEXT], found[SHA256_TEXT];
+	int r = backup_sums_note(&j->repo, j->last, j->p->progress, err);
+
+	if (!r)
+		r = backup_sum_derive(&full, &last, listing, j->p->progress, expected, err);
+	if (!r)
+		r = backup_sum_compute(&full, j->p->progress, found, err);
+	*yes = !r && strcmp(expected, found) == 0;
+	return r;
+}
+
+/*
+ * Records in @disk what an incremental backup would have copied, so that an export need not read the rest.  If the full
+ * one has found more than that, its disk is compared with the last backup, at @parent.  That may be unreadable.
+ */
+static int note_changes(const struct moving *full, json_t *disk, const char *parent, struct err *err)
+{
+	struct moving m = { .j = full->j, .from = full->from, .since = full->known_since, .bytes = full->bytes };
+	AREA_OUTPUT_AUTO struct area_output out = { .repo = &m.j->repo, .id = m.j->id, .additive = !m.j->p->schema_2 };
+	RANGES_AUTO struct ranges differences = { 0 };
+	json_auto_t *listing = json_object();
+	struct snap_disk *last = NULL;
+	bool complete;
+	int r = areas_note(&out, listing, &(struct areas_copy){ m.from, NULL, wanted, report_compared, &m, true }, err);
+
+	if (r)
 		return r;
-	if (!all) {
-		j->res->found_suspects = true;
-		r = snap_backup_verify(j->repo.s, j->repo.dir, j->parent, j->p->progress, NULL, NULL, &problems, err);
-	}
-	if (r || problems)
-		return r ? r : err_set(err, ERR_CORRUPT, "%s: backup %u is damaged, or one that it needs", node, j->parent);
-	first = backup_mark_suspects(&j->repo, j->parent, node);
-	if (!first)
-		return err_set(err, ERR_STALE, "%s differs from backup %u where CBT reports no change", node, j->parent);
-	j->res->found_suspects = true;
-	return err_set(err, ERR_STALE, "%s: backups %u to %u and their off-site copies " BACKUP_SUSPECT_TEXT, node, first,
-		       j->parent);
+	r = has_only_changes(m.j, disk, listing, &complete, err);
+	if (complete)
+		return manifest_note_changes(disk, m.j->last, listing, err);
+	if (!r)
+		r = snap_disk_open(m.j->repo.s, parent, SNAP_OPEN_SEQUENTIAL, &last, err);
+	if (!r)
+		r = compare_with_last(full, last, m.since, true, &differences, err);
+	(void)snap_disk_close(last, NULL);
+	if (r == -EINTR)
+		return r;
+	return differences.n ? settle_differences(m.j, js_text(disk, "node"), &differences, err) : 0;
 }
 
 /* Is what changed since the backup before known?  *since: the id; else NULL. */
@@ -177,18 +224,21 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 {
 	const json_t *old = disk_at(json_object_get(m->j->last, "disks"), node);
 	const char *id = old ? js_text(old, "change_id") : "";
+	RANGES_AUTO struct ranges differences = { 0 };
 	struct snap_disk *d = NULL;
 	uint64_t len = m->bytes;
 	struct err why;
-	bool changed = false;
+	bool changed = false, is_long;
 	int r = 0;
 
 	*since = NULL;
 	*parent = NULL;
-	if (m->j->p->full || !*id || js_num(old, "bytes") != m->bytes)
+	if (!*id || js_num(old, "bytes") != m->bytes)
 		return 0;
 	if (!m->j->p->same_as)
 		r = track_changed(m->from, id, 0, &len, &changed, &m->trusted, err);
+	if (r && m->j->p->full)
+		return 0;
 	if (r == -ESTALE)
 		log_warn("vmdk", "%s: taking a full backup: the disk was reverted, replaced or modified outside CBT, "
 			 "or CBT was reset", node);
@@ -199,20 +249,29 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 	*parent = str_fmt("%s/%s", m->j->repo.dir, js_text(old, "file"));
 	if (!*parent)
 		return err_set(err, ERR_NOMEM, "backup");
+	if (m->j->p->full) {
+		m->known_since = id;
+		return 0;
+	}
 	r = snap_disk_open(m->j->repo.s, *parent, SNAP_OPEN_SEQUENTIAL, &d, &why) ?: snap_disk_verify(d, NULL, &why);
 	if (!r && !(m->trusted && js_num(old, BACKUP_CBT_VERSION)))
-		r = compare_with_last(m, d, node, id, true, &why);
+		r = compare_with_last(m, d, id, true, &differences, &why);
 	else if (!r && m->j->p->compare_period_us && !m->j->p->same_as)
-		r = compare_with_last(m, d, node, id, false, &why);
-	if (r && r != -EINTR && m->j->p->anew && !m->j->p->same_as)
-		m->j->p->anew(m->j->p->ctx, why.msg);
-	if (!r && snap_disk_nlinks(d) < BACKUP_MAX_LINKS)
-		*since = id;
-	else if (!r)
-		m->known_since = id;
-	m->unchanged = *since && !changed && len == m->bytes;
+		r = compare_with_last(m, d, id, false, &differences, &why);
+	is_long = d && snap_disk_nlinks(d) >= BACKUP_MAX_LINKS;
 	(void)snap_disk_close(d, NULL);
-	return r == -EINTR ? err_set(err, ERR_INTERRUPTED, "stopped") : 0;
+	if (r == -EINTR)
+		return err_set(err, ERR_INTERRUPTED, "stopped");
+	if (differences.n)
+		return settle_differences(m->j, node, &differences, err);
+	if (r)
+		tell_anew(m->j, why.msg);
+	else if (is_long)
+		m->known_since = id;
+	else
+		*since = id;
+	m->unchanged = *since && !changed && len == m->bytes;
+	return 0;
 }
 
 static char *target_name(const struct job *j, const char *node)
@@ -342,7 +401,7 @@ static int backup_disk(struct job *j, size_t k, struct err *err)
 	if (!r && j->p->same_as)
 		keep_eager(j, node);
 	if (!r && m.known_since)
-		r = note_changes(&m, disk_at(json_object_get(j->manifest, "disks"), node), err);
+		r = note_changes(&m, disk_at(json_object_get(j->manifest, "disks"), node), parent, err);
 	(void)snap_disk_close(m.from, NULL);
 	json_decref(m.listing);
 	mem_free(from);
@@ -439,8 +498,8 @@ int snap_backup(const struct snap_backup_params *p, struct snap_backup_result *r
 		r = backup_sums_note(&j.repo, j.manifest, p->progress, err);
 		needs_full = r == -EUCLEAN || r == -EIO;
 	}
-	if (needs_full && p->anew && !p->same_as)
-		p->anew(p->ctx, err ? err->msg : "cannot read the last backup");
+	if (needs_full)
+		tell_anew(&j, err ? err->msg : "cannot read the last backup");
 	if (!r)
 		r = manifest_save(&j.repo, j.id, j.manifest, err);
 	if (!r)                         /* it means nothing any more, and goes with the next change at the latest */

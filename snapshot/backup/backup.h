@@ -126,12 +126,16 @@ int backup_verify_one(struct repo *repo, uint32_t id, const struct progress *pro
 /* ---- backup_compare.c ---- */
 #define BACKUP_CBT_VERSION "cbt_version"        /* of a manifest's disk: 1, or absent if a CBT reset may have spoiled it */
 #define BACKUP_SUSPECT "may_lack_data"          /* of a manifest */
-#define BACKUP_SUSPECT_TEXT "may lack data, because CBT missed changes; prefer a later backup"
+#define BACKUP_SUSPECT_TEXT "may lack data of a write that bypassed CBT, or the datastore's storage has damaged the disk"
+#define BACKUP_HELD "held"                      /* of a manifest: why retention keeps it */
 struct areas_copy;
-/* Compares the ranges of @copy->from in [@off, @end) that @copy does not want with @backup, up to the first difference. */
-int backup_compare(const struct areas_copy *copy, struct snap_disk *backup, uint64_t off, uint64_t end, bool *same, struct err *err);
-/* Marks backup @id and those that it needs, as far as their disk @node was copied by CBT.  Returns the lowest, or 0. */
-uint32_t backup_mark_suspects(const struct repo *repo, uint32_t id, const char *node);
+struct ranges;
+/* Compares the ranges of @copy->from in [@off, @end) that @copy does not want with @backup, and adds to @differences. */
+int backup_compare(const struct areas_copy *copy, struct snap_disk *backup, uint64_t off, uint64_t end,
+		   struct ranges *differences, struct err *err);
+/* Holds backup @id, whose disk @node has these @differences from its source.  @report gets the text for the user. */
+int backup_hold_differing(const struct repo *repo, uint32_t id, const char *node, const struct ranges *differences,
+			  struct err *report, struct err *err);
 
 /* ---- backup_firmware.c ---- */
 /* For each kind of state file: its name in "left_out", the manifest key of its checksum, and its name in messages. */

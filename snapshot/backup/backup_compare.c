@@ -1,30 +1,63 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Finds backups that lack changes which CBT did not report. */
+/*
+ * Finds where a disk differs from its backup although CBT reports no change.  No checksum says which of the two is
+ * right, so the backup is held: it stays until the user removes it.
+ */
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/checked.h"
+#include "common/copy/ranges.h"
 #include "common/log.h"
 #include "snapshot/backup/areas/areas.h"
 
 #define STEP ((size_t)4 << 20)
+#define MAX_RANGES 1024u /* the last one also covers all further differences */
+#define RANGES_IN_TEXT 3u
 
 struct comparison {
 	const struct areas_copy *copy;
 	struct snap_disk *backup;
 	uint8_t *buf; /* STEP bytes for each disk */
-	bool same;
+	struct ranges *differences;
 };
 
+static int note_differences(struct comparison *c, uint64_t off, size_t len, struct err *err)
+{
+	struct ranges *set = c->differences;
+	int r = 0;
+
+	for (size_t at = 0, n; at < len && !r; at += n) {
+		const uint64_t start = set->n < MAX_RANGES ? off + at : set->v[set->n - 1].off;
+
+		n = (size_t)min_u64(len - at, AREA_BLOCK);
+		if (memcmp(c->buf + at, c->buf + STEP + at, n) != 0)
+			r = ranges_add(set, start, off + at + n, err);
+	}
+	return r;
+}
+
+/* The first difference counts only if it is read several times. */
 static int compare_data(struct comparison *c, uint64_t off, size_t len, struct err *err)
 {
-	int r = snap_disk_read(c->copy->from, c->buf, len, off, err);
+	const unsigned tries = c->differences->n ? 1 : BACKUP_READ_TRIES;
+	bool same = false;
+	int r = 0;
 
-	if (!r)
-		r = snap_disk_read(c->backup, c->buf + STEP, len, off, err);
-	if (r)
-		return r;
-	c->same = memcmp(c->buf, c->buf + STEP, len) == 0;
-	return c->copy->report(c->copy->ctx, len, off + len, err);
+	for (unsigned try = 0; try < tries && !same && !r; try++) {
+		if (try) {
+			backup_drop_cache(c->copy->from);
+			backup_drop_cache(c->backup);
+		}
+		r = snap_disk_read(c->copy->from, c->buf, len, off, err);
+		if (!r)
+			r = snap_disk_read(c->backup, c->buf + STEP, len, off, err);
+		same = !r && memcmp(c->buf, c->buf + STEP, len) == 0;
+	}
+	if (!r && !same)
+		r = note_differences(c, off, len, err);
+	return r ? r : c->copy->report(c->copy->ctx, len, off + len, err);
 }
 
 /* Makes @run describe @off, unless it still does. */
@@ -38,7 +71,7 @@ static int compare_range(struct comparison *c, uint64_t off, uint64_t end, struc
 	struct snap_run source = { 0 }, backup = { 0 };
 	int r = 0;
 
-	while (off < end && c->same && !r) {
+	while (off < end && !r) {
 		uint64_t next;
 
 		r = map_at(c->copy->from, off, end, &source, err);
@@ -56,25 +89,25 @@ static int compare_range(struct comparison *c, uint64_t off, uint64_t end, struc
 	return r;
 }
 
-int backup_compare(const struct areas_copy *copy, struct snap_disk *backup, uint64_t off, uint64_t end, bool *same,
-		   struct err *err)
+int backup_compare(const struct areas_copy *copy, struct snap_disk *backup, uint64_t off, uint64_t end,
+		   struct ranges *differences, struct err *err)
 {
 	MEM_AUTO uint8_t *buf = mem_aligned(4096, 2 * STEP);
-	struct comparison c = { .copy = copy, .backup = backup, .buf = buf, .same = true };
+	struct comparison c = { .copy = copy, .backup = backup, .buf = buf, .differences = differences };
 	int r = buf ? 0 : err_set(err, ERR_NOMEM, "cannot compare the backup");
 
-	for (uint64_t len = 0; off < end && c.same && !r; off += len) {
+	for (uint64_t len = 0; off < end && !r; off += len) {
 		bool changed;
 
 		r = copy->wanted(copy->ctx, off, &len, &changed, err);
 		if (!r && !changed)
 			r = compare_range(&c, off, min_u64(off + len, end), err);
 	}
-	*same = c.same;
 	return r;
 }
 
-uint32_t backup_mark_suspects(const struct repo *repo, uint32_t id, const char *node)
+/* Marks backup @id and those that it needs, as far as their disk @node was copied by CBT.  Returns the lowest, or 0. */
+static uint32_t mark_suspects(const struct repo *repo, uint32_t id, const char *node)
 {
 	uint32_t lowest = 0;
 
@@ -98,4 +131,58 @@ uint32_t backup_mark_suspects(const struct repo *repo, uint32_t id, const char *
 		id = full ? 0 : (uint32_t)js_num(manifest, "parent");
 	}
 	return lowest;
+}
+
+static void describe(const char *node, const struct ranges *differences, uint32_t first, uint32_t id,
+		     struct err *report)
+{
+	char ranges[RANGES_IN_TEXT * 48] = "";
+	size_t len = 0;
+
+	for (size_t i = 0; i < min_u64(differences->n, RANGES_IN_TEXT); i++)
+		len += (size_t)snprintf(ranges + len, sizeof(ranges) - len, "%s%" PRIu64 "-%" PRIu64, i ? ", " : "",
+					differences->v[i].off, differences->v[i].end - 1);
+	(void)err_set(
+		report, ERR_STALE,
+		"%s has changed without a recorded write, in bytes %s%s: either backups %u to %u and their off-site "
+		"copies " BACKUP_SUSPECT_TEXT "; backup %u is kept until you remove it",
+		node, ranges, differences->n > RANGES_IN_TEXT ? " and others" : "", first, id, id);
+}
+
+static int save_held(const struct repo *repo, json_t *manifest, const char *why, struct err *err)
+{
+	if (json_object_set_new(manifest, BACKUP_HELD, json_string(why)))
+		return err_set(err, ERR_NOMEM, "%s", repo->dir);
+	return manifest_save(repo, (uint32_t)js_num(manifest, "id"), manifest, err);
+}
+
+int backup_hold_differing(const struct repo *repo, uint32_t id, const char *node, const struct ranges *differences,
+			  struct err *report, struct err *err)
+{
+	const uint32_t first = mark_suspects(repo, id, node) ?: id;
+	json_auto_t *manifest = NULL, *list = json_array();
+	const int r = manifest_load(repo, id, &manifest, err);
+
+	if (r)
+		return r;
+	for (const struct ranges_item *range = differences->v; range < differences->v + differences->n; range++)
+		json_array_append_new(list, json_sprintf("%" PRIu64 " %" PRIu64, range->off, range->end - range->off));
+	json_object_set(disk_at(json_object_get(manifest, "disks"), node), "differences", list);
+	describe(node, differences, first, id, report);
+	return save_held(repo, manifest, report->msg, err);
+}
+
+int snap_backup_hold(struct snap_store *s, const char *dir, uint32_t id, const char *why, struct err *err)
+{
+	json_auto_t *manifest = NULL;
+	struct repo repo;
+	int r = repo_open(s, dir, REPO_TIDY, &repo, err);
+
+	if (r)
+		return r;
+	r = manifest_load(&repo, id, &manifest, err);
+	if (!r)
+		r = save_held(&repo, manifest, why, err);
+	repo_close(&repo);
+	return r;
 }

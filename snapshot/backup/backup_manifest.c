@@ -6,7 +6,7 @@
 #include <strings.h>
 
 #include "common/checked.h"
-#include "snapshot/backup/areas/areas.h"
+#include "snapshot/backup/contents/contents.h"
 
 #define MANIFEST_MAX ((size_t)1 << (sizeof(size_t) > 4 ? 32 : 30))      /* 256 disks of 62 TB take 1.7 GB */
 
@@ -153,11 +153,13 @@ int manifest_save(const struct repo *r, uint32_t id, const json_t *m, struct err
 
 int manifest_note_changes(json_t *disk, const json_t *before, const json_t *listing, struct err *err)
 {
+	const json_t *older = disk_at(json_object_get(before, "disks"), js_text(disk, "node"));
 	json_t *changes;
 
 	if (json_object_get(disk, "changes"))
 		return 0;
 	changes = json_pack("{s:I}", "since_us", (json_int_t)js_num(before, "created_us"));
+	json_object_set(changes, BACKUP_SINCE_SUM, json_object_get(older, BACKUP_SUM));
 	area_listing_copy(listing, changes);
 	return json_object_set_new(disk, "changes", changes) ? err_set(err, ERR_NOMEM, "checksums") : 0;
 }

@@ -12,6 +12,7 @@ struct item {
 	uint64_t created_us;
 	int32_t utc_offset_s;
 	bool goes, unknown;             /* unknown: its manifest is damaged */
+	bool held;
 	bool verified;                  /* by this call */
 	bool broken;                    /* it, or one that it needs, has failed verification */
 };
@@ -36,6 +37,7 @@ static int load(const struct repo *repo, struct plan *p, struct err *err)
 		if (r == -ENOENT)       /* somebody has removed it since */
 			continue;
 		p->v[p->n++] = (struct item){ .id = repo->id[i], .parent = (uint32_t)js_num(m, "parent"), .unknown = r,
+					      .held = json_object_get(m, BACKUP_HELD) != NULL,
 					      .created_us = js_num(m, "created_us"), .utc_offset_s = manifest_utc_offset(m) };
 		json_decref(m);
 	}
@@ -65,7 +67,7 @@ static void keep_by_rules(struct plan *p, const struct snap_backup_remove_params
 static void choose(struct plan *p, const struct snap_backup_remove_params *how)
 {
 	for (size_t i = 0; i < p->n; i++)
-		p->v[i].goes = !p->v[i].unknown && p->v[i].id > how->keep_through;
+		p->v[i].goes = !p->v[i].unknown && !p->v[i].held && p->v[i].id > how->keep_through;
 	keep_by_rules(p, how, false);
 	keep_by_rules(p, how, true);
 	for (size_t i = 0; i < p->n; i++)

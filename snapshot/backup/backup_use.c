@@ -53,6 +53,7 @@ int snap_backup_list(struct snap_store *s, const char *dir,
 			.consistency = snap_consistency_named(js_text(m, "consistency")),
 			.utc_offset_s = manifest_utc_offset(m), .salvaged = json_is_true(json_object_get(m, "salvaged")),
 			.left_out = without, .nleft_out = n, .damaged = backup_is_damaged(&repo, repo.id[i]),
+			.held = json_string_value(json_object_get(m, BACKUP_HELD)),
 		};
 		json_array_foreach(json_object_get(m, "disks"), k, d)
 			info.bytes += area_listing_bytes(d);
@@ -127,7 +128,8 @@ static void warn_of_suspect(const struct verify *v)
 {
 	char text[ERR_MSG_MAX];
 
-	snprintf(text, sizeof(text), "backup %u and earlier incremental ones " BACKUP_SUSPECT_TEXT, v->suspect);
+	snprintf(text, sizeof(text), "a disk has changed without a recorded write: either backup %u and earlier incremental "
+		 "ones " BACKUP_SUSPECT_TEXT, v->suspect);
 	if (v->suspect && v->found)
 		v->found(v->ctx, text);
 }

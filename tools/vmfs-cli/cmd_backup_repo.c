@@ -49,7 +49,7 @@ static bool show(void *ctx, const struct snap_backup_info *i)
 			printf("%s%s", k ? ", " : ", without ", i->left_out[k]);
 		if (i->consistency == SNAP_CONSISTENCY_CRASH || i->consistency == SNAP_CONSISTENCY_QUIESCED)
 			printf(", %s", snap_consistency_name(i->consistency));
-		puts(i->damaged ? ", damaged" : "");
+		printf("%s%s\n", i->damaged ? ", damaged" : "", i->held ? ", held" : "");
 		return true;
 	}
 	without = json_array();
@@ -66,6 +66,8 @@ static bool show(void *ctx, const struct snap_backup_info *i)
 	vd_json_str(o, "machine", i->machine);
 	json_object_set_new(o, "left_out", without);
 	json_object_set_new(o, "damaged", json_boolean(i->damaged));
+	json_object_set_new(o, "held", json_boolean(i->held));
+	json_object_set_new(o, "held_because", json_string(i->held));
 	json_array_append_new(l->list, o);
 	return true;
 }

@@ -18,6 +18,7 @@ export interface Backup {
   full?: boolean;
   consistency?: string;
   damaged?: boolean;
+  held?: boolean;
   verified_time?: number;
   left_out?: string[];
   uid?: string;
@@ -57,6 +58,12 @@ function formerDatastore({ path }: Disk): string[] {
 
 function Destination({ inventory, usual = "That of the original" }: { inventory: Inventory; usual?: string }) {
   return <Choice label="Datastore" name="dir" optional options={[["", usual], ...datastoreOptions(inventory)]} />;
+}
+
+function stateOf(backup: Backup): string {
+  if (backup.damaged) return "damaged";
+  if (backup.held) return "held";
+  return backup.verified_time ? "verified" : "done";
 }
 
 const Salvage = () => <Check label="Salvage what is readable of a damaged backup" name="salvage" />;
@@ -246,7 +253,7 @@ export function BackupTable({
         }),
         ...(!overview && {
           Consistency: (b: Backup) => b.consistency,
-          State: (b: Backup) => <State value={b.damaged ? "damaged" : b.verified_time ? "verified" : "done"} />,
+          State: (b: Backup) => <State value={stateOf(b)} />,
         }),
       }}
       actions={(b) => (
