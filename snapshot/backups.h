@@ -181,6 +181,12 @@ int snap_backup_remove(struct snap_store *s, const char *dir, const struct snap_
 struct json_t;
 struct snap_export;
 #define SNAP_EXPORT_CONFIG "config" /* begins the names of the files that are not pieces of disks */
+/* Of a catalog: true if the pieces are known to add up to the sums of the disks.  Not so up to release 0.3.0. */
+#define SNAP_EXPORT_SUMMED "summed"
+/* Gives the backups of release 0.3.0 the sums of their disks, except for damaged ones.  Adds an object to @sums for
+ * each backup that has them, under its created_us. */
+int snap_backup_sums(struct snap_store *s, const char *dir, const struct progress *progress, struct json_t *sums,
+		     struct err *err);
 struct snap_export_params {
 	struct snap_store *store;
 	const char *dir; /* must outlive the export */
@@ -215,6 +221,7 @@ struct snap_import_params {
 	const struct json_t *previous; /* the catalog of the newest backup in @dir, to build on; NULL: a full backup */
 	const struct progress *progress;
 	bool salvage; /* of damaged pieces, take what is there; the backup then counts as damaged in those ranges */
+	const struct json_t *sums; /* from snap_backup_sums(), for a catalog without any; may be NULL */
 };
 /* Reports the generation of each piece that snap_import() will read. */
 void snap_import_needs(const struct snap_import_params *p, void (*found)(void *ctx, uint64_t generation), void *ctx);

@@ -44,6 +44,7 @@ struct receiving {
 	char name[PATH_MAX]; /* JOB/SET */
 	char dir[PATH_MAX];
 	json_t *previous; /* the catalog of the backup that was just added */
+	json_t *newest;	  /* that of the newest copy, if one without sums is fetched */
 	unsigned added;
 };
 
@@ -161,6 +162,7 @@ static int fetch_backup(struct receiving *v, const struct offsite_copy *copy)
 	int r = offsite_catalog_load(v->o, copy, &catalog);
 
 	params.catalog = catalog;
+	params.sums = json_object_get(v->newest, OFFSITE_EARLIER_SUMS);
 	params.previous = v->added % SNAP_BACKUP_MAX_CHAIN && !params.salvage ? v->previous : NULL;
 	path_format(staging, "%s/download-%016llx", v->o->work, vm_path_hash(v->name));
 	path_format(files, "%s" OFFSITE_VIEW, staging);
@@ -209,6 +211,21 @@ static int note_failure(struct fetch *f, const struct offsite_copy *copy, int r)
 	return 0;
 }
 
+/* The copy is still worth having if those sums cannot be read. */
+static void load_earlier_sums(struct receiving *v, struct offsite_copies series, const struct offsite_copy *copy)
+{
+	const struct offsite_copy *last = &series.copy[series.n - 1];
+	char key[PATH_MAX];
+
+	if (!v->newest && last->summed)
+		(void)offsite_catalog_load(v->o, last, &v->newest);
+	path_format(key, "%" PRIu64, copy->taken_us);
+	if (!json_object_get(json_object_get(v->newest, OFFSITE_EARLIER_SUMS), key))
+		vm_warn(v->o->c,
+			"copy %.*s of %s is from an earlier release, and was never compared with its backup as a whole",
+			OFFSITE_SHORT_ID, copy->id, copy->vm);
+}
+
 /* A backup can only be added as the newest of its set. */
 static int fetch_if_missing(struct receiving *v, struct offsite_copies series, const struct offsite_backups *present,
 			    const struct offsite_copy *copy)
@@ -221,6 +238,8 @@ static int fetch_if_missing(struct receiving *v, struct offsite_copies series, c
 	if (present->problem.errnum || (present->n && (!last || last->sequence > copy->sequence)))
 		return err_set(v->o->c->err, ERR_REFUSED,
 			       "%s has newer or other backups; fetch into an empty directory", v->dir);
+	if (!copy->summed)
+		load_earlier_sums(v, series, copy);
 	return fetch_backup(v, copy);
 }
 
@@ -261,6 +280,7 @@ static int fetch_vm(struct fetch *f, struct offsite_copies series)
 		if (copy->selected)
 			r = note_failure(f, copy, fetch_if_missing(&v, series, &present, copy));
 	json_decref(v.previous);
+	json_decref(v.newest);
 	return r;
 }
 

@@ -17,6 +17,7 @@
 #define OFFSITE_VERSION 1
 #define OFFSITE_VIEW "/run/lunette-offsite" /* the directory in every snapshot */
 #define OFFSITE_CATALOG "catalog.json"
+#define OFFSITE_EARLIER_SUMS "earlier_sums" /* of a catalog: the sums for the copies of its series that have none */
 #define OFFSITE_SITE_SET ".site"
 #define OFFSITE_DEFAULT_TIMEOUT_S 300u
 #define OFFSITE_HASH_TEXT 65
@@ -124,6 +125,7 @@ struct offsite_copy {
 	char site[VM_SITE_ID_TEXT]; /* that wrote it; "": unknown */
 	uint64_t claimed_us;
 	uint64_t holds_us; /* the taken_us of an earlier copy; retention keeps both while that exists */
+	bool summed;	   /* as SNAP_EXPORT_SUMMED */
 	bool incomplete, selected;
 };
 /* Sorted by series, and then by sequence.  The same type holds one series, as a part of such an array. */

@@ -32,6 +32,7 @@ struct sending {
 	struct run *run;
 	char dir[PATH_MAX];
 	json_t *description;
+	json_t *sums;	       /* from snap_backup_sums() */
 	uint64_t continues_us; /* of the set */
 	struct offsite_copies series;
 	struct offsite_copy next;
@@ -106,6 +107,25 @@ static int upload(struct sending *s, const json_t *catalog, const struct snap_ex
 	return r;
 }
 
+static const char *sum_key(uint64_t taken_us, char key[PATH_MAX])
+{
+	return path_format(key, "%" PRIu64, taken_us);
+}
+
+/* A fetch compares each copy of an earlier release with these, also when its backup no longer exists. */
+static void note_earlier_sums(const struct sending *s, const json_t *previous, json_t *catalog)
+{
+	json_t *earlier = js_obj(catalog, OFFSITE_EARLIER_SUMS);
+	char key[PATH_MAX];
+
+	json_object_update_missing(s->sums, json_object_get(previous, OFFSITE_EARLIER_SUMS));
+	for (size_t i = 0; i < s->series.n; i++) {
+		sum_key(s->series.copy[i].taken_us, key);
+		if (!s->series.copy[i].summed)
+			json_object_set(earlier, key, json_object_get(s->sums, key));
+	}
+}
+
 /* -ESTALE: the parent cannot be built on. */
 static int export_backup(struct sending *s, const struct offsite_backup *backup)
 {
@@ -128,6 +148,8 @@ static int export_backup(struct sending *s, const struct offsite_backup *backup)
 	if (r)
 		return r;
 	json_object_set(snap_export_catalog(export), "set", s->description);
+	note_earlier_sums(s, previous, snap_export_catalog(export));
+	s->next.summed = js_flag(snap_export_catalog(export), SNAP_EXPORT_SUMMED);
 	s->next.backup = backup->id;
 	s->next.taken_us = backup->taken_us;
 	s->next.utc_offset_s = backup->utc_offset_s;
@@ -199,9 +221,12 @@ static int continue_series(struct sending *s)
 	return 0;
 }
 
-/* The backup after the newest one that is off-site, whose copy becomes the parent. */
+/* The backup after the newest one that is off-site, whose copy becomes the parent.  The newest backup is sent again
+ * if an earlier release has copied it, which takes only the regions whose checksums differ. */
 static size_t first_to_send(struct sending *s, const struct offsite_backups *list)
 {
+	char key[PATH_MAX];
+
 	for (size_t i = list->n; i--;) {
 		const struct offsite_copy *copy = offsite_copy_of(s->series, &list->backup[i]);
 
@@ -210,6 +235,9 @@ static size_t first_to_send(struct sending *s, const struct offsite_backups *lis
 		if (!*s->parent.id)
 			return (size_t)min_u64(i + 1, list->n - 1);
 		s->parent = *copy;
+		if (!copy->summed && copy->sequence == s->next.follows &&
+		    json_object_get(s->sums, sum_key(copy->taken_us, key)))
+			return (size_t)min_u64(i + 1, list->n - 1);
 		return i + 1;
 	}
 	return 0;
@@ -224,6 +252,8 @@ static int send_backups(struct sending *s)
 
 	if (!r)
 		r = continue_series(s);
+	if (!r && !s->parent.summed)
+		r = snap_backup_sums(c->store, s->dir, c->progress, s->sums, c->err);
 	for (size_t i = first_to_send(s, &list); i < list.n && !r; i++) {
 		if (i && list.backup[i - 1].held && !s->next.holds_us)
 			s->next.holds_us = list.backup[i - 1].taken_us;
@@ -298,7 +328,8 @@ static int send_site(struct sending *s)
 /* Returns only the errors that end the run. */
 static int send_set(struct run *run, const char *name)
 {
-	struct sending s = { .run = run };
+	json_auto_t *sums = json_object();
+	struct sending s = { .run = run, .sums = sums };
 	struct vm_call *c = run->o->c;
 	int r = 0;
 

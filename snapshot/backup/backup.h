@@ -180,7 +180,7 @@ int backup_check_zeroes(struct snap_disk *d, uint64_t off, uint64_t len, bool *z
 void backup_drop_cache(const struct snap_disk *d);
 void backup_drop_cache_of(struct snap_store *s, const char *path);
 void backup_warn_of_wrong_read(const char *path);
-/* Returns -EIO: no two reads of @path have agreed. */
+/* The same as the error -EIO. */
 int backup_refuse_unsteady(const char *path, struct err *err);
 /* Reads a small file.  -EUCLEAN: it does not have the SHA-256 @sum.  mem_free(*data) in any case. */
 int backup_read_file(struct snap_store *s, const char *path, const char *sum, char **data, size_t *len, struct err *err);

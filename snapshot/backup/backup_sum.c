@@ -100,14 +100,18 @@ void backup_drop_cache_of(struct snap_store *s, const char *path)
 	sf_close(f);
 }
 
-void backup_warn_of_wrong_read(const char *path)
-{
-	log_warn("vmdk", "two reads of %s have returned different data; check the memory and storage of its server", path);
-}
-
 int backup_refuse_unsteady(const char *path, struct err *err)
 {
-	return err_set(err, ERR_IO, "%s reads differently each time; check the memory and storage of its server", path);
+	return err_set(err, ERR_IO, "two reads of %s have returned different data; check the memory and storage of its server",
+		       path);
+}
+
+void backup_warn_of_wrong_read(const char *path)
+{
+	struct err why;
+
+	(void)backup_refuse_unsteady(path, &why);
+	log_warn("vmdk", "%s", why.msg);
 }
 
 int backup_read_file(struct snap_store *s, const char *path, const char *sum, char **data, size_t *len, struct err *err)

@@ -114,7 +114,8 @@ static int prepare(struct snap_export *x, const struct snap_export_params *p, st
 	if (r)
 		return r;
 	json_object_del(manifest, "parent");
-	x->catalog = json_pack("{s:i, s:O}", "version", version_of(x, manifest, p->previous), "manifest", manifest);
+	x->catalog = json_pack("{s:i, s:O, s:b}", "version", version_of(x, manifest, p->previous), "manifest", manifest,
+			       SNAP_EXPORT_SUMMED, backup_has_sums(manifest));
 	if (!x->catalog)
 		return err_set(err, ERR_NOMEM, "export");
 	return export_catalog_check(x->catalog, err);

@@ -7,7 +7,7 @@
 #define LUNETTE_SNAPSHOT_EXPORT_H
 
 #include "common/checked.h"
-#include "snapshot/backup/areas/areas.h"
+#include "snapshot/backup/contents/contents.h"
 
 #define EXPORT_VERSION 2
 #define EXPORT_PLAIN_VERSION 1 /* without additive checksums */

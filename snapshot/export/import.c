@@ -367,6 +367,32 @@ static int check_parent(const struct repo *repo, uint32_t id, const json_t *cata
 	return r;
 }
 
+/* Each piece has its checksums, but only the sum of the disk shows that they are all the pieces. */
+static int check_sum(struct rebuild *b, struct repo *repo, const json_t *manifest, struct err *err)
+{
+	const struct backup_disk disk = { repo, manifest, b->disk };
+	const char *known = backup_sum_lookup(b->params->sums, &disk);
+	char sum[SHA256_TEXT];
+	int r = 0;
+
+	if (*known && json_object_set_new(b->disk, BACKUP_SUM, json_string(known)))
+		return err_set(err, ERR_NOMEM, "import");
+	if (!*js_text(b->disk, BACKUP_SUM) || b->salvaged)
+		return 0;
+	if (b->before)
+		r = backup_sums_complete(repo, (uint32_t)js_num(manifest, "parent"), b->params->progress, err);
+	if (!r)
+		r = backup_sum_compute(&disk, b->params->progress, sum, err);
+	if (r || strcmp(sum, js_text(b->disk, BACKUP_SUM)) == 0)
+		return r;
+	b->salvaged = b->params->salvage;
+	if (b->salvaged)
+		return 0;
+	return err_set(err, ERR_CORRUPT,
+		       "disk %s differs from the backup that was copied; use another copy, or --salvage",
+		       js_text(b->disk, "node"));
+}
+
 static int write_backup(const struct snap_import_params *p, struct repo *repo, uint32_t id, uint32_t parent,
 			struct err *err)
 {
@@ -385,6 +411,8 @@ static int write_backup(const struct snap_import_params *p, struct repo *repo, u
 		if (b.before)
 			json_object_set_new(manifest, "parent", json_integer(parent));
 		r = rebuild_disk(&b, repo, id, parent, err);
+		if (!r)
+			r = check_sum(&b, repo, manifest, err);
 		if (b.salvaged) {
 			json_object_set_new(manifest, "salvaged", json_true());
 			backup_note_damage(repo, id, "it was salvaged from a damaged copy");

@@ -197,6 +197,22 @@ int export_piece_create(struct export_piece *p, const struct export_selection *f
 
 /* ---- reading from the backup ---- */
 
+/* The data is already on its way, so the export fails even if the backup is intact. */
+static int refuse_mismatch(const struct export_piece *p, const struct export_part *last, struct err *err)
+{
+	struct area area = last->range;
+	bool intact;
+
+	for (const struct export_part *part = last; part > p->part && !*part[-1].range.sum; part--) {
+		area.off -= part[-1].range.len;
+		area.len += part[-1].range.len;
+	}
+	if (!area_verify(&area, last->source->disk, NULL, &intact, NULL) && intact)
+		return backup_refuse_unsteady(last->source->path, err);
+	return err_set(err, ERR_CORRUPT, "%s has a checksum mismatch before byte %" PRIu64, last->source->path,
+		       area_end(&area));
+}
+
 /* Goes on to the next part that has data left, and verifies the areas that end on the way. */
 static int advance(struct export_piece *p, struct err *err)
 {
@@ -214,8 +230,7 @@ static int advance(struct export_piece *p, struct err *err)
 			continue;
 		r = area_hash_end(&p->hash, sum, err);
 		if (!r && strcasecmp(sum, part->range.sum) != 0)
-			r = err_set(err, ERR_CORRUPT, "%s has a checksum mismatch before byte %" PRIu64,
-				    part->source->path, part->range.off + part->range.len);
+			r = refuse_mismatch(p, part, err);
 		if (r)
 			return note_damage(part->source, r);
 		if (p->current + 1 < p->n)

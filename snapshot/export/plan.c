@@ -46,13 +46,28 @@ static int load_source(struct export_source *source, struct repo *repo, uint32_t
 	return r;
 }
 
-/* Adds the backup of @manifest, and those that it needs.  @since_us identifies the previous export. */
-static int load_levels(struct export_disk *d, struct repo *repo, const json_t *manifest, uint64_t since_us,
-		       struct err *err)
+/* Does the previous export have the disk as it was in the backup of @created_us, where it had this @sum? */
+static bool has_state(const struct plan *p, uint64_t created_us, const char *sum)
 {
+	const json_t *previous = p->params->previous, *entry = p->disk->entry;
+
+	if (!p->before || js_num(json_object_get(previous, "manifest"), "created_us") != created_us)
+		return false;
+	/* A copy by an earlier release may lack changes that a later full backup has. */
+	if (!*js_text(entry, BACKUP_SUM))
+		return js_num(p->before, BACKUP_CBT_VERSION) >= js_num(entry, BACKUP_CBT_VERSION);
+	return json_is_true(json_object_get(previous, SNAP_EXPORT_SUMMED)) &&
+	       strcmp(js_text(p->before, BACKUP_SUM), sum) == 0;
+}
+
+/* Adds the backup of @manifest, and those that it needs. */
+static int load_levels(const struct plan *p, struct repo *repo, const json_t *manifest, struct err *err)
+{
+	struct export_disk *d = p->disk;
 	const json_t *disk = disk_at(json_object_get(manifest, "disks"), js_text(d->entry, "node"));
 	const uint32_t id = (uint32_t)js_num(manifest, "id");
 	json_auto_t *parent = NULL;
+	const json_t *older;
 	int r;
 
 	if (js_num(disk, "bytes") != js_num(d->entry, "bytes") || d->nlevels == ARRAY_LEN(d->level))
@@ -65,28 +80,25 @@ static int load_levels(struct export_disk *d, struct repo *repo, const json_t *m
 	if (r || json_is_true(json_object_get(disk, "full")))
 		return r;
 	r = manifest_load(repo, (uint32_t)js_num(manifest, "parent"), &parent, err);
-	if (!r && since_us && js_num(parent, "created_us") == since_us)
+	older = disk_at(json_object_get(parent, "disks"), js_text(disk, "node"));
+	if (!r && d->nlevels == 1 && has_state(p, js_num(parent, "created_us"), js_text(older, BACKUP_SUM)))
 		r = load_source(&d->changes, repo, id, disk, disk, err);
 	if (r)
 		return r;
-	return load_levels(d, repo, parent, 0, err);
+	return load_levels(p, repo, parent, err);
 }
 
 static int load_sources(const struct plan *p, struct repo *repo, const json_t *manifest, struct err *err)
 {
 	struct export_disk *d = p->disk;
 	const json_t *changes = json_object_get(d->entry, "changes");
-	const json_t *previous = json_object_get(p->params->previous, "manifest");
-	/* A copy by an earlier release may lack changes that a later full backup has. */
-	const bool builds_on =
-		p->before && js_num(p->before, BACKUP_CBT_VERSION) >= js_num(d->entry, BACKUP_CBT_VERSION);
-	const uint64_t since_us = builds_on ? js_num(previous, "created_us") : 0;
-	const int r = load_levels(d, repo, manifest, since_us, err);
+	const int r = load_levels(p, repo, manifest, err);
 
 	d->changes.newest = d->level;
 	for (size_t i = 1; i < d->nlevels; i++)
 		d->level[i].newest = d->level;
-	if (r || d->changes.path || !since_us || js_num(changes, "since_us") != since_us)
+	if (r || d->changes.path || !changes ||
+	    !has_state(p, js_num(changes, "since_us"), js_text(changes, BACKUP_SINCE_SUM)))
 		return r;
 	return load_source(&d->changes, repo, p->params->id, d->entry, changes, err);
 }

@@ -73,6 +73,8 @@ bool backup_has_sums(const json_t *manifest);
 int backup_sums_note(struct repo *repo, json_t *manifest, const struct progress *progress, struct err *err);
 /* The same for the saved backup @id. */
 int backup_sums_complete(struct repo *repo, uint32_t id, const struct progress *progress, struct err *err);
+/* The sum of a disk in the result of snap_backup_sums(), or "". */
+const char *backup_sum_lookup(const json_t *sums, const struct backup_disk *disk);
 
 /* ---- copy.c ---- */
 

@@ -3,8 +3,12 @@
  * The sum of an incremental backup's disk is that of its parent, less what it replaces, plus its own areas.  Whole
  * areas have their checksums, so only the replaced parts of other areas are read.
  */
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
+#include "common/copy/copier.h"
+#include "common/json.h"
 #include "snapshot/backup/contents/contents.h"
 
 #define BATCH_AREAS 8192u
@@ -202,4 +206,70 @@ int backup_sums_complete(struct repo *repo, uint32_t id, const struct progress *
 	if (!r)
 		r = backup_sums_note(repo, manifest, progress, err);
 	return r ? r : manifest_save(repo, id, manifest, err);
+}
+
+/* ---- of all backups in a directory ---- */
+
+static const char *key_of(const json_t *manifest, char key[24])
+{
+	snprintf(key, 24, "%" PRIu64, js_num(manifest, "created_us"));
+	return key;
+}
+
+const char *backup_sum_lookup(const json_t *sums, const struct backup_disk *disk)
+{
+	char key[24];
+
+	return js_text(json_object_get(sums, key_of(disk->manifest, key)), js_text(disk->entry, "node"));
+}
+
+/* The lock is taken only for this, because it would fail a backup that begins meanwhile. */
+static int complete_locked(const struct repo *unlocked, uint32_t id, const struct progress *progress, struct err *err)
+{
+	struct repo repo;
+	int r = repo_open(unlocked->s, unlocked->dir, REPO_TIDY, &repo, err);
+
+	if (r)
+		return r;
+	r = backup_sums_complete(&repo, id, progress, err);
+	repo_close(&repo);
+	return r;
+}
+
+static int add_sums(const struct repo *repo, uint32_t id, const struct progress *progress, json_t *sums,
+		    struct err *err)
+{
+	json_auto_t *manifest = NULL;
+	json_t *by_node, *entry;
+	char key[24];
+	size_t i;
+	int r = manifest_load(repo, id, &manifest, err);
+
+	if (!r && !backup_has_sums(manifest) && js_num(manifest, "schema") == BACKUP_SCHEMA) {
+		r = complete_locked(repo, id, progress, err);
+		json_decref(manifest);
+		manifest = NULL;
+		if (!r)
+			r = manifest_load(repo, id, &manifest, err);
+	}
+	if (r || !backup_has_sums(manifest))
+		return copier_is_bad_data(r) || r == -ENOENT || r == -EINVAL ? 0 : r;
+	by_node = js_obj(sums, key_of(manifest, key));
+	json_array_foreach(json_object_get(manifest, "disks"), i, entry)
+		js_str(by_node, js_text(entry, "node"), js_text(entry, BACKUP_SUM));
+	return 0;
+}
+
+int snap_backup_sums(struct snap_store *s, const char *dir, const struct progress *progress, json_t *sums,
+		     struct err *err)
+{
+	struct repo repo;
+	int r = repo_open(s, dir, REPO_LOOK, &repo, err);
+
+	if (r)
+		return r;
+	for (size_t i = 0; i < repo.n && !r; i++)
+		r = add_sums(&repo, repo.id[i], progress, sums, err);
+	repo_close(&repo);
+	return r;
 }
