@@ -22,6 +22,7 @@ static void below_fini(struct below *b)
 	while (b->n)
 		mem_free(b->path[--b->n]);
 	mem_free(b->base);
+	b->base = NULL;
 }
 
 /* Those between are copied either way: it's either what the upper disk has, or what is seen of the lowest. */
