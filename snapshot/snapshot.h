@@ -107,6 +107,7 @@ struct snap_file {
 	 * change of a name on that volume, and those changes become durable in order. */
 	bool ordered;
 	uint32_t block_bytes;           /* the unit of allocation, if there is a place() */
+	bool rereads;                   /* see snap_store.reread_dir */
 };
 
 /* What an entry in the root directory of a volume refers to outside itself. */
@@ -171,6 +172,9 @@ struct snap_store_ops {
 struct snap_store {
 	const struct snap_store_ops *ops;
 	bool accepts_unclean;           /* SNAP_OPEN_UNCLEAN for all its disks; snap_disk_repair() discards their journals */
+	/* Descriptors and grain tables have no checksums, so a wrong read would be stored with their next change.  In this
+	 * directory they are read twice.  May be NULL. */
+	const char *reread_dir;
 };
 
 /* Files of this machine; paths are its own. */

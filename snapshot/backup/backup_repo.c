@@ -213,6 +213,8 @@ int repo_open(struct snap_store *s, const char *dir, enum repo_use use, struct r
 
 	*r = (struct repo){ .s = s, .dir = dir };
 	e = write ? take_to_write(r, use, err) : 0;
+	if (r->lock)
+		s->reread_dir = dir;
 	if (!e)
 		e = s->ops->list(s, dir, see_backup, &c, err);
 	if (!e && use == REPO_READ && r->n) {   /* where there is nothing, nothing is made */
@@ -261,6 +263,8 @@ int repo_void(struct repo *r, uint32_t id, struct err *err)
 
 void repo_close(struct repo *r)
 {
+	if (r->lock)
+		r->s->reread_dir = NULL;
 	sf_close(r->read_lock);
 	sf_close(r->lock);
 	mem_free(r->id);

@@ -13,14 +13,25 @@
 #define VOLUMES "/vmfs/volumes/"
 #define CLIMB_MAX 128u                 /* bytes of "../", from a relative path on */
 
+#define REREAD_TRIES 3u
+
+static bool needs_rereading(const struct snap_store *s, const char *path, unsigned flags)
+{
+	if (!s->reread_dir || (flags & (SNAP_CONTENT | SNAP_WRITE)) == SNAP_CONTENT)
+		return false;
+	return !strncmp(path, s->reread_dir, strlen(s->reread_dir)) && strstr(path_basename(path), ".vmdk");
+}
+
 int sf_open(struct snap_store *s, const char *path, unsigned flags, struct snap_file **f,
 	    struct err *err)
 {
 	int r = s->ops->open(s, path, flags, f, err);
 
-	if (!r)
-		(*f)->store = s;
-	return r;
+	if (r)
+		return r;
+	(*f)->store = s;
+	(*f)->rereads = needs_rereading(s, path, flags);
+	return 0;
 }
 
 void sf_close(struct snap_file *f)
@@ -29,9 +40,31 @@ void sf_close(struct snap_file *f)
 		f->ops->close(f);
 }
 
+/* Until two reads in a row agree; @buf has the first. */
+static int reread(struct snap_file *f, void *buf, size_t len, uint64_t off, struct err *err)
+{
+	MEM_AUTO void *before = mem_alloc(len);
+
+	if (!before)
+		return err_set(err, ERR_NOMEM, "read buffer");
+	for (unsigned try = 0; try < REREAD_TRIES; try++) {
+		int r;
+
+		memcpy(before, buf, len);
+		if (f->ops->drop_cache)
+			f->ops->drop_cache(f);
+		r = f->ops->read(f, buf, len, off, err);
+		if (r || !memcmp(before, buf, len))
+			return r;
+	}
+	return err_set(err, ERR_IO, "each read returns other data; check the memory and storage of the server");
+}
+
 int sf_read(struct snap_file *f, void *buf, size_t len, uint64_t off, struct err *err)
 {
-	return len ? f->ops->read(f, buf, len, off, err) : 0;
+	const int r = len ? f->ops->read(f, buf, len, off, err) : 0;
+
+	return r || !len || !f->rereads ? r : reread(f, buf, len, off, err);
 }
 
 int sf_verify(struct snap_file *f, snap_damaged *found, void *ctx, struct err *err)

@@ -58,7 +58,7 @@ static int read_hit(struct snap_disk *d, const struct hit *hit, uint64_t sector,
 		return read_packed(d, hit, sector, n, buf, err);
 	case EXT_DATA:
 		e = link_ext(d->link[hit->link], sector, &start);
-		return sf_read(e->file, buf, (size_t)(n * VMDK_SECTOR), hit->place, err);
+		return e->file->ops->read(e->file, buf, (size_t)(n * VMDK_SECTOR), hit->place, err);
 	}
 	return err_set(err, ERR_CORRUPT, "map of the disk");
 }
