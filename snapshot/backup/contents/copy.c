@@ -5,6 +5,7 @@
  * and after a mismatch, each area is verified first, which tells a wrong read from damage and finds its ranges.
  */
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/copy/copier.h"
@@ -34,13 +35,16 @@ static uint32_t id_of(const struct backup_copy *copy)
 	return (uint32_t)js_num(copy->from.manifest, "id");
 }
 
-static void report(struct backup_copy *copy, uint64_t off, uint64_t len, uint32_t id, struct err why)
+static void report(struct backup_copy *copy, uint64_t off, uint64_t len, uint32_t id, const char *why)
 {
-	err_wrap(&why, "%.40s: %" PRIu64 " bytes at %" PRIu64 " do not match the checksums of backup %u",
-		 js_text(copy->from.entry, "node"), len, off, id);
+	char text[2 * ERR_MSG_MAX];
+
+	snprintf(text, sizeof(text),
+		 "%.40s: %" PRIu64 " bytes at %" PRIu64 " do not match the checksums of backup %u (%s)",
+		 js_text(copy->from.entry, "node"), len, off, id, why);
 	copy->problems++;
 	if (copy->found)
-		copy->found(copy->ctx, why.msg);
+		copy->found(copy->ctx, text);
 }
 
 /* ---- the file ---- */
@@ -149,15 +153,14 @@ static const struct snap_file_ops source_ops = {
 
 static int check_sum(struct source *s, struct err *err)
 {
+	static const char why[] = "its areas are intact, but the whole disk has another sum";
 	struct backup_copy *copy = s->copy;
-	struct err why;
 
 	if (!*s->expected || strcmp(s->expected, s->total.sum) == 0)
 		return 0;
 	s->read_failed = true;
 	if (s->verifies_areas) {
-		(void)err_set(&why, ERR_CORRUPT, "its areas are intact, but the whole disk has another sum");
-		backup_note_damage(copy->from.repo, id_of(copy), why.msg);
+		backup_note_damage(copy->from.repo, id_of(copy), why);
 		report(copy, 0, snap_disk_bytes(s->reader->disk), id_of(copy), why);
 	}
 	return s->verifies_areas && copy->salvage ? 0 : backup_refuse_restore(copy->from.repo, id_of(copy), err);
@@ -208,14 +211,12 @@ static int copy_source(struct source *s, struct err *err)
 static int verify_part(struct backup_part *part, struct err *err)
 {
 	struct backup_level *level = part->level;
-	int r;
+	const bool is_known = level->damaged_end == area_end(&part->area);
+	const int r = is_known ? -EUCLEAN : area_reader_verify(&level->areas, &part->area, err);
 
-	if (level->damaged_end == area_end(&part->area))
-		return err_set(err, ERR_CORRUPT, "%s", backup_data_file(level->disk));
-	r = area_reader_verify(&level->areas, &part->area, err);
 	if (r)
 		level->damaged_end = area_end(&part->area);
-	return r;
+	return r == -EUCLEAN ? err_set(err, ERR_CORRUPT, "%s", backup_data_file(level->disk)) : r;
 }
 
 /* Reports the damaged ranges, and adds them to b->lost. */
@@ -235,7 +236,7 @@ static int find_damage(struct backup_copy *copy, struct backup_reader *b, struct
 		if (r && part.level)
 			backup_note_damage(b->repo, part.level->id, "a restore has found a checksum mismatch");
 		if (r)
-			report(copy, off, part.len, part.level ? part.level->id : id_of(copy), why);
+			report(copy, off, part.len, part.level ? part.level->id : id_of(copy), why.msg);
 		if (!progress_report(copy->clone.progress, "verify", off + part.len, bytes, "bytes"))
 			return err_set(err, ERR_INTERRUPTED, "stopped");
 	}
