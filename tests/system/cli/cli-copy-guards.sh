@@ -14,7 +14,7 @@ for locks in 0 1; do
 	[ $locks = 0 ] || touch vm/.lck-0123456789abcdef
 	while read -ra command; do
 		status 0 "${command[@]}"
-		equal "$(grep -c 'ESXi host has locked' err)" $locks "warnings of ${command[*]}"
+		equal "$(grep -c 'ESXi host has locked' err || true)" $locks "warnings of ${command[*]}"
 		rm copy*
 	done <<-'END'
 		vdisk convert vm/d.vmdk copy.raw

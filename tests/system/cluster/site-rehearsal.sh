@@ -46,8 +46,8 @@ expect 2 'all(.items[]; .state == "present")' "${RECOVER[@]}"
 step "the real site goes on"
 write 1 db
 on 1 hv user remove former
-on 1 hv backup job set nightly --keep 2
-on 1 hv backup run nightly db
+on 1 hv backup job set nightly --keep 2 --vms db
+on 1 hv backup run nightly
 fails_for 'db former nightly'
 on 2 hv backup site end-rehearsal
 fails_for 'db former nightly tested'
