@@ -290,10 +290,15 @@ int snap_move_check(struct snap_store *s, const char *path, bool served, struct 
 static int make_names(struct snap_job *j, const char *dir, struct err *err)
 {
 	struct snap_disk *d = j->d;
-	const int r = check_one_dir(d, err);
+	int r = check_one_dir(d, err);
 
 	if (r)
 		return r;
+	r = link_check_surplus(d->link[0], UINT64_MAX, err);
+	if (r) {
+		err_wrap(err, "a move would lose the data behind the disk; extend or clone it");
+		return r;
+	}
 	j->made = mem_calloc(d->n, sizeof(*j->made));
 	for (unsigned i = 0; j->made && i < d->n; i++) {
 		const char *base = path_basename(d->link[i]->path);

@@ -61,5 +61,7 @@ keeps_data
 cd "$T"
 vmfs export --vhost-user "$T/disk.sock" mnt-ds web/d.vmdk
 vmfs disk mnt-ds extend web/d.vmdk 5M
+mkdir mnt-ds/moved
+status 3 vmfs disk mnt-ds move web/d.vmdk /moved
 vmfs unexport mnt-ds "$T/disk.sock"
 same data mnt-ds/web/d-flat.vmdk
