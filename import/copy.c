@@ -34,7 +34,8 @@ int import_read(struct import_source *s, const char *path, void *buf, size_t len
 struct copy {
 	struct import_job *j;
 	const char *source, *target;
-	json_t *record; /* "stamp", "bytes" and "done" */
+	json_t *record; /* "stamp", "bytes", "done" and "sum" */
+	struct import_sum sum;
 	int fd;
 	struct import_writer *writer;
 	uint64_t offset;	/* after the last byte that the writer has */
@@ -43,13 +44,22 @@ struct copy {
 	bool unordered;
 };
 
-static int checkpoint(struct copy *k)
+static int sync_target(const struct copy *k)
 {
 	const int r = import_writer_sync(k->writer);
 
+	return r ? err_sys(k->j->c->err, -r, "cannot write %s", k->target) : 0;
+}
+
+static int checkpoint(struct copy *k)
+{
+	const int r = sync_target(k);
+	char sum[PATH_MAX];
+
 	if (r)
-		return err_sys(k->j->c->err, -r, "cannot write %s", k->target);
+		return r;
 	js_u64(k->record, "done", k->offset);
+	js_str(k->record, "sum", import_sum_text(&k->sum, sum));
 	k->saved_ns = clock_boot_ns();
 	return import_save_state(k->j);
 }
@@ -62,6 +72,8 @@ static int store(void *ctx, const void *data, size_t len, uint64_t offset)
 
 	if (r)
 		return err_sys(k->j->c->err, -r, "cannot write %s", k->target);
+	if (!k->unordered)
+		import_sum_add(&k->sum, data, len, offset);
 	k->offset = offset + len;
 	if (now - k->reported_ns < REPORT_NS)
 		return 0;
@@ -82,6 +94,22 @@ static int read_part(void *ctx, void *buf, size_t len, uint64_t offset, struct e
 	return import_read(k->j->source, k->source, buf, len, offset);
 }
 
+/* A warm import comes here twice, and must not read its disks again while the VM is down. */
+static int check_finished_part(struct copy *k, bool *intact)
+{
+	char sum[PATH_MAX];
+	int r = 0;
+
+	*intact = js_flag(k->j->complete, k->target);
+	if (*intact || !js_string(k->record, "sum"))
+		return 0;
+	r = import_sum_file(k->j->c, k->fd, js_number(k->record, "done"), &k->sum);
+	*intact = js_is(k->record, "sum", import_sum_text(&k->sum, sum));
+	if (!r && !*intact)
+		vm_warn(k->j->c, "%s has changed since the last attempt, and is copied again", k->target);
+	return r;
+}
+
 /* A copy continues if it is of the same content.  Otherwise it is emptied before the state says otherwise. */
 static int open_target(struct copy *k, const json_t *file)
 {
@@ -93,8 +121,14 @@ static int open_target(struct copy *k, const json_t *file)
 	resumes = js_string(file, "stamp") && js_is(k->record, "stamp", js_string(file, "stamp")) &&
 		  js_number(k->record, "bytes") == bytes;
 	k->fd = open(k->target, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-	if (k->fd >= 0 && resumes && lseek(k->fd, 0, SEEK_END) == (off_t)bytes)
-		return 0;
+	k->sum = (struct import_sum){ 0 };
+	if (k->fd >= 0 && resumes && lseek(k->fd, 0, SEEK_END) == (off_t)bytes) {
+		const int r = check_finished_part(k, &resumes);
+
+		if (r || resumes)
+			return r;
+		k->sum = (struct import_sum){ 0 };
+	}
 	k->record = js_obj(records, k->target);
 	if (k->fd < 0)
 		return err_sys(k->j->c->err, errno, "cannot create %s", k->target);
@@ -159,6 +193,12 @@ static int copy_export(struct copy *k, const json_t *file, const json_t *nodes)
 		json_object_del(json_object_get(k->j->state, "files"), k->target);
 		return r;
 	}
+	/* An export that broke off has sent some data twice, so the sum is taken from the file. */
+	r = sync_target(k);
+	if (!r)
+		r = import_sum_file(k->j->c, k->fd, x.bytes, &k->sum);
+	if (r)
+		return r;
 	js_str(k->record, "stamp", js_string(file, "stamp"));
 	js_u64(k->record, "bytes", x.bytes);
 	js_bool(k->record, "exported", true);
@@ -227,6 +267,7 @@ int import_copy(struct import_job *j, json_t *files, const struct import_plan *p
 	json_t *file;
 	int r = 0;
 
+	j->complete = j->complete ?: json_object();
 	remove_outdated(j, p->files);
 	json_object_foreach(files, k.target, file) {
 		if (js_flag(file, "export"))
@@ -244,6 +285,7 @@ int import_copy(struct import_job *j, json_t *files, const struct import_plan *p
 			r = js_flag(file, "export") ? copy_export(&k, file, p->nodes) : copy_data(&k, file);
 		else if (!r && js_flag(k.record, "exported") && !js_flag(file, "export"))
 			r = compare_export(&k);
+		js_bool(j->complete, k.target, !r);
 		import_writer_close(k.writer);
 		k.writer = NULL;
 		fd_close(&k.fd);

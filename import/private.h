@@ -73,7 +73,8 @@ struct import_job {
 	json_t *used;	     /* the mappings that have applied, as keys */
 	char name[PATH_MAX]; /* of its directories */
 	char home[PATH_MAX], vmx[PATH_MAX];
-	json_t *state; /* kept in the home directory until the import is complete */
+	json_t *state;	  /* kept in the home directory until the import is complete */
+	json_t *complete; /* as keys: the targets that this attempt has copied or checked */
 	struct hv_lock *lock;
 	bool trial; /* nothing is written */
 	bool took_snapshot;
@@ -184,5 +185,18 @@ int import_writer_put(struct import_writer *w, const void *data, size_t len, uin
 /* Makes all that was put durable. */
 int import_writer_sync(struct import_writer *w);
 void import_writer_close(struct import_writer *w);
+
+/* ---- proof.c ---- */
+
+#define IMPORT_SUM_SECTOR 512u
+/* The copier_sum() of data that arrives in pieces of any length.  Zeroed at first. */
+struct import_sum {
+	uint64_t total, sector_offset;
+	char sector[IMPORT_SUM_SECTOR]; /* the last one that has arrived in parts */
+};
+void import_sum_add(struct import_sum *s, const char *data, size_t len, uint64_t offset);
+/* Adds the first @bytes of a file. */
+int import_sum_file(struct vm_call *c, int fd, uint64_t bytes, struct import_sum *s);
+char *import_sum_text(const struct import_sum *s, char text[PATH_MAX]);
 
 #endif

@@ -164,4 +164,6 @@ void import_release(struct import_job *j, bool complete)
 		leave_directory(j->home);
 	json_decref(j->state);
 	j->state = NULL;
+	json_decref(j->complete);
+	j->complete = NULL;
 }

@@ -102,6 +102,20 @@ faults '{}'
 hv import "${PROXIED[@]}" "$NAME" "${TO[@]}" --name resumed
 [ "$(fetched)" -lt $((50 << 20)) ] || fail "the import began again"
 same_as resumed
+
+echo "== the copy has changed since it was cancelled"
+faults '{"stall": 20000000}'
+hv import "${PROXIED[@]}" "$NAME" "${TO[@]}" --name changed 2>/dev/null &
+first=$!
+await grep -q stall "$T/faults.log"
+hv task cancel "$(hv task list --json | jq '.tasks[] | select(.state == "running").id')"
+wait $first && fail "the import was not cancelled"
+begun=$(jq -r '.files | to_entries | max_by(.value.done).key' "$T/mnt-new/changed/.lunette-import")
+echo changed | dd of="$begun" bs=1M seek=9 conv=notrunc,fsync status=none
+faults '{}'
+hv import "${PROXIED[@]}" "$NAME" "${TO[@]}" --name changed 2>"$T/second"
+grep 'is copied again' "$T/second"
+same_as changed
 ! grep -r secret "$T/state" "$T/hostd.log" || fail "the password was stored"
 source_files | diff "$T/before" -
 
