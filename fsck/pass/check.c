@@ -51,19 +51,6 @@ void fsck_ctx_fini(struct fsck_ctx *c)
 	vmfs_placement_free(&c->placement);
 }
 
-/* A check that stops at the system files has not seen their locks. */
-static void note_system_locks(struct fsck_ctx *c)
-{
-	const unsigned always_there = 6;
-
-	for (unsigned slot = 0; slot < always_there; slot++) {
-		const uint64_t voff = vmfs_geom_system_fd_voff(&c->g, slot);
-
-		if (!vmfs_volume_read(c->vol, c->sector, 4096, round_down(voff, 4096), NULL))
-			vmfs_placement_note(&c->placement, c->sector + round_down(voff % 4096, 512), voff);
-	}
-}
-
 static int check_placement(struct fsck_ctx *c, struct err *err)
 {
 	struct err why = { 0 };
@@ -92,7 +79,7 @@ int fsck_ctx_run(struct fsck_ctx *c, struct err *err)
 	report->complete = !r && !report->unreadable;
 	fsck_report_unborn(c);
 	if (r == FSCK_STOP && c->slots)
-		note_system_locks(c);
+		vmfs_placement_note_system_files(&c->placement, c->vol, &c->g);
 	if (r >= 0)
 		r = check_placement(c, err);
 	if (r >= 0)

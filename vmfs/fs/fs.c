@@ -10,6 +10,7 @@
 #include "vmfs/fs/rescue/catalog_priv.h"
 #include "vmfs/fs/unmap.h"
 #include "vmfs/fs/verify.h"
+#include "vmfs/lvm/survey.h"
 
 /* A system file and the resources in it. */
 struct sysres {
@@ -196,6 +197,30 @@ static struct vmfs_fs *new_fs(struct vmfs_volume *vol)
 	space_init(fs);
 	fs->vol = vol;
 	return fs;
+}
+
+int verify_placement_early(struct vmfs_fs *fs, struct err *err)
+{
+	const struct md_params params = { .vol = fs->vol, .cache_bytes = MIB, .no_commit_thread = true };
+	VMFS_PLACEMENT_AUTO struct vmfs_placement placement = { 0 };
+	struct vmfs_fs *trial = new_fs(fs->vol);
+	struct err ignored = { 0 };
+	int rc;
+
+	if (!trial)
+		return err_set(err, ERR_NOMEM, "filesystem");
+	trial->desc = fs->desc;
+	trial->g = fs->g;
+	rc = md_open(&params, &trial->md, err);
+	if (!rc && !load_resources(trial, &ignored)) {
+		rc = verify_placement(trial, err);
+	} else if (!rc) {
+		/* That is no error yet: the journal may complete them. */
+		vmfs_placement_note_system_files(&placement, fs->vol, &fs->g);
+		rc = vmfs_placement_check(&placement, fs->vol, err);
+	}
+	free_fs(trial);
+	return rc;
 }
 
 int vmfs_replay_esxi(struct vmfs_volume *vol, const struct vmfs_replay_ops *ops, void *ctx, struct err *err)

@@ -67,6 +67,8 @@ struct vmfs_placement {
 bool vmfs_sector_records_offset(const uint8_t *sector, uint64_t *voff);
 /* @sector was read from @voff, where a heartbeat slot or a lock belongs. */
 void vmfs_placement_note(struct vmfs_placement *p, const uint8_t *sector, uint64_t voff);
+/* Reads and notes the locks of the system files, for a caller that could not load those. */
+void vmfs_placement_note_system_files(struct vmfs_placement *p, struct vmfs_volume *vol, const struct vmfs_geom *g);
 /* -EUCLEAN: the data is displaced.  Reads only if several structures are missing, to look for them nearby. */
 int vmfs_placement_check(struct vmfs_placement *p, struct vmfs_volume *vol, struct err *err);
 void vmfs_placement_free(struct vmfs_placement *p);

@@ -45,7 +45,27 @@ opens_with_few_reads()
 	[ "$(wc -l <reads)" -le 80 ] || fail "$(wc -l <reads) reads"
 }
 
+# A controller failure leaves a dead host.  Its heartbeat is in place here.
+replays_no_journal()
+{
+	local slot
+
+	new_datastore 5 100G
+	vmfs-fuse --pidfile pid disk.img mnt
+	mkdir mnt/new
+	sync mnt/new
+	kill_daemon "$(<pid)"
+	umount -l mnt
+	slot=$(edit disk.img used_slot)
+	raid disk.img bad.img 256 256 0 3 2 1 4 5 6 7
+	cp --sparse=always bad.img disk.img
+	status 1 vmfs mkdir disk.img /more
+	says displaced
+	cmp -i $((18 * MIB + slot)) -n 512 disk.img bad.img || fail "the dead host was recovered"
+}
+
 new_vm 8M
+replays_no_journal
 for version in 5 6; do
 	new_datastore $version 1T
 	opens_with_few_reads

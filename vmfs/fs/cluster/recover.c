@@ -12,6 +12,7 @@
 #include "vmfs/fs/esxi/presence.h"
 #include "vmfs/fs/grow/follow.h"
 #include "vmfs/fs/cluster/recover.h"
+#include "vmfs/fs/verify.h"
 
 int recover_look(struct vmfs_fs *fs, struct err *err)
 {
@@ -218,6 +219,8 @@ int recover_join(struct vmfs_fs *fs, const struct vmfs_open_params *params, stru
 	n = lkm_dead_hosts(fs->host, &hosts, err);
 	if (n > 0 && (params->flags & VMFS_OPEN_NO_RECOVER))
 		rc = err_set(err, ERR_CORRUPT, "%d dead hosts wait for recovery", n);
+	if (n > 0 && !rc)
+		rc = verify_placement_early(fs, err);
 	for (int i = 0; !rc && i < n; i++) {
 		struct dead_host d = { .host = hosts[i] };
 
