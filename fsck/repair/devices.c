@@ -201,6 +201,27 @@ static int open_damaged(const struct vmfs_source *source, struct fsck_devices *d
 	return rc;
 }
 
+/* A missing extent may be a damaged partition of a disk that has another extent. */
+static int add_suspects(const struct vmfs_source *source, struct fsck_devices *devs, struct err *err)
+{
+	struct vmfs_suspects suspects;
+	struct vmfs_survey survey;
+	int rc = 0;
+
+	if (!(source->flags & VMFS_SOURCE_SALVAGE) || source->npaths != 1)
+		return 0;
+	vmfs_survey_begin(&survey, devs->dev[0], true);
+	suspects = vmfs_survey_suspects(&survey, devs->place[0].offset);
+	for (unsigned i = 0; !rc && i < suspects.n && devs->count < (int)LVM_MAX_DEVS; i++) {
+		rc = add_device(devs, source, source->paths[0], NULL, err);
+		if (!rc)
+			devs->place[devs->count - 1] = (struct vmfs_place){ .partition = suspects.partition[i] };
+	}
+	if (rc)
+		fsck_devices_close(devs);
+	return rc;
+}
+
 static int open_devices(const struct vmfs_source *source, struct fsck_devices *devs, struct err *err)
 {
 	struct vmfs_source lenient = *source;
@@ -224,8 +245,10 @@ static int open_devices(const struct vmfs_source *source, struct fsck_devices *d
 			vmfs_volume_close(more);
 	}
 	if (vol) {
+		const bool is_complete = vmfs_volume_complete(vol);
+
 		take_volume(devs, vol, source);
-		return 0;
+		return is_complete ? 0 : add_suspects(source, devs, err);
 	}
 	if (rc != -EINVAL && rc != -EPERM)
 		rc = open_damaged(source, devs, rc, &why);

@@ -97,3 +97,12 @@ rm bad/b
 ln -s "$BAD" bad/b
 fails 5 $((2 * MIB)) 512
 recovers 0 a b
+
+# Both extents are partitions of one disk.
+damage b:header
+dd if=bad/b of=bad/a bs=1M seek=540 conv=notrunc,sparse status=none
+rm bad/b
+printf '%sM,538M,AA31E02A-400F-11DB-9590-000C2911D1B8\n' 1 541 |
+	sfdisk -q -X gpt --no-tell-kernel -w never -W never bad/a 2>/dev/null
+recovers 4 a
+! grep 'loss: /data' out || fail "a file is listed"
