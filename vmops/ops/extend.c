@@ -32,11 +32,12 @@ int vm_extend_disk(struct vm_call *c, const char *path, uint64_t bytes)
 	if (!realpath(path, real) || mnt_find(real, c->env->control_dirs, &daemon))
 		return err_set(c->err, ERR_NOT_FOUND, "%s is not a disk on a mounted datastore", path);
 	js_str(args, "path", mnt_below(daemon, real));
+	/* Afterwards, a disk with a snapshot has another name. */
+	sv = c->vmx ? supervisor_find(c->env, c->vmx) : find_user(c, daemon, mnt_below(daemon, real));
 	r = ctl_call(daemon, "disk", args, -1, c->progress, &reply, c->err);
 	if (r)
 		return r;
 	/* The supervisor would also notice by itself, but only after this command has returned. */
-	sv = c->vmx ? supervisor_find(c->env, c->vmx) : find_user(c, daemon, mnt_below(daemon, real));
 	if (sv && supervisor_call(c, sv, "resize", NULL))
 		vm_warn(c, "the disk was extended, but the guest does not know yet: %s", c->err->msg);
 	return 0;
