@@ -49,7 +49,7 @@ int link_open(struct snap_store *s, const char *path, unsigned flags, struct lin
 	      struct err *err);
 /* Fail if the disk has I/O filters or other metadata that a write would leave stale. */
 int link_check_writable(const struct link *l, struct err *err);
-/* -EBUSY if a reader or writer has the data of the link at @path open.  Writes nothing. */
+/* -EBUSY if a reader or writer has the data of the link at @path open; -EROFS, -EACCES.  Writes nothing. */
 int link_check_unused(struct snap_store *s, const char *path, struct err *err);
 int link_close(struct link *l, struct err *err);
 /* Only its files, also on failure: it has no extents any more. */

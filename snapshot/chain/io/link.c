@@ -287,30 +287,44 @@ int link_close(struct link *l, struct err *err)
 	return r;
 }
 
+/* Only what would refuse a writer counts.  A missing or damaged extent can still be discarded. */
+static int check_extent_unused(const struct link *l, const struct vmdk_extent *x, struct err *err)
+{
+	const unsigned flags = SNAP_WRITE | SNAP_CONTENT | (x->type == VMDK_X_RDM ? SNAP_LUN : 0u);
+	MEM_AUTO char *path = l->embedded ? mem_strdup(l->path) : snap_resolve(l->store, l->path, x->file);
+	struct snap_file *f;
+	struct err why;
+	int r;
+
+	if (!path)
+		return err_set(err, ERR_NOMEM, "%s", l->path);
+	r = sf_open(l->store, path, flags, &f, &why);
+	if (!r)
+		sf_close(f);
+	if (r == -EBUSY)
+		return err_set(err, ERR_BUSY, "%s; stop the VM, overlay or program that is using it", why.msg);
+	if (r != -EROFS && r != -EACCES)
+		return 0;
+	if (err)
+		*err = why;
+	return r;
+}
+
 int link_check_unused(struct snap_store *s, const char *path, struct err *err)
 {
-	struct err why;
 	struct link *l;
 	int r = link_open(s, path, LINK_NO_EXTENTS, &l, err);
 
 	if (r)
 		return r;
-	for (size_t i = 0; i < l->desc.next && r != -EBUSY; i++) {
+	for (size_t i = 0; i < l->desc.next && !r; i++) {
 		const struct vmdk_extent *x = &l->desc.ext[i];
-		MEM_AUTO char *file = NULL;
-		struct snap_file *f;
 
-		if (!x->file || x->access != VMDK_RW || x->type == VMDK_X_RAW || x->type == VMDK_X_BACKUP)
-			continue;
-		file = l->embedded ? mem_strdup(path) : snap_resolve(s, path, x->file);
-		r = file ? sf_open(s, file, SNAP_WRITE | SNAP_CONTENT | (x->type == VMDK_X_RDM ? SNAP_LUN : 0u), &f, &why) : -ENOMEM;
-		if (!r)
-			sf_close(f);
+		if (x->file && x->access == VMDK_RW && x->type != VMDK_X_RAW && x->type != VMDK_X_BACKUP)
+			r = check_extent_unused(l, x, err);
 	}
 	(void)link_close(l, NULL);
-	if (r != -EBUSY)
-		return 0;
-	return err_set(err, ERR_BUSY, "%s; stop the VM, overlay or program that is using it", why.msg);
+	return r;
 }
 
 int link_flush(struct link *l, struct err *err)

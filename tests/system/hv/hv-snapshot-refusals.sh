@@ -119,6 +119,11 @@ changes_nothing 3 'power off' move "$VMX" "$MNT/other"
 changes_nothing 3 'power off' snapshot delete "$VMX" 1
 reverts
 
+echo "it is on a read-only filesystem"
+mount --bind -o ro "$T/plain" "$T/plain"
+changes_nothing 1 Read-only snapshot delete "$VMX" 2
+umount "$T/plain"
+
 echo "a deletion that has not begun gives way to a revert"
 new_vm recorded
 record_deletion
