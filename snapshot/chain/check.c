@@ -120,7 +120,10 @@ int snap_disk_check(struct snap_disk *d, const struct progress *progress, snap_f
 	r = check_extents(d, progress, found, ctx, res, err);
 	if (res->problems)              /* what can't be mapped has been told */
 		return r;
-	check_surplus(d->link[0], found, ctx, res);
+	if (d->n == 1)
+		check_surplus(d->link[0], found, ctx, res);
+	else                            /* the delta disks confirm the descriptor */
+		disk_warn_of_source(d);
 	for (uint64_t at = 0; at < bytes && !r; at += run.len) {
 		r = snap_disk_map(d, at, bytes - at, &run, err);
 		if (!r && run.kind == SNAP_K_DATA)
