@@ -14,7 +14,7 @@ struct output_file {
 	char *path;	     /* relative to the directory */
 	char *link;	     /* the target of a symbolic link */
 	uint64_t start, end; /* in the copier's disk; only regular files have a length there */
-	uint64_t sum;	     /* output_sum() of what is copied */
+	uint64_t sum;	     /* copier_sum() of what is copied */
 	bool tagged;	     /* its own name was taken */
 	bool finished;	     /* it is not needed any more */
 };
@@ -52,8 +52,6 @@ int output_flush(struct output *o, struct err *err);
 int output_finish(struct output *o, const struct output_file *file, struct err *err);
 
 /* output_state.c */
-/* The sums of the parts of a file add up, in any order, and zeroes add nothing.  @off is a multiple of 512. */
-uint64_t output_sum(const void *buf, size_t len, uint64_t off);
 void output_load(struct output *o);
 /* Allocates o->files, and fills in what an earlier run has saved of them. */
 int output_load_files(struct output *o, size_t capacity, struct err *err);

@@ -107,7 +107,7 @@ static int add_to_sum(void *ctx, const void *buf, size_t len, uint64_t off, stru
 	struct side *s = ctx;
 
 	(void)err;
-	s->sum += output_sum(buf, len, off);
+	s->sum += copier_sum(buf, len, off);
 	return 0;
 }
 

@@ -21,20 +21,6 @@
 
 enum { FINISHED = 1, TAGGED = 2 };
 
-uint64_t output_sum(const void *buf, size_t len, uint64_t off)
-{
-	const uint8_t *bytes = buf;
-	uint64_t sum = 0;
-
-	for (size_t at = 0; at < len; at += 512) {
-		const size_t n = min_u64(512, len - at);
-
-		if (!mem_is_zero(bytes + at, n))
-			sum += (crc32c(0, bytes + at, n) + 1ull) * (off + at + 1);
-	}
-	return sum;
-}
-
 void output_load(struct output *o)
 {
 	FD_AUTO int fd = openat(o->dir, OUTPUT_STATE, O_RDONLY | O_CLOEXEC);

@@ -205,7 +205,7 @@ static int read_files(void *ctx, void *buf, size_t len, uint64_t off, struct err
 	if (rc)
 		err_wrap(err, "%s", item->source->path);
 	else
-		r->read_sum = output_sum(buf, len, off - item->start);
+		r->read_sum = copier_sum(buf, len, off - item->start);
 	return rc;
 }
 
