@@ -95,6 +95,7 @@ struct verify {
 	snap_found *found;
 	void *ctx;
 	uint64_t problems;
+	uint64_t unrelated;             /* of those, the ones before the last full backup */
 	uint32_t suspect;               /* the newest backup that has BACKUP_SUSPECT */
 	bool sums;                      /* also check those of whole disks, which reads parts of the parent */
 	bool record;                    /* what is found is damage to backup @id, not to its manifest */
@@ -222,7 +223,7 @@ static int verify_sum(struct verify *v, const json_t *m, const json_t *disk, str
 	char sum[SHA256_TEXT];
 	int r;
 
-	if (!v->sums || v->problems || !*js_text(disk, BACKUP_SUM))
+	if (!v->sums || v->problems > v->unrelated || !*js_text(disk, BACKUP_SUM))
 		return 0;
 	r = backup_sum_compute(&(struct backup_disk){ v->repo, m, disk }, v->progress, sum, err);
 	if (!r && *sum && strcmp(sum, js_text(disk, BACKUP_SUM)) != 0)
@@ -273,6 +274,8 @@ static int verify_one(struct verify *v, uint32_t id, uint32_t *parent, struct er
 		return 0;
 	}
 	*parent = (uint32_t)js_num(m, "parent");
+	if (!*parent)
+		v->unrelated = v->problems;
 	note_suspect(v, m);
 	v->record = true;
 	r = verify_config(v, m, err);

@@ -389,7 +389,8 @@ static int check_sum(struct rebuild *b, struct repo *repo, const json_t *manifes
 	if (b->salvaged)
 		return 0;
 	return err_set(err, ERR_CORRUPT,
-		       "disk %s differs from the backup that was copied; use another copy, or --salvage",
+		       "disk %s differs from the backup that was copied by its sum, although each piece is intact; "
+		       "use another copy, or --salvage",
 		       js_text(b->disk, "node"));
 }
 

@@ -12,12 +12,15 @@
 #include "snapshot/backup/contents/contents.h"
 
 #define BATCH_AREAS 8192u
+#define SPARE_BYTES (8 * MIB) /* that may be read for a batch, in addition to twice its parts */
 
 struct summing {
 	struct backup_reader *reader;
 	const struct progress *progress;
 	struct areas *unread;
 	struct area total;
+	uint64_t part_bytes, area_bytes; /* of the unread parts, and of the areas that they are in */
+	uint64_t last_end;		 /* of the last of those areas */
 };
 
 static int report_read(void *summing, uint64_t len, uint64_t position, struct err *err)
@@ -30,8 +33,31 @@ static int report_read(void *summing, uint64_t len, uint64_t position, struct er
 	return 0;
 }
 
-/* A part of an area has no checksum, so it is read until two readings agree. */
-static int add_unread(struct summing *s, struct err *err)
+static int add_verified(struct summing *s, const struct area *part, uint8_t *buffer, struct err *err)
+{
+	AREA_HASH_AUTO struct area_hash hash = { 0 };
+	char sum[SHA256_TEXT];
+	int r = 0;
+
+	area_hash_begin(&hash, part);
+	for (uint64_t at = part->off; at < area_end(part) && !r; at += MIB) {
+		const size_t len = (size_t)min_u64(area_end(part) - at, MIB);
+
+		r = backup_reader_read(s->reader, buffer, len, at, err);
+		if (r)
+			return r;
+		area_hash_add(&hash, buffer, len);
+		r = report_read(s, len, at, err);
+	}
+	if (!r)
+		r = area_hash_end(&hash, sum, err);
+	if (!r)
+		area_sum_add(&s->total, sum, 1);
+	return r;
+}
+
+/* Reads the parts until two readings agree.  That does not find lasting damage, which then spoils the sum. */
+static int add_unverified(struct summing *s, struct err *err)
 {
 	const struct areas_copy copy = { .from = s->reader->disk, .report = report_read, .ctx = s };
 	struct area previous = { 0 };
@@ -56,6 +82,35 @@ static int add_unread(struct summing *s, struct err *err)
 	return s->unread->n ? backup_refuse_unsteady(backup_data_file(copy.from), err) : 0;
 }
 
+/* A part has no checksum of its own.  Verifying the areas of scattered parts would read the whole disk. */
+static int add_unread(struct summing *s, struct err *err)
+{
+	const bool is_scattered = s->area_bytes > 2 * s->part_bytes + SPARE_BYTES;
+	MEM_AUTO uint8_t *buffer = NULL;
+	int r = 0;
+
+	s->area_bytes = 0;
+	s->part_bytes = 0;
+	if (is_scattered)
+		return add_unverified(s, err);
+	buffer = mem_buffer(AREA_BLOCK, MIB);
+	if (!buffer)
+		return err_set(err, ERR_NOMEM, "read buffer");
+	for (size_t i = 0; i < s->unread->n && !r; i++)
+		r = add_verified(s, &s->unread->v[i], buffer, err);
+	s->unread->n = 0;
+	return r;
+}
+
+static int note_unread(struct summing *s, const struct backup_part *part, uint64_t off, struct err *err)
+{
+	s->part_bytes += part->len;
+	if (area_end(&part->area) != s->last_end)
+		s->area_bytes += part->area.len;
+	s->last_end = area_end(&part->area);
+	return areas_append(s->unread, &(struct area){ .off = off, .len = part->len, .additive = true }, err);
+}
+
 /* The range consists of whole blocks. */
 static int add_range(struct summing *s, uint64_t off, uint64_t end, struct err *err)
 {
@@ -73,8 +128,7 @@ static int add_range(struct summing *s, uint64_t off, uint64_t end, struct err *
 			part.len = round_down(part.len, AREA_BLOCK);
 		} else {
 			part.len = min_u64(round_up(part.len, AREA_BLOCK), end - off);
-			r = areas_append(s->unread, &(struct area){ .off = off, .len = part.len, .additive = true },
-					 err);
+			r = note_unread(s, &part, off, err);
 		}
 		if (!r && s->unread->n == BATCH_AREAS)
 			r = add_unread(s, err);
@@ -88,7 +142,7 @@ static int sum_within(const struct backup_disk *disk, struct area_list *list, co
 {
 	BACKUP_READER_AUTO struct backup_reader reader = { 0 };
 	AREAS_AUTO struct areas unread = { 0 };
-	struct summing s = { &reader, progress, &unread, area_total() };
+	struct summing s = { .reader = &reader, .progress = progress, .unread = &unread, .total = area_total() };
 	int r = backup_reader_open(&reader, disk, SNAP_OPEN_SEQUENTIAL, err);
 
 	for (uint64_t at = 0, end; at < list->disk_bytes && !r; at = end) {
@@ -202,7 +256,11 @@ int backup_sums_complete(struct repo *repo, uint32_t id, const struct progress *
 
 	if (r || backup_has_sums(manifest))
 		return r;
-	r = backup_refuse_damaged(repo, id, err);
+	/* Damage that is already there must not get into the sums of later backups, which hide it. */
+	if (!backup_is_damaged(repo, id))
+		r = backup_verify_one(repo, id, progress, NULL, NULL, err);
+	if (!r)
+		r = backup_refuse_damaged(repo, id, err);
 	if (!r)
 		r = backup_sums_note(repo, manifest, progress, err);
 	return r ? r : manifest_save(repo, id, manifest, err);
