@@ -223,8 +223,9 @@ int manifest_remake(struct repo *repo, uint32_t id, const struct progress *progr
 /* Of a manifest's disk during a merge: the listing of what it has above the backup "onto", the lowest one that goes. */
 #define BACKUP_MERGING "merging"
 /* -ENOSPC: the disk at @top, of backup @m->into, can't be merged with those of @m->from below it.  *coming: bytes that the
- * disks before this one give back. */
-int merge_disk_room(struct snap_store *s, const char *top, const struct repo_merge *m, uint64_t *coming, struct err *err);
+ * disks before this one give back.  Sets *@up if the data of the lowest one will be copied. */
+int merge_disk_room(struct snap_store *s, const char *top, const struct repo_merge *m, uint64_t *coming, bool *up,
+		    struct err *err);
 /* Do it, or go on with it: then @top needs none of them, and those are gone.  -EUCLEAN: what was copied does not match the
  * checksums of @entry, its disk in the manifest; it then still reads as before. */
 int merge_disk(struct repo *repo, const char *top, const json_t *entry, const struct repo_merge *m, const struct progress *progress,

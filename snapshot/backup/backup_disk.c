@@ -76,7 +76,8 @@ static int find_below(struct snap_store *s, const char *top, const struct repo_m
 	return r;
 }
 
-int merge_disk_room(struct snap_store *s, const char *top, const struct repo_merge *m, uint64_t *coming, struct err *err)
+int merge_disk_room(struct snap_store *s, const char *top, const struct repo_merge *m, uint64_t *coming, bool *up,
+		    struct err *err)
 {
 	struct snap_disk *from;
 	struct below b;
@@ -86,6 +87,7 @@ int merge_disk_room(struct snap_store *s, const char *top, const struct repo_mer
 		below_fini(&b);
 		return r;
 	}
+	*up |= !b.down;
 	r = disk_open_upper(s, b.down ? top : b.path[0], b.n, &from, err);
 	if (!r) {
 		r = room_in(b.down ? b.path[b.n - 1] : top, from, coming, err);

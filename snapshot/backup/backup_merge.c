@@ -292,9 +292,12 @@ static int make_manifest(struct repo *repo, json_t *m, struct repo_merge *g, con
 	return r;
 }
 
-static int look_at_disks(struct repo *repo, const json_t *m, const struct repo_merge *g, struct err *err)
+static int look_at_disks(struct repo *repo, const json_t *m, const struct repo_merge *g, const struct progress *progress,
+			 struct err *err)
 {
+	const uint32_t lowest = g->from[g->n - 1];
 	uint64_t coming = 0;
+	bool up = false;
 	json_t *disk;
 	size_t i;
 	int r = backup_is_free(repo, g->into, false, 0, err);
@@ -305,9 +308,12 @@ static int look_at_disks(struct repo *repo, const json_t *m, const struct repo_m
 		MEM_AUTO char *top = str_fmt("%s/%s", repo->dir, js_text(disk, "file"));
 
 		if (!r)
-			r = top ? merge_disk_room(repo->s, top, g, &coming, err) : err_set(err, ERR_NOMEM, "merge");
+			r = top ? merge_disk_room(repo->s, top, g, &coming, &up, err) : err_set(err, ERR_NOMEM, "merge");
 	}
-	return r;
+	if (r || !up)
+		return r;
+	r = backup_verify_one(repo, lowest, progress, NULL, NULL, err);
+	return r ? r : backup_refuse_damaged(repo, lowest, err);
 }
 
 static void keep_first(void *ctx, const char *what)
@@ -345,7 +351,7 @@ int merge_begin(struct repo *repo, struct repo_merge *g, const struct progress *
 	if (r == -EUCLEAN || (!r && damaged))
 		r = refuse(repo, g, progress, err);
 	if (!r)
-		r = look_at_disks(repo, m, g, err);
+		r = look_at_disks(repo, m, g, progress, err);
 	if (!r)
 		r = merge_note(repo, g, err);
 	if (!r) {
