@@ -184,15 +184,19 @@ static bool collect_file(void *files, unsigned link, const char *path, bool fixe
 	return !json_array_append_new(files, json_string_nocheck(path));
 }
 
-/* A plain copy of its extent would not keep the blocks of a thick disk as they are. */
+/* A plain copy of its extent would not keep the blocks of a thick disk as they are, but keeps data behind its end. */
 static int copy_disk_file(struct move *v, struct snap_disk *d, const char *file)
 {
 	struct vm_call *c = v->c;
 	struct snap_clone_params p = { .raw = true, .progress = c->progress };
+	struct snap_link_info info;
 	char path[PATH_MAX];
+	const int r = snap_disk_link(d, 0, &info, c->err);
 
+	if (r)
+		return r;
 	destination(v, file, path);
-	if (snap_disk_top_extents(d) == 1 && str_ends_nocase(file, "-flat.vmdk"))
+	if (info.nextents == 1 && info.file_bytes <= snap_disk_bytes(d) && str_ends_nocase(file, "-flat.vmdk"))
 		p.format = snap_disk_provisioning(d);
 	if (p.format == SNAP_F_THIN)
 		return copy_file(file, path, c->progress, c->err);
