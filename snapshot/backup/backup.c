@@ -20,6 +20,7 @@ struct job {
 	uint32_t id, parent;
 	struct snap_file *keep;         /* nobody deletes the snapshot */
 	json_t *manifest, *last;        /* last: of the backup before; NULL: none */
+	bool is_last_broken;            /* it is only compared, and not built on */
 	struct snap_backup_result *res;
 };
 
@@ -137,21 +138,41 @@ static void tell_anew(const struct job *j, const char *why)
 		j->p->anew(j->p->ctx, why);
 }
 
+/* Does the last backup have data in any of these @ranges that matches its checksum? */
+static bool has_intact_data(struct job *j, const char *node, const struct ranges *ranges)
+{
+	const struct backup_disk last = { &j->repo, j->last, disk_at(json_object_get(j->last, "disks"), node) };
+	BACKUP_READER_AUTO struct backup_reader reader = { 0 };
+	struct ranges_item range;
+	bool is_data;
+
+	if (backup_reader_open(&reader, &last, SNAP_OPEN_SEQUENTIAL, NULL))
+		return false;
+	for (uint64_t at = 0, len; ranges_find(ranges, at, UINT64_MAX, &range); at = range.off + len) {
+		len = range.end - range.off;
+		if (!backup_reader_map(&reader, range.off, &len, &is_data, NULL) && is_data)
+			return true;
+		(void)progress_report(j->p->progress, "verify", range.off, snap_disk_bytes(reader.disk), "bytes");
+	}
+	return false;
+}
+
 /* The checksums may show that the last backup is the damaged side.  Otherwise it is held, or the new one fails. */
 static int settle_differences(struct job *j, const char *node, const struct ranges *differences, struct err *err)
 {
 	uint64_t problems = 0;
 	struct err why;
 	int r = snap_backup_verify(j->repo.s, j->repo.dir, j->parent, j->p->progress, NULL, NULL, &problems, err);
+	const bool holds = !r && (!problems || has_intact_data(j, node, differences));
 
-	if (!r && problems)
+	if (!r && !holds)
 		(void)err_set(&why, ERR_CORRUPT, "%s: backup %u is damaged, or one that it needs", node, j->parent);
 	else if (!r)
 		r = backup_hold_differing(&j->repo, j->parent, node, differences, &why, err);
 	if (r)
 		return r;
 	j->res->found_suspects = true;
-	if (!problems)
+	if (holds)
 		j->res->held = j->parent;
 	tell_anew(j, why.msg);
 	return 0;
@@ -170,7 +191,7 @@ static int compare_with_last(const struct moving *disk, struct snap_disk *last, 
 	if (!all)
 		return compare_share(&m, last, differences, err);
 	r = snap_disk_verify(m.from, m.j->p->progress, err);
-	return r ? r : backup_compare(&copy, last, 0, m.bytes, differences, err);
+	return r ? r : backup_compare(&copy, last, 0, snap_disk_bytes(last), differences, err);
 }
 
 /* Would an incremental backup with the areas of @listing have the sum of the full @disk? */
@@ -208,7 +229,7 @@ static int note_changes(const struct moving *full, json_t *disk, const char *par
 	r = has_only_changes(m.j, disk, listing, &complete, err);
 	if (complete)
 		return manifest_note_changes(disk, m.j->last, listing, err);
-	if (!r)
+	if (r != -EINTR)
 		r = snap_disk_open(m.j->repo.s, parent, SNAP_OPEN_SEQUENTIAL, &last, err);
 	if (!r)
 		r = compare_with_last(full, last, m.since, true, &differences, err);
@@ -224,6 +245,7 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 {
 	const json_t *old = disk_at(json_object_get(m->j->last, "disks"), node);
 	const char *id = old ? js_text(old, "change_id") : "";
+	const bool is_full = m->j->p->full || m->j->is_last_broken || js_num(old, "bytes") != m->bytes;
 	RANGES_AUTO struct ranges differences = { 0 };
 	struct snap_disk *d = NULL;
 	uint64_t len = m->bytes;
@@ -233,11 +255,11 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 
 	*since = NULL;
 	*parent = NULL;
-	if (!*id || js_num(old, "bytes") != m->bytes)
+	if (!*id || js_num(old, "bytes") > m->bytes)
 		return 0;
 	if (!m->j->p->same_as)
 		r = track_changed(m->from, id, 0, &len, &changed, &m->trusted, err);
-	if (r && m->j->p->full)
+	if (r && is_full)
 		return 0;
 	if (r == -ESTALE)
 		log_warn("vmdk", "%s: taking a full backup: the disk was reverted, replaced or modified outside CBT, "
@@ -249,7 +271,7 @@ static int find_since(struct moving *m, const char *node, const char **since, ch
 	*parent = str_fmt("%s/%s", m->j->repo.dir, js_text(old, "file"));
 	if (!*parent)
 		return err_set(err, ERR_NOMEM, "backup");
-	if (m->j->p->full) {
+	if (is_full) {
 		m->known_since = id;
 		return 0;
 	}
@@ -454,12 +476,14 @@ static int start_manifest(struct job *j, struct err *err)
 	r = last_load(&j->repo, j->p->from, j->manifest, &j->last, &why, err);
 	if (consistency_of(j))
 		json_object_set_new(j->manifest, "consistency", json_string(snap_consistency_name(consistency_of(j))));
-	if (j->last)
-		j->parent = j->repo.id[j->repo.n - 1];
-	if (!r && j->p->same_as && j->p->same_as != j->parent)
+	j->is_last_broken = !r && !j->last && j->repo.n;
+	if (j->is_last_broken)
+		(void)manifest_load(&j->repo, j->repo.id[j->repo.n - 1], &j->last, NULL);
+	j->parent = (uint32_t)js_num(j->last, "id");
+	if (!r && j->p->same_as && (j->p->same_as != j->parent || j->is_last_broken))
 		r = err_set(err, ERR_STALE, "backup %u is no longer the newest usable one", j->p->same_as);
-	if (!r && !j->last && j->repo.n && j->p->anew)
-		j->p->anew(j->p->ctx, why.msg);
+	if (!r && j->is_last_broken)
+		tell_anew(j, why.msg);
 	return r;
 }
 

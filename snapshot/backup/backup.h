@@ -127,7 +127,9 @@ int backup_verify_one(struct repo *repo, uint32_t id, const struct progress *pro
 #define BACKUP_CBT_VERSION "cbt_version"        /* of a manifest's disk: 1, or absent if a CBT reset may have spoiled it */
 #define BACKUP_SUSPECT "may_lack_data"          /* of a manifest */
 #define BACKUP_SUSPECT_TEXT "may lack data of a write that bypassed CBT, or the datastore's storage has damaged the disk"
-#define BACKUP_HELD "held"                      /* of a manifest: why retention keeps it */
+#define BACKUP_HELD ".held"
+/* Why retention keeps backup @id, in @why; or NULL. */
+const char *backup_why_held(const struct repo *repo, uint32_t id, char why[ERR_MSG_MAX]);
 struct areas_copy;
 struct ranges;
 /* Compares the ranges of @copy->from in [@off, @end) that @copy does not want with @backup, and adds to @differences. */

@@ -14,6 +14,8 @@
 
 #define STEP ((size_t)4 << 20)
 #define MAX_RANGES 1024u /* the last one also covers all further differences */
+#define HELD_FIRST_LINE "version=1\n"
+#define RANGE_TEXT 48u
 #define RANGES_IN_TEXT 3u
 
 struct comparison {
@@ -136,7 +138,7 @@ static uint32_t mark_suspects(const struct repo *repo, uint32_t id, const char *
 static void describe(const char *node, const struct ranges *differences, uint32_t first, uint32_t id,
 		     struct err *report)
 {
-	char ranges[RANGES_IN_TEXT * 48] = "";
+	char ranges[RANGES_IN_TEXT * RANGE_TEXT] = "";
 	size_t len = 0;
 
 	for (size_t i = 0; i < min_u64(differences->n, RANGES_IN_TEXT); i++)
@@ -149,40 +151,48 @@ static void describe(const char *node, const struct ranges *differences, uint32_
 		node, ranges, differences->n > RANGES_IN_TEXT ? " and others" : "", first, id, id);
 }
 
-static int save_held(const struct repo *repo, json_t *manifest, const char *why, struct err *err)
+/* A file of its own survives the loss of the manifest.  Each disk can add its lines. */
+static int save_held(const struct repo *repo, uint32_t id, const char *lines, struct err *err)
 {
-	if (json_object_set_new(manifest, BACKUP_HELD, json_string(why)))
+	MEM_AUTO char *path = repo_path(repo, id, BACKUP_HELD), *before = NULL, *text = NULL;
+	size_t len;
+
+	if (path && !ss_read_file(repo->s, path, NVRAM_MAX, &before, &len, NULL) && strstr(before, lines))
+		return 0;
+	text = str_fmt("%s%s\n", before ?: HELD_FIRST_LINE, lines);
+	if (!path || !text)
 		return err_set(err, ERR_NOMEM, "%s", repo->dir);
-	return manifest_save(repo, (uint32_t)js_num(manifest, "id"), manifest, err);
+	return ss_replace_file(repo->s, path, text, strlen(text), err);
+}
+
+const char *backup_why_held(const struct repo *repo, uint32_t id, char why[ERR_MSG_MAX])
+{
+	MEM_AUTO char *path = repo_path(repo, id, BACKUP_HELD), *text = NULL;
+	size_t len;
+	const int r = path ? ss_read_file(repo->s, path, NVRAM_MAX, &text, &len, NULL) : -ENOMEM;
+	const char *line =
+		r || len <= strlen(HELD_FIRST_LINE) ? "the reason is unreadable" : text + strlen(HELD_FIRST_LINE);
+
+	snprintf(why, ERR_MSG_MAX, "%.*s", (int)strcspn(line, "\n"), line);
+	return r == -ENOENT ? NULL : why;
 }
 
 int backup_hold_differing(const struct repo *repo, uint32_t id, const char *node, const struct ranges *differences,
 			  struct err *report, struct err *err)
 {
-	const uint32_t first = mark_suspects(repo, id, node) ?: id;
-	json_auto_t *manifest = NULL, *list = json_array();
-	const int r = manifest_load(repo, id, &manifest, err);
+	MEM_AUTO char *lines = mem_alloc(ERR_MSG_MAX + differences->n * RANGE_TEXT);
+	char *end;
 
-	if (r)
-		return r;
+	if (!lines)
+		return err_set(err, ERR_NOMEM, "%s", repo->dir);
+	describe(node, differences, mark_suspects(repo, id, node) ?: id, id, report);
+	end = stpcpy(lines, report->msg);
 	for (const struct ranges_item *range = differences->v; range < differences->v + differences->n; range++)
-		json_array_append_new(list, json_sprintf("%" PRIu64 " %" PRIu64, range->off, range->end - range->off));
-	json_object_set(disk_at(json_object_get(manifest, "disks"), node), "differences", list);
-	describe(node, differences, first, id, report);
-	return save_held(repo, manifest, report->msg, err);
+		end += snprintf(end, RANGE_TEXT, "\n%" PRIu64 "-%" PRIu64, range->off, range->end - 1);
+	return save_held(repo, id, lines, err);
 }
 
 int snap_backup_hold(struct snap_store *s, const char *dir, uint32_t id, const char *why, struct err *err)
 {
-	json_auto_t *manifest = NULL;
-	struct repo repo;
-	int r = repo_open(s, dir, REPO_TIDY, &repo, err);
-
-	if (r)
-		return r;
-	r = manifest_load(&repo, id, &manifest, err);
-	if (!r)
-		r = save_held(&repo, manifest, why, err);
-	repo_close(&repo);
-	return r;
+	return save_held(&(struct repo){ .s = s, .dir = dir }, id, why, err);
 }

@@ -74,7 +74,7 @@ static bool is_of_disk(const char *rest)
 static bool is_ours(const char *rest)
 {
 	static const char *const file[] = { ".json", ".vmx", ".nvram", ".efivars", ".secure.efivars", ".tpm", ".merge",
-					    BACKUP_VOID, BACKUP_DAMAGED };
+					    BACKUP_VOID, BACKUP_DAMAGED, BACKUP_HELD };
 
 	if (!fnmatch(AREA_FILE_PATTERN, rest, FNM_EXTMATCH))
 		return true;

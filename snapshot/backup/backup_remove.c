@@ -31,13 +31,14 @@ static int load(const struct repo *repo, struct plan *p, struct err *err)
 	p->v = mem_calloc(repo->n + 1, sizeof(*p->v));
 	p->dated = mem_calloc(repo->n + 1, sizeof(*p->dated));
 	for (size_t i = 0; i < repo->n && p->v; i++) {
+		char why[ERR_MSG_MAX];
 		json_t *m = NULL;
 		int r = manifest_load(repo, repo->id[i], &m, NULL);
 
 		if (r == -ENOENT)       /* somebody has removed it since */
 			continue;
 		p->v[p->n++] = (struct item){ .id = repo->id[i], .parent = (uint32_t)js_num(m, "parent"), .unknown = r,
-					      .held = json_object_get(m, BACKUP_HELD) != NULL,
+					      .held = backup_why_held(repo, repo->id[i], why) != NULL,
 					      .created_us = js_num(m, "created_us"), .utc_offset_s = manifest_utc_offset(m) };
 		json_decref(m);
 	}

@@ -24,6 +24,7 @@ int snap_backup_list(struct snap_store *s, const char *dir,
 		return r;
 	for (size_t i = 0; i < repo.n && !r && more; i++) {
 		struct snap_backup_info info;
+		char held[ERR_MSG_MAX];
 		const char **without;
 		json_t *m, *d;
 		struct err e;
@@ -53,7 +54,7 @@ int snap_backup_list(struct snap_store *s, const char *dir,
 			.consistency = snap_consistency_named(js_text(m, "consistency")),
 			.utc_offset_s = manifest_utc_offset(m), .salvaged = json_is_true(json_object_get(m, "salvaged")),
 			.left_out = without, .nleft_out = n, .damaged = backup_is_damaged(&repo, repo.id[i]),
-			.held = json_string_value(json_object_get(m, BACKUP_HELD)),
+			.held = backup_why_held(&repo, repo.id[i], held),
 		};
 		json_array_foreach(json_object_get(m, "disks"), k, d)
 			info.bytes += area_listing_bytes(d);

@@ -143,13 +143,14 @@ static int sum_within(const struct backup_disk *disk, struct area_list *list, co
 	BACKUP_READER_AUTO struct backup_reader reader = { 0 };
 	AREAS_AUTO struct areas unread = { 0 };
 	struct summing s = { .reader = &reader, .progress = progress, .unread = &unread, .total = area_total() };
+	const uint64_t bytes = min_u64(js_num(disk->entry, "bytes"), list->disk_bytes);
 	int r = backup_reader_open(&reader, disk, SNAP_OPEN_SEQUENTIAL, err);
 
-	for (uint64_t at = 0, end; at < list->disk_bytes && !r; at = end) {
+	for (uint64_t at = 0, end; at < bytes && !r; at = end) {
 		struct area x;
 
 		r = area_list_find(list, at, &x, err);
-		end = min_u64(round_up(area_end(&x), AREA_BLOCK), list->disk_bytes);
+		end = min_u64(round_up(area_end(&x), AREA_BLOCK), bytes);
 		if (!r && x.len)
 			r = add_range(&s, max_u64(at, round_down(x.off, AREA_BLOCK)), end, err);
 	}

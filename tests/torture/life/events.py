@@ -139,7 +139,8 @@ def old_release(s):
     if "differs from the backup" not in done.error or numbers != {newest - 2, newest}:
         raise Violation("B7", f"the wrong copy {newest - 1} is not the one that fails: {numbers}, {done.error}")
     copies = s.hv("backup", "offsite", "copies", "vault")["copies"]
-    s.hv("backup", "offsite", "delete", "vault", *(c["id"] for c in copies if c.get("backup") == newest - 1))
+    wrong, = (copy["id"] for copy in copies if copy.get("backup", "").endswith(f"/{newest - 1}"))
+    s.hv("backup", "offsite", "delete", "vault", wrong)
 
 
 def damaged_repository(s):
