@@ -77,6 +77,7 @@ static bool add_backup(void *ctx, const struct snap_backup_info *info)
 
 	js_u64(row, "time_us", info->created_us);
 	js_u64(row, "restored_us", l->set->description.restored_us);
+	js_u64(row, "snapshot", l->set->description.snapshot);
 	js_u64(row, "bytes", info->bytes);
 	js_bool(row, "full", !info->parent);
 	js_str(row, "consistency", snap_consistency_name(info->consistency));

@@ -118,6 +118,8 @@ static int copy_disks(void *ctx, uint32_t snapshot, uint32_t same_as)
 	k->set->description.run = k->run;
 	k->set->description.id = k->result.id;
 	k->set->description.restored_us = k->origin.restored_us;
+	if (snapshot)
+		k->set->description.snapshot = snapshot;
 	return backup_set_save(k->set, c->err);
 }
 

@@ -72,6 +72,7 @@ static const struct codec_field set_fields[] = {
 	CODEC_FIELD(struct backup_set_file, run, 0),
 	CODEC_FIELD(struct backup_set_file, time, 0),
 	CODEC_FIELD(struct backup_set_file, restored_us, 0),
+	CODEC_FIELD(struct backup_set_file, snapshot, 0),
 	CODEC_FIELD(struct backup_set_file, owned_id, CODEC_ALWAYS),
 	CODEC_FIELD(struct backup_set_file, verified_time, 0),
 	CODEC_FIELD(struct backup_set_file, mixed, CODEC_ALWAYS),
@@ -91,11 +92,12 @@ static const struct codec_field set_fields[] = {
 const struct codec backup_set_file_codec = CODEC(struct backup_set_file, set_fields);
 
 static const struct codec_field row_fields[] = {
-	CODEC_FIELD(struct backup_row, backup, 0),  CODEC_FIELD(struct backup_row, name, 0),
-	CODEC_FIELD(struct backup_row, uid, 0),	    CODEC_FIELD(struct backup_row, site, 0),
-	CODEC_FIELD(struct backup_row, time, 0),    CODEC_FIELD(struct backup_row, left_out, 0),
-	CODEC_FIELD(struct backup_row, damaged, 0), CODEC_FIELD(struct backup_row, salvaged, 0),
-	CODEC_FIELD(struct backup_row, time_us, 0), CODEC_FIELD(struct backup_row, restored_us, 0),
+	CODEC_FIELD(struct backup_row, backup, 0),   CODEC_FIELD(struct backup_row, name, 0),
+	CODEC_FIELD(struct backup_row, uid, 0),	     CODEC_FIELD(struct backup_row, site, 0),
+	CODEC_FIELD(struct backup_row, time, 0),     CODEC_FIELD(struct backup_row, left_out, 0),
+	CODEC_FIELD(struct backup_row, damaged, 0),  CODEC_FIELD(struct backup_row, salvaged, 0),
+	CODEC_FIELD(struct backup_row, time_us, 0),  CODEC_FIELD(struct backup_row, restored_us, 0),
+	CODEC_FIELD(struct backup_row, snapshot, 0),
 };
 const struct codec backup_row_codec = CODEC(struct backup_row, row_fields);
 

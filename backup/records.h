@@ -55,6 +55,7 @@ struct backup_set_file {
 	const char *name, *vmx, *uid;
 	uint64_t id, run, time; /* of the last backup */
 	uint64_t restored_us;	/* of the backup_origin of its VM */
+	uint64_t snapshot;	/* the last one that a backup has copied */
 	uint64_t owned_id, verified_time;
 	bool mixed, created_for_uid;
 	json_t *reported_damage;
@@ -71,7 +72,7 @@ struct backup_row {
 	json_t *json;
 	const char *backup, *name, *uid, *site;
 	uint64_t time, time_us;
-	uint64_t restored_us; /* of its set */
+	uint64_t restored_us, snapshot; /* of its set */
 	json_t *left_out;
 	bool damaged, salvaged;
 };

@@ -189,8 +189,11 @@ static int take_over(struct vm_call *c, struct backup_set *set)
 	int r = backup_origin_read(c, c->vmx, &origin);
 
 	set->description.continues_us = 0;
-	if (r || origin.restored_us == set->description.restored_us)
+	if (r)
 		return r;
+	if (origin.restored_us == set->description.restored_us &&
+	    !backup_origin_predates(c->vmx, set->description.snapshot))
+		return 0;
 	set->description.continues_us = origin.taken_us ?: 1;
 	r = backup_health_read(c, set->dir, &health);
 	if (r || origin.taken_us >= health.time_us)

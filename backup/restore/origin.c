@@ -73,6 +73,18 @@ int backup_origin_note_contents(struct vm_call *c, const char *vmx)
 	return r ? r : backup_origin_write(c, vmx, &origin);
 }
 
+/* The numbers of snapshots only grow.  Without a .vmsd, nothing is known. */
+bool backup_origin_predates(const char *vmx, uint64_t snapshot)
+{
+	DICT_AUTO struct dict *snapshots = NULL;
+	char path[PATH_MAX];
+	uint64_t last;
+
+	if (!snapshot || hv_dict_read(vm_file(path, vmx, 0, ".vmsd"), &snapshots, NULL))
+		return false;
+	return hv_parse_u64(dict_get(snapshots, "snapshot.lastUID") ?: "", 0, UINT32_MAX, &last) && last < snapshot;
+}
+
 void backup_origin_note_rehearsed(struct vm_call *c)
 {
 	const struct backup_origin unknown = { .restored_us = clock_wall_us(), .rehearsal = true };

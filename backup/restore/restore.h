@@ -50,6 +50,8 @@ int backup_origin_write(struct vm_call *c, const char *vmx, const struct backup_
 /* A checksum of the content IDs of the VM's disks, which change when they are written. */
 int backup_origin_contents(struct vm_call *c, const char *vmx, uint32_t *contents);
 int backup_origin_note_contents(struct vm_call *c, const char *vmx);
+/* Are the VM's files from before the backup of @snapshot, as on a LUN that was replicated or reverted? */
+bool backup_origin_predates(const char *vmx, uint64_t snapshot);
 /* Gives an origin to the VMs of a rehearsal by release 0.3.0, which recorded none. */
 void backup_origin_note_rehearsed(struct vm_call *c);
 

@@ -6,14 +6,14 @@
 struct present {
 	json_t *json;
 	uint64_t restored_us, taken_us;
-	bool damaged;
+	bool damaged, predates;
 	bool rehearsal, written; /* it was restored in one, and has changed since */
 };
 
 static const struct codec_field present_fields[] = {
 	CODEC_FIELD(struct present, restored_us, 0), CODEC_FIELD(struct present, taken_us, 0),
 	CODEC_FIELD(struct present, damaged, 0),     CODEC_FIELD(struct present, rehearsal, 0),
-	CODEC_FIELD(struct present, written, 0),
+	CODEC_FIELD(struct present, written, 0),     CODEC_FIELD(struct present, predates, 0),
 };
 static const struct codec present_codec = CODEC(struct present, present_fields);
 
@@ -30,6 +30,7 @@ static int op_origin(struct vm_call *c)
 	js_u64(c->result, "taken_us", origin.taken_us);
 	js_bool(c->result, "damaged", origin.damaged);
 	js_bool(c->result, "rehearsal", origin.rehearsal);
+	js_bool(c->result, "predates", backup_origin_predates(c->vmx, js_number(c->args, "snapshot")));
 	if (origin.rehearsal)
 		js_bool(c->result, "written",
 			backup_origin_contents(c, c->vmx, &contents) || contents != origin.contents);
@@ -37,7 +38,9 @@ static int op_origin(struct vm_call *c)
 }
 
 static const struct vm_op operations[] = {
-	{ .name = "backup.vm-origin", .args = VM_ARGS(VM_TARGET), .run = op_origin },
+	{ .name = "backup.vm-origin",
+	  .args = VM_ARGS(VM_TARGET, VM_ARG("snapshot", VM_ARG_NUMBER, 0)),
+	  .run = op_origin },
 };
 VM_REGISTER(operations)
 
@@ -53,6 +56,8 @@ static const char *difference(const struct recovery *r, const struct present *vm
 {
 	const bool wants_newest = r->at == UINT64_MAX;
 
+	if (is_source(r, vm, backup) && vm->predates)
+		return "its files are older than its last backup";
 	if (is_source(r, vm, backup))
 		return wants_newest ? NULL : "it is newer than the chosen time";
 	if (!vm->taken_us)
@@ -70,11 +75,12 @@ enum recovery_match recovery_compare_vm(const struct recovery *r, const char *ui
 {
 	const struct backup_row backup = backup_row_view(json_object_get(r->backups, uid));
 	char text[PATH_MAX], expected[PATH_MAX];
+	json_t *args = json_pack("{s:s, s:I}", "vm", uid, "snapshot", (json_int_t)backup.snapshot);
 	json_auto_t *reply = NULL;
 	struct present vm;
 	const char *why;
 
-	if (vm_run_anywhere(r->c, "backup.vm-origin", json_pack("{s:s}", "vm", uid), &reply)) {
+	if (vm_run_anywhere(r->c, "backup.vm-origin", args, &reply)) {
 		path_format(note, "cannot compare it with its backup: %s", r->c->err->msg);
 		return RECOVERY_DIFFERS;
 	}

@@ -38,7 +38,7 @@ int recovery_destination(const struct recovery *r, const char *path, const char 
 		       former, former);
 }
 
-/* Files on the very same volume are newer than any backup. */
+/* Files on the very same volume are usually newer than any backup. */
 static bool find_survivor(const struct recovery *r, struct saved_vm *vm)
 {
 	const char *former = former_datastore(r, vm->vmx);
@@ -271,6 +271,21 @@ static void report_registered(struct recovery *r, struct recovery_item item, con
 	recovery_report(r, item, state, note);
 }
 
+/* Reports @state, unless the registered VM differs from its backup. */
+static void check_present(struct recovery *r, struct recovery_item item, const struct saved_vm *vm, const char *vmx,
+			  enum recovery_state state)
+{
+	char note[PATH_MAX];
+	const enum recovery_match match = recovery_compare_vm(r, vm->uid, note);
+
+	if (match == RECOVERY_MATCHES)
+		report_registered(r, item, vmx, state);
+	else if (match == RECOVERY_REPLACEABLE && r->options.replace)
+		(void)restore_backup(r, item, vm);
+	else
+		recovery_report(r, item, RECOVERY_FAILED, note);
+}
+
 static bool register_survivor(struct recovery *r, struct recovery_item item, const struct saved_vm *vm)
 {
 	json_t *args = json_pack("{s:s, s:s, s:s}", "vm", vm->survivor, "name", vm->name, "uid", vm->uid);
@@ -282,22 +297,11 @@ static bool register_survivor(struct recovery *r, struct recovery_item item, con
 		recovery_report(r, item, RECOVERY_FAILED,
 				"its surviving files are registered, and are newer than the chosen time; "
 				"to go back, use 'hv backup restore --replace'");
-	else
+	else if (r->options.dry_run)
 		report_registered(r, item, vm->survivor, RECOVERY_RESTORED);
-	return !status;
-}
-
-static void check_present(struct recovery *r, struct recovery_item item, const struct saved_vm *vm, const char *vmx)
-{
-	char note[PATH_MAX];
-	const enum recovery_match match = recovery_compare_vm(r, vm->uid, note);
-
-	if (match == RECOVERY_MATCHES)
-		report_registered(r, item, vmx, RECOVERY_PRESENT);
-	else if (match == RECOVERY_REPLACEABLE && r->options.replace)
-		(void)restore_backup(r, item, vm);
 	else
-		recovery_report(r, item, RECOVERY_FAILED, note);
+		check_present(r, item, vm, vm->survivor, RECOVERY_RESTORED);
+	return !status;
 }
 
 /* Fails if the target is lost, for which each further VM would wait again. */
@@ -313,7 +317,7 @@ static int recover_vm(struct recovery *r, struct saved_vm *vm)
 	switch (plan) {
 	case PLAN_PRESENT:
 		if (is_selected(r, vm))
-			check_present(r, item, vm, vmx);
+			check_present(r, item, vm, vmx, RECOVERY_PRESENT);
 		else
 			recovery_report(r, item, RECOVERY_PRESENT, "not selected, so its files are not checked");
 		is_back = true;

@@ -44,6 +44,9 @@ write 2 tested
 expect 2 'all(.items[]; .state == "present")' "${RECOVER[@]}"
 
 step "the real site goes on"
+on 1 hv datastore unmount ds
+cp --sparse=always "$LAB/lun1.img" "$LAB/replica.img"
+on 1 hv datastore mount ds
 write 1 db
 on 1 hv user remove former
 on 1 hv backup job set nightly --keep 2 --vms db
@@ -65,3 +68,15 @@ step "later changes are the site's own"
 write 2 db
 on 2 hv backup job set nightly --keep 1
 expect 2 'all(.items[]; .state == "present")' "${RECOVER[@]}"
+
+step "only a replica of the LUN survives, from before the last backup"
+power_off 1
+power_off 2
+rm -r "$LAB/host2"
+power_on 2
+on 2 hv datastore add ds "$LAB/replica.img" --mountpoint /run/ds -o rw
+on 2 hv backup target add nas "$LAB/nas" --password-file - <<<long-enough
+fails_for db
+on 2 hv backup job take-over nightly
+on 2 hv backup run nightly
+expect 2 '[.backups[].held] == [true, false]' backup list db
