@@ -85,7 +85,7 @@ begin_finish daemon
 restart_hostd
 is_finished daemon
 attempt backup restore "$db" --name partial &
-await is_halfway verify
+await is_halfway clone
 restart_hostd
 equal "$(find "$MNT" -name '*partial*')" ''
 
@@ -105,7 +105,7 @@ is_finished fuse
 step "the target hangs"
 begin_finish hung
 attempt backup restore "$db" --name partial &
-await is_halfway verify
+await is_halfway clone
 stop_process $server
 attempt backup restore "$db" --name partial2 --instant &
 attempt backup restore-disk "$db" scsi0:0 --name partial3 &

@@ -27,7 +27,7 @@ lab_switch
 for host in 1 2; do
 	power_on $host
 	vmfs format --size 2G -L ds "$LAB/lun$host.img" >/dev/null
-	on $host hv datastore add ds "$LAB/lun$host.img" --mountpoint /run/ds -o rw
+	on $host hv datastore add ds "$LAB/lun$host.img" --mountpoint /run/ds -o "$LAB_MOUNT"
 	on $host hv backup target add nas "$LAB/nas" --password-file - <<<long-enough
 done
 for vm in db idle tested; do
@@ -44,9 +44,8 @@ write 2 tested
 expect 2 'all(.items[]; .state == "present")' "${RECOVER[@]}"
 
 step "the real site goes on"
-on 1 hv datastore unmount ds
+on 1 vmfs sync /run/ds
 cp --sparse=always "$LAB/lun1.img" "$LAB/replica.img"
-on 1 hv datastore mount ds
 write 1 db
 on 1 hv user remove former
 on 1 hv backup job set nightly --keep 2 --vms db
@@ -74,7 +73,7 @@ power_off 1
 power_off 2
 rm -r "$LAB/host2"
 power_on 2
-on 2 hv datastore add ds "$LAB/replica.img" --mountpoint /run/ds -o rw
+on 2 hv datastore add ds "$LAB/replica.img" --mountpoint /run/ds -o "$LAB_MOUNT"
 on 2 hv backup target add nas "$LAB/nas" --password-file - <<<long-enough
 fails_for db
 on 2 hv backup job take-over nightly
