@@ -575,6 +575,7 @@ struct snap_clone_params {
 	/* Can reject the complete copy before it gets its name.  May be NULL. */
 	int (*accept)(void *ctx, struct err *err);
 	void *ctx;
+	uint32_t device_stamp;          /* for @resume: changes when a device of the source is written */
 };
 struct snap_clone_result {
 	uint64_t copied_bytes, zero_bytes, shared_bytes;

@@ -54,6 +54,8 @@ int copier_run(const struct copier_params *p, struct ranges *remaining, struct c
 
 /* A fast checksum of the data at @off, a multiple of 512.  The sums of parts add up, and that of zeroes is 0. */
 uint64_t copier_sum(const void *data, size_t len, uint64_t off);
+/* Adds the change time of an image file, or the number of sectors that this host has written to a block device. */
+uint32_t copier_stamp_device(uint32_t stamp, const char *device);
 
 /* Whether the error @r is about the stored data, and not about this process or its connection. */
 bool copier_is_bad_data(int r);

@@ -5,7 +5,6 @@
  */
 #include <fcntl.h>
 #include <sys/stat.h>
-#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include "common/copy/copier.h"
@@ -30,27 +29,6 @@ struct side {
 	uint64_t sum;
 };
 
-/* Adds the change time of an image file, or the number of sectors that this host has written to a block device. */
-static uint32_t add_local_writes(uint32_t stamp, const char *device)
-{
-	char path[64], sectors[24];
-	struct stat st;
-	FILE *counters;
-
-	if (stat(device, &st))
-		return stamp;
-	if (!S_ISBLK(st.st_mode))
-		return crc32c(stamp, &st.st_ctim, sizeof(st.st_ctim));
-	snprintf(path, sizeof(path), "/sys/dev/block/%u:%u/stat", major(st.st_rdev), minor(st.st_rdev));
-	counters = fopen(path, "re");
-	if (!counters)
-		return stamp;
-	if (fscanf(counters, "%*s %*s %*s %*s %*s %*s %23s", sectors) == 1)
-		stamp = crc32c(stamp, sectors, strlen(sectors));
-	fclose(counters);
-	return stamp;
-}
-
 /* A host that writes to the volume changes a heartbeat slot, but a program such as ddrescue does not. */
 uint32_t output_source_stamp(const struct vmfs_fs *fs)
 {
@@ -62,7 +40,7 @@ uint32_t output_source_stamp(const struct vmfs_fs *fs)
 	if (!bio_pread(v->watch.dev, descriptor, sizeof(descriptor), region->off - VMFS_HB_VOFF + VMFS_DESC_VOFF, NULL))
 		stamp = crc32c(stamp, descriptor, sizeof(descriptor));
 	for (int i = 0; i < v->failing.count; i++)
-		stamp = add_local_writes(stamp, bio_info(v->failing.dev[i])->name);
+		stamp = copier_stamp_device(stamp, bio_info(v->failing.dev[i])->name);
 	return stamp;
 }
 

@@ -51,6 +51,8 @@ static inline bool vd_resumes(const struct cli *c, enum snap_format format)
 {
 	return cli_has(c, VD_RESUME) || (cli_salvages(c) && format != SNAP_F_STREAM);
 }
+/* For snap_clone_params.device_stamp. */
+uint32_t vd_device_stamp(const struct vd *from);
 /* cli_fail() for a copy.  @kept: its part stays. */
 int vd_copy_failed(struct cli *c, bool kept, struct err *err);
 /* Warn if the chain of @top is too long for ESXi. */

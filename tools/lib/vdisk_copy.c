@@ -5,10 +5,12 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "common/copy/copier.h"
 #include "common/mem.h"
 #include "common/str.h"
 #include "common/uuid.h"
 #include "tools/lib/vdisk.h"
+#include "vmfs/lvm/volume.h"
 
 static const struct cli_opt clone_opts[] = {
 	VD_PAIR_OPTS,
@@ -94,6 +96,19 @@ static int linked_clone(struct cli *c, struct snap_store *s, struct err *err)
 	return EXIT_OK;
 }
 
+uint32_t vd_device_stamp(const struct vd *from)
+{
+	uint32_t stamp = 0;
+
+	for (size_t i = 0; i < from->nfs; i++) {
+		const struct vmfs_volume *vol = vmfs_get_volume(from->fs[i]);
+
+		for (int k = 0; k < vmfs_volume_ndevs(vol); k++)
+			stamp = copier_stamp_device(stamp, bio_info(vmfs_volume_dev(vol, k))->name);
+	}
+	return stamp;
+}
+
 static int full_clone(struct cli *c, const struct vd *from, struct snap_store *to, struct err *err)
 {
 	struct snap_clone_params p = { .adapter = c->value[VD_ADAPTER], .progress = &c->progress,
@@ -111,6 +126,7 @@ static int full_clone(struct cli *c, const struct vd *from, struct snap_store *t
 	if (lun.device)
 		p.rdm = &lun;
 	p.resume = vd_resumes(c, p.format);
+	p.device_stamp = vd_device_stamp(from);
 	r = snap_disk_open(from->s, c->args[0], vd_read_flags(c), &d, err) ?: snap_disk_clone(d, to, c->args[1], &p, &res, err);
 	cli_progress_end(c);
 	vd_json_u64(o, "data_bytes", res.copied_bytes);

@@ -202,8 +202,10 @@ static int run_convert(struct cli *c)
 	/* The state of a copy to a device is a file in the current directory. */
 	p.resume = to_device(c) ? cli_has(c, VD_RESUME) : vd_resumes(c, p.format);
 	r = vd_open_pair(c, to == TO_DISK, &v);
-	if (!r)
+	if (!r) {
+		p.device_stamp = vd_device_stamp(&v.from);
 		r = convert(c, &v, from, format, &p);
+	}
 	return vd_close_pair(c, &v, r);
 }
 

@@ -44,9 +44,9 @@ static uint32_t fingerprint(struct snap_disk *d, const struct snap_clone_params 
 }
 
 /* Unlike the fingerprint, this may change while the data does not.  The times of a block device say nothing. */
-static uint32_t exact_stamp(const struct snap_disk *d)
+static uint32_t exact_stamp(const struct snap_disk *d, const struct snap_clone_params *p)
 {
-	uint32_t crc = 0;
+	uint32_t crc = p->device_stamp;
 
 	for (unsigned i = 0; i < d->n; i++) {
 		for (size_t k = 0; k < d->link[i]->n; k++) {
@@ -118,7 +118,7 @@ int disk_resume_load(struct disk_resume *k, struct snap_disk *d, const struct sn
 	*k = (struct disk_resume){ .mark = mark,
 				   .cid = disk_top(d)->desc.cid,
 				   .fingerprint = fingerprint(d, p),
-				   .stamp = exact_stamp(d),
+				   .stamp = exact_stamp(d, p),
 				   .bytes = snap_disk_bytes(d) };
 	if (r || !size)
 		return r;

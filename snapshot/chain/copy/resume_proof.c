@@ -126,7 +126,7 @@ int disk_resume_disprove(struct disk_resume *k, const struct snap_disk *d, struc
 {
 	k->disproved = !disk_top(d)->salvage;
 	if (k->disproved)
-		log_warn("vmdk", "the destination does not match the interrupted copy, so the copy starts again");
+		log_warn("vmdk", "the source or the destination has changed, so the copy starts again");
 	return err_set(err, ERR_REFUSED,
 		       "cannot resume: the source or the destination has changed since the interruption; "
 		       "copy to another destination, or remove the interrupted copy");

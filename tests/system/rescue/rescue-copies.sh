@@ -213,6 +213,23 @@ proves_a_file()
 	done
 }
 
+# ddrescue changes an image, and no time of a file on it.
+proves_the_source()
+{
+	local copy=(vdisk convert --resume --from-volume other.img /web/web.vmdk mnt-small/web.raw) at=$((9 * MIB + 512))
+
+	cp --sparse=always disk.img other.img
+	mount -t tmpfs -o size=50M small mnt-small
+	status 1 "${copy[@]}"
+	noise 512 >sector
+	store other.img "$(edit disk.img data /$FLAT $at)" <sector
+	mount -o remount,size=110M mnt-small
+	"${copy[@]}"
+	cmp -n 512 -i 0:$at sector mnt-small/web.raw
+	umount mnt-small
+	rm other.img
+}
+
 keeps_a_changed_salvage()
 {
 	interrupt --salvage proven.raw
@@ -262,5 +279,6 @@ if attach device.img; then
 fi
 proves_a_file proven.raw proven.raw.part~
 proves_a_file proven.vmdk proven-flat.vmdk
+proves_the_source
 keeps_a_changed_salvage
 put_stops_with_one_message
