@@ -194,11 +194,13 @@ static int take_over(struct vm_call *c, struct backup_set *set)
 	if (origin.restored_us == set->description.restored_us &&
 	    !backup_origin_predates(c->vmx, set->description.snapshot))
 		return 0;
+	if (backup_origin_has_test_data(c, &origin))
+		origin.taken_us = 0;
 	set->description.continues_us = origin.taken_us ?: 1;
 	r = backup_health_read(c, set->dir, &health);
 	if (r || origin.taken_us >= health.time_us)
 		return r;
-	path_format(why, "backup %u of the former site is newer than this VM's data, and is kept until you remove it",
+	path_format(why, "backup %u of the former site has data that this VM may lack, and is kept until you remove it",
 		    health.newest_restorable);
 	vm_warn(c, "%s", why);
 	backup_health_tell_held(set, why);

@@ -212,7 +212,7 @@ static int continue_series(struct sending *s)
 			s->next.follows = s->series.copy[i].sequence;
 	if (newest && s->continues_us && s->continues_us < newest->taken_us && !str_equal(newest->site, job->site)) {
 		vm_warn(s->run->o->c,
-			"copy %.*s of the former site is newer than the data of %s, and is kept until you delete it",
+			"copy %.*s of the former site has data that %s may lack, and is kept until you delete it",
 			OFFSITE_SHORT_ID, newest->id, s->next.vm);
 		s->next.holds_us = newest->taken_us;
 	}

@@ -37,30 +37,65 @@ int backup_origin_write(struct vm_call *c, const char *vmx, const struct backup_
 	return config_set(c->store, vmx, KEY, text, c->err);
 }
 
-static int add_content_id(const char *disk, uint32_t *contents, struct err *err)
+struct stamping {
+	struct vm_call *c;
+	uint32_t contents;
+	int status;
+};
+
+static void add_extent(void *stamping, const struct snap_extent_info *extent)
+{
+	struct stamping *s = stamping;
+	struct snap_store *store = s->c->store;
+	struct snap_stamp stamp = { 0 };
+	struct snap_file *file;
+
+	if (s->status || !extent->path)
+		return;
+	s->status = store->ops->open(store, extent->path, SNAP_LOOK, &file, s->c->err);
+	if (s->status)
+		return;
+	s->status = file->ops->stamp(file, false, &stamp, s->c->err);
+	file->ops->close(file);
+	s->contents = crc32c(s->contents, &stamp.size, sizeof(stamp.size));
+	s->contents = crc32c(s->contents, &stamp.mtime_ns, sizeof(stamp.mtime_ns));
+}
+
+/* A guest's write gives the disk a new content ID.  That of another program changes only the time of its file. */
+static int add_disk(struct stamping *s, const char *disk)
 {
 	struct snap_descriptor_facts facts;
 	MEM_AUTO char *text = NULL;
 	size_t len;
-	int r = hv_read_file(disk, MIB, &text, &len, err);
+	int r = hv_read_file(disk, MIB, &text, &len, s->c->err);
 
 	if (!r)
-		r = snap_descriptor_examine(text, len, &facts, err);
-	if (!r)
-		*contents = crc32c(*contents, &facts.cid, sizeof(facts.cid));
+		r = snap_descriptor_examine(text, len, &facts, s->c->err);
+	if (r)
+		return r;
+	s->contents = crc32c(s->contents, &facts.cid, sizeof(facts.cid));
+	r = snap_disk_read_extents(s->c->store, disk, add_extent, s, s->c->err);
+	return r ? r : s->status;
+}
+
+static int read_contents(struct vm_call *c, const char *vmx, uint32_t *contents)
+{
+	MACHINE_AUTO struct hv_machine *m = NULL;
+	struct stamping s = { .c = c };
+	int r = hv_machine_load(vmx, c->store, &m, c->err);
+
+	for (size_t i = 0; !r && i < m->n_drives; i++)
+		if (m->drives[i].kind == HV_DRIVE_DISK)
+			r = add_disk(&s, m->drives[i].path);
+	*contents = s.contents;
 	return r;
 }
 
-int backup_origin_contents(struct vm_call *c, const char *vmx, uint32_t *contents)
+bool backup_origin_has_test_data(struct vm_call *c, const struct backup_origin *origin)
 {
-	MACHINE_AUTO struct hv_machine *m = NULL;
-	int r = hv_machine_load(vmx, c->store, &m, c->err);
+	uint32_t contents;
 
-	*contents = 0;
-	for (size_t i = 0; !r && i < m->n_drives; i++)
-		if (m->drives[i].kind == HV_DRIVE_DISK)
-			r = add_content_id(m->drives[i].path, contents, c->err);
-	return r;
+	return origin->rehearsal && (read_contents(c, c->vmx, &contents) || contents != origin->contents);
 }
 
 int backup_origin_note_contents(struct vm_call *c, const char *vmx)
@@ -69,7 +104,7 @@ int backup_origin_note_contents(struct vm_call *c, const char *vmx)
 	int r = backup_origin_read(c, vmx, &origin);
 
 	if (!r)
-		r = backup_origin_contents(c, vmx, &origin.contents);
+		r = read_contents(c, vmx, &origin.contents);
 	return r ? r : backup_origin_write(c, vmx, &origin);
 }
 

@@ -42,13 +42,13 @@ struct backup_origin {
 	uint64_t restored_us; /* identifies this copy of the VM; 0: it is the original */
 	uint64_t taken_us;    /* of the backup; 0: unknown */
 	bool damaged, rehearsal;
-	uint32_t contents; /* in a rehearsal: backup_origin_contents() after the restore */
+	uint32_t contents; /* in a rehearsal: a stamp of its disks after the restore */
 };
 
 int backup_origin_read(struct vm_call *c, const char *vmx, struct backup_origin *origin);
 int backup_origin_write(struct vm_call *c, const char *vmx, const struct backup_origin *origin);
-/* A checksum of the content IDs of the VM's disks, which change when they are written. */
-int backup_origin_contents(struct vm_call *c, const char *vmx, uint32_t *contents);
+/* Has a rehearsal restored c->vmx, and have its disks changed since? */
+bool backup_origin_has_test_data(struct vm_call *c, const struct backup_origin *origin);
 int backup_origin_note_contents(struct vm_call *c, const char *vmx);
 /* Are the VM's files from before the backup of @snapshot, as on a LUN that was replicated or reverted? */
 bool backup_origin_predates(const char *vmx, uint64_t snapshot);

@@ -21,7 +21,6 @@ static const struct codec present_codec = CODEC(struct present, present_fields);
 static int op_origin(struct vm_call *c)
 {
 	struct backup_origin origin;
-	uint32_t contents;
 	const int r = backup_origin_read(c, c->vmx, &origin);
 
 	if (r)
@@ -31,9 +30,7 @@ static int op_origin(struct vm_call *c)
 	js_bool(c->result, "damaged", origin.damaged);
 	js_bool(c->result, "rehearsal", origin.rehearsal);
 	js_bool(c->result, "predates", backup_origin_predates(c->vmx, js_number(c->args, "snapshot")));
-	if (origin.rehearsal)
-		js_bool(c->result, "written",
-			backup_origin_contents(c, c->vmx, &contents) || contents != origin.contents);
+	js_bool(c->result, "written", backup_origin_has_test_data(c, &origin));
 	return 0;
 }
 

@@ -30,7 +30,7 @@ for host in 1 2; do
 	on $host hv datastore add ds "$LAB/lun$host.img" --mountpoint /run/ds -o "$LAB_MOUNT"
 	on $host hv backup target add nas "$LAB/nas" --password-file - <<<long-enough
 done
-for vm in db idle tested; do
+for vm in db idle raw tested; do
 	on 1 hv create $vm -d ds -m 16 --disk 1M:thin --register
 	write 1 $vm
 done
@@ -41,6 +41,7 @@ on 1 hv backup run nightly
 step "a rehearsal can be repeated while the real site does not change"
 on 2 hv "${RECOVER[@]}" --rehearsal
 write 2 tested
+echo test | on 2 dd of=/run/ds/raw/raw-flat.vmdk conv=notrunc,fsync status=none
 expect 2 'all(.items[]; .state == "present")' "${RECOVER[@]}"
 
 step "the real site goes on"
@@ -52,13 +53,13 @@ on 1 hv backup job set nightly --keep 2 --vms db
 on 1 hv backup run nightly
 fails_for 'db former nightly'
 on 2 hv backup site end-rehearsal
-fails_for 'db former nightly tested'
+fails_for 'db former nightly raw tested'
 
 step "the differences are replaced"
 on 2 hv user remove former
-expect 2 '[.items[] | select(.state == "restored").name] | sort == ["db", "nightly", "tested"]' \
+expect 2 '[.items[] | select(.state == "restored").name] | sort == ["db", "nightly", "raw", "tested"]' \
 	"${RECOVER[@]}" --replace
-for vm in db idle tested; do
+for vm in db idle raw tested; do
 	on 2 qemu-img compare -q -F raw "$(disk_of 2 $vm)" "$LAB/$vm-1.img"
 done
 expect 2 '.jobs[0].keep == 2' backup job list
