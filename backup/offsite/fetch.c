@@ -41,6 +41,7 @@ struct fetch {
 /* The work on one set. */
 struct receiving {
 	struct offsite *o;
+	struct offsite_copies series;
 	char name[PATH_MAX]; /* JOB/SET */
 	char dir[PATH_MAX];
 	json_t *previous; /* the catalog of the backup that was just added */
@@ -148,6 +149,17 @@ static int check_salvaged(const struct receiving *v)
 		       list.backup[list.n - 1].id);
 }
 
+static int carry_hold(const struct receiving *v, const struct offsite_copy *copy, uint32_t id)
+{
+	for (size_t i = 0; i < v->series.n; i++)
+		if (v->series.copy[i].holds_us == copy->taken_us)
+			return snap_backup_hold(
+				v->o->c->store, v->dir, id,
+				"its off-site copy is held, because it has data that later ones may lack",
+				v->o->c->err);
+	return 0;
+}
+
 static int fetch_backup(struct receiving *v, const struct offsite_copy *copy)
 {
 	struct vm_call *c = v->o->c;
@@ -179,7 +191,9 @@ static int fetch_backup(struct receiving *v, const struct offsite_copy *copy)
 	v->previous = json_incref(catalog);
 	v->added++;
 	report_backup(v, copy, id);
-	r = describe_set(v, catalog, copy, id);
+	r = carry_hold(v, copy, id);
+	if (!r)
+		r = describe_set(v, catalog, copy, id);
 	return r || !params.salvage ? r : check_salvaged(v);
 }
 
@@ -212,9 +226,9 @@ static int note_failure(struct fetch *f, const struct offsite_copy *copy, int r)
 }
 
 /* The copy is still worth having if those sums cannot be read. */
-static void load_earlier_sums(struct receiving *v, struct offsite_copies series, const struct offsite_copy *copy)
+static void load_earlier_sums(struct receiving *v, const struct offsite_copy *copy)
 {
-	const struct offsite_copy *last = &series.copy[series.n - 1];
+	const struct offsite_copy *last = &v->series.copy[v->series.n - 1];
 	char key[PATH_MAX];
 
 	if (!v->newest && last->summed)
@@ -227,10 +241,10 @@ static void load_earlier_sums(struct receiving *v, struct offsite_copies series,
 }
 
 /* A backup can only be added as the newest of its set. */
-static int fetch_if_missing(struct receiving *v, struct offsite_copies series, const struct offsite_backups *present,
-			    const struct offsite_copy *copy)
+static int fetch_if_missing(struct receiving *v, const struct offsite_backups *present, const struct offsite_copy *copy)
 {
-	const struct offsite_copy *last = present->n ? offsite_copy_of(series, &present->backup[present->n - 1]) : NULL;
+	const struct offsite_copy *last =
+		present->n ? offsite_copy_of(v->series, &present->backup[present->n - 1]) : NULL;
 
 	for (size_t i = 0; i < present->n; i++)
 		if (present->backup[i].taken_us == copy->taken_us && !present->backup[i].broken)
@@ -239,7 +253,7 @@ static int fetch_if_missing(struct receiving *v, struct offsite_copies series, c
 		return err_set(v->o->c->err, ERR_REFUSED,
 			       "%s has newer or other backups; fetch into an empty directory", v->dir);
 	if (!copy->summed)
-		load_earlier_sums(v, series, copy);
+		load_earlier_sums(v, copy);
 	return fetch_backup(v, copy);
 }
 
@@ -264,7 +278,7 @@ static int fetch_vm(struct fetch *f, struct offsite_copies series)
 	struct vm_call *c = f->o->c;
 	OFFSITE_BACKUPS_AUTO struct offsite_backups present = { 0 };
 	LOCK_AUTO struct hv_lock *lock = NULL;
-	struct receiving v = { .o = f->o };
+	struct receiving v = { .o = f->o, .series = series };
 	char path[PATH_MAX];
 	int r;
 
@@ -278,7 +292,7 @@ static int fetch_vm(struct fetch *f, struct offsite_copies series)
 		r = offsite_backups_load(c, v.dir, &present);
 	for (const struct offsite_copy *copy = series.copy; copy < series.copy + series.n && !r; copy++)
 		if (copy->selected)
-			r = note_failure(f, copy, fetch_if_missing(&v, series, &present, copy));
+			r = note_failure(f, copy, fetch_if_missing(&v, &present, copy));
 	json_decref(v.previous);
 	json_decref(v.newest);
 	return r;

@@ -126,9 +126,12 @@ class Site:
         self.fetches += 1
         self.hv("backup", "target", "add", "fetched", self.dir / f"fetched{self.fetches}", "--local")
         done = self.lab.hv(self.host, "backup", "offsite", "fetch", "vault", "fetched", *options)
-        names = [row["backup"] for row in self.hv("backup", "list", "--job", "nightly@fetched")["backups"]]
+        rows = self.hv("backup", "list", "--job", "nightly@fetched")["backups"]
+        names = [row["backup"] for row in rows]
         for name in names:
             self.check_restore(name)
+        if any(number(row["backup"]) in self.held and not row.get("held") for row in rows):
+            raise Violation("B7", "a fetched backup has lost its hold")
         self.hv("backup", "target", "remove", "fetched")
         return done, set(map(number, names))
 
