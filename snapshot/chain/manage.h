@@ -160,7 +160,8 @@ int provision_file(struct snap_file *f, uint64_t bytes, enum snap_format format,
 /* True if the link @from is known to have neither data nor zeroes. */
 bool fold_is_empty(struct snap_disk *from);
 /* -ENOSPC: what the link @from has takes more to be allocated in @to, below it, than there is.  *coming: bytes that others
- * will have given back by then; what folding @from gives back is added.  NULL: nothing. */
+ * will have given back by then; what folding @from gives back is added.  NULL: nothing.  -ENOTEMPTY (REFUSED): @to would
+ * grow over data behind its end. */
 int room_for_fold(struct snap_disk *from, struct link *to, uint64_t *coming, struct err *err);
 /* The same of a parent that isn't open; others may be writing to it. */
 int room_in(const char *to, struct snap_disk *from, uint64_t *coming, struct err *err);

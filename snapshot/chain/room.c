@@ -124,10 +124,13 @@ static int check_growth(struct snap_disk *from, const struct link *to, struct er
 	const uint64_t bytes = to->desc.sectors * VMDK_SECTOR;
 	const int r = link_check_surplus(to, max_u64(snap_disk_bytes(from), bytes) - bytes, err);
 
-	if (r)
-		err_wrap(err, "cannot merge %s over the data behind its parent; copy it with 'vdisk clone' instead",
-			 disk_top(from)->path);
-	return r;
+	if (r != -EPERM)
+		return r;
+	err_wrap(err, "cannot merge %s over the data behind its parent; copy it with 'vdisk clone' instead",
+		 disk_top(from)->path);
+	if (err)
+		err->errnum = ENOTEMPTY;
+	return -ENOTEMPTY;
 }
 
 int room_for_fold(struct snap_disk *from, struct link *to, uint64_t *coming, struct err *err)

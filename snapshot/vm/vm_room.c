@@ -14,7 +14,9 @@ int vm_look_for_room(struct snap_vm *vm, size_t n, struct err *err)
 		if (r)
 			break;
 		if (from && to)
-			r = room_look(vm->store, from, to, &coming, err) == -ENOSPC ? -ENOSPC : 0;
+			r = room_look(vm->store, from, to, &coming, err);
+		if (r != -ENOSPC && r != -ENOTEMPTY)
+			r = 0;
 		mem_free(from);
 		mem_free(to);
 	}

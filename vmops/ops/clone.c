@@ -50,8 +50,10 @@ static int clone_disk(struct vm_call *c, const char *node, const char *source, c
 		p.format = snap_disk_provisioning(d);
 	if (format)
 		(void)snap_format_parse(format, &p.format);
+	vm_collect_warnings(c);
 	if (!r)
 		r = snap_disk_clone(d, c->store, target, &p, NULL, c->err);
+	vm_collect_warnings(NULL);
 	(void)snap_disk_close(d, NULL);
 	return r;
 }

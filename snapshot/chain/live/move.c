@@ -296,7 +296,7 @@ static int make_names(struct snap_job *j, const char *dir, struct err *err)
 		return r;
 	r = link_check_surplus(d->link[0], UINT64_MAX, err);
 	if (r) {
-		err_wrap(err, "a move would lose the data behind the disk; extend or clone it");
+		err_wrap(err, "a move would lose the data behind the disk; extend the disk first");
 		return r;
 	}
 	j->made = mem_calloc(d->n, sizeof(*j->made));

@@ -55,6 +55,18 @@ for dir in plain mnt-ds/web; do
 	vdisk snapshot delete d-000001.vmdk
 done
 
+echo "== the disk of a VM"
+export LUNETTE_STATE_DIR=$T/state
+outdated thin
+printf '%s = "%s"\n' scsi0.present TRUE scsi0:0.present TRUE scsi0:0.fileName d.vmdk memsize 16 >vm.vmx
+status 0 hv clone ./vm.vmx copy --dir "$T/plain"
+names_sizes
+hv snapshot create ./vm.vmx
+vdisk extend d-000001.vmdk 4M
+status 3 hv snapshot delete ./vm.vmx 1
+names_sizes
+rm vm*
+
 outdated zeroedthick
 status 1 vdisk extend d.vmdk 100G
 keeps_data
