@@ -92,8 +92,11 @@ static int op_copy_here(struct vm_call *c)
 	const uint32_t id = (uint32_t)js_number(c->args, "id");
 	MEM_AUTO char *path = NULL;
 	uint64_t problems = 0;
-	const int r = snap_backup_restore(c->store, js_string(c->args, "from"), id, &p, &path, &problems, c->err);
+	int r;
 
+	vm_collect_warnings(c);
+	r = snap_backup_restore(c->store, js_string(c->args, "from"), id, &p, &path, &problems, c->err);
+	vm_collect_warnings(NULL);
 	if (r)
 		return r;
 	js_bool(c->result, "damaged", problems);

@@ -138,17 +138,21 @@ static uint32_t mark_suspects(const struct repo *repo, uint32_t id, const char *
 static void describe(const char *node, const struct ranges *differences, uint32_t first, uint32_t id,
 		     struct err *report)
 {
-	char ranges[RANGES_IN_TEXT * RANGE_TEXT] = "";
+	char ranges[RANGES_IN_TEXT * RANGE_TEXT] = "", which[RANGE_TEXT];
 	size_t len = 0;
 
 	for (size_t i = 0; i < min_u64(differences->n, RANGES_IN_TEXT); i++)
 		len += (size_t)snprintf(ranges + len, sizeof(ranges) - len, "%s%" PRIu64 "-%" PRIu64, i ? ", " : "",
 					differences->v[i].off, differences->v[i].end - 1);
-	(void)err_set(
-		report, ERR_STALE,
-		"%s has changed without a recorded write, in bytes %s%s: either backups %u to %u and their off-site "
-		"copies " BACKUP_SUSPECT_TEXT "; backup %u is kept until you remove it",
-		node, ranges, differences->n > RANGES_IN_TEXT ? " and others" : "", first, id, id);
+	if (first == id)
+		snprintf(which, sizeof(which), "backup %u", id);
+	else
+		snprintf(which, sizeof(which), "backups %u to %u", first, id);
+	(void)err_set(report, ERR_STALE,
+		      "%s has changed without a recorded write, in bytes %s%s: "
+		      "either %s and any off-site copies " BACKUP_SUSPECT_TEXT
+		      "; backup %u is kept until you remove it",
+		      node, ranges, differences->n > RANGES_IN_TEXT ? " and others" : "", which, id);
 }
 
 /* A file of its own survives the loss of the manifest.  Each disk can add its lines. */

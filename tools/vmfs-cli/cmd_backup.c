@@ -50,7 +50,7 @@ static void on_anew(void *ctx, const char *why)
 {
 	struct left_out *l = ctx;
 
-	cli_error(l->c, "warning: taking a full backup, because an earlier backup is unusable: %s", why);
+	cli_error(l->c, "warning: taking a full backup: %s", why);
 }
 
 /* Where the machine is: free(); NULL: as it's called. */
