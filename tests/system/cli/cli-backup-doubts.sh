@@ -11,7 +11,7 @@ cd "$T"
 new_volume ds
 VM=mnt-ds/web
 
-back_up() { vmfs backup run $VM/web.vmx set "$@"; }
+back_up() { vmfs backup run $VM/web.vmx set; }
 spoil() { echo damage | dd of="$1" seek="$2B" conv=notrunc,fsync status=none; }
 
 # write KIB LENGTH-KIB
@@ -60,7 +60,7 @@ for cause in asked extended damaged known-damaged; do
 	damaged) echo >>set/B0001.vmx; options=(--full) ;;
 	known-damaged) echo >>set/B0001.vmx; status 1 vmfs backup verify set ;;
 	esac
-	status 0 back_up "${options[@]}"
+	status 0 vmfs backup run $VM/web.vmx set "${options[@]}"
 	grep 'without a recorded write, in bytes 3145728-3149823:' err
 	rm set/B0002.json
 	vmfs backup clean set

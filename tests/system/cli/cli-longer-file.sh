@@ -58,7 +58,8 @@ done
 echo "== the disk of a VM"
 export LUNETTE_STATE_DIR=$T/state
 outdated thin
-printf '%s = "%s"\n' scsi0.present TRUE scsi0:0.present TRUE scsi0:0.fileName d.vmdk memsize 16 >vm.vmx
+printf '%s = "%s"\n' config.version 8 virtualHW.version 13 scsi0.present TRUE \
+	scsi0:0.present TRUE scsi0:0.fileName d.vmdk memsize 16 >vm.vmx
 status 0 hv clone ./vm.vmx copy --dir "$T/plain"
 names_sizes
 hv snapshot create ./vm.vmx
