@@ -99,8 +99,9 @@ static void search_volumes(struct repair *rp, struct vmfs_survey *survey, const 
 {
 	const struct bio_info *info = bio_info(survey->dev);
 	const uint64_t end = rp->scan ? info->size_bytes : VMFS_SURVEY_NEAR_BYTES;
+	const bool has_partition = m->off && vmfs_survey_lists(survey, m->off);
 
-	if (!rp->scan && vmfs_survey_lists(survey, m->off) && (m->partition || !rp->devs->chosen))
+	if (!rp->scan && has_partition && (m->partition || !rp->devs->chosen))
 		return;
 	REPAIR_TRY(rp, vmfs_survey_search(survey, m->off % MIB, end, rp->params->check.progress, &rp->err));
 	if (!rp->rescue)

@@ -24,6 +24,7 @@ splice()
 {
 	local start length
 
+	erase disk.img $(($1 + MIB)) $MIB # the zeroes in the LVM tables are holes in part.img
 	qemu-img map -f raw --output json part.img | jq -r '.[] | select(.data) | "\(.start) \(.length)"' >extents
 	while read -r start length; do
 		dd if=part.img of=disk.img bs=1M skip="$start" count="$length" seek=$(($1 + start)) conv=notrunc \
@@ -62,6 +63,21 @@ new_starts_in_a_file()
 	status 4 vmfs ls --scan disk.img /$FLAT
 	is_intact --offset $start
 	status 3 vmfs mkdir --offset $start disk.img /y
+}
+
+old_fills_the_device()
+{
+	new_disk
+	format old 5 0 600M
+	format new 5 "$(edit part.img data /$FLAT 0)" 300M
+	rm -rf copy
+	status 4 vmfs recover disk.img copy
+	says "loss: /$FLAT"
+	! vmfs-fsck --repair -n disk.img >out 2>err || fail "the repair has found nothing"
+	says "cannot repair.*overlaps"
+	fails ''
+	vmfs ls "$BAD" /web >/dev/null
+	[ "$(wc -l <reads)" -le 80 ] || fail "an ordinary reader has searched the device"
 }
 
 old_is_in_free_space()
@@ -103,6 +119,10 @@ ignores_nested_datastores()
 	unmount mnt
 	equal "$(states)" "datastore1 clean"
 	is_intact --scan
+	dd if=disk.img of=part.img bs=1M skip=1 conv=sparse status=none
+	mv part.img disk.img
+	is_intact
+	status 0 vmfs-fsck --repair -n disk.img
 }
 
 # The sample is years older than the volume that it replaces.
@@ -125,6 +145,7 @@ for version in 5 ${LUNETTE_SLOW:+6}; do
 	new_starts_in_a_file "$version"
 	old_is_in_free_space $((11 - version))
 done
+old_fills_the_device
 has_grown_over_a_later_volume
 ignores_nested_datastores
 ignores_a_wrong_clock
