@@ -56,7 +56,7 @@ static int check_placement(struct fsck_ctx *c, struct err *err)
 	struct err why = { 0 };
 	const int r = vmfs_placement_check(&c->placement, c->vol, &why);
 
-	c->rep->displaced = r == -EUCLEAN;
+	c->rep->displaced = r == -EUCLEAN || (!c->rules && vmfs_placement_descriptor_moved(c->vol));
 	return r && !c->rep->displaced ? err_set(err, why.cause, "%s", why.msg) : 0;
 }
 

@@ -362,6 +362,8 @@ static void rebuild_descriptor(struct repair *rp)
 	uint8_t raw[4096];
 	struct vmfs_desc old, d;
 
+	/* The check will see only the new descriptor. */
+	rp->displaced |= vmfs_placement_descriptor_moved(rp->vol);
 	repair_read(rp, VMFS_DESC_VOFF, raw, sizeof(raw));
 	(void)vmfs_desc_decode(raw, sizeof(raw), &old, NULL);
 	vmfs_format_descriptor(&rp->layout, &d);

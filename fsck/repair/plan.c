@@ -57,6 +57,7 @@ static void check(struct repair *rp)
 	rp->c = (struct fsck_ctx){
 		.params = &rp->check_params, .rep = &r->after, .vol = rp->vol, .on_problem = on_problem
 	};
+	rp->c.placement.header_lost = r->found[FSCK_RES_HEADER] != 0;
 	REPAIR_TRY(rp, fsck_ctx_run(&rp->c, &rp->err));
 	/* The steps of a rescue may cover the evidence. */
 	rp->displaced |= r->after.displaced;

@@ -7,6 +7,7 @@
 
 #include "common/checked.h"
 #include "tools/lib/repair_out.h"
+#include "vmfs/lvm/survey.h"
 
 #define ULL(x) ((unsigned long long)(x))
 
@@ -76,6 +77,8 @@ void fsck_out_text(const struct fsck_report *rep, const char *device, bool verbo
 	       rep->complete ? "" : " (check incomplete)", ULL(rep->files + rep->rdms),
 	       ULL(rep->dirs), ULL(rep->symlinks), ULL(rep->fb.used), ULL(rep->fb.total), s,
 	       rep->major ? "; " : "", rep->major ? fsck_report_volume(rep, volume) : "");
+	if (rep->displaced && !rep->major)
+		printf("the device's data is displaced: " VMFS_DISPLACED_ADVICE "\n");
 }
 
 void fsck_out_plan(const struct fsck_result *plan)

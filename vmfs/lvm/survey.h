@@ -60,6 +60,8 @@ struct vmfs_placement {
 	struct ranges missing; /* volume offsets of those that do not */
 	struct ranges strays;  /* numbers of the 4 KiB blocks in which one holds a structure of another offset */
 	uint64_t found_voff, own_voff; /* an example */
+	bool header_lost;	       /* from the caller: the header of a resource file was invalid too */
+	bool moved_by_chunks;	       /* a missing structure was found a whole number of RAID chunks away */
 	bool nomem;
 };
 
@@ -71,6 +73,8 @@ void vmfs_placement_note(struct vmfs_placement *p, const uint8_t *sector, uint64
 void vmfs_placement_note_system_files(struct vmfs_placement *p, struct vmfs_volume *vol, const struct vmfs_geom *g);
 /* -EUCLEAN: the data is displaced.  Reads only if several structures are missing, to look for them nearby. */
 int vmfs_placement_check(struct vmfs_placement *p, struct vmfs_volume *vol, struct err *err);
+/* Whether the volume descriptor is invalid at its own offset and valid nearby, which also proves displacement. */
+bool vmfs_placement_descriptor_moved(struct vmfs_volume *vol);
 void vmfs_placement_free(struct vmfs_placement *p);
 #define VMFS_PLACEMENT_AUTO __attribute__((cleanup(vmfs_placement_free)))
 

@@ -5,11 +5,15 @@
 #include "common/checked.h"
 #include "common/mem.h"
 #include "vmfs/lvm/survey.h"
+#include "vmfs/lvm/volume_priv.h"
+#include "vmfs/ondisk/fmt_fs.h"
 
 #define BLOCK 4096u	 /* the largest sector */
 #define WITNESSES 3u	 /* in different blocks, so that a misdirected sector is not enough */
 #define REACH (16 * MIB) /* less than LVM_DATA_OFF, so a datastore in a virtual disk cannot be a witness */
 #define MAX_SEARCHES 4
+#define DESC_REACH (6 * MIB) /* ends in the system files, before any journal or file block that may hold a copy */
+#define MIN_CHUNK (MIB / 16) /* smaller chunks displace the heartbeats too */
 
 bool vmfs_sector_records_offset(const uint8_t *sector, uint64_t *voff)
 {
@@ -56,9 +60,10 @@ void vmfs_placement_note_system_files(struct vmfs_placement *p, struct vmfs_volu
 	}
 }
 
+/* A small resource file has all its locks in one block, so its lost header is the only other witness. */
 static bool is_proven(const struct vmfs_placement *p)
 {
-	return ranges_bytes(&p->strays) >= WITNESSES;
+	return ranges_bytes(&p->strays) >= WITNESSES || (p->header_lost && p->moved_by_chunks);
 }
 
 static bool has_enough_missing(const struct vmfs_placement *p)
@@ -81,16 +86,19 @@ static void search_around(struct vmfs_placement *p, struct vmfs_volume *vol, uin
 	for (uint64_t voff = start; buf && voff < centre + REACH && !is_proven(p); voff += MIB) {
 		if (vmfs_volume_read(vol, buf, MIB, voff, NULL))
 			continue;
-		for (uint64_t at = voff, own; at < voff + MIB; at += 512)
+		for (uint64_t at = voff, own; at < voff + MIB; at += 512) {
 			if (vmfs_sector_records_offset(buf + (at - voff), &own) && own != at && at <= own + REACH &&
-			    ranges_find(&p->missing, own, own + 1, NULL))
+			    ranges_find(&p->missing, own, own + 1, NULL)) {
 				add_stray(p, at, own);
+				p->moved_by_chunks |= at % MIN_CHUNK == own % MIN_CHUNK;
+			}
+		}
 	}
 }
 
 int vmfs_placement_check(struct vmfs_placement *p, struct vmfs_volume *vol, struct err *err)
 {
-	const int searches = has_enough_missing(p) ? MAX_SEARCHES : 0;
+	const int searches = p->header_lost || has_enough_missing(p) ? MAX_SEARCHES : 0;
 	struct ranges_item next;
 	uint64_t from = 0;
 
@@ -106,6 +114,32 @@ int vmfs_placement_check(struct vmfs_placement *p, struct vmfs_volume *vol, stru
 		       "the device's data is displaced: the metadata of volume offset %#" PRIx64 " is at %#" PRIx64
 		       "; " VMFS_DISPLACED_ADVICE,
 		       p->own_voff, p->found_voff);
+}
+
+/* An earlier volume may have left its descriptor, but with another UUID. */
+static bool is_own_descriptor(const struct vmfs_member *m, uint64_t off)
+{
+	MEM_AUTO void *buf = NULL;
+	struct vmfs_desc desc;
+	const uint8_t *raw;
+
+	if (volume_read_span(m, off, VMFS_DESC_BYTES, &buf, &raw, NULL))
+		return false;
+	return !vmfs_desc_decode(raw, VMFS_DESC_BYTES, &desc, NULL) && vuuid_equal(&desc.volume_uuid, &m->vol.uuid);
+}
+
+bool vmfs_placement_descriptor_moved(struct vmfs_volume *vol)
+{
+	const struct vmfs_member *m = vmfs_volume_member(vol, 0);
+	const uint64_t own = m->lvm.data_off + VMFS_DESC_VOFF;
+	struct vmfs_desc desc;
+
+	if (m->direct || vmfs_volume_read_desc(vol, &desc, NULL, NULL) != -EUCLEAN)
+		return false;
+	for (uint64_t off = own - min_u64(own, DESC_REACH); off < own + DESC_REACH; off += MIN_CHUNK)
+		if (is_own_descriptor(m, off))
+			return true;
+	return false;
 }
 
 void vmfs_placement_free(struct vmfs_placement *p)

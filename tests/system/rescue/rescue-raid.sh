@@ -64,7 +64,34 @@ replays_no_journal()
 	cmp -i $((18 * MIB + slot)) -n 512 disk.img bad.img || fail "the dead host was recovered"
 }
 
+# The heartbeats stay in place, and the locks that move are all in one block.
+finds_moved_headers()
+{
+	local version=5 descriptor=$((19 * MIB))
+
+	rm -f disk.img
+	mkfs.vmfs --version $version --size 1G disk.img >/dev/null 2>&1
+	vmfs put -r disk.img web /
+	is_noticed 1024 1024 0 1 3 2
+	says "cannot repair.*displaced"
+	status 4 vmfs-fsck bad.img
+	says displaced
+	# Only the file block bitmap moves.  Its loss alone is local damage.
+	is_noticed 1024 1024 0 1 7 3 4 5 6 2
+	cp --sparse=always disk.img bad.img
+	erase bad.img $((23 * MIB)) $MIB
+	status 4 vmfs-fsck --repair -n bad.img
+	says RES_HEADER
+	# The descriptor of an earlier volume is no evidence.
+	mkfs.vmfs --version $version --size 1G earlier.img >/dev/null 2>&1
+	dd if=earlier.img bs=4K skip=$((descriptor / 4096)) count=1 status=none | store disk.img $((descriptor - MIB))
+	erase disk.img $descriptor 512
+	status 0 vmfs ls --salvage disk.img /$FLAT
+	status 4 vmfs-fsck --repair -n disk.img
+}
+
 new_vm 8M
+finds_moved_headers
 replays_no_journal
 for version in 5 6; do
 	new_datastore $version 1T
