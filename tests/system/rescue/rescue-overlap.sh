@@ -92,7 +92,12 @@ old_is_in_free_space()
 	equal "$(states)" "new clean, old overlapped"
 	doubted over disk.img $start
 	same_disk $FLAT copy/$FLAT
-	is_intact --scan
+	is_intact
+	# The search of the free space may also find a pointer block of the old volume.
+	rm -r copy
+	vmfs recover --scan disk.img copy >out 2>err || [ $? = 4 ]
+	! grep -P 'possible data loss: (?!/lost\+found/blocks#)' out err || fail "the new volume has losses"
+	same_disk $FLAT copy/$FLAT
 	says "--offset $start"
 }
 
