@@ -13,7 +13,8 @@ NO_DISKS = """
     backup.job.remove backup.job.set backup.job.take-over backup.limits.set backup.limits.show backup.list
     backup.offsite.add backup.offsite.copies backup.offsite.list backup.offsite.remove backup.offsite.set
     backup.site.end-rehearsal backup.site.list backup.site.save backup.space backup.status backup.target.add
-    backup.target.list backup.target.remove backup.target.set cluster.address cluster.adopt cluster.create
+    backup.target.list backup.target.remove backup.target.set backup.vm-origin
+    cluster.address cluster.adopt cluster.create
     cluster.datastore.add cluster.home cluster.join cluster.leave cluster.move cluster.network.add
     cluster.network.remove cluster.remove cluster.set cluster.status cluster.token counters.list create.complete
     datastore.add datastore.heartbeats datastore.list datastore.locks drs.plan drs.rule.add drs.rule.list
