@@ -216,7 +216,8 @@ proves_a_file()
 # ddrescue changes an image, and no time of a file on it.
 proves_the_source()
 {
-	local copy=(vdisk convert --resume --from-volume other.img /web/web.vmdk mnt-small/web.raw) at=$((9 * MIB + 512))
+	local copy=(vdisk convert --resume --from-volume other.img /web/web.vmdk mnt-small/web.raw)
+	local at=$((9 * MIB + 512))
 
 	cp --sparse=always disk.img other.img
 	mount -t tmpfs -o size=50M small mnt-small
