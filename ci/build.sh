@@ -17,11 +17,16 @@ DAEMON_TESTS=(tests/system/import/import.sh tests/system/cluster/cluster-ops.sh 
 	tests/system/api/api-{clients,security,logins}.sh tests/system/admin/{alarms,backup-jobs,storage}.sh
 	tests/system/hv/hv-{guards,hostd,inventory}.sh tests/system/update/update-host.sh)
 
+# The ESXi samples are not part of the project and cannot be installed, so their tests run only where they exist.
 unit_tests()
 {
-	local f
+	local f samples=${LUNETTE_DATA:-$SRC/../shared/data}
 
 	for f in "$SRC"/tests/unit/*/check_*.c; do
+		if [ ! -d "$samples" ] && grep -q testdata_need "$f"; then
+			echo "${f#"$SRC"/} does not run: it needs the ESXi samples; set LUNETTE_DATA" >&2
+			continue
+		fi
 		f=${f#"$SRC"/}
 		printf '%s ' "${f%.c}"
 	done
