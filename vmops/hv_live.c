@@ -379,7 +379,7 @@ static int call_for_link(struct hv_live *l, const char *action, const char *node
 	return r;
 }
 
-/* The .vmx is told by the volume's process. */
+/* The datastore's daemon updates the .vmx file. */
 static int fold(void *ctx, const char *node, const char *link, const char *above, bool own,
 		const struct snap_fold_moved *moved, struct err *err)
 {
