@@ -187,6 +187,9 @@ struct snap_export;
  * each backup that has them, under its created_us. */
 int snap_backup_sums(struct snap_store *s, const char *dir, const struct progress *progress, struct json_t *sums,
 		     struct err *err);
+/* The key in those sums of the backup that was taken at @created_us. */
+#define SNAP_SUM_KEY_TEXT 24
+const char *snap_sum_key(uint64_t created_us, char key[SNAP_SUM_KEY_TEXT]);
 struct snap_export_params {
 	struct snap_store *store;
 	const char *dir; /* must outlive the export */

@@ -229,11 +229,11 @@ static int note_failure(struct fetch *f, const struct offsite_copy *copy, int r)
 static void load_earlier_sums(struct receiving *v, const struct offsite_copy *copy)
 {
 	const struct offsite_copy *last = &v->series.copy[v->series.n - 1];
-	char key[PATH_MAX];
+	char key[SNAP_SUM_KEY_TEXT];
 
 	if (!v->newest && last->summed)
 		(void)offsite_catalog_load(v->o, last, &v->newest);
-	path_format(key, "%" PRIu64, copy->taken_us);
+	snap_sum_key(copy->taken_us, key);
 	if (!json_object_get(json_object_get(v->newest, OFFSITE_EARLIER_SUMS), key))
 		vm_warn(v->o->c,
 			"copy %.*s of %s is from an earlier release, and was never compared with its backup as a whole",

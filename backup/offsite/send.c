@@ -107,20 +107,15 @@ static int upload(struct sending *s, const json_t *catalog, const struct snap_ex
 	return r;
 }
 
-static const char *sum_key(uint64_t taken_us, char key[PATH_MAX])
-{
-	return path_format(key, "%" PRIu64, taken_us);
-}
-
 /* A fetch compares each copy of an earlier release with these, also when its backup no longer exists. */
 static void note_earlier_sums(const struct sending *s, const json_t *previous, json_t *catalog)
 {
 	json_t *earlier = js_obj(catalog, OFFSITE_EARLIER_SUMS);
-	char key[PATH_MAX];
+	char key[SNAP_SUM_KEY_TEXT];
 
 	json_object_update_missing(s->sums, json_object_get(previous, OFFSITE_EARLIER_SUMS));
 	for (size_t i = 0; i < s->series.n; i++) {
-		sum_key(s->series.copy[i].taken_us, key);
+		snap_sum_key(s->series.copy[i].taken_us, key);
 		if (!s->series.copy[i].summed)
 			json_object_set(earlier, key, json_object_get(s->sums, key));
 	}
@@ -225,7 +220,7 @@ static int continue_series(struct sending *s)
  * if an earlier release has copied it, which takes only the regions whose checksums differ. */
 static size_t first_to_send(struct sending *s, const struct offsite_backups *list)
 {
-	char key[PATH_MAX];
+	char key[SNAP_SUM_KEY_TEXT];
 
 	for (size_t i = list->n; i--;) {
 		const struct offsite_copy *copy = offsite_copy_of(s->series, &list->backup[i]);
@@ -236,7 +231,7 @@ static size_t first_to_send(struct sending *s, const struct offsite_backups *lis
 			return (size_t)min_u64(i + 1, list->n - 1);
 		s->parent = *copy;
 		if (!copy->summed && copy->sequence == s->next.follows &&
-		    json_object_get(s->sums, sum_key(copy->taken_us, key)))
+		    json_object_get(s->sums, snap_sum_key(copy->taken_us, key)))
 			return (size_t)min_u64(i + 1, list->n - 1);
 		return i + 1;
 	}

@@ -269,17 +269,18 @@ int backup_sums_complete(struct repo *repo, uint32_t id, const struct progress *
 
 /* ---- of all backups in a directory ---- */
 
-static const char *key_of(const json_t *manifest, char key[24])
+const char *snap_sum_key(uint64_t created_us, char key[SNAP_SUM_KEY_TEXT])
 {
-	snprintf(key, 24, "%" PRIu64, js_num(manifest, "created_us"));
+	snprintf(key, SNAP_SUM_KEY_TEXT, "%" PRIu64, created_us);
 	return key;
 }
 
 const char *backup_sum_lookup(const json_t *sums, const struct backup_disk *disk)
 {
-	char key[24];
+	char key[SNAP_SUM_KEY_TEXT];
 
-	return js_text(json_object_get(sums, key_of(disk->manifest, key)), js_text(disk->entry, "node"));
+	snap_sum_key(js_num(disk->manifest, "created_us"), key);
+	return js_text(json_object_get(sums, key), js_text(disk->entry, "node"));
 }
 
 /* The lock is taken only for this, because it would fail a backup that begins meanwhile. */
@@ -300,7 +301,7 @@ static int add_sums(const struct repo *repo, uint32_t id, const struct progress 
 {
 	json_auto_t *manifest = NULL;
 	json_t *by_node, *entry;
-	char key[24];
+	char key[SNAP_SUM_KEY_TEXT];
 	size_t i;
 	int r = manifest_load(repo, id, &manifest, err);
 
@@ -313,7 +314,7 @@ static int add_sums(const struct repo *repo, uint32_t id, const struct progress 
 	}
 	if (r || !backup_has_sums(manifest))
 		return copier_is_bad_data(r) || r == -ENOENT || r == -EINVAL ? 0 : r;
-	by_node = js_obj(sums, key_of(manifest, key));
+	by_node = js_obj(sums, snap_sum_key(js_num(manifest, "created_us"), key));
 	json_array_foreach(json_object_get(manifest, "disks"), i, entry)
 		js_str(by_node, js_text(entry, "node"), js_text(entry, BACKUP_SUM));
 	return 0;
