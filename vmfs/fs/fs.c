@@ -117,16 +117,6 @@ static void met_busy(void *ctx, uint64_t voff, uint32_t type)
 	coh_conflict(ctx, voff, type);
 }
 
-static bool needs_flush(void *ctx)
-{
-	const struct vmfs_fs *fs = ctx;
-
-	for (int i = 0; i < vmfs_volume_ndevs(fs->vol); i++)
-		if (bio_needs_flush(vmfs_volume_dev(fs->vol, i)))
-			return true;
-	return false;
-}
-
 static int open_read_only(struct vmfs_fs *fs, struct err *err)
 {
 	bool idle;
@@ -263,7 +253,7 @@ int vmfs_open_volume(struct vmfs_volume *vol, const struct vmfs_open_params *par
 			.wait_lease = fs_commit_lease,
 			.wait_path = fs_commit_path,
 			.wait_space = fs_wait_space,
-			.needs_flush = needs_flush,
+			.needs_flush = fs_needs_flush,
 			.died = recover_died,
 			.wait_ctx = fs,
 			.busy = met_busy,

@@ -387,7 +387,9 @@ int fs_write_metadata(struct vmfs_fs *fs, const void *buf, uint64_t len, uint64_
 /* I/O on contents failed with *rc: is it worth another try?  Waits for a device that could not be reached; if that's in
  * vain, *rc says why. */
 bool fs_again(struct vmfs_fs *fs, int *rc, struct err *err);
-/* vmfs_volume_flush(), vmfs_volume_read() that wait so. */
+/* False if all that this host has written to the volume is known to be durable. */
+bool fs_needs_flush(void *fs);
+/* vmfs_volume_flush() if it is needed, and vmfs_volume_read(), that wait so. */
 int fs_flush(struct vmfs_fs *fs, struct err *err);
 int fs_read(struct vmfs_fs *fs, void *buf, size_t len, uint64_t voff, struct err *err);
 /* The last step of becoming a host: start the journal and the threads. */

@@ -199,10 +199,23 @@ int fs_read(struct vmfs_fs *fs, void *buf, size_t len, uint64_t voff, struct err
 	return rc;
 }
 
+bool fs_needs_flush(void *ctx)
+{
+	const struct vmfs_fs *fs = ctx;
+
+	for (int i = 0; i < vmfs_volume_ndevs(fs->vol); i++)
+		if (bio_needs_flush(vmfs_volume_dev(fs->vol, i)))
+			return true;
+	return false;
+}
+
 int fs_flush(struct vmfs_fs *fs, struct err *err)
 {
 	int rc;
 
+	/* Without a lease, the flush is what reports that this host is fenced. */
+	if (!fs_needs_flush(fs) && lkm_lease_ok(fs->host))
+		return 0;
 	do
 		rc = vmfs_volume_flush(fs->vol, err);
 	while (rc && fs_again(fs, &rc, err));
