@@ -9,7 +9,7 @@ static bool is_kept(struct vmfs_inode *inode)
 {
 	if (atomic_load(&inode->fs->shared) || inode->fs->catalog)
 		return false;
-	return inode_data_valid(inode) || (atomic_load(&inode->shared) && inode_is_fresh(inode));
+	return inode_data_valid(inode, false);
 }
 
 /* Where the data at @at is, and how far; io held. */

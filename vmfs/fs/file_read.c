@@ -103,7 +103,7 @@ static int enter_io(struct turn_use *use, struct vmfs_inode *inode, struct err *
 		if (rc)
 			return rc;
 		pthread_rwlock_rdlock(&inode->io);
-		if (use->fs || atomic_load(&inode->held))
+		if (use->fs || inode_is_kept(inode, false))
 			return 0;
 		pthread_rwlock_unlock(&inode->io);
 	}
@@ -195,7 +195,7 @@ static int begin(struct vmfs_inode *inode, bool write, size_t len, uint64_t off,
 	    (!inode->fs->host && atomic_load(&inode->shared)) ||        /* onlook_check() */
 	    pthread_rwlock_tryrdlock(&inode->io))
 		return -EAGAIN;
-	r = inode_data_valid(inode) ? map_cached(inode, write, len, off, &voff) : -EAGAIN;
+	r = inode_data_valid(inode, write) ? map_cached(inode, write, len, off, &voff) : -EAGAIN;
 	if (!r && !vmfs_volume_map(inode->fs->vol, voff, len, dev, dev_off, &run, NULL) && run == len)
 		return 0;
 	pthread_rwlock_unlock(&inode->io);

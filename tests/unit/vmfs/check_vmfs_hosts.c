@@ -556,6 +556,48 @@ START_TEST(a_file_is_shared_again_after_an_idle_writer)
 }
 END_TEST
 
+/* Whether a queue could send a request for the start of the file straight to the device. */
+static bool is_direct(struct vmfs_inode *file, bool write)
+{
+	struct bio_dev *dev;
+	uint64_t off;
+	const int rc = (write ? vmfs_write_begin : vmfs_read_begin)(file, 4096, 0, &dev, &off);
+
+	if (!rc)
+		vmfs_read_end(file);
+	return !rc;
+}
+
+START_TEST(a_read_only_lock_allows_direct_reads_but_no_writes)
+{
+	static uint8_t data[1 << 20];
+	struct vmfs_inode *file[2];
+
+	hosts_format(_i ? 6 : 5);
+	hosts_join(0, 1);
+	hosts_join(1, 1);
+	hosts_dir[0] = hosts_in_root(0, "d", true);
+	hosts_create(0, "f", 1);
+	for (unsigned i = 0; i < 2; i++)
+		ok(vmfs_path_lookup(hosts_fs[i], "/d/f0", true, &file[i], &err));
+	ck_assert_int_eq(vmfs_write(file[0], data, sizeof(data), 0, &err), sizeof(data));
+	for (unsigned i = 0; i < 2; i++) {
+		ok(vmfs_hold_shared(file[i], &err));
+		ck_assert_int_eq(vmfs_read(file[i], data, 4096, 0, &err), 4096);
+		ck_assert(is_direct(file[i], false));
+		ck_assert(!is_direct(file[i], true));
+	}
+	for (unsigned i = 0; i < 2; i++) {
+		vmfs_unhold_shared(file[i]);
+		ck_assert(!is_direct(file[i], false));
+		vmfs_iput(file[i], 1);
+	}
+	hosts_leave(0);
+	hosts_leave(1);
+	hosts_finish();
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("vmfs hosts");
@@ -575,5 +617,6 @@ int main(void)
 	tcase_add_test(t, an_append_that_waits_for_a_lock_is_atomic);
 	tcase_add_loop_test(t, a_file_is_held_for_reading_by_several, 0, 2);
 	tcase_add_loop_test(t, a_read_only_host_notices_who_writes, 0, 2);
+	tcase_add_loop_test(t, a_read_only_lock_allows_direct_reads_but_no_writes, 0, 2);
 	return suite_run_together(s);
 }

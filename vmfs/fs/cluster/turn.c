@@ -246,15 +246,15 @@ int inode_enter_data(struct turn_use *use, struct vmfs_inode *inode, struct err 
 	use->fs = NULL;
 	/* beside others it is the file's lock that counts, which is kept */
 	if ((!atomic_load(&inode->fs->turn.open) || atomic_load(&inode->fs->crowd)) &&
-	    atomic_load(&inode->held) && inode_is_fresh(inode))
+	    inode_is_kept(inode, false) && inode_is_fresh(inode))
 		return 0;
 	return inode_enter(use, inode, err);
 }
 
-bool inode_data_valid(struct vmfs_inode *inode)
+bool inode_data_valid(struct vmfs_inode *inode, bool write)
 {
 	return ((atomic_load(&inode->fs->turn.open) && !atomic_load(&inode->fs->crowd)) ||
-		atomic_load(&inode->held)) && inode_is_fresh(inode);
+		inode_is_kept(inode, write)) && inode_is_fresh(inode);
 }
 
 /* ---- a new turn ---- */

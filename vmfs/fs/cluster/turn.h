@@ -81,7 +81,10 @@ int inode_enter_write(struct turn_use *use, struct vmfs_inode *inode, struct err
 /* The same for its contents: without the turn if the file is held. */
 int inode_enter_data(struct turn_use *use, struct vmfs_inode *inode, struct err *err);
 /* Without a wait: may the contents be looked at by what is in memory?  inode->io is held. */
-bool inode_data_valid(struct vmfs_inode *inode);
+bool inode_data_valid(struct vmfs_inode *inode, bool write);
+/* Whether this host holds the file for writing or, unless @write, for reading.  If so, that lasts as long as the caller
+ * has inode->io. */
+bool inode_is_kept(const struct vmfs_inode *inode, bool write);
 /* What was read counts only if our lease lasted (design.md, rule 1). */
 int turn_check(struct vmfs_fs *fs, int rc, struct err *err);
 

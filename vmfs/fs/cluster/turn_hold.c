@@ -7,12 +7,27 @@
 /* Orders the end of a file's last hold with the start of a new one, which must keep its lock. */
 static pthread_mutex_t keep_mtx = PTHREAD_MUTEX_INITIALIZER;
 
-/* A hold has ended.  True: it was the last one, and the lock is no longer kept. */
-static bool update_kept_lock(struct vmfs_inode *inode)
+/* Adds @change to a count of holds if that is at least @least. */
+static bool change_holds(atomic_uint *count, unsigned least, int change)
+{
+	unsigned old = atomic_load(count);
+
+	while (old >= least)
+		if (atomic_compare_exchange_weak(count, &old, old + (unsigned)change))
+			return true;
+	return false;
+}
+
+/* Ends one of the holds in @count, after the I/O that relies on it.  True: the lock is no longer kept. */
+static bool end_hold(struct vmfs_inode *inode, atomic_uint *count)
 {
 	bool held, last;
 
+	if (change_holds(count, 2, -1))
+		return false;
+	pthread_rwlock_wrlock(&inode->io);
 	pthread_mutex_lock(&keep_mtx);
+	atomic_fetch_sub(count, 1);
 	held = atomic_load(&inode->held);
 	last = !held && !atomic_load(&inode->shared);
 	if (last)
@@ -20,7 +35,16 @@ static bool update_kept_lock(struct vmfs_inode *inode)
 	else
 		md_lock_share(inode->fs->md, inode->fd_voff, !held);
 	pthread_mutex_unlock(&keep_mtx);
+	pthread_rwlock_unlock(&inode->io);
 	return last;
+}
+
+bool inode_is_kept(const struct vmfs_inode *inode, bool write)
+{
+	if (atomic_load(&inode->held))
+		return true;
+	/* A mount that has not joined counts its readers too, but has no lock for them. */
+	return !write && atomic_load(&inode->shared) && !vmfs_writing_deferred(inode->fs) && inode->fs->journaling;
 }
 
 static int hold_once(struct vmfs_inode *inode, bool shared, struct err *err)
@@ -73,13 +97,9 @@ void vmfs_unhold(struct vmfs_inode *inode)
 	/* With the turn, or the volume is given up: no handing over meanwhile. */
 	if (turn_enter(&use, inode->fs, NULL))
 		use.fs = NULL;
-	if (atomic_fetch_sub(&inode->held, 1) != 1)
-		return;
-	pthread_rwlock_wrlock(&inode->io);      /* whoever came in because it was held is out */
-	pthread_rwlock_unlock(&inode->io);
-	if (!update_kept_lock(inode)) {
+	if (!end_hold(inode, &inode->held)) {
 		/* Readers remain, and those of other hosts cannot join a multi-writer lock. */
-		if (md_lock_unpark(inode->fs->md, inode->fd_voff, &err))
+		if (!vmfs_is_held(inode) && md_lock_unpark(inode->fs->md, inode->fd_voff, &err))
 			log_warn("vmfs", "lock of object %#x: %s", inode->id, err.msg);
 		return;
 	}
@@ -136,10 +156,8 @@ int vmfs_hold_shared(struct vmfs_inode *inode, struct err *err)
 				break;
 		}
 		turn_leave(&use);
-		if (!rc && atomic_load(&inode->shared)) {
-			atomic_fetch_add(&inode->shared, 1);
+		if (!rc && change_holds(&inode->shared, 1, 1))
 			return 0;
-		}
 		if (!rc || rc == -EBUSY)
 			rc = (int)COH_RUN(fs, err, hold_once(inode, true, err));
 		if (rc == -EBUSY && !coh_is_shared(fs, inode->fd_voff))
@@ -167,7 +185,7 @@ void vmfs_unhold_shared(struct vmfs_inode *inode)
 		return;
 	if (turn_enter(&use, inode->fs, NULL))
 		use.fs = NULL;
-	if (atomic_fetch_sub(&inode->shared, 1) != 1 || !update_kept_lock(inode))
+	if (!end_hold(inode, &inode->shared))
 		return;
 	if (md_give_locks(inode->fs->md, &again, &err))
 		log_warn("vmfs", "lock of object %#x: %s", inode->id, err.msg);
