@@ -215,14 +215,16 @@ int vmfs_handover_offer(struct vmfs_handover *h, uint64_t slot, uint64_t generat
 void vmfs_handover_end(struct vmfs_handover *h);
 
 /* Between these calls, this thread may miss what other hosts changed in the last 0.1 s, but nothing from before the first
- * call.  That saves most reads of repeated lookups.  Views do not nest, and their members are private. */
+ * call.  That saves most reads of repeated lookups.  A nested view continues the outer one.  The members are private. */
 struct vmfs_view {
 	struct vmfs_fs *fs;
-	uint64_t last_epoch, begun_ns;
+	uint64_t barriers, begun_ns;
 	struct vmfs_lock_seen { uint64_t voff, epoch, fetches; } lock[32];
 	unsigned n;
 };
 void vmfs_view_begin(struct vmfs_view *view, struct vmfs_fs *fs);
+/* Continues, on any thread, a view that has ended.  A zeroed one is empty. */
+void vmfs_view_resume(struct vmfs_view *view, struct vmfs_fs *fs);
 void vmfs_view_end(void);
 /* Reads the locks of many objects with few requests.  Until vmfs_sweep_end(), this thread reads those that are unchanged
  * from the cache: it may miss what other hosts change after this call, but nothing from before.  Only for reading.

@@ -149,8 +149,9 @@ uint64_t md_guard_seen(struct md *md, uint64_t guard, uint64_t token);
 void md_inherit(struct md *md, uint64_t guard, uint64_t from, uint64_t voff, uint64_t len);
 /* How often something that @guard guards was read from the disk. */
 uint64_t md_guard_fetches(struct md *md, uint64_t guard);
-/* The newest epoch of any lock. */
-uint64_t md_last_epoch(struct md *md);
+/* Counts the events after which no earlier reading of a lock may be used: this host has found that another may have
+ * changed something, or it has tried to take the lock of a descriptor. */
+uint64_t md_barriers(struct md *md);
 /* Drop clean cached sectors of a range (blocks that become file data). */
 void md_forget(struct md *md, uint64_t voff, uint64_t len);
 

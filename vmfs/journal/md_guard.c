@@ -84,8 +84,10 @@ void md_guard_taken(struct md *md, const struct md_lock *l)
 {
 	struct md_guard *g = md->guarded ? md_guard_get(md, l->voff) : NULL;
 
-	if (g && (g->token == UINT64_MAX || g->token + 1 != l->token))
+	if (g && (g->token == UINT64_MAX || g->token + 1 != l->token)) {
+		md->barriers++;
 		g->epoch = ++md->last_epoch;
+	}
 }
 
 void md_guard_left(struct md *md, const struct md_lock *l)
@@ -105,6 +107,7 @@ void md_guards_free(struct md *md)
 
 void md_guards_drop(struct md *md)
 {
+	md->barriers++;
 	drop_some(md, false);
 	atomic_store(&md->epoch, ++md->last_epoch);
 }
@@ -112,6 +115,7 @@ void md_guards_drop(struct md *md)
 void md_set_guarded(struct md *md, bool guarded)
 {
 	pthread_mutex_lock(&md->mtx);
+	md->barriers++;
 	drop_some(md, true);
 	atomic_store(&md->epoch, ++md->last_epoch);
 	atomic_store(&md->guarded, guarded);
@@ -142,6 +146,7 @@ uint64_t md_guard_seen(struct md *md, uint64_t guard, uint64_t token)
 	l = md_lock_find(md, guard);
 	/* one that is only being taken says nothing yet of what is in memory */
 	if (g && (!l || (l->state == MD_LOCK_TAKING && !l->read_only)) && g->token != token) {
+		md->barriers++;
 		g->token = token;
 		g->epoch = ++md->last_epoch;
 	}
@@ -162,12 +167,7 @@ uint64_t md_guard_fetches(struct md *md, uint64_t guard)
 	return n;
 }
 
-uint64_t md_last_epoch(struct md *md)
+uint64_t md_barriers(struct md *md)
 {
-	uint64_t epoch;
-
-	pthread_mutex_lock(&md->mtx);
-	epoch = md->last_epoch;
-	pthread_mutex_unlock(&md->mtx);
-	return epoch;
+	return md->barriers;
 }

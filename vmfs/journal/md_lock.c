@@ -127,6 +127,8 @@ static int take(struct md *md, struct lkm *host, struct md_lock *l, enum lock_mo
 			    anew ? lkm_lock_anew(host, l->voff, l->type, anew, &l->token, &e) :
 			    lkm_lock(host, l->voff, l->type, mode, false, &l->token, &e);
 	} while (r && md_again(md, host, &e));
+	if (l->type == LOCK_TYPE_FD)
+		md->barriers++;
 	r = r ? -e.errnum : 0;
 	if (r && err)
 		*err = e;

@@ -246,6 +246,7 @@ struct md {
 	atomic_bool guarded;            /* md_set_guarded() */
 	_Atomic uint64_t epoch;         /* of everything, if not guarded */
 	uint64_t last_epoch;            /* newest one given out */
+	_Atomic uint64_t barriers;      /* md_barriers() */
 	struct md_guard *guard_bucket[MD_GUARD_BUCKETS];
 	unsigned nguards;
 	struct hist commits;            /* how long until a batch was durable */

@@ -111,7 +111,6 @@ int coh_wait_lock_direct(struct vmfs_fs *fs, uint64_t voff, uint32_t type, bool 
 bool coh_view_find(struct vmfs_fs *fs, uint64_t voff, struct vmfs_lock_seen *seen);
 void coh_view_add(struct vmfs_fs *fs, const struct vmfs_lock_seen *seen);
 void coh_view_clear(void);
-bool coh_view_exists(void);
 /* Notes that @name in directory @dir was object @id. */
 void coh_view_hint(uint32_t dir, const char *name, uint32_t id);
 /* Reads the locks that a walk of @path from directory @dir is likely to need, all at once, into this thread's view. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * A view lets a series of lookups read each lock once.  What a lock showed stays usable while no epoch begins on this
- * host: all that was read since is then older than that reading, so the series has seen one consistent state.
+ * A view lets a series of lookups read each lock once.  What a lock showed stays usable until this host's next barrier
+ * (md.h): all that was read since is then older than that reading, so the series has seen one consistent state.
  */
 #include "common/crc.h"
 #include "common/parallel.h"
@@ -14,30 +14,39 @@
 #define MAX_AHEAD 8u
 
 static THREAD_LOCAL struct vmfs_view *current;
+static THREAD_LOCAL unsigned depth;
 
 void vmfs_view_begin(struct vmfs_view *view, struct vmfs_fs *fs)
 {
 	*view = (struct vmfs_view){ .fs = fs };
-	current = view;
+	vmfs_view_resume(view, fs);
+}
+
+void vmfs_view_resume(struct vmfs_view *view, struct vmfs_fs *fs)
+{
+	view->fs = fs;
+	if (!depth++)
+		current = view;
 }
 
 void vmfs_view_end(void)
 {
-	current = NULL;
+	if (depth && !--depth)
+		current = NULL;
 }
 
 /* This thread's view of @fs, emptied if it is out of date; or NULL. */
 static struct vmfs_view *view_of(struct vmfs_fs *fs)
 {
 	struct vmfs_view *v = current;
-	uint64_t epoch, now;
+	uint64_t barriers, now;
 
 	if (!v || v->fs != fs)
 		return NULL;
-	epoch = md_last_epoch(fs->md);
+	barriers = md_barriers(fs->md);
 	now = clock_boot_ns();
-	if (epoch != v->last_epoch || now - v->begun_ns > LIFETIME_NS)
-		*v = (struct vmfs_view){ .fs = fs, .last_epoch = epoch, .begun_ns = now };
+	if (barriers != v->barriers || now - v->begun_ns > LIFETIME_NS)
+		*v = (struct vmfs_view){ .fs = fs, .barriers = barriers, .begun_ns = now };
 	return v;
 }
 
@@ -76,11 +85,6 @@ void coh_view_clear(void)
 {
 	if (current)
 		current->n = 0;
-}
-
-bool coh_view_exists(void)
-{
-	return current;
 }
 
 /* ---- the locks of a path in one round trip ---- */
@@ -150,18 +154,18 @@ void coh_view_prepare(struct vmfs_fs *fs, uint32_t dir, const char *path)
 {
 	struct ahead a = { .fs = fs };
 	TURN_AUTO use = { 0 };
-	uint64_t voff, epoch;
+	uint64_t voff, barriers;
 
 	if (!atomic_load(&fs->crowd) || !view_of(fs) || turn_enter(&use, fs, NULL) || !lkm_lease_ok(fs->host))
 		return;
 	for (uint32_t id = dir; id && a.n < MAX_AHEAD; id = follow_hint(id, &path))
 		if (!fd_voff_of(fs, id, &voff, NULL) && must_read(fs, voff))
 			a.lock[a.n++].seen.voff = voff;
-	epoch = md_last_epoch(fs->md);
+	barriers = md_barriers(fs->md);
 	if (a.n < 2 || parallel_for(a.n, a.n, read_ahead, &a, NULL))
 		return;
 	/* The reads have no order, so those after a changed lock may be older than the change. */
-	for (size_t i = 0; i < a.n && a.lock[i].no_writer && md_last_epoch(fs->md) == epoch; i++) {
+	for (size_t i = 0; i < a.n && a.lock[i].no_writer && md_barriers(fs->md) == barriers; i++) {
 		struct vmfs_lock_seen *seen = &a.lock[i].seen;
 
 		seen->epoch = md_guard_seen(fs->md, seen->voff, a.lock[i].token);

@@ -92,16 +92,13 @@ static int walk(struct vmfs_fs *fs, const char *path, bool follow, int depth,
 int vmfs_path_lookup(struct vmfs_fs *fs, const char *path, bool follow, struct vmfs_inode **inode,
 		     struct err *err)
 {
-	const bool own_view = !coh_view_exists();
 	struct vmfs_view view;
 	int rc;
 
-	if (own_view)
-		vmfs_view_begin(&view, fs);
+	vmfs_view_begin(&view, fs);
 	coh_view_prepare(fs, VMFS_ROOT_ID, path);
 	rc = walk(fs, path, follow, 0, NULL, inode, err);
-	if (own_view)
-		vmfs_view_end();
+	vmfs_view_end();
 	if (rc)
 		err_wrap(err, "%s", path);
 	return rc;
