@@ -109,7 +109,9 @@ static int copy_disks(void *ctx, uint32_t snapshot, uint32_t same_as)
 	int r;
 
 	k->begun_ns = clock_boot_ns();
+	mnt_view_begin(c->env->control_dirs, c->vmx);
 	r = snap_backup(&p, &k->result, c->err);
+	mnt_view_end();
 	if (k->result.found_suspects && !k->result.held)
 		backup_health_update(c, k->set->dir, true);
 	if (r)

@@ -21,6 +21,7 @@
 #include "common/uuid.h"
 #include "mount/client/client.h"
 #include "mount/client/ctl_link.h"
+#include "mount/client/view.h"
 #include "vmfs/lvm/discover.h"
 #include "vmfs/vmfs.h"
 

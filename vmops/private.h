@@ -177,6 +177,9 @@ int vm_announce_move(struct vm_call *c, const char *target);
 int vm_complete_move(struct vm_call *c, const char *target);
 /* If the VM has moved, completes that move and updates @vmx, the buffer of c->vmx. */
 int vm_follow_move(struct vm_call *c, char vmx[PATH_MAX]);
+/* Begins a view (mount/client/view.h) of the available datastore of @path.  It ends with the operation or at its next
+ * step.  The views of two datastores are independent, so a lock on one orders no read of the other. */
+void vm_view_datastore(const struct vm_call *c, const char *path);
 
 /* ---- ops/check_tools.c ---- */
 

@@ -8,6 +8,7 @@
 #include "common/mem.h"
 #include "vmfs/ondisk/fmt_fd.h"
 #include "mount/state/rdm.h"
+#include "mount/state/views.h"
 #include "vmfs/admin/stats.h"
 #include "vmfs/lvm/volume.h"
 
@@ -34,6 +35,7 @@ static const struct verb verbs[] = {
 	{ "export-settle", false, verb_export_settle },
 	{ "exports", false, verb_exports },
 	{ "health", false, verb_health },
+	{ "view", false, verb_view },
 	{ "handover", true, verb_handover },
 	{ "disk", true, verb_disk },
 	{ "freeze", true, verb_freeze },

@@ -201,9 +201,7 @@ int verb_export(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 	int r;
 
 	(void)fd;
-	/* The guest is paused, and this host has the disk's locks already. */
-	if (arg_bool(args, "handed_over"))
-		vmfs_view_begin(&view, env->fs);
+	vmfs_view_begin(&view, env->fs);
 	r = export_path(env, args, res, err);
 	vmfs_view_end();
 	js_bool(res, "write_back", vmfs_volume_has_cache(vmfs_get_volume(env->fs), BIO_CACHE_WRITE_BACK));

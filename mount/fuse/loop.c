@@ -11,6 +11,7 @@
  * workers give back the memory of their buffers, and those that are too many end.
  */
 #include "mount/state/stats.h"
+#include "mount/state/views.h"
 
 #include <linux/fuse.h>
 #include <semaphore.h>
@@ -299,6 +300,7 @@ void mnt_loop_serve(struct mnt *m, struct mnt_req *rq)
 	struct fuse_buf fb = { .mem = rq->map + MNT_REQ_AT, .size = rq->size };
 	const uint32_t opcode = ((const struct fuse_in_header *)fb.mem)->opcode;
 	const uint64_t begun = clock_boot_ns();
+	struct mnt_view *view = mnt_views_enter(m, fb.mem, fb.size);
 	bool turn;
 
 	reply_error = 0;
@@ -308,6 +310,7 @@ void mnt_loop_serve(struct mnt *m, struct mnt_req *rq)
 	reply_fd = rq->fd;
 	fuse_session_process_buf(m->se, &fb);
 	reply_fd = -1;
+	mnt_views_leave(view);
 	if (turn)
 		mnt_share_end(m);
 	stats_request(m->stats, opcode, clock_boot_ns() - begun, reply_error);
@@ -390,6 +393,7 @@ void mnt_loop_tick(struct mnt *m)
 	uint64_t served = atomic_load_explicit(&m->reader_served, memory_order_relaxed);
 
 	mnt_share_tick(m);
+	mnt_views_collect(m, false);
 	pthread_mutex_lock(&m->mtx);
 	for (struct worker *w = m->workers; w; w = w->next)
 		served += atomic_load_explicit(&w->served, memory_order_relaxed);

@@ -3,6 +3,7 @@
 #include "mount/fuse/locks.h"
 #include "mount/state/exports.h"
 #include "mount/state/stats.h"
+#include "mount/state/views.h"
 
 #include <fcntl.h>
 #include <signal.h>
@@ -262,6 +263,7 @@ static void mnt_fini(struct mnt *m)
 		mnt_yield_stop(m);
 		vmfs_refuse_waits(m->fs, false);
 		reader_stop(m);         /* its channel would keep the connection */
+		mnt_views_collect(m, true);
 		fuse_session_unmount(m->se);
 		fuse_session_destroy(m->se);
 		m->se = NULL;

@@ -77,6 +77,7 @@ int vm_resolve_dir(struct vm_call *c, const char *where, char dir[PATH_MAX])
 	r = vm_datastore_require(c->env, root ?: where, c->err);
 	if (r)
 		return r;
+	vm_view_datastore(c, root ?: where);
 	if ((root || strchr(where, '/')) && realpath(root ?: where, dir) && !stat(dir, &st) && S_ISDIR(st.st_mode))
 		return 0;
 	return err_set(c->err, ERR_NOT_FOUND, "%s is neither a directory nor a datastore that is mounted on this host",
@@ -263,6 +264,7 @@ int inventory_update(struct vm_call *c, const char *vmx)
 
 int vm_publish(struct vm_call *c)
 {
+	mnt_view_end();
 	return c->env->cluster ? c->env->cluster->publish(c) : 0;
 }
 
@@ -293,6 +295,7 @@ int inventory_rename(struct vm_call *c, const char *name, char old[PATH_MAX])
 	path_format(old, "%s", vm_name_of_vmx(state.vms, c->vmx) ?: "");
 	if (r || !*old || strcmp(old, name) == 0)
 		return r;
+	mnt_view_end();
 	r = c->env->cluster && !json_object_get(state.vms, name) ? c->env->cluster->rename(c, name) : 1;
 	return r == 1 ? vm_host_settings_edit(&edit, rename_entry) : r;
 }

@@ -16,7 +16,6 @@ struct session {
 	struct vm_call *c;
 	struct vm_guard guard;
 	struct hv_live live;
-	struct snap_anchor anchor;
 	struct snap_vm *vm;
 	struct snap_vm_params p;
 };
@@ -41,7 +40,6 @@ static bool find_snapshot(const struct snap_vm *vm, uint32_t id)
 static void open_session(struct session *s, struct vm_call *c)
 {
 	*s = (struct session){ .c = c, .guard.sv = supervisor_find(c->env, c->vmx) };
-	snap_anchor_begin(&s->anchor, c->vmx);
 }
 
 /* The datastore's daemon changes the disks of a running VM.  It also does so for one that is off, where it can. */
@@ -110,7 +108,6 @@ static int finish(struct session *s, int r)
 	snap_vm_close(s->vm);
 	hv_live_close(&s->live);
 	vm_guard_release(&s->guard);
-	snap_anchor_end(&s->anchor);
 	return r;
 }
 

@@ -122,6 +122,20 @@ static void follow_overlay(const struct vm_env *env, char vmx[PATH_MAX])
 		strcpy(vmx, target);
 }
 
+/* Operations that need the host daemon can exchange messages with other hosts at any point, so they get no view. */
+void vm_view_datastore(const struct vm_call *c, const char *path)
+{
+	if (c == innermost && c->op->flags & VM_OP_STANDALONE)
+		mnt_view_begin(c->env->control_dirs, path);
+}
+
+static int enter_datastore(struct vm_call *c, char vmx[PATH_MAX])
+{
+	mnt_view_end();
+	vm_view_datastore(c, vmx);
+	return vm_follow_move(c, vmx);
+}
+
 /* Sets c->vmx, which points to @vmx. */
 static int find_vm(struct vm_call *c, char vmx[PATH_MAX])
 {
@@ -136,7 +150,7 @@ static int find_vm(struct vm_call *c, char vmx[PATH_MAX])
 	if (c->op->flags & VM_OP_OFFLINE)
 		return c->op->flags & VM_OP_CHANGES && !vm_is_supervised(c->env, vmx) &&
 				       !vm_datastore_require(c->env, vmx, NULL)
-			       ? vm_follow_move(c, vmx)
+			       ? enter_datastore(c, vmx)
 			       : 0;
 	r = c->op->flags & VM_OP_CHANGES ? vm_supervisor_require(c->env, vmx, c->err) : 0;
 	if (r || (c->op->flags & VM_OP_RUNTIME && !c->op->lock && vm_is_supervised(c->env, vmx)))
@@ -144,7 +158,7 @@ static int find_vm(struct vm_call *c, char vmx[PATH_MAX])
 	r = vm_datastore_require(c->env, vmx, c->err);
 	if (r)
 		return r;
-	return vm_follow_move(c, vmx);
+	return enter_datastore(c, vmx);
 }
 
 static int check_paths(struct vm_call *c)
@@ -217,6 +231,7 @@ int vm_op_run(const struct vm_env *env, const struct vm_op *op, const json_t *ar
 
 	if (!r)
 		r = mnt_store_host(env->control_dirs, &c.store, c.err);
+	mnt_view_end(); /* of the outer operation */
 	innermost = &c;
 	if (!r)
 		r = prepare(&c, vmx);
@@ -228,6 +243,7 @@ int vm_op_run(const struct vm_env *env, const struct vm_op *op, const json_t *ar
 	if (c.vmx && op->flags & VM_OP_CHANGES)
 		vm_note_change(env, c.vmx);
 	vm_unlock_changes(&c);
+	mnt_view_end();
 	if (!r && op->flags & VM_OP_INVENTORY && !c.outer)
 		(void)vm_publish(&c);
 	snap_store_close(c.store);
@@ -263,5 +279,6 @@ int vm_run_anywhere(struct vm_call *c, const char *name, json_t *args, json_t **
 
 	if (!c->env->cluster)
 		return vm_run(c->env, name, json_incref(args), c->progress, result, c->err);
+	mnt_view_end();
 	return c->env->cluster->route(c->env, vm_op_named(name), owned, c->progress, result, c->err);
 }

@@ -67,6 +67,7 @@ int vm_settings_owner_edit(struct vm_call *c, enum vm_scope scope, bool dry_run,
 		return vm_host_file_edit(c, edit, ctx);
 	if (!c->env->cluster)
 		return err_set(c->err, ERR_GONE, "changing the cluster's settings needs the host daemon; start it");
+	mnt_view_end();
 	return c->env->cluster->edit_config(c, edit, ctx);
 }
 

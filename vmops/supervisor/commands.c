@@ -272,7 +272,9 @@ static int run(struct supervisor *s, const struct command *c, struct rpc_request
 	r = c->flags == EXCLUSIVE ? sv_sync(s, req->err) : 0;
 	if (r)
 		return r;
-	return c->run(s, req);
+	r = c->run(s, req);
+	mnt_view_end(); /* if the command has begun one */
+	return r;
 }
 
 int sv_command(struct supervisor *s, struct rpc_request *req)

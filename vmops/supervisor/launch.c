@@ -341,8 +341,10 @@ static int launch(struct supervisor *s, const struct progress *progress, struct 
 	char state_path[PATH_MAX];
 	int r = 0;
 
-	if (!s->incoming)
+	if (!s->incoming) {
+		mnt_view_begin(s->env->control_dirs, s->vmx);
 		r = hv_lock_take(s->vmx, &s->lock, err);
+	}
 	if (!r)
 		r = load_config(s, state_path, &state_fd, err);
 	if (r)
@@ -453,6 +455,7 @@ static void record_end(struct supervisor *s, const struct hv_exit *end)
 		log_error("hv", "%s", err.msg);
 	if (reason == VM_REASON_FENCED || !sv_check_lock(s))
 		return;
+	mnt_view_begin(s->env->control_dirs, s->vmx);
 	if (sv_save_firmware(s, &err))
 		log_error("hv", "%s", err.msg);
 	if (deliberate && settings_save(settings, s->store, s->vmx, &err))
@@ -479,6 +482,7 @@ void sv_finish(struct supervisor *s, const struct hv_exit *end)
 	hv_lock_release(s->lock);
 	s->lock = NULL;
 	pthread_mutex_unlock(&s->home_mutex);
+	mnt_view_end();
 	(void)unlinkat(s->run_dir, "serial", 0);
 	(void)unlinkat(s->run_dir, "vnc", 0);
 	(void)unlinkat(s->run_dir, "control", 0);

@@ -319,8 +319,10 @@ int sv_reconfigure(struct supervisor *s, struct rpc_request *req)
 	MACHINE_AUTO struct hv_machine *new = NULL;
 	DICT_AUTO struct dict *config = NULL;
 	struct err *err = req->err, ignored;
-	int r = hv_dict_read(s->vmx, &config, err);
+	int r;
 
+	mnt_view_begin(s->env->control_dirs, s->vmx);
+	r = hv_dict_read(s->vmx, &config, err);
 	if (!r)
 		r = settings_apply(settings, config, err);
 	if (!r)
@@ -395,8 +397,10 @@ int sv_relocate(struct supervisor *s, struct rpc_request *req)
 	const char *vmx = js_string(req->args, "vmx") ?: "";
 	MACHINE_AUTO struct hv_machine *new = NULL;
 	DICT_AUTO struct dict *config = NULL;
-	int r = hv_dict_read(vmx, &config, req->err);
+	int r;
 
+	mnt_view_begin(s->env->control_dirs, vmx);
+	r = hv_dict_read(vmx, &config, req->err);
 	if (!r)
 		r = load_model(s, config, vmx, &new, req->err);
 	if (!r && strcmp(vmx, s->vmx) != 0)
