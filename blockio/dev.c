@@ -58,6 +58,7 @@ int bio_dev_init(struct bio_dev *dev, const struct bio_ops *ops, const struct bi
 	dev->ops = ops;
 	dev->info = *info;
 	dev->gate = NULL;
+	dev->budget = NULL;
 	dev->name = mem_strdup(name);
 	dev->stats = mem_aligned(_Alignof(struct stat_shard), STAT_SHARDS * sizeof(*dev->stats));
 	if (!dev->name || !dev->stats) {
@@ -70,6 +71,8 @@ int bio_dev_init(struct bio_dev *dev, const struct bio_ops *ops, const struct bi
 
 void bio_dev_fini(struct bio_dev *dev)
 {
+	bio_budget_free(dev->budget);
+	dev->budget = NULL;
 	bio_gate_free(dev->gate);
 	dev->gate = NULL;
 	mem_free(dev->name);

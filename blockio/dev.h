@@ -78,6 +78,9 @@ struct bio_dev {
 	struct bio_open_params how;     /* it was opened; filters: zero */
 	struct stat_shard *stats;       /* owned; STAT_SHARDS of them */
 	struct bio_gate *gate;          /* owned; NULL unless it is a SCSI LUN */
+	struct bio_budget *budget;      /* owned; NULL for filters and memory */
+	char path[272];                 /* equal for LUNs that may share a link; "": a local device */
+	atomic_bool sends_zeroes;       /* it has no command for zeroing */
 };
 
 struct bio_queue {
@@ -91,6 +94,9 @@ struct bio_queue {
 int bio_dev_init(struct bio_dev *dev, const struct bio_ops *ops, const struct bio_info *info,
 		 const char *name, struct err *err);
 void bio_dev_fini(struct bio_dev *dev);
+/* Sets dev->budget, which bio_dev_fini() frees. */
+int bio_budget_create(struct bio_dev *dev, struct err *err);
+void bio_budget_free(struct bio_budget *b);
 
 /* The contract's rules for a request; -errno, and in words when @err is given. */
 int bio_check_req(const struct bio_dev *dev, const struct bio_req *req, struct err *err);

@@ -4,12 +4,14 @@
 #include <pthread.h>
 
 #include "common/checked.h"
+#include "common/io_flow.h"
 
 #define MAX_THREADS 1024u
 
 struct batch {
 	parallel_fn *run;
 	void *ctx;
+	const struct io_flow *flow;
 	size_t n;
 	_Atomic size_t next;
 	pthread_mutex_t mutex; /* of what follows */
@@ -22,6 +24,7 @@ static void *work(void *arg)
 {
 	struct batch *b = arg;
 
+	io_flow_set(b->flow);
 	for (size_t i; (i = b->next++) < b->n;) {
 		struct err err = { 0 };
 		const int r = b->run(b->ctx, i, &err);
@@ -47,6 +50,7 @@ int parallel_for(size_t n, size_t threads, parallel_fn *run, void *ctx, struct e
 	pthread_t thread[MAX_THREADS];
 	size_t started = 0;
 
+	b.flow = io_flow_get();
 	while (started + 1 < wanted && b.next < n && !pthread_create(&thread[started], NULL, work, &b))
 		started++;
 	work(&b);

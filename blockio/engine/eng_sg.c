@@ -450,6 +450,7 @@ static int add_gate(struct sg_lun *s, unsigned flags, struct err *err)
 
 	s->kernel_flushes = queue_has(s, "queue/write_cache", "write back");
 	params.cache.write_fua = s->lun.fua && s->kernel_flushes && queue_has(s, "queue/fua", "1");
+	sg_place_name_path(&s->place, s->dev->path, sizeof(s->dev->path));
 	return bio_gate_create(s->dev, &params, err);
 }
 

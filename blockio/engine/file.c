@@ -365,6 +365,8 @@ int bio_open(const char *path, const struct bio_open_params *params, struct bio_
 		r = pick_engine(path, p->engine, &f->dev, err);
 	if (!r)
 		r = find_scsi(f, p->flags, err);
+	if (!r)
+		r = bio_budget_create(&f->dev, err);
 	if (r) {
 		if (f)
 			file_close(&f->dev);
@@ -375,6 +377,7 @@ int bio_open(const char *path, const struct bio_open_params *params, struct bio_
 		return r;
 	}
 	f->dev.how = *p;
+	f->dev.sends_zeroes = in.is_block_device && !in.zeroes_cheap;
 	*dev = &f->dev;
 	return 0;
 }

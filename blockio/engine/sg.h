@@ -25,6 +25,8 @@ struct sg_place {
 int sg_place_find(dev_t rdev, struct sg_place *p);
 /* The paths of a map anew: they come and go. */
 void sg_place_paths(dev_t rdev, struct sg_place *p);
+/* bio_dev.path: the lowest address of its iSCSI portals, or one name for all LUNs on other transports. */
+void sg_place_name_path(const struct sg_place *p, char *name, size_t size);
 /* Does the kernel have a write to the disk in flight, from any process? */
 bool sg_place_is_writing(const struct sg_place *p);
 /* False for a path that is blocked or offline, where a command would only wait or fail. */

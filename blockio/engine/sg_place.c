@@ -181,6 +181,17 @@ bool sg_attribute_read(dev_t rdev, const char *name, char *text, size_t size)
 	return n >= 0;
 }
 
+void sg_place_name_path(const struct sg_place *p, char *name, size_t size)
+{
+	char address[64];
+
+	snprintf(name, size, "host adapters");
+	for (unsigned i = 0; i < p->paths; i++)
+		if (sg_attribute_read(p->path[i], SG_ISCSI_CONNECTION "persistent_address", address, sizeof(address)) &&
+		    (!i || strcmp(address, name) < 0))
+			snprintf(name, size, "%s", address);
+}
+
 bool sg_path_is_running(dev_t path)
 {
 	char text[32];

@@ -486,7 +486,10 @@ static int open_target(const struct iscsi_target *t, const struct bio_open_param
 		mem_free(d);
 		return r;
 	}
+	snprintf(d->dev.path, sizeof(d->dev.path), "%.*s", (int)(strrchr(t->portal[0], ':') - t->portal[0]), t->portal[0]);
 	r = add_gate(d, p->flags, err);
+	if (!r)
+		r = bio_budget_create(&d->dev, err);
 	if (r) {
 		iscsi_close(&d->dev);
 		return r;

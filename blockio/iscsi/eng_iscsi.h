@@ -13,7 +13,7 @@ struct iscsi_dev {
 	uint32_t max_bytes;             /* of one read or write */
 	uint32_t same_blocks, unmap_blocks;     /* of one WRITE SAME, one UNMAP */
 	bool same_unmap;                /* WRITE SAME may unmap and still leaves zeroes */
-	atomic_bool no_same, no_unmap;  /* the unit has refused them */
+	atomic_bool no_unmap;           /* the unit has refused it */
 	struct iscsi_dev *next_open;    /* in the list of open devices */
 };
 

@@ -108,7 +108,7 @@ static bool build(struct ireq *ir)
 		}
 		break;
 	case BIO_WRITE_ZEROES:
-		if (!atomic_load(&d->no_same)) {
+		if (!atomic_load(&d->dev.sends_zeroes)) {
 			ir->part = (uint32_t)min_u64(left, d->same_blocks) * bs;
 			same(ir, lba, ir->part / bs, d->same_unmap);
 			break;
@@ -172,7 +172,7 @@ static void go_on(struct ireq *ir)
 /* What the unit doesn't know is done without it; true: the part is to be built again. */
 static bool do_without(struct ireq *ir)
 {
-	if (ir->req->op == BIO_WRITE_ZEROES && !atomic_exchange(&ir->d->no_same, true))
+	if (ir->req->op == BIO_WRITE_ZEROES && !atomic_exchange(&ir->d->dev.sends_zeroes, true))
 		return true;
 	if (ir->req->op == BIO_WRITE_ZEROES)
 		return ir->c.sc.cdb[0] != 0x8a;         /* another request has found out */
