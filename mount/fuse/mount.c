@@ -125,6 +125,8 @@ static int session_new(struct mnt *m, struct err *err)
 	r = m->p.control_dir ? ctl_server_listen(m, &m->ctl, err) : 0;
 	if (r)
 		return r;
+	if (m->p.control_dir)
+		bio_budget_share_paths(m->p.control_dir);
 	if (fuse_session_mount(m->se, m->p.mountpoint)) {
 		int e = errno;
 

@@ -42,6 +42,7 @@ _Static_assert(sizeof(struct fuse_read_in) == sizeof(struct fuse_write_in) &&
 
 struct slot {
 	struct bio_req req;
+	struct bio_ticket ticket;
 	struct iovec iov;
 	struct reader *rd;
 	struct slot *next;              /* in free, done or failed */
@@ -140,6 +141,7 @@ static void on_done(struct bio_req *req, int result)
 {
 	struct slot *s = req->user;
 
+	bio_budget_return(&s->ticket, result);
 	if (req->op == BIO_WRITE)
 		vmfs_note_writes(s->rd->m->fs, -1);
 	s->result = result;
@@ -189,6 +191,11 @@ static bool begin(struct reader *rd)
 
 	if (!s || !place(rd, head, &s->req.off))
 		return false;
+	s->ticket.bytes = head->in.size;
+	if (!bio_budget_ask(rd->dev, &s->ticket)) {
+		vmfs_read_end(handle_in(head)->node->inode);
+		return false;
+	}
 	rd->free = s->next;
 	rd->inflight++;
 	s->head = *head;

@@ -34,6 +34,11 @@ int vdisk_policy_parse(const char *text, enum vdisk_policy *p)
 	return -EINVAL;
 }
 
+void vdisk_file_set_shares(struct vdisk *d, unsigned shares)
+{
+	disk_of(d)->flow.shares = shares;
+}
+
 /* ---- queues ---- */
 
 static void send_full(struct file_queue *fq)
@@ -61,27 +66,41 @@ static void file_submit(struct vdisk_queue *q, struct vdisk_req *r)
 		file_to_worker(w->fq, w);
 }
 
+/* The oldest first, so that a stream stays in order. */
+static struct work *take_done(struct file_queue *fq)
+{
+	struct work *newest = NULL, *oldest = NULL;
+
+	if (atomic_load_explicit(&fq->done, memory_order_relaxed))
+		newest = atomic_exchange(&fq->done, NULL);
+	while (newest) {
+		struct work *w = newest;
+
+		newest = w->next;
+		w->next = oldest;
+		oldest = w;
+	}
+	return oldest;
+}
+
 static int file_poll(struct vdisk_queue *q)
 {
 	struct file_queue *fq = q->impl;
-	struct work *w = NULL;
 	int n = 0;
 
+	for (struct work *w = take_done(fq), *next; w; w = next, n++) {
+		next = w->next;
+		if (w->awaits_ticket)
+			file_use_ticket(fq, w);
+		else
+			vdisk_complete(w->r, w->result);
+	}
 	for (unsigned i = 0; i < fq->nrings && n >= 0; i++) {
 		int done;
 
 		file_send_batch(fq, &fq->ring[i]);
 		done = bio_queue_poll(fq->ring[i].bq, 0);
 		n = done < 0 ? done : n + done;
-	}
-	if (atomic_load_explicit(&fq->done, memory_order_relaxed))
-		w = atomic_exchange(&fq->done, NULL);
-	while (w) {
-		struct work *next = w->next;
-
-		vdisk_complete(w->r, w->result);
-		w = next;
-		n = n < 0 ? n : n + 1;
 	}
 	return n;
 }
@@ -257,6 +276,7 @@ void file_init(struct file_disk *f, struct vmfs_fs *fs, uint32_t block)
 	pthread_condattr_t attr;
 
 	f->fs = fs;
+	f->flow.shares = IO_FLOW_NORMAL_SHARES;
 	f->mem_align = f->sector = 1;
 	for (int i = 0; vol && i < vmfs_volume_ndevs(vol) && f->ndevs < FILE_DEVS; i++) {
 		struct bio_dev *dev = vmfs_volume_dev(vol, i);

@@ -36,9 +36,12 @@ int vdisk_file_open(struct vmfs_fs *fs, struct vmfs_inode *inode,
 struct vdisk_file_status {
 	unsigned waiting;               /* requests */
 	bool no_space;                  /* requests wait for free space */
+	unsigned shares;
 	char why[128];                  /* the last one to wait; "" */
 };
 void vdisk_file_get_status(struct vdisk *d, struct vdisk_file_status *st);
+/* The disk's weight in the I/O budget, from 1 to IO_FLOW_MAX_SHARES. */
+void vdisk_file_set_shares(struct vdisk *d, unsigned shares);
 /* Try again now what waits. */
 void vdisk_file_retry(struct vdisk *d);
 

@@ -27,6 +27,8 @@ struct work {
 	bool alone;                     /* it has had its chance to join a batch */
 	unsigned fenced;                /* how often it failed for want of a lease that holds */
 	struct work *next;              /* to do, waiting, or done */
+	struct bio_ticket ticket;       /* of all its parts on the ring */
+	bool awaits_ticket;
 	struct bio_req bio[FILE_PARTS];
 	uint8_t dev[FILE_PARTS];        /* of each of them */
 	struct iovec iov[VIRTQ_SEGS_MAX + FILE_PARTS];
@@ -61,6 +63,7 @@ struct file_disk {
 	struct vmfs_inode *inode;       /* of vdisk_file_open(); NULL */
 	bool pins;                      /* others may move blocks: each is pinned until its I/O is done */
 	struct vdisk_file_params p;
+	struct io_flow flow;
 	struct bio_dev *dev[FILE_DEVS]; /* the volume's, when the disk was opened */
 	unsigned ndevs;
 	uint32_t mem_align, sector;     /* that all of them take */
@@ -105,7 +108,7 @@ struct file_queue {
 	struct place *run, *place;      /* of parts; of single blocks, NULL if parts are that */
 	uint64_t nruns, nplaces;        /* powers of two */
 	_Atomic unsigned on_ring;       /* parts; written by the queue's thread only */
-	struct work *_Atomic done;      /* by workers */
+	struct work *_Atomic done;      /* by workers, or with the answer for their ticket */
 	_Atomic int at_workers;         /* not yet let go by them */
 	_Atomic bool abandoned;         /* nothing is to wait any more */
 };
@@ -140,6 +143,8 @@ int file_dev_number(const struct file_disk *f, const struct bio_dev *dev);
 /* ---- vdisk_file_ring.c ---- */
 /* False: it isn't for the ring, and nothing of it has begun. */
 bool file_try_ring(struct file_queue *fq, struct work *w);
+/* Continues a request whose ticket has been answered with w->result. */
+void file_use_ticket(struct file_queue *fq, struct work *w);
 /* Bytes [from, from+len) of the request's buffers, as pieces at @out.  Returns how many. */
 int file_cut(const struct vdisk_req *r, uint64_t from, uint64_t len, struct iovec *out);
 void file_send_batch(struct file_queue *fq, struct file_ring *g);

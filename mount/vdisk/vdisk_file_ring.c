@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
  * The fast path of a disk: a request to blocks that are allocated goes to the device by the queue's own ring,
- * without a lock or an allocation.
+ * without an allocation, and with no lock but the I/O budget's.
  *
  * Each queue remembers where blocks are (vdisk_file_place.c).  A change that takes a block away first keeps all
  * queues off the device (file_move_begin()): they announce what they are about to send, and look whether
@@ -87,6 +87,7 @@ static void part_done(struct work *w, int result)
 		w->result = result;
 	if (--w->left)
 		return;
+	bio_budget_return(&w->ticket, w->result);
 	/* What is read without a lease isn't used; what failed is done again by one who may wait. */
 	if (w->result || (w->r->op == VDISK_READ && file_lease(fq->f) != VMFS_LEASE_OK))
 		file_to_worker(fq, w);
@@ -223,30 +224,36 @@ static void part_undo(struct file_queue *fq, struct work *w)
 {
 	for (; fq->f->pins && w->left; w->left--)
 		vmfs_read_end(fq->f->inode);
+	if (!fq->f->pins)
+		ring_leave(fq, FILE_PARTS);
 	w->left = 0;
 }
 
-/* Its parts into the batch. */
-static bool begin(struct file_queue *fq, struct work *w)
+/* If true, add_to_batch() or part_undo() must follow. */
+static bool find_parts(struct file_queue *fq, struct work *w)
 {
-	struct file_disk *f = fq->f;
 	struct vdisk_req *r = w->r;
 	uint64_t at = r->off, end = r->off + r->len, len;
 	struct iovec *iov = w->iov;
-	unsigned left;
 	int niov;
 
-	if (!f->pins && !ring_enter(fq, FILE_PARTS))
+	if (!fq->f->pins && !ring_enter(fq, FILE_PARTS))
 		return false;
 	for (; at < end; iov += niov, at += len) {
 		if (part_begin(fq, w, at, &len, iov, &niov)) {
 			part_undo(fq, w);
-			if (!f->pins)
-				ring_leave(fq, FILE_PARTS);
 			return false;
 		}
 	}
-	left = (unsigned)w->left;
+	return true;
+}
+
+static void add_to_batch(struct file_queue *fq, struct work *w)
+{
+	struct file_disk *f = fq->f;
+	struct vdisk_req *r = w->r;
+	const unsigned left = (unsigned)w->left;
+
 	if (!f->pins && left != FILE_PARTS)
 		ring_leave(fq, FILE_PARTS - left);
 	if (r->op == VDISK_WRITE && f->fs)
@@ -258,7 +265,52 @@ static bool begin(struct file_queue *fq, struct work *w)
 	}
 	if (!left)
 		vdisk_complete(r, 0);
+}
+
+static void on_ticket_answer(struct bio_ticket *ticket, int result)
+{
+	struct work *w = (struct work *)(void *)((char *)ticket - offsetof(struct work, ticket));
+
+	w->result = result;
+	atomic_fetch_add(&w->fq->at_workers, 1);
+	file_hand_back(&w, 1);
+}
+
+static bool ask_for_ticket(struct file_queue *fq, struct work *w)
+{
+	w->ticket = (struct bio_ticket){ .flow = &fq->f->flow, .answer = on_ticket_answer, .owner = fq };
+	for (int i = 0; i < w->left; i++)
+		w->ticket.bytes += w->bio[i].len;
+	return bio_budget_ask(fq->f->dev[w->dev[0]], &w->ticket);
+}
+
+/* A request that waits for its ticket holds no blocks, so a snapshot or a move does not wait for it. */
+static bool begin(struct file_queue *fq, struct work *w)
+{
+	if (!find_parts(fq, w))
+		return false;
+	w->awaits_ticket = w->left && !ask_for_ticket(fq, w);
+	if (w->awaits_ticket)
+		part_undo(fq, w);
+	else
+		add_to_batch(fq, w);
 	return true;
+}
+
+void file_use_ticket(struct file_queue *fq, struct work *w)
+{
+	const bool granted = !w->result;
+	const bool for_ring = granted && find_parts(fq, w);
+
+	w->awaits_ticket = false;
+	if (granted && !w->left)
+		bio_budget_return(&w->ticket, -ECANCELED);
+	if (for_ring)
+		add_to_batch(fq, w);
+	else if (w->result == -ECANCELED)
+		vdisk_complete(w->r, -ECANCELED);
+	else
+		file_to_worker(fq, w);
 }
 
 bool file_try_ring(struct file_queue *fq, struct work *w)

@@ -141,6 +141,8 @@ void file_abandon(struct file_queue *fq)
 	struct work *gone = NULL, **p;
 
 	atomic_store(&fq->abandoned, true);
+	for (unsigned i = 0; i < fq->nrings; i++)
+		bio_budget_cancel(f->dev[i], fq);
 	pthread_mutex_lock(&f->mtx);
 	atomic_store(&f->cancel, true);
 	for (p = &f->waiting; *p;) {
@@ -170,6 +172,7 @@ void vdisk_file_get_status(struct vdisk *d, struct vdisk_file_status *st)
 	struct file_disk *f = disk_of(d);
 
 	pthread_mutex_lock(&f->mtx);
+	st->shares = f->flow.shares;
 	st->waiting = f->nwaiting;
 	st->no_space = clock_boot_ns() < f->no_space_until_ns;
 	snprintf(st->why, sizeof(st->why), "%s", f->nwaiting ? f->why : "");
@@ -239,6 +242,7 @@ static void worker_main(void *arg, uint8_t *buf)
 	struct file_disk *f = arg;
 
 	vmfs_cancel_flag(&f->cancel);
+	io_flow_set(&f->flow);
 	pthread_mutex_lock(&f->mtx);
 	for (;;) {
 		if (first_writes_are_due(f))
@@ -250,6 +254,7 @@ static void worker_main(void *arg, uint8_t *buf)
 		else
 			break;
 	}
+	io_flow_set(NULL);
 	vmfs_cancel_flag(NULL);
 	if (!--f->nworkers)
 		pthread_cond_broadcast(&f->quiet);

@@ -19,7 +19,9 @@ int data_read(struct vmfs_fs *fs, void *buf, size_t len, uint64_t voff, struct e
 
 		if (!skew && len >= s) {
 			n = (size_t)round_down(len, s);
-			rc = fs_read(fs, p, n, voff, err);
+			do
+				rc = vmfs_volume_read_data(fs->vol, p, n, voff, err);
+			while (rc && fs_again(fs, &rc, err));
 		} else {
 			n = (size_t)min_u64(len, s - skew);
 			rc = fs_read(fs, bounce, (size_t)s, voff - skew, err);

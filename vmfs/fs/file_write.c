@@ -40,8 +40,12 @@ static int gate(struct vmfs_fs *fs, struct err *err)
 	return fs_wait_lease(fs, err);
 }
 
+/* Metadata does not wait for the I/O budget, because guests may be waiting for its transaction. */
+enum put_kind { PUT_DATA, PUT_METADATA };
+
 /* @p NULL: zeroes. */
-static int put_once(struct vmfs_fs *fs, const uint8_t *p, uint64_t len, uint64_t voff, struct err *err)
+static int put_once(struct vmfs_fs *fs, enum put_kind kind, const uint8_t *p, uint64_t len, uint64_t voff,
+		    struct err *err)
 {
 	const uint64_t s = vmfs_volume_sector(fs->vol);
 	int rc = 0;
@@ -51,8 +55,12 @@ static int put_once(struct vmfs_fs *fs, const uint8_t *p, uint64_t len, uint64_t
 
 		if (!skew && len >= s) {
 			n = round_down(len, s);
-			rc = p ? vmfs_volume_write(fs->vol, p, (size_t)n, voff, 0, err)
-			       : vmfs_volume_zero(fs->vol, voff, n, err);
+			if (kind == PUT_DATA)
+				rc = vmfs_volume_write_data(fs->vol, p, n, voff, err);
+			else if (p)
+				rc = vmfs_volume_write(fs->vol, p, (size_t)n, voff, 0, err);
+			else
+				rc = vmfs_volume_zero(fs->vol, voff, n, err);
 		} else {
 			n = min_u64(len, s - skew);
 			rc = write_partial(fs, p, (size_t)n, voff - skew, skew, s, err);
@@ -65,7 +73,7 @@ static int put_once(struct vmfs_fs *fs, const uint8_t *p, uint64_t len, uint64_t
 }
 
 /* What the device may have done or not is done again when it is back. */
-static int put(struct vmfs_fs *fs, const uint8_t *p, uint64_t len, uint64_t voff, struct err *err)
+static int put(struct vmfs_fs *fs, enum put_kind kind, const uint8_t *p, uint64_t len, uint64_t voff, struct err *err)
 {
 	int rc;
 
@@ -73,7 +81,7 @@ static int put(struct vmfs_fs *fs, const uint8_t *p, uint64_t len, uint64_t voff
 		rc = gate(fs, err);
 		if (rc)
 			break;
-		rc = put_once(fs, p, len, voff, err);
+		rc = put_once(fs, kind, p, len, voff, err);
 		/* -ESTALE: the lease has lapsed in between */
 	} while (rc && (rc == -ESTALE || fs_again(fs, &rc, err)));
 	return rc;
@@ -81,12 +89,12 @@ static int put(struct vmfs_fs *fs, const uint8_t *p, uint64_t len, uint64_t voff
 
 int data_write(struct vmfs_fs *fs, const void *buf, size_t len, uint64_t voff, struct err *err)
 {
-	return put(fs, buf, len, voff, err);
+	return put(fs, PUT_DATA, buf, len, voff, err);
 }
 
 int data_zero(struct vmfs_fs *fs, uint64_t voff, uint64_t len, struct err *err)
 {
-	return put(fs, NULL, len, voff, err);
+	return put(fs, PUT_DATA, NULL, len, voff, err);
 }
 
 int fs_write_metadata(struct vmfs_fs *fs, const void *buf, uint64_t len, uint64_t voff, struct err *err)
@@ -94,7 +102,7 @@ int fs_write_metadata(struct vmfs_fs *fs, const void *buf, uint64_t len, uint64_
 	int rc;
 
 	do
-		rc = put(fs, buf, len, voff, err);
+		rc = put(fs, PUT_METADATA, buf, len, voff, err);
 	while (rc == -ENOSPC && !unmap_supported(fs->vol) && !(rc = fs_wait_space(fs, false, err)));
 	return rc;
 }

@@ -126,6 +126,9 @@ int vmfs_volume_write(struct vmfs_volume *vol, const void *buf, size_t len, uint
 int vmfs_volume_writev(struct vmfs_volume *vol, const struct iovec *iov, int iovcnt, uint64_t voff,
 		       unsigned bio_flags, struct err *err);
 int vmfs_volume_zero(struct vmfs_volume *vol, uint64_t voff, uint64_t len, struct err *err);
+/* The same for file data and bulk work, which wait for the I/O budget.  A write from NULL writes zeroes. */
+int vmfs_volume_read_data(struct vmfs_volume *vol, void *buf, size_t len, uint64_t voff, struct err *err);
+int vmfs_volume_write_data(struct vmfs_volume *vol, const void *buf, uint64_t len, uint64_t voff, struct err *err);
 /* By the devices themselves: bio_copy().  @from may be @vol. */
 int vmfs_volume_copy(struct vmfs_volume *vol, uint64_t voff, const struct vmfs_volume *from, uint64_t from_voff,
 		     uint64_t len, struct err *err);

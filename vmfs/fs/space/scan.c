@@ -65,8 +65,9 @@ static int try_run(void *ctx, size_t i, struct err *err)
 	const struct scan *s = ctx;
 	struct vmfs_fs *fs = s->r->fs;
 	struct run *run = &s->run[i];
+	const size_t bytes = run->n * fs->g.cluster_hdr_bytes;
 
-	run->read = !vmfs_volume_read(fs->vol, s->buf + run->at, run->n * fs->g.cluster_hdr_bytes, run->voff, err);
+	run->read = !vmfs_volume_read_data(fs->vol, s->buf + run->at, bytes, run->voff, err);
 	return 0;
 }
 
