@@ -82,6 +82,7 @@ struct hv_drive {
 	int nbd_fd;             /* likewise, over NBD; 0 as well: it's opened as a file */
 	char node[HV_NODE_MAX]; /* "scsi0:0" */
 	uint64_t iops_limit, bps_limit; /* 0: none */
+	unsigned shares;                /* of the I/O budget; 0: normal */
 	unsigned pci_rank;      /* sorts by the place of its controller on ESXi; 0: unknown */
 	bool unclean;                   /* snap_disk_is_unclean() */
 };

@@ -7,6 +7,7 @@
 #include <strings.h>
 
 #include "common/checked.h"
+#include "common/io_flow.h"
 #include "common/log.h"
 #include "common/mem.h"
 #include "common/str.h"
@@ -213,11 +214,22 @@ static uint64_t read_cap(const struct model *x, const struct hv_drive *d, const 
 	return 0;
 }
 
+static unsigned read_disk_shares(const struct model *x, const struct hv_drive *d)
+{
+	char key[64];
+
+	snprintf(key, sizeof(key), "sched.%s.shares", d->node);
+	if (list_position("low,normal,high", dict_get(x->d, key) ?: "") >= 0)
+		return (unsigned)read_shares(x, key, IO_FLOW_NORMAL_SHARES);
+	return (unsigned)read_number(x, key, 1, IO_FLOW_MAX_SHARES);
+}
+
 static void read_io_limits(const struct model *x)
 {
 	for (struct hv_drive *d = x->m->drives; d < x->m->drives + x->m->n_drives; d++) {
 		if (d->kind != HV_DRIVE_DISK)
 			continue;
+		d->shares = read_disk_shares(x, d);
 		d->iops_limit = read_cap(x, d, "throughputCap", "IOps");
 		d->bps_limit = read_cap(x, d, "bandwidthCap", "Bps,KBps,MBps,GBps");
 	}

@@ -243,12 +243,15 @@ struct mnt_disk_params {
 	 * mnt_disk_resume().  Until mnt_disk_suspend(), a placeholder of its size answers a starting QEMU. */
 	const json_t *incoming;
 	uint32_t sector_bytes;          /* that the guest already has; 0: the disk's own */
+	unsigned shares;                /* of the I/O budget; 0: normal */
 };
 /* Have the process of the volume that @path lies on export it over vhost-user, and should that process
  * end and another one serve the volume, that one.  1: it doesn't lie on a volume that is mounted here. */
 int mnt_disk_attach(const struct mnt_disk_params *params, struct mnt_disk **d, struct err *err);
 /* A connected socket at which the machine finds it, whichever process serves it; stays the disk's, and is closed on exec(). */
 int mnt_disk_fd(const struct mnt_disk *d);
+/* Changes mnt_disk_params.shares, also for a daemon that serves the disk later. */
+int mnt_disk_set_shares(struct mnt_disk *d, unsigned shares, struct err *err);
 /* Adds "size", "block" and "read_only" to @out. */
 int mnt_disk_describe(const struct mnt_disk *d, json_t *out, struct err *err);
 /* The sector size that the guest sees; 0 if the daemon is too old to tell. */

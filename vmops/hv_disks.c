@@ -113,6 +113,22 @@ bool hv_disks_is_physical(const struct hv_machine *m, const struct hv_drive *d)
 	return !snap_disk_is_rdm(m->store, d->path, &map, &physical, NULL) && physical;
 }
 
+static void warn_of_unused_shares(const struct hv_drive *d)
+{
+	log_warn("hv", "sched.%s.shares is not applied: only persistent disks on a datastore have shares", d->node);
+}
+
+void hv_disks_set_shares(struct hv_disks *all, const struct hv_drive *d)
+{
+	struct hv_disk *n = find_disk(all, d->node);
+	struct err err;
+
+	if (n == all->disk + all->n || !n->disk)
+		warn_of_unused_shares(d);
+	else if (mnt_disk_set_shares(n->disk, d->shares, &err))
+		log_warn("hv", "sched.%s.shares applies when the datastore is mounted again: %s", d->node, err.msg);
+}
+
 int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_drive *d, enum hv_accel accel,
 		 struct err *err)
 {
@@ -123,7 +139,7 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 	struct hv_disk *n = find_disk(all, "");
 	const struct mnt_disk_params p = { .path = d->path, .vmx = m->vmx_path, .path_now = path_now,
 					   .may_reconnect = may_reconnect, .writes_in_doubt = writes_in_doubt,
-					   .ctx = n, .incoming = incoming,
+					   .ctx = n, .incoming = incoming, .shares = d->shares,
 					   .sector_bytes = incoming_sector_bytes(incoming, direct),
 					   .read_only = d->read_only || js_flag(incoming, "read_only"),
 					   .queues = hv_vhost_queues(m), .control_dirs = all->control_dirs };
@@ -136,6 +152,8 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 		d->capacity_bytes = js_number(incoming, "size");
 		js_get(incoming, "uuid", d->uuid, sizeof(d->uuid));
 	}
+	if (d->mode == HV_MODE_INDEP_NONPERSISTENT && d->shares)
+		warn_of_unused_shares(d);
 	if (d->mode == HV_MODE_INDEP_NONPERSISTENT)
 		return 0;
 	if (!incoming && !d->extent_path && hv_disks_is_physical(m, d))
@@ -147,6 +165,8 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 	r = n->vmx ? mnt_disk_attach(&p, &n->disk, err) : err_set(err, ERR_NOMEM, "drive");
 	if (r == 1 && all->needed)
 		return err_set(err, ERR_NOT_FOUND, "%s: is on no volume that is mounted on this host by vmfs-fuse", d->path);
+	if (r == 1 && d->shares)
+		warn_of_unused_shares(d);
 	if (r == 1)
 		r = serve_file(n, d, err);
 	else if (!r && direct)

@@ -41,6 +41,8 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 		 struct err *err);
 /* Detaches the disk at @node, if there is one. */
 void hv_disks_remove(struct hv_disks *all, const char *node);
+/* Applies d->shares to the attached disk, or warns. */
+void hv_disks_set_shares(struct hv_disks *all, const struct hv_drive *d);
 /* Has each disk served by the daemon of the datastore where @vmx now names it.  The guest must be paused. */
 int hv_disks_reattach(struct hv_disks *all, const char *vmx, struct err *err);
 /* Describes each disk of @m in @out, by node, for the destination of a migration. */

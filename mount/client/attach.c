@@ -17,6 +17,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/io_flow.h"
 #include "common/log.h"
 #include "common/mem.h"
 #include "common/mounts.h"
@@ -39,6 +40,7 @@ struct mnt_disk {
 	bool write_back;                /* the daemon retains writes (BIO_CACHE_WRITE_BACK) */
 	bool read_only, suspended, exported, incoming;
 	unsigned queues;
+	_Atomic unsigned shares;
 	_Atomic uint32_t sector_bytes;  /* that the guest has; 0: not known */
 	char *dirs[4];
 	char socket[256];
@@ -152,6 +154,7 @@ static int export(struct mnt_disk *d, struct err *err)
 	js_bool(args, "replace", true);
 	js_u64(args, "block", d->sector_bytes);
 	js_u64(args, "queues", d->queues);
+	js_u64(args, "shares", d->shares);
 	for (int i = 0; i < BUSY_TRIES; i++) {
 		const struct timespec pause = { .tv_nsec = RETRY_MS * 1000000L };
 
@@ -279,6 +282,7 @@ static struct mnt_disk *new_disk(const struct mnt_disk_params *p)
 	d->ctx = p->ctx;
 	d->read_only = p->read_only;
 	d->queues = p->queues;
+	d->shares = p->shares ?: IO_FLOW_NORMAL_SHARES;
 	d->sector_bytes = p->sector_bytes;
 	d->pidfd = -1;
 	d->end = eventfd(0, EFD_CLOEXEC);
@@ -363,6 +367,24 @@ int mnt_disk_describe(const struct mnt_disk *d, json_t *out, struct err *err)
 		}
 	}
 	return r ?: err_set(err, ERR_BUSY, "the disk is waiting for its datastore; try again");
+}
+
+int mnt_disk_set_shares(struct mnt_disk *d, unsigned shares, struct err *err)
+{
+	json_auto_t *args = json_object();
+	json_auto_t *reply = NULL;
+	struct ctl_client *c;
+	int r;
+
+	d->shares = shares ?: IO_FLOW_NORMAL_SHARES;
+	r = ctl_connect_path(d->control, &c, err);
+	if (r)
+		return r;
+	js_str(args, "path", d->socket);
+	js_u64(args, "shares", d->shares);
+	r = ctl_call(c, "export-change", args, -1, NULL, &reply, err);
+	ctl_close(c);
+	return r;
 }
 
 void mnt_disk_suspend(struct mnt_disk *d)

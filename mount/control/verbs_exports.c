@@ -73,6 +73,18 @@ static int arg_known_sector(const json_t *args, uint32_t *known, struct err *err
 	return r;
 }
 
+/* 0: not given. */
+static int arg_shares(const json_t *args, unsigned *shares, struct err *err)
+{
+	uint64_t number = 0;
+	const int r = arg_u64(args, "shares", false, &number, err);
+
+	if (!r && arg_has(args, "shares") && (!number || number > IO_FLOW_MAX_SHARES))
+		return err_set(err, ERR_INVALID, "invalid shares: use 1 to %u", IO_FLOW_MAX_SHARES);
+	*shares = (unsigned)number;
+	return r;
+}
+
 static int parse(struct export *x, const json_t *args, struct err *err)
 {
 	uint64_t queues = VBLK_QUEUES_MAX, mode = 0;
@@ -166,11 +178,14 @@ static int export_path(struct verb_env *env, const json_t *args, json_t *res, st
 	char path[ARG_PATH_MAX];
 	struct vmfs_inode *inode;
 	struct export *x;
+	unsigned shares = 0;
 	int r;
 
 	if (!e)
 		return -EINVAL;
 	r = arg_str(args, "path", true, path, sizeof(path), err);
+	if (!r)
+		r = arg_shares(args, &shares, err);
 	if (!r && !arg_bool(args, "read_only"))
 		r = vmfs_start_writing(env->fs, err);
 	if (!r)
@@ -182,6 +197,8 @@ static int export_path(struct verb_env *env, const json_t *args, json_t *res, st
 	if (x && arg_bool(args, "replace"))
 		replace(e, x);
 	r = x ? export_serve(e, x, err) : -err->errnum;
+	if (!r && shares)
+		vdisk_file_set_shares(x->disk, shares);
 	if (!r) {
 		js_str(res, "path", x->path);
 		js_str(res, "socket", x->socket);
@@ -225,11 +242,14 @@ static int with_export(struct verb_env *env, const json_t *args, bool end, json_
 	struct exports *e = of(env, err);
 	char name[ARG_PATH_MAX];
 	struct export *x;
+	unsigned shares = 0;
 	int r;
 
 	if (!e)
 		return -EINVAL;
 	r = arg_str(args, "path", true, name, sizeof(name), err);
+	if (!r)
+		r = arg_shares(args, &shares, err);
 	if (r)
 		return r;
 	pthread_mutex_lock(&e->mtx);
@@ -243,6 +263,8 @@ static int with_export(struct verb_env *env, const json_t *args, bool end, json_
 		js_str(res, "socket", x->socket);
 		if (end)
 			export_end(e, x);
+		else if (shares)
+			vdisk_file_set_shares(x->disk, shares);
 	}
 	pthread_mutex_unlock(&e->mtx);
 	return r;
@@ -254,8 +276,8 @@ int verb_unexport(struct verb_env *env, const json_t *args, int fd, json_t *res,
 	return with_export(env, args, true, res, err);
 }
 
-/* For supervisors of release 0.2.0.  Acknowledged writes are stored already. */
-int verb_export_settle(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
+/* Also "export-settle", for supervisors of release 0.2.0: acknowledged writes are stored already. */
+int verb_export_change(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
 {
 	(void)fd;
 	return with_export(env, args, false, res, err);
@@ -299,6 +321,7 @@ int verb_exports(struct verb_env *env, const json_t *args, int fd, json_t *res, 
 		js_str(o, "socket", x->socket);
 		js_str(o, "vmx", x->vmx.path);
 		js_bool(o, "read_only", x->file.read_only);
+		js_u64(o, "shares", fst.shares);
 		js_u64(o, "queues", x->vhost.nqueues);
 		js_str(o, "on_enospc", vdisk_policy_to_str(x->file.on_enospc));
 		js_str(o, "on_error", vdisk_policy_to_str(x->file.on_error));

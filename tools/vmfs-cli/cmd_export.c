@@ -8,15 +8,17 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/io_flow.h"
 #include "tools/lib/cli.h"
 
 enum { KEY_SOCKET = 260, KEY_QUEUES, KEY_ENOSPC, KEY_ERROR, KEY_OWNER, KEY_MODE, KEY_ALSO, KEY_VMX,
-       KEY_VMX_ELSEWHERE, KEY_NO_LOG, KEY_SECTOR };
+       KEY_VMX_ELSEWHERE, KEY_NO_LOG, KEY_SECTOR, KEY_SHARES };
 
 static const struct cli_opt export_opts[] = {
 	{ KEY_SOCKET, "vhost-user", "SOCKET", "Unix socket on which to serve the disk (required)" },
 	{ 'r', "read-only", NULL, "export the disk read-only" },
 	{ KEY_QUEUES, "queues", "N", "maximum number of virtqueues, 1 to 16 (default: 16)" },
+	{ KEY_SHARES, "shares", "N", "the disk's weight while the storage is saturated (default: 1000)" },
 	{ KEY_ENOSPC, "on-enospc", "error|pause", "fail or pause writes when the datastore is full (default: pause)" },
 	{ KEY_ERROR, "on-error", "error|pause", "fail or pause requests on other errors (default: error)" },
 	{ KEY_SECTOR, "sector-size", "512|4096", "the sector size that the guest sees (default: the disk's own)" },
@@ -118,6 +120,21 @@ static int mode(struct cli *c, json_t *args)
 	return 0;
 }
 
+static int shares(struct cli *c, json_t *args)
+{
+	const char *v = c->value[KEY_SHARES];
+	uint64_t number;
+
+	if (!v)
+		return 0;
+	if (cli_parse_u64(v, &number) || !number || number > IO_FLOW_MAX_SHARES) {
+		cli_error(c, "--shares %s: expected 1 to %u", v, IO_FLOW_MAX_SHARES);
+		return EXIT_USAGE;
+	}
+	js_u64(args, "shares", number);
+	return 0;
+}
+
 /* Has it done; what it answers is shown as JSON only. */
 static int do_call(struct cli *c, const char *verb, json_t *args)
 {
@@ -165,6 +182,8 @@ static int run_export(struct cli *c)
 		r = owner(c, args);
 	if (!r)
 		r = mode(c, args);
+	if (!r)
+		r = shares(c, args);
 	if (!r)
 		r = cli_put_vmx(c, KEY_VMX, KEY_VMX_ELSEWHERE, args);
 	if (!r)

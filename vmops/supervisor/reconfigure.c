@@ -231,6 +231,8 @@ static int apply_changes(struct supervisor *s, struct hv_machine *from, struct h
 			r = hv_instance_change_cd(s->qemu, d, err);
 		else if (was && (d->iops_limit != was->iops_limit || d->bps_limit != was->bps_limit))
 			r = hv_instance_limit_disk(s->qemu, d, err);
+		if (was && d->shares != was->shares)
+			hv_disks_set_shares(&s->disks, d);
 	}
 	for (struct hv_nic *n = to->nics; n < to->nics + to->n_nics && !r; n++) {
 		const struct hv_nic *was = find_nic(from, n->index);

@@ -7,7 +7,7 @@ import { type Drive, idOf, isRunning, type Nic, type Vm, type VmProps } from "..
 import { Action, Card, State, Table } from "../widgets";
 import { buses, networkNames } from "./create";
 import { findFiles, listDisks } from "./files";
-import { saveSettings, setting } from "./settings";
+import { SHARES, saveSettings, setting } from "./settings";
 
 const MODELS = ["vmxnet3", "virtio", "e1000e", "e1000"];
 const MODES: [string, string][] = [
@@ -67,6 +67,7 @@ function Drives({ vm, inventory }: VmProps) {
   function edit({ node, bytes }: Drive): void {
     const current = Math.ceil(bytes / GIB);
     const [mode, cap] = [`${node}.mode`, `sched.${node}.throughputCap`];
+    const shares = `sched.${node}.shares`;
     ask({
       title: `Edit ${node}`,
       button: "Save",
@@ -75,6 +76,7 @@ function Drives({ vm, inventory }: VmProps) {
           <div class="fields">
             <Count label="New size (GiB)" name="size" min={current} hint={`now ${size(bytes)}`} optional />
             <Text label="Limit (IOPS)" name={cap} value={setting(vm, cap)} hint="off" optional />
+            <Choice label="Shares" name={shares} options={SHARES} value={setting(vm, shares)} optional />
           </div>
           {!isRunning(vm) && <Choice label="Mode" name={mode} options={MODES} value={setting(vm, mode)} optional />}
           <p>A disk cannot be shrunk again. A running guest sees the new size of a SCSI disk after a rescan.</p>

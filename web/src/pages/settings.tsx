@@ -16,7 +16,7 @@ const BOOT_ORDERS: [string, string][] = [
   ["ethernet0,hdd", "Network, then disk"],
   ["hdd", "Disk only"],
 ];
-const SHARES: [string, string][] = [
+export const SHARES: [string, string][] = [
   ["", "Normal"],
   ["low", "Low"],
   ["high", "High"],
