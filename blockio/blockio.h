@@ -30,7 +30,7 @@
 #include <stdint.h>
 #include <sys/uio.h>
 
-#include "blockio/budget/budget.h"
+#include "blockio/budget.h"
 #include "common/copy/ranges.h"
 #include "common/err.h"
 #include "common/hist.h"

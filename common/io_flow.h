@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Whose I/O a thread does.  The I/O budget (blockio/budget/budget.h) divides a device among the flows. */
+/* Whose I/O a thread does.  The I/O budget (blockio/budget.h) divides a device among the flows. */
 #ifndef LUNETTE_IO_FLOW_H
 #define LUNETTE_IO_FLOW_H
 

@@ -7,7 +7,7 @@
 #ifndef LUNETTE_BLOCKIO_BUDGET_SCHED_H
 #define LUNETTE_BLOCKIO_BUDGET_SCHED_H
 
-#include "blockio/budget/budget.h"
+#include "blockio/budget.h"
 #include "blockio/budget/path.h"
 #include "blockio/budget/window.h"
 
