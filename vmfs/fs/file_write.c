@@ -164,14 +164,32 @@ static int write_in_place(struct vmfs_inode *inode, const struct vmfs_fd *fd, st
 
 /* ---- new blocks ---- */
 
+#define PADDED_MAX (64u << 10)
+
+/* Fills a sub-block with one request.  Otherwise each partial sector would be read and written twice. */
+static int fill_padded(struct vmfs_fs *fs, uint64_t voff, size_t bytes, const uint8_t *data, size_t from, size_t len,
+		       struct err *err)
+{
+	MEM_AUTO uint8_t *block = mem_aligned(4096, bytes);
+
+	if (!block)
+		return err_set(err, ERR_NOMEM, "cannot write a sub-block");
+	memset(block, 0, bytes);
+	memcpy(block + from, data, len);
+	return data_write(fs, block, bytes, voff, err);
+}
+
 /* Fill new block contents: what [off, off+len) does not cover is zeroed. */
 static int fill(struct vmfs_fs *fs, uint64_t voff, uint64_t bytes, struct content c, uint64_t from,
 		uint64_t len, struct err *err)
 {
 	/* Around a small write, one request zeroes both sides. */
 	const bool whole = from && len <= bytes / 8;
-	int rc = from ? data_zero(fs, voff, whole ? bytes : from, err) : 0;
+	int rc;
 
+	if (!c.from && c.p && bytes <= PADDED_MAX && (from | len) % vmfs_volume_sector(fs->vol))
+		return fill_padded(fs, voff, (size_t)bytes, c.p, (size_t)from, (size_t)len, err);
+	rc = from ? data_zero(fs, voff, whole ? bytes : from, err) : 0;
 	if (!rc)
 		rc = put_content(fs, c, len, voff + from, err);
 	if (!rc && !whole && from + len < bytes)
