@@ -199,7 +199,6 @@ static int run_mounted(struct asked *a, const char *path, const struct exports_v
 {
 	struct exports_use use;
 	struct progress progress;
-	struct vmfs_view view;
 	int r = exports_use(a->env->exports, path, vmx, a->env->progress, &use, &progress, err);
 
 	if (r)
@@ -207,9 +206,7 @@ static int run_mounted(struct asked *a, const char *path, const struct exports_v
 	a->disk = use.disk;
 	a->progress = &progress;
 	*in_use = use.in_use;
-	vmfs_view_begin(&view, a->env->fs);
 	r = run(a, result, err);
-	vmfs_view_end();
 	exports_unuse(a->env->exports, &use);
 	return r;
 }
@@ -221,6 +218,7 @@ int verb_disk(struct verb_env *env, const json_t *args, int fd, json_t *res, str
 	struct vdisk_live_result result = { .links = 0 };
 	char path[ARG_PATH_MAX];
 	struct exports_vmx vmx;
+	struct vmfs_view view;
 	bool in_use = false;
 	int r = arg_str(args, "path", true, path, sizeof(path), err);
 
@@ -231,9 +229,11 @@ int verb_disk(struct verb_env *env, const json_t *args, int fd, json_t *res, str
 		r = err_set(err, ERR_INVALID, "%s: the descriptor of a disk, NAME.vmdk, is expected", path);
 	if (!r)
 		r = find_action(args, &run, err);
+	vmfs_view_begin(&view, env->fs);
 	if (!r)
 		r = env->exports ? run_mounted(&a, path, &vmx, run, &result, &in_use, err) :
 				   run_alone(&a, path, &vmx, run, &result, err);
+	vmfs_view_end();
 	if (!r)
 		put_result(res, &result);
 	js_bool(res, "in_use", in_use);

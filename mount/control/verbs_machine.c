@@ -111,8 +111,8 @@ int verb_freeze(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 	f.use = mem_calloc(n, sizeof(*f.use));
 	f.c = mem_calloc(n, sizeof(*f.c));
 	f.name = mem_calloc(n, sizeof(*f.name));
-	r = f.use && f.c && f.name ? open_disks(env, disks, &vmx, &f, err) : err_set(err, ERR_NOMEM, "%s", vmx.path);
 	vmfs_view_begin(&view, env->fs);
+	r = f.use && f.c && f.name ? open_disks(env, disks, &vmx, &f, err) : err_set(err, ERR_NOMEM, "%s", vmx.path);
 	if (!r)
 		r = run(env, args, &f, &vmx, err);
 	vmfs_view_end();

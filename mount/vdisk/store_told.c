@@ -254,8 +254,11 @@ static bool on_own_root(void *ctx, const char *root)
 static bool on_root(void *ctx, const char *root)
 {
 	const struct roots *v = ctx;
-	MEM_AUTO char *name = name_of_root(v->t, root);
+	MEM_AUTO char *name = NULL;
 
+	if (v->t->names.mountpoint && strcmp(root, v->t->names.mountpoint) == 0)
+		return true;
+	name = name_of_root(v->t, root);
 	return !name || !is_elsewhere(v->t, name) || v->found(v->ctx, name);
 }
 

@@ -6,6 +6,7 @@
 #include "vmfs/fs/fs_priv.h"
 
 #define MAX_READ_BYTES (1u << 20)
+#define MAX_FOR_VIEW 24u /* more would leave it no space for other locks */
 #define NOT_SEEN 0u /* no lock has this epoch */
 
 struct sweep {
@@ -57,6 +58,27 @@ static const struct vmfs_lock_seen *find(const struct vmfs_fs *fs, uint64_t voff
 	return found;
 }
 
+/* Whether the lock has to be read.  Otherwise this host holds it, or the thread's view has filled in @lock. */
+static bool is_unknown(struct vmfs_fs *fs, struct vmfs_lock_seen *lock)
+{
+	return !md_lock_exists(fs->md, lock->voff) && !coh_view_find(fs, lock->voff, lock);
+}
+
+static void observe_unless_known(struct vmfs_fs *fs, struct vmfs_lock_seen *lock, size_t n)
+{
+	const uint64_t barriers = md_barriers(fs->md);
+	size_t known = 0;
+
+	while (known < n && !is_unknown(fs, &lock[known]))
+		known++;
+	if (known == n)
+		return;
+	observe(fs, lock + known, n - known);
+	for (size_t i = known; n <= MAX_FOR_VIEW && i < n && md_barriers(fs->md) == barriers; i++)
+		if (lock[i].epoch != NOT_SEEN)
+			coh_view_add(fs, &lock[i]);
+}
+
 void vmfs_sweep_begin(struct vmfs_fs *fs, const uint32_t *ids, size_t n)
 {
 	TURN_AUTO use = { 0 };
@@ -79,7 +101,7 @@ void vmfs_sweep_begin(struct vmfs_fs *fs, const uint32_t *ids, size_t n)
 	for (size_t first = 0, end = 0; first < s->n; first = end) {
 		while (end < s->n && s->lock[end].voff - s->lock[first].voff < MAX_READ_BYTES)
 			end++;
-		observe(fs, &s->lock[first], end - first);
+		observe_unless_known(fs, &s->lock[first], end - first);
 	}
 	current = s;
 }
