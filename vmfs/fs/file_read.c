@@ -3,8 +3,9 @@
 #include "vmfs/fs/esxi/replay.h"
 #include "vmfs/fs/rescue/catalog_priv.h"
 #include "vmfs/fs/verify.h"
+#include "vmfs/journal/md_contents.h"
 
-#define BOUNCE_BYTES 4096u
+#define BOUNCE_BYTES 16384u
 
 int data_read(struct vmfs_fs *fs, void *buf, size_t len, uint64_t voff, struct err *err)
 {
@@ -17,14 +18,14 @@ int data_read(struct vmfs_fs *fs, void *buf, size_t len, uint64_t voff, struct e
 		uint64_t skew = voff & (s - 1);
 		size_t n;
 
-		if (!skew && len >= s) {
+		if (!skew && (len % s == 0 || len > BOUNCE_BYTES)) {
 			n = (size_t)round_down(len, s);
 			do
 				rc = vmfs_volume_read_data(fs->vol, p, n, voff, err);
 			while (rc && fs_again(fs, &rc, err));
 		} else {
-			n = (size_t)min_u64(len, s - skew);
-			rc = fs_read(fs, bounce, (size_t)s, voff - skew, err);
+			n = (size_t)min_u64(len, BOUNCE_BYTES - skew);
+			rc = fs_read(fs, bounce, (size_t)round_up(skew + n, s), voff - skew, err);
 			memcpy(p, bounce + skew, n);
 		}
 		p += n;
@@ -111,8 +112,20 @@ static int enter_io(struct turn_use *use, struct vmfs_inode *inode, struct err *
 	}
 }
 
+/* Known only for a small file whose lock this thread's view or sweep has seen without a writer. */
+static struct md_version version_of(const struct vmfs_inode *inode, const struct vmfs_fd *fd)
+{
+	struct vmfs_lock_seen seen;
+
+	if (fd->zla == VMFS_ZLA_RESIDENT || fd->length > MD_CONTENTS_MAX ||
+	    (!coh_sweep_find(inode->fs, inode->fd_voff, &seen) && !coh_view_find(inode->fs, inode->fd_voff, &seen)))
+		return (struct md_version){ 0 };
+	return md_contents_version(inode->fs->md, inode->fd_voff, seen.epoch);
+}
+
+/* *@version: that of the data, if it is worth keeping. */
 static ssize_t read_run(struct vmfs_inode *inode, void *buf, size_t len, uint64_t off,
-			struct err *err)
+			struct md_version *version, struct err *err)
 {
 	TURN_AUTO use = { 0 };
 	struct vmfs_fd fd;
@@ -121,8 +134,7 @@ static ssize_t read_run(struct vmfs_inode *inode, void *buf, size_t len, uint64_
 	if (rc)
 		return rc;
 	inode_fd(inode, &fd);
-	if (use.fs && fd.zla != VMFS_ZLA_RESIDENT)      /* resident data is validated as metadata is */
-		coh_read_content(inode->fs);
+	*version = version_of(inode, &fd);
 	rc = check_readable(inode, &fd, err);
 	if (!rc) {
 		if (off >= fd.length)
@@ -135,7 +147,11 @@ static ssize_t read_run(struct vmfs_inode *inode, void *buf, size_t len, uint64_
 			if (len)
 				rc = md_read(inode->fs->md, NULL, inode->fd_voff,
 					     fd_data_voff(inode, off), buf, len, err);
+		} else if (md_contents_read(inode->fs->md, version, buf, len, off)) {
+			version->guard = 0;
 		} else {
+			if (use.fs)     /* the other sources are validated as metadata is */
+				coh_read_content(inode->fs);
 			rc = read_mapped(inode, &fd, buf, len, off, err);
 		}
 	}
@@ -152,12 +168,15 @@ static ssize_t read_run(struct vmfs_inode *inode, void *buf, size_t len, uint64_
 
 ssize_t vmfs_read(struct vmfs_inode *inode, void *buf, size_t len, uint64_t off, struct err *err)
 {
-	ssize_t n = COH_RUN(inode->fs, err, read_run(inode, buf, len, off, err));
+	struct md_version version = { 0 };
+	ssize_t n = COH_RUN(inode->fs, err, read_run(inode, buf, len, off, &version, err));
 
+	if (n > 0 && !off)
+		md_contents_keep(inode->fs->md, &version, buf, (size_t)n);
 	if ((n != -EAGAIN && n != -EUCLEAN) || atomic_load(&inode->holes) == HOLES_UNCHECKED)
 		return n;
 	n = verify_doubted_holes(inode, err);
-	return n ? n : COH_RUN(inode->fs, err, read_run(inode, buf, len, off, err));
+	return n ? n : COH_RUN(inode->fs, err, read_run(inode, buf, len, off, &version, err));
 }
 
 /* ---- by the caller's own queue ---- */

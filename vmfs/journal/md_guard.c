@@ -34,6 +34,7 @@ static void drop_some(struct md *md, bool all)
 				continue;
 			}
 			*p = g->next;
+			md_contents_drop(md, g);
 			mem_free(g);
 			md->nguards--;
 		}

@@ -99,6 +99,7 @@ void md_cache_invalidate(struct md *md, uint64_t voff, uint64_t len);
 /* ---- guards: what of the cache counts; md_guard.c ---- */
 
 struct md_guard {
+	struct md_contents *contents;   /* md_contents.h; may be NULL */
 	uint64_t voff, epoch;
 	uint64_t token;                 /* of its lock, as we left or saw it; while it is held: not used */
 	uint64_t fetches;
@@ -116,6 +117,7 @@ void md_guard_taken(struct md *md, const struct md_lock *l);
 void md_guard_left(struct md *md, const struct md_lock *l);
 /* An object of its own from now on. */
 void md_guard_new(struct md *md, uint64_t voff);
+void md_contents_drop(struct md *md, struct md_guard *g);
 void md_guards_free(struct md *md);
 /* What we don't hold was changed on disk. */
 void md_guards_drop(struct md *md);
@@ -249,6 +251,7 @@ struct md {
 	_Atomic uint64_t barriers;      /* md_barriers() */
 	struct md_guard *guard_bucket[MD_GUARD_BUCKETS];
 	unsigned nguards;
+	size_t contents_bytes;          /* of all guards */
 	struct hist commits;            /* how long until a batch was durable */
 	struct md_stats stats;
 

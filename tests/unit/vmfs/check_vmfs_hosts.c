@@ -494,6 +494,86 @@ START_TEST(a_view_validates_what_others_have_fetched)
 }
 END_TEST
 
+/* Each host announces itself and then looks for the other, so at least the second must find it. */
+START_TEST(a_view_is_renewed_when_a_lock_is_taken)
+{
+	struct vmfs_view view;
+
+	hosts_format(_i ? 6 : 5);
+	for (unsigned host = 0; host < 2; host++)
+		hosts_join(host, 1);
+	hosts_dir[0] = hosts_in_root(0, "first", true);
+	hosts_dir[1] = hosts_in_root(1, "second", true);
+	hosts_create(0, "warm", 1);
+	ok(md_release_locks(hosts_fs[1]->md, 0, &err));
+	ck_assert_int_eq(look_up(1, "/first/f0"), -ENOENT);
+	vmfs_view_begin(&view, hosts_fs[1]);
+	ck_assert_int_eq(look_up(1, "/first/f0"), -ENOENT);
+	hosts_create(0, "f", 1);
+	ok(vmfs_setattr(hosts_dir[1], VMFS_SET_MODE, &(struct vmfs_attr){ .mode = 0700 }, &err));
+	ck_assert_int_eq(look_up(1, "/first/f0"), 0);
+	vmfs_view_end();
+	hosts_leave(1);
+	hosts_leave(0);
+	hosts_finish();
+}
+END_TEST
+
+#define SMALL_BYTES 5000
+
+/* Returns the reads that host 1 has sent. */
+static uint64_t expect_contents(struct vmfs_inode *file, const char *expected)
+{
+	const uint64_t before = ops_of(1).reads;
+	char data[SMALL_BYTES];
+	struct vmfs_view view;
+
+	vmfs_view_begin(&view, hosts_fs[1]);
+	for (int i = 0; i < 200; i++) {
+		ck_assert_int_eq(vmfs_read(file, data, sizeof(data), (uint64_t)i, &err), SMALL_BYTES - i);
+		ck_assert_mem_eq(data, expected + i, (size_t)(SMALL_BYTES - i));
+	}
+	vmfs_view_end();
+	return ops_of(1).reads - before;
+}
+
+/* Either host overwrites the file, with or without holding it, and with or without a read before its release. */
+START_TEST(a_small_file_is_read_once_and_shows_overwrites)
+{
+	char data[SMALL_BYTES] = { 0 };
+	struct vmfs_inode *file[2];
+
+	hosts_format(_i ? 6 : 5);
+	for (unsigned host = 0; host < 2; host++)
+		hosts_join(host, 1);
+	hosts_dir[0] = hosts_in_root(0, "d", true);
+	hosts_create(0, "f", 1);
+	for (unsigned host = 0; host < 2; host++)
+		ok(vmfs_path_lookup(hosts_fs[host], "/d/f0", true, &file[host], &err));
+	for (unsigned kind = 0; kind < 8; kind++) {
+		const unsigned writer = kind & 1, holds = kind & 2, reads_early = kind & 4;
+
+		if (holds)
+			ok(vmfs_hold(file[writer], &err));
+		for (int i = 0; i < 3; i++) {
+			data[SMALL_BYTES / 2]++;
+			ck_assert_int_eq(vmfs_write(file[writer], data, sizeof(data), 0, &err), SMALL_BYTES);
+			if (reads_early)
+				expect_contents(file[1], data);
+		}
+		if (holds)
+			vmfs_unhold(file[writer]);
+		ok(md_release_locks(hosts_fs[writer]->md, 0, &err));
+		ck_assert_uint_lt(expect_contents(file[1], data), 200);
+	}
+	vmfs_iput(file[0], 1);
+	vmfs_iput(file[1], 1);
+	hosts_leave(1);
+	hosts_leave(0);
+	hosts_finish();
+}
+END_TEST
+
 START_TEST(a_known_path_reads_each_lock_once_and_shows_changes)
 {
 	uint64_t fewest = UINT64_MAX;
@@ -609,6 +689,8 @@ int main(void)
 	tcase_add_loop_test(t, a_view_validates_what_others_have_fetched, 0, 4);
 	tcase_add_loop_test(t, a_known_path_reads_each_lock_once_and_shows_changes, 0, 2);
 	tcase_add_test(t, a_file_is_shared_again_after_an_idle_writer);
+	tcase_add_loop_test(t, a_view_is_renewed_when_a_lock_is_taken, 0, 2);
+	tcase_add_loop_test(t, a_small_file_is_read_once_and_shows_overwrites, 0, 2);
 	tcase_add_loop_test(t, a_view_saves_reads_and_keeps_the_order_of_changes, 0, 2);
 	t = suite_case(s, "death");
 	tcase_add_loop_test(t, a_dead_host_stops_only_who_needs_its_locks, 0, 2);

@@ -7,7 +7,7 @@
 
 #define MAX_READ_BYTES (1u << 20)
 #define MAX_FOR_VIEW 24u /* more would leave it no space for other locks */
-#define NOT_SEEN 0u /* no lock has this epoch */
+#define NOT_SEEN 0u	 /* no lock has this epoch */
 
 struct sweep {
 	struct sweep *outer;
