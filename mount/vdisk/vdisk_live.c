@@ -33,7 +33,11 @@ char *vdisk_live_place(struct vmfs_fs *fs, const char *path)
 		if (vmfs_path_parent(fs, at, &dir, name, NULL))
 			return NULL;
 		if (!vmfs_lookup(dir, name, &inode, NULL)) {
-			(void)vmfs_readlink(inode, &target, NULL);
+			struct vmfs_attr attr;
+
+			vmfs_attr_known(inode, &attr);
+			if (attr.type == VMFS_T_SYMLINK)        /* an error would cost a read of the lock */
+				(void)vmfs_readlink(inode, &target, NULL);
 			vmfs_iput(inode, 1);
 		}
 		place = target ? NULL : str_fmt("%x/%s", vmfs_inode_id(dir), name);

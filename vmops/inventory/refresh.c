@@ -104,8 +104,10 @@ static struct vm_summary watch_and_read(const struct reader *r, const struct vm_
 	json_t *drive;
 	size_t i;
 
+	mnt_view_begin(from->env->control_dirs, vm->vmx);
 	vm_watch_add(r->t, vm->vmx, vm->vmx);
 	files = vm_summary_read(from, vm->vmx, vm->local.state);
+	mnt_view_end();
 	path_beside(dir, vm->vmx, "");
 	json_array_foreach(json_object_get(files.details, "drives"), i, drive) {
 		const char *path = js_string(drive, "path");
