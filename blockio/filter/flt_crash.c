@@ -12,6 +12,7 @@
 #include "blockio/sparse.h"
 #include "common/checked.h"
 #include "common/mem.h"
+#include "common/mix.h"
 
 struct pend {
 	struct pend *next;
@@ -256,11 +257,8 @@ static int crash_exec(struct bio_dev *dev, struct bio_req *req, void *found)
 
 static uint64_t next_random(uint64_t *state)    /* splitmix64 */
 {
-	uint64_t z = *state += 0x9e3779b97f4a7c15;
-
-	z = (z ^ z >> 30) * 0xbf58476d1ce4e5b9;
-	z = (z ^ z >> 27) * 0x94d049bb133111eb;
-	return z ^ z >> 31;
+	*state += 0x9e3779b97f4a7c15;
+	return mix_u64(*state);
 }
 
 /* Some of the sectors: a beginning of them, or any. */

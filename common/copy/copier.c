@@ -7,6 +7,7 @@
 #include "common/checked.h"
 #include "common/crc.h"
 #include "common/mem.h"
+#include "common/mix.h"
 #include "common/parallel.h"
 
 #define PIECE_BYTES (16 * MIB) /* what a thread takes at a time */
@@ -49,14 +50,6 @@ bool copier_is_bad_data(int r)
 	return r == -EUCLEAN || r == -EIO || r == -ENODATA;
 }
 
-/* The finalizer of SplitMix64. */
-static uint64_t mix(uint64_t x)
-{
-	x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9u;
-	x = (x ^ (x >> 27)) * 0x94d049bb133111ebu;
-	return x ^ (x >> 31);
-}
-
 uint64_t copier_sum(const void *data, size_t len, uint64_t off)
 {
 	uint64_t sum = 0;
@@ -66,7 +59,7 @@ uint64_t copier_sum(const void *data, size_t len, uint64_t off)
 		const size_t n = min_u64(len - at, SUM_UNIT);
 
 		if (!mem_is_zero(unit, n))
-			sum += mix(mix(off + at + 1) + crc32c(0, unit, n));
+			sum += mix_u64(mix_u64(off + at + 1) + crc32c(0, unit, n));
 	}
 	return sum;
 }
