@@ -238,6 +238,12 @@ static bool take_piece(struct lane *l)
 	return found;
 }
 
+static void report_progress(struct copier *c)
+{
+	if (!c->result && !progress_report(c->p->progress, c->p->what, c->done_bytes, c->p->total_bytes, "bytes"))
+		c->result = err_set(&c->failure, ERR_INTERRUPTED, "stopped");
+}
+
 static void end_piece(struct lane *l, int r)
 {
 	struct copier *c = l->copier;
@@ -247,8 +253,7 @@ static void end_piece(struct lane *l, int r)
 		c->result = r;
 		c->failure = *l->err;
 	}
-	if (!c->result && !progress_report(c->p->progress, c->p->what, c->done_bytes, c->p->total_bytes, "bytes"))
-		c->result = err_set(&c->failure, ERR_INTERRUPTED, "stopped");
+	report_progress(c);
 	pthread_mutex_unlock(&c->mutex);
 }
 
@@ -300,6 +305,7 @@ int copier_run(const struct copier_params *p, struct ranges *remaining, struct c
 	struct err ignored;
 
 	c.done_bytes = p->total_bytes - ranges_bytes(remaining);
+	report_progress(&c);
 	run_passes(&c);
 	/* A failed checkpoint is not repeated: a second flush could succeed although data was dropped. */
 	if (c.result && p->ops.checkpoint && !c.cannot_save)

@@ -201,8 +201,6 @@ static int copy_source(struct source *s, struct err *err)
 	params.ctx = s;
 	if (copy->existing)
 		r = compare_existing(s, d, err);
-	else if (!progress_report(params.progress, "clone", 0, snap_disk_bytes(d), "bytes"))
-		r = err_set(err, ERR_INTERRUPTED, "stopped");
 	else
 		r = snap_disk_clone(d, copy->to, copy->path, &params, NULL, err);
 	(void)snap_disk_close(d, NULL);
