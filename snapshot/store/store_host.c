@@ -317,7 +317,8 @@ static ssize_t host_copy(struct snap_file *f, uint64_t off, struct snap_file *fr
 	loff_t in = (loff_t)from_off, out = (loff_t)off;
 	ssize_t n;
 
-	if (atomic_load(&h->no_copy) || copy_fd(h) < 0)
+	/* Between two mounts, the kernel would copy by itself, in small serial writes. */
+	if (h->device != host(from)->device || atomic_load(&h->no_copy) || copy_fd(h) < 0)
 		return -EOPNOTSUPP;
 	n = copy_file_range(host(from)->fd, &in, copy_fd(h), &out, (size_t)len, 0);
 	if (n > 0)
