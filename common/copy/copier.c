@@ -6,6 +6,7 @@
 
 #include "common/checked.h"
 #include "common/crc.h"
+#include "common/huge.h"
 #include "common/mem.h"
 #include "common/mix.h"
 #include "common/parallel.h"
@@ -15,7 +16,7 @@
 #define CHECKPOINT_BYTES (32 * MIB) /* with four requests in flight, a crash loses at most twice this */
 #define MAX_SKIP_BYTES (256 * MIB)
 #define SUM_UNIT 512u
-#define HUGE_PAGE_BYTES (2 * MIB)
+#define READS_PER_THREAD 4u
 
 /* What a pass does after a read error. */
 enum on_error { FAIL, END_PASS, SKIP_AHEAD, GO_ON };
@@ -24,6 +25,7 @@ struct copier {
 	const struct copier_params *p;
 	uint64_t step; /* of this pass */
 	enum on_error on_error;
+	uint8_t *buffers; /* a step for each thread */
 
 	pthread_mutex_t mutex; /* protects the rest */
 	struct ranges *remaining;
@@ -34,13 +36,20 @@ struct copier {
 	struct err failure;
 };
 
+struct spans {
+	struct copier_span v[COPIER_BATCH_RUNS];
+	unsigned n;
+};
+
 /* A thread and its piece. */
 struct lane {
 	struct copier *copier;
 	uint8_t *buffer;
 	uint64_t at, end;
 	bool saw_data;
-	struct copier_result counts; /* since the last advance() */
+	struct spans batch; /* runs before `at` that are not copied yet; they follow each other in the buffer */
+	size_t batch_bytes;
+	struct copier_result counts; /* since the last mark_done() */
 	uint64_t sum;		     /* likewise */
 	struct err *err;
 };
@@ -64,14 +73,13 @@ uint64_t copier_sum(const void *data, size_t len, uint64_t off)
 	return sum;
 }
 
-/* The next @len bytes are in the target. */
-static int advance(struct lane *l, uint64_t len, bool is_data)
+static int mark_done(struct lane *l, uint64_t off, uint64_t len, bool is_data)
 {
 	struct copier *c = l->copier;
 	int r;
 
 	pthread_mutex_lock(&c->mutex);
-	r = ranges_remove(c->remaining, l->at, l->at + len, l->err);
+	r = ranges_remove(c->remaining, off, off + len, l->err);
 	if (!r && c->p->sum)
 		*c->p->sum += l->sum;
 	l->sum = 0;
@@ -89,17 +97,23 @@ static int advance(struct lane *l, uint64_t len, bool is_data)
 	}
 	pthread_mutex_unlock(&c->mutex);
 	l->counts = (struct copier_result){ 0 };
-	l->at += len;
 	return r;
 }
 
-/* The next @len bytes are unreadable, which ends the piece. */
-static void skip(struct lane *l, uint64_t len)
+/* The next @len bytes are in the target. */
+static int advance(struct lane *l, uint64_t len, bool is_data)
+{
+	l->at += len;
+	return mark_done(l, l->at - len, len, is_data);
+}
+
+/* The last run is unreadable, which ends the piece. */
+static void skip(struct lane *l)
 {
 	struct copier *c = l->copier;
 
 	pthread_mutex_lock(&c->mutex);
-	c->next = c->on_error == END_PASS ? UINT64_MAX : l->at + len + c->skip_bytes;
+	c->next = c->on_error == END_PASS ? UINT64_MAX : l->at + c->skip_bytes;
 	if (c->on_error == SKIP_AHEAD)
 		c->skip_bytes = min_u64(2 * c->skip_bytes + c->step, MAX_SKIP_BYTES);
 	pthread_mutex_unlock(&c->mutex);
@@ -114,50 +128,137 @@ static int write_zeroes(struct lane *l, uint64_t off, uint64_t len)
 	return p->ops.zero ? p->ops.zero(p->ctx, off, len, l->err) : 0;
 }
 
-/* How much of the buffer, from @at to at most @end, is all zero units or has none. */
-static size_t uniform_bytes(const struct lane *l, size_t at, size_t end, bool *is_zero)
+/* ---- batches ---- */
+
+/* How much of @run, from @at on, is all zero units or has none. */
+static size_t uniform_bytes(const struct copier_span *run, size_t at, size_t unit, bool *is_zero)
 {
-	const size_t unit = l->copier->p->zero_unit;
 	size_t len;
 
 	*is_zero = false;
 	if (!unit)
-		return end - at;
-	len = min_u64(end - at, unit - (l->at + at) % unit);
-	*is_zero = mem_is_zero(l->buffer + at, len);
-	while (at + len < end) {
-		const size_t more = min_u64(end - at - len, unit);
+		return run->len - at;
+	len = min_u64(run->len - at, unit - (run->off + at) % unit);
+	*is_zero = mem_is_zero(run->data + at, len);
+	while (at + len < run->len) {
+		const size_t more = min_u64(run->len - at - len, unit);
 
-		if (mem_is_zero(l->buffer + at + len, more) != *is_zero)
+		if (mem_is_zero(run->data + at + len, more) != *is_zero)
 			break;
 		len += more;
 	}
 	return len;
 }
 
-static int copy_step(struct lane *l, size_t len)
+static int read_run(void *lane, size_t i, struct err *err)
+{
+	const struct lane *l = lane;
+	const struct copier_params *p = l->copier->p;
+	const struct copier_span *run = &l->batch.v[i];
+
+	return p->ops.read(p->ctx, run->data, run->len, run->off, err);
+}
+
+static void join_neighbors(struct spans *s)
+{
+	struct copier_span *last = s->v;
+
+	for (unsigned i = 1; i < s->n; i++) {
+		if (last->off + last->len == s->v[i].off)
+			last->len += s->v[i].len;
+		else
+			*++last = s->v[i];
+	}
+	s->n = (unsigned)(last - s->v) + 1;
+}
+
+static int send_writes(const struct lane *l, struct spans *writes)
 {
 	const struct copier_params *p = l->copier->p;
-	int r = p->ops.read(p->ctx, l->buffer, len, l->at, l->err);
+	const unsigned n = writes->n;
+
+	writes->n = 0;
+	return n ? p->ops.write_many(p->ctx, writes->v, n, l->err) : 0;
+}
+
+static int write_data(const struct lane *l, struct spans *writes, struct copier_span span)
+{
+	const struct copier_params *p = l->copier->p;
+
+	if (!p->ops.write_many)
+		return p->ops.write(p->ctx, span.data, span.len, span.off, l->err);
+	writes->v[writes->n++] = span;
+	return writes->n == COPIER_BATCH_RUNS ? send_writes(l, writes) : 0;
+}
+
+static int write_batch(struct lane *l)
+{
+	struct spans writes;
+	int r = 0;
+
+	writes.n = 0;
+	for (const struct copier_span *run = l->batch.v; run < l->batch.v + l->batch.n; run++) {
+		for (size_t at = 0, len; !r && at < run->len; at += len) {
+			bool is_zero;
+
+			len = uniform_bytes(run, at, l->copier->p->zero_unit, &is_zero);
+			if (is_zero)
+				r = write_zeroes(l, run->off + at, len);
+			else
+				r = write_data(l, &writes, (struct copier_span){ run->data + at, len, run->off + at });
+		}
+	}
+	return r ? r : send_writes(l, &writes);
+}
+
+static int copy_batch(struct lane *l)
+{
+	const struct copier_params *p = l->copier->p;
+	const size_t readers = min_u64(div_up(l->batch.n, READS_PER_THREAD), p->gather);
+	int r = parallel_for(l->batch.n, readers, read_run, l, l->err);
 
 	if (l->copier->on_error != FAIL && copier_is_bad_data(r)) {
-		skip(l, len);
+		skip(l);
 		return 0;
-	}
-	for (size_t at = 0, n; !r && at < len; at += n) {
-		bool is_zero;
-
-		n = uniform_bytes(l, at, len, &is_zero);
-		r = is_zero ? write_zeroes(l, l->at + at, n)
-			    : p->ops.write(p->ctx, l->buffer + at, n, l->at + at, l->err);
 	}
 	if (r)
 		return r;
-	l->counts.read_bytes += len;
-	if (p->sum)
-		l->sum = copier_sum(l->buffer, len, l->at);
-	return advance(l, len, true);
+	join_neighbors(&l->batch);
+	r = write_batch(l);
+	for (const struct copier_span *run = l->batch.v; !r && run < l->batch.v + l->batch.n; run++) {
+		l->counts.read_bytes += run->len;
+		if (p->sum)
+			l->sum = copier_sum(run->data, run->len, run->off);
+		r = mark_done(l, run->off, run->len, true);
+	}
+	return r;
 }
+
+static int send_batch(struct lane *l)
+{
+	const int r = l->batch.n ? copy_batch(l) : 0;
+
+	l->batch.n = 0;
+	l->batch_bytes = 0;
+	return r;
+}
+
+/* The next @len bytes, at most a step, are data. */
+static int add_run(struct lane *l, size_t len)
+{
+	const struct copier *c = l->copier;
+	const bool gathers = c->p->gather && c->on_error == FAIL;
+	const int r = l->batch_bytes + len > c->step ? send_batch(l) : 0;
+
+	if (r)
+		return r;
+	l->batch.v[l->batch.n++] = (struct copier_span){ l->buffer + l->batch_bytes, len, l->at };
+	l->batch_bytes += len;
+	l->at += len;
+	return gathers && l->batch_bytes < c->step && l->batch.n < COPIER_BATCH_RUNS ? 0 : send_batch(l);
+}
+
+/* ---- pieces ---- */
 
 static int copy_data(struct lane *l, uint64_t end)
 {
@@ -167,14 +268,15 @@ static int copy_data(struct lane *l, uint64_t end)
 
 	l->saw_data = true;
 	while (!r && p->ops.offload && l->at < end) {
-		const uint64_t len = p->ops.offload(p->ctx, l->at, end - l->at);
+		uint64_t len = end - l->at;
 
-		if (!len)
+		r = p->ops.offload(p->ctx, l->at, &len, l->err);
+		if (r || !len)
 			break;
 		r = advance(l, len, true);
 	}
 	while (!r && l->at < min_u64(end, l->end))
-		r = copy_step(l, min_u64(end - l->at, step - l->at % step));
+		r = add_run(l, min_u64(end - l->at, step - l->at % step));
 	return r;
 }
 
@@ -257,29 +359,50 @@ static void end_piece(struct lane *l, int r)
 	pthread_mutex_unlock(&c->mutex);
 }
 
+static bool has_failed(struct copier *c)
+{
+	bool failed;
+
+	pthread_mutex_lock(&c->mutex);
+	failed = c->result != 0;
+	pthread_mutex_unlock(&c->mutex);
+	return failed;
+}
+
 static int run_lane(void *ctx, size_t index, struct err *err)
 {
 	struct copier *c = ctx;
-	const bool huge = c->step >= HUGE_PAGE_BYTES && c->p->total_bytes >= c->step;
-	MEM_AUTO uint8_t *buffer = mem_buffer(huge ? HUGE_PAGE_BYTES : 4096, c->step);
-	struct lane l = { .copier = c, .buffer = buffer, .saw_data = true, .err = err };
+	struct lane l = { .copier = c, .buffer = c->buffers + index * c->step, .saw_data = true, .err = err };
 
-	(void)index;
-	/* With huge pages, direct I/O needs few segments, and so few device requests. */
-	if (buffer && huge)
-		(void)madvise(buffer, c->step, MADV_HUGEPAGE);
 	while (take_piece(&l))
-		end_piece(&l, buffer ? copy_piece(&l) : err_set(err, ERR_NOMEM, "copy buffer"));
+		end_piece(&l, copy_piece(&l));
+	if (l.batch.n && !has_failed(c))
+		end_piece(&l, send_batch(&l));
 	return 0;
 }
 
+/* ---- passes ---- */
+
 static void run_pass(struct copier *c, uint64_t step, enum on_error on_error, unsigned threads)
 {
+	/* With huge pages, direct I/O needs few segments, and so few device requests. */
+	const bool huge = threads * step % HUGE_PAGE_BYTES == 0 && ranges_bytes(c->remaining) >= HUGE_PAGE_BYTES;
+
 	c->step = step;
 	c->on_error = on_error;
 	c->next = c->skip_bytes = 0;
-	if (!c->result && c->remaining->n)
-		(void)parallel_for(threads, threads, run_lane, c, NULL);
+	if (c->result || !c->remaining->n)
+		return;
+	c->buffers = huge ? huge_map(threads * step) : mem_buffer(4096, threads * step);
+	if (!c->buffers) {
+		c->result = err_set(&c->failure, ERR_NOMEM, "copy buffer");
+		return;
+	}
+	(void)parallel_for(threads, threads, run_lane, c, NULL);
+	if (huge)
+		munmap(c->buffers, threads * step);
+	else
+		mem_free(c->buffers);
 }
 
 static void run_passes(struct copier *c)

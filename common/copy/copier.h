@@ -10,6 +10,13 @@
 #include "common/progress.h"
 
 #define COPIER_RETRY_BYTES 65536u
+#define COPIER_BATCH_RUNS 512u
+
+struct copier_span {
+	uint8_t *data;
+	size_t len;
+	uint64_t off;
+};
 
 /* Offsets and lengths are in bytes, and the same in the source and the target. */
 struct copier_ops {
@@ -20,8 +27,10 @@ struct copier_ops {
 
 	/* The others may be NULL.  Without zero(), the target must read as zeroes. */
 	int (*zero)(void *ctx, uint64_t off, uint64_t len, struct err *err);
-	/* Copies the start of a range of data by other means, and returns how much. */
-	uint64_t (*offload)(void *ctx, uint64_t off, uint64_t len);
+	/* Replaces write().  Gets at most COPIER_BATCH_RUNS spans in ascending order, of at most one step in total. */
+	int (*write_many)(void *ctx, const struct copier_span *spans, unsigned n, struct err *err);
+	/* Copies the start of a range of data by other means, and shortens *@len to that, which may be 0. */
+	int (*offload)(void *ctx, uint64_t off, uint64_t *len, struct err *err);
 	/* Starts sending what was written to the target's device. */
 	void (*write_back)(void *ctx, uint64_t off, uint64_t len);
 	/* Flushes the target, then saves @remaining.  Called after every 32 MiB of data, and after a failure. */
@@ -33,13 +42,18 @@ struct copier_params {
 	void *ctx;
 	size_t step;	  /* the size of a request; at most 8 MiB */
 	size_t zero_unit; /* aligned zeroes of this size count as a hole; 0: they are written */
-	unsigned threads; /* at most 4; 0: one */
+	unsigned threads; /* 0: one; at most 4 with checkpoint() */
+	/*
+	 * If not 0, each thread collects short runs of data until they fill a step, however far apart they are.  It reads
+	 * up to this many at a time, and writes them together.  A salvage does not.
+	 */
+	unsigned gather;
 	/*
 	 * If not 0, a read error does not end the copy.  From the first one on, a single thread skips ever further
 	 * behind each. It then tries the rest in pieces of COPIER_RETRY_BYTES, and last in pieces of this size.
 	 */
 	size_t salvage_unit;
-	const struct progress *progress;
+	const struct progress *progress; /* called by any of the threads, one at a time */
 	const char *what;     /* for the progress */
 	uint64_t total_bytes; /* likewise; includes what an earlier run has copied */
 	uint64_t *sum;	      /* grows by the copier_sum() of what is done, unless that was offloaded; may be NULL */

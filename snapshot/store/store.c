@@ -89,29 +89,6 @@ int sf_write(struct snap_file *f, const void *buf, size_t len, uint64_t off, str
 	return len ? f->ops->write(f, buf, len, off, err) : 0;
 }
 
-static int write_piece(struct snap_file *f, const struct snap_piece *p, struct err *err)
-{
-	static _Alignas(4096) uint8_t zeroes[1u << 20];
-	int r = 0;
-
-	if (p->buf)
-		return sf_write(f, p->buf, p->len, p->off, err);
-	for (size_t at = 0; at < p->len && !r; at += sizeof(zeroes))
-		r = sf_write(f, zeroes, (size_t)min_u64(p->len - at, sizeof(zeroes)), p->off + at, err);
-	return r;
-}
-
-int sf_write_many(struct snap_file *f, const struct snap_piece *p, unsigned n, struct err *err)
-{
-	int r = 0;
-
-	if (f->ops->write_many && n)
-		return f->ops->write_many(f, p, n, err);
-	for (unsigned i = 0; i < n && !r; i++)
-		r = write_piece(f, &p[i], err);
-	return r;
-}
-
 int sf_flush(struct snap_file *f, struct err *err)
 {
 	return f->ops->flush(f, err);

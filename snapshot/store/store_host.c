@@ -299,7 +299,7 @@ static int copy_fd(struct host_file *h)
 		return fd;
 	fd = NOT_ON_VOLUME;
 	snprintf(path, sizeof(path), "/proc/self/fd/%d", h->fd);
-	if (h->mounts && h->mounts->is_ours && h->mounts->is_ours(h->mounts->ctx, h->path))
+	if (h->f.served || (h->mounts && h->mounts->is_ours && h->mounts->is_ours(h->mounts->ctx, h->path)))
 		fd = open(path, O_RDWR | O_DIRECT | O_CLOEXEC);
 	if (fd >= 0)            /* an older daemon lacks this, and takes O_DIRECT to mean the same */
 		ioctl(fd, SNAP_IOC_OFFLOAD);

@@ -12,8 +12,9 @@
 #define DEVICE_THREADS 4
 #define CACHED_THREADS 2	  /* one reads while the other writes: writers of one file wait for each other */
 #define CACHED_BYTES (256u << 10) /* still in the CPU's cache when it is written to the kernel's */
-#define WAVE_BYTES (8 * MIB)	  /* to a flat file on VMFS, which sends the commands of one write together */
+#define WAVE_BYTES (8 * MIB)	  /* to a file on VMFS, which sends the commands of one write together */
 #define IMAGE_BYTES (4 * MIB)	  /* to qemu-nbd */
+#define READS_IN_FLIGHT 16u /* of each thread */
 #define ZERO_BYTES 65536u
 #define LAST_TRY_BYTES 4096u
 
@@ -21,7 +22,6 @@ struct job {
 	struct snap_disk *from;
 	struct disk_copy_target to;
 	struct disk_resume *resume;
-	bool write_many;
 	_Atomic uint64_t shared_bytes, offloaded_bytes;
 };
 
@@ -79,23 +79,39 @@ static int read_source(void *ctx, void *buf, size_t len, uint64_t off, struct er
 	return inside ? snap_disk_read(j->from, buf, inside, off, err) : 0;
 }
 
-static int write_wave(const struct job *j, const uint8_t *buf, size_t len, uint64_t off, struct err *err)
+/* Whether @p is all zeroes, and the flat disk @to has no data there: writing it would only allocate or zero blocks. */
+static bool is_needless(struct snap_disk *to, const struct snap_piece *p)
 {
-	struct snap_piece piece[WAVE_BYTES / MIB];
-	unsigned n = 0;
+	struct snap_run run;
 
-	for (size_t at = 0; at < len; at += MIB)
-		piece[n++] = (struct snap_piece){ .buf = buf + at, .len = min_u64(len - at, MIB), .off = off + at };
-	return j->to.raw ? sf_write_many(j->to.raw, piece, n, err) : snap_disk_write_many(j->to.disk, piece, n, err);
+	if (!link_is_flat(disk_top(to)) || !mem_is_zero(p->buf, p->len))
+		return false;
+	return !snap_disk_map(to, p->off, p->len, &run, NULL) && run.kind != SNAP_K_DATA && run.len == p->len;
 }
 
-static int write_target(void *ctx, const void *buf, size_t len, uint64_t off, struct err *err)
+int disk_copy_target_write_many(const struct disk_copy_target *to, const struct copier_span *spans, unsigned n,
+				struct err *err)
 {
-	const struct job *j = ctx;
+	/* No piece spans two blocks of VMFS, because one of them may get only zeroes. */
+	struct snap_piece piece[2 * COPIER_BATCH_RUNS + WAVE_BYTES / MIB];
+	unsigned count = 0;
 
-	if (j->write_many)
-		return write_wave(j, buf, len, off, err);
-	return disk_copy_target_write(&j->to, buf, len, off, err);
+	for (const struct copier_span *s = spans; s < spans + n; s++) {
+		for (size_t at = 0, len; at < s->len; at += len) {
+			len = min_u64(s->len - at, MIB - (s->off + at) % MIB);
+			piece[count] = (struct snap_piece){ .buf = s->data + at, .len = len, .off = s->off + at };
+			if (!to->keeps_holes || !is_needless(to->disk, &piece[count]))
+				count++;
+		}
+	}
+	if (!count)
+		return 0;
+	return to->raw ? sf_write_many(to->raw, piece, count, err) : snap_disk_write_many(to->disk, piece, count, err);
+}
+
+static int write_target(void *ctx, const struct copier_span *spans, unsigned n, struct err *err)
+{
+	return disk_copy_target_write_many(&((const struct job *)ctx)->to, spans, n, err);
 }
 
 static int zero_target(void *ctx, uint64_t off, uint64_t len, struct err *err)
@@ -126,21 +142,22 @@ static int compare_target(void *ctx, const void *buf, size_t len, uint64_t off, 
 	return err_set(err, ERR_CORRUPT, "the copy differs, between bytes %" PRIu64 " and %" PRIu64, off, off + len);
 }
 
-static uint64_t offload(void *ctx, uint64_t off, uint64_t len)
+static int offload(void *ctx, uint64_t off, uint64_t *len, struct err *err)
 {
 	struct job *j = ctx;
 	struct snap_run run;
-	uint64_t n;
+	const int r = snap_disk_map(j->from, off, *len, &run, err);
 
-	if (snap_disk_map(j->from, off, len, &run, NULL) || run.kind != SNAP_K_DATA)
+	*len = 0;
+	if (r || run.kind != SNAP_K_DATA)
+		return r;
+	*len = j->to.share ? share_run(j->from, &run, j->to.share) : 0;
+	j->shared_bytes += *len;
+	if (*len)
 		return 0;
-	n = j->to.share ? share_run(j->from, &run, j->to.share) : 0;
-	j->shared_bytes += n;
-	if (n)
-		return n;
-	n = j->to.raw ? offload_run_raw(j->from, &run, j->to.raw) : offload_run(j->from, &run, j->to.disk);
-	j->offloaded_bytes += n;
-	return n;
+	*len = j->to.raw ? offload_run_raw(j->from, &run, j->to.raw) : offload_run(j->from, &run, j->to.disk);
+	j->offloaded_bytes += *len;
+	return 0;
 }
 
 /* The one file that has the target's bytes in their order, or NULL. */
@@ -194,18 +211,41 @@ int clone_verify(struct snap_disk *d, struct snap_disk *copy, const struct progr
 	return verify(&j, snap_disk_bytes(d), progress, err);
 }
 
+static const struct snap_file *first_file(const struct disk_copy_target *to)
+{
+	return to->raw ?: disk_top(to->disk)->ext[0]->file;
+}
+
+static bool is_on_vmfs(const struct disk_copy_target *to)
+{
+	const struct snap_file *f = first_file(to);
+
+	return f && (f->served || f->ordered || f->ops->write_many);
+}
+
+/* A backup, an image of QEMU and a compressed disk have one reader's state, so more threads would only wait. */
+static bool reads_in_parallel(const struct snap_disk *d)
+{
+	return *disk_top(d)->path && disk_top(d)->desc.type != VMDK_T_STREAM;
+}
+
+void disk_copy_tune(const struct snap_disk *from, const struct disk_copy_target *to, struct copier_params *params)
+{
+	const bool is_device = first_file(to) && first_file(to)->ops->place;
+
+	params->step = is_device ? MIB : CACHED_BYTES;
+	params->threads = is_device ? DEVICE_THREADS : CACHED_THREADS;
+	params->gather = reads_in_parallel(from) ? READS_IN_FLIGHT : 1;
+	if (is_on_vmfs(to))
+		params->step = WAVE_BYTES;
+}
+
 static void suit_target(struct job *j, const struct snap_clone_params *p, struct copier_params *params)
 {
-	const struct snap_file *f = j->to.raw ?: disk_top(j->to.disk)->ext[0]->file;
-
-	params->step = f->ops->place ? MIB : CACHED_BYTES;
-	params->threads = f->ops->place ? DEVICE_THREADS : CACHED_THREADS;
+	disk_copy_tune(j->from, &j->to, params);
 	params->zero_unit = ZERO_BYTES;
-	if (flat_file(&j->to) && (f->served || f->ordered || f->ops->write_many)) {
-		params->step = WAVE_BYTES;
+	if (flat_file(&j->to) && is_on_vmfs(&j->to))
 		params->zero_unit = MIB; /* zeroes within a VMFS block cost as much as data, and a round trip more */
-		j->write_many = f->ops->write_many != NULL;
-	}
 	if (p->image_format) {
 		params->ops.map = map_coarsely;
 		params->step = IMAGE_BYTES;
@@ -235,6 +275,7 @@ static int salvage(struct job *j, struct copier_params params, struct ranges *re
 	params.salvage_unit = 0;
 	params.step = LAST_TRY_BYTES;
 	params.threads = 1;
+	params.gather = 0;
 	params.ops.checkpoint = NULL;
 	return copier_run(&params, remaining, counts, err);
 }
@@ -252,7 +293,7 @@ int disk_copy(struct snap_disk *d, const struct disk_copy_target *to, struct dis
 {
 	struct job j = { .from = d, .to = *to, .resume = resume };
 	struct copier_params params = {
-		.ops = { .map = map_source, .read = read_source, .write = write_target, .write_back = write_back },
+		.ops = { .map = map_source, .read = read_source, .write_many = write_target, .write_back = write_back },
 		.ctx = &j,
 		.progress = p->progress,
 		.what = "clone",

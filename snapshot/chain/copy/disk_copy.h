@@ -12,11 +12,16 @@ struct disk_copy_target {
 	struct snap_file *raw;
 	struct snap_file *share; /* may share blocks with the source, or NULL */
 	bool fresh;		 /* reads as zeroes */
+	bool keeps_holes; /* a flat disk gets no zeroes where it has no data */
 };
 
 int disk_copy_target_read(const struct disk_copy_target *to, void *buf, size_t len, uint64_t off, struct err *err);
 int disk_copy_target_write(const struct disk_copy_target *to, const void *buf, size_t len, uint64_t off,
 			   struct err *err);
+int disk_copy_target_write_many(const struct disk_copy_target *to, const struct copier_span *spans, unsigned n,
+				struct err *err);
+/* Sets the size and the number of the requests in flight. */
+void disk_copy_tune(const struct snap_disk *from, const struct disk_copy_target *to, struct copier_params *params);
 
 /* The state of a copy that can be resumed, in the mark of its target (doc/format/disks.md). */
 struct disk_resume {
