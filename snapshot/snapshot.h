@@ -933,6 +933,8 @@ int snap_move_begin(struct snap_disk *d, struct snap_store *to, const char *dir,
 int snap_move_check(struct snap_store *s, const char *path, bool served, struct err *err);
 /* 1: there is more; 0: everything has been given to somebody. */
 int snap_job_step(struct snap_job *j, struct err *err);
+/* Takes all steps, on several threads, which report to @progress one at a time.  The caller then ends or aborts @j. */
+int snap_job_run(struct snap_job *j, const char *what, const struct progress *progress, struct err *err);
 struct snap_job_status {
 	uint64_t total_bytes, done_bytes;       /* of the disk */
 	uint64_t copied_bytes, mirrored_bytes;  /* written: by steps; by requests, a second time */

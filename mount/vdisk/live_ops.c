@@ -12,8 +12,6 @@
 #include "common/log.h"
 #include "common/mem.h"
 
-#define COPIERS 4                       /* threads of one copy */
-
 int live_begin(struct live *l, struct err *err)
 {
 	int r;
@@ -169,67 +167,13 @@ int vdisk_live_changes(struct vdisk *d, const char *since, char id[SNAP_CHANGE_I
 
 /* ---- copies ---- */
 
-struct copy { struct snap_job *j; pthread_mutex_t mtx; int r; struct err err; _Atomic bool stop; };
-
-static void *copier(void *arg)
-{
-	struct copy *c = arg;
-	struct err err;
-	int r = 1;
-
-	while (r > 0 && !atomic_load(&c->stop)) {
-		err_clear(&err);
-		r = snap_job_step(c->j, &err);
-	}
-	if (r < 0) {
-		pthread_mutex_lock(&c->mtx);
-		if (!c->r) {
-			c->r = r;
-			c->err = err;
-		}
-		pthread_mutex_unlock(&c->mtx);
-		atomic_store(&c->stop, true);
-	}
-	return NULL;
-}
-
-/* This thread copies, too, and tells how far it is. */
-static int copy_all(struct snap_job *j, const char *what, const struct progress *progress, struct err *err)
-{
-	struct copy c = { .j = j };
-	pthread_t thread[COPIERS];
-	struct snap_job_status st;
-	unsigned n = 0;
-	int r = 1;
-
-	pthread_mutex_init(&c.mtx, NULL);
-	while (n < COPIERS && !pthread_create(&thread[n], NULL, copier, &c))
-		n++;
-	while (r > 0 && !atomic_load(&c.stop)) {
-		r = snap_job_step(j, err);
-		snap_job_get_status(j, &st);
-		if (r >= 0 && !progress_report(progress, what, st.done_bytes, st.total_bytes, "bytes"))
-			r = err_set(err, ERR_INTERRUPTED, "stopped");
-	}
-	if (r < 0)
-		atomic_store(&c.stop, true);
-	while (n > 0)
-		pthread_join(thread[--n], NULL);
-	pthread_mutex_destroy(&c.mtx);
-	if (r >= 0 && c.r) {
-		r = c.r;
-		*err = c.err;
-	}
-	return r < 0 ? r : 0;
-}
-
 static int run_job(struct live *l, struct snap_job *j, const char *what, struct naming *n, int unpin,
 		   const struct progress *progress, struct vdisk_live_result *res, struct err *err)
 {
 	const struct snap_fold_moved moved = { on_moved, n };
 	struct snap_job_status st;
 	uint64_t ns = 0;
-	int r = copy_all(j, what, progress, err);
+	int r = snap_job_run(j, what, progress, err);
 
 	snap_job_get_status(j, &st);
 	if (r) {

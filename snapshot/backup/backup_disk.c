@@ -5,7 +5,7 @@
 #include "common/checked.h"
 #include "common/str.h"
 #include "snapshot/backup/areas/areas.h"
-#include "snapshot/chain/fold_batch.h"
+#include "snapshot/chain/copy/layer.h"
 
 /* Of those that go, below a disk that stays: the highest first. */
 struct below {
@@ -103,30 +103,24 @@ static int tell_progress(const struct progress *progress, const struct area_list
 	       err_set(err, ERR_INTERRUPTED, "stopped");
 }
 
+#define MERGE_RANGES 4096u              /* in memory at a time */
+
 /* Writes only within the areas, where @from hides @to, so a wrong read of a grain table cannot spoil anything else. */
 static int copy_listed(struct snap_disk *from, struct snap_disk *to, struct area_list *list, const struct progress *progress,
 		       struct err *err)
 {
-	MEM_AUTO uint8_t *buf = mem_aligned(4096, FOLD_COPY_BYTES);
-	struct fold_batch batch = { .from = from, .to = to, .buf = buf };
-	struct snap_run run = { .len = 0 };
-	int r = buf ? 0 : err_set(err, ERR_NOMEM, "merge");
+	const struct layer_copy copy = { .from = from, .to = to, .progress = progress, .what = "merge" };
+	RANGES_AUTO struct ranges ranges = { 0 };
+	struct area x = { 0 };
+	int r;
 
-	for (uint64_t at = 0; !r; at += run.len) {
-		struct area x;
-
-		r = area_list_find(list, at, &x, err);
-		if (r || !x.len)
-			break;
-		at = max_u64(at, x.off);
-		r = snap_disk_map(from, at, area_end(&x) - at, &run, err);
-		if (!r && run.kind != SNAP_K_HOLE)
-			r = fold_batch_add(&batch, &run, err);
-		if (!r)
-			r = tell_progress(progress, list, at + run.len, err);
-	}
-	if (!r)
-		r = fold_batch_send(&batch, err);
+	do {
+		r = area_list_find(list, area_end(&x), &x, err);
+		if (!r && x.len)
+			r = ranges_add(&ranges, x.off, area_end(&x), err);
+		if (!r && (!x.len || ranges.n == MERGE_RANGES))
+			r = layer_copy_ranges(&copy, &ranges, err);
+	} while (!r && x.len);
 	return r ? r : snap_disk_flush(to, err);
 }
 

@@ -18,7 +18,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
-#include "snapshot/chain/fold_batch.h"
+#include "snapshot/chain/copy/layer.h"
 #include "snapshot/chain/io/ctk.h"
 #include "snapshot/chain/live/live.h"
 
@@ -251,43 +251,12 @@ int fold_check_whole(const char *path, const struct vmdk_desc *d, struct err *er
 
 /* ---- copy ---- */
 
-int fold_copy_run(struct snap_disk *from, struct snap_disk *to, const struct snap_run *run,
-		    uint8_t *buf, struct err *err)
-{
-	uint64_t n = 0;
-	int r = 0;
-
-	if (run->kind == SNAP_K_ZERO)
-		return snap_disk_zero(to, run->off, run->len, err);
-	if (!to->job && !to->view)
-		n = offload_run(from, run, to);
-	for (uint64_t at = n; at < run->len && !r; at += n) {
-		n = min_u64(run->len - at, FOLD_COPY_BYTES - (run->off + at) % FOLD_COPY_BYTES);
-		r = snap_disk_read(from, buf, (size_t)n, run->off + at, err);
-		if (!r && !fold_can_skip(to, &(struct snap_piece){ buf, (size_t)n, run->off + at }))
-			r = snap_disk_write(to, buf, (size_t)n, run->off + at, err);
-	}
-	return r;
-}
-
 int fold_copy(struct snap_disk *from, struct snap_disk *to, const char *what, const struct progress *progress,
 	      struct err *err)
 {
-	MEM_AUTO uint8_t *buf = mem_aligned(4096, FOLD_COPY_BYTES);
-	struct fold_batch batch = { .from = from, .to = to, .buf = buf };
-	uint64_t bytes = snap_disk_bytes(from);
-	struct snap_run run = { .len = 0 };
-	int r = buf ? 0 : err_set(err, ERR_NOMEM, "fold");
+	const struct layer_copy copy = { .from = from, .to = to, .progress = progress, .what = what };
+	const int r = layer_copy_all(&copy, err);
 
-	for (uint64_t at = 0; at < bytes && !r; at += run.len) {
-		r = snap_disk_map(from, at, bytes - at, &run, err);
-		if (!r && run.kind != SNAP_K_HOLE)
-			r = fold_batch_add(&batch, &run, err);
-		if (!r && !progress_report(progress, what, at + run.len, bytes, "bytes"))
-			r = err_set(err, ERR_INTERRUPTED, "stopped");
-	}
-	if (!r)
-		r = fold_batch_send(&batch, err);
 	return r ? r : snap_disk_flush(to, err);
 }
 

@@ -128,19 +128,12 @@ static int on_moved(void *ctx, const char *path, struct err *err)
 static int run_job(struct move *v, struct snap_job *job)
 {
 	const struct snap_fold_moved moved = { on_moved, v };
-	struct snap_job_status status;
-	int r;
+	const int r = snap_job_run(job, "move", v->c->progress, v->c->err);
 
-	do {
-		snap_job_get_status(job, &status);
-		r = progress_report(v->c->progress, "move", status.done_bytes, status.total_bytes, "bytes")
-			    ? snap_job_step(job, v->c->err)
-			    : err_set(v->c->err, ERR_INTERRUPTED, "cancelled");
-	} while (r > 0);
-	if (r)
+	if (r) {
 		snap_job_abort(job);
-	if (r)
 		return r;
+	}
 	return snap_job_end(job, &moved, NULL, v->c->err);
 }
 

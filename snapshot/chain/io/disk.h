@@ -250,8 +250,6 @@ int fold_write_marker(struct snap_store *s, const char *path, uint32_t before, u
 int fold_drop_marker(struct snap_store *s, const char *path, struct err *err);
 /* Children of @parent whose content it has since a fold that was interrupted: they go. */
 int fold_sweep_all(struct snap_store *s, const char *parent, struct err *err);
-int fold_copy_run(struct snap_disk *from, struct snap_disk *to, const struct snap_run *run, uint8_t *buf,
-		  struct err *err);
 #define FOLD_COPY_BYTES ((size_t)1 << 20)
 /* What the links of @from themselves have, to @to, which is flushed.  @what: for progress. */
 int fold_copy(struct snap_disk *from, struct snap_disk *to, const char *what, const struct progress *progress,

@@ -12,10 +12,12 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
-#include "snapshot/chain/fold_batch.h"
+#include "snapshot/chain/copy/layer.h"
 #include "snapshot/chain/io/ctk.h"
 
-#define WINDOW (FOLD_COPY_BYTES / VMDK_SECTOR)
+/* A guest's write waits for the window that it touches, so the windows of a disk in use are smaller. */
+#define GUEST_WINDOW_BYTES (4 * MIB)
+#define GUEST_WINDOW_RUNS 64u
 #define FAR ((uint64_t)1 << 21)         /* sectors: a gap is passed in steps of that */
 
 int job_new(struct snap_disk *d, struct snap_job **out, struct err *err)
@@ -120,25 +122,21 @@ int job_failure(struct snap_job *j, struct err *err)
 
 /* ---- requests ---- */
 
+static struct layer_copy layer_of(struct snap_job *j)
+{
+	return (struct layer_copy){ .from = j->from, .to = j->to, .mode = j->fresh ? LAYER_DATA_ONLY : LAYER_OVERLAY };
+}
+
 /* What @from has there gets to @to.  @again: that may have anything there, not just what it had before the job. */
 static int copy_range(struct snap_job *j, uint64_t sector, uint64_t n, bool again, struct err *err)
 {
-	MEM_AUTO uint8_t *buf = mem_aligned(4096, FOLD_COPY_BYTES);
-	struct fold_batch batch = { .from = j->from, .to = j->to, .buf = buf };
-	struct snap_run run = { .len = 0 };
-	int r = buf ? 0 : err_set(err, ERR_NOMEM, "copy");
+	struct layer_copy copy = layer_of(j);
 
-	for (uint64_t at = sector, end = sector + n; at < end && !r; at += run.len / VMDK_SECTOR) {
-		r = snap_disk_map(j->from, at * VMDK_SECTOR, (end - at) * VMDK_SECTOR, &run, err);
-		if (j->fresh && run.kind != SNAP_K_DATA)        /* there is nothing below that would be seen */
-			run.kind = again ? SNAP_K_ZERO : SNAP_K_HOLE;
-		if (r || run.kind == SNAP_K_HOLE)
-			continue;
-		r = fold_batch_add(&batch, &run, err);
-		if (run.kind == SNAP_K_DATA && !again)
-			atomic_fetch_add(&j->copied, run.len);
-	}
-	return r ? r : fold_batch_send(&batch, err);
+	if (!again)
+		copy.data_bytes = &j->copied;
+	else if (j->fresh)
+		copy.mode = LAYER_REPLACE;
+	return layer_copy_window(&copy, sector * VMDK_SECTOR, n * VMDK_SECTOR, err);
 }
 
 /* What goes into a parent is its change, too, should its child be given up. */
@@ -197,10 +195,14 @@ int job_write(struct snap_disk *d, const void *buf, uint64_t sector, uint64_t n,
 /* Shortens *@n to the sectors from @sector on that fill one batch.  *gap: they hold nothing to copy. */
 static int measure_window(struct snap_job *j, uint64_t sector, uint64_t *n, bool *gap, struct err *err)
 {
-	uint64_t done = 0, left = WINDOW;
+	const struct layer_copy copy = layer_of(j);
+	const bool delays_guest = j->mirror && j->d->watch;
+	const unsigned max_runs = delays_guest ? GUEST_WINDOW_RUNS : COPIER_BATCH_RUNS;
+	uint64_t left = min_u64(layer_window_bytes(&copy), delays_guest ? GUEST_WINDOW_BYTES : UINT64_MAX) / VMDK_SECTOR;
+	uint64_t done = 0;
 	unsigned runs = 0;
 
-	while (done < *n && left && runs < FOLD_BATCH_RUNS) {
+	while (done < *n && left && runs < max_runs) {
 		struct snap_run run;
 		uint64_t len;
 		const int r = snap_disk_map(j->from, (sector + done) * VMDK_SECTOR, (*n - done) * VMDK_SECTOR, &run, err);
@@ -208,7 +210,7 @@ static int measure_window(struct snap_job *j, uint64_t sector, uint64_t *n, bool
 		if (r)
 			return r;
 		len = run.len / VMDK_SECTOR;
-		if (run.kind == SNAP_K_DATA || (run.kind == SNAP_K_ZERO && !j->fresh)) {
+		if (layer_is_copied(copy.mode, &run)) {
 			len = min_u64(len, left);
 			left -= len;
 			runs++;

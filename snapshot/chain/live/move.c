@@ -11,6 +11,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
+#include "snapshot/chain/copy/layer.h"
 #include "snapshot/chain/io/ctk.h"
 
 /*
@@ -238,31 +239,16 @@ static int make_link(struct snap_job *j, unsigned i, const struct progress *prog
 /* What the frozen link @i itself has. */
 static int copy_frozen(struct snap_job *j, unsigned i, const struct progress *progress, struct err *err)
 {
-	MEM_AUTO uint8_t *buf = mem_aligned(4096, FOLD_COPY_BYTES);
-	uint64_t bytes = j->d->link[i]->desc.sectors * VMDK_SECTOR;
-	struct snap_disk *from = NULL, *to = NULL;
-	struct snap_run run = { .len = 0 };
-	int r = buf ? disk_view(j->d, i, 1, false, &from, err) : err_set(err, ERR_NOMEM, "move"), e;
+	struct layer_copy copy = { .mode = i ? LAYER_OVERLAY : LAYER_DATA_ONLY, .data_bytes = &j->copied,
+				   .progress = progress, .what = "copy" };
+	int r = disk_view(j->d, i, 1, false, &copy.from, err), e;
 
 	if (!r)
-		r = snap_disk_open(j->to_store, j->made[i], SNAP_OPEN_WRITE, &to, err);
-	for (uint64_t at = 0, step = FOLD_COPY_BYTES; at < bytes && !r; at += run.len) {
-		bool in_hole;
-
-		r = snap_disk_map(from, at, min_u64(bytes - at, step), &run, err);
-		in_hole = run.kind == SNAP_K_HOLE || (run.kind == SNAP_K_ZERO && i == 0);
-		step = in_hole ? min_u64(2 * step, bytes) : FOLD_COPY_BYTES;
-		if (!in_hole)
-			run.len = min_u64(run.len, FOLD_COPY_BYTES);
-		if (!r && !in_hole)
-			r = fold_copy_run(from, to, &run, buf, err);
-		if (!r && run.kind == SNAP_K_DATA)
-			atomic_fetch_add(&j->copied, run.len);
-		if (!r && !progress_report(progress, "copy", at + run.len, bytes, "bytes"))
-			r = err_set(err, ERR_INTERRUPTED, "stopped");
-	}
-	e = snap_disk_close(to, r ? NULL : err);
-	(void)snap_disk_close(from, NULL);
+		r = snap_disk_open(j->to_store, j->made[i], SNAP_OPEN_WRITE, &copy.to, err);
+	if (!r)
+		r = layer_copy_all(&copy, err);
+	e = snap_disk_close(copy.to, r ? NULL : err);
+	(void)snap_disk_close(copy.from, NULL);
 	r = r ? r : e;
 	return r ? r : fold_spoil_copy(j->to_store, j->made[i], &j->d->link[i]->desc, err);
 }
