@@ -991,9 +991,7 @@ struct snap_ova_params {
 	const char *name;               /* of the machine and its files; NULL: as the OVF has it */
 	enum snap_format format;        /* of the disks */
 	const struct progress *progress;
-	/* Put into the empty file @raw an image that isn't VMDK shows; @name: for messages.  NULL: there are none. */
-	int (*to_raw)(void *ctx, const char *image, const char *name, const char *raw, struct err *err);
-	void *ctx;
+	bool foreign_disks;             /* also accept VHD, VHDX and VDI images, which qemu-nbd reads */
 	const char *system;             /* ID or name of the VM to import; NULL: the package must hold only one */
 };
 /* Make a machine of it.  Sums in its manifest must be right.  *vmx: mem_free(), may be NULL.  On failure nothing is

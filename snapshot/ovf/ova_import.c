@@ -34,28 +34,15 @@ static int check_image(struct import *im, const struct ova_file *f, struct err *
 /* What an image shows that isn't VMDK. */
 static int open_foreign(struct import *im, const struct ova_file *f, struct snap_disk **d, struct err *err)
 {
-	struct vmdk_extent x = { .type = VMDK_X_FLAT };
-	struct snap_file *file = NULL;
-	MEM_AUTO char *raw = NULL;
-	uint64_t size = 0;
-	int fd, r = ova_pkg_temp(&im->pkg, &fd, &raw, err);
+	/* Of those that can name no other files. */
+	static const char *const known[] = { "vpc", "vhdx", "vdi" };
+	const char *format = snap_image_format_by_content(f->path);
 
-	if (r)
-		return r;
-	r = im->p->to_raw(im->p->ctx, f->path, f->name, raw, err);
-	if (!r)
-		r = sf_open(im->host, raw, 0, &file, err);
-	close(fd);
-	if (!r)
-		r = sf_size(file, &size, err);
-	x.sectors = size / VMDK_SECTOR;
-	if (!r && (!size || size % VMDK_SECTOR || x.sectors > VMDK_MAX_SECTORS))
-		r = err_set(err, ERR_CORRUPT, "%s: %s has %llu bytes", im->p->from, f->name, (unsigned long long)size);
-	if (r) {
-		sf_close(file);
-		return r;
-	}
-	return disk_of_file(im->host, file, &x, d, err);
+	for (size_t i = 0; format && i < ARRAY_LEN(known); i++)
+		if (strcmp(known[i], format) == 0)
+			return snap_image_open(im->host, f->path, format, false, d, err);
+	return err_set(err, ERR_UNSUPPORTED, "%s is %s; a package's disks are VMDKs of one file, VHDs or VDIs", f->name,
+		       format ? format : "no image that is known");
 }
 
 static int open_image(struct import *im, const struct ova_file *f, struct snap_disk **d, struct err *err)
@@ -68,7 +55,7 @@ static int open_image(struct import *im, const struct ova_file *f, struct snap_d
 		return r;
 	r = sf_read_padded(file, magic, sizeof(magic), 0, err);
 	sf_close(file);
-	if (!r && im->p->to_raw && memcmp(magic, "KDMV", 4) != 0 && *magic != '#')
+	if (!r && im->p->foreign_disks && memcmp(magic, "KDMV", 4) != 0 && *magic != '#')
 		return open_foreign(im, f, d, err);
 	if (!r)
 		r = check_image(im, f, err);

@@ -56,7 +56,8 @@ static int nameless(const char *dir)
 	return fd;
 }
 
-int ova_pkg_temp(const struct ova_pkg *p, int *fd, char **path, struct err *err)
+/* An empty file without a name in a directory: close(*fd), mem_free(*path). */
+static int ova_pkg_temp(const struct ova_pkg *p, int *fd, char **path, struct err *err)
 {
 	*fd = nameless(p->temp);
 	if (*fd < 0)

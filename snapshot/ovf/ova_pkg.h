@@ -29,8 +29,6 @@ int ova_sum(const char *path, const char *kind, char hex[OVA_SUM_TEXT], uint64_t
 int ova_pkg_check(struct ova_pkg *p, struct snap_store *host, struct err *err);
 /* The file of a disk: unpacked, and in one piece.  Lives as of ova_pkg_find(). */
 int ova_pkg_disk(struct ova_pkg *p, struct ova_disk *d, struct ova_file **f, struct err *err);
-/* An empty file for something that is made of it, without a name in a directory: close(*fd), mem_free(*path). */
-int ova_pkg_temp(const struct ova_pkg *p, int *fd, char **path, struct err *err);
 /* It isn't needed any more: what was unpacked for it makes room. */
 void ova_pkg_drop(struct ova_file *f);
 

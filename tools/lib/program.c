@@ -61,13 +61,6 @@ static int run(struct cli *c, const char *const *argv, bool *begun)
 	return EXIT_OK;
 }
 
-int program_run(struct cli *c, const char *const *argv)
-{
-	bool begun;
-
-	return run(c, argv, &begun) ? EXIT_FAILED : EXIT_OK;
-}
-
 int program_freeze(struct cli *c, const char *prog, const char *vmx)
 {
 	const char *argv[] = { prog, "freeze", vmx, NULL };

@@ -5,9 +5,6 @@
 
 #include "tools/lib/cli.h"
 
-/* Ends the program if the caller is interrupted. */
-int program_run(struct cli *c, const char *const *argv);
-
 /* "PROG freeze VMX": a guest is quiet from then on, until "PROG thaw VMX".  One that fails may have done half of it: it's
  * thawed.  @prog NULL: nothing to do; @vmx may be NULL. */
 int program_freeze(struct cli *c, const char *prog, const char *vmx);

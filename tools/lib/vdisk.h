@@ -68,9 +68,6 @@ int vd_open_volume(struct cli *c, const char *path, bool write, char **inside);
 /* "/vmfs/devices/disks/ID:PART" to what this machine calls it; else as it is. */
 const char *vd_device(const char *name);
 
-/* The new raw file @raw of what @image, of qemu-img's @format, shows.  0 or an exit status. */
-int vd_qemu_raw(struct cli *c, const char *format, const char *image, const char *raw);
-
 extern const struct cli_verb vd_create, vd_info, vd_check, vd_map, vd_delete, vd_rename, vd_extend, vd_fill,
 	vd_snapshot, vd_track, vd_changes, vd_clone, vd_convert, vd_ova;
 

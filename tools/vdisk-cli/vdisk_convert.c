@@ -11,7 +11,6 @@
 #include "common/checked.h"
 #include "common/mem.h"
 #include "common/str.h"
-#include "tools/lib/program.h"
 #include "tools/lib/vdisk.h"
 
 static const struct cli_opt convert_opts[] = {
@@ -25,26 +24,6 @@ static const struct cli_opt convert_opts[] = {
 	VD_UNCLEAN_OPT,
 	VD_OPTS_END
 };
-
-/* ---- qemu-img ---- */
-
-/* "a:b" would be a protocol to it, "-a" an option. */
-static char *plain_name(const char *path)
-{
-	char *s = mem_alloc(strlen(path) + 3);
-
-	if (s)
-		sprintf(s, "%s%s", *path == '/' ? "" : "./", path);
-	return s;
-}
-
-int vd_qemu_raw(struct cli *c, const char *format, const char *image, const char *raw)
-{
-	MEM_AUTO char *from = plain_name(image), *to = plain_name(raw);
-	const char *const argv[] = { "qemu-img", "convert", "-f", format, "-O", "raw", from, to, NULL };
-
-	return from && to ? program_run(c, argv) : EXIT_FAILED;
-}
 
 /* ---- from ---- */
 

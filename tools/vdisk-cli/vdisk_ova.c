@@ -20,24 +20,11 @@ static const struct cli_opt opts[] = {
 	VD_OPTS_END
 };
 
-static int to_raw(void *ctx, const char *image, const char *name, const char *raw, struct err *err)
-{
-	/* Of those that can name no other files. */
-	static const char *const known[] = { "vpc", "vhdx", "vdi" };
-	const char *format = snap_image_format_by_content(image);
-
-	for (size_t i = 0; format && i < ARRAY_LEN(known); i++)
-		if (strcmp(known[i], format) == 0)
-			return vd_qemu_raw(ctx, format, image, raw) ? err_set(err, ERR_CHILD, "%s: can't be converted", name) : 0;
-	return err_set(err, ERR_UNSUPPORTED, "%s is %s; a package's disks are VMDKs of one file, VHDs or VDIs", name,
-		       format ? format : "no image that is known");
-}
-
 static int do_import(struct cli *c, struct snap_store *s, struct err *err)
 {
 	struct snap_ova_params p = { .from = c->args[1], .to = s, .dir = c->args[2], .name = c->value[VD_NAME],
 				     .progress = &c->progress, .system = c->value[VD_SYSTEM],
-				     .to_raw = to_raw, .ctx = c };
+				     .foreign_disks = true };
 	const char *tmp = getenv("TMPDIR");
 	char *vmx = NULL, *temp;
 	int r = vd_format(c, SNAP_F_THIN, &p.format);
