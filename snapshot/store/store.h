@@ -22,6 +22,8 @@ int sf_read_text(struct snap_file *f, uint64_t size, char **data, size_t *len, s
 int sf_write(struct snap_file *f, const void *buf, size_t len, uint64_t off, struct err *err);
 /* In any order; they don't overlap. */
 int sf_write_many(struct snap_file *f, const struct snap_piece *p, unsigned n, struct err *err);
+/* A descriptor with O_DIRECT, which @f owns, if that is a disk's file on a mounted VMFS.  Otherwise negative. */
+int sf_direct_fd(struct snap_file *f);
 int sf_flush(struct snap_file *f, struct err *err);
 /* For a new file that has had a single write: it becomes durable no later than the next change of its directory. */
 int sf_order(struct snap_file *f, struct err *err);

@@ -311,6 +311,11 @@ static int copy_fd(struct host_file *h)
 	return was;
 }
 
+int sf_direct_fd(struct snap_file *f)
+{
+	return f->served ? copy_fd(host(f)) : -1;
+}
+
 static ssize_t host_copy(struct snap_file *f, uint64_t off, struct snap_file *from, uint64_t from_off, uint64_t len)
 {
 	struct host_file *h = host(f);
