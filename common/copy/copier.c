@@ -31,7 +31,7 @@ struct copier {
 	struct ranges *remaining;
 	uint64_t next, skip_bytes, done_bytes, unsaved_bytes;
 	struct copier_result counts;
-	int result;
+	_Atomic int result;
 	bool cannot_save;
 	struct err failure;
 };
@@ -236,8 +236,10 @@ static int copy_batch(struct lane *l)
 
 static int send_batch(struct lane *l)
 {
-	const int r = l->batch.n ? copy_batch(l) : 0;
+	int r = l->copier->result; /* of another thread */
 
+	if (!r && l->batch.n)
+		r = copy_batch(l);
 	l->batch.n = 0;
 	l->batch_bytes = 0;
 	return r;
@@ -318,6 +320,8 @@ static uint64_t piece_end(const struct lane *l, const struct ranges_item *range)
 	uint64_t len = range->end - range->off;
 	bool is_data = true;
 
+	if (p->ops.piece_end)
+		return min_u64(p->ops.piece_end(p->ctx, range->off), range->end);
 	if (!l->saw_data && !p->ops.zero && !p->ops.map(p->ctx, range->off, &len, &is_data, l->err) && !is_data &&
 	    len > piece)
 		return round_down(range->off + len, piece);
@@ -359,16 +363,6 @@ static void end_piece(struct lane *l, int r)
 	pthread_mutex_unlock(&c->mutex);
 }
 
-static bool has_failed(struct copier *c)
-{
-	bool failed;
-
-	pthread_mutex_lock(&c->mutex);
-	failed = c->result != 0;
-	pthread_mutex_unlock(&c->mutex);
-	return failed;
-}
-
 static int run_lane(void *ctx, size_t index, struct err *err)
 {
 	struct copier *c = ctx;
@@ -376,7 +370,7 @@ static int run_lane(void *ctx, size_t index, struct err *err)
 
 	while (take_piece(&l))
 		end_piece(&l, copy_piece(&l));
-	if (l.batch.n && !has_failed(c))
+	if (l.batch.n)
 		end_piece(&l, send_batch(&l));
 	return 0;
 }

@@ -31,6 +31,8 @@ struct copier_ops {
 	int (*write_many)(void *ctx, const struct copier_span *spans, unsigned n, struct err *err);
 	/* Copies the start of a range of data by other means, and shortens *@len to that, which may be 0. */
 	int (*offload)(void *ctx, uint64_t off, uint64_t *len, struct err *err);
+	/* Where the piece that begins at @off ends.  One thread copies a piece, in order.  Default: after up to 16 MiB. */
+	uint64_t (*piece_end)(void *ctx, uint64_t off);
 	/* Starts sending what was written to the target's device. */
 	void (*write_back)(void *ctx, uint64_t off, uint64_t len);
 	/* Flushes the target, then saves @remaining.  Called after every 32 MiB of data, and after a failure. */

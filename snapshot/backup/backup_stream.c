@@ -1,173 +1,111 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * Reads, hashes and writes several areas of a disk at a time, which hides the latency of both storages.  The caller's
- * thread reports the progress.  The others wait while it is behind, so a slow report limits the rate.
+ * Copies and hashes the areas of a disk with the copier.  Each area is one piece, so its data arrives in order.
+ * Progress is reported under a mutex after each write, so a slow report limits the rate of all threads.
  */
-#include <sys/mman.h>
-
-#include "common/checked.h"
-#include "common/huge.h"
-#include "common/thread.h"
+#include "common/copy/copier.h"
 #include "snapshot/backup/areas/areas.h"
 
-#define MAX_LANES 8u
-#define AREAS_PER_LANE 4u
+#define MAX_THREADS 8u
+#define AREAS_PER_THREAD 4u
+
+/* An area that a thread is copying. */
+struct slot {
+	struct area *area; /* NULL: the slot is free */
+	struct area_hash hash;
+};
 
 struct stream {
 	struct areas *areas;
 	const struct areas_copy *copy;
-	size_t nlanes;
+
+	pthread_mutex_t mutex; /* protects the rest, except for the hashes */
+	struct slot slots[MAX_THREADS];
 	size_t reported_areas;	 /* progress is reported as if the areas were copied in order */
 	uint64_t reported_bytes; /* of the next one */
-
-	pthread_mutex_t mutex; /* protects the rest */
-	pthread_cond_t copied, reported;
-	size_t next, running;
-	uint64_t unreported_bytes;
-	int result;
-	struct err failure;
 };
 
-struct lane {
-	struct stream *stream;
-	pthread_t thread;
-	uint8_t *buffer; /* of 1 MiB */
-};
+static struct area *area_at(const struct stream *s, uint64_t off)
+{
+	size_t low = 0, high = s->areas->n - 1;
+
+	while (low < high) {
+		const size_t middle = low + (high - low) / 2;
+
+		if (area_end(&s->areas->v[middle]) <= off)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return &s->areas->v[low];
+}
+
+static uint64_t piece_end(void *stream, uint64_t off)
+{
+	return area_end(area_at(stream, off));
+}
+
+static int read_source(void *stream, void *buf, size_t len, uint64_t off, struct err *err)
+{
+	return snap_disk_read(((struct stream *)stream)->copy->from, buf, len, off, err);
+}
+
+/* Takes a free slot at the start of an area.  A thread has at most one. */
+static struct slot *slot_at(struct stream *s, uint64_t off)
+{
+	struct area *area = area_at(s, off);
+	const bool begins = off == area->off;
+	struct slot *slot = s->slots;
+
+	pthread_mutex_lock(&s->mutex);
+	while (slot->area != (begins ? NULL : area))
+		slot++;
+	slot->area = area;
+	pthread_mutex_unlock(&s->mutex);
+	if (begins)
+		area_hash_begin(&slot->hash, area);
+	return slot;
+}
 
 /* Under the mutex. */
-static void note_result(struct stream *s, int r, const struct err *err)
+static int report(struct stream *s, uint64_t len, struct err *err)
 {
-	if (!r || s->result)
-		return;
-	s->result = r;
-	s->failure = *err;
-	pthread_cond_broadcast(&s->reported);
+	const struct area *area = &s->areas->v[s->reported_areas];
+
+	s->reported_bytes += len;
+	for (; area->hole || s->reported_bytes > area->len; area++, s->reported_areas++)
+		s->reported_bytes -= area->hole ? 0 : area->len;
+	return s->copy->report(s->copy->ctx, len, area->off + s->reported_bytes, err);
 }
 
-static struct area *take_area(struct stream *s)
+static int hash_and_write(void *stream, const void *buf, size_t len, uint64_t off, struct err *err)
 {
-	struct area *area = NULL;
-
-	pthread_mutex_lock(&s->mutex);
-	if (!s->result && s->next < s->areas->n)
-		area = &s->areas->v[s->next++];
-	pthread_mutex_unlock(&s->mutex);
-	return area;
-}
-
-/* Returns the failure of any other thread. */
-static int note_copied(struct stream *s, uint64_t len)
-{
+	struct stream *s = stream;
+	struct slot *slot = slot_at(s, off);
+	const bool ends = off + len == area_end(slot->area);
 	int r;
 
+	area_hash_add(&slot->hash, buf, len);
+	r = ends ? area_hash_end(&slot->hash, slot->area->sum, err) : 0;
+	if (!r && s->copy->to)
+		r = backup_writer_put(s->copy->to, buf, len, off, err);
+	if (r)
+		return r;
 	pthread_mutex_lock(&s->mutex);
-	s->unreported_bytes += len;
-	pthread_cond_signal(&s->copied);
-	while (!s->result && s->unreported_bytes >= s->nlanes * MIB)
-		pthread_cond_wait(&s->reported, &s->mutex);
-	r = s->result;
+	if (ends)
+		slot->area = NULL;
+	r = report(s, len, err);
 	pthread_mutex_unlock(&s->mutex);
 	return r;
 }
 
-static int copy_area(const struct lane *lane, struct area *area, struct err *err)
+static int copy_hole(const struct areas_copy *copy, struct area *area, struct err *err)
 {
-	const struct areas_copy *copy = lane->stream->copy;
-	const uint64_t end = area->off + area->len;
 	AREA_HASH_AUTO struct area_hash hash = { 0 };
+	const int r = copy->to ? backup_writer_zero(copy->to, area->off, area->len, err) : 0;
 
 	area_hash_begin(&hash, area);
-	if (area->hole) {
-		const int r = copy->to ? backup_writer_zero(copy->to, area->off, area->len, err) : 0;
-
-		return r ? r : area_hash_end(&hash, area->sum, err);
-	}
-	for (uint64_t off = area->off; off < end; off += MIB) {
-		const size_t len = (size_t)min_u64(end - off, MIB);
-		int r = snap_disk_read(copy->from, lane->buffer, len, off, err);
-
-		if (r)
-			return r;
-		area_hash_add(&hash, lane->buffer, len);
-		if (copy->to)
-			r = backup_writer_put(copy->to, lane->buffer, len, off, err);
-		if (!r)
-			r = note_copied(lane->stream, len);
-		if (r)
-			return r;
-	}
-	return area_hash_end(&hash, area->sum, err);
-}
-
-static void *run_lane(void *arg)
-{
-	const struct lane *lane = arg;
-	struct stream *s = lane->stream;
-	struct err err = { 0 };
-	struct area *area;
-	int r = 0;
-
-	while (!r && (area = take_area(s)) != NULL)
-		r = copy_area(lane, area, &err);
-	pthread_mutex_lock(&s->mutex);
-	note_result(s, r, &err);
-	s->running--;
-	pthread_cond_signal(&s->copied);
-	pthread_mutex_unlock(&s->mutex);
-	return NULL;
-}
-
-/* Under the mutex, which it releases meanwhile. */
-static void report_step(struct stream *s)
-{
-	const struct area *area = &s->areas->v[s->reported_areas];
-	const uint64_t len = min_u64(min_u64(s->unreported_bytes, MIB), area->len - s->reported_bytes);
-	struct err err = { 0 };
-	int r;
-
-	if (area->hole) {
-		s->reported_areas++;
-		return;
-	}
-	pthread_mutex_unlock(&s->mutex);
-	s->reported_bytes += len;
-	r = s->copy->report(s->copy->ctx, len, area->off + s->reported_bytes, &err);
-	if (s->reported_bytes == area->len) {
-		s->reported_areas++;
-		s->reported_bytes = 0;
-	}
-	pthread_mutex_lock(&s->mutex);
-	note_result(s, r, &err);
-	s->unreported_bytes -= len;
-	pthread_cond_broadcast(&s->reported);
-}
-
-static void run_lanes(struct stream *s, uint8_t *memory)
-{
-	struct lane lane[MAX_LANES];
-	size_t started = 0;
-
-	pthread_mutex_lock(&s->mutex);
-	while (started < s->nlanes && !s->result) {
-		int e;
-
-		lane[started] = (struct lane){ .stream = s, .buffer = memory + started * MIB };
-		e = thread_create_masked(&lane[started].thread, run_lane, &lane[started]);
-		if (e)
-			s->result = err_sys(&s->failure, e, "cannot start a thread for the backup");
-		else
-			started++;
-	}
-	s->running = started;
-	while (!s->result && (s->running || s->unreported_bytes)) {
-		if (s->unreported_bytes)
-			report_step(s);
-		else
-			pthread_cond_wait(&s->copied, &s->mutex);
-	}
-	pthread_mutex_unlock(&s->mutex);
-	for (size_t i = 0; i < started; i++)
-		pthread_join(lane[i].thread, NULL);
+	return r ? r : area_hash_end(&hash, area->sum, err);
 }
 
 /* The page cache would cost more CPU time than the checksums, and displace data that is used again. */
@@ -183,23 +121,30 @@ static void bypass_cache(const struct link *link, bool write)
 
 int areas_read(struct areas *a, const struct areas_copy *copy, struct err *err)
 {
-	struct stream s = { .areas = a,
-			    .copy = copy,
-			    .nlanes = (size_t)min_u64(div_up(a->n, AREAS_PER_LANE), MAX_LANES),
-			    .mutex = PTHREAD_MUTEX_INITIALIZER,
-			    .copied = PTHREAD_COND_INITIALIZER,
-			    .reported = PTHREAD_COND_INITIALIZER };
-	uint8_t *memory = huge_map(MAX_LANES * MIB);
+	struct stream s = { .areas = a, .copy = copy, .mutex = PTHREAD_MUTEX_INITIALIZER };
+	const struct copier_params params = {
+		.ops = { .read = read_source, .write = hash_and_write, .piece_end = piece_end },
+		.ctx = &s,
+		.step = MIB,
+		.threads = (unsigned)min_u64(div_up(a->n, AREAS_PER_THREAD), MAX_THREADS),
+		.total_bytes = snap_disk_bytes(copy->from),
+	};
+	RANGES_AUTO struct ranges data = { 0 };
+	int r = 0;
 
-	if (!memory)
-		return err_set(err, ERR_NOMEM, "backup");
-	if (s.nlanes > 1)
+	for (size_t i = 0; i < a->n && !r; i++) {
+		struct area *area = &a->v[i];
+
+		r = area->hole ? copy_hole(copy, area, err) : ranges_add(&data, area->off, area_end(area), err);
+	}
+	if (r)
+		return r;
+	if (params.threads > 1)
 		bypass_cache(copy->from->link[0], false);
-	if (s.nlanes > 1 && copy->to)
+	if (params.threads > 1 && copy->to)
 		bypass_cache(disk_top(copy->to->disk), true);
-	run_lanes(&s, memory);
-	munmap(memory, MAX_LANES * MIB);
-	if (s.result && err)
-		*err = s.failure;
-	return s.result;
+	r = copier_run(&params, &data, NULL, err);
+	for (size_t i = 0; i < MAX_THREADS; i++)
+		area_hash_drop(&s.slots[i].hash);
+	return r;
 }

@@ -187,7 +187,7 @@ struct areas_copy {
 	struct snap_disk *from;
 	struct backup_writer *to; /* NULL: only the checksums are wanted */
 	areas_wanted *wanted;
-	/* @len more bytes are done, about up to @position on the disk.  Called in the caller's thread. */
+	/* @len more bytes are done, about up to @position on the disk.  Called by one thread at a time. */
 	int (*report)(void *ctx, uint64_t len, uint64_t position, struct err *err);
 	void *ctx;
 	bool has_holes; /* the wanted ranges can include holes */
