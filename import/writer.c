@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Writes a file without its zeroes.  One buffer is written by a thread while the other is filled. */
-#include <fcntl.h>
+/*
+ * Writes a file without its zeroes.  One buffer is written by a thread while the other is filled.  The copier cannot do
+ * this, because the source decides which data arrives next.
+ */
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -10,7 +12,6 @@
 
 #define BLOCK_BYTES (1u << 20) /* what VMFS allocates */
 #define BUFFER_BYTES (8 * BLOCK_BYTES)
-#define DIRECT_ALIGNMENT 4096u
 
 struct part {
 	char *data;
@@ -19,25 +20,13 @@ struct part {
 };
 
 struct import_writer {
-	int fd, direct_fd;
+	struct vm_bulk_file file;
 	char *memory;
 	struct part filling, writing;
 	pthread_t thread;
 	bool has_thread;
 	int failure; /* of the thread: a negative errno */
 };
-
-static int write_range(const struct import_writer *w, const char *data, size_t len, uint64_t offset)
-{
-	for (ssize_t n; len; data += n, offset += (uint64_t)n, len -= (size_t)n) {
-		const bool direct = w->direct_fd >= 0 && ((uintptr_t)data | len | offset) % DIRECT_ALIGNMENT == 0;
-
-		n = TEMP_FAILURE_RETRY(pwrite(direct ? w->direct_fd : w->fd, data, len, (off_t)offset));
-		if (n <= 0)
-			return n ? -errno : -EIO;
-	}
-	return 0;
-}
 
 static void *write_part(void *arg)
 {
@@ -47,12 +36,13 @@ static void *write_part(void *arg)
 
 	for (size_t at = 0, n; !w->failure && at < p->len; at += n) {
 		n = min_u64(p->len - at, BLOCK_BYTES - (p->offset + at) % BLOCK_BYTES);
-		if (p->data[at] || memcmp(p->data + at, p->data + at + 1, n - 1) != 0)
+		if (!mem_is_zero(p->data + at, n))
 			continue;
-		w->failure = write_range(w, p->data + begin, at - begin, p->offset + begin);
+		w->failure = vm_bulk_write(&w->file, p->data + begin, at - begin, p->offset + begin);
 		begin = at + n;
 	}
-	w->failure = w->failure ?: write_range(w, p->data + begin, p->len - begin, p->offset + begin);
+	if (!w->failure)
+		w->failure = vm_bulk_write(&w->file, p->data + begin, p->len - begin, p->offset + begin);
 	return NULL;
 }
 
@@ -81,14 +71,12 @@ static int hand_over(struct import_writer *w)
 struct import_writer *import_writer_open(int fd)
 {
 	struct import_writer *w = mem_zalloc(sizeof(*w));
-	char path[PATH_MAX];
 
 	if (!w || !(w->memory = huge_map(2 * BUFFER_BYTES))) {
 		mem_free(w);
 		return NULL;
 	}
-	w->fd = fd;
-	w->direct_fd = open(path_format(path, "/proc/self/fd/%d", fd), O_WRONLY | O_DIRECT | O_CLOEXEC);
+	w->file = vm_bulk_open(fd);
 	w->filling.data = w->memory;
 	w->writing.data = w->memory + BUFFER_BYTES;
 	return w;
@@ -113,7 +101,7 @@ int import_writer_put(struct import_writer *w, const void *data, size_t len, uin
 
 int import_writer_sync(struct import_writer *w)
 {
-	if (!hand_over(w) && !await_thread(w) && fsync(w->fd))
+	if (!hand_over(w) && !await_thread(w) && fsync(w->file.fd))
 		w->failure = -errno;
 	return w->failure;
 }
@@ -123,7 +111,7 @@ void import_writer_close(struct import_writer *w)
 	if (!w)
 		return;
 	(void)await_thread(w);
-	fd_close(&w->direct_fd);
+	fd_close(&w->file.direct_fd);
 	munmap(w->memory, 2 * BUFFER_BYTES);
 	mem_free(w);
 }

@@ -66,64 +66,6 @@ json_t *list_directory(const char *dir)
 	return names;
 }
 
-/* Advances *@at past a hole, unless the filesystem cannot tell, as with some SMB servers.  False: no data follows. */
-static bool seek_data(int fd, off_t size, off_t *at)
-{
-	const off_t data = lseek(fd, *at, SEEK_DATA);
-
-	if (data < 0)
-		return errno != ENXIO && *at < size;
-	*at = data;
-	return true;
-}
-
-/* Returns 0 or a negative errno. */
-static int copy_data(int in, int out, off_t size, const struct progress *progress)
-{
-	MEM_AUTO char *buf = mem_alloc(MIB);
-	off_t at = 0;
-
-	if (!buf)
-		return -ENOMEM;
-	while (seek_data(in, size, &at)) {
-		const ssize_t n = pread(in, buf, MIB, at);
-		int r;
-
-		if (n <= 0 || lseek(out, at, SEEK_SET) < 0)
-			return n ? -errno : -EIO;
-		r = hv_write_all(out, buf, (size_t)n);
-		at += n;
-		if (r)
-			return r;
-		if (!progress_report(progress, "copy", (uint64_t)at, (uint64_t)size, "bytes"))
-			return -EINTR;
-	}
-	return ftruncate(out, size) || fsync(out) ? -errno : 0;
-}
-
-int copy_file(const char *from, const char *to, const struct progress *progress, struct err *err)
-{
-	FD_AUTO int in = open(from, O_RDONLY | O_CLOEXEC | O_NOFOLLOW), out = -1;
-	char tmp[PATH_MAX];
-	struct stat st;
-	int r;
-
-	if (in < 0 || fstat(in, &st))
-		return err_sys(err, errno, "cannot read %s", from);
-	(void)unlink(path_format(tmp, "%s~", to));
-	out = open(tmp, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, st.st_mode & 0777);
-	if (out < 0)
-		return err_sys(err, errno, "cannot create %s", tmp);
-	(void)!fchown(out, st.st_uid, st.st_gid);
-	r = copy_data(in, out, st.st_size, progress);
-	if (!r && rename(tmp, to))
-		r = -errno;
-	if (!r)
-		return hv_sync_parent(to, err);
-	(void)unlink(tmp);
-	return err_sys(err, -r, "cannot copy %s to %s", from, to);
-}
-
 char *read_text(const char *path, char *text, size_t size)
 {
 	FD_AUTO int fd = open(path, O_RDONLY | O_CLOEXEC);

@@ -25,14 +25,24 @@ bool same_directory(const char *a, const char *b);
 int vm_make_private_dir(const char *path, struct err *err);
 /* The sorted names in @dir, without "." and "..".  NULL with errno set on failure. */
 json_t *list_directory(const char *dir);
-/* Copies a file with its holes, owner and mode.  @to is replaced atomically. */
-int copy_file(const char *from, const char *to, const struct progress *progress, struct err *err);
 /* Reads the start of a small file such as those in /proc; empty on failure. */
 char *read_text(const char *path, char *text, size_t size);
 /* Returns the last @max_bytes of a text file as a string, with question marks for bytes that are not valid. */
 json_t *read_tail(const char *path, size_t max_bytes);
 /* Resolves the symbolic links in the part of @path that exists.  Returns NULL for a link that leads nowhere. */
 char *path_resolve_existing(const char *path, char real[PATH_MAX]);
+
+/* ---- file_copy.c ---- */
+
+/* Copies a file with its holes, owner and mode.  @to is replaced atomically. */
+int copy_file(const char *from, const char *to, const struct progress *progress, struct err *err);
+/* A file for large writes, which bypass the cache where they can.  Close direct_fd with fd_close(). */
+struct vm_bulk_file {
+	int fd, direct_fd;
+};
+struct vm_bulk_file vm_bulk_open(int fd);
+/* Returns 0 or a negative errno.  Does not flush. */
+int vm_bulk_write(const struct vm_bulk_file *file, const char *data, size_t len, uint64_t offset);
 
 /* ---- json_file.c ---- */
 
