@@ -7,7 +7,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
-#include "snapshot/vmdk/kdmv.h"
+#include "snapshot/vmdk/sparse/kdmv.h"
 #include "snapshot/chain/manage.h"
 
 #define GRAIN_BYTES ((size_t)KDMV_GRAIN * VMDK_SECTOR)

@@ -6,7 +6,7 @@
 #include "common/le.h"
 #include "common/mem.h"
 #include "snapshot/chain/io/disk.h"
-#include "snapshot/vmdk/sparse.h"
+#include "snapshot/vmdk/sparse/sparse.h"
 
 #define LARGE_SECTOR 4096u
 #define PROBE_BYTES (68u << 10) /* includes the superblock of Btrfs, which lies furthest in */

@@ -7,7 +7,7 @@
 #include "common/mem.h"
 #include "common/parallel.h"
 #include "snapshot/chain/io/disk.h"
-#include "snapshot/vmdk/sparse.h"
+#include "snapshot/vmdk/sparse/sparse.h"
 
 #define MAX_TABLES 128u
 #define IN_FLIGHT 32u

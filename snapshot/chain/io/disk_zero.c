@@ -4,7 +4,7 @@
 #include "common/mutation.h"
 #include "snapshot/chain/io/disk.h"
 #include "snapshot/chain/live/job.h"
-#include "snapshot/vmdk/sparse.h"
+#include "snapshot/vmdk/sparse/sparse.h"
 
 #define STEP_SECTORS ((uint64_t)64 * MAP_REGION) /* other allocations can run between steps */
 

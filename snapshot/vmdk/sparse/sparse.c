@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "snapshot/vmdk/sparse.h"
+#include "snapshot/vmdk/sparse/sparse.h"
 
 #include <stdlib.h>
 #include <string.h>

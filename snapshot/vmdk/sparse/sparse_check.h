@@ -3,7 +3,7 @@
 #ifndef LUNETTE_SNAPSHOT_SPARSE_CHECK_H
 #define LUNETTE_SNAPSHOT_SPARSE_CHECK_H
 
-#include "snapshot/vmdk/sparse.h"
+#include "snapshot/vmdk/sparse/sparse.h"
 
 struct sparse_scan {
 	struct sparse *s;

@@ -8,8 +8,8 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
-#include "snapshot/vmdk/sparse_check.h"
-#include "snapshot/vmdk/sparse_cowd.h"
+#include "snapshot/vmdk/sparse/sparse_check.h"
+#include "snapshot/vmdk/sparse/sparse_cowd.h"
 
 #define STEP 128u /* sectors */
 

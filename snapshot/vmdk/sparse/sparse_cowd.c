@@ -8,7 +8,7 @@
 #include "common/checked.h"
 #include "common/le.h"
 #include "common/mem.h"
-#include "snapshot/vmdk/sparse_cowd.h"
+#include "snapshot/vmdk/sparse/sparse_cowd.h"
 
 #define COWD_HDR_BYTES 2048u
 #define COWD_PER_TABLE 4096u

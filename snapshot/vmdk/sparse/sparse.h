@@ -18,7 +18,7 @@
 #define LUNETTE_SNAPSHOT_SPARSE_H
 
 #include "snapshot/vmdk/ext.h"
-#include "snapshot/vmdk/sparse_cache.h"
+#include "snapshot/vmdk/sparse/sparse_cache.h"
 
 #define SPARSE_DIRTY_MAX ((uint64_t)32 << 20)   /* bytes of changed tables; then they are written */
 #define SPARSE_TABLES_MAX ((uint64_t)64 << 20)  /* bytes of tables kept in memory */

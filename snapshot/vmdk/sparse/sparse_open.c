@@ -4,7 +4,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
-#include "snapshot/vmdk/sparse.h"
+#include "snapshot/vmdk/sparse/sparse.h"
 
 #define DIR_STEP 65536u
 

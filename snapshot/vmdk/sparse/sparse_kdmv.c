@@ -5,8 +5,8 @@
 #include "common/checked.h"
 #include "common/log.h"
 #include "common/mem.h"
-#include "snapshot/vmdk/kdmv.h"
-#include "snapshot/vmdk/sparse.h"
+#include "snapshot/vmdk/sparse/kdmv.h"
+#include "snapshot/vmdk/sparse/sparse.h"
 
 #define KDMV_LIMIT ((uint64_t)VMDK_SECTOR << 32)
 #define MAX_GRAIN 2048u

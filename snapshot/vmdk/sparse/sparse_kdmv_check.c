@@ -4,8 +4,8 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
-#include "snapshot/vmdk/kdmv.h"
-#include "snapshot/vmdk/sparse_check.h"
+#include "snapshot/vmdk/sparse/kdmv.h"
+#include "snapshot/vmdk/sparse/sparse_check.h"
 
 #define GRAIN_HEAD 12u /* bytes of a marker in front of compressed data */
 

@@ -4,7 +4,7 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
-#include "snapshot/vmdk/sparse.h"
+#include "snapshot/vmdk/sparse/sparse.h"
 
 int sparse_restore_add(struct sparse *s, uint64_t grain, uint64_t place, struct err *err)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Checks the tables of a sparse extent: every entry must be valid, and no place may be used twice. */
-#include "snapshot/vmdk/sparse_check.h"
+#include "snapshot/vmdk/sparse/sparse_check.h"
 
 #include <string.h>
 

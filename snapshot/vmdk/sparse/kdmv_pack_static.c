@@ -3,7 +3,7 @@
 #include <string.h>
 #include <zlib.h>
 
-#include "snapshot/vmdk/kdmv.h"
+#include "snapshot/vmdk/sparse/kdmv.h"
 
 int kdmv_pack(const void *grain, size_t bytes, void *out, size_t *len, struct err *err)
 {

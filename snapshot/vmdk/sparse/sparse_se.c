@@ -10,7 +10,7 @@
 #include "common/le.h"
 #include "common/log.h"
 #include "common/mem.h"
-#include "snapshot/vmdk/sparse_se.h"
+#include "snapshot/vmdk/sparse/sparse_se.h"
 
 #define SE_MAGIC 0x00000000CAFEBABEull
 #define SE_VOLATILE_MAGIC 0x00000000CAFECAFEull

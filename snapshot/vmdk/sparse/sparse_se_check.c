@@ -9,8 +9,8 @@
 #include "common/checked.h"
 #include "common/le.h"
 #include "common/mem.h"
-#include "snapshot/vmdk/sparse_check.h"
-#include "snapshot/vmdk/sparse_se.h"
+#include "snapshot/vmdk/sparse/sparse_check.h"
+#include "snapshot/vmdk/sparse/sparse_se.h"
 
 #define WINDOW 8192u /* slots */
 #define PER_SECTOR (VMDK_SECTOR / 8)

@@ -3,8 +3,8 @@
 #ifndef LUNETTE_SNAPSHOT_SPARSE_SE_H
 #define LUNETTE_SNAPSHOT_SPARSE_SE_H
 
-#include "snapshot/vmdk/sparse.h"
-#include "snapshot/vmdk/sparse_se_maps.h"
+#include "snapshot/vmdk/sparse/sparse.h"
+#include "snapshot/vmdk/sparse/sparse_se_maps.h"
 
 #define SE_GRAIN 8u /* sectors */
 #define SE_GRAIN_BYTES ((uint64_t)SE_GRAIN * VMDK_SECTOR)

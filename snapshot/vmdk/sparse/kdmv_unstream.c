@@ -4,8 +4,8 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
-#include "snapshot/vmdk/kdmv.h"
-#include "snapshot/vmdk/sparse.h"
+#include "snapshot/vmdk/sparse/kdmv.h"
+#include "snapshot/vmdk/sparse/sparse.h"
 
 #define MAX_GRAIN_SECTORS 2048u
 #define MARKER_BYTES 12u

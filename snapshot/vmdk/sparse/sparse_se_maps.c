@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-#include "snapshot/vmdk/sparse_se_maps.h"
+#include "snapshot/vmdk/sparse/sparse_se_maps.h"
 
 #include <stdlib.h>
 
