@@ -15,6 +15,7 @@
 
 #include "snapshot/vmdk/desc.h"
 #include "snapshot/vmdk/ext.h"
+#include "snapshot/vmdk/run_cache.h"
 
 struct ctk;
 
@@ -78,20 +79,11 @@ int desc_store(struct snap_store *s, const char *path, const struct vmdk_desc *d
 /* ---- which link has what ---- */
 
 #define MAP_REGION 4096u                /* sectors that are looked up together */
-#define MAP_CHUNK 512u                  /* regions in a chunk of pointers */
-#define MAP_BYTES_MAX ((uint64_t)64 << 20)
 #define MAP_BYTES_SEQUENTIAL ((uint64_t)1 << 20)
 
-struct map_region {
-	bool used;
-	uint64_t e[];                   /* kind:2 link:8 place in sectors:54 */
-};
-struct map_chunk { struct map_region *r[MAP_CHUNK]; };
 struct map {
-	uint32_t unit;                  /* sectors of an entry */
-	uint64_t sectors;
-	struct map_chunk **chunk;
-	uint64_t nchunks, hand, bytes;
+	uint32_t unit;                  /* sectors of an entry, which is kind:2 link:8 place in sectors:54 */
+	struct run_owner regions;
 };
 
 struct hit {

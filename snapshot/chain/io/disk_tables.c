@@ -4,7 +4,6 @@
  * them one by one with the mutex held, which stalls all other requests.  Errors are left for the lookup to find.
  */
 #include "common/checked.h"
-#include "common/mem.h"
 #include "common/parallel.h"
 #include "snapshot/chain/io/disk.h"
 #include "snapshot/vmdk/sparse/sparse.h"
@@ -38,17 +37,12 @@ static void add_table(struct tables *t, const struct link *l, uint64_t sector)
 
 static int load_table(void *ctx, size_t i, struct err *err)
 {
-	const struct tables *t = ctx;
-	const struct sparse_fetch *fetch = &t->fetch[i];
-	const size_t bytes = sparse_table_bytes(fetch->s);
-	struct sparse_table *table = sparse_table_create(fetch->table, bytes);
+	struct tables *t = ctx;
 
-	if (!table || sf_read(fetch->s->e.file, table->raw, bytes, fetch->off, err)) {
-		mem_free(table);
-		return 0;
-	}
+	(void)err;
+	sparse_fetch_read(&t->fetch[i]);
 	pthread_mutex_lock(t->d->mtx);
-	sparse_fetch_end(fetch, table);
+	sparse_fetch_end(&t->fetch[i]);
 	pthread_mutex_unlock(t->d->mtx);
 	return 0;
 }

@@ -3,12 +3,10 @@
  * Which link of a chain has what: worked out once for each 2 MiB, from then on one lookup, however many
  * links there are.
  */
-#include <string.h>
-
 #include "common/checked.h"
-#include "common/mem.h"
 #include "snapshot/chain/io/disk.h"
 
+#define MAX_REGIONS 65536u              /* of one disk, because a snapshot frees them while I/O is paused */
 #define PLACE_BITS 54
 #define PLACE_MASK (((uint64_t)1 << PLACE_BITS) - 1)
 _Static_assert(SNAP_MAX_LINKS <= 256, "links have 8 bits");
@@ -18,32 +16,9 @@ static uint64_t pack(enum ext_kind kind, unsigned link, uint64_t place)
 	return (uint64_t)kind << 62 | (uint64_t)link << PLACE_BITS | place / VMDK_SECTOR;
 }
 
-static unsigned per_region(const struct map *m)
-{
-	return MAP_REGION / m->unit;
-}
-
-static size_t region_bytes(const struct map *m)
-{
-	return sizeof(struct map_region) + per_region(m) * sizeof(uint64_t);
-}
-
-static void forget_all(struct map *m)
-{
-	for (uint64_t i = 0; m->chunk && i < m->nchunks; i++) {
-		for (unsigned k = 0; m->chunk[i] && k < MAP_CHUNK; k++)
-			mem_free(m->chunk[i]->r[k]);
-		mem_free(m->chunk[i]);
-	}
-	mem_free(m->chunk);
-	m->chunk = NULL;
-	m->bytes = 0;
-}
-
 void map_fini(struct snap_disk *d)
 {
-	forget_all(&d->map);
-	memset(&d->map, 0, sizeof(d->map));
+	run_cache_drop_all(&d->map.regions);
 }
 
 void map_init(struct snap_disk *d)
@@ -62,12 +37,10 @@ void map_init(struct snap_disk *d)
 			unit = min_u64(unit, end & -end);
 	}
 	m->unit = (uint32_t)unit;
-	m->sectors = d->sectors;
-	m->nchunks = div_up(d->sectors, (uint64_t)MAP_REGION * MAP_CHUNK);
 }
 
 /* What link @i and those below it have in [from, from+n) of a region. */
-static int fill(struct snap_disk *d, struct map_region *rg, unsigned i, uint64_t from, uint64_t n,
+static int fill(struct snap_disk *d, struct run_builder *rg, unsigned i, uint64_t from, uint64_t n,
 		struct err *err)
 {
 	struct map *m = &d->map;
@@ -85,77 +58,37 @@ static int fill(struct snap_disk *d, struct map_region *rg, unsigned i, uint64_t
 				return r;
 			continue;
 		}
-		for (uint64_t k = 0; k < run.n; k += m->unit)
-			rg->e[(from + k) % MAP_REGION / m->unit] =
-				pack(run.kind, i, run.kind == EXT_DATA ? run.place + k * VMDK_SECTOR :
-						  run.place);
+		run_builder_add(rg, (struct run_span){ .first = pack(run.kind, i, run.place),
+						       .step = run.kind == EXT_DATA ? m->unit : 0,
+						       .n = (uint32_t)div_up(run.n, m->unit) });
 	}
 	return 0;
 }
 
-static void make_room(struct map *m)
+static struct run_list *loaded(struct map *m, uint64_t sector)
 {
-	uint64_t rounds = m->nchunks * MAP_CHUNK * 2;
-
-	while (m->bytes > MAP_BYTES_MAX && rounds--) {
-		struct map_chunk *c;
-		struct map_region **rg;
-
-		m->hand = (m->hand + 1) % (m->nchunks * MAP_CHUNK);
-		c = m->chunk[m->hand / MAP_CHUNK];
-		if (!c) {
-			m->hand |= MAP_CHUNK - 1;
-			continue;
-		}
-		rg = &c->r[m->hand % MAP_CHUNK];
-		if (!*rg)
-			continue;
-		if ((*rg)->used) {
-			(*rg)->used = false;
-			continue;
-		}
-		mem_free(*rg);
-		*rg = NULL;
-		m->bytes -= region_bytes(m);
-	}
+	return run_cache_get(&m->regions, sector / MAP_REGION);
 }
 
-static struct map_region *loaded(const struct map *m, uint64_t sector)
-{
-	uint64_t i = sector / MAP_REGION;
-
-	return m->chunk && m->chunk[i / MAP_CHUNK] ? m->chunk[i / MAP_CHUNK]->r[i % MAP_CHUNK] : NULL;
-}
-
-static int load(struct snap_disk *d, uint64_t sector, struct map_region **out, struct err *err)
+/* run_list_release(@out), also after a failure. */
+static int load(struct snap_disk *d, uint64_t sector, struct run_list **out, struct err *err)
 {
 	struct map *m = &d->map;
-	uint64_t i = sector / MAP_REGION, from = i * MAP_REGION;
-	struct map_chunk **c;
+	const uint64_t from = round_down(sector, MAP_REGION);
+	struct run_builder builder = { .stride = m->unit };
 	int r;
 
 	*out = loaded(m, sector);
 	if (*out)
 		return 0;
-	if (d->sequential && m->bytes > MAP_BYTES_SEQUENTIAL)
-		forget_all(m);
-	make_room(m);
-	if (!m->chunk)
-		m->chunk = mem_calloc((size_t)m->nchunks, sizeof(struct map_chunk *));
-	c = m->chunk ? &m->chunk[i / MAP_CHUNK] : NULL;
-	if (c && !*c)
-		*c = mem_zalloc(sizeof(**c));
-	*out = c && *c ? mem_zalloc(region_bytes(m)) : NULL;
-	if (!*out)
-		return err_set(err, ERR_NOMEM, "map of a disk");
-	r = fill(d, *out, d->n - 1, from, min_u64(MAP_REGION, d->sectors - from), err);
-	if (r) {
-		mem_free(*out);
+	if (m->regions.count >= MAX_REGIONS || (d->sequential && m->regions.bytes > MAP_BYTES_SEQUENTIAL))
+		run_cache_drop_all(&m->regions);
+	r = fill(d, &builder, d->n - 1, from, min_u64(MAP_REGION, d->sectors - from), err);
+	*out = run_builder_end(&builder);
+	if (r)
 		return r;
-	}
-	(*c)->r[i % MAP_CHUNK] = *out;
-	m->bytes += region_bytes(m);
-	return 0;
+	run_cache_set(&m->regions, sector / MAP_REGION, *out);
+	return *out ? 0 : err_set(err, ERR_NOMEM, "map of a disk");
 }
 
 /* The one link's own tables are the map.  Of a view they are also changed by others. */
@@ -165,26 +98,23 @@ static bool is_direct(const struct snap_disk *d)
 }
 
 /* @sector is in @rg. */
-static void look_up(const struct map *m, struct map_region *rg, uint64_t sector, uint64_t max, struct hit *hit)
+static void look_up(const struct map *m, const struct run_list *rg, uint64_t sector, uint64_t max, struct hit *hit)
 {
-	uint64_t k = sector % MAP_REGION / m->unit, in = sector % m->unit, e = rg->e[k], step;
+	const struct run_span span = run_list_at(rg, (uint32_t)(sector % MAP_REGION / m->unit));
+	const uint64_t in = sector % m->unit, e = span.first;
 
-	rg->used = true;
 	*hit = (struct hit){ .kind = (enum ext_kind)(e >> 62), .link = e >> PLACE_BITS & 255,
 			     .n = m->unit - in, .place = (e & PLACE_MASK) * VMDK_SECTOR };
-	step = hit->kind == EXT_DATA ? m->unit : 0;
 	if (hit->kind == EXT_DATA)
 		hit->place += in * VMDK_SECTOR;
-	while (hit->n < max && ++k < per_region(m) && rg->e[k] == e + step) {
-		e += step;
-		hit->n += m->unit;
-	}
+	if (span.step == (hit->kind == EXT_DATA ? m->unit : 0))
+		hit->n += (uint64_t)(span.n - 1) * m->unit;
 	hit->n = min_u64(hit->n, max);
 }
 
 bool map_peek(struct snap_disk *d, uint64_t sector, uint64_t max, struct hit *hit)
 {
-	struct map_region *rg;
+	RUN_LIST_AUTO struct run_list *rg = NULL;
 
 	if (is_direct(d))
 		return map_find(d, sector, max, hit, NULL) == 0;
@@ -196,7 +126,7 @@ bool map_peek(struct snap_disk *d, uint64_t sector, uint64_t max, struct hit *hi
 
 int map_find(struct snap_disk *d, uint64_t sector, uint64_t max, struct hit *hit, struct err *err)
 {
-	struct map_region *rg;
+	RUN_LIST_AUTO struct run_list *rg = NULL;
 	struct ext_run run;
 	int r;
 
@@ -226,6 +156,23 @@ int map_walk(struct snap_disk *d, uint64_t sector, uint64_t max, struct hit *hit
 	return r;
 }
 
+/* [sector, sector+n) is in one region.  After a failure that is dropped, and built again when it is needed. */
+static void update_region(struct snap_disk *d, uint64_t sector, uint64_t n)
+{
+	struct map *m = &d->map;
+	RUN_LIST_AUTO struct run_list *old = loaded(m, sector), *new = NULL;
+	struct run_builder builder = { .stride = m->unit };
+	int r;
+
+	if (!old)
+		return;
+	run_builder_copy(&builder, old, (uint32_t)(sector % MAP_REGION / m->unit));
+	r = fill(d, &builder, d->n - 1, sector, n, NULL);
+	run_builder_copy(&builder, old, UINT32_MAX);
+	new = run_builder_end(&builder);
+	run_cache_set(&m->regions, sector / MAP_REGION, r ? NULL : new);
+}
+
 void map_update(struct snap_disk *d, uint64_t sector, uint64_t n)
 {
 	struct map *m = &d->map;
@@ -238,13 +185,7 @@ void map_update(struct snap_disk *d, uint64_t sector, uint64_t n)
 	sector -= sector % m->unit;
 	n = min_u64(round_up(n, m->unit), d->sectors - sector);
 	for (uint64_t end = sector + n, now; sector < end; sector += now) {
-		struct map_region *rg = loaded(m, sector);
-
 		now = min_u64(end - sector, MAP_REGION - sector % MAP_REGION);
-		if (rg && fill(d, rg, d->n - 1, sector, now, NULL)) {
-			mem_free(rg);   /* it is worked out anew when it is needed */
-			m->chunk[sector / MAP_REGION / MAP_CHUNK]->r[sector / MAP_REGION % MAP_CHUNK] = NULL;
-			m->bytes -= region_bytes(m);
-		}
+		update_region(d, sector, now);
 	}
 }

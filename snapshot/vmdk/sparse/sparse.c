@@ -37,42 +37,6 @@ static uint8_t *entry_of(const struct sparse *s, uint64_t grain)
 
 /* ---- tables in memory ---- */
 
-/* Forget unchanged tables that weren't used lately. */
-static void make_room(struct sparse *s)
-{
-	const uint64_t bytes = s->e.sequential ? SPARSE_TABLES_SEQUENTIAL + s->dirty_bytes : SPARSE_TABLES_MAX;
-
-	sparse_cache_trim(&s->cache, (size_t)(bytes / sparse_table_bytes(s)));
-}
-
-/* The table in memory; NULL in *out where there is none at all. */
-static int load(struct sparse *s, uint64_t i, struct sparse_table **out, struct err *err)
-{
-	struct sparse_table *t;
-	int r;
-
-	*out = s->table_off[i] ? sparse_cache_find(&s->cache, i) : NULL;
-	if (*out)
-		(*out)->used = true;
-	if (*out || !s->table_off[i])
-		return 0;
-	make_room(s);
-	t = sparse_table_create(i, sparse_table_bytes(s));
-	if (!t)
-		return err_set(err, ERR_NOMEM, "grain table");
-	r = sf_read(s->e.file, t->raw, sparse_table_bytes(s), s->table_off[i], err);
-	if (r) {
-		mem_free(t);
-		err_wrap(err, "%s: grain table %llu at %llu", s->fmt->name, (unsigned long long)i,
-			 (unsigned long long)s->table_off[i]);
-		return r;
-	}
-	sparse_restore_table(s, t);
-	sparse_cache_add(&s->cache, t);
-	*out = t;
-	return 0;
-}
-
 /* For an index that the directory does not have.  An earlier attempt may have left the table in memory. */
 static struct sparse_table *new_table(struct sparse *s, uint64_t i)
 {
@@ -86,37 +50,6 @@ static struct sparse_table *new_table(struct sparse *s, uint64_t i)
 	memset(t->raw, 0, sparse_table_bytes(s));
 	sparse_cache_add(&s->cache, t);
 	return t;
-}
-
-bool sparse_fetch_begin(struct ext *e, uint64_t sector, struct sparse_fetch *fetch)
-{
-	struct sparse *s = sp(e);
-	uint64_t i;
-
-	if (e->ops != &sparse_ops)
-		return false;
-	i = table_of(s, sector / e->grain);
-	*fetch = (struct sparse_fetch){ s, i, s->table_off[i], sparse_cache_bucket(&s->cache, i)->loads };
-	return fetch->off && !sparse_cache_find(&s->cache, i) && !s->nrestored;
-}
-
-void sparse_fetch_end(const struct sparse_fetch *fetch, struct sparse_table *table)
-{
-	if (sparse_cache_bucket(&fetch->s->cache, fetch->table)->loads != fetch->loads) {
-		mem_free(table);
-		return;
-	}
-	make_room(fetch->s);
-	sparse_cache_add(&fetch->s->cache, table);
-}
-
-int sparse_table(struct sparse *s, uint64_t i, const uint8_t **raw, struct err *err)
-{
-	struct sparse_table *t;
-	int r = load(s, i, &t, err);
-
-	*raw = !r && t ? t->raw : NULL;
-	return r;
 }
 
 int sparse_set_in_memory(struct sparse *s, uint64_t grain, uint64_t place, struct err *err)
@@ -156,21 +89,61 @@ static int decode(const struct sparse *s, uint64_t grain, enum ext_kind *kind, u
 	return decode_entry(s, grain, entry_of(s, grain), kind, place, err);
 }
 
+static int decode_value(const struct sparse *s, uint64_t grain, uint64_t value, struct ext_run *run, struct err *err)
+{
+	uint8_t entry[8];
+
+	le64_put(entry, value);
+	return decode_entry(s, grain, entry, &run->kind, &run->place, err);
+}
+
+/* Decodes grain @g, and as many before @end as its run in @view shows to continue it.  *@run counts grains. */
+static int decode_span(const struct sparse *s, const struct sparse_view *view, uint64_t g, uint64_t end,
+		       struct ext_run *run, struct err *err)
+{
+	const struct run_span span = sparse_view_at(s, view, (uint32_t)(g % s->per_table), (uint32_t)(end - g));
+	const uint64_t more = min_u64(span.n, end - g) - 1;
+	const int r = decode_value(s, g, span.first, run, err);
+	struct ext_run last;
+
+	run->n = 1;
+	if (r || !more || run->kind == EXT_PACKED || decode_value(s, g + more, span.first + more * span.step, &last, NULL))
+		return r;
+	if (last.kind == run->kind && (last.kind != EXT_DATA || last.place == run->place + more * sparse_grain_bytes(s)))
+		run->n += more;
+	return 0;
+}
+
+/* The run that begins with grain @g and ends at @end, in the same table, or before.  *@run counts grains. */
+static int find_in_table(struct sparse *s, uint64_t g, uint64_t end, struct ext_run *run, struct err *err)
+{
+	struct sparse_view view;
+	struct ext_run next;
+	int r = sparse_view_open(s, table_of(s, g), &view, err);
+
+	if (!r)
+		r = decode_span(s, &view, g, end, run, err);
+	while (!r && g + run->n < end && run->kind != EXT_PACKED) {
+		r = decode_span(s, &view, g + run->n, end, &next, err);
+		if (r || next.kind != run->kind ||
+		    (next.kind == EXT_DATA && next.place != run->place + run->n * sparse_grain_bytes(s)))
+			break;
+		run->n += next.n;
+	}
+	run_list_release(&view.runs);
+	return r;
+}
+
 static int sparse_find(struct ext *e, uint64_t sector, uint64_t max, struct ext_run *run,
 		       struct err *err)
 {
 	struct sparse *s = sp(e);
-	uint64_t g = sector / e->grain, in = sector % e->grain, place, next;
+	uint64_t g = sector / e->grain, in = sector % e->grain;
 	uint64_t last = (g / s->per_table + 1) * s->per_table;  /* one table at a time, if there is one */
-	const uint8_t *entry;
-	struct sparse_table *t;
-	enum ext_kind kind;
-	int r = load(s, table_of(s, g), &t, err);
+	int r;
 
 	max = min_u64(max, e->sectors - sector);
-	if (r)
-		return r;
-	if (!t) {
+	if (!s->table_off[table_of(s, g)]) {
 		/* nor, perhaps, are those that follow */
 		if (last >= s->tables_end * s->per_table)
 			last = s->ntables * s->per_table;
@@ -180,25 +153,12 @@ static int sparse_find(struct ext *e, uint64_t sector, uint64_t max, struct ext_
 		*run = (struct ext_run){ EXT_ABSENT, min_u64(max, last * e->grain - sector), 0 };
 		return 0;
 	}
-	entry = entry_of(s, g);
-	r = decode_entry(s, g, entry, &run->kind, &run->place, err);
+	r = find_in_table(s, g, min_u64(last, div_up(sector + max_u64(max, 1), e->grain)), run, err);
 	if (r)
 		return r;
-	run->n = e->grain - in;
-	next = run->place + sparse_grain_bytes(s);
+	run->n = min_u64(run->n * e->grain - in, max);
 	if (run->kind == EXT_DATA)
 		run->place += in * VMDK_SECTOR;
-	while (run->n < max && ++g < last && run->kind != EXT_PACKED) {
-		entry += s->fmt->entry_bytes;
-		r = decode_entry(s, g, entry, &kind, &place, err);
-		if (r)
-			return r;
-		if (kind != run->kind || (kind == EXT_DATA && place != next))
-			break;
-		next += sparse_grain_bytes(s);
-		run->n += e->grain;
-	}
-	run->n = min_u64(run->n, max);
 	return 0;
 }
 
@@ -234,6 +194,7 @@ static int mark_changed(struct sparse *s, struct sparse_table *t, struct err *er
 		s->changed = p;
 		s->changed_cap = cap;
 	}
+	run_cache_set(&s->compact, t->index, NULL);
 	s->changed[s->nchanged++] = t;
 	s->dirty_bytes += sparse_table_bytes(s);
 	return 0;
@@ -244,7 +205,7 @@ static int table_for_write(struct sparse *s, uint64_t grain, struct err *err)
 {
 	uint64_t i = table_of(s, grain), off;
 	struct sparse_table *t;
-	int r = load(s, i, &t, err);
+	int r = sparse_load(s, i, &t, err);
 
 	if (!r && t && t->hi <= t->lo)
 		r = mark_changed(s, t, err);
@@ -413,7 +374,7 @@ static int change(struct ext *e, uint64_t sector, uint64_t n, bool zero, struct 
 	int r = begin(s, err);
 
 	for (; g < end && !r; g++) {
-		r = load(s, table_of(s, g), &t, err);
+		r = sparse_load(s, table_of(s, g), &t, err);
 		if (!zero && !r && !t) {
 			g = min_u64(end, (table_of(s, g) + 1) * s->per_table) - 1;
 			continue;
@@ -594,7 +555,7 @@ static void forget_changes(struct sparse *s)
 	}
 	s->nchanged = 0;
 	s->dirty_bytes = 0;
-	make_room(s);
+	sparse_trim(s);
 }
 
 static int sparse_commit(struct ext *e, struct err *err)

@@ -18,13 +18,12 @@
 #define LUNETTE_SNAPSHOT_SPARSE_H
 
 #include "snapshot/vmdk/ext.h"
+#include "snapshot/vmdk/run_cache.h"
 #include "snapshot/vmdk/sparse/sparse_cache.h"
 
 #define SPARSE_DIRTY_MAX ((uint64_t)32 << 20)   /* bytes of changed tables; then they are written */
-#define SPARSE_TABLES_MAX ((uint64_t)64 << 20)  /* bytes of tables kept in memory */
 /* The same with ext.sequential. */
 #define SPARSE_DIRTY_SEQUENTIAL ((uint64_t)4 << 20)
-#define SPARSE_TABLES_SEQUENTIAL ((uint64_t)256 << 10)
 
 #define SPARSE_MAP_PIECES 2u
 #define SPARSE_ALIGN 8u                         /* sectors: what devices write as a whole */
@@ -80,7 +79,10 @@ struct sparse {
 	uint64_t dir2_off;              /* KDMV: redundant directory; 0: none */
 	uint64_t *table_off;            /* bytes of the file; 0: none */
 	uint64_t *table2_off;           /* redundant ones; NULL: none */
-	struct sparse_cache cache;
+	struct sparse_cache cache;      /* expanded tables */
+	struct run_owner compact;
+	uint64_t ahead_from;            /* the table after the last that was read */
+	unsigned ahead;                 /* how many were read in order before it */
 	uint64_t data_lo;               /* grains lie in [data_lo, free) */
 	uint64_t free;                  /* bytes of the file: next to hand out */
 	uint64_t settled;               /* what was handed out in front of it has its entry */
@@ -107,6 +109,19 @@ struct sparse {
 extern const struct ext_ops sparse_ops;
 
 int sparse_check(struct ext *e, const struct ext_check *c, struct err *err);
+/* Table @i expanded, valid until another is loaded unless it is changed; *out NULL: there is none. */
+int sparse_load(struct sparse *s, uint64_t i, struct sparse_table **out, struct err *err);
+/* Compacts the unchanged tables that exceed the limits. */
+void sparse_trim(struct sparse *s);
+/* A table in either form.  run_list_release(&view.runs), also after a failure. */
+struct sparse_view {
+	const uint8_t *raw;
+	struct run_list *runs;
+};
+/* The directory must have table @i. */
+int sparse_view_open(struct sparse *s, uint64_t i, struct sparse_view *view, struct err *err);
+/* The run from @entry on.  It may be cut after @max entries, which the table must have. */
+struct run_span sparse_view_at(const struct sparse *s, const struct sparse_view *view, uint32_t entry, uint32_t max);
 /* The entries of table @i, valid until another table is loaded; *raw NULL: there is none. */
 int sparse_table(struct sparse *s, uint64_t i, const uint8_t **raw, struct err *err);
 /* Salvage: notes an entry that is lost.  It appears in the tables after sparse_restore_apply(). */
@@ -119,11 +134,14 @@ struct sparse_fetch {
 	struct sparse *s;
 	uint64_t table, off;
 	uint32_t loads;
+	struct run_list *runs;
 };
 /* False: @e, of any type, need not read a table for @sector. */
 bool sparse_fetch_begin(struct ext *e, uint64_t sector, struct sparse_fetch *fetch);
-/* Takes @table over.  It is dropped if the table may have been loaded in between, and changed. */
-void sparse_fetch_end(const struct sparse_fetch *fetch, struct sparse_table *table);
+/* Needs no mutex.  A failure leaves the table for the lookup to read. */
+void sparse_fetch_read(struct sparse_fetch *fetch);
+/* Caches the table, unless it may have been loaded in between, and changed. */
+void sparse_fetch_end(struct sparse_fetch *fetch);
 /* For a file without a directory (dir_off 0), which is only read. */
 int sparse_set_in_memory(struct sparse *s, uint64_t grain, uint64_t place, struct err *err);
 /* Whether grains from @sector on can become zeroes without new space.  Shortens *@n to the sectors for which that holds. */

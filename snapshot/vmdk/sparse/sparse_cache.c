@@ -3,7 +3,14 @@
 
 #include "common/mem.h"
 
-#define MAX_BUCKETS 16384u
+#define MAX_BUCKETS 2048u
+
+static _Atomic size_t total_bytes;
+
+size_t sparse_cache_total_bytes(void)
+{
+	return total_bytes;
+}
 
 bool sparse_cache_init(struct sparse_cache *cache, uint64_t ntables)
 {
@@ -34,20 +41,21 @@ static struct sparse_table *dequeue(struct sparse_cache *cache)
 	return table;
 }
 
-static void evict(struct sparse_cache *cache, struct sparse_table *table)
+static struct sparse_table *unlink_table(struct sparse_cache *cache, struct sparse_table *table)
 {
 	struct sparse_table **link = &sparse_cache_bucket(cache, table->index)->first;
 
 	while (*link != table)
 		link = &(*link)->next_in_bucket;
 	*link = table->next_in_bucket;
-	mem_free(table);
+	total_bytes -= table->bytes;
+	return table;
 }
 
 void sparse_cache_fini(struct sparse_cache *cache)
 {
 	while (cache->oldest)
-		evict(cache, dequeue(cache));
+		mem_free(unlink_table(cache, dequeue(cache)));
 	mem_free(cache->buckets);
 }
 
@@ -61,7 +69,7 @@ struct sparse_table *sparse_table_create(uint64_t index, size_t bytes)
 		return NULL;
 	raw = (uint8_t *)(table + 1);
 	raw += -(uintptr_t)raw % SPARSE_TABLE_ALIGN;
-	*table = (struct sparse_table){ .index = index, .raw = raw, .used = true };
+	*table = (struct sparse_table){ .index = index, .raw = raw, .bytes = bytes, .used = true };
 	return table;
 }
 
@@ -72,19 +80,19 @@ void sparse_cache_add(struct sparse_cache *cache, struct sparse_table *table)
 	table->next_in_bucket = bucket->first;
 	bucket->first = table;
 	bucket->loads++;
+	total_bytes += table->bytes;
 	enqueue(cache, table);
 }
 
-void sparse_cache_trim(struct sparse_cache *cache, size_t count)
+struct sparse_table *sparse_cache_evict(struct sparse_cache *cache)
 {
-	for (size_t steps = 2 * cache->count; steps && cache->oldest && cache->count > count; steps--) {
+	for (size_t steps = 2 * cache->count; steps && cache->oldest; steps--) {
 		struct sparse_table *table = dequeue(cache);
 
-		if (table->used || table->hi > table->lo || table->is_new) {
-			table->used = false;
-			enqueue(cache, table);
-		} else {
-			evict(cache, table);
-		}
+		if (!table->used && table->hi <= table->lo && !table->is_new)
+			return unlink_table(cache, table);
+		table->used = false;
+		enqueue(cache, table);
 	}
+	return NULL;
 }

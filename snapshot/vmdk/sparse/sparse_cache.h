@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * The grain tables of an extent that are in memory.  The memory needed does not depend on the size of the disk.
+ * The grain tables of an extent that are expanded.  The memory needed does not depend on the size of the disk.
  * Tables are found by hashing, and evicted in the order of a queue in which a used one gets a second chance.
  */
 #ifndef LUNETTE_SPARSE_CACHE_H
@@ -15,6 +15,7 @@
 struct sparse_table {
 	uint64_t index; /* in the directory */
 	uint8_t *raw;
+	size_t bytes;
 	struct sparse_table *next_in_bucket, *next_in_queue;
 	uint32_t lo, hi; /* changed entries [lo, hi) */
 	bool is_new;	 /* the directory does not have it yet */
@@ -38,8 +39,10 @@ void sparse_cache_fini(struct sparse_cache *cache);
 /* Its entries are not initialized.  Pass it to sparse_cache_add() or mem_free(). */
 struct sparse_table *sparse_table_create(uint64_t index, size_t bytes);
 void sparse_cache_add(struct sparse_cache *cache, struct sparse_table *table);
-/* Evicts unchanged tables until at most @count tables are left, if possible. */
-void sparse_cache_trim(struct sparse_cache *cache, size_t count);
+/* Removes an unchanged table, which the caller frees.  NULL: there is none. */
+struct sparse_table *sparse_cache_evict(struct sparse_cache *cache);
+/* Of the tables of all extents. */
+size_t sparse_cache_total_bytes(void);
 
 static inline struct sparse_bucket *sparse_cache_bucket(const struct sparse_cache *cache, uint64_t index)
 {

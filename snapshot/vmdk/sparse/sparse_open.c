@@ -111,6 +111,7 @@ void sparse_fini(struct sparse *s)
 	if (s->fmt->fini)
 		s->fmt->fini(s);
 	sparse_cache_fini(&s->cache);
+	run_cache_drop_all(&s->compact);
 	mem_free(s->table_off);
 	mem_free(s->table2_off);
 	mem_free(s->lost_tables);

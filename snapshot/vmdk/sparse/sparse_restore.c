@@ -55,6 +55,7 @@ void sparse_restore_apply(struct sparse *s)
 		return;
 	qsort(s->restored, s->nrestored, sizeof(*s->restored), by_grain);
 	s->napplied = s->nrestored;
+	run_cache_drop_all(&s->compact);
 	for (struct sparse_table *table = s->cache.oldest; table; table = table->next_in_queue)
 		sparse_restore_table(s, table);
 }
