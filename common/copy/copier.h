@@ -31,7 +31,8 @@ struct copier_ops {
 	int (*write_many)(void *ctx, const struct copier_span *spans, unsigned n, struct err *err);
 	/* Copies the start of a range of data by other means, and shortens *@len to that, which may be 0. */
 	int (*offload)(void *ctx, uint64_t off, uint64_t *len, struct err *err);
-	/* Where the piece that begins at @off ends.  One thread copies a piece, in order.  Default: after up to 16 MiB. */
+	/* Where the piece that begins at @off ends.  One thread copies a piece, in order.  Default: after up to 16 MiB.
+	 */
 	uint64_t (*piece_end)(void *ctx, uint64_t off);
 	/* Starts sending what was written to the target's device. */
 	void (*write_back)(void *ctx, uint64_t off, uint64_t len);
@@ -46,8 +47,8 @@ struct copier_params {
 	size_t zero_unit; /* aligned zeroes of this size count as a hole; 0: they are written */
 	unsigned threads; /* 0: one; at most 4 with checkpoint() */
 	/*
-	 * If not 0, each thread collects short runs of data until they fill a step, however far apart they are.  It reads
-	 * up to this many at a time, and writes them together.  A salvage does not.
+	 * If not 0, each thread collects short runs of data until they fill a step, however far apart they are.  It
+	 * reads up to this many at a time, and writes them together.  A salvage does not.
 	 */
 	unsigned gather;
 	/*
@@ -56,9 +57,9 @@ struct copier_params {
 	 */
 	size_t salvage_unit;
 	const struct progress *progress; /* called by any of the threads, one at a time */
-	const char *what;     /* for the progress */
-	uint64_t total_bytes; /* likewise; includes what an earlier run has copied */
-	uint64_t *sum;	      /* grows by the copier_sum() of what is done, unless that was offloaded; may be NULL */
+	const char *what;		 /* for the progress */
+	uint64_t total_bytes;		 /* likewise; includes what an earlier run has copied */
+	uint64_t *sum; /* grows by the copier_sum() of what is done, unless that was offloaded; may be NULL */
 };
 
 struct copier_result {

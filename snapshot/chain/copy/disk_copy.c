@@ -14,7 +14,7 @@
 #define CACHED_BYTES (256u << 10) /* still in the CPU's cache when it is written to the kernel's */
 #define WAVE_BYTES (8 * MIB)	  /* to a file on VMFS, which sends the commands of one write together */
 #define IMAGE_BYTES (4 * MIB)	  /* to qemu-nbd */
-#define READS_IN_FLIGHT 16u /* of each thread */
+#define READS_IN_FLIGHT 16u	  /* of each thread */
 #define ZERO_BYTES 65536u
 #define LAST_TRY_BYTES 4096u
 

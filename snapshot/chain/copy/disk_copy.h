@@ -12,7 +12,7 @@ struct disk_copy_target {
 	struct snap_file *raw;
 	struct snap_file *share; /* may share blocks with the source, or NULL */
 	bool fresh;		 /* reads as zeroes */
-	bool keeps_holes; /* a flat disk gets no zeroes where it has no data */
+	bool keeps_holes;	 /* a flat disk gets no zeroes where it has no data */
 };
 
 int disk_copy_target_read(const struct disk_copy_target *to, void *buf, size_t len, uint64_t off, struct err *err);

@@ -66,7 +66,10 @@ static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, c
 static struct copier_params params_of(const struct layer_copy *copy)
 {
 	struct copier_params params = {
-		.ops = { .map = map_layer, .read = read_layer, .write_many = write_target, .offload = copy_without_reading },
+		.ops = { .map = map_layer,
+			 .read = read_layer,
+			 .write_many = write_target,
+			 .offload = copy_without_reading },
 		.ctx = (void *)(uintptr_t)copy,
 		.what = copy->what,
 	};
