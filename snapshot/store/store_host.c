@@ -132,6 +132,8 @@ static int host_write(struct snap_file *f, const void *buf, size_t len, uint64_t
 
 static int host_flush(struct snap_file *f, struct err *err)
 {
+	if (f->served && host(f)->direct)
+		f->ops->drop_cache(f);
 	return fsync(host(f)->fd) ? err_sys(err, errno, "flush %s", host(f)->path) : 0;
 }
 
@@ -311,9 +313,17 @@ static int copy_fd(struct host_file *h)
 	return was;
 }
 
+/*
+ * Read-ahead during an asynchronous write can leave old data in the kernel's cache.  So this file stops using the cache,
+ * and each flush empties it for later readers.
+ */
 int sf_direct_fd(struct snap_file *f)
 {
-	return f->served ? copy_fd(host(f)) : -1;
+	if (!f->served)
+		return -1;
+	if (!host(f)->direct)
+		host_uncache(f, false);
+	return host(f)->direct ? copy_fd(host(f)) : -1;
 }
 
 static ssize_t host_copy(struct snap_file *f, uint64_t off, struct snap_file *from, uint64_t from_off, uint64_t len)
