@@ -49,6 +49,24 @@ for v in one two; do
 	"$FUSE" "$T/$v.img" "$T/mnt-$v"
 	mkdir "$T/mnt-$v/web"
 done
+
+# No device copies between two datastores, although copy_file_range(2) would succeed.
+noise 4M >"$T/random.raw"
+"$VDISK" convert "$T/random.raw" "$ONE/random.vmdk"
+equal "$("$VDISK" clone --json "$ONE/random.vmdk" "$TWO/random.vmdk" | jq -c '[.data_bytes, .offloaded_bytes]')" \
+	"[$((4 << 20)),0]" "bytes copied and offloaded"
+
+# The writes of a merge bypass the kernel's cache, which must not keep the old data.
+shows random.raw "$TWO/random.vmdk"
+"$VDISK" snapshot create "$TWO/random.vmdk" >/dev/null
+for block in $(seq 0 40 1000); do
+	dd if=<(noise) iflag=fullblock of="$T/random.raw" bs=4096 seek="$block" count=1 conv=notrunc status=none
+done
+"$WRITE" "$T/random.raw" "$TWO/random-000001.vmdk"
+"$VDISK" snapshot delete "$TWO/random-000001.vmdk" >/dev/null
+shows random.raw "$TWO/random.vmdk"
+rm "$ONE"/random*.vmdk "$TWO"/random*.vmdk
+
 "$VDISK" create "$ONE/web/web.vmdk" 4M
 "$VDISK" create "$TWO/web/web.vmdk" 6M
 truncate -s 4M "$T/now0"

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Sets of ranges and the copier, against a model with one flag for each unit. */
 #include <errno.h>
+#include <pthread.h>
 
 #include "common/copy/copier.h"
 #include "common/mem.h"
@@ -100,6 +101,65 @@ START_TEST(salvage_leaves_only_the_bad_sectors)
 }
 END_TEST
 
+#define GATHER 8u
+#define FAR_BYTES (1ul << 30)
+
+static pthread_barrier_t all_reading;
+
+static int map_scattered(void *ctx, uint64_t off, uint64_t *len, bool *is_data, struct err *err)
+{
+	const uint64_t rest = off % FAR_BYTES ? FAR_BYTES - off % FAR_BYTES : SECTOR;
+
+	(void)ctx;
+	(void)err;
+	*is_data = off % FAR_BYTES == 0;
+	*len = rest < *len ? rest : *len;
+	return 0;
+}
+
+/* Returns only when GATHER reads are in flight. */
+static int read_together(void *ctx, void *buf, size_t len, uint64_t off, struct err *err)
+{
+	(void)ctx;
+	(void)err;
+	pthread_barrier_wait(&all_reading);
+	rnd_fill(off, buf, len);
+	return 0;
+}
+
+static int write_until_full(void *batches_left, const struct copier_span *spans, unsigned n, struct err *err)
+{
+	uint8_t expected[SECTOR];
+
+	for (unsigned i = 0; i < n; i++) {
+		rnd_fill(spans[i].off, expected, SECTOR);
+		ck_assert(spans[i].len == SECTOR && memcmp(spans[i].data, expected, SECTOR) == 0);
+	}
+	return (*(int *)batches_left)-- ? 0 : err_sys(err, ENOSPC, "full");
+}
+
+START_TEST(distant_runs_share_a_batch_and_remain_if_it_fails)
+{
+	int batches_left = 1;
+	const struct copier_params params = {
+		.ops = { .map = map_scattered, .read = read_together, .write_many = write_until_full },
+		.ctx = &batches_left,
+		.step = 64 * SECTOR,
+		.gather = GATHER,
+		.total_bytes = 96 * FAR_BYTES,
+	};
+	RANGES_AUTO struct ranges remaining = { 0 };
+
+	pthread_barrier_init(&all_reading, NULL, GATHER);
+	ck_assert_int_eq(ranges_add(&remaining, 0, params.total_bytes, NULL), 0);
+	ck_assert_int_eq(copier_run(&params, &remaining, NULL, NULL), -ENOSPC);
+	ck_assert_uint_eq(ranges_bytes(&remaining), 32 * SECTOR);
+	batches_left = 1;
+	ck_assert_int_eq(copier_run(&params, &remaining, NULL, NULL), 0);
+	ck_assert_uint_eq(remaining.n, 0);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("copier");
@@ -107,5 +167,6 @@ int main(void)
 
 	tcase_add_loop_test(t, ranges_follow_the_model, 0, 20);
 	tcase_add_loop_test(t, salvage_leaves_only_the_bad_sectors, 0, 40);
+	tcase_add_test(t, distant_runs_share_a_batch_and_remain_if_it_fails);
 	return suite_run(s);
 }
