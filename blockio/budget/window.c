@@ -5,7 +5,7 @@
 
 #define FLOOR_BYTES (256u << 10)
 #define QUEUE_NS (20 * BIO_MS)
-#define MAX_HORIZON_NS (150 * BIO_MS)	      /* of a small window */
+#define MAX_HORIZON_NS (100 * BIO_MS)	      /* of a small window */
 #define LARGE_WINDOW_HORIZON_NS (60 * BIO_MS) /* the limit approaches this as the window grows */
 #define HALFWAY_BYTES (8u << 20)
 #define IDLE_MEMORY_NS (250 * BIO_MS)
