@@ -246,6 +246,8 @@ int vm_op_run(const struct vm_env *env, const struct vm_op *op, const json_t *ar
 	mnt_view_end();
 	if (!r && op->flags & VM_OP_INVENTORY && !c.outer)
 		(void)vm_publish(&c);
+	if (!r && c.outer && c.vmx && str_equal(c.outer->vmx, c.vmx))
+		vm_view_datastore(c.outer, c.vmx);
 	snap_store_close(c.store);
 	if (!r && result)
 		*result = json_incref(out);
