@@ -80,7 +80,7 @@ struct vmfs_catalog_file *view_invent_file(struct view *v, enum vmfs_fd_type typ
 void view_map_file(struct view *v, struct vmfs_catalog_file *file, struct repair_file *f);
 void view_map_pointer_block(struct view *v, uint64_t voff);
 /* Whether the data could be a pointer block of a virtual disk. */
-bool view_is_pointer_block(struct view *v, const uint8_t *entries);
+bool view_is_pointer_block(struct view *v, const uint8_t *entries, uint64_t voff);
 
 /* view_tree.c: gives each file a path. */
 void view_build_tree(struct view *v);

@@ -100,7 +100,7 @@ static void scan_volume(struct view *v)
 		for (size_t at = 0; at < MIB; at += g->fd_bytes)
 			examine_descriptor(v, buf + at, voff + at);
 		for (size_t at = 0; at + g->pb_bytes <= MIB; at += g->pb_bytes)
-			if (view_is_pointer_block(v, buf + at))
+			if (view_is_pointer_block(v, buf + at, voff + at))
 				REPAIR_TRY(rp, ranges_add(&v->pointer_blocks, voff + at, voff + at + 1, &rp->err));
 	}
 }

@@ -3,6 +3,8 @@
 #include "common/mutation.h"
 #include "fsck/rescue/view.h"
 
+#define MIN_SCATTERED_BLOCKS 8u
+
 struct mapping {
 	struct view *v;
 	struct vmfs_catalog_file *file;
@@ -150,11 +152,38 @@ static bool resolve_entry(struct view *v, const uint8_t *entries, uint32_t i, st
 	       b->voff > g->fdc_base && b->voff < g->blocks * g->bs;
 }
 
-bool view_is_pointer_block(struct view *v, const uint8_t *entries)
+static bool is_in_pointer_pool(const struct fsck_ctx *c, uint64_t voff)
+{
+	const struct fsck_file *pool = &c->res[c->g.pb_type[1] == VMFS_ADDR_SB ? VMFS_RES_SB : VMFS_RES_PB].file;
+
+	for (uint64_t i = 0; pool->blocks && i < pool->nblocks; i++)
+		if (pool->blocks[i] == voff / c->g.bs)
+			return true;
+	return false;
+}
+
+static bool repeats_a_block(struct view *v, const uint8_t *entries)
+{
+	struct ranges seen = { 0 };
+	struct repair_block b;
+	bool repeats = false;
+
+	for (uint32_t i = 0; i < v->rp.c.g.pb_len && !repeats; i++) {
+		if (!resolve_entry(v, entries, i, &b) || !b.raw)
+			continue;
+		repeats = ranges_find(&seen, b.voff, b.voff + b.len, NULL);
+		REPAIR_TRY(&v->rp, ranges_add(&seen, b.voff, b.voff + b.len, &v->rp.err));
+	}
+	ranges_free(&seen);
+	return repeats;
+}
+
+bool view_is_pointer_block(struct view *v, const uint8_t *entries, uint64_t voff)
 {
 	const struct vmfs_geom *g = &v->rp.c.g;
 	bool has_neighbours = false;
 	uint64_t previous = 0;
+	uint32_t blocks = 0;
 
 	if (mem_is_zero(entries, g->pb_bytes))
 		return false;
@@ -167,8 +196,12 @@ bool view_is_pointer_block(struct view *v, const uint8_t *entries)
 			continue;
 		has_neighbours |= b.voff == previous + g->bs;
 		previous = b.voff;
+		blocks++;
 	}
-	return has_neighbours;
+	if (has_neighbours)
+		return true;
+	/* An interleaved disk has none.  But a few numbers in a guest's data can pass as addresses. */
+	return (blocks >= MIN_SCATTERED_BLOCKS || is_in_pointer_pool(&v->rp.c, voff)) && !repeats_a_block(v, entries);
 }
 
 void view_map_pointer_block(struct view *v, uint64_t voff)

@@ -20,6 +20,27 @@ repair_keeps_the_blocks()
 	same $FLAT copy.raw
 }
 
+# finds_an_interleaved_disk VERSION MIB: no two of its blocks are adjacent, and its descriptor is lost.
+finds_an_interleaved_disk()
+{
+	local name
+
+	new_datastore "$1" 1G
+	for name in a b; do
+		noise "$2M" >part
+		truncate -s 512M part
+		vmfs put disk.img part /$name
+	done
+	edit disk.img interleave /a /b
+	rm -rf part found
+	vmfs get disk.img /a part
+	truncate -s "$2M" part
+	erase disk.img "$(edit disk.img addresses /a)" 512
+	erase disk.img "$(edit disk.img descriptor /a)" 512
+	status 4 vmfs recover --scan disk.img found
+	same part found/lost+found/blocks*
+}
+
 names_a_damaged_partition()
 {
 	local type=AA31E02A-400F-11DB-9590-000C2911D1B8
@@ -86,6 +107,8 @@ writes_esxi_values()
 
 repair_keeps_the_blocks 5
 repair_keeps_the_blocks 6
+finds_an_interleaved_disk 5 3
+finds_an_interleaved_disk 6 10
 names_a_damaged_partition
 reads_map_files
 writes_esxi_values

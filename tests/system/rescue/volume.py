@@ -42,6 +42,16 @@ class Volume(EsxiPatch):
         address = dict(inode.entries()).get(n)
         return address and self.on_disk(self.fs.block_offset(address, n) + rest)
 
+    def interleave(self, path, other):
+        """Exchange every second block of two files."""
+        inodes, layout = (self.find(path), self.find(other)), "Q" if self.fs.lay.six else "I"
+        tables = self.first_block(path), self.first_block(other)
+        for n in range(1, inodes[0].blocks, 2):
+            ours, theirs = (table + n * struct.calcsize(layout) for table in tables)
+            old, new = self.get(ours, layout), self.get(theirs, layout)
+            self.put(ours, layout, new)
+            self.put(theirs, layout, old)
+
     def used_slot(self):
         slots = range(HEARTBEATS, HEARTBEATS + (4 * MIB if self.fs.lay.six else MIB), self.md)
         return next((at for at in slots if self.get(at, "I") == IN_USE), None)
