@@ -88,6 +88,8 @@ static int free_one(struct freer *f, uint64_t n, uint64_t raw, struct err *err)
 	if (rc)
 		return rc;
 	f->fd->num_blocks -= f->fd->num_blocks != 0;
+	if (!f->fd->num_blocks)
+		f->inode->next_block = 0;
 	f->fd->new_since_epoch -= f->fd->new_since_epoch != 0;
 	if (a.tbz)
 		f->fd->num_tbz -= f->fd->num_tbz != 0;

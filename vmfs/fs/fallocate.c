@@ -14,6 +14,19 @@ static uint32_t step_blocks(const struct vmfs_geom *g, uint64_t n, uint64_t end)
 	return (uint32_t)min_u64(min_u64(end - n, STEP_BLOCKS), g->pb_len - n % g->pb_len);
 }
 
+/* A large allocation takes the free blocks in order from block @goal on, as bulk_prepare_alloc() expects. */
+static int reserve_in_order(const struct vmfs_fd *fd, uint64_t goal, uint32_t want, struct fresh *f, struct err *err)
+{
+	const uint32_t per_cluster = f->r->h.r_per_c;
+	uint32_t got = 0;
+	const int rc = res_reserve(f->r->fs, f->r, fd, goal / per_cluster, (uint32_t)(goal % per_cluster), want,
+				   &f->cluster, &f->first, &got, err);
+
+	f->count = got;
+	f->block = f->cluster * per_cluster + f->first;
+	return rc;
+}
+
 /* Fill holes in blocks [n, end). */
 static int allocate(struct vmfs_inode *inode, uint64_t n, uint64_t end, bool eager,
 		    const struct progress *progress, struct err *err)
@@ -21,15 +34,12 @@ static int allocate(struct vmfs_inode *inode, uint64_t n, uint64_t end, bool eag
 	struct vmfs_fs *fs = inode->fs;
 	struct res *r = &fs->res[VMFS_RES_FB];
 	const uint64_t start = n;
-	uint64_t gc = UINT64_MAX;
+	uint64_t goal = UINT64_MAX;
 	uint64_t stop = n, prepared = n;        /* the ends of the current hole, and of its prepared part */
-	uint32_t gr = 0;
-	bool tried = false;
+	bool tried = false, large = false;
 	int rc = 0;
 
 	while (n < end) {
-		uint64_t cluster, block;
-		uint32_t first, got;
 		struct vmfs_fd fd;
 		struct fresh f;
 
@@ -42,31 +52,30 @@ static int allocate(struct vmfs_inode *inode, uint64_t n, uint64_t end, bool eag
 			break;
 		if (n >= stop)
 			rc = bmap_next(inode, &fd, n, end, false, &stop, err);
+		large |= stop - n > REGION_BLOCKS;
 		/* Zeroing takes so long that locks taken ahead would be released again. */
-		if (!rc && !eager && n >= prepared)
-			prepared = n + bulk_prepare_alloc(fs, gc, stop - n);
+		if (!rc && !eager && large && n >= prepared)
+			prepared = n + bulk_prepare_alloc(fs, goal / r->h.r_per_c, stop - n);
 		if (!rc && !eager)
 			rc = bmap_add_tables(inode, n, stop, err);
-		if (!rc)
-			rc = res_reserve(fs, r, &fd, gc, gr, step_blocks(&fs->g, n, stop), &cluster, &first,
-					 &got, err);
+		f = (struct fresh){ .n = n, .r = r, .tbz = !eager };
+		if (!rc && large)
+			rc = reserve_in_order(&fd, goal, step_blocks(&fs->g, n, stop), &f, err);
+		else if (!rc)
+			rc = region_reserve(inode, &fd, step_blocks(&fs->g, n, stop), &f, err);
 		if (op_retry_space(fs, rc, &tried)) {
 			rc = 0;
 			continue;
 		}
 		if (rc)
 			break;
-		block = cluster * r->h.r_per_c + first;
 		if (eager) {
-			rc = data_zero(fs, block << fs->g.bs_shift, (uint64_t)got << fs->g.bs_shift,
-				       err);
+			rc = data_zero(fs, f.block << fs->g.bs_shift, f.count << fs->g.bs_shift, err);
 			if (rc) {
-				res_unreserve(r, cluster, first, got);
+				res_unreserve(r, f.cluster, f.first, (uint32_t)f.count);
 				break;
 			}
 		}
-		f = (struct fresh){ .n = n, .count = got, .cluster = cluster, .block = block,
-				    .first = first, .r = r, .tbz = !eager };
 		rc = file_link(inode, &f, err);
 		if (op_retry_space(fs, rc, &tried)) {
 			rc = 0;
@@ -74,9 +83,8 @@ static int allocate(struct vmfs_inode *inode, uint64_t n, uint64_t end, bool eag
 		}
 		if (rc)
 			break;
-		n += got;
-		gc = (block + got) / r->h.r_per_c;
-		gr = (uint32_t)((block + got) % r->h.r_per_c);
+		n += f.count;
+		goal = f.block + f.count;
 	}
 	return rc;
 }

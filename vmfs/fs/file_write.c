@@ -237,26 +237,6 @@ int file_link(struct vmfs_inode *inode, const struct fresh *f, struct err *err)
 	return op_end(&op, rc, err);
 }
 
-int file_block_goal(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint64_t n, uint64_t *cluster,
-		    uint32_t *resource, struct err *err)
-{
-	const struct res *r = &inode->fs->res[VMFS_RES_FB];
-	struct vmfs_addr a;
-	uint64_t raw = 0;
-	int rc = 0;
-
-	*cluster = UINT64_MAX;
-	*resource = 0;
-	if (n && fd->zla != VMFS_ZLA_SB)
-		rc = bmap_get(inode, NULL, fd, n - 1, &raw, err);
-	if (!rc && raw && !vmfs_addr_decode(&inode->fs->g, raw, &a, NULL) &&
-	    a.type == VMFS_ADDR_FB && a.block + 1 < inode->fs->g.blocks) {
-		*cluster = (a.block + 1) / r->h.r_per_c;
-		*resource = (uint32_t)((a.block + 1) % r->h.r_per_c);
-	}
-	return rc;
-}
-
 /* A hole of @count blocks at @n, of which [off, off+len) is written. Returns bytes written. */
 static ssize_t write_hole(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint64_t n,
 			  uint64_t count, struct content c, uint64_t skew, uint64_t len,
@@ -264,18 +244,18 @@ static ssize_t write_hole(struct vmfs_inode *inode, const struct vmfs_fd *fd, ui
 {
 	struct vmfs_fs *fs = inode->fs;
 	bool sb = fd->zla == VMFS_ZLA_SB;
-	struct fresh f = { .n = n, .r = &fs->res[sb ? VMFS_RES_SB : VMFS_RES_FB], .written = true };
-	uint64_t gc, voff;
-	uint32_t gr, got;
-	int rc = file_block_goal(inode, fd, n, &gc, &gr, err);
+	struct fresh f = { .n = n, .count = 1, .r = &fs->res[sb ? VMFS_RES_SB : VMFS_RES_FB], .written = true };
+	uint64_t voff;
+	uint32_t got;
+	int rc;
 
-	if (!rc)
-		rc = res_reserve(fs, f.r, fd, gc, gr, sb ? 1 : (uint32_t)min_u64(count, RUN_MAX),
-				 &f.cluster, &f.first, &got, err);
+	if (sb)
+		rc = res_reserve(fs, f.r, fd, UINT64_MAX, 0, 1, &f.cluster, &f.first, &got, err);
+	else
+		rc = region_reserve(inode, fd, (uint32_t)min_u64(count, RUN_MAX), &f, err);
 	if (rc)
 		return rc;
-	f.count = got;
-	f.block = f.cluster * f.r->h.r_per_c + f.first;
+	got = (uint32_t)f.count;
 	len = min_u64(len, got * fd->block_size - skew);
 	if (sb) {
 		rc = res_voff(fs, f.r, f.cluster, f.first, &voff, err);

@@ -6,9 +6,6 @@
 #include "vmfs/fs/fs_priv.h"
 
 int file_check_write(const struct vmfs_inode *inode, size_t len, uint64_t off, struct err *err);
-/* Where to look for a free block that follows block @n - 1 of the file. */
-int file_block_goal(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint64_t n, uint64_t *cluster,
-		    uint32_t *resource, struct err *err);
 /* Block @n, whose address is @a, has been filled and is no longer to be zeroed. */
 int file_clear_tbz(struct vmfs_inode *inode, uint64_t n, struct vmfs_addr *a, struct err *err);
 /* Sets the modification time, and raises the length to @end. */

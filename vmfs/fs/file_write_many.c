@@ -52,25 +52,13 @@ struct plan {
 
 static int reserve_block(struct plan *p, struct block *b, struct err *err)
 {
-	struct vmfs_fs *fs = p->inode->fs;
-	struct fresh *f = &b->fresh;
-	uint64_t cluster;
-	uint32_t resource, got;
-	int rc = 0;
+	int rc;
 
-	*f = (struct fresh){ .n = b->n, .count = 1, .r = &fs->res[VMFS_RES_FB], .written = true };
-	if (b > p->block && b[-1].state == BLOCK_RESERVED) {
-		cluster = b[-1].fresh.cluster;
-		resource = b[-1].fresh.first + 1;
-	} else {
-		rc = file_block_goal(p->inode, &p->fd, b->n, &cluster, &resource, err);
-	}
-	if (!rc)
-		rc = res_reserve(fs, f->r, &p->fd, cluster, resource, 1, &f->cluster, &f->first, &got, err);
+	b->fresh = (struct fresh){ .n = b->n, .written = true };
+	rc = region_reserve(p->inode, &p->fd, 1, &b->fresh, err);
 	if (rc)
 		return rc;
-	f->block = f->cluster * f->r->h.r_per_c + f->first;
-	b->voff = f->block << fs->g.bs_shift;
+	b->voff = b->fresh.block << p->inode->fs->g.bs_shift;
 	b->state = BLOCK_RESERVED;
 	return 0;
 }

@@ -39,6 +39,7 @@
 #include "vmfs/fs/cluster/coh.h"
 #include "vmfs/fs/cluster/turn.h"
 #include "vmfs/fs/space/counts.h"
+#include "vmfs/fs/space/region.h"
 #include "vmfs/fs/space/space.h"
 #include "vmfs/vmfs.h"
 #include "vmfs/lvm/volume.h"
@@ -146,6 +147,15 @@ void res_address(const struct res *r, uint64_t cluster, uint32_t resource, struc
 int res_reserve(struct vmfs_fs *fs, struct res *r, const struct vmfs_fd *owner,
 		uint64_t goal_cluster, uint32_t goal_resource, uint32_t want, uint64_t *cluster,
 		uint32_t *first, uint32_t *got, struct err *err);
+/* Picks the resource of a cluster at which a reservation starts.  False: none suits. */
+struct res_choice {
+	bool (*choose)(void *ctx, const struct vmfs_cluster *cl, uint32_t *first);
+	void *ctx;
+};
+/* As res_reserve(), but only in @cluster, and with mtx held.  1: reserved; 0: nothing suits, or another host has the
+ * cluster; -errno. */
+int res_reserve_chosen(struct res *r, const struct vmfs_fd *owner, uint64_t cluster, const struct res_choice *choice,
+		       uint32_t want, uint32_t *first, uint32_t *got, struct err *err);
 /* One that is about to be freed isn't given to anybody until res_unreserve(), which ends that. */
 int res_set_aside(struct res *r, uint64_t cluster, uint32_t resource);
 /* Set aside the first run of at most @want resources among @bits of @cluster that could be allocated now, and pin the
@@ -252,6 +262,7 @@ struct vmfs_inode {
 
 	pthread_mutex_t wmtx;
 	bool cutting;                   /* shortened, but blocks beyond the end are left; wmtx */
+	uint64_t next_block;            /* of the volume, after the last one that it got; 0: unknown; wmtx */
 	pthread_rwlock_t io;
 	pthread_mutex_t names;
 	void *index;                    /* of fs->dir_ops; protected by names */
@@ -359,6 +370,7 @@ struct vmfs_fs {
 	bool can_settle;                /* resource files are known: recover_settle(); recover_mtx */
 	struct sysfile fbb, fdc, pbc, sbc, pb2, jbc;
 	struct res res[VMFS_RES_KINDS];
+	struct regions regions;
 	pthread_mutex_t grow_mtx;
 	/* protected by grow_mtx: see follow.c */
 	uint64_t followed_ns;

@@ -189,7 +189,7 @@ static bool find_run(const struct vmfs_cluster *cl, uint32_t from, uint32_t want
 
 /* A run in cluster @c that @owner may have; false: the next cluster.  mtx held. */
 static bool find_run_in(struct vmfs_fs *fs, struct res *r, const struct vmfs_fd *owner,
-			uint64_t c, uint32_t from, uint32_t want, uint32_t *first, uint32_t *got,
+			uint64_t c, const struct res_choice *choice, uint32_t want, uint32_t *first, uint32_t *got,
 			int *rc, struct err *err)
 {
 	const uint64_t inplace_seq = md_inplace_seq(fs->md);
@@ -203,7 +203,7 @@ static bool find_run_in(struct vmfs_fs *fs, struct res *r, const struct vmfs_fd 
 	fs_hide_unreachable(r, &cl);
 	res_count_seen(r, c, cl.free, inplace_seq);
 	mask_apply(r, c, md_durable_seq(fs->md), cl.bitmap);
-	if (!(from && find_run(&cl, from, want, first, got)) && !find_run(&cl, 0, want, first, got))
+	if (!choice->choose(choice->ctx, &cl, first) || !find_run(&cl, *first, want, first, got))
 		return false;
 	/* on the copy: has the cluster room for the key? */
 	return atomic_load(&r->ignore_keys) ||
@@ -229,7 +229,7 @@ static int reserve(struct res *r, uint64_t c, uint32_t first, uint32_t n, bool p
 /* The same beside other hosts: only of a cluster whose lock we have or get at once; else *busy is where it
  * is, if it is 0.  *pinned: the lock is. */
 static bool find_in_cluster(struct vmfs_fs *fs, struct res *r, const struct vmfs_fd *owner,
-			    uint64_t c, uint32_t from, uint32_t want, uint32_t *first, uint32_t *got,
+			    uint64_t c, const struct res_choice *choice, uint32_t want, uint32_t *first, uint32_t *got,
 			    uint64_t *busy, bool *pinned, int *rc, struct err *err)
 {
 	uint64_t voff;
@@ -237,7 +237,7 @@ static bool find_in_cluster(struct vmfs_fs *fs, struct res *r, const struct vmfs
 
 	*pinned = false;
 	if (!atomic_load(&fs->crowd) || !fs->journaling)
-		return find_run_in(fs, r, owner, c, from, want, first, got, rc, err);
+		return find_run_in(fs, r, owner, c, choice, want, first, got, rc, err);
 	*rc = res_cluster_voff(fs, r, c, &voff, err);
 	if (!*rc)
 		*rc = md_lock_pin(fs->md, voff, vmfs_res_lock_type(r->kind), err);
@@ -248,11 +248,23 @@ static bool find_in_cluster(struct vmfs_fs *fs, struct res *r, const struct vmfs
 	}
 	if (*rc)
 		return false;
-	found = find_run_in(fs, r, owner, c, from, want, first, got, rc, err);
+	found = find_run_in(fs, r, owner, c, choice, want, first, got, rc, err);
 	if (!found)
 		md_lock_unpin(fs->md, voff);
 	*pinned = found;
 	return found;
+}
+
+int res_reserve_chosen(struct res *r, const struct vmfs_fd *owner, uint64_t cluster, const struct res_choice *choice,
+		       uint32_t want, uint32_t *first, uint32_t *got, struct err *err)
+{
+	uint64_t busy = 0;
+	bool pinned;
+	int rc = 0;
+
+	if (!find_in_cluster(r->fs, r, owner, cluster, choice, want, first, got, &busy, &pinned, &rc, err))
+		return rc;
+	return reserve(r, cluster, *first, *got, pinned) ? err_set(err, ERR_NOMEM, "reservation") : 1;
 }
 
 int res_set_aside(struct res *r, uint64_t cluster, uint32_t resource)
@@ -290,12 +302,21 @@ struct search {
 	bool complete;                  /* all clusters were tried */
 };
 
+/* The first free resource from *@ctx on, or else the first of the cluster. */
+static bool choose_next(void *ctx, const struct vmfs_cluster *cl, uint32_t *first)
+{
+	uint32_t got;
+
+	return find_run(cl, *(const uint32_t *)ctx, 1, first, &got) || find_run(cl, 0, 1, first, &got);
+}
+
 /* 1: reserved; 0: nothing was found within @max_misses; -errno.  mtx held. */
 static int search_in_order(struct search *s, uint64_t max_misses, struct err *err)
 {
 	struct res *r = s->r;
 	const uint64_t clusters = r->h.num_clusters;
-	const uint32_t from = s->first;
+	uint32_t from = s->first;
+	const struct res_choice choice = { choose_next, &from };
 	uint64_t n = 0, misses = 0;
 	bool pinned;
 	int rc = 0;
@@ -304,7 +325,9 @@ static int search_in_order(struct search *s, uint64_t max_misses, struct err *er
 	for (uint64_t c = s->cluster; !rc && n < clusters && misses < max_misses; n++, c = (c + 1) % clusters) {
 		if (!r->count[c].free)
 			continue;
-		if (find_in_cluster(r->fs, r, s->owner, c, n ? 0 : from, s->want, &s->first, &s->got, &s->busy, &pinned,
+		if (n)
+			from = 0;
+		if (find_in_cluster(r->fs, r, s->owner, c, &choice, s->want, &s->first, &s->got, &s->busy, &pinned,
 				    &rc, err)) {
 			s->cluster = r->cursor = c;
 			return reserve(r, c, s->first, s->got, pinned) ? err_set(err, ERR_NOMEM, "reservation") : 1;

@@ -27,6 +27,8 @@ int res_counts_extend(struct res *r, uint64_t clusters, struct err *err)
 static void set_count(struct res *r, struct res_count *count, enum res_lfb_state lfb, uint32_t free)
 {
 	r->free_total = r->free_total - count->free + free;
+	if (free > count->free)
+		count->shortfall = 0;
 	count->free = (uint16_t)free;
 	if (!res_has_lfbs(r) || lfb == count->lfb)
 		return;

@@ -19,8 +19,9 @@ enum res_lfb_state { RES_LFB_UNKNOWN, RES_LFB_SPLIT, RES_LFB_FREE, RES_LFB_USED,
 
 struct res_count {
 	uint64_t seq; /* this host's last batch that has changed the cluster */
-	enum res_lfb_state lfb;
+	enum res_lfb_state lfb : 8;
 	uint16_t free;
+	uint8_t shortfall; /* a hint: its longest free run is so much shorter than a region (region.h) */
 	bool doubted;
 	bool unpublished; /* other hosts have yet to learn of that batch */
 };
