@@ -117,7 +117,10 @@ void lkm_host_address(char text[47]);
 #define LOCK_TYPE_JB_CLUSTER 0x10C00007u
 #define LOCK_TYPE_LFB_CLUSTER 0x10C00008u
 
-enum lock_mode { LOCK_FREE = 0, LOCK_EXCLUSIVE = 1, LOCK_READ_ONLY = 2, LOCK_MULTI_WRITER = 3 };
+enum lock_mode {
+	LOCK_FREE = 0, LOCK_EXCLUSIVE = 1, LOCK_READ_ONLY = 2, LOCK_MULTI_WRITER = 3,
+	LOCK_CLAIM = 0x100,             /* never on disk: asks lkm_lock() for a read claim, if the lock is free */
+};
 #define LOCK_MAX_HOLDERS 8
 
 struct lock_holder_disk {
@@ -172,6 +175,11 @@ bool lock_is_gone(const struct lock_rec *lock);
 /* An offered lock is multi-writer with one holder, and hb_addr and hb_gen name the recipient: see lkm_offer(). */
 #define LOCK_OFFER_SERIAL 0x315245464F4E554Cull /* "LUNOFER1"; the digit is the version */
 bool lock_is_offered(const struct lock_rec *lock);
+/* A read claim is an exclusive lock whose owner changes nothing before an lkm_upgrade(). */
+#define LOCK_CLAIM_SERIAL 0x31444145524E554Cull /* "LUNREAD1"; the digit is the version */
+bool lock_is_claim(const struct lock_rec *lock);
+/* False: nothing that the lock guards can change before its token does. */
+bool lock_has_writer(const struct lock_rec *lock);
 const char *lock_type_to_str(uint32_t type);
 const char *lock_mode_to_str(enum lock_mode mode);
 

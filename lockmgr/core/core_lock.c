@@ -15,6 +15,10 @@ void lock_core_init(struct lock_core *c, void *sectors)
 {
 	size_t sector = sector_of(c);
 
+	if (c->mode == LOCK_CLAIM) {
+		c->mode = LOCK_EXCLUSIVE;
+		c->serial = LOCK_CLAIM_SERIAL;
+	}
 	c->state = LOCK_AT_START;
 	c->old = sectors;
 	c->new = c->old + sector;
@@ -76,6 +80,11 @@ static bool is_ours(const struct lock_core *c, const struct lock_rec *r, unsigne
 			return true;
 		}
 	return false;
+}
+
+static bool is_upgraded(const struct lock_rec *r)
+{
+	return r->mode == LOCK_EXCLUSIVE && !lock_is_claim(r);
 }
 
 static void add_self(const struct lock_core *c, struct lock_rec *r)
@@ -189,7 +198,7 @@ static bool may_guess(const struct lock_core *c)
 		return r.mode == LOCK_EXCLUSIVE && !le32_at((const uint8_t *)c->seen + LOCK_WANT_OFF);
 	if (!is_ours(c, &r, &index) || r.token != c->token || r.num_holders > 1)
 		return false;
-	return c->op == LOCK_OP_RELEASE || c->op == (r.mode == LOCK_EXCLUSIVE ? LOCK_OP_DOWNGRADE : LOCK_OP_UPGRADE);
+	return c->op == LOCK_OP_RELEASE || c->op == (is_upgraded(&r) ? LOCK_OP_DOWNGRADE : LOCK_OP_UPGRADE);
 }
 
 static struct core_out start(struct lock_core *c, const struct core_in *in)
@@ -265,7 +274,7 @@ static struct core_out judged(struct lock_core *c, const struct core_in *in)
 	unsigned index;
 
 	if (c->op == LOCK_OP_UPGRADE) {
-		if (n->num_holders != 1)
+		if (n->num_holders != 1 && !lock_is_claim(n))
 			return core_done(held_by(c, n));
 		make_exclusive(c, n);
 		return change(c, in, CAS_REPEAT);
@@ -389,6 +398,9 @@ static struct core_out acquire(struct lock_core *c, const struct core_in *in)
 		c->state = LOCK_AT_GIVE_BACK;
 		return send(c, in, CAS_REPEAT);
 	}
+	/* A reader neither accepts an offer nor erases the name of a dead writer. */
+	if (c->serial == LOCK_CLAIM_SERIAL && c->rec.mode != LOCK_FREE)
+		return core_done(held_by(c, &c->rec));
 	c->next = c->rec;
 	if (may_accept(c, &c->rec))
 		remove_holder(&c->next, 0);
@@ -427,18 +439,18 @@ static struct core_out regrade(struct lock_core *c, const struct core_in *in)
 	unsigned index;
 
 	if (is_ours(c, &c->rec, &index) && c->sent_token && c->rec.token >= c->sent_token &&
-	    (c->rec.mode == LOCK_EXCLUSIVE) == up) {
+	    is_upgraded(&c->rec) == up) {
 		c->new_token = c->sent_token;
 		return core_done(0);
 	}
 	c->sent_token = 0;              /* it has not, and can't any more */
 	if (c->orphan && is_ours(c, &c->rec, &index) && c->rec.token > c->token &&
-	    (c->rec.mode == LOCK_EXCLUSIVE) == up) {
+	    is_upgraded(&c->rec) == up) {
 		c->new_token = c->rec.token;    /* the call that is being repeated had succeeded */
 		return core_done(0);
 	}
 	if (!is_ours(c, &c->rec, &index) || c->rec.token < c->token ||
-	    (c->rec.mode == LOCK_EXCLUSIVE) == up)
+	    is_upgraded(&c->rec) == up)
 		return core_done(stale(c));
 	c->next = c->rec;
 	if (up) {

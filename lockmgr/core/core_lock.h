@@ -14,7 +14,7 @@
 enum lock_op {
 	LOCK_OP_ACQUIRE,                /* in `mode` */
 	LOCK_OP_RELEASE,                /* what is held with `token` */
-	LOCK_OP_UPGRADE,                /* sole holder of a shared mode: to exclusive */
+	LOCK_OP_UPGRADE,                /* sole holder of a shared mode, or of a claim: to exclusive */
 	LOCK_OP_DOWNGRADE,              /* exclusive, to the shared `mode` */
 	LOCK_OP_SETTLE,                 /* give back what an operation left whose outcome is unknown */
 	LOCK_OP_WANT,                   /* hint to its owner that somebody waits */

@@ -24,6 +24,7 @@ const char *lock_mode_to_str(enum lock_mode mode)
 	case LOCK_EXCLUSIVE: return "exclusive";
 	case LOCK_READ_ONLY: return "read-only";
 	case LOCK_MULTI_WRITER: return "multi-writer";
+	case LOCK_CLAIM: break;
 	}
 	return "unknown";
 }
@@ -74,6 +75,8 @@ static int check_mode(const struct lock_rec *l, struct err *err)
 	case LOCK_READ_ONLY:
 	case LOCK_MULTI_WRITER:
 		return check_holders(l, err);
+	case LOCK_CLAIM:
+		break;
 	}
 	return err_set(err, ERR_CORRUPT, "lock at %#llx: mode %u, expected 0 to 3",
 		       (unsigned long long)l->addr, (unsigned)l->mode);
@@ -179,4 +182,14 @@ bool lock_is_gone(const struct lock_rec *lock)
 bool lock_is_offered(const struct lock_rec *lock)
 {
 	return lock->mode == LOCK_MULTI_WRITER && lock->num_holders == 1 && lock->serial == LOCK_OFFER_SERIAL;
+}
+
+bool lock_is_claim(const struct lock_rec *lock)
+{
+	return lock->mode == LOCK_EXCLUSIVE && lock->serial == LOCK_CLAIM_SERIAL;
+}
+
+bool lock_has_writer(const struct lock_rec *lock)
+{
+	return lock->mode != LOCK_FREE && lock->mode != LOCK_READ_ONLY && !lock_is_claim(lock);
 }

@@ -437,6 +437,34 @@ START_TEST(acquire_that_can_not_be_settled_is_settled_by_the_next)
 }
 END_TEST
 
+START_TEST(a_claim_is_taken_and_upgraded_whatever_the_answer)
+{
+	static const enum fake_fault faults[] = { FAKE_LOST_STATUS, FAKE_DROPPED, FAKE_LATE, FAKE_ERROR };
+	struct lock_rec rec;
+
+	fake_plan(&host, 0, faults[_i % 4], FAKE_CAS, FAKE_LOCK, 1, 0, 1);
+	ck_assert_int_eq(lock(LOCK_CLAIM), 0);
+	ck_assert(!fake_land(&host));
+	rec = fake_lock(&disk, FAKE_LOCK);
+	ck_assert(rec.mode == LOCK_EXCLUSIVE && !lock_has_writer(&rec));
+	fake_plan(&host, 0, faults[_i / 4], FAKE_CAS, FAKE_LOCK, 1, 0, 1);
+	ck_assert_int_eq(lkm_upgrade(lkm, FAKE_LOCK, LOCK_TYPE_FD, token, &token, &e), 0);
+	ck_assert(!fake_land(&host));
+	assert_ours(rec.token + 1);
+	rec = fake_lock(&disk, FAKE_LOCK);
+	ck_assert(lock_has_writer(&rec));
+}
+END_TEST
+
+START_TEST(a_claim_breaks_no_stale_lock)
+{
+	held_by(spare(0), 1, LOCK_EXCLUSIVE);
+	finish(spare(0), 1, false);
+	ck_assert_int_eq(lock(LOCK_CLAIM), -EBUSY);
+	ck_assert_int_eq(lock(LOCK_EXCLUSIVE), 0);
+}
+END_TEST
+
 START_TEST(release_happens_once_whatever_the_answer)
 {
 	static const enum fake_fault faults[] = { FAKE_LOST_STATUS, FAKE_DROPPED, FAKE_LATE,
@@ -724,6 +752,8 @@ int main(void)
 	tcase_add_test(t, acquire_gives_up_after_three_failures);
 	tcase_add_test(t, acquire_that_lands_just_before_the_bump_is_ours);
 	tcase_add_test(t, acquire_that_can_not_be_settled_is_settled_by_the_next);
+	tcase_add_loop_test(t, a_claim_is_taken_and_upgraded_whatever_the_answer, 0, 16);
+	tcase_add_test(t, a_claim_breaks_no_stale_lock);
 	tcase_add_test(t, release_happens_once_whatever_the_answer);
 	tcase_add_test(t, release_that_lands_just_before_its_repetition_is_one_release);
 	tcase_add_test(t, release_that_can_not_be_settled_is_settled_by_the_next_lock);
