@@ -70,6 +70,7 @@ struct handle {
 	_Atomic uint64_t next_off;      /* where a sequential reader goes on */
 	_Atomic unsigned streak;        /* reads in sequence so far */
 	_Atomic int inflight;           /* reads being served */
+	_Atomic uint64_t version;       /* vmfs_content_version() while it is read ahead without a hold; else 0 */
 	uint64_t eof;                   /* seen by read-ahead; protected by ra->mtx */
 	struct rdm *_Atomic rdm;        /* of an RDM that was read from; owned */
 };
@@ -277,8 +278,9 @@ int ra_open(struct ra **ra, struct err *err);
 void ra_close(struct ra *ra);
 /* A sequential reader wants [off, off+len): if all of it is or will be in memory, waits for it and
  * returns the bytes (fewer only at the end of the file) in at most two pieces, to be given back by
- * ra_put(), which may be after the reply.  -EAGAIN: read it yourself.  In any case what follows is on its way afterwards. */
-ssize_t ra_read(struct ra *ra, struct handle *h, uint64_t off, size_t len, struct ra_piece piece[2],
+ * ra_put(), which may be after the reply.  -EAGAIN: read it yourself.  In any case what follows is on its way afterwards.
+ * @version: the current vmfs_content_version(), or 0 if no other host can change the file. */
+ssize_t ra_read(struct ra *ra, struct handle *h, uint64_t version, uint64_t off, size_t len, struct ra_piece piece[2],
 		int *npieces);
 void ra_put(struct ra *ra, struct ra_piece *piece, int n, uint64_t end);
 void ra_drop(struct ra *ra, struct handle *h);  /* the handle goes away */

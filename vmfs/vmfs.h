@@ -157,6 +157,12 @@ bool vmfs_is_held(const struct vmfs_inode *inode);
  * since. */
 int vmfs_hold_shared(struct vmfs_inode *inode, struct err *err);
 void vmfs_unhold_shared(struct vmfs_inode *inode);
+/*
+ * Beside other hosts: if two calls return the same version, no host has changed the file in between.  0: it may have a
+ * writer, or that is unknown.  A call reads the file's lock, unless this host has it.  @claim: try to get a read claim,
+ * which saves that until another host asks for the lock or the calls stop.
+ */
+uint64_t vmfs_content_version(struct vmfs_inode *inode, bool claim);
 struct vmfs_holder {
 	char host[47];                  /* address from the host's heartbeat slot */
 	struct vuuid uuid;              /* of that host's mount */

@@ -154,5 +154,5 @@ bool view_was_being_written(struct view *v, const struct repair_file *f)
 	for (uint32_t i = 0; lock.mode == LOCK_MULTI_WRITER && i < lock.num_holders; i++)
 		if (is_doubtful_slot(v, lock.holders[i].hb_addr))
 			return true;
-	return lock.mode == LOCK_EXCLUSIVE && is_doubtful_slot(v, lock.hb_addr);
+	return lock.mode == LOCK_EXCLUSIVE && !lock_is_claim(&lock) && is_doubtful_slot(v, lock.hb_addr);
 }

@@ -17,6 +17,9 @@
 #include "vmfs/ondisk/fmt_fd.h"
 
 #define RA_MIN_STREAK 2u                /* reads in sequence before reading ahead */
+#define RA_RETRY_STREAK 16u             /* and before the next attempt, if the file has a writer */
+#define CLAIM_MIN_READS 4u              /* that remain; fewer would not repay a read claim */
+#define CLAIM_MIN_BYTES 65536u
 
 static int truncate_opened(struct node *n)
 {
@@ -190,10 +193,42 @@ static bool may_read_ahead(struct mnt *m, struct handle *h)
 	return !atomic_load(&m->uncached) && (!h->direct || atomic_load(&h->held));
 }
 
+/* Other hosts can change the file, so each use of the read-ahead needs its version. */
+static bool may_read_versioned(const struct mnt *m, struct handle *h, unsigned streak)
+{
+	/* A backup or clone reads chosen ranges of a disk, most of them short. */
+	const unsigned least = atomic_load(&h->kept) ? RA_RETRY_STREAK : RA_MIN_STREAK;
+
+	return m->shared && streak >= least && (atomic_load(&h->version) || (streak - least) % RA_RETRY_STREAK == 0);
+}
+
+/* As ra_read().  A change or a miss suspends the read-ahead, which would be wasted beside a busy writer. */
+static ssize_t read_versioned(struct mnt *m, struct handle *h, uint64_t off, size_t size, struct ra_piece piece[2],
+			      int *npieces)
+{
+	const uint64_t before = atomic_load(&h->version);
+	ssize_t n = -EAGAIN;
+	struct vmfs_attr a;
+	uint64_t version;
+	bool claim;
+
+	vmfs_attr_known(h->node->inode, &a);
+	if (!before && off + size >= a.size)
+		return n;
+	claim = a.size >= CLAIM_MIN_BYTES && off + CLAIM_MIN_READS * size <= a.size;
+	version = vmfs_content_version(h->node->inode, claim);
+	if (version && (!before || version == before))
+		n = ra_read(m->ra, h, version, off, size, piece, npieces);
+	atomic_store(&h->version, n < 0 ? 0 : version);
+	return n;
+}
+
 bool mnt_read_is_streaming(struct mnt *m, struct handle *h, uint64_t off)
 {
-	return atomic_load(&h->inflight) == 0 && atomic_load(&h->next_off) == off &&
-	       atomic_load(&h->streak) + 1 >= RA_MIN_STREAK && may_read_ahead(m, h);
+	const unsigned streak = atomic_load(&h->streak) + 1;
+
+	return atomic_load(&h->inflight) == 0 && atomic_load(&h->next_off) == off && streak >= RA_MIN_STREAK &&
+	       (may_read_ahead(m, h) || may_read_versioned(m, h, streak));
 }
 
 unsigned mnt_read_note(struct handle *h, uint64_t off, size_t size, bool *alone)
@@ -224,7 +259,9 @@ static void op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
 	/* One request at a time and in sequence: the reader waits for each.  Then the device works
 	 * ahead; several requests at once keep it busy themselves. */
 	if (alone && streak >= RA_MIN_STREAK && may_read_ahead(m, h))
-		n = ra_read(m->ra, h, off, size, piece, &np);
+		n = ra_read(m->ra, h, 0, off, size, piece, &np);
+	else if (alone && may_read_versioned(m, h, streak))
+		n = read_versioned(m, h, off, size, piece, &np);
 	/* The reply may be followed by a release at once: nothing of the handle after it. */
 	if (n == -EAGAIN || (n == -EOPNOTSUPP && m->p.rdm)) {
 		read_direct(req, h, size, off);

@@ -5,7 +5,8 @@
  * shared by all files and given back to the system when nobody reads.
  *
  * A chunk remembers the node's write sequence from before its read was submitted; a chunk whose
- * node was written since, or is being written, is never used.
+ * node was written since, or is being written, is never used.  The same goes for the version of
+ * a file that other hosts can change.
  */
 #include "mount/private.h"
 
@@ -29,7 +30,7 @@ struct ra_chunk {
 	struct handle *h;
 	enum ra_state state;
 	uint64_t off;
-	uint64_t wseq;
+	uint64_t wseq, version;
 	ssize_t len;                    /* RA_READY: bytes, or a negative errno */
 	unsigned users;                 /* replies being sent from it */
 	bool dropped;                   /* free it when its read or last user ends */
@@ -200,15 +201,17 @@ static struct ra_chunk *take(struct ra *ra)
 }
 
 /* Have the chunks after [.., end) on their way; drop this reader's that it has left behind. */
-static void schedule(struct ra *ra, struct handle *h, uint64_t start, uint64_t end)
+static void schedule(struct ra *ra, struct handle *h, uint64_t version, uint64_t start, uint64_t end)
 {
-	uint64_t first = round_up(end, RA_CHUNK), low = round_down(start, RA_CHUNK);
+	const uint64_t low = round_down(start, RA_CHUNK);
+	/* With a version, reading the rest of this chunk directly could cost two more validations per request. */
+	const uint64_t first = version ? low : round_up(end, RA_CHUNK);
 
 	for (int i = 0; i < RA_POOL; i++) {
 		struct ra_chunk *c = &ra->chunk[i];
 
 		if (c->state != RA_FREE && c->h == h && !c->dropped &&
-		    (c->off < low || c->off > first + RA_AHEAD * RA_CHUNK))
+		    (c->version != version || c->off < low || c->off > first + RA_AHEAD * RA_CHUNK))
 			drop(ra, c);
 	}
 	for (unsigned i = 0; i < RA_AHEAD; i++) {
@@ -226,6 +229,7 @@ static void schedule(struct ra *ra, struct handle *h, uint64_t start, uint64_t e
 		c->h = h;
 		c->off = off;
 		c->wseq = atomic_load(&h->node->wseq);
+		c->version = version;
 		c->next = NULL;
 		*ra->tail = c;
 		ra->tail = &c->next;
@@ -259,7 +263,7 @@ static void unuse(struct ra *ra, struct ra_chunk *c)
 	}
 }
 
-ssize_t ra_read(struct ra *ra, struct handle *h, uint64_t off, size_t len, struct ra_piece piece[2],
+ssize_t ra_read(struct ra *ra, struct handle *h, uint64_t version, uint64_t off, size_t len, struct ra_piece piece[2],
 		int *npieces)
 {
 	uint64_t end = off + len, pos = off;
@@ -269,7 +273,9 @@ ssize_t ra_read(struct ra *ra, struct handle *h, uint64_t off, size_t len, struc
 	if (len == 0 || len > RA_CHUNK)
 		return -EAGAIN;
 	pthread_mutex_lock(&ra->mtx);
-	schedule(ra, h, off, end);
+	if (off >= h->eof && version)   /* another host may have extended the file */
+		h->eof = UINT64_MAX;
+	schedule(ra, h, version, off, end);
 	while (pos < end) {
 		struct ra_chunk *c = wait_chunk(ra, h, round_down(pos, RA_CHUNK));
 		uint64_t in = pos % RA_CHUNK, take_len;

@@ -274,6 +274,7 @@ struct vmfs_inode {
 	struct vmfs_inode *defer_next;  /* coh_defer() */
 	atomic_uint held;               /* vmfs_hold() */
 	atomic_uint shared;             /* vmfs_hold_shared() */
+	_Atomic uint64_t claim_ns;      /* when a read claim was last tried */
 	atomic_uint pinned;             /* vmfs_pin() */
 	atomic_int users;               /* vmfs_share(): readers; -1: a writer */
 	atomic_bool touched;            /* written without the turn: its mtime is not yet noted */

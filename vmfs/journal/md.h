@@ -186,6 +186,18 @@ int md_lock_unpark(struct md *md, uint64_t voff, struct err *err);
 bool md_lock_offer(struct md *md, uint64_t voff, const struct lkm_recipient *to);
 /* Take a lock that others have shared, as one of them; it is kept.  -EBUSY: somebody has it otherwise, or we have. */
 int md_lock_join(struct md *md, uint64_t voff, uint32_t type, struct err *err);
+/* Tries once to get a read claim on a descriptor's lock, unless another host has asked for it lately.  It is released
+ * like any lock that is not kept, and upgraded by a change.  True: *token is the lock's. */
+bool md_lock_claim(struct md *md, uint64_t voff, uint64_t *token);
+enum md_access {
+	MD_ACCESS_NONE,
+	MD_ACCESS_READ,                 /* downgraded, joined or claimed */
+	MD_ACCESS_WRITE,                /* or about to be */
+};
+/* How this host has the lock, without waiting.  MD_ACCESS_READ counts as a use, and sets *token. */
+enum md_access md_lock_access(struct md *md, uint64_t voff, uint64_t *token);
+/* Makes md_give_locks() release a lock that only remains from an earlier change. */
+void md_lock_shed(struct md *md, uint64_t voff);
 
 /* ---- locks beside other hosts, without a transaction ----
  *

@@ -408,6 +408,52 @@ int md_lock_join(struct md *md, uint64_t voff, uint32_t type, struct err *err)
 	return r;
 }
 
+bool md_lock_claim(struct md *md, uint64_t voff, uint64_t *token)
+{
+	const struct md_guard *g;
+	struct md_lock *l = NULL;
+	struct err ignored;
+	int r;
+
+	pthread_mutex_lock(&md->mtx);
+	g = md_guard_get(md, voff);
+	if (g && !md->dead && !md_lock_find(md, voff) && (!g->wanted_ns || md_now_ns() - g->wanted_ns > MD_WANTED_NS))
+		l = begin_taking(md, voff, LOCK_TYPE_FD);
+	pthread_mutex_unlock(&md->mtx);
+	if (!l)
+		return false;
+	r = lkm_lock(md->host, voff, LOCK_TYPE_FD, LOCK_CLAIM, false, token, &ignored);
+	pthread_mutex_lock(&md->mtx);
+	if (r) {
+		md_lock_remove(md, l);
+	} else {
+		l->token = *token;
+		taken(md, l);
+		l->read_only = true;
+	}
+	pthread_cond_broadcast(&md->changed);
+	pthread_mutex_unlock(&md->mtx);
+	return !r;
+}
+
+enum md_access md_lock_access(struct md *md, uint64_t voff, uint64_t *token)
+{
+	enum md_access access = MD_ACCESS_NONE;
+	struct md_lock *l;
+
+	pthread_mutex_lock(&md->mtx);
+	l = md_lock_find(md, voff);
+	if (md->dead || (l && (!l->read_only || l->state == MD_LOCK_TAKING))) {
+		access = MD_ACCESS_WRITE;
+	} else if (l && l->state == MD_LOCK_HELD) {
+		access = MD_ACCESS_READ;
+		l->used_ns = md_now_ns();
+		*token = l->token;
+	}
+	pthread_mutex_unlock(&md->mtx);
+	return access;
+}
+
 void md_lock_end_txn(struct md *md, struct md_txn *t, bool committed)
 {
 	const uint64_t now = t->locks ? md_now_ns() : 0;

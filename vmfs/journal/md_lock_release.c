@@ -13,7 +13,8 @@ static bool unused(const struct md *md, const struct md_lock *l, uint64_t now)
 {
 	const bool wanted = md->wanted_ns && now - md->wanted_ns < MD_WANTED_NS;
 	const bool at_work = now - md->changed_ns < MD_LOCK_IDLE_MS * 1000000ull;
-	const bool longer = l->type == LOCK_TYPE_FD && at_work && !wanted && md->nlocks <= MD_MAX_LOCKS / 4;
+	const bool longer = l->type == LOCK_TYPE_FD && !l->read_only && at_work && !wanted &&
+			    md->nlocks <= MD_MAX_LOCKS / 4;
 
 	return now - l->used_ns >= (longer ? MD_LOCK_WORK_MS : MD_LOCK_IDLE_MS) * 1000000ull;
 }

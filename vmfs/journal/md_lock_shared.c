@@ -62,6 +62,19 @@ void md_lock_share_now(struct md *md, uint64_t voff)
 	pthread_mutex_unlock(&md->mtx);
 }
 
+void md_lock_shed(struct md *md, uint64_t voff)
+{
+	struct md_lock *l;
+
+	pthread_mutex_lock(&md->mtx);
+	l = md_lock_find(md, voff);
+	if (l && l->state == MD_LOCK_HELD && !l->keep && !l->read_only && !l->is_new) {
+		set_wanted(md, l);
+		l->give = true;
+	}
+	pthread_mutex_unlock(&md->mtx);
+}
+
 bool md_lock_offer(struct md *md, uint64_t voff, const struct lkm_recipient *to)
 {
 	struct md_lock *l;

@@ -143,7 +143,7 @@ struct md_lock {
 	uint64_t txn_id;                /* last transaction that took it */
 	bool dropped;                   /* its object is gone: release as soon as allowed */
 	bool keep;                      /* md_lock_keep() */
-	bool read_only;                 /* kept, but only so that nobody else changes it */
+	bool read_only;                 /* kept or claimed, but only so that nobody else changes it */
 	bool shared;                    /* kept: then others may keep it, too */
 	bool parked;                    /* kept, and downgraded without a request */
 	uint64_t downgraded_ns, grace_ns;       /* kept: other hosts get that long to read, and then this one to write */

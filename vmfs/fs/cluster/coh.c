@@ -195,7 +195,7 @@ static int look(struct vmfs_fs *fs, uint64_t voff, uint32_t type, struct lock_re
 	bool wanted;
 	int rc = look_at(fs, voff, type, rec, &wanted, err);
 
-	return rc ? rc : judge(fs, voff, rec, true, err);
+	return rc || lock_is_claim(rec) ? rc : judge(fs, voff, rec, true, err);
 }
 
 bool coh_is_shared(struct vmfs_fs *fs, uint64_t voff)
@@ -215,7 +215,7 @@ static int observe(struct vmfs_fs *fs, uint64_t voff, uint32_t type, struct vmfs
 	if (rc)
 		return rc;
 	*seen = (struct vmfs_lock_seen){ voff, md_guard_seen(fs->md, voff, rec.token), fetches };
-	if (rec.mode == LOCK_FREE || rec.mode == LOCK_READ_ONLY)
+	if (!lock_has_writer(&rec))
 		coh_view_add(fs, seen);
 	else
 		coh_view_clear();       /* a writer changes the contents without a new token */

@@ -41,7 +41,7 @@ static int read_lock(struct vmfs_fs *fs, uint32_t id, struct lock_rec *lock, str
 
 static bool names_writer(const struct lock_rec *lock, const struct vmfs_hold_record *record)
 {
-	if (lock->mode == LOCK_EXCLUSIVE)
+	if (lock->mode == LOCK_EXCLUSIVE && !lock_is_claim(lock))
 		return lock->hb_addr == record->slot && lock->hb_gen == record->slot_generation;
 	return lock->mode == LOCK_MULTI_WRITER && lock->num_holders == 1 && lock->holders[0].hb_addr == record->slot &&
 	       lock->holders[0].hb_gen == record->slot_generation;

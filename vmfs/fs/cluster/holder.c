@@ -91,7 +91,7 @@ static int remote_holder(struct vmfs_fs *fs, uint64_t voff, bool readers, struct
 		rc = lock_decode(sector, LOCK_BYTES, LOCK_TYPE_FD, voff, &lock, err);
 	if (rc)
 		return rc;
-	if (lock.mode == LOCK_EXCLUSIVE)
+	if (lock.mode == LOCK_EXCLUSIVE && !lock_is_claim(&lock))
 		rc = describe(fs, lock.hb_addr, lock.hb_gen, holder, err);
 	if (lock.mode == LOCK_MULTI_WRITER || (readers && lock.mode == LOCK_READ_ONLY))
 		for (uint32_t i = 0; i < lock.num_holders && (!rc || (rc > 0 && holder->local)); i++)

@@ -159,7 +159,7 @@ static int find_writer(struct vmfs_fs *fs, const struct lock_rec *rec, enum writ
 	int rc = 0;
 
 	*who = NOBODY;
-	if (rec->mode != LOCK_EXCLUSIVE && !(many && rec->num_holders))
+	if (!lock_has_writer(rec))
 		return 0;
 	pthread_mutex_lock(&fs->onlook.mtx);
 	h = host_at(fs, addr);

@@ -43,7 +43,7 @@ static void observe(struct vmfs_fs *fs, struct vmfs_lock_seen *lock, size_t n)
 		if (lock_decode(buf + (lock[i].voff - lock[0].voff), LOCK_BYTES, LOCK_TYPE_FD, lock[i].voff, &rec,
 				NULL))
 			continue;
-		if (rec.mode == LOCK_FREE || rec.mode == LOCK_READ_ONLY)
+		if (!lock_has_writer(&rec))
 			lock[i].epoch = md_guard_seen(fs->md, lock[i].voff, rec.token);
 	}
 }

@@ -146,7 +146,7 @@ static int read_ahead(void *ctx, size_t i, struct err *err)
 		return rc;
 	lkm_lock_seen(a->fs->host, seen->voff, sector);
 	a->lock[i].token = rec.token;
-	a->lock[i].no_writer = rec.mode == LOCK_FREE || rec.mode == LOCK_READ_ONLY;
+	a->lock[i].no_writer = !lock_has_writer(&rec);
 	return 0;
 }
 
