@@ -221,6 +221,9 @@ int file_link(struct vmfs_inode *inode, const struct fresh *f, struct err *err)
 		rc = bmap_set(&op, inode, fd, f->n + i, vmfs_addr_encode(&op.fs->g, &a), err);
 	}
 	if (!rc) {
+		/* Not earlier: on a full thin LUN, each retry of a write would take pool space in another free block. */
+		if (f->r->kind == VMFS_RES_FB)
+			inode->next_block = f->block + f->count;
 		fd->num_blocks += f->count;
 		fd->new_since_epoch += f->count;
 		if (op.fs->g.lfb && f->r->kind == VMFS_RES_FB)

@@ -45,6 +45,7 @@ struct plan {
 	struct vmfs_fd fd;
 	struct block *block; /* in the file's order */
 	size_t nblocks;
+	uint64_t reserved_end; /* the volume's block after the last one reserved */
 	struct wave zeroes, writes;
 };
 
@@ -54,11 +55,12 @@ static int reserve_block(struct plan *p, struct block *b, struct err *err)
 {
 	int rc;
 
-	b->fresh = (struct fresh){ .n = b->n, .written = true };
+	b->fresh = (struct fresh){ .n = b->n, .block = p->reserved_end, .written = true };
 	rc = region_reserve(p->inode, &p->fd, 1, &b->fresh, err);
 	if (rc)
 		return rc;
 	b->voff = b->fresh.block << p->inode->fs->g.bs_shift;
+	p->reserved_end = b->fresh.block + 1;
 	b->state = BLOCK_RESERVED;
 	return 0;
 }

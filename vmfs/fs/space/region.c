@@ -233,7 +233,7 @@ int region_reserve(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint32_t 
 	if (rc)
 		return rc;
 	pthread_mutex_lock(&r->mtx);
-	rc = reserve_apart(&q, goal, inode->next_block, err);
+	rc = reserve_apart(&q, goal, f->block ?: inode->next_block, err);
 	pthread_mutex_unlock(&r->mtx);
 	if (!rc) {
 		rc = res_reserve(inode->fs, r, fd, UINT64_MAX, 0, want, &f->cluster, &f->first, &got, err);
@@ -243,6 +243,5 @@ int region_reserve(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint32_t 
 		return rc;
 	f->r = r;
 	f->block = f->cluster * r->h.r_per_c + f->first;
-	inode->next_block = f->block + f->count;
 	return 0;
 }

@@ -37,8 +37,11 @@ struct regions {
 	atomic_bool cannot_split;
 };
 
-/* Reserves up to @want adjacent file blocks for the hole at block @f->n, and stores them in @f.  Ends and fails as
- * res_reserve() does.  wmtx held, and no transaction. */
+/*
+ * Reserves up to @want adjacent file blocks for the hole at block @f->n, and stores them in @f.  On entry, @f->block is
+ * the end of a reservation of the file that is not linked yet, or 0.  Ends and fails as res_reserve() does.  wmtx held,
+ * and no transaction.
+ */
 int region_reserve(struct vmfs_inode *inode, const struct vmfs_fd *fd, uint32_t want, struct fresh *f, struct err *err);
 
 #endif
