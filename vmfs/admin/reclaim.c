@@ -9,6 +9,7 @@
 #include "vmfs/fs/unmap.h"
 
 #define UNIT_BLOCKS 200u                /* as ESX */
+#define DELETION_POLL_MS 10u
 
 /* By the counts in memory.  A large file block that is not split has no cluster to look at. */
 static int has_free_blocks(struct vmfs_fs *fs, uint64_t cluster, struct err *err)
@@ -41,6 +42,28 @@ static int reclaim_cluster(struct vmfs_fs *fs, uint64_t cluster, uint32_t unit, 
 	return rc;
 }
 
+static bool is_deleting(struct vmfs_fs *fs, unsigned bucket)
+{
+	bool found = false;
+
+	pthread_mutex_lock(&fs->icache_mtx);
+	for (const struct vmfs_inode *i = fs->icache[bucket]; i && !found; i = i->hash_next)
+		found = i->dying;
+	pthread_mutex_unlock(&fs->icache_mtx);
+	return found;
+}
+
+/* A mount frees the blocks of a file after unlink() has returned. */
+static int wait_for_deletions(struct vmfs_fs *fs, struct err *err)
+{
+	int rc = 0;
+
+	for (unsigned bucket = 0; bucket < ICACHE_BUCKETS; bucket++)
+		while (!rc && is_deleting(fs, bucket))
+			rc = waits_for(fs, DELETION_POLL_MS, err);
+	return rc;
+}
+
 int vmfs_reclaim(struct vmfs_fs *fs, unsigned unit, const struct progress *progress, uint64_t *bytes,
 		 struct err *err)
 {
@@ -53,7 +76,9 @@ int vmfs_reclaim(struct vmfs_fs *fs, unsigned unit, const struct progress *progr
 	if (!unmap_supported(fs->vol))
 		return err_set(err, ERR_UNSUPPORTED, "cannot reclaim free blocks on %s (no UNMAP)",
 			       bio_info(vmfs_volume_dev(fs->vol, 0))->name);
-	rc = vmfs_sync(fs, err);                /* what was removed is free then */
+	rc = wait_for_deletions(fs, err);
+	if (!rc)
+		rc = vmfs_sync(fs, err);        /* what was removed is free then */
 	if (!rc)                                /* also by other hosts */
 		rc = (int)COH_RUN(fs, err, res_recount(r, err));
 	for (uint64_t c = 0; !rc && c < r->h.num_clusters; c++) {
