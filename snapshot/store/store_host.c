@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <pthread.h>
 #include <stdatomic.h>
 #include <linux/falloc.h>
 #include <linux/fiemap.h>
@@ -49,6 +50,9 @@ struct host_file {
 	atomic_bool no_copy;            /* it can't */
 	atomic_bool direct;             /* fd has O_DIRECT */
 	atomic_bool no_seek;            /* its SMB server has refused SEEK_DATA */
+	bool steady;                    /* it is locked against writers */
+	pthread_mutex_t data_mutex;
+	uint64_t data_off, data_end;    /* the last data that seek_hole() has found */
 	char *path;
 };
 
@@ -211,6 +215,27 @@ static int host_allocate(struct snap_file *f, enum snap_alloc how, uint64_t off,
 	return r;
 }
 
+/* A filesystem searches all the way to the next hole, and a chain asks again after each grain of its delta disks. */
+static off_t seek_hole(struct host_file *h, uint64_t off)
+{
+	off_t end = 0;
+
+	pthread_mutex_lock(&h->data_mutex);
+	if (h->data_off <= off && off < h->data_end)
+		end = (off_t)h->data_end;
+	pthread_mutex_unlock(&h->data_mutex);
+	if (end)
+		return end;
+	end = lseek(h->fd, (off_t)off, SEEK_HOLE);
+	if (end < 0 || !h->steady)
+		return end;
+	pthread_mutex_lock(&h->data_mutex);
+	h->data_off = off;
+	h->data_end = (uint64_t)end;
+	pthread_mutex_unlock(&h->data_mutex);
+	return end;
+}
+
 static int map_by_seeking(struct snap_file *f, uint64_t off, uint64_t len, enum snap_range *kind,
 			  uint64_t *run, struct err *err)
 {
@@ -237,7 +262,7 @@ static int map_by_seeking(struct snap_file *f, uint64_t off, uint64_t len, enum 
 		*run = m.len;
 		return 0;
 	}
-	end = lseek(fd, (off_t)off, SEEK_HOLE);
+	end = seek_hole(host(f), off);
 	if (end < 0)
 		return err_sys(err, errno, "map %s", host(f)->path);
 	*kind = SNAP_DATA;
@@ -467,6 +492,8 @@ static int open_file(const char *path, unsigned flags, struct snap_file **f, str
 		return err_set(err, ERR_NOMEM, "%s", path);
 	h->f.ops = &file_ops;
 	atomic_init(&h->copy_fd, NOT_ASKED);
+	h->steady = !(flags & (SNAP_WRITE | SNAP_LOOK));
+	h->data_mutex = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
 	h->path = mem_strdup(path);
 	h->fd = anchor_open(path, (flags & SNAP_WRITE ? O_RDWR : O_RDONLY) | O_NONBLOCK | (flags & SNAP_CLAIM ? O_EXCL : 0) |
 			    (flags & SNAP_CREATE ? O_CREAT | O_EXCL : 0) | (flags & SNAP_NOFOLLOW ? O_NOFOLLOW : 0));
