@@ -397,6 +397,16 @@ static bool looks_like_descriptor(const char *text, size_t len)
 	return false;
 }
 
+/* QEMU writes a CID without leading zeroes.  If that shortens the text, its last bytes remain after the NUL. */
+static size_t without_old_end(const char *text, size_t len)
+{
+	const size_t end = len ? strnlen(text, len) : 0, rest = len - end - 1;
+
+	if (end == len || rest > 6 || rest > end)
+		return len;
+	return memcmp(text + end - rest, text + end + 1, rest) == 0 ? end : len;
+}
+
 int vmdk_desc_parse(const char *text, size_t len, struct vmdk_desc *d, struct err *err)
 {
 	size_t at = 0;
@@ -405,6 +415,7 @@ int vmdk_desc_parse(const char *text, size_t len, struct vmdk_desc *d, struct er
 	memset(d, 0, sizeof(*d));
 	while (len && text[len - 1] == '\0')
 		len--;
+	len = without_old_end(text, len);
 	if (len > VMDK_DESC_MAX)
 		return err_set(err, ERR_RANGE, "disk descriptor of %zu bytes, at most %zu", len,
 			       VMDK_DESC_MAX);

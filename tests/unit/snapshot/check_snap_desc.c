@@ -312,6 +312,20 @@ START_TEST(survives_damage)
 }
 END_TEST
 
+START_TEST(ignores_the_end_that_qemu_leaves)
+{
+	char text[sizeof(base) + 16] = "";
+
+	memcpy(text, base, sizeof(base));
+	memcpy(text + sizeof(base), base + strlen(base) - _i, (size_t)_i);
+	ok(vmdk_desc_parse(text, sizeof(text), &d, &err));
+	is_text(base);
+	vmdk_desc_fini(&d);
+	text[sizeof(base)] = '#';
+	ck_assert_int_ne(vmdk_desc_parse(text, sizeof(text), &d, &err), 0);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("snap_desc");
@@ -325,6 +339,7 @@ int main(void)
 	tcase_add_test(t, makes_children);
 	tcase_add_loop_test(t, refuses, 0, ARRAY_LEN(bad));
 	tcase_add_test(t, takes_other_spellings);
+	tcase_add_loop_test(t, ignores_the_end_that_qemu_leaves, 1, 7);
 	tcase_add_test(t, geometry_as_esx);
 	tcase_add_test(t, survives_damage);
 	return suite_run(s);
