@@ -30,13 +30,13 @@ class Mount:
         self.lab = lab
         self.host = host
         self.name = f"{host}{len(lab.mounts)}"
-        self.control = lab.dir / self.name
-        self.path = self.control / "mnt"
+        self.control = lab.controls.get(host, lab.dir / self.name)
+        self.path = lab.dir / self.name / "mnt"
         self.path.mkdir(parents=True)
         self.doomed = False
         self.clients = set()
-        options = (f"rw,shared,fence=pr,unmap=100,beat_ms={BEAT * 1000:.0f},lease_ms={LEASE * 1000:.0f},"
-                   f"control_dir={self.control}{lab.mount_options}")
+        timing = "" if lab.stock else f"fence=pr,unmap=100,beat_ms={BEAT * 1000:.0f},lease_ms={LEASE * 1000:.0f},"
+        options = f"rw,shared,{timing}control_dir={self.control}{lab.mount_options}"
         self.daemon = subprocess.Popen([lab.tools / "vmfs-fuse", "-f", "-o", options, lab.url(host), self.path],
                                        stderr=subprocess.PIPE, text=True)
         lab.mounts.append(self)
@@ -67,7 +67,10 @@ class Mount:
 
 
 class Lab:
-    def __init__(self, directory, tools, mount_options):
+    def __init__(self, directory, tools, mount_options, stock=False):
+        """With stock, the hosts have the default timeouts instead of short ones."""
+        self.stock = stock
+        self.controls = {}  # by host: the control directory of its mount in another lab
         self.dir = directory
         self.tools = tools
         self.mount_options = mount_options
@@ -80,7 +83,7 @@ class Lab:
         self.started = time.monotonic()
         self.awake_at = self.started
         self.starved_at = None
-        self.mib = 2048
+        self.mib = 4096 if stock else 2048
         self.image = directory / "lun.img"
         self.image.touch()
         os.truncate(self.image, self.mib << 20)
@@ -90,7 +93,7 @@ class Lab:
 
     def url(self, host):
         portals = ",".join(f"127.0.0.1:{port}" for port in self.portals)
-        return f"iscsi://{portals}/iqn.2026-01.org.lunette.test:{host}/0?timeout=1"
+        return f"iscsi://{portals}/iqn.2026-01.org.lunette.test:{host}/0" + ("" if self.stock else "?timeout=1")
 
     def array(self, method, **arguments):
         request = " ".join([method, *(f"{name}={value:.3f}" if isinstance(value, float) else f"{name}={value}"
@@ -162,6 +165,23 @@ class Lab:
 
         self.wait(f"mounting on {host}", attempt)
 
+    def format_and_mount(self, version):
+        self.must_run("vmfs", "format", "--version", str(version), self.url("format").split("?")[0])
+        for host in HOSTS:
+            self.mount(host)
+
+    def unmount(self, mount):
+        self.wait(f"unmounting {mount.name}", lambda: not self.run("vmfs-fuse", "-u", mount.path).returncode
+                  or not mount.is_mounted())
+        self.wait(f"the end of {mount.name}", lambda: mount.daemon.poll() is not None)
+        if mount.daemon.returncode:
+            self.report_error(mount, f"exit status {mount.daemon.returncode}")
+
+    def check_volume(self):
+        report = self.must_run("vmfs-fsck", "-n", self.image)
+        if any(": clean, " not in line for line in report.splitlines()):
+            raise Violation(f"vmfs-fsck: {report}")
+
     def _watch_scheduling(self):
         while not self.closed:
             time.sleep(0.2)
@@ -180,7 +200,7 @@ class Lab:
         """Starvation excuses a host that stops, but never wrong data."""
         if mount.doomed:
             return
-        if not self.was_starved():
+        if self.stock or not self.was_starved():
             raise Violation(f"healthy host {mount.name}: {what}")
         self.log(f"{mount.name} is excused by CPU starvation: {what}")
         self.counts["hosts excused by starvation"] += 1

@@ -6,40 +6,31 @@ import pathlib
 import sys
 
 from faults import Faults
-from lab import HOSTS, Lab, Violation
+from lab import Lab
+from saturation import saturate
 from workload import Workload
 
 CACHE_MODES = ["FUA", "no FUA", "write_back"]
 LOG_LINES = 150
 
 
-def unmount(lab, mount):
-    lab.wait(f"unmounting {mount.name}", lambda: not lab.run("vmfs-fuse", "-u", mount.path).returncode
-             or not mount.is_mounted())
-    lab.wait(f"the end of {mount.name}", lambda: mount.daemon.poll() is not None)
-    if mount.daemon.returncode:
-        lab.report_error(mount, f"exit status {mount.daemon.returncode}")
-
-
 def check_at_rest(lab, workload):
     """After the hosts have left and the array has lost its cache, a new host finds all data."""
     for mount in lab.current.values():
-        unmount(lab, mount)
+        lab.unmount(mount)
     lab.array("restart", lose=1)
     lab.mount("z")
     workload.verify_all(lab.current["z"])
-    unmount(lab, lab.current["z"])
-    report = lab.must_run("vmfs-fsck", "-n", lab.image)
-    if any(": clean, " not in line for line in report.splitlines()):
-        raise Violation(f"vmfs-fsck: {report}")
+    lab.unmount(lab.current["z"])
+    lab.check_volume()
 
 
 def torture(lab, args, version):
-    lab.must_run("vmfs", "format", "--version", str(version), lab.url("format").split("?")[0])
-    for host in HOSTS:
-        lab.mount(host)
+    lab.format_and_mount(version)
     workload = Workload(lab, args.seed)
     workload.start()
+    if args.saturate:
+        saturate(lab, args.saturate, args.seed)
     faults = Faults(lab, args.seed, args.kinds.split())
     while lab.counts["faults"] < args.faults:
         faults.inject()
@@ -59,6 +50,8 @@ def main():
     parser.add_argument("--seed", type=int, required=True)
     parser.add_argument("--faults", type=int, required=True)
     parser.add_argument("--kinds", default="")
+    parser.add_argument("--saturate", type=float, default=0, metavar="SECONDS",
+                        help="first fill a slow link for so long; needs a network namespace of its own")
     parser.add_argument("--verbose", action="store_true")
     args = parser.parse_args()
     version = 5 + args.seed % 2
@@ -66,7 +59,7 @@ def main():
     lio = args.seed % 4 < 2
 
     args.directory.mkdir()
-    lab = Lab(args.directory.resolve(), args.tools, ",write_back" if mode == "write_back" else "")
+    lab = Lab(args.directory.resolve(), args.tools, ",write_back" if mode == "write_back" else "", args.saturate > 0)
     try:
         # On LIO, a host cannot wait for its own writes in a portal group that is unreachable.
         lab.array("set", fua=int(mode != "no FUA"), lio=int(lio), groups=1 if lio else 2)
@@ -79,6 +72,9 @@ def main():
         print("\n".join(lab.lines if args.verbose else lab.lines[-LOG_LINES:]))
     print(f"seed {args.seed} (VMFS-{version}, {mode}, {'LIO' if lio else 'generic'}):",
           json.dumps(lab.counts, sort_keys=True))
+    if lab.failure and args.saturate:
+        sys.exit(f"FAILED: {lab.failure}\nagain: LUNETTE_SEED={args.seed} LUNETTE_TORTURE_SECONDS={args.saturate:g} "
+                 "make check TESTS=tests/torture/torture-storage-link.sh")
     if lab.failure:
         sys.exit(f"FAILED: {lab.failure}\nagain: LUNETTE_SEED={args.seed} LUNETTE_SEEDS=1 "
                  f"LUNETTE_TORTURE_FAULTS={args.faults} make check TESTS=tests/torture/torture-storage.sh")
