@@ -69,8 +69,11 @@ class Medium:
         self.size = os.fstat(self.fd).st_size
 
     def _harden(self, offset, length):
-        for at in [at for at in self.earlier if offset <= at < offset + length]:
-            del self.earlier[at]
+        blocks = range(offset, offset + length, self.block)
+        if len(blocks) > len(self.earlier):
+            blocks = [at for at in self.earlier if at in blocks]
+        for at in blocks:
+            self.earlier.pop(at, None)
 
     def _remember(self, offset, new):
         old = self.read(offset, len(new))
