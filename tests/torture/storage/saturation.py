@@ -49,7 +49,6 @@ class Host:
         return self.vm_mount.path / self.vm / f"{self.vm}.vmx"
 
     def run(self, program, *args):
-        self.lab.log(f"{self.dir.name}: {program} {args[0]}")
         env = dict(os.environ, LUNETTE_CONTROL_DIR=self.dir, LUNETTE_STATE_DIR=self.dir / "state")
         result = subprocess.run([self.lab.tools / program, *args], env=env, capture_output=True, text=True)
         if result.returncode:
@@ -58,7 +57,8 @@ class Host:
 
     def export(self, name, mount, size, *options):
         disk = f"{mount.host}-{name}.vmdk"
-        self.run("vdisk", "create", "--format", "eagerzeroedthick", mount.path / disk, size)
+        # Through the mount, the zeroes would be sent as data.
+        mount.lab.must_run("vdisk", "create", "--format", "eagerzeroedthick", "--volume", mount.lab.url(disk), disk, size)
         self.run("vmfs", "export", "--vhost-user", self.dir / name, *options, mount.path, f"/{disk}")
         self.disks[name] = mount
 
