@@ -11,7 +11,7 @@ from load_adapters import ACCEL
 from load_guest import PREFIX
 
 from . import qemu, table
-from .lab import SRC, Failed, Lab, background, exported, finish, load, sh
+from .lab import SRC, Lab, background, exported, finish, load, sh
 
 SEQUENTIAL, RANDOM = "--block 65536 --seq", "--block 4096"
 WRITES = {
@@ -135,40 +135,3 @@ def pvscsi(args: Namespace) -> None:
         for key, name in GUEST_WRITES.items():
             thin, delta, qcow2, overlay = (rates.get((key, disk), math.nan) for disk in GUEST_DISKS)
             table.row(name, version, delay, table.whole(qcow2), table.whole(overlay), thin / qcow2, delta / overlay)
-
-
-def build_chains(lab: Lab) -> None:
-    scatter = "--rw write --depth 16 --requests 1000 --flush-end --seed"
-    sh("yes | head -c 1G >base.raw; vdisk convert base.raw a/c.vmdk;"
-       "dd if=base.raw of=peer1.img bs=1M conv=notrunc; rm base.raw")
-    with exported("/c.vmdk"):
-        for seed, top in enumerate(("c", "c-000001", "c-000002"), 2):
-            sh(f"vmfs disk a snapshot /{top}.vmdk")
-            load(f"{scatter} {seed}")
-
-    def add_overlay(lun: int) -> float:
-        qemu.create_qcow2(lab, lun, "raw" if lun == 2 else "qcow2", "1G")
-        with qemu.served(lab, lun, "qcow2"):
-            return load(f"{scatter} {lun}", qemu.PATIENCE_S)["requests"]
-    for lun in (2, 3, 4):
-        if math.isnan(qemu.retried(lambda: add_overlay(lun))):
-            raise Failed("cannot build the qcow2 chain")
-
-
-def peer_reads(args: Namespace, lab: Lab, delay: float, options: str) -> float:
-    with qemu.served(lab, 4, "qcow2"):
-        return rate(args, lab, delay, options, qemu.PATIENCE_S)
-
-
-def chain(args: Namespace) -> None:
-    """Reads from a full disk of 1 GiB under three deltas with 1,000 writes each, just opened on the other host."""
-    table.head("Reads through a cold chain", "qcow2 (IOPS)", "Lunette / qcow2")
-    for version in args.vmfs:
-        with Lab(args, version) as lab:
-            build_chains(lab)
-            for delay, depth in itertools.product(args.delay, (1, 16)):
-                options = f"--rw read {RANDOM} --depth {depth}"
-                qcow2 = qemu.retried(lambda: peer_reads(args, lab, delay, options))
-                with exported("/c-000003.vmdk", "b"):
-                    ours = rate(args, lab, delay, options)
-                table.row(f"4 KiB random, depth {depth}", version, delay, table.whole(qcow2), ours / qcow2)

@@ -7,6 +7,7 @@ import os
 import re
 import signal
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Iterator
@@ -17,7 +18,14 @@ from .link import TARGET_PORT, Link, Traffic
 SRC = Path(__file__).resolve().parents[2]
 IQN = "iqn.2000-01.test:disk"
 MOUNT_OPTIONS = "rw,shared,allow_volatile_pr,unmap=off"
-PEER_LUNS = (1, 2, 3, 4)
+PEER_LUNS = (1, 2, 3)
+# The first process of the namespaces, which reaps the daemons.  A private copy of another VMFS mount would keep its
+# daemon running.
+INIT = """findmnt -rn -t fuse.vmfs -o TARGET | xargs -r umount -cil || true
+mount -t tmpfs -o size=75% slow-lun /run
+ip link set lo up
+LUNETTE_BENCH_ISOLATED=1 "$@"
+exit"""
 
 
 class Failed(Exception):
@@ -49,6 +57,19 @@ def sh(command: str, timeout: float = 300) -> str:
     """Runs a command on host a."""
     with background(command) as process:
         return finish(process, timeout)
+
+
+def is_isolated() -> bool:
+    return "LUNETTE_BENCH_ISOLATED" in os.environ
+
+
+def isolate(build: Path) -> None:
+    """Starts the program again, in namespaces that nothing outlives."""
+    if "Unknown protocol" in sh("qemu-img info iscsi:// 2>&1 || :"):
+        raise Failed("QEMU has no iSCSI driver; install qemu-block-extra")
+    sh(f"make -C {build} bench/vhost-load")
+    os.execvp("unshare", ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", "bash", "-ec", INIT, "-",
+                          sys.executable, *sys.argv])
 
 
 def wait_for(condition: str) -> None:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One host's link to the iSCSI target.  It delays the replies, and counts commands, bytes and round trips."""
+"""One host's link to iSCSI targets.  It delays and paces the replies, and counts commands, bytes and round trips."""
 import collections
 import ctypes
 import dataclasses
@@ -15,6 +15,7 @@ TARGET_PORT = 3260
 SCSI_DATA_OUT = 5
 WRITE_SAME_16 = 0x93
 PUNCH_HOLE = 3      # with FALLOC_FL_KEEP_SIZE
+BURST_S = 0.005
 LIBC = ctypes.CDLL(None)
 
 
@@ -54,18 +55,27 @@ class Link:
     def __init__(self, name: str, trace: TextIO | None, offloads: bool) -> None:
         self.name, self.trace, self.offloads = name, trace, offloads
         self.delay = 0.0
+        self.rate = 0.0         # bytes of replies per second; 0: no limit
+        self._free_at = 0.0
         self.traffic = Traffic()
         self._mutex = threading.Lock()
         self._answered = 0      # the longest chain whose last reply has been delivered
         self._origin = 0        # the same at reset()
         self._delayed: collections.deque[tuple[float, int]] = collections.deque()
-        self._listener = socket.create_server(("", 0))
-        self.port = self._listener.getsockname()[1]
-        in_background(self._accept)
+        self._listeners: list[socket.socket] = []
+        self.port = self.connect(TARGET_PORT)
+
+    def connect(self, target_port: int) -> int:
+        """Returns the port that leads there."""
+        listener = socket.create_server(("", 0))
+        self._listeners.append(listener)
+        in_background(lambda: self._accept(listener, target_port))
+        return int(listener.getsockname()[1])
 
     def close(self) -> None:
-        self._listener.shutdown(socket.SHUT_RDWR)
-        self._listener.close()
+        for listener in self._listeners:
+            listener.shutdown(socket.SHUT_RDWR)
+            listener.close()
 
     def reset(self, delay: float) -> None:
         with self._mutex:
@@ -100,13 +110,16 @@ class Link:
 
     def _replies(self, target: socket.socket, chains: dict[bytes, int]) -> Iterator[bytes]:
         for pdu in pdus(target):
+            if rate := self.rate:
+                self._free_at = max(self._free_at, time.monotonic() - BURST_S) + len(pdu) / rate
+                time.sleep(max(0, self._free_at - time.monotonic()))
             with self._mutex:
                 self._delayed.append((time.monotonic() + self.delay, chains.pop(pdu[16:20], 0)))
             yield pdu
 
-    def _accept(self) -> None:
+    def _accept(self, listener: socket.socket, target_port: int) -> None:
         while True:
-            initiator, target = self._listener.accept()[0], socket.create_connection(("127.0.0.1", TARGET_PORT))
+            initiator, target = listener.accept()[0], socket.create_connection(("127.0.0.1", target_port))
             chains: dict[bytes, int] = {}
             for end in (initiator, target):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -29,19 +29,23 @@ def erase(lun: int) -> None:
     sh(f"fallocate -p -l 32G peer{lun}.img")
 
 
-def create_qcow2(lab: Lab, lun: int, parent_format: str = "", size: str = "32G") -> None:
+def create_qcow2(lab: Lab, lun: int, parent_format: str = "") -> None:
     """With a parent format, the image is an overlay of the LUN before it."""
     backing = f"-u -F {parent_format} -b {lab.url('peer', lun - 1)}" if parent_format else ""
     erase(lun)
-    sh(f"qemu-img create -f qcow2 {backing} head.qcow2 {size}; dd if=head.qcow2 of=peer{lun}.img conv=notrunc")
+    sh(f"qemu-img create -f qcow2 {backing} head.qcow2 32G; dd if=head.qcow2 of=peer{lun}.img conv=notrunc")
+
+
+def served(lab: Lab, lun: int, driver: str, write_through: bool = False) -> contextlib.AbstractContextManager[None]:
+    return served_node(f"driver={driver},{iscsi_options(lab, lun, 'file')}", write_through)
 
 
 @contextlib.contextmanager
-def served(lab: Lab, lun: int, driver: str, write_through: bool = False) -> Iterator[None]:
-    """Serves the LUN on ./socket."""
+def served_node(options: str, write_through: bool) -> Iterator[None]:
+    """Serves a block node on ./socket."""
     try:
         with background(
-                f"exec qemu-storage-daemon --blockdev driver={driver},node-name=n,{iscsi_options(lab, lun, 'file')} "
+                f"exec qemu-storage-daemon --blockdev node-name=n,{options} "
                 "--export type=vhost-user-blk,id=e,node-name=n,addr.type=unix,addr.path=socket,writable=on,"
                 f"writethrough={'on' if write_through else 'off'} --pidfile ready &>qemu.log"):
             wait_for("[ -e ready ]")
