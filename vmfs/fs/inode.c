@@ -254,10 +254,26 @@ static int iget_once(struct vmfs_fs *fs, uint32_t id, uint32_t generation,
 	return 0;
 }
 
+/* A run that has succeeded is repeated if another host has changed the object meanwhile. */
+static int iget_run(struct vmfs_fs *fs, uint32_t id, uint32_t generation, struct vmfs_inode **found, struct err *err)
+{
+	if (*found)
+		vmfs_iput(*found, 1);
+	*found = NULL;
+	return iget_once(fs, id, generation, found, err);
+}
+
 int vmfs_iget(struct vmfs_fs *fs, uint32_t id, uint32_t generation, struct vmfs_inode **inode,
 	      struct err *err)
 {
-	return (int)COH_RUN(fs, err, iget_once(fs, id, generation, inode, err));
+	struct vmfs_inode *found = NULL;
+	const int rc = (int)COH_RUN(fs, err, iget_run(fs, id, generation, &found, err));
+
+	if (!rc)
+		*inode = found;
+	else if (found)
+		vmfs_iput(found, 1);
+	return rc;
 }
 
 static bool is_named(const struct vmfs_fd *fd, const struct vmfs_dirent *de)

@@ -6,7 +6,7 @@ import pathlib
 import sys
 
 from faults import Faults
-from lab import Lab
+from lab import Lab, Violation
 from saturation import saturate
 from workload import Workload
 
@@ -23,6 +23,8 @@ def check_at_rest(lab, workload):
     workload.verify_all(lab.current["z"])
     lab.unmount(lab.current["z"])
     lab.check_volume()
+    if not lab.counts["faults"] and any("still referenced" in line for line in lab.lines):
+        raise Violation("a daemon has leaked a reference")
 
 
 def torture(lab, args, version):
