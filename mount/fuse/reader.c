@@ -232,7 +232,7 @@ static bool give_away(struct reader *rd)
 	submit(rd);
 	if (mnt_loop_give(rd->m, &rd->rq)) {
 		/* It may wait for the turn, and the turn for these to end. */
-		while (rd->m->shared && rd->inflight) {
+		while (rd->inflight) {
 			bio_queue_poll(rd->q, !rd->done);
 			answer_some(rd);
 		}

@@ -105,6 +105,10 @@ static int enter_io(struct turn_use *use, struct vmfs_inode *inode, struct err *
 
 		if (rc)
 			return rc;
+		if (atomic_load(&inode->draining)) {
+			pthread_mutex_lock(&inode->drain);
+			pthread_mutex_unlock(&inode->drain);
+		}
 		pthread_rwlock_rdlock(&inode->io);
 		if (use->fs || inode_is_kept(inode, false))
 			return 0;
@@ -214,7 +218,7 @@ static int begin(struct vmfs_inode *inode, bool write, size_t len, uint64_t off,
 
 	if (!len || inode->fs->catalog || atomic_load_explicit(&inode->fs->shared, memory_order_relaxed) ||
 	    (!inode->fs->host && atomic_load(&inode->shared)) ||        /* onlook_check() */
-	    pthread_rwlock_tryrdlock(&inode->io))
+	    atomic_load(&inode->draining) || pthread_rwlock_tryrdlock(&inode->io))
 		return -EAGAIN;
 	r = inode_data_valid(inode, write) ? map_cached(inode, write, len, off, &voff) : -EAGAIN;
 	if (!r && !vmfs_volume_map(inode->fs->vol, voff, len, dev, dev_off, &run, NULL) && run == len)

@@ -70,6 +70,7 @@ static struct vmfs_inode *alloc_inode(struct vmfs_fs *fs, uint32_t id, const str
 	atomic_init(&i->seq, fs->journaling ? md_running_seq(fs->md) : 0);
 	pthread_mutex_init(&i->wmtx, NULL);
 	pthread_rwlock_init(&i->io, NULL);
+	pthread_mutex_init(&i->drain, NULL);
 	pthread_mutex_init(&i->names, NULL);
 	pthread_mutex_init(&i->mtx, NULL);
 	return i;
@@ -80,6 +81,7 @@ static void free_inode(struct vmfs_inode *i)
 	dir_forget(i);
 	pthread_mutex_destroy(&i->wmtx);
 	pthread_rwlock_destroy(&i->io);
+	pthread_mutex_destroy(&i->drain);
 	pthread_mutex_destroy(&i->names);
 	pthread_mutex_destroy(&i->mtx);
 	mem_free(i);

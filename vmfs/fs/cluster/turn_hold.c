@@ -18,6 +18,28 @@ static bool change_holds(atomic_uint *count, unsigned least, int change)
 	return false;
 }
 
+static void drain_and_lock_io(struct vmfs_inode *inode)
+{
+	pthread_mutex_lock(&inode->drain);
+	atomic_store(&inode->draining, true);
+	pthread_rwlock_wrlock(&inode->io);
+	atomic_store(&inode->draining, false);
+	pthread_mutex_unlock(&inode->drain);
+}
+
+/* No I/O relies on a shared hold while the file is also held for writing. */
+static bool end_needless_shared_hold(struct vmfs_inode *inode)
+{
+	bool held;
+
+	pthread_mutex_lock(&keep_mtx);
+	held = atomic_load(&inode->held);
+	if (held)
+		atomic_fetch_sub(&inode->shared, 1);
+	pthread_mutex_unlock(&keep_mtx);
+	return held;
+}
+
 /* Ends one of the holds in @count, after the I/O that relies on it.  True: the lock is no longer kept. */
 static bool end_hold(struct vmfs_inode *inode, atomic_uint *count)
 {
@@ -25,7 +47,7 @@ static bool end_hold(struct vmfs_inode *inode, atomic_uint *count)
 
 	if (change_holds(count, 2, -1))
 		return false;
-	pthread_rwlock_wrlock(&inode->io);
+	drain_and_lock_io(inode);
 	pthread_mutex_lock(&keep_mtx);
 	atomic_fetch_sub(count, 1);
 	held = atomic_load(&inode->held);
@@ -185,7 +207,7 @@ void vmfs_unhold_shared(struct vmfs_inode *inode)
 		return;
 	if (turn_enter(&use, inode->fs, NULL))
 		use.fs = NULL;
-	if (!end_hold(inode, &inode->shared))
+	if (end_needless_shared_hold(inode) || !end_hold(inode, &inode->shared))
 		return;
 	if (md_give_locks(inode->fs->md, &again, &err))
 		log_warn("vmfs", "lock of object %#x: %s", inode->id, err.msg);
