@@ -214,6 +214,8 @@ static int write_batch(struct lane *l)
 static int copy_batch(struct lane *l)
 {
 	const struct copier_params *p = l->copier->p;
+	const struct copier_span *last = &l->batch.v[l->batch.n - 1];
+	const uint64_t start = l->batch.v[0].off, end = last->off + last->len;
 	const size_t readers = min_u64(div_up(l->batch.n, READS_PER_THREAD), p->gather);
 	int r = parallel_for(l->batch.n, readers, read_run, l, l->err);
 
@@ -225,6 +227,8 @@ static int copy_batch(struct lane *l)
 		return r;
 	join_neighbors(&l->batch);
 	r = write_batch(l);
+	if (!r && p->gather && p->ops.write_back)
+		p->ops.write_back(p->ctx, start, end - start);
 	for (const struct copier_span *run = l->batch.v; !r && run < l->batch.v + l->batch.n; run++) {
 		l->counts.read_bytes += run->len;
 		if (p->sum)
@@ -305,7 +309,7 @@ static int copy_piece(struct lane *l)
 		if (!r)
 			r = is_data ? copy_data(l, l->at + len) : copy_hole(l, len);
 	}
-	if (!r && l->saw_data && l->at > start && p->ops.write_back)
+	if (!r && l->saw_data && l->at > start && !p->gather && p->ops.write_back)
 		p->ops.write_back(p->ctx, start, l->at - start);
 	return r;
 }
