@@ -3,12 +3,13 @@
 #ifndef LUNETTE_IO_FLOW_H
 #define LUNETTE_IO_FLOW_H
 
+#define IO_FLOW_BULK 0u /* in place of shares, for bulk work that can become urgent */
 #define IO_FLOW_NORMAL_SHARES 1000u
 #define IO_FLOW_MAX_SHARES 1000000u
 
-/* The requests of one guest disk. */
+/* The requests of one guest disk or job. */
 struct io_flow {
-	_Atomic unsigned shares; /* 1 to IO_FLOW_MAX_SHARES; may change at any time */
+	_Atomic unsigned shares; /* may change at any time */
 };
 
 /* Applies to the calling thread, and to those of its parallel_for().  NULL, the default, is bulk work. */

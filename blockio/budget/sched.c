@@ -39,15 +39,24 @@ static bool is_same_lane(const struct bio_ticket *a, const struct bio_ticket *b)
 	return is_small(a) == is_small(b);
 }
 
-/* Bulk work keeps its part however many guests are busy. */
+static unsigned shares_of(const struct bio_ticket *t)
+{
+	return t->flow ? t->flow->shares : IO_FLOW_BULK;
+}
+
+/* Of one more lane of bulk work.  Together they keep their part, however many guests are busy. */
 static uint64_t bulk_weight(const struct bio_sched *s)
 {
+	uint64_t guest_shares = 0, bulk_lanes = 1;
 	const struct bio_ticket *first;
-	uint64_t shares = 0;
 
-	TAILQ_FOREACH(first, &s->lanes, link)
-	shares += first->flow ? first->flow->shares : 0;
-	return div_up(shares ?: IO_FLOW_NORMAL_SHARES, BULK_DIVISOR);
+	TAILQ_FOREACH(first, &s->lanes, link) {
+		const unsigned shares = shares_of(first);
+
+		guest_shares += shares;
+		bulk_lanes += shares == IO_FLOW_BULK && (first->flow || !is_small(first));
+	}
+	return div_up(guest_shares ?: IO_FLOW_NORMAL_SHARES, BULK_DIVISOR * bulk_lanes);
 }
 
 static bool is_before(uint64_t a, uint64_t b)
@@ -62,7 +71,7 @@ static uint64_t duration(const struct bio_ticket *t, uint64_t weight)
 
 static void plan(const struct bio_sched *s, struct bio_ticket *t, uint64_t start)
 {
-	t->weight = t->flow ? t->flow->shares : bulk_weight(s);
+	t->weight = shares_of(t) ?: bulk_weight(s);
 	t->start = start;
 	t->finish = start + duration(t, t->weight);
 }

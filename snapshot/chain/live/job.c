@@ -18,6 +18,7 @@
 /* A guest's write waits for the window that it touches, so the windows of a disk in use are smaller. */
 #define GUEST_WINDOW_BYTES (4 * MIB)
 #define GUEST_WINDOW_RUNS 64u
+#define URGENCY 4u                      /* times the shares of a guest that waits */
 #define FAR ((uint64_t)1 << 21)         /* sectors: a gap is passed in steps of that */
 
 int job_new(struct snap_disk *d, struct snap_job **out, struct err *err)
@@ -158,6 +159,18 @@ static int write_to(struct snap_disk *d, const void *buf, uint64_t sector, uint6
 	return buf ? disk_write(d, buf, sector, n, err) : disk_zero(d, sector, n, err);
 }
 
+/* The windows are bulk work, except while the guest waits for one.  mtx is held. */
+static void lock_for_guest(struct snap_job *j, struct job_range *range, uint64_t sector, uint64_t n)
+{
+	const struct io_flow *guest = io_flow_get();
+
+	j->waiting_writes++;
+	j->flow.shares = URGENCY * (guest ? guest->shares : IO_FLOW_NORMAL_SHARES);
+	range_lock(j, range, sector, n);
+	if (!--j->waiting_writes)
+		j->flow.shares = IO_FLOW_BULK;
+}
+
 int job_write(struct snap_disk *d, const void *buf, uint64_t sector, uint64_t n, struct err *err)
 {
 	struct snap_job *j = d->job;
@@ -169,7 +182,7 @@ int job_write(struct snap_disk *d, const void *buf, uint64_t sector, uint64_t n,
 	if (!j->mirror)
 		return write_to(d, buf, sector, n, err);
 	pthread_mutex_lock(&j->mtx);
-	range_lock(j, &range, sector, n);
+	lock_for_guest(j, &range, sector, n);
 	both = j->failed || j->next <= sector ? 0 : min_u64(n, j->next - sector);
 	pthread_mutex_unlock(&j->mtx);
 	err_clear(&other);
@@ -247,7 +260,7 @@ static int take_window(struct snap_job *j, struct job_range *range, uint64_t *n,
 	return r;
 }
 
-int snap_job_step(struct snap_job *j, struct err *err)
+static int copy_window(struct snap_job *j, struct err *err)
 {
 	struct job_range range;
 	bool gap = false;
@@ -270,6 +283,16 @@ int snap_job_step(struct snap_job *j, struct err *err)
 	if (r)
 		job_fail(j, r, err);
 	return r ? r : 1;
+}
+
+int snap_job_step(struct snap_job *j, struct err *err)
+{
+	int r;
+
+	io_flow_set(&j->flow);
+	r = copy_window(j, err);
+	io_flow_set(NULL);
+	return r;
 }
 
 void snap_job_get_status(const struct snap_job *j, struct snap_job_status *st)

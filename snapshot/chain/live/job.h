@@ -3,6 +3,7 @@
 #ifndef LUNETTE_SNAPSHOT_JOB_H
 #define LUNETTE_SNAPSHOT_JOB_H
 
+#include "common/io_flow.h"
 #include "snapshot/chain/live/live.h"
 
 /* Sectors that somebody is at.  Who comes later and touches them waits. */
@@ -31,6 +32,8 @@ struct snap_job {
 	pthread_mutex_t mtx;            /* protects what follows */
 	pthread_cond_t cond;
 	struct job_range *ranges;
+	struct io_flow flow;            /* of the windows */
+	unsigned waiting_writes;
 	uint64_t seq, next;             /* next: sectors below have been given to somebody */
 	int failed;
 	char why[200];

@@ -250,6 +250,25 @@ START_TEST(bulk_work_gets_a_ninth_beside_any_number_of_guests)
 }
 END_TEST
 
+START_TEST(jobs_divide_the_part_of_bulk_work_until_one_is_urgent)
+{
+	struct load *guest, *job = NULL;
+
+	set_up(ONE_QUEUE, 110, 1);
+	guest = add_load(add_lun("a"), 1000, MIB, 128);
+	for (int i = 0; i < 8; i++) {
+		job = add_load(guest->lun, 1000, MIB, 16);
+		job->flow.shares = IO_FLOW_BULK;
+	}
+	run(20);
+	ck_assert_double_eq_tol((double)guest->bytes / (double)sim.bytes, 8.0 / 9, 0.02);
+	job->flow.shares = 4000;
+	run(1);
+	run(5);
+	ck_assert_double_eq_tol(ratio(job, guest), 4, 0.2);
+}
+END_TEST
+
 START_TEST(a_quiet_guest_passes_hundreds_of_busy_ones)
 {
 	const struct load *quiet;
@@ -355,6 +374,7 @@ int main(void)
 	tcase_add_loop_test(t, a_full_link_has_a_short_queue, 0, 3 * LINKS);
 	tcase_add_loop_test(t, disks_divide_a_path_by_their_shares, 0, 2 * LINKS);
 	tcase_add_loop_test(t, bulk_work_gets_a_ninth_beside_any_number_of_guests, 0, 3);
+	tcase_add_test(t, jobs_divide_the_part_of_bulk_work_until_one_is_urgent);
 	tcase_add_test(t, a_quiet_guest_passes_hundreds_of_busy_ones);
 	tcase_add_loop_test(t, a_host_that_starts_later_gets_its_part, 0, LINKS);
 	tcase_add_test(t, the_window_follows_the_link);
