@@ -50,7 +50,7 @@ static uint64_t bulk_weight(const struct bio_sched *s)
 	uint64_t guest_shares = 0, bulk_lanes = 1;
 	const struct bio_ticket *first;
 
-	TAILQ_FOREACH(first, &s->lanes, link) {
+	TAILQ_FOREACH (first, &s->lanes, link) {
 		const unsigned shares = shares_of(first);
 
 		guest_shares += shares;

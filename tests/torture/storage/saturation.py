@@ -58,7 +58,8 @@ class Host:
     def export(self, name, mount, size, *options):
         disk = f"{mount.host}-{name}.vmdk"
         # Through the mount, the zeroes would be sent as data.
-        mount.lab.must_run("vdisk", "create", "--format", "eagerzeroedthick", "--volume", mount.lab.url(disk), disk, size)
+        url = mount.lab.url(disk)
+        mount.lab.must_run("vdisk", "create", "--format", "eagerzeroedthick", "--volume", url, disk, size)
         self.run("vmfs", "export", "--vhost-user", self.dir / name, *options, mount.path, f"/{disk}")
         self.disks[name] = mount
 
