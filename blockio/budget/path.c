@@ -15,6 +15,7 @@
 #include "common/mem.h"
 
 #define MAX_SAVED_TIME (16 << 20) /* of virtual time that a LUN has not used; more than a step of bulk work */
+#define MAX_NOTICE_NS (1000 * BIO_MS)
 #define TRIAL_NS (400 * BIO_MS)
 #define TRIAL_INTERVAL_NS (5000 * BIO_MS)
 #define WANTED_PART 0.9
@@ -110,6 +111,14 @@ static unsigned used_entries(const struct bio_path *p)
 	return (unsigned)min_u64(p->board->used, BIO_PATH_LUNS);
 }
 
+/* A time far ahead is from an earlier boot, if the directory is not on a tmpfs. */
+static bool is_full(const struct bio_path_entry *entry, uint64_t now)
+{
+	const uint64_t until = entry->full_until_ns;
+
+	return until > now && until < now + MAX_NOTICE_NS;
+}
+
 static bool is_ahead(struct bio_path *p, uint64_t virtual_time, uint64_t next_time, uint64_t now)
 {
 	const int64_t needed = (int64_t)(next_time - virtual_time);
@@ -120,7 +129,7 @@ static bool is_ahead(struct bio_path *p, uint64_t virtual_time, uint64_t next_ti
 		uint64_t other_time;
 		int64_t allowed;
 
-		if (other == p->own || other->full_until_ns <= now)
+		if (other == p->own || !is_full(other, now))
 			continue;
 		other_time = other->virtual_time;
 		allowed = (int64_t)(other_time + p->offset[i] - virtual_time);

@@ -326,6 +326,9 @@ START_TEST(a_slow_or_stopped_lun_does_not_hold_back_its_path)
 	ck_assert_double_ge(run(20), 0.88);
 	slow->stopped = true;
 	ck_assert_double_ge(run(5), 0.98);
+	/* As a board from before a reboot would have it. */
+	bio_path_publish(slow->sched.path, 0, sim.now + 3600 * SECOND);
+	ck_assert_double_ge(run(5), 0.98);
 }
 END_TEST
 
