@@ -18,11 +18,12 @@ struct bio_dev;
 
 struct bio_ticket {
 	const struct io_flow *flow; /* NULL: bulk work */
+	const void *queue;	    /* a flow's queues divide its shares; NULL for blocking requests */
 	uint64_t bytes;
 	/* Ends a wait, on any thread and under the budget's mutex.  @result is 0 if the ticket is granted, -ECANCELED,
 	 * or -ENOLINK if the device is unreachable. */
 	void (*answer)(struct bio_ticket *ticket, int result);
-	void *owner;
+	void *user;
 
 	/* The rest belongs to the budget. */
 	struct bio_budget *budget;
@@ -38,8 +39,8 @@ struct bio_ticket {
 bool bio_budget_ask(struct bio_dev *dev, struct bio_ticket *ticket);
 /* Returns a granted ticket with the result of its request, or with -ECANCELED if that was not sent. */
 void bio_budget_return(struct bio_ticket *ticket, int result);
-/* Ends the wait of all tickets of @owner. */
-void bio_budget_cancel(struct bio_dev *dev, const void *owner);
+/* Ends the wait of all tickets of @queue. */
+void bio_budget_cancel(struct bio_dev *dev, const void *queue);
 
 /* Transfers @len bytes, beginning @skip bytes into the whole request. */
 typedef int bio_budget_fn(void *ctx, uint64_t skip, uint64_t len, struct err *err);

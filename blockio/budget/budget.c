@@ -147,14 +147,14 @@ void bio_budget_return(struct bio_ticket *ticket, int result)
 	set_timer_and_unlock(b);
 }
 
-void bio_budget_cancel(struct bio_dev *dev, const void *owner)
+void bio_budget_cancel(struct bio_dev *dev, const void *queue)
 {
 	struct bio_budget *b = dev->budget;
 
 	if (!b)
 		return;
 	pthread_mutex_lock(&b->mutex);
-	bio_sched_cancel(&b->sched, owner, clock_boot_ns());
+	bio_sched_cancel(&b->sched, queue, clock_boot_ns());
 	set_timer_and_unlock(b);
 }
 
@@ -172,7 +172,7 @@ struct waiter {
 
 static void wake(struct bio_ticket *ticket, int result)
 {
-	struct waiter *w = ticket->owner;
+	struct waiter *w = ticket->user;
 
 	w->result = result;
 	sem_post(&w->answered);
@@ -193,7 +193,7 @@ static uint64_t piece_bytes(struct bio_budget *b, uint64_t len)
 int bio_budget_run(struct bio_dev *dev, uint64_t len, bio_budget_fn *transfer, void *ctx, struct err *err)
 {
 	struct waiter waiter = { .result = 0 };
-	struct bio_ticket ticket = { .flow = io_flow_get(), .answer = wake, .owner = &waiter };
+	struct bio_ticket ticket = { .flow = io_flow_get(), .answer = wake, .user = &waiter };
 	int r = 0;
 
 	sem_init(&waiter.answered, 0, 0);

@@ -6,6 +6,8 @@
 #define COMMAND_BYTES (16u << 10) /* what a request costs besides its data */
 #define SMALL_BYTES (64u << 10)
 #define SPARE_SMALL 4u
+#define WEIGHT_PER_SHARE 64ull
+#define NORMAL_WEIGHT (IO_FLOW_NORMAL_SHARES * WEIGHT_PER_SHARE)
 #define BULK_DIVISOR 8u
 #define PROBE_INTERVAL_NS (500 * BIO_MS)
 #define PROBE_DIVISOR 4u
@@ -35,7 +37,7 @@ static bool is_small(const struct bio_ticket *t)
 static bool is_same_lane(const struct bio_ticket *a, const struct bio_ticket *b)
 {
 	if (a->flow || b->flow)
-		return a->flow == b->flow;
+		return a->flow == b->flow && a->queue == b->queue;
 	return is_small(a) == is_small(b);
 }
 
@@ -47,16 +49,30 @@ static unsigned shares_of(const struct bio_ticket *t)
 /* Of one more lane of bulk work.  Together they keep their part, however many guests are busy. */
 static uint64_t bulk_weight(const struct bio_sched *s)
 {
-	uint64_t guest_shares = 0, bulk_lanes = 1;
+	uint64_t guests = 0, lanes = 1;
 	const struct bio_ticket *first;
 
 	TAILQ_FOREACH (first, &s->lanes, link) {
-		const unsigned shares = shares_of(first);
-
-		guest_shares += shares;
-		bulk_lanes += shares == IO_FLOW_BULK && (first->flow || !is_small(first));
+		if (shares_of(first) != IO_FLOW_BULK)
+			guests += first->weight;
+		else if (first->flow || !is_small(first))
+			lanes++;
 	}
-	return div_up(guest_shares ?: IO_FLOW_NORMAL_SHARES, BULK_DIVISOR * bulk_lanes);
+	return div_up(guests ?: NORMAL_WEIGHT, BULK_DIVISOR * lanes);
+}
+
+/* Of a lane that begins with @t. */
+static uint64_t lane_weight(const struct bio_sched *s, const struct bio_ticket *t)
+{
+	const unsigned shares = shares_of(t);
+	const struct bio_ticket *first;
+	uint64_t lanes = 1;
+
+	if (shares == IO_FLOW_BULK)
+		return bulk_weight(s);
+	TAILQ_FOREACH (first, &s->lanes, link)
+		lanes += first->flow == t->flow;
+	return div_up(shares * WEIGHT_PER_SHARE, lanes);
 }
 
 static bool is_before(uint64_t a, uint64_t b)
@@ -66,12 +82,12 @@ static bool is_before(uint64_t a, uint64_t b)
 
 static uint64_t duration(const struct bio_ticket *t, uint64_t weight)
 {
-	return cost(t) * IO_FLOW_NORMAL_SHARES / weight;
+	return cost(t) * NORMAL_WEIGHT / weight;
 }
 
 static void plan(const struct bio_sched *s, struct bio_ticket *t, uint64_t start)
 {
-	t->weight = shares_of(t) ?: bulk_weight(s);
+	t->weight = lane_weight(s, t);
 	t->start = start;
 	t->finish = start + duration(t, t->weight);
 }
@@ -121,8 +137,8 @@ static void enqueue(struct bio_sched *s, struct bio_ticket *t)
 	}
 }
 
-/* Ends the wait of the tickets of @owner, or of all if that is NULL. */
-static void refuse(struct bio_sched *s, const void *owner, int result)
+/* Ends the wait of the tickets of @queue, or of all if that is NULL. */
+static void refuse(struct bio_sched *s, const void *queue, int result)
 {
 	struct bio_ticket *first = TAILQ_FIRST(&s->lanes);
 
@@ -134,7 +150,7 @@ static void refuse(struct bio_sched *s, const void *owner, int result)
 		while (t) {
 			struct bio_ticket *next = t->next;
 
-			if (!owner || t->owner == owner)
+			if (!queue || t->queue == queue)
 				t->answer(t, result);
 			else
 				enqueue(s, t);
@@ -263,8 +279,8 @@ void bio_sched_return(struct bio_sched *s, struct bio_ticket *t, int result, uin
 	bio_sched_run(s, now);
 }
 
-void bio_sched_cancel(struct bio_sched *s, const void *owner, uint64_t now)
+void bio_sched_cancel(struct bio_sched *s, const void *queue, uint64_t now)
 {
-	refuse(s, owner, -ECANCELED);
+	refuse(s, queue, -ECANCELED);
 	bio_sched_run(s, now);
 }

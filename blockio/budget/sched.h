@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * Decides which ticket is granted when, by weighted fair queueing.  The waiting tickets of a flow form a lane.  Virtual
+ * Decides which ticket is granted when, by weighted fair queueing.  The waiting tickets of a queue form a lane. Virtual
  * time is what each lane would have got if all were served at once, and the ticket that would then finish first is
  * next.  No clock, thread or lock, so that tests can simulate it.
  */
@@ -29,7 +29,7 @@ void bio_sched_init(struct bio_sched *s);
 /* These three are as in budget.h.  @now never decreases. */
 bool bio_sched_ask(struct bio_sched *s, struct bio_ticket *t, uint64_t now);
 void bio_sched_return(struct bio_sched *s, struct bio_ticket *t, int result, uint64_t now);
-void bio_sched_cancel(struct bio_sched *s, const void *owner, uint64_t now);
+void bio_sched_cancel(struct bio_sched *s, const void *queue, uint64_t now);
 /* Grants the tickets that are due. */
 void bio_sched_run(struct bio_sched *s, uint64_t now);
 

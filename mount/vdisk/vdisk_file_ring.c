@@ -269,7 +269,7 @@ static void add_to_batch(struct file_queue *fq, struct work *w)
 
 static void on_ticket_answer(struct bio_ticket *ticket, int result)
 {
-	struct work *w = (struct work *)(void *)((char *)ticket - offsetof(struct work, ticket));
+	struct work *w = ticket->user;
 
 	w->result = result;
 	atomic_fetch_add(&w->fq->at_workers, 1);
@@ -278,7 +278,7 @@ static void on_ticket_answer(struct bio_ticket *ticket, int result)
 
 static bool ask_for_ticket(struct file_queue *fq, struct work *w)
 {
-	w->ticket = (struct bio_ticket){ .flow = &fq->f->flow, .answer = on_ticket_answer, .owner = fq };
+	w->ticket = (struct bio_ticket){ .flow = &fq->f->flow, .queue = fq, .answer = on_ticket_answer, .user = w };
 	for (int i = 0; i < w->left; i++)
 		w->ticket.bytes += w->bio[i].len;
 	return bio_budget_ask(fq->f->dev[w->dev[0]], &w->ticket);

@@ -34,6 +34,7 @@ struct lun {
 /* Keeps a number of requests going. */
 struct load {
 	struct io_flow flow;
+	struct load *disk; /* of which it is another queue; or NULL */
 	struct lun *lun;
 	uint64_t bytes, slowest_ns;
 	unsigned refused;
@@ -115,8 +116,8 @@ static struct load *add_load(struct lun *lun, unsigned shares, unsigned bytes, u
 		struct request *r = &sim.request[sim.requests++];
 
 		r->load = load;
-		r->ticket = (struct bio_ticket){ .bytes = bytes, .answer = on_answer, .owner = load };
-		r->ticket.flow = shares == BULK ? NULL : &load->flow;
+		r->ticket = (struct bio_ticket){ .bytes = bytes, .answer = on_answer, .queue = load };
+		r->ticket.flow = shares == BULK ? NULL : &(load->disk ?: load)->flow;
 		ask(r);
 	}
 	return load;
@@ -269,6 +270,23 @@ START_TEST(jobs_divide_the_part_of_bulk_work_until_one_is_urgent)
 }
 END_TEST
 
+START_TEST(the_queues_of_a_disk_divide_its_shares)
+{
+	struct load *single, *first, *last = NULL;
+
+	set_up(ONE_QUEUE, 110, 1);
+	single = add_load(add_lun("a"), 1000, MIB, 128);
+	first = add_load(single->lun, 1000, MIB, 1024);
+	for (int i = 0; i < 3; i++) {
+		sim.load[sim.loads].disk = first;
+		last = add_load(single->lun, 1000, MIB, 128);
+	}
+	run(10);
+	ck_assert_double_eq_tol(ratio(last, first), 1, 0.05);
+	ck_assert_double_eq_tol(ratio(single, first), 4, 0.2);
+}
+END_TEST
+
 START_TEST(a_quiet_guest_passes_hundreds_of_busy_ones)
 {
 	const struct load *quiet;
@@ -378,6 +396,7 @@ int main(void)
 	tcase_add_loop_test(t, disks_divide_a_path_by_their_shares, 0, 2 * LINKS);
 	tcase_add_loop_test(t, bulk_work_gets_a_ninth_beside_any_number_of_guests, 0, 3);
 	tcase_add_test(t, jobs_divide_the_part_of_bulk_work_until_one_is_urgent);
+	tcase_add_test(t, the_queues_of_a_disk_divide_its_shares);
 	tcase_add_test(t, a_quiet_guest_passes_hundreds_of_busy_ones);
 	tcase_add_loop_test(t, a_host_that_starts_later_gets_its_part, 0, LINKS);
 	tcase_add_test(t, the_window_follows_the_link);
