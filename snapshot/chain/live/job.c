@@ -11,12 +11,15 @@
 #include <string.h>
 
 #include "common/checked.h"
+#include "common/clock.h"
 #include "common/mem.h"
 #include "snapshot/chain/copy/layer.h"
 #include "snapshot/chain/io/ctk.h"
 
 /* A guest's write waits for the window that it touches, so the windows of a disk in use are smaller. */
 #define GUEST_WINDOW_BYTES (4 * MIB)
+#define MIN_GUEST_WINDOW_BYTES (MIB / 2)
+#define SLOW_WINDOW_NS 1000000000ull
 #define GUEST_WINDOW_RUNS 64u
 #define URGENCY 4u                      /* times the shares of a guest that waits */
 #define FAR ((uint64_t)1 << 21)         /* sectors: a gap is passed in steps of that */
@@ -29,6 +32,7 @@ int job_new(struct snap_disk *d, struct snap_job **out, struct err *err)
 		return err_set(err, ERR_NOMEM, "job");
 	j->d = d;
 	j->sectors = d->sectors;
+	j->window_bytes = MIB;
 	pthread_mutex_init(&j->scout, NULL);
 	pthread_mutex_init(&j->mtx, NULL);
 	pthread_cond_init(&j->cond, NULL);
@@ -211,7 +215,7 @@ static int measure_window(struct snap_job *j, uint64_t sector, uint64_t *n, bool
 	const struct layer_copy copy = layer_of(j);
 	const bool delays_guest = j->mirror && j->d->watch;
 	const unsigned max_runs = delays_guest ? GUEST_WINDOW_RUNS : COPIER_BATCH_RUNS;
-	uint64_t left = min_u64(layer_window_bytes(&copy), delays_guest ? GUEST_WINDOW_BYTES : UINT64_MAX) / VMDK_SECTOR;
+	uint64_t left = min_u64(layer_window_bytes(&copy), delays_guest ? j->window_bytes : UINT64_MAX) / VMDK_SECTOR;
 	uint64_t done = 0;
 	unsigned runs = 0;
 
@@ -260,6 +264,20 @@ static int take_window(struct snap_job *j, struct job_range *range, uint64_t *n,
 	return r;
 }
 
+/* On a slow link, smaller windows keep a guest's wait short. */
+static int copy_and_adapt(struct snap_job *j, uint64_t sector, uint64_t n, struct err *err)
+{
+	const uint64_t bytes = j->window_bytes, begun = clock_boot_ns();
+	const int r = copy_range(j, sector, n, false, err);
+	const uint64_t elapsed_ns = clock_boot_ns() - begun;
+
+	if (elapsed_ns > SLOW_WINDOW_NS)
+		j->window_bytes = max_u64(bytes / 2, MIN_GUEST_WINDOW_BYTES);
+	else if (elapsed_ns < SLOW_WINDOW_NS / 3)
+		j->window_bytes = min_u64(bytes * 2, GUEST_WINDOW_BYTES);
+	return r;
+}
+
 static int copy_window(struct snap_job *j, struct err *err)
 {
 	struct job_range range;
@@ -275,7 +293,7 @@ static int copy_window(struct snap_job *j, struct err *err)
 	if (!n && !r)
 		return 0;
 	if (!r && !gap)
-		r = copy_range(j, range.sector, n, false, err);
+		r = copy_and_adapt(j, range.sector, n, err);
 	pthread_mutex_lock(&j->mtx);
 	range_unlock(j, &range);
 	pthread_mutex_unlock(&j->mtx);

@@ -28,6 +28,7 @@ struct snap_job {
 	struct snap_file *marker;       /* MOVE: held; NULL: there is none of ours */
 	char uuid[64];                  /* MOVE: of the new disk */
 	uint64_t sectors;
+	_Atomic uint64_t window_bytes;  /* while a guest writes to the disk */
 	pthread_mutex_t scout;          /* one finds out what is next; taken before mtx */
 	pthread_mutex_t mtx;            /* protects what follows */
 	pthread_cond_t cond;
