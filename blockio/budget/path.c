@@ -134,8 +134,9 @@ static bool is_ahead(struct bio_path *p, uint64_t virtual_time, uint64_t next_ti
 		other_time = other->virtual_time;
 		allowed = (int64_t)(other_time + p->offset[i] - virtual_time);
 		/* What either LUN did while they did not compete is forgotten. */
-		if (allowed < 0)
+		if (allowed < 0 || now > p->competed_ns[i] + MAX_NOTICE_NS)
 			allowed = 0;
+		p->competed_ns[i] = now;
 		if (allowed > needed + MAX_SAVED_TIME)
 			allowed = needed + MAX_SAVED_TIME;
 		p->offset[i] = virtual_time + (uint64_t)allowed - other_time;

@@ -34,7 +34,8 @@ struct bio_path {
 	struct bio_path_entry *own;
 	int fd;				/* locks the byte that has the number of the entry */
 	uint64_t offset[BIO_PATH_LUNS]; /* turns another LUN's virtual time into a limit for this one's */
-	uint64_t trial_ns;		/* when the last measurement began */
+	uint64_t competed_ns[BIO_PATH_LUNS];
+	uint64_t trial_ns; /* when the last measurement began */
 	bool in_trial;
 	double wanted_rate; /* bytes per ns */
 	double shortfall;   /* bytes */
