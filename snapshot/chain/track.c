@@ -149,6 +149,9 @@ static int find_since(struct snap_disk *d, const struct ctk_id *id, unsigned *fr
 	for (unsigned i = d->n; i-- > 0;) {
 		struct ctk_id now;
 
+		/* CBT was enabled above a snapshot, so no older ID is valid. */
+		if (!d->link[i]->ctk && disk_top(d)->ctk)
+			break;
 		if (!d->link[i]->ctk)
 			return err_set(err, ERR_NOT_FOUND, "%s: CBT is off; enable it with 'vdisk track on'",
 				       d->link[i]->path);
