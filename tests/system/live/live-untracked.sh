@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # Tier: ci
 # Merging a delta disk without CBT ends the tracking of its parent, and leaves no CBT file.
+# CBT that begins above a snapshot rejects earlier change IDs.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../fuse-lib.sh"
 need_fuse
@@ -19,5 +20,13 @@ for state in idle exported; do
 	equal "$(find "$MNT/$state" -name '*-ctk.vmdk')" "" "CBT files of the $state disk"
 done
 "$VMFS" unexport "$IMG" /exported/disk.vmdk
+
+"$VMFS" disk "$IMG" track /idle/disk.vmdk on
+id=$("$VMFS" disk --json "$IMG" changes /idle/disk.vmdk | jq -r .change_id)
+"$VMFS" disk "$IMG" track /idle/disk.vmdk off
+"$VMFS" disk "$IMG" snapshot /idle/disk.vmdk
+"$VMFS" disk "$IMG" track /idle/disk-000001.vmdk on
+! "$VMFS" disk "$IMG" changes --since "$id" /idle/disk-000001.vmdk 2>"$T/error" || fail "an old ID is accepted"
+grep -q "take a full backup" "$T/error" || fail "$(cat "$T/error")"
 "$FUSE" -u "$MNT"
 status 0 "$FSCK" -n "$IMG"
