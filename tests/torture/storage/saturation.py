@@ -174,6 +174,8 @@ def fill_link(labs, hosts, seconds, rng):
         workers = [lab.spawn(work, host, (host.move, host.back_up)[::order], ended)
                    for host, order in zip(hosts, itertools.cycle((1, -1)))]
         for number in range(rounds):
+            if number >= 2 and time.monotonic() > begun + seconds:
+                break
             run_round(hosts, hosts if number % 2 else [rng.choice(hosts)], seconds / rounds, rng)
             for line in itertools.chain(*(each.lines for each in labs)):
                 if TROUBLE.search(line):
