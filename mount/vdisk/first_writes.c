@@ -37,18 +37,20 @@ static void linger(struct file_disk *f)
 		clock_cond_wait(&q->complete, &f->mtx, q->linger_until_ns);
 }
 
-static unsigned take_batch(struct first_writes *q, struct work **w, size_t *bytes)
+static unsigned take_batch(struct file_disk *f, struct work **w, size_t *bytes)
 {
+	struct first_writes *q = &f->first;
 	unsigned n = 0;
 
 	*bytes = 0;
 	do {
-		w[n] = q->head;
-		q->head = q->head->next;
+		struct work **next = file_next_work(f, &q->head);
+
+		if (n && *bytes + (*next)->r->len > MAX_BATCH_BYTES)
+			break;
+		w[n] = file_take_work(f, next, &q->tail);
 		*bytes += w[n++]->r->len;
-	} while (q->head && n < SNAP_WRITES_MAX && *bytes + q->head->r->len <= MAX_BATCH_BYTES);
-	if (!q->head)
-		q->tail = &q->head;
+	} while (q->head && n < SNAP_WRITES_MAX);
 	q->n -= n;
 	return n;
 }
@@ -74,7 +76,7 @@ static void run_batch(struct file_disk *f, uint8_t *buf)
 	struct first_writes *q = &f->first;
 	struct work *w[SNAP_WRITES_MAX];
 	size_t bytes;
-	const unsigned n = take_batch(q, w, &bytes);
+	const unsigned n = take_batch(f, w, &bytes);
 	const uint64_t begun = clock_boot_ns();
 	uint64_t now;
 	unsigned done;

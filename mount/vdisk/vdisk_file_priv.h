@@ -81,6 +81,7 @@ struct file_disk {
 	pthread_cond_t work, quiet;     /* for workers; a queue has nothing on its ring any more */
 	struct file_queue *queues;
 	struct work *head, **tail;
+	uint64_t turns;                 /* requests that workers have taken */
 	struct first_writes first;
 	struct work *waiting;           /* until retry_ns */
 	uint64_t retry_ns;
@@ -102,6 +103,7 @@ struct file_ring {
 struct file_queue {
 	struct file_disk *f;
 	struct file_queue *next;        /* protected by f->mtx */
+	uint64_t last_turn;             /* f->turns when one of its requests was last taken; the same */
 	struct file_ring ring[FILE_DEVS];
 	unsigned nrings;                /* as many as devices, or none: all goes by workers */
 	int fd;                         /* readable when a ring has something; -1 */
@@ -188,6 +190,10 @@ void file_look_ahead(struct file_disk *f);
 void file_hand_back(struct work **w, unsigned n);
 /* mtx held */
 void file_add_work(struct file_disk *f, struct work *w);
+/* The link to the next request of a list that is not empty.  The disk's queues take turns.  mtx held. */
+struct work **file_next_work(const struct file_disk *f, struct work **head);
+/* Removes that request from the list, which ends at *@tail. */
+struct work *file_take_work(struct file_disk *f, struct work **link, struct work ***tail);
 /* Those of this queue that wait don't any longer: -ECANCELED. */
 void file_abandon(struct file_queue *fq);
 

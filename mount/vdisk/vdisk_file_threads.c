@@ -226,14 +226,26 @@ void file_add_work(struct file_disk *f, struct work *w)
 	call_worker(f);
 }
 
-/* mtx held */
-static struct work *take_work(struct file_disk *f)
+struct work **file_next_work(const struct file_disk *f, struct work **head)
 {
-	struct work *w = f->head;
+	struct work **best = head;
 
-	f->head = w->next;
-	if (!f->head)
-		f->tail = &f->head;
+	if (!f->queues->next)
+		return head;
+	for (struct work **link = head; *link; link = &(*link)->next)
+		if ((*link)->fq->last_turn < (*best)->fq->last_turn)
+			best = link;
+	return best;
+}
+
+struct work *file_take_work(struct file_disk *f, struct work **link, struct work ***tail)
+{
+	struct work *w = *link;
+
+	*link = w->next;
+	if (!w->next)
+		*tail = link;
+	w->fq->last_turn = ++f->turns;
 	return w;
 }
 
@@ -248,7 +260,7 @@ static void worker_main(void *arg, uint8_t *buf)
 		if (first_writes_are_due(f))
 			first_writes_run(f, buf);
 		else if (f->head)
-			work_at(f, take_work(f), buf);
+			work_at(f, file_take_work(f, file_next_work(f, &f->head), &f->tail), buf);
 		else if (f->waiting && !f->has_timer && !f->stop)
 			sleep_until_work(f);
 		else
