@@ -52,7 +52,7 @@ static uint64_t bulk_weight(const struct bio_sched *s)
 	uint64_t guests = 0, lanes = 1;
 	const struct bio_ticket *first;
 
-	TAILQ_FOREACH (first, &s->lanes, link) {
+	for (first = TAILQ_FIRST(&s->lanes); first; first = TAILQ_NEXT(first, link)) {
 		if (shares_of(first) != IO_FLOW_BULK)
 			guests += first->weight;
 		else if (first->flow || !is_small(first))
@@ -70,7 +70,7 @@ static uint64_t lane_weight(const struct bio_sched *s, const struct bio_ticket *
 
 	if (shares == IO_FLOW_BULK)
 		return bulk_weight(s);
-	TAILQ_FOREACH (first, &s->lanes, link)
+	for (first = TAILQ_FIRST(&s->lanes); first; first = TAILQ_NEXT(first, link))
 		lanes += first->flow == t->flow;
 	return div_up(shares * WEIGHT_PER_SHARE, lanes);
 }
