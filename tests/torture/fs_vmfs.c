@@ -78,7 +78,7 @@ static int fv_remove(void *fs, const char *path, enum w_type type)
 	return r;
 }
 
-static int fv_look(void *fs, const char *path, enum w_type type, uint32_t *val)
+static int look_once(void *fs, const char *path, enum w_type type, uint32_t *val)
 {
 	static const enum vmfs_file_type types[] = { VMFS_T_FILE, VMFS_T_SYMLINK, VMFS_T_DIR };
 	struct vmfs_inode *inode;
@@ -102,8 +102,15 @@ static int fv_look(void *fs, const char *path, enum w_type type, uint32_t *val)
 		}
 	}
 	vmfs_iput(inode, 1);
-	/* it was there when it was found, and is somewhere else or gone now */
-	return r == -ESTALE ? -EAGAIN : r;
+	return r;
+}
+
+/* Another host can remove the object between the lookup and its use.  Like the kernel, this then looks again. */
+static int fv_look(void *fs, const char *path, enum w_type type, uint32_t *val)
+{
+	const int r = look_once(fs, path, type, val);
+
+	return r == -ESTALE ? look_once(fs, path, type, val) : r;
 }
 
 static int fv_move(void *fs, const char *from, const char *to, bool noreplace)
