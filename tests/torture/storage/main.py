@@ -30,9 +30,10 @@ def check_at_rest(lab, workload):
 def torture(lab, args, version):
     lab.format_and_mount(version)
     workload = Workload(lab, args.seed)
-    workload.start()
     if args.saturate:
-        saturate(lab, args.saturate, args.seed)
+        saturate(lab, workload, args.saturate, args.seed)
+    else:
+        workload.start()
     faults = Faults(lab, args.seed, args.kinds.split())
     while lab.counts["faults"] < args.faults:
         faults.inject()

@@ -189,7 +189,8 @@ def fill_link(labs, hosts, seconds, rng):
         raise Violation("bulk work made no progress")
 
 
-def saturate(lab, seconds, seed):
+def saturate(lab, workload, seconds, seed):
+    """Starts the workload after the set-up, which would compete with it for the root directory."""
     rng = random.Random(seed)
     (lab.dir / "2").mkdir()
     with contextlib.closing(Lab(lab.dir / "2", lab.tools, lab.mount_options, stock=True)) as second:
@@ -199,8 +200,9 @@ def saturate(lab, seconds, seed):
         with contextlib.ExitStack() as running:
             for host in hosts:
                 running.callback(lab.guard, host.stop)
-            starts = [lab.spawn(host.start) for host in hosts]
-            lab.wait("the start of the VMs", lambda: not any(start.is_alive() for start in starts))
+            for thread in [lab.spawn(host.start) for host in hosts]:
+                thread.join()
+            workload.start()
             lab.guard(fill_link, (lab, second), hosts, seconds, rng)
             for host in hosts:
                 host.back_up()
