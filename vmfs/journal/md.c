@@ -41,12 +41,19 @@ bool md_path_lost(const struct err *err)
 }
 
 /* What lockmgr can't tell may have another reason than a lost path: does the device answer, with errors? */
-static bool device_fails(const struct md *md)
+static bool device_fails(const struct md *md, struct err *err)
 {
 	MEM_AUTO uint8_t *buf = mem_aligned(4096, md->unit);
 	struct err e;
 
-	return !buf || (vmfs_volume_read(md->vol, buf, md->unit, md->hdr.voff, &e) && !md_path_lost(&e));
+	if (!buf)
+		return true;
+	if (!vmfs_volume_read(md->vol, buf, md->unit, md->hdr.voff, &e))
+		return false;
+	/* That explains the unknown outcome. */
+	if (e.cause == ERR_GONE)
+		*err = e;
+	return !md_path_lost(&e);
 }
 
 bool md_space_again(const struct md *md, bool commit, struct err *err)
@@ -56,7 +63,7 @@ bool md_space_again(const struct md *md, bool commit, struct err *err)
 
 bool md_again(const struct md *md, const struct lkm *host, struct err *err)
 {
-	if (md->dead || (err->cause == ERR_UNKNOWN_OUTCOME && device_fails(md)))
+	if (md->dead || (err->cause == ERR_UNKNOWN_OUTCOME && device_fails(md, err)))
 		return false;
 	if (md_path_lost(err))
 		return md->wait_path && md->wait_path(md->wait_ctx, true, err) == 0;
