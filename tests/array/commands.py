@@ -63,7 +63,17 @@ def mode_sense(unit, task):
     return bytes([len(body) + 3, 0, unit.fua << 4, 0]) + body
 
 
+def lba_status(unit, task):
+    """Reports the rest of the LUN as "mapped or unknown".  Without an answer, QEMU asks before each large read."""
+    lba, = struct.unpack_from(">Q", task.cdb, 2)
+    byte_range(unit, lba, 1)
+    blocks = min(unit.medium.size // unit.medium.block - lba, 0xffffffff)
+    return struct.pack(">I4xQI4x", 20, lba, blocks)
+
+
 def read_capacity(unit, task):
+    if task.cdb[1] & 0x1f == 0x12:
+        return lba_status(unit, task)
     if task.cdb[1] & 0x1f != 0x10:
         raise Failure(status.INVALID_FIELD)
     return struct.pack(">QI2xB17x", unit.medium.size // unit.medium.block - 1, unit.medium.block, 0xc0)
