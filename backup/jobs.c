@@ -49,7 +49,7 @@ bool backup_job_selects(const struct vm_registry *vms, const struct backup_job *
 		return true;
 	if (vm->copy_of)
 		return false;
-	return vm_members_match(members.vms, vm->name) || vm_folders_contain(job->folders, vm) ||
+	return vm_members_match(members.vms, vm->name) || vm_tree_contains(&vm_folder_tree, job->folders, vm) ||
 	       has_any_tag(job->tags, vm);
 }
 

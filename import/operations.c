@@ -119,9 +119,8 @@ static int import_file(struct vm_call *c, json_t *used)
 
 static int check_destination(struct vm_call *c)
 {
-	const char *folder = js_string(c->args, "folder");
-	char path[PATH_MAX];
-	const int r = folder ? vm_folder_find(c, folder, path) : 0;
+	CODEC_AUTO struct vm_place place = { 0 };
+	const int r = vm_place_find(c, &place);
 
 	if (r)
 		return r;
@@ -197,7 +196,7 @@ static int recover(struct vm_call *c)
 #define SHARED_ARGS                                                                                  \
 	{ "map_network", VM_ARG_NAMES, VM_ARG_MAPPING, "OLD=NEW",                                    \
 	  "connect the NICs of the network OLD to NEW; can be repeated" },                           \
-		VM_FOLDER_OPTION, VM_PROPERTY_ARGS,                                                  \
+		VM_PLACE_OPTIONS, VM_PROPERTY_ARGS,                                                  \
 		{ "thick", VM_ARG_FLAG, 0, NULL, "allocate the disks of an OVA or OVF in full" },    \
 	{                                                                                            \
 		"system", VM_ARG_TEXT, 0, "ID", "the VM to take from an OVA or OVF that has several" \

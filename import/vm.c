@@ -111,7 +111,7 @@ static void warn_of_omissions(struct import_job *j, const struct import_plan *p)
 
 json_t *import_registration_args(const struct vm_call *c, const char *vmx, const char *name)
 {
-	return json_pack("{s:s, s:s, s:s*}", "vm", vmx, "name", name, "folder", js_string(c->args, "folder"));
+	return vm_place_pass(c, json_pack("{s:s, s:s}", "vm", vmx, "name", name));
 }
 
 static int put_in_service(struct import_job *j, json_t *out)

@@ -186,7 +186,7 @@ int inventory_check_name(const char *name, struct err *err);
 int inventory_check_characters(const char *name, struct err *err);
 /* Renames c->vmx if it is registered.  @old receives its former name, or "". */
 int inventory_rename(struct vm_call *c, const char *name, char old[PATH_MAX]);
-/* For an operation that creates a VM: checks its "register" and "folder", and passes them on to "register". */
+/* For an operation that creates a VM: checks its "register" and its place, and passes them on. */
 int vm_check_registration(struct vm_call *c);
 json_t *vm_registration_args(const struct vm_call *c, const char *vmx);
 /* Reads where an interrupted move has taken @vmx.  Returns NULL if it has not moved. */

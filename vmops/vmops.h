@@ -22,7 +22,7 @@
 #include "vmops/op.h"
 #include "vmops/properties.h"
 #include "vmops/restore.h"
-#include "vmops/registry/folders.h"
+#include "vmops/registry/pools.h"
 #include "vmops/registry/hosts.h"
 #include "vmops/registry/members.h"
 #include "vmops/settings/host.h"

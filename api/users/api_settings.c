@@ -63,7 +63,7 @@ static int op_set(struct vm_call *c)
 
 	if (!json_object_size(c->args))
 		return err_set(c->err, ERR_INVALID, "no setting was given; see 'hv api set --help'");
-	if (name && (!*name || strchr(name, '/') || vm_folder_parse(name, checked, NULL)))
+	if (name && (!*name || strchr(name, '/') || vm_tree_parse(&vm_folder_tree, name, checked, NULL)))
 		return err_set(c->err, ERR_INVALID, "the datacenter's name must have 1 to %u bytes, and no slash",
 			       MAX_NAME);
 	return vm_settings_change(c, &change);

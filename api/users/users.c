@@ -113,7 +113,7 @@ static bool is_power_only(const struct account *entry)
 static void grant_folders(const struct vm_registry *registry, const struct account *entry, json_t *identity)
 {
 	VM_REGISTRY_FOREACH(registry, vm) {
-		if (!vm_folders_contain(entry->folders, vm))
+		if (!vm_tree_contains(&vm_folder_tree, entry->folders, vm))
 			continue;
 		json_array_append_new(json_object_get(identity, "vms") ?: js_arr(identity, "vms"),
 				      json_string(vm->name));

@@ -15,18 +15,19 @@ static int restore_here(struct vm_call *c, const struct backup_point *source, co
 
 static int restore_new(struct vm_call *c, const struct backup_point *source, json_t *args)
 {
-	json_object_set(args, "folder", json_object_get(c->args, "folder"));
-	return restore_here(c, source, "restore.new", args);
+	return restore_here(c, source, "restore.new", vm_place_pass(c, args));
 }
 
 static int replace_registered(struct vm_call *c, const struct backup_point *source, const struct vm_registration *vm,
 			      json_t *args)
 {
 	json_auto_t *reports = cluster_member_reports(), *result = NULL;
+	const char *option = vm_place_given(c);
 	int r;
 
-	if (js_string(c->args, "folder"))
-		return err_set(c->err, ERR_INVALID, "%s is registered, and keeps its folder; omit --folder", vm->name);
+	if (option)
+		return err_set(c->err, ERR_INVALID, "%s is registered, and keeps its %s; omit --%s", vm->name, option,
+			       option);
 	js_str(c->result, "uid", vm->uid);
 	if (vm->elsewhere && !json_object_get(reports, vm->host)) {
 		js_str(args, "uid", vm->uid);
@@ -95,7 +96,7 @@ static int restore_original(struct vm_call *c, const struct backup_point *source
 static int check_options(struct vm_call *c)
 {
 	const bool instant = js_flag(c->args, "instant");
-	char folder[PATH_MAX];
+	CODEC_AUTO struct vm_place place = { 0 };
 
 	if (!js_string(c->args, "name") == !js_flag(c->args, "replace"))
 		return err_set(c->err, ERR_INVALID, "give either --name for a new VM, or --replace");
@@ -103,7 +104,7 @@ static int check_options(struct vm_call *c)
 		return err_set(c->err, ERR_INVALID, "a VM cannot run from a damaged backup; omit --instant");
 	if (!instant && js_flag(c->args, "no_move"))
 		return err_set(c->err, ERR_INVALID, "--no-move needs --instant");
-	return vm_folder_find(c, js_string(c->args, "folder") ?: "", folder);
+	return vm_place_find(c, &place);
 }
 
 static int op_restore(struct vm_call *c)
@@ -146,6 +147,7 @@ static const struct vm_op operations[] = {
 		  { "replace", VM_ARG_FLAG, 0, NULL, "keep the identity, and replace the original if it exists" },
 		  BACKUP_DIR_ARG,
 		  { "folder", VM_ARG_TEXT, 0, "FOLDER", "its VM folder (default: with --replace, its former one)" },
+		  { "pool", VM_ARG_TEXT, 0, "POOL", "its resource pool (default: with --replace, its former one)" },
 		  { "map_datastore", VM_ARG_NAMES, VM_ARG_MAPPING, "OLD=NEW,...",
 		    "put the files that were on OLD on the datastore NEW" },
 		  { "instant", VM_ARG_FLAG, 0, NULL, "start the VM from the backup, and move it while it runs" },

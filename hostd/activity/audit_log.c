@@ -67,7 +67,7 @@ json_t *audit_log_list(const struct vm_call *c, size_t count)
 
 static void put_target(json_t *record)
 {
-	static const char *const keys[] = { "vm", "name", "path", "folder", "user", "host", "method" };
+	static const char *const keys[] = { "vm", "name", "path", "folder", "pool", "user", "host", "method" };
 	const json_t *args = json_object_get(record, "arguments");
 
 	for (size_t i = 0; i < ARRAY_LEN(keys) && !js_string(record, "target"); i++)

@@ -6,8 +6,8 @@
 
 #define MAX_DISKS 15u
 
-enum { CDROM = HV_FIRST_OPTION, FIRMWARE, SECURE_BOOT, TPM, DISK_BUS, NIC, NIC_MODEL, REGISTER, FOLDER, HOSTNAME, SSH_KEY,
-       IP, GATEWAY, DNS, USER_DATA, ADD_PROPERTY, PROPERTY, PROPERTY_FILE };
+enum { CDROM = HV_FIRST_OPTION, FIRMWARE, SECURE_BOOT, TPM, DISK_BUS, NIC, NIC_MODEL, REGISTER, FOLDER, POOL, HOSTNAME,
+       SSH_KEY, IP, GATEWAY, DNS, USER_DATA, ADD_PROPERTY, PROPERTY, PROPERTY_FILE };
 
 static const struct cli_opt opts[] = {
 	{ 'd', "dir", "DATASTORE", "datastore or directory in which the VM's directory is created (required)" },
@@ -36,6 +36,7 @@ static const struct cli_opt opts[] = {
 	{ PROPERTY_FILE, "property-file", "FILE", "the same for each line of FILE; use it for passwords" },
 	{ REGISTER, "register", NULL, "register the VM under its name" },
 	{ FOLDER, "folder", "FOLDER", "register it in this VM folder (default: the top level)" },
+	{ POOL, "pool", "POOL", "register it in this resource pool (default: the top level)" },
 	{ 0 },
 };
 

@@ -107,7 +107,7 @@ static void print_attributes(json_t *attributes)
 static void print_status(const json_t *vm)
 {
 	hv_print_fields(vm, "Name=name Configuration=vmx State=state Reason=reason Host=host Error=error "
-			"Folder=folder Tags=tags Home host=home HA priority=ha.priority "
+			"Folder=folder Pool=pool Tags=tags Home host=home HA priority=ha.priority "
 			"Last exit=last_exit.reason Exit detail=last_exit.detail Started (UTC)=started CPUs=cpus "
 			"Memory=memory_bytes After balloon=balloon_bytes Firmware=firmware Accelerator=options.accel "
 			"Guest panic=panicked Last alert=alert.message Guest agent=agent Guest service=guest_service "

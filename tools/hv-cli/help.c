@@ -25,7 +25,7 @@ static const struct group {
 	{ "snapshot", "Take, revert to and delete snapshots", WORDS("snapshot") },
 	{ "esxi", "Try, import and check VMs from ESXi; OVA files",
 	  WORDS("trial", "import", "check", "prepare", "ova") },
-	{ "inventory", "Folders, tags and custom attributes", WORDS("folder", "tag", "attribute") },
+	{ "inventory", "Folders, pools, tags and custom attributes", WORDS("folder", "pool", "tag", "attribute") },
 	{ "backup", "Backup jobs, restores, off-site copies and site recovery", WORDS("backup") },
 	{ "monitoring", "Load, tasks, events, logs and alarms",
 	  WORDS("top", "history", "metrics", "task", "events", "audit", "log", "alarm") },

@@ -39,18 +39,18 @@ static void outdate_readers(struct vm_table *t)
 /* There is a new registry after any change of the settings. */
 static void collect_settings(const struct vm_env *env)
 {
-	static json_t *known_host, *known_datastores, *known_networks, *known_folders;
+	static json_t *known_host, *known_datastores, *known_networks, *known_trees[VM_TREES];
 	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(env);
-	VM_SETTINGS_AUTO struct vm_settings folders = { 0 };
 	CODEC_AUTO struct vm_host_settings host = { 0 };
 
 	if (!registry || registry == env->vms->registry)
 		return;
 	vm_table_register(env->vms, registry);
 	host = vm_host_settings(env);
-	folders = vm_settings_read(env, &vm_folder_section);
 	post_if_changed(env->vms, VM_TOPIC_MEMBERS, &known_host, host.json);
-	post_if_changed(env->vms, VM_TOPIC_MEMBERS, &known_folders, folders.entries);
+	for (size_t i = 0; i < VM_TREES; i++)
+		post_if_changed(env->vms, VM_TOPIC_MEMBERS, &known_trees[i],
+				vm_tree_nodes(vm_trees[i], registry->owner));
 	if (known_datastores && !json_equal(known_datastores, host.datastores))
 		outdate_readers(env->vms);
 	post_if_changed(env->vms, VM_TOPIC_SETTINGS, &known_datastores, host.datastores);

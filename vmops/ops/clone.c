@@ -632,7 +632,7 @@ static const struct vm_op operations[] = {
 			    "clone this snapshot, by ID or name (default: the current state)" },
 			  { "thin", VM_ARG_FLAG, 0, NULL, "copy thick disks as thin ones" },
 			  { "wait", VM_ARG_FLAG, 0, NULL, "wait for other clones and changes without a time limit" },
-			  { "register", VM_ARG_FLAG, 0, NULL, "register the clone under its name" }, VM_FOLDER_OPTION,
+			  { "register", VM_ARG_FLAG, 0, NULL, "register the clone under its name" }, VM_PLACE_OPTIONS,
 			  VM_ARG("disks", VM_ARG_OBJECT, 0), VM_CLOUD_INIT_ARGS, VM_PROPERTY_ARGS),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_INVENTORY,
 	  .lock = VM_LOCK_VM,

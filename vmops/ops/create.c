@@ -191,7 +191,7 @@ static const struct vm_op operations[] = {
 			  { "guest_os", VM_ARG_TEXT, 0, NULL, NULL }, { "network", VM_ARG_FLAG, 0, NULL, NULL },
 			  { "set", VM_ARG_SET, 0, NULL, NULL }, { "register", VM_ARG_FLAG, 0, NULL, NULL },
 			  VM_ARG("path", VM_ARG_PATH, VM_ARG_WRITTEN), VM_ARG("incomplete", VM_ARG_FLAG, 0),
-			  VM_ARG("folder", VM_ARG_TEXT, 0)),
+			  VM_PLACE_ARGS),
 	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_INVENTORY,
 	  .run = op_create },
 };

@@ -145,19 +145,17 @@ static int choose_uid(struct vm_call *c)
 
 int vm_check_registration(struct vm_call *c)
 {
-	const char *folder = js_string(c->args, "folder");
-	char path[PATH_MAX];
+	CODEC_AUTO struct vm_place place = { 0 };
+	const char *option = vm_place_given(c);
 
-	if (!folder)
-		return 0;
-	if (!js_flag(c->args, "register"))
-		return err_set(c->err, ERR_INVALID, "only a registered VM can be in a folder; add --register");
-	return vm_folder_find(c, folder, path);
+	if (option && !js_flag(c->args, "register"))
+		return err_set(c->err, ERR_INVALID, "only a registered VM can be in a %s; add --register", option);
+	return vm_place_find(c, &place);
 }
 
 json_t *vm_registration_args(const struct vm_call *c, const char *vmx)
 {
-	return json_pack("{s:s, s:s*}", "vm", vmx, "folder", js_string(c->args, "folder"));
+	return vm_place_pass(c, json_pack("{s:s}", "vm", vmx));
 }
 
 /* A copy of a running VM is still marked as on, and HA must not start it. */
@@ -212,16 +210,13 @@ static int add_vm(struct vm_call *c, struct hv_machine *m)
 	struct vm_registration vm = { .uid = js_string(c->result, "uid"),
 				      .name = js_string(c->result, "name"),
 				      .vmx = c->vmx };
+	CODEC_AUTO struct vm_place place = { 0 };
 	json_auto_t *ha = NULL;
-	char folder[PATH_MAX];
-	int r = 0;
+	int r = vm_place_find(c, &place);
 
-	if (js_string(c->args, "folder")) {
-		r = vm_folder_find(c, js_string(c->args, "folder"), folder);
-		vm.place.folder = folder;
-	}
 	if (r)
 		return r;
+	vm.place = place;
 	ha = choose_ha(c, m, vm.uid);
 	vm.ha = ha;
 	r = vm_registry_add(c, &vm);
@@ -318,7 +313,7 @@ static const struct vm_op operations[] = {
 	  .args = VM_ARGS({ "vm", VM_ARG_VM, VM_ARG_MAIN, "VMX", NULL },
 			  { "name", VM_ARG_TEXT, 0, "NAME", "name (default: displayName)" },
 			  { "uid", VM_ARG_TEXT, 0, "ID", "the ID that the VM had before (default: a new one)" },
-			  VM_FOLDER_OPTION),
+			  VM_PLACE_OPTIONS),
 	  .flags = VM_OP_CHANGES | VM_OP_STANDALONE | VM_OP_API | VM_OP_INVENTORY,
 	  .host = VM_HOST_CALLER,
 	  .output = "=name",

@@ -13,14 +13,14 @@ static int op_new(struct vm_call *c)
 	char vmx[PATH_MAX], stem[PATH_MAX];
 	const char *folder = hv_check_name(name, NULL) ? vm_file_stem(name, stem) : name;
 	int r = vm_check_new_name(c, name);
+	json_t *args;
 
 	if (!r)
 		r = vm_restore_files(c, kind, folder, vmx);
 	if (r)
 		return r;
-	r = vm_run_step(c, "register",
-			json_pack("{s:s, s:s, s:s*, s:s*}", "vm", vmx, "name", name, "uid", js_string(c->args, "uid"),
-				  "folder", js_string(c->args, "folder")));
+	args = json_pack("{s:s, s:s, s:s*}", "vm", vmx, "name", name, "uid", js_string(c->args, "uid"));
+	r = vm_run_step(c, "register", vm_place_pass(c, args));
 	if (r)
 		err_wrap(c->err, "%s was created, but not registered", vmx);
 	return r;
@@ -275,7 +275,7 @@ static int op_replace(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "restore.new",
 	  .args = VM_ARGS(SOURCE, DESTINATION, VM_ARG("new_identity", VM_ARG_FLAG, 0), VM_ARG("uid", VM_ARG_TEXT, 0),
-			  VM_ARG("folder", VM_ARG_TEXT, 0)),
+			  VM_PLACE_ARGS),
 	  .flags = VM_OP_CHANGES,
 	  .run = op_new },
 	{ .name = "restore.isolated",

@@ -159,6 +159,8 @@ static void inherit(struct vm_registry *registry, const struct vm_registration *
 	codec_view(&vm_place_codec, place, &vm->place);
 	if (str_equal(vm->place.folder, ""))
 		vm->place.folder = NULL;
+	if (str_equal(vm->place.pool, ""))
+		vm->place.pool = NULL;
 	vm->epoch = former->uid ? former->epoch + 1 : 0;
 	vm->id = former->id ?: vm->id;
 	vm->upgraded_vmx = vm->upgraded_vmx ?: former->upgraded_vmx;

@@ -20,7 +20,7 @@ const struct codec vm_registration_codec = CODEC(struct vm_registration, registr
 static const struct codec_field place_fields[] = {
 	CODEC_FIELD(struct vm_place, folder, 0),     CODEC_FIELD(struct vm_place, home, 0),
 	CODEC_FIELD(struct vm_place, home_uid, 0),   CODEC_FIELD(struct vm_place, tags, 0),
-	CODEC_FIELD(struct vm_place, attributes, 0),
+	CODEC_FIELD(struct vm_place, attributes, 0), CODEC_FIELD(struct vm_place, pool, 0),
 };
 const struct codec vm_place_codec = CODEC(struct vm_place, place_fields);
 

@@ -95,6 +95,7 @@ void vm_label_merge_twins(json_t *owner)
 	merge_twins(owner, &vm_category_section);
 	merge_twins(owner, &vm_tag_section);
 	merge_twins(owner, &vm_attribute_section);
-	while (vm_folder_merge_twin(owner))
-		continue;
+	for (size_t i = 0; i < VM_TREES; i++)
+		while (vm_tree_merge_twin(vm_trees[i], owner))
+			continue;
 }

@@ -50,8 +50,8 @@ int vm_label_remove(struct vm_call *c, const struct vm_section *kind, const char
 void vm_label_move(json_t *owner, const struct vm_section *kind, const char *name, const char *new_name);
 /* A returning VM can bring a label that was renamed meanwhile.  Of two names with one ID, the site's own stays. */
 void vm_label_merge_twins(json_t *owner);
-/* folders.c: does that for one folder.  Returns false if there was none. */
-bool vm_folder_merge_twin(json_t *owner);
+/* tree.c: does that for one folder or pool.  Returns false if there was none. */
+bool vm_tree_merge_twin(const struct vm_tree *tree, json_t *owner);
 /* Adds @name to a sorted array, unless it is there. */
 void vm_label_insert(json_t *names, const char *name);
 

@@ -16,7 +16,7 @@
 /* How a VM is filed.  All members may be NULL. */
 struct vm_place {
 	json_t *json;
-	const char *folder;
+	const char *folder, *pool;
 	const char *home;     /* the host that is preferred for a start */
 	const char *home_uid; /* its ID, which stays while that host is not in the cluster */
 	json_t *tags;	      /* sorted names, each CATEGORY/TAG */

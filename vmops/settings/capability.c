@@ -37,6 +37,7 @@ static const char *const names[VM_CAPABILITIES] = {
 	[VM_CAP_GUARDS] = "guards",
 	[VM_CAP_OFFSITE_2] = "offsite-2",
 	[VM_CAP_HARDWARE_4] = "hardware-4",
+	[VM_CAP_POOLS] = "pools",
 };
 
 void vm_capabilities_announce(json_t *report)

@@ -17,6 +17,7 @@ enum vm_capability {
 	VM_CAP_GUARDS,	   /* the MAC addresses that a network allows, and a new key for Corosync */
 	VM_CAP_OFFSITE_2,  /* off-site copies that share a snapshot */
 	VM_CAP_HARDWARE_4, /* VMs with NUMA nodes */
+	VM_CAP_POOLS,	   /* resource pools, quotas and grants */
 	VM_CAPABILITIES
 };
 

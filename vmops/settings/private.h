@@ -27,7 +27,7 @@ json_t *vm_settings_owner(const struct vm_env *env, enum vm_scope scope);
 json_t *vm_settings_site_section(json_t *owner, const char *name);
 /* Returns those of the @entries of @section that the datastores of @host use. */
 json_t *vm_settings_in_use(const struct vm_section *section, json_t *entries, const json_t *host);
-/* Refuses an @entry whose "folders" do not exist, and brings their paths into the standard form. */
-int vm_folders_check_selection(struct vm_call *c, const json_t *owner, json_t *entry);
+/* Refuses an @entry whose "folders" or "pools" do not exist, and brings their paths into the standard form. */
+int vm_trees_check_selection(const json_t *owner, json_t *entry, struct err *err);
 
 #endif

@@ -352,7 +352,7 @@ static int apply_change(struct vm_call *c, json_t *owner, void *ctx)
 	if (!r)
 		r = check_references(section, owner, current, entry, c->err);
 	if (!r)
-		r = vm_folders_check_selection(c, owner, entry);
+		r = vm_trees_check_selection(owner, entry, c->err);
 	if (!r)
 		r = vm_label_check_selection(owner, entry, c->err);
 	if (!r)
