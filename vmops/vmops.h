@@ -20,6 +20,7 @@
 #include "vmops/memory.h"
 #include "vmops/network/network.h"
 #include "vmops/op.h"
+#include "vmops/pools/pools.h"
 #include "vmops/properties.h"
 #include "vmops/restore.h"
 #include "vmops/registry/pools.h"

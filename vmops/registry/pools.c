@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
+#include "vmops/pools/site.h"
 #include "vmops/registry/private.h"
 
 static const struct codec_field pool_fields[] = {
@@ -42,8 +43,13 @@ static int check_change(struct vm_call *c, const struct vm_registry *before, con
 {
 	const bool is_first = !json_object_size(vm_tree_nodes(&vm_pool_tree, before->owner)) &&
 			      json_object_size(vm_tree_nodes(&vm_pool_tree, after->owner));
+	int r = 0;
 
-	return is_first ? vm_capability_require_in(c->env, after->owner, VM_CAP_POOLS, "creating a pool", c->err) : 0;
+	if (is_first)
+		r = vm_capability_require_in(c->env, after->owner, VM_CAP_POOLS, "creating a pool", c->err);
+	if (!r)
+		r = pool_check_reservations(c, before, after);
+	return r;
 }
 
 const struct vm_tree vm_pool_tree = {
