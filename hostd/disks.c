@@ -82,16 +82,34 @@ static int read_format(struct vm_call *c, enum snap_format *format)
 	return 0;
 }
 
+/* A disk in the directory of a VM counts against the quota of its pool.  @vmx is the buffer of c->vmx. */
+static int claim_quota(struct vm_call *c, uint64_t bytes, char vmx[PATH_MAX])
+{
+	const int r = vm_quota_enter_directory(c, disk_path(c), vmx);
+
+	return r ? r : vm_quota_claim_disk(c, disk_path(c), bytes);
+}
+
+static int settle_quota(struct vm_call *c, int r)
+{
+	vm_quota_settle(c, c->vmx);
+	c->vmx = NULL;
+	return r;
+}
+
 static int op_create_disk(struct vm_call *c)
 {
 	struct snap_create_params p = { .bytes = js_number(c->args, "bytes"),
 					.adapter = js_string(c->args, "adapter"),
 					.progress = c->progress };
+	char vmx[PATH_MAX];
 	int r = read_format(c, &p.format);
 
-	if (r)
-		return r;
-	return snap_disk_create(c->store, disk_path(c), &p, c->err);
+	if (!r)
+		r = claim_quota(c, p.bytes, vmx);
+	if (!r)
+		r = snap_disk_create(c->store, disk_path(c), &p, c->err);
+	return settle_quota(c, r);
 }
 
 static int op_link_disk(struct vm_call *c)
@@ -118,10 +136,13 @@ static int op_fill_disk(struct vm_call *c)
 static int op_delete_disk(struct vm_call *c)
 {
 	int r = check_unused(c, VM_FILES_REMOVE);
+	char vmx[PATH_MAX];
 
-	if (r)
-		return r;
-	return snap_disk_delete(c->store, disk_path(c), c->err);
+	if (!r)
+		r = claim_quota(c, 0, vmx);
+	if (!r)
+		r = snap_disk_delete(c->store, disk_path(c), c->err);
+	return settle_quota(c, r);
 }
 
 /* Sets @first to the name that the new disk gets first.  A disk that is replaced stays until the new one is there. */
@@ -220,7 +241,13 @@ static int change_in_daemon(struct vm_call *c, json_t *given)
 
 static int op_extend(struct vm_call *c)
 {
-	return vm_extend_disk(c, disk_path(c), js_number(c->args, "bytes"));
+	const uint64_t bytes = js_number(c->args, "bytes");
+	char vmx[PATH_MAX];
+	int r = claim_quota(c, bytes, vmx);
+
+	if (!r)
+		r = vm_extend_disk(c, disk_path(c), bytes);
+	return settle_quota(c, r);
 }
 
 static int op_track(struct vm_call *c)

@@ -23,6 +23,7 @@
 #include "vmops/pools/pools.h"
 #include "vmops/properties.h"
 #include "vmops/restore.h"
+#include "vmops/quota/quota.h"
 #include "vmops/registry/pools.h"
 #include "vmops/registry/hosts.h"
 #include "vmops/registry/members.h"

@@ -55,6 +55,8 @@ static bool review_entry(void *recovery, const char *section_name, const char *n
 		recovery_report(r, item, RECOVERY_PRESENT, "the attached target takes its place");
 		return false;
 	}
+	if (section == &vm_charge_section)
+		return !present;
 	/* The report does not list the folder of each VM, so that is replaced without asking. */
 	if ((r->options.replace || section == &vm_place_section) && recovery_is_outdated(r, item)) {
 		json_object_del(entries, name);

@@ -433,7 +433,7 @@ static int register_copy(struct copy *k)
 	const int r = vm_run_step(c, "register", vm_registration_args(c, k->vmx));
 	bool deleted = false;
 
-	if (r == -EEXIST && !vm_directory_is_registered(c, k->dirs[0].path))
+	if ((r == -EEXIST || r == -EPERM) && !vm_directory_is_registered(c, k->dirs[0].path))
 		deleted = !vm_run(c->env, "delete", json_pack("{s:s, s:b}", "vm", k->vmx, "all_disks", true), NULL,
 				  NULL, NULL);
 	for (size_t i = 1; deleted && i < k->n_dirs; i++)
@@ -520,6 +520,32 @@ int vm_clone_recover(struct vm_call *c, const json_t *intent)
 	return 0;
 }
 
+/* The registration decides.  This only saves a copy that cannot stay. */
+static int check_quota(const struct copy *k)
+{
+	VM_CHARGE_AUTO struct vm_charge copy = { 0 };
+	MACHINE_AUTO struct hv_machine *m = NULL;
+	struct vm_call *c = k->c;
+	int r;
+
+	if (!js_string(c->args, "pool"))
+		return 0;
+	r = hv_machine_load(c->vmx, c->store, &m, c->err);
+	if (r)
+		return r;
+	copy.amount[VM_AMOUNT_CPUS] = m->cpus;
+	copy.amount[VM_AMOUNT_MEMORY] = m->memory_mb * MIB;
+	for (const struct hv_drive *d = m->drives; d < m->drives + m->n_drives; d++) {
+		uint64_t bytes;
+
+		if (d->kind == HV_DRIVE_DISK && !k->snapshot && !snap_disk_read_bytes(c->store, d->path, &bytes, NULL))
+			copy.amount[VM_AMOUNT_DISK] += bytes;
+	}
+	for (size_t i = 0; i < k->n_dirs; i++)
+		vm_charge_add_place(c->env, &copy, k->dirs[i].path);
+	return vm_quota_check_new(c, &copy);
+}
+
 static int op_clone(struct vm_call *c)
 {
 	json_auto_t *settings = json_object(), *elsewhere = json_object();
@@ -537,6 +563,8 @@ static int op_clone(struct vm_call *c)
 		r = vm_check_new_name(c, js_string(c->args, "name"));
 	if (!r)
 		r = locate_directories(&k);
+	if (!r)
+		r = check_quota(&k);
 	if (r)
 		return r;
 	record_intent(&k);

@@ -143,6 +143,19 @@ static void apply_profile(struct vm_call *c, json_t *set)
 		js_bool(set, "tpm", true);
 }
 
+/* The registration decides.  This only saves the creation of disks that cannot stay. */
+static int check_quota(struct vm_call *c)
+{
+	struct vm_charge charge = { .amount[VM_AMOUNT_CPUS] = js_number(c->args, "cpus") ?: 1 };
+	json_t *disk;
+	size_t i;
+
+	charge.amount[VM_AMOUNT_DISK] = min_u64(js_number(json_object_get(c->args, "set"), "add_disk"), SNAP_MAX_BYTES);
+	json_array_foreach(json_object_get(c->args, "disks"), i, disk)
+		charge.amount[VM_AMOUNT_DISK] += min_u64(js_number(disk, "bytes"), SNAP_MAX_BYTES);
+	return vm_quota_check_new(c, &charge);
+}
+
 /* "set" holds arguments of the operation "set", which is applied to the new VM. */
 static int op_create(struct vm_call *c)
 {
@@ -150,6 +163,8 @@ static int op_create(struct vm_call *c)
 	char vmx[PATH_MAX];
 	int r = vm_check_registration(c);
 
+	if (!r)
+		r = check_quota(c);
 	if (!r)
 		r = create_vm(c, js_string(c->args, "name"), vmx);
 	if (r)

@@ -73,11 +73,16 @@ static int op_extend(struct vm_call *c)
 	js_str(c->result, "disk", d->node);
 	js_u64(c->result, "bytes", bytes);
 	r = vm_datastore_require(c->env, d->path, c->err);
+	if (!r)
+		r = vm_quota_claim_disk(c, d->path, bytes);
 	if (r)
 		return r;
 	if (guard.sv)
-		return vm_extend_disk(c, d->path, bytes);
-	return snap_disk_extend(c->store, d->path, bytes, false, c->progress, c->err);
+		r = vm_extend_disk(c, d->path, bytes);
+	else
+		r = snap_disk_extend(c->store, d->path, bytes, false, c->progress, c->err);
+	vm_quota_settle(c, c->vmx);
+	return r;
 }
 
 static const struct vm_op operations[] = {

@@ -205,6 +205,18 @@ static int report_registration(struct vm_call *c)
 	return vm_registration_check_conflict(registry, vm, c->err);
 }
 
+/* A VM that returns gets its former pool, unless another is given. */
+static int claim_quota(struct vm_call *c, const struct vm_registration *vm)
+{
+	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(c->env);
+	const json_t *former =
+		registry ? vm_settings_saved_entry(registry->owner, vm_place_section.name, vm->uid) : NULL;
+
+	if (vm_registry_by_uid(registry, vm->uid) || vm_registry_at(registry, vm->vmx))
+		return 0; /* the registration is refused */
+	return vm_quota_claim_files(c, vm->uid, vm->place.pool ?: js_string(former, "pool"), vm->vmx);
+}
+
 static int add_vm(struct vm_call *c, struct hv_machine *m)
 {
 	struct vm_registration vm = { .uid = js_string(c->result, "uid"),
@@ -217,10 +229,18 @@ static int add_vm(struct vm_call *c, struct hv_machine *m)
 	if (r)
 		return r;
 	vm.place = place;
+	r = claim_quota(c, &vm);
+	if (r)
+		return r;
 	ha = choose_ha(c, m, vm.uid);
 	vm.ha = ha;
 	r = vm_registry_add(c, &vm);
-	return r ? r : report_registration(c);
+	if (r) {
+		vm_quota_withdraw(c, vm.uid);
+		return r;
+	}
+	vm_quota_settle(c, c->vmx);
+	return report_registration(c);
 }
 
 static bool is_elsewhere(const struct vm_call *c, const struct hv_drive *d)

@@ -106,6 +106,17 @@ static void record_intent(const struct move *v)
 	vm_intent_write(v->c, intent);
 }
 
+/* A move that has begun must be able to end. */
+static int claim_datastore(struct move *v)
+{
+	VM_CHARGE_AUTO struct vm_charge more = { 0 };
+
+	if (js_flag(v->c->args, "resume"))
+		return 0;
+	vm_charge_add_place(v->c->env, &more, v->to.dir);
+	return vm_quota_claim(v->c, &more);
+}
+
 static int prepare_destination(struct move *v)
 {
 	struct vm_call *c = v->c;
@@ -121,6 +132,8 @@ static int prepare_destination(struct move *v)
 		r = check_unshared(v);
 	if (!r)
 		r = claim_space(v);
+	if (!r)
+		r = claim_datastore(v);
 	if (r)
 		return r;
 	r = vm_move_target_create(&v->to);
@@ -530,6 +543,7 @@ static int op_move(struct vm_call *c)
 	vm_files_free(&v.to.files);
 	hv_machine_free(v.m);
 	vm_guard_release(&v.guard);
+	vm_quota_settle(c, r ? c->vmx : v.to.vmx);
 	return r;
 }
 

@@ -89,14 +89,6 @@ static int op_list(struct vm_call *c)
 	return describe_pools(c, registry, rows);
 }
 
-static int op_put(struct vm_call *c)
-{
-	char path[PATH_MAX];
-	const int r = vm_tree_parse(&vm_pool_tree, js_string(c->args, "name"), path, c->err);
-
-	return r ? r : vm_tree_edit(c, &vm_pool_tree, tree_place_vms, &(struct vm_place){ .pool = path });
-}
-
 #define POOL                                                   \
 	{                                                      \
 		"name", VM_ARG_TEXT, VM_ARG_MAIN, "POOL", NULL \
@@ -143,10 +135,5 @@ static const struct vm_op operations[] = {
 		  "MAX-MHZ=allocation.cpu_limit USED-MHZ=cpu.used_mhz MEM-SHARES=allocation.memory_shares "
 		  "MIN-MB=allocation.memory_reservation MAX-MB=allocation.memory_limit USED-MB=memory.used_mb VMS=vms",
 	  .run = op_list },
-	{ .name = "pool.put",
-	  .summary = "move VMs into a resource pool; / is the top level",
-	  .args = VM_ARGS(POOL, TREE_VMS_ARG),
-	  .flags = VM_OP_CHANGES | VM_OP_API,
-	  .run = op_put },
 };
 VM_REGISTER(operations)

@@ -6,6 +6,15 @@
 
 #include "vmops/private.h"
 
+/* Deletes a restored VM that a quota has refused.  Returns whether it is gone. */
+static bool discard(struct vm_call *c, const char *vmx)
+{
+	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(c->env);
+
+	return !vm_registry_at(registry, vmx) &&
+	       !vm_run(c->env, "delete", json_pack("{s:s, s:b}", "vm", vmx, "all_disks", true), NULL, NULL, NULL);
+}
+
 static int op_new(struct vm_call *c)
 {
 	const char *name = js_string(c->args, "name");
@@ -15,13 +24,15 @@ static int op_new(struct vm_call *c)
 	int r = vm_check_new_name(c, name);
 	json_t *args;
 
+	if (!r && kind == VM_RESTORE_COPY)
+		r = vm_quota_check_new(c, &(struct vm_charge){ .amount[VM_AMOUNT_CPUS] = 1 });
 	if (!r)
 		r = vm_restore_files(c, kind, folder, vmx);
 	if (r)
 		return r;
 	args = json_pack("{s:s, s:s, s:s*}", "vm", vmx, "name", name, "uid", js_string(c->args, "uid"));
 	r = vm_run_step(c, "register", vm_place_pass(c, args));
-	if (r)
+	if (r && (r != -EPERM || !discard(c, vmx)))
 		err_wrap(c->err, "%s was created, but not registered", vmx);
 	return r;
 }
@@ -38,11 +49,19 @@ static int refuse_running(struct vm_call *c)
 	return err_set(c->err, ERR_BUSY, "cannot replace %s: the VM is running; power it off first", c->vmx);
 }
 
-static int restore_successor(struct vm_call *c, const char *original, char vmx[PATH_MAX])
+/* @vm is the entry of the VM at @original, or NULL. */
+static int restore_successor(struct vm_call *c, const char *original, const struct vm_registration *vm,
+			     char vmx[PATH_MAX])
 {
 	char stem[PATH_MAX];
+	int r = vm_restore_files(c, VM_RESTORE_ORIGINAL, vm_file(stem, path_basename(original), 0, ""), vmx);
 
-	return vm_restore_files(c, VM_RESTORE_ORIGINAL, vm_file(stem, path_basename(original), 0, ""), vmx);
+	if (r || !vm)
+		return r;
+	r = vm_quota_claim_files(c, vm->uid, vm->place.pool, vmx);
+	if (r && !discard(c, vmx))
+		err_wrap(c->err, "%s was restored, but has not replaced the VM", vmx);
+	return r;
 }
 
 /* The restored VM has a copy of each disk, so it no longer shares one. */
@@ -136,6 +155,7 @@ static int keep_unsaved_disks(struct vm_call *c, const char *vmx, bool *any)
  * files stay, because they can hold data that is in no backup, and linked clones may need them. */
 static int op_over_files(struct vm_call *c)
 {
+	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(c->env);
 	GUARD_AUTO struct vm_guard guard = { 0 };
 	char vmx[PATH_MAX], kept[PATH_MAX];
 	bool still_used;
@@ -144,7 +164,7 @@ static int op_over_files(struct vm_call *c)
 	if (!r && guard.sv)
 		r = refuse_running(c);
 	if (!r)
-		r = restore_successor(c, c->vmx, vmx);
+		r = restore_successor(c, c->vmx, vm_registry_at(registry, c->vmx), vmx);
 	if (r)
 		return r;
 	warn_of_shared_disks(c);
@@ -161,6 +181,7 @@ static int op_over_files(struct vm_call *c)
 		err_wrap(c->err, "%s was restored, but has not replaced the VM", vmx);
 		return r;
 	}
+	vm_quota_settle(c, vmx);
 	*strrchr(kept, '/') = '\0';
 	if (still_used)
 		vm_warn(c, "the former disks are kept in %s; delete only those that the VM no longer uses", kept);
@@ -195,11 +216,12 @@ static int replace_entry(struct vm_call *c, const struct vm_registration *origin
 	VM_REGISTRY_AUTO struct vm_registry *after = NULL;
 	const struct vm_registration *now;
 	char vmx[PATH_MAX];
-	int r = restore_successor(c, original->vmx, vmx);
+	int r = restore_successor(c, original->vmx, original, vmx);
 
 	if (r)
 		return r;
 	r = vm_registry_relocate(c, original, vmx);
+	vm_quota_settle(c, vmx);
 	after = vm_registry_get(c->env);
 	now = vm_registry_at(after, vmx);
 	if (!r && (!now || strcmp(now->uid, original->uid) != 0))

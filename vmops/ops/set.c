@@ -303,7 +303,9 @@ static int create_disk(struct change *x, char path[PATH_MAX])
 
 	for (unsigned n = 1; !access(vm_file(path, x->c->vmx, 0, suffix), F_OK); n++)
 		path_format(suffix, "_%u.vmdk", n);
-	r = snap_disk_create(x->c->store, path, &p, x->c->err);
+	r = vm_quota_claim_disk(x->c, path, p.bytes);
+	if (!r)
+		r = snap_disk_create(x->c->store, path, &p, x->c->err);
 	if (!r)
 		strcpy(x->new_disk, path);
 	return r;
@@ -471,6 +473,8 @@ static int commit(struct change *x)
 		r = hv_machine_from_dict(x->config, c->vmx, c->store, &changed, c->err);
 	if (!r)
 		r = check_applied(x, former, changed);
+	if (!r)
+		r = vm_quota_claim_config(c, x->config);
 	if (r)
 		return r;
 	report_new_warnings(x, changed);
@@ -628,6 +632,7 @@ static int op_set(struct vm_call *c)
 		err_wrap(c->err, "the other changes were made, but not the cloud-init settings");
 	if (x.saved && !is_new)
 		remember_uses(c);
+	vm_quota_settle(c, c->vmx);
 	vm_warn_about_memory(c);
 	js_str(c->result, "vmx", c->vmx);
 	vm_guard_release(&x.guard);

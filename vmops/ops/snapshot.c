@@ -123,6 +123,7 @@ static int finish(struct session *s, int r)
 	snap_vm_close(s->vm);
 	hv_live_close(&s->live);
 	vm_guard_release(&s->guard);
+	vm_quota_settle(s->c, s->c->vmx);
 	return r;
 }
 
@@ -377,6 +378,8 @@ static int op_create(struct vm_call *c)
 		r = hv_live_check_disk(&s.live, snap_vm_disk(s.vm, i)->path, c->err);
 	if (!r)
 		r = check_disks_unshared(&s);
+	if (!r && !vm_snapshot_is_temporary(js_string(c->args, "name"), js_string(c->args, "description")))
+		r = vm_quota_claim(c, &(struct vm_charge){ .amount[VM_AMOUNT_SNAPSHOTS] = 1 });
 	if (r)
 		return finish(&s, r);
 	s.p.name = js_string(c->args, "name");
@@ -421,6 +424,18 @@ static int admit_reverted(struct vm_call *c, const struct snap_vm *vm, int *clai
 	if (r || !saved || snap_vm_next_excluded(vm, saved, &pos, &excluded))
 		return r;
 	return vm_admit_size(c->env, c->vmx, (uint64_t)number_or(dict_get(saved, "memsize"), 0), claim_fd, c->err);
+}
+
+/* The snapshot may have more hardware than the VM has now. */
+static int claim_reverted(struct vm_call *c)
+{
+	DICT_AUTO struct dict *saved = NULL;
+	struct snap_vm *vm = NULL;
+
+	if (vm_quota_applies(c) && !snap_vm_open(c->store, c->vmx, 0, &vm, NULL))
+		(void)snap_vm_saved_config(vm, wanted_id(c), &saved, NULL);
+	snap_vm_close(vm);
+	return saved ? vm_quota_claim_config(c, saved) : 0;
 }
 
 /* Returns in *@options what starts the VM again. */
@@ -526,6 +541,8 @@ static int op_revert(struct vm_call *c)
 
 	open_session(&s, c);
 	r = check_deltas_unshared(c, CURRENT_DELTAS);
+	if (!r)
+		r = claim_reverted(c);
 	if (!r && s.guard.sv)
 		r = power_off_for_revert(&s, &restart, &admission);
 	if (r)

@@ -131,9 +131,7 @@ static int op_temporary(struct vm_call *c)
 
 	for (size_t i = 0; !r && i < snap_vm_count(vm); i++) {
 		snap_vm_info(vm, i, &info);
-		if ((strcmp(info.description, CLONE_SNAPSHOT) == 0 ||
-		     (strcmp(info.name, SNAP_BACKUP_SNAPSHOT) == 0 &&
-		      strcmp(info.description, SNAP_BACKUP_TEMPORARY) == 0)) &&
+		if (vm_snapshot_is_temporary(info.name, info.description) &&
 		    !(js_flag(c->args, "unused") && snap_vm_is_read(vm, i, NULL)))
 			json_array_append_new(ids, json_integer(info.uid));
 	}

@@ -49,6 +49,8 @@ static int check_change(struct vm_call *c, const struct vm_registry *before, con
 		r = vm_capability_require_in(c->env, after->owner, VM_CAP_POOLS, "creating a pool", c->err);
 	if (!r)
 		r = pool_check_reservations(c, before, after);
+	if (!r)
+		r = vm_ledger_check(c, before, after);
 	return r;
 }
 
