@@ -160,17 +160,33 @@ static int check_factor(struct channel *c, const char *code)
 	return err_set(&c->err, ERR_ACCESS, "the one-time code is incorrect or was already used; enter the next one");
 }
 
+static json_t *identity_of(struct channel *c, const struct users_system_account *account)
+{
+	json_t *identity = json_incref(account->json);
+
+	if (!account->role)
+		return identity;
+	js_str(identity, "own_role", account->role);
+	if (users_apply_grants(hostd_env(c->h), identity))
+		return identity;
+	json_object_del(identity, "role");
+	js_str(identity, "reason",
+	       "the password is right, but the user has no role: no group is lunette-admin, lunette-readonly or in "
+	       "'hv grant list'");
+	return identity;
+}
+
 static json_t *check_with_pam(struct channel *c, const char *user, const char *password)
 {
-	json_auto_t *names = users_system_names(hostd_env(c->h));
+	json_auto_t *names = users_system_names(hostd_env(c->h)), *groups = users_granted_groups(hostd_env(c->h));
 	const struct users_system_query query = {
-		.user = user, .password = password, .address = c->address, .names = names
+		.user = user, .password = password, .address = c->address, .names = names, .groups = groups
 	};
 	CODEC_AUTO struct users_system_account account = { 0 };
 	struct err err;
 
 	if (!users_system_ask(&query, &account, &err))
-		return json_incref(account.json);
+		return identity_of(c, &account);
 	log_warn("api", "cannot check a login: %s; check the host's PAM and NSS modules", err.msg);
 	return json_pack("{s:b}", "unanswered", true);
 }
@@ -223,6 +239,21 @@ static int refuse_unanswered(struct channel *c, json_t *attempt)
 		       "try again later, or use a local account");
 }
 
+/* The client is not told why.  Lunette's own accounts are tried first, so PAM's reason does not apply to them. */
+static int refuse_login(struct channel *c, json_t *attempt, const json_t *identity)
+{
+	const bool is_own =
+		vm_settings_get(hostd_env(c->h), vm_section_named("users"), js_string(attempt, "user"), NULL);
+	json_auto_t *name = json_string(js_string(attempt, "user"));
+	char *quoted = json_dumps(name, JSON_ENCODE_ANY);
+
+	js_str(attempt, "reason", js_string(is_own ? NULL : identity, "reason") ?: "the name or the password is wrong");
+	log_warn("api", "refused the login of %s from %s: %s", quoted ?: "a user", c->address,
+		 js_string(attempt, "reason"));
+	free(quoted);
+	return err_set(&c->err, ERR_ACCESS, "incorrect user name or password, or the account has no role");
+}
+
 int accounts_login(struct channel *c, const char *user, const char *password, const char *code)
 {
 	json_auto_t *attempt = json_pack("{s:s, s:s}", "address", c->address, "user", user), *identity = NULL;
@@ -245,7 +276,7 @@ int accounts_login(struct channel *c, const char *user, const char *password, co
 	if (c->identity)
 		r = check_factor(c, code);
 	else
-		r = err_set(&c->err, ERR_ACCESS, "incorrect user name or password, or the account has no role");
+		r = refuse_login(c, attempt, identity);
 	if (r)
 		audit(c, "login", attempt, asks_for_code ? "needs a one-time code" : "denied");
 	end_check(attempt, r && !asks_for_code ? CHECK_FAILED : CHECK_UNCOUNTED);

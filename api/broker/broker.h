@@ -68,6 +68,8 @@ void audit(struct channel *c, const char *action, const json_t *args, const char
 void paths_use_host(struct channel *c, const char *host);
 /* The file need not exist.  *@root, if wanted, is the mount point, and a prefix of @path. */
 int path_to_host(struct channel *c, const char *name, char path[PATH_MAX], const char **root);
+/* The mount point of the datastore that has the host path @path, or NULL. */
+const char *paths_root_of(struct channel *c, const char *path);
 /* Rewrites the host paths in a result. */
 void paths_to_client(struct channel *c, json_t *value);
 int check_on_datastore(struct channel *c, const char *path);
@@ -94,7 +96,7 @@ bool roles_allow_operator(const struct channel *c, const struct vm_op *op);
 /* May the user run @op?  @args are the client's, before policy_apply() has rewritten them. */
 int roles_check(struct channel *c, const struct vm_op *op, json_t *args);
 /* Takes from the result of @op what the user may not see. */
-void roles_filter(struct channel *c, const struct vm_op *op);
+void roles_filter(struct channel *c, const struct vm_op *op, const json_t *args);
 
 /* sessions.c */
 void sessions_init(unsigned timeout_s);

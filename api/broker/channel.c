@@ -190,6 +190,8 @@ static int run_command(struct channel *c, const char *name)
 			return err_set(&c->err, ERR_UNSUPPORTED, "unknown command");
 	if (commands[i].access != ANYONE && !c->identity)
 		return err_set(&c->err, ERR_ACCESS, "log in first");
+	/* A waiting client keeps its channel for hours, while grants are removed and pools are renamed. */
+	(void)users_apply_grants(hostd_env(c->h), c->identity);
 	r = commands[i].access == ANYONE ? 0 : roles_check_command(c, name);
 	if (r)
 		return r;

@@ -126,6 +126,13 @@ static const json_t *datastore_of(struct channel *c, const char *path, const cha
 	return NULL;
 }
 
+const char *paths_root_of(struct channel *c, const char *path)
+{
+	const char *relative;
+
+	return js_string(datastore_of(c, path, &relative), "mountpoint");
+}
+
 static bool holds_path(const char *key)
 {
 	static const char *const keys[] = { "vmx",    "vm",	 "path",    "file",  "parent",

@@ -4,7 +4,7 @@
 #include <fnmatch.h>
 #include <string.h>
 
-#include "api/broker/broker.h"
+#include "api/broker/rights.h"
 
 /* .vmx keys that name host files or sockets, or that hold the supervisor's state. */
 #define LOCAL_KEYS                                                                              \
@@ -209,7 +209,9 @@ int policy_check_remote(struct channel *c, const struct vm_op *op, json_t *args)
 	const char *name;
 	json_t *value;
 
-	if (js_is(c->identity, "role", "operator"))
+	if (op->flags & VM_OP_CHANGES && !js_is(c->identity, "role", "admin"))
+		return require_admin(c);
+	if (js_is(c->identity, "role", "operator") && !js_flag(c->identity, "owner"))
 		return require_admin(c);
 	json_object_foreach(args, name, value) {
 		const enum vm_arg_type type = vm_arg_named(op, name)->type;
@@ -233,7 +235,7 @@ void policy_filter_result(struct channel *c, const struct vm_op *op, const json_
 	/* Added here, so that it does not depend on the release of the host that answers. */
 	if (config && op == vm_op_named("status"))
 		json_object_set_new(c->result, "settings", hv_settings_applied(config));
-	roles_filter(c, op);
+	roles_filter(c, op, args);
 	paths_to_client(c, c->result);
 }
 
@@ -252,6 +254,7 @@ int cmd_operations(struct channel *c)
 		js_bool(entry, "changes", op->flags & VM_OP_CHANGES);
 		js_str(entry, "role", op->flags & (VM_OP_CHANGES | VM_OP_ADMIN) ? "admin" : "read-only");
 		js_bool(entry, "operator", roles_allow_operator(c, op));
+		js_bool(entry, "owner", op->flags & VM_OP_OPERATOR || owner_has_operation(op));
 		args = js_obj(entry, "arguments");
 		for (const struct vm_arg *arg = op->args; arg && arg->name; arg++) {
 			const int letter = (unsigned char)vm_arg_letter(arg);

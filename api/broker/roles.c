@@ -1,19 +1,22 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* What each role may do and see.  An operator has only the VMs in the identity's "vm_uids". */
+/* What each role may do and see.  Whoever is limited to some VMs has the "role" operator. */
 #include <fnmatch.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
-#include "api/broker/broker.h"
+#include "api/broker/rights.h"
 
-#define POWER_OPERATIONS "@(start|stop|reset|reboot|resume|status|list|watch|task.list)"
+#define LISTING_OPERATIONS "@(status|list|watch|task.list)"
+#define POWER_OPERATIONS "@(start|stop|reset|reboot|resume)"
 #define POWER_METHODS "@(PowerOnVM_Task|PowerOffVM_Task|ResetVM_Task|ShutdownGuest|RebootGuest)"
 
 static const char *role_of(const struct channel *c)
 {
 	if (js_flag(c->identity, "metrics_only"))
 		return "metrics";
+	if (js_flag(c->identity, "owner"))
+		return "owner";
 	return js_flag(c->identity, "power_only") ? "power" : js_string(c->identity, "role");
 }
 
@@ -38,34 +41,37 @@ int roles_check_method(struct channel *c)
 
 	if (js_flag(c->identity, "power_only") && fnmatch(POWER_METHODS, method, FNM_EXTMATCH) == 0)
 		return 0;
+	if (js_flag(c->identity, "owner") && owner_has_method(method))
+		return 0;
 	return require_admin(c);
+}
+
+/* The user must have one of these, also on the operation's VM. */
+static unsigned rights_needed(const struct vm_op *op)
+{
+	if (!(op->flags & VM_OP_OPERATOR))
+		return 0;
+	if (fnmatch(LISTING_OPERATIONS, op->name, FNM_EXTMATCH) == 0)
+		return RIGHTS_ANY;
+	if (fnmatch(POWER_OPERATIONS, op->name, FNM_EXTMATCH) == 0)
+		return RIGHT_POWER;
+	return op == vm_op_named("history") ? RIGHT_READ : RIGHT_OPERATE;
 }
 
 bool roles_allow_operator(const struct channel *c, const struct vm_op *op)
 {
 	if (js_flag(c->identity, "metrics_only"))
 		return op == vm_op_named("metrics");
-	if (js_flag(c->identity, "power_only"))
-		return fnmatch(POWER_OPERATIONS, op->name, FNM_EXTMATCH) == 0;
-	return op->flags & VM_OP_OPERATOR;
-}
-
-/* The operation gets the ID that was checked, because the name could pass to another VM before it begins. */
-static bool admit_vm(const struct channel *c, json_t *args)
-{
-	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(hostd_env(c->h));
-	const struct vm_registration *vm = vm_registry_find(registry, js_string(args, "vm"));
-
-	if (!vm || string_index(json_object_get(c->identity, "vm_uids"), vm->uid) < 0)
-		return false;
-	js_str(args, "vm", vm->uid);
-	return true;
+	if (!js_is(c->identity, "role", "operator") && !json_object_get(c->identity, "grants"))
+		return op->flags & VM_OP_OPERATOR;
+	return rights_needed(op) == RIGHTS_ANY || rights_needed(op) & rights_anywhere(c->identity);
 }
 
 /* An operator names a VM only by its registered name or its ID, and chooses no host. */
 static int check_operator(struct channel *c, const struct vm_op *op, json_t *args)
 {
 	static const char *const refused[] = { "host", "datastore", "dirs" };
+	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(hostd_env(c->h));
 
 	if (!roles_allow_operator(c, op) || js_flag(args, "config") ||
 	    (op == vm_op_named("log") && !js_flag(args, "serial")))
@@ -73,20 +79,25 @@ static int check_operator(struct channel *c, const struct vm_op *op, json_t *arg
 	for (size_t i = 0; i < ARRAY_LEN(refused); i++)
 		if (json_object_get(args, refused[i]))
 			return require_admin(c);
-	if (vm_arg_named(op, "vm") && !admit_vm(c, args))
-		return err_set(&c->err, ERR_NOT_PERMITTED,
-			       "your account has no access to this VM; ask an administrator");
 	/* The VMs of the account can change between two calls. */
 	if (vm_arg_named(op, "complete"))
 		js_bool(args, "complete", true);
-	return 0;
+	if (!vm_arg_named(op, "vm"))
+		return 0;
+	return rights_admit_vm(c, registry, json_object_get(args, "vm"), rights_needed(op));
 }
 
 int roles_check(struct channel *c, const struct vm_op *op, json_t *args)
 {
-	if (js_is(c->identity, "role", "operator"))
+	const bool is_limited = js_is(c->identity, "role", "operator");
+
+	if (!is_limited && !(op->flags & (VM_OP_CHANGES | VM_OP_ADMIN)))
+		return 0;
+	if (js_flag(c->identity, "owner") && owner_has_operation(op))
+		return owner_check(c, op, args);
+	if (is_limited || json_object_get(c->identity, "grants"))
 		return check_operator(c, op, args);
-	return op->flags & (VM_OP_CHANGES | VM_OP_ADMIN) ? require_admin(c) : 0;
+	return require_admin(c);
 }
 
 /* A definition describes an OVF property, but its default is a value. */
@@ -107,8 +118,9 @@ static json_t *public_value(const char *key, json_t *value)
 	return shown;
 }
 
-/* Replaces the .vmx settings in the member @name, which the inventory may share. */
-static void hide_settings(json_t *owner, const char *name)
+/* Replaces the .vmx settings in the member @name, which the inventory may share.  Whoever may clone the VM
+ * could read in the copy what its guest reads. */
+static void hide_settings(json_t *owner, const char *name, bool may_clone)
 {
 	json_t *settings = json_object_get(owner, name), *shown, *value;
 	const char *key;
@@ -117,12 +129,13 @@ static void hide_settings(json_t *owner, const char *name)
 		return;
 	shown = json_object();
 	json_object_foreach(settings, key, value)
-		json_object_set_new(shown, key, public_value(key, value));
+		json_object_set_new(shown, key,
+				    may_clone && owner_may_set(key) ? json_incref(value) : public_value(key, value));
 	json_object_set_new(owner, name, shown);
 }
 
 /* An object with the member "private" can quote a guest. */
-static void hide_private(json_t *value)
+static void hide_private(json_t *value, bool may_clone)
 {
 	static const char hidden[] = "the details need the administrator role";
 	const char *key;
@@ -134,47 +147,24 @@ static void hide_private(json_t *value)
 		json_string_set(json_object_get(member, "desc") ?: member, hidden);
 		json_object_clear(json_object_get(value, "result"));
 	}
-	hide_settings(value, "config");
-	hide_settings(value, "guestinfo");
+	hide_settings(value, "config", may_clone);
+	hide_settings(value, "guestinfo", may_clone);
 	json_array_foreach(value, i, member)
-		hide_private(member);
+		hide_private(member, may_clone);
 	json_object_foreach(value, key, member)
-		hide_private(member);
+		hide_private(member, may_clone);
 }
 
-static void keep_rows(json_t *rows, const char *key, const json_t *wanted)
+void roles_filter(struct channel *c, const struct vm_op *op, const json_t *args)
 {
-	for (size_t i = json_array_size(rows); i-- > 0;)
-		if (string_index(wanted, js_string(json_array_get(rows, i), key)) < 0)
-			json_array_remove(rows, i);
-}
+	VM_REGISTRY_AUTO struct vm_registry *registry = NULL;
 
-static void keep_own(struct channel *c, const struct vm_op *op)
-{
-	static const char *const hidden[] = { "datastores", "cluster", "alarms",  "backups",
-					      "host",	    "folders", "networks" };
-	json_auto_t *user = json_pack("[O]", json_object_get(c->identity, "user"));
-	const json_t *granted = json_object_get(c->identity, "vm_uids");
-	json_t *vm;
-	size_t i;
-
-	json_object_del(c->result, "annotation");
-	if (vm_arg_named(op, "vm"))
+	if (js_is(c->identity, "role", "admin"))
 		return;
-	keep_rows(json_object_get(c->result, "machines"), "uid", granted);
-	keep_rows(json_object_get(c->result, "vms"), "uid", granted);
-	keep_rows(json_object_get(c->result, "usage"), "uid", granted);
-	keep_rows(json_object_get(c->result, "tasks"), "user", user);
-	json_array_foreach(json_object_get(c->result, "machines"), i, vm)
-		json_object_del(vm, "annotation");
-	for (i = 0; i < ARRAY_LEN(hidden); i++)
-		json_object_del(c->result, hidden[i]);
-}
-
-void roles_filter(struct channel *c, const struct vm_op *op)
-{
 	if (js_is(c->identity, "role", "operator"))
-		keep_own(c, op);
-	if (!js_is(c->identity, "role", "admin"))
-		hide_private(c->result);
+		visible_filter(c, op, args);
+	if (js_flag(c->identity, "owner"))
+		registry = vm_registry_get(hostd_env(c->h));
+	hide_private(c->result, rights_on_vm(c->identity, registry, vm_registry_find(registry, js_string(args, "vm"))) &
+					RIGHT_CLONE);
 }

@@ -222,7 +222,7 @@ static bool may_open_console(struct client *c, const char *vm)
 {
 	if (js_flag(c->identity, "power_only"))
 		return false;
-	if (js_is(c->identity, "role", "operator"))
+	if (js_is(c->identity, "role", "operator") || json_object_get(c->identity, "grants"))
 		return client_call(c, "status", json_pack("{s:s}", "vm", vm ?: ""), NULL) == 0;
 	return js_is(c->identity, "role", "admin");
 }

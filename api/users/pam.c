@@ -24,23 +24,44 @@ static void skip_delay(int status, unsigned us, void *ctx)
 }
 
 /* A directory's groups can have any size, and a user can be in thousands. */
-static bool is_member(const struct passwd *user, const char *name)
-{
-	static gid_t groups[NGROUPS_MAX];
-	const struct group *group = getgrnam(name);
-	const gid_t wanted = group ? group->gr_gid : 0;
-	int n = ARRAY_LEN(groups);
+static gid_t user_groups[NGROUPS_MAX];
+static int n_user_groups;
 
-	if (!group || getgrouplist(user->pw_name, user->pw_gid, groups, &n) < 0)
-		return false;
-	while (n--)
-		if (groups[n] == wanted)
+static void read_groups(const struct passwd *user)
+{
+	n_user_groups = ARRAY_LEN(user_groups);
+	if (getgrouplist(user->pw_name, user->pw_gid, user_groups, &n_user_groups) < 0)
+		n_user_groups = 0;
+}
+
+static bool is_in_group(const char *name)
+{
+	const struct group *group = getgrnam(name);
+
+	for (int i = 0; group && i < n_user_groups; i++)
+		if (user_groups[i] == group->gr_gid)
 			return true;
 	return false;
 }
 
-/* Returns PAM's status.  A module can replace the user's @name. */
-static int authenticate(const struct users_system_query *query, char name[PATH_MAX])
+/* A name without a domain also means the group of the user's own, which is name@domain or DOMAIN\name. */
+static bool is_member(const struct passwd *user, const char *name)
+{
+	const char *at = strrchr(user->pw_name, '@'), *backslash = strchr(user->pw_name, '\\');
+	char qualified[PATH_MAX];
+
+	if (is_in_group(name))
+		return true;
+	if (strpbrk(name, "@\\"))
+		return false;
+	if (backslash)
+		return is_in_group(
+			path_format(qualified, "%.*s%s", (int)(backslash + 1 - user->pw_name), user->pw_name, name));
+	return at && is_in_group(path_format(qualified, "%s%s", name, at));
+}
+
+/* Returns PAM's status.  A module can replace the user's @name.  Sets *@accepted if the password is right. */
+static int authenticate(const struct users_system_query *query, char name[PATH_MAX], bool *accepted)
 {
 	const struct pam_conv conversation = { converse, (void *)query->password };
 	const int flags = PAM_SILENT | PAM_DISALLOW_NULL_AUTHTOK;
@@ -55,6 +76,7 @@ static int authenticate(const struct users_system_query *query, char name[PATH_M
 		r = pam_set_item(pam, PAM_FAIL_DELAY, skip_delay);
 	if (!r)
 		r = pam_authenticate(pam, flags);
+	*accepted = r == PAM_SUCCESS;
 	if (!r)
 		r = pam_acct_mgmt(pam, flags);
 	if (!pam_get_item(pam, PAM_USER, &user) && user)
@@ -67,7 +89,41 @@ static const char *role_of(const struct passwd *user)
 {
 	if (user->pw_uid == 0 || is_member(user, "lunette-admin"))
 		return "admin";
-	return is_member(user, "lunette-readonly") ? "read-only" : NULL;
+	return is_member(user, "lunette-readonly") ? "read-only" : "none";
+}
+
+/* @user NULL: those that exist. */
+static json_t *find_groups(const struct users_system_query *query, const struct passwd *user)
+{
+	json_auto_t *found = json_array();
+	json_t *item;
+	size_t i;
+
+	json_array_foreach(query->groups, i, item) {
+		const char *name = json_string_value(item) ?: "";
+
+		if (user ? is_member(user, name) : getgrnam(name) != NULL)
+			json_array_append(found, item);
+	}
+	return json_array_size(found) ? json_incref(found) : NULL;
+}
+
+static const char *reason_of(int status, bool is_known, bool accepted)
+{
+	if (status == PAM_AUTHINFO_UNAVAIL)
+		return "the directory does not answer";
+	if (!is_known)
+		return "the host knows no such user, or cannot reach its directory";
+	if (status == PAM_NEW_AUTHTOK_REQD || status == PAM_AUTHTOK_EXPIRED)
+		return "the password has expired";
+	if (status == PAM_ACCT_EXPIRED)
+		return "the account has expired";
+	if (accepted)
+		return "the password is right, but PAM denies the account; "
+		       "with Active Directory, SSSD needs \"ad_gpo_map_network = +lunette\"";
+	if (status == PAM_AUTH_ERR)
+		return "the password is wrong, or the account is locked";
+	return pam_strerror(NULL, status);
 }
 
 /* Of DOMAIN\name and name@domain. */
@@ -110,16 +166,26 @@ static json_t *answer(const struct users_system_query *query)
 	struct users_system_account account = { 0 };
 	struct passwd entry, *user = NULL;
 	char name[PATH_MAX], buffer[4096];
-	json_auto_t *aliases = NULL;
+	json_auto_t *aliases = NULL, *groups = NULL;
+	bool accepted = false;
 	int status;
 
 	path_format(name, "%s", query->user);
-	status = query->password ? authenticate(query, name) : PAM_AUTH_ERR;
+	status = query->password ? authenticate(query, name, &accepted) : PAM_AUTH_ERR;
 	account.unanswered = status == PAM_AUTHINFO_UNAVAIL;
 	(void)getpwnam_r(name, &entry, buffer, sizeof(buffer), &user);
 	account.user = user ? user->pw_name : query->user;
-	if (user && status == PAM_SUCCESS)
+	if (user && status == PAM_SUCCESS) {
+		/* Root's login must not wait for a directory. */
+		if (user->pw_uid != 0)
+			read_groups(user);
 		account.role = role_of(user);
+	} else if (query->password) {
+		account.reason = reason_of(status, user != NULL, accepted);
+	}
+	if (!*query->user || (account.role && user->pw_uid != 0))
+		groups = find_groups(query, user);
+	account.groups = groups;
 	if (account.role || (user && !query->password))
 		aliases = find_aliases(query, account.user);
 	account.aliases = aliases;

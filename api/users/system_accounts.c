@@ -20,14 +20,14 @@ static const struct codec_field query_fields[] = {
 	CODEC_FIELD(struct users_system_query, password, CODEC_SECRET),
 	CODEC_FIELD(struct users_system_query, address, 0),
 	CODEC_FIELD(struct users_system_query, names, 0),
+	CODEC_FIELD(struct users_system_query, groups, 0),
 };
 const struct codec users_system_query_codec = CODEC(struct users_system_query, query_fields);
 
 static const struct codec_field account_fields[] = {
-	CODEC_FIELD(struct users_system_account, user, 0),
-	CODEC_FIELD(struct users_system_account, role, 0),
-	CODEC_FIELD(struct users_system_account, aliases, 0),
-	CODEC_FIELD(struct users_system_account, unanswered, 0),
+	CODEC_FIELD(struct users_system_account, user, 0),    CODEC_FIELD(struct users_system_account, role, 0),
+	CODEC_FIELD(struct users_system_account, reason, 0),  CODEC_FIELD(struct users_system_account, groups, 0),
+	CODEC_FIELD(struct users_system_account, aliases, 0), CODEC_FIELD(struct users_system_account, unanswered, 0),
 };
 const struct codec users_system_account_codec = CODEC(struct users_system_account, account_fields);
 

@@ -25,7 +25,7 @@ struct account {
 	json_t *folders;
 	uint64_t created_time, expiry_time;
 	uint64_t stamp; /* changes with the hash */
-	bool power_only, metrics_only;
+	bool power_only, metrics_only, grants_only;
 };
 
 static const struct codec_field account_fields[] = {
@@ -40,6 +40,7 @@ static const struct codec_field account_fields[] = {
 	CODEC_FIELD(struct account, stamp, CODEC_SECRET),
 	CODEC_FIELD(struct account, power_only, 0),
 	CODEC_FIELD(struct account, metrics_only, 0),
+	CODEC_FIELD(struct account, grants_only, 0),
 };
 static const struct codec account_codec = CODEC(struct account, account_fields);
 
@@ -53,7 +54,7 @@ static const struct vm_section user_section = {
 VM_REGISTER_SECTION(user_section)
 
 static const struct vm_section token_section = {
-	.name = "API tokens",
+	.name = USERS_TOKEN_SECTION,
 	.noun = "token",
 	.listing = "token list",
 	.codec = &account_codec,
@@ -103,11 +104,15 @@ static void put_vms(const struct vm_registry *registry, const struct account *en
 	json_object_set_new(out, "vm_uids", vm_members_ids(registry, list));
 }
 
-/* The power role is stored as an operator with "power_only".  The metrics role is that without VMs, and with
- * "metrics_only", so that a host of 0.4.0 gives it nothing. */
-static bool is_power_only(const struct account *entry)
+/* The power role is stored as an operator with "power_only".  The roles metrics and none are that without VMs, and with
+ * a flag of their own, so that a host of 0.4.0 gives them nothing. */
+static const char *role_of(const struct account *entry)
 {
-	return str_equal(entry->role, "operator") && entry->power_only;
+	if (!str_equal(entry->role, "operator") || !entry->power_only)
+		return entry->role;
+	if (entry->metrics_only)
+		return "metrics";
+	return entry->grants_only ? "none" : "power";
 }
 
 static void grant_folders(const struct vm_registry *registry, const struct account *entry, json_t *identity)
@@ -128,14 +133,14 @@ static json_t *identity_of(const struct vm_env *env, const struct vm_section *se
 	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(env);
 	json_t *identity =
 		json_pack("{s:s+, s:s, s:{s:s, s:s, s:I}}", "user", section == &token_section ? "token:" : "",
-			  entry->name, "role", entry->role, "account", "section", section->name, "name", entry->name,
-			  "stamp", (json_int_t)entry->stamp);
+			  entry->name, "own_role", role_of(entry), "account", "section", section->name, "name",
+			  entry->name, "stamp", (json_int_t)entry->stamp);
 
-	js_bool(identity, "power_only", is_power_only(entry));
 	if (entry->metrics_only)
 		js_bool(identity, "metrics_only", true);
 	put_vms(registry, entry, identity);
 	grant_folders(registry, entry, identity);
+	users_apply_grants(env, identity);
 	return identity;
 }
 
@@ -173,14 +178,27 @@ bool users_refresh(const struct vm_env *env, json_t *identity)
 	if (!users_refresh_factor(env, identity))
 		return false;
 	if (!account)
-		return true;
+		return !identity || users_apply_grants(env, identity);
 	if (!vm_settings_get(env, section, js_string(account, "name"), &entry) || has_expired(&entry) ||
 	    entry.stamp != js_number(account, "stamp"))
 		return false;
 	json_object_del(identity, "vms");
 	json_object_del(identity, "vm_uids");
 	json_object_update_new(identity, identity_of(env, section, &entry));
-	return true;
+	return users_apply_grants(env, identity);
+}
+
+int users_check_limited(struct vm_call *c, const char *kind, const char *name)
+{
+	const struct vm_section *section = str_equal(kind, "user") ? &user_section : &token_section;
+	CODEC_AUTO struct account entry = { 0 };
+	const int r = vm_settings_find(c, section, name, &entry);
+
+	if (r || (str_equal(entry.role, "operator") && !entry.metrics_only))
+		return r;
+	return err_set(c->err, ERR_REFUSED, "the %s \"%s\" has the role %s on the whole site; %s with --role none",
+		       kind, name, role_of(&entry),
+		       section == &user_section ? "first use 'hv user set'" : "create one");
 }
 
 /* ---- operations ---- */
@@ -210,6 +228,11 @@ static int grant_vms(struct vm_call *c, struct account *entry)
 	return r;
 }
 
+static bool lists_vms(const struct account *entry)
+{
+	return str_equal(role_of(entry), "operator") || str_equal(role_of(entry), "power");
+}
+
 static int set_role(struct vm_call *c, struct account *entry)
 {
 	json_t *folders = json_object_get(c->args, "folders");
@@ -217,7 +240,9 @@ static int set_role(struct vm_call *c, struct account *entry)
 	int r = 0;
 
 	entry->metrics_only = js_is(c->args, "role", "metrics");
-	if (js_is(c->args, "role", "power") || entry->metrics_only) {
+	if (js_string(c->args, "role"))
+		entry->grants_only = js_is(c->args, "role", "none");
+	if (js_is(c->args, "role", "power") || entry->metrics_only || entry->grants_only) {
 		entry->role = "operator";
 		entry->power_only = true;
 	} else if (js_string(c->args, "role")) {
@@ -226,12 +251,12 @@ static int set_role(struct vm_call *c, struct account *entry)
 	} else if (!entry->role) {
 		entry->role = has_vms ? "operator" : "read-only";
 	}
-	if (has_vms && (entry->metrics_only || !str_equal(entry->role, "operator")))
+	if (has_vms && !lists_vms(entry))
 		return err_set(c->err, ERR_INVALID, "only the operator and power roles are limited to some VMs");
 	entry->folders = folders ?: entry->folders;
 	if (json_object_get(c->args, "vms"))
 		r = grant_vms(c, entry);
-	if (entry->metrics_only || !str_equal(entry->role, "operator")) {
+	if (!lists_vms(entry)) {
 		entry->folders = NULL;
 		set_members(entry, NULL);
 	} else if (!json_array_size(vm_members_view(entry->members).vms) && !json_array_size(entry->folders)) {
@@ -268,8 +293,11 @@ static int store(struct vm_call *c, const char *hash)
 		.edit = edit_account,
 		.ctx = (void *)hash,
 	};
-	const int r = vm_settings_check_name(c, change.section, change.name);
+	int r = vm_settings_check_name(c, change.section, change.name);
 
+	/* A recovery without secrets leaves the grants of accounts that it lacks. */
+	if (!r && !vm_settings_get(c->env, change.section, change.name, NULL))
+		r = users_remove_grants(c, change.section->noun, change.name);
 	return r ? r : vm_settings_change(c, &change);
 }
 
@@ -311,8 +339,10 @@ static int op_create_token(struct vm_call *c)
 static int op_remove(struct vm_call *c)
 {
 	const char *name = js_string(c->args, "name");
-	const int r = vm_settings_remove(c, section_of(c), name);
+	int r = users_remove_grants(c, section_of(c)->noun, name);
 
+	if (!r)
+		r = vm_settings_remove(c, section_of(c), name);
 	if (r || section_of(c) != &user_section || !vm_settings_get(c->env, &users_factor_section, name, NULL))
 		return r;
 	return vm_settings_remove(c, &users_factor_section, name);
@@ -330,8 +360,8 @@ static int op_list(struct vm_call *c)
 
 		json_object_del(shown, "power_only");
 		json_object_del(shown, "metrics_only");
-		if (is_power_only(&entry))
-			js_str(shown, "role", entry.metrics_only ? "metrics" : "power");
+		json_object_del(shown, "grants_only");
+		js_str(shown, "role", role_of(&entry));
 		put_vms(registry, &entry, shown);
 		if (all.section == &user_section)
 			js_bool(shown, "totp", vm_settings_get(c->env, &users_factor_section, entry.name, NULL));
@@ -344,7 +374,7 @@ static int op_list(struct vm_call *c)
 	{                                                      \
 		"name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL \
 	}
-#define ROLES "admin|operator|power|read-only"
+#define ROLES "admin|operator|power|read-only|none"
 #define ROLE(choices)                                                                                    \
 	{                                                                                                \
 		"role", VM_ARG_CHOICE, 0, choices, "the role (default: read-only; with --vms, operator)" \

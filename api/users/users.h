@@ -6,14 +6,29 @@
 #include "api/api.h"
 
 #define USERS_TOKEN_START "lunette_"
+#define USERS_TOKEN_SECTION "API tokens"
 
 /* Checks a password against the "hash" of the entry @name.  An unknown name takes as long as a known one. */
 bool users_check_password(json_t *accounts, const char *name, const char *password);
-/* These return an identity, or NULL: "user", "role", an operator's "vms" and "vm_uids", and its "account". */
+/* These return an identity, or NULL: "user", "own_role", an operator's "vms" and "vm_uids", its "account", and
+ * what users_apply_grants() adds. */
 json_t *users_log_in(const struct vm_env *env, const char *name, const char *password);
 json_t *users_find_token(const struct vm_env *env, const char *token);
 /* Brings such an identity up to date.  Returns false if its account or token is gone, or has another password. */
 bool users_refresh(const struct vm_env *env, json_t *identity);
+
+/* Refuses a "user" or "token" that does not exist, or that no grant would limit. */
+int users_check_limited(struct vm_call *c, const char *kind, const char *name);
+
+/* ---- grants.c ---- */
+
+/* Sets the "role", "power_only", "owner" and "grants" of an identity from its "own_role" and its "account" or "groups".
+ * One without an "own_role" stays as it is.  Returns whether it may log in. */
+bool users_apply_grants(const struct vm_env *env, json_t *identity);
+/* The names of the groups that have a grant. */
+json_t *users_granted_groups(const struct vm_env *env);
+/* Of a "user" or "token". */
+int users_remove_grants(struct vm_call *c, const char *kind, const char *name);
 
 /* ---- second_factor.c: also for the accounts of PAM and of a file ---- */
 
@@ -47,14 +62,17 @@ struct users_system_query {
 	const char *password; /* NULL: only look the account up */
 	const char *address;  /* of the client */
 	json_t *names;	      /* that may be other spellings of the user */
+	json_t *groups;	      /* to look for */
 };
 
 struct users_system_account {
 	json_t *json;
-	const char *user; /* as the system spells it, if it knows the account */
-	const char *role; /* NULL: the login is refused */
-	json_t *aliases;  /* those of the query's names that are; NULL: none */
-	bool unanswered;  /* a module could not reach its server */
+	const char *user;   /* as the system spells it, if it knows the account */
+	const char *role;   /* that its groups give it without a grant, or "none"; NULL: the login is refused */
+	const char *reason; /* of that refusal, for the log */
+	json_t *groups;	    /* those of the query that have the user, or without one, that exist; NULL: none */
+	json_t *aliases;    /* those of the query's names that are; NULL: none */
+	bool unanswered;    /* a module could not reach its server */
 };
 
 extern const struct codec users_system_query_codec, users_system_account_codec;

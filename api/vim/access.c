@@ -21,7 +21,8 @@ bool vim_is_power_only(const struct vim_call *v)
 
 int vim_check_role(struct vim_call *v)
 {
-	if (js_is(v->client->identity, "role", "operator") && !vim_is_power_only(v))
+	if (js_is(v->client->identity, "role", "operator") && !vim_is_power_only(v) &&
+	    !js_flag(v->client->identity, "owner"))
 		return err_set(&v->client->err, ERR_NOT_PERMITTED,
 			       "an operator cannot use the vSphere API; use the console or the JSON API");
 	return 0;

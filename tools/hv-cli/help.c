@@ -34,7 +34,7 @@ static const struct group {
 	{ "host", "Host status, maintenance mode, switches and interfaces", WORDS("host") },
 	{ "cluster", "Clusters, migration (VMotion), HA and DRS", WORDS("migrate", "cluster", "ha", "drs") },
 	{ "update", "Update hosts and guests", WORDS("update") },
-	{ "accounts", "Accounts, API tokens and the vSphere API", WORDS("user", "token", "api") },
+	{ "accounts", "Accounts, tokens, grants and the vSphere API", WORDS("user", "token", "grant", "api") },
 };
 
 bool hv_has_prefix(const char *name, const char *prefix)

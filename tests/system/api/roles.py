@@ -24,7 +24,7 @@ READ_ONLY_OPERATIONS = set("""
     events file.list folder.list ha.capacity ha.status history host.autostart.status host.certificate
     host.counters.list host.interface.list host.status host.system.status list metrics network.list
     network.options.list snapshot.list status task.list top host.memory.status host.resources host.switch.list
-    update.status watch attribute.list tag.category.list tag.list
+    update.status watch attribute.list tag.category.list tag.list pool.list pool.usage
 """.split())
 OPERATOR_OPERATIONS = POWER_OPERATIONS | {"history", "log", "pause", "suspend"}
 COLLECTOR = ("PropertyCollector", "ha-property-collector")

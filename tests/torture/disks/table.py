@@ -40,7 +40,8 @@ NO_DISKS = """
     worker.backup-assign worker.backup-list worker.backup-lock worker.backup-site-read worker.backup-site-scan
     worker.backup-site-write worker.backup-space worker.backup-target-mark worker.backup-target-probe
     worker.offsite-list worker.offsite-open ova.properties properties observe secure-boot.update
-    pool.add pool.list pool.put pool.remove pool.rename pool.set
+    pool.add pool.list pool.put pool.remove pool.rename pool.set pool.measure pool.quota pool.usage
+    grant.add grant.list grant.remove
 """
 
 # The checks call them between the steps.
