@@ -6,6 +6,6 @@
 # shellcheck source=tests/system/api/lib.sh
 . "$(dirname "$0")/lib.sh"
 
-API_MODE=vcenter start_api
+API_MODE=vcenter start_api 2G
 mkdir "$T/backups"
 python3 "$HERE/owners.py" -v

@@ -443,6 +443,9 @@ class C_Work(Case):
         self.assertEqual(usage(pool)["disk_bytes"], 0)
         must(admin, "pool.quota", name=pool, unlimited=["cpus", "memory"], datastores=[])
         self.assert_refused(call(who, "create", name="second", dir="[ds]"), 'may not use the datastore \\\\"ds')
+        must(admin, "network.add", name="spare", user=True)
+        must(admin, "pool.quota", name=pool, datastores=["ds"], networks=["spare"])
+        self.assert_refused(call(admin, "network.remove", name="spare"), "pool " + pool)
         must(who, "delete", vm="grow")
         self.assertEqual(usage(pool)["cpus"], 0)
 
