@@ -89,16 +89,23 @@ static void read_load(struct reader *r)
 	r->load_ns = clock_boot_ns();
 }
 
-static void read_folders(void)
+static void read_trees(void)
 {
-	json_auto_t *reply = hostd_query(monitor.hostd, "folder.list", NULL), *names = json_array();
-	json_t *folder;
-	size_t i;
+	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(monitor.env);
 
-	json_array_foreach(json_object_get(reply, "folders"), i, folder)
-		json_array_append(names, json_object_get(folder, "name"));
-	if (reply)
-		put("folders", json_incref(names));
+	for (size_t i = 0; registry && i < VM_TREES; i++) {
+		json_t *paths = json_array(), *unused;
+		const char *path;
+
+		json_object_foreach(vm_tree_nodes(vm_trees[i], registry->owner), path, unused) {
+			size_t at = json_array_size(paths);
+
+			while (at && strcmp(json_string_value(json_array_get(paths, at - 1)), path) > 0)
+				at--;
+			json_array_insert_new(paths, at, json_string(path));
+		}
+		put(vm_trees[i]->section->name, paths);
+	}
 }
 
 static void read_backups(struct reader *r)
@@ -155,7 +162,7 @@ static void read_changes(struct reader *r)
 	if (news || is_due(r->storage_ns, STORAGE_S)) {
 		put_query("datastores", "datastore.list", NULL, "datastores");
 		put_query("networks", "network.list", NULL, "networks");
-		read_folders();
+		read_trees();
 		r->storage_ns = clock_boot_ns();
 	}
 	if (news || is_due(r->load_ns, LOAD_S))

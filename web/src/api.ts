@@ -3,9 +3,17 @@
 import { useEffect, useState } from "preact/hooks";
 import { reword } from "./wording";
 
+export interface Grant {
+  role: string;
+  pool?: string;
+  folder?: string;
+}
 export interface Session {
   user: string;
   role: "admin" | "operator" | "read-only";
+  grants?: Grant[];
+  /** Set if a grant has that role. */
+  owner?: boolean;
   csrf: string;
   /** Set for an account that Lunette keeps itself. */
   account?: object;
@@ -71,14 +79,18 @@ export const logoutReason = new Store("");
 export const notices = new Store<Notice[]>([]);
 const changes = new Store(0);
 let loggingOut = false;
-let operations: Record<string, { role: string; operator: boolean }> = {};
+let operations: Record<string, { role: string; operator: boolean; owner?: boolean }> = {};
 
 export const isAdmin = (): boolean => session.value?.role === "admin";
+/** Is the user limited to some VMs? */
 export const isOperator = (): boolean => session.value?.role === "operator";
 /** Does the host have the operation, and may the user run it? */
 export function mayRun(operation: string): boolean {
   const found = operations[operation];
-  return !!found && (isOperator() ? found.operator : isAdmin() || found.role !== "admin");
+  if (!found) return false;
+  if (session.value?.owner && found.owner) return true;
+  if ((isOperator() || session.value?.grants) && found.operator) return true;
+  return isAdmin() || (!isOperator() && found.role !== "admin");
 }
 export const refresh = (): void => changes.set(changes.value + 1);
 export const dismiss = (notice: Notice): void => notices.set(notices.value.filter((other) => other !== notice));

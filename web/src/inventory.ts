@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // What every page knows about the host.  The host pushes the changes, through the operation "watch".
-import { call, pause, type Query, refresh, session, Store, type Task } from "./api";
+import { call, mayRun, pause, type Query, refresh, session, Store, type Task } from "./api";
 import { compare, count, time } from "./format";
 import { setMountpoints } from "./wording";
 
@@ -45,6 +45,9 @@ export interface Vm {
   guest_os?: string;
   template?: boolean;
   folder?: string;
+  pool?: string;
+  /** The role that the user's grants give on it. */
+  access?: "owner" | "operator" | "power" | "read-only" | "template";
   /** False after a command or the guest has powered it off. */
   wanted_on?: boolean;
   started?: number;
@@ -166,6 +169,7 @@ export interface Inventory {
   networks: Network[];
   /** Their paths. */
   folders: string[];
+  pools: string[];
   cluster: Cluster;
   alarms: Alarm[];
   tasks: Task[];
@@ -198,6 +202,18 @@ export const isAbout = (alarm: Alarm, uid: string | undefined, name: string | un
 export const nameOf = (vm: Vm): string => vm.registered ?? vm.name ?? vm.vmx;
 export const describeVms = (vms: Vm[]): string => (vms.length === 1 ? nameOf(vms[0]) : count(vms.length, "VM"));
 export const isRunning = (vm: Vm): boolean => vm.state === "on" || vm.state === "paused";
+
+const POWER = ["start", "stop", "reset", "reboot", "resume"];
+const OPERATIONS_OF = {
+  operator: [...POWER, "pause", "suspend"],
+  power: POWER,
+  template: ["clone"],
+  "read-only": [] as string[],
+};
+/** For a change of the VM. */
+export const mayRunOn = (operation: string, { access = "owner" }: Vm): boolean =>
+  mayRun(operation) && (access === "owner" || OPERATIONS_OF[access].includes(operation));
+
 export const isWritable = (d: Datastore): boolean => d.state === "online" && !d.read_only && !d.needs_adoption;
 
 export const datastoreOptions = ({ datastores }: Inventory): [string, string][] =>
@@ -280,6 +296,7 @@ function apply(old: Inventory | undefined, changes: Changes): Inventory {
     datastores: changes.datastores ?? old?.datastores ?? [],
     networks: changes.networks ?? old?.networks ?? [],
     folders: changes.folders ?? old?.folders ?? [],
+    pools: changes.pools ?? old?.pools ?? [],
     cluster: changes.cluster ?? old?.cluster ?? { clustered: false, hosts: [] },
     alarms: changes.alarms ?? old?.alarms ?? [],
     tasks: changes.tasks ?? old?.tasks ?? [],

@@ -2,7 +2,19 @@
 // The frame of the console: login, navigation and the table of pages.
 import { type ComponentType, render } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { dismiss, logIn, logOut, logoutReason, mayRun, notices, report, type Session, session, Store } from "./api";
+import {
+  dismiss,
+  isOperator,
+  logIn,
+  logOut,
+  logoutReason,
+  mayRun,
+  notices,
+  report,
+  type Session,
+  session,
+  Store,
+} from "./api";
 import { ContextMenu } from "./context-menu";
 import { Dialogs } from "./dialog";
 import { link } from "./format";
@@ -19,6 +31,7 @@ import { HostPage, LocalHostPage } from "./pages/host";
 import { NetworkPage, NetworksPage } from "./pages/networks";
 import { OverviewPage } from "./pages/overview";
 import { OwnAccountPage } from "./pages/own-account";
+import { PoolPage, PoolsPage } from "./pages/pools";
 import { BackupFilesPage } from "./pages/restore";
 import { StoragePage } from "./pages/storage";
 import { TagsPage } from "./pages/tags";
@@ -36,6 +49,8 @@ interface Page {
   title?: string;
   needs: string;
   view: ComponentType<PageProps>;
+  /** It is about the site, so a user who is limited to some VMs does not get it. */
+  ofSite?: boolean;
   /** For the page of an object that has an ID: all objects of its kind. */
   objects?: (inventory: Inventory) => { id?: string; name: string }[];
 }
@@ -45,15 +60,16 @@ const hostObjects: Page["objects"] = ({ cluster }) => cluster.hosts.map(({ uid, 
 const datastoreObjects: Page["objects"] = ({ datastores }) => datastores.map(({ uuid, name }) => ({ id: uuid, name }));
 
 const pages: Page[] = [
-  { id: "", title: "Overview", needs: "host.status", view: OverviewPage },
+  { id: "", title: "Overview", needs: "host.status", view: OverviewPage, ofSite: true },
   { id: "vms", title: "VMs", needs: "list", view: VmsPage },
-  { id: "storage", title: "Storage", needs: "datastore.list", view: StoragePage },
-  { id: "networks", title: "Networks", needs: "network.list", view: NetworksPage },
+  { id: "pools", title: "Pools", needs: "pool.usage", view: PoolsPage },
+  { id: "storage", title: "Storage", needs: "datastore.list", view: StoragePage, ofSite: true },
+  { id: "networks", title: "Networks", needs: "network.list", view: NetworksPage, ofSite: true },
   { id: "backups", title: "Backups", needs: "backup.list", view: BackupsPage },
   { id: "trial", title: "Trial", needs: "trial.status", view: TrialPage },
   { id: "alarms", title: "Alarms", needs: "alarm.list", view: AlarmsPage },
-  { id: "cluster", title: "Cluster", needs: "cluster.status", view: ClusterPage },
-  { id: "tags", title: "Tags", needs: "tag.list", view: TagsPage },
+  { id: "cluster", title: "Cluster", needs: "cluster.status", view: ClusterPage, ofSite: true },
+  { id: "tags", title: "Tags", needs: "tag.list", view: TagsPage, ofSite: true },
   { id: "accounts", title: "Accounts", needs: "user.list", view: AccountsPage },
   { id: "updates", title: "Updates", needs: "update.status", view: UpdatesPage },
   { id: "tasks", title: "Tasks", needs: "task.list", view: TasksPage },
@@ -61,12 +77,13 @@ const pages: Page[] = [
   { id: "audit", title: "Audit log", needs: "audit", view: AuditPage },
   { id: "account", needs: "list", view: OwnAccountPage },
   { id: "vm", needs: "status", view: VmPage, objects: vmObjects },
-  { id: "hosts", needs: "host.status", view: HostPage, objects: hostObjects },
-  { id: "host", needs: "host.status", view: LocalHostPage },
+  { id: "hosts", needs: "host.status", view: HostPage, objects: hostObjects, ofSite: true },
+  { id: "host", needs: "host.status", view: LocalHostPage, ofSite: true },
   { id: "folder", needs: "list", view: FolderPage },
+  { id: "pool", needs: "pool.usage", view: PoolPage },
   { id: "folders", needs: "list", view: VmsPage },
-  { id: "network", needs: "network.list", view: NetworkPage },
-  { id: "datastore", needs: "file.list", view: DatastorePage, objects: datastoreObjects },
+  { id: "network", needs: "network.list", view: NetworkPage, ofSite: true },
+  { id: "datastore", needs: "file.list", view: DatastorePage, objects: datastoreObjects, ofSite: true },
   { id: "backup", needs: "backup.files", view: BackupFilesPage },
 ];
 
@@ -131,11 +148,11 @@ function PageMenu({ shown, current, alarms }: { shown: Page[]; current: Page; al
   );
 }
 
-function Frame({ user, role }: Session) {
+function Frame({ user, role, owner }: Session) {
   const query = inventory.use();
   const { path, name } = useRoute(query.data);
   const [menu, setMenu] = useState(false);
-  const allowed = pages.filter((page) => mayRun(page.needs));
+  const allowed = pages.filter((page) => mayRun(page.needs) && !(page.ofSite && isOperator()));
   const page = allowed.find(({ id }) => id === path[0]) ?? allowed[0];
   const critical = query.data?.alarms.some((alarm) => alarm.severity === "critical" && !alarm.acknowledged_by);
   useEffect(() => void follow(), []);
@@ -158,7 +175,7 @@ function Frame({ user, role }: Session) {
           Lunette
         </b>
         <span class="wide-only">
-          {user} ({role === "admin" ? "administrator" : role})
+          {user} ({role === "admin" ? "administrator" : owner ? "owner" : role})
         </span>
         <button onClick={() => location.assign("#/account")}>My account</button>
         <button onClick={() => logOut().catch(report)}>Log out</button>

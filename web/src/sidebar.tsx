@@ -27,6 +27,7 @@ function actionsOf(selected: Node[], inventory: Inventory) {
     folder: FolderActions,
     datastore: DatastoreActions,
     network: NetworkActions,
+    pool: null,
     vm: null,
   }[kind];
   return Actions && <Actions name={name} inventory={inventory} />;

@@ -20,6 +20,7 @@ import { type Inventory, type PageProps, vmChoices } from "../inventory";
 import { Table } from "../table";
 import { Action, Card, Heading, Loaded } from "../widgets";
 import { FolderSelection } from "./folders";
+import { Grants } from "./grants";
 
 interface Account {
   name: string;
@@ -34,6 +35,7 @@ interface Account {
 
 const roles: [string, string][] = [
   ["read-only", "Read-only"],
+  ["none", "Only grants"],
   ["power", "Power control"],
   ["operator", "Operator"],
   ["admin", "Administrator"],
@@ -44,6 +46,9 @@ const hasVms = (role: string): boolean => role === "operator" || role === "power
 const describe = ({ role, vms = [], folders = [] }: Account): string =>
   tokenRoles.find(([name]) => name === role)![1] +
   (hasVms(role) ? ` of ${[...vms, ...folders.map((path) => `folder ${path}`)].join(", ") || "no VM"}` : "");
+
+const limited = (accounts: Account[] = []): string[] =>
+  accounts.filter(({ role }) => role === "none" || hasVms(role)).map(({ name }) => name);
 
 function RoleFields({ inventory, account, token }: { inventory: Inventory; account?: Account; token?: boolean }) {
   const [role, setRole] = useState(account?.role ?? "read-only");
@@ -158,6 +163,10 @@ export function AccountsPage({ inventory }: PageProps) {
           )}
         </Loaded>
       </Card>
+      <Grants
+        inventory={inventory}
+        holders={{ user: limited(users.data?.users), token: limited(tokens.data?.tokens) }}
+      />
       <Card title="API tokens" actions={<Action run={createToken}>Create token</Action>}>
         <Loaded query={tokens}>
           {(data) => (

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // Tasks and events.
 import { useState } from "preact/hooks";
-import { call, refresh, type Task, useQuery } from "../api";
+import { call, isAdmin, refresh, type Task, useQuery } from "../api";
 import { link, time, timeTaken } from "../format";
 import {
   hostChoices,
@@ -44,6 +44,8 @@ const titles: Record<string, string> = {
   template: "Convert a template",
   "backup.run": "Back up",
   "folder.put": "Move to a folder",
+  "pool.put": "Move to a pool",
+  "pool.quota": "Change a quota",
   "secure-boot.update": "Update Secure Boot",
   "tag.category.add": "Add a tag category",
   "cluster.remove": "Remove host",
@@ -131,9 +133,13 @@ function TaskTable({ tasks, inventory }: { tasks: Task[]; inventory: Inventory }
       actions={(t) =>
         t.state === "running" && (
           <Action
+            needs="task.cancel"
             disabled={t.cancel_requested && "The task is being cancelled"}
             run={() =>
-              call("task.cancel", { id: t.id, host: t.host && refOfHostNamed(t.host, inventory) }).then(refresh)
+              call("task.cancel", {
+                id: t.id,
+                ...(isAdmin() && { host: t.host && refOfHostNamed(t.host, inventory) }),
+              }).then(refresh)
             }
           >
             Cancel task

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // Backup jobs.
 import { useState } from "preact/hooks";
-import { run, useQuery } from "../api";
+import { isOperator, run, useQuery } from "../api";
 import { ask, Check, Choice, chosen, confirmRun, Count, filled, saveChanges, Text, type Values } from "../dialog";
 import { ago, count, link, MIB, names, time } from "../format";
 import type { Inventory, PageProps } from "../inventory";
@@ -319,6 +319,7 @@ function Stored({ inventory, name }: { inventory: Inventory; name?: string }) {
 }
 
 export function BackupsPage({ inventory, path: [tab, name] }: PageProps) {
+  const stored = <Stored inventory={inventory} name={name} />;
   return (
     <>
       <Heading title="Backups">
@@ -329,13 +330,17 @@ export function BackupsPage({ inventory, path: [tab, name] }: PageProps) {
       <Tabs
         base={["backups"]}
         current={tab}
-        tabs={{
-          Jobs: <Jobs inventory={inventory} />,
-          Restore: <Stored inventory={inventory} name={name} />,
-          Targets: <Targets />,
-          "Off-site": <Offsite />,
-          "Site recovery": <SiteRecovery inventory={inventory} />,
-        }}
+        tabs={
+          isOperator()
+            ? { Restore: stored }
+            : {
+                Jobs: <Jobs inventory={inventory} />,
+                Restore: stored,
+                Targets: <Targets />,
+                "Off-site": <Offsite />,
+                "Site recovery": <SiteRecovery inventory={inventory} />,
+              }
+        }
       />
     </>
   );

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // The dialogs that create a VM: from nothing, from an OVA file, and as a clone.
 import { useState } from "preact/hooks";
-import { call, fileUrl, notify, run } from "../api";
+import { call, fileUrl, isAdmin, notify, run } from "../api";
 import { ask, Check, Choice, Count, FieldError, filled, Lines, Text, Upload, type Values } from "../dialog";
 import { GIB, link, names } from "../format";
 import { awaitVm, datastoreOptions, type Inventory, nameOf, refOf, type Vm } from "../inventory";
 import { Action } from "../widgets";
 import { guestSystems } from "../wording";
 import { findFiles, uploadNew } from "./files";
-import { FolderChoice } from "./folders";
 import { importFromEsxi } from "./import";
+import { placeArgs, PlaceChoice } from "./places";
 import { askForProperties, type Property } from "./properties";
 
 export const firmwares: [string, string][] = [
@@ -71,7 +71,8 @@ function SystemFields() {
 
 async function createVm(inventory: Inventory): Promise<void> {
   const [images, networks] = await Promise.all([findFiles(inventory.datastores, /\.iso$/i), networkNames()]);
-  const offered: (string | [string, string])[] = networks.length ? networks : [[FIRST_NETWORK, "New NAT network"]];
+  const offered: (string | [string, string])[] =
+    networks.length || !isAdmin() ? networks : [[FIRST_NETWORK, "New NAT network"]];
   let uploaded = "";
   ask({
     title: "Create a VM",
@@ -81,7 +82,7 @@ async function createVm(inventory: Inventory): Promise<void> {
         <div class="fields">
           <Text label="Name" name="name" />
           <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
-          <FolderChoice />
+          <PlaceChoice />
         </div>
         <SystemFields />
         <div class="fields">
@@ -93,13 +94,13 @@ async function createVm(inventory: Inventory): Promise<void> {
           <Choice label="Network" name="network" optional options={[...offered, ["", "None"]]} />
           <Choice label="Installation image" name="image" optional options={[["none", "None"], ...images]} />
         </div>
-        {!networks.length && (
+        {!networks.length && isAdmin() && (
           <small>
             This host has no network yet. With NAT, a guest can connect out but cannot be reached; to put it on your
             LAN, add a network on the Networks page first.
           </small>
         )}
-        <Upload label="Or upload an ISO image" accept=".iso" />
+        {isAdmin() && <Upload label="Or upload an ISO image" accept=".iso" />}
       </>
     ),
     async submit({ name, dir, guest_os, firmware, bus, ...values }, [file], transfer) {
@@ -128,7 +129,7 @@ async function createVm(inventory: Inventory): Promise<void> {
         cpus: Number(values.cpus),
         memory: Number(values.memory),
         register: true,
-        folder: values.folder || undefined,
+        ...placeArgs(values),
         set,
       });
       await showVm(name);
@@ -170,7 +171,7 @@ async function importOva(inventory: Inventory): Promise<void> {
         <div class="fields">
           <Text label="Name" name="name" />
           <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
-          <FolderChoice />
+          <PlaceChoice />
         </div>
         <Upload label="Upload an OVA file" accept=".ova" />
         <Choice label="Or use a file on a datastore" name="stored" optional options={[["", "None"], ...found]} />
@@ -188,14 +189,21 @@ async function importOva(inventory: Inventory): Promise<void> {
         </div>
       </>
     ),
-    async submit({ name, dir, folder, stored, thick, system }, [upload], transfer) {
+    async submit({ name, dir, folder, pool, stored, thick, system }, [upload], transfer) {
       const file = upload ? `${dir} ${upload.name}` : stored;
       if (!file) throw new Error("Choose a file.");
       if (upload && uploaded !== file) await uploadNew(datastoreOf(dir), [], upload, transfer);
       uploaded = file;
       const source = { file, name, system: system || undefined };
       async function finish(map_network: string[], property?: Values): Promise<void> {
-        await run("ova.import", { ...source, dir, folder: folder || undefined, thick: !!thick, map_network, property });
+        await run("ova.import", {
+          ...source,
+          dir,
+          ...placeArgs({ folder, pool }),
+          thick: !!thick,
+          map_network,
+          property,
+        });
         if (upload) await run("file.delete", { path: file });
         await showVm(name);
       }
@@ -271,7 +279,7 @@ export async function cloneVm(vm: Vm, inventory: Inventory): Promise<void> {
         <div class="fields">
           <Text label="Name" name="name" />
           <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
-          <FolderChoice />
+          <PlaceChoice like={vm} />
         </div>
         {states.length > 0 && <Choice label="State" name="snapshot" options={[["", "Current"], ...states]} optional />}
         <Check label="Linked clone: share the disks of a snapshot" name="linked" />
@@ -293,7 +301,7 @@ export async function cloneVm(vm: Vm, inventory: Inventory): Promise<void> {
         thin: "thin" in values,
         snapshot: values.snapshot || undefined,
         register: true,
-        folder: values.folder || undefined,
+        ...placeArgs(values),
         ...cloudInitArgs(values),
       });
       await showVm(values.name);
@@ -311,7 +319,7 @@ export function CreateActions({ inventory }: { inventory: Inventory }) {
       <Action disabled={disabled} run={() => importOva(inventory)}>
         Import OVA
       </Action>
-      <Action kind="primary" disabled={disabled} run={() => createVm(inventory)}>
+      <Action kind="primary" needs="create" disabled={disabled} run={() => createVm(inventory)}>
         Create VM
       </Action>
     </>

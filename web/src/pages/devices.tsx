@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // The drives and network adapters of a VM.
-import { run } from "../api";
+import { isAdmin, run } from "../api";
 import { ask, changesOf, Check, Choice, confirmRun, Count, Text } from "../dialog";
 import { GIB, size } from "../format";
 import { type Drive, isRunning, type Nic, refOf, type Vm, type VmProps } from "../inventory";
@@ -23,7 +23,7 @@ function Remove({ vm, node, disabled }: { vm: Vm; node: string; disabled?: strin
   const remove = () =>
     confirmRun("Remove", node, "The VM loses this device. No file is deleted.", "set", { vm: refOf(vm), remove: node });
   return (
-    <Action kind="danger" disabled={disabled} run={remove}>
+    <Action needs="set" kind="danger" disabled={disabled} run={remove}>
       Remove
     </Action>
   );
@@ -49,8 +49,26 @@ function Drives({ vm, inventory }: VmProps) {
       ),
       submit: (v) => change(vm, { add_disk: Number(v.size) * GIB, thick: "thick" in v, bus: v.bus }),
     });
+  const listUnused = async () =>
+    (await listDisks(vm.vmx)).filter((path) => !vm.drives?.some((drive) => drive.path === path));
+  async function deleteUnused(): Promise<void> {
+    const unused = await listUnused();
+    if (!unused.length) throw new Error("The VM's folder has no detached disk.");
+    ask({
+      title: "Delete a detached disk?",
+      button: "Delete",
+      danger: true,
+      body: (
+        <>
+          <Choice label="Disk file" name="path" options={unused} />
+          <p>The disk and its data are permanently deleted.</p>
+        </>
+      ),
+      submit: ({ path }) => run("disk.delete", { path }),
+    });
+  }
   async function attach(): Promise<void> {
-    const unused = (await listDisks(vm.vmx)).filter((path) => !vm.drives?.some((drive) => drive.path === path));
+    const unused = await listUnused();
     ask({
       title: "Attach an existing disk",
       button: "Attach",
@@ -75,8 +93,8 @@ function Drives({ vm, inventory }: VmProps) {
         <>
           <div class="fields">
             <Count label="New size (GiB)" name="size" min={current} hint={`now ${size(bytes)}`} optional />
-            <Text label="Limit (IOPS)" name={cap} value={setting(vm, cap)} hint="off" optional />
-            <Choice label="Shares" name={shares} options={SHARES} value={setting(vm, shares)} optional />
+            {isAdmin() && <Text label="Limit (IOPS)" name={cap} value={setting(vm, cap)} hint="off" optional />}
+            {isAdmin() && <Choice label="Shares" name={shares} options={SHARES} value={setting(vm, shares)} optional />}
           </div>
           {!isRunning(vm) && <Choice label="Mode" name={mode} options={MODES} value={setting(vm, mode)} optional />}
           <p>A disk cannot be shrunk again. A running guest sees the new size of a SCSI disk after a rescan.</p>
@@ -114,14 +132,21 @@ function Drives({ vm, inventory }: VmProps) {
       title="Drives"
       actions={
         <>
-          <Action disabled={isRunning(vm) && POWER_OFF} run={() => insert(hasCd ? "new" : undefined)}>
+          <Action needs="set" disabled={isRunning(vm) && POWER_OFF} run={() => insert(hasCd ? "new" : undefined)}>
             Add CD drive
           </Action>
-          <Action disabled={isRunning(vm) && POWER_OFF} run={moveAll}>
+          <Action needs="set" disabled={isRunning(vm) && POWER_OFF} run={moveAll}>
             Change bus
           </Action>
-          <Action run={attach}>Attach disk</Action>
-          <Action run={add}>Add disk</Action>
+          <Action needs="disk.delete" run={deleteUnused}>
+            Delete detached disk
+          </Action>
+          <Action needs="set" run={attach}>
+            Attach disk
+          </Action>
+          <Action needs="set" run={add}>
+            Add disk
+          </Action>
         </>
       }
     >
@@ -137,9 +162,13 @@ function Drives({ vm, inventory }: VmProps) {
         actions={(d) => (
           <>
             {d.kind === "disk" ? (
-              <Action run={() => edit(d)}>Edit</Action>
+              <Action needs="set" run={() => edit(d)}>
+                Edit
+              </Action>
             ) : (
-              <Action run={() => insert(d.node)}>Change</Action>
+              <Action needs="set" run={() => insert(d.node)}>
+                Change
+              </Action>
             )}
             <Remove
               vm={vm}
@@ -207,7 +236,14 @@ function Nics({ vm }: VmProps) {
     });
   }
   return (
-    <Card title="Network adapters" actions={<Action run={add}>Add adapter</Action>}>
+    <Card
+      title="Network adapters"
+      actions={
+        <Action needs="set" run={add}>
+          Add adapter
+        </Action>
+      }
+    >
       <Table
         rows={vm.nics ?? []}
         empty="No network adapters."
@@ -220,8 +256,12 @@ function Nics({ vm }: VmProps) {
         }}
         actions={(n) => (
           <>
-            <Action run={() => toggle(n)}>{n.connected ? "Disconnect" : "Connect"}</Action>
-            <Action run={() => edit(n)}>Edit</Action>
+            <Action needs="set" run={() => toggle(n)}>
+              {n.connected ? "Disconnect" : "Connect"}
+            </Action>
+            <Action needs="set" run={() => edit(n)}>
+              Edit
+            </Action>
             <Remove vm={vm} node={n.node} />
           </>
         )}

@@ -2,7 +2,8 @@
 // The page of a folder.
 import type { PageProps } from "../inventory";
 import { Heading, NotFound } from "../widgets";
-import { FolderActions, isBelow } from "./folders";
+import { FolderActions } from "./folders";
+import { isBelow } from "./places";
 import { VmList } from "./vms";
 
 export function FolderPage({ inventory, path: [name] }: PageProps) {

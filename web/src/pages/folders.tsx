@@ -1,24 +1,15 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // The actions on folders of VMs, and the fields that choose them.
 import { run } from "../api";
-import { ask, Choice, confirmRun, Several, Text } from "../dialog";
+import { ask, confirmRun, Several, Text } from "../dialog";
 import { describeVms, inventory as current, type ObjectProps, refOf, type Vm } from "../inventory";
 import { folderLink, parentFolder } from "../nodes";
 import { Action } from "../widgets";
+import { FolderChoice, isBelow } from "./places";
 
 const usePaths = (): string[] => current.use().data?.folders ?? [];
 
-export const isBelow = (path: string | undefined, folder: string): boolean => `${path}/`.startsWith(`${folder}/`);
-
-/** The field "folder".  It is absent while there are no folders. */
-export function FolderChoice({ value = "" }: { value?: string }) {
-  const paths = usePaths();
-  return paths.length ? (
-    <Choice label="Folder" name="folder" options={[["", "Top level"], ...paths]} value={value} optional />
-  ) : null;
-}
-
-/** The field "folders", likewise. */
+/** The field "folders".  It is absent while there are no folders. */
 export function FolderSelection({ values = [] }: { values?: string[] }) {
   const paths = usePaths();
   return paths.length || values.length ? (
@@ -32,9 +23,9 @@ export function moveToFolder(vms: Vm[], first = vms[0].folder): void {
     button: "Move",
     body: (
       <>
-        <FolderChoice value={first} />
+        <FolderChoice value={first} moves />
         <p>
-          This changes which backup jobs and operators select a VM by its folder. To add a folder, use “New folder” on
+          This changes which backup jobs and accounts select a VM by its folder. To add a folder, use “New folder” on
           the VMs page.
         </p>
       </>

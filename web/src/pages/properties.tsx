@@ -65,7 +65,16 @@ export function VmProperties({ vm }: { vm: Vm }) {
     );
   if (!properties.length) return null;
   return (
-    <Card title="OVF properties" actions={fields.length > 0 && <Action run={edit}>Edit</Action>}>
+    <Card
+      title="OVF properties"
+      actions={
+        fields.length > 0 && (
+          <Action needs="set" run={edit}>
+            Edit
+          </Action>
+        )
+      }
+    >
       <Facts of={Object.fromEntries(properties.map(({ key, value }) => [key, value || "Not set"]))} />
     </Card>
   );

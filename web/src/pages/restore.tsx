@@ -9,6 +9,7 @@ import { Table } from "../table";
 import { Action, Card, Heading, Loaded, Problem, State } from "../widgets";
 import { reword } from "../wording";
 import { showVm } from "./create";
+import { placeArgs, PlaceChoice } from "./places";
 
 export interface Backup {
   backup: string;
@@ -50,6 +51,8 @@ const METHODS: Record<string, [string, object]> = {
   stay: ["Instant: start the VM now, and finish later", { instant: true, no_move: true }],
   salvage: ["Salvage what is readable of a damaged backup", { salvage: true }],
 };
+
+const OWNERS_METHODS = ["copy", "thin"];
 
 const useDisks = ({ backup }: Backup) => useQuery<{ disks: Disk[] }>("backup.disks", { backup }, Infinity);
 
@@ -95,7 +98,7 @@ function restoreArguments({ name, dir, method, incomplete, ...rest }: Values): o
     .filter(([key, target]) => key.startsWith(MAPPING) && target)
     .map(([key, target]) => `${key.slice(MAPPING.length)}=${target}`);
   return {
-    ...(name ? { name } : { replace: true }),
+    ...(name ? { name, ...placeArgs(rest) } : { replace: true }),
     ...(dir && { dir }),
     ...(incomplete && { incomplete: true }),
     ...(mappings.length > 0 && { map_datastore: mappings }),
@@ -118,7 +121,10 @@ function RestoreFields({ backup, inventory }: BackupProps) {
         ]}
       />
       {mode === "new" ? (
-        <Text label="Name" name="name" value={`${backup.name}-restored`} />
+        <div class="fields">
+          <Text label="Name" name="name" value={`${backup.name}-restored`} />
+          <PlaceChoice like={inventory.vms.find((vm) => vm.uid === backup.uid)} />
+        </div>
       ) : (
         <p>
           The original must be off. It is replaced by this backup; its disks stay on the datastore until you delete
@@ -129,11 +135,15 @@ function RestoreFields({ backup, inventory }: BackupProps) {
         label="Method"
         name="method"
         change={setMethod}
-        options={Object.entries(METHODS).map(([name, [text]]): [string, string] => [name, text])}
+        options={Object.entries(METHODS)
+          .filter(([name]) => isAdmin() || OWNERS_METHODS.includes(name))
+          .map(([name, [text]]): [string, string] => [name, text])}
       />
-      {backup.lacking && <Check label={`Restore the VM without ${backup.left_out?.join(", ")}`} name="incomplete" />}
+      {backup.lacking && isAdmin() && (
+        <Check label={`Restore the VM without ${backup.left_out?.join(", ")}`} name="incomplete" />
+      )}
       <Destination inventory={inventory} />
-      {!("instant" in METHODS[method][1]) && datastoreOptions(inventory).length > 1 && (
+      {isAdmin() && !("instant" in METHODS[method][1]) && datastoreOptions(inventory).length > 1 && (
         <Mappings backup={backup} inventory={inventory} />
       )}
     </>
@@ -266,7 +276,9 @@ export function BackupTable({
       }}
       actions={(b) => (
         <>
-          <Action run={() => restore(b)}>Restore</Action>
+          <Action needs="backup.restore" run={() => restore(b)}>
+            Restore
+          </Action>
           <Action run={() => (location.hash = link("backup", b.backup))}>Files</Action>
           {!overview && <Action run={() => restoreDisk(b, inventory)}>Disk</Action>}
           {!overview && <Action run={() => testBoot(b, inventory)}>Boot test</Action>}

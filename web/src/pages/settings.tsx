@@ -61,6 +61,7 @@ function Section(props: {
   facts: Record<string, Children>;
   fields: Children;
   disabled?: string | false;
+  needs?: string;
   submit: Form["submit"];
 }) {
   const edit = () =>
@@ -69,7 +70,7 @@ function Section(props: {
     <Card
       title={props.title}
       actions={
-        <Action disabled={props.disabled} run={edit}>
+        <Action needs={props.needs ?? "set"} disabled={props.disabled} run={edit}>
           Edit
         </Action>
       }
@@ -193,6 +194,7 @@ function Availability({ vm, inventory: { cluster } }: VmProps) {
     <Section
       vm={vm}
       title="Availability"
+      needs="autostart"
       facts={{
         "High availability": cluster.clustered && (vm.ha ? `Protected, ${vm.ha.priority} priority` : "Not protected"),
         "Starts with this host": vm.autostart ? `Yes, in position ${vm.autostart.order}` : "No",
@@ -261,14 +263,20 @@ function Advanced({ vm }: VmProps) {
       <summary>All settings of the .vmx file</summary>
       <div class="heading">
         <div class="actions">
-          <Action run={() => edit()}>Add setting</Action>
+          <Action needs="set" run={() => edit()}>
+            Add setting
+          </Action>
         </div>
       </div>
       <Table
         rows={Object.entries(vm.config ?? {})}
         empty="No settings."
         columns={{ Key: ([key]) => key, Value: ([, value]) => value.slice(0, 200) }}
-        actions={([key]) => <Action run={() => edit(key)}>Change</Action>}
+        actions={([key]) => (
+          <Action needs="set" run={() => edit(key)}>
+            Change
+          </Action>
+        )}
       />
     </details>
   );

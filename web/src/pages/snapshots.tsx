@@ -58,9 +58,13 @@ function Branch({ vm, all, parent }: { vm: string; all: Snapshot[]; parent?: num
                 </small>
               </div>
               <div class="actions">
-                <Action run={() => edit(s)}>Edit</Action>
-                <Action run={() => revert(s)}>Revert</Action>
-                <Action kind="danger" run={() => remove(s)}>
+                <Action needs="snapshot.rename" run={() => edit(s)}>
+                  Edit
+                </Action>
+                <Action needs="snapshot.revert" run={() => revert(s)}>
+                  Revert
+                </Action>
+                <Action kind="danger" needs="snapshot.delete" run={() => remove(s)}>
                   Delete
                 </Action>
               </div>
@@ -101,12 +105,19 @@ export function Snapshots(props: VmProps) {
       actions={
         <>
           {query.data?.needs_consolidation && (
-            <Action run={() => run("snapshot.consolidate", { vm })}>Consolidate</Action>
+            <Action needs="snapshot.consolidate" run={() => run("snapshot.consolidate", { vm })}>
+              Consolidate
+            </Action>
           )}
-          <Action kind="danger" disabled={!query.data?.snapshots.length && "The VM has no snapshots"} run={removeAll}>
+          <Action
+            kind="danger"
+            needs="snapshot.delete-all"
+            disabled={!query.data?.snapshots.length && "The VM has no snapshots"}
+            run={removeAll}
+          >
             Delete all
           </Action>
-          <Action kind="primary" run={take}>
+          <Action kind="primary" needs="snapshot.create" run={take}>
             Take snapshot
           </Action>
         </>

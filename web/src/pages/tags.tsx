@@ -59,16 +59,34 @@ export function VmLabels({ vm }: { vm: VmDetails }) {
     });
   return (
     <>
-      <Card title="Tags" actions={<Action run={() => assignTag([vm])}>Assign tag</Action>}>
+      <Card
+        title="Tags"
+        actions={
+          <Action needs="tag.attach" run={() => assignTag([vm])}>
+            Assign tag
+          </Action>
+        }
+      >
         <Table
           rows={(vm.tags ?? []).map((name) => ({ name }))}
           empty="The VM has no tags."
           columns={{ Tag: ({ name }) => name }}
-          actions={({ name }) => <Action run={() => detach(name)}>Remove</Action>}
+          actions={({ name }) => (
+            <Action needs="tag.detach" run={() => detach(name)}>
+              Remove
+            </Action>
+          )}
         />
       </Card>
       {attributes.length > 0 && (
-        <Card title="Custom attributes" actions={<Action run={edit}>Edit</Action>}>
+        <Card
+          title="Custom attributes"
+          actions={
+            <Action needs="attribute.set" run={edit}>
+              Edit
+            </Action>
+          }
+        >
           <Facts of={Object.fromEntries(attributes.map(({ name }) => [name, vm.attributes?.[name] || "Not set"]))} />
         </Card>
       )}

@@ -3,13 +3,24 @@
 import { call, run } from "../api";
 import { ask, Choice, Text } from "../dialog";
 import { count, listOf, size } from "../format";
-import { describeVms, hostChoices, hostState, type Inventory, nameOf, refOf, stateOf, type Vm } from "../inventory";
+import {
+  describeVms,
+  hostChoices,
+  hostState,
+  type Inventory,
+  mayRunOn,
+  nameOf,
+  refOf,
+  stateOf,
+  type Vm,
+} from "../inventory";
 import { Action } from "../widgets";
 import { batchObstacle, runBatch } from "./batch";
 import { cloneVm, exportOva } from "./create";
 import { moveToFolder } from "./folders";
 import { canMigrate, migrateVms } from "./migrate";
 import { type Command, commands, inventoryCommands, protect } from "./power";
+import { mayMoveIn, moveToPool } from "./places";
 import { assignTag } from "./tags";
 
 interface Props {
@@ -47,7 +58,7 @@ function perform({ label, operation, args, warning, kind }: Command, vms: Vm[]):
 }
 
 const affectedBy = (command: Command, { vms, inventory }: Props): Vm[] =>
-  vms.filter((vm) => command.states.includes(stateOf(vm, inventory)));
+  vms.filter((vm) => command.states.includes(stateOf(vm, inventory)) && mayRunOn(command.operation, vm));
 
 export function CommandButton({ command, ...props }: Props & { command: Command }) {
   const affected = affectedBy(command, props);
@@ -111,8 +122,16 @@ function SingleItems({ vm, inventory }: { vm: Vm; inventory: Inventory }) {
     });
   return (
     <>
-      <Action run={() => cloneVm(vm, inventory)}>Clone</Action>
-      <Action run={rename}>Rename</Action>
+      {mayRunOn("clone", vm) && (
+        <Action needs="clone" run={() => cloneVm(vm, inventory)}>
+          Clone
+        </Action>
+      )}
+      {mayRunOn("rename", vm) && (
+        <Action needs="rename" run={rename}>
+          Rename
+        </Action>
+      )}
       <Action disabled={vm.state !== "off" && "Power off the VM first"} run={() => exportOva(vm, inventory)}>
         Export OVA
       </Action>
@@ -133,12 +152,23 @@ export function InventoryItems(props: Props) {
         Migrate
       </Action>
       {vms.length === 1 && <SingleItems vm={vms[0]} inventory={inventory} />}
-      <Action disabled={disabled} run={() => moveToFolder(vms)}>
-        Move to folder
-      </Action>
-      <Action disabled={disabled} run={() => assignTag(vms)}>
-        Assign tag
-      </Action>
+      {vms.every((vm) => mayRunOn("tag.attach", vm)) && (
+        <>
+          {mayMoveIn("folder") && (
+            <Action needs="folder.put" disabled={disabled} run={() => moveToFolder(vms)}>
+              Move to folder
+            </Action>
+          )}
+          {mayMoveIn("pool") && inventory.pools.length > 0 && (
+            <Action needs="pool.put" disabled={disabled} run={() => moveToPool(vms)}>
+              Move to pool
+            </Action>
+          )}
+          <Action needs="tag.attach" disabled={disabled} run={() => assignTag(vms)}>
+            Assign tag
+          </Action>
+        </>
+      )}
       <CommandButtons of={[protect]} vms={unprotected} inventory={inventory} />
       <CommandButtons of={inventoryCommands} {...props} />
     </>

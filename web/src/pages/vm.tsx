@@ -5,11 +5,13 @@ import {
   datastoresOf,
   isAbout,
   isRunning,
+  mayRunOn,
   nameOf,
   type PageProps,
   refOf,
   refOfHostNamed,
   stateOf,
+  type Vm,
   type VmDetails,
   type VmProps,
 } from "../inventory";
@@ -30,13 +32,15 @@ import { CommandButton, InventoryItems, PowerItems } from "./vm-actions";
 
 function Commands({ vm, inventory }: VmProps) {
   const props = { vms: [vm], inventory };
-  const main = commands.find((command) => command.states.includes(stateOf(vm, inventory)));
+  const main = commands.find(
+    (command) => command.states.includes(stateOf(vm, inventory)) && mayRunOn(command.operation, vm),
+  );
   // The main button has no key, so that it keeps the focus when the state changes.
   return (
     <>
       {main && <CommandButton command={main} {...props} />}
-      {vm.template && (
-        <Action kind="primary" run={() => cloneVm(vm, inventory)}>
+      {vm.template && mayRunOn("clone", vm) && (
+        <Action kind="primary" needs="clone" run={() => cloneVm(vm, inventory)}>
           New VM from template
         </Action>
       )}
@@ -49,6 +53,9 @@ function Commands({ vm, inventory }: VmProps) {
     </>
   );
 }
+
+/** May the user see the VM's settings, snapshots and backups? */
+const hasDetails = (vm: Vm): boolean => !isOperator() || vm.access === "owner";
 
 /** Links to the pages of objects of one kind. */
 function links(page: string, names: (string | undefined)[], refOfName = (name: string) => name) {
@@ -63,7 +70,8 @@ function Summary({ vm, inventory }: VmProps) {
   const disks = vm.drives?.filter((drive) => drive.kind === "disk") ?? [];
   const backup = inventory.backups.get(refOf(vm));
   const usage = inventory.usage.get(vm.key);
-  const tab = (name: string, text: string) => <a href={link("vm", refOf(vm), name)}>{text}</a>;
+  const tab = (name: string, text: string) =>
+    hasDetails(vm) ? <a href={link("vm", refOf(vm), name)}>{text}</a> : text;
   return (
     <div class="summary">
       <section class="card">
@@ -74,6 +82,7 @@ function Summary({ vm, inventory }: VmProps) {
             "CPU use": usage && `${Math.round(usage.cpu_percent / (vm.cpus ?? 1))}%`,
             Host: inventory.cluster.clustered && links("hosts", [vm.host], (name) => refOfHostNamed(name, inventory)),
             Folder: links("folder", [vm.folder]),
+            Pool: links("pool", [vm.pool]),
             Tags: vm.tags?.join(", "),
             HA:
               inventory.cluster.clustered &&
@@ -91,7 +100,7 @@ function Summary({ vm, inventory }: VmProps) {
             "Last exit": vm.last_exit && [vm.last_exit.reason, vm.last_exit.detail].filter(Boolean).join(": "),
             Snapshots: snapshots && tab("Snapshots", String(snapshots.length || "None")),
             "Last good backup":
-              !isOperator() &&
+              hasDetails(vm) &&
               tab("Backups", ago(backup?.time) || (backup?.jobs.length ? "None yet" : "In no backup job")),
             Configuration: vm.vmx,
             Notes: vm.annotation,
@@ -113,7 +122,7 @@ function Log({ vm }: { vm: VmDetails }) {
 }
 
 function Page({ vm: row, inventory, tab }: VmProps & { tab?: string }) {
-  const details = useQuery<VmDetails>("status", { vm: refOf(row), ...(!isOperator() && { config: true }) });
+  const details = useQuery<VmDetails>("status", { vm: refOf(row), ...(hasDetails(row) && { config: true }) });
   const {
     reason: _reason,
     started: _started,
@@ -155,12 +164,12 @@ function Page({ vm: row, inventory, tab }: VmProps & { tab?: string }) {
               shown={[plots.cpu, memory, plots.disk, plots.latency, plots.iops, plots.network]}
             />
           ),
-          ...(!isOperator() && {
+          ...(hasDetails(vm) && {
             Settings: <Loaded query={{ data: details.data }}>{() => <Settings {...props} />}</Loaded>,
             Devices: <Loaded query={{ data: details.data }}>{() => <Devices {...props} />}</Loaded>,
             Snapshots: <Snapshots {...props} />,
             Backups: <VmBackups {...props} />,
-            Health: <VmHealth vm={vm} />,
+            ...(mayRun("check") && { Health: <VmHealth vm={vm} /> }),
             Activity: <VmActivity {...props} />,
           }),
           ...(mayRun("host.logs") && { Log: <Log vm={vm} /> }),

@@ -2,7 +2,7 @@
 // Lists of VMs, to filter, act on and export.
 import type { ComponentChildren as Children } from "preact";
 import { useState } from "preact/hooks";
-import { isOperator, Store } from "../api";
+import { isOperator, mayRun, Store } from "../api";
 import { saveCsv } from "../csv";
 import { ago, count, link, size } from "../format";
 import {
@@ -79,6 +79,11 @@ function columnsOf(inventory: Inventory): Record<string, Column> {
       value: (vm) => vm.folder ?? "",
       cell: (vm) => vm.folder && <a href={folderLink(vm.folder)}>{vm.folder}</a>,
     },
+    Pool: {
+      value: (vm) => vm.pool ?? "",
+      cell: (vm) => vm.pool && <a href={link("pool", vm.pool)}>{vm.pool}</a>,
+      unavailable: !inventory.pools.length,
+    },
     Tags: { value: (vm) => vm.tags?.join(", ") ?? "" },
     "Guest OS": { value: (vm) => guestName(vm.guest_os) },
     vCPUs: { value: (vm) => vm.cpus ?? 0 },
@@ -104,7 +109,7 @@ function columnsOf(inventory: Inventory): Record<string, Column> {
       value: backupTime,
       cell: (vm) =>
         backups.get(refOf(vm))?.error ? <State value="failed" /> : ago(backups.get(refOf(vm))?.time) || muted("never"),
-      unavailable: isOperator(),
+      unavailable: !mayRun("backup.status"),
     },
   };
   return Object.fromEntries(Object.entries(all).filter(([, column]) => !column.unavailable));
@@ -169,7 +174,9 @@ export function VmList({ inventory, vms, empty, only = "" }: ListProps & { only?
   const states = [...new Set(vms.map((vm) => stateOf(vm, inventory)))].sort();
   const isWanted = (vm: Vm) =>
     Object.hasOwn(concerns, wanted) ? concerns[wanted as Concern](vm, inventory) : stateOf(vm, inventory) === wanted;
-  const shown = vms.filter((vm) => (!wanted || isWanted(vm)) && (!filter || vmMatches(filter, vm, vm.folder, vm.host)));
+  const shown = vms.filter(
+    (vm) => (!wanted || isWanted(vm)) && (!filter || vmMatches(filter, vm, vm.folder, vm.pool, vm.host)),
+  );
   const selected = { vms: shown.filter((vm) => chosen.has(refOf(vm))), inventory };
   const options = new Set([...states, ...(isOperator() ? [] : Object.keys(concerns)), wanted].filter(Boolean));
   if (!vms.length) return <p class="card empty">{empty}</p>;
