@@ -2,27 +2,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # Tier: full
 # M9 with SSSD and OpenLDAP, which run in the namespaces of one host.
-# shellcheck source=tests/system/cluster/lib.sh
-. "$(dirname "$0")/../cluster/lib.sh"
-lab_require apt-get oathtool
+# shellcheck source=tests/system/api/directory-lib.sh
+. "$(dirname "$0")/directory-lib.sh"
+lab_require oathtool
 BASE=dc=example,dc=org
 HASH=$(openssl passwd -6 secret)
-
-# Installing the packages would change the PAM and NSS settings of the real host.
-unpack_packages()
-{
-	local packages deb
-
-	mkdir -p "$LAB/debs" "$LAB/root/usr/lib"
-	ln -s usr/lib "$LAB/root/lib"
-	packages=$(apt-get -s --no-install-recommends --reinstall install slapd sssd-ldap libpam-sss libnss-sss |
-		awk '/^Inst/ { print $2 }') || return
-	(cd "$LAB/debs" && xargs apt-get -qq -o APT::Sandbox::User=root -o Acquire::Retries=3 download \
-		<<<"$packages") || return
-	for deb in "$LAB/debs"/*.deb; do
-		dpkg-deb --fsys-tarfile "$deb" | tar -x --keep-directory-symlink -C "$LAB/root"
-	done
-}
 
 entries()
 {
@@ -39,23 +23,11 @@ entries()
 	printf '%s\n' "dn: cn=lunette-readonly,$BASE" 'objectClass: posixGroup' 'gidNumber: 50002' 'memberUid: bob'
 }
 
-# put FILE LINE...
-put() { printf '%s\n' "${@:2}" | on 1 install -D -m 600 /dev/stdin "$1"; }
-
 prepare_host()
 {
-	on 1 mkdir -p /run/etc/{upper,work} /run/ldap
-	on 1 mount -t overlay etc -o lowerdir=/etc,upperdir=/run/etc/upper,workdir=/run/etc/work /etc
-	on 1 cp -a "$LAB/root/usr" /run/usr
-	on 1 mount -t overlay usr -o lowerdir=/run/usr:/usr /usr
-	on 1 mount -t tmpfs lib /var/lib
-	on 1 mount -t tmpfs log /var/log
-	on 1 mkdir -p /var/lib/sss/{db,mc,pipes/private,pubconf} /var/log/sssd
-	on 1 sed -i '/^lunette-\(admin\|readonly\):/d' /etc/group
+	use_packages
+	on 1 mkdir /run/ldap
 	put /etc/shadow "root:$HASH:19000:0:99999:7:::"
-	put /etc/nsswitch.conf {passwd,group}': files sss' {shadow,hosts}': files'
-	put /etc/pam.d/lunette 'auth sufficient pam_unix.so' 'auth required pam_sss.so use_first_pass' \
-		'account sufficient pam_localuser.so' 'account required pam_sss.so'
 	put /run/slapd.conf "include $LAB/root/etc/ldap/schema/"{core,cosine,nis,inetorgperson}.schema \
 		'pidfile /run/slapd.pid' 'modulepath /usr/lib/ldap' 'moduleload back_mdb' 'database mdb' \
 		"suffix $BASE" 'directory /run/ldap'
@@ -72,7 +44,8 @@ prepare_host()
 	await on 1 test -S /var/lib/sss/pipes/pam
 }
 
-unpack_packages || { echo "this needs Debian's packages of SSSD and slapd" >&2; exit 77; }
+unpack_packages slapd sssd-ldap libpam-sss libnss-sss ||
+	{ echo "this needs Debian's packages of SSSD and slapd" >&2; exit 77; }
 lab_hosts 1
 on 1 hv api set --mode vcenter
 on 1 hv user add own --role admin --password-file - <<<long-enough
