@@ -114,6 +114,17 @@ converter ide login
 refused 1 'was reverted: virt-v2v has no virtio drivers' hv prepare "$VMX"
 is_unchanged
 
+echo "snapshots of a root are passed over; of several systems, the user chooses one"
+printf '%s\n' 'btrfsvol:/dev/sda2/@/.snapshots/2/snapshot (SLES)' '/dev/sda2 (SLES)' /dev/vg/root-snap |
+	install -m 644 /dev/stdin "$V2V/roots"
+refused 1 'failed: took /dev/sda2 .SLES. .log' hv prepare "$VMX"
+echo '/dev/snappy/root (Debian)' >>"$V2V/roots"
+refused 3 "'hv prepare --root'.*: /dev/sda2 .SLES., /dev/snappy/root .Debian., btrfsvol" hv prepare "$VMX"
+refused 1 'failed: took /dev/snappy/root' hv prepare "$VMX" --root /dev/snappy/root
+refused 1 'no root filesystem /dev/sda; choose one of /dev/sda2' hv prepare "$VMX" --root /dev/sda
+rm "$V2V/roots"
+is_unchanged
+
 echo "a full datastore, which the converter overlooks"
 hv create big --dir "$MNT" --memory 16 --disk 64M:thin
 fallocate -l $(($(df --output=avail -B1 "$MNT" | tail -n 1) - (40 << 20))) "$MNT/filler"

@@ -271,8 +271,9 @@ static const struct vm_op operations[] = {
 	{ .name = "prepare",
 	  .summary = "give a guest virtio boot drivers with virt-v2v, and test its boot\n\n"
 		     "The VM must be off.  The conversion also removes VMware Tools.  It is reverted if it fails.",
-	  .args = VM_ARGS(VM_TARGET,
-			  { "timeout", VM_ARG_NUMBER, 0, "SECONDS", "time for the guest to boot (default: 300)" }),
+	  .args = VM_ARGS(
+		  VM_TARGET, { "timeout", VM_ARG_NUMBER, 0, "SECONDS", "time for the guest to boot (default: 300)" },
+		  { "root", VM_ARG_TEXT, 0, "DEVICE", "the root filesystem, if the guest has several systems" }),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_PRIVATE,
 	  .lock = VM_LOCK_VM,
 	  .output = "Verdict=verdict Evidence=evidence Snapshot=snapshot",

@@ -4,6 +4,7 @@
  * write seSparse or track changed blocks itself.
  */
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -13,6 +14,7 @@
 #include <unistd.h>
 
 #include "common/clock.h"
+#include "vmops/ops/boot/roots.h"
 #include "vmops/ops/boot/sandbox.h"
 
 #define PROGRAM "virt-v2v-in-place"
@@ -20,6 +22,8 @@
 #define LOG_FILE "prepare.log"
 /* virt-v2v reports this, and succeeds, if it has set the guest up for IDE. */
 #define NO_DRIVERS "does not have virtio drivers"
+/* It asks this if it has found several root filesystems. */
+#define QUESTION "Enter a number between 1 and *: "
 #define APPLIANCE_MB 2560u /* of the VM in which virt-v2v opens the disks */
 #define TIME_LIMIT_H 4u
 #define POLL_US 100000u
@@ -41,6 +45,9 @@ struct conversion {
 	FILE *log; /* reads the program's output as it grows */
 	char phase[MESSAGE_BYTES], error[MESSAGE_BYTES], last_line[MESSAGE_BYTES];
 	bool lacks_drivers;
+	json_t *roots;
+	bool is_asking, has_asked;
+	int input; /* the other end of the program's standard input */
 };
 
 int vm_prepare_check_installed(struct err *err)
@@ -190,6 +197,17 @@ static char *printable(const char *text, char out[MESSAGE_BYTES])
 	return out;
 }
 
+/* Drops the sentences from the first one that advises an option of virt-v2v. */
+static void drop_advice(char *message)
+{
+	char *option = strstr(message, " --"), *end = NULL;
+
+	for (char *dot = strstr(message, ". "); option && dot && dot < option; dot = strstr(dot + 1, ". "))
+		end = dot;
+	if (end)
+		*end = '\0';
+}
+
 /* --machine-readable adds a line of JSON for each message. */
 static void take_line(struct conversion *v, const char *line)
 {
@@ -200,8 +218,10 @@ static void take_line(struct conversion *v, const char *line)
 	if (!message) {
 		if (*printable(line, text))
 			strcpy(v->last_line, text);
+		if (!v->has_asked)
+			vm_roots_take_line(v->roots, text);
 	} else if (js_is(record, "type", "error")) {
-		printable(message, v->error);
+		drop_advice(printable(message, v->error));
 	} else if (js_is(record, "type", "message")) {
 		printable(message, v->phase);
 	} else if (strstr(message, NO_DRIVERS)) {
@@ -217,6 +237,10 @@ static void read_log(struct conversion *v)
 
 	clearerr(v->log);
 	while (fgets(line, sizeof(line), v->log)) {
+		if (!v->has_asked && fnmatch(QUESTION, line, 0) == 0) {
+			v->is_asking = v->has_asked = true;
+			return;
+		}
 		if (feof(v->log)) { /* the rest of the line is yet to come */
 			(void)fseek(v->log, -(long)strlen(line), SEEK_CUR);
 			return;
@@ -242,7 +266,26 @@ static int open_logs(struct conversion *v, int *fd)
 
 /* ---- the program ---- */
 
-static int spawn(struct conversion *v, int log_fd)
+static int answer(struct conversion *v)
+{
+	char text[PATH_MAX];
+	size_t number;
+	const int r = vm_roots_choose(v->roots, js_string(v->c->args, "root"), &number, v->c->err);
+
+	v->is_asking = false;
+	if (r)
+		return r;
+	if (!js_string(v->c->args, "root"))
+		vm_warn(v->c, "converting %s; the guest's other root filesystems are snapshots",
+			json_string_value(json_array_get(v->roots, number - 1)));
+	path_format(text, "%zu\n", number);
+	if (send(v->input, text, strlen(text), MSG_NOSIGNAL) < 0)
+		return err_sys(v->c->err, errno, "cannot answer virt-v2v");
+	fd_close(&v->input);
+	return 0;
+}
+
+static int spawn(struct conversion *v, int input, int log_fd)
 {
 	static const char *const directories[] = {
 		"HOME", "TMPDIR", "XDG_RUNTIME_DIR", "VIRT_V2V_TMPDIR", "LIBGUESTFS_TMPDIR", "LIBGUESTFS_CACHEDIR"
@@ -250,15 +293,14 @@ static int spawn(struct conversion *v, int log_fd)
 	MEM_AUTO char *program = proc_which(PROGRAM); /* the sandbox's user might find another one */
 	const char *const argv[] = { program ?: PROGRAM,
 				     "--machine-readable=stream:stdout",
-				     "--root=single",
+				     "--root=ask",
 				     "-i",
 				     "libvirtxml",
 				     DOMAIN_FILE,
 				     NULL };
 	char variables[ARRAY_LEN(directories) + 3][PATH_MAX];
 	char *environment[ARRAY_LEN(variables) + 1] = { 0 };
-	FD_AUTO int null = open("/dev/null", O_RDONLY | O_CLOEXEC);
-	const struct proc_params p = { .argv = argv, .stdio = { null, log_fd, log_fd }, .environment = environment };
+	const struct proc_params p = { .argv = argv, .stdio = { input, log_fd, log_fd }, .environment = environment };
 	size_t n;
 
 	for (n = 0; n < ARRAY_LEN(directories); n++)
@@ -270,6 +312,18 @@ static int spawn(struct conversion *v, int log_fd)
 	for (size_t i = 0; i < n; i++)
 		environment[i] = variables[i];
 	return vm_sandbox_spawn(&v->sandbox, &p, v->c->err);
+}
+
+static int start(struct conversion *v, int log_fd)
+{
+	int ends[2], r;
+
+	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends))
+		return err_sys(v->c->err, errno, "cannot start virt-v2v");
+	v->input = ends[0];
+	r = spawn(v, ends[1], log_fd);
+	close(ends[1]);
+	return r;
 }
 
 static int follow(struct conversion *v)
@@ -288,6 +342,8 @@ static int follow(struct conversion *v)
 			return err_set(c->err, ERR_CHILD, "virt-v2v did not finish within %u hours; see %s",
 				       TIME_LIMIT_H, v->log_path);
 		r = check_servers(v);
+		if (!r && v->is_asking)
+			r = answer(v);
 		for (size_t i = 0; !r && i < v->n_disks; i++)
 			r = serve_disk(v, &v->servers[i], v->sandbox.listeners[i]);
 		usleep(POLL_US);
@@ -313,6 +369,8 @@ static int judge(struct conversion *v, int status)
 		return err_set(err, ERR_UNSUPPORTED,
 			       "virt-v2v has no virtio drivers for this guest; see \"hv prepare\" in hv(1), and %s",
 			       v->log_path);
+	if (js_string(v->c->args, "root") && !v->has_asked)
+		vm_warn(v->c, "--root has had no effect: the guest has only one root filesystem");
 	return 0;
 }
 
@@ -327,7 +385,7 @@ static int run_program(struct conversion *v, const struct hv_machine *m)
 	if (!r)
 		r = open_logs(v, &log_fd);
 	if (!r)
-		r = spawn(v, log_fd);
+		r = start(v, log_fd);
 	if (!r)
 		r = follow(v);
 	status = vm_sandbox_end(&v->sandbox);
@@ -336,6 +394,7 @@ static int run_program(struct conversion *v, const struct hv_machine *m)
 		r = judge(v, status);
 	vm_sandbox_close(&v->sandbox);
 	fd_close(&v->server_log);
+	fd_close(&v->input);
 	if (v->log)
 		(void)fclose(v->log);
 	return r;
@@ -343,7 +402,8 @@ static int run_program(struct conversion *v, const struct hv_machine *m)
 
 static int convert(struct vm_call *c)
 {
-	struct conversion v = { .c = c, .phase = "convert" };
+	json_auto_t *roots = json_array();
+	struct conversion v = { .c = c, .phase = "convert", .roots = roots, .input = -1 };
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	GUARD_AUTO struct vm_guard guard = { 0 };
 	FD_AUTO int claim = -1;
