@@ -134,7 +134,7 @@ struct efi_certificate {
 	const char *predecessor;        /* the common name of the certificate that it replaces */
 	const char *hex;
 };
-#define EFI_CERTIFICATES 3u
+#define EFI_CERTIFICATES 4u
 extern const struct efi_certificate efi_certificates[EFI_CERTIFICATES];
 
 /* secure_boot.c: adds those whose predecessor a variable store trusts, and their names to @added (may be NULL). */

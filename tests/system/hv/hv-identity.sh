@@ -98,6 +98,7 @@ stored $((zone + 3)) || fail "the offset is $(setting clock rtc.diffFromUTC)"
 echo "a new variable store has the certificates of 2023; an old one gets them only on request"
 variables() { python3 -B "$SRC/tests/system/hv/efi_vars.py" "$1" | sort; }
 CERTIFICATES='KEK 459ab6fb5e284d272d5e3e6abc8ed663829d632b
+db 3fb39e2b8bd183bf9e4594e72183ca60afcd4277
 db 45a0fa32604773c82433c3b7d59e7466b3ac0c67
 db b5eeb4a6706048073f0ed296e7f580a790b59eaa'
 STORE=secure/secure.secure.efivars
@@ -107,7 +108,7 @@ hv start secure
 await test -s $STORE
 refused 3 'is running' hv secure-boot update secure
 hv stop --hard secure
-equal "$(variables $STORE | grep -cFx "$CERTIFICATES")" 3
+equal "$(variables $STORE | grep -cFx "$CERTIFICATES")" 4
 sed -i 's/ CA 2023/ CA 2022/g' $STORE
 cp $STORE old
 at_start secure true
@@ -115,7 +116,7 @@ same old $STORE
 hv secure-boot update secure --json >first &
 hv secure-boot update secure --json >second
 wait $!
-equal "$(jq -s '[.[].added[]] | length' first second)" 3
+equal "$(jq -s '[.[].added[]] | length' first second)" 4
 equal "$(variables $STORE)" "$({ variables old; echo "$CERTIFICATES"; } | sort)"
 sed 's/ CA 2011/ CA mine/g; s/PCA 2011/PCA mine/g' old | tee mine >$STORE
 hv secure-boot update secure
