@@ -16,6 +16,8 @@ int san_run(const char *const argv[], char **output, struct err *err);
 int san_iscsiadm(char **output, struct err *err, ...);
 /* The next line "[tcp: [1] ]PORTAL,GROUP IQN..." of @text; moves it.  False: there is none. */
 int san_next_target(char **text, char portal[272], char iqn[224]);
+/* iscsiadm brackets every address without a dot, also a host name.  Leaves only the brackets of IPv6. */
+void san_normalize_portal(char *portal);
 /* bio_iscsi_discover(), with CHAP unless @user is NULL. */
 int san_discover_own(const char *portal, const char *user, const char *password, bio_iscsi_found *found, void *ctx,
 		     struct err *err);
@@ -48,12 +50,14 @@ int san_lock(const char *root, int operation, int *fd, struct err *err);
 enum san_state { SAN_MISSING, SAN_LOGGED_OUT, SAN_RECONNECTING, SAN_LOGGED_IN };
 
 #define SAN_IFACE_BYTES 72
-/* A node record of open-iscsi, and the state of its session. */
+#define SAN_MAX_SESSIONS 32u
+/* A node record of open-iscsi, and the state of its sessions.  It is missing while it has too few. */
 struct san_node {
 	char iqn[224], address[256], port[8], iface[SAN_IFACE_BYTES];
 	char portal[272]; /* the address with the port */
 	enum san_state state;
-	unsigned long session; /* its ID, if it exists */
+	unsigned wanted_sessions, n_sessions;
+	unsigned long sessions[SAN_MAX_SESSIONS]; /* their IDs */
 };
 
 /* Calls @found for each record with automatic startup. */
@@ -63,7 +67,7 @@ bool san_node_has_own_iface(const struct san_node *node);
 int san_node_login(struct san_node *node, struct err *err);
 /* Looks for new LUNs through an adapter's file "scan" in sysfs.  Known ones are not touched.  Returns 0 or -errno. */
 int san_adapter_scan(const char *scan_file);
-/* The same for the adapter of a session. */
+/* The same for the adapter of each session. */
 void san_node_scan(const struct san_node *node);
 
 #endif

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "common/mem.h"
+#include "common/number.h"
 #include "common/process.h"
 #include "common/str.h"
 
@@ -40,6 +41,8 @@ static void read_value(const char *record, const char *key, char *value, size_t 
 /* With a leading login, open-iscsi opens only one of the target's sessions. */
 static bool parse_record(const char *record, struct san_node *node)
 {
+	char sessions[16] = "";
+	uint64_t wanted = 1;
 	bool is_ipv6;
 
 	*node = (struct san_node){ .iface = DEFAULT_IFACE };
@@ -47,6 +50,9 @@ static bool parse_record(const char *record, struct san_node *node)
 	read_value(record, "\nnode.conn[0].address = ", node->address, sizeof(node->address));
 	read_value(record, "\nnode.conn[0].port = ", node->port, sizeof(node->port));
 	read_value(record, "\niface.iscsi_ifacename = ", node->iface, sizeof(node->iface));
+	read_value(record, "\nnode.session.nr_sessions = ", sessions, sizeof(sessions));
+	(void)number_parse(sessions, 1, SAN_MAX_SESSIONS, &wanted);
+	node->wanted_sessions = (unsigned)wanted;
 	is_ipv6 = strchr(node->address, ':');
 	snprintf(node->portal, sizeof(node->portal), is_ipv6 ? "[%s]:%s" : "%s:%s", node->address, node->port);
 	return strstr(record, ".startup = automatic") && !strstr(record, "\nnode.leading_login = Yes");
@@ -132,9 +138,10 @@ static bool attribute_differs(unsigned long session, const char *name, const cha
 }
 
 /* A line of @sessions is "tcp: [ID] PORTAL,GROUP TARGET". */
-static void find_session(struct san_node *node, const char *sessions)
+static void find_sessions(struct san_node *node, const char *sessions)
 {
 	char portal[sizeof(node->portal)], iqn[sizeof(node->iqn)], path[PATH_MAX];
+	bool is_reconnecting = false;
 
 	for (const char *at = strstr(sessions, ": ["); at; at = strstr(at + 1, ": [")) {
 		char *rest;
@@ -142,14 +149,20 @@ static void find_session(struct san_node *node, const char *sessions)
 
 		if (sscanf(rest, "] %271[^,],%*s %223s", portal, iqn) != 2)
 			continue;
+		san_normalize_portal(portal);
 		if (!str_equal(portal, node->portal) || !str_equal(iqn, node->iqn) ||
 		    attribute_differs(id, "ifacename", node->iface))
 			continue;
-		node->session = id;
-		node->state = attribute_differs(id, "state", "LOGGED_IN") ? SAN_RECONNECTING : SAN_LOGGED_IN;
-		return;
+		if (node->n_sessions < SAN_MAX_SESSIONS)
+			node->sessions[node->n_sessions++] = id;
+		is_reconnecting |= attribute_differs(id, "state", "LOGGED_IN");
 	}
-	node->state = access(mark_path(path, "", node), F_OK) ? SAN_MISSING : SAN_LOGGED_OUT;
+	if (is_reconnecting)
+		node->state = SAN_RECONNECTING;
+	else if (node->n_sessions >= node->wanted_sessions)
+		node->state = SAN_LOGGED_IN;
+	else
+		node->state = access(mark_path(path, "", node), F_OK) ? SAN_MISSING : SAN_LOGGED_OUT;
 }
 
 int san_boot_nodes(void (*found)(void *ctx, const struct san_node *node), void *ctx, struct err *err)
@@ -161,7 +174,7 @@ int san_boot_nodes(void (*found)(void *ctx, const struct san_node *node), void *
 	if (!r && *records)
 		r = san_iscsiadm(&sessions, err, "-m", "session", NULL);
 	for (char *text = records; sessions && next_node(&text, &node);) {
-		find_session(&node, sessions);
+		find_sessions(&node, sessions);
 		found(ctx, &node);
 	}
 	return r;
@@ -239,14 +252,20 @@ int san_adapter_scan(const char *scan_file)
 }
 
 /* "iscsiadm --rescan" would also read the size of each LUN again, which becomes 0 if that fails. */
-void san_node_scan(const struct san_node *node)
+static void scan_session(unsigned long session)
 {
 	char pattern[PATH_MAX];
 	glob_t found;
 
-	snprintf(pattern, sizeof(pattern), SESSION_DIR "/device/../scsi_host/host*/scan", node->session);
+	snprintf(pattern, sizeof(pattern), SESSION_DIR "/device/../scsi_host/host*/scan", session);
 	if (glob(pattern, 0, NULL, &found))
 		return;
 	(void)san_adapter_scan(found.gl_pathv[0]);
 	globfree(&found);
+}
+
+void san_node_scan(const struct san_node *node)
+{
+	for (unsigned i = 0; i < node->n_sessions; i++)
+		scan_session(node->sessions[i]);
 }

@@ -109,6 +109,16 @@ int san_iscsiadm(char **output, struct err *err, ...)
 	return r < 0 ? r : 0;
 }
 
+void san_normalize_portal(char *portal)
+{
+	const size_t len = strcspn(portal, ":]");
+
+	if (*portal != '[' || portal[len] != ']')
+		return;
+	memmove(portal + len, portal + len + 1, strlen(portal + len));
+	memmove(portal, portal + 1, strlen(portal));
+}
+
 int san_next_target(char **text, char portal[272], char iqn[224])
 {
 	while (**text) {
@@ -124,6 +134,7 @@ int san_next_target(char **text, char portal[272], char iqn[224])
 		if (!at || sscanf(at, ",%*d %223s", iqn) != 1 || at - line >= 272 || at == line)
 			continue;
 		snprintf(portal, 272, "%.*s", (int)(at - line), line);
+		san_normalize_portal(portal);
 		return 1;
 	}
 	return 0;
