@@ -63,13 +63,34 @@ static const char *format_value(const json_t *o, const char *member, char text[P
 	return text;
 }
 
+/* A row is one line, also in a pipe. */
+static const char *format_cell(const json_t *row, const char *member, char cell[PATH_MAX])
+{
+	char text[PATH_MAX];
+	const char *value = format_value(row, member, text);
+	size_t n = 0;
+
+	if (!strpbrk(value, "\r\n"))
+		return value == text ? strcpy(cell, text) : value;
+	for (; *value && n < PATH_MAX - 2; value++) {
+		if (*value == '\r' || *value == '\n') {
+			cell[n++] = '\\';
+			cell[n++] = *value == '\r' ? 'r' : 'n';
+		} else {
+			cell[n++] = *value;
+		}
+	}
+	cell[n] = '\0';
+	return cell;
+}
+
 /* @row NULL: the titles. */
 static void print_row(const json_t *row, const struct column *c, size_t n)
 {
 	char text[PATH_MAX];
 
 	for (size_t k = 0; k < n; k++) {
-		const char *cell = row ? format_value(row, c[k].member, text) : c[k].title;
+		const char *cell = row ? format_cell(row, c[k].member, text) : c[k].title;
 
 		cell = *cell ? cell : "-";
 		cli_print_name(cell);
@@ -88,7 +109,7 @@ void hv_print_table(const json_t *rows, const char *columns)
 	json_array_foreach(rows, i, row)
 		for (size_t k = 0; k < n; k++)
 			c[k].width = (int)max_u64((uint64_t)c[k].width,
-						  (uint64_t)cli_name_width(format_value(row, c[k].member, text)));
+						  (uint64_t)cli_name_width(format_cell(row, c[k].member, text)));
 	print_row(NULL, c, n);
 	json_array_foreach(rows, i, row)
 		print_row(row, c, n);
