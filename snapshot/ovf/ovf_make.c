@@ -39,15 +39,20 @@ static void end(struct out *o)
 	o->failed = o->failed || xmlTextWriterEndElement(o->w) < 0;
 }
 
-/* What XML can say of it: no control characters, and UTF-8 only.  NULL: out of memory. */
+/* What XML can say of it: no control characters, U+FFFE or U+FFFF, and UTF-8 only.  NULL: out of memory. */
 static char *sayable(const char *text)
 {
-	bool utf8 = xmlCheckUTF8(x(text));
+	json_auto_t *utf8 = json_string(text);  /* unlike libxml2's check, it refuses surrogates and overlong forms */
 	char *copy = mem_strdup(text), *to = copy;
 
-	for (const char *c = copy; c && *c; c++)
-		if ((unsigned char)*c >= 0x20 || strchr("\t\n\r", *c))
+	for (const char *c = copy; c && *c; c++) {
+		if (strncmp(c, "\xef\xbf\xbe", 3) == 0 || strncmp(c, "\xef\xbf\xbf", 3) == 0) {
+			*to++ = '?';
+			c += 2;
+		} else if ((unsigned char)*c >= 0x20 || strchr("\t\n\r", *c)) {
 			*to++ = (unsigned char)*c >= 0x80 && !utf8 ? '?' : *c;
+		}
+	}
 	if (copy)
 		*to = '\0';
 	return copy;
