@@ -236,9 +236,11 @@ int vm_seed_image(json_t *files, int *fd, struct err *err);
 /* ---- ovf_environment.c ---- */
 
 /* Returns the text of guestinfo.ovfEnv for the OVF properties among @settings; NULL if there is none. */
-json_t *vm_ovf_environment(json_t *settings);
+json_t *vm_ovf_environment(json_t *settings, const json_t *adapters);
+/* Returns those adapters. */
+json_t *vm_ovf_adapters(const struct hv_machine *m);
 /* The same for a configuration, whose own guestinfo.ovfEnv comes first. */
-json_t *vm_ovf_environment_of(const struct dict *config);
+json_t *vm_ovf_environment_of(const struct dict *config, const struct hv_machine *m);
 
 /* ---- ops/customize.c ---- */
 

@@ -8,6 +8,8 @@
 #include "vmops/private.h"
 
 #define NAMESPACE "http://schemas.dmtf.org/ovf/environment/1"
+#define VMWARE_NAMESPACE "http://www.vmware.com/schema/ovfenv"
+#define FIRST_NIC_UNIT 7u
 #define XML(text) ((const xmlChar *)(text))
 
 static void add_platform(xmlNode *root)
@@ -40,8 +42,36 @@ static bool add_properties(xmlNode *root, xmlNs *prefix, json_t *settings)
 	return section && section->children;
 }
 
+json_t *vm_ovf_adapters(const struct hv_machine *m)
+{
+	json_t *adapters = json_array();
+	char mac[HV_MAC_TEXT];
+
+	for (const struct hv_nic *nic = m->nics; nic < m->nics + m->n_nics; nic++)
+		json_array_append_new(adapters, json_pack("{s:s, s:o, s:o}", "mac", hv_format_mac(nic->mac, mac),
+							  "network", js_utf8(nic->network ?: ""), "unitNumber",
+							  json_sprintf("%u", FIRST_NIC_UNIT + nic->index)));
+	return adapters;
+}
+
+/* VMware's extension, from which an appliance learns the network of each NIC. */
+static void add_adapters(xmlNode *root, const json_t *adapters)
+{
+	xmlNs *prefix = xmlNewNs(root, XML(VMWARE_NAMESPACE), XML("ve"));
+	xmlNode *section = xmlNewChild(root, prefix, XML("EthernetAdapterSection"), NULL);
+
+	for (size_t i = 0; i < json_array_size(adapters); i++) {
+		xmlNode *adapter = xmlNewChild(section, prefix, XML("Adapter"), NULL);
+		const char *name;
+		json_t *value;
+
+		json_object_foreach(json_array_get(adapters, i), name, value)
+			xmlSetNsProp(adapter, prefix, XML(name), XML(json_string_value(value)));
+	}
+}
+
 /* Many appliances read it with grep, so it has VMware's prefix "oe", and a line for each property. */
-json_t *vm_ovf_environment(json_t *settings)
+json_t *vm_ovf_environment(json_t *settings, const json_t *adapters)
 {
 	xmlDoc *doc = xmlNewDoc(XML("1.0"));
 	xmlNode *root = doc ? xmlNewDocNode(doc, NULL, XML("Environment"), NULL) : NULL;
@@ -56,8 +86,10 @@ json_t *vm_ovf_environment(json_t *settings)
 		prefix = xmlNewNs(root, XML(NAMESPACE), XML("oe"));
 		xmlSetNsProp(root, prefix, XML("id"), XML(""));
 		add_platform(root);
-		if (add_properties(root, prefix, settings))
+		if (add_properties(root, prefix, settings)) {
+			add_adapters(root, adapters);
 			xmlDocDumpFormatMemoryEnc(doc, &text, &len, "UTF-8", 1);
+		}
 	}
 	result = json_string_nocheck((const char *)text);
 	xmlFree(text);
@@ -65,9 +97,9 @@ json_t *vm_ovf_environment(json_t *settings)
 	return result;
 }
 
-json_t *vm_ovf_environment_of(const struct dict *config)
+json_t *vm_ovf_environment_of(const struct dict *config, const struct hv_machine *m)
 {
-	json_auto_t *settings = json_object();
+	json_auto_t *settings = json_object(), *adapters = vm_ovf_adapters(m);
 	const char *key;
 
 	if (dict_get(config, SNAP_OVF_ENVIRONMENT))
@@ -75,5 +107,5 @@ json_t *vm_ovf_environment_of(const struct dict *config)
 	for (size_t i = 0; (key = dict_name(config, i)) != NULL; i++)
 		if (snap_properties_own(key))
 			settings_set(settings, "", key, dict_get(config, key));
-	return vm_ovf_environment(settings);
+	return vm_ovf_environment(settings, adapters);
 }

@@ -160,7 +160,7 @@ static int create_seed(struct supervisor *s, const struct dict *config, struct e
 		json_object_clear(files);
 	}
 	if (s->m->has_ovf_image)
-		json_object_set_new(files, "ovf-env.xml", vm_ovf_environment_of(config));
+		json_object_set_new(files, "ovf-env.xml", vm_ovf_environment_of(config, s->m));
 	if (json_object_size(files) || s->managed.incoming)
 		return vm_seed_image(files, &s->managed.seed_fd, err);
 	s->m->hardware.seed = HV_SEED_NONE;
@@ -279,7 +279,8 @@ static int generate_macs(struct hv_machine *m, json_t *settings, struct err *err
 	return r;
 }
 
-static int load_config(struct supervisor *s, char state_path[PATH_MAX], int *state_fd, struct err *err)
+static int load_config(struct supervisor *s, json_t *settings, char state_path[PATH_MAX], int *state_fd,
+		       struct err *err)
 {
 	DICT_AUTO struct dict *config = NULL;
 	int r = hv_dict_read(s->vmx, &config, err);
@@ -314,6 +315,8 @@ static int load_config(struct supervisor *s, char state_path[PATH_MAX], int *sta
 	if (!r)
 		r = choose_hardware(s, err);
 	if (!r)
+		r = generate_macs(s->m, settings, err);
+	if (!r)
 		r = create_seed(s, config, err);
 	if (!r)
 		r = sv_guest_open(s, config, err);
@@ -339,12 +342,11 @@ static int launch(struct supervisor *s, const struct progress *progress, struct 
 		r = hv_lock_take_for_run(s->vmx, &s->lock, err);
 	}
 	if (!r)
-		r = load_config(s, state_path, &state_fd, err);
+		r = load_config(s, settings, state_path, &state_fd, err);
 	if (r)
 		return r;
 	sv_find_datastores(s);
-	r = generate_macs(s->m, settings, err);
-	if (!r && !s->managed.incoming)
+	if (!s->managed.incoming)
 		r = hv_power_on_prepare(s->m, settings, err);
 	if (!r)
 		r = prepare_host(s, err);

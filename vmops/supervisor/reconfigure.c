@@ -354,7 +354,7 @@ int sv_reconfigure(struct supervisor *s, struct rpc_request *req)
 		(void)settings_save(undo, s->store, s->vmx, &ignored);
 		return r;
 	}
-	sv_guestinfo_reconfigure(settings);
+	sv_guestinfo_reconfigure(settings, new);
 	r = grow(s, new, err);
 	if (r)
 		err_wrap(err, "the settings were saved, but not all CPUs and memory were added; repeat the command");

@@ -15,7 +15,7 @@ int sv_guest_open(struct supervisor *s, const struct dict *config, struct err *e
 /* After QEMU has started. */
 int sv_guest_start(struct supervisor *s, struct err *err);
 /* @settings have been saved in the .vmx. */
-void sv_guestinfo_reconfigure(json_t *settings);
+void sv_guestinfo_reconfigure(json_t *settings, const struct hv_machine *m);
 /* The variables that the guest has written. */
 json_t *sv_guestinfo_written(void);
 /* What has to travel with the guest's memory; NULL: nothing. */

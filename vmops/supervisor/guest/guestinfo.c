@@ -15,13 +15,13 @@
 #define READABLE "@(guestinfo.?*|machine.id)"
 #define WRITABLE "guestinfo.?*"
 /* cloud-init obeys these as root at the next boot, so a user in the guest may at most erase some. */
-#define READ_ONLY "guestinfo.@(metadata*|ovfEnv|ovfProperty.*|ovfDefinition.*|ovfTransport)"
+#define READ_ONLY "guestinfo.@(metadata*|ovfEnv|ovfProperty.*|ovfDefinition.*|ovfPasswordDefault.*|ovfTransport)"
 #define ERASABLE "guestinfo.@(userdata|vendordata)*"
 /* cloud-init and Ignition overwrite these to get rid of passwords. */
 #define SECRETS "guestinfo.@(userdata|vendordata|ignition.config.data)?(.encoding)"
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static json_t *configured, *written;
+static json_t *configured, *written, *adapters;
 static _Atomic unsigned generation;
 
 static bool matches(const char *pattern, const char *key)
@@ -55,17 +55,18 @@ static void configure(const char *key, const char *value)
 	json_object_set_new_nocheck(configured, key, json_string_nocheck(value));
 }
 
-void sv_guestinfo_load(const struct dict *config)
+void sv_guestinfo_load(const struct dict *config, const struct hv_machine *m)
 {
 	const char *key;
 
 	configured = json_object();
 	written = json_object();
+	adapters = vm_ovf_adapters(m);
 	for (size_t i = 0; (key = dict_name(config, i)) != NULL; i++)
 		configure(key, dict_get(config, key));
 }
 
-void sv_guestinfo_reconfigure(json_t *settings)
+void sv_guestinfo_reconfigure(json_t *settings, const struct hv_machine *m)
 {
 	const char *key;
 	json_t *value;
@@ -73,6 +74,8 @@ void sv_guestinfo_reconfigure(json_t *settings)
 	pthread_mutex_lock(&mutex);
 	json_object_foreach(settings, key, value)
 		configure(key, json_string_value(value));
+	json_decref(adapters);
+	adapters = vm_ovf_adapters(m);
 	pthread_mutex_unlock(&mutex);
 }
 
@@ -83,7 +86,7 @@ json_t *sv_guestinfo_get(const char *key)
 	pthread_mutex_lock(&mutex);
 	value = json_copy(find(written, key) ?: find(configured, key));
 	if (!value && strcasecmp(key, SNAP_OVF_ENVIRONMENT) == 0)
-		value = vm_ovf_environment(configured);
+		value = vm_ovf_environment(configured, adapters);
 	pthread_mutex_unlock(&mutex);
 	return value;
 }

@@ -82,7 +82,7 @@ bool sv_tools_freeze_event(enum vmtools_request event, const char *text);
 void sv_tools_freeze_reset(void);
 
 /* guestinfo.c */
-void sv_guestinfo_load(const struct dict *config);
+void sv_guestinfo_load(const struct dict *config, const struct hv_machine *m);
 /* Returns a string, or NULL. */
 json_t *sv_guestinfo_get(const char *key);
 /* Returns NULL, or the reason for a refusal. */

@@ -233,7 +233,7 @@ int sv_tools_open(struct supervisor *s, const struct dict *config, struct err *e
 	runs_power_on_script = dict_bool(dict_get(config, "toolScripts.afterPowerOn")) != 0;
 	runs_power_off_script = dict_bool(dict_get(config, "toolScripts.beforePowerOff")) != 0;
 	sets_clock_at_start = dict_bool(dict_get(config, KEY_CLOCK_AT_START)) != 0;
-	sv_guestinfo_load(config);
+	sv_guestinfo_load(config, s->m);
 	sv_customize_load(config);
 	if (!s->m->tools || hv_vmport_check_kvm(s->run.accel, &obstacle) ||
 	    hv_vmport_open(&s->managed.vmport, &link_fd, &obstacle))
