@@ -141,6 +141,8 @@ static int check_arguments(struct vm_call *c)
 			return err_set(c->err, ERR_INVALID, "\"%s\" is only for a source esxi://HOST", of_hosts[i]);
 	if (!js_string(c->args, "file") && (js_flag(c->args, "thick") || js_string(c->args, "system")))
 		return err_set(c->err, ERR_INVALID, "--thick and --system are only for an .ova or an .ovf");
+	if (!js_string(c->args, "file") && js_string(c->args, "deployment_option"))
+		return err_set(c->err, ERR_INVALID, "--deployment-option is only for an .ova or an .ovf");
 	if (!js_string(c->args, "file") && vm_properties_given(c->args))
 		return err_set(c->err, ERR_INVALID,
 			       "OVF properties are only for an .ova or an .ovf; set them after the import");
@@ -193,13 +195,14 @@ static int recover(struct vm_call *c)
 	return js_string(c->args, "file") ? vm_recover_creation(c) : -EINTR;
 }
 
-#define SHARED_ARGS                                                                                  \
-	{ "map_network", VM_ARG_NAMES, VM_ARG_MAPPING, "OLD=NEW",                                    \
-	  "connect the NICs of the network OLD to NEW; can be repeated" },                           \
-		VM_PLACE_OPTIONS, VM_PROPERTY_ARGS,                                                  \
-		{ "thick", VM_ARG_FLAG, 0, NULL, "allocate the disks of an OVA or OVF in full" },    \
-	{                                                                                            \
-		"system", VM_ARG_TEXT, 0, "ID", "the VM to take from an OVA or OVF that has several" \
+#define SHARED_ARGS                                                                                                 \
+	{ "map_network", VM_ARG_NAMES, VM_ARG_MAPPING, "OLD=NEW",                                                   \
+	  "connect the NICs of the network OLD to NEW; can be repeated" },                                          \
+		VM_PLACE_OPTIONS, VM_PROPERTY_ARGS,                                                                 \
+		{ "thick", VM_ARG_FLAG, 0, NULL, "allocate the disks of an OVA or OVF in full" },                   \
+		{ "deployment_option", VM_ARG_TEXT, 0, "ID", "a configuration of the OVA or OVF, such as a size" }, \
+	{                                                                                                           \
+		"system", VM_ARG_TEXT, 0, "ID", "the VM to take from an OVA or OVF that has several"                \
 	}
 
 static const struct vm_op operations[] = {

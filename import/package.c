@@ -10,6 +10,11 @@ struct package {
 	json_t *used;
 };
 
+static struct snap_ovf_choice choice_of(const struct vm_call *c)
+{
+	return (struct snap_ovf_choice){ js_string(c->args, "system"), js_string(c->args, "deployment_option") };
+}
+
 static int configure(struct vm_call *c, const struct package *package, const char *vmx)
 {
 	json_auto_t *settings = json_object();
@@ -43,7 +48,7 @@ static int fill(struct vm_call *c, const char *staged, void *ctx)
 					   .name = path_basename(staged),
 					   .format = js_flag(c->args, "thick") ? SNAP_F_ZEROEDTHICK : SNAP_F_THIN,
 					   .progress = c->progress,
-					   .system = js_string(c->args, "system") };
+					   .choice = choice_of(c) };
 	MEM_AUTO char *vmx = NULL;
 	int r;
 
@@ -62,11 +67,12 @@ static int check_properties(const struct vm_call *c)
 {
 	json_auto_t *settings = json_object(), *result = json_object();
 	struct vm_call trial = { .env = c->env, .args = c->args, .result = result, .err = c->err };
+	const struct snap_ovf_choice choice = choice_of(c);
 	DICT_AUTO struct dict *config = NULL;
 	int r;
 
 	vm_collect_warnings(&trial);
-	r = snap_ova_properties(js_string(c->args, "file"), js_string(c->args, "system"), &config, c->err);
+	r = snap_ova_properties(js_string(c->args, "file"), &choice, &config, c->err);
 	vm_collect_warnings(NULL);
 	if (r)
 		return r;

@@ -8,10 +8,11 @@
 
 #include "common/dict.h"
 
-/* The first two come before the name of a property. */
+/* The first three come before the name of a property. */
 #define SNAP_OVF_PROPERTY "guestinfo.ovfProperty."
 #define SNAP_OVF_DEFINITION "guestinfo.ovfDefinition."
-#define SNAP_MAX_PROPERTIES 1024 /* of a VM */
+#define SNAP_OVF_SECRET_DEFAULT "guestinfo.ovfPasswordDefault." /* every release hides a key with that word */
+#define SNAP_MAX_PROPERTIES 1024				/* of a VM */
 #define SNAP_OVF_TRANSPORT "guestinfo.ovfTransport"
 #define SNAP_OVF_ENVIRONMENT "guestinfo.ovfEnv"
 /* What is shown in place of a secret. */
@@ -37,6 +38,7 @@ bool snap_property_next(const struct dict *config, size_t *pos, struct snap_prop
 /* CLASS.ID.INSTANCE, as the guest sees it; "" if that is too long. */
 char *snap_property_name(const struct snap_property *p, char name[SNAP_PROPERTY_NAME]);
 bool snap_property_is_secret(const struct snap_property *p);
+bool snap_property_is_password(const struct snap_property *p);
 int snap_property_free_key(const struct dict *config);
 /* Adds or replaces a property, without checking its value. */
 int snap_property_put(struct dict *config, const struct snap_property *p, struct err *err);
@@ -44,7 +46,7 @@ int snap_property_put(struct dict *config, const struct snap_property *p, struct
 int snap_property_set(struct dict *config, const char *name, const char *value, struct err *err);
 void snap_property_remove(struct dict *config, const char *name);
 
-/* Is @key the value or the definition of a property, or their transport? */
+/* Is @key the value, definition or default of a property, or their transport? */
 bool snap_properties_own(const char *key);
 /* Returns a new dictionary with those keys; NULL without memory. */
 struct dict *snap_properties_copy(const struct dict *config);
@@ -70,5 +72,7 @@ struct snap_property_type {
 bool snap_property_type_parse(const char *text, struct snap_property_type *type);
 /* Checks the type, and the value unless it is empty.  The error does not quote the value. */
 int snap_property_check(const struct snap_property *p, struct err *err);
+/* Returns @value as the guest must get it: vSphere's booleans are True and False. */
+const char *snap_property_normalize(const struct snap_property *p, const char *value);
 
 #endif

@@ -24,6 +24,11 @@
  * streamOptimized disks.  Until it is complete, it is "OVA.part~".  "NAME.ovf": these files, not in one. */
 int snap_ova_export(struct snap_store *from, const char *vmx, const char *ova,
 		    const struct progress *progress, struct err *err);
+/* What to take from a package. */
+struct snap_ovf_choice {
+	const char *system;             /* ID or name of the VM; NULL: the package must hold only one */
+	const char *option;             /* ID of the deployment option; NULL or "": the default */
+};
 struct snap_ova_params {
 	const char *from;               /* an OVA, an OVF with its files beside it, or a directory with such; of this machine */
 	const char *temp;               /* a directory for what has to be unpacked, also this machine's */
@@ -33,7 +38,7 @@ struct snap_ova_params {
 	enum snap_format format;        /* of the disks */
 	const struct progress *progress;
 	bool foreign_disks;             /* also accept VHD, VHDX and VDI images, which qemu-nbd reads */
-	const char *system;             /* ID or name of the VM to import; NULL: the package must hold only one */
+	struct snap_ovf_choice choice;
 };
 /* Make a machine of it.  Sums in its manifest must be right.  *vmx: mem_free(), may be NULL.  On failure nothing is
  * left but perhaps the directory. */
@@ -42,11 +47,18 @@ int snap_ova_import(const struct snap_ova_params *p, char **vmx, struct err *err
 /* Convert between an OVF descriptor and a configuration, without any I/O, and log a warning for what is left out.  A drive's
  * keys NODE.ovf.file, .ovf.fileBytes and .ovf.bytes have its file in the package, that file's size, and the capacity.
  * dict_free(*config) in any case; mem_free(*text). */
-int snap_ovf_read(const char *text, struct dict **config, struct err *err);
+int snap_ovf_read(const char *text, const struct snap_ovf_choice *choice, struct dict **config, struct err *err);
 int snap_ovf_write(const struct dict *config, char **text, struct err *err);
 /* Reads only the descriptor of a package, and returns its OVF properties and the keys ethernetN.networkName.
  * dict_free(*config). */
-int snap_ova_properties(const char *from, const char *system, struct dict **config, struct err *err);
+int snap_ova_properties(const char *from, const struct snap_ovf_choice *choice, struct dict **config, struct err *err);
+
+/* The configurations that these two read also list the package's deployment options.  They own the texts. */
+struct snap_ovf_option {
+	const char *id, *label, *description;
+	bool is_default;
+};
+bool snap_ovf_option_at(const struct dict *config, size_t index, struct snap_ovf_option *option);
 
 /* ---- seSparse files without a store ---- */
 

@@ -19,7 +19,8 @@ void ova_vm_fini(struct ova_vm *vm)
 	mem_free(vm->guest_os);
 	mem_free(vm->annotation);
 	dict_free(vm->properties);
-	vm->properties = NULL;
+	dict_free(vm->options);
+	vm->properties = vm->options = NULL;
 	for (size_t i = 0; i < vm->nnics; i++)
 		mem_free(vm->nic[i].network);
 	for (size_t i = 0; i < vm->ndisks; i++)

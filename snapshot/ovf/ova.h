@@ -49,14 +49,18 @@ struct ova_vm {
 	size_t nnics;
 	bool is_draft;                  /* its OVF is only measured, so omissions are not logged */
 	struct dict *properties;        /* as .vmx settings; may be NULL */
+	struct dict *options;           /* for snap_ovf_option_at(); may be NULL */
 };
+struct snap_ovf_choice;
 void ova_vm_fini(struct ova_vm *vm);
 /* XML text of it; mem_free(*text). */
 int ova_ovf_make(const struct ova_vm *vm, char **text, size_t *len, struct err *err);
 /* What is read is checked; file names are plain. */
 int ova_ovf_parse(const char *text, size_t len, struct ova_vm *vm, struct err *err);
-/* The same for the VM with the ID or name @system (NULL: the only one).  Both log a warning for what they leave out. */
-int ova_ovf_parse_system(const char *text, size_t len, const char *system, struct ova_vm *vm, struct err *err);
+/* The same for a chosen VM and deployment option.  Both log a warning for what they leave out. */
+int ova_ovf_parse_choice(const char *text, size_t len, const struct snap_ovf_choice *choice, struct ova_vm *vm,
+			 struct err *err);
+int ova_copy_options(const struct ova_vm *vm, struct dict *d, struct err *err);
 /* Sets the .vmx key that names the network of NIC @index. */
 int ova_set_network(const struct ova_vm *vm, size_t index, struct dict *d, struct err *err);
 /* From a configuration: all but the disks' files and lengths. */

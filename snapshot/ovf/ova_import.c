@@ -230,14 +230,14 @@ static int build(struct import *im, char **vmx, struct err *err)
 	return r;
 }
 
-static int read_descriptor(struct import *im, const char *system, struct err *err)
+static int read_descriptor(struct import *im, const struct snap_ovf_choice *choice, struct err *err)
 {
 	const struct ova_file *f = ova_pkg_find(&im->pkg, im->pkg.ovf);
 	MEM_AUTO char *ovf = NULL;
 	size_t len;
 	const int r = ss_read_file(&im->pkg.store, f->path, OVA_TEXT_MAX, &ovf, &len, err);
 
-	return r ? r : ova_ovf_parse_system(ovf, len, system, &im->vm, err);
+	return r ? r : ova_ovf_parse_choice(ovf, len, choice, &im->vm, err);
 }
 
 static int add_networks(struct ova_vm *vm, struct err *err)
@@ -253,15 +253,17 @@ static int add_networks(struct ova_vm *vm, struct err *err)
 	return r;
 }
 
-int snap_ova_properties(const char *from, const char *system, struct dict **config, struct err *err)
+int snap_ova_properties(const char *from, const struct snap_ovf_choice *choice, struct dict **config, struct err *err)
 {
 	struct import im = { 0 };
 	int r = ova_pkg_open(&im.pkg, from, NULL, err);
 
 	if (!r)
-		r = read_descriptor(&im, system, err);
+		r = read_descriptor(&im, choice, err);
 	if (!r)
 		r = add_networks(&im.vm, err);
+	if (!r)
+		r = ova_copy_options(&im.vm, im.vm.properties, err);
 	*config = im.vm.properties;
 	im.vm.properties = NULL;
 	ova_vm_fini(&im.vm);
@@ -277,7 +279,7 @@ int snap_ova_import(const struct snap_ova_params *p, char **vmx, struct err *err
 	if (!r)
 		r = ova_pkg_check(&im.pkg, err);
 	if (!r)
-		r = read_descriptor(&im, p->system, err);
+		r = read_descriptor(&im, &p->choice, err);
 	if (!r && p->name) {
 		mem_free(im.vm.name);
 		im.vm.name = mem_strdup(p->name);

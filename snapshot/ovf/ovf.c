@@ -211,11 +211,11 @@ static void find_system(const xmlNode *in, struct choice *c)
 	}
 }
 
-static int read_envelope(xmlNode *root, const char *system, struct ova_vm *vm, struct err *err)
+static int read_envelope(xmlNode *root, const struct snap_ovf_choice *choice, struct ova_vm *vm, struct err *err)
 {
 	MEM_AUTO struct reader *rd = mem_zalloc(sizeof(*rd));
 	MEM_AUTO char *version = get_attr(root, "version");
-	struct choice c = { .wanted = system };
+	struct choice c = { .wanted = choice->system };
 	int r;
 
 	if (!rd)
@@ -225,12 +225,14 @@ static int read_envelope(xmlNode *root, const char *system, struct ova_vm *vm, s
 		return err_set(err, ERR_UNSUPPORTED, "OVF 0.9 is not supported; convert the package to OVF 1.0 or later, or its "
 			       "disks with 'vdisk convert'");
 	if (c.matches != 1)
-		return err_set(err, ERR_UNSUPPORTED, "OVF: %u virtual systems%s, expected one%s%s", c.matches, system ? " match" : "",
+		return err_set(err, ERR_UNSUPPORTED, "OVF: %u virtual systems%s, expected one%s%s", c.matches, c.wanted ? " match" : "",
 			       *c.ids ? "; choose with --system: " : "", c.ids);
 	rd->root = root;
 	rd->vs = c.found;
 	rd->vm = vm;
-	r = read_system(rd, err);
+	r = ovf_read_options(rd, choice->option, err);
+	if (!r)
+		r = read_system(rd, err);
 	for (size_t i = 0; i < rd->n; i++)
 		mem_free(rd->item[i].id);
 	return r;
@@ -247,10 +249,11 @@ static xmlDocPtr parse_xml(const char *text, size_t len)
 
 int ova_ovf_parse(const char *text, size_t len, struct ova_vm *vm, struct err *err)
 {
-	return ova_ovf_parse_system(text, len, NULL, vm, err);
+	return ova_ovf_parse_choice(text, len, &(struct snap_ovf_choice){ 0 }, vm, err);
 }
 
-int ova_ovf_parse_system(const char *text, size_t len, const char *system, struct ova_vm *vm, struct err *err)
+int ova_ovf_parse_choice(const char *text, size_t len, const struct snap_ovf_choice *choice, struct ova_vm *vm,
+			 struct err *err)
 {
 	xmlDocPtr doc = parse_xml(text, len);
 	const xmlError *why = xmlGetLastError();
@@ -266,7 +269,7 @@ int ova_ovf_parse_system(const char *text, size_t len, const char *system, struc
 	else if (!root || !is(root, "Envelope"))
 		r = err_set(err, ERR_CORRUPT, "OVF: not well-formed, or no Envelope");
 	else
-		r = read_envelope(root, system, vm, err);
+		r = read_envelope(root, choice, vm, err);
 	xmlFreeDoc(doc);
 	if (r)
 		ova_vm_fini(vm);

@@ -37,15 +37,17 @@ static int put_drive(struct dict *d, const struct ova_disk *k, struct err *err)
 	return r;
 }
 
-int snap_ovf_read(const char *text, struct dict **config, struct err *err)
+int snap_ovf_read(const char *text, const struct snap_ovf_choice *choice, struct dict **config, struct err *err)
 {
 	MEM_AUTO struct ova_vm *vm = mem_zalloc(sizeof(*vm));
-	int r = vm ? ova_ovf_parse(text, strlen(text), vm, err) : err_set(err, ERR_NOMEM, "OVF");
+	int r = vm ? ova_ovf_parse_choice(text, strlen(text), choice, vm, err) : err_set(err, ERR_NOMEM, "OVF");
 
 	*config = NULL;
 	if (r)
 		return r;
 	r = ova_to_vmx(vm, config, err);
+	if (!r)
+		r = ova_copy_options(vm, *config, err);
 	for (size_t i = 0; i < vm->ndisks + vm->ncds && !r; i++)
 		r = put_drive(*config, i < vm->ndisks ? &vm->disk[i] : &vm->cd[i - vm->ndisks], err);
 	ova_vm_fini(vm);

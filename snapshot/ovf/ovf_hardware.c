@@ -90,10 +90,10 @@ static int read_file(xmlNode *root, const char *id, struct ova_disk *d, struct e
 }
 
 /* The Disk element that a HostResource names; its file. */
-static int find_file(xmlNode *root, const xmlNode *vs, const char *host, struct ova_disk *d, struct err *err)
+static int find_file(const struct reader *rd, const char *host, struct ova_disk *d, struct err *err)
 {
 	const char *slash = host ? strrchr(host, '/') : NULL;
-	xmlNode *disks = child(root, "DiskSection"), *n;
+	xmlNode *root = rd->root, *disks = child(root, "DiskSection"), *n;
 	MEM_AUTO char *ref = NULL, *parent = NULL;
 
 	if (slash && strstr(host, "/file/"))
@@ -107,7 +107,8 @@ static int find_file(xmlNode *root, const xmlNode *vs, const char *host, struct 
 		mark_used(n);
 		ref = get_attr(n, "fileRef");
 		parent = get_attr(n, "parentRef");
-		if (mul_overflow(to_num(ovf_expand(vs, root, get_attr(n, "capacity")), 0), unit_of(units), &d->bytes) ||
+		if (mul_overflow(to_num(ovf_expand(rd, rd->vs, get_attr(n, "capacity")), 0), unit_of(units),
+				 &d->bytes) ||
 		    d->bytes > VMDK_MAX_SECTORS * VMDK_SECTOR)
 			return err_set(err, ERR_CORRUPT, "OVF: disk '%.200s' has %llu bytes", slash + 1,
 				       (unsigned long long)d->bytes);
@@ -151,8 +152,6 @@ struct item *ovf_find_item(struct reader *rd, const char *id, bool controller)
 
 static int collect_items(struct reader *rd, struct err *err)
 {
-	MEM_AUTO char *size = ovf_default_option(rd->root);
-
 	for (xmlNode *n = rd->hw->children; n; n = n->next) {
 		MEM_AUTO char *bound = NULL, *id = NULL;
 		struct item *earlier;
@@ -161,7 +160,7 @@ static int collect_items(struct reader *rd, struct err *err)
 			continue;
 		mark_used(n);
 		bound = get_attr(n, "bound");
-		if (!ovf_applies(n, size) || (bound && strcasecmp(bound, "normal") != 0))
+		if (!ovf_applies(rd, n) || (bound && strcasecmp(bound, "normal") != 0))
 			continue;
 		id = get_text(n, "InstanceID");
 		earlier = xmlHasProp(n, x("configuration")) ? ovf_find_item(rd, id, false) : NULL;
@@ -300,7 +299,7 @@ static int read_disk(struct reader *rd, struct item *it, struct err *err)
 	if (rd->vm->ndisks == OVA_MAX_DISKS)
 		return err_set(err, ERR_UNSUPPORTED, "OVF: more than %u disks", OVA_MAX_DISKS);
 	attach(rd, it, &rd->vm->disk[rd->vm->ndisks++], BUS_SCSI);
-	return host && *host ? find_file(rd->root, rd->vs, host, it->drive, err) : read_blank_disk(it, err);
+	return host && *host ? find_file(rd, host, it->drive, err) : read_blank_disk(it, err);
 }
 
 static void read_cd(struct reader *rd, struct item *it)
@@ -311,7 +310,7 @@ static void read_cd(struct reader *rd, struct item *it)
 
 	attach(rd, it, d, BUS_SATA);
 	d->disconnected = is_disconnected(it);
-	if (host && find_file(rd->root, rd->vs, host, d, &why)) {
+	if (host && find_file(rd, host, d, &why)) {
 		log_warn("ovf", "leaving a CD-ROM drive empty: %s", why.msg);
 		mem_free(d->file);
 		d->file = NULL;

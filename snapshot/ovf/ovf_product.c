@@ -1,48 +1,15 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Reads the deployment options and the properties of an OVF descriptor. */
+/* Reads the properties of an OVF descriptor. */
 #include <stdio.h>
 
 #include "common/log.h"
 #include "common/checked.h"
 #include "snapshot/ovf/ovf_reader.h"
 
-/* Hardware may be told for several sizes of a machine: the one that is the default, or else the first.  mem_free(). */
-char *ovf_default_option(const xmlNode *root)
+static char *property_default(const struct reader *rd, xmlNode *property)
 {
-	const xmlNode *options = child(root, "DeploymentOptionSection");
-	char *id = NULL;
-
-	for (xmlNode *n = options ? options->children : NULL; n; n = n->next) {
-		MEM_AUTO char *is_default = is(n, "Configuration") ? get_attr(n, "default") : NULL;
-
-		if (!is(n, "Configuration") || (id && dict_bool(is_default) != 1))
-			continue;
-		mem_free(id);
-		id = get_attr(n, "id");
-		if (dict_bool(is_default) == 1)
-			break;
-	}
-	return id;
-}
-
-/* Is @n for every size, or has it @size among those that it is for? */
-bool ovf_applies(xmlNode *n, const char *size)
-{
-	MEM_AUTO char *sizes = get_attr(n, "configuration");
-	char *rest = sizes, *one;
-
-	while ((one = strsep(&rest, " \t\n")) != NULL)
-		if (size && strcmp(one, size) == 0)
-			return true;
-	return !sizes;
-}
-
-static char *property_default(xmlNode *property, const xmlNode *root)
-{
-	MEM_AUTO char *size = ovf_default_option(root);
-
 	for (xmlNode *n = property->children; n; n = n->next)
-		if (is(n, "Value") && ovf_applies(n, size))
+		if (is(n, "Value") && ovf_applies(rd, n))
 			return get_attr(n, "value");
 	return get_attr(property, "value");
 }
@@ -68,15 +35,15 @@ static xmlNode *find_property(xmlNode *section, const char *ref)
 }
 
 /* Replace "${property}" by its default, looking outwards from @scope.  Takes @text. */
-char *ovf_expand(const xmlNode *scope, const xmlNode *root, char *text)
+char *ovf_expand(const struct reader *rd, const xmlNode *scope, char *text)
 {
-	for (; scope != root->parent; scope = scope->parent) {
+	for (; scope != rd->root->parent; scope = scope->parent) {
 		for (xmlNode *n = scope->children; n && text && *text == '$'; n = n->next) {
 			xmlNode *property = is(n, "ProductSection") ? find_property(n, text) : NULL;
 
 			if (property) {
 				mem_free(text);
-				text = property_default(property, root);
+				text = property_default(rd, property);
 			}
 		}
 	}
@@ -151,14 +118,16 @@ static char *read_type(xmlNode *n)
 	return mem_strdup(kind);
 }
 
-/* A property stays unmarked if it is repeated, or its name is not valid in a .vmx. */
+/* A property stays unmarked if it is repeated, or its name is not valid in a .vmx.  The VM's own overrides the vApp's.
+ */
 static int read_property(struct reader *rd, xmlNode *n, const char *category, struct err *err)
 {
 	MEM_AUTO char *class = get_attr(n->parent, "class"), *instance = get_attr(n->parent, "instance");
 	MEM_AUTO char *id = get_attr(n, "key"), *type = read_type(n), *configurable = get_attr(n, "userConfigurable");
 	MEM_AUTO char *label = get_text(n, "Label"), *description = get_text(n, "Description");
-	MEM_AUTO char *given = property_default(n, rd->root);
-	MEM_AUTO char *value = given ? ovf_expand(rd->vs->parent, rd->root, mem_strdup(given)) : NULL;
+	const xmlNode *owner = n->parent->parent;
+	MEM_AUTO char *given = property_default(rd, n);
+	MEM_AUTO char *value = given ? ovf_expand(rd, owner->parent, mem_strdup(given)) : NULL;
 	const struct snap_property p = {
 		.key = rd->properties++,
 		.class_id = class,
@@ -170,7 +139,7 @@ static int read_property(struct reader *rd, xmlNode *n, const char *category, st
 		.description = description,
 		.default_value = value,
 		.value = value,
-		/* A reference was to be configured in the vApp, which is not imported. */
+		/* A reference gets the default of the vApp's property, and does not follow its changes. */
 		.configurable = dict_bool(configurable) == 1 || (given && strncmp(given, "${", 2) == 0),
 	};
 	SNAP_PROPERTY_AUTO struct snap_property other = { 0 };
@@ -185,7 +154,10 @@ static int read_property(struct reader *rd, xmlNode *n, const char *category, st
 			mark_used(n);
 		return 0;
 	}
-	if (strcmp(snap_property_name(&other, taken_name), name) != 0)
+	snap_property_name(&other, taken_name);
+	if (owner != rd->vs && str_equal(taken_name, name))
+		mark_used(n);
+	if (owner == rd->vs && !str_equal(taken_name, name))
 		return err_set(err, ERR_UNSUPPORTED,
 			       "the OVF properties \"%s\" and \"%s\" differ only in case, which a .vmx ignores; "
 			       "remove one from the OVF",
@@ -209,17 +181,28 @@ static int read_section(struct reader *rd, const xmlNode *section, struct err *e
 	return r;
 }
 
+static int read_sections(struct reader *rd, const xmlNode *owner, struct err *err)
+{
+	int r = 0;
+
+	for (const xmlNode *n = owner->children; n && !r; n = n->next)
+		if (is(n, "ProductSection"))
+			r = read_section(rd, n, err);
+	return r;
+}
+
+/* DSP0243 gives a VM its own properties, and those of its immediate parent. */
 int ovf_read_properties(struct reader *rd, struct err *err)
 {
 	MEM_AUTO char *transport = get_attr(rd->hw, "transport");
-	int r = 0;
+	int r;
 
 	rd->vm->properties = dict_new();
 	if (!rd->vm->properties)
 		return err_set(err, ERR_NOMEM, "OVF");
-	for (const xmlNode *n = rd->vs->children; n && !r; n = n->next)
-		if (is(n, "ProductSection"))
-			r = read_section(rd, n, err);
+	r = read_sections(rd, rd->vs, err);
+	if (!r && is(rd->vs->parent, "VirtualSystemCollection"))
+		r = read_sections(rd, rd->vs->parent, err);
 	if (r)
 		return r;
 	return transport ? dict_set(rd->vm->properties, SNAP_OVF_TRANSPORT, transport, err) : 0;

@@ -9,6 +9,7 @@
 
 #include "common/number.h"
 #include "snapshot/ovf/ova.h"
+#include "snapshot/snapshot.h"
 
 #define MAX_ITEMS 1024u
 #define NO_UNIT UINT32_MAX
@@ -29,7 +30,8 @@ struct reader {
 	struct ova_vm *vm;
 	struct item item[MAX_ITEMS];
 	size_t n;
-	int properties; /* how many were read */
+	const char *option; /* the selected one; NULL: the package has none */
+	int properties;	    /* how many were read */
 };
 
 struct model {
@@ -104,10 +106,13 @@ static inline uint64_t to_num(char *text, uint64_t otherwise)
 	return v;
 }
 
-/* ovf_product.c.  mem_free() the texts. */
-char *ovf_default_option(const xmlNode *root);
-bool ovf_applies(xmlNode *n, const char *size);
-char *ovf_expand(const xmlNode *scope, const xmlNode *root, char *text);
+/* ovf_options.c */
+int ovf_read_options(struct reader *rd, const char *wanted, struct err *err);
+/* Is @n for every deployment option, or for the selected one? */
+bool ovf_applies(const struct reader *rd, xmlNode *n);
+
+/* ovf_product.c.  mem_free() the text. */
+char *ovf_expand(const struct reader *rd, const xmlNode *scope, char *text);
 int ovf_read_properties(struct reader *rd, struct err *err);
 
 /* ovf_hardware.c */

@@ -12,7 +12,7 @@
 #include "snapshot/properties.h"
 
 #define DEFINITION_VERSION 1
-#define KEY_BYTES (SNAP_PROPERTY_NAME + sizeof(SNAP_OVF_DEFINITION))
+#define KEY_BYTES (SNAP_PROPERTY_NAME + sizeof(SNAP_OVF_SECRET_DEFAULT))
 /* A value without a definition gets a key from its name, above those that clients count up. */
 #define FIRST_DERIVED_KEY (1 << 29)
 
@@ -55,6 +55,7 @@ bool snap_property_get(const struct dict *config, const char *name, struct snap_
 {
 	char key[KEY_BYTES];
 	const char *value = dict_get(config, key_of(key, SNAP_OVF_PROPERTY, name));
+	const char *secret_default;
 	json_t *stored;
 
 	snap_property_release(p);
@@ -76,6 +77,11 @@ bool snap_property_get(const struct dict *config, const char *name, struct snap_
 		.configurable = js_flag(stored, "configurable"),
 		.storage = stored,
 	};
+	secret_default = dict_get(config, key_of(key, SNAP_OVF_SECRET_DEFAULT, name));
+	if (secret_default && snap_property_is_secret(p)) {
+		json_object_set_new(stored, "default", js_utf8(secret_default));
+		p->default_value = js_string(stored, "default") ?: "";
+	}
 	return true;
 }
 
@@ -103,12 +109,18 @@ static bool sounds_secret(const char *name)
 	return strcasestr(name, "password") || strcasestr(name, "passwd") || str_ends_nocase(name, ".key");
 }
 
+bool snap_property_is_password(const struct snap_property *p)
+{
+	return behind("password", p->type);
+}
+
 /* Some images declare their password as a plain string. */
 bool snap_property_is_secret(const struct snap_property *p)
 {
 	char name[SNAP_PROPERTY_NAME];
 
-	return behind("password", p->type) || (behind("string", p->type) && sounds_secret(snap_property_name(p, name)));
+	return snap_property_is_password(p) ||
+	       (behind("string", p->type) && sounds_secret(snap_property_name(p, name)));
 }
 
 int snap_property_free_key(const struct dict *config)
@@ -122,15 +134,16 @@ int snap_property_free_key(const struct dict *config)
 	return key;
 }
 
-/* Definitions are shown, so that of a secret has no default. */
+/* Definitions are shown, so the default of a secret has a key of its own. */
 static char *encode_definition(const struct snap_property *p)
 {
+	const char *shown = snap_property_is_secret(p) ? NULL : snap_property_normalize(p, p->default_value);
 	json_auto_t *stored = json_pack("{s:i, s:i, s:s*, s:s, s:s*, s:s, s:b, s:s*, s:s*, s:s*, s:s*}", "version",
 					DEFINITION_VERSION, "key", p->key, "class", unless_empty(p->class_id), "id",
 					unless_empty(p->id), "instance", unless_empty(p->instance_id), "type", p->type,
 					"configurable", p->configurable, "category", unless_empty(p->category), "label",
 					unless_empty(p->label), "description", unless_empty(p->description), "default",
-					snap_property_is_secret(p) ? NULL : unless_empty(p->default_value));
+					unless_empty(shown));
 
 	return json_dumps(stored, JSON_COMPACT | JSON_ENSURE_ASCII);
 }
@@ -162,20 +175,27 @@ int snap_property_put(struct dict *config, const struct snap_property *p, struct
 			       "\"%s\" cannot be the name of an OVF property; "
 			       "use 1 to %d bytes without spaces, quotes, # or =",
 			       name, SNAP_PROPERTY_NAME - 1);
+	key_of(key, SNAP_OVF_SECRET_DEFAULT, name);
+	if (!r && snap_property_is_secret(p) && unless_empty(p->default_value))
+		r = dict_set(config, key, p->default_value, err);
+	else if (!r)
+		dict_unset(config, key);
 	if (r)
 		return r;
-	return dict_set(config, key_of(key, SNAP_OVF_PROPERTY, name), p->value ?: "", err);
+	return dict_set(config, key_of(key, SNAP_OVF_PROPERTY, name), snap_property_normalize(p, p->value ?: ""), err);
 }
 
 int snap_property_set(struct dict *config, const char *name, const char *value, struct err *err)
 {
 	SNAP_PROPERTY_AUTO struct snap_property p = { 0 };
 	char key[KEY_BYTES];
+	const char *stored;
 	int r;
 
 	if (!snap_property_get(config, name, &p))
 		return err_set(err, ERR_INVALID, "there is no OVF property \"%s\"; check the name", name);
-	if (str_equal(value ?: p.default_value, p.value))
+	stored = snap_property_normalize(&p, value ?: p.default_value);
+	if (str_equal(stored, p.value) || (!p.configurable && str_equal(stored, snap_property_normalize(&p, p.value))))
 		return 0;
 	if (!p.configurable)
 		return err_set(err, ERR_INVALID, "the OVF property \"%s\" is not user-configurable; leave it out",
@@ -184,7 +204,7 @@ int snap_property_set(struct dict *config, const char *name, const char *value, 
 	r = snap_property_check(&p, err);
 	if (r)
 		return r;
-	return dict_set(config, key_of(key, SNAP_OVF_PROPERTY, name), value ?: p.default_value, err);
+	return dict_set(config, key_of(key, SNAP_OVF_PROPERTY, name), stored, err);
 }
 
 void snap_property_remove(struct dict *config, const char *name)
@@ -193,12 +213,13 @@ void snap_property_remove(struct dict *config, const char *name)
 
 	dict_unset(config, key_of(key, SNAP_OVF_PROPERTY, name));
 	dict_unset(config, key_of(key, SNAP_OVF_DEFINITION, name));
+	dict_unset(config, key_of(key, SNAP_OVF_SECRET_DEFAULT, name));
 }
 
 bool snap_properties_own(const char *key)
 {
 	return behind(SNAP_OVF_PROPERTY, key) || behind(SNAP_OVF_DEFINITION, key) ||
-	       strcasecmp(key, SNAP_OVF_TRANSPORT) == 0;
+	       behind(SNAP_OVF_SECRET_DEFAULT, key) || strcasecmp(key, SNAP_OVF_TRANSPORT) == 0;
 }
 
 struct dict *snap_properties_copy(const struct dict *config)

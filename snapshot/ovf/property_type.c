@@ -99,6 +99,15 @@ static bool fits(const struct snap_property_type *type, const char *value)
 	return size >= type->min && size <= type->max;
 }
 
+const char *snap_property_normalize(const struct snap_property *p, const char *value)
+{
+	if (!value || !str_equal(p->type, "boolean"))
+		return value;
+	if (matches("true", value))
+		return "True";
+	return matches("false", value) ? "False" : value;
+}
+
 static bool is_xml_text(const char *value)
 {
 	json_auto_t *utf8 = json_string(value);
@@ -106,7 +115,7 @@ static bool is_xml_text(const char *value)
 	for (const char *c = value; *c; c++)
 		if ((unsigned char)*c < ' ' && !strchr("\t\r\n", *c))
 			return false;
-	return utf8 != NULL;
+	return utf8 && !strstr(value, "\xef\xbf\xbe") && !strstr(value, "\xef\xbf\xbf"); /* U+FFFE and U+FFFF */
 }
 
 int snap_property_check(const struct snap_property *p, struct err *err)

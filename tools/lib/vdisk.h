@@ -7,7 +7,7 @@
 #include "tools/lib/cli.h"
 
 enum { VD_VOLUME = 260, VD_FORMAT, VD_ADAPTER, VD_TOP, VD_LINKED, VD_VERIFY, VD_EAGER, VD_AS, VD_FROM, VD_RESUME, VD_LUN, VD_PHYSICAL, VD_REPAIR, VD_FROM_VOLUME, VD_TO_VOLUME, VD_NAME,
-       VD_PARENT, VD_UNCLEAN, VD_SYSTEM, VD_OVERWRITE, VD_EARLIER };
+       VD_PARENT, VD_UNCLEAN, VD_SYSTEM, VD_OVERWRITE, VD_EARLIER, VD_DEPLOYMENT };
 #define VD_EARLIER_OPT { VD_EARLIER, "earlier-state", NULL, "read a disk below a snapshot, without the later writes" }
 #define VD_UNCLEAN_OPT { VD_UNCLEAN, "allow-unclean", NULL, "ignore a pending seSparse journal; the newest writes may be missing" }
 #define VD_VOLUME_OPT { VD_VOLUME, "volume", "DEVICE", "paths are on this unmounted VMFS volume" }

@@ -16,6 +16,7 @@ static const struct cli_opt opts[] = {
 	{ VD_FORMAT, "format", "FORMAT", "import: disk format; thin (default), zeroedthick, ..." },
 	{ VD_NAME, "name", "NAME", "import: name of the VM and its files (default: from the OVF)" },
 	{ VD_SYSTEM, "system", "ID", "import: the VM to take from a package that has several" },
+	{ VD_DEPLOYMENT, "deployment-option", "ID", "import: a configuration of the package, such as a size" },
 	VD_UNCLEAN_OPT,
 	VD_EARLIER_OPT,
 	VD_OPTS_END
@@ -24,7 +25,7 @@ static const struct cli_opt opts[] = {
 static int do_import(struct cli *c, struct snap_store *s, struct err *err)
 {
 	struct snap_ova_params p = { .from = c->args[1], .to = s, .dir = c->args[2], .name = c->value[VD_NAME],
-				     .progress = &c->progress, .system = c->value[VD_SYSTEM],
+				     .progress = &c->progress, .choice = { c->value[VD_SYSTEM], c->value[VD_DEPLOYMENT] },
 				     .foreign_disks = true };
 	const char *tmp = getenv("TMPDIR");
 	char *vmx = NULL, *temp;
@@ -71,8 +72,8 @@ static int run(struct cli *c)
 		cli_error(c, "%s: not import or export", c->args[0]);
 		return EXIT_USAGE;
 	}
-	if (!in && (cli_has(c, VD_FORMAT) || cli_has(c, VD_NAME) || cli_has(c, VD_SYSTEM)))
-		log_warn("ovf", "--format, --name and --system apply only to import");
+	if (!in && (cli_has(c, VD_FORMAT) || cli_has(c, VD_NAME) || cli_has(c, VD_SYSTEM) || cli_has(c, VD_DEPLOYMENT)))
+		log_warn("ovf", "--format, --name, --system and --deployment-option apply only to import");
 	if (cli_salvages(c) && (in || !cli_has(c, VD_VOLUME))) {
 		cli_error(c, "--salvage applies only to an export with --volume");
 		return EXIT_USAGE;

@@ -61,7 +61,8 @@ static void add_variables(json_t *list, json_t *settings, const json_t *hidden, 
 
 	json_object_foreach(settings, key, value)
 		if (strncasecmp(key, "guestinfo.", strlen("guestinfo.")) == 0 && !json_object_get(hidden, key) &&
-		    strncasecmp(key, SNAP_OVF_DEFINITION, strlen(SNAP_OVF_DEFINITION)) != 0)
+		    strncasecmp(key, SNAP_OVF_DEFINITION, strlen(SNAP_OVF_DEFINITION)) != 0 &&
+		    strncasecmp(key, SNAP_OVF_SECRET_DEFAULT, strlen(SNAP_OVF_SECRET_DEFAULT)) != 0)
 			json_array_append_new(
 				list, json_pack("{s:s, s:O, s:s}", "key", key, "value", value, "source", source));
 }

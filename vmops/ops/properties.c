@@ -169,20 +169,21 @@ int vm_properties_change(struct vm_call *c, const struct dict *config, json_t *s
 	return 0;
 }
 
-static void describe(const struct dict *config, json_t *list)
+/* With @as_declared, only a property of the type password is hidden. */
+static void describe(const struct dict *config, bool as_declared, json_t *list)
 {
 	SNAP_PROPERTY_AUTO struct snap_property p = { 0 };
 	char name[SNAP_PROPERTY_NAME];
 	struct snap_property_type type;
 
 	for (size_t pos = 0; snap_property_next(config, &pos, &p);) {
-		const bool secret = snap_property_is_secret(&p);
+		const bool secret = as_declared ? snap_property_is_password(&p) : snap_property_is_secret(&p);
 		json_t *out = js_add(list);
 
 		js_str(out, "key", snap_property_name(&p, name));
 		js_str(out, "type", p.type);
 		js_str(out, "value", secret && *p.value ? SNAP_HIDDEN : p.value);
-		js_str(out, "default", p.default_value);
+		js_str(out, "default", secret ? "" : p.default_value);
 		js_str(out, "category", p.category);
 		js_str(out, "label", p.label);
 		js_str(out, "description", p.description);
@@ -200,19 +201,39 @@ static void list_networks(const struct dict *config, json_t *list)
 			json_array_append_new(list, js_utf8(dict_get(config, dict_name(config, i))));
 }
 
+static void list_options(const struct dict *config, json_t *list)
+{
+	struct snap_ovf_option option;
+
+	for (size_t i = 0; snap_ovf_option_at(config, i, &option); i++) {
+		json_t *out = js_add(list);
+
+		js_str(out, "id", option.id);
+		js_str(out, "label", option.label);
+		js_str(out, "description", option.description);
+		js_bool(out, "default", option.is_default);
+	}
+}
+
+static int read_package(struct vm_call *c, struct dict **config)
+{
+	const struct snap_ovf_choice choice = { js_string(c->args, "system"), js_string(c->args, "deployment_option") };
+	const int r = snap_ova_properties(js_string(c->args, "file"), &choice, config, c->err);
+
+	if (r)
+		return r;
+	list_networks(*config, js_arr(c->result, "networks"));
+	list_options(*config, js_arr(c->result, "deployment_options"));
+	return 0;
+}
+
 static int op_list(struct vm_call *c)
 {
 	DICT_AUTO struct dict *config = NULL;
-	int r;
+	const int r = c->vmx ? hv_dict_read(c->vmx, &config, c->err) : read_package(c, &config);
 
-	if (c->vmx)
-		r = hv_dict_read(c->vmx, &config, c->err);
-	else
-		r = snap_ova_properties(js_string(c->args, "file"), js_string(c->args, "system"), &config, c->err);
 	if (!r)
-		describe(config, js_arr(c->result, "properties"));
-	if (!r && !c->vmx)
-		list_networks(config, js_arr(c->result, "networks"));
+		describe(config, js_flag(c->args, "as_declared"), js_arr(c->result, "properties"));
 	return r;
 }
 
@@ -221,14 +242,15 @@ static int op_list(struct vm_call *c)
 static const struct vm_op operations[] = {
 	{ .name = "properties",
 	  .summary = "list the OVF properties of a VM",
-	  .args = VM_ARGS(VM_TARGET),
+	  .args = VM_ARGS(VM_TARGET, VM_ARG("as_declared", VM_ARG_FLAG, 0)),
 	  .flags = VM_OP_STANDALONE | VM_OP_API | VM_OP_ADMIN,
 	  .output = COLUMNS,
 	  .run = op_list },
 	{ .name = "ova.properties",
 	  .summary = "list the properties of an OVA or OVF file",
 	  .args = VM_ARGS({ "file", VM_ARG_PATH, VM_ARG_MAIN, "FILE", NULL },
-			  { "system", VM_ARG_TEXT, 0, "ID", "the VM of a package that has several" }),
+			  { "system", VM_ARG_TEXT, 0, "ID", "the VM of a package that has several" },
+			  { "deployment_option", VM_ARG_TEXT, 0, "ID", "show the defaults of this configuration" }),
 	  .flags = VM_OP_STANDALONE | VM_OP_API | VM_OP_ADMIN | VM_OP_UNHURRIED,
 	  .output = COLUMNS,
 	  .run = op_list },
