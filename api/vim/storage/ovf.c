@@ -7,6 +7,8 @@
 
 #define FIRST_CONTROLLER_KEY (-100)
 #define FIRST_OTHER_KEY (-200)
+#define FIRST_IDE_KEY 200
+#define IDE_CONTROLLERS 2
 
 static json_t *ovf_fault(const char *message)
 {
@@ -40,16 +42,15 @@ static uint64_t drive_number(const struct dict *config, const char *node, const 
 
 static int read_package(struct vim_call *v, const json_t *params, struct package *p)
 {
+	const struct snap_ovf_choice choice = { .option = vim_arg_text(params, "deploymentOption") };
 	struct snap_vmx_drive d;
 	struct err err;
 	int r;
 
 	*p = (struct package){ .errors = vim_keep(v, vim_array("LocalizedMethodFault")),
 			       .warnings = vim_keep(v, vim_array("LocalizedMethodFault")) };
-	if (*(vim_arg_text(params, "deploymentOption") ?: ""))
-		return vim_unsupported(v, "choosing a deployment option; leave it empty for the default");
 	log_divert_warnings(add_warning, p->warnings);
-	r = snap_ovf_read(vim_arg_text(v->args, "ovfDescriptor") ?: "", &p->config, &err);
+	r = snap_ovf_read(vim_arg_text(v->args, "ovfDescriptor") ?: "", &choice, &p->config, &err);
 	log_divert_warnings(NULL, NULL);
 	if (r) {
 		vim_add(p->errors, ovf_fault(err.msg));
@@ -70,6 +71,27 @@ static const char *nic_key(const struct dict *config, unsigned n, const char *ke
 	return drive_key(config, path_format(node, "ethernet%u", n), key);
 }
 
+static json_t *list_options(const struct dict *config)
+{
+	json_t *list = vim_array("OvfDeploymentOption");
+	struct snap_ovf_option option;
+
+	for (size_t i = 0; snap_ovf_option_at(config, i, &option); i++)
+		vim_add(list, DATA("OvfDeploymentOption", STR("key", option.id), STR("label", option.label),
+				   STR("description", option.description)));
+	return list;
+}
+
+static const char *default_option(const struct dict *config)
+{
+	struct snap_ovf_option option;
+
+	for (size_t i = 0; snap_ovf_option_at(config, i, &option); i++)
+		if (option.is_default)
+			return option.id;
+	return "";
+}
+
 int vim_do_parse_ovf(struct vim_call *v)
 {
 	json_auto_t *networks = vim_array("OvfNetworkInfo"), *seen = json_object();
@@ -88,7 +110,8 @@ int vim_do_parse_ovf(struct vim_call *v)
 		     STR("annotation", dict_get(p.config, "annotation") ?: ""),
 		     LONG("approximateDownloadSize", p.file_bytes), LONG("approximateFlatDeploymentSize", p.disk_bytes),
 		     STR("defaultEntityName", dict_get(p.config, "displayName") ?: ""), BOOL("virtualApp", false),
-		     STR("defaultDeploymentOption", ""), VAL("error", json_incref(p.errors)),
+		     VAL("deploymentOption", list_options(p.config)),
+		     STR("defaultDeploymentOption", default_option(p.config)), VAL("error", json_incref(p.errors)),
 		     VAL("warning", json_incref(p.warnings)));
 	dict_free(p.config);
 	return 0;
@@ -143,7 +166,7 @@ static json_t *controller_key(struct importer *x, const struct snap_vmx_drive *d
 	char node[PATH_MAX];
 
 	if (strcmp(d->bus, "ide") == 0)
-		return json_integer(200 + d->ctrl);
+		return json_integer(FIRST_IDE_KEY + d->ctrl);
 	if (!json_object_get(x->controllers, path_format(node, "%s%u", d->bus, d->ctrl))) {
 		const int key = FIRST_CONTROLLER_KEY - (int)json_object_size(x->controllers);
 
@@ -155,6 +178,14 @@ static json_t *controller_key(struct importer *x, const struct snap_vmx_drive *d
 			   false);
 	}
 	return json_incref(json_object_get(x->controllers, node));
+}
+
+/* Every VM has these.  Terraform counts them in the spec, and accepts no VM without one. */
+static void add_ide_controllers(struct importer *x)
+{
+	for (int bus = 0; bus < IDE_CONTROLLERS; bus++)
+		add_device(x, DATA("VirtualIDEController", INT("key", FIRST_IDE_KEY + bus), INT("busNumber", bus)),
+			   false);
 }
 
 static void add_drive(struct importer *x, const struct snap_vmx_drive *d)
@@ -252,14 +283,18 @@ static int map_properties(struct vim_call *v, const json_t *params, struct dict 
 	return 0;
 }
 
+/* Terraform's manual has the policies' names from vCenter's REST API. */
 static int check_import_params(struct vim_call *v, const json_t *params)
 {
+	const char *policy = vim_arg_text(params, "ipAllocationPolicy") ?: "";
+
 	if (*(vim_arg_text(params, "diskProvisioning") ?: "") &&
 	    !vim_has_word("thin sparse thick flat eagerZeroedThick", vim_arg_text(params, "diskProvisioning")))
 		return vim_unsupported(v, "this diskProvisioning; use thin, thick or eagerZeroedThick");
-	if (*(vim_arg_text(params, "ipAllocationPolicy") ?: "") &&
-	    !vim_arg_is(params, "ipAllocationPolicy", "dhcpPolicy"))
-		return vim_unsupported(v, "other IP allocation policies than dhcpPolicy");
+	if (vim_has_word("transientPolicy fixedAllocatedPolicy TRANSIENT_IPPOOL STATIC_IPPOOL", policy))
+		return vim_unsupported(v, "IP pools; use the ipAllocationPolicy dhcpPolicy or fixedPolicy");
+	if (*policy && !vim_has_word("dhcpPolicy fixedPolicy DHCP STATIC_MANUAL", policy))
+		return vim_invalid(v, "cisp.ipAllocationPolicy");
 	return vim_only(v, params,
 			"locale deploymentOption entityName hostSystem networkMapping ipAllocationPolicy ipProtocol "
 			"propertyMapping diskProvisioning");
@@ -293,6 +328,7 @@ int vim_do_import_spec(struct vim_call *v)
 			      *vim_unescape(name, plain) ? plain : "vm", true, x.vmx);
 	if (r)
 		return r;
+	add_ide_controllers(&x);
 	for (size_t pos = 0; snap_vmx_next_drive(config, &pos, &d);)
 		add_drive(&x, &d);
 	for (unsigned n = 0; !r && nic_key(config, n, "present"); n++)
