@@ -9,7 +9,7 @@
 #define NOT_EXTRA                                                                                           \
 	"@(@(scsi|sata|ide|nvme|virtio|ethernet|serial|floppy)[0-9]*|"                                      \
 	"displayName|annotation|guestOS|memSize|numvcpus|firmware|.encoding|lunette.*|" SNAP_OVF_DEFINITION \
-	"*|" SNAP_OVF_TRANSPORT ")"
+	"*|" SNAP_OVF_SECRET_DEFAULT "*|" SNAP_OVF_TRANSPORT ")"
 /* The settings that a start or a stop changes. */
 #define NOT_CONFIG "@(lunette.*|cleanShutdown|checkpoint.*|vm.genid*|" HV_KEY_CLOCK_OFFSET ")"
 

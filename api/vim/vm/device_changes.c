@@ -2,7 +2,7 @@
 /* Plans the device changes of a config spec.  In each function, @old is NULL for a new device. */
 #include <stdlib.h>
 
-#include "api/vim/vim.h"
+#include "api/vim/soap/present.h"
 
 #define COMMON "key deviceInfo controllerKey unitNumber "
 
@@ -476,6 +476,8 @@ int vim_plan_device(struct plan *p, const json_t *change, size_t index)
 		return vim_invalid(p->v, "device.key");
 	if (vim_arg_is(change, "operation", "remove"))
 		return plan_removal(p, change, old);
+	if (!k.plan && js_is(old, "#type", type))
+		return vim_only_as_present(p->v, device, old, "device");
 	if (!k.plan)
 		return vim_unsupported(p->v, type);
 	if (old && !js_is(old, "#type", type))

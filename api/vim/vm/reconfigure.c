@@ -3,7 +3,7 @@
 #include <fnmatch.h>
 #include <stdlib.h>
 
-#include "api/vim/vim.h"
+#include "api/vim/soap/present.h"
 
 static const json_t *find_planned(const struct plan *p, const char *key)
 {
@@ -106,7 +106,9 @@ static int check_spec(struct vim_call *v, const json_t *spec)
 	r = check_members(v, spec, "",
 			  "changeVersion name version uuid instanceUuid guestId deviceChange "
 			  "cpuAllocation memoryAllocation extraConfig changeTrackingEnabled "
-			  "vAppConfig vAppConfigRemoved");
+			  "vAppConfig vAppConfigRemoved files");
+	if (!r && vim_arg(spec, "files"))
+		r = vim_only_as_present(v, vim_arg(spec, "files"), vim_keep(v, vim_get_vm_files(v, &v->self)), "");
 	if (!r)
 		r = check_members(v, spec, "flags", "");
 	if (!r)
@@ -157,6 +159,25 @@ static int check_settings(struct plan *p)
 static void append(char list[PATH_MAX], const char *word)
 {
 	snprintf(list + strlen(list), PATH_MAX - strlen(list), "%s%s", *list ? "," : "", word);
+}
+
+static bool is_present_boot_order(struct plan *p, const json_t *order)
+{
+	json_t *present = NULL, *entry;
+
+	if (!order)
+		return false;
+	(void)vim_object_get(p->v, &p->v->self, "config.bootOptions.bootOrder", &present);
+	if (json_array_size(order) != json_array_size(items(present)))
+		return false;
+	EACH(entry, items(present)) {
+		const json_t *given = json_array_get(order, entry_index);
+
+		if (!js_is(given, "#type", js_string(entry, "#type")) ||
+		    vim_arg_number(given, "deviceKey", 0) != json_integer_value(vim_arg(entry, "deviceKey")))
+			return false;
+	}
+	return true;
 }
 
 /* An entry of the base type clears the order. */
@@ -238,6 +259,8 @@ static int plan_identity(struct plan *p, const json_t *spec)
 
 static int plan_options(struct plan *p, const json_t *spec)
 {
+	const json_t *order = vim_arg_list(spec, "bootOptions.bootOrder");
+	const bool keeps_order = !json_object_size(p->settings) && is_present_boot_order(p, order);
 	json_t *option;
 	int r;
 
@@ -248,7 +271,7 @@ static int plan_options(struct plan *p, const json_t *spec)
 	EACH(option, vim_arg_list(spec, "extraConfig")) {
 		const char *key = vim_arg_text(option, "key") ?: "", *value = vim_arg_text(option, "value") ?: "";
 
-		if (!*value && snap_properties_own(key) && str_equal(vim_vm_setting(p->v, p->vm, "", key), ""))
+		if (!*value && str_equal(vim_vm_setting(p->v, p->vm, "", key), ""))
 			continue;
 		if (!*value || !fnmatch("?(*.)ctkEnabled", key, FNM_EXTMATCH | FNM_CASEFOLD))
 			settings_set(p->settings, "", key, *value ? value : NULL);
@@ -260,8 +283,8 @@ static int plan_options(struct plan *p, const json_t *spec)
 		r = vim_plan_vapp(p, spec);
 	if (!r)
 		r = vim_plan_table(p, "", vm_setting_table, spec);
-	if (!r)
-		r = plan_boot_order(p, vim_arg_list(spec, "bootOptions.bootOrder"));
+	if (!r && !keeps_order)
+		r = plan_boot_order(p, order);
 	if (r)
 		return r;
 	plan_allocation(p, "sched.cpu.", vim_arg(spec, "cpuAllocation"), false);

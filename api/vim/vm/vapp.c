@@ -4,28 +4,84 @@
 
 #define TRANSPORTS "iso com.vmware.guestInfo"
 
+/* Is its value or its default unknown here? */
+static bool is_masked(const struct snap_property *p)
+{
+	return snap_property_is_secret(p) &&
+	       (str_equal(p->value, SNAP_HIDDEN) || str_equal(p->default_value, SNAP_HIDDEN));
+}
+
+/* Clients neither get its value nor its default. */
+static bool is_concealed(const struct snap_property *p)
+{
+	return snap_property_is_password(p) || is_masked(p);
+}
+
+static bool has_masked_string(const struct dict *config)
+{
+	SNAP_PROPERTY_AUTO struct snap_property p = { 0 };
+
+	for (size_t pos = 0; snap_property_next(config, &pos, &p);)
+		if (is_masked(&p) && !snap_property_is_password(&p))
+			return true;
+	return false;
+}
+
+static int unmask(struct dict *config, const char *prefix, const json_t *property, const char *member)
+{
+	char key[PATH_MAX];
+
+	if (!dict_get(config, path_format(key, "%s%s", prefix, js_string(property, "key"))))
+		return 0;
+	return dict_set(config, key, js_string(property, member), NULL);
+}
+
+/*
+ * A string can be hidden for its name alone.  vSphere returns it, and a client that cannot compare it changes the VM on
+ * each run.  It stays hidden if the caller's role or the VM's host does not allow the query.
+ */
+static int unmask_strings(struct vim_call *v, const json_t *vm, struct dict *config)
+{
+	const struct err kept = v->client->err;
+	const json_t *list = vim_try_query(v, "properties", vim_vm_args(vm, json_pack("{s:b}", "as_declared", true)));
+	json_t *property;
+	int r = 0;
+
+	v->client->err = kept;
+	EACH(property, json_object_get(list, "properties")) {
+		if (!r && !js_flag(property, "secret"))
+			r = unmask(config, SNAP_OVF_PROPERTY, property, "value");
+		if (!r && !js_flag(property, "secret"))
+			r = unmask(config, SNAP_OVF_SECRET_DEFAULT, property, "default");
+	}
+	return r;
+}
+
 /* Returns NULL without memory. */
 static struct dict *properties_of(struct vim_call *v, const json_t *vm)
 {
 	json_t *settings = vim_vm_settings(v, vm), *value;
 	struct dict *config = dict_new();
+	int r = config ? 0 : -ENOMEM;
 	const char *key;
 
-	json_object_foreach(settings, key, value) {
-		if (config && snap_properties_own(key) && dict_set(config, key, text_of(value), NULL)) {
-			dict_free(config);
-			return NULL;
-		}
-	}
-	return config;
+	json_object_foreach(settings, key, value)
+		if (!r && snap_properties_own(key))
+			r = dict_set(config, key, text_of(value), NULL);
+	if (!r && has_masked_string(config))
+		r = unmask_strings(v, vm, config);
+	if (!r)
+		return config;
+	dict_free(config);
+	return NULL;
 }
 
-static json_t *property_info(const struct snap_property *p, const char *value)
+static json_t *property_info(const struct snap_property *p)
 {
 	return DATA("VAppPropertyInfo", INT("key", p->key), STR("classId", p->class_id),
 		    STR("instanceId", p->instance_id), STR("id", p->id), STR("category", p->category),
 		    STR("label", p->label), STR("type", p->type), BOOL("userConfigurable", p->configurable),
-		    STR("defaultValue", p->default_value), STR(PLAIN "value", value),
+		    STR("defaultValue", p->default_value), STR(PLAIN "value", p->value),
 		    STR("description", p->description));
 }
 
@@ -34,8 +90,11 @@ json_t *vim_vapp_properties(const struct dict *config)
 	SNAP_PROPERTY_AUTO struct snap_property p = { 0 };
 	json_t *list = vim_array("VAppPropertyInfo");
 
-	for (size_t pos = 0; snap_property_next(config, &pos, &p);)
-		vim_add(list, property_info(&p, snap_property_is_secret(&p) ? "" : p.value));
+	for (size_t pos = 0; snap_property_next(config, &pos, &p);) {
+		if (is_concealed(&p))
+			p.value = p.default_value = "";
+		vim_add(list, property_info(&p));
+	}
 	return list;
 }
 
@@ -72,8 +131,7 @@ json_t *vim_vapp_spec(const struct dict *config)
 		/* A package's own default need not fit its type. */
 		if (snap_property_check(&p, NULL))
 			p.default_value = p.value;
-		vim_add(list,
-			DATA("VAppPropertySpec", STR("operation", "add"), VAL("info", property_info(&p, p.value))));
+		vim_add(list, DATA("VAppPropertySpec", STR("operation", "add"), VAL("info", property_info(&p))));
 	}
 	return DATA("VmConfigSpec", VAL("property", list), VAL("ovfEnvironmentTransport", transports(config)));
 }
@@ -93,15 +151,28 @@ static const char *text_or(const json_t *info, const char *member, const char *a
 {
 	const char *text = vim_arg_text(info, member) ?: absent;
 
-	return !text || str_equal(text, " ") ? "" : text;
+	return !text || (str_equal(text, " ") && !str_equal(text, absent)) ? "" : text;
 }
 
-/* A client that returns a password as it has read it does not mean to erase it. */
+/* A client that returns a value as it has read it does not mean to erase it, or to restore the default. */
 static bool keeps_value(const json_t *info, const struct snap_property *old)
 {
-	if (snap_property_is_secret(old))
-		return old->value && *old->value && !*(vim_arg_text(info, "value") ?: "");
-	return old->value && !vim_arg(info, "value") && !str_equal(old->value, old->default_value);
+	if (!old->value)
+		return false;
+	if (is_concealed(old))
+		return !*text_or(info, "value", "");
+	if (vim_arg(info, "value"))
+		return vim_arg_is(info, "value", old->value);
+	return !str_equal(old->value, old->default_value);
+}
+
+static bool is_same(const struct snap_property *a, const struct snap_property *b)
+{
+	return str_equal(a->class_id, b->class_id) && str_equal(a->id, b->id) &&
+	       str_equal(a->instance_id, b->instance_id) && str_equal(a->type, b->type) &&
+	       str_equal(a->category, b->category) && str_equal(a->label, b->label) &&
+	       str_equal(a->description, b->description) && str_equal(a->default_value, b->default_value) &&
+	       str_equal(a->value, b->value) && a->configurable == b->configurable;
 }
 
 static struct snap_property merge(const json_t *info, const struct snap_property *old)
@@ -121,6 +192,8 @@ static struct snap_property merge(const json_t *info, const struct snap_property
 			vim_arg(info, "userConfigurable") ? vim_arg_flag(info, "userConfigurable") : old->configurable,
 	};
 
+	if (old->value && is_concealed(old) && !*p.default_value)
+		p.default_value = old->default_value;
 	if (keeps_value(info, old))
 		p.value = old->value;
 	else if (!*p.value)
@@ -130,18 +203,23 @@ static struct snap_property merge(const json_t *info, const struct snap_property
 
 static int put_property(struct vim_call *v, struct dict *config, const json_t *info, const struct snap_property *old)
 {
-	const struct snap_property p = merge(info, old);
+	struct snap_property p = merge(info, old);
 	const bool hidden = snap_property_is_secret(old) && str_equal(p.value, SNAP_HIDDEN);
 	SNAP_PROPERTY_AUTO struct snap_property other = { 0 };
 	char name[SNAP_PROPERTY_NAME], old_name[SNAP_PROPERTY_NAME];
 	const bool renamed = !str_equal(snap_property_name(&p, name), snap_property_name(old, old_name));
+	const bool redefined = renamed || !snap_property_is_secret(&p);
 	struct snap_property checked = p;
 	int r;
 
-	if (hidden && (renamed || !snap_property_is_secret(&p)))
+	if (old->value && is_same(&p, old))
+		return 0;
+	if (hidden && redefined)
 		return err_set(&v->client->err, ERR_INVALID,
 			       "the OVF property \"%s\" is a password; give a new value with its new name or type",
 			       old_name);
+	if (redefined && is_masked(old) && str_equal(p.default_value, SNAP_HIDDEN))
+		p.default_value = "";
 	if (renamed)
 		snap_property_remove(config, old_name);
 	if (renamed && snap_property_get(config, name, &other))
@@ -198,18 +276,21 @@ static int change_property(struct vim_call *v, struct dict *config, const json_t
 
 static int change_transports(struct vim_call *v, struct dict *config, const json_t *list)
 {
+	json_auto_t *present = transports(config);
+	bool is_as_read = json_array_size(list) == json_array_size(items(present));
 	char text[PATH_MAX] = "";
 	json_t *item;
 
 	EACH(item, list) {
 		const char *word = text_of(item) ?: "";
 
+		is_as_read = is_as_read && str_equal(word, text_of(json_array_get(items(present), item_index)));
 		if (*word && !vim_has_word(TRANSPORTS, word))
 			return vim_unsupported(v, "this ovfEnvironmentTransport; use iso or com.vmware.guestInfo");
 		if (*word && !vim_has_word(text, word))
 			snprintf(text + strlen(text), sizeof(text) - strlen(text), "%s%s", *text ? " " : "", word);
 	}
-	return list ? dict_set(config, SNAP_OVF_TRANSPORT, text, &v->client->err) : 0;
+	return list && !is_as_read ? dict_set(config, SNAP_OVF_TRANSPORT, text, &v->client->err) : 0;
 }
 
 int vim_plan_vapp(struct plan *p, const json_t *config_spec)

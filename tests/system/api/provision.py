@@ -112,7 +112,10 @@ class Properties(unittest.TestCase):
         self.assertIn("ovfProperty.password", run("hv", "guestinfo", "cloud"))
         shown = [run("hv", *command.split(), "--json") for command in (
             "guestinfo cloud", "properties cloud", "status cloud", "log cloud", "task list", "audit", "events")]
-        shown += [vm.config, gzip.decompress((T / "bundle.tgz").read_bytes()), (T / "out.ova").read_bytes(),
+        self.assertEqual(values(vm)["password"], SECRET + "-soap")  # the package declares it as a string
+        config = vm.config
+        config.vAppConfig.property = [p for p in config.vAppConfig.property if p.id != "password"]
+        shown += [config, gzip.decompress((T / "bundle.tgz").read_bytes()), (T / "out.ova").read_bytes(),
                   call(login("viewer"), "status", vm="cloud", config=True).json["config"],
                   content.ovfManager.CreateDescriptor(vm, vim.OvfManager.CreateDescriptorParams())]
         shown += [f.read_bytes() for f in Path(os.environ["LUNETTE_STATE_DIR"]).rglob("*") if f.is_file()]
