@@ -160,6 +160,41 @@ function askForNetworks(
   });
 }
 
+interface Package {
+  properties: Property[];
+  networks: string[];
+  deployment_options?: { id: string; label: string; description: string; default: boolean }[];
+}
+
+function askForConfiguration(
+  name: string,
+  options: NonNullable<Package["deployment_options"]>,
+  next: (id: string) => Promise<void>,
+): void {
+  ask({
+    title: `Configuration of ${name}`,
+    button: "Import",
+    body: (
+      <>
+        <Choice
+          label="Configuration"
+          name="option"
+          options={options.map(({ id, label }): [string, string] => [id, label || id])}
+          value={options.find((option) => option.default)?.id}
+        />
+        {options
+          .filter((option) => option.description)
+          .map(({ id, label, description }) => (
+            <p key={id}>
+              {label || id}: {description}
+            </p>
+          ))}
+      </>
+    ),
+    submit: ({ option }) => next(option),
+  });
+}
+
 async function importOva(inventory: Inventory): Promise<void> {
   const found = await findFiles(inventory.datastores, /\.ov[af]$/i);
   let uploaded = "";
@@ -194,31 +229,30 @@ async function importOva(inventory: Inventory): Promise<void> {
       if (!file) throw new Error("Choose a file.");
       if (upload && uploaded !== file) await uploadNew(datastoreOf(dir), [], upload, transfer);
       uploaded = file;
-      const source = { file, name, system: system || undefined };
+      const source = { file, system: system || undefined, deployment_option: undefined as string | undefined };
+      const target = { name, dir, ...placeArgs({ folder, pool }), thick: !!thick };
       async function finish(map_network: string[], property?: Values): Promise<void> {
-        await run("ova.import", {
-          ...source,
-          dir,
-          ...placeArgs({ folder, pool }),
-          thick: !!thick,
-          map_network,
-          property,
-        });
+        await run("ova.import", { ...source, ...target, map_network, property });
         if (upload) await run("file.delete", { path: file });
         await showVm(name);
       }
-      const { properties, networks } = await call<{ properties: Property[]; networks: string[] }>("ova.properties", {
-        file,
-        system: source.system,
-      });
-      async function configure(map: string[]): Promise<void> {
-        const configurable = properties.filter((property) => property.configurable);
-        if (configurable.length) askForProperties(name, "Import", configurable, (values) => finish(map, values));
-        else await finish(map);
+      async function connect({ properties, networks }: Package): Promise<void> {
+        async function configure(map: string[]): Promise<void> {
+          const configurable = properties.filter((property) => property.configurable);
+          if (configurable.length) askForProperties(name, "Import", configurable, (values) => finish(map, values));
+          else await finish(map);
+        }
+        if (networks.length && inventory.networks.length)
+          askForNetworks(name, [...new Set(networks)], inventory, configure);
+        else await configure([]);
       }
-      if (networks.length && inventory.networks.length)
-        askForNetworks(name, [...new Set(networks)], inventory, configure);
-      else await configure([]);
+      const contents = await call<Package>("ova.properties", source);
+      const options = contents.deployment_options ?? [];
+      if (options.length < 2) return connect(contents);
+      askForConfiguration(name, options, async (id) => {
+        source.deployment_option = id;
+        await connect(await call<Package>("ova.properties", source));
+      });
     },
   });
 }

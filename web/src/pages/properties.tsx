@@ -18,11 +18,15 @@ export interface Property {
   choices?: string[];
 }
 
+/** OVF has no type for a text of several lines, so the name must tell. */
+const MANY_LINES = /(public|authorized|ssh).?keys?|user.?data|certificate/i;
+
 function Field({ property }: { property: Property }) {
   const field = { label: property.label || property.key, name: property.key, value: property.default, optional: true };
   const choices = property.type === "boolean" ? ["True", "False"] : property.choices;
   if (choices) return <Choice {...field} options={property.default ? choices : ["", ...choices]} />;
-  if (property.default.includes("\n")) return <Lines {...field} />;
+  const isLong = property.type.startsWith("string") && !property.secret && MANY_LINES.test(property.key);
+  if (isLong || property.default.includes("\n")) return <Lines {...field} />;
   return <Text {...field} secret={property.secret} />;
 }
 
