@@ -47,7 +47,7 @@ for part in settings managers vsphere; do /usr/bin/python3 "$HERE/$part.py" -v; 
 
 echo "a task outlasts the HTTPS server"
 pkill -KILL -P "$HOSTD" -x lunette-api
-PYTHONPATH=$HERE /usr/bin/python3 -B - "$(<"$MNT/task")" <<'END'
+PYTHONPATH=$HERE${PYTHONPATH:+:$PYTHONPATH} /usr/bin/python3 -B - "$(<"$MNT/task")" <<'END'
 import sys
 from client import ADDRESS, TLS
 from pyVim.connect import SmartConnect
