@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The options of a cluster: hv cluster set. */
-#include "cluster/private.h"
+#include "cluster/changes.h"
 
 #define MODEL_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._,+-"
 
@@ -63,7 +63,7 @@ static int check_defaults(struct vm_call *c)
 	return 0;
 }
 
-static int change_settings(struct vm_call *c, json_t *config)
+int cluster_change_settings(struct vm_call *c, json_t *config)
 {
 	json_t *s = json_object_get(config, "settings");
 
@@ -89,7 +89,7 @@ static int op_set(struct vm_call *c)
 	if (!r)
 		r = check_defaults(c);
 	if (!r)
-		r = config_edit(c, true, change_settings);
+		r = config_edit(c, true, cluster_change_settings);
 	if (model)
 		vm_warn(c, "running VMs keep their CPU model until they are powered off");
 	if (!r && js_number(c->args, "host_failures"))

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The commands of High Availability, and the restart of a VM on the host that was chosen for it. */
-#include "cluster/private.h"
+#include "cluster/changes.h"
 
 #define LOCK_ATTEMPTS 4u
 #define MIN_AGENT_TIMEOUT_S 30u /* the agent is asked every 15 seconds */
@@ -133,17 +133,13 @@ static bool is_unmonitored(const json_t *ha, const json_t *running)
 	return js_number(ha, "agent_timeout") && js_flag(running, "unmonitored");
 }
 
-static int op_enable(struct vm_call *c)
+int ha_check_protection(struct vm_call *c, struct model *m)
 {
-	MODEL_AUTO struct model m = { 0 };
-	int r = model_load_fresh(&m, NULL, c->err);
-	const struct vm_registration *entry = vm_registry_at(m.registry, c->vmx);
+	const struct vm_registration *entry = vm_registry_at(m->registry, c->vmx);
 	json_t *ha = js_obj(c->result, "ha");
-	const int running = model_find(&m, c->vmx);
-	json_auto_t *reports = reports_live();
+	const int running = model_find(m, c->vmx);
+	int r;
 
-	if (r)
-		return r;
 	if (!entry)
 		return not_in_inventory(c);
 	if (!entry->shared)
@@ -159,10 +155,30 @@ static int op_enable(struct vm_call *c)
 		return err_set(c->err, ERR_RANGE, "the agent timeout must be 0, or at least %u seconds",
 			       MIN_AGENT_TIMEOUT_S);
 	r = check_fencing(c);
-	if (!r && !entry->ha)
-		r = running < 0 ? keep_off(c) : admit(&m, running, c->err);
+	if (!r && !entry->ha && running >= 0)
+		r = admit(m, running, c->err);
+	return r;
+}
+
+int ha_prepare_protection(struct vm_call *c, const struct model *m)
+{
+	return vm_registry_at(m->registry, c->vmx)->ha || model_find(m, c->vmx) >= 0 ? 0 : keep_off(c);
+}
+
+static int op_enable(struct vm_call *c)
+{
+	MODEL_AUTO struct model m = { 0 };
+	int r = model_load_fresh(&m, NULL, c->err);
+	json_auto_t *reports = reports_live();
+	json_t *ha;
+
+	if (!r)
+		r = ha_check_protection(c, &m);
+	if (!r)
+		r = ha_prepare_protection(c, &m);
 	if (r)
 		return r;
+	ha = json_object_get(c->result, "ha");
 	if (is_unmonitored(ha, reported_vm(reports, c->vmx)))
 		vm_warn(c, "the guest is not monitored until it runs VMware Tools or qemu-guest-agent");
 	return vm_registry_edit(c, store_protection, ha);

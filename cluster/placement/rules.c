@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The rules that HA, DRS and maintenance mode follow. */
-#include "cluster/private.h"
+#include "cluster/changes.h"
 
 static struct vm_members members_of(const json_t *rule)
 {
@@ -52,13 +52,31 @@ static int parse_rule(struct vm_call *c, const json_t *config, json_t **rule)
 	return 0;
 }
 
-static int add_rule(struct vm_call *c, json_t *config)
+static int check_type(struct vm_call *c)
+{
+	const bool on_hosts = js_is(c->args, "type", "run-on") || js_is(c->args, "type", "avoid");
+	const size_t vms = json_array_size(json_object_get(c->args, "vms")),
+		     hosts = json_array_size(json_object_get(c->args, "hosts"));
+
+	if (js_is(c->args, "name", ""))
+		return err_set(c->err, ERR_INVALID, "a rule needs a name");
+	if (!on_hosts && !js_is(c->args, "type", "affinity") && !js_is(c->args, "type", "anti-affinity"))
+		return err_set(c->err, ERR_INVALID, "a rule's type must be affinity, anti-affinity, run-on or avoid");
+	if (on_hosts ? !vms || !hosts : vms < 2 || hosts)
+		return err_set(c->err, ERR_INVALID, "a rule of this type needs %s",
+			       on_hosts ? "a VM and --hosts" : "at least two VMs, and no hosts");
+	return 0;
+}
+
+int rules_add(struct vm_call *c, json_t *config)
 {
 	json_t *rules = json_object_get(config, "rules"), *rule;
 	const char *name = js_string(c->args, "name");
 	json_auto_t *added = NULL;
-	int r;
+	int r = check_type(c);
 
+	if (r)
+		return r;
 	if (json_object_get(rules, name))
 		return err_set(c->err, ERR_EXISTS, "rule \"%s\" exists; remove it first", name);
 	r = parse_rule(c, config, &added);
@@ -68,25 +86,16 @@ static int add_rule(struct vm_call *c, json_t *config)
 		if (contradict(rule, added) || contradict(added, rule))
 			return err_set(c->err, ERR_INVALID, "the rule contradicts rule \"%s\"; remove that first",
 				       name);
-	json_object_set(rules, js_string(c->args, "name"), added);
+	name = js_string(c->args, "name");
+	rules_assign_key(config, name, added, rules_key_of(name, added));
+	json_object_set(rules, name, added);
 	return 0;
 }
 
 static int op_add(struct vm_call *c)
 {
-	const bool on_hosts = js_is(c->args, "type", "run-on") || js_is(c->args, "type", "avoid");
-	const size_t vms = json_array_size(json_object_get(c->args, "vms")),
-		     hosts = json_array_size(json_object_get(c->args, "hosts"));
-	int r;
+	const int r = config_edit(c, true, rules_add);
 
-	if (js_is(c->args, "name", ""))
-		return err_set(c->err, ERR_INVALID, "a rule needs a name");
-	if (!on_hosts && !js_is(c->args, "type", "affinity") && !js_is(c->args, "type", "anti-affinity"))
-		return err_set(c->err, ERR_INVALID, "a rule's type must be affinity, anti-affinity, run-on or avoid");
-	if (on_hosts ? !vms || !hosts : vms < 2 || hosts)
-		return err_set(c->err, ERR_INVALID, "a rule of this type needs %s",
-			       on_hosts ? "a VM and --hosts" : "at least two VMs, and no hosts");
-	r = config_edit(c, true, add_rule);
 	if (!r && !js_flag(c->args, "soft"))
 		admission_warn(c);
 	return r;
@@ -171,7 +180,10 @@ static int op_list(struct vm_call *c)
 		json_object_set_new(row, "vms", vm_members_names(registry, members.vms));
 		json_object_set_new(row, "vm_uids", vm_members_ids(registry, members.vms));
 		describe_hosts(json_object_get(member, "config"), members.hosts, row);
+		js_u64(row, "key", rules_key_of(name, rule));
+		rules_describe_groups(name, rule, row);
 	}
+	rules_list_groups(json_object_get(member, "config"), registry, js_arr(c->result, "groups"));
 	rules_warn_of_absent_hosts(c);
 	return r;
 }

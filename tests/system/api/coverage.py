@@ -16,6 +16,7 @@ NOT_TASKS = {
         restore.isolated restore.new restore.over-absent restore.over-entry restore.over-files restore.replace
         restore.salvage snapshot.temporary stop.record task.start update.host.scan update.host.watch""",
     "for the vSphere API": """
+        cluster.reconfigure
         counters.list disk.changes disk.create disk.extend disk.fill disk.info disk.link disk.track file.replaceable
         file.resolve host.counters.list host.resources network.options.list network.options.set""",
     "the console gets the same through watch": "backup.status folder.list",

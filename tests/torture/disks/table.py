@@ -17,7 +17,8 @@ NO_DISKS = """
     cluster.address cluster.adopt cluster.create
     cluster.datastore.add cluster.home cluster.join cluster.leave cluster.move cluster.network.add
     cluster.network.set host.interface.set host.resources host.switch.list
-    cluster.network.remove cluster.remove cluster.set cluster.status cluster.token counters.list create.complete
+    cluster.network.remove cluster.reconfigure
+    cluster.remove cluster.set cluster.status cluster.token counters.list create.complete
     datastore.add datastore.heartbeats datastore.list datastore.locks drs.plan drs.rule.add drs.rule.list
     drs.rule.remove events file.list file.mkdir file.replaceable file.resolve files folder.add folder.list folder.put
     folder.remove folder.rename guest guestinfo ha.capacity ha.disable ha.enable ha.status history host.autostart.set
