@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The table of methods.  doc/vsphere-api.md lists the same ones. */
+#include "api/vim/host/cluster.h"
 #include "api/vim/vcenter/custom_fields.h"
 #include "api/vim/vim.h"
 #include "common/clock.h"
@@ -133,6 +134,9 @@ static const struct method methods[] = {
 	{ "ConsolidateVMDisks_Task", VM, CHANGE, "", vim_do_vm_operation, .operation = "snapshot.consolidate" },
 	{ "QueryChangedDiskAreas", VM, QUERY, "snapshot deviceKey startOffset changeId", .run = vim_do_changed_areas },
 
+	{ "ReconfigureComputeResource_Task", "ComputeResource", CHANGE, "spec modify",
+	  .run = vim_do_reconfigure_cluster },
+	{ "ReconfigureCluster_Task", "ComputeResource", CHANGE, "spec modify", .run = vim_do_reconfigure_cluster },
 	{ "EnterMaintenanceMode_Task", "HostSystem", CHANGE, "timeout evacuatePoweredOffVms", vim_do_maintenance,
 	  .operation = "host.maintenance.enter" },
 	{ "ExitMaintenanceMode_Task", "HostSystem", CHANGE, "timeout", vim_do_maintenance,
