@@ -261,7 +261,7 @@ static const struct rule {
 	{ "status", "vm guest config", RIGHTS_ANY, NULL },
 	{ "snapshot.list", "vm partial", RIGHTS_ANY, NULL },
 	{ "counters.list", "vm", RIGHT_READ, NULL },
-	{ "properties", "vm", RIGHT_CLONE, NULL },
+	{ "properties", "vm as_declared", RIGHT_CLONE, NULL },
 	{ "guestinfo", "vm", RIGHT_OWN, NULL },
 	{ "screen", "vm", RIGHT_OWN, NULL },
 	{ "sendkey", "vm keys", RIGHT_OWN, NULL },

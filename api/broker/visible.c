@@ -200,6 +200,8 @@ void visible_filter(struct channel *c, const struct vm_op *op, const json_t *arg
 		json_object_del(c->result, "warnings");
 		if (op == vm_op_named("watch"))
 			filter_feed(&v, c->result);
+		if (op == vm_op_named("drs.rule.list"))
+			json_object_del(c->result, "groups");
 		filter_lists(&v, c->result);
 		return;
 	}

@@ -4,6 +4,7 @@ import json
 import subprocess
 import unittest
 
+from client import call, login, try_login
 from inventory import MNT, content, done, folder, web
 from pyVmomi import vim, vmodl
 from reads import compare_all
@@ -122,6 +123,15 @@ class Specs(unittest.TestCase):
             with self.subTest(message), self.assertRaisesRegex(vmodl.MethodFault, message):
                 configure(**good | {name: wrong})
         self.assertEqual(stored(), before)
+
+    def test_an_owner_sees_no_groups(self):
+        hv("drs", "rule", "add", "near", "run-on", "db", "--hosts", "host2")
+        hv("pool", "add", "team")
+        self.assertEqual(call(login("admin"), "user.add", name="alice", role="none",
+                              password="long enough").status, 200)
+        hv("grant", "add", "owner", "--user", "alice", "--pool", "team")
+        token = try_login("alice", "long enough").json["token"]
+        self.assertEqual(call({"Authorization": "Bearer " + token}, "drs.rule.list").json, {"rules": []})
 
     def test_two_at_once(self):
         for task in [begin(rulesSpec=[apart(name, web, db)]) for name in "abc"]:
