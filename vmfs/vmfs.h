@@ -215,6 +215,8 @@ struct vmfs_view {
 	uint64_t barriers, begun_ns;
 	struct vmfs_lock_seen { uint64_t voff, epoch, fetches; } lock[32];
 	unsigned n;
+	uint64_t recent[8];             /* the locks that were last asked for, the latest first; 0: none */
+	bool expired;                   /* and not filled again since */
 };
 void vmfs_view_begin(struct vmfs_view *view, struct vmfs_fs *fs);
 /* Continues, on any thread, a view that has ended.  A zeroed one is empty. */

@@ -258,6 +258,8 @@ int coh_read(struct vmfs_fs *fs, uint64_t voff, uint32_t type, struct err *err)
 		return coh_write(fs, voff, type, err);
 	if (!c->tries && coh_sweep_find(fs, voff, &seen))
 		return note_read(c, &seen, err);
+	if (type == LOCK_TYPE_FD)
+		coh_view_use(fs, voff);
 	rc = coh_view_find(fs, voff, &seen) ? 0 : observe(fs, voff, type, &seen, err);
 	if (rc == -EBUSY) {
 		coh_conflict(fs, voff, type);

@@ -115,6 +115,8 @@ void coh_view_clear(void);
 void coh_view_hint(uint32_t dir, const char *name, uint32_t id);
 /* Reads the locks that a walk of @path from directory @dir is likely to need, all at once, into this thread's view. */
 void coh_view_prepare(struct vmfs_fs *fs, uint32_t dir, const char *path);
+/* Before each use of a descriptor's lock.  The first that an expired view lacks is read together with the recent ones. */
+void coh_view_use(struct vmfs_fs *fs, uint64_t voff);
 /* sweep.c: the same of this thread's sweep. */
 bool coh_sweep_find(struct vmfs_fs *fs, uint64_t voff, struct vmfs_lock_seen *seen);
 

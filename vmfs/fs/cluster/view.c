@@ -45,8 +45,12 @@ static struct vmfs_view *view_of(struct vmfs_fs *fs)
 		return NULL;
 	barriers = md_barriers(fs->md);
 	now = clock_boot_ns();
-	if (barriers != v->barriers || now - v->begun_ns > LIFETIME_NS)
-		*v = (struct vmfs_view){ .fs = fs, .barriers = barriers, .begun_ns = now };
+	if (barriers != v->barriers || now - v->begun_ns > LIFETIME_NS) {
+		v->barriers = barriers;
+		v->begun_ns = now;
+		v->n = 0;
+		v->expired = *v->recent != 0;
+	}
 	return v;
 }
 
@@ -87,7 +91,7 @@ void coh_view_clear(void)
 		current->n = 0;
 }
 
-/* ---- the locks of a path in one round trip ---- */
+/* ---- several locks in one round trip ---- */
 
 /* The hash of a directory and a name, and below it the object's ID.  A wrong hint costs one read. */
 static _Atomic uint64_t hints[HINTS];
@@ -150,25 +154,59 @@ static int read_ahead(void *ctx, size_t i, struct err *err)
 	return 0;
 }
 
+static void fill_view(struct ahead *a)
+{
+	struct md *md = a->fs->md;
+	const uint64_t barriers = md_barriers(md);
+
+	if (a->n < 2 || parallel_for(a->n, a->n, read_ahead, a, NULL))
+		return;
+	/* The reads have no order, so those after a changed lock may be older than the change. */
+	for (size_t i = 0; i < a->n && a->lock[i].no_writer && md_barriers(md) == barriers; i++) {
+		struct vmfs_lock_seen *seen = &a->lock[i].seen;
+
+		seen->epoch = md_guard_seen(md, seen->voff, a->lock[i].token);
+		coh_view_add(a->fs, seen);
+	}
+}
+
 void coh_view_prepare(struct vmfs_fs *fs, uint32_t dir, const char *path)
 {
 	struct ahead a = { .fs = fs };
 	TURN_AUTO use = { 0 };
-	uint64_t voff, barriers;
+	uint64_t voff;
 
 	if (!atomic_load(&fs->crowd) || !view_of(fs) || turn_enter(&use, fs, NULL) || !lkm_lease_ok(fs->host))
 		return;
 	for (uint32_t id = dir; id && a.n < MAX_AHEAD; id = follow_hint(id, &path))
 		if (!fd_voff_of(fs, id, &voff, NULL) && must_read(fs, voff))
 			a.lock[a.n++].seen.voff = voff;
-	barriers = md_barriers(fs->md);
-	if (a.n < 2 || parallel_for(a.n, a.n, read_ahead, &a, NULL))
-		return;
-	/* The reads have no order, so those after a changed lock may be older than the change. */
-	for (size_t i = 0; i < a.n && a.lock[i].no_writer && md_barriers(fs->md) == barriers; i++) {
-		struct vmfs_lock_seen *seen = &a.lock[i].seen;
+	fill_view(&a);
+}
 
-		seen->epoch = md_guard_seen(fs->md, seen->voff, a.lock[i].token);
-		coh_view_add(fs, seen);
-	}
+static void note_recent(struct vmfs_view *v, uint64_t voff)
+{
+	size_t i = 0;
+
+	while (i < ARRAY_LEN(v->recent) - 1 && v->recent[i] != voff)
+		i++;
+	memmove(v->recent + 1, v->recent, i * sizeof(*v->recent));
+	*v->recent = voff;
+}
+
+void coh_view_use(struct vmfs_fs *fs, uint64_t voff)
+{
+	struct vmfs_view *v = view_of(fs);
+	struct ahead a = { .fs = fs };
+
+	if (!v)
+		return;
+	note_recent(v, voff);
+	if (!v->expired || !must_read(fs, voff) || !lkm_lease_ok(fs->host))
+		return;
+	v->expired = false;
+	for (size_t i = 0; i < ARRAY_LEN(v->recent) && v->recent[i] && a.n < MAX_AHEAD; i++)
+		if (must_read(fs, v->recent[i]))
+			a.lock[a.n++].seen.voff = v->recent[i];
+	fill_view(&a);
 }
