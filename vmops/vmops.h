@@ -146,8 +146,10 @@ unsigned long long vm_path_hash(const char *vmx);
 uint64_t vm_file_stamp(const char *path);
 /* Resolves a registered name, an ID or a path to the absolute path of a .vmx; mem_free() it. */
 int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err *err);
-/* The same, and sets @uid to the VM's ID; for a path, to "". */
-int vm_identify(const struct vm_env *env, const char *vm, char **vmx, char uid[VM_UID_TEXT], struct err *err);
+/* The same, and sets @uid to the VM's ID; for a path, to "".  With @in_view, a path that has to be followed on a
+ * datastore is followed in a new view, which stays open; *@in_view says whether that is the view of *@vmx. */
+int vm_identify(const struct vm_env *env, const char *vm, char **vmx, char uid[VM_UID_TEXT], bool *in_view,
+		struct err *err);
 #define VM_TARGET_SECTION "backup targets"
 #define VM_PORTAL_SECTION "iSCSI portals"
 /* Is @text, as the value of @arg, the name of a backup target? */

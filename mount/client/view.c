@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 #include "mount/client/view.h"
 
+#include <limits.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -33,7 +34,10 @@ static void request_view(const char *socket)
 
 void mnt_view_begin(const char *const *control_dirs, const char *path)
 {
-	MEM_AUTO char *inside = str_fmt("%s/.", path); /* @path may be the mount point */
+	char cwd[PATH_MAX];
+	const char *base = *path == '/' ? NULL : getcwd(cwd, sizeof(cwd));
+	/* @path may be the mount point. */
+	MEM_AUTO char *inside = base ? str_fmt("%s/%s/.", base[1] ? base : "", path) : str_fmt("%s/.", path);
 	json_auto_t *sockets = inside && control_dirs ? ctl_hinted_sockets(control_dirs, inside) : NULL;
 
 	for (size_t i = 0; i < json_array_size(sockets); i++)

@@ -4,7 +4,7 @@
 #define LUNETTE_MOUNT_CLIENT_VIEW_H
 
 /*
- * Begins a view of the datastore that contains the absolute @path.  This thread then sees all that other hosts changed
+ * Begins a view of the datastore that contains @path.  This thread then sees all that other hosts changed
  * before the call, or before this host last took the lock of a file there.  It may see other changes 0.1 s late, so end
  * the view before acting on a message from another host.
  *

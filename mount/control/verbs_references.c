@@ -24,10 +24,14 @@ int verb_references(struct verb_env *env, const json_t *args, int fd, json_t *re
 {
 	struct reply reply = { .list = js_arr(res, "references") };
 	const struct snap_ref_query query = { .found = add_reference, .ctx = &reply };
-	const int r = snap_refs_read(env->fs, &query, err);
+	struct vmfs_view view;
+	int r;
 
 	(void)args;
 	(void)fd;
+	vmfs_view_begin(&view, env->fs);
+	r = snap_refs_read(env->fs, &query, err);
+	vmfs_view_end();
 	js_u64(res, "version", REPLY_VERSION);
 	return reply.incomplete ? err_set(err, ERR_NOMEM, "references") : r;
 }

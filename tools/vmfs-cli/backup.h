@@ -18,6 +18,8 @@ enum {
 /* @ids: of vm_backup_change_ids(), or NULL.  *uid is 0 if no disk has changed since. */
 int backup_take_snapshot(struct cli *c, const char *why, json_t *ids, uint32_t *uid);
 int backup_drop_snapshot(struct cli *c, uint32_t uid);
+/* mnt_view_begin() for the VM's datastore, if that is mounted. */
+void backup_begin_view(const struct cli *c);
 int backup_drop_left(struct cli *c);
 int backup_drop_ours(struct cli *c, uint32_t uid);
 int backup_find_snapshots(struct cli *c, const char *why, uint32_t *uid, size_t max, size_t *n);

@@ -11,6 +11,12 @@
 #include "tools/lib/program.h"
 #include "tools/lib/vdisk.h"
 
+void backup_begin_view(const struct cli *c)
+{
+	if (!cli_has(c, VD_VOLUME))
+		mnt_view_begin(c->control_dirs, c->args[1]);
+}
+
 /* For a VM on a mounted datastore, which may be running.  Steals @args.  Returns an exit status. */
 static int run_operation(struct cli *c, const char *name, json_t *args, uint32_t *uid)
 {
@@ -20,7 +26,9 @@ static int run_operation(struct cli *c, const char *name, json_t *args, uint32_t
 	struct err err;
 	int r;
 
+	backup_begin_view(c);
 	json_object_set_new(args, "vm", json_string_nocheck(realpath(c->args[1], real) ?: c->args[1]));
+	mnt_view_end();
 	js_bool(args, "wait", true);
 	/* The snapshot of an interrupted backup is still deleted. */
 	r = hypervisor_call(c, name, args, progress, &result, &err);
@@ -96,6 +104,7 @@ int backup_find_snapshots(struct cli *c, const char *why, uint32_t *uid, size_t 
 
 	*n = 0;
 	err_clear(&err);
+	backup_begin_view(c);
 	if (!r && snap_vm_open(v.s, c->args[1], 0, &vm, &err))
 		r = cli_fail(c, &err);
 	for (size_t i = 0; vm && i < snap_vm_count(vm); i++) {
@@ -109,6 +118,7 @@ int backup_find_snapshots(struct cli *c, const char *why, uint32_t *uid, size_t 
 		++*n;
 	}
 	snap_vm_close(vm);
+	mnt_view_end();
 	return vd_close(c, &v, r);
 }
 

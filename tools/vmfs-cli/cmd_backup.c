@@ -81,8 +81,10 @@ static int copy(void *cli, uint32_t uid, uint32_t same_as)
 	struct vd v;
 	json_t *o;
 	int r = vd_open(c, false, &v);
-	char *place = r ? NULL : place_of(c, &v);
+	char *place;
 
+	backup_begin_view(c);
+	place = r ? NULL : place_of(c, &v);
 	p.place = place;
 	err_clear(&err);
 	if (!r && snap_store_host(&host, &err))
@@ -98,6 +100,7 @@ static int copy(void *cli, uint32_t uid, uint32_t same_as)
 			r = cli_fail(c, &err);
 		snap_store_close(host);
 	}
+	mnt_view_end();
 	r = vd_close(c, &v, r);
 	free(place);
 	if (r || !c->json) {

@@ -10,7 +10,19 @@
 #include "vmops/private.h"
 
 /* A registered path is used as it is, so that a VM can be found while its datastore does not answer. */
-int vm_identify(const struct vm_env *env, const char *vm, char **vmx, char uid[VM_UID_TEXT], struct err *err)
+static const char *follow_path(const struct vm_env *env, const char *vm, char real[PATH_MAX], bool *in_view)
+{
+	if (in_view)
+		mnt_view_begin(env->control_dirs, vm);
+	if (!realpath(vm, real))
+		return NULL;
+	if (in_view)
+		*in_view = strcmp(vm, real) == 0;
+	return real;
+}
+
+int vm_identify(const struct vm_env *env, const char *vm, char **vmx, char uid[VM_UID_TEXT], bool *in_view,
+		struct err *err)
 {
 	const bool is_path = strchr(vm, '/') || vm_is_config(vm);
 	VM_REGISTRY_AUTO struct vm_registry *registry = NULL;
@@ -33,7 +45,7 @@ int vm_identify(const struct vm_env *env, const char *vm, char **vmx, char uid[V
 	else if ((r = vm_datastore_require(env, vm, err)) != 0)
 		return r;
 	else
-		path = realpath(vm, real);
+		path = follow_path(env, vm, real, in_view);
 	if (!path && is_path)
 		return err_sys(err, errno, "%s", vm);
 	if (!path)
@@ -50,7 +62,7 @@ int vm_resolve(const struct vm_env *env, const char *vm, char **vmx, struct err 
 {
 	char uid[VM_UID_TEXT];
 
-	return vm_identify(env, vm, vmx, uid, err);
+	return vm_identify(env, vm, vmx, uid, NULL, err);
 }
 
 bool vm_arg_names_target(const struct vm_env *env, const struct vm_arg *arg, const char *text)

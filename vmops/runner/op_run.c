@@ -126,9 +126,14 @@ static void follow_overlay(const struct vm_env *env, char vmx[PATH_MAX])
 }
 
 /* Operations that need the host daemon can exchange messages with other hosts at any point, so they get no view. */
+static bool may_have_view(const struct vm_call *c)
+{
+	return c == innermost && c->op->flags & VM_OP_STANDALONE;
+}
+
 void vm_view_datastore(const struct vm_call *c, const char *path)
 {
-	if (c == innermost && c->op->flags & VM_OP_STANDALONE)
+	if (may_have_view(c))
 		mnt_view_begin(c->env->control_dirs, path);
 }
 
@@ -142,9 +147,14 @@ static int enter_datastore(struct vm_call *c, char vmx[PATH_MAX])
 /* Sets c->vmx, which points to @vmx.  The first call sets @uid, and later ones look for that VM. */
 static int find_vm(struct vm_call *c, char uid[VM_UID_TEXT], char vmx[PATH_MAX])
 {
+	const bool starts_in_view = may_have_view(c) && !(c->op->flags & (VM_OP_RUNTIME | VM_OP_OFFLINE));
 	MEM_AUTO char *found = NULL;
-	int r = vm_identify(c->env, *uid ? uid : js_string(c->args, "vm"), &found, uid, c->err);
+	bool in_view = false;
+	int r;
 
+	mnt_view_end();
+	r = vm_identify(c->env, *uid ? uid : js_string(c->args, "vm"), &found, uid, starts_in_view ? &in_view : NULL,
+			c->err);
 	if (r)
 		return r;
 	c->vmx = path_format(vmx, "%s", found);
@@ -161,7 +171,7 @@ static int find_vm(struct vm_call *c, char uid[VM_UID_TEXT], char vmx[PATH_MAX])
 	r = vm_datastore_require(c->env, vmx, c->err);
 	if (r)
 		return r;
-	return enter_datastore(c, vmx);
+	return in_view ? vm_follow_move(c, vmx) : enter_datastore(c, vmx);
 }
 
 static int check_paths(struct vm_call *c)

@@ -88,8 +88,13 @@ static void add_neighbours(const struct search *s, json_t *vms)
 		json_object_set_nocheck(dirs, dir, json_true());
 	}
 	/* The index is read from every datastore, so the job must not outwait one that fails. */
-	VM_DATASTORES_FOREACH(s->datastores, d)
-		(void)vm_datastores_enter(s->datastores, d->mountpoint, NULL);
+	VM_DATASTORES_FOREACH(s->datastores, d) {
+		const bool has_view = s->c->vmx && path_below(s->c->vmx, d->mountpoint);
+		const bool is_entered = !vm_datastores_enter(s->datastores, d->mountpoint, NULL);
+
+		if (is_entered && !has_view && vm_datastore_is_usable(d, VM_DATASTORE_READ))
+			vm_view_datastore(s->c, d->mountpoint);
+	}
 	refs = snap_refs_load(s->c->store, has_media(s->thing->paths));
 	json_object_foreach(dirs, key, entry) {
 		snap_refs_add_target(refs, key);
