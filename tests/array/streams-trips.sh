@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # Tier: full
-# Counts the serial round trips of OVAs and sequential writers.
+# Counts the serial round trips of OVAs, sequential writers, first writes to a delta disk and a backup.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../system/fuse-lib.sh"
 # shellcheck source=tests/system/san-lib.sh
@@ -40,6 +40,23 @@ check_writers()
 	done
 }
 
+# Nearly each write needs a new grain table.
+check_delta()
+{
+	vdisk create --format thin "$A/base.vmdk" 32G
+	vmfs disk "$A" snapshot /base.vmdk
+	vmfs export --vhost-user "$T/socket" "$A" /base-000001.vmdk
+	array_costs 280 bench/vhost-load --rw write --depth 16 --seconds 600 --requests 1000 "$T/socket"
+	vmfs unexport "$A" "$T/socket"
+}
+
+check_unchanged_backup()
+{
+	vdisk track on "$A/vm/vm.vmdk"
+	LUNETTE_STATE_DIR=$T/state vmfs backup run "$A/vm/vm.vmx" "$T/backups"
+	LUNETTE_STATE_DIR=$T/state array_costs 40 vmfs backup run "$A/vm/vm.vmx" "$T/backups"
+}
+
 "$MKFS" --version 6 --size 4G "$IMG" >"$T/out"
 noise 16M >"$T/data.raw"
 start_array "$IMG"
@@ -47,6 +64,8 @@ host_mount a "$(array_url a)" unmap=off
 host_mount b "$(array_url b)" unmap=off
 check_ova
 check_writers
+check_delta
+check_unchanged_backup
 host_unmount b
 host_unmount a
 status 0 "$FSCK" -n "$IMG"

@@ -10,6 +10,7 @@
 
 #define PIECES 130u
 #define DIR_GAP_SECTORS 15u             /* unchanged ones that are rewritten to save a command */
+#define TABLES_AHEAD_BYTES (8 * MIB)
 #define GAP_TABLES 1024u                /* that are looked for behind each other, each time */
 
 static struct sparse *sp(struct ext *e)
@@ -207,19 +208,25 @@ static int fill_holes(struct sparse *s, uint64_t off, uint64_t len, struct err *
 	int r = 0;
 
 	for (uint64_t run = 0; !r && len; off += run, len -= run) {
-		MEM_AUTO uint8_t *zeroes = NULL;
 		enum snap_range kind;
 
 		r = f->ops->map(f, off, len, &kind, &run, err);
-		if (r || kind != SNAP_HOLE)
-			continue;
-		zeroes = mem_buffer(SPARSE_TABLE_ALIGN, run);
-		if (!zeroes)
-			return err_set(err, ERR_NOMEM, "grain table");
-		memset(zeroes, 0, run);
-		r = sf_write(f, zeroes, run, off, err);
+		if (!r && kind == SNAP_HOLE)
+			r = sf_write_many(f, &(struct snap_piece){ NULL, (size_t)run, off }, 1, err);
 	}
 	return r;
+}
+
+/* Each allocation costs a round trip and a commit, so one for the table at @off also serves those that will follow. */
+static void fill_ahead(struct sparse *s, uint64_t off)
+{
+	const uint64_t in_use = off - min_u64(off, s->dir_off), left = s->data_lo - min_u64(s->data_lo, off);
+	const uint64_t bytes = min_u64(round_down(min_u64(in_use / 2, TABLES_AHEAD_BYTES), MIB), left);
+	enum snap_range kind;
+	uint64_t run;
+
+	if (bytes && !s->e.file->ops->map(s->e.file, off, bytes, &kind, &run, NULL) && kind == SNAP_HOLE)
+		(void)fill_holes(s, off, run, NULL);
 }
 
 /* A guest's write must fail for lack of space before it becomes readable, and not later in its commit.  Tables that lie
@@ -234,6 +241,7 @@ static int place_table(struct sparse *s, uint64_t i, uint64_t *off, struct err *
 	r = s->fmt->take_table(s, off, err);
 	if (r || !s->e.yield || !s->fmt->slots || !s->e.file->ops->map)
 		return r;
+	fill_ahead(s, *off);
 	r = fill_holes(s, *off, sparse_table_bytes(s), err);
 	if (!r)
 		r = fill_holes(s, round_down(entry, VMDK_SECTOR), VMDK_SECTOR, err);
