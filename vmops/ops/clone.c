@@ -25,6 +25,8 @@ struct copy {
 	struct vm_clone_dir dirs[MAX_DATASTORES]; /* the first has the .vmx */
 	size_t n_dirs;
 	struct snap_space *space[MAX_DATASTORES];
+	struct snap_copy measured[HV_MAX_DRIVES]; /* stay open, so that their copies find the locks taken */
+	size_t n_measured;
 	int (*locate)(struct vm_call *c, const char *parent, struct vm_clone_dir *dir);
 };
 
@@ -83,13 +85,12 @@ static const char *frozen_disk(json_t *frozen, const struct hv_drive *d)
 static int claim_space(struct copy *k, const struct hv_machine *m, json_t *frozen, const char *dir,
 		       struct snap_space **space)
 {
-	struct snap_copy copies[HV_MAX_DRIVES];
+	struct snap_copy *copies = k->measured + k->n_measured;
 	struct vm_call *c = k->c;
 	char prefix[PATH_MAX];
 	size_t n = 0;
-	int r;
 
-	for (const struct hv_drive *d = m->drives; d < m->drives + m->n_drives; d++) {
+	for (const struct hv_drive *d = m->drives; d < m->drives + m->n_drives && k->n_measured < HV_MAX_DRIVES; d++) {
 		const char *source = frozen_disk(frozen, d);
 
 		if (d->kind != HV_DRIVE_DISK || (k->kind == LINKED && source) ||
@@ -98,11 +99,10 @@ static int claim_space(struct copy *k, const struct hv_machine *m, json_t *froze
 			continue;
 		copies[n].format = format_of(c, d->node, copies[n].from);
 		n++;
+		k->n_measured++;
 	}
-	r = snap_space_claim_copies(c->store, path_format(prefix, "%s/", dir), copies, n, c->progress, space, c->err);
-	while (n)
-		(void)snap_disk_close(copies[--n].from, NULL);
-	return r;
+	path_format(prefix, "%s/", dir);
+	return snap_space_claim_copies(c->store, prefix, copies, n, c->progress, space, c->err);
 }
 
 static int copy_disk(struct copy *k, const struct hv_drive *d, json_t *frozen)
@@ -247,6 +247,8 @@ static int copy_vm(struct copy *k)
 		else if (m->drives[i].path)
 			keep_cdrom(k, &m->drives[i]);
 	}
+	while (k->n_measured)
+		(void)snap_disk_close(k->measured[--k->n_measured].from, NULL);
 	if (!r && k->snapshot && json_object_size(frozen) > json_object_size(created))
 		vm_warn(c, "disks that were removed after the snapshot are not in the clone");
 	for (size_t i = 0; !r && i < ARRAY_LEN(dropped); i++)
