@@ -462,6 +462,15 @@ int hv_vmport_probe(struct err *err);
 
 /* Can the QEMU @program (NULL: the installed one) use a drive's blkio_fd?  A running one can only if it has started with one. */
 int hv_blkio_probe(const char *program, struct err *err);
+/* The same in two steps, between which the caller can do other work.  If the first succeeds, one of the others must
+ * follow.  Cancelling a probe that is zeroed or has ended does nothing. */
+struct hv_blkio_probe {
+	pid_t pid;
+	int server;
+};
+int hv_blkio_probe_begin(const char *program, struct hv_blkio_probe *probe, struct err *err);
+int hv_blkio_probe_end(struct hv_blkio_probe *probe, struct err *err);
+void hv_blkio_probe_cancel(struct hv_blkio_probe *probe);
 
 /* Options for a VM that has a supervisor.  It starts paused, and has fixed PCI addresses, a balloon, a guest agent
  * channel and a VNC server that accepts connections by add_client. */

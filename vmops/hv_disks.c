@@ -142,11 +142,29 @@ void hv_disks_set_shares(struct hv_disks *all, const struct hv_drive *d)
 		log_warn("hv", "sched.%s.shares applies when the datastore is mounted again: %s", d->node, err.msg);
 }
 
+static void begin_probe(struct hv_disks *all)
+{
+	if (all->blkio == HV_BLKIO_UNTRIED)
+		all->blkio = hv_blkio_probe_begin(all->qemu, &all->probe, NULL) ? HV_BLKIO_UNUSED : HV_BLKIO_PROBING;
+}
+
+void hv_disks_prepare(struct hv_disks *all, const struct hv_machine *m)
+{
+	for (const struct hv_drive *d = m->drives; d < m->drives + m->n_drives; d++) {
+		const bool is_emulated = d->kind == HV_DRIVE_DISK && d->bus != HV_BUS_VIRTIO && d->path;
+		json_auto_t *daemons = is_emulated ? ctl_hinted_sockets(all->control_dirs, d->path) : NULL;
+
+		if (json_array_size(daemons))
+			begin_probe(all);
+	}
+}
+
 /* QEMU can use libblkio only if it has started with such a disk. */
 static bool uses_blkio(struct hv_disks *all)
 {
-	if (all->blkio == HV_BLKIO_UNTRIED)
-		all->blkio = hv_blkio_probe(all->qemu, NULL) ? HV_BLKIO_UNUSED : HV_BLKIO_USED;
+	begin_probe(all);
+	if (all->blkio == HV_BLKIO_PROBING)
+		all->blkio = hv_blkio_probe_end(&all->probe, NULL) ? HV_BLKIO_UNUSED : HV_BLKIO_USED;
 	return all->blkio == HV_BLKIO_USED;
 }
 
@@ -229,7 +247,8 @@ int hv_disks_attach(void *ctx, struct hv_machine *m, enum hv_accel accel, struct
 	for (size_t i = 0; i < m->n_drives && !r; i++)
 		if (m->drives[i].kind == HV_DRIVE_DISK)
 			r = hv_disks_add(all, m, &m->drives[i], accel, err);
-	if (all->blkio == HV_BLKIO_UNTRIED)
+	hv_blkio_probe_cancel(&all->probe);
+	if (all->blkio != HV_BLKIO_USED)
 		all->blkio = HV_BLKIO_UNUSED;
 	return r || all->damaged ? r : hv_disks_await_checks(all, err);
 }
@@ -321,6 +340,7 @@ void hv_disks_detach(void *ctx)
 {
 	struct hv_disks *all = ctx;
 
+	hv_blkio_probe_cancel(&all->probe);
 	while (all->n)
 		detach(&all->disk[--all->n]);
 }

@@ -15,7 +15,8 @@ struct hv_disks {
 	bool any_filesystem;            /* also serve delta and sparse disks that are not on a datastore */
 	bool resumes;                   /* as in struct mnt_disk_params */
 	const char *qemu;               /* hv_run_opts.program */
-	enum { HV_BLKIO_UNTRIED, HV_BLKIO_USED, HV_BLKIO_UNUSED } blkio;
+	enum { HV_BLKIO_UNTRIED, HV_BLKIO_PROBING, HV_BLKIO_USED, HV_BLKIO_UNUSED } blkio;
+	struct hv_blkio_probe probe;
 	bool (*may_reconnect)(void *ctx);       /* as in struct mnt_disk_params; may be NULL */
 	void (*writes_in_doubt)(void *ctx);     /* likewise */
 	void (*damaged)(void *ctx, const char *why);    /* see hv_disks_await_checks(); may be NULL */
@@ -35,6 +36,8 @@ struct hv_disks {
 	} disk[HV_MAX_DRIVES];
 	size_t n;
 };
+/* Lets the test of QEMU that hv_disks_attach() will need run meanwhile.  hv_disks_detach() cancels it. */
+void hv_disks_prepare(struct hv_disks *all, const struct hv_machine *m);
 /* hv_run_opts.clean, .attach and .detach; @ctx: a struct hv_disks. */
 void hv_disks_clean(void *ctx, const char *vmx);
 int hv_disks_attach(void *ctx, struct hv_machine *m, enum hv_accel accel, struct err *err);

@@ -63,33 +63,49 @@ static int start_probe(const char *program, int sock, int library, pid_t *pid, s
 	return proc_spawn(&p, pid, err);
 }
 
-/* Succeeds if QEMU begins to greet a server. */
-static int probe(const char *program, struct err *err)
+int hv_blkio_probe_begin(const char *program, struct hv_blkio_probe *probe, struct err *err)
 {
-	FD_AUTO int library = -1, server = -1, client = -1;
-	pid_t pid = 0;
-	char first;
-	int r = qemu_copy_library(BLKIO_LIBRARY, &library, err);
+	FD_AUTO int library = -1, client = -1;
+	int r;
 
-	if (!r)
-		r = fd_socketpair(&server, &client, err);
-	if (!r)
-		r = start_probe(program, client, library, &pid, err);
-	if (r)
-		return r;
-	fd_close(&client);
-	(void)fd_wait(server, PROBE_TIMEOUT_MS);
-	proc_kill(pid);
-	if (recv(server, &first, 1, MSG_DONTWAIT) != 1)
-		return err_set(err, ERR_UNSUPPORTED, "QEMU has no usable libblkio driver");
-	return 0;
-}
-
-int hv_blkio_probe(const char *program, struct err *err)
-{
+	*probe = (struct hv_blkio_probe){ 0 };
 	if (!program)
 		program = hv_qemu_program();
 	if (is_packaged_without_module(program))
 		return err_set(err, ERR_UNSUPPORTED, "QEMU has no libblkio driver");
-	return probe(program, err);
+	r = qemu_copy_library(BLKIO_LIBRARY, &library, err);
+	if (!r)
+		r = fd_socketpair(&probe->server, &client, err);
+	if (!r)
+		r = start_probe(program, client, library, &probe->pid, err);
+	if (r)
+		hv_blkio_probe_cancel(probe);
+	return r;
+}
+
+/* Succeeds if QEMU begins to greet a server. */
+int hv_blkio_probe_end(struct hv_blkio_probe *probe, struct err *err)
+{
+	bool greets;
+	char first;
+
+	(void)fd_wait(probe->server, PROBE_TIMEOUT_MS);
+	greets = recv(probe->server, &first, 1, MSG_DONTWAIT) == 1;
+	hv_blkio_probe_cancel(probe);
+	return greets ? 0 : err_set(err, ERR_UNSUPPORTED, "QEMU has no usable libblkio driver");
+}
+
+void hv_blkio_probe_cancel(struct hv_blkio_probe *probe)
+{
+	proc_kill(probe->pid);
+	probe->pid = 0;
+	fd_close(&probe->server);
+}
+
+int hv_blkio_probe(const char *program, struct err *err)
+{
+	struct hv_blkio_probe probe;
+	const int r = hv_blkio_probe_begin(program, &probe, err);
+
+	return r ? r : hv_blkio_probe_end(&probe, err);
 }

@@ -197,7 +197,7 @@ static int open_disks(struct supervisor *s, struct err *err)
 	return (s->incoming ? hv_machine_measure_disks : hv_machine_open_disks)(s->m, err);
 }
 
-static int attach_disks(struct supervisor *s, struct err *err)
+static void prepare_disks(struct supervisor *s)
 {
 	s->disks = (struct hv_disks){
 		.control_dirs = s->env->control_dirs,
@@ -210,7 +210,7 @@ static int attach_disks(struct supervisor *s, struct err *err)
 		.ctx = s,
 	};
 	s->disks.incoming = json_object_get(s->incoming, "disks");
-	return hv_disks_attach(&s->disks, s->m, s->run.accel, err);
+	hv_disks_prepare(&s->disks, s->m);
 }
 
 static int prepare_host(struct supervisor *s, struct err *err)
@@ -297,6 +297,7 @@ static int load_config(struct supervisor *s, json_t *settings, char state_path[P
 	if (s->restarting && !vm_is_wanted_on(config))
 		return err_set(err, ERR_REFUSED, "the VM has just been powered off");
 	json_object_del(s->options, "restart");
+	prepare_disks(s);
 	hv_machine_log_warnings(s->m);
 	drop_missing(s);
 	sv_publish_config(s);
@@ -351,7 +352,7 @@ static int launch(struct supervisor *s, const struct progress *progress, struct 
 	if (!r)
 		r = prepare_host(s, err);
 	if (!r)
-		r = attach_disks(s, err);
+		r = hv_disks_attach(&s->disks, s->m, s->run.accel, err);
 	if (!r)
 		r = hv_engine_qemu()->start(s->m, &s->run, s->lock, &s->qemu, err);
 	close_passed_fds(s);
