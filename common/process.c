@@ -48,7 +48,7 @@ static void exec_child(const struct proc_params *p, pid_t parent)
 	/* After setup(), because changing the user clears it. */
 	if (p->death_signal && (prctl(PR_SET_PDEATHSIG, p->death_signal) || getppid() != parent))
 		return;
-	execvp(p->argv[0], (char *const *)(uintptr_t)p->argv);
+	execvp(p->path ?: p->argv[0], (char *const *)(uintptr_t)p->argv);
 }
 
 int proc_spawn(const struct proc_params *p, pid_t *pid, struct err *err)

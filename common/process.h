@@ -12,6 +12,7 @@
 
 struct proc_params {
 	const char *const *argv; /* argv[0] is searched in PATH */
+	const char *path;	 /* the program, instead of that search; may be NULL */
 	int stdio[3];		 /* replacements for descriptors 0 to 2; 0: inherited */
 	const int *keep_fds;	 /* stay open under the same numbers; entries <= 0 are skipped */
 	size_t n_keep_fds;

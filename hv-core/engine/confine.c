@@ -46,17 +46,17 @@ static void allow(int ruleset, const char *path, uint64_t access)
 	allow_fd(ruleset, fd, access);
 }
 
-static int create_ruleset(const char *program, int tmpfs)
+static int create_ruleset(const char *path, int tmpfs)
 {
 	static const char *const system_dirs[] = { "/usr", "/bin", "/lib", "/lib64", "/etc", "/proc", "/sys" };
 	static const char *const devices[] = { "/dev/null", "/dev/urandom", "/dev/kvm" };
 	const struct landlock_ruleset_attr attr = { .handled_access_fs = ACCESS_ALL };
 	const int ruleset = (int)syscall(SYS_landlock_create_ruleset, &attr, sizeof(attr), 0);
-	MEM_AUTO char *path = proc_which(program), *own_dir = path ? path_dirname(path) : NULL;
+	MEM_AUTO char *own_dir = strchr(path, '/') ? path_dirname(path) : NULL;
 
 	if (ruleset < 0) {
 		log_warn("hv", "this kernel has no Landlock, so %s can read the files that every user can read",
-			 program);
+			 path_basename(path));
 		return -1;
 	}
 	for (size_t i = 0; i < ARRAY_LEN(system_dirs); i++)
@@ -93,16 +93,25 @@ static int enter(const void *ctx)
 int confined_spawn(const struct proc_params *params, const struct hv_managed *managed, int tmpfs, pid_t *pid,
 		   struct err *err)
 {
-	FD_AUTO int ruleset = managed && managed->uid ? create_ruleset(params->argv[0], tmpfs) : -1;
+	/* Without privileges, a search could find another program than the one that the caller has examined. */
+	MEM_AUTO char *path = proc_which(params->argv[0]);
+	FD_AUTO int ruleset = managed && managed->uid ? create_ruleset(path ?: params->argv[0], tmpfs) : -1;
 	struct confinement c = { .managed = managed, .ruleset = ruleset };
 	struct proc_params p = *params;
 	struct stat kvm;
+	int r;
 
 	if (!stat("/dev/kvm", &kvm))
 		c.kvm_group = kvm.st_gid;
+	p.path = path;
 	p.setup = managed ? enter : NULL;
 	p.ctx = &c;
 	/* A VM must not outlive the process that controls it. */
 	p.death_signal = managed ? SIGKILL : SIGTERM;
-	return proc_spawn(&p, pid, err);
+	r = proc_spawn(&p, pid, err);
+	if (r == -EACCES && managed && managed->uid)
+		return err_set(err, ERR_REFUSED,
+			       "cannot run %s without privileges; install it where every user can read and execute it",
+			       path ?: params->argv[0]);
+	return r;
 }

@@ -65,6 +65,9 @@ truncate -s 4G "$T/disk.img"
 hv create vm --dir "$MNT" -i "$PWD/guest/guest.img" -m 256 --adapter pvscsi --register
 vdisk convert --as thin "$T/disk.img" "$MNT/vm/data.vmdk" >/dev/null
 hv set vm --attach-disk "$MNT/vm/data.vmdk" --bus scsi
+chmod 700 "$RUN"
+refused 3 'without privileges' hv start vm
+chmod 755 "$RUN"
 hv start vm
 equal "$(blkio_disks)" 2
 await console_shows vm ^READY
