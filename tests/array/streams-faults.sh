@@ -65,7 +65,9 @@ for version in 5 6; do
 	run fenced
 	kill_daemon "$(host_pid a)"
 	rejoin
-	check_full # last, because host a does not write behind until it has learned that the space is free again
+	check_full
+	sleep 2 # until host b has announced the free space; the next poll of host a may be 10 seconds away
+	run lost
 	host_unmount a
 	host_unmount b
 	status 0 "$FSCK" -n "$IMG"

@@ -402,18 +402,30 @@ static ssize_t accept_some(struct vmfs_stream *s, struct vmfs_inode *inode, cons
 	return n ? n : start_run(s, inode, buf, len, off);
 }
 
-/* Notes a write, and returns whether it continues a stream. */
-static bool note_write(struct vmfs_stream *s, size_t len, uint64_t off)
+/* Otherwise this host learns only at its next poll that another has freed space. */
+static void recount_scarce_space(struct vmfs_fs *fs)
 {
-	bool continues;
+	struct vmfs_statfs unused;
+
+	if (vmfs_free_bytes_hint(fs) < MIN_FREE_BYTES)
+		(void)vmfs_statfs(fs, &unused, NULL);
+}
+
+/* Notes a write, and returns whether it continues a stream. */
+static bool note_write(struct vmfs_stream *s, struct vmfs_fs *fs, size_t len, uint64_t off)
+{
+	bool continues, begins;
 
 	pthread_mutex_lock(&mutex);
 	if (off < s->end)
 		s->streak = 0;
 	continues = s->streak >= MIN_STREAK_BYTES && !s->result;
+	begins = s->streak < MIN_STREAK_BYTES && s->streak + len >= MIN_STREAK_BYTES;
 	s->streak += len;
 	s->end = off + len;
 	pthread_mutex_unlock(&mutex);
+	if (begins)
+		recount_scarce_space(fs);
 	return continues;
 }
 
@@ -432,7 +444,7 @@ ssize_t vmfs_stream_write(struct vmfs_stream *s, struct vmfs_inode *inode, const
 {
 	const uint8_t *data = buf;
 	size_t done = 0;
-	ssize_t n = note_write(s, len, off) && len ? 0 : -EAGAIN;
+	ssize_t n = note_write(s, inode->fs, len, off) && len ? 0 : -EAGAIN;
 
 	while (n >= 0 && done < len) {
 		n = accept_some(s, inode, data + done, len - done, off + done, err);
