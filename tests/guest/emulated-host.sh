@@ -35,6 +35,7 @@ END
 ln -s usr/{bin,sbin,lib,lib64} "$T/root"
 cp /etc/{ld.so.cache,netconfig,protocols,services,rpc} "$T/root/etc"
 cp "$HOST_SCRIPT" "$T/root/host.sh"
+cp "$SRC/tests/guest/host-lib.sh" "$T/root"
 mke2fs -q -t ext4 "$T/server.img" 1G
 ! declare -F prepare_host >/dev/null || prepare_host
 cd "$T"

@@ -7,20 +7,10 @@ export PATH=/build/tools:/usr/sbin:/usr/bin LC_ALL=C.UTF-8
 trap 'echo "FAILED: line $LINENO: $BASH_COMMAND"; hv console --log $VM; tail -n 30 /run/lunette/vm/*/*.log' ERR
 trap 'sleep 1; echo b >/proc/sysrq-trigger' EXIT
 VM=/tmp/vm/vm.vmx
+# shellcheck source=tests/guest/host-lib.sh
+. /host-lib.sh
 
-step() { echo "[$SECONDS s] $*"; }
 equal() { [ "$1" = "$2" ] || { echo "\"$1\" is not \"$2\""; false; }; }
-
-boot()
-{
-	mount -t proc proc /proc
-	mount -t sysfs sys /sys
-	mount -t devtmpfs dev /dev
-	ln -s /proc/self/fd /dev/fd
-	mkdir /dev/shm
-	for dir in run tmp var; do mount -t tmpfs -o mode=755 $dir /$dir; done
-	mkdir /var/lib
-}
 
 start()
 {

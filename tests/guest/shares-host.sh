@@ -8,8 +8,9 @@ SERVER=192.0.2.9
 SECRET='a, b=c $ö'
 trap 'echo "FAILED: line $LINENO: $BASH_COMMAND"' ERR
 trap 'tail -n 8 /tmp/out /tmp/hostd.log; sleep 1; echo b >/proc/sysrq-trigger' EXIT
+# shellcheck source=tests/guest/host-lib.sh
+. /host-lib.sh
 
-step() { echo "[$SECONDS s] $*"; }
 shows() { hv "${@:2}" --json >/tmp/out && jq -e "$1" /tmp/out >/dev/null; }
 refused() { ! hv "${@:2}" >/tmp/out 2>&1 && grep -E -- "$1" /tmp/out; }
 server_answers() { ip address add $SERVER/32 dev lo; }
@@ -27,14 +28,8 @@ await()
 	done
 }
 
-boot()
+configure()
 {
-	mount -t proc proc /proc
-	mount -t sysfs sys /sys
-	mount -t devtmpfs dev /dev
-	ln -s /proc/self/fd /dev/fd
-	mkdir /dev/shm
-	for dir in run tmp var; do mount -t tmpfs $dir /$dir; done
 	mkdir -p /run/{etc,samba,rpcbind} /var/lib/{nfs/sm,nfs/sm.bak,nfs/v4recovery,samba/private} \
 		/var/{log,cache}/samba
 	ln -s /run /var/run
@@ -101,6 +96,7 @@ restores()
 }
 
 boot
+configure
 exec </dev/null > >(cat) 2>&1 # not a terminal, so no prompts and no progress bars
 start_servers
 start_hostd
