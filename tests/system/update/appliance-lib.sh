@@ -4,11 +4,10 @@
 # The functions act on appliance number $BOX, which has SSH on port 222$BOX and HTTPS on 844$BOX.
 # LUNETTE_APPLIANCE=DIR reuses the result of "appliance/build --version 1 --keys DIR/keys DIR".
 if [ -z "${LUNETTE_APPLIANCE:-}" ]; then
-	[ "$(id -u)" = 0 ] && PATH=$PATH:/usr/sbin hash rauc mksquashfs mmdebstrap dh ssh curl istgt || exit 77
+	[ "$(id -u)" = 0 ] && PATH=$PATH:/usr/sbin hash rauc mksquashfs mmdebstrap ssh curl istgt || exit 77
 	top=$(dirname "$0")/../../.. dir=$(mktemp -d "$PWD/appliance.XXXXXX")
 	trap 'rm -rf "$dir"' EXIT
-	"$top/scripts/build-deb" "$dir" && "$top/appliance/build" --version 1 --keys "$dir/keys" "$dir" &&
-		LUNETTE_APPLIANCE=$dir "$0"
+	"$top/appliance/build" --version 1 --keys "$dir/keys" "$dir" && LUNETTE_APPLIANCE=$dir "$0"
 	exit
 fi
 # shellcheck source=tests/system/vm-lib.sh
