@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 ADDRESS = ("127.0.0.1", 8443)
 TLS = ssl.create_default_context(cafile=os.environ["LUNETTE_STATE_DIR"] + "/https.pem")
+TLS.set_ecdh_curve("prime256v1")    # a host may prefer P-384, which doubles the CPU time of a test
 PATIENCE = int(os.environ.get("PATIENCE", 180))
 Headers = dict[str, str]
 

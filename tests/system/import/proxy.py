@@ -58,7 +58,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             print(self.command, self.path.split("?")[0], outcome, file=log)
 
     def forward(self, body, faults):
-        server = http.client.HTTPSConnection("127.0.0.1", int(upstream), context=ssl._create_unverified_context())
+        server = http.client.HTTPSConnection("127.0.0.1", int(upstream), context=upstream_tls)
         server.request(self.command, self.path, body, dict(self.headers))
         reply = server.getresponse()
         self.send_response_only(reply.status)
@@ -144,6 +144,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         pass
 
 
+upstream_tls = ssl._create_unverified_context()
+upstream_tls.set_ecdh_curve("prime256v1")   # a host may prefer the slower P-384
 tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 tls.load_cert_chain(certificate)
 proxy = http.server.ThreadingHTTPServer(("127.0.0.1", int(port)), Handler)
