@@ -68,6 +68,7 @@ int cluster_start(struct hostd *h, struct err *err)
 	const struct thread_entry threads[] = {
 		THREAD_ENTRY(corosync_thread), THREAD_ENTRY(report_thread), THREAD_ENTRY(coordinator_thread),
 		THREAD_ENTRY(ha_thread),       THREAD_ENTRY(drs_thread),    THREAD_ENTRY(remote_vms_thread),
+		THREAD_ENTRY(pools_thread),
 	};
 	int r;
 

@@ -247,6 +247,10 @@ void remote_vms_fetch(void);
 json_t *remote_vms_registrar(const char *vm);
 void *remote_vms_thread(void *unused);
 
+/* ---- pools.c ---- */
+
+void *pools_thread(void *unused);
+
 /* ---- setup.c ---- */
 
 int cluster_check_host_name(const char *name, struct err *err);

@@ -35,7 +35,9 @@ const char *vm_memory_overcommit_command(const struct vm_env *env);
 
 /* ops/admission.c: refuses a VM that does not fit this host.  Keep *@claim_fd open until its supervisor reports it. */
 int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *claim_fd, struct err *err);
-/* The same for a running VM that is about to be powered off, and to start again with @mb of memory. */
+/* The same for a VM that was off, whose reservations must also fit its pool. */
+int vm_admit_start(const struct vm_env *env, const struct hv_machine *m, int *claim_fd, struct err *err);
+/* As vm_admit(), for a running VM that is about to be powered off, and to start again with @mb of memory. */
 int vm_admit_size(const struct vm_env *env, const char *vmx, uint64_t mb, int *claim_fd, struct err *err);
 
 /* ops/host_memory.c: the findings for hv host check. */

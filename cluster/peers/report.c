@@ -37,23 +37,6 @@ const char *datastore_above(const json_t *mountpoints, const char *path)
 	return NULL;
 }
 
-/* Includes the time that the threads waited for a CPU: on a full host, a VM uses less than it demands. */
-static uint64_t runnable_ns(int pid)
-{
-	char path[PATH_MAX], text[128];
-	json_auto_t *threads = list_directory(path_format(path, "/proc/%d/task", pid));
-	unsigned long long running, waiting, sum = 0;
-	json_t *id;
-	size_t i;
-
-	json_array_foreach(threads, i, id)
-		if (sscanf(read_text(path_format(path, "/proc/%d/task/%s/schedstat", pid, json_string_value(id)), text,
-				     sizeof(text)),
-			   "%llu %llu", &running, &waiting) == 2)
-			sum += running + waiting;
-	return sum;
-}
-
 static void sample_demand(json_t *vms, uint64_t window)
 {
 	json_t *samples = json_object(), *vm;
@@ -62,7 +45,7 @@ static void sample_demand(json_t *vms, uint64_t window)
 	json_object_foreach(vms, vmx, vm) {
 		const json_t *last = json_object_get(demand, vmx);
 		const uint64_t now = clock_boot_ns(),
-			       ns = runnable_ns((int)js_number(vm, "pid")) ?: js_number(vm, "cpu_ns");
+			       ns = vm_runnable_ns((int)js_number(vm, "pid")) ?: js_number(vm, "cpu_ns");
 		const uint64_t count = last ? min_u64(js_number(last, "count") + 1, window) : 0;
 		const double average = json_real_value(json_object_get(last, "cores"));
 		const uint64_t elapsed = now - js_number(last, "at") + 1;
@@ -110,7 +93,7 @@ static bool runs_here(const struct vm_record *vm)
 	return !vm->local.incoming && (vm->local.cpus || vm->local.state == VM_STATE_UNKNOWN);
 }
 
-static void add_vms(json_t *report)
+static void add_vms(json_t *report, const struct vm_registry *registry)
 {
 	VM_RECORDS_AUTO struct vm_records list = vm_table_select(cluster_state.env->vms, runs_here);
 	json_auto_t *samples = shared_get(&demand);
@@ -118,8 +101,29 @@ static void add_vms(json_t *report)
 
 	for (const struct vm_record *vm = list.vm; vm < list.vm + list.n; vm++) {
 		const double cores = json_real_value(json_object_get(json_object_get(samples, vm->vmx), "cores"));
+		json_t *row = js_obj(vms, vm->vmx);
 
-		add_vm(js_obj(vms, vm->vmx), &vm->local, (uint64_t)(cores * (double)js_number(report, "cpu_mhz")));
+		add_vm(row, &vm->local, (uint64_t)(cores * (double)js_number(report, "cpu_mhz")));
+		vm_pools_report(registry, vm->vmx, &vm->local, row);
+	}
+}
+
+static bool is_arriving(const struct vm_record *vm)
+{
+	return vm->local.incoming && vm->local.cpus;
+}
+
+/* Call it before add_vms(), so that a VM that arrives in between is in one of them. */
+static void add_arriving(json_t *report, const struct vm_registry *registry)
+{
+	VM_RECORDS_AUTO struct vm_records list = vm_table_select(cluster_state.env->vms, is_arriving);
+	json_t *vms = list.n ? js_obj(report, VM_MEMBER_ARRIVING) : NULL;
+
+	for (const struct vm_record *vm = list.vm; vm < list.vm + list.n; vm++) {
+		json_t *row = js_obj(vms, vm->vmx);
+
+		add_vm(row, &vm->local, 0);
+		vm_pools_report(registry, vm->vmx, &vm->local, row);
 	}
 }
 
@@ -127,6 +131,7 @@ json_t *report_create(void)
 {
 	json_t *report = vm_host_capacity();
 	CODEC_AUTO struct vm_host_settings state = { 0 };
+	VM_REGISTRY_AUTO struct vm_registry *registry = NULL;
 	json_auto_t *member = shared_get(&cluster_state.member);
 	const struct vm_host self = vm_host_by_name(json_object_get(member, "config"), js_string(member, "host"));
 
@@ -153,7 +158,10 @@ json_t *report_create(void)
 	vm_inventory_sync(cluster_state.env, false);
 	json_object_set_new(report, "changes", vm_table_own_changes(cluster_state.env->vms));
 	json_object_set_new(report, "activity", hostd_activity_stamp(cluster_state.hostd));
-	add_vms(report);
+	registry = vm_registry_get(cluster_state.env);
+	if (vm_pools_exist(registry))
+		add_arriving(report, registry);
+	add_vms(report, registry);
 	json_object_set_new(report, "stops", vm_deferred_stops(cluster_state.env));
 	return report;
 }

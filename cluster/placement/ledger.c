@@ -125,7 +125,10 @@ static int decide(struct vm_call *c)
 	if (r)
 		return r;
 	json_object_set(c->result, "host", json_array_get(m.hosts, (size_t)m.moves[0].to));
-	return js_is(c->args, "purpose", purposes[LEDGER_START]) ? admit(&m, c->err) : 0;
+	if (!js_is(c->args, "purpose", purposes[LEDGER_START]))
+		return 0;
+	r = vm_pools_admit(cluster_state.env, vmx, requirements, granted, c->err);
+	return r ? r : admit(&m, c->err);
 }
 
 static int grant(struct vm_call *c)

@@ -124,7 +124,8 @@ static void add_vm(struct loader *l, const char *vmx, const json_t *vm, int host
 	p->host = host;
 	p->reserved_mhz = (int64_t)js_number(vm, "cpu_reservation_mhz");
 	p->size_mb = (int64_t)vm_memory_footprint_mb(size / MIB);
-	p->demand[PLAN_CPU] = (int64_t)mhz;
+	/* No other host would give a VM more than its limit. */
+	p->demand[PLAN_CPU] = (int64_t)min_u64(mhz, vm_pools_cpu_limit_mhz(vm) ?: mhz);
 	p->demand[PLAN_MEMORY] = (int64_t)max_u64((!used || js_flag(vm, "young") ? max_u64(used, size) : used) / MIB,
 						  js_number(vm, "memory_reservation_mb"));
 	p->priority = priority_rank(js_string(ha, "priority"));

@@ -14,6 +14,7 @@ struct claim {
 	const char *vmx;
 	uint64_t size_mb, reserved_mb, reserved_mhz;
 	bool keeps_size; /* it stays on this host, and needs no more memory than it has */
+	bool asks_pool;	 /* false: its pool has admitted it before */
 };
 
 /* Reads "NAME : NUMBER" from a file in /proc. */
@@ -85,10 +86,9 @@ static json_t *read_claims(const char *dir)
 	return claims;
 }
 
-static int write_claim(const char *dir, const struct claim *claim, int *fd, struct err *err)
+static json_t *encode_claim(const struct claim *claim)
 {
-	json_auto_t *record = json_object();
-	char path[PATH_MAX];
+	json_t *record = json_object();
 
 	js_str(record, "vmx", claim->vmx);
 	js_u64(record, "memory_bytes", claim->size_mb * MIB);
@@ -97,6 +97,13 @@ static int write_claim(const char *dir, const struct claim *claim, int *fd, stru
 		js_u64(record, "memory_reservation_mb", claim->reserved_mb);
 	if (claim->reserved_mhz)
 		js_u64(record, "cpu_reservation_mhz", claim->reserved_mhz);
+	return record;
+}
+
+static int write_claim(const char *dir, const json_t *record, int *fd, struct err *err)
+{
+	char path[PATH_MAX];
+
 	*fd = mkostemp(path_format(path, "%s/XXXXXX", dir), O_CLOEXEC);
 	if (*fd < 0 || flock(*fd, LOCK_EX) || json_dumpfd(record, *fd, 0))
 		return err_sys(err, errno, "cannot write %s", path);
@@ -129,10 +136,21 @@ static int check_claim(const struct vm_env *env, const struct claim *claim, json
 				 err);
 }
 
+/* A refusal may rest on another host's report from before a stop. */
+static int check_pool(const struct vm_env *env, const char *vmx, json_t *record, json_t *claims, struct err *err)
+{
+	const int r = vm_pools_admit(env, vmx, record, claims, err);
+
+	if (!r || !env->cluster)
+		return r;
+	env->cluster->fetch_vms();
+	return vm_pools_admit(env, vmx, record, claims, err);
+}
+
 /* The claims are read first: a VM whose claim has ended is then among those that run. */
 static int take_claim(const struct vm_env *env, const struct claim *claim, int *fd, struct err *err)
 {
-	json_auto_t *claims = NULL, *others = NULL;
+	json_auto_t *claims = NULL, *others = NULL, *record = encode_claim(claim);
 	FD_AUTO int lock = -1;
 	char dir[PATH_MAX];
 	int r = vm_make_private_dir(path_format(dir, "%s/claims", env->control_dirs[0]), err);
@@ -147,9 +165,11 @@ static int take_claim(const struct vm_env *env, const struct claim *claim, int *
 	json_object_update_recursive(others, claims);
 	json_object_del(others, claim->vmx);
 	r = check_claim(env, claim, others, err);
+	if (!r && claim->asks_pool)
+		r = check_pool(env, claim->vmx, record, claims, err);
 	if (r)
 		return r;
-	return write_claim(dir, claim, fd, err);
+	return write_claim(dir, record, fd, err);
 }
 
 int vm_check_memory(const struct vm_env *env, uint64_t mb, struct err *err)
@@ -178,9 +198,9 @@ int vm_check_size(const struct hv_machine *m, struct err *err)
 	return 0;
 }
 
-static int admit(const struct vm_env *env, const struct hv_machine *m, bool keeps_size, int *claim_fd, struct err *err)
+static int admit(const struct vm_env *env, const struct hv_machine *m, struct claim claim, int *claim_fd,
+		 struct err *err)
 {
-	const struct claim claim = { m->vmx_path, m->memory_mb, m->memory.reservation, m->cpu.reservation, keeps_size };
 	const int r = vm_check_size(m, err);
 
 	if (r)
@@ -190,12 +210,21 @@ static int admit(const struct vm_env *env, const struct hv_machine *m, bool keep
 		return err_set(
 			err, ERR_INVALID,
 			"a reservation of the VM exceeds its limit; correct the sched.*.min and sched.*.max settings");
+	claim.vmx = m->vmx_path;
+	claim.size_mb = m->memory_mb;
+	claim.reserved_mb = m->memory.reservation;
+	claim.reserved_mhz = m->cpu.reservation;
 	return take_claim(env, &claim, claim_fd, err);
 }
 
 int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *claim_fd, struct err *err)
 {
-	return admit(env, m, false, claim_fd, err);
+	return admit(env, m, (struct claim){ 0 }, claim_fd, err);
+}
+
+int vm_admit_start(const struct vm_env *env, const struct hv_machine *m, int *claim_fd, struct err *err)
+{
+	return admit(env, m, (struct claim){ .asks_pool = true }, claim_fd, err);
 }
 
 int vm_admit_change(const struct vm_env *env, const struct hv_machine *m, const struct hv_machine *changed,
@@ -206,7 +235,7 @@ int vm_admit_change(const struct vm_env *env, const struct hv_machine *m, const 
 
 	if (r || (!grows && !changed->cpu.reservation && !changed->memory.reservation))
 		return r;
-	return admit(env, changed, !grows, claim_fd, err);
+	return admit(env, changed, (struct claim){ .keeps_size = !grows, .asks_pool = true }, claim_fd, err);
 }
 
 int vm_admit_size(const struct vm_env *env, const char *vmx, uint64_t mb, int *claim_fd, struct err *err)

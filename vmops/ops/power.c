@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "vmops/pools/site.h"
 #include "vmops/private.h"
 #include "vmops/recover.h"
 
@@ -97,16 +98,20 @@ static int op_start(struct vm_call *c)
 		r = hv_machine_load(c->vmx, c->store, &m, c->err);
 	if (!r)
 		r = check_start(c, m);
+	/* A pool never stops an HA restart. */
 	if (!r)
-		r = vm_admit(c->env, m, &admission, c->err);
+		r = (js_flag(options, "restart") ? vm_admit : vm_admit_start)(c->env, m, &admission, c->err);
 	if (!r)
 		r = supervisor_spawn(c, &sv);
 	if (r)
 		return r;
 	json_object_del(options, "vm");
 	json_object_del(options, "just_restored");
+	json_object_set_new(options, VM_MEMBER_ENTITLEMENT, pool_first_entitlement(c->env, c->vmx));
 	pidfd = ctl_pidfd(sv);
 	r = supervisor_call(c, sv, "start", json_incref(options));
+	if (!r && !c->env->vms && json_object_get(options, VM_MEMBER_ENTITLEMENT))
+		pool_enforce_once(c->env);
 	if (!r)
 		return 0;
 	(void)fd_wait(pidfd, 5000);

@@ -5,8 +5,10 @@
 
 #include "service/service.h"
 
-/* A start option, and a member of the usage.  The argument of the command "entitle", where its absence ends it. */
+/* A start option, and a member of the usage. */
 #define VM_MEMBER_ENTITLEMENT "entitlement"
+/* In the runtime directory: what the command "entitle" applies.  An empty object ends the entitlement. */
+#define VM_ENTITLEMENT_FILE "entitlement.json"
 /* In the usage of a VM with an entitlement: its CPU time, with the time that it has waited for a CPU. */
 #define VM_MEMBER_DEMAND "cpu_demand_percent"
 /* In the status: a struct vm_entitlement with the VM's own settings. */

@@ -8,7 +8,7 @@
 #define MEMBER_LOAD "pool_load" /* of a VM in a report: a struct load */
 #define DEMAND_STEP_PERCENT 4u	/* an idle VM's report does not change */
 #define IDLE_PERCENT 1u
-#define HEADROOM_PERCENT 2u
+#define HEADROOM_PERCENT 3u
 #define CPU_SHARES 1000u  /* for each virtual CPU */
 #define MEMORY_SHARES 10u /* for each MB */
 
@@ -77,11 +77,11 @@ uint64_t vm_pools_cpu_limit_mhz(const json_t *row)
 	return min_u64(load.granted_mhz ?: own.cpu_limit_mhz, own.cpu_limit_mhz ?: load.granted_mhz);
 }
 
-static void add_own_vm(json_t *vms, const struct vm_registry *registry, const char *vmx, const struct vm_status *status)
+static void add_own_vm(json_t *own, const struct vm_registry *registry, const char *vmx, const struct vm_status *status)
 {
 	json_t *row;
 
-	if (!status->state || !status->cpus || status->incoming)
+	if (!status->state || !status->cpus)
 		return;
 	row = json_copy(status->details);
 	json_object_set(row, "usage", status->usage_details);
@@ -89,20 +89,20 @@ static void add_own_vm(json_t *vms, const struct vm_registry *registry, const ch
 	js_u64(row, "memory_demand_bytes", status->usage.memory_bytes);
 	vm_state_put(row, status->state, status->reason);
 	vm_pools_report(registry, vmx, status, row);
-	json_object_set_new(vms, vmx, row);
+	json_object_set_new(json_object_get(own, status->incoming ? VM_MEMBER_ARRIVING : "vms"), vmx, row);
 }
 
-static void add_recorded_vms(json_t *vms, const struct vm_env *env, const struct vm_registry *registry)
+static void add_recorded_vms(json_t *own, const struct vm_env *env, const struct vm_registry *registry)
 {
 	VM_RECORDS_AUTO struct vm_records list = { 0 };
 
 	vm_inventory_sync(env, false);
 	list = vm_table_list_local(env->vms);
 	for (const struct vm_record *vm = list.vm; vm < list.vm + list.n; vm++)
-		add_own_vm(vms, registry, vm->vmx, &vm->local);
+		add_own_vm(own, registry, vm->vmx, &vm->local);
 }
 
-static void add_asked_vms(json_t *vms, const struct vm_env *env, const struct vm_registry *registry)
+static void add_asked_vms(json_t *own, const struct vm_env *env, const struct vm_registry *registry)
 {
 	json_auto_t *running = vm_running(env);
 	const char *vmx;
@@ -111,7 +111,7 @@ static void add_asked_vms(json_t *vms, const struct vm_env *env, const struct vm
 	json_object_foreach(running, vmx, reply) {
 		VM_STATUS_AUTO struct vm_status status = vm_status_decode(reply);
 
-		add_own_vm(vms, registry, vmx, &status);
+		add_own_vm(own, registry, vmx, &status);
 	}
 }
 
@@ -123,10 +123,12 @@ json_t *pool_site_hosts(const struct vm_env *env, const struct vm_registry *regi
 	char own_name[HOST_NAME_MAX + 1];
 	const char *name;
 
+	js_obj(own, "vms");
+	js_obj(own, VM_MEMBER_ARRIVING);
 	if (env->vms)
-		add_recorded_vms(js_obj(own, "vms"), env, registry);
+		add_recorded_vms(own, env, registry);
 	else
-		add_asked_vms(js_obj(own, "vms"), env, registry);
+		add_asked_vms(own, env, registry);
 	vm_own_name(env, own_name);
 	json_object_set(own, "reservations", json_object_get(json_object_get(live, own_name), "reservations"));
 	json_object_foreach(members, name, entry) {
@@ -243,8 +245,8 @@ static void describe_vm(struct pool_site *site, size_t i, const struct load *loa
 	memory->size = memory->demand = (double)mb;
 	node->used[POOL_CPU] = (double)js_number(node->row, "cpu_percent") * mhz / 100;
 	node->used[POOL_MEMORY] = (double)js_number(node->row, "memory_demand_bytes") / MIB;
-	if (load->json && !load->starting)
-		node->granted_mhz = load->granted_mhz ? (double)load->granted_mhz : cpu->size;
+	if (load->sched && !load->starting)
+		node->granted_mhz = load->granted_mhz ? (double)load->granted_mhz : cpu->demand;
 }
 
 static double mhz_of(const json_t *host)
@@ -252,16 +254,22 @@ static double mhz_of(const json_t *host)
 	return (double)(js_number(host, "cpu_mhz") ?: 1);
 }
 
-static void add_host(struct pool_site *site, const struct vm_registry *registry, const json_t *host, int number,
-		     json_t *seen)
+static void set_capacity(struct pool_site *site, const json_t *host, size_t number)
 {
 	const uint64_t mb = js_number(host, "memory_bytes") / MIB;
-	const char *vmx;
-	json_t *row;
 
 	site->division[POOL_CPU].capacity[number] = (double)(js_number(host, "cpus") ?: 1) * mhz_of(host);
 	site->division[POOL_MEMORY].capacity[number] = (double)(mb - min_u64(mb, VM_LEAST_HOST_RESERVE_MB) ?: 1);
-	json_object_foreach(json_object_get(host, "vms"), vmx, row) {
+}
+
+static void add_vms(struct pool_site *site, const struct vm_registry *registry, const json_t *hosts, size_t number,
+		    const char *member, json_t *seen)
+{
+	const json_t *host = json_array_get(hosts, number);
+	const char *vmx;
+	json_t *row;
+
+	json_object_foreach(json_object_get(host, member), vmx, row) {
 		const struct vm_registration *vm;
 		const size_t i = site->n_nodes;
 		struct load load;
@@ -275,7 +283,7 @@ static void add_host(struct pool_site *site, const struct vm_registry *registry,
 		site->node[site->n_nodes++] = (struct pool_site_node){ .name = vmx, .row = row, .is_registered = vm };
 		for (enum pool_resource resource = 0; resource < POOL_RESOURCES; resource++) {
 			site->division[resource].node[i].parent = vm ? pool_site_find(site, vm->place.pool) : 0;
-			site->division[resource].node[i].host = number;
+			site->division[resource].node[i].host = (int)number;
 		}
 		describe_vm(site, i, &load, mhz_of(host));
 	}
@@ -286,8 +294,10 @@ static bool allocate(struct pool_site *site, size_t n_pools, const json_t *hosts
 	size_t n = 1 + n_pools;
 	bool complete;
 
-	for (size_t h = 0; h < json_array_size(hosts); h++)
+	for (size_t h = 0; h < json_array_size(hosts); h++) {
 		n += json_object_size(json_object_get(json_array_get(hosts, h), "vms"));
+		n += json_object_size(json_object_get(json_array_get(hosts, h), VM_MEMBER_ARRIVING));
+	}
 	site->index = json_object();
 	site->node = mem_calloc(n, sizeof(*site->node));
 	complete = hosts && site->index && site->node;
@@ -317,8 +327,12 @@ int pool_site_load(struct pool_site *site, const struct vm_registry *registry, c
 	if (!allocate(site, json_object_size(vm_tree_nodes(&vm_pool_tree, registry->owner)), hosts))
 		return err_set(err, ERR_NOMEM, "the resource pools");
 	add_pools(site, registry->owner);
+	for (size_t h = 0; h < json_array_size(hosts); h++) {
+		set_capacity(site, json_array_get(hosts, h), h);
+		add_vms(site, registry, hosts, h, "vms", seen);
+	}
 	for (size_t h = 0; h < json_array_size(hosts); h++)
-		add_host(site, registry, json_array_get(hosts, h), (int)h, seen);
+		add_vms(site, registry, hosts, h, VM_MEMBER_ARRIVING, seen);
 	for (size_t i = site->n_nodes - 1; i > 0; i--)
 		add_to_parent(site, i);
 	site->division[POOL_CPU].headroom = mhz_of(json_array_get(hosts, POOL_SITE_THIS_HOST)) * HEADROOM_PERCENT / 100;

@@ -43,8 +43,8 @@ void pool_site_free(struct pool_site *site);
 /* reservations.c: refuses a change of the tree after which reservations do not fit. */
 int pool_check_reservations(struct vm_call *c, const struct vm_registry *before, const struct vm_registry *after);
 
-/* enforce.c: sets *@entitlement to that with which @m starts, or to NULL if the site has no pools. */
-int pool_first_entitlement(const struct vm_env *env, const struct hv_machine *m, json_t **entitlement, struct err *err);
+/* enforce.c: what a VM starts with, which takes nothing from its pools' limits.  NULL: the site has no pools. */
+json_t *pool_first_entitlement(const struct vm_env *env, const char *vmx);
 /* Without the host daemon, does its part after a start. */
 void pool_enforce_once(const struct vm_env *env);
 

@@ -5,6 +5,8 @@
  * Under systemd each supervisor has a scope in lunette.slice.  On v2 the scope has the VM's weight and protection, and
  * its subgroup "vm" has the limits, which must not slow the supervisor down.  Without systemd the VM's cgroup is under
  * /lunette.  On v1 it is under the supervisor's own, so that outer limits still hold, and only if there are settings.
+ *
+ * A resource pool has no cgroup, because a scope cannot move to another slice.  Each VM gets an entitlement instead.
  */
 #include <fcntl.h>
 #include <stdio.h>
@@ -24,8 +26,32 @@
 #define DISKS_IN_OVERHEAD 4u
 #define PAGE_TABLE_FRACTION 512u
 #define STALE_AFTER_S 600
+#define LEAST_BALLOON_PERCENT 35u /* as on ESXi */
 
 enum { CPU, MEMORY };
+
+/* Held while the cgroups change, which can wait for systemd. */
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+/* For the entitlement alone.  No other mutex is taken under it. */
+static pthread_mutex_t entitlement_mutex = PTHREAD_MUTEX_INITIALIZER;
+
+static struct vm_entitlement entitlement_of(const struct cgroups *g, bool *is_entitled)
+{
+	struct vm_entitlement e;
+
+	pthread_mutex_lock(&entitlement_mutex);
+	e = g->entitlement;
+	if (is_entitled)
+		*is_entitled = g->is_entitled;
+	pthread_mutex_unlock(&entitlement_mutex);
+	return e;
+}
+
+/* Of two limits, where 0 is none. */
+static uint64_t lower_limit(uint64_t a, uint64_t b)
+{
+	return min_u64(a ?: b, b ?: a);
+}
 
 static int put_text(const char *dir, const char *file, const char *text, struct err *err)
 {
@@ -134,11 +160,13 @@ static int create(struct cgroups *g, unsigned which, struct err *err)
 }
 
 /* Linux has no CPU reservation, so one counts as at least as many shares as it has MHz. */
-static int apply_cpu(const struct cgroups *g, const struct hv_machine *m, struct err *err)
+static int apply_cpu(const struct cgroups *g, struct err *err)
 {
-	json_auto_t *host = m->cpu.limit ? vm_host_capacity() : NULL;
-	const uint64_t shares = max_u64(m->cpu.shares ?: 1000ull * m->cpus, m->cpu.reservation);
-	const uint64_t quota = host ? max_u64(m->cpu.limit * PERIOD_US / js_number(host, "cpu_mhz"), 1000) : 0;
+	const struct vm_entitlement e = entitlement_of(g, NULL);
+	const uint64_t limit = lower_limit(g->cpu.limit, g->guest_has_begun ? e.cpu_limit_mhz : 0);
+	json_auto_t *host = limit ? vm_host_capacity() : NULL;
+	const uint64_t shares = e.cpu_shares ?: max_u64(g->cpu.shares, g->cpu.reservation);
+	const uint64_t quota = host ? max_u64(limit * PERIOD_US / js_number(host, "cpu_mhz"), 1000) : 0;
 	const uint64_t weight = min_u64(shares / 10, 10000) ?: 1;
 	const char *dir = g->dir[CPU];
 	int r;
@@ -189,12 +217,30 @@ static uint64_t disk_buffers_mb(const struct hv_machine *m)
 	return (disks - min_u64(disks, DISKS_IN_OVERHEAD)) * BLKIO_POOL_MB;
 }
 
+/* Without swap, a guest that ignores its balloon would stall because another VM of its pool has started. */
+static uint64_t limit_mb(const struct cgroups *g, const struct hv_machine *m)
+{
+	const uint64_t of_pools = entitlement_of(g, NULL).memory_limit_mb;
+	json_auto_t *host = of_pools ? vm_host_capacity() : NULL;
+
+	return lower_limit(m->memory.limit, js_number(host, "swap_bytes") ? of_pools : 0);
+}
+
+uint64_t cgroups_balloon_mb(const struct cgroups *g, const struct hv_machine *m)
+{
+	const uint64_t of_pools = entitlement_of(g, NULL).memory_limit_mb;
+
+	return lower_limit(m->memory.limit,
+			   of_pools ? max_u64(of_pools, m->memory_mb * LEAST_BALLOON_PERCENT / 100) : 0);
+}
+
 /* Once QEMU has read all of the guest's memory, it has page tables for all of it.  0: no limit. */
-static uint64_t limit_bytes(const struct hv_machine *m)
+static uint64_t limit_bytes(const struct cgroups *g, const struct hv_machine *m)
 {
 	const uint64_t overhead_mb = QEMU_OVERHEAD_MB + disk_buffers_mb(m) + m->memory_mb / PAGE_TABLE_FRACTION;
+	const uint64_t mb = limit_mb(g, m);
 
-	return m->memory.limit ? (m->memory.limit + overhead_mb) * MIB : 0;
+	return mb ? (mb + overhead_mb) * MIB : 0;
 }
 
 static int put_limit(const struct cgroups *g, uint64_t bytes, struct err *err)
@@ -206,15 +252,17 @@ static int put_limit(const struct cgroups *g, uint64_t bytes, struct err *err)
 
 int cgroups_limit_memory(const struct cgroups *g, const struct hv_machine *m, bool on, struct err *err)
 {
-	if (!m->memory.limit || !g->dir[g->v2 ? CPU : MEMORY])
+	if (!limit_mb(g, m) || !g->dir[g->v2 ? CPU : MEMORY])
 		return 0;
-	return put_limit(g, on ? limit_bytes(m) : 0, err);
+	return put_limit(g, on ? limit_bytes(g, m) : 0, err);
 }
 
 /* Shares decide how much is protected from reclaim: a quarter for low, half for normal, all for high. */
 static int apply_memory(const struct cgroups *g, const struct hv_machine *m, struct err *err)
 {
-	const uint64_t share = min_u64((m->memory.shares ?: 10 * m->memory_mb) / 20, m->memory_mb) * MIB;
+	const struct vm_entitlement e = entitlement_of(g, NULL);
+	const uint64_t shares = e.memory_shares ?: m->memory.shares ?: 10 * m->memory_mb;
+	const uint64_t share = min_u64(max_u64(shares / 20, e.memory_protected_mb), m->memory_mb) * MIB;
 	const uint64_t reserved = m->memory.reservation * MIB;
 	const char *dir = g->dir[g->v2 ? CPU : MEMORY];
 	int r;
@@ -222,12 +270,12 @@ static int apply_memory(const struct cgroups *g, const struct hv_machine *m, str
 	if (!g->v2) { /* at the limit the VM waits for memory; it is not killed */
 		r = put_text(dir, "memory.oom_control", "1", err);
 		if (!r)
-			r = put_limit(g, limit_bytes(m), err);
+			r = put_limit(g, limit_bytes(g, m), err);
 		if (!r)
 			r = put(dir, "memory.soft_limit_in_bytes", max_u64(share, reserved), "0", err);
 		return r;
 	}
-	r = put_limit(g, limit_bytes(m), err);
+	r = put_limit(g, limit_bytes(g, m), err);
 	if (!r)
 		r = protect(g, "memory.min", "MemoryMin", reserved, err);
 	if (!r)
@@ -240,21 +288,35 @@ static bool is_set(const struct hv_allocation *a)
 	return a->shares || a->reservation || a->limit;
 }
 
+static int set_up_cpu(struct cgroups *g, struct err *err)
+{
+	const int r = create(g, CPU, err);
+
+	return r ? r : apply_cpu(g, err);
+}
+
+static int set_up_memory(struct cgroups *g, const struct hv_machine *m, struct err *err)
+{
+	const int r = create(g, g->v2 ? CPU : MEMORY, err);
+
+	return r ? r : apply_memory(g, m, err);
+}
+
 int cgroups_apply(struct cgroups *g, const struct hv_machine *m, struct err *err)
 {
+	bool is_entitled;
 	int r = 0;
 
+	(void)entitlement_of(g, &is_entitled);
+	pthread_mutex_lock(&mutex);
 	g->v2 = !access(ROOT "/cgroup.controllers", F_OK);
-	if (g->v2 || g->dir[CPU] || is_set(&m->cpu)) {
-		r = create(g, CPU, err);
-		if (!r)
-			r = apply_cpu(g, m, err);
-	}
-	if (!r && (g->v2 || g->dir[MEMORY] || is_set(&m->memory))) {
-		r = g->v2 ? 0 : create(g, MEMORY, err);
-		if (!r)
-			r = apply_memory(g, m, err);
-	}
+	g->cpu = m->cpu;
+	g->cpu.shares = m->cpu.shares ?: 1000ull * m->cpus;
+	if (g->v2 || is_entitled || g->dir[CPU] || is_set(&m->cpu))
+		r = set_up_cpu(g, err);
+	if (!r && (g->v2 || is_entitled || g->dir[MEMORY] || is_set(&m->memory)))
+		r = set_up_memory(g, m, err);
+	pthread_mutex_unlock(&mutex);
 	if (!r || (!is_set(&m->cpu) && !is_set(&m->memory)))
 		return 0;
 	err_wrap(err, "cannot apply the sched.* settings; start the VM as root, or remove them");
@@ -272,21 +334,104 @@ int cgroups_open(const struct cgroups *g, int fd[2], struct err *err)
 	return 0;
 }
 
+static int enter(const struct cgroups *g, size_t which, pid_t pid, struct err *err)
+{
+	return g->dir[which] ? put(g->dir[which], "cgroup.procs", (uint64_t)pid, "", err) : 0;
+}
+
 int cgroups_add(const struct cgroups *g, pid_t pid, struct err *err)
 {
 	int r = 0;
 
+	pthread_mutex_lock(&mutex);
 	for (size_t i = 0; i < ARRAY_LEN(g->dir) && !r; i++)
-		r = g->dir[i] ? put(g->dir[i], "cgroup.procs", (uint64_t)pid, "", err) : 0;
+		r = enter(g, i, pid, err);
+	pthread_mutex_unlock(&mutex);
 	return r;
+}
+
+/* ---- the entitlement ---- */
+
+void cgroups_entitle(struct cgroups *g, const json_t *given, unsigned parts)
+{
+	struct vm_entitlement e;
+
+	codec_view(&vm_entitlement_codec, given, &e);
+	pthread_mutex_lock(&entitlement_mutex);
+	if (parts & CGROUPS_CPU) {
+		g->is_entitled = given != NULL;
+		g->entitlement.cpu_shares = e.cpu_shares;
+		g->entitlement.cpu_limit_mhz = e.cpu_limit_mhz;
+	}
+	if (parts & CGROUPS_MEMORY) {
+		g->entitlement.memory_shares = e.memory_shares;
+		g->entitlement.memory_limit_mb = e.memory_limit_mb;
+		g->entitlement.memory_protected_mb = e.memory_protected_mb;
+	}
+	pthread_mutex_unlock(&entitlement_mutex);
+}
+
+bool cgroups_memory_differs(const struct cgroups *g, const json_t *given)
+{
+	const struct vm_entitlement now = entitlement_of(g, NULL);
+	struct vm_entitlement e;
+
+	codec_view(&vm_entitlement_codec, given, &e);
+	return e.memory_shares != now.memory_shares || e.memory_limit_mb != now.memory_limit_mb ||
+	       e.memory_protected_mb != now.memory_protected_mb;
+}
+
+json_t *cgroups_entitlement(const struct cgroups *g)
+{
+	bool is_entitled;
+	const struct vm_entitlement e = entitlement_of(g, &is_entitled);
+
+	return is_entitled || e.memory_shares ? codec_encode(&vm_entitlement_codec, &e) : NULL;
+}
+
+int cgroups_update_cpu(struct cgroups *g, pid_t pid, struct err *err)
+{
+	bool is_new;
+	int r;
+
+	pthread_mutex_lock(&mutex);
+	is_new = !g->dir[CPU];
+	r = g->removed ? 0 : set_up_cpu(g, err);
+	if (!r && is_new)
+		r = enter(g, CPU, pid, err);
+	pthread_mutex_unlock(&mutex);
+	return r;
+}
+
+int cgroups_update_memory(struct cgroups *g, const struct hv_machine *m, pid_t pid, struct err *err)
+{
+	bool is_new;
+	int r;
+
+	pthread_mutex_lock(&mutex);
+	is_new = !g->dir[MEMORY];
+	r = set_up_memory(g, m, err);
+	if (!r && is_new)
+		r = enter(g, MEMORY, pid, err);
+	pthread_mutex_unlock(&mutex);
+	return r;
+}
+
+int cgroups_begin_guest(struct cgroups *g, pid_t pid, struct err *err)
+{
+	g->guest_has_begun = true;
+	return entitlement_of(g, NULL).cpu_limit_mhz ? cgroups_update_cpu(g, pid, err) : 0;
 }
 
 void cgroups_remove(struct cgroups *g)
 {
+	pthread_mutex_lock(&mutex);
+	g->removed = true;
 	for (size_t i = 0; i < ARRAY_LEN(g->dir); i++) {
 		if (g->dir[i])
 			(void)rmdir(g->dir[i]);
 		mem_free(g->dir[i]);
 		g->dir[i] = NULL;
 	}
+	pthread_mutex_unlock(&mutex);
 }

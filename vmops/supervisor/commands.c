@@ -261,6 +261,7 @@ static const struct command {
 	{ "keys", 0, do_keys },
 	{ "freeze", 0, do_freeze },
 	{ "release", 0, do_release },
+	{ "entitle", 0, sv_entitle },
 	{ "ports.announce", 0, do_announce },
 	{ "ports.repair", 0, sv_ports_repair },
 	{ "fail", EXCLUSIVE, do_fail },

@@ -408,6 +408,7 @@ int sv_start(struct supervisor *s, struct rpc_request *req)
 	s->incoming = json_incref(json_object_get(s->options, "incoming"));
 	json_object_del(s->options, "incoming");
 	json_object_del(s->options, "transient");
+	sv_entitlement_take_first(s);
 	if (s->incoming)
 		sv_publish(s, "incoming", json_true());
 	s->managed = (struct hv_managed){ .uid = geteuid() ? 0 : VM_FIRST_UID + (uid_t)getpid(),
@@ -438,6 +439,8 @@ int sv_start(struct supervisor *s, struct rpc_request *req)
 	s->panicked = js_flag(s->incoming, "panicked");
 	sv_publish_options(s);
 	sv_publish_config(s);
+	if (!s->incoming)
+		sv_entitlement_begin(s);
 	sv_pause(s, PAUSE_USER, js_flag(s->options, "paused"));
 	sv_pause(s, PAUSE_STARTING, false);
 	sv_set_phase(s, SV_STARTED);

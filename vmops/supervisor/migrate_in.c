@@ -143,6 +143,7 @@ int sv_migrate_commit(struct supervisor *s, struct rpc_request *req)
 		adopted = sv_ports_adopt_addresses();
 	sv_pause(s, PAUSE_USER, js_flag(req->args, "paused"));
 	sv_pause(s, PAUSE_MIGRATION, false);
+	sv_entitlement_inherit(s, json_object_get(req->args, VM_MEMBER_ENTITLEMENT));
 	migration_announce(s);
 	(void)unlinkat(s->run_dir, "migration", 0);
 	handover_close(s);

@@ -128,6 +128,7 @@ static int switch_over(struct supervisor *s, struct ctl_client **destination, js
 	json_object_set_new(commit, "guest", sv_guest_save());
 	json_object_set_new(commit, "addresses", sv_ports_save());
 	js_bool(commit, "filters_macs", true);
+	sv_entitlement_describe(s, commit);
 	pthread_mutex_lock(&s->mutex);
 	js_bool(commit, "paused", s->paused & PAUSE_USER);
 	pthread_mutex_unlock(&s->mutex);

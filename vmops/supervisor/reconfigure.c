@@ -17,25 +17,25 @@
 	"|?(*.)@(ctkEnabled|backupOptional)|" SNAP_KEY_SINGLE_HOST "|" SNAP_KEY_GEN_COUNTER \
 	"|ethernet?.@(startConnected|networkName|wakeOnPcktRcv|allowGuest*|upt*))"
 
-static uint64_t balloon_target_mb(const struct hv_machine *m)
+static uint64_t balloon_target_mb(const struct supervisor *s, const struct hv_machine *m)
 {
 	const uint64_t all = m->memory_mb + 1; /* QEMU rounds it down to the size of the memory */
 
-	return min_u64(m->balloon_mb ?: all, m->memory.limit ?: all);
+	return min_u64(m->balloon_mb ?: all, cgroups_balloon_mb(&s->cgroups, m) ?: all);
 }
 
 /* To form huge pages, the kernel would fill the balloon's holes again. */
 int sv_set_page_size(struct supervisor *s, const struct hv_machine *m, struct err *err)
 {
 	const int tmpfs = hv_instance_tmpfs(s->qemu);
-	const int r = tmpfs > 0 ? huge_tmpfs_enable(tmpfs, balloon_target_mb(m) >= m->memory_mb) : 0;
+	const int r = tmpfs > 0 ? huge_tmpfs_enable(tmpfs, balloon_target_mb(s, m) >= m->memory_mb) : 0;
 
 	return r ? err_sys(err, -r, "cannot set the page size of the VM's memory") : 0;
 }
 
 int sv_set_balloon(struct supervisor *s, const struct hv_machine *m, struct err *err)
 {
-	const uint64_t mb = balloon_target_mb(m);
+	const uint64_t mb = balloon_target_mb(s, m);
 	const int r = sv_set_page_size(s, m, err);
 
 	if (r)

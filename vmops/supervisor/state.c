@@ -129,6 +129,10 @@ void sv_publish(struct supervisor *s, const char *key, json_t *value)
 void sv_publish_config(struct supervisor *s)
 {
 	json_t *needs = vm_needs(s->m, js_string(s->options, "net"));
+	const struct vm_entitlement own = { .cpu_shares = s->m->cpu.shares,
+					    .cpu_limit_mhz = s->m->cpu.limit,
+					    .memory_shares = s->m->memory.shares,
+					    .memory_limit_mb = s->m->memory.limit };
 
 	sv_ports_update(s, s->m);
 	s->keeps_clock = s->m->keeps_clock;
@@ -136,6 +140,7 @@ void sv_publish_config(struct supervisor *s)
 	sv_publish(s, "name", js_utf8(s->m->name));
 	vm_needs_add_files(s->env, s->m, needs);
 	sv_publish(s, "needs", needs);
+	sv_publish(s, VM_MEMBER_OWN_ALLOCATION, codec_encode(&vm_entitlement_codec, &own));
 	sv_publish(s, "cpus", json_integer(s->m->cpus));
 	sv_publish(s, "memory_bytes", json_integer((json_int_t)s->m->memory_mb << 20));
 	sv_publish(s, "cpu_reservation_mhz", json_integer((json_int_t)s->m->cpu.reservation));

@@ -93,22 +93,40 @@ static json_t *measure(pid_t pid, const struct sv_traffic *disks, struct sample 
 	return usage;
 }
 
+/* A VM that has not been measured yet counts as busy. */
+static void measure_demand(pid_t pid, uint64_t cpus, json_t *usage)
+{
+	static uint64_t last_at_ns, last_ns;
+	const uint64_t at_ns = js_number(usage, "at_ns"), ns = vm_runnable_ns(pid);
+	const uint64_t percent = (ns - min_u64(ns, last_ns)) * 100 / (at_ns - last_at_ns + 1);
+
+	js_u64(usage, VM_MEMBER_DEMAND, last_at_ns ? max_u64(percent, js_number(usage, "cpu_percent")) : 100 * cpus);
+	last_at_ns = at_ns;
+	last_ns = ns;
+}
+
 void sv_push_usage(struct supervisor *s)
 {
 	static struct sample last;
 	json_auto_t *message = json_object(), *usage = NULL, *taps = NULL;
+	json_auto_t *entitlement = cgroups_entitlement(&s->cgroups);
 	struct sv_traffic disks;
+	uint64_t cpus;
 	pid_t pid;
 
 	pthread_mutex_lock(&mutex);
 	pthread_mutex_lock(&s->mutex);
 	pid = (pid_t)js_number(s->status, "pid");
+	cpus = js_number(s->status, "cpus");
 	disks = s->traffic;
 	taps = json_incref(json_object_get(s->status, "taps"));
 	pthread_mutex_unlock(&s->mutex);
 	usage = measure(pid, &disks, &last);
+	if (usage && entitlement)
+		measure_demand(pid, cpus, usage);
 	sv_guest_note_io(s, last.requests, taps);
 	pthread_mutex_lock(&s->mutex);
+	sv_entitlement_describe(s, usage);
 	json_object_set(s->status, "usage", usage);
 	sv_check_stopped(s);
 	pthread_mutex_unlock(&s->mutex);

@@ -13,6 +13,7 @@
 #include <pthread.h>
 
 #include "common/scope.h"
+#include "vmops/pools/entitlement.h"
 #include "vmops/private.h"
 #include "vmops/supervisor/guest/guest.h"
 
@@ -34,6 +35,11 @@ struct cgroups {
 	bool v2;
 	char scope[SCOPE_NAME_MAX]; /* the supervisor's systemd unit; empty: it has none */
 	char *dir[2];		    /* for CPU and memory; on v2 only the first is set */
+	struct hv_allocation cpu;   /* the VM's own, with the default shares */
+	bool is_entitled;
+	struct vm_entitlement entitlement; /* its part for memory changes only with the command mutex held */
+	_Atomic bool guest_has_begun;	   /* before that, the pools' CPU limit would only delay QEMU's start */
+	bool removed;
 };
 
 /* Connections to the daemons of the VM's datastores, which hold its locks during a migration. */
@@ -280,11 +286,32 @@ void sv_flush_serial(void);
 void cgroups_enter_scope(struct cgroups *g, const char *vmx);
 /* Creates the cgroups if need be, and applies the sched.* settings. */
 int cgroups_apply(struct cgroups *g, const struct hv_machine *m, struct err *err);
-/* Restores or lifts the limit of sched.mem.max, if there is one. */
+/* Restores or lifts the memory limit, if there is one. */
 int cgroups_limit_memory(const struct cgroups *g, const struct hv_machine *m, bool on, struct err *err);
 /* Opens the files to which a process writes to enter them. */
 int cgroups_open(const struct cgroups *g, int fd[2], struct err *err);
 int cgroups_add(const struct cgroups *g, pid_t pid, struct err *err);
 void cgroups_remove(struct cgroups *g);
+enum cgroups_part { CGROUPS_CPU = 1u << 0, CGROUPS_MEMORY = 1u << 1 };
+/* Notes these parts of a struct vm_entitlement.  @given NULL: the site has no pools. */
+void cgroups_entitle(struct cgroups *g, const json_t *given, unsigned parts);
+bool cgroups_memory_differs(const struct cgroups *g, const json_t *given);
+/* Returns NULL if there is none. */
+json_t *cgroups_entitlement(const struct cgroups *g);
+/* These apply it to the running QEMU. */
+int cgroups_update_cpu(struct cgroups *g, pid_t pid, struct err *err);
+int cgroups_update_memory(struct cgroups *g, const struct hv_machine *m, pid_t pid, struct err *err);
+int cgroups_begin_guest(struct cgroups *g, pid_t pid, struct err *err);
+/* The memory that the limits leave to the guest.  0: all. */
+uint64_t cgroups_balloon_mb(const struct cgroups *g, const struct hv_machine *m);
+
+/* entitlement.c */
+/* Takes it from the start options, or from the source of a migration. */
+void sv_entitlement_take_first(struct supervisor *s);
+/* When the guest first runs on this host: after a start, or with what the source of a migration has last had. */
+void sv_entitlement_begin(struct supervisor *s);
+void sv_entitlement_inherit(struct supervisor *s, const json_t *given);
+void sv_entitlement_describe(struct supervisor *s, json_t *out);
+int sv_entitle(struct supervisor *s, struct rpc_request *req);
 
 #endif
