@@ -24,6 +24,7 @@ settings()
 	on 1 hv backup job list --json | jq -S '.jobs | map({name, vms, schedule, keep_monthly, offsite, enabled})'
 	on 1 hv list --json | jq -S '.machines | map({name, uid, tags, attributes}) | sort'
 	on 1 hv folder list --json | jq -S .folders
+	on 1 hv pool list --json | jq -S '.pools | map({name, id, vms, allocation})'
 	on 1 hv tag list --json | jq -S .tags
 	on 1 hv attribute list --json | jq -S .attributes
 	on 1 hv status web --json | jq -S .ha
@@ -52,6 +53,8 @@ on 1 hv cluster network add 'VM Network' --bridge br0
 on 1 hv cluster set --drs-threshold 35
 on 1 hv folder add prod/data
 on 1 hv folder put prod/data db
+on 1 hv pool add teams/data --cpu-shares high --memory-reservation 32
+on 1 hv pool put teams/data db
 on 1 hv tag category add tier
 on 1 hv tag add tier/gold
 on 1 hv tag attach tier/gold db

@@ -12,7 +12,7 @@ import sharing
 from lab import Lab, Violation, setting
 
 LOCAL = "/run/local"
-KEPT = "uid", "id", "folder", "home", "ha", "tags", "attributes"
+KEPT = "uid", "id", "folder", "pool", "home", "ha", "tags", "attributes"
 EVENTS = {}
 serial = itertools.count(1)
 
@@ -36,6 +36,7 @@ class Site:
     def __init__(self, lab, rnd):
         self.lab, self.rnd = lab, rnd
         self.hv(1, "folder", "add", "prod")
+        self.hv(2, "pool", "add", "teams/web", "--cpu-shares", "high")
         self.hv(1, "tag", "category", "add", "tier")
         self.hv(2, "tag", "add", "tier/gold")
         self.hv(3, "attribute", "add", "owner")
@@ -53,7 +54,8 @@ class Site:
         return self.lab.must(host, *args)
 
     def create(self, name):
-        self.hv(1, "create", name, "-d", "ds", "-m", "16", "--disk", "1M:thin", "--register", "--folder", "prod")
+        self.hv(1, "create", name, "-d", "ds", "-m", "16", "--disk", "1M:thin", "--register", "--folder", "prod",
+                "--pool", "teams/web")
         self.hv(2, "ha", "enable", name, "--priority", "high")
         self.hv(3, "cluster", "home", "host1", name)
         self.hv(2, "tag", "attach", "tier/gold", name)

@@ -156,10 +156,12 @@ static void choose_location(struct model *m)
 	path_format(m->vmx, "/%s/%u.vmx", m->host == NO_HOST ? "ds" : "local", ++serial);
 }
 
-static void add(struct model *m, const char *folder)
+static void add(struct model *m, const char *node)
 {
 	VM_REGISTRY_AUTO struct vm_registry *after = NULL;
-	const struct vm_registration vm = { .uid = m->uid, .name = m->name, .vmx = m->vmx, .place.folder = folder };
+	const struct vm_registration vm = {
+		.uid = m->uid, .name = m->name, .vmx = m->vmx, .place = { .folder = node, .pool = node }
+	};
 
 	choose_location(m);
 	path_format(m->name, "vm%u", ++serial);
@@ -221,6 +223,7 @@ static void check_vm(const struct vm_registry *registry, const struct model *m)
 	ck_assert_str_eq(vm->vmx, m->vmx);
 	ck_assert_pstr_eq(vm->host, m->host == NO_HOST ? NULL : hosts[m->host].name);
 	ck_assert_pstr_eq(vm->place.folder, m->uid);
+	ck_assert_pstr_eq(vm->place.pool, m->uid);
 	ck_assert_uint_eq(vm->id, m->number);
 }
 
