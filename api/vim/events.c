@@ -2,7 +2,7 @@
 /* The EventManager, over the events of all hosts.  Collectors follow the order in which this host has got them. */
 #include <fnmatch.h>
 
-#include "api/vim/vim.h"
+#include "api/vim/trees.h"
 
 #define MAX_EVENTS 1000
 #define DEFAULT_PAGE 10
@@ -109,8 +109,8 @@ static json_t *new_event(struct vim_call *v, const json_t *e, unsigned part, con
 						   vim_ref_to("Datastore", datastore))
 					: NULL),
 		    VAL("#position", json_integer((json_int_t)js_number(e, "cursor") * 2 + part)),
-		    STR("#folder", js_string(vm, "folder")), STR("#severity", severity_of(e)),
-		    VAL("#time", json_incref(vim_arg(e, "time"))));
+		    STR("#folder", js_string(vm, "folder")), STR("#pool", js_string(vm, "pool")),
+		    STR("#severity", severity_of(e)), VAL("#time", json_incref(vim_arg(e, "time"))));
 }
 
 /* @power has the last power event of each VM. */
@@ -205,7 +205,6 @@ static json_t *all_events(struct vim_call *v)
 static bool concerns(struct vim_call *v, const json_t *e, const json_t *by)
 {
 	const char *kind = js_string(vim_arg(by, "entity"), "#kind"), *id = vim_arg_text(by, "entity") ?: "";
-	const char *own_folder = js_string(e, "#folder") ?: "", *folder;
 	const bool only_self = vim_arg_is(by, "recursion", "self");
 
 	if (vim_type_is(kind, "VirtualMachine"))
@@ -219,9 +218,10 @@ static bool concerns(struct vim_call *v, const json_t *e, const json_t *by)
 		return false;
 	if (vim_has_word(ID_VM_FOLDER " " ID_POOL, id))
 		return vim_arg(e, "vm");
-	folder = js_string(vim_find_folder(v, id), "path");
-	if (folder)
-		return strcmp(own_folder, folder) == 0 || path_below(own_folder, folder);
+	if (vim_type_is(kind, "ResourcePool"))
+		return vm_tree_is_within(js_string(e, "#pool"), js_string(vim_find_pool(v, id), "path"));
+	if (vim_find_folder(v, id))
+		return vm_tree_is_within(js_string(e, "#folder"), js_string(vim_find_folder(v, id), "path"));
 	return vim_has_word(ID_ROOT " " ID_DATACENTER " " ID_HOST_FOLDER " " ID_COMPUTE, id);
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The table of methods.  doc/vsphere-api.md lists the same ones. */
 #include "api/vim/host/cluster.h"
+#include "api/vim/trees.h"
 #include "api/vim/vcenter/custom_fields.h"
 #include "api/vim/vim.h"
 #include "common/clock.h"
@@ -100,6 +101,13 @@ static const struct method methods[] = {
 	{ "CreateFolder", "Folder", CHANGE, "name", .run = vim_do_create_folder },
 	{ "MoveIntoFolder_Task", "Folder", CHANGE, "list", .run = vim_do_move_into_folder },
 	{ "Destroy_Task", "Folder", CHANGE, "", .run = vim_do_destroy_folder },
+	{ "CreateResourcePool", "ResourcePool", CHANGE, "name spec", .run = vim_do_create_pool },
+	{ "UpdateConfig", "ResourcePool", CHANGE, "name config", .run = vim_do_update_pool },
+	{ "UpdateChildResourceConfiguration", "ResourcePool", CHANGE, "spec", .run = vim_do_update_pool_children },
+	{ "MoveIntoResourcePool", "ResourcePool", CHANGE, "list", .run = vim_do_move_into_pool },
+	{ "Rename_Task", "ResourcePool", CHANGE, "newName", .run = vim_do_rename_pool },
+	{ "Destroy_Task", "ResourcePool", CHANGE, "", .run = vim_do_destroy_pool },
+	{ "DestroyChildren", "ResourcePool", CHANGE, "", .run = vim_do_destroy_pool_children },
 	{ "CreateVM_Task", "Folder", CHANGE, "config pool host", .run = vim_do_create },
 	{ "RegisterVM_Task", "Folder", CHANGE, "path name asTemplate pool host", .run = vim_do_register },
 	{ "ReconfigVM_Task", VM, CHANGE, "spec", .run = vim_do_reconfigure },
@@ -112,7 +120,7 @@ static const struct method methods[] = {
 	{ "CustomizeVM_Task", VM, CHANGE, "spec", vim_do_customize, .power_states = "off" },
 	{ "UpgradeVM_Task", VM, CHANGE, "version", vim_do_upgrade, .power_states = "off" },
 	{ "MarkAsTemplate", VM, CHANGE, "", vim_do_vm_operation, "template", NULL, "off" },
-	{ "MarkAsVirtualMachine", VM, CHANGE, "pool host", vim_do_vm_operation, "template", "{\"undo\": true}", "off" },
+	{ "MarkAsVirtualMachine", VM, CHANGE, "pool host", vim_do_mark_as_vm, "template", "{\"undo\": true}", "off" },
 	{ "PutUsbScanCodes", VM, CHANGE, "spec", vim_do_scan_codes, .power_states = "on" },
 	{ "AcquireTicket", VM, CHANGE, "ticketType", .run = vim_do_acquire_ticket },
 	{ "CreateScreenshot_Task", VM, CHANGE, "", vim_do_screenshot, .power_states = "on paused" },

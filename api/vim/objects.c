@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The table of managed objects, and the fixed part of the inventory. */
+#include "api/vim/trees.h"
 #include "api/vim/vcenter/custom_fields.h"
 #include "api/vim/vim.h"
 #include "common/clock.h"
@@ -125,7 +126,8 @@ static const struct vim_type types[] = {
 	{ "Datacenter", ENTITY, ID_DATACENTER, NULL, datacenter_properties },
 	{ "ComputeResource", ENTITY, ID_COMPUTE, NULL, compute_properties },
 	{ "ClusterComputeResource", ENTITY " ComputeResource", ID_COMPUTE, NULL, compute_properties },
-	{ "ResourcePool", ENTITY, ID_POOL, NULL, pool_properties },
+	{ "ResourcePool", ENTITY, ID_POOL, NULL, root_pool_properties },
+	{ "ResourcePool", ENTITY, NULL, vim_find_pool, pool_properties },
 	FOLDER(ID_ROOT, ID_ROOT, get_datacenters, { 0 }),
 	FOLDER(ID_VM_FOLDER, "vm", vim_get_folder_children, IN_DATACENTER),
 	FOLDER(ID_HOST_FOLDER, "host", get_compute_resources, IN_DATACENTER),

@@ -13,6 +13,7 @@ static json_t *children(struct vim_call *v, const json_t *ref, bool with_vms, bo
 		{ "Datacenter", "networkFolder" },
 		{ "ComputeResource", "host" },
 		{ "ComputeResource", "resourcePool" },
+		{ "ResourcePool", "resourcePool" },
 		{ "ResourcePool", "vm" },
 		{ "HostSystem", "vm" },
 	};

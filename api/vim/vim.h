@@ -199,8 +199,6 @@ vim_getter vim_get_product, vim_get_content, vim_get_compute_resource, vim_get_s
 
 /* folders.c */
 json_t *vim_find_folder(struct vim_call *v, const char *id);
-/* The path of a VM folder; "" for the top level.  It lives as long as the call. */
-int vim_folder_path(struct vim_call *v, const json_t *ref, const char **path);
 extern const struct property folder_properties[];
 vim_getter vim_get_folder_children, vim_get_vm_parent, vim_get_child_type;
 vim_handler vim_do_create_folder, vim_do_rename_folder, vim_do_destroy_folder, vim_do_move_into_folder;
@@ -223,12 +221,11 @@ json_t *vim_manager_ref(const char *kind, const char *id, const json_t *host);
 const json_t *vim_host_of_manager(struct vim_call *v, const struct vim_type *type, const char *id);
 
 /* host.c, compute.c, host_network.c, host_services.c, autostart.c, datastore.c, access.c */
-extern const struct property host_properties[], compute_properties[], pool_properties[], datastore_properties[],
-	network_properties[];
+extern const struct property host_properties[], compute_properties[], datastore_properties[], network_properties[];
 vim_getter vim_get_autostart, vim_get_network_info, vim_get_network_config, vim_get_dns_config,
 	vim_get_nic_manager_info, vim_get_services, vim_get_time_info, vim_get_certificate_info, vim_get_options,
 	vim_get_storage_devices, vim_get_volumes, vim_get_licenses, vim_get_roles, vim_get_permissions,
-	vim_get_pool_runtime, vim_get_host_thumbprint;
+	vim_get_host_thumbprint;
 vim_handler vim_do_maintenance, vim_do_host_power, vim_do_autostart, vim_do_add_switch, vim_do_update_switch,
 	vim_do_remove_switch, vim_do_port_group, vim_do_remove_port_group, vim_do_query_options, vim_do_update_options,
 	vim_do_rescan, vim_do_list_logs, vim_do_browse_log, vim_do_permissions, vim_do_set_permissions, vim_do_user;
@@ -371,6 +368,7 @@ int vim_plan_vapp(struct plan *p, const json_t *config_spec);
 struct vim_place {
 	const char *host;   /* NULL without a cluster */
 	const char *folder; /* its path */
+	const char *pool;   /* likewise */
 	json_t *dir;	    /* "[DATASTORE]"; borrowed */
 };
 /* Takes the members pool, host, datastore and folder that @spec has. */

@@ -17,6 +17,7 @@ static const struct rule {
 	{ "ListView", "*", FROM_SESSION | INVENTORY },
 	{ "ContainerView", "*", FROM_SESSION | INVENTORY | FROM_ACTIVITY | FROM_ANY_VM },
 	{ "@(Folder|Datacenter)", "*", INVENTORY | FROM_ACTIVITY },
+	{ "ResourcePool", "@(config?(.*)|childConfiguration)", FROM_MEMBERS },
 	{ "*", "vm", INVENTORY | FROM_ANY_VM },
 	{ "*", "?(name|parent|owner|host|resourcePool|datastore|network)", INVENTORY | FROM_ACTIVITY },
 };

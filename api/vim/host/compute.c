@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* All hosts together: the compute resource or cluster, and its resource pool. */
+/* All hosts together: the compute resource or cluster. */
 #include "api/vim/host/cluster.h"
 
 struct totals {
@@ -52,52 +52,5 @@ const struct property compute_properties[] = {
 	{ "configuration", .get = vim_get_cluster_config },
 	{ "configurationEx", .get = vim_get_compute_config },
 	{ "environmentBrowser", .ref = { "EnvironmentBrowser", ID_BROWSER } },
-	{ 0 },
-};
-
-static json_t *pool_usage(uint64_t total, uint64_t used)
-{
-	return DATA("ResourcePoolResourceUsage", LONG("reservationUsed reservationUsedForVm", 0),
-		    LONG("unreservedForPool unreservedForVm", total - min_u64(used, total)), LONG("overallUsage", used),
-		    LONG("maxUsage", total));
-}
-
-GETTER(vim_get_pool_runtime)
-{
-	const struct totals t = add_up(v, true);
-	json_t *vms = vim_all_vms(v), *vm;
-	uint64_t mhz = 0, bytes = 0;
-	const char *id;
-
-	json_object_foreach(vms, id, vm) {
-		const json_t *usage = json_object_get(vm, "usage");
-
-		mhz += js_number(usage, "cpu_percent") * vim_vm_cpu_mhz(v, vm) / 100;
-		bytes += js_number(usage, "memory_bytes");
-	}
-	return DATA("ResourcePoolRuntimeInfo", VAL("memory", pool_usage(t.bytes, bytes)),
-		    VAL("cpu", pool_usage(t.mhz, mhz)), VAL("overallStatus", vim_get_status(v, o)));
-}
-
-static GETTER(get_pool_config)
-{
-	return DATA("ResourceConfigSpec", REF("entity", "ResourcePool", ID_POOL),
-		    VAL("cpuAllocation memoryAllocation", vim_allocation_info(0, -1, HV_SHARES_NORMAL, 4000)));
-}
-
-static GETTER(get_pool_summary)
-{
-	return DATA("ResourcePoolSummary", STR("name", "Resources"), VAL("config", get_pool_config(v, o)),
-		    VAL("runtime", vim_get_pool_runtime(v, o)));
-}
-
-const struct property pool_properties[] = {
-	{ "name", .text = "Resources" },
-	{ "parent owner", .get = vim_get_compute_resource },
-	{ "vm", .get = vim_get_vms },
-	{ "resourcePool", .empty = MOREF },
-	{ "runtime", .get = vim_get_pool_runtime },
-	{ "config", .get = get_pool_config },
-	{ "summary", .get = get_pool_summary },
 	{ 0 },
 };

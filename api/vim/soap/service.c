@@ -175,8 +175,6 @@ static const char *missing_feature(const char *method, const char *type)
 		return "content libraries; clone a template, or import an OVA";
 	if (str_equal(method, "CreateVApp") || str_equal(type, "VirtualApp"))
 		return "vApps; group the VMs in a folder";
-	if (str_equal(type, "ResourcePool"))
-		return "creating or changing resource pools; use the root pool, and set shares and limits on each VM";
 	return NULL;
 }
 

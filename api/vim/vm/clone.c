@@ -61,6 +61,9 @@ static int read_location(struct vim_call *v, struct clone *k)
 		r = vim_read_place(v, k->location, &k->place);
 	if (!r)
 		r = vim_read_place(v, v->args, &k->place);
+	/* An owner cannot use the pool of a template that is only offered to it. */
+	if (!k->place.pool && !js_is(v->self.data, "access", "template"))
+		k->place.pool = js_string(v->self.data, "pool");
 	json_object_set(k->args, "dir", k->place.dir);
 	EACH(locator, vim_arg_list(k->location, "disk"))
 		if (!r)

@@ -2,7 +2,7 @@
 /* The EnvironmentBrowser: what a new VM has, and what it can use. */
 #include <stdlib.h>
 
-#include "api/vim/vim.h"
+#include "api/vim/trees.h"
 
 #define OLDEST_HARDWARE 4
 #define OF_VM "-envmgr" /* follows the ID of a VM */
@@ -114,6 +114,6 @@ int vim_do_config_target(struct vim_call *v)
 			 INT("numNumaNodes", js_number(vim_host_system(v, host), "numa_nodes")),
 			 BOOL("smcPresent", false), VAL("datastore", datastores), VAL("network", networks),
 			 INT("maxMemMBOptimalPerf", js_number(host, "memory_bytes") / MIB),
-			 VAL("resourcePool", vim_get_pool_runtime(v, &v->self)));
+			 VAL("resourcePool", vim_get_root_pool_runtime(v, &v->self)));
 	return host ? 0 : vim_invalid(v, "host");
 }

@@ -3,7 +3,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "api/vim/vim.h"
+#include "api/vim/trees.h"
 
 int vim_wrong_power_state(struct vim_call *v, const json_t *vm)
 {
@@ -44,8 +44,8 @@ static int optional(struct vim_call *v, const json_t *spec, const char *name, co
 
 int vim_read_place(struct vim_call *v, const json_t *spec, struct vim_place *p)
 {
-	struct object pool, host, datastore;
-	int r = optional(v, spec, "pool", "ResourcePool", &pool);
+	struct object host, datastore;
+	int r = vim_arg(spec, "pool") ? vim_tree_path(v, &vim_pool_tree, vim_arg(spec, "pool"), &p->pool) : 0;
 
 	if (!r)
 		r = optional(v, spec, "host", "HostSystem", &host);
@@ -57,7 +57,7 @@ int vim_read_place(struct vim_call *v, const json_t *spec, struct vim_place *p)
 		p->host = js_string(host.data, "name");
 	if (datastore.data)
 		p->dir = vim_keep(v, json_sprintf("[%s]", vim_datastore_argument(datastore.data)));
-	return vim_arg(spec, "folder") ? vim_folder_path(v, vim_arg(spec, "folder"), &p->folder) : 0;
+	return vim_arg(spec, "folder") ? vim_tree_path(v, &vim_folder_tree, vim_arg(spec, "folder"), &p->folder) : 0;
 }
 
 int vim_do_power_on(struct vim_call *v)
@@ -71,6 +71,16 @@ int vim_do_power_on(struct vim_call *v)
 	if (r)
 		return r;
 	return vim_vm_operation(v, "start", DATA(NULL, STR("host", p.host)), NULL);
+}
+
+int vim_do_mark_as_vm(struct vim_call *v)
+{
+	struct vim_place p = { 0 };
+	int r = vim_read_place(v, v->args, &p);
+
+	if (!r && js_flag(v->self.data, "template"))
+		r = vim_tree_put(v, &vim_pool_tree, v->self.data, p.pool);
+	return r ? r : vim_do_vm_operation(v);
 }
 
 static int set_home(struct vim_call *v, const char *host)
@@ -109,6 +119,8 @@ int vim_add_vm(struct vim_call *v, const char *operation, json_t *args, const st
 
 	if (p->folder && *p->folder)
 		js_str(args, "folder", p->folder);
+	if (p->pool && *p->pool)
+		js_str(args, "pool", p->pool);
 	vim_keep(v, args);
 	r = client_call(v->client, operation, json_incref(args), &added);
 	if (r == -EEXIST || r == -EINVAL)
@@ -178,14 +190,16 @@ int vim_free_vmx_path(struct vim_call *v, const char *path, const char *name, bo
 	return r;
 }
 
-/* The method is one of a folder, or has it as a parameter. */
+/* The method is one of a folder or of a pool, and has the other as a parameter. */
 static int read_new_place(struct vim_call *v, struct vim_place *p)
 {
 	const int r = vim_read_place(v, v->args, p);
 
-	if (r || !vim_type_is(v->self.type->name, "Folder"))
+	if (r)
 		return r;
-	return vim_folder_path(v, vim_arg(v->args, "_this"), &p->folder);
+	if (vim_type_is(v->self.type->name, "ResourcePool"))
+		return vim_tree_path(v, &vim_pool_tree, vim_arg(v->args, "_this"), &p->pool);
+	return vim_tree_path(v, &vim_folder_tree, vim_arg(v->args, "_this"), &p->folder);
 }
 
 int vim_create_vm(struct vim_call *v, json_t *spec, json_t *files)
@@ -341,8 +355,10 @@ static int relocate(struct vim_call *v, const json_t *spec)
 		r = vim_vm_operation(v, "migrate", DATA(NULL, STR("host", p.host)), NULL);
 	if (!r)
 		r = set_home(v, p.host);
-	if (!r && p.folder && strcmp(p.folder, js_string(vm, "folder") ?: "") != 0)
-		r = vim_call(v, "folder.put", json_pack("{s:s, s:[s]}", "name", p.folder, "vms", js_string(vm, "uid")));
+	if (!r)
+		r = vim_tree_put(v, &vim_folder_tree, vm, p.folder);
+	if (!r)
+		r = vim_tree_put(v, &vim_pool_tree, vm, p.pool);
 	return r;
 }
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Properties of a VM.  The table lists the parts of config and summary that need no further query. */
+#include "api/vim/trees.h"
 #include "api/vim/vcenter/custom_fields.h"
 #include "api/vim/vim.h"
 #include "common/clock.h"
@@ -209,7 +210,7 @@ static GETTER(get_resource_config)
 
 const struct property vm_properties[] = {
 	{ "parent", .get = vim_get_vm_parent },
-	{ "resourcePool", .ref = { "ResourcePool", ID_POOL } },
+	{ "resourcePool", .get = vim_get_vm_pool },
 	{ "config", .get = get_config },
 	{ "config.name", .get = vim_get_name },
 	{ "config.uuid", .get = get_config_uuid },

@@ -23,6 +23,15 @@ shows 'State: +connected' govc host.info
 shows 'Type: +VMFS' govc datastore.info
 shows 'Virtual Machines: +1' govc datacenter.info
 shows Resources govc pool.info '*/Resources'
+govc pool.create -cpu.shares high -mem.limit 512 '*/Resources/team'
+govc pool.change -cpu.limit 900 -name crew '*/Resources/team'
+shows 'CPU Limit: +900MHz' govc pool.info '*/Resources/crew'
+shows '^crew +high +0 +900 .* 512 ' hv pool list
+govc vm.clone -vm web -on=false -pool '*/Resources/crew' pooled
+has pooled .pool crew
+govc pool.destroy '*/Resources/crew'
+has pooled .pool null
+govc vm.destroy pooled
 shows admin govc session.ls
 
 noise 3000320 >"$T/data"

@@ -13,6 +13,7 @@ hv network add backend --user
 export T
 /usr/bin/python3 -B "$HERE/provision.py" -v
 /usr/bin/python3 -B "$HERE/setting_table.py" -v
+/usr/bin/python3 -B "$HERE/pools.py" -v
 
 echo "a VM that is not valid is found after a restart"
 uuid=$(field web .instance_uuid)

@@ -236,8 +236,8 @@ class Machines(unittest.TestCase):
 
     def test_refusals_name_the_feature(self):
         pool = web.resourcePool
-        with self.assertRaisesRegex(vmodl.fault.NotSupported, "resource pools"):
-            pool.CreateResourcePool("pool", pool.config)
+        with self.assertRaisesRegex(vmodl.fault.NotSupported, "vApps"):
+            pool.CreateVApp("app", pool.config, vim.vApp.VAppConfigSpec())
         C = vim.vm.customization
         spec = C.Specification(identity=C.SysprepText(value="x"), globalIPSettings=C.GlobalIPSettings())
         with self.assertRaisesRegex(vmodl.fault.NotSupported, "customization of Windows"):
