@@ -217,7 +217,9 @@ static void warn_of_unknown_group(struct vm_call *c, const char *group)
 
 	if (users_system_ask(&(struct users_system_query){ .user = "", .groups = groups }, &account, NULL) ||
 	    !account.groups)
-		vm_warn(c, "this host does not know a group \"%s\"; check its name with 'getent group'", group);
+		vm_warn(c, "this host knows no group \"%s\"; %s", group,
+			strpbrk(group, "@\\") ? "check its name, and the connection to the directory"
+					      : "the grant applies only to the users of a domain that has one");
 }
 
 static int op_add(struct vm_call *c)

@@ -44,12 +44,16 @@ const join = (parent: string | undefined, name: string): string => (parent ? `${
 
 // Shares, reservations and limits.
 
+const SHARES_HELP = (
+  <small>Shares are low, normal, high or a number. They count against the pools and VMs beside it.</small>
+);
+
 function AllocationFields({ allocation = {} }: { allocation?: Pool["allocation"] }) {
   const field = (name: string) => ({ name, value: String(allocation[name] || ""), optional: true });
   return RESOURCES.map(([resource, title, unit]) => (
     <>
       <div class="fields">
-        <Text label={`${title} shares`} {...field(`${resource}_shares`)} hint="normal, low, high or a number" />
+        <Text label={`${title} shares`} {...field(`${resource}_shares`)} hint="normal" />
         <Count label={`${title} reservation (${unit})`} {...field(`${resource}_reservation`)} hint="none" min={0} />
         <Count label={`${title} limit (${unit})`} {...field(`${resource}_limit`)} hint="none" min={0} />
       </div>
@@ -92,6 +96,7 @@ function addPool(parent = ""): void {
       <>
         <Text label="Name" name="name" />
         <AllocationFields />
+        {SHARES_HELP}
       </>
     ),
     submit: (values) => run("pool.add", { name: join(parent, values.name), ...allocationArgs(values) }),
@@ -102,7 +107,12 @@ function editAllocation({ name, allocation }: Pool): void {
   ask({
     title: `Resources of ${name}`,
     button: "Save",
-    body: <AllocationFields allocation={allocation} />,
+    body: (
+      <>
+        <AllocationFields allocation={allocation} />
+        {SHARES_HELP}
+      </>
+    ),
     submit: saveChanges("pool.set", { name }, allocationArgs),
   });
 }
