@@ -109,7 +109,7 @@ function columnsOf(inventory: Inventory): Record<string, Column> {
       value: backupTime,
       cell: (vm) =>
         backups.get(refOf(vm))?.error ? <State value="failed" /> : ago(backups.get(refOf(vm))?.time) || muted("never"),
-      unavailable: !mayRun("backup.status"),
+      unavailable: !mayRun("backup.list"),
     },
   };
   return Object.fromEntries(Object.entries(all).filter(([, column]) => !column.unavailable));
