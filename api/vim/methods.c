@@ -51,6 +51,8 @@ static const struct method methods[] = {
 	{ "RetrieveAllPermissions", "AuthorizationManager", QUERY, "", .run = vim_do_all_permissions },
 	{ "RetrieveEntityPermissions", "AuthorizationManager", QUERY, "entity inherited", .run = vim_do_permissions },
 	{ "SetEntityPermissions", "AuthorizationManager", CHANGE, "entity permission", .run = vim_do_set_permissions },
+	{ "RemoveEntityPermission", "AuthorizationManager", CHANGE, "entity user isGroup",
+	  .run = vim_do_remove_permission },
 	{ "RetrieveUserGroups", "UserDirectory", QUERY, "searchStr exactMatch findUsers findGroups",
 	  .run = vim_do_find_users },
 	{ "CreateUser", "HostLocalAccountManager", CHANGE, "user", vim_do_user, .operation = "user.add" },

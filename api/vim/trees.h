@@ -40,6 +40,9 @@ vim_getter vim_get_vm_pool, vim_get_root_pool_runtime;
 vim_handler vim_do_create_pool, vim_do_update_pool, vim_do_update_pool_children, vim_do_rename_pool,
 	vim_do_move_into_pool, vim_do_destroy_pool, vim_do_destroy_pool_children;
 
+/* access.c */
+vim_handler vim_do_remove_permission;
+
 /* lifecycle.c */
 vim_handler vim_do_mark_as_vm;
 

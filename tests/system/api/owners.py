@@ -327,7 +327,7 @@ class B_Generated(Case):
         foreign = [ref for ref, reply in EVERYTHING.items() if ref not in OWN and MARKS.search(reply.body)]
         foreign = list({kind: (kind, moid) for kind, moid in sorted(foreign)}.values())
         foreign.append(("VirtualMachine", str(THEIRS["id"])))
-        self.assertLessEqual({"VirtualMachineSnapshot", "Task", "Folder"}, {kind for kind, _ in foreign})
+        self.assertLessEqual({"VirtualMachineSnapshot", "Task", "Folder", "ResourcePool"}, {kind for kind, _ in foreign})
         mine = ("VirtualMachine", str(must(red, "status", vm="mine")["id"]))
         receivers = {kind: (kind, moid) for kind, moid in sorted(OWN)} | {"VirtualMachine": mine}
         self.assertGreater(len(METHODS), 130)
@@ -448,6 +448,26 @@ class C_Work(Case):
         self.assert_refused(call(admin, "network.remove", name="spare"), "pool " + pool)
         must(who, "delete", vm="grow")
         self.assertEqual(usage(pool)["cpus"], 0)
+
+    def test_permissions(self):
+        manager = ("AuthorizationManager", "ha-authmgr")
+        create(self.who, "permitted")
+        vm = must(admin, "status", vm="permitted")["id"]
+        (_, pool), = references(soap(self.who, "Fetch", "VirtualMachine", vm, "<prop>resourcePool</prop>"))
+        entity = f"<entity type='ResourcePool'>{pool}</entity>"
+        grant = {"role": "owner", "pool": self.pool, "group": "staff"}
+        change = (f"{entity}<permission><principal>staff</principal><group>true</group><roleId>-102</roleId>"
+                  "<propagate>true</propagate></permission>")
+        self.assertIn(b"NoPermission", soap(self.who, "SetEntityPermissions", *manager, change).body)
+        self.assertEqual(soap(admin_soap, "SetEntityPermissions", *manager, change).status, 200)
+        self.assertIn(grant, must(admin, "grant.list")["grants"])
+        query = f"<entity type='VirtualMachine'>{vm}</entity><inherited>true</inherited>"
+        for who, owners in ((admin_soap, [b"staff", b"test_permissions"]), (self.who, [b"test_permissions"])):
+            found = soap(who, "RetrieveEntityPermissions", *manager, query).body
+            found = re.findall(rb"<principal>([^<]*)</principal><group>\w+</group><roleId>-102", found)
+            self.assertEqual(sorted(found), owners)
+        soap(admin_soap, "RemoveEntityPermission", *manager, f"{entity}<user>staff</user><isGroup>true</isGroup>")
+        self.assertNotIn(grant, must(admin, "grant.list")["grants"])
 
     def test_grants(self):
         who, pool = self.who, self.pool
