@@ -21,7 +21,7 @@ PUBLIC = {("GET", "/"), ("GET", "/ui*"), ("POST", "/api/session"), ("GET", "/sdk
           ("POST", "/api")}  # JSON-RPC has the session in its body; tags.py checks the refusals
 QUERIES = r"check|.*(status|list)|metrics|events|top|datastore\.(heartbeats|locks)|disk\.(info|changes)|drs\.plan"
 QUERIES = rf"(?!(user|token|storage|import)\.list)({QUERIES}|history|watch|host\.certificate)"
-QUERIES += r"|backup\.(disks|limits\.show)|host\.resources|ha\.capacity"
+QUERIES += r"|backup\.(disks|limits\.show)|host\.resources|ha\.capacity|pool\.usage"
 OPERATORS = {"start", "stop", "reset", "reboot", "pause", "resume", "suspend", "status", "history", "log", "list",
              "watch", "task.list"}
 SOAP_QUERIES = ".*(Retrieve|Property|Filter|Updates|View)|Log|Session|Current|Fetch|Find|Search|Query|Refresh|Reload"
