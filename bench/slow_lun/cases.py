@@ -85,7 +85,9 @@ def operations(contender: Contender) -> list[float]:
     backup = f"vmfs backup run {vmx} backups"
     commands = [f"hv start {vmx}", f"hv snapshot create {vmx}", f"hv snapshot delete-all {vmx}", backup, backup]
     seconds = [command_seconds(host, command) for command in commands]
-    sh(f"hv stop --hard {vmx}; rm -r a/vmfs6/vm backups")
+    sh(f"hv register {vmx}")
+    seconds.append(command_seconds(host, "hv snapshot create vm"))
+    sh("hv stop --hard vm; hv unregister vm; rm -r a/vmfs6/vm backups")
     return seconds
 
 
@@ -127,7 +129,7 @@ CASES = [
     Case({"Full link: another guest's slowest read": "ms", "Full link: throughput": "MiB/s"}, full_link),
     Case({f"Copy {DATA_MIB} MiB to the LUN": "s"}, lambda contender: [contender.copy_in()]),
     Case(dict.fromkeys(["Start a VM", "Create a snapshot", "Delete the snapshot", "Full backup",
-                        "Backup of an unchanged VM"], "s"), operations),
+                        "Backup of an unchanged VM", "Create a snapshot, registered VM"], "s"), operations),
     Case(dict.fromkeys(["Clone to another datastore", "Cold move", "Live move with snapshots"], "s"), copies),
     Case({"`sha256sum` of 16 MiB through the mount": "s"}, checksum),
 ]
