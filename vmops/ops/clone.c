@@ -428,20 +428,43 @@ static int take_directory(struct vm_call *c, struct vm_clone_dir *dir, bool crea
 	return r;
 }
 
+static bool delete_copy(struct copy *k)
+{
+	struct vm_call *c = k->c;
+
+	if (vm_directory_is_registered(c, k->dirs[0].path) ||
+	    vm_run(c->env, "delete", json_pack("{s:s, s:b}", "vm", k->vmx, "all_disks", true), NULL, NULL, NULL))
+		return false;
+	for (size_t i = 1; i < k->n_dirs; i++)
+		(void)rmdir(k->dirs[i].path);
+	if (k->kind == LINKED && !js_number(c->args, "snapshot"))
+		delete_snapshot(c, k->snapshot);
+	return true;
+}
+
+/* This precedes the registration, so that a quota judges the copy as it is wanted. */
+static int change_copy(struct copy *k)
+{
+	struct vm_call *c = k->c;
+	json_auto_t *set = json_deep_copy(json_object_get(c->args, "set"));
+	int r;
+
+	if (!json_object_size(set))
+		return 0;
+	json_object_set_new(set, "vm", json_string_nocheck(k->vmx));
+	r = vm_run_step(c, "set", json_incref(set));
+	if (r && !delete_copy(k))
+		err_wrap(c->err, "%s was created, but not changed", k->vmx);
+	return r;
+}
+
 /* Another VM may have taken the name during the copy. */
 static int register_copy(struct copy *k)
 {
 	struct vm_call *c = k->c;
 	const int r = vm_run_step(c, "register", vm_registration_args(c, k->vmx));
-	bool deleted = false;
+	const bool deleted = (r == -EEXIST || r == -EPERM) && delete_copy(k);
 
-	if ((r == -EEXIST || r == -EPERM) && !vm_directory_is_registered(c, k->dirs[0].path))
-		deleted = !vm_run(c->env, "delete", json_pack("{s:s, s:b}", "vm", k->vmx, "all_disks", true), NULL,
-				  NULL, NULL);
-	for (size_t i = 1; deleted && i < k->n_dirs; i++)
-		(void)rmdir(k->dirs[i].path);
-	if (deleted && k->kind == LINKED && !js_number(c->args, "snapshot"))
-		delete_snapshot(c, k->snapshot);
 	if (r && !deleted)
 		err_wrap(c->err, "%s was created, but not registered", k->vmx);
 	return r;
@@ -528,6 +551,7 @@ static int check_quota(const struct copy *k)
 	VM_CHARGE_AUTO struct vm_charge copy = { 0 };
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	struct vm_call *c = k->c;
+	const json_t *set = json_object_get(c->args, "set");
 	int r;
 
 	if (!js_string(c->args, "pool"))
@@ -535,8 +559,11 @@ static int check_quota(const struct copy *k)
 	r = hv_machine_load(c->vmx, c->store, &m, c->err);
 	if (r)
 		return r;
-	copy.amount[VM_AMOUNT_CPUS] = m->cpus;
-	copy.amount[VM_AMOUNT_MEMORY] = m->memory_mb * MIB;
+	if (!json_object_size(set)) {
+		copy.amount[VM_AMOUNT_CPUS] = m->cpus;
+		copy.amount[VM_AMOUNT_MEMORY] = m->memory_mb * MIB;
+	}
+	copy.amount[VM_AMOUNT_DISK] = min_u64(js_number(set, "add_disk"), SNAP_MAX_BYTES);
 	for (const struct hv_drive *d = m->drives; d < m->drives + m->n_drives; d++) {
 		uint64_t bytes;
 
@@ -577,6 +604,8 @@ static int op_clone(struct vm_call *c)
 	for (size_t i = 0; i < k.n_dirs; i++)
 		vm_clone_dir_release(c, &k.dirs[i], r == 0);
 	vm_intent_remove(c);
+	if (!r)
+		r = change_copy(&k);
 	if (r)
 		return r;
 	js_str(c->result, "name", js_string(c->args, "name"));
@@ -663,7 +692,7 @@ static const struct vm_op operations[] = {
 			  { "thin", VM_ARG_FLAG, 0, NULL, "copy thick disks as thin ones" },
 			  { "wait", VM_ARG_FLAG, 0, NULL, "wait for other clones and changes without a time limit" },
 			  { "register", VM_ARG_FLAG, 0, NULL, "register the clone under its name" }, VM_PLACE_OPTIONS,
-			  VM_ARG("disks", VM_ARG_OBJECT, 0), VM_CLOUD_INIT_ARGS, VM_PROPERTY_ARGS),
+			  VM_ARG("disks", VM_ARG_OBJECT, 0), VM_ARG("set", VM_ARG_SET, 0), VM_CLOUD_INIT_ARGS, VM_PROPERTY_ARGS),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED | VM_OP_INVENTORY,
 	  .lock = VM_LOCK_VM,
 	  .output = "=vmx",

@@ -71,6 +71,54 @@ static int read_location(struct vim_call *v, struct clone *k)
 	return r;
 }
 
+static const char *network_of(struct vim_call *v, const json_t *device, char name[PATH_MAX])
+{
+	if (*vim_unescape(vim_arg_text(device, "backing.deviceName") ?: "", name))
+		return name;
+	return js_string(json_object_get(vim_all_networks(v), vim_arg_text(device, "backing.network")), "name");
+}
+
+/* A NIC that @changes remove is on the network of another changed NIC until then. */
+static void read_networks(struct vim_call *v, const struct clone *k, const json_t *changes, json_t *settings)
+{
+	char name[PATH_MAX], other_name[PATH_MAX], key[PATH_MAX];
+	const char *other = NULL;
+	json_t *change;
+
+	EACH(change, changes)
+		if (!other && vim_arg(change, "operation") && !vim_arg_is(change, "operation", "remove"))
+			other = network_of(v, vim_arg(change, "device"), other_name);
+	EACH(change, changes) {
+		const json_t *nic = vim_find_device(k->source_devices, vim_arg_number(change, "device.key", 0));
+		const char *network = NULL;
+
+		if (vim_arg_is(change, "operation", "edit"))
+			network = network_of(v, vim_arg(change, "device"), name);
+		if (vim_arg_is(change, "operation", "remove"))
+			network = other;
+		if (network && js_string(nic, "macAddress"))
+			js_str(settings, path_format(key, "%s.networkName", js_string(nic, "#node")), network);
+	}
+}
+
+/* The copy gets these before it is registered, because a quota may not allow those of the source. */
+static void read_charged_settings(struct vim_call *v, struct clone *k)
+{
+	static const char *const keys[][2] = { { "config.memoryMB", "memSize" },
+					       { "config.numCPUs", "numvcpus" },
+					       { "config.numCoresPerSocket", "cpuid.coresPerSocket" } };
+	json_auto_t *set = json_object();
+	json_t *settings = js_obj(set, "settings");
+
+	for (size_t i = 0; i < ARRAY_LEN(keys); i++)
+		if (vim_arg_number(k->spec, keys[i][0], 0) > 0)
+			js_str(settings, keys[i][1], vim_arg_text(k->spec, keys[i][0]));
+	read_networks(v, k, vim_arg_list(k->spec, "config.deviceChange"), settings);
+	read_networks(v, k, vim_arg_list(k->location, "deviceChange"), settings);
+	if (json_object_size(settings) && (*(k->place.pool ?: "") || js_flag(v->client->identity, "owner")))
+		json_object_set(k->args, "set", set);
+}
+
 static int read_spec(struct vim_call *v, struct clone *k)
 {
 	const char *name = vim_arg_text(v->args, "name") ?: "";
@@ -87,6 +135,8 @@ static int read_spec(struct vim_call *v, struct clone *k)
 	js_str(k->args, "name", vim_unescape(name, plain));
 	json_object_set(k->args, "snapshot", vim_arg(snapshot, "id"));
 	js_bool(k->args, "register", true);
+	if (!r)
+		read_charged_settings(v, k);
 	return r;
 }
 

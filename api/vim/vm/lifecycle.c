@@ -122,6 +122,8 @@ int vim_add_vm(struct vim_call *v, const char *operation, json_t *args, const st
 	if (p->pool && *p->pool)
 		js_str(args, "pool", p->pool);
 	vim_keep(v, args);
+	if (p->host && js_flag(v->client->identity, "owner"))
+		return err_set(&v->client->err, ERR_NOT_PERMITTED, "an owner cannot choose a host; leave it out");
 	r = client_call(v->client, operation, json_incref(args), &added);
 	if (r == -EEXIST || r == -EINVAL)
 		return explain_conflict(v, r == -EEXIST ? js_string(args, "name") : NULL);
@@ -206,7 +208,8 @@ int vim_create_vm(struct vim_call *v, json_t *spec, json_t *files)
 {
 	const char *given = vim_arg_text(spec, "files.vmPathName") ?: "", *below = strchrnul(given, ']');
 	char name[PATH_MAX], stem[PATH_MAX], vmx[PATH_MAX];
-	json_t *rest = vim_keep(v, json_copy(spec));
+	json_t *rest = vim_keep(v, json_copy(spec)), *args;
+	const int64_t memory_mb = vim_arg_number(spec, "memoryMB", 0);
 	struct vim_place p = { 0 };
 	int r = vim_only(v, vim_arg(spec, "files"), "vmPathName");
 
@@ -225,12 +228,15 @@ int vim_create_vm(struct vim_call *v, json_t *spec, json_t *files)
 	json_object_del(rest, "files");
 	if (!r)
 		r = vim_check_name_is_free(v, vim_arg_text(spec, "name"), NULL);
-	if (!r)
-		r = vim_add_vm(v, "create",
-			       DATA(NULL, STR("name", strchr(name, '/') ? vm_file_stem(name, stem) : name),
-				    VAL("dir", json_stringn(given, (size_t)(below - given) + 1)), STR("path", vmx),
-				    BOOL("register", true), BOOL("incomplete", files)),
-			       &p);
+	if (r)
+		return r;
+	args = DATA(NULL, STR("name", strchr(name, '/') ? vm_file_stem(name, stem) : name),
+		    VAL("dir", json_stringn(given, (size_t)(below - given) + 1)), STR("path", vmx),
+		    BOOL("register", true), BOOL("incomplete", files));
+	/* A quota may have less left than the default. */
+	if (memory_mb > 0)
+		js_u64(args, "memory", (uint64_t)memory_mb);
+	r = vim_add_vm(v, "create", args, &p);
 	if (r)
 		return r;
 	return vim_delete_on_failure(v, vim_reconfigure(v, rest, true, files));

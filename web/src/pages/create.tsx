@@ -305,6 +305,8 @@ export async function cloneVm(vm: Vm, inventory: Inventory): Promise<void> {
     partial: true,
   });
   const states = snapshots.map(({ id, name }): [string, string] => [String(id), `Snapshot ${name}`]);
+  const nics = vm.nics ?? [];
+  const networks = inventory.networks.map((network) => network.name);
   ask({
     title: vm.template ? `New VM from ${nameOf(vm)}` : `Clone ${nameOf(vm)}`,
     button: "Create",
@@ -314,6 +316,9 @@ export async function cloneVm(vm: Vm, inventory: Inventory): Promise<void> {
           <Text label="Name" name="name" />
           <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
           <PlaceChoice like={vm} />
+          {nics.length > 0 && (
+            <Choice label="Network" name="network" options={[["", "As the source"], ...networks]} optional />
+          )}
         </div>
         {states.length > 0 && <Choice label="State" name="snapshot" options={[["", "Current"], ...states]} optional />}
         <Check label="Linked clone: share the disks of a snapshot" name="linked" />
@@ -327,6 +332,7 @@ export async function cloneVm(vm: Vm, inventory: Inventory): Promise<void> {
       </>
     ),
     async submit(values) {
+      const settings = Object.fromEntries(nics.map((nic) => [`${nic.node}.networkName`, values.network]));
       await run("clone", {
         vm: refOf(vm),
         name: values.name,
@@ -335,6 +341,7 @@ export async function cloneVm(vm: Vm, inventory: Inventory): Promise<void> {
         thin: "thin" in values,
         snapshot: values.snapshot || undefined,
         register: true,
+        set: values.network ? { settings } : undefined,
         ...placeArgs(values),
         ...cloudInitArgs(values),
       });
