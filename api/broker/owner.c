@@ -130,7 +130,7 @@ static int check_pool_put(const struct owner_request *q)
 
 static int check_new_vm(const struct owner_request *q)
 {
-	const int r = owner_check_datastore(q, js_string(q->args, "dir"));
+	const int r = owner_check_new_directory(q);
 
 	if (r)
 		return r;
@@ -149,7 +149,7 @@ static int check_clone(const struct owner_request *q)
 {
 	const bool owns_source = rights_on_vm(q->c->identity, q->registry, q->vm) & RIGHT_OWN;
 	const bool names_snapshot = js_number(q->args, "snapshot") || js_string(q->args, "snapshot");
-	const char *node;
+	const char *node, *pool = q->vm ? q->vm->place.pool : NULL;
 	json_t *option;
 
 	if (js_flag(q->args, "linked") && !names_snapshot && !owns_source)
@@ -157,6 +157,8 @@ static int check_clone(const struct owner_request *q)
 	json_object_foreach(json_object_get(q->args, "disks"), node, option)
 		if (strchr(js_string(option, "datastore") ?: "", '/'))
 			return refuse(q, "choose the directory of a disk");
+	if (pool && !json_object_get(q->args, "pool") && rights_on_node(q->c->identity, &vm_pool_tree, pool) & RIGHT_OWN)
+		js_str(q->args, "pool", pool);
 	return check_new_vm(q);
 }
 
@@ -241,7 +243,7 @@ static int check_restore(const struct owner_request *q)
 	int r = check_backup(q);
 
 	if (!r)
-		r = owner_check_datastore(q, js_string(q->args, "dir"));
+		r = owner_check_new_directory(q);
 	if (r)
 		return r;
 	if (!js_flag(q->args, "replace"))
@@ -268,7 +270,7 @@ static const struct rule {
 
 	{ "create", "name dir disks memory cpus adapter guest_os network set register path folder pool", 0,
 	  check_create },
-	{ "clone", "vm name dir linked snapshot thin wait register folder pool disks " GUEST_ARGS, RIGHT_CLONE,
+	{ "clone", "vm name dir linked snapshot thin wait register folder pool disks set " GUEST_ARGS, RIGHT_CLONE,
 	  check_clone },
 	{ "set",
 	  "vm settings memory cpus cores firmware secure_boot tpm disk_bus remove balloon cdrom device add_disk thick "
@@ -369,7 +371,7 @@ static int check_arguments(struct channel *c, const struct vm_op *op, const stru
 	return 0;
 }
 
-/* The checks rely on the types.  The "set" in a "create" has no VM yet. */
+/* The checks rely on the types.  The "set" in a "create" or "clone" has no VM yet. */
 static int check_types(struct channel *c, const struct vm_op *op, const json_t *args)
 {
 	json_auto_t *copy = json_deep_copy(args);

@@ -126,12 +126,16 @@ int owner_check_image(const struct owner_request *q, const char *name)
 		       "ask an administrator to put it there");
 }
 
-int owner_check_datastore(const struct owner_request *q, const char *name)
+int owner_check_new_directory(const struct owner_request *q)
 {
+	const char *name = js_string(q->args, "dir"), *root;
 	char path[PATH_MAX];
-	const char *root;
-	const int r = name ? path_to_host(q->c, name, path, &root) : 0;
+	int r;
 
+	if (matches(IMAGE_DIRECTORY, path_format(path, "/%s", js_string(q->args, "name") ?: "")))
+		return err_set(&q->c->err, ERR_NOT_PERMITTED, "%s is a directory for CD images; choose another name",
+			       path + 1);
+	r = name ? path_to_host(q->c, name, path, &root) : 0;
 	if (r || !name || str_equal(path, root))
 		return r;
 	return err_set(&q->c->err, ERR_NOT_PERMITTED, "an owner cannot choose a directory; give only the datastore");

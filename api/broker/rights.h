@@ -55,7 +55,8 @@ int owner_check_disk(const struct owner_request *q, const char *name);
 /* One of a VM that the owner may read. */
 int owner_check_readable_disk(const struct owner_request *q, const char *name);
 int owner_check_image(const struct owner_request *q, const char *name);
-int owner_check_datastore(const struct owner_request *q, const char *name);
+/* The arguments "dir" and "name" of a new VM. */
+int owner_check_new_directory(const struct owner_request *q);
 /* A .vmx in a new directory at the top of a datastore. */
 int owner_check_new_vmx(const struct owner_request *q, const char *name);
 int owner_check_listing(const struct owner_request *q, const char *name);

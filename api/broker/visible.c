@@ -126,20 +126,29 @@ static bool leads_to_vm(const struct view *v, const char *path)
 	return false;
 }
 
-/* A node is a row, or in the console's feed only its path.  A quota above the user's own pool limits it too. */
+/* The settings of a pool above the user's own limit it too.  Its use includes other teams, so only a quota reveals it. */
+static bool is_shown_above(const json_t *node, const char *key)
+{
+	return str_equal(key, "quota") || str_equal(key, "allocation") ||
+	       json_is_integer(json_object_get(json_object_get(node, "quota"), key));
+}
+
+/* A node is a row, or in the console's feed only its path. */
 static bool is_visible_node(const struct view *v, json_t *node)
 {
 	const char *path = json_string_value(node) ?: js_string(node, "name"), *key;
+	const bool is_above = leads_to_grant(v, path);
 	json_t *unused;
 	void *next;
 
 	keep(v, node, "vms", is_visible);
-	if (rights_on_node(v->identity, v->tree, path) || leads_to_grant(v, path))
+	if (rights_on_node(v->identity, v->tree, path))
 		return true;
 	json_object_foreach_safe(node, next, key, unused)
-		if (!str_equal(key, "name") && !str_equal(key, "id") && !str_equal(key, "vms"))
+		if (!str_equal(key, "name") && !str_equal(key, "id") && !str_equal(key, "vms") &&
+		    !(is_above && is_shown_above(node, key)))
 			json_object_del(node, key);
-	return leads_to_vm(v, path);
+	return is_above || leads_to_vm(v, path);
 }
 
 static bool is_visible_file(const struct view *v, json_t *file)

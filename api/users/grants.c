@@ -120,6 +120,18 @@ bool users_apply_grants(const struct vm_env *env, json_t *identity)
 
 /* ---- operations ---- */
 
+bool users_has_grants(const struct vm_env *env, const char *kind, const char *name)
+{
+	VM_SETTINGS_AUTO struct vm_settings all = vm_settings_read(env, &grant_section);
+	const char *key;
+	json_t *entry;
+
+	json_object_foreach(all.entries, key, entry)
+		if (js_is(entry, kind, name))
+			return true;
+	return false;
+}
+
 int users_remove_grants(struct vm_call *c, const char *kind, const char *name)
 {
 	VM_SETTINGS_AUTO struct vm_settings all = vm_settings_read(c->env, &grant_section);

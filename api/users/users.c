@@ -298,6 +298,11 @@ static int store(struct vm_call *c, const char *hash)
 	/* A recovery without secrets leaves the grants of accounts that it lacks. */
 	if (!r && !vm_settings_get(c->env, change.section, change.name, NULL))
 		r = users_remove_grants(c, change.section->noun, change.name);
+	else if (!r && change.mode == VM_SETTINGS_CHANGE && js_is(c->args, "role", "read-only") &&
+		 users_has_grants(c->env, change.section->noun, change.name))
+		r = err_set(c->err, ERR_REFUSED,
+			    "the role read-only shows all VMs, but \"%s\" has grants; first use 'hv grant remove'",
+			    change.name);
 	return r ? r : vm_settings_change(c, &change);
 }
 

@@ -28,6 +28,7 @@ bool users_apply_grants(const struct vm_env *env, json_t *identity);
 /* The names of the groups that have a grant. */
 json_t *users_granted_groups(const struct vm_env *env);
 /* Of a "user" or "token". */
+bool users_has_grants(const struct vm_env *env, const char *kind, const char *name);
 int users_remove_grants(struct vm_call *c, const char *kind, const char *name);
 
 /* ---- second_factor.c: also for the accounts of PAM and of a file ---- */

@@ -44,6 +44,8 @@ static int set_amounts(struct vm_call *c, json_t *quota)
 
 		if (value > INT64_MAX / unit)
 			return err_set(c->err, ERR_RANGE, "--%s is too large", amount_options[i]);
+		if (i == VM_AMOUNT_DISK && value && value < MIB)
+			return err_set(c->err, ERR_RANGE, "--disk is less than 1 MiB; give a unit, as in 100G");
 		if (json_object_get(c->args, amount_options[i]))
 			js_u64(quota, vm_amount_names[i], value * unit);
 	}

@@ -359,10 +359,12 @@ bool vm_tree_merge_twin(const struct vm_tree *tree, json_t *owner)
 	return true;
 }
 
-static int refuse_removal(const struct change *change, const char *noun, const char *name, struct err *err)
+static int refuse_removal(const struct change *change, const char *noun, const char *name, const char *listing,
+			  struct err *err)
 {
-	return err_set(err, ERR_BUSY, "cannot remove the %s \"%s\": the %s \"%s\" uses it; change or remove that first",
-		       change->tree->section->noun, change->path, noun, name);
+	return err_set(err, ERR_BUSY,
+		       "cannot remove the %s \"%s\": the %s \"%s\" uses it; change or remove that first (see 'hv %s')",
+		       change->tree->section->noun, change->path, noun, name, listing);
 }
 
 static int check_unused(const struct vm_registry *registry, const struct change *change, struct err *err)
@@ -374,13 +376,13 @@ static int check_unused(const struct vm_registry *registry, const struct change 
 
 	VM_REGISTRY_FOREACH(registry, vm)
 		if (str_equal(vm_tree_path_of(change->tree, &vm->place), change->path))
-			return refuse_removal(change, "VM", vm->name, err);
+			return refuse_removal(change, "VM", vm->name, own->listing, err);
 	for (size_t i = 0; (section = vm_section_at(i)) != NULL; i++)
 		json_object_foreach(json_object_get(sections, section->name), name, entry)
 			if (string_index(json_object_get(entry, own->name), change->path) >= 0 ||
 			    (section == own && vm_tree_is_within(name, change->path) &&
 			     strcmp(name, change->path) != 0))
-				return refuse_removal(change, section->noun, name, err);
+				return refuse_removal(change, section->noun, name, section->listing ?: own->listing, err);
 	return 0;
 }
 

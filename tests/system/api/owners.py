@@ -449,6 +449,48 @@ class C_Work(Case):
         must(who, "delete", vm="grow")
         self.assertEqual(usage(pool)["cpus"], 0)
 
+    def test_a_quota_judges_the_wanted_vm(self):
+        who, pool = self.who, self.pool
+        must(admin, "network.add", name="allowed", user=True)
+        create(admin, "large", register=True, cpus=4)
+        must(admin, "set", vm="large", memory=64, add_nic="VM Network")
+        must(admin, "pool.add", name=pool + "/sub")
+        must(admin, "pool.quota", name=pool, cpus=8, memory=48, networks=["allowed"], templates=["large"])
+        source = ("VirtualMachine", must(admin, "status", vm="large")["id"])
+        (folder,) = references(soap(who, "Fetch", *source, "<prop>parent</prop>"))
+        xsi = "xmlns:xsi='http://www.w3.org/2001/XMLSchema-instance'"
+        change = ("<deviceChange><operation>{}</operation><device xsi:type='VirtualVmxnet3'><key>{}</key><backing "
+                  "xsi:type='VirtualEthernetCardNetworkBackingInfo'><deviceName>{}</deviceName></backing></device>"
+                  "</deviceChange>").format
+
+        def clone(name, changes):
+            return finished(who, soap(who, "CloneVM_Task", *source, f"<folder type='Folder'>{folder[1]}</folder>"
+                                      f"<name>{name}</name><spec {xsi}><location/><config><numCPUs>1</numCPUs>"
+                                      f"<memoryMB>16</memoryMB>{changes}</config></spec>")).body
+
+        directories = set(DATASTORE.iterdir())
+        self.assertIn(b"may not use the network", clone("kept", ""))
+        self.assert_refused(call(who, "clone", vm="large", name="bad", set={"cpus": 3, "cores": 2}), "cores")
+        self.assert_refused(call(who, "clone", vm="large", name="ISO"), "directory for CD images")
+        self.assertEqual(set(DATASTORE.iterdir()), directories)
+        self.assertIn(b"<state>success<", clone("edited", change("edit", 4000, "allowed")))
+        self.assertIn(b"<state>success<",
+                      clone("replaced", change("remove", 4000, "VM Network") + change("add", -1, "allowed")))
+        for name in ("edited", "replaced"):
+            vm = must(who, "status", vm=name)
+            self.assertEqual([vm["cpus"], [nic["network"] for nic in vm["nics"]]], [1, ["allowed"]])
+        spec = "<name>small</name><files><vmPathName>[ds]</vmPathName></files><memoryMB>16</memoryMB>"
+        reply = finished(who, soap(who, "CreateVM_Task", *folder, f"<config>{spec}</config>"))
+        self.assertIn(b"<state>success<", reply.body)
+        self.assertEqual(usage(pool)["memory_bytes"], 48 * MIB)
+
+        must(who, "delete", vm="small")
+        must(who, "pool.put", name=pool + "/sub", vms=["edited"])
+        must(who, "clone", vm="edited", name="sibling")
+        self.assertEqual(must(who, "status", vm="sibling")["pool"], pool + "/sub")
+        self.assertLessEqual(must(who, "pool.usage")["pools"][0].keys(), {"name", "id", "quota"})
+        self.assert_refused(call(admin, "user.set", name=pool[6:30], role="read-only"), "has grants")
+
     def test_permissions(self):
         manager = ("AuthorizationManager", "ha-authmgr")
         create(self.who, "permitted")
