@@ -2,6 +2,7 @@
 /* Rebuilds a backup target from a repository.  A second call continues with what is still missing. */
 #include "backup/offsite/fetch.h"
 
+#include "backup/target/target.h"
 #include "common/tree.h"
 
 struct fetch_options {
@@ -259,6 +260,37 @@ static int work_fetch(struct vm_call *c)
 	return r;
 }
 
+/* JOB/SET/N would name a backup in the job's own target. */
+static void name_in_target(struct vm_call *c, const struct backup_target *target, json_t *backup)
+{
+	const char *name = js_string(backup, "backup"), *rest = strchr(name, '/');
+	CODEC_AUTO struct backup_job job = { 0 };
+	char text[PATH_MAX];
+
+	path_format(text, "%.*s", (int)(rest - name), name);
+	if (vm_settings_get(c->env, &backup_job_section, text, &job) && backup_target_holds(target, &job))
+		return;
+	js_str(backup, "backup", path_format(text, "%.*s@%s%s", (int)(rest - name), name, target->name, rest));
+}
+
+static void name_backups(struct vm_call *c, const struct backup_job *place)
+{
+	VM_SETTINGS_AUTO struct vm_settings all = vm_settings_read(c->env, &backup_target_section);
+	const json_t *backups = json_object_get(c->result, "backups");
+	CODEC_AUTO struct backup_target target = { 0 };
+
+	while (vm_settings_next(&all, &target)) {
+		if (!backup_target_holds(&target, place))
+			continue;
+		for (size_t i = 0; i < json_array_size(backups); i++)
+			name_in_target(c, &target, json_array_get(backups, i));
+		return;
+	}
+	if (json_array_size(backups))
+		vm_warn(c, "to restore these backups, use 'hv backup target add NAME %s', and then 'hv backup list'",
+			place->target);
+}
+
 static int op_fetch(struct vm_call *c)
 {
 	const struct fetch_options options = options_of(c);
@@ -275,7 +307,9 @@ static int op_fetch(struct vm_call *c)
 		r = backup_target_prepare(c, &job);
 	if (r)
 		return r;
-	return offsite_work(c, "worker.offsite-fetch", &repository, &job, json_deep_copy(c->args));
+	r = offsite_work(c, "worker.offsite-fetch", &repository, &job, json_deep_copy(c->args));
+	name_backups(c, &job);
+	return r;
 }
 
 /* clang-format off */
@@ -293,7 +327,7 @@ static int op_fetch(struct vm_call *c)
 
 static const struct vm_op operations[] = {
 	{ .name = "backup.offsite.fetch",
-	  .summary = "download off-site copies into a directory, which becomes a backup target",
+	  .summary = "download off-site copies into a backup target, or a directory for one",
 	  .args = VM_ARGS(FETCH_ARGS),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .output = "backups: VM=vm TIME (UTC)=time BACKUP=backup",

@@ -30,6 +30,10 @@ rm -r "$T/nas"
 expect '[.backups[].vm] == ["db", "db"]' backup offsite fetch vault "$T/fetched" --all
 holds "$T/fetched" 1 "$T/first.img"
 holds "$T/fetched" 2 "$T/db.img"
+hv backup target add spare "$T/fetched" >/dev/null
+fetched=$(hv backup offsite fetch vault spare --json | jq '.backups[0].backup')
+expect "[.backups[].backup | select(contains(\"@spare/\"))][-1] == $fetched" backup list
+hv backup target remove spare
 
 hv backup offsite list --json >"$T/list"
 ! grep -rlE 'repository password|hidden' --exclude host.json "$T/state" "$T/hostd.log" "$T/list" "$T/fetched" ||
