@@ -128,6 +128,9 @@ int vmstate_save(struct supervisor *s, const char *path, const struct progress *
 	transfer_end(s);
 	if (r)
 		(void)unlink(path);
+	if (r == -ENOSPC)
+		return err_set(err, ERR_NO_SPACE, "cannot save memory: %s needs up to %llu MiB; free some space there",
+			       path, (unsigned long long)s->m->memory_mb);
 	return r;
 }
 
