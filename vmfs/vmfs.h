@@ -491,10 +491,10 @@ struct vmfs_stream {
  */
 ssize_t vmfs_stream_write(struct vmfs_stream *s, struct vmfs_inode *inode, const void *buf, size_t len, uint64_t off,
 			  struct err *err);
-/* Wait until what has been accepted for a file, or for all, is written or lost.  They fail only if the wait ends. */
+/* Wait until the accepted data of a file, or of all, is written or lost.  The second reports each loss once. */
 int vmfs_await_stream(struct vmfs_inode *inode, struct err *err);
 int vmfs_await_streams(struct vmfs_fs *fs, struct err *err);
-/* The same, but it also reports a loss. */
+/* The first of those, but it also reports a loss. */
 int vmfs_stream_finish(struct vmfs_stream *s, struct vmfs_inode *inode, struct err *err);
 /* As vmfs_await_stream(), but it cannot be cancelled. */
 void vmfs_stream_drain(struct vmfs_inode *inode);

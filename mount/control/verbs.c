@@ -228,7 +228,7 @@ int verb_df(struct verb_env *env, const json_t *args, int fd, json_t *res, struc
 int verb_sync(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
 {
 	struct vmfs_fs_info i;
-	int r;
+	int r, synced;
 
 	(void)args;
 	(void)fd;
@@ -237,7 +237,8 @@ int verb_sync(struct verb_env *env, const json_t *args, int fd, json_t *res, str
 	if (i.read_only)
 		return 0;
 	r = vmfs_await_streams(env->fs, err);
-	return r ? r : vmfs_sync(env->fs, err);
+	synced = vmfs_sync(env->fs, r ? NULL : err);
+	return r ? r : synced;
 }
 
 static void put_link(json_t *o, struct vmfs_inode *inode, const struct vmfs_attr *a)

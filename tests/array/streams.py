@@ -144,6 +144,14 @@ def lost():
         failure(output.close)
     array("heal")
 
+    subprocess.run(["vmfs", "sync", A], stderr=subprocess.DEVNULL)
+    (A / "below").mkdir(exist_ok=True)
+    failure(os.close, write_behind("below/file", "fail code=07/27/07"))
+    array("heal")
+    synced = subprocess.run(["vmfs", "sync", A], stderr=subprocess.PIPE, text=True)
+    assert synced.returncode and f"to /below/file from byte {len(HEAD)} on" in synced.stderr, synced
+    run("vmfs", "sync", A)
+
 
 def damaged():
     """A medium error is reported when the daemon stops repeating the write, after a minute."""

@@ -339,6 +339,12 @@ struct vmfs_fs {
 	struct coh_watch watch;
 	bool count_writes;              /* a watchdog waits for them; set while nobody writes */
 	atomic_int own_writes;          /* vmfs_note_writes() */
+	struct stream_losses {          /* since vmfs_await_streams(); protected by the mutex of stream.c */
+		unsigned n;
+		uint32_t id;            /* the rest describes the first */
+		uint64_t off;
+		int result;
+	} losses;
 	bool journaling, needs_recovery;
 	atomic_bool shared;             /* read-only, beside a host that may write */
 	struct {                        /* read-only: who may write; see onlook.c */

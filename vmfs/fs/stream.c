@@ -16,6 +16,7 @@
 #include "common/thread.h"
 #include "common/tls.h"
 #include "vmfs/fs/file_write.h"
+#include "vmfs/fs/path_search.h"
 #include "vmfs/journal/md_long_pin.h"
 
 #define MAX_RUNS 8u
@@ -106,6 +107,15 @@ static int write_wave(const struct run *run, struct wave *wave)
 	return rc == -EINTR || rc == -EAGAIN ? -EIO : rc;
 }
 
+static void note_loss(const struct run *run, const struct wave *wave, int rc)
+{
+	struct stream_losses *losses = &run->inode->fs->losses;
+
+	if (!losses->n)
+		*losses = (struct stream_losses){ .id = run->inode->id, .off = wave->piece[0].off, .result = rc };
+	losses->n++;
+}
+
 /* The mutex is held, except during the write. */
 static void send_wave(struct run *run)
 {
@@ -120,6 +130,8 @@ static void send_wave(struct run *run)
 	pthread_mutex_unlock(&mutex);
 	rc = write_wave(run, wave);
 	pthread_mutex_lock(&mutex);
+	if (rc)
+		note_loss(run, wave, rc);
 	run->stream->result = rc;
 	run->oldest = run->filling->first;
 }
@@ -200,14 +212,28 @@ static int await_runs(struct vmfs_fs *fs, const struct vmfs_inode *inode, struct
 	return rc;
 }
 
+static int report_losses(struct vmfs_fs *fs, const struct stream_losses *losses, struct err *err)
+{
+	char path[PATH_MAX];
+
+	return err_sys(err, -losses->result, "buffered writes were lost %u time%s, first to %s from byte %llu on",
+		       losses->n, losses->n == 1 ? "" : "s", path_search(fs, losses->id, path) ?: "a deleted file",
+		       (unsigned long long)losses->off);
+}
+
 int vmfs_await_streams(struct vmfs_fs *fs, struct err *err)
 {
+	struct stream_losses losses = { 0 };
 	int rc;
 
 	pthread_mutex_lock(&mutex);
 	rc = await_runs(fs, NULL, err);
+	if (!rc) {
+		losses = fs->losses;
+		fs->losses.n = 0;
+	}
 	pthread_mutex_unlock(&mutex);
-	return rc;
+	return losses.n ? report_losses(fs, &losses, err) : rc;
 }
 
 int vmfs_await_stream(struct vmfs_inode *inode, struct err *err)
