@@ -157,7 +157,8 @@ static int check_clone(const struct owner_request *q)
 	json_object_foreach(json_object_get(q->args, "disks"), node, option)
 		if (strchr(js_string(option, "datastore") ?: "", '/'))
 			return refuse(q, "choose the directory of a disk");
-	if (pool && !json_object_get(q->args, "pool") && rights_on_node(q->c->identity, &vm_pool_tree, pool) & RIGHT_OWN)
+	if (pool && !json_object_get(q->args, "pool") &&
+	    rights_on_node(q->c->identity, &vm_pool_tree, pool) & RIGHT_OWN)
 		js_str(q->args, "pool", pool);
 	return check_new_vm(q);
 }

@@ -126,7 +126,8 @@ static bool leads_to_vm(const struct view *v, const char *path)
 	return false;
 }
 
-/* The settings of a pool above the user's own limit it too.  Its use includes other teams, so only a quota reveals it. */
+/* The settings of a pool above the user's own limit it too.  Its use includes other teams, so only a quota reveals it.
+ */
 static bool is_shown_above(const json_t *node, const char *key)
 {
 	return str_equal(key, "quota") || str_equal(key, "allocation") ||

@@ -382,7 +382,8 @@ static int check_unused(const struct vm_registry *registry, const struct change 
 			if (string_index(json_object_get(entry, own->name), change->path) >= 0 ||
 			    (section == own && vm_tree_is_within(name, change->path) &&
 			     strcmp(name, change->path) != 0))
-				return refuse_removal(change, section->noun, name, section->listing ?: own->listing, err);
+				return refuse_removal(change, section->noun, name, section->listing ?: own->listing,
+						      err);
 	return 0;
 }
 
