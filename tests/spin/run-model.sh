@@ -146,4 +146,12 @@ one quick discover        ok "" "$SAFE" "-E"
 one quick no_keys         bug "-DBUG_NO_KEYS" "$SAFE" "-E"
 one quick no_own_key      bug "-DBUG_NO_OWN_KEY" "$SAFE" "-E"
 one quick no_window       bug "-DBUG_NO_WINDOW" "$SAFE" "-E"
+
+MODEL=$SRC/tests/spin/nfs.pml
+one quick nfs             ok "" "$SAFE" ""
+one quick nfs_witness     bug "-DWITNESS" "$SAFE" ""
+for bug in NO_GUARD CTIME_AFTER_ENTRY REUSED_ENTRY SAME_USER RESTORE_AT_ONCE ONE_RESTORE UNLOCK_AT_ONCE \
+	RETAKE_AT_ONCE WRITE_AT_ONCE; do
+	one quick "nfs_${bug,,}" bug "-DBUG_$bug" "$SAFE" ""
+done
 exit "$bad"
