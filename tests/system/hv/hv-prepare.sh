@@ -192,7 +192,7 @@ for mode in wait succeed; do
 	await eval "hv task list --json | jq -e 'all(.tasks[]; .state != \"running\")' >/dev/null"
 	is_unchanged
 	left_nothing
-	equal "$(hv top --json | jq '.machines | length')" 0
+	await eval "hv top --json | jq -e '.machines == []' >/dev/null"
 done
 
 echo "an unproven boot keeps the conversion, and the way back"
