@@ -327,7 +327,8 @@ class B_Generated(Case):
         foreign = [ref for ref, reply in EVERYTHING.items() if ref not in OWN and MARKS.search(reply.body)]
         foreign = list({kind: (kind, moid) for kind, moid in sorted(foreign)}.values())
         foreign.append(("VirtualMachine", str(THEIRS["id"])))
-        self.assertLessEqual({"VirtualMachineSnapshot", "Task", "Folder", "ResourcePool"}, {kind for kind, _ in foreign})
+        self.assertLessEqual({"VirtualMachineSnapshot", "Task", "Folder", "ResourcePool"},
+                             {kind for kind, _ in foreign})
         mine = ("VirtualMachine", str(must(red, "status", vm="mine")["id"]))
         receivers = {kind: (kind, moid) for kind, moid in sorted(OWN)} | {"VirtualMachine": mine}
         self.assertGreater(len(METHODS), 130)

@@ -305,7 +305,7 @@ export async function cloneVm(vm: Vm, inventory: Inventory): Promise<void> {
     partial: true,
   });
   const states = snapshots.map(({ id, name }): [string, string] => [String(id), `Snapshot ${name}`]);
-  const nics = vm.nics ?? [];
+  const { nics = [] } = await call<{ nics?: { node: string }[] }>("status", { vm: refOf(vm) });
   const networks = inventory.networks.map((network) => network.name);
   ask({
     title: vm.template ? `New VM from ${nameOf(vm)}` : `Clone ${nameOf(vm)}`,
