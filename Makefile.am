@@ -45,6 +45,7 @@ include tools/version.am
 include tools/install.am
 include tests/module.am
 include tests/array/module.am
+include tests/nfs/module.am
 include bench/module.am
 
 if HYPERVISOR

@@ -35,6 +35,7 @@ DEPS_CHECK+=(ewf-tools gddrescue ntfs-3g libarchive-tools rsync)
 DEPS_CHECK+=(git zlib1g-dev nettle-dev)
 DEPS_CHECK+=(libmount-dev) # for build-release
 DEPS_CHECK+=(restic rclone openssh-client python3-aiosmtpd)
+DEPS_CHECK+=(rpcbind nfs-ganesha nfs-ganesha-vfs)
 # shellcheck disable=SC2034
 DEPS_FULL=(curl virt-v2v guestfish libguestfs-xfs cifs-utils nfs-kernel-server samba
 	openssh-server prometheus-alertmanager gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static)
