@@ -78,7 +78,7 @@ char *vm_table_foreign_key(char key[PATH_MAX], const char *host, const char *vmx
 void vm_table_set_local(struct vm_table *t, const char *vmx, const struct vm_status *status);
 /* Replaces what other hosts say about one VM with the members remote, remote_host and foreign of @from. */
 void vm_table_set_remote(struct vm_table *t, const struct vm_record *from);
-/* The files of @vmx must be read again; NULL: those of all VMs. */
+/* Another host has changed the files of @vmx.  NULL: it may have changed those of any VM. */
 void vm_table_expire(struct vm_table *t, const char *vmx);
 /* Makes those who follow the table fetch each record again, because what they add to it has changed. */
 void vm_table_touch_all(struct vm_table *t);
@@ -91,7 +91,7 @@ void vm_table_follow_changes(struct vm_table *t, const json_t *before, const jso
 
 enum vm_refresh_flags {
 	VM_REFRESH_UNSURE = 1u << 0,  /* also the records whose changes no source would report */
-	VM_REFRESH_BRIEF = 1u << 1,   /* wait for half a second at most */
+	VM_REFRESH_BRIEF = 1u << 1,   /* wait for half a second, or three for a change that began here */
 	VM_REFRESH_ROUTINE = 1u << 2, /* no command waits for it, so a VM with many disks may settle first */
 };
 /* Reads the files of the expired records.  Never blocks on a datastore: the records of one that stalls become

@@ -26,6 +26,8 @@ static void print_table(json_t *machines)
 		       json_string_value(json_object_get(m, "vmx")));
 		if (js_string(m, "host"))
 			printf("  (host %s)", js_string(m, "host"));
+		if (js_flag(m, "stale"))
+			printf("  (last known)");
 		putchar('\n');
 	}
 }

@@ -23,8 +23,8 @@ struct vm_entry {
 	uint64_t expired_ns, probed_ns;
 	uint64_t news; /* the cursor of its last news */
 	uint64_t own_change, own_change_ns;
-	bool changed_here; /* since it was read, so its last description is known to be wrong */
-	bool unwatched;	   /* inotify does not cover all its directories */
+	bool changed_here, changed_elsewhere; /* since it was read, so its last description is known to be wrong */
+	bool unwatched;			      /* inotify does not cover all its directories */
 	size_t watches;
 	struct vm_watch {
 		int descriptor;

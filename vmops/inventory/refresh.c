@@ -5,6 +5,8 @@
 #define MAX_JOBS 8u /* for each datastore */
 #define ROUTINE_JOBS 2u
 #define SLOW_NS (NS_PER_S / 2)
+#define HANDOVER_NS (5 * NS_PER_S)     /* for the locks of a host that has changed a VM, and may have died since */
+#define BRIEF_CHANGE_NS (3 * NS_PER_S) /* less than another host waits for its answer */
 #define CHECK_NS (NS_PER_S / 10)
 #define DEADLINE_S 20u /* without progress; longer than a dead host's lease */
 #define SETTLE_S 3u    /* background reads start this long after the last change */
@@ -24,7 +26,8 @@ struct reader {
 	struct vm_table *t;
 	struct vm_readers *group;
 	struct wanted wanted;
-	uint64_t deadline_ns; /* 0: none */
+	uint64_t begun_ns;
+	bool brief;
 	struct vm_datastores *datastores;
 };
 
@@ -89,6 +92,7 @@ static void store(const struct reader *r, const char *vmx, uint64_t generation, 
 		e->read = generation;
 		e->reading = 0;
 		e->changed_here &= e->expired > generation;
+		e->changed_elsewhere &= e->expired > generation;
 		e->probed_ns = clock_boot_ns();
 	} else {
 		json_decref(files->details);
@@ -226,11 +230,28 @@ static void mark_outdated(struct vm_table *t, struct vm_entry *e, const struct e
 	vm_entry_set_files(t, e, &files);
 }
 
-/* Returns whether to wait for @e.  Only the daemon's table makes do with an earlier description. */
+/* How long the readers may be without progress before the last description of @e must do.  Only the daemon's table has
+ * one.  A command must show every change that has ended (M8), and those are the files that are slow to read. */
+static uint64_t patience_ns(const struct reader *request, const struct vm_entry *e)
+{
+	if (!e->vm.files.read_ns || e->added || e->changed_here)
+		return request->brief ? BRIEF_CHANGE_NS : UINT64_MAX;
+	if (e->changed_elsewhere && !request->brief && !request->wanted.routine)
+		return HANDOVER_NS;
+	return SLOW_NS;
+}
+
+static bool is_overdue(const struct reader *request, const struct vm_entry *e)
+{
+	const uint64_t limit_ns = e->changed_here && !request->wanted.routine ? BRIEF_CHANGE_NS : SLOW_NS;
+
+	return request->brief && clock_boot_ns() - request->begun_ns > limit_ns;
+}
+
+/* Returns whether to wait for @e. */
 static bool attend(const struct reader *request, struct vm_entry *e)
 {
 	struct vm_readers *group = group_of(request->t, mountpoint_of(request->datastores, e));
-	const bool has_substitute = e->vm.files.read_ns && !e->added && !e->changed_here;
 	struct err trouble;
 	uint64_t idle_ns;
 
@@ -251,7 +272,7 @@ static bool attend(const struct reader *request, struct vm_entry *e)
 		mark_outdated(request->t, e, &trouble);
 		return false;
 	}
-	if ((idle_ns > SLOW_NS && has_substitute) || (request->deadline_ns && clock_boot_ns() > request->deadline_ns)) {
+	if (idle_ns > patience_ns(request, e) || is_overdue(request, e)) {
 		mark_outdated(request->t, e, NULL);
 		return false;
 	}
@@ -301,11 +322,9 @@ void vm_table_refresh(struct vm_table *t, const struct vm_env *env, unsigned fla
 
 void vm_table_refresh_one(struct vm_table *t, const struct vm_env *env, unsigned flags, uint64_t number)
 {
-	struct reader request = { .env = *env, .t = t };
+	struct reader request = { .env = *env, .t = t, .begun_ns = clock_boot_ns(), .brief = flags & VM_REFRESH_BRIEF };
 	uint64_t surveyed_ns = 0;
 
-	if (flags & VM_REFRESH_BRIEF)
-		request.deadline_ns = clock_boot_ns() + SLOW_NS;
 	pthread_mutex_lock(&t->mutex);
 	for (size_t i = 0; flags & VM_REFRESH_UNSURE && i < t->n; i++)
 		if (is_unsure(t->entry[i]))

@@ -359,8 +359,10 @@ void vm_table_expire(struct vm_table *t, const char *vmx)
 
 	pthread_mutex_lock(&t->mutex);
 	e = vmx ? vm_entry_find(t, vmx) : NULL;
-	if (e)
+	if (e) {
 		vm_entry_expire(t, e);
+		e->changed_elsewhere = true;
+	}
 	for (size_t i = 0; !vmx && i < t->n; i++)
 		vm_entry_expire(t, t->entry[i]);
 	pthread_mutex_unlock(&t->mutex);

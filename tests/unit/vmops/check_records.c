@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The table of records, and what HA and the alarms decide from a record. */
+#include <fcntl.h>
+
 #include "cluster/ha/ha_policy.h"
 #include "monitor/private.h"
 #include "tests/unit/vmops/fixture.h"
+#include "vmops/inventory/private.h"
 
 #define NOW (1000 * NS_PER_S)
 #define DAY_US 86400000000ull
@@ -148,6 +151,53 @@ START_TEST(a_cursor_sees_each_change_once)
 }
 END_TEST
 
+static _Atomic unsigned read_delay_us;
+
+struct vm_summary __real_vm_summary_read(const struct vm_reading *from, const char *vmx, bool running);
+struct vm_summary __wrap_vm_summary_read(const struct vm_reading *from, const char *vmx, bool running);
+
+/* As when another host still has the locks of the files. */
+struct vm_summary __wrap_vm_summary_read(const struct vm_reading *from, const char *vmx, bool running)
+{
+	usleep(read_delay_us);
+	return __real_vm_summary_read(from, vmx, running);
+}
+
+static void write_vmx(const char *vmx, const char *annotation)
+{
+	FD_AUTO int fd = open(vmx, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+
+	ck_assert_int_gt(dprintf(fd, "config.version = \"8\"\nmemSize = \"16\"\nannotation = \"%s\"\n", annotation), 0);
+}
+
+/* First a list after another host's change, then the answer to another host after a change here. */
+START_TEST(a_command_waits_for_a_reported_change)
+{
+	char vmx[PATH_MAX];
+	json_auto_t *stored = json_pack("{s:{s:{s:s}}}", "vms", "a", "vmx", path_format(vmx, "%s/a.vmx", root));
+	json_auto_t *report = json_pack("{s:i, s:{s:i}}", "count", 1, "vms", vmx, 1);
+	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_decode(stored, "here");
+	VM_TABLE_AUTO struct vm_table *t = NULL;
+	VM_RECORD_AUTO struct vm_record vm = { 0 };
+
+	write_vmx(vmx, "old");
+	assert_ok(vm_table_create(0, &t, &err));
+	vm_table_register(t, registry);
+	vm_table_refresh(t, &env, 0);
+	write_vmx(vmx, "new");
+	if (_i)
+		vm_entry_announce(t, vm_entry_find(t, vmx));
+	else
+		vm_table_follow_changes(t, NULL, report);
+	read_delay_us = 800000;
+	vm_table_refresh(t, &env, _i ? VM_REFRESH_BRIEF : 0);
+	vm = vm_table_get(t, vmx);
+	ck_assert_pstr_eq(js_string(vm.files.details, "error"), NULL);
+	ck_assert_pstr_eq(js_string(vm.files.details, "annotation"), "new");
+	ck_assert(!vm.files.outdated);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("records");
@@ -158,5 +208,6 @@ int main(void)
 	tcase_add_loop_test(t, alarms_follow_the_record, 0, ARRAY_LEN(alarm_cases));
 	tcase_add_test(t, reasons_survive_their_encoding);
 	tcase_add_test(t, a_cursor_sees_each_change_once);
+	tcase_add_loop_test(t, a_command_waits_for_a_reported_change, 0, 2);
 	return suite_run(s);
 }
