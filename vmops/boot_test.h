@@ -66,6 +66,8 @@ int vm_boot_test(struct vm_call *c, const char *vmx, const struct vm_boot_params
 int vm_boot_test_overlay(struct vm_call *c, const struct vm_boot_params *params, struct vm_boot_result *result);
 /* Stops and deletes what an interrupted vm_boot_test_overlay() has left in @dir. */
 int vm_boot_test_discard(const struct vm_call *c, const char *dir, struct err *err);
+/* The same for the tests without a directory of their own, unless they are still in progress. */
+int vm_boot_test_discard_abandoned(const struct vm_call *c);
 
 /* ---- ops/boot/signs.c ---- */
 

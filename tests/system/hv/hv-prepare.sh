@@ -192,7 +192,8 @@ for mode in wait succeed; do
 	await eval "hv task list --json | jq -e 'all(.tasks[]; .state != \"running\")' >/dev/null"
 	is_unchanged
 	left_nothing
-	await eval "hv top --json | jq -e '.machines == []' >/dev/null"
+	equal "$(hv top --json | jq '.machines | length')" 0
+	! compgen -G "$LUNETTE_STATE_DIR/boot-tests/*/*.vmx" || fail "the overlay of the boot test is left"
 done
 
 echo "an unproven boot keeps the conversion, and the way back"

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The throw-away overlay of a boot test. */
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "common/tree.h"
 #include "vmops/private.h"
@@ -30,6 +32,22 @@ int vm_boot_test_discard(const struct vm_call *c, const char *dir, struct err *e
 	}
 	r = tree_remove(dir);
 	return r && r != -ENOENT ? err_sys(err, -r, "cannot remove %s", dir) : 0;
+}
+
+int vm_boot_test_discard_abandoned(const struct vm_call *c)
+{
+	char path[PATH_MAX], parent[PATH_MAX];
+	int r = 0;
+
+	if (!realpath(path_format(path, "%s/" PRIVATE_DIR, c->env->state_dir), parent))
+		return 0;
+	for (unsigned n = 0; n < MAX_PRIVATE_DIRS && !r; n++) {
+		LOCK_AUTO struct hv_lock *lock = NULL;
+
+		if (!access(path_format(path, "%s/%u", parent, n), F_OK) && !hv_lock_take(path, &lock, NULL))
+			r = vm_boot_test_discard(c, path, c->err);
+	}
+	return r;
 }
 
 /* The directories are used again, so each test removes what a killed one has left. */

@@ -117,6 +117,8 @@ static int undo(struct vm_call *c)
 	int r = find_traces(c, &t);
 
 	if (!r && t.pending)
+		r = vm_boot_test_discard_abandoned(c);
+	if (!r && t.pending)
 		r = revert(c, t.pending);
 	if (!r && (t.pending || t.unfinished))
 		r = change_snapshot(c, "snapshot.delete", t.pending ?: t.unfinished, NULL);
