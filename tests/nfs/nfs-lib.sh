@@ -41,7 +41,7 @@ nfs_server()
 	"${NFS_ON[@]}" "$SRC/tests/nfs/server.sh" "$NFS_SERVER" "${LAB:-$T}/nfs" "$PWD" "$@"
 }
 
-# nfs_start [SIZE]: the first call creates the filesystem of all exports (default: 512M).
+# nfs_start [SIZE]: the first call creates the filesystems of the exports (default: 512M).
 nfs_start() { nfs_server start "$@"; }
 
 # SIGKILL.  For the server in QEMU, that is a power failure.
@@ -60,9 +60,9 @@ nfs_resume() { nfs_server signal CONT; }
 # nfs_shell COMMAND: runs a shell command on the server.  Ganesha caches no attributes or names, so it sees the changes.
 nfs_shell() { nfs_server shell "$1"; }
 
-# Fills the filesystem from the server's side, and frees that space again.
-nfs_fill() { nfs_server fill; }
-nfs_unfill() { nfs_shell 'rm -f /srv/filler*; sync -f /srv'; }
+# nfs_fill [EXPORT]: fills its filesystem from the server's side.  Only vm2 has one of its own.
+nfs_fill() { nfs_server fill "$([ "${1:-}" = vm2 ] && echo /srv/vm2 || echo /srv)"; }
+nfs_unfill() { nfs_shell 'rm -f /srv/filler* /srv/vm2/filler*; sync -f /srv /srv/vm2'; }
 
 # nfs_url [EXPORT]
 nfs_url() { echo "nfs://$NFS_ADDRESS/srv/${1:-vm}"; }

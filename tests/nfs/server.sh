@@ -1,6 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# usage: server.sh ganesha|kernel DIRECTORY BUILD-DIRECTORY start [SIZE] | kill | signal NAME | shell COMMAND | fill
+# usage: server.sh ganesha|kernel DIRECTORY BUILD-DIRECTORY
+#        start [SIZE] | kill | signal NAME | shell COMMAND | fill PATH
 # The server of nfs-lib.sh, which provides the namespaces.  NFS is on port 2049, and MOUNT on 20048.
 set -euo pipefail
 SRC=$(cd "$(dirname "$0")/../.." && pwd)
@@ -22,6 +23,7 @@ ganesha_create()
 	local id=0 entry
 
 	mount -o loop,noinit_itable disk.img /srv
+	mount --mkdir -o loop,noinit_itable disk2.img /srv/vm2
 	sh -ec "$CREATE_EXPORTS"
 	mkdir -p /run/rpcbind
 	rpcbind
@@ -72,6 +74,7 @@ kernel_create()
 		for module in /modules/*; do insmod \$module; done
 		mount -t ext4 -o noinit_itable /dev/vda /srv; mount -t nfsd nfsd /proc/fs/nfsd
 		$CREATE_EXPORTS
+		mount -t ext4 -o noinit_itable /dev/vdb /srv/vm2
 		ip link set lo up; ip link set eth0 up; ip address add 10.0.2.15/24 dev eth0
 		touch /var/lib/nfs/etab /var/lib/nfs/rmtab; mkdir /run/rpcbind; ln -s /run /var/run
 		rpcbind; exportfs -a; rpc.mountd -p 20048 -N 4; rpc.nfsd -N 4 8
@@ -88,7 +91,8 @@ kernel_run()
 
 	for port in 111 2049 20048; do forwards+=,hostfwd=tcp::$port-:$port; done
 	exec nice -n -10 qemu-system-x86_64 -accel tcg -m 384 -nodefaults -display none -no-reboot -serial file:log \
-		-drive file=disk.img,if=virtio,format=raw -device virtio-net,netdev=n,romfile= \
+		-drive file=disk.img,if=virtio,format=raw -drive file=disk2.img,if=virtio,format=raw \
+		-device virtio-net,netdev=n,romfile= \
 		-netdev "user,id=n,restrict=on$forwards" -kernel kernel/boot/vmlinuz-* -initrd initrd \
 		-append 'console=ttyS0 quiet panic=-1 mitigations=off cryptomgr.notests no_timer_check'
 }
@@ -103,8 +107,12 @@ kernel_shell()
 
 start()
 {
+	local image
+
 	if [ ! -e disk.img ]; then
-		mke2fs -q -t ext4 -b 4096 -m 0 -E lazy_journal_init disk.img "$1" >/dev/null
+		for image in disk.img disk2.img; do
+			mke2fs -q -t ext4 -b 4096 -m 0 -E lazy_journal_init $image "$1" >/dev/null
+		done
 		"${KIND}_create"
 	fi
 	: >log
@@ -122,8 +130,8 @@ signal) kill -"$5" "$(<pid)" ;;
 shell) "${KIND}_shell" "$5" ;;
 fill)
 	# shellcheck disable=SC2016
-	"${KIND}_shell" 'for size in 1073741824 16777216 262144 4096; do
-		while fallocate -l $size /srv/filler$((n += 1)) 2>/dev/null; do :; done
+	"${KIND}_shell" "cd $5"'; for size in 1073741824 16777216 262144 4096; do
+		while fallocate -l $size filler$((n += 1)) 2>/dev/null; do :; done
 	done' ;;
 kill)
 	kill -KILL "$(<pid)"
