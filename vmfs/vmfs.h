@@ -10,6 +10,8 @@
  * vmfs_fsync() on the object, vmfs_sync(), or vmfs_close(), and in any case a few seconds later.
  *
  * Errors: 0 (or a count) or a negative errno; words in @err, which may be NULL.
+ *
+ * An NFS share (nfs/nfs.h) is used through the same functions; see backend.h.
  */
 #ifndef LUNETTE_VMFS_VMFS_H
 #define LUNETTE_VMFS_VMFS_H
@@ -287,7 +289,15 @@ struct vmfs_fs_info {
 	bool waits_for_space;           /* a metadata write is waiting for it, so other changes wait too */
 	unsigned recovery_failures;     /* attempts, if the recovery of a dead host keeps failing */
 	unsigned recovery_slot;         /* of that host */
+	struct vmfs_share_info {        /* of an NFS share */
+		const char *url;        /* NULL: this is VMFS */
+		const char *alias;      /* another name of it below /vmfs/volumes, or NULL */
+		bool connected;
+		uint64_t losses, requests, read_bytes, written_bytes, wait_ns;
+	} share;
 };
+/* False: it is another kind of storage, without a volume, a geometry, holes or raw device mappings. */
+bool vmfs_is_native(const struct vmfs_fs *fs);
 void vmfs_get_info(const struct vmfs_fs *fs, struct vmfs_fs_info *info);
 struct vmfs_volume *vmfs_get_volume(struct vmfs_fs *fs);        /* see vmfs/lvm/volume.h */
 const struct vmfs_geom *vmfs_get_geom(const struct vmfs_fs *fs);        /* see vmfs/ondisk/geom.h */
@@ -372,11 +382,17 @@ struct vmfs_attr {
 	uint32_t atime, mtime, ctime;   /* Unix seconds */
 	uint32_t zla;                   /* enum vmfs_zla */
 	uint64_t tbz_blocks;
+	uint32_t mtime_ns;              /* 0 on VMFS */
 };
 
 /* The object with this id.  -ESTALE: free, or not the generation wanted (0: any). */
 int vmfs_iget(struct vmfs_fs *fs, uint32_t id, uint32_t generation, struct vmfs_inode **inode,
 	      struct err *err);
+/* An ID is of use to another host only together with this text, which is empty on VMFS. */
+#define VMFS_KEY_BYTES 96
+void vmfs_inode_key(struct vmfs_inode *inode, char key[VMFS_KEY_BYTES]);
+int vmfs_iget_key(struct vmfs_fs *fs, uint32_t id, uint32_t generation, const char *key, struct vmfs_inode **inode,
+		  struct err *err);
 struct vmfs_inode *vmfs_igrab(struct vmfs_inode *inode);        /* one more reference */
 /* Drop @n references (n >= 1).  The last one of an unlinked object frees it. */
 void vmfs_iput(struct vmfs_inode *inode, uint64_t n);

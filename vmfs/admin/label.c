@@ -78,7 +78,7 @@ static void put_label(struct vmfs_desc *desc, const void *label)
 	memcpy(desc->label, label, strlen(label));
 }
 
-int vmfs_set_label(struct vmfs_fs *fs, const char *label, struct err *err)
+int native_set_label(struct vmfs_fs *fs, const char *label, struct err *err)
 {
 	return vmfs_label_check(label, err) ?: edit_desc(fs, put_label, label, err);
 }
@@ -90,7 +90,7 @@ static void put_unmap(struct vmfs_desc *desc, const void *priority)
 	desc->unmap_bandwidth = 0;
 }
 
-int vmfs_set_unmap(struct vmfs_fs *fs, enum vmfs_unmap_priority priority, struct err *err)
+int native_set_unmap(struct vmfs_fs *fs, enum vmfs_unmap_priority priority, struct err *err)
 {
 	if (!fs->g.unmap_setting)
 		return err_set(err, ERR_UNSUPPORTED, "cannot set the unmap priority: VMFS-%u has no such setting; use "

@@ -64,8 +64,8 @@ static int wait_for_deletions(struct vmfs_fs *fs, struct err *err)
 	return rc;
 }
 
-int vmfs_reclaim(struct vmfs_fs *fs, unsigned unit, const struct progress *progress, uint64_t *bytes,
-		 struct err *err)
+int native_reclaim(struct vmfs_fs *fs, unsigned unit, const struct progress *progress, uint64_t *bytes,
+		   struct err *err)
 {
 	struct res *r = &fs->res[VMFS_RES_FB];
 	int rc;

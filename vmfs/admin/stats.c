@@ -10,7 +10,7 @@
 
 #define FAILING_NS 1000000000u          /* a single repeated command is no suspension */
 
-void vmfs_host_status(struct vmfs_fs *fs, struct lkm_status *st)
+static void native_host_status(struct vmfs_fs *fs, struct lkm_status *st)
 {
 	const uint64_t failing_since = vmfs_volume_failing_since(fs->vol), now = clock_boot_ns();
 	struct vmfs_fs_info info;
@@ -36,21 +36,33 @@ void vmfs_host_status(struct vmfs_fs *fs, struct lkm_status *st)
 			 "the LUN is full; changes are paused until its storage pool has free space");
 }
 
+void vmfs_host_status(struct vmfs_fs *fs, struct lkm_status *st)
+{
+	if (backend_of(fs))
+		backend_of(fs)->host_status(fs, st);
+	else
+		native_host_status(fs, st);
+}
+
 void vmfs_get_stats(struct vmfs_fs *fs, struct vmfs_stats *st)
 {
+	struct lkm *host = vmfs_get_host(fs);
+
 	memset(st, 0, sizeof(*st));
-	st->is_host = fs->host;
-	if (fs->host) {
+	st->is_host = host;
+	if (host) {
 		vmfs_host_status(fs, &st->status);
-		lkm_get_stats(fs->host, &st->lkm);
+		lkm_get_stats(host, &st->lkm);
 	}
+	if (backend_of(fs))
+		return;
 	md_get_stats(fs->md, &st->md);
 	hist_sum(&fs->turn.waits, &st->wait_ns);
 }
 
 struct lkm *vmfs_get_host(struct vmfs_fs *fs)
 {
-	return fs->host;
+	return backend_of(fs) ? backend_of(fs)->get_host(fs) : fs->host;
 }
 
 int vmfs_resfile_map(struct vmfs_fs *fs, enum vmfs_res_kind kind, uint64_t off, uint64_t *voff,

@@ -345,8 +345,8 @@ out:
 	return rc;
 }
 
-int vmfs_fallocate(struct vmfs_inode *inode, unsigned flags, uint64_t off, uint64_t len,
-		   const struct progress *progress, struct err *err)
+int native_fallocate(struct vmfs_inode *inode, unsigned flags, uint64_t off, uint64_t len,
+		     const struct progress *progress, struct err *err)
 {
 	const int rc = vmfs_await_stream(inode, err);
 

@@ -185,7 +185,7 @@ ssize_t file_read(struct vmfs_inode *inode, void *buf, size_t len, uint64_t off,
 	return n ? n : COH_RUN(inode->fs, err, read_run(inode, buf, len, off, &version, places, err));
 }
 
-ssize_t vmfs_read(struct vmfs_inode *inode, void *buf, size_t len, uint64_t off, struct err *err)
+ssize_t native_read(struct vmfs_inode *inode, void *buf, size_t len, uint64_t off, struct err *err)
 {
 	const int rc = vmfs_await_stream(inode, err);
 	uint64_t places = 0;
@@ -242,14 +242,14 @@ static int begin(struct vmfs_inode *inode, bool write, size_t len, uint64_t off,
 	return r == 1 ? 1 : -EAGAIN;
 }
 
-int vmfs_read_begin(struct vmfs_inode *inode, size_t len, uint64_t off, struct bio_dev **dev,
-		    uint64_t *dev_off)
+int native_read_begin(struct vmfs_inode *inode, size_t len, uint64_t off, struct bio_dev **dev,
+		      uint64_t *dev_off)
 {
 	return begin(inode, false, len, off, dev, dev_off);
 }
 
-int vmfs_write_begin(struct vmfs_inode *inode, size_t len, uint64_t off, struct bio_dev **dev,
-		     uint64_t *dev_off)
+int native_write_begin(struct vmfs_inode *inode, size_t len, uint64_t off, struct bio_dev **dev,
+		       uint64_t *dev_off)
 {
 	if (inode_check_writable(inode, NULL) || !lkm_lease_ok(inode->fs->host))
 		return -EAGAIN;
@@ -325,12 +325,12 @@ static int seek(struct vmfs_inode *inode, uint64_t off, bool hole, uint64_t *fou
 	return rc ? rc : (int)COH_RUN(inode->fs, err, seek_run(inode, off, hole, found, err));
 }
 
-int vmfs_seek_data(struct vmfs_inode *inode, uint64_t off, uint64_t *found, struct err *err)
+int native_seek_data(struct vmfs_inode *inode, uint64_t off, uint64_t *found, struct err *err)
 {
 	return seek(inode, off, false, found, err);
 }
 
-int vmfs_seek_hole(struct vmfs_inode *inode, uint64_t off, uint64_t *found, struct err *err)
+int native_seek_hole(struct vmfs_inode *inode, uint64_t off, uint64_t *found, struct err *err)
 {
 	return seek(inode, off, true, found, err);
 }
@@ -388,8 +388,8 @@ static int map_run(struct vmfs_inode *inode, uint64_t off, uint64_t len, struct 
 	return rc ? rc : n;
 }
 
-int vmfs_map(struct vmfs_inode *inode, uint64_t off, uint64_t len, struct vmfs_extent *ext, int max,
-	     struct err *err)
+int native_map(struct vmfs_inode *inode, uint64_t off, uint64_t len, struct vmfs_extent *ext, int max,
+	       struct err *err)
 {
 	const int rc = vmfs_await_stream(inode, err);
 

@@ -532,14 +532,14 @@ static ssize_t write_all(struct vmfs_inode *inode, struct content c, size_t len,
 	return done ? (ssize_t)done : n;
 }
 
-ssize_t vmfs_write(struct vmfs_inode *inode, const void *buf, size_t len, uint64_t off,
-		   struct err *err)
+ssize_t native_write(struct vmfs_inode *inode, const void *buf, size_t len, uint64_t off,
+		     struct err *err)
 {
 	return write_all(inode, (struct content){ .p = buf }, len, off, err);
 }
 
-ssize_t vmfs_copy(struct vmfs_inode *inode, uint64_t off, struct vmfs_inode *from, uint64_t from_off, size_t len,
-		  struct err *err)
+ssize_t native_copy(struct vmfs_inode *inode, uint64_t off, struct vmfs_inode *from, uint64_t from_off, size_t len,
+		    struct err *err)
 {
 	const uint64_t s = vmfs_volume_sector(inode->fs->vol);
 	struct vmfs_extent e;
@@ -576,13 +576,13 @@ static ssize_t append_run(struct vmfs_inode *inode, const void *buf, size_t len,
 	return n;
 }
 
-ssize_t vmfs_append(struct vmfs_inode *inode, const void *buf, size_t len, uint64_t *off,
-		    struct err *err)
+ssize_t native_append(struct vmfs_inode *inode, const void *buf, size_t len, uint64_t *off,
+		      struct err *err)
 {
 	return COH_RUN(inode->fs, err, append_run(inode, buf, len, off, err));
 }
 
-int vmfs_fsync(struct vmfs_inode *inode, bool data_only, struct err *err)
+int native_fsync(struct vmfs_inode *inode, bool data_only, struct err *err)
 {
 	struct vmfs_fs *fs = inode->fs;
 	uint64_t seq = atomic_load(&inode->seq);
@@ -603,7 +603,7 @@ int vmfs_fsync(struct vmfs_inode *inode, bool data_only, struct err *err)
 	return inode->type == VMFS_FD_DIR ? 0 : fs_flush(fs, err);
 }
 
-int vmfs_commit(struct vmfs_inode *inode, struct err *err)
+int native_commit(struct vmfs_inode *inode, struct err *err)
 {
 	struct vmfs_fs *fs = inode->fs;
 	uint64_t seq = atomic_load(&inode->seq);

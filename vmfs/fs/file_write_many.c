@@ -377,7 +377,7 @@ static int by_offset(const void *left, const void *right)
 	return (a->off > b->off) - (a->off < b->off);
 }
 
-int vmfs_write_many(struct vmfs_inode *inode, struct vmfs_piece *pieces, size_t n, struct err *err)
+int native_write_many(struct vmfs_inode *inode, struct vmfs_piece *pieces, size_t n, struct err *err)
 {
 	int rc;
 

@@ -356,7 +356,7 @@ int fs_close_keep(struct vmfs_fs *fs, struct err *err)
 	return rc;
 }
 
-int vmfs_close(struct vmfs_fs *fs, struct err *err)
+int native_close(struct vmfs_fs *fs, struct err *err)
 {
 	struct vmfs_volume *vol = fs->vol;
 	struct vmfs_catalog *catalog = fs->catalog;
@@ -395,7 +395,7 @@ void vmfs_set_shared(struct vmfs_fs *fs)
 }
 
 /* An array's cache outlives this host.  That of an image file, or of a local disk, which has no reservations, does not. */
-bool vmfs_has_host_cache(const struct vmfs_fs *fs)
+bool native_has_host_cache(const struct vmfs_fs *fs)
 {
 	for (int i = 0; i < vmfs_volume_ndevs(fs->vol); i++) {
 		const struct bio_info *info = bio_info(vmfs_volume_dev(fs->vol, i));
@@ -407,12 +407,12 @@ bool vmfs_has_host_cache(const struct vmfs_fs *fs)
 	return false;
 }
 
-int vmfs_sync_metadata(struct vmfs_fs *fs, struct err *err)
+int native_sync_metadata(struct vmfs_fs *fs, struct err *err)
 {
 	return fs->journaling ? md_sync(fs->md, UINT64_MAX, err) : 0;
 }
 
-int vmfs_sync(struct vmfs_fs *fs, struct err *err)
+int native_sync(struct vmfs_fs *fs, struct err *err)
 {
 	int rc;
 
@@ -447,7 +447,7 @@ static void info_space(const struct vmfs_fs *fs, struct vmfs_fs_info *info)
 	info->waits_for_space = fs_waits_for_space(fs);
 }
 
-void vmfs_get_info(const struct vmfs_fs *fs, struct vmfs_fs_info *info)
+void native_get_info(const struct vmfs_fs *fs, struct vmfs_fs_info *info)
 {
 	*info = (struct vmfs_fs_info){
 		.version = fs->g.version,
@@ -482,7 +482,7 @@ void vmfs_get_info(const struct vmfs_fs *fs, struct vmfs_fs_info *info)
 	}
 }
 
-struct vmfs_volume *vmfs_get_volume(struct vmfs_fs *fs) { return fs->vol; }
+struct vmfs_volume *native_get_volume(struct vmfs_fs *fs) { return fs->vol; }
 const struct vmfs_geom *vmfs_get_geom(const struct vmfs_fs *fs) { return &fs->g; }
 
 #define POLL_NS 1000000000u             /* beside other hosts their notes aren't read more often */
@@ -534,7 +534,7 @@ static int statfs_once(struct vmfs_fs *fs, struct vmfs_statfs *st, struct err *e
 	return rc;
 }
 
-int vmfs_statfs(struct vmfs_fs *fs, struct vmfs_statfs *st, struct err *err)
+int native_statfs(struct vmfs_fs *fs, struct vmfs_statfs *st, struct err *err)
 {
 	if (fs->catalog) {
 		catalog_statfs(fs, st);
@@ -560,12 +560,12 @@ static int details_once(struct vmfs_fs *fs, struct vmfs_statfs_details *d, struc
 	return count(fs, VMFS_RES_PB2, true, &d->secondary_blocks, &d->secondary_blocks_free, err);
 }
 
-int vmfs_statfs_details(struct vmfs_fs *fs, struct vmfs_statfs_details *d, struct err *err)
+int native_statfs_details(struct vmfs_fs *fs, struct vmfs_statfs_details *d, struct err *err)
 {
 	return (int)COH_RUN(fs, err, details_once(fs, d, err));
 }
 
-uint64_t vmfs_free_bytes_hint(struct vmfs_fs *fs)
+uint64_t native_free_bytes_hint(struct vmfs_fs *fs)
 {
 	struct res *r = &fs->res[VMFS_RES_FB];
 	uint64_t bytes = UINT64_MAX;
@@ -577,7 +577,7 @@ uint64_t vmfs_free_bytes_hint(struct vmfs_fs *fs)
 	return bytes;
 }
 
-enum vmfs_lease vmfs_lease(const struct vmfs_fs *fs)
+enum vmfs_lease native_lease(const struct vmfs_fs *fs)
 {
 	struct lkm_status st;
 

@@ -39,6 +39,7 @@
 #include "vmfs/fs/cluster/coh.h"
 #include "vmfs/fs/cluster/leftovers.h"
 #include "vmfs/fs/cluster/turn.h"
+#include "vmfs/fs/native.h"
 #include "vmfs/fs/space/counts.h"
 #include "vmfs/fs/space/region.h"
 #include "vmfs/fs/space/space.h"
@@ -255,6 +256,7 @@ enum inode_holes {
 };
 
 struct vmfs_inode {
+	struct vmfs_object object;
 	struct vmfs_fs *fs;
 	uint32_t id;
 	uint64_t fd_voff;               /* of the FD = of its lock */
@@ -281,8 +283,6 @@ struct vmfs_inode {
 	atomic_uint held;               /* vmfs_hold() */
 	atomic_uint shared;             /* vmfs_hold_shared() */
 	_Atomic uint64_t claim_ns;      /* when a read claim was last tried */
-	atomic_uint pinned;             /* vmfs_pin() */
-	atomic_int users;               /* vmfs_share(): readers; -1: a writer */
 	atomic_bool touched;            /* written without the turn: its mtime is not yet noted */
 	_Atomic enum inode_holes holes;
 	bool gone;                      /* out of the table: another host removed it; icache_mtx */
@@ -326,6 +326,7 @@ enum onlook_state {
 };
 
 struct vmfs_fs {
+	struct vmfs_object object;
 	struct waits waits;
 	struct vmfs_volume *vol;
 	struct vmfs_geom g;

@@ -267,8 +267,8 @@ static int iget_run(struct vmfs_fs *fs, uint32_t id, uint32_t generation, struct
 	return iget_once(fs, id, generation, found, err);
 }
 
-int vmfs_iget(struct vmfs_fs *fs, uint32_t id, uint32_t generation, struct vmfs_inode **inode,
-	      struct err *err)
+int native_iget(struct vmfs_fs *fs, uint32_t id, uint32_t generation, struct vmfs_inode **inode,
+		struct err *err)
 {
 	struct vmfs_inode *found = NULL;
 	const int rc = (int)COH_RUN(fs, err, iget_run(fs, id, generation, &found, err));
@@ -380,7 +380,7 @@ int inode_refresh(struct vmfs_inode *inode, struct err *err)
 	return rc ? err_set(err, ERR_STALE, "object %#x was removed", inode->id) : 0;
 }
 
-struct vmfs_inode *vmfs_igrab(struct vmfs_inode *inode)
+struct vmfs_inode *native_igrab(struct vmfs_inode *inode)
 {
 	pthread_mutex_lock(&inode->fs->icache_mtx);
 	inode->refs++;
@@ -417,7 +417,7 @@ void inode_finish(struct vmfs_inode *inode)
 		leftovers_add_own(fs, &orphan);
 }
 
-void vmfs_iput(struct vmfs_inode *inode, uint64_t n)
+void native_iput(struct vmfs_inode *inode, uint64_t n)
 {
 	struct vmfs_fs *fs = inode->fs;
 	bool destroy;
@@ -441,7 +441,7 @@ void vmfs_iput(struct vmfs_inode *inode, uint64_t n)
 		inode_finish(inode);
 }
 
-uint32_t vmfs_inode_id(const struct vmfs_inode *inode) { return inode->id; }
+uint32_t native_inode_id(const struct vmfs_inode *inode) { return inode->id; }
 
 static enum vmfs_file_type file_type(const struct vmfs_fd *fd)
 {
@@ -485,7 +485,7 @@ static void add_stream(struct vmfs_attr *attr, uint64_t end)
 		attr->mtime = clock_wall_s();
 }
 
-void vmfs_attr_known(struct vmfs_inode *inode, struct vmfs_attr *attr)
+void native_attr_known(struct vmfs_inode *inode, struct vmfs_attr *attr)
 {
 	const uint64_t end = stream_end(inode);
 	struct vmfs_fd fd;
@@ -512,7 +512,7 @@ static int getattr_once(struct vmfs_inode *inode, struct vmfs_attr *attr, struct
 	return turn_check(inode->fs, 0, err);
 }
 
-int vmfs_getattr(struct vmfs_inode *inode, struct vmfs_attr *attr, struct err *err)
+int native_getattr(struct vmfs_inode *inode, struct vmfs_attr *attr, struct err *err)
 {
 	return (int)COH_RUN(inode->fs, err, getattr_once(inode, attr, err));
 }
@@ -580,7 +580,7 @@ static int setattr_once(struct vmfs_inode *inode, unsigned mask, const struct vm
 	return rc;
 }
 
-int vmfs_setattr(struct vmfs_inode *inode, unsigned mask, struct vmfs_attr *attr, struct err *err)
+int native_setattr(struct vmfs_inode *inode, unsigned mask, struct vmfs_attr *attr, struct err *err)
 {
 	int rc = vmfs_await_stream(inode, err);
 
@@ -592,28 +592,28 @@ int vmfs_setattr(struct vmfs_inode *inode, unsigned mask, struct vmfs_attr *attr
 int vmfs_share(struct vmfs_inode *inode, bool write, struct err *err)
 {
 	const int rc = vmfs_await_stream(inode, err);
-	int n = atomic_load(&inode->users);
+	int n = atomic_load(&inode->object.users);
 
 	if (rc)
 		return rc;
 	do {
 		if (n < 0 || (write && n > 0))
-			return err_set(err, ERR_BUSY, "object %#x is in use", inode->id);
-	} while (!atomic_compare_exchange_weak(&inode->users, &n, write ? -1 : n + 1));
+			return err_set(err, ERR_BUSY, "object %#x is in use", vmfs_inode_id(inode));
+	} while (!atomic_compare_exchange_weak(&inode->object.users, &n, write ? -1 : n + 1));
 	return 0;
 }
 
 void vmfs_unshare(struct vmfs_inode *inode, bool write)
 {
-	atomic_fetch_add(&inode->users, write ? 1 : -1);
+	atomic_fetch_add(&inode->object.users, write ? 1 : -1);
 }
 
 void vmfs_pin(struct vmfs_inode *inode)
 {
-	atomic_fetch_add(&inode->pinned, 1);
+	atomic_fetch_add(&inode->object.pinned, 1);
 }
 
 void vmfs_unpin(struct vmfs_inode *inode)
 {
-	atomic_fetch_sub(&inode->pinned, 1);
+	atomic_fetch_sub(&inode->object.pinned, 1);
 }

@@ -51,12 +51,12 @@ int vmfs_rdm_device(struct vmfs_inode *inode, const char *root, char *path, size
 	return rc ? rc : vmfs_find_lun(&id, root, path, size, err);
 }
 
-bool vmfs_is_local(struct vmfs_fs *fs)
+bool native_is_local(struct vmfs_fs *fs)
 {
 	return vmfs_volume_fence_mode(vmfs_get_volume(fs)) == LKM_FENCE_FILE;
 }
 
-bool vmfs_allows_volatile_pr(struct vmfs_fs *fs)
+bool native_allows_volatile_pr(struct vmfs_fs *fs)
 {
 	return bio_fence_may_be_volatile(vmfs_volume_dev(vmfs_get_volume(fs), 0));
 }
@@ -98,8 +98,8 @@ static int identify_lun(const char *device, const char *root, struct lvm_scsi_id
 	return rc == -EPERM ? rc : 0;   /* a LUN that was given by its URL may be a block device on other hosts */
 }
 
-int vmfs_create_rdm(struct vmfs_inode *dir, const char *name, const struct vmfs_cred *cred, const char *device,
-		    const char *root, uint64_t bytes, struct err *err)
+int native_create_rdm(struct vmfs_inode *dir, const char *name, const struct vmfs_cred *cred, const char *device,
+		      const char *root, uint64_t bytes, struct err *err)
 {
 	struct lvm_scsi_id id;
 	struct vmfs_inode *inode;

@@ -221,7 +221,7 @@ static int report_losses(struct vmfs_fs *fs, const struct stream_losses *losses,
 		       (unsigned long long)losses->off);
 }
 
-int vmfs_await_streams(struct vmfs_fs *fs, struct err *err)
+int native_await_streams(struct vmfs_fs *fs, struct err *err)
 {
 	struct stream_losses losses = { 0 };
 	int rc;
@@ -236,7 +236,7 @@ int vmfs_await_streams(struct vmfs_fs *fs, struct err *err)
 	return losses.n ? report_losses(fs, &losses, err) : rc;
 }
 
-int vmfs_await_stream(struct vmfs_inode *inode, struct err *err)
+int native_await_stream(struct vmfs_inode *inode, struct err *err)
 {
 	int rc;
 
@@ -268,7 +268,7 @@ static int report_failure(const struct vmfs_stream *s, const struct vmfs_inode *
 	return s->result ? err_sys(err, -s->result, "an earlier write to object %#x has failed", inode->id) : 0;
 }
 
-int vmfs_stream_finish(struct vmfs_stream *s, struct vmfs_inode *inode, struct err *err)
+int native_stream_finish(struct vmfs_stream *s, struct vmfs_inode *inode, struct err *err)
 {
 	int rc;
 
@@ -289,7 +289,7 @@ void vmfs_stream_reset(struct vmfs_stream *s)
 	pthread_mutex_unlock(&mutex);
 }
 
-void vmfs_stream_drain(struct vmfs_inode *inode)
+void native_stream_drain(struct vmfs_inode *inode)
 {
 	pthread_mutex_lock(&mutex);
 	for (const uint64_t last = accepted; hurry_runs(inode->fs, inode, last);)
@@ -465,8 +465,8 @@ static ssize_t write_now(struct vmfs_stream *s, struct vmfs_inode *inode, const 
 	return rc ? rc : vmfs_write(inode, buf, len, off, err);
 }
 
-ssize_t vmfs_stream_write(struct vmfs_stream *s, struct vmfs_inode *inode, const void *buf, size_t len, uint64_t off,
-			  struct err *err)
+ssize_t native_stream_write(struct vmfs_stream *s, struct vmfs_inode *inode, const void *buf, size_t len, uint64_t off,
+			    struct err *err)
 {
 	const uint8_t *data = buf;
 	size_t done = 0;

@@ -166,7 +166,7 @@ static unsigned current_rate(struct vmfs_fs *fs)
 	return info.volume_rate;
 }
 
-int vmfs_reload_unmap(struct vmfs_fs *fs, struct err *err)
+int native_reload_unmap(struct vmfs_fs *fs, struct err *err)
 {
 	struct vmfs_desc desc;
 	int rc = vmfs_volume_read_desc(fs->vol, &desc, NULL, err);

@@ -178,7 +178,7 @@ static bool is_proven(const struct vmfs_fs *fs, const struct vmfs_foreign *f)
 	return f->newer_volume || (f->sb.magic_len && (f->sb.dated || !atomic_load(&fs->esxi_used)));
 }
 
-bool vmfs_is_overlaid(const struct vmfs_fs *fs)
+bool native_is_overlaid(const struct vmfs_fs *fs)
 {
 	for (int i = 0; i < vmfs_volume_ndevs(fs->vol); i++)
 		if (is_proven(fs, &vmfs_volume_member(fs->vol, i)->foreign))
@@ -498,7 +498,7 @@ static int survey(struct survey *s, struct err *err)
 	return rc;
 }
 
-int vmfs_verify(struct vmfs_inode *inode, struct vmfs_damage **damage, size_t *count, struct err *err)
+int native_verify(struct vmfs_inode *inode, struct vmfs_damage **damage, size_t *count, struct err *err)
 {
 	struct survey s = { .inode = inode };
 	int rc = inode->type == VMFS_FD_FILE ? survey(&s, err) : 0;
@@ -512,7 +512,7 @@ int vmfs_verify(struct vmfs_inode *inode, struct vmfs_damage **damage, size_t *c
 	return rc;
 }
 
-void vmfs_verify_holes(struct vmfs_inode *inode)
+void native_verify_holes(struct vmfs_inode *inode)
 {
 	enum inode_holes unchecked = HOLES_UNCHECKED;
 

@@ -100,7 +100,7 @@ bool vmfs_volume_direct(const struct vmfs_volume *vol)
 
 int vmfs_volume_ndevs(const struct vmfs_volume *vol)
 {
-	return __atomic_load_n(&vol->ndevs, __ATOMIC_ACQUIRE);
+	return vol ? __atomic_load_n(&vol->ndevs, __ATOMIC_ACQUIRE) : 0;
 }
 
 struct bio_dev *vmfs_volume_dev(const struct vmfs_volume *vol, int i)

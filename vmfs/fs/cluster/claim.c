@@ -52,7 +52,7 @@ static bool find_token(struct vmfs_inode *inode, bool claim, uint64_t *token)
 	return access == MD_ACCESS_READ && !vmfs_is_held(inode);
 }
 
-uint64_t vmfs_content_version(struct vmfs_inode *inode, bool claim)
+uint64_t native_content_version(struct vmfs_inode *inode, bool claim)
 {
 	struct vmfs_fs *fs = inode->fs;
 	TURN_AUTO use = { 0 };

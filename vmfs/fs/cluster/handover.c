@@ -25,7 +25,7 @@ static int check_shared(const struct vmfs_fs *fs, struct err *err)
 	return 0;
 }
 
-int vmfs_handover_address(struct vmfs_fs *fs, uint64_t *slot, uint64_t *generation, struct err *err)
+int native_handover_address(struct vmfs_fs *fs, uint64_t *slot, uint64_t *generation, struct err *err)
 {
 	const int rc = check_shared(fs, err);
 
@@ -55,7 +55,7 @@ static int add_file(struct vmfs_handover *h, struct vmfs_inode *inode, enum file
 	return 0;
 }
 
-int vmfs_handover_hold(struct vmfs_handover *h, struct vmfs_inode *inode, struct err *err)
+int native_handover_hold(struct vmfs_handover *h, struct vmfs_inode *inode, struct err *err)
 {
 	const int rc = add_file(h, inode, FILE_HELD, err);
 
@@ -65,7 +65,7 @@ int vmfs_handover_hold(struct vmfs_handover *h, struct vmfs_inode *inode, struct
 	return rc;
 }
 
-int vmfs_handover_share(struct vmfs_handover *h, struct vmfs_inode *inode, struct err *err)
+int native_handover_share(struct vmfs_handover *h, struct vmfs_inode *inode, struct err *err)
 {
 	struct lock_rec lock;
 	int rc = add_file(h, inode, FILE_SHARED, err);
@@ -81,7 +81,7 @@ int vmfs_handover_share(struct vmfs_handover *h, struct vmfs_inode *inode, struc
 	return rc;
 }
 
-int vmfs_handover_prepare(struct vmfs_handover *h, struct err *err)
+int native_handover_prepare(struct vmfs_handover *h, struct err *err)
 {
 	TURN_AUTO use = { 0 };
 	int r = check_shared(h->fs, err);
@@ -119,7 +119,7 @@ static void end_holds(struct vmfs_handover *h, const struct lkm_recipient *to)
 			md_lock_unpin(h->fs->md, f->inode->fd_voff);
 }
 
-int vmfs_handover_offer(struct vmfs_handover *h, uint64_t slot, uint64_t generation, struct err *err)
+int native_handover_offer(struct vmfs_handover *h, uint64_t slot, uint64_t generation, struct err *err)
 {
 	const uint64_t deadline = clock_boot_ns() + CLOSE_TIMEOUT_NS;
 	const struct lkm_recipient to = { slot, generation };
@@ -156,7 +156,7 @@ static void withdraw(struct vmfs_inode *inode)
 		vmfs_unhold(inode);
 }
 
-void vmfs_handover_end(struct vmfs_handover *h)
+void native_handover_end(struct vmfs_handover *h)
 {
 	for (struct vmfs_handover_file *f = h->files; f; f = f->next)
 		if (f->state == FILE_OFFERED)

@@ -57,27 +57,33 @@ static bool is_held_here(struct vmfs_fs *fs, uint32_t id)
 	return held;
 }
 
-/* Returns 0 if that generation of the heartbeat slot has ended, which makes its locks stale. */
-static int describe(struct vmfs_fs *fs, uint64_t slot_voff, uint64_t gen, struct vmfs_holder *holder, struct err *err)
+int vmfs_describe_holder(struct lkm *self, const void *slot, uint64_t slot_voff, uint64_t gen,
+			 struct vmfs_holder *holder, struct err *err)
 {
-	_Alignas(4096) uint8_t sector[4096];
 	MEM_AUTO struct lkm_host_view *views = NULL;
 	struct hb hb;
-	int n, rc = vmfs_volume_read(fs->vol, sector, vmfs_volume_sector(fs->vol), slot_voff, err);
+	int n, rc = hb_decode(slot, HB_BYTES, slot_voff, &hb, err);
 
-	if (!rc)
-		rc = hb_decode(sector, HB_BYTES, slot_voff, &hb, err);
 	if (rc || !hb.in_use || hb.gen != gen)
 		return rc;
 	memcpy(holder->host, hb.ip, sizeof(holder->host));
 	holder->uuid = hb.owner;
-	holder->local = fs->host && slot_voff == lkm_slot_voff(fs->host);
+	holder->local = self && slot_voff == lkm_slot_voff(self);
 	holder->alive = vuuid_is_zero(&hb.replay_host);
-	n = fs->host ? lkm_hosts(fs->host, &views, err) : 0;
+	n = self ? lkm_hosts(self, &views, err) : 0;
 	for (int i = 0; i < n; i++)
 		if (views[i].hb.addr == slot_voff && views[i].hb.gen == gen && views[i].view == LKM_VIEW_DEAD)
 			holder->alive = false;
 	return n < 0 ? n : 1;
+}
+
+/* Returns 0 if that generation of the heartbeat slot has ended, which makes its locks stale. */
+static int describe(struct vmfs_fs *fs, uint64_t slot_voff, uint64_t gen, struct vmfs_holder *holder, struct err *err)
+{
+	_Alignas(4096) uint8_t sector[4096];
+	const int rc = vmfs_volume_read(fs->vol, sector, vmfs_volume_sector(fs->vol), slot_voff, err);
+
+	return rc ? rc : vmfs_describe_holder(fs->host, sector, slot_voff, gen, holder, err);
 }
 
 static int remote_holder(struct vmfs_fs *fs, uint64_t voff, bool readers, struct vmfs_holder *holder, struct err *err)
@@ -104,8 +110,8 @@ static int remote_holder(struct vmfs_fs *fs, uint64_t voff, bool readers, struct
 	return 1;
 }
 
-int vmfs_file_holder(struct vmfs_fs *fs, const char *path, bool (*open_here)(void *ctx, uint32_t id), void *ctx,
-		     struct vmfs_holder *holder, struct err *err)
+int native_file_holder(struct vmfs_fs *fs, const char *path, bool (*open_here)(void *ctx, uint32_t id), void *ctx,
+		       struct vmfs_holder *holder, struct err *err)
 {
 	struct file_place at = { 0 };
 	int rc = locate_path(fs, path, &at, err);
@@ -124,7 +130,7 @@ int vmfs_file_holder(struct vmfs_fs *fs, const char *path, bool (*open_here)(voi
 
 _Static_assert(VMFS_MAX_READERS == LOCK_MAX_HOLDERS, "readers are the holders of a read-only lock");
 
-int vmfs_file_readers(struct vmfs_fs *fs, const char *path, struct vmfs_readers *readers, struct err *err)
+int native_file_readers(struct vmfs_fs *fs, const char *path, struct vmfs_readers *readers, struct err *err)
 {
 	struct file_place at = { 0 };
 	struct lock_rec lock;
@@ -147,19 +153,19 @@ int vmfs_file_readers(struct vmfs_fs *fs, const char *path, struct vmfs_readers 
 	return 0;
 }
 
-int vmfs_other_holder(struct vmfs_inode *inode, struct vmfs_holder *holder, struct err *err)
+int native_other_holder(struct vmfs_inode *inode, struct vmfs_holder *holder, struct err *err)
 {
 	return remote_holder(inode->fs, inode->fd_voff, true, holder, err);
 }
 
-void vmfs_request_yield(struct vmfs_inode *inode)
+void native_request_yield(struct vmfs_inode *inode)
 {
 	struct err ignored;
 
 	lkm_request_yield(inode->fs->host, inode->fd_voff, LOCK_TYPE_FD, &ignored);
 }
 
-bool vmfs_is_wanted(struct vmfs_inode *inode)
+bool native_is_wanted(struct vmfs_inode *inode)
 {
 	_Alignas(4096) uint8_t sector[4096];
 	struct vmfs_fs *fs = inode->fs;

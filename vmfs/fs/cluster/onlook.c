@@ -140,7 +140,7 @@ void onlook_poll(struct vmfs_fs *fs)
 	pthread_mutex_unlock(&fs->onlook.mtx);
 }
 
-bool vmfs_others_may_write(struct vmfs_fs *fs)
+bool native_others_may_write(struct vmfs_fs *fs)
 {
 	if (fs->catalog)
 		return false;

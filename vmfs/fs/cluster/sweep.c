@@ -86,7 +86,7 @@ void vmfs_sweep_begin(struct vmfs_fs *fs, const uint32_t *ids, size_t n)
 	struct sweep *s;
 
 	depth++;
-	if (turn_enter(&use, fs, &ignored) || !atomic_load(&fs->crowd))
+	if (!vmfs_is_native(fs) || turn_enter(&use, fs, &ignored) || !atomic_load(&fs->crowd))
 		return;
 	s = mem_zalloc(sizeof(*s) + n * sizeof(s->lock[0]));
 	if (!s)

@@ -84,7 +84,7 @@ static void wait_ms(struct turn *t, uint64_t ms)
 	wait_on(&t->work, t, ms);
 }
 
-bool vmfs_turn_is_quiet(const struct vmfs_fs *fs)
+bool native_turn_is_quiet(const struct vmfs_fs *fs)
 {
 	const uint64_t at = atomic_load(&fs->turn.wanted_ns);
 
@@ -97,7 +97,7 @@ bool vmfs_turn_is_quiet(const struct vmfs_fs *fs)
 #define LONG_KEEP_MS 5000u
 _Static_assert(LONG_KEEP_MS < LATELY_MS, "it isn't quiet again before all that was kept is gone");
 
-unsigned vmfs_turn_keep_ms(const struct vmfs_fs *fs)
+unsigned native_turn_keep_ms(const struct vmfs_fs *fs)
 {
 	uint64_t alone_ms;
 
@@ -195,14 +195,14 @@ void turn_adopt(struct turn_use *use, struct vmfs_fs *fs)
 	in.depth = 1;
 }
 
-int vmfs_turn_begin(struct vmfs_fs *fs, struct err *err)
+int native_turn_begin(struct vmfs_fs *fs, struct err *err)
 {
 	struct turn_use use;
 
 	return turn_enter(&use, fs, err);
 }
 
-void vmfs_turn_end(struct vmfs_fs *fs)
+void native_turn_end(struct vmfs_fs *fs)
 {
 	struct turn_use use = { fs };
 
@@ -686,21 +686,21 @@ static unsigned lend_ms(struct vmfs_fs *fs)
 	return (unsigned)min_u64(KEEP_MS, (st.lease_ms - st.submit_ms) / 2);
 }
 
-bool vmfs_lend(struct vmfs_inode *inode, uint64_t who)
+bool native_lend(struct vmfs_inode *inode, uint64_t who)
 {
 	struct vmfs_fs *fs = inode->fs;
 
 	return atomic_load(&fs->crowd) && md_lock_lend(fs->md, inode->fd_voff, who);
 }
 
-unsigned vmfs_lent_ms(struct vmfs_inode *inode, uint64_t who)
+unsigned native_lent_ms(struct vmfs_inode *inode, uint64_t who)
 {
 	struct vmfs_fs *fs = inode->fs;
 
 	return md_lock_is_lent(fs->md, inode->fd_voff, who) && lkm_lease_ok(fs->host) ? lend_ms(fs) : 0;
 }
 
-unsigned vmfs_held_ms(const struct vmfs_inode *inode)
+unsigned native_held_ms(const struct vmfs_inode *inode)
 {
 	struct vmfs_fs *fs = inode->fs;
 
@@ -708,7 +708,7 @@ unsigned vmfs_held_ms(const struct vmfs_inode *inode)
 	return atomic_load(&fs->crowd) && vmfs_is_held(inode) && lkm_lease_ok(fs->host) ? lend_ms(fs) : 0;
 }
 
-void vmfs_set_turn_ops(struct vmfs_fs *fs, const struct vmfs_turn_ops *ops, void *ctx)
+void native_set_turn_ops(struct vmfs_fs *fs, const struct vmfs_turn_ops *ops, void *ctx)
 {
 	pthread_mutex_lock(&fs->turn.ops_mtx);
 	pthread_mutex_lock(&fs->turn.mtx);

@@ -90,7 +90,7 @@ static int hold_once(struct vmfs_inode *inode, bool shared, struct err *err)
 	return op_end(&op, rc, err);
 }
 
-int vmfs_hold(struct vmfs_inode *inode, struct err *err)
+int native_hold(struct vmfs_inode *inode, struct err *err)
 {
 	if (!inode->fs->journaling)
 		return 0;
@@ -99,7 +99,7 @@ int vmfs_hold(struct vmfs_inode *inode, struct err *err)
 	return (int)COH_RUN(inode->fs, err, hold_once(inode, false, err));
 }
 
-void vmfs_unhold(struct vmfs_inode *inode)
+void native_unhold(struct vmfs_inode *inode)
 {
 	TURN_AUTO use = { 0 };
 	struct err err;
@@ -129,7 +129,7 @@ void vmfs_unhold(struct vmfs_inode *inode)
 		log_warn("vmfs", "lock of object %#x: %s", inode->id, err.msg);
 }
 
-bool vmfs_is_held(const struct vmfs_inode *inode)
+bool native_is_held(const struct vmfs_inode *inode)
 {
 	return atomic_load(&inode->held) != 0;
 }
@@ -147,7 +147,7 @@ static int is_there(struct vmfs_inode *inode, struct err *err)
 	return rc;
 }
 
-int vmfs_hold_shared(struct vmfs_inode *inode, struct err *err)
+int native_hold_shared(struct vmfs_inode *inode, struct err *err)
 {
 	struct vmfs_fs *fs = inode->fs;
 	struct err ignored;
@@ -190,7 +190,7 @@ int vmfs_hold_shared(struct vmfs_inode *inode, struct err *err)
 	return rc;
 }
 
-void vmfs_unhold_shared(struct vmfs_inode *inode)
+void native_unhold_shared(struct vmfs_inode *inode)
 {
 	TURN_AUTO use = { 0 };
 	struct err err;

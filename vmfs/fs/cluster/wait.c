@@ -171,7 +171,7 @@ bool fs_waits_for_space(const struct vmfs_fs *fs)
 	return since && waited >= since && clock_boot_ns() - waited < 20 * SPACE_RETRY_NS;
 }
 
-void vmfs_note_writes(struct vmfs_fs *fs, int n)
+void native_note_writes(struct vmfs_fs *fs, int n)
 {
 	if (fs->count_writes)
 		atomic_fetch_add(&fs->own_writes, n);
@@ -222,18 +222,18 @@ int fs_flush(struct vmfs_fs *fs, struct err *err)
 	return rc;
 }
 
-int vmfs_lease_check(struct vmfs_fs *fs, struct err *err)
+int native_lease_check(struct vmfs_fs *fs, struct err *err)
 {
 	return fs->host ? fs_wait_lease(fs, err) : 0;
 }
 
-void vmfs_refuse_waits(struct vmfs_fs *fs, bool refuse)
+void native_refuse_waits(struct vmfs_fs *fs, bool refuse)
 {
 	atomic_store(&fs->waits.refused, refuse);
 	waits_wake(fs);
 }
 
-void vmfs_quit_flag(struct vmfs_fs *fs, const _Atomic bool *flag)
+void native_quit_flag(struct vmfs_fs *fs, const _Atomic bool *flag)
 {
 	pthread_mutex_lock(&fs->waits.mtx);
 	fs->waits.quit = flag;

@@ -117,7 +117,7 @@ static int verify_once(void *ctx, struct err *err)
 	return rc;
 }
 
-int vmfs_dirlist_verify(struct vmfs_inode *dir, const struct vmfs_dirlist *list, struct err *err)
+int native_dirlist_verify(struct vmfs_inode *dir, const struct vmfs_dirlist *list, struct err *err)
 {
 	return vmfs_dirlist_count(list) == dirlist_expected(list) ? 0 : verify_settled(dir, verify_once, dir, err);
 }

@@ -153,8 +153,8 @@ static int lookup_run(struct vmfs_inode *dir, const char *name, struct vmfs_inod
 	return lookup(dir, name, inode, known, err);
 }
 
-int vmfs_lookup_name(struct vmfs_inode *dir, const char *name, struct vmfs_inode **inode, bool *known,
-		     struct err *err)
+int native_lookup_name(struct vmfs_inode *dir, const char *name, struct vmfs_inode **inode, bool *known,
+		       struct err *err)
 {
 	struct vmfs_inode *found = NULL;
 	int rc;
@@ -169,8 +169,8 @@ int vmfs_lookup_name(struct vmfs_inode *dir, const char *name, struct vmfs_inode
 	return rc;
 }
 
-int vmfs_lookup(struct vmfs_inode *dir, const char *name, struct vmfs_inode **inode,
-		struct err *err)
+int native_lookup(struct vmfs_inode *dir, const char *name, struct vmfs_inode **inode,
+		  struct err *err)
 {
 	return vmfs_lookup_name(dir, name, inode, NULL, err);
 }
@@ -365,32 +365,32 @@ static int create(struct vmfs_inode *dir, const char *name, const struct newobj 
 	return rc;
 }
 
-int vmfs_create(struct vmfs_inode *dir, const char *name, uint32_t mode,
-		const struct vmfs_cred *cred, struct vmfs_inode **inode, struct err *err)
+int native_create(struct vmfs_inode *dir, const char *name, uint32_t mode,
+		  const struct vmfs_cred *cred, struct vmfs_inode **inode, struct err *err)
 {
 	const struct newobj n = { .type = VMFS_FD_FILE, .mode = mode, .cred = cred };
 
 	return create(dir, name, &n, inode, err);
 }
 
-int vmfs_create_held(struct vmfs_inode *dir, const char *name, uint32_t mode,
-		     const struct vmfs_cred *cred, struct vmfs_inode **inode, struct err *err)
+int native_create_held(struct vmfs_inode *dir, const char *name, uint32_t mode,
+		       const struct vmfs_cred *cred, struct vmfs_inode **inode, struct err *err)
 {
 	const struct newobj n = { .type = VMFS_FD_FILE, .mode = mode, .cred = cred, .hold = true };
 
 	return create(dir, name, &n, inode, err);
 }
 
-int vmfs_mkdir(struct vmfs_inode *dir, const char *name, uint32_t mode,
-	       const struct vmfs_cred *cred, struct vmfs_inode **inode, struct err *err)
+int native_mkdir(struct vmfs_inode *dir, const char *name, uint32_t mode,
+		 const struct vmfs_cred *cred, struct vmfs_inode **inode, struct err *err)
 {
 	const struct newobj n = { .type = VMFS_FD_DIR, .mode = mode, .cred = cred };
 
 	return create(dir, name, &n, inode, err);
 }
 
-int vmfs_symlink(struct vmfs_inode *dir, const char *name, const char *target,
-		 const struct vmfs_cred *cred, struct vmfs_inode **inode, struct err *err)
+int native_symlink(struct vmfs_inode *dir, const char *name, const char *target,
+		   const struct vmfs_cred *cred, struct vmfs_inode **inode, struct err *err)
 {
 	const struct newobj n = {
 		.type = VMFS_FD_SYMLINK, .mode = 0777, .cred = cred, .target = target,
@@ -447,7 +447,7 @@ static int readlink_run(struct vmfs_inode *inode, char **target, struct err *err
 	return (int)fd.length;
 }
 
-int vmfs_readlink(struct vmfs_inode *inode, char **target, struct err *err)
+int native_readlink(struct vmfs_inode *inode, char **target, struct err *err)
 {
 	int rc;
 
@@ -484,7 +484,7 @@ int victim_check(struct vmfs_inode *victim, const struct vmfs_fd *fd, bool want_
 
 	if (fd->type == VMFS_FD_SYSTEM)
 		return err_set(err, ERR_NOT_PERMITTED, "object %#x is a system file", victim->id);
-	if (atomic_load(&victim->pinned))
+	if (atomic_load(&victim->object.pinned))
 		return err_set(err, ERR_BUSY, "object %#x is in use as a VM disk", victim->id);
 	if (want_dir && !is_dir)
 		return err_set(err, ERR_NOT_DIR, "object %#x is not a directory", victim->id);
@@ -573,12 +573,12 @@ static int remove_name(struct vmfs_inode *dir, const char *name, bool want_dir, 
 	return (int)COH_RUN(dir->fs, err, remove_run(dir, name, want_dir, err));
 }
 
-int vmfs_unlink(struct vmfs_inode *dir, const char *name, struct err *err)
+int native_unlink(struct vmfs_inode *dir, const char *name, struct err *err)
 {
 	return remove_name(dir, name, false, err);
 }
 
-int vmfs_rmdir(struct vmfs_inode *dir, const char *name, struct err *err)
+int native_rmdir(struct vmfs_inode *dir, const char *name, struct err *err)
 {
 	if (!strcmp(name, "."))
 		return err_set(err, ERR_INVALID, "\".\" cannot be removed");

@@ -36,10 +36,10 @@ static int follow_link(struct vmfs_fs *fs, struct vmfs_inode *dir, struct vmfs_i
 
 static bool is_link(struct vmfs_inode *inode)
 {
-	struct vmfs_fd fd;
+	struct vmfs_attr attr;
 
-	inode_fd(inode, &fd);
-	return fd.type == VMFS_FD_SYMLINK;
+	vmfs_attr_known(inode, &attr);
+	return attr.type == VMFS_T_SYMLINK;
 }
 
 /* @base: where a relative path starts */
@@ -96,7 +96,8 @@ int vmfs_path_lookup(struct vmfs_fs *fs, const char *path, bool follow, struct v
 	int rc;
 
 	vmfs_view_begin(&view, fs);
-	coh_view_prepare(fs, VMFS_ROOT_ID, path);
+	if (vmfs_is_native(fs))
+		coh_view_prepare(fs, VMFS_ROOT_ID, path);
 	rc = walk(fs, path, follow, 0, NULL, inode, err);
 	vmfs_view_end();
 	if (rc)

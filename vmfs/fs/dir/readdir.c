@@ -5,7 +5,7 @@
 
 struct item {
 	uint32_t id, generation;
-	uint32_t type;
+	enum vmfs_file_type type;
 	size_t name;                    /* offset in names */
 };
 struct vmfs_dirlist {
@@ -16,11 +16,14 @@ struct vmfs_dirlist {
 	uint64_t expected;
 };
 
-static int add_item(void *ctx, const struct vmfs_dirent *de, struct err *err)
+int vmfs_dirlist_add(struct vmfs_dirlist **list, const struct vmfs_dirlist_entry *de, struct err *err)
 {
-	struct vmfs_dirlist *l = ctx;
+	struct vmfs_dirlist *l = *list ?: mem_zalloc(sizeof(*l));
 	size_t len = strlen(de->name) + 1;
 
+	if (!l)
+		return err_set(err, ERR_NOMEM, "directory listing");
+	*list = l;
 	if (l->n == l->room) {
 		size_t room = l->room ? l->room * 2 : 32;
 		struct item *p = mem_realloc(l->items, room * sizeof(*p));
@@ -40,9 +43,22 @@ static int add_item(void *ctx, const struct vmfs_dirent *de, struct err *err)
 		l->name_room = room;
 	}
 	memcpy(l->names + l->len, de->name, len);
-	l->items[l->n++] = (struct item){ de->fd_addr, de->generation, de->type, l->len };
+	l->items[l->n++] = (struct item){ de->id, de->generation, de->type, l->len };
 	l->len += len;
 	return 0;
+}
+
+static int add_item(void *ctx, const struct vmfs_dirent *de, struct err *err)
+{
+	static const enum vmfs_file_type types[] = {
+		[VMFS_FD_DIR] = VMFS_T_DIR, [VMFS_FD_FILE] = VMFS_T_FILE,
+		[VMFS_FD_SYMLINK] = VMFS_T_SYMLINK, [VMFS_FD_SYSTEM] = VMFS_T_SYSTEM,
+		[VMFS_FD_RDM] = VMFS_T_RDM,
+	};
+	const struct vmfs_dirlist_entry e = { de->name, de->fd_addr, de->generation, types[de->type] };
+	struct vmfs_dirlist *l = ctx;
+
+	return vmfs_dirlist_add(&l, &e, err);
 }
 
 static int readdir_run(struct vmfs_inode *dir, struct vmfs_dirlist **list, struct err *err)
@@ -76,7 +92,7 @@ static int readdir_run(struct vmfs_inode *dir, struct vmfs_dirlist **list, struc
 	return rc;
 }
 
-int vmfs_readdir(struct vmfs_inode *dir, struct vmfs_dirlist **list, struct err *err)
+int native_readdir(struct vmfs_inode *dir, struct vmfs_dirlist **list, struct err *err)
 {
 	int rc;
 
@@ -95,15 +111,9 @@ uint64_t dirlist_expected(const struct vmfs_dirlist *list) { return list->expect
 
 void vmfs_dirlist_get(const struct vmfs_dirlist *list, size_t i, struct vmfs_dirlist_entry *e)
 {
-	static const enum vmfs_file_type types[] = {
-		[VMFS_FD_DIR] = VMFS_T_DIR, [VMFS_FD_FILE] = VMFS_T_FILE,
-		[VMFS_FD_SYMLINK] = VMFS_T_SYMLINK, [VMFS_FD_SYSTEM] = VMFS_T_SYSTEM,
-		[VMFS_FD_RDM] = VMFS_T_RDM,
-	};
 	const struct item *it = &list->items[i];
 
-	*e = (struct vmfs_dirlist_entry){ list->names + it->name, it->id, it->generation,
-					  types[it->type] };
+	*e = (struct vmfs_dirlist_entry){ list->names + it->name, it->id, it->generation, it->type };
 }
 
 void vmfs_dirlist_free(struct vmfs_dirlist *list)

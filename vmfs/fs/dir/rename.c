@@ -87,7 +87,7 @@ static int find_both(struct ren *r, unsigned flags, struct err *err)
 		return rc;
 	if (r->sfd->type == VMFS_FD_SYSTEM)
 		return err_set(err, ERR_NOT_PERMITTED, "\"%s\" is a system file", r->name);
-	if (atomic_load(&r->sino->pinned))
+	if (atomic_load(&r->sino->object.pinned))
 		return err_set(err, ERR_BUSY, "\"%s\" is in use as a VM disk", r->name);
 	r->src_dir = vmfs_fd_is_dir(r->sfd);
 	rc = ops->find(r->to, r->op.t, r->tfd, r->newname, &r->dst, err);
@@ -305,8 +305,8 @@ static int rename_run(struct vmfs_inode *from, const char *name, struct vmfs_ino
 	return rc;
 }
 
-int vmfs_rename(struct vmfs_inode *from, const char *name, struct vmfs_inode *to,
-		const char *newname, unsigned flags, struct err *err)
+int native_rename(struct vmfs_inode *from, const char *name, struct vmfs_inode *to,
+		  const char *newname, unsigned flags, struct err *err)
 {
 	struct vmfs_inode *moved[2] = { NULL, NULL };
 	/* After a crash, the new name must not show less than was written before. */

@@ -113,8 +113,8 @@ static int grow_run(struct vmfs_fs *fs, const struct vmfs_grow_params *wanted,
 	return rc;
 }
 
-int vmfs_grow(struct vmfs_fs *fs, const struct vmfs_grow_params *params,
-	      struct vmfs_grow_result *res, struct err *err)
+int native_grow(struct vmfs_fs *fs, const struct vmfs_grow_params *params,
+		struct vmfs_grow_result *res, struct err *err)
 {
 	*res = (struct vmfs_grow_result){ .old_bytes = fs->g.volume_bytes,
 					  .old_blocks = fs->res[VMFS_RES_FB].h.num_resources };
@@ -138,7 +138,7 @@ static int break_run(struct vmfs_fs *fs, unsigned *broken, struct err *err)
 	return rc;
 }
 
-int vmfs_break_lvm_lock(struct vmfs_fs *fs, unsigned *broken, struct err *err)
+int native_break_lvm_lock(struct vmfs_fs *fs, unsigned *broken, struct err *err)
 {
 	return (int)COH_RUN(fs, err, break_run(fs, broken, err));
 }

@@ -6,7 +6,7 @@
 #include "common/str.h"
 #include "vmfs/fs/rescue/catalog_priv.h"
 
-struct vmfs_catalog *vmfs_get_catalog(const struct vmfs_fs *fs)
+struct vmfs_catalog *native_get_catalog(const struct vmfs_fs *fs)
 {
 	return fs->catalog;
 }
