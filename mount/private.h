@@ -354,6 +354,8 @@ int verb_unmap(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_set_unmap(struct verb_env *, const json_t *, int, json_t *, struct err *);
 /* Describe automatic unmapping in @o; if @env is a mount that writes, also its state on this host. */
 void verb_put_unmap(const struct verb_env *env, const struct vmfs_fs_info *info, json_t *o);
+/* Adds "kind", and what only a share has. */
+void verb_put_kind(const struct vmfs_fs_info *info, json_t *o);
 int verb_relabel(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_sync(struct verb_env *, const json_t *, int, json_t *, struct err *);
 int verb_dump(struct verb_env *, const json_t *, int, json_t *, struct err *);

@@ -107,6 +107,7 @@ struct snap_file {
 	bool ordered;
 	uint32_t block_bytes; /* the unit of allocation, if there is a place() */
 	bool rereads;	      /* see snap_store.reread_dir */
+	bool keeps_space;     /* SNAP_ALLOC_PUNCH releases nothing */
 };
 
 /* What an entry in the root directory of a volume refers to outside itself. */

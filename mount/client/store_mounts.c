@@ -155,7 +155,8 @@ static bool has_name(void *ctx, const json_t *greeting)
 {
 	struct named *v = ctx;
 	char text[PATH_MAX], uuid[64];
-	const bool is_it = strcmp(js_get(greeting, "uuid", uuid, sizeof(uuid)), v->name) == 0;
+	const bool is_it = strcmp(js_get(greeting, "uuid", uuid, sizeof(uuid)), v->name) == 0 ||
+			   js_is(greeting, "alias", v->name);
 
 	if (!is_it && strcmp(js_get(greeting, "label", text, sizeof(text)), v->name) != 0)
 		return false;

@@ -166,6 +166,14 @@ static json_t *serve(struct session *c, const json_t *req, int fd)
 	return msg;
 }
 
+static void list_devices(const struct mnt *m, json_t *list)
+{
+	if (m->info.share.url)
+		js_str(js_add(list), "disk", m->info.share.url);
+	else
+		mnt_list_devices(vmfs_get_volume(m->fs), list);
+}
+
 static json_t *greeting(const struct mnt *m)
 {
 	struct vmfs_fs_info info;
@@ -178,7 +186,8 @@ static json_t *greeting(const struct mnt *m)
 	js_str(g, "mountpoint", m->p.mountpoint);
 	js_bool(g, "read_only", info.read_only);
 	js_u64(g, "pid", (uint64_t)getpid());
-	mnt_list_devices(vmfs_get_volume(m->fs), js_arr(g, "devices"));
+	verb_put_kind(&info, g);
+	list_devices(m, js_arr(g, "devices"));
 	return msg;
 }
 
@@ -342,7 +351,7 @@ static int find_path(struct ctl_server *s, struct err *err)
 	bool taken = true;
 	int r = 0;
 
-	mnt_list_devices(vmfs_get_volume(m->fs), ours);
+	list_devices(m, ours);
 	for (unsigned nth = 0; taken && r == 0 && nth < CTL_MAX_COPIES; nth++) {
 		struct ctl_client *c;
 

@@ -45,13 +45,26 @@ static void add_counter(json_t *o, const char *key, uint64_t value)
 	js_u64(o, key, js_number(o, key) + value);
 }
 
+static void put_share(const struct vmfs_share_info *share, json_t *device, json_t *io)
+{
+	js_str(device, "name", share->url);
+	js_bool(device, "session_lost", !share->connected);
+	js_u64(device, "session_losses", share->losses);
+	js_u64(io, "disk_requests", share->requests);
+	js_u64(io, "disk_read_bytes", share->read_bytes);
+	js_u64(io, "disk_written_bytes", share->written_bytes);
+	js_u64(io, "disk_wait_ns", share->wait_ns);
+}
+
 /* The counters have the names of those of a VM. */
-static void put_devices(struct vmfs_fs *fs, json_t *res)
+static void put_devices(struct vmfs_fs *fs, const struct vmfs_fs_info *info, json_t *res)
 {
 	struct vmfs_volume *vol = vmfs_get_volume(fs);
 	json_t *devices = js_arr(res, "device_states"), *io = js_obj(res, "device_io");
 	struct bio_stats st;
 
+	if (info->share.url)
+		put_share(&info->share, js_add(devices), io);
 	for (int i = 0; i < vmfs_volume_ndevs(vol); i++) {
 		json_t *device = js_add(devices);
 
@@ -126,6 +139,7 @@ static void put_lease(json_t *res, enum vmfs_lease lease)
 
 static void put_volume(json_t *res, const struct vmfs_fs_info *info)
 {
+	verb_put_kind(info, res);
 	js_str(res, "label", info->label);
 	js_bool(res, "read_only", info->read_only);
 	js_bool(res, "esxi_used", info->esxi_used);
@@ -174,7 +188,7 @@ static int publish_to(struct mnt_health *h, struct subscriber *s, const struct v
 	put_disks(res, &s->disks);
 	if (!*s->vmx) {
 		put_volume(res, info);
-		put_devices(h->m->fs, res);
+		put_devices(h->m->fs, info, res);
 		put_changes(res, h, s);
 	}
 	return ctl_link_push(s->fd, res);
@@ -260,7 +274,7 @@ int verb_health(struct verb_env *env, const json_t *args, int fd, json_t *res, s
 	put_lease(res, told.lease);
 	put_volume(res, &info);
 	if (!*js_get(args, "vmx", vmx, sizeof(vmx)))
-		put_devices(env->fs, res);
+		put_devices(env->fs, &info, res);
 	if (!pthread_mutex_timedlock(&env->exports->mtx, &limit)) {
 		told.disks = count_disks(env->exports, vmx, &info);
 		pthread_mutex_unlock(&env->exports->mtx);

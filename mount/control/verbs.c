@@ -62,6 +62,22 @@ static const struct verb *find(const char *name)
 	return NULL;
 }
 
+/* These read the structures of a volume.  The library refuses those that change them. */
+static bool inspects_vmfs(const struct verb *v)
+{
+	return v->run == verb_dump || v->run == verb_locks || v->run == verb_hosts || v->run == verb_heartbeats ||
+	       v->run == verb_salvage || v->run == verb_grow;
+}
+
+void verb_put_kind(const struct vmfs_fs_info *info, json_t *o)
+{
+	js_str(o, "kind", info->share.url ? "nfs" : "vmfs");
+	if (info->share.alias)
+		js_str(o, "alias", info->share.alias);
+	if (info->share.url && info->why_read_only)
+		js_str(o, "why_read_only", info->why_read_only);
+}
+
 bool verb_writes(const char *name)
 {
 	const struct verb *v = find(name);
@@ -82,6 +98,11 @@ int verb_run(struct verb_env *env, const char *name, const json_t *args, int fd,
 	if (args && !json_is_object(args))
 		return err_set(err, ERR_INVALID, "%s: arguments are not an object", name);
 	vmfs_get_info(env->fs, &info);
+	if (info.share.url && inspects_vmfs(v))
+		return err_set(err, ERR_UNSUPPORTED, "%s: %s is an NFS share, and this command needs VMFS", name,
+			       info.share.url);
+	if (info.share.url && v->writes && info.why_read_only)
+		return err_set(err, ERR_REFUSED, "%s: %s", name, info.why_read_only);
 	if (v->writes && info.read_only && info.needs_adoption)
 		return vmfs_refuse_unadopted(err);
 	if (v->writes && info.read_only)
@@ -133,6 +154,7 @@ int verb_info(struct verb_env *env, const json_t *args, int fd, json_t *res, str
 	(void)fd;
 	(void)err;
 	vmfs_get_info(env->fs, &i);
+	verb_put_kind(&i, res);
 	js_u64(res, "version", i.version);
 	js_u64(res, "major", i.major);
 	js_u64(res, "minor", i.minor);
@@ -387,7 +409,8 @@ int verb_stat(struct verb_env *env, const json_t *args, int fd, json_t *res, str
 	r = vmfs_getattr(inode, &a, err);
 	if (!r) {
 		js_attr(res, &a);
-		js_str(res, "layout", vmfs_zla_to_str((enum vmfs_zla)a.zla));
+		if (vmfs_is_native(env->fs))
+			js_str(res, "layout", vmfs_zla_to_str((enum vmfs_zla)a.zla));
 		put_link(res, inode, &a);
 		if (a.type == VMFS_T_RDM)
 			rdm_describe(inode, env->root, true, res);

@@ -22,14 +22,17 @@ static void add_id(void *ids, uint32_t id)
 /* Consumes the reference to @inode. */
 static int hold(struct vmfs_handover *h, struct vmfs_inode *inode, bool written, json_t *files, struct err *err)
 {
+	char key[VMFS_KEY_BYTES];
 	struct vmfs_attr attr;
 	int r = (written ? vmfs_handover_hold : vmfs_handover_share)(h, inode, err);
 
 	if (!r)
 		r = vmfs_getattr(inode, &attr, err);
+	vmfs_inode_key(inode, key);
 	if (!r && written && files)
-		json_array_append_new(files, json_pack("{s:I, s:I}", "id", (json_int_t)vmfs_inode_id(inode),
-						       "generation", (json_int_t)attr.generation));
+		json_array_append_new(files, json_pack("{s:I, s:I, s:s*}", "id", (json_int_t)vmfs_inode_id(inode),
+						       "generation", (json_int_t)attr.generation, "key",
+						       *key ? key : NULL));
 	vmfs_iput(inode, 1);
 	return r;
 }
@@ -77,8 +80,8 @@ static int accept_file(void *ctx, size_t i, struct err *err)
 	const struct offer *o = ctx;
 	const json_t *file = json_array_get(o->files, o->first + i);
 	struct vmfs_inode *inode;
-	int r = vmfs_iget(o->h->fs, (uint32_t)js_number(file, "id"), (uint32_t)js_number(file, "generation"), &inode,
-			  err);
+	int r = vmfs_iget_key(o->h->fs, (uint32_t)js_number(file, "id"), (uint32_t)js_number(file, "generation"),
+			      js_string(file, "key") ?: "", &inode, err);
 
 	if (r)
 		return r;

@@ -336,7 +336,8 @@ static int mnt_init(struct mnt *m, struct err *err)
 	if (m->info.read_only && vmfs_others_may_write(m->fs))
 		atomic_store(&m->uncached, true);
 	if (vmfs_iget(m->fs, VMFS_ROOT_ID, 0, &root, err)) {
-		err_wrap(err, "%s: root directory", bio_info(vmfs_volume_dev(vmfs_get_volume(m->fs), 0))->name);
+		err_wrap(err, "%s: root directory",
+			 m->info.share.url ?: bio_info(vmfs_volume_dev(vmfs_get_volume(m->fs), 0))->name);
 		return -EIO;
 	}
 	if (!node_learn(m, root, VMFS_ROOT_ID, ROOT_GENERATION, NULL))

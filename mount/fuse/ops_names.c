@@ -52,6 +52,7 @@ static void attr_to_stat(const struct mnt *m, struct vmfs_inode *inode, const st
 	st->st_blocks = (blkcnt_t)sectors_of(m, inode, a);
 	st->st_atim.tv_sec = a->atime;
 	st->st_mtim.tv_sec = a->mtime;
+	st->st_mtim.tv_nsec = a->mtime_ns;
 	st->st_ctim.tv_sec = a->ctime;
 }
 

@@ -165,7 +165,7 @@ static void of_devices(struct mnt *m, struct out *x)
 {
 	struct vmfs_volume *vol = vmfs_get_volume(m->fs);
 	const int n = vmfs_volume_ndevs(vol);
-	struct bio_stats *st = mem_calloc((size_t)n, sizeof(*st));
+	struct bio_stats *st = mem_calloc((size_t)n + 1, sizeof(*st));
 
 	if (!st) {
 		x->failed = true;

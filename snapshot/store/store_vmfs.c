@@ -15,6 +15,7 @@ struct vol_store {
 	struct snap_store s;
 	struct vmfs_fs *fs;
 	char *uuid, *label, *root;
+	const char *alias;              /* the filesystem's; may be NULL */
 	bool read_only;
 };
 
@@ -258,7 +259,7 @@ int snap_vmfs_stamp(struct vmfs_inode *inode, bool seal, struct snap_stamp *st, 
 		(void)vmfs_setattr(inode, (a.mtime > old ? VMFS_SET_MTIME : 0u) | VMFS_SET_CTIME, &aged, NULL);
 	/* The stored times: a file that has just been handed over by another host shows the current one. */
 	vmfs_attr_known(inode, &a);
-	*st = (struct snap_stamp){ (uint64_t)a.generation << 32 | a.id, a.size, a.mtime * UINT64_C(1000000000),
+	*st = (struct snap_stamp){ (uint64_t)a.generation << 32 | a.id, a.size, a.mtime * UINT64_C(1000000000) + a.mtime_ns,
 				   a.ctime * UINT64_C(1000000000) };
 	return 0;
 }
@@ -292,6 +293,32 @@ static const struct snap_file_ops file_ops = {
 	.copy = vol_copy, .room = vol_room, .close = vol_close, .verify = vol_verify, .stamp = vol_stamp,
 };
 
+#define SHARE_ZERO_STEP ((uint64_t)64 << 20)
+
+/* A share cannot reserve space, so only zeroes that are written take any. */
+static int share_allocate(struct snap_file *f, enum snap_alloc how, uint64_t off, uint64_t len,
+			  const struct progress *progress, struct err *err)
+{
+	int r = 0;
+
+	if (how == SNAP_ALLOC_PUNCH)
+		return vol_allocate(f, how, off, len, progress, err);
+	for (uint64_t at = 0; how == SNAP_ALLOC_ZERO && at < len && !r; at += SHARE_ZERO_STEP) {
+		const size_t n = (size_t)min_u64(len - at, SHARE_ZERO_STEP);
+
+		r = vmfs_write_many(inode_of(f), &(struct vmfs_piece){ NULL, n, off + at }, 1, err);
+		if (!r && !progress_report(progress, "allocate", at + n, len, "bytes"))
+			r = err_set(err, ERR_INTERRUPTED, "stopped");
+	}
+	return r;
+}
+
+static const struct snap_file_ops share_file_ops = {
+	.read = vol_read, .write = vol_write, .write_many = vol_write_many, .flush = vol_flush,
+	.size = vol_size, .truncate = vol_truncate, .allocate = share_allocate, .map = vol_map,
+	.writes_through = vol_writes_through, .room = vol_room, .close = vol_close, .stamp = vol_stamp,
+};
+
 static struct vol_file *new_file(struct vmfs_fs *fs)
 {
 	struct vol_file *v = mem_zalloc(sizeof(*v));
@@ -300,7 +327,8 @@ static struct vol_file *new_file(struct vmfs_fs *fs)
 	if (!v)
 		return NULL;
 	vmfs_get_info(fs, &info);
-	v->f.ops = &file_ops;
+	v->f.ops = vmfs_is_native(fs) ? &file_ops : &share_file_ops;
+	v->f.keeps_space = !vmfs_is_native(fs);
 	v->f.block_bytes = (uint32_t)info.block_bytes;
 	v->fs = fs;
 	return v;
@@ -563,6 +591,11 @@ static bool vol_same(struct snap_store *s, const char *a, const char *b)
 	return same;
 }
 
+static bool is_called(const char *text, size_t n, const char *name)
+{
+	return n && name && n == strlen(name) && strncmp(text, name, n) == 0;
+}
+
 /* "/vmfs/volumes/UUID/x" or "/vmfs/volumes/LABEL/x", if that's this volume: "/x". */
 static const char *vol_local(struct snap_store *s, const char *path)
 {
@@ -575,8 +608,7 @@ static const char *vol_local(struct snap_store *s, const char *path)
 		return path;
 	end = strchr(name, '/');
 	n = end ? (size_t)(end - name) : strlen(name);
-	if ((n == strlen(v->uuid) && strncmp(name, v->uuid, n) == 0) ||
-	    (n && n == strlen(v->label) && strncmp(name, v->label, n) == 0))
+	if (is_called(name, n, v->uuid) || is_called(name, n, v->label) || is_called(name, n, v->alias))
 		return end ? end : "/";
 	return NULL;
 }
@@ -670,6 +702,7 @@ int snap_store_vmfs(struct vmfs_fs *fs, const char *root, struct snap_store **s,
 		v->s.ops = &store_ops;
 		v->fs = fs;
 		v->read_only = info.read_only;
+		v->alias = info.share.alias;
 		v->uuid = mem_strdup(uuid);
 		v->label = mem_strdup(info.label);
 		v->root = mem_strdup(root ? root : "");

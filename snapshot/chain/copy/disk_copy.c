@@ -79,6 +79,14 @@ static int read_source(void *ctx, void *buf, size_t len, uint64_t off, struct er
 	return inside ? snap_disk_read(j->from, buf, inside, off, err) : 0;
 }
 
+/* An NFS share reports its holes as data. */
+static bool reads_as_zeroes(struct snap_disk *d, uint64_t off, size_t len)
+{
+	MEM_AUTO void *buf = mem_buffer(4096, len);
+
+	return buf && !snap_disk_read(d, buf, len, off, NULL) && mem_is_zero(buf, len);
+}
+
 /* Whether @p is all zeroes, and the flat disk @to has no data there: writing it would only allocate or zero blocks. */
 static bool is_needless(struct snap_disk *to, const struct snap_piece *p)
 {
@@ -86,7 +94,9 @@ static bool is_needless(struct snap_disk *to, const struct snap_piece *p)
 
 	if (!link_is_flat(disk_top(to)) || !mem_is_zero(p->buf, p->len))
 		return false;
-	return !snap_disk_map(to, p->off, p->len, &run, NULL) && run.kind != SNAP_K_DATA && run.len == p->len;
+	if (snap_disk_map(to, p->off, p->len, &run, NULL) || run.len != p->len)
+		return false;
+	return run.kind != SNAP_K_DATA || reads_as_zeroes(to, p->off, p->len);
 }
 
 int disk_copy_target_write_many(const struct disk_copy_target *to, const struct copier_span *spans, unsigned n,

@@ -117,7 +117,7 @@ static bool can_discard(struct snap_disk *d, uint64_t sector, uint64_t *n)
 	if (!cut_to_units(e, unit, sector - start, n) || !e->write)
 		return false;
 	if (e->flat)
-		return disk_top(d)->desc.thin;
+		return disk_top(d)->desc.thin && !e->file->keeps_space;
 	pthread_mutex_lock(d->mtx);
 	is_free = sparse_zero_is_free(e, sector - start, has_parent(d), n);
 	pthread_mutex_unlock(d->mtx);
