@@ -34,6 +34,7 @@ include common/module.am
 include blockio/module.am
 include lockmgr/module.am
 include vmfs/module.am
+include nfs/module.am
 include fsck/module.am
 include snapshot/module.am
 include virtio/module.am

@@ -3,10 +3,10 @@
 # The packages of Debian 12 and 13, and how to install the missing ones.  Sourced, not run.
 
 DEPS_COMMON=(gcc make libc6-dev autoconf automake pkg-config
-	libfuse3-dev liburing-dev libaio-dev libjansson-dev libblkid-dev libseccomp-dev)
+	libfuse3-dev liburing-dev libaio-dev libjansson-dev libblkid-dev libseccomp-dev nettle-dev)
 # shellcheck disable=SC2034  # used by those who source this
-DEPS_STATIC=("${DEPS_COMMON[@]}" zlib1g-dev nettle-dev)
-DEPS_STORAGE=("${DEPS_COMMON[@]}" libisal-dev libiscsi-dev libgnutls28-dev libarchive-dev libxml2-dev)
+DEPS_STATIC=("${DEPS_COMMON[@]}" zlib1g-dev)
+DEPS_STORAGE=("${DEPS_COMMON[@]}" libisal-dev libiscsi-dev libnfs-dev libgnutls28-dev libarchive-dev libxml2-dev)
 DEPS_BUILD=("${DEPS_STORAGE[@]}" xz-utils libcpg-dev libquorum-dev libsystemd-dev nbdkit-plugin-dev check
 	libyaml-dev libglib2.0-dev libwebsockets-dev libssl-dev libpam0g-dev libcrypt-dev librrd-dev libcurl4-gnutls-dev
 	libaudit-dev liboath-dev ca-certificates dpkg-dev g++ nasm python3 uuid-dev)
@@ -32,7 +32,7 @@ DEPS_APPLIANCE=(mmdebstrap squashfs-tools rauc grub-pc-bin grub-efi-amd64-bin mt
 DEPS_RUN+=(nftables openssl procps)
 DEPS_CHECK+=(chromium python3-pyvmomi strace systemd dbus)
 DEPS_CHECK+=(ewf-tools gddrescue ntfs-3g libarchive-tools rsync)
-DEPS_CHECK+=(git zlib1g-dev nettle-dev)
+DEPS_CHECK+=(git zlib1g-dev)
 DEPS_CHECK+=(libmount-dev) # for build-release
 DEPS_CHECK+=(restic rclone openssh-client python3-aiosmtpd)
 DEPS_CHECK+=(rpcbind nfs-ganesha nfs-ganesha-vfs)

@@ -37,15 +37,16 @@
 #endif
 
 static const unsigned capabilities[] = {
-	CAP_CHOWN,	  /* sockets and files for other users */
-	CAP_DAC_OVERRIDE, /* likewise */
-	CAP_FOWNER,	  /* likewise */
-	CAP_IPC_LOCK,	  /* locked memory */
-	CAP_KILL,	  /* fencing a process of this host */
-	CAP_SYS_ADMIN,	  /* unmounting, multipath tables, resizing a partition */
-	CAP_SYS_NICE,	  /* the priority of heartbeats and queues */
-	CAP_SYS_PTRACE,	  /* sharing the watchdog, and looking at clients in /proc */
-	CAP_SYS_RAWIO,	  /* ATS and reservations */
+	CAP_CHOWN,	      /* sockets and files for other users */
+	CAP_DAC_OVERRIDE,     /* likewise */
+	CAP_FOWNER,	      /* likewise */
+	CAP_IPC_LOCK,	      /* locked memory */
+	CAP_KILL,	      /* fencing a process of this host */
+	CAP_NET_BIND_SERVICE, /* NFS servers expect a reserved port */
+	CAP_SYS_ADMIN,	      /* unmounting, multipath tables, resizing a partition */
+	CAP_SYS_NICE,	      /* the priority of heartbeats and queues */
+	CAP_SYS_PTRACE,	      /* sharing the watchdog, and looking at clients in /proc */
+	CAP_SYS_RAWIO,	      /* ATS and reservations */
 };
 
 /*

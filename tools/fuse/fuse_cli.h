@@ -4,6 +4,7 @@
 #define LUNETTE_TOOLS_FUSE_CLI_H
 
 #include "common/log.h"
+#include "nfs/nfs.h"
 #include "tools/lib/cli.h"
 
 struct fuse_cli {
@@ -18,6 +19,9 @@ struct fuse_cli {
 	const char *offset, *partition;
 	unsigned source_flags;          /* enum vmfs_source_flags */
 	struct vmfs_source source;
+	bool is_share;                  /* the device is @url */
+	struct nas_url url;
+	const char *alias;
 	char *mountpoint;
 	char kernel_opts[1024];
 	const char *unknown_option;     /* the first one */
@@ -48,6 +52,10 @@ int fuse_absolute_names(struct fuse_cli *c);
 /* fuse_generic_opts.c: each mount option that is not our own, and then the end of all options.  Exit statuses. */
 int fuse_generic_option(struct fuse_cli *c, const char *option);
 int fuse_settle_generic_options(struct fuse_cli *c);
+
+/* fuse_share.c.  The first follows all options, and returns an exit status. */
+int fuse_settle_share(struct fuse_cli *c);
+int fuse_open_share(struct fuse_cli *c, struct vmfs_fs **fs, struct err *err);
 
 /* fuse_volumes.c: exit statuses. */
 int fuse_mount_volumes(const struct fuse_cli *c);

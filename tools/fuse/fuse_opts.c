@@ -79,6 +79,7 @@ static const char mount_options_help[] =
 	"  allow_late_writes              on LIO, continue when a lost session cannot be ended (unsafe)\n"
 	"  write_back                     use the array's volatile cache instead of writing with FUA\n"
 	"  offset=BYTES, partition=N, partial, salvage, mapfile=FILE, scan, force_mount, allow_volatile_pr, no_caw\n"
+	"  alias=ID                       NFS: the share's name below /vmfs/volumes on ESXi\n"
 	"  metrics=PATH                   Prometheus metrics: a socket, a .prom file or a directory\n"
 	"  pidfile=FILE, control_dir=DIR, log_level=LEVEL, scope\n"
 	"  nosuid, nodev, noexec, noatime, ...   the general options of mount(8), except nosymfollow\n";
@@ -86,14 +87,15 @@ static const char mount_options_help[] =
 static void help(const struct fuse_cli *c)
 {
 	printf("usage: %s [OPTION...] DEVICE... MOUNTPOINT\n"
+	       "       %s [OPTION...] nfs://SERVER/PATH MOUNTPOINT\n"
 	       "       %s -u MOUNTPOINT\n"
 	       "       %s [OPTION...] --volumes [DIRECTORY]\n"
 	       "       %s -u --volumes [DIRECTORY]\n\n"
-	       "Mount a VMFS datastore.  With --volumes, mount all that are on this host's block devices\n"
+	       "Mount a VMFS or NFS datastore.  With --volumes, mount all that are on this host's block devices\n"
 	       "(or in the devices and image directories given with -d) as DIRECTORY/UUID, with a\n"
 	       "symbolic link DIRECTORY/LABEL.  The default DIRECTORY is " VOLUMES_DIR ".\n\n"
 									    "options:\n",
-	       c->prog, c->prog, c->prog, c->prog);
+	       c->prog, c->prog, c->prog, c->prog, c->prog);
 	for (int i = 0; options[i].key; i++) {
 		char left[48];
 		int n = options[i].key < 256 ? snprintf(left, sizeof(left), "-%c, ", options[i].key) :
@@ -297,6 +299,8 @@ static int mount_option(struct fuse_cli *c, char *o)
 		c->source_flags |= VMFS_SOURCE_NO_CAW;
 	} else if (IS("scope") && !v) {
 		c->scope = true;
+	} else if (IS("alias") && v) {
+		c->alias = v;
 	} else if (IS("pidfile") && v) {
 		c->pidfile = v;
 	} else if (IS("metrics") && v) {
@@ -482,6 +486,8 @@ int fuse_parse(struct fuse_cli *c, int argc, char **argv)
 	c->mountpoint = n > 0 ? argv[argc - 1] : volumes_dir;
 	if (!r)
 		r = cli_source(c->prog, c->offset, c->partition, c->source_flags, &c->source);
+	if (!r)
+		r = fuse_settle_share(c);
 	c->source.paths = c->devices;
 	c->source.npaths = c->ndevs;
 	cli_control_dirs(c->control_dir, c->control_dirs);

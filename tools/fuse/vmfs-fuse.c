@@ -244,7 +244,7 @@ static int serve(struct fuse_cli *c)
 
 	err_clear(&err);
 	prepare_process(c);
-	r = open_volume(c, &fs, &err);
+	r = c->is_share ? fuse_open_share(c, &fs, &err) : open_volume(c, &fs, &err);
 	if (!r) {
 		struct err close_err;
 
@@ -348,7 +348,7 @@ int fuse_absolute_names(struct fuse_cli *c)
 	}
 	c->mountpoint = p;
 	for (int i = 0; i < c->ndevs; i++) {
-		if (bio_is_url(c->devices[i]))
+		if (c->is_share || bio_is_url(c->devices[i]))
 			continue;
 		p = realpath(c->devices[i], NULL);
 		if (!p) {

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* vmfs-qualify: options and the report. */
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "nfs/nfs.h"
 #include "qualify/qualify.h"
 #include "tools/lib/cli.h"
 #include "tools/lib/version.h"
@@ -103,6 +105,54 @@ static void print_text(const struct qualify_report *report)
 	printf("\nVerdict: %s (%s)\n", qualify_grade_to_str(report->verdict), meanings[report->verdict]);
 }
 
+static void add_verdict(void *checks, const char *name, const char *claim, const char *failure)
+{
+	json_t *check = js_obj(checks, name);
+
+	js_str(check, "result", qualify_grade_to_str(failure ? QUALIFY_FAILED : QUALIFY_PASSED));
+	js_str(check, "detail", failure ?: claim);
+}
+
+static void print_share(json_t *report)
+{
+	const char *name;
+	json_t *check;
+
+	printf("Lunette:     %s\nShare:       %s\n\n", lunette_version, js_string(report, "share"));
+	printf("%-12s %-11s %s\n", "CHECK", "RESULT", "DETAIL");
+	json_object_foreach(json_object_get(report, "checks"), name, check)
+		printf("%-12s %-11s %s\n", name, js_string(check, "result"), js_string(check, "detail"));
+	printf("\nAdvice: %s\n\nVerdict: %s\n", js_string(report, "advice"), js_string(report, "verdict"));
+}
+
+static int run_on_share(struct cli *c)
+{
+	json_auto_t *report = json_object();
+	struct nas_url url;
+	struct err err;
+	int r;
+
+	if (cli_has(c, OPT_HOSTS) || cli_has(c, OPT_DURATION) || cli_has(c, OPT_TIMEOUT) || cli_has(c, OPT_CLEAN)) {
+		cli_error(c, "a share is tested by one host; remove --hosts, --duration, --timeout and --clean");
+		return EXIT_USAGE;
+	}
+	signal(SIGPIPE, SIG_IGN);
+	r = nas_url_parse(c->args[0], &url, &err);
+	if (!r)
+		r = nas_qualify(&url, add_verdict, js_obj(report, "checks"), &err);
+	if (r && err.cause != ERR_REFUSED)
+		return cli_fail(c, &err);
+	js_str(report, "version", lunette_version);
+	js_str(report, "share", url.text);
+	js_str(report, "verdict", qualify_grade_to_str(r ? QUALIFY_FAILED : QUALIFY_PASSED));
+	js_str(report, "advice", "no client can detect an asynchronous export; check that the share has 'sync'");
+	if (c->json)
+		cli_print_json(json_incref(report));
+	else
+		print_share(report);
+	return r ? EXIT_FAILED : EXIT_OK;
+}
+
 static int run(struct cli *c)
 {
 	struct qualify_params params = { .device = c->args[0],
@@ -124,6 +174,8 @@ static int run(struct cli *c)
 		cli_error(c, "--device does not apply; give one LUN as the operand");
 		return EXIT_USAGE;
 	}
+	if (nas_is_url(c->args[0]))
+		return run_on_share(c);
 	if (cli_has(c, OPT_CLEAN))
 		return qualify_clean(&params, &err) ? cli_fail(c, &err) : EXIT_OK;
 	if (qualify_run(&params, &report, &err))
@@ -145,9 +197,9 @@ int main(int argc, char **argv)
 {
 	static const struct cli_verb verb = {
 		.name = "vmfs-qualify",
-		.args = "DEVICE",
-		.summary = "test an array for a shared datastore\n\n"
-			   "Run it on each host at the same time, with the same blank LUN.",
+		.args = "DEVICE | nfs://SERVER/PATH",
+		.summary = "test an array or an NFS share for a shared datastore\n\n"
+			   "For an array, run it on each host at the same time, with the same blank LUN.",
 		.opts = options,
 		.min_args = 1,
 		.max_args = 1,

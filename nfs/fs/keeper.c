@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The thread of a share.  It runs the renewals, and the work that is due every two seconds. */
+#include "common/deadline.h"
+#include "common/thread.h"
+#include "nfs/fs/share.h"
+
+#define PERIOD_NS (2000 * NAS_MS)
+#define PRUNE_ROUNDS 10u
+#define BALLAST_FREE_BYTES (64u << 20)
+
+struct routine {
+	unsigned round;
+	bool has_ballast;
+};
+
+/* The request also shows whether the server answers, and finds a closed connection before a change does. */
+static void watch_space(struct nas_share *s, struct routine *routine)
+{
+	struct nas_space space;
+
+	if (nas_call(s->files,
+		     &(struct nas_call){ .procedure = NAS_FSSTAT, .handle = &s->root->handle, .buf = &space }))
+		return;
+	if (space.free_bytes < BALLAST_FREE_BYTES)
+		routine->has_ballast = false;
+	else if (s->host && !routine->has_ballast && lkm_lease_ok(s->host))
+		routine->has_ballast = !nas_ballast_restore(&s->state);
+}
+
+static void run_routine(struct nas_share *s, struct routine *routine)
+{
+	if (!s->is_out) {
+		watch_space(s, routine);
+		nas_esxi_watch(s);
+	}
+	if (++routine->round % PRUNE_ROUNDS == 0)
+		nas_nodes_prune(s, false);
+}
+
+/* The mutex is held. */
+static bool must_renew(struct nas_share *s)
+{
+	return s->in_doubt && !s->in_gate && !nas_pause(s, NAS_UNTIL_OUT, 0, NULL);
+}
+
+static void *keeper_main(void *arg)
+{
+	struct nas_share *s = arg;
+	struct routine routine = { 0 };
+	uint64_t due_ns = clock_boot_ns();
+
+	pthread_mutex_lock(&s->mutex);
+	while (!s->is_closing) {
+		const bool renews = must_renew(s);
+
+		if (!renews && clock_boot_ns() < due_ns) {
+			clock_cond_wait(&s->keeper_woken, &s->mutex, due_ns);
+			continue;
+		}
+		pthread_mutex_unlock(&s->mutex);
+		if (renews) {
+			nas_renew(s);
+		} else {
+			run_routine(s, &routine);
+			due_ns = clock_boot_ns() + PERIOD_NS;
+		}
+		pthread_mutex_lock(&s->mutex);
+	}
+	pthread_mutex_unlock(&s->mutex);
+	return NULL;
+}
+
+int nas_keeper_start(struct nas_share *s, struct err *err)
+{
+	const int r = thread_create_masked(&s->keeper, keeper_main, s);
+
+	s->has_keeper = !r;
+	return r ? err_sys(err, r, "cannot start the thread of the share") : 0;
+}
+
+void nas_keeper_stop(struct nas_share *s)
+{
+	pthread_mutex_lock(&s->mutex);
+	s->is_closing = true;
+	pthread_cond_signal(&s->keeper_woken);
+	pthread_mutex_unlock(&s->mutex);
+	if (s->has_keeper)
+		pthread_join(s->keeper, NULL);
+}
