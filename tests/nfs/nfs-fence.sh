@@ -1,0 +1,20 @@
+#!/bin/bash
+# SPDX-License-Identifier: LGPL-2.1-or-later
+# Tier: ci, long
+# D5 on NFS: a proxy delays each kind of request past a reconnect and past a takeover, and loses each kind of reply.
+# shellcheck source=tests/nfs/nfs-lib.sh
+. "$(dirname "$0")/nfs-lib.sh"
+nfs_namespaces "$@"
+# shellcheck source=tests/system/fuse-lib.sh
+. "$(dirname "$0")/../system/fuse-lib.sh"
+
+mkdir "$T"/{mnt-a,mnt-b,ctl-b}
+nfs_start 128M
+nfs_proxy_start a
+"$FUSE" -o adopt,beat_ms=1000,lease_ms=8000 "${NFS_PROXY_URL[a]}" "$T/mnt-a"
+"$FUSE" --control-dir "$T/ctl-b" -o beat_ms=1000,lease_ms=8000 "$(nfs_url)" "$T/mnt-b"
+python3 -B "$SRC/tests/nfs/fence.py" "$T/mnt-a" "$T/mnt-b" "${NFS_PROXY_CONTROL[a]}"
+"$FUSE" --control-dir "$T/ctl-b" -u "$T/mnt-b"
+"$FUSE" -u "$T/mnt-a"
+left=$(nfs_shell 'find /srv/vm -uid +1000000' | tr -d '\r')
+[ -z "$left" ] || fail "these still belong to a host: $left"
