@@ -31,6 +31,9 @@ enum mutation {
 	MUT_SHARED_AS_FREE,             /* exclusive beside holders of a shared mode */
 	MUT_MODES_MIXED,                /* readers and writers share a lock */
 	MUT_OFFER_TO_ALL,               /* any host takes an offered lock */
+	MUT_JOIN_UNMARKED,              /* a writer of a shared disk joins an ordinary disk's lock */
+	MUT_MARK_DROPPED,               /* a writer that leaves a shared disk erases the mark */
+	MUT_MARK_UPGRADED,              /* its last writer takes the lock exclusively */
 	MUT_NO_CONTEST,                 /* no second look after joining */
 	MUT_DRIFT,                      /* clocks are wrong by ten times what is allowed for */
 	/* of the response to array faults (tests/sim/gate.c) */

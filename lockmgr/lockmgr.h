@@ -130,6 +130,7 @@ void lkm_host_address(char text[47]);
 enum lock_mode {
 	LOCK_FREE = 0, LOCK_EXCLUSIVE = 1, LOCK_READ_ONLY = 2, LOCK_MULTI_WRITER = 3,
 	LOCK_CLAIM = 0x100,             /* never on disk: asks lkm_lock() for a read claim, if the lock is free */
+	LOCK_SHARED_DISK,               /* on disk, LOCK_MULTI_WRITER with a mark: see lock_is_shared_disk() */
 };
 #define LOCK_MAX_HOLDERS 8
 
@@ -188,6 +189,10 @@ bool lock_is_offered(const struct lock_rec *lock);
 /* A read claim is an exclusive lock whose owner changes nothing before an lkm_upgrade(). */
 #define LOCK_CLAIM_SERIAL 0x31444145524E554Cull /* "LUNREAD1"; the digit is the version */
 bool lock_is_claim(const struct lock_rec *lock);
+/* The mark of a multi-writer lock whose holders all write the file's data, and change none of its metadata.  Only a
+ * downgrade sets it, and it lasts until the lock is free.  Such a lock is never upgraded. */
+#define LOCK_SHARED_DISK_SERIAL 0x314B5349444E554Cull /* "LUNDISK1"; the digit is the version */
+bool lock_is_shared_disk(const struct lock_rec *lock);
 /* False: nothing that the lock guards can change before its token does. */
 bool lock_has_writer(const struct lock_rec *lock);
 const char *lock_type_to_str(uint32_t type);
@@ -353,6 +358,8 @@ void lkm_abandon(struct lkm *lkm);
 
 /* The write gate (locking.md 2.6): true while the lease was proven less than F ago. */
 bool lkm_lease_ok(const struct lkm *lkm);
+/* The clock_boot_ns() at which that becomes false, unless another heartbeat lands. */
+uint64_t lkm_lease_end(const struct lkm *lkm);
 enum lkm_state {
 	LKM_OK,
 	LKM_SUSPENDED,          /* no good beat for F; heals when a beat lands */
@@ -469,6 +476,7 @@ bool lkm_changes_take_turns(const struct lkm *lkm);
  * write, token+1.  Held by a live host: -EBUSY (LOCK_HELD), message names the holder.
  * Unknown outcomes are resolved by the rule of locking.md 2.4.  *token is the new token.
  * LOCK_READ_ONLY and LOCK_MULTI_WRITER are shared by up to LOCK_MAX_HOLDERS hosts in the same mode.
+ * LOCK_SHARED_DISK likewise, but it only joins a lock that has the mark; any other gives -EBUSY.
  * Not durable before the next flush unless @fua.
  * Never waits for a holder.  Holders of a read-only lock that are finished are removed with it.
  * ERR_FENCED: the lease is lost.  Threads: any, but one at a time for one lock.

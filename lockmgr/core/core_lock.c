@@ -19,6 +19,9 @@ void lock_core_init(struct lock_core *c, void *sectors)
 		c->mode = LOCK_EXCLUSIVE;
 		c->serial = LOCK_CLAIM_SERIAL;
 	}
+	c->marks = c->mode == LOCK_SHARED_DISK;
+	if (c->marks)
+		c->mode = LOCK_MULTI_WRITER;
 	c->state = LOCK_AT_START;
 	c->old = sectors;
 	c->new = c->old + sector;
@@ -40,6 +43,10 @@ static int held_by(const struct lock_core *c, const struct lock_rec *r)
 	char text[VUUID_TEXT_LEN + 1];
 
 	vuuid_format(owner, text);
+	if (lock_is_shared_disk(r))
+		return err_set(c->err, ERR_LOCK_HELD,
+			       "the file is in use as a multi-writer disk on %u host%s, first by %s (see 'vmfs locks'); "
+			       "power off all of its VMs first", r->num_holders, r->num_holders > 1 ? "s" : "", text);
 	return err_set(c->err, ERR_LOCK_HELD,
 		       "lock at %#llx (%s, token %llu) is held, mode %s, by %s%s (heartbeat slot at "
 		       "%#llx, generation %llu)",
@@ -236,11 +243,26 @@ static struct core_out send(struct lock_core *c, const struct core_in *in, enum 
 	return cas_step(&c->cas, in);
 }
 
+/* The serial of `next` after this host has left the holders of `rec`. */
+static uint64_t serial_after_leaving(const struct lock_core *c)
+{
+	if (lock_is_shared_disk(&c->rec) && c->next.num_holders && !MUTATED(MARK_DROPPED))
+		return LOCK_SHARED_DISK_SERIAL;
+	return c->serial;
+}
+
+static uint64_t next_serial(const struct lock_core *c)
+{
+	if (c->op == LOCK_OP_RELEASE || c->op == LOCK_OP_SETTLE)
+		return serial_after_leaving(c);
+	return c->marks ? LOCK_SHARED_DISK_SERIAL : c->serial;
+}
+
 /* Change the lock to `next`. */
 static struct core_out change(struct lock_core *c, const struct core_in *in, enum cas_how how)
 {
 	c->next.token++;
-	c->next.serial = c->serial;
+	c->next.serial = next_serial(c);
 	if (c->op == LOCK_OP_RELEASE && c->gone && c->next.mode == LOCK_FREE)
 		lock_set_gone(&c->next);
 	if (c->op == LOCK_OP_RELEASE && c->offer_to.hb_addr && c->next.mode == LOCK_FREE)
@@ -285,6 +307,12 @@ static struct core_out judged(struct lock_core *c, const struct core_in *in)
 		n->mode = LOCK_FREE;
 	if (MUTATED(MODES_MIXED) && c->mode != LOCK_EXCLUSIVE && n->num_holders)
 		n->mode = c->mode;
+	if (c->mode != LOCK_EXCLUSIVE && lock_is_shared_disk(n) && !c->marks)
+		return core_done(held_by(c, n));
+	if (c->marks && n->num_holders == LOCK_MAX_HOLDERS && !is_ours(c, n, &index))
+		return core_done(err_set(c->err, ERR_LOCK_HELD,
+					 "the multi-writer disk is in use on %d other hosts, which is the limit "
+					 "of VMFS; use one of those hosts", LOCK_MAX_HOLDERS));
 	if (n->mode == c->mode && n->num_holders == LOCK_MAX_HOLDERS && !is_ours(c, n, &index))
 		return core_done(err_set(c->err, ERR_LOCK_HELD,
 					 "the file is held by %d other hosts, which is the limit "
@@ -393,7 +421,7 @@ static struct core_out acquire(struct lock_core *c, const struct core_in *in)
 	if (ours && c->orphan) {        /* give back what was left here first */
 		build_released(c, index);
 		c->next.token++;
-		c->next.serial = c->serial;
+		c->next.serial = serial_after_leaving(c);
 		encode(c, &c->next, c->new);
 		c->state = LOCK_AT_GIVE_BACK;
 		return send(c, in, CAS_REPEAT);
@@ -401,6 +429,9 @@ static struct core_out acquire(struct lock_core *c, const struct core_in *in)
 	/* A reader neither accepts an offer nor erases the name of a dead writer. */
 	if (c->serial == LOCK_CLAIM_SERIAL && c->rec.mode != LOCK_FREE)
 		return core_done(held_by(c, &c->rec));
+	if (c->marks && !lock_is_shared_disk(&c->rec) && !MUTATED(JOIN_UNMARKED))
+		return core_done(err_set(c->err, ERR_LOCK_HELD, "lock at %#llx is %s, and not that of a shared disk",
+					 (unsigned long long)c->voff, lock_mode_to_str(c->rec.mode)));
 	c->next = c->rec;
 	if (may_accept(c, &c->rec))
 		remove_holder(&c->next, 0);
@@ -452,6 +483,8 @@ static struct core_out regrade(struct lock_core *c, const struct core_in *in)
 	if (!is_ours(c, &c->rec, &index) || c->rec.token < c->token ||
 	    is_upgraded(&c->rec) == up)
 		return core_done(stale(c));
+	if (lock_is_shared_disk(&c->rec) && !MUTATED(MARK_UPGRADED))
+		return core_done(held_by(c, &c->rec));
 	c->next = c->rec;
 	if (up) {
 		c->unjudged = c->rec.num_holders;

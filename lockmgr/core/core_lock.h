@@ -56,6 +56,7 @@ struct lock_core {
 	struct err *err;                /* may be NULL */
 	/* state */
 	enum lock_state state;
+	bool marks;                     /* `mode` was LOCK_SHARED_DISK */
 	uint8_t *old, *new, *spare, *found;
 	struct cas_core cas;
 	struct lock_rec rec, next;      /* `old`, decoded; what shall be */

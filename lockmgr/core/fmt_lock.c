@@ -24,6 +24,7 @@ const char *lock_mode_to_str(enum lock_mode mode)
 	case LOCK_EXCLUSIVE: return "exclusive";
 	case LOCK_READ_ONLY: return "read-only";
 	case LOCK_MULTI_WRITER: return "multi-writer";
+	case LOCK_SHARED_DISK: return "shared disk";
 	case LOCK_CLAIM: break;
 	}
 	return "unknown";
@@ -76,6 +77,7 @@ static int check_mode(const struct lock_rec *l, struct err *err)
 	case LOCK_MULTI_WRITER:
 		return check_holders(l, err);
 	case LOCK_CLAIM:
+	case LOCK_SHARED_DISK:
 		break;
 	}
 	return err_set(err, ERR_CORRUPT, "lock at %#llx: mode %u, expected 0 to 3",
@@ -187,6 +189,11 @@ bool lock_is_offered(const struct lock_rec *lock)
 bool lock_is_claim(const struct lock_rec *lock)
 {
 	return lock->mode == LOCK_EXCLUSIVE && lock->serial == LOCK_CLAIM_SERIAL;
+}
+
+bool lock_is_shared_disk(const struct lock_rec *lock)
+{
+	return lock->mode == LOCK_MULTI_WRITER && lock->serial == LOCK_SHARED_DISK_SERIAL;
 }
 
 bool lock_has_writer(const struct lock_rec *lock)

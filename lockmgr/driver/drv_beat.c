@@ -266,6 +266,11 @@ bool lkm_lease_ok(const struct lkm *lkm)
 	return clock_boot_ns() < atomic_load(&lkm->deadline_ns);
 }
 
+uint64_t lkm_lease_end(const struct lkm *lkm)
+{
+	return atomic_load(&lkm->deadline_ns);
+}
+
 int lkm_over(struct lkm *lkm, struct err *err)
 {
 	const char *why;

@@ -194,7 +194,7 @@ int lkm_lock(struct lkm *lkm, uint64_t voff, uint32_t type, enum lock_mode mode,
 	struct lock_core c = { .op = LOCK_OP_ACQUIRE, .voff = voff, .type = type, .mode = mode,
 			       .fua = fua };
 
-	if (mode != LOCK_CLAIM && (mode < LOCK_EXCLUSIVE || mode > LOCK_MULTI_WRITER))
+	if (mode != LOCK_CLAIM && mode != LOCK_SHARED_DISK && (mode < LOCK_EXCLUSIVE || mode > LOCK_MULTI_WRITER))
 		return err_set(err, ERR_INVALID, "lock at %#llx: mode %s can't be asked for",
 			       (unsigned long long)voff, lock_mode_to_str(mode));
 	c.serial = lkm_next_serial(lkm);
@@ -225,7 +225,7 @@ int lkm_downgrade(struct lkm *lkm, uint64_t voff, uint32_t type, uint64_t token,
 	struct lock_core c = { .op = LOCK_OP_DOWNGRADE, .voff = voff, .type = type, .token = token,
 			       .mode = mode, .serial = lkm_next_serial(lkm) };
 
-	if (mode != LOCK_READ_ONLY && mode != LOCK_MULTI_WRITER)
+	if (mode != LOCK_READ_ONLY && mode != LOCK_MULTI_WRITER && mode != LOCK_SHARED_DISK)
 		return err_set(err, ERR_INVALID, "lock at %#llx: no downgrade to mode %s",
 			       (unsigned long long)voff, lock_mode_to_str(mode));
 	return run_taking(lkm, &c, new_token, err);

@@ -91,10 +91,35 @@ static bool may_break(const struct cmd *c, uint64_t hb_addr, uint64_t hb_gen)
 		hb.replay_hb == c->slot_addr && hb.replay_gen == c->gen);
 }
 
+static bool keeps_a_holder(const struct lock_rec *a, const struct lock_rec *b)
+{
+	for (unsigned i = 0; i < a->num_holders; i++) {
+		if (b->mode == LOCK_EXCLUSIVE && a->holders[i].hb_addr == b->hb_addr && a->holders[i].hb_gen == b->hb_gen)
+			return true;
+		for (unsigned k = 0; k < b->num_holders; k++)
+			if (a->holders[i].hb_addr == b->holders[k].hb_addr && a->holders[i].hb_gen == b->holders[k].hb_gen)
+				return true;
+	}
+	return false;
+}
+
+/* I18 */
+static void mark_changed(const struct cmd *c, const struct lock_rec *a, const struct lock_rec *b)
+{
+	if (lock_is_shared_disk(b) && !lock_is_shared_disk(a) &&
+	    (a->mode != LOCK_EXCLUSIVE || a->hb_addr != c->slot_addr || a->hb_gen != c->gen))
+		fail("I18: host %d marked the lock at %#llx, which it did not have exclusively", c->host,
+		     (unsigned long long)a->addr);
+	if (lock_is_shared_disk(a) && !lock_is_shared_disk(b) && !lock_is_offered(b) && keeps_a_holder(a, b))
+		fail("I18: host %d removed the mark of the lock at %#llx, which keeps a holder", c->host,
+		     (unsigned long long)a->addr);
+}
+
 static void lock_changed(const struct cmd *c, const struct lock_rec *a, const struct lock_rec *b)
 {
 	if (c->beside_own)
 		return;                 /* its host will see to that */
+	mark_changed(c, a, b);
 	if (b->token < a->token || (b->token == a->token && (a->mode != b->mode ||
 							     a->hb_gen != b->hb_gen)))
 		fail("I1: host %d: token of the lock at %#llx went from %llu to %llu", c->host,

@@ -68,6 +68,18 @@ static void maybe_offer(struct host *h)
 	}
 }
 
+static enum lock_mode any_shared_mode(void)
+{
+	static const enum lock_mode modes[] = { LOCK_READ_ONLY, LOCK_MULTI_WRITER, LOCK_SHARED_DISK };
+
+	return modes[rnd(3)];
+}
+
+static bool writes_common(enum lock_mode mode)
+{
+	return mode == LOCK_MULTI_WRITER || mode == LOCK_SHARED_DISK;
+}
+
 /* After an offer it asks for the same lock, and so races with the recipient. */
 static void choose(struct worker *w)
 {
@@ -78,8 +90,7 @@ static void choose(struct worker *w)
 	w->offered = false;
 	w->sets[1] = 1;
 	w->i = 0;
-	w->mode = w->n == 1 && chance(250) ? (chance(500) ? LOCK_READ_ONLY : LOCK_MULTI_WRITER) :
-		  LOCK_EXCLUSIVE;
+	w->mode = w->n == 1 && chance(300) ? any_shared_mode() : LOCK_EXCLUSIVE;
 	w->more = 1 + (int)rnd(3);
 	w->freeing = false;
 }
@@ -96,9 +107,15 @@ static bool locked(struct host *h, const struct core_in *in)
 		if (S.now > S.cfg.until_ns)
 			w->got[set]++;
 		w->i++;
-		w->state = w->i < w->n ? W_LOCK : w->mode == LOCK_MULTI_WRITER ? W_COMMON : W_READ;
+		w->state = w->i < w->n ? W_LOCK : writes_common(w->mode) ? W_COMMON : W_READ;
 		return true;
 	}
+	/* The first writer of a shared disk takes the lock exclusively, and may set the mark later. */
+	if (r == -EBUSY && w->mode == LOCK_SHARED_DISK && chance(300))
+		w->mode = LOCK_EXCLUSIVE;
+	/* Others join that writer, which they would otherwise rarely meet. */
+	else if (r == -EBUSY && w->n == 1 && lock_is_shared_disk(&w->lock.rec) && chance(500))
+		w->mode = LOCK_SHARED_DISK;
 	if (r == -EBUSY && w->orphan[!set] && !w->token[!set]) {
 		lock_begin(h, LOCK_OP_SETTLE, !set, LOCK_FREE);
 		w->state = W_HINTING;
@@ -239,6 +256,10 @@ static bool shared_done(struct host *h)
 {
 	struct worker *w = &h->work;
 
+	if (w->mode == LOCK_SHARED_DISK && chance(700)) {
+		again_later(h, W_COMMON, rnd(300 * MS));
+		return false;
+	}
 	if (chance(500)) {
 		lock_begin(h, LOCK_OP_UPGRADE, w->sets[0], LOCK_EXCLUSIVE);
 		w->state = W_REGRADING;
@@ -288,7 +309,7 @@ static bool regraded(struct host *h, const struct core_in *in)
 	w->i = 0;
 	if (!r) {
 		w->token[set] = w->lock.new_token;
-		w->mode = w->lock.mode;
+		w->mode = w->lock.marks ? LOCK_SHARED_DISK : w->lock.mode;
 		w->state = w->mode == LOCK_EXCLUSIVE ? W_READ : w->mode == LOCK_READ_ONLY ? W_RELEASE :
 			   W_COMMON;
 		return true;
@@ -314,9 +335,8 @@ static bool in_place(struct host *h)
 	}
 	w->i = 0;
 	w->state = W_RELEASE;
-	if (w->n == 1 && chance(200)) {
-		lock_begin(h, LOCK_OP_DOWNGRADE, w->sets[0],
-			   chance(500) ? LOCK_READ_ONLY : LOCK_MULTI_WRITER);
+	if (w->n == 1 && chance(300)) {
+		lock_begin(h, LOCK_OP_DOWNGRADE, w->sets[0], any_shared_mode());
 		w->state = W_REGRADING;
 	}
 	return true;

@@ -115,6 +115,12 @@ one quick ho_notoken     bug "-DBUG_NO_TOKEN" "$SAFE -DNOREDUCE" "-E"
 one all   ho_noreply     bug "-DBUG_NO_REPLY" "$SAFE -DNOREDUCE" "-E"
 one all   ho_noflush     bug "-DBUG_NO_FLUSH" "$SAFE -DNOREDUCE" "-E"
 
+MODEL=$SRC/tests/spin/shared_disk.pml
+one quick shared_disk    ok "" "$SAFE" "-E"
+for bug in JOIN_UNMARKED MARK_DROPPED MARK_UPGRADED HINT_UNMARKS; do
+	one quick "shared_${bug,,}" bug "-DBUG_$bug" "$SAFE" "-E"
+done
+
 MODEL=$SRC/tests/spin/array.pml
 A="-DCACHE -DKEYS -DERRORS -DREMAP -DROLLBACK"
 one quick array_retained  ok "$A" "$SAFE" "-E"

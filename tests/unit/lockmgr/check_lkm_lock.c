@@ -465,6 +465,36 @@ START_TEST(a_claim_breaks_no_stale_lock)
 }
 END_TEST
 
+static void mark_as_shared_disk(void)
+{
+	ck_assert_int_eq(lock(LOCK_EXCLUSIVE), 0);
+	ck_assert_int_eq(lkm_downgrade(lkm, FAKE_LOCK, LOCK_TYPE_FD, token, LOCK_SHARED_DISK, &token, &e), 0);
+}
+
+START_TEST(a_shared_disk_is_never_upgraded)
+{
+	struct lock_rec rec;
+
+	mark_as_shared_disk();
+	ck_assert_int_eq(lkm_upgrade(lkm, FAKE_LOCK, LOCK_TYPE_FD, token, &token, &e), -EBUSY);
+	ck_assert_int_eq(lkm_request_yield(lkm, FAKE_LOCK, LOCK_TYPE_FD, &e), 0);
+	rec = fake_lock(&disk, FAKE_LOCK);
+	ck_assert(lock_is_shared_disk(&rec));
+	ck_assert_int_eq(unlock(token), 0);
+	assert_free(token + 1);
+}
+END_TEST
+
+START_TEST(only_a_shared_disk_is_joined_as_one)
+{
+	ck_assert_int_eq(lock(LOCK_SHARED_DISK), -EBUSY);
+	held_by(spare(0), 1, LOCK_MULTI_WRITER);
+	ck_assert_int_eq(lock(LOCK_SHARED_DISK), -EBUSY);
+	finish(spare(0), 1, false);
+	ck_assert_int_eq(lock(LOCK_SHARED_DISK), -EBUSY);
+}
+END_TEST
+
 START_TEST(release_happens_once_whatever_the_answer)
 {
 	static const enum fake_fault faults[] = { FAKE_LOST_STATUS, FAKE_DROPPED, FAKE_LATE,
@@ -754,6 +784,8 @@ int main(void)
 	tcase_add_test(t, acquire_that_can_not_be_settled_is_settled_by_the_next);
 	tcase_add_loop_test(t, a_claim_is_taken_and_upgraded_whatever_the_answer, 0, 16);
 	tcase_add_test(t, a_claim_breaks_no_stale_lock);
+	tcase_add_test(t, a_shared_disk_is_never_upgraded);
+	tcase_add_test(t, only_a_shared_disk_is_joined_as_one);
 	tcase_add_test(t, release_happens_once_whatever_the_answer);
 	tcase_add_test(t, release_that_lands_just_before_its_repetition_is_one_release);
 	tcase_add_test(t, release_that_can_not_be_settled_is_settled_by_the_next_lock);
