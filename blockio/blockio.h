@@ -218,6 +218,9 @@ struct bio_req {
 	const struct iovec *iov;
 	int iovcnt;                     /* <= BIO_MAX_IOV */
 	const void *expect;             /* BIO_COMPARE_WRITE: sector_size bytes */
+	/* Not 0: a write to sectors that other hosts write too.  It is never retained, and fails with -ETIME instead of
+	 * being sent or repeated after this clock_boot_ns().  Check that yourself before bio_queue_submit(). */
+	uint64_t expires_ns;
 	/* @result: 0, or a negative errno; -EILSEQ: compare-write found something else (then
 	 * `expect` tells nothing about what; read the sector) */
 	void (*done)(struct bio_req *req, int result);
@@ -266,6 +269,9 @@ int bio_pwrite(struct bio_dev *dev, const void *buf, size_t len, uint64_t off, u
 	       struct err *err);
 int bio_pwritev(struct bio_dev *dev, const struct iovec *iov, int iovcnt, uint64_t off,
 		unsigned flags, struct err *err);
+/* With bio_req.expires_ns.  @buf must meet mem_align. */
+int bio_pwrite_expiring(struct bio_dev *dev, const void *buf, size_t len, uint64_t off, unsigned flags,
+			uint64_t expires_ns, struct err *err);
 int bio_flush(struct bio_dev *dev, struct err *err);
 int bio_discard(struct bio_dev *dev, uint64_t off, uint64_t len, struct err *err);
 int bio_write_zeroes(struct bio_dev *dev, uint64_t off, uint64_t len, unsigned flags,

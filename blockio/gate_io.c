@@ -238,6 +238,15 @@ static int retain(struct bio_gate *g, const struct bio_req *req)
 	return r == -ENOLINK ? -ETIMEDOUT : r;
 }
 
+/* Makes a change durable that is not retained.  Returns false if it may have been lost. */
+static bool harden(struct bio_gate *g, uint64_t epoch)
+{
+	if (flush(g))
+		return false;
+	bio_gate_poll(g, true);
+	return epoch == g->epoch;
+}
+
 /* Takes the engine's result of anything but an ATS.  Returns -BIO_EHELD if it does not count. */
 static int conclude(struct bio_gate *g, struct bio_req *req, int result)
 {
@@ -250,9 +259,12 @@ static int conclude(struct bio_gate *g, struct bio_req *req, int result)
 	bio_gate_poll(g, g->retained.count && (req->op == BIO_READ || req->op == BIO_FLUSH));
 	if (req->op == BIO_FLUSH)
 		return flush_done(g, req);
-	if (must_retain(g, req))
-		return retain(g, req);
-	return is_current(g, req) ? 0 : -BIO_EHELD;
+	if (!must_retain(g, req))
+		return is_current(g, req) ? 0 : -BIO_EHELD;
+	/* Repeating it later could undo a newer write of another host. */
+	if (req->expires_ns)
+		return harden(g, req->gate.epoch) ? 0 : -BIO_EHELD;
+	return retain(g, req);
 }
 
 /* ---- ATS, which cannot be repeated and is therefore made durable at once ---- */
@@ -268,15 +280,6 @@ static void heartbeat_done(struct bio_gate *g, const struct bio_req *req, bool d
 		memcpy(g->heartbeat.image, req->iov[0].iov_base, sizeof(g->heartbeat.image));
 	}
 	pthread_mutex_unlock(&g->mutex);
-}
-
-/* Makes a change durable that is not retained.  Returns false if it may have been lost. */
-static bool harden(struct bio_gate *g, uint64_t epoch)
-{
-	if (flush(g))
-		return false;
-	bio_gate_poll(g, true);
-	return epoch == g->epoch;
 }
 
 static int conclude_ats(struct bio_gate *g, struct bio_req *req, int result)
@@ -326,6 +329,8 @@ static int wait_for_admission(struct bio_gate *g, struct bio_req *req, bool wait
 		usleep(BIO_GATE_PAUSE_US);
 		epoch = 0;
 	}
+	if (req->expires_ns && clock_boot_ns() >= req->expires_ns)
+		return -ETIME;
 	admit(g, req, epoch);
 	return 0;
 }

@@ -124,6 +124,20 @@ int bio_pwrite(struct bio_dev *dev, const void *buf, size_t len, uint64_t off, u
 	return rw(dev, BIO_WRITE, &v, 1, off, flags, err);
 }
 
+int bio_pwrite_expiring(struct bio_dev *dev, const void *buf, size_t len, uint64_t off, unsigned flags,
+			uint64_t expires_ns, struct err *err)
+{
+	const struct iovec iov = { (void *)(uintptr_t)buf, len };
+	struct bio_req req = {
+		.op = BIO_WRITE, .flags = flags, .off = off, .len = len, .iov = &iov, .iovcnt = 1,
+		.expires_ns = expires_ns,
+	};
+
+	if (clock_boot_ns() >= expires_ns)
+		return bio_fail(dev, &req, -ETIME, err);
+	return checked_exec(dev, &req, NULL, err);
+}
+
 int bio_flush(struct bio_dev *dev, struct err *err)
 {
 	struct bio_req req = { .op = BIO_FLUSH };
