@@ -248,6 +248,9 @@ struct mnt_disk_params {
 	unsigned shares;                /* of the I/O budget; 0: normal */
 	bool resumes;                   /* the guest continues from saved memory: no new content ID until it writes */
 	bool emulated;                  /* its requests pass through QEMU's block layer */
+	/* Other VMs write to it too.  No second daemon ever gets its requests: writes_in_doubt() is called instead.  If it is
+	 * @incoming, it is opened at once, and stays so until mnt_disk_resume(). */
+	bool multi_writer;
 };
 /* Have the process of the volume that @path lies on export it over vhost-user, and should that process
  * end and another one serve the volume, that one.  1: it doesn't lie on a volume that is mounted here. */

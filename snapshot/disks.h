@@ -482,6 +482,17 @@ enum snap_format snap_disk_provisioning(const struct snap_disk *d);
 /* Is the base disk at @path eager-zeroed?  False if it cannot be read, as while a VM writes to it. */
 bool snap_disk_is_eager(struct snap_store *s, const char *path);
 
+/* ---- multi-writer disks ---- */
+
+/* REFUSED, with the remedy: several VMs cannot write to the disk at @path.  Its blocks are examined only if the store
+ * can look at them, which a mount cannot while the disk is in use.  *@flat, unless that is NULL: its file, mem_free().
+ */
+int snap_multi_writer_check(struct snap_store *s, const char *path, char **flat, struct err *err);
+/* Checks that again, and opens the disk for a caller that writes to the places of @inode by itself.  @inode is its
+ * file. Takes over one hold of it, also on failure.  No file of the disk is changed. */
+int snap_multi_writer_open(struct snap_store *s, const char *path, struct vmfs_fs *fs, struct vmfs_inode *inode,
+			   struct snap_disk **d, struct err *err);
+
 /* ---- changed blocks ---- */
 
 #define SNAP_CHANGE_ID 64

@@ -38,6 +38,7 @@ struct mnt_disk {
 	void *ctx;
 	bool write_back;                /* the daemon retains writes (BIO_CACHE_WRITE_BACK) */
 	bool read_only, suspended, exported, incoming, resumes, emulated;
+	bool multi_writer, joined;      /* joined: by the destination of a migration that is not complete */
 	unsigned queues;
 	_Atomic unsigned shares;
 	_Atomic uint32_t sector_bytes;  /* that the guest has; 0: not known */
@@ -140,9 +141,12 @@ static void look_anew(struct mnt_disk *d)
 	d->path = real;
 }
 
+static void unexport(struct mnt_disk *d);
+
 /* 1: there is no such process. */
 static int export(struct mnt_disk *d, struct err *err)
 {
+	bool shares = false;
 	json_t *args, *res = NULL;
 	struct ctl_client *c;
 	int r;
@@ -157,6 +161,7 @@ static int export(struct mnt_disk *d, struct err *err)
 	js_bool(args, "handed_over", d->incoming);
 	js_bool(args, "resumes", d->resumes);
 	js_bool(args, "emulated", d->emulated);
+	js_bool(args, "multi_writer", d->multi_writer);
 	d->incoming = false;
 	js_bool(args, "replace", true);
 	js_u64(args, "block", d->sector_bytes);
@@ -176,13 +181,31 @@ static int export(struct mnt_disk *d, struct err *err)
 		if (!d->sector_bytes)
 			d->sector_bytes = (uint32_t)js_number(res, "block");
 		d->write_back = js_flag(res, "write_back") && !d->read_only;
+		shares = js_flag(res, "multi_writer");
 		json_decref(res);
 		d->exported = true;
 		d->pidfd = ctl_pidfd(c);
 		snprintf(d->control, sizeof(d->control), "%s", ctl_path(c));
 	}
 	ctl_close(c);
-	return r;
+	if (r || shares == d->multi_writer)
+		return r;
+	unexport(d);
+	d->exported = false;
+	return err_set(err, ERR_REFUSED, "%s: the datastore's daemon is of a release without multi-writer disks; "
+		       "mount the datastore again", d->path);
+}
+
+/* A VM is not off while a stalled daemon may still send its writes to a multi-writer disk. */
+static int connect_exporter(const struct mnt_disk *d, struct ctl_client **c, struct err *err)
+{
+	for (;;) {
+		struct pollfd ended = { .fd = d->pidfd, .events = POLLIN };
+		const int r = ctl_connect_path(d->control, c, err);
+
+		if (!r || !d->multi_writer || d->pidfd < 0 || poll(&ended, 1, RETRY_MS) > 0)
+			return r;
+	}
 }
 
 static void unexport(struct mnt_disk *d)
@@ -190,7 +213,7 @@ static void unexport(struct mnt_disk *d)
 	json_t *args, *res = NULL;
 	struct ctl_client *c;
 	struct err err;
-	int r = d->exported ? ctl_connect_path(d->control, &c, &err) : -ENOENT;
+	int r = d->exported ? connect_exporter(d, &c, &err) : -ENOENT;
 
 	if (r == -ENOENT)
 		return;                 /* its process has ended, and so has the export */
@@ -228,9 +251,10 @@ static void *watch(void *arg)
 	snprintf(before, sizeof(before), "%s", d->socket);
 	while (!wait_for(d, d->exported ? -1 : 0)) {
 		fd_close(&d->pidfd);
-		if (d->exported && d->write_back) {
-			log_error("attach", "%s: cannot resume disk I/O: the vmfs-fuse daemon has ended, and the array's "
-				  "write-back cache may have lost unflushed writes since; restart the VM", d->path);
+		if (d->multi_writer || (d->exported && d->write_back)) {
+			log_error("attach", "%s: cannot resume disk I/O: the vmfs-fuse daemon has ended, and %s; restart the VM",
+				  d->path, d->multi_writer ? "repeating a write could undo a newer one of another VM" :
+				  "the array's write-back cache may have lost unflushed writes since");
 			if (d->writes_in_doubt)
 				d->writes_in_doubt(d->ctx);
 			break;
@@ -285,6 +309,7 @@ static struct mnt_disk *new_disk(const struct mnt_disk_params *p)
 	d->read_only = p->read_only;
 	d->resumes = p->resumes;
 	d->emulated = p->emulated;
+	d->multi_writer = p->multi_writer;
 	d->queues = p->queues;
 	d->shares = p->shares ?: IO_FLOW_NORMAL_SHARES;
 	d->sector_bytes = p->sector_bytes;
@@ -295,9 +320,23 @@ static struct mnt_disk *new_disk(const struct mnt_disk_params *p)
 	return d;
 }
 
-static int await_handover(struct mnt_disk *d, const json_t *description, struct err *err)
+/* The daemon would name the socket after the disk, which does not tell its users apart. */
+static void choose_socket(struct mnt_disk *d, const char *kind)
 {
 	static _Atomic unsigned count;
+
+	snprintf(d->socket, sizeof(d->socket), "%s/%s-%d-%u.vhost", d->dirs[0], kind, (int)getpid(), count++);
+}
+
+static int join_writers(struct mnt_disk *d, bool incoming, struct err *err)
+{
+	choose_socket(d, "shared");
+	d->joined = incoming;
+	return export(d, err);
+}
+
+static int await_handover(struct mnt_disk *d, const json_t *description, struct err *err)
+{
 	struct ctl_client *c;
 
 	/* Looking for the daemon later would add to the guest's downtime. */
@@ -306,7 +345,7 @@ static int await_handover(struct mnt_disk *d, const json_t *description, struct 
 	snprintf(d->control, sizeof(d->control), "%s", ctl_path(c));
 	ctl_close(c);
 	d->suspended = d->incoming = true;
-	snprintf(d->socket, sizeof(d->socket), "%s/incoming-%d-%u.vhost", d->dirs[0], (int)getpid(), count++);
+	choose_socket(d, "incoming");
 	return placeholder_start(&d->placeholder, description, d->socket, d->queues, err);
 }
 
@@ -321,6 +360,8 @@ int mnt_disk_attach(const struct mnt_disk_params *params, struct mnt_disk **out,
 		r = err_sys(err, errno, "%s", params->path);
 	else if (d->end < 0)
 		r = err_sys(err, errno, "eventfd");
+	else if (d->multi_writer)
+		r = join_writers(d, params->incoming, err);
 	else
 		r = params->incoming ? await_handover(d, params->incoming, err) : export(d, err);
 	if (!r) {
@@ -414,6 +455,8 @@ int mnt_disk_set_shares(struct mnt_disk *d, unsigned shares, struct err *err)
 
 void mnt_disk_suspend(struct mnt_disk *d)
 {
+	if (d->joined)
+		return;
 	placeholder_stop(&d->placeholder);
 	stop_watching(d);
 	unexport(d);
@@ -425,6 +468,10 @@ int mnt_disk_resume(struct mnt_disk *d, const char *vmx, struct err *err)
 {
 	int r;
 
+	if (d->joined) {
+		d->joined = false;
+		return 0;
+	}
 	if (!d->incoming) {
 		free(d->vmx);
 		d->vmx = realpath(vmx, NULL);

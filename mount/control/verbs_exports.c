@@ -111,6 +111,7 @@ static int parse(struct export *x, const json_t *args, struct err *err)
 	x->vhost.mode = (uint32_t)mode;
 	x->vhost.emulated = arg_bool(args, "emulated");
 	x->file.read_only = arg_bool(args, "read_only");
+	x->file.multi_writer = arg_bool(args, "multi_writer");
 	x->handed_over = arg_bool(args, "handed_over");
 	x->resumes = arg_bool(args, "resumes");
 	x->earlier = arg_bool(args, "earlier_state");
@@ -204,6 +205,7 @@ static int export_path(struct verb_env *env, const json_t *args, json_t *res, st
 		js_str(res, "path", x->path);
 		js_str(res, "socket", x->socket);
 		js_u64(res, "block", x->vhost.logical_block);
+		js_bool(res, "multi_writer", x->file.multi_writer);
 		js_u64(res, "size", atomic_load(&x->disk->bytes));
 	} else if (x) {
 		export_free(e, x);
@@ -354,6 +356,7 @@ int verb_exports(struct verb_env *env, const json_t *args, int fd, json_t *res, 
 		js_str(o, "socket", x->socket);
 		js_str(o, "vmx", x->vmx.path);
 		js_bool(o, "read_only", x->file.read_only);
+		js_bool(o, "multi_writer", x->file.multi_writer);
 		js_u64(o, "shares", fst.shares);
 		js_u64(o, "queues", x->vhost.nqueues);
 		js_str(o, "on_enospc", vdisk_policy_to_str(x->file.on_enospc));

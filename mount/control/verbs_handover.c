@@ -52,7 +52,8 @@ static int begin(struct verb_env *env, const json_t *args, json_t *files, struct
 	}
 	pthread_mutex_lock(&env->exports->mtx);
 	for (struct export *x = env->exports->list; x && !r; x = x->next) {
-		if (!x->socket || strcmp(x->vmx.path, path) != 0)
+		/* The destination has joined the lock of a multi-writer disk already. */
+		if (!x->socket || x->file.multi_writer || strcmp(x->vmx.path, path) != 0)
 			continue;
 		if (x->users)
 			r = err_set(err, ERR_BUSY, "%s: a disk operation is in progress; wait for it", x->path);

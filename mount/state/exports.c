@@ -104,6 +104,9 @@ void exports_end(struct exports *e)
 /* What @path is kept by @o from. */
 static int busy(const struct export *o, const char *path, struct err *err)
 {
+	if (o->file.multi_writer)
+		return err_set(err, ERR_BUSY, "%s: is a multi-writer disk of %s; set sharing to multi-writer in all of its "
+			       "VMs, or power them off", path, *o->vmx.path ? o->vmx.path : "another export");
 	return o->socket ? err_set(err, ERR_BUSY, "%s: is exported at %s", path, o->socket) :
 			   err_set(err, ERR_BUSY, "%s: is being changed", path);
 }
@@ -150,7 +153,9 @@ static int find_same(struct exports *e, struct export *x, struct err *err)
 		return err_set(err, ERR_NOT_FOUND, "%s: isn't exported yet", x->path);
 	if (!o || (o->file.read_only && x->file.read_only && !x->also))
 		return 0;
-	if (!x->also || o->file.read_only != x->file.read_only || atomic_load(&o->stop))
+	if (o->file.multi_writer && x->file.multi_writer && !x->also)
+		return 0;
+	if (!x->also || o->file.multi_writer || o->file.read_only != x->file.read_only || atomic_load(&o->stop))
 		return busy(o, x->path, err);
 	x->disk = o->disk;
 	x->vhost.logical_block = o->vhost.logical_block;

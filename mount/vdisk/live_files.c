@@ -179,6 +179,8 @@ bool vdisk_live_clash(struct vdisk *a, struct vdisk *b)
 	struct live *l = live_of(a);
 	bool clash = false, wa, wb;
 
+	if (l->p.multi_writer && live_of(b)->p.multi_writer)
+		return false;
 	for (size_t i = 0; !clash; i++) {
 		uint32_t id = 0;
 		bool there;

@@ -67,6 +67,8 @@ int live_begin(struct live *l, struct err *err)
 		return err_set(err, ERR_UNSUPPORTED, "%s: exported as a file: it has no descriptor", l->path);
 	if (l->p.read_only)
 		return err_set(err, ERR_READ_ONLY, "%s: exported to be read", l->path);
+	if (l->p.multi_writer)
+		return err_set(err, ERR_REFUSED, "%s is in use as a multi-writer disk; power off all of its VMs first", l->path);
 	if (!take_op_lock(l))
 		return err_set(err, ERR_BUSY, "%s: is being changed already", l->path);
 	r = snap_disk_is_cut_off(l->disk) ? snap_disk_again(l->disk, err) : 0;

@@ -8,7 +8,7 @@
 #include "common/log.h"
 #include "common/mem.h"
 #include "common/mutation.h"
-#include "mount/vdisk/vdisk_file_priv.h"
+#include "mount/vdisk/multi_writer.h"
 
 #define BLOCK 512u                      /* of the disk */
 #define CELL 4096u                      /* places are remembered for so many bytes */
@@ -177,6 +177,26 @@ static int do_change(struct chain_disk *c, const struct vdisk_req *r, uint8_t *b
 	return make_durable(&c->f, r->flags & VDISK_FUA, err);
 }
 
+/* Zeroes are plain writes too, because WRITE SAME has no FUA. */
+static int do_expiring_write(struct chain_disk *c, const struct work *w, uint8_t *buf, struct err *err)
+{
+	const struct vdisk_req *r = w->r;
+
+	if (r->op == VDISK_WRITE_ZEROES)
+		memset(buf, 0, (size_t)min_u64(r->len, WORKER_BUFFER_BYTES));
+	for (uint64_t at = 0; at < r->len; at += WORKER_BUFFER_BYTES) {
+		const size_t len = (size_t)min_u64(r->len - at, WORKER_BUFFER_BYTES);
+		int rc;
+
+		if (r->op == VDISK_WRITE)
+			copy_pages(r, at, len, buf);
+		rc = multi_writer_write(&c->f, w, buf, len, r->off + at, err);
+		if (rc)
+			return rc;
+	}
+	return make_durable(&c->f, r->flags & VDISK_FUA, err);
+}
+
 static int do_map(struct chain_disk *c, struct vdisk_req *r, struct err *err)
 {
 	static const enum vdisk_kind kinds[] = { [SNAP_K_HOLE] = VDISK_HOLE, [SNAP_K_ZERO] = VDISK_ZERO,
@@ -215,6 +235,8 @@ static int work_once(struct chain_disk *c, struct work *w, uint8_t *buf, struct 
 	snap_disk_keep(c->f.disk);
 	if (r->op == VDISK_READ || r->op == VDISK_WRITE)
 		look_ahead(c, r);
+	if (w->expires_ns)
+		return do_expiring_write(c, w, buf, err);
 	switch (r->op) {
 	case VDISK_READ: return do_read(c, r, buf, err);
 	case VDISK_FLUSH: return flush(c, err);
@@ -261,7 +283,7 @@ int file_execute(struct file_disk *f, struct work *w, uint8_t *buf, struct err *
 	const uint64_t since = clock_boot_ns();
 	int rc = work_in_one_epoch(c, w, buf, err), r = 0;
 
-	if (!is_gone(rc) || f->inode)
+	if (!is_gone(rc) || f->inode || f->multi_writer)
 		return rc;
 	pthread_mutex_lock(&c->again_mtx);
 	if (c->again_ns <= since)
@@ -346,7 +368,7 @@ static int open_disk(struct snap_disk *disk, struct snap_store *store, const str
 	file_init(&c->f, params->fs, cell);
 	pthread_mutex_init(&c->again_mtx, NULL);
 	c->writes = (pthread_rwlock_t)PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP;
-	c->f.p = (struct vdisk_file_params){ params->read_only, params->on_enospc, params->on_error };
+	c->f.p = (struct vdisk_file_params){ params->read_only, params->on_enospc, params->on_error, false };
 	c->f.disk = disk;
 	c->store = store;
 	c->changing = params->changing;

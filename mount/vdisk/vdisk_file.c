@@ -11,6 +11,7 @@
 #include "common/clock.h"
 #include "common/log.h"
 #include "common/mem.h"
+#include "vmfs/fs/cluster/multi_writer.h"
 #include "vmfs/lvm/volume.h"
 
 #define GEN_BYTES (1u << 20)
@@ -58,7 +59,10 @@ static void file_submit(struct vdisk_queue *q, struct vdisk_req *r)
 	w->left = w->result = 0;
 	w->fenced = 0;
 	w->alone = false;
-	if (r->op == VDISK_WRITE && streams_note_write(&f->streams, r->off, r->len))
+	w->expires_ns = 0;
+	if (f->multi_writer && (r->op == VDISK_WRITE || r->op == VDISK_WRITE_ZEROES))
+		w->expires_ns = vmfs_multi_writer_deadline(f->fs);
+	else if (r->op == VDISK_WRITE && streams_note_write(&f->streams, r->off, r->len))
 		file_look_ahead(f);
 	if ((r->op == VDISK_READ || r->op == VDISK_WRITE) && file_try_ring(w->fq, w))
 		send_full(w->fq);

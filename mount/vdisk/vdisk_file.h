@@ -21,6 +21,7 @@ struct vdisk_file_params {
 	bool read_only;
 	enum vdisk_policy on_enospc;    /* no space left */
 	enum vdisk_policy on_error;     /* all else */
+	bool multi_writer;              /* only for vdisk_live_open() */
 };
 
 /*

@@ -27,6 +27,7 @@ struct work {
 	int left, result;               /* parts on the ring; of all of them */
 	bool alone;                     /* it has had its chance to join a batch */
 	unsigned fenced;                /* how often it failed for want of a lease that holds */
+	uint64_t expires_ns;            /* of a write to a multi-writer disk, see multi_writer.h; else 0 */
 	struct work *next;              /* to do, waiting, or done */
 	struct bio_ticket ticket;       /* of all its parts on the ring */
 	bool awaits_ticket;
@@ -62,6 +63,7 @@ struct file_disk {
 	void (*closed)(void *owner);
 	struct vmfs_fs *fs;             /* NULL: no volume, and no lease */
 	struct vmfs_inode *inode;       /* of vdisk_file_open(); NULL */
+	struct vmfs_inode *multi_writer;        /* the file of such a disk; NULL */
 	bool pins;                      /* others may move blocks: each is pinned until its I/O is done */
 	struct vdisk_file_params p;
 	struct io_flow flow;

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "common/checked.h"
+#include "common/clock.h"
 
 /* ---- what a queue has on its ring ---- */
 
@@ -215,7 +216,7 @@ static int part_begin(struct file_queue *fq, struct work *w, uint64_t off, uint6
 	w->dev[w->left] = number;
 	w->bio[w->left++] = (struct bio_req){ .op = write ? BIO_WRITE : BIO_READ, .off = dev_off,
 					      .flags = write && vmfs_has_host_cache(fq->f->fs) ? BIO_FUA : 0,
-					      .len = len, .iov = iov, .iovcnt = *niov,
+					      .len = len, .iov = iov, .iovcnt = *niov, .expires_ns = w->expires_ns,
 					      .done = on_bio_done, .user = w };
 	return 0;
 }
@@ -307,7 +308,7 @@ void file_use_ticket(struct file_queue *fq, struct work *w)
 		bio_budget_return(&w->ticket, -ECANCELED);
 	if (for_ring)
 		add_to_batch(fq, w);
-	else if (w->result == -ECANCELED)
+	else if (w->result == -ECANCELED && !w->expires_ns)
 		vdisk_complete(w->r, -ECANCELED);
 	else
 		file_to_worker(fq, w);
@@ -328,12 +329,15 @@ bool file_try_ring(struct file_queue *fq, struct work *w)
 /* Writes are sent while the lease holds, or done by one who may wait for it. */
 static void gate(struct file_queue *fq, struct file_ring *g)
 {
+	const bool has_lease = fq->f->d.read_only || file_lease(fq->f) == VMFS_LEASE_OK;
+	uint64_t now;
 	int n = 0;
 
-	if (fq->f->d.read_only || file_lease(fq->f) == VMFS_LEASE_OK)
+	if (has_lease && !fq->f->multi_writer)
 		return;
+	now = clock_boot_ns();
 	for (int i = 0; i < g->nbatch; i++) {
-		if (g->batch[i]->op == BIO_WRITE)
+		if (g->batch[i]->op == BIO_WRITE && (!has_lease || now >= g->batch[i]->expires_ns))
 			part_done(g->batch[i]->user, -EAGAIN);
 		else
 			g->batch[n++] = g->batch[i];

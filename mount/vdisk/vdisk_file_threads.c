@@ -95,6 +95,10 @@ static bool wait_with(struct file_disk *f, struct work *w, const struct err *err
 {
 	uint64_t ns = patience(f, w, err), at;
 
+	if (w->expires_ns) {            /* it must not return to the guest's ring either */
+		w->result = -EIO;
+		return false;
+	}
 	if (atomic_load(&w->fq->abandoned) && (ns || w->result == -EINTR)) {
 		w->result = -ECANCELED;
 		return false;
@@ -202,7 +206,7 @@ static void work_at(struct file_disk *f, struct work *w, uint8_t *buf)
 	bool waits;
 
 	pthread_mutex_unlock(&f->mtx);
-	if (!w->alone && file_wants_batch(f, w->r)) {
+	if (!w->alone && !w->expires_ns && file_wants_batch(f, w->r)) {
 		w->alone = true;
 		pthread_mutex_lock(&f->mtx);
 		first_writes_add(f, w);

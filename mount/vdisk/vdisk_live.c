@@ -10,7 +10,7 @@
 #include "common/log.h"
 #include "common/mem.h"
 #include "common/str.h"
-#include "mount/vdisk/vdisk_file_priv.h"
+#include "mount/vdisk/multi_writer.h"
 
 #define LINKS_MAX 40                    /* symbolic ones, as the kernel */
 
@@ -225,6 +225,34 @@ static int open_by_descriptor(struct live *l, const char *vmx, struct err *err)
 	return r;
 }
 
+/*
+ * The lock of such a disk admits any writer, so only the VM's own lock keeps out a second copy of that VM.  On the same
+ * datastore, that lock is not broken before the first copy's host is fenced.
+ */
+static int open_multi_writer(struct live *l, struct err *err)
+{
+	struct vmfs_inode *inode;
+	struct snap_disk *disk;
+	int r;
+
+	if (l->raw || l->p.read_only)
+		return err_set(err, ERR_INVALID, "a multi-writer disk is exported for writing, by its descriptor");
+	if (l->names.vmx_elsewhere)
+		return err_set(err, ERR_REFUSED, "a multi-writer disk must be on the datastore of its VM; "
+			       "remove it from the VM, move the VM there, and attach it again");
+	r = multi_writer_open(l->fs, l->store, l->path, &disk, &inode, err);
+	if (r)
+		return r;
+	r = live_note_files(l, disk, err);
+	if (!r)
+		r = open_chain(l, disk, false, err);
+	if (r)
+		(void)snap_disk_close(disk, NULL);
+	else
+		disk_of(l->d)->multi_writer = inode;
+	return r;
+}
+
 static void live_free(void *owner)
 {
 	struct live *l = owner;
@@ -275,13 +303,15 @@ int vdisk_live_open(struct vmfs_fs *fs, const char *path, const struct vdisk_fil
 		r = live_host_store(names, &l->vmx_store, err);
 	if (!r && params->read_only && !names->earlier && !(vmx && *vmx))
 		r = snap_disk_check_current(l->store, path, err);
-	if (!r && l->raw) {
+	if (!r && params->multi_writer) {
+		r = open_multi_writer(l, err);
+	} else if (!r && l->raw) {
 		r = live_note_raw(l, err);
 		if (!r)
 			r = open_file(l, path, err);
-	}
-	if (!r && !l->raw)
+	} else if (!r) {
 		r = open_by_descriptor(l, vmx, err);
+	}
 	if (r) {
 		live_free(l);
 		return r;

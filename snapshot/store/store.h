@@ -13,6 +13,8 @@ int sf_open(struct snap_store *s, const char *path, unsigned flags, struct snap_
 	    struct err *err);
 /* A file that belongs to no store.  Holds the lock of @inode until it is closed. */
 int sf_of_inode(struct vmfs_fs *fs, struct vmfs_inode *inode, bool write, struct snap_file **f, struct err *err);
+/* The same for writing, with a hold of the caller's, which it takes over on success. */
+int sf_of_held_inode(struct vmfs_fs *fs, struct vmfs_inode *inode, struct snap_file **f, struct err *err);
 void sf_close(struct snap_file *f);             /* NULL is allowed */
 int sf_read(struct snap_file *f, void *buf, size_t len, uint64_t off, struct err *err);
 /* What lies beyond the end is zeroes. */

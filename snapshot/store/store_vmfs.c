@@ -353,6 +353,18 @@ int sf_of_inode(struct vmfs_fs *fs, struct vmfs_inode *inode, bool write, struct
 	return 0;
 }
 
+int sf_of_held_inode(struct vmfs_fs *fs, struct vmfs_inode *inode, struct snap_file **f, struct err *err)
+{
+	struct vol_file *v = new_file(fs);
+
+	if (!v)
+		return err_set(err, ERR_NOMEM, "file");
+	v->inode = vmfs_igrab(inode);
+	v->write = v->held = true;
+	*f = &v->f;
+	return 0;
+}
+
 /* ---- names ---- */
 
 /* The library names damage by its address on the volume only. */

@@ -3,12 +3,12 @@
 # Sourced after fuse-lib.sh and san-lib.sh: the fault-injecting target, as a job of the test.
 # shellcheck disable=SC2154,SC2034  # T, SRC, IQN: those files; ARRAY: for the tests
 
-# start_array IMAGE [SETTING=VALUE...]: sets $ARRAY to its process ID, and $PORT and $PORT2.
+# [ARRAY_BLOCK=4096] start_array IMAGE [SETTING=VALUE...]: sets $ARRAY to its process ID, and $PORT and $PORT2.
 start_array()
 {
 	need python3
 	mkfifo "$T/array-ports"
-	python3 -B "$SRC/tests/array/target.py" "$1" >"$T/array-ports" &
+	python3 -B "$SRC/tests/array/target.py" --block "${ARRAY_BLOCK:-512}" "$1" >"$T/array-ports" &
 	ARRAY=$!
 	read -r PORT PORT2 ARRAY_CONTROL <"$T/array-ports" || fail "the target does not start"
 	rm "$T/array-ports"

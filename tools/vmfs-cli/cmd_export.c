@@ -12,12 +12,13 @@
 #include "tools/lib/cli.h"
 
 enum { KEY_SOCKET = 260, KEY_QUEUES, KEY_ENOSPC, KEY_ERROR, KEY_OWNER, KEY_MODE, KEY_ALSO, KEY_VMX,
-       KEY_VMX_ELSEWHERE, KEY_SECTOR, KEY_SHARES, KEY_EARLIER };
+       KEY_VMX_ELSEWHERE, KEY_SECTOR, KEY_SHARES, KEY_EARLIER, KEY_MULTI_WRITER };
 
 static const struct cli_opt export_opts[] = {
 	{ KEY_SOCKET, "vhost-user", "SOCKET", "Unix socket on which to serve the disk (required)" },
 	{ 'r', "read-only", NULL, "export the disk read-only" },
 	{ KEY_EARLIER, "earlier-state", NULL, "with -r: export a disk below a snapshot, without the later writes" },
+	{ KEY_MULTI_WRITER, "multi-writer", NULL, "let other such exports, on any host, write to the disk too" },
 	{ KEY_QUEUES, "queues", "N", "maximum number of virtqueues, 1 to 16 (default: 16)" },
 	{ KEY_SHARES, "shares", "N", "the disk's weight while the storage is saturated (default: 1000)" },
 	{ KEY_ENOSPC, "on-enospc", "error|pause", "fail or pause writes when the datastore is full (default: pause)" },
@@ -197,6 +198,7 @@ static int run_export(struct cli *c)
 	json_object_set_new(args, "also", json_boolean(cli_has(c, KEY_ALSO)));
 	json_object_set_new(args, "queues", json_integer((json_int_t)n));
 	js_bool(args, "earlier_state", cli_has(c, KEY_EARLIER));
+	js_bool(args, "multi_writer", cli_has(c, KEY_MULTI_WRITER));
 	js_u64(args, "block", sector);
 	return do_call(c, "export", args);
 }

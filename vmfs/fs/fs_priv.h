@@ -282,6 +282,7 @@ struct vmfs_inode {
 	struct vmfs_inode *defer_next;  /* coh_defer() */
 	atomic_uint held;               /* vmfs_hold() */
 	atomic_uint shared;             /* vmfs_hold_shared() */
+	atomic_bool multi_writer;       /* all in `held` are those of multi_writer.h */
 	_Atomic uint64_t claim_ns;      /* when a read claim was last tried */
 	atomic_bool touched;            /* written without the turn: its mtime is not yet noted */
 	_Atomic enum inode_holes holes;

@@ -186,8 +186,11 @@ void md_lock_share_now(struct md *md, uint64_t voff);
 int md_lock_unpark(struct md *md, uint64_t voff, struct err *err);
 /* The lock's release will be an offer to @to (NULL: a normal release again).  False: it is not held. */
 bool md_lock_offer(struct md *md, uint64_t voff, const struct lkm_recipient *to);
-/* Take a lock that others have shared, as one of them; it is kept.  -EBUSY: somebody has it otherwise, or we have. */
-int md_lock_join(struct md *md, uint64_t voff, uint32_t type, struct err *err);
+/* Take a descriptor's lock that others have in @mode, LOCK_READ_ONLY or LOCK_SHARED_DISK, as one of them; it is kept.
+ * -EBUSY: somebody has it otherwise, or we have. */
+int md_lock_join(struct md *md, uint64_t voff, enum lock_mode mode, struct err *err);
+/* Downgrades a kept lock to LOCK_SHARED_DISK.  Not from inside a transaction. */
+int md_lock_share_disk(struct md *md, uint64_t voff, struct err *err);
 /* Tries once to get a read claim on a descriptor's lock, unless another host has asked for it lately.  It is released
  * like any lock that is not kept, and upgraded by a change.  True: *token is the lock's. */
 bool md_lock_claim(struct md *md, uint64_t voff, uint64_t *token);

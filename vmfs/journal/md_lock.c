@@ -384,7 +384,7 @@ void md_lock_keep(struct md_txn *t, uint64_t voff)
 	pthread_mutex_unlock(&t->md->mtx);
 }
 
-int md_lock_join(struct md *md, uint64_t voff, uint32_t type, struct err *err)
+int md_lock_join(struct md *md, uint64_t voff, enum lock_mode mode, struct err *err)
 {
 	struct md_lock *l;
 	int r = 0;
@@ -396,17 +396,18 @@ int md_lock_join(struct md *md, uint64_t voff, uint32_t type, struct err *err)
 		r = err_set(err, ERR_NOMEM, "lock at %#llx", (unsigned long long)voff);
 	if (!r) {
 		l->voff = voff;
-		l->type = type;
+		l->type = LOCK_TYPE_FD;
 		insert(md, l);
 		l->state = MD_LOCK_TAKING;
 		pthread_mutex_unlock(&md->mtx);
-		r = take(md, md->host, l, LOCK_READ_ONLY, NULL, err);
+		r = take(md, md->host, l, mode, NULL, err);
 		pthread_mutex_lock(&md->mtx);
 		if (r) {
 			md_lock_remove(md, l);
 		} else {
 			taken(md, l);
-			l->keep = l->read_only = l->shared = true;
+			l->keep = l->read_only = true;
+			l->shared = mode == LOCK_READ_ONLY;
 		}
 		pthread_cond_broadcast(&md->changed);
 	}

@@ -31,7 +31,7 @@ void md_lock_unkeep(struct md *md, uint64_t voff)
 	pthread_mutex_lock(&md->mtx);
 	l = md_lock_find(md, voff);
 	if (l) {
-		l->keep = l->shared = false;
+		l->keep = l->shared = l->shared_disk = false;
 		if (l->read_only) {
 			set_wanted(md, l);
 			l->give = true;
@@ -142,6 +142,7 @@ bool md_lock_is_lent(struct md *md, uint64_t voff, uint64_t who)
 #define READER_ROUND_TRIPS 6u   /* to notice a downgrade, read the object and validate it */
 #define GRACE_MAX_NS 200000000u
 #define MAKE_WAY_MAX_NS 1000000000u
+#define SHARE_DISK_MAX_NS 5000000000ull
 #define BUSY_USES 16u
 #define PUBLISH_AT_ONCE 16u     /* per hold of commit_mtx */
 
@@ -385,7 +386,7 @@ static void choose_kept(struct md *md, struct downgrades *d)
 				continue;
 			l->state = MD_LOCK_RELEASING;
 			d->flush |= l->last_seq > md->flushed_seq && !MUTATED(EARLY_RELEASE);
-			d->mode[d->n] = l->shared ? LOCK_READ_ONLY : LOCK_MULTI_WRITER;
+			d->mode[d->n] = l->shared_disk ? LOCK_SHARED_DISK : l->shared ? LOCK_READ_ONLY : LOCK_MULTI_WRITER;
 			d->lock[d->n++] = l;
 		}
 }
@@ -456,4 +457,42 @@ int md_give_locks(struct md *md, bool *again, struct err *err)
 	while (!r && kept && (r = publish_kept(md, err)) > 0)
 		r = 0;
 	return r;
+}
+
+/* Waits a moment if the kept lock is still exclusive, which a reader's pin can make it stay. */
+static bool await_downgrade(struct md *md, uint64_t voff)
+{
+	const struct md_lock *l;
+	bool done;
+
+	pthread_mutex_lock(&md->mtx);
+	l = md_lock_find(md, voff);
+	done = l && l->state == MD_LOCK_HELD && l->read_only;
+	if (!done)
+		clock_cond_wait(&md->changed, &md->mtx, clock_boot_ns() + md_tenths(md, UNUSED_10));
+	pthread_mutex_unlock(&md->mtx);
+	return done;
+}
+
+int md_lock_share_disk(struct md *md, uint64_t voff, struct err *err)
+{
+	const uint64_t limit = md_now_ns() + SHARE_DISK_MAX_NS;
+	/* The pin undoes an earlier downgrade, and delays the next one until it sets the mark. */
+	int r = md_lock_pin(md, voff, LOCK_TYPE_FD, err);
+	bool again;
+
+	if (r)
+		return r;
+	pthread_mutex_lock(&md->mtx);
+	md_lock_find(md, voff)->shared_disk = true;
+	pthread_mutex_unlock(&md->mtx);
+	md_lock_unpin(md, voff);
+	do {
+		md_lock_share_now(md, voff);
+		r = md_give_locks(md, &again, err);
+		if (r || await_downgrade(md, voff))
+			return r;
+	} while (md_now_ns() < limit);
+	return err_set(err, ERR_BUSY, "lock at %#llx: it is in constant use on this host; try again",
+		       (unsigned long long)voff);
 }

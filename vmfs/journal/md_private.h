@@ -145,6 +145,7 @@ struct md_lock {
 	bool keep;                      /* md_lock_keep() */
 	bool read_only;                 /* kept or claimed, but only so that nobody else changes it */
 	bool shared;                    /* kept: then others may keep it, too */
+	bool shared_disk;               /* kept: its downgrade is to LOCK_SHARED_DISK */
 	bool parked;                    /* kept, and downgraded without a request */
 	uint64_t downgraded_ns, grace_ns;       /* kept: other hosts get that long to read, and then this one to write */
 	bool wanted;                    /* md_lock_wanted() */

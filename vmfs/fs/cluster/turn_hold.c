@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Files that are held: their lock stays, whoever else wants it (doc/format/sharing.md). */
 #include "vmfs/fs/dir/dir.h"
+#include "vmfs/fs/cluster/multi_writer.h"
 #include "vmfs/fs/cluster/turn.h"
 
 /* Orders the end of a file's last hold with the start of a new one, which must keep its lock. */
@@ -51,6 +52,8 @@ static bool end_hold(struct vmfs_inode *inode, atomic_uint *count)
 	atomic_fetch_sub(count, 1);
 	held = atomic_load(&inode->held);
 	last = !held && !atomic_load(&inode->shared);
+	if (!held)
+		atomic_store(&inode->multi_writer, false);
 	if (last)
 		md_lock_unkeep(inode->fs->md, inode->fd_voff);
 	else
@@ -68,6 +71,22 @@ bool inode_is_kept(const struct vmfs_inode *inode, bool write)
 	return !write && atomic_load(&inode->shared) && inode->fs->journaling;
 }
 
+static int keep(struct md_txn *t, struct vmfs_inode *inode, bool shared, struct err *err)
+{
+	int rc = 0;
+
+	pthread_mutex_lock(&keep_mtx);
+	if (atomic_load(&inode->multi_writer)) {
+		rc = err_set(err, ERR_BUSY, "object %#x is in use as a multi-writer disk", inode->id);
+	} else {
+		md_lock_keep(t, inode->fd_voff);
+		atomic_fetch_add(shared ? &inode->shared : &inode->held, 1);
+		md_lock_share(inode->fs->md, inode->fd_voff, !atomic_load(&inode->held));
+	}
+	pthread_mutex_unlock(&keep_mtx);
+	return rc;
+}
+
 static int hold_once(struct vmfs_inode *inode, bool shared, struct err *err)
 {
 	TURN_AUTO use = { 0 };
@@ -80,13 +99,8 @@ static int hold_once(struct vmfs_inode *inode, bool shared, struct err *err)
 	if (rc)
 		return rc;
 	rc = op_get_fd(&op, inode, &fd, err);
-	if (!rc) {
-		pthread_mutex_lock(&keep_mtx);
-		md_lock_keep(op.t, inode->fd_voff);
-		atomic_fetch_add(shared ? &inode->shared : &inode->held, 1);
-		md_lock_share(inode->fs->md, inode->fd_voff, !atomic_load(&inode->held));
-		pthread_mutex_unlock(&keep_mtx);
-	}
+	if (!rc)
+		rc = keep(op.t, inode, shared, err);
 	return op_end(&op, rc, err);
 }
 
@@ -102,12 +116,15 @@ int native_hold(struct vmfs_inode *inode, struct err *err)
 void native_unhold(struct vmfs_inode *inode)
 {
 	TURN_AUTO use = { 0 };
+	const bool multi_writer = atomic_load(&inode->multi_writer);
 	struct err err;
 	bool again;
 
 	if (!inode->fs->journaling)
 		return;
-	if (atomic_load(&inode->touched) && atomic_load(&inode->held) == 1) {
+	if (multi_writer)
+		atomic_store(&inode->touched, false);
+	else if (atomic_load(&inode->touched) && atomic_load(&inode->held) == 1) {
 		struct vmfs_attr attr = { .mtime = clock_wall_s() };
 
 		atomic_store(&inode->touched, false);
@@ -125,7 +142,7 @@ void native_unhold(struct vmfs_inode *inode)
 		return;
 	}
 	/* one that is read-only looks to others as if it were still held */
-	if (atomic_load(&inode->fs->crowd) && md_give_locks(inode->fs->md, &again, &err))
+	if ((multi_writer || atomic_load(&inode->fs->crowd)) && md_give_locks(inode->fs->md, &again, &err))
 		log_warn("vmfs", "lock of object %#x: %s", inode->id, err.msg);
 }
 
@@ -165,7 +182,7 @@ int native_hold_shared(struct vmfs_inode *inode, struct err *err)
 
 		rc = turn_enter(&use, fs, err);
 		if (!rc && !atomic_load(&inode->shared) && coh_is_shared(fs, inode->fd_voff)) {
-			rc = md_lock_join(fs->md, inode->fd_voff, LOCK_TYPE_FD, err);
+			rc = md_lock_join(fs->md, inode->fd_voff, LOCK_READ_ONLY, err);
 			if (!rc) {
 				atomic_fetch_add(&inode->shared, 1);
 				turn_leave(&use);
@@ -206,4 +223,112 @@ void native_unhold_shared(struct vmfs_inode *inode)
 		return;
 	if (md_give_locks(inode->fs->md, &again, &err))
 		log_warn("vmfs", "lock of object %#x: %s", inode->id, err.msg);
+}
+
+/* ---- multi-writer disks ---- */
+
+/* Keeps a writer from joining before the first one of this host has the marked lock.  Taken before keep_mtx. */
+static pthread_mutex_t entry_mtx = PTHREAD_MUTEX_INITIALIZER;
+
+static bool join_local_writers(struct vmfs_inode *inode)
+{
+	bool joined;
+
+	pthread_mutex_lock(&keep_mtx);
+	joined = atomic_load(&inode->multi_writer);
+	if (joined)
+		atomic_fetch_add(&inode->held, 1);
+	pthread_mutex_unlock(&keep_mtx);
+	return joined;
+}
+
+static int join_other_hosts(struct vmfs_inode *inode, struct err *err)
+{
+	struct vmfs_fs *fs = inode->fs;
+	TURN_AUTO use = { 0 };
+	struct lock_rec lock;
+	int rc = turn_enter(&use, fs, err);
+
+	if (rc)
+		return rc;
+	/* The lock of a new file may not be on disk yet. */
+	if (fd_read_lock(fs, inode->fd_voff, &lock, NULL) || !lock_is_shared_disk(&lock))
+		return 1;
+	rc = md_lock_join(fs->md, inode->fd_voff, LOCK_SHARED_DISK, err);
+	if (rc)
+		return rc;
+	pthread_mutex_lock(&keep_mtx);
+	atomic_store(&inode->multi_writer, true);
+	atomic_fetch_add(&inode->held, 1);
+	pthread_mutex_unlock(&keep_mtx);
+	return 0;
+}
+
+int vmfs_multi_writer_join(struct vmfs_inode *inode, struct err *err)
+{
+	struct vmfs_attr attr;
+	int rc = inode_check_writable(inode, err);
+
+	if (rc)
+		return rc;
+	pthread_mutex_lock(&entry_mtx);
+	if (!join_local_writers(inode))
+		rc = join_other_hosts(inode, err);
+	pthread_mutex_unlock(&entry_mtx);
+	if (rc)
+		return rc;
+	/* The lock may belong to another file by now. */
+	rc = vmfs_getattr(inode, &attr, err);
+	if (rc)
+		vmfs_unhold(inode);
+	return rc;
+}
+
+/* The caller has one hold.  From now on there can be no other kind. */
+static int reserve_for_writers(struct vmfs_inode *inode, struct err *err)
+{
+	bool alone;
+
+	pthread_mutex_lock(&keep_mtx);
+	alone = atomic_load(&inode->held) == 1 && !atomic_load(&inode->shared);
+	if (alone)
+		atomic_store(&inode->multi_writer, true);
+	pthread_mutex_unlock(&keep_mtx);
+	return alone ? 0 : err_set(err, ERR_BUSY, "object %#x is in use on this host", inode->id);
+}
+
+static int mark_lock(struct vmfs_inode *inode, struct err *err)
+{
+	struct vmfs_attr attr = { .mtime = clock_wall_s() };
+	TURN_AUTO use = { 0 };
+	int rc = reserve_for_writers(inode, err);
+
+	if (!rc)
+		rc = vmfs_setattr(inode, VMFS_SET_MTIME, &attr, err);
+	if (!rc)
+		rc = turn_enter(&use, inode->fs, err);
+	if (!rc)
+		rc = md_lock_share_disk(inode->fs->md, inode->fd_voff, err);
+	return rc;
+}
+
+int vmfs_multi_writer_start(struct vmfs_inode *inode, struct err *err)
+{
+	int rc = inode_check_writable(inode, err);
+
+	if (!rc)
+		rc = vmfs_hold(inode, err);
+	if (rc)
+		return rc;
+	pthread_mutex_lock(&entry_mtx);
+	rc = mark_lock(inode, err);
+	if (rc)
+		vmfs_unhold(inode);
+	pthread_mutex_unlock(&entry_mtx);
+	return rc;
+}
+
+uint64_t vmfs_multi_writer_deadline(const struct vmfs_fs *fs)
+{
+	return max_u64(lkm_lease_end(fs->host), 1);
 }
