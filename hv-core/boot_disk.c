@@ -154,7 +154,7 @@ static int boot_score(struct hv_machine *m, struct snap_store *store, const stru
 	uint8_t mbr[SECTOR];
 	int score = 0;
 
-	if (snap_disk_open(store, d->path, 0, &s.disk, NULL))
+	if (d->multi_writer || snap_disk_open(store, d->path, 0, &s.disk, NULL))
 		return 0;
 	if (read_sectors(&s, 0, 1, mbr) && le16_at(mbr + 510) == 0xaa55) {
 		if (m->firmware == HV_FIRMWARE_EFI) {

@@ -14,8 +14,6 @@
 #include "hv-core/util.h"
 #include "snapshot/snapshot.h"
 
-#define SHARING_REMEDY "connect the guests to a LUN by iSCSI, or set it to none if no other VM uses the data"
-
 static const char *const bus_names[] = {
 	[HV_BUS_SCSI] = "scsi", [HV_BUS_SATA] = "sata", [HV_BUS_IDE] = "ide", [HV_BUS_NVME] = "nvme",
 	[HV_BUS_VIRTIO] = "virtio"
@@ -110,7 +108,8 @@ static int read_adapters(const struct model *x)
 		if (v && strcasecmp(v, "none") != 0)
 			return err_set(x->err, ERR_UNSUPPORTED,
 				       "scsi%u.sharedBus = \"%.60s\": VMs cannot share a SCSI bus, because virtual disks "
-				       "have no SCSI reservations; " SHARING_REMEDY, c, v);
+				       "have no SCSI reservations; connect the guests to a LUN by iSCSI, or set it to none "
+				       "if no other VM uses the data", c, v);
 	}
 	return 0;
 }
@@ -169,10 +168,11 @@ static int drive_file(const struct model *x, const char *id, bool host, struct h
 				       "%s.fileName is %.200s, expected the name of a .vmdk", id,
 				       v ? v : "missing");
 		sharing = model_get(x, "%s.sharing", id);
-		if (sharing && *sharing && strcasecmp(sharing, "none") != 0)
-			return err_set(x->err, ERR_UNSUPPORTED,
-				       "%s.sharing = \"%.60s\": only one VM at a time can write to a virtual disk; "
-				       SHARING_REMEDY, id, sharing);
+		if (sharing && *sharing && list_position("none,multi-writer", sharing) < 0)
+			return err_set(x->err, ERR_UNSUPPORTED, "%s.sharing = \"%.60s\": expected none or multi-writer",
+				       id, sharing);
+		drive->multi_writer = sharing && strcasecmp(sharing, "multi-writer") == 0 &&
+				      drive->mode != HV_MODE_INDEP_NONPERSISTENT;
 	}
 	drive->file = mem_strdup(v);
 	if (connected)

@@ -86,6 +86,7 @@ struct hv_drive {
 	enum hv_bus bus;
 	unsigned ctrl, unit;
 	enum hv_disk_mode mode;
+	bool multi_writer;      /* other VMs may write to the disk too */
 	char *file;             /* as the .vmx has it; NULL: empty CD drive */
 	char *path;             /* resolved against the .vmx's directory; NULL as above, or: not connected */
 	/* from the descriptor, by hv_machine_open_disks() */
@@ -269,6 +270,8 @@ int hv_machine_from_dict(const struct dict *d, const char *vmx_path, struct snap
 int hv_machine_open_disks(struct hv_machine *m, struct err *err);
 /* Of those, capacity_bytes only, as the descriptor says: also while the disks are in use. */
 int hv_machine_measure_disks(struct hv_machine *m, struct err *err);
+/* The first multi-writer disk, or NULL. */
+const struct hv_drive *hv_machine_multi_writer(const struct hv_machine *m);
 /* Fails if an earlier drive of @m has the same disk. */
 int hv_drive_check_distinct(const struct hv_machine *m, const struct hv_drive *d, struct err *err);
 /* A CD drive whose image can't be opened is an empty one; a warning says so. */

@@ -277,11 +277,25 @@ static int look_at(struct hv_drive *drive, struct snap_disk *d, struct err *err)
 	return drive->extent_path ? 0 : err_set(err, ERR_NOMEM, "%s", drive->path);
 }
 
+static void look_at_descriptor(void *ctx, const struct snap_extent_info *x)
+{
+	struct hv_drive *drive = ctx;
+
+	drive->capacity_bytes = x->disk_bytes;
+	drive->uuid[0] = '\0';
+	if (x->uuid)
+		take_uuid(x->uuid, drive->uuid);
+}
+
 static int open_disk(struct snap_store *s, struct hv_drive *drive, struct err *err)
 {
 	struct snap_disk *d;
-	int rc = snap_disk_open(s, drive->path, SNAP_OPEN_UNCLEAN, &d, err);
+	int rc;
 
+	/* Another VM may be writing to it. */
+	if (drive->multi_writer)
+		return snap_disk_read_extents(s, drive->path, look_at_descriptor, drive, err);
+	rc = snap_disk_open(s, drive->path, SNAP_OPEN_UNCLEAN, &d, err);
 	if (!rc) {
 		rc = look_at(drive, d, err);
 		(void)snap_disk_close(d, NULL);
@@ -337,6 +351,14 @@ int hv_machine_open_disks(struct hv_machine *m, struct err *err)
 int hv_machine_measure_disks(struct hv_machine *m, struct err *err)
 {
 	return each_disk(m, measure_disk, err);
+}
+
+const struct hv_drive *hv_machine_multi_writer(const struct hv_machine *m)
+{
+	for (size_t i = 0; i < m->n_drives; i++)
+		if (m->drives[i].multi_writer)
+			return &m->drives[i];
+	return NULL;
 }
 
 void hv_machine_check_media(struct hv_machine *m)

@@ -34,6 +34,19 @@ static void refuse(struct preflight *f, const char *topic)
 		f->obstacle = *f->j->c->err;
 }
 
+/* Each VM of a guest cluster would get a copy of its own. */
+static int check_no_shared_disk(const struct hv_machine *m, struct err *err)
+{
+	const struct hv_drive *d = hv_machine_multi_writer(m);
+
+	if (!d)
+		return 0;
+	return err_set(err, ERR_UNSUPPORTED,
+		       "%s is a multi-writer disk; remove it from the VM on ESXi, copy it once while all of its VMs "
+		       "are off, and attach the copy to each",
+		       d->node);
+}
+
 static void check_settings(struct preflight *f)
 {
 	MACHINE_AUTO struct hv_machine *m = NULL;
@@ -43,7 +56,7 @@ static void check_settings(struct preflight *f)
 	json_object_set(f->report.result, "nics", f->plan.nics);
 	if (import_require_networks(f->j, &f->plan))
 		refuse(f, "networks");
-	if (hv_machine_from_dict(f->plan.config, f->j->vmx, c->store, &m, c->err) ||
+	if (hv_machine_from_dict(f->plan.config, f->j->vmx, c->store, &m, c->err) || check_no_shared_disk(m, c->err) ||
 	    vm_check_config(&f->report, f->plan.config, false))
 		refuse(f, "settings");
 }

@@ -182,6 +182,7 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 					   .ctx = n, .incoming = incoming, .shares = d->shares, .resumes = all->resumes,
 					   .sector_bytes = (uint32_t)js_number(incoming, "sector_size"),
 					   .read_only = d->read_only || js_flag(incoming, "read_only"),
+					   .multi_writer = d->multi_writer,
 					   .emulated = !direct, .queues = hv_vhost_queues(m), .control_dirs = all->control_dirs };
 	int r;
 
@@ -202,10 +203,14 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 	if (!incoming && !d->extent_path && hv_disks_is_physical(m, d))
 		log_warn("hv", "%s " HV_DISKS_PHYSICAL_WARNING, d->node);
 	*n = (struct hv_disk){ .all = all, .vmx = mem_strdup(m->vmx_path), .bytes = d->capacity_bytes };
+	n->multi_writer = d->multi_writer;
 	strcpy(n->node, d->node);
 	strcpy(n->uuid, d->uuid);
 	all->n += n == all->disk + all->n;
 	r = n->vmx ? mnt_disk_attach(&p, &n->disk, err) : err_set(err, ERR_NOMEM, "drive");
+	if (r == 1 && d->multi_writer)
+		return err_set(err, ERR_REFUSED, "%s: a multi-writer disk must be on a VMFS datastore; "
+			       "move the VM and the disk to one", d->node);
 	if (r == 1 && all->needed)
 		return err_set(err, ERR_NOT_FOUND, "%s: is on no volume that is mounted on this host by vmfs-fuse", d->path);
 	if (r == 1 && d->shares)
@@ -334,6 +339,13 @@ void hv_disks_remove(struct hv_disks *all, const char *node)
 
 	if (n < all->disk + all->n)
 		detach(n);
+}
+
+void hv_disks_drain_shared(struct hv_disks *all)
+{
+	for (struct hv_disk *n = all->disk; n < all->disk + all->n; n++)
+		if (n->multi_writer)
+			detach(n);
 }
 
 void hv_disks_detach(void *ctx)

@@ -27,6 +27,7 @@ struct hv_disks {
 		char *vmx;
 		char node[HV_NODE_MAX];
 		char uuid[33];
+		bool multi_writer;
 		uint32_t sector_bytes;
 	uint64_t bytes;         /* as the guest knows it */
 		struct mnt_disk *disk;  /* NULL: not on a datastore */
@@ -54,6 +55,8 @@ int hv_disks_add(struct hv_disks *all, const struct hv_machine *m, struct hv_dri
 int hv_disks_await_checks(struct hv_disks *all, struct err *err);
 /* Detaches the disk at @node, if there is one. */
 void hv_disks_remove(struct hv_disks *all, const char *node);
+/* Detaches the multi-writer disks, which waits for their writes. */
+void hv_disks_drain_shared(struct hv_disks *all);
 /* Applies d->shares to the attached disk, or warns. */
 void hv_disks_set_shares(struct hv_disks *all, const struct hv_drive *d);
 /* Has each disk served by the daemon of the datastore where @vmx now names it.  The guest must be paused. */

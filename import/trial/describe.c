@@ -78,6 +78,10 @@ int trial_describe(struct trial_vm *vm, bool has_disks)
 		return r;
 	drop_storage_findings(json_object_get(vm->c.result, "checks"));
 	r = hv_machine_from_dict(vm->config, vm->vmx, vm->c.store, &m, &vm->err);
+	if (!r && hv_machine_multi_writer(m))
+		r = err_set(&vm->err, ERR_UNSUPPORTED,
+			    "%s is a multi-writer disk, which a trial cannot share; try another VM",
+			    hv_machine_multi_writer(m)->node);
 	if (r == -EOPNOTSUPP)
 		vm->refusal = vm->err;
 	if (r)

@@ -37,6 +37,8 @@ static void put_devices(json_t *out, const struct hv_machine *m)
 						hv_disk_mode_to_str(d->mode), "bytes", (json_int_t)d->capacity_bytes));
 		if (d->path)
 			js_str(json_array_get(drives, i), "path", d->path);
+		if (d->multi_writer)
+			js_bool(json_array_get(drives, i), "multi_writer", true);
 	}
 	for (const struct hv_nic *n = m->nics; n < m->nics + m->n_nics; n++) {
 		json_t *mac = json_sprintf("%02x:%02x:%02x:%02x:%02x:%02x", n->mac[0], n->mac[1], n->mac[2], n->mac[3],

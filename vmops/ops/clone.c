@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "vmops/files/clone_dir.h"
+#include "vmops/files/multi_writer.h"
 #include "vmops/private.h"
 #include "vmops/recover.h"
 #define KEY_OVERLAY "lunette.overlayOf"
@@ -575,6 +576,17 @@ static int check_quota(const struct copy *k)
 	return vm_quota_check_new(c, &copy);
 }
 
+/* The clone would be a node of the same guest cluster, with a private copy of its data. */
+static int check_no_shared_disk(struct vm_call *c)
+{
+	MACHINE_AUTO struct hv_machine *m = NULL;
+
+	if (hv_machine_load(c->vmx, c->store, &m, NULL))
+		return 0;
+	return multi_writer_refuse(m, "clone", "remove that disk from the VM, and attach it to both afterwards",
+				   c->err);
+}
+
 static int op_clone(struct vm_call *c)
 {
 	json_auto_t *settings = json_object(), *elsewhere = json_object();
@@ -590,6 +602,8 @@ static int op_clone(struct vm_call *c)
 		r = inventory_check_characters(js_string(c->args, "name") ?: "", c->err);
 	if (!r && js_flag(c->args, "register"))
 		r = vm_check_new_name(c, js_string(c->args, "name"));
+	if (!r)
+		r = check_no_shared_disk(c);
 	if (!r)
 		r = locate_directories(&k);
 	if (!r)

@@ -16,6 +16,7 @@
 
 #include "vmops/files/disk_check.h"
 #include "vmops/files/move_target.h"
+#include "vmops/files/multi_writer.h"
 #include "vmops/hv_live.h"
 #include "vmops/files/saved_memory.h"
 #include "vmops/private.h"
@@ -534,6 +535,8 @@ static int op_move(struct vm_call *c)
 
 	if (!r)
 		r = hv_machine_load(c->vmx, c->store, &v.m, c->err);
+	if (!r)
+		r = multi_writer_refuse(v.m, "move", "remove that disk from the VM first", c->err);
 	if (!r)
 		r = prepare_destination(&v);
 	if (!r)

@@ -10,6 +10,7 @@
 
 #include "common/number.h"
 #include "vmops/files/disk_check.h"
+#include "vmops/files/multi_writer.h"
 #include "vmops/private.h"
 
 #define SMALL_MEMORY_MB 16u
@@ -292,12 +293,18 @@ static int step_settings(struct change *x)
 	return r;
 }
 
+static enum snap_format new_disk_format(const json_t *args)
+{
+	if (js_flag(args, "multi_writer"))
+		return SNAP_F_EAGERZEROEDTHICK;
+	return js_flag(args, "thick") ? SNAP_F_ZEROEDTHICK : SNAP_F_THIN;
+}
+
 static int create_disk(struct change *x, char path[PATH_MAX])
 {
 	const struct snap_create_params p = { .bytes = js_number(x->c->args, "add_disk"),
 					      .progress = x->c->progress,
-					      .format =
-						      js_flag(x->c->args, "thick") ? SNAP_F_ZEROEDTHICK : SNAP_F_THIN };
+					      .format = new_disk_format(x->c->args) };
 	char suffix[PATH_MAX] = ".vmdk";
 	int r;
 
@@ -346,6 +353,10 @@ static int step_disk(struct change *x)
 	if (r)
 		return r;
 	js_str(x->c->result, "disk", node);
+	if (js_flag(x->c->args, "multi_writer")) {
+		settings_set(x->settings, node, ".sharing", "multi-writer");
+		settings_set(x->settings, node, ".mode", hv_disk_mode_to_str(HV_MODE_INDEP_PERSISTENT));
+	}
 	return set_file(x, node, path);
 }
 
@@ -443,6 +454,22 @@ static int check_applied(struct change *x, const struct dict *former, const stru
 	return 0;
 }
 
+static int check_new_multi_writers(struct change *x, const struct dict *former, const struct hv_machine *changed)
+{
+	char key[PATH_MAX];
+	int r = 0;
+
+	for (const struct hv_drive *d = changed->drives; d < changed->drives + changed->n_drives && !r; d++) {
+		const struct hv_drive *was = hv_machine_drive(x->m, d->node);
+
+		if (d->multi_writer &&
+		    (!was || !str_equal(was->path, d->path) ||
+		     !str_equal(dict_get(former, path_format(key, "%s.sharing", d->node)), dict_get(x->config, key))))
+			r = multi_writer_check_disk(x->c->env, changed, d, x->c->err);
+	}
+	return r;
+}
+
 static int check_size(struct change *x, const struct dict *former)
 {
 	const size_t bytes = dict_bytes(x->config);
@@ -473,6 +500,8 @@ static int commit(struct change *x)
 		r = hv_machine_from_dict(x->config, c->vmx, c->store, &changed, c->err);
 	if (!r)
 		r = check_applied(x, former, changed);
+	if (!r)
+		r = check_new_multi_writers(x, former, changed);
 	if (!r)
 		r = vm_quota_claim_config(c, x->config);
 	if (r)
@@ -537,6 +566,9 @@ static int check_combination(struct vm_call *c)
 		return err_set(c->err, ERR_INVALID, "use --add-disk and --attach-disk in separate commands");
 	if ((js_flag(c->args, "thick") && !adds) || (js_string(c->args, "bus") && !adds && !attaches))
 		return err_set(c->err, ERR_INVALID, "--thick and --bus apply only to a disk that is added");
+	if (js_flag(c->args, "multi_writer") && !adds && !attaches)
+		return err_set(c->err, ERR_INVALID,
+			       "--multi-writer applies only to a disk that is added; for another, set NODE.sharing");
 	if (js_string(c->args, "device") && !js_string(c->args, "cdrom"))
 		return err_set(c->err, ERR_INVALID, "--device applies only to --cdrom");
 	if (js_flag(c->args, "no_vnc_password") && (!js_string(c->args, "vnc") || js_is(c->args, "vnc", "off")))
@@ -702,6 +734,7 @@ static const struct vm_op operations[] = {
 			  { "add_disk", VM_ARG_BYTES, 0, "SIZE", "* create and attach a thin disk" },
 			  { "thick", VM_ARG_FLAG, 0, NULL, "  allocate the new disk in full" },
 			  { "attach_disk", VM_ARG_DISK, VM_ARG_WRITTEN, "FILE", "* attach an existing VMDK" },
+			  { "multi_writer", VM_ARG_FLAG, 0, NULL, "  let other VMs write to the added disk too" },
 			  { "bus", VM_ARG_TEXT, 0, "BUS", "  bus of the added disk (default: that of the first disk)" },
 			  { "add_nic", VM_ARG_TEXT, 0, "NETWORK", "* add a NIC" },
 			  { "nic_model", VM_ARG_TEXT, 0, "MODEL",

@@ -8,6 +8,7 @@
 
 #include "common/clock.h"
 #include "common/mutation.h"
+#include "vmops/files/multi_writer.h"
 #include "vmops/private.h"
 
 #define STOP_TIMEOUT_S 180u
@@ -131,6 +132,15 @@ static int send_kill(struct stop *s)
 	return ctl_call(sv, "kill", args, -1, NULL, &reply, s->c->err);
 }
 
+/* The supervisor stays, and keeps the VM's lock until the writes have ended or this host is fenced. */
+static int report_pending_writes(struct stop *s)
+{
+	(void)pidfd_send_signal(s->qemu, SIGKILL, NULL, 0);
+	return err_set(s->c->err, ERR_UNKNOWN_OUTCOME,
+		       "the guest has stopped, but its writes to a multi-writer disk may still be pending, because a "
+		       "datastore is unavailable; try again until the VM is off");
+}
+
 static int power_off(struct stop *s)
 {
 	const uint64_t begun = clock_boot_ns();
@@ -144,6 +154,8 @@ static int power_off(struct stop *s)
 
 		if (waited >= DEFER_AFTER_S)
 			(void)defer(s);
+		if (waited >= FORCE_AFTER_S && js_flag(s->status, VM_MEMBER_MULTI_WRITER) && !has_storage(s))
+			return report_pending_writes(s);
 		if (waited >= FORCE_AFTER_S && (!has_storage(s) || vm_supervisor_check(c->env, c->vmx, NULL) ||
 						(unsent && waited >= stop_timeout(c)))) {
 			force(s);
@@ -194,6 +206,11 @@ static int settle(struct stop *s)
 
 	if (keeps_wanted_state(c))
 		return 0;
+	/* The array can execute the writes of a daemon that has died, until its incarnation is fenced. */
+	if (js_flag(s->status, VM_MEMBER_MULTI_WRITER) && vm_datastore_require(c->env, c->vmx, NULL)) {
+		(void)defer(s);
+		return report_pending_writes(s);
+	}
 	r = vm_datastore_require(c->env, c->vmx, c->err) ? 1 : record(s);
 	if (r <= 0) {
 		vm_stop_forget(c->env, c->vmx);

@@ -12,12 +12,13 @@ struct vm_env;
 
 /* In the order of their introduction.  A name moves to the baseline when VM_OLDEST_RELEASE has it. */
 enum vm_capability {
-	VM_CAP_NONE,	   /* every host has it */
-	VM_CAP_IDS,	   /* renaming hosts and datastores, and settings that refer to things by their IDs alone */
-	VM_CAP_GUARDS,	   /* the MAC addresses that a network allows, and a new key for Corosync */
-	VM_CAP_OFFSITE_2,  /* off-site copies that share a snapshot */
-	VM_CAP_HARDWARE_4, /* VMs with NUMA nodes */
-	VM_CAP_POOLS,	   /* resource pools, quotas and grants */
+	VM_CAP_NONE,	     /* every host has it */
+	VM_CAP_IDS,	     /* renaming hosts and datastores, and settings that refer to things by their IDs alone */
+	VM_CAP_GUARDS,	     /* the MAC addresses that a network allows, and a new key for Corosync */
+	VM_CAP_OFFSITE_2,    /* off-site copies that share a snapshot */
+	VM_CAP_HARDWARE_4,   /* VMs with NUMA nodes */
+	VM_CAP_POOLS,	     /* resource pools, quotas and grants */
+	VM_CAP_MULTI_WRITER, /* disks that several VMs write */
 	VM_CAPABILITIES
 };
 

@@ -6,6 +6,7 @@
 
 #include "common/clock.h"
 #include "common/log.h"
+#include "vmops/files/multi_writer.h"
 #include "vmops/files/saved_memory.h"
 #include "vmops/supervisor/supervisor.h"
 
@@ -76,8 +77,10 @@ static int wake_up(struct supervisor *s, struct err *err)
 static int do_pause(struct supervisor *s, struct rpc_request *req)
 {
 	const bool pause = strcmp(req->command, "pause") == 0;
-	int r;
+	int r = pause ? multi_writer_refuse_halt(s->m, "pause", req->err) : 0;
 
+	if (r)
+		return r;
 	sv_pause(s, PAUSE_USER, pause);
 	r = pause ? 0 : wake_up(s, req->err);
 	if (!r)
@@ -208,8 +211,10 @@ static int do_freeze(struct supervisor *s, struct rpc_request *req)
 /* Pauses the guest and writes its state to @path. */
 static int save(struct supervisor *s, struct rpc_request *req, const char *path)
 {
-	int r = sv_pause_for_save(s, req->err);
+	int r = multi_writer_refuse_halt(s->m, "save the memory of", req->err);
 
+	if (!r)
+		r = sv_pause_for_save(s, req->err);
 	if (r)
 		return r;
 	s->saved = true;

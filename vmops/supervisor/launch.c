@@ -9,6 +9,7 @@
 
 #include "common/clock.h"
 #include "common/log.h"
+#include "vmops/files/multi_writer.h"
 #include "vmops/files/saved_memory.h"
 #include "vmops/hv_live.h"
 #include "vmops/supervisor/supervisor.h"
@@ -184,12 +185,24 @@ static int choose_hardware(struct supervisor *s, struct err *err)
 	return 0;
 }
 
+/* A host of an earlier release that has joined since must not keep HA from restarting the VM elsewhere. */
+static int check_multi_writer(const struct supervisor *s, struct err *err)
+{
+	if (!hv_machine_multi_writer(s->m) || s->incoming)
+		return 0;
+	if (s->m->suspended)
+		return multi_writer_refuse(s->m, "resume", "discard its memory with 'hv stop --hard'", err);
+	return s->restarting ? 0 : multi_writer_check_cluster(s->env, err);
+}
+
 static int open_disks(struct supervisor *s, struct err *err)
 {
 	int r;
 
 	hv_live_forget(s->env->control_dirs, s->vmx);
 	r = check_media(s, err);
+	if (!r)
+		r = check_multi_writer(s, err);
 	if (!r)
 		r = vm_fencing_require(s->env->control_dirs, s->m, NULL, err);
 	if (r)
@@ -474,13 +487,15 @@ static void record_end(struct supervisor *s, const struct hv_exit *end)
 	struct err err;
 
 	log_info("hv", "the VM ended: %s %s", vm_reason_text(reason), detail);
-	vm_note_end(s->env, s->vmx, true);
-	vm_record_exit(s->env, s->vmx, reason, detail);
 	/* What follows can block until this host has lost its lock, and HA must not take that for a crash. */
 	sv_status(s, status);
 	if (deliberate && !s->keep_wanted && s->lock && vm_is_clustered(s->env) &&
 	    vm_stop_defer(s->env, s->vmx, js_string(status, "run"), &err))
 		log_error("hv", "%s", err.msg);
+	/* The fence agent of a guest cluster takes "off" to mean that none of the VM's writes can still land. */
+	hv_disks_drain_shared(&s->disks);
+	vm_note_end(s->env, s->vmx, true);
+	vm_record_exit(s->env, s->vmx, reason, detail);
 	if (reason == VM_REASON_FENCED || !sv_check_lock(s))
 		return;
 	mnt_view_begin(s->env->control_dirs, s->vmx);

@@ -8,6 +8,7 @@
 
 #include "common/clock.h"
 #include "common/log.h"
+#include "vmops/files/multi_writer.h"
 #include "vmops/supervisor/supervisor.h"
 
 #define CLOCK_TOLERANCE_S 2u
@@ -141,6 +142,7 @@ void sv_publish_config(struct supervisor *s)
 	vm_needs_add_files(s->env, s->m, needs);
 	sv_publish(s, "needs", needs);
 	sv_publish(s, VM_MEMBER_OWN_ALLOCATION, codec_encode(&vm_entitlement_codec, &own));
+	sv_publish(s, VM_MEMBER_MULTI_WRITER, json_boolean(hv_machine_multi_writer(s->m)));
 	sv_publish(s, "cpus", json_integer(s->m->cpus));
 	sv_publish(s, "memory_bytes", json_integer((json_int_t)s->m->memory_mb << 20));
 	sv_publish(s, "cpu_reservation_mhz", json_integer((json_int_t)s->m->cpu.reservation));

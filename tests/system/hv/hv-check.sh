@@ -65,7 +65,7 @@ hv set old ethernet0.networkName=jumbo
 finds 0 warning 'MTU of 9000' hv check old
 
 echo "what keeps a VM from starting"
-refused 1 'one VM at a time.*iSCSI' hv set old scsi0:0.sharing=multi-writer
+refused 3 'must be on a VMFS datastore' hv set old scsi0:0.sharing=multi-writer
 refused 1 'no SCSI reservations.*iSCSI' hv set old scsi0.sharedBus=physical
 hv set old guestOS=rhel10-64 lunette.cpuModel=Westmere
 finds 1 error 'needs x86-64-v3' hv check old

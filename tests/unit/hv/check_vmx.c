@@ -413,7 +413,7 @@ static const struct { const char *name, *value; int rc; } mutations[] = {
 	{ "scsi0:0.fileName", "web01.raw", -EINVAL }, { "scsi0:0.fileName", NULL, -EINVAL },
 	{ "scsi0:0.fileName", "/abs/UP.VMDK", 0 },
 	{ "scsi0:0.mode", "undoable", -EOPNOTSUPP }, { "scsi0:0.mode", "independent-persistent", 0 },
-	{ "scsi0:0.sharing", "multi-writer", -EOPNOTSUPP },
+	{ "scsi0:0.sharing", "multi-writer", 0 }, { "scsi0:0.sharing", "yes", -EOPNOTSUPP },
 	{ "ethernet0.virtualDev", "ne2000", 0 },
 	{ "ethernet0.generatedAddress", "00:0c:29", -EINVAL },
 	{ "serial0.fileName", "telnet://:4001x", 0 },

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "vmops/files/disk_check.h"
+#include "vmops/files/multi_writer.h"
 #include "vmops/hv_disks.h"
 #include "vmops/private.h"
 
@@ -268,6 +269,14 @@ static void check_fencing(const struct check *k)
 			   "the VM has no HA or migration: %s", err.msg);
 }
 
+static void check_sharing(const struct check *k, const struct hv_drive *d)
+{
+	struct err err;
+
+	if (d->multi_writer && multi_writer_check_disk(k->c->env, k->m, d, &err))
+		vm_finding(k->c, VM_VERDICT_ERROR, "disks", "do that, or remove the disk from the VM", "%s", err.msg);
+}
+
 /* Opening them all finds damage, but fails while the VM runs. */
 static void check_drives(const struct check *k)
 {
@@ -289,6 +298,7 @@ static void check_drives(const struct check *k)
 	for (size_t i = 0; i < m->n_drives && !r && k->has_disks; i++) {
 		check_filters(k, &m->drives[i]);
 		check_ownership(k, &m->drives[i]);
+		check_sharing(k, &m->drives[i]);
 	}
 	hv_layout_choose(m);
 	for (size_t i = 0; i < m->n_drives; i++)
