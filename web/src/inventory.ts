@@ -21,6 +21,7 @@ export interface Drive {
   path?: string;
   bytes: number;
   mode: string;
+  multi_writer?: boolean;
 }
 export interface Nic {
   node: string;

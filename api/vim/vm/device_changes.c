@@ -55,7 +55,7 @@ static int plan_connection(struct plan *p, const char *node, const json_t *devic
 static int plan_bus(struct plan *p, const char *node, const json_t *device, const json_t *old)
 {
 	if (vim_arg(device, "sharedBus") && !vim_arg_is(device, "sharedBus", "noSharing"))
-		return vim_unsupported(p->v, "SCSI bus sharing");
+		return vim_unsupported(p->v, "SCSI bus sharing; connect the guests to a LUN by iSCSI");
 	if (!old)
 		vim_plan_set(p, node, ".virtualDev", vim_model_of_type(js_string(device, "#type"))->model);
 	return vim_only(p->v, device, COMMON "busNumber device hotAddRemove sharedBus scsiCtlrUnitNumber");
@@ -331,11 +331,21 @@ static void plan_shares(struct plan *p, const char *node, const json_t *device, 
 	}
 }
 
+static int plan_sharing(struct plan *p, const char *node, const json_t *device, const json_t *old)
+{
+	const char *sharing = vim_arg_text(device, "backing.sharing") ?: "";
+
+	if (!*sharing || strcmp(sharing, vim_arg_text(old, "backing.sharing") ?: "sharingNone") == 0)
+		return 0;
+	if (strcmp(sharing, "sharingNone") != 0 && strcmp(sharing, "sharingMultiWriter") != 0)
+		return vim_invalid(p->v, "backing.sharing");
+	vim_plan_set(p, node, ".sharing", strcmp(sharing, "sharingNone") == 0 ? "none" : "multi-writer");
+	return 0;
+}
+
 static int plan_disk(struct plan *p, const char *node, const json_t *device, const json_t *old)
 {
-	static const struct setting fixed[] = { { "storageIOAllocation.reservation", 'i', NULL, "0" },
-						{ "backing.sharing", 's', NULL, "sharingNone" },
-						{ 0 } };
+	static const struct setting fixed[] = { { "storageIOAllocation.reservation", 'i', NULL, "0" }, { 0 } };
 	const char *mode = vim_arg_text(device, "backing.diskMode") ?: "";
 	const int64_t had = vim_arg_number(old, "storageIOAllocation.limit", -1),
 		      limit = vim_arg_number(device, "storageIOAllocation.limit", had);
@@ -353,6 +363,8 @@ static int plan_disk(struct plan *p, const char *node, const json_t *device, con
 			     limit > 0 ? vim_arg_text(device, "storageIOAllocation.limit") : "off");
 	plan_shares(p, node, device, old);
 	r = vim_plan_table(p, node, fixed, device);
+	if (!r)
+		r = plan_sharing(p, node, device, old);
 	if (!r && old)
 		r = plan_disk_edit(p, node, device, old);
 	if (!r)

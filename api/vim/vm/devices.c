@@ -130,13 +130,16 @@ static json_t *describe_cdrom(struct vim_call *v, const json_t *vm, const char *
 static json_t *describe_disk(struct vim_call *v, const json_t *d, unsigned key, int number)
 {
 	char mode[PATH_MAX], size[PATH_MAX];
+	json_t *backing;
 
 	if (strchr(path_format(mode, "%s", js_string(d, "mode")), '-'))
 		*strchr(mode, '-') = '_';
+	backing = disk_backing(v, js_string(d, "path"), mode, js_flag(d, "frozen"), 0);
+	if (js_flag(d, "multi_writer"))
+		js_str(backing, "sharing", "sharingMultiWriter");
 	return vim_extend(new_device(js_string(d, "node"), key, "Hard disk", number,
 				     path_format(size, "%llu KB", (unsigned long long)js_number(d, "bytes") / 1024)),
-			  DATA("VirtualDisk",
-			       VAL("backing", disk_backing(v, js_string(d, "path"), mode, js_flag(d, "frozen"), 0))));
+			  DATA("VirtualDisk", VAL("backing", backing)));
 }
 
 static json_t *disk_capacity(struct vim_call *v, const json_t *vm, const json_t *d)

@@ -100,6 +100,23 @@ class Settings(unittest.TestCase):
                 self.assertRaises(vmodl.MethodFault, done, self.vm.Reconfigure(spec_with(path, value)))
         self.assertEqual(self.vm.config.changeVersion, before)
 
+    def test_multi_writer(self):
+        disk = disk_of(self.vm)
+        disk.backing.sharing = "sharingMultiWriter"
+        self.assertRaisesRegex(vmodl.MethodFault, "it is thin", self.change, "edit", disk)
+        backing = Device.VirtualDisk.FlatVer2BackingInfo(diskMode="independent_persistent", eagerlyScrub=True,
+                                                         sharing="sharingMultiWriter")
+        self.change("add", Device.VirtualDisk(key=-1, controllerKey=disk.controllerKey, unitNumber=1,
+                                              capacityInKB=4096, backing=backing), fileOperation="create")
+        own, shared = self.devices(Device.VirtualDisk)
+        self.assertEqual([own.backing.sharing, shared.backing.sharing], ["sharingNone", "sharingMultiWriter"])
+        done(self.vm.PowerOn())
+        self.assertEqual(self.devices(Device.VirtualDisk)[1].backing.sharing, "sharingMultiWriter")
+        done(self.vm.PowerOff())
+        shared.backing.sharing = "sharingNone"
+        self.change("edit", shared)
+        self.assertEqual(self.devices(Device.VirtualDisk)[1].backing.sharing, "sharingNone")
+
     def test_lists(self):
         nic, = self.devices(Device.VirtualEthernetCard)
         order = [Boot.BootableEthernetDevice(deviceKey=nic.key), Boot.BootableFloppyDevice(),

@@ -15,9 +15,16 @@ const MODES: [string, string][] = [
   ["", "In snapshots and backups"],
   ["independent-persistent", "Independent"],
 ];
+const SHARING: [string, string][] = [
+  ["", "This VM only"],
+  ["multi-writer", "Multi-writer"],
+];
 const POWER_OFF = "Power off the VM first";
 
 const change = (vm: Vm, args: object) => run("set", { vm: refOf(vm), ...args });
+
+const describeDisk = (d: Drive) =>
+  `Disk, ${size(d.bytes)}${d.mode === "persistent" ? "" : ", independent"}${d.multi_writer ? ", multi-writer" : ""}`;
 
 function Remove({ vm, node, disabled }: { vm: Vm; node: string; disabled?: string | false }) {
   const remove = () =>
@@ -34,6 +41,8 @@ function Drives({ vm, inventory }: VmProps) {
   const usual = vm.drives?.find((drive) => drive.kind === "disk")?.node.replace(/\d.*/, "");
   const hasCd = vm.drives?.some((drive) => drive.kind === "cdrom");
   const bus = <Choice label="Bus" name="bus" options={usable} value={usable.find(([name]) => name === usual)?.[0]} />;
+  const shared = <Check label="Multi-writer, for a cluster of guests" name="multi_writer" />;
+  const sharing = (values: object) => ("multi_writer" in values ? { multi_writer: true } : {});
   const add = () =>
     ask({
       title: "Add a disk",
@@ -45,9 +54,10 @@ function Drives({ vm, inventory }: VmProps) {
             {bus}
           </div>
           <Check label="Allocate all space now" name="thick" />
+          {isAdmin() && shared}
         </>
       ),
-      submit: (v) => change(vm, { add_disk: Number(v.size) * GIB, thick: "thick" in v, bus: v.bus }),
+      submit: (v) => change(vm, { add_disk: Number(v.size) * GIB, thick: "thick" in v, bus: v.bus, ...sharing(v) }),
     });
   const listUnused = async () =>
     (await listDisks(vm.vmx)).filter((path) => !vm.drives?.some((drive) => drive.path === path));
@@ -77,15 +87,16 @@ function Drives({ vm, inventory }: VmProps) {
           <Text label="Disk file" name="attach_disk" value={unused.at(-1)} hint="[datastore] folder/disk.vmdk" />
           {unused.length > 1 && <small>In the VM's folder: {unused.join(", ")}</small>}
           {bus}
+          {isAdmin() && shared}
         </>
       ),
-      submit: (values) => change(vm, values),
+      submit: (values) => change(vm, { ...values, ...sharing(values) }),
     });
   }
   function edit({ node, bytes }: Drive): void {
     const current = Math.ceil(bytes / GIB);
     const [mode, cap] = [`${node}.mode`, `sched.${node}.throughputCap`];
-    const shares = `sched.${node}.shares`;
+    const [shares, writers] = [`sched.${node}.shares`, `${node}.sharing`];
     ask({
       title: `Edit ${node}`,
       button: "Save",
@@ -97,6 +108,9 @@ function Drives({ vm, inventory }: VmProps) {
             {isAdmin() && <Choice label="Shares" name={shares} options={SHARES} value={setting(vm, shares)} optional />}
           </div>
           {!isRunning(vm) && <Choice label="Mode" name={mode} options={MODES} value={setting(vm, mode)} optional />}
+          {!isRunning(vm) && isAdmin() && (
+            <Choice label="Sharing" name={writers} options={SHARING} value={setting(vm, writers)} optional />
+          )}
           <p>A disk cannot be shrunk again. A running guest sees the new size of a SCSI disk after a rescan.</p>
         </>
       ),
@@ -155,8 +169,7 @@ function Drives({ vm, inventory }: VmProps) {
         empty="No drives."
         columns={{
           Device: (d) => d.node,
-          Type: (d) =>
-            d.kind === "disk" ? `Disk, ${size(d.bytes)}${d.mode === "persistent" ? "" : ", independent"}` : "CD drive",
+          Type: (d) => (d.kind === "disk" ? describeDisk(d) : "CD drive"),
           File: (d) => d.path ?? "Empty",
         }}
         actions={(d) => (
