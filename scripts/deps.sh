@@ -38,7 +38,7 @@ DEPS_CHECK+=(restic rclone openssh-client python3-aiosmtpd)
 DEPS_CHECK+=(rpcbind nfs-ganesha nfs-ganesha-vfs)
 # shellcheck disable=SC2034
 DEPS_FULL=(curl virt-v2v guestfish libguestfs-xfs cifs-utils nfs-kernel-server samba
-	openssh-server prometheus-alertmanager gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static)
+	ocfs2-tools openssh-server prometheus-alertmanager gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static)
 # Node.js from another source includes npm, and conflicts with Debian's package.
 command -v npm >/dev/null || DEPS_BUILD+=(npm)
 
