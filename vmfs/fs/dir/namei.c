@@ -234,6 +234,27 @@ static int write_lun(struct op *op, struct vmfs_inode *inode, struct vmfs_fd *fd
 }
 
 #define AHEAD 32u                       /* descriptors */
+#define REUSED_AHEAD 8u
+
+/*
+ * Reads the descriptor @resource, which is being allocated, with those that will be next.  One that was in use is not
+ * cached under its cluster's lock, and a prefetch would displace what is cached of those that still are.
+ */
+static void prefetch_descriptors(struct vmfs_fs *fs, uint64_t cluster, uint32_t resource, uint64_t voff, uint64_t under)
+{
+	struct res *r = &fs->res[VMFS_RES_FD];
+	const uint32_t most = (uint32_t)min_u64(REUSED_AHEAD, AHEAD - resource % AHEAD);
+	uint8_t byte;
+	uint32_t n = 1;
+
+	if (resource % AHEAD == 0)
+		n = AHEAD;
+	else if (!md_read(fs->md, MD_CACHED_ONLY, under, voff, &byte, 1, NULL))
+		return;
+	while (n < most && !res_is_taken(fs, r, cluster, resource + n, NULL))
+		n++;
+	md_prefetch(fs->md, under, voff, n * fs->g.fd_bytes);
+}
 
 int object_make(struct op *op, const struct newobj *n, const struct vmfs_fd *parent,
 		struct vmfs_inode **inode, struct err *err)
@@ -251,8 +272,8 @@ int object_make(struct op *op, const struct newobj *n, const struct vmfs_fd *par
 		rc = res_voff(op->fs, r, cluster, resource, &voff, err);
 	if (!rc)
 		rc = res_cluster_voff(op->fs, r, cluster, &under, err);
-	if (!rc && resource % AHEAD == 0)       /* their lock sectors are read one by one */
-		md_prefetch(op->fs->md, under, voff, AHEAD * g->fd_bytes);
+	if (!rc)
+		prefetch_descriptors(op->fs, cluster, resource, voff, under);
 	if (!rc)
 		rc = provision_descriptors(op, cluster, resource, AHEAD - resource % AHEAD, err);
 	if (!rc)
