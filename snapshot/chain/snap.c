@@ -102,7 +102,9 @@ static int make_tracking(struct snap_store *s, const char *path, const struct ct
 			 struct err *err)
 {
 	MEM_AUTO char *ctk = ctk_name(path);
-	int r = ctk ? ctk_make(s, ctk, d, parent, err) : err_set(err, ERR_NOMEM, "%s", path);
+	struct ctk_stamp stamp;
+	const bool has_stamp = !ctk_stamp_take(s, path, d, false, true, &stamp);
+	int r = ctk ? ctk_make(s, ctk, d, parent, has_stamp ? &stamp : NULL, err) : err_set(err, ERR_NOMEM, "%s", path);
 
 	if (r == -ENOSPC) {
 		log_warn("vmdk", "%s: CBT is off, because the datastore has no space for its file", path);
@@ -112,7 +114,7 @@ static int make_tracking(struct snap_store *s, const char *path, const struct ct
 		r = vmdk_desc_set(d, "version", "3", err);
 	if (!r)
 		r = vmdk_desc_set(d, "changeTrackPath", path_basename(ctk), err);
-	return r ? r : ctk_restamp(s, path, d, false, err);
+	return r;
 }
 
 static int stage_descriptor(const struct begun *b, const struct vmdk_desc *d, struct err *err)

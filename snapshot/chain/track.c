@@ -20,7 +20,7 @@ static int switch_on(struct snap_store *s, struct link *l, struct err *err)
 		r = r == -ENOENT ? 0 : r;
 	}
 	if (!r)
-		r = ctk_make(s, path, &l->desc, NULL, err);
+		r = ctk_make(s, path, &l->desc, NULL, NULL, err);
 	if (!r)
 		r = vmdk_desc_set(&l->desc, "version", "3", err);
 	if (!r)

@@ -33,9 +33,10 @@ int ctk_mark(struct ctk *c, uint64_t sector, uint64_t n, struct err *err);
 /* The disk had @was sectors and will have @sectors: what comes to it has changed. */
 int ctk_grow(struct ctk *c, uint64_t was, uint64_t sectors, struct err *err);
 /* A new file at @path for the disk that @d describes, which continues the tracking of @parent.  Without one,
- * its salt invalidates every earlier change ID of the chain, also after a merge.  sf_order(). */
+ * its salt invalidates every earlier change ID of the chain, also after a merge.  @stamp may be NULL.  sf_order(). */
+struct ctk_stamp;
 int ctk_make(struct snap_store *s, const char *path, const struct vmdk_desc *d, const struct ctk *parent,
-	     struct err *err);
+	     const struct ctk_stamp *stamp, struct err *err);
 /* The disk is about to get this content id.  Who gives it another one (QEMU does when it writes) doesn't track
  * changes; then all counts as changed, and no id from before is known.  Durable on return. */
 int ctk_renew(struct ctk *c, uint32_t cid, struct err *err);

@@ -266,7 +266,7 @@ int ctk_close(struct ctk *c, bool flushed, struct err *err)
 }
 
 int ctk_make(struct snap_store *s, const char *path, const struct vmdk_desc *d, const struct ctk *parent,
-	     struct err *err)
+	     const struct ctk_stamp *stamp, struct err *err)
 {
 	struct ctk c = { .nids = 1, .named = true, .seq = parent ? parent->seq : 0, .cid = { d->cid, d->cid } };
 	int r;
@@ -279,6 +279,8 @@ int ctk_make(struct snap_store *s, const char *path, const struct vmdk_desc *d, 
 		r = sf_open(s, path, SNAP_WRITE | SNAP_CREATE, &c.f, err);
 	if (r)
 		return r;
+	if (stamp)
+		c.stamp = stamp_of(c.f, stamp);
 	r = sf_truncate(c.f, CTK_TABLE_OFF + ctk_marks_bytes(&c), err);
 	if (!r)
 		r = ctk_write_front(&c, err);

@@ -475,6 +475,19 @@ static void header_init(struct se_const_hdr *h, struct se_volatile_hdr *v, uint6
 	*v = (struct se_volatile_hdr){ .magic = le64_of(SE_VOLATILE_MAGIC) };
 }
 
+static int read_headers(struct snap_file *file, struct se_const_hdr *h, struct se_volatile_hdr *v, struct err *err)
+{
+	struct { struct se_const_hdr c; struct se_volatile_hdr v; } both;
+	const int r = sf_read(file, &both, sizeof(both), 0, err);
+
+	_Static_assert(sizeof(both.c) == VMDK_SECTOR, "the volatile header is the second sector");
+	if (r)
+		return r;
+	*h = both.c;
+	*v = both.v;
+	return 0;
+}
+
 int ext_se_open(struct snap_file *file, const struct vmdk_extent *x, unsigned flags, struct ext **e,
 		struct err *err)
 {
@@ -483,10 +496,8 @@ int ext_se_open(struct snap_file *file, const struct vmdk_extent *x, unsigned fl
 	struct se_volatile_hdr v = { .pad = { 0 } };
 	struct sparse *s;
 	bool assumed;
-	int r = sf_read(file, &h, sizeof(h), 0, err);
+	int r = read_headers(file, &h, &v, err);
 
-	if (!r)
-		r = sf_read(file, &v, sizeof(v), VMDK_SECTOR, err);
 	if (!r)
 		r = check_header(&h, &v, x, err);
 	assumed = flags & EXT_SALVAGE && copier_is_bad_data(r) &&
