@@ -14,18 +14,29 @@
 
 #define SHMEM_SETTING "/sys/kernel/mm/transparent_hugepage/shmem_enabled"
 
-void *huge_map(size_t size)
+/* A huge page begins @aligned_at bytes into the mapping. */
+static void *map_aligned(size_t size, size_t aligned_at)
 {
 	char *p = mmap(NULL, size + HUGE_PAGE_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-	const size_t head = -(uintptr_t)p % HUGE_PAGE_BYTES;
+	const size_t head = -((uintptr_t)p + aligned_at) % HUGE_PAGE_BYTES;
 
 	if (p == MAP_FAILED)
 		return NULL;
 	if (head)
 		munmap(p, head);
 	munmap(p + head + size, HUGE_PAGE_BYTES - head);
-	(void)madvise(p + head, size, MADV_HUGEPAGE);
+	(void)madvise(p + head + aligned_at, size - aligned_at, MADV_HUGEPAGE);
 	return p + head;
+}
+
+void *huge_map(size_t size)
+{
+	return map_aligned(size, 0);
+}
+
+void *huge_map_buffer(void)
+{
+	return map_aligned(HUGE_BUFFER_BYTES, HUGE_HEAD_BYTES);
 }
 
 int huge_tmpfs(uid_t owner)

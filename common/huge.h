@@ -12,6 +12,11 @@
 /* Private memory, in huge pages if the kernel has any.  @size is a multiple of HUGE_PAGE_BYTES.  Returns NULL on
  * failure; free it with munmap(). */
 void *huge_map(size_t size);
+/* The same for a buffer of which often only the start is used.  That is in small pages, so that no huge page has to be
+ * cleared for it.  The mapping has HUGE_BUFFER_BYTES. */
+#define HUGE_HEAD_BYTES ((size_t)64 << 10)
+#define HUGE_BUFFER_BYTES (HUGE_HEAD_BYTES + HUGE_PAGE_BYTES)
+void *huge_map_buffer(void);
 
 /* Creates a tmpfs that is not attached to any directory, belongs to @owner and follows no symbolic links.  Its files
  * get huge pages, except for an incomplete one at their end.  Returns a descriptor of its root, or -errno. */

@@ -12,6 +12,7 @@
 #include <stdatomic.h>
 #include <sys/stat.h>
 
+#include "common/huge.h"
 #include "mount/mount.h"
 
 #define MNT_MAX_IO (1u << 20)           /* largest read or write request */
@@ -255,7 +256,7 @@ struct mnt_req {
 	size_t size;
 	int fd;
 };
-#define MNT_REQ_MAP ((size_t)2 << 20)   /* more than the largest request and a page */
+#define MNT_REQ_MAP HUGE_BUFFER_BYTES   /* more than the largest request and a page */
 #define MNT_REQ_AT (MNT_PAGE - 80u)     /* so that the payload of a write begins a page */
 #define MNT_REQ_BYTES (80u + MNT_MAX_IO + MNT_PAGE)
 /* Have a worker serve it; *rq then is another buffer.  -EAGAIN: they're all busy. */

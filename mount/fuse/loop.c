@@ -34,7 +34,7 @@
 _Static_assert(MNT_REQ_AT + sizeof(struct fuse_in_header) + sizeof(struct fuse_write_in) == MNT_PAGE,
 	       "a write's payload begins a page");
 _Static_assert(MNT_REQ_AT + MNT_REQ_BYTES <= MNT_REQ_MAP, "room for a request");
-#define BUF_BYTES ((size_t)2 << 20)     /* one huge page */
+#define BUF_BYTES HUGE_BUFFER_BYTES
 
 struct worker {
 	struct worker *next, *prev;     /* protected by mnt->mtx */
@@ -54,7 +54,7 @@ static __thread int reply_error;        /* likewise */
 
 void *mnt_worker_buf(size_t *size)
 {
-	*size = self ? BUF_BYTES : 0;
+	*size = self ? HUGE_PAGE_BYTES : 0;
 	return self ? self->buf : NULL;
 }
 
@@ -102,8 +102,8 @@ static int worker_add(struct mnt *m, struct mnt_req *given)
 		return -ENOMEM;
 	w->m = m;
 	sem_init(&w->wake, 0, 0);
-	w->rq.map = huge_map(MNT_REQ_MAP);
-	w->buf = huge_map(BUF_BYTES);
+	w->rq.map = huge_map_buffer();
+	w->buf = huge_map_buffer();
 	if (!w->rq.map || !w->buf) {
 		worker_free(w);
 		return -ENOMEM;

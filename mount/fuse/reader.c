@@ -448,7 +448,7 @@ int reader_start(struct mnt *m, struct err *err)
 	rd->look_ns = sysconf(_SC_NPROCESSORS_ONLN) > 1 ? LOOK_NS : 0;
 	sem_init(&rd->wake, 0, 0);
 	rd->dev = vmfs_volume_dev(vol, 0);
-	rd->rq.map = huge_map(MNT_REQ_MAP);
+	rd->rq.map = huge_map_buffer();
 	rd->buf = huge_map(BUF_BYTES);
 	rd->fd = open_channel(m);
 	if (rd->fd < 0 || !rd->rq.map || !rd->buf || bio_queue_open(rd->dev, DEPTH, &rd->q, NULL) ||
