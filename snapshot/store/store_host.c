@@ -97,6 +97,12 @@ static int check_source_again(struct host_file *h, struct err *err)
 	return r;
 }
 
+/* The kernel sends a mounted VMFS the requests of a direct transfer together, and those of a buffered one in turn. */
+static bool suits_direct_io(const void *buf, size_t len, uint64_t off)
+{
+	return len > FUSE_REQUEST_BYTES && ((uintptr_t)buf | len | off) % DIRECT_ALIGN == 0;
+}
+
 static int host_read(struct snap_file *f, void *buf, size_t len, uint64_t off, struct err *err)
 {
 	struct host_file *h = host(f);
@@ -104,6 +110,8 @@ static int host_read(struct snap_file *f, void *buf, size_t len, uint64_t off, s
 
 	if (r)
 		return r;
+	if (h->locked && !h->direct && suits_direct_io(buf, len, off) && mounts_have_device(h->device))
+		host_uncache(f, false);
 	for (size_t at = 0; at < len;) {
 		const bool direct = h->direct;
 		ssize_t n = pread(h->fd, (uint8_t *)buf + at, len - at, (off_t)(off + at));
@@ -123,12 +131,9 @@ static int host_read(struct snap_file *f, void *buf, size_t len, uint64_t off, s
 
 static int copy_fd(struct host_file *h);
 
-/* The kernel sends a mounted VMFS the requests of a direct write together, and those of a buffered one in turn. */
 static int write_fd(struct host_file *h, const void *buf, size_t len, uint64_t off)
 {
-	const bool aligned = ((uintptr_t)buf | len | off) % DIRECT_ALIGN == 0;
-
-	if (len > FUSE_REQUEST_BYTES && aligned && (h->f.served || h->f.ordered) && copy_fd(h) >= 0)
+	if (suits_direct_io(buf, len, off) && (h->f.served || h->f.ordered) && copy_fd(h) >= 0)
 		return copy_fd(h);
 	return h->fd;
 }
