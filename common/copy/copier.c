@@ -2,6 +2,7 @@
 #include "common/copy/copier.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <sys/mman.h>
 
 #include "common/checked.h"
@@ -381,6 +382,37 @@ static int run_lane(void *ctx, size_t index, struct err *err)
 
 /* ---- passes ---- */
 
+static void *take_huge_buffer(struct copier_spares *spares, size_t bytes)
+{
+	void *buffer = NULL;
+
+	for (size_t i = 0; spares && spares->bytes == bytes && i < ARRAY_LEN(spares->buffer) && !buffer; i++)
+		buffer = atomic_exchange(&spares->buffer[i], NULL);
+	return buffer ?: huge_map(bytes);
+}
+
+static void release_huge_buffer(struct copier_spares *spares, void *buffer, size_t bytes)
+{
+	size_t unset = 0;
+
+	if (spares)
+		atomic_compare_exchange_strong(&spares->bytes, &unset, bytes);
+	for (size_t i = 0; spares && spares->bytes == bytes && i < ARRAY_LEN(spares->buffer) && buffer; i++)
+		buffer = atomic_exchange(&spares->buffer[i], buffer);
+	if (buffer)
+		munmap(buffer, bytes);
+}
+
+void copier_spares_free(struct copier_spares *spares)
+{
+	for (size_t i = 0; i < ARRAY_LEN(spares->buffer); i++) {
+		void *buffer = atomic_exchange(&spares->buffer[i], NULL);
+
+		if (buffer)
+			munmap(buffer, spares->bytes);
+	}
+}
+
 static void run_pass(struct copier *c, uint64_t step, enum on_error on_error, unsigned threads)
 {
 	/* With huge pages, direct I/O needs few segments, and so few device requests. */
@@ -391,14 +423,14 @@ static void run_pass(struct copier *c, uint64_t step, enum on_error on_error, un
 	c->next = c->skip_bytes = 0;
 	if (c->result || !c->remaining->n)
 		return;
-	c->buffers = huge ? huge_map(threads * step) : mem_buffer(4096, threads * step);
+	c->buffers = huge ? take_huge_buffer(c->p->spares, threads * step) : mem_buffer(4096, threads * step);
 	if (!c->buffers) {
 		c->result = err_set(&c->failure, ERR_NOMEM, "copy buffer");
 		return;
 	}
 	(void)parallel_for(threads, threads, run_lane, c, NULL);
 	if (huge)
-		munmap(c->buffers, threads * step);
+		release_huge_buffer(c->p->spares, c->buffers, threads * step);
 	else
 		mem_free(c->buffers);
 }

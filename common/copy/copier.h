@@ -40,6 +40,14 @@ struct copier_ops {
 	int (*checkpoint)(void *ctx, const struct ranges *remaining, struct err *err);
 };
 
+/* Buffers that outlast a run, for runs with the same step and threads.  Clearing new ones can cost more than a short
+ * copy.  Begins as zeroes; several runs can use it at a time. */
+struct copier_spares {
+	_Atomic(void *) buffer[4];
+	_Atomic size_t bytes;
+};
+void copier_spares_free(struct copier_spares *spares);
+
 struct copier_params {
 	struct copier_ops ops;
 	void *ctx;
@@ -59,6 +67,7 @@ struct copier_params {
 	const struct progress *progress; /* called by any of the threads, one at a time */
 	const char *what;		 /* for the progress */
 	uint64_t total_bytes;		 /* likewise; includes what an earlier run has copied */
+	struct copier_spares *spares;	 /* may be NULL */
 	uint64_t *sum; /* grows by the copier_sum() of what is done, unless that was offloaded; may be NULL */
 };
 

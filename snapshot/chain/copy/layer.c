@@ -99,6 +99,11 @@ int layer_copy_all(const struct layer_copy *copy, struct err *err)
 	return r ? r : layer_copy_ranges(copy, &all, err);
 }
 
+unsigned layer_threads(const struct layer_copy *copy)
+{
+	return params_of(copy).threads;
+}
+
 size_t layer_window_bytes(const struct layer_copy *copy)
 {
 	return params_of(copy).step;
@@ -111,6 +116,7 @@ int layer_copy_window(const struct layer_copy *copy, uint64_t off, uint64_t len,
 	const int r = ranges_add(&window, off, off + len, err);
 
 	params.threads = 1;
+	params.spares = copy->spares;
 	params.total_bytes = len;
 	return r ? r : copier_run(&params, &window, NULL, err);
 }

@@ -17,6 +17,7 @@ struct layer_copy {
 	struct snap_disk *from, *to;
 	enum layer_mode mode;
 	_Atomic uint64_t *data_bytes; /* grows by the data that is copied; may be NULL */
+	struct copier_spares *spares; /* for layer_copy_window(); may be NULL */
 	const struct progress *progress;
 	const char *what;
 };
@@ -30,7 +31,9 @@ static inline bool layer_is_copied(enum layer_mode mode, const struct snap_run *
 int layer_copy_all(const struct layer_copy *copy, struct err *err);
 /* Copies @ranges, and removes from it what is done.  What precedes them counts as done in the progress. */
 int layer_copy_ranges(const struct layer_copy *copy, struct ranges *ranges, struct err *err);
-/* For a caller that divides the work among its own threads: how much data suits one call, and that call. */
+/* For a caller that divides the work among its own threads: how many of them and how much data suit the target,
+ * and the call for one window. */
+unsigned layer_threads(const struct layer_copy *copy);
 size_t layer_window_bytes(const struct layer_copy *copy);
 int layer_copy_window(const struct layer_copy *copy, uint64_t off, uint64_t len, struct err *err);
 

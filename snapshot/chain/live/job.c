@@ -20,6 +20,7 @@
 #define GUEST_WINDOW_BYTES (4 * MIB)
 #define MIN_GUEST_WINDOW_BYTES (MIB / 2)
 #define SLOW_WINDOW_NS 1000000000ull
+#define WINDOWS 4u                      /* at a time */
 #define GUEST_WINDOW_RUNS 64u
 #define URGENCY 4u                      /* times the shares of a guest that waits */
 #define FAR ((uint64_t)1 << 21)         /* sectors: a gap is passed in steps of that */
@@ -45,6 +46,7 @@ void job_free(struct snap_job *j)
 	for (unsigned i = 0; i < j->nmade; i++)
 		mem_free(j->made[i]);
 	mem_free(j->made);
+	copier_spares_free(&j->spares);
 	pthread_mutex_destroy(&j->scout);
 	pthread_mutex_destroy(&j->mtx);
 	pthread_cond_destroy(&j->cond);
@@ -129,7 +131,15 @@ int job_failure(struct snap_job *j, struct err *err)
 
 static struct layer_copy layer_of(struct snap_job *j)
 {
-	return (struct layer_copy){ .from = j->from, .to = j->to, .mode = j->fresh ? LAYER_DATA_ONLY : LAYER_OVERLAY };
+	return (struct layer_copy){ .from = j->from, .to = j->to, .mode = j->fresh ? LAYER_DATA_ONLY : LAYER_OVERLAY,
+				    .spares = &j->spares };
+}
+
+unsigned job_threads(struct snap_job *j)
+{
+	const struct layer_copy copy = layer_of(j);
+
+	return j->fold || j->d->watch ? WINDOWS : layer_threads(&copy);
 }
 
 /* What @from has there gets to @to.  @again: that may have anything there, not just what it had before the job. */

@@ -3,6 +3,7 @@
 #ifndef LUNETTE_SNAPSHOT_JOB_H
 #define LUNETTE_SNAPSHOT_JOB_H
 
+#include "common/copy/copier.h"
 #include "common/io_flow.h"
 #include "snapshot/chain/live/live.h"
 
@@ -29,6 +30,7 @@ struct snap_job {
 	char uuid[64];                  /* MOVE: of the new disk */
 	uint64_t sectors;
 	_Atomic uint64_t window_bytes;  /* while a guest writes to the disk */
+	struct copier_spares spares;    /* of the windows */
 	pthread_mutex_t scout;          /* one finds out what is next; taken before mtx */
 	pthread_mutex_t mtx;            /* protects what follows */
 	pthread_cond_t cond;
@@ -52,6 +54,8 @@ void job_free(struct snap_job *j);
 /* Requests see it from now on, or no more (swap is taken here). */
 int job_attach(struct snap_job *j, struct err *err);
 void job_detach(struct snap_job *j);
+/* How many windows to copy at a time. */
+unsigned job_threads(struct snap_job *j);
 int job_failure(struct snap_job *j, struct err *err);
 
 /* ---- fold_live.c ---- */

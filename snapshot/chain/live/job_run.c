@@ -3,8 +3,6 @@
 #include "common/parallel.h"
 #include "snapshot/chain/live/job.h"
 
-#define THREADS 4u
-
 struct runner {
 	struct snap_job *job;
 	const char *what;
@@ -48,8 +46,9 @@ static int take_steps(void *runner, size_t index, struct err *err)
 int snap_job_run(struct snap_job *j, const char *what, const struct progress *progress, struct err *err)
 {
 	struct runner run = { .job = j, .what = what, .progress = progress, .mutex = PTHREAD_MUTEX_INITIALIZER };
+	const unsigned threads = job_threads(j);
 
-	(void)parallel_for(THREADS, THREADS, take_steps, &run, NULL);
+	(void)parallel_for(threads, threads, take_steps, &run, NULL);
 	if (run.result && err)
 		*err = run.failure;
 	return run.result;
