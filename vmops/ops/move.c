@@ -396,13 +396,14 @@ static int rename_files(const void *move, struct dict *d, struct err *err)
 static int copy_vm_files(struct move *v)
 {
 	struct vm_call *c = v->c;
-	char to[PATH_MAX];
+	char to[PATH_MAX], vmsd[PATH_MAX];
 	int r = 0;
 
+	vm_file(vmsd, c->vmx, 0, ".vmsd"); /* copy_dictionary() takes it */
 	for (size_t i = 0; !r && i < v->files.n; i++) {
 		const struct vm_file_entry *f = &v->files.entry[i];
 
-		if (!is_carried(v, f))
+		if (!is_carried(v, f) || strcmp(f->given, vmsd) == 0)
 			continue;
 		r = copy_file(f->given, destination(v, f->given, to), c->progress, c->err);
 		if (!r && str_ends_nocase(to, ".vmsn"))
