@@ -50,7 +50,8 @@ create_node()
 console()
 {
 	# shellcheck disable=SC2016
-	on "${HOST[$1]}" sh -c 'cat "$(dirname "$(grep -l "/$0.vmx" /run/lunette/vm/*/status.json)")/serial.log"' "node$1"
+	on "${HOST[$1]}" sh -c 'status=$(grep -l "/$0.vmx" /run/lunette/vm/*/status.json)
+		cat "${status%/*}/serial.log"' "node$1"
 }
 
 has_failed() { console "$1" | grep -aE 'FAILED|I/O error|Kernel panic|OCFS2: ERROR'; }
