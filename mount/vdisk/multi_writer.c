@@ -9,8 +9,11 @@
 
 static int check_volume(struct vmfs_fs *fs, struct err *err)
 {
-	struct vmfs_volume *vol = vmfs_get_volume(fs);
+	struct vmfs_volume *vol;
 
+	if (!vmfs_is_native(fs))
+		return err_set(err, ERR_REFUSED, REFUSAL "it is not VMFS; move the VM and the disk to one that is");
+	vol = vmfs_get_volume(fs);
 	/* Two hosts that rewrite different parts of one sector would undo each other's writes. */
 	if (vmfs_volume_sector(vol) != 512)
 		return err_set(err, ERR_REFUSED, REFUSAL "its LUN has 4 KiB sectors; use one with 512-byte sectors");
