@@ -107,7 +107,7 @@ struct snap_file {
 	bool ordered;
 	uint32_t block_bytes; /* the unit of allocation, if there is a place() */
 	bool rereads;	      /* see snap_store.reread_dir */
-	bool keeps_space;     /* SNAP_ALLOC_PUNCH releases nothing */
+	bool keeps_space;     /* on an NFS share: SNAP_ALLOC_PUNCH releases nothing, and holes show as data */
 };
 
 /* What an entry in the root directory of a volume refers to outside itself. */
@@ -236,6 +236,8 @@ struct snap_ioc_verify {
 #define SNAP_IOC_SEAL _IOR('L', 0xDA, struct snap_stamp)
 /* Likewise: succeeds if snap_file.ordered holds for new files of the mount. */
 #define SNAP_IOC_ORDERED _IO('L', 0xDB)
+/* Succeeds if snap_file.keeps_space holds for the file. */
+#define SNAP_IOC_KEEPS_SPACE _IO('L', 0xDD)
 /* Likewise: map(), which unlike lseek(2) tells lazy-zeroed blocks from data.  Sets kind and shortens len. */
 struct snap_ioc_map {
 	uint64_t off, len, kind;

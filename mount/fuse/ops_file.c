@@ -555,6 +555,8 @@ static void op_ioctl(fuse_req_t req, fuse_ino_t ino, unsigned cmd, void *arg, st
 		r = snap_vmfs_lease(req_mnt(req)->fs, arg != NULL, mnt_err());
 	if (h && cmd == SNAP_IOC_ORDERED && writes_at_once)
 		r = 0;
+	if (h && cmd == SNAP_IOC_KEEPS_SPACE && !vmfs_is_native(req_mnt(req)->fs))
+		r = 0;
 	if (h && cmd == SNAP_IOC_OFFLOAD) {
 		atomic_store(&h->by_device, true);
 		r = 0;

@@ -220,7 +220,7 @@ static int fill_run(struct snap_file *f, enum snap_fill how, enum snap_range kin
 
 	if (how == SNAP_WRITE_ZEROES || (how != SNAP_PUNCH && kind != SNAP_DATA))
 		return f->ops->allocate(f, SNAP_ALLOC_ZERO, at, n, NULL, err);
-	if (how != SNAP_PUNCH && !f->served && !f->ops->place)
+	if (how != SNAP_PUNCH && (f->keeps_space || (!f->served && !f->ops->place)))
 		return rewrite_zeroes(f, at, n, buf, err);
 	if (how != SNAP_PUNCH || kind == SNAP_HOLE)
 		return 0;

@@ -550,6 +550,7 @@ static int open_file(const char *path, unsigned flags, struct snap_file **f, str
 		if (!r && (flags & (SNAP_CONTENT | SNAP_WRITE | SNAP_LUN)) == SNAP_CONTENT && is_on_fuse(h))
 			r = keep_hosts_off(h->fd, path, err);
 		h->f.served = !r && flags & SNAP_CONTENT && flags & SNAP_WRITE && is_on_fuse(h) && !ioctl(h->fd, SNAP_IOC_COMMIT);
+		h->f.keeps_space = h->f.served && !ioctl(h->fd, SNAP_IOC_KEEPS_SPACE);
 		h->f.ordered = !r && flags & SNAP_CREATE && mounts_have_device(h->device) && !ioctl(h->fd, SNAP_IOC_ORDERED);
 	}
 	if (r) {
