@@ -59,6 +59,9 @@ struct vmfs_backend {
 	typeof(vmfs_handover_end) *handover_end;
 	typeof(vmfs_inode_key) *inode_key;
 	int (*iget_key)(struct vmfs_fs *fs, const char *key, struct vmfs_inode **inode, struct err *err);
+	/* For vmfs_read_begin() and vmfs_write_begin().  The place is valid as long as the file is held. */
+	int (*place)(struct vmfs_inode *inode, bool write, size_t len, uint64_t off, struct bio_dev **dev,
+		     uint64_t *dev_off);
 	/* These two are in admin/stats.h. */
 	struct lkm *(*get_host)(struct vmfs_fs *fs);
 	void (*host_status)(struct vmfs_fs *fs, struct lkm_status *st);

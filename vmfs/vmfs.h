@@ -294,6 +294,7 @@ struct vmfs_fs_info {
 		const char *alias;      /* another name of it below /vmfs/volumes, or NULL */
 		bool connected;
 		uint64_t losses, requests, read_bytes, written_bytes, wait_ns;
+		struct bio_dev *device; /* that vmfs_read_begin() gives, which has only queues; or NULL */
 	} share;
 };
 /* False: it is another kind of storage, without a volume, a geometry, holes or raw device mappings. */

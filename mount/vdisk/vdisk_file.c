@@ -274,21 +274,34 @@ int file_dev_number(const struct file_disk *f, const struct bio_dev *dev)
 	return -1;
 }
 
+static void add_device(struct file_disk *f, struct bio_dev *dev)
+{
+	f->dev[f->ndevs++] = dev;
+	f->mem_align = (uint32_t)max_u64(f->mem_align, bio_info(dev)->mem_align);
+	f->sector = (uint32_t)max_u64(f->sector, bio_info(dev)->sector_size);
+}
+
+static void add_devices(struct file_disk *f)
+{
+	struct vmfs_volume *vol = vmfs_get_volume(f->fs);
+	struct vmfs_fs_info info;
+
+	vmfs_get_info(f->fs, &info);
+	if (info.share.device)
+		add_device(f, info.share.device);
+	for (int i = 0; i < vmfs_volume_ndevs(vol) && f->ndevs < FILE_DEVS; i++)
+		add_device(f, vmfs_volume_dev(vol, i));
+}
+
 void file_init(struct file_disk *f, struct vmfs_fs *fs, uint32_t block)
 {
-	struct vmfs_volume *vol = fs ? vmfs_get_volume(fs) : NULL;
 	pthread_condattr_t attr;
 
 	f->fs = fs;
 	f->flow.shares = IO_FLOW_NORMAL_SHARES;
 	f->mem_align = f->sector = 1;
-	for (int i = 0; vol && i < vmfs_volume_ndevs(vol) && f->ndevs < FILE_DEVS; i++) {
-		struct bio_dev *dev = vmfs_volume_dev(vol, i);
-
-		f->dev[f->ndevs++] = dev;
-		f->mem_align = (uint32_t)max_u64(f->mem_align, bio_info(dev)->mem_align);
-		f->sector = (uint32_t)max_u64(f->sector, bio_info(dev)->sector_size);
-	}
+	if (fs)
+		add_devices(f);
 	f->file_block = block;
 	f->block_shift = log2_u64(block);
 	f->gen_shift = log2_u64(max_u64(block, GEN_BYTES));

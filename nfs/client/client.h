@@ -3,6 +3,7 @@
 #ifndef LUNETTE_NFS_CLIENT_H
 #define LUNETTE_NFS_CLIENT_H
 
+#include <poll.h>
 #include <stdatomic.h>
 
 #include "nfs/nfs.h"
@@ -95,8 +96,10 @@ struct nas_call {
 	struct nas_attr to;
 	const struct nas_time *guard;
 	void *buf;
+	const struct iovec *iov; /* for a read, in place of buf */
 	uint64_t off;
 	uint32_t len;
+	void (*done)(struct nas_call *call); /* for nas_start() */
 
 	int result;		 /* 0 or -errno */
 	struct nas_handle found; /* its length is 0 if the server has sent none */
@@ -104,7 +107,10 @@ struct nas_call {
 	uint32_t count;
 	bool eof;
 
-	struct nas_waiter *waiter; /* private */
+	/* private */
+	struct nas_connection *connection;
+	struct nas_waiter *waiter;
+	uint64_t sent_ns;
 };
 
 struct nas_traffic {
@@ -128,12 +134,26 @@ struct nas_connection;
 /* It connects when a request needs it. */
 struct nas_connection *nas_connection_new(const struct nas_endpoint *to);
 void nas_connection_free(struct nas_connection *c);
-const struct nas_traffic *nas_connection_traffic(const struct nas_connection *c);
+struct nas_connection *nas_connection_like(const struct nas_connection *other);
+struct nas_traffic *nas_connection_traffic(struct nas_connection *c);
+/* Counts a call of nas_start() that has ended. */
+void nas_traffic_add(struct nas_traffic *t, const struct nas_call *call);
 /* Sends the calls together, and returns when each has its result. */
 void nas_call_many(struct nas_connection *c, struct nas_call *const *calls, size_t n);
 int nas_call(struct nas_connection *c, struct nas_call *call);
 /* Fills in @err for the failure @result of a call on @c, and returns that, or -EIO for a transient one. */
 int nas_explain(struct nas_connection *c, int result, const char *operation, struct err *err);
+
+/* For a connection that one thread drives by itself, instead of nas_call(). */
+bool nas_connect(struct nas_connection *c);
+/* Queues a call on a connection that is up.  Its done() comes from any of these functions. */
+void nas_start(struct nas_connection *c, struct nas_call *call);
+/* @many: several calls are queued, and may share a packet. */
+void nas_flush(struct nas_connection *c, bool many);
+struct pollfd nas_pollfd(struct nas_connection *c);
+/* @oldest: the oldest call without an answer, or NULL. */
+void nas_serve(struct nas_connection *c, int revents, const struct nas_call *oldest);
+int nas_connection_wake_fd(const struct nas_connection *c);
 
 /* ---- export.c ---- */
 

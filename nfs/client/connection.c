@@ -32,7 +32,6 @@
 
 struct nas_waiter {
 	TAILQ_ENTRY(nas_waiter) link;
-	struct nas_connection *connection;
 	pthread_cond_t woken;
 	size_t pending;
 	uint64_t sent_ns;
@@ -146,31 +145,48 @@ static bool ensure_connected(struct nas_connection *c)
 
 /* ---- requests; the mutex is held ---- */
 
-static void count(struct nas_traffic *t, const struct nas_call *call)
+void nas_traffic_add(struct nas_traffic *t, const struct nas_call *call)
 {
 	const uint64_t now = clock_boot_ns();
 
+	if (call->result == NAS_LOST)
+		return;
 	t->answered_ns = now;
 	if (call->procedure != NAS_READ && call->procedure != NAS_WRITE)
 		return;
 	t->requests++;
-	t->wait_ns += now - call->waiter->sent_ns;
+	t->wait_ns += now - call->sent_ns;
 	*(call->procedure == NAS_READ ? &t->read_bytes : &t->written_bytes) += call->count;
+}
+
+static void finish(struct nas_call *call, int result)
+{
+	call->result = result;
+	if (call->done) {
+		call->done(call);
+		return;
+	}
+	nas_traffic_add(&call->connection->traffic, call);
+	if (!--call->waiter->pending)
+		pthread_cond_signal(&call->waiter->woken);
 }
 
 static void on_answer(struct rpc_context *rpc, int status, void *data, void *ctx)
 {
 	struct nas_call *call = ctx;
-	struct nas_waiter *w = call->waiter;
 
 	(void)rpc;
-	call->result = status == RPC_STATUS_SUCCESS ? nas_decode(call, data) : NAS_LOST;
-	if (status == RPC_STATUS_SUCCESS)
-		count(&w->connection->traffic, call);
-	else if (status == RPC_STATUS_ERROR && data)
-		snprintf(w->connection->why, sizeof(w->connection->why), "%s", (const char *)data);
-	if (!--w->pending)
-		pthread_cond_signal(&w->woken);
+	if (status == RPC_STATUS_ERROR && data)
+		snprintf(call->connection->why, sizeof(call->connection->why), "%s", (const char *)data);
+	finish(call, status == RPC_STATUS_SUCCESS ? nas_decode(call, data) : NAS_LOST);
+}
+
+void nas_start(struct nas_connection *c, struct nas_call *call)
+{
+	call->connection = c;
+	call->sent_ns = clock_boot_ns();
+	if (nas_encode(c->rpc, call, on_answer))
+		finish(call, -ENOMEM);
 }
 
 static void mark_broken(struct nas_connection *c, const char *why)
@@ -198,12 +214,10 @@ static void disconnect(struct nas_connection *c)
 
 static void send_all(struct nas_connection *c, struct nas_waiter *w, struct nas_call *const *calls, size_t n)
 {
+	w->pending = n;
 	for (size_t i = 0; i < n; i++) {
 		calls[i]->waiter = w;
-		if (nas_encode(c->rpc, calls[i], on_answer))
-			calls[i]->result = -ENOMEM;
-		else
-			w->pending++;
+		nas_start(c, calls[i]);
 	}
 	service(c, POLLOUT);
 	if (c->has_leader && (c->is_broken || rpc_which_events(c->rpc) & POLLOUT))
@@ -222,8 +236,7 @@ static bool is_overdue(const struct nas_connection *c)
 /* One step of the leader. */
 static void receive(struct nas_connection *c)
 {
-	struct pollfd p[] = { { .fd = rpc_get_fd(c->rpc), .events = (short)rpc_which_events(c->rpc) },
-			      { .fd = c->wake_fd, .events = POLLIN } };
+	struct pollfd p[] = { nas_pollfd(c), { .fd = c->wake_fd, .events = POLLIN } };
 	eventfd_t ignored;
 	bool abandons;
 
@@ -254,7 +267,7 @@ static void call_next_leader(struct nas_connection *c)
 
 void nas_call_many(struct nas_connection *c, struct nas_call *const *calls, size_t n)
 {
-	struct nas_waiter w = { .connection = c, .woken = PTHREAD_COND_INITIALIZER };
+	struct nas_waiter w = { .woken = PTHREAD_COND_INITIALIZER };
 
 	for (size_t i = 0; i < n; i++) {
 		calls[i]->result = NAS_UNSENT;
@@ -305,6 +318,56 @@ int nas_explain(struct nas_connection *c, int result, const char *operation, str
 	return result;
 }
 
+/* ---- one thread alone ---- */
+
+bool nas_connect(struct nas_connection *c)
+{
+	bool is_up;
+
+	pthread_mutex_lock(&c->mutex);
+	is_up = ensure_connected(c);
+	pthread_mutex_unlock(&c->mutex);
+	return is_up;
+}
+
+static void set_cork(struct nas_connection *c, int on)
+{
+	(void)setsockopt(rpc_get_fd(c->rpc), IPPROTO_TCP, TCP_CORK, &on, sizeof(on));
+}
+
+void nas_flush(struct nas_connection *c, bool many)
+{
+	if (many)
+		set_cork(c, 1);
+	service(c, POLLOUT);
+	if (c->is_broken)
+		disconnect(c);
+	else if (many)
+		set_cork(c, 0);
+}
+
+struct pollfd nas_pollfd(struct nas_connection *c)
+{
+	if (!c->rpc)
+		return (struct pollfd){ .fd = -1 };
+	return (struct pollfd){ .fd = rpc_get_fd(c->rpc), .events = (short)rpc_which_events(c->rpc) };
+}
+
+void nas_serve(struct nas_connection *c, int revents, const struct nas_call *oldest)
+{
+	if (oldest && (gives_up(c) || clock_boot_ns() - oldest->sent_ns > c->to.timeout_ms * MS))
+		mark_broken(c, "no answer");
+	if (revents)
+		service(c, revents);
+	if (c->is_broken)
+		disconnect(c);
+}
+
+int nas_connection_wake_fd(const struct nas_connection *c)
+{
+	return c->wake_fd;
+}
+
 /* ---- its life ---- */
 
 struct nas_connection *nas_connection_new(const struct nas_endpoint *to)
@@ -334,7 +397,12 @@ void nas_connection_free(struct nas_connection *c)
 	mem_free(c);
 }
 
-const struct nas_traffic *nas_connection_traffic(const struct nas_connection *c)
+struct nas_connection *nas_connection_like(const struct nas_connection *other)
+{
+	return nas_connection_new(&other->to);
+}
+
+struct nas_traffic *nas_connection_traffic(struct nas_connection *c)
 {
 	return &c->traffic;
 }

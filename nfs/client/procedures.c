@@ -189,12 +189,17 @@ static int take_link(struct nas_call *c, const char *target)
 	return 0;
 }
 
+static void scatter(const struct iovec *iov, const char *data, size_t len)
+{
+	for (size_t at = 0; at < len; at += iov++->iov_len)
+		memcpy(iov->iov_base, data + at, min_u64(iov->iov_len, len - at));
+}
+
 static int take_data(struct nas_call *c, const READ3resok *r)
 {
 	if (r->count > c->len || r->count != r->data.data_len || (!r->count && !r->eof))
 		return -EPROTO;
-	if (r->count)
-		memcpy(c->buf, r->data.data_val, r->count);
+	scatter(c->iov ?: &(struct iovec){ c->buf, c->len }, r->data.data_val, r->count);
 	c->count = r->count;
 	c->eof = r->eof;
 	take_optional_attr(&c->attr, &r->file_attributes);

@@ -94,7 +94,7 @@ static void note_written(struct nas_node *n, const struct nas_call *call)
 	pthread_mutex_lock(&n->attr_mutex);
 	n->attr.size = max_u64(n->attr.size, call->off + call->count);
 	pthread_mutex_unlock(&n->attr_mutex);
-	nas_node_note(n, &call->attr, true);
+	n->has_new_times = true;
 }
 
 /* The server may take only a part of a write. */
@@ -354,13 +354,13 @@ int nas_fallocate(struct vmfs_inode *inode, unsigned flags, uint64_t off, uint64
 	return r;
 }
 
-/* The length of a file that nobody can change is known. */
+/* The length of a file that no other host can change is known. */
 static int length_of(struct nas_node *n, uint64_t *size, struct err *err)
 {
 	struct vmfs_attr attr;
 	int r = 0;
 
-	if (n->uses[NAS_USE_READ])
+	if (n->uses[NAS_USE_READ] || n->uses[NAS_USE_HOLD])
 		nas_attr_known(inode_of(n), &attr);
 	else
 		r = nas_getattr(inode_of(n), &attr, err);

@@ -93,7 +93,7 @@ int nas_ask(struct nas_share *s, struct nas_call *call, const char *operation, s
 	return r;
 }
 
-static bool try_enter(struct nas_share *s, uint32_t *user)
+bool nas_gate_try(struct nas_share *s, uint32_t *user)
 {
 	bool is_open;
 
@@ -109,7 +109,7 @@ int nas_gate_enter(struct nas_share *s, enum nas_patience patience, uint32_t *us
 {
 	int r = 0;
 
-	while (!r && !try_enter(s, user))
+	while (!r && !nas_gate_try(s, user))
 		r = nas_pause(s, patience, LOOK_MS, err);
 	return r;
 }

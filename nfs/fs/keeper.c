@@ -33,6 +33,7 @@ static void run_routine(struct nas_share *s, struct routine *routine)
 		watch_space(s, routine);
 		nas_esxi_watch(s);
 	}
+	nas_device_trim(s->device);
 	if (++routine->round % PRUNE_ROUNDS == 0)
 		nas_nodes_prune(s, false);
 }

@@ -167,6 +167,8 @@ static void lower(struct nas_node *n)
 	const enum nas_lock wanted = wanted_lock(n);
 	struct err err;
 
+	if (wanted == NAS_UNLOCKED)
+		nas_device_forget(n);
 	if (wants_ownership(n) || !disown(n) || wanted >= n->lock)
 		return;
 	if (wanted == NAS_UNLOCKED)
@@ -287,6 +289,7 @@ static int offer(struct nas_node *n, const struct lkm_recipient *to, struct err 
 	if (uses > 1)
 		return -EAGAIN;
 	n->uses[NAS_USE_HOLD] = 0;
+	nas_device_forget(n);
 	if (!disown(n))
 		return err_set(err, ERR_FENCED, "this host has lost the share");
 	r = lkm_offer(n->share->host, address_of(n), LOCK_TYPE_FD, n->token, to, err);

@@ -256,7 +256,7 @@ struct nas_node **nas_nodes_select(struct nas_share *s, bool (*wanted)(struct na
 
 /* ---- attributes ---- */
 
-/* Answers can overtake each other, so those of writes only lengthen a file that is tracked. */
+/* Answers can overtake each other, so only this host's own changes set the length of a file that is tracked. */
 void nas_node_note(struct nas_node *n, const struct nas_attr *attr, bool is_own)
 {
 	if (!attr->mode)
@@ -265,7 +265,6 @@ void nas_node_note(struct nas_node *n, const struct nas_attr *attr, bool is_own)
 	if (!n->attr_is_current) {
 		n->attr = *attr;
 	} else if (is_own) {
-		n->attr.size = max_u64(n->attr.size, attr->size);
 		n->attr.used = attr->used;
 		n->attr.gid = attr->gid;
 		n->attr.atime = attr->atime;
@@ -281,16 +280,20 @@ int nas_node_attr(struct nas_node *n, struct nas_attr *attr, struct err *err)
 	int r;
 
 	pthread_mutex_lock(&n->attr_mutex);
-	is_known = n->attr_is_current || n->is_gone;
+	is_known = (n->attr_is_current && !atomic_exchange(&n->has_new_times, false)) || n->is_gone;
 	*attr = n->attr;
 	pthread_mutex_unlock(&n->attr_mutex);
 	if (is_known)
 		return nas_await_lease(n->share, NAS_CANCELLABLE, err);
 	r = nas_ask(n->share, &call, "cannot read the attributes", err);
-	if (r)
+	if (r) {
+		n->has_new_times = true;
 		return r;
-	nas_node_note(n, &call.attr, false);
-	*attr = call.attr;
+	}
+	nas_node_note(n, &call.attr, true);
+	pthread_mutex_lock(&n->attr_mutex);
+	*attr = n->attr_is_current ? n->attr : call.attr;
+	pthread_mutex_unlock(&n->attr_mutex);
 	return 0;
 }
 

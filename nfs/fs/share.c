@@ -62,7 +62,7 @@ static void get_info(const struct vmfs_fs *fs, struct vmfs_fs_info *info)
 		.esxi_used = true,
 		.needs_adoption = !s->state.exists,
 		.share = { s->url.text, s->params.alias, t->connected, t->losses, t->requests, t->read_bytes,
-			   t->written_bytes, t->wait_ns },
+			   t->written_bytes, t->wait_ns, nas_device_of(s) },
 	};
 	snprintf(info->label, sizeof(info->label), "%.127s", *label ? label : s->url.server);
 	if (s->host)
@@ -230,6 +230,7 @@ static int close_share(struct vmfs_fs *fs, struct err *err)
 	} else if (s->host) {
 		r = lkm_leave(s->host, err);
 	}
+	bio_close(nas_device_of(s));
 	nas_nodes_prune(s, true);
 	nas_connection_free(s->files);
 	nas_connection_free(s->locks);
@@ -270,6 +271,7 @@ static const struct vmfs_backend backend = {
 	.read = nas_read,
 	.write_many = nas_write_many,
 	.append = nas_append,
+	.place = nas_place,
 	.fallocate = nas_fallocate,
 	.map = nas_map,
 	.seek_data = nas_seek_data,
@@ -407,6 +409,8 @@ int nas_open(const struct nas_url *url, const struct nas_params *params, struct 
 		r = nas_state_load(&s->state, &s->root->handle, err);
 	if (!r)
 		r = set_access(s, err);
+	if (!r && s->host)
+		r = nas_device_open(s, err);
 	if (!r)
 		r = nas_keeper_start(s, err);
 	if (r) {

@@ -54,9 +54,11 @@ struct nas_node {
 	uint64_t references, idle_ns;
 	struct nas_node *parent; /* of a file, as last seen; referenced; may be NULL */
 
-	atomic_bool is_disk;  /* by its name */
-	atomic_bool is_gone;  /* this host has removed it */
-	atomic_bool has_esxi; /* an ESXi host has locked its directory during this use */
+	atomic_bool is_disk;	   /* by its name */
+	atomic_bool is_gone;	   /* this host has removed it */
+	atomic_bool has_esxi;	   /* an ESXi host has locked its directory during this use */
+	atomic_bool has_new_times; /* a write has changed them */
+	_Atomic uint32_t number;   /* on the device, or 0 */
 
 	pthread_mutex_t names; /* a change in a directory, or an append to a file */
 	pthread_mutex_t use_mutex;
@@ -84,6 +86,7 @@ struct nas_share {
 	struct nas_url url;
 	struct nas_params params;
 	struct nas_connection *files, *locks;
+	struct nas_device *device; /* NULL: read-only */
 	struct nas_limits limits;
 	uint64_t fsid;
 	struct nas_node *root;
@@ -150,6 +153,7 @@ int nas_ask(struct nas_share *s, struct nas_call *call, const char *operation, s
 
 /* Every change is sent between these.  @doubt closes the gate, and starts a renewal. */
 int nas_gate_enter(struct nas_share *s, enum nas_patience patience, uint32_t *user, struct err *err);
+bool nas_gate_try(struct nas_share *s, uint32_t *user);
 void nas_gate_leave(struct nas_share *s, bool doubt);
 /* Makes up to NAS_WINDOW changes to owned objects, each exactly once.  A name that one creates must have been absent,
  * and one that it removes present. */
@@ -224,6 +228,17 @@ int nas_esxi_check(struct nas_node *dir, struct err *err);
 int nas_esxi_check_beside(struct nas_node *file, struct err *err);
 /* Sets has_esxi of the files in use. */
 void nas_esxi_watch(struct nas_share *s);
+
+/* ---- device.c ---- */
+
+/* bio_close() ends it. */
+int nas_device_open(struct nas_share *s, struct err *err);
+struct bio_dev *nas_device_of(const struct nas_share *s);
+int nas_place(struct vmfs_inode *inode, bool write, size_t len, uint64_t off, struct bio_dev **dev, uint64_t *dev_off);
+/* The last use of the file has ended. */
+void nas_device_forget(struct nas_node *n);
+/* Closes idle connections.  @d may be NULL. */
+void nas_device_trim(struct nas_device *d);
 
 /* ---- keeper.c ---- */
 

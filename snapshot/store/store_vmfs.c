@@ -316,7 +316,8 @@ static int share_allocate(struct snap_file *f, enum snap_alloc how, uint64_t off
 static const struct snap_file_ops share_file_ops = {
 	.read = vol_read, .write = vol_write, .write_many = vol_write_many, .flush = vol_flush,
 	.size = vol_size, .truncate = vol_truncate, .allocate = share_allocate, .map = vol_map,
-	.writes_through = vol_writes_through, .room = vol_room, .close = vol_close, .stamp = vol_stamp,
+	.keep = vol_keep, .place = vol_place, .writes_through = vol_writes_through, .room = vol_room,
+	.close = vol_close, .stamp = vol_stamp,
 };
 
 static struct vol_file *new_file(struct vmfs_fs *fs)

@@ -13,6 +13,15 @@ nfs_start 128M
 nfs_proxy_start a
 "$FUSE" -o adopt,beat_ms=1000,lease_ms=8000 "${NFS_PROXY_URL[a]}" "$T/mnt-a"
 "$FUSE" --control-dir "$T/ctl-b" -o beat_ms=1000,lease_ms=8000 "$(nfs_url)" "$T/mnt-b"
+
+# The queue of a disk has its own connection.
+tools/vdisk create "$T/mnt-a/disk.vmdk" 4M >/dev/null
+"$VMFS" export --vhost-user "$T/disk" "$T/mnt-a" /disk.vmdk >/dev/null
+nfs_proxy a hold WRITE uid=user nth=100 then=cut
+bench/vhost-load --verify --rw mix --depth 8 --requests 1000 --seconds 600 "$T/disk" | jq -e '.failed == 0' >/dev/null
+[ "$(nfs_proxy a release)" = ACCES ] || fail "reconnect: a late write has landed on a disk"
+"$VMFS" unexport "$T/mnt-a" "$T/disk" >/dev/null
+
 python3 -B "$SRC/tests/nfs/fence.py" "$T/mnt-a" "$T/mnt-b" "${NFS_PROXY_CONTROL[a]}"
 "$FUSE" --control-dir "$T/ctl-b" -u "$T/mnt-b"
 "$FUSE" -u "$T/mnt-a"

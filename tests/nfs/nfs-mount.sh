@@ -141,7 +141,7 @@ wait $!
 cmp <(head -c 4000000 "$T/data") "$B/crash"
 
 echo "== a full share keeps its hosts, takes a new one, and lets files be deleted"
-nfs_fill
+nfs_fill /srv
 refused 'No space' dd if=/dev/urandom of="$A/log" bs=1M count=64 conv=notrunc
 unmount_b
 mount_b -o rw "$URL"

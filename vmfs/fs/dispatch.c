@@ -271,6 +271,20 @@ ssize_t vmfs_stream_write(struct vmfs_stream *s, struct vmfs_inode *inode, const
 	return native_stream_write(s, inode, buf, len, off, err);
 }
 
+int vmfs_read_begin(struct vmfs_inode *inode, size_t len, uint64_t off, struct bio_dev **dev, uint64_t *dev_off)
+{
+	if (backend_of(inode))
+		return backend_of(inode)->place(inode, false, len, off, dev, dev_off);
+	return native_read_begin(inode, len, off, dev, dev_off);
+}
+
+int vmfs_write_begin(struct vmfs_inode *inode, size_t len, uint64_t off, struct bio_dev **dev, uint64_t *dev_off)
+{
+	if (backend_of(inode))
+		return backend_of(inode)->place(inode, true, len, off, dev, dev_off);
+	return native_write_begin(inode, len, off, dev, dev_off);
+}
+
 void vmfs_inode_key(struct vmfs_inode *inode, char key[VMFS_KEY_BYTES])
 {
 	*key = '\0';

@@ -256,7 +256,7 @@ int native_write_begin(struct vmfs_inode *inode, size_t len, uint64_t off, struc
 	return begin(inode, true, len, off, dev, dev_off);
 }
 
-bool vmfs_write_touch(struct vmfs_inode *inode)
+bool native_write_touch(struct vmfs_inode *inode)
 {
 	struct vmfs_fd fd;
 
@@ -268,7 +268,7 @@ bool vmfs_write_touch(struct vmfs_inode *inode)
 	return fd.mtime == clock_wall_s();
 }
 
-void vmfs_read_end(struct vmfs_inode *inode)
+void native_read_end(struct vmfs_inode *inode)
 {
 	pthread_rwlock_unlock(&inode->io);
 }

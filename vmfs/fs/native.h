@@ -62,6 +62,7 @@ typeof(vmfs_others_may_write) native_others_may_write;
 typeof(vmfs_quit_flag) native_quit_flag;
 typeof(vmfs_read) native_read;
 typeof(vmfs_read_begin) native_read_begin;
+typeof(vmfs_read_end) native_read_end;
 typeof(vmfs_readdir) native_readdir;
 typeof(vmfs_readlink) native_readlink;
 typeof(vmfs_reclaim) native_reclaim;
@@ -96,6 +97,7 @@ typeof(vmfs_verify_holes) native_verify_holes;
 typeof(vmfs_write) native_write;
 typeof(vmfs_write_begin) native_write_begin;
 typeof(vmfs_write_many) native_write_many;
+typeof(vmfs_write_touch) native_write_touch;
 
 /* @object is a struct vmfs_fs or a struct vmfs_inode.  NULL: it is of VMFS. */
 static inline const struct vmfs_backend *backend_of(const void *object)

@@ -157,14 +157,15 @@ void vmfs_note_writes(struct vmfs_fs *fs, int n)
 		native_note_writes(fs, n);
 }
 
-int vmfs_read_begin(struct vmfs_inode *inode, size_t len, uint64_t off, struct bio_dev **dev, uint64_t *dev_off)
+void vmfs_read_end(struct vmfs_inode *inode)
 {
-	return backend_of(inode) ? -EAGAIN : native_read_begin(inode, len, off, dev, dev_off);
+	if (!backend_of(inode))
+		native_read_end(inode);
 }
 
-int vmfs_write_begin(struct vmfs_inode *inode, size_t len, uint64_t off, struct bio_dev **dev, uint64_t *dev_off)
+bool vmfs_write_touch(struct vmfs_inode *inode)
 {
-	return backend_of(inode) ? -EAGAIN : native_write_begin(inode, len, off, dev, dev_off);
+	return backend_of(inode) || native_write_touch(inode);
 }
 
 int vmfs_dirlist_verify(struct vmfs_inode *dir, const struct vmfs_dirlist *list, struct err *err)
