@@ -52,12 +52,17 @@ enum snap_format provision_of(const struct link *l)
 int provision_file(struct snap_file *f, uint64_t bytes, enum snap_format format, const struct progress *progress,
 		   struct err *err)
 {
-	const enum snap_alloc how = format == SNAP_F_ZEROEDTHICK ? SNAP_ALLOC_LAZY : SNAP_ALLOC_ZERO;
-	const int r = sf_truncate(f, bytes, err);
+	int r = sf_truncate(f, bytes, err);
 
 	if (r || (format != SNAP_F_ZEROEDTHICK && format != SNAP_F_EAGERZEROEDTHICK))
 		return r;
-	return f->ops->allocate(f, how, 0, bytes, progress, err);
+	if (format == SNAP_F_ZEROEDTHICK) {
+		r = f->ops->allocate(f, SNAP_ALLOC_LAZY, 0, bytes, progress, err);
+		/* An NFS datastore has reserved nothing. */
+		if (r || !f->keeps_space)
+			return r;
+	}
+	return f->ops->allocate(f, SNAP_ALLOC_ZERO, 0, bytes, progress, err);
 }
 
 enum snap_format snap_disk_provisioning(const struct snap_disk *d)

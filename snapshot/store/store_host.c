@@ -230,6 +230,8 @@ static int host_allocate(struct snap_file *f, enum snap_alloc how, uint64_t off,
 				r = write_zeroes(h, off + at, n, err);
 			else if (errno != EOPNOTSUPP)
 				r = err_sys(err, errno, "allocate %s", h->path);
+			else
+				f->keeps_space = mounts_have_device(h->device);
 		}
 		if (!r && !progress_report(progress, "allocate", at + n, len, "bytes"))
 			r = err_set(err, ERR_INTERRUPTED, "stopped");
