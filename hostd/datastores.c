@@ -2,7 +2,8 @@
 /*
  * Datastores.  Those in the host's settings are mounted and kept mounted.  A datastore that ESXi has used is mounted
  * read-only until it is adopted, because an idle ESXi host cannot be detected.  The user's adoption is kept in the
- * settings until a mount has recorded it on the volume.  From then on the volume decides.
+ * settings until a mount has recorded it on the volume.  From then on the volume decides.  An NFS share
+ * always needs an adoption, and stays read-only while its server fails the fencing probe.
  *
  * The reconciler has one unit for each mount point, because that stays when a datastore is renamed.
  */
@@ -17,11 +18,13 @@
 #include "hostd/private.h"
 
 #define CHECK_S 5u
+#define PROBE_AGAIN_S 60u
 #define UNMOUNT_PATIENCE_S 60u
 #define FENCE_NOTICE_S 2u /* for the supervisors to see it, and end their VMs */
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static json_t *unavailable; /* by mount point: whether the last event said so */
+static json_t *probed;	    /* by mount point: when it last failed the fencing probe, in nanoseconds since the boot */
 
 static bool awaits_adoption(struct hostd *h, const struct vm_datastore *entry)
 {
@@ -53,9 +56,11 @@ int hostd_check_writable(struct hostd *h, const char *path, struct err *err)
 			       d->mountpoint, h->env.control_dirs[0]);
 	if (d->needs_adoption)
 		return err_set(err, ERR_REFUSED,
-			       "ESXi has used the datastore at %s; unmount it on all ESXi hosts, then allow "
+			       "%s the datastore at %s; unmount it on all ESXi hosts, then allow "
 			       "writing with 'hv datastore adopt %s'",
-			       d->mountpoint, d->uuid);
+			       d->kind->esxi_use, d->mountpoint, d->uuid);
+	if (d->refusal)
+		return err_set(err, ERR_REFUSED, "the datastore at %s is read-only: %s", d->mountpoint, d->refusal);
 	return 0;
 }
 
@@ -164,7 +169,7 @@ static int save_adoption_on_disk(struct vm_call *c, struct vm_host_settings *sta
 	return 0;
 }
 
-/* The volume is mounted for writing, so it has whatever adoption it needs. */
+/* From now on, the volume decides whether it is adopted. */
 static void note_adoption(struct hostd *h, const struct vm_datastore_state *d)
 {
 	json_auto_t *args = json_pack("{s:s, s:b}", "uuid", d->uuid, "adopted", d->adopted), *result = json_object();
@@ -173,6 +178,44 @@ static void note_adoption(struct hostd *h, const struct vm_datastore_state *d)
 
 	if (vm_host_settings_edit(&c, save_adoption_on_disk))
 		log_warn("hostd", "%s", err.msg);
+}
+
+/* If the server refuses the user's adoption, that is dropped, and the share is mounted for reading. */
+static int remount_probed(struct hostd *h, const struct vm_datastore *entry, struct err *err)
+{
+	VM_DATASTORES_AUTO struct vm_datastores *all = NULL;
+	int r = unmount_new(h, entry, err);
+	const struct vm_datastore_state *d;
+	struct err cause;
+
+	if (r || !mount_as(h, entry, VM_MOUNT_ADOPTING, &cause))
+		return r;
+	r = mount_as(h, entry, VM_MOUNT_AS_POSSIBLE, err);
+	d = look(h, entry, &all);
+	if (r || !d->details)
+		return r;
+	note_adoption(h, d);
+	hostd_event(h, "datastore.failed", entry->name, "cannot adopt it: %s", cause.msg);
+	return 0;
+}
+
+static void note_refusal(const struct vm_datastore *entry)
+{
+	pthread_mutex_lock(&mutex);
+	probed = probed ?: json_object();
+	js_u64(probed, entry->mountpoint, clock_boot_ns());
+	pthread_mutex_unlock(&mutex);
+}
+
+/* The probe needs a new mount, which readers notice. */
+static bool was_refused_lately(const struct vm_datastore_state *d)
+{
+	uint64_t refused_ns;
+
+	pthread_mutex_lock(&mutex);
+	refused_ns = js_number(probed, d->mountpoint);
+	pthread_mutex_unlock(&mutex);
+	return d->refusal && refused_ns && clock_boot_ns() - refused_ns < PROBE_AGAIN_S * NS_PER_S;
 }
 
 /* Device names can change, so the volume must be the one that was added. */
@@ -192,12 +235,14 @@ static int mount_datastore(struct hostd *h, const struct vm_datastore *entry, st
 			"the device of datastore %s now holds another volume; remove the datastore and add it again",
 			entry->name);
 	}
-	if (d->read_only && !d->needs_adoption && !has_ro_option(entry)) {
-		r = remount_writable(h, entry, err);
+	if (d->read_only && !d->needs_adoption && !d->refusal && !has_ro_option(entry)) {
+		r = d->kind->is_probed ? remount_probed(h, entry, err) : remount_writable(h, entry, err);
 		d = look(h, entry, &all);
 	}
 	if (r)
 		return r;
+	if (d->refusal)
+		note_refusal(entry);
 	if (d->details && !d->read_only && (d->adopted || awaits_adoption(h, entry)))
 		note_adoption(h, d);
 	hostd_event(h, "datastore.mounted", entry->name, "mounted on %s%s", entry->mountpoint,
@@ -314,7 +359,7 @@ static int keep_mounted(struct hostd *h, struct vm_datastore *entry, struct err 
 		return mount_datastore(h, entry, err);
 	if (d->condition != VM_DATASTORE_UNWATCHED)
 		note_availability(h, entry, vm_datastore_outage(d));
-	if (d->condition == VM_DATASTORE_ONLINE && awaits_remount(d) && !d->needs_adoption)
+	if (d->condition == VM_DATASTORE_ONLINE && awaits_remount(d) && !d->needs_adoption && !was_refused_lately(d))
 		return unmount(h, entry, err) ? 0 : mount_datastore(h, entry, err);
 	if (d->condition == VM_DATASTORE_FENCED) {
 		hostd_event(h, "datastore.fenced", entry->name, "this host was fenced; mounting the datastore again");
@@ -334,6 +379,8 @@ const char *datastores_why_read_only(const struct vm_datastore_state *d)
 {
 	if (!d->managed || !d->read_only || d->needs_adoption || has_ro_option(&d->setting))
 		return NULL;
+	if (d->refusal)
+		return d->refusal;
 	if (awaits_remount(d))
 		return "it is adopted, but stays read-only while it is in use; stop the VMs and programs that use it";
 	return "it has become read-only; see the log of its vmfs-fuse daemon";
@@ -341,7 +388,7 @@ const char *datastores_why_read_only(const struct vm_datastore_state *d)
 
 /* The alarm for an outage comes from the monitor, which also covers a pass that blocks and datastores that others have
  * mounted. */
-static void judge(const struct vm_datastore_state *d, struct hostd_resource *row)
+static void judge(const struct vm_datastore_state *d, struct hostd_resource *row, char text[PATH_MAX])
 {
 	row->problem = vm_datastore_outage(d);
 	if (row->problem) {
@@ -352,7 +399,8 @@ static void judge(const struct vm_datastore_state *d, struct hostd_resource *row
 	if (row->problem)
 		row->alarm = "datastore-read-only";
 	else if (d->needs_adoption && !has_ro_option(&d->setting))
-		row->problem = "ESXi has used it, so it is read-only; allow writing with 'hv datastore adopt'";
+		row->problem = path_format(text, "%s it, so it is read-only; allow writing with 'hv datastore adopt'",
+					   d->kind ? d->kind->esxi_use : vm_vmfs_kind.esxi_use);
 	if (row->problem)
 		row->state = HOSTD_RESOURCE_DEGRADED;
 }
@@ -362,6 +410,7 @@ static bool reconcile(struct hostd_pass *pass)
 	struct hostd_resource row = { .type = "datastore" };
 	VM_DATASTORES_AUTO struct vm_datastores *all = NULL;
 	CODEC_AUTO struct vm_datastore entry = { 0 };
+	char problem[PATH_MAX];
 	struct err err;
 	json_t *reported;
 	int r;
@@ -378,7 +427,7 @@ static bool reconcile(struct hostd_pass *pass)
 		row.problem = err.msg;
 		row.state = HOSTD_RESOURCE_DOWN;
 	} else {
-		judge(look(pass->h, &entry, &all), &row);
+		judge(look(pass->h, &entry, &all), &row, problem);
 	}
 	if (row.state == HOSTD_RESOURCE_DOWN)
 		pass->again_ns = clock_boot_ns() + (r ? CHECK_S : 1) * NS_PER_S;
@@ -514,8 +563,10 @@ static int add_datastore(struct vm_call *c, struct vm_datastore *entry)
 	if (d->mountpoint)
 		datastore_describe(h, d, c->result);
 	if (d->needs_adoption)
-		vm_warn(c, "ESXi has used this datastore, so it is read-only; "
-			   "to write to it, unmount it on all ESXi hosts and run 'hv datastore adopt'");
+		vm_warn(c,
+			"%s this datastore, so it is read-only; "
+			"to write to it, unmount it on all ESXi hosts and run 'hv datastore adopt'",
+			d->kind->esxi_use);
 	return 0;
 }
 
@@ -530,7 +581,7 @@ static int add_at(struct vm_call *c, char wanted[PATH_MAX], bool may_return)
 	if (r)
 		return r;
 	codec_update(&vm_datastore_codec, &entry, c->args);
-	entry.kind = vm_vmfs_kind.name;
+	entry.kind = vm_datastore_kind_for(entry.device)->name;
 	entry.mountpoint = mountpoint;
 	entry.adding = true;
 	unit = hold(&entry, c->err);
@@ -558,6 +609,8 @@ static int op_add(struct vm_call *c)
 	char standard[PATH_MAX], first[PATH_MAX], wanted[PATH_MAX];
 	int r = vm_datastore_check_name(c->env, name, NULL, c->err);
 
+	if (!r)
+		r = vm_datastore_check_device(js_string(c->args, "device"), c->err);
 	if (r)
 		return r;
 	if (given)
@@ -659,14 +712,38 @@ static int save_adoption(struct vm_call *c, struct vm_host_settings *state)
 	return 0;
 }
 
+/* Nothing is saved before the server has accepted the adoption, because a cluster would spread that. */
+static int adopt_probed(struct vm_call *c, const struct vm_datastore *entry)
+{
+	VM_DATASTORES_AUTO struct vm_datastores *all = NULL;
+	struct hostd *h = hostd_of(c);
+	const int r = mount_as(h, entry, VM_MOUNT_ADOPTING, c->err);
+	const struct vm_datastore_state *d;
+	struct err ignored;
+
+	if (r) {
+		err_wrap(c->err, "cannot adopt %s", entry->name);
+		(void)mount_datastore(h, entry, &ignored);
+		return r;
+	}
+	d = look(h, entry, &all);
+	if (d->details)
+		note_adoption(h, d);
+	hostd_event(h, "datastore.mounted", entry->name, "mounted on %s", entry->mountpoint);
+	return 0;
+}
+
 /* The reconciler may have mounted it again while the unit was awaited. */
 static int remount_adopted(struct vm_call *c, const struct vm_datastore *entry)
 {
 	VM_DATASTORES_AUTO struct vm_datastores *all = NULL;
 	struct hostd *h = hostd_of(c);
-	const bool remounts = awaits_remount(look(h, entry, &all));
+	const struct vm_datastore_state *d = look(h, entry, &all);
+	const bool remounts = awaits_remount(d);
 	int r = remounts ? unmount(h, entry, c->err) : 0;
 
+	if (!r && remounts && d->kind->is_probed)
+		return adopt_probed(c, entry);
 	if (!r)
 		r = vm_host_settings_edit(c, save_adoption);
 	if (!r && remounts)
@@ -758,13 +835,14 @@ const struct vm_arg hostd_datastore_args[] = {
 
 static const struct vm_op operations[] = {
 	{ .name = "datastore.add",
-	  .summary = "mount a VMFS volume now and at every boot",
+	  .summary = "mount a VMFS volume or an NFS share now and at every boot\n\n"
+		     "The DEVICE of a share is nfs://SERVER/PATH or SERVER:/PATH.",
 	  .args = hostd_datastore_args,
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .host = VM_HOST_NAMED,
 	  .run = op_add },
 	{ .name = "datastore.adopt",
-	  .summary = "allow writing to a datastore that ESXi has used",
+	  .summary = "allow writing to a datastore that ESXi has used, or to an NFS share",
 	  .args = VM_ARGS({ "name", VM_ARG_DATASTORE, VM_ARG_MAIN, "DATASTORE", NULL }, VM_HOST_OPTION),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .host = VM_HOST_NAMED,

@@ -74,12 +74,12 @@ static int op_info(struct vm_call *c)
 	return r;
 }
 
-static int read_format(struct vm_call *c, enum snap_format *format)
+static int read_format(struct vm_call *c, const char *path, enum snap_format *format)
 {
 	if (snap_format_parse(js_string(c->args, "format") ?: "thin", format))
 		return err_set(c->err, ERR_INVALID,
 			       "the disk format is unknown; use thin, zeroedthick or eagerzeroedthick");
-	return 0;
+	return vm_datastore_check_format(c->env, path, js_string(c->args, "format"), c->err);
 }
 
 /* A disk in the directory of a VM counts against the quota of its pool.  @vmx is the buffer of c->vmx. */
@@ -103,7 +103,7 @@ static int op_create_disk(struct vm_call *c)
 					.adapter = js_string(c->args, "adapter"),
 					.progress = c->progress };
 	char vmx[PATH_MAX];
-	int r = read_format(c, &p.format);
+	int r = read_format(c, disk_path(c), &p.format);
 
 	if (!r)
 		r = claim_quota(c, p.bytes, vmx);
@@ -187,7 +187,7 @@ static int op_copy_disk(struct vm_call *c)
 	struct snap_clone_params p = { .adapter = js_string(c->args, "adapter"), .progress = c->progress };
 	struct snap_disk *d = NULL;
 	char first[PATH_MAX];
-	int r = read_format(c, &p.format);
+	int r = read_format(c, js_string(c->args, "to"), &p.format);
 
 	c->store->accepts_earlier = js_flag(c->args, "earlier_state");
 	if (!r)

@@ -82,7 +82,10 @@ static int check_device(struct channel *c, const char *device)
 {
 	if (is_plain_path(device, "@(iscsi://*|/dev/@(disk/by-*/*|mapper/*|@(sd|vd|xvd|nvme|loop|dm-|md)+([a-z0-9])))"))
 		return 0;
-	return err_set(&c->err, ERR_REFUSED, "the device must be a LUN of this host, or an image on a datastore");
+	if (vm_datastore_kind_for(device) == &vm_nfs_kind && is_plain_path(device, "*"))
+		return 0;
+	return err_set(&c->err, ERR_REFUSED,
+		       "the device must be a LUN of this host, an NFS share, or an image on a datastore");
 }
 
 static int check_mounted(struct channel *c, const char *dir)
@@ -103,7 +106,7 @@ static int check_mount_options(struct channel *c, const char *options)
 		n = strcspn(options, ",");
 		if (fnmatch("@(ro|rw|shared|exclusive|nodev|nosuid|noexec|force_time|force_mount|"
 			    "allow_volatile_pr|no_caw|write_back|allow_late_writes|watchdog=none|"
-			    "@(fence|unmap|beat_ms|lease_ms|lock_timeout|partition)=+([a-z0-9]))",
+			    "alias=+([a-f0-9-])|@(fence|unmap|beat_ms|lease_ms|lock_timeout|partition)=+([a-z0-9]))",
 			    path_format(option, "%.*s", (int)min_u64(n, 64), options), FNM_EXTMATCH))
 			return err_set(&c->err, ERR_REFUSED,
 				       "the mount option \"%s\" cannot be set over the network; "

@@ -394,7 +394,16 @@ static json_t *put_entry(struct vm_call *c, json_t *config)
 			"name");
 	if (section == &vm_network_section)
 		json_object_set_new(entry, "meaning", meaning_of(c->args));
+	else
+		js_str(entry, "kind", vm_datastore_kind_for(js_string(c->args, "device"))->name);
 	return entry;
+}
+
+static int check_kind(struct vm_call *c, const json_t *config)
+{
+	if (vm_datastore_kind_for(js_string(c->args, "device")) != &vm_nfs_kind)
+		return 0;
+	return vm_capability_require_in(c->env, config, VM_CAP_NFS, "adding an NFS datastore", c->err);
 }
 
 static int store_new(struct vm_call *c, json_t *config)
@@ -404,6 +413,8 @@ static int store_new(struct vm_call *c, json_t *config)
 
 	if (!r && known)
 		r = err_set(c->err, ERR_EXISTS, "the cluster already has the volume, as the datastore \"%s\"", known);
+	if (!r)
+		r = check_kind(c, config);
 	put_entry(c, config);
 	return r;
 }
@@ -418,6 +429,8 @@ static int check_addition(struct vm_call *c, const json_t *own)
 
 	if (!r)
 		r = check_new(c, json_object_get(member, "config"));
+	if (!r)
+		r = check_kind(c, json_object_get(member, "config"));
 	json_object_foreach(own ? (json_t *)c->args : NULL, key, value)
 		if (!r && strcmp(key, "name") != 0 && !json_equal(value, json_object_get(own, key)))
 			r = err_set(c->err, ERR_EXISTS,

@@ -227,13 +227,27 @@ static void check_spare(struct vm_call *c, const char *path)
 	bio_close(dev);
 }
 
+/* A writable share has passed the fencing probe.  The set-up check reports why another is read-only. */
+static void check_share(struct vm_call *c, const struct vm_datastore_state *d)
+{
+	if (!vm_datastore_is_usable(d, VM_DATASTORE_READ))
+		vm_finding(c, VM_VERDICT_ERROR, d->mountpoint, "see 'hv datastore list'",
+			   "the datastore is not available");
+	else if (!d->read_only)
+		vm_finding(c, VM_VERDICT_OK, d->source, NULL, "holds the datastore at %s, and can fence a host",
+			   d->mountpoint);
+}
+
 void vm_check_luns(struct vm_call *c)
 {
 	VM_DATASTORES_AUTO struct vm_datastores *datastores = vm_datastores_survey(c->env, NULL);
 
-	VM_DATASTORES_FOREACH(datastores, d)
+	VM_DATASTORES_FOREACH(datastores, d) {
 		if (d->kind == &vm_vmfs_kind && d->condition != VM_DATASTORE_UNWATCHED)
 			check_datastore(c, d);
+		if (d->kind == &vm_nfs_kind && d->condition != VM_DATASTORE_UNWATCHED)
+			check_share(c, d);
+	}
 	if (js_string(c->args, "device"))
 		check_device(c, js_string(c->args, "device"));
 	if (js_string(c->args, "spare"))

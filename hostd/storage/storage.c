@@ -320,6 +320,9 @@ static int op_grow(struct vm_call *c)
 	const char *const words[] = { "grow", "--partition", dir, NULL };
 	int r = vm_resolve_dir(c, js_string(c->args, "name"), dir);
 
+	if (!r)
+		r = vm_datastore_require_vmfs(c->env, dir, "cannot grow the datastore",
+					      "has the size of its export; extend that on the server", c->err);
 	if (r)
 		return r;
 	r = vm_run_vmfs(c, words, &(struct proc_limits){ 0 }, &reply);

@@ -65,7 +65,8 @@ static int find_root(struct trial *t, const char *given)
 		return r;
 	if (vm_is_config(given))
 		return vm_resolve_dir(t->c, path_beside(parent, given, "."), t->root);
-	if (strstr(given, "://") || (!stat(given, &st) && !S_ISDIR(st.st_mode)))
+	if (strstr(given, "://") || vm_datastore_kind_for(given) == &vm_nfs_kind ||
+	    (!stat(given, &st) && !S_ISDIR(st.st_mode)))
 		return mount_volume(t, given);
 	return vm_resolve_dir(t->c, given, t->root);
 }

@@ -93,6 +93,8 @@ static bool is_path(const struct cli *c, const struct vm_arg *arg, const char *t
 	case VM_ARG_DEVICE:
 		if (!fnmatch("@(iqn|eui|naa).*/+([0-9])", text, FNM_EXTMATCH) && access(text, F_OK))
 			return false; /* the name of an iSCSI LUN */
+		if (arg->type == VM_ARG_DEVICE && vm_datastore_kind_for(text) == &vm_nfs_kind)
+			return false;
 		if (strchr(text, '/'))
 			return !strstr(text, "://");
 		return !access(text, F_OK) && (arg->type == VM_ARG_DEVICE || !vm_arg_names_place(&env, arg, text));

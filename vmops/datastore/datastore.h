@@ -29,6 +29,7 @@ struct vm_datastore_state {
 	const char *uuid; /* NULL until the volume has been read */
 	const char *name; /* unique on this host */
 	const char *label, *mountpoint;
+	const char *source;		      /* in the kernel's table of mounts; NULL if it is not mounted */
 	const struct vm_datastore_kind *kind; /* NULL: one of a later release */
 	enum vm_datastore_condition condition;
 	bool managed;		     /* it is in the host's settings, */
@@ -37,10 +38,11 @@ struct vm_datastore_state {
 	bool read_only;
 	bool exclusive; /* no other host can mount it for writing */
 	bool esxi_used, needs_adoption;
-	bool adopted;	  /* the volume itself says so */
-	pid_t pid;	  /* of its daemon; 0: unknown */
-	uint64_t exports; /* disks in use */
-	json_t *details;  /* what its kind has found out; may be NULL */
+	const char *refusal; /* why it is read-only although it is adopted, if its daemon knows */
+	bool adopted;	     /* the volume itself says so */
+	pid_t pid;	     /* of its daemon; 0: unknown */
+	uint64_t exports;    /* disks in use */
+	json_t *details;     /* what its kind has found out; may be NULL */
 };
 
 struct vm_datastores {
@@ -91,6 +93,11 @@ int vm_datastore_require(const struct vm_env *env, const char *path, struct err 
 /* Is @path on a datastore that is usable in this way? */
 bool vm_path_is_usable(const struct vm_env *env, const char *path, enum vm_datastore_use use);
 bool vm_path_is_on_datastore(const struct vm_env *env, const char *path);
+/* Fails if @path is on NFS.  The message is "@what: NFS datastore NAME @reason". */
+int vm_datastore_require_vmfs(const struct vm_env *env, const char *path, const char *what, const char *reason,
+			      struct err *err);
+/* Checks the name of a disk format that the user has chosen for a new disk at @path. */
+int vm_datastore_check_format(const struct vm_env *env, const char *path, const char *format, struct err *err);
 
 /* ---- names.c: these read only the host's settings ---- */
 
@@ -117,9 +124,11 @@ enum vm_mount_mode {
 };
 
 struct vm_datastore_kind {
-	const char *name; /* in the settings and in "datastore.list" */
+	const char *name;     /* in the settings and in "datastore.list" */
+	const char *esxi_use; /* "... the datastore": why it needs an adoption */
+	bool is_probed;	      /* each mount tests the storage, which can refuse an adoption */
 	/* Fills in the states of this kind, and adds its mounts that are in no settings.  With @path, it need only
-	 * examine the one that has it.  Must not wait for the storage. */
+	 * examine the one that has it.  Must not wait for the storage.  NULL: that of another kind does this. */
 	void (*check)(const struct vm_env *env, struct vm_datastores *all, const char *path);
 	/* @entry has the secrets of its device. */
 	int (*mount)(const struct vm_env *env, const struct vm_datastore *entry, enum vm_mount_mode mode,
@@ -132,7 +141,11 @@ struct vm_datastore_kind {
 	void (*describe)(const struct vm_datastore_state *d, json_t *row);
 };
 
-extern const struct vm_datastore_kind vm_vmfs_kind;
+extern const struct vm_datastore_kind vm_vmfs_kind, vm_nfs_kind;
+/* The kind of what @device names. */
+const struct vm_datastore_kind *vm_datastore_kind_for(const char *device);
+/* Checks the syntax of an NFS address. */
+int vm_datastore_check_device(const char *device, struct err *err);
 /* An entry without a kind is VMFS.  NULL if the kind is unknown. */
 const struct vm_datastore_kind *vm_datastore_kind_of(const struct vm_datastore *entry);
 /* For check(): returns the state at @mountpoint, which is added if it is new, or NULL.  The pointer is valid until the

@@ -4,7 +4,7 @@
 
 #include "vmops/private.h"
 
-static const struct vm_datastore_kind *const kinds[] = { &vm_vmfs_kind };
+static const struct vm_datastore_kind *const kinds[] = { &vm_vmfs_kind, &vm_nfs_kind };
 
 const struct vm_datastore_kind *vm_datastore_kind_of(const struct vm_datastore *entry)
 {
@@ -107,7 +107,8 @@ struct vm_datastores *vm_datastores_survey(const struct vm_env *env, const char 
 	if (!json_array_append(all->kept, host.json))
 		add_configured(all, host.datastores);
 	for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
-		kinds[i]->check(env, all, path);
+		if (kinds[i]->check)
+			kinds[i]->check(env, all, path);
 	for (struct vm_datastore_state *d = all->ds; d < all->ds + all->n; d++)
 		d->needs_adoption = needs_adoption(d, &host);
 	/* The names of the settings come first, so that no label displaces one. */
@@ -238,4 +239,25 @@ bool vm_path_is_on_datastore(const struct vm_env *env, const char *path)
 	VM_DATASTORES_AUTO struct vm_datastores *all = vm_datastores_survey(env, path);
 
 	return vm_datastores_at(all, path) != NULL;
+}
+
+int vm_datastore_require_vmfs(const struct vm_env *env, const char *path, const char *what, const char *reason,
+			      struct err *err)
+{
+	VM_DATASTORES_AUTO struct vm_datastores *all = vm_datastores_survey(env, path);
+	const struct vm_datastore_state *d = vm_datastores_at(all, path);
+
+	if (!d || d->kind != &vm_nfs_kind)
+		return 0;
+	return err_set(err, ERR_REFUSED, "%s: NFS datastore %s %s", what, d->name, reason);
+}
+
+int vm_datastore_check_format(const struct vm_env *env, const char *path, const char *format, struct err *err)
+{
+	enum snap_format parsed;
+
+	if (!format || snap_format_parse(format, &parsed) || parsed != SNAP_F_ZEROEDTHICK)
+		return 0;
+	return vm_datastore_require_vmfs(env, path, "cannot create a lazy-zeroed disk",
+					 "cannot reserve space; choose thin or eager-zeroed (eagerzeroedthick)", err);
 }

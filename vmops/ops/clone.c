@@ -360,7 +360,7 @@ static struct vm_clone_dir *find_directory(struct copy *k, const char *path)
 	return NULL;
 }
 
-static int add_disk_directory(struct copy *k, const char *node, const char *datastore)
+static int add_disk_directory(struct copy *k, const char *node, const char *datastore, const char *format)
 {
 	struct vm_call *c = k->c;
 	json_auto_t *args = json_pack("{s:s}", "dir", datastore);
@@ -368,6 +368,8 @@ static int add_disk_directory(struct copy *k, const char *node, const char *data
 	struct vm_clone_dir wanted = { 0 };
 	int r = k->locate(c, datastore, &wanted);
 
+	if (!r)
+		r = vm_datastore_check_format(c->env, wanted.path, format, c->err);
 	if (!r && c->env->check)
 		r = c->env->check(&check, c->op);
 	if (r || find_directory(k, wanted.path) == k->dirs)
@@ -397,7 +399,9 @@ static int read_disk_option(struct copy *k, const struct hv_machine *m, const ch
 			       node);
 	if (k->kind == LINKED && strcmp(format, "thin") != 0)
 		return err_set(k->c->err, ERR_INVALID, "the disks of a linked clone cannot be thick");
-	return datastore ? add_disk_directory(k, node, datastore) : 0;
+	if (datastore)
+		return add_disk_directory(k, node, datastore, format);
+	return vm_datastore_check_format(k->c->env, k->dirs[0].path, format, k->c->err);
 }
 
 static int locate_directories(struct copy *k)

@@ -39,6 +39,7 @@ static const char *const names[VM_CAPABILITIES] = {
 	[VM_CAP_HARDWARE_4] = "hardware-4",
 	[VM_CAP_POOLS] = "pools",
 	[VM_CAP_MULTI_WRITER] = "multi-writer",
+	[VM_CAP_NFS] = "nfs",
 };
 
 void vm_capabilities_announce(json_t *report)

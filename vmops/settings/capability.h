@@ -19,6 +19,7 @@ enum vm_capability {
 	VM_CAP_HARDWARE_4,   /* VMs with NUMA nodes */
 	VM_CAP_POOLS,	     /* resource pools, quotas and grants */
 	VM_CAP_MULTI_WRITER, /* disks that several VMs write */
+	VM_CAP_NFS,	     /* NFS datastores */
 	VM_CAPABILITIES
 };
 

@@ -43,12 +43,19 @@ static const struct codec_field datastore_fields[] = {
 };
 const struct codec vm_datastore_codec = CODEC(struct vm_datastore, datastore_fields);
 
+/* A cluster's entry has a "kind" too. */
+static enum vm_capability datastore_needs(const void *record)
+{
+	return vm_datastore_kind_of(record) == &vm_nfs_kind ? VM_CAP_NFS : VM_CAP_NONE;
+}
+
 const struct vm_section vm_datastore_section = {
 	.name = "datastores",
 	.noun = "datastore",
 	.listing = "datastore list",
 	.scope = VM_SCOPE_HOST,
 	.codec = &vm_datastore_codec,
+	.needs = datastore_needs,
 };
 VM_REGISTER_SECTION(vm_datastore_section)
 

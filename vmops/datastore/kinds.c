@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The kind VMFS: a volume that a vmfs-fuse daemon serves. */
+/* The kinds VMFS and NFS.  A vmfs-fuse daemon serves either, so they differ only in their descriptions. */
 #include <signal.h>
 #include <string.h>
 #include <sys/pidfd.h>
 
 #include "common/mounts.h"
 #include "config.h"
+#include "nfs/nfs.h"
 #include "vmops/private.h"
 
 #define EXIT_TIMEOUT_MS 3000
@@ -21,13 +22,29 @@ enum vm_datastore_condition vm_datastore_condition_of(const json_t *health)
 	return strcmp(lease, "lost") == 0 ? VM_DATASTORE_FENCED : VM_DATASTORE_STALLED;
 }
 
-static bool add_mount(const char *source, const char *target, const void *all)
+const struct vm_datastore_kind *vm_datastore_kind_for(const char *device)
 {
-	struct vm_datastore_state *d = vm_datastores_add((struct vm_datastores *)all, target, &vm_vmfs_kind);
+	return device && nas_is_url(device) ? &vm_nfs_kind : &vm_vmfs_kind;
+}
 
-	(void)source;
-	if (d && d->kind == &vm_vmfs_kind)
-		d->condition = VM_DATASTORE_UNWATCHED;
+int vm_datastore_check_device(const char *device, struct err *err)
+{
+	struct nas_url url;
+
+	return nas_is_url(device) ? nas_url_parse(device, &url, err) : 0;
+}
+
+static bool add_mount(const char *source, const char *target, const void *survey)
+{
+	struct vm_datastores *all = (struct vm_datastores *)survey;
+	struct vm_datastore_state *d = vm_datastores_add(all, target, vm_datastore_kind_for(source));
+	json_t *text;
+
+	if (!d || (d->kind != &vm_vmfs_kind && d->kind != &vm_nfs_kind))
+		return false;
+	d->condition = VM_DATASTORE_UNWATCHED;
+	text = json_string_nocheck(source);
+	d->source = json_array_append_new(all->kept, text) ? "" : json_string_value(text);
 	return false;
 }
 
@@ -85,6 +102,7 @@ static void take_answer(struct vm_datastores *all, struct vm_datastore_state *d,
 	d->exclusive = js_flag(details, "exclusive");
 	d->esxi_used = js_flag(details, "esxi_used");
 	d->adopted = js_flag(details, "adopted");
+	d->refusal = d->adopted && d->read_only ? js_string(details, "why_read_only") : NULL;
 	d->pid = (pid_t)js_number(details, "pid");
 }
 
@@ -99,7 +117,7 @@ static void ask_daemons(const struct vm_env *env, struct vm_datastores *all, con
 	json_array_foreach(answers, i, answer)
 		silence |= js_flag(answer, "silent");
 	for (struct vm_datastore_state *d = all->ds; d < all->ds + all->n; d++) {
-		if (d->kind != &vm_vmfs_kind || d->condition == VM_DATASTORE_OFFLINE)
+		if (!d->source)
 			continue;
 		json_array_foreach(answers, i, answer)
 			if (is_answer_of((void *)d->mountpoint, answer))
@@ -117,7 +135,7 @@ static void check(const struct vm_env *env, struct vm_datastores *all, const cha
 	d = vm_datastores_at(all, path);
 	if (!path)
 		ask_daemons(env, all, NULL);
-	else if (d && d->kind == &vm_vmfs_kind && d->condition != VM_DATASTORE_OFFLINE)
+	else if (d && d->source)
 		ask_daemons(env, all, d->mountpoint);
 }
 
@@ -166,11 +184,30 @@ static int abandon_volume(const struct vm_env *env, const struct vm_datastore_st
 	return mnt_unmount(d->mountpoint, true, env->control_dirs, err);
 }
 
-static void describe(const struct vm_datastore_state *d, json_t *row)
+static void describe_mount(const struct vm_datastore_state *d, json_t *row)
 {
-	static const char *const copied[] = { "label",	      "read_only",   "esxi_used",      "pid",
-					      "vmfs_version", "block_bytes", "max_file_bytes", "lun_full" };
+	static const char *const copied[] = { "label", "read_only", "esxi_used", "pid", "max_file_bytes" };
 
+	for (size_t i = 0; i < ARRAY_LEN(copied); i++)
+		json_object_set(row, copied[i], json_object_get(d->details, copied[i]));
+}
+
+static void describe_share(const struct vm_datastore_state *d, json_t *row)
+{
+	struct nas_url url;
+
+	describe_mount(d, row);
+	if (nas_url_parse(d->setting.device ?: d->source ?: "", &url, NULL))
+		return;
+	json_object_set_new(row, "server", js_utf8(url.server));
+	json_object_set_new(row, "export", js_utf8(url.path));
+}
+
+static void describe_volume(const struct vm_datastore_state *d, json_t *row)
+{
+	static const char *const copied[] = { "vmfs_version", "block_bytes", "lun_full" };
+
+	describe_mount(d, row);
 	for (size_t i = 0; i < ARRAY_LEN(copied); i++)
 		json_object_set(row, copied[i], json_object_get(d->details, copied[i]));
 	if (js_flag(d->details, "lun_full"))
@@ -179,9 +216,21 @@ static void describe(const struct vm_datastore_state *d, json_t *row)
 
 const struct vm_datastore_kind vm_vmfs_kind = {
 	.name = "vmfs",
+	.esxi_use = "ESXi has used",
 	.check = check,
 	.mount = mount_volume,
 	.unmount = unmount_volume,
 	.abandon = abandon_volume,
-	.describe = describe,
+	.describe = describe_volume,
+};
+
+/* ESXi leaves no mark on a share, so every one needs an adoption. */
+const struct vm_datastore_kind vm_nfs_kind = {
+	.name = "nfs",
+	.esxi_use = "ESXi may be using",
+	.is_probed = true,
+	.mount = mount_volume,
+	.unmount = unmount_volume,
+	.abandon = abandon_volume,
+	.describe = describe_share,
 };
