@@ -121,17 +121,28 @@ static int unmount_new(struct hostd *h, const struct vm_datastore *entry, struct
 	return r;
 }
 
+/* A second read-only mount of a device has no control socket, so the first one must identify it. */
+static const char *uuid_of_twin(struct hostd *h, const struct vm_datastore_state *d, struct vm_datastores **all)
+{
+	*all = vm_datastores_survey(&h->env, NULL);
+	VM_DATASTORES_FOREACH(*all, other)
+		if (other->managed && other->details && str_equal(other->source, d->source))
+			return other->uuid;
+	return NULL;
+}
+
 /* Looks at the volume through a read-only mount first.  Sets the entry's "uuid" and "esxi_used". */
 static int probe(struct hostd *h, struct vm_datastore *entry, struct err *err)
 {
 	VM_DATASTORES_AUTO struct vm_datastores *all = NULL;
+	VM_DATASTORES_AUTO struct vm_datastores *others = NULL;
 	const int r = mount_as(h, entry, VM_MOUNT_READ_ONLY, err);
 	const struct vm_datastore_state *d;
 
 	if (r)
 		return r;
 	d = look(h, entry, &all);
-	entry->uuid = d->uuid;
+	entry->uuid = d->uuid ?: uuid_of_twin(h, d, &others);
 	entry->esxi_used = !d->details || d->esxi_used;
 	codec_keep(&vm_datastore_codec, entry);
 	return unmount_new(h, entry, err);
