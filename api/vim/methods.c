@@ -222,6 +222,7 @@ static const struct method methods[] = {
 	{ "InitiateFileTransferToGuest", GUEST_FILES, GUEST, "vm auth guestFilePath fileAttributes fileSize overwrite",
 	  .run = vim_do_guest_upload },
 
+	{ "CreateNasDatastore", "HostDatastoreSystem", CHANGE, "spec", .run = vim_do_create_nas_datastore },
 	{ "RemoveDatastore", "HostDatastoreSystem", CHANGE, "datastore", .run = vim_do_remove_datastore },
 	{ "Rename_Task", "Datastore", CHANGE, "newName", .run = vim_do_rename_datastore },
 	{ "RenameDatastore", "Datastore", CHANGE, "newName", .run = vim_do_rename_datastore },

@@ -391,6 +391,7 @@ vim_handler vim_do_vm_operation, vim_do_guest_power, vim_do_power_on, vim_do_cre
 /* files.c */
 /* Returns -1 if it is out of range. */
 int64_t vim_kb_to_bytes(int64_t kb);
+vim_handler vim_do_create_nas_datastore;
 vim_handler vim_do_rename_datastore, vim_do_remove_datastore, vim_do_search, vim_do_make_directory,
 	vim_do_file_operation, vim_do_disk_operation, vim_do_disk_uuid, vim_do_disk_info, vim_do_fill_disk,
 	vim_do_child_disk, vim_do_disk_geometry;

@@ -102,6 +102,9 @@ export interface Datastore {
   error?: string;
   read_only?: boolean;
   needs_adoption: boolean;
+  kind?: string;
+  server?: string;
+  export?: string;
   capacity_bytes?: number;
   free_bytes?: number;
 }
@@ -215,6 +218,7 @@ const OPERATIONS_OF = {
 export const mayRunOn = (operation: string, { access = "owner" }: Vm): boolean =>
   mayRun(operation) && (access === "owner" || OPERATIONS_OF[access].includes(operation));
 
+export const isNfs = (d: Datastore): boolean => d.kind === "nfs";
 export const isWritable = (d: Datastore): boolean => d.state === "online" && !d.read_only && !d.needs_adoption;
 
 export const datastoreOptions = ({ datastores }: Inventory): [string, string][] =>

@@ -233,7 +233,7 @@ static GETTER(get_host_capability)
 {
 	return DATA("HostCapability", BOOL("rebootSupported shutdownSupported", true),
 		    BOOL("vmotionSupported", vim_is_clustered(v)), INT("maxSupportedVcpus", number(o, "cpus")),
-		    BOOL("sanSupported iscsiSupported maintenanceModeSupported screenshotSupported "
+		    BOOL("sanSupported nfsSupported iscsiSupported maintenanceModeSupported screenshotSupported "
 			 "storageVMotionSupported cloneFromSnapshotSupported deltaDiskBackingsSupported",
 			 true));
 }

@@ -42,7 +42,8 @@ GETTER(vim_get_volumes)
 	json_object_foreach(datastores, id, d)
 		vim_add(list, vim_datastore_mount(v, d));
 	return DATA("HostFileSystemVolumeInfo",
-		    VAL("volumeTypeList", vim_add(vim_array("string"), json_string("VMFS"))), VAL("mountInfo", list));
+		    VAL("volumeTypeList", vim_strings(vim_keep(v, json_pack("[s, s]", "VMFS", "NFS")))),
+		    VAL("mountInfo", list));
 }
 
 GETTER(vim_get_services)

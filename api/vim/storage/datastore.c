@@ -12,6 +12,11 @@ bool vim_host_has_datastore(const json_t *host, const json_t *datastore)
 	return js_flag(host, "local") && !js_flag(datastore, "foreign");
 }
 
+static bool is_nfs(const json_t *datastore)
+{
+	return js_is(datastore, "kind", "nfs");
+}
+
 /* As .vmx files name it. */
 static GETTER(get_url)
 {
@@ -27,11 +32,23 @@ static GETTER(get_summary)
 		VAL("url", get_url(v, o)), LONG("capacity", js_number(o->data, "capacity_bytes")),
 		LONG("freeSpace", js_number(o->data, "free_bytes")),
 		VAL("uncommitted", online ? vim_number("xsd:long", (int64_t)vim_uncommitted_bytes(v, o->data)) : NULL),
-		BOOL("accessible", online), STR("type", "VMFS"), STR("maintenanceMode", "normal"));
+		BOOL("accessible", online), STR("type", is_nfs(o->data) ? "NFS" : "VMFS"),
+		STR("maintenanceMode", "normal"));
+}
+
+static GETTER(get_nas_volume)
+{
+	const char *server = js_string(o->data, "server") ?: "";
+
+	return DATA("HostNasVolume", STR("type", "NFS"), VAL("name", vim_get_name(v, o)),
+		    LONG("capacity", js_number(o->data, "capacity_bytes")), STR("remoteHost", server),
+		    STR("remotePath", js_string(o->data, "export") ?: ""),
+		    VAL("remoteHostNames", vim_add(vim_array("string"), json_string(server))),
+		    STR("securityType", "AUTH_SYS"));
 }
 
 /* The device can contain a secret, so the extent has the datastore's name. */
-static GETTER(get_volume)
+static GETTER(get_vmfs_volume)
 {
 	const json_t *d = o->data;
 	json_t *extent = DATA("HostScsiDiskPartition", VAL("diskName", vim_get_name(v, o)), INT("partition", 1));
@@ -46,11 +63,19 @@ static GETTER(get_volume)
 		    VAL("extent", vim_add(vim_array("HostScsiDiskPartition"), extent)), BOOL("vmfsUpgradable", false));
 }
 
+static GETTER(get_volume)
+{
+	return is_nfs(o->data) ? get_nas_volume(v, o) : get_vmfs_volume(v, o);
+}
+
 static GETTER(get_info)
 {
-	return DATA("VmfsDatastoreInfo", VAL("name", vim_get_name(v, o)), VAL("url", get_url(v, o)),
-		    LONG("freeSpace", js_number(o->data, "free_bytes")),
-		    LONG("maxFileSize", js_number(o->data, "max_file_bytes")), VAL("vmfs", get_volume(v, o)));
+	const bool nfs = is_nfs(o->data);
+
+	return DATA(nfs ? "NasDatastoreInfo" : "VmfsDatastoreInfo", VAL("name", vim_get_name(v, o)),
+		    VAL("url", get_url(v, o)), LONG("freeSpace", js_number(o->data, "free_bytes")),
+		    LONG("maxFileSize", js_number(o->data, "max_file_bytes")),
+		    VAL(nfs ? "nas" : "vmfs", get_volume(v, o)));
 }
 
 static GETTER(get_mount)
@@ -87,8 +112,8 @@ static GETTER(get_mounts)
 
 static GETTER(get_datastore_capability)
 {
-	return DATA("DatastoreCapability",
-		    BOOL("directoryHierarchySupported rawDiskMappingsSupported perFileThinProvisioningSupported", true),
+	return DATA("DatastoreCapability", BOOL("directoryHierarchySupported", true),
+		    BOOL("rawDiskMappingsSupported", !is_nfs(o->data)), BOOL("perFileThinProvisioningSupported", true),
 		    BOOL("storageIORMSupported nativeSnapshotSupported", false),
 		    BOOL("topLevelDirectoryCreateSupported", true));
 }
@@ -169,6 +194,53 @@ const struct property network_properties[] = {
 	{ "vm", .get = get_users },
 	{ 0 },
 };
+
+static json_t *share_address(const json_t *spec)
+{
+	const char *server = vim_arg_text(spec, "remoteHost"), *path = vim_arg_text(spec, "remotePath");
+	const bool is_ipv6 = strchr(server, ':') && *server != '[';
+
+	return json_sprintf("%s%s%s:%s%s", is_ipv6 ? "[" : "", server, is_ipv6 ? "]" : "", *path == '/' ? "" : "/",
+			    path);
+}
+
+static int check_nas_spec(struct vim_call *v, const json_t *spec)
+{
+	static const char *const required[] = { "remoteHost", "remotePath", "localPath" };
+
+	for (size_t i = 0; i < ARRAY_LEN(required); i++)
+		if (!*(vim_arg_text(spec, required[i]) ?: ""))
+			return vim_invalid(v, required[i]);
+	if (strchr(vim_arg_text(spec, "remoteHost"), '/'))
+		return vim_invalid(v, "remoteHost");
+	if (!vim_arg_is(spec, "accessMode", "readWrite") && !vim_arg_is(spec, "accessMode", "readOnly"))
+		return vim_invalid(v, "accessMode");
+	if (!vim_has_word("NFS nfs", vim_arg_text(spec, "type") ?: "NFS"))
+		return vim_unsupported(v, "a NAS type other than NFS, which is version 3");
+	if (!vim_has_word("AUTH_SYS", vim_arg_text(spec, "securityType") ?: "AUTH_SYS"))
+		return vim_unsupported(v, "Kerberos");
+	return 0;
+}
+
+/* A share that is not adopted yet is read-only, because the API has no way to confirm that ESXi has left it. */
+int vim_do_create_nas_datastore(struct vim_call *v)
+{
+	const json_t *spec = vim_arg(v->args, "spec");
+	json_auto_t *added = NULL;
+	char text[PATH_MAX];
+	int r = check_nas_spec(v, spec);
+
+	if (r)
+		return r;
+	r = client_call(v->client, "datastore.add",
+			DATA(NULL, STR("name", vim_arg_text(spec, "localPath")), VAL("device", share_address(spec)),
+			     STR("options", vim_arg_is(spec, "accessMode", "readOnly") ? "ro,nodev" : NULL)),
+			&added);
+	if (r)
+		return r;
+	v->result = vim_ref("Datastore", path_format(text, "datastore-%s", vim_datastore_id(added)));
+	return 0;
+}
 
 int vim_do_remove_datastore(struct vim_call *v)
 {

@@ -6,6 +6,7 @@ import {
   type Datastore,
   datastoresOf,
   type Inventory,
+  isNfs,
   isWritable,
   type ObjectProps,
   type PageProps,
@@ -143,19 +144,33 @@ export const datastoreId = (d: Datastore): string => d.uuid ?? d.name;
 /** A host that reports no kind finds a datastore to remove only by its name. */
 const referenceOf = (d: Datastore): string => ("kind" in d ? datastoreId(d) : d.name);
 
+export function adoptDatastore(d: Datastore, host?: string): void {
+  confirmRun(
+    "Adopt",
+    d.name,
+    isNfs(d)
+      ? "First unregister its VMs and unmount it on all ESXi hosts. Nothing can stop ESXi from writing to a share, " +
+          "and two writers corrupt a VM."
+      : "Unmount it on all ESXi hosts first. Writing while ESXi uses the datastore corrupts it.",
+    "datastore.adopt",
+    { name: datastoreId(d), host },
+  );
+}
+
 /** With "host", it is removed only from that host, unless the user chooses all. */
 export function removeDatastore(d: Datastore, inventory: Inventory, on?: { host?: string; label: string }): void {
   const shared = !!inventory.cluster.datastores?.includes(d.name);
   const all = shared && !on;
+  const storage = isNfs(d) ? "share" : "LUN";
   ask({
     title: `Remove ${d.name}${all ? " from all hosts" : on ? ` from ${on.label}` : ""}?`,
     button: "Remove",
     danger: true,
     body: (
       <>
-        <p>The datastore is unmounted. Its data stays on the LUN. This is refused while VMs or backups use it.</p>
+        <p>The datastore is unmounted. Its data stays on the {storage}. This is refused while VMs or backups use it.</p>
         {shared && on && <Check label="Remove it from all hosts of the cluster" name="everywhere" />}
-        <Check label="Its LUN is lost: remove it although VMs that are off or backups use it" name="force" />
+        <Check label={`Its ${storage} is lost: remove it although VMs that are off or backups use it`} name="force" />
       </>
     ),
     submit(values) {
@@ -188,9 +203,11 @@ export function DatastoreActions({ name, inventory }: ObjectProps) {
     run("datastore.grow", { name: referenceOf(d) }).then(() => notify("The datastore has grown.", "success"));
   return (
     <>
-      <Action disabled={!isWritable(d) && "The datastore is not writable"} run={grow}>
-        Grow
-      </Action>
+      {!isNfs(d) && (
+        <Action disabled={!isWritable(d) && "The datastore is not writable"} run={grow}>
+          Grow
+        </Action>
+      )}
       <Action run={() => renameDatastore(d, inventory)}>Rename</Action>
       <Action kind="danger" run={() => removeDatastore(d, inventory)}>
         Remove
@@ -203,14 +220,6 @@ export function DatastorePage({ inventory, path: [id, tab, ...folder] }: PagePro
   const d = inventory.datastores.find((datastore) => datastoreId(datastore) === id);
   if (!d) return <NotFound kind="datastore" name={id} />;
   const { name } = d;
-  const adopt = () =>
-    confirmRun(
-      "Adopt",
-      name,
-      "Unmount it on all ESXi hosts first. Writing while ESXi uses the datastore corrupts it.",
-      "datastore.adopt",
-      { name: id },
-    );
   const hosts = inventory.cluster.hosts;
   const mounted = hosts.filter((host) => host.state === "online" && host.datastores?.includes(d.mountpoint));
   const vms = inventory.vms.filter((vm) => datastoresOf(vm).includes(name));
@@ -222,13 +231,15 @@ export function DatastorePage({ inventory, path: [id, tab, ...folder] }: PagePro
       <Problem text={d.error} />
       {d.needs_adoption && (
         <p class="notice warning">
-          ESXi has used this datastore. It is read-only until you adopt it.<Action run={adopt}>Adopt</Action>
+          {isNfs(d) ? "ESXi may be using" : "ESXi has used"} this datastore. It is read-only until you adopt it.
+          <Action run={() => adoptDatastore(d)}>Adopt</Action>
         </p>
       )}
       <section class="card">
         <Facts
           of={{
             Capacity: <Capacity total={d.capacity_bytes} free={d.free_bytes} />,
+            "NFS share": d.server && `${d.server}:${d.export}`,
             Access: isWritable(d) ? "Read and write" : "Read-only",
             "Mounted on": inventory.cluster.clustered && `${mounted.length} of ${hosts.length} hosts`,
             UUID: d.uuid,
@@ -252,8 +263,7 @@ export function DatastorePage({ inventory, path: [id, tab, ...folder] }: PagePro
               shown={[{ ...plots.space, top: d.capacity_bytes ?? 0 }, plots.disk, plots.latency, plots.iops]}
             />
           ),
-          Heartbeats: <Heartbeats name={id} />,
-          Locks: <Locks name={id} />,
+          ...(!isNfs(d) && { Heartbeats: <Heartbeats name={id} />, Locks: <Locks name={id} /> }),
         }}
       />
     </>

@@ -3,12 +3,12 @@
 import { call, mayRun, notify, run, useQuery } from "../api";
 import { ask, Check, Choice, confirmRun, FieldError, filled, Text, type Values } from "../dialog";
 import { link, size } from "../format";
-import { type Datastore, type Inventory, isWritable, type PageProps, refOfHost } from "../inventory";
+import { type Datastore, type Inventory, isNfs, isWritable, type PageProps, refOfHost } from "../inventory";
 import { Table } from "../table";
 import { Action, Capacity, Card, Heading, Loaded, State } from "../widgets";
 import { reword } from "../wording";
 import { useHost } from "./activity";
-import { datastoreId, removeDatastore, renameDatastore } from "./datastore";
+import { adoptDatastore, datastoreId, removeDatastore, renameDatastore } from "./datastore";
 
 const REFRESH_MS = 15_000;
 
@@ -47,6 +47,7 @@ function DatastoreName({ name, uuid, inventory }: { name: string; uuid?: string;
 
 const datastoreColumns = (inventory: Inventory) => ({
   Name: (d: Datastore) => <DatastoreName name={d.name} uuid={d.uuid} inventory={inventory} />,
+  Type: (d: Datastore) => (isNfs(d) ? "NFS" : "VMFS"),
   State: (d: Datastore) => (
     <span>
       <State value={d.needs_adoption ? "needs adoption" : d.state} /> {reword(d.error ?? "")}
@@ -59,7 +60,7 @@ export function DatastoreTable({ inventory }: { inventory: Inventory }) {
   return (
     <Table
       rows={inventory.datastores}
-      empty="No datastores. Under Storage, format a LUN or add one that has a VMFS volume."
+      empty="No datastores. Under Storage, format a LUN, or add a VMFS volume or an NFS share."
       columns={datastoreColumns(inventory)}
     />
   );
@@ -70,20 +71,12 @@ const nameOfHost = ({ inventory, args }: OnHost): string =>
 
 function MountActions({ datastore, ...on }: OnHost & { datastore: Datastore }) {
   const args = { name: datastoreId(datastore), ...on.args };
-  const adopt = () =>
-    confirmRun(
-      "Adopt",
-      datastore.name,
-      "Unmount it on all ESXi hosts first. Writing while ESXi uses the datastore corrupts it.",
-      "datastore.adopt",
-      args,
-    );
   const grow = () => run("datastore.grow", args).then(() => notify("The datastore has grown.", "success"));
   const remove = () => removeDatastore(datastore, on.inventory, { ...on.args, label: nameOfHost(on) });
   return (
     <>
-      {datastore.needs_adoption && <Action run={adopt}>Adopt</Action>}
-      {isWritable(datastore) && <Action run={grow}>Grow</Action>}
+      {datastore.needs_adoption && <Action run={() => adoptDatastore(datastore, on.args.host)}>Adopt</Action>}
+      {isWritable(datastore) && !isNfs(datastore) && <Action run={grow}>Grow</Action>}
       <Action run={() => renameDatastore(datastore, on.inventory)}>Rename</Action>
       <Action kind="danger" run={remove}>
         Remove
@@ -92,16 +85,18 @@ function MountActions({ datastore, ...on }: OnHost & { datastore: Datastore }) {
   );
 }
 
+const AddShare = (on: OnHost) => mayRun("datastore.add") && <Action run={() => addShare(on)}>Add NFS datastore</Action>;
+
 /** The inventory does not report a change of another host's datastores, so this also polls. */
 function HostDatastores(on: OnHost) {
   const query = useQuery<{ datastores: Datastore[] }>("datastore.list", on.args, REFRESH_MS);
   return (
-    <Card title={`Datastores of ${nameOfHost(on)}`}>
+    <Card title={`Datastores of ${nameOfHost(on)}`} actions={<AddShare {...on} />}>
       <Loaded query={query}>
         {({ datastores }) => (
           <Table
             rows={datastores}
-            empty="The host has no datastores. Format a LUN, or add one that has a VMFS volume."
+            empty="The host has no datastores. Format a LUN, or add a VMFS volume or an NFS share."
             columns={datastoreColumns(on.inventory)}
             actions={(datastore) => <MountActions datastore={datastore} {...on} />}
           />
@@ -165,12 +160,31 @@ function MountFields({ inventory, name }: { inventory: Inventory; name?: string 
   );
 }
 
+const addDatastore = (device: string, { name, options, everywhere }: Values, args: OnHost["args"]) =>
+  run(everywhere ? "cluster.datastore.add" : "datastore.add", { ...filled({ name, device, options }), ...args });
+
+function addShare({ inventory, args }: OnHost): void {
+  ask({
+    title: "Add an NFS datastore",
+    button: "Add",
+    body: (
+      <>
+        <Text label="Share" name="share" hint="nas.example.org:/export/vms" />
+        <MountFields inventory={inventory} />
+        <p>It is read-only until you adopt it. For writing, the server must offer NFS 3 without root squash.</p>
+      </>
+    ),
+    async submit(values) {
+      const share = values.share.trim();
+      if (!/^(nfs:\/\/[^/]+|[^/]+:)\/(?!\/)/.test(share))
+        throw new FieldError("share", "Enter SERVER:/PATH or nfs://SERVER/PATH.");
+      await addDatastore(share, values, args);
+    },
+  });
+}
+
 function LunActions({ lun, inventory, args }: OnHost & { lun: Lun }) {
-  const mount = ({ name, options, everywhere }: Values) =>
-    run(everywhere ? "cluster.datastore.add" : "datastore.add", {
-      ...filled({ name, device: lun.device, options }),
-      ...args,
-    });
+  const mount = (values: Values) => addDatastore(lun.device, values, args);
   const add = () =>
     ask({
       title: `Add ${lun.name}`,
@@ -317,7 +331,7 @@ export function StoragePage({ inventory }: PageProps) {
   return (
     <>
       <Heading title="Storage" />
-      <Card title="Datastores">
+      <Card title="Datastores" actions={!host.args.host && <AddShare inventory={inventory} args={host.args} />}>
         <DatastoreTable inventory={inventory} />
       </Card>
       {mayRun("storage.list") && host.chooser}
