@@ -24,7 +24,7 @@ EXTRA_DIST = autogen.sh LICENSE README.md doc/HACKING.md quickstart ci/build.sh 
 	scripts/build-guest-image scripts/deps.sh scripts/guest-init scripts/guest-kernel.sh scripts/main-job.sh \
 	scripts/list-tests
 EXTRA_DIST += NEWS doc/api-results.md doc/format/esxi-journal.md doc/host-procedures.md doc/windows.md
-EXTRA_DIST += doc/limits.md doc/tutorial.md
+EXTRA_DIST += doc/limits.md doc/nfs.md doc/tutorial.md
 CLEANFILES = test-times
 # Second names of programs, NAME:PROGRAM (both without tools/); they go to sbin, where the system
 # looks for them.

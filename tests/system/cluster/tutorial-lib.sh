@@ -27,14 +27,14 @@ check_host()
 	jq -e 'select(all(.checks[]; .status != "error" or .topic == "KVM"))' "$LAB/check"
 }
 
-# read_step STEP: writes its blocks of commands to $LAB/block-STEP-*.
+# read_step STEP: writes its blocks of commands to $LAB/block-STEP-*.  STEP is the first word of a heading.
 read_step()
 {
 	step "step $1"
 	awk -v step="$1." -v out="$LAB/block-$1-" '
-		/^## / { wanted = $2 == step }
+		/^## / { wanted = $2 == step || $2 "." == step }
 		/^```/ { inside = !inside; count += inside; next }
-		wanted && inside { print >(out count) }' "$SRC/doc/tutorial.md"
+		wanted && inside { print >(out count) }' "$SRC/doc/${MANUAL:-tutorial.md}"
 }
 
 # follow STEP: the first line of each block names its hosts.
