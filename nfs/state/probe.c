@@ -2,7 +2,6 @@
 /* Tests the behavior of a server that fencing relies on. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 #include <unistd.h>
 
 #include "common/checked.h"
@@ -125,29 +124,27 @@ static int check_access(struct probe *p)
 	return call.count != 0;
 }
 
-/* A chown to the present owner must change the ctime too, and the old one must then fail as a guard. */
+/* A chown to the present owner must change the ctime too.  Linux compares only the seconds of a guard. */
 static int check_guard(struct probe *p)
 {
-	const uint64_t deadline_ns = clock_boot_ns() + NAS_SETTLE_MS * 1000000ull;
-	struct nas_attr before, after;
+	struct nas_attr before;
+	struct nas_call chown = { .procedure = NAS_SETATTR,
+				  .handle = &p->file,
+				  .set = VMFS_SET_UID,
+				  .to.uid = SECOND,
+				  .guard = &before.ctime };
 	int r = give(p, &p->file, SECOND, &before);
+	const uint64_t deadline_ns = clock_boot_ns() + NAS_SETTLE_MS * 1000000ull;
 
-	after = before;
-	while (!r && !memcmp(&before.ctime, &after.ctime, sizeof(after.ctime))) {
-		const bool is_late = clock_boot_ns() > deadline_ns;
-
-		(void)usleep(5000);
-		r = give(p, &p->file, SECOND, &after);
-		if (!r && is_late && !memcmp(&before.ctime, &after.ctime, sizeof(after.ctime)))
-			r = FAILS;
-	}
 	if (r)
 		return r;
-	r = nas_call(p->state->connection, &(struct nas_call){ .procedure = NAS_SETATTR,
-							       .handle = &p->file,
-							       .set = VMFS_SET_UID,
-							       .to.uid = FIRST,
-							       .guard = &before.ctime });
+	/* Only the first request after the clock's step changes the ctime, so two follow the deadline. */
+	for (unsigned pause_us = 5000, late = 0; !r && late < 2; pause_us = (unsigned)min_u64(2 * pause_us, 100000)) {
+		late += clock_boot_ns() > deadline_ns;
+		r = nas_call(p->state->connection, &chown);
+		if (!r)
+			(void)usleep(pause_us);
+	}
 	if (r == NAS_NOT_SYNC)
 		return 0;
 	return nas_is_transient(r) ? r : FAILS;
