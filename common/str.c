@@ -89,3 +89,10 @@ bool str_equal(const char *a, const char *b)
 {
 	return a && b && strcmp(a, b) == 0;
 }
+
+bool path_is_in(const char *path, const char *dir)
+{
+	const char *rest = path_below(path, dir);
+
+	return rest && rest + 1 == path_basename(path);
+}

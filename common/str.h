@@ -20,6 +20,8 @@ char *path_dirname(const char *path);
 const char *path_basename(const char *path);
 /* What of @path lies below @dir, which isn't "/": it begins with a slash.  NULL: it doesn't lie there. */
 const char *path_below(const char *path, const char *dir);
+/* Whether @path is an entry of @dir itself.  Only the names are compared. */
+bool path_is_in(const char *path, const char *dir);
 /* How a file in @dir names @path.  Both begin in one place and have no "." and "..".  NULL when out of memory.
  * mem_free(). */
 char *path_relative(const char *dir, const char *path);

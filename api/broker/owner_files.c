@@ -3,7 +3,6 @@
  * The files that an owner may name: the disks in the directories of its VMs, and the CD images in a datastore's image
  * directory.  No refusal tells whether a file exists.
  */
-#include <fnmatch.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -12,18 +11,6 @@
 #define IMAGE_DIRECTORY "/@(iso|isos|images)?(/*)"
 /* A guest writes these, so it could make one look like a descriptor. */
 #define EXTENT "*-@(flat|delta|sesparse|ctk|rdm|rdmp|[sf]+([0-9])).vmdk"
-
-static bool matches(const char *pattern, const char *text)
-{
-	return text && fnmatch(pattern, text, FNM_EXTMATCH | FNM_CASEFOLD) == 0;
-}
-
-static bool is_in(const char *path, const char *dir)
-{
-	const char *rest = path_below(path, dir);
-
-	return rest && rest + 1 == path_basename(path);
-}
 
 static char *directory_of(const char *path, char dir[PATH_MAX])
 {
@@ -37,7 +24,7 @@ static unsigned rights_on_directory(const struct owner_request *q, const char *d
 	bool has_vm = false;
 
 	VM_REGISTRY_FOREACH(q->registry, vm) {
-		if (vm->elsewhere || !is_in(vm->vmx, dir))
+		if (vm->elsewhere || !path_is_in(vm->vmx, dir))
 			continue;
 		rights &= rights_on_vm(q->c->identity, q->registry, vm);
 		has_vm = true;
@@ -47,7 +34,7 @@ static unsigned rights_on_directory(const struct owner_request *q, const char *d
 
 static bool is_descriptor(const char *path)
 {
-	return str_ends_nocase(path, ".vmdk") && !matches(EXTENT, path);
+	return str_ends_nocase(path, ".vmdk") && !owner_matches(EXTENT, path);
 }
 
 int owner_check_disk(const struct owner_request *q, const char *name)
@@ -59,7 +46,8 @@ int owner_check_disk(const struct owner_request *q, const char *name)
 	if (r)
 		return r;
 	directory_of(path, dir);
-	if (is_descriptor(path) && rights_on_directory(q, dir, root) & RIGHT_OWN && (!q->vm || is_in(q->vm->vmx, dir)))
+	if (is_descriptor(path) && rights_on_directory(q, dir, root) & RIGHT_OWN &&
+	    (!q->vm || path_is_in(q->vm->vmx, dir)))
 		return 0;
 	return err_set(&q->c->err, ERR_NOT_PERMITTED,
 		       "an owner can use only a disk in the directory of its VM; choose such a path");
@@ -101,10 +89,10 @@ int owner_check_readable_disk(const struct owner_request *q, const char *name)
 /* A VM can be called "images". */
 static bool is_image_directory(const struct owner_request *q, const char *dir, const char *root)
 {
-	if (!matches(IMAGE_DIRECTORY, path_below(dir, root)))
+	if (!owner_matches(IMAGE_DIRECTORY, path_below(dir, root)))
 		return false;
 	VM_REGISTRY_FOREACH(q->registry, vm)
-		if (!vm->elsewhere && is_in(vm->vmx, dir))
+		if (!vm->elsewhere && path_is_in(vm->vmx, dir))
 			return false;
 	return true;
 }
@@ -132,7 +120,7 @@ int owner_check_new_directory(const struct owner_request *q)
 	char path[PATH_MAX];
 	int r;
 
-	if (matches(IMAGE_DIRECTORY, path_format(path, "/%s", js_string(q->args, "name") ?: "")))
+	if (owner_matches(IMAGE_DIRECTORY, path_format(path, "/%s", js_string(q->args, "name") ?: "")))
 		return err_set(&q->c->err, ERR_NOT_PERMITTED, "%s is a directory for CD images; choose another name",
 			       path + 1);
 	r = name ? path_to_host(q->c, name, path, &root) : 0;
@@ -152,7 +140,8 @@ int owner_check_new_vmx(const struct owner_request *q, const char *name)
 	if (r || !name)
 		return r;
 	directory_of(path, dir);
-	if (!is_in(dir, root) || *path_basename(dir) == '.' || matches(IMAGE_DIRECTORY, path_below(dir, root)))
+	if (!path_is_in(dir, root) || *path_basename(dir) == '.' ||
+	    owner_matches(IMAGE_DIRECTORY, path_below(dir, root)))
 		return err_set(&q->c->err, ERR_NOT_PERMITTED,
 			       "an owner's VM needs a directory of its own at the top of a datastore; choose one");
 	args = json_pack("{s:s}", "path", dir);

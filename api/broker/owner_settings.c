@@ -12,9 +12,9 @@
 #define CONNECTION "present|startConnected|allowGuestConnectionControl"
 #define OCTET ":[0-9a-f][0-9a-f]"
 
-static bool matches(const char *pattern, const char *text)
+bool owner_matches(const char *pattern, const char *text)
 {
-	return fnmatch(pattern, text, FNM_EXTMATCH | FNM_CASEFOLD) == 0;
+	return text && fnmatch(pattern, text, FNM_EXTMATCH | FNM_CASEFOLD) == 0;
 }
 
 bool owner_may_set(const char *key)
@@ -29,12 +29,12 @@ bool owner_may_set(const char *key)
 	};
 
 	for (size_t i = 0; i < ARRAY_LEN(patterns); i++)
-		if (matches(patterns[i], key))
+		if (owner_matches(patterns[i], key))
 			return true;
 	if (snap_properties_own(key))
 		return true;
 	/* No pool divides the I/O budget. */
-	return hv_setting_find(key) && !matches("@(lunette.*|RemoteDisplay.*|sched.*:*)", key);
+	return hv_setting_find(key) && !owner_matches("@(lunette.*|RemoteDisplay.*|sched.*:*)", key);
 }
 
 static int refuse(const struct owner_request *q, const char *key, const char *why)
@@ -58,11 +58,12 @@ static bool names_file(json_t *settings, const char *key)
 /* A drive that was switched off can still name a file of others. */
 static int check_drive(const struct owner_request *q, json_t *settings, const char *key, const char *value)
 {
-	const bool enables = matches("*.deviceType", key) || (matches("*.present", key) && dict_bool(value) != 0);
+	const bool enables =
+		owner_matches("*.deviceType", key) || (owner_matches("*.present", key) && dict_bool(value) != 0);
 
 	if (enables && !names_file(settings, key))
 		return refuse(q, key, " without the drive's fileName");
-	if (!matches("*.fileName", key) || str_equal(value, "emptyBackingString"))
+	if (!owner_matches("*.fileName", key) || str_equal(value, "emptyBackingString"))
 		return 0;
 	if (str_ends_nocase(value, ".iso"))
 		return owner_check_image(q, value);
@@ -88,7 +89,7 @@ static int check_address(const struct owner_request *q, const char *key, const c
 	size_t i;
 	int r;
 
-	if (!matches("00:@(50:56|0c:29)" OCTET OCTET OCTET, address))
+	if (!owner_matches("00:@(50:56|0c:29)" OCTET OCTET OCTET, address))
 		return refuse(q, key, " to an address outside 00:50:56 and 00:0c:29");
 	r = hostd_call(q->c->h, "api", "list", NULL, NULL, &list, &q->c->err);
 	json_array_foreach(json_object_get(list, "machines"), i, vm)
@@ -101,15 +102,16 @@ static int check_address(const struct owner_request *q, const char *key, const c
 /* @value NULL removes the key. */
 static int check_setting(const struct owner_request *q, json_t *settings, const char *key, const char *value)
 {
-	if (!value && matches("@(" CONTROLLER "|" DRIVE "|" NIC "|@(serial|floppy)+([0-9])|usb|usb_xhci|vtpm).*", key))
+	if (!value &&
+	    owner_matches("@(" CONTROLLER "|" DRIVE "|" NIC "|@(serial|floppy)+([0-9])|usb|usb_xhci|vtpm).*", key))
 		return 0;
 	if (!owner_may_set(key))
 		return refuse(q, key, "");
-	if (matches("sched.*", key) && !(q->vm && q->vm->place.pool))
+	if (owner_matches("sched.*", key) && !(q->vm && q->vm->place.pool))
 		return refuse(q, key, " of a VM outside a pool");
-	if (value && matches(DRIVE ".*", key))
+	if (value && owner_matches(DRIVE ".*", key))
 		return check_drive(q, settings, key, value);
-	if (value && matches(NIC ".@(address|generatedAddress)", key))
+	if (value && owner_matches(NIC ".@(address|generatedAddress)", key))
 		return check_address(q, key, value);
 	return 0;
 }

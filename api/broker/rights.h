@@ -45,6 +45,8 @@ struct owner_request {
 
 /* ---- owner_settings.c ---- */
 
+/* An extended shell pattern, in any case.  @text may be NULL. */
+bool owner_matches(const char *pattern, const char *text);
 bool owner_may_set(const char *key);
 int owner_check_settings(const struct owner_request *q, json_t *settings);
 

@@ -334,6 +334,8 @@ struct plan {
 	json_t *files;	       /* of the added drives, by their keys in the spec */
 	const json_t *changes; /* the spec's deviceChange */
 };
+/* The network that the NIC @device names, or NULL.  The result may be in @name. */
+const char *vim_network_of(struct vim_call *v, const json_t *device, char name[PATH_MAX]);
 void vim_plan_set(struct plan *p, const char *prefix, const char *key, const char *value);
 /* Plans the members of @value that are in @table. */
 int vim_plan_table(struct plan *p, const char *node, const struct setting *table, const json_t *value);

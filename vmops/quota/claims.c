@@ -164,13 +164,6 @@ int vm_quota_claim_disk(struct vm_call *c, const char *path, uint64_t bytes)
 	return vm_quota_claim(c, &more);
 }
 
-static bool is_in_directory(const char *path, const char *dir)
-{
-	const char *rest = path_below(path, dir);
-
-	return rest && rest + 1 == path_basename(path);
-}
-
 int vm_quota_enter_directory(struct vm_call *c, const char *path, char vmx[PATH_MAX])
 {
 	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(c->env);
@@ -179,7 +172,7 @@ int vm_quota_enter_directory(struct vm_call *c, const char *path, char vmx[PATH_
 	if (!realpath(path_beside(given, path, "."), dir))
 		return 0;
 	VM_REGISTRY_FOREACH(registry, vm) {
-		if (!vm->place.pool || vm->elsewhere || !is_in_directory(vm->vmx, dir))
+		if (!vm->place.pool || vm->elsewhere || !path_is_in(vm->vmx, dir))
 			continue;
 		c->vmx = path_format(vmx, "%s", vm->vmx);
 		return c->lock ? 0 : vm_lock_changes(c);

@@ -71,13 +71,6 @@ static int read_location(struct vim_call *v, struct clone *k)
 	return r;
 }
 
-static const char *network_of(struct vim_call *v, const json_t *device, char name[PATH_MAX])
-{
-	if (*vim_unescape(vim_arg_text(device, "backing.deviceName") ?: "", name))
-		return name;
-	return js_string(json_object_get(vim_all_networks(v), vim_arg_text(device, "backing.network")), "name");
-}
-
 /* A NIC that @changes remove is on the network of another changed NIC until then. */
 static void read_networks(struct vim_call *v, const struct clone *k, const json_t *changes, json_t *settings)
 {
@@ -87,13 +80,13 @@ static void read_networks(struct vim_call *v, const struct clone *k, const json_
 
 	EACH(change, changes)
 		if (!other && vim_arg(change, "operation") && !vim_arg_is(change, "operation", "remove"))
-			other = network_of(v, vim_arg(change, "device"), other_name);
+			other = vim_network_of(v, vim_arg(change, "device"), other_name);
 	EACH(change, changes) {
 		const json_t *nic = vim_find_device(k->source_devices, vim_arg_number(change, "device.key", 0));
 		const char *network = NULL;
 
 		if (vim_arg_is(change, "operation", "edit"))
-			network = network_of(v, vim_arg(change, "device"), name);
+			network = vim_network_of(v, vim_arg(change, "device"), name);
 		if (vim_arg_is(change, "operation", "remove"))
 			network = other;
 		if (network && js_string(nic, "macAddress"))

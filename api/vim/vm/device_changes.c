@@ -85,9 +85,15 @@ static int plan_address(struct plan *p, const char *node, const json_t *device, 
 	return r;
 }
 
+const char *vim_network_of(struct vim_call *v, const json_t *device, char name[PATH_MAX])
+{
+	if (*vim_unescape(vim_arg_text(device, "backing.deviceName") ?: "", name))
+		return name;
+	return js_string(json_object_get(vim_all_networks(v), vim_arg_text(device, "backing.network")), "name");
+}
+
 static int plan_nic(struct plan *p, const char *node, const json_t *device, const json_t *old)
 {
-	const json_t *network = json_object_get(vim_all_networks(p->v), vim_arg_text(device, "backing.network"));
 	char name[PATH_MAX];
 	int r;
 
@@ -95,10 +101,7 @@ static int plan_nic(struct plan *p, const char *node, const json_t *device, cons
 		return vim_unsupported(p->v, "this network backing");
 	if (!old)
 		vim_plan_set(p, node, ".virtualDev", vim_model_of_type(js_string(device, "#type"))->model);
-	vim_plan_set(p, node, ".networkName",
-		     *vim_unescape(vim_arg_text(device, "backing.deviceName") ?: "", name)
-			     ? name
-			     : js_string(network, "name"));
+	vim_plan_set(p, node, ".networkName", vim_network_of(p->v, device, name));
 	r = plan_connection(p, node, device, old);
 	if (!r)
 		r = plan_address(p, node, device, old);
