@@ -198,6 +198,19 @@ int vm_check_size(const struct hv_machine *m, struct err *err)
 	return 0;
 }
 
+/* Otherwise one small VM could reserve a whole host.  A VM that has started may move to slower CPUs. */
+static int check_cpu_reservation(const struct hv_machine *m, struct err *err)
+{
+	json_auto_t *host = m->cpu.reservation ? vm_host_capacity() : NULL;
+	const unsigned long long most_mhz = m->cpus * js_number(host, "cpu_mhz");
+
+	if (m->cpu.reservation <= most_mhz)
+		return 0;
+	return err_set(err, ERR_REFUSED,
+		       "cannot reserve %llu MHz of CPU: the VM has %llu with its vCPUs; lower sched.cpu.min",
+		       (unsigned long long)m->cpu.reservation, most_mhz);
+}
+
 static int admit(const struct vm_env *env, const struct hv_machine *m, struct claim claim, int *claim_fd,
 		 struct err *err)
 {
@@ -224,15 +237,19 @@ int vm_admit(const struct vm_env *env, const struct hv_machine *m, int *claim_fd
 
 int vm_admit_start(const struct vm_env *env, const struct hv_machine *m, int *claim_fd, struct err *err)
 {
-	return admit(env, m, (struct claim){ .asks_pool = true }, claim_fd, err);
+	const int r = check_cpu_reservation(m, err);
+
+	return r ? r : admit(env, m, (struct claim){ .asks_pool = true }, claim_fd, err);
 }
 
 int vm_admit_change(const struct vm_env *env, const struct hv_machine *m, const struct hv_machine *changed,
 		    int *claim_fd, struct err *err)
 {
 	const bool grows = changed->memory_hot_add && changed->memory_mb > m->memory_mb;
-	const int r = grows ? vm_check_memory(env, changed->memory_mb - m->memory_mb, err) : 0;
+	int r = grows ? vm_check_memory(env, changed->memory_mb - m->memory_mb, err) : 0;
 
+	if (!r && changed->cpu.reservation > m->cpu.reservation)
+		r = check_cpu_reservation(changed, err);
 	if (r || (!grows && !changed->cpu.reservation && !changed->memory.reservation))
 		return r;
 	return admit(env, changed, (struct claim){ .keeps_size = !grows, .asks_pool = true }, claim_fd, err);

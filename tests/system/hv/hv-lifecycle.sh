@@ -40,12 +40,13 @@ rm "$T/one.iso"
 refused 1 'one.iso.*--cdrom none' hv start vm
 hv set vm --cdrom none --memory 6000000
 refused 3 'this host has only' hv start vm
-hv set vm --memory 32 sched.cpu.min=99999999
-refused 3 'cannot reserve' hv start vm
+cpus=$(getconf _NPROCESSORS_ONLN)
+hv set vm --memory 32 --cpus "$cpus" sched.cpu.min=99999999
+refused 3 'cannot reserve .* with its vCPUs' hv start vm
 # A start that is stuck keeps its reservation, but does not make other starts wait.
 most=$(($(grep -oP "has \K[0-9]+" "$T/err") * 3 / 4))
 hv set vm sched.cpu.min=$most
-hv create other --dir b -m 32 --register
+hv create other --dir b -m 32 --cpus "$cpus" --register
 chmod 755 "$RUN"
 # It fails the probe for libblkio, and hangs as the VM.
 cat >"$RUN/qemu" <<-'END'
@@ -59,14 +60,14 @@ stuck_qemu() { pgrep -x sleep -P "$(hv top --json | jq '.machines[0].supervisor_
 await stuck_qemu
 qemu=$(stuck_qemu)
 hv set other sched.cpu.min=$most
-refused 3 'cannot reserve' hv start other
+refused 3 'cannot reserve .* unreserved' hv start other
 hv set other sched.cpu.min=1
 hv start other
 kill "$qemu"
 ! wait $stuck || fail "the VM started without QEMU"
 hv stop --hard other
 hv delete --yes other
-hv set vm sched.cpu.min=
+hv set vm --cpus 1 sched.cpu.min=
 refused 1 'multiple of 4' hv set vm --memory 33
 refused 1 "QEMU didn't start" hv start vm --qemu /bin/false
 refused 1 'not running' hv pause vm
