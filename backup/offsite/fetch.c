@@ -278,6 +278,7 @@ static void name_backups(struct vm_call *c, const struct backup_job *place)
 	VM_SETTINGS_AUTO struct vm_settings all = vm_settings_read(c->env, &backup_target_section);
 	const json_t *backups = json_object_get(c->result, "backups");
 	CODEC_AUTO struct backup_target target = { 0 };
+	struct backup_target unnamed = { .name = "NAME" };
 
 	while (vm_settings_next(&all, &target)) {
 		if (!backup_target_holds(&target, place))
@@ -286,6 +287,10 @@ static void name_backups(struct vm_call *c, const struct backup_job *place)
 			name_in_target(c, &target, json_array_get(backups, i));
 		return;
 	}
+	unnamed.target = place->target;
+	unnamed.target_id = place->target_id;
+	for (size_t i = 0; i < json_array_size(backups); i++)
+		name_in_target(c, &unnamed, json_array_get(backups, i));
 	if (json_array_size(backups))
 		vm_warn(c, "to restore these backups, use 'hv backup target add NAME %s', and then 'hv backup list'",
 			place->target);

@@ -27,7 +27,8 @@ expect '.read_bytes < 0.03 * 32 * 1048576' backup offsite send vault nightly
 
 echo "== the history comes back without the target"
 rm -r "$T/nas"
-expect '[.backups[].vm] == ["db", "db"]' backup offsite fetch vault "$T/fetched" --all
+expect '[.backups[] | select(.backup | contains("@NAME/")).vm] == ["db", "db"]' \
+	backup offsite fetch vault "$T/fetched" --all
 holds "$T/fetched" 1 "$T/first.img"
 holds "$T/fetched" 2 "$T/db.img"
 hv backup target add spare "$T/fetched" >/dev/null
