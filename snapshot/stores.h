@@ -130,6 +130,8 @@ struct snap_store_ops {
 	int (*unlink)(struct snap_store *s, const char *path, struct err *err);
 	int (*rename)(struct snap_store *s, const char *from, const char *to, struct err *err);
 	int (*mkdir)(struct snap_store *s, const char *path, struct err *err);
+	/* Removes an empty directory.  NULL: the store cannot. */
+	int (*rmdir)(struct snap_store *s, const char *path, struct err *err);
 	/* Names in a directory; @found returning false ends it. */
 	int (*list)(struct snap_store *s, const char *dir, bool (*found)(void *ctx, const char *name), void *ctx,
 		    struct err *err);

@@ -191,6 +191,7 @@ static int build(struct import *im, char **vmx, struct err *err)
 	MEM_AUTO char *first = disk_path(im, 0), *config = first ? name_with(first, ".vmx") : NULL;
 	size_t made = 0, cds = 0;
 	int r = config ? to->ops->mkdir(to, im->p->dir, err) : err_set(err, ERR_NOMEM, "%s", im->p->dir);
+	const bool made_dir = !r;
 
 	if (r == -EEXIST)
 		r = name_is_free(to, config, err);
@@ -223,6 +224,8 @@ static int build(struct import *im, char **vmx, struct err *err)
 		if (path)
 			(void)snap_disk_delete(to, path, NULL);
 	}
+	if (r && made_dir && to->ops->rmdir)
+		(void)to->ops->rmdir(to, im->p->dir, NULL);
 	if (!r && vmx) {
 		*vmx = config;
 		config = NULL;

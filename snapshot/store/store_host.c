@@ -652,6 +652,12 @@ static int host_rename(struct snap_store *s, const char *from, const char *to, s
 	return anchor_rename(from, to) ? err_sys(err, errno, "rename %s to %s", from, to) : 0;
 }
 
+static int host_rmdir(struct snap_store *s, const char *path, struct err *err)
+{
+	(void)s;
+	return rmdir(path) ? err_sys(err, errno, "remove %s", path) : 0;
+}
+
 static int host_mkdir(struct snap_store *s, const char *path, struct err *err)
 {
 	const int r = mounts_check_present(AT_FDCWD, path, err);
@@ -826,7 +832,7 @@ static void host_references(struct snap_store *s, const char *root, const struct
 }
 
 static const struct snap_store_ops store_ops = {
-	.open = host_open, .unlink = host_unlink, .rename = host_rename, .mkdir = host_mkdir,
+	.open = host_open, .unlink = host_unlink, .rename = host_rename, .mkdir = host_mkdir, .rmdir = host_rmdir,
 	.list = host_list, .sync = host_sync, .map_lun = host_map_lun, .same = host_same,
 	.volume = host_volume, .on_volume = host_on_volume, .full_name = host_full_name,
 	.volumes = host_volumes, .close = host_store_close,

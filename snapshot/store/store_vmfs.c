@@ -466,7 +466,8 @@ static int vol_open(struct snap_store *s, const char *path, unsigned flags, stru
 	return r;
 }
 
-static int vol_unlink(struct snap_store *s, const char *path, struct err *err)
+static int remove_entry(struct snap_store *s, const char *path,
+			int (*remove)(struct vmfs_inode *dir, const char *name, struct err *err), struct err *err)
 {
 	struct vmfs_inode *dir;
 	char name[256];
@@ -474,9 +475,19 @@ static int vol_unlink(struct snap_store *s, const char *path, struct err *err)
 
 	if (r)
 		return r;
-	r = name_damage(vmfs_unlink(dir, name, err), path, err);
+	r = name_damage(remove(dir, name, err), path, err);
 	vmfs_iput(dir, 1);
 	return r;
+}
+
+static int vol_unlink(struct snap_store *s, const char *path, struct err *err)
+{
+	return remove_entry(s, path, vmfs_unlink, err);
+}
+
+static int vol_rmdir(struct snap_store *s, const char *path, struct err *err)
+{
+	return remove_entry(s, path, vmfs_rmdir, err);
 }
 
 static int vol_rename(struct snap_store *s, const char *from, const char *to, struct err *err)
@@ -695,7 +706,7 @@ static void vol_references(struct snap_store *s, const char *root, const struct 
 }
 
 static const struct snap_store_ops store_ops = {
-	.open = vol_open, .unlink = vol_unlink, .rename = vol_rename, .mkdir = vol_mkdir,
+	.open = vol_open, .unlink = vol_unlink, .rename = vol_rename, .mkdir = vol_mkdir, .rmdir = vol_rmdir,
 	.list = vol_list, .scan = vol_scan, .sync = vol_sync, .map_lun = vol_map_lun, .same = vol_same,
 	.local = vol_local,
 	.full_name = vol_full_name, .volumes = vol_volumes, .close = vol_store_close,

@@ -107,6 +107,13 @@ static int volumes_rename(struct snap_store *s, const char *from, const char *to
 	       err_set(err, ERR_UNSUPPORTED, "%s and %s are on different volumes", from, to);
 }
 
+static int volumes_rmdir(struct snap_store *s, const char *path, struct err *err)
+{
+	struct snap_store *of = find(s, path, &path);
+
+	return of && of->ops->rmdir ? of->ops->rmdir(of, path, err) : not_here(path, err);
+}
+
 static int volumes_mkdir(struct snap_store *s, const char *path, struct err *err)
 {
 	struct snap_store *of = find(s, path, &path);
@@ -211,6 +218,7 @@ static void volumes_references(struct snap_store *s, const char *root, const str
 
 static const struct snap_store_ops store_ops = {
 	.open = volumes_open, .unlink = volumes_unlink, .rename = volumes_rename, .mkdir = volumes_mkdir,
+	.rmdir = volumes_rmdir,
 	.list = volumes_list, .scan = volumes_scan, .sync = volumes_sync, .map_lun = volumes_map_lun,
 	.same = volumes_same,
 	.local = volumes_local, .volume = volumes_volume, .full_name = volumes_full_name, .volumes = volumes_each, .close = volumes_close,

@@ -31,12 +31,12 @@ imported() {
 	done
 	rm -r "$dir"
 }
-# Isn't, for a reason that has $2 in it, and nothing is left but perhaps an empty directory.
+# Isn't, for a reason that has $2 in it, and nothing is left.
 refused() {
 	"$VDISK" ova import "$1" no >out 2>err && die "$1 was imported"
 	grep -q -- "$2" err || die "$1: $(cat err)"
 	[ "$(wc -l <err)" = 1 ] || die "$1: $(cat err)"
-	[ ! -e no ] || rmdir no || die "$1 has left $(ls no)"
+	[ ! -e no ] || die "$1 has left its directory, with: $(ls no)"
 	rm out err
 }
 sums() { (cd "$1" && for f in "${@:3}"; do printf 'SHA%s(%s)= %s\r\n' "$2" "$f" "$("sha$2sum" "$f" | cut -d' ' -f1)"; done); }
