@@ -103,6 +103,19 @@ on_server 'stat -c "%u %g %a" old/old.vmx old | xargs' '4321 5 755 0 0 755'
 flock "$A/log" sh -c "! flock -n '$B/log' true"
 flock -s "$A/log" flock -s -w 60 "$B/log" true
 
+echo "== eight hosts read a file, whose lock no longer fits a name"
+readers=()
+for i in 1 2 3 4 5 6 7; do
+	mkdir "$T"/{mnt,ctl}-$i
+	"$FUSE" --control-dir "$T/ctl-$i" "$URL" "$T/mnt-$i" &
+	readers+=(flock -s -w 60 "$T/mnt-$i/log")
+done
+wait
+"${readers[@]}" flock -s "$A/log" sh -c "! flock -s -n '$B/log' true"
+for i in 1 2 3 4 5 6 7; do "$FUSE" --control-dir "$T/ctl-$i" -u "$T/mnt-$i"; done
+flock -w 60 "$B/log" true
+on_server 'ls .lunette/contents' ""
+
 echo "== a removed file leaves no lock"
 before=$(nfs_shell 'ls /srv/vm/.lunette/sectors | wc -l' | tr -d '\r')
 for i in 1 2 3; do
@@ -141,7 +154,7 @@ wait $!
 cmp <(head -c 4000000 "$T/data") "$B/crash"
 
 echo "== a full share keeps its hosts, takes a new one, and lets files be deleted"
-nfs_fill /srv
+nfs_fill vm
 refused 'No space' dd if=/dev/urandom of="$A/log" bs=1M count=64 conv=notrunc
 unmount_b
 mount_b -o rw "$URL"
