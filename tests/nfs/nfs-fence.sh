@@ -25,5 +25,5 @@ bench/vhost-load --verify --rw mix --depth 8 --requests 1000 --seconds 600 "$T/d
 python3 -B "$SRC/tests/nfs/fence.py" "$T/mnt-a" "$T/mnt-b" "${NFS_PROXY_CONTROL[a]}"
 "$FUSE" --control-dir "$T/ctl-b" -u "$T/mnt-b"
 "$FUSE" -u "$T/mnt-a"
-left=$(nfs_shell 'find /srv/vm -uid +1000000' | tr -d '\r')
+left=$(nfs_taken_files)
 [ -z "$left" ] || fail "these still belong to a host: $left"

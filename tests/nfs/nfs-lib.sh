@@ -64,6 +64,9 @@ nfs_shell() { nfs_server shell "$1"; }
 nfs_fill() { nfs_server fill "$([ "${1:-}" = vm2 ] && echo /srv/vm2 || echo /srv)"; }
 nfs_unfill() { nfs_shell 'rm -f /srv/filler* /srv/vm2/filler*; sync -f /srv /srv/vm2'; }
 
+# Prints the files of the export "vm" that belong to a host's user.  BusyBox's find cannot compare IDs.
+nfs_taken_files() { nfs_shell 'find /srv/vm -exec stat -c "%u %n" {} +' | awk '$1 > 1000000'; }
+
 # nfs_url [EXPORT]
 nfs_url() { echo "nfs://$NFS_ADDRESS/srv/${1:-vm}"; }
 

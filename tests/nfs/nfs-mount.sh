@@ -171,4 +171,5 @@ unmount_b
 mount_a "$URL"
 echo again >"$A/old/old.vmx"
 "$FUSE" -u "$A"
-on_server 'stat -c %u old/old.vmx; find . -uid +1000000; ls .lunette/lists' 4321
+on_server 'stat -c %u old/old.vmx; ls .lunette/lists' 4321
+same "$(nfs_taken_files)" ""
