@@ -91,6 +91,7 @@ on 1 hv snapshot delete web old
 agree db '["db", "test1", "web"]'
 backs_up 1
 backs_up 2
+refused 1 'multi-writer disk is not possible while host host2' set scratch --add-disk 1M --multi-writer
 
 step "the old host renames a VM, and reuses its name"
 on 2 hv rename db ledger
@@ -150,6 +151,10 @@ backs_up 2
 await shows 2 'any(.datastores[]; .name == "ds2" and .state == "online")' datastore list
 ! on 1 grep no_write_log "$LAB"/host?/host.json /run/ds/.lunette-cluster/config.json || fail "it is still stored"
 await shows 1 'all(.alarms[]; .type != "host-outdated")' alarm list
+
+step "a multi-writer disk needs a new vmfs-fuse, which host1 does not have yet"
+on 1 hv set scratch --add-disk 1M --multi-writer
+refused 1 'mount the datastore again' start scratch --host host1
 
 step "the guest finds its disk intact in the backups that both releases wrote"
 expect 1 ".uid == \"$web\" and .ha" status web

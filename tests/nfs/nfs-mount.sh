@@ -131,6 +131,8 @@ dd if="$T/data" of="$A/old/base-flat.vmdk" bs=1M seek=20 count=2 conv=notrunc st
 "$VDISK" convert --as thin "$A/old/base.vmdk" "$A/copy.vmdk" >/dev/null
 cmp "$A/old/base-flat.vmdk" "$B/copy-flat.vmdk"
 on_server 'du -m copy-flat.vmdk | cut -f 1' 2
+refused 'it is not VMFS' "$VMFS" export "$A" /copy.vmdk --multi-writer --vhost-user "$T/socket"
+same "$(info .version)" 0
 sed -i 's|"copy-flat|"/vmfs/volumes/0a1b2c3d-4e5f6071/copy-flat|' "$A/copy.vmdk"
 "$VDISK" convert --as raw "$A/copy.vmdk" "$T/raw" >/dev/null
 cmp "$T/raw" "$A/copy-flat.vmdk"
