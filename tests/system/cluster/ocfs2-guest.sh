@@ -3,14 +3,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # usage: ocfs2-guest.sh NODE DISK
 # Node 1 or 2 of cluster-ocfs2.sh.  DISK has this script, and from 1 MiB on an archive of modules and tools.
-# Both nodes create files in one directory and append to one log, and each checks what the other has written.
+# Both nodes create files in one directory, and each checks what the other has written.  Each has its own log, because
+# OCFS2 can give the appends of two nodes the same offset.
 set -e
 me=$1
 peer=$((3 - me))
 cluster=/sys/kernel/config/cluster/ocfs2
 
 content() { yes "node $1 step $2" | head -c 20000; }
-last_step() { awk -v node="$1" '$1 == node { last = $2 } END { print last + 0 }' /data/log; }
+last_step() { awk '{ last = $1 } END { print last + 0 }' "/data/log-$1"; }
 check() { [ "$2" = 0 ] || content "$1" "$2" | cmp - "/data/files/$1-$2"; }
 
 # A step is reported only after it is durable.
@@ -21,7 +22,7 @@ work()
 	until [ -e /data/quit ]; do
 		step=$((step + 1))
 		content "$me" $step | dd of="/data/files/$me-$step" conv=fsync 2>/dev/null
-		echo "$me $step" >>/data/log
+		echo $step >>"/data/log-$me"
 		sync
 		seen=$(last_step $peer)
 		check $peer "$seen"
@@ -51,8 +52,12 @@ ln -s /proc/mounts /etc/mtab
 # After a restart, the peer refuses the node until it has recovered its earlier life.
 until /sbin/mount.ocfs2 -n "/dev/${shared##*/}" /data; do sleep 2; done
 mkdir -p /data/files
-touch /data/log
+touch /data/log-1 /data/log-2
 work
-while read -r node step; do check "$node" "$step"; done </data/log
-awk '$2 != ++steps[$1] { print "the log lacks a step before " $0; exit 1 }' /data/log
+touch "/data/done-$me"
+until [ -e /data/done-$peer ]; do sleep 0.2; done
+for node in 1 2; do
+	seq "$(last_step $node)" | cmp - /data/log-$node
+	while read -r step; do check $node "$step"; done </data/log-$node
+done
 umount /data
