@@ -2,9 +2,10 @@
 """The faults.  Each is a generator that causes its fault, yields whether the VMs on "ds" are spared, and heals it."""
 import os
 
-from lab import Violation
+from lab import Violation, setting
 
 FAULTS = {}
+ON_NFS = setting("TORTURE_STORAGE", "") == "nfs"
 FILL = "cd /run/ds2; i=0; for s in 256M 16M 1M; do while fallocate -l $s filler$((++i)); do :; done; done"
 
 
@@ -113,8 +114,30 @@ def datastore_lost_on_all(lab, rnd, host):
     lab.do("; ".join(f"plug {n} san" for n in lab.hosts))
 
 
+def server_crashed(lab, rnd, host):
+    lab.do("nfs_kill")
+    yield False
+    lab.do("nfs_start")
+
+
+def server_stalled(lab, rnd, host):
+    lab.do("nfs_stall")
+    yield False
+    lab.do("nfs_resume")
+
+
+if ON_NFS:
+    fault(server_crashed)
+    fault(server_stalled)
+
+
 @fault
 def datastore_full(lab, rnd, host):
+    if ON_NFS:
+        lab.do("nfs_fill vm2")
+        yield True
+        lab.do("nfs_unfill")
+        return
     lab.run(host, "bash", "-c", FILL)
     yield True
     outcome = lab.run(host, "sh", "-c", "rm -f /run/ds2/filler*")

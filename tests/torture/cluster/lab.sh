@@ -4,8 +4,11 @@
 # A cluster with the image datastore "ds" and the iSCSI datastore "ds2".  Runs each line of the standard input as a
 # shell command, and answers with the lab's directory and each host's number and init process.
 # With LUNETTE_TORTURE_SITE=1, the cluster is the reference site.
+# With LUNETTE_TORTURE_STORAGE=nfs, both are shares.  "ds" then has the network "nas", which no fault cuts.
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/../../system/cluster/lib.sh"
+# shellcheck source=tests/nfs/cluster-lib.sh
+. "$SRC/tests/nfs/cluster-lib.sh"
 exec {answers}>&1 1>&2
 
 lab_require tgtd openssl curl restic rclone
@@ -14,7 +17,7 @@ LAB_OPTIONS=(--users "$LAB/users")
 mkdir "$LAB/converter"
 ln -s /bin/false "$LAB/converter/virt-v2v-in-place"
 PATH=$LAB/converter:$PATH
-ON_SITE=${LUNETTE_TORTURE_SITE:-}
+ON_SITE=${LUNETTE_TORTURE_SITE:-} STORAGE=${LUNETTE_TORTURE_STORAGE:-}
 if [ "$ON_SITE" ]; then
 	export SITE_RESTARTS=100
 	# shellcheck source=tests/site/site-lib.sh
@@ -27,6 +30,26 @@ prepare_host()
 	on "$1" mount --bind --mkdir "$LAB/local$1" /run/local
 	set_memory "$1" "$HOST_MEMORY_MB" "$HOST_MEMORY_MB"
 	if [ "$ON_SITE" ]; then site_prepare_host "$1"; else name_initiator "$1"; fi
+	[ "$STORAGE" = nfs ] || return 0
+	lab_add_nic "$1" nas
+	on "$1" sh -c "ip address add 198.18.0.$1/24 dev nas && ip link set nas up"
+}
+
+nfs_cluster()
+{
+	local n
+
+	lab_nas 2G
+	on 0 ip link add nas address 02:00:00:00:00:fe up type bridge
+	on 0 ip address add 198.18.0.254/24 dev nas
+	on 0 ip address add 198.51.100.254/24 dev san
+	adopt_export vm
+	adopt_export vm2
+	LAB_DEVICE=nfs://198.18.0.254/srv/vm LAB_MOUNT=rw
+	lab_cluster "$HOSTS"
+	for n in $(seq "$HOSTS"); do
+		on "$n" hv datastore add ds2 "$(nfs_url vm2)" --mountpoint /run/ds2 >/dev/null
+	done
 }
 
 HOSTS=$1
@@ -38,6 +61,8 @@ for n in $(seq "$HOSTS"); do
 done
 if [ "$ON_SITE" ]; then
 	site_up "$HOSTS"
+elif [ "$STORAGE" = nfs ]; then
+	nfs_cluster
 else
 	lab_cluster "$HOSTS"
 	iscsi_datastore
@@ -73,8 +98,19 @@ save_logs()
 	done
 }
 
+# The hosts shut down in order, so they restore the owners of their files.
+check_shares()
+{
+	local n
+
+	for n in $(seq "$HOSTS"); do shut_down "$n"; done
+	check_owners vm
+	check_owners vm2
+}
+
 check_datastores()
 {
+	[ "$STORAGE" != nfs ] || { check_shares; return; }
 	lab_check
 	await on 1 vmfs-fuse -o exclusive "$LAB/lun2.img" /run/ds
 	on 1 vmfs-fuse -u /run/ds

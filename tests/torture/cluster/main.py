@@ -13,7 +13,8 @@ from operations import OPERATIONS, STAMP_OFFSET, Client, copy_and_recreate, save
 
 CLIENTS = 3
 # These faults must last until the other hosts notice them.
-TOUR_SECONDS = {"partition": 8, "daemon_stopped": 8, "datastore_lost_on_one": 20, "datastore_lost_on_all": 8}
+TOUR_SECONDS = {"partition": 8, "daemon_stopped": 8, "datastore_lost_on_one": 20, "datastore_lost_on_all": 8,
+                "server_stalled": 14}
 SETTLE_SECONDS = 240
 BYSTANDER_DEADLINE = 60
 
@@ -142,7 +143,7 @@ class Round:
         threads = [self.repeat("client", self.operate, self.ending, 3),
                    self.repeat("queries", self.checker.query, self.ending, 2)]
         # The faults of a whole host come last, so that the others find running VMs.
-        for name in reversed(FAULTS):
+        for name in reversed(setting("TORTURE_KINDS", " ".join(FAULTS)).split()):
             if name != "power_loss" and not self.ending.is_set():
                 busy = [host for host in lab.hosts if some_vm(lab, rnd, host)]
                 seconds = TOUR_SECONDS.get(name, 1)

@@ -85,15 +85,40 @@ class ArrayStalled(Fault):
         time.sleep(self.seconds)
 
 
+class ServerStalled(Fault):
+    """For a moment, or for so long that the leases lapse."""
+    failure, recovery = "nfs_stall", "nfs_resume"
+
+    def strike(self):
+        self.lab.do(self.failure)
+
+    def heal(self, call):
+        time.sleep(self.world.rnd.choice([1.5, LEASE_SECONDS]))
+        self.lab.do(self.recovery)
+
+
+class ServerCrashed(ServerStalled):
+    failure, recovery = "nfs_kill", "nfs_start"
+
+
 class DatastoreFull(Fault):
     """A few MiB may stay free, so that the space ends in the middle of the operation."""
     precedes_operation = True
 
     def prepare(self):
         for datastore in self.datastores:
+            spare_mib = self.world.rnd.choice([0, 0, 1, 4])
+            if datastore in self.lab.shares:
+                self._fill_share(self.lab.shares[datastore], spare_mib)
+                continue
             with open(self._filler(datastore), "wb") as filler:
                 size = self._fill(filler.fileno())
-                filler.truncate(size - (self.world.rnd.choice([0, 0, 1, 4]) << 20))
+                filler.truncate(size - (spare_mib << 20))
+
+    def _fill_share(self, export, spare_mib):
+        spare = f"/srv/{export}/spare"
+        self.lab.do(f"nfs_shell 'fallocate -l {(spare_mib << 20) + 1} {spare}'; nfs_fill {export}")
+        self.lab.do(f"nfs_shell 'rm {spare}'")
 
     def _filler(self, datastore):
         return self.lab.path(self.host, f"/run/{datastore}/filler")
@@ -114,9 +139,15 @@ class DatastoreFull(Fault):
         time.sleep(0.5)
         call.ends_within(4)
         for datastore in self.datastores:
-            self._filler(datastore).unlink()
+            if datastore in self.lab.shares:
+                self.lab.do("nfs_unfill")
+            else:
+                self._filler(datastore).unlink()
 
 
 FAULTS = {"daemon_killed": DaemonKilled, "host_crashed": HostCrashed, "array_stalled": ArrayStalled,
           "datastore_full": DatastoreFull}
 POWER_CUTS = {"host_crashed": HostCrashed, "crashed_after": CrashedAfter}
+NFS_FAULTS = {"daemon_killed": DaemonKilled, "host_crashed": HostCrashed, "server_stalled": ServerStalled,
+              "server_crashed": ServerCrashed, "datastore_full": DatastoreFull}
+ALL_FAULTS = FAULTS | POWER_CUTS | NFS_FAULTS

@@ -10,6 +10,7 @@ from pathlib import Path
 from lab import COMMAND_LIMIT, Lab, Violation
 
 DATASTORES = ("a", "b")  # the cluster keeps its own files on a third one
+NFS = "nfs"  # in place of a LUN
 LEASE_SECONDS = 4
 RECOVERY_SECONDS = 45
 
@@ -62,13 +63,17 @@ class Hosts(Lab):
     def __init__(self, count=2):
         super().__init__(count, os.path.dirname(__file__))
         self.mounted = set()  # the hosts that have the datastores
+        self.shares = {}  # the export of each datastore that is on NFS
 
     def create(self, luns):
         self.do(f"LAB_MOUNT+=,beat_ms=700,lease_ms={LEASE_SECONDS * 1000}; lab_cluster 2 >/dev/null")
-        self.do("LAB_MOUNT+=,fence=pr")
-        for name, (version, sector_size) in zip(DATASTORES, luns):
-            self.do(f"create_lun {name} {version} {sector_size}")
-            self.array(name, "set cache=0")
+        for name, lun in zip(DATASTORES, luns):
+            self.create_datastore(name, lun)
+
+    def create_datastore(self, name, lun):
+        version, sector_size = lun
+        self.do(f"create_lun {name} {version} {sector_size}")
+        self.array(name, "set cache=0")
 
     def crash(self, host, seed):
         """The seed chooses the writes that survive in a local cache; 0: none."""
@@ -96,7 +101,10 @@ class Hosts(Lab):
         for host in self.hosts:
             self.unmount(host)
         for name in DATASTORES:
-            self.do(f"check_lun {name}")
+            self.check_datastore(name)
+
+    def check_datastore(self, name):
+        self.do(f"check_lun {name}")
 
     def insist(self, action, kind=None):
         """Repeats an action that may fail for a while, with any error or with one kind."""

@@ -1,14 +1,17 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # usage: lab.sh   (as root, in the build directory)
-# Hosts, and LUNs on targets of tests/array or local storage.  It takes commands as ../cluster/lab.sh does.
+# Hosts, and LUNs on targets of tests/array, NFS shares or local storage.
+# It takes commands as ../cluster/lab.sh does.
 [ "$(id -u)" != 0 ] || [ -n "${LAB_UNSHARED:-}" ] || LAB_UNSHARED=1 exec unshare --mount "$0" "$@"
 # shellcheck source=tests/system/cluster/lib.sh
 . "$(dirname "$0")/../../system/cluster/lib.sh"
+# shellcheck source=tests/nfs/cluster-lib.sh
+. "$SRC/tests/nfs/cluster-lib.sh"
 exec {answers}>&1 1>&2
 
 PORTAL=198.51.100.254
-declare -A URL
+declare -A URL OPTIONS
 VOLATILE=() DIRECTORIES=() QEMU13=''
 mount -t tmpfs -o mode=755 lab "$LAB"
 lab_ended() { umount -l "$LAB"; }
@@ -56,7 +59,16 @@ create_lun()
 	await test -s "$LAB/$1.ports"
 	read -r port _ <"$LAB/$1.ports"
 	URL[$1]=iscsi://$PORTAL:$port/iqn.2026-01.org.lunette.test:$1/0
+	OPTIONS[$1]=$LAB_MOUNT,fence=pr
 	on 0 mkfs.vmfs --version "$2" -L "$1" "${URL[$1]}" >/dev/null
+}
+
+# create_share NAME EXPORT
+create_share()
+{
+	URL[$1]=$(nfs_url "$2")
+	OPTIONS[$1]=${LAB_MOUNT/,shared/}
+	adopt_export "$2"
 }
 
 # add_cache NAME: puts the image behind a volatile cache.  The hosts inherit this mount, and it outlives them.
@@ -126,7 +138,7 @@ drop_caches()
 # mount_lun HOST NAME
 mount_lun()
 {
-	on "$1" hv datastore add "$2" "${URL[$2]}" --mountpoint "/run/$2" -o "$LAB_MOUNT" >/dev/null
+	on "$1" hv datastore add "$2" "${URL[$2]}" --mountpoint "/run/$2" -o "${OPTIONS[$2]:-$LAB_MOUNT}" >/dev/null
 }
 
 # check_lun NAME

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A single host whose storage loses its write cache when the host crashes.  See volatile_disk.c."""
 from hosts import DATASTORES, LEASE_SECONDS, Hosts
+from nas import NasHosts
 
 # Only an image file has FUA.  For a loop device, Linux replaces it with a flush.
 KINDS = ("image", "device", "directory")
@@ -45,5 +46,5 @@ class DirectoryHost(LocalHost):
 
 def open_lab(storage):
     if storage not in KINDS:
-        return Hosts()
+        return NasHosts() if storage == "nfs" else Hosts()
     return DirectoryHost(storage) if storage == "directory" else LocalHost(storage)

@@ -12,16 +12,19 @@ import checks
 import local
 import plan
 import table
-from faults import FAULTS, POWER_CUTS
+from faults import ALL_FAULTS
 from lab import Violation
 from refusals import independent, refuse
 from steps import STEPS, Step, cut_after_stream, cut_after_zeroes, fence
-from world import BUSES, LAYOUTS, World
+from world import BUSES, LAYOUTS, NFS_LAYOUTS, World
 
 SHORT = {
     "iscsi": ["backup", "backup", "snapshot", "reset_cbt", "delete_snapshot", "backup", "suspend", "suspend",
               "extend", "move:move:datastore_full", "memory_snapshot", "revert:snapshot.revert:array_stalled",
               "delete_all:snapshot.delete-all:daemon_killed", "backup:backup.run:host_crashed", "migrate", "fence"],
+    "nfs": ["backup", "snapshot:snapshot.create:server_crashed", "backup", "move:move:datastore_full",
+            "delete_all:snapshot.delete-all:daemon_killed", "extend:extend:server_stalled",
+            "backup:backup.run:host_crashed", "migrate", "fence"],
     "image": ["independent", "cut_after_stream", "refuse", "backup", "cut_after_zeroes", "backup",
               "delete_all:snapshot.delete-all:host_crashed"],
     "device": ["cut_after_zeroes", "extend:extend:crashed_after", "move:move:host_crashed",
@@ -36,7 +39,7 @@ FAULT_ATTEMPTS = 10
 
 def parse_arguments():
     parser = argparse.ArgumentParser(prog="torture-disks.sh", description=__doc__,
-                                     epilog=f"steps: {' '.join(ALL_STEPS)}; faults: {' '.join(FAULTS | POWER_CUTS)}")
+                                     epilog=f"steps: {' '.join(ALL_STEPS)}; faults: {' '.join(ALL_FAULTS)}")
     parser.add_argument("entries", nargs="*", metavar="STEP[:OPERATION:FAULT]",
                         help="what to run (default: a short sequence)")
     parser.add_argument("--seed", type=int, default=os.environ.get("LUNETTE_SEED", 1),
@@ -44,11 +47,13 @@ def parse_arguments():
     parser.add_argument("--layout", type=int, choices=range(len(LAYOUTS)),
                         help="LUNs and disks; see world.py (default: by the seed and the part)")
     parser.add_argument("--storage", choices=SHORT, default="iscsi",
-                        help="all but iscsi are local, with one host and a volatile cache (default: iscsi)")
+                        help="all but iscsi and nfs are local, with one host and a volatile cache "
+                             "(default: iscsi)")
     parser.add_argument("--adapter", choices=BUSES, default="virtio", help="of the guest's disks (default: virtio)")
     parser.add_argument("--blkio-hosts", type=int, choices=(0, 1, 2), default=0,
                         help="run pvscsi on Debian 13's QEMU, with libblkio on this many hosts and NBD on the other")
-    parser.add_argument("--all-cuts", action="store_true", help="cut the power during and after each operation")
+    parser.add_argument("--all-cuts", action="store_true",
+                        help="cut the power during and after each operation; on NFS, run each with each fault")
     parser.add_argument("--part", type=int, choices=range(1, plan.PARTS + 1), help="run a part of the full coverage")
     parser.add_argument("--record", default=os.devnull, metavar="FILE",
                         help="append what has passed to this file; a part skips what is already there")
@@ -58,6 +63,9 @@ def parse_arguments():
     options = parser.parse_args()
     if options.blkio_hosts and options.adapter != "pvscsi":
         parser.error("--blkio-hosts needs --adapter pvscsi")
+    options.layouts = NFS_LAYOUTS if options.storage == "nfs" else LAYOUTS
+    if (options.layout or 0) >= len(options.layouts):
+        parser.error(f"this storage has only {len(options.layouts)} layouts")
     return options
 
 
@@ -84,7 +92,7 @@ def run_entry(w, entry):
 
 
 def run(lab, options, record, begun):
-    w = World(lab, options.seed, LAYOUTS[options.layout], not options.ignore_space, options.adapter,
+    w = World(lab, options.seed, options.layouts[options.layout], not options.ignore_space, options.adapter,
               options.blkio_hosts)
     for entry in options.entries:
         begun.append(entry)
@@ -114,13 +122,15 @@ def main():
             return 0
         options.entries = plan.part(options.seed, options.part, record.passed()) + ["refuse", "fence", "backup"]
         options.seed += options.part - 1
+    elif options.all_cuts and options.storage == "nfs":
+        options.entries += plan.all_nfs_faults(options.seed)
     elif options.all_cuts:
         options.entries += plan.all_cuts(options.seed, options.storage)
     options.entries = options.entries or SHORT[options.storage]
     if options.layout is None:
-        options.layout = (options.seed - 1) % len(LAYOUTS)
+        options.layout = (options.seed - 1) % len(options.layouts)
     lab = local.open_lab(options.storage)
-    lab.note(LAYOUTS[options.layout])
+    lab.note(options.layouts[options.layout])
     begun = []
     try:
         run(lab, options, record, begun)

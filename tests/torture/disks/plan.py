@@ -6,7 +6,7 @@ An item is "FIRST,SECOND" for two consecutive steps, "STEP:OPERATION:FAULT", or 
 import itertools
 import random
 
-from faults import FAULTS, POWER_CUTS
+from faults import FAULTS, NFS_FAULTS, POWER_CUTS
 from steps import STEPS
 
 PAIR_PARTS = 8
@@ -71,6 +71,14 @@ def part(seed, number, passed):
         if not entries or step_of(entries[-1]) != first:
             entries.append(first)
         entries.append(entry)
+    return entries
+
+
+def all_nfs_faults(seed):
+    entries = [f"{name}:{operation}:{fault}" for name, step in STEPS.items() for operation in step.operations
+               for fault in NFS_FAULTS if name != "grow_datastore"]
+    entries += ["refuse", "independent", "fence"] * 3
+    random.Random(seed).shuffle(entries)
     return entries
 
 

@@ -67,7 +67,7 @@ def create_snapshot(w, memory):
     moment = w.guest.find_moment(image, "D1", "the snapshot")
     w.snapshots[entry["id"]] = moment if entry["memory"] else Moment(image, [])
     checks.changed_blocks(w, paths, image)
-    if w.checks_space:
+    if w.checks_space and not w.lab.shares:  # NFS reports everything as data
         checks.discards_take_no_space(w, paths[0])
 
 

@@ -12,6 +12,7 @@ FOCUS_BLOCKS = 2
 WINDOW = 256  # sectors of each of those blocks that get the small requests
 AHEAD_MIB = 32  # how far the product may allocate in front of a sequential writer
 UNUSED = range(256 * MIB, 768 * MIB)  # sectors of disk 0 that are only ever discarded
+UNUSED_IF_SMALL = range(48 * MIB, 96 * MIB)
 
 
 def without_overlaps(requests):
@@ -158,5 +159,6 @@ class Workload:
 
     def _unused(self, _):
         """Discards space that was never written, and reads some that may have been allocated ahead."""
-        yield [Request(DISCARD, 0, self.rnd.choice(UNUSED), 16 * MIB),
+        unused = UNUSED if self.first_sizes[0] > UNUSED.stop else UNUSED_IF_SMALL
+        yield [Request(DISCARD, 0, self.rnd.choice(unused), 16 * MIB),
                Request(READ, 0, FRONT_BLOCKS * MIB + self.rnd.randrange(AHEAD_MIB * MIB), 64)]

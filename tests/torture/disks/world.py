@@ -7,9 +7,9 @@ import random
 import time
 from typing import NamedTuple
 
-from faults import FAULTS, POWER_CUTS, CrashedAfter, HostCrashed
+from faults import ALL_FAULTS, CrashedAfter, HostCrashed
 from guest import BUSY, POSTED_BATCHES, SLOW, STEADY, Guest
-from hosts import DATASTORES, Call, Failed
+from hosts import DATASTORES, NFS, Call, Failed
 from lab import Violation
 from memory import BOOTED, CURRENT, DISKS, MEMORY_MIB, Memory
 from model import MIB
@@ -27,7 +27,7 @@ NEEDS_VMFS = {"snapshot.create", "snapshot.delete", "snapshot.delete-all", "move
 
 
 class Layout(NamedTuple):
-    luns: tuple  # the VMFS version and sector size of each datastore
+    luns: tuple  # the VMFS version and sector size of each datastore, or NFS
     latency: float  # seconds per command
     sparse_mib: int  # the size of disk 0
     thick: tuple  # the numbers of the thick disks
@@ -39,6 +39,11 @@ LAYOUTS = [
     Layout(((6, 512), (5, 512)), 0.002, 8 << 10, (), (2,)),
     Layout(((6, 4096), (6, 512)), 0.001, 1 << 10, (1, 2), (0, 2)),
     Layout(((6, 512), (5, 512)), 0.001, 4 << 20, (2,), (2,)),
+]
+# NFS cannot report holes, so each copy reads the whole sparse disk.
+NFS_LAYOUTS = [
+    Layout((NFS, NFS), 0, 128, (1,), (2,)),
+    Layout((NFS, (6, 512)), 0.001, 128, (1, 2), (0, 2)),
 ]
 BUSES = {"virtio": "virtio", "pvscsi": "scsi"}  # by adapter
 
@@ -199,7 +204,7 @@ class World:
         """The fault stays armed if the operation has ended before it could strike."""
         hosts = self.lab.hosts if operation == "migrate" else [self.host]
         datastores = sorted({self.home(), arguments.get("dir", self.home())})
-        fault = (FAULTS | POWER_CUTS)[self.armed[1]](self, hosts, datastores)
+        fault = ALL_FAULTS[self.armed[1]](self, hosts, datastores)
         delay = self.rnd.random() * self.durations.get(operation, 0.3)
         fault.prepare()
         begun = time.monotonic()
