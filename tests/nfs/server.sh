@@ -76,6 +76,7 @@ kernel_create()
 		$CREATE_EXPORTS
 		mount -t ext4 -o noinit_itable /dev/vdb /srv/vm2
 		ip link set lo up; ip link set eth0 up; ip address add 10.0.2.15/24 dev eth0
+		ip route add default via 10.0.2.2
 		touch /var/lib/nfs/etab /var/lib/nfs/rmtab; mkdir /run/rpcbind; ln -s /run /var/run
 		rpcbind; exportfs -a; rpc.mountd -p 20048 -N 4; rpc.nfsd -N 4 8
 		nc -ll -p 2323 -e /bin/sh &
