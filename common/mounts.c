@@ -11,6 +11,7 @@
 #include <sys/sysmacros.h>
 
 #define VMFS_TYPE "fuse.vmfs"
+#define NFS_SCHEME "nfs://"
 /* The sticky bit has no effect on a private directory.  Unlike a file, this mark leaves the directory empty. */
 #define RESERVED_MODE (S_ISVTX | S_IRWXU)
 
@@ -97,6 +98,16 @@ static bool has_device(const struct mount_entry *entry, const void *device)
 bool mounts_have_device(dev_t device)
 {
 	return major(device) == 0 && any(has_device, &device);
+}
+
+static bool has_vmfs(const struct mount_entry *entry, const void *device)
+{
+	return has_device(entry, device) && strncmp(entry->source, NFS_SCHEME, strlen(NFS_SCHEME)) != 0;
+}
+
+bool mounts_have_vmfs(dev_t device)
+{
+	return major(device) == 0 && any(has_vmfs, &device);
 }
 
 /* The kernel shows "nolock" as local_lock=all. */

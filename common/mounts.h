@@ -12,6 +12,8 @@
 bool mounts_any(bool (*match)(const char *source, const char *target, const void *ctx), const void *ctx);
 /* Likewise, whether one has this st_dev. */
 bool mounts_have_device(dev_t device);
+/* The same, except for the NFS shares that vmfs-fuse serves. */
+bool mounts_have_vmfs(dev_t device);
 /* Whether this st_dev is of an NFS mount that sends byte-range locks to its server. */
 bool mounts_have_nfs_locks(dev_t device);
 

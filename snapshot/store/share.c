@@ -37,7 +37,7 @@ static dev_t device_of(int fd)
 	return makedev(st.stx_dev_major, st.stx_dev_minor);
 }
 
-/* NULL: a local filesystem, or VMFS.  FUSE on a block device, such as NTFS, is local. */
+/* NULL: a local filesystem, or a datastore.  FUSE on a block device, such as NTFS, is local. */
 static const char *share_type(int fd)
 {
 	const dev_t device = device_of(fd);
@@ -144,7 +144,8 @@ int snap_share_check_users(const char *path, struct err *err)
 		return 0;
 	dir = path_dirname(path);
 	fd = dir ? anchor_open(dir, O_PATH) : -1;
-	if (fd < 0 || mounts_have_device(device_of(fd)))
+	/* The daemon of an NFS datastore refuses too, but through the mount it can only say EBUSY. */
+	if (fd < 0 || mounts_have_vmfs(device_of(fd)))
 		return 0;
 	if (realpath(path, real) && strcmp(real, path) != 0)
 		return snap_share_check_users(real, err);

@@ -509,11 +509,30 @@ static int lock(int fd, bool write, const char *path, struct err *err)
 /* Locks are this machine's.  Who writes to it on another one is known to the volume's process. */
 static int keep_hosts_off(int fd, const char *path, struct err *err)
 {
+	struct err esxi;
+
 	if (!ioctl(fd, SNAP_IOC_KEEP))
 		return 0;
-	if (errno == EBUSY)
-		return err_set(err, ERR_BUSY, "%s is in use by another host", path);
-	return errno == ENOTTY || errno == ENOSYS ? 0 : err_sys(err, errno, "%s", path);        /* another filesystem */
+	if (errno != EBUSY)
+		return errno == ENOTTY || errno == ENOSYS ? 0 : err_sys(err, errno, "%s", path); /* another filesystem */
+	if (snap_share_check_users(path, &esxi) == -EPERM)
+		return err_set(err, ERR_BUSY, "%s", esxi.msg);
+	return err_set(err, ERR_BUSY, "%s is in use by another host", path);
+}
+
+/* A path that has ESXi's name for an NFS share reaches open() only if no datastore has that name. */
+static int open_error(const char *path, int code, struct err *err)
+{
+	char share[sizeof("01234567-01234567")];
+	int end = 0;
+
+	if (code != ENOENT || sscanf(path, "/vmfs/volumes/%17[-0-9a-f]/%n", share, &end) != 1 || !end ||
+	    strlen(share) != sizeof(share) - 1)
+		return err_sys(err, code, "open %s", path);
+	return err_set(err, ERR_NOT_FOUND,
+		       "cannot find %s: %s is ESXi's name for an NFS share; add that share as a datastore with "
+		       "-o nodev,alias=%s",
+		       path, share, share);
 }
 
 static int open_file(const char *path, unsigned flags, struct snap_file **f, struct err *err)
@@ -532,7 +551,7 @@ static int open_file(const char *path, unsigned flags, struct snap_file **f, str
 	h->fd = anchor_open(path, (flags & SNAP_WRITE ? O_RDWR : O_RDONLY) | O_NONBLOCK | (flags & SNAP_CLAIM ? O_EXCL : 0) |
 			    (flags & SNAP_CREATE ? O_CREAT | O_EXCL : 0) | (flags & SNAP_NOFOLLOW ? O_NOFOLLOW : 0));
 	if (h->fd < 0) {
-		r = err_sys(err, errno, "open %s", path);
+		r = open_error(path, errno, err);
 	} else if (!h->path) {
 		r = err_set(err, ERR_NOMEM, "%s", path);
 	} else if (statx(h->fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_TYPE, &st) == 0) {

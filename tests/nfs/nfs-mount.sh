@@ -59,6 +59,15 @@ same "$(ls -A "$B")" old
 refused 'not permitted' mkdir "$B/.lunette"
 refused 'needs VMFS' "$VMFS" dump "$A" fs
 
+echo "== shares that overlap are not both adopted"
+refused 'inside /srv/vm, which is a datastore' "$FUSE" -o adopt "$URL/old" "$MNT"
+on_server 'ls -A old' old.vmx
+nfs_shell 'mkdir -p /srv/vm2/a/b'
+"$FUSE" -o adopt "$(nfs_url vm2/a/b)" "$MNT"
+"$FUSE" -u "$MNT"
+refused '/srv/vm2/a/b is a datastore already' "$FUSE" -o adopt "$(nfs_url vm2)" "$MNT"
+on_server 'ls -A ../vm2 | grep -c lunette || :' 0
+
 echo "== names and data"
 noise 5000000 >"$T/data"
 mkdir -p "$A/x/y"
@@ -136,6 +145,8 @@ same "$(info .version)" 0
 sed -i 's|"copy-flat|"/vmfs/volumes/0a1b2c3d-4e5f6071/copy-flat|' "$A/copy.vmdk"
 "$VDISK" convert --as raw "$A/copy.vmdk" "$T/raw" >/dev/null
 cmp "$T/raw" "$A/copy-flat.vmdk"
+sed 's/0a1b2c3d-/ffffffff-/' "$A/copy.vmdk" >"$A/other.vmdk"
+refused 'alias=ffffffff-4e5f6071' "$VDISK" convert --as raw "$A/other.vmdk" "$T/raw2"
 
 echo "== a directory that ESXi has locked"
 exec 3<>"$A/old/base-flat.vmdk"
@@ -144,7 +155,7 @@ await sh -c '! echo late 2>/dev/null >&3'
 exec 3>&-
 refused 'esx7.example.org' "$VMFS" rm "$A" /old/old.vmx
 refused busy touch "$B/old/new"
-refused 'in use' "$VDISK" convert --as raw "$A/old/base.vmdk" "$T/raw2"
+refused 'ESXi host has locked' "$VDISK" convert --as raw "$A/old/base.vmdk" "$T/raw2"
 rm "$A/old/.lck-0d00c60a00000000"
 touch "$B/old/new"
 
