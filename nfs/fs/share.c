@@ -355,9 +355,20 @@ static int connect_share(struct nas_share *s, struct err *err)
 static int adopt(struct nas_share *s, struct err *err)
 {
 	const struct vuuid uuid = uuid_of(s);
-	const int r = nas_probe(&s->state, &s->root->handle, NULL, NULL, err);
+	const struct nas_handle *root = &s->root->handle;
+	int r = nas_check_nesting(s->files, &s->url, root, err);
 
-	return r ? r : nas_state_create(&s->state, &s->root->handle, &uuid, err);
+	if (!r)
+		r = nas_probe(&s->state, root, NULL, NULL, err);
+	if (!r)
+		r = nas_state_create(&s->state, root, &uuid, err);
+	if (r)
+		return r;
+	/* Of two overlapping shares that are adopted at once, at least one sees the other now. */
+	r = nas_check_nesting(s->files, &s->url, root, err);
+	if (r)
+		nas_state_discard(&s->state, root);
+	return r;
 }
 
 static int begin_writing(struct nas_share *s, struct err *err)

@@ -119,6 +119,14 @@ static void discard(struct nas_state *s, const struct nas_handle *root, const ch
 	(void)nas_state_remove(s, NAS_RMDIR, root, name);
 }
 
+void nas_state_discard(struct nas_state *s, const struct nas_handle *root)
+{
+	/* This fails if a host has joined. */
+	if (!nas_state_remove(s, NAS_RMDIR, &s->top, subdirectories[0]))
+		discard(s, root, NAS_DIRECTORY, &s->top);
+	s->exists = false;
+}
+
 int nas_state_create(struct nas_state *s, const struct nas_handle *root, const struct vuuid *uuid, struct err *err)
 {
 	struct nas_handle top = { 0 };

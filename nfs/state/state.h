@@ -63,10 +63,17 @@ int nas_state_init(struct nas_state *s, struct nas_connection *c, uint32_t name_
 int nas_state_load(struct nas_state *s, const struct nas_handle *root, struct err *err);
 /* Adopts the share.  If another host is first, its directory stands. */
 int nas_state_create(struct nas_state *s, const struct nas_handle *root, const struct vuuid *uuid, struct err *err);
+/* Undoes that, before any host has joined. */
+void nas_state_discard(struct nas_state *s, const struct nas_handle *root);
 /* These return the result of a call.  @procedure is NAS_CREATE or NAS_MKDIR. */
 int nas_state_make(struct nas_state *s, enum nas_procedure procedure, const struct nas_handle *dir, const char *name,
 		   struct nas_handle *made);
 int nas_state_remove(struct nas_state *s, enum nas_procedure procedure, const struct nas_handle *dir, const char *name);
+
+/* ---- nesting.c ---- */
+/* -EPERM: an adopted share is above or below @root. */
+int nas_check_nesting(struct nas_connection *c, const struct nas_url *url, const struct nas_handle *root,
+		      struct err *err);
 
 /* ---- ballast.c ---- */
 /* As nas_call(), but it gives up ballast if the share is full. */
