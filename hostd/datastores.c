@@ -323,7 +323,11 @@ static int complete_addition(struct hostd *h, struct vm_datastore *entry, struct
 	if (!r)
 		r = probe(h, entry, err);
 	if (!r && vm_datastore_lookup(&h->env, entry->uuid, &other) && str_equal(other.uuid, entry->uuid))
-		r = err_set(err, ERR_EXISTS, "this host already has the volume, as the datastore \"%s\"", other.name);
+		r = err_set(
+			err, ERR_EXISTS,
+			"this host already has the volume, as the datastore \"%s\"; a copy needs its own ID first (%s)",
+			other.name,
+			vm_datastore_kind_of(entry) == &vm_nfs_kind ? "delete its .lunette" : "vmfs resignature");
 	if (!r)
 		r = mount_datastore(h, entry, err);
 	entry->adding = false;
