@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* The thread of a share.  It runs the renewals, and the work that is due every two seconds. */
+#include <string.h>
+
 #include "common/deadline.h"
+#include "common/log.h"
 #include "common/thread.h"
 #include "nfs/fs/share.h"
 
@@ -13,13 +16,40 @@ struct routine {
 	bool has_ballast;
 };
 
+/* A stale root alone proves nothing: a server that is starting may not have its exports or filesystems yet. */
+static bool has_new_handles(struct nas_share *s)
+{
+	struct nas_state found = { .connection = s->files };
+	struct nas_export export;
+
+	if (nas_export_find(&s->url, &export, NULL) || nas_handle_equal(&export.root, &s->root->handle))
+		return false;
+	if (nas_state_load(&found, &export.root, NULL))
+		return false;
+	return !s->state.exists || (found.exists && !memcmp(&found.uuid, &s->state.uuid, sizeof(found.uuid)));
+}
+
+static void give_up(struct nas_share *s)
+{
+	static const char why[] = "the server has changed the file handles of the share; mount it again";
+
+	log_error("nfs", "%s", why);
+	if (s->host)
+		lkm_end(s->host, LKM_GONE, why);
+	else
+		s->is_out = true;
+}
+
 /* The request also shows whether the server answers, and finds a closed connection before a change does. */
 static void watch_space(struct nas_share *s, struct routine *routine)
 {
 	struct nas_space space;
+	struct nas_call call = { .procedure = NAS_FSSTAT, .handle = &s->root->handle, .buf = &space };
+	const int r = nas_call(s->files, &call);
 
-	if (nas_call(s->files,
-		     &(struct nas_call){ .procedure = NAS_FSSTAT, .handle = &s->root->handle, .buf = &space }))
+	if (r == -ESTALE && has_new_handles(s))
+		give_up(s);
+	if (r)
 		return;
 	if (space.free_bytes < BALLAST_FREE_BYTES)
 		routine->has_ballast = false;

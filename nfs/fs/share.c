@@ -97,6 +97,8 @@ static enum vmfs_lease get_lease(const struct vmfs_fs *fs)
 	struct nas_share *s = share_of(fs);
 	const uint64_t answered_ns = nas_connection_traffic(s->files)->answered_ns;
 
+	if (!s->host && s->is_out)
+		return VMFS_LEASE_LOST;
 	if (!s->host)
 		return clock_boot_ns() < answered_ns + SILENCE_NS ? VMFS_LEASE_OK : VMFS_LEASE_LAPSED;
 	if (lkm_lease_ok(s->host))

@@ -7,6 +7,7 @@
 # shellcheck source=tests/nfs/cluster-lib.sh
 . "$SRC/tests/nfs/cluster-lib.sh"
 lab_require openssl
+NFS_SERVER=ganesha
 python3 -c 'import pyVmomi' || exit 77
 
 prepare_host() { on "$1" sh -c 'mkdir -p /vmfs && mount -t tmpfs vmfs /vmfs && mkdir /vmfs/volumes'; }
@@ -54,6 +55,12 @@ on 1 hv datastore rename ds nas
 pid=$(on 1 hv datastore list --json | jq '.datastores[0].pid')
 on 1 kill -KILL "$pid"
 await row nas ".writable and .pid != $pid"
+
+step "a share whose file handles have changed is mounted again"
+pid=$(on 1 hv datastore list --json | jq '.datastores[0].pid')
+sed -i 's/Export_Id = /&1/' "$LAB/nfs/ganesha.conf"
+nfs_restart
+await row nas ".writable and .pid != $pid and .uuid == \"$uuid\""
 on 1 hv start web
 on 1 hv stop --hard web
 on 1 hv datastore remove --force nas
