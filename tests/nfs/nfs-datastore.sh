@@ -8,7 +8,7 @@
 . "$SRC/tests/nfs/cluster-lib.sh"
 lab_require openssl
 NFS_SERVER=ganesha
-python3 -c 'import pyVmomi' || exit 77
+/usr/bin/python3 -c 'import pyVmomi' || exit 77
 
 prepare_host() { on "$1" sh -c 'mkdir -p /vmfs && mount -t tmpfs vmfs /vmfs && mkdir /vmfs/volumes'; }
 
@@ -48,7 +48,7 @@ on 1 hv clone web copy --register
 [ "$(allocated_kib /srv/vm/copy/copy_2-flat.vmdk)" -lt 1024 ] || fail "the clone of a thin disk is thick"
 
 step "the APIs"
-on 1 env MNT=/run/ds SERVER=$NFS_ADDRESS PYTHONPATH="$SRC/tests/system/api" python3 -B "$SRC/tests/nfs/api.py"
+on 1 env MNT=/run/ds SERVER=$NFS_ADDRESS PYTHONPATH="$SRC/tests/system/api" /usr/bin/python3 -B "$SRC/tests/nfs/api.py"
 
 step "a daemon that has ended is restarted"
 on 1 hv datastore rename ds nas
