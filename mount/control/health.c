@@ -16,7 +16,7 @@
 /* Of the exports of one VM. */
 struct disks {
 	uint64_t requests, read_bytes, written_bytes, wait_ns, bytes;
-	uint64_t all_exports;
+	uint64_t all_exports, unconnected_exports;
 	bool no_space;
 };
 
@@ -102,6 +102,10 @@ static struct disks count_disks(struct exports *e, const char *vmx, const struct
 		struct vhost_status st;
 
 		d.all_exports++;
+		if (x->socket && !*vmx) {
+			vhost_get_status(x->v, &st);
+			d.unconnected_exports += !st.connected;
+		}
 		if (!x->socket || strcmp(x->vmx.path, vmx) != 0)
 			continue;
 		vhost_get_status(x->v, &st);
@@ -121,6 +125,7 @@ static void put_disks(json_t *res, const struct disks *d)
 	js_u64(res, "requests", d->requests);
 	js_u64(res, "bytes", d->bytes);
 	js_u64(res, "exports", d->all_exports);
+	js_u64(res, "unconnected_exports", d->unconnected_exports);
 	js_u64(res, "disk_read_bytes", d->read_bytes);
 	js_u64(res, "disk_written_bytes", d->written_bytes);
 	js_u64(res, "disk_wait_ns", d->wait_ns);

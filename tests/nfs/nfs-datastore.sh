@@ -65,3 +65,17 @@ on 1 hv start web
 on 1 hv stop --hard web
 on 1 hv datastore remove --force nas
 check_owners vm
+
+step "ESXi's locks are named"
+on 1 hv datastore add ds "$(nfs_url vm)" --mountpoint /run/ds
+nfs_shell 'touch /srv/vm/web/.lck-0d00c60a00000000'
+refused 1 'ESXi host has locked.*lck-0d00' start /run/ds/web/web.vmx
+nfs_shell 'rm /srv/vm/web/.lck-*'
+
+step "a share that is lost for good can be removed when its VMs are off"
+on 1 hv start /run/ds/web/web.vmx
+nfs_kill
+await row ds '.state == "unavailable"'
+refused 1 'in use' datastore remove --force ds
+on 1 hv stop --hard /run/ds/web/web.vmx
+await on 1 hv datastore remove --force ds

@@ -98,6 +98,9 @@ static void take_answer(struct vm_datastores *all, struct vm_datastore_state *d,
 	d->uuid = uuid ?: d->uuid;
 	d->label = js_string(details, "label");
 	d->condition = vm_datastore_condition_of(details);
+	/* During an outage, the disks of a VM that has ended cannot be closed. */
+	if (d->condition == VM_DATASTORE_STALLED)
+		d->exports -= js_number(details, "unconnected_exports");
 	d->read_only = js_flag(details, "read_only");
 	d->exclusive = js_flag(details, "exclusive");
 	d->esxi_used = js_flag(details, "esxi_used");
