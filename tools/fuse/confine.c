@@ -37,16 +37,15 @@
 #endif
 
 static const unsigned capabilities[] = {
-	CAP_CHOWN,	      /* sockets and files for other users */
-	CAP_DAC_OVERRIDE,     /* likewise */
-	CAP_FOWNER,	      /* likewise */
-	CAP_IPC_LOCK,	      /* locked memory */
-	CAP_KILL,	      /* fencing a process of this host */
-	CAP_NET_BIND_SERVICE, /* NFS servers expect a reserved port */
-	CAP_SYS_ADMIN,	      /* unmounting, multipath tables, resizing a partition */
-	CAP_SYS_NICE,	      /* the priority of heartbeats and queues */
-	CAP_SYS_PTRACE,	      /* sharing the watchdog, and looking at clients in /proc */
-	CAP_SYS_RAWIO,	      /* ATS and reservations */
+	CAP_CHOWN,	  /* sockets and files for other users */
+	CAP_DAC_OVERRIDE, /* likewise */
+	CAP_FOWNER,	  /* likewise */
+	CAP_IPC_LOCK,	  /* locked memory */
+	CAP_KILL,	  /* fencing a process of this host */
+	CAP_SYS_ADMIN,	  /* unmounting, multipath tables, resizing a partition */
+	CAP_SYS_NICE,	  /* the priority of heartbeats and queues */
+	CAP_SYS_PTRACE,	  /* sharing the watchdog, and looking at clients in /proc */
+	CAP_SYS_RAWIO,	  /* ATS and reservations */
 };
 
 /*
@@ -100,7 +99,7 @@ static const unsigned long ioctls[] = { FICLONERANGE, FS_IOC_FIEMAP, LOOP_GET_ST
 					FIONREAD,     SIOCGIFINDEX,  SIOCGIFNAME };
 static const unsigned socket_families[] = { AF_UNIX, AF_INET, AF_INET6 };
 
-int confine_capabilities(struct err *err)
+int confine_capabilities(bool uses_reserved_ports, struct err *err)
 {
 	struct __user_cap_header_struct header = { .version = _LINUX_CAPABILITY_VERSION_3 };
 	struct __user_cap_data_struct sets[_LINUX_CAPABILITY_U32S_3] = { 0 };
@@ -108,6 +107,8 @@ int confine_capabilities(struct err *err)
 
 	for (size_t i = 0; i < ARRAY_LEN(capabilities); i++)
 		kept |= 1ull << capabilities[i];
+	if (uses_reserved_ports)
+		kept |= 1ull << CAP_NET_BIND_SERVICE;
 	/* This needs CAP_SETPCAP.  Without it, no_new_privs alone keeps a program from regaining the others. */
 	for (unsigned long capability = 0; capability < 64; capability++)
 		if (!(kept >> capability & 1))

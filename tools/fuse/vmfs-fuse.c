@@ -227,7 +227,7 @@ static void prepare_process(struct fuse_cli *c)
 	fd_raise_limit();               /* each exported disk needs about 20 */
 	if (c->scope && scope_is_available() && enter_scope(c, &err))
 		log_warn("mount", "%s", err.msg);
-	if (confine_capabilities(&err))
+	if (confine_capabilities(c->is_share, &err))
 		log_warn("mount", "%s", err.msg);
 	/* A read-only mount has no lease, and a rescue view can be large. */
 	if (!c->ro && resident_lock(&err))
