@@ -24,7 +24,7 @@ printf '\xf4\xeb\xfd%507s\x55\xaa' '' >"$IMAGE"
 truncate -s 1M "$IMAGE"
 for n in 1 2 3; do power_on $n; done
 
-MANUAL=nfs.md follow Run
+MANUAL=nfs follow Run
 lab_settle
 runs_on 2 web
 check_host 1 | jq -e 'any(.checks[]; .status == "ok" and (.topic | test("^nfs:")))'

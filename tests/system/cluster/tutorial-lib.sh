@@ -34,7 +34,7 @@ read_step()
 	awk -v step="$1." -v out="$LAB/block-$1-" '
 		/^## / { wanted = $2 == step || $2 "." == step }
 		/^```/ { inside = !inside; count += inside; next }
-		wanted && inside { print >(out count) }' "$SRC/doc/${MANUAL:-tutorial.md}"
+		wanted && inside { print >(out count) }' "$SRC/doc/${MANUAL:-tutorial}.md"
 }
 
 # follow STEP: the first line of each block names its hosts.
