@@ -30,9 +30,9 @@ static int hold(struct vmfs_handover *h, struct vmfs_inode *inode, bool written,
 		r = vmfs_getattr(inode, &attr, err);
 	vmfs_inode_key(inode, key);
 	if (!r && written && files)
-		json_array_append_new(files, json_pack("{s:I, s:I, s:s*}", "id", (json_int_t)vmfs_inode_id(inode),
-						       "generation", (json_int_t)attr.generation, "key",
-						       *key ? key : NULL));
+		json_array_append_new(files,
+				      json_pack("{s:I, s:I, s:s*}", "id", (json_int_t)vmfs_inode_id(inode),
+						"generation", (json_int_t)attr.generation, "key", *key ? key : NULL));
 	vmfs_iput(inode, 1);
 	return r;
 }

@@ -153,14 +153,16 @@ END_TEST
 
 static _Atomic unsigned read_delay_us;
 
-struct vm_summary __real_vm_summary_read(const struct vm_reading *from, const char *vmx, bool running);
-struct vm_summary __wrap_vm_summary_read(const struct vm_reading *from, const char *vmx, bool running);
+struct vm_summary real_read(const struct vm_reading *from, const char *vmx,
+			    bool running) __asm__("__real_vm_summary_read");
+struct vm_summary slow_read(const struct vm_reading *from, const char *vmx,
+			    bool running) __asm__("__wrap_vm_summary_read");
 
 /* As when another host still has the locks of the files. */
-struct vm_summary __wrap_vm_summary_read(const struct vm_reading *from, const char *vmx, bool running)
+struct vm_summary slow_read(const struct vm_reading *from, const char *vmx, bool running)
 {
 	usleep(read_delay_us);
-	return __real_vm_summary_read(from, vmx, running);
+	return real_read(from, vmx, running);
 }
 
 static void write_vmx(const char *vmx, const char *annotation)
