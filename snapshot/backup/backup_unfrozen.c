@@ -140,12 +140,11 @@ int snap_backup_report_incomplete(const char *node, struct err *err)
 			       "the backup lacks the VM's %s file, which is outside its directory or a symbolic link; "
 			       "move the file there",
 			       node);
-	return err_set(
-		err, ERR_UNSUPPORTED,
-		"the backup lacks the disk %s, which snapshots exclude; make it a persistent virtual disk "
-		"(if it is a multi-writer disk, power off all of its VMs), or accept that with the VM setting " OPTIONAL_KEY
-		"=TRUE",
-		node, node);
+	return err_set(err, ERR_UNSUPPORTED,
+		       "the backup lacks the disk %s, which snapshots exclude; make it a persistent virtual disk "
+		       "(if it is a multi-writer disk, power off all of its VMs), "
+		       "or accept that with the VM setting " OPTIONAL_KEY "=TRUE",
+		       node, node);
 }
 
 int backup_check_complete(const json_t *m, const struct snap_backup_restore_params *p, struct err *err)
