@@ -24,7 +24,7 @@ static struct {
 	bool connected, failed;
 	cpg_handle_t cpg;
 	quorum_handle_t quorum;
-	json_t *hosts;	  /* as in its configuration file */
+	json_t *nodes;	  /* as in its configuration file; see nodes_of() */
 	json_t *key;	  /* the digest of the key that it uses */
 	json_t *sent;	  /* the last report, as its receivers have it */
 	json_t *received; /* likewise, by node ID: this host may not know the name yet */
@@ -80,14 +80,32 @@ static const char *name_of_node(json_t *hosts, uint64_t node)
 	return NULL;
 }
 
+/* What Corosync knows of the hosts, by node ID.  Any other change, such as a new name, must not disturb it. */
+static json_t *nodes_of(json_t *hosts)
+{
+	json_t *nodes = json_object(), *host;
+	const char *name;
+
+	json_object_foreach(hosts, name, host) {
+		char id[16];
+		json_t *node;
+
+		snprintf(id, sizeof(id), "%u", (unsigned)js_number(host, "id"));
+		node = js_obj(nodes, id);
+		json_object_set(node, "address", json_object_get(host, "address"));
+		json_object_set(node, "second_address", json_object_get(host, "second_address"));
+	}
+	return nodes;
+}
+
 /* A reload can add and remove hosts, but not change their addresses. */
 static bool needs_restart(json_t *before, json_t *after)
 {
-	const char *name;
+	const char *id;
 	json_t *host;
 
-	json_object_foreach(after, name, host) {
-		const json_t *old = json_object_get(before, name_of_node(before, js_number(host, "id")));
+	json_object_foreach(after, id, host) {
+		const json_t *old = json_object_get(before, id);
 
 		if (old &&
 		    (!js_is(old, "address", js_string(host, "address") ?: "") ||
@@ -243,9 +261,9 @@ static int keep_running(const json_t *member, struct err *err)
 	/* Corosync's files are in the control directory, so that a full system disk does not stop it. */
 	const char *config = path_format(path, "%s/corosync.conf", cluster_state.env->control_dirs[0]);
 	const char *const argv[] = { program(), "-f", "-c", config, NULL };
-	json_auto_t *key = cluster_key_digest();
+	json_auto_t *key = cluster_key_digest(), *nodes = nodes_of(config_part(member, "hosts"));
 	const bool has_new_key = key && !json_equal(key, corosync.key);
-	const bool same_hosts = json_equal(corosync.hosts, config_part(member, "hosts"));
+	const bool same_hosts = json_equal(corosync.nodes, nodes);
 	pid_t pid = corosync.pid;
 	int r;
 
@@ -253,7 +271,7 @@ static int keep_running(const json_t *member, struct err *err)
 		corosync.pid = 0;
 		return err_set(err, ERR_CHILD, "Corosync has ended and will be restarted; see the system log");
 	}
-	if (pid && (needs_restart(corosync.hosts, config_part(member, "hosts")) ||
+	if (pid && (needs_restart(corosync.nodes, nodes) ||
 		    (!same_hosts && (has_new_key || !cluster_key_is_wanted(member, key))))) {
 		stop();
 		pid = 0;
@@ -261,7 +279,7 @@ static int keep_running(const json_t *member, struct err *err)
 	if (pid && (!corosync.connected || (same_hosts && !(has_new_key && all_have_key(member, key)))))
 		return reload_if_due(err);
 	shared_set(&corosync.key, json_incref(key));
-	shared_set(&corosync.hosts, json_incref(config_part(member, "hosts")));
+	shared_set(&corosync.nodes, json_incref(nodes));
 	r = write_config(member, path, err);
 	if (r)
 		return r;

@@ -98,12 +98,19 @@ static bool is_compromised(const json_t *config)
 	return count_departures(config) > js_number(json_object_get(config, "key"), "departures");
 }
 
-/* c->args has the hosts for which Corosync has settled. */
+/* Each join and each departure changes it. */
+static json_t *membership_of(const json_t *config)
+{
+	return json_pack("[I, I]", (json_int_t)js_number(config, "last_host_id"), (json_int_t)count_departures(config));
+}
+
+/* c->args has the membership for which Corosync has settled. */
 static int replace_key(struct vm_call *c, json_t *config)
 {
+	json_auto_t *membership = membership_of(config);
 	int r;
 
-	if (!is_compromised(config) || !json_equal(c->args, json_object_get(config, "hosts")))
+	if (!is_compromised(config) || !json_equal(c->args, membership))
 		return err_set(c->err, ERR_STALE, "the cluster has changed");
 	r = vm_capability_require_in(c->env, config, VM_CAP_GUARDS, "a new key", c->err);
 	if (r)
@@ -113,8 +120,9 @@ static int replace_key(struct vm_call *c, json_t *config)
 
 static bool rotate(const json_t *member)
 {
+	json_auto_t *membership = membership_of(json_object_get(member, "config"));
 	struct err err;
-	struct vm_call c = { .env = cluster_state.env, .args = config_part(member, "hosts"), .err = &err };
+	struct vm_call c = { .env = cluster_state.env, .args = membership, .err = &err };
 
 	if (!coordinator_is_local() || !vm_capability_everywhere(c.env, VM_CAP_GUARDS))
 		return false;

@@ -15,6 +15,7 @@ from lab import Lab, Violation, setting
 VM_NAMES = ["*", "*old*", "web?", "[a-z]*", "web1", "host1", "2", "web@host2"]
 HOST_NAMES = ["host-1", "host-3", "2", "3", "web", "192.0.2.2"]
 EVENTS = {}
+RENAMES_MAX = 100
 serial = itertools.count(1)
 
 
@@ -278,6 +279,7 @@ def rejoin_under_another_name(site):
     """A rule keeps its host in the cluster.  A VM's home is the same computer under any name."""
     site.refuse(3, "cluster", "leave")
     site.vacate_second_host()
+    keys = key_changes(site)
     site.hv(2, "cluster", "leave")
     site.lab.do("await shows 1 '.quorum and (.hosts | length) == 2' cluster status")
     name = f"back{next(serial)}"
@@ -285,6 +287,23 @@ def rejoin_under_another_name(site):
             "--host-name", name)
     site.host_names[2] = name
     site.lab.do("settle_datastores")
+    rename_during_change_of_key(site, keys)
+
+
+def key_changes(site):
+    return {row["id"] for row in site.lab.must(1, "events")["events"] if row["type"] == "cluster.key"}
+
+
+def rename_during_change_of_key(site, keys):
+    """Corosync gets a new key some seconds after a host has left.  No rename may disconnect a host meanwhile."""
+    for _ in range(RENAMES_MAX):
+        has_changed = key_changes(site) - keys
+        for number in site.lab.hosts:
+            site.hv(1, "host", "rename", site.host_names[number], name := f"keyed{next(serial)}")
+            site.host_names[number] = name
+        if has_changed:
+            return
+    raise Violation("P1", "the host that has left still knows Corosync's key")
 
 
 def run_seed(seed, names):
