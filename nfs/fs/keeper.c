@@ -19,7 +19,7 @@ struct routine {
 /* A stale root alone proves nothing: a server that is starting may not have its exports or filesystems yet. */
 static bool has_new_handles(struct nas_share *s)
 {
-	struct nas_state found = { .connection = s->files };
+	struct nas_state found = { .connection = s->files, .path = s->url.path };
 	struct nas_export export;
 
 	if (nas_export_find(&s->url, &export, NULL) || nas_handle_equal(&export.root, &s->root->handle))

@@ -350,7 +350,7 @@ static int connect_share(struct nas_share *s, struct err *err)
 	if (!r)
 		r = read_root(s, &export.root, err);
 	if (!r)
-		r = nas_state_init(&s->state, s->locks, s->limits.name_bytes, err);
+		r = nas_state_init(&s->state, s->locks, s->url.path, s->limits.name_bytes, err);
 	return r;
 }
 
@@ -373,10 +373,22 @@ static int adopt(struct nas_share *s, struct err *err)
 	return r;
 }
 
+/* The lists of a copy have handles of the original's files, which a fence would take from their hosts. */
+static int refuse_copy(const struct nas_share *s, struct err *err)
+{
+	return err_set(
+		err, ERR_REFUSED,
+		"the share is read-only, because it is a copy of the datastore %s or has been moved; once no host "
+		"writes to it, delete its directory " NAS_DIRECTORY " on the server, and adopt it",
+		s->state.original);
+}
+
 static int begin_writing(struct nas_share *s, struct err *err)
 {
 	int r = s->state.exists ? 0 : adopt(s, err);
 
+	if (!r && *s->state.original)
+		r = refuse_copy(s, err);
 	if (!r && s->state.version != NAS_VERSION)
 		r = err_set(err, ERR_REFUSED,
 			    "a later release has written version %u of " NAS_DIRECTORY "; update this host",
@@ -391,6 +403,12 @@ static int set_access(struct nas_share *s, struct err *err)
 	struct err *why = &s->why_read_only;
 	int r;
 
+	if (*s->state.original && s->params.access == NAS_ADOPT)
+		return refuse_copy(s, err);
+	if (*s->state.original) {
+		(void)refuse_copy(s, why);
+		return 0;
+	}
 	if (!s->state.exists && s->params.access != NAS_ADOPT) {
 		(void)err_set(
 			why, ERR_REFUSED,

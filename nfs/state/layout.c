@@ -9,17 +9,20 @@
 #include "common/number.h"
 #include "nfs/state/state.h"
 
-#define IDENTITY "identity" /* a symbolic link to "VERSION UUID" */
+#define IDENTITY "identity" /* a symbolic link to "VERSION UUID FILE-ID PATH", of the directory and the share */
+#define IDENTITY_BYTES 1100
 
 static const char *const subdirectories[] = { "sectors", "contents", "lists", "temporary" };
 
-int nas_state_init(struct nas_state *s, struct nas_connection *c, uint32_t name_bytes, struct err *err)
+int nas_state_init(struct nas_state *s, struct nas_connection *c, const char *path, uint32_t name_bytes,
+		   struct err *err)
 {
 	uint64_t first_id;
 
 	if (getrandom(&first_id, sizeof(first_id), 0) != sizeof(first_id))
 		return err_sys(err, errno, "cannot get a random number");
 	s->connection = c;
+	s->path = path;
 	s->name_bytes = (uint32_t)min_u64(name_bytes, NAS_NAME_BYTES - 1);
 	s->next_id = first_id;
 	s->known_mutex = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
@@ -44,7 +47,19 @@ int nas_state_remove(struct nas_state *s, enum nas_procedure procedure, const st
 	return nas_call(s->connection, &(struct nas_call){ .procedure = procedure, .handle = dir, .name = name });
 }
 
-static bool parse_identity(struct nas_state *s, const char *text)
+/* A copy of the files has other file IDs, and a clone of the filesystem has another path. */
+static bool parse_place(struct nas_state *s, const char *text, uint64_t fileid)
+{
+	uint64_t original_id;
+
+	if (*text++ != ' ' || !number_scan(&text, 0, UINT64_MAX, &original_id) || strncmp(text++, " /", 2) != 0)
+		return false;
+	if (original_id != fileid || strcmp(text, s->path) != 0)
+		snprintf(s->original, sizeof(s->original), "%s", text);
+	return true;
+}
+
+static bool parse_identity(struct nas_state *s, const char *text, uint64_t fileid)
 {
 	char uuid[VUUID_TEXT_LEN + 1];
 	uint64_t version;
@@ -53,20 +68,22 @@ static bool parse_identity(struct nas_state *s, const char *text)
 		return false;
 	s->version = (unsigned)version;
 	snprintf(uuid, sizeof(uuid), "%.*s", VUUID_TEXT_LEN, text + 1);
-	return !vuuid_parse(uuid, &s->uuid);
+	if (vuuid_parse(uuid, &s->uuid))
+		return false;
+	return s->version != NAS_VERSION || parse_place(s, text + 1 + VUUID_TEXT_LEN, fileid);
 }
 
-static int read_identity(struct nas_state *s)
+static int read_identity(struct nas_state *s, uint64_t fileid)
 {
 	struct nas_handle link;
-	char text[256];
+	char text[IDENTITY_BYTES];
 	int r = nas_lookup(s->connection, &s->top, IDENTITY, &link, NULL);
 
 	if (!r)
 		r = nas_call(s->connection,
 			     &(struct nas_call){
 				     .procedure = NAS_READLINK, .handle = &link, .buf = text, .len = sizeof(text) });
-	if (!r && !parse_identity(s, text))
+	if (!r && !parse_identity(s, text, fileid))
 		r = -EUCLEAN;
 	return r;
 }
@@ -74,12 +91,15 @@ static int read_identity(struct nas_state *s)
 int nas_state_load(struct nas_state *s, const struct nas_handle *root, struct err *err)
 {
 	struct nas_handle *const handles[] = { &s->sectors, &s->contents, &s->lists, &s->temporary };
-	int r = nas_lookup(s->connection, root, NAS_DIRECTORY, &s->top, NULL);
+	struct nas_attr top;
+	int r = nas_lookup(s->connection, root, NAS_DIRECTORY, &s->top, &top);
 
 	if (r == -ENOENT)
 		return 0;
 	if (!r)
-		r = read_identity(s);
+		r = read_identity(s, top.fileid);
+	if (!r && *s->original)
+		return 0;
 	for (size_t i = 0; !r && s->version == NAS_VERSION && i < ARRAY_LEN(handles); i++)
 		r = nas_lookup(s->connection, &s->top, subdirectories[i], handles[i], NULL);
 	if (r == -ENOENT || r == -EUCLEAN)
@@ -95,15 +115,17 @@ int nas_state_load(struct nas_state *s, const struct nas_handle *root, struct er
 
 static int fill(struct nas_state *s, const struct nas_handle *top, const struct vuuid *uuid)
 {
-	char uuid_text[VUUID_TEXT_LEN + 1], identity[64];
-	int r = 0;
+	char uuid_text[VUUID_TEXT_LEN + 1], identity[IDENTITY_BYTES];
+	struct nas_call attributes = { .procedure = NAS_GETATTR, .handle = top };
+	int r = nas_call(s->connection, &attributes);
 
 	for (size_t i = 0; !r && i < ARRAY_LEN(subdirectories); i++)
 		r = nas_state_make(s, NAS_MKDIR, top, subdirectories[i], NULL);
 	if (r)
 		return r;
 	vuuid_format(uuid, uuid_text);
-	snprintf(identity, sizeof(identity), "%u %s", NAS_VERSION, uuid_text);
+	snprintf(identity, sizeof(identity), "%u %s %" PRIu64 " %s", NAS_VERSION, uuid_text, attributes.attr.fileid,
+		 s->path);
 	return nas_call(s->connection, &(struct nas_call){ .procedure = NAS_SYMLINK,
 							   .handle = top,
 							   .name = IDENTITY,

@@ -40,11 +40,14 @@ struct nas_sector {
 
 struct nas_state {
 	struct nas_connection *connection;
+	const char *path; /* of the share, on its server */
 	uint32_t name_bytes;
 	_Atomic uint64_t next_id;
 	bool writes;
 
-	bool exists; /* the share is adopted, and the following is set */
+	char original[1024]; /* if the directory is a copy, which does not count: the path of the share that it is from
+			      */
+	bool exists;	     /* the share is adopted, and the following is set */
 	unsigned version;
 	struct vuuid uuid;
 	struct nas_handle top, sectors, contents, lists, temporary;
@@ -58,8 +61,9 @@ struct nas_state {
 };
 
 /* ---- layout.c ---- */
-int nas_state_init(struct nas_state *s, struct nas_connection *c, uint32_t name_bytes, struct err *err);
-/* It is no error if the directory is absent, or of a later version. */
+int nas_state_init(struct nas_state *s, struct nas_connection *c, const char *path, uint32_t name_bytes,
+		   struct err *err);
+/* It is no error if the directory is absent, a copy, or of a later version. */
 int nas_state_load(struct nas_state *s, const struct nas_handle *root, struct err *err);
 /* Adopts the share.  If another host is first, its directory stands. */
 int nas_state_create(struct nas_state *s, const struct nas_handle *root, const struct vuuid *uuid, struct err *err);

@@ -68,6 +68,21 @@ nfs_shell 'mkdir -p /srv/vm2/a/b'
 refused '/srv/vm2/a/b is a datastore already' "$FUSE" -o adopt "$(nfs_url vm2)" "$MNT"
 on_server 'ls -A ../vm2 | grep -c lunette || :' 0
 
+echo "== a copy is another datastore, and is read-only"
+nfs_shell 'cd /srv/vm2/a; cp -a b copy; mv b moved; cp -a moved b'
+for name in copy moved b; do
+	refused 'a copy of the datastore /srv/vm2/a/b' "$FUSE" -o adopt "$(nfs_url vm2/a/$name)" "$MNT"
+	"$FUSE" "$(nfs_url vm2/a/$name)" "$MNT" 2>/dev/null
+	refused 'Read-only' touch "$MNT/new"
+	"$VMFS" info --json "$MNT" | jq -r .uuid >>"$T/uuids"
+	"$FUSE" -u "$MNT"
+done
+same "$(sort -u "$T/uuids" | wc -l)" 3
+nfs_shell 'rm -r /srv/vm2/a/copy/.lunette'
+"$FUSE" -o adopt "$(nfs_url vm2/a/copy)" "$MNT"
+touch "$MNT/new"
+"$FUSE" -u "$MNT"
+
 echo "== names and data"
 noise 5000000 >"$T/data"
 mkdir -p "$A/x/y"
