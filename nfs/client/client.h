@@ -62,7 +62,8 @@ enum nas_procedure {
 	NAS_ACCESS,   /* count is 0 if the user cannot change the object */
 	NAS_READLINK, /* buf, len; the result has a NUL */
 	NAS_READ,
-	NAS_WRITE,  /* stable */
+	NAS_WRITE,  /* stable, unless may_be_unstable is set */
+	NAS_COMMIT, /* of the whole file */
 	NAS_CREATE, /* to.mode; it fails if the name exists */
 	NAS_MKDIR,
 	NAS_SYMLINK, /* to_name: the target */
@@ -99,6 +100,7 @@ struct nas_call {
 	const struct iovec *iov; /* for a read, in place of buf */
 	uint64_t off;
 	uint32_t len;
+	bool may_be_unstable;
 	void (*done)(struct nas_call *call); /* for nas_start() */
 
 	int result;		 /* 0 or -errno */
@@ -106,6 +108,8 @@ struct nas_call {
 	struct nas_attr attr;	 /* of the object that was found, made, read or changed; likewise, its mode */
 	uint32_t count;
 	bool eof;
+	bool is_unstable;  /* the write counts only after a COMMIT with the same verifier */
+	uint64_t verifier; /* changes when the server may have lost such writes */
 
 	/* private */
 	struct nas_connection *connection;
@@ -153,6 +157,8 @@ void nas_flush(struct nas_connection *c, bool many);
 struct pollfd nas_pollfd(struct nas_connection *c);
 /* @oldest: the oldest call without an answer, or NULL. */
 void nas_serve(struct nas_connection *c, int revents, const struct nas_call *oldest);
+/* The shortest that the connection, which must be up, has measured. */
+uint64_t nas_round_trip_ns(struct nas_connection *c);
 int nas_connection_wake_fd(const struct nas_connection *c);
 
 /* ---- export.c ---- */

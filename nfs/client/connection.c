@@ -4,8 +4,8 @@
  * for all.  The reconnect of libnfs stays off, because it repeats requests that the server may have executed.
  */
 #include <fcntl.h>
+#include <linux/tcp.h>
 #include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -361,6 +361,15 @@ void nas_serve(struct nas_connection *c, int revents, const struct nas_call *old
 		service(c, revents);
 	if (c->is_broken)
 		disconnect(c);
+}
+
+uint64_t nas_round_trip_ns(struct nas_connection *c)
+{
+	struct tcp_info info = { 0 };
+	socklen_t len = sizeof(info);
+
+	(void)getsockopt(rpc_get_fd(c->rpc), IPPROTO_TCP, TCP_INFO, &info, &len);
+	return info.tcpi_min_rtt * 1000ull;
 }
 
 int nas_connection_wake_fd(const struct nas_connection *c)

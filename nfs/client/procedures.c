@@ -68,6 +68,7 @@ int nas_encode(struct rpc_context *rpc, struct nas_call *c, rpc_cb answered)
 	const diropargs3 name = { handle, unconst(c->name) };
 	const diropargs3 to_name = { handle_of(c->to_dir), unconst(c->to_name) };
 	const sattr3 mode = changes_of(VMFS_SET_MODE, &c->to);
+	const stable_how stability = c->may_be_unstable ? UNSTABLE : FILE_SYNC;
 
 	/* The group is the user's own, so that it gives no rights. */
 	rpc_set_uid(rpc, (int)c->user);
@@ -89,7 +90,9 @@ int nas_encode(struct rpc_context *rpc, struct nas_call *c, rpc_cb answered)
 		return rpc_nfs3_read_async(rpc, answered, &(READ3args){ handle, c->off, c->len }, c);
 	case NAS_WRITE:
 		return rpc_nfs3_write_async(rpc, answered,
-					    &(WRITE3args){ handle, c->off, c->len, FILE_SYNC, { c->len, c->buf } }, c);
+					    &(WRITE3args){ handle, c->off, c->len, stability, { c->len, c->buf } }, c);
+	case NAS_COMMIT:
+		return rpc_nfs3_commit_async(rpc, answered, &(COMMIT3args){ handle, 0, 0 }, c);
 	case NAS_CREATE:
 		return rpc_nfs3_create_async(rpc, answered, &(CREATE3args){ name, { GUARDED, { mode } } }, c);
 	case NAS_MKDIR:
@@ -210,7 +213,11 @@ static int take_written(struct nas_call *c, const WRITE3resok *r)
 {
 	c->count = r->count;
 	take_optional_attr(&c->attr, &r->file_wcc.after);
-	return r->committed == FILE_SYNC && r->count && r->count <= c->len ? 0 : -EPROTO;
+	c->is_unstable = r->committed != FILE_SYNC;
+	memcpy(&c->verifier, r->verf, sizeof(c->verifier));
+	if (c->is_unstable && !c->may_be_unstable)
+		return -EPROTO;
+	return r->count && r->count <= c->len ? 0 : -EPROTO;
 }
 
 /* *@entry stays NULL for "." and "..". */
@@ -331,6 +338,9 @@ int nas_decode(struct nas_call *c, const void *reply)
 		return take_data(c, OK(READ, reply));
 	case NAS_WRITE:
 		return take_written(c, OK(WRITE, reply));
+	case NAS_COMMIT:
+		memcpy(&c->verifier, OK(COMMIT, reply)->verf, sizeof(c->verifier));
+		return 0;
 	case NAS_CREATE:
 		return take_new(c, &OK(CREATE, reply)->obj, &OK(CREATE, reply)->obj_attributes);
 	case NAS_MKDIR:

@@ -2,12 +2,16 @@
 /*
  * The held files of a share as one device, so that the queue of a disk sends a guest's requests by itself, on a
  * connection of its own.  The high bits of an address select the file.  Whatever fails here, a worker repeats.
+ *
+ * A stable write takes one round trip, but the server flushes for each.  Where that takes far longer than the round
+ * trip, concurrent writes are sent as unstable ones, and complete with a COMMIT that they share.
  */
 #include <poll.h>
 
 #include "blockio/dev.h"
 #include "common/clock.h"
 #include "common/mem.h"
+#include "common/mutation.h"
 #include "nfs/fs/share.h"
 
 #define FILE_SHIFT 46
@@ -16,6 +20,8 @@
 #define CONNECTIONS 16u		 /* each takes one of the host's 500 reserved ports */
 #define IDLE_NS (10000 * NAS_MS) /* a firewall may drop an idle connection silently */
 #define LOOK_MS 200
+#define SHARING_DEPTH 8u       /* requests in flight, from which writes may share a COMMIT */
+#define SHARING_ROUND_TRIPS 8u /* that a write must take, so that one more costs little */
 
 struct nas_device {
 	struct bio_dev dev;
@@ -45,6 +51,10 @@ struct queue {
 	struct line *line; /* NULL: all are taken, so the queue has no descriptor */
 	uint8_t *gathered; /* the data of a write */
 	struct requests unused, sent, answered;
+	struct requests unstable, committing; /* answered writes that wait for the next COMMIT, or for that one: */
+	struct request commit;
+	unsigned depth, last_depth;	  /* requests that are not complete: now, and before the last completions */
+	uint64_t write_ns, round_trip_ns; /* a recent average; the shortest that the connection has seen */
 	struct request request[];
 };
 
@@ -110,7 +120,52 @@ static void on_answer(struct nas_call *call)
 		nas_gate_leave(q->device->share, call->result == NAS_LOST);
 	}
 	TAILQ_REMOVE(&q->sent, r, link);
-	TAILQ_INSERT_TAIL(&q->answered, r, link);
+	if (!call->result && call->is_unstable)
+		TAILQ_INSERT_TAIL(&q->unstable, r, link);
+	else
+		TAILQ_INSERT_TAIL(&q->answered, r, link);
+}
+
+static void on_commit(struct nas_call *call)
+{
+	struct queue *q = ((struct request *)call)->queue;
+	struct request *r;
+
+	TAILQ_FOREACH(r, &q->committing, link)
+	if (call->result || (call->verifier != r->call.verifier && !MUTATED(D1_NFS_ANY_VERIFIER)))
+		r->call.result = NAS_LATER;
+	TAILQ_REMOVE(&q->sent, &q->commit, link);
+	TAILQ_CONCAT(&q->answered, &q->committing, link);
+}
+
+/* A COMMIT covers only the writes that were answered before it was sent. */
+static void commit(struct queue *q)
+{
+	const struct request *first = TAILQ_FIRST(&q->unstable);
+
+	q->commit.call = (struct nas_call){
+		.procedure = NAS_COMMIT, .user = first->call.user, .handle = first->call.handle, .done = on_commit
+	};
+	for (struct request *r = TAILQ_FIRST(&q->unstable), *next; r; r = next) {
+		next = TAILQ_NEXT(r, link);
+		if (r->node == first->node) {
+			TAILQ_REMOVE(&q->unstable, r, link);
+			TAILQ_INSERT_TAIL(&q->committing, r, link);
+		}
+	}
+	TAILQ_INSERT_TAIL(&q->sent, &q->commit, link);
+	if (nas_connection_traffic(q->line->connection)->connected) {
+		nas_start(q->line->connection, &q->commit.call);
+		nas_flush(q->line->connection, false);
+	} else {
+		q->commit.call.result = NAS_UNSENT;
+		on_commit(&q->commit.call);
+	}
+}
+
+static bool shares_commits(const struct queue *q)
+{
+	return q->last_depth >= SHARING_DEPTH && q->write_ns > SHARING_ROUND_TRIPS * q->round_trip_ns;
 }
 
 static void *contiguous(struct queue *q, const struct bio_req *bio)
@@ -139,10 +194,13 @@ static bool prepare(struct queue *q, struct request *r, struct bio_req *bio)
 				     .len = (uint32_t)bio->len,
 				     .done = on_answer };
 	if (!write) {
+		/* A server can skip its check of the permissions for the file's owner. */
+		r->call.user = r->node->uses[NAS_USE_HOLD] ? nas_current_user(s) : 0;
 		r->call.iov = bio->iov;
 		return bio->op == BIO_READ;
 	}
 	r->call.buf = contiguous(q, bio);
+	r->call.may_be_unstable = shares_commits(q);
 	return r->call.buf && nas_gate_try(s, &r->call.user);
 }
 
@@ -153,6 +211,7 @@ static bool is_connected(struct queue *q)
 
 	if (nas_connection_traffic(q->line->connection)->connected)
 		return true;
+	q->round_trip_ns = 0;
 	return nas_connection_traffic(s->files)->connected && lkm_lease_ok(s->host) && nas_connect(q->line->connection);
 }
 
@@ -163,11 +222,14 @@ static int queue_submit(struct bio_queue *queue, struct bio_req *const *bios, in
 
 	if (!is_connected(q))
 		return -EAGAIN;
+	if (!q->round_trip_ns)
+		q->round_trip_ns = nas_round_trip_ns(q->line->connection) + 1;
 	for (; sent < n && prepare(q, TAILQ_FIRST(&q->unused), bios[sent]); sent++) {
 		struct request *r = TAILQ_FIRST(&q->unused);
 
 		TAILQ_REMOVE(&q->unused, r, link);
 		TAILQ_INSERT_TAIL(&q->sent, r, link);
+		q->depth++;
 		nas_start(q->line->connection, &r->call);
 	}
 	nas_flush(q->line->connection, sent > 1);
@@ -179,7 +241,14 @@ static int complete(struct queue *q)
 	struct request *r;
 	int n = 0;
 
+	while (!TAILQ_EMPTY(&q->unstable) && TAILQ_EMPTY(&q->committing))
+		commit(q);
+	if (!TAILQ_EMPTY(&q->answered))
+		q->last_depth = q->depth;
 	for (; (r = TAILQ_FIRST(&q->answered)); n++) {
+		if (r->call.procedure == NAS_WRITE)
+			q->write_ns = (7 * q->write_ns + clock_boot_ns() - r->call.sent_ns) / 8;
+		q->depth--;
 		TAILQ_REMOVE(&q->answered, r, link);
 		TAILQ_INSERT_HEAD(&q->unused, r, link);
 		bio_complete(&q->q, r->bio, r->call.result || r->call.count != r->call.len ? -EAGAIN : 0);
@@ -280,6 +349,9 @@ static int queue_open(struct bio_dev *dev, unsigned depth, struct bio_queue **qu
 	TAILQ_INIT(&q->unused);
 	TAILQ_INIT(&q->sent);
 	TAILQ_INIT(&q->answered);
+	TAILQ_INIT(&q->unstable);
+	TAILQ_INIT(&q->committing);
+	q->commit.queue = q;
 	for (struct request *r = q->request; r < q->request + depth; r++) {
 		r->queue = q;
 		TAILQ_INSERT_TAIL(&q->unused, r, link);

@@ -93,6 +93,16 @@ int nas_ask(struct nas_share *s, struct nas_call *call, const char *operation, s
 	return r;
 }
 
+uint32_t nas_current_user(struct nas_share *s)
+{
+	uint32_t user;
+
+	pthread_mutex_lock(&s->mutex);
+	user = s->user;
+	pthread_mutex_unlock(&s->mutex);
+	return user;
+}
+
 bool nas_gate_try(struct nas_share *s, uint32_t *user)
 {
 	bool is_open;

@@ -155,6 +155,8 @@ int nas_ask(struct nas_share *s, struct nas_call *call, const char *operation, s
 int nas_gate_enter(struct nas_share *s, enum nas_patience patience, uint32_t *user, struct err *err);
 bool nas_gate_try(struct nas_share *s, uint32_t *user);
 void nas_gate_leave(struct nas_share *s, bool doubt);
+/* For a read, which needs no gate. */
+uint32_t nas_current_user(struct nas_share *s);
 /* Makes up to NAS_WINDOW changes to owned objects, each exactly once.  A name that one creates must have been absent,
  * and one that it removes present. */
 int nas_change(struct nas_share *s, struct nas_call *calls, size_t n, const char *operation, struct err *err);

@@ -18,6 +18,8 @@ It prints its NFS port and its control port.  A control connection sends one lin
     block                        forward nothing in either direction; it queues up, as in a network partition
     isolate                      cut, and reset new connections
     unblock                      end block and isolate
+    forget                       lose the data of the next unstable write, and change the verifier, as a restart does
+    forgotten                    the number of writes that were lost in that way
     count PROCEDURE              the number of such requests so far
 """
 import asyncio
@@ -81,6 +83,13 @@ class Request:
         self.uid = word(record, skip_opaque(record, 36)) if word(record, 24) == AUTH_SYS else None
         self.arguments_at = skip_opaque(record, skip_opaque(record, 28) + 4)
 
+    def is_unstable_write(self):
+        return self.procedure == "WRITE" and not word(self.record, skip_opaque(self.record, self.arguments_at) + 12)
+
+    def spoil_data(self):
+        data_at = skip_opaque(self.record, self.arguments_at) + 20
+        self.record = self.record[:data_at] + b"\xee" * (len(self.record) - data_at)
+
 
 class Rule:
     def __init__(self, holds, procedure, uid=None, name="", nth="1", then=None):
@@ -107,6 +116,7 @@ class Connection:
     def __init__(self, proxy, client, server):
         self.proxy, self.client, self.server = proxy, client, server
         self.rules = {}  # by the ID of the request, until its reply
+        self.epochs = {}  # likewise, for a WRITE or COMMIT: the restarts before it
 
     async def forward_requests(self, reader):
         try:
@@ -123,6 +133,12 @@ class Connection:
 
     def forward(self, request):
         self.proxy.counts[request.procedure] += 1
+        if request.procedure in ("WRITE", "COMMIT"):
+            self.epochs[request.xid] = self.proxy.forgotten
+        if self.proxy.forgets and request.is_unstable_write():
+            request.spoil_data()
+            self.proxy.forgets = False
+            self.proxy.forgotten += 1
         rule = next((rule for rule in self.proxy.rules if rule.catches(request)), None)
         if rule:
             rule.request, rule.connection = request, self
@@ -137,6 +153,9 @@ class Connection:
         try:
             while True:
                 record = await read_record(reader)
+                epoch = self.epochs.pop(word(record, 0), 0)
+                if epoch and reply_status(record) == "OK":  # both replies end with the verifier
+                    record = record[:-1] + bytes([record[-1] ^ epoch])
                 rule = self.rules.pop(word(record, 0), None)
                 if rule:
                     rule.status.set_result(reply_status(record))
@@ -172,7 +191,8 @@ class Proxy:
         self.rules, self.late_replies = [], []
         self.connections = set()
         self.counts = collections.Counter()
-        self.isolated = False
+        self.isolated = self.forgets = False
+        self.forgotten = 0
         self.open = asyncio.Event()
         self.open.set()
 
@@ -232,6 +252,12 @@ class Proxy:
         for client, record in self.late_replies:
             write_record(client, record)
         self.late_replies = []
+
+    def do_forget(self):
+        self.forgets = True
+
+    def do_forgotten(self):
+        return self.forgotten
 
     def do_count(self, procedure):
         return self.counts[procedure]

@@ -27,6 +27,7 @@ class Bug(NamedTuple):
 
 BUGS = [
     Bug("D1_ANSWER_BEFORE_COMMIT", "tests/unit/mount/check_contract", r"the sector at \d+ is wrong"),
+    Bug("D1_NFS_ANY_VERIFIER", "tests/nfs/nfs-fence.sh", r"a forgotten write was acknowledged"),
     Bug("D2_STOP_DROPS_REQUESTS", "tests/unit/hv/check_virtio_blk", r":F:.*unanswered_requests_move_with_the_memory"),
     Bug("D3_ZEROING_THINS_DISK", "tests/unit/mount/check_contract", r"keep_the_provisioning.*allocated\(\) == 0"),
     Bug("D4_MERGE_DROPS_MARKS", "tests/unit/snapshot/check_cbt", r"block \d+ is not reported"),
