@@ -98,17 +98,17 @@ static struct disks count_disks(struct exports *e, const char *vmx, const struct
 	struct disks d = { 0 };
 
 	for (struct export *x = e->list; x; x = x->next) {
+		const bool is_wanted = x->socket && strcmp(x->vmx.path, vmx) == 0;
 		struct vdisk_file_status file;
 		struct vhost_status st;
 
 		d.all_exports++;
-		if (x->socket && !*vmx) {
-			vhost_get_status(x->v, &st);
-			d.unconnected_exports += !st.connected;
-		}
-		if (!x->socket || strcmp(x->vmx.path, vmx) != 0)
+		if (!x->socket || (*vmx && !is_wanted))
 			continue;
 		vhost_get_status(x->v, &st);
+		d.unconnected_exports += !*vmx && !st.connected;
+		if (!is_wanted)
+			continue;
 		vdisk_file_get_status(x->disk, &file);
 		d.requests += st.answered;
 		d.read_bytes += st.read_bytes;
