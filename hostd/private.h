@@ -61,7 +61,7 @@ void events_load(struct hostd *h);
 /* @task, the record of the task that the event is about, may be NULL. */
 void events_add(struct hostd *h, const char *type, const char *subject, const json_t *task, const char *message);
 
-/* ---- datastores.c ---- */
+/* ---- datastore_mounts.c ---- */
 
 /* Mounts the datastores whose daemon is missing, dead or fenced. */
 extern const struct hostd_reconciler hostd_datastore_reconciler;

@@ -74,7 +74,7 @@ static const char *outage_of(const struct vm_datastore_state *d)
 		return "it is not mounted";
 	json_array_foreach(json_object_get(d->details, "device_states"), i, device)
 		if (js_flag(device, "session_lost"))
-			return d->kind == &vm_nfs_kind ? "the NFS server does not answer" : "the iSCSI session is lost";
+			return d->kind->lost_session;
 	return vm_datastore_outage(d);
 }
 

@@ -124,9 +124,11 @@ enum vm_mount_mode {
 };
 
 struct vm_datastore_kind {
-	const char *name;     /* in the settings and in "datastore.list" */
-	const char *esxi_use; /* "... the datastore": why it needs an adoption */
-	bool is_probed;	      /* each mount tests the storage, which can refuse an adoption */
+	const char *name;	   /* in the settings and in "datastore.list" */
+	const char *esxi_use;	   /* "... the datastore": why it needs an adoption */
+	const char *new_id_remedy; /* how a copy gets a UUID of its own */
+	const char *lost_session;  /* describes that outage */
+	bool is_probed;		   /* each mount tests the storage, which can refuse an adoption */
 	/* Fills in the states of this kind, and adds its mounts that are in no settings.  With @path, it need only
 	 * examine the one that has it.  Must not wait for the storage.  NULL: that of another kind does this. */
 	void (*check)(const struct vm_env *env, struct vm_datastores *all, const char *path);

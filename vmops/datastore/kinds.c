@@ -220,6 +220,8 @@ static void describe_volume(const struct vm_datastore_state *d, json_t *row)
 const struct vm_datastore_kind vm_vmfs_kind = {
 	.name = "vmfs",
 	.esxi_use = "ESXi has used",
+	.new_id_remedy = "vmfs resignature",
+	.lost_session = "the iSCSI session is lost",
 	.check = check,
 	.mount = mount_volume,
 	.unmount = unmount_volume,
@@ -231,6 +233,8 @@ const struct vm_datastore_kind vm_vmfs_kind = {
 const struct vm_datastore_kind vm_nfs_kind = {
 	.name = "nfs",
 	.esxi_use = "ESXi may be using",
+	.new_id_remedy = "delete its .lunette",
+	.lost_session = "the NFS server does not answer",
 	.is_probed = true,
 	.mount = mount_volume,
 	.unmount = unmount_volume,
