@@ -26,6 +26,7 @@ PVSCSI_LOADS = {    # kind, KiB, depth and number of the requests
 class Case:
     rows: dict[str, str]    # title: unit
     measure: Callable[[Contender], list[float]]
+    weight: int = 1     # multiplies the repeats
 
 
 def guest_rate(disk: Disk, options: str, contender: Contender) -> list[float]:
@@ -34,7 +35,8 @@ def guest_rate(disk: Disk, options: str, contender: Contender) -> list[float]:
 
 
 def guest_case(title: str, disk: Disk, options: str) -> Case:
-    return Case({title: "IOPS"}, functools.partial(guest_rate, disk, options))
+    """A rate that only the CPUs limit varies by half from one run to the next."""
+    return Case({title: "IOPS"}, functools.partial(guest_rate, disk, options), 5 if disk.datastore == "image" else 1)
 
 
 def pvscsi_rates(contender: Contender) -> list[float]:
