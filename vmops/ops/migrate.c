@@ -51,7 +51,7 @@ json_t *vm_needs(const struct hv_machine *m, const char *net)
 
 		if (d->kind == HV_DRIVE_CDROM && d->path)
 			json_array_append_new(media, js_utf8(d->path));
-		else if (d->path && !path_below(d->path, m->dir))
+		else if (d->path && (d->multi_writer || !path_below(d->path, m->dir)))
 			json_array_append_new(paths, js_utf8(d->path));
 		if (d->bus == HV_BUS_NVME)
 			json_object_set_new(needs, "pinned", json_sprintf("QEMU cannot migrate %s", d->node));
