@@ -526,6 +526,10 @@ static int open_error(const char *path, int code, struct err *err)
 	char share[sizeof("01234567-01234567")];
 	int end = 0;
 
+	if (code == EBUSY)
+		return err_sys(err, code,
+			       "open %s, which a VM or another host holds (see 'vmfs locks'; to share a disk, set "
+			       "sharing to multi-writer in all of its VMs)", path);
 	if (code != ENOENT || sscanf(path, "/vmfs/volumes/%17[-0-9a-f]/%n", share, &end) != 1 || !end ||
 	    strlen(share) != sizeof(share) - 1)
 		return err_sys(err, code, "open %s", path);

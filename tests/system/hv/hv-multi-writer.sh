@@ -49,7 +49,7 @@ equal "$(field one '.drives[1] | "\(.multi_writer) \(.mode)"')" 'true independen
 refused 3 'on the datastore of its VM' hv set elsewhere --attach-disk "$DISK" --multi-writer
 start one
 hv set two --attach-disk "$DISK"
-refused 1 busy hv start two
+refused 1 'set sharing to multi-writer' hv start two
 hv set two scsi0:1.sharing=multi-writer
 start two
 
