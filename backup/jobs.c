@@ -6,7 +6,6 @@
 #define DEFAULT_VERIFY_DAYS 7u
 #define MAX_STALL_S BACKUP_DAY_S
 #define MIN_RATE (64u << 10)
-#define ALL_VMS "*"
 
 static void cloned(void *record)
 {
@@ -30,27 +29,11 @@ int backup_job_find(struct vm_call *c, const char *name, struct backup_job *job)
 	return vm_settings_find(c, &backup_job_section, name, job);
 }
 
-static bool has_any_tag(const json_t *tags, const struct vm_registration *vm)
-{
-	for (size_t i = 0; i < json_array_size(tags); i++)
-		if (string_index(vm->place.tags, json_string_value(json_array_get(tags, i))) >= 0)
-			return true;
-	return false;
-}
-
-/* A second copy has the name of its VM in its own, so a pattern does not select it. */
 bool backup_job_selects(const struct vm_registry *vms, const struct backup_job *job, const struct vm_registration *vm)
 {
-	const struct vm_members members = vm_members_view(job->members);
+	const struct vm_selection selection = { .members = job->members, .folders = job->folders, .tags = job->tags };
 
-	if (vm_members_name(vms, members.exclude, vm) || vm_members_match(members.exclude, vm->name))
-		return false;
-	if (vm_members_name(vms, members.vms, vm))
-		return true;
-	if (vm->copy_of)
-		return false;
-	return vm_members_match(members.vms, vm->name) || vm_tree_contains(&vm_folder_tree, job->folders, vm) ||
-	       has_any_tag(job->tags, vm);
+	return vm_selection_has(vms, &selection, vm);
 }
 
 json_t *backup_job_select(const struct vm_registry *vms, const struct backup_job *job)
@@ -88,45 +71,13 @@ uint64_t backup_job_next(const struct backup_job *job, uint64_t last)
 	return backup_is_future(last) ? min_u64(next, clock_wall_s()) : next;
 }
 
-static bool selects_all(const json_t *list)
-{
-	for (size_t i = 0; i < json_array_size(list); i++)
-		if (str_equal(vm_member_view(json_array_get(list, i)).pattern, ALL_VMS))
-			return true;
-	return false;
-}
-
-static void warn_of_unmatched(struct vm_call *c, const json_t *list)
-{
-	VM_REGISTRY_AUTO struct vm_registry *vms = vm_registry_get(c->env);
-	json_t *item;
-	size_t i;
-
-	json_array_foreach(list, i, item) {
-		const struct vm_member member = vm_member_view(item);
-		json_auto_t *one = json_pack("[O]", item);
-		bool found = false;
-
-		if (member.id || selects_all(one))
-			continue;
-		VM_REGISTRY_FOREACH(vms, vm)
-			found |= vm_members_name(vms, one, vm) || vm_members_match(one, vm->name);
-		if (!found)
-			vm_warn(c, "\"%s\" matches no VM at present; check its spelling and case",
-				member.pattern ?: member.name);
-	}
-}
-
 static void warn_of_idle_settings(struct vm_call *c, const struct backup_job *job)
 {
 	const struct vm_members members = vm_members_view(job->members);
 	uint64_t next = 0;
 
-	if (json_object_get(c->args, "vms"))
-		warn_of_unmatched(c, members.vms);
-	if (json_object_get(c->args, "exclude"))
-		warn_of_unmatched(c, members.exclude);
-	if ((json_array_size(job->folders) || json_array_size(job->tags)) && selects_all(members.vms))
+	vm_selection_warn(c, job->members);
+	if ((json_array_size(job->folders) || json_array_size(job->tags)) && vm_members_select_all(members.vms))
 		vm_warn(c, "the job selects all VMs; to limit it to its folders and tags, give --vms ''");
 	(void)backup_schedule_next(job, clock_wall_s(), &next, NULL);
 	if (job->enabled && job->cloned)
@@ -144,49 +95,20 @@ static int check_options(struct vm_call *c)
 
 	if (json_object_get(c->args, "stall_timeout") && (!stall || stall > MAX_STALL_S))
 		return err_set(c->err, ERR_RANGE, "the stall timeout must be from 1 to %u seconds", MAX_STALL_S);
-	if (js_flag(c->args, "all") && json_object_get(c->args, "vms"))
-		return err_set(c->err, ERR_INVALID, "give either --all or --vms");
 	return 0;
-}
-
-/* A VM that the job has lost can stay in its list, but no other unknown name is accepted. */
-static int parse_vms(struct vm_call *c, const struct vm_registry *registry, const json_t *before, json_t **list)
-{
-	json_auto_t *missing = NULL, *lost = vm_members_missing(registry, before);
-	const struct vm_registration *vm;
-	int r = vm_members_parse_selection(registry, json_object_get(c->args, "vms"), before, list, c->err);
-
-	missing = vm_members_missing(registry, *list);
-	for (size_t i = 0; !r && i < json_array_size(missing); i++) {
-		const char *name = json_string_value(json_array_get(missing, i));
-
-		if (string_index(lost, name) < 0)
-			r = vm_registry_require(registry, name, &vm, c->err);
-	}
-	return r;
 }
 
 static int set_members(struct vm_call *c, struct backup_job *job)
 {
-	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(c->env);
-	const json_t *excluded = json_object_get(c->args, "exclude");
-	struct vm_members members = vm_members_view(job->members);
-	json_auto_t *vms = NULL, *exclude = NULL, *encoded = NULL;
-	int r = 0;
+	struct vm_members before = vm_members_view(job->members);
+	json_auto_t *members = NULL;
+	int r;
 
-	if (js_flag(c->args, "all"))
-		vms = json_pack("[o]", vm_member_encode((struct vm_member){ .pattern = ALL_VMS }));
-	else if (json_object_get(c->args, "vms"))
-		r = parse_vms(c, registry, members.vms, &vms);
-	else
-		vms = json_incref(members.vms) ?: json_array();
-	if (!r && excluded)
-		r = vm_members_parse_selection(registry, excluded, members.exclude, &exclude, c->err);
+	before.by_name = true;
+	r = vm_selection_parse(c, before, &members);
 	if (r)
 		return r;
-	encoded = vm_members_encode(
-		(struct vm_members){ .vms = vms, .exclude = exclude ?: members.exclude, .by_name = true });
-	job->members = encoded;
+	job->members = members;
 	codec_keep(&backup_job_codec, job);
 	return 0;
 }
@@ -274,7 +196,7 @@ static int op_store(struct vm_call *c)
 	json_object_set_new(changes, "vms", vm_registry_names(vms, json_object_get(c->args, "vms")));
 	json_object_set_new(changes, "exclude", vm_registry_names(vms, json_object_get(c->args, "exclude")));
 	if (js_flag(changes, "all"))
-		json_object_set_new(changes, "vms", json_pack("[s]", ALL_VMS));
+		json_object_set_new(changes, "vms", json_pack("[s]", VM_SELECT_ALL));
 	json_object_del(changes, "all");
 	json_object_del(changes, "local");
 	r = vm_settings_check_name(c, change.section, change.name);

@@ -26,7 +26,7 @@
 #include "vmops/quota/quota.h"
 #include "vmops/registry/pools.h"
 #include "vmops/registry/hosts.h"
-#include "vmops/registry/members.h"
+#include "vmops/registry/selection.h"
 #include "vmops/settings/host.h"
 #include "vmops/settings/state_file.h"
 #include "vmops/users/users.h"
