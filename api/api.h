@@ -24,6 +24,9 @@ struct api_params {
 /* Starts lunette-api, and restarts it if it ends.  It exits with the calling process.  The strings must stay valid. */
 int api_start(struct hostd *h, const struct api_params *p, struct err *err);
 
+/* For batch_set_broker(), also while the HTTPS port is off. */
+extern const struct batch_broker api_batch_broker;
+
 /* Reads the certificate and the accounts again, and restarts lunette-api.  Sessions stay valid. */
 void api_reload(void);
 

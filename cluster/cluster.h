@@ -38,11 +38,15 @@ int cluster_check_address(struct vm_call *c);
 
 #define CLUSTER_UPDATE_DOCUMENT "update"
 #define CLUSTER_BACKUP_DOCUMENT "backup" /* goes into a new cluster, like the jobs that it describes */
+#define CLUSTER_SCHEDULE_DOCUMENT "schedules"
+#define CLUSTER_POWER_DOCUMENT "site-power"
 /* A document is a JSON object on the cluster's datastore, or in the state directory of a single host. */
 int cluster_document_read(const char *name, json_t **document, struct err *err);
 /* Calls @edit under a cluster-wide lock, and saves the document if it returns 0. */
 int cluster_document_edit(const char *name, int (*edit)(json_t *document, void *ctx, struct err *err), void *ctx,
 			  struct err *err);
+/* Takes a lock that is stored with the documents, and ends with its host.  -EBUSY: it is held. */
+int cluster_try_lock(const char *name, struct hv_lock **lock, struct err *err);
 /* The entry of the host that is being updated, or at which an update has failed; or NULL. */
 json_t *cluster_update_current_host(const json_t *document);
 

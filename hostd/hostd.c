@@ -45,6 +45,11 @@ const struct vm_env *hostd_env(const struct hostd *h)
 	return &h->env;
 }
 
+bool hostd_is_stopping(const struct hostd *h)
+{
+	return h->stopping;
+}
+
 struct hostd *hostd_of(const struct vm_call *c)
 {
 	return (struct hostd *)c->env;

@@ -6,6 +6,7 @@
 #ifndef LUNETTE_HOSTD_H
 #define LUNETTE_HOSTD_H
 
+#include "hostd/batch/batch.h"
 #include "hostd/resources.h"
 #include "vmops/vmops.h"
 
@@ -28,6 +29,12 @@ const struct vm_env *hostd_env(const struct hostd *h);
 struct hostd *hostd_of(const struct vm_call *c);
 /* The user for whom this thread runs an operation. */
 const char *hostd_user(void);
+struct vm_actor hostd_actor(void);
+bool hostd_is_stopping(const struct hostd *h);
+
+/* A member of a result, as the "error" of a reply.  The operation has failed in part: its caller gets the result, and
+ * its task has both. */
+#define HOSTD_FAILURE "failure"
 
 /* Runs an operation as a job, and follows it.  One that changes something is recorded as a task of @user. */
 int hostd_call(struct hostd *h, const char *user, const char *name, const json_t *args, const struct progress *progress,

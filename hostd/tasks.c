@@ -23,6 +23,11 @@ const char *hostd_user(void)
 	return current ? current->actor.user : "local";
 }
 
+struct vm_actor hostd_actor(void)
+{
+	return current ? current->actor : vm_actor_named("local", NULL);
+}
+
 /* A step keeps the login name and the address of its task. */
 static struct vm_actor actor_for(const char *user)
 {
@@ -114,14 +119,17 @@ static int dispatch(struct hostd_task *t, struct err *err)
 static int run_task(void *task, struct err *err)
 {
 	struct hostd_task *t = task;
-	int r;
+	int r, outcome;
 
 	current = t;
 	audit_task(t, "started");
 	r = dispatch(t, err);
-	audit_task(t, r ? err->msg : "ok");
+	outcome = r;
+	if (!r && json_object_get(t->result, HOSTD_FAILURE))
+		outcome = ctl_take_error(json_object_get(t->result, HOSTD_FAILURE), err);
+	audit_task(t, outcome ? err->msg : "ok");
 	if (t->record)
-		task_log_end(t, r, err, NULL);
+		task_log_end(t, outcome, err, NULL);
 	current = NULL;
 	return r;
 }

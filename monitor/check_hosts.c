@@ -158,6 +158,8 @@ static void add_incident(json_t *incidents, const json_t *event, uint64_t until_
 						{ "backup.mixed", "backup-mixed", "" },
 						{ "ha.failed", "ha-failed", "HA cannot restart the VM: " },
 						{ "ha.restart", "ha-restart", "HA began " },
+						{ "schedule.failed", "schedule-failed", "" },
+						{ "schedule.missed", "schedule-missed", "" },
 						{ "vm.crashed", "vm-crashed", "the VM has ended unexpectedly: " },
 						{ "vm.change-refused", "vm-change-refused", "" },
 						{ "vm.alert", "thaw-failed", "" },

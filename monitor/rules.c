@@ -62,6 +62,8 @@ static const struct monitor_type types[] = {
 	  NULL },
 	{ "restore-unfinished", "a VM runs from its backup, and is not being moved", MONITOR_LOCAL, false, 15, 0, 0,
 	  NULL },
+	{ "schedule-failed", "a run of a schedule has failed for a VM", MONITOR_INCIDENT, false, 0, 0, 0, NULL },
+	{ "schedule-missed", "a schedule has not run at its time", MONITOR_INCIDENT, false, 0, 0, 0, NULL },
 	{ "session-lost", "a session of open-iscsi is missing", MONITOR_LOCAL, false, 10, 0, 0, NULL },
 	{ "snapshot-old", "a VM has an old snapshot", MONITOR_SHARED, false, 0, 7, 3650, "days" },
 	{ "system-disk", "a host's system disk is nearly full, or cannot be written", MONITOR_LOCAL, false, 0,

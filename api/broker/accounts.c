@@ -75,6 +75,16 @@ int accounts_init(const char *users_file, struct err *err)
 	return 0;
 }
 
+json_t *accounts_file_role(const char *user)
+{
+	json_t *role;
+
+	pthread_mutex_lock(&mutex);
+	role = json_string(js_string(json_object_get(accounts, user), "role"));
+	pthread_mutex_unlock(&mutex);
+	return role;
+}
+
 /* With @in_progress: could the limit be reached by the checks that have not ended? */
 static bool is_throttled(const char *address, const char *user, bool in_progress)
 {

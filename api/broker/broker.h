@@ -38,6 +38,11 @@ int accounts_init(const char *users_file, struct err *err);
 /* Sets the channel's identity.  Every password is checked here.  -EACCES; -EAGAIN while logins are throttled; -ENOLINK
  * if PAM does not answer.  @code is for TOTP, and may be NULL. */
 int accounts_login(struct channel *c, const char *user, const char *password, const char *code);
+/* The role of an account in the file of accounts, as a new string, or NULL. */
+json_t *accounts_file_role(const char *user);
+
+/* callers.c: returns the argument "caller" of an operation that acts for the client after its request. */
+json_t *caller_of(struct channel *c);
 
 /* totp.c */
 #define TOTP_SECRET_TEXT 33

@@ -199,6 +199,8 @@ int policy_apply(struct channel *c, const char *operation, json_t *args)
 				       "%s has no argument \"%s\" in the API; see /api/operations", operation, name);
 		r = check_argument(c, arg, value);
 	}
+	if (!r && vm_arg_named(op, "caller") && json_object_set_new(args, "caller", caller_of(c)))
+		r = err_set(&c->err, ERR_NOMEM, "the caller of %s", operation);
 	vm = js_string(args, "vm");
 	value = json_object_get(args, "settings");
 	if (!r)

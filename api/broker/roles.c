@@ -8,7 +8,7 @@
 #include "api/broker/rights.h"
 
 #define LISTING_OPERATIONS "@(status|list|watch|task.list)"
-#define POWER_OPERATIONS "@(start|stop|reset|reboot|resume)"
+#define POWER_OPERATIONS "@(start|stop|reset|reboot|resume|batch?(.list)|schedule.*|task.cancel)"
 #define POWER_METHODS "@(PowerOnVM_Task|PowerOffVM_Task|ResetVM_Task|ShutdownGuest|RebootGuest)"
 
 static const char *role_of(const struct channel *c)
@@ -79,6 +79,8 @@ static int check_operator(struct channel *c, const struct vm_op *op, json_t *arg
 	for (size_t i = 0; i < ARRAY_LEN(refused); i++)
 		if (json_object_get(args, refused[i]))
 			return require_admin(c);
+	if (op == vm_op_named("task.cancel"))
+		return owner_check(c, op, args);
 	/* The VMs of the account can change between two calls. */
 	if (vm_arg_named(op, "complete"))
 		js_bool(args, "complete", true);
@@ -145,6 +147,7 @@ static void hide_private(json_t *value, bool may_clone)
 	if (js_flag(value, "private")) {
 		member = json_object_get(value, "error");
 		json_string_set(json_object_get(member, "desc") ?: member, hidden);
+		json_string_set(json_object_get(value, "note"), hidden);
 		json_object_clear(json_object_get(value, "result"));
 	}
 	hide_settings(value, "config", may_clone);

@@ -13,7 +13,7 @@ static int converse(int n, const struct pam_message **messages, struct pam_respo
 	*out = calloc((size_t)n, sizeof(**out));
 	for (int i = 0; *out && i < n; i++)
 		if (messages[i]->msg_style == PAM_PROMPT_ECHO_OFF)
-			(*out)[i].resp = strdup(password);
+			(*out)[i].resp = strdup(password ?: "");
 	return *out ? PAM_SUCCESS : PAM_BUF_ERR;
 }
 
@@ -74,7 +74,7 @@ static int authenticate(const struct users_system_query *query, char name[PATH_M
 	r = pam_set_item(pam, PAM_RHOST, query->address);
 	if (!r)
 		r = pam_set_item(pam, PAM_FAIL_DELAY, skip_delay);
-	if (!r)
+	if (!r && query->password)
 		r = pam_authenticate(pam, flags);
 	*accepted = r == PAM_SUCCESS;
 	if (!r)
@@ -171,7 +171,7 @@ static json_t *answer(const struct users_system_query *query)
 	int status;
 
 	path_format(name, "%s", query->user);
-	status = query->password ? authenticate(query, name, &accepted) : PAM_AUTH_ERR;
+	status = query->password || query->verify ? authenticate(query, name, &accepted) : PAM_AUTH_ERR;
 	account.unanswered = status == PAM_AUTHINFO_UNAVAIL;
 	(void)getpwnam_r(name, &entry, buffer, sizeof(buffer), &user);
 	account.user = user ? user->pw_name : query->user;

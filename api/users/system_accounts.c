@@ -21,6 +21,7 @@ static const struct codec_field query_fields[] = {
 	CODEC_FIELD(struct users_system_query, address, 0),
 	CODEC_FIELD(struct users_system_query, names, 0),
 	CODEC_FIELD(struct users_system_query, groups, 0),
+	CODEC_FIELD(struct users_system_query, verify, 0),
 };
 const struct codec users_system_query_codec = CODEC(struct users_system_query, query_fields);
 

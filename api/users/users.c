@@ -168,11 +168,37 @@ json_t *users_find_token(const struct vm_env *env, const char *token)
 	return NULL;
 }
 
+static const struct vm_section *section_of_account(const json_t *account)
+{
+	return js_is(account, "section", token_section.name) ? &token_section : &user_section;
+}
+
+json_t *users_account_reference(const struct vm_env *env, const json_t *account)
+{
+	const struct vm_section *section = section_of_account(account);
+	CODEC_AUTO struct account entry = { 0 };
+
+	if (!vm_settings_get(env, section, js_string(account, "name"), &entry))
+		return NULL;
+	return json_pack("{s:s, s:s, s:I}", "section", section->name, "name", entry.name, "created_time",
+			 (json_int_t)entry.created_time);
+}
+
+json_t *users_identity_of(const struct vm_env *env, const json_t *reference)
+{
+	const struct vm_section *section = section_of_account(reference);
+	CODEC_AUTO struct account entry = { 0 };
+
+	if (!vm_settings_get(env, section, js_string(reference, "name"), &entry) || has_expired(&entry) ||
+	    entry.created_time != js_number(reference, "created_time"))
+		return NULL;
+	return identity_of(env, section, &entry);
+}
+
 bool users_refresh(const struct vm_env *env, json_t *identity)
 {
 	const json_t *account = json_object_get(identity, "account");
-	const struct vm_section *section =
-		js_is(account, "section", token_section.name) ? &token_section : &user_section;
+	const struct vm_section *section = section_of_account(account);
 	CODEC_AUTO struct account entry = { 0 };
 
 	if (!users_refresh_factor(env, identity))

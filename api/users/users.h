@@ -16,6 +16,10 @@ json_t *users_log_in(const struct vm_env *env, const char *name, const char *pas
 json_t *users_find_token(const struct vm_env *env, const char *token);
 /* Brings such an identity up to date.  Returns false if its account or token is gone, or has another password. */
 bool users_refresh(const struct vm_env *env, json_t *identity);
+/* Turns the "account" of an identity into a reference that outlasts a new password, but not the account. */
+json_t *users_account_reference(const struct vm_env *env, const json_t *account);
+/* Returns the present identity for such a reference, or NULL. */
+json_t *users_identity_of(const struct vm_env *env, const json_t *reference);
 
 /* Refuses a "user" or "token" that does not exist, or that no grant would limit. */
 int users_check_limited(struct vm_call *c, const char *kind, const char *name);
@@ -64,6 +68,7 @@ struct users_system_query {
 	const char *address;  /* of the client */
 	json_t *names;	      /* that may be other spellings of the user */
 	json_t *groups;	      /* to look for */
+	bool verify;	      /* without a password: would PAM admit the account? */
 };
 
 struct users_system_account {

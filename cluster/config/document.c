@@ -86,6 +86,16 @@ int cluster_document_edit(const char *name, int (*edit)(json_t *document, void *
 	return r;
 }
 
+int cluster_try_lock(const char *name, struct hv_lock **lock, struct err *err)
+{
+	json_auto_t *member = shared_get(&cluster_state.member);
+	const int r = member ? check_datastore(member, err) : 0;
+	char path[PATH_MAX];
+
+	path_format(path, "%s/%s", js_string(member, "dir") ?: cluster_state.env->state_dir, name);
+	return r ? r : hv_lock_take(path, lock, err);
+}
+
 json_t *cluster_update_current_host(const json_t *document)
 {
 	json_t *entry;
@@ -105,6 +115,8 @@ static const struct {
 	const char *of_hosts[2]; /* members that are void with other hosts */
 } documents[] = {
 	{ .name = CLUSTER_BACKUP_DOCUMENT },
+	{ .name = CLUSTER_SCHEDULE_DOCUMENT },
+	{ .name = CLUSTER_POWER_DOCUMENT },
 	{ .name = "rehearsed" },
 	{ .name = CLUSTER_UPDATE_DOCUMENT, .of_hosts = { "hosts", "run" } },
 };

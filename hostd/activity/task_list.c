@@ -141,7 +141,7 @@ static const struct vm_op operations[] = {
 	  .args = VM_ARGS({ "id", VM_ARG_NUMBER, VM_ARG_MAIN, "ID", NULL },
 			  { "host", VM_ARG_TEXT, 0, "HOST", "the task's host (default: found by the ID)" }),
 	  .host = VM_HOST_NAMED,
-	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED | VM_OP_API,
+	  .flags = VM_OP_CHANGES | VM_OP_UNRECORDED | VM_OP_API | VM_OP_OPERATOR,
 	  .run = op_cancel },
 };
 VM_REGISTER(operations)

@@ -278,6 +278,8 @@ static json_t *outcome_of(const struct hostd_task *t, int r, const struct err *e
 		r ? ctl_error_reply(err)
 		  : json_pack("{s:o, s:i}", "result", json_deep_copy(t->result) ?: json_object(), "percent", 100);
 
+	if (r && json_object_get(t->result, HOSTD_FAILURE))
+		json_object_set_new(outcome, "result", json_deep_copy(t->result));
 	if (t->op && t->op->secret)
 		json_object_del(json_object_get(outcome, "result"), t->op->secret);
 	if (!r && !*t->uid && vm_uid_is_valid(js_string(t->result, "uid"))) /* it has added a VM */

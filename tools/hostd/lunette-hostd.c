@@ -110,6 +110,7 @@ static int run(struct cli *c)
 	sigprocmask(SIG_BLOCK, &stop, NULL);
 	log_init(write_log, c, LOG_LVL_INFO);
 	import_start();
+	batch_set_broker(&api_batch_broker);
 	if (hostd_create(&params, &h, &err) || (!cli_has(c, 'f') && proc_detach(&ready_fd, &err)) ||
 	    cluster_start(h, &err) || update_start(h, &err) || backup_start(h, &err) || monitor_start(h, &err) ||
 	    backup_mounts_start(hostd_env(h), &err) || start_api(c, h, &err) || hostd_start(h, &err))

@@ -56,6 +56,18 @@ static void add_options(struct hv_syntax *s, const struct vm_op *op)
 							arg->help });
 }
 
+static void add_batch_options(struct hv_syntax *s, const struct vm_op *op)
+{
+	const bool may_destroy = batch_kind_named(op->name)->flags & BATCH_DESTROYS || vm_arg_named(op, "hard") ||
+				 vm_arg_named(op, "remove");
+
+	add_options(s, vm_op_named("batch"));
+	add_option(s,
+		   (struct cli_opt){ 0, "list", NULL, "only list the VMs that these options select in place of VM" });
+	if (may_destroy)
+		add_option(s, (struct cli_opt){ 'y', "yes", NULL, "do not ask before a change that destroys data" });
+}
+
 void hv_derive_syntax(const struct vm_op *op, struct hv_command *command, struct hv_syntax *s)
 {
 	struct cli_verb *verb = &command->verb;
@@ -63,6 +75,8 @@ void hv_derive_syntax(const struct vm_op *op, struct hv_command *command, struct
 	add_options(s, op);
 	for (const struct cli_opt *o = verb->opts; o && o->key; o++)
 		add_option(s, *o);
+	if (batch_kind_named(op->name))
+		add_batch_options(s, op);
 	for (const struct vm_arg *arg = op->args; arg && arg->name; arg++) {
 		const size_t n = strlen(s->synopsis);
 
@@ -72,6 +86,13 @@ void hv_derive_syntax(const struct vm_op *op, struct hv_command *command, struct
 			 n ? " " : "", arg->placeholder);
 		verb->min_args += !!(arg->flags & VM_ARG_REQUIRED);
 		verb->max_args = takes_all_words(arg) ? -1 : verb->max_args + 1;
+	}
+	if (batch_kind_named(op->name))
+		verb->min_args--;
+	if (command->takes_command) {
+		strcat(s->synopsis, " -- SUBCOMMAND...");
+		verb->min_args++;
+		verb->max_args = -1;
 	}
 	verb->opts = s->opts;
 	verb->args = s->synopsis;
@@ -243,11 +264,13 @@ int hv_put_options(struct cli *c, const struct vm_op *op, json_t *args)
 	return r;
 }
 
-int hv_put_operands(struct cli *c, const struct vm_op *op, json_t *args)
+static int put_operands(struct cli *c, const struct vm_arg *first, json_t *args)
 {
 	int r = EXIT_OK, i = 0;
 
-	for (const struct vm_arg *arg = op->args; arg && arg->name; arg++) {
+	for (const struct vm_arg *arg = first; arg && arg->name; arg++) {
+		if ((arg->flags & VM_ARG_MAIN) == VM_ARG_MAIN && i == c->nargs && !r)
+			return hv_usage_error("too few arguments; see 'hv %s --help'", c->verb->name);
 		while (arg->flags & VM_ARG_OPERAND && i < c->nargs && !r) {
 			r = put_value(c, args, arg, arg->placeholder, c->args[i++]);
 			if (!takes_all_words(arg))
@@ -255,6 +278,18 @@ int hv_put_operands(struct cli *c, const struct vm_op *op, json_t *args)
 		}
 	}
 	return r;
+}
+
+int hv_put_operands(struct cli *c, const struct vm_op *op, json_t *args)
+{
+	return put_operands(c, op->args, args);
+}
+
+int hv_put_other_operands(struct cli *c, const struct vm_op *op, json_t *args)
+{
+	if (c->nargs == c->verb->max_args)
+		return hv_usage_error("give either a VM or options that select VMs; see 'hv %s --help'", c->verb->name);
+	return put_operands(c, op->args + 1, args);
 }
 
 /* The ID of a snapshot other than @id that is called @word, or 0. */

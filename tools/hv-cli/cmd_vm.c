@@ -20,7 +20,8 @@ static int refuse_repeats(struct cli *c, json_t *args)
 
 	(void)args;
 	for (const struct cli_opt *o = c->verb->opts; o->key; o++)
-		if (cli_values(c, o->key, values, 2) > 1 && !str_ends_nocase(o->name, "property"))
+		if (cli_values(c, o->key, values, 2) > 1 && !str_ends_nocase(o->name, "property") &&
+		    !vm_arg_named(vm_op_named("batch.list"), o->name))
 			return hv_usage_error("--%s can be given only once; use separate commands", o->name);
 	return EXIT_OK;
 }
@@ -29,8 +30,7 @@ static int confirm_delete(struct cli *c, json_t *args)
 {
 	char answer[16];
 
-	(void)args;
-	if (cli_has(c, 'y') || !isatty(STDIN_FILENO))
+	if (!js_string(args, "vm") || cli_has(c, 'y') || !isatty(STDIN_FILENO))
 		return EXIT_OK;
 	fprintf(stderr, "Permanently delete %s with its disks and snapshots? [y/N] ", c->args[0]);
 	return fgets(answer, sizeof(answer), stdin) && (*answer == 'y' || *answer == 'Y') ? EXIT_OK : EXIT_REFUSED;
@@ -43,7 +43,7 @@ const struct hv_command hv_vm_commands[] = {
 	{ .verb.name = "resume", .print = print_state },
 	{ .verb.name = "suspend", .print = print_state },
 	{ .verb.name = "set", .prepare = refuse_repeats },
-	{ .verb = { .name = "delete", .opts = HV_OPTS({ 'y', "yes", NULL, "do not ask on a terminal" }) },
+	{ .verb = { .name = "delete", .opts = HV_OPTS({ 'y', "yes", NULL, "do not ask" }) },
 	  .prepare = confirm_delete },
 	{ .verb.name = NULL },
 };

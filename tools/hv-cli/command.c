@@ -71,6 +71,8 @@ static int run_operation(struct cli *c)
 		current->print(result);
 	else if (op->output)
 		hv_print_result(result, op->output);
+	if (json_object_get(result, HOSTD_FAILURE))
+		return hv_batch_status(c, result);
 	return current->failures && js_number(result, current->failures) ? EXIT_FAILED : r;
 }
 
@@ -82,7 +84,9 @@ static int run(struct cli *c)
 	c->control_dirs[0] = hv_absolute(control, c->control_dirs[0]);
 	c->state_dir = hv_absolute(state, c->state_dir);
 	log_init(log_to_stderr, NULL, LOG_LVL_INFO);
-	return current->verb.run ? current->verb.run(c) : run_operation(c);
+	if (current->verb.run)
+		return current->verb.run(c);
+	return hv_has_selectors(c, hv_operation(c->verb->name)) ? hv_run_batch(c, current) : run_operation(c);
 }
 
 int hv_main(const struct hv_command *command, int argc, char **argv)

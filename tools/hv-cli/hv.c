@@ -29,7 +29,7 @@ static void collect_commands(void)
 {
 	static const struct hv_command *const tables[] = { hv_list_commands, hv_create_commands, hv_vm_commands,
 		hv_run_commands, hv_console_commands, hv_snapshot_commands, hv_host_commands, hv_cluster_commands, hv_update_commands,
-		hv_admin_commands, hv_site_commands };
+		hv_admin_commands, hv_schedule_commands, hv_site_commands };
 	static char names[MAX_COMMANDS][64];
 	const struct vm_op *op;
 	char name[PATH_MAX];
@@ -73,6 +73,16 @@ static bool take_word(char name[PATH_MAX], int *argc, char **argv)
 		}
 	}
 	return false;
+}
+
+const struct hv_command *hv_take_command(int *argc, char **argv)
+{
+	char name[PATH_MAX];
+
+	path_format(name, "%s", argv[0]);
+	while (!find(name) && take_word(name, argc, argv))
+		;
+	return find(name);
 }
 
 static bool is_help_option(const char *arg)

@@ -5,8 +5,8 @@
 
 #include <stdio.h>
 
+#include "hostd/hostd.h"
 #include "tools/lib/cli.h"
-#include "vmops/vmops.h"
 
 #define HV_FIRST_OPTION 260
 #define HV_OPTS(...) ((const struct cli_opt[]){ __VA_ARGS__, { 0 } })
@@ -20,16 +20,17 @@ struct hv_command {
 	const char *(*choose)(const json_t *args);
 	/* Prints the result without --json.  May be NULL. */
 	void (*print)(const json_t *result);
+	bool takes_command;   /* the operands go on with another subcommand */
 	const char *failures; /* a member of the result; the exit status is 1 unless it is 0 */
 };
 
 /* Each ends with an entry without a name. */
 extern const struct hv_command hv_create_commands[], hv_list_commands[], hv_run_commands[], hv_snapshot_commands[],
 	hv_vm_commands[], hv_console_commands[], hv_host_commands[], hv_cluster_commands[], hv_update_commands[],
-	hv_admin_commands[], hv_site_commands[];
+	hv_admin_commands[], hv_schedule_commands[], hv_site_commands[];
 
 /* arguments.c */
-#define HV_MAX_OPTIONS 40u
+#define HV_MAX_OPTIONS 48u
 struct hv_syntax {
 	struct cli_opt opts[HV_MAX_OPTIONS + 1];
 	char names[HV_MAX_OPTIONS][32], synopsis[128];
@@ -45,6 +46,22 @@ int hv_put_options(struct cli *c, const struct vm_op *op, json_t *args);
 int hv_put_operands(struct cli *c, const struct vm_op *op, json_t *args);
 /* Afterwards: takes a number for the ID of a snapshot, unless another one has it as its name. */
 int hv_put_snapshot_ids(struct cli *c, const struct vm_op *op, json_t *args);
+/* The same from the operand that follows a selection of VMs. */
+int hv_put_other_operands(struct cli *c, const struct vm_op *op, json_t *args);
+
+/* batch.c: a subcommand with selectors in place of its VM.  These return an exit status. */
+bool hv_has_selectors(const struct cli *c, const struct vm_op *op);
+int hv_run_batch(struct cli *c, const struct hv_command *command);
+/* Sets the "operation" and the "arguments" of @args from the words of a subcommand without its VM. */
+int hv_put_command(int argc, char **argv, json_t *args);
+/* Prints the "failure" that @result may have. */
+int hv_batch_status(struct cli *c, const json_t *result);
+/* Asks on a terminal, unless --yes is given. */
+int hv_confirm(struct cli *c, const char *question);
+
+/* hv.c: finds the subcommand that @argv begins with, and leaves its last word in argv[0].  NULL: there is none. */
+const struct hv_command *hv_take_command(int *argc, char **argv);
+
 /* command.c: these return an exit status. */
 int hv_main(const struct hv_command *command, int argc, char **argv);
 /* The operation of the subcommand, or NULL. */

@@ -370,6 +370,10 @@ static int op_create(struct vm_call *c)
 	if (js_flag(c->args, "require_quiesce") && (js_flag(c->args, "no_quiesce") || js_flag(c->args, "memory")))
 		return err_set(c->err, ERR_INVALID,
 			       "--require-quiesce cannot be combined with --no-quiesce or --memory");
+	if (js_flag(c->args, "once") && !vm_snapshot_named(c, js_string(c->args, "name") ?: "", &id)) {
+		js_u64(c->result, "id", id);
+		return 0;
+	}
 	open_session(&s, c);
 	r = open_vm(&s, false);
 	if (!r)
@@ -671,6 +675,8 @@ static const struct vm_op operations[] = {
 		  { "no_quiesce", VM_ARG_FLAG, 0, NULL, "do not freeze the guest's filesystems" },
 		  { "require_quiesce", VM_ARG_FLAG, 0, NULL, "fail if the snapshot would be only crash-consistent" },
 		  VM_ARG("frozen_by_caller", VM_ARG_FLAG, VM_ARG_LOCAL),
+		  /* A snapshot that has the name already counts as this one. */
+		  VM_ARG("once", VM_ARG_FLAG, VM_ARG_LOCAL),
 		  { "if_changed", VM_ARG_OBJECT, VM_ARG_LOCAL, NULL, NULL }, WAIT),
 	  .flags = CHANGE,
 	  .lock = VM_LOCK_VM,

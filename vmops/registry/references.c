@@ -65,6 +65,21 @@ static void refresh_entry(const struct vm_registry *registry, json_t *entries, c
 		json_object_set(entries, name, entry);
 }
 
+/* No earlier release has schedules, and they do not pass to a new VM with an old name. */
+static void refresh_schedule(const struct vm_registry *registry, json_t *entries, const char *name)
+{
+	json_auto_t *entry = json_deep_copy(json_object_get(entries, name));
+	const struct vm_members members = vm_members_view(json_object_get(entry, VM_MEMBERS));
+
+	if (members.version != VM_MEMBERS_VERSION)
+		return;
+	refresh_vms(registry, members.vms, false, false);
+	refresh_vms(registry, members.exclude, false, false);
+	refresh_hosts(registry->owner, members.hosts);
+	if (!json_equal(entry, json_object_get(entries, name)))
+		json_object_set(entries, name, entry);
+}
+
 /*
  * A place also has the name of its home host, which is all that release 0.4.0 reads and writes.  That name decides if
  * it is a host's.  "home_absent" tells a home that has left the cluster from one that such a host has cleared.
@@ -110,6 +125,8 @@ void vm_references_refresh(const struct vm_registry *registry)
 				refresh_home(registry->owner, entries, name);
 			else if (strcmp(section, JOB_SECTION) == 0)
 				refresh_entry(registry, entries, name, VM_LISTER_JOB);
+			else if (strcmp(section, VM_SCHEDULE_SECTION) == 0)
+				refresh_schedule(registry, entries, name);
 			else if (js_string(entry, "role"))
 				refresh_entry(registry, entries, name, VM_LISTER_ACCOUNT);
 		}

@@ -40,6 +40,7 @@ static const char *const names[VM_CAPABILITIES] = {
 	[VM_CAP_POOLS] = "pools",
 	[VM_CAP_MULTI_WRITER] = "multi-writer",
 	[VM_CAP_NFS] = "nfs",
+	[VM_CAP_SCHEDULES] = "schedules",
 };
 
 void vm_capabilities_announce(json_t *report)

@@ -20,6 +20,7 @@ enum vm_capability {
 	VM_CAP_POOLS,	     /* resource pools, quotas and grants */
 	VM_CAP_MULTI_WRITER, /* disks that several VMs write */
 	VM_CAP_NFS,	     /* NFS datastores */
+	VM_CAP_SCHEDULES,    /* schedules of operations on VMs */
 	VM_CAPABILITIES
 };
 

@@ -19,7 +19,7 @@ NOT_TASKS = {
         cluster.reconfigure
         counters.list disk.changes disk.create disk.extend disk.fill disk.info disk.link disk.track file.replaceable
         file.resolve host.counters.list host.resources network.options.list network.options.set""",
-    "the console gets the same through watch": "backup.status folder.list",
+    "the console gets the same through watch": "backup.status batch.list folder.list",
     "the console uses trial.run, which takes no paths of the host": "trial",
     "the console uses /api/account": "user.enable-totp",
 }

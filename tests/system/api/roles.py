@@ -16,6 +16,9 @@ METHODS = re.findall(r'^\t\{ "(\w+)", (\S+), (\w+)', (VIM / "methods.c").read_te
 MACROS = dict(re.findall(r'#define (\w+) "(.*)"', (VIM / "methods.c").read_text() + (VIM / "vim.h").read_text()))
 POWER_METHODS = {"PowerOnVM_Task", "PowerOffVM_Task", "ResetVM_Task", "ShutdownGuest", "RebootGuest"}
 POWER_OPERATIONS = {"start", "stop", "reset", "reboot", "resume", "status", "list", "watch", "task.list"}
+# They name no single VM; many.py tests them.
+BATCH_OPERATIONS = {"batch", "batch.list", "schedule.add", "schedule.list", "schedule.remove", "schedule.run",
+                    "schedule.set", "task.cancel"}
 # Not taken from the product, so that a wrong flag of an operation fails the test.
 READ_ONLY_OPERATIONS = set("""
     alarm.list alarm.rule.list alarm.target.list api.status backup.disks backup.job.list backup.limits.show
@@ -24,9 +27,9 @@ READ_ONLY_OPERATIONS = set("""
     events file.list folder.list ha.capacity ha.status history host.autostart.status host.certificate
     host.counters.list host.interface.list host.status host.system.status list metrics network.list
     network.options.list snapshot.list status task.list top host.memory.status host.resources host.switch.list
-    update.status watch attribute.list tag.category.list tag.list pool.list pool.usage
+    update.status watch attribute.list tag.category.list tag.list pool.list pool.usage batch.list
 """.split())
-OPERATOR_OPERATIONS = POWER_OPERATIONS | {"history", "log", "pause", "suspend"}
+OPERATOR_OPERATIONS = POWER_OPERATIONS | BATCH_OPERATIONS | {"history", "log", "pause", "suspend"}
 COLLECTOR = ("PropertyCollector", "ha-property-collector")
 ALL_VMS = ("<propSet><type>VirtualMachine</type><pathSet>name</pathSet></propSet><objectSet><obj type='Folder'>"
            "ha-folder-vm</obj><selectSet><type>Folder</type><path>childEntity</path></selectSet></objectSet>")
@@ -128,7 +131,7 @@ class Roles(unittest.TestCase):
         """An unknown argument is refused after the role check, so nothing runs."""
         for name, operation in request("GET", "/api/operations", admin).json["operations"].items():
             allowed = {"admin": True, "read-only": name in READ_ONLY_OPERATIONS,
-                       "operator": name in OPERATOR_OPERATIONS, "power": name in POWER_OPERATIONS}
+                       "operator": name in OPERATOR_OPERATIONS, "power": name in POWER_OPERATIONS | BATCH_OPERATIONS}
             self.assertEqual(operation["role"], "read-only" if allowed["read-only"] else "admin", name)
             self.assertEqual(operation["operator"], allowed["operator"], name)
             for role, who in ROLES.items():

@@ -20,10 +20,11 @@ PUBLIC = {("GET", "/"), ("GET", "/ui*"), ("POST", "/api/session"), ("GET", "/sdk
           ("GET", "/sdk/vimService.wsdl"), ("POST", "/sdk*"), ("POST", "/pbm*"),
           ("POST", "/api")}  # JSON-RPC has the session in its body; tags.py checks the refusals
 QUERIES = r"check|.*(status|list)|metrics|events|top|datastore\.(heartbeats|locks)|disk\.(info|changes)|drs\.plan"
-QUERIES = rf"(?!(user|token|storage|import)\.list)({QUERIES}|history|watch|host\.certificate)"
+QUERIES = rf"(?!(user|token|storage|import|schedule)\.list)({QUERIES}|history|watch|host\.certificate)"
 QUERIES += r"|backup\.(disks|limits\.show)|host\.resources|ha\.capacity|pool\.usage"
 OPERATORS = {"start", "stop", "reset", "reboot", "pause", "resume", "suspend", "status", "history", "log", "list",
              "watch", "task.list"}
+WITHOUT_VM = r"list|watch|task\.(list|cancel)|batch.*|schedule\..*"
 SOAP_QUERIES = ".*(Retrieve|Property|Filter|Updates|View)|Log|Session|Current|Fetch|Find|Search|Query|Refresh|Reload"
 SOAP_QUERIES += "|.*(Collector|Events|Descriptor)|AcquireClone|CloneSession|Browse|ValidateHost|CreateImportSpec"
 SOAP_QUERIES += "|HttpNfcLease(Progress|GetManifest)|PbmQuery|(Does|Get)CustomizationSpec"
@@ -60,8 +61,8 @@ class Accounts(Case):
                 with self.subTest(name):
                     for vm in ("private", "[ds] private/private.vmx"):
                         status = request("POST", f"/api/{route}/{name}", operator, json.dumps({"vm": vm})).status
-                        self.assertEqual(status, 400 if name in ("list", "watch", "task.list") else 403)
-                    if name not in OPERATORS:
+                        self.assertEqual(status, 400 if re.fullmatch(WITHOUT_VM, name) else 403)
+                    if name not in OPERATORS and not re.fullmatch(WITHOUT_VM, name):
                         self.expect(403, request("POST", f"/api/{route}/{name}", operator, '{"vm": "web"}'))
         for name in ("list", "watch", "task.list"):
             reply = call(operator, name)

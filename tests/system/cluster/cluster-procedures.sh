@@ -65,11 +65,12 @@ expect 2 '.jobs[0].name == "nightly"' backup job list
 on 2 hv migrate web host2
 
 step "the whole cluster stops and starts"
-for n in 1 2; do on $n hv stop-all --hard; done
+on 1 hv site shutdown --vms-only --force --timeout 1 --yes
 power_off 1 2
 power_on 2
 power_on 1
 lab_settle
 await shows 1 '.state == "off"' status web
-on 1 hv start web
+on 1 hv site start
+runs_on 2 web
 lab_check

@@ -97,6 +97,31 @@ def snapshot(c):
                                            vm=c.name, name=name))
 
 
+def batch_effect(outcome):
+    """A batch that has run says what became of its VM."""
+    rows = outcome.json.get("vms", []) if outcome.output.lstrip().startswith("{") else []
+    if outcome.ok and not outcome.json.get("errors") and [row["state"] for row in rows] != ["done"]:
+        raise Violation("M2", f"a batch has succeeded with {rows}")
+    return True if [row["state"] for row in rows] == ["done"] else False if outcome.refused else None
+
+
+@operation(2)
+def batch(c):
+    key, name = f"guestinfo.key{next(serial)}", f"snapshot{next(serial)}"
+    c.vm.settings[key] = batch_effect(c.either(("set", "--vms", c.name, f"{key}=1"), "batch", operation="set",
+                                               vms=[c.name], arguments={"settings": {key: "1"}}))
+    c.vm.snapshots[name] = batch_effect(c.hv("snapshot", "create", "--vms", c.name, "--name", name))
+
+
+@operation(1)
+def schedule(c):
+    name, key = f"schedule{next(serial)}", f"guestinfo.key{next(serial)}"
+    if c.hv("schedule", "add", name, "--schedule", "manual", "--vms", c.name, "--", "set", f"{key}=1").ok:
+        c.vm.settings[key] = batch_effect(c.either(("schedule", "run", name), "schedule.run", name=name))
+        c.hv("schedule", "list")
+    c.hv("schedule", "remove", name)
+
+
 @operation(2)
 def delete_snapshot(c):
     name = next((name for name, exists in c.vm.snapshots.items() if exists), None)

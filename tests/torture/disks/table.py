@@ -42,6 +42,7 @@ NO_DISKS = """
     worker.backup-site-write worker.backup-space worker.backup-target-mark worker.backup-target-probe
     worker.offsite-list worker.offsite-open ova.properties properties observe secure-boot.update
     pool.add pool.list pool.put pool.remove pool.rename pool.set pool.measure pool.quota pool.usage
+    batch.list schedule.add schedule.list schedule.remove schedule.set
     grant.add grant.list grant.remove
 """
 
@@ -55,8 +56,8 @@ THROUGH_A_STEP = {
     "backup.run": "backup.vm backup.vm-release backup.vm-snapshot worker.backup-vm",
     "clone": "clone.discard",
     "migrate": "drs.apply host.maintenance.enter peer.prepare update.remediate",
-    "start": "peer.restart peer.start",
-    "stop": "host.prepare-shutdown host.reboot host.shutdown peer.end-failed stop-all",
+    "start": "batch peer.restart peer.start schedule.run site.start",
+    "stop": "host.prepare-shutdown host.reboot host.shutdown peer.end-failed site.shutdown stop-all",
     "trial": "trial.run",
 }
 

@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* The operations that run a batch, and that list its VMs. */
+#include "common/clock.h"
+#include "hostd/private.h"
+
+#define MAX_WINDOW_MINUTES (7 * 24 * 60u)
+
+static int op_list(struct vm_call *c)
+{
+	return batch_select_given(c, js_arr(c->result, "vms"));
+}
+
+static int op_batch(struct vm_call *c)
+{
+	const uint64_t window = min_u64(js_number(c->args, "window"), MAX_WINDOW_MINUTES);
+	const char *operation = js_string(c->args, "operation");
+	struct batch_task b = { .c = c,
+				.kind = batch_kind_named(operation),
+				.arguments = json_object_get(c->args, "arguments"),
+				.caller = json_object_get(c->args, "caller"),
+				.parallel = (unsigned)js_number(c->args, "parallel"),
+				.deadline_ns = window ? clock_boot_ns() + window * 60 * NS_PER_S : 0 };
+	json_auto_t *rows = json_array();
+	int r = batch_check(operation, b.arguments, js_number(c->args, "parallel"), c->err);
+
+	if (r)
+		return r;
+	if (batch_destroys(b.kind, b.arguments) && !batch_names_ids(c->args))
+		return err_set(c->err, ERR_REFUSED,
+			       "%s destroys data, so its VMs must be given by their IDs; list them with batch.list",
+			       operation);
+	r = batch_select_given(c, rows);
+	if (r)
+		return r;
+	if (!json_array_size(rows))
+		return err_set(c->err, ERR_NOT_FOUND, "the selection has no VM");
+	js_str(c->result, "operation", operation);
+	batch_run(&b, rows);
+	batch_conclude(c, rows);
+	return 0;
+}
+
+static const struct vm_op operations[] = {
+	{ .name = "batch",
+	  .args = VM_ARGS(VM_ARG("operation", VM_ARG_TEXT, VM_ARG_REQUIRED), VM_ARG("arguments", VM_ARG_OBJECT, 0),
+			  BATCH_SELECTION_ARGS, BATCH_PACE_ARGS, BATCH_CALLER_ARG),
+	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_OPERATOR | VM_OP_UNHURRIED,
+	  .output = BATCH_OUTPUT,
+	  .run = op_batch },
+	{ .name = "batch.list",
+	  .args = VM_ARGS(BATCH_SELECTION_ARGS, BATCH_CALLER_ARG),
+	  .flags = VM_OP_API | VM_OP_OPERATOR,
+	  .output = "vms: VM=name ID=uid",
+	  .run = op_list },
+};
+VM_REGISTER(operations)

@@ -1,0 +1,90 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Run by api-many.sh.  A batch or a schedule has the rights of its user.  The team has only the VM b."""
+import unittest
+from typing import Any
+
+from client import Headers, call, login, try_login
+
+admin = login("admin")
+
+
+def must(who: Headers, name: str, /, **args: Any) -> Any:
+    reply = call(who, name, **args)
+    assert reply.status == 200, (name, args, reply.body)
+    return reply.json
+
+
+def states(who: Headers, name: str, /, **args: Any) -> dict[str, str]:
+    return {row["name"]: row["state"] for row in must(who, name, **args)["vms"]}
+
+
+def account(name: str, role: str, **more: Any) -> Headers:
+    must(admin, "user.add", name=name, role=role, password="long enough", **more)
+    return {"Authorization": "Bearer " + try_login(name, "long enough").json["token"]}
+
+
+OTHER = must(admin, "status", vm="c")["uid"]
+owner, operator = account("owner", "none"), account("operator", "operator", vms=["b"])
+must(admin, "grant.add", user="owner", role="owner", pool="team")
+NOTE = {"settings": {"annotation": "changed"}}
+
+
+class Rights(unittest.TestCase):
+    def refused(self, status: int, who: Headers, name: str, /, **args: Any) -> bytes:
+        reply = call(who, name, **args)
+        self.assertEqual(reply.status, status, reply.body)
+        return reply.body
+
+    def test_each_step_is_checked(self) -> None:
+        self.assertEqual(states(owner, "batch", operation="set", arguments=NOTE, all=True), {"b": "done"})
+        self.assertEqual(states(owner, "batch", operation="set", arguments=NOTE, vms=[OTHER]), {OTHER: "failed"})
+        self.assertEqual(states(owner, "batch", operation="ha.enable", all=True), {"b": "failed"})
+        self.assertEqual(states(operator, "batch", operation="set", arguments=NOTE, all=True), {"b": "failed"})
+        self.assertEqual(states(operator, "batch", operation="stop", datastores=["ds"]), {"b": "done"})
+        self.assertEqual(states(admin, "batch", operation="start", arguments={"qemu": "true"}, vms=["c"]),
+                         {"c": "failed"})
+        self.assertNotIn("annotation", must(admin, "status", vm="c", config=True)["config"])
+        self.refused(403, login("viewer"), "batch", operation="start", all=True)
+        self.refused(400, admin, "batch", operation="start", all=True, caller={})
+
+    def test_a_refusal_does_not_tell_what_exists(self) -> None:
+        for argument, present, absent in (("vms", "web", "xyz"), ("exclude", "web", "xyz"),
+                                          ("tags", "env/test", "env/none")):
+            first, second = (self.refused(403, owner, "batch.list", pools=["team"], **{argument: [value]})
+                             .replace(value.encode(), b"") for value in (present, absent))
+            self.assertEqual(first, second)
+
+    def test_destruction_needs_ids(self) -> None:
+        self.assertIn(b"by their IDs", call(admin, "batch", operation="delete", all=True).body)
+        self.assertEqual(len(must(admin, "batch.list", all=True)["vms"]), 4)
+
+    def test_a_schedule_follows_its_author(self) -> None:
+        author = account("author", "admin")
+        must(author, "schedule.add", name="notes", schedule="manual", operation="set", arguments=NOTE, vms=["b", "web"])
+        self.assertEqual(states(admin, "schedule.run", name="notes"), {"b": "done", "web": "done"})
+        must(admin, "user.set", name="author", role="operator", vms=["b"], password="another password")
+        must(admin, "schedule.set", name="notes", all=True)
+        self.assertEqual(states(admin, "schedule.run", name="notes"), {"b": "failed"})
+        must(admin, "user.remove", name="author")
+        self.assertIn(b"is gone", self.refused(403, admin, "schedule.run", name="notes"))
+        must(admin, "schedule.remove", name="notes")
+
+    def test_schedules_of_others_are_hidden(self) -> None:
+        must(admin, "schedule.add", name="theirs", schedule="manual", operation="check", vms=["web"])
+        self.assertEqual(states(admin, "schedule.run", name="theirs"), {"web": "done"})
+        must(owner, "schedule.add", name="mine", schedule="manual", operation="snapshot.create", all=True, keep=1)
+        self.refused(403, operator, "schedule.add", name="x", schedule="manual", operation="snapshot.create", all=True)
+        self.assertEqual(states(owner, "schedule.run", name="mine"), {"b": "done"})
+        self.assertEqual([row["name"] for row in must(owner, "schedule.list")["schedules"]], ["mine"])
+        for name in ("schedule.run", "schedule.set", "schedule.remove"):
+            self.refused(403, owner, name, name="theirs")
+        for name in ("mine", "theirs"):
+            must(admin, "schedule.remove", name=name)
+
+    def test_an_operator_cancels_only_its_own_tasks(self) -> None:
+        must(admin, "set", vm="b", **NOTE)
+        self.assertIn(b"you have no such task",
+                      call(operator, "task.cancel", id=must(admin, "task.list")["tasks"][-1]["id"]).body)
+
+
+unittest.main()
