@@ -37,7 +37,13 @@ export interface Task {
   percent?: number;
   cancel_requested?: boolean;
   error?: { desc: string };
-  result?: { warnings?: string[]; vmx?: string; name?: string; path?: string; summary?: string };
+  result?: { warnings?: string[]; vmx?: string; name?: string; path?: string; summary?: string; vms?: Outcome[] };
+}
+/** What a task on many VMs has done with one of them. */
+export interface Outcome {
+  name: string;
+  state: string;
+  note?: string;
 }
 
 /** A value that components can follow. */

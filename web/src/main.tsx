@@ -33,6 +33,7 @@ import { OverviewPage } from "./pages/overview";
 import { OwnAccountPage } from "./pages/own-account";
 import { PoolPage, PoolsPage } from "./pages/pools";
 import { BackupFilesPage } from "./pages/restore";
+import { SchedulesPage } from "./pages/schedules";
 import { StoragePage } from "./pages/storage";
 import { TagsPage } from "./pages/tags";
 import { TrialPage } from "./pages/trial";
@@ -66,6 +67,7 @@ const pages: Page[] = [
   { id: "storage", title: "Storage", needs: "datastore.list", view: StoragePage, ofSite: true },
   { id: "networks", title: "Networks", needs: "network.list", view: NetworksPage, ofSite: true },
   { id: "backups", title: "Backups", needs: "backup.list", view: BackupsPage },
+  { id: "schedules", title: "Schedules", needs: "schedule.list", view: SchedulesPage },
   { id: "trial", title: "Trial", needs: "trial.status", view: TrialPage },
   { id: "alarms", title: "Alarms", needs: "alarm.list", view: AlarmsPage },
   { id: "cluster", title: "Cluster", needs: "cluster.status", view: ClusterPage, ofSite: true },

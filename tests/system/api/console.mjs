@@ -229,6 +229,33 @@ async function backUp() {
   await see(FORMULA, main);
 }
 
+async function actOnBoth() {
+  await node("web").click();
+  await node(FORMULA).click({ modifiers: ["Control"] });
+  await node(FORMULA).click({ button: "right" });
+  await button("Migrate", menu).click();
+  await submit("Migrate", { Destination: "host2" });
+  await see("Migrate: 1 of 1 VM.", page);
+  hv("migrate", "--tags", "tier/gold", "host3");
+
+  await go("Schedules");
+  await button("New schedule").click();
+  await dialog.getByLabel("tier/gold").check();
+  await submit("Save", {
+    Name: "evening",
+    Action: "Power on",
+    Schedule: "manual",
+    "Except these VMs or patterns": "=*",
+  });
+  await button("Edit", row("evening")).click();
+  await submit("Save", { "Begin no VM after (minutes)": "30" });
+  const [{ operation, tags, window }] = hv("schedule", "list").schedules;
+  assert.deepEqual([operation, tags, window], ["start", ["tier/gold"], 30]);
+  await button("Run now", row("evening")).click();
+  await submit("Run");
+  await see("evening: 1 of 1 VM.", page);
+}
+
 async function loseHost() {
   await go("Overview");
   writeFileSync(`${T}/cut-power`, "");
@@ -288,7 +315,7 @@ await test(async () => {
   await logIn("admin", "secret");
   await see("There is no datastore yet");
   if (LUNETTE_SCREENSHOTS) await survey("empty", ["#/hosts/host1", "#/vm/gone"]);
-  for (const step of [formCluster, addPortGroup, createVms, useTree, tagBoth, migrate, backUp]) {
+  for (const step of [formCluster, addPortGroup, createVms, useTree, tagBoth, migrate, backUp, actOnBoth]) {
     console.log(step.name);
     await step();
   }

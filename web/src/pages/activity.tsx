@@ -17,7 +17,7 @@ import {
 import { Table } from "../table";
 import { Action, Card, Heading, Loaded, matches, Meter, Search, Select, State } from "../widgets";
 import { describeArguments, reword } from "../wording";
-import { BatchProgress } from "./batch";
+import { Outcomes } from "./batch";
 import { argumentsFor } from "./host-actions";
 
 const RECENT_TASKS = 20;
@@ -35,6 +35,7 @@ interface HostEvent {
 }
 
 const titles: Record<string, string> = {
+  batch: "Act on several VMs",
   create: "Create VM",
   set: "Change settings",
   start: "Power on",
@@ -46,6 +47,7 @@ const titles: Record<string, string> = {
   "folder.put": "Move to a folder",
   "pool.put": "Move to a pool",
   "pool.quota": "Change a quota",
+  "site.shutdown": "Shut down the site",
   "secure-boot.update": "Update Secure Boot",
   "tag.category.add": "Add a tag category",
   "cluster.remove": "Remove host",
@@ -127,6 +129,7 @@ function TaskTable({ tasks, inventory }: { tasks: Task[]; inventory: Inventory }
             <>
               <State value={t.state} /> {reword(t.error?.desc ?? "")}{" "}
               <small class="line">{t.result?.warnings?.map(reword).join(". ")}</small>
+              {t.result?.vms?.[0]?.state && <Outcomes vms={t.result.vms} />}
             </>
           ),
       }}
@@ -167,7 +170,6 @@ export function TaskPane({ inventory }: { inventory: Inventory }) {
       <button aria-expanded={open} onClick={() => setOpen(!open)}>
         {running ? `Recent tasks (${running} running)` : "Recent tasks"}
       </button>
-      <BatchProgress />
       {open ? (
         <RecentTasks inventory={inventory} />
       ) : (

@@ -1,46 +1,37 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
-// One action on many VMs.  It runs from the browser tab.
-import { notify, Store } from "../api";
+// One action on many VMs.  It is a task of the host, so it goes on without this tab.
+import { notify, type Outcome, run } from "../api";
 import { count } from "../format";
-import { nameOf, type Vm } from "../inventory";
-import { Meter } from "../widgets";
+import { refOf, type Vm } from "../inventory";
+import { reword } from "../wording";
 
-const AT_ONCE = 4;
-const SHOWN_FAILURES = 3;
+const SUCCESSES = ["done", "skipped", "requested"];
+const SHOWN_OUTCOMES = 100;
 
-const batch = new Store<{ label: string; done: number; total: number; stopped?: boolean } | null>(null);
-
-addEventListener("beforeunload", (event) => batch.value && event.preventDefault());
-
-/** Why no batch can start now. */
-export const batchObstacle = (): string | false => !!batch.value && "Another action on several VMs is in progress";
-
-/** A failure does not stop the others. */
-export async function runBatch(label: string, vms: Vm[], step: (vm: Vm) => Promise<unknown>): Promise<void> {
-  const [waiting, failures] = [[...vms], [] as string[]];
-  async function work(): Promise<void> {
-    while (waiting.length && !batch.value!.stopped) {
-      const vm = waiting.shift()!;
-      await step(vm).catch((error) => failures.push(`${nameOf(vm)}: ${error.message}`));
-      batch.set({ ...batch.value!, done: batch.value!.done + 1 });
-    }
-  }
-  batch.set({ label, done: 0, total: vms.length });
-  await Promise.all(Array.from({ length: AT_ONCE }, work));
-  const text = `${label}: ${batch.value!.done - failures.length} of ${count(vms.length, "VM")}.`;
-  const more = failures.length > SHOWN_FAILURES ? "See Tasks for the other failures." : "";
-  notify([text, ...failures.slice(0, SHOWN_FAILURES), more].join(" "), failures.length ? "error" : "success");
-  batch.set(null);
+/** Starts such a task, and reports its end if the tab is still open then. */
+export function follow(label: string, operation: string, args: object): void {
+  run(operation, args).then(
+    (result) => notify(`${label}: ${result?.vms?.length} of ${count(result?.vms?.length ?? 0, "VM")}.`, "success"),
+    (error) => notify(`${label}: ${error.message}`, "error"),
+  );
 }
 
-export function BatchProgress() {
-  const progress = batch.use();
-  if (!progress) return null;
-  const { label, done, total } = progress;
+export function runBatch(label: string, vms: Vm[], operation: string, args: object = {}): void {
+  follow(label, "batch", { operation, arguments: args, vms: vms.map(refOf) });
+}
+
+/** The failures come first. */
+export function Outcomes({ vms }: { vms: Outcome[] }) {
+  const succeeded = vms.filter((vm) => SUCCESSES.includes(vm.state));
+  const failed = vms.filter((vm) => !SUCCESSES.includes(vm.state));
+  const shown = [...failed, ...succeeded.slice(0, SHOWN_OUTCOMES)];
   return (
-    <p class="notice warning" role="status">
-      <Meter plain part={done / total}>{`${label}: ${done} of ${total}`}</Meter>
-      <button onClick={() => batch.set({ ...progress, stopped: true })}>Stop</button>
-    </p>
+    <details>
+      <summary>{`${succeeded.length} of ${count(vms.length, "VM")}`}</summary>
+      {shown.map(({ name, state, note }) => (
+        <small class="line">{`${name}: ${state.replace("-", " ")}${note ? `; ${reword(note)}` : ""}`}</small>
+      ))}
+      {shown.length < vms.length && <small class="line">{`And ${vms.length - shown.length} more.`}</small>}
+    </details>
   );
 }

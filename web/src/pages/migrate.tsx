@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // The dialog that moves VMs to another host or datastore.
 import { useState } from "preact/hooks";
-import { call, run, useQuery } from "../api";
+import { run, useQuery } from "../api";
 import { ask, Choice, type Values } from "../dialog";
 import { count, size } from "../format";
 import {
@@ -18,7 +18,7 @@ import {
   type Vm,
 } from "../inventory";
 import { State } from "../widgets";
-import { batchObstacle, runBatch } from "./batch";
+import { runBatch } from "./batch";
 
 const CHECKED_VMS = 8;
 
@@ -89,7 +89,6 @@ function Fields({ vms, inventory, first }: { vms: Vm[]; inventory: Inventory; fi
       ) : (
         <Choice label="Destination" name="datastore" options={datastores} value={first.datastore} />
       )}
-      {vms.length > 1 && <p>Keep this browser tab open until all are done.</p>}
     </>
   );
 }
@@ -115,10 +114,11 @@ export function migrateVms(vms: Vm[], inventory: Inventory, first: Destination =
         datastore: inventory.datastores.find((d) => d.name === values.datastore)?.uuid ?? values.datastore,
       };
       if (vms.length === 1) return run(...request(vms[0], destination));
-      const obstacle = batchObstacle();
-      if (obstacle) throw new Error(`${obstacle}.`);
       const moving = vms.filter((vm) => !isThere(vm, values));
-      void runBatch("Migrate", moving, (vm) => call(...request(vm, destination)));
+      if (destination.datastore) return runBatch("Migrate", moving, "move", { dir: `[${destination.datastore}]` });
+      const [running, resting] = [moving.filter(isRunning), moving.filter((vm) => !isRunning(vm))];
+      if (resting.length) await run("cluster.home", { name: destination.host, vms: resting.map(refOf) });
+      if (running.length) runBatch("Migrate", running, "migrate", { host: destination.host });
     },
   });
 }

@@ -8,6 +8,7 @@ import { Attention } from "./attention";
 import { HostTable, TotalCapacity } from "./capacity";
 import { CreateActions } from "./create";
 import { KvmWarning } from "./host-system";
+import { SitePower } from "./site-power";
 import { DatastoreTable } from "./storage";
 import { VmTable } from "./vms";
 
@@ -27,6 +28,7 @@ export function OverviewPage({ inventory }: PageProps) {
       <Heading title={cluster.clustered ? clusterTitle(cluster.name) : `Host ${host?.name}`}>
         {!alarms.length && <State value="no alarms" />}
         <CreateActions inventory={inventory} />
+        <SitePower />
       </Heading>
       {!cluster.clustered && <KvmWarning args={{}} />}
       <Attention inventory={inventory} />

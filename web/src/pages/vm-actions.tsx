@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // What can be done to one VM or to several, wherever they are shown.
-import { call, run } from "../api";
+import { run } from "../api";
 import { ask, Choice, Text } from "../dialog";
 import { count, listOf, size } from "../format";
 import {
@@ -15,7 +15,7 @@ import {
   type Vm,
 } from "../inventory";
 import { Action } from "../widgets";
-import { batchObstacle, runBatch } from "./batch";
+import { runBatch } from "./batch";
 import { cloneVm, exportOva } from "./create";
 import { moveToFolder } from "./folders";
 import { canMigrate, migrateVms } from "./migrate";
@@ -36,9 +36,6 @@ function Victims({ vms }: { vms: Vm[] }) {
 
 function perform({ label, operation, args, warning, kind }: Command, vms: Vm[]): Promise<unknown> | undefined {
   const single = () => run(operation, { vm: refOf(vms[0]), ...args });
-  // In a batch, a shutdown only has to be asked for.
-  const step = (vm: Vm) =>
-    call(operation, { vm: refOf(vm), ...(operation === "stop" && !args && { timeout: 0 }), ...args });
   if (vms.length === 1 && !warning) return single();
   ask({
     title: `${label} ${describeVms(vms)}?`,
@@ -49,10 +46,9 @@ function perform({ label, operation, args, warning, kind }: Command, vms: Vm[]):
         {vms.length > 1 && <p>{listOf(vms.map(nameOf))}</p>}
         {warning && <p>{warning}</p>}
         {operation === "delete" && <Victims vms={vms} />}
-        {vms.length > 1 && <p>Keep this browser tab open until all are done.</p>}
       </>
     ),
-    submit: vms.length === 1 ? single : async () => void runBatch(label, vms, step),
+    submit: vms.length === 1 ? single : async () => runBatch(label, vms, operation, args),
   });
   return undefined;
 }
@@ -67,7 +63,7 @@ export function CommandButton({ command, ...props }: Props & { command: Command 
       kind={command.kind}
       needs={command.operation}
       run={() => perform(command, affected)}
-      disabled={affected.length ? affected.length > 1 && batchObstacle() : "Select VMs that this applies to"}
+      disabled={!affected.length && "Select VMs that this applies to"}
     >
       {command.label}
     </Action>

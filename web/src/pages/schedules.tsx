@@ -1,0 +1,197 @@
+// SPDX-License-Identifier: LGPL-2.1-or-later
+// Operations that run on many VMs at set times.
+import { useState } from "preact/hooks";
+import { mayRun, run, useQuery } from "../api";
+import { ask, Check, Choice, chosen, confirmRun, Count, saveChanges, Several, Text, type Values } from "../dialog";
+import { listOf, names, time } from "../format";
+import { type Inventory, nameOf, type PageProps } from "../inventory";
+import { Table } from "../table";
+import { Action, Card, Heading, Loaded, State } from "../widgets";
+import { reword } from "../wording";
+import { titleOf } from "./activity";
+import { follow } from "./batch";
+
+interface Schedule {
+  name: string;
+  operation: string;
+  arguments?: { hard?: boolean };
+  schedule: string;
+  time_zone?: string;
+  vms: string[];
+  exclude: string[];
+  folders?: string[];
+  pools?: string[];
+  tags?: string[];
+  hosts: string[];
+  datastores: string[];
+  window?: number;
+  keep?: number;
+  keep_hours?: number;
+  enabled: boolean;
+  author: string;
+  state?: string;
+  error?: string;
+  started?: number;
+  next_time?: number;
+}
+
+const SNAPSHOT = "snapshot.create";
+const actions: [string, string][] = [
+  [SNAPSHOT, "Take a snapshot"],
+  ["start", "Power on"],
+  ["stop", "Shut down"],
+  ["reboot", "Restart"],
+  ["suspend", "Suspend"],
+  ["update.guest.scan", "Scan the guest for updates"],
+  ["update.guest.remediate", "Update the guest"],
+];
+
+function actionOf(s: Schedule): string {
+  if (s.arguments?.hard) return "Power off";
+  return new Map(actions).get(s.operation) ?? titleOf(s.operation);
+}
+
+function selectionOf(s: Schedule): string {
+  const parts: [string, string[] | undefined][] = [
+    ["", s.vms.map((vm) => (vm === "*" ? "All" : vm))],
+    ["folders ", s.folders],
+    ["pools ", s.pools],
+    ["tags ", s.tags],
+    ["on hosts ", s.hosts],
+    ["on datastores ", s.datastores],
+    ["except ", s.exclude],
+  ];
+  return parts.flatMap(([label, items]) => (items?.length ? label + listOf(items) : [])).join("; ");
+}
+
+const isPattern = (text: string): boolean => /[*?]/.test(text);
+const patternsOf = (texts: string[] = []): string => texts.filter(isPattern).join(", ");
+const namesOf = (texts: string[] = []): string[] => texts.filter((text) => !isPattern(text));
+
+function Fields({ inventory, s }: { inventory: Inventory; s?: Schedule }) {
+  const offered = actions.filter(([operation]) => mayRun(operation));
+  const [operation, setOperation] = useState(s?.operation ?? offered[0][0]);
+  const vms = inventory.vms.filter((vm) => vm.uid).map(nameOf);
+  const tags = useQuery<{ tags: { name: string }[] }>("tag.list").data?.tags.map((tag) => tag.name) ?? [];
+  const places: [string, "folders" | "pools" | "tags", string[]][] = [
+    ["Also the VMs in or below these folders", "folders", inventory.folders],
+    ["Also the VMs in or below these pools", "pools", inventory.pools],
+    ["Also the VMs with any of these tags", "tags", tags],
+  ];
+  return (
+    <>
+      {!s && (
+        <div class="fields">
+          <Text label="Name" name="name" />
+          <Choice label="Action" name="operation" options={offered} change={setOperation} />
+        </div>
+      )}
+      <div class="fields">
+        <Text label="Schedule" name="schedule" value={s?.schedule} hint="mon-fri 22:00" />
+        <Text label="Time zone" name="time_zone" value={s?.time_zone} hint="the host's" optional />
+      </div>
+      <Several label="Chosen VMs" name="vms" options={vms} values={namesOf(s?.vms)} />
+      {places
+        .filter(([, name, options]) => options.length || s?.[name]?.length)
+        .map(([label, name, options]) => (
+          <Several key={name} label={label} name={name} options={options} values={s?.[name]} />
+        ))}
+      <div class="fields">
+        <Text label="Also VMs that match" name="patterns" value={patternsOf(s?.vms)} hint="web-*" optional />
+        <Text label="Except these VMs or patterns" name="exclude" value={s?.exclude.join(", ")} optional />
+      </div>
+      {operation === SNAPSHOT && (
+        <div class="fields">
+          <Count label="Snapshots to keep" name="keep" value={s?.keep ?? 3} />
+          <Count label="Delete them after (hours)" name="keep_hours" value={s?.keep_hours} hint="never" optional />
+        </div>
+      )}
+      <Count label="Begin no VM after (minutes)" name="window" value={s?.window} hint="no limit" optional />
+      <Check label="Enabled" name="enabled" checked={s?.enabled ?? true} />
+    </>
+  );
+}
+
+const argumentsOf = (values: Values): object => ({
+  schedule: values.schedule,
+  time_zone: values.time_zone,
+  vms: [...chosen(values.vms), ...names(values.patterns)],
+  folders: chosen(values.folders),
+  pools: chosen(values.pools),
+  tags: chosen(values.tags),
+  exclude: names(values.exclude),
+  window: Number(values.window),
+  ...(values.keep && { keep: Number(values.keep), keep_hours: Number(values.keep_hours) }),
+  enabled: !!values.enabled,
+});
+
+function edit(inventory: Inventory, s?: Schedule): void {
+  const add = (values: Values) =>
+    run("schedule.add", { name: values.name, operation: values.operation, ...argumentsOf(values) });
+  ask({
+    title: s ? `Edit ${s.name}` : "New schedule",
+    button: "Save",
+    body: <Fields inventory={inventory} s={s} />,
+    submit: s ? saveChanges("schedule.set", { name: s.name }, argumentsOf) : add,
+  });
+}
+
+const runNow = (s: Schedule): void =>
+  ask({
+    title: `Run ${s.name} now?`,
+    button: "Run",
+    body: <p>{`${actionOf(s)}: ${selectionOf(s)}.`}</p>,
+    submit: async () => follow(s.name, "schedule.run", { name: s.name }),
+  });
+
+function remove({ name, operation }: Schedule): void {
+  const consequence = operation === SNAPSHOT ? "Its snapshots stay, and no longer expire." : "It no longer runs.";
+  confirmRun("Remove", name, consequence, "schedule.remove", { name });
+}
+
+export function SchedulesPage({ inventory }: PageProps) {
+  const query = useQuery<{ schedules: Schedule[] }>("schedule.list", {}, 30000);
+  return (
+    <>
+      <Heading title="Schedules">
+        <Action kind="primary" needs="schedule.add" run={() => edit(inventory)}>
+          New schedule
+        </Action>
+      </Heading>
+      <Card title="Snapshots, power and guest updates at set times">
+        <Loaded query={query}>
+          {({ schedules }) => (
+            <Table
+              rows={schedules}
+              empty="No schedules. A schedule runs with the rights that its author has at that time."
+              columns={{
+                Name: (s) => s.name,
+                Action: actionOf,
+                VMs: selectionOf,
+                Schedule: (s) => s.schedule,
+                Author: (s) => s.author,
+                "Last run": (s) =>
+                  s.state && (
+                    <>
+                      <State value={s.state} /> {time(s.started)}
+                      <small class="line">{reword(s.error ?? "")}</small>
+                    </>
+                  ),
+                "Next run": (s) => (s.enabled ? time(s.next_time) : "Disabled"),
+              }}
+              actions={(s) => (
+                <>
+                  <Action run={() => runNow(s)}>Run now</Action>
+                  <Action run={() => edit(inventory, s)}>Edit</Action>
+                  <Action kind="danger" run={() => remove(s)}>
+                    Remove
+                  </Action>
+                </>
+              )}
+            />
+          )}
+        </Loaded>
+      </Card>
+    </>
+  );
+}
