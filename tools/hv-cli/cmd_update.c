@@ -50,13 +50,27 @@ static void print_guest(const json_t *result)
 	print_section("Missing", result, "updates", UPDATE_COLUMNS);
 }
 
+/* With selectors, every operand is a package. */
+static int refuse_second_vm(struct cli *c, json_t *args)
+{
+	const struct vm_env env = { .control_dirs = c->control_dirs, .state_dir = c->state_dir };
+	VM_REGISTRY_AUTO struct vm_registry *registry = js_string(args, "vm") ? vm_registry_get(&env) : NULL;
+
+	for (int i = 1; i < c->nargs; i++)
+		if (vm_registry_find(registry, c->args[i]))
+			return hv_usage_error(
+				"%s is a VM; for both VMs give --vms %s,%s, or for the package --vms %s %s", c->args[i],
+				c->args[0], c->args[i], c->args[0], c->args[i]);
+	return EXIT_OK;
+}
+
 const struct hv_command hv_update_commands[] = {
 	{ .verb.name = "update baseline", .print = print_baseline },
 	{ .verb.name = "update scan", .print = print_scan },
 	{ .verb.name = "update remediate", .print = print_status },
 	{ .verb.name = "update status", .print = print_status },
 	{ .verb.name = "update cancel", .print = print_status },
-	{ .verb.name = "update guest scan", .print = print_guest },
-	{ .verb.name = "update guest remediate", .print = print_guest },
+	{ .verb.name = "update guest scan", .prepare = refuse_second_vm, .print = print_guest },
+	{ .verb.name = "update guest remediate", .prepare = refuse_second_vm, .print = print_guest },
 	{ .verb.name = NULL },
 };
