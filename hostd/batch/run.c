@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Runs the steps of a batch.  Nothing here costs more for a VM because the batch has many. */
+/* Runs the steps of a batch.  It adds no cost for a VM that grows with their number. */
 #include <semaphore.h>
 
 #include "common/clock.h"
@@ -132,7 +132,7 @@ int batch_step_run(struct batch_step *s, json_t *more)
 	if (r || skips(s, args))
 		return r;
 	r = call(s, operation, args, &result);
-	if (r == -EEXIST && str_equal(operation, "move") && strstr(s->err.msg, "the VM is already"))
+	if (r == -EEXIST && str_equal(operation, "move") && strstr(s->err.msg, " already in "))
 		return batch_step_skip(s, "it is on that datastore");
 	return r ? r : take_result(s, result);
 }
