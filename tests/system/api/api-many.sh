@@ -121,3 +121,11 @@ hv schedule remove nightly
 
 python3 "$HERE/many.py" -v
 results "b=done c=done" delete --vms b,c --yes
+
+echo "a datastore does not answer"
+hv create z --dir "$T/local" -m 16 --register
+daemon=$(hv datastore list --json | jq '.datastores[0].pid')
+stop_process "$daemon"
+hv set --vms renamed,z guestinfo.x=3 --json >"$T/result" || true
+kill -CONT "$daemon"
+jq -e '[.vms[].state] == ["failed", "done"]' "$T/result"

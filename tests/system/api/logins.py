@@ -19,6 +19,18 @@ class Pam(unittest.TestCase):
         self.assertEqual([try_login(user).json.get("role") for user in ("root", "alice", "bob", "carol", "dave")],
                          ["admin", "admin", "read-only", None, None])
 
+    def test_a_schedule_ends_with_the_role_or_the_account(self) -> None:
+        added = call(login("alice"), "schedule.add", name="s", schedule="manual", operation="start", all=True)
+        self.assertEqual(added.status, 200, added.body)
+        root = login("root")
+        for name, old, new in ("group", ":alice", ":"), ("shadow", "7:::", "7::1:"):
+            self.assertIn(b"selects no VM", call(root, "schedule.run", name="s").body)
+            before = (T / "etc" / name).read_text()
+            (T / "etc" / name).write_text(before.replace(old, new))
+            reply = call(root, "schedule.run", name="s")
+            (T / "etc" / name).write_text(before)
+            self.assertIn(b"the account alice is gone, has expired, or has no role", reply.body)
+
     def test_a_waiting_module_delays_no_other_login(self) -> None:
         with ThreadPoolExecutor(1) as pool, open(T / "pam-server", "w") as server:
             fcntl.flock(server, fcntl.LOCK_EX)
