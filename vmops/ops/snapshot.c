@@ -676,8 +676,8 @@ static const struct vm_op operations[] = {
 		  { "require_quiesce", VM_ARG_FLAG, 0, NULL, "fail if the snapshot would be only crash-consistent" },
 		  VM_ARG("frozen_by_caller", VM_ARG_FLAG, VM_ARG_LOCAL),
 		  /* A snapshot that has the name already counts as this one. */
-		  VM_ARG("once", VM_ARG_FLAG, VM_ARG_LOCAL),
-		  { "if_changed", VM_ARG_OBJECT, VM_ARG_LOCAL, NULL, NULL }, WAIT),
+		  VM_ARG("once", VM_ARG_FLAG, VM_ARG_LOCAL), { "if_changed", VM_ARG_OBJECT, VM_ARG_LOCAL, NULL, NULL },
+		  WAIT),
 	  .flags = CHANGE,
 	  .lock = VM_LOCK_VM,
 	  .run = op_create,
