@@ -444,7 +444,7 @@ int snap_fold_begin(struct snap_disk *d, unsigned i, struct snap_job **j, struct
 int snap_fold_begin_own(struct snap_disk *d, unsigned i, struct snap_job **j, struct err *err);
 /* Move the disk with all its links, which lie in one directory, to @dir of @to, where its names must be free, or left
  * by an interrupted move.  What is written meanwhile goes to both.  All but the top is copied here, which @progress is
- * told of.
+ * told of.  Change IDs stay valid.  A linked clone of a disk in another directory gets a copy of that disk's data.
  * @to becomes the disk's store, and has to live as long. */
 int snap_move_begin(struct snap_disk *d, struct snap_store *to, const char *dir, const struct progress *progress,
 		    struct snap_job **j, struct err *err);

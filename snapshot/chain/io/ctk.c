@@ -519,6 +519,45 @@ int ctk_fold(struct ctk *parent, struct ctk *child, struct err *err)
 	return save_intents(parent, err);
 }
 
+/* The change log stays behind, so the marks alone answer for the earlier IDs. */
+static int carry_marks(struct ctk *to, struct ctk *from, struct err *err)
+{
+	int r = load(from, err);
+
+	/* An extension leaves larger blocks than a new file has, never smaller ones. */
+	if (!r && (to->sectors != from->sectors || to->block != from->block)) {
+		to->block = from->block;
+		to->nblocks = 0;
+		r = resize_marks(to, from->sectors, err);
+	}
+	if (r)
+		return r;
+	for (uint64_t b = 0; b < to->nblocks; b++)
+		if (mark_of(to, b) != mark_of(from, b))
+			set_mark(to, b, mark_of(from, b));
+	memcpy(to->id, from->id, sizeof(to->id));
+	to->nids = from->nids;
+	to->trusted_seq = from->trusted_seq;
+	to->seq = (uint32_t)max_u64(from->seq, from->trusted_seq);
+	to->named = from->named && to->seq == from->seq;
+	ctk_log_load(to->log, 0, to->seq);
+	return 0;
+}
+
+int ctk_carry(struct ctk *to, struct ctk *from, uint32_t salt, struct err *err)
+{
+	int r = load(to, err);
+
+	if (!r && from)
+		r = carry_marks(to, from, err);
+	if (r)
+		return r;
+	to->salt = from || salt ? salt : 1;     /* no ID of a parent may pass a link that had no marks */
+	to->changed = true;
+	ctk_set_all_intents(to);        /* in case the marks find no space */
+	return 0;
+}
+
 int ctk_renew(struct ctk *c, uint32_t cid, struct err *err)
 {
 	int r;

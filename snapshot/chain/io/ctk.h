@@ -55,6 +55,9 @@ int ctk_changed(struct ctk *c, uint64_t sector, uint32_t since, uint64_t *n, boo
 int ctk_merge(struct ctk *parent, struct ctk *child, struct err *err);
 /* And @parent knows the ids and the content id of @child: it has its contents. */
 int ctk_fold(struct ctk *parent, struct ctk *child, struct err *err);
+/* For a disk that moves: @to, of the copy, gets the IDs and marks of @from (NULL: it has none), and @salt.  Only in memory,
+ * until ctk_next().  Can be repeated. */
+int ctk_carry(struct ctk *to, struct ctk *from, uint32_t salt, struct err *err);
 /* The capacity in the tracking file @path; 0: there is none of ours. */
 uint64_t ctk_capacity(struct snap_store *s, const char *path);
 

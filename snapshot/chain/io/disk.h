@@ -104,6 +104,7 @@ struct snap_disk {
 	bool quiet;                     /* what is written is a copy: no new content id, no marks */
 	bool sequential;                /* SNAP_OPEN_SEQUENTIAL */
 	bool view;                      /* of links that are another disk's, as is mtx */
+	bool uncached;                  /* a view whose top is being written, so that no map of it stays right */
 	pthread_rwlock_t swap;
 	pthread_mutex_t *mtx, mtx_own;
 	struct snap_job *job;           /* protected by swap */

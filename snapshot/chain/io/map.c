@@ -135,6 +135,8 @@ int map_find(struct snap_disk *d, uint64_t sector, uint64_t max, struct hit *hit
 		*hit = (struct hit){ run.kind, 0, run.n, run.place };
 		return r;
 	}
+	if (d->uncached)
+		return map_walk(d, sector, max, hit, err);
 	r = load(d, sector, &rg, err);
 	if (!r)
 		look_up(&d->map, rg, sector, max, hit);

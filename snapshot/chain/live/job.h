@@ -24,6 +24,7 @@ struct snap_job {
 	bool spoiled;                   /* FOLD: it was whole before: fold_spoil() */
 	bool marked;                    /* FOLD: there is a marker, which says nothing that counts yet */
 	struct snap_store *to_store;    /* MOVE */
+	unsigned first;                 /* MOVE: the link that becomes the new base, with all that is below it */
 	char **made;                    /* MOVE: the new links' paths, nmade of them */
 	unsigned nmade, nours;          /* of which the first nours are there, made by this job */
 	struct snap_file *marker;       /* MOVE: held; NULL: there is none of ours */

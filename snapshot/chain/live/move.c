@@ -3,6 +3,8 @@
  * A disk in use moves: links that don't change are copied, the top is copied while requests write to both
  * sides.  The source is what counts until who names the disk has been told; then its top's descriptor goes, so
  * that nobody takes it for the disk any more, then all else.
+ *
+ * A linked clone leaves its parent behind: its lowest own link becomes a base disk that also has the parent's data.
  */
 #include "snapshot/chain/live/job.h"
 
@@ -190,10 +192,12 @@ static enum snap_format format_of(const struct link *l)
 /* The disk stays the same for its machine: its own name in SCSI goes with it. */
 static int choose_uuid(struct snap_job *j, struct err *err)
 {
-	const char *uuid = vmdk_desc_get(&j->d->link[0]->desc, "ddb.uuid");
+	const char *uuid = NULL;
 	uint8_t random[16];
 	int r = 0;
 
+	for (unsigned i = j->first + 1; !uuid && i-- > 0;)
+		uuid = vmdk_desc_get(&j->d->link[i]->desc, "ddb.uuid");
 	if (uuid && strlen(uuid) < sizeof(j->uuid) && !strchr(uuid, '\n')) {
 		strcpy(j->uuid, uuid);
 	} else {
@@ -206,7 +210,7 @@ static int choose_uuid(struct snap_job *j, struct err *err)
 static int make_base(struct snap_job *j, const struct progress *progress, struct err *err)
 {
 	const struct link *l = j->d->link[0];
-	const struct snap_create_params cp = { .bytes = l->desc.sectors * VMDK_SECTOR,
+	const struct snap_create_params cp = { .bytes = j->d->link[j->first]->desc.sectors * VMDK_SECTOR,
 					       .format = format_of(l),
 					       .adapter = vmdk_desc_get(&l->desc, "ddb.adapterType"),
 					       .progress = progress, .claimed = true,
@@ -219,7 +223,7 @@ static int make_base(struct snap_job *j, const struct progress *progress, struct
 
 static int make_link(struct snap_job *j, unsigned i, const struct progress *progress, struct err *err)
 {
-	const struct link *l = j->d->link[i];
+	const struct link *l = j->d->link[j->first + i];
 	struct snap_snapshot_params p = { 0 };
 	struct link *pl;
 	int r;
@@ -245,28 +249,63 @@ static int keep_content_id(struct snap_disk *to, const struct link *from, struct
 	return r ? r : link_write_desc(disk_top(to), err);
 }
 
-/* What the frozen link @i itself has. */
+/* Opens the new link @i, and a view of what goes into it.  Copying is no change of the disk, so it sets no marks. */
+static int open_pair(struct snap_job *j, unsigned i, struct snap_disk **from, struct snap_disk **to, struct err *err)
+{
+	int r = i ? disk_view(j->d, j->first + i, 1, false, from, err) : disk_view(j->d, 0, j->first + 1, false, from, err);
+
+	if (!r)
+		r = snap_disk_open(j->to_store, j->made[i], SNAP_OPEN_WRITE, to, err);
+	if (r)
+		return r;
+	(*from)->uncached = i + 1 == j->nmade;
+	(*to)->quiet = true;
+	return keep_content_id(*to, j->d->link[j->first + i], err);
+}
+
+/* The change IDs stay valid, because the new chain has the same IDs, marks and sum of salts. */
+static int carry_tracking(struct snap_job *j, const struct snap_disk *from, struct snap_disk *to, struct err *err)
+{
+	struct ctk *ctk = disk_top(to)->ctk;
+	uint32_t salt = 0;
+	int r;
+
+	if (!ctk)
+		return 0;
+	pthread_mutex_lock(j->d->mtx);
+	for (unsigned i = 0; i < from->n; i++)
+		salt += ctk_salt(from->link[i]);
+	r = ctk_carry(ctk, disk_top(from)->ctk, salt, err);
+	pthread_mutex_unlock(j->d->mtx);
+	return r ? r : ctk_next(ctk, err);
+}
+
+/* Fills the new link @i, which is not the top. */
 static int copy_frozen(struct snap_job *j, unsigned i, const struct progress *progress, struct err *err)
 {
 	struct layer_copy copy = { .mode = i ? LAYER_OVERLAY : LAYER_DATA_ONLY, .data_bytes = &j->copied,
 				   .progress = progress, .what = "copy" };
-	int r = disk_view(j->d, i, 1, false, &copy.from, err), e;
+	int r = open_pair(j, i, &copy.from, &copy.to, err), e;
 
 	if (!r)
-		r = snap_disk_open(j->to_store, j->made[i], SNAP_OPEN_WRITE, &copy.to, err);
-	if (!r)
-		r = keep_content_id(copy.to, j->d->link[i], err);
-	if (!r)
 		r = layer_copy_all(&copy, err);
+	if (!r)
+		r = carry_tracking(j, copy.from, copy.to, err);
 	e = snap_disk_close(copy.to, r ? NULL : err);
 	(void)snap_disk_close(copy.from, NULL);
 	r = r ? r : e;
-	return r ? r : fold_spoil_copy(j->to_store, j->made[i], &j->d->link[i]->desc, err);
+	return r ? r : fold_spoil_copy(j->to_store, j->made[i], &j->d->link[j->first + i]->desc, err);
 }
 
-static int check_one_dir(const struct snap_disk *d, struct err *err)
+/* Finds the lowest link in the top's directory.  If that is named as a snapshot of its parent, its VM may need both. */
+static int find_first(const struct snap_disk *d, unsigned *first, struct err *err)
 {
-	if (live_one_dir(d, 0, d->n))
+	unsigned i = d->n - 1;
+
+	while (i && live_one_dir(d, i - 1, 2))
+		i--;
+	*first = i;
+	if (!i || !is_numbered(d->link[i]->path, d->link[i - 1]->path))
 		return 0;
 	return err_set(err, ERR_UNSUPPORTED, "%s: cannot move a chain that spans several directories; clone it",
 		       disk_top(d)->path);
@@ -275,11 +314,12 @@ static int check_one_dir(const struct snap_disk *d, struct err *err)
 int snap_move_check(struct snap_store *s, const char *path, bool served, struct err *err)
 {
 	struct snap_disk *d;
+	unsigned first;
 	int r = snap_disk_open(s, path, SNAP_OPEN_DESCRIPTORS, &d, err);
 
 	if (r)
 		return r;
-	r = check_one_dir(d, err);
+	r = find_first(d, &first, err);
 	(void)snap_disk_close(d, NULL);
 	return r || served ? r : link_check_unused(s, path, err);
 }
@@ -287,18 +327,18 @@ int snap_move_check(struct snap_store *s, const char *path, bool served, struct 
 static int make_names(struct snap_job *j, const char *dir, struct err *err)
 {
 	struct snap_disk *d = j->d;
-	int r = check_one_dir(d, err);
+	int r = find_first(d, &j->first, err);
 
 	if (r)
 		return r;
-	r = link_check_surplus(d->link[0], UINT64_MAX, err);
+	r = j->first ? 0 : link_check_surplus(d->link[0], UINT64_MAX, err);
 	if (r) {
 		err_wrap(err, "a move would lose the data behind the disk; extend the disk first");
 		return r;
 	}
 	j->made = mem_calloc(d->n, sizeof(*j->made));
-	for (unsigned i = 0; j->made && i < d->n; i++) {
-		const char *base = path_basename(d->link[i]->path);
+	for (unsigned i = 0; j->made && j->first + i < d->n; i++) {
+		const char *base = path_basename(d->link[j->first + i]->path);
 
 		j->made[i] = str_fmt("%s%s%s", dir, strcmp(dir, "/") ? "/" : "", base);
 		if (!j->made[i])
@@ -323,18 +363,12 @@ static int prepare(struct snap_job *j, const struct progress *progress, struct e
 		r = choose_uuid(j, err);
 	if (!r)
 		r = make_room(j, err);
-	for (unsigned i = 0; i < d->n && !r; i++) {
+	for (unsigned i = 0; i < j->nmade && !r; i++) {
 		r = make_link(j, i, progress, err);
-		if (!r && i + 1 < d->n)
+		if (!r && i + 1 < j->nmade)
 			r = copy_frozen(j, i, progress, err);
 	}
-	if (!r)
-		r = snap_disk_open(j->to_store, j->made[d->n - 1], SNAP_OPEN_WRITE, &j->to, err);
-	if (!r)
-		r = keep_content_id(j->to, disk_top(d), err);
-	if (!r)
-		r = disk_view(d, d->n - 1, 1, false, &j->from, err);
-	return r;
+	return r ? r : open_pair(j, j->nmade - 1, &j->from, &j->to, err);
 }
 
 int snap_move_begin(struct snap_disk *d, struct snap_store *to, const char *dir,
@@ -346,8 +380,8 @@ int snap_move_begin(struct snap_disk *d, struct snap_store *to, const char *dir,
 	if (r)
 		return r;
 	j->to_store = to;
-	j->fresh = d->n == 1;
 	r = make_names(j, dir, err);
+	j->fresh = j->nmade == 1;
 	if (!r)
 		r = job_attach(j, err);
 	if (r) {
@@ -402,6 +436,8 @@ static int commit(struct snap_job *j, const char *top, const struct snap_fold_mo
 	int r = snap_disk_flush(j->to, err);
 
 	if (!r)
+		r = carry_tracking(j, j->from, j->to, err);
+	if (!r)
 		r = drop_marker(j, err);
 	if (!r)
 		r = live_tell(moved, j->made[j->nmade - 1], err);
@@ -439,12 +475,17 @@ int move_end(struct snap_job *j, const struct snap_fold_moved *moved, uint64_t *
 {
 	struct snap_disk *d = j->d;
 	struct snap_store *from = d->store;
-	unsigned n = d->n;
+	const unsigned n = d->n, first = j->first;
 	struct old *old = remember(d, err);
 	bool top_gone = false;
 	uint64_t t;
 	int r = old ? snap_disk_flush(j->to, err) : -ENOMEM;
 
+	/* Only the marks that change from now on are written during the pause. */
+	if (!r) {
+		ctk_seal(disk_top(j->to));
+		r = carry_tracking(j, j->from, j->to, err);
+	}
 	t = live_now_ns();
 	live_stop(d);
 	if (!r)
@@ -459,9 +500,9 @@ int move_end(struct snap_job *j, const struct snap_fold_moved *moved, uint64_t *
 	if (!r)
 		r = ss_sync_dir_of(from, old[n - 1].path, err);
 	if (!r)
-		r = clones_find(from, old[0].path, err);
+		r = clones_find(from, old[first].path, err);
 	/* Another disk may already have taken the name of a top that is gone. */
-	for (unsigned i = top_gone ? n - 1 : n; i-- > 0 && !r;) {
+	for (unsigned i = top_gone ? n - 1 : n; i-- > first && !r;) {
 		r = no_children(from, old[i].path, NULL, err);
 		if (r == -EPERM) {              /* others live on it: it stays, and so does what is below */
 			r = 0;
@@ -474,6 +515,8 @@ int move_end(struct snap_job *j, const struct snap_fold_moved *moved, uint64_t *
 			break;
 		}
 	}
+	if (!r && first && !ss_exists(from, old[first].path))
+		(void)clones_forget(from, old[first - 1].path, old[first].path, NULL);
 	if (old)
 		forget(old, n);
 	return r;

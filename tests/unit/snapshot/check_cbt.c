@@ -207,6 +207,106 @@ START_TEST(only_a_reset_invalidates_ids)
 }
 END_TEST
 
+START_TEST(ids_survive_a_move)
+{
+	begin();
+	if (_i & 1)
+		OK(snap_live_extend(disk, 300 * GIB, &moved, NULL, &err));
+	write_block(1);
+	take_id();
+	write_block(2);
+	if (_i & 2)
+		snapshot();
+	write_block(4);
+	move();
+	if (_i & 4)
+		crash(1);
+	ck_assert_int_eq(check_since(&earlier[0]), _i & 1 ? 6 : 3);
+	take_id();
+	write_block(6);
+	ck_assert_int_eq(check_since(&earlier[1]), 1);
+	merge_offline();
+	move();
+	ck_assert_int_eq(check_since(&earlier[0]), _i & 1 ? 8 : 4);
+	end();
+}
+END_TEST
+
+START_TEST(a_crash_during_a_move_hides_no_change)
+{
+	int r = -EIO;
+
+	for (unsigned moment = 1; r; moment++) {
+		struct snap_job *job;
+
+		begin();
+		take_id();
+		write_block(5);
+		snapshot();
+		OK(snap_move_begin(disk, store, "b", NULL, &job, &err));
+		while (snap_job_step(job, &err) > 0)
+			;
+		write_block(2);
+		snap_mem_cut_after(store, moment);
+		r = snap_job_end(job, &moved, NULL, &err);
+		crash(moment);
+		ck_assert_int_ge(check_since(&earlier[0]), 2);
+		end();
+	}
+}
+END_TEST
+
+static void ignore(void *ctx)
+{
+	(void)ctx;
+}
+
+static void ignore_range(void *ctx, uint64_t off, uint64_t len)
+{
+	(void)ctx, (void)off, (void)len;
+}
+
+/* With this, a disk is copied in windows of 1 MiB. */
+static const struct snap_watch guest = { ignore, ignore, ignore_range, NULL };
+
+/* Writes ahead of the copy must reach the new base disk, also where the copy has already looked at the chain. */
+START_TEST(a_linked_clone_moves_with_its_data_and_ids)
+{
+	const struct snap_snapshot_params linked = { .path = "clone.vmdk", .clone_of = "a/d.vmdk" };
+	const uint64_t ahead = MIB + 8 * BLOCK;
+	unsigned sector[128] = { 0 };
+	struct snap_job *job;
+
+	begin();
+	OK(snap_live_extend(disk, 4 * MIB, &moved, NULL, &err));
+	for (uint64_t at = 0; at < 4 * MIB; at += 512)
+		OK(snap_disk_write(disk, (unsigned[128]){ 7 }, 512, at, &err));
+	OK(snap_disk_close(disk, &err));
+	OK(snap_snapshot(store, top, &linked, NULL, &err));
+	strcpy(top, linked.path);
+	open_disk();
+	write_block(1);
+	take_id();
+	write_block(2);
+	if (_i)
+		snapshot();
+	snap_disk_watch(disk, &guest);
+	OK(snap_move_begin(disk, store, "b", NULL, &job, &err));
+	ck_assert_int_eq(snap_job_step(job, &err), 1);
+	OK(snap_disk_write(disk, (unsigned[128]){ 9 }, 512, ahead, &err));
+	run_job(job, true);
+	snap_disk_watch(disk, NULL);
+	ck_assert_uint_eq(snap_disk_nlinks(disk), 1 + (unsigned)_i);
+	ck_assert_int_eq(check_since(&earlier[0]), 2);
+	OK(snap_disk_read(disk, sector, 512, ahead, &err));
+	ck_assert_uint_eq(sector[0], 9);
+	OK(snap_disk_read(disk, sector, 512, 3 * MIB, &err));
+	ck_assert_uint_eq(sector[0], 7);
+	OK(snap_disk_delete(store, "a/d.vmdk", &err));
+	end();
+}
+END_TEST
+
 static bool has_changed(uint64_t off)
 {
 	uint64_t len = BLOCK;
@@ -314,6 +414,9 @@ int main(void)
 
 	tcase_add_loop_test(tc, no_sequence_of_operations_hides_a_change, 1, 40);
 	tcase_add_loop_test(tc, only_a_reset_invalidates_ids, 0, 4);
+	tcase_add_loop_test(tc, ids_survive_a_move, 0, 8);
+	tcase_add_test(tc, a_crash_during_a_move_hides_no_change);
+	tcase_add_loop_test(tc, a_linked_clone_moves_with_its_data_and_ids, 0, 2);
 	tcase_add_loop_test(tc, ids_survive_growth_to_any_size, 0, 4);
 	tcase_add_test(tc, a_crash_during_growth_hides_no_change);
 	tcase_add_loop_test(tc, tracking_that_began_under_a_snapshot_stays_on, 0, 3);
