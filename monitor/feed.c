@@ -212,6 +212,7 @@ static void put_resources(json_t *row, const json_t *vm)
 		if (!js_is(device, "kind", "disk"))
 			continue;
 		disk = js_add(disks);
+		json_object_set(disk, "node", json_object_get(device, "node"));
 		json_object_set(disk, "path", json_object_get(device, "path"));
 		js_u64(disk, "bytes", js_number(device, "bytes"));
 	}

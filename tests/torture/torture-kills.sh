@@ -30,5 +30,6 @@ elif [ -n "${LUNETTE_SLOW:-}" ]; then
 	done
 else
 	trials directory --first delete-middle revert-branch move-repeated clone-linked --sample 12
+	trials directory --first move-disk move-disk-back move-without-disk --sample 3
 	trials running --first move --sample 1
 fi

@@ -6,6 +6,8 @@
  * interruption, and the same command continues the move.  The .vmx moves last, and NAME.vmx.moved stands for it
  * until the inventory has the new path.
  *
+ * A move can also take only some disks, with or without the configuration.
+ *
  * After an interruption, vm_move_recover() leaves each disk with all its snapshots in one place.
  */
 #include <fcntl.h>
@@ -14,7 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "vmops/files/disk_check.h"
+#include "vmops/files/move_selection.h"
 #include "vmops/files/move_target.h"
 #include "vmops/files/multi_writer.h"
 #include "vmops/hv_live.h"
@@ -51,6 +53,8 @@ static int check_disks(struct move *v)
 	struct hv_live live = { 0 };
 	int r = v->guard.sv ? hv_live_open(&live, c->env->control_dirs, c->vmx, c->err) : 0;
 
+	if (r == -ENOENT)
+		r = err_set(c->err, ERR_REFUSED, "it runs outside a datastore; power it off first");
 	for (size_t i = 0; i < v->m->n_drives && !r; i++) {
 		const struct hv_drive *drive = &v->m->drives[i];
 
@@ -72,39 +76,65 @@ static int check_unshared(struct move *v)
 
 	for (const struct vm_file_entry *f = v->to.files.entry; f < v->to.files.entry + v->to.files.n; f++)
 		if (f->kind > VM_FILE_CONFIG && f->kind <= VM_FILE_DATA && !f->borrowed &&
-		    !vm_move_target_has(&v->to, f->path))
+		    !vm_move_target_has(&v->to, f->path) && !(f->kind == VM_FILE_STATE && v->to.keeps_config))
 			json_object_set_nocheck(paths, f->path, json_null());
 	return vm_files_check_unshared(v->c, paths, "cannot move the VM with");
 }
 
 static int claim_space(struct move *v)
 {
+	json_auto_t *placed = json_object();
 	char prefix[PATH_MAX];
-	uint64_t bytes = 0;
-	struct stat st;
+	uint64_t bytes = v->to.keeps_config ? 0 : vm_move_state_bytes(&v->to.files);
+	int r;
 
-	for (const struct vm_file_entry *f = v->to.files.entry; f < v->to.files.entry + v->to.files.n; f++) {
-		if (f->borrowed || vm_move_target_has(&v->to, f->path))
-			continue;
-		if (f->kind == VM_FILE_DISK)
-			bytes += disk_check_move_bytes(v->c->store, f->path);
-		else if (f->kind == VM_FILE_STATE && !stat(f->path, &st))
-			bytes += (uint64_t)st.st_blocks * 512;
-	}
-	return snap_space_claim(v->c->store, path_format(prefix, "%s/", v->to.dir), bytes, &v->space, v->c->err);
+	for (const struct vm_file_entry *f = v->to.files.entry; f < v->to.files.entry + v->to.files.n; f++)
+		if (vm_move_target_has(&v->to, f->path))
+			json_object_set_nocheck(placed, f->path, json_true());
+	bytes += vm_move_disk_bytes(v->c, &v->to.files, placed);
+	r = snap_space_claim(v->c->store, path_format(prefix, "%s/", v->to.dir), bytes, &v->space, v->c->err);
+	if (r)
+		err_wrap(v->c->err, "cannot move the VM");
+	return r;
 }
 
-static void record_intent(const struct move *v)
+/* The reader would keep the old files from being removed. */
+static int check_unread(struct move *v)
 {
-	MEM_AUTO char *to = snap_full_name(v->c->store, v->to.vmx);
-	json_t *intent = json_object();
-	json_t *disks = js_arr(intent, "disks");
+	struct snap_vm *vm = NULL;
+	int r = snap_vm_open(v->c->store, v->c->vmx, 0, &vm, v->c->err);
 
-	js_str(intent, "to", to ?: v->to.vmx);
-	for (const struct vm_file_entry *f = v->to.files.entry; f < v->to.files.entry + v->to.files.n; f++)
-		if (f->kind == VM_FILE_DISK && !f->borrowed && !vm_move_target_has(&v->to, f->path))
-			vm_intent_add_path(v->c, disks, f->path);
-	vm_intent_write(v->c, intent);
+	for (size_t i = 0; !r && i < snap_vm_count(vm); i++)
+		if (snap_vm_is_read(vm, i, NULL) == -EBUSY)
+			r = err_set(
+				v->c->err, ERR_BUSY,
+				"cannot move the VM: a backup or a clone is reading it; try again when that has ended");
+	snap_vm_close(vm);
+	return r;
+}
+
+static void warn_about_disks(const struct move *v)
+{
+	VM_DATASTORES_AUTO struct vm_datastores *all = vm_datastores_survey(v->c->env, NULL);
+	const struct vm_datastore_state *home = vm_datastores_at(all, v->c->vmx),
+					*to = vm_datastores_at(all, v->to.dir);
+	const struct vm_file_entry *own = NULL;
+
+	for (const struct vm_file_entry *f = v->to.files.entry; f < v->to.files.entry + v->to.files.n; f++) {
+		const struct vm_datastore_state *at = vm_datastores_at(all, f->path);
+
+		if (f->kind != VM_FILE_DISK || !*f->node)
+			continue;
+		if (f->borrowed && own)
+			vm_warn(v->c, "%s is no longer a linked clone: it has a copy of its parent's data", own->node);
+		if (f->borrowed || vm_move_target_has(&v->to, f->path)) {
+			own = NULL;
+			continue;
+		}
+		if (!v->to.staying && at && at != home && at != to && !(own && str_equal(own->node, f->node)))
+			vm_warn(v->c, "%s was on the separate datastore %s, and has moved too", f->node, at->name);
+		own = f;
+	}
 }
 
 /* A move that has begun must be able to end. */
@@ -118,17 +148,30 @@ static int claim_datastore(struct move *v)
 	return vm_quota_claim(v->c, &more);
 }
 
+static void explain_failure(const struct move *v, int r)
+{
+	const struct err cause = *v->c->err;
+
+	if (r == -ENOSPC || r == -EDQUOT)
+		err_set(v->c->err, cause.cause,
+			"cannot move the VM to %s: a datastore is full (%s); "
+			"free some space, or choose another datastore",
+			v->to.dir, cause.msg);
+	else
+		err_wrap(v->c->err, "cannot move the VM");
+}
+
 static int prepare_destination(struct move *v)
 {
 	struct vm_call *c = v->c;
-	int r = vm_move_target_choose(c, &v->to);
+	int r;
 
-	if (r)
-		return r;
 	if (v->guard.sv && !c->store->ops->on_volume(c->store, v->to.dir))
 		return err_set(c->err, ERR_REFUSED, "%s is not a VMFS datastore; power the VM off to move it there",
 			       js_string(c->args, "dir"));
 	r = check_disks(v);
+	if (!r && v->to.staying)
+		r = check_unread(v);
 	if (!r)
 		r = check_unshared(v);
 	if (!r)
@@ -138,9 +181,13 @@ static int prepare_destination(struct move *v)
 	if (r)
 		return r;
 	r = vm_move_target_create(&v->to);
-	if (!r)
-		record_intent(v);
-	return r;
+	if (r) {
+		(void)rmdir(v->to.dir);
+		explain_failure(v, r);
+		return r;
+	}
+	vm_intent_write(c, vm_move_target_intent(&v->to));
+	return 0;
 }
 
 /* ---- disks ---- */
@@ -303,7 +350,7 @@ static int name_moved_disks(const void *move, struct dict *d, struct err *err)
 			continue;
 		vm_move_target_of(&v->to, real, moved);
 		if (json_object_get(v->branches, real) || (access(real, F_OK) && vm_files_find(&v->files, moved)))
-			name = snap_full_name(v->c->store, moved);
+			name = config_file_name(v->c->store, v->c->vmx, moved);
 		if (name)
 			settings_set(settings, "", key, name);
 	}
@@ -334,11 +381,11 @@ static int move_branches(struct move *v)
 		r = copy_branches(v);
 	if (!r)
 		r = vm_files_read(v->c, v->c->vmx, NULL, &v->files);
-	if (r || !json_object_size(v->branches))
+	if (r || (!json_object_size(v->branches) && !v->to.keeps_config))
 		return r;
 	r = switch_snapshots(v);
 	if (r)
-		return r == -ENOSPC ? 0 : r;
+		return r == -ENOSPC && !v->to.keeps_config ? 0 : r;
 	vm_delete_disks(v->c, v->branches);
 	json_object_clear(v->branches);
 	return 0;
@@ -415,12 +462,14 @@ static int copy_vm_files(struct move *v)
 /* Images stay, because clones and other VMs may name them.  vm_complete_move() removes the files with usual names. */
 static void leave_old_files(struct move *v)
 {
+	VM_DATASTORES_AUTO struct vm_datastores *all = vm_datastores_survey(v->c->env, v->c->vmx);
+	const struct vm_datastore_state *source = vm_datastores_at(all, v->c->vmx);
 	MEM_AUTO char *home = path_dirname(v->c->vmx);
 
 	for (size_t i = 0; home && i < v->files.n; i++) {
 		const struct vm_file_entry *f = &v->files.entry[i];
 
-		if (f->kind == VM_FILE_MEDIA && path_below(f->path, home))
+		if (f->kind == VM_FILE_MEDIA && path_below(f->path, source ? source->mountpoint : home))
 			vm_warn(v->c, "%s still uses the image %s", f->node, f->path);
 		else if (is_carried(v, f) && (f->kind == VM_FILE_OUTPUT || str_ends_nocase(f->given, "nvram")))
 			(void)unlink(f->given);
@@ -491,13 +540,15 @@ static void tell_supervisor(const struct vm_call *c)
 		(void)ctl_call(sv, "relocate", args, -1, NULL, &reply, NULL);
 }
 
-static void give_up(struct move *v)
+static void give_up(struct move *v, int r)
 {
 	if (vm_move_target_withdraw(&v->to)) {
 		vm_intent_remove(v->c);
-		err_wrap(v->c->err, "cannot move the VM");
+		explain_failure(v, r);
 		return;
 	}
+	if (r == -ENOSPC || r == -EDQUOT)
+		explain_failure(v, r);
 	tell_supervisor(v->c);
 	snap_report_partial(v->c->err, "the move is incomplete but the VM is intact; repeat the command to continue");
 }
@@ -512,20 +563,57 @@ static int move_vm(struct move *v)
 			r = move_disk(v, &v->m->drives[i]);
 	if (!r)
 		r = move_branches(v);
-	if (!r)
+	if (!r && !v->to.keeps_config)
 		r = move_configuration(v);
-	if (r) {
+	if (r || v->to.keeps_config)
 		saved_memory_seal(v->c->store, v->c->vmx);
-		give_up(v);
+	if (r) {
+		give_up(v, r);
 		return r;
+	}
+	warn_about_disks(v);
+	if (v->to.keeps_config) {
+		tell_supervisor(v->c);
+		vm_move_target_remove_sources(&v->to);
+		vm_move_target_close(&v->to);
+		vm_intent_remove(v->c);
+		return 0;
 	}
 	(void)hv_sync_parent(v->c->vmx, NULL); /* or a power cut could leave two VMs with the same disks */
 	js_str(v->c->result, "vmx", v->to.vmx);
 	vm_delete_disks(v->c, v->branches);
+	vm_move_target_remove_sources(&v->to);
 	leave_old_files(v);
 	vm_guard_release(&v->guard);
 	vm_unlock_changes(v->c);
 	return vm_complete_move(v->c, v->to.vmx);
+}
+
+/* To empty a datastore, a command must be able to name every VM, again and again. */
+static int refuse_idle_move(const struct move *v)
+{
+	struct vm_call *c = v->c;
+
+	if (js_string(c->args, "from"))
+		return 0;
+	if (json_object_get(c->args, "disks"))
+		return err_set(c->err, ERR_EXISTS, "the disks are already in %s", v->to.dir);
+	return err_set(c->err, ERR_EXISTS, "the VM is already in %s", v->to.dir);
+}
+
+static int move_selection(struct move *v)
+{
+	int r;
+
+	js_str(v->c->result, "vmx", v->c->vmx);
+	if (vm_move_target_is_reached(&v->to))
+		return refuse_idle_move(v);
+	r = multi_writer_refuse(v->m, "move", "remove that disk from the VM first", v->c->err);
+	if (!r)
+		r = prepare_destination(v);
+	if (!r)
+		r = move_vm(v);
+	return r;
 }
 
 static int op_move(struct vm_call *c)
@@ -537,17 +625,15 @@ static int op_move(struct vm_call *c)
 	if (!r)
 		r = hv_machine_load(c->vmx, c->store, &v.m, c->err);
 	if (!r)
-		r = multi_writer_refuse(v.m, "move", "remove that disk from the VM first", c->err);
+		r = vm_move_target_choose(c, v.m, &v.to);
 	if (!r)
-		r = prepare_destination(&v);
-	if (!r)
-		r = move_vm(&v);
+		r = move_selection(&v);
 	snap_space_release(&v.space);
 	vm_files_free(&v.files);
-	vm_files_free(&v.to.files);
+	vm_move_target_free(&v.to);
 	hv_machine_free(v.m);
 	vm_guard_release(&v.guard);
-	vm_quota_settle(c, r ? c->vmx : v.to.vmx);
+	vm_quota_settle(c, r || v.to.keeps_config ? c->vmx : v.to.vmx);
 	return r;
 }
 
@@ -692,19 +778,23 @@ static int settle(struct vm_call *c, const char *to, const json_t *intent)
 {
 	json_auto_t *branches = json_object();
 	struct move v = { .c = c, .branches = branches };
-	int r = vm_move_target_find(c, to, &v.to);
+	int r = vm_move_target_find(c, to, intent, &v.to);
 
-	if (r)
+	if (r) {
+		vm_move_target_free(&v.to);
 		return r == -ENOENT ? 0 : r;
+	}
 	r = complete_moved_disks(&v);
 	if (!r)
 		r = remove_spare(&v, json_object_get(intent, "disks"));
-	if (!r)
+	if (!r && !v.to.keeps_config)
 		remove_copied_files(&v);
-	if (!r && (js_flag(c->args, "resume") || !vm_move_target_withdraw(&v.to)))
+	if (!r && v.to.staying && !js_flag(c->args, "resume"))
+		vm_move_target_close(&v.to);
+	if (!r && (v.to.staying || js_flag(c->args, "resume") || !vm_move_target_withdraw(&v.to)))
 		tell_supervisor(c);
 	vm_files_free(&v.files);
-	vm_files_free(&v.to.files);
+	vm_move_target_free(&v.to);
 	return r;
 }
 
@@ -714,7 +804,7 @@ int vm_move_recover(struct vm_call *c, const json_t *intent)
 	char to[PATH_MAX];
 	int r;
 
-	if (!vm_intent_path(c, js_string(intent, "to"), to))
+	if (!vm_move_intent_vmx(c, intent, to))
 		return 0;
 	for (unsigned attempt = 1; (r = settle(c, to, intent)) == -EBUSY && attempt < RELOCATE_ATTEMPTS; attempt++)
 		usleep(RELOCATE_PAUSE_US);
@@ -737,8 +827,11 @@ static int recover(struct vm_call *c)
 
 static const struct vm_op operations[] = {
 	{ .name = "move",
-	  .summary = "move a VM to another datastore (Storage VMotion)",
+	  .summary = "move a VM or some of its disks to another datastore (Storage VMotion)",
 	  .args = VM_ARGS(VM_TARGET, { "dir", VM_ARG_DIRECTORY, VM_ARG_MAIN | VM_ARG_WRITTEN, "DATASTORE", NULL },
+			  { "disks", VM_ARG_NAMES, 0, "NODE,...", "move only these disks, such as scsi0:1" },
+			  { "with_config", VM_ARG_FLAG, 0, NULL, "with --disks: also move the configuration" },
+			  { "from", VM_ARG_DIRECTORY, 0, "DATASTORE", "move only what needs this datastore" },
 			  /* Only continues a move that has begun. */
 			  { "resume", VM_ARG_FLAG, VM_ARG_LOCAL, NULL, NULL }),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED,

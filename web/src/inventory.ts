@@ -57,7 +57,7 @@ export interface Vm {
   ip_addresses?: string[];
   guest_service?: "agent" | "tools";
   tags?: string[];
-  disks?: { path?: string; bytes: number }[];
+  disks?: { node: string; path?: string; bytes: number }[];
   networks?: string[];
 }
 /** The result of "status". */

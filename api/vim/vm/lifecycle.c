@@ -332,14 +332,70 @@ int vim_do_upgrade(struct vim_call *v)
 		NULL);
 }
 
-static bool is_stored_on(const json_t *vm, const char *dir)
+static bool is_stored_on(struct vim_call *v, const char *path, const char *dir)
 {
-	json_t *d;
+	const json_t *datastore = vim_datastore_of(v, dir);
 
-	EACH(d, json_object_get(vm, "drives"))
-		if (js_is(d, "kind", "disk") && strncmp(js_string(d, "path") ?: "", dir, strlen(dir)) != 0)
-			return false;
-	return strncmp(js_string(vm, "vmx"), dir, strlen(dir)) == 0;
+	return datastore && js_is(vim_datastore_of(v, path), "moid", js_string(datastore, "moid"));
+}
+
+/* Adds the directory of each disk that has a locator to @dirs, by node. */
+static int read_locators(struct vim_call *v, const json_t *spec, json_t *dirs)
+{
+	json_auto_t *devices = vim_arg(spec, "disk") ? vim_vm_devices(v, v->self.data) : NULL;
+	json_t *locator;
+
+	EACH(locator, vim_arg_list(spec, "disk")) {
+		const json_t *disk = vim_find_device(devices, vim_arg_number(locator, "diskId", 0));
+		struct object datastore;
+		int r = vim_only(v, locator, "diskId datastore");
+
+		if (!r)
+			r = vim_object_need(v, vim_arg(locator, "datastore"), "Datastore", &datastore);
+		if (r)
+			return r;
+		if (!js_is(disk, "#type", "VirtualDisk"))
+			return vim_invalid(v, "diskId");
+		json_object_set_new(dirs, js_string(disk, "#node"),
+				    json_sprintf("[%s]", vim_datastore_argument(datastore.data)));
+	}
+	return 0;
+}
+
+/* One move for each datastore.  A disk without a locator goes to @home, which may be NULL. */
+static int relocate_files(struct vim_call *v, const json_t *spec, const json_t *home)
+{
+	json_auto_t *dirs = json_object(), *moves = json_object();
+	const json_t *vm = v->self.data;
+	const bool moves_config = home && !is_stored_on(v, js_string(vm, "vmx"), text_of(home));
+	int r = read_locators(v, spec, dirs);
+	bool is_whole = true;
+	const char *dir;
+	json_t *drive, *nodes;
+
+	EACH(drive, json_object_get(vm, "drives")) {
+		if (!js_is(drive, "kind", "disk"))
+			continue;
+		dir = js_string(dirs, js_string(drive, "node")) ?: json_string_value(home);
+		is_whole &= str_equal(dir, json_string_value(home));
+		if (dir && !is_stored_on(v, js_string(drive, "path"), dir))
+			json_array_append(json_object_get(moves, dir) ?: js_arr(moves, dir),
+					  json_object_get(drive, "node"));
+	}
+	if (moves_config && !json_object_get(moves, text_of(home)))
+		js_arr(moves, text_of(home));
+	json_object_foreach(moves, dir, nodes) {
+		json_auto_t *args = DATA(NULL, STR("dir", dir));
+		const bool with_config = moves_config && str_equal(dir, text_of(home));
+
+		if (!is_whole || !with_config) {
+			json_object_set(args, "disks", nodes);
+			js_bool(args, "with_config", with_config);
+		}
+		if (!r)
+			r = vim_vm_operation(v, "move", json_incref(args), NULL);
+	}
+	return r;
 }
 
 static int relocate(struct vim_call *v, const json_t *spec)
@@ -347,16 +403,9 @@ static int relocate(struct vim_call *v, const json_t *spec)
 	const json_t *vm = v->self.data;
 	struct vim_place p = { 0 };
 	int r = vim_read_place(v, spec, &p);
-	json_t *disk;
 
-	EACH(disk, vim_arg_list(spec, "disk"))
-		if (!r && !str_equal(vim_arg_text(disk, "datastore"), vim_arg_text(spec, "datastore")))
-			r = vim_unsupported(v, "moving a single disk to another datastore");
-	EACH(disk, vim_arg_list(spec, "disk"))
-		if (!r)
-			r = vim_only(v, disk, "diskId datastore");
-	if (!r && p.dir && !is_stored_on(vm, text_of(p.dir)))
-		r = vim_vm_operation(v, "move", DATA(NULL, VAL("dir", json_incref(p.dir))), NULL);
+	if (!r)
+		r = relocate_files(v, spec, p.dir);
 	if (!r && p.host && !js_is(vm, "host", p.host) && strcmp(vim_power_state(vm), "poweredOn") == 0)
 		r = vim_vm_operation(v, "migrate", DATA(NULL, STR("host", p.host)), NULL);
 	if (!r)

@@ -68,6 +68,23 @@ class Disks(unittest.TestCase):
         done(self.vm.CreateSnapshot("one", "", False, False))
         self.assertRaises(vmodl.fault.NotSupported, self.renumber, 1, 0)
 
+    def test_relocation_of_single_disks(self):
+        def relocate(home, **places):
+            locators = [vim.vm.RelocateSpec.DiskLocator(diskId=2000 + int(name[-1]), datastore=datastore)
+                        for name, datastore in places.items()]
+            done(self.vm.Relocate(vim.vm.RelocateSpec(datastore=home, disk=locators)))
+            self.assertEqual(stamps(self.vm), b"AB")
+            files = [self.vm.config.files.vmPathName, *(disk.backing.fileName for disk in disks(self.vm))]
+            return " ".join(name.split()[0] for name in files)
+
+        first = disks(self.vm)[0].backing.datastore
+        self.assertEqual(relocate(None, disk1=other), "[ds] [ds] [other]")
+        self.assertEqual(relocate(other, disk0=first, disk1=first), "[other] [ds] [ds]")
+        self.assertEqual(relocate(other, disk0=first), "[other] [ds] [other]")
+        self.assertRaises(vmodl.fault.InvalidArgument, relocate, None, disk7=other)
+        self.assertEqual(relocate(first), "[ds] [ds] [ds]")
+        self.assertEqual(relocate(first), "[ds] [ds] [ds]")
+
     def test_only_the_clone_grows(self):
         disk = disk_of(self.vm)
         disk.capacityInKB, disk.capacityInBytes = 16384, 16 << 20

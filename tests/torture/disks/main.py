@@ -25,7 +25,7 @@ SHORT = {
     "nfs": ["backup", "snapshot:snapshot.create:server_crashed", "backup", "move:move:datastore_full",
             "delete_all:snapshot.delete-all:daemon_killed", "extend:extend:server_stalled",
             "backup:backup.run:host_crashed", "migrate", "fence"],
-    "image": ["independent", "cut_after_stream", "refuse", "backup", "cut_after_zeroes", "backup",
+    "image": ["independent", "cut_after_stream", "refuse", "backup", "cut_after_zeroes", "move_disk", "backup",
               "delete_all:snapshot.delete-all:host_crashed"],
     "device": ["cut_after_zeroes", "extend:extend:crashed_after", "move:move:host_crashed",
                "export:ova.export:crashed_after"],

@@ -11,10 +11,11 @@ from steps import STEPS
 
 PAIR_PARTS = 8
 PARTS = PAIR_PARTS + 2
-KEEP_CHANGE_IDS = ("cut_after_stream", "cut_after_zeroes", "snapshot", "delete_snapshot", "delete_all", "extend")
+KEEP_CHANGE_IDS = ("cut_after_stream", "cut_after_zeroes", "snapshot", "delete_snapshot", "delete_all", "extend",
+                   "move", "move_disk")
 NEED_SAN = ("migrate", "grow_datastore")
 IN_DIRECTORY = ("snapshot", "delete_snapshot", "delete_all", "revert", "pause", "suspend", "reset", "restart", "move",
-                "clone", "backup")
+                "move_disk", "clone", "backup")
 
 
 def all_pairs():

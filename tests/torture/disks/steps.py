@@ -209,6 +209,15 @@ def move(w):
     w.run("move", vm=VM, dir=destination, done=lambda: w.home() == destination)
 
 
+@step("move")
+def move_disk(w):
+    """The disk comes back, because the other steps expect the VM on one datastore."""
+    disk = w.rnd.randrange(DISKS)
+    for destination in w.other_datastore(), w.home():
+        w.run("move", vm=VM, dir=destination, disks=[w.node(disk)],
+              done=lambda there=destination: w.disks()[disk].split("/")[2] == there)
+
+
 # ---- disks ----
 
 @step("extend", "disk.extend")

@@ -126,7 +126,7 @@ class Lab:
     @property
     def vmx(self):
         """The VM stays at its source until a move removes that file."""
-        places = [self.home / "vm/vm.vmx", self.away / "vm/vm.vmx"]
+        places = [self.home / "vm/vm.vmx", *sorted(self.away.glob("vm*/vm.vmx")), *self.home.glob("vm_*/vm.vmx")]
         return next((place for place in places if place.exists()), places[0])
 
     # ---- the operations ----
@@ -162,9 +162,19 @@ class Lab:
         if (killed := self.on_snapshot(name, "snapshot", "revert", self.vmx, name)) is not None:
             self.record.revert(name, killed)
 
-    def move(self, _):
+    def move(self, _, *options, away_from=None):
         self.leaves_parents |= any(name.startswith("Base of clone") for name in self.record.certain)
-        self.hv("move", self.vmx, self.away if self.home in self.vmx.parents else self.home)
+        at_home = self.home in Path(away_from or self.vmx).resolve().parents
+        self.hv("move", self.vmx, self.away if at_home else self.home, *options)
+
+    def move_disk(self, turn):
+        self.move(turn, "--disks", "scsi0:1", away_from=disks_of(self.vmx)[1])
+
+    def move_disk_back(self, turn):
+        killer, self.environment = self.environment, None
+        self.move_disk(turn)
+        self.environment = killer
+        self.move_disk(turn)
 
     def clone(self, turn, *options, snapshot=None):
         name = f"copy{turn}"
@@ -238,6 +248,8 @@ class Lab:
         OPERATIONS[first](self, 1)
         (OPERATIONS | FOLLOWERS)[second](self, 2)
         if first == "move-repeated" and self.home in self.vmx.parents:
+            if not self.options.running:  # a running VM cannot move between plain directories
+                self.stop()
             self.move(3)
         self.verify()
 
@@ -253,6 +265,9 @@ OPERATIONS = {
     "revert-last": lambda lab, _: lab.revert("four"),
     "move": Lab.move,
     "move-repeated": Lab.move,  # as the first operation, it is repeated after the second
+    "move-disk": Lab.move_disk,
+    "move-disk-back": Lab.move_disk_back,
+    "move-without-disk": lambda lab, turn: lab.move(turn, "--disks", "scsi0:0", "--with-config"),
     "clone": Lab.clone,
     "clone-linked": lambda lab, turn: lab.clone(turn, "--linked"),
     "clone-snapshot": lambda lab, turn: lab.clone(turn, snapshot="four"),

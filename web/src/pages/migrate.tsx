@@ -7,6 +7,7 @@ import { count, size } from "../format";
 import {
   cpusUsed,
   datastoreOf,
+  datastoresOf,
   describeVms,
   hostState,
   type Inventory,
@@ -40,9 +41,11 @@ function hostOptions(vms: Vm[], inventory: Inventory): Options {
     });
 }
 
+const isStoredOn = (vm: Vm, datastore: string): boolean => datastoresOf(vm).every((name) => name === datastore);
+
 const datastoreOptions = (vms: Vm[], { datastores }: Inventory): Options =>
   datastores
-    .filter((d) => isWritable(d) && vms.some((vm) => datastoreOf(vm.vmx) !== d.name))
+    .filter((d) => isWritable(d) && vms.some((vm) => !isStoredOn(vm, d.name)))
     .map((d) => [d.name, `${d.name}: ${size(d.free_bytes)} free of ${size(d.capacity_bytes)}`]);
 
 export const canMigrate = (vms: Vm[], inventory: Inventory): boolean =>
@@ -77,6 +80,11 @@ function HostFields({ vms, inventory, first }: { vms: Vm[]; inventory: Inventory
   );
 }
 
+function PartChoice({ vm }: { vm: Vm }) {
+  const disks: Options = (vm.disks ?? []).map(({ node, path }) => [node, `Only ${node}, now on ${datastoreOf(path)}`]);
+  return <Choice label="Move" name="disk" optional options={[["", "The whole VM"], ...disks]} />;
+}
+
 function Fields({ vms, inventory, first }: { vms: Vm[]; inventory: Inventory; first: Destination }) {
   const [hosts, datastores] = [hostOptions(vms, inventory), datastoreOptions(vms, inventory)];
   const kinds = [hosts.length && "Host", datastores.length && "Datastore"].flatMap((kind) => kind || []);
@@ -89,17 +97,18 @@ function Fields({ vms, inventory, first }: { vms: Vm[]; inventory: Inventory; fi
       ) : (
         <Choice label="Destination" name="datastore" options={datastores} value={first.datastore} />
       )}
+      {kind !== "Host" && vms.length === 1 && <PartChoice vm={vms[0]} />}
     </>
   );
 }
 
-function request(vm: Vm, { host, datastore }: Values): [string, object] {
-  if (datastore) return ["move", { vm: refOf(vm), dir: `[${datastore}]` }];
+function request(vm: Vm, { host, datastore, disk }: Values): [string, object] {
+  if (datastore) return ["move", { vm: refOf(vm), dir: `[${datastore}]`, disks: disk ? [disk] : undefined }];
   return isRunning(vm) ? ["migrate", { vm: refOf(vm), host }] : ["cluster.home", { name: host, vms: [refOf(vm)] }];
 }
 
 const isThere = (vm: Vm, { host, datastore }: Destination): boolean =>
-  datastore ? datastoreOf(vm.vmx) === datastore : !!host && vm.host === host;
+  datastore ? isStoredOn(vm, datastore) : !!host && vm.host === host;
 
 export function migrateVms(vms: Vm[], inventory: Inventory, first: Destination = {}): void {
   if (!canMigrate(vms, inventory) || vms.every((vm) => isThere(vm, first))) return;
@@ -112,6 +121,7 @@ export function migrateVms(vms: Vm[], inventory: Inventory, first: Destination =
       const destination = {
         host: refOfHostNamed(values.host, inventory),
         datastore: inventory.datastores.find((d) => d.name === values.datastore)?.uuid ?? values.datastore,
+        disk: values.disk,
       };
       if (vms.length === 1) return run(...request(vms[0], destination));
       const moving = vms.filter((vm) => !isThere(vm, values));
