@@ -76,6 +76,7 @@ const struct hv_command hv_host_commands[] = {
 	{ .verb = { "events", "", "show the event history", events_opts, 0, 0, run_events } },
 	{ .verb.name = "check", .print = hv_print_checks, .failures = "errors" },
 	{ .verb.name = "host check", .print = hv_print_checks, .failures = "errors" },
+	{ .verb.name = "datastore evacuate", .failures = "errors" },
 	{ .verb.name = "host logs", .print = print_text },
 	{ .verb.name = "log", .print = print_text },
 	{ .verb.name = "metrics", .print = print_text },

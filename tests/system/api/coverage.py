@@ -12,9 +12,9 @@ LIST_OPERATIONS = "tests/torture/disks/list-operations"
 NOT_TASKS = {
     "a step of another operation": """
         backup.offsite.run backup.site.save backup.space backup.vm backup.vm-origin backup.vm-release backup.vm-snapshot
-        clone.discard create.complete files host.bundle-data host.call observe pool.measure prepare.undo restore.copy
-        restore.isolated restore.new restore.over-absent restore.over-entry restore.over-files restore.replace
-        restore.salvage snapshot.temporary stop.record task.start update.host.scan update.host.watch""",
+        clone.discard create.complete files host.bundle-data host.call move.image observe pool.measure prepare.undo
+        restore.copy restore.isolated restore.new restore.over-absent restore.over-entry restore.over-files
+        restore.replace restore.salvage snapshot.temporary stop.record task.start update.host.scan update.host.watch""",
     "for the vSphere API": """
         cluster.reconfigure
         counters.list disk.changes disk.create disk.extend disk.fill disk.info disk.link disk.track file.replaceable

@@ -56,6 +56,7 @@ THROUGH_A_STEP = {
     "backup.run": "backup.vm backup.vm-release backup.vm-snapshot worker.backup-vm",
     "clone": "clone.discard",
     "migrate": "drs.apply host.maintenance.enter peer.prepare update.remediate",
+    "move": "datastore.evacuate",
     "start": "batch peer.restart peer.start schedule.run site.start",
     "stop": "host.prepare-shutdown host.reboot host.shutdown peer.end-failed site.shutdown stop-all",
     "trial": "trial.run",
@@ -66,7 +67,7 @@ NO_DISK_IN_USE = """
     backup.disks backup.extract backup.files backup.offsite.delete backup.offsite.fetch backup.offsite.run
     backup.offsite.send backup.offsite.verify backup.remove backup.remove-set backup.verify check
     cluster.datastore.remove create datastore.adopt datastore.remove file.copy file.delete file.move import
-    cluster.datastore.rename datastore.rename prepare prepare.undo restore.over-absent
+    cluster.datastore.rename datastore.rename move.image prepare prepare.undo restore.over-absent
     restore.salvage storage.forget storage.format worker.backup-describe worker.backup-expire worker.backup-extract
     worker.backup-files worker.backup-remove worker.backup-remove-set worker.backup-salvage worker.backup-verify
     worker.offsite-delete worker.offsite-fetch worker.offsite-send worker.offsite-verify

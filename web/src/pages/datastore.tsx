@@ -16,6 +16,7 @@ import {
 import { Table } from "../table";
 import { Action, Capacity, Card, Facts, Heading, Loaded, NotFound, Problem, State, Tabs } from "../widgets";
 import { Charts, plots } from "./charts";
+import { evacuateDatastore } from "./evacuate";
 import { Files } from "./files";
 import { VmList } from "./vms";
 
@@ -208,6 +209,9 @@ export function DatastoreActions({ name, inventory }: ObjectProps) {
           Grow
         </Action>
       )}
+      <Action disabled={!isWritable(d) && "The datastore is not writable"} run={() => evacuateDatastore(d, inventory)}>
+        Evacuate
+      </Action>
       <Action run={() => renameDatastore(d, inventory)}>Rename</Action>
       <Action kind="danger" run={() => removeDatastore(d, inventory)}>
         Remove

@@ -1,0 +1,266 @@
+/* SPDX-License-Identifier: LGPL-2.1-or-later */
+/* Decides what leaves a datastore, and where it goes: the largest first, each to the target with the most space. */
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "vmops/ops/evacuation.h"
+
+#include "common/checked.h"
+#include "vmops/files/move_selection.h"
+#include "vmops/private.h"
+#include "vmops/recover.h"
+
+static uint32_t target_bit(const struct evacuation *e, const char *path)
+{
+	for (size_t i = 0; i < e->n_targets; i++)
+		if (path_below(path, e->target[i].datastore->mountpoint))
+			return 1u << i;
+	return 0;
+}
+
+static int add_item(struct evacuation *e, const struct evacuation_item *item)
+{
+	struct evacuation_item *grown = mem_realloc(e->item, (e->n + 1) * sizeof(*grown));
+
+	if (!grown)
+		return err_set(e->c->err, ERR_NOMEM, "the plan");
+	e->item = grown;
+	grown[e->n++] = *item;
+	return 0;
+}
+
+/* ---- what there is ---- */
+
+static void note_image(struct evacuation *e, const struct vm_registration *vm, const struct vm_file_entry *f)
+{
+	const bool is_floppy = !strchr(f->node, ':');
+
+	if (!is_floppy && !e->is_partial && path_below(f->path, e->source->mountpoint))
+		js_bool(json_object_get(e->images, f->path) ?: js_obj(e->images, f->path), vm->uid, true);
+}
+
+/* Returns whether the VM has anything to move.  A linked clone gets its own base disk in another place than its own. */
+static bool examine_files(struct evacuation *e, const struct vm_files *files, struct evacuation_item *item)
+{
+	json_auto_t *staying = json_object();
+	bool moves = path_below(item->vm->vmx, e->source->mountpoint), disk_moves = false;
+	const struct vm_file_entry *above = NULL;
+	unsigned generation = 0;
+
+	if (vm_move_select_below(e->c, files, e->source->mountpoint, staying))
+		return true; /* the move reports that */
+	item->bytes = vm_move_disk_bytes(e->c, files, staying) + (moves ? vm_move_state_bytes(files) : 0);
+	for (const struct vm_file_entry *f = files->entry; f < files->entry + files->n; f++) {
+		if (f->kind == VM_FILE_MEDIA)
+			note_image(e, item->vm, f);
+		if (f->kind != VM_FILE_DISK)
+			continue;
+		if (!f->borrowed) {
+			generation = 0;
+			disk_moves = !json_object_get(staying, f->path);
+			moves |= disk_moves;
+			item->preferred |= target_bit(e, f->path);
+			item->excluded |= disk_moves ? target_bit(e, f->path) : 0;
+		} else if (disk_moves && above && !same_directory(f->path, above->path)) {
+			generation++;
+			item->generation = (unsigned)max_u64(item->generation, generation);
+		}
+		above = f;
+	}
+	item->preferred |= target_bit(e, item->vm->vmx);
+	return moves;
+}
+
+/* It may have left files on the source that the VM no longer names. */
+static bool has_interrupted_move(const struct evacuation *e, const struct vm_registration *vm)
+{
+	char path[PATH_MAX];
+
+	return !vm->elsewhere && !vm_datastore_check(e->c->env, vm->vmx, NULL) &&
+	       !access(path_format(path, "%s" VM_INTENT_SUFFIX, vm->vmx), F_OK);
+}
+
+/* A VM that this host cannot read is left to its own host, whose claim of space decides. */
+static int add_vm(struct evacuation *e, const struct vm_registration *vm, bool is_interrupted)
+{
+	struct evacuation_item item = { .vm = vm };
+	VM_FILES_AUTO struct vm_files files = { 0 };
+	const bool is_read = !vm->elsewhere && !vm_files_read(e->c, vm->vmx, NULL, &files);
+
+	if (is_read && !examine_files(e, &files, &item) && !is_interrupted)
+		return 0;
+	return add_item(e, &item);
+}
+
+static int add_vms(struct evacuation *e)
+{
+	const struct vm_thing thing = { .kind = VM_THING_DATASTORE,
+					.id = e->source->uuid,
+					.mountpoint = e->source->mountpoint,
+					.everywhere = true };
+	VM_USERS_AUTO struct vm_users users = { 0 };
+	json_auto_t *names = json_object();
+	int r = vm_find_using_vms(e->c, &thing, &users);
+
+	for (size_t i = 0; i < users.n; i++)
+		if (users.user[i].registered)
+			js_bool(names, users.user[i].name, true);
+	VM_REGISTRY_FOREACH(e->registry, vm) {
+		const bool is_interrupted = !r && !e->is_partial && has_interrupted_move(e, vm);
+
+		if (!r && (is_interrupted || json_object_get(names, vm->name)))
+			r = add_vm(e, vm, is_interrupted);
+	}
+	return r;
+}
+
+/* An interrupted command may have copied it, or begun to. */
+static uint32_t find_copies(const struct evacuation *e, const char *image)
+{
+	const char *name = path_below(image, e->source->mountpoint);
+	char path[PATH_MAX];
+	uint32_t bits = 0;
+
+	for (size_t i = 0; i < e->n_targets; i++) {
+		const char *root = e->target[i].datastore->mountpoint;
+
+		if (!access(path_format(path, "%s%s", root, name), F_OK) ||
+		    !access(path_format(path, "%s%s~", root, name), F_OK))
+			bits |= 1u << i;
+	}
+	return bits;
+}
+
+static int add_images(struct evacuation *e)
+{
+	const char *image;
+	json_t *attached;
+	struct stat st;
+	int r = 0;
+
+	json_object_foreach(e->images, image, attached)
+		if (!r && !stat(image, &st))
+			r = add_item(e, &(struct evacuation_item){ .image = image,
+								   .attached = attached,
+								   .bytes = (uint64_t)st.st_size,
+								   .preferred = find_copies(e, image) });
+	return r;
+}
+
+/* ---- where it goes ---- */
+
+static int by_size(const void *one, const void *other)
+{
+	const struct evacuation_item *a = one, *b = other;
+
+	if (a->bytes != b->bytes)
+		return a->bytes < b->bytes ? 1 : -1;
+	return strcmp(a->vm ? a->vm->name : a->image, b->vm ? b->vm->name : b->image);
+}
+
+static int by_turn(const void *one, const void *other)
+{
+	const struct evacuation_item *a = one, *b = other;
+
+	if (!a->vm != !b->vm)
+		return a->vm ? -1 : 1;
+	if (a->generation != b->generation)
+		return a->generation < b->generation ? 1 : -1;
+	return by_size(a, b);
+}
+
+static struct evacuation_target *roomiest(struct evacuation *e, uint64_t bytes, uint32_t among)
+{
+	struct evacuation_target *best = NULL;
+
+	for (size_t i = 0; i < e->n_targets; i++)
+		if (among & 1u << i && e->target[i].available >= bytes &&
+		    (!best || e->target[i].available > best->available))
+			best = &e->target[i];
+	return best;
+}
+
+static void place(struct evacuation *e, struct evacuation_item *item)
+{
+	struct evacuation_target *target = roomiest(e, item->bytes, item->preferred & ~item->excluded);
+
+	if (!target)
+		target = roomiest(e, item->bytes, ~item->excluded);
+	if (target) {
+		target->available -= item->bytes;
+		item->to = target->datastore;
+		item->state = EVACUATION_PLANNED;
+	} else if (!e->is_partial) {
+		item->state = EVACUATION_FAILED;
+		item->note = json_string(roomiest(e, item->bytes, item->excluded)
+						 ? "a linked clone must leave its own datastore to lose its parent; "
+						   "add another destination"
+						 : "no destination has enough space; free some, or add another");
+	}
+}
+
+/* The move of a linked clone, or of its parent, takes more space than it frees. */
+static bool frees_its_size(const struct evacuation *e, const struct evacuation_item *item)
+{
+	VM_FILES_AUTO struct vm_files files = { 0 };
+
+	if (item->generation || !item->bytes || vm_files_read(e->c, item->vm->vmx, NULL, &files))
+		return false;
+	for (const struct vm_file_entry *f = files.entry; f < files.entry + files.n; f++) {
+		char list[PATH_MAX];
+
+		if (f->kind == VM_FILE_DISK && path_below(f->path, e->source->mountpoint) &&
+		    !access(path_format(list, "%s.clones", f->path), F_OK))
+			return false;
+	}
+	return true;
+}
+
+/* Passes over a VM if the next smaller one is enough. */
+static void place_some(struct evacuation *e)
+{
+	size_t kept = 0;
+
+	for (size_t i = 0; i < e->n; i++)
+		if (frees_its_size(e, &e->item[i]))
+			e->item[kept++] = e->item[i];
+	e->n = kept;
+	for (size_t i = 0; i < e->n && e->excess_bytes; i++) {
+		if (i + 1 < e->n && e->item[i + 1].bytes >= e->excess_bytes)
+			continue;
+		place(e, &e->item[i]);
+		if (e->item[i].to)
+			e->excess_bytes -= min_u64(e->excess_bytes, e->item[i].bytes);
+	}
+}
+
+int evacuation_plan(struct evacuation *e)
+{
+	int r;
+
+	e->registry = vm_registry_get(e->c->env);
+	e->images = json_object();
+	r = add_vms(e);
+	if (!r)
+		r = add_images(e);
+	if (r || !e->n)
+		return r;
+	qsort(e->item, e->n, sizeof(*e->item), by_size);
+	if (e->is_partial)
+		place_some(e);
+	for (size_t i = 0; !e->is_partial && i < e->n; i++)
+		place(e, &e->item[i]);
+	qsort(e->item, e->n, sizeof(*e->item), by_turn);
+	return 0;
+}
+
+void evacuation_free(struct evacuation *e)
+{
+	for (size_t i = 0; i < e->n; i++)
+		json_decref(e->item[i].note);
+	mem_free(e->item);
+	json_decref(e->images);
+	vm_registry_put(&e->registry);
+}

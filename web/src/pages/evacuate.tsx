@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: LGPL-2.1-or-later
+// The dialogs that empty a datastore: the choice of destinations, the plan, and what is left.
+import { run } from "../api";
+import { ask, Check, Count } from "../dialog";
+import { size } from "../format";
+import { type Datastore, type Inventory, isWritable } from "../inventory";
+import { Table } from "../table";
+import { State } from "../widgets";
+import { reword } from "../wording";
+
+interface Item {
+  kind: string;
+  name: string;
+  state: string;
+  bytes?: number;
+  to?: string;
+  note?: string;
+}
+
+async function evacuate(args: object) {
+  const { items } = (await run("datastore.evacuate", args, true)) as { items: Item[] };
+  return (
+    <Table
+      rows={items}
+      empty="Nothing is left to move."
+      columns={{
+        Item: (item) => `${item.kind} ${item.name}`,
+        Size: (item) => item.bytes !== undefined && size(item.bytes),
+        Destination: (item) => item.to,
+        State: (item) => <State value={item.state} />,
+        Note: (item) => item.note && reword(item.note),
+      }}
+    />
+  );
+}
+
+async function showPlan(name: string, args: object): Promise<void> {
+  ask({
+    title: `Plan for ${name}`,
+    button: "Evacuate",
+    body: await evacuate({ ...args, dry_run: true }),
+    submit: async () => ask({ title: `Evacuation of ${name}`, button: "Close", body: await evacuate(args) }),
+  });
+}
+
+export function evacuateDatastore(source: Datastore, { datastores }: Inventory): void {
+  const others = datastores.filter((d) => d.name !== source.name && isWritable(d));
+  ask({
+    title: `Evacuate ${source.name}`,
+    button: "Show the plan",
+    body: (
+      <>
+        <p>Its VMs, templates and attached CD images move to the datastores that you choose. The VMs keep running.</p>
+        {others.map((d) => (
+          <Check key={d.name} label={`${d.name}: ${size(d.free_bytes)} free`} name={`to ${d.name}`} />
+        ))}
+        <Count label="Stop at this fill level (%)" name="until" optional hint="Move everything" />
+      </>
+    ),
+    submit: (values) =>
+      showPlan(source.name, {
+        name: source.uuid ?? source.name,
+        to: others.filter((d) => values[`to ${d.name}`]).map((d) => d.uuid ?? d.name),
+        until: values.until || undefined,
+      }),
+  });
+}
