@@ -29,7 +29,7 @@ static const struct group {
 	{ "inventory", "Folders, pools, tags and custom attributes", WORDS("folder", "pool", "tag", "attribute") },
 	{ "backup", "Backup jobs, restores, off-site copies and site recovery", WORDS("backup") },
 	{ "monitoring", "Load, tasks, events, logs and alarms",
-	  WORDS("top", "history", "metrics", "task", "events", "audit", "log", "alarm") },
+	  WORDS("top", "history", "metrics", "waste", "task", "events", "audit", "log", "alarm") },
 	{ "storage", "Datastores, LUNs and iSCSI", WORDS("datastore", "storage") },
 	{ "network", "Networks (port groups) of this host", WORDS("network") },
 	{ "host", "Host status, maintenance mode, switches and interfaces", WORDS("host") },

@@ -151,7 +151,7 @@ void vm_delete_files(struct vm_call *c)
 }
 
 /* A disk in another directory may be shared or attached on purpose, so it stays unless the caller asks. */
-static int find_own_files(struct vm_call *c, json_t *own, json_t *disks)
+static int find_own_files(struct vm_call *c, json_t *own, json_t *disks, json_t *parents)
 {
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	VM_FILES_AUTO struct vm_files files = { 0 };
@@ -166,6 +166,8 @@ static int find_own_files(struct vm_call *c, json_t *own, json_t *disks)
 	for (size_t i = 0; i < files.n; i++) {
 		const struct vm_file_entry *f = &files.entry[i];
 
+		if (f->borrowed && f->kind == VM_FILE_DISK && !vm_datastore_check(c->env, f->path, NULL))
+			json_object_set_nocheck(parents, f->path, json_null());
 		if (f->borrowed || f->kind > VM_FILE_DATA)
 			continue;
 		if (vm_datastore_check(c->env, f->path, NULL) || !same_directory(f->path, c->vmx)) {
@@ -223,16 +225,32 @@ static void delete_nvram(json_t *own)
 			(void)unlink(path);
 }
 
+/* The move of a VM leaves the disks that its linked clones read. */
+static void report_unused_parents(struct vm_call *c, json_t *parents)
+{
+	const struct vm_thing thing = { .kind = VM_THING_FILES, .paths = parents };
+	VM_USERS_AUTO struct vm_users users = { 0 };
+	const char *path;
+	json_t *unused;
+
+	if (!json_object_size(parents) || vm_users_find(c, &thing, &users))
+		return;
+	for (size_t i = 0; i < users.n; i++)
+		json_object_del(parents, users.user[i].path);
+	json_object_foreach(parents, path, unused)
+		vm_warn(c, "%s is kept, although this was its last linked clone; see 'hv waste'", path);
+}
+
 static int op_delete(struct vm_call *c)
 {
-	json_auto_t *own = json_object(), *disks = json_object();
+	json_auto_t *own = json_object(), *disks = json_object(), *parents = json_object();
 	GUARD_AUTO struct vm_guard guard = { 0 };
 	int r = vm_guard_take(c, &guard);
 
 	if (!r && guard.sv)
 		r = err_set(c->err, ERR_BUSY, "cannot delete %s: the VM is running; stop it first", c->vmx);
 	if (!r)
-		r = find_own_files(c, own, disks);
+		r = find_own_files(c, own, disks, parents);
 	if (!r)
 		r = check_dependents(c, own);
 	if (!r && unlink(c->vmx))
@@ -240,6 +258,7 @@ static int op_delete(struct vm_call *c)
 	if (r)
 		return r;
 	vm_delete_disks(c, disks);
+	report_unused_parents(c, parents);
 	delete_nvram(own);
 	vm_guard_release(&guard);
 	vm_unlock_changes(c);

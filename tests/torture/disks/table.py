@@ -43,7 +43,7 @@ NO_DISKS = """
     worker.offsite-list worker.offsite-open ova.properties properties observe secure-boot.update
     pool.add pool.list pool.put pool.remove pool.rename pool.set pool.measure pool.quota pool.usage
     batch.list schedule.add schedule.list schedule.remove schedule.set
-    grant.add grant.list grant.remove
+    grant.add grant.list grant.remove waste
 """
 
 # The checks call them between the steps.

@@ -3,6 +3,7 @@
 #include <math.h>
 
 #include "monitor/daemon/daemon.h"
+#include "monitor/waste.h"
 #include "tests/unit/vmops/fixture.h"
 
 #define DAY_S 86400u
@@ -73,6 +74,32 @@ START_TEST(it_survives_a_wrong_clock_and_damage)
 }
 END_TEST
 
+/* Returns the kinds of waste of a VM with 8 CPUs and 16 GiB, after @n idle samples and one peak. */
+static const char *judge(size_t n, double cpu_percent, json_int_t used_bytes)
+{
+	static char kinds[64];
+	json_auto_t *vm = json_pack("{s:s, s:i, s:I}", "registered", "db", "cpus", 8, "memory_bytes", 16LL << 30);
+	json_auto_t *samples = json_pack("[{s:f, s:I}]", "cpu_percent", cpu_percent, "used_bytes", used_bytes);
+	json_auto_t *result = json_pack("{s:[]}", "items");
+	const json_t *items = json_object_get(result, "items");
+
+	while (n--)
+		json_array_append_new(samples, json_pack("{s:f, s:i}", "cpu_percent", 1.0, "used_bytes", 1 << 20));
+	waste_judge_size(&(struct vm_call){ .result = result }, vm, samples);
+	snprintf(kinds, sizeof(kinds), "%s,%s", js_string(json_array_get(items, 0), "kind") ?: "",
+		 js_string(json_array_get(items, 1), "kind") ?: "");
+	return kinds;
+}
+
+START_TEST(the_peak_of_at_least_a_day_decides_about_a_size)
+{
+	ck_assert_str_eq(judge(47, 24, 4LL << 30), "cpus,memory");
+	ck_assert_str_eq(judge(46, 24, 4LL << 30), ",");
+	ck_assert_str_eq(judge(300, 26, 4LL << 30), "memory,");
+	ck_assert_str_eq(judge(300, 24, 5LL << 30), "cpus,");
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("history");
@@ -80,5 +107,6 @@ int main(void)
 
 	tcase_add_test(t, every_range_has_its_averages_in_a_fixed_size);
 	tcase_add_test(t, it_survives_a_wrong_clock_and_damage);
+	tcase_add_test(t, the_peak_of_at_least_a_day_decides_about_a_size);
 	return suite_run(s);
 }

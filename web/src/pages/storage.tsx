@@ -9,6 +9,7 @@ import { Action, Capacity, Card, Heading, Loaded, State } from "../widgets";
 import { reword } from "../wording";
 import { useHost } from "./activity";
 import { adoptDatastore, datastoreId, removeDatastore, renameDatastore } from "./datastore";
+import { Waste } from "./waste";
 
 const REFRESH_MS = 15_000;
 
@@ -334,6 +335,7 @@ export function StoragePage({ inventory }: PageProps) {
       <Card title="Datastores" actions={!host.args.host && <AddShare inventory={inventory} args={host.args} />}>
         <DatastoreTable inventory={inventory} />
       </Card>
+      {mayRun("waste") && <Waste />}
       {mayRun("storage.list") && host.chooser}
       {mayRun("storage.list") && host.args.host && <HostDatastores inventory={inventory} args={host.args} />}
       {mayRun("storage.list") && <HostLuns inventory={inventory} args={host.args} />}
