@@ -218,7 +218,7 @@ static int copy_vm(struct copy *k)
 {
 	static const char *const dropped[] = { "checkpoint.",	     "workingDir", "sched.swap.", "migrate.",
 					       "extendedConfigFile", "nvram",	   KEY_POWER,	  KEY_RUN,
-					       KEY_TEMPLATE };
+					       KEY_TEMPLATE,	     "templateVM" };
 	json_auto_t *frozen = json_object(), *created = json_object();
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	DICT_AUTO struct dict *config = NULL;

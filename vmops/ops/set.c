@@ -273,6 +273,25 @@ static int check_expected(struct change *x)
 	return 0;
 }
 
+/* The name of a network replaces the port of a distributed switch or of NSX. */
+static void drop_former_ports(struct change *x)
+{
+	static const char *const parts[] = { "dvs.", "opaqueNetwork.", "externalId" };
+	json_auto_t *dropped = json_object();
+	char prefix[PATH_MAX];
+	const char *key;
+	json_t *value;
+
+	json_object_foreach(x->settings, key, value) {
+		if (!json_string_length(value) || !str_ends_nocase(key, ".networkName"))
+			continue;
+		for (size_t i = 0; i < ARRAY_LEN(parts); i++)
+			settings_remove(dropped, x->config,
+					path_format(prefix, "%.*s.%s", (int)strcspn(key, "."), key, parts[i]));
+	}
+	json_object_update_missing(x->settings, dropped);
+}
+
 static int step_settings(struct change *x)
 {
 	static const struct {
@@ -285,6 +304,8 @@ static int step_settings(struct change *x)
 	int r = check_expected(x);
 
 	set_plain_values(x);
+	if (!x->guard.sv)
+		drop_former_ports(x);
 	if (!r)
 		r = vm_properties_change(x->c, x->config, x->settings);
 	for (size_t i = 0; i < ARRAY_LEN(handlers) && !r; i++)

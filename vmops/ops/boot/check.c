@@ -355,7 +355,12 @@ static void check_nic(const struct check *k, const struct hv_nic *n)
 	char topic[HV_NODE_MAX], remedy[PATH_MAX];
 
 	snprintf(topic, sizeof(topic), "ethernet%u", n->index);
-	if (!network)
+	if (!network && strncmp(n->network, "dvportgroup-", strlen("dvportgroup-")) == 0)
+		vm_finding(
+			k->c, VM_VERDICT_ERROR, topic,
+			"apply the site file of its vCenter, which has the name and VLAN, or set the NIC's networkName",
+			"this host has no network \"%s\", which is the key of a distributed port group", n->network);
+	else if (!network)
 		vm_finding(k->c, VM_VERDICT_ERROR, topic,
 			   REMEDY("define it with 'hv network add %s --bridge BRIDGE', or choose another network",
 				  WORD(n->network)),
