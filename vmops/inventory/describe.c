@@ -195,6 +195,7 @@ static int read_vm(const struct vm_reading *from, const char *vmx, bool running,
 	}
 	if (!r) {
 		put_uuids(details, config);
+		json_object_set_new(details, "name", json_string(dict_get(config, "displayName")));
 		r = hv_machine_from_dict(config, vmx, from->store, &m, err);
 	}
 	if (r && running) {
@@ -259,6 +260,7 @@ struct vm_summary vm_summary_read(const struct vm_reading *from, const char *vmx
 	if (!r)
 		return out;
 	failed = vm_summary_of_error(r, &err);
+	json_object_set(failed.details, "name", json_object_get(out.details, "name"));
 	json_object_set(failed.details, "uuid", json_object_get(out.details, "uuid"));
 	json_object_set(failed.details, "instance_uuid", json_object_get(out.details, "instance_uuid"));
 	json_decref(out.details);
