@@ -179,6 +179,8 @@ static int op_list(struct vm_call *c)
 		js_bool(row, "soft", js_flag(rule, "soft"));
 		json_object_set_new(row, "vms", vm_members_names(registry, members.vms));
 		json_object_set_new(row, "vm_uids", vm_members_ids(registry, members.vms));
+		if (!json_array_size(json_object_get(row, "vms")))
+			vm_warn(c, "no VM of rule \"%s\" is registered; remove the rule unless one will return", name);
 		describe_hosts(json_object_get(member, "config"), members.hosts, row);
 		js_u64(row, "key", rules_key_of(name, rule));
 		rules_describe_groups(name, rule, row);
