@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "vmops/files/disk_check.h"
-#include "vmops/private.h"
+#include "vmops/ops/register.h"
 
 /* A registered path is used as it is, so that a VM can be found while its datastore does not answer. */
 static const char *follow_path(const struct vm_env *env, const char *vm, char real[PATH_MAX], bool *in_view)
@@ -187,11 +187,12 @@ static int prepare_for_ha(struct vm_call *c, struct hv_machine *m, struct err *e
 }
 
 /* A VM that returns gets its former HA settings, and a new one the cluster's default. */
-static json_t *choose_ha(struct vm_call *c, struct hv_machine *m, const char *uid)
+json_t *inventory_choose_ha(struct vm_call *c, struct hv_machine *m, const char *uid, const json_t *wanted)
 {
 	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(c->env);
 	const struct vm_registration former = vm_registry_removed(registry, uid);
-	const bool wants_ha = former.uid ? former.ha != NULL : vm_cluster_options(c->env).ha_default;
+	const bool is_usual = former.uid ? former.ha != NULL : vm_cluster_options(c->env).ha_default;
+	const bool wants_ha = wanted ? json_is_object(wanted) : is_usual;
 	struct err why;
 
 	if (!wants_ha || !vm_is_clustered(c->env) || vm_registry_at(registry, c->vmx))
@@ -200,7 +201,7 @@ static json_t *choose_ha(struct vm_call *c, struct hv_machine *m, const char *ui
 		vm_warn(c, "the VM has no HA: %s", why.msg);
 		return NULL;
 	}
-	return json_deep_copy(former.ha) ?: vm_ha_default_policy();
+	return json_deep_copy(wanted ?: former.ha) ?: vm_ha_default_policy();
 }
 
 /* Another host may have registered the same files, name or ID at the same time. */
@@ -244,7 +245,7 @@ static int add_vm(struct vm_call *c, struct hv_machine *m)
 	r = claim_quota(c, &vm);
 	if (r)
 		return r;
-	ha = choose_ha(c, m, vm.uid);
+	ha = inventory_choose_ha(c, m, vm.uid, NULL);
 	vm.ha = ha;
 	r = vm_registry_add(c, &vm);
 	if (r) {
@@ -261,6 +262,19 @@ static bool is_elsewhere(const struct vm_call *c, const struct hv_drive *d)
 
 	return d->path && !str_equal(d->path, path_beside(beside, c->vmx, path_basename(d->path))) &&
 	       !vm_datastore_check(c->env, d->path, NULL);
+}
+
+int inventory_review(struct vm_call *c, struct hv_machine *m, const char *name)
+{
+	if (inventory_check_name(name, c->err))
+		return err_set(c->err, ERR_INVALID,
+			       "cannot register the VM as \"%s\", which looks like a path; choose a name with --name",
+			       name);
+	vm_warn_about_datasource(c, m);
+	for (const struct hv_drive *d = m->drives; d < m->drives + m->n_drives; d++)
+		if (is_elsewhere(c, d) && disk_check_not_original(m, d, c->err))
+			vm_warn(c, "the VM cannot start: %s", c->err->msg);
+	return 0;
 }
 
 static int op_register(struct vm_call *c)
@@ -280,14 +294,9 @@ static int op_register(struct vm_call *c)
 		return r;
 	json_object_set_new(c->result, "name", js_utf8(name));
 	js_str(c->result, "vmx", c->vmx);
-	if (inventory_check_name(js_string(c->result, "name"), c->err))
-		return err_set(c->err, ERR_INVALID,
-			       "cannot register the VM as \"%s\", which looks like a path; choose a name with --name",
-			       name);
-	vm_warn_about_datasource(c, m);
-	for (const struct hv_drive *d = m->drives; d < m->drives + m->n_drives; d++)
-		if (is_elsewhere(c, d) && disk_check_not_original(m, d, c->err))
-			vm_warn(c, "the VM cannot start: %s", c->err->msg);
+	r = inventory_review(c, m, js_string(c->result, "name"));
+	if (r)
+		return r;
 	return add_vm(c, m);
 }
 

@@ -6,7 +6,7 @@
 #include <ctype.h>
 #include <string.h>
 
-#include "vmops/registry/labels.h"
+#include "vmops/registry/batch.h"
 
 #define MAX_VALUE 1024u
 #define MAX_PLACES_MIB 1u /* hosts send each other the configuration in one request */
@@ -81,7 +81,7 @@ static int assign_value(struct vm_registry *registry, struct vm_registration vm,
 	return *value ? check_types(&vm_attribute_section, attribute, &vm, err) : 0;
 }
 
-static int check_size(const json_t *owner, struct err *err)
+int vm_label_check_size(const json_t *owner, struct err *err)
 {
 	if (json_dumpb(vm_label_entries(owner, &vm_place_section), NULL, 0, JSON_COMPACT) <= MAX_PLACES_MIB * MIB)
 		return 0;
@@ -108,7 +108,7 @@ static int assign(struct vm_call *c, struct vm_registry *registry, void *ctx)
 		else
 			r = assign_tag(registry, *vm, label.name, a->present, c->err);
 	}
-	return r || !a->present ? r : check_size(registry->owner, c->err);
+	return r || !a->present ? r : vm_label_check_size(registry->owner, c->err);
 }
 
 int vm_label_attach(struct vm_call *c, const char *tag, const json_t *vms, bool attached)
@@ -127,11 +127,54 @@ static bool is_valid_value(const char *value)
 	return utf8 && strlen(value) <= MAX_VALUE;
 }
 
+static int check_value(const char *value, struct err *err)
+{
+	if (is_valid_value(value))
+		return 0;
+	return err_set(err, ERR_INVALID, "the attribute's value is not valid; use up to %u bytes of text", MAX_VALUE);
+}
+
+static int require(const json_t *owner, const struct vm_section *kind, const char *name, struct vm_label *label,
+		   struct err *err)
+{
+	*label = vm_label_view(owner, kind, name);
+	if (label->id)
+		return 0;
+	return err_set(err, ERR_NOT_FOUND, "there is no %s \"%.200s\"; see 'hv %s'", kind->noun, name, kind->listing);
+}
+
+int vm_label_check_place(const json_t *owner, const struct vm_registration *vm, struct err *err)
+{
+	struct vm_label label;
+	const char *name;
+	json_t *item;
+	int r = 0;
+
+	for (size_t i = 0; !r && i < json_array_size(vm->place.tags); i++) {
+		const char *tag = json_string_value(json_array_get(vm->place.tags, i)) ?: "";
+		const struct vm_label category = vm_label_category_of(owner, tag);
+
+		r = require(owner, &vm_tag_section, tag, &label, err);
+		if (!r)
+			r = vm_label_check_category(&category, vm, err);
+	}
+	json_object_foreach(vm->place.attributes, name, item) {
+		if (!r)
+			r = require(owner, &vm_attribute_section, name, &label, err);
+		if (!r)
+			r = check_types(&vm_attribute_section, &label, vm, err);
+		if (!r)
+			r = check_value(json_string_value(item) ?: "", err);
+	}
+	return r;
+}
+
 int vm_label_set_value(struct vm_call *c, const char *attribute, const json_t *vms, const char *value)
 {
-	if (!is_valid_value(value))
-		return err_set(c->err, ERR_INVALID, "the attribute's value is not valid; use up to %u bytes of text",
-			       MAX_VALUE);
+	const int r = check_value(value, c->err);
+
+	if (r)
+		return r;
 	return vm_registry_edit(c, assign,
 				&(struct assignment){ &vm_attribute_section, attribute, vms, *value != '\0', value });
 }

@@ -5,6 +5,7 @@
  * each host's last change, so each is applied once.
  */
 #include "common/clock.h"
+#include "vmops/registry/batch.h"
 #include "vmops/registry/private.h"
 
 #define BOOT_ID_FILE "/proc/sys/kernel/random/boot_id"
@@ -343,6 +344,16 @@ static int apply_checked(struct vm_call *c, struct vm_registry *registry, void *
 
 	if (!r)
 		vm_change_apply(registry, change);
+	return r;
+}
+
+int vm_registry_enter(struct vm_registry *registry, const struct vm_registration *vm, struct err *err)
+{
+	const struct vm_change change = { .kind = VM_CHANGE_ADD, .vm = *vm };
+	const int r = check_change(registry, &change, err);
+
+	if (!r)
+		vm_change_apply(registry, &change);
 	return r;
 }
 
