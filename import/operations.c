@@ -4,6 +4,16 @@
 
 int (*import_open_remote)(struct vm_call *c, struct import_source **s);
 
+size_t import_scheme_length(const char *source)
+{
+	static const char *const schemes[] = { "esxi://", IMPORT_VCENTER_SCHEME };
+
+	for (size_t i = 0; i < ARRAY_LEN(schemes); i++)
+		if (strncasecmp(source, schemes[i], strlen(schemes[i])) == 0)
+			return strlen(schemes[i]);
+	return 0;
+}
+
 static void close_source(struct import_source **s)
 {
 	if (*s)

@@ -12,8 +12,12 @@
 /* That of a trial has another name, so that neither deletes the other's. */
 #define IMPORT_TRIAL_SNAPSHOT "lunette-trial"
 
+#define IMPORT_VCENTER_SCHEME "vcenter://"
+/* For FNM_EXTMATCH: the names of the VMs with which vSphere runs its clusters. */
+#define IMPORT_VCLS_PATTERN "vCLS@(-*| \\(*)"
+
 #define IMPORT_HOST_ARGS                                                                                             \
-	{ "user", VM_ARG_TEXT, 0, "NAME", "the account on the ESXi host (default: root)" },                          \
+	{ "user", VM_ARG_TEXT, 0, "NAME", "the account (default: root, or administrator@vsphere.local)" },           \
 		VM_ARG("password", VM_ARG_TEXT, VM_ARG_SECRET),                                                      \
 	{                                                                                                            \
 		"fingerprint", VM_ARG_TEXT, 0, "HEX", "trust the certificate with this SHA-256 or SHA-1 fingerprint" \
@@ -69,6 +73,11 @@ struct import_source {
 int import_open_local(struct vm_call *c, struct import_source **s);
 /* The host of the arguments.  It needs libcurl, so it is in daemon/, and hv does not load that. */
 extern int (*import_open_remote)(struct vm_call *c, struct import_source **s);
+
+/* The same for the operation "site.export". */
+extern int (*import_export_site)(struct vm_call *c);
+/* The length of "esxi://" or "vcenter://" if @source begins with one, or else 0. */
+size_t import_scheme_length(const char *source);
 
 /* operations.c: appends the VM of @machines with this name or .vmx to @chosen.  @lister is the command that lists them.
  */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The client of an ESXi host. */
+/* The client of an ESXi host or a vCenter. */
 #ifndef LUNETTE_IMPORT_DAEMON_H
 #define LUNETTE_IMPORT_DAEMON_H
 
@@ -19,6 +19,8 @@ struct esxi {
 	json_t *content;   /* the IDs of the service's objects */
 	json_t *volumes;   /* the names of the datastores by the last part of their URLs */
 	json_t *encodings; /* by datastore, once it is known: whether URLs have its name encoded twice */
+	/* Of a vCenter: the path of each datastore's datacenter, unless its name is ambiguous.  Otherwise NULL. */
+	json_t *datacenters;
 };
 
 /* https.c */
@@ -29,6 +31,7 @@ struct esxi_request {
 	uint64_t offset, len; /* the part of a file that is still to come; len 0: only its size */
 	import_sink *sink;
 	void *ctx;
+	const char *rest_method, *rest_header; /* with these, @body is JSON */
 	/* Results. */
 	long status;
 	uint64_t size;
@@ -53,13 +56,19 @@ int esxi_call(struct esxi *e, xmlNode **reply, const char *method, const char *t
 /* *@value is NULL if the property is unset. */
 int esxi_property(struct esxi *e, const char *type, const char *id, const char *path, xmlNode **value);
 int esxi_await_task(struct esxi *e, const char *task);
+const char *esxi_user(const struct esxi *e);
 int esxi_log_in(struct esxi *e);
+/* A sink that fills the buffer @ctx. */
+import_sink esxi_gather;
 
 /* esxi.c */
 /* A source without an inventory, for reads at random. */
 int esxi_open_for_files(struct vm_call *c, struct import_source **s);
 /* The ID of the source's own snapshot, or "". */
 int esxi_find_snapshot(struct esxi *e, const json_t *vm, char id[PATH_MAX]);
+
+/* site.c */
+int esxi_export_site(struct vm_call *c);
 
 /* export.c */
 int esxi_export(struct import_source *s, const struct import_export *x);

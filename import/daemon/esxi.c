@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "common/number.h"
-#include "import/daemon/daemon.h"
+#include "import/daemon/objects.h"
 
 #define VOLUMES "/vmfs/volumes/"
 #define LOGIN_TRIES 3u /* without progress */
@@ -61,7 +61,7 @@ static void append_encoded(char url[PATH_MAX], const char *text, size_t len, con
 				     (unsigned char)*text);
 }
 
-static int request_once(struct esxi *e, const char *path, bool twice, struct esxi_request *q)
+static int request_once(struct esxi *e, const char *datacenter, const char *path, bool twice, struct esxi_request *q)
 {
 	const char *below = strstr(path, "] ") + 2;
 	char url[PATH_MAX] = "/folder/", name[PATH_MAX] = "";
@@ -69,7 +69,9 @@ static int request_once(struct esxi *e, const char *path, bool twice, struct esx
 
 	append_encoded(name, path + 1, (size_t)(below - path) - 3, "-._");
 	append_encoded(url, below, strlen(below), "/-._");
-	append_encoded(url, "?dcPath=ha-datacenter&dsName=", 29, "?=&-");
+	append_encoded(url, "?dcPath=", 8, "?=");
+	append_encoded(url, datacenter, strlen(datacenter), "-._");
+	append_encoded(url, "&dsName=", 8, "&=");
 	append_encoded(url, name, strlen(name), twice ? "-._" : "-._%");
 	q->path = url;
 	r = esxi_request(e, q);
@@ -82,12 +84,18 @@ static int request_file(struct esxi *e, const char *path, struct esxi_request *q
 {
 	char name[PATH_MAX] = "";
 	const json_t *known = json_object_get(e->encodings, esxi_datastore(&e->source, path, name));
+	const char *datacenter = e->datacenters ? js_string(e->datacenters, name) : "ha-datacenter";
 	bool twice = json_is_true(known);
-	int r = request_once(e, path, twice, q);
+	int r;
 
+	if (!datacenter)
+		return err_set(e->source.c->err, ERR_INVALID,
+			       "%s has several datastores called %s, or none; name the VM's host with esxi://HOST",
+			       e->url, name);
+	r = request_once(e, datacenter, path, twice, q);
 	if (!r && q->status == 404 && !known && strpbrk(name, "+%&")) {
 		twice = true;
-		r = request_once(e, path, twice, q);
+		r = request_once(e, datacenter, path, twice, q);
 	}
 	if (!r && q->status / 100 == 2)
 		js_bool(e->encodings, name, twice);
@@ -256,6 +264,7 @@ static void esxi_close(struct import_source *s)
 	json_decref(e->content);
 	json_decref(e->volumes);
 	json_decref(e->encodings);
+	json_decref(e->datacenters);
 	json_decref(s->networks);
 	json_decref(s->inventory);
 	mem_free(e);
@@ -368,10 +377,8 @@ static int read_content(struct esxi *e)
 	     member = xmlNextElementSibling(member))
 		js_str(e->content, (const char *)member->name, esxi_text(member, ""));
 	js_str(e->content, "product", esxi_text(reply, "returnval/about/fullName"));
-	return strcmp(esxi_text(reply, "returnval/about/apiType"), "HostAgent") == 0
-		       ? 0
-		       : err_set(e->source.c->err, ERR_UNSUPPORTED,
-				 "%s is a vCenter Server; name the ESXi host that has the VM", e->url);
+	js_str(e->content, "apiType", esxi_text(reply, "returnval/about/apiType"));
+	return 0;
 }
 
 static int log_in(struct vm_call *c, struct import_source **s)
@@ -404,6 +411,8 @@ static int log_in(struct vm_call *c, struct import_source **s)
 		r = esxi_log_in(e);
 	if (!r)
 		js_str(e->source.inventory, "product", js_string(e->content, "product"));
+	if (!r && !js_is(e->content, "apiType", "HostAgent"))
+		r = esxi_read_datacenters(e);
 	return r;
 }
 
@@ -429,4 +438,5 @@ void import_start(void)
 {
 	xmlInitParser();
 	import_open_remote = open_esxi;
+	import_export_site = esxi_export_site;
 }

@@ -246,6 +246,11 @@ int esxi_export(struct import_source *s, const struct import_export *x)
 {
 	uint64_t furthest = 0;
 
+	/* The download would come from an ESXi host, whose certificate the user has not seen. */
+	if (((struct esxi *)s)->datacenters)
+		return err_set(s->c->err, ERR_UNSUPPORTED,
+			       "the file of %s is locked; to copy it while the VM runs, name its host with esxi://HOST",
+			       x->node);
 	for (unsigned tries = 1;; tries++) {
 		struct download d = { .e = (struct esxi *)s, .x = x };
 		const int r = download_once(&d, s->c->err);

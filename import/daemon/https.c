@@ -11,7 +11,6 @@
 #include "config.h"
 #include "import/daemon/daemon.h"
 
-#define SCHEME "esxi://"
 #define CONNECT_TIMEOUT_S 15L
 #define STALL_S 120L
 #define FIRST_PAUSE_MS 250u
@@ -145,13 +144,14 @@ static int check_certificate(struct esxi *e, const char *given)
 int esxi_connect(struct esxi *e)
 {
 	const json_t *args = e->source.c->args;
-	const char *source = js_string(args, "source"),
-		   *host = strncasecmp(source, SCHEME, strlen(SCHEME)) == 0 ? source + strlen(SCHEME) : "";
+	const char *source = js_string(args, "source");
+	const char *host = import_scheme_length(source) ? source + import_scheme_length(source) : "";
 	const size_t n = strcspn(host, "/@?# ");
 
 	if (!n || (host[n] && strcmp(host + n, "/") != 0))
 		return err_set(error_of(e), ERR_INVALID,
-			       "the source must be esxi://HOST or esxi://HOST:PORT; name the account with --user");
+			       "the source must be esxi://HOST or vcenter://HOST, with any :PORT; "
+			       "name the account with --user");
 	path_format(e->url, "https://%.*s", (int)n, host);
 	if (!(e->curl = curl_easy_init()))
 		return err_set(error_of(e), ERR_NOMEM, "import");
@@ -228,14 +228,21 @@ static int on_tick(void *ctx, curl_off_t total, curl_off_t received, curl_off_t 
 	return x->r;
 }
 
+static struct curl_slist *headers_of(const struct esxi_request *q)
+{
+	struct curl_slist *headers;
+
+	if (!q->body)
+		return NULL;
+	headers = curl_slist_append(NULL, q->rest_method ? "Content-Type: application/json"
+							 : "Content-Type: text/xml; charset=utf-8");
+	headers = curl_slist_append(headers, q->rest_header ?: "SOAPAction: \"urn:vim25/6.0\"");
+	return curl_slist_append(headers, "Expect:");
+}
+
 static CURLcode perform(struct exchange *x)
 {
-	struct curl_slist *headers =
-		x->q->body ? curl_slist_append(
-				     curl_slist_append(curl_slist_append(NULL, "Content-Type: text/xml; charset=utf-8"),
-						       "SOAPAction: \"urn:vim25/6.0\""),
-				     "Expect:")
-			   : NULL;
+	struct curl_slist *headers = headers_of(x->q);
 	const struct esxi_request *q = x->q;
 	char url[PATH_MAX], range[PATH_MAX];
 	CURL *curl = x->e->curl;
@@ -244,6 +251,7 @@ static CURLcode perform(struct exchange *x)
 
 	curl_easy_setopt(curl, CURLOPT_URL, path_format(url, "%s%s", x->e->url, q->path));
 	curl_easy_setopt(curl, CURLOPT_HTTPGET, 1L);
+	curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, q->rest_method);
 	if (q->body)
 		curl_easy_setopt(curl, CURLOPT_POSTFIELDS, q->body);
 	else if (!q->len)

@@ -70,7 +70,7 @@ static char *encode(const char *method, const char *type, const char *id, const 
 	return text;
 }
 
-static int gather(void *buffer, const void *data, size_t len, uint64_t offset)
+int esxi_gather(void *buffer, const void *data, size_t len, uint64_t offset)
 {
 	memcpy((char *)buffer + offset, data, len);
 	return 0;
@@ -79,8 +79,12 @@ static int gather(void *buffer, const void *data, size_t len, uint64_t offset)
 static int post(struct esxi *e, const char *method, const char *body, xmlNode **reply)
 {
 	MEM_AUTO char *buffer = mem_alloc(MAX_REPLY_BYTES);
-	struct esxi_request q = { "/sdk", body, str_ends_nocase(method, "_Task"), 0, MAX_REPLY_BYTES, gather, buffer,
-				  0,	  0 };
+	struct esxi_request q = { .path = "/sdk",
+				  .body = body,
+				  .once = str_ends_nocase(method, "_Task"),
+				  .len = MAX_REPLY_BYTES,
+				  .sink = esxi_gather,
+				  .ctx = buffer };
 	struct err *err = e->source.c->err;
 	const int r = buffer && body ? esxi_request(e, &q) : err_set(err, ERR_NOMEM, "import");
 
@@ -172,18 +176,26 @@ int esxi_await_task(struct esxi *e, const char *task)
 		       e->url);
 }
 
+const char *esxi_user(const struct esxi *e)
+{
+	const json_t *args = e->source.c->args;
+	const bool is_vcenter = import_scheme_length(js_string(args, "source")) == strlen(IMPORT_VCENTER_SCHEME);
+
+	return js_string(args, "user") ?: is_vcenter ? "administrator@vsphere.local" : "root";
+}
+
 int esxi_log_in(struct esxi *e)
 {
 	const json_t *args = e->source.c->args;
 	xmlNode *reply;
-	const int r = esxi_call(e, &reply, "Login", "SessionManager", js_string(e->content, "sessionManager"),
-				"<userName>%s</userName><password>%s</password>", js_string(args, "user") ?: "root",
-				js_string(args, "password"));
+	const int r =
+		esxi_call(e, &reply, "Login", "SessionManager", js_string(e->content, "sessionManager"),
+			  "<userName>%s</userName><password>%s</password>", esxi_user(e), js_string(args, "password"));
 	struct err cause = *e->source.c->err;
 
 	/* Not ERR_ACCESS: to a client of the API, that is about its own session. */
 	return r == -EOPNOTSUPP || r == -EACCES
-		       ? err_set(e->source.c->err, ERR_REFUSED, "cannot log in to %s as %s: %s", e->url,
-				 js_string(args, "user") ?: "root", cause.msg)
+		       ? err_set(e->source.c->err, ERR_REFUSED, "cannot log in to %s as %s: %s", e->url, esxi_user(e),
+				 cause.msg)
 		       : r;
 }

@@ -77,7 +77,7 @@ static int check_source(struct vm_call *c)
 {
 	const char *source = js_string(c->args, "source");
 
-	if (!source == !js_string(c->args, "datastore") || (source && strncasecmp(source, "esxi://", 7) != 0))
+	if (!source == !js_string(c->args, "datastore") || (source && !import_scheme_length(source)))
 		return err_set(c->err, ERR_INVALID,
 			       "cannot start the trial: give either a \"datastore\", or a \"source\" esxi://HOST");
 	return 0;
