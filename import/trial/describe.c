@@ -50,10 +50,21 @@ static void compare_firmware(struct trial_vm *vm, const struct hv_machine *m)
 		add_change(vm, "TPM", "VMware's, with its keys", "a new one");
 }
 
+static bool has_error(const struct trial_vm *vm, const char *node)
+{
+	json_t *check;
+	size_t i;
+
+	json_array_foreach(json_object_get(vm->c.result, "checks"), i, check)
+		if (js_is(check, "topic", node) && js_is(check, "status", "error"))
+			return true;
+	return false;
+}
+
 static void warn_of_media(struct trial_vm *vm, const struct hv_machine *m)
 {
 	for (const struct hv_drive *d = m->drives; d < m->drives + m->n_drives; d++)
-		if (d->kind == HV_DRIVE_CDROM && d->path)
+		if (d->kind == HV_DRIVE_CDROM && d->path && !has_error(vm, d->node))
 			vm_finding(&vm->c, VM_VERDICT_WARNING, d->node, "check the screenshot, or eject the image",
 				   "has the CD image %s, from which the guest may boot instead of its disk",
 				   path_basename(d->path));

@@ -289,7 +289,7 @@ static int attach_remote(struct trial_vm *vm)
 	if (!r)
 		r = trial_check_confinement(vm);
 	if (!r)
-		r = describe(vm, true);
+		r = describe(vm, !vm->took_snapshot); /* a check would object to the disks of a snapshot */
 	return r;
 }
 

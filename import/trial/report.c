@@ -319,6 +319,11 @@ static void put_summary(FILE *out, const json_t *all)
 			verdicts[verdict].meaning);
 	}
 	fputs("</table>\n", out);
+	if (js_number(all, "unready"))
+		fprintf(out,
+			"<p><span class=\"tag error\">error</span> VMs that were started, but have errors to correct "
+			"before a real start: %llu. See their findings.</p>\n",
+			(unsigned long long)js_number(all, "unready"));
 }
 
 static void put_page(FILE *out, const struct trial *t)

@@ -55,7 +55,7 @@ static void put_text(const struct trial_vm *vm, json_t *out, const char *key, co
 
 static void put_checks(const struct trial_vm *vm, json_t *out)
 {
-	json_t *checks = js_arr(out, "checks"), *check;
+	json_t *checks = js_arr(out, "checks"), *obstacles = js_arr(out, "obstacles"), *check;
 	size_t i;
 
 	json_array_foreach(json_object_get(vm->c.result, "checks"), i, check) {
@@ -64,6 +64,8 @@ static void put_checks(const struct trial_vm *vm, json_t *out)
 		put_text(vm, copy, "detail", js_string(check, "detail"));
 		put_text(vm, copy, "remedy", js_string(check, "remedy"));
 		json_array_append_new(checks, copy);
+		if (js_is(check, "status", "error") && string_index(obstacles, js_string(check, "topic") ?: "") < 0)
+			json_array_append(obstacles, json_object_get(copy, "topic"));
 	}
 }
 

@@ -99,7 +99,7 @@ static int try_all(struct trial *t)
 
 static bool is_host(const char *source)
 {
-	return strncasecmp(source, "esxi://", 7) == 0;
+	return import_scheme_length(source) > 0;
 }
 
 /* The lock is in the same place for any work directory, because two trials would share a VM's snapshot. */
@@ -235,15 +235,20 @@ static int conclude(struct trial *t)
 {
 	const char *report = js_string(t->c->args, "report"), *screenshots = js_string(t->c->args, "screenshots");
 	json_t *out = t->c->result, *totals = js_obj(out, "totals"), *result;
-	uint64_t count[TRIAL_VERDICTS] = { 0 };
+	uint64_t count[TRIAL_VERDICTS] = { 0 }, unready = 0;
 	size_t i;
 	int r = screenshots ? save_screenshots(t, screenshots) : 0;
 
-	json_array_foreach(t->results, i, result)
+	json_array_foreach(t->results, i, result) {
 		count[trial_result_verdict(result)]++;
+		if (trial_result_verdict(result) > TRIAL_NOT_TRIED &&
+		    json_array_size(json_object_get(result, "obstacles")))
+			unready++;
+	}
 	for (i = 0; i < TRIAL_VERDICTS; i++)
 		js_u64(totals, trial_verdict_names[i], count[i]);
-	js_u64(out, "failures", count[TRIAL_FAILS] + count[TRIAL_NOT_TRIED]);
+	js_u64(out, "unready", unready);
+	js_u64(out, "failures", count[TRIAL_FAILS] + count[TRIAL_NOT_TRIED] + unready);
 	js_str(out, "source", t->name);
 	js_u64(out, "time", clock_wall_s());
 	json_object_set(out, "machines", t->results);

@@ -91,6 +91,18 @@ judged b-silent unknown 'no sign'
 unchanged
 nothing_is_left
 
+echo "== a VM that boots, but whose start would be refused; two VMs of one name"
+mkdir "$T/twins"
+sector_vm "$T/twins" web "$(says 'web login: ')"
+cp -r "$T/twins/web" "$T/twins/other"
+printf '%s\n' 'ethernet0.present = "TRUE"' 'ethernet0.dvs.portgroupId = "dvportgroup-7"' >>"$T/twins/web/web.vmx"
+status 1 hv trial --report "$T/report.html" "$T/twins"
+grep -E 'web/web.vmx +boots +ethernet0 ' "$T/out"
+grep -E 'other/web.vmx +boots +- ' "$T/out"
+grep -q 'errors to correct' "$T/report.html"
+grep -q 'key of a distributed port group' "$T/report.html"
+! grep 'have no effect' "$T/report.html" || fail "the key of the port group is reported"
+
 echo "== a disk of a missing datastore is not taken for its namesake"
 mkdir "$T/copied"
 sector_vm "$T/copied" db "$(says 'db login: ')"
