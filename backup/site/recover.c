@@ -39,7 +39,9 @@ void recovery_report(struct recovery *r, struct recovery_item item, enum recover
 	recovery_note_item(r, item, state);
 	js_str(row, "kind", item.kind);
 	js_str(row, "name", item.name);
-	js_str(row, "state", state == RECOVERY_RESTORED && r->options.dry_run ? "planned" : states[state]);
+	js_str(row, "state", states[state]);
+	if (state == RECOVERY_RESTORED && (r->options.dry_run || r->from_file))
+		js_str(row, "state", r->options.dry_run ? "planned" : "added");
 	if (note)
 		js_str(row, "note", note);
 	if (state == RECOVERY_FAILED)
@@ -199,17 +201,16 @@ static int load_config(struct recovery *r)
 
 /* ---- mappings ---- */
 
-/* Each former name must be a key of @known. */
-static int parse_map(struct vm_call *c, const json_t *words, const char *noun, const json_t *known, json_t *map)
+int recovery_parse_map(struct recovery *r, const json_t *words, const char *noun, const json_t *known, json_t *map)
 {
-	const int status = mapping_parse(words, noun, map, c->err);
+	const int status = mapping_parse(words, noun, map, r->c->err);
 	const char *old;
 	json_t *unused;
 
 	json_object_foreach(status ? NULL : map, old, unused)
 		if (!json_object_get(known, old))
-			return err_set(c->err, ERR_NOT_FOUND, "the saved site has no %s \"%s\"; check the name", noun,
-				       old);
+			return err_set(r->c->err, ERR_NOT_FOUND, "the %s has no %s \"%s\"; check the name",
+				       r->from_file ? "file" : "saved site", noun, old);
 	return status;
 }
 
@@ -221,7 +222,7 @@ static int map_bridges(struct recovery *r)
 
 	json_object_foreach(r->settings.networks, name, network)
 		json_object_set(known, js_string(network, "bridge"), json_true());
-	return parse_map(r->c, r->options.map_bridge, "bridge", known, r->bridges);
+	return recovery_parse_map(r, r->options.map_bridge, r->from_file ? "switch" : "bridge", known, r->bridges);
 }
 
 /* The same volume, or else the datastore with the same name. */
@@ -240,7 +241,7 @@ static int map_datastores(struct recovery *r)
 {
 	json_auto_t *present = vm_host_datastores(r->c->env);
 	json_t *saved = r->settings.datastores, *old;
-	const int status = parse_map(r->c, r->options.map_datastore, "datastore", saved, r->datastores);
+	const int status = recovery_parse_map(r, r->options.map_datastore, "datastore", saved, r->datastores);
 	const char *name;
 
 	if (status)
@@ -256,9 +257,36 @@ static int map_datastores(struct recovery *r)
 	return 0;
 }
 
+int recovery_map(struct recovery *r)
+{
+	const int status = map_bridges(r);
+
+	return status ? status : map_datastores(r);
+}
+
 /* ---- the command ---- */
 
-static void recovery_free(struct recovery *r)
+struct recovery recovery_begin(struct vm_call *c)
+{
+	struct recovery r = {
+		.c = c,
+		.bridges = json_object(),
+		.datastores = json_object(),
+		.backups = json_object(),
+		.names = json_object(),
+		.intact = json_object(),
+		.protected = json_object(),
+		.clustered = vm_is_clustered(c->env),
+	};
+
+	codec_view(&recovery_options_codec, c->args, &r.options);
+	js_arr(c->result, "items");
+	js_u64(c->result, "errors", 0);
+	js_bool(c->result, "dry_run", r.options.dry_run);
+	return r;
+}
+
+void recovery_free(struct recovery *r)
 {
 	codec_release(&r->target);
 	codec_release(&r->config);
@@ -270,13 +298,14 @@ static void recovery_free(struct recovery *r)
 	json_decref(r->datastores);
 	json_decref(r->backups);
 	json_decref(r->names);
+	json_decref(r->protected);
 	json_decref(r->strays);
 	json_decref(r->omitted);
 	json_decref(r->rehearsed);
 	codec_release(&r->before);
 }
 
-static int take_lock(struct recovery *r, const char *dir, struct hv_lock **lock)
+int recovery_take_lock(struct recovery *r, const char *dir, struct hv_lock **lock)
 {
 	char path[PATH_MAX];
 	int status;
@@ -287,7 +316,7 @@ static int take_lock(struct recovery *r, const char *dir, struct hv_lock **lock)
 	if (!status)
 		status = hv_lock_take(path_format(path, "%s/recovery", dir), lock, r->c->err);
 	if (status == -EBUSY)
-		return err_set(r->c->err, ERR_BUSY, "a recovery is already running; wait for it");
+		return err_set(r->c->err, ERR_BUSY, "a recovery is already running, or 'hv site apply'; wait for it");
 	return status;
 }
 
@@ -316,7 +345,7 @@ static int restore_all(struct recovery *r)
 {
 	json_auto_t *config = cluster_configuration();
 	LOCK_AUTO struct hv_lock *lock = NULL;
-	int status = take_lock(r, js_string(config, "directory"), &lock);
+	int status = recovery_take_lock(r, js_string(config, "directory"), &lock);
 
 	if (status)
 		return status;
@@ -339,33 +368,19 @@ static int restore_all(struct recovery *r)
 
 static int op_recover(struct vm_call *c)
 {
-	__attribute__((cleanup(recovery_free))) struct recovery r = {
-		.c = c,
-		.bridges = json_object(),
-		.datastores = json_object(),
-		.backups = json_object(),
-		.names = json_object(),
-		.intact = json_object(),
-		.clustered = vm_is_clustered(c->env),
-	};
+	RECOVERY_AUTO struct recovery r = recovery_begin(c);
 	LOCK_AUTO struct hv_lock *lock = NULL;
 	int status;
 
-	codec_view(&recovery_options_codec, c->args, &r.options);
 	r.options.rehearsal |= backup_is_rehearsal(c->env);
-	status = take_lock(&r, c->env->control_dirs[0], &lock);
-	js_arr(c->result, "items");
-	js_u64(c->result, "errors", 0);
-	js_bool(c->result, "dry_run", r.options.dry_run);
+	status = recovery_take_lock(&r, c->env->control_dirs[0], &lock);
 	js_bool(c->result, "rehearsal", r.options.rehearsal);
 	if (!status)
 		status = recovery_load_rehearsed(&r);
 	if (!status)
 		status = load_config(&r);
 	if (!status)
-		status = map_bridges(&r);
-	if (!status)
-		status = map_datastores(&r);
+		status = recovery_map(&r);
 	if (!status)
 		status = recovery_plan_vms(&r);
 	if (!status && r.options.rehearsal)

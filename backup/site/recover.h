@@ -32,6 +32,8 @@ struct recovery {
 	json_t *omitted;	   /* the sections that the settings lack */
 	json_t *rehearsed;	   /* by kind, as keys: the items that a rehearsal has restored */
 	struct backup_site before; /* this site, if there are any */
+	json_t *protected;	   /* as keys: the IDs of the VMs that have got HA with their registration */
+	bool from_file;		   /* the source is a site file, not a target */
 	bool same_site;		   /* it has saved the configuration itself */
 	bool clustered;		   /* this host is in a cluster, or would be */
 };
@@ -49,6 +51,16 @@ struct recovery_item {
 
 /* ---- recover.c ---- */
 
+/* Reads the options, and begins the result. */
+struct recovery recovery_begin(struct vm_call *c);
+void recovery_free(struct recovery *r);
+#define RECOVERY_AUTO __attribute__((cleanup(recovery_free)))
+/* Keeps a second recovery out of the host or cluster that has @dir, which may be NULL. */
+int recovery_take_lock(struct recovery *r, const char *dir, struct hv_lock **lock);
+/* Adds the words OLD=NEW to @map.  Each former name must be a key of @known. */
+int recovery_parse_map(struct recovery *r, const json_t *words, const char *noun, const json_t *known, json_t *map);
+/* Sets r->bridges and r->datastores. */
+int recovery_map(struct recovery *r);
 /* Adds a row to the result.  @note may be NULL. */
 void recovery_report(struct recovery *r, struct recovery_item item, enum recovery_state state, const char *note);
 /* Runs an operation as a task of its own, except in a dry run.  Steals @args. */

@@ -60,7 +60,7 @@ static void restore_settings(struct recovery *r, const json_t *config)
 		if (!json_equal(json_object_get(current, item.name) ?: standard, standard))
 			recovery_report(r, item, RECOVERY_PRESENT, NULL);
 		else if (strcmp(item.name, "host_failures") == 0 && (uint64_t)json_integer_value(saved) >= hosts)
-			recovery_report(r, item, RECOVERY_SKIPPED, "repeat the recovery when more hosts have joined");
+			recovery_report(r, item, RECOVERY_SKIPPED, "repeat the command when more hosts have joined");
 		else
 			recovery_apply(r, item, "cluster.set", json_pack("{s:O}", item.name, saved), NULL);
 	}
@@ -78,7 +78,9 @@ static void restore_protection(struct recovery *r)
 		if (!args || !item.name)
 			continue;
 		js_str(args, "vm", vm->uid);
-		if (present && present->ha)
+		if (js_flag(r->protected, vm->uid))
+			recovery_report(r, item, RECOVERY_RESTORED, NULL);
+		else if (present && present->ha)
 			recovery_report(r, item, RECOVERY_PRESENT, NULL);
 		else if (present && !present->shared && !r->options.dry_run)
 			recovery_report(r, item, RECOVERY_SKIPPED, "the VM is not on a datastore");
@@ -127,7 +129,10 @@ static void restore_rules(struct recovery *r, const json_t *config)
 			recovery_report(r, item, RECOVERY_SKIPPED, "it had too few VMs left to have an effect");
 		else if (missing)
 			recovery_report(r, item, RECOVERY_SKIPPED,
-					path_format(note, "repeat the recovery when %s is back", missing));
+					path_format(note,
+						    r->from_file ? "repeat when %s is here"
+								 : "repeat the recovery when %s is back",
+						    missing));
 		else
 			recovery_apply(r, item, "drs.rule.add", json_incref(rule), NULL);
 	}

@@ -116,6 +116,12 @@ static void restore_network(struct recovery *r, struct recovery_item item, const
 	recovery_apply(r, item, shared ? "cluster.network.add" : "network.add", args, NULL);
 }
 
+static bool has_same_vlans(const json_t *a, const json_t *b)
+{
+	return js_number(a, "vlan") == js_number(b, "vlan") &&
+	       strcmp(js_string(a, "trunk") ?: "", js_string(b, "trunk") ?: "") == 0;
+}
+
 void recovery_restore_networks(struct recovery *r)
 {
 	json_auto_t *present = vm_host_networks(r->c->env);
@@ -123,7 +129,12 @@ void recovery_restore_networks(struct recovery *r)
 	json_t *saved;
 
 	json_object_foreach(r->settings.networks, item.name, saved) {
-		if (json_object_get(present, item.name))
+		const json_t *own = json_object_get(present, item.name);
+
+		if (own && r->from_file && !has_same_vlans(own, saved))
+			recovery_report(r, item, RECOVERY_FAILED,
+					"it has other VLANs here; change the network, or the file");
+		else if (own)
 			recovery_report(r, item, RECOVERY_PRESENT, NULL);
 		else
 			restore_network(r, item, saved);
@@ -173,12 +184,12 @@ int recovery_restore_autostart(struct recovery *r)
 	struct recovery_item item = { .kind = "autostart" };
 
 	json_object_foreach(hosts, item.name, host) {
-		if (json_object_size(hosts) == 1 || is_local_host(item.name))
+		if ((json_object_size(hosts) == 1 && !(r->from_file && r->clustered)) || is_local_host(item.name))
 			e.saved = host;
 		else if (json_object_size(json_object_get(host, "autostart_vms")))
-			recovery_report(r, item, RECOVERY_SKIPPED, "repeat the recovery on the host of this name");
+			recovery_report(r, item, RECOVERY_SKIPPED, "repeat the command on the host of this name");
 	}
-	if (!r->options.dry_run && vm_host_settings_edit(&e.call, add_autostart_defaults))
+	if (!r->options.dry_run && !r->from_file && vm_host_settings_edit(&e.call, add_autostart_defaults))
 		return -r->c->err->errnum;
 	return add_autostart(r, e.saved);
 }

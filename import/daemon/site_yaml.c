@@ -7,8 +7,7 @@
 
 #include "import/daemon/site.h"
 
-#define HEADING \
-	"# The inventory of a site, for 'hv site apply'.  You can edit it; see format/site-file.md.\n"
+#define HEADING "# The inventory of a site, for 'hv site apply'.  You can edit it; see format/site-file.md.\n"
 
 static bool emit_scalar(yaml_emitter_t *emitter, const char *text, yaml_scalar_style_t style)
 {

@@ -132,7 +132,8 @@ static void print_import(const json_t *result)
 
 static int prepare_trial(struct cli *c, json_t *args)
 {
-	const bool is_host = strncasecmp(js_string(args, "source"), "esxi://", 7) == 0;
+	const bool is_host = strncasecmp(js_string(args, "source"), "esxi://", 7) == 0 ||
+			     strncasecmp(js_string(args, "source"), "vcenter://", 10) == 0;
 	char path[PATH_MAX];
 
 	if (is_host && strchr(js_string(args, "source"), '@'))
@@ -144,9 +145,35 @@ static int prepare_trial(struct cli *c, json_t *args)
 
 static void print_trial(const json_t *result)
 {
-	hv_print_result(result, "machines: VM=name VERDICT=verdict EVIDENCE=evidence");
+	json_auto_t *rows = json_deep_copy(json_object_get(result, "machines")), *counts = json_object();
+	json_t *row;
+	size_t i;
+
+	json_array_foreach(rows, i, row)
+		js_u64(counts, js_string(row, "name"), js_number(counts, js_string(row, "name")) + 1);
+	json_array_foreach(rows, i, row)
+		if (js_number(counts, js_string(row, "name")) > 1)
+			json_object_set(row, "name", json_object_get(row, "vmx"));
+	hv_print_table(rows, "VM=name VERDICT=verdict ERRORS=obstacles EVIDENCE=evidence");
 	putchar('\n');
+	if (js_number(result, "unready"))
+		puts("A VM with errors does not start here until they are corrected; the report has the remedies.\n");
 	hv_print_fields(result, "Report=report");
+}
+
+static int prepare_export(struct cli *c, json_t *args)
+{
+	if (strchr(js_string(args, "source"), '@'))
+		return hv_usage_error(ACCOUNT_IN_URL);
+	return read_password(c, args, true, false);
+}
+
+static void print_export(const json_t *result)
+{
+	hv_print_fields(result, "File=file VMs=vms Datastores=datastores Networks=networks Folders=folders Pools=pools "
+				"Tags=tags Attributes=attributes Rules=rules Grants=grants");
+	puts("\nThese have no counterpart, or another one:\n");
+	hv_print_result(result, "differences: KIND=kind NAME=name NOTE=note");
 }
 
 static int name_file(struct cli *c, json_t *args)
@@ -176,6 +203,9 @@ const struct hv_command hv_admin_commands[] = {
 	  .prepare = prepare_trial,
 	  .print = print_trial,
 	  .failures = "failures" },
+	{ .verb = { .name = "site export", .opts = HV_OPTS(PASSWORD_OPTION) },
+	  .prepare = prepare_export,
+	  .print = print_export },
 	{ .verb.name = "backup extract", .prepare = name_file },
 	{ .verb.name = "host bundle", .prepare = name_file },
 	{ .verb.name = NULL },

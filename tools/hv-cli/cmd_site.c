@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The passwords of backup targets, and the report of a site recovery. */
+/* The passwords of backup targets, the reports of a site recovery and a site file, and hv register --all. */
 #include <string.h>
 #include <unistd.h>
 
 #include "tools/hv-cli/hv.h"
 
-enum { PASSWORD_FILE = HV_FIRST_OPTION + HV_MAX_OPTIONS, SHARE_PASSWORD_FILE };
+enum { PASSWORD_FILE = HV_FIRST_OPTION + HV_MAX_OPTIONS, SHARE_PASSWORD_FILE, ALL };
 
 /* clang-format off */
 #define PASSWORD_OPTION { PASSWORD_FILE, "password-file", "FILE", "read the target's password from FILE" }
@@ -67,7 +67,90 @@ static void print_recovery(const json_t *result)
 		     "'hv backup job set JOB --enabled on'.");
 }
 
+/* Items without a note are only counted, and those with the same note share a line. */
+static json_t *group_items(const json_t *items)
+{
+	json_auto_t *groups = json_object();
+	json_t *rows = json_array(), *item;
+	char text[PATH_MAX];
+	size_t i;
+
+	json_array_foreach(items, i, item) {
+		json_t *row;
+
+		path_format(text, "%s %s %s", js_string(item, "kind"), js_string(item, "state"),
+			    js_string(item, "note") ?: "");
+		if (!json_object_get(groups, text)) {
+			json_array_append_new(rows, json_copy(item));
+			json_object_set(groups, text, json_array_get(rows, json_array_size(rows) - 1));
+		}
+		row = json_object_get(groups, text);
+		js_u64(row, "others", js_number(row, "others") + !js_is(row, "name", js_string(item, "name")));
+	}
+	json_array_foreach(rows, i, item)
+		if (js_number(item, "others"))
+			js_str(item, "name",
+			       path_format(text, "%s and %llu more", js_string(item, "name"),
+					   (unsigned long long)js_number(item, "others")));
+	return rows;
+}
+
+static void print_application(const json_t *result)
+{
+	json_auto_t *rows = group_items(json_object_get(result, "items"));
+
+	hv_print_table(rows, "KIND=kind NAME=name STATE=state NOTE=note");
+	if (js_flag(result, "dry_run") && json_array_size(json_object_get(result, "differences"))) {
+		puts("\nThese have no counterpart, or another one:\n");
+		hv_print_result(result, "differences: KIND=kind NAME=name NOTE=note");
+	}
+	if (js_flag(result, "dry_run"))
+		puts("\nNothing was changed.  To apply the file, repeat the command without --dry-run.");
+	else if (js_number(result, "errors"))
+		puts("\nThe site is incomplete.  Correct the failed items, and repeat the command.");
+}
+
+static int prepare_register(struct cli *c, json_t *args)
+{
+	const struct vm_env env = { .control_dirs = c->control_dirs, .state_dir = c->state_dir };
+	const struct vm_arg *dir = vm_arg_named(vm_op_named("register.all"), "dir");
+	const char *given = js_string(args, "vm");
+	char path[PATH_MAX];
+
+	if (!cli_has(c, ALL))
+		return EXIT_OK;
+	if (js_string(args, "name") || js_string(args, "uid"))
+		return hv_usage_error("--name and --uid are for one VM; omit them, or --all");
+	if (!access(given, F_OK) && !vm_arg_names_place(&env, dir, given))
+		given = hv_absolute(path, given);
+	json_object_set_new(args, "dir", json_string_nocheck(given));
+	json_object_del(args, "vm");
+	return EXIT_OK;
+}
+
+static const char *choose_register(const json_t *args)
+{
+	return js_string(args, "dir") ? "register.all" : NULL;
+}
+
+static void print_register(const json_t *result)
+{
+	if (!json_object_get(result, "vms"))
+		hv_print_result(result, "=name");
+	else if (json_array_size(json_object_get(result, "vms")))
+		hv_print_result(result, "vms: VM=name FILE=vmx ERROR=error");
+	else
+		puts("There is no further VM to register.");
+}
+
 const struct hv_command hv_site_commands[] = {
+	{ .verb = { .name = "register",
+		    .opts = HV_OPTS({ ALL, "all", NULL, "VMX is a datastore or directory; register all of its VMs" }) },
+	  .prepare = prepare_register,
+	  .choose = choose_register,
+	  .print = print_register,
+	  .failures = "errors" },
+	{ .verb.name = "site apply", .print = print_application, .failures = "errors" },
 	{ .verb = { .name = "backup target add", .opts = HV_OPTS(PASSWORD_OPTION, SHARE_OPTION) },
 	  .prepare = prepare_new },
 	{ .verb = { .name = "backup target set", .opts = HV_OPTS(PASSWORD_OPTION, SHARE_OPTION) },

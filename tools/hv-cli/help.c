@@ -25,7 +25,7 @@ static const struct group {
 	  WORDS("console", "screenshot", "sendkey", "guest", "guestinfo", "properties") },
 	{ "snapshot", "Take, revert to and delete snapshots", WORDS("snapshot") },
 	{ "esxi", "Try, import and check VMs from ESXi; OVA files",
-	  WORDS("trial", "import", "check", "prepare", "ova") },
+	  WORDS("trial", "import", "site export", "site apply", "check", "prepare", "ova") },
 	{ "inventory", "Folders, pools, tags and custom attributes", WORDS("folder", "pool", "tag", "attribute") },
 	{ "backup", "Backup jobs, restores, off-site copies and site recovery", WORDS("backup") },
 	{ "monitoring", "Load, tasks, events, logs and alarms",

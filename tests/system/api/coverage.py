@@ -21,6 +21,7 @@ NOT_TASKS = {
         file.resolve host.counters.list host.resources network.options.list network.options.set""",
     "the console gets the same through watch": "backup.status batch.list folder.list",
     "the console uses trial.run, which takes no paths of the host": "trial",
+    "hv register --all, and its step": "register.all register.many",
     "the console uses /api/account": "user.enable-totp",
 }
 
@@ -35,7 +36,7 @@ def in_console():
 def in_manual():
     section = (SOURCE / "doc/web-console.md").read_text().split("## What needs a shell")[1].split("\n## ")[0]
     commands = re.findall(r"`hv ([a-z -]+)`", "".join(re.findall(r"^\|[^|]*", section, flags=re.M)))
-    return {command.replace(" ", ".") for command in commands}
+    return {command.replace(" ", ".") for command in commands if " --" not in command}
 
 
 listed = subprocess.run([LIST_OPERATIONS], check=True, text=True, stdout=subprocess.PIPE).stdout.split()

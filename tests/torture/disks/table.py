@@ -31,6 +31,7 @@ NO_DISKS = """
     peer.config peer.config-copy peer.fencing peer.ha-state peer.history peer.release peer.report
     peer.key peer.requirements peer.reserve peer.screenshot
     peer.adopt peer.adoption peer.users peer.vms reboot register rename screen screenshot
+    register.all register.many site.apply site.export
     sendkey snapshot.list snapshot.rename snapshot.temporary status stop.record storage.discover storage.list
     storage.login storage.rescan task.cancel task.list task.start template token.create token.list token.revoke top
     attribute.add attribute.list attribute.remove attribute.rename attribute.set tag.add tag.attach tag.category.add
