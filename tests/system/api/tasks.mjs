@@ -230,6 +230,24 @@ async function newVm() {
   hv("delete", "--yes", "from-esxi");
   await show("imported");
   await task(21, "move a VM to another datastore", async () => {
+    const disk = () => status("imported").drives.find((drive) => drive.kind === "disk");
+    await choose("More", "Migrate");
+    await submit("Migrate", { Destination: "san", Move: disk().node });
+    assert.match(disk().path, /^\/vmfs\/volumes\/san\//);
+    assert.doesNotMatch(status("imported").vmx, /\/san\//);
+    await pick("san");
+    await button("Evacuate").click();
+    await submit("Show the plan", { ds: true });
+    await see("planned", dialog);
+    await submit("Evacuate");
+    await see("moved", dialog);
+    await submit("Close");
+    assert.doesNotMatch(disk().path, /\/san\//);
+    sh("vdisk create /vmfs/volumes/san/lost.vmdk 1M");
+    await go("Storage");
+    await button("Search for waste").click();
+    await see("[san] lost.vmdk", main);
+    await show("imported");
     await choose("More", "Migrate");
     await submit("Migrate", { Destination: "san" });
     assert.match(status("imported").vmx, /^\/vmfs\/volumes\/san\//);
