@@ -132,7 +132,7 @@ int batch_step_run(struct batch_step *s, json_t *more)
 	if (r || skips(s, args))
 		return r;
 	r = call(s, operation, args, &result);
-	if (r == -EEXIST && str_equal(operation, "move") && strstr(s->err.msg, " already in "))
+	if (r == -EALREADY && str_equal(operation, "move"))
 		return batch_step_skip(s, "it is on that datastore");
 	return r ? r : take_result(s, result);
 }

@@ -596,9 +596,10 @@ static int refuse_idle_move(const struct move *v)
 
 	if (js_string(c->args, "from"))
 		return 0;
-	if (json_object_get(c->args, "disks"))
-		return err_set(c->err, ERR_EXISTS, "the disks are already in %s", v->to.dir);
-	return err_set(c->err, ERR_EXISTS, "the VM is already in %s", v->to.dir);
+	(void)err_set(c->err, ERR_EXISTS, "%s already in %s",
+		      json_object_get(c->args, "disks") ? "the disks are" : "the VM is", v->to.dir);
+	c->err->errnum = EALREADY; /* by which a batch tells it from a name that is taken */
+	return -EALREADY;
 }
 
 static int move_selection(struct move *v)
