@@ -610,6 +610,9 @@ static int move_selection(struct move *v)
 	if (vm_move_target_is_reached(&v->to))
 		return refuse_idle_move(v);
 	r = multi_writer_refuse(v->m, "move", "remove that disk from the VM first", v->c->err);
+	/* Any host may have to recover the VM. */
+	if (!r && (js_string(v->c->args, "from") || json_object_get(v->c->args, "disks")))
+		r = vm_capability_require(v->c->env, VM_CAP_MOVE_DISKS, "a move of single disks", v->c->err);
 	if (!r)
 		r = prepare_destination(v);
 	if (!r)

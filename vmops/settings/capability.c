@@ -41,6 +41,7 @@ static const char *const names[VM_CAPABILITIES] = {
 	[VM_CAP_MULTI_WRITER] = "multi-writer",
 	[VM_CAP_NFS] = "nfs",
 	[VM_CAP_SCHEDULES] = "schedules",
+	[VM_CAP_MOVE_DISKS] = "move-disks",
 };
 
 void vm_capabilities_announce(json_t *report)

@@ -21,6 +21,7 @@ enum vm_capability {
 	VM_CAP_MULTI_WRITER, /* disks that several VMs write */
 	VM_CAP_NFS,	     /* NFS datastores */
 	VM_CAP_SCHEDULES,    /* schedules of operations on VMs */
+	VM_CAP_MOVE_DISKS,   /* completing an interrupted move of some of a VM's files */
 	VM_CAPABILITIES
 };
 
