@@ -56,6 +56,7 @@ def independent_disk(s):
         s.night()
     good = max(s.record)
     s.hv("start", "db")
+    s.set_job("--enabled", "off")  # the retry of a failed run would compete with the next night's
     for _ in range(4):
         if s.lab.hv(s.host, "backup", "run", "nightly").ok:
             raise Violation("B9", "a backup without the independent disk counts as good")
@@ -76,6 +77,7 @@ def independent_disk(s):
     s.hv("delete", "--yes", "check")
     s.hv("set", "db", "--remove", node)
     s.night()
+    s.set_job("--enabled", "on")
 
 
 def release(s):
