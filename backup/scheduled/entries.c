@@ -129,12 +129,23 @@ static int check_rights(struct vm_call *c, const struct schedule_entry *s)
 
 /* ---- changes ---- */
 
+static int check_destination(struct vm_call *c, const char *dir)
+{
+	CODEC_AUTO struct vm_datastore entry = { 0 };
+
+	if (!dir || *dir == '/' || vm_datastore_lookup(c->env, dir, &entry))
+		return 0;
+	return err_set(c->err, ERR_NOT_FOUND, "this host has no datastore \"%s\"; see 'hv datastore list'", dir);
+}
+
 static int check_entry(struct vm_call *c, const struct schedule_entry *s)
 {
 	const struct backup_job times = { .schedule = s->schedule, .time_zone = s->time_zone };
-	const int r = batch_check(s->operation, s->arguments, s->parallel, c->err);
+	int r = batch_check(s->operation, s->arguments, s->parallel, c->err);
 	uint64_t next;
 
+	if (!r)
+		r = check_destination(c, js_string(s->arguments, "dir"));
 	if (r)
 		return r;
 	if (batch_kind_named(s->operation)->flags & BATCH_REMOVES)

@@ -114,8 +114,25 @@ static int parse_members(struct vm_call *c, json_t *selection)
 	return r;
 }
 
+/* Returns the first of @names that is given as an empty list, as an unset variable of a script is. */
+static const char *first_empty(const json_t *args, const char *const *names, size_t n)
+{
+	for (size_t i = 0; i < n; i++)
+		if (json_object_get(args, names[i]) && !json_array_size(json_object_get(args, names[i])))
+			return names[i];
+	return NULL;
+}
+
+static int refuse_empty(struct vm_call *c, const char *name)
+{
+	return err_set(c->err, ERR_INVALID, "--%s is empty; give it a value, or leave it out", name);
+}
+
 int batch_selection_parse(struct vm_call *c, json_t *selection)
 {
+	static const char *const bases[] = { "vms", "folders", "pools", "tags" };
+	const bool was_only_narrowed = is_narrowed(selection) && !has_base(selection);
+	const char *emptied = was_only_narrowed ? NULL : first_empty(c->args, bases, ARRAY_LEN(bases));
 	json_auto_t *identity = NULL;
 	int r = batch_identify(hostd_of(c), json_object_get(c->args, "caller"), &identity, c->err);
 
@@ -135,6 +152,9 @@ int batch_selection_parse(struct vm_call *c, json_t *selection)
 		return err_set(
 			c->err, ERR_INVALID,
 			"no VM is selected; give --vms, --folders, --pools, --tags, --hosts, --datastores or --all");
+	/* Hosts and datastores alone would select among all VMs. */
+	if (!has_base(selection) && emptied)
+		return refuse_empty(c, emptied);
 	if (!is_limited(identity))
 		vm_selection_warn(c, json_object_get(selection, VM_MEMBERS));
 	return 0;
@@ -262,9 +282,13 @@ static int select_ids(struct vm_call *c, json_t *rows)
 
 int batch_select_given(struct vm_call *c, json_t *rows)
 {
+	static const char *const lists[] = { "vms", "folders", "pools", "tags", "hosts", "datastores", "exclude" };
+	const char *empty = first_empty(c->args, lists, ARRAY_LEN(lists));
 	json_auto_t *selection = json_object();
 	int r;
 
+	if (empty)
+		return refuse_empty(c, empty);
 	if (c->env->cluster)
 		(void)c->env->cluster->catch_up();
 	if (batch_names_ids(c->args))

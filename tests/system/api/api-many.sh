@@ -42,6 +42,11 @@ results "a= b=" start --vms '?' --datastores ds --list
 refused 1 'no VM is registered as "bb"' hv stop --all --exclude bb
 refused 1 nowhere hv start --folders nowhere
 refused 1 'no VM is selected' hv start --exclude a
+for list in vms folders pools tags hosts exclude; do
+	refused 1 "\--$list is empty" hv delete --datastores ds --$list '' --yes
+done
+refused 1 'tags is empty' hv schedule add wide --schedule manual --datastores ds --tags '' -- stop --hard
+refused 1 'no datastore' hv schedule add astray --schedule manual --all -- move sd
 refused 2 'either a VM or' hv start web --all
 refused 2 'too few arguments' hv start
 refused 2 'too few arguments' hv move --all
