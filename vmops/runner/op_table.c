@@ -132,6 +132,8 @@ static int check_value(const struct vm_op *op, const struct vm_arg *arg, json_t 
 		json_object_set_new(args, arg->name, json_integer(size));
 		return r;
 	}
+	if (!value && arg->flags & VM_ARG_REQUIRED && arg->help)
+		return err_set(err, ERR_INVALID, "%s needs the option \"%s\": %s", op->name, arg->name, arg->help);
 	if ((value || arg->flags & VM_ARG_REQUIRED) && type_error(arg, value))
 		return err_set(err, ERR_INVALID, "%s: the argument \"%s\" must be %s", op->name, arg->name,
 			       type_error(arg, value));
