@@ -9,30 +9,6 @@
 #include "common/partial_file.h"
 #include "hostd/private.h"
 
-#define MAX_DEPTH 64u
-
-/* Adds @path and all below it to @paths, the contents of a directory first.  Does not follow symbolic links. */
-static int collect(json_t *paths, const char *path, unsigned depth, struct err *err)
-{
-	json_auto_t *names = NULL;
-	char child[PATH_MAX];
-	struct stat st;
-	json_t *name;
-	int r = 0;
-	size_t i;
-
-	if (depth > MAX_DEPTH)
-		return err_set(err, ERR_RANGE, "%s: directories are nested more than %u deep", path, MAX_DEPTH);
-	if (lstat(path, &st) || (S_ISDIR(st.st_mode) && !(names = list_directory(path))))
-		return err_sys(err, errno, "%s", path);
-	json_array_foreach(names, i, name) {
-		if (!r)
-			r = collect(paths, path_format(child, "%s/%s", path, json_string_value(name)), depth + 1, err);
-	}
-	json_object_set_nocheck(paths, path, json_null());
-	return r;
-}
-
 /* Refuses a datastore's root, and files that are in use.  Fills @paths with what is at and below @path. */
 static int check_change(struct vm_call *c, const char *path, enum vm_file_change change, json_t *paths)
 {
@@ -45,7 +21,7 @@ static int check_change(struct vm_call *c, const char *path, enum vm_file_change
 			       path);
 	if (!parent || !realpath(parent, dir))
 		return err_sys(c->err, errno, "%s", path);
-	r = collect(paths, path_format(real, "%s/%s", dir, path_basename(path)), 0, c->err);
+	r = vm_paths_collect(paths, path_format(real, "%s/%s", dir, path_basename(path)), c->err);
 	if (r)
 		return r;
 	return vm_files_check_unused(c, paths, change);
@@ -241,7 +217,7 @@ static int copy_directory(struct vm_call *c, const char *path, const char *to)
 			       partial);
 	if (mkdir(partial, 0755))
 		return err_sys(c->err, errno, "cannot create %s", partial);
-	r = collect(paths, path, 0, c->err);
+	r = vm_paths_collect(paths, path, c->err);
 	if (!r)
 		r = hold_vms(c, paths, &held);
 	if (!r)
@@ -250,7 +226,7 @@ static int copy_directory(struct vm_call *c, const char *path, const char *to)
 	if (!r && partial_file_publish(partial, to))
 		r = err_sys(c->err, errno, "cannot rename %s", partial);
 	quiet.err = NULL;
-	if (r && !collect(copied, partial, 0, NULL))
+	if (r && !vm_paths_collect(copied, partial, NULL))
 		(void)remove_paths(&quiet, copied, false, &removed);
 	if (r)
 		return r;

@@ -60,7 +60,9 @@ struct snap_vmx_file {
 };
 /* If @key has the form "NODE.fileName" and is set, describes what it names.  No I/O. */
 bool snap_vmx_file(const struct dict *vmx, const char *key, struct snap_vmx_file *file);
-/* Changes the configuration in a snapshot's .vmsn.  Skips one that VMware wrote, or that is damaged. */
+/* Reads the configuration in a snapshot's .vmsn.  -EOPNOTSUPP: VMware wrote it. */
+int snap_vmsn_config(struct snap_store *s, const char *path, struct dict **config, struct err *err);
+/* Changes it.  Skips one that VMware wrote, or that is damaged. */
 int snap_vmsn_edit(struct snap_store *s, const char *path, snap_vmx_editor *edit, const void *ctx, struct err *err);
 /* Fail if the iteration could miss disks: the file is encrypted or malformed.  @path is for messages. */
 int snap_vmx_check(const struct dict *vmx, const char *path, struct err *err);

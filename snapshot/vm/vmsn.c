@@ -93,6 +93,15 @@ int vmsn_read(struct snap_store *s, const char *path, char **vmx, size_t *len, s
 	return 0;
 }
 
+int snap_vmsn_config(struct snap_store *s, const char *path, struct dict **config, struct err *err)
+{
+	MEM_AUTO char *text = NULL;
+	size_t len = 0;
+	const int r = vmsn_read(s, path, &text, &len, err);
+
+	return r ? r : dict_parse(text, len, config, err);
+}
+
 int snap_vmsn_edit(struct snap_store *s, const char *path, snap_vmx_editor *edit, const void *ctx, struct err *err)
 {
 	MEM_AUTO char *old = NULL, *text = NULL;

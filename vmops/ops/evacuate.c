@@ -45,6 +45,27 @@ static int measure(struct vm_call *c, const struct vm_datastore_state *d, uint64
 	return 0;
 }
 
+/* A VM on it could neither restart on nor migrate to a host that has only the source. */
+static int check_reach(const struct evacuation *e, const struct vm_datastore_state *d)
+{
+	const struct vm_cluster *cluster = e->c->env->cluster;
+	json_auto_t *reports = cluster ? cluster->reports() : NULL;
+	const char *host;
+	json_t *report;
+
+	json_object_foreach(reports, host, report) {
+		const json_t *usable = json_object_get(report, "datastores");
+
+		if (string_index(usable, e->source->mountpoint) >= 0 && string_index(usable, d->mountpoint) < 0)
+			return err_set(
+				e->c->err, ERR_REFUSED,
+				"host %s can write to %s, but not to %s; add it with 'hv cluster datastore add', "
+				"or wait until that host has mounted it",
+				host, e->source->name, d->name);
+	}
+	return 0;
+}
+
 static int add_target(struct evacuation *e, const struct vm_datastores *all, const char *name)
 {
 	const struct vm_datastore_state *d;
@@ -52,6 +73,8 @@ static int add_target(struct evacuation *e, const struct vm_datastores *all, con
 	char prefix[PATH_MAX];
 	int r = find_writable(e->c, all, name, &d);
 
+	if (!r)
+		r = check_reach(e, d);
 	if (!r)
 		r = measure(e->c, d, &capacity, &free_bytes);
 	if (r)
@@ -253,37 +276,93 @@ static bool has_vm(const char *dir, const json_t *names)
 	return false;
 }
 
+static bool is_within(const char *path, const char *top)
+{
+	return path && (str_equal(path, top) || path_below(path, top));
+}
+
 static bool has_user(const struct vm_users *users, const char *path)
 {
 	for (const struct vm_user *user = users->user; user < users->user + users->n; user++)
-		if (user->path && (str_equal(user->path, path) || path_below(user->path, path)))
+		if (is_within(user->path, path))
 			return true;
 	return false;
 }
 
-/* These do not keep the datastore from being removed, but would be lost with its storage. */
-static void report_unused(const struct evacuation *e, const struct vm_users *users)
+/* A VM that has moved leaves a note for the hosts that still look for it there. */
+static bool has_only_notes(const json_t *names)
 {
-	json_auto_t *entries = list_directory(e->source->mountpoint);
-	char path[PATH_MAX], name[PATH_MAX];
+	json_t *name;
+	size_t i;
+
+	json_array_foreach(names, i, name)
+		if (!str_ends_nocase(json_string_value(name), ".vmx.moved"))
+			return false;
+	return names != NULL;
+}
+
+/* A VM outside @path that needs a file in it, or NULL.  A registered one has its own row, so it comes last. */
+static const struct vm_user *find_borrower(const struct vm_users *users, const char *path)
+{
+	const struct vm_user *found = NULL;
+
+	for (const struct vm_user *user = users->user; user < users->user + users->n; user++)
+		if (user->vmx && !is_within(user->vmx, path) && is_within(user->path, path) &&
+		    (!found || found->registered))
+			found = user;
+	return found;
+}
+
+static void report_entry(const struct evacuation *e, const char *path, const struct vm_user *borrower)
+{
+	json_auto_t *names = list_directory(path);
+	const char *kind = names ? "directory" : "file";
+	char name[PATH_MAX], note[PATH_MAX];
+
+	name_on(e->source, path, name);
+	if (borrower && !borrower->registered)
+		add_row(e->c, kind, name, "left",
+			path_format(note, "%s needs it; register or delete that VM, and repeat the command",
+				    borrower->name));
+	else if (has_vm(path, names))
+		add_row(e->c, "unregistered VM", name, "unused", "to keep it, register it and repeat the command");
+	else if (!borrower && !has_only_notes(names))
+		add_row(e->c, kind, name, "unused", "no VM uses it; copy what you want to keep");
+}
+
+static bool is_planned(const struct evacuation *e, const char *path)
+{
+	for (const struct evacuation_item *item = e->item; item < e->item + e->n; item++)
+		if (item->state != EVACUATION_MOVED && is_within(item->image, path))
+			return true;
+	return false;
+}
+
+/* These do not keep the datastore from being removed, but would be lost with its storage.  Only a search for the users
+ * of single files finds the VMs that are not registered. */
+static int report_unused(const struct evacuation *e, const struct vm_users *known)
+{
+	json_auto_t *entries = list_directory(e->source->mountpoint), *tops = json_object(), *paths = json_object();
+	const struct vm_thing thing = { .kind = VM_THING_FILES, .paths = paths };
+	VM_USERS_AUTO struct vm_users users = { 0 };
+	char path[PATH_MAX];
+	const char *top;
 	json_t *entry;
+	int r = 0;
 	size_t i;
 
 	json_array_foreach(entries, i, entry) {
-		json_auto_t *names = NULL;
-
 		path_format(path, "%s/%s", e->source->mountpoint, json_string_value(entry));
-		if (*json_string_value(entry) == '.' || has_user(users, path))
+		if (r || *json_string_value(entry) == '.' || has_user(known, path) || is_planned(e, path))
 			continue;
-		names = list_directory(path);
-		name_on(e->source, path, name);
-		if (has_vm(path, names))
-			add_row(e->c, "unregistered VM", name, "unused",
-				"to keep it, register it and repeat the command");
-		else if (!names || json_array_size(names))
-			add_row(e->c, names ? "directory" : "file", name, "unused",
-				"no registered VM uses it; copy what you want to keep");
+		json_object_set_nocheck(tops, path, json_null());
+		r = vm_paths_collect(paths, path, e->c->err);
 	}
+	if (!r && json_object_size(paths))
+		r = vm_users_find(e->c, &thing, &users);
+	json_object_foreach(r ? NULL : tops, top, entry)
+		report_entry(e, top, find_borrower(&users, top));
+	return r;
 }
 
 static int report_rest(const struct evacuation *e)
@@ -310,9 +389,7 @@ static int report_rest(const struct evacuation *e)
 			path_format(note, "%s", user->remedy ?: "");
 		add_row(e->c, user->noun, user->name, "left", note);
 	}
-	if (!r)
-		report_unused(e, &users);
-	return r;
+	return r ? r : report_unused(e, &users);
 }
 
 static int report_level(struct evacuation *e)

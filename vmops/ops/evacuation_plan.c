@@ -33,12 +33,45 @@ static int add_item(struct evacuation *e, const struct evacuation_item *item)
 
 /* ---- what there is ---- */
 
-static void note_image(struct evacuation *e, const struct vm_registration *vm, const struct vm_file_entry *f)
+static void note_image(struct evacuation *e, const struct vm_registration *vm, const char *node, const char *path)
 {
-	const bool is_floppy = !strchr(f->node, ':');
+	const bool is_floppy = !strchr(node, ':');
 
-	if (!is_floppy && !e->is_partial && path_below(f->path, e->source->mountpoint))
-		js_bool(json_object_get(e->images, f->path) ?: js_obj(e->images, f->path), vm->uid, true);
+	if (!is_floppy && !e->is_partial && path_below(path, e->source->mountpoint))
+		js_bool(json_object_get(e->images, path) ?: js_obj(e->images, path), vm->uid, true);
+}
+
+static void note_images_of_snapshot(struct evacuation *e, const struct vm_registration *vm, const char *vmsn)
+{
+	DICT_AUTO struct dict *config = NULL;
+	struct snap_vmx_file f;
+	char real[PATH_MAX];
+
+	if (snap_vmsn_config(e->c->store, vmsn, &config, NULL))
+		return;
+	for (size_t i = 0; dict_name(config, i); i++) {
+		MEM_AUTO char *path = NULL;
+
+		if (snap_vmx_file(config, dict_name(config, i), &f) && f.kind == SNAP_VMX_MEDIUM && *f.name)
+			path = snap_resolve(e->c->store, vm->vmx, f.name);
+		if (path && !vm_datastore_check(e->c->env, path, NULL) && path_resolve_existing(path, real))
+			note_image(e, vm, f.node, real);
+	}
+}
+
+/* A VM is no user of an image that only its snapshots have, so each VM is read. */
+static void note_images_of_snapshots(struct evacuation *e)
+{
+	VM_REGISTRY_FOREACH(e->registry, vm) {
+		VM_FILES_AUTO struct vm_files files = { 0 };
+
+		if (vm->elsewhere || vm_datastore_check(e->c->env, vm->vmx, NULL))
+			continue;
+		(void)vm_files_read(e->c, vm->vmx, NULL, &files);
+		for (const struct vm_file_entry *f = files.entry; f < files.entry + files.n; f++)
+			if (f->kind == VM_FILE_STATE && str_ends_nocase(f->given, ".vmsn"))
+				note_images_of_snapshot(e, vm, f->given);
+	}
 }
 
 /* Returns whether the VM has anything to move.  A linked clone gets its own base disk in another place than its own. */
@@ -54,7 +87,7 @@ static bool examine_files(struct evacuation *e, const struct vm_files *files, st
 	item->bytes = vm_move_disk_bytes(e->c, files, staying) + (moves ? vm_move_state_bytes(files) : 0);
 	for (const struct vm_file_entry *f = files->entry; f < files->entry + files->n; f++) {
 		if (f->kind == VM_FILE_MEDIA)
-			note_image(e, item->vm, f);
+			note_image(e, item->vm, f->node, f->path);
 		if (f->kind != VM_FILE_DISK)
 			continue;
 		if (!f->borrowed) {
@@ -243,6 +276,8 @@ int evacuation_plan(struct evacuation *e)
 	e->registry = vm_registry_get(e->c->env);
 	e->images = json_object();
 	r = add_vms(e);
+	if (!r && !e->is_partial)
+		note_images_of_snapshots(e);
 	if (!r)
 		r = add_images(e);
 	if (r || !e->n)

@@ -54,7 +54,6 @@ static int change_drive(struct vm_call *c, const struct snap_vmx_file *f)
 	return vm_run(c->env, "set", args, c->progress, NULL, c->err);
 }
 
-/* The snapshots come first, because only the drives make a repeated command find this VM. */
 static int op_replace_image(struct vm_call *c)
 {
 	VM_FILES_AUTO struct vm_files files = { 0 };

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Decides which users keep a file from being replaced or removed. */
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "vmops/private.h"
 
+#define MAX_DEPTH 64u
 #define CLOSE_ATTEMPTS 10u
 #define CLOSE_PAUSE_US 100000u
 
@@ -134,4 +136,30 @@ int vm_disks_check_snapshot(struct vm_call *c, json_t *paths)
 		       "cannot take a snapshot of %s: it is in use by %s, which could no longer start; "
 		       "remove the disk from one of the VMs, or make it independent in this one",
 		       users.user[0].path, vm_users_text(&users, names, sizeof(names)));
+}
+
+static int collect(json_t *paths, const char *path, unsigned depth, struct err *err)
+{
+	json_auto_t *names = NULL;
+	char child[PATH_MAX];
+	struct stat st;
+	json_t *name;
+	int r = 0;
+	size_t i;
+
+	if (depth > MAX_DEPTH)
+		return err_set(err, ERR_RANGE, "%s: directories are nested more than %u deep", path, MAX_DEPTH);
+	if (lstat(path, &st) || (S_ISDIR(st.st_mode) && !(names = list_directory(path))))
+		return err_sys(err, errno, "%s", path);
+	json_array_foreach(names, i, name) {
+		if (!r)
+			r = collect(paths, path_format(child, "%s/%s", path, json_string_value(name)), depth + 1, err);
+	}
+	json_object_set_nocheck(paths, path, json_null());
+	return r;
+}
+
+int vm_paths_collect(json_t *paths, const char *path, struct err *err)
+{
+	return collect(paths, path, 0, err);
 }

@@ -76,6 +76,9 @@ void vm_users_filter(struct vm_users *users, bool (*counts)(const struct vm_user
 
 /* ---- files.c ---- */
 
+/* Adds @path and all below it to @paths, the contents of a directory first.  Does not follow symbolic links. */
+int vm_paths_collect(json_t *paths, const char *path, struct err *err);
+
 enum vm_file_change {
 	VM_FILES_REPLACE,
 	VM_FILES_REMOVE,

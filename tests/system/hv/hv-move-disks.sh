@@ -78,3 +78,21 @@ grep 'scsi0:1 was on the separate datastore one' "$T/err"
 hv snapshot delete-all db
 has_data
 equal "$(find "$ONE" "$TWO" -mindepth 1 ! -path "$T/mnt-*/.*")" "" "what is left"
+
+echo "an evacuation finds an unregistered clone, and the image of a snapshot"
+hv create gold -d one -m 16 -i "$T/1.img" --register
+hv clone gold stray --linked -d two
+cp "$T/1.img" "$ONE/tools.iso"
+hv set db --cdrom "$ONE/tools.iso"
+hv snapshot create db --name cd
+hv set db --cdrom none
+refused 1 'needs the option "to"' hv datastore evacuate one
+status 1 hv datastore evacuate one --to three
+grep 'gold .*left .*stray.* needs it' "$T/out"
+hv register "$TWO/stray/stray.vmx"
+hv datastore evacuate one --to three
+hv datastore remove one
+vdisk convert "$(field stray '.drives[0].path')" "$T/stray.raw" >/dev/null
+cmp "$T/stray.raw" "$T/1.img"
+hv snapshot revert db cd
+cmp "$(field db '.drives[] | select(.kind == "cdrom").path')" "$T/1.img"
