@@ -101,11 +101,20 @@ static bool is_uplink(xmlNode *group)
 	return esxi_flag(group, "config/uplink");
 }
 
+/* vSphere 6.7 has added macManagementPolicy, which replaces securityPolicy. */
+static bool allows(xmlNode *ports, const char *what)
+{
+	char path[PATH_MAX];
+
+	if (esxi_find(ports, path_format(path, "macManagementPolicy/%s", what)))
+		return esxi_flag(ports, path);
+	return esxi_flag(ports, path_format(path, "securityPolicy/%s/value", what));
+}
+
 static void add_distributed(struct site_export *x, xmlNode *group)
 {
 	xmlNode *ports = esxi_find(group, "config/defaultPortConfig"), *vlan = esxi_find(ports, "vlan");
-	const struct policy policy = { esxi_flag(ports, "securityPolicy/forgedTransmits/value"),
-				       esxi_flag(ports, "securityPolicy/allowPromiscuous/value"),
+	const struct policy policy = { allows(ports, "forgedTransmits"), allows(ports, "allowPromiscuous"),
 				       esxi_flag(ports, "inShapingPolicy/enabled/value") ||
 					       esxi_flag(ports, "outShapingPolicy/enabled/value") };
 	char name[PATH_MAX], dvs[PATH_MAX];
