@@ -15,7 +15,8 @@ struct arrival {
 	struct vm_datastores *datastores;
 	json_t *by_uuid;  /* the IDs of the VMs that an import may have brought; false where a UUID is ambiguous */
 	json_t *networks; /* their names by key */
-	json_t *rows;	  /* for "register.many", each also with the "key" of its VM in the file */
+	json_t *present_networks;
+	json_t *rows; /* for "register.many", each also with the "key" of its VM in the file */
 };
 
 struct wanted {
@@ -115,6 +116,37 @@ static const char *nic_setting(const struct dict *config, unsigned nic, const ch
 	return value && *value ? value : NULL;
 }
 
+/* Returns NULL if the VM lacks the NIC, or its network is not known. */
+static const char *network_of(const struct arrival *a, const struct wanted *vm, const struct dict *config, unsigned nic)
+{
+	char node[PATH_MAX];
+	const char *listed = js_string(json_object_get(vm->entry, "nics"), path_format(node, "ethernet%u", nic));
+	const char *by_key = js_string(a->networks, nic_setting(config, nic, "dvs.portgroupId"));
+
+	if (dict_bool(nic_setting(config, nic, "present")) != 1)
+		return NULL;
+	return listed ?: nic_setting(config, nic, "networkName") ?: by_key;
+}
+
+/* A VM that is registered can be started, and would then be in the wrong VLAN. */
+static int check_nics(const struct arrival *a, const struct wanted *vm, const struct dict *config)
+{
+	char node[PATH_MAX];
+
+	for (unsigned nic = 0; nic < MAX_NICS; nic++) {
+		const char *network = network_of(a, vm, config, nic);
+
+		path_format(node, "ethernet%u", nic);
+		if (!network && js_string(json_object_get(vm->entry, "nics"), node))
+			return err_set(a->r->c->err, ERR_NOT_FOUND, "its .vmx has no %s; remove that NIC from the file",
+				       node);
+		if (network && recovery_network_conflicts(a->r, a->present_networks, network))
+			return err_set(a->r->c->err, ERR_REFUSED,
+				       "its network %s has other VLANs here; correct that, and repeat", network);
+	}
+	return 0;
+}
+
 /* Once a VM is registered, only a NIC that still names a distributed port group is changed. */
 static json_t *nic_changes(const struct arrival *a, const struct wanted *vm, const struct dict *config, bool is_new)
 {
@@ -124,12 +156,11 @@ static json_t *nic_changes(const struct arrival *a, const struct wanted *vm, con
 	for (unsigned nic = 0; nic < MAX_NICS; nic++) {
 		const char *key = nic_setting(config, nic, "dvs.portgroupId");
 		const char *name = nic_setting(config, nic, "networkName"), *by_key = js_string(a->networks, key);
-		const char *listed =
-			js_string(json_object_get(vm->entry, "nics"), path_format(node, "ethernet%u", nic));
-		const char *network = listed ?: name ?: by_key;
+		const char *network = network_of(a, vm, config, nic);
 
-		if (!network || dict_bool(nic_setting(config, nic, "present")) != 1)
+		if (!network)
 			continue;
+		path_format(node, "ethernet%u", nic);
 		if (is_new ? !key && str_equal(name, network) : !key || str_equal(name, network))
 			continue;
 		if (!name && by_key && strcmp(by_key, network) != 0)
@@ -152,6 +183,8 @@ static int connect_nics(const struct arrival *a, const struct wanted *vm, const 
 	json_t *args;
 	int status = read_config(c, vm, vmx, &config);
 
+	if (!status && !present)
+		status = check_nics(a, vm, config);
 	if (status)
 		return status;
 	settings = nic_changes(a, vm, config, !present);
@@ -317,8 +350,9 @@ int apply_vms(struct recovery *r, const json_t *file, json_t *uids)
 	VM_REGISTRY_AUTO struct vm_registry *registry = NULL;
 	VM_DATASTORES_AUTO struct vm_datastores *datastores = vm_datastores_survey(r->c->env, NULL);
 	json_auto_t *by_uuid = json_object(), *networks = json_object(), *rows = json_array();
+	json_auto_t *present_networks = vm_host_networks(r->c->env);
 	const int status = vm_registry_read(r->c->env, &registry, r->c->err);
-	struct arrival a = { r, file, uids, registry, datastores, by_uuid, networks, rows };
+	struct arrival a = { r, file, uids, registry, datastores, by_uuid, networks, present_networks, rows };
 	json_t *vms = json_object_get(file, "vms"), *entry;
 	uint64_t done = 0;
 	const char *name;

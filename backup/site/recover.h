@@ -74,6 +74,8 @@ bool recovery_apply(struct recovery *r, struct recovery_item item, const char *o
 /* Accounts, jobs and the other shared settings. */
 int recovery_restore_shared(struct recovery *r);
 void recovery_restore_networks(struct recovery *r);
+/* Does a site file give this network other VLANs than it has among the @present ones? */
+bool recovery_network_conflicts(const struct recovery *r, const json_t *present, const char *name);
 int recovery_restore_autostart(struct recovery *r);
 
 /* ---- recover_cluster.c ---- */

@@ -122,6 +122,13 @@ static bool has_same_vlans(const json_t *a, const json_t *b)
 	       strcmp(js_string(a, "trunk") ?: "", js_string(b, "trunk") ?: "") == 0;
 }
 
+bool recovery_network_conflicts(const struct recovery *r, const json_t *present, const char *name)
+{
+	const json_t *own = json_object_get(present, name), *saved = json_object_get(r->settings.networks, name);
+
+	return r->from_file && own && saved && !has_same_vlans(own, saved);
+}
+
 void recovery_restore_networks(struct recovery *r)
 {
 	json_auto_t *present = vm_host_networks(r->c->env);
@@ -131,9 +138,12 @@ void recovery_restore_networks(struct recovery *r)
 	json_object_foreach(r->settings.networks, item.name, saved) {
 		const json_t *own = json_object_get(present, item.name);
 
-		if (own && r->from_file && !has_same_vlans(own, saved))
+		if (recovery_network_conflicts(r, present, item.name))
 			recovery_report(r, item, RECOVERY_FAILED,
 					"it has other VLANs here; change the network, or the file");
+		else if (own && !json_equal(json_object_get(own, "allow_macs") ?: json_null(),
+					    json_object_get(saved, "allow_macs") ?: json_null()))
+			recovery_report(r, item, RECOVERY_PRESENT, "it allows other MAC addresses here");
 		else if (own)
 			recovery_report(r, item, RECOVERY_PRESENT, NULL);
 		else

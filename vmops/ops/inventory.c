@@ -195,7 +195,7 @@ json_t *inventory_choose_ha(struct vm_call *c, struct hv_machine *m, const char 
 	const bool wants_ha = wanted ? json_is_object(wanted) : is_usual;
 	struct err why;
 
-	if (!wants_ha || !vm_is_clustered(c->env) || vm_registry_at(registry, c->vmx))
+	if (!wants_ha || m->is_template || !vm_is_clustered(c->env) || vm_registry_at(registry, c->vmx))
 		return NULL;
 	if (prepare_for_ha(c, m, &why)) {
 		vm_warn(c, "the VM has no HA: %s", why.msg);

@@ -189,14 +189,46 @@ static char *choose_name(const struct vm_registry *registry, json_t *taken, cons
 	return name;
 }
 
+/* Maps each BIOS UUID to the paths of its VMs. */
+static void index_uuids(const json_t *machines, json_t *by_uuid)
+{
+	json_t *machine;
+	size_t i;
+
+	json_array_foreach(machines, i, machine) {
+		const char *uuid = js_string(machine, "uuid");
+		char real[PATH_MAX];
+
+		if (uuid && *uuid && js_string(machine, "vmx"))
+			js_bool(json_object_get(by_uuid, uuid) ?: js_obj(by_uuid, uuid),
+				path_resolve_existing(js_string(machine, "vmx"), real) ?: js_string(machine, "vmx"),
+				true);
+	}
+}
+
+/* A copy of a VM's directory also has its MAC addresses, and only the user can tell which one is current. */
+static void check_unique(const json_t *by_uuid, const json_t *machine, json_t *row)
+{
+	const char *other;
+	json_t *unused;
+
+	json_object_foreach(json_object_get(by_uuid, js_string(machine, "uuid") ?: ""), other, unused)
+		if (!js_is(row, "vmx", other))
+			json_object_set_new(
+				row, "error",
+				json_sprintf("%s has the same UUID; register the one that you want by its path",
+					     other));
+}
+
 static void plan_rows(struct vm_call *c, const json_t *machines, const struct vm_place *place, json_t *rows)
 {
 	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(c->env);
-	json_auto_t *taken = json_object();
+	json_auto_t *taken = json_object(), *by_uuid = json_object();
 	char name[PATH_MAX], vmx[PATH_MAX];
 	json_t *machine;
 	size_t i;
 
+	index_uuids(machines, by_uuid);
 	json_array_foreach(machines, i, machine) {
 		const char *shown = js_string(machine, "vmx"),
 			   *own = js_string(machine, "name") ?: path_basename(shown);
@@ -208,6 +240,7 @@ static void plan_rows(struct vm_call *c, const json_t *machines, const struct vm
 			continue;
 		row = js_add(rows);
 		js_str(row, "vmx", vmx);
+		check_unique(by_uuid, machine, row);
 		js_str(row, "name", choose_name(registry, taken, own, name));
 		if (strcmp(name, own) != 0)
 			vm_warn(c, "another VM is called %s, so %s is registered as %s", own, vmx, name);

@@ -119,6 +119,14 @@ exec 8<&-
 start_hostd
 expect '.machines == []' list
 
+echo "== a VM does not arrive in another VLAN, or without a NIC that the file names"
+only_web() { sed -e "$1" -e '/^  copied:/,$d' "$FILE" >"$T/wrong.yaml"; }
+only_web 's/key: dv/vlan: 30, &/'
+expect 'any(.items[]; .name == "web" and (.note | test("lan has other VLANs")))' site apply "$T/wrong.yaml"
+only_web 's/running: yes/nics: {ethernet5: lan}/'
+expect 'any(.items[]; .name == "web" and (.note | test("has no ethernet5")))' site apply "$T/wrong.yaml"
+expect '.machines == []' list
+
 echo "== a copy is found by its UUID, and a quota holds"
 cp -r "$T/files/b" "$T/copy"
 hv register "$T/copy/vm.vmx" --name imported
@@ -138,6 +146,9 @@ echo "== all VMs of a datastore"
 status 1 hv register --all esx --folder Büro
 expect '[.machines[].registered] | sort == ["007", "imported", "web", "web-2"]' list
 expect '.vms | length == 1 and .[0].name == "db" and (.[0].error | test("share a SCSI bus"))' register --all esx
+
+for twin in old new; do vmx "$MNT/$twin" $twin 'uuid.bios = "56 4d 00 00 00 00 00 00-00 00 00 00 00 00 00 02"'; done
+expect '[.vms[] | select(.error | test("same UUID")).name] | sort == ["new", "old"]' register --all esx
 
 echo "== a clone of a template is none"
 vmx "$MNT/gold" gold 'templateVM = "TRUE"'
