@@ -11,7 +11,8 @@ results()
 	local code=0 expected=0
 
 	hv "${@:2}" --json >"$T/result" 2>"$T/err" || code=$?
-	equal "$(jq -r '[.vms[] | .name + "=" + (.state // "")] | join(" ")' "$T/result")" "$1" "hv ${*:2}: $(cat "$T/err")"
+	equal "$(jq -r '[.vms[] | .name + "=" + (.state // "")] | join(" ")' "$T/result")" "$1" \
+		"hv ${*:2}: $(cat "$T/err")"
 	[[ $1 != *=@(failed|cancelled|not-begun)* ]] || expected=1
 	equal $code $expected "the exit status of hv ${*:2}"
 }
