@@ -107,7 +107,7 @@ refused 1 'its own destination' datastore evacuate old --to a,old
 refused 1 'no datastore c' datastore evacuate old --to c
 vmfs format --size 1G -L own "$LAB/own.img" >/dev/null
 on 1 hv datastore add own "$LAB/own.img"
-refused 3 'host2 can write to old, but not to own' datastore evacuate old --to own
+refused 1 'host2 can write to old, but not to own' datastore evacuate old --to own
 refused 1 'from 1% to 99%' "${EVACUATE[@]}" --until 0
 refused 1 'no such disk' move db a --disks "$cdrom"
 incomplete "$(row gold planned) and $(row spare left) and $(row '[old] iso/tools.iso' planned) and
