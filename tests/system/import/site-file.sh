@@ -104,7 +104,7 @@ stop_process "$daemon"
 kill -CONT "$daemon"
 is_writable() { hv datastore list --json | jq -e '.datastores[0].writable'; }
 await is_writable
-expect '.machines == []' list
+expect '.vms == []' backup status
 
 echo "== twice at once, and killed before the registry is written"
 exec 8<"$T/state"
@@ -117,7 +117,7 @@ kill -KILL "$HOSTD"
 wait "$HOSTD" $held || true
 exec 8<&-
 start_hostd
-expect '.machines == []' list
+expect '.vms == []' backup status
 
 echo "== a VM does not arrive in another VLAN, or without a NIC that the file names"
 only_web() { sed -e "$1" -e '/^  copied:/,$d' "$FILE" >"$T/wrong.yaml"; }
@@ -125,7 +125,7 @@ only_web 's/key: dv/vlan: 30, &/'
 expect 'any(.items[]; .name == "web" and (.note | test("lan has other VLANs")))' site apply "$T/wrong.yaml"
 only_web 's/running: yes/nics: {ethernet5: lan}/'
 expect 'any(.items[]; .name == "web" and (.note | test("has no ethernet5")))' site apply "$T/wrong.yaml"
-expect '.machines == []' list
+expect '.vms == []' backup status
 
 echo "== a copy is found by its UUID, and a quota holds"
 cp -r "$T/files/b" "$T/copy"

@@ -121,7 +121,7 @@ sed -i "s|^  LocalDS_0: {}|  lun1: {device: $LAB/lun1.img, mountpoint: /run/lun1
 	s/datastore: LocalDS_0/datastore: lun1/; /vlan: 30/d
 	s|^  $(name 0):|&\n    ha: high\n    autostart: {host: DC0_C0_H1, order: 3}|" "$FILE"
 follow 1 3
-expect 1 '.machines == []' list
+expect 1 '.vms == []' backup status
 
 step "the datastore, and the last host"
 inventory files /run/lun1
