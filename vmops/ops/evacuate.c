@@ -48,22 +48,22 @@ static int measure(struct vm_call *c, const struct vm_datastore_state *d, uint64
 /* A VM on it could neither restart on nor migrate to a host that has only the source. */
 static int check_reach(const struct evacuation *e, const struct vm_datastore_state *d)
 {
-	const struct vm_cluster *cluster = e->c->env->cluster;
-	json_auto_t *reports = cluster ? cluster->reports() : NULL;
-	const char *host;
-	json_t *report;
+	json_auto_t *status = NULL;
+	const int r = vm_run(e->c->env, "cluster.status", NULL, NULL, &status, e->c->err);
+	json_t *host;
+	size_t i;
 
-	json_object_foreach(reports, host, report) {
-		const json_t *usable = json_object_get(report, "datastores");
+	json_array_foreach(json_object_get(status, "hosts"), i, host) {
+		const json_t *usable = js_is(host, "state", "online") ? json_object_get(host, "datastores") : NULL;
 
 		if (string_index(usable, e->source->mountpoint) >= 0 && string_index(usable, d->mountpoint) < 0)
 			return err_set(
 				e->c->err, ERR_REFUSED,
 				"host %s can write to %s, but not to %s; add it with 'hv cluster datastore add', "
 				"or wait until that host has mounted it",
-				host, e->source->name, d->name);
+				js_string(host, "name"), e->source->name, d->name);
 	}
-	return 0;
+	return r;
 }
 
 static int add_target(struct evacuation *e, const struct vm_datastores *all, const char *name)
