@@ -26,7 +26,9 @@ snapshots()
 {
 	local vm
 
-	for vm in a b c; do expect "$1" "[.snapshots[].name] | length == $2 and (unique | length) == $2" snapshot list $vm; done
+	for vm in a b c; do
+		expect "$1" "[.snapshots[].name] | length == $2 and (unique | length) == $2" snapshot list $vm
+	done
 }
 
 # probe N SECONDS: waits until the scheduler has seen a minute after that time.
