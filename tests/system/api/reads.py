@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Finds every object that references lead to, and reads each of its properties in both ways."""
 import os
+import re
 from typing import Any, Iterator
 
 import pyVmomi
@@ -9,7 +10,8 @@ from pyVmomi import VmomiSupport, vmodl
 
 # By type: how many objects CI reads.  Folders lead to the others.
 SAMPLES = {"Folder": 100, "ResourcePool": 2}
-ATTEMPTS = 5  # for measurements and clocks
+ATTEMPTS = 5  # for clocks
+MEASUREMENTS = re.compile(r"(\w+Usage|uptime\w*) = \d+")  # on a busy host, no two reads agree
 
 
 def fetch(entity: Any, name: str) -> Any:
@@ -31,7 +33,8 @@ def outcome(read: Any, entity: Any, name: str) -> tuple[str, Any]:
         value = read(entity, name)
     except vmodl.MethodFault as fault:
         return fault._wsdlName, None
-    return str(None if isinstance(value, list) and not value else value), value
+    text = str(None if isinstance(value, list) and not value else value)
+    return MEASUREMENTS.sub(r"\1 = measured", text), value
 
 
 def references(value: Any) -> Iterator[Any]:
