@@ -65,7 +65,7 @@ static void refresh_entry(const struct vm_registry *registry, json_t *entries, c
 		json_object_set(entries, name, entry);
 }
 
-/* No earlier release has schedules, and they do not pass to a new VM with an old name. */
+/* A schedule lists its VMs by ID, and does not pass to a new VM with an old name. */
 static void refresh_schedule(const struct vm_registry *registry, json_t *entries, const char *name)
 {
 	json_auto_t *entry = json_deep_copy(json_object_get(entries, name));
