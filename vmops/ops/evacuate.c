@@ -276,15 +276,10 @@ static bool has_vm(const char *dir, const json_t *names)
 	return false;
 }
 
-static bool is_within(const char *path, const char *top)
-{
-	return path && (str_equal(path, top) || path_below(path, top));
-}
-
 static bool has_user(const struct vm_users *users, const char *path)
 {
 	for (const struct vm_user *user = users->user; user < users->user + users->n; user++)
-		if (is_within(user->path, path))
+		if (vm_path_is_within(user->path, path))
 			return true;
 	return false;
 }
@@ -307,7 +302,7 @@ static const struct vm_user *find_borrower(const struct vm_users *users, const c
 	const struct vm_user *found = NULL;
 
 	for (const struct vm_user *user = users->user; user < users->user + users->n; user++)
-		if (user->vmx && !is_within(user->vmx, path) && is_within(user->path, path) &&
+		if (user->vmx && !vm_path_is_within(user->vmx, path) && vm_path_is_within(user->path, path) &&
 		    (!found || found->registered))
 			found = user;
 	return found;
@@ -333,7 +328,7 @@ static void report_entry(const struct evacuation *e, const char *path, const str
 static bool is_planned(const struct evacuation *e, const char *path)
 {
 	for (const struct evacuation_item *item = e->item; item < e->item + e->n; item++)
-		if (item->state != EVACUATION_MOVED && is_within(item->image, path))
+		if (item->state != EVACUATION_MOVED && vm_path_is_within(item->image, path))
 			return true;
 	return false;
 }

@@ -76,14 +76,14 @@ void vm_users_free(struct vm_users *users)
 	*users = (struct vm_users){ 0 };
 }
 
-static bool is_in(const char *path, const char *dir)
+bool vm_path_is_within(const char *path, const char *dir)
 {
 	return path && dir && (str_equal(path, dir) || path_below(path, dir));
 }
 
 bool vm_thing_has(const struct vm_thing *thing, const char *path)
 {
-	return path && (json_object_get(thing->paths, path) || is_in(path, thing->mountpoint));
+	return path && (json_object_get(thing->paths, path) || vm_path_is_within(path, thing->mountpoint));
 }
 
 const char *vm_thing_within(const struct vm_thing *thing, const char *dir)
@@ -94,7 +94,7 @@ const char *vm_thing_within(const struct vm_thing *thing, const char *dir)
 	if (vm_thing_has(thing, dir))
 		return dir;
 	json_object_foreach(thing->paths, path, unused)
-		if (is_in(path, dir))
+		if (vm_path_is_within(path, dir))
 			return path;
 	return NULL;
 }

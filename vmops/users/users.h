@@ -126,6 +126,8 @@ void vm_users_register(vm_user_finder *finder);
 
 /* Copies the strings of @user. */
 void vm_users_add(struct vm_users *users, const struct vm_user *user);
+/* Is @path the directory @dir, or below it?  Either may be NULL. */
+bool vm_path_is_within(const char *path, const char *dir);
 /* Is @path one of the files of @thing, or on its datastore?  @path may be NULL. */
 bool vm_thing_has(const struct vm_thing *thing, const char *path);
 /* Returns a path of @thing that is the directory @dir or lies in it, or NULL.  @dir may be NULL. */
