@@ -89,5 +89,5 @@ uninstall-hook:
 	@for l in $(PROGRAM_LINKS); do rm -f "$(DESTDIR)$(sbindir)/$${l%%:*}"; done
 
 clean-local:
-	rm -rf guest seeded testdata tools/console web/work
+	rm -rf guest seeded testdata tmp tools/console web/work
 	@for l in $(PROGRAM_LINKS); do rm -f "tools/$${l%%:*}"; done

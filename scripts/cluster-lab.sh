@@ -6,7 +6,8 @@
 set -eEuo pipefail
 SRC=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 PATH=$PWD/tools:$PATH:/usr/sbin:/sbin
-LAB=$(mktemp -d "$PWD/cluster.XXXXXX")
+mkdir -p tmp
+LAB=$(mktemp -d "$PWD/tmp/cluster.XXXXXX")
 # shellcheck source=tests/lib/helpers.sh
 . "$SRC/tests/lib/helpers.sh"
 AWAIT_LOG=$LAB/await

@@ -7,7 +7,8 @@
 set -uo pipefail
 
 HV=$PWD/tools/hv
-T=$(mktemp -d "$PWD/vmx-interop.XXXXXX")
+mkdir -p tmp
+T=$(mktemp -d "$PWD/tmp/vmx-interop.XXXXXX")
 trap 'rm -rf "$T"' EXIT
 bad=0 ran=0
 

@@ -14,7 +14,9 @@ VMFS=$PWD/tools/vmfs
 MKFS=$PWD/tools/mkfs.vmfs
 FSCK=$PWD/tools/vmfs-fsck
 FUSE=$PWD/tools/vmfs-fuse
-T=$PWD
+# "hv list" also searches the current directory and those right below it, which must not show the VMs of other tests.
+T=$PWD/tmp
+mkdir -p "$T"
 if [ -n "${SPARSE:-}" ]; then
 	T=${TMPDIR:-/tmp}
 	[ ! -w /dev/shm ] || T=/dev/shm

@@ -44,12 +44,6 @@ vm_cleanup()
 }
 trap vm_cleanup EXIT
 
-# hv list also searches the current directory, where concurrent tests have their VMs.
-list_vms()
-{
-	(cd "$RUN" && hv list --json)
-}
-
 # field VM JQ-FILTER
 field()
 {

@@ -100,6 +100,6 @@ task_says() { hv task list --json | jq -r ".tasks[] | select(.id == $1) | .error
 await task_says 9001 'repeat the command'
 await task_says 9002 "${half%/*}/ is left"
 await task_says 9003 'done'
-equal "$(list_vms | jq -c '[.machines[].registered] | sort')" '["vm","whole"]'
+equal "$(hv list --json | jq -c '[.machines[].registered] | sort')" '["vm","whole"]'
 hv datastore remove --force ds
 "$FSCK" -n "$IMG"

@@ -11,7 +11,7 @@ api()
 		"https://$ADDRESS:8443/api/call/$1" -d "$2" >&2
 }
 account() { echo "$1:$2:$(openssl passwd -6 secret)" >>"$T/users"; }
-state_is() { [ "$(list_vms | jq -r --arg n "$1" '.machines[] | select(.registered == $n).state')" = "$2" ]; }
+state_is() { [ "$(hv list --json | jq -r --arg n "$1" '.machines[] | select(.registered == $n).state')" = "$2" ]; }
 
 ADDRESS=192.0.2.1
 ip address add $ADDRESS/32 dev lo

@@ -19,7 +19,7 @@ call()
 	END
 }
 
-listed() { list_vms | jq -r ".machines[] | select(.registered == \"web\") | $1"; }
+listed() { hv list --json | jq -r ".machines[] | select(.registered == \"web\") | $1"; }
 lists() { [ "$(listed "$1")" = "$2" ]; }
 feeds() { [ "$(call watch '{}' | jq -r ".return.vms[] | select(.registered == \"web\") | $1")" = "$2" ]; }
 with_memory() { sed -E "s/^(memsize) = .*/\\1 = \"$1\"/I" "$VMX" >"$T/new.vmx"; }
@@ -147,7 +147,7 @@ is_quiet()
 	tracer=$!
 	await grep -qs "$supervisor attached" "$T/attached"
 	for _ in 1 2 3; do
-		list_vms >"$T/out"
+		hv list --json >"$T/out"
 		sleep 1
 	done
 	kill -INT "$tracer"

@@ -8,7 +8,8 @@ trap 'echo "FAILED: $0: line $LINENO: status $?: $BASH_COMMAND"' ERR
 
 SRC=$(cd "${srcdir:-$(dirname "$0")/../../..}" && pwd)
 HV=$PWD/tools/hv
-T=$(mktemp -d "$PWD/hv-run.XXXXXX")
+mkdir -p tmp
+T=$(mktemp -d "$PWD/tmp/hv-run.XXXXXX")
 PID=''
 
 finish()
