@@ -3,6 +3,7 @@
  * The graph of references between the top-level directories of all volumes.  It never finds the user of a file.  It
  * only proves that a directory has none, and all others are searched as if there were no index.
  */
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/mem.h"
@@ -22,12 +23,20 @@ struct reference {
 	char *dir; /* of the file that it names */
 };
 
+/* The path or the full name of a directory. */
+struct name {
+	const char *text;
+	struct directory *directory; /* NULL if several have that name, as with two mounted copies of a volume */
+};
+
 struct snap_refs {
 	struct snap_store *store;
 	bool media;
 	bool unusable; /* excludes nothing */
 	struct directory *directories;
 	struct reference *references;
+	struct name *names; /* sorted, without duplicates */
+	size_t nnames;
 };
 
 /* Both names are without a final slash. */
@@ -103,19 +112,47 @@ static bool load_volume(void *ctx, const char *root)
 	return !refs->unusable;
 }
 
-/* NULL also if several have that name, as with two mounted copies of a volume. */
+static int compare_names(const void *a, const void *b)
+{
+	const struct name *x = a, *y = b;
+
+	return strcmp(x->text, y->text);
+}
+
+static bool sort_names(struct snap_refs *refs)
+{
+	struct name *names;
+	size_t n = 0;
+
+	for (const struct directory *d = refs->directories; d; d = d->next)
+		n += 2;
+	names = mem_calloc(n + 1, sizeof(*names));
+	if (!names)
+		return false;
+	n = 0;
+	for (struct directory *d = refs->directories; d; d = d->next) {
+		names[n++] = (struct name){ d->path, d };
+		names[n++] = (struct name){ d->full_name, d };
+	}
+	qsort(names, n, sizeof(*names), compare_names);
+	for (size_t i = 0; i < n; i++) {
+		struct name *last = refs->nnames ? &names[refs->nnames - 1] : NULL;
+
+		if (!last || compare_names(last, &names[i]) != 0)
+			names[refs->nnames++] = names[i];
+		else if (last->directory != names[i].directory)
+			last->directory = NULL;
+	}
+	refs->names = names;
+	return true;
+}
+
 static struct directory *find(const struct snap_refs *refs, const char *path)
 {
-	struct directory *found = NULL;
+	const struct name key = { .text = path };
+	const struct name *found = bsearch(&key, refs->names, refs->nnames, sizeof(key), compare_names);
 
-	for (struct directory *d = refs->directories; d; d = d->next) {
-		if (strcmp(d->path, path) != 0 && strcmp(d->full_name, path) != 0)
-			continue;
-		if (found)
-			return NULL;
-		found = d;
-	}
-	return found;
+	return found ? found->directory : NULL;
 }
 
 /* A directory is searched if it refers to one that is, or to a place that the index does not cover. */
@@ -141,6 +178,8 @@ struct snap_refs *snap_refs_load(struct snap_store *s, bool media)
 	refs->media = media;
 	if (s->ops->volumes && s->ops->references)
 		s->ops->volumes(s, load_volume, refs);
+	if (!refs->unusable)
+		refs->unusable = !sort_names(refs);
 	for (struct reference *ref = refs->references; ref && !refs->unusable; ref = ref->next)
 		ref->to = find(refs, ref->dir);
 	return refs;
@@ -246,6 +285,8 @@ void snap_refs_free(struct snap_refs *refs)
 		mem_free(d->full_name);
 		mem_free(d);
 	}
+	if (refs)
+		mem_free(refs->names);
 	mem_free(refs);
 }
 
