@@ -236,7 +236,9 @@ static int parse_line(struct dict *d, const char *s, size_t len, struct err *err
 	memcpy(l.raw, s, len);
 	l.raw[len] = '\0';
 	if (split(s, body, &name, &value)) {
-		l.name = str_fmt("%.*s", (int)name.len, s + name.off);
+		l.name = mem_zalloc(name.len + 1);
+		if (l.name)
+			memcpy(l.name, s + name.off, name.len);
 		l.value = unescape(s + value.off, value.len, l.name && is_display_name(l.name));
 		if (!l.name || !l.value) {
 			line_fini(&l);
