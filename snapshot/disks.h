@@ -383,6 +383,8 @@ int snap_consolidate(struct snap_store *s, const char *path, char **base, const 
 		     struct err *err);
 /* A warning if the chain of @path is longer than ESXi accepts; mem_free().  NULL otherwise.  Reads only descriptors. */
 char *snap_chain_warning(struct snap_store *s, const char *path);
+/* The number of delta disks in the chain of @path, as far as it can be read. */
+unsigned snap_chain_deltas(struct snap_store *s, const char *path);
 /* Paths of those that have @path as their parent: in its directory, and linked clones elsewhere that are noted, also on
  * volumes that aren't mounted. */
 int snap_children(struct snap_store *s, const char *path, bool (*found)(void *ctx, const char *child), void *ctx,

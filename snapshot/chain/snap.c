@@ -207,7 +207,7 @@ static int open_parent(struct snap_store *s, const char *path, struct snap_disk 
 	return snap_disk_open(s, path, 0, d, err);
 }
 
-char *snap_chain_warning(struct snap_store *s, const char *path)
+unsigned snap_chain_deltas(struct snap_store *s, const char *path)
 {
 	char *at = mem_strdup(path), *parent;
 	unsigned deltas = 0;
@@ -218,6 +218,13 @@ char *snap_chain_warning(struct snap_store *s, const char *path)
 		deltas++;
 	}
 	mem_free(at);
+	return deltas;
+}
+
+char *snap_chain_warning(struct snap_store *s, const char *path)
+{
+	const unsigned deltas = snap_chain_deltas(s, path);
+
 	return deltas < SNAP_ESXI_MAX_LINKS ? NULL :
 	       str_fmt("%s: the chain has %u delta disks, but ESXi accepts only %u; delete snapshots before using it there",
 		       path_basename(path), deltas, SNAP_ESXI_MAX_LINKS - 1);

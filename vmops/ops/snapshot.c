@@ -98,15 +98,18 @@ static void remove_orphans(struct session *s)
 	unsigned id;
 	size_t i;
 
-	if (hv_dict_read(s->c->vmx, &config, NULL))
-		return;
 	json_array_foreach(names, i, entry) {
 		const char *name = json_string_value(entry);
+		const bool is_state = str_ends_nocase(name, VMSTATE_SUFFIX) ||
+				      str_ends_nocase(name, HV_EFI_VARS_SUFFIX) || str_ends_nocase(name, HV_TPM_SUFFIX);
 
-		if ((str_ends_nocase(name, VMSTATE_SUFFIX) || str_ends_nocase(name, HV_EFI_VARS_SUFFIX) ||
-		     str_ends_nocase(name, HV_TPM_SUFFIX)) &&
-		    is_vm_file(s->c->vmx, name) && strncmp(name, prefix, n) == 0 && sscanf(name + n, "%u", &id) == 1 &&
-		    !find_snapshot(s->vm, id) && strcmp(name, dict_get(config, KEY_CHECKPOINT) ?: "") != 0)
+		if (!is_state || !is_vm_file(s->c->vmx, name) || strncmp(name, prefix, n) != 0)
+			continue;
+		if (sscanf(name + n, "%u", &id) != 1 || find_snapshot(s->vm, id))
+			continue;
+		if (!config && hv_dict_read(s->c->vmx, &config, NULL))
+			return;
+		if (!str_equal(name, dict_get(config, KEY_CHECKPOINT)))
 			(void)unlink(path_beside(path, s->c->vmx, name));
 	}
 }
@@ -360,10 +363,30 @@ static int release_guest(struct session *s, uint32_t id)
 	return 0;
 }
 
+/* The descriptors are cached before a snapshot.  Afterwards, reading each takes several round trips. */
+static bool would_fill_chain(const struct session *s)
+{
+	for (size_t i = 0; i < snap_vm_ndisks(s->vm); i++)
+		if (snap_chain_deltas(s->c->store, snap_vm_disk(s->vm, i)->path) + 1 >= SNAP_ESXI_MAX_LINKS)
+			return true;
+	return false;
+}
+
+static void warn_of_long_chains(const struct session *s)
+{
+	for (size_t i = 0; i < snap_vm_ndisks(s->vm); i++) {
+		MEM_AUTO char *warning = snap_chain_warning(s->c->store, snap_vm_disk(s->vm, i)->path);
+
+		if (warning)
+			vm_warn(s->c, "%s", warning);
+	}
+}
+
 static int op_create(struct vm_call *c)
 {
 	struct session s;
 	char state[PATH_MAX];
+	bool fills_chain;
 	uint32_t id = 0;
 	int r;
 
@@ -390,6 +413,7 @@ static int op_create(struct vm_call *c)
 	s.p.description = js_string(c->args, "description");
 	s.p.prepare = save_firmware;
 	s.p.ctx = c->vmx;
+	fills_chain = would_fill_chain(&s);
 	r = prepare_guest(&s, vm_file(state, c->vmx, 0, "-Snapshot0" VMSTATE_SUFFIX));
 	if (!r)
 		r = note_consistency(&s);
@@ -401,12 +425,8 @@ static int op_create(struct vm_call *c)
 		r = release_guest(&s, id);
 	if (r)
 		(void)unlink(state);
-	for (size_t i = 0; !r && id && i < snap_vm_ndisks(s.vm); i++) {
-		MEM_AUTO char *warning = snap_chain_warning(c->store, snap_vm_disk(s.vm, i)->path);
-
-		if (warning)
-			vm_warn(c, "%s", warning);
-	}
+	if (!r && id && fills_chain)
+		warn_of_long_chains(&s);
 	js_u64(c->result, "id", id);
 	return finish(&s, r);
 }

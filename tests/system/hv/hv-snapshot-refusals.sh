@@ -409,3 +409,9 @@ hv stop --hard "$VMX"
 write_disk "$DATA.vmdk"
 hv snapshot revert "$VMX" "$id" 2>&1 | grep 'memory is not restored'
 equal "$(field "$VMX" .state)" off
+
+echo "a chain that is too long for ESXi gets a warning"
+hv create long -d "$T" -m 16 --disk 1M:thin
+for _ in {1..31}; do hv snapshot create "$T/long/long.vmx" 2>>"$T/warnings"; done
+! grep ESXi "$T/warnings" || fail "a warning for 31 snapshots"
+hv snapshot create "$T/long/long.vmx" 2>&1 | grep 'ESXi accepts only 31'
