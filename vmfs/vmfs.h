@@ -52,7 +52,7 @@ enum vmfs_open_flags {
 struct vmfs_open_params {
 	unsigned flags;
 	unsigned commit_interval_ms;    /* 0: 1000 */
-	size_t cache_bytes;             /* metadata cache; 0: 16 MiB, and room for all block maps */
+	size_t cache_bytes;             /* metadata cache; 0: 128 MiB, and room for all block maps */
 	uint64_t first_serial;          /* of lock writes; 0: 1 */
 	unsigned beat_ms;               /* 0: default */
 	unsigned lease_ms;              /* 0: default */

@@ -164,12 +164,15 @@ static int start_host(struct vmfs_fs *fs, const struct vmfs_open_params *params,
 	return rc;
 }
 
-/* Enough for the block maps of a full volume.  The cache grows only as it is used. */
+/*
+ * Enough for the block maps of a full volume, and for the directories and small files of 3,000 VMs, which each search
+ * for the users of a disk reads.  The cache grows only as it is used.
+ */
 static size_t default_cache_bytes(const struct vmfs_geom *g)
 {
 	const uint64_t maps = min_u64(g->blocks * g->addr_bytes, 512 * MIB);
 
-	return 16 * MIB + maps + maps / 16;
+	return 128 * MIB + maps + maps / 16;
 }
 
 static struct vmfs_fs *new_fs(struct vmfs_volume *vol)
