@@ -186,3 +186,29 @@ for version in 5 6; do
 	on_b unmount "$B"
 	unmount "$A"
 done
+
+echo "== a second search of 600 VMs reads none of them from the LUN"
+read_kib()
+{
+	vmfs stats --json "$A" |
+		jq '.metrics.device_bytes_total.values[] | select(.labels.op == "read").value / 1024 | floor'
+}
+
+"$MKFS" --version 6 --size 4G -L many "$T/many.img" >/dev/null
+"$FUSE" "$T/many.img" "$A"
+python3 - "$A" <<'END'
+import pathlib, sys
+for vm in range(600):
+    directory = pathlib.Path(sys.argv[1], f"vm{vm}")
+    directory.mkdir()
+    for name in "vm.vmx", "vm.vmsd", "vm.vmdk", "vm-000001.vmdk":
+        (directory / name).write_text("# empty\n")
+END
+vdisk create "$A/small.vmdk" 1M
+vmkfstools -X 2M "$A/small.vmdk"
+before=$(read_kib)
+vmkfstools -X 3M "$A/small.vmdk"
+kib=$(($(read_kib) - before))
+echo "it read $kib KiB"
+# The heartbeats are read meanwhile.
+[ $kib -lt 16384 ] || fail "the search read $kib KiB"
