@@ -162,11 +162,14 @@ static int apply_all(struct recovery *r, const json_t *file)
 	convert_vms(r, file, uids);
 	if (!status)
 		status = recovery_restore_autostart(r);
+	if (!status) {
+		recovery_restore_policies(r);
+		status = apply_record_policies(r, file, uids);
+	}
 	if (status) {
 		err_wrap(r->c->err, "the site is incomplete, and the command continues when you repeat it");
 		return status;
 	}
-	recovery_restore_policies(r);
 	apply_grants(r, file);
 	report_differences(r, file);
 	return 0;

@@ -23,6 +23,22 @@ void apply_datastores(struct recovery *r, const json_t *file);
 void apply_definitions(struct recovery *r, const json_t *file);
 void apply_grants(struct recovery *r, const json_t *file);
 
+/* ---- apply_once.c: a file gives a VM each property once ---- */
+
+/* Gives the @row for "register.many" the place that @entry has yet to give the VM.  @present may be NULL.  Returns
+ * whether the place changes. */
+bool apply_choose_place(const struct vm_registration *present, const json_t *entry, json_t *row);
+/* Says how the name and place of @vm stay different from the file, or returns NULL. */
+const char *apply_describe_vm(const struct vm_registration *vm, const char *name, const json_t *entry,
+			      char note[PATH_MAX]);
+/* These report the item, and return true, if the file has no further say in it.  @vm may be NULL. */
+bool apply_keeps_ha(struct recovery *r, struct recovery_item item, const struct vm_registration *vm,
+		    const json_t *wanted);
+bool apply_keeps_autostart(struct recovery *r, struct recovery_item item, const struct vm_registration *vm,
+			   const json_t *wanted);
+/* Records the HA and autostart that the VMs have got after their registration. */
+int apply_record_policies(struct recovery *r, const json_t *file, json_t *uids);
+
 /* ---- apply_vms.c ---- */
 
 /* Fills r->names and r->protected, and @uids with the ID of each of those VMs by its name in the file. */

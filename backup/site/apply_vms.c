@@ -16,7 +16,7 @@ struct arrival {
 	json_t *by_uuid;  /* the IDs of the VMs that an import may have brought; false where a UUID is ambiguous */
 	json_t *networks; /* their names by key */
 	json_t *present_networks;
-	json_t *rows; /* for "register.many", each also with the "key" of its VM in the file */
+	json_t *rows; /* for "register.many", each also with the "key" of its VM in the file, a "note" and "changes" */
 };
 
 struct wanted {
@@ -199,39 +199,46 @@ static int connect_nics(const struct arrival *a, const struct wanted *vm, const 
 
 /* ---- the plan ---- */
 
-static json_t *add_row(struct arrival *a, const struct wanted *vm, const struct vm_registration *present)
+static json_t *create_row(const struct wanted *vm, const struct vm_registration *present)
 {
-	static const char *const copied[] = { "folder", "pool", "tags", "attributes" };
-	json_t *row = js_add(a->rows), *ha = js_string(vm->entry, "ha") ? vm_ha_default_policy() : json_false();
+	json_t *row = json_object(), *ha = js_string(vm->entry, "ha") ? vm_ha_default_policy() : json_false();
 
 	js_str(row, "key", vm->item.name);
 	js_str(row, "name", present ? present->name : vm->item.name);
 	js_str(row, "uid", present ? present->uid : vm->uid);
 	js_str(row, "vmx", present ? present->vmx : vm->vmx);
-	for (size_t i = 0; i < ARRAY_LEN(copied); i++)
-		json_object_set(row, copied[i], json_object_get(vm->entry, copied[i]));
+	js_bool(row, "entered", present);
+	js_bool(row, "changes", apply_choose_place(present, vm->entry, row) || !present);
 	json_object_set(ha, "priority", json_object_get(vm->entry, "ha"));
 	json_object_set_new(row, "ha", ha);
 	return row;
 }
 
-static bool lacks_place(const struct vm_place *place, const json_t *entry)
+static void report_row(struct arrival *a, const json_t *row)
 {
-	return (!place->folder && js_string(entry, "folder")) || (!place->pool && js_string(entry, "pool")) ||
-	       (!place->tags && json_object_get(entry, "tags")) ||
-	       (!place->attributes && json_object_get(entry, "attributes"));
-}
+	const struct recovery_item item = { "VMs", js_string(row, "key") };
+	json_t *warning;
+	size_t i;
 
-static void note_arrived(struct arrival *a, const char *key, const char *name, const char *uid)
-{
-	js_str(a->r->names, key, name);
-	js_str(a->uids, key, uid);
+	json_array_foreach(json_object_get(row, "warnings"), i, warning)
+		vm_warn(a->r->c, "%s: %s", item.name, json_string_value(warning));
+	if (js_string(row, "error")) {
+		recovery_report(a->r, item, RECOVERY_FAILED, js_string(row, "error"));
+		return;
+	}
+	js_str(a->r->names, item.name, js_string(row, "name"));
+	js_str(a->uids, item.name, js_string(row, "uid"));
+	if (js_flag(row, "added") && json_object_get(row, "ha"))
+		js_bool(a->r->protected, js_string(row, "uid"), true);
+	recovery_report(a->r, item, js_flag(row, "changes") ? RECOVERY_RESTORED : RECOVERY_PRESENT,
+			js_string(row, "note"));
 }
 
 /* A VM that this command has registered before is not read again. */
 static void plan_present(struct arrival *a, const struct wanted *vm, const struct vm_registration *present)
 {
 	const bool is_read = !present->elsewhere && strcmp(present->uid, vm->uid) != 0;
+	json_auto_t *row = create_row(vm, present);
 	char note[PATH_MAX];
 	bool changed = false;
 
@@ -239,14 +246,13 @@ static void plan_present(struct arrival *a, const struct wanted *vm, const struc
 		recovery_report(a->r, vm->item, RECOVERY_FAILED, a->r->c->err->msg);
 		return;
 	}
-	if (lacks_place(&present->place, vm->entry)) {
-		add_row(a, vm, present);
-		return;
-	}
-	note_arrived(a, vm->item.name, present->name, present->uid);
-	path_format(note, "it is called %s here", present->name);
-	recovery_report(a->r, vm->item, changed ? RECOVERY_RESTORED : RECOVERY_PRESENT,
-			str_equal(present->name, vm->item.name) ? NULL : note);
+	if (changed)
+		js_bool(row, "changes", true);
+	json_object_set_new(row, "note", json_string(apply_describe_vm(present, vm->item.name, vm->entry, note)));
+	if (json_array_size(json_object_get(row, VM_PLACE_APPLIED)))
+		json_array_append(a->rows, row);
+	else
+		report_row(a, row);
 }
 
 /* Returns why the VM has to wait, or NULL.  ESXi may still run the VMs of a datastore that is not adopted. */
@@ -301,28 +307,10 @@ static void plan_vm(struct arrival *a, struct wanted *vm)
 	else if (check_new(a, vm) || connect_nics(a, vm, NULL, &changed))
 		recovery_report(a->r, vm->item, RECOVERY_FAILED, a->r->c->err->msg);
 	else
-		add_row(a, vm, NULL);
+		json_array_append_new(a->rows, create_row(vm, NULL));
 }
 
 /* ---- the registration ---- */
-
-static void report_row(struct arrival *a, const json_t *row)
-{
-	const struct recovery_item item = { "VMs", js_string(row, "key") };
-	json_t *warning;
-	size_t i;
-
-	json_array_foreach(json_object_get(row, "warnings"), i, warning)
-		vm_warn(a->r->c, "%s: %s", item.name, json_string_value(warning));
-	if (js_string(row, "error")) {
-		recovery_report(a->r, item, RECOVERY_FAILED, js_string(row, "error"));
-		return;
-	}
-	note_arrived(a, item.name, js_string(row, "name"), js_string(row, "uid"));
-	if (js_flag(row, "added") && json_object_get(row, "ha"))
-		js_bool(a->r->protected, js_string(row, "uid"), true);
-	recovery_report(a->r, item, RECOVERY_RESTORED, NULL);
-}
 
 static int register_rows(struct arrival *a)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Creates the cluster of a saved site again, with its settings, HA and rules. */
-#include "backup/site/recover.h"
+#include "backup/site/apply.h"
 
 static json_t *saved_part(const struct recovery *r, const char *key)
 {
@@ -80,6 +80,8 @@ static void restore_protection(struct recovery *r)
 		js_str(args, "vm", vm->uid);
 		if (js_flag(r->protected, vm->uid))
 			recovery_report(r, item, RECOVERY_RESTORED, NULL);
+		else if (r->from_file && apply_keeps_ha(r, item, present, vm->ha))
+			continue;
 		else if (present && present->ha)
 			recovery_report(r, item, RECOVERY_PRESENT, NULL);
 		else if (present && !present->shared && !r->options.dry_run)

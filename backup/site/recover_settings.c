@@ -2,7 +2,7 @@
 /* Restores the shared settings, the networks and autostart. */
 #include <net/if.h>
 
-#include "backup/site/recover.h"
+#include "backup/site/apply.h"
 
 struct edit {
 	struct vm_call call; /* first, so that an editor finds the rest */
@@ -173,7 +173,7 @@ static int add_autostart(struct recovery *r, const json_t *saved)
 		const struct vm_registration *vm = vm_registry_by_uid(registry, uid);
 		const struct recovery_item item = { "autostart", name };
 
-		if (!name)
+		if (!name || (r->from_file && apply_keeps_autostart(r, item, vm, autostart)))
 			continue;
 		if (vm && vm->autostart)
 			recovery_report(r, item, RECOVERY_PRESENT, NULL);

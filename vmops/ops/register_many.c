@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * Registers many VMs in one write of the registry.  Each is a row with "vmx", "name", and optionally "uid", "ha" and
- * the members of a place.  A VM that fails gets an "error", and does not stop the others.
+ * Registers many VMs in one write of the registry.  Each is a row with "vmx", "name", and optionally "uid", "ha", the
+ * members of a place, and further names for its VM_PLACE_APPLIED.  With "entered", it must be registered already.  A VM
+ * that fails gets an "error", and does not stop the others.
  */
 #include <fnmatch.h>
 #include <stdlib.h>
@@ -68,11 +69,12 @@ static int prepare_row(struct vm_call *c, json_t *row)
 	char uid[VM_UID_TEXT];
 	int r = 0;
 
-	js_bool(row, "entered", present);
+	if (present)
+		js_bool(row, "entered", true);
 	if (present && !present->place.pool && has_quota(registry, pool))
 		return vm_run(c->env, "pool.put", json_pack("{s:s, s:[s]}", "name", pool, "vms", present->uid), NULL,
 			      NULL, c->err);
-	if (present)
+	if (js_flag(row, "entered"))
 		return 0;
 	if (!js_string(row, "uid"))
 		r = vm_uid_create(uid, c->err);
@@ -96,6 +98,22 @@ static int check_place(const struct vm_registry *registry, const struct vm_regis
 	return r ? r : vm_label_check_place(registry->owner, vm, err);
 }
 
+/* Returns a copy of the stored place of @vm, in which the properties of @row count as applied. */
+static json_t *note_applied(const struct vm_registration *vm, const json_t *row)
+{
+	json_t *place = json_deep_copy(vm->place.json) ?: json_object(), *name;
+	json_t *applied = json_object_get(place, VM_PLACE_APPLIED) ?: js_arr(place, VM_PLACE_APPLIED);
+	size_t i;
+
+	json_array_foreach(json_object_get(row, VM_PLACE_APPLIED), i, name)
+		vm_label_insert(applied, json_string_value(name) ?: "");
+	if (js_flag(row, "added") && vm->ha)
+		vm_label_insert(applied, "ha");
+	if (!json_array_size(applied))
+		json_object_del(place, VM_PLACE_APPLIED);
+	return place;
+}
+
 /* A VM that is registered gets only the members of its place that it lacks. */
 static int enter_row(struct vm_registry *registry, json_t *row, struct err *err)
 {
@@ -105,7 +123,7 @@ static int enter_row(struct vm_registry *registry, json_t *row, struct err *err)
 				      .name = js_string(row, "name"),
 				      .vmx = js_string(row, "vmx") };
 	json_auto_t *tags = wanted.tags ? json_array() : NULL, *attributes = json_deep_copy(wanted.attributes);
-	json_auto_t *ha = json_deep_copy(json_object_get(row, "ha"));
+	json_auto_t *ha = json_deep_copy(json_object_get(row, "ha")), *place = NULL;
 	int r;
 
 	if (js_flag(row, "entered") && !present)
@@ -122,6 +140,10 @@ static int enter_row(struct vm_registry *registry, json_t *row, struct err *err)
 	vm.place.attributes = vm.place.attributes ?: attributes;
 	if (js_flag(row, "added"))
 		vm.ha = ha;
+	if (json_object_get(row, VM_PLACE_APPLIED)) {
+		place = note_applied(&vm, row);
+		vm.place.json = place;
+	}
 	r = check_place(registry, &vm, err);
 	if (r)
 		return r;

@@ -150,4 +150,7 @@ void vm_registry_tidy(json_t *config);
 /* The same for the object in host.json. */
 void vm_registry_tidy_host(json_t *host);
 
+/* A further member of a stored place: the names of the properties that a site file has given the VM. */
+#define VM_PLACE_APPLIED "applied"
+
 #endif

@@ -138,6 +138,21 @@ equal "$(grep ethernet0 "$MNT/a/vm.vmx" | tr -d '\n')" 'ethernet0.present = "TRU
 hv pool quota small --cpus 1
 states 007=added copied=present web=present
 
+echo "== a VM gets each property once"
+hv folder put / web imported
+hv tag detach vcenter/was-running web
+hv pool add other
+hv pool put other 007
+sed -i 's/running: yes/&, pool: small, autostart: {host: esx1, order: 3}/' "$FILE"
+hv pool quota small --cpus 2
+states 007=present copied=present web=added
+expect '.machines[] | select(.name == "web") | .pool == "small" and .autostart.order == 3' list
+hv autostart web --disable
+expect '[.items[] | select(.kind == "VMs" or .kind == "autostart").note] | sort == ["it is called imported here; " +
+	"it is in no folder here", "it is in no folder here; it lacks the tag vcenter/was-running here",
+	"it was turned off here; see \u0027hv autostart\u0027", "its pool is other here"]' site apply "$FILE"
+expect 'all(.machines[]; (.folder // .tags[0] // .autostart) == null)' list
+
 echo "== a removal is remembered"
 hv unregister web
 states 007=present copied=present web=skipped

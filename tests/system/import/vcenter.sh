@@ -156,6 +156,11 @@ before=$(state)
 expect 2 'all(.items[]; .state == "present")' "${APPLY[@]}"
 [ "$(state)" = "$before" ] || fail "the second run has changed something"
 
+step "HA that was turned off stays off"
+on 1 hv ha disable "$(name 0)"
+expect 1 'any(.items[]; .kind == "HA" and (.note | test("turned off")))' "${APPLY[@]}"
+expect 1 '.vms == []' ha status
+
 step "an import from the vCenter, and an export without it"
 on 1 hv import "${SOURCE[@]}" small --name copy --datastore ds
 on 1 qemu-img compare -q -F raw "$(field 1 copy '.drives[0].path')" "$LAB/small.img"
