@@ -32,9 +32,9 @@ const char *hostd_user(void);
 struct vm_actor hostd_actor(void);
 bool hostd_is_stopping(const struct hostd *h);
 
-/* A member of a result, as the "error" of a reply.  The operation has failed in part: its caller gets the result, and
- * its task has both. */
-#define HOSTD_FAILURE "failure"
+/* The task of an operation whose result has this member ends as failed, or as cancelled, and keeps that result.  See
+ * vmops/op.h. */
+#define HOSTD_FAILURE VM_FAILURE
 
 /* Runs an operation as a job, and follows it.  One that changes something is recorded as a task of @user. */
 int hostd_call(struct hostd *h, const char *user, const char *name, const json_t *args, const struct progress *progress,

@@ -152,4 +152,8 @@ int vm_arg_parse_size(const struct vm_arg *arg, const char *text, json_int_t *va
 /* Checks @args against the descriptor, and brings sizes and choices into their standard form. */
 int vm_args_check(const struct vm_op *op, json_t *args, struct err *err);
 
+/* A member of a result, as the "error" of a reply.  The operation has failed in part: its caller gets the result, and
+ * its task has both. */
+#define VM_FAILURE "failure"
+
 #endif

@@ -150,6 +150,25 @@ static void report_differences(struct recovery *r, const json_t *file)
 			    json_deep_copy(json_object_get(file, "differences")) ?: json_array());
 }
 
+static void report_failure(struct vm_call *c)
+{
+	json_t *items = json_object_get(c->result, "items"), *item;
+	json_auto_t *reply = NULL;
+	struct err err;
+	size_t i;
+
+	json_array_foreach(items, i, item) {
+		if (!js_is(item, "state", "failed"))
+			continue;
+		err_set(&err, ERR_CHILD, "%llu of %zu items failed, such as %s (%s): %s",
+			(unsigned long long)js_number(c->result, "errors"), json_array_size(items),
+			js_string(item, "name"), js_string(item, "kind"), js_string(item, "note"));
+		reply = ctl_error_reply(&err);
+		break;
+	}
+	json_object_set(c->result, VM_FAILURE, json_object_get(reply, "error"));
+}
+
 static int apply_all(struct recovery *r, const json_t *file)
 {
 	json_auto_t *uids = json_object();
@@ -172,6 +191,7 @@ static int apply_all(struct recovery *r, const json_t *file)
 	}
 	apply_grants(r, file);
 	report_differences(r, file);
+	report_failure(r->c);
 	return 0;
 }
 

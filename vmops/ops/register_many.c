@@ -273,18 +273,26 @@ static void plan_rows(struct vm_call *c, const json_t *machines, const struct vm
 
 static void report_rows(struct vm_call *c, const json_t *rows)
 {
-	json_t *shown = js_arr(c->result, "vms"), *row, *warning;
-	uint64_t errors = 0;
-	size_t i, k;
+	json_t *shown = js_arr(c->result, "vms"), *row, *warning, *first = NULL;
+	json_auto_t *reply = NULL;
+	size_t i, k, errors = 0;
+	struct err err;
 
 	json_array_foreach(rows, i, row) {
 		json_array_foreach(json_object_get(row, "warnings"), k, warning)
 			vm_warn(c, "%s: %s", js_string(row, "name"), json_string_value(warning));
 		json_array_append_new(shown, json_pack("{s:s, s:s, s:s*}", "name", js_string(row, "name"), "vmx",
 						       js_string(row, "vmx"), "error", js_string(row, "error")));
-		errors += js_string(row, "error") != NULL;
+		if (js_string(row, "error") && !errors++)
+			first = row;
 	}
 	js_u64(c->result, "errors", errors);
+	if (!errors)
+		return;
+	err_set(&err, ERR_CHILD, "%zu of %zu VMs were not registered, such as %s: %s", errors, json_array_size(rows),
+		js_string(first, "name"), js_string(first, "error"));
+	reply = ctl_error_reply(&err);
+	json_object_set(c->result, VM_FAILURE, json_object_get(reply, "error"));
 }
 
 static int op_all(struct vm_call *c)

@@ -132,6 +132,7 @@ cp -r "$T/files/b" "$T/copy"
 hv register "$T/copy/vm.vmx" --name imported
 hv pool quota small --cpus 0
 states 007=failed copied=added web=added
+expect '.tasks[-1] | .state == "failed" and .result.errors == 1 and (.error.desc | test("007"))' task list
 expect '.folders[1] | .name == "Büro/no" and .vms == ["imported", "web"]' folder list
 expect '.tags[0].vms == ["web"]' tag list
 equal "$(grep ethernet0 "$MNT/a/vm.vmx" | tr -d '\n')" 'ethernet0.present = "TRUE"ethernet0.networkName = "lan"'
@@ -161,6 +162,7 @@ echo "== all VMs of a datastore"
 status 1 hv register --all esx --folder Büro
 expect '[.machines[].registered] | sort == ["007", "imported", "web", "web-2"]' list
 expect '.vms | length == 1 and .[0].name == "db" and (.[0].error | test("share a SCSI bus"))' register --all esx
+expect '.tasks[-1] | .state == "failed" and .result.vms[0].name == "db"' task list
 
 for twin in old new; do vmx "$MNT/$twin" $twin 'uuid.bios = "56 4d 00 00 00 00 00 00-00 00 00 00 00 00 00 02"'; done
 expect '[.vms[] | select(.error | test("same UUID")).name] | sort == ["new", "old"]' register --all esx
