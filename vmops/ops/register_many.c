@@ -56,8 +56,9 @@ static int prepare_new(struct vm_call *c, const struct vm_registry *registry, js
 		return 0;
 	js_bool(row, "entered", true);
 	return vm_run(c->env, "register",
-		      json_pack("{s:s, s:s, s:s, s:s*}", "vm", c->vmx, "name", js_string(row, "name"), "uid",
-				js_string(row, "uid"), "pool", js_string(row, "pool")),
+		      json_pack("{s:s, s:s, s:s, s:s*, s:s*}", "vm", c->vmx, "name", js_string(row, "name"), "uid",
+				js_string(row, "uid"), "pool", js_string(row, "pool"), "folder",
+				js_string(row, "folder")),
 		      NULL, NULL, c->err);
 }
 
@@ -264,11 +265,53 @@ static void plan_rows(struct vm_call *c, const json_t *machines, const struct vm
 		js_str(row, "vmx", vmx);
 		check_unique(by_uuid, machine, row);
 		js_str(row, "name", choose_name(registry, taken, own, name));
-		if (strcmp(name, own) != 0)
-			vm_warn(c, "another VM is called %s, so %s is registered as %s", own, vmx, name);
+		js_str(row, "own_name", own);
 		json_object_set_new(row, "folder", json_string(place->folder && *place->folder ? place->folder : NULL));
 		json_object_set_new(row, "pool", json_string(place->pool && *place->pool ? place->pool : NULL));
 	}
+}
+
+/* Drops the failed rows whose VM a concurrent command has registered.  Returns those whose name it has taken, each
+ * with a new one. */
+static json_t *resolve_races(struct vm_call *c, json_t *rows)
+{
+	static const char *const outcome[] = { "error", "warnings", "added", "entered", "ha" };
+	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(c->env);
+	json_auto_t *taken = json_object();
+	json_t *again = json_array();
+	char name[PATH_MAX];
+
+	for (size_t i = json_array_size(rows); i-- > 0;) {
+		json_t *row = json_array_get(rows, i);
+		const struct vm_registration *holder = vm_registry_at(registry, js_string(row, "vmx"));
+
+		if (!js_string(row, "error") || !js_string(row, "uid"))
+			continue;
+		if (holder && !js_is(row, "uid", holder->uid))
+			json_array_remove(rows, i);
+		if (holder || !vm_registry_find(registry, js_string(row, "name")))
+			continue;
+		js_str(row, "name", choose_name(registry, taken, js_string(row, "own_name"), name));
+		for (size_t k = 0; k < ARRAY_LEN(outcome); k++)
+			json_object_del(row, outcome[k]);
+		json_array_append(again, row);
+	}
+	return again;
+}
+
+static int register_planned(struct vm_call *c, json_t *rows)
+{
+	json_auto_t *pending = json_incref(rows);
+
+	while (json_array_size(pending)) {
+		const int r = register_rows(c, pending);
+
+		if (r)
+			return r;
+		json_decref(pending);
+		pending = resolve_races(c, rows);
+	}
+	return 0;
 }
 
 static void report_rows(struct vm_call *c, const json_t *rows)
@@ -279,6 +322,9 @@ static void report_rows(struct vm_call *c, const json_t *rows)
 	struct err err;
 
 	json_array_foreach(rows, i, row) {
+		if (!js_string(row, "error") && !js_is(row, "name", js_string(row, "own_name")))
+			vm_warn(c, "another VM is called %s, so %s is registered as %s", js_string(row, "own_name"),
+				js_string(row, "vmx"), js_string(row, "name"));
 		json_array_foreach(json_object_get(row, "warnings"), k, warning)
 			vm_warn(c, "%s: %s", js_string(row, "name"), json_string_value(warning));
 		json_array_append_new(shown, json_pack("{s:s, s:s, s:s*}", "name", js_string(row, "name"), "vmx",
@@ -312,7 +358,7 @@ static int op_all(struct vm_call *c)
 		return err_set(c->err, ERR_IO, "cannot search all of %s: %s", dir,
 			       json_string_value(json_array_get(json_object_get(list, "warnings"), 0)) ?: "no answer");
 	plan_rows(c, json_object_get(list, "machines"), &place, rows);
-	r = register_rows(c, rows);
+	r = register_planned(c, rows);
 	report_rows(c, rows);
 	return r;
 }

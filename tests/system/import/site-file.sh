@@ -167,6 +167,32 @@ expect '.tasks[-1] | .state == "failed" and .result.vms[0].name == "db"' task li
 for twin in old new; do vmx "$MNT/$twin" $twin 'uuid.bios = "56 4d 00 00 00 00 00 00-00 00 00 00 00 00 00 02"'; done
 expect '[.vms[] | select(.error | test("same UUID")).name] | sort == ["new", "old"]' register --all esx
 
+echo "== several at once"
+mkdir "$T/left" "$T/right"
+for dir in left/1 left/2 right/1 right/2; do vmx "$T/$dir" same; done
+exec 8<"$T/state"
+flock 8
+started=()
+for dir in left left right; do
+	hv register --all "$T/$dir" 8<&- &
+	started+=($!)
+	await grep -qE -- "-> FLOCK +[A-Z]+ +WRITE $! " /proc/locks
+done
+exec 8<&-
+for pid in "${started[@]}"; do wait "$pid"; done
+expect '[.machines[].registered | select(test("same"))] | sort == ["same", "same-2", "same-3", "same-4"]' list
+
+echo "== killed among VMs that a quota has registered one by one"
+mkdir "$T/limited"
+for n in {1..8}; do vmx "$T/limited/$n" "limited$n"; done
+hv pool quota other --cpus 20
+hv register --all "$T/limited" --pool other --folder Büro/no &
+AWAIT_PAUSE=0.01 await grep -q '"limited[0-9]"' "$T/state/host.json"
+kill -KILL $! || true
+wait $! || true
+hv register --all "$T/limited" --pool other --folder Büro/no
+expect '[.machines[] | select(.pool == "other" and .folder == "Büro/no")] | length == 8' list
+
 echo "== a clone of a template is none"
 vmx "$MNT/gold" gold 'templateVM = "TRUE"'
 mv "$MNT"/gold/vm.{vmx,vmtx}
