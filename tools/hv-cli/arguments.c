@@ -137,13 +137,22 @@ static int put_setting(json_t *settings, const char *text)
 	return EXIT_OK;
 }
 
-/* An option separates its names by commas. */
+/* An option separates its names by commas.  One after a backslash is part of the name. */
 static int put_names(json_t *list, const char *text, bool is_operand)
 {
-	for (size_t n; *text || (is_operand && !json_array_size(list)); text += n + !!text[n]) {
-		text += is_operand ? 0 : strspn(text, " ");
-		n = strcspn(text, is_operand ? "" : ",");
-		json_array_append_new(list, json_stringn_nocheck(text, n));
+	MEM_AUTO char *name = mem_zalloc(strlen(text) + 1);
+
+	if (!name)
+		return hv_usage_error("%s: %m", text);
+	if (is_operand && (*text || !json_array_size(list)))
+		json_array_append_new(list, json_string_nocheck(text));
+	for (size_t n; !is_operand && *text; text += !!*text) {
+		text += strspn(text, " ");
+		for (n = 0; *text && *text != ','; text++) {
+			text += text[0] == '\\' && text[1] == ',';
+			name[n++] = *text;
+		}
+		json_array_append_new(list, json_stringn_nocheck(name, n));
 	}
 	return EXIT_OK;
 }

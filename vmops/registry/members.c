@@ -148,12 +148,28 @@ static void add_once(json_t *list, const char *id, const char *name)
 		json_array_append_new(list, vm_member_encode((struct vm_member){ .id = id, .name = name }));
 }
 
+int vm_members_require(const struct vm_registry *registry, const char *given, const struct vm_registration **vm,
+		       struct err *err)
+{
+	const int r = vm_registry_require(registry, given, vm, err);
+
+	if (!r || !given)
+		return r;
+	VM_REGISTRY_FOREACH(registry, other)
+		if (strncmp(other->name, given, strlen(given)) == 0 && other->name[strlen(given)] == ',')
+			return err_set(err, ERR_NOT_FOUND,
+				       "no VM is registered as \"%s\"; a comma separates names, "
+				       "so give \"%s\" by its ID %s",
+				       given, other->name, other->uid);
+	return r;
+}
+
 int vm_members_parse(const struct vm_registry *registry, const json_t *given, json_t **list, struct err *err)
 {
 	*list = json_array();
 	for (size_t i = 0; i < json_array_size(given); i++) {
 		const struct vm_registration *vm;
-		const int r = vm_registry_require(registry, json_string_value(json_array_get(given, i)), &vm, err);
+		const int r = vm_members_require(registry, json_string_value(json_array_get(given, i)), &vm, err);
 
 		if (r)
 			return r;

@@ -46,6 +46,9 @@ void vm_labels_add_missing(json_t *owner, json_t *labels);
 
 /* ---- members.c ---- */
 
+/* As vm_registry_require(), for an item of a list, which may be a name that was cut at a comma. */
+int vm_members_require(const struct vm_registry *registry, const char *given, const struct vm_registration **vm,
+		       struct err *err);
 bool vm_text_is_pattern(const char *text);
 
 /* ---- member_names.c ---- */

@@ -48,7 +48,7 @@ static int parse_known(struct vm_call *c, const struct vm_registry *registry, co
 		const char *name = json_string_value(json_array_get(missing, i));
 
 		if (string_index(lost, name) < 0)
-			r = vm_registry_require(registry, name, &vm, c->err);
+			r = vm_members_require(registry, name, &vm, c->err);
 	}
 	return r;
 }

@@ -41,6 +41,10 @@ results "a= web=" start --datastores ds --exclude b --list
 results "c= web=" start --all --exclude a,b --list
 results "a= b=" start --vms '?' --datastores ds --list
 refused 1 'no VM is registered as "bb"' hv stop --all --exclude bb
+hv rename c 'c, a'
+refused 1 'give "c, a" by its ID' hv start --vms 'c, a'
+results "b= c, a=" start --vms 'c\, a,b' --list
+hv rename 'c, a' c
 refused 1 nowhere hv start --folders nowhere
 refused 1 'no VM is selected' hv start --exclude a
 for list in vms folders pools tags hosts exclude; do
