@@ -12,7 +12,8 @@
 
 #define MAX_DEPTH 16u
 #define EXTENTS "*-@(flat|delta|sesparse|ctk|rdm|rdmp|digest|[sf][0-9][0-9][0-9]).vmdk"
-#define CONFIGURATIONS "*.@(vmx|vmtx)?(.replaced)"
+#define CONFIGURATIONS "*.@(vmx|vmtx)"
+#define REPLACED "*.@(vmx|vmtx).replaced"
 #define BACKUP_MARKERS "@(lunette-backup.lock|B+([0-9]).json)"
 #define WORK_MARKERS "@(.lunette-*|*.vmx.pending|*.vmdk.move|*~)"
 
@@ -21,6 +22,7 @@ struct search {
 	const struct vm_datastores *datastores;
 	json_t *disks;	      /* by path: true if an operation is working in its directory */
 	json_t *vms;	      /* its keys are the paths of configurations */
+	json_t *former;	      /* likewise, of those that a restore has replaced */
 	char doubt[PATH_MAX]; /* the first thing that could not be read, or "" */
 };
 
@@ -69,6 +71,8 @@ static void scan(struct search *s, const char *dir, unsigned depth)
 			scan(s, path, depth + 1);
 		else if (!has_backups && matches(CONFIGURATIONS, name))
 			json_object_set_nocheck(s->vms, path, json_true());
+		else if (!has_backups && matches(REPLACED, name))
+			json_object_set_nocheck(s->former, path, json_true());
 		else if (S_ISREG(st.st_mode) && !has_backups && matches("*.vmdk", name) && !matches(EXTENTS, name))
 			json_object_set_nocheck(s->disks, path, json_boolean(is_busy));
 	}
@@ -204,10 +208,29 @@ static bool is_branch(const struct search *s, const char *path)
 	return false;
 }
 
-static void report_disk(const struct search *s, const char *path, bool is_busy)
+/* Returns the disks that the replaced VMs have, as keys. */
+static json_t *find_former_disks(struct search *s)
+{
+	json_t *disks = json_object(), *unused;
+	const char *vmx, *path;
+
+	json_object_foreach(s->former, vmx, unused) {
+		VM_FILES_AUTO struct vm_files files = { 0 };
+
+		(void)add_named_disks(s, vmx, &files);
+		json_object_foreach(s->disks, path, unused)
+			if (same_directory(path, vmx) || vm_files_find(&files, path))
+				json_object_set_nocheck(disks, path, json_true());
+	}
+	return disks;
+}
+
+static void report_disk(const struct search *s, const char *path, bool is_busy, bool is_former)
 {
 	const struct vm_datastore_state *d = vm_datastores_at(s->datastores, path);
 	const char *why = *s->doubt ? s->doubt : NULL;
+	const char *origin = is_former ? "a restore has replaced its VM; it may have data that is in no backup"
+				       : "no VM has this disk";
 	json_t *row;
 
 	if (is_busy)
@@ -218,16 +241,15 @@ static void report_disk(const struct search *s, const char *path, bool is_busy)
 		why = "it is not a readable descriptor";
 	else if (is_branch(s, path))
 		why = "it is a delta disk of a disk in use, and may belong to a snapshot";
-	row = waste_add(s->c, why ? "unknown" : "orphan", path, waste_disk_bytes(s->c, path),
-			why ?: "no VM has this disk");
+	row = waste_add(s->c, why ? "unknown" : "orphan", path, waste_disk_bytes(s->c, path), why ?: origin);
 	json_object_set_new(row, "path", js_utf8(path));
 }
 
 int waste_find_disks(struct vm_call *c)
 {
 	VM_DATASTORES_AUTO struct vm_datastores *datastores = vm_datastores_survey(c->env, NULL);
-	json_auto_t *disks = json_object(), *vms = json_object();
-	struct search s = { c, datastores, disks, vms, "" };
+	json_auto_t *disks = json_object(), *vms = json_object(), *former = json_object(), *former_disks = NULL;
+	struct search s = { c, datastores, disks, vms, former, "" };
 	const char *path;
 	json_t *value;
 	int r;
@@ -236,9 +258,10 @@ int waste_find_disks(struct vm_call *c)
 	add_known_vms(&s);
 	json_object_foreach(vms, path, value)
 		drop_disks_of(&s, path);
+	former_disks = find_former_disks(&s);
 	r = drop_used(&s);
 	json_object_foreach(disks, path, value)
 		if (!r && !access(path, F_OK))
-			report_disk(&s, path, json_is_true(value));
+			report_disk(&s, path, json_is_true(value), json_object_get(former_disks, path));
 	return r;
 }

@@ -54,5 +54,13 @@ done
 mv "$ONE/web/web.vmsd" "$T/intact"
 equal "$(disks)" "orphan one/loose/orphan.vmdk, unknown one/web/web-000001.vmdk" "the report without a snapshot list"
 mv "$T/intact" "$ONE/web/web.vmsd"
+
+echo "== the disks that a restore has replaced"
+hv backup restore "$(hv backup list --json | jq -r '.backups[0].backup')" --replace
+equal "$(disks)" "orphan one/loose/orphan.vmdk, $(cd "$ONE" && printf 'orphan one/%s\n' web/web-0*[0-9].vmdk |
+	sed 's/$/, /' | tr -d '\n')orphan one/web/web.vmdk" "the report after a restore"
+hv waste | grep 'web/web.vmdk .*a restore has replaced its VM'
+
+echo "== a datastore that is gone"
 hv datastore remove --force two
 [[ $(disks) = "unknown one/loose/absent.vmdk, unknown "* ]] || fail "without a datastore: $(disks)"
