@@ -101,7 +101,11 @@ static void convert_vms(struct recovery *r, const json_t *file, json_t *uids)
 		json_t *vm = js_obj(r->settings.vms, name), *host;
 
 		json_object_set(vm, "uid", uid);
-		json_object_set_new(vm, "ha", json_pack("{s:s}", "priority", js_string(entry, "ha")));
+		if (js_string(entry, "ha") && str_ends_nocase(js_string(entry, "path"), ".vmtx"))
+			recovery_report(r, (struct recovery_item){ "HA", name }, RECOVERY_SKIPPED,
+					"a template has none");
+		else
+			json_object_set_new(vm, "ha", json_pack("{s:s}", "priority", js_string(entry, "ha")));
 		if (!autostart)
 			continue;
 		host = open_member(r->settings.hosts, r->clustered ? js_string(autostart, "host") : "");

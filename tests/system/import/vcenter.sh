@@ -156,9 +156,12 @@ before=$(state)
 expect 2 'all(.items[]; .state == "present")' "${APPLY[@]}"
 [ "$(state)" = "$before" ] || fail "the second run has changed something"
 
-step "HA that was turned off stays off"
+step "HA that was turned off stays off, and a template gets none"
+on 1 sh -c 'mkdir /run/lun1/gold; printf "config.version = 8\nmemSize = 16\n" >/run/lun1/gold/gold.vmtx'
+sed -i 's|^vms:|&\n  gold: {datastore: lun1, path: gold/gold.vmtx, ha: low}|' "$FILE"
 on 1 hv ha disable "$(name 0)"
-expect 1 'any(.items[]; .kind == "HA" and (.note | test("turned off")))' "${APPLY[@]}"
+expect 1 '.errors == 0 and any(.items[]; .name == "gold" and .kind == "VMs" and .state == "added") and
+	any(.items[]; .kind == "HA" and (.note | test("turned off")))' "${APPLY[@]}"
 expect 1 '.vms == []' ha status
 
 step "an import from the vCenter, and an export without it"
