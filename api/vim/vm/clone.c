@@ -3,7 +3,7 @@
  */
 #include <strings.h>
 
-#include "api/vim/vim.h"
+#include "api/vim/vm/locator.h"
 
 struct clone {
 	const json_t *spec, *location;
@@ -23,8 +23,7 @@ static const char *format_of(const json_t *backing)
 /* Terraform sends the source's whole backing, with the datastore's root as its file. */
 static int read_locator(struct vim_call *v, struct clone *k, const json_t *locator)
 {
-	const json_t *disk = vim_find_device(k->source_devices, vim_arg_number(locator, "diskId", 0));
-	const json_t *backing = vim_arg(locator, "diskBackingInfo");
+	const json_t *backing = vim_arg(locator, "diskBackingInfo"), *disk;
 	const json_t *home = vim_datastore_of(v, text_of(k->place.dir) ?: js_string(v->self.data, "vmx"));
 	json_auto_t *option = json_object();
 	struct object datastore;
@@ -34,11 +33,9 @@ static int read_locator(struct vim_call *v, struct clone *k, const json_t *locat
 		r = vim_only(v, backing,
 			     "fileName datastore diskMode thinProvisioned eagerlyScrub uuid changeId parent sharing");
 	if (!r)
-		r = vim_object_need(v, vim_arg(locator, "datastore"), "Datastore", &datastore);
+		r = vim_read_locator(v, k->source_devices, locator, &disk, &datastore);
 	if (r)
 		return r;
-	if (!js_is(disk, "#type", "VirtualDisk"))
-		return vim_invalid(v, "diskId");
 	if (!js_is(home, "moid", js_string(datastore.data, "moid")))
 		js_str(option, "datastore", vim_datastore_id(datastore.data));
 	if (backing && !js_flag(k->args, "linked") &&

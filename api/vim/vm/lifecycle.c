@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "api/vim/trees.h"
+#include "api/vim/vm/locator.h"
 
 int vim_wrong_power_state(struct vim_call *v, const json_t *vm)
 {
@@ -339,6 +340,17 @@ static bool is_stored_on(struct vim_call *v, const char *path, const char *dir)
 	return datastore && js_is(vim_datastore_of(v, path), "moid", js_string(datastore, "moid"));
 }
 
+int vim_read_locator(struct vim_call *v, const json_t *devices, const json_t *locator, const json_t **disk,
+		     struct object *datastore)
+{
+	const int r = vim_object_need(v, vim_arg(locator, "datastore"), "Datastore", datastore);
+
+	*disk = vim_find_device(devices, vim_arg_number(locator, "diskId", 0));
+	if (r)
+		return r;
+	return js_is(*disk, "#type", "VirtualDisk") ? 0 : vim_invalid(v, "diskId");
+}
+
 /* Adds the directory of each disk that has a locator to @dirs, by node. */
 static int read_locators(struct vim_call *v, const json_t *spec, json_t *dirs)
 {
@@ -346,16 +358,14 @@ static int read_locators(struct vim_call *v, const json_t *spec, json_t *dirs)
 	json_t *locator;
 
 	EACH(locator, vim_arg_list(spec, "disk")) {
-		const json_t *disk = vim_find_device(devices, vim_arg_number(locator, "diskId", 0));
+		const json_t *disk;
 		struct object datastore;
 		int r = vim_only(v, locator, "diskId datastore");
 
 		if (!r)
-			r = vim_object_need(v, vim_arg(locator, "datastore"), "Datastore", &datastore);
+			r = vim_read_locator(v, devices, locator, &disk, &datastore);
 		if (r)
 			return r;
-		if (!js_is(disk, "#type", "VirtualDisk"))
-			return vim_invalid(v, "diskId");
 		json_object_set_new(dirs, js_string(disk, "#node"),
 				    json_sprintf("[%s]", vim_datastore_argument(datastore.data)));
 	}
