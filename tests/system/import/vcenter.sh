@@ -17,21 +17,24 @@ vc() { on 1 govc "$@" >/dev/null; }
 inventory() { on 1 python3 -B "$SRC/tests/system/import/vcenter.py" "$@"; }
 name() { echo "DC0_C0_RP0_VM$1"; }
 
-# soap METHOD MANAGER BODY
+# soap METHOD TYPE BODY [ID]
 soap()
 {
 	on 1 curl -fsSk -o /dev/null -b "$LAB/cookies" -c "$LAB/cookies" https://127.0.0.1:8989/sdk -d "<Envelope
 		xmlns='http://schemas.xmlsoap.org/soap/envelope/'><Body><$1 xmlns='urn:vim25'>
-		<_this type='$2'>$2</_this>$3</$1></Body></Envelope>"
+		<_this type='$2'>${4:-$2}</_this>$3</$1></Body></Envelope>"
 }
 
-# permit FOLDER PRINCIPAL IS-GROUP ROLE.  With govc, vcsim would not note the folder in the permission.
+id_of() { on 1 govc find -i -maxdepth 0 "$1"; }
+
+# permit PATH PRINCIPAL IS-GROUP ROLE.  With govc, vcsim would not note the object in the permission.
 declare -A PERMISSIONS=()
 permit()
 {
-	local entity
+	local id entity
 
-	entity="<entity type='Folder'>$(on 1 govc find -i /DC0/vm -type f -name "$1" | cut -d: -f2)</entity>"
+	id=$(id_of "$1")
+	entity="<entity type='${id%:*}'>${id#*:}</entity>"
 	PERMISSIONS[$1]+="<permission>$entity<principal>$2</principal><group>$3</group><roleId>$4</roleId>
 		<propagate>true</propagate></permission>"
 	soap SetEntityPermissions AuthorizationManager "$entity${PERMISSIONS[$1]}"
@@ -61,6 +64,7 @@ on 1 env TMPDIR="$LAB/vcsim" setsid -f vcsim -l 127.0.0.1:8989 -vm "$VMS" -host 
 await on 1 govc about
 FINGERPRINT=$(on 1 govc about.cert -thumbprint | cut -d' ' -f2)
 vc dvs.portgroup.add -dvs DVS0 -vlan 30 dmz
+vc dvs.portgroup.add -dvs DVS0 nested
 vc dvs.portgroup.add -dvs DVS0 -vlan 4095 'all VLANs'
 for folder in prod prod/shop test 'no: #1 Büro'; do vc folder.create "/DC0/vm/$folder"; done
 vc pool.create -cpu.shares high -mem.reservation 64 -cpu.limit 5000 $POOLS/gold
@@ -88,11 +92,19 @@ vc cluster.group.create -cluster DC0_C0 -name second -host DC0_C0_H1
 vc cluster.rule.create -cluster DC0_C0 -name licence -enable -mandatory -vm-host -vm-group licensed \
 	-host-affine-group second
 soap Login SessionManager '<userName>admin</userName><password>secret</password>'
-permit prod 'CORP\shop' true -1
-permit test 'CORP\olga' false -1
-permit test 'CORP\all' true -2
-permit prod 'CORP\contractors' true -1
-permit shop 'CORP\contractors' true -5
+vc role.create helpdesk VirtualMachine.Interact.{PowerOn,PowerOff,Reset,ConsoleInteract}
+permit / 'CORP\admins' true -1
+permit $POOLS/gold 'CORP\desk' true "$(on 1 govc role.ls -json helpdesk | jq .RoleId)"
+permit /DC0/vm/prod 'CORP\shop' true -1
+permit /DC0/vm/test 'CORP\olga' false -1
+permit /DC0/vm/test 'CORP\all' true -2
+permit /DC0/vm/prod 'CORP\contractors' true -1
+permit /DC0/vm/prod/shop 'CORP\contractors' true -5
+soap ReconfigureDVPortgroup_Task DistributedVirtualPortgroup "<spec><name>nested</name><defaultPortConfig
+	xmlns:xsi='http://www.w3.org/2001/XMLSchema-instance' xsi:type='VMwareDVSPortSetting'>
+	<securityPolicy><forgedTransmits><value>false</value></forgedTransmits></securityPolicy>
+	<macManagementPolicy><forgedTransmits>true</forgedTransmits></macManagementPolicy>
+	</defaultPortConfig></spec>" "$(id_of /DC0/network/nested | cut -d: -f2)"
 vc vm.power -on "$(name 0)"
 
 # Prints a login prompt on COM1.
@@ -112,6 +124,7 @@ refused 1 'may have been edited' site export "${SOURCE[@]}" "$FILE"
 refused 1 'not signed by a trusted' site export vcenter://127.0.0.1:8989 "$LAB/other" --password-file "$LAB/password"
 inventory describe | diff "$LAB/before" -
 grep -A3 '^  dmz:' "$FILE" | grep 'vlan: 30'
+grep -A3 '^  nested:' "$FILE" | grep 'allow_macs: any'
 for difference in 'vCLS-1' 'is disabled' 'only groups' 'fewer rights' 'called web-prod'; do
 	grep -q "$difference" "$FILE"
 done
@@ -132,8 +145,8 @@ TOKEN=$(on 1 hv cluster token) follow 2 5
 lab_settle
 expect 2 '.vms | length == 1 and .[0].priority == "high"' ha status
 expect 2 "any(.machines[]; .name == \"$(name 0)\" and .autostart.order == 3)" list
-expect 2 '[.grants[] | .group + " " + .role + " " + .folder] | sort ==
-	["CORP\\all read-only test", "CORP\\shop owner prod"]' grant list
+expect 2 '[.grants[] | .group + " " + .role + " " + .folder + .pool] | sort == ["CORP\\admins admin ",
+	"CORP\\all read-only test", "CORP\\desk operator gold", "CORP\\shop owner prod"]' grant list
 expect 2 'any(.networks[]; .name == "all VLANs" and .trunk == "all")' network list
 ! on 1 grep -r dvs /run/lun1 --include '*.vmx' || fail "a NIC still names its port"
 
