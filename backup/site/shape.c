@@ -6,6 +6,7 @@
 #include "common/number.h"
 
 #define MAX_FILE_BYTES (16u << 20)
+#define NO_BREAK_SPACE "\xc2\xa0"
 #define MAX_VALUES 2000000u /* aliases can multiply a small document */
 
 /* A reference or a record, which is checked at the end. */
@@ -243,8 +244,19 @@ static int check_version(struct reader *r, const yaml_node_t *root, unsigned ver
 	return err_set(r->err, ERR_INVALID, "the file has no key \"version\"; is it from 'hv site export'?");
 }
 
+/* The parser may stumble only in the line after a no-break space.  Returns its line, or 0. */
+static size_t find_no_break_space(const char *text, size_t failed_line)
+{
+	for (size_t line = 1; *text && line <= failed_line; line += *text++ == '\n')
+		if (line + 1 >= failed_line && strncmp(text, NO_BREAK_SPACE, strlen(NO_BREAK_SPACE)) == 0)
+			return line;
+	return 0;
+}
+
 static int refuse_syntax(struct reader *r, const yaml_parser_t *parser, const char *text)
 {
+	const size_t suspect = find_no_break_space(text, parser->problem_mark.line + 1);
+
 	r->line = parser->problem_mark.line + 1;
 	if (parser->error == YAML_READER_ERROR) {
 		r->line = 1;
@@ -252,6 +264,12 @@ static int refuse_syntax(struct reader *r, const yaml_parser_t *parser, const ch
 			r->line += text[i] == '\n';
 		return err_set(r->err, ERR_INVALID, "%s; save the file as UTF-8", parser->problem);
 	}
+	if (parser->problem && strstr(parser->problem, "Unicode character escape"))
+		return err_set(r->err, ERR_INVALID, "%s; write the character itself, not a surrogate pair",
+			       parser->problem);
+	if (suspect)
+		return err_set(r->err, ERR_INVALID, "not valid YAML: %s; replace the no-break space in line %zu",
+			       parser->problem ?: "no reason given", suspect);
 	if (parser->context && parser->context_mark.line != parser->problem_mark.line)
 		return err_set(r->err, ERR_INVALID, "not valid YAML: %s %s that begins in line %zu", parser->problem,
 			       parser->context, parser->context_mark.line + 1);

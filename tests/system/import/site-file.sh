@@ -80,6 +80,8 @@ mistake 's,e/vm.vmx,a/vm.vmx,' '17: .*the same files'
 mistake 's,e/vm.vmx,../vm.vmx,' '17: .*within the datastore'
 mistake '/path: b/d' '12: .*needs the key "path"'
 LC_ALL=C mistake 's/\xc3\xbc/\xfc/' '7: .*UTF-8'
+LC_ALL=C mistake 's/version: /version:\xc2\xa0/' '2: .*no-break space in line 1'
+mistake 's/vSwitch0/"\\ud83d\\ude00"/' '5: .*the character itself'
 refused 1 'no switch' hv site apply "$FILE" --map-switch other=br0
 expect '.folders == []' folder list
 
