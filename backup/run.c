@@ -5,6 +5,8 @@
 #define FIRST_RETRY_S 30u
 #define MAX_ATTEMPTS 9u /* with doubling pauses: two hours */
 #define UNLOCK_LIMIT_S 3u
+#define PROBE_WAIT_MS 10000u
+#define PROBE_PAUSE_MS 50u
 
 enum backup_need backup_run_need(const struct backup_job *job, const struct backup_state *state)
 {
@@ -174,21 +176,55 @@ static int run_job(struct backup_run *run, const struct err *trouble)
 
 /* ---- One host at a time runs a job.  The lock is in the target, so a worker holds it. ---- */
 
+static int take_lock(const char *dir, const char *name, struct hv_lock **lock, struct err *err)
+{
+	char path[PATH_MAX];
+
+	return hv_lock_take(path_format(path, "%s/%s", dir, name), lock, err);
+}
+
+/* A probe has ".run" only while it has ".probe". */
+static int probe(const char *dir, struct err *err)
+{
+	LOCK_AUTO struct hv_lock *outer = NULL;
+	struct hv_lock *lock = NULL;
+	int r = take_lock(dir, ".probe", &outer, err);
+
+	if (r != -EBUSY)
+		r = take_lock(dir, ".run", &lock, err);
+	hv_lock_release(lock);
+	return r;
+}
+
+/* -EBUSY: another run has the lock. */
+static int take_for_run(const char *dir, struct hv_lock **lock, struct err *err)
+{
+	LOCK_AUTO struct hv_lock *outer = NULL;
+	const int r = take_lock(dir, ".run", lock, err);
+
+	if (r != -EBUSY)
+		return r;
+	for (unsigned ms = 0; take_lock(dir, ".probe", &outer, err) == -EBUSY && ms < PROBE_WAIT_MS;
+	     ms += PROBE_PAUSE_MS)
+		usleep(PROBE_PAUSE_MS * 1000);
+	return take_lock(dir, ".run", lock, err);
+}
+
 static int op_hold_lock(struct vm_call *c)
 {
 	const struct backup_job job = backup_job_given(c);
 	LOCK_AUTO struct hv_lock *lock = NULL;
-	char dir[PATH_MAX], path[PATH_MAX];
+	char dir[PATH_MAX];
 	int r = backup_target_open(c->env, &job, dir, c->err);
 
 	if (!r)
 		r = vm_make_private_dir(dir, c->err);
 	if (!r)
-		r = hv_lock_take(path_format(path, "%s/.run", dir), &lock, c->err);
+		r = js_flag(c->args, "probe") ? probe(dir, c->err) : take_for_run(dir, &lock, c->err);
 	if (r == -EBUSY)
 		return err_set(c->err, ERR_BUSY, "the backup job \"%s\" is already running; see 'hv backup job list'",
 			       job.name);
-	if (!r)
+	if (lock)
 		(void)backup_worker_ask("run", NULL, NULL, NULL);
 	return r;
 }
@@ -197,7 +233,7 @@ int backup_run_probe(const struct vm_env *env, const struct backup_job *job, str
 {
 	struct backup_work work = { .operation = "worker.backup-lock", .job = job, .limit_s = BACKUP_QUERY_LIMIT_S };
 
-	return backup_work_run(env, &work, NULL, NULL, err);
+	return backup_work_run(env, &work, json_pack("{s:b}", "probe", true), NULL, err);
 }
 
 struct locked_run {
@@ -276,6 +312,8 @@ static const struct vm_op operations[] = {
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .output = "backups: BACKUP=backup FULL=full COPIED=read_bytes CONSISTENCY=consistency",
 	  .run = op_run },
-	{ .name = "worker.backup-lock", .args = VM_ARGS(BACKUP_JOB_ARG), .run = op_hold_lock },
+	{ .name = "worker.backup-lock",
+	  .args = VM_ARGS(BACKUP_JOB_ARG, VM_ARG("probe", VM_ARG_FLAG, 0)),
+	  .run = op_hold_lock },
 };
 VM_REGISTER(operations)
