@@ -3,6 +3,7 @@
 #include <semaphore.h>
 
 #include "common/clock.h"
+#include "common/number.h"
 #include "common/parallel.h"
 #include "hostd/private.h"
 
@@ -121,6 +122,15 @@ static int take_result(struct batch_step *s, json_t *result)
 	return 0;
 }
 
+static void explain_snapshot_number(struct batch_step *s, const json_t *args)
+{
+	const char *name = js_string(args, "id");
+	uint64_t number;
+
+	if (name && number_parse(name, 1, UINT32_MAX, &number))
+		err_wrap(&s->err, "each VM numbers its own snapshots, so %s is taken as a name, not as an ID", name);
+}
+
 int batch_step_run(struct batch_step *s, json_t *more)
 {
 	const char *operation = s->batch->kind->operation;
@@ -132,6 +142,8 @@ int batch_step_run(struct batch_step *s, json_t *more)
 	if (r || skips(s, args))
 		return r;
 	r = call(s, operation, args, &result);
+	if (r == -ENOENT)
+		explain_snapshot_number(s, args);
 	if (r == -EALREADY && str_equal(operation, "move"))
 		return batch_step_skip(s, "it is on that datastore");
 	return r ? r : take_result(s, result);
