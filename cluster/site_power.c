@@ -13,28 +13,43 @@ struct site_power {
 	struct vm_call *c;
 	json_t *vms;  /* the entries by ID */
 	json_t *rows; /* of the result */
+	struct hv_lock *lock;
 };
 
-static int store(json_t *document, void *vms, struct err *err)
+static void close_site(struct site_power *p)
 {
-	return json_object_set(document, "vms", vms) ? err_set(err, ERR_NOMEM, "the list of VMs") : 0;
+	hv_lock_release(p->lock);
+	json_decref(p->vms);
+	json_decref(p->rows);
+}
+#define SITE_AUTO __attribute__((cleanup(close_site)))
+
+/* A host that has lost the lock must not overwrite the list of a later command. */
+static int store(json_t *document, void *site, struct err *err)
+{
+	const struct site_power *p = site;
+
+	if (hv_lock_renew(p->lock, NULL))
+		return err_set(err, ERR_GONE, "this host has lost the cluster's datastore; repeat the command");
+	return json_object_set(document, "vms", p->vms) ? err_set(err, ERR_NOMEM, "the list of VMs") : 0;
 }
 
-static int save(const struct site_power *p)
+static int save(struct site_power *p)
 {
-	return cluster_document_edit(CLUSTER_POWER_DOCUMENT, store, p->vms, p->c->err);
+	return cluster_document_edit(CLUSTER_POWER_DOCUMENT, store, p, p->c->err);
 }
 
-static int load(struct vm_call *c, struct hv_lock **lock, json_t **vms)
+static int load(struct site_power *p)
 {
 	json_auto_t *document = NULL;
-	int r = cluster_try_lock("site-command", lock, c->err);
+	int r = cluster_try_lock("site-command", &p->lock, p->c->err);
 
 	if (r == -EBUSY)
-		return err_set(c->err, ERR_BUSY, "the site is being shut down or started; see 'hv task list'");
+		return err_set(p->c->err, ERR_BUSY, "the site is being shut down or started; see 'hv task list'");
 	if (!r)
-		r = cluster_document_read(CLUSTER_POWER_DOCUMENT, &document, c->err);
-	*vms = json_incref(json_object_get(document, "vms")) ?: json_object();
+		r = cluster_document_read(CLUSTER_POWER_DOCUMENT, &document, p->c->err);
+	p->vms = json_incref(json_object_get(document, "vms")) ?: json_object();
+	p->rows = json_array();
 	return r;
 }
 
@@ -254,22 +269,21 @@ static int power_off_hosts(struct vm_call *c)
 	return hostd_call(cluster_state.hostd, hostd_user(), "host.shutdown", NULL, NULL, NULL, c->err);
 }
 
+/* The lock also keeps a start of the site from emptying the list while the hosts are told to power off. */
 static int op_shutdown(struct vm_call *c)
 {
-	json_auto_t *vms = NULL, *rows = json_array();
-	struct hv_lock *lock = NULL;
-	int r = load(c, &lock, &vms);
+	SITE_AUTO struct site_power p = { .c = c };
+	int r = load(&p);
 
 	if (!r && json_object_get(c->args, "timeout") && !js_number(c->args, "timeout"))
 		r = err_set(c->err, ERR_RANGE, "the timeout must be at least 1 second");
 	if (!r && !js_flag(c->args, "force"))
 		r = check_idle(c);
 	if (!r)
-		r = stop_vms(&(struct site_power){ c, vms, rows });
-	hv_lock_release(lock);
+		r = stop_vms(&p);
 	if (r)
 		return r;
-	batch_conclude(c, rows);
+	batch_conclude(c, p.rows);
 	if (js_number(c->result, "errors") || js_flag(c->args, "vms_only"))
 		return 0;
 	if (!progress_report(c->progress, "power off the hosts", 0, 0, ""))
@@ -279,18 +293,40 @@ static int op_shutdown(struct vm_call *c)
 
 /* ---- start ---- */
 
+static int skip_if_started(struct batch_step *s)
+{
+	const struct site_power *p = s->batch->ctx;
+	const json_t *vm = json_object_get(p->vms, s->uid);
+	json_auto_t *run = js_string(vm, "run") ? last_run(s) : NULL;
+
+	if (run && !json_equal(run, json_object_get(vm, "run")))
+		return batch_step_skip(s, "it has been started since the shutdown");
+	return 0;
+}
+
+/* A start that fails or is interrupted can also give a VM a new run, which must not pass for a start by hand. */
+static void prepare_group(struct site_power *p, json_t *group)
+{
+	struct batch_task b = { .c = p->c, .kind = batch_kind_named("start"), .step = skip_if_started, .ctx = p };
+	json_t *row;
+	size_t i;
+
+	batch_run(&b, group);
+	json_array_foreach(group, i, row)
+		if (!js_string(row, "state"))
+			json_object_del(json_object_get(p->vms, js_string(row, "uid")), "run");
+	(void)save(p); /* the VMs start in any case, and the last write warns */
+}
+
 static int start_vm(struct batch_step *s)
 {
 	const struct site_power *p = s->batch->ctx;
 	const json_t *vm = json_object_get(p->vms, s->uid);
 	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(p->c->env);
-	json_auto_t *run = js_string(vm, "run") ? last_run(s) : NULL;
 	int r;
 
 	if (registry && !vm_registry_by_uid(registry, s->uid))
 		return batch_step_skip(s, "it is no longer registered");
-	if (run && !json_equal(run, json_object_get(vm, "run")))
-		return batch_step_skip(s, "it has been started since the shutdown");
 	r = batch_step_run(s, json_pack("{s:s*}", "host", js_string(vm, "host")));
 	/* Its former host may be down or full. */
 	return r && r != -EINTR && js_string(vm, "host") ? batch_step_run(s, NULL) : r;
@@ -317,20 +353,20 @@ static uint64_t settle_group(struct site_power *p, const json_t *group)
 /* As with autostart, a VM that fails does not keep the later ones from starting. */
 static int op_start(struct vm_call *c)
 {
-	json_auto_t *vms = NULL, *waiting = NULL, *rows = json_array();
-	LOCK_AUTO struct hv_lock *lock = NULL;
-	int r = load(c, &lock, &vms);
-	struct site_power p = { c, vms, rows };
+	SITE_AUTO struct site_power p = { .c = c };
+	json_auto_t *waiting = NULL;
+	const int r = load(&p);
 
 	if (r)
 		return r;
-	if (!json_object_size(vms))
+	if (!json_object_size(p.vms))
 		vm_warn(c, "no VM is left to start from a shutdown of the site");
-	waiting = json_copy(vms);
+	waiting = json_copy(p.vms);
 	while (json_object_size(waiting)) {
 		json_auto_t *group = take_group(waiting, true);
 		uint64_t delay_s;
 
+		prepare_group(&p, group);
 		(void)run_group(&p, "start", start_vm, group);
 		delay_s = settle_group(&p, group);
 		for (uint64_t waited = 0; json_object_size(waiting) && waited < delay_s; waited++)
@@ -339,7 +375,7 @@ static int op_start(struct vm_call *c)
 	}
 	if (save(&p))
 		vm_warn(c, "the starts were not recorded: %s", c->err->msg);
-	batch_conclude(c, rows);
+	batch_conclude(c, p.rows);
 	return 0;
 }
 
