@@ -116,6 +116,14 @@ static int dispatch(struct hostd_task *t, struct err *err)
 	return env->cluster->route(env, t->op, t->args, &progress, &t->result, err);
 }
 
+/* The outcome of a task whose operation has returned a result. */
+static int partial_failure(const struct hostd_task *t, struct err *err)
+{
+	json_t *failure = json_object_get(t->result, HOSTD_FAILURE);
+
+	return failure ? ctl_take_error(failure, err) : 0;
+}
+
 static int run_task(void *task, struct err *err)
 {
 	struct hostd_task *t = task;
@@ -124,9 +132,7 @@ static int run_task(void *task, struct err *err)
 	current = t;
 	audit_task(t, "started");
 	r = dispatch(t, err);
-	outcome = r;
-	if (!r && json_object_get(t->result, HOSTD_FAILURE))
-		outcome = ctl_take_error(json_object_get(t->result, HOSTD_FAILURE), err);
+	outcome = r ? r : partial_failure(t, err);
 	audit_task(t, outcome ? err->msg : "ok");
 	if (t->record)
 		task_log_end(t, outcome, err, NULL);
@@ -402,6 +408,8 @@ static int recover_task(void *task, struct err *err)
 		r = err_set(err, ERR_UNKNOWN_OUTCOME, "interrupted by a restart of the host or its daemon; %s%s",
 			    r == -EINTR ? "check the result, and repeat the command if necessary" : "",
 			    r == -EINTR ? "" : cause.msg);
+	else
+		r = partial_failure(t, err);
 	task_log_end(t, r, err, NULL);
 	return r;
 }

@@ -14,6 +14,7 @@
 #include "vmops/audit.h"
 #include "vmops/boot_test.h"
 #include "vmops/datastore/datastore.h"
+#include "vmops/evacuation.h"
 #include "vmops/hv_disks.h"
 #include "vmops/identity.h"
 #include "vmops/inventory.h"

@@ -6,7 +6,7 @@
 
 #define SHUTDOWN_TIMEOUT_S 300u
 
-struct evacuation {
+struct host_evacuation {
 	struct vm_call *c;
 	bool for_shutdown;    /* only the protected VMs move */
 	uint64_t deadline_ns; /* 0: none */
@@ -43,7 +43,7 @@ void maintenance_recover(void)
 
 static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, const char *unit)
 {
-	struct evacuation *e = ctx;
+	struct host_evacuation *e = ctx;
 
 	e->cancelled |= !progress_report(e->c->progress, what, done, total, unit) ||
 			(e->deadline_ns && clock_boot_ns() > e->deadline_ns);
@@ -52,7 +52,7 @@ static bool report(void *ctx, const char *what, uint64_t done, uint64_t total, c
 
 static void note_move(void *evacuation, json_t *move, const struct err *failure)
 {
-	const struct evacuation *e = evacuation;
+	const struct host_evacuation *e = evacuation;
 
 	if (failure)
 		json_object_set_new(e->reasons, js_string(move, "vmx"), js_utf8(failure->msg));
@@ -61,7 +61,7 @@ static void note_move(void *evacuation, json_t *move, const struct err *failure)
 }
 
 /* Returns 1 if a migration was tried. */
-static int evacuation_round(struct evacuation *e)
+static int evacuation_round(struct host_evacuation *e)
 {
 	json_auto_t *moves = json_array();
 	MODEL_AUTO struct model m = { 0 };
@@ -94,7 +94,7 @@ static int evacuation_round(struct evacuation *e)
 	return json_array_size(moves) > 0;
 }
 
-static int evacuate(struct evacuation *e)
+static int evacuate(struct host_evacuation *e)
 {
 	json_auto_t *member = shared_get(&cluster_state.member);
 	int r = member != NULL;
@@ -131,7 +131,7 @@ static int check_empty(struct vm_call *c, const json_t *reasons)
 static int enter(struct vm_call *c)
 {
 	json_auto_t *tried = json_object(), *reasons = json_object();
-	struct evacuation e = { .c = c, .tried = tried, .reasons = reasons };
+	struct host_evacuation e = { .c = c, .tried = tried, .reasons = reasons };
 	int r = set_mode("entering", c->err);
 
 	if (!r)
@@ -180,7 +180,7 @@ static int op_prepare_shutdown(struct vm_call *c)
 		json_object_get(c->args, "timeout") ? js_number(c->args, "timeout") : SHUTDOWN_TIMEOUT_S;
 	json_auto_t *tried = json_object(), *reasons = json_object(), *running = NULL;
 	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(c->env);
-	struct evacuation e = { c, true, clock_boot_ns() + timeout * NS_PER_S, tried, reasons, false };
+	struct host_evacuation e = { c, true, clock_boot_ns() + timeout * NS_PER_S, tried, reasons, false };
 	const int r = vm_host_set_shutdown(c->env, true, c->err) ?: evacuate(&e);
 
 	running = vm_running(c->env);

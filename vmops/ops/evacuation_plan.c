@@ -5,8 +5,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "vmops/ops/evacuation.h"
-
 #include "common/checked.h"
 #include "vmops/files/move_selection.h"
 #include "vmops/private.h"
@@ -33,12 +31,15 @@ static int add_item(struct evacuation *e, const struct evacuation_item *item)
 
 /* ---- what there is ---- */
 
-static void note_image(struct evacuation *e, const struct vm_registration *vm, const char *node, const char *path)
+/* Returns whether the image is to move. */
+static bool note_image(struct evacuation *e, const struct vm_registration *vm, const char *node, const char *path)
 {
 	const bool is_floppy = !strchr(node, ':');
 
-	if (!is_floppy && !e->is_partial && path_below(path, e->source->mountpoint))
-		js_bool(json_object_get(e->images, path) ?: js_obj(e->images, path), vm->uid, true);
+	if (is_floppy || e->is_partial || !path_below(path, e->source->mountpoint))
+		return false;
+	js_bool(json_object_get(e->images, path) ?: js_obj(e->images, path), vm->uid, true);
+	return true;
 }
 
 static void note_images_of_snapshot(struct evacuation *e, const struct vm_registration *vm, const char *vmsn)
@@ -59,19 +60,36 @@ static void note_images_of_snapshot(struct evacuation *e, const struct vm_regist
 	}
 }
 
-/* A VM is no user of an image that only its snapshots have, so each VM is read. */
-static void note_images_of_snapshots(struct evacuation *e)
+static bool is_suspended(const struct vm_registration *vm)
 {
-	VM_REGISTRY_FOREACH(e->registry, vm) {
-		VM_FILES_AUTO struct vm_files files = { 0 };
+	DICT_AUTO struct dict *config = NULL;
 
-		if (vm->elsewhere || vm_datastore_check(e->c->env, vm->vmx, NULL))
-			continue;
-		(void)vm_files_read(e->c, vm->vmx, NULL, &files);
-		for (const struct vm_file_entry *f = files.entry; f < files.entry + files.n; f++)
-			if (f->kind == VM_FILE_STATE && str_ends_nocase(f->given, ".vmsn"))
-				note_images_of_snapshot(e, vm, f->given);
+	return !hv_dict_read(vm->vmx, &config, NULL) && *(dict_get(config, KEY_CHECKPOINT) ?: "");
+}
+
+static void note_images(struct evacuation *e, const struct vm_registration *vm, const struct vm_files *files)
+{
+	for (const struct vm_file_entry *f = files->entry; f < files->entry + files->n; f++) {
+		if (f->kind == VM_FILE_MEDIA && note_image(e, vm, f->node, f->path) && is_suspended(vm))
+			js_str(e->held_images, f->path, vm->name);
+		if (f->kind == VM_FILE_STATE && !e->is_partial && str_ends_nocase(f->given, ".vmsn"))
+			note_images_of_snapshot(e, vm, f->given);
 	}
+}
+
+static bool has_file_on_source(const struct evacuation *e, const struct vm_files *files)
+{
+	for (const struct vm_file_entry *f = files->entry; f < files->entry + files->n; f++)
+		if (path_below(f->path, e->source->mountpoint))
+			return true;
+	return false;
+}
+
+static bool has_clones_on_source(const struct evacuation *e, const char *disk)
+{
+	char list[PATH_MAX];
+
+	return path_below(disk, e->source->mountpoint) && !access(path_format(list, "%s.clones", disk), F_OK);
 }
 
 /* Returns whether the VM has anything to move.  A linked clone gets its own base disk in another place than its own. */
@@ -86,10 +104,9 @@ static bool examine_files(struct evacuation *e, const struct vm_files *files, st
 		return true; /* the move reports that */
 	item->bytes = vm_move_disk_bytes(e->c, files, staying) + (moves ? vm_move_state_bytes(files) : 0);
 	for (const struct vm_file_entry *f = files->entry; f < files->entry + files->n; f++) {
-		if (f->kind == VM_FILE_MEDIA)
-			note_image(e, item->vm, f->node, f->path);
 		if (f->kind != VM_FILE_DISK)
 			continue;
+		item->is_parent |= has_clones_on_source(e, f->path);
 		if (!f->borrowed) {
 			generation = 0;
 			disk_moves = !json_object_get(staying, f->path);
@@ -107,46 +124,55 @@ static bool examine_files(struct evacuation *e, const struct vm_files *files, st
 }
 
 /* It may have left files on the source that the VM no longer names. */
-static bool has_interrupted_move(const struct evacuation *e, const struct vm_registration *vm)
+static bool has_interrupted_move(const struct vm_registration *vm)
 {
 	char path[PATH_MAX];
 
-	return !vm->elsewhere && !vm_datastore_check(e->c->env, vm->vmx, NULL) &&
-	       !access(path_format(path, "%s" VM_INTENT_SUFFIX, vm->vmx), F_OK);
+	return !access(path_format(path, "%s" VM_INTENT_SUFFIX, vm->vmx), F_OK);
 }
 
-/* A VM that this host cannot read is left to its own host, whose claim of space decides. */
-static int add_vm(struct evacuation *e, const struct vm_registration *vm, bool is_interrupted)
+/* Adds the ID of a VM that this host cannot read to the keys of @unread. */
+static int add_vm(struct evacuation *e, const struct vm_registration *vm, json_t *unread)
 {
 	struct evacuation_item item = { .vm = vm };
 	VM_FILES_AUTO struct vm_files files = { 0 };
-	const bool is_read = !vm->elsewhere && !vm_files_read(e->c, vm->vmx, NULL, &files);
+	const bool is_read = !vm->elsewhere && !vm_files_collect(e->c, e->datastores, vm->vmx, NULL, &files);
+	bool moves;
 
-	if (is_read && !examine_files(e, &files, &item) && !is_interrupted)
+	note_images(e, vm, &files);
+	if (!is_read) {
+		js_bool(unread, vm->uid, true);
 		return 0;
-	return add_item(e, &item);
+	}
+	moves = has_file_on_source(e, &files) && examine_files(e, &files, &item);
+	return moves || (!e->is_partial && has_interrupted_move(vm)) ? add_item(e, &item) : 0;
 }
 
-static int add_vms(struct evacuation *e)
+/* Such a VM is left to its own host, whose claim of space decides. */
+static int add_unread_vms(struct evacuation *e, json_t *unread)
 {
 	const struct vm_thing thing = { .kind = VM_THING_DATASTORE,
 					.id = e->source->uuid,
 					.mountpoint = e->source->mountpoint,
 					.everywhere = true };
 	VM_USERS_AUTO struct vm_users users = { 0 };
-	json_auto_t *names = json_object();
 	int r = vm_find_using_vms(e->c, &thing, &users);
 
-	for (size_t i = 0; i < users.n; i++)
-		if (users.user[i].registered)
-			js_bool(names, users.user[i].name, true);
-	VM_REGISTRY_FOREACH(e->registry, vm) {
-		const bool is_interrupted = !r && !e->is_partial && has_interrupted_move(e, vm);
-
-		if (!r && (is_interrupted || json_object_get(names, vm->name)))
-			r = add_vm(e, vm, is_interrupted);
-	}
+	for (const struct vm_user *user = users.user; !r && user < users.user + users.n; user++)
+		if (user->uid && !json_object_del(unread, user->uid))
+			r = add_item(e, &(struct evacuation_item){ .vm = vm_registry_by_uid(e->registry, user->uid) });
 	return r;
+}
+
+static int add_vms(struct evacuation *e)
+{
+	json_auto_t *unread = json_object();
+	int r = 0;
+
+	VM_REGISTRY_FOREACH(e->registry, vm)
+		if (!r)
+			r = add_vm(e, vm, unread);
+	return r || !json_object_size(unread) ? r : add_unread_vms(e, unread);
 }
 
 /* An interrupted command may have copied it, or begun to. */
@@ -217,8 +243,15 @@ static struct evacuation_target *roomiest(struct evacuation *e, uint64_t bytes, 
 
 static void place(struct evacuation *e, struct evacuation_item *item)
 {
+	const char *holder = item->image ? js_string(e->held_images, item->image) : NULL;
 	struct evacuation_target *target = roomiest(e, item->bytes, item->preferred & ~item->excluded);
 
+	if (holder) {
+		item->state = EVACUATION_FAILED;
+		item->note =
+			json_sprintf("the suspended VM %s uses it; resume that VM, and repeat the command", holder);
+		return;
+	}
 	if (!target)
 		target = roomiest(e, item->bytes, ~item->excluded);
 	if (target) {
@@ -235,20 +268,9 @@ static void place(struct evacuation *e, struct evacuation_item *item)
 }
 
 /* The move of a linked clone, or of its parent, takes more space than it frees. */
-static bool frees_its_size(const struct evacuation *e, const struct evacuation_item *item)
+static bool frees_its_size(const struct evacuation_item *item)
 {
-	VM_FILES_AUTO struct vm_files files = { 0 };
-
-	if (item->generation || !item->bytes || vm_files_read(e->c, item->vm->vmx, NULL, &files))
-		return false;
-	for (const struct vm_file_entry *f = files.entry; f < files.entry + files.n; f++) {
-		char list[PATH_MAX];
-
-		if (f->kind == VM_FILE_DISK && path_below(f->path, e->source->mountpoint) &&
-		    !access(path_format(list, "%s.clones", f->path), F_OK))
-			return false;
-	}
-	return true;
+	return item->bytes && !item->generation && !item->is_parent;
 }
 
 /* Passes over a VM if the next smaller one is enough. */
@@ -257,7 +279,7 @@ static void place_some(struct evacuation *e)
 	size_t kept = 0;
 
 	for (size_t i = 0; i < e->n; i++)
-		if (frees_its_size(e, &e->item[i]))
+		if (frees_its_size(&e->item[i]))
 			e->item[kept++] = e->item[i];
 	e->n = kept;
 	for (size_t i = 0; i < e->n && e->excess_bytes; i++) {
@@ -275,9 +297,8 @@ int evacuation_plan(struct evacuation *e)
 
 	e->registry = vm_registry_get(e->c->env);
 	e->images = json_object();
+	e->held_images = json_object();
 	r = add_vms(e);
-	if (!r && !e->is_partial)
-		note_images_of_snapshots(e);
 	if (!r)
 		r = add_images(e);
 	if (r || !e->n)
@@ -297,5 +318,6 @@ void evacuation_free(struct evacuation *e)
 		json_decref(e->item[i].note);
 	mem_free(e->item);
 	json_decref(e->images);
+	json_decref(e->held_images);
 	vm_registry_put(&e->registry);
 }

@@ -6,7 +6,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "vmops/ops/evacuation.h"
 #include "vmops/private.h"
 
 #define COMPARE_BYTES (1u << 20)

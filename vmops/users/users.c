@@ -33,6 +33,7 @@ static void free_user(struct vm_user *user)
 	mem_free((char *)user->remedy);
 	mem_free((char *)user->path);
 	mem_free((char *)user->vmx);
+	mem_free((char *)user->uid);
 }
 
 void vm_users_add(struct vm_users *users, const struct vm_user *user)
@@ -52,6 +53,7 @@ void vm_users_add(struct vm_users *users, const struct vm_user *user)
 	added->remedy = copy_text(users, user->remedy);
 	added->path = copy_text(users, user->path);
 	added->vmx = copy_text(users, user->vmx);
+	added->uid = copy_text(users, user->uid);
 }
 
 void vm_users_filter(struct vm_users *users, bool (*counts)(const struct vm_user *user, const void *ctx),

@@ -41,6 +41,7 @@ struct vm_user {
 	bool essential;		 /* no option overrides it */
 	/* The rest is for VMs. */
 	const char *vmx;
+	const char *uid; /* NULL if it is not registered, or if a host of release 0.4 has reported it */
 	bool running;
 	bool registered;  /* and not waiting for the upload of its disks */
 	bool borrowed;	  /* the file is part of the parent of this linked clone */

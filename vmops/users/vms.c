@@ -24,7 +24,7 @@ static const struct codec_field user_fields[] = {
 	CODEC_FIELD(struct vm_user, essential, 0),   CODEC_FIELD(struct vm_user, vmx, 0),
 	CODEC_FIELD(struct vm_user, running, 0),     CODEC_FIELD(struct vm_user, registered, 0),
 	CODEC_FIELD(struct vm_user, borrowed, 0),    CODEC_FIELD(struct vm_user, medium, 0),
-	CODEC_FIELD(struct vm_user, dispensable, 0),
+	CODEC_FIELD(struct vm_user, dispensable, 0), CODEC_FIELD(struct vm_user, uid, 0),
 };
 static const struct codec user_codec = CODEC(struct vm_user, user_fields);
 
@@ -166,7 +166,8 @@ static bool awaits_upload(const char *vmx)
 
 static struct vm_user describe_vm(const struct search *s, const char *vmx)
 {
-	struct vm_user user = { .vmx = vmx, .name = vm_registry_name_at(s->registry, vmx) };
+	const struct vm_registration *vm = vm_registry_at(s->registry, vmx);
+	struct vm_user user = { .vmx = vmx, .name = vm ? vm->name : NULL, .uid = vm ? vm->uid : NULL };
 
 	user.running = is_running(s, vmx);
 	user.registered = user.name && (s->thing->kind != VM_THING_FILES || !awaits_upload(vmx));
@@ -184,6 +185,7 @@ static struct vm_user describe_unread(const struct search *s, const struct vm_re
 	return (struct vm_user){
 		.name = vm->name,
 		.vmx = vm->vmx,
+		.uid = vm->uid,
 		.registered = true,
 		.running = counts_other_hosts(s->thing) && (state == VM_STATE_ON || state == VM_STATE_PAUSED),
 		.remedy = "make the inaccessible VM available again, or unregister it, first",
@@ -440,8 +442,10 @@ static int find_network_users(const struct search *s)
 			json_object_set(described, js_string(vm, "uid"), json_true());
 		json_array_foreach(json_object_get(vm, "nics"), k, nic)
 			if (js_is(nic, "network", s->thing->name))
-				add_user(s, (struct vm_user){
-						    .name = name, .vmx = js_string(vm, "vmx"), .registered = name });
+				add_user(s, (struct vm_user){ .name = name,
+							      .vmx = js_string(vm, "vmx"),
+							      .uid = js_string(vm, "uid"),
+							      .registered = name });
 	}
 	VM_REGISTRY_FOREACH(s->registry, entry) {
 		json_auto_t *uses =

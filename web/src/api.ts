@@ -172,8 +172,8 @@ export function call<T>(operation: string, args: object = {}, timeoutMs = 0): Pr
 
 export const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
-/** Runs an operation as a task, and waits for its end.  Shows its warnings, unless the page says the same. */
-export async function run(operation: string, args: object = {}, quiet = false): Promise<Task["result"]> {
+/** Runs an operation as a task, and returns that once it has ended.  One that fails in part also has a result. */
+export async function runToEnd(operation: string, args: object): Promise<Task> {
   const { id } = await request<Task>("POST", `/api/task/${operation}`, args);
   let task: Task | undefined;
   for (let wait = 100; !task || task.state === "running"; wait = Math.min(2 * wait, 1000)) {
@@ -182,6 +182,12 @@ export async function run(operation: string, args: object = {}, quiet = false): 
     if (!task) throw new Error("The host no longer knows the task; see Events.");
   }
   refresh();
+  return task;
+}
+
+/** The same, but a failure is thrown.  Shows the task's warnings, unless the page says the same. */
+export async function run(operation: string, args: object = {}, quiet = false): Promise<Task["result"]> {
+  const task = await runToEnd(operation, args);
   if (task.error) throw new Error(reword(task.error.desc));
   for (const text of (!quiet && task.result?.warnings) || []) notify(reword(text), "warning");
   return task.result;

@@ -116,6 +116,12 @@ incomplete "$(row gold planned) and $(row spare left) and $(row '[old] iso/tools
 expect 1 '.items == []' "${EVACUATE[@]}" --until 99%
 is_on web ide0:0 old
 
+step "the image of a suspended VM stays"
+on 1 hv suspend web
+incomplete "$(row '[old] iso/tools.iso' failed) and any(.items[].note | values; test(\"suspended VM web\"))" \
+	"${EVACUATE[@]}" --dry-run
+on 1 hv start web --host host1
+
 step "the daemon is killed, and the command repeated"
 on 1 hv "${EVACUATE[@]}" >"$LAB/first" 2>&1 &
 await has_begun
@@ -126,6 +132,8 @@ lab_settle
 await is_idle
 incomplete "$(row spare left) and $(row '[old] forgotten' unused) and $(row '[old] notes' unused) and .errors == 1" \
 	"${EVACUATE[@]}"
+expect 1 '[.tasks[] | select(.operation == "datastore.evacuate")][-1] | .state == "failed" and .result.errors == 1' \
+	task list
 on 1 hv backup target remove spare
 on 1 rm -rf $V/old/{forgotten,notes,backups}
 expect 1 '.items == []' "${EVACUATE[@]}"
@@ -170,6 +178,23 @@ incomplete "$(row big failed) and any(.items[].note | values; test(\"enough spac
 expect 1 "[.items[].name] == [\"big\"] and $(row big moved)" datastore evacuate a --to small,ds --until 50%
 expect 1 '.errors == 0' datastore evacuate b --to a
 same_disks far gold
+
+step "a VM is renamed meanwhile, and the move of another fails"
+vmfs format --size 1G -L last "$LAB/last.img" >/dev/null
+on 1 hv cluster datastore add last "$LAB/last.img" -o rw,shared
+on 1 hv create first -d last -m 16 --disk 2M --register >/dev/null
+on 1 hv create second -d last -m 16 --disk 1M --register >/dev/null
+on 1 rm $V/last/second/second-flat.vmdk
+hold_locks 1 $V/last/first/first.vmx.snapshot.lck
+incomplete "$(row first moved) and $(row second failed) and .errors == 1" datastore evacuate last --to a --parallel 1 &
+evacuation=$!
+await shows 1 'any(.tasks[]; .operation == "move" and .target == "first")' task list --running
+on 1 hv rename second third
+release_locks
+wait $evacuation
+expect 1 '[.tasks[] | select(.operation == "datastore.evacuate")][-1] | .state == "failed" and .result.errors == 1' \
+	task list
+on 1 hv unregister third
 
 if [ -n "${OLD_ON_NFS:-}" ]; then
 	step "a full share"

@@ -24,6 +24,27 @@ refused()
 	grep -E -- "$2" "$LAB/out" || fail "host$1: hv ${*:3}: expected \"$2\" in: $(cat "$LAB/out")"
 }
 
+# hold_locks N FILE...: until release_locks.
+hold_locks()
+{
+	on "$1" python3 -c 'import fcntl, os, sys, time
+locks = [open(path, "w") for path in sys.argv[2:]]
+for lock in locks:
+    fcntl.flock(lock, fcntl.LOCK_EX)
+    fcntl.lockf(lock, fcntl.LOCK_EX)
+open(sys.argv[1], "w")
+while os.path.exists(sys.argv[1]):
+    time.sleep(0.2)' "$LAB/held" "${@:2}" &
+	LOCK_HOLDER=$!
+	await test -e "$LAB/held"
+}
+
+release_locks()
+{
+	rm "$LAB/held"
+	wait "$LOCK_HOLDER"
+}
+
 # field N VM JQ-FILTER
 field()
 {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // The dialogs that empty a datastore: the choice of destinations, the plan, and what is left.
-import { run } from "../api";
+import { runToEnd } from "../api";
 import { ask, Check, Count } from "../dialog";
 import { size } from "../format";
 import { type Datastore, type Inventory, isWritable } from "../inventory";
@@ -18,7 +18,9 @@ interface Item {
 }
 
 async function evacuate(args: object) {
-  const { items } = (await run("datastore.evacuate", args, true)) as { items: Item[] };
+  const { result, error } = await runToEnd("datastore.evacuate", args);
+  if (error && !result) throw new Error(reword(error.desc));
+  const { items } = result as { items: Item[] };
   return (
     <Table
       rows={items}

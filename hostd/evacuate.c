@@ -3,17 +3,13 @@
  * Empties a datastore.  Each VM is moved by "move" on its own host, which claims the space and survives an
  * interruption by itself.  The result comes from a new search for the datastore's users, not from the plan.
  */
-#include <pthread.h>
 #include <string.h>
 #include <sys/statvfs.h>
 
 #include "common/checked.h"
 #include "common/number.h"
-#include "common/parallel.h"
-#include "vmops/ops/evacuation.h"
-#include "vmops/private.h"
+#include "hostd/private.h"
 
-#define DEFAULT_PARALLEL 2u
 #define MAX_PARALLEL 8u
 #define LOCK_NAME ".lunette-evacuation"
 #define ALL_SPACE (UINT64_MAX / 2)
@@ -46,10 +42,8 @@ static int measure(struct vm_call *c, const struct vm_datastore_state *d, uint64
 }
 
 /* A VM on it could neither restart on nor migrate to a host that has only the source. */
-static int check_reach(const struct evacuation *e, const struct vm_datastore_state *d)
+static int check_reach(const struct evacuation *e, const json_t *status, const struct vm_datastore_state *d)
 {
-	json_auto_t *status = NULL;
-	const int r = vm_run(e->c->env, "cluster.status", NULL, NULL, &status, e->c->err);
 	json_t *host;
 	size_t i;
 
@@ -63,18 +57,18 @@ static int check_reach(const struct evacuation *e, const struct vm_datastore_sta
 				"or wait until that host has mounted it",
 				js_string(host, "name"), e->source->name, d->name);
 	}
-	return r;
+	return 0;
 }
 
-static int add_target(struct evacuation *e, const struct vm_datastores *all, const char *name)
+static int add_target(struct evacuation *e, const json_t *status, const char *name)
 {
 	const struct vm_datastore_state *d;
 	uint64_t capacity = 0, free_bytes = 0;
 	char prefix[PATH_MAX];
-	int r = find_writable(e->c, all, name, &d);
+	int r = find_writable(e->c, e->datastores, name, &d);
 
 	if (!r)
-		r = check_reach(e, d);
+		r = check_reach(e, status, d);
 	if (!r)
 		r = measure(e->c, d, &capacity, &free_bytes);
 	if (r)
@@ -108,17 +102,20 @@ static int measure_excess(struct evacuation *e)
 	return r;
 }
 
-static int read_arguments(struct evacuation *e, const struct vm_datastores *all)
+static int read_arguments(struct evacuation *e)
 {
 	struct vm_call *c = e->c;
 	const uint64_t parallel = js_number(c->args, "parallel");
-	int r = find_writable(c, all, js_string(c->args, "name"), &e->source);
+	int r = find_writable(c, e->datastores, js_string(c->args, "name"), &e->source);
+	json_auto_t *status = NULL;
 	json_t *name;
 	size_t i;
 
+	if (!r)
+		r = vm_run(c->env, "cluster.status", NULL, NULL, &status, c->err);
 	json_array_foreach(json_object_get(c->args, "to"), i, name)
 		if (!r)
-			r = add_target(e, all, json_string_value(name));
+			r = add_target(e, status, json_string_value(name));
 	if (!r && !e->n_targets)
 		r = err_set(c->err, ERR_INVALID, "give at least one destination");
 	if (!r && json_object_get(c->args, "parallel") && (!parallel || parallel > MAX_PARALLEL))
@@ -131,80 +128,67 @@ static int read_arguments(struct evacuation *e, const struct vm_datastores *all)
 
 /* ---- the moves ---- */
 
-struct run {
-	struct evacuation *e;
-	struct evacuation_item *first; /* of the items that may move at the same time */
-	pthread_mutex_t mutex;	       /* protects the rest, and the call's progress and result */
-	uint64_t done_bytes, total_bytes;
-	bool cancelled;
-};
-
-static bool keep_running(void *ctx, const char *what, uint64_t done, uint64_t total, const char *unit)
+static int move_vm(struct batch_step *s)
 {
-	struct run *run = ctx;
-	bool goes_on;
+	const struct evacuation *e = s->batch->ctx;
+	const struct evacuation_item *item = &e->item[js_number(s->row, "item")];
 
-	(void)what, (void)done, (void)total, (void)unit;
-	pthread_mutex_lock(&run->mutex);
-	run->cancelled |= !progress_report(run->e->c->progress, "evacuate", run->done_bytes, run->total_bytes, "bytes");
-	goes_on = !run->cancelled;
-	pthread_mutex_unlock(&run->mutex);
-	return goes_on;
+	return batch_step_run(s, json_pack("{s:s, s:s}", "dir", item->to->uuid, "from", e->source->uuid));
 }
 
-static int move_vm(struct vm_call *c, const struct vm_datastore_state *source, const struct evacuation_item *item)
+static void move_generation(struct evacuation *e, unsigned generation)
 {
-	return vm_run_anywhere(
-		c, "move",
-		json_pack("{s:s, s:s, s:s}", "vm", item->vm->uid, "dir", item->to->uuid, "from", source->uuid), NULL);
+	struct batch_task b = { .c = e->c,
+				.kind = batch_kind_named("move"),
+				.parallel = (unsigned)js_number(e->c->args, "parallel"),
+				.step = move_vm,
+				.ctx = e };
+	json_auto_t *rows = json_array();
+	json_t *row;
+	size_t i;
+
+	for (i = 0; i < e->n; i++) {
+		const struct evacuation_item *item = &e->item[i];
+
+		if (item->vm && item->state == EVACUATION_PLANNED && item->generation == generation)
+			json_array_append_new(rows,
+					      json_pack("{s:s, s:I}", "uid", item->vm->uid, "item", (json_int_t)i));
+	}
+	batch_run(&b, rows);
+	json_array_foreach(rows, i, row) {
+		struct evacuation_item *item = &e->item[js_number(row, "item")];
+
+		item->state = batch_row_succeeded(row) ? EVACUATION_MOVED : EVACUATION_FAILED;
+		item->note = json_incref(json_object_get(row, "note"));
+	}
 }
 
-/* A failure ends only its own item. */
-static int move_item(void *ctx, size_t i, struct err *unused)
+static void move_image(const struct evacuation *e, struct evacuation_item *item)
 {
-	struct run *run = ctx;
-	struct evacuation_item *item = &run->first[i];
-	const struct progress progress = { keep_running, run };
-	struct vm_call c = *run->e->c;
-	struct err err;
-	int r;
+	const int r = evacuation_move_image(e->c, e->source, item);
 
-	(void)unused;
-	if (item->state != EVACUATION_PLANNED || !keep_running(run, NULL, 0, 0, NULL))
-		return 0;
-	c.err = &err;
-	c.progress = &progress;
-	r = (item->vm ? move_vm : evacuation_move_image)(&c, run->e->source, item);
 	item->state = r ? EVACUATION_FAILED : EVACUATION_MOVED;
-	item->note = r ? js_utf8(err.msg) : NULL;
-	pthread_mutex_lock(&run->mutex);
-	run->done_bytes += item->bytes;
-	pthread_mutex_unlock(&run->mutex);
-	return 0;
+	item->note = r ? js_utf8(e->c->err->msg) : NULL;
 }
 
-/* A parent's disks can be removed only after its linked clones have left them. */
+static bool goes_on(const struct evacuation *e)
+{
+	return progress_report(e->c->progress, "evacuate", 0, 0, "");
+}
+
+/* A parent's disks can be removed only after its linked clones have left them.  A failure ends only its own item. */
 static int run_plan(struct evacuation *e)
 {
-	struct run run = { .e = e, .mutex = PTHREAD_MUTEX_INITIALIZER };
-	const size_t threads = js_number(e->c->args, "parallel") ?: DEFAULT_PARALLEL;
-	size_t at = 0;
-
-	for (size_t i = 0; i < e->n; i++)
-		run.total_bytes += e->item[i].to ? e->item[i].bytes : 0;
-	while (at < e->n) {
-		size_t n = 1;
-
-		run.first = &e->item[at];
-		while (at + n < e->n && run.first[n].vm && run.first[n].generation == run.first->generation)
-			n++;
-		if (run.first->vm)
-			(void)parallel_for(n, threads, move_item, &run, NULL);
+	mnt_view_end();
+	for (struct evacuation_item *item = e->item; item < e->item + e->n && goes_on(e); item++) {
+		if (item->state != EVACUATION_PLANNED)
+			continue;
+		if (item->vm)
+			move_generation(e, item->generation);
 		else
-			(void)move_item(&run, 0, NULL);
-		at += n;
+			move_image(e, item);
 	}
-	if (run.cancelled)
+	if (!goes_on(e))
 		return err_set(e->c->err, ERR_INTERRUPTED,
 			       "the evacuation was cancelled; repeat the command to continue");
 	return 0;
@@ -248,6 +232,8 @@ static void report_items(const struct evacuation *e)
 			      item->vm ? item->vm->name : name_on(e->source, item->image, name), states[item->state],
 			      json_string_value(item->note) ?: note);
 		js_u64(row, "bytes", item->bytes);
+		if (item->vm)
+			js_str(row, "uid", item->vm->uid);
 		if (item->to)
 			js_str(row, "to", item->to->name);
 	}
@@ -259,7 +245,7 @@ static bool is_reported(const struct evacuation *e, const struct vm_user *user)
 	for (const struct evacuation_item *item = e->item; item < e->item + e->n; item++)
 		if (item->state != EVACUATION_MOVED && user->registered &&
 		    (user->medium ? str_equal(item->image, user->path)
-				  : item->vm && str_equal(item->vm->name, user->name)))
+				  : item->vm && str_equal(item->vm->uid, user->uid)))
 			return true;
 	return false;
 }
@@ -372,7 +358,8 @@ static int report_rest(const struct evacuation *e)
 	const int r = vm_users_find(e->c, &thing, &users);
 
 	for (const struct vm_user *user = users.user; !r && user < users.user + users.n; user++) {
-		if (is_reported(e, user) || json_object_get(seen, path_format(key, "%s %s", user->noun, user->name)))
+		path_format(key, "%s %s", user->noun, user->uid ?: user->name);
+		if (is_reported(e, user) || json_object_get(seen, key))
 			continue;
 		json_object_set_nocheck(seen, key, json_true());
 		if (user->vmx && !user->registered)
@@ -413,13 +400,24 @@ static int take_lock(const struct evacuation *e, struct snap_vm_lock **lock)
 	return r == -ENOSPC ? 0 : r;
 }
 
+static void fail_task(const struct evacuation *e)
+{
+	json_auto_t *reply = NULL;
+	struct err err;
+
+	err_set(&err, ERR_CHILD, "the evacuation of %s is incomplete; follow the notes, and repeat it",
+		e->source->name);
+	reply = ctl_error_reply(&err);
+	json_object_set(e->c->result, HOSTD_FAILURE, json_object_get(reply, "error"));
+}
+
 static int op_evacuate(struct vm_call *c)
 {
 	VM_DATASTORES_AUTO struct vm_datastores *all = vm_datastores_survey(c->env, NULL);
 	const bool is_dry = js_flag(c->args, "dry_run");
-	struct evacuation e = { .c = c };
+	struct evacuation e = { .c = c, .datastores = all };
 	struct snap_vm_lock *lock = NULL;
-	int r = read_arguments(&e, all);
+	int r = read_arguments(&e);
 
 	if (!r && !is_dry)
 		r = take_lock(&e, &lock);
@@ -437,7 +435,7 @@ static int op_evacuate(struct vm_call *c)
 		r = e.is_partial ? report_level(&e) : report_rest(&e);
 	}
 	if (!r && !is_dry && js_number(c->result, "errors"))
-		vm_warn(c, "the evacuation of %s is incomplete; follow the notes, and repeat it", e.source->name);
+		fail_task(&e);
 	evacuation_free(&e);
 	return r;
 }

@@ -1,9 +1,20 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The plan for emptying a datastore.  It is never stored: a repeated command plans again from what is left. */
+/*
+ * The plan for emptying a datastore.  It is never stored: a repeated command plans again from what is left.  Included
+ * by vmops.h.
+ */
 #ifndef LUNETTE_VMOPS_EVACUATION_H
 #define LUNETTE_VMOPS_EVACUATION_H
 
-#include "vmops/vmops.h"
+#include <jansson.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+struct vm_call;
+struct vm_datastore_state;
+struct vm_datastores;
+struct vm_registration;
+struct vm_registry;
 
 #define EVACUATION_MAX_TARGETS 32u
 
@@ -20,6 +31,7 @@ struct evacuation_item {
 	const char *image;
 	json_t *attached; /* of an image: its keys are the IDs of the VMs */
 	uint64_t bytes;
+	bool is_parent;	     /* of a linked clone */
 	unsigned generation; /* 1 for a linked clone, 2 for its clone, and so on */
 	uint32_t preferred;  /* a bit for each target that already has some of its files */
 	uint32_t excluded;   /* and for each that it cannot go to */
@@ -30,6 +42,7 @@ struct evacuation_item {
 
 struct evacuation {
 	struct vm_call *c;
+	const struct vm_datastores *datastores;
 	const struct vm_datastore_state *source;
 	struct evacuation_target target[EVACUATION_MAX_TARGETS];
 	size_t n_targets;
@@ -37,6 +50,7 @@ struct evacuation {
 	uint64_t excess_bytes; /* which the source exceeds by this much */
 	struct vm_registry *registry;
 	json_t *images;		      /* the objects "attached", by path */
+	json_t *held_images;	      /* by path, the name of a suspended VM that has it */
 	struct evacuation_item *item; /* linked clones come before their parents, and images last */
 	size_t n;
 };
