@@ -9,7 +9,8 @@ import traceback
 from checker import APART, HOST_MEMORY, ON_SITE, VM, Checker
 from faults import FAULTS, some_vm
 from lab import Lab, Violation, setting
-from operations import OPERATIONS, STAMP_OFFSET, Client, copy_and_recreate, save_site, restore_instantly
+from operations import (OPERATIONS, STAMP_OFFSET, STORM_OPERATIONS, Client, copy_and_recreate, restore_instantly,
+                        save_site)
 
 CLIENTS = 3
 # These faults must last until the other hosts notice them.
@@ -28,6 +29,7 @@ class Round:
         self.checker = Checker(lab, self.vms + [self.bystander])
         self.ending, self.ended = threading.Event(), threading.Event()
         self.failures = []
+        self.operations = OPERATIONS
 
     def create(self, vm):
         lab = self.lab
@@ -67,7 +69,7 @@ class Round:
         return thread
 
     def operate(self, rnd):
-        vm, step = rnd.choice(self.vms), rnd.choice(OPERATIONS)
+        vm, step = rnd.choice(self.vms), rnd.choice(self.operations)
         if vm.busy.acquire(blocking=False):
             try:
                 step(Client(self.lab, self.checker, rnd, vm))
@@ -151,6 +153,7 @@ class Round:
         return threads
 
     def storm(self, seconds):
+        self.operations = OPERATIONS + STORM_OPERATIONS
         threads = [self.repeat(f"client {n}", self.operate, self.ending, 1) for n in range(CLIENTS)]
         threads += [self.repeat("queries", self.checker.query, self.ending, 0.5),
                     self.repeat("faults", self.break_something, self.ending, 4)]

@@ -10,12 +10,13 @@ from lab import Violation
 
 serial = itertools.count(1)
 OPERATIONS = []
+STORM_OPERATIONS = []  # not in the tour
 STAMP_OFFSET = 440  # where a disk has the name of its VM
 
 
-def operation(weight):
+def operation(weight, table=OPERATIONS):
     def register(function):
-        OPERATIONS.extend([function] * weight)
+        table.extend([function] * weight)
         return function
     return register
 
@@ -97,9 +98,14 @@ def snapshot(c):
                                            vm=c.name, name=name))
 
 
+def result_of(outcome):
+    """A command that fails in part has one too."""
+    return outcome.json if outcome.output.lstrip().startswith("{") else {}
+
+
 def batch_effect(outcome):
     """A batch that has run says what became of its VM."""
-    rows = outcome.json.get("vms", []) if outcome.output.lstrip().startswith("{") else []
+    rows = result_of(outcome).get("vms", [])
     if outcome.ok and not outcome.json.get("errors") and [row["state"] for row in rows] != ["done"]:
         raise Violation("M2", f"a batch has succeeded with {rows}")
     return True if [row["state"] for row in rows] == ["done"] else False if outcome.refused else None
@@ -111,6 +117,26 @@ def batch(c):
     c.vm.settings[key] = batch_effect(c.either(("set", "--vms", c.name, f"{key}=1"), "batch", operation="set",
                                                vms=[c.name], arguments={"settings": {key: "1"}}))
     c.vm.snapshots[name] = batch_effect(c.hv("snapshot", "create", "--vms", c.name, "--name", name))
+
+
+@operation(2, STORM_OPERATIONS)
+def batch_of_many(c):
+    others = [vm for vm in c.checker.vms.values() if vm.wanted is not None and vm.name and vm is not c.vm]
+    held = [vm for vm in c.rnd.sample(others, min(4, len(others))) if vm.busy.acquire(blocking=False)]
+    try:
+        vms = {vm.name: vm for vm in [c.vm] + held if vm.name}
+        key, name = f"guestinfo.key{next(serial)}", f"snapshot{next(serial)}"
+        for args, promises, item in (("set", f"{key}=1"), "settings", key), \
+                                    (("snapshot", "create", "--name", name), "snapshots", name):
+            outcome = c.hv(*args, "--vms", ",".join(vms))
+            states = {row["name"]: row["state"] for row in result_of(outcome).get("vms", [])}
+            if outcome.ok and list(states.values()) != ["done"] * len(vms):
+                raise Violation("M2", f"a batch on {list(vms)} has succeeded with {states}")
+            for vm in vms.values():
+                getattr(vm, promises)[item] = True if states.get(vm.name) == "done" else None
+    finally:
+        for vm in held:
+            vm.busy.release()
 
 
 @operation(1)
@@ -399,6 +425,27 @@ def move(c):
     target = "ds" if c.vm.datastore == "ds2" else "ds2"
     outcome = c.hv("move", c.name, target)
     c.vm.datastore = target if outcome.ok else None
+
+
+@operation(2, STORM_OPERATIONS)
+def evacuate(c):
+    """The datastore has only the VMs that this operation has put there, whose places are not promised."""
+    image = f"{c.lab.dir}/drain.img"
+    with c.checker.changing_hosts:
+        if not os.path.exists(image):
+            subprocess.run(["tools/vmfs", "format", "--size", "2G", "-L", "drain", image], check=True,
+                           capture_output=True)
+        c.hv("cluster", "datastore", "add", "drain", image, "--mountpoint", "/run/drain", "-o", "rw,shared")
+    c.vm.datastore = None
+    if not c.hv("move", c.name, "drain").ok:
+        return
+    outcome = c.hv("datastore", "evacuate", "drain", "--to", "ds,ds2")
+    for item in result_of(outcome).get("items", []):
+        if outcome.ok and item["state"] in ("failed", "left"):
+            raise Violation("M2", f"an evacuation has succeeded with {item}", c.vm.letter)
+    vmx = result_of(c.hv("status", c.name)).get("vmx", "")
+    if outcome.ok and not c.lab.fault and vmx.startswith("/run/drain/"):
+        raise Violation("M2", "it is still on a datastore that was evacuated", c.vm.letter)
 
 
 @operation(1)
