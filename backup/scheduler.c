@@ -16,7 +16,7 @@ struct timetable {
 	bool (*is_due)(const json_t *entry, const json_t *document);
 	int (*serve)(struct hostd *h, const json_t *entry, struct err *err);
 	json_t *document; /* as it was last read */
-	json_t *busy;	  /* the names of the entries that have a thread */
+	json_t *busy;	  /* the IDs, or else the names, of the entries that have a thread */
 };
 
 struct turn {
@@ -30,13 +30,13 @@ static struct hostd *hostd;
 /* Returns whether that changed anything. */
 static bool set_busy(struct timetable *table, const json_t *entry, bool on)
 {
-	const char *name = js_string(entry, "name");
+	const char *key = js_string(entry, "uid") ?: js_string(entry, "name");
 	bool changed;
 
 	pthread_mutex_lock(&mutex);
 	table->busy = table->busy ?: json_object();
-	changed = js_flag(table->busy, name) != on;
-	js_bool(table->busy, name, on);
+	changed = js_flag(table->busy, key) != on;
+	js_bool(table->busy, key, on);
 	pthread_mutex_unlock(&mutex);
 	return changed;
 }

@@ -78,6 +78,9 @@ extern const struct vm_arg hostd_datastore_args[];
 /* Records an event.  @subject, the VM, datastore or host that it concerns, may be NULL. */
 void hostd_event(struct hostd *h, const char *type, const char *subject, const char *fmt, ...)
 	__attribute__((format(printf, 4, 5)));
+/* The same for a subject whose ID the daemon cannot look up. */
+void hostd_event_about(struct hostd *h, const char *type, const char *subject, const char *uid, const char *fmt, ...)
+	__attribute__((format(printf, 5, 6)));
 /* Keeps a line of the daemon's log for "host.logs". */
 void hostd_keep_log_line(const char *level, const char *line);
 /* Where a VM_OP_DOWNLOAD writes its file.  Without this argument, it returns a "source". */

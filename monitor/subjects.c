@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* The IDs and the present names of the VMs, hosts and datastores that alarms are about. */
+/* The IDs and the present names of the VMs, hosts, datastores and schedules that alarms are about. */
 #include <fnmatch.h>
 
 #include "monitor/private.h"
 
-enum subject_kind { SUBJECT_OTHER, SUBJECT_VM, SUBJECT_HOST, SUBJECT_DATASTORE };
+enum subject_kind { SUBJECT_OTHER, SUBJECT_VM, SUBJECT_HOST, SUBJECT_DATASTORE, SUBJECT_SCHEDULE };
 
 static enum subject_kind kind_of(const char *type)
 {
@@ -13,12 +13,29 @@ static enum subject_kind kind_of(const char *type)
 			       "backup-@(damaged|held|mixed|stale|test))",
 		[SUBJECT_HOST] = "@(host-down|host-outdated|certificate|system-disk)",
 		[SUBJECT_DATASTORE] = "@(datastore-*|host-fenced|path-lost|recovery-failed)",
+		[SUBJECT_SCHEDULE] = "schedule-*",
 	};
 
-	for (enum subject_kind kind = SUBJECT_VM; type && kind <= SUBJECT_DATASTORE; kind++)
+	for (enum subject_kind kind = SUBJECT_VM; type && kind <= SUBJECT_SCHEDULE; kind++)
 		if (fnmatch(types[kind], type, FNM_EXTMATCH) == 0)
 			return kind;
 	return SUBJECT_OTHER;
+}
+
+/* Returns the member @wanted of the schedule whose member @key is @value. */
+static json_t *look_up_schedule(const char *key, const char *value, const char *wanted)
+{
+	const struct vm_section *section = vm_section_named(VM_SCHEDULE_SECTION);
+	VM_SETTINGS_AUTO struct vm_settings all = { 0 };
+	const char *name;
+	json_t *entry;
+
+	if (section && value)
+		all = vm_settings_read(monitor.env, section);
+	json_object_foreach(all.entries, name, entry)
+		if (js_is(entry, key, value))
+			return json_string(js_string(entry, wanted));
+	return NULL;
 }
 
 static json_t *uid_of(enum subject_kind kind, const char *name)
@@ -40,7 +57,7 @@ static json_t *uid_of(enum subject_kind kind, const char *name)
 
 		return vm_datastore_lookup(monitor.env, name, &entry) ? json_string(entry.uuid) : NULL;
 	}
-	return NULL;
+	return kind == SUBJECT_SCHEDULE ? look_up_schedule("name", name, "uid") : NULL;
 }
 
 static json_t *name_of(enum subject_kind kind, const char *uid)
@@ -60,7 +77,7 @@ static json_t *name_of(enum subject_kind kind, const char *uid)
 
 		return vm_datastore_lookup(monitor.env, uid, &entry) ? json_string(entry.name) : NULL;
 	}
-	return NULL;
+	return kind == SUBJECT_SCHEDULE ? look_up_schedule("uid", uid, "name") : NULL;
 }
 
 json_t *monitor_subject_uid(const char *type, const char *name)

@@ -19,7 +19,7 @@ static const struct codec_field entry_fields[] = {
 	CODEC_FIELD(struct schedule_entry, window, 0),	   CODEC_FIELD(struct schedule_entry, keep, 0),
 	CODEC_FIELD(struct schedule_entry, keep_hours, 0), CODEC_FIELD(struct schedule_entry, enabled, CODEC_ALWAYS),
 	CODEC_FIELD(struct schedule_entry, author, 0),	   CODEC_FIELD(struct schedule_entry, caller, CODEC_SECRET),
-	CODEC_FIELD(struct schedule_entry, created_us, 0), CODEC_FIELD(struct schedule_entry, since_us, 0),
+	CODEC_FIELD(struct schedule_entry, uid, 0),	   CODEC_FIELD(struct schedule_entry, since_us, 0),
 };
 static const struct codec entry_codec = CODEC(struct schedule_entry, entry_fields);
 
@@ -54,9 +54,60 @@ struct schedule_entry schedule_view(const json_t *entry)
 	return s;
 }
 
+bool schedule_exists(const struct vm_env *env, const char *uid)
+{
+	VM_SETTINGS_AUTO struct vm_settings all = vm_settings_read(env, &schedule_section);
+	const char *name;
+	json_t *entry;
+
+	json_object_foreach(all.entries, name, entry)
+		if (uid && str_equal(schedule_view(entry).uid, uid))
+			return true;
+	return false;
+}
+
 bool schedule_takes_snapshots(const struct schedule_entry *s)
 {
 	return str_equal(s->operation, "snapshot.create");
+}
+
+/* ---- the datastores and the host among its arguments ---- */
+
+static json_t *with_ids(const struct vm_env *env, const char *operation, const json_t *given)
+{
+	json_t *arguments = json_deep_copy(given);
+	json_auto_t *config = vm_hosts_config(env);
+	const struct vm_host host = vm_host_find(config, js_string(arguments, "host"));
+
+	if (batch_kind_named(operation))
+		vm_datastores_identify_arguments(env, vm_op_named(operation), arguments);
+	if (host.name)
+		js_str(arguments, "host", host.uid);
+	return arguments;
+}
+
+static json_t *with_names(const struct vm_env *env, const struct schedule_entry *s)
+{
+	json_t *arguments = json_deep_copy(s->arguments);
+	json_auto_t *config = vm_hosts_config(env);
+	const struct vm_host host = vm_host_by_uid(config, js_string(arguments, "host"));
+
+	if (batch_kind_named(s->operation))
+		vm_datastores_name_arguments(env, vm_op_named(s->operation), arguments);
+	if (host.name)
+		js_str(arguments, "host", host.name);
+	return arguments;
+}
+
+static bool uses_datastore(const struct schedule_entry *s, const char *uuid)
+{
+	return string_index(s->datastores, uuid) >= 0 || js_is(s->arguments, "dir", uuid) ||
+	       js_is(s->arguments, "from", uuid);
+}
+
+static bool uses_host(const struct schedule_entry *s, const char *uid)
+{
+	return vm_members_have(vm_members_view(s->members).hosts, uid) || js_is(s->arguments, "host", uid);
 }
 
 /* ---- who may use one ---- */
@@ -129,7 +180,7 @@ static int check_rights(struct vm_call *c, const struct schedule_entry *s)
 
 /* ---- changes ---- */
 
-static int check_destination(struct vm_call *c, const char *dir)
+static int check_datastore(struct vm_call *c, const char *dir)
 {
 	CODEC_AUTO struct vm_datastore entry = { 0 };
 
@@ -145,7 +196,9 @@ static int check_entry(struct vm_call *c, const struct schedule_entry *s)
 	uint64_t next;
 
 	if (!r)
-		r = check_destination(c, js_string(s->arguments, "dir"));
+		r = check_datastore(c, js_string(s->arguments, "dir"));
+	if (!r)
+		r = check_datastore(c, js_string(s->arguments, "from"));
 	if (r)
 		return r;
 	if (batch_kind_named(s->operation)->flags & BATCH_REMOVES)
@@ -189,14 +242,17 @@ static int apply(struct vm_call *c, const struct schedule_entry *before, struct 
 static int op_add(struct vm_call *c)
 {
 	const struct vm_actor actor = hostd_actor();
+	json_auto_t *arguments =
+		with_ids(c->env, js_string(c->args, "operation"), json_object_get(c->args, "arguments"));
+	char uid[VM_UID_TEXT];
 	struct schedule_entry first = { .version = SCHEDULE_VERSION,
+					.uid = uid,
 					.name = js_string(c->args, "name"),
 					.operation = js_string(c->args, "operation"),
-					.arguments = json_object_get(c->args, "arguments"),
+					.arguments = arguments,
 					.enabled = true,
 					.author = actor.user,
-					.caller = json_object_get(c->args, "caller"),
-					.created_us = clock_wall_us() };
+					.caller = json_object_get(c->args, "caller") };
 	CODEC_AUTO struct schedule_entry s = { 0 };
 	const struct vm_settings_change change = {
 		.section = &schedule_section, .name = first.name, .mode = VM_SETTINGS_ADD, .record = &s
@@ -206,6 +262,8 @@ static int op_add(struct vm_call *c)
 	if (!js_string(c->args, "schedule"))
 		return err_set(c->err, ERR_INVALID, "the schedule has no times; give --schedule");
 	first.keep = schedule_takes_snapshots(&first) ? DEFAULT_KEEP : 0;
+	if (!r)
+		r = vm_uid_create(uid, c->err);
 	if (!r)
 		r = check_count(c);
 	if (!r)
@@ -239,6 +297,8 @@ static int op_remove(struct vm_call *c)
 
 	if (!r)
 		r = vm_settings_remove(c, &schedule_section, s.name);
+	if (!r)
+		(void)schedule_forget(&s, c->err); /* a record that stays is never read */
 	if (!r && schedule_takes_snapshots(&s))
 		vm_warn(c, "the snapshots that the schedule has taken no longer expire; delete them");
 	return r;
@@ -248,16 +308,18 @@ static int op_remove(struct vm_call *c)
 
 static void describe(struct vm_call *c, const struct schedule_entry *s, const json_t *document, json_t *row)
 {
-	static const char *const copied[] = { "state", "error", "host", "started", "ended", "missed_time" };
+	static const char *const copied[] = { "state", "error", "host", "started", "ended" };
 	const struct schedule_state state = schedule_state_of(document, s);
 	const uint64_t next = schedule_next(s, &state);
 
 	json_object_update_new(row, codec_encode_public(&entry_codec, s));
 	json_object_del(row, VM_MEMBERS);
 	json_object_update_new(row, batch_selection_describe(c, s->json));
-	json_object_set_new(row, "arguments", json_deep_copy(s->arguments));
+	json_object_set_new(row, "arguments", with_names(c->env, s));
 	for (size_t i = 0; i < ARRAY_LEN(copied); i++)
-		json_object_set(row, copied[i], json_object_get(state.json, copied[i]));
+		json_object_set(row, copied[i], json_object_get(state.manual_run ?: state.run, copied[i]));
+	if (state.missed_time)
+		js_u64(row, "missed_time", state.missed_time);
 	if (next)
 		js_u64(row, "next_time", next);
 }
@@ -293,9 +355,9 @@ static int find_schedules(struct vm_call *c, const struct vm_thing *thing, struc
 		(void)vm_datastore_lookup_at(c->env, thing->mountpoint, &datastore);
 	while (vm_settings_next(&all, &s)) {
 		user.name = s.name;
-		if (datastore.uuid && string_index(s.datastores, datastore.uuid) >= 0)
+		if (datastore.uuid && uses_datastore(&s, datastore.uuid))
 			vm_users_add(users, &user);
-		if (thing->kind == VM_THING_HOST && vm_members_have(vm_members_view(s.members).hosts, thing->id))
+		if (thing->kind == VM_THING_HOST && uses_host(&s, thing->id))
 			vm_users_add(users, &user);
 	}
 	return 0;

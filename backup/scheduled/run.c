@@ -2,6 +2,9 @@
 /*
  * A run of a schedule.  It holds a lock on the cluster's datastore, and is recorded there before its first step.  A
  * run that is recorded as running while the lock is free was therefore interrupted.
+ *
+ * The lock is taken only during an edit of the record.  The scheduler releases it within the same edit, so no run can
+ * mistake its probe for another run.
  */
 #include <pthread.h>
 
@@ -11,6 +14,7 @@ struct run {
 	struct hostd *h;
 	const struct schedule_entry *s;
 	const char *host; /* NULL: the plan is only recorded */
+	bool is_manual;
 	struct schedule_plan plan;
 	const struct err *failure; /* at its end; NULL: none */
 	struct hv_lock *lock;
@@ -21,7 +25,7 @@ struct run {
 static int take_lock(struct run *run, struct err *err)
 {
 	char name[PATH_MAX];
-	const int r = cluster_try_lock(path_format(name, "schedule-%s", run->s->name), &run->lock, err);
+	const int r = cluster_try_lock(path_format(name, "schedule-%s", run->s->uid), &run->lock, err);
 
 	return r == -EBUSY ? err_set(err, ERR_BUSY, "the schedule \"%s\" is already running", run->s->name) : r;
 }
@@ -32,57 +36,68 @@ static void release_lock(struct run *run)
 		hv_lock_abandon(run->lock);
 	else
 		hv_lock_release(run->lock);
+	run->lock = NULL;
+	run->lock_lost = false;
 }
 
 /* ---- the record ---- */
 
-static void forget_removed(struct hostd *h, json_t *document)
+static int drop_record(json_t *document, void *entry, struct err *err)
 {
-	const char *name;
-	json_t *unused;
-	void *next;
-
-	json_object_foreach_safe(json_object_get(document, "schedules"), next, name, unused)
-		if (!vm_settings_get(hostd_env(h), &schedule_section, name, NULL))
-			json_object_del(json_object_get(document, "schedules"), name);
-}
-
-/* The events come before the write, so that a crash can repeat an alarm but not lose it. */
-static int record_plan(json_t *document, void *ctx, struct err *err)
-{
-	struct run *run = ctx;
-	const struct schedule_state state = schedule_state_of(document, run->s);
-	char time[32];
+	const struct schedule_entry *s = entry;
 
 	(void)err;
-	run->plan = schedule_plan(run->s, &state, clock_wall_s());
-	if (run->plan.missed)
-		hostd_event(
-			run->h, "schedule.missed", run->s->name,
-			"the run of %s has not taken place; no host could start it in time, or the clock has jumped",
-			schedule_format_time(run->plan.missed, time));
-	if (run->plan.abandons)
-		hostd_event(run->h, "schedule.failed", run->s->name,
-			    "the run of %s was interrupted, and is not continued; check its tasks",
-			    schedule_format_time(state.due, time));
-	schedule_plan_store(document, run->s, &run->plan, run->host);
-	forget_removed(run->h, document);
+	json_object_del(json_object_get(document, "schedules"), s->uid);
 	return 0;
 }
 
+/* The events come before the write, so that a crash can repeat an alarm but not lose it. */
+static void record_plan(json_t *document, struct run *run)
+{
+	const struct schedule_entry *s = run->s;
+	const struct schedule_state state = schedule_state_of(document, s);
+	char time[32];
+
+	run->plan = schedule_plan(s, &state, clock_wall_s());
+	if (run->plan.missed)
+		hostd_event_about(
+			run->h, "schedule.missed", s->name, s->uid,
+			"the run of %s has not taken place; no host could start it in time, or the clock has jumped",
+			schedule_format_time(run->plan.missed, time));
+	if (run->plan.abandons)
+		hostd_event_about(run->h, "schedule.failed", s->name, s->uid,
+				  "the run of %s was interrupted, and is not continued; check its tasks",
+				  schedule_format_time(schedule_run_view(state.run).due, time));
+	schedule_plan_store(document, s, &run->plan, run->host);
+}
+
+static int record_begin(json_t *document, void *ctx, struct err *err)
+{
+	struct run *run = ctx;
+	int r;
+
+	if (!schedule_exists(hostd_env(run->h), run->s->uid))
+		return err_set(err, ERR_NOT_FOUND, "the schedule \"%s\" has been removed", run->s->name);
+	r = take_lock(run, err);
+	if (r)
+		return r;
+	if (run->is_manual)
+		schedule_manual_store(document, run->s, run->host);
+	else
+		record_plan(document, run);
+	if (!run->host || !run->plan.due)
+		release_lock(run);
+	return 0;
+}
+
+/* A user who sees that the run has ended can start the next one. */
 static int record_end(json_t *document, void *ctx, struct err *err)
 {
-	const struct run *run = ctx;
-	struct schedule_state state = schedule_state_of(document, run->s);
-	json_auto_t *error = run->failure ? js_utf8(run->failure->msg) : NULL;
+	struct run *run = ctx;
 
 	(void)err;
-	state.state = "done";
-	if (run->failure)
-		state.state = run->failure->errnum == EINTR ? "cancelled" : "failed";
-	state.error = json_string_value(error);
-	state.ended = clock_wall_s();
-	schedule_state_store(document, run->s, &state);
+	schedule_end_store(document, run->s, run->failure);
+	release_lock(run);
 	return 0;
 }
 
@@ -148,15 +163,12 @@ static int run_batch(struct vm_call *c, struct run *run)
 	return 0;
 }
 
-static int run_scheduled(struct vm_call *c, struct run *run)
+/* A run by hand neither replaces a scheduled one, nor is continued, nor raises an alarm. */
+static int run_recorded(struct vm_call *c, struct run *run)
 {
-	char host[HOST_NAME_MAX + 1];
 	struct err failure, problem;
-	int r;
+	int r = cluster_document_edit(CLUSTER_SCHEDULE_DOCUMENT, record_begin, run, c->err);
 
-	run->host = vm_own_name(c->env, host);
-	r = cluster_document_edit(CLUSTER_SCHEDULE_DOCUMENT, record_plan, run, c->err);
-	run->host = NULL;
 	if (r || !run->plan.due)
 		return r;
 	r = run_batch(c, run);
@@ -165,31 +177,42 @@ static int run_scheduled(struct vm_call *c, struct run *run)
 	if (r || (json_object_get(c->result, HOSTD_FAILURE) &&
 		  ctl_take_error(json_object_get(c->result, HOSTD_FAILURE), &failure)))
 		run->failure = &failure;
-	if (run->lock_lost || (run->failure && hostd_is_stopping(run->h)))
+	if (check_lock(run, &problem) || (run->failure && hostd_is_stopping(run->h)))
 		return r;
-	if (run->failure && failure.errnum != EINTR)
-		hostd_event(run->h, "schedule.failed", run->s->name, "%s", failure.msg);
+	if (run->failure && failure.errnum != EINTR && !run->is_manual)
+		hostd_event_about(run->h, "schedule.failed", run->s->name, run->s->uid, "%s", failure.msg);
 	if (cluster_document_edit(CLUSTER_SCHEDULE_DOCUMENT, record_end, run, &problem))
 		vm_warn(c, "the end of the run was not recorded: %s", problem.msg);
 	run->failure = NULL;
 	return r;
 }
 
-/* A run by hand is not recorded, so it neither replaces a scheduled one nor is continued. */
 static int op_run(struct vm_call *c)
 {
+	const char *scheduled = js_string(c->args, "scheduled");
 	CODEC_AUTO struct schedule_entry s = { 0 };
-	struct run run = { .h = hostd_of(c), .s = &s, .plan.due = clock_wall_s(), .mutex = PTHREAD_MUTEX_INITIALIZER };
+	char host[HOST_NAME_MAX + 1];
+	struct run run = { .h = hostd_of(c),
+			   .s = &s,
+			   .host = vm_own_name(c->env, host),
+			   .is_manual = !scheduled,
+			   .plan.due = clock_wall_s(),
+			   .mutex = PTHREAD_MUTEX_INITIALIZER };
 	int r = schedule_find(c, &s);
 
-	if (!r)
-		r = take_lock(&run, c->err);
 	if (r)
 		return r;
+	if (scheduled && !str_equal(scheduled, s.uid))
+		return err_set(c->err, ERR_NOT_FOUND, "the schedule \"%s\" has been replaced", s.name);
 	js_str(c->result, "operation", s.operation);
-	r = js_flag(c->args, "scheduled") ? run_scheduled(c, &run) : run_batch(c, &run);
+	r = run_recorded(c, &run);
 	release_lock(&run);
 	return r;
+}
+
+int schedule_forget(struct schedule_entry *s, struct err *err)
+{
+	return cluster_document_edit(CLUSTER_SCHEDULE_DOCUMENT, drop_record, s, err);
 }
 
 /* ---- for the scheduler ---- */
@@ -206,17 +229,13 @@ bool schedule_is_due(const json_t *entry, const json_t *document)
 int schedule_serve(struct hostd *h, const json_t *entry, struct err *err)
 {
 	const struct schedule_entry s = schedule_view(entry);
-	json_auto_t *args = json_pack("{s:s, s:b}", "name", s.name, "scheduled", true);
+	json_auto_t *args = json_pack("{s:s, s:s}", "name", s.name, "scheduled", s.uid);
 	const struct hostd_request request = { .actor = vm_actor_named(s.author ?: "schedule", "schedule"),
 					       .operation = "schedule.run",
 					       .args = args };
 	struct run run = { .h = h, .s = &s };
-	int r = take_lock(&run, err);
+	const int r = cluster_document_edit(CLUSTER_SCHEDULE_DOCUMENT, record_begin, &run, err);
 
-	if (r)
-		return r;
-	r = cluster_document_edit(CLUSTER_SCHEDULE_DOCUMENT, record_plan, &run, err);
-	release_lock(&run);
 	return r || !run.plan.due ? r : hostd_run(h, &request, NULL, NULL, err);
 }
 
@@ -224,7 +243,8 @@ static const struct vm_op operations[] = {
 	{ .name = "schedule.run",
 	  .summary = "run a schedule now, with the rights of its author",
 	  .args = VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL },
-			  VM_ARG("scheduled", VM_ARG_FLAG, VM_ARG_LOCAL), BATCH_CALLER_ARG),
+			  /* The ID of the schedule, from the scheduler. */
+			  VM_ARG("scheduled", VM_ARG_TEXT, VM_ARG_LOCAL), BATCH_CALLER_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_OPERATOR | VM_OP_UNHURRIED,
 	  .output = BATCH_OUTPUT,
 	  .run = op_run },

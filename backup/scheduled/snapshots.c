@@ -6,8 +6,7 @@
 
 static char *description_of(const struct schedule_entry *s, char text[PATH_MAX])
 {
-	return path_format(text, "Expires by the schedule %s (%llu). Rename it to keep it.", s->name,
-			   (unsigned long long)s->created_us);
+	return path_format(text, "Expires by the schedule %s (%s). Rename it to keep it.", s->name, s->uid);
 }
 
 static bool is_own(const struct schedule_entry *s, const json_t *snapshot)

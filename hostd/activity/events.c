@@ -62,6 +62,18 @@ void hostd_event(struct hostd *h, const char *type, const char *subject, const c
 	events_add(h, type, subject, NULL, message);
 }
 
+void hostd_event_about(struct hostd *h, const char *type, const char *subject, const char *uid, const char *fmt, ...)
+{
+	json_auto_t *about = json_pack("{s:s}", "uid", uid);
+	char message[1024];
+	va_list ap;
+
+	va_start(ap, fmt);
+	vsnprintf(message, sizeof(message), fmt, ap);
+	va_end(ap);
+	events_add(h, type, subject, about, message);
+}
+
 /* The ID of the datastore that an event is about, or NULL. */
 static json_t *datastore_of(struct hostd *h, const char *type, const char *subject, const json_t *task)
 {

@@ -64,6 +64,8 @@ has b .memory_bytes $((32 << 20))
 results "a=done b=done" snapshot create --folders lab --name one
 results "a=done b=done" check --folders lab
 results "a=skipped c=done" move --vms a,c ds
+results "a=failed" snapshot delete --vms a 1 --yes
+grep 'taken as a name, not as an ID' "$T/err"
 results "a=done b=done c=failed" snapshot delete --vms '?' one --yes
 hv task list --json | jq -e '[.tasks[] | select(.operation == "batch")][-1] |
 	.state == "failed" and .result.vms[2].state == "failed"'
@@ -127,7 +129,21 @@ equal "$(snapshots a)/$(snapshots b)" "2 5 6/2 4 5" "the remaining snapshots"
 hv schedule set nightly --folders '' --vms a --datastores ds
 hv rename a renamed
 hv schedule list --json | jq -e '.schedules[0] | .vms == ["renamed"] and .keep == 2 and .datastores == ["ds"]'
+hv schedule list --json | jq -e '.schedules[0].state == "done"'
 hv schedule remove nightly
+
+echo "schedules know things by their IDs"
+hv schedule add nightly --schedule manual --vms renamed --keep 1 -- snapshot create --no-quiesce
+hv schedule list --json | jq -e '.schedules[0] | has("state") | not'
+results "renamed=done" schedule run nightly
+equal "$(snapshots renamed)" "2 5 6 7" "the snapshots of two schedules with one name"
+hv schedule remove nightly
+hv schedule add home --schedule manual --vms b -- move ds
+hv datastore rename ds store
+hv schedule list --json | jq -e '.schedules[0].arguments.dir == "store"'
+results "b=skipped" schedule run home
+hv datastore rename store ds
+hv schedule remove home
 
 python3 "$HERE/many.py" -v
 results "b=done c=done" delete --vms b,c --yes

@@ -40,6 +40,27 @@ probe()
 	on "$1" hv schedule remove probe
 }
 
+runs_task() { shows "$1" "any(.tasks[]; .operation == \"$2\" and .target == \"$3\")" task list --running; }
+
+# interrupt PID: kills the daemon of host 1 under that command, and starts it again.
+interrupt()
+{
+	stop_hostd 1 KILL
+	! wait "$1" || fail "an interrupted command has succeeded"
+	start_hostd 1
+	lab_settle
+}
+
+site_is_busy()
+{
+	local n
+
+	for n in 1 2; do
+		refused $n 'being shut down or started' site start
+		refused $n 'being shut down or started' site shutdown --force --yes
+	done
+}
+
 mkdir "$LAB/bin"
 printf '#!/bin/sh\nhostname >>"%s"\n' "$LAB/powered-off" >"$LAB/bin/systemctl"
 chmod +x "$LAB/bin/systemctl"
@@ -66,19 +87,12 @@ step "the coordinator fails in the middle of a run"
 old=$(coordinator 1)
 other=$((old % 3 + 1))
 on "$other" hv start b --host "host$other"
-on "$other" python3 -c 'import fcntl, os, sys, time
-lock = open("/run/ds/b/b.vmx.snapshot.lck", "w")
-fcntl.flock(lock, fcntl.LOCK_EX)
-fcntl.lockf(lock, fcntl.LOCK_EX)
-open(sys.argv[1], "w")
-while os.path.exists(sys.argv[1]):
-    time.sleep(0.2)' "$LAB/held" &
-await test -e "$LAB/held"
+hold_locks "$other" /run/ds/b/b.vmx.snapshot.lck
 set_clock $DAY
-await shows "$other" 'any(.tasks[]; .operation == "snapshot.create" and .target == "b")' task list --running
+await runs_task "$other" snapshot.create b
 power_off "$old"
 await shows "$other" ".schedules[0].host != \"host$old\"" schedule list
-rm "$LAB/held"
+release_locks
 await has_run "$other" $DAY
 snapshots "$other" 2
 expect "$other" 'all(.alarms[]; .subject != "nightly")' alarm list
@@ -111,11 +125,64 @@ expect 1 '[.tasks[] | select(.target == "window" and .result.vms)][-1].result.vm
 await shows 1 'any(.alarms[]; .type == "schedule-failed" and .subject == "window")' alarm list
 on 1 hv schedule remove window
 
-step "the site shuts down, and starts in order"
+step "another schedule with that name, and an interrupted run by hand"
+on 1 hv schedule add window --schedule manual --vms b -- set guestinfo.y=1
+expect 1 '.schedules[1] | has("state") | not' schedule list
+expect 1 '[.alarms[] | select(.type == "schedule-failed").subject] == ["window (removed)"]' alarm list
+hold_locks 2 /run/ds/b/b.vmx.snapshot.lck
+on 1 hv schedule run window &
+command=$!
+await shows 2 '.schedules[1].state == "running"' schedule list
+refused 2 'already running' schedule run window
+interrupt $command
+release_locks
+await shows 2 '.schedules[1].error // "" | test("interrupted")' schedule list
+on 1 hv schedule remove window
+
+step "a schedule keeps the host of its migration"
+on 1 hv schedule add home --schedule manual --vms b -- migrate "host$old"
+expect 1 ".schedules[] | select(.name == \"home\").arguments.host == \"host$old\"" schedule list
+on 1 hv start b --host "host$other" || on 1 hv migrate b "host$other"
+expect 1 '.vms[0].state == "done"' schedule run home
+runs_on "$old" b
+on 1 hv schedule remove home
+
+step "a backup waits for the scheduler's probe"
+on 1 hv backup job add manual "$LAB/backups" --vms a --schedule manual
+on 1 hv backup run manual
+hold_locks 1 "$LAB"/backups/manual/.{probe,run}.lck
+on 1 hv backup run manual &
+command=$!
+await runs_task 1 backup.run manual
+sleep 1
+release_locks
+wait $command
+
+step "a shutdown and a start of the site are interrupted, beside others"
 on 1 hv ha enable c --priority high
 on 3 hv autostart a --order 1
 on 1 hv start a --host host3
 on 1 hv start c --host host2
+on 1 hv site shutdown --vms-only --timeout 600 --yes &
+command=$!
+await runs_task 1 stop b
+site_is_busy
+interrupt $command
+on 2 hv stop --hard b
+expect 2 '[.vms[].name] == ["c", "a"]' site shutdown --vms-only --timeout 1 --force --yes
+hold_locks 2 /run/ds/b/b.vmx.snapshot.lck
+on 1 hv site start &
+command=$!
+await runs_task 1 start b
+site_is_busy
+interrupt $command
+on 2 hv stop --hard c
+release_locks
+await shows 1 '.tasks == []' task list --running
+expect 2 '[.vms[].name] == ["a", "c", "b"] and .vms[1].state == "done"' site start
+expect 1 '.vms == []' site start
+
+step "the site shuts down, and starts in order"
 expect 1 '[.vms[].name] == ["b", "c", "a"]' site shutdown --timeout 1 --force --yes
 [ "$(sort "$LAB/powered-off" | xargs) $(tail -n 1 "$LAB/powered-off")" = "host1 host2 host3 host1" ] ||
 	fail "powered off: $(cat "$LAB/powered-off")"

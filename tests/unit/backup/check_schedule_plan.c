@@ -20,7 +20,7 @@ static void begin(void)
 					 .time_zone = "UTC",
 					 .operation = "start",
 					 .enabled = true,
-					 .created_us = 1,
+					 .uid = "first",
 					 .since_us = (FIRST - HOUR) * 1000000 };
 	document = json_object();
 }
@@ -44,12 +44,10 @@ static struct schedule_plan begin_run(uint64_t now)
 static void expect(uint64_t now, uint64_t due, uint64_t missed)
 {
 	const struct schedule_plan plan = begin_run(now);
-	struct schedule_state state = schedule_state_of(document, &entry);
 
 	ck_assert_uint_eq(plan.due, due);
 	ck_assert_uint_eq(plan.missed, missed);
-	state.state = "done";
-	schedule_state_store(document, &entry, &state);
+	schedule_end_store(document, &entry, NULL);
 	ck_assert(!begin_run(now).changes);
 }
 
@@ -114,6 +112,34 @@ START_TEST(a_disabled_schedule_misses_nothing)
 }
 END_TEST
 
+START_TEST(a_run_by_hand_replaces_no_scheduled_one)
+{
+	struct schedule_plan plan;
+
+	begin_run(FIRST);
+	schedule_manual_store(document, &entry, "host");
+	schedule_end_store(document, &entry, NULL);
+	ck_assert(begin_run(FIRST + 60).continues);
+	schedule_end_store(document, &entry, NULL);
+	schedule_manual_store(document, &entry, "host");
+	plan = begin_run(FIRST + 120);
+	ck_assert(plan.abandons_manual && !plan.abandons && !plan.due);
+	ck_assert(!begin_run(FIRST + 120).changes);
+}
+END_TEST
+
+START_TEST(a_namesake_has_its_own_runs)
+{
+	const struct schedule_entry former = entry;
+
+	begin_run(FIRST);
+	entry.uid = "second";
+	expect(FIRST, FIRST, 0);
+	schedule_end_store(document, &former, NULL);
+	expect(FIRST + 60, 0, 0);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *suite = suite_create("schedule plan");
@@ -128,6 +154,8 @@ int main(void)
 	tcase_add_test(tc, a_clock_that_was_ahead_stops_nothing);
 	tcase_add_test(tc, only_harmless_steps_are_continued);
 	tcase_add_test(tc, a_disabled_schedule_misses_nothing);
+	tcase_add_test(tc, a_run_by_hand_replaces_no_scheduled_one);
+	tcase_add_test(tc, a_namesake_has_its_own_runs);
 	suite_add_tcase(suite, tc);
 	srunner_run_all(runner, CK_ENV);
 	failed = srunner_ntests_failed(runner);
