@@ -42,6 +42,7 @@ struct request {
 	struct queue *queue;
 	struct bio_req *bio;
 	struct nas_node *node;
+	uint64_t answered_ns; /* of an unstable write */
 };
 TAILQ_HEAD(requests, request);
 
@@ -120,10 +121,12 @@ static void on_answer(struct nas_call *call)
 		nas_gate_leave(q->device->share, call->result == NAS_LOST);
 	}
 	TAILQ_REMOVE(&q->sent, r, link);
-	if (!call->result && call->is_unstable)
+	if (!call->result && call->is_unstable) {
+		r->answered_ns = clock_boot_ns();
 		TAILQ_INSERT_TAIL(&q->unstable, r, link);
-	else
+	} else {
 		TAILQ_INSERT_TAIL(&q->answered, r, link);
+	}
 }
 
 static void on_commit(struct nas_call *call)
@@ -161,6 +164,19 @@ static void commit(struct queue *q)
 		q->commit.call.result = NAS_UNSENT;
 		on_commit(&q->commit.call);
 	}
+}
+
+/* A COMMIT waits for the writes that were in flight when the first of its writes was answered, but for no later one. */
+static bool is_commit_due(const struct queue *q)
+{
+	const struct request *first = TAILQ_FIRST(&q->unstable), *r;
+
+	if (!first || !TAILQ_EMPTY(&q->committing))
+		return false;
+	TAILQ_FOREACH(r, &q->sent, link)
+	if (r->call.procedure == NAS_WRITE)
+		return r->call.sent_ns > first->answered_ns;
+	return true;
 }
 
 static bool shares_commits(const struct queue *q)
@@ -241,7 +257,7 @@ static int complete(struct queue *q)
 	struct request *r;
 	int n = 0;
 
-	while (!TAILQ_EMPTY(&q->unstable) && TAILQ_EMPTY(&q->committing))
+	while (is_commit_due(q))
 		commit(q);
 	if (!TAILQ_EMPTY(&q->answered))
 		q->last_depth = q->depth;
