@@ -153,6 +153,8 @@ static void raise_alarm(json_t *alarms, const char *key, json_t *condition)
 	monitor_follow_names(alarm);
 	hostd_event(monitor.hostd, "alarm.raised", js_string(alarm, "name"), "%s: %s", js_string(alarm, "type"),
 		    js_string(alarm, "message"));
+	if (js_is(alarm, "type", "vm-lost")) /* the VM's own host could not record it */
+		hostd_event(monitor.hostd, "vm.off", js_string(alarm, "name"), "lost with its host");
 }
 
 /* When the coordinator has died, the host that stands in and the next coordinator may both announce a restart. */

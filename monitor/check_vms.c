@@ -112,6 +112,40 @@ static bool is_unread(const struct vm_record *vm)
 	return !files->read_ns || files->outdated || (files->has_error && !vm->foreign);
 }
 
+/* HA has its own alarms. */
+static bool may_be_lost(const struct vm_record *vm)
+{
+	if (!vm->name || json_object_get(vm->registration, "ha") || vm_record_status(vm)->state)
+		return false;
+	return js_flag(vm->files.details, "wanted_on") || is_unread(vm);
+}
+
+/* Nothing reports that the lock of a dead host has expired. */
+static bool has_stranded(const struct vm_records *list)
+{
+	for (const struct vm_record *vm = list->vm; vm < list->vm + list->n; vm++)
+		if (vm->files.state == VM_STATE_UNKNOWN || (vm->shared && vm->files.state == VM_STATE_ON))
+			return true;
+	return false;
+}
+
+void monitor_check_losses(json_t *found)
+{
+	VM_RECORDS_AUTO struct vm_records list = vm_table_select(monitor.env->vms, may_be_lost);
+
+	js_obj(found, "vm-lost");
+	for (const struct vm_record *vm = list.vm; vm < list.vm + list.n; vm++) {
+		if (vm_record_is_lost(vm))
+			monitor_report(found, "vm-lost", vm->name,
+				       "the VM is off, because its host has failed or has lost the datastore; "
+				       "start it, or stop it to leave it off");
+		else if (is_unread(vm))
+			monitor_report_unknown(found, "vm-lost", vm->name);
+	}
+	if (has_stranded(&list))
+		vm_table_refresh(monitor.env->vms, monitor.env, VM_REFRESH_UNSURE | VM_REFRESH_ROUTINE);
+}
+
 static bool may_have_snapshots(const struct vm_record *vm)
 {
 	return vm->files.oldest_snapshot_us || is_unread(vm);

@@ -16,7 +16,7 @@ static const struct check {
 	{ monitor_check_backups, 10 },	    { monitor_check_capacity, 30 },    { monitor_check_commitment, 60 },
 	{ monitor_check_snapshots, 30 },    { monitor_check_certificate, 30 }, { monitor_check_system_disk, 6 },
 	{ monitor_check_backup_space, 20 }, { monitor_check_restores, 5 },     { monitor_check_resources, 2 },
-	{ monitor_check_conflicts, 5 },
+	{ monitor_check_conflicts, 5 },	    { monitor_check_losses, 5 },
 };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;

@@ -226,7 +226,7 @@ static void put_rows(struct vm_call *c, const struct vm_records *records)
 					      "reason",	   "error",    "host",	       "cpus",	     "memory_bytes",
 					      "guest_os",  "template", "ip_addresses", "started",    "ha",
 					      "autostart", "folder",   "wanted_on",    "tags",	     "guest_service",
-					      "pool" };
+					      "pool",	   "lost" };
 	json_auto_t *list = json_object();
 	json_t *machines = js_arr(list, "machines"), *rows = js_arr(c->result, "vms"), *vm;
 	size_t i;

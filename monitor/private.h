@@ -106,7 +106,8 @@ typedef void monitor_check(json_t *found);
 monitor_check monitor_check_datastores, monitor_check_space, monitor_check_commitment, monitor_check_paused,
 	monitor_check_restores, monitor_check_conflicts, monitor_check_snapshots, monitor_check_backups,
 	monitor_check_hosts, monitor_check_capacity, monitor_check_certificate, monitor_check_events,
-	monitor_check_delivery, monitor_check_system_disk, monitor_check_backup_space, monitor_check_resources;
+	monitor_check_delivery, monitor_check_system_disk, monitor_check_backup_space, monitor_check_resources,
+	monitor_check_losses;
 
 /* ---- subjects.c ---- */
 

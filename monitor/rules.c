@@ -76,6 +76,7 @@ static const struct monitor_type types[] = {
 	{ "vm-crashed", "a VM has ended unexpectedly", MONITOR_INCIDENT, true, 0, 0, 0, NULL },
 	{ "vm-frames-dropped", "a guest sends from a MAC address that it may not use", MONITOR_LOCAL, false, 0, 0, 0,
 	  NULL },
+	{ "vm-lost", "a VM without HA has stopped with its host", MONITOR_SHARED, true, 10, 0, 0, NULL },
 	{ "vm-paused", "a VM is paused by a fault, or its guest has panicked", MONITOR_LOCAL, true, 4, 0, 0, NULL },
 };
 

@@ -57,6 +57,13 @@ bool vm_is_wanted_on(const struct dict *config)
 	return strcmp(dict_get(config, KEY_POWER) ?: "", "on") == 0;
 }
 
+bool vm_run_is_open(const struct dict *config)
+{
+	if (!vm_is_wanted_on(config) || dict_bool(dict_get(config, "cleanShutdown")) == 1)
+		return false;
+	return !str_equal(dict_get(config, KEY_ENDED_RUN), dict_get(config, KEY_RUN) ?: "");
+}
+
 int vm_want_off(struct vm_call *c, const char *run)
 {
 	DICT_AUTO struct dict *config = NULL;

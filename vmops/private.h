@@ -9,6 +9,8 @@
 #define KEY_POWER "lunette.powerState"
 /* Identifies the last start.  A migration keeps it. */
 #define KEY_RUN "lunette.runId"
+/* The last run whose end its supervisor has seen, and which left the VM wanted on. */
+#define KEY_ENDED_RUN "lunette.endedRun"
 /* The "net" option of the last start, which a restart by HA repeats. */
 #define KEY_START_NET "lunette.startNet"
 /* The name and addresses that VMware Tools have yet to give to the guest, as JSON. */
@@ -60,6 +62,8 @@ void vm_job_needs_supervisor(const char *vmx);
 /* ---- power_state.c ---- */
 
 bool vm_is_wanted_on(const struct dict *config);
+/* Has nothing recorded the end of the VM's last run?  If the VM is off, it was then lost with its host. */
+bool vm_run_is_open(const struct dict *config);
 int vm_stop_defer(const struct vm_env *env, const char *vmx, const char *run, struct err *err);
 
 /* ---- vm_files.c ---- */

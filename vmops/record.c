@@ -230,6 +230,11 @@ enum vm_state vm_record_state(const struct vm_record *vm)
 	return vm->files.state ?: VM_STATE_UNKNOWN;
 }
 
+bool vm_record_is_lost(const struct vm_record *vm)
+{
+	return vm_record_state(vm) == VM_STATE_OFF && js_flag(vm->files.details, "lost");
+}
+
 const char *vm_record_name(const struct vm_record *vm)
 {
 	return vm->name ?: path_basename(vm->vmx);
@@ -268,6 +273,8 @@ json_t *vm_record_encode(const struct vm_record *vm)
 	json_object_update_missing_new(out, vm_status_encode(status));
 	json_object_update_new(out, json_deep_copy(vm->files.details));
 	json_object_del(out, "failure");
+	if (!vm_record_is_lost(vm))
+		json_object_del(out, "lost");
 	vm_state_put(out, vm_record_state(vm), status->reason);
 	if (vm->name)
 		js_str(out, "name", vm->name);

@@ -141,6 +141,8 @@ struct vm_record {
 /* The status that counts: during a migration or after a storage failure, two hosts have one. */
 const struct vm_status *vm_record_status(const struct vm_record *vm);
 enum vm_state vm_record_state(const struct vm_record *vm);
+/* Is it off because its host has failed, or has lost the VM's lock? */
+bool vm_record_is_lost(const struct vm_record *vm);
 /* The registered name, or else that of the .vmx. */
 const char *vm_record_name(const struct vm_record *vm);
 /* Returns the VM as "list" and "status" show it. */

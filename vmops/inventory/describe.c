@@ -210,7 +210,9 @@ static int read_vm(const struct vm_reading *from, const char *vmx, bool running,
 		return r;
 	put_machine(details, m);
 	json_object_set_new(details, "annotation", json_string(dict_get(config, "annotation")));
-	js_bool(details, "wanted_on", str_equal(dict_get(config, KEY_POWER), "on"));
+	js_bool(details, "wanted_on", vm_is_wanted_on(config));
+	if (out->state == VM_STATE_OFF && vm_run_is_open(config))
+		js_bool(details, "lost", true);
 	if (from->flags & VM_TABLE_SNAPSHOTS)
 		read_snapshots(from->store, vmx, out);
 	if (from->flags & VM_TABLE_CONFIG) {

@@ -481,9 +481,7 @@ static void record_end(struct supervisor *s, const struct hv_exit *end)
 	const enum vm_reason reason = reason_of_end(s, end);
 	const char *detail = s->end_reason ? "" : end->detail;
 	const bool deliberate = clean || reason == VM_REASON_STOPPED;
-	json_auto_t *settings = json_pack("{s:s, s:s}", KEY_POWER, s->keep_wanted ? "on" : "off", "cleanShutdown",
-					  clean ? "TRUE" : "FALSE");
-	json_auto_t *status = json_object();
+	json_auto_t *settings = json_object(), *status = json_object();
 	struct err err;
 
 	log_info("hv", "the VM ended: %s %s", vm_reason_text(reason), detail);
@@ -502,7 +500,13 @@ static void record_end(struct supervisor *s, const struct hv_exit *end)
 	if (sv_save_firmware(s, &err))
 		log_error("hv", "%s", err.msg);
 	(void)sv_save_clock(s);
-	if (deliberate && settings_save(settings, s->store, s->vmx, &err))
+	if (deliberate) {
+		js_str(settings, KEY_POWER, s->keep_wanted ? "on" : "off");
+		js_str(settings, "cleanShutdown", clean ? "TRUE" : "FALSE");
+	}
+	if (deliberate ? s->keep_wanted : vm_reason_is_crash(reason))
+		json_object_set(settings, KEY_ENDED_RUN, json_object_get(status, "run"));
+	if (json_object_size(settings) && settings_save(settings, s->store, s->vmx, &err))
 		log_error("hv", "%s", err.msg);
 	else if (deliberate)
 		vm_stop_forget(s->env, s->vmx);
