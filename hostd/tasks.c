@@ -84,6 +84,14 @@ static bool is_audited(const struct hostd_request *q, const struct vm_op *op)
 	return *q->actor.address || op->summary || op->flags & VM_OP_API;
 }
 
+static bool is_check(const struct vm_op *op, const json_t *args)
+{
+	for (const struct vm_arg *arg = op->args; arg && arg->name; arg++)
+		if (arg->flags & VM_ARG_CHECK && js_flag(args, arg->name))
+			return true;
+	return false;
+}
+
 static void audit_task(const struct hostd_task *t, const char *outcome)
 {
 	if (t->audited_args)
@@ -236,6 +244,8 @@ static int create_task(struct hostd *h, const struct hostd_request *q, enum reco
 		return r;
 	}
 	identify_datastores(t);
+	if (recording == RECORD_CHANGE && is_check(op, t->args))
+		recording = RECORD_NEVER;
 	if (recording != RECORD_NEVER && is_audited(q, op))
 		t->audited_args = vm_registry_name_arguments(&h->env, q->shown_args ?: q->args);
 	if (recording == RECORD_ALWAYS ||

@@ -74,6 +74,25 @@ static void report_power_cut(struct hostd *h)
 	(void)unlink(path);
 }
 
+/* The destination of a migration, or of its check, has a supervisor although the VM runs elsewhere. */
+static bool is_only_prepared(const struct vm_transition *t)
+{
+	if (t->now.state)
+		return t->now.incoming;
+	return t->before.incoming &&
+	       (t->now.reason == VM_REASON_STOPPED || t->now.reason == VM_REASON_MIGRATION_FAILED);
+}
+
+static void report_transition(struct hostd *h, const struct vm_transition *t)
+{
+	if (is_only_prepared(t))
+		return;
+	if (t->now.state)
+		report_change(h, t);
+	else
+		report_end(h, t);
+}
+
 void *watch_vms(void *arg)
 {
 	struct hostd *h = arg;
@@ -82,10 +101,7 @@ void *watch_vms(void *arg)
 	for (;;) {
 		struct vm_transition *t = vm_transition_next();
 
-		if (t->now.state)
-			report_change(h, t);
-		else
-			report_end(h, t);
+		report_transition(h, t);
 		vm_transition_free(t);
 	}
 	return NULL;

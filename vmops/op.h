@@ -52,6 +52,7 @@ enum vm_arg_flags {
 	VM_ARG_MOUNTED = 1u << 6, /* a directory that network clients may also name below /mnt, /media or /srv */
 	VM_ARG_SHARE = 1u << 7,	  /* a directory, or the URL of an NFS or SMB share */
 	VM_ARG_MAPPING = 1u << 8, /* names of the form OLD=NEW; see mapping_parse() */
+	VM_ARG_CHECK = 1u << 9,	  /* a flag with which a change is only checked: it is neither a task nor audited */
 	VM_ARG_MAIN = VM_ARG_REQUIRED | VM_ARG_OPERAND,
 };
 

@@ -179,7 +179,7 @@ static const struct vm_op operations[] = {
 	{ .name = "migrate",
 	  .summary = "move a running VM to another host (VMotion)",
 	  .args = VM_ARGS(VM_TARGET, { "host", VM_ARG_TEXT, VM_ARG_MAIN, "HOST", NULL },
-			  { "check", VM_ARG_FLAG, 0, NULL, "only check that the VM can migrate" },
+			  { "check", VM_ARG_FLAG, VM_ARG_CHECK, NULL, "only check that the VM can migrate" },
 			  { "max_downtime", VM_ARG_NUMBER, VM_ARG_LOCAL, "N",
 			    "pause the guest when its remaining memory takes N ms to send (default: 100)" },
 			  { "bandwidth", VM_ARG_BYTES, VM_ARG_LOCAL, "SIZE", "bytes per second (default: unlimited)" },
