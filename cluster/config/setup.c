@@ -184,6 +184,8 @@ static int become_member(struct vm_call *c, int (*enter)(struct vm_call *c, json
 		r = check_name(js_string(host, "name"), c->err);
 	if (!r)
 		r = choose_address(c, host);
+	if (!r && js_is(host, "second_address", js_string(host, "address")))
+		r = err_set(c->err, ERR_INVALID, "the second address must be on another network than the first");
 	if (!r)
 		r = tls_identity(fingerprint, c->err);
 	js_str(host, "fingerprint", fingerprint);
@@ -589,10 +591,49 @@ static int change_address(struct vm_call *c, json_t *config)
 	return r;
 }
 
+/* @assigned has a prefix length. */
+static bool is_same_address(const char *assigned, const char *address)
+{
+	struct in6_addr a = IN6ADDR_ANY_INIT, b = IN6ADDR_ANY_INIT;
+	const int family = address_family(address);
+	char text[PATH_MAX];
+
+	path_format(text, "%.*s", (int)strcspn(assigned, "/"), assigned);
+	return inet_pton(family, text, &a) == 1 && inet_pton(family, address, &b) == 1 && IN6_ARE_ADDR_EQUAL(&a, &b);
+}
+
+/* A host that does not answer may have moved to the address already. */
+static int check_assigned(struct vm_call *c)
+{
+	const char *host = js_string(c->args, "host"), *address = js_string(c->args, "address");
+	json_auto_t *reply = NULL;
+	json_t *link, *assigned;
+	size_t i, k;
+
+	if (!address_family(address) || peer_ask(host, "host.interface.list", NULL, &reply, NULL))
+		return 0;
+	json_array_foreach(json_object_get(reply, "interfaces"), i, link)
+		json_array_foreach(json_object_get(link, "addresses"), k, assigned)
+			if (is_same_address(json_string_value(assigned) ?: "", address))
+				return 0;
+	return err_set(c->err, ERR_INVALID,
+		       "host %s does not have the address %s; give it to one of its interfaces first", host, address);
+}
+
 /* Needs no quorum, because a host whose address has changed may be what is missing for one. */
 static int op_address(struct vm_call *c)
 {
-	return config_edit(c, false, change_address);
+	json_auto_t *member = NULL, *config = NULL;
+	int r = member_require(false, &member, c->err);
+
+	if (!r)
+		r = check_assigned(c);
+	if (r)
+		return r;
+	if (!js_flag(c->args, "check"))
+		return config_edit(c, false, change_address);
+	config = json_deep_copy(json_object_get(member, "config"));
+	return change_address(c, config);
 }
 
 #define HOST_OPTIONS                                                                                           \
@@ -650,7 +691,8 @@ static const struct vm_op operations[] = {
 		  { "address", VM_ARG_TEXT, VM_ARG_MAIN, "IP", NULL },
 		  { "second", VM_ARG_FLAG, 0, NULL, "set its address on the second network; none removes that" },
 		  { "migration", VM_ARG_FLAG, 0, NULL,
-		    "set the address at which it receives migrations; none removes that" }),
+		    "set the address at which it receives migrations; none removes that" },
+		  VM_ARG("check", VM_ARG_FLAG, VM_ARG_CHECK)),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_address },
 };
