@@ -11,7 +11,18 @@
 /* By host: until when it may be away, because it is new to this daemon or was last seen in maintenance. */
 static json_t *excused;
 
-static void check_host(json_t *found, const json_t *host)
+/* Most hosts use the storage, but do not answer this one. */
+static bool is_cut_off(const json_t *hosts)
+{
+	size_t i, isolated = 0;
+	json_t *host;
+
+	json_array_foreach(hosts, i, host)
+		isolated += js_is(host, "state", "isolated");
+	return 2 * isolated > json_array_size(hosts);
+}
+
+static void check_host(json_t *found, const json_t *host, bool cut_off)
 {
 	const char *name = js_string(host, "name");
 	const uint64_t now = clock_boot_ns();
@@ -27,7 +38,7 @@ static void check_host(json_t *found, const json_t *host)
 			       "the host runs a release before %s, so the cluster refuses it; "
 			       "stop its VMs, and upgrade it",
 			       VM_OLDEST_RELEASE);
-	else if (now < js_number(excused, name))
+	else if (now < js_number(excused, name) || (cut_off && js_is(host, "state", "isolated")))
 		monitor_report_unknown(found, "host-down", name);
 	else
 		monitor_report(found, "host-down", name, "%s",
@@ -105,6 +116,7 @@ void monitor_check_hosts(json_t *found)
 	json_auto_t *status = vm_is_clustered(monitor.env)
 				      ? hostd_query(monitor.hostd, "cluster.status", json_pack("{s:b}", "cached", true))
 				      : json_object();
+	const bool cut_off = is_cut_off(json_object_get(status, "hosts"));
 	json_t *host;
 	size_t i;
 
@@ -112,9 +124,13 @@ void monitor_check_hosts(json_t *found)
 	js_obj(found, "host-outdated");
 	if (status)
 		js_obj(found, "host-down");
-	json_array_foreach(json_object_get(status, "hosts"), i, host)
+	json_array_foreach(json_object_get(status, "hosts"), i, host) {
 		if (!js_flag(host, "local"))
-			check_host(found, host);
+			check_host(found, host, cut_off);
+		else if (cut_off)
+			monitor_report(found, "host-down", js_string(host, "name"),
+				       "the host uses the storage, but cannot reach the others; check its network");
+	}
 	check_generations(found);
 }
 
