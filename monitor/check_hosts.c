@@ -231,8 +231,12 @@ void monitor_check_events(json_t *found)
 
 	incidents = incidents ?: json_object();
 	seen = js_number(reply, "last") ?: seen;
-	json_array_foreach(json_object_get(reply, "events"), i, item)
+	json_array_foreach(json_object_get(reply, "events"), i, item) {
+		if (js_is(item, "type", "cluster.left")) /* they stay with that cluster */
+			json_object_foreach(incidents, type, subjects)
+				json_object_clear(subjects);
 		add_incident(incidents, item, until_ns);
+	}
 	json_object_foreach(incidents, type, subjects)
 		json_object_foreach_safe(subjects, next, subject, item)
 			if (is_over(item))

@@ -120,6 +120,14 @@ static void number_by_time(struct sorted_record *all, size_t n)
 			all[i - 1].order = min_u64(all[i - 1].order, all[i].order);
 }
 
+/* A host that was removed, and has joined again under another name, sends its records a second time. */
+static bool is_repeated(const struct sorted_record *a, const struct sorted_record *b)
+{
+	return a->order == b->order && strcmp(a->host, b->host) != 0 &&
+	       js_number(a->record, "id") == js_number(b->record, "id") && js_number(a->record, "order") &&
+	       activity_time_us(a->record) == activity_time_us(b->record);
+}
+
 /* The copies of tasks are kept in the order of their last change, and other records in that of their host. */
 static json_t *sort_records(enum activity_kind kind, json_t *records)
 {
@@ -140,7 +148,8 @@ static json_t *sort_records(enum activity_kind kind, json_t *records)
 	qsort(all, n, sizeof(*all), by_order);
 	sorted = json_array();
 	for (i = 0; i < n; i++)
-		json_array_append(sorted, all[i].record);
+		if (!i || !is_repeated(&all[i - 1], &all[i]))
+			json_array_append(sorted, all[i].record);
 	return sorted;
 }
 
