@@ -7,8 +7,7 @@ static bool can_start(const json_t *report, const char *vmx)
 	return datastore_above(json_object_get(report, "datastores"), vmx) && !js_string(report, "maintenance");
 }
 
-/* A VM of the cluster that is off belongs to no host.  All show it on its home, or else on the first that can start it.
- */
+/* A VM of the cluster that is off belongs to no host.  All show it on one that can start it: its home, or the first. */
 static const char *resting_host(const json_t *member, const struct vm_registry *registry, const json_t *vm)
 {
 	const struct vm_registration *entry = vm_registry_by_name(registry, js_string(vm, "registered"));
@@ -20,7 +19,8 @@ static const char *resting_host(const json_t *member, const struct vm_registry *
 		return NULL;
 	if (vm_state_of(vm) != VM_STATE_OFF && vm_state_of(vm) != VM_STATE_SUSPENDED)
 		return NULL;
-	if (json_object_get(hosts, js_string(vm, "home")))
+	if (json_object_get(hosts, js_string(vm, "home")) &&
+	    can_start(json_object_get(reports, js_string(vm, "home")), vmx))
 		return js_string(vm, "home");
 	json_object_foreach(hosts, name, unused)
 		if (can_start(json_object_get(reports, name), vmx))

@@ -16,9 +16,11 @@
 
 static int op_host(struct vm_call *c)
 {
+	CODEC_AUTO struct vm_host_settings settings = vm_host_settings(c->env);
 	char name[HOST_NAME_MAX + 1];
 
 	json_object_update_new(c->result, vm_host_capacity());
+	js_bool(c->result, "maintenance", settings.maintenance != NULL);
 	js_str(c->result, "name", vm_own_name(c->env, name));
 	js_str(c->result, "version", PACKAGE_VERSION);
 	js_u64(c->result, "uptime_s", clock_boot_ns() / NS_PER_S);
