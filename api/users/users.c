@@ -398,6 +398,8 @@ static int op_list(struct vm_call *c)
 			js_bool(shown, "totp", vm_settings_get(c->env, &users_factor_section, entry.name, NULL));
 		json_array_append_new(list, shown);
 	}
+	if (all.section == &user_section)
+		json_object_set_new(c->result, "system_totp", users_system_names(c->env));
 	return 0;
 }
 

@@ -29,6 +29,8 @@ void activity_load(const struct hostd *h);
 /* Later records of this host come after @records. */
 void activity_observe(const json_t *records);
 uint64_t activity_time_us(const json_t *record);
+/* Describes the arguments other than @target, without secrets.  Returns NULL if there are none, or @op is NULL. */
+json_t *activity_summary(const struct vm_op *op, json_t *args, const char *target);
 bool activity_has_copy(enum activity_kind kind, const char *host, const json_t *record);
 /* @host NULL: of any host. */
 bool activity_has_copies(const char *host);

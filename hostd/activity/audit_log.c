@@ -83,8 +83,14 @@ static int list_records(struct vm_call *c)
 	if (!count || count > ACTIVITY_KEPT_AUDIT)
 		return err_set(c->err, ERR_RANGE, "the number of lines must be from 1 to %u", ACTIVITY_KEPT_AUDIT);
 	json_object_set_new(c->result, "records", audit_log_list(c, count));
-	json_array_foreach(json_object_get(c->result, "records"), i, record)
+	json_array_foreach(json_object_get(c->result, "records"), i, record) {
+		const struct vm_op *op = vm_op_named(js_string(record, "action") ?: "");
+
 		put_target(record);
+		json_object_set_new(
+			record, "summary",
+			activity_summary(op, json_object_get(record, "arguments"), js_string(record, "target")));
+	}
 	return 0;
 }
 

@@ -158,14 +158,14 @@ static void summarize(FILE *out, const struct vm_op *op, json_t *args, const cha
 	}
 }
 
-static json_t *summary_of(const struct hostd_task *t, json_t *args, const char *target)
+json_t *activity_summary(const struct vm_op *op, json_t *args, const char *target)
 {
 	char text[MAX_SUMMARY] = "";
-	FILE *out = t->op && !(t->op->flags & VM_OP_PRIVATE) ? fmemopen(text, sizeof(text) - 1, "w") : NULL;
+	FILE *out = op && !(op->flags & VM_OP_PRIVATE) ? fmemopen(text, sizeof(text) - 1, "w") : NULL;
 
 	if (!out)
 		return NULL;
-	summarize(out, t->op, args, target);
+	summarize(out, op, args, target);
 	fclose(out);
 	return *text ? js_utf8(text) : NULL;
 }
@@ -243,7 +243,7 @@ int task_log_begin(struct hostd_task *t, const char *operation, const char *targ
 			js_u64(t->record, "parent", t->parent);
 		if (t->op && t->op->flags & VM_OP_PRIVATE)
 			js_bool(t->record, "private", true);
-		json_object_set_new(t->record, "summary", summary_of(t, shown_args, target));
+		json_object_set_new(t->record, "summary", activity_summary(t->op, shown_args, target));
 		if (!js_string(t->args, "host") || t->routed)
 			put_datastore(t);
 		remember(json_incref(t->record));
