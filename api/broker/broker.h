@@ -134,4 +134,12 @@ int cmd_upload(struct channel *c);
 int cmd_upload_commit(struct channel *c);
 void upload_discard(struct channel *c);
 
+/* ---- request_keys.c ---- */
+
+/* If the user has sent this request with @key before, puts its result into c->result.  Otherwise, unless this fails,
+ * the caller runs the request and settles the key. */
+int request_key_claim(struct channel *c, const char *key);
+/* @result NULL: the request was refused, so the key is free again. */
+void request_key_settle(struct channel *c, const char *key, const json_t *result);
+
 #endif

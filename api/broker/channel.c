@@ -50,7 +50,7 @@ static int cmd_api_settings(struct channel *c)
 	return 0;
 }
 
-static int cmd_call(struct channel *c)
+static int run_call(struct channel *c)
 {
 	const char *name = js_string(c->args, "operation") ?: "";
 	const json_t *given = json_object_get(c->args, "arguments");
@@ -88,6 +88,22 @@ static int cmd_call(struct channel *c)
 	json_object_update_new(c->result, json_incref(result));
 	if (!r)
 		policy_filter_result(c, op, args);
+	return r;
+}
+
+/* A client that has had no answer repeats its request with the same key, and gets the task that has begun. */
+static int cmd_call(struct channel *c)
+{
+	const char *key = js_flag(c->args, "background") ? js_string(c->args, "key") : NULL;
+	int r;
+
+	if (!key)
+		return run_call(c);
+	r = request_key_claim(c, key);
+	if (r || json_object_size(c->result))
+		return r;
+	r = run_call(c);
+	request_key_settle(c, key, r ? NULL : c->result);
 	return r;
 }
 

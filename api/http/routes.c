@@ -122,8 +122,8 @@ static int run_operation(struct request *q)
 	if (r)
 		return r;
 	return forward(q, task ? 202 : 200, "call",
-		       json_pack("{s:s, s:O, s:b}", "operation", path_basename(q->path), "arguments", args,
-				 "background", task));
+		       json_pack("{s:s, s:O, s:b, s:O*}", "operation", path_basename(q->path), "arguments", args,
+				 "background", task, "key", json_object_get(q->headers, "idempotency-key")));
 }
 
 static int serve_metrics(struct request *q)
