@@ -281,6 +281,7 @@ static const struct rule {
 	{ "rename", "vm name", RIGHT_OWN, NULL },
 	{ "template", "vm undo", RIGHT_OWN, NULL },
 	{ "delete", "vm all_disks", RIGHT_OWN, NULL },
+	{ "delete.plan", "vm vms", RIGHT_OWN, check_vms },
 
 	{ "snapshot.create", "vm name description memory no_quiesce require_quiesce wait", RIGHT_OWN, check_snapshot },
 	{ "snapshot.rename", "vm id name description wait", RIGHT_OWN, check_snapshot },

@@ -10,6 +10,47 @@ static int op_list(struct vm_call *c)
 	return batch_select_given(c, js_arr(c->result, "vms"));
 }
 
+/* A VM can be deleted only after its linked clones.  Returns whether another round may delete more. */
+static bool reopen_refused(json_t *rows, size_t *done)
+{
+	const size_t before = *done;
+	json_t *row;
+	size_t i;
+
+	*done = 0;
+	json_array_foreach(rows, i, row)
+		*done += js_is(row, "state", "done");
+	if (*done == before)
+		return false;
+	json_array_foreach(rows, i, row) {
+		if (!js_flag(row, "refused"))
+			continue;
+		json_object_del(row, "state");
+		json_object_del(row, "note");
+		json_object_del(row, "refused");
+	}
+	return true;
+}
+
+static int delete_vm(struct batch_step *s)
+{
+	const int r = batch_step_run(s, NULL);
+
+	if (r && s->err.cause == ERR_REFUSED)
+		js_bool(s->row, "refused", true);
+	return r;
+}
+
+static void delete_all(struct batch_task *b, json_t *rows)
+{
+	size_t done = 0;
+
+	b->step = delete_vm;
+	do
+		batch_run(b, rows);
+	while (reopen_refused(rows, &done));
+}
+
 static int op_batch(struct vm_call *c)
 {
 	const uint64_t window = min_u64(js_number(c->args, "window"), MAX_WINDOW_MINUTES);
@@ -35,7 +76,10 @@ static int op_batch(struct vm_call *c)
 	if (!json_array_size(rows))
 		return err_set(c->err, ERR_NOT_FOUND, "the selection has no VM");
 	js_str(c->result, "operation", operation);
-	batch_run(&b, rows);
+	if (str_equal(operation, "delete"))
+		delete_all(&b, rows);
+	else
+		batch_run(&b, rows);
 	batch_conclude(c, rows);
 	return 0;
 }

@@ -268,6 +268,63 @@ static int op_delete(struct vm_call *c)
 	return inventory_update(c, NULL);
 }
 
+/* The VMs in the argument "vms" are deleted too, so they keep nothing. */
+static bool stays(const struct vm_user *user, const void *call)
+{
+	const struct vm_call *c = call;
+
+	return !user->uid || string_index(json_object_get(c->args, "vms"), user->uid) < 0;
+}
+
+static void plan_disk(struct vm_call *c, const struct hv_drive *drive, const json_t *disks,
+		      const struct vm_users *users)
+{
+	json_t *row = js_add(json_object_get(c->result, "disks"));
+	char real[PATH_MAX];
+	uint64_t bytes = 0;
+
+	if (!realpath(drive->path, real))
+		path_format(real, "%s", drive->path);
+	(void)snap_disk_read_bytes(c->store, real, &bytes, NULL);
+	json_object_set_new(row, "path", js_utf8(drive->path));
+	js_u64(row, "bytes", bytes);
+	if (!json_object_get(disks, real) && !json_object_get(disks, drive->path))
+		js_str(row, "kept", "it is outside the VM's directory");
+	for (const struct vm_user *user = users->user; user < users->user + users->n; user++)
+		if (str_equal(user->path, real) || str_equal(user->path, drive->path))
+			js_str(row, "kept", "another VM uses it");
+}
+
+/* It names no other VM, because that may belong to another team. */
+static int op_plan(struct vm_call *c)
+{
+	json_auto_t *own = json_object(), *disks = json_object(), *parents = json_object(), *listed = NULL;
+	const struct vm_thing thing = { .kind = VM_THING_FILES, .paths = own };
+	VM_USERS_AUTO struct vm_users users = { 0 };
+	MACHINE_AUTO struct hv_machine *m = NULL;
+	int r = find_own_files(c, own, disks, parents);
+
+	json_object_del(c->result, "warnings");
+	if (!r)
+		r = vm_users_find(c, &thing, &users);
+	if (!r)
+		r = hv_machine_load(c->vmx, c->store, &m, c->err);
+	if (!r)
+		r = vm_run(c->env, "snapshot.list", json_pack("{s:s, s:b}", "vm", c->vmx, "partial", true), NULL,
+			   &listed, c->err);
+	if (r)
+		return r;
+	vm_users_filter(&users, stays, c);
+	js_arr(c->result, "disks");
+	for (const struct hv_drive *drive = m->drives; drive < m->drives + m->n_drives; drive++)
+		if (drive->kind == HV_DRIVE_DISK && drive->path)
+			plan_disk(c, drive, disks, &users);
+	js_u64(c->result, "snapshots", json_array_size(json_object_get(listed, "snapshots")));
+	vm_users_filter(&users, is_dependent, NULL);
+	js_bool(c->result, "has_clones", users.n > 0);
+	return 0;
+}
+
 /* The .vmx is deleted first.  Without it, nothing shows which files were the VM's own, so they are only reported. */
 static int recover(struct vm_call *c)
 {
@@ -301,5 +358,9 @@ static const struct vm_op operations[] = {
 	  .lock = VM_LOCK_VM,
 	  .run = op_delete,
 	  .recover = recover },
+	{ .name = "delete.plan",
+	  .args = VM_ARGS(VM_TARGET, VM_ARG("vms", VM_ARG_NAMES, 0)),
+	  .flags = VM_OP_API | VM_OP_CONFINED | VM_OP_ADMIN | VM_OP_UNHURRIED,
+	  .run = op_plan },
 };
 VM_REGISTER(operations)

@@ -27,7 +27,8 @@ OPEN = set("""
     network.list network.options.list pause pool.list pool.put pool.usage properties reboot rename reset resume screen
     sendkey set snapshot.consolidate snapshot.create snapshot.delete snapshot.delete-all snapshot.list snapshot.rename
     snapshot.revert start status stop suspend tag.attach tag.category.list tag.detach tag.list task.cancel task.list
-    template watch batch batch.list schedule.add schedule.list schedule.remove schedule.run schedule.set
+    delete.plan template watch batch batch.list schedule.add schedule.list schedule.remove schedule.run
+    schedule.set
 """.split())
 SEED = int(os.environ.get("LUNETTE_SEED", 1))
 connection = http.client.HTTPSConnection(*ADDRESS, context=TLS, timeout=PATIENCE)
