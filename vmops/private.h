@@ -258,6 +258,11 @@ json_t *vm_ovf_environment_of(const struct dict *config, const struct hv_machine
 		"user_data", VM_ARG_CONTENT, 0, "FILE", "cloud-init: user data, such as a #cloud-config file" \
 	}
 bool vm_wants_cloud_init(const json_t *args);
+/* Keys of the .vmx with the values that they must still have; null: absent. */
+#define VM_EXPECT_ARG VM_ARG("expect", VM_ARG_OBJECT, VM_ARG_SECRET)
+int vm_check_expected(struct vm_call *c, const struct dict *config);
+/* Gives each NIC without a MAC address one, in @m and in @settings. */
+int vm_generate_macs(struct hv_machine *m, json_t *settings, struct err *err);
 /* Adds the guestinfo keys for those arguments to @settings.  @clone, the name of a new copy, also replaces what
  * identified its source. */
 int vm_customize(struct vm_call *c, const struct hv_machine *m, const struct dict *config, const char *clone,

@@ -173,7 +173,7 @@ static int check_set(const struct owner_request *q)
 	int r = 0;
 
 	json_object_foreach(json_object_get(q->args, "expect"), key, unused)
-		if (!str_ends_nocase(key, ".present") && !str_ends_nocase(key, ".fileName"))
+		if (fnmatch("*.@(present|fileName|generatedAddress)", key, FNM_EXTMATCH | FNM_CASEFOLD))
 			return refuse(q, "compare this setting");
 	if (js_string(q->args, "attach_disk"))
 		r = q->vm ? owner_check_disk(q, js_string(q->args, "attach_disk"))
@@ -275,9 +275,9 @@ static const struct rule {
 	  check_clone },
 	{ "set",
 	  "vm settings memory cpus cores firmware secure_boot tpm disk_bus remove balloon cdrom device add_disk thick "
-	  "attach_disk bus add_nic nic_model customization expect " GUEST_ARGS,
+	  "attach_disk bus add_nic nic_model customization expect check " GUEST_ARGS,
 	  RIGHT_OWN, check_set },
-	{ "extend", "vm disk size", RIGHT_OWN, NULL },
+	{ "extend", "vm disk size expect", RIGHT_OWN, check_set },
 	{ "rename", "vm name", RIGHT_OWN, NULL },
 	{ "template", "vm undo", RIGHT_OWN, NULL },
 	{ "delete", "vm all_disks", RIGHT_OWN, NULL },

@@ -60,9 +60,14 @@ static int op_extend(struct vm_call *c)
 	const uint64_t bytes = js_number(c->args, "size");
 	MACHINE_AUTO struct hv_machine *m = NULL;
 	GUARD_AUTO struct vm_guard guard = { 0 };
+	DICT_AUTO struct dict *config = NULL;
 	const struct hv_drive *d;
 	int r = vm_guard_take(c, &guard);
 
+	if (!r)
+		r = hv_dict_read(c->vmx, &config, c->err);
+	if (!r)
+		r = vm_check_expected(c, config);
 	if (!r)
 		r = hv_machine_load(c->vmx, c->store, &m, c->err);
 	if (r)
@@ -89,7 +94,7 @@ static const struct vm_op operations[] = {
 	{ .name = "extend",
 	  .summary = "increase the size of a VM's disk, such as scsi0:0, also while the VM runs",
 	  .args = VM_ARGS(VM_TARGET, { "disk", VM_ARG_TEXT, VM_ARG_MAIN, "NODE", NULL },
-			  { "size", VM_ARG_BYTES, VM_ARG_MAIN, "SIZE", NULL }),
+			  { "size", VM_ARG_BYTES, VM_ARG_MAIN, "SIZE", NULL }, VM_EXPECT_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED,
 	  .lock = VM_LOCK_VM,
 	  .run = op_extend },

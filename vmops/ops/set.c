@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Changes the configuration of a VM.  Each argument becomes .vmx settings, which are checked before they are saved. */
+#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -262,14 +263,14 @@ static void set_plain_values(struct change *x)
 	json_object_update(x->settings, json_object_get(x->c->args, "settings"));
 }
 
-static int check_expected(struct change *x)
+int vm_check_expected(struct vm_call *c, const struct dict *config)
 {
 	const char *key;
 	json_t *value;
 
-	json_object_foreach(json_object_get(x->c->args, "expect"), key, value)
-		if (strcasecmp(dict_get(x->config, key) ?: "", json_string_value(value) ?: "") != 0)
-			return err_set(x->c->err, ERR_STALE, "another operation has changed %s; try again", key);
+	json_object_foreach(json_object_get(c->args, "expect"), key, value)
+		if (strcasecmp(dict_get(config, key) ?: "", json_string_value(value) ?: "") != 0)
+			return err_set(c->err, ERR_STALE, "another operation has changed %s; try again", key);
 	return 0;
 }
 
@@ -301,7 +302,7 @@ static int step_settings(struct change *x)
 			 { "disk_bus", move_disks_to_bus },
 			 { "cdrom", set_cdrom },
 			 { "vnc", set_vnc } };
-	int r = check_expected(x);
+	int r = vm_check_expected(x->c, x->config);
 
 	set_plain_values(x);
 	if (!x->guard.sv)
@@ -523,8 +524,9 @@ static int commit(struct change *x)
 		r = check_applied(x, former, changed);
 	if (!r)
 		r = check_new_multi_writers(x, former, changed);
-	if (!r)
-		r = vm_quota_claim_config(c, x->config);
+	if (r || js_flag(c->args, "check"))
+		return r;
+	r = vm_quota_claim_config(c, x->config);
 	if (r)
 		return r;
 	report_new_warnings(x, changed);
@@ -645,7 +647,6 @@ static int change_name(struct vm_call *c, char old[PATH_MAX])
 	return r ? r : inventory_rename(c, name, old);
 }
 
-/* Several steps, because a supervisor adds one device at a time. */
 /* The daemon reads a changed VM only some seconds later, and may not be running. */
 static void remember_uses(struct vm_call *c)
 {
@@ -657,7 +658,22 @@ static void remember_uses(struct vm_call *c)
 		(void)vm_uses_update(c, datastores, vm->uid, c->vmx);
 }
 
-static int op_set(struct vm_call *c)
+static int check_settings(struct vm_call *c)
+{
+	GUARD_AUTO struct vm_guard guard = { 0 };
+	const char *name;
+	json_t *unused;
+	int r;
+
+	json_object_foreach(c->args, name, unused)
+		if (fnmatch("@(vm|check|settings|expect)", name, FNM_EXTMATCH))
+			return err_set(c->err, ERR_INVALID, "only settings can be checked, not %s", name);
+	r = vm_guard_take(c, &guard);
+	return r ? r : run_step(&(struct change){ .c = c, .guard = guard }, step_settings);
+}
+
+/* Several steps, because a supervisor adds one device at a time. */
+static int change_vm(struct vm_call *c)
 {
 	const bool is_new = c->outer && c->outer->op == vm_op_named("create"); /* a failure deletes the VM */
 	char old[PATH_MAX] = "", unused[PATH_MAX];
@@ -690,6 +706,11 @@ static int op_set(struct vm_call *c)
 	js_str(c->result, "vmx", c->vmx);
 	vm_guard_release(&x.guard);
 	return r;
+}
+
+static int op_set(struct vm_call *c)
+{
+	return js_flag(c->args, "check") ? check_settings(c) : change_vm(c);
 }
 
 static int op_rename(struct vm_call *c)
@@ -761,8 +782,7 @@ static const struct vm_op operations[] = {
 			  { "nic_model", VM_ARG_TEXT, 0, "MODEL",
 			    "  of the added NIC, else of all: vmxnet3, virtio, e1000, e1000e, vlance" },
 			  VM_CLOUD_INIT_ARGS, VM_PROPERTY_ARGS, VM_ARG("customization", VM_ARG_OBJECT, VM_ARG_SECRET),
-			  /* Keys with the values that they must still have; null: absent. */
-			  { "expect", VM_ARG_OBJECT, VM_ARG_SECRET, NULL, NULL }),
+			  VM_EXPECT_ARG, VM_ARG("check", VM_ARG_FLAG, VM_ARG_CHECK)),
 	  .flags = EDIT | VM_OP_PROMPT | VM_OP_LOCAL_SECRET,
 	  .lock = VM_LOCK_VM,
 	  .secret = "vnc_password",
