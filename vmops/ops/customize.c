@@ -90,9 +90,9 @@ static json_t *wanted_by_options(const json_t *args)
 		json_pack("{s:s*, s:O*}", "hostname", js_string(args, "hostname"), "dns", json_object_get(args, "dns"));
 	const char *gateway = js_string(args, "gateway");
 
-	if (js_string(args, "ip"))
+	if (js_string(args, "ip") || gateway || json_object_get(args, "dns"))
 		json_object_set_new(wanted, "nics",
-				    json_pack("[{s:[s], s:[s*]}]", "addresses", js_string(args, "ip"), "gateways",
+				    json_pack("[{s:[s*], s:[s*]}]", "addresses", js_string(args, "ip"), "gateways",
 					      gateway && *gateway ? gateway : NULL));
 	return wanted;
 }
@@ -106,11 +106,10 @@ static int check_arguments(struct vm_call *c)
 	    VM_CONTENT_MAX)
 		return err_set(c->err, ERR_RANGE, "user data and SSH keys may have %u KiB; use #include for more",
 			       VM_CONTENT_MAX >> 10);
-	if (!js_string(c->args, "ip") && (js_string(c->args, "gateway") || json_object_get(c->args, "dns")))
-		return err_set(c->err, ERR_INVALID, "--gateway and --dns need --ip");
 	if (!given)
 		return 0;
-	if (js_string(c->args, "ip") || js_string(c->args, "hostname"))
+	if (js_string(c->args, "ip") || js_string(c->args, "hostname") || js_string(c->args, "gateway") ||
+	    json_object_get(c->args, "dns"))
 		return err_set(c->err, ERR_INVALID, "give either a customization, or a host name and an address");
 	if (json_unpack_ex(given, &error, JSON_VALIDATE_ONLY, "{s?s, s?s, s?s, s?b, s?[*], s?[*], s?[*], s?s!}",
 			   "hostname", "domain", "timezone", "utc", "dns", "search", "nics", "script"))

@@ -111,6 +111,23 @@ static int put_resolver(const struct vm_customization *k)
 	return 0;
 }
 
+int vm_generate_macs(struct hv_machine *m, json_t *settings, struct err *err)
+{
+	static const uint8_t none[6];
+	char uuid[48], mac[18], name[HV_NODE_MAX];
+	int r = 0;
+
+	for (struct hv_nic *n = m->nics; n < m->nics + m->n_nics && !r; n++) {
+		if (memcmp(n->mac, none, sizeof(none)) != 0 || (r = hv_new_identity(uuid, mac, err)) != 0)
+			continue;
+		(void)hv_parse_mac(mac, n->mac);
+		snprintf(name, sizeof(name), "ethernet%u", n->index);
+		settings_set(settings, name, ".addressType", "generated");
+		settings_set(settings, name, ".generatedAddress", mac);
+	}
+	return r;
+}
+
 static bool format_mac(const struct vm_customization *k, const struct hv_nic *nic, char text[MAC_TEXT])
 {
 	char key[PATH_MAX];
@@ -251,13 +268,28 @@ static const json_t *entry_of_first_nic(const struct vm_customization *k)
 	return NULL;
 }
 
+/* Returns the NIC's one address in the form of --ip, or NULL. */
+static const char *only_address(const json_t *entry)
+{
+	const json_t *addresses = json_object_get(entry, "addresses");
+
+	if (js_flag(entry, "dhcp4"))
+		return addresses ? NULL : "dhcp";
+	return json_array_size(addresses) == 1 ? json_string_value(json_array_get(addresses, 0)) : NULL;
+}
+
 int vm_customize_keep_network(const struct vm_customization *k, json_t *wanted)
 {
-	const char *ip = js_string(k->c->args, "ip"), *gateway;
 	const json_t *old = entry_of_first_nic(k);
+	const char *ip = js_string(k->c->args, "ip") ?: only_address(old), *gateway;
 	json_t *nic = json_array_get(json_object_get(wanted, "nics"), 0);
 
-	if (!ip || !strchr(ip, '/'))
+	if (!nic || json_object_get(k->c->args, "customization"))
+		return 0;
+	if (!ip)
+		return err_set(k->c->err, ERR_INVALID, "--gateway and --dns need --ip");
+	json_object_set_new(nic, "addresses", json_pack("[s]", ip));
+	if (!strchr(ip, '/'))
 		return 0;
 	if (!json_object_get(wanted, "dns"))
 		json_object_set(wanted, "dns", json_object_get(json_object_get(old, "nameservers"), "addresses"));

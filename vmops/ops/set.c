@@ -407,11 +407,15 @@ static int step_nic(struct change *x)
 
 static int step_cloud_init(struct change *x)
 {
+	int r = 0;
+
 	if (!vm_wants_cloud_init(x->c->args))
 		return 0;
 	if (x->guard.sv)
 		vm_warn(x->c, "the guest gets the cloud-init settings after the VM is powered off and on");
-	return vm_customize(x->c, x->m, x->config, NULL, x->settings);
+	else
+		r = vm_generate_macs(x->m, x->settings, x->c->err);
+	return r ? r : vm_customize(x->c, x->m, x->config, NULL, x->settings);
 }
 
 static void report_new_warnings(struct change *x, const struct hv_machine *changed)

@@ -274,24 +274,6 @@ static int record_start(struct supervisor *s, json_t *settings, struct err *err)
 	return settings_save(settings, s->store, s->vmx, err);
 }
 
-/* Without this, QEMU would give the same default address to every VM. */
-static int generate_macs(struct hv_machine *m, json_t *settings, struct err *err)
-{
-	static const uint8_t none[6];
-	char uuid[48], mac[18], name[HV_NODE_MAX];
-	int r = 0;
-
-	for (struct hv_nic *n = m->nics; n < m->nics + m->n_nics && !r; n++) {
-		if (memcmp(n->mac, none, sizeof(none)) != 0 || (r = hv_new_identity(uuid, mac, err)) != 0)
-			continue;
-		(void)hv_parse_mac(mac, n->mac);
-		snprintf(name, sizeof(name), "ethernet%u", n->index);
-		settings_set(settings, name, ".addressType", "generated");
-		settings_set(settings, name, ".generatedAddress", mac);
-	}
-	return r;
-}
-
 static int load_config(struct supervisor *s, json_t *settings, char state_path[PATH_MAX], int *state_fd,
 		       struct err *err)
 {
@@ -329,7 +311,7 @@ static int load_config(struct supervisor *s, json_t *settings, char state_path[P
 	if (!r)
 		r = choose_hardware(s, err);
 	if (!r)
-		r = generate_macs(s->m, settings, err);
+		r = vm_generate_macs(s->m, settings, err); /* QEMU would give every VM the same default */
 	if (!r)
 		r = create_seed(s, config, err);
 	if (!r)
