@@ -186,7 +186,7 @@ static int check_vm(const struct facts *f, struct waiter *w)
 		return r;
 	if (!w->run)
 		w->run = json_incref(json_object_get(vm, "run"));
-	w->done = !json_equal(w->run, json_object_get(vm, "run"));
+	w->done = js_flag(vm, "template") || !json_equal(w->run, json_object_get(vm, "run"));
 	return check_needs(f, json_object_get(vm, "needs"), &w->problem);
 }
 

@@ -135,6 +135,7 @@ int vm_requirements(struct vm_call *c)
 		held == 0 && holder.alive && !holder.local && vm_is_wanted_on(config) && hv_lock_is_for_run(c->vmx));
 	js_bool(c->result, "powered", vm_is_wanted_on(config));
 	js_bool(c->result, "suspended", m->suspended);
+	js_bool(c->result, "template", m->is_template);
 	js_str(c->result, "vmx", c->vmx);
 	js_str(c->result, "run", dict_get(config, KEY_RUN) ?: "");
 	js_bool(c->result, "failed", held == -ENODATA && js_flag(c->result, "powered"));
