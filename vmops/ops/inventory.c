@@ -134,6 +134,8 @@ int inventory_check_name(const char *name, struct err *err)
 
 int inventory_check_characters(const char *name, struct err *err)
 {
+	if (*name == ' ' || str_ends_nocase(name, " "))
+		return err_set(err, ERR_INVALID, "a VM's name cannot begin or end with a space");
 	for (const unsigned char *p = (const unsigned char *)name; *p; p++)
 		if (*p < 0x20 || *p == 0x7f || (*p == 0xc2 && p[1] >= 0x80 && p[1] < 0xa0))
 			return err_set(err, ERR_INVALID,

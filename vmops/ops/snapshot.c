@@ -382,6 +382,15 @@ static void warn_of_long_chains(const struct session *s)
 	}
 }
 
+static int check_name(struct vm_call *c)
+{
+	const char *name = js_string(c->args, "name") ?: "";
+
+	if (*name && !name[strspn(name, " \t")])
+		return err_set(c->err, ERR_INVALID, "a snapshot's name cannot be blank");
+	return 0;
+}
+
 static int op_create(struct vm_call *c)
 {
 	struct session s;
@@ -393,6 +402,9 @@ static int op_create(struct vm_call *c)
 	if (js_flag(c->args, "require_quiesce") && (js_flag(c->args, "no_quiesce") || js_flag(c->args, "memory")))
 		return err_set(c->err, ERR_INVALID,
 			       "--require-quiesce cannot be combined with --no-quiesce or --memory");
+	r = check_name(c);
+	if (r)
+		return r;
 	if (js_flag(c->args, "once") && !vm_snapshot_named(c, js_string(c->args, "name") ?: "", &id)) {
 		js_u64(c->result, "id", id);
 		return 0;
@@ -587,7 +599,7 @@ static int op_rename(struct vm_call *c)
 {
 	const char *name = js_string(c->args, "name"), *description = js_string(c->args, "description");
 	struct snap_vm *vm = NULL;
-	int r = name || description ? 0
+	int r = name || description ? check_name(c)
 				    : err_set(c->err, ERR_INVALID, "nothing to change; give --name or --description");
 
 	if (!r)
