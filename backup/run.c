@@ -37,17 +37,31 @@ static size_t count_vms(const struct backup_run *run, enum backup_vm_state state
 
 static int summarize_failures(const struct backup_run *run)
 {
+	char others[ERR_MSG_MAX / 4] = "";
 	struct err *err = run->c->err;
+	const char *first = NULL;
 
 	for (size_t i = 0; i < run->n; i++) {
+		const size_t used = strlen(others);
+
 		if (run->vm[i].state != BACKUP_VM_FAILED)
 			continue;
-		*err = run->vm[i].err;
-		err_wrap(err, "%zu of %zu VMs were not backed up: %s", count_vms(run, BACKUP_VM_FAILED), run->n,
-			 run->vm[i].name);
-		return -err->errnum;
+		if (!first) {
+			first = run->vm[i].name;
+			*err = run->vm[i].err;
+		} else if (used + strlen(run->vm[i].name) + sizeof(" (also , ...") <= sizeof(others)) {
+			snprintf(others + used, sizeof(others) - used, "%s%s", used ? ", " : " (also ",
+				 run->vm[i].name);
+		} else {
+			snprintf(others + used, sizeof(others) - used, "%s...", used ? ", " : " (also ");
+			break;
+		}
 	}
-	return 0;
+	if (!first)
+		return 0;
+	err_wrap(err, "%zu of %zu VMs were not backed up: %s%s%s", count_vms(run, BACKUP_VM_FAILED), run->n, first,
+		 others, *others ? ")" : "");
+	return -err->errnum;
 }
 
 static int back_up_all(struct backup_run *run)
