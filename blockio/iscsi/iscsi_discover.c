@@ -43,7 +43,11 @@ static struct iscsi_context *login_at(const struct iscsi_target *t, char portal[
 	    iscsi_set_session_type(ctx, iqn ? ISCSI_SESSION_NORMAL : ISCSI_SESSION_DISCOVERY) ||
 	    (iqn && iscsi_set_targetname(ctx, iqn)) || iscsi_connect_sync(ctx, portal) ||
 	    iscsi_login_sync(ctx)) {
-		err_set(err, ERR_PATH_LOST, "%s: %s", portal, iscsi_get_error(ctx));
+		/* libiscsi replaces the cause of a failed connection with that of its refused reconnection. */
+		if (strstr(iscsi_get_error(ctx), "iscsi_service_reconnect"))
+			err_set(err, ERR_PATH_LOST, "%s: no iSCSI target answers; check the address and the port", portal);
+		else
+			err_set(err, ERR_PATH_LOST, "%s: %s", portal, iscsi_get_error(ctx));
 		snprintf(portal, 272, "%s", iscsi_get_target_address(ctx));
 		iscsi_destroy_context(ctx);
 		return NULL;
