@@ -118,6 +118,30 @@ static bool is_xml_text(const char *value)
 	return utf8 && !strstr(value, "\xef\xbf\xbe") && !strstr(value, "\xef\xbf\xbf"); /* U+FFFE and U+FFFF */
 }
 
+static int refuse_value(const char *name, const struct snap_property_type *type, struct err *err)
+{
+	static const char *const nouns[] = {
+		[SNAP_PROPERTY_STRING] = "a text",	   [SNAP_PROPERTY_PASSWORD] = "a password",
+		[SNAP_PROPERTY_INT] = "a whole number",	   [SNAP_PROPERTY_REAL] = "a number",
+		[SNAP_PROPERTY_BOOLEAN] = "True or False", [SNAP_PROPERTY_IP] = "an IP address",
+	};
+	const bool is_text = type->kind == SNAP_PROPERTY_STRING || type->kind == SNAP_PROPERTY_PASSWORD;
+	const char *unit = is_text ? " characters" : "";
+	char range[128] = "";
+
+	if (type->choices)
+		return err_set(err, ERR_INVALID, "cannot set the OVF property \"%s\": give one of %s", name,
+			       type->choices);
+	if (isfinite(type->min) && isfinite(type->max))
+		snprintf(range, sizeof(range), " of %.15g to %.15g%s", type->min, type->max, unit);
+	else if (isfinite(type->min))
+		snprintf(range, sizeof(range), " of at least %.15g%s", type->min, unit);
+	else if (isfinite(type->max))
+		snprintf(range, sizeof(range), " of at most %.15g%s", type->max, unit);
+	return err_set(err, ERR_INVALID, "cannot set the OVF property \"%s\": give %s%s", name, nouns[type->kind],
+		       range);
+}
+
 int snap_property_check(const struct snap_property *p, struct err *err)
 {
 	const char *value = p->value ?: "";
@@ -136,7 +160,6 @@ int snap_property_check(const struct snap_property *p, struct err *err)
 			       "give at most %u bytes of UTF-8 without control characters",
 			       name, MAX_VALUE_BYTES);
 	if (*value && !fits(&type, value))
-		return err_set(err, ERR_INVALID, "cannot set the OVF property \"%s\": give a value of the type %s",
-			       name, p->type);
+		return refuse_value(name, &type, err);
 	return 0;
 }
