@@ -67,15 +67,17 @@ static void copy_headers(struct lws *wsi, struct request *q)
 		{ "transfer-encoding", WSI_TOKEN_HTTP_TRANSFER_ENCODING },
 		{ "user-agent", WSI_TOKEN_HTTP_USER_AGENT },
 	};
-	char text[HEADER_BUFFER];
+	static const char *const custom[] = { "idempotency-key", "x-csrf-token", REST_SESSION };
+	char text[HEADER_BUFFER], name[PATH_MAX];
 
 	for (size_t i = 0; i < ARRAY_LEN(headers); i++)
 		if (lws_hdr_copy(wsi, text, sizeof(text), headers[i].token) > 0)
 			json_object_set_new(q->headers, headers[i].name, js_utf8(text));
-	if (lws_hdr_custom_copy(wsi, text, sizeof(text), "x-csrf-token:", sizeof("x-csrf-token")) > 0)
-		json_object_set_new(q->headers, "x-csrf-token", js_utf8(text));
-	if (lws_hdr_custom_copy(wsi, text, sizeof(text), REST_SESSION ":", sizeof(REST_SESSION)) > 0)
-		json_object_set_new(q->headers, REST_SESSION, js_utf8(text));
+	for (size_t i = 0; i < ARRAY_LEN(custom); i++) {
+		path_format(name, "%s:", custom[i]);
+		if (lws_hdr_custom_copy(wsi, text, sizeof(text), name, (int)strlen(name)) > 0)
+			json_object_set_new(q->headers, custom[i], js_utf8(text));
+	}
 	for (int i = 0; lws_hdr_copy_fragment(wsi, text, sizeof(text), WSI_TOKEN_HTTP_URI_ARGS, i) > 0; i++) {
 		char *value = text;
 
