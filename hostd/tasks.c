@@ -150,7 +150,12 @@ static int run_task(void *task, struct err *err)
 
 static const char *target_of(const json_t *args)
 {
-	return js_string(args, "vm") ?: js_string(args, "name") ?: js_string(args, "path") ?: js_string(args, "host");
+	static const char *const names[] = { "vm", "name", "path", "host", "backup" };
+
+	for (size_t i = 0; i < ARRAY_LEN(names); i++)
+		if (js_string(args, names[i]))
+			return js_string(args, names[i]);
+	return NULL;
 }
 
 /* A record that is still running belongs to a task whose thread could not start. */

@@ -117,6 +117,8 @@ static int take_result(struct batch_step *s, json_t *result)
 				       js_string(finding, "detail"));
 	if (value)
 		json_object_set(s->row, shown, value);
+	if (warning)
+		js_bool(s->row, "warning", true);
 	set_state(s->row, s->batch->kind->flags & BATCH_REQUEST ? "requested" : "done",
 		  warning ?: json_string_value(value));
 	return 0;
