@@ -669,7 +669,7 @@ static int check_settings(struct vm_call *c)
 	json_t *unused;
 	int r;
 
-	json_object_foreach(c->args, name, unused)
+	json_object_foreach((json_t *)c->args, name, unused)
 		if (fnmatch("@(vm|check|settings|expect)", name, FNM_EXTMATCH))
 			return err_set(c->err, ERR_INVALID, "only settings can be checked, not %s", name);
 	r = vm_guard_take(c, &guard);
