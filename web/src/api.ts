@@ -44,6 +44,8 @@ export interface Outcome {
   name: string;
   state: string;
   note?: string;
+  /** The note is a warning. */
+  warning?: boolean;
 }
 
 /** A value that components can follow. */
@@ -114,23 +116,35 @@ export interface Transfer {
   signal: AbortSignal;
 }
 
+interface RequestOptions {
+  transfer?: Transfer;
+  timeoutMs?: number;
+  /** Makes a repetition of the request harmless. */
+  key?: string;
+}
+
+/** The host may or may not have received the request. */
+class NoAnswer extends Error {}
+
 // XMLHttpRequest, because fetch() does not report the progress of an upload.
-function request<T>(method: string, url: string, body?: object, transfer?: Transfer, timeoutMs = 0): Promise<T> {
+function request<T>(method: string, url: string, body?: object, options: RequestOptions = {}): Promise<T> {
+  const { transfer, timeoutMs = 0, key } = options;
   return new Promise((resolve, reject) => {
     const xhr = new XMLHttpRequest();
     const sender = session.value;
     xhr.open(method, url);
     xhr.responseType = "json";
     xhr.timeout = timeoutMs;
-    xhr.ontimeout = () => reject(new Error("The host does not answer."));
+    xhr.ontimeout = () => reject(new NoAnswer("The host does not answer."));
     xhr.setRequestHeader("X-CSRF-Token", sender?.csrf ?? "none");
+    if (key) xhr.setRequestHeader("Idempotency-Key", key);
     xhr.upload.onprogress = (event) => transfer?.progress(event.loaded / event.total);
     transfer?.signal.addEventListener("abort", () => xhr.abort());
     xhr.onabort = () => reject(new Error("The upload was cancelled."));
-    xhr.onerror = () => reject(new Error("The host cannot be reached."));
+    xhr.onerror = () => reject(new NoAnswer("The host cannot be reached."));
     xhr.onload = () => {
       // The reply to a logout deletes the cookie, so the login form must not appear before it.
-      const waiting = loggingOut && url !== "/api/session";
+      const waiting = loggingOut && method !== "DELETE";
       if (xhr.status === 401 && sender && sender === session.value && !waiting) {
         logoutReason.set(
           "Your session has ended: it has expired, your account has changed, or the host daemon was restarted.",
@@ -144,10 +158,14 @@ function request<T>(method: string, url: string, body?: object, transfer?: Trans
   });
 }
 
+async function readOperations(): Promise<void> {
+  ({ operations } = await request<{ operations: typeof operations }>("GET", "/api/operations"));
+}
+
 /** Without credentials, resumes the session in the browser's cookie. */
 export async function logIn(credentials?: object): Promise<void> {
   const opened = await request<Session>(credentials ? "POST" : "GET", "/api/session", credentials);
-  ({ operations } = await request<{ operations: typeof operations }>("GET", "/api/operations"));
+  await readOperations();
   notices.set([]);
   logoutReason.set("");
   session.set(opened);
@@ -162,23 +180,55 @@ export async function logOut(): Promise<void> {
 
 export const readSession = (): Promise<Session> => request("GET", "/api/session");
 
+const rightsOf = ({ role, grants, owner }: Session): string => JSON.stringify([role, grants, owner]);
+
+/** Follows a change of the account's role or grants. */
+export async function renewSession(): Promise<void> {
+  const [before, now] = [session.value, await readSession()];
+  const wasOperator = mayRun("pause");
+  if (!before || (rightsOf(now) === rightsOf(before) && !isOperator())) return;
+  await readOperations();
+  // The roles Operator and Power differ only in their operations.
+  if (session.value !== before || (rightsOf(now) === rightsOf(before) && wasOperator === mayRun("pause"))) return;
+  session.set(now);
+  notify("An administrator has changed what your account may do.", "warning");
+}
+
 export function changeAccount<T>(action: string, args: object = {}): Promise<T> {
   return request("POST", `/api/account/${action}`, args);
 }
 
 export function call<T>(operation: string, args: object = {}, timeoutMs = 0): Promise<T> {
-  return request("POST", `/api/call/${operation}`, args, undefined, timeoutMs);
+  return request("POST", `/api/call/${operation}`, args, { timeoutMs });
 }
 
 export const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
+const RETRY_MS = 2000;
+const ANSWER_MS = 30_000;
+
+/** Repeats a request of a task until the host answers.  The page says meanwhile that it does not. */
+async function insist<T>(send: () => Promise<T>, hasBegun: boolean): Promise<T> {
+  for (let isUnsure = hasBegun; ; isUnsure = true) {
+    try {
+      return await send();
+    } catch (error) {
+      if (!(error instanceof NoAnswer) && !isUnsure) throw error;
+      if (!(error instanceof NoAnswer) || !session.value)
+        throw new Error(`The outcome is unknown; see Tasks before you try again. ${(error as Error).message}`);
+      await pause(RETRY_MS);
+    }
+  }
+}
+
 /** Runs an operation as a task, and returns that once it has ended.  One that fails in part also has a result. */
 export async function runToEnd(operation: string, args: object): Promise<Task> {
-  const { id } = await request<Task>("POST", `/api/task/${operation}`, args);
+  const options = { key: crypto.randomUUID(), timeoutMs: ANSWER_MS };
+  const { id } = await insist(() => request<Task>("POST", `/api/task/${operation}`, args, options), false);
   let task: Task | undefined;
   for (let wait = 100; !task || task.state === "running"; wait = Math.min(2 * wait, 1000)) {
     await pause(wait);
-    [task] = (await call<{ tasks: Task[] }>("task.list", { id })).tasks;
+    [task] = (await insist(() => call<{ tasks: Task[] }>("task.list", { id }, ANSWER_MS), true)).tasks;
     if (!task) throw new Error("The host no longer knows the task; see Events.");
   }
   refresh();
@@ -207,7 +257,7 @@ export function fileUrl(datastore: string, path: string): string {
 }
 
 export function upload(datastore: string, path: string, file: File, transfer: Transfer): Promise<unknown> {
-  return request("PUT", fileUrl(datastore, path), file, transfer).finally(refresh);
+  return request("PUT", fileUrl(datastore, path), file, { transfer }).finally(refresh);
 }
 
 export interface Query<T> {

@@ -14,6 +14,8 @@ export interface Form {
   body: Children;
   /** Without this, the dialog only shows its body.  "initial" has the values with which it opened. */
   submit?: (values: Values, files: File[], transfer: Transfer, initial: Values) => Promise<unknown>;
+  /** Runs if the user leaves the dialog without having completed it. */
+  abandon?: () => void;
 }
 
 const current = new Store<Form | null>(null);
@@ -27,7 +29,7 @@ export function ask(form: Form): void {
 export function confirmRun(
   button: string,
   subject: string,
-  consequence: string,
+  consequence: Children,
   operation: string,
   args: object,
 ): void {
@@ -35,7 +37,7 @@ export function confirmRun(
     title: `${button} ${subject}?`,
     button,
     danger: true,
-    body: <p>{consequence}</p>,
+    body: typeof consequence === "string" ? <p>{consequence}</p> : consequence,
     submit: () => run(operation, args),
   });
 }
@@ -95,13 +97,36 @@ interface Failure {
 }
 const ShownFailure = createContext<Failure>({});
 
-/** The host does not say which argument it refuses, but it quotes the value.  Returns the only field that has it. */
-function fieldOf(error: Error, form: HTMLFormElement): string | undefined {
-  if (error instanceof FieldError) return error.field;
-  const words = ` ${error.message.replace(/[[\]"',;]|[:.](?= |$)/g, " ")} `;
+/** The host quotes a value that it refuses.  Returns the only field that has it. */
+function fieldWithValue(message: string, form: HTMLFormElement): string | undefined {
+  const words = ` ${message.replace(/[[\]"',;]|[:.](?= |$)/g, " ")} `;
   const inputs = [...form.querySelectorAll<HTMLInputElement>(".field input:not([type=password])")];
   const quoted = inputs.filter(({ value }) => value.trim().length > 1 && words.includes(` ${value.trim()} `));
   return quoted.length === 1 ? quoted[0].name : undefined;
+}
+
+/** An option such as --ssh-key, an OVF property, or a key of the .vmx. */
+const ARGUMENT = /--([a-z][a-z-]+)|the OVF property "([^"]+)"|\b([a-z]\w*(?:[.:]\w+)+)/g;
+
+/** Calls the arguments in a message by the labels of their fields, and assigns it to the first of those. */
+function failureOf(error: Error, form: HTMLFormElement): Failure {
+  if (error instanceof FieldError) return { error: error.message, field: error.field };
+  const named: string[] = [];
+  const text = error.message.replace(ARGUMENT, (whole, option, property, key) => {
+    const name = option?.replaceAll("-", "_") ?? property ?? key;
+    const holder = form.querySelector<HTMLElement>(`[data-label]:has([name="${CSS.escape(name)}"])`);
+    if (holder?.matches(".field")) named.push(name);
+    return holder ? `“${holder.dataset.label}”` : whole;
+  });
+  return { error: text, field: named[0] ?? fieldWithValue(error.message, form) };
+}
+
+/** Spaces around a line of text are an accident.  Those of a password are not. */
+function valuesOf(form: HTMLFormElement): Values {
+  const values = Object.fromEntries(new FormData(form)) as Values;
+  for (const input of form.querySelectorAll<HTMLInputElement>(".field input:not([type])"))
+    if (input.name && input.value !== input.defaultValue) values[input.name] = input.value.trim();
+  return values;
 }
 
 function Modal({ form }: { form: Form }) {
@@ -109,8 +134,9 @@ function Modal({ form }: { form: Form }) {
   const closing = useMemo(() => new AbortController(), []);
   const [state, setState] = useState<Failure & { busy?: boolean; uploaded?: number }>({});
   const initial = useRef<Values>({});
+  const isSubmitted = useRef(false);
   useLayoutEffect(() => {
-    initial.current = Object.fromEntries(new FormData(dialog.current!.querySelector("form")!)) as Values;
+    initial.current = valuesOf(dialog.current!.querySelector("form")!);
     dialog.current!.showModal();
   }, []);
   useLayoutEffect(() => {
@@ -131,12 +157,19 @@ function Modal({ form }: { form: Form }) {
       return;
     }
     setState({ busy: true });
+    isSubmitted.current = true;
     const transfer = { progress, signal: closing.signal };
-    form.submit(Object.fromEntries(data) as Values, files, transfer, initial.current).then(
+    form.submit(valuesOf(element), files, transfer, initial.current).then(
       () => dialog.current?.close(),
-      (error) =>
-        closing.signal.aborted ? report(error) : setState({ error: error.message, field: fieldOf(error, element) }),
+      (error) => failed(error, element),
     );
+  }
+  function failed(error: Error, element: HTMLFormElement): void {
+    isSubmitted.current = false;
+    if (closing.signal.aborted) {
+      report(error);
+      form.abandon?.();
+    } else setState(failureOf(error, element));
   }
   /** An error beside a field is about its former value. */
   function edited({ target }: Event): void {
@@ -144,6 +177,7 @@ function Modal({ form }: { form: Form }) {
   }
   function closed(): void {
     closing.abort();
+    if (!isSubmitted.current) form.abandon?.();
     if (current.value === form) current.set(null);
   }
   return (
@@ -151,9 +185,9 @@ function Modal({ form }: { form: Form }) {
       <form onSubmit={submit} onInput={edited}>
         <h2>{form.title}</h2>
         <ShownFailure.Provider value={state}>{form.body}</ShownFailure.Provider>
-        {!state.field && <Problem text={state.error} />}
-        {state.uploaded !== undefined && <progress aria-label="Upload" value={state.uploaded} />}
         <div class="actions">
+          {!state.field && <Problem text={state.error} />}
+          {state.uploaded !== undefined && <progress aria-label="Upload" value={state.uploaded} />}
           {form.submit && (
             <button type="button" onClick={() => dialog.current!.close()}>
               {state.busy && state.uploaded === undefined ? "Continue in background" : "Cancel"}
@@ -192,9 +226,10 @@ function Field({ label, name, children }: { label: string; name: string; childre
     if (!error) return;
     root.current!.closest("details")?.setAttribute("open", "");
     control.focus();
+    root.current!.scrollIntoView({ block: "center" });
   }, [error]);
   return (
-    <div class="field" ref={root}>
+    <div class="field" data-label={label} ref={root}>
       <label>
         {label}
         {children}
@@ -243,7 +278,7 @@ export function Count({ label, name, value, optional, hint, min = 1 }: FieldProp
 
 export function Check({ label, name, checked }: FieldProps & { checked?: boolean }) {
   return (
-    <label class="check">
+    <label class="check" data-label={label}>
       <input type="checkbox" name={name} defaultChecked={checked} />
       {label}
     </label>
@@ -307,11 +342,26 @@ export function Several({ label, name, options, values = [] }: FieldProps & { op
 
 export const chosen = (field = "[]"): string[] => JSON.parse(field);
 
-export function Upload({ label, accept }: { label: string; accept: string }) {
+export function Upload({ label, accept, change }: { label: string; accept: string; change?: () => void }) {
   return (
     <label>
       {label}
-      <input type="file" name="file" accept={accept} />
+      <input type="file" name="file" accept={accept} onChange={change} />
     </label>
   );
+}
+
+/** Everything that a confirmation is about, however much that is. */
+export function Items({ label, items }: { label: string; items: Children[] }) {
+  return items.length ? (
+    <fieldset>
+      <legend>{label}</legend>
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
+      <ul aria-label={label} tabIndex={0}>
+        {items.map((item) => (
+          <li>{item}</li>
+        ))}
+      </ul>
+    </fieldset>
+  ) : null;
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // What every page knows about the host.  The host pushes the changes, through the operation "watch".
-import { call, mayRun, pause, type Query, refresh, session, Store, type Task } from "./api";
+import { call, mayRun, pause, type Query, refresh, renewSession, session, Store, type Task } from "./api";
 import { compare, count, time } from "./format";
 import { setMountpoints } from "./wording";
 
@@ -51,6 +51,8 @@ export interface Vm {
   access?: "owner" | "operator" | "power" | "read-only" | "template";
   /** False after a command or the guest has powered it off. */
   wanted_on?: boolean;
+  /** It is off because its host has failed. */
+  lost?: boolean;
   started?: number;
   autostart?: { order: number; delay: number; stop?: string; stop_timeout?: number };
   ha?: { priority: string; max_restarts: number; restart_on_panic?: boolean; agent_timeout?: number };
@@ -115,6 +117,8 @@ export interface Network {
   trunk?: string;
   mtu?: number;
   allow_macs?: string;
+  /** This host does not have it, so only its name is known. */
+  elsewhere?: boolean;
   state?: string;
   problem?: string;
 }
@@ -127,6 +131,7 @@ export interface Host {
   memory_available_bytes: number;
   cpu_percent?: number;
   uptime_s: number;
+  maintenance: boolean;
 }
 export interface Member {
   name: string;
@@ -209,7 +214,7 @@ export const isRunning = (vm: Vm): boolean => vm.state === "on" || vm.state === 
 
 const POWER = ["start", "stop", "reset", "reboot", "resume"];
 const OPERATIONS_OF = {
-  operator: [...POWER, "pause", "suspend"],
+  operator: [...POWER, "pause", "suspend", "log"],
   power: POWER,
   template: ["clone"],
   "read-only": [] as string[],
@@ -217,6 +222,13 @@ const OPERATIONS_OF = {
 /** For a change of the VM. */
 export const mayRunOn = (operation: string, { access = "owner" }: Vm): boolean =>
   mayRun(operation) && (access === "owner" || OPERATIONS_OF[access].includes(operation));
+
+/** The networks of this host, and by their names those that only other hosts have. */
+export function allNetworks({ networks, cluster }: Inventory): Network[] {
+  const own = new Set(networks.map(({ name }) => name));
+  const others = new Set(cluster.hosts.flatMap((host) => (host.local ? [] : (host.networks ?? []))));
+  return [...networks, ...[...others].filter((name) => !own.has(name)).map((name) => ({ name, elsewhere: true }))];
+}
 
 export const isNfs = (d: Datastore): boolean => d.kind === "nfs";
 export const isWritable = (d: Datastore): boolean => d.state === "online" && !d.read_only && !d.needs_adoption;
@@ -271,9 +283,8 @@ export function stateOf(vm: Vm, { alarms, cluster }: Inventory): string {
   if (vm.state !== "off") return vm.state;
   if (vm.template) return "template";
   if (vm.wanted_on === false) return "off";
-  return alarms.some((alarm) => alarm.type === "vm-crashed" && isAbout(alarm, vm.uid, vm.registered))
-    ? "crashed"
-    : "off";
+  if (alarms.some((alarm) => alarm.type === "vm-crashed" && isAbout(alarm, vm.uid, vm.registered))) return "crashed";
+  return vm.lost ? "lost" : "off";
 }
 
 export const inventory = new Store<Query<Inventory>>({});
@@ -325,7 +336,10 @@ export async function follow(): Promise<void> {
       if (session.value !== opened) return;
       answered = Date.now() / 1000;
       inventory.set({ data: apply(inventory.value.data, changes) });
-      if (since && changes.activity && changes.activity !== activity) refresh();
+      if (since && changes.activity && changes.activity !== activity) {
+        refresh();
+        await renewSession();
+      }
       [since, activity] = [changes.cursor, changes.activity ?? activity];
     } catch (error) {
       if (session.value !== opened) return;

@@ -10,6 +10,7 @@ import {
   logoutReason,
   mayRun,
   notices,
+  notify,
   report,
   type Session,
   session,
@@ -54,6 +55,8 @@ interface Page {
   ofSite?: boolean;
   /** For the page of an object that has an ID: all objects of its kind. */
   objects?: (inventory: Inventory) => { id?: string; name: string }[];
+  /** And the page that follows when the object is removed. */
+  list?: string;
 }
 
 const vmObjects: Page["objects"] = ({ vms }) => vms.map((vm) => ({ id: vm.uid, name: vm.registered ?? vm.vmx }));
@@ -78,14 +81,21 @@ const pages: Page[] = [
   { id: "events", title: "Events", needs: "events", view: EventsPage },
   { id: "audit", title: "Audit log", needs: "audit", view: AuditPage },
   { id: "account", needs: "list", view: OwnAccountPage },
-  { id: "vm", needs: "status", view: VmPage, objects: vmObjects },
-  { id: "hosts", needs: "host.status", view: HostPage, objects: hostObjects, ofSite: true },
+  { id: "vm", needs: "status", view: VmPage, objects: vmObjects, list: "vms" },
+  { id: "hosts", needs: "host.status", view: HostPage, objects: hostObjects, list: "cluster", ofSite: true },
   { id: "host", needs: "host.status", view: LocalHostPage, ofSite: true },
   { id: "folder", needs: "list", view: FolderPage },
   { id: "pool", needs: "pool.usage", view: PoolPage },
   { id: "folders", needs: "list", view: VmsPage },
   { id: "network", needs: "network.list", view: NetworkPage, ofSite: true },
-  { id: "datastore", needs: "file.list", view: DatastorePage, objects: datastoreObjects, ofSite: true },
+  {
+    id: "datastore",
+    needs: "file.list",
+    view: DatastorePage,
+    objects: datastoreObjects,
+    list: "storage",
+    ofSite: true,
+  },
   { id: "backup", needs: "backup.files", view: BackupFilesPage },
 ];
 
@@ -99,7 +109,7 @@ function readRoute(): string[] {
 const route = new Store(readRoute());
 
 /** Marks the entry of the history, so that a dialog can recognize a return to it. */
-const markVisited = (address?: string): void => history.replaceState({ visited: true }, "", address);
+const markVisited = (address?: string): void => history.replaceState({ ...history.state, visited: true }, "", address);
 
 /**
  * Returns the path, and the name of its object.  A name in the address is replaced with the ID once, so the page stays
@@ -120,6 +130,33 @@ function useRoute(known?: Inventory): { path: string[]; name?: string } {
     route.set(path);
   });
   return { path, name: object?.name ?? ref };
+}
+
+/** A move or a restore can replace the row of a VM in two steps. */
+const REMOVAL_MS = 2000;
+
+/** Leaves the page of an object that has been removed while it was shown.  Returns whether it is about to. */
+function useRemoval(page: Page, id: string | undefined, known?: Inventory): boolean {
+  const last = useRef<{ id?: string; name: string } | undefined>(undefined);
+  const object = known && page.objects?.(known).find((candidate) => candidate.id && candidate.id === id);
+  if (object || last.current?.id !== id) last.current = object;
+  const gone = known && !object ? last.current : undefined;
+  useEffect(() => {
+    if (!gone) return;
+    const timer = setTimeout(() => {
+      location.replace(link(page.list!));
+      notify(`${gone.name} is no longer in the inventory.`, "warning");
+    }, REMOVAL_MS);
+    return () => clearTimeout(timer);
+  }, [gone]);
+  return !!gone;
+}
+
+function roleName({ role, owner, grants }: Session): string {
+  if (role === "admin") return "administrator";
+  if (owner) return "owner";
+  if (role !== "operator" || mayRun("pause")) return role;
+  return mayRun("start") ? "power control" : grants?.length ? "read-only" : "no role";
 }
 
 function Notices() {
@@ -150,14 +187,15 @@ function PageMenu({ shown, current, alarms }: { shown: Page[]; current: Page; al
   );
 }
 
-function Frame({ user, role, owner }: Session) {
+function Frame({ account }: { account: Session }) {
   const query = inventory.use();
   const { path, name } = useRoute(query.data);
   const [menu, setMenu] = useState(false);
   const allowed = pages.filter((page) => mayRun(page.needs) && !(page.ofSite && isOperator()));
   const page = allowed.find(({ id }) => id === path[0]) ?? allowed[0];
   const critical = query.data?.alarms.some((alarm) => alarm.severity === "critical" && !alarm.acknowledged_by);
-  useEffect(() => void follow(), []);
+  const isLeaving = useRemoval(page, path[1], query.data);
+  useEffect(() => void follow(), [account]);
   useEffect(() => {
     const title = [page.title ?? name, query.data?.host?.name, "Lunette"].filter(Boolean).join(" – ");
     document.title = critical ? `⚠ ${title}` : title;
@@ -177,7 +215,7 @@ function Frame({ user, role, owner }: Session) {
           Lunette
         </b>
         <span class="wide-only">
-          {user} ({role === "admin" ? "administrator" : owner ? "owner" : role})
+          {account.user} ({roleName(account)})
         </span>
         <button onClick={() => location.assign("#/account")}>My account</button>
         <button onClick={() => logOut().catch(report)}>Log out</button>
@@ -186,7 +224,7 @@ function Frame({ user, role, owner }: Session) {
       {query.data && <Sidebar inventory={query.data} />}
       <main tabIndex={-1} key={page.id}>
         <Problem text={query.error} />
-        {query.data ? (
+        {query.data && !isLeaving ? (
           <page.view key={page.title ? "" : path[1]} inventory={query.data} path={path.slice(1)} />
         ) : (
           !query.error && <p class="empty">Loading…</p>
@@ -246,7 +284,7 @@ function Login() {
 function App() {
   const current = session.use();
   if (current === undefined) return <p class="empty">Loading…</p>;
-  return current ? <Frame {...current} /> : <Login />;
+  return current ? <Frame account={current} /> : <Login />;
 }
 
 addEventListener("hashchange", () => {

@@ -3,6 +3,7 @@
 import { compare, link } from "./format";
 import type { IconName } from "./icons";
 import {
+  allNetworks,
   datastoresOf,
   hostOf,
   hostsOf,
@@ -93,7 +94,7 @@ const describeDatastores = (inventory: Inventory): Description[] =>
   }));
 
 const describeNetworks = (inventory: Inventory): Description[] =>
-  inventory.networks.map(({ name, state }) => ({
+  allNetworks(inventory).map(({ name, state }) => ({
     kind: "network",
     name,
     label: name,
@@ -152,8 +153,16 @@ export function arrange(view: View, inventory: Inventory): Nodes {
   return nodes;
 }
 
-export const vmMatches = (text: string, vm: Vm, ...more: (string | undefined)[]): boolean =>
-  matches(text, nameOf(vm), guestName(vm.guest_os), ...(vm.ip_addresses ?? []), ...(vm.tags ?? []), ...more);
+/** A tag matches only as a whole: "env/prod", "env" or "prod". */
+function hasTag(vm: Vm, text: string): boolean {
+  const names = (vm.tags ?? []).flatMap((tag) => [tag, ...tag.split("/")]);
+  return names.some((name) => name.toLowerCase() === text.trim().toLowerCase());
+}
+
+export function vmMatches(text: string, vm: Vm, ...more: (string | undefined)[]): boolean {
+  const texts = [nameOf(vm), guestName(vm.guest_os), ...(vm.ip_addresses ?? []), ...more];
+  return hasTag(vm, text) || text.split(" ").every((word) => hasTag(vm, word) || matches(word, ...texts));
+}
 
 /** The objects of all kinds that match, as a flat list. */
 export function search(text: string, inventory: Inventory): Nodes {

@@ -55,7 +55,7 @@ export function Sidebar({ inventory }: { inventory: Inventory }) {
   const { vms, alarms, folders, networks, datastores, cluster } = inventory;
   const states = JSON.stringify([
     cluster.name,
-    hostsOf(inventory).map((host) => [host.uid, host.name, hostState(host)]),
+    hostsOf(inventory).map((host) => [host.uid, host.name, hostState(host), host.networks]),
     datastores.map((datastore) => [datastore.name, datastore.state]),
   ]);
   const nodes = useMemo(

@@ -10,7 +10,7 @@ import {
   syncDataLoaderFeature,
 } from "@headless-tree/core";
 import type { ComponentChildren as Children } from "preact";
-import { useMemo, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { openContextMenu } from "./context-menu";
 import { Icon } from "./icons";
 import { type Node, type Nodes, ROOT } from "./nodes";
@@ -71,10 +71,12 @@ function useTree(nodes: Nodes, scrollTo: (index: number) => void) {
     tree.scheduleRebuildTree();
   }, [nodes]);
   const items = tree.getItems();
-  const { focusedItem } = tree.getState();
+  const state = tree.getState();
+  const isVisible = (id: string) => tree.getItemInstance(id).getItemMeta().index >= 0;
   // The focused row is the tree's tab stop, so it has to be one that exists.
-  if (focusedItem !== null && tree.getItemInstance(focusedItem).getItemMeta().index < 0)
-    tree.getState().focusedItem = null;
+  if (state.focusedItem !== null && !isVisible(state.focusedItem)) state.focusedItem = null;
+  // No action reaches a row in a collapsed folder.
+  if (!state.selectedItems.every(isVisible)) state.selectedItems = state.selectedItems.filter(isVisible);
   return { tree, items };
 }
 
@@ -82,10 +84,20 @@ export function Tree({ nodes, current, menu, drop }: TreeProps) {
   const scroller = useRef<HTMLDivElement>(null);
   const [dragged, setDragged] = useState<Node[]>([]);
   const [top, setTop] = useState(0);
-  const { tree, items } = useTree(nodes, (index) => {
+  function scrollTo(index: number): void {
     const { scrollTop, clientHeight } = scroller.current!;
     scroller.current!.scrollTop = Math.min(Math.max(scrollTop, (index + 1) * ROW_PX - clientHeight), index * ROW_PX);
-  });
+  }
+  const { tree, items } = useTree(nodes, scrollTo);
+  const isOpen = ({ href }: Node) => current === href || current.startsWith(`${href}/`);
+  const opened = items.filter((item) => isOpen(item.getItemData()));
+
+  // However an object's page was opened, the object becomes the selection.
+  useLayoutEffect(() => {
+    if (opened.some((item) => item.isSelected()) && tree.getSelectedItems().length === 1) return;
+    tree.setSelectedItems(opened.slice(0, 1).map((item) => item.getId()));
+    if (opened.length) scrollTo(opened[0].getItemMeta().index);
+  }, [opened[0]?.getItemData().href]);
 
   /** The selection if the row is part of it, and otherwise the row alone. */
   const targets = (item: ItemInstance<Node>): Node[] =>
@@ -112,7 +124,7 @@ export function Tree({ nodes, current, menu, drop }: TreeProps) {
         key={item.getId()}
         href={node.href}
         title={item.getItemName()}
-        aria-current={(current === node.href || current.startsWith(`${node.href}/`)) && "page"}
+        aria-current={isOpen(node) && "page"}
         style={{ top: `${index * ROW_PX}px`, height: `${ROW_PX}px`, paddingLeft: `${level * INDENT_PX}px` }}
         onClick={click}
         onContextMenu={(event) => openContextMenu(event, menu(targets(item)))}

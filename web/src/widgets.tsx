@@ -90,8 +90,16 @@ export function Menu({ title, children }: { title: string; children: Children })
   );
 }
 
-export function Search({ label, change }: { label: string; change: (text: string) => void }) {
-  return <input type="search" aria-label={label} placeholder={label} onInput={(e) => change(e.currentTarget.value)} />;
+export function Search({ label, value, change }: { label: string; value?: string; change: (text: string) => void }) {
+  return (
+    <input
+      type="search"
+      aria-label={label}
+      placeholder={label}
+      value={value}
+      onInput={(e) => change(e.currentTarget.value)}
+    />
+  );
 }
 
 /** Does each word of the filter occur in one of the texts? */

@@ -17,7 +17,14 @@ const remedies: [RegExp, string][] = [
   [/'hv cluster datastore /, "see Storage"],
   [/'hv cluster network /, "see Networks"],
   [/'hv cluster token/, "choose Add host on a member's Cluster page for a new token"],
-  [/'hv (cluster|drs|ha|host maintenance) /, "see Cluster"],
+  [/'hv host maintenance exit/, "choose Exit maintenance on the host's page"],
+  [/'hv host maintenance /, "choose Enter maintenance on the host's page first"],
+  [/'hv (cluster|drs|ha) /, "see Cluster"],
+  [/'hv backup job take-over/, "if that site is lost, choose Take over in the job's row"],
+  [/--dir\b/, "choose a datastore"],
+  [/--add-nic/, "add a network adapter under Devices"],
+  [/give --gateway/, "also give the gateway"],
+  [/'hv set /, "change it under Settings or Devices"],
   [/'hv backup finish --salvage/, "to keep the VM's changes, power it off and finish with Salvage"],
   [/'hv backup finish/, "finish the instant restore in the VM's Backups tab"],
   [/^--salvage restores/, "Salvage restores what is readable"],
@@ -25,6 +32,7 @@ const remedies: [RegExp, string][] = [
   [/'hv snapshot /, "see the VM's snapshots"],
   [/--allow-outage/, "allow the import to shut it down first and copy afterwards"],
   [/or use --warm/, "shut it down, or copy it while it runs"],
+  [/'hv waste/, "see Waste under Storage"],
   [/'hv task /, "see Tasks"],
   [/'hv update /, "see Updates"],
   [/'hv register --name/, "choose another name"],
@@ -50,14 +58,22 @@ export function reword(text: string): string {
   return [cause, ...new Set(kept.filter(Boolean))].join("; ");
 }
 
+/** The same for the remedy of a finding.  Its commands for the guest or for the host's system stay. */
+export function rewordRemedy(text: string): string {
+  const where = (command: string) => {
+    const settings = command.match(/\S+=\S*/g)?.filter((setting) => setting !== "KEY=VALUE") ?? [];
+    return `the VM's Settings or Devices${settings.length ? ` (${settings.join(", ")})` : ""}`;
+  };
+  return text.replace(/'hv set ([^']*)'/g, (_whole, command) => where(command));
+}
+
 const argumentLabels: Record<string, string> = {
   cdrom: "CD image",
   dir: "Location",
-  hard: "Power off",
 };
 const argumentUnits: Record<string, number> = { add_disk: 1, size: 1, bytes: 1, memory: MIB, balloon: MIB };
 /** Arguments that tell the user nothing: internal ones, empty ones, and rules that are off. */
-const UNINFORMATIVE = /^(set .*|register|device new|keep_\w+ 0|\w+ )$/;
+const UNINFORMATIVE = /^(set .*|hard|dry_run|register|device new|keep_\w+ 0|\w+ )$/;
 
 function describeArgument(text: string): string {
   if (text === "user") return "NAT";

@@ -43,8 +43,16 @@ const roles: [string, string][] = [
 const monitoring = { role: "metrics", title: "Metrics only" };
 const tokenRoles: [string, string][] = [...roles, [monitoring.role, monitoring.title]];
 const hasVms = (role: string): boolean => role === "operator" || role === "power";
+const SYSTEM = "System account";
+/** Only those that have one-time codes are listed. */
+const systemAccount = (name: string): Account => ({
+  name: `system:${name}`,
+  role: SYSTEM,
+  totp: true,
+  created_time: 0,
+});
 const describe = ({ role, vms = [], folders = [] }: Account): string =>
-  tokenRoles.find(([name]) => name === role)![1] +
+  (tokenRoles.find(([name]) => name === role)?.[1] ?? role) +
   (hasVms(role) ? ` of ${[...vms, ...folders.map((path) => `folder ${path}`)].join(", ") || "no VM"}` : "");
 
 const limited = (accounts: Account[] = []): string[] =>
@@ -77,7 +85,7 @@ const argsOf = ({ vms, folders, ...values }: Values): object => ({
 });
 
 export function AccountsPage({ inventory }: PageProps) {
-  const users = useQuery<{ users: Account[] }>("user.list");
+  const users = useQuery<{ users: Account[]; system_totp: string[] }>("user.list");
   const tokens = useQuery<{ tokens: Account[] }>("token.list");
   const editUser = (user?: Account) =>
     ask({
@@ -128,12 +136,12 @@ export function AccountsPage({ inventory }: PageProps) {
         <Loaded query={users}>
           {(data) => (
             <Table
-              rows={data.users}
+              rows={[...data.users, ...data.system_totp.map(systemAccount)]}
               empty="No users were added here. The host's own accounts, such as root, can also log in."
               columns={{ Name: (u) => u.name, Role: describe, "One-time codes": (u) => (u.totp ? "Required" : "Off") }}
               actions={(u) => (
                 <>
-                  <Action run={() => editUser(u)}>Edit</Action>
+                  {u.role !== SYSTEM && <Action run={() => editUser(u)}>Edit</Action>}
                   {u.totp && (
                     <Action
                       run={() =>
@@ -149,14 +157,18 @@ export function AccountsPage({ inventory }: PageProps) {
                       Turn off codes
                     </Action>
                   )}
-                  <Action
-                    kind="danger"
-                    run={() =>
-                      confirmRun("Remove", u.name, "The user's sessions end at once.", "user.remove", { name: u.name })
-                    }
-                  >
-                    Remove
-                  </Action>
+                  {u.role !== SYSTEM && (
+                    <Action
+                      kind="danger"
+                      run={() =>
+                        confirmRun("Remove", u.name, "The user's sessions end at once.", "user.remove", {
+                          name: u.name,
+                        })
+                      }
+                    >
+                      Remove
+                    </Action>
+                  )}
                 </>
               )}
             />

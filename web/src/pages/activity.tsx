@@ -39,7 +39,8 @@ const titles: Record<string, string> = {
   create: "Create VM",
   set: "Change settings",
   start: "Power on",
-  stop: "Stop",
+  stop: "Shut down",
+  reboot: "Restart",
   move: "Move to a datastore",
   extend: "Extend a disk",
   template: "Convert a template",
@@ -51,6 +52,15 @@ const titles: Record<string, string> = {
   "secure-boot.update": "Update Secure Boot",
   "tag.category.add": "Add a tag category",
   "cluster.remove": "Remove host",
+  "cluster.token": "Create a token for a new host",
+  "cluster.address": "Change a host's address",
+  "api.set": "Change the vSphere API",
+  "backup.restore": "Restore a VM",
+  "backup.restore-disk": "Restore a disk",
+  "backup.remove-set": "Delete all backups of a VM",
+  "backup.job.take-over": "Take over a backup job",
+  "backup.site.end-rehearsal": "End a rehearsal",
+  "snapshot.delete-all": "Delete all snapshots",
   "cluster.home": "Set the home host",
   "user.enable-totp": "Turn on one-time codes",
   "user.disable-totp": "Turn off one-time codes",
@@ -58,11 +68,14 @@ const titles: Record<string, string> = {
   "host.maintenance.exit": "Exit maintenance",
 };
 
-/** "snapshot.create" is "Create snapshot". */
-export function titleOf(operation: string): string {
-  const words = operation.split(".");
-  const text = [words.pop(), ...words].join(" ").replace(/\b(ha|drs|ova)\b/, (word) => word.toUpperCase());
-  return titles[operation] ?? text.charAt(0).toUpperCase() + text.slice(1);
+/** "snapshot.create" is "Create snapshot".  The summary has the arguments. */
+export function titleOf(operation: string, summary = ""): string {
+  const given = summary.split(", ");
+  const words = operation.replace(/\.set$/, ".change").split(".");
+  const text = [words.pop(), ...words].join(" ").replace(/\b(ha|drs|ova|api)\b/, (word) => word.toUpperCase());
+  const title = titles[operation] ?? text.charAt(0).toUpperCase() + text.slice(1);
+  if (operation === "stop" && given.includes("hard")) return "Power off";
+  return given.includes("dry_run") ? `Plan: ${title}` : title;
 }
 
 /** What a task or an event is about.  Only a record without an ID is matched by its name or path. */
@@ -113,7 +126,7 @@ function TaskTable({ tasks, inventory }: { tasks: Task[]; inventory: Inventory }
       columns={{
         Task: (t) => (
           <>
-            {titleOf(t.operation)}
+            {titleOf(t.operation, t.summary)}
             <small class="line">{describeArguments(t.summary)}</small>
           </>
         ),
@@ -127,7 +140,7 @@ function TaskTable({ tasks, inventory }: { tasks: Task[]; inventory: Inventory }
             <Meter part={(t.percent ?? 0) / 100} plain>{`${t.percent ?? 0}% ${t.phase ?? ""}`}</Meter>
           ) : (
             <>
-              <State value={t.state} /> {reword(t.error?.desc ?? "")}{" "}
+              <State value={t.state} /> {t.error?.desc !== t.state && reword(t.error?.desc ?? "")}{" "}
               <small class="line">{t.result?.warnings?.map(reword).join(". ")}</small>
               {t.result?.vms?.[0]?.state && <Outcomes vms={t.result.vms} />}
             </>
@@ -198,7 +211,7 @@ function Tasks({ inventory, vm }: ListProps) {
     concerns(vm, t.target, t.uid) &&
     matches(
       filter,
-      titleOf(t.operation),
+      titleOf(t.operation, t.summary),
       subject.text(t.target, t.uid),
       t.login ?? t.user,
       t.host,
@@ -217,7 +230,7 @@ function describe({ type, message, summary }: HostEvent): string {
   if (!type.startsWith("task.")) return reword(message);
   const [operation, ...error] = message.split(": ");
   const details = describeArguments(summary);
-  return reword([titleOf(operation) + (details ? ` (${details})` : ""), ...error].join(": "));
+  return reword([titleOf(operation, summary) + (details ? ` (${details})` : ""), ...error].join(": "));
 }
 
 function Events({ inventory, vm }: ListProps) {

@@ -123,7 +123,7 @@ function Answers({ inventory, hostFailure }: { inventory: Inventory; hostFailure
       among: vms,
       noun: "VM",
       good: "without a fault",
-      bad: "crashed, paused by a fault, or unreachable",
+      bad: "crashed, lost with a host, paused by a fault, or unreachable",
       level: "critical",
     }),
     HA:

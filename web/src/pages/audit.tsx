@@ -6,7 +6,7 @@ import { time } from "../format";
 import type { PageProps } from "../inventory";
 import { Table } from "../table";
 import { Card, Heading, Loaded, matches, Search } from "../widgets";
-import { reword } from "../wording";
+import { describeArguments, reword } from "../wording";
 import { titleOf } from "./activity";
 
 interface Entry {
@@ -16,13 +16,24 @@ interface Entry {
   address: string;
   action: string;
   target?: string;
+  summary?: string;
   outcome: string;
 }
 
 export function AuditPage({ inventory }: PageProps) {
   const query = useQuery<{ records: Entry[] }>("audit", { lines: 1000 }, 30_000);
   const [filter, setFilter] = useState("");
-  const wanted = (e: Entry) => matches(filter, e.host, e.user, e.address, titleOf(e.action), e.target, e.outcome);
+  const wanted = (e: Entry) =>
+    matches(
+      filter,
+      e.host,
+      e.user,
+      e.address,
+      titleOf(e.action, e.summary),
+      describeArguments(e.summary),
+      e.target,
+      e.outcome,
+    );
   return (
     <>
       <Heading title="Audit log" />
@@ -37,7 +48,12 @@ export function AuditPage({ inventory }: PageProps) {
                 ...(inventory.cluster.clustered && { Host: (e: Entry) => e.host }),
                 User: (e) => e.user,
                 From: (e) => e.address,
-                Action: (e) => titleOf(e.action),
+                Action: (e) => (
+                  <span>
+                    {titleOf(e.action, e.summary)}
+                    <small class="line">{describeArguments(e.summary)}</small>
+                  </span>
+                ),
                 Target: (e) => e.target,
                 Outcome: (e) => reword(e.outcome),
               }}

@@ -2,7 +2,7 @@
 // Backup targets: shares and directories.
 import { useState } from "preact/hooks";
 import { run, useQuery } from "../api";
-import { ask, changesOf, Choice, confirmRun, filled, Text, type Values } from "../dialog";
+import { ask, changesOf, Choice, confirmRun, FieldError, filled, Text, type Values } from "../dialog";
 import { Table } from "../table";
 import { Action, Capacity, Card, Loaded, State } from "../widgets";
 import { reword } from "../wording";
@@ -99,9 +99,15 @@ function Password({ optional }: { optional?: boolean }) {
   );
 }
 
-async function store(operation: string, { kind: _, again, ...values }: Values, kept: object = {}) {
-  if (values.password !== again) throw new Error("The passwords differ.");
-  return run(operation, { ...kept, ...filled(values) });
+/** "nas:/export" is the usual way to write an NFS share. */
+function withUrl({ kind, ...values }: Values): Values {
+  const location = kind === "nfs" ? values.location.replace(/^([^/]+):\/(?!\/)/, "nfs://$1/") : values.location;
+  return { ...values, location };
+}
+
+async function store(operation: string, { again, ...values }: Values, kept: object = {}) {
+  if (values.password !== again) throw new FieldError("again", "The passwords differ.");
+  return run(operation, { ...kept, ...filled(withUrl(values)) });
 }
 
 export function addTarget(): void {
@@ -130,7 +136,7 @@ function editTarget(target: Target): void {
       </>
     ),
     async submit(values, _files, _transfer, initial) {
-      const argsOf = ({ kind: _, ...fields }: Values) => ({ user: "", options: "", ...filled(fields) });
+      const argsOf = (fields: Values) => ({ user: "", options: "", ...filled(withUrl(fields)) });
       // The host keeps no login for another location.
       const changes =
         values.location === initial.location ? changesOf(argsOf(values), argsOf(initial)) : argsOf(values);

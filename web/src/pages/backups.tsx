@@ -283,7 +283,7 @@ function removeSet(backups: Backup[]): void {
 
 /** Also has the backups of VMs that no longer exist. */
 function Stored({ inventory, name }: { inventory: Inventory; name?: string }) {
-  const query = useQuery<{ backups: Backup[] }>("backup.list", name ? { name } : { latest: true });
+  const query = useQuery<{ backups: Backup[]; warnings?: string[] }>("backup.list", name ? { name } : { latest: true });
   const [filter, setFilter] = useState("");
   return (
     <Card
@@ -306,8 +306,9 @@ function Stored({ inventory, name }: { inventory: Inventory; name?: string }) {
       }
     >
       <Loaded query={query}>
-        {({ backups }) => (
+        {({ backups, warnings }) => (
           <BackupTable
+            isPartial={!!warnings?.length}
             backups={backups.filter((b) => name || matches(filter, b.name, b.job))}
             inventory={inventory}
             overview={!name}

@@ -63,7 +63,7 @@ export function HostTable({ inventory, withActions }: { inventory: Inventory; wi
         Memory: (h) => isOnline(h) && <Capacity total={h.memory_bytes} free={h.memory_available_bytes} />,
         "Running VMs": (h) => h.vms,
       }}
-      actions={withActions ? (h) => <MaintenanceAction host={h} /> : undefined}
+      actions={withActions ? (h) => <MaintenanceAction host={h} inventory={inventory} /> : undefined}
       menu={(h) => <HostActions name={h.name} inventory={inventory} />}
     />
   );

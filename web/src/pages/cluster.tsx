@@ -247,7 +247,10 @@ export function ClusterActions({ name, inventory }: ObjectProps) {
       danger: true,
       body: (
         <>
-          <p>The host must run no VM of the cluster.</p>
+          <p>
+            The host must run no VM of the cluster. It loses the cluster's accounts, API tokens, backup jobs and alarm
+            settings, so you may have to log in again with an account of its system, such as root.
+          </p>
           <Check label="Only forget the cluster on this host, for example if its datastore is lost" name="force" />
         </>
       ),

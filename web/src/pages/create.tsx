@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // The dialogs that create a VM: from nothing, from an OVA file, and as a clone.
 import { useState } from "preact/hooks";
-import { call, fileUrl, isAdmin, notify, run } from "../api";
-import { ask, Check, Choice, Count, FieldError, filled, Lines, Text, Upload, type Values } from "../dialog";
+import { call, fileUrl, isAdmin, notify, run, type Transfer } from "../api";
+import { ask, Check, Choice, Count, FieldError, filled, Lines, Text, type Values } from "../dialog";
 import { GIB, link, names } from "../format";
 import { awaitVm, datastoreOptions, type Inventory, nameOf, refOf, type Vm } from "../inventory";
 import { Action } from "../widgets";
 import { guestSystems } from "../wording";
-import { findFiles, uploadNew } from "./files";
+import { FileSource, StagedUpload } from "./file-source";
+import { findFiles } from "./files";
 import { importFromEsxi } from "./import";
 import { placeArgs, PlaceChoice } from "./places";
 import { askForProperties, type Property } from "./properties";
@@ -31,9 +32,15 @@ export async function networkNames(): Promise<string[]> {
   return networks.map((network) => network.name);
 }
 
-export async function showVm(name: string): Promise<void> {
+/** Opens the page of a new VM, unless the user has left its dialog to do something else. */
+export async function showVm(name: string, { signal }: Transfer): Promise<void> {
   await awaitVm(name);
-  location.hash = link("vm", name);
+  if (signal.aborted) notify(`${name} is ready.`, "success");
+  else location.hash = link("vm", name);
+}
+
+function checkName(name: string, { vms }: Inventory): void {
+  if (vms.some((vm) => vm.registered === name)) throw new FieldError("name", "A VM with this name exists.");
 }
 
 /** Only Linux installers include drivers for the paravirtual devices. */
@@ -73,8 +80,9 @@ async function createVm(inventory: Inventory): Promise<void> {
   const [images, networks] = await Promise.all([findFiles(inventory.datastores, /\.iso$/i), networkNames()]);
   const offered: (string | [string, string])[] =
     networks.length || !isAdmin() ? networks : [[FIRST_NETWORK, "New NAT network"]];
-  let uploaded = "";
+  const staged = new StagedUpload();
   ask({
+    abandon: staged.discard,
     title: "Create a VM",
     button: "Create",
     body: (
@@ -90,25 +98,19 @@ async function createVm(inventory: Inventory): Promise<void> {
           <Count label="Memory (MiB)" name="memory" value={2048} min={32} />
           <Count label="Thin disk (GiB)" name="disk" value={16} />
         </div>
-        <div class="fields">
-          <Choice label="Network" name="network" optional options={[...offered, ["", "None"]]} />
-          <Choice label="Installation image" name="image" optional options={[["none", "None"], ...images]} />
-        </div>
+        <Choice label="Network" name="network" optional options={[...offered, ["", "None"]]} />
         {!networks.length && isAdmin() && (
           <small>
             This host has no network yet. With NAT, a guest can connect out but cannot be reached; to put it on your
             LAN, add a network on the Networks page first.
           </small>
         )}
-        {isAdmin() && <Upload label="Or upload an ISO image" accept=".iso" />}
+        <FileSource label="Installation image" files={images} upload="Or upload an ISO image" accept=".iso" />
       </>
     ),
     async submit({ name, dir, guest_os, firmware, bus, ...values }, [file], transfer) {
-      if (inventory.vms.some((vm) => vm.registered === name))
-        throw new FieldError("name", "A VM with this name exists.");
-      const cdrom = file ? `${dir} ${file.name}` : values.image;
-      if (file && uploaded !== cdrom) await uploadNew(datastoreOf(dir), [], file, transfer);
-      uploaded = cdrom;
+      checkName(name, inventory);
+      const cdrom = (await staged.choose(datastoreOf(dir), file, transfer)) ?? (values.stored || "none");
       if (values.network && !networks.length) {
         await run(inventory.cluster.clustered ? "cluster.network.add" : "network.add", {
           name: FIRST_NETWORK,
@@ -132,7 +134,7 @@ async function createVm(inventory: Inventory): Promise<void> {
         ...placeArgs(values),
         set,
       });
-      await showVm(name);
+      await showVm(name, transfer);
     },
   });
 }
@@ -142,10 +144,12 @@ function askForNetworks(
   name: string,
   old: string[],
   inventory: Inventory,
-  next: (map: string[]) => Promise<void>,
+  next: (map: string[], transfer: Transfer) => Promise<void>,
+  abandon: () => void,
 ): void {
   const options = inventory.networks.map((network) => network.name);
   ask({
+    abandon,
     title: `Networks of ${name}`,
     button: "Import",
     body: old.map((source, i) => (
@@ -156,7 +160,11 @@ function askForNetworks(
         value={options.find((same) => same === source)}
       />
     )),
-    submit: (values) => next(old.map((source, i) => `${source}=${values[`network${i}`]}`)),
+    submit: (values, _files, transfer) =>
+      next(
+        old.map((source, i) => `${source}=${values[`network${i}`]}`),
+        transfer,
+      ),
   });
 }
 
@@ -169,9 +177,11 @@ interface Package {
 function askForConfiguration(
   name: string,
   options: NonNullable<Package["deployment_options"]>,
-  next: (id: string) => Promise<void>,
+  next: (id: string, transfer: Transfer) => Promise<void>,
+  abandon: () => void,
 ): void {
   ask({
+    abandon,
     title: `Configuration of ${name}`,
     button: "Import",
     body: (
@@ -191,14 +201,15 @@ function askForConfiguration(
           ))}
       </>
     ),
-    submit: ({ option }) => next(option),
+    submit: ({ option }, _files, transfer) => next(option, transfer),
   });
 }
 
 async function importOva(inventory: Inventory): Promise<void> {
   const found = await findFiles(inventory.datastores, /\.ov[af]$/i);
-  let uploaded = "";
+  const staged = new StagedUpload();
   ask({
+    abandon: staged.discard,
     title: "Import an OVA",
     button: "Import",
     body: (
@@ -208,8 +219,7 @@ async function importOva(inventory: Inventory): Promise<void> {
           <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
           <PlaceChoice />
         </div>
-        <Upload label="Upload an OVA file" accept=".ova" />
-        <Choice label="Or use a file on a datastore" name="stored" optional options={[["", "None"], ...found]} />
+        <FileSource label="File on a datastore" files={found} upload="Or upload an OVA file" accept=".ova" />
         <div class="fields">
           <Choice
             label="Disks"
@@ -225,34 +235,33 @@ async function importOva(inventory: Inventory): Promise<void> {
       </>
     ),
     async submit({ name, dir, folder, pool, stored, thick, system }, [upload], transfer) {
-      const file = upload ? `${dir} ${upload.name}` : stored;
-      if (!file) throw new Error("Choose a file.");
-      if (upload && uploaded !== file) await uploadNew(datastoreOf(dir), [], upload, transfer);
-      uploaded = file;
+      checkName(name, inventory);
+      const file = (await staged.choose(datastoreOf(dir), upload, transfer)) ?? stored;
+      if (!file) throw new FieldError("stored", "Choose a file.");
       const source = { file, system: system || undefined, deployment_option: undefined as string | undefined };
       const target = { name, dir, ...placeArgs({ folder, pool }), thick: !!thick };
-      async function finish(map_network: string[], property?: Values): Promise<void> {
+      async function finish(map_network: string[], property: Values | undefined, last: Transfer): Promise<void> {
         await run("ova.import", { ...source, ...target, map_network, property });
-        if (upload) await run("file.delete", { path: file });
-        await showVm(name);
+        await staged.discard();
+        await showVm(name, last);
       }
-      async function connect({ properties, networks }: Package): Promise<void> {
-        async function configure(map: string[]): Promise<void> {
+      async function connect({ properties, networks }: Package, current: Transfer): Promise<void> {
+        async function configure(map: string[], last: Transfer): Promise<void> {
           const configurable = properties.filter((property) => property.configurable);
-          if (configurable.length) askForProperties(name, "Import", configurable, (values) => finish(map, values));
-          else await finish(map);
+          if (!configurable.length) return finish(map, undefined, last);
+          askForProperties(name, "Import", configurable, (values, own) => finish(map, values, own), staged.discard);
         }
-        if (networks.length && inventory.networks.length)
-          askForNetworks(name, [...new Set(networks)], inventory, configure);
-        else await configure([]);
+        if (!networks.length || !inventory.networks.length) return configure([], current);
+        askForNetworks(name, [...new Set(networks)], inventory, configure, staged.discard);
+      }
+      async function deploy(id: string, current: Transfer): Promise<void> {
+        source.deployment_option = id;
+        await connect(await call<Package>("ova.properties", source), current);
       }
       const contents = await call<Package>("ova.properties", source);
       const options = contents.deployment_options ?? [];
-      if (options.length < 2) return connect(contents);
-      askForConfiguration(name, options, async (id) => {
-        source.deployment_option = id;
-        await connect(await call<Package>("ova.properties", source));
-      });
+      if (options.length < 2) return connect(contents, transfer);
+      askForConfiguration(name, options, deploy, staged.discard);
     },
   });
 }
@@ -331,7 +340,7 @@ export async function cloneVm(vm: Vm, inventory: Inventory): Promise<void> {
         </details>
       </>
     ),
-    async submit(values) {
+    async submit(values, _files, transfer) {
       const settings = Object.fromEntries(nics.map((nic) => [`${nic.node}.networkName`, values.network]));
       await run("clone", {
         vm: refOf(vm),
@@ -345,7 +354,7 @@ export async function cloneVm(vm: Vm, inventory: Inventory): Promise<void> {
         ...placeArgs(values),
         ...cloudInitArgs(values),
       });
-      await showVm(values.name);
+      await showVm(values.name, transfer);
     },
   });
 }

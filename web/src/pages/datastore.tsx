@@ -244,7 +244,7 @@ export function DatastorePage({ inventory, path: [id, tab, ...folder] }: PagePro
           of={{
             Capacity: <Capacity total={d.capacity_bytes} free={d.free_bytes} />,
             "NFS share": d.server && `${d.server}:${d.export}`,
-            Access: isWritable(d) ? "Read and write" : "Read-only",
+            Access: d.state === "online" && (isWritable(d) ? "Read and write" : "Read-only"),
             "Mounted on": inventory.cluster.clustered && `${mounted.length} of ${hosts.length} hosts`,
             UUID: d.uuid,
           }}

@@ -3,12 +3,12 @@
 import { isAdmin, run } from "../api";
 import { ask, changesOf, Check, Choice, confirmRun, Count, Text } from "../dialog";
 import { GIB, size } from "../format";
-import { type Drive, isRunning, type Nic, refOf, type Vm, type VmProps } from "../inventory";
+import { type Drive, isRunning, nameOf, type Nic, refOf, type Vm, type VmDetails, type VmProps } from "../inventory";
 import { Table } from "../table";
 import { Action, Card, State } from "../widgets";
 import { buses, networkNames } from "./create";
 import { findFiles, listDisks } from "./files";
-import { SHARES, saveSettings, setting } from "./settings";
+import { SHARES, saveSettings, setting, stored } from "./settings";
 
 const MODELS = ["vmxnet3", "virtio", "e1000e", "e1000"];
 const MODES: [string, string][] = [
@@ -26,9 +26,28 @@ const change = (vm: Vm, args: object) => run("set", { vm: refOf(vm), ...args });
 const describeDisk = (d: Drive) =>
   `Disk, ${size(d.bytes)}${d.mode === "persistent" ? "" : ", independent"}${d.multi_writer ? ", multi-writer" : ""}`;
 
-function Remove({ vm, node, disabled }: { vm: Vm; node: string; disabled?: string | false }) {
+/** The argument "expect", with which a change fails if another device has taken the node meanwhile. */
+function identityOf(vm: VmDetails, node: string): object {
+  const key = `${node}.${node.startsWith("ethernet") ? "generatedAddress" : "fileName"}`;
+  return stored(vm, key) ? { [key]: stored(vm, key) } : {};
+}
+
+const macOf = ({ mac }: Nic): string => (/^[0:]+$/.test(mac) ? "" : mac);
+
+function Remove({
+  vm,
+  node,
+  what,
+  disabled,
+}: {
+  vm: VmDetails;
+  node: string;
+  what: string;
+  disabled?: string | false;
+}) {
+  const args = { vm: refOf(vm), remove: node, expect: identityOf(vm, node) };
   const remove = () =>
-    confirmRun("Remove", node, "The VM loses this device. No file is deleted.", "set", { vm: refOf(vm), remove: node });
+    confirmRun("Remove", `${node} from ${nameOf(vm)}`, `The VM loses ${what}. No file is deleted.`, "set", args);
   return (
     <Action needs="set" kind="danger" disabled={disabled} run={remove}>
       Remove
@@ -40,7 +59,15 @@ function Drives({ vm, inventory }: VmProps) {
   const usable = isRunning(vm) ? buses.slice(0, 2) : buses;
   const usual = vm.drives?.find((drive) => drive.kind === "disk")?.node.replace(/\d.*/, "");
   const hasCd = vm.drives?.some((drive) => drive.kind === "cdrom");
-  const bus = <Choice label="Bus" name="bus" options={usable} value={usable.find(([name]) => name === usual)?.[0]} />;
+  const isUsable = usable.some(([name]) => name === usual);
+  const bus = (
+    <>
+      <Choice label="Bus" name="bus" options={usable} value={isUsable ? usual : undefined} />
+      {usual && !isUsable && (
+        <small>The guest needs a driver for this bus. To use that of its other disks, power off the VM first.</small>
+      )}
+    </>
+  );
   const shared = <Check label="Multi-writer, for a cluster of guests" name="multi_writer" />;
   const sharing = (values: object) => ("multi_writer" in values ? { multi_writer: true } : {});
   const add = () =>
@@ -93,15 +120,16 @@ function Drives({ vm, inventory }: VmProps) {
       submit: (values) => change(vm, { ...values, ...sharing(values) }),
     });
   }
-  function edit({ node, bytes }: Drive): void {
+  function edit({ node, path, bytes }: Drive): void {
     const current = Math.ceil(bytes / GIB);
     const [mode, cap] = [`${node}.mode`, `sched.${node}.throughputCap`];
     const [shares, writers] = [`sched.${node}.shares`, `${node}.sharing`];
     ask({
-      title: `Edit ${node}`,
+      title: `Edit ${node} of ${nameOf(vm)}`,
       button: "Save",
       body: (
         <>
+          <p>{path}</p>
           <div class="fields">
             <Count label="New size (GiB)" name="size" min={current} hint={`now ${size(bytes)}`} optional />
             {isAdmin() && <Text label="Limit (IOPS)" name={cap} value={setting(vm, cap)} hint="off" optional />}
@@ -115,17 +143,21 @@ function Drives({ vm, inventory }: VmProps) {
         </>
       ),
       async submit({ size: gib, ...settings }) {
-        await saveSettings(vm, settings);
-        if (Number(gib) * GIB > bytes) await run("extend", { vm: refOf(vm), disk: node, size: Number(gib) * GIB });
+        const [expect, wanted] = [identityOf(vm, node), Number(gib) * GIB];
+        if (wanted > bytes) {
+          await saveSettings(vm, settings, { check: true });
+          await run("extend", { vm: refOf(vm), disk: node, size: wanted, expect });
+        }
+        await saveSettings(vm, settings, { expect });
       },
     });
   }
-  async function insert(device?: string): Promise<void> {
+  async function insert(device?: string, inserted?: string): Promise<void> {
     const images = await findFiles(inventory.datastores, /\.iso$/i);
     ask({
       title: "Choose a CD image",
       button: "Save",
-      body: <Choice label="Image" name="cdrom" options={[...images, ["none", "Empty drive"]]} />,
+      body: <Choice label="Image" name="cdrom" options={[...images, ["none", "Empty drive"]]} value={inserted} />,
       submit: ({ cdrom }) => change(vm, { cdrom, device }),
     });
   }
@@ -179,13 +211,14 @@ function Drives({ vm, inventory }: VmProps) {
                 Edit
               </Action>
             ) : (
-              <Action needs="set" run={() => insert(d.node)}>
+              <Action needs="set" run={() => insert(d.node, d.path ?? "none")}>
                 Change
               </Action>
             )}
             <Remove
               vm={vm}
               node={d.node}
+              what={d.kind === "disk" ? `the disk ${d.path} (${size(d.bytes)})` : "this CD drive"}
               disabled={isRunning(vm) && (d.kind !== "disk" || !/^(scsi|virtio)/.test(d.node)) && POWER_OFF}
             />
           </>
@@ -196,10 +229,16 @@ function Drives({ vm, inventory }: VmProps) {
 }
 
 function Nics({ vm }: VmProps) {
-  function toggle({ node, connected }: Nic): unknown {
+  function toggle({ node, network, connected }: Nic): unknown {
     const args = { vm: refOf(vm), settings: { [`${node}.startConnected`]: connected ? "FALSE" : "TRUE" } };
     return connected
-      ? confirmRun("Disconnect", node, "The guest loses this network connection.", "set", args)
+      ? confirmRun(
+          "Disconnect",
+          `${node} of ${nameOf(vm)}`,
+          `The guest loses its connection to ${network}.`,
+          "set",
+          args,
+        )
       : run("set", args);
   }
   async function add(): Promise<void> {
@@ -216,10 +255,11 @@ function Nics({ vm }: VmProps) {
       submit: (values) => change(vm, values),
     });
   }
-  async function edit({ node, network, model, mac }: Nic): Promise<void> {
+  async function edit(nic: Nic): Promise<void> {
+    const [{ node, network, model }, mac] = [nic, macOf(nic)];
     const networks = await networkNames();
     ask({
-      title: `Edit ${node}`,
+      title: `Edit ${node} of ${nameOf(vm)}`,
       button: "Save",
       body: (
         <>
@@ -234,17 +274,17 @@ function Nics({ vm }: VmProps) {
           {!isRunning(vm) && (
             <div class="fields">
               <Choice label="Model" name="virtualDev" options={MODELS} value={model} />
-              <Text label="MAC address" name="address" value={mac} />
+              <Text label="MAC address" name="address" value={mac} optional={!mac} />
             </div>
           )}
         </>
       ),
       submit({ address = mac, ...values }, _files, _transfer, { address: _, ...initial }) {
         const settings = { ...changesOf(values, initial), ...(address !== mac && { address, addressType: "static" }) };
-        return saveSettings(
-          vm,
-          Object.fromEntries(Object.entries(settings).map(([key, value]) => [`${node}.${key}`, String(value)])),
+        const byKey = Object.fromEntries(
+          Object.entries(settings).map(([key, value]) => [`${node}.${key}`, String(value)]),
         );
+        return saveSettings(vm, byKey, { expect: identityOf(vm, node) });
       },
     });
   }
@@ -265,7 +305,7 @@ function Nics({ vm }: VmProps) {
           Network: (n) => n.network,
           Link: (n) => <State value={n.connected ? "connected" : "disconnected"} />,
           Model: (n) => n.model,
-          "MAC address": (n) => n.mac,
+          "MAC address": (n) => macOf(n) || "Assigned at the first start",
         }}
         actions={(n) => (
           <>
@@ -275,7 +315,7 @@ function Nics({ vm }: VmProps) {
             <Action needs="set" run={() => edit(n)}>
               Edit
             </Action>
-            <Remove vm={vm} node={n.node} />
+            <Remove vm={vm} node={n.node} what={`its adapter on ${n.network}`} />
           </>
         )}
       />

@@ -2,7 +2,7 @@
 // The file browser of a datastore.
 import { useState } from "preact/hooks";
 import { call, fileUrl, isAdmin, run, type Transfer, upload, useQuery } from "../api";
-import { ask, Check, Text } from "../dialog";
+import { ask, Check, Items, Text } from "../dialog";
 import { count, link, size, time } from "../format";
 import { type Datastore, isWritable } from "../inventory";
 import { Table } from "../table";
@@ -73,14 +73,8 @@ export async function findFiles(datastores: Datastore[], pattern: RegExp): Promi
   return found;
 }
 
-export async function uploadNew(
-  datastore: string,
-  folder: string[],
-  file: File,
-  transfer: Transfer,
-  replace = false,
-): Promise<void> {
-  if (!replace && (await list(datastore, folder)).some((entry) => entry.name === file.name))
+export async function uploadNew(datastore: string, folder: string[], file: File, transfer: Transfer): Promise<void> {
+  if ((await list(datastore, folder)).some((entry) => entry.name === file.name))
     throw new Error(`${pathOf(datastore, [...folder, file.name])} already exists.`);
   await upload(datastore, [...folder, file.name].join("/"), file, transfer);
 }
@@ -137,7 +131,12 @@ export function Files({ datastore, folder }: { datastore: Datastore; folder: str
       button: "Delete",
       danger: true,
       body: (
-        <p>This permanently deletes {selected.some(isFolder) ? "the folders and everything in them" : "the files"}.</p>
+        <Items
+          label={
+            selected.some(isFolder) ? "Permanently deleted, with all that the folders contain" : "Permanently deleted"
+          }
+          items={selected.flatMap((entry) => [entry, ...(entry.parts ?? [])]).map((entry) => path(entry.name))}
+        />
       ),
       submit: () => applyToAll("Delete"),
     });
@@ -155,7 +154,14 @@ export function Files({ datastore, folder }: { datastore: Datastore; folder: str
         </>
       ),
       async submit(values, files, transfer) {
-        for (const file of files) await uploadNew(datastore.name, folder, file, transfer, "replace" in values);
+        const present = "replace" in values ? [] : (await list(datastore.name, folder)).map(({ name }) => name);
+        const taken = files.map(({ name }) => name).filter((name) => present.includes(name));
+        if (taken.length) throw new Error(`Nothing was uploaded. These already exist: ${taken.join(", ")}`);
+        for (const [i, file] of files.entries())
+          await upload(datastore.name, [...folder, file.name].join("/"), file, transfer).catch(({ message }) => {
+            const arrived = files.slice(0, i).map(({ name }) => name);
+            throw new Error(`${arrived.length ? `Only ${arrived.join(", ")} arrived. ` : ""}${file.name}: ${message}`);
+          });
       },
     });
   function name(entry: Entry) {

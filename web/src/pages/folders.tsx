@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // The actions on folders of VMs, and the fields that choose them.
 import { run } from "../api";
-import { ask, confirmRun, Several, Text } from "../dialog";
+import { ask, Several, Text } from "../dialog";
 import { describeVms, inventory as current, type ObjectProps, refOf, type Vm } from "../inventory";
 import { folderLink, parentFolder } from "../nodes";
 import { Action } from "../widgets";
@@ -62,7 +62,17 @@ export function FolderActions({ name, inventory }: ObjectProps) {
         if (isShown) location.hash = folderLink(to);
       },
     });
-  const remove = () => confirmRun("Remove", name, "The folder has no VMs.", "folder.remove", { name });
+  const remove = () =>
+    ask({
+      title: `Remove ${name}?`,
+      button: "Remove",
+      danger: true,
+      body: <p>The folder has no VMs.</p>,
+      async submit() {
+        await run("folder.remove", { name });
+        if (isShown) location.replace(folderLink(parentFolder(name)));
+      },
+    });
   const hasVms = inventory.vms.some((vm) => isBelow(vm.folder, name));
   return (
     <>

@@ -7,7 +7,7 @@ import { confirmRun } from "../dialog";
 import { nameOf, refOf, type VmDetails } from "../inventory";
 import { Table } from "../table";
 import { Action, Card, Loaded, State } from "../widgets";
-import { datastorePaths } from "../wording";
+import { datastorePaths, rewordRemedy } from "../wording";
 
 export interface Finding {
   status: string;
@@ -28,7 +28,7 @@ export function FindingTable({ findings }: { findings: Finding[] }) {
         Finding: (f) => (
           <span>
             {datastorePaths(f.detail)}
-            {f.remedy && <small class="line">{f.remedy}</small>}
+            {f.remedy && <small class="line">{rewordRemedy(f.remedy)}</small>}
           </span>
         ),
       }}

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // What can be done to a host, wherever it is shown.
-import { downloadUrl, notify, run } from "../api";
-import { ask, confirmRun, Text } from "../dialog";
-import { count, listOf } from "../format";
+import { call, downloadUrl, notify, run } from "../api";
+import { ask, confirmRun, FieldError, Items, Text } from "../dialog";
+import { count } from "../format";
 import {
   hostOf,
   hostsOf,
@@ -61,10 +61,18 @@ function rename(host: Member): void {
   });
 }
 
-export function MaintenanceAction({ host }: { host: Member }) {
+const runningOn = (host: Member, inventory: Inventory): string[] =>
+  inventory.vms.filter((vm) => isRunning(vm) && hostOf(vm, inventory) === host.name).map(nameOf);
+
+export function MaintenanceAction({ host, inventory }: { host: Member; inventory: Inventory }) {
   const { name, state, maintenance, entering_maintenance } = host;
-  const args = { host: refOfHost(host) };
-  const consequence = "Its VMs migrate to other hosts, and it accepts no new ones.";
+  const args = host.uid ? { host: host.uid } : {};
+  const consequence = (
+    <>
+      <Items label="VMs that migrate to other hosts" items={runningOn(host, inventory)} />
+      <p>The host then starts no VM.</p>
+    </>
+  );
   const enter = () => confirmRun("Evacuate", name, consequence, "host.maintenance.enter", args);
   if (state !== "online")
     return (
@@ -80,10 +88,6 @@ export function MaintenanceAction({ host }: { host: Member }) {
 }
 
 function changeAddresses(host: Member): void {
-  async function change(address: string, before: string | undefined, which: object): Promise<void> {
-    if (address !== (before ?? ""))
-      await run("cluster.address", { host: refOfHost(host), address: address || "none", ...which });
-  }
   ask({
     title: `Cluster addresses of ${host.name}`,
     button: "Save",
@@ -95,27 +99,38 @@ function changeAddresses(host: Member): void {
         <p>The host must already have these addresses.</p>
       </>
     ),
-    async submit({ first, second, migration }) {
-      await change(first.trim(), host.address, {});
-      await change(second.trim(), host.second_address, { second: true });
-      await change(migration.trim(), host.migration_address, { migration: true });
+    async submit(values, _files, _transfer, initial) {
+      const changed = Object.keys(values).filter((field) => values[field] !== initial[field]);
+      const argsOf = (field: string) => ({
+        host: refOfHost(host),
+        address: values[field] || "none",
+        ...(field !== "first" && { [field]: true }),
+      });
+      if (values.second === values.first) throw new FieldError("second", "This must differ from the first address.");
+      for (const field of changed)
+        await call("cluster.address", { ...argsOf(field), check: true }).catch(({ message }) => {
+          throw new FieldError(field, message);
+        });
+      for (const field of changed) await run("cluster.address", argsOf(field));
     },
   });
 }
 
 function power(label: string, operation: string, host: Member, inventory: Inventory): void {
-  const running = inventory.vms.filter((vm) => isRunning(vm) && hostOf(vm, inventory) === host.name);
+  const running = runningOn(host, inventory);
   ask({
     title: `${label} ${host.name}?`,
     button: label,
     danger: true,
     body: (
-      <p>
-        {running.length
-          ? `The host runs ${count(running.length, "VM")}: ${listOf(running.map(nameOf))}. ` +
-            "Those that HA protects migrate if they can, and the others are shut down."
-          : "The host runs no VMs."}
-      </p>
+      <>
+        <Items label={`The host runs ${count(running.length, "VM")}`} items={running} />
+        <p>
+          {running.length
+            ? "Those that HA protects migrate if they can, and the others are shut down."
+            : "The host runs no VMs."}
+        </p>
+      </>
     ),
     async submit() {
       await run(operation, { ...argumentsFor(host), force: running.length > 0 });
@@ -130,7 +145,7 @@ export function HostActions({ name, inventory }: ObjectProps) {
   const href = downloadUrl("host.bundle", argumentsFor(host));
   return (
     <>
-      {inventory.cluster.clustered && <MaintenanceAction host={host} />}
+      {(inventory.cluster.clustered || host.maintenance) && <MaintenanceAction host={host} inventory={inventory} />}
       {inventory.cluster.clustered && <Action run={() => changeAddresses(host)}>Addresses</Action>}
       {inventory.cluster.clustered && (
         <Action disabled={disabled} run={() => rename(host)}>

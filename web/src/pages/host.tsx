@@ -121,7 +121,11 @@ export function HostPage({ inventory, path: [id, tab] }: PageProps) {
       {online && <KvmWarning args={argumentsFor(host)} />}
       <Problem
         kind="warning"
-        text={online ? "" : "The host does not answer. This is what the cluster last knew of it."}
+        text={
+          online
+            ? ""
+            : "The host does not answer. Its VMs that have stopped are listed under the hosts that can start them."
+        }
       />
       {alarms.length > 0 && (
         <section class="card">

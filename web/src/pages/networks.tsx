@@ -4,6 +4,7 @@ import { call, run, useQuery } from "../api";
 import { ask, Check, Choice, confirmRun, Count, filled, saveChanges, Text, type Values } from "../dialog";
 import { link } from "../format";
 import {
+  allNetworks,
   hostsOf,
   type Inventory,
   type Member,
@@ -22,9 +23,13 @@ import { VmList } from "./vms";
 type HostArguments = { host?: string };
 
 const isShared = ({ cluster }: Inventory, name: string): boolean => !!cluster.networks?.includes(name);
-const scopeOf = (inventory: Inventory, name: string): string =>
-  isShared(inventory, name) ? "All hosts" : (inventory.host?.name ?? "");
-const connectionOf = ({ bridge }: Network): string => (bridge ? `Switch ${bridge}` : "NAT");
+function scopeOf(inventory: Inventory, { name, elsewhere }: Network): string {
+  const hosts = hostsOf(inventory).filter((host) => (host.local ? !elsewhere : host.networks?.includes(name)));
+  return isShared(inventory, name) ? "All hosts" : hosts.map((host) => host.name).join(", ");
+}
+const connectionOf = ({ bridge, elsewhere }: Network): string => (elsewhere ? "" : bridge ? `Switch ${bridge}` : "NAT");
+const hostWith = (inventory: Inventory, args: HostArguments): Member | undefined =>
+  hostsOf(inventory).find((host) => (args.host ? refOfHost(host) === args.host : host.local));
 const vlanOf = ({ trunk, vlan }: Network) => (trunk ? `Trunk: ${trunk}` : vlan);
 const vmsOn = ({ vms }: Inventory, name: string) => vms.filter((vm) => vm.networks?.includes(name));
 
@@ -68,24 +73,27 @@ const settingsOf = ({ bridge, vlan, mtu, trunk, allow_macs }: Values) => ({
   allow_macs: allow_macs || "none",
 });
 
-/** With "only", the network is for that host alone. */
-async function addNetwork({ cluster }: Inventory, only?: HostArguments): Promise<void> {
-  const bridges = await switchOptions(only ?? {});
+/** With "alone", the network is only for the host. */
+async function addNetwork(inventory: Inventory, host: HostArguments, alone = false): Promise<void> {
+  const bridges = await switchOptions(host);
+  const hostName = hostWith(inventory, host)?.name;
   ask({
-    title: "Add a network",
+    title: alone ? `Add a network to ${hostName}` : "Add a network",
     button: "Add",
     body: (
       <>
         <Text label="Name" name="name" />
         <NetworkFields bridges={bridges} />
-        {cluster.clustered && !only && <Check label="Add it to all hosts of the cluster" name="everywhere" checked />}
+        {inventory.cluster.clustered && !alone && (
+          <Check label={`Add it to all hosts of the cluster, not only to ${hostName}`} name="everywhere" checked />
+        )}
       </>
     ),
     submit: ({ everywhere, ...values }) =>
       run(everywhere ? "cluster.network.add" : "network.add", {
         ...filled(values, "vlan", "mtu"),
         ...(!values.bridge && { user: true }),
-        ...only,
+        ...(!everywhere && host),
       }),
   });
 }
@@ -93,7 +101,7 @@ async function addNetwork({ cluster }: Inventory, only?: HostArguments): Promise
 function Actions({ network, inventory, args = {} }: { network: Network; inventory: Inventory; args?: HostArguments }) {
   const { name } = network;
   const shared = isShared(inventory, name);
-  const hostName = hostsOf(inventory).find((host) => (args.host ? refOfHost(host) === args.host : host.local))?.name;
+  const hostName = hostWith(inventory, args)?.name;
   async function edit(): Promise<void> {
     const bridges = await switchOptions(args);
     ask({
@@ -127,7 +135,8 @@ function Actions({ network, inventory, args = {} }: { network: Network; inventor
 }
 
 export function NetworkActions({ name, inventory }: ObjectProps) {
-  return <Actions network={inventory.networks.find((network) => network.name === name)!} inventory={inventory} />;
+  const network = inventory.networks.find((candidate) => candidate.name === name);
+  return network ? <Actions network={network} inventory={inventory} /> : null;
 }
 
 /** The networks that a host has besides those of its cluster. */
@@ -136,7 +145,7 @@ export function OwnNetworks({ inventory, args }: { inventory: Inventory; args: H
   return (
     <Card
       title="Networks of this host alone"
-      actions={<Action run={() => addNetwork(inventory, args)}>Add network</Action>}
+      actions={<Action run={() => addNetwork(inventory, args, true)}>Add network</Action>}
     >
       <Loaded query={query}>
         {({ networks }) => (
@@ -159,14 +168,14 @@ export function OwnNetworks({ inventory, args }: { inventory: Inventory; args: H
 
 /** A host reports the state of a network only if it does not work. */
 function stateOn(host: Member, network: Network): { state: string; problem?: string } {
-  if (host.local) return { state: network.state ?? "ok", problem: network.problem };
+  if (host.local && !network.elsewhere) return { state: network.state ?? "ok", problem: network.problem };
   if (host.state !== "online") return { state: "unknown", problem: "The host does not answer." };
   if (!host.networks?.includes(network.name)) return { state: "missing", problem: "The host has no such network." };
   return { state: "ok", ...host.network_states?.[network.name] };
 }
 
 export function NetworkPage({ inventory, path: [name, tab] }: PageProps) {
-  const network = inventory.networks.find((candidate) => candidate.name === name);
+  const network = allNetworks(inventory).find((candidate) => candidate.name === name);
   if (!network) return <NotFound kind="network" name={name} />;
   const hosts = hostsOf(inventory).map((host) => ({ host, ...stateOn(host, network) }));
   return (
@@ -181,7 +190,7 @@ export function NetworkPage({ inventory, path: [name, tab] }: PageProps) {
             VLAN: vlanOf(network),
             MTU: network.mtu,
             "Other MAC addresses": network.bridge && (network.allow_macs ?? "none"),
-            "Defined for": scopeOf(inventory, name),
+            "Defined for": scopeOf(inventory, network),
             "Works on": `${hosts.filter((host) => !host.problem).length} of ${hosts.length} hosts`,
           }}
         />
@@ -217,13 +226,13 @@ export function NetworksPage({ inventory }: PageProps) {
   return (
     <>
       <Heading title="Networks">
-        <Action kind="primary" run={() => addNetwork(inventory)}>
+        <Action kind="primary" run={() => addNetwork(inventory, host.args)}>
           Add network
         </Action>
       </Heading>
       <Card title="Networks for VMs (port groups)">
         <Table
-          rows={inventory.networks}
+          rows={allNetworks(inventory)}
           empty="No networks are defined."
           columns={{
             Name: (n) => <a href={link("network", n.name)}>{n.name}</a>,
@@ -231,8 +240,8 @@ export function NetworksPage({ inventory }: PageProps) {
             VLAN: vlanOf,
             MTU: (n) => n.mtu,
             VMs: (n) => vmsOn(inventory, n.name).length,
-            "Defined for": (n) => scopeOf(inventory, n.name),
-            [`On ${inventory.host?.name}`]: (n) => n.state && <State value={n.state} />,
+            "Defined for": (n) => scopeOf(inventory, n),
+            [`On ${hostWith(inventory, {})?.name}`]: (n) => n.state && <State value={n.state} />,
           }}
           actions={(n) => <NetworkActions name={n.name} inventory={inventory} />}
         />

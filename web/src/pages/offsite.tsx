@@ -118,7 +118,7 @@ function JobChoice({ value }: { value?: string }) {
   );
 }
 
-function send({ name, jobs }: Repository): void {
+function send({ name, jobs }: Repository, sent: () => void): void {
   ask({
     title: `Send new backups to ${name}`,
     button: "Send",
@@ -128,10 +128,10 @@ function send({ name, jobs }: Repository): void {
         <Check label="Read all data again, as after a repair of the repository" name="full" />
       </>
     ),
-    submit: (values) =>
-      run("backup.offsite.send", { name, job: values.job, full: "full" in values }).then(() =>
-        notify(`${name} has the backups of ${values.job}.`, "success"),
-      ),
+    async submit(values) {
+      await run("backup.offsite.send", { name, job: values.job, full: "full" in values }).finally(sent);
+      notify(`${name} has the backups of ${values.job}.`, "success");
+    },
   });
 }
 
@@ -227,6 +227,7 @@ export function Offsite() {
   const isDamaged = ({ name }: Repository) =>
     alarms.some(({ type, subject }) => type === "backup-damaged" && subject === name);
   const [opened, setOpened] = useState<{ name: string }>();
+  const reload = () => setOpened((shown) => shown && { ...shown });
   return (
     <>
       <Card title="Off-site repositories" actions={<Action run={() => edit()}>Add repository</Action>}>
@@ -248,7 +249,7 @@ export function Offsite() {
               actions={(r) => (
                 <>
                   <Action run={() => setOpened({ name: r.name })}>Copies</Action>
-                  <Action run={() => send(r)}>Send</Action>
+                  <Action run={() => send(r, reload)}>Send</Action>
                   <Action run={() => fetchCopies(r.name)}>Fetch</Action>
                   <Action run={() => verify(r)}>Verify</Action>
                   <Action run={() => edit(r)}>Edit</Action>
@@ -262,7 +263,7 @@ export function Offsite() {
         </Loaded>
       </Card>
       {opened && query.data?.repositories.some((r) => r.name === opened.name) && (
-        <Copies key={opened} name={opened.name} reload={() => setOpened({ ...opened })} />
+        <Copies key={opened} name={opened.name} reload={reload} />
       )}
     </>
   );

@@ -4,7 +4,8 @@ import { isAdmin, run, session } from "../api";
 import { ask, Choice, type Values } from "../dialog";
 import { describeVms, inventory as current, refOf, type Vm } from "../inventory";
 
-export const isBelow = (path: string | undefined, node: string): boolean => `${path}/`.startsWith(`${node}/`);
+export const isBelow = (path: string | undefined, node: string): boolean =>
+  path !== undefined && `${path}/`.startsWith(`${node}/`);
 
 type Tree = "folder" | "pool";
 const TOP_LEVEL: [string, string] = ["", "Top level"];

@@ -12,7 +12,8 @@ export interface Command {
 }
 
 const UNSAVED = "The guest does not shut down, so unsaved data is lost.";
-const OFF = ["off", "crashed"];
+const FAILED = ["crashed", "lost"];
+const OFF = ["off", ...FAILED];
 
 /** The first one that applies is the VM's main button. */
 export const commands: Command[] = [
@@ -41,6 +42,7 @@ export const commands: Command[] = [
     warning: UNSAVED,
     kind: "danger",
   },
+  { label: "Leave off", states: FAILED, operation: "stop" },
 ];
 
 export const inventoryCommands: Command[] = [
@@ -56,7 +58,7 @@ export const inventoryCommands: Command[] = [
     label: "Delete",
     states: [...OFF, "template"],
     operation: "delete",
-    warning: "The VM, its disks and its snapshots are permanently deleted.",
+    warning: "This cannot be undone.",
     kind: "danger",
   },
 ];

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // OVF properties: those of a package that is being imported, and those of a VM.
-import { run, useQuery } from "../api";
+import { run, type Transfer, useQuery } from "../api";
 import { ask, Choice, Lines, Text, type Values } from "../dialog";
 import { nameOf, refOf, type Vm } from "../inventory";
 import { Action, Card, Facts } from "../widgets";
@@ -21,10 +21,15 @@ export interface Property {
 /** OVF has no type for a text of several lines, so the name must tell. */
 const MANY_LINES = /(public|authorized|ssh).?keys?|user.?data|certificate/i;
 
+/** A package may write a boolean in lower case. */
+const defaultOf = ({ type, default: value }: Property): string =>
+  type === "boolean" ? value.charAt(0).toUpperCase() + value.slice(1).toLowerCase() : value;
+
 function Field({ property }: { property: Property }) {
   const field = { label: property.label || property.key, name: property.key, value: property.default, optional: true };
   const choices = property.type === "boolean" ? ["True", "False"] : property.choices;
-  if (choices) return <Choice {...field} options={property.default ? choices : ["", ...choices]} />;
+  if (choices)
+    return <Choice {...field} value={defaultOf(property)} options={property.default ? choices : ["", ...choices]} />;
   const isLong = property.type.startsWith("string") && !property.secret && MANY_LINES.test(property.key);
   if (isLong || property.default.includes("\n")) return <Lines {...field} />;
   return <Text {...field} secret={property.secret} />;
@@ -35,9 +40,11 @@ export function askForProperties(
   name: string,
   button: string,
   properties: Property[],
-  submit: (values: Values) => Promise<unknown>,
+  submit: (values: Values, transfer: Transfer) => Promise<unknown>,
+  abandon?: () => void,
 ): void {
   ask({
+    abandon,
     title: `Properties of ${name}`,
     button,
     body: properties.map((property, i) => (
@@ -47,9 +54,9 @@ export function askForProperties(
         <small>{property.description}</small>
       </div>
     )),
-    submit(values) {
-      const changed = properties.filter((property) => values[property.key] !== property.default);
-      return submit(Object.fromEntries(changed.map(({ key }) => [key, values[key]])));
+    submit(values, _files, transfer) {
+      const changed = properties.filter((property) => values[property.key] !== defaultOf(property));
+      return submit(Object.fromEntries(changed.map(({ key }) => [key, values[key]])), transfer);
     },
   });
 }

@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import { downloadUrl, isAdmin, notify, run, useQuery } from "../api";
 import { ask, Check, Choice, confirmRun, Count, filled, Text, type Values } from "../dialog";
-import { link, newestFirst, size, time } from "../format";
+import { compare, link, newestFirst, size, time } from "../format";
 import { datastoreOptions, type Inventory, nameOf, type PageProps, refOf, type VmProps } from "../inventory";
 import { Table } from "../table";
 import { Action, Card, Heading, Loaded, Problem, State } from "../widgets";
@@ -230,23 +230,35 @@ function UnfinishedRestore({ vm, inventory }: VmProps) {
   );
 }
 
+function BackupName({ backup: { name, uid }, inventory }: BackupProps) {
+  return (
+    <span>
+      <a href={link("backups", "Restore", uid ?? name)}>{name}</a>
+      {uid && !inventory.vms.some((vm) => vm.uid === uid) && <small class="line">No longer in the inventory</small>}
+    </span>
+  );
+}
+
 export function BackupTable({
   backups,
   inventory,
   overview,
+  isPartial,
 }: {
   backups: Backup[];
   inventory: Inventory;
   overview?: boolean;
+  /** A target has not answered. */
+  isPartial?: boolean;
 }) {
   const restore = (b: Backup) =>
     ask({
       title: `Restore ${b.name} as of ${time(b.time)}`,
       button: "Restore",
       body: <RestoreFields backup={b} inventory={inventory} />,
-      submit: (values) =>
+      submit: (values, _files, transfer) =>
         run("backup.restore", { backup: b.backup, ...restoreArguments(values) }).then((result) =>
-          showVm(result!.name!),
+          showVm(result!.name!, transfer),
         ),
     });
   const verify = ({ backup }: Backup) =>
@@ -257,11 +269,15 @@ export function BackupTable({
     });
   return (
     <Table
-      rows={overview ? backups : newestFirst(backups, (b) => b.backup.replace(/\d+$/, ""))}
-      empty="No backups."
+      rows={
+        overview
+          ? [...backups].sort((a, b) => compare(a.name, b.name))
+          : newestFirst(backups, (b) => b.backup.replace(/\d+$/, ""))
+      }
+      empty={isPartial ? "No backups could be listed." : "No backups."}
       order={{ VM: (b) => b.name, Time: (b) => b.time }}
       columns={{
-        ...(overview && { VM: (b: Backup) => <a href={link("backups", "Restore", b.uid ?? b.name)}>{b.name}</a> }),
+        ...(overview && { VM: (b: Backup) => <BackupName backup={b} inventory={inventory} /> }),
         Time: (b) => time(b.time),
         Job: (b) => b.job,
         ...(!overview && {
@@ -269,10 +285,8 @@ export function BackupTable({
             `${size(b.bytes)}, ${b.full ? "full" : "incremental"}` +
             (b.left_out?.length ? `, without ${b.left_out.join(", ")}` : ""),
         }),
-        ...(!overview && {
-          Consistency: (b: Backup) => b.consistency,
-          State: (b: Backup) => <State value={stateOf(b)} />,
-        }),
+        ...(!overview && { Consistency: (b: Backup) => b.consistency }),
+        State: (b) => <State value={stateOf(b)} />,
       }}
       actions={(b) => (
         <>
@@ -295,7 +309,7 @@ export function BackupTable({
 }
 
 export function VmBackups({ vm, inventory }: VmProps) {
-  const query = useQuery<{ backups: Backup[] }>("backup.list", { name: refOf(vm) });
+  const query = useQuery<{ backups: Backup[]; warnings?: string[] }>("backup.list", { name: refOf(vm) });
   const jobs = useQuery<{ jobs: { name: string }[] }>("backup.job.list").data?.jobs.map((job) => job.name);
   const last = inventory.backups.get(refOf(vm));
   const backUp = () =>
@@ -320,6 +334,11 @@ export function VmBackups({ vm, inventory }: VmProps) {
         }
       >
         <Loaded query={query}>{({ backups }) => <BackupTable backups={backups} inventory={inventory} />}</Loaded>
+        {query.data?.warnings && (
+          <p class="hint">
+            <a href={link("backups", "Restore")}>The backups of all VMs, also of deleted ones</a>
+          </p>
+        )}
       </Card>
     </>
   );

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // The options of a VM.  Its disks and adapters are in devices.tsx.
 import type { ComponentChildren as Children } from "preact";
-import { run } from "../api";
+import { call, run } from "../api";
 import { ask, changesOf, Check, Choice, Count, type Form, Lines, Text, type Values } from "../dialog";
 import { MIB, size } from "../format";
 import { isRunning, nameOf, refOf, type VmDetails, type VmProps } from "../inventory";
@@ -32,7 +32,7 @@ export const SHARES: [string, string][] = [
 /** The keys of a .vmx have no case. */
 const find = (values: Record<string, string> = {}, key: string): string | undefined =>
   Object.entries(values).find(([name]) => name.toLowerCase() === key.toLowerCase())?.[1];
-const stored = (vm: VmDetails, key: string): string => find(vm.config, key) ?? "";
+export const stored = (vm: VmDetails, key: string): string => find(vm.config, key) ?? "";
 
 /** The value that the host applies.  The forms show "normal", and the absence of a limit, as an empty field. */
 export function setting(vm: VmDetails, key: string): string {
@@ -41,18 +41,26 @@ export function setting(vm: VmDetails, key: string): string {
 const flag = (vm: VmDetails, key: string): boolean => setting(vm, key) === "TRUE";
 const yesNo = (value: unknown): string => (value ? "Yes" : "No");
 
+interface SaveOptions {
+  /** The keys that are checkboxes. */
+  flags?: string[];
+  expect?: object;
+  check?: boolean;
+}
+
 /** Sends only the keys that have changed, because a running VM refuses most.  An empty value removes its key. */
-export async function saveSettings(vm: VmDetails, values: Values, flags: string[] = []): Promise<void> {
+export async function saveSettings(
+  vm: VmDetails,
+  values: Values,
+  { flags = [], ...more }: SaveOptions = {},
+): Promise<void> {
   const changed = Object.entries(values).filter(([key, value]) => !flags.includes(key) && value !== setting(vm, key));
   // A flag that is stored but not applied could take effect through the other changes.
   const isDormant = (key: string) => !flag(vm, key) && /^(true|yes|on|1)$/i.test(stored(vm, key));
   for (const key of flags)
     if (key in values !== flag(vm, key) || isDormant(key)) changed.push([key, key in values ? "TRUE" : "FALSE"]);
-  if (changed.length)
-    await run("set", {
-      vm: refOf(vm),
-      settings: Object.fromEntries(changed.map(([key, value]) => [key, value || null])),
-    });
+  const settings = Object.fromEntries(changed.map(([key, value]) => [key, value || null]));
+  if (changed.length) await (more.check ? call : run)("set", { vm: refOf(vm), settings, ...more });
 }
 
 function Section(props: {
@@ -129,7 +137,7 @@ function Compute({ vm }: VmProps) {
           </div>
         </>
       }
-      submit={(values) => saveSettings(vm, values, running ? [] : FLAGS.slice(0, 3))}
+      submit={(values) => saveSettings(vm, values, { flags: running ? [] : FLAGS.slice(0, 3) })}
     />
   );
 }
@@ -162,7 +170,7 @@ function Boot({ vm }: VmProps) {
           <p>A guest that was installed with one firmware usually does not boot with the other.</p>
         </>
       }
-      submit={(values) => saveSettings(vm, values, FLAGS.slice(3))}
+      submit={(values) => saveSettings(vm, values, { flags: FLAGS.slice(3) })}
     />
   );
 }

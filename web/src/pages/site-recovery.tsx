@@ -2,10 +2,10 @@
 // The recovery of a site from a target: the choices, the plan and the result.
 import { run, useQuery } from "../api";
 import { ask, Check, Choice, filled, Text, type Values } from "../dialog";
-import { names, newestFirst, time } from "../format";
+import { count, names, newestFirst, time } from "../format";
 import { datastoreOptions, type Inventory } from "../inventory";
 import { Table } from "../table";
-import { Action, Card, Loaded, State } from "../widgets";
+import { Action, Card, Loaded, Problem, State } from "../widgets";
 import { reword } from "../wording";
 import { addTarget, type Target, useTargets } from "./backup-targets";
 import type { Interfaces } from "./interfaces";
@@ -42,10 +42,13 @@ function Address({ optional }: { optional?: boolean }) {
   );
 }
 
+/** What needs attention comes first. */
+const RANKS = ["skipped", "failed"];
+
 function Items({ items }: Report) {
   return (
     <Table
-      rows={[...items].sort((a, b) => Number(b.state === "failed") - Number(a.state === "failed"))}
+      rows={[...items].sort((a, b) => RANKS.indexOf(b.state) - RANKS.indexOf(a.state))}
       empty="The configuration is empty."
       columns={{
         Kind: (item) => item.kind,
@@ -62,11 +65,13 @@ function Items({ items }: Report) {
 }
 
 function showResult(report: Report): void {
+  const missing = report.items.filter(({ kind, state }) => kind === "VMs" && state === "skipped").length;
   ask({
     title: report.errors ? "The recovery is incomplete" : "The recovery has ended",
     button: "Done",
     body: (
       <>
+        <Problem kind="warning" text={missing ? `Not recovered: ${count(missing, "VM")}, listed first.` : ""} />
         <p>
           {report.errors
             ? "Correct the failed items, and recover again."
@@ -118,7 +123,7 @@ function choose(inventory: Inventory, target: Target, config: Config): void {
             <Choice
               label={`Datastore for ${old}`}
               name={`map${i}`}
-              options={[["", "The same, if it exists"], ...datastores.map(([, name]) => name)]}
+              options={[["", "The same"], ...datastores.map(([, name]) => name)]}
               optional
             />
           ))}
@@ -220,7 +225,8 @@ export function SiteRecovery({ inventory }: { inventory: Inventory }) {
         }
       >
         <p class="empty">
-          Add the target that has the backups, and recover a configuration from it. If a cluster has lost only its
+          Add the target that has the backups, and recover a configuration from it. If only off-site copies are left,
+          add an empty target, add their repository under Off-site, and fetch them first. If a cluster has lost only its
           hosts, add its datastores and adopt it.
         </p>
       </Card>

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 import { run, useQuery } from "../api";
-import { ask, Check, confirmRun, saveChanges, Text } from "../dialog";
+import { ask, Check, confirmRun, Items, saveChanges, Text } from "../dialog";
 import { time } from "../format";
-import { isRunning, refOf, type VmProps } from "../inventory";
+import { isRunning, nameOf, refOf, type VmProps } from "../inventory";
 import { Action, Card, Loaded, State } from "../widgets";
 
 interface Snapshot {
@@ -98,7 +98,16 @@ export function Snapshots(props: VmProps) {
         run("snapshot.create", { vm, ...values, memory: !!memory, ...(require_quiesce && { require_quiesce: true }) }),
     });
   const removeAll = () =>
-    confirmRun("Delete", "all snapshots", "The VM keeps its current state.", "snapshot.delete-all", { vm });
+    confirmRun(
+      "Delete",
+      `all snapshots of ${nameOf(props.vm)}`,
+      <>
+        <Items label="Snapshots" items={query.data!.snapshots.map(({ name }) => name)} />
+        <p>The VM keeps its current state.</p>
+      </>,
+      "snapshot.delete-all",
+      { vm },
+    );
   return (
     <Card
       title="Snapshot tree"

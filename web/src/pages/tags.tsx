@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // Tags, their categories, and custom attributes.
 import { call, run, useQuery } from "../api";
-import { ask, Choice, confirmRun, saveChanges, Text, type Values } from "../dialog";
-import { count, listOf } from "../format";
+import { ask, Choice, confirmRun, Items, saveChanges, Text, type Values } from "../dialog";
+import { count, link, listOf } from "../format";
 import { describeVms, nameOf, refOf, type Vm, type VmDetails } from "../inventory";
 import { Table } from "../table";
 import { Action, Card, Facts, Heading, Loaded } from "../widgets";
@@ -96,7 +96,11 @@ export function VmLabels({ vm }: { vm: VmDetails }) {
 
 function LabelActions({ label, edit, remove, loss }: { label: Label; edit: () => void; remove: string; loss: string }) {
   const { name, vms } = label;
-  const consequence = vms.length ? `${loss} ${count(vms.length, "VM")}: ${listOf(vms)}.` : "No VM uses it.";
+  const consequence = vms.length ? (
+    <Items label={`${loss} ${count(vms.length, "VM")}`} items={vms} />
+  ) : (
+    "No VM uses it."
+  );
   return (
     <>
       <Action run={edit}>Edit</Action>
@@ -206,7 +210,11 @@ export function TagsPage() {
             <Table
               rows={data.tags}
               empty="No tags. Backup jobs can select VMs by their tags."
-              columns={{ Tag: (t) => t.name, Description: (t) => t.description, VMs: (t) => listOf(t.vms) }}
+              columns={{
+                Tag: (t) => t.name,
+                Description: (t) => t.description,
+                VMs: (t) => t.vms.length > 0 && <a href={link("vms", "", t.name)}>{listOf(t.vms)}</a>,
+              }}
               actions={(t) => (
                 <LabelActions label={t} edit={() => editTag(known, t)} remove="tag.remove" loss="It is removed from" />
               )}

@@ -43,7 +43,7 @@ interface Candidate {
 
 /** The worst first.  The second member is the state whose colour the verdict has. */
 const verdicts: Record<string, [string, string]> = {
-  fails: ["Fails", "failed"],
+  fails: ["Does not boot", "failed"],
   "not-tried": ["Not tried", "not run"],
   unknown: ["Unknown", "unknown"],
   "boots-after-prepare": ["Boots with drivers", "planned"],

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // What can be done to one VM or to several, wherever they are shown.
 import { run } from "../api";
-import { ask, Choice, Text } from "../dialog";
-import { count, listOf, size } from "../format";
+import { ask, Choice, Items, Text } from "../dialog";
 import {
   describeVms,
   hostChoices,
@@ -17,6 +16,7 @@ import {
 import { Action } from "../widgets";
 import { runBatch } from "./batch";
 import { cloneVm, exportOva } from "./create";
+import { describeDeletion } from "./deletion";
 import { moveToFolder } from "./folders";
 import { canMigrate, migrateVms } from "./migrate";
 import { type Command, commands, inventoryCommands, protect } from "./power";
@@ -28,29 +28,25 @@ interface Props {
   inventory: Inventory;
 }
 
-function Victims({ vms }: { vms: Vm[] }) {
-  const disks = vms.flatMap((vm) => vm.disks ?? []);
-  const described = disks.map((disk) => `${disk.path} (${size(disk.bytes)})`);
-  return disks.length ? <p>{`${count(disks.length, "disk")}: ${listOf(described)}`}</p> : null;
-}
-
-function perform({ label, operation, args, warning, kind }: Command, vms: Vm[]): Promise<unknown> | undefined {
+/** "others" were selected too, but the command does not apply to them. */
+async function perform({ label, operation, args, warning, kind }: Command, vms: Vm[], others: string[]) {
   const single = () => run(operation, { vm: refOf(vms[0]), ...args });
-  if (vms.length === 1 && !warning) return single();
+  if (vms.length === 1 && !warning && !others.length) return single();
+  const victims = operation === "delete" && (await describeDeletion(vms));
   ask({
     title: `${label} ${describeVms(vms)}?`,
     button: label,
     danger: !!warning && kind !== "primary",
     body: (
       <>
-        {vms.length > 1 && <p>{listOf(vms.map(nameOf))}</p>}
+        {vms.length > 1 && <Items label="VMs" items={vms.map(nameOf)} />}
+        {victims}
+        <Items label="Left out" items={others} />
         {warning && <p>{warning}</p>}
-        {operation === "delete" && <Victims vms={vms} />}
       </>
     ),
     submit: vms.length === 1 ? single : async () => runBatch(label, vms, operation, args),
   });
-  return undefined;
 }
 
 const affectedBy = (command: Command, { vms, inventory }: Props): Vm[] =>
@@ -58,11 +54,13 @@ const affectedBy = (command: Command, { vms, inventory }: Props): Vm[] =>
 
 export function CommandButton({ command, ...props }: Props & { command: Command }) {
   const affected = affectedBy(command, props);
+  const why = (vm: Vm) => (mayRunOn(command.operation, vm) ? stateOf(vm, props.inventory) : "not permitted");
+  const others = () => props.vms.filter((vm) => !affected.includes(vm)).map((vm) => `${nameOf(vm)} (${why(vm)})`);
   return (
     <Action
       kind={command.kind}
       needs={command.operation}
-      run={() => perform(command, affected)}
+      run={() => perform(command, affected, others())}
       disabled={!affected.length && "Select VMs that this applies to"}
     >
       {command.label}
@@ -151,7 +149,11 @@ export function InventoryItems(props: Props) {
       {vms.every((vm) => mayRunOn("tag.attach", vm)) && (
         <>
           {mayMoveIn("folder") && (
-            <Action needs="folder.put" disabled={disabled} run={() => moveToFolder(vms)}>
+            <Action
+              needs="folder.put"
+              disabled={disabled || (!inventory.folders.length && "Add a folder on the VMs page first")}
+              run={() => moveToFolder(vms)}
+            >
               Move to folder
             </Action>
           )}

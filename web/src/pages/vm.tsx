@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
-import { isOperator, mayRun, useQuery } from "../api";
+import { isAdmin, isOperator, mayRun, useQuery } from "../api";
 import { ago, count, link, size, time } from "../format";
 import {
   datastoresOf,
@@ -112,10 +112,11 @@ function Summary({ vm, inventory }: VmProps) {
   );
 }
 
+/** The supervisor's log has paths of the host, so others get that of the serial port. */
 function Log({ vm }: { vm: VmDetails }) {
-  const query = useQuery<{ text: string }>("log", { vm: refOf(vm) });
+  const query = useQuery<{ text: string }>("log", { vm: refOf(vm), serial: !isAdmin() });
   return (
-    <Card title="Log of the last run">
+    <Card title={isAdmin() ? "Log of the last run" : "Serial output of the last run"}>
       <Loaded query={query}>{({ text }) => (text ? <pre>{text}</pre> : <p class="empty">The log is empty.</p>)}</Loaded>
     </Card>
   );
@@ -130,6 +131,7 @@ function Page({ vm: row, inventory, tab }: VmProps & { tab?: string }) {
     folder: _folder,
     autostart: _autostart,
     tags: _tags,
+    lost: _lost,
     guest_service: _service,
     ...lasting
   } = details.data ?? row;
@@ -146,6 +148,11 @@ function Page({ vm: row, inventory, tab }: VmProps & { tab?: string }) {
       </Heading>
       <Problem text={vm.error ?? details.error} />
       <Problem kind="warning" text={vm.reason && `Paused: ${vm.reason}`} />
+      <Problem
+        text={
+          stateOf(vm, inventory) === "lost" ? "The VM has stopped with its host. Power it on, or choose Leave off." : ""
+        }
+      />
       {alarms.length > 0 && (
         <section class="card">
           <AlarmTable alarms={alarms} inventory={inventory} />
@@ -158,12 +165,14 @@ function Page({ vm: row, inventory, tab }: VmProps & { tab?: string }) {
           Summary: <Summary {...props} />,
           Screen: <Console {...props} kind="screen" />,
           Serial: <Console {...props} kind="serial" />,
-          Load: (
-            <Charts
-              of={{ vm: refOf(vm) }}
-              shown={[plots.cpu, memory, plots.disk, plots.latency, plots.iops, plots.network]}
-            />
-          ),
+          ...(mayRun("history") && {
+            Load: (
+              <Charts
+                of={{ vm: refOf(vm) }}
+                shown={[plots.cpu, memory, plots.disk, plots.latency, plots.iops, plots.network]}
+              />
+            ),
+          }),
           ...(hasDetails(vm) && {
             Settings: <Loaded query={{ data: details.data }}>{() => <Settings {...props} />}</Loaded>,
             Devices: <Loaded query={{ data: details.data }}>{() => <Devices {...props} />}</Loaded>,
@@ -172,7 +181,7 @@ function Page({ vm: row, inventory, tab }: VmProps & { tab?: string }) {
             ...(mayRun("check") && { Health: <VmHealth vm={vm} /> }),
             Activity: <VmActivity {...props} />,
           }),
-          ...(mayRun("host.logs") && { Log: <Log vm={vm} /> }),
+          ...(mayRunOn("log", vm) && { Log: <Log vm={vm} /> }),
         }}
       />
     </>

@@ -29,7 +29,7 @@ import { CommandButton, InventoryItems, PowerItems, VmMenu } from "./vm-actions"
 export const RECENT_BACKUP_DAYS = 7;
 const COLUMNS_KEY = "vm-columns";
 const DEFAULT_COLUMNS = ["State", "Host", "HA", "CPU", "Memory", "IP address", "Last backup"];
-const TROUBLE = ["crashed", "inaccessible", "invalid", "unknown", "conflict"];
+const TROUBLE = ["crashed", "lost", "inaccessible", "invalid", "unknown", "conflict"];
 
 /** Sets of VMs that need attention.  Their names are part of the address of the list. */
 export const concerns = {
@@ -166,9 +166,14 @@ export function VmTable(props: ListProps & { chosen?: Set<string>; choose?: (cho
   );
 }
 
-/** "only" is a state or a concern, by which the list is filtered at first. */
-export function VmList({ inventory, vms, empty, only = "" }: ListProps & { only?: string }) {
-  const [filter, setFilter] = useState("");
+/** "only" is a state or a concern, and "text" a filter, with which the list begins. */
+export function VmList({ inventory, vms, empty, only = "", text = "" }: ListProps & { only?: string; text?: string }) {
+  const [filter, setText] = useState<string>(history.state?.filter ?? text);
+  /** The entry of the history keeps it, so that Back returns to the same list. */
+  function setFilter(next: string): void {
+    history.replaceState({ ...history.state, filter: next }, "");
+    setText(next);
+  }
   const [wanted, setWanted] = useState(only);
   const [chosen, choose] = useState(new Set<string>());
   const states = [...new Set(vms.map((vm) => stateOf(vm, inventory)))].sort();
@@ -183,7 +188,7 @@ export function VmList({ inventory, vms, empty, only = "" }: ListProps & { only?
   return (
     <>
       <div class="heading">
-        <Search label="Filter VMs" change={setFilter} />
+        <Search label="Filter VMs" value={filter} change={setFilter} />
         <Select label="Show" value={wanted} change={setWanted} options={[["", "All VMs"], ...options]} />
         <div class="actions">
           <CommandButton command={{ ...commands[0], kind: undefined }} {...selected} />
@@ -205,7 +210,7 @@ export function VmList({ inventory, vms, empty, only = "" }: ListProps & { only?
   );
 }
 
-export function VmsPage({ inventory, path: [only] }: PageProps) {
+export function VmsPage({ inventory, path: [only, text] }: PageProps) {
   const empty = isOperator()
     ? "Your account has no VMs."
     : "No VMs. Create or import one, or open a datastore to register the VMs on it.";
@@ -215,7 +220,7 @@ export function VmsPage({ inventory, path: [only] }: PageProps) {
         <FolderActions name="" inventory={inventory} />
         <CreateActions inventory={inventory} />
       </Heading>
-      <VmList key={only} inventory={inventory} vms={inventory.vms} empty={empty} only={only} />
+      <VmList key={`${only}/${text}`} inventory={inventory} vms={inventory.vms} empty={empty} only={only} text={text} />
     </>
   );
 }
