@@ -10,21 +10,21 @@
 #include "common/mem.h"
 
 #define TIMEOUT_S 10
-#define ANNOUNCED_TIMEOUT_S 3           /* arrays also announce addresses that this host cannot reach */
+#define ANNOUNCED_TIMEOUT_S 3 /* arrays also announce addresses that this host cannot reach */
 #define MAX_SILENT 64
 
 struct discovery {
 	struct iscsi_target t;
-	const char *asked;              /* the portal that has answered SendTargets */
-	char silent[MAX_SILENT][272];   /* portals that have timed out */
+	const char *asked;	      /* the portal that has answered SendTargets */
+	char silent[MAX_SILENT][272]; /* portals that have timed out */
 	int nsilent;
 	bio_iscsi_found *found;
 	void *user;
 };
 
 /* After a failure @portal is the address that the login was redirected to, or "". */
-static struct iscsi_context *login_at(const struct iscsi_target *t, char portal[272],
-				      const char *iqn, int timeout_s, struct err *err)
+static struct iscsi_context *login_at(const struct iscsi_target *t, char portal[272], const char *iqn, int timeout_s,
+				      struct err *err)
 {
 	char initiator[ISCSI_NAME_MAX + 1];
 	struct iscsi_context *ctx;
@@ -41,11 +41,11 @@ static struct iscsi_context *login_at(const struct iscsi_target *t, char portal[
 	iscsi_set_tcp_user_timeout(ctx, timeout_s * 1000);
 	if ((t->user[0] && iscsi_set_initiator_username_pwd(ctx, t->user, t->password)) ||
 	    iscsi_set_session_type(ctx, iqn ? ISCSI_SESSION_NORMAL : ISCSI_SESSION_DISCOVERY) ||
-	    (iqn && iscsi_set_targetname(ctx, iqn)) || iscsi_connect_sync(ctx, portal) ||
-	    iscsi_login_sync(ctx)) {
+	    (iqn && iscsi_set_targetname(ctx, iqn)) || iscsi_connect_sync(ctx, portal) || iscsi_login_sync(ctx)) {
 		/* libiscsi replaces the cause of a failed connection with that of its refused reconnection. */
 		if (strstr(iscsi_get_error(ctx), "iscsi_service_reconnect"))
-			err_set(err, ERR_PATH_LOST, "%s: no iSCSI target answers; check the address and the port", portal);
+			err_set(err, ERR_PATH_LOST, "%s: no iSCSI target answers; check the address and the port",
+				portal);
 		else
 			err_set(err, ERR_PATH_LOST, "%s: %s", portal, iscsi_get_error(ctx));
 		snprintf(portal, 272, "%s", iscsi_get_target_address(ctx));
@@ -55,8 +55,8 @@ static struct iscsi_context *login_at(const struct iscsi_target *t, char portal[
 	return ctx;
 }
 
-static struct iscsi_context *connect_to(const struct iscsi_target *t, const char *portal,
-					const char *iqn, int timeout_s, struct err *err)
+static struct iscsi_context *connect_to(const struct iscsi_target *t, const char *portal, const char *iqn,
+					int timeout_s, struct err *err)
 {
 	struct iscsi_context *ctx = NULL;
 	char next[272];
@@ -64,8 +64,10 @@ static struct iscsi_context *connect_to(const struct iscsi_target *t, const char
 	snprintf(next, sizeof(next), "%s", portal);
 	for (int i = 0; !ctx && next[0]; i++) {
 		if (i > ISCSI_MAX_REDIRECTS) {
-			err_set(err, ERR_PATH_LOST, "%s: login: too many redirects; check the target's "
-				"portal configuration", portal);
+			err_set(err, ERR_PATH_LOST,
+				"%s: login: too many redirects; check the target's "
+				"portal configuration",
+				portal);
 			break;
 		}
 		ctx = login_at(t, next, iqn, timeout_s, err);

@@ -20,6 +20,7 @@ import {
   test,
   until,
   URL,
+  visit,
 } from "./browser-lib.mjs";
 
 const vm = (name) => hv("list").machines.find((machine) => machine.name === name);
@@ -102,10 +103,12 @@ async function uploadCertificate() {
   await pick(hv("cluster", "status").hosts[0].name);
   await tab("System");
   await button("Upload certificate").click();
-  await submit("Upload", { Certificate: `${process.env.T}/site.pem`, "Private key": `${process.env.T}/site.key` });
+  await fill({ Certificate: `${process.env.T}/site.pem`, "Private key": `${process.env.T}/site.key` });
+  await button("Upload", dialog).click();
   await until(() =>
     sh("openssl s_client -connect 127.0.0.1:8443 </dev/null 2>&1 || true").includes("site.example.org"),
   );
+  await visit(page.url());
   await see("site.example.org");
   assert(!JSON.stringify([hv("audit"), hv("task", "list")]).includes("PRIVATE KEY"));
 }

@@ -11,13 +11,13 @@ const browser = await chromium.launch({
   executablePath: process.argv[2],
   args: ["--disable-gpu", "--no-proxy-server"],
 });
-export const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport: { width: 1366, height: 768 } });
+export const page = await browser.newPage({ viewport: { width: 1366, height: 768 } });
 const problems = [];
 page.setDefaultTimeout(PATIENCE_MS);
 page.on("pageerror", (error) => problems.push(error.stack));
 page.on(
   "request",
-  (request) => /^https:..(127.0.0.1|192.0.2.[23]):8443/.test(request.url()) || problems.push(request.url()),
+  (request) => /^(https:..(127.0.0.1|192.0.2.[23]):8443|data:)/.test(request.url()) || problems.push(request.url()),
 );
 
 export const dialog = page.getByRole("dialog");
@@ -44,6 +44,15 @@ export const hv = (...args) => JSON.parse(execFileSync("hv", [...args, "--json"]
 export async function until(condition) {
   for (const end = Date.now() + PATIENCE_MS; !(await condition()); await page.waitForTimeout(300))
     assert(Date.now() < end, `timed out: ${condition}`);
+}
+
+/** Opens a host's console for the first time, or after it has changed its certificate, and accepts that as a user does. */
+export async function visit(address) {
+  await page.goto("about:blank");
+  await assert.rejects(page.goto(address), /ERR_CERT_/);
+  await page.locator("#details-button").click();
+  await page.locator("#proceed-link").click();
+  await page.locator("#app").waitFor({ state: "attached" });
 }
 
 /** Opens the page of an object, whichever view the tree has. */
@@ -99,7 +108,7 @@ export async function logOut() {
 
 export async function test(steps) {
   try {
-    await page.goto(URL);
+    await visit(URL);
     await steps();
     assert.deepEqual(problems, []);
   } catch (error) {

@@ -78,7 +78,7 @@ async function updates() {
 async function hold(path, cause) {
   let held;
   await page.route(`**/api/${path}`, (route) => {
-    if (held) return route.fallback();
+    if (held || route.request().method() === "GET") return route.fallback();
     held = route;
   });
   await cause();
@@ -164,7 +164,8 @@ async function followRenames() {
   hv("unregister", first);
   hv("rename", second, "two");
   await node("one").waitFor({ state: "detached" });
-  await heading("Not found");
+  await heading("Virtual machines");
+  await see("two is no longer in the inventory");
 }
 
 /** A job keeps its patterns, its lost VM, and the VMs whose names look like patterns or lists. */

@@ -27,6 +27,7 @@ import {
   test,
   URL,
   until,
+  visit,
 } from "./browser-lib.mjs";
 import { checkAccessibility, everyPage, survey } from "./survey.mjs";
 
@@ -66,7 +67,7 @@ async function formCluster() {
   for (const address of ["192.0.2.2", "192.0.2.3"]) {
     await button("Add host").click();
     const token = await dialog.getByRole("textbox").inputValue();
-    await page.goto(`https://${address}:8443/`);
+    await visit(`https://${address}:8443/`);
     await logIn("admin", "secret");
     await discover();
     await button("Add", lun).click();
@@ -92,11 +93,23 @@ async function addPortGroup() {
   await tab("Networking");
   await button("Add network").click();
   await submit("Add", { Name: "private", Connection: "" });
+  await pick("private");
+  await see("host2", main);
   const namesOn = (host) =>
     hv("network", "list", "--host", host)
       .networks.map(({ name }) => name)
       .sort();
   assert.deepEqual([namesOn("host1"), namesOn("host2")], [["lan"], ["lan", "private"]]);
+}
+
+async function mistypeAddress() {
+  await pick("host2");
+  await button("Addresses").click();
+  await fill({ "Second network": "198.51.100.2", Migrations: "192.0.2.77" });
+  await button("Save", dialog).click();
+  await see("does not have the address", dialog.locator(".field", { has: page.getByLabel("Migrations") }));
+  await button("Cancel", dialog).click();
+  assert.equal(hv("cluster", "status").hosts[1].second_address, undefined);
 }
 
 async function createVms() {
@@ -315,7 +328,17 @@ await test(async () => {
   await logIn("admin", "secret");
   await see("There is no datastore yet");
   if (LUNETTE_SCREENSHOTS) await survey("empty", ["#/hosts/host1", "#/vm/gone"]);
-  for (const step of [formCluster, addPortGroup, createVms, useTree, tagBoth, migrate, backUp, actOnBoth]) {
+  for (const step of [
+    formCluster,
+    addPortGroup,
+    mistypeAddress,
+    createVms,
+    useTree,
+    tagBoth,
+    migrate,
+    backUp,
+    actOnBoth,
+  ]) {
     console.log(step.name);
     await step();
   }

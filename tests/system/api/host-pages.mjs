@@ -125,7 +125,7 @@ async function trial() {
   await see("Last trial: ds");
   await page.reload();
   await see("Boots", row("web login"));
-  await see("<b>x</b>", row("Fails"));
+  await see("<b>x</b>", row("Does not boot"));
   await see("allow more time", row("silent"));
   assert.doesNotMatch(await card("Verdicts").innerText(), /'hv |--[a-z]/);
   await picture("trial");

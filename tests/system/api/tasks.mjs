@@ -24,6 +24,7 @@ import {
   tab,
   test,
   until,
+  visit,
   URL,
 } from "./browser-lib.mjs";
 import { checkFit, everyPage } from "./survey.mjs";
@@ -202,7 +203,7 @@ async function newVm() {
     await submit("Import", {
       Name: "imported",
       Datastore: "ds",
-      "Upload an OVA": { name: "new.ova", mimeType: "application/x-tar", buffer: ova },
+      "Or upload an OVA": { name: "new.ova", mimeType: "application/x-tar", buffer: ova },
     });
     await submit("Import", { "Network for VM Network": "lab" });
     assert.equal(await dialog.getByLabel("pin").getAttribute("type"), "password");
@@ -445,7 +446,7 @@ async function cluster() {
     await submit("Create", { "Shared datastore": "ds", "This host's address": "192.0.2.1" });
     await button("Add host").click();
     const token = await dialog.getByRole("textbox").inputValue();
-    await page.goto("https://192.0.2.2:8443/#/cluster");
+    await visit("https://192.0.2.2:8443/#/cluster");
     await logIn("admin", "secret");
     await button("Join cluster").click();
     await submit("Join", { Token: token, "This host's address": "192.0.2.2" });

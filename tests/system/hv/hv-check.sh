@@ -118,6 +118,14 @@ routing()
 	jq -c '.ethernets[] | [.gateway4, .nameservers.addresses[0]]' seed/network-config
 }
 equal "$(routing --ip 192.0.2.5/24)" '["192.0.2.1","192.0.2.53"]'
+equal "$(routing --dns 192.0.2.54)" '["192.0.2.1","192.0.2.54"]'
+equal "$(jq -r '.ethernets[].addresses[]' seed/network-config)" 192.0.2.5/24
+hv set moved ethernet0.generatedAddress= guestinfo.metadata=
+refused 1 'need --ip' hv set moved --dns 192.0.2.53
+equal "$(routing --ip 192.0.2.5/24 --gateway 192.0.2.1)" '["192.0.2.1",null]'
+equal "$(jq -r '.ethernets[].match.macaddress' seed/network-config)" "$(field moved '.nics[0].mac')"
+refused 1 'end with a space' hv rename moved 'moved '
+refused 1 'cannot be blank' hv snapshot create moved --name ' '
 refused 1 'gateway 192.0.2.1 is outside' hv set moved --ip 198.51.100.5/24
 equal "$(routing --ip 198.51.100.5/24 --gateway '' --dns '')" '[null,null]'
 hv delete -y moved

@@ -1,0 +1,312 @@
+// SPDX-License-Identifier: LGPL-2.1-or-later
+// Run by api-dialogs.sh.
+import assert from "node:assert/strict";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import {
+  button,
+  card,
+  choose,
+  dialog,
+  fill,
+  go,
+  hv,
+  logIn,
+  logOut,
+  main,
+  node,
+  open,
+  page,
+  pick,
+  picture,
+  row,
+  see,
+  sh,
+  sidebar,
+  submit,
+  tab,
+  test,
+  URL,
+  until,
+} from "./browser-lib.mjs";
+import { checkAccessibility } from "./survey.mjs";
+
+const { T, MNT } = process.env;
+const create = (name, ...options) => hv("create", name, "--dir", "ds", "-m", "16", "--register", ...options);
+const names = () => hv("list").machines.map(({ name }) => name);
+const listed = (label) => dialog.getByRole("list", { name: label }).getByRole("listitem").allInnerTexts();
+const field = (label) => dialog.locator(".field", { has: page.getByLabel(label) });
+const cancel = () => button("Cancel", dialog).click();
+const disksOf = (vm) => hv("status", vm).drives.filter(({ kind }) => kind === "disk");
+const highlighted = () => sidebar.getByRole("treeitem", { selected: true }).allInnerTexts();
+
+async function refused(name, fields, label, pattern) {
+  await fill(fields);
+  await button(name, dialog).click();
+  await see(pattern, label ? field(label) : dialog);
+  const alert = await dialog.getByRole("alert").boundingBox();
+  const footer = await dialog.locator("form > .actions button").last().boundingBox();
+  assert(alert.y > 0 && alert.y + alert.height <= footer.y, "the error is out of view");
+}
+
+async function download(click) {
+  const [file] = await Promise.all([page.waitForEvent("download"), click()]);
+  return readFileSync(await file.path());
+}
+
+async function deleteMany() {
+  const doomed = Array.from({ length: 11 }, (_, i) => `t${i}`);
+  for (const name of doomed) create(name, "--disk", "1M:thin");
+  sh(`mkdir "$MNT/shared"; vdisk create "$MNT/shared/data.vmdk" 1M`);
+  hv("set", "t0", "--attach-disk", `${MNT}/shared/data.vmdk`);
+  hv("clone", "t1", "tclone", "--linked", "--register");
+  hv("start", "web");
+  await go("VMs");
+  await see("on", row("web"));
+  await main.getByLabel("Select t1", { exact: true }).check();
+  await choose("More", "Delete");
+  await dialog.waitFor();
+  assert.deepEqual(await listed("VMs that cannot be deleted"), ["t1"]);
+  await cancel();
+
+  await row("tclone").waitFor();
+  await main.getByLabel("Select all").check();
+  await choose("More", "Delete");
+  await dialog.waitFor();
+  assert.deepEqual(await listed(/^VMs$/), [...doomed, "tclone"]);
+  assert.equal((await listed("Disks that are deleted")).length, 12);
+  assert.deepEqual(await listed("Disks that stay"), ["[ds] shared/data.vmdk: it is outside the VM's directory"]);
+  assert.deepEqual(await listed("Snapshots that are deleted"), ["1 snapshot of t1"]);
+  assert.deepEqual(await listed("Left out"), ["web (on)"]);
+  await checkAccessibility("a confirmation");
+  await submit("Delete");
+  await see(/Delete: 12 of 12 VMs. t0: .*data.vmdk is kept/);
+  assert.deepEqual(names(), ["web"]);
+  assert(existsSync(`${MNT}/shared/data.vmdk`));
+
+  create("t0");
+  assert(!(await main.getByLabel("Select t0").isChecked()), "a new VM has taken the selection of its namesake");
+}
+
+/** The guests ignore the power button. */
+async function shutDownAndRestart() {
+  hv("start", "t0");
+  await see("on", row("t0"));
+  await main.getByLabel("Select t0").check();
+  await choose("More", "Restart");
+  await submit("Restart");
+  await see("Restart: 2 of 2 VMs were asked.");
+  await button("Shut down").click();
+  await submit("Shut down");
+  await until(() => hv("task", "list", "--running").tasks.filter(({ operation }) => operation === "stop").length === 2);
+  assert.equal(await page.getByText("Shut down: 2 of 2").count(), 0);
+  for (const vm of ["t0", "web"]) hv("stop", "--hard", vm);
+  await go("Audit log");
+  await main.getByLabel("Filter records").fill("power off");
+  await see("Power off", row("t0"));
+}
+
+async function selectInTree() {
+  hv("folder", "add", "undefined");
+  hv("folder", "add", "box");
+  for (const name of ["c1", "c2"]) create(name);
+  hv("folder", "put", "box", "c2");
+  await button("VMs", sidebar).click();
+  await node("c1").click();
+  await page.goto(`${URL}#/vm/t0`);
+  await main.getByRole("heading", { name: "t0" }).waitFor();
+  await node("c2").click({ modifiers: ["Control"] });
+  assert.deepEqual(await highlighted(), ["c2", "t0"]);
+  await node("box").locator(".arrow").click();
+  await node("box").locator(".arrow").click();
+  await node("c2").waitFor();
+  assert.deepEqual(await highlighted(), ["t0"]);
+
+  await node("undefined").click();
+  await button("Remove").click();
+  await submit("Remove");
+  await main.getByRole("heading", { name: "Virtual machines" }).waitFor();
+}
+
+async function findByTag() {
+  hv("tag", "category", "add", "env");
+  for (const [tag, vm] of Object.entries({ prod: "c1", "prod-eu": "c2", preprod: "t0" })) {
+    hv("tag", "add", `env/${tag}`);
+    hv("tag", "attach", `env/${tag}`, vm);
+  }
+  const shown = async () => String(await main.getByRole("row").getByRole("link").allInnerTexts());
+  await go("Tags");
+  await open("c1", main);
+  await until(async () => (await shown()) === "c1");
+  await go("VMs");
+  await main.getByLabel("Filter VMs").fill("prod");
+  await until(async () => (await shown()) === "c1");
+  await open("c1", main);
+  await page.goBack();
+  assert.equal(await main.getByLabel("Filter VMs").inputValue(), "prod");
+}
+
+/** The host starts the task, but its answer and the first poll are lost. */
+async function loseAnswers() {
+  await pick("c1");
+  await tab("Devices");
+  await button("Add disk").click();
+  let sent;
+  await page.route("**/api/call/task.list", (route) => route.abort(), { times: 1 });
+  await page.route("**/api/task/set", (route) => ((sent = route), undefined), { times: 1 });
+  await fill({ Size: 1 });
+  await button("Add", dialog).click();
+  await until(() => sent);
+  const { "x-csrf-token": csrf, "idempotency-key": key } = sent.request().headers();
+  const options = {
+    method: "POST",
+    headers: { "X-CSRF-Token": csrf, "Idempotency-Key": key },
+    body: sent.request().postData(),
+  };
+  const send = (given) => page.evaluate(async (init) => (await fetch("/api/task/set?again", init)).status, given);
+  assert.equal(await send(options), 202);
+  assert.equal(await send({ ...options, body: '{"vm": "c1", "memory": 32}' }), 400);
+  await sent.abort();
+  await dialog.waitFor({ state: "detached" });
+  assert.equal(disksOf("c1").length, 1);
+}
+
+async function editDevices() {
+  const { node: slot } = disksOf("c1")[0];
+  const edit = () => button("Edit", row(slot)).click();
+  await edit();
+  await refused("Save", { "New size": 2, Limit: "abc" }, "Limit", /“Limit \(IOPS\)”/);
+  assert.equal(disksOf("c1")[0].bytes, 2 ** 30);
+  await refused("Save", { "New size": 99999, Limit: "100" }, undefined, /TiB|large|limit|most/);
+  assert.doesNotMatch(readFileSync(`${MNT}/c1/c1.vmx`, "utf8"), /throughputCap/);
+  hv("set", "c1", "--remove", slot);
+  hv("set", "c1", "--add-disk", "1G");
+  await refused("Save", { "New size": 2, Limit: "" }, undefined, "another operation has changed");
+  assert.equal(disksOf("c1")[0].bytes, 2 ** 30);
+  await cancel();
+  await see("c1_1.vmdk", row(slot));
+  await button("Remove", row(slot)).click();
+  await see(/c1_1.vmdk \(1.GiB\)/, page.getByRole("dialog", { name: `Remove ${slot} from c1?` }));
+  await cancel();
+
+  for (const name of ["a", "b"]) writeFileSync(`${MNT}/${name}.iso`, Buffer.alloc(2048));
+  hv("set", "c1", "--cdrom", `${MNT}/b.iso`);
+  await button("Change", row("b.iso")).click();
+  assert.equal(await dialog.getByLabel("Image").inputValue(), "[ds] b.iso");
+  await cancel();
+}
+
+async function refuseSettings() {
+  await tab("Settings");
+  await button("Edit", card("Boot")).click();
+  await refused("Save", { "Secure Boot": true }, undefined, /“Secure Boot”.* is not applied/);
+  await cancel();
+  await button("Edit", card("CPU and memory")).click();
+  await refused("Save", { "CPU limit": "abc" }, "CPU limit", /abc/);
+  await refused("Save", { "CPU limit": "", "Memory reservation": 999999 }, "Memory reservation", /999999|exceed|more/);
+  await cancel();
+  await button("Edit", card("Cloud-init")).click();
+  await refused("Save", { "Public SSH keys": "nonsense" }, "Public SSH keys", /^“Public SSH keys” is not a list/);
+  await cancel();
+}
+
+async function importOva() {
+  const properties = [..."abcdefghi"].flatMap((key) => ["--add-property", `${key}=string`]);
+  hv("set", "c2", "--add-disk", "1M", "--add-property", "level=int(1..9)", ...properties);
+  await pick("c2");
+  await choose("More", "Export OVA");
+  const ova = await download(() => submit("Export"));
+  const upload = (buffer) => ({ "Or upload an OVA": { name: "new.ova", mimeType: "application/x-tar", buffer } });
+  async function begin(fields) {
+    await go("VMs");
+    await button("Import OVA").click();
+    await dialog.waitFor();
+    await fill(fields);
+  }
+  await begin(upload(Buffer.from("not an archive")));
+  await refused("Import", { Name: "c2" }, "Name", "exists");
+  assert(!existsSync(`${MNT}/new.ova`));
+  await refused("Import", { Name: " copy " }, undefined, /new.ova/);
+  await submit("Import", upload(ova));
+  await refused("Import", { level: 42 }, "level", "“level”: give a whole number of 1 to 9");
+  await picture("tall-dialog");
+  await cancel();
+  await until(() => !existsSync(`${MNT}/new.ova`));
+
+  await begin({ ...upload(Buffer.from("replaced")), "File on a datastore": "[ds] c2.ova", Name: " copy " });
+  await submit("Import");
+  await submit("Import");
+  await main.getByRole("heading", { name: "copy", exact: true }).waitFor();
+  assert(names().includes("copy"));
+}
+
+async function continueInBackground() {
+  let held;
+  await page.route("**/api/task/clone", (route) => ((held = route), undefined), { times: 1 });
+  await choose("More", "Clone");
+  await fill({ Name: "later" });
+  await button("Create", dialog).click();
+  await button("Continue in background", dialog).click();
+  await until(() => held);
+  await held.continue();
+  await see("later is ready");
+  await main.getByRole("heading", { name: "copy", exact: true }).waitFor();
+}
+
+async function useFiles() {
+  const file = (name) => ({ name, mimeType: "text/plain", buffer: Buffer.from(name) });
+  await pick("ds");
+  await button("Upload").click();
+  await refused("Upload", { Files: [file("c.iso"), file("b.iso")] }, undefined, /Nothing was uploaded.*b.iso/);
+  assert(!existsSync(`${MNT}/c.iso`));
+  await cancel();
+  await page.goto(`${URL}#/host`);
+  assert.equal((await download(() => button("Support bundle").click())).readUInt16BE(), 0x1f8b);
+
+  hv("host", "maintenance", "enter");
+  await button("Exit maintenance").click();
+  await until(() => !hv("host", "status").maintenance);
+}
+
+async function changeRole() {
+  hv("user", "add", "alice", "--role", "admin", "--password-file", `${T}/users`);
+  await logOut();
+  await logIn("alice", sh('head -n 1 "$T/users"').trim());
+  await see("alice (administrator)");
+  hv("user", "set", "alice", "--role", "operator", "--vms", "web");
+  await see("alice (operator)");
+  await pick("web");
+  await tab("Log");
+  await main.locator("pre").waitFor();
+  hv("user", "set", "alice", "--role", "power");
+  await see("alice (power control)");
+  await main.getByRole("heading", { name: "web", exact: true }).waitFor();
+  assert.deepEqual(
+    await page
+      .getByLabel("Sections")
+      .getByRole("link", { name: /Load|Log/ })
+      .count(),
+    0,
+  );
+  hv("user", "set", "alice", "--role", "read-only");
+  await see("alice (read-only)");
+}
+
+await test(async () => {
+  await logIn("admin", "secret");
+  for (const step of [
+    deleteMany,
+    shutDownAndRestart,
+    selectInTree,
+    findByTag,
+    loseAnswers,
+    editDevices,
+    refuseSettings,
+    importOva,
+    continueInBackground,
+    useFiles,
+    changeRole,
+  ]) {
+    console.log(step.name);
+    await step();
+  }
+});
