@@ -133,7 +133,8 @@ static int refuse_value(const char *name, const struct snap_property_type *type,
 		return err_set(err, ERR_INVALID, "cannot set the OVF property \"%s\": give one of %s", name,
 			       type->choices);
 	if (isfinite(type->min) && isfinite(type->max))
-		snprintf(range, sizeof(range), " of %.15g to %.15g%s", type->min, type->max, unit);
+		snprintf(range, sizeof(range), " %s %.15g to %.15g%s", is_text ? "of" : "from", type->min, type->max,
+			 unit);
 	else if (isfinite(type->min))
 		snprintf(range, sizeof(range), " of at least %.15g%s", type->min, unit);
 	else if (isfinite(type->max))

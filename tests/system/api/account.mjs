@@ -98,8 +98,19 @@ async function requireCodes() {
   await until(() => canLogIn({ password }));
 }
 
-async function uploadCertificate() {
+async function turnOffCodesOfSystemAccount() {
   await logIn("admin", "secret");
+  await button("My account", page).click();
+  await button("Turn on").click();
+  const secret = await dialog.locator("code").innerText();
+  await submit("Turn on", { "Current password": "secret", "One-time code": codeAt(secret, "now") });
+  await go("Accounts");
+  await button("Turn off codes", row("system:admin")).click();
+  await submit("Turn off codes");
+  assert.deepEqual(hv("user", "list").system_totp, []);
+}
+
+async function uploadCertificate() {
   await pick(hv("cluster", "status").hosts[0].name);
   await tab("System");
   await button("Upload certificate").click();
@@ -119,5 +130,6 @@ await test(async () => {
   await useFolders();
   await changePassword();
   await requireCodes();
+  await turnOffCodesOfSystemAccount();
   await uploadCertificate();
 });

@@ -23,7 +23,10 @@ await test(async () => {
   await submit("Save", { "On each host": 3 });
   assert.equal(hv("backup", "limits", "show").per_host, 3);
 
+  hv("unregister", "db");
   await tab("Restore");
+  await see("No longer in the inventory");
+  await see(/^(done|verified)$/, card("The newest backup of each VM"));
   await card("The newest backup of each VM").getByRole("link", { name: "db" }).click();
   await button("Delete all").click();
   await submit("Delete");

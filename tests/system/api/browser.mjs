@@ -89,8 +89,11 @@ async function hold(path, cause) {
 /** A late refusal must not bring up the login form, during a logout or after the next login. */
 async function lateRefusals() {
   async function refuse(route) {
-    await route.fulfill({ status: 401, json: {} });
-    await (await route.request().response()).finished();
+    // After a reply that the test has made up, Chromium would no longer accept the certificate.
+    await route.continue({ headers: { ...route.request().headers(), authorization: "Bearer expired" } });
+    const response = await route.request().response();
+    assert.equal(response.status(), 401);
+    await response.finished();
     await page.evaluate(() => new Promise(requestAnimationFrame));
     assert.equal(await page.getByLabel("User name").count(), 0);
   }

@@ -266,7 +266,7 @@ async function actOnBoth() {
   assert.deepEqual([operation, tags, window], ["start", ["tier/gold"], 30]);
   await button("Run now", row("evening")).click();
   await submit("Run");
-  await see("evening: 1 of 1 VM.", page);
+  await see("evening: 0 of 1 VM. web: it is on", page);
 }
 
 async function loseHost() {

@@ -121,6 +121,7 @@ async function selectInTree() {
   await node("c2").waitFor();
   assert.deepEqual(await highlighted(), ["t0"]);
 
+  assert.throws(() => hv("folder", "rename", "box", "box/inner"), /into itself/);
   await node("undefined").click();
   await button("Remove").click();
   await submit("Remove");
@@ -227,7 +228,7 @@ async function importOva() {
   assert(!existsSync(`${MNT}/new.ova`));
   await refused("Import", { Name: " copy " }, undefined, /new.ova/);
   await submit("Import", upload(ova));
-  await refused("Import", { level: 42 }, "level", "“level”: give a whole number of 1 to 9");
+  await refused("Import", { level: 42 }, "level", "“level”: give a whole number from 1 to 9");
   await picture("tall-dialog");
   await cancel();
   await until(() => !existsSync(`${MNT}/new.ova`));
@@ -258,6 +259,10 @@ async function useFiles() {
   await button("Upload").click();
   await refused("Upload", { Files: [file("c.iso"), file("b.iso")] }, undefined, /Nothing was uploaded.*b.iso/);
   assert(!existsSync(`${MNT}/c.iso`));
+  await cancel();
+  await go("Storage");
+  await button("Discover iSCSI targets").click();
+  await refused("Discover", { Portal: "127.0.0.1:1" }, undefined, "no iSCSI target answers");
   await cancel();
   await page.goto(`${URL}#/host`);
   assert.equal((await download(() => button("Support bundle").click())).readUInt16BE(), 0x1f8b);

@@ -24,7 +24,10 @@ await test(async () => {
   await dialog.getByText("Retention and limits").click();
   await submit("Save", { "Keep weekly": 4 });
   await see("4 weekly");
+  await button("Copies").click();
+  await see("No copies.");
   await act("Send", "Send", { Job: "nightly" });
+  await see("db", card("Copies in vault"));
   await act("Verify", "Verify", { Share: 100 });
   await act("Fetch", "Fetch", { Target: "spare" });
   await button("Copies").click();

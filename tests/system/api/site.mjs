@@ -7,7 +7,10 @@ await test(async () => {
   await go("Backups");
   await tab("Targets");
   await button("Add target").click();
-  await fill({ Name: "near", Kind: "smb", Location: "smb://127.0.0.1/backup", "Mount options": "suid" });
+  await fill({ Name: "near", Kind: "nfs", Location: "127.0.0.1:/backup", "Mount options": "suid" });
+  await button("Add", dialog).click();
+  await see("is not supported", dialog);
+  await fill({ Kind: "smb", Location: "smb://127.0.0.1/backup", "Mount options": "suid" });
   await button("Add", dialog).click();
   await see("is not supported", dialog);
   await submit("Add", { Kind: "directory", Location: "[ds] old" });
@@ -23,9 +26,11 @@ await test(async () => {
   await picture("targets");
 
   hv("token", "create", "robot");
+  hv("create", "unsaved", "--dir", "ds", "-m", "16", "--register");
+  hv("backup", "job", "set", "nightly", "--exclude", "unsaved");
   hv("backup", "run", "nightly");
   hv("token", "revoke", "robot");
-  hv("delete", "--yes", "web");
+  for (const vm of ["web", "unsaved"]) hv("delete", "--yes", vm);
   await tab("Site recovery");
   await button("Recover", row("this site")).click();
   await dialog.getByLabel("Rehearsal:").check();
@@ -36,7 +41,8 @@ await test(async () => {
   await see("planned", dialog);
   assert.deepEqual(hv("token", "list").tokens, []);
   await submit("Recover");
-  await see("power on the VMs", dialog);
+  await see("Not recovered: 1 VM", dialog);
+  assert.match(await dialog.getByRole("row").nth(1).innerText(), /unsaved/);
   assert.equal(hv("token", "list").tokens[0].name, "robot");
   assert.equal(hv("status", "web").state, "off");
 });

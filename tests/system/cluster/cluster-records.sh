@@ -31,13 +31,6 @@ step "an address that the host does not have"
 refused 1 'host2 does not have the address' cluster address host2 192.0.2.22
 refused 2 'host2 does not have the address' cluster address host2 192.0.2.77 --migration
 
-step "a VM is listed on a host that can start it"
-tiny_vm resting idle
-on 1 hv cluster home host2 resting
-on 1 hv host maintenance enter host2
-await shows 3 '.machines[] | select(.name == "resting").host == "host1"' list
-on 1 hv host maintenance exit host2
-
 step "a host that is cut off reports only itself"
 unplug 2 mgmt
 await has_alarm 1 host-down host2
@@ -74,3 +67,9 @@ on 1 hv start db --host esx-03
 on 3 kill -KILL "$(field 3 db .pid)"
 await has_alarm 1 vm-crashed db
 expect 1 '[.alarms[] | select(.type == "vm-crashed").subject] == ["db"]' alarm list
+
+step "a VM is listed on a host that can start it"
+tiny_vm resting idle
+on 1 hv cluster home host2 resting
+on 1 hv host maintenance enter host2
+await shows 1 '.machines[] | select(.name == "resting").host_id == 1' list

@@ -61,6 +61,19 @@ site_is_busy()
 	done
 }
 
+# The start of the site waits after its first VM.
+interrupt_start()
+{
+	local command
+
+	on 1 hv site start &
+	command=$!
+	await shows 1 'any(.tasks[]; .operation == "site.start" and .phase == "wait for the guests")' task list --running
+	runs_on 3 a
+	site_is_busy
+	interrupt $command
+}
+
 mkdir "$LAB/bin"
 printf '#!/bin/sh\nhostname >>"%s"\n' "$LAB/powered-off" >"$LAB/bin/systemctl"
 chmod +x "$LAB/bin/systemctl"
@@ -160,7 +173,7 @@ wait $command
 
 step "a shutdown and a start of the site are interrupted, beside others"
 on 1 hv ha enable c --priority high
-on 3 hv autostart a --order 1
+on 3 hv autostart a --order 1 --delay 600
 on 1 hv start a --host host3
 on 1 hv start c --host host2
 on 1 hv site shutdown --vms-only --timeout 600 --yes &
@@ -170,16 +183,11 @@ site_is_busy
 interrupt $command
 on 2 hv stop --hard b
 expect 2 '[.vms[].name] == ["c", "a"]' site shutdown --vms-only --timeout 1 --force --yes
-hold_locks 2 /run/ds/b/b.vmx.snapshot.lck
-on 1 hv site start &
-command=$!
-await runs_task 1 start b
-site_is_busy
-interrupt $command
-on 2 hv stop --hard c
-release_locks
-await shows 1 '.tasks == []' task list --running
-expect 2 '[.vms[].name] == ["a", "c", "b"] and .vms[1].state == "done"' site start
+interrupt_start
+on 2 hv stop --hard a
+interrupt_start
+on 3 hv autostart a --delay 0
+expect 2 '[.vms[] | .name + " " + .state] == ["a skipped", "c done", "b done"]' site start
 expect 1 '.vms == []' site start
 
 step "the site shuts down, and starts in order"
