@@ -9,8 +9,8 @@ enum subject_kind { SUBJECT_OTHER, SUBJECT_VM, SUBJECT_HOST, SUBJECT_DATASTORE, 
 static enum subject_kind kind_of(const char *type)
 {
 	static const char *const types[] = {
-		[SUBJECT_VM] = "@(vm-*|ha-*|autostart-*|restore-*|snapshot-*|thaw-*|"
-			       "backup-@(damaged|held|mixed|stale|test))",
+		[SUBJECT_VM] = ("@(vm-*|ha-*|autostart-*|restore-*|snapshot-*|thaw-*|"
+				"backup-@(damaged|held|mixed|stale|test))"),
 		[SUBJECT_HOST] = "@(host-down|host-outdated|certificate|system-disk)",
 		[SUBJECT_DATASTORE] = "@(datastore-*|host-fenced|path-lost|recovery-failed)",
 		[SUBJECT_SCHEDULE] = "schedule-*",

@@ -356,7 +356,6 @@ export function Items({ label, items }: { label: string; items: Children[] }) {
   return items.length ? (
     <fieldset>
       <legend>{label}</legend>
-      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
       <ul aria-label={label} tabIndex={0}>
         {items.map((item) => (
           <li>{item}</li>

@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # Tier: ci
-# The console's confirmations, errors and selections say what is so, and its downloads work with the default certificate.
+# The console's confirmations, errors, selections and downloads.
 # shellcheck source=tests/system/api/lib.sh
 . "$(dirname "$0")/lib.sh"
 

@@ -46,7 +46,7 @@ export async function until(condition) {
     assert(Date.now() < end, `timed out: ${condition}`);
 }
 
-/** Opens a host's console for the first time, or after it has changed its certificate, and accepts that as a user does. */
+/** Opens a console whose certificate is new to the browser, and accepts that on the warning page. */
 export async function visit(address) {
   await page.goto("about:blank");
   await assert.rejects(page.goto(address), /ERR_CERT_/);
@@ -94,6 +94,18 @@ export async function submit(name, fields = {}) {
     assert.deepEqual(await opened.locator("[role=alert]").allInnerTexts(), []);
     return !(await opened.count());
   });
+}
+
+/** Calls "cause", and holds the next request for the path. */
+export async function hold(path, cause) {
+  let held;
+  await page.route(`**/api/${path}`, (route) => {
+    if (held || route.request().method() === "GET") return route.fallback();
+    held = route;
+  });
+  await cause();
+  await until(() => held);
+  return held;
 }
 
 export async function logIn(user, password) {

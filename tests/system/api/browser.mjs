@@ -8,6 +8,7 @@ import {
   dialog,
   fill,
   go,
+  hold,
   hv,
   logIn,
   logOut,
@@ -72,18 +73,6 @@ async function updates() {
   await submit("Remediate");
   await button("Resume").waitFor(); // the running VM has no other host
   await see("enter maintenance");
-}
-
-/** Calls "cause", and holds the next request for the path. */
-async function hold(path, cause) {
-  let held;
-  await page.route(`**/api/${path}`, (route) => {
-    if (held || route.request().method() === "GET") return route.fallback();
-    held = route;
-  });
-  await cause();
-  await until(() => held);
-  return held;
 }
 
 /** A late refusal must not bring up the login form, during a logout or after the next login. */

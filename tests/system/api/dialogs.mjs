@@ -9,6 +9,7 @@ import {
   dialog,
   fill,
   go,
+  hold,
   hv,
   logIn,
   logOut,
@@ -151,12 +152,9 @@ async function loseAnswers() {
   await pick("c1");
   await tab("Devices");
   await button("Add disk").click();
-  let sent;
   await page.route("**/api/call/task.list", (route) => route.abort(), { times: 1 });
-  await page.route("**/api/task/set", (route) => ((sent = route), undefined), { times: 1 });
   await fill({ Size: 1 });
-  await button("Add", dialog).click();
-  await until(() => sent);
+  const sent = await hold("task/set", () => button("Add", dialog).click());
   const { "x-csrf-token": csrf, "idempotency-key": key } = sent.request().headers();
   const options = {
     method: "POST",
@@ -241,13 +239,10 @@ async function importOva() {
 }
 
 async function continueInBackground() {
-  let held;
-  await page.route("**/api/task/clone", (route) => ((held = route), undefined), { times: 1 });
   await choose("More", "Clone");
   await fill({ Name: "later" });
-  await button("Create", dialog).click();
+  const held = await hold("task/clone", () => button("Create", dialog).click());
   await button("Continue in background", dialog).click();
-  await until(() => held);
   await held.continue();
   await see("later is ready");
   await main.getByRole("heading", { name: "copy", exact: true }).waitFor();

@@ -68,7 +68,7 @@ interrupt_start()
 
 	on 1 hv site start &
 	command=$!
-	await shows 1 'any(.tasks[]; .operation == "site.start" and .phase == "wait for the guests")' task list --running
+	await shows 1 'any(.tasks[]; .state == "running" and .phase == "wait for the guests")' task list
 	runs_on 3 a
 	site_is_busy
 	interrupt $command
