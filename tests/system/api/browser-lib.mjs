@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { createRequire } from "node:module";
 
-export const URL = "https://127.0.0.1:8443/";
+export const URL = process.env.CONSOLE_URL ?? "https://127.0.0.1:8443/";
 const PATIENCE_MS = 1000 * (process.env.PATIENCE ?? 180);
 const { chromium } = createRequire(`${process.cwd()}/web/work/`)("playwright-core");
 const browser = await chromium.launch({
@@ -17,7 +17,7 @@ page.setDefaultTimeout(PATIENCE_MS);
 page.on("pageerror", (error) => problems.push(error.stack));
 page.on(
   "request",
-  (request) => /^(https:..(127.0.0.1|192.0.2.[23]):8443|data:)/.test(request.url()) || problems.push(request.url()),
+  (request) => /^(https:..(127.0.0.1|192.0.2.[123]):8443|data:)/.test(request.url()) || problems.push(request.url()),
 );
 
 export const dialog = page.getByRole("dialog");

@@ -32,7 +32,15 @@ import {
 import { checkAccessibility, everyPage, survey } from "./survey.mjs";
 
 const { T, LUNETTE_SCREENSHOTS } = process.env;
-const OBJECTS = ["#/hosts/host2", "#/hosts/host3", "#/datastore/san", "#/network/lan", "#/folder/prod", "#/vm/web"];
+const OBJECTS = [
+  "#/hosts/host2",
+  "#/hosts/host3",
+  "#/datastore/san",
+  "#/network/lan",
+  "#/folder/prod",
+  "#/pool/team",
+  "#/vm/web",
+];
 const FORMULA = "=db<b>";
 /** Buttons that change nothing on the hosts. */
 const HARMLESS = /^(My account|Log out|Recent tasks.*|Columns|Export|Check again|Previous|Next)$/;
@@ -209,6 +217,25 @@ async function tagBoth() {
   await page.keyboard.press("Escape");
 }
 
+async function addPool() {
+  await go("Pools");
+  await button("New pool").click();
+  await submit("Add", { Name: "team" });
+  await open("team", main);
+  await button("Edit", card("Quota")).click();
+  await submit("Save", { vCPUs: 1 });
+  await pick("web");
+  await choose("More", "Move to pool");
+  await submit("Move", { Pool: "team" });
+  await go("Accounts");
+  await button("Grant a role").click();
+  await submit("Grant", { For: "group", Name: "developers", Place: { label: "Pool team" } });
+  assert.equal(status("web").pool, "team");
+  await go("Storage");
+  await button("Search for waste").click();
+  await see("Nothing was found", card("Waste"));
+}
+
 async function migrate() {
   await pick("web");
   for (const host of status("web").host === "host3" ? ["host2", "host3"] : ["host3"]) {
@@ -335,6 +362,7 @@ await test(async () => {
     createVms,
     useTree,
     tagBoth,
+    addPool,
     migrate,
     backUp,
     actOnBoth,

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # shellcheck shell=bash
-# Sourced after the cluster lab: host1 is an emulated Debian server.  QEMU runs on the switch, which has no route out.
-# The NIC ens3 is in "mgmt" and reaches the array through its gateway.  ens4 is in "guests".
+# Sourced after tutorial-lib.sh: host1 is an emulated Debian server.  QEMU runs on the switch, which has no route out.
+# The NIC ens3 is in "mgmt" and reaches the array through its gateway.  ens4 and ens5 are in "guests".
 lab_require mmdebstrap ssh ssh-keygen qemu-img
 SERVER_PACKAGES=apt,systemd-sysv,udev,dbus,kmod,linux-image-amd64,initramfs-tools,zstd,ifupdown,netbase,openssh-server
 SERVER_ROOT=$LAB/root
@@ -49,6 +49,8 @@ server_install()
 		address add 192.0.2.254/24 dev mgmt
 		tuntap add mgmt1 mode tap
 		tuntap add guests1 mode tap
+		tuntap add spare1 mode tap
+		link set spare1 up master guests
 		link set mgmt1 up master mgmt
 		link set guests1 up master guests
 	END
@@ -65,6 +67,7 @@ server_on()
 			tsc=reliable norandmaps nokaslr systemd.journald.forward_to_console=1' \
 		-netdev tap,id=mgmt,ifname=mgmt1,script=no,downscript=no -device virtio-net,netdev=mgmt,addr=3 \
 		-netdev tap,id=guests,ifname=guests1,script=no,downscript=no -device virtio-net,netdev=guests,addr=4 \
+		-netdev tap,id=spare,ifname=spare1,script=no,downscript=no -device virtio-net,netdev=spare,addr=5 \
 		-drive "file=$LAB/server.img,if=virtio,format=raw,cache=unsafe" \
 		-virtfs "local,path=$LAB/nas,mount_tag=nas,security_model=none"
 }
@@ -80,6 +83,61 @@ server()
 {
 	on 0 ssh -F none -i "$LAB/key" -o "UserKnownHostsFile=$LAB/known_hosts" -o BatchMode=yes -o ConnectTimeout=60 \
 		-o ServerAliveInterval=30 -o KexAlgorithms=curve25519-sha256 root@192.0.2.1 "${*@Q}"
+}
+
+server_shows() { server hv "${@:2}" --json | jq -e "$1" >/dev/null; }
+boot_id() { server cat /proc/sys/kernel/random/boot_id; }
+has_rebooted() { boot_id | grep -vx "$1"; }
+
+# Prints what step 1 would download.
+dependencies()
+{
+	local deb
+
+	for deb; do dpkg-deb --field "$deb" Depends; done | tr , '\n' | grep -v lunette-
+	sed -n 's/^apt install [^ ]* //p' "$SRC/doc/tutorial.md" | tr ' ' '\n'
+}
+
+build_server()
+{
+	local debs
+
+	if [ -z "${LUNETTE_DEBS:-}" ]; then
+		lab_require dh lintian
+		env -u MAKEFLAGS -u MAKELEVEL "$SRC/scripts/build-deb" "$LAB"
+	fi
+	debs=("${LUNETTE_DEBS:-$LAB}"/lunette-{storage,hypervisor}_*.deb)
+	server_bootstrap "$(dependencies "${debs[@]}" | paste -sd ,)"
+	cp "${debs[@]}" "$SERVER_ROOT/root"
+	server_install
+}
+
+# A unit whose wait times out fails, and systemd logs a job that does.
+booted_without_timeout()
+{
+	server systemctl is-system-running --wait || fail "$(server systemctl --failed)"
+	server journalctl --boot _PID=1 >"$LAB/journal"
+	! grep -iE 'timed out|Failed with result' "$LAB/journal" || fail "a unit has failed during the boot"
+	server systemd-analyze critical-chain lunette-hostd.service
+}
+
+# and_reboot SCRIPT: its last command reboots, which can break the connection.  apt asks for a "y".
+and_reboot()
+{
+	local before
+
+	before=$(boot_id)
+	server bash -ec "$1" <<<y || [ $? = 255 ]
+	await has_rebooted "$before"
+	booted_without_timeout
+}
+
+# Step 1 of the tutorial.
+install_packages()
+{
+	await server systemctl start multi-user.target
+	read_step 1
+	and_reboot "$(cat "$LAB"/block-1-*)"
 }
 
 lab_ended()

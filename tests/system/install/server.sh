@@ -15,9 +15,6 @@ START_LIMIT=60
 declare -A MAC=([protected]=00:50:56:00:00:01 [plain]=00:50:56:00:00:02)
 
 shell_of() { if [ "$1" = 1 ]; then server "${@:2}"; else on "$@"; fi; }
-server_shows() { server hv "${@:2}" --json | jq -e "$1" >/dev/null; }
-boot_id() { server cat /proc/sys/kernel/random/boot_id; }
-has_rebooted() { boot_id | grep -vx "$1"; }
 all_have_datastore() { shows 3 '[.hosts[] | select(.datastores[0])] | length == 3' cluster status; }
 has_two_paths() { [ "$(server multipath -ll | grep -c 'active ready')" = 2 ]; }
 
@@ -28,54 +25,9 @@ alarms_are()
 		| unique | join(\" \") == \"$1\"" alarm list
 }
 
-# Prints what step 1 would download.
-dependencies()
-{
-	local deb
-
-	for deb; do dpkg-deb --field "$deb" Depends; done | tr , '\n' | grep -v lunette-
-	sed -n 's/^apt install [^ ]* //p' "$SRC/doc/tutorial.md" | tr ' ' '\n'
-}
-
-build_server()
-{
-	local debs
-
-	if [ -z "${LUNETTE_DEBS:-}" ]; then
-		lab_require dh lintian
-		env -u MAKEFLAGS -u MAKELEVEL "$SRC/scripts/build-deb" "$LAB"
-	fi
-	debs=("${LUNETTE_DEBS:-$LAB}"/lunette-{storage,hypervisor}_*.deb)
-	server_bootstrap "$(dependencies "${debs[@]}" | paste -sd ,)"
-	cp "${debs[@]}" "$SERVER_ROOT/root"
-	server_install
-}
-
-# A unit whose wait times out fails, and systemd logs a job that does.
-booted_without_timeout()
-{
-	server systemctl is-system-running --wait || fail "$(server systemctl --failed)"
-	server journalctl --boot _PID=1 >"$LAB/journal"
-	! grep -iE 'timed out|Failed with result' "$LAB/journal" || fail "a unit has failed during the boot"
-	server systemd-analyze critical-chain lunette-hostd.service
-}
-
-# and_reboot SCRIPT: its last command reboots, which can break the connection.  apt asks for a "y".
-and_reboot()
-{
-	local before
-
-	before=$(boot_id)
-	server bash -ec "$1" <<<y || [ $? = 255 ]
-	await has_rebooted "$before"
-	booted_without_timeout
-}
-
 prepare_and_log_in()
 {
-	await server systemctl start multi-user.target
-	read_step 1
-	and_reboot "$(cat "$LAB"/block-1-*)"
+	install_packages
 	read_step 2
 	server bash -ec "$(cat "$LAB"/block-2-*)" | tee "$LAB/login"
 	DEVICES[1]=$(grep -om 1 '/dev/disk/by-id/dm-uuid-mpath-[0-9a-f]*' "$LAB/login")

@@ -39,7 +39,9 @@ export function Waste() {
           }}
         />
       ) : (
-        <p>Lists orphaned disks, old snapshots, and VMs that are much larger than their use. Nothing is deleted.</p>
+        <p class="hint">
+          Lists orphaned disks, old snapshots, and VMs that are much larger than their use. Nothing is deleted.
+        </p>
       )}
     </Card>
   );
