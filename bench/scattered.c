@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
  * usage: scattered DIRECTORY DISK-GIB SAMPLE-MIB NIGHTS
- * The cost of a night in which writes of 4 to 64 KiB change 1% of a disk.  See doc/benchmarks.md.
+ * The cost of a night in which writes of 4 to 64 KiB change 1% of a disk.  See bench/RESULTS.md.
  *
  * With a sample, that much of the disk has random data, and gets real writes.  With 0, the whole disk gets the marks of
  * such writes but stays empty: CBT, the plan, the merge and the export then have their full size.
