@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /*
- * The I/O budget of a device (doc/io-budget.md).  File data needs a ticket before it is sent; heartbeats, locks and
- * other metadata need none.  A wait has no time limit, so check the lease after it.  Filters and devices in memory
- * have no budget, and grant every ticket at once.
+ * The I/O budget of a device (doc/shared-datastore.md).  File data needs a ticket before it is sent; heartbeats,
+ * locks and other metadata need none.  A wait has no time limit, so check the lease after it.  Filters and devices in
+ * memory have no budget, and grant every ticket at once.
  */
 #ifndef LUNETTE_BLOCKIO_BUDGET_H
 #define LUNETTE_BLOCKIO_BUDGET_H

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
-/* Tests on a spare LUN whether an array is fit for a shared datastore (doc/qualification.md). */
+/* Tests on a spare LUN whether an array is fit for a shared datastore (doc/shared-datastore.md). */
 #ifndef LUNETTE_QUALIFY_H
 #define LUNETTE_QUALIFY_H
 

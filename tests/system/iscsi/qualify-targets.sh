@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # Tier: full
-# The results of doc/qualification.md for istgt and tgt, and runs that end early.
+# The results of doc/shared-datastore.md for istgt and tgt, and runs that end early.
 # shellcheck source=tests/system/iscsi/qualify-lib.sh
 . "$(dirname "$0")/qualify-lib.sh"
 

@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # Tier: ci
-# Follows doc/esxi-test.md, with Lunette in the place of ESXi.
+# Follows doc/esxi-compatibility.md, with Lunette in the place of ESXi.
 # shellcheck source=tests/system/rescue/rescue-lib.sh
 . "$(dirname "$0")/rescue-lib.sh"
 command -v nbdkit >/dev/null || skip "no nbdkit"
@@ -21,7 +21,7 @@ status 0 vmfs-fsck --esxi samples/vmfs5.img
 status 4 vmfs-fsck --esxi samples/crashed.img
 status 1 samples check vmfs5
 says 'on ESXi first'
-commands esxi-test.md '3. Compare and write' >guide
+commands esxi-compatibility.md '3. Compare and write' >guide
 for name in "${SAMPLES[@]}"; do
 	vmfs-fuse -o rw "samples/$name.img" "$MNT"
 	env -C "$MNT" sh -e "$T/guide"
