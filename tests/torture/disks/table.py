@@ -19,8 +19,9 @@ NO_DISKS = """
     cluster.network.set host.interface.set host.resources host.switch.list
     cluster.network.remove cluster.reconfigure
     cluster.remove cluster.set cluster.status cluster.token counters.list create.complete
-    datastore.add datastore.heartbeats datastore.list datastore.locks drs.plan drs.rule.add drs.rule.list
-    drs.rule.remove events file.list file.mkdir file.replaceable file.resolve files folder.add folder.list folder.put
+    datastore.add datastore.heartbeats datastore.list datastore.locks delete.plan drs.plan drs.rule.add
+    drs.rule.list drs.rule.remove events file.list file.mkdir file.replaceable file.resolve files
+    folder.add folder.list folder.put
     folder.remove folder.rename guest guestinfo ha.capacity ha.disable ha.enable ha.status history host.autostart.set
     host.autostart.status host.bundle host.bundle-data host.call host.certificate.set host.check host.counters.list
     host.interface.add host.interface.confirm host.interface.list host.interface.remove host.interface.revert host.logs
