@@ -7,6 +7,7 @@
  * The key of an alarm is TYPE/SUBJECT, and never changes, so that a rename cannot collide with another copy.  An alarm
  * about a VM, host or datastore is found by its "uid", and users see its present "name" as the subject.
  */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "common/log.h"
@@ -129,22 +130,53 @@ static void distribute(void)
 
 /* ---- the notifier ---- */
 
+static uint64_t next_id(json_t *alarms)
+{
+	uint64_t last = 0;
+	const char *key;
+	json_t *alarm;
+
+	json_object_foreach(alarms, key, alarm)
+		last = max_u64(last, js_number(alarm, "id"));
+	return last + 1;
+}
+
+/* Two notifiers that could not see each other may have given one ID to different alarms. */
+static void separate_ids(json_t *alarms)
+{
+	json_auto_t *taken = json_object();
+	const char *key;
+	json_t *alarm;
+
+	json_object_foreach(alarms, key, alarm) {
+		char id[24];
+
+		if (!js_is(alarm, "state", "active"))
+			continue;
+		snprintf(id, sizeof(id), "%llu", (unsigned long long)js_number(alarm, "id"));
+		if (js_flag(taken, id)) {
+			js_u64(alarm, "id", next_id(alarms));
+			touch(alarm);
+		}
+		js_bool(taken, id, true);
+	}
+}
+
 static void raise_alarm(json_t *alarms, const char *key, json_t *condition)
 {
 	json_t *alarm = json_object_get(alarms, key), *other;
-	uint64_t id = js_is(alarm, "state", "active") ? js_number(alarm, "id") : 0, last = 0;
+	const uint64_t id = js_is(alarm, "state", "active") ? js_number(alarm, "id") : next_id(alarms);
 	const uint64_t revision = js_number(alarm, "revision");
 	const char *unused;
 	size_t of_type = 0;
 
 	json_object_foreach(alarms, unused, other) {
-		last = max_u64(last, js_number(other, "id"));
 		of_type += js_is(other, "type", js_string(condition, "type"));
 		if (!alarm && of_type >= ASSURED_PER_TYPE && json_object_size(alarms) >= MAX_ALARMS)
 			return;
 	}
 	json_object_set_new(alarms, key, alarm = json_deep_copy(condition));
-	js_u64(alarm, "id", id ?: last + 1);
+	js_u64(alarm, "id", id);
 	js_str(alarm, "state", "active");
 	js_u64(alarm, "time", clock_wall_s());
 	js_u64(alarm, "revision", revision);
@@ -419,6 +451,7 @@ static void run_round(void)
 
 	json_array_foreach(tables, i, other)
 		merge(alarms, other);
+	separate_ids(alarms);
 	evaluate(alarms, answers);
 	end_change(alarms);
 	after = monitor_alarms();

@@ -10,6 +10,15 @@ has_alarm() { shows "$1" "any(.alarms[]; .type == \"$2\" and .subject == \"$3\")
 lacks_alarm() { shows "$1" "all(.alarms[]; .type != \"$2\" or .subject != \"$3\")" alarm list; }
 is_lost() { shows "$1" ".machines[] | select(.name == \"$2\") | .state == \"off\" and .lost" list; }
 
+clear_crash()
+{
+	local id
+
+	id=$(on 1 hv alarm list --json |
+		jq --arg vm "$1" '.alarms[] | select(.type == "vm-crashed" and .subject == $vm).id')
+	on 1 hv alarm clear "$id"
+}
+
 lab_hosts 3
 refused 1 'another network than the first' cluster create ds --address 192.0.2.1 --second-address 192.0.2.1
 lab_join 3
@@ -32,13 +41,27 @@ refused 1 'host2 does not have the address' cluster address host2 192.0.2.22
 refused 2 'host2 does not have the address' cluster address host2 192.0.2.77 --migration
 
 step "a host that is cut off reports only itself"
+for host in 1 2; do
+	tiny_vm side$host idle
+	on 1 hv start side$host --host host$host
+done
+pids=([1]=$(field 1 side1 .pid) [2]=$(field 2 side2 .pid))
 unplug 2 mgmt
-await has_alarm 1 host-down host2
-await has_alarm 2 host-down host2
+for host in 1 2; do await has_alarm $host host-down host2; done
+for host in 1 2; do
+	on $host kill -KILL "${pids[host]}"
+	await has_alarm $host vm-crashed side$host
+done
 plug 2 mgmt
 lab_settle
 await lacks_alarm 1 host-down host2
 expect 1 '[.alarms[] | select(.type == "host-down").subject] == ["host2"]' alarm list --all
+
+step "the alarms of both sides have IDs of their own"
+await shows 1 '[.alarms[] | select(.type == "vm-crashed").id] | unique | length == 2' alarm list
+clear_crash side1
+has_alarm 1 vm-crashed side2
+clear_crash side2
 
 step "VMs without HA are lost with their host, but one that has crashed is not"
 on 3 kill -KILL "$(field 3 crashing .pid)"
@@ -57,12 +80,12 @@ for vm in web db; do await lacks_alarm 1 vm-lost $vm; done
 
 step "the removed host returns under another name"
 on 1 hv cluster remove host3
-on 1 hv alarm clear "$(on 1 hv alarm list --json | jq '.alarms[] | select(.type == "vm-crashed").id')"
+clear_crash crashing
 power_on 3
 await shows 3 '.clustered | not' cluster status
 on 1 hv cluster token | on 3 hv cluster join - --address 192.0.2.3 --host-name esx-03 >/dev/null
 lab_settle
-expect 1 '[.events[] | select(.type == "vm.crashed")] | length == 1' events
+expect 1 '[.events[] | select(.type == "vm.crashed")] | length == 3' events
 on 1 hv start db --host esx-03
 on 3 kill -KILL "$(field 3 db .pid)"
 await has_alarm 1 vm-crashed db
