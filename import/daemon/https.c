@@ -103,7 +103,7 @@ static bool pin_key(struct esxi *e, gnutls_x509_crt_t crt)
 	       skip_authorities(e->curl);
 }
 
-static int unreachable(struct esxi *e, CURLcode code)
+static int cannot_reach(struct esxi *e, CURLcode code)
 {
 	return err_set(error_of(e), ERR_PATH_LOST, "cannot reach %s: %s; check its address and the network", e->url,
 		       *e->problem ? e->problem : curl_easy_strerror(code));
@@ -123,7 +123,7 @@ static int check_certificate(struct esxi *e, const char *given)
 			       "a fingerprint has 64 (SHA-256) or 40 (SHA-1) hexadecimal digits");
 	code = gnutls_x509_crt_init(&crt) ? CURLE_OUT_OF_MEMORY : fetch_certificate(e, crt);
 	if (code)
-		r = unreachable(e, code);
+		r = cannot_reach(e, code);
 	else if (!given)
 		r = err_set(error_of(e), ERR_REFUSED,
 			    "the certificate of %s is not signed by a trusted authority for that name, and has "
@@ -318,7 +318,7 @@ int esxi_request(struct esxi *e, struct esxi_request *q)
 		if (!e->reached || code == CURLE_SSL_PINNEDPUBKEYNOTMATCH ||
 		    (q->once && !busy && code != CURLE_COULDNT_CONNECT) ||
 		    clock_boot_ns() - progress_ns > PATIENCE_S * NS_PER_S)
-			return code ? unreachable(e, code)
+			return code ? cannot_reach(e, code)
 				    : err_set(error_of(e), ERR_PATH_LOST,
 					      "%s has answered with HTTP status %ld for %u seconds; try again later",
 					      e->url, q->status, PATIENCE_S);
