@@ -10,3 +10,6 @@ declare module "@novnc/novnc" {
     sendKey(keysym: number, code: string, down?: boolean): void;
   }
 }
+
+// esbuild bundles the style sheets that a module imports.
+declare module "*.css";
