@@ -2,7 +2,7 @@
 # One non-recursive makefile; each directory adds its part in module.am.
 ACLOCAL_AMFLAGS = -I m4
 AM_CPPFLAGS = -I$(top_srcdir) -D_GNU_SOURCE
-AM_CFLAGS = -std=gnu11 -pthread $(WARN_CFLAGS)
+AM_CFLAGS = -std=gnu23 -pthread $(WARN_CFLAGS)
 LIB_CFLAGS = $(AM_CFLAGS) $(LUNETTE_CONV_CFLAGS) $(PIC_CFLAGS)
 AM_LDFLAGS = -pthread
 

@@ -11,6 +11,11 @@ AC_CANONICAL_HOST
 AC_USE_SYSTEM_EXTENSIONS
 AC_SYS_LARGEFILE
 AC_PROG_CC
+AC_COMPILE_IFELSE([AC_LANG_SOURCE([[
+#if __GNUC__ < 16 && __clang_major__ < 22
+#error too old
+#endif
+]])], [], [AC_MSG_ERROR([$CC is too old: Lunette needs GCC 16 or clang 22; see doc/building.md])])
 AM_PROG_AR
 AC_PROG_RANLIB
 PKG_PROG_PKG_CONFIG
@@ -74,7 +79,9 @@ AS_IF([test "x$enable_hypervisor" != xno], [
 	LUNETTE_NEED([LOGIN], [pam libcrypt liboath], [libpam0g-dev libaudit-dev libcrypt-dev liboath-dev])
 ])
 AC_PATH_PROG([NPM], [npm])
-AS_IF([test "x$with_web" != xno && test "x$NPM" = x], [LUNETTE_MISSING([npm, unless --without-web], [npm])])
+AS_IF([test "x$with_web" != xno], [
+	AS_IF([test "x$NPM" = x || ! node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)'],
+		[AC_MSG_ERROR([the web console needs Node.js 26 or later, with npm; see doc/building.md, or use --without-web])])])
 AS_IF([test "x$with_nbdkit" != xno],
 	[PKG_CHECK_MODULES([NBDKIT], [nbdkit >= 1.32], [with_nbdkit=yes],
 		[AS_IF([test "x$with_nbdkit" = xyes], [LUNETTE_MISSING([nbdkit >= 1.32], [nbdkit-plugin-dev])])
@@ -122,6 +129,8 @@ lunette_probe([WARN_CFLAGS], [-Wmissing-prototypes])
 lunette_probe([WARN_CFLAGS], [-Wold-style-definition])
 lunette_probe([WARN_CFLAGS], [-Wimplicit-fallthrough])
 lunette_probe([WARN_CFLAGS], [-fno-strict-aliasing])
+# Otherwise GCC's initializers leave stack bytes in padding and unions, which could reach a disk or a socket.
+lunette_probe([WARN_CFLAGS], [-fzero-init-padding-bits=all])
 lunette_probe([WARN_CFLAGS], [-fno-omit-frame-pointer])
 lunette_probe([WARN_CFLAGS], [-fstack-protector-strong])
 lunette_probe([LUNETTE_CONV_CFLAGS], [-Wconversion])

@@ -44,7 +44,7 @@ configured()
 
 step_clang()
 {
-	configured clang CC=clang CFLAGS=-O1 --enable-werror &&
+	configured clang CC=clang-22 CFLAGS=-O1 --enable-werror &&
 		make -s -j"$JOBS" all && make -s -j"$JOBS" check TESTS="$(unit_tests)"
 }
 
@@ -70,7 +70,7 @@ step_asan_build()
 	mkdir -p "$OUT/asan" && cd "$OUT/asan" || return
 	# clang's check of pointers objects to NULL + 0, the end of an empty array.
 	"$tarball/configure" -q --without-web --enable-werror --enable-sanitizers=address,undefined \
-		CC=clang CFLAGS='-O0 -gline-tables-only -fno-sanitize=pointer-overflow' || return
+		CC=clang-22 CFLAGS='-O0 -gline-tables-only -fno-sanitize=pointer-overflow' || return
 	make -s -j"$JOBS" check TESTS= || return
 	make -s install DESTDIR="$root" || return
 	make -s uninstall DESTDIR="$root" || return
@@ -106,7 +106,7 @@ step_distcheck()
 {
 	configured dist --disable-dependency-tracking &&
 		XZ_OPT=-0 make -s -j"$JOBS" distcheck TESTS=tests/unit/common/check_common \
-			DISTCHECK_CONFIGURE_FLAGS='CC=clang CFLAGS=-O0 --enable-werror --disable-dependency-tracking'
+			DISTCHECK_CONFIGURE_FLAGS='CC=clang-22 CFLAGS=-O0 --enable-werror --disable-dependency-tracking'
 }
 
 # A change of the linters' rules concerns every file.

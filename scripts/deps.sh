@@ -20,10 +20,10 @@ grep -qsx 'VERSION_CODENAME=bookworm' /etc/os-release || DEPS_RUN+=(qemu-block-e
 # shellcheck disable=SC2034
 DEPS_CLUSTER=(corosync jq python3)
 # shellcheck disable=SC2034
-DEPS_CHECK=("${DEPS_CLUSTER[@]}" clang libclang-rt-dev valgrind fio shellcheck vmfs-tools vmfs6-tools python3
+DEPS_CHECK=("${DEPS_CLUSTER[@]}" clang-22 libclang-rt-22-dev valgrind fio shellcheck vmfs-tools vmfs6-tools python3
 	dbench stress-ng libvirt-clients libvirt-daemon-system qemu-system-common jq spin istgt tgt
 	libnbd-bin open-iscsi multipath-tools kpartx dmsetup udev sg3-utils bindfs tzdata oathtool
-	clang-format clang-tidy flake8 mypy mmdebstrap xorriso isolinux gvncviewer iputils-ping grub-efi-amd64-bin)
+	clang-format-22 clang-tidy-22 flake8 mypy mmdebstrap xorriso isolinux gvncviewer iputils-ping grub-efi-amd64-bin)
 
 # shellcheck disable=SC2034
 DEPS_DEB=(build-essential debhelper lintian)
@@ -39,8 +39,6 @@ DEPS_CHECK+=(rpcbind nfs-ganesha nfs-ganesha-vfs)
 # shellcheck disable=SC2034
 DEPS_FULL=(curl virt-v2v guestfish libguestfs-xfs cifs-utils nfs-kernel-server samba
 	ocfs2-tools openssh-server prometheus-alertmanager gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static)
-# Node.js from another source includes npm, and conflicts with Debian's package.
-command -v npm >/dev/null || DEPS_BUILD+=(npm)
 
 # Names those of its arguments that aren't installed.
 deps_missing()

@@ -31,9 +31,9 @@ one()
 	[ "$tier" != quick ] || optimize=-O0
 	mkdir "$d"
 	cd "$d"
-	# the flags are lists
+	# The flags are lists.  Spin writes C that C23 does not accept.
 	# shellcheck disable=SC2086
-	if ! spin -a $4 "$MODEL" >spin.out 2>&1 || ! gcc $optimize -w -DVECTORSZ=2048 $5 -o pan pan.c; then
+	if ! spin -a $4 "$MODEL" >spin.out 2>&1 || ! gcc -std=gnu17 $optimize -w -DVECTORSZ=2048 $5 -o pan pan.c; then
 		echo "FAIL $name: does not build"
 		cat spin.out
 		bad=1
