@@ -266,10 +266,7 @@ static int op_list(struct vm_call *c)
 	return 0;
 }
 
-#define JOB_NAME                                              \
-	{                                                     \
-		"name", VM_ARG_TEXT, VM_ARG_MAIN, "JOB", NULL \
-	}
+#define JOB_NAME { "name", VM_ARG_TEXT, VM_ARG_MAIN, "JOB", NULL }
 /* clang-format off */
 #define JOB_OPTIONS \
 	{ "vms", VM_ARG_NAMES, 0, "VM,...", "names, or patterns with * and ? that also match future VMs" }, \

@@ -15,10 +15,7 @@
 
 #define BACKUP_VERSION 1
 #define BACKUP_SET_FILE "vm.json"
-#define BACKUP_ARG                                                 \
-	{                                                          \
-		"backup", VM_ARG_TEXT, VM_ARG_MAIN, "BACKUP", NULL \
-	}
+#define BACKUP_ARG { "backup", VM_ARG_TEXT, VM_ARG_MAIN, "BACKUP", NULL }
 
 /* ---- schedule.c ---- */
 

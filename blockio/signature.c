@@ -12,10 +12,7 @@
 
 #define SUPERBLOCK_BYTES (68u << 10)
 #define NTFS_EPOCH_S 11644473600ull
-#define MAGIC(off, text)                    \
-	{                                   \
-		off, sizeof(text) - 1, text \
-	}
+#define MAGIC(off, text) { off, sizeof(text) - 1, text }
 
 struct magic {
 	uint32_t off, len;

@@ -227,11 +227,9 @@ void cluster_activity_leave(enum vm_departure departure);
 
 /* ---- options.c ---- */
 
-#define CLUSTER_HA_DEFAULT_OPTION                                                          \
-	{                                                                                  \
-		"ha_default", VM_ARG_BOOLEAN, 0, "on|off",                                 \
-			"protect each VM that is added from now on with HA (default: off)" \
-	}
+#define CLUSTER_HA_DEFAULT_OPTION                    \
+	{ "ha_default", VM_ARG_BOOLEAN, 0, "on|off", \
+	  "protect each VM that is added from now on with HA (default: off)" }
 int cluster_check_cpu_model(struct vm_call *c, const char *model);
 /* If new VMs get HA, warns about the present ones that have none. */
 void cluster_warn_of_unprotected(struct vm_call *c);

@@ -15,7 +15,7 @@ struct vmfs_volume;
 struct fsck_ranges {
 	struct fsck_range {
 		uint64_t voff, len;
-	} * range;
+	} *range;
 	size_t n, capacity;
 };
 

@@ -217,9 +217,9 @@ static char *name_on(const struct vm_datastore_state *d, const char *path, char 
 
 static void report_items(const struct evacuation *e)
 {
-	static const char *const states[] = {
-		[EVACUATION_PLANNED] = "planned", [EVACUATION_MOVED] = "moved", [EVACUATION_FAILED] = "failed"
-	};
+	static const char *const states[] = { [EVACUATION_PLANNED] = "planned",
+					      [EVACUATION_MOVED] = "moved",
+					      [EVACUATION_FAILED] = "failed" };
 	char name[PATH_MAX];
 
 	for (const struct evacuation_item *item = e->item; item < e->item + e->n; item++) {

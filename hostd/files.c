@@ -89,7 +89,7 @@ struct held_vms {
 	struct {
 		struct snap_vm_lock *changes;
 		struct hv_lock *power;
-	} * vm;
+	} *vm;
 	size_t n;
 };
 

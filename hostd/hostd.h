@@ -84,10 +84,7 @@ void hostd_event_about(struct hostd *h, const char *type, const char *subject, c
 /* Keeps a line of the daemon's log for "host.logs". */
 void hostd_keep_log_line(const char *level, const char *line);
 /* Where a VM_OP_DOWNLOAD writes its file.  Without this argument, it returns a "source". */
-#define HOSTD_FILE_ARG                                                           \
-	{                                                                        \
-		"file", VM_ARG_PATH, VM_ARG_OPERAND | VM_ARG_LOCAL, "FILE", NULL \
-	}
+#define HOSTD_FILE_ARG { "file", VM_ARG_PATH, VM_ARG_OPERAND | VM_ARG_LOCAL, "FILE", NULL }
 /* Returns the result of the query @name, or NULL.  Steals @args. */
 json_t *hostd_query(struct hostd *h, const char *name, json_t *args);
 /* Counts the events, and the beginnings of tasks. */

@@ -15,10 +15,7 @@
 #define OTHER_ADDRESSES_MB (128u << 10) /* for 64-bit PCI windows and the alignment of DIMMs */
 #define MIN_MAX_CPUS 8u
 
-#define MEMBER(name, max)                                      \
-	{                                                      \
-#name, offsetof(struct hv_hardware, name), max \
-	}
+#define MEMBER(name, max) { #name, offsetof(struct hv_hardware, name), max }
 static const struct member {
 	const char *name;
 	size_t offset;

@@ -211,9 +211,7 @@ static int recover(struct vm_call *c)
 		VM_PLACE_OPTIONS, VM_PROPERTY_ARGS,                                                                 \
 		{ "thick", VM_ARG_FLAG, 0, NULL, "allocate the disks of an OVA or OVF in full" },                   \
 		{ "deployment_option", VM_ARG_TEXT, 0, "ID", "a configuration of the OVA or OVF, such as a size" }, \
-	{                                                                                                           \
-		"system", VM_ARG_TEXT, 0, "ID", "the VM to take from an OVA or OVF that has several"                \
-	}
+		{ "system", VM_ARG_TEXT, 0, "ID", "the VM to take from an OVA or OVF that has several" }
 
 static const struct vm_op operations[] = {
 	{ .name = "import",

@@ -16,12 +16,11 @@
 /* For FNM_EXTMATCH: the names of the VMs with which vSphere runs its clusters. */
 #define IMPORT_VCLS_PATTERN "vCLS@(-*| \\(*)"
 
-#define IMPORT_HOST_ARGS                                                                                             \
-	{ "user", VM_ARG_TEXT, 0, "NAME", "the account (default: root, or administrator@vsphere.local)" },           \
-		VM_ARG("password", VM_ARG_TEXT, VM_ARG_SECRET),                                                      \
-	{                                                                                                            \
-		"fingerprint", VM_ARG_TEXT, 0, "HEX", "trust the certificate with this SHA-256 or SHA-1 fingerprint" \
-	}
+#define IMPORT_HOST_ARGS                                                                                   \
+	{ "user", VM_ARG_TEXT, 0, "NAME", "the account (default: root, or administrator@vsphere.local)" }, \
+		VM_ARG("password", VM_ARG_TEXT, VM_ARG_SECRET),                                            \
+		{ "fingerprint", VM_ARG_TEXT, 0, "HEX",                                                    \
+		  "trust the certificate with this SHA-256 or SHA-1 fingerprint" }
 
 /* ---- sources.  Errors go to the call. ---- */
 

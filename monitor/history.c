@@ -165,11 +165,8 @@ static int op_history(struct vm_call *c)
 	return r;
 }
 
-#define RANGE                                                                     \
-	{                                                                         \
-		"range", VM_ARG_CHOICE, VM_ARG_SHORT, "hour|day|week|month|year", \
-			"the period up to now (default: hour)"                    \
-	}
+#define RANGE \
+	{ "range", VM_ARG_CHOICE, VM_ARG_SHORT, "hour|day|week|month|year", "the period up to now (default: hour)" }
 
 static const struct vm_op operations[] = {
 	{ .name = "history",

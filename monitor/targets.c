@@ -234,10 +234,7 @@ static int op_test(struct vm_call *c)
 			 json_pack("{s:s}", "name", js_string(c->args, "name")), NULL, NULL, c->err);
 }
 
-#define NAME                                                   \
-	{                                                      \
-		"name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL \
-	}
+#define NAME { "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL }
 
 static const struct vm_op operations[] = {
 	{ .name = "alarm.target.add",

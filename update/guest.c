@@ -497,10 +497,7 @@ static int report_interruption(struct vm_call *c)
 	return err_set(c->err, ERR_CHILD, NOT_REVERTED);
 }
 
-#define PACKAGES                                                             \
-	{                                                                    \
-		"packages", VM_ARG_NAMES, VM_ARG_OPERAND, "PACKAGE...", NULL \
-	}
+#define PACKAGES { "packages", VM_ARG_NAMES, VM_ARG_OPERAND, "PACKAGE...", NULL }
 #define GUEST_CHANGE (VM_OP_CHANGES | VM_OP_API | VM_OP_PRIVATE | VM_OP_UNHURRIED)
 
 static const struct vm_op operations[] = {

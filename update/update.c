@@ -302,10 +302,7 @@ static int op_cancel(struct vm_call *c)
 	return op_status(c);
 }
 
-#define HOSTS                                                          \
-	{                                                              \
-		"hosts", VM_ARG_NAMES, VM_ARG_OPERAND, "HOST...", NULL \
-	}
+#define HOSTS { "hosts", VM_ARG_NAMES, VM_ARG_OPERAND, "HOST...", NULL }
 #define LONG_CHANGE (VM_OP_CHANGES | VM_OP_UNHURRIED)
 
 static const struct vm_op operations[] = {

@@ -66,19 +66,10 @@ struct vm_arg {
 #define VM_CONTENT_MAX (128u << 10)
 #define VM_ARGS(...) ((const struct vm_arg[]){ __VA_ARGS__, { 0 } })
 /* An argument that hv does not offer. */
-#define VM_ARG(name, type, flags)             \
-	{                                     \
-		name, type, flags, NULL, NULL \
-	}
-#define VM_TARGET                                        \
-	{                                                \
-		"vm", VM_ARG_VM, VM_ARG_MAIN, "VM", NULL \
-	}
+#define VM_ARG(name, type, flags) { name, type, flags, NULL, NULL }
+#define VM_TARGET { "vm", VM_ARG_VM, VM_ARG_MAIN, "VM", NULL }
 /* For VM_HOST_NAMED. */
-#define VM_HOST_OPTION                                                                      \
-	{                                                                                   \
-		"host", VM_ARG_TEXT, 0, "HOST", "a host of the cluster (default: this one)" \
-	}
+#define VM_HOST_OPTION { "host", VM_ARG_TEXT, 0, "HOST", "a host of the cluster (default: this one)" }
 
 enum vm_op_flags {
 	VM_OP_CHANGES = 1u << 0,       /* not a query: needs the administrator role, and is a task */

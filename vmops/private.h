@@ -254,9 +254,7 @@ json_t *vm_ovf_environment_of(const struct dict *config, const struct hv_machine
 		{ "ip", VM_ARG_TEXT, 0, "ADDRESS/PREFIX", "the address of the guest's first NIC, or dhcp" },  \
 		{ "gateway", VM_ARG_TEXT, 0, "IP", "the guest's default gateway" },                           \
 		{ "dns", VM_ARG_NAMES, 0, "IP,...", "the guest's name servers" },                             \
-	{                                                                                                     \
-		"user_data", VM_ARG_CONTENT, 0, "FILE", "cloud-init: user data, such as a #cloud-config file" \
-	}
+		{ "user_data", VM_ARG_CONTENT, 0, "FILE", "cloud-init: user data, such as a #cloud-config file" }
 bool vm_wants_cloud_init(const json_t *args);
 /* Keys of the .vmx with the values that they must still have; null: absent. */
 #define VM_EXPECT_ARG VM_ARG("expect", VM_ARG_OBJECT, VM_ARG_SECRET)

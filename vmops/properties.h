@@ -12,9 +12,7 @@
 		  "the same for each line of FILE; use it for passwords" },                                  \
 		{ "add_property", VM_ARG_SETTINGS, 0, "KEY=TYPE",                                            \
 		  "define one: string, password, int, real, boolean or ip" },                                \
-	{                                                                                                    \
-		"remove_property", VM_ARG_NAMES, 0, "KEY,...", "remove OVF properties"                       \
-	}
+		{ "remove_property", VM_ARG_NAMES, 0, "KEY,...", "remove OVF properties" }
 
 bool vm_properties_given(const json_t *args);
 /* Adds to @settings what the call's arguments change in @config. */

@@ -229,7 +229,7 @@ struct vm_files {
 		char node[SNAP_VMX_NODE]; /* the first device whose key NODE.fileName leads to it, or "" */
 		enum vm_file_kind kind;
 		bool borrowed; /* part of a linked clone's parent */
-	} * entry;
+	} *entry;
 	size_t n;
 };
 /* Lists the files of @vmx as they are, or would be with @settings (may be NULL).  Reads only descriptors, so it also

@@ -290,14 +290,12 @@ static int op_list(struct vm_call *c)
 	return 0;
 }
 
-#define TARGET_ARGS                                                                                        \
-	{ "user", VM_ARG_TEXT, 0, "NAME", "an account of 'hv user list'" },                                \
-		{ "token", VM_ARG_TEXT, 0, "NAME", "an API token" },                                       \
-		{ "group", VM_ARG_TEXT, 0, "NAME", "a group of the hosts or their directory" },            \
-		{ "pool", VM_ARG_TEXT, 0, "POOL", "the VMs in and below this resource pool" },             \
-	{                                                                                                  \
-		"folder", VM_ARG_TEXT, 0, "FOLDER", "those of this folder (default for a group: the site)" \
-	}
+#define TARGET_ARGS                                                                             \
+	{ "user", VM_ARG_TEXT, 0, "NAME", "an account of 'hv user list'" },                     \
+		{ "token", VM_ARG_TEXT, 0, "NAME", "an API token" },                            \
+		{ "group", VM_ARG_TEXT, 0, "NAME", "a group of the hosts or their directory" }, \
+		{ "pool", VM_ARG_TEXT, 0, "POOL", "the VMs in and below this resource pool" },  \
+		{ "folder", VM_ARG_TEXT, 0, "FOLDER", "those of this folder (default for a group: the site)" }
 
 static const struct vm_op operations[] = {
 	{ .name = "grant.add",

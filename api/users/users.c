@@ -403,27 +403,12 @@ static int op_list(struct vm_call *c)
 	return 0;
 }
 
-#define NAME                                                   \
-	{                                                      \
-		"name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL \
-	}
+#define NAME { "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL }
 #define ROLES "admin|operator|power|read-only|none"
-#define ROLE(choices)                                                                                    \
-	{                                                                                                \
-		"role", VM_ARG_CHOICE, 0, choices, "the role (default: read-only; with --vms, operator)" \
-	}
-#define VMS                                                                                          \
-	{                                                                                            \
-		"vms", VM_ARG_NAMES, 0, "VM,...", "the VMs that the operator or power role controls" \
-	}
-#define FOLDERS                                                                                                \
-	{                                                                                                      \
-		"folders", VM_ARG_NAMES, 0, "FOLDER,...", "it also controls the VMs in or below these folders" \
-	}
-#define DESCRIPTION                                                                   \
-	{                                                                             \
-		"description", VM_ARG_TEXT, 0, "TEXT", "who or what uses the account" \
-	}
+#define ROLE(choices) { "role", VM_ARG_CHOICE, 0, choices, "the role (default: read-only; with --vms, operator)" }
+#define VMS { "vms", VM_ARG_NAMES, 0, "VM,...", "the VMs that the operator or power role controls" }
+#define FOLDERS { "folders", VM_ARG_NAMES, 0, "FOLDER,...", "it also controls the VMs in or below these folders" }
+#define DESCRIPTION { "description", VM_ARG_TEXT, 0, "TEXT", "who or what uses the account" }
 #define CHANGE (VM_OP_CHANGES | VM_OP_API)
 
 static const struct vm_op operations[] = {

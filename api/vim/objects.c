@@ -110,12 +110,10 @@ static const struct property datacenter_properties[] = {
 	{ 0 },
 };
 
-#define FOLDER(id, name, children, parent)                                                           \
-	{                                                                                            \
-		"Folder", ENTITY, id, NULL,                                                          \
-			PROPERTIES({ "name", .text = (name) }, { "childEntity", .get = (children) }, \
-				   { "childType", .get = vim_get_child_type }, parent)               \
-	}
+#define FOLDER(id, name, children, parent)                                             \
+	{ "Folder", ENTITY, id, NULL,                                                  \
+	  PROPERTIES({ "name", .text = (name) }, { "childEntity", .get = (children) }, \
+		     { "childType", .get = vim_get_child_type }, parent) }
 
 static const struct vim_type types[] = {
 	{ "VirtualMachine", ENTITY, NULL, vim_find_vm, vm_properties },

@@ -27,10 +27,7 @@
 #define OFFSITE_SHORT_ID 8
 #define OFFSITE_DIR_DIGITS 16
 #define OFFSITE_HOST_TEXT (2 * NAME_MAX + 64)
-#define OFFSITE_NAME_ARG                                       \
-	{                                                      \
-		"name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL \
-	}
+#define OFFSITE_NAME_ARG { "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL }
 
 /* ---- repository.c, in the host daemon ---- */
 
@@ -243,7 +240,7 @@ struct offsite_backups {
 		int32_t utc_offset_s;
 		bool held, lacking;
 		enum snap_consistency consistency;
-	} * backup;
+	} *backup;
 	size_t n;
 	struct err problem; /* with a manifest after the last good backup; errnum 0: none */
 };

@@ -9,9 +9,9 @@
 
 #define PREFIX ".boot-test-"
 
-static const char *const evidence_names[] = {
-	[VM_SIGN_SERVICE] = "agent", [VM_SIGN_LOGIN] = "console", [VM_SIGN_WRITES] = "disk writes"
-};
+static const char *const evidence_names[] = { [VM_SIGN_SERVICE] = "agent",
+					      [VM_SIGN_LOGIN] = "console",
+					      [VM_SIGN_WRITES] = "disk writes" };
 
 /* Also after a cancellation. */
 static int discard(struct vm_call *c, const char *folder, struct err *err)

@@ -5,19 +5,12 @@
 
 #include "backup/private.h"
 
-#define BACKUP_DIR_ARG                                                               \
-	{                                                                            \
-		"dir", VM_ARG_DIRECTORY, VM_ARG_SHORT | VM_ARG_WRITTEN, "DATASTORE", \
-			"datastore or directory (default: that of the original)"     \
-	}
-#define BACKUP_THIN_ARG                                                          \
-	{                                                                        \
-		"thin", VM_ARG_FLAG, 0, NULL, "restore thick disks as thin ones" \
-	}
-#define BACKUP_SALVAGE_ARG                                                                                         \
-	{                                                                                                          \
-		"salvage", VM_ARG_FLAG, 0, NULL, "restore what is readable of a damaged backup, and list the rest" \
-	}
+#define BACKUP_DIR_ARG                                                         \
+	{ "dir", VM_ARG_DIRECTORY, VM_ARG_SHORT | VM_ARG_WRITTEN, "DATASTORE", \
+	  "datastore or directory (default: that of the original)" }
+#define BACKUP_THIN_ARG { "thin", VM_ARG_FLAG, 0, NULL, "restore thick disks as thin ones" }
+#define BACKUP_SALVAGE_ARG \
+	{ "salvage", VM_ARG_FLAG, 0, NULL, "restore what is readable of a damaged backup, and list the rest" }
 
 /* The backup that the argument "backup" names. */
 struct backup_point {

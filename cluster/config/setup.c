@@ -636,14 +636,12 @@ static int op_address(struct vm_call *c)
 	return change_address(c, config);
 }
 
-#define HOST_OPTIONS                                                                                           \
-	{ "address", VM_ARG_TEXT, 0, "IP",                                                                     \
-	  "this host's address for cluster traffic (default: its only IPv4 address)" },                        \
-		{ "second_address", VM_ARG_TEXT, 0, "IP",                                                      \
-		  "its address on a second network, which is used if the first fails" },                       \
-	{                                                                                                      \
-		"host_name", VM_ARG_TEXT, 0, "NAME", "this host's name in the cluster (default: its hostname)" \
-	}
+#define HOST_OPTIONS                                                                     \
+	{ "address", VM_ARG_TEXT, 0, "IP",                                               \
+	  "this host's address for cluster traffic (default: its only IPv4 address)" },  \
+		{ "second_address", VM_ARG_TEXT, 0, "IP",                                \
+		  "its address on a second network, which is used if the first fails" }, \
+		{ "host_name", VM_ARG_TEXT, 0, "NAME", "this host's name in the cluster (default: its hostname)" }
 
 static const struct vm_op operations[] = {
 	{ .name = "cluster.create",

@@ -32,7 +32,7 @@ struct tick {
 		struct ha_vm *vm;
 		enum ha_queue queue;
 		void *(*run)(void *vm);
-	} * jobs;
+	} *jobs;
 	size_t n_jobs;
 };
 

@@ -249,12 +249,10 @@ static int op_status(struct vm_call *c)
 	return 0;
 }
 
-#define MONITORING                                                                                                    \
-	{ "restart_on_panic", VM_ARG_BOOLEAN, 0, "on|off", "also restart a guest that panics (default: off)" },       \
-	{                                                                                                             \
-		"agent_timeout", VM_ARG_NUMBER, 0, "SECONDS",                                                         \
-			"also restart a guest without I/O whose Tools or agent are silent this long (default: never)" \
-	}
+#define MONITORING                                                                                              \
+	{ "restart_on_panic", VM_ARG_BOOLEAN, 0, "on|off", "also restart a guest that panics (default: off)" }, \
+		{ "agent_timeout", VM_ARG_NUMBER, 0, "SECONDS",                                                 \
+		  "also restart a guest without I/O whose Tools or agent are silent this long (default: never)" }
 
 static const struct vm_op operations[] = {
 	{ .name = "ha.enable",

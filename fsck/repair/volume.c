@@ -17,7 +17,7 @@ static uint32_t repair_pe_table(struct repair *rp, const struct fsck_dev *d, uin
 		struct lvm_pe pe;
 
 		if (index > d->lvm.last_pe_index) {
-			buf[i / 8] &= (uint8_t) ~(1u << i % 8);
+			buf[i / 8] &= (uint8_t)~(1u << i % 8);
 			raw[0] = 0;
 		} else if (!lvm_pe_decode(raw, LVM_PE_STRIDE, &pe, NULL) && pe.used) {
 			pe.pe_id = last = index;

@@ -443,14 +443,8 @@ static int op_change(struct vm_call *c)
 	return r;
 }
 
-#define NAME                                                   \
-	{                                                      \
-		"name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL \
-	}
-#define TIMEOUT                                                                                    \
-	{                                                                                          \
-		"timeout", VM_ARG_NUMBER, 0, "SECONDS", "time to confirm the change (default: 60)" \
-	}
+#define NAME { "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL }
+#define TIMEOUT { "timeout", VM_ARG_NUMBER, 0, "SECONDS", "time to confirm the change (default: 60)" }
 #define CHANGE .flags = VM_OP_CHANGES | VM_OP_API, .host = VM_HOST_NAMED, .run = op_change
 
 static const struct vm_op operations[] = {

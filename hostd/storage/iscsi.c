@@ -396,10 +396,7 @@ static int op_login(struct vm_call *c)
 	return r;
 }
 
-#define PORTAL                                                        \
-	{                                                             \
-		"name", VM_ARG_TEXT, VM_ARG_MAIN, "HOST[:PORT]", NULL \
-	}
+#define PORTAL { "name", VM_ARG_TEXT, VM_ARG_MAIN, "HOST[:PORT]", NULL }
 
 static const struct vm_op operations[] = {
 	{ .name = "storage.discover",

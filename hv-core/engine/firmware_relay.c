@@ -62,7 +62,7 @@ static bool receive_all(int sock, void *data, size_t len)
 static bool is_commit(const uint8_t *old, const uint8_t *new, size_t len)
 {
 	for (size_t i = 0; i < len; i++)
-		if (old[i] != new[i] && old[i] != ERASED &&new[i] != ERASED)
+		if (old[i] != new[i] && old[i] != ERASED && new[i] != ERASED)
 			return true;
 	return false;
 }

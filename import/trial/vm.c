@@ -99,9 +99,9 @@ static int boot_prepared(struct trial_vm *vm, const char *overlay, const char *s
 
 static int boot(struct trial_vm *vm, const char *overlay, const char *screenshot)
 {
-	static const enum trial_verdict verdicts[] = {
-		[VM_BOOT_UNKNOWN] = TRIAL_UNKNOWN, [VM_BOOT_SUCCEEDED] = TRIAL_BOOTS, [VM_BOOT_FAILED] = TRIAL_FAILS
-	};
+	static const enum trial_verdict verdicts[] = { [VM_BOOT_UNKNOWN] = TRIAL_UNKNOWN,
+						       [VM_BOOT_SUCCEEDED] = TRIAL_BOOTS,
+						       [VM_BOOT_FAILED] = TRIAL_FAILS };
 	const struct vm_boot_params params = boot_params(vm, overlay, screenshot);
 	const int r = vm_boot_test_overlay(&vm->c, &params, &vm->boot);
 

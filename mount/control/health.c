@@ -135,9 +135,9 @@ static void put_disks(json_t *res, const struct disks *d)
 
 static void put_lease(json_t *res, enum vmfs_lease lease)
 {
-	static const char *const names[] = {
-		[VMFS_LEASE_OK] = "ok", [VMFS_LEASE_LAPSED] = "lapsed", [VMFS_LEASE_LOST] = "lost"
-	};
+	static const char *const names[] = { [VMFS_LEASE_OK] = "ok",
+					     [VMFS_LEASE_LAPSED] = "lapsed",
+					     [VMFS_LEASE_LOST] = "lost" };
 
 	js_str(res, "lease", names[lease]);
 }

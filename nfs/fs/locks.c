@@ -44,9 +44,9 @@ static int judge_failure(struct nas_share *s, int result, struct err *err)
 
 static int lock_as(struct nas_node *n, enum nas_lock lock, struct err *err)
 {
-	static const enum lock_mode modes[] = {
-		[NAS_SHARED] = LOCK_READ_ONLY, [NAS_BRIEF] = LOCK_CLAIM, [NAS_EXCLUSIVE] = LOCK_EXCLUSIVE
-	};
+	static const enum lock_mode modes[] = { [NAS_SHARED] = LOCK_READ_ONLY,
+						[NAS_BRIEF] = LOCK_CLAIM,
+						[NAS_EXCLUSIVE] = LOCK_EXCLUSIVE };
 	uint64_t token;
 	const int r = lkm_lock(n->share->host, address_of(n), LOCK_TYPE_FD, modes[lock], true, &token, err);
 

@@ -14,10 +14,7 @@
 
 const uint64_t fuzz_default_runs = 20000;
 
-#define SAMPLE(text)                   \
-	{                              \
-		text, sizeof(text) - 1 \
-	}
+#define SAMPLE(text) { text, sizeof(text) - 1 }
 static const struct {
 	const char *data;
 	size_t len;

@@ -30,7 +30,7 @@ static void __attribute__((constructor)) map_offset(void)
 
 int clock_gettime(clockid_t id, struct timespec *now)
 {
-	static int (*real)(clockid_t id, struct timespec * now);
+	static int (*real)(clockid_t id, struct timespec *now);
 	int r;
 
 	if (!real)

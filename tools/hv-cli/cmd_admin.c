@@ -8,11 +8,9 @@
 #include "tools/hv-cli/hv.h"
 
 enum { PASSWORD_FILE = HV_FIRST_OPTION + HV_MAX_OPTIONS };
-#define PASSWORD_OPTION                                                                          \
-	{                                                                                        \
-		PASSWORD_FILE, "password-file", "FILE",                                          \
-			"read the password from the first line of FILE; - is the standard input" \
-	}
+#define PASSWORD_OPTION                           \
+	{ PASSWORD_FILE, "password-file", "FILE", \
+	  "read the password from the first line of FILE; - is the standard input" }
 
 int hv_put_secret(json_t *args, const char *key, const char *text)
 {

@@ -64,7 +64,7 @@ static int unmap_once(struct vmfs_fs *fs, struct unmap_set *set, uint32_t most, 
 	if (rc)
 		return rc;
 	for (uint32_t i = first; i < first + n; i++)
-		set->bits[i / 8] &= (uint8_t) ~(1u << (i % 8));
+		set->bits[i / 8] &= (uint8_t)~(1u << (i % 8));
 	*done = n;
 	return 0;
 }

@@ -85,13 +85,11 @@ json_t *vm_autostart_of(const struct vm_host_settings *state, const struct vm_re
 	return merged;
 }
 
-#define STOP_ARGS                                                                         \
-	{ "stop", VM_ARG_CHOICE, 0, "shutdown|poweroff",                                  \
-	  "what happens when the host shuts down (default: shutdown)" },                  \
-	{                                                                                 \
-		"stop_timeout", VM_ARG_NUMBER, 0, "SECONDS",                              \
-			"time for the guest to shut down then (default: that of all VMs)" \
-	}
+#define STOP_ARGS                                                        \
+	{ "stop", VM_ARG_CHOICE, 0, "shutdown|poweroff",                 \
+	  "what happens when the host shuts down (default: shutdown)" }, \
+		{ "stop_timeout", VM_ARG_NUMBER, 0, "SECONDS",           \
+		  "time for the guest to shut down then (default: that of all VMs)" }
 
 static const struct vm_op operations[] = {
 	{ .name = "autostart",

@@ -235,11 +235,9 @@ static int op_network_list(struct vm_call *c)
 	{ "host_access", VM_ARG_FLAG, VM_ARG_LOCAL, NULL, \
 	  "with --user: let guests reach the host's loopback at 10.0.2.2" }
 /* clang-format on */
-#define REMOVAL_ARGS                                                          \
-	{ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL },                   \
-	{                                                                     \
-		"force", VM_ARG_FLAG, 0, NULL, "remove it even if VMs use it" \
-	}
+#define REMOVAL_ARGS                                        \
+	{ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL }, \
+		{ "force", VM_ARG_FLAG, 0, NULL, "remove it even if VMs use it" }
 
 /* For the cluster's networks, which belong to no host. */
 const struct vm_arg vm_network_args[] = { NETWORK_ARGS, { 0 } };

@@ -89,10 +89,7 @@ static int op_list(struct vm_call *c)
 	return describe_pools(c, registry, rows);
 }
 
-#define POOL                                                   \
-	{                                                      \
-		"name", VM_ARG_TEXT, VM_ARG_MAIN, "POOL", NULL \
-	}
+#define POOL { "name", VM_ARG_TEXT, VM_ARG_MAIN, "POOL", NULL }
 
 /* clang-format off */
 #define ALLOCATION \

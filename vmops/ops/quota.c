@@ -269,10 +269,7 @@ static int find_pools(struct vm_call *c, const struct vm_thing *thing, struct vm
 }
 VM_REGISTER_USERS(find_pools)
 
-#define POOL                                                   \
-	{                                                      \
-		"name", VM_ARG_TEXT, VM_ARG_MAIN, "POOL", NULL \
-	}
+#define POOL { "name", VM_ARG_TEXT, VM_ARG_MAIN, "POOL", NULL }
 
 static const struct vm_op operations[] = {
 	{ .name = "pool.put",

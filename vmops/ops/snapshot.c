@@ -688,14 +688,8 @@ static int op_delete_all(struct vm_call *c)
 }
 
 #define CHANGE (VM_OP_CHANGES | VM_OP_WRITES | VM_OP_STANDALONE | VM_OP_API | VM_OP_CONFINED)
-#define SNAPSHOT                                                     \
-	{                                                            \
-		"id", VM_ARG_SNAPSHOT, VM_ARG_MAIN, "SNAPSHOT", NULL \
-	}
-#define WAIT                                                                                           \
-	{                                                                                              \
-		"wait", VM_ARG_FLAG, 0, NULL, "wait for another change of the VM without a time limit" \
-	}
+#define SNAPSHOT { "id", VM_ARG_SNAPSHOT, VM_ARG_MAIN, "SNAPSHOT", NULL }
+#define WAIT { "wait", VM_ARG_FLAG, 0, NULL, "wait for another change of the VM without a time limit" }
 
 static const struct vm_op operations[] = {
 	{ .name = "snapshot.create",

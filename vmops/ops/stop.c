@@ -354,10 +354,8 @@ static int op_record_stop(struct vm_call *c)
 
 #define STOP_OPTIONS                                                                                  \
 	{ "hard", VM_ARG_FLAG, 0, NULL, "power off at once; discards the memory of a suspended VM" }, \
-	{                                                                                             \
-		"timeout", VM_ARG_NUMBER, 0, "SECONDS",                                               \
-			"how long to wait for power-off; 0: do not wait (default: 180)"               \
-	}
+		{ "timeout", VM_ARG_NUMBER, 0, "SECONDS",                                             \
+		  "how long to wait for power-off; 0: do not wait (default: 180)" }
 
 static const struct vm_op operations[] = {
 	{ .name = "stop",

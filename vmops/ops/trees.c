@@ -107,10 +107,7 @@ static int op_list(struct vm_call *c)
 	return 0;
 }
 
-#define FOLDER                                                   \
-	{                                                        \
-		"name", VM_ARG_TEXT, VM_ARG_MAIN, "FOLDER", NULL \
-	}
+#define FOLDER { "name", VM_ARG_TEXT, VM_ARG_MAIN, "FOLDER", NULL }
 
 static const struct vm_op operations[] = {
 	{ .name = "folder.add",

@@ -5,14 +5,8 @@
 
 #include "vmops/private.h"
 
-#define TREE_VMS_ARG                                            \
-	{                                                       \
-		"vms", VM_ARG_NAMES, VM_ARG_MAIN, "VM...", NULL \
-	}
-#define TREE_NEW_PATH_ARG                                        \
-	{                                                        \
-		"to", VM_ARG_TEXT, VM_ARG_MAIN, "NEW-PATH", NULL \
-	}
+#define TREE_VMS_ARG { "vms", VM_ARG_NAMES, VM_ARG_MAIN, "VM...", NULL }
+#define TREE_NEW_PATH_ARG { "to", VM_ARG_TEXT, VM_ARG_MAIN, "NEW-PATH", NULL }
 
 /* These take the tree from the operation's name, and the node from the argument "name". */
 int tree_op_rename(struct vm_call *c);

@@ -31,11 +31,9 @@ extern const struct vm_tree vm_folder_tree, vm_pool_tree;
 #define VM_TREES 2
 extern const struct vm_tree *const vm_trees[VM_TREES];
 
-#define VM_PLACE_OPTIONS                                                                                     \
-	{ "folder", VM_ARG_TEXT, 0, "FOLDER", "register it in this VM folder (default: the top level)" },    \
-	{                                                                                                    \
-		"pool", VM_ARG_TEXT, 0, "POOL", "register it in this resource pool (default: the top level)" \
-	}
+#define VM_PLACE_OPTIONS                                                                                  \
+	{ "folder", VM_ARG_TEXT, 0, "FOLDER", "register it in this VM folder (default: the top level)" }, \
+		{ "pool", VM_ARG_TEXT, 0, "POOL", "register it in this resource pool (default: the top level)" }
 #define VM_PLACE_ARGS VM_ARG("folder", VM_ARG_TEXT, 0), VM_ARG("pool", VM_ARG_TEXT, 0)
 
 /* ---- reading ---- */

@@ -51,9 +51,9 @@ static bool is_obstacle(const struct vm_user *user, const void *ctx)
 
 int vm_files_check_unused(struct vm_call *c, json_t *paths, enum vm_file_change change)
 {
-	static const char *const verbs[] = {
-		[VM_FILES_REPLACE] = "replace", [VM_FILES_REMOVE] = "remove", [VM_FILES_MOVE] = "move"
-	};
+	static const char *const verbs[] = { [VM_FILES_REPLACE] = "replace",
+					     [VM_FILES_REMOVE] = "remove",
+					     [VM_FILES_MOVE] = "move" };
 	const struct vm_thing thing = { .kind = VM_THING_FILES, .paths = paths };
 	VM_USERS_AUTO struct vm_users users = { 0 };
 	int r = vm_users_find(c, &thing, &users);

@@ -65,10 +65,8 @@ int vm_users_refuse(struct vm_call *c, const struct vm_users *users, const char 
 	__attribute__((format(printf, 3, 4)));
 /* Finds and refuses in one step.  With the argument "force", only essential users count.  @what is for the message. */
 int vm_thing_check_unused(struct vm_call *c, const struct vm_thing *thing, const char *what);
-#define VM_FORCE_REMOVAL                                                                                      \
-	{                                                                                                     \
-		"force", VM_ARG_FLAG, 0, NULL, "remove it even if it has users, as after the loss of its LUN" \
-	}
+#define VM_FORCE_REMOVAL \
+	{ "force", VM_ARG_FLAG, 0, NULL, "remove it even if it has users, as after the loss of its LUN" }
 /* Returns the users as text, such as "VM db (running), backup job nightly".  A long list ends with a count. */
 char *vm_users_text(const struct vm_users *users, char *text, size_t size);
 /* Drops the users for which @counts returns false. */

@@ -18,10 +18,7 @@ struct member {
 
 /* Members must be in the order of the WSDL.  All constructors steal the values that they are given. */
 #define DATA(type, ...) vim_data(type, (const struct member[]){ __VA_ARGS__, { NULL, NULL } })
-#define VAL(name, value)    \
-	{                   \
-		name, value \
-	}
+#define VAL(name, value) { name, value }
 #define STR(name, text) VAL(name, json_string(text))
 #define INT(name, n) VAL(name, json_integer((int32_t)(n)))
 #define INT_IF(known, name, n) VAL(name, (known) ? json_integer((int32_t)(n)) : NULL)

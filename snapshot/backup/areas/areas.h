@@ -116,7 +116,7 @@ struct area_list {
 	struct area_page {
 		uint64_t end;
 		uint32_t crc;
-	} * page;
+	} *page;
 	size_t pages, loaded;
 	struct area_record *records; /* of the loaded page */
 	struct areas tail;

@@ -283,9 +283,9 @@ int snap_disk_losses(struct snap_disk *d, snap_loss_found *found, void *ctx, str
 
 const char *snap_loss_to_str(enum snap_loss loss)
 {
-	static const char *const names[] = {
-		[SNAP_LOSS_ZEROED] = "zeroed", [SNAP_LOSS_STALE] = "stale", [SNAP_LOSS_UNVERIFIED] = "unverified"
-	};
+	static const char *const names[] = { [SNAP_LOSS_ZEROED] = "zeroed",
+					     [SNAP_LOSS_STALE] = "stale",
+					     [SNAP_LOSS_UNVERIFIED] = "unverified" };
 
 	return names[loss];
 }

@@ -259,7 +259,7 @@ static int release_window(struct sparse *s, struct maps *m, uint64_t from, bool 
 		r = entry_at(s, m->index_of[table_in(back)], back >> 48 & 0xFFF, &entry, &alone, err);
 		if (r || entry)
 			continue;
-		m->bits[i / 8] &= (uint8_t) ~(1u << i % 8);
+		m->bits[i / 8] &= (uint8_t)~(1u << i % 8);
 		le64_put(m->back + i * 8, 0);
 		changed = true;
 	}

@@ -32,7 +32,7 @@ void zeroed_hide(const struct res *r, uint64_t cluster, uint8_t *bitmap)
 		const struct zeroed_run *run = &r->fs->zeroed.run[i];
 
 		for (uint32_t b = run->first; run->cluster == cluster && b < run->first + run->count; b++)
-			bitmap[b / 8] &= (uint8_t) ~(1u << b % 8);
+			bitmap[b / 8] &= (uint8_t)~(1u << b % 8);
 	}
 }
 
