@@ -7,7 +7,6 @@
 #ifndef LUNETTE_BLOCKIO_BUDGET_H
 #define LUNETTE_BLOCKIO_BUDGET_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 

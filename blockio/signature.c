@@ -99,7 +99,7 @@ static int refuse_image(struct bio_dev *dev, const char *format, struct err *err
 int bio_check_raw(struct bio_dev *dev, bool at_offset, struct err *err)
 {
 	const uint32_t len = bio_info(dev)->sector_size;
-	_Alignas(4096) uint8_t head[4096];
+	alignas(4096) uint8_t head[4096];
 	const char *format;
 
 	/* Partitioning keeps the first bytes of what the disk held before. */

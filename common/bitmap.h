@@ -3,7 +3,6 @@
 #ifndef LUNETTE_BITMAP_H
 #define LUNETTE_BITMAP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/checked.h"

@@ -7,7 +7,6 @@
 #define LUNETTE_FAIR_MUTEX_H
 
 #include <pthread.h>
-#include <stdbool.h>
 
 struct fair_mutex {
 	pthread_mutex_t mutex;

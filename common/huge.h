@@ -3,7 +3,6 @@
 #ifndef LUNETTE_HUGE_H
 #define LUNETTE_HUGE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 

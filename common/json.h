@@ -4,7 +4,6 @@
 #define LUNETTE_JSON_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Strings of arguments and results may be any bytes; JSON's are UTF-8.  Others travel in hex under

@@ -2,7 +2,6 @@
 #ifndef LUNETTE_MOUNTS_H
 #define LUNETTE_MOUNTS_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "common/err.h"

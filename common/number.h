@@ -8,7 +8,6 @@
 #ifndef LUNETTE_NUMBER_H
 #define LUNETTE_NUMBER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 bool number_parse(const char *text, uint64_t min, uint64_t max, uint64_t *value);

@@ -3,8 +3,6 @@
 #ifndef LUNETTE_PARTIAL_FILE_H
 #define LUNETTE_PARTIAL_FILE_H
 
-#include <stdbool.h>
-
 #include "common/err.h"
 
 struct partial_file {

@@ -3,7 +3,6 @@
 #ifndef LUNETTE_PROCESS_H
 #define LUNETTE_PROCESS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

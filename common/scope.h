@@ -3,7 +3,6 @@
 #ifndef LUNETTE_SCOPE_H
 #define LUNETTE_SCOPE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/err.h"

@@ -2,7 +2,6 @@
 #include "common/secret.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <string.h>
 
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"

@@ -16,7 +16,7 @@ struct follower {
 	const struct progress *client;
 };
 
-static _Thread_local const struct hostd_task *current;
+static thread_local const struct hostd_task *current;
 
 const char *hostd_user(void)
 {

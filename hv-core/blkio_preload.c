@@ -6,7 +6,6 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
@@ -56,7 +55,7 @@ int connect_or_adopt(int sock, const struct sockaddr_un *address, socklen_t len)
  * the pool. */
 int blkio_get_bool(struct blkio *b, const char *name, bool *value)
 {
-	__typeof__(blkio_get_bool) *const get = original("blkio_get_bool");
+	typeof(blkio_get_bool) *const get = original("blkio_get_bool");
 
 	if (strcmp(name, "may-pin-mem-regions") != 0)
 		return get ? get(b, name, value) : -ENOSYS;
@@ -67,7 +66,7 @@ int blkio_get_bool(struct blkio *b, const char *name, bool *value)
 /* QEMU would size the pool for one request, so large requests would wait for each other. */
 int blkio_alloc_mem_region(struct blkio *b, struct blkio_mem_region *region, size_t len)
 {
-	__typeof__(blkio_alloc_mem_region) *const allocate = original("blkio_alloc_mem_region");
+	typeof(blkio_alloc_mem_region) *const allocate = original("blkio_alloc_mem_region");
 	const size_t least = (size_t)BLKIO_POOL_MB << 20;
 
 	return allocate ? allocate(b, region, len > least ? len : least) : -ENOSYS;

@@ -7,7 +7,6 @@
 #define LUNETTE_HV_SETTING_TABLE_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/dict.h"

@@ -6,7 +6,6 @@
 #ifndef LUNETTE_NFS_H
 #define LUNETTE_NFS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/err.h"

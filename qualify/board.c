@@ -20,7 +20,7 @@ union record {
 	};
 	uint8_t bytes[BLOCK];
 };
-_Static_assert(sizeof(union record) == BLOCK, "a record fills one block");
+static_assert(sizeof(union record) == BLOCK, "a record fills one block");
 
 static bool is_valid(const union record *rec)
 {

@@ -3,7 +3,6 @@
 #ifndef LUNETTE_SNAPSHOT_STORES_H
 #define LUNETTE_SNAPSHOT_STORES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/ioctl.h>

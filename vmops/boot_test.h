@@ -3,7 +3,6 @@
 #ifndef LUNETTE_VMOPS_BOOT_TEST_H
 #define LUNETTE_VMOPS_BOOT_TEST_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/err.h"

@@ -7,7 +7,6 @@
 #define LUNETTE_VMOPS_EVACUATION_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct vm_call;

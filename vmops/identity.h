@@ -4,7 +4,6 @@
 #define LUNETTE_VMOPS_IDENTITY_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 #include "common/err.h"
 

@@ -7,7 +7,6 @@
 #define LUNETTE_VMOPS_OP_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/err.h"

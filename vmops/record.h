@@ -4,7 +4,6 @@
 #define LUNETTE_VMOPS_RECORD_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

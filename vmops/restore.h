@@ -4,7 +4,6 @@
 #define LUNETTE_VMOPS_RESTORE_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 struct vm_call;
 struct vm_env;

@@ -3,8 +3,6 @@
 #ifndef LUNETTE_VMTOOLS_CHANNELS_H
 #define LUNETTE_VMTOOLS_CHANNELS_H
 
-#include <stdbool.h>
-
 #include "vmtools/link.h"
 
 #define VMTOOLS_CHANNELS 32u

@@ -3,7 +3,6 @@
  * Encodes a customization package, and the commands that copy it into the guest.  The layouts are from open-vm-tools'
  * deployPkgFormat.h and hgfsProto.h (version 1), and from [MS-CAB].
  */
-#include <assert.h>
 #include <string.h>
 
 #include "common/le.h"

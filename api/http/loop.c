@@ -432,8 +432,8 @@ int loop_create(const struct api_server_params *p, struct err *err)
 		.pt_serv_buf_size = HTTP_BUFFER,
 		.timeout_secs = HTTP_IDLE_S,
 		.timeout_secs_ah_idle = 30 * 86400,
-		.uid = (__typeof__(info.uid))-1, /* its type depends on the version */
-		.gid = (__typeof__(info.gid))-1,
+		.uid = (typeof(info.uid))-1, /* its type depends on the version */
+		.gid = (typeof(info.gid))-1,
 	};
 
 	lws_set_log_level(0, NULL);

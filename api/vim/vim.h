@@ -41,8 +41,7 @@ struct object {
 /* Returns a new value, or NULL if the property is unset. */
 typedef json_t *vim_getter(struct vim_call *v, const struct object *o);
 /* For getters that do not need both parameters. */
-#define GETTER(name) \
-	json_t *name(__attribute__((unused)) struct vim_call *v, __attribute__((unused)) const struct object *o)
+#define GETTER(name) json_t *name([[maybe_unused]] struct vim_call *v, [[maybe_unused]] const struct object *o)
 
 struct property {
 	const char *names; /* separated by spaces */

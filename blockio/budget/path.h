@@ -10,7 +10,6 @@
 #ifndef LUNETTE_BLOCKIO_BUDGET_PATH_H
 #define LUNETTE_BLOCKIO_BUDGET_PATH_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/err.h"
@@ -23,7 +22,7 @@ struct bio_path_board {
 	_Atomic uint32_t version;
 	_Atomic uint32_t used; /* no later entry has ever had an owner */
 	struct bio_path_entry {
-		_Alignas(64) _Atomic uint64_t delivered; /* bytes, by all its owners */
+		alignas(64) _Atomic uint64_t delivered; /* bytes, by all its owners */
 		_Atomic uint64_t virtual_time;
 		_Atomic uint64_t full_until_ns;
 	} entry[BIO_PATH_LUNS];

@@ -22,7 +22,7 @@ static struct failing *failing_of(struct bio_dev *dev)
 
 static bool still_answers(const struct failing *f)
 {
-	_Alignas(4096) uint8_t sector[4096];
+	alignas(4096) uint8_t sector[4096];
 
 	return f->good[0] == NOWHERE || !bio_pread(f->lower, sector, f->dev.info.sector_size, f->good[1], NULL) ||
 	       !bio_pread(f->lower, sector, f->dev.info.sector_size, f->good[0], NULL);

@@ -6,8 +6,6 @@
 #ifndef LUNETTE_CLUSTER_HA_QUEUE_H
 #define LUNETTE_CLUSTER_HA_QUEUE_H
 
-#include <stdbool.h>
-
 enum ha_queue {
 	HA_QUEUE_RESTART,
 	/* The others check a VM that... */

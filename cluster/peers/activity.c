@@ -2,7 +2,7 @@
 /* Fetches the tasks, events and audit records of each host whose report says that it has new ones. */
 #include "cluster/private.h"
 
-_Static_assert(PLAN_MAX_HOSTS <= VM_HOST_SLOTS, "each host needs a slot");
+static_assert(PLAN_MAX_HOSTS <= VM_HOST_SLOTS, "each host needs a slot");
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t ended = PTHREAD_COND_INITIALIZER;

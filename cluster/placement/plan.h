@@ -3,7 +3,6 @@
 #ifndef LUNETTE_CLUSTER_PLAN_H
 #define LUNETTE_CLUSTER_PLAN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,7 +3,6 @@
 #ifndef LUNETTE_RANGES_H
 #define LUNETTE_RANGES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -43,7 +43,7 @@ static int add_device(struct fsck_devices *devs, const struct vmfs_source *sourc
 static bool identify_volume(const struct fsck_devices *devs, struct vuuid *uuid)
 {
 	struct bio_dev *dev = devs->dev[0];
-	_Alignas(4096) uint8_t raw[4096];
+	alignas(4096) uint8_t raw[4096];
 	struct vmfs_member m = { .off = devs->place[0].offset };
 	struct vmfs_desc desc;
 	bool found = vmfs_member_find(dev, &devs->place[0], &m, 1, NULL) > 0;
@@ -127,7 +127,7 @@ static int add_extents(struct fsck_devices *devs, const struct vmfs_source *sour
 /* Only a first extent has heartbeats. */
 static bool has_heartbeats(const struct vmfs_source *source, const char *path)
 {
-	_Alignas(4096) uint8_t sector[4096];
+	alignas(4096) uint8_t sector[4096];
 	struct vmfs_member m = { .off = source->place.offset };
 	struct bio_dev *dev;
 	bool found = false;

@@ -38,7 +38,7 @@ struct marker {
 	struct vuuid id;
 	char path[484];
 };
-_Static_assert(sizeof(struct marker) == HB_BYTES, "marker size");
+static_assert(sizeof(struct marker) == HB_BYTES, "marker size");
 
 struct undo {
 	struct repair *rp;

@@ -35,7 +35,7 @@ uint32_t output_source_stamp(const struct vmfs_fs *fs)
 	const struct view *v = view_of(vmfs_get_catalog(fs));
 	const struct heartbeat_region *region = &v->rp.heartbeats;
 	uint32_t stamp = crc32c(0, v->watch.slots, (size_t)region->slots * region->stride);
-	_Alignas(4096) uint8_t descriptor[4096];
+	alignas(4096) uint8_t descriptor[4096];
 
 	if (!bio_pread(v->watch.dev, descriptor, sizeof(descriptor), region->off - VMFS_HB_VOFF + VMFS_DESC_VOFF, NULL))
 		stamp = crc32c(stamp, descriptor, sizeof(descriptor));

@@ -6,11 +6,11 @@
 #include "fsck/rescue/view.h"
 
 #define MAX_PIECES 64
-#define SWAP(a, b)                               \
-	do {                                     \
-		const __typeof__(a) first = (a); \
-		(a) = (b);                       \
-		(b) = first;                     \
+#define SWAP(a, b)                           \
+	do {                                 \
+		const typeof(a) first = (a); \
+		(a) = (b);                   \
+		(b) = first;                 \
 	} while (0)
 
 /* Where the parts of an extent are, in the order of the device. */

@@ -31,10 +31,10 @@ struct hb_ext_disk {
 	le32 slot;		/* 0x78 likewise, of a host: index + 1 */
 	le32 knows;		/* 0x7C */
 };
-_Static_assert(offsetof(struct hb_ext_disk, gen) == 0x10, "ext gen");
-_Static_assert(offsetof(struct hb_ext_disk, pid_start) == 0x30, "ext pid_start");
-_Static_assert(offsetof(struct hb_ext_disk, boot_id) == 0x50, "ext boot_id");
-_Static_assert(sizeof(struct hb_ext_disk) == 128, "ext size");
+static_assert(offsetof(struct hb_ext_disk, gen) == 0x10, "ext gen");
+static_assert(offsetof(struct hb_ext_disk, pid_start) == 0x30, "ext pid_start");
+static_assert(offsetof(struct hb_ext_disk, boot_id) == 0x50, "ext boot_id");
+static_assert(sizeof(struct hb_ext_disk) == 128, "ext size");
 
 /* True if @buf (128 bytes) carries our magic. */
 bool hb_ext_is_ours(const void *buf);

@@ -7,7 +7,6 @@
 #ifndef LUNETTE_LOCKMGR_WATCHDOG_GROUP_H
 #define LUNETTE_LOCKMGR_WATCHDOG_GROUP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

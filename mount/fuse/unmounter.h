@@ -4,7 +4,6 @@
 #ifndef LUNETTE_MOUNT_UNMOUNTER_H
 #define LUNETTE_MOUNT_UNMOUNTER_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "common/err.h"

@@ -4,7 +4,6 @@
 #define LUNETTE_MOUNT_STREAMS_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define STREAMS_MAX 8u

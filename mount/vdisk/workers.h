@@ -3,7 +3,6 @@
 #ifndef LUNETTE_MOUNT_WORKERS_H
 #define LUNETTE_MOUNT_WORKERS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

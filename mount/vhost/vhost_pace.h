@@ -7,7 +7,6 @@
 #ifndef LUNETTE_MOUNT_VHOST_PACE_H
 #define LUNETTE_MOUNT_VHOST_PACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Starts as zeroes. */

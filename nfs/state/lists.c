@@ -19,7 +19,7 @@ struct entry_disk {
 	uint8_t zero[44];
 	le32 crc; /* CRC-32C of the rest */
 };
-_Static_assert(sizeof(struct entry_disk) == NAS_ENTRY_BYTES, "entry size");
+static_assert(sizeof(struct entry_disk) == NAS_ENTRY_BYTES, "entry size");
 
 void nas_entry_encode(const struct nas_listed *e, uint8_t out[NAS_ENTRY_BYTES])
 {

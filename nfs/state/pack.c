@@ -12,8 +12,8 @@
 #define WORDS (NAS_SECTOR / WORD)
 #define PACKED_BYTES (2 * WORD + WORDS + NAS_SECTOR)
 
-_Static_assert(BASE64_ENCODE_RAW_LENGTH(PACKED_BYTES) < NAS_PACKED_TEXT, "the longest sector fits");
-_Static_assert(BASE64_ENCODE_RAW_LENGTH(NAS_HANDLE_BYTES) < VMFS_KEY_BYTES, "the longest handle fits");
+static_assert(BASE64_ENCODE_RAW_LENGTH(PACKED_BYTES) < NAS_PACKED_TEXT, "the longest sector fits");
+static_assert(BASE64_ENCODE_RAW_LENGTH(NAS_HANDLE_BYTES) < VMFS_KEY_BYTES, "the longest handle fits");
 
 static size_t encode(const void *bytes, size_t len, char *text)
 {

@@ -7,8 +7,6 @@
 #ifndef LUNETTE_SNAPSHOT_MEMO_H
 #define LUNETTE_SNAPSHOT_MEMO_H
 
-#include <stdbool.h>
-
 struct memo_file {
 	struct memo_file *next;
 	bool one_name;	 /* it is neither a symbolic nor a hard link; false: it may be */

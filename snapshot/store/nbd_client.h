@@ -3,7 +3,6 @@
 #ifndef LUNETTE_SNAPSHOT_NBD_CLIENT_H
 #define LUNETTE_SNAPSHOT_NBD_CLIENT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum nbd_client_command { NBD_CLIENT_READ = 0, NBD_CLIENT_WRITE = 1, NBD_CLIENT_FLUSH = 3, NBD_CLIENT_STATUS = 7 };

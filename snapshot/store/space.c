@@ -46,7 +46,7 @@ struct budget {
 	uint64_t free, claimed, reserve;
 };
 
-static _Thread_local struct snap_space *own_claims;
+static thread_local struct snap_space *own_claims;
 
 static void cut_last(char *path)
 {

@@ -21,7 +21,7 @@ struct writes {
 
 static int write_piece(struct snap_file *f, const struct snap_piece *p, struct err *err)
 {
-	static _Alignas(4096) uint8_t zeroes[1u << 20];
+	static alignas(4096) uint8_t zeroes[1u << 20];
 	int r = 0;
 
 	if (p->buf)

@@ -6,7 +6,6 @@
 #ifndef LUNETTE_RUN_CACHE_H
 #define LUNETTE_RUN_CACHE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/queue.h>

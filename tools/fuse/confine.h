@@ -3,8 +3,6 @@
 #ifndef LUNETTE_TOOLS_CONFINE_H
 #define LUNETTE_TOOLS_CONFINE_H
 
-#include <stdbool.h>
-
 #include "common/err.h"
 
 /* Each thread has its own capabilities, so call this before the first one is created. */

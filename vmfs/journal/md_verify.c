@@ -49,7 +49,7 @@ static bool names_host(const struct lock_rec *rec, const struct lkm *host)
 
 static int check_lock(void *ctx, size_t i, struct err *err)
 {
-	_Alignas(4096) uint8_t sector[MD_PAGE];
+	alignas(4096) uint8_t sector[MD_PAGE];
 	struct check *c = ctx;
 	const struct md_held *held = &c->locks[i];
 	const struct md_lock *l;
@@ -108,7 +108,7 @@ static struct md_commit_mark last_commit(struct md *md)
 
 static int check_journal(const struct check *c, struct err *err)
 {
-	_Alignas(4096) uint8_t sector[MD_PAGE];
+	alignas(4096) uint8_t sector[MD_PAGE];
 	const struct md_commit_mark mark = last_commit(c->md);
 	const int r = mark.seq ? read_sector(c, mark.voff, sector, err) : 0;
 

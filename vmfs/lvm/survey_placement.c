@@ -50,7 +50,7 @@ void vmfs_placement_note(struct vmfs_placement *p, const uint8_t *sector, uint64
 void vmfs_placement_note_system_files(struct vmfs_placement *p, struct vmfs_volume *vol, const struct vmfs_geom *g)
 {
 	const unsigned in_every_version = 6;
-	_Alignas(BLOCK) uint8_t block[BLOCK];
+	alignas(BLOCK) uint8_t block[BLOCK];
 
 	for (unsigned slot = 0; slot < in_every_version; slot++) {
 		const uint64_t voff = vmfs_geom_system_fd_voff(g, slot);

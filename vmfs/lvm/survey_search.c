@@ -66,7 +66,7 @@ int vmfs_survey_search(struct vmfs_survey *s, uint64_t from, uint64_t to, const 
 		       struct err *err)
 {
 	const struct bio_info *info = bio_info(s->dev);
-	_Alignas(4096) uint8_t probe[PROBE_BYTES];
+	alignas(4096) uint8_t probe[PROBE_BYTES];
 	struct search x = { .survey = s };
 	uint64_t step = MIB;
 	int rc = 0;

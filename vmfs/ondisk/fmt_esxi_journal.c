@@ -25,8 +25,8 @@ struct slot_disk {
 	le32 first_lock, first_update;
 	le16 nlocks, nupdates;
 };
-_Static_assert(offsetof(struct slot_disk, length) == 0x30, "length");
-_Static_assert(sizeof(struct slot_disk) == 0x5C, "slot header");
+static_assert(offsetof(struct slot_disk, length) == 0x30, "length");
+static_assert(sizeof(struct slot_disk) == 0x5C, "slot header");
 
 struct entry_disk {
 	le32 self, next, type;
@@ -34,7 +34,7 @@ struct entry_disk {
 	le32 bytes, block_bytes, bytes_copy; /* from here on: updates only */
 	uint8_t unknown_20[8];
 };
-_Static_assert(sizeof(struct entry_disk) == 0x28, "entry header");
+static_assert(sizeof(struct entry_disk) == 0x28, "entry header");
 
 bool esxi_journal_is_v6(const uint8_t *journal)
 {

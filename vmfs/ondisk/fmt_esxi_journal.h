@@ -3,7 +3,6 @@
 #ifndef LUNETTE_VMFS_FMT_ESXI_JOURNAL_H
 #define LUNETTE_VMFS_FMT_ESXI_JOURNAL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -19,7 +19,7 @@ struct note_disk {
 	uint8_t zero[12];
 	le32 crc;
 };
-_Static_assert(sizeof(struct note_disk) == SPACE_NOTE_BYTES, "the note fills the journal's first page");
+static_assert(sizeof(struct note_disk) == SPACE_NOTE_BYTES, "the note fills the journal's first page");
 
 static uint64_t joint_length(const struct space_range *a, const struct space_range *b)
 {

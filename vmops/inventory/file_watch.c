@@ -77,7 +77,7 @@ static void take_event(struct vm_table *t, const struct inotify_event *event)
 
 bool vm_watch_collect(struct vm_table *t)
 {
-	_Alignas(struct inotify_event) char buffer[8192];
+	alignas(struct inotify_event) char buffer[8192];
 	bool any = false;
 	ssize_t len;
 

@@ -125,7 +125,7 @@ static bool is_allowed(const struct vm_addresses *addresses, const struct vm_add
 
 static bool take_frame(struct vm_addresses *addresses, char refused[HV_MAC_TEXT])
 {
-	_Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(struct tpacket_auxdata))] = { 0 };
+	alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(struct tpacket_auxdata))] = { 0 };
 	struct ether_header header;
 	struct sockaddr_ll from;
 	struct msghdr message = { .msg_name = &from,

@@ -4,7 +4,6 @@
 #define LUNETTE_VMOPS_DIVISION_H
 
 #include <math.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #define DIVISION_POOL (-1)

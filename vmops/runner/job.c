@@ -33,7 +33,7 @@ struct vm_job {
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static struct vm_job *stuck; /* still running, but given up by their callers */
-static _Thread_local struct vm_job *current;
+static thread_local struct vm_job *current;
 
 static void put(struct vm_job *job, bool by_caller)
 {

@@ -18,7 +18,7 @@
 #define FIND_ATTEMPTS 3u
 
 /* The innermost operation of this thread.  A step shares the locks of the operations around it. */
-static _Thread_local struct vm_call *innermost;
+static thread_local struct vm_call *innermost;
 
 void vm_warn(struct vm_call *c, const char *fmt, ...)
 {

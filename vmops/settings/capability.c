@@ -30,7 +30,7 @@ static const char *const baseline[] = {
 	"ovf-image",
 };
 
-_Static_assert(HV_HARDWARE_VERSION == 4, "a new hardware version needs a capability");
+static_assert(HV_HARDWARE_VERSION == 4, "a new hardware version needs a capability");
 
 static const char *const names[VM_CAPABILITIES] = {
 	[VM_CAP_IDS] = "ids",

@@ -7,7 +7,6 @@
 #define LUNETTE_VMOPS_STATE_FILE_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/err.h"

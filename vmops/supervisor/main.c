@@ -16,7 +16,7 @@
 #define START_TIMEOUT_S 30
 
 /* The result of the command that this thread runs; it receives the warnings. */
-static _Thread_local json_t *current_result;
+static thread_local json_t *current_result;
 
 static void write_log(void *ctx, enum log_level level, const char *module, const char *line)
 {

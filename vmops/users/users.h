@@ -7,7 +7,6 @@
 #define LUNETTE_VMOPS_USERS_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 struct err;
 struct vm_call;

@@ -19,7 +19,7 @@ struct area_record {
 	le64 off, len;
 	uint8_t sum[32];
 };
-_Static_assert(sizeof(struct area_record) == 48, "area_record");
+static_assert(sizeof(struct area_record) == 48, "area_record");
 
 static bool is_area_file(const char *name, uint32_t *id)
 {

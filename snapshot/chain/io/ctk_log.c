@@ -22,7 +22,7 @@ struct directory {
 		le32 seq, off, len, crc;
 	} record[RECORDS]; /* oldest first */
 };
-_Static_assert(sizeof(struct directory) == PAGE, "the directory is one page");
+static_assert(sizeof(struct directory) == PAGE, "the directory is one page");
 
 struct ctk_log {
 	struct snap_file *file;

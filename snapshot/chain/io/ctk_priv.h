@@ -33,7 +33,7 @@ struct ctk_hdr {
 	le32 salt;
 	uint8_t id[CTK_IDS][16]; /* the last first; a torn write loses some, and makes none up */
 };
-_Static_assert(sizeof(struct ctk_hdr) == CTK_PAGE, "ctk_hdr");
+static_assert(sizeof(struct ctk_hdr) == CTK_PAGE, "ctk_hdr");
 static const uint8_t ctk_magic[8] = { 'L', 'n', 't', 'C', 'T', 'K', '\n', 0x1a };
 
 /* Follows the marks.  Without it, a zeroed sector of them would look like unchanged blocks. */

@@ -6,7 +6,6 @@
 #ifndef LUNETTE_SPARSE_CACHE_H
 #define LUNETTE_SPARSE_CACHE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

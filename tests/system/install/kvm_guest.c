@@ -13,7 +13,7 @@
 
 int main(int argc, char **argv)
 {
-	static _Alignas(4096) unsigned long block[512];
+	static alignas(4096) unsigned long block[512];
 	const int disk = open(argv[argc - 1], O_RDWR | O_DIRECT | O_DSYNC);
 	unsigned leaf, signature[4] = { 0 };
 

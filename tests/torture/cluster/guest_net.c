@@ -4,7 +4,6 @@
  * VLAN tag, and otherwise sends only at boot.  Its further addresses differ from the NIC's in the first byte, which is
  * 02, or 06 in VLAN 30.
  */
-#include <stdbool.h>
 #include <stdint.h>
 
 #define RING_ORDER 6u

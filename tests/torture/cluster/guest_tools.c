@@ -3,7 +3,6 @@
  * Stands for vmtoolsd in guest.S, in real mode.  It can only freeze and thaw.  Unlike the real Tools, it never thaws
  * by itself, so a thaw that the host forgets stops the guest for good.
  */
-#include <stdbool.h>
 
 #define MAGIC 0x564d5868u
 #define PORT 0x5658u

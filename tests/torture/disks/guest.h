@@ -3,8 +3,6 @@
 #ifndef LUNETTE_TESTS_DISKS_GUEST_H
 #define LUNETTE_TESTS_DISKS_GUEST_H
 
-#include <stdbool.h>
-
 typedef unsigned char u8;
 typedef unsigned short u16;
 typedef unsigned int u32;

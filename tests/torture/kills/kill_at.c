@@ -11,7 +11,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define NEXT(function) ((__typeof__(&(function)))dlsym(RTLD_NEXT, #function))
+#define NEXT(function) ((typeof(&(function)))dlsym(RTLD_NEXT, #function))
 
 static _Atomic unsigned count;
 static pid_t victim;

@@ -21,7 +21,7 @@
 #define WORDS 512
 #define SECTOR_WORDS 64
 
-static _Alignas(4096) int64_t block[WORDS];
+static alignas(4096) int64_t block[WORDS];
 static struct vhost_driver *driver;
 static int fd;
 

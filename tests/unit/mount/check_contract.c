@@ -41,7 +41,7 @@ static struct vdisk_req requests[DEPTH];
 static struct iovec iov[DEPTH];
 static sem_t woken;
 static const char *top;
-static _Alignas(4096) uint8_t expected[DISK], found[DISK];
+static alignas(4096) uint8_t expected[DISK], found[DISK];
 static uint64_t rng = 1;
 
 static void on_wake(void *ctx)

@@ -201,7 +201,7 @@ END_TEST
 
 static void put_in_spares(uint8_t byte)
 {
-	_Alignas(4096) uint8_t sector[512];
+	alignas(4096) uint8_t sector[512];
 
 	memset(sector, byte, sizeof(sector));
 	for (unsigned i = 0; jnl_spare_voff(i, 512); i++)
@@ -308,7 +308,7 @@ END_TEST
 START_TEST(a_destroyed_slot_is_rebuilt_from_its_spare)
 {
 	const struct vmfs_clear_params params = { .still_ms = 1 };
-	_Alignas(4096) uint8_t sector[512] = { 0 };
+	alignas(4096) uint8_t sector[512] = { 0 };
 	struct vmfs_cleared cleared;
 	struct vmfs_volume *vol;
 	struct bio_dev *dev;

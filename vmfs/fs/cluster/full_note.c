@@ -10,7 +10,7 @@ struct note {
 	le64 slot_voff, gen;
 	uint8_t zero[488];
 };
-_Static_assert(sizeof(struct note) == MD_SECTOR, "a note is one sector");
+static_assert(sizeof(struct note) == MD_SECTOR, "a note is one sector");
 
 static struct note note_of(const struct hb *hb)
 {

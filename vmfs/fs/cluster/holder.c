@@ -80,7 +80,7 @@ int vmfs_describe_holder(struct lkm *self, const void *slot, uint64_t slot_voff,
 /* Returns 0 if that generation of the heartbeat slot has ended, which makes its locks stale. */
 static int describe(struct vmfs_fs *fs, uint64_t slot_voff, uint64_t gen, struct vmfs_holder *holder, struct err *err)
 {
-	_Alignas(4096) uint8_t sector[4096];
+	alignas(4096) uint8_t sector[4096];
 	const int rc = vmfs_volume_read(fs->vol, sector, vmfs_volume_sector(fs->vol), slot_voff, err);
 
 	return rc ? rc : vmfs_describe_holder(fs->host, sector, slot_voff, gen, holder, err);
@@ -88,7 +88,7 @@ static int describe(struct vmfs_fs *fs, uint64_t slot_voff, uint64_t gen, struct
 
 static int remote_holder(struct vmfs_fs *fs, uint64_t voff, bool readers, struct vmfs_holder *holder, struct err *err)
 {
-	_Alignas(4096) uint8_t sector[4096];
+	alignas(4096) uint8_t sector[4096];
 	struct lock_rec lock;
 	struct err ignored;
 	int rc = vmfs_volume_read(fs->vol, sector, vmfs_volume_sector(fs->vol), voff, err);
@@ -128,7 +128,7 @@ int native_file_holder(struct vmfs_fs *fs, const char *path, bool (*open_here)(v
 	return turn_check(fs, rc, err);
 }
 
-_Static_assert(VMFS_MAX_READERS == LOCK_MAX_HOLDERS, "readers are the holders of a read-only lock");
+static_assert(VMFS_MAX_READERS == LOCK_MAX_HOLDERS, "readers are the holders of a read-only lock");
 
 int native_file_readers(struct vmfs_fs *fs, const char *path, struct vmfs_readers *readers, struct err *err)
 {
@@ -167,7 +167,7 @@ void native_request_yield(struct vmfs_inode *inode)
 
 bool native_is_wanted(struct vmfs_inode *inode)
 {
-	_Alignas(4096) uint8_t sector[4096];
+	alignas(4096) uint8_t sector[4096];
 	struct vmfs_fs *fs = inode->fs;
 	struct lock_rec lock;
 

@@ -95,7 +95,7 @@ static int step_once(struct vmfs_fs *fs, struct leftover *l, bool *more, struct 
  * this needs no lock. */
 static bool orphan_is_gone(struct vmfs_fs *fs, const struct md_orphan *o)
 {
-	_Alignas(4096) uint8_t raw[VMFS_FD_BYTES_MAX];
+	alignas(4096) uint8_t raw[VMFS_FD_BYTES_MAX];
 	struct lock_rec lock;
 	struct vmfs_fd fd;
 	struct err ignored;

@@ -136,7 +136,7 @@ static bool must_read(struct vmfs_fs *fs, uint64_t voff)
 
 static int read_ahead(void *ctx, size_t i, struct err *err)
 {
-	_Alignas(4096) uint8_t sector[4096];
+	alignas(4096) uint8_t sector[4096];
 	struct ahead *a = ctx;
 	struct vmfs_lock_seen *seen = &a->lock[i].seen;
 	struct lock_rec rec;

@@ -98,7 +98,7 @@ bool vmfs_volume_needs_adoption(struct vmfs_volume *vol)
 /* A slot that has changed meanwhile was marked or taken by another host, and taking it marks it too. */
 static int mark_slot(struct vmfs_fs *fs, const uint8_t *image, uint64_t voff, struct err *err)
 {
-	_Alignas(4096) uint8_t was[4096], marked[4096];
+	alignas(4096) uint8_t was[4096], marked[4096];
 	const uint32_t sector = vmfs_volume_sector(fs->vol);
 	struct hb hb;
 	int rc = hb_decode(image, HB_BYTES, voff, &hb, err);

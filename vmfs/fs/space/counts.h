@@ -7,7 +7,6 @@
 #ifndef LUNETTE_VMFS_SPACE_COUNTS_H
 #define LUNETTE_VMFS_SPACE_COUNTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/err.h"

@@ -101,7 +101,7 @@ static int read_note(struct vmfs_fs *fs, struct space_peer *peer, struct err *er
 	const struct jnl_id id = { fs->desc.volume_uuid, peer->slot_voff, peer->gen };
 	const bool reachable =
 		peer->journal_voff && range_ok(peer->journal_voff, PAGE_BYTES, vmfs_volume_bytes(fs->vol));
-	_Alignas(4096) uint8_t page[PAGE_BYTES];
+	alignas(4096) uint8_t page[PAGE_BYTES];
 	struct space_note note;
 	struct jnl_hdr header;
 	const int rc = reachable ? data_read(fs, page, sizeof(page), peer->journal_voff, err) : 0;

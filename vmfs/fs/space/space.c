@@ -67,7 +67,7 @@ static void add_changes(struct space_note *note, struct res *r)
 static void publish(struct worker *w)
 {
 	struct vmfs_fs *fs = w->fs;
-	_Alignas(4096) uint8_t buf[SPACE_NOTE_BYTES];
+	alignas(4096) uint8_t buf[SPACE_NOTE_BYTES];
 	struct err ignored;
 
 	w->note.edition++;
