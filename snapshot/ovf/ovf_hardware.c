@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: LGPL-2.1-or-later */
 /* Reads the devices of an OVF descriptor, with their files. */
 #include <ctype.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <strings.h>
 
@@ -33,8 +34,7 @@ static uint64_t unit_of(const char *text)
 		{ "KB", 1024 },	      { "KiloBytes", 1024 }, { "MB", MIB },
 		{ "MegaBytes", MIB }, { "GB", GIB },	     { "GigaBytes", GIB },
 	};
-	unsigned base, power;
-	uint64_t unit = 1;
+	uint64_t base, power, unit = 1;
 	int n = 0;
 
 	for (size_t i = 0; text && i < ARRAY_LEN(old); i++)
@@ -44,9 +44,10 @@ static uint64_t unit_of(const char *text)
 		return !text;
 	text += 4 + (text[4] == 's' || text[4] == 'S');
 	for (; text[strspn(text, " ")]; text += n) {
-		if (sscanf(text, " * %u ^ %u%n", &base, &power, &n) != 2) {
+		/* sscanf() does not report an overflow, and 19 digits cannot cause one. */
+		if (sscanf(text, " * %19" SCNu64 " ^ %19" SCNu64 "%n", &base, &power, &n) != 2) {
 			power = 1;
-			if (sscanf(text, " * %u%n", &base, &n) != 1)
+			if (sscanf(text, " * %19" SCNu64 "%n", &base, &n) != 1)
 				return 0;
 		}
 		if (power > 40)

@@ -423,6 +423,12 @@ for units in 'byte*1024*1024' 'byte * 2^20' 'byte * 2^10 * 1024' MegaBytes; do
 	[ "$(stat -c %s blank/box-flat.vmdk)" = 3145728 ] || die "a blank disk in $units"
 	rm -r blank blank.ovf
 done
+for units in 'byte * 2^4294967316' 'byte * 2^18446744073709551636'; do # 20 more than 2^32 and 2^64
+	ovf "" "" "$(blank "<rasd:AllocationUnits>$units</rasd:AllocationUnits>
+		<rasd:VirtualQuantity>3</rasd:VirtualQuantity>")" | sed /References/d >blank.ovf
+	refused blank.ovf "no valid size"
+	rm blank.ovf
+done
 ovf 'ovf:href="box.vmdk"' "$FILE" | head -c 900 >p/box.ovf
 refused p "not well-formed"
 cp p/box.ovf p/other.ovf
