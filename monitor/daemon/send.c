@@ -99,8 +99,8 @@ static char *smtp_url(const char *server, char url[PATH_MAX])
 	if (*path && path[1])
 		return path_format(url, "%s", server);
 	(void)gethostname(host, sizeof(host));
-	if (!strchr(host, '.'))
-		(void)getaddrinfo(host, NULL, &hints, &found);
+	if (!strchr(host, '.') && getaddrinfo(host, NULL, &hints, &found) != 0)
+		found = NULL;
 	path_format(url, "%.*s/%s", (int)(path - server), server,
 		    found && found->ai_canonname ? found->ai_canonname : host);
 	if (found)

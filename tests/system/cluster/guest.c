@@ -57,6 +57,7 @@ static int connect_observer(void)
 	const struct sockaddr_in to = { AF_INET, htons(7000), { inet_addr("203.0.113.254") }, { 0 } };
 	const int sock = socket(AF_INET, SOCK_STREAM, 0);
 
+	/* NOLINTNEXTLINE(bugprone-command-processor): the command is constant */
 	if (system("ip link set eth0 up && ip addr add 203.0.113.1/24 dev eth0") ||
 	    connect(sock, (const struct sockaddr *)&to, sizeof(to)))
 		fail("network", 0);
