@@ -22,7 +22,7 @@ AM_TESTS_ENVIRONMENT = CC='$(CC)'; HEADER_CFLAGS='$(FUSE_CFLAGS) $(JANSSON_CFLAG
 EXTRA_DIST = autogen.sh LICENSE README.md doc/HACKING.md quickstart ci/build.sh .ci/run \
 	.clang-format .clang-tidy biome.jsonc scripts/lint scripts/bootstrap-debian scripts/build-debian-guest \
 	scripts/build-guest-image scripts/deps.sh scripts/guest-init scripts/guest-kernel.sh scripts/main-job.sh \
-	scripts/list-tests
+	scripts/install-toolchain scripts/list-tests
 EXTRA_DIST += NEWS doc/api-results.md doc/format/esxi-journal.md doc/host-procedures.md doc/windows.md
 EXTRA_DIST += doc/limits.md doc/nfs.md doc/tutorial.md
 CLEANFILES = test-times

@@ -34,11 +34,13 @@ create_root()
 	cp -r /usr/local/share/ca-certificates "$ROOT/usr/local/share"
 }
 
-# quickstart_in_root CODENAME: a user runs the README's two commands through sudo, in a clone.
+# quickstart_in_root CODENAME: a user who has the toolchain runs the README's two commands through sudo, in a clone.
 quickstart_in_root()
 {
 	git -C "$SRC" rev-parse HEAD >/dev/null || skip "not a git clone"
+	command -v micromamba >/dev/null || skip "no micromamba"
 	create_root "$1"
+	"$SRC/scripts/install-toolchain" "$ROOT/usr/local"
 	echo force-unsafe-io >"$ROOT/etc/dpkg/dpkg.cfg.d/test"
 	inside 'apt-get -qq update; apt-get -qq -y install sudo passwd >/dev/null; useradd --create-home user
 		echo "user ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/user'

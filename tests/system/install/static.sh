@@ -17,7 +17,7 @@ prepare_cross_build()
 {
 	local sysroot=$T/sysroot lib=$T/sysroot/usr/lib/aarch64-linux-gnu packages
 
-	command -v aarch64-linux-gnu-gcc >/dev/null || skip "no aarch64-linux-gnu-gcc"
+	command -v aarch64-linux-gnu-gcc >/dev/null || skip "no aarch64-linux-gnu-gcc" # for its linker and libgcc
 	cp "$(command -v qemu-aarch64-static)" "$ROOT" || skip "no qemu-aarch64-static"
 	EMULATOR=(/qemu-aarch64-static)
 	# shellcheck source=scripts/deps.sh
@@ -26,6 +26,7 @@ prepare_cross_build()
 	"$SRC/scripts/bootstrap-debian" "$sysroot" --quiet --variant=extract --arch=arm64 --include="$packages"
 	export PKG_CONFIG_SYSROOT_DIR=$sysroot PKG_CONFIG_LIBDIR=$lib/pkgconfig
 	CONFIGURE+=(--host=aarch64-linux-gnu "CPPFLAGS=-idirafter $sysroot/usr/include" "LDFLAGS=-static -L$lib")
+	CONFIGURE+=("CC=clang-22 --target=aarch64-linux-gnu")
 }
 
 static() { chroot --userspec=65534:65534 "$ROOT" "${EMULATOR[@]}" "/$1" "${@:2}"; }
