@@ -18,6 +18,7 @@
 #define MAX_SKIP_BYTES (256 * MIB)
 #define SUM_UNIT 512u
 #define READS_PER_THREAD 4u
+#define READ_BYTES MIB /* a longer read of VMFS would wait for each of its blocks in turn */
 
 /* What a pass does after a read error. */
 enum on_error { FAIL, END_PASS, SKIP_AHEAD, GO_ON };
@@ -217,8 +218,8 @@ static int copy_batch(struct lane *l)
 	const struct copier_params *p = l->copier->p;
 	const struct copier_span *last = &l->batch.v[l->batch.n - 1];
 	const uint64_t start = l->batch.v[0].off, end = last->off + last->len;
-	const size_t readers = min_u64(div_up(l->batch.n, READS_PER_THREAD), p->gather);
-	int r = parallel_for(l->batch.n, readers, read_run, l, l->err);
+	const size_t readers = max_u64(div_up(l->batch.n, READS_PER_THREAD), l->batch_bytes / READ_BYTES);
+	int r = parallel_for(l->batch.n, min_u64(readers, p->gather), read_run, l, l->err);
 
 	if (l->copier->on_error != FAIL && copier_is_bad_data(r)) {
 		skip(l);
@@ -250,11 +251,15 @@ static int send_batch(struct lane *l)
 	return r;
 }
 
+static bool gathers(const struct copier *c)
+{
+	return c->p->gather && c->on_error == FAIL;
+}
+
 /* The next @len bytes, at most a step, are data. */
 static int add_run(struct lane *l, size_t len)
 {
 	const struct copier *c = l->copier;
-	const bool gathers = c->p->gather && c->on_error == FAIL;
 	const int r = l->batch_bytes + len > c->step ? send_batch(l) : 0;
 
 	if (r)
@@ -262,7 +267,7 @@ static int add_run(struct lane *l, size_t len)
 	l->batch.v[l->batch.n++] = (struct copier_span){ l->buffer + l->batch_bytes, len, l->at };
 	l->batch_bytes += len;
 	l->at += len;
-	return gathers && l->batch_bytes < c->step && l->batch.n < COPIER_BATCH_RUNS ? 0 : send_batch(l);
+	return gathers(c) && l->batch_bytes < c->step && l->batch.n < COPIER_BATCH_RUNS ? 0 : send_batch(l);
 }
 
 /* ---- pieces ---- */
@@ -270,7 +275,7 @@ static int add_run(struct lane *l, size_t len)
 static int copy_data(struct lane *l, uint64_t end)
 {
 	const struct copier_params *p = l->copier->p;
-	const uint64_t step = l->copier->step;
+	const uint64_t step = gathers(l->copier) ? min_u64(l->copier->step, READ_BYTES) : l->copier->step;
 	int r = 0;
 
 	l->saw_data = true;

@@ -160,6 +160,39 @@ START_TEST(distant_runs_share_a_batch_and_remain_if_it_fails)
 }
 END_TEST
 
+#define PART_BYTES (1ul << 20)
+
+static int write_whole_run(void *ctx, const struct copier_span *spans, unsigned n, struct err *err)
+{
+	MEM_AUTO uint8_t *expected = mem_zalloc(GATHER * PART_BYTES);
+
+	(void)ctx;
+	(void)err;
+	for (size_t off = 0; off < GATHER * PART_BYTES; off += PART_BYTES)
+		rnd_fill(off, expected + off, PART_BYTES);
+	ck_assert_uint_eq(n, 1);
+	ck_assert_uint_eq(spans->len, GATHER * PART_BYTES);
+	ck_assert(memcmp(spans->data, expected, spans->len) == 0);
+	return 0;
+}
+
+START_TEST(a_long_run_is_read_in_parts_at_once)
+{
+	const struct copier_params params = {
+		.ops = { .read = read_together, .write_many = write_whole_run },
+		.step = GATHER * PART_BYTES,
+		.gather = GATHER,
+		.total_bytes = GATHER * PART_BYTES,
+	};
+	RANGES_AUTO struct ranges remaining = { 0 };
+
+	pthread_barrier_init(&all_reading, NULL, GATHER);
+	ck_assert_int_eq(ranges_add(&remaining, 0, params.total_bytes, NULL), 0);
+	ck_assert_int_eq(copier_run(&params, &remaining, NULL, NULL), 0);
+	ck_assert_uint_eq(remaining.n, 0);
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("copier");
@@ -168,5 +201,6 @@ int main(void)
 	tcase_add_loop_test(t, ranges_follow_the_model, 0, 20);
 	tcase_add_loop_test(t, salvage_leaves_only_the_bad_sectors, 0, 40);
 	tcase_add_test(t, distant_runs_share_a_batch_and_remain_if_it_fails);
+	tcase_add_test(t, a_long_run_is_read_in_parts_at_once);
 	return suite_run(s);
 }
