@@ -239,11 +239,12 @@ bool mnt_read_is_streaming(struct mnt *m, struct handle *h, uint64_t off)
 
 unsigned mnt_read_note(struct handle *h, uint64_t off, size_t size, bool *alone)
 {
-	bool seq;
+	const int others = atomic_fetch_add(&h->inflight, 1);
+	const bool seq = atomic_exchange(&h->next_off, off + size) == off;
 
-	*alone = atomic_fetch_add(&h->inflight, 1) == 0;
-	seq = atomic_exchange(&h->next_off, off + size) == off;
-	if (seq)
+	*alone = others == 0;
+	/* The kernel's own read-ahead has two requests in flight.  With more, each burst would read its data twice. */
+	if (seq && others < 2)
 		return atomic_fetch_add(&h->streak, 1) + 1;
 	atomic_store(&h->streak, 0);
 	return 0;
