@@ -61,7 +61,7 @@ int lkm_cas_settled(const struct lkm_io *io, const struct lkm_region *rg, uint64
 /* Read and judge one slot.  1: in use or corrupt, *h filled; 0: free; -errno: could not be read. */
 int lkm_scan_slot(const struct lkm_io *io, const struct lkm_region *rg, unsigned slot,
 		  struct lkm_host *h, struct err *err);
-#define LKM_SCAN_BYTES (256u << 10)
+#define LKM_SCAN_BYTES (1u << 20) /* of one read; those of a scan follow each other */
 /* The same of an image of it. */
 int lkm_scan_image(const struct lkm_io *io, const struct lkm_region *rg,
 		   const struct lkm_identity *id, unsigned slot, const uint8_t *buf,
