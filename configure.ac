@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 AC_PREREQ([2.71])
-AC_INIT([lunette], [0.4.0])
+AC_INIT([lunette], [0.5.0])
 AC_CONFIG_SRCDIR([common/le.h])
 AC_CONFIG_AUX_DIR([.])
 AC_CONFIG_MACRO_DIRS([m4])
