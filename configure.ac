@@ -144,6 +144,8 @@ AC_SUBST([PIC_CFLAGS])
 AC_SUBST([WARN_CFLAGS])
 AC_SUBST([LUNETTE_CONV_CFLAGS])
 AS_IF([test "x$enable_sanitizers" = x], [LDFLAGS="$LDFLAGS -Wl,-z,relro,-z,now"])
+# Debian's compilers pass these by default, and others do not.
+LDFLAGS="$LDFLAGS -Wl,--as-needed,--build-id"
 
 AS_IF([test "x$enable_static_programs" = xyes], [LDFLAGS="$LDFLAGS -static"])
 
