@@ -102,6 +102,19 @@ static void read_output(int fd, char *out, size_t size)
 	out[n > 0 ? n : 0] = '\0';
 }
 
+/* Most programs begin their message with their name, which is not repeated. */
+static int report_failure(const char *name, int stderr_fd, struct err *err)
+{
+	const size_t len = strlen(name);
+	char output[ERR_MSG_MAX];
+	const char *message = output;
+
+	read_output(stderr_fd, output, sizeof(output));
+	if (strncmp(output, name, len) == 0 && strncmp(output + len, ": ", 2) == 0)
+		message += len + 2;
+	return err_set(err, ERR_CHILD, "%s failed%s%s", name, *message ? ": " : "", message);
+}
+
 int proc_set_oom_score(pid_t pid, int adjustment)
 {
 	MEM_AUTO char *path = str_fmt("/proc/%d/oom_score_adj", (int)pid);
@@ -142,7 +155,6 @@ int proc_run_within(const char *const *argv, unsigned timeout_s, char *out, size
 	FD_AUTO int out_fd = memfd_create("stdout", MFD_CLOEXEC), err_fd = memfd_create("stderr", MFD_CLOEXEC);
 	const struct proc_params p = { .argv = argv, .stdio = { 0, out_fd, err_fd } };
 	const char *name = path_basename(argv[0]);
-	char message[ERR_MSG_MAX];
 	int status = -1;
 	pid_t pid;
 	int r = proc_spawn(&p, &pid, err);
@@ -153,8 +165,7 @@ int proc_run_within(const char *const *argv, unsigned timeout_s, char *out, size
 		return r;
 	if (out)
 		read_output(out_fd, out, size);
-	read_output(err_fd, message, sizeof(message));
-	return status ? err_set(err, ERR_CHILD, "%s failed%s%s", name, *message ? ": " : "", message) : 0;
+	return status ? report_failure(name, err_fd, err) : 0;
 }
 
 int proc_run(const char *const *argv, char *out, size_t size, struct err *err)
@@ -171,7 +182,6 @@ int proc_capture(const char *const *argv, const struct proc_limits *limits, char
 		.argv = argv, .stdio = { in_fd, out_fd, err_fd }, .environment = environment, .own_group = true
 	};
 	const char *input = limits->input ?: "", *name = path_basename(argv[0]);
-	char message[ERR_MSG_MAX];
 	int status = -1, r;
 	size_t size;
 	pid_t pid;
@@ -189,8 +199,7 @@ int proc_capture(const char *const *argv, const struct proc_limits *limits, char
 		return err_set(err, ERR_TOO_BIG, "%s has printed more than %zu bytes", name, limits->max_output);
 	if (output)
 		read_output(out_fd, *output, size + 1);
-	read_output(err_fd, message, sizeof(message));
-	return status ? err_set(err, ERR_CHILD, "%s failed%s%s", name, *message ? ": " : "", message) : 0;
+	return status ? report_failure(name, err_fd, err) : 0;
 }
 
 int proc_detach(int *ready_fd, struct err *err)

@@ -225,6 +225,17 @@ START_TEST(a_program_is_killed_at_its_deadline)
 }
 END_TEST
 
+START_TEST(a_failure_names_the_program_once)
+{
+	struct err e;
+
+	ck_assert_int_lt(proc_run((const char *[]){ "/bin/sh", "-c", "echo sh: no >&2; false", NULL }, NULL, 0, &e), 0);
+	ck_assert_str_eq(e.msg, "sh failed: no");
+	ck_assert_int_lt(proc_run((const char *[]){ "sh", "-c", "echo shut: no >&2; false", NULL }, NULL, 0, &e), 0);
+	ck_assert_str_eq(e.msg, "sh failed: shut: no");
+}
+END_TEST
+
 int main(void)
 {
 	Suite *s = suite_create("common");
@@ -243,5 +254,6 @@ int main(void)
 	tcase_add_test(t, durations_fall_into_the_bucket_whose_bound_they_reach);
 	tcase_add_test(t, parallel_calls_all_run_and_the_first_error_counts);
 	tcase_add_test(t, a_program_is_killed_at_its_deadline);
+	tcase_add_test(t, a_failure_names_the_program_once);
 	return suite_run(s);
 }
