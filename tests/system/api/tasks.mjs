@@ -244,6 +244,8 @@ async function newVm() {
     await see("moved", dialog);
     await submit("Close");
     assert.doesNotMatch(disk().path, /\/san\//);
+    await go("Tasks");
+    await see("To: ds", main);
     sh("vdisk create /vmfs/volumes/san/lost.vmdk 1M");
     await go("Storage");
     await button("Search for waste").click();

@@ -6,6 +6,7 @@ import { link, time, timeTaken } from "../format";
 import {
   hostChoices,
   type Inventory,
+  inventory as current,
   nameOf,
   type PageProps,
   refOf,
@@ -68,6 +69,13 @@ const titles: Record<string, string> = {
   "host.maintenance.exit": "Exit maintenance",
 };
 
+/** The arguments in a summary, with the names of the datastores that it gives by UUID. */
+export function detailsOf(summary = ""): string {
+  let text = describeArguments(summary);
+  for (const { uuid, name } of current.value.data?.datastores ?? []) if (uuid) text = text.split(uuid).join(name);
+  return text;
+}
+
 /** "snapshot.create" is "Create snapshot".  The summary has the arguments. */
 export function titleOf(operation: string, summary = ""): string {
   const given = summary.split(", ");
@@ -127,7 +135,7 @@ function TaskTable({ tasks, inventory }: { tasks: Task[]; inventory: Inventory }
         Task: (t) => (
           <>
             {titleOf(t.operation, t.summary)}
-            <small class="line">{describeArguments(t.summary)}</small>
+            <small class="line">{detailsOf(t.summary)}</small>
           </>
         ),
         Target: (t) => subject.link(t.target, t.uid),
@@ -216,7 +224,7 @@ function Tasks({ inventory, vm }: ListProps) {
       t.login ?? t.user,
       t.host,
       t.state,
-      describeArguments(t.summary),
+      detailsOf(t.summary),
       t.error?.desc,
     );
   return (
@@ -229,7 +237,7 @@ function Tasks({ inventory, vm }: ListProps) {
 function describe({ type, message, summary }: HostEvent): string {
   if (!type.startsWith("task.")) return reword(message);
   const [operation, ...error] = message.split(": ");
-  const details = describeArguments(summary);
+  const details = detailsOf(summary);
   return reword([titleOf(operation, summary) + (details ? ` (${details})` : ""), ...error].join(": "));
 }
 

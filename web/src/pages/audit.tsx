@@ -6,8 +6,8 @@ import { time } from "../format";
 import type { PageProps } from "../inventory";
 import { Table } from "../table";
 import { Card, Heading, Loaded, matches, Search } from "../widgets";
-import { describeArguments, reword } from "../wording";
-import { titleOf } from "./activity";
+import { reword } from "../wording";
+import { detailsOf, titleOf } from "./activity";
 
 interface Entry {
   time: number;
@@ -24,16 +24,7 @@ export function AuditPage({ inventory }: PageProps) {
   const query = useQuery<{ records: Entry[] }>("audit", { lines: 1000 }, 30_000);
   const [filter, setFilter] = useState("");
   const wanted = (e: Entry) =>
-    matches(
-      filter,
-      e.host,
-      e.user,
-      e.address,
-      titleOf(e.action, e.summary),
-      describeArguments(e.summary),
-      e.target,
-      e.outcome,
-    );
+    matches(filter, e.host, e.user, e.address, titleOf(e.action, e.summary), detailsOf(e.summary), e.target, e.outcome);
   return (
     <>
       <Heading title="Audit log" />
@@ -51,7 +42,7 @@ export function AuditPage({ inventory }: PageProps) {
                 Action: (e) => (
                   <span>
                     {titleOf(e.action, e.summary)}
-                    <small class="line">{describeArguments(e.summary)}</small>
+                    <small class="line">{detailsOf(e.summary)}</small>
                   </span>
                 ),
                 Target: (e) => e.target,
