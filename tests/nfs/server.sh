@@ -28,7 +28,8 @@ ganesha_create()
 	mkdir -p /run/rpcbind
 	rpcbind
 	cat >ganesha.conf <<-END
-		NFS_CORE_PARAM { Protocols = 3; MNT_Port = 20048; Enable_NLM = false; Enable_RQUOTA = false; }
+		NFS_CORE_PARAM { Protocols = 3; MNT_Port = 20048; Enable_NLM = false; Enable_RQUOTA = false;
+		  Allow_Set_Io_Flusher_Fail = true; } # for version 6 in a container; version 4 ignores it
 		NFSV4 { Graceless = true; RecoveryRoot = "$PWD"; }
 		MDCACHE { Dir_Chunk = 0; }
 	END
