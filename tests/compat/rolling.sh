@@ -49,6 +49,7 @@ agree()
 
 # backs_up N: web continues its chain.
 backs_up() { expect "$1" '.backups[] | select(.backup | test("/web")) | .full == false' backup run nightly; }
+has_no_backup_worker() { ! on "$1" pgrep -f lunette-backup-worker >/dev/null; }
 
 migrate()
 {
@@ -90,7 +91,6 @@ expect 1 ".uid == \"$web\" and .pid == $pid and .ha" status web
 on 1 hv snapshot delete web old
 agree db '["db", "test1", "web"]'
 backs_up 1
-backs_up 2
 refused 1 'multi-writer disk is not possible while host host2' set scratch --add-disk 1M --multi-writer
 
 step "the old host renames a VM, and reuses its name"
@@ -120,6 +120,9 @@ step "the old host stores a mount option that no longer exists"
 vmfs format --size 1G -L ds2 "$LAB/ds2.img" >>"$LAB/format.log" 2>&1
 on 2 hv cluster datastore add ds2 "$LAB/ds2.img" --mountpoint /run/ds2 -o rw,no_write_log,shared
 await shows 1 'any(.datastores[]; .name == "ds2" and .state == "online")' datastore list
+# The scheduler of 0.4.0 probes the lock of a job that it has seen running, and meanwhile refuses another run.
+await has_no_backup_worker 2
+backs_up 2
 
 step "the guest migrates between the releases, and both follow the rule"
 migrate 2 host2
