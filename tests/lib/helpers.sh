@@ -63,3 +63,13 @@ guestfs_kernel()
 	mkdir -p /lib/modules # supermin reads its mode
 	export SUPERMIN_KERNEL SUPERMIN_MODULES
 }
+
+# esxi_visits IMAGE SLOT-OFFSET: ESXi takes that heartbeat slot of an ESXi sample, and frees it, which advances its
+# generation by 2.  Lunette chooses its slots at random, so it may have used that one before.
+esxi_visits()
+{
+	local at=$((0x1400000 + $2 + 12)) generation
+
+	generation=$(od -An -tu1 -j $at -N 1 "$1")
+	printf %b "\\x$(printf %02x $((generation + 2)))" | dd of="$1" bs=1 seek=$at conv=notrunc status=none
+}

@@ -143,8 +143,7 @@ cp --sparse=always "$sample" "$LAB/esx.img"
 truncate -s 2G "$LAB/esx.img"
 vmfs adopt "$LAB/esx.img"
 vmfs grow --partition "$LAB/esx.img"
-# ESXi takes the last heartbeat slot, and frees it.
-printf '\2' | dd of="$LAB/esx.img" bs=1 seek=$((0x1400000 + 1023 * 4096 + 12)) conv=notrunc status=none
+esxi_visits "$LAB/esx.img" $((1023 * 4096))
 await on 1 hv cluster datastore add esx "$LAB/esx.img"
 await shows 2 'any(.resources[]; .name == "esx" and .state == "degraded")' host resources
 on 1 hv datastore adopt esx

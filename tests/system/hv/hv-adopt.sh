@@ -16,12 +16,8 @@ boot_sector "$T/writer.img" \
 VMX=$(hv create old --dir "$T/mnt-esx" -i "$T/writer.img" -m 16 --network)
 hv snapshot create "$VMX"
 unmount "$T/mnt-esx"
-# ESXi takes the last slot, and frees it.
-esxi_visits()
-{
-	printf %b "\\x0$1" | dd of="$T/esx.img" bs=1 seek=$((0x1400000 + 2047 * 512 + 12)) conv=notrunc status=none
-}
-esxi_visits 2
+LAST_SLOT=$((2047 * 512))
+esxi_visits "$T/esx.img" $LAST_SLOT
 before=$(fingerprint "$T/esx.img")
 
 try_in_place()
@@ -51,7 +47,7 @@ hv datastore remove --force esx
 "$VMFS" mkdir "$T/esx.img" /adopted
 
 # The adoption ends when ESXi uses the datastore again.
-esxi_visits 4
+esxi_visits "$T/esx.img" $LAST_SLOT
 hv datastore add esx "$T/esx.img" --mountpoint "$T/mnt-esx" -o rw
 refused 3 'hv datastore adopt' hv start old --net none
 hv datastore adopt esx
