@@ -58,7 +58,7 @@ struct evacuation {
 int evacuation_plan(struct evacuation *e);
 void evacuation_free(struct evacuation *e);
 
-/* Copies @item's image to its target, attaches the copy to its VMs, and removes the original.  In move_image.c. */
+/* Copies @item's image to its target, attaches the copy to its VMs, and removes the original.  In ops/move/image.c. */
 int evacuation_move_image(struct vm_call *c, const struct vm_datastore_state *source,
 			  const struct evacuation_item *item);
 
