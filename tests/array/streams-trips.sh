@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: LGPL-2.1-or-later
 # Tier: full
-# Counts the serial round trips of OVAs, sequential writers, first writes to a delta disk and a backup.
+# Counts the serial round trips of a mount, OVAs, sequential writers, first writes to a delta disk and a backup.
 # shellcheck source=tests/system/fuse-lib.sh
 . "$(dirname "$0")/../system/fuse-lib.sh"
 # shellcheck source=tests/system/san-lib.sh
@@ -67,5 +67,8 @@ check_writers
 check_delta
 check_unchanged_backup
 host_unmount b
+host_unmount a
+# A mount scans the heartbeats several times.
+array_costs 170 host_mount a "$(array_url a)" unmap=off
 host_unmount a
 status 0 "$FSCK" -n "$IMG"
