@@ -185,14 +185,15 @@ lab_hosts()
 	done
 }
 
-# Waits until the hosts that are on see each other, the datastore and a coordinator.
+# Waits until the hosts that are on see each other, the cluster's datastore and a coordinator.
 lab_settle()
 {
 	local n
 
 	for n in "${!LAB_INIT[@]}"; do
 		[ "$n" = 0 ] || await shows "$n" ".quorum and any(.hosts[]; .coordinator) and
-			([.hosts[] | select(.datastores[0])] | length) == $((${#LAB_INIT[@]} - 1))" cluster status
+			([.hosts[].datastores[]? + \"/.lunette-cluster\" == .directory | select(.)] | length) ==
+			$((${#LAB_INIT[@]} - 1))" cluster status
 	done
 }
 
