@@ -177,9 +177,11 @@ enum hv_pci_order {
 	HV_ORDER_ARRIVING,                      /* the same, for the first start of a VM from ESXi */
 };
 
+#define HV_MACHINE_TYPE_MAX 48
+
 /* Choices that must stay the same for a VM to resume or migrate.  Empty members are chosen at the start. */
 struct hv_layout {
-	char machine_type[48];                  /* "pc-i440fx-7.2" */
+	char machine_type[HV_MACHINE_TYPE_MAX]; /* "pc-i440fx-7.2" */
 	char boot_disk[HV_NODE_MAX];
 	char slot[HV_PCI_SLOTS][HV_NODE_MAX];   /* the device in each PCI slot */
 	unsigned features;
@@ -485,6 +487,7 @@ struct hv_managed {
 	int cgroup_fd[2];               /* cgroup.procs of the cgroups that QEMU and swtpm enter; 0: none */
 	bool incoming;                  /* wait for migrate-incoming */
 	const char *cpu_model;          /* NULL: host under KVM, max under TCG */
+	unsigned machine_version;       /* for a VM that has no machine type yet; 0: QEMU's newest */
 	/* Receives each QMP event, on the QMP thread.  Must not call hv_instance_call(). */
 	void (*event)(void *ctx, const char *name, const json_t *data);
 	void *ctx;
@@ -624,6 +627,18 @@ int hv_run(const char *vmx_path, const struct hv_engine_ops *eng, const struct h
 
 /* The first of QEMU's usual names that is installed, or else the most usual one. */
 const char *hv_qemu_program(void);
+
+/* The version of a machine type as one number.  0: none is known, as for the types of RHEL. */
+#define HV_MACHINE_VERSION(major, minor) ((major) * 100 + (minor))
+#define HV_MACHINE_MAJOR(version) ((version) / 100)
+#define HV_MACHINE_MINOR(version) ((version) % 100)
+#define HV_MACHINE_TYPE_REMEDY "upgrade QEMU, or power the VM off and remove its setting lunette.machineType"
+/* Of a text that begins with one, such as "7.2". */
+unsigned hv_machine_version_scan(const char *text);
+/* Of a type such as "pc-q35-7.2". */
+unsigned hv_machine_type_version(const char *type);
+/* The newest that this host's QEMU has.  QEMU is asked again only after its file has changed. */
+unsigned hv_qemu_machine_version(void);
 /* Whether the VM gets the chipset Q35 instead of i440FX. */
 bool qemu_is_q35(const struct hv_machine *m);
 struct hv_efi_files {

@@ -7,7 +7,8 @@
 struct loader {
 	struct model *m;
 	const json_t *report[PLAN_MAX_HOSTS];
-	json_t *ports[PLAN_MAX_HOSTS]; /* in use: an object with the .vmx of each */
+	unsigned machine_version[PLAN_MAX_HOSTS]; /* 0: the host names none, and is tried */
+	json_t *ports[PLAN_MAX_HOSTS];		  /* in use: an object with the .vmx of each */
 	const json_t *excluded;
 	json_t *registered; /* .vmx of a shared VM: its index in the registry */
 	json_t *index;	    /* ID of a VM: an array of the planner's indexes */
@@ -29,12 +30,15 @@ int priority_rank(const char *name)
 	return 0;
 }
 
-static bool provides(const json_t *report, const json_t *needs)
+static bool provides(const struct loader *l, int host, const json_t *needs)
 {
+	const json_t *report = l->report[host];
 	bool all = needs != NULL;
 	json_t *item;
 	size_t i;
 
+	if (l->machine_version[host])
+		all &= js_number(needs, "machine_version") <= l->machine_version[host];
 	json_array_foreach(json_object_get(needs, "networks"), i, item)
 		all &= string_index(json_object_get(report, "networks"), json_string_value(item)) >= 0;
 	json_array_foreach(json_object_get(needs, "paths"), i, item)
@@ -131,8 +135,7 @@ static void add_vm(struct loader *l, const char *vmx, const json_t *vm, int host
 	p->priority = priority_rank(js_string(ha, "priority"));
 	p->is_protected = ha != NULL;
 	for (int h = 0; h < (int)m->in.n_hosts; h++) {
-		if (!provides(l->report[h], needs) ||
-		    json_object_get(json_object_get(l->excluded, vmx), text_at(m->hosts, h)))
+		if (!provides(l, h, needs) || json_object_get(json_object_get(l->excluded, vmx), text_at(m->hosts, h)))
 			continue;
 		p->compatible |= 1ull << h;
 		v->preferred |= (uint64_t)has_extras(l, h, home, vmx, needs) << h;
@@ -318,6 +321,7 @@ static size_t add_hosts(struct loader *l, const json_t *reports)
 		json_object_foreach(json_object_get(report, "vms"), vmx, vm)
 			note_ports(l, (int)in->n_hosts, vmx, vm);
 		json_object_update(l->m->reservations, json_object_get(report, "reservations"));
+		l->machine_version[in->n_hosts] = vm_machine_version_in(report);
 		l->report[in->n_hosts++] = report;
 		json_array_append_new(l->m->hosts, json_string(name));
 		n_vms += json_object_size(json_object_get(report, "vms"));
@@ -438,7 +442,7 @@ static json_t *explain(const struct model *m, const struct plan_move *move)
 			return json_string(m->vms[move->vm].pinned);
 		if (from && model_connected(m, (size_t)move->vm, compatible, &why) != compatible)
 			return js_utf8(why.msg);
-		return json_string("no available host has its datastores and networks");
+		return json_string("no available host has its datastores, networks and machine type");
 	case PLAN_FORBIDDEN:
 		if (m->in.rules[move->rule].type == PLAN_FEW_HOSTS)
 			return json_sprintf(VM_FULL_BASE_TEXT, text_at(m->rules, move->rule), VMFS_MAX_READERS);

@@ -366,7 +366,7 @@ static void instance_free(struct hv_instance *i)
 }
 
 /* Until QEMU answers on QMP: from then on the machine runs.  One that ends before never did. */
-static int await_ready(struct hv_instance *i, struct err *err)
+static int await_ready(struct hv_instance *i, const struct hv_machine *m, struct err *err)
 {
 	struct hv_exit e;
 	int rc = hv_instance_call(i, "qmp_capabilities", NULL, NULL, err);
@@ -376,6 +376,9 @@ static int await_ready(struct hv_instance *i, struct err *err)
 	reap(i);
 	describe(i, &e);
 	e.detail[strcspn(e.detail, "\r")] = '\0';
+	if (strstr(e.detail, "unsupported machine type"))
+		return err_set(err, ERR_CHILD, "this host's QEMU lacks the machine type %s; " HV_MACHINE_TYPE_REMEDY,
+			       m->layout.machine_type);
 	return err_set(err, ERR_CHILD, "QEMU didn't start: %s",
 		       e.detail[0] ? e.detail : "no reason given");
 }
@@ -484,7 +487,7 @@ static int start(const struct hv_machine *m, const struct hv_run_opts *opts,
 		close(opened.fd[--opened.n]);
 	argv_free(&argv);
 	if (!rc)
-		rc = await_ready(i, err);
+		rc = await_ready(i, m, err);
 	if (!rc)
 		rc = configure(i, m, err);
 	if (rc) {

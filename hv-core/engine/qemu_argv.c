@@ -167,13 +167,19 @@ static void add_clock(struct builder *b)
 	}
 }
 
-static const char *machine_type(const struct hv_machine *m)
+static const char *machine_type(const struct builder *b, char text[HV_MACHINE_TYPE_MAX])
 {
-	const char *saved = m->layout.machine_type;
+	const unsigned version = b->opts->managed ? b->opts->managed->machine_version : 0;
+	const char *saved = b->m->layout.machine_type;
+	const bool q35 = qemu_is_q35(b->m);
 
-	if (*saved && (strstr(saved, "q35") != NULL) == qemu_is_q35(m))
+	if (*saved && (strstr(saved, "q35") != NULL) == q35)
 		return saved;
-	return qemu_is_q35(m) ? "q35" : "pc";
+	if (!version)
+		return q35 ? "q35" : "pc";
+	(void)snprintf(text, HV_MACHINE_TYPE_MAX, "pc-%s-%u.%u", q35 ? "q35" : "i440fx", HV_MACHINE_MAJOR(version),
+		       HV_MACHINE_MINOR(version));
+	return text;
 }
 
 static void add_vnc(struct builder *b)
@@ -198,6 +204,7 @@ static void add_system(struct builder *b)
 	const struct hv_machine *m = b->m;
 	bool kvm = b->host->accel == HV_ACCEL_KVM, shared = qemu_shares_memory(m, b->opts);
 	MEM_AUTO char *name = comma_escape(m->name);
+	char type[HV_MACHINE_TYPE_MAX];
 
 	argv_add(b->a, "-name");
 	argv_addf(b->a, "guest=%s%s", name ? name : "", m->hardware.numa_nodes ? ",debug-threads=on" : "");
@@ -207,7 +214,7 @@ static void add_system(struct builder *b)
 	argv_add(b->a, "-sandbox");
 	argv_add(b->a, "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny");
 	argv_add(b->a, "-machine");
-	argv_addf(b->a, "%s,usb=off%s%s%s", machine_type(m), m->secure_boot ? ",smm=on" : "",
+	argv_addf(b->a, "%s,usb=off%s%s%s", machine_type(b, type), m->secure_boot ? ",smm=on" : "",
 		  m->hardware.hyperv ? ",hpet=off" : "", shared && !m->hardware.numa_nodes ? ",memory-backend=ram" : "");
 	argv_add(b->a, "-accel");
 	argv_add(b->a, kvm ? "kvm" : "tcg,thread=multi");

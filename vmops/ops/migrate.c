@@ -58,6 +58,8 @@ json_t *vm_needs(const struct hv_machine *m, const char *net)
 	}
 	if (hv_affinity_host_cpus(m))
 		js_u64(needs, "host_cpus", hv_affinity_host_cpus(m));
+	if (hv_machine_type_version(m->layout.machine_type))
+		js_u64(needs, "machine_version", hv_machine_type_version(m->layout.machine_type));
 	if (m->vnc.port)
 		json_array_append_new(ports, json_sprintf("%u", m->vnc.port));
 	for (const struct hv_serial *s = m->serials; s < m->serials + HV_MAX_SERIALS; s++)

@@ -3,6 +3,9 @@
 
 #include "vmops/settings/private.h"
 
+#define MACHINE_PREFIX "machine-"
+#define OLDEST_MACHINE_VERSION HV_MACHINE_VERSION(7u, 2u) /* Debian 12's, which a host that names none may have */
+
 /* The capabilities of VM_OLDEST_RELEASE.  Such a host withholds features unless every member announces them. */
 static const char *const baseline[] = {
 	"reservations",
@@ -46,12 +49,16 @@ static const char *const names[VM_CAPABILITIES] = {
 
 void vm_capabilities_announce(json_t *report)
 {
+	const unsigned version = hv_qemu_machine_version();
 	json_t *list = js_arr(report, "capabilities");
 
 	for (size_t i = 0; i < ARRAY_LEN(baseline); i++)
 		json_array_append_new(list, json_string(baseline[i]));
 	for (size_t i = VM_CAP_NONE + 1; i < VM_CAPABILITIES; i++)
 		json_array_append_new(list, json_string(names[i]));
+	if (version)
+		json_array_append_new(list, json_sprintf(MACHINE_PREFIX "%u.%u", HV_MACHINE_MAJOR(version),
+							 HV_MACHINE_MINOR(version)));
 }
 
 bool vm_capability_in(const json_t *report, enum vm_capability capability)
@@ -114,11 +121,9 @@ bool vm_report_is_supported(const json_t *report)
 	return true;
 }
 
-static bool is_recorded(const json_t *config, const json_t *host, enum vm_capability capability)
+static const char *recorded_text(const json_t *config, const json_t *host)
 {
-	const char *text = js_string(json_object_get(config, "capabilities"), js_string(host, "fingerprint") ?: "");
-
-	return vm_capability_in_text(text ?: "", capability);
+	return js_string(json_object_get(config, "capabilities"), js_string(host, "fingerprint") ?: "") ?: "";
 }
 
 int vm_capability_require_in(const struct vm_env *env, const json_t *config, enum vm_capability capability,
@@ -138,7 +143,7 @@ int vm_capability_require_in(const struct vm_env *env, const json_t *config, enu
 			return err_set(err, ERR_REFUSED,
 				       "%s is not possible while host %s runs an earlier release; upgrade all hosts",
 				       what, name);
-		if (!report && !str_equal(name, own) && !is_recorded(config, host, capability))
+		if (!report && !str_equal(name, own) && !vm_capability_in_text(recorded_text(config, host), capability))
 			return err_set(err, ERR_REFUSED,
 				       "%s is not possible while host %s is offline and may have an earlier release; "
 				       "start and upgrade it, or remove it from the cluster",
@@ -157,4 +162,35 @@ int vm_capability_require(const struct vm_env *env, enum vm_capability capabilit
 bool vm_capability_everywhere(const struct vm_env *env, enum vm_capability capability)
 {
 	return !vm_capability_require(env, capability, "", NULL);
+}
+
+static unsigned machine_version_in_text(const char *text)
+{
+	const char *word = strstr(text, " " MACHINE_PREFIX);
+
+	return word ? hv_machine_version_scan(word + strlen(" " MACHINE_PREFIX)) : 0;
+}
+
+unsigned vm_machine_version_in(const json_t *report)
+{
+	json_auto_t *text = vm_capabilities_text(report);
+
+	return machine_version_in_text(json_string_value(text) ?: "");
+}
+
+/* Where all hosts are alike, QEMU is not asked. */
+unsigned vm_machine_version_everywhere(const struct vm_env *env)
+{
+	json_auto_t *config = vm_settings_owner(env, VM_SCOPE_SITE);
+	unsigned oldest = UINT_MAX, newest = 0;
+	const char *name;
+	json_t *host;
+
+	json_object_foreach(json_object_get(config, "hosts"), name, host) {
+		const unsigned version = machine_version_in_text(recorded_text(config, host)) ?: OLDEST_MACHINE_VERSION;
+
+		oldest = (unsigned)min_u64(oldest, version);
+		newest = (unsigned)max_u64(newest, version);
+	}
+	return oldest < newest && oldest < hv_qemu_machine_version() ? oldest : 0;
 }

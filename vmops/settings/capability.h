@@ -44,4 +44,9 @@ int vm_capability_require_in(const struct vm_env *env, const json_t *config, enu
 			     const char *what, struct err *err);
 bool vm_capability_everywhere(const struct vm_env *env, enum vm_capability capability);
 
+/* A host also names the newest machine version of its QEMU, as in "machine-7.2".  Returns it, or 0. */
+unsigned vm_machine_version_in(const json_t *report);
+/* Returns the newest version that all hosts have, also those that are offline.  0: this host's newest will do. */
+unsigned vm_machine_version_everywhere(const struct vm_env *env);
+
 #endif

@@ -92,6 +92,16 @@ static void check_cpu(const struct check *k)
 		vm_finding(k->c, VM_VERDICT_OK, "CPU", NULL, "model %s, x86-64-v%u", model, cpu.level);
 }
 
+static void check_machine_type(const struct check *k)
+{
+	const char *type = k->m->layout.machine_type;
+	const unsigned newest = *type ? hv_qemu_machine_version() : 0;
+
+	if (newest && hv_machine_type_version(type) > newest)
+		vm_finding(k->c, VM_VERDICT_ERROR, "QEMU", HV_MACHINE_TYPE_REMEDY,
+			   "this host lacks the machine type %s", type);
+}
+
 static void check_sockets(const struct check *k)
 {
 	const unsigned sockets = k->m->cpus / (k->m->assigned_cores ?: k->m->cores_per_socket);
@@ -412,6 +422,7 @@ int vm_check_config(struct vm_call *c, const struct dict *config, bool has_disks
 	k = (struct check){ c, m, config, &host, has_disks, m->from_esxi && !*m->layout.machine_type, vm };
 	check_settings(&k);
 	check_cpu(&k);
+	check_machine_type(&k);
 	check_sockets(&k);
 	check_affinity(&k);
 	check_drives(&k);
