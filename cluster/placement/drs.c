@@ -26,6 +26,9 @@ static int op_plan(struct vm_call *c)
 
 		if (js_string(move, "to"))
 			json_array_append(moves, move);
+		else if (json_object_get(excluded, js_string(move, "vmx")))
+			vm_warn(c, "%s: %s; for up to an hour, DRS does not repeat a migration of it that has failed",
+				js_string(move, "vm"), js_string(move, "reason"));
 		else
 			vm_warn(c, "%s: %s", js_string(move, "vm"), js_string(move, "reason"));
 	}

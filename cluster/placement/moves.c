@@ -18,6 +18,19 @@ struct execution {
 	bool stopped;
 };
 
+/* Another plan or a user may have migrated the VM since this plan was made.  That is no failure of the move. */
+static bool has_left(const json_t *move)
+{
+	json_auto_t *reports = NULL;
+	const char *owner;
+
+	reports_refresh(NULL);
+	reports = reports_live();
+	owner = report_owner(reports, js_string(move, "vmx"));
+	return owner && !js_is(move, "from", owner);
+}
+
+/* Returns 0 without a reservation if the VM has left. */
 static int reserve(const struct execution *x, const json_t *move, json_t **reservation, struct err *err)
 {
 	const char *to = js_string(move, "to");
@@ -26,12 +39,13 @@ static int reserve(const struct execution *x, const json_t *move, json_t **reser
 	if (!progress_report(x->plan->progress, "migrate", 0, 0, ""))
 		return err_set(err, ERR_INTERRUPTED, "cancelled");
 	r = placement_reserve(LEDGER_PLANNED, js_string(move, "vmx"), js_string(move, "from"), to, reservation, err);
-	if (r)
-		err_wrap(err, "cannot migrate %s to %s", js_string(move, "vm"), to);
+	if (!r || has_left(move))
+		return 0;
+	err_wrap(err, "cannot migrate %s to %s", js_string(move, "vm"), to);
 	return r;
 }
 
-/* With the mutex.  Returns 0 without a reservation if the plan has stopped. */
+/* With the mutex.  Returns 0 without a reservation if the plan has stopped, or the VM has left. */
 static int reserve_when_free(struct execution *x, const json_t *move, json_t **reservation, struct err *err)
 {
 	while (!x->stopped) {
@@ -79,6 +93,7 @@ static int migrate(void *execution, size_t i, struct err *err)
 {
 	struct execution *x = execution;
 	json_t *move = json_array_get(x->plan->moves, i), *reservation = begin(x, i, move), *args;
+	bool is_needless;
 	int r;
 
 	if (!reservation)
@@ -86,8 +101,10 @@ static int migrate(void *execution, size_t i, struct err *err)
 	args = json_pack("{s:s, s:s, s:b}", "vm", js_string(move, "vmx"), "host", js_string(move, "to"), "force", true);
 	r = peer_call(js_string(move, "from"), "migrate", args, x->plan->progress, NULL, err);
 	ledger_release(&reservation);
+	is_needless = r && r != -EINTR && has_left(move);
 	pthread_mutex_lock(&x->mutex);
-	conclude(x, move, r ? err : NULL);
+	if (!is_needless)
+		conclude(x, move, r ? err : NULL);
 	x->ended++;
 	pthread_cond_broadcast(&x->changed);
 	pthread_mutex_unlock(&x->mutex);

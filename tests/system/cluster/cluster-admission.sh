@@ -49,7 +49,21 @@ wait $applying
 jq -e '.moves | map(.vm) | sort == ["b", "x", "y"]' "$LAB/moves"
 runs_on 1 b
 for rule in left right; do on 1 hv drs rule remove $rule; done
-for vm in b x y; do on 1 hv stop --hard $vm; done
+
+step "two plans at once move each VM once, and neither fails"
+on 1 hv stop --hard b
+on 1 hv drs rule add back run-on a x y --hosts host1
+on 2 sh -c "printf '\"migrate.receive\"' >/run/stop-at"
+for n in 1 2; do
+	on $n hv drs apply --json >"$LAB/moves$n" &
+	plans+=($!)
+done
+await shows 2 '[.tasks[] | select(.operation == "migrate" and .state == "running")] | length == 4' task list
+on 2 rm /run/stop-at
+for plan in "${plans[@]}"; do wait "$plan"; done
+jq -es 'map(.moves[].vm) | sort == ["x", "y"]' "$LAB"/moves[12]
+on 1 hv drs rule remove back
+for vm in x y; do on 1 hv stop --hard $vm; done
 
 step "HA waits, without using up its restarts, while operations have claimed the memory"
 on 1 hv ha enable a --max-restarts 1
