@@ -120,6 +120,7 @@ static int read_arguments(struct evacuation *e)
 		r = err_set(c->err, ERR_INVALID, "give at least one destination");
 	if (!r && json_object_get(c->args, "parallel") && (!parallel || parallel > MAX_PARALLEL))
 		r = err_set(c->err, ERR_INVALID, "from 1 to %u VMs can move at a time", MAX_PARALLEL);
+	e->only = json_object_get(c->args, "only");
 	e->is_partial = js_string(c->args, "until");
 	if (!r && e->is_partial)
 		r = measure_excess(e);
@@ -452,7 +453,7 @@ static const struct vm_op operations[] = {
 			  { "to", VM_ARG_NAMES, VM_ARG_REQUIRED, "DATASTORE,...", "the destinations" },
 			  { "until", VM_ARG_TEXT, 0, "PERCENT", "move only enough VMs to reach this fill level" },
 			  { "parallel", VM_ARG_NUMBER, 0, "N", "VMs that move at a time (default: 2)" },
-			  { "dry_run", VM_ARG_FLAG, 0, NULL, "only show the plan" }),
+			  { "dry_run", VM_ARG_FLAG, 0, NULL, "only show the plan" }, VM_ARG("only", VM_ARG_NAMES, 0)),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .host = VM_HOST_CALLER,
 	  .output = "items: KIND=kind NAME=name SIZE=bytes TO=to STATE=state NOTE=note",

@@ -45,6 +45,7 @@ struct evacuation {
 	const struct vm_datastore_state *source;
 	struct evacuation_target target[EVACUATION_MAX_TARGETS];
 	size_t n_targets;
+	const json_t *only;    /* the IDs of the VMs that may move; NULL: all */
 	bool is_partial;       /* it ends at a fill level, */
 	uint64_t excess_bytes; /* which the source exceeds by this much */
 	struct vm_registry *registry;

@@ -19,6 +19,9 @@ const remedies: [RegExp, string][] = [
   [/'hv cluster token/, "choose Add host on a member's Cluster page for a new token"],
   [/'hv host maintenance exit/, "choose Exit maintenance on the host's page"],
   [/'hv host maintenance /, "choose Enter maintenance on the host's page first"],
+  [/'hv cluster move/, "first move the cluster's state, on the Cluster page"],
+  [/'hv pool quota/, "change the quota on the pool's page"],
+  [/run the command there/, "try again when that host answers"],
   [/'hv (cluster|drs|ha) /, "see Cluster"],
   [/'hv backup job take-over/, "if that site is lost, choose Take over in the job's row"],
   [/--dir\b/, "choose a datastore"],
@@ -40,7 +43,7 @@ const remedies: [RegExp, string][] = [
   [/'hv start/, "power on the VM"],
   [/'vdisk delete/, "attach it again, or delete it in the datastore's files"],
 ];
-const COMMAND = /'(hv|vdisk|vmfs|systemctl)[ '-]|(^| )--[a-z]/;
+const COMMAND = /'(hv|vdisk|vmfs|systemctl)[ '-]|(^| )--[a-z]|run the command there/;
 
 /** "/vmfs/volumes/ds/web" is "[ds] web". */
 export function datastorePaths(text: string): string {
@@ -49,14 +52,21 @@ export function datastorePaths(text: string): string {
   return text;
 }
 
+function rewordClauses(advice: string[]): string[] {
+  const kept = advice.flatMap((clause) =>
+    COMMAND.test(clause) ? (remedies.find(([pattern]) => pattern.test(clause))?.[1] ?? []) : clause,
+  );
+  return [...new Set(kept.filter(Boolean))];
+}
+
 /** Advice for the command line is replaced or left out.  The first clause, the cause, always stays. */
 export function reword(text: string): string {
   const [cause, ...advice] = datastorePaths(text).split("; ");
-  const kept = advice.map((clause) =>
-    COMMAND.test(clause) ? remedies.find(([pattern]) => pattern.test(clause))?.[1] : clause,
-  );
-  return [cause, ...new Set(kept.filter(Boolean))].join("; ");
+  return [cause, ...rewordClauses(advice)].join("; ");
 }
+
+/** The same for a text that has no cause. */
+export const rewordAdvice = (text: string): string => rewordClauses(datastorePaths(text).split("; ")).join("; ");
 
 /** The same for the remedy of a finding.  Its commands for the guest or for the host's system stay. */
 export function rewordRemedy(text: string): string {

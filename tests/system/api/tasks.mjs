@@ -240,9 +240,12 @@ async function newVm() {
     await button("Evacuate").click();
     await submit("Show the plan", { ds: true });
     await see("planned", dialog);
+    hv("create", "late", "-d", "san", "-m", "16", "--register");
     await submit("Evacuate");
     await see("moved", dialog);
+    await see("not in the plan", dialog);
     await submit("Close");
+    hv("delete", "--yes", "late");
     assert.doesNotMatch(disk().path, /\/san\//);
     await go("Tasks");
     await see("To: ds", main);

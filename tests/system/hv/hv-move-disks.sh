@@ -90,6 +90,12 @@ refused 1 'needs the option "to"' hv datastore evacuate one
 status 1 hv datastore evacuate one --to three
 grep 'gold .*left .*stray.* needs it' "$T/out"
 hv register "$TWO/stray/stray.vmx"
+hv pool add team
+hv pool put team stray
+hv pool quota team --datastores one,two
+status 1 hv datastore evacuate one --to three --dry-run
+grep 'stray .*failed .*the pool "team" may use no destination' "$T/out"
+hv pool quota team --unlimited datastores
 hv datastore evacuate one --to three
 hv datastore remove one
 vdisk convert "$(field stray '.drives[0].path')" "$T/stray.raw" >/dev/null

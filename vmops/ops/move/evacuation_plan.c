@@ -241,30 +241,56 @@ static struct evacuation_target *roomiest(struct evacuation *e, uint64_t bytes, 
 	return best;
 }
 
-static void place(struct evacuation *e, struct evacuation_item *item)
+/* A VM may stay on a datastore that its pool's quota no longer lists. */
+static uint32_t allowed_targets(const struct evacuation *e, const struct evacuation_item *item)
+{
+	const char *pool = item->vm ? item->vm->place.pool : NULL;
+	uint32_t bits = item->preferred;
+
+	for (size_t i = 0; i < e->n_targets; i++)
+		if (!pool || vm_quota_allows(e->registry->owner, pool, VM_USE_DATASTORES, e->target[i].datastore->uuid))
+			bits |= 1u << i;
+	return bits;
+}
+
+/* Returns why the item cannot move wherever there is space, or NULL. */
+static json_t *obstacle_of(const struct evacuation *e, const struct evacuation_item *item)
 {
 	const char *holder = item->image ? js_string(e->held_images, item->image) : NULL;
-	struct evacuation_target *target = roomiest(e, item->bytes, item->preferred & ~item->excluded);
 
-	if (holder) {
-		item->state = EVACUATION_FAILED;
-		item->note =
-			json_sprintf("the suspended VM %s uses it; resume that VM, and repeat the command", holder);
-		return;
-	}
-	if (!target)
-		target = roomiest(e, item->bytes, ~item->excluded);
-	if (target) {
+	if (holder)
+		return json_sprintf("the suspended VM %s uses it; resume that VM, and repeat the command", holder);
+	if (item->vm && e->only && string_index(e->only, item->vm->uid) < 0)
+		return json_string("it was not in the plan that you have confirmed; plan again");
+	if (item->vm && !allowed_targets(e, item))
+		return json_sprintf("the pool \"%s\" may use no destination; add another, or have the quota changed",
+				    item->vm->place.pool);
+	return NULL;
+}
+
+static void place(struct evacuation *e, struct evacuation_item *item)
+{
+	const uint32_t allowed = allowed_targets(e, item), possible = allowed & ~item->excluded;
+	json_auto_t *obstacle = obstacle_of(e, item);
+	struct evacuation_target *target =
+		roomiest(e, item->bytes, item->preferred & possible) ?: roomiest(e, item->bytes, possible);
+
+	if (target && !obstacle) {
 		target->available -= item->bytes;
 		item->to = target->datastore;
 		item->state = EVACUATION_PLANNED;
-	} else if (!e->is_partial) {
-		item->state = EVACUATION_FAILED;
-		item->note = json_string(roomiest(e, item->bytes, item->excluded)
-						 ? "a linked clone must leave its own datastore to lose its parent; "
-						   "add another destination"
-						 : "no destination has enough space; free some, or add another");
+		return;
 	}
+	if (e->is_partial)
+		return;
+	item->state = EVACUATION_FAILED;
+	if (obstacle)
+		item->note = json_incref(obstacle);
+	else if (roomiest(e, item->bytes, allowed))
+		item->note = json_string(
+			"a linked clone must leave its own datastore to lose its parent; add another destination");
+	else
+		item->note = json_string("no destination has enough space; free some, or add another");
 }
 
 /* The move of a linked clone, or of its parent, takes more space than it frees. */

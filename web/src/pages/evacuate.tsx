@@ -6,21 +6,28 @@ import { size } from "../format";
 import { type Datastore, type Inventory, isWritable } from "../inventory";
 import { Table } from "../table";
 import { State } from "../widgets";
-import { reword } from "../wording";
+import { reword, rewordAdvice } from "../wording";
 
 interface Item {
   kind: string;
   name: string;
+  uid?: string;
   state: string;
   bytes?: number;
   to?: string;
   note?: string;
 }
 
-async function evacuate(args: object) {
+async function evacuate(args: object): Promise<Item[]> {
   const { result, error } = await runToEnd("datastore.evacuate", args);
   if (error && !result) throw new Error(reword(error.desc));
-  const { items } = result as { items: Item[] };
+  return (result as { items: Item[] }).items;
+}
+
+/** The note of what is left is only advice. */
+const noteOf = ({ state, note = "" }: Item): string => (state === "left" ? rewordAdvice(note) : reword(note));
+
+function Report({ items }: { items: Item[] }) {
   return (
     <Table
       rows={items}
@@ -30,23 +37,29 @@ async function evacuate(args: object) {
         Size: (item) => item.bytes !== undefined && size(item.bytes),
         Destination: (item) => item.to,
         State: (item) => <State value={item.state} />,
-        Note: (item) => item.note && reword(item.note),
+        Note: noteOf,
       }}
     />
   );
 }
 
 async function showPlan(name: string, args: object): Promise<void> {
+  const plan = await evacuate({ ...args, dry_run: true });
+  const only = plan.flatMap((item) => item.uid ?? []);
   ask({
     title: `Plan for ${name}`,
     button: "Evacuate",
-    body: await evacuate({ ...args, dry_run: true }),
-    submit: async () => ask({ title: `Evacuation of ${name}`, button: "Close", body: await evacuate(args) }),
+    body: <Report items={plan} />,
+    async submit() {
+      const items = await evacuate({ ...args, only });
+      ask({ title: `Evacuation of ${name}`, button: "Close", body: <Report items={items} /> });
+    },
   });
 }
 
 export function evacuateDatastore(source: Datastore, { datastores }: Inventory): void {
   const others = datastores.filter((d) => d.name !== source.name && isWritable(d));
+  if (!others.length) throw new Error("No other datastore is online and writable. Add one under Storage first.");
   ask({
     title: `Evacuate ${source.name}`,
     button: "Show the plan",
