@@ -134,6 +134,34 @@ static uint64_t deadline_of(const struct run *run)
 	return run->s->window ? clock_boot_ns() + (end - min_u64(end, now)) * NS_PER_S : 0;
 }
 
+/* Adds the VMs that the author may use at present.  With the argument "only", those that it does not list are omitted.
+ */
+static int select_vms(struct vm_call *c, const struct schedule_entry *s, json_t *caller, json_t *rows)
+{
+	const json_t *only = json_object_get(c->args, "only");
+	int r = batch_renew(hostd_of(c), caller, c->err);
+
+	if (!r)
+		r = batch_select(c, caller, s->json, rows);
+	if (r)
+		return r;
+	for (size_t i = json_array_size(rows); only && i-- > 0;)
+		if (string_index(only, js_string(json_array_get(rows, i), "uid")) < 0)
+			json_array_remove(rows, i);
+	if (!json_array_size(rows))
+		return err_set(
+			c->err, ERR_NOT_FOUND,
+			"the schedule selects no VM that exists and that its author may use; change or remove it");
+	return 0;
+}
+
+static int list_vms(struct vm_call *c, const struct schedule_entry *s)
+{
+	json_auto_t *caller = json_deep_copy(s->caller);
+
+	return select_vms(c, s, caller, js_arr(c->result, "vms"));
+}
+
 static int run_batch(struct vm_call *c, struct run *run)
 {
 	const struct schedule_entry *s = run->s;
@@ -151,13 +179,9 @@ static int run_batch(struct vm_call *c, struct run *run)
 	if (!r && s->version != SCHEDULE_VERSION)
 		r = err_set(c->err, ERR_UNSUPPORTED, "the schedule is from a later release; upgrade this host");
 	if (!r)
-		r = batch_renew(run->h, caller, c->err);
-	if (!r)
-		r = batch_select(c, caller, s->json, rows);
+		r = select_vms(c, s, caller, rows);
 	if (r)
 		return r;
-	if (!json_array_size(rows))
-		return err_set(c->err, ERR_NOT_FOUND, "the schedule selects no VM to which its author has access");
 	batch_run(&b, rows);
 	batch_conclude(c, rows);
 	return 0;
@@ -205,6 +229,8 @@ static int op_run(struct vm_call *c)
 	if (scheduled && !str_equal(scheduled, s.uid))
 		return err_set(c->err, ERR_NOT_FOUND, "the schedule \"%s\" has been replaced", s.name);
 	js_str(c->result, "operation", s.operation);
+	if (js_flag(c->args, "check"))
+		return list_vms(c, &s);
 	r = run_recorded(c, &run);
 	release_lock(&run);
 	return r;
@@ -244,7 +270,8 @@ static const struct vm_op operations[] = {
 	  .summary = "run a schedule now, with the rights of its author",
 	  .args = VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL },
 			  /* The ID of the schedule, from the scheduler. */
-			  VM_ARG("scheduled", VM_ARG_TEXT, VM_ARG_LOCAL), BATCH_CALLER_ARG),
+			  VM_ARG("scheduled", VM_ARG_TEXT, VM_ARG_LOCAL), VM_ARG("check", VM_ARG_FLAG, VM_ARG_CHECK),
+			  VM_ARG("only", VM_ARG_NAMES, 0), BATCH_CALLER_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_OPERATOR | VM_OP_UNHURRIED,
 	  .output = BATCH_OUTPUT,
 	  .run = op_run },

@@ -69,6 +69,15 @@ class Rights(unittest.TestCase):
         self.assertIn(b"is gone", self.refused(403, admin, "schedule.run", name="notes"))
         must(admin, "schedule.remove", name="notes")
 
+    def test_a_run_keeps_to_the_vms_that_its_check_has_listed(self) -> None:
+        must(admin, "schedule.add", name="few", schedule="manual", operation="check", vms=["b"])
+        listed = must(admin, "schedule.run", name="few", check=True)["vms"]
+        self.assertEqual([vm["name"] for vm in listed], ["b"])
+        self.assertNotIn("state", must(admin, "schedule.list")["schedules"][0])
+        must(admin, "schedule.set", name="few", all=True)
+        self.assertEqual(states(admin, "schedule.run", name="few", only=[listed[0]["uid"]]), {"b": "done"})
+        must(admin, "schedule.remove", name="few")
+
     def test_schedules_of_others_are_hidden(self) -> None:
         must(admin, "schedule.add", name="theirs", schedule="manual", operation="check", vms=["web"])
         self.assertEqual(states(admin, "schedule.run", name="theirs"), {"web": "done"})
@@ -78,6 +87,7 @@ class Rights(unittest.TestCase):
         self.assertEqual([row["name"] for row in must(owner, "schedule.list")["schedules"]], ["mine"])
         for name in ("schedule.run", "schedule.set", "schedule.remove"):
             self.refused(403, owner, name, name="theirs")
+        self.refused(403, owner, "schedule.run", name="theirs", check=True)
         for name in ("mine", "theirs"):
             must(admin, "schedule.remove", name=name)
 

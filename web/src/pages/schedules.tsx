@@ -1,10 +1,22 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // Operations that run on many VMs at set times.
 import { useState } from "preact/hooks";
-import { mayRun, run, useQuery } from "../api";
-import { ask, Check, Choice, chosen, confirmRun, Count, saveChanges, Several, Text, type Values } from "../dialog";
-import { listOf, names, time } from "../format";
-import { type Inventory, nameOf, type PageProps } from "../inventory";
+import { call, mayRun, run, useQuery } from "../api";
+import {
+  ask,
+  Check,
+  Choice,
+  chosen,
+  confirmRun,
+  Count,
+  Items,
+  saveChanges,
+  Several,
+  Text,
+  type Values,
+} from "../dialog";
+import { count, listOf, names, time } from "../format";
+import { type Inventory, type PageProps, vmChoices } from "../inventory";
 import { Table } from "../table";
 import { Action, Card, Heading, Loaded, State } from "../widgets";
 import { reword } from "../wording";
@@ -61,17 +73,32 @@ function selectionOf(s: Schedule): string {
     ["on datastores ", s.datastores],
     ["except ", s.exclude],
   ];
-  return parts.flatMap(([label, items]) => (items?.length ? label + listOf(items) : [])).join("; ");
+  return parts.flatMap(([label, items]) => (items?.length ? label + listOf(items) : [])).join("; ") || "None";
 }
 
 const isPattern = (text: string): boolean => /[*?]/.test(text);
-const patternsOf = (texts: string[] = []): string => texts.filter(isPattern).join(", ");
-const namesOf = (texts: string[] = []): string[] => texts.filter((text) => !isPattern(text));
+
+/** The field of the VMs has their IDs, so that a rename does not change the choice. */
+function fieldsOf(inventory: Inventory, texts: string[] = []) {
+  const ids = new Map(vmChoices(inventory).map(([id, name]) => [name, id]));
+  const isChosen = (text: string) => ids.has(text) || !isPattern(text);
+  return {
+    chosenVms: texts.filter(isChosen).map((name) => ids.get(name) ?? name),
+    patterns: texts.filter((text) => !isChosen(text)).join(", "),
+  };
+}
+
+/** What the dialog cannot change. */
+function FixedParts({ s }: { s: Schedule }) {
+  const hosts = s.hosts.length ? ` Only on the hosts ${listOf(s.hosts)}.` : "";
+  const datastores = s.datastores.length ? ` Only on the datastores ${listOf(s.datastores)}.` : "";
+  return <p>{`${actionOf(s)}.${hosts}${datastores}`}</p>;
+}
 
 function Fields({ inventory, s }: { inventory: Inventory; s?: Schedule }) {
   const offered = actions.filter(([operation]) => mayRun(operation));
   const [operation, setOperation] = useState(s?.operation ?? offered[0][0]);
-  const vms = inventory.vms.filter((vm) => vm.uid).map(nameOf);
+  const { chosenVms, patterns } = fieldsOf(inventory, s?.vms);
   const tags = useQuery<{ tags: { name: string }[] }>("tag.list").data?.tags.map((tag) => tag.name) ?? [];
   const places: [string, "folders" | "pools" | "tags", string[]][] = [
     ["Also the VMs in or below these folders", "folders", inventory.folders],
@@ -80,7 +107,9 @@ function Fields({ inventory, s }: { inventory: Inventory; s?: Schedule }) {
   ];
   return (
     <>
-      {!s && (
+      {s ? (
+        <FixedParts s={s} />
+      ) : (
         <div class="fields">
           <Text label="Name" name="name" />
           <Choice label="Action" name="operation" options={offered} change={setOperation} />
@@ -90,23 +119,29 @@ function Fields({ inventory, s }: { inventory: Inventory; s?: Schedule }) {
         <Text label="Schedule" name="schedule" value={s?.schedule} hint="mon-fri 22:00" />
         <Text label="Time zone" name="time_zone" value={s?.time_zone} hint="the host's" optional />
       </div>
-      <Several label="Chosen VMs" name="vms" options={vms} values={namesOf(s?.vms)} />
+      <Several label="Chosen VMs" name="vms" options={vmChoices(inventory)} values={chosenVms} />
       {places
         .filter(([, name, options]) => options.length || s?.[name]?.length)
         .map(([label, name, options]) => (
           <Several key={name} label={label} name={name} options={options} values={s?.[name]} />
         ))}
       <div class="fields">
-        <Text label="Also VMs that match" name="patterns" value={patternsOf(s?.vms)} hint="web-*" optional />
+        <Text label="Also VMs that match" name="patterns" value={patterns} hint="web-*" optional />
         <Text label="Except these VMs or patterns" name="exclude" value={s?.exclude.join(", ")} optional />
       </div>
       {operation === SNAPSHOT && (
         <div class="fields">
           <Count label="Snapshots to keep" name="keep" value={s?.keep ?? 3} />
-          <Count label="Delete them after (hours)" name="keep_hours" value={s?.keep_hours} hint="never" optional />
+          <Count
+            label="Delete them after (hours)"
+            name="keep_hours"
+            value={s?.keep_hours || ""}
+            hint="never"
+            optional
+          />
         </div>
       )}
-      <Count label="Begin no VM after (minutes)" name="window" value={s?.window} hint="no limit" optional />
+      <Count label="Begin no VM after (minutes)" name="window" value={s?.window || ""} hint="no limit" optional />
       <Check label="Enabled" name="enabled" checked={s?.enabled ?? true} />
     </>
   );
@@ -136,13 +171,25 @@ function edit(inventory: Inventory, s?: Schedule): void {
   });
 }
 
-const runNow = (s: Schedule): void =>
+function expiryOf({ keep = 0, keep_hours }: Schedule): string {
+  const age = keep_hours ? `, and none that is older than ${count(keep_hours, "hour")}` : "";
+  return `It then deletes its earlier snapshots of these VMs, so that each has at most ${keep}${age}.`;
+}
+
+async function runNow(s: Schedule): Promise<void> {
+  const { vms } = await call<{ vms: { uid: string; name: string }[] }>("schedule.run", { name: s.name, check: true });
   ask({
     title: `Run ${s.name} now?`,
     button: "Run",
-    body: <p>{`${actionOf(s)}: ${selectionOf(s)}.`}</p>,
-    submit: async () => follow(s.name, "schedule.run", { name: s.name }),
+    body: (
+      <>
+        <Items label={actionOf(s)} items={vms.map((vm) => vm.name)} />
+        {s.operation === SNAPSHOT && <p>{expiryOf(s)}</p>}
+      </>
+    ),
+    submit: async () => follow(s.name, "schedule.run", { name: s.name, only: vms.map((vm) => vm.uid) }),
   });
+}
 
 function remove({ name, operation }: Schedule): void {
   const consequence = operation === SNAPSHOT ? "Its snapshots stay, and no longer expire." : "It no longer runs.";
@@ -165,11 +212,19 @@ export function SchedulesPage({ inventory }: PageProps) {
               rows={schedules}
               empty="No schedules. A schedule runs with the rights that its author has at that time."
               columns={{
-                Name: (s) => s.name,
+                Name: (s) => (
+                  <>
+                    {s.name} <small class="line">{`By ${s.author}`}</small>
+                  </>
+                ),
                 Action: actionOf,
                 VMs: selectionOf,
-                Schedule: (s) => s.schedule,
-                Author: (s) => s.author,
+                Schedule: (s) => (
+                  <>
+                    {s.schedule}
+                    <small class="line">{s.enabled ? s.next_time && `Next: ${time(s.next_time)}` : "Disabled"}</small>
+                  </>
+                ),
                 "Last run": (s) =>
                   s.state && (
                     <>
@@ -177,13 +232,16 @@ export function SchedulesPage({ inventory }: PageProps) {
                       <small class="line">{reword(s.error ?? "")}</small>
                     </>
                   ),
-                "Next run": (s) => (s.enabled ? time(s.next_time) : "Disabled"),
               }}
               actions={(s) => (
                 <>
-                  <Action run={() => runNow(s)}>Run now</Action>
-                  <Action run={() => edit(inventory, s)}>Edit</Action>
-                  <Action kind="danger" run={() => remove(s)}>
+                  <Action needs="schedule.run" run={() => runNow(s)}>
+                    Run now
+                  </Action>
+                  <Action needs="schedule.set" run={() => edit(inventory, s)}>
+                    Edit
+                  </Action>
+                  <Action kind="danger" needs="schedule.remove" run={() => remove(s)}>
                     Remove
                   </Action>
                 </>
