@@ -23,7 +23,7 @@ static int op_add(struct vm_call *c)
 
 static int change_pool(struct vm_call *c, struct vm_registry *registry, void *path)
 {
-	const int r = vm_tree_require(&vm_pool_tree, registry->owner, path, c->err);
+	const int r = vm_tree_require_subject(c, &vm_pool_tree, registry->owner, path);
 
 	return r ? r : pool_allocation_change(registry, path, c->args, c->err);
 }
@@ -111,17 +111,17 @@ static const struct vm_op operations[] = {
 	  .run = op_add },
 	{ .name = "pool.set",
 	  .summary = "change the shares, reservations or limits of a resource pool",
-	  .args = VM_ARGS(POOL, ALLOCATION),
+	  .args = VM_ARGS(POOL, ALLOCATION, TREE_ID_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_set },
 	{ .name = "pool.rename",
 	  .summary = "rename a resource pool, or move it into another",
-	  .args = VM_ARGS(POOL, TREE_NEW_PATH_ARG),
+	  .args = VM_ARGS(POOL, TREE_NEW_PATH_ARG, TREE_ID_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = tree_op_rename },
 	{ .name = "pool.remove",
 	  .summary = "remove an empty resource pool",
-	  .args = VM_ARGS(POOL),
+	  .args = VM_ARGS(POOL, TREE_ID_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = tree_op_remove },
 	{ .name = "pool.list",

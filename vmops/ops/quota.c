@@ -5,6 +5,7 @@
 #include "vmops/ops/trees.h"
 
 static const char *const amount_options[VM_AMOUNTS] = { "cpus", "memory", "disk", "snapshots" };
+static const char *const amount_nouns[VM_AMOUNTS] = { "vCPUs", "memory", "disk space", "snapshots" };
 
 struct change {
 	char path[PATH_MAX];
@@ -115,8 +116,8 @@ static void warn_of_excess(struct vm_call *c, const struct vm_registry *registry
 
 	for (enum vm_amount i = 0; i < VM_AMOUNTS; i++)
 		if (js_number(json_object_get(totals, path), vm_amount_names[i]) > quota.limit[i])
-			vm_warn(c, "the pool uses more than --%s allows; its VMs keep what they have",
-				amount_options[i]);
+			vm_warn(c, "the pool already has more %s than its quota allows; its VMs keep what they have",
+				amount_nouns[i]);
 	VM_REGISTRY_FOREACH(registry, vm) {
 		VM_CHARGE_AUTO struct vm_charge charge = vm_charge_decode(vm_ledger_find(registry, vm->uid));
 
@@ -135,7 +136,7 @@ static int change_quota(struct vm_call *c, struct vm_registry *registry, void *c
 	const struct quota_change *change = ctx;
 	struct vm_pool pool = vm_pool_view(registry->owner, change->pool.path);
 	json_auto_t *quota = json_copy(pool.quota) ?: json_object();
-	int r = vm_tree_require(&vm_pool_tree, registry->owner, change->pool.path, c->err);
+	int r = vm_tree_require_subject(c, &vm_pool_tree, registry->owner, change->pool.path);
 
 	if (!r)
 		r = remove_limits(c, quota);
@@ -158,7 +159,7 @@ static int op_quota(struct vm_call *c)
 	struct quota_change change = { .pool.charges = charges, .members = members };
 	int r;
 
-	if (json_object_size(c->args) == 1)
+	if (json_object_size(c->args) == 1u + !!json_object_get(c->args, "id"))
 		return err_set(c->err, ERR_INVALID, "nothing to change; 'hv pool usage' shows the quotas");
 	r = vm_tree_find(c, &vm_pool_tree, js_string(c->args, "name"), change.pool.path);
 	if (!r)
@@ -286,7 +287,8 @@ static const struct vm_op operations[] = {
 			  { "datastores", VM_ARG_NAMES, 0, "NAME,...", "the only datastores that they may use" },
 			  { "networks", VM_ARG_NAMES, 0, "NAME,...", "the only networks that they may use" },
 			  { "templates", VM_ARG_NAMES, 0, "VM,...", "other VMs that the pool's owners may clone" },
-			  { "unlimited", VM_ARG_NAMES, 0, "OPTION,...", "remove these limits, such as cpus,networks" }),
+			  { "unlimited", VM_ARG_NAMES, 0, "OPTION,...", "remove these limits, such as cpus,networks" },
+			  TREE_ID_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_quota },
 	{ .name = "pool.usage",

@@ -6,6 +6,7 @@
 #include "vmops/private.h"
 
 #define TREE_VMS_ARG { "vms", VM_ARG_NAMES, VM_ARG_MAIN, "VM...", NULL }
+#define TREE_ID_ARG VM_ARG("id", VM_ARG_NUMBER, 0)
 #define TREE_NEW_PATH_ARG { "to", VM_ARG_TEXT, VM_ARG_MAIN, "NEW-PATH", NULL }
 
 /* These take the tree from the operation's name, and the node from the argument "name". */

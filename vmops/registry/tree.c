@@ -93,6 +93,17 @@ int vm_tree_require(const struct vm_tree *tree, const json_t *owner, const char 
 	return 0;
 }
 
+int vm_tree_require_subject(struct vm_call *c, const struct vm_tree *tree, const json_t *owner, const char *path)
+{
+	const json_t *id = json_object_get(c->args, "id");
+	const json_t *node = json_object_get(vm_tree_nodes(tree, owner), path);
+
+	if (id && !json_equal(id, json_object_get(node, "id")))
+		return err_set(c->err, ERR_STALE, "the %s \"%s\" has been renamed or removed; choose it again",
+			       tree->section->noun, path);
+	return vm_tree_require(tree, owner, path, c->err);
+}
+
 int vm_tree_find(struct vm_call *c, const struct vm_tree *tree, const char *given, char path[PATH_MAX])
 {
 	json_auto_t *owner = vm_settings_owner(c->env, VM_SCOPE_SITE);
@@ -296,7 +307,7 @@ static int rename_node(struct vm_call *c, struct vm_registry *registry, void *ct
 	json_auto_t *before = json_copy(nodes);
 	char checked[PATH_MAX];
 	const char *path;
-	int r = vm_tree_require(tree, owner, change->path, c->err);
+	int r = vm_tree_require_subject(c, tree, owner, change->path);
 
 	if (!r)
 		r = check_free(tree, nodes, change->new_path, c->err);
@@ -393,7 +404,7 @@ static int remove_node(struct vm_call *c, struct vm_registry *registry, void *ct
 	json_t *places = vm_settings_site_section(registry->owner, vm_place_section.name), *entry;
 	const struct change *change = ctx;
 	const char *member = change->tree->section->noun, *uid;
-	int r = vm_tree_require(change->tree, registry->owner, change->path, c->err);
+	int r = vm_tree_require_subject(c, change->tree, registry->owner, change->path);
 
 	if (!r)
 		r = check_unused(registry, change, c->err);

@@ -65,6 +65,8 @@ int vm_tree_edit(struct vm_call *c, const struct vm_tree *tree, vm_registry_edit
 /* In such an editor: creates a node, and those above it. */
 int vm_tree_add(const struct vm_tree *tree, struct vm_registry *registry, const char *path, struct err *err);
 int vm_tree_require(const struct vm_tree *tree, const json_t *owner, const char *path, struct err *err);
+/* The same for the subject of a call.  Its argument "id", if given, must be that of the node. */
+int vm_tree_require_subject(struct vm_call *c, const struct vm_tree *tree, const json_t *owner, const char *path);
 int vm_tree_rename(struct vm_call *c, const struct vm_tree *tree, const char *path, const char *new_path);
 /* Refuses a node that is in use. */
 int vm_tree_remove(struct vm_call *c, const struct vm_tree *tree, const char *path);

@@ -222,6 +222,22 @@ async function addPool() {
   await button("New pool").click();
   await submit("Add", { Name: "team" });
   await open("team", main);
+  await see("0 used, no limit", card("Quota"));
+  await button("Edit", card("Quota")).click();
+  await fill({ vCPUs: 1.5 });
+  await button("Save", dialog).click();
+  await see("whole number", dialog);
+  // Another pool takes the name of the one that the dialog is about.
+  hv("pool", "rename", "team", "former");
+  hv("pool", "add", "team");
+  await fill({ vCPUs: 1 });
+  await button("Save", dialog).click();
+  await see("has been renamed", dialog);
+  await button("Cancel", dialog).click();
+  await main.getByRole("heading", { name: "former" }).waitFor();
+  hv("pool", "remove", "team");
+  hv("pool", "rename", "former", "team");
+  await main.getByRole("heading", { name: "team" }).waitFor();
   await button("Edit", card("Quota")).click();
   await submit("Save", { vCPUs: 1 });
   await pick("web");
@@ -288,10 +304,12 @@ async function actOnBoth() {
     "Except these VMs or patterns": "=*",
   });
   await button("Edit", row("evening")).click();
+  assert.equal(await dialog.getByLabel("Begin no VM after").inputValue(), "");
   await submit("Save", { "Begin no VM after (minutes)": "30" });
   const [{ operation, tags, window }] = hv("schedule", "list").schedules;
   assert.deepEqual([operation, tags, window], ["start", ["tier/gold"], 30]);
   await button("Run now", row("evening")).click();
+  await see("web", dialog);
   await submit("Run");
   await see("evening: 0 of 1 VM. web: it is on", page);
 }

@@ -1,8 +1,20 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // Resource pools, with their shares, limits and quotas.
-import { useState } from "preact/hooks";
-import { isOperator, run, useQuery } from "../api";
-import { ask, changesOf, Check, chosen, confirmRun, Count, saveChanges, Several, Text, type Values } from "../dialog";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { type Grant, isOperator, run, useQuery } from "../api";
+import {
+  ask,
+  changesOf,
+  Check,
+  chosen,
+  confirmRun,
+  Count,
+  FieldError,
+  saveChanges,
+  Several,
+  Text,
+  type Values,
+} from "../dialog";
 import { GIB, link, MIB, size } from "../format";
 import { type Inventory, nameOf, type PageProps } from "../inventory";
 import { parentFolder } from "../nodes";
@@ -14,6 +26,8 @@ import { VmList } from "./vms";
 type Resource = "cpu" | "memory";
 interface Pool {
   name: string;
+  /** A change that has it is refused if the name has gone to another pool. */
+  id?: number;
   /** Missing for a pool that only leads to a VM of the user. */
   allocation?: Record<string, string | number | boolean>;
   cpu?: { used_mhz: number; entitled_mhz: number };
@@ -23,6 +37,7 @@ type Amount = "cpus" | "memory_bytes" | "disk_bytes" | "snapshots";
 type Amounts = Partial<Record<Amount, number>>;
 interface Usage extends Amounts {
   name: string;
+  id?: number;
   quota?: Amounts & { datastores?: string[]; networks?: string[]; templates?: string[] };
 }
 
@@ -103,7 +118,7 @@ function addPool(parent = ""): void {
   });
 }
 
-function editAllocation({ name, allocation }: Pool): void {
+function editAllocation({ name, id, allocation }: Pool): void {
   ask({
     title: `Resources of ${name}`,
     button: "Save",
@@ -113,7 +128,7 @@ function editAllocation({ name, allocation }: Pool): void {
         {SHARES_HELP}
       </>
     ),
-    submit: saveChanges("pool.set", { name }, allocationArgs),
+    submit: saveChanges("pool.set", { name, id }, allocationArgs),
   });
 }
 
@@ -137,14 +152,15 @@ function quotaOf(values: Values): Record<string, number | string[] | null> {
   const amounts = AMOUNTS.map(({ argument, unit, argumentUnit }) => {
     if (!values[argument].trim()) return [argument, null];
     const amount = Number(values[argument].replace(",", "."));
-    if (!(amount >= 0)) throw new Error(`"${values[argument]}" is not a number.`);
+    if (!(amount >= 0)) throw new FieldError(argument, `"${values[argument]}" is not a number.`);
+    if (unit === 1 && !Number.isInteger(amount)) throw new FieldError(argument, "Enter a whole number.");
     return [argument, Math.round((amount * unit) / argumentUnit)];
   });
   const lists = LISTS.map((name) => [name, name in values ? chosen(values[name]) : null]);
   return Object.fromEntries([...amounts, ...lists, ["templates", chosen(values.templates)]]);
 }
 
-function editQuota({ name, quota = {} }: Usage, inventory: Inventory): void {
+function editQuota({ name, id, quota = {} }: Usage, inventory: Inventory): void {
   const templates = inventory.vms.filter((vm) => vm.template).map(nameOf);
   ask({
     title: `Quota of ${name}`,
@@ -166,35 +182,36 @@ function editQuota({ name, quota = {} }: Usage, inventory: Inventory): void {
         {LISTS.map((list) => (
           <AllowedList name={list} options={inventory[list].map((item) => item.name)} values={quota[list]} />
         ))}
-        <Several
-          label="Templates that its owners may clone"
-          name="templates"
-          options={templates}
-          values={quota.templates}
-        />
+        {!!(templates.length || quota.templates) && (
+          <Several
+            label="Templates that its owners may clone"
+            name="templates"
+            options={templates}
+            values={quota.templates}
+          />
+        )}
       </>
     ),
     async submit(values, _files, _transfer, initial) {
       const changes = Object.entries(changesOf(quotaOf(values), quotaOf(initial)) ?? {});
       const unlimited = changes.flatMap(([option, value]) => (value === null ? option : []));
       const given = Object.fromEntries(changes.filter(([, value]) => value !== null));
-      if (changes.length) await run("pool.quota", { name, ...given, unlimited });
+      if (changes.length) await run("pool.quota", { name, id, ...given, unlimited });
     },
   });
 }
 
-function Used({ usage, member }: { usage: Usage; member: Amount }) {
+function Used({ usage, member, unlimited = "" }: { usage: Usage; member: Amount; unlimited?: string }) {
   const text = (amount: number) => (member.endsWith("_bytes") && amount ? size(amount) : String(amount));
   const [used, limit] = [usage[member], usage.quota?.[member]];
   if (used === undefined) return null;
-  if (limit === undefined) return <>{text(used)}</>;
+  if (limit === undefined) return <>{text(used) + unlimited}</>;
   return <Meter part={limit ? used / limit : 1}>{`${text(used)} of ${text(limit)}`}</Meter>;
 }
 
 // The pages.
 
-function renamePool(name: string): void {
-  const isShown = location.hash === poolLink(name);
+function renamePool(name: string, id?: number): void {
   ask({
     title: `Rename or move ${name}`,
     button: "Save",
@@ -206,8 +223,7 @@ function renamePool(name: string): void {
     ),
     async submit(values) {
       const to = join(values.pool, values.name);
-      if (to !== name) await run("pool.rename", { name, to });
-      if (isShown) location.hash = poolLink(to);
+      if (to !== name) await run("pool.rename", { name, id, to });
     },
   });
 }
@@ -267,7 +283,12 @@ function Quota({ usage, inventory }: { usage: Usage; inventory: Inventory }) {
     <Card title="Quota" actions={<Action run={() => editQuota(usage, inventory)}>Edit</Action>}>
       <Facts
         of={{
-          ...Object.fromEntries(AMOUNTS.map(({ title, member }) => [title, <Used usage={usage} member={member} />])),
+          ...Object.fromEntries(
+            AMOUNTS.map(({ title, member }) => [
+              title,
+              <Used usage={usage} member={member} unlimited=" used, no limit" />,
+            ]),
+          ),
           Datastores: allowed(usage.quota?.datastores),
           Networks: allowed(usage.quota?.networks),
           Templates: allowed(usage.quota?.templates ?? []),
@@ -277,19 +298,39 @@ function Quota({ usage, inventory }: { usage: Usage; inventory: Inventory }) {
   );
 }
 
-export function PoolPage({ inventory, path: [name] }: PageProps) {
+/** The address has a name.  The page keeps to the pool that had it first, and then corrects the address. */
+function usePool(pools: Pool[] | undefined, addressed: string): Pool | undefined {
+  const shown = useRef({ addressed, id: undefined as number | undefined });
+  if (shown.current.addressed !== addressed) shown.current = { addressed, id: undefined };
+  const pool =
+    pools?.find(({ id }) => id !== undefined && id === shown.current.id) ??
+    pools?.find(({ name }) => name === addressed);
+  shown.current.id = pool?.id;
+  useEffect(() => {
+    if (pool && pool.name !== addressed) location.replace(poolLink(pool.name));
+  }, [pool?.name, addressed]);
+  return pool;
+}
+
+export function PoolPage({ inventory, path: [addressed] }: PageProps) {
   const pools = useQuery<{ pools: Pool[] }>("pool.list", {}, 10000);
-  const pool = pools.data?.pools.find((row) => row.name === name);
+  const pool = usePool(pools.data?.pools, addressed);
+  const name = pool?.name ?? addressed;
   const usage = useQuery<{ pools: Usage[] }>("pool.usage").data?.pools.find((row) => row.name === name);
+  const hasGrants = useQuery<{ grants: Grant[] }>("grant.list").data?.grants.some((grant) => grant.pool === name);
   const vms = inventory.vms.filter((vm) => vm.pool && isBelow(vm.pool, name));
   if (!vms.length && !pool && !inventory.pools.includes(name)) return <NotFound kind="pool" name={name} />;
-  const remove = () => confirmRun("Remove", name, "The pool has no VMs. Its quota is lost.", "pool.remove", { name });
+  const consequence = `The pool has no VMs.${Object.keys(usage?.quota ?? {}).length ? " Its quota is lost." : ""}`;
+  const remove = () => confirmRun("Remove", name, consequence, "pool.remove", { name, id: pool?.id });
+  const obstacle = vms.length
+    ? "Move its VMs elsewhere first"
+    : !!hasGrants && "Remove its grants under Accounts first";
   return (
     <>
       <Heading title={name} icon="pool">
         <Action run={() => addPool(name)}>New pool</Action>
-        <Action run={() => renamePool(name)}>Rename</Action>
-        <Action kind="danger" disabled={vms.length > 0 && "Move its VMs elsewhere first"} run={remove}>
+        <Action run={() => renamePool(name, pool?.id)}>Rename</Action>
+        <Action kind="danger" disabled={obstacle} run={remove}>
           Remove
         </Action>
       </Heading>
