@@ -82,10 +82,12 @@ static void scan_datastores(struct search *s)
 {
 	VM_DATASTORES_FOREACH(s->datastores, d) {
 		if (vm_datastore_is_usable(d, VM_DATASTORE_READ) &&
-		    !vm_datastores_enter(s->datastores, d->mountpoint, NULL))
+		    !vm_datastores_enter(s->datastores, d->mountpoint, NULL)) {
 			scan(s, d->mountpoint, 0);
-		else
-			doubt(s, "datastore", d->name);
+			continue;
+		}
+		doubt(s, "datastore", d->name);
+		vm_warn(s->c, "the datastore %s is unavailable, so it was not searched for orphaned disks", d->name);
 	}
 }
 

@@ -30,7 +30,7 @@ export function Waste() {
       {report ? (
         <Table
           rows={report.items}
-          empty="Nothing was found."
+          empty={report.warnings?.length ? "Nothing was found in what could be read." : "Nothing was found."}
           columns={{
             Kind: (item) => KINDS[item.kind],
             Name: (item) => item.path ?? item.name,
