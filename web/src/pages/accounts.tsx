@@ -9,6 +9,7 @@ import {
   confirmRun,
   Count,
   filled,
+  Items,
   saveChanges,
   Several,
   showSecret,
@@ -20,7 +21,7 @@ import { type Inventory, type PageProps, vmChoices } from "../inventory";
 import { Table } from "../table";
 import { Action, Card, Heading, Loaded } from "../widgets";
 import { FolderSelection } from "./folders";
-import { Grants } from "./grants";
+import { Grants, grantsOfUser } from "./grants";
 
 interface Account {
   name: string;
@@ -83,6 +84,21 @@ const argsOf = ({ vms, folders, ...values }: Values): object => ({
   ...(vms && { vms: chosen(vms) }),
   ...(folders && { folders: chosen(folders) }),
 });
+
+async function removeUser(name: string): Promise<void> {
+  const { schedules } = await call<{ schedules: { name: string; author: string }[] }>("schedule.list");
+  const consequences = (
+    <>
+      <p>The user's sessions end at once.</p>
+      <Items label="Grants that are removed" items={await grantsOfUser(name)} />
+      <Items
+        label="Schedules that fail from then on"
+        items={schedules.filter(({ author }) => author === name).map((schedule) => schedule.name)}
+      />
+    </>
+  );
+  confirmRun("Remove", name, consequences, "user.remove", { name });
+}
 
 export function AccountsPage({ inventory }: PageProps) {
   const users = useQuery<{ users: Account[]; system_totp: string[] }>("user.list");
@@ -158,14 +174,7 @@ export function AccountsPage({ inventory }: PageProps) {
                     </Action>
                   )}
                   {u.role !== SYSTEM && (
-                    <Action
-                      kind="danger"
-                      run={() =>
-                        confirmRun("Remove", u.name, "The user's sessions end at once.", "user.remove", {
-                          name: u.name,
-                        })
-                      }
-                    >
+                    <Action kind="danger" run={() => removeUser(u.name)}>
                       Remove
                     </Action>
                   )}

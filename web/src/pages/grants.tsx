@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
 // Roles on pools and folders.
 import { useState } from "preact/hooks";
-import { type Grant, run, useQuery } from "../api";
+import { call, type Grant, run, useQuery } from "../api";
 import { ask, Choice, confirmRun, Text } from "../dialog";
 import type { Inventory } from "../inventory";
 import { Table } from "../table";
@@ -19,6 +19,11 @@ const holderOf = (row: Row): string =>
   (Object.keys(KINDS) as Kind[]).flatMap((kind) => (row[kind] ? `${KINDS[kind]} ${row[kind]}` : [])).join();
 const placeOf = ({ pool, folder }: Row): string =>
   pool ? `Pool ${pool}` : folder ? `Folder ${folder}` : "The whole site";
+
+export async function grantsOfUser(name: string): Promise<string[]> {
+  const { grants } = await call<{ grants: Row[] }>("grant.list");
+  return grants.filter((row) => row.user === name).map((row) => `${placeOf(row)}: ${TITLES[row.role] ?? row.role}`);
+}
 
 /** "holders" are the users and tokens that a grant can limit.  The field "place" has the arguments for it, as JSON. */
 function GrantFields({ inventory, holders }: { inventory: Inventory; holders: Record<"user" | "token", string[]> }) {
