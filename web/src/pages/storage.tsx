@@ -51,7 +51,7 @@ const datastoreColumns = (inventory: Inventory) => ({
   Type: (d: Datastore) => (isNfs(d) ? "NFS" : "VMFS"),
   State: (d: Datastore) => (
     <span>
-      <State value={d.needs_adoption ? "needs adoption" : d.state} /> {reword(d.error ?? "")}
+      <State value={d.needs_adoption && d.state === "online" ? "needs adoption" : d.state} /> {reword(d.error ?? "")}
     </span>
   ),
   Capacity: (d: Datastore) => <Capacity total={d.capacity_bytes} free={d.free_bytes} />,
