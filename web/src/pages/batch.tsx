@@ -22,7 +22,7 @@ function announce(label: string, vms: Outcome[]): void {
 export function follow(label: string, operation: string, args: object): void {
   run(operation, args).then(
     (result) => announce(label, result?.vms ?? []),
-    (error) => notify(`${label}: ${error.message}`, "error"),
+    (error) => notify(`${label}: ${error.message}. Tasks has the details.`, "error"),
   );
 }
 
