@@ -55,7 +55,9 @@ else
 fi
 
 step "a migration network"
-refused 1 'host1 has the address' cluster address host2 192.0.2.1 --migration
+for n in 1 2; do on $n ip address add 198.51.100.9/32 dev lo; done
+on 1 hv cluster address host1 198.51.100.9 --migration
+refused 1 'host1 has the address' cluster address host2 198.51.100.9 --migration
 on 1 hv cluster address host1 192.0.2.1 --migration
 on 2 hv cluster address host2 198.51.100.2 --migration
 await shows 1 '.hosts[1].migration_address == "198.51.100.2"' cluster status
