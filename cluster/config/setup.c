@@ -591,15 +591,32 @@ static int change_address(struct vm_call *c, json_t *config)
 	return r;
 }
 
-/* @assigned has a prefix length. */
-static bool is_same_address(const char *assigned, const char *address)
+static bool is_address(const struct sockaddr *assigned, const char *address)
 {
-	struct in6_addr a = IN6ADDR_ANY_INIT, b = IN6ADDR_ANY_INIT;
-	const int family = address_family(address);
-	char text[PATH_MAX];
+	const struct sockaddr_in6 *v6 = (const void *)assigned;
+	const struct sockaddr_in *v4 = (const void *)assigned;
+	struct in6_addr wanted;
 
-	path_format(text, "%.*s", (int)strcspn(assigned, "/"), assigned);
-	return inet_pton(family, text, &a) == 1 && inet_pton(family, address, &b) == 1 && IN6_ARE_ADDR_EQUAL(&a, &b);
+	if (!assigned || inet_pton(assigned->sa_family, address, &wanted) != 1)
+		return false;
+	if (assigned->sa_family == AF_INET6)
+		return IN6_ARE_ADDR_EQUAL(&v6->sin6_addr, &wanted) && !IN6_IS_ADDR_LOOPBACK(&wanted);
+	return !memcmp(&v4->sin_addr, &wanted, sizeof(v4->sin_addr)) && ntohl(v4->sin_addr.s_addr) != INADDR_LOOPBACK;
+}
+
+/* The loopback interface counts, because a host in a routed network can have its address there. */
+static int op_has_address(struct vm_call *c)
+{
+	struct ifaddrs *all;
+	bool found = false;
+
+	if (getifaddrs(&all))
+		return err_sys(c->err, errno, "cannot list the addresses of this host");
+	for (const struct ifaddrs *a = all; a; a = a->ifa_next)
+		found |= is_address(a->ifa_addr, js_string(c->args, "address"));
+	freeifaddrs(all);
+	js_bool(c->result, "assigned", found);
+	return 0;
 }
 
 /* A host that does not answer may have moved to the address already. */
@@ -607,15 +624,12 @@ static int check_assigned(struct vm_call *c)
 {
 	const char *host = js_string(c->args, "host"), *address = js_string(c->args, "address");
 	json_auto_t *reply = NULL;
-	json_t *link, *assigned;
-	size_t i, k;
 
-	if (!address_family(address) || peer_ask(host, "host.interface.list", NULL, &reply, NULL))
+	if (!address_family(address))
 		return 0;
-	json_array_foreach(json_object_get(reply, "interfaces"), i, link)
-		json_array_foreach(json_object_get(link, "addresses"), k, assigned)
-			if (is_same_address(json_string_value(assigned) ?: "", address))
-				return 0;
+	if (peer_ask(host, "peer.has-address", json_pack("{s:s}", "address", address), &reply, NULL) ||
+	    js_flag(reply, "assigned"))
+		return 0;
 	return err_set(c->err, ERR_INVALID,
 		       "host %s does not have the address %s; give it to one of its interfaces first", host, address);
 }
@@ -693,5 +707,8 @@ static const struct vm_op operations[] = {
 		  VM_ARG("check", VM_ARG_FLAG, VM_ARG_CHECK)),
 	  .flags = VM_OP_CHANGES | VM_OP_API,
 	  .run = op_address },
+	{ .name = "peer.has-address",
+	  .args = VM_ARGS(VM_ARG("address", VM_ARG_TEXT, VM_ARG_REQUIRED)),
+	  .run = op_has_address },
 };
 VM_REGISTER(operations)

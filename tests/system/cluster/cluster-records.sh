@@ -39,6 +39,10 @@ on 1 hv migrate web host3
 step "an address that the host does not have"
 refused 1 'host2 does not have the address' cluster address host2 192.0.2.22
 refused 2 'host2 does not have the address' cluster address host2 192.0.2.77 --migration
+refused 1 'host2 does not have the address' cluster address host2 127.0.0.1 --migration
+on 2 ip address add 192.0.2.77/32 dev lo
+on 1 hv cluster address host2 192.0.2.77 --migration
+on 1 hv cluster address host2 none --migration
 
 step "a host that is cut off reports only itself"
 for host in 1 2; do

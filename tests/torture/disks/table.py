@@ -30,7 +30,7 @@ NO_DISKS = """
     network.options.list network.options.set network.remove network.set peer.activity peer.alarm-change peer.alarm-table
     peer.alarm-test peer.alarms peer.apply peer.backup-mounts peer.backup-probe peer.backup-site peer.backup-target
     peer.config peer.config-copy peer.fencing peer.ha-state peer.history peer.release peer.report
-    peer.key peer.requirements peer.reserve peer.screenshot
+    peer.has-address peer.key peer.requirements peer.reserve peer.screenshot
     peer.adopt peer.adoption peer.users peer.vms reboot register rename screen screenshot
     register.all register.many site.apply site.export
     sendkey snapshot.list snapshot.rename snapshot.temporary status stop.record storage.discover storage.list
