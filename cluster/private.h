@@ -362,7 +362,7 @@ struct placement_moves {
 	json_t *moves;			 /* from model_describe(), in the order of the plan */
 	const struct progress *progress; /* is called by several threads */
 	bool stop_at_failure;		 /* no move begins after one has failed */
-	/* For each move that was tried, unless the VM has left by other means; by one thread at a time.
+	/* For each move that was tried, unless the VM is leaving by other means; by one thread at a time.
 	 * @failure NULL: the VM has moved. */
 	void (*ended)(void *ctx, json_t *move, const struct err *failure);
 	void *ctx;

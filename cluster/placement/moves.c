@@ -18,8 +18,21 @@ struct execution {
 	bool stopped;
 };
 
-/* Another plan or a user may have migrated the VM since this plan was made.  That is no failure of the move. */
-static bool has_left(const json_t *move)
+static bool is_reserved(json_t *reports, const char *vmx)
+{
+	json_t *report, *reservation;
+	const char *host, *id;
+
+	json_object_foreach(reports, host, report)
+		json_object_foreach(json_object_get(report, "reservations"), id, reservation)
+			if (js_is(reservation, "vmx", vmx))
+				return true;
+	return false;
+}
+
+/* Since this plan was made, another plan or a user may have migrated the VM, or begun to.  That is no failure of the
+ * move.  The move itself must hold no reservation. */
+static bool is_leaving(const json_t *move)
 {
 	json_auto_t *reports = NULL;
 	const char *owner;
@@ -27,10 +40,10 @@ static bool has_left(const json_t *move)
 	reports_refresh(NULL);
 	reports = reports_live();
 	owner = report_owner(reports, js_string(move, "vmx"));
-	return owner && !js_is(move, "from", owner);
+	return (owner && !js_is(move, "from", owner)) || is_reserved(reports, js_string(move, "vmx"));
 }
 
-/* Returns 0 without a reservation if the VM has left. */
+/* Returns 0 without a reservation if the VM is leaving. */
 static int reserve(const struct execution *x, const json_t *move, json_t **reservation, struct err *err)
 {
 	const char *to = js_string(move, "to");
@@ -39,13 +52,13 @@ static int reserve(const struct execution *x, const json_t *move, json_t **reser
 	if (!progress_report(x->plan->progress, "migrate", 0, 0, ""))
 		return err_set(err, ERR_INTERRUPTED, "cancelled");
 	r = placement_reserve(LEDGER_PLANNED, js_string(move, "vmx"), js_string(move, "from"), to, reservation, err);
-	if (!r || has_left(move))
+	if (!r || is_leaving(move))
 		return 0;
 	err_wrap(err, "cannot migrate %s to %s", js_string(move, "vm"), to);
 	return r;
 }
 
-/* With the mutex.  Returns 0 without a reservation if the plan has stopped, or the VM has left. */
+/* With the mutex.  Returns 0 without a reservation if the plan has stopped, or the VM is leaving. */
 static int reserve_when_free(struct execution *x, const json_t *move, json_t **reservation, struct err *err)
 {
 	while (!x->stopped) {
@@ -101,7 +114,7 @@ static int migrate(void *execution, size_t i, struct err *err)
 	args = json_pack("{s:s, s:s, s:b}", "vm", js_string(move, "vmx"), "host", js_string(move, "to"), "force", true);
 	r = peer_call(js_string(move, "from"), "migrate", args, x->plan->progress, NULL, err);
 	ledger_release(&reservation);
-	is_needless = r && r != -EINTR && has_left(move);
+	is_needless = r && r != -EINTR && is_leaving(move);
 	pthread_mutex_lock(&x->mutex);
 	if (!is_needless)
 		conclude(x, move, r ? err : NULL);

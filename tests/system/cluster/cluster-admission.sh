@@ -58,7 +58,7 @@ for n in 1 2; do
 	on $n hv drs apply --json >"$LAB/moves$n" &
 	plans+=($!)
 done
-await shows 2 '[.tasks[] | select(.operation == "migrate" and .state == "running")] | length == 4' task list
+await shows 2 '[.tasks[] | select(.operation == "migrate" and .state == "running")] | length >= 2' task list
 on 2 rm /run/stop-at
 for plan in "${plans[@]}"; do wait "$plan"; done
 jq -es 'map(.moves[].vm) | sort == ["x", "y"]' "$LAB"/moves[12]
