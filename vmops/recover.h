@@ -33,7 +33,7 @@ int vm_snapshots_recover(struct vm_call *c);
 /* Removes the files with the usual names of a VM whose .vmx is gone, but not its directory. */
 void vm_delete_leftovers(struct vm_call *c);
 
-/* ---- revert_state.c: the part of a revert that follows the disks ---- */
+/* ---- snapshot/revert_state.c: the part of a revert that follows the disks ---- */
 
 struct vm_revert {
 	uint32_t id;
