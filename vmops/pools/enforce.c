@@ -9,17 +9,23 @@
 
 #define LEAST_CHANGE 0.03 /* a smaller one is not worth a message */
 #define LEAST_MHZ 1u	  /* the kernel grants a hundredth of a CPU */
+#define MAX_PASSES 10u
 #define SOON_NS (NS_PER_S / 4)
 #define INTERVAL_NS (VM_STATUS_INTERVAL_MS * 1000000ull)
 #define MEASURED_NS (NS_PER_S / 10) /* after each interval, the supervisors have sent their usage */
+
+struct outcome {
+	bool needs_pass;   /* another one, even if the inventory does not change */
+	bool is_unsettled; /* a VM is starting, or waits for what others have just given up */
+	bool has_changed;  /* a VM has got another entitlement */
+};
 
 struct pass {
 	const struct vm_env *env;
 	struct pool_site site;
 	double known_part; /* of each limit: the rest is left to the hosts without a report */
 	json_t *told;	   /* by .vmx */
-	bool needs_pass;   /* another one, even if the inventory does not change */
-	bool is_unsettled; /* a VM is starting, or waits for what others have just given up */
+	struct outcome outcome;
 };
 
 static uint64_t whole(double amount)
@@ -53,7 +59,7 @@ static uint64_t next_cpu_limit(struct pass *p, size_t vm, uint64_t present)
 	if (isinf(node[vm].cap))
 		return 0;
 	if (!present || node[vm].cap <= (double)present) {
-		p->is_unsettled |= whole(node[vm].cap) != present;
+		p->outcome.is_unsettled |= whole(node[vm].cap) != present;
 		return whole(node[vm].cap);
 	}
 	raised = division_min(node[vm].cap, (double)present + unused_mhz(p, vm));
@@ -89,10 +95,10 @@ static void consider(struct pass *p, size_t vm, bool has_pools)
 
 	if (!json_object_get(node->row, VM_MEMBER_OWN_ALLOCATION))
 		return; /* its supervisor is of release 0.4.0 */
-	p->needs_pass |= has_pools || !usage || json_object_get(usage, VM_MEMBER_ENTITLEMENT);
+	p->outcome.needs_pass |= has_pools || !usage || json_object_get(usage, VM_MEMBER_ENTITLEMENT);
 	if (vm_state_of(node->row) == VM_STATE_UNKNOWN || js_flag(node->row, "incoming"))
 		return;
-	p->is_unsettled |= !usage;
+	p->outcome.is_unsettled |= !usage;
 	codec_view(&vm_entitlement_codec, json_object_get(usage, VM_MEMBER_ENTITLEMENT), &present);
 	/* During a move to another datastore, the registry and the supervisor get the new path at different times. */
 	if (!usage || (has_pools && !node->is_registered && (present.cpu_limit_mhz || present.memory_limit_mb)))
@@ -118,7 +124,7 @@ static double known_part(json_t *others)
 	return (double)known / (double)hosts;
 }
 
-uint64_t vm_pools_enforce(const struct vm_env *env, json_t *others)
+static struct outcome run_pass(const struct vm_env *env, json_t *others)
 {
 	VM_REGISTRY_AUTO struct vm_registry *registry = vm_registry_get(env);
 	json_auto_t *hosts = registry ? pool_site_hosts(env, registry, others) : NULL, *told = json_object();
@@ -126,21 +132,30 @@ uint64_t vm_pools_enforce(const struct vm_env *env, json_t *others)
 	const bool has_pools = vm_pools_exist(registry);
 	const bool is_loaded =
 		hosts && !pool_site_load(&p.site, registry, hosts, NULL) && !pool_site_divide(&p.site, NULL);
-	uint64_t now_ns;
 
 	for (size_t i = 0; is_loaded && i < p.site.n_nodes; i++)
 		if (p.site.division->node[i].host == POOL_SITE_THIS_HOST)
 			consider(&p, i, has_pools);
 	pool_site_free(&p.site);
 	vm_tell_supervisors(env, told, "entitle");
-	now_ns = clock_boot_ns();
-	if (is_loaded && !p.needs_pass)
-		return 0;
-	return p.is_unsettled ? now_ns + SOON_NS
-			      : ((now_ns - MEASURED_NS) / INTERVAL_NS + 1) * INTERVAL_NS + MEASURED_NS;
+	p.outcome.needs_pass |= !is_loaded;
+	p.outcome.has_changed = json_object_size(told);
+	return p.outcome;
 }
 
-/* The first pass lowers limits, and the second raises others. */
+uint64_t vm_pools_enforce(const struct vm_env *env, json_t *others)
+{
+	const struct outcome outcome = run_pass(env, others);
+	const uint64_t now_ns = clock_boot_ns();
+
+	if (!outcome.needs_pass)
+		return 0;
+	if (outcome.is_unsettled)
+		return now_ns + SOON_NS;
+	return ((now_ns - MEASURED_NS) / INTERVAL_NS + 1) * INTERVAL_NS + MEASURED_NS;
+}
+
+/* One pass lowers limits, and the next raises others.  A demand can change in between, which takes further passes. */
 void pool_enforce_once(const struct vm_env *env)
 {
 	json_auto_t *members = vm_settings_hosts(env), *others = json_object();
@@ -151,8 +166,9 @@ void pool_enforce_once(const struct vm_env *env)
 	json_object_foreach(members, name, entry)
 		json_object_set(others, name, json_null());
 	json_object_del(others, vm_own_name(env, own));
-	(void)vm_pools_enforce(env, others);
-	(void)vm_pools_enforce(env, others);
+	for (unsigned i = 0; i < MAX_PASSES; i++)
+		if (!run_pass(env, others).has_changed)
+			break;
 }
 
 static bool has_cpu_limit(const struct vm_registry *registry, const char *path)
