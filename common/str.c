@@ -60,7 +60,9 @@ const char *path_below(const char *path, const char *dir)
 {
 	size_t n = strlen(dir);
 
-	return n > 1 && strncmp(path, dir, n) == 0 && path[n] == '/' ? path + n : NULL;
+	if (!n || strcmp(dir, "/") == 0)
+		return NULL;
+	return strncmp(path, dir, n) == 0 && path[n] == '/' ? path + n : NULL;
 }
 
 char *path_relative(const char *dir, const char *path)

@@ -37,7 +37,13 @@ hv pool add other --cpu-reservation 150
 refused 3 'not expandable' hv pool rename other team/other
 equal "$(pool team/web '.cpu | [.reserved_mhz, .unreserved_mhz]')" '[0,300]'
 
-# So do those of running VMs.
+# A name of one letter has children like any other.
+hv pool add x/y
+refused 3 'the pool "x/y" uses it' hv pool remove x
+hv pool rename x z
+for name in z/y z; do hv pool remove $name; done
+
+# The reservations of running VMs also fit.
 hv create a --dir "$T" -i "$T/counter.img" -m 16 --register
 hv set a sched.cpu.min=400
 hv start a

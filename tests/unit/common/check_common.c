@@ -167,6 +167,17 @@ START_TEST(a_path_is_named_from_a_directory)
 }
 END_TEST
 
+START_TEST(a_path_lies_below_a_directory_of_any_length)
+{
+	ck_assert_str_eq(path_below("/vm/a", "/vm"), "/a");
+	ck_assert_str_eq(path_below("a/b", "a"), "/b");
+	ck_assert_ptr_null(path_below("ab/c", "a"));
+	ck_assert_ptr_null(path_below("a", "a"));
+	ck_assert_ptr_null(path_below("/a", ""));
+	ck_assert_ptr_null(path_below("//a", "/"));
+}
+END_TEST
+
 START_TEST(durations_fall_into_the_bucket_whose_bound_they_reach)
 {
 	static struct hist h;
@@ -251,6 +262,7 @@ int main(void)
 	tcase_add_test(t, little_endian_at_odd_addresses);
 	tcase_add_test(t, paths_fall_into_directory_and_name);
 	tcase_add_test(t, a_path_is_named_from_a_directory);
+	tcase_add_test(t, a_path_lies_below_a_directory_of_any_length);
 	tcase_add_test(t, durations_fall_into_the_bucket_whose_bound_they_reach);
 	tcase_add_test(t, parallel_calls_all_run_and_the_first_error_counts);
 	tcase_add_test(t, a_program_is_killed_at_its_deadline);
