@@ -205,8 +205,10 @@ static int put_write(struct put *p, size_t n, uint64_t off, struct err *err)
 {
 	const int r = vmfs_write_many(p->inode, &(struct vmfs_piece){ p->buf, n, off }, 1, err);
 
-	if (r)
+	if (r) {
+		err_wrap(err, "cannot write %s", p->path);
 		return r;
+	}
 	p->done = off + n;
 	if (!progress_report(p->env->progress, p->path, p->done, p->size, "bytes"))
 		return stopped(p->path, err);

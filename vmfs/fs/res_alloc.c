@@ -435,8 +435,8 @@ int res_reserve(struct vmfs_fs *fs, struct res *r, const struct vmfs_fd *owner,
 			       vmfs_res_kind_to_str(r->kind));
 	}
 	op_no_room(r->kind);
-	return err_set(err, ERR_NO_SPACE, "the volume is full: no free %s, all %llu are in use",
-		       vmfs_res_kind_to_str(r->kind), (unsigned long long)r->h.num_resources);
+	return err_set(err, ERR_NO_SPACE, "the volume is full: all %llu %ss are in use; delete files, or grow it",
+		       (unsigned long long)r->h.num_resources, vmfs_res_kind_noun(r->kind));
 }
 
 /* mtx held, and beside other hosts the cluster's lock. */

@@ -15,6 +15,16 @@ const char *vmfs_res_kind_to_str(enum vmfs_res_kind kind)
 	return (unsigned)kind < VMFS_RES_KINDS ? names[kind] : "?";
 }
 
+const char *vmfs_res_kind_noun(enum vmfs_res_kind kind)
+{
+	static const char *const nouns[VMFS_RES_KINDS] = {
+		"resource", "file block", "sub-block", "pointer block", "file descriptor", "pointer block",
+		"journal block", "large file block",
+	};
+
+	return nouns[(unsigned)kind < VMFS_RES_KINDS ? kind : 0];
+}
+
 static uint32_t resource_bytes(const struct vmfs_geom *g, enum vmfs_res_kind kind)
 {
 	switch (kind) {

@@ -24,6 +24,7 @@ enum vmfs_res_kind {
 	VMFS_RES_KINDS = 8,
 };
 const char *vmfs_res_kind_to_str(enum vmfs_res_kind kind);      /* "FB" ... */
+const char *vmfs_res_kind_noun(enum vmfs_res_kind kind);        /* "file block" ... */
 static inline uint32_t vmfs_res_lock_type(enum vmfs_res_kind kind)      /* of its clusters */
 {
 	return 0x10C00001u + (uint32_t)kind;

@@ -124,6 +124,9 @@ status 1 "$VMFS" ls "$IMG" /nothing
 status 1 "$VMFS" cat "$IMG" /
 status 1 "$VMFS" get "$IMG" / "$T/x"
 status 1 "$VMFS" put "$IMG" "$T/m" /no/such/dir
+"$MKFS" --bare --size 300M "$T/small.img" >/dev/null 2>&1
+status 1 "$VMFS" put "$T/small.img" - /endless < <(yes)
+grep '/endless: .*the volume is full: all .* file blocks are in use' "$T/err" || fail "$(<"$T/err")"
 status 1 "$VMFS" info "$T/nothing"
 if [ -s "$T/out" ] || [ ! -s "$T/err" ]; then fail "where errors go"; fi
 status 1 "$VMFS" info /dev/null

@@ -67,7 +67,7 @@ static int claim_locked(struct vmfs_fs *fs, bool provision, struct err *err)
 	return err_set(err, ERR_NO_SPACE,
 		       "the volume has no free %s and no unused spare journal; free space from a host that has it "
 		       "mounted, or unmount it there",
-		       vmfs_res_kind_to_str(recover_journal_res(fs)->kind));
+		       vmfs_res_kind_noun(recover_journal_res(fs)->kind));
 }
 
 int recover_claim_spare(struct vmfs_fs *fs, bool provision, struct err *err)

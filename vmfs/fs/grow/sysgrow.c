@@ -156,7 +156,7 @@ int sysgrow_resources(struct vmfs_fs *fs, enum vmfs_res_kind kind, struct err *e
 
 	if (!r->present || !r->h.r_per_c || kind == VMFS_RES_FB || kind == VMFS_RES_LFB ||
 	    kind == VMFS_RES_JB || fs->g.cluster_meta_bytes > SYSGROW_META_MAX)
-		return err_set(err, ERR_NO_SPACE, "the volume is full: no free %s", vmfs_res_kind_to_str(kind));
+		return err_set(err, ERR_NO_SPACE, "the volume is full: no free %s", vmfs_res_kind_noun(kind));
 	if (!fs->journaling)
 		return err_set(err, ERR_READ_ONLY, "the volume is open read-only");
 	rc = coh_write(fs, r->file->fd_voff, LOCK_TYPE_FD, err);

@@ -151,7 +151,7 @@ static int no_more(const struct sysgrow *g, struct err *err)
 {
 	return err_set(err, ERR_NO_SPACE, "all %llu %ss are in use, and there can be no more",
 		       (unsigned long long)g->r->h.num_resources,
-		       vmfs_res_kind_to_str(g->r->kind));
+		       vmfs_res_kind_noun(g->r->kind));
 }
 
 int sysgrow_plan(struct sysgrow *g, uint64_t limit, struct err *err)
