@@ -37,7 +37,7 @@ hv start vm
 await console_shows vm 'F$'
 refuse_marked
 status 1 hv suspend vm
-grep -q 'No space' "$T/err" || fail "$(cat "$T/err")"
+grep -q 'no space for .*vmstate' "$T/err" || fail "$(cat "$T/err")"
 array heal
 has vm .state on || fail "a failed suspend has stopped the VM"
 array_costs 100 hv suspend vm

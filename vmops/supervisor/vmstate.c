@@ -129,8 +129,9 @@ int vmstate_save(struct supervisor *s, const char *path, const struct progress *
 	if (r)
 		(void)unlink(path);
 	if (r == -ENOSPC)
-		return err_set(err, ERR_NO_SPACE, "cannot save memory: %s needs up to %llu MiB; free some space there",
-			       path, (unsigned long long)s->m->memory_mb);
+		return err_set(err, ERR_NO_SPACE,
+			       "cannot save memory: no space for %s, which needs up to %llu MiB; free some there", path,
+			       (unsigned long long)s->m->memory_mb);
 	return r;
 }
 
