@@ -109,7 +109,7 @@ static int forget(struct offsite *o, const json_t *ids)
 		if (!r && offsite_restic_said(o, "unable to remove"))
 			r = err_set(o->c->err, ERR_CHILD, "the server of \"%s\" has refused to remove copies", o->name);
 	}
-	if (r == -EIO)
+	if (r && offsite_restic_said(o, "unable to remove"))
 		err_wrap(o->c->err, "if the server is append-only, remove copies there and set no retention here");
 	return r;
 }
@@ -162,7 +162,9 @@ static int reclaim(struct offsite *o, uint64_t removed, uint64_t repack_bytes)
 	const int r = offsite_restic(o, (struct offsite_command){ .phase = "reclaim space", .args = args });
 
 	if (r)
-		err_wrap(o->c->err, "%" PRIu64 " copies were removed, but their space was not reclaimed", removed);
+		err_wrap(o->c->err,
+			 "%" PRIu64 " copies were removed, but their space stays in use until the next removal",
+			 removed);
 	return r;
 }
 
