@@ -601,7 +601,9 @@ static bool is_address(const struct sockaddr *assigned, const char *address)
 		return false;
 	if (assigned->sa_family == AF_INET6)
 		return IN6_ARE_ADDR_EQUAL(&v6->sin6_addr, &wanted) && !IN6_IS_ADDR_LOOPBACK(&wanted);
-	return !memcmp(&v4->sin_addr, &wanted, sizeof(v4->sin_addr)) && ntohl(v4->sin_addr.s_addr) != INADDR_LOOPBACK;
+	if (ntohl(v4->sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET)
+		return false;
+	return !memcmp(&v4->sin_addr, &wanted, sizeof(v4->sin_addr));
 }
 
 /* The loopback interface counts, because a host in a routed network can have its address there. */
