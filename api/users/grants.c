@@ -30,6 +30,14 @@ static enum vm_capability needs(const void *grant)
 	return VM_CAP_POOLS;
 }
 
+static const char *holder_of(const json_t *entry)
+{
+	struct grant grant;
+
+	codec_view(&grant_codec, entry, &grant);
+	return grant.user ?: grant.token ?: grant.group;
+}
+
 /* An entry's name has the holder and the ID of the pool or folder, such as "group dev on pool 12". */
 static const struct vm_section grant_section = {
 	.name = "grants",
@@ -38,6 +46,7 @@ static const struct vm_section grant_section = {
 	.codec = &grant_codec,
 	.max_entries = MAX_GRANTS,
 	.needs = needs,
+	.title = holder_of,
 };
 VM_REGISTER_SECTION(grant_section)
 

@@ -388,13 +388,17 @@ static int check_unused(const struct vm_registry *registry, const struct change 
 	VM_REGISTRY_FOREACH(registry, vm)
 		if (str_equal(vm_tree_path_of(change->tree, &vm->place), change->path))
 			return refuse_removal(change, "VM", vm->name, own->listing, err);
-	for (size_t i = 0; (section = vm_section_at(i)) != NULL; i++)
-		json_object_foreach(json_object_get(sections, section->name), name, entry)
-			if (string_index(json_object_get(entry, own->name), change->path) >= 0 ||
-			    (section == own && vm_tree_is_within(name, change->path) &&
-			     strcmp(name, change->path) != 0))
-				return refuse_removal(change, section->noun, name, section->listing ?: own->listing,
-						      err);
+	for (size_t i = 0; (section = vm_section_at(i)) != NULL; i++) {
+		json_object_foreach(json_object_get(sections, section->name), name, entry) {
+			const bool selects = string_index(json_object_get(entry, own->name), change->path) >= 0;
+			const bool is_child = section == own && path_below(name, change->path);
+
+			if (selects || is_child)
+				return refuse_removal(change, section->noun,
+						      section->title ? section->title(entry) : name,
+						      section->listing ?: own->listing, err);
+		}
+	}
 	return 0;
 }
 

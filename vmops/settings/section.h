@@ -37,6 +37,8 @@ struct vm_section {
 	struct vm_reference used_by;
 	/* The rest may be NULL.  What all hosts must be able to do for this entry: */
 	enum vm_capability (*needs)(const void *record);
+	/* Returns what a message calls an entry whose name is internal. */
+	const char *(*title)(const json_t *entry);
 	/* Adapts the copy of an entry that another site may still use. */
 	void (*cloned)(void *record);
 	/* Does a VM with this place need the entry?  It then follows the VM to another site. */

@@ -534,7 +534,7 @@ class C_Work(Case):
         self.assertEqual(call(token, "status", vm="granted").status, 403)
         must(admin, "pool.put", name="/", vms=["granted"])
         self.assertEqual(call(who, "status", vm="granted").status, 403)
-        self.assert_refused(call(admin, "pool.remove", name="renamed"), "grant")
+        self.assert_refused(call(admin, "pool.remove", name="renamed"), r"the grant\W+test_grants\W+uses it")
         must(admin, "user.add", name="reader", password="long enough")
         self.assert_refused(call(admin, "grant.add", role="owner", user="reader", pool=pool), "--role none")
         self.assert_refused(call(admin, "grant.add", role="owner", group="staff"), "needs --pool or --folder")
