@@ -10,13 +10,11 @@
 
 #include "common/checked.h"
 #include "common/mem.h"
-#include "common/process.h"
 #include "hv-core/machine.h"
 
 #define NUMBERED "?(sched.)@(ethernet|serial|floppy|scsi|sata|ide|nvme|virtio)"
 #define DRIVE "@(scsi|sata|ide|nvme|virtio)+([0-9]):+([0-9])"
 #define NIC "ethernet+([0-9])"
-#define QEMU_TIMEOUT_S 30u
 
 struct setting {
 	const struct hv_change *change;
@@ -151,16 +149,11 @@ static const char *judge_cpu_model(const struct setting *s)
 
 static const char *judge_machine_type(const struct setting *s)
 {
-	const char *const argv[] = { hv_qemu_program(), "-machine", "help", NULL };
-	const struct proc_limits limits = { .timeout_s = QEMU_TIMEOUT_S, .max_output = 1u << 20 };
 	const bool q35 = qemu_is_q35(s->change->after);
-	MEM_AUTO char *types = NULL;
-	char line[KEY_MAX];
 
 	if (!matches(q35 ? "*q35*" : "@(pc|pc-i440fx-*)", s->value))
 		return q35 ? "the VM needs a type pc-q35-VERSION" : "the VM needs a type pc-i440fx-VERSION";
-	snprintf(line, sizeof(line), "\n%s ", s->value);
-	if (proc_capture(argv, &limits, &types, NULL) || strstr(types, line))
+	if (!hv_qemu_lacks_machine_type(s->value))
 		return NULL;
 	return "QEMU has no such machine type on this host; see 'qemu-system-x86_64 -machine help'";
 }

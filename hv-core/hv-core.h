@@ -639,6 +639,10 @@ unsigned hv_machine_version_scan(const char *text);
 unsigned hv_machine_type_version(const char *type);
 /* The newest that this host's QEMU has.  QEMU is asked again only after its file has changed. */
 unsigned hv_qemu_machine_version(void);
+/* False also if QEMU cannot be asked. */
+bool hv_qemu_lacks_machine_type(const char *type);
+/* Whether the next start takes the VM's recorded type.  Otherwise it chooses one. */
+bool hv_machine_keeps_type(const struct hv_machine *m);
 /* Whether the VM gets the chipset Q35 instead of i440FX. */
 bool qemu_is_q35(const struct hv_machine *m);
 struct hv_efi_files {

@@ -7,6 +7,7 @@
 #include "common/mem.h"
 #include "common/number.h"
 #include "common/process.h"
+#include "common/str.h"
 #include "hv-core/hv-core.h"
 
 #define ALIAS_TEXT "(alias of pc-q35-"
@@ -29,13 +30,42 @@ unsigned hv_machine_type_version(const char *type)
 	return dash ? hv_machine_version_scan(dash + 1) : 0;
 }
 
-static unsigned ask(const char *program)
+/* The aliases "pc" and "q35" mean another type on each version of QEMU. */
+bool hv_machine_keeps_type(const struct hv_machine *m)
+{
+	const char *type = m->layout.machine_type;
+	const bool is_q35 = strstr(type, "q35");
+
+	if (!*type || str_equal(type, "pc") || str_equal(type, "q35"))
+		return false;
+	return is_q35 == qemu_is_q35(m);
+}
+
+/* Returns QEMU's list, which has a line for each type, or NULL.  mem_free() it. */
+static char *list_types(const char *program)
 {
 	const char *const argv[] = { program, "-machine", "help", NULL };
 	const struct proc_limits limits = { .timeout_s = TIMEOUT_S, .max_output = 1u << 20 };
-	MEM_AUTO char *types = NULL;
-	const int r = proc_capture(argv, &limits, &types, NULL);
-	const char *alias = r ? NULL : strstr(types, ALIAS_TEXT);
+	char *types = NULL;
+
+	if (!proc_capture(argv, &limits, &types, NULL))
+		return types;
+	mem_free(types);
+	return NULL;
+}
+
+bool hv_qemu_lacks_machine_type(const char *type)
+{
+	MEM_AUTO char *types = list_types(hv_qemu_program());
+	MEM_AUTO char *line = str_fmt("\n%s ", type);
+
+	return types && line && !strstr(types, line);
+}
+
+static unsigned newest_version(const char *program)
+{
+	MEM_AUTO char *types = list_types(program);
+	const char *alias = types ? strstr(types, ALIAS_TEXT) : NULL;
 
 	return alias ? hv_machine_version_scan(alias + strlen(ALIAS_TEXT)) : 0;
 }
@@ -53,7 +83,7 @@ unsigned hv_qemu_machine_version(void)
 		return 0;
 	pthread_mutex_lock(&mutex);
 	if (st.st_ino != asked.st_ino || st.st_mtime != asked.st_mtime)
-		known = ask(program);
+		known = newest_version(program);
 	asked = st;
 	version = known;
 	pthread_mutex_unlock(&mutex);

@@ -170,11 +170,10 @@ static void add_clock(struct builder *b)
 static const char *machine_type(const struct builder *b, char text[HV_MACHINE_TYPE_MAX])
 {
 	const unsigned version = b->opts->managed ? b->opts->managed->machine_version : 0;
-	const char *saved = b->m->layout.machine_type;
 	const bool q35 = qemu_is_q35(b->m);
 
-	if (*saved && (strstr(saved, "q35") != NULL) == q35)
-		return saved;
+	if (hv_machine_keeps_type(b->m))
+		return b->m->layout.machine_type;
 	if (!version)
 		return q35 ? "q35" : "pc";
 	(void)snprintf(text, HV_MACHINE_TYPE_MAX, "pc-%s-%u.%u", q35 ? "q35" : "i440fx", HV_MACHINE_MAJOR(version),

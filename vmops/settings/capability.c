@@ -173,9 +173,16 @@ static unsigned machine_version_in_text(const char *text)
 
 unsigned vm_machine_version_in(const json_t *report)
 {
-	json_auto_t *text = vm_capabilities_text(report);
+	json_t *entry;
+	size_t i;
 
-	return machine_version_in_text(json_string_value(text) ?: "");
+	json_array_foreach(json_object_get(report, "capabilities"), i, entry) {
+		const char *name = json_string_value(entry) ?: "";
+
+		if (strncmp(name, MACHINE_PREFIX, strlen(MACHINE_PREFIX)) == 0)
+			return hv_machine_version_scan(name + strlen(MACHINE_PREFIX));
+	}
+	return 0;
 }
 
 /* Where all hosts are alike, QEMU is not asked. */

@@ -178,10 +178,11 @@ static int choose_hardware(struct supervisor *s, struct err *err)
 		return hv_hardware_restore(s->m, json_object_get(s->options, "hardware"), err);
 	if (s->m->cpus >= s->m->numa_min_cpus && vm_capability_everywhere(s->env, VM_CAP_HARDWARE_4))
 		flags |= HV_HARDWARE_NUMA;
-	s->managed.machine_version = vm_machine_version_everywhere(s->env);
 	hv_machine_find_boot_disk(s->m);
 	hv_layout_choose(s->m);
 	hv_hardware_choose(s->m, s->run.accel, flags);
+	if (!hv_machine_keeps_type(s->m))
+		s->managed.machine_version = vm_machine_version_everywhere(s->env);
 	warn_about_cpu_level(s);
 	return 0;
 }

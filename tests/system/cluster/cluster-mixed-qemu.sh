@@ -39,7 +39,8 @@ type_is late "$OLD"
 on 1 hv migrate late host2
 on 1 hv migrate late host1
 
-step "the older host also counts while it is off"
+step "the older host also counts while it is off, and for an alias"
+on 1 hv set offline lunette.machineType=pc
 power_off 2
 await on 1 hv start offline
 type_is offline "$OLD"
