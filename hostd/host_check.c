@@ -52,9 +52,23 @@ static void check_emulated_disks(struct vm_call *c)
 		vm_finding(c, VM_VERDICT_OK, "emulated disks", NULL, "use QEMU's libblkio driver");
 }
 
-static void check_kvm(struct vm_call *c)
+static void check_qemu(struct vm_call *c)
 {
 	char model[HV_CPU_MODEL_MAX];
+	struct err err;
+
+	if (hv_cpu_newest(HV_ACCEL_AUTO, NULL, model, &err)) {
+		vm_finding(c, VM_VERDICT_ERROR, "QEMU", "install the package qemu-system-x86", "%s", err.msg);
+		return;
+	}
+	vm_finding(c, VM_VERDICT_OK, "QEMU", NULL, "the newest CPU model that this host supports is %s", model);
+	if (hv_confinement_probe(vm_confined_uid(), &err))
+		vm_finding(c, VM_VERDICT_ERROR, "QEMU", "correct its permissions, or take its directory out of PATH",
+			   "no VM can start: %s", err.msg);
+}
+
+static void check_kvm(struct vm_call *c)
+{
 	struct err err;
 	const bool has_kvm = !hv_kvm_probe(&err);
 
@@ -65,10 +79,7 @@ static void check_kvm(struct vm_call *c)
 			   "guests are emulated, which is slow: %s", err.msg);
 	else
 		vm_finding(c, VM_VERDICT_OK, "KVM", NULL, "runs guest code");
-	if (hv_cpu_newest(HV_ACCEL_AUTO, NULL, model, &err))
-		vm_finding(c, VM_VERDICT_ERROR, "QEMU", "install the package qemu-system-x86", "%s", err.msg);
-	else
-		vm_finding(c, VM_VERDICT_OK, "QEMU", NULL, "the newest CPU model that this host supports is %s", model);
+	check_qemu(c);
 	check_tools(c, has_kvm ? HV_ACCEL_KVM : HV_ACCEL_TCG);
 	check_emulated_disks(c);
 	if (access("/dev/vhost-net", F_OK))

@@ -465,6 +465,9 @@ int hv_vmport_check_link(int link, struct err *err);
 /* The same for the installed QEMU, without a VM. */
 int hv_vmport_probe(struct err *err);
 
+/* Can the installed QEMU be run as that of a VM is, confined and as the user @uid? */
+int hv_confinement_probe(uid_t uid, struct err *err);
+
 /* Can the QEMU @program (NULL: the installed one) use a drive's blkio_fd?  A running one can only if it has started with one. */
 int hv_blkio_probe(const char *program, struct err *err);
 /* The same in two steps, between which the caller can do other work.  If the first succeeds, one of the others must

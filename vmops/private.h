@@ -40,9 +40,6 @@
 #define CHANGE_LOCK_SUFFIX ".snapshot.lck"
 /* In the directory of a clone until it is complete. */
 #define CLONE_MARKER ".lunette-clone"
-/* QEMU runs as this user ID plus the supervisor's pid, and a sandbox plus its own.  Neither Debian nor systemd
- * allocates from the range. */
-#define VM_FIRST_UID 0x70000000u
 
 /* ---- op_run.c ---- */
 

@@ -164,6 +164,8 @@ int vm_resolve_dir(struct vm_call *c, const char *where, char dir[PATH_MAX]);
 json_t *vm_running(const struct vm_env *env);
 /* Sends a command to the supervisors of the .vmx files that are the keys of @vms, all at once, and waits briefly. */
 void vm_tell_supervisors(const struct vm_env *env, json_t *vms, const char *command);
+/* Returns the user as whom this process runs QEMU, which no other process uses.  0: it is not root, and cannot. */
+uid_t vm_confined_uid(void);
 bool vm_is_supervised(const struct vm_env *env, const char *vmx);
 /* Ends c->vmx as a crash does, if its guest has failed by the arguments "restart_on_panic" and "agent_timeout". */
 int vm_end_failed_guest(struct vm_call *c);

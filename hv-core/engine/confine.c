@@ -115,3 +115,19 @@ int confined_spawn(const struct proc_params *params, const struct hv_managed *ma
 			       path ?: params->argv[0]);
 	return r;
 }
+
+int hv_confinement_probe(uid_t uid, struct err *err)
+{
+	FD_AUTO int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
+	const char *const argv[] = { hv_qemu_program(), "-version", NULL };
+	const struct proc_params params = { .argv = argv, .stdio = { [STDOUT_FILENO] = null, [STDERR_FILENO] = null } };
+	pid_t pid;
+	int r;
+
+	if (null < 0)
+		return err_sys(err, errno, "cannot open /dev/null");
+	r = confined_spawn(&params, &(struct hv_managed){ .uid = uid }, -1, &pid, err);
+	if (!r)
+		proc_kill(pid);
+	return r;
+}

@@ -10,6 +10,7 @@
 #include "vmops/hv_live.h"
 #include "vmops/private.h"
 
+#define FIRST_UID 0x70000000u /* neither Debian nor systemd allocates from the range */
 #define TELL_TIMEOUT_MS 2000
 #define STATUS_TIMEOUT_MS 3000u
 #define SILENCE_TIMEOUT_MS 10000u
@@ -236,6 +237,11 @@ void vm_tell_supervisors(const struct vm_env *env, json_t *vms, const char *comm
 	json_object_foreach(vms, vmx, unused)
 		json_array_append_new(sockets, json_string_nocheck(run_path(path, env, vmx, "control")));
 	json_decref(ctl_survey(&survey, sockets));
+}
+
+uid_t vm_confined_uid(void)
+{
+	return geteuid() ? 0 : FIRST_UID + (uid_t)getpid();
 }
 
 void vm_clean_up(const struct vm_env *env, const char *vmx)

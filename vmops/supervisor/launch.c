@@ -408,9 +408,7 @@ int sv_start(struct supervisor *s, struct rpc_request *req)
 	sv_entitlement_take_first(s);
 	if (s->incoming)
 		sv_publish(s, "incoming", json_true());
-	s->managed = (struct hv_managed){ .uid = geteuid() ? 0 : VM_FIRST_UID + (uid_t)getpid(),
-					  .event = sv_on_event,
-					  .ctx = s };
+	s->managed = (struct hv_managed){ .uid = vm_confined_uid(), .event = sv_on_event, .ctx = s };
 	s->run = (struct hv_run_opts){ .store = s->store,
 				       .program = js_string(s->options, "qemu"),
 				       .stop_fd = s->signal_fd,

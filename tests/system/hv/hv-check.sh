@@ -182,6 +182,13 @@ equal "$(jq -r '."public-keys"' seed/meta-data)" key
 status 0 hv set win --hostname app
 grep -q Cloudbase-Init err || fail "no warning for Windows"
 
+if [ "$(id -u)" = 0 ]; then
+	echo "hv host check finds a QEMU that only root can run"
+	mkdir -m 700 private
+	ln -s "$(command -v qemu-system-x86_64)" private
+	finds 1 error 'QEMU: no VM can start' env PATH="$T/private:$PATH" hv host check
+fi
+
 echo "hv host check writes only to a blank spare LUN"
 # shellcheck disable=SC2120  # finds() passes arguments
 host_check() { hv host check "$@" || [ $? = 1 ]; } # the result depends on this computer

@@ -148,7 +148,7 @@ static int send_listeners(const struct entry *e)
 
 static int leave_root(const struct entry *e)
 {
-	const uid_t id = VM_FIRST_UID + (uid_t)getpid();
+	const uid_t id = vm_confined_uid();
 
 	if (chown(".", id, id) || syscall(SYS_setgroups, e->kvm_group != 0, &e->kvm_group))
 		return -1;
