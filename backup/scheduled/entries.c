@@ -324,14 +324,60 @@ static void describe(struct vm_call *c, const struct schedule_entry *s, const js
 		js_u64(row, "next_time", next);
 }
 
+/* The keys of @uids become the IDs of the VMs in the argument "vms".  A caller can name only what it sees. */
+static int find_given(struct vm_call *c, json_t *uids)
+{
+	json_auto_t *selection = json_object(), *rows = json_array();
+	int r = batch_selection_parse(c, selection);
+	json_t *row;
+	size_t i;
+
+	if (!r)
+		r = batch_select(c, json_object_get(c->args, "caller"), selection, rows);
+	json_array_foreach(rows, i, row)
+		js_bool(uids, js_string(row, "uid"), true);
+	return r;
+}
+
+/* Returns the IDs among @given that a run would select now.  One that would fail has none. */
+static json_t *selected_among(struct vm_call *c, const struct schedule_entry *s, const json_t *given)
+{
+	json_auto_t *rows = json_array();
+	json_t *uids = json_array(), *row;
+	size_t i;
+
+	(void)batch_select(c, s->caller, s->json, rows);
+	json_array_foreach(rows, i, row)
+		if (js_flag(given, js_string(row, "uid")))
+			json_array_append(uids, json_object_get(row, "uid"));
+	return uids;
+}
+
+/* @given may be NULL. */
+static void list_schedule(struct vm_call *c, const struct schedule_entry *s, const json_t *document,
+			  const json_t *given)
+{
+	json_auto_t *selected = given ? selected_among(c, s, given) : NULL;
+	json_t *row;
+
+	if (selected && !json_array_size(selected))
+		return;
+	row = js_add(json_object_get(c->result, "schedules"));
+	describe(c, s, document, row);
+	json_object_set(row, "selected_uids", selected);
+}
+
 static int op_list(struct vm_call *c)
 {
 	VM_SETTINGS_AUTO struct vm_settings all = vm_settings_read(c->env, &schedule_section);
 	CODEC_AUTO struct schedule_entry s = { 0 };
-	json_t *list = js_arr(c->result, "schedules");
 	const bool sees_all = is_admin(c);
-	json_auto_t *document = NULL;
+	json_auto_t *document = NULL, *given = json_object_get(c->args, "vms") ? json_object() : NULL;
+	const int r = given ? find_given(c, given) : 0;
 
+	if (r)
+		return r;
+	js_arr(c->result, "schedules");
 	if (backup_is_rehearsal(c->env))
 		vm_warn(c, "this site is a rehearsal, so no schedule runs");
 	if (json_object_size(all.entries) && cluster_document_read(CLUSTER_SCHEDULE_DOCUMENT, &document, c->err)) {
@@ -340,7 +386,7 @@ static int op_list(struct vm_call *c)
 	}
 	while (vm_settings_next(&all, &s))
 		if (sees_all || is_author(c, &s))
-			describe(c, &s, document, js_add(list));
+			list_schedule(c, &s, document, given);
 	return 0;
 }
 
@@ -396,7 +442,8 @@ static const struct vm_op operations[] = {
 	  .run = op_remove },
 	{ .name = "schedule.list",
 	  .summary = "list the schedules with their last results",
-	  .args = VM_ARGS(BATCH_CALLER_ARG),
+	  .args = VM_ARGS({ "vms", VM_ARG_NAMES, 0, "VM,...", "only those that select any of these VMs" },
+			  BATCH_CALLER_ARG),
 	  .flags = VM_OP_API | VM_OP_ADMIN | VM_OP_OPERATOR,
 	  .output = "schedules: NAME=name OPERATION=operation SCHEDULE=schedule AUTHOR=author STATE=state "
 		    "LAST (UTC)=started NEXT (UTC)=next_time ERROR=error",

@@ -119,6 +119,8 @@ refused 1 'not a schedule' hv schedule add bad --schedule sometimes --all -- sta
 refused 2 'not a subcommand that' hv schedule add bad --schedule manual --all -- clone copy
 ! hv folder remove lab/inner || fail "a folder in use was removed"
 hv folder rename lab bench
+hv schedule list --vms b,c --json | jq -e '[.schedules[].selected_uids | length] == [1]'
+hv schedule list --vms c --json | jq -e '.schedules == []'
 hv snapshot create a --name mine
 for run in 1 2 3 4; do
 	results "a=done b=done" schedule run nightly

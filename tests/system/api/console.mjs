@@ -341,6 +341,7 @@ async function restore() {
   await pick(FORMULA);
   await choose("More", "Delete");
   await see(`[san] ${FORMULA}/${FORMULA}.vmdk`, dialog);
+  await see(`nightly: ${FORMULA}`, dialog);
   await submit("Delete");
   await node(FORMULA).waitFor({ state: "detached" });
 }

@@ -33,6 +33,7 @@ import { checkAccessibility } from "./survey.mjs";
 
 const { T, MNT } = process.env;
 const create = (name, ...options) => hv("create", name, "--dir", "ds", "-m", "16", "--register", ...options);
+const schedule = (name, ...rest) => sh(`hv schedule add ${name} --schedule manual ${rest.join(" ")}`);
 const names = () => hv("list").machines.map(({ name }) => name);
 const listed = (label) => dialog.getByRole("list", { name: label }).getByRole("listitem").allInnerTexts();
 const field = (label) => dialog.locator(".field", { has: page.getByLabel(label) });
@@ -60,6 +61,8 @@ async function deleteMany() {
   sh(`mkdir "$MNT/shared"; vdisk create "$MNT/shared/data.vmdk" 1M`);
   hv("set", "t0", "--attach-disk", `${MNT}/shared/data.vmdk`);
   hv("clone", "t1", "tclone", "--linked", "--register");
+  schedule("some", "--vms 't0,t1?,web' -- start");
+  schedule("other", "--vms web -- start");
   hv("start", "web");
   await go("VMs");
   await see("on", row("web"));
@@ -77,6 +80,7 @@ async function deleteMany() {
   assert.equal((await listed("Disks that are deleted")).length, 12);
   assert.deepEqual(await listed("Disks that stay"), ["[ds] shared/data.vmdk: it is outside the VM's directory"]);
   assert.deepEqual(await listed("Snapshots that are deleted"), ["1 snapshot of t1"]);
+  assert.deepEqual(await listed("Schedules that lose"), ["some: t0, t10"]);
   assert.deepEqual(await listed("Left out"), ["web (on)"]);
   await checkAccessibility("a confirmation");
   await submit("Delete");

@@ -85,6 +85,8 @@ class Rights(unittest.TestCase):
         self.refused(403, operator, "schedule.add", name="x", schedule="manual", operation="snapshot.create", all=True)
         self.assertEqual(states(owner, "schedule.run", name="mine"), {"b": "done"})
         self.assertEqual([row["name"] for row in must(owner, "schedule.list")["schedules"]], ["mine"])
+        self.refused(403, owner, "schedule.list", vms=["web"])
+        self.assertEqual([row["name"] for row in must(owner, "schedule.list", vms=["*"])["schedules"]], ["mine"])
         for name in ("schedule.run", "schedule.set", "schedule.remove"):
             self.refused(403, owner, name, name="theirs")
         self.refused(403, owner, "schedule.run", name="theirs", check=True)

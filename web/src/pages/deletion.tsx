@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
-// What the deletion of VMs destroys, and what it keeps, as their hosts say.
+// What the deletion of VMs destroys, keeps and affects, as their hosts say.
 import type { ComponentChildren as Children } from "preact";
 import { call } from "../api";
 import { Items } from "../dialog";
-import { count, size } from "../format";
-import { nameOf, refOf, type Vm } from "../inventory";
+import { count, listOf, size } from "../format";
+import { type Inventory, nameOf, refOf, type Vm } from "../inventory";
 
 const PARALLEL = 4;
 
@@ -29,13 +29,31 @@ async function readPlans(vms: Vm[]): Promise<Plan[]> {
   return plans;
 }
 
-export async function describeDeletion(vms: Vm[]): Promise<Children> {
+const withVms = (name: string, vms: Vm[]): string => `${name}: ${listOf(vms.map(nameOf))}`;
+
+async function schedulesOf(vms: Vm[]): Promise<string[]> {
+  const args = { vms: vms.flatMap((vm) => vm.uid ?? []) };
+  if (!args.vms.length) return [];
+  const { schedules } = await call<{ schedules: { name: string; selected_uids: string[] }[] }>("schedule.list", args);
+  const among = (uids: string[]) => vms.filter((vm) => uids.includes(refOf(vm)));
+  return schedules.map(({ name, selected_uids }) => withVms(name, among(selected_uids)));
+}
+
+function jobsOf(vms: Vm[], { backups }: Inventory): string[] {
+  const jobs = (vm: Vm) => backups.get(refOf(vm))?.jobs ?? [];
+  const selectedBy = (job: string) => vms.filter((vm) => jobs(vm).includes(job));
+  return [...new Set(vms.flatMap(jobs))].map((job) => withVms(job, selectedBy(job)));
+}
+
+export async function describeDeletion(vms: Vm[], inventory: Inventory): Promise<Children> {
   const all = await readPlans(vms);
   const plans = all.filter((plan) => !plan.has_clones);
   const disks = plans.flatMap((plan) => plan.disks);
   const deleted = new Map(disks.filter((disk) => !disk.kept).map((disk) => [disk.path, disk]));
   const kept = disks.filter((disk) => !deleted.has(disk.path));
   const snapshots = plans.filter((plan) => plan.snapshots);
+  const doomed = plans.map((plan) => plan.vm);
+  const schedules = await schedulesOf(doomed);
   return (
     <>
       <Items label="Disks that are deleted" items={[...deleted.values()].map((d) => `${d.path} (${size(d.bytes)})`)} />
@@ -44,6 +62,8 @@ export async function describeDeletion(vms: Vm[]): Promise<Children> {
         items={snapshots.map((plan) => `${count(plan.snapshots, "snapshot")} of ${nameOf(plan.vm)}`)}
       />
       <Items label="Disks that stay" items={[...new Set(kept.map((disk) => `${disk.path}: ${disk.kept}`))]} />
+      <Items label="Schedules that lose a VM" items={schedules} />
+      <Items label="Backup jobs that lose a VM" items={jobsOf(doomed, inventory)} />
       <Items
         label="VMs that cannot be deleted before their linked clones"
         items={all.filter((plan) => plan.has_clones).map((plan) => nameOf(plan.vm))}

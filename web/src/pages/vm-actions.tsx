@@ -29,10 +29,11 @@ interface Props {
 }
 
 /** "others" were selected too, but the command does not apply to them. */
-async function perform({ label, operation, args, warning, kind }: Command, vms: Vm[], others: string[]) {
+async function perform(command: Command, { vms, inventory }: Props, others: string[]) {
+  const { label, operation, args, warning, kind } = command;
   const single = () => run(operation, { vm: refOf(vms[0]), ...args });
   if (vms.length === 1 && !warning && !others.length) return single();
-  const victims = operation === "delete" && (await describeDeletion(vms));
+  const victims = operation === "delete" && (await describeDeletion(vms, inventory));
   ask({
     title: `${label} ${describeVms(vms)}?`,
     button: label,
@@ -60,7 +61,7 @@ export function CommandButton({ command, ...props }: Props & { command: Command 
     <Action
       kind={command.kind}
       needs={command.operation}
-      run={() => perform(command, affected, others())}
+      run={() => perform(command, { ...props, vms: affected }, others())}
       disabled={!affected.length && "Select VMs that this applies to"}
     >
       {command.label}
