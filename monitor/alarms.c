@@ -416,6 +416,8 @@ static void evaluate(json_t *alarms, json_t *answers)
 			continue;
 		if (monitor_type_named(js_string(item, "type")) && !monitor_is_enabled(js_string(item, "type"))) {
 			end_alarm(item, "cleared");
+		} else if (monitor_is_of_removed_schedule(item)) {
+			end_alarm(item, "resolved");
 		} else if (!json_object_get(reported, key) && is_known_absent(item, answers)) {
 			js_u64(absent, key, js_number(before, key) ?: clock_boot_ns());
 			if (clock_boot_ns() - js_number(absent, key) >= ABSENCE_S * NS_PER_S)

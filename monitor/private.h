@@ -119,6 +119,7 @@ void monitor_add_host(json_t *alarm, const char *host);
 void monitor_follow_names(json_t *alarm);
 /* Returns the present name of the alarm's subject, or else its last one. */
 json_t *monitor_shown_subject(const json_t *alarm);
+bool monitor_is_of_removed_schedule(const json_t *alarm);
 
 /* ---- alarms.c ---- */
 

@@ -139,3 +139,11 @@ json_t *monitor_shown_subject(const json_t *alarm)
 
 	return present ?: successor ? json_sprintf("%s (removed)", last) : json_string(last);
 }
+
+bool monitor_is_of_removed_schedule(const json_t *alarm)
+{
+	const char *uid = kind_of(js_string(alarm, "type")) == SUBJECT_SCHEDULE ? js_string(alarm, "uid") : NULL;
+	json_auto_t *name = name_of(SUBJECT_SCHEDULE, uid);
+
+	return uid && !name;
+}

@@ -141,7 +141,9 @@ on 1 hv schedule remove window
 step "another schedule with that name, and an interrupted run by hand"
 on 1 hv schedule add window --schedule manual --vms b -- set guestinfo.y=1
 expect 1 '.schedules[1] | has("state") | not' schedule list
-expect 1 '[.alarms[] | select(.type == "schedule-failed").subject] == ["window (removed)"]' alarm list
+await shows 1 'all(.alarms[]; .type != "schedule-failed")' alarm list
+expect 1 '[.alarms[] | select(.type == "schedule-failed").subject] == ["window (removed)"]' alarm list --all
+expect 1 'any(.alarms[]; .type == "schedule-missed" and .subject == "nightly")' alarm list
 hold_locks 2 /run/ds/b/b.vmx.snapshot.lck
 on 1 hv schedule run window &
 command=$!
