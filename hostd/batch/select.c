@@ -299,10 +299,9 @@ int batch_select_given(struct vm_call *c, json_t *rows)
 
 /* ---- describing ---- */
 
-static json_t *visible_texts(const json_t *identity, const struct vm_registry *registry, const json_t *list)
+/* Filters an array of names, patterns or IDs, and returns it. */
+static json_t *keep_visible(const json_t *identity, const struct vm_registry *registry, json_t *texts)
 {
-	json_t *texts = vm_members_texts(registry, list);
-
 	for (size_t i = json_array_size(texts); i-- > 0;)
 		if (!sees_name(identity, registry, json_string_value(json_array_get(texts, i))))
 			json_array_remove(texts, i);
@@ -319,8 +318,12 @@ json_t *batch_selection_describe(struct vm_call *c, const json_t *selection)
 
 	if (batch_identify(hostd_of(c), json_object_get(c->args, "caller"), &identity, NULL))
 		return out;
-	json_object_set_new(out, "vms", visible_texts(identity, registry, members.vms));
-	json_object_set_new(out, "exclude", visible_texts(identity, registry, members.exclude));
+	json_object_set_new(out, "vms", keep_visible(identity, registry, vm_members_texts(registry, members.vms)));
+	json_object_set_new(out, "vm_uids", keep_visible(identity, registry, vm_members_ids(registry, members.vms)));
+	json_object_set_new(out, "exclude",
+			    keep_visible(identity, registry, vm_members_texts(registry, members.exclude)));
+	json_object_set_new(out, "exclude_uids",
+			    keep_visible(identity, registry, vm_members_ids(registry, members.exclude)));
 	for (size_t k = 0; k < ARRAY_LEN(places); k++)
 		json_object_set_new(out, places[k], json_deep_copy(json_object_get(selection, places[k])));
 	names = js_arr(out, "hosts");

@@ -297,12 +297,8 @@ async function actOnBoth() {
   await go("Schedules");
   await button("New schedule").click();
   await dialog.getByLabel("tier/gold").check();
-  await submit("Save", {
-    Name: "evening",
-    Action: "Power on",
-    Schedule: "manual",
-    "Except these VMs or patterns": "=*",
-  });
+  await dialog.getByText("Exceptions").click();
+  await submit("Save", { Name: "evening", Action: "Power on", Schedule: "manual", "Except VMs that match": "=*" });
   await button("Edit", row("evening")).click();
   assert.equal(await dialog.getByLabel("Begin no VM after").inputValue(), "");
   await submit("Save", { "Begin no VM after (minutes)": "30" });

@@ -242,6 +242,20 @@ async function importOva() {
   assert(names().includes("copy"));
 }
 
+async function useSchedule() {
+  const uids = (...vms) => vms.map((vm) => hv("status", vm).uid);
+  const box = (list, vm) => dialog.getByRole("group", { name: list }).getByLabel(vm, { exact: true });
+  schedule("hourly", "--vms 'c1,t*' --exclude t0 --keep 1 -- snapshot create");
+  await go("Schedules");
+  await button("Edit", row("hourly")).click();
+  await see("env/prod", dialog); // the tags come later, and move the other fields
+  await box("Chosen VMs", "c2").check();
+  await box("Except these VMs", "web").check();
+  await submit("Save");
+  const { vms, vm_uids, exclude_uids } = hv("schedule", "list").schedules.find(({ name }) => name === "hourly");
+  assert.deepEqual([vms, vm_uids, exclude_uids], [["c1", "c2", "t*"], uids("c1", "c2"), uids("t0", "web")]);
+}
+
 async function continueInBackground() {
   await choose("More", "Clone");
   await fill({ Name: "later" });
@@ -307,6 +321,7 @@ await test(async () => {
     refuseSettings,
     importOva,
     continueInBackground,
+    useSchedule,
     useFiles,
     changeRole,
   ]) {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: LGPL-2.1-or-later
-// The fields that choose the VMs of a backup job.
+// The fields that choose the VMs of a backup job or a schedule.
 import { useState } from "preact/hooks";
 import { useQuery } from "../api";
 import { Choice, Several, Text } from "../dialog";
@@ -29,7 +29,7 @@ export function isCurrent(job: Selected, inventory: Inventory): boolean {
 const fitsPatternField = (text: string): boolean => /[*?]/.test(text) && names(text)[0] === text;
 
 /** Divides a list into checkboxes and patterns.  What is no VM goes back to the host as it came. */
-function fieldsOf(inventory: Inventory, texts: string[] = [], uids: string[] = []) {
+export function fieldsOf(inventory: Inventory, texts: string[] = [], uids: string[] = []) {
   const vms = new Map(vmChoices(inventory));
   const present = uids.filter((uid) => vms.has(uid));
   const rest = [...texts];
@@ -42,12 +42,24 @@ function fieldsOf(inventory: Inventory, texts: string[] = [], uids: string[] = [
   };
 }
 
+export function Exceptions({ inventory, job }: { inventory: Inventory; job?: Selected }) {
+  const { options, values, patterns } = fieldsOf(inventory, job?.exclude, job?.exclude_uids);
+  return (
+    <details open={!!job?.exclude.length}>
+      <summary>Exceptions</summary>
+      <div class="stack">
+        <Several label="Except these VMs" name="exclude" options={options} values={values} />
+        <Text label="Except VMs that match" name="exclude_patterns" value={patterns} hint="test-*" optional />
+      </div>
+    </details>
+  );
+}
+
 export function Selection({ inventory, job }: { inventory: Inventory; job?: Selected }) {
   const hasAll = !job || (job.vms.join() === "*" && !job.vm_uids.length);
   const [scope, setScope] = useState(hasAll ? "all" : "some");
   const tags = useQuery<{ tags: { name: string }[] }>("tag.list").data?.tags.map((tag) => tag.name) ?? [];
   const included = hasAll ? fieldsOf(inventory) : fieldsOf(inventory, job.vms, job.vm_uids);
-  const excluded = fieldsOf(inventory, job?.exclude, job?.exclude_uids);
   return (
     <>
       <Choice
@@ -70,19 +82,7 @@ export function Selection({ inventory, job }: { inventory: Inventory; job?: Sele
           <Text label="Also VMs that match" name="patterns" value={included.patterns} hint="web-*" optional />
         </>
       )}
-      <details open={!!job?.exclude.length}>
-        <summary>Exceptions</summary>
-        <div class="stack">
-          <Several label="Except these VMs" name="exclude" options={excluded.options} values={excluded.values} />
-          <Text
-            label="Except VMs that match"
-            name="exclude_patterns"
-            value={excluded.patterns}
-            hint="test-*"
-            optional
-          />
-        </div>
-      </details>
+      <Exceptions inventory={inventory} job={job} />
     </>
   );
 }

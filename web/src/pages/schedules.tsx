@@ -16,24 +16,21 @@ import {
   type Values,
 } from "../dialog";
 import { count, listOf, names, time } from "../format";
-import { type Inventory, type PageProps, vmChoices } from "../inventory";
+import type { Inventory, PageProps } from "../inventory";
 import { Table } from "../table";
 import { Action, Card, Heading, Loaded, State } from "../widgets";
 import { reword } from "../wording";
 import { titleOf } from "./activity";
 import { follow } from "./batch";
+import { Exceptions, fieldsOf, isCurrent, type Selected } from "./job-selection";
 
-interface Schedule {
+interface Schedule extends Selected {
   name: string;
   operation: string;
   arguments?: { hard?: boolean };
   schedule: string;
   time_zone?: string;
-  vms: string[];
-  exclude: string[];
-  folders?: string[];
   pools?: string[];
-  tags?: string[];
   hosts: string[];
   datastores: string[];
   window?: number;
@@ -76,18 +73,6 @@ function selectionOf(s: Schedule): string {
   return parts.flatMap(([label, items]) => (items?.length ? label + listOf(items) : [])).join("; ") || "None";
 }
 
-const isPattern = (text: string): boolean => /[*?]/.test(text);
-
-/** The field of the VMs has their IDs, so that a rename does not change the choice. */
-function fieldsOf(inventory: Inventory, texts: string[] = []) {
-  const ids = new Map(vmChoices(inventory).map(([id, name]) => [name, id]));
-  const isChosen = (text: string) => ids.has(text) || !isPattern(text);
-  return {
-    chosenVms: texts.filter(isChosen).map((name) => ids.get(name) ?? name),
-    patterns: texts.filter((text) => !isChosen(text)).join(", "),
-  };
-}
-
 /** What the dialog cannot change. */
 function FixedParts({ s }: { s: Schedule }) {
   const hosts = s.hosts.length ? ` Only on the hosts ${listOf(s.hosts)}.` : "";
@@ -98,7 +83,7 @@ function FixedParts({ s }: { s: Schedule }) {
 function Fields({ inventory, s }: { inventory: Inventory; s?: Schedule }) {
   const offered = actions.filter(([operation]) => mayRun(operation));
   const [operation, setOperation] = useState(s?.operation ?? offered[0][0]);
-  const { chosenVms, patterns } = fieldsOf(inventory, s?.vms);
+  const included = fieldsOf(inventory, s?.vms, s?.vm_uids);
   const tags = useQuery<{ tags: { name: string }[] }>("tag.list").data?.tags.map((tag) => tag.name) ?? [];
   const places: [string, "folders" | "pools" | "tags", string[]][] = [
     ["Also the VMs in or below these folders", "folders", inventory.folders],
@@ -119,16 +104,14 @@ function Fields({ inventory, s }: { inventory: Inventory; s?: Schedule }) {
         <Text label="Schedule" name="schedule" value={s?.schedule} hint="mon-fri 22:00" />
         <Text label="Time zone" name="time_zone" value={s?.time_zone} hint="the host's" optional />
       </div>
-      <Several label="Chosen VMs" name="vms" options={vmChoices(inventory)} values={chosenVms} />
+      <Several label="Chosen VMs" name="vms" options={included.options} values={included.values} />
       {places
         .filter(([, name, options]) => options.length || s?.[name]?.length)
         .map(([label, name, options]) => (
           <Several key={name} label={label} name={name} options={options} values={s?.[name]} />
         ))}
-      <div class="fields">
-        <Text label="Also VMs that match" name="patterns" value={patterns} hint="web-*" optional />
-        <Text label="Except these VMs or patterns" name="exclude" value={s?.exclude.join(", ")} optional />
-      </div>
+      <Text label="Also VMs that match" name="patterns" value={included.patterns} hint="web-*" optional />
+      <Exceptions inventory={inventory} job={s} />
       {operation === SNAPSHOT && (
         <div class="fields">
           <Count label="Snapshots to keep" name="keep" value={s?.keep ?? 3} />
@@ -154,7 +137,7 @@ const argumentsOf = (values: Values): object => ({
   folders: chosen(values.folders),
   pools: chosen(values.pools),
   tags: chosen(values.tags),
-  exclude: names(values.exclude),
+  exclude: [...chosen(values.exclude), ...names(values.exclude_patterns)],
   window: Number(values.window),
   ...(values.keep && { keep: Number(values.keep), keep_hours: Number(values.keep_hours) }),
   enabled: !!values.enabled,
@@ -238,7 +221,11 @@ export function SchedulesPage({ inventory }: PageProps) {
                   <Action needs="schedule.run" run={() => runNow(s)}>
                     Run now
                   </Action>
-                  <Action needs="schedule.set" run={() => edit(inventory, s)}>
+                  <Action
+                    needs="schedule.set"
+                    disabled={!isCurrent(s, inventory) && "A VM of the schedule has just been renamed"}
+                    run={() => edit(inventory, s)}
+                  >
                     Edit
                   </Action>
                   <Action kind="danger" needs="schedule.remove" run={() => remove(s)}>
