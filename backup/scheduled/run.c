@@ -155,11 +155,26 @@ static int select_vms(struct vm_call *c, const struct schedule_entry *s, json_t 
 	return 0;
 }
 
-static int list_vms(struct vm_call *c, const struct schedule_entry *s)
+static int preview_step(struct batch_step *s)
 {
-	json_auto_t *caller = json_deep_copy(s->caller);
+	const struct run *run = s->batch->ctx;
 
-	return select_vms(c, s, caller, js_arr(c->result, "vms"));
+	return schedule_preview_snapshot(s, run->s);
+}
+
+/* Lists the VMs of a run, and the snapshots that it would delete. */
+static int preview(struct vm_call *c, struct run *run)
+{
+	json_auto_t *caller = json_deep_copy(run->s->caller);
+	json_t *rows = js_arr(c->result, "vms");
+	struct batch_task b = {
+		.c = c, .kind = batch_kind_named(run->s->operation), .caller = caller, .step = preview_step, .ctx = run
+	};
+	const int r = select_vms(c, run->s, caller, rows);
+
+	if (!r && schedule_takes_snapshots(run->s))
+		batch_run(&b, rows);
+	return r;
 }
 
 static int run_batch(struct vm_call *c, struct run *run)
@@ -230,7 +245,7 @@ static int op_run(struct vm_call *c)
 		return err_set(c->err, ERR_NOT_FOUND, "the schedule \"%s\" has been replaced", s.name);
 	js_str(c->result, "operation", s.operation);
 	if (js_flag(c->args, "check"))
-		return list_vms(c, &s);
+		return preview(c, &run);
 	r = run_recorded(c, &run);
 	release_lock(&run);
 	return r;
@@ -271,7 +286,7 @@ static const struct vm_op operations[] = {
 	  .args = VM_ARGS({ "name", VM_ARG_TEXT, VM_ARG_MAIN, "NAME", NULL },
 			  /* The ID of the schedule, from the scheduler. */
 			  VM_ARG("scheduled", VM_ARG_TEXT, VM_ARG_LOCAL), VM_ARG("check", VM_ARG_FLAG, VM_ARG_CHECK),
-			  VM_ARG("only", VM_ARG_NAMES, 0), BATCH_CALLER_ARG),
+			  VM_ARG("only", VM_ARG_NAMES, 0), VM_ARG("only_snapshots", VM_ARG_NAMES, 0), BATCH_CALLER_ARG),
 	  .flags = VM_OP_CHANGES | VM_OP_API | VM_OP_OPERATOR | VM_OP_UNHURRIED,
 	  .output = BATCH_OUTPUT,
 	  .run = op_run },

@@ -89,5 +89,7 @@ int schedule_serve(struct hostd *h, const json_t *entry, struct err *err);
 
 /* Takes the snapshot of the run at @due unless it exists, and deletes those that have expired. */
 int schedule_take_snapshot(struct batch_step *step, const struct schedule_entry *s, uint64_t due);
+/* Changes nothing.  Lists the snapshots that a run would delete now as "expiring" in the VM's row. */
+int schedule_preview_snapshot(struct batch_step *step, const struct schedule_entry *s);
 
 #endif

@@ -18,8 +18,8 @@ static bool is_own(const struct schedule_entry *s, const json_t *snapshot)
 	       fnmatch(pattern, js_string(snapshot, "name") ?: "", 0) == 0;
 }
 
-/* Lists the schedule's earlier snapshots of the VM, by rising ID: their times depend on the clock. */
-static int list_own(struct batch_step *step, const struct schedule_entry *s, json_t *own)
+/* Lists the schedule's snapshots of the VM below the ID @newest, by rising ID: their times depend on the clock. */
+static int list_own(struct batch_step *step, const struct schedule_entry *s, uint64_t newest, json_t *own)
 {
 	json_auto_t *list = NULL;
 	const int r = batch_step_call(step, "snapshot.list", json_pack("{s:b}", "partial", true), &list);
@@ -31,7 +31,7 @@ static int list_own(struct batch_step *step, const struct schedule_entry *s, jso
 
 		while (at && js_number(json_array_get(own, at - 1), "id") > js_number(snapshot, "id"))
 			at--;
-		if (is_own(s, snapshot) && js_number(snapshot, "id") < js_number(step->row, "id"))
+		if (is_own(s, snapshot) && js_number(snapshot, "id") < newest)
 			json_array_insert(own, at, snapshot);
 	}
 	return r;
@@ -43,15 +43,39 @@ static bool is_too_old(const struct schedule_entry *s, const json_t *snapshot)
 	       js_number(snapshot, "created_us") / 1000000 + s->keep_hours * BACKUP_HOUR_S <= clock_wall_s();
 }
 
-static int expire(struct batch_step *step, const struct schedule_entry *s, const json_t *older)
+/* Appends the "id" and "name" of each snapshot that expires once the one with the ID @newest exists. */
+static int list_expiring(struct batch_step *step, const struct schedule_entry *s, uint64_t newest, json_t *expiring)
 {
-	const size_t n = json_array_size(older);
+	json_auto_t *older = json_array();
+	const int r = list_own(step, s, newest, older);
+	json_t *snapshot;
+	size_t i;
+
+	json_array_foreach(older, i, snapshot)
+		if (json_array_size(older) - i >= s->keep || is_too_old(s, snapshot))
+			json_array_append_new(expiring, json_pack("{s:O, s:O}", "id", json_object_get(snapshot, "id"),
+								  "name", json_object_get(snapshot, "name")));
+	return r;
+}
+
+/* The argument "only_snapshots" has those that a user has agreed to lose, as "UID/ID". */
+static bool may_delete(const struct batch_step *step, const json_t *snapshot)
+{
+	const json_t *only = json_object_get(step->batch->c->args, "only_snapshots");
+	char key[PATH_MAX];
+
+	path_format(key, "%s/%llu", step->uid, (unsigned long long)js_number(snapshot, "id"));
+	return !only || string_index(only, key) >= 0;
+}
+
+static int expire(struct batch_step *step, const json_t *expiring)
+{
 	int r = 0;
 
-	for (size_t i = 0; !r && i < n; i++) {
-		const json_t *snapshot = json_array_get(older, i);
+	for (size_t i = 0; !r && i < json_array_size(expiring); i++) {
+		const json_t *snapshot = json_array_get(expiring, i);
 
-		if (n - i < s->keep && !is_too_old(s, snapshot))
+		if (!may_delete(step, snapshot))
 			continue;
 		r = batch_step_call(step, "snapshot.delete",
 				    json_pack("{s:O, s:b, s:b}", "id", json_object_get(snapshot, "id"), "if_there",
@@ -68,7 +92,7 @@ static int expire(struct batch_step *step, const struct schedule_entry *s, const
 int schedule_take_snapshot(struct batch_step *step, const struct schedule_entry *s, uint64_t due)
 {
 	char name[PATH_MAX], text[PATH_MAX], time[32];
-	json_auto_t *older = json_array();
+	json_auto_t *expiring = json_array();
 	int r;
 
 	path_format(name, "%s %s", s->name, schedule_format_time(due, time));
@@ -76,6 +100,16 @@ int schedule_take_snapshot(struct batch_step *step, const struct schedule_entry 
 		step, json_pack("{s:s, s:s, s:b}", "name", name, "description", description_of(s, text), "once", true));
 	if (r || !js_is(step->row, "state", "done"))
 		return r;
-	r = list_own(step, s, older);
-	return r ? r : expire(step, s, older);
+	r = list_expiring(step, s, js_number(step->row, "id"), expiring);
+	return r ? r : expire(step, expiring);
+}
+
+int schedule_preview_snapshot(struct batch_step *step, const struct schedule_entry *s)
+{
+	json_auto_t *status = NULL;
+	json_t *expiring = js_arr(step->row, "expiring");
+	const int r = batch_step_call(step, "status", NULL, &status);
+
+	/* A run skips a template. */
+	return r || js_flag(status, "template") ? r : list_expiring(step, s, UINT64_MAX, expiring);
 }

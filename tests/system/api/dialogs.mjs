@@ -254,6 +254,15 @@ async function useSchedule() {
   await submit("Save");
   const { vms, vm_uids, exclude_uids } = hv("schedule", "list").schedules.find(({ name }) => name === "hourly");
   assert.deepEqual([vms, vm_uids, exclude_uids], [["c1", "c2", "t*"], uids("c1", "c2"), uids("t0", "web")]);
+
+  hv("schedule", "run", "hourly");
+  const snapshotOf = (vm) => `${vm}: ${hv("snapshot", "list", vm).snapshots.at(-1).name}`;
+  await button("Run now", row("hourly")).click();
+  await dialog.waitFor();
+  assert.deepEqual(await listed("Snapshots that are then deleted"), ["c1", "c2"].map(snapshotOf));
+  await submit("Run");
+  const runs = () => hv("task", "list").tasks.filter(({ operation }) => operation === "schedule.run");
+  await until(() => runs()[1]?.state === "done");
 }
 
 async function continueInBackground() {

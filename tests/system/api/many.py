@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Run by api-many.sh.  A batch or a schedule has the rights of its user.  The team has only the VM b."""
+import time
 import unittest
 from typing import Any
 
@@ -77,6 +78,24 @@ class Rights(unittest.TestCase):
         must(admin, "schedule.set", name="few", all=True)
         self.assertEqual(states(admin, "schedule.run", name="few", only=[listed[0]["uid"]]), {"b": "done"})
         must(admin, "schedule.remove", name="few")
+
+    def test_a_run_deletes_only_the_snapshots_that_its_check_has_listed(self) -> None:
+        def expiring() -> list[int]:
+            return [row["id"] for row in must(owner, "schedule.run", name="brief", check=True)["vms"][0]["expiring"]]
+
+        def run(**limits: Any) -> Any:
+            time.sleep(1)  # the name of a snapshot has its time
+            return must(owner, "schedule.run", name="brief", **limits)["vms"][0]
+
+        must(owner, "schedule.add", name="brief", schedule="manual", operation="snapshot.create", all=True, keep=2)
+        first = run()
+        self.assertEqual(expiring(), [])
+        second = run()
+        self.assertEqual(expiring(), [first["id"]])
+        must(owner, "schedule.set", name="brief", keep=1)
+        third = run(only_snapshots=[f"{first['uid']}/{first['id']}"])
+        self.assertEqual(expiring(), [second["id"], third["id"]])
+        must(owner, "schedule.remove", name="brief")
 
     def test_schedules_of_others_are_hidden(self) -> None:
         must(admin, "schedule.add", name="theirs", schedule="manual", operation="check", vms=["web"])

@@ -15,7 +15,7 @@ import {
   Text,
   type Values,
 } from "../dialog";
-import { count, listOf, names, time } from "../format";
+import { listOf, names, time } from "../format";
 import type { Inventory, PageProps } from "../inventory";
 import { Table } from "../table";
 import { Action, Card, Heading, Loaded, State } from "../widgets";
@@ -154,23 +154,35 @@ function edit(inventory: Inventory, s?: Schedule): void {
   });
 }
 
-function expiryOf({ keep = 0, keep_hours }: Schedule): string {
-  const age = keep_hours ? `, and none that is older than ${count(keep_hours, "hour")}` : "";
-  return `It then deletes its earlier snapshots of these VMs, so that each has at most ${keep}${age}.`;
+/** What a run would do with a VM.  The note says why its snapshots cannot be listed. */
+interface Preview {
+  uid: string;
+  name: string;
+  expiring?: { id: number; name: string }[];
+  note?: string;
 }
 
 async function runNow(s: Schedule): Promise<void> {
-  const { vms } = await call<{ vms: { uid: string; name: string }[] }>("schedule.run", { name: s.name, check: true });
+  const { vms } = await call<{ vms: Preview[] }>("schedule.run", { name: s.name, check: true });
+  const expiring = vms.flatMap((vm) => (vm.expiring ?? []).map((snapshot) => ({ ...snapshot, vm })));
+  const unread = vms.flatMap(({ name, note }) => (note ? `${name}: ${reword(note)}` : []));
+  const args = {
+    name: s.name,
+    only: vms.map((vm) => vm.uid),
+    only_snapshots: expiring.map(({ vm, id }) => `${vm.uid}/${id}`),
+  };
   ask({
     title: `Run ${s.name} now?`,
     button: "Run",
+    danger: expiring.length > 0,
     body: (
       <>
         <Items label={actionOf(s)} items={vms.map((vm) => vm.name)} />
-        {s.operation === SNAPSHOT && <p>{expiryOf(s)}</p>}
+        <Items label="Snapshots that are then deleted" items={expiring.map(({ vm, name }) => `${vm.name}: ${name}`)} />
+        <Items label="VMs whose snapshots cannot be listed, and stay" items={unread} />
       </>
     ),
-    submit: async () => follow(s.name, "schedule.run", { name: s.name, only: vms.map((vm) => vm.uid) }),
+    submit: async () => follow(s.name, "schedule.run", args),
   });
 }
 
