@@ -43,5 +43,6 @@ await test(async () => {
   await addAndOpen("squash");
   await button("Adopt", dialog).click();
   await see(/cannot adopt squash/i, page);
+  assert.doesNotMatch(await dialog.innerText(), /vmfs-fuse/);
   await picture("nfs-refused");
 });

@@ -21,7 +21,7 @@ await on 2 hv host maintenance exit host1
 
 step "datastores and networks for all hosts"
 vmfs format --size 2G -L two "$LAB/two.img" >/dev/null
-refused 1 'vmfs-fuse' cluster datastore add none "$LAB/none.img" --mountpoint /run/none
+refused 1 'none.img' cluster datastore add none "$LAB/none.img" --mountpoint /run/none
 on 1 hv cluster datastore add two "$LAB/two.img" --mountpoint /run/two -o rw,shared
 has_datastore 2 two
 { on 1 hv cluster network add nat --user || exit; } &

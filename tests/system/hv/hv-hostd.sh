@@ -10,7 +10,7 @@ counter_image "$T/counter.img"
 refused 1 'needs the host daemon' hv task list
 start_hostd
 refused 3 'another lunette-hostd' lunette-hostd --foreground
-refused 1 'vmfs-fuse failed' hv datastore add bad "$T/counter.img" --mountpoint "$T/mnt-bad"
+refused 1 'counter.img.*VMFS' hv datastore add bad "$T/counter.img" --mountpoint "$T/mnt-bad"
 # An image file has no persistent reservations.
 refused 1 'for writing.*persistent reservations' hv datastore add ds "$IMG" --mountpoint "$MNT" -o shared,fence=pr
 equal "$(hv datastore add --json ds "$IMG" --mountpoint "$MNT" -o ro | jq .read_only)" true
