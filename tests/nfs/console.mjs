@@ -23,6 +23,9 @@ async function addAndOpen(name) {
   await fill({ Share: "/srv", "Datastore name": name });
   await button("Add", dialog).click();
   await see("Enter SERVER:/PATH", dialog);
+  await fill({ Share: `${process.env.SERVER}:/srv/absent` });
+  await button("Add", dialog).click();
+  await see("does not export", dialog.locator(".field", { has: page.getByLabel("Share") }));
   await submit("Add", { Share: `${process.env.SERVER}:/srv/${name}` });
   await see("needs adoption", row(name));
   await see("NFS", row(name));

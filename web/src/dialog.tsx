@@ -105,6 +105,22 @@ function fieldWithValue(message: string, form: HTMLFormElement): string | undefi
   return quoted.length === 1 ? quoted[0].name : undefined;
 }
 
+/** Refusals that name no argument, and the fields that they can be about.  The first that a dialog has gets it. */
+const SUBJECTS: [RegExp, string[]][] = [
+  [/exceed its quota of vCPUs/, ["cpus", "numvcpus", "pool"]],
+  [/exceed its quota of memory/, ["memory", "memSize", "pool"]],
+  [/exceed its quota of disk space/, ["disk", "size", "pool"]],
+  [/exceed its quota of snapshots/, ["pool"]],
+  [/may not use the datastore/, ["dir", "datastore", "pool"]],
+  [/may not use the network/, ["network", "add_nic", "networkName", "pool"]],
+  [/nfs:\/\//, ["share"]],
+];
+
+function fieldOfSubject(message: string, form: HTMLFormElement): string | undefined {
+  const names = SUBJECTS.find(([pattern]) => pattern.test(message))?.[1];
+  return names?.find((name) => form.querySelector(`.field [name="${name}"]`));
+}
+
 /** An option such as --ssh-key, an OVF property, or a key of the .vmx. */
 const ARGUMENT = /--([a-z][a-z-]+)|the OVF property "([^"]+)"|\b([a-z]\w*(?:[.:]\w+)+)/g;
 
@@ -118,7 +134,7 @@ function failureOf(error: Error, form: HTMLFormElement): Failure {
     if (holder?.matches(".field")) named.push(name);
     return holder ? `“${holder.dataset.label}”` : whole;
   });
-  return { error: text, field: named[0] ?? fieldWithValue(error.message, form) };
+  return { error: text, field: named[0] ?? fieldOfSubject(error.message, form) ?? fieldWithValue(error.message, form) };
 }
 
 /** Spaces around a line of text are an accident.  Those of a password are not. */

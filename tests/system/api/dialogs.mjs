@@ -318,6 +318,21 @@ async function changeRole() {
   await see("alice (read-only)");
 }
 
+async function meetQuotas() {
+  hv("pool", "add", "team");
+  hv("pool", "quota", "team", "--cpus", "1", "--memory", "64");
+  hv("user", "add", "olga", "--role", "none", "--password-file", `${T}/users`);
+  hv("grant", "add", "owner", "--user", "olga", "--pool", "team");
+  await logOut();
+  await logIn("olga", sh('head -n 1 "$T/users"').trim());
+  await go("VMs");
+  await button("Create VM").click();
+  await refused("Create", { Name: "big", CPUs: 2, Memory: 32 }, "CPUs", "quota of vCPUs");
+  await refused("Create", { CPUs: 1, Memory: 128 }, "Memory", "quota of memory");
+  await picture("quota-error");
+  await cancel();
+}
+
 await test(async () => {
   await logIn("admin", "secret");
   for (const step of [
@@ -333,6 +348,7 @@ await test(async () => {
     useSchedule,
     useFiles,
     changeRole,
+    meetQuotas,
   ]) {
     console.log(step.name);
     await step();
