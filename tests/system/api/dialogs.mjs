@@ -294,6 +294,27 @@ async function useFiles() {
   await until(() => !hv("host", "status").maintenance);
 }
 
+/** Runs in the page.  Until a reload, each reply of the feed also has these members. */
+function amendFeed(members) {
+  const { get } = Object.getOwnPropertyDescriptor(XMLHttpRequest.prototype, "response");
+  Object.defineProperty(XMLHttpRequest.prototype, "response", {
+    get() {
+      return this.responseURL.endsWith("/watch") ? { ...get.call(this), ...members } : get.call(this);
+    },
+  });
+}
+
+/** A single host cannot have these states. */
+async function showClusterStates() {
+  const datastores = hv("datastore", "list").datastores.map((d) => ({ ...d, needs_adoption: true }));
+  await pick("ds");
+  await page.evaluate(amendFeed, { datastores, cluster: { clustered: true, quorum: false, hosts: [] } });
+  hv("folder", "add", "news"); // so that the feed replies
+  await see("read-only until you adopt it", main);
+  assert.doesNotMatch(await main.innerText(), /of 0 hosts/);
+  await page.reload();
+}
+
 async function changeRole() {
   hv("user", "add", "alice", "--role", "admin", "--password-file", `${T}/users`);
   await logOut();
@@ -347,6 +368,7 @@ await test(async () => {
     continueInBackground,
     useSchedule,
     useFiles,
+    showClusterStates,
     changeRole,
     meetQuotas,
   ]) {

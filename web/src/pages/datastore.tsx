@@ -225,7 +225,7 @@ export function DatastorePage({ inventory, path: [id, tab, ...folder] }: PagePro
   if (!d) return <NotFound kind="datastore" name={id} />;
   const { name } = d;
   const hosts = inventory.cluster.hosts;
-  const mounted = hosts.filter((host) => host.state === "online" && host.datastores?.includes(d.mountpoint));
+  const writers = hosts.filter((host) => host.state === "online" && host.datastores?.includes(d.mountpoint));
   const vms = inventory.vms.filter((vm) => datastoresOf(vm).includes(name));
   return (
     <>
@@ -245,7 +245,8 @@ export function DatastorePage({ inventory, path: [id, tab, ...folder] }: PagePro
             Capacity: <Capacity total={d.capacity_bytes} free={d.free_bytes} />,
             "NFS share": d.server && `${d.server}:${d.export}`,
             Access: d.state === "online" && (isWritable(d) ? "Read and write" : "Read-only"),
-            "Mounted on": inventory.cluster.clustered && `${mounted.length} of ${hosts.length} hosts`,
+            "Writable on":
+              inventory.cluster.clustered && !d.needs_adoption && `${writers.length} of ${hosts.length} hosts`,
             UUID: d.uuid,
           }}
         />
