@@ -342,12 +342,17 @@ async function changeRole() {
 async function meetQuotas() {
   hv("pool", "add", "team");
   hv("pool", "quota", "team", "--cpus", "1", "--memory", "64");
+  for (const pool of ["team/barred", "team/barred/inner"]) hv("pool", "add", pool);
+  hv("pool", "quota", "team/barred", "--datastores", "");
   hv("user", "add", "olga", "--role", "none", "--password-file", `${T}/users`);
   hv("grant", "add", "owner", "--user", "olga", "--pool", "team");
   await logOut();
   await logIn("olga", sh('head -n 1 "$T/users"').trim());
   await go("VMs");
   await button("Create VM").click();
+  await fill({ Pool: "team/barred/inner" });
+  await field("Datastore").locator("select:empty").waitFor();
+  await fill({ Pool: "team", Datastore: "ds" });
   await refused("Create", { Name: "big", CPUs: 2, Memory: 32 }, "CPUs", "quota of vCPUs");
   await refused("Create", { CPUs: 1, Memory: 128 }, "Memory", "quota of memory");
   await picture("quota-error");

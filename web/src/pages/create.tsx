@@ -10,7 +10,7 @@ import { guestSystems } from "../wording";
 import { FileSource, StagedUpload } from "./file-source";
 import { findFiles } from "./files";
 import { importFromEsxi } from "./import";
-import { placeArgs, PlaceChoice } from "./places";
+import { NewPlace, placeArgs } from "./places";
 import { askForProperties, type Property } from "./properties";
 
 export const firmwares: [string, string][] = [
@@ -89,8 +89,7 @@ async function createVm(inventory: Inventory): Promise<void> {
       <>
         <div class="fields">
           <Text label="Name" name="name" />
-          <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
-          <PlaceChoice />
+          <NewPlace inventory={inventory} />
         </div>
         <SystemFields />
         <div class="fields">
@@ -216,8 +215,7 @@ async function importOva(inventory: Inventory): Promise<void> {
       <>
         <div class="fields">
           <Text label="Name" name="name" />
-          <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
-          <PlaceChoice />
+          <NewPlace inventory={inventory} />
         </div>
         <FileSource label="File on a datastore" files={found} upload="Or upload an OVA file" accept=".ova" />
         <div class="fields">
@@ -323,8 +321,7 @@ export async function cloneVm(vm: Vm, inventory: Inventory): Promise<void> {
       <>
         <div class="fields">
           <Text label="Name" name="name" />
-          <Choice label="Datastore" name="dir" options={datastoreOptions(inventory)} />
-          <PlaceChoice like={vm} />
+          <NewPlace inventory={inventory} like={vm} />
           {nics.length > 0 && (
             <Choice label="Network" name="network" options={[["", "As the source"], ...networks]} optional />
           )}

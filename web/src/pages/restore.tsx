@@ -9,7 +9,7 @@ import { Table } from "../table";
 import { Action, Card, Heading, Loaded, Problem, State } from "../widgets";
 import { reword } from "../wording";
 import { showVm } from "./create";
-import { placeArgs, PlaceChoice } from "./places";
+import { DatastoreChoice, placeArgs, PlaceChoice } from "./places";
 
 export interface Backup {
   backup: string;
@@ -62,8 +62,8 @@ function formerDatastore({ path }: Disk): string[] {
   return found ? [found[1] ?? found[2]] : [];
 }
 
-function Destination({ inventory, usual = "That of the original" }: { inventory: Inventory; usual?: string }) {
-  return <Choice label="Datastore" name="dir" optional options={[["", usual], ...datastoreOptions(inventory)]} />;
+function Destination(props: { inventory: Inventory; pool?: string; usual?: string }) {
+  return <DatastoreChoice usual="That of the original" {...props} />;
 }
 
 function stateOf(backup: Backup): string {
@@ -109,6 +109,8 @@ function restoreArguments({ name, dir, method, incomplete, ...rest }: Values): o
 function RestoreFields({ backup, inventory }: BackupProps) {
   const [method, setMethod] = useState("copy");
   const [mode, setMode] = useState("new");
+  const [pool, setPool] = useState<string>();
+  const original = inventory.vms.find((vm) => vm.uid === backup.uid);
   return (
     <>
       <Choice
@@ -123,7 +125,7 @@ function RestoreFields({ backup, inventory }: BackupProps) {
       {mode === "new" ? (
         <div class="fields">
           <Text label="Name" name="name" value={`${backup.name}-restored`} />
-          <PlaceChoice like={inventory.vms.find((vm) => vm.uid === backup.uid)} />
+          <PlaceChoice like={original} changePool={setPool} />
         </div>
       ) : (
         <p>
@@ -142,7 +144,7 @@ function RestoreFields({ backup, inventory }: BackupProps) {
       {backup.lacking && isAdmin() && (
         <Check label={`Restore the VM without ${backup.left_out?.join(", ")}`} name="incomplete" />
       )}
-      <Destination inventory={inventory} />
+      <Destination inventory={inventory} pool={mode === "new" ? pool : original?.pool} />
       {isAdmin() && !("instant" in METHODS[method][1]) && datastoreOptions(inventory).length > 1 && (
         <Mappings backup={backup} inventory={inventory} />
       )}
