@@ -187,6 +187,8 @@ function PageMenu({ shown, current, alarms }: { shown: Page[]; current: Page; al
   );
 }
 
+const NO_QUORUM = "This host has no quorum. HA, DRS and schedules wait, and the cluster's settings cannot be changed.";
+
 function Frame({ account }: { account: Session }) {
   const query = inventory.use();
   const { path, name } = useRoute(query.data);
@@ -224,6 +226,7 @@ function Frame({ account }: { account: Session }) {
       {query.data && <Sidebar inventory={query.data} />}
       <main tabIndex={-1} key={page.id}>
         <Problem text={query.error} />
+        {query.data?.cluster.clustered && !query.data.cluster.quorum && <Problem text={NO_QUORUM} />}
         {query.data && !isLeaving ? (
           <page.view key={page.title ? "" : path[1]} inventory={query.data} path={path.slice(1)} />
         ) : (

@@ -312,6 +312,12 @@ async function showClusterStates() {
   hv("folder", "add", "news"); // so that the feed replies
   await see("read-only until you adopt it", main);
   assert.doesNotMatch(await main.innerText(), /of 0 hosts/);
+  for (const [title, heading] of Object.entries({ Pools: "Resource pools", Schedules: "Schedules" })) {
+    await go(title);
+    await main.getByRole("heading", { name: heading }).waitFor();
+    await see("This host has no quorum", main);
+  }
+  await picture("no-quorum");
   await page.reload();
 }
 

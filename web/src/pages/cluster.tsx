@@ -275,7 +275,6 @@ export function ClusterPage({ inventory, path: [tab] }: PageProps) {
       <Heading title={name} icon="cluster">
         <ClusterActions name={name} inventory={inventory} />
       </Heading>
-      <Problem text={cluster.quorum ? "" : "This host has no quorum, so HA, DRS and changes of the cluster wait."} />
       <Tabs
         base={["cluster"]}
         current={tab}
