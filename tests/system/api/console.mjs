@@ -239,7 +239,11 @@ async function addPool() {
   hv("pool", "rename", "former", "team");
   await main.getByRole("heading", { name: "team" }).waitFor();
   await button("Edit", card("Quota")).click();
-  await submit("Save", { vCPUs: 1 });
+  await submit("Save", { vCPUs: 1, "Memory (MiB)": 1536 });
+  await see(/of 1.5\sGiB/, card("Quota"));
+  await button("Edit", card("Resources")).click();
+  await submit("Save", { "Memory limit (MiB)": 2048 });
+  await see(/at most 2\sGiB/, card("Resources"));
   await pick("web");
   await choose("More", "Move to pool");
   await submit("Move", { Pool: "team" });

@@ -44,14 +44,15 @@ interface Usage extends Amounts {
 /** "unit" is that of the field, and "argumentUnit" that of the operation. */
 const AMOUNTS: { title: string; member: Amount; argument: string; unit: number; argumentUnit: number }[] = [
   { title: "vCPUs", member: "cpus", argument: "cpus", unit: 1, argumentUnit: 1 },
-  { title: "Memory", member: "memory_bytes", argument: "memory", unit: GIB, argumentUnit: MIB },
+  { title: "Memory", member: "memory_bytes", argument: "memory", unit: MIB, argumentUnit: MIB },
   { title: "Disk space", member: "disk_bytes", argument: "disk", unit: GIB, argumentUnit: 1 },
   { title: "Snapshots", member: "snapshots", argument: "snapshots", unit: 1, argumentUnit: 1 },
 ];
 const RESOURCES: [Resource, string, string][] = [
   ["cpu", "CPU", "MHz"],
-  ["memory", "Memory", "MB"],
+  ["memory", "Memory", "MiB"],
 ];
+const UNITS: Record<number, string> = { [MIB]: " (MiB)", [GIB]: " (GiB)" };
 const LISTS = ["datastores", "networks"] as const;
 
 const poolLink = (path: string): string => link("pool", path);
@@ -91,13 +92,16 @@ const allocationArgs = (values: Values): object =>
     ]),
   );
 
-function describeAllocation({ allocation }: Pool, resource: Resource, unit: string): string | undefined {
+const amountOf = (resource: Resource, amount: number): string =>
+  resource === "cpu" ? `${amount} MHz` : size(amount * MIB);
+
+function describeAllocation({ allocation }: Pool, resource: Resource): string | undefined {
   if (!allocation) return undefined;
   const [reservation, limit] = [allocation[`${resource}_reservation`], allocation[`${resource}_limit`]];
   return [
     `${allocation[`${resource}_shares`]} shares`,
-    reservation && `${reservation} ${unit} reserved`,
-    limit && `at most ${limit} ${unit}`,
+    reservation && `${amountOf(resource, Number(reservation))} reserved`,
+    limit && `at most ${amountOf(resource, Number(limit))}`,
   ]
     .filter(Boolean)
     .join(", ");
@@ -171,7 +175,7 @@ function editQuota({ name, id, quota = {} }: Usage, inventory: Inventory): void 
         <div class="fields">
           {AMOUNTS.map(({ title, member, argument, unit }) => (
             <Text
-              label={unit === GIB ? `${title} (GiB)` : title}
+              label={`${title}${UNITS[unit] ?? ""}`}
               name={argument}
               value={quota[member] === undefined ? "" : Number((quota[member] / unit).toFixed(3))}
               hint="unlimited"
@@ -267,10 +271,10 @@ function Resources({ pool }: { pool: Pool }) {
     <Card title="Resources" actions={<Action run={() => editAllocation(pool)}>Edit</Action>}>
       <Facts
         of={{
-          CPU: describeAllocation(pool, "cpu", "MHz"),
-          "CPU use": cpu && `${cpu.used_mhz} MHz, entitled to ${cpu.entitled_mhz}`,
-          Memory: describeAllocation(pool, "memory", "MB"),
-          "Memory use": memory && `${memory.used_mb} MB, entitled to ${memory.entitled_mb}`,
+          CPU: describeAllocation(pool, "cpu"),
+          "CPU use": cpu && `${cpu.used_mhz} MHz, entitled to ${cpu.entitled_mhz} MHz`,
+          Memory: describeAllocation(pool, "memory"),
+          "Memory use": memory && `${size(memory.used_mb * MIB)}, entitled to ${size(memory.entitled_mb * MIB)}`,
         }}
       />
     </Card>
