@@ -226,6 +226,18 @@ static void identify_hosts(struct hostd_task *t, const struct hostd_request *q)
 	strcpy(t->host_uid, host.uid);
 }
 
+/* Returns a copy of @args for a record, with the names of its VM and of the datastore that it is about. */
+static json_t *name_subjects(const struct hostd_task *t, const json_t *args)
+{
+	json_t *named = vm_registry_name_arguments(&t->h->env, args);
+	const char *given = strstr(t->op->name, "datastore.") ? js_string(named, "name") : NULL;
+	CODEC_AUTO struct vm_datastore entry = { 0 };
+
+	if (given && vm_datastore_lookup(&t->h->env, given, &entry) && str_equal(entry.uuid, given))
+		js_str(named, "name", entry.name);
+	return named;
+}
+
 static int create_task(struct hostd *h, const struct hostd_request *q, enum recording recording,
 		       struct hostd_task **out, struct err *err)
 {
@@ -252,10 +264,10 @@ static int create_task(struct hostd *h, const struct hostd_request *q, enum reco
 	if (recording == RECORD_CHANGE && is_check(op, t->args))
 		recording = RECORD_NEVER;
 	if (recording != RECORD_NEVER && is_audited(q, op))
-		t->audited_args = vm_registry_name_arguments(&h->env, q->shown_args ?: q->args);
+		t->audited_args = name_subjects(t, q->shown_args ?: q->args);
 	if (recording == RECORD_ALWAYS ||
 	    (recording == RECORD_CHANGE && (op->flags & (VM_OP_CHANGES | VM_OP_UNRECORDED)) == VM_OP_CHANGES)) {
-		json_auto_t *named = vm_registry_name_arguments(&h->env, t->args);
+		json_auto_t *named = name_subjects(t, t->args);
 
 		vm_datastores_name_arguments(&h->env, op, named);
 		if (!*t->uid && target_of(named) == js_string(named, "host"))

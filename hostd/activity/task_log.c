@@ -213,11 +213,8 @@ static void put_datastore(const struct hostd_task *t)
 	CODEC_AUTO struct vm_datastore entry = { 0 };
 	const bool is_subject = t->op && strstr(t->op->name, "datastore.");
 
-	if (!vm_datastore_lookup(&t->h->env, js_string(t->args, is_subject ? "name" : "dir"), &entry) || !entry.uuid)
-		return;
-	js_str(t->record, "datastore", entry.uuid);
-	if (is_subject && js_is(t->record, "target", entry.uuid))
-		js_str(t->record, "target", entry.name);
+	if (vm_datastore_lookup(&t->h->env, js_string(t->args, is_subject ? "name" : "dir"), &entry) && entry.uuid)
+		js_str(t->record, "datastore", entry.uuid);
 }
 
 int task_log_begin(struct hostd_task *t, const char *operation, const char *target, json_t *shown_args, json_t *details,

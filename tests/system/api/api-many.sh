@@ -147,6 +147,12 @@ results "b=skipped" schedule run home
 hv datastore rename store ds
 hv schedule remove home
 
+echo "records name a datastore that was given by its ID"
+uuid=$(hv datastore list --json | jq -r '.datastores[0].uuid')
+! hv datastore evacuate "$uuid" --to ds --dry-run || fail "a datastore was evacuated to itself"
+hv audit --json | jq -e '[.records[] | select(.action == "datastore.evacuate").target] == ["ds", "ds"]'
+hv task list --json | jq -e '[.tasks[] | select(.operation == "datastore.evacuate").target] == ["ds"]'
+
 python3 "$HERE/many.py" -v
 results "b=done c=done" delete --vms b,c --yes
 
