@@ -171,7 +171,7 @@ static int export(struct mnt_disk *d, struct err *err)
 		const struct timespec pause = { .tv_nsec = RETRY_MS * 1000000L };
 
 		r = ctl_call(c, "export", args, -1, NULL, &res, err);
-		if (r != -EBUSY)
+		if (r != -EBUSY || d->multi_writer)     /* for that, the daemon has waited */
 			break;
 		nanosleep(&pause, NULL);
 	}

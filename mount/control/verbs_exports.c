@@ -3,9 +3,14 @@
 #include "mount/state/exports_priv.h"
 
 #include <string.h>
+#include <unistd.h>
 
+#include "common/clock.h"
 #include "common/mem.h"
 #include "vmfs/admin/stats.h"
+
+#define FIRST_WRITER_NS 5000000000ull
+#define RETRY_US 200000u
 
 int exports_vmx_of(const json_t *args, struct exports_vmx *vmx, struct err *err)
 {
@@ -215,15 +220,25 @@ static int export_path(struct verb_env *env, const json_t *args, json_t *res, st
 	return r;
 }
 
+/* The first writer of a multi-writer disk begins as an ordinary one, so another host that starts with it must wait. */
 int verb_export(struct verb_env *env, const json_t *args, int fd, json_t *res, struct err *err)
 {
+	const uint64_t patience_ns = arg_bool(args, "multi_writer") ? FIRST_WRITER_NS : 0;
+	const uint64_t begun_ns = clock_boot_ns();
 	struct vmfs_view view;
 	int r;
 
 	(void)fd;
-	vmfs_view_begin(&view, env->fs);
-	r = export_path(env, args, res, err);
-	vmfs_view_end();
+	for (;;) {
+		vmfs_view_begin(&view, env->fs);
+		r = export_path(env, args, res, err);
+		vmfs_view_end();
+		if (r != -EBUSY || clock_boot_ns() - begun_ns >= patience_ns)
+			break;
+		err_clear(err);
+		/* The jitter keeps hosts from retrying in step. */
+		usleep(RETRY_US / 2 + (unsigned)(clock_boot_ns() % RETRY_US));
+	}
 	js_bool(res, "write_back", vmfs_volume_has_cache(vmfs_get_volume(env->fs), BIO_CACHE_WRITE_BACK));
 	return r;
 }

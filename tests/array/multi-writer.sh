@@ -60,11 +60,21 @@ refused 'without multi-writer sharing' share b
 refused 'is exported at' share a second
 unshare_disk a
 
+echo "another host overtakes the first writer at each of its steps"
+for delay in 0 0.15 0.3 0.45 0.6 0.75 0.9; do
+	array delay host=a ops=read,write,ats by=0.03 count=1000
+	share a &
+	sleep $delay
+	share b
+	array heal
+	wait $!
+	for host in a b; do unshare_disk $host; done
+done
+
 echo "three writers on two hosts"
 before=$(content_id)
-share a &
+share a
 share b
-wait $!
 first=$(content_id)
 [ "$first" != "$before" ] || fail "the disk has kept its content ID"
 share a second
