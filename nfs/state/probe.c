@@ -193,7 +193,7 @@ int nas_probe(struct nas_state *s, const struct nas_handle *dir, nas_verdict_fn 
 		if (r >= 0 && verdict)
 			verdict(ctx, checks[i].name, checks[i].claim, r ? checks[i].failure : NULL);
 		if (r == FAILS)
-			r = err_set(err, ERR_REFUSED, "a failed host could not be fenced: %s", checks[i].failure);
+			r = err_set(err, ERR_REFUSED, "the share is not safe for VMs: %s", checks[i].failure);
 		else if (r)
 			r = nas_explain(s->connection, r, "cannot test the server's fencing", err);
 	}

@@ -45,7 +45,7 @@ await test(async () => {
 
   await addAndOpen("squash");
   await button("Adopt", dialog).click();
-  await see("cannot adopt squash: the share is not safe for VMs: the server does not let root", dialog);
+  await see(/cannot adopt squash: .*not safe for VMs: the server does not let root/i, dialog);
   assert.doesNotMatch(await dialog.innerText(), /vmfs-fuse/);
   await picture("nfs-refused");
 });

@@ -59,13 +59,10 @@ function rewordClauses(advice: string[]): string[] {
   return [...new Set(kept.filter(Boolean))];
 }
 
-/** The test of an NFS server at its adoption.  No host has failed. */
-const UNFIT_SHARE = /nfs:\/\/\S+: a failed host could not be fenced/;
-
 /** Advice for the command line is replaced or left out.  The first clause, the cause, always stays. */
 export function reword(text: string): string {
   const [cause, ...advice] = datastorePaths(text).split("; ");
-  return [cause.replace(UNFIT_SHARE, "the share is not safe for VMs"), ...rewordClauses(advice)].join("; ");
+  return [cause, ...rewordClauses(advice)].join("; ");
 }
 
 /** The same for a text that has no cause. */
