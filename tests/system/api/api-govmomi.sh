@@ -11,9 +11,9 @@ GOVC=$("$(dirname "$0")/../../../scripts/build-govc") || exit 77
 
 FILES='cli datacenter datastore device ls network snapshot vm import export host events tasks object metric'
 NOT_SELECTED='esxcli|cert|vnc|service|date|url'
-# They need, in turn: an agent in a guest of 32 MiB (twice), multi-writer disks, vmware.log, the deletion of a linked
-# clone's parent, and a name whose slash is not escaped as %2f.
-CANNOT_PASS='^(vm.ip|metric.sample|vm.disk.share|datastore.tail|datastore.disk|object name with slash)$'
+# They need, in turn: an agent in a guest of 32 MiB (twice), vmware.log, the deletion of a linked clone's parent,
+# a name whose slash is not escaped as %2f, and the deletion of a registered VM's .vmx.
+CANNOT_PASS='^(vm.ip|metric.sample|datastore.tail|datastore.disk|object name with slash|device nil config)$'
 
 start_api 16G
 ip link add vSwitch0 type bridge
