@@ -13,4 +13,4 @@ first=${LUNETTE_SEED:-1}
 seq "$first" $((first + ${LUNETTE_SEEDS:-1} - 1)) |
 	xargs -P 6 -I{} python3 -B "$SRC/tests/torture/storage/main.py" "$T/{}" --seed {} \
 		--faults "${LUNETTE_TORTURE_FAULTS:-13}" --kinds "${LUNETTE_TORTURE_KINDS:-}" \
-		${LUNETTE_TORTURE_VERBOSE:+--verbose}
+		${LUNETTE_TORTURE_VERBOSE:+--verbose} "$@"

@@ -7,6 +7,7 @@ import sys
 
 from faults import Faults
 from lab import Lab, Violation
+from multi_writer import MultiWriter
 from saturation import saturate
 from workload import Workload
 
@@ -14,13 +15,15 @@ CACHE_MODES = ["FUA", "no FUA", "write_back"]
 LOG_LINES = 150
 
 
-def check_at_rest(lab, workload):
+def check_at_rest(lab, workload, multi_writer):
     """After the hosts have left and the array has lost its cache, a new host finds all data."""
     for mount in lab.current.values():
         lab.unmount(mount)
     lab.array("restart", lose=1)
     lab.mount("z")
     workload.verify_all(lab.current["z"])
+    if multi_writer:
+        multi_writer.verify(lab.current["z"])
     lab.unmount(lab.current["z"])
     lab.check_volume()
     if not lab.counts["faults"] and any("still referenced" in line for line in lab.lines):
@@ -34,6 +37,9 @@ def torture(lab, args, version):
         saturate(lab, workload, args.saturate, args.seed)
     else:
         workload.start()
+    multi_writer = MultiWriter(workload) if args.multi_writer else None
+    if multi_writer:
+        multi_writer.start()
     faults = Faults(lab, args.seed, args.kinds.split())
     while lab.counts["faults"] < args.faults:
         faults.inject()
@@ -43,7 +49,7 @@ def torture(lab, args, version):
                                                  for name in ("file sessions", "export sessions", "created files")))
     workload.stop()
     faults.stop_keepers()
-    check_at_rest(lab, workload)
+    check_at_rest(lab, workload, multi_writer)
 
 
 def main():
@@ -55,10 +61,11 @@ def main():
     parser.add_argument("--kinds", default="")
     parser.add_argument("--saturate", type=float, default=0, metavar="SECONDS",
                         help="first fill a slow link for so long; needs a network namespace of its own")
+    parser.add_argument("--multi-writer", action="store_true", help="add such a disk, which needs FUA")
     parser.add_argument("--verbose", action="store_true")
     args = parser.parse_args()
     version = 5 + args.seed % 2
-    mode = CACHE_MODES[args.seed % 3]
+    mode = "FUA" if args.multi_writer else CACHE_MODES[args.seed % 3]
     lio = args.seed % 4 < 2
 
     args.directory.mkdir()
@@ -80,8 +87,9 @@ def main():
         sys.exit(f"FAILED: {lab.failure}\nagain: LUNETTE_SEED={args.seed} LUNETTE_TORTURE_SECONDS={args.saturate:g} "
                  "make check TESTS=tests/torture/torture-storage-link.sh")
     if lab.failure:
+        test = "multi-writer" if args.multi_writer else "storage"
         sys.exit(f"FAILED: {lab.failure}\nagain: LUNETTE_SEED={args.seed} LUNETTE_SEEDS=1 "
-                 f"LUNETTE_TORTURE_FAULTS={args.faults} make check TESTS=tests/torture/torture-storage.sh")
+                 f"LUNETTE_TORTURE_FAULTS={args.faults} make check TESTS=tests/torture/torture-{test}.sh")
 
 
 if __name__ == "__main__":
