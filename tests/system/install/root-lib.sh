@@ -6,8 +6,7 @@
 need_fuse
 command -v mmdebstrap >/dev/null || skip "no mmdebstrap"
 # shellcheck disable=SC2016  # a field name for apt
-MIRROR=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
-[ -n "$MIRROR" ] || skip "this host does not use Debian's archive"
+[ -n "$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian')" ] || skip "this host does not use Debian's archive"
 ROOT=$T/root
 unset CC # the compiler of this host may not exist there
 
@@ -26,8 +25,8 @@ inside()
 # create_root CODENAME
 create_root()
 {
-	mmdebstrap --quiet --mode=root --variant=apt --include=mount --aptopt='APT::Install-Recommends "false"' \
-		"$1" "$ROOT" "$MIRROR"
+	"$SRC/scripts/bootstrap-debian" --release "$1" "$ROOT" --quiet --mode=root --variant=apt --include=mount \
+		--aptopt='APT::Install-Recommends "false"'
 	printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$ROOT/usr/sbin/policy-rc.d"
 	cp /etc/hosts "$ROOT/etc"
 	[ ! -e ~/.npmrc ] || cp ~/.npmrc "$ROOT/root"
