@@ -5,8 +5,10 @@
 # lunette-storage installs there alone, and serves its libvirt.
 # shellcheck source=tests/system/install/root-lib.sh
 . "$(dirname "$0")/../install/root-lib.sh"
+command -v micromamba >/dev/null || skip "no micromamba"
 
 create_root trixie
+"$SRC/scripts/install-toolchain" "$ROOT/usr/local"
 mkdir "$ROOT/src" "$ROOT/debs"
 tar -C "$SRC" -c --exclude='./build*' --exclude=./_build --exclude=.git --exclude=node_modules . | tar -C "$ROOT/src" -x
 
