@@ -6,7 +6,8 @@
 need_fuse
 command -v mmdebstrap >/dev/null || skip "no mmdebstrap"
 # shellcheck disable=SC2016  # a field name for apt
-[ -n "$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian')" ] || skip "this host does not use Debian's archive"
+[ -n "$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian')" ] ||
+	skip "this host does not use Debian's archive"
 ROOT=$T/root
 unset CC # the compiler of this host may not exist there
 
