@@ -226,15 +226,12 @@ static void identify_hosts(struct hostd_task *t, const struct hostd_request *q)
 	strcpy(t->host_uid, host.uid);
 }
 
-/* Returns a copy of @args for a record, with the names of its VM and of the datastore that it is about. */
+/* Returns a copy of @args for a record, with the names of its VM and of its datastores. */
 static json_t *name_subjects(const struct hostd_task *t, const json_t *args)
 {
 	json_t *named = vm_registry_name_arguments(&t->h->env, args);
-	const char *given = strstr(t->op->name, "datastore.") ? js_string(named, "name") : NULL;
-	CODEC_AUTO struct vm_datastore entry = { 0 };
 
-	if (given && vm_datastore_lookup(&t->h->env, given, &entry) && str_equal(entry.uuid, given))
-		js_str(named, "name", entry.name);
+	vm_datastores_name_arguments(&t->h->env, t->op, named);
 	return named;
 }
 
@@ -269,7 +266,6 @@ static int create_task(struct hostd *h, const struct hostd_request *q, enum reco
 	    (recording == RECORD_CHANGE && (op->flags & (VM_OP_CHANGES | VM_OP_UNRECORDED)) == VM_OP_CHANGES)) {
 		json_auto_t *named = name_subjects(t, t->args);
 
-		vm_datastores_name_arguments(&h->env, op, named);
 		if (!*t->uid && target_of(named) == js_string(named, "host"))
 			strcpy(t->uid, t->host_uid);
 		r = task_log_begin(t, op->name, target_of(named), named, NULL, err);

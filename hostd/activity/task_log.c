@@ -211,9 +211,9 @@ uint64_t task_log_last_id(void)
 static void put_datastore(const struct hostd_task *t)
 {
 	CODEC_AUTO struct vm_datastore entry = { 0 };
-	const bool is_subject = t->op && strstr(t->op->name, "datastore.");
+	const char *given = vm_datastore_subject(t->op, t->args) ?: js_string(t->args, "dir");
 
-	if (vm_datastore_lookup(&t->h->env, js_string(t->args, is_subject ? "name" : "dir"), &entry) && entry.uuid)
+	if (vm_datastore_lookup(&t->h->env, given, &entry) && entry.uuid)
 		js_str(t->record, "datastore", entry.uuid);
 }
 

@@ -110,6 +110,8 @@ int vm_datastore_check_name(const struct vm_env *env, const char *name, const ch
 /* In an editor of the host's settings: gives the datastores their @names, an object by ID, all at once.  Those whose
  * name another one keeps are moved from @names to @refused. */
 void vm_datastores_rename(struct vm_host_settings *host, json_t *names, json_t *refused);
+/* The name or the ID of the datastore that @op manages, as "datastore.mount" does.  NULL for other operations. */
+const char *vm_datastore_subject(const struct vm_op *op, const json_t *args);
 /* Replaces the names of datastores among the arguments of @op with their IDs, or the IDs with the present names. */
 void vm_datastores_identify_arguments(const struct vm_env *env, const struct vm_op *op, json_t *args);
 void vm_datastores_name_arguments(const struct vm_env *env, const struct vm_op *op, json_t *args);

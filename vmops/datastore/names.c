@@ -150,7 +150,17 @@ void vm_datastores_identify_arguments(const struct vm_env *env, const struct vm_
 	convert_arguments(env, op, args, true);
 }
 
+const char *vm_datastore_subject(const struct vm_op *op, const json_t *args)
+{
+	return op && strstr(op->name, "datastore.") ? js_string(args, "name") : NULL;
+}
+
 void vm_datastores_name_arguments(const struct vm_env *env, const struct vm_op *op, json_t *args)
 {
+	const char *subject = vm_datastore_subject(op, args);
+	CODEC_AUTO struct vm_datastore entry = { 0 };
+
+	if (subject && vm_datastore_lookup(env, subject, &entry) && str_equal(entry.uuid, subject))
+		js_str(args, "name", entry.name);
 	convert_arguments(env, op, args, false);
 }
